@@ -30,7 +30,7 @@ func TestAllDisksLost(t *testing.T) {
 	testtool.Need(t, testtool.Programs)
 	store, rounds := s3test.Start(t).Settings("production"), properties{"backup.interval.ms": fmt.Sprint(interval.Milliseconds())}
 	lost := start(t, 3, store, rounds)
-	load := startWorkload(lost)
+	load := startWorkload(lost, 25*time.Millisecond)
 	old := lost.startOldConsumer()
 	load.awaitProgress(100, oldGroup, modernGroup, copierGroup)
 	load.awaitCompaction()
@@ -76,47 +76,48 @@ func TestAllDisksLost(t *testing.T) {
 
 // TestPointsAreConsistentUnderKills restores points that were taken while brokers lost power.
 func TestPointsAreConsistentUnderKills(t *testing.T) {
-	t.Parallel()
-	kills, samples := 2, 5
-	if fixture.Long() {
-		kills, samples = 6, 30
-	}
-	store := newDirectory(t).settings()
-	live := prepare(t, harness.Options{Nodes: 3, Struck: true}, store)
-	live.startNodes()
-	load := startWorkload(live, tiered...)
-	load.awaitProgress(20, modernGroup, copierGroup)
-	first := live.backUp()
-	for i := range kills {
-		victim := live.Node((live.controller().ID-1+i%2)%3 + 1) // the controller and another node in turn
-		victim.Kill()
-		load.awaitProgress(30, modernGroup)
-		live.awaitRound()
+	harness.Run(t, func(t *testing.T) {
+		kills, samples := 2, 5
+		if fixture.Long() {
+			kills, samples = 6, 30
+		}
+		store := newDirectory(t).settings()
+		live := prepare(t, harness.Options{Nodes: 3, Struck: true}, store)
 		live.startNodes()
-		harness.AwaitInSync(t, live.Brokers())
-	}
-	load.awaitCompaction()
-	live.awaitRound()
-	h := load.stop()
-	live.run("backup verify")
-	points := slices.DeleteFunc(live.completePoints(), func(p api.Point) bool { return p.Time.Before(first.Time) })
-	live.destroy()
+		load := startWorkload(live, 100*time.Millisecond, tiered...)
+		load.awaitProgress(20, modernGroup, copierGroup)
+		first := live.backUp()
+		for i := range kills {
+			victim := live.Node((live.controller().ID-1+i%2)%3 + 1) // the controller and another node in turn
+			victim.Kill()
+			load.awaitProgress(30, modernGroup)
+			live.awaitRound()
+			live.startNodes()
+			harness.AwaitInSync(t, live.Brokers())
+		}
+		load.awaitCompaction()
+		live.awaitRound()
+		h := load.stop()
+		live.run("backup verify")
+		points := slices.DeleteFunc(live.completePoints(), func(p api.Point) bool { return p.Time.Before(first.Time) })
+		live.destroy()
 
-	for i := range samples {
-		point := points[i*(len(points)-1)/(samples-1)]
-		c := start(t, 1, store)
-		c.run("cluster restore --drill --at " + point.Name)
-		im := c.image()
-		if err := h.check(im, point.Time); err != nil {
-			t.Fatalf("point %s: %v", point.Name, err)
-		}
-		if i == 0 { // the check must notice a stale restore
-			if err := h.check(im, time.Now()); !errors.Is(err, errLost) {
-				t.Fatalf("checking the first point against the whole history: got %v, want %v", err, errLost)
+		for i := range samples {
+			point := points[i*(len(points)-1)/(samples-1)]
+			c := start(t, 1, store)
+			c.run("cluster restore --drill --at " + point.Name)
+			im := c.image()
+			if err := h.check(im, point.Time); err != nil {
+				t.Fatalf("point %s: %v", point.Name, err)
 			}
+			if i == 0 { // the check must notice a stale restore
+				if err := h.check(im, time.Now()); !errors.Is(err, errLost) {
+					t.Fatalf("checking the first point against the whole history: got %v, want %v", err, errLost)
+				}
+			}
+			c.destroy()
 		}
-		c.destroy()
-	}
+	})
 }
 
 // startOldConsumer starts Kafka 0.8.2.2's high-level consumer, which commits to znodes.

@@ -16,12 +16,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/barnabas-mq/barnabas/cli"
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
 	"github.com/barnabas-mq/barnabas/integration/internal/virtual"
 	"github.com/barnabas-mq/barnabas/internal/archive/api"
-	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
@@ -113,26 +111,27 @@ func (c *cluster) client(opts ...kgo.Opt) *kgo.Client {
 	return harness.Client(c.t, c.Brokers(), c.clientOptions(opts...)...)
 }
 
-// command returns a barnabas command line that addresses this cluster.
-func (c *cluster) command(line string) *exec.Cmd {
-	return exec.CommandContext(limited(c.t), harness.Binary(c.t, false), append(strings.Fields(line), "-b", c.Bootstrap())...)
+// arguments returns the arguments of a command line that addresses this cluster.
+func (c *cluster) arguments(line string) []string {
+	return append(strings.Fields(line), "-b", c.Bootstrap())
 }
 
 // execute runs a command line: in this process if the cluster is virtual, and otherwise as the binary.
 func (c *cluster) execute(line string, stdout, stderr io.Writer) error {
-	world := virtual.Of(c.t)
-	if world == nil {
-		cmd := c.command(line)
-		cmd.Stdout, cmd.Stderr = stdout, stderr
-		return cmd.Run()
+	if virtual.Of(c.t) != nil {
+		return harness.CLIStreams(limited(c.t), "", stdout, stderr, c.arguments(line)...)
 	}
-	m := machine.Local()
-	m.Network = world.Operator
-	err := cli.Run(limited(c.t), m, append(strings.Fields(line), "-b", c.Bootstrap()), strings.NewReader(""), stdout, stderr)
-	if err != nil {
-		fmt.Fprintln(stderr, "barnabas:", err)
-	}
-	return err
+	cmd := exec.CommandContext(limited(c.t), harness.Binary(c.t, false), c.arguments(line)...)
+	cmd.Stdout, cmd.Stderr = stdout, stderr
+	return cmd.Run()
+}
+
+// startUntil starts a command line, and returns it once its output matches every pattern.
+func (c *cluster) startUntil(line string, patterns ...string) *harness.Command {
+	c.t.Helper()
+	command := harness.StartCLI(c.t, "", c.arguments(line)...)
+	eventually(c.t, func() error { return match(command.Output(), patterns...) })
+	return command
 }
 
 // try returns a command's standard output. The error includes both streams.
@@ -173,8 +172,8 @@ func (c *cluster) call(line string) (resp api.Response) {
 	return resp
 }
 
-// backUp returns a complete point with everything acknowledged so far. It retries, because a busy
-// machine can cause an election or a store timeout at any time.
+// backUp returns a complete point with everything acknowledged so far. It retries, because
+// partitions may still be electing leaders after a fault.
 func (c *cluster) backUp() api.Point {
 	c.t.Helper()
 	var resp api.Response

@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"testing"
 
+	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
@@ -23,26 +24,27 @@ func checkDoctor(report string) error {
 }
 
 func TestBackupIsMonitored(t *testing.T) {
-	t.Parallel()
-	c := start(t, 1, newDirectory(t).settings(), manualRounds)
-	c.createTopic(orders, tiered...)
-	c.send(newRecords(orders, 30, 5000))
-	c.backUp()
-	eventually(t, func() error {
-		report, _ := c.try("cluster doctor")
-		return checkDoctor(report)
-	})
-	must(t, match(fixture.AdminText(t, c.Node(1).Admin, "/"), "(?i)recovery point"))
+	harness.Run(t, func(t *testing.T) {
+		c := start(t, 1, newDirectory(t).settings(), manualRounds)
+		c.createTopic(orders, tiered...)
+		c.send(newRecords(orders, 30, 5000))
+		c.backUp()
+		eventually(t, func() error {
+			report, _ := c.try("cluster doctor")
+			return checkDoctor(report)
+		})
+		must(t, match(fixture.AdminText(t, c.Node(1).Admin, "/"), "(?i)recovery point"))
 
-	exported := fixture.AdminText(t, c.Node(1).Admin, "/metrics")
-	guides, err := fs.Glob(os.DirFS(testtool.Root(t)), "docs/guide/*.md")
-	must(t, err)
-	for _, path := range append(guides, "docs/monitoring/board.json", "docs/monitoring/alarms.yml") {
-		for _, name := range fixture.ObjectStorageMetric.FindAllString(document(t, path), -1) {
-			if match(exported, `\n`+name+`[ {]`) != nil {
-				t.Errorf("%s: there is no metric %s", path, name)
+		exported := fixture.AdminText(t, c.Node(1).Admin, "/metrics")
+		guides, err := fs.Glob(os.DirFS(testtool.Root(t)), "docs/guide/*.md")
+		must(t, err)
+		for _, path := range append(guides, "docs/monitoring/board.json", "docs/monitoring/alarms.yml") {
+			for _, name := range fixture.ObjectStorageMetric.FindAllString(document(t, path), -1) {
+				if match(exported, `\n`+name+`[ {]`) != nil {
+					t.Errorf("%s: there is no metric %s", path, name)
+				}
 			}
 		}
-	}
-	fixture.WantContains(t, document(t, "docs/monitoring/alarms.yml"), "barnabas_backup_age_seconds")
+		fixture.WantContains(t, document(t, "docs/monitoring/alarms.yml"), "barnabas_backup_age_seconds")
+	})
 }

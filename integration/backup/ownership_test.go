@@ -12,36 +12,37 @@ import (
 
 // Without a take-over, a cluster never changes another cluster's prefix, although it has permission.
 func TestForeignPrefixIsNotModified(t *testing.T) {
-	t.Parallel()
-	store := newDirectory(t)
-	owner := start(t, 1, store.settings())
-	owner.createTopic(orders, tiered...)
-	written := owner.fillTiered(orders)
-	owner.backUp()
-	owner.kill()
-	before := store.files()
+	harness.Run(t, func(t *testing.T) {
+		store := newDirectory(t)
+		owner := start(t, 1, store.settings())
+		owner.createTopic(orders, tiered...)
+		written := owner.fillTiered(orders)
+		owner.backUp()
+		owner.kill()
+		before := store.files()
 
-	other := start(t, 1, store.settings(), shortWindow)
-	other.awaitState(api.Foreign)
-	other.refuses("backup create", "another cluster", "cluster restore")
-	other.refuses("cluster restore", "--take-over", "--drill")
-	other.run("cluster restore --take-over --dry-run")
-	other.createTopic("own")
-	other.refuses("cluster restore --take-over", `\bown\b`, "delete|empty|new cluster")
-	other.run("topic delete own")
-	other.run("cluster restore --drill")
-	other.run("cluster retention --resume --force")
-	added := other.send(newRecords(orders, 30, 5000))
-	other.restart(nil)
-	other.awaitState(api.Drill)
-	other.refuses("backup create", "drill")
-	other.requireRecords(orders, written, added)
-	other.run("topic delete orders")
-	other.run("backup verify")
-	other.Node(1).Stop()
-	if after := store.files(); !maps.EqualFunc(before, after, bytes.Equal) {
-		t.Errorf("the store changed from %q to %q", slices.Sorted(maps.Keys(before)), slices.Sorted(maps.Keys(after)))
-	}
+		other := start(t, 1, store.settings(), shortWindow)
+		other.awaitState(api.Foreign)
+		other.refuses("backup create", "another cluster", "cluster restore")
+		other.refuses("cluster restore", "--take-over", "--drill")
+		other.run("cluster restore --take-over --dry-run")
+		other.createTopic("own")
+		other.refuses("cluster restore --take-over", `\bown\b`, "delete|empty|new cluster")
+		other.run("topic delete own")
+		other.run("cluster restore --drill")
+		other.run("cluster retention --resume --force")
+		added := other.send(newRecords(orders, 30, 5000))
+		other.restart(nil)
+		other.awaitState(api.Drill)
+		other.refuses("backup create", "drill")
+		other.requireRecords(orders, written, added)
+		other.run("topic delete orders")
+		other.run("backup verify")
+		other.Node(1).Stop()
+		if after := store.files(); !maps.EqualFunc(before, after, bytes.Equal) {
+			t.Errorf("the store changed from %q to %q", slices.Sorted(maps.Keys(before)), slices.Sorted(maps.Keys(after)))
+		}
+	})
 }
 
 // A cluster that was presumed lost keeps serving after a take-over, but stops using the prefix
@@ -102,20 +103,21 @@ func TestUnsharedDirectoryIsReported(t *testing.T) {
 
 // A store that is configured later, or replaced by an empty one, receives the existing records.
 func TestNewURLGetsAFullBackup(t *testing.T) {
-	t.Parallel()
-	c := start(t, 1)
-	c.createTopic(orders)
-	c.refuses("backup create", "object.storage.url")
-	written := newRecords(orders, 250, 25_000)
-	for _, r := range written { // more than one segment object
-		r.Partition = 0
-	}
-	c.send(written)
-	for range 2 {
-		written = append(written, c.produce(orders, 5)...)
-		store := newDirectory(t).settings()
-		c.restart(store)
-		c.awaitRound()
-		drill(t, store).requireRecords(orders, written)
-	}
+	harness.Run(t, func(t *testing.T) {
+		c := start(t, 1)
+		c.createTopic(orders)
+		c.refuses("backup create", "object.storage.url")
+		written := newRecords(orders, 250, 25_000)
+		for _, r := range written { // more than one segment object
+			r.Partition = 0
+		}
+		c.send(written)
+		for range 2 {
+			written = append(written, c.produce(orders, 5)...)
+			store := newDirectory(t).settings()
+			c.restart(store)
+			c.awaitRound()
+			drill(t, store).requireRecords(orders, written)
+		}
+	})
 }

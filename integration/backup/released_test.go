@@ -61,32 +61,33 @@ func writeBucket(t *testing.T, binary string) {
 
 // A bucket of 0.3.0 can be verified, restored and continued.
 func TestBucketOfVersion030(t *testing.T) {
-	t.Parallel()
 	if *bucketWriter != "" {
 		writeBucket(t, *bucketWriter)
 	}
-	packed, err := zip.OpenReader(releasedBucket)
-	must(t, err)
-	defer packed.Close()
-	store := newDirectory(t)
-	must(t, os.CopyFS(store.path, packed))
+	harness.Run(t, func(t *testing.T) {
+		packed, err := zip.OpenReader(releasedBucket)
+		must(t, err)
+		defer packed.Close()
+		store := newDirectory(t)
+		must(t, os.CopyFS(store.path, packed))
 
-	c := start(t, 1, store.settings(), properties{"backup.retention.ms": "3153600000000"}) // its points must not expire
-	c.run("backup verify")
-	c.takeOver()
-	c.run("topic restore deleted")
-	c.requireRecords(orders, fixedRecords(orders, 0, 11))
-	c.requireRecords("history", fixedRecords("history", 0, 30))
-	c.requireRecords("deleted", fixedRecords("deleted", 0, 5))
-	c.requireCommitted("billing", orders, offsets{1, 2, 3})
-	fixture.WantContains(t, c.run("config get topic orders"), "765432")
+		c := start(t, 1, store.settings(), properties{"backup.retention.ms": "3153600000000"}) // its points must not expire
+		c.run("backup verify")
+		c.takeOver()
+		c.run("topic restore deleted")
+		c.requireRecords(orders, fixedRecords(orders, 0, 11))
+		c.requireRecords("history", fixedRecords("history", 0, 30))
+		c.requireRecords("deleted", fixedRecords("deleted", 0, 5))
+		c.requireCommitted("billing", orders, offsets{1, 2, 3})
+		fixture.WantContains(t, c.run("config get topic orders"), "765432")
 
-	added := c.produce(orders, 2)
-	c.send(fixedRecords("history", 30, 60))
-	c.backUp()
-	c.run("backup verify")
-	c.destroy()
-	restored := drill(t, store.settings())
-	restored.requireRecords(orders, fixedRecords(orders, 0, 11), added)
-	restored.requireRecords("history", fixedRecords("history", 0, 60))
+		added := c.produce(orders, 2)
+		c.send(fixedRecords("history", 30, 60))
+		c.backUp()
+		c.run("backup verify")
+		c.destroy()
+		restored := drill(t, store.settings())
+		restored.requireRecords(orders, fixedRecords(orders, 0, 11), added)
+		restored.requireRecords("history", fixedRecords("history", 0, 60))
+	})
 }

@@ -21,7 +21,9 @@ import (
 
 // startSecured starts one node with an authorizer, and returns its additional SCRAM listener.
 func startSecured(t *testing.T, store properties) (c *cluster, saslAddr string) {
-	c, saslAddr = prepare(t, harness.Options{}, store), fmt.Sprint("127.0.0.1:", testtool.FreePort(t))
+	c = prepare(t, harness.Options{}, store)
+	host, _, _ := strings.Cut(c.Node(1).Kafka, ":")
+	saslAddr = fmt.Sprint(host, ":", testtool.FreePort(t))
 	listeners := c.Node(1).Property("listeners") + ",SASL_PLAINTEXT://" + saslAddr
 	c.Node(1).Configure(properties{"listeners": listeners, "advertised.listeners": listeners, "sasl.enabled.mechanisms": "SCRAM-SHA-512",
 		"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"})
@@ -31,69 +33,70 @@ func startSecured(t *testing.T, store properties) (c *cluster, saslAddr string) 
 
 // TestBackupAndRestore covers each kind of state once. It is part of `make test`.
 func TestBackupAndRestore(t *testing.T) {
-	t.Parallel()
-	store := newDirectory(t).settings()
-	lost, _ := startSecured(t, store)
-	lost.createTopic(orders, "retention.ms=987654321")
-	lost.createTopic("empty")
-	lost.createTopic("purged")
-	lost.produce("purged", 4)
-	lost.produce(orders, 3)
-	plain := lost.produce(orders, 10)
-	lost.awaitRound()
-	lost.begin("open", orders)
-	lost.begin("aborted", orders)(kgo.TryAbort)
-	committed := lost.begin("committed", orders)(kgo.TryCommit)
-	lost.commit("billing", orders, offsets{4, 5, 6})
-	for _, line := range []string{"topic trim orders --to 3", "topic trim purged --to latest", "acl allow User:alice write topic orders",
-		"quota set --client-id reports consumer_byte_rate=1048576", "config set group billing consumer.session.timeout.ms=50000",
-		"config set broker all log.retention.ms=876543210"} {
-		lost.run(line)
-	}
-	setUser := lost.command("user set alice")
-	setUser.Stdin = strings.NewReader("alice's password\n")
-	must(t, setUser.Run())
-	session := fixture.DialZK(t, lost.ZooKeeper())
-	for path, flags := range map[string]int32{"/settings": zk.FlagPersistent, "/lock": zk.FlagEphemeral} {
-		_, err := session.Create(path, []byte("data"), flags, zk.WorldACL(zk.PermAll))
-		must(t, err)
-	}
-	listings := map[string]string{}
-	for _, line := range []string{"acl list", "user list", "quota list", "config get topic orders", "config get group billing"} {
-		listings[line] = lost.run(line)
-	}
-	lost.awaitRound()
-	lost.run("backup verify")
-	lost.destroy()
-
-	restored, saslAddr := startSecured(t, store)
-	restored.awaitState(api.Foreign)
-	restored.takeOver()
-	restored.requireRecords(orders, plain, committed)
-	restored.requireRecords("empty")
-	restored.requireCommitted("billing", orders, offsets{4, 5, 6})
-	if starts, ends := restored.starts("purged"), restored.ends("purged"); starts != (offsets{4, 4, 4}) || ends != starts {
-		t.Errorf("the purged topic spans %v to %v, want it empty at offset 4", starts, ends)
-	}
-	for line, want := range listings {
-		if got := restored.run(line); got != want {
-			t.Errorf("barnabas %s:\n%s\nwant:\n%s", line, got, want)
+	harness.Run(t, func(t *testing.T) {
+		store := newDirectory(t).settings()
+		lost, _ := startSecured(t, store)
+		lost.createTopic(orders, "retention.ms=987654321")
+		lost.createTopic("empty")
+		lost.createTopic("purged")
+		lost.produce("purged", 4)
+		lost.produce(orders, 3)
+		plain := lost.produce(orders, 10)
+		lost.awaitRound()
+		lost.begin("open", orders)
+		lost.begin("aborted", orders)(kgo.TryAbort)
+		committed := lost.begin("committed", orders)(kgo.TryCommit)
+		lost.commit("billing", orders, offsets{4, 5, 6})
+		for _, line := range []string{"topic trim orders --to 3", "topic trim purged --to latest", "acl allow User:alice write topic orders",
+			"quota set --client-id reports consumer_byte_rate=1048576", "config set group billing consumer.session.timeout.ms=50000",
+			"config set broker all log.retention.ms=876543210"} {
+			lost.run(line)
 		}
-	}
-	fixture.WantContains(t, restored.run("config get broker all"), "876543210")
-	fixture.WantContains(t, restored.run("cluster retention"), "paused")
-	session = fixture.DialZK(t, restored.ZooKeeper())
-	if data, _, err := session.Get("/settings"); err != nil || string(data) != "data" {
-		t.Errorf("persistent znode: %q, %v", data, err)
-	}
-	if exists, _, err := session.Exists("/lock"); err != nil || exists {
-		t.Errorf("ephemeral znode: exists %t, %v", exists, err)
-	}
+		if out, err := fixture.RunCLI(t, "alice's password\n", lost.arguments("user set alice")...); err != nil {
+			t.Fatal(err, out)
+		}
+		session := fixture.DialZK(t, lost.ZooKeeper())
+		for path, flags := range map[string]int32{"/settings": zk.FlagPersistent, "/lock": zk.FlagEphemeral} {
+			_, err := session.Create(path, []byte("data"), flags, zk.WorldACL(zk.PermAll))
+			must(t, err)
+		}
+		listings := map[string]string{}
+		for _, line := range []string{"acl list", "user list", "quota list", "config get topic orders", "config get group billing"} {
+			listings[line] = lost.run(line)
+		}
+		lost.awaitRound()
+		lost.run("backup verify")
+		lost.destroy()
 
-	alice := restored.client(kgo.SeedBrokers(saslAddr), kgo.SASL(scram.Auth{User: "alice", Pass: "alice's password"}.AsSha512Mechanism()))
-	added := newRecords(orders, 2, 100)
-	must(t, alice.ProduceSync(limited(t), added...).FirstErr())
-	restored.requireRecords(orders, plain, committed, added, restored.begin("open", orders)(kgo.TryCommit))
+		restored, saslAddr := startSecured(t, store)
+		restored.awaitState(api.Foreign)
+		restored.takeOver()
+		restored.requireRecords(orders, plain, committed)
+		restored.requireRecords("empty")
+		restored.requireCommitted("billing", orders, offsets{4, 5, 6})
+		if starts, ends := restored.starts("purged"), restored.ends("purged"); starts != (offsets{4, 4, 4}) || ends != starts {
+			t.Errorf("the purged topic spans %v to %v, want it empty at offset 4", starts, ends)
+		}
+		for line, want := range listings {
+			if got := restored.run(line); got != want {
+				t.Errorf("barnabas %s:\n%s\nwant:\n%s", line, got, want)
+			}
+		}
+		fixture.WantContains(t, restored.run("config get broker all"), "876543210")
+		fixture.WantContains(t, restored.run("cluster retention"), "paused")
+		session = fixture.DialZK(t, restored.ZooKeeper())
+		if data, _, err := session.Get("/settings"); err != nil || string(data) != "data" {
+			t.Errorf("persistent znode: %q, %v", data, err)
+		}
+		if exists, _, err := session.Exists("/lock"); err != nil || exists {
+			t.Errorf("ephemeral znode: exists %t, %v", exists, err)
+		}
+
+		alice := restored.client(kgo.SeedBrokers(saslAddr), kgo.SASL(scram.Auth{User: "alice", Pass: "alice's password"}.AsSha512Mechanism()))
+		added := newRecords(orders, 2, 100)
+		must(t, alice.ProduceSync(limited(t), added...).FirstErr())
+		restored.requireRecords(orders, plain, committed, added, restored.begin("open", orders)(kgo.TryCommit))
+	})
 }
 
 // A take-over at an earlier time starts a new history, which later restores follow. The points of
@@ -129,120 +132,120 @@ func TestRestoreAtAChosenTime(t *testing.T) {
 	})
 }
 
-// A missing object holds the restore while the command and then all nodes are killed.
+// A missing object holds the restore while the command is interrupted and then all nodes are killed.
 func TestRestoreResumesAfterKills(t *testing.T) {
-	t.Parallel()
-	store := newDirectory(t)
-	lost := start(t, 3, store.settings(), manualRounds)
-	lost.createTopic(orders)
-	early := lost.send(newRecords(orders, 150, 10_000))
-	lost.backUp()
-	lost.begin("open", orders)
-	late := lost.produce(orders, 5)
-	lost.commit("billing", orders, lost.ends(orders))
-	position := lost.committed("billing", orders)
-	lost.backUp()
-	lost.destroy()
-	putBack := store.remove(late[0])
+	harness.Run(t, func(t *testing.T) {
+		store := newDirectory(t)
+		lost := start(t, 3, store.settings(), manualRounds)
+		lost.createTopic(orders)
+		early := lost.send(newRecords(orders, 150, 10_000))
+		lost.backUp()
+		lost.begin("open", orders)
+		late := lost.produce(orders, 5)
+		lost.commit("billing", orders, lost.ends(orders))
+		position := lost.committed("billing", orders)
+		lost.backUp()
+		lost.destroy()
+		putBack := store.remove(late[0])
 
-	restored := prepare(t, harness.Options{Nodes: 3, Struck: true}, store.settings())
-	restored.startNodes()
-	command := testtool.Start(t, "restore", restored.command("cluster restore --take-over"))
-	eventually(t, func() error { return match(command.Tail(20), "orders-0", "missing|not exist|not found") })
-	t.Log(command.Tail(20))
-	command.Kill()
-	waiting, producer := newRecords(orders, 1, 100), restored.client()
-	var result kgo.FirstErrPromise
-	for _, r := range waiting {
-		producer.Produce(t.Context(), r, result.Promise())
-	}
-	restored.restart(nil)
-	restored.awaitStatus("a restore in progress", func(s api.Status) bool { return s.RestoringPartitions > 0 })
-	putBack()
-	restored.takeOver()
-	must(t, producer.Flush(limited(t)))
-	must(t, result.Err())
-	restored.requireRecords(orders, early, late, waiting)
-	restored.requireCommitted("billing", orders, position)
+		restored := prepare(t, harness.Options{Nodes: 3, Struck: true}, store.settings())
+		restored.startNodes()
+		restored.startUntil("cluster restore --take-over", "orders-0", "missing|not exist|not found").Interrupt()
+		waiting, producer := newRecords(orders, 1, 100), restored.client()
+		var result kgo.FirstErrPromise
+		for _, r := range waiting {
+			producer.Produce(t.Context(), r, result.Promise())
+		}
+		restored.restart(nil)
+		restored.awaitStatus("a restore in progress", func(s api.Status) bool { return s.RestoringPartitions > 0 })
+		putBack()
+		restored.takeOver()
+		must(t, producer.Flush(limited(t)))
+		must(t, result.Err())
+		restored.requireRecords(orders, early, late, waiting)
+		restored.requireCommitted("billing", orders, position)
 
-	restored.takeOver() // repeating a finished restore changes nothing
-	leader := harness.AwaitInSync(t, restored.Brokers(), orders)[orders].Partitions[0].Leader
-	restored.Node(int(leader)).Kill()
-	restored.requireRecords(orders, early, late, waiting)
-	restored.backUp()
-	restored.destroy()
-	drill(t, store.settings()).requireRecords(orders, early, late, waiting)
+		restored.takeOver() // repeating a finished restore changes nothing
+		leader := harness.AwaitInSync(t, restored.Brokers(), orders)[orders].Partitions[0].Leader
+		restored.Node(int(leader)).Kill()
+		restored.requireRecords(orders, early, late, waiting)
+		restored.backUp()
+		restored.destroy()
+		drill(t, store.settings()).requireRecords(orders, early, late, waiting)
+	})
 }
 
 // While a partition is offline, points are partial and a restore prefers the last complete one.
 func TestOfflinePartitionMakesPointsPartial(t *testing.T) {
-	t.Parallel()
-	store := newDirectory(t).settings()
-	live := start(t, 3, store)
-	live.createTopic(orders)
-	harness.CreateTopic(t, live.Brokers(), "single", partitions, 1, nil)
-	single, before := live.produce("single", 3), live.produce(orders, 3)
-	live.backUp()
-	live.Node(int(harness.Leaders(t, live.Brokers(), "single")[0])).Kill()
-	live.awaitStatus("partial partitions", func(s api.Status) bool { return s.PartialPartitions > 0 })
-	after := live.produce(orders, 3)
-	var partial api.Point
-	eventually(t, func() error {
-		var resp api.Response
-		out, err := live.try("backup create -o json")
-		if json.Unmarshal([]byte(out), &resp) != nil || resp.Point == nil || !resp.Point.Partial {
-			return fmt.Errorf("no partial point: %s %v", out, err)
-		}
-		partial = *resp.Point
-		return nil
-	})
-	live.destroy()
+	harness.Run(t, func(t *testing.T) {
+		store := newDirectory(t).settings()
+		live := start(t, 3, store)
+		live.createTopic(orders)
+		harness.CreateTopic(t, live.Brokers(), "single", partitions, 1, nil)
+		single, before := live.produce("single", 3), live.produce(orders, 3)
+		live.backUp()
+		live.Node(int(harness.Leaders(t, live.Brokers(), "single")[0])).Kill()
+		live.awaitStatus("partial partitions", func(s api.Status) bool { return s.PartialPartitions > 0 })
+		after := live.produce(orders, 3)
+		var partial api.Point
+		eventually(t, func() error {
+			var resp api.Response
+			out, err := live.try("backup create -o json")
+			if json.Unmarshal([]byte(out), &resp) != nil || resp.Point == nil || !resp.Point.Partial {
+				return fmt.Errorf("no partial point: %s %v", out, err)
+			}
+			partial = *resp.Point
+			return nil
+		})
+		live.destroy()
 
-	c := start(t, 1, store)
-	fixture.WantContains(t, strings.Join(c.call("cluster restore --drill").Warnings, "\n"), "partial")
-	c.requireRecords(orders, before)
-	c = start(t, 1, store)
-	c.run("cluster restore --drill --at " + partial.Name)
-	c.requireRecords(orders, before, after)
-	c.requireRecords("single", single)
+		c := start(t, 1, store)
+		fixture.WantContains(t, strings.Join(c.call("cluster restore --drill").Warnings, "\n"), "partial")
+		c.requireRecords(orders, before)
+		c = start(t, 1, store)
+		c.run("cluster restore --drill --at " + partial.Name)
+		c.requireRecords(orders, before, after)
+		c.requireRecords("single", single)
+	})
 }
 
 // An unclean election replaces records that are already backed up. Later points follow the new
 // log, and the earlier point still has the lost records.
 func TestBackupFollowsAnUncleanElection(t *testing.T) {
-	t.Parallel()
-	c := start(t, 3, newDirectory(t).settings())
-	harness.CreateTopic(t, c.Brokers(), orders, partitions, 2, map[string]*string{"min.insync.replicas": new("1"), "unclean.leader.election.enable": new("true")})
-	write := func(n int) []*kgo.Record {
-		return c.send(slices.DeleteFunc(newRecords(orders, n, 100), func(r *kgo.Record) bool { return r.Partition != 0 }))
-	}
-	common := write(3)
-	replicas := harness.AwaitInSync(t, c.Brokers(), orders)[orders].Partitions[0].Replicas
-	ahead, behind := c.Node(int(replicas[0])), c.Node(int(replicas[1]))
-	behind.Kill()
-	lost := write(3)
-	before := c.backUp()
-	ahead.Kill()
-	behind.Start()
-	replaced := write(6) // longer, so that the offsets alone do not show the divergence
-	c.startNodes()
-	c.backUp()
+	harness.Run(t, func(t *testing.T) {
+		c := start(t, 3, newDirectory(t).settings())
+		harness.CreateTopic(t, c.Brokers(), orders, partitions, 2, map[string]*string{"min.insync.replicas": new("1"), "unclean.leader.election.enable": new("true")})
+		write := func(n int) []*kgo.Record {
+			return c.send(slices.DeleteFunc(newRecords(orders, n, 100), func(r *kgo.Record) bool { return r.Partition != 0 }))
+		}
+		common := write(3)
+		replicas := harness.AwaitInSync(t, c.Brokers(), orders)[orders].Partitions[0].Replicas
+		ahead, behind := c.Node(int(replicas[0])), c.Node(int(replicas[1]))
+		behind.Kill()
+		lost := write(3)
+		before := c.backUp()
+		ahead.Kill()
+		behind.Start()
+		replaced := write(6) // longer, so that the offsets alone do not show the divergence
+		c.startNodes()
+		c.backUp()
 
-	fixture.WantContains(t, strings.Join(c.call("topic restore orders --as after").Warnings, "\n"), "lost records")
-	report, _ := c.try("cluster doctor") // it fails if it has findings
-	remedy := regexp.MustCompile("`barnabas (topic restore [^`]+)`").FindStringSubmatch(report)
-	if remedy == nil {
-		t.Fatalf("the doctor does not offer the lost records: %s", report)
-	}
-	c.run(remedy[1])
-	c.requireRecords("orders-lost", common, lost)
-	c.backUp()
-	if report, _ := c.try("cluster doctor"); strings.Contains(report, "topic restore") {
-		t.Errorf("the finding outlasts its remedy: %s", report)
-	}
-	c.requireRecords("after", common, replaced)
-	c.run("topic restore orders --as before --at " + before.Name)
-	c.requireRecords("before", common, lost)
+		fixture.WantContains(t, strings.Join(c.call("topic restore orders --as after").Warnings, "\n"), "lost records")
+		report, _ := c.try("cluster doctor") // it fails if it has findings
+		remedy := regexp.MustCompile("`barnabas (topic restore [^`]+)`").FindStringSubmatch(report)
+		if remedy == nil {
+			t.Fatalf("the doctor does not offer the lost records: %s", report)
+		}
+		c.run(remedy[1])
+		c.requireRecords("orders-lost", common, lost)
+		c.backUp()
+		if report, _ := c.try("cluster doctor"); strings.Contains(report, "topic restore") {
+			t.Errorf("the finding outlasts its remedy: %s", report)
+		}
+		c.requireRecords("after", common, replaced)
+		c.run("topic restore orders --as before --at " + before.Name)
+		c.requireRecords("before", common, lost)
+	})
 }
 
 func TestShutdownWritesAFinalPoint(t *testing.T) {

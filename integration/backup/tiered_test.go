@@ -53,37 +53,38 @@ func (c *cluster) awaitCollection(store directory) {
 // A restored tiered topic reads the lost cluster's objects, which must outlive that cluster's
 // points. So must the objects that a copy shares with a deleted topic.
 func TestRestoredTieredTopicKeepsItsObjects(t *testing.T) {
-	t.Parallel()
-	store := newDirectory(t)
-	lost := start(t, 1, store.settings())
-	lost.createTopic(orders, tiered...)
-	lost.begin("aborted", orders)(kgo.TryAbort)
-	remote := lost.fillTiered(orders)
-	lost.begin("open", orders)
-	tail := lost.produce(orders, 2)
-	lost.backUp()
-	lost.destroy()
+	harness.Run(t, func(t *testing.T) {
+		store := newDirectory(t)
+		lost := start(t, 1, store.settings())
+		lost.createTopic(orders, tiered...)
+		lost.begin("aborted", orders)(kgo.TryAbort)
+		remote := lost.fillTiered(orders)
+		lost.begin("open", orders)
+		tail := lost.produce(orders, 2)
+		lost.backUp()
+		lost.destroy()
 
-	c := start(t, 1, store.settings(), shortWindow)
-	c.takeOver()
-	if len(c.replica(orders, 0).holding(remote[0])) > 0 {
-		t.Error("the restore downloaded more than the tail")
-	}
-	c.requireRecords(orders, remote, tail)
-	c.run("cluster retention --resume --force")
-	added := c.fillTiered(orders)
-	c.backUp()
-	c.run("topic restore orders --as copy")
-	c.run("topic delete orders")
-	c.backUp()
-	c.awaitCollection(store)
-	c.restart(nil) // empties the cache
-	c.requireRecords("copy", remote, tail, added)
+		c := start(t, 1, store.settings(), shortWindow)
+		c.takeOver()
+		if len(c.replica(orders, 0).holding(remote[0])) > 0 {
+			t.Error("the restore downloaded more than the tail")
+		}
+		c.requireRecords(orders, remote, tail)
+		c.run("cluster retention --resume --force")
+		added := c.fillTiered(orders)
+		c.backUp()
+		c.run("topic restore orders --as copy")
+		c.run("topic delete orders")
+		c.backUp()
+		c.awaitCollection(store)
+		c.restart(nil) // empties the cache
+		c.requireRecords("copy", remote, tail, added)
 
-	c.run("topic delete copy")
-	for _, r := range []*kgo.Record{remote[0], tail[0], added[0]} {
-		store.awaitGone(r)
-	}
+		c.run("topic delete copy")
+		for _, r := range []*kgo.Record{remote[0], tail[0], added[0]} {
+			store.awaitGone(r)
+		}
+	})
 }
 
 // Metadata recovered from an old file has outdated tier rows. Records that were evicted since exist

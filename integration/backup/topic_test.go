@@ -58,44 +58,46 @@ func TestTopicRestore(t *testing.T) {
 
 // Records that retention deleted can be restored, and are not deleted again at once.
 func TestRestoredTopicOutlivesItsRetention(t *testing.T) {
-	t.Parallel()
-	c := start(t, 1, newDirectory(t).settings())
-	produceExpired := func(topic string) []*kgo.Record {
-		c.createTopic(topic, "retention.ms=1000")
-		return c.produce(topic, 5)
-	}
-	awaitExpiry := func(topic string) {
-		eventually(t, func() error {
-			if starts := c.starts(topic); starts != (offsets{5, 5, 5}) {
-				return fmt.Errorf("%s starts at %v", topic, starts)
-			}
-			return nil
-		})
-	}
-	c.run("config set broker all barnabas.retention.paused=true")
-	expired := produceExpired(orders)
-	point := c.backUp()
-	c.run("cluster retention --resume --force")
-	awaitExpiry(orders)
+	harness.Run(t, func(t *testing.T) {
+		c := start(t, 1, newDirectory(t).settings())
+		produceExpired := func(topic string) []*kgo.Record {
+			c.createTopic(topic, "retention.ms=1000")
+			return c.produce(topic, 5)
+		}
+		awaitExpiry := func(topic string) {
+			eventually(t, func() error {
+				if starts := c.starts(topic); starts != (offsets{5, 5, 5}) {
+					return fmt.Errorf("%s starts at %v", topic, starts)
+				}
+				return nil
+			})
+		}
+		c.run("config set broker all barnabas.retention.paused=true")
+		expired := produceExpired(orders)
+		point := c.backUp()
+		c.run("cluster retention --resume --force")
+		awaitExpiry(orders)
 
-	c.run("topic restore orders --as recovered --at " + point.Name)
-	produceExpired("witness")
-	awaitExpiry("witness")
-	c.requireRecords("recovered", expired)
+		c.run("topic restore orders --as recovered --at " + point.Name)
+		produceExpired("witness")
+		awaitExpiry("witness")
+		c.requireRecords("recovered", expired)
+	})
 }
 
 // A producer starts at sequence 0 in a topic that is new to it. Its batches must not be taken for
 // duplicates of those that it wrote to the original topic.
 func TestRunningProducerWritesToARestoredCopy(t *testing.T) {
-	t.Parallel()
-	c := start(t, 1, newDirectory(t).settings())
-	c.createTopic(orders)
-	producer, original := c.client(kgo.StopProducerOnDataLossDetected()), newRecords(orders, 1, 100)
-	must(t, producer.ProduceSync(limited(t), original...).FirstErr())
-	c.backUp()
-	c.run("topic restore orders --as copy")
-	c.restart(nil) // rebuilds the producer state from the log
-	added := newRecords("copy", 1, 100)
-	must(t, producer.ProduceSync(limited(t), added...).FirstErr())
-	c.requireRecords("copy", original, added)
+	harness.Run(t, func(t *testing.T) {
+		c := start(t, 1, newDirectory(t).settings())
+		c.createTopic(orders)
+		producer, original := c.client(kgo.StopProducerOnDataLossDetected()), newRecords(orders, 1, 100)
+		must(t, producer.ProduceSync(limited(t), original...).FirstErr())
+		c.backUp()
+		c.run("topic restore orders --as copy")
+		c.restart(nil) // rebuilds the producer state from the log
+		added := newRecords("copy", 1, 100)
+		must(t, producer.ProduceSync(limited(t), added...).FirstErr())
+		c.requireRecords("copy", original, added)
+	})
 }

@@ -14,12 +14,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// pace is the pause between the requests of each workload client.
-const pace = 25 * time.Millisecond
-
 // workload runs producers, transactions and groups against a cluster, and records their history.
 type workload struct {
 	c       *cluster
+	pace    time.Duration // the pause between the requests of each client
 	ctx     context.Context
 	cancel  context.CancelFunc
 	clients sync.WaitGroup
@@ -29,12 +27,12 @@ type workload struct {
 }
 
 // startWorkload creates the topics and starts the clients. The settings apply to payments.
-func startWorkload(c *cluster, settings ...string) *workload {
+func startWorkload(c *cluster, pace time.Duration, settings ...string) *workload {
 	c.createTopic(orders)
 	c.createTopic(copies)
 	c.createTopic(payments, settings...)
 	c.createTopic(balances, "cleanup.policy=compact", "segment.bytes=4096", "min.cleanable.dirty.ratio=0.01", "delete.retention.ms=1000")
-	w := &workload{c: c, history: history{received: map[string]offsets{}}}
+	w := &workload{c: c, pace: pace, history: history{received: map[string]offsets{}}}
 	w.ctx, w.cancel = context.WithCancel(c.t.Context())
 	c.t.Cleanup(w.clients.Wait)
 
@@ -47,7 +45,7 @@ func startWorkload(c *cluster, settings ...string) *workload {
 	}
 	w.repeat(w.consume, append(memberOptions(modernGroup), kgo.InstanceID("reader"))...)
 	w.clients.Go(func() {
-		for clock.Sleep(w.ctx, pace) {
+		for clock.Sleep(w.ctx, w.pace) {
 			w.copyOrders()
 		}
 	})
@@ -70,7 +68,7 @@ func (w *workload) stop() history {
 // restarted application would.
 func (w *workload) repeat(step func(*kgo.Client) error, opts ...kgo.Opt) {
 	w.clients.Go(func() {
-		for clock.Sleep(w.ctx, pace) {
+		for clock.Sleep(w.ctx, w.pace) {
 			client, err := kgo.NewClient(w.c.clientOptions(append(opts, kgo.WithContext(w.ctx))...)...)
 			if err != nil {
 				w.c.t.Error(err)
@@ -86,7 +84,7 @@ func (w *workload) untilError(client *kgo.Client, step func() error) {
 	closeClient := sync.OnceFunc(client.Close)
 	defer closeClient()
 	defer context.AfterFunc(w.ctx, closeClient)() // only Close fails idempotent records in flight
-	for clock.Sleep(w.ctx, pace) {
+	for clock.Sleep(w.ctx, w.pace) {
 		if err := step(); err != nil && w.ctx.Err() == nil {
 			w.c.t.Logf("restarting a client: %v", err)
 			return
@@ -176,7 +174,7 @@ func (w *workload) copyOrders() {
 }
 
 func (w *workload) observeCommits() {
-	for clock.Sleep(w.ctx, 4*pace) {
+	for clock.Sleep(w.ctx, 4*w.pace) {
 		for _, group := range []string{oldGroup, modernGroup, copierGroup} {
 			if at, err := w.c.fetchOffsets(w.ctx, group, orders); err == nil {
 				w.mu.Lock()

@@ -21,6 +21,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/verify"
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
@@ -133,15 +134,11 @@ func TestStrayReplicasAndExitsAreDetected(t *testing.T) {
 }
 
 // withoutEvents starts a ZooKeeper proxy that drops the watch events of one znode.
-func withoutEvents(t *testing.T, server, path string) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { l.Close() })
+func withoutEvents(n *harness.Node, path string) string {
+	l := n.Listen()
 	carry := func(client net.Conn) {
 		defer client.Close()
-		port, err := net.Dial("tcp", server)
+		port, err := harness.DialTimeout("tcp", n.ZooKeeper, time.Minute)
 		if err != nil {
 			return
 		}
@@ -163,59 +160,58 @@ func withoutEvents(t *testing.T, server, path string) string {
 
 // Another client simulates a faulty broker by tampering with the workload's znodes and topics.
 func TestFaultsOfSessionsAndTablesAreFound(t *testing.T) {
-	const root = "/verify-1"
-	c := harness.Start(t, harness.Options{})
-	load, err := verify.Start(t.Context(), t.Context(), verify.Options{Seed: 1, Brokers: c.Brokers(), ZooKeeper: withoutEvents(t, c.ZooKeeper(), root), Patience: 15 * time.Second})
-	if err != nil {
-		t.Fatal(err)
-	}
-	tamperer, _, err := zk.Connect([]string{c.ZooKeeper()}, time.Minute, zk.WithLogInfo(false))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer tamperer.Close()
-	admin, deleted := kadm.NewClient(harness.Client(t, c.Brokers())), 0
-	testtool.Eventually(t, harness.StartLimit, func() error {
-		names, _, _ := tamperer.Children(root)
-		for _, name := range names {
-			if strings.HasPrefix(name, "ephemeral-") && tamperer.Delete(root+"/"+name, 0) == nil {
-				deleted++
+	harness.Run(t, func(t *testing.T) {
+		const root = "/verify-1"
+		c := harness.Start(t, harness.Options{})
+		load, err := verify.Start(t.Context(), t.Context(), verify.Options{Seed: 1, Brokers: c.Brokers(), ZooKeeper: withoutEvents(c.Node(1), root), Patience: 15 * time.Second,
+			Rate: 50, Client: harness.ClientOptions(c.Brokers()), Dial: harness.Dial})
+		if err != nil {
+			t.Fatal(err)
+		}
+		tamperer := fixture.DialZK(t, c.ZooKeeper())
+		admin, deleted := kadm.NewClient(harness.Client(t, c.Brokers())), 0
+		testtool.Eventually(t, harness.StartLimit, func() error {
+			names, _, _ := tamperer.Children(root)
+			for _, name := range names {
+				if strings.HasPrefix(name, "ephemeral-") && tamperer.Delete(root+"/"+name, 0) == nil {
+					deleted++
+				}
+			}
+			if deleted < 10 || load.Numbers().Faults <= deleted {
+				return errors.New("the clients have not met all faults yet")
+			}
+			return nil
+		})
+		_, err = tamperer.Create(root+"/ephemeral-of-nobody", nil, 0, zk.WorldACL(zk.PermAll))
+		_, err2 := admin.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Name: "cleanup.policy", Value: new("delete")}}, "verify-1-table")
+		if err := errors.Join(err, err2); err != nil {
+			t.Fatal(err)
+		}
+		testtool.Eventually(t, harness.StartLimit, func() error {
+			ends, _ := admin.ListEndOffsets(t.Context(), "verify-1-table")
+			if ends["verify-1-table"][0].Offset < 20 {
+				return errors.New("too few records to lose")
+			}
+			done, err := admin.DeleteRecords(t.Context(), ends.Offsets())
+			return errors.Join(err, done.Error())
+		})
+		testtool.Eventually(t, harness.StartLimit, func() error { // the first two are kept, and the third is deleted
+			if there, err := admin.ListTopics(t.Context()); err != nil || !there.Has("verify-1-topic-4") {
+				return fmt.Errorf("too few topics were made: %v", err)
+			}
+			return nil
+		})
+		_, err = admin.DeleteTopic(t.Context(), "verify-1-topic-0")
+		_, err2 = admin.CreateTopic(t.Context(), 1, 1, nil, "verify-1-topic-2")
+		_, err3 := admin.CreatePartitions(t.Context(), 1, "verify-1-topic-1")
+		if err := errors.Join(err, err2, err3); err != nil {
+			t.Fatal(err)
+		}
+		v, err := load.Finish(t.Context())
+		for _, rule := range []string{"change before its event", "ephemeral lost", "ephemeral stays", "lost", "topic lost", "topic came back", "wrong partitions"} {
+			if !slices.ContainsFunc(v.Faults, func(f check.Fault) bool { return f.Rule == rule }) {
+				t.Errorf("%q is not found: %v\n%v", rule, err, v)
 			}
 		}
-		if deleted < 10 || load.Numbers().Faults <= deleted {
-			return errors.New("the clients have not met all faults yet")
-		}
-		return nil
 	})
-	_, err = tamperer.Create(root+"/ephemeral-of-nobody", nil, 0, zk.WorldACL(zk.PermAll))
-	_, err2 := admin.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Name: "cleanup.policy", Value: new("delete")}}, "verify-1-table")
-	if err := errors.Join(err, err2); err != nil {
-		t.Fatal(err)
-	}
-	testtool.Eventually(t, harness.StartLimit, func() error {
-		ends, _ := admin.ListEndOffsets(t.Context(), "verify-1-table")
-		if ends["verify-1-table"][0].Offset < 20 {
-			return errors.New("too few records to lose")
-		}
-		done, err := admin.DeleteRecords(t.Context(), ends.Offsets())
-		return errors.Join(err, done.Error())
-	})
-	testtool.Eventually(t, harness.StartLimit, func() error { // the first two are kept, and the third is deleted
-		if there, err := admin.ListTopics(t.Context()); err != nil || !there.Has("verify-1-topic-4") {
-			return fmt.Errorf("too few topics were made: %v", err)
-		}
-		return nil
-	})
-	_, err = admin.DeleteTopic(t.Context(), "verify-1-topic-0")
-	_, err2 = admin.CreateTopic(t.Context(), 1, 1, nil, "verify-1-topic-2")
-	_, err3 := admin.CreatePartitions(t.Context(), 1, "verify-1-topic-1")
-	if err := errors.Join(err, err2, err3); err != nil {
-		t.Fatal(err)
-	}
-	v, err := load.Finish(t.Context())
-	for _, rule := range []string{"change before its event", "ephemeral lost", "ephemeral stays", "lost", "topic lost", "topic came back", "wrong partitions"} {
-		if !slices.ContainsFunc(v.Faults, func(f check.Fault) bool { return f.Rule == rule }) {
-			t.Errorf("%q is not found: %v\n%v", rule, err, v)
-		}
-	}
 }

@@ -22,10 +22,16 @@ type passwordSource struct {
 	produced    int
 }
 
-func startPasswordSource(t *testing.T, password string) *passwordSource {
+// newPasswordSource starts the cluster without the topic and the listener.
+func newPasswordSource(t *testing.T) *passwordSource {
 	s := &passwordSource{site: start(t, harness.Options{}), dir: t.TempDir()}
 	host, _, _ := strings.Cut(s.addr, ":")
 	s.secure = fmt.Sprint(host, ":", testtool.FreePort(t))
+	return s
+}
+
+func startPasswordSource(t *testing.T, password string) *passwordSource {
+	s := newPasswordSource(t)
 	s.setPassword(password)
 	s.run("topic create orders")
 	return s

@@ -21,7 +21,7 @@ import (
 
 func TestFailoverFromKafkaSkipsNothing(t *testing.T) {
 	from, to := connect(t, reference.Kafka44(t).Addr), start(t, harness.Options{})
-	lagBehindPipelines(from, to)()
+	lagBehindPipelines(from, to, 0)()
 	if out := to.run("mirror failover m"); !strings.Contains(out, "groups may repeat input") {
 		t.Error("the report does not mention repeats")
 	}

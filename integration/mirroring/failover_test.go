@@ -8,11 +8,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
@@ -21,17 +23,17 @@ const outputs = 3 // partitions of the topic out
 var pipelines = []string{"app-a", "app-b", "app-c"}
 
 // startPipelines runs groups that write each input to every output partition, one transaction per input.
-// Partition 0 gets large records, so that it lags behind a rate limit.
-func (s *site) startPipelines() (stop func()) {
+// Partition 0 gets large records, so that it lags behind a rate limit. Each group pauses between transactions.
+func (s *site) startPipelines(pause time.Duration) (stop func()) {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	var wg sync.WaitGroup
 	for _, name := range pipelines {
-		session, err := kgo.NewGroupTransactSession(kgo.SeedBrokers(strings.Split(s.addr, ",")...), kgo.WithContext(ctx), kgo.TransactionalID(name),
-			kgo.ConsumerGroup(name), kgo.ConsumeTopics("in"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		session, err := kgo.NewGroupTransactSession(append(harness.ClientOptions(strings.Split(s.addr, ",")), kgo.WithContext(ctx), kgo.TransactionalID(name),
+			kgo.ConsumerGroup(name), kgo.ConsumeTopics("in"), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
 		must(s.t, err)
 		wg.Go(func() {
 			defer session.Close()
-			for ctx.Err() == nil {
+			for clock.Sleep(ctx, pause) {
 				for _, in := range session.PollRecords(ctx, 1).Records() {
 					if err := transform(ctx, session, fmt.Append(nil, name, in.Offset)); err != nil {
 						s.t.Logf("%s stopped: %v", name, err)
@@ -90,13 +92,13 @@ func (s *site) readAll(topic string, partitions int32) (all []*kgo.Record) {
 }
 
 // lagBehindPipelines starts a mirror, and throttles it once it has copied some transactions.
-func lagBehindPipelines(from, to *site) (stop func()) {
+func lagBehindPipelines(from, to *site, pause time.Duration) (stop func()) {
 	from.run("topic create in --partitions 1")
 	from.run(fmt.Sprint("topic create out --partitions ", outputs))
 	from.produce("in", "a", 5000)
 	to.run("mirror create m --from " + from.addr)
 	to.awaitEnd("m", "in", 0, 5000)
-	stop = from.startPipelines()
+	stop = from.startPipelines(pause)
 	progress := func(n int64) {
 		want := from.committed(pipelines[0], "in") + n
 		testtool.Eventually(to.t, waitTimeout, func() error {
@@ -152,43 +154,45 @@ func checkOutputs(s *site) (extra map[string]int) {
 }
 
 func TestFailoverIsConsistent(t *testing.T) {
-	t.Parallel()
-	from, to := start(t, harness.Options{Nodes: 3, Properties: map[string]string{"group.initial.rebalance.delay.ms": "0"}}), start(t, harness.Options{})
-	stop := lagBehindPipelines(from, to)
-	for _, n := range from.Nodes {
-		n.Kill()
-	}
-	stop()
-	to.Nodes[0].Kill() // only the stored checkpoint remains
-	to.Nodes[0].Start()
-	to.AwaitServing()
-	to.run("mirror failover m --dry-run")
-	if out := to.run("mirror failover m"); !strings.Contains(out, "exactly once") {
-		t.Error("the report lacks the checkpoint")
-	}
-	if extra := checkOutputs(to); len(extra) > 0 {
-		t.Errorf("outputs of inputs that will be processed again: %v", extra)
-	}
+	harness.Run(t, func(t *testing.T) {
+		from, to := start(t, harness.Options{Nodes: 3, Properties: map[string]string{"group.initial.rebalance.delay.ms": "0"}}), start(t, harness.Options{})
+		stop := lagBehindPipelines(from, to, 200*time.Millisecond)
+		for _, n := range from.Nodes {
+			n.Kill()
+		}
+		stop()
+		to.Nodes[0].Kill() // only the stored checkpoint remains
+		to.Nodes[0].Start()
+		to.AwaitServing()
+		to.run("mirror failover m --dry-run")
+		if out := to.run("mirror failover m"); !strings.Contains(out, "exactly once") {
+			t.Error("the report lacks the checkpoint")
+		}
+		if extra := checkOutputs(to); len(extra) > 0 {
+			t.Errorf("outputs of inputs that will be processed again: %v", extra)
+		}
+	})
 }
 
 func TestFailoverDuringTheFirstCopy(t *testing.T) {
-	t.Parallel()
-	from, to := start(t, harness.Options{}), start(t, harness.Options{})
-	from.run("topic create small large --partitions 1")
-	cl := from.newClient(kgo.TransactionalID("t"), kgo.ProducerBatchCompression(kgo.NoCompression()))
-	for range 50 {
-		must(t, cl.BeginTransaction())
-		must(t, cl.ProduceSync(from.ctx(), &kgo.Record{Topic: "large", Value: make([]byte, 100_000)}).FirstErr())
-		must(t, cl.EndTransaction(from.ctx(), kgo.TryCommit))
-	}
-	to.run("mirror create m --rate-limit 50KiB --from " + from.addr)
-	to.await("mirror describe m", `large +0 +mirroring +[1-9]`)
-	to.fails("mirror failover m", "no consistent state")
-	to.run("mirror failover m --topics small")
-	if out := to.run("mirror failover m --as-is"); !strings.Contains(out, "partly visible") {
-		t.Error("no warning")
-	}
-	to.produce("large", "a", 1)
+	harness.Run(t, func(t *testing.T) {
+		from, to := start(t, harness.Options{}), start(t, harness.Options{})
+		from.run("topic create small large --partitions 1")
+		cl := from.newClient(kgo.TransactionalID("t"), kgo.ProducerBatchCompression(kgo.NoCompression()))
+		for range 50 {
+			must(t, cl.BeginTransaction())
+			must(t, cl.ProduceSync(from.ctx(), &kgo.Record{Topic: "large", Value: make([]byte, 100_000)}).FirstErr())
+			must(t, cl.EndTransaction(from.ctx(), kgo.TryCommit))
+		}
+		to.run("mirror create m --rate-limit 50KiB --from " + from.addr)
+		to.await("mirror describe m", `large +0 +mirroring +[1-9]`)
+		to.fails("mirror failover m", "no consistent state")
+		to.run("mirror failover m --topics small")
+		if out := to.run("mirror failover m --as-is"); !strings.Contains(out, "partly visible") {
+			t.Error("no warning")
+		}
+		to.produce("large", "a", 1)
+	})
 }
 
 func TestCopyingResumesWithoutAnOperator(t *testing.T) {
@@ -226,20 +230,21 @@ func TestCopyingResumesWithoutAnOperator(t *testing.T) {
 }
 
 func TestPromoteNamesHiddenGroups(t *testing.T) {
-	t.Parallel()
-	from, to := start(t, harness.Options{Properties: map[string]string{"allow.everyone.if.no.acl.found": "true",
-		"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}}), start(t, harness.Options{})
-	from.run("topic create orders --partitions 1")
-	from.produce("orders", "a", 5)
-	from.commit("billing", "orders", 2)
-	to.run("mirror create m --from " + from.addr)
-	to.awaitOffset("billing", "orders", 2)
-	for _, b := range []*kadm.ACLBuilder{kadm.NewACLs().Groups("billing"), kadm.NewACLs().Clusters()} {
-		_, err := from.admin.CreateACLs(from.ctx(), b.Allow("User:other").AllowHosts("*").ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpDescribe))
-		must(t, err)
-	}
-	const promote = "mirror promote m --quiet-period 10ms --dry-run"
-	to.await(promote, `(?s)group billing: not visible.*groups matching \.\*: the source hides`)
-	to.run("mirror alter m --groups billing,absent")
-	to.fails(promote, "not ready: group billing: cannot read offsets")
+	harness.Run(t, func(t *testing.T) {
+		from, to := start(t, harness.Options{Properties: map[string]string{"allow.everyone.if.no.acl.found": "true",
+			"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}}), start(t, harness.Options{})
+		from.run("topic create orders --partitions 1")
+		from.produce("orders", "a", 5)
+		from.commit("billing", "orders", 2)
+		to.run("mirror create m --from " + from.addr)
+		to.awaitOffset("billing", "orders", 2)
+		for _, b := range []*kadm.ACLBuilder{kadm.NewACLs().Groups("billing"), kadm.NewACLs().Clusters()} {
+			_, err := from.admin.CreateACLs(from.ctx(), b.Allow("User:other").AllowHosts("*").ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpDescribe))
+			must(t, err)
+		}
+		const promote = "mirror promote m --quiet-period 10ms --dry-run"
+		to.await(promote, `(?s)group billing: not visible.*groups matching \.\*: the source hides`)
+		to.run("mirror alter m --groups billing,absent")
+		to.fails(promote, "not ready: group billing: cannot read offsets")
+	})
 }

@@ -14,33 +14,34 @@ import (
 
 // A group's type is not mirrored. Each type must be able to take over mirrored offsets, and to receive them again once it has run.
 func TestEveryGroupTypeResumes(t *testing.T) {
-	t.Parallel()
-	noDelay := map[string]string{"group.initial.rebalance.delay.ms": "0"}
-	east, west := start(t, harness.Options{Nodes: 3, Properties: noDelay}), start(t, harness.Options{Properties: noDelay})
-	east.run("topic create orders --partitions 1")
-	east.produce("orders", "a", 10)
-	advanceAll := func(s *site, from int64) {
-		s.advance("classic", from)
-		s.advance("consumer", from, kgo.ServerSideBalancer())
-		s.advanceStreams("streams", from)
-	}
-	advanceAll(east, 0)
+	harness.Run(t, func(t *testing.T) {
+		noDelay := map[string]string{"group.initial.rebalance.delay.ms": "0"}
+		east, west := start(t, harness.Options{Nodes: 3, Properties: noDelay}), start(t, harness.Options{Properties: noDelay})
+		east.run("topic create orders --partitions 1")
+		east.produce("orders", "a", 10)
+		advanceAll := func(s *site, from int64) {
+			s.advance("classic", from)
+			s.advance("consumer", from, kgo.ServerSideBalancer())
+			s.advanceStreams("streams", from)
+		}
+		advanceAll(east, 0)
 
-	const warning = "has one address"
-	if !strings.Contains(west.run("mirror create m --dry-run --from "+east.Nodes[0].Kafka), warning) {
-		t.Error("no warning about a single bootstrap address")
-	}
-	if strings.Contains(west.run("mirror create m --from "+east.addr), warning) {
-		t.Error("a warning despite several bootstrap addresses")
-	}
-	west.awaitEnd("m", "orders", 0, 10)
-	west.run("mirror promote m --quiet-period 10ms")
-	advanceAll(west, 1)
+		const warning = "has one address"
+		if !strings.Contains(west.run("mirror create m --dry-run --from "+east.Nodes[0].Kafka), warning) {
+			t.Error("no warning about a single bootstrap address")
+		}
+		if strings.Contains(west.run("mirror create m --from "+east.addr), warning) {
+			t.Error("a warning despite several bootstrap addresses")
+		}
+		west.awaitEnd("m", "orders", 0, 10)
+		west.run("mirror promote m --quiet-period 10ms")
+		advanceAll(west, 1)
 
-	east.run("mirror create back --failback --from " + west.addr)
-	east.awaitEnd("back", "orders", 0, 10)
-	east.run("mirror promote back --quiet-period 10ms")
-	advanceAll(east, 2)
+		east.run("mirror create back --failback --from " + west.addr)
+		east.awaitEnd("back", "orders", 0, 10)
+		east.run("mirror promote back --quiet-period 10ms")
+		advanceAll(east, 2)
+	})
 }
 
 // advance joins a group, expects it to resume at the given offset, commits one record and leaves.

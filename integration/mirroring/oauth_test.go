@@ -16,7 +16,6 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
-	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
 // oauthSource is a source whose SASL listener takes OAuth tokens.
@@ -53,23 +52,9 @@ func (s *oauthSource) config(tokenURL, options string) string {
 }
 
 func TestMirrorRenewsOAuthTokens(t *testing.T) {
-	t.Parallel()
-	from := &oauthSource{passwordSource: passwordSource{site: start(t, harness.Options{}), secure: fmt.Sprint("127.0.0.1:", testtool.FreePort(t)), dir: t.TempDir()}}
-	allowed := from.write("allowed", from.replaceToken())
-	from.run("topic create orders")
-	to := start(t, harness.Options{Properties: map[string]string{"config.providers": "dir", "config.providers.dir.param.allowed.paths": allowed,
-		"config.providers.dir.class": "org.apache.kafka.common.config.provider.DirectoryConfigProvider"}})
-	to.run("mirror create m --from " + from.secure + from.config("file://"+allowed, ""))
-	from.reaches(to)
-	token := from.replaceToken()
-	from.write("allowed", token)
-	from.reaches(to)
-
-	// A node does not read a file that its configuration does not allow.
-	to.run("mirror alter m" + from.config("file://"+from.write("other", token), ""))
-	from.write("other", from.replaceToken())
-	to.await("mirror describe m", `orders +0 +authentication`)
-
+	from := &oauthSource{}
+	// Nodes reach a token endpoint through the real network. Its listener would stop virtual time,
+	// so it is started outside.
 	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if _, secret, _ := r.BasicAuth(); secret != "right" {
 			http.Error(w, `{"error":"invalid_client"}`, http.StatusUnauthorized)
@@ -78,11 +63,29 @@ func TestMirrorRenewsOAuthTokens(t *testing.T) {
 		fmt.Fprintf(w, `{"access_token":%q,"expires_in":3600}`, from.token.Load())
 	}))
 	defer provider.Close()
-	to.fails("mirror alter m"+from.config(provider.URL, `clientId="mirror" clientSecret="wrong"`), "invalid_client")
-	config := from.config(provider.URL, `clientId="mirror" clientSecret="right"`)
-	to.run("mirror alter m" + config)
-	from.reaches(to)
-	from.replaceToken()
-	from.reaches(to)
-	to.run("mirror verify m" + config)
+	harness.Run(t, func(t *testing.T) {
+		from.passwordSource = *newPasswordSource(t)
+		allowed := from.write("allowed", from.replaceToken())
+		from.run("topic create orders")
+		to := start(t, harness.Options{Properties: map[string]string{"config.providers": "dir", "config.providers.dir.param.allowed.paths": allowed,
+			"config.providers.dir.class": "org.apache.kafka.common.config.provider.DirectoryConfigProvider"}})
+		to.run("mirror create m --from " + from.secure + from.config("file://"+allowed, ""))
+		from.reaches(to)
+		token := from.replaceToken()
+		from.write("allowed", token)
+		from.reaches(to)
+
+		// A node does not read a file that its configuration does not allow.
+		to.run("mirror alter m" + from.config("file://"+from.write("other", token), ""))
+		from.write("other", from.replaceToken())
+		to.await("mirror describe m", `orders +0 +authentication`)
+
+		to.fails("mirror alter m"+from.config(provider.URL, `clientId="mirror" clientSecret="wrong"`), "invalid_client")
+		config := from.config(provider.URL, `clientId="mirror" clientSecret="right"`)
+		to.run("mirror alter m" + config)
+		from.reaches(to)
+		from.replaceToken()
+		from.reaches(to)
+		to.run("mirror verify m" + config)
+	})
 }

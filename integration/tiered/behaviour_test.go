@@ -18,18 +18,20 @@ import (
 )
 
 func TestTieredTopicsBehaveAsInKafka(t *testing.T) {
-	checkBehaviour(t, start(t, 1, nil).Brokers(), false)
+	harness.Run(t, func(t *testing.T) { checkBehaviour(t, start(t, 1, nil).Brokers(), false) })
 }
 
 // checkBehaviour holds for barnabas and for Kafka 4.4.
 func checkBehaviour(t *testing.T, brokers []string, kafka bool) {
-	t.Run("settings", func(t *testing.T) { checkSettings(t, brokers) })
-	t.Run("before the first upload", func(t *testing.T) {
-		tp := createTopic(t, brokers, "young", 1, enabled)
-		must(t, tp.client.ProduceSync(t.Context(), &kgo.Record{Topic: tp.name}).FirstErr())
-		tp.wantOffsets(time.UnixMilli(0), "earliest=0 local=0 tiered=-1 pending=0 latest=1 byTime=0")
-	})
-	t.Run("life cycle", func(t *testing.T) { checkLifeCycle(t, brokers, kafka) })
+	checkSettings(t, brokers)
+	checkBeforeTheFirstUpload(t, brokers)
+	checkLifeCycle(t, brokers, kafka)
+}
+
+func checkBeforeTheFirstUpload(t *testing.T, brokers []string) {
+	tp := createTopic(t, brokers, "young", 1, enabled)
+	must(t, tp.client.ProduceSync(t.Context(), &kgo.Record{Topic: tp.name}).FirstErr())
+	tp.wantOffsets(time.UnixMilli(0), "earliest=0 local=0 tiered=-1 pending=0 latest=1 byTime=0")
 }
 
 func checkSettings(t *testing.T, brokers []string) {

@@ -1,6 +1,5 @@
-// Package tiered tests tiered topics as clients see them, on broker processes with a directory or
-// SeaweedFS as the store. With the compat tag, the expected behaviour is also checked against
-// Apache Kafka 4.4.
+// Package tiered tests tiered topics as clients see them, with a directory or SeaweedFS as the store.
+// With the compat tag, the expected behaviour is also checked against Apache Kafka 4.4.
 package tiered
 
 import (
