@@ -27,7 +27,7 @@ var (
 	// onProcesses matches the tests of CI that start broker processes. They run in real time, so they
 	// must not compete with clusters in virtual time, and the race detector would see only their clients.
 	onProcesses = regexp.MustCompile(exactly([]string{
-		"TestRealClients", "TestOldGroup", "TestMembersOfAllKinds", "TestShortChaos", "TestBackupAndRestore",
+		"TestRealClients", "TestOldGroup", "TestMembersOfAllKinds", "TestShortChaos",
 		"TestUpgradeFromReleaseAndRollback", `TestReleased\w+`,
 		"TestHiddenOutageIsFound", "TestStrayReplicasAndExitsAreDetected", "TestFaultsOfSessionsAndTablesAreFound",
 	}))
