@@ -22,8 +22,8 @@ var (
 	withRace = []string{"go", "run", "-exec=env CGO_ENABLED=1", "./tools/gotest", "-count=1", "-vet=off", "-race", "-exec=env CGO_ENABLED=0"}
 	// slowest starts first, so that no package runs alone at the end.
 	slowest = []string{"broker", "zkcompat", "cli", "raftmeta", "partition", "partition/log", "integration/simulate", "integration/groups"}
-	// explorers only build and start the simulator and other programs, which the race detector would not see.
-	explorers = []string{"integration/simulate", "integration/plants"}
+	// explorers run on one goroutine or start other programs, so the race detector would see nothing.
+	explorers = []string{"integration/simulate", "integration/model", "integration/plants"}
 	// onProcesses matches the tests of CI that start broker processes. They run in real time, so they
 	// must not compete with clusters in virtual time, and the race detector would see only their clients.
 	onProcesses = regexp.MustCompile(exactly([]string{
