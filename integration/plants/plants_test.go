@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -49,12 +50,36 @@ func TestSimulatorFindsPlantedFaults(t *testing.T) {
 	}
 }
 
+// The model must detect every bug but those in retention and compaction, which it does not have.
+func TestModelFindsPlantedFaults(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it builds the model and runs many histories")
+	}
+	absent := []string{"swap-unsynced", "swap-order", "compacted-above", "deleted-above", "start-unsynced"}
+	model := build(t, "build", "./integration/model")
+	for _, p := range plants {
+		if slices.Contains(absent, p.name) {
+			continue
+		}
+		t.Run(p.name, func(t *testing.T) {
+			cmd := exec.Command(model, "-seed", "1", "-histories", "1000", "-whole")
+			cmd.Env = append(os.Environ(), "PLANT="+p.name)
+			if out, _ := cmd.CombinedOutput(); !strings.Contains(string(out), "breaks a rule") {
+				t.Errorf("not found:\n%s", out)
+			}
+		})
+	}
+}
+
 func TestUnitTestsFindEveryPlantedFault(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it builds the tests of many packages")
 	}
 	built := map[string]string{}
 	for _, p := range plants {
+		if p.test == "" {
+			continue
+		}
 		if built[p.pkg] == "" {
 			built[p.pkg] = build(t, "test -c -vet=off", "./"+p.pkg)
 		}
