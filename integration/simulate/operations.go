@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -36,11 +37,12 @@ func (r *run) insist(what string, try func(ctx context.Context) error) (succeede
 	return false
 }
 
-// command repeats a subcommand until it succeeds and prints wanted. Each attempt uses another node.
+// command repeats a subcommand until it succeeds and its output matches wanted. Each attempt uses
+// another node.
 func (r *run) command(wanted string, args ...string) (succeeded bool) {
 	return r.insist("barnabas "+strings.Join(args, " "), func(ctx context.Context) error {
 		out, err := harness.CLI(ctx, "", slices.Concat(args, []string{"-b", r.anyNode().Kafka})...)
-		if err != nil || !strings.Contains(out, wanted) {
+		if err != nil || !regexp.MustCompile(wanted).MatchString(out) {
 			return fmt.Errorf("%v: %s", err, out)
 		}
 		return nil
@@ -156,7 +158,7 @@ func (r *run) remove(event) {
 	})
 	for _, f := range stopping {
 		r.stop(f, n)
-		r.command("unregistered", "cluster", "remove", n.Name, "--yes")
+		r.command("is unregistered|has no broker", "cluster", "remove", n.Name, "--yes") // the first call unregisters an offline broker
 		r.mu.Lock()
 		r.members = slices.DeleteFunc(r.members, func(id int) bool { return id == n.ID })
 		r.mu.Unlock()
