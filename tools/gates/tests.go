@@ -29,7 +29,7 @@ var (
 	onProcesses = regexp.MustCompile(exactly([]string{
 		"TestRealClients", "TestOldGroup", "TestMembersOfAllKinds", "TestShortChaos",
 		"TestUpgradeFromReleaseAndRollback", `TestReleased\w+`,
-		"TestStrayReplicasAndExitsAreDetected",
+		"TestStrayReplicasAndExitsAreDetected", "TestTooFewFilesForActivePartitionsAreReported",
 	}))
 )
 
