@@ -67,7 +67,12 @@ func (p *parser) zooKeeperAccess(c *Config) {
 		return
 	}
 	c.ZooKeeperRequireSASL = p.ints[required] == 1
-	if c.ZooKeeperSetACL = p.protectsZnodes(c); c.ZooKeeperSetACL || c.ZooKeeperRequireSASL {
+	c.ZooKeeperSetACL = p.protectsZnodes(c)
+	p.ints[setACL] = 0 // DescribeConfigs reports the effective value
+	if c.ZooKeeperSetACL {
+		p.ints[setACL] = 1
+	}
+	if c.ZooKeeperSetACL || c.ZooKeeperRequireSASL {
 		p.brokerIdentity(c)
 	}
 	certificates := c.ZooKeeperTLS != nil && c.ZooKeeperTLS.ClientAuth != "none"
@@ -80,22 +85,30 @@ func (p *parser) zooKeeperAccess(c *Config) {
 	}
 }
 
-// protectsZnodes returns the effective zookeeper.set.acl.
+// protectsZnodes returns the effective zookeeper.set.acl, and reports if turning it off would let
+// the ZooKeeper port bypass the authentication of the Kafka listeners.
 func (p *parser) protectsZnodes(c *Config) bool {
+	kafkaAllowsAnonymous := slices.ContainsFunc(c.Listeners, func(l Listener) bool {
+		requiresCertificate := l.TLS != nil && l.TLS.ClientAuth == "required"
+		return l.SASL == nil && !requiresCertificate
+	})
+	// Version 0.1.0 never protected znodes by default, and its tools must keep working after an upgrade.
+	protects := !kafkaAllowsAnonymous && !p.Upgraded
+	if p.has(setACL) {
+		protects = p.ints[setACL] == 1
+	}
+	authorizerDenies := c.Authorizer != nil && !c.Authorizer.Open
+	otherwiseGuarded := c.ZooKeeperRequireSASL || authorizerDenies
+	if protects || kafkaAllowsAnonymous || otherwiseGuarded {
+		return protects
+	}
 	const risk = "every Kafka listener requires authentication, but unauthenticated ZooKeeper clients can create SCRAM users and delete topics: set zookeeper.set.acl=true"
-	anonymous := slices.ContainsFunc(c.Listeners, func(l Listener) bool { return l.SASL == nil && (l.TLS == nil || l.TLS.ClientAuth != "required") })
-	on := p.ints[setACL] == 1 || !p.has(setACL) && !anonymous && !p.Upgraded
-	p.ints[setACL] = 0
-	switch {
-	case on:
-		p.ints[setACL] = 1
-	case anonymous || c.ZooKeeperRequireSASL || c.Authorizer != nil && !c.Authorizer.Open:
-	case p.has(setACL):
+	if p.has(setACL) { // the operator chose it
 		p.note(setACL, risk)
-	default:
+	} else {
 		p.refuse(setACL, risk)
 	}
-	return on
+	return false
 }
 
 // brokerIdentity reads the Client section of the JAAS file. Kafka grants its znodes to that

@@ -19,16 +19,19 @@ func (s *offsetsOwner) writeSharePartition(c *statepb.WriteSharePartition) *stat
 	p, ok := partitionIn(s.read.partitions.rows, t.Name, c.Partition)
 	key := sharePartitionKey(c.Group, t.ID, c.Partition)
 	old, had := s.shares.get(key)
+	// c.Began is the state epoch of the row that the leader read, or 0 if it found none.
+	expectsRow := c.Began != 0
+	resetSinceRead := had != expectsRow || had && old.Began != c.Began
 	switch {
 	case !ok:
 		return s.refuse(statepb.Code_UNKNOWN_PARTITION, "topic %s has no partition %d", t.Name, c.Partition)
 	case p.LeaderEpoch != id.LeaderEpoch(c.LeaderEpoch):
 		return s.refuse(statepb.Code_STALE, "%s-%d has had another leader since", t.Name, c.Partition)
-	case had != (c.Began != 0), had && old.Began != c.Began:
-		return s.refuse(statepb.Code_STALE, "group %s was told to go on elsewhere in %s-%d", c.Group, t.Name, c.Partition)
+	case resetSinceRead:
+		return s.refuse(statepb.Code_STALE, "the start offset of group %s in %s-%d was reset or deleted meanwhile", c.Group, t.Name, c.Partition)
 	}
 	row := &SharePartition{Topic: t.ID, Partition: c.Partition, Began: c.Began, LeaderEpoch: p.LeaderEpoch, Start: id.Offset(c.Start), Records: c.Records, Done: c.Done}
-	if had {
+	if had { // Of is the partition count when the group first read the topic
 		row.Of = old.Of
 	} else {
 		row.Began, row.Of = uint64(s.index), s.initialSharePartitions(c.Group, t)
