@@ -198,3 +198,13 @@ func TestSeedIsReplayed(t *testing.T) {
 		t.Errorf("two sources of seed 42 begin with %d and %d", a, b)
 	}
 }
+
+func TestRandIsFixedOnlyInCI(t *testing.T) {
+	t.Setenv("BARNABAS_SEED", "")
+	for ci, fixed := range map[string]bool{"true": true, "": false} {
+		t.Setenv("CI", ci)
+		if first, second := Rand(t).Uint64(), Rand(t).Uint64(); (first == second) != fixed {
+			t.Errorf("CI=%q: drew %d and %d", ci, first, second)
+		}
+	}
+}

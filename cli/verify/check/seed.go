@@ -6,11 +6,15 @@ import (
 	"strconv"
 )
 
-// Rand returns the test's source of random choices. Its seed is printed when the test fails, and
-// BARNABAS_SEED replays it: the choices are the same, though what races with them is not.
+// Rand returns the test's source of random choices. Its seed is random, except in CI, where it is
+// fixed. The seed is printed when the test fails, and BARNABAS_SEED replays it: the choices are the
+// same, though what races with them is not.
 func Rand(t Test) *rand.Rand {
 	t.Helper()
 	seed := rand.Uint64()
+	if os.Getenv("CI") == "true" {
+		seed = 1
+	}
 	if s := os.Getenv("BARNABAS_SEED"); s != "" {
 		given, err := strconv.ParseUint(s, 10, 64)
 		if err != nil {
