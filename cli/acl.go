@@ -12,6 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/cmdline"
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
+	"github.com/barnabas-mq/barnabas/cli/internal/prompt"
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/request"
 )
@@ -38,7 +41,7 @@ func parseRule(r *request.Rule, args []string) error {
 }
 
 func (a *app) aclAdd(action string, permission kmsg.ACLPermissionType) *cobra.Command {
-	var b brokers
+	var b connect.Brokers
 	var r request.Rule
 	cmd := &cobra.Command{Use: action + aclArgs, Short: map[string]string{"allow": "Add ACLs that allow operations", "deny": "Add ACLs that deny operations; deny overrides allow"}[action],
 		Example: "  barnabas acl " + action + " User:alice read,describe topic orders\n  barnabas acl " + action + " User:ANONYMOUS read group billing --prefixed --host 10.1.2.3",
@@ -46,7 +49,7 @@ func (a *app) aclAdd(action string, permission kmsg.ACLPermissionType) *cobra.Co
 			if err := parseRule(&r, args); err != nil {
 				return err
 			}
-			cl, err := b.client(cmd.Context())
+			cl, err := b.Client(cmd.Context())
 			if err != nil {
 				return err
 			}
@@ -61,15 +64,15 @@ func (a *app) aclAdd(action string, permission kmsg.ACLPermissionType) *cobra.Co
 			if err != nil {
 				return fmt.Errorf("%s %s: %w", action, r.Principal, err)
 			}
-			return a.printResult(map[string]any{"principal": r.Principal, "changed": r.Len()}, "changed %s of %s\n", display.Count(r.Len(), "ACL"), r.Principal)
+			return a.out.Result(map[string]any{"principal": r.Principal, "changed": r.Len()}, "changed %s of %s\n", display.Count(r.Len(), "ACL"), r.Principal)
 		}}
 	ruleFlags(cmd, &r)
-	b.flag(cmd)
+	b.AddFlags(cmd)
 	return cmd
 }
 
 func (a *app) aclDelete() *cobra.Command {
-	var b brokers
+	var b connect.Brokers
 	var r request.Rule
 	var rule string
 	cmd := &cobra.Command{Use: "delete" + aclArgs, Short: "Delete ACLs", Example: "  barnabas acl delete User:alice read,describe topic orders",
@@ -84,16 +87,16 @@ func (a *app) aclDelete() *cobra.Command {
 					return fmt.Errorf("--rule %s: use allow or deny", rule)
 				}
 			}
-			cl, err := b.client(cmd.Context())
+			cl, err := b.Client(cmd.Context())
 			if err != nil {
 				return err
 			}
 			defer cl.Close()
-			if err := a.confirm(cmd, "delete the ACLs "+strings.Join(args, " ")); err != nil {
+			if err := prompt.Confirm(cmd, "delete the ACLs "+strings.Join(args, " ")); err != nil {
 				return err
 			}
-			if isDryRun(cmd) {
-				return a.previewACLDeletion(cmd.Context(), cl, r.Principal, r.Delete(permission).Filters)
+			if cmdline.IsDryRun(cmd) {
+				return previewACLDeletion(cmd.Context(), a.out, cl, r.Principal, r.Delete(permission).Filters)
 			}
 			resp, err := r.Delete(permission).RequestWith(cmd.Context(), cl)
 			if err != nil {
@@ -110,20 +113,20 @@ func (a *app) aclDelete() *cobra.Command {
 			case gone == 0:
 				return fmt.Errorf("no matching ACL for %s: see barnabas acl list", r.Principal)
 			}
-			return a.printResult(map[string]any{"principal": r.Principal, "deleted": gone}, "deleted %s of %s\n", display.Count(gone, "ACL"), r.Principal)
+			return a.out.Result(map[string]any{"principal": r.Principal, "deleted": gone}, "deleted %s of %s\n", display.Count(gone, "ACL"), r.Principal)
 		}}
 	cmd.Flags().StringVar(&rule, "rule", "", "delete only ACLs of this permission type: allow or deny")
 	ruleFlags(cmd, &r)
-	safeguardFlags(cmd)
-	b.flag(cmd)
+	prompt.SafeguardFlags(cmd)
+	b.AddFlags(cmd)
 	return cmd
 }
 
 func (a *app) aclList() *cobra.Command {
-	var b brokers
+	var b connect.Brokers
 	cmd := &cobra.Command{Use: "list", Short: "List ACLs", Args: cobra.NoArgs,
 		Example: "  barnabas acl list",
-		RunE: b.withClient(func(cmd *cobra.Command, _ []string, cl *kgo.Client) error {
+		RunE: b.WithClient(func(cmd *cobra.Command, _ []string, cl *kgo.Client) error {
 			req := kmsg.NewPtrDescribeACLsRequest()
 			req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
 			req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
@@ -152,8 +155,8 @@ func (a *app) aclList() *cobra.Command {
 			slices.SortFunc(all, func(a, b view) int {
 				return cmp.Or(cmp.Compare(a.Type, b.Type), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Principal, b.Principal), cmp.Compare(a.Rule, b.Rule), cmp.Compare(a.Operation, b.Operation), cmp.Compare(a.Host, b.Host))
 			})
-			if a.output == "json" {
-				return a.json(all)
+			if a.out.IsJSON() {
+				return a.out.JSON(all)
 			}
 			rows := [][]string{{"TYPE", "NAME", "PRINCIPAL", "HOST", "PERMISSION", "OPERATION"}}
 			for _, v := range all {
@@ -162,9 +165,9 @@ func (a *app) aclList() *cobra.Command {
 				}
 				rows = append(rows, []string{v.Type, v.Name, v.Principal, v.Host, v.Rule, v.Operation})
 			}
-			return a.table(rows)
+			return a.out.Table(rows)
 		})}
-	b.flag(cmd)
+	b.AddFlags(cmd)
 	return cmd
 }
 

@@ -7,6 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
+	"github.com/barnabas-mq/barnabas/cli/internal/prompt"
 	"github.com/barnabas-mq/barnabas/internal/archive/api"
 )
 
@@ -38,13 +40,13 @@ func (a *app) backupCommand() *cobra.Command {
 func (a *app) backupStatus() *cobra.Command {
 	cmd := &cobra.Command{Use: "status", Short: "Show the state and the age of the backup", Long: backupStatusHelp, Args: cobra.NoArgs,
 		Example: "  barnabas backup status"}
-	c := a.newBackupClient(cmd)
+	c := newBackupClient(cmd, a.out)
 	cmd.RunE = func(*cobra.Command, []string) error {
 		var s api.Status
-		if err := c.admin.get(cmd.Context(), "backup status", api.Path+"/status", &s); err != nil {
+		if err := c.admin.Get(cmd.Context(), "backup status", api.Path+"/status", &s); err != nil {
 			return explainOldVersion(err)
 		}
-		err := a.printResult(s, "%s\n", escapeControls(s.String()))
+		err := a.out.Result(s, "%s\n", output.Escape(s.String()))
 		if s.State == api.Off {
 			return errors.Join(err, api.ErrNotConfigured)
 		}
@@ -59,14 +61,14 @@ func (a *app) backupStatus() *cobra.Command {
 func (a *app) backupList() *cobra.Command {
 	cmd := &cobra.Command{Use: "list", Short: "List the recovery points", Long: backupListHelp, Args: cobra.NoArgs,
 		Example: "  barnabas backup list"}
-	c := a.newBackupClient(cmd)
+	c := newBackupClient(cmd, a.out)
 	cmd.RunE = func(*cobra.Command, []string) error {
 		resp, err := c.do(api.List, api.Request{})
 		if err != nil {
 			return err
 		}
-		if a.output == "json" || len(resp.Points) == 0 {
-			return a.printResult(resp, "no recovery points: see `barnabas backup status`\n")
+		if a.out.IsJSON() || len(resp.Points) == 0 {
+			return a.out.Result(resp, "no recovery points: see `barnabas backup status`\n")
 		}
 		rows := [][]string{{"POINT", "TIME", "GENERATION", "STATE"}}
 		for _, p := range resp.Points {
@@ -76,7 +78,7 @@ func (a *app) backupList() *cobra.Command {
 			}
 			rows = append(rows, []string{p.Name, pointTime(p.Time), fmt.Sprint(p.Generation), state})
 		}
-		return a.table(rows)
+		return a.out.Table(rows)
 	}
 	return cmd
 }
@@ -84,52 +86,52 @@ func (a *app) backupList() *cobra.Command {
 func (a *app) backupCreate() *cobra.Command {
 	cmd := &cobra.Command{Use: "create", Short: "Create a recovery point now", Long: backupCreateHelp, Args: cobra.NoArgs,
 		Example: "  barnabas backup create"}
-	c := a.newBackupClient(cmd)
-	cmd.RunE = func(*cobra.Command, []string) error { return a.createPoint(c) }
+	c := newBackupClient(cmd, a.out)
+	cmd.RunE = func(*cobra.Command, []string) error { return createPoint(a.out, c) }
 	return cmd
 }
 
 func (a *app) backupTakeOver() *cobra.Command {
 	cmd := &cobra.Command{Use: "take-over", Short: "Make this cluster the owner of its backup again", Long: backupTakeOverHelp, Args: cobra.NoArgs,
 		Example: "  barnabas backup take-over\n  barnabas backup take-over --force"}
-	c := a.newBackupClient(cmd)
+	c := newBackupClient(cmd, a.out)
 	var req api.Request
 	cmd.Flags().BoolVar(&req.Force, "force", false, "take over even if the owner is running, which ends its backup")
-	yesFlag(cmd)
+	prompt.YesFlag(cmd)
 	cmd.RunE = func(*cobra.Command, []string) error {
-		if err := a.confirm(cmd, "take the backup over from its current owner"); err != nil {
+		if err := prompt.Confirm(cmd, "take the backup over from its current owner"); err != nil {
 			return err
 		}
 		if _, err := c.do(api.TakeOver, req); err != nil {
 			return err
 		}
-		return a.createPoint(c)
+		return createPoint(a.out, c)
 	}
 	return cmd
 }
 
 // createPoint waits for a recovery point, and reports it.
-func (a *app) createPoint(c *backupClient) error {
-	defer c.progress.start()()
-	c.progress.set("uploading")
+func createPoint(out *output.Printer, c *backupClient) error {
+	defer c.progress.Start()()
+	c.progress.Set("uploading")
 	resp, err := c.do(api.Create, api.Request{})
 	for err == nil && resp.Pending {
 		resp, err = c.poll(api.Create, api.Request{})
 	}
-	c.progress.set("")
+	c.progress.Set("")
 	switch {
 	case err != nil:
 		return err
 	case resp.Point == nil:
 		return errors.New("no recovery point was created: see `barnabas backup status`")
 	case resp.Point.Partial:
-		return errors.Join(a.printResult(resp, ""), fmt.Errorf("%s is partial, because some partitions could not be uploaded: run `barnabas cluster doctor`", describePoint(*resp.Point)))
+		return errors.Join(out.Result(resp, ""), fmt.Errorf("%s is partial, because some partitions could not be uploaded: run `barnabas cluster doctor`", describePoint(*resp.Point)))
 	}
-	return a.printResult(resp, "%s is current\n", describePoint(*resp.Point))
+	return out.Result(resp, "%s is current\n", describePoint(*resp.Point))
 }
 
 // pointTime keeps the milliseconds, so that --at with this text selects the point and not the one
 // before it.
 func pointTime(t time.Time) string { return t.Local().Format("2006-01-02T15:04:05.000Z07:00") }
 
-func describePoint(p api.Point) string { return "recovery point " + escapeControls(p.Name) }
+func describePoint(p api.Point) string { return "recovery point " + output.Escape(p.Name) }

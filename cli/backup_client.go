@@ -14,6 +14,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
 	"github.com/barnabas-mq/barnabas/internal/archive/api"
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/request"
@@ -27,16 +29,16 @@ const (
 // backupClient sends the requests of one command to /v1/backups.
 type backupClient struct {
 	cmd      *cobra.Command
-	admin    adminPort
-	caller   *adminCaller // nil before the first request
-	reached  bool         // a node has responded, so the address is correct
-	progress statusLine
+	admin    connect.AdminPort
+	caller   *connect.AdminCaller // nil before the first request
+	reached  bool                 // a node has responded, so the address is correct
+	progress *output.StatusLine
 	warnings []string // already printed
 }
 
-func (a *app) newBackupClient(cmd *cobra.Command) *backupClient {
-	c := &backupClient{cmd: cmd, progress: statusLine{w: a.Err}}
-	c.admin.flag(cmd, "admin ports of nodes, host:port,...")
+func newBackupClient(cmd *cobra.Command, out *output.Printer) *backupClient {
+	c := &backupClient{cmd: cmd, progress: output.NewStatusLine(out.Stderr)}
+	c.admin.AddFlags(cmd, "admin ports of nodes, host:port,...")
 	return c
 }
 
@@ -44,7 +46,7 @@ func (a *app) newBackupClient(cmd *cobra.Command) *backupClient {
 func (c *backupClient) do(action api.Action, req api.Request) (*api.Response, error) {
 	ctx := c.cmd.Context()
 	if c.caller == nil {
-		who, err := c.admin.prepare(ctx)
+		who, err := c.admin.Prepare(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -78,7 +80,7 @@ func (c *backupClient) retriable(err error) bool {
 }
 
 func (c *backupClient) send(ctx context.Context, action api.Action, req api.Request) (*api.Response, error) {
-	ctx, cancel := context.WithTimeout(ctx, api.Timeout+2*responseTimeout)
+	ctx, cancel := context.WithTimeout(ctx, api.Timeout+2*connect.ResponseTimeout)
 	defer cancel()
 	command := c.cmd.Parent().Name() + " " + c.cmd.Name()
 	method, path := http.MethodPost, api.Path+"/"+string(action)
@@ -89,17 +91,17 @@ func (c *backupClient) send(ctx context.Context, action api.Action, req api.Requ
 		method, path = http.MethodGet, api.Path
 	}
 	resp := &api.Response{}
-	return resp, c.admin.firstReachable(func(admin string) error {
-		return c.caller.callAdmin(ctx, method, command, admin, path, req, func(ok bool, from io.Reader) error {
+	return resp, c.admin.FirstReachable(func(admin string) error {
+		return c.caller.Call(ctx, method, command, admin, path, req, func(ok bool, from io.Reader) error {
 			c.reached = true
 			text, err := io.ReadAll(io.LimitReader(from, 256<<20))
-			switch why := adminErrorMessage(text); {
+			switch why := connect.AdminErrorMessage(text); {
 			case strings.HasPrefix(why, api.ErrUnavailable.Error()):
 				return fmt.Errorf("%s: %w: run `barnabas cluster doctor`", command, api.ErrUnavailable)
 			case why != "":
 				return errors.New(why)
 			case err == nil && (!ok || json.Unmarshal(text, resp) != nil || !resp.Answers(action)):
-				return notAdmin(command, admin)
+				return connect.NotAdmin(command, admin)
 			}
 			return err
 		})
@@ -111,13 +113,13 @@ func (c *backupClient) warn(warnings []string) {
 	for _, w := range warnings {
 		if !slices.Contains(c.warnings, w) {
 			c.warnings = append(c.warnings, w)
-			c.progress.println("warning: " + escapeControls(w))
+			c.progress.Println("warning: " + output.Escape(w))
 		}
 	}
 }
 
 func explainOldVersion(err error) error {
-	if errors.Is(err, errNotAdmin) {
+	if errors.Is(err, connect.ErrNotAdmin) {
 		return fmt.Errorf("%w Versions up to 0.2.0 have no object storage", err)
 	}
 	return err

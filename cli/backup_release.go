@@ -3,6 +3,8 @@ package cli
 import (
 	"github.com/spf13/cobra"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/cmdline"
+	"github.com/barnabas-mq/barnabas/cli/internal/prompt"
 	"github.com/barnabas-mq/barnabas/internal/archive/api"
 )
 
@@ -14,21 +16,21 @@ After an unclean election, the last point with the lost records stays until you 
 func (a *app) backupRelease() *cobra.Command {
 	cmd := &cobra.Command{Use: "release POINT", Short: "Let a recovery point with lost records expire", Long: backupReleaseHelp, Args: cobra.ExactArgs(1),
 		Example: "  barnabas backup release 1-42-20260131T120000.000Z"}
-	c := a.newBackupClient(cmd)
-	safeguardFlags(cmd)
+	c := newBackupClient(cmd, a.out)
+	prompt.SafeguardFlags(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		point := describePoint(api.Point{Name: args[0]})
-		if err := a.confirm(cmd, "give up the lost records in "+point); err != nil {
+		if err := prompt.Confirm(cmd, "give up the lost records in "+point); err != nil {
 			return err
 		}
-		resp, err := c.do(api.Release, api.Request{Selector: api.Selector{Point: args[0]}, DryRun: isDryRun(cmd)})
+		resp, err := c.do(api.Release, api.Request{Selector: api.Selector{Point: args[0]}, DryRun: cmdline.IsDryRun(cmd)})
 		switch {
 		case err != nil:
 			return err
-		case isDryRun(cmd):
-			return a.printResult(resp, "dry run: would release %s\n", point)
+		case cmdline.IsDryRun(cmd):
+			return a.out.Result(resp, "dry run: would release %s\n", point)
 		}
-		return a.printResult(resp, "released %s\n", point)
+		return a.out.Result(resp, "released %s\n", point)
 	}
 	return cmd
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
 	"github.com/barnabas-mq/barnabas/internal/archive/api"
 	"github.com/barnabas-mq/barnabas/internal/display"
 )
@@ -23,7 +24,7 @@ It cannot repair existing points, or tiered records that are no longer on a brok
 func (a *app) backupVerify() *cobra.Command {
 	cmd := &cobra.Command{Use: "verify", Short: "Check that a recovery point can be restored", Long: backupVerifyHelp, Args: cobra.NoArgs,
 		Example: "  barnabas backup verify\n  barnabas backup verify --at 2d\n  barnabas backup verify --repair"}
-	c := a.newBackupClient(cmd)
+	c := newBackupClient(cmd, a.out)
 	var req api.Request
 	addPointFlag(cmd, &req.Selector, "the last complete point")
 	cmd.Flags().BoolVar(&req.Repair, "repair", false, "upload partitions with missing or corrupt objects again")
@@ -32,15 +33,15 @@ func (a *app) backupVerify() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return errors.Join(a.printVerification(resp), verificationError(resp.Verification.Problems, req.Repair))
+		return errors.Join(printVerification(a.out, resp), verificationError(resp.Verification.Problems, req.Repair))
 	}
 	return cmd
 }
 
 // verify follows the cursor to the end of a point, and returns the totals.
 func (c *backupClient) verify(req api.Request) (*api.Response, error) {
-	defer c.progress.start()()
-	c.progress.set("verifying")
+	defer c.progress.Start()()
+	c.progress.Set("verifying")
 	var total api.Verification
 	for {
 		resp, err := c.do(api.Verify, req)
@@ -57,17 +58,17 @@ func (c *backupClient) verify(req api.Request) (*api.Response, error) {
 			return &api.Response{Point: resp.Point, Verification: &total, Warnings: c.warnings}, nil
 		}
 		req.Selector, req.Cursor = api.Selector{Point: resp.Point.Name}, part.Cursor // newer points appear meanwhile
-		c.progress.set(fmt.Sprintf("verified %d of %d partitions, %s", total.Partitions, total.TotalPartitions, size(total.Bytes)))
+		c.progress.Set(fmt.Sprintf("verified %d of %d partitions, %s", total.Partitions, total.TotalPartitions, size(total.Bytes)))
 	}
 }
 
-func (a *app) printVerification(resp *api.Response) error {
+func printVerification(out *output.Printer, resp *api.Response) error {
 	v := resp.Verification
-	if a.output == "json" || len(v.Problems) == 0 {
-		return a.printResult(resp, "%s is intact: %s, %s, %s\n", describePoint(*resp.Point),
+	if out.IsJSON() || len(v.Problems) == 0 {
+		return out.Result(resp, "%s is intact: %s, %s, %s\n", describePoint(*resp.Point),
 			display.Count(v.Partitions, "partition"), display.Count(v.Objects, "object"), size(v.Bytes))
 	}
-	a.printf("%s cannot be fully restored\n\n", describePoint(*resp.Point))
+	out.Printf("%s cannot be fully restored\n\n", describePoint(*resp.Point))
 	rows := [][]string{{"PROBLEM", "PARTITION", "OBJECT", "DETAIL"}}
 	for _, p := range v.Problems {
 		where := "-"
@@ -76,7 +77,7 @@ func (a *app) printVerification(resp *api.Response) error {
 		}
 		rows = append(rows, []string{p.Kind, where, cmp.Or(p.Key, "-"), p.Detail})
 	}
-	return a.table(rows)
+	return out.Table(rows)
 }
 
 func verificationError(problems []api.Problem, repair bool) error {

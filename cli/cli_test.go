@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.uber.org/goleak"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/produce"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/testtool/reference"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -162,7 +163,7 @@ func TestProduceConsume(t *testing.T) {
 	}
 	mustRun(t, "", "topic", "create", "lines", "-b", b, "-p", "1", "-r", "1", "--config", "max.message.bytes=4194304")
 	acks := filepath.Join(dir, "acks")
-	var sum produceSummary
+	var sum produce.Summary
 	got := mustRun(t, "", "produce", "-b", b, "-t", "lines", "-k", "number", "--keep-cr", "--max-message-bytes", "2000000", "--acks-file", acks, "-o", "json", one, two)
 	if err := json.Unmarshal([]byte(got), &sum); err != nil || sum.Read != 6 || sum.Acked != 6 || sum.Failed != 0 {
 		t.Errorf("%s %v", got, err)
@@ -298,26 +299,6 @@ func TestHelp(t *testing.T) {
 		if got := mustRun(t, "", "completion", shell); len(got) < 1000 {
 			t.Errorf("completion for %s: %q", shell, got)
 		}
-	}
-}
-
-func TestParseOffset(t *testing.T) {
-	for in, want := range map[string]startAt{"0": {'n', 0}, "12": {'n', 12}, "earliest": {kind: 'e'}, "latest": {kind: 'l'},
-		"@1700000000000": {'t', 1700000000000}, "@2023-11-14T22:13:20Z": {'t', 1700000000000}} {
-		if got, err := parseOffset(in); err != nil || got != want {
-			t.Errorf("%s: %v %v", in, got, err)
-		}
-	}
-}
-
-func TestAckKey(t *testing.T) {
-	for in, want := range map[string]string{"12": "12", "": `""`, "-": `"-"`, "a b": `"a b"`, "\xff": `"\xff"`} {
-		if got := ackKey([]byte(in)); got != want {
-			t.Errorf("%q: %s, want %s", in, got, want)
-		}
-	}
-	if got := ackKey(nil); got != "-" {
-		t.Error(got)
 	}
 }
 

@@ -3,7 +3,6 @@ package cli
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"net/url"
@@ -17,8 +16,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/cmdline"
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
 	"github.com/barnabas-mq/barnabas/internal/display"
-	"github.com/barnabas-mq/barnabas/internal/request"
 	"github.com/barnabas-mq/barnabas/internal/setting"
 )
 
@@ -39,12 +40,12 @@ type joinInfo struct {
 	Token string `json:"token,omitempty"` // empty if not required
 }
 
-func (a *app) printJoin(i joinInfo) error {
+func printJoin(out *output.Printer, i joinInfo) error {
 	if i.Token == "" {
-		_, err := fmt.Fprintf(a.Out, "add other nodes with\n  barnabas server --join %s\n", i.Join)
+		_, err := fmt.Fprintf(out.Stdout, "add other nodes with\n  barnabas server --join %s\n", i.Join)
 		return err
 	}
-	_, err := fmt.Fprintf(a.Out, "add other nodes within an hour with\n  barnabas server --join %s --token %s\n", i.Join, i.Token)
+	_, err := fmt.Fprintf(out.Stdout, "add other nodes within an hour with\n  barnabas server --join %s --token %s\n", i.Join, i.Token)
 	return err
 }
 
@@ -56,7 +57,7 @@ The part after the dot is the fingerprint of the cluster's certificate authority
 An existing node without a valid certificate needs its own token: create it with --for, and start the node once with --token.` + adminAccessHelp
 
 func (a *app) clusterToken() *cobra.Command {
-	var admin adminPort
+	var admin connect.AdminPort
 	var member string
 	cmd := &cobra.Command{Use: "token", Short: "Create a join token for adding nodes",
 		Example: "  barnabas cluster token\n  barnabas cluster token --for 3",
@@ -67,23 +68,23 @@ func (a *app) clusterToken() *cobra.Command {
 			if member != "" {
 				path += "?for=" + url.QueryEscape(member)
 			}
-			if err := admin.post(cmd.Context(), "cluster token", path, nil, &answer); err != nil {
+			if err := admin.Post(cmd.Context(), "cluster token", path, nil, &answer); err != nil {
 				return err
 			}
 			if answer.Join == "" {
-				return notAdmin("cluster token", admin.list)
+				return connect.NotAdmin("cluster token", admin.List)
 			}
-			if a.output == "json" {
-				return a.json(answer)
+			if a.out.IsJSON() {
+				return a.out.JSON(answer)
 			}
 			if member != "" && answer.Token != "" {
-				_, err := fmt.Fprintf(a.Out, "within an hour, start that node once with\n  --token %s\n", answer.Token)
+				_, err := fmt.Fprintf(a.out.Stdout, "within an hour, start that node once with\n  --token %s\n", answer.Token)
 				return err
 			}
-			return a.printJoin(answer)
+			return printJoin(a.out, answer)
 		}}
 	cmd.Flags().StringVar(&member, "for", "", "broker ID or directory.id of an existing node that needs to rejoin")
-	admin.flag(cmd, "admin address of the node")
+	admin.AddFlags(cmd, "admin address of the node")
 	return cmd
 }
 
@@ -94,7 +95,7 @@ and rejects nodes that have none. Otherwise it invalidates all earlier certifica
 Clients are not affected. Nodes that are offline need a join token when they return.` + adminAccessHelp
 
 func (a *app) clusterCertify() *cobra.Command {
-	var admin adminPort
+	var admin connect.AdminPort
 	cmd := &cobra.Command{Use: "certify", Short: "Rotate the certificate authority and all node certificates",
 		Example: "  barnabas cluster certify",
 		Long:    certifyHelp, Args: cobra.NoArgs,
@@ -102,22 +103,22 @@ func (a *app) clusterCertify() *cobra.Command {
 			var answer struct {
 				Away []string `json:"away"`
 			}
-			if err := admin.post(cmd.Context(), "cluster certify", "/v1/cluster/certify", nil, &answer); err != nil {
+			if err := admin.Post(cmd.Context(), "cluster certify", "/v1/cluster/certify", nil, &answer); err != nil {
 				return err
 			}
 			if answer.Away == nil {
-				return notAdmin("cluster certify", admin.list)
+				return connect.NotAdmin("cluster certify", admin.List)
 			}
-			if a.output == "json" {
-				return a.json(answer)
+			if a.out.IsJSON() {
+				return a.out.JSON(answer)
 			}
-			fmt.Fprintln(a.Out, "all online nodes have new certificates")
+			fmt.Fprintln(a.out.Stdout, "all online nodes have new certificates")
 			for _, node := range answer.Away {
-				fmt.Fprintf(a.Out, "%s is offline: create a token with `barnabas cluster token --for BROKER_ID` and start the node once with --token\n", node)
+				fmt.Fprintf(a.out.Stdout, "%s is offline: create a token with `barnabas cluster token --for BROKER_ID` and start the node once with --token\n", node)
 			}
 			return nil
 		}}
-	admin.flag(cmd, "admin address of a node")
+	admin.AddFlags(cmd, "admin address of a node")
 	return cmd
 }
 
@@ -143,13 +144,13 @@ Level 8 enables coordinator-assigned partitions for old consumers, separate dele
   slow brokers, a record of lost records, changing shared limits without a restart, and further backup and undelete features.`
 
 func (a *app) clusterLevel() *cobra.Command {
-	var admin adminPort
+	var admin connect.AdminPort
 	var to uint32
 	cmd := &cobra.Command{Use: "level", Short: "Raise the feature level after an upgrade", Long: levelHelp, Args: cobra.NoArgs,
 		Example: "  barnabas cluster level\n  barnabas cluster level --dry-run\n  barnabas cluster level --to 2",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if isDryRun(cmd) {
-				return a.previewLevel(cmd.Context(), &admin, to)
+			if cmdline.IsDryRun(cmd) {
+				return previewLevel(cmd.Context(), a.out, &admin, to)
 			}
 			path := "/v1/cluster/level"
 			if to > 0 {
@@ -158,23 +159,23 @@ func (a *app) clusterLevel() *cobra.Command {
 			var answer struct {
 				Level uint32 `json:"level"`
 			}
-			if err := admin.post(cmd.Context(), "cluster level", path, nil, &answer); err != nil {
+			if err := admin.Post(cmd.Context(), "cluster level", path, nil, &answer); err != nil {
 				return err
 			}
 			if answer.Level == 0 {
-				return notAdmin("cluster level", admin.list)
+				return connect.NotAdmin("cluster level", admin.List)
 			}
-			if a.output == "json" {
-				return a.json(answer)
+			if a.out.IsJSON() {
+				return a.out.JSON(answer)
 			}
-			fmt.Fprintf(a.Out, "the cluster is at feature level %d\n", answer.Level)
+			fmt.Fprintf(a.out.Stdout, "the cluster is at feature level %d\n", answer.Level)
 			if answer.Level > 1 {
-				fmt.Fprintln(a.Out, "This cannot be undone: versions that do not support this level can no longer run in the cluster.")
+				fmt.Fprintln(a.out.Stdout, "This cannot be undone: versions that do not support this level can no longer run in the cluster.")
 			}
-			_, err := fmt.Fprintln(a.Out, levelsHelp)
+			_, err := fmt.Fprintln(a.out.Stdout, levelsHelp)
 			return err
 		}}
-	admin.flag(cmd, "admin address of a node")
+	admin.AddFlags(cmd, "admin address of a node")
 	cmd.Flags().Bool("dry-run", false, "report what would happen and change nothing")
 	cmd.Flags().Uint32Var(&to, "to", 0, "target level; 0: the highest that all live nodes support")
 	return cmd
@@ -186,15 +187,15 @@ Three voters tolerate one failure and five tolerate two. Every metadata write wa
 one at a time, a few seconds apart; ` + "`barnabas cluster status`" + ` lists them.`
 
 func (a *app) clusterVoters() *cobra.Command {
-	var b brokers
+	var b connect.Brokers
 	cmd := &cobra.Command{Use: "voters 3|5", Short: "Set the number of voters in the metadata quorum",
 		Example: "  barnabas cluster voters 5",
 		Long:    votersHelp, Args: cobra.ExactArgs(1), ValidArgs: []string{"3", "5"},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			change := kmsg.IncrementalAlterConfigsRequestResourceConfig{Op: kmsg.IncrementalAlterConfigOpSet, Name: setting.VoterCount.Name, Value: &args[0]}
-			return a.alterConfig(cmd, b, []string{"broker", allBrokers}, []kmsg.IncrementalAlterConfigsRequestResourceConfig{change})
+			return alterConfig(cmd, a.out, b, []string{"broker", allBrokers}, []kmsg.IncrementalAlterConfigsRequestResourceConfig{change})
 		}}
-	b.flag(cmd)
+	b.AddFlags(cmd)
 	return cmd
 }
 
@@ -230,11 +231,11 @@ Changes to topics, groups and leaders need a majority of the voters. Reachabilit
 Exits with status 1 if the quorum is lost, or if a partition has no leader or is unavailable on its leader.`
 
 func (a *app) clusterStatus() *cobra.Command {
-	var b brokers
+	var b connect.Brokers
 	cmd := &cobra.Command{Use: "status", Short: "Show brokers, the metadata quorum and partition health", Args: cobra.NoArgs,
 		Example: "  barnabas cluster status --watch",
 		Long:    statusHelp,
-		RunE: b.withClient(func(cmd *cobra.Command, _ []string, cl *kgo.Client) error {
+		RunE: b.WithClient(func(cmd *cobra.Command, _ []string, cl *kgo.Client) error {
 			m, err := kadm.NewClient(cl).Metadata(cmd.Context())
 			if err != nil {
 				return fmt.Errorf("cluster status: %w", err)
@@ -244,7 +245,7 @@ func (a *app) clusterStatus() *cobra.Command {
 			if err := v.addQuorum(cmd.Context(), cl); err != nil {
 				return fmt.Errorf("cluster status: %w", err)
 			}
-			if err := a.printCluster(v); err != nil {
+			if err := printCluster(a.out, v); err != nil {
 				return err
 			}
 			if v.Quorum != nil && v.Quorum.MayFail < 0 {
@@ -258,7 +259,7 @@ func (a *app) clusterStatus() *cobra.Command {
 			}
 			return nil
 		})}
-	b.flag(cmd)
+	b.AddFlags(cmd)
 	return a.watchable(cmd)
 }
 
@@ -354,7 +355,7 @@ func offlineLogDirs(ctx context.Context, cl *kgo.Client, m kadm.Metadata) (out [
 
 // addQuorum fills in the quorum state and whether each node is a voter and is reachable.
 func (v *clusterView) addQuorum(ctx context.Context, cl *kgo.Client) error {
-	q, nodes, err := describeQuorumNodes(ctx, cl)
+	q, nodes, err := connect.DescribeQuorumNodes(ctx, cl)
 	if q == nil || err != nil {
 		return err
 	}
@@ -372,40 +373,6 @@ func (v *clusterView) addQuorum(ctx context.Context, cl *kgo.Client) error {
 	return nil
 }
 
-// describeQuorum sends DescribeQuorum to the first responsive seed broker, because the controller
-// may be down. It returns nil, nil if the broker does not support the API.
-func describeQuorum(ctx context.Context, cl *kgo.Client) (*kmsg.DescribeQuorumResponseTopicPartition, error) {
-	q, _, err := describeQuorumNodes(ctx, cl)
-	return q, err
-}
-
-// describeQuorumNodes is describeQuorum with the nodes' addresses.
-func describeQuorumNodes(ctx context.Context, cl *kgo.Client) (*kmsg.DescribeQuorumResponseTopicPartition, []kmsg.DescribeQuorumResponseNode, error) {
-	req := request.Quorum()
-	versions := kmsg.NewPtrApiVersionsRequest()
-	versions.ClientSoftwareName, versions.ClientSoftwareVersion = "barnabas-cli", "1"
-	err := errors.New("no known brokers")
-	for _, b := range cl.SeedBrokers() {
-		var known *kmsg.ApiVersionsResponse
-		if known, err = versions.RequestWith(ctx, b); err != nil {
-			continue
-		}
-		if !slices.ContainsFunc(known.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == req.Key() }) {
-			return nil, nil, nil
-		}
-		var resp *kmsg.DescribeQuorumResponse
-		if resp, err = req.RequestWith(ctx, b); err != nil {
-			continue
-		}
-		if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-			return nil, nil, errors.Join(errors.New("the broker returned no quorum description"), kerr.ErrorForCode(resp.ErrorCode))
-		}
-		q := &resp.Topics[0].Partitions[0]
-		return q, resp.Nodes, kerr.ErrorForCode(q.ErrorCode)
-	}
-	return nil, nil, err
-}
-
 // broker returns the broker with the id, added if Metadata does not name it.
 func (v *clusterView) broker(id int32) *brokerView {
 	for i := range v.Brokers {
@@ -417,23 +384,23 @@ func (v *clusterView) broker(id int32) *brokerView {
 	return &v.Brokers[len(v.Brokers)-1]
 }
 
-func (a *app) printCluster(v clusterView) error {
-	if a.output == "json" {
-		return a.json(v)
+func printCluster(out *output.Printer, v clusterView) error {
+	if out.IsJSON() {
+		return out.JSON(v)
 	}
-	fmt.Fprintf(a.Out, "cluster %s: %s, %s, %d under-replicated, %d without a leader\n",
+	fmt.Fprintf(out.Stdout, "cluster %s: %s, %s, %d under-replicated, %d without a leader\n",
 		v.ClusterID, display.Count(v.Topics, "topic"), display.Count(v.Partitions, "partition"), v.UnderReplicated, v.Offline)
 	for _, p := range v.Unserved[:min(len(v.Unserved), 10)] {
-		fmt.Fprintln(a.Out, "unavailable:", p)
+		fmt.Fprintln(out.Stdout, "unavailable:", p)
 	}
 	for _, d := range v.LostDirs {
-		fmt.Fprintln(a.Out, "offline log directory:", d)
+		fmt.Fprintln(out.Stdout, "offline log directory:", d)
 	}
 	yes := map[bool]string{true: "yes", false: "no"}
 	if v.Quorum == nil {
 		yes = map[bool]string{false: "?"}
 	} else {
-		fmt.Fprintln(a.Out, v.Quorum)
+		fmt.Fprintln(out.Stdout, v.Quorum)
 	}
 	rows := [][]string{{"BROKER", "ADDRESS", "LEADERS", "IN SYNC", "VOTER", "REACHABLE", ""}}
 	for _, b := range v.Brokers {
@@ -454,5 +421,5 @@ func (a *app) printCluster(v clusterView) error {
 			rows[i+1] = slices.Insert(rows[i+1], last, cmp.Or(b.Rack, "-"))
 		}
 	}
-	return a.table(rows)
+	return out.Table(rows)
 }

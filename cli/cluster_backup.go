@@ -8,6 +8,9 @@ import (
 	"path/filepath"
 
 	"github.com/spf13/cobra"
+
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
 )
 
 const backupHelp = `Back up the cluster metadata to a file: topics, configurations, users, ACLs, groups and committed offsets.
@@ -20,33 +23,33 @@ If FILE is -, the backup goes to standard output and the summary to standard err
 var errBinaryOutput = usagef("standard output is a terminal, which would corrupt the data: redirect it to a file, and omit -t with kubectl exec or docker exec")
 
 func (a *app) clusterBackup() *cobra.Command {
-	var admin adminPort
+	var admin connect.AdminPort
 	cmd := &cobra.Command{Use: "backup FILE", Short: "Back up the cluster metadata to a file",
 		Example: "  barnabas cluster backup metadata.backup\n  barnabas cluster backup - > metadata.backup",
 		Long:    backupHelp, Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			toStdout := args[0] == "-" || args[0] == "/dev/stdout"
-			if toStdout && isTerminal(a.Out) {
+			if toStdout && output.IsTerminal(a.out.Stdout) {
 				return errBinaryOutput
 			}
-			who, err := admin.prepare(cmd.Context())
+			who, err := admin.Prepare(cmd.Context())
 			if err != nil {
 				return err
 			}
 			const command = "cluster backup"
 			var size int64
-			err = admin.firstReachable(func(addr string) error {
-				return who.callAdmin(cmd.Context(), http.MethodGet, command, addr, "/v1/cluster/backup", nil, func(ok bool, from io.Reader) error {
+			err = admin.FirstReachable(func(addr string) error {
+				return who.Call(cmd.Context(), http.MethodGet, command, addr, "/v1/cluster/backup", nil, func(ok bool, from io.Reader) error {
 					if !ok {
 						text, _ := io.ReadAll(io.LimitReader(from, 1<<16)) // a truncated body fails to parse below
-						if why := adminErrorMessage(text); why != "" {
+						if why := connect.AdminErrorMessage(text); why != "" {
 							return fmt.Errorf("%s: request rejected: %s", command, why)
 						}
-						return notAdmin(command, addr)
+						return connect.NotAdmin(command, addr)
 					}
 					if !toStdout {
 						size, err = writeFileAtomically(args[0], from)
-					} else if size, err = io.Copy(a.Out, from); err != nil {
+					} else if size, err = io.Copy(a.out.Stdout, from); err != nil {
 						err = fmt.Errorf("the backup is incomplete: %w", err)
 					}
 					return err
@@ -56,12 +59,12 @@ func (a *app) clusterBackup() *cobra.Command {
 				return err
 			}
 			if toStdout {
-				fmt.Fprintf(a.Err, "wrote %d bytes of metadata to standard output\n", size)
+				fmt.Fprintf(a.out.Stderr, "wrote %d bytes of metadata to standard output\n", size)
 				return nil
 			}
-			return a.printResult(map[string]any{"file": args[0], "bytes": size}, "wrote %d bytes of metadata to %s\n", size, args[0])
+			return a.out.Result(map[string]any{"file": args[0], "bytes": size}, "wrote %d bytes of metadata to %s\n", size, args[0])
 		}}
-	admin.flag(cmd, "admin address of a node")
+	admin.AddFlags(cmd, "admin address of a node")
 	return cmd
 }
 

@@ -16,6 +16,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/cli/balance"
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
+	"github.com/barnabas-mq/barnabas/cli/internal/prompt"
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -30,14 +33,14 @@ Partitions stay available: a replica is removed only when its replacement is in 
 Ctrl-C does not cancel the reassignment; "barnabas topic reassign --cancel" does.`
 
 func (a *app) clusterBalance() *cobra.Command {
-	var b brokers
+	var b connect.Brokers
 	var yes bool
 	cmd := &cobra.Command{Use: "balance", Short: "Balance replicas and leaders across brokers", Long: balanceHelp, Args: cobra.NoArgs,
 		Example: "  barnabas cluster balance\n  barnabas cluster balance --yes",
-		RunE: b.withClient(func(cmd *cobra.Command, _ []string, cl *kgo.Client) error {
+		RunE: b.WithClient(func(cmd *cobra.Command, _ []string, cl *kgo.Client) error {
 			return a.reassign(cmd.Context(), cl, kadm.BrokerDetails{}, yes, "barnabas cluster balance --yes")
 		})}
-	b.flag(cmd)
+	b.AddFlags(cmd)
 	cmd.Flags().BoolVar(&yes, "yes", false, "execute the plan")
 	return cmd
 }
@@ -52,7 +55,7 @@ The disk of a current or former voter holds the private key of the cluster's cer
 before you dispose of it.`
 
 func (a *app) clusterRemove() *cobra.Command {
-	var b brokers
+	var b connect.Brokers
 	var yes bool
 	cmd := &cobra.Command{Use: "remove BROKER", Short: "Decommission a broker", Long: removeHelp, Args: cobra.ExactArgs(1),
 		Example: "  barnabas cluster remove 4 --yes",
@@ -61,17 +64,17 @@ func (a *app) clusterRemove() *cobra.Command {
 			if err != nil || n < 0 {
 				return usagef("%q is not a broker ID", args[0])
 			}
-			cl, err := b.client(cmd.Context())
+			cl, err := b.Client(cmd.Context())
 			if err != nil {
 				return err
 			}
 			defer cl.Close()
 			if yes {
-				a.announce(cmd, "remove broker "+args[0])
+				prompt.Announce(cmd, "remove broker "+args[0])
 			}
 			return a.remove(cmd.Context(), cl, int32(n), yes)
 		}}
-	b.flag(cmd)
+	b.AddFlags(cmd)
 	cmd.Flags().BoolVar(&yes, "yes", false, "apply the changes instead of only printing them")
 	return cmd
 }
@@ -91,12 +94,12 @@ func (a *app) remove(ctx context.Context, cl *kgo.Client, id int32, yes bool) er
 			}
 		}
 	}
-	out := a.Out
-	if a.output == "json" { // standard output has the plan
-		out = a.Err
+	out := a.out.Stdout
+	if a.out.IsJSON() { // standard output has the plan
+		out = a.out.Stderr
 	}
 	if slices.ContainsFunc(now.Brokers, func(b kmsg.MetadataResponseBroker) bool { return b.NodeID == id }) {
-		q, _ := describeQuorum(ctx, cl) // on failure, give the default advice
+		q, _ := connect.DescribeQuorum(ctx, cl) // on failure, give the default advice
 		_, err = fmt.Fprintln(out, drainedAdvice(id, q))
 		return err
 	}
@@ -135,7 +138,7 @@ func unregister(ctx context.Context, cl *kgo.Client, id int32) (known bool, err 
 	case errors.Is(err, kerr.BrokerIDNotRegistered):
 		return false, nil
 	case err != nil:
-		return false, fmt.Errorf("unregister broker %d: %s", id, errorText(err, deref(resp.ErrorMessage)))
+		return false, fmt.Errorf("unregister broker %d: %s", id, output.ErrorText(err, deref(resp.ErrorMessage)))
 	}
 	return true, nil
 }
@@ -167,33 +170,26 @@ func (a *app) reassign(ctx context.Context, cl *kgo.Client, leaving kadm.BrokerD
 	if len(moves) == 0 && len(leaving) == 0 {
 		within = now.dirs.plan()
 	}
-	if err := a.showPlan(parts, all, moves, within); err != nil {
+	if err := showPlan(a.out, parts, all, moves, within); err != nil {
 		return err
 	}
 	if !yes {
 		if len(moves)+len(within) > 0 {
-			a.printProgress("\ndry run; to execute the plan: %s\n", again)
+			a.out.Progress("\ndry run; to execute the plan: %s\n", again)
 		}
 		return nil
 	}
 	adm := kadm.NewClient(cl)
-	if err := a.move(ctx, adm, moves); err != nil {
+	if err := applyMoves(ctx, a.out, adm, moves); err != nil {
 		return err
 	}
 	if len(now.moving) > 0 {
-		a.printProgress("waiting for reassignments in progress\n")
+		a.out.Progress("waiting for reassignments in progress\n")
 	}
-	if err := a.awaitMoves(ctx, adm, now.moving); err != nil || len(leaving) > 0 {
+	if err := awaitMoves(ctx, a.out, adm, now.moving); err != nil || len(leaving) > 0 {
 		return err
 	}
-	return a.balanceLogDirs(ctx, cl)
-}
-
-// printProgress prints a status message unless the output is JSON.
-func (a *app) printProgress(format string, args ...any) {
-	if a.output != "json" {
-		fmt.Fprintf(a.Out, format, args...)
-	}
+	return balanceLogDirs(ctx, a.out, cl)
 }
 
 // layout holds replica sizes and the placement that results from the reassignments in progress.
@@ -332,7 +328,7 @@ func addReassignmentTargets(ctx context.Context, cl *kgo.Client, targets map[id.
 	return nil
 }
 
-func (a *app) showPlan(parts []balance.Partition, all []balance.Broker, moves []balance.Move, within []dirMove) error {
+func showPlan(out *output.Printer, parts []balance.Partition, all []balance.Broker, moves []balance.Move, within []dirMove) error {
 	then := slices.Clone(parts)
 	var bytes int64
 	copies := 0
@@ -342,25 +338,25 @@ func (a *app) showPlan(parts []balance.Partition, all []balance.Broker, moves []
 		copies += len(m.Copied())
 		bytes += int64(len(m.Copied())) * m.Bytes
 	}
-	if a.output == "json" {
-		return a.json(struct {
+	if out.IsJSON() {
+		return out.JSON(struct {
 			Moves  []balance.Move `json:"moves"`
 			Bytes  int64          `json:"bytes"`
 			Within []dirMove      `json:"withinBrokers,omitempty"`
 		}{moves, bytes, within})
 	}
 	if len(within) > 0 {
-		return a.printDirMoves(within)
+		return printDirMoves(out, within)
 	}
 	if len(moves) == 0 {
-		_, err := fmt.Fprintln(a.Out, "no reassignment is needed")
+		_, err := fmt.Fprintln(out.Stdout, "no reassignment is needed")
 		return err
 	}
 	rows := [][]string{{"PARTITION", "REPLICAS", "TARGET", "SIZE"}}
 	for _, m := range moves {
 		rows = append(rows, []string{fmt.Sprintf("%s-%d", m.Topic, m.Number), fmt.Sprint(m.Replicas), fmt.Sprint(m.To), size(m.Bytes)})
 	}
-	if err := a.table(rows); err != nil {
+	if err := out.Table(rows); err != nil {
 		return err
 	}
 	rows = [][]string{{"BROKER", "REPLICAS", "SIZE", "PREFERRED LEADER OF"}}
@@ -369,11 +365,11 @@ func (a *app) showPlan(parts []balance.Partition, all []balance.Broker, moves []
 		rows = append(rows, []string{strconv.Itoa(int(now[i].Broker)), fmt.Sprintf("%d -> %d", now[i].Replicas, later[i].Replicas),
 			fmt.Sprintf("%s -> %s", size(now[i].Bytes), size(later[i].Bytes)), fmt.Sprintf("%d -> %d", now[i].Leaders, later[i].Leaders)})
 	}
-	fmt.Fprintln(a.Out)
-	if err := a.table(rows); err != nil {
+	fmt.Fprintln(out.Stdout)
+	if err := out.Table(rows); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(a.Out, "\n%s to reassign; %s to copy, %s\n", display.Count(len(moves), "partition"), display.Count(copies, "replica"), size(bytes))
+	_, err := fmt.Fprintf(out.Stdout, "\n%s to reassign; %s to copy, %s\n", display.Count(len(moves), "partition"), display.Count(copies, "replica"), size(bytes))
 	return err
 }
 
@@ -384,8 +380,8 @@ const (
 	pollsPerDiagnosis    = 10 // polls between calls to blockedReassignment
 )
 
-// move executes the reassignments in batches and elects the preferred leaders after each.
-func (a *app) move(ctx context.Context, adm *kadm.Client, moves []balance.Move) error {
+// applyMoves executes the reassignments in batches and elects the preferred leaders after each.
+func applyMoves(ctx context.Context, out *output.Printer, adm *kadm.Client, moves []balance.Move) error {
 	done := 0
 	for some := range slices.Chunk(moves, reassignBatchSize) {
 		req := kadm.AlterPartitionAssignmentsReq{}
@@ -403,26 +399,26 @@ func (a *app) move(ctx context.Context, adm *kadm.Client, moves []balance.Move) 
 				return fmt.Errorf("reassign %s-%d: %w: %s", r.Topic, r.Partition, r.Err, r.ErrMessage)
 			}
 		}
-		if err := a.awaitMoves(ctx, adm, topics); err != nil {
+		if err := awaitMoves(ctx, out, adm, topics); err != nil {
 			return err
 		}
 		done += len(some)
 		if _, err := adm.ElectLeaders(ctx, kadm.ElectPreferredReplica, topics); err != nil {
 			return fmt.Errorf("elect preferred leaders: %w", err)
 		}
-		a.printProgress("%d of %s reassigned\n", done, display.Count(len(moves), "partition"))
+		out.Progress("%d of %s reassigned\n", done, display.Count(len(moves), "partition"))
 	}
 	return nil
 }
 
 // awaitMoves waits until the reassignment of each partition has finished.
-func (a *app) awaitMoves(ctx context.Context, adm *kadm.Client, moving kadm.TopicsSet) error {
+func awaitMoves(ctx context.Context, out *output.Printer, adm *kadm.Client, moving kadm.TopicsSet) error {
 	looks, said := 0, ""
 	return pollUntil(ctx, func() bool {
 		if looks++; looks%pollsPerDiagnosis == 0 {
 			if why := blockedReassignment(ctx, adm, moving); why != said {
 				said = why
-				a.printProgress("%s", why)
+				out.Progress("%s", why)
 			}
 		}
 		if left, err := adm.ListPartitionReassignments(ctx, moving); err == nil {

@@ -7,6 +7,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/cmdline"
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
+	"github.com/barnabas-mq/barnabas/cli/internal/prompt"
 	"github.com/barnabas-mq/barnabas/internal/usage"
 )
 
@@ -19,24 +23,24 @@ Anything written within --idle is kept. So are open transactions, groups with me
 parent has an ACL. A deleted group loses its committed offsets.` + adminAccessHelp
 
 func (a *app) clusterCleanup() *cobra.Command {
-	var admin adminPort
+	var admin connect.AdminPort
 	var idle time.Duration
 	cmd := &cobra.Command{Use: "cleanup KIND MATCH", Short: "Delete unused transactional IDs, groups or znodes",
 		Long: cleanupHelp, Args: cobra.ExactArgs(2),
 		Example: "  barnabas cluster cleanup transactional-ids orders-sink- --dry-run\n" +
 			"  barnabas cluster cleanup groups console-consumer- --idle 24h",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			req := usage.Cleanup{Kind: args[0], Match: args[1], IdleMs: idle.Milliseconds(), DryRun: isDryRun(cmd)}
+			req := usage.Cleanup{Kind: args[0], Match: args[1], IdleMs: idle.Milliseconds(), DryRun: cmdline.IsDryRun(cmd)}
 			if err := req.Validate(); err != nil {
 				return usagef("%v", err)
 			}
-			if err := a.confirm(cmd, fmt.Sprintf("delete the %s that match %q and were idle for %s", req.Kind, req.Match, idle)); err != nil {
+			if err := prompt.Confirm(cmd, fmt.Sprintf("delete the %s that match %q and were idle for %s", req.Kind, req.Match, idle)); err != nil {
 				return err
 			}
 			total := usage.Cleaned{More: true}
 			for total.More {
 				var step usage.Cleaned
-				if err := admin.post(cmd.Context(), "cluster cleanup", "/v1/cluster/cleanup", req, &step); err != nil {
+				if err := admin.Post(cmd.Context(), "cluster cleanup", "/v1/cluster/cleanup", req, &step); err != nil {
 					return err
 				}
 				step.Deleted += total.Deleted
@@ -47,13 +51,13 @@ func (a *app) clusterCleanup() *cobra.Command {
 				verb = "would delete"
 			}
 			if len(total.Examples) > 0 {
-				examples = ", such as " + escapeControls(strings.Join(total.Examples, ", "))
+				examples = ", such as " + output.Escape(strings.Join(total.Examples, ", "))
 			}
-			return a.printResult(total, "%s %d%s\nkept %d that are in use, protected, or idle for less than %s (--idle)\n",
+			return a.out.Result(total, "%s %d%s\nkept %d that are in use, protected, or idle for less than %s (--idle)\n",
 				verb, total.Deleted, examples, total.Kept, idle)
 		}}
-	admin.flag(cmd, "admin address of a node")
+	admin.AddFlags(cmd, "admin address of a node")
 	cmd.Flags().DurationVar(&idle, "idle", time.Hour, "keep what was written within this time")
-	safeguardFlags(cmd)
+	prompt.SafeguardFlags(cmd)
 	return cmd
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/cli/balance"
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
@@ -98,16 +99,16 @@ func (l brokerDirs) find(m dirMove) (in string, copying bool) {
 	return in, copying
 }
 
-func (a *app) printDirMoves(moves []dirMove) error {
+func printDirMoves(out *output.Printer, moves []dirMove) error {
 	rows := [][]string{{"BROKER", "PARTITION", "DIRECTORY", "TARGET", "SIZE"}}
 	for _, m := range moves {
 		rows = append(rows, []string{fmt.Sprint(m.Broker), fmt.Sprintf("%s-%d", m.Topic, m.Partition), m.From, m.To, size(m.Bytes)})
 	}
-	return a.table(rows)
+	return out.Table(rows)
 }
 
 // balanceLogDirs balances each broker's log directories, moving one replica at a time.
-func (a *app) balanceLogDirs(ctx context.Context, cl *kgo.Client) error {
+func balanceLogDirs(ctx context.Context, out *output.Printer, cl *kgo.Client) error {
 	dirs, err := describeDirs(ctx, cl)
 	if err != nil {
 		return err
@@ -118,7 +119,7 @@ func (a *app) balanceLogDirs(ctx context.Context, cl *kgo.Client) error {
 		} else if err != nil {
 			return fmt.Errorf("move %s-%d to %s of broker %d: %w", m.Topic, m.Partition, m.To, m.Broker, err)
 		}
-		a.printProgress("%s-%d has moved to %s of broker %d\n", m.Topic, m.Partition, m.To, m.Broker)
+		out.Progress("%s-%d has moved to %s of broker %d\n", m.Topic, m.Partition, m.To, m.Broker)
 	}
 	return nil
 }

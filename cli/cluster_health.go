@@ -8,6 +8,10 @@ import (
 	"net/http"
 
 	"github.com/spf13/cobra"
+
+	"github.com/barnabas-mq/barnabas/cli/internal/cmdline"
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
 )
 
 const healthHelp = `Print the result of one node's health check, with its reasons. Exits with status 1 if the check fails.
@@ -28,7 +32,7 @@ type healthReport struct {
 }
 
 func (a *app) clusterHealth() *cobra.Command {
-	var admin adminPort
+	var admin connect.AdminPort
 	var ready, inSync bool
 	cmd := &cobra.Command{Use: "health", Short: "Show why one node is unhealthy or not ready", Long: healthHelp, Args: cobra.NoArgs,
 		Example: "  barnabas cluster health\n  barnabas cluster health --insync -a kafka2:8080",
@@ -39,44 +43,44 @@ func (a *app) clusterHealth() *cobra.Command {
 			} else if ready {
 				path, condition = "/readyz", "ready"
 			}
-			report, err := admin.health(cmd.Context(), path)
+			report, err := checkHealth(cmd.Context(), &admin, path)
 			if err != nil {
 				return err
 			}
 			text := ""
 			for _, r := range report.Reasons {
-				text += escapeControls(r.Name+": "+r.Detail) + "\n"
+				text += output.Escape(r.Name+": "+r.Detail) + "\n"
 			}
 			if report.passed {
 				text += "the node is " + condition + "\n"
 			}
-			if err := a.printResult(report, "%s", text); err != nil || report.passed {
+			if err := a.out.Result(report, "%s", text); err != nil || report.passed {
 				return err
 			}
 			return fmt.Errorf("the node is not %s", condition)
 		}}
-	admin.flag(cmd, "admin address of the node")
+	admin.AddFlags(cmd, "admin address of the node")
 	cmd.Flags().BoolVar(&ready, "ready", false, "check only that the node serves clients (/readyz)")
 	cmd.Flags().BoolVar(&inSync, "insync", false, "check that a rolling restart may continue with the next node (/readyz?insync)")
 	return cmd
 }
 
-// health runs a health check. It accepts only one address, since another node's result would mislead.
-func (p *adminPort) health(ctx context.Context, path string) (report healthReport, err error) {
+// checkHealth runs a health check. It accepts only one address, since another node's result would mislead.
+func checkHealth(ctx context.Context, p *connect.AdminPort, path string) (report healthReport, err error) {
 	const command = "health check"
-	if len(splitList(p.list)) != 1 || len(splitList(p.brokers)) > 1 {
+	if len(cmdline.SplitList(p.List)) != 1 || len(cmdline.SplitList(p.Brokers)) > 1 {
 		return report, usagef("a health check concerns one node: name it with --admin host:port")
 	}
-	who, err := p.prepare(ctx)
+	who, err := p.Prepare(ctx)
 	if err != nil {
 		return report, err
 	}
-	who.account = account{tls: who.tls} // the checks are public
-	ctx, cancel := context.WithTimeout(ctx, 2*responseTimeout)
+	who.Account = connect.Account{TLS: who.TLS} // the checks are public
+	ctx, cancel := context.WithTimeout(ctx, 2*connect.ResponseTimeout)
 	defer cancel()
-	err = who.callAdmin(ctx, http.MethodGet, command, p.list, path, nil, func(ok bool, from io.Reader) error {
+	err = who.Call(ctx, http.MethodGet, command, p.List, path, nil, func(ok bool, from io.Reader) error {
 		if json.NewDecoder(from).Decode(&report) != nil || report.Healthy == nil && report.Ready == nil {
-			return notAdmin(command, p.list)
+			return connect.NotAdmin(command, p.List)
 		}
 		report.passed = ok
 		return nil

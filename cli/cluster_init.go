@@ -8,6 +8,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/cmdline"
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
+	"github.com/barnabas-mq/barnabas/cli/internal/prompt"
 	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
@@ -24,7 +28,7 @@ If all listeners require authentication, create the first user with --user. With
 const alreadyInitialized = "this data directory belongs to a cluster already"
 
 func (a *app) clusterInit() *cobra.Command {
-	var admin adminPort
+	var admin connect.AdminPort
 	var wait time.Duration
 	var ifNotExists bool
 	var first struct {
@@ -34,32 +38,32 @@ func (a *app) clusterInit() *cobra.Command {
 	cmd := &cobra.Command{Use: "init", Short: "Initialize a new cluster on a running, empty node", Long: initHelp, Args: cobra.NoArgs,
 		Example: "  barnabas cluster init\n  barnabas cluster init --if-not-exists --wait 2m\n  barnabas cluster init --user admin < password.txt",
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			if len(splitList(admin.list)) > 1 { // falling back to another node could create a second cluster
-				return usagef("%s lists several nodes: name the one to initialize with --admin host:port", originOf(cmd, "admin"))
+			if len(cmdline.SplitList(admin.List)) > 1 { // falling back to another node could create a second cluster
+				return usagef("%s lists several nodes: name the one to initialize with --admin host:port", connect.OriginOf(cmd, "admin"))
 			}
 			if first.User != "" {
-				if first.Password, err = a.readPassword(cmd.Context()); err != nil {
+				if first.Password, err = prompt.ReadPassword(cmd.Context(), a.in, a.out.Stderr); err != nil {
 					return err
 				}
 			}
 			var answer initResponse
-			err = a.retryDial(cmd.Context(), wait, admin.list, func() error {
-				return admin.post(cmd.Context(), "cluster init", "/v1/cluster/init", first, &answer)
+			err = retryDial(cmd.Context(), a.out, wait, admin.List, func() error {
+				return admin.Post(cmd.Context(), "cluster init", "/v1/cluster/init", first, &answer)
 			})
 			exists := err != nil && strings.HasSuffix(err.Error(), alreadyInitialized)
 			switch {
 			case exists && ifNotExists:
-				return a.printResult(map[string]bool{"alreadyInitialized": true}, "the cluster is already initialized; nothing was changed\n")
+				return a.out.Result(map[string]bool{"alreadyInitialized": true}, "the cluster is already initialized; nothing was changed\n")
 			case exists:
 				return fmt.Errorf("%w (--if-not-exists accepts that)", err)
 			case err != nil:
 				return err
 			case answer.ClusterID == "":
-				return notAdmin("cluster init", admin.list)
+				return connect.NotAdmin("cluster init", admin.List)
 			}
-			return a.printInitialized(answer)
+			return printInitialized(a.out, answer)
 		}}
-	admin.flagWithoutBrokers(cmd, "admin address of the node")
+	admin.AddFlagsWithoutBrokers(cmd, "admin address of the node")
 	f := cmd.Flags()
 	f.StringVar(&first.User, "user", "", "also create the first SCRAM user; the password is read from standard input")
 	f.DurationVar(&wait, "wait", 30*time.Second, "maximum time to wait for the node to start")
@@ -68,15 +72,15 @@ func (a *app) clusterInit() *cobra.Command {
 }
 
 // retryDial repeats a request while it fails to connect, and so cannot have had an effect.
-func (a *app) retryDial(ctx context.Context, wait time.Duration, addr string, send func() error) error {
+func retryDial(ctx context.Context, out *output.Printer, wait time.Duration, addr string, send func() error) error {
 	deadline := time.Now().Add(wait)
 	for first := true; ; first = false {
 		err := send()
-		if !isDialError(err) || !time.Now().Before(deadline) {
+		if !connect.IsDialError(err) || !time.Now().Before(deadline) {
 			return err
 		}
 		if first {
-			fmt.Fprintf(a.Err, "waiting up to %s for the node at %s\n", wait, addr)
+			fmt.Fprintf(out.Stderr, "waiting up to %s for the node at %s\n", wait, addr)
 		}
 		if !clock.Sleep(ctx, 100*time.Millisecond) {
 			return ctx.Err()
@@ -84,17 +88,17 @@ func (a *app) retryDial(ctx context.Context, wait time.Duration, addr string, se
 	}
 }
 
-func (a *app) printInitialized(answer initResponse) error {
-	if a.output == "json" {
-		return a.json(answer)
+func printInitialized(out *output.Printer, answer initResponse) error {
+	if out.IsJSON() {
+		return out.JSON(answer)
 	}
-	fmt.Fprintf(a.Out, "cluster %s initialized\n", answer.ClusterID)
+	fmt.Fprintf(out.Stdout, "cluster %s initialized\n", answer.ClusterID)
 	if answer.Unready != "" {
-		fmt.Fprintln(a.Out, "the node is not ready yet:", answer.Unready)
+		fmt.Fprintln(out.Stdout, "the node is not ready yet:", answer.Unready)
 	}
 	if answer.Join == "" {
-		_, err := fmt.Fprintln(a.Out, "could not create a join token (see the node's log); create one with `barnabas cluster token`")
+		_, err := fmt.Fprintln(out.Stdout, "could not create a join token (see the node's log); create one with `barnabas cluster token`")
 		return err
 	}
-	return a.printJoin(answer.joinInfo)
+	return printJoin(out, answer.joinInfo)
 }

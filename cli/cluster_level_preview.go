@@ -5,11 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
 )
 
 // previewLevel implements `cluster level --dry-run`. It only reads the status: an older node would
 // ignore a dry-run parameter and raise the level.
-func (a *app) previewLevel(ctx context.Context, admin *adminPort, requested uint32) error {
+func previewLevel(ctx context.Context, out *output.Printer, admin *connect.AdminPort, requested uint32) error {
 	var status struct {
 		Level   uint32
 		Brokers []struct {
@@ -18,7 +21,7 @@ func (a *app) previewLevel(ctx context.Context, admin *adminPort, requested uint
 			MaxLevel *uint32
 		}
 	}
-	if err := admin.get(ctx, "cluster level", "/v1/status", &status); err != nil {
+	if err := admin.Get(ctx, "cluster level", "/v1/status", &status); err != nil {
 		return err
 	}
 	var supported uint32 // by all live nodes
@@ -48,5 +51,5 @@ func (a *app) previewLevel(ctx context.Context, admin *adminPort, requested uint
 			text += fmt.Sprintf("offline broker %d supports levels up to %d, and must be upgraded before it can rejoin\n", b.ID, *b.MaxLevel)
 		}
 	}
-	return a.printResult(map[string]any{"level": status.Level, "target": target, "needUpgrade": needUpgrade}, "%s", text)
+	return out.Result(map[string]any{"level": status.Level, "target": target, "needUpgrade": needUpgrade}, "%s", text)
 }

@@ -7,6 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
+	"github.com/barnabas-mq/barnabas/cli/internal/prompt"
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/recovery"
 )
@@ -17,7 +20,7 @@ A recovery pauses retention, compaction and the expiry of deleted topics, becaus
 Correct retention.ms, retention.bytes and cleanup.policy until the report lists only records that may go, then add --resume.` + adminAccessHelp
 
 func (a *app) clusterRetention() *cobra.Command {
-	admin := adminPort{extraTimeout: 20 * time.Second}
+	admin := connect.AdminPort{ExtraTimeout: 20 * time.Second}
 	var resume, force bool
 	cmd := &cobra.Command{Use: "retention", Short: "Show what retention would delete, and resume it after a recovery", Long: retentionHelp, Args: cobra.NoArgs,
 		Example: "  barnabas cluster retention\n  barnabas cluster retention --resume",
@@ -25,47 +28,47 @@ func (a *app) clusterRetention() *cobra.Command {
 			var report recovery.Retention
 			switch {
 			case resume:
-				a.announce(cmd, "resume retention")
-				err = admin.post(cmd.Context(), "cluster retention", fmt.Sprint("/v1/cluster/retention/resume?force=", force), nil, &report)
+				prompt.Announce(cmd, "resume retention")
+				err = admin.Post(cmd.Context(), "cluster retention", fmt.Sprint("/v1/cluster/retention/resume?force=", force), nil, &report)
 			case force:
 				err = usagef("--force requires --resume")
 			default:
-				err = admin.get(cmd.Context(), "cluster retention", "/v1/cluster/retention", &report)
+				err = admin.Get(cmd.Context(), "cluster retention", "/v1/cluster/retention", &report)
 			}
 			if err != nil {
 				return err
 			}
-			return a.printRetention(report)
+			return printRetention(a.out, report)
 		}}
-	admin.flag(cmd, "admin address of a node")
+	admin.AddFlags(cmd, "admin address of a node")
 	cmd.Flags().BoolVar(&resume, "resume", false, "resume retention and compaction")
 	cmd.Flags().BoolVar(&force, "force", false, "resume even though unavailable partitions cannot be examined")
 	return cmd
 }
 
-func (a *app) printRetention(report recovery.Retention) error {
-	if a.output == "json" {
-		return a.json(report)
+func printRetention(out *output.Printer, report recovery.Retention) error {
+	if out.IsJSON() {
+		return out.JSON(report)
 	}
 	rows := [][]string{{"TOPIC", "EXPIRED OFFSETS", "EXPIRED BYTES", "BYTES TO COMPACT", "UNAVAILABLE PARTITIONS", "REASON"}}
 	for _, t := range report.Topics {
 		rows = append(rows, []string{t.Name, display.Thousands(t.Offsets), display.Thousands(t.Bytes), display.Thousands(t.CompactableBytes), fmt.Sprint(t.Unavailable), cmp.Or(t.Reason, "-")})
 	}
 	if len(report.Topics) == 0 {
-		a.printf("no topic has records to delete or compact now\n")
+		out.Printf("no topic has records to delete or compact now\n")
 	}
 	for _, rows := range [][][]string{rows, deletedRows(report.Deleted)} {
 		if len(rows) > 1 {
-			if err := a.table(rows); err != nil {
+			if err := out.Table(rows); err != nil {
 				return err
 			}
-			a.printf("\n")
+			out.Printf("\n")
 		}
 	}
 	if report.Paused {
-		a.printf("retention and compaction are paused: correct any outdated settings, then add --resume\n")
+		out.Printf("retention and compaction are paused: correct any outdated settings, then add --resume\n")
 	} else {
-		a.printf("retention and compaction are running\n")
+		out.Printf("retention and compaction are running\n")
 	}
 	return nil
 }

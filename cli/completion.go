@@ -8,6 +8,9 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
 )
 
 const completionTimeout = 3 * time.Second
@@ -55,16 +58,14 @@ func (a *app) clusterNames(cmd *cobra.Command, kind, prefix string) (names []str
 	ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
 	defer cancel()
 	cmd.SetContext(ctx)
-	silent := *a
-	silent.Err = io.Discard
-	if silent.resolveConnection(cmd) != nil {
+	if connect.Resolve(cmd, a.profile, io.Discard) != nil {
 		return nil
 	}
-	b := brokersOf(cmd)
-	if b.list == "" && !cmd.Flags().Changed("admin") {
-		b.list = defaultBroker
+	b := connect.BrokersOf(cmd)
+	if b.List == "" && !cmd.Flags().Changed("admin") {
+		b.List = connect.DefaultBroker
 	}
-	adm, err := b.admin(ctx)
+	adm, err := b.Admin(ctx)
 	if err != nil {
 		return nil
 	}
@@ -79,6 +80,6 @@ func (a *app) clusterNames(cmd *cobra.Command, kind, prefix string) (names []str
 	}
 	// Clients choose group names, and some shells expand the candidates.
 	return slices.DeleteFunc(names, func(name string) bool {
-		return !strings.HasPrefix(name, prefix) || escapeControls(name) != name || strings.ContainsAny(name, "$`<>")
+		return !strings.HasPrefix(name, prefix) || output.Escape(name) != name || strings.ContainsAny(name, "$`<>")
 	})
 }

@@ -13,6 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
 )
 
 func (a *app) configCommand() *cobra.Command {
@@ -28,7 +31,7 @@ client-metrics defines a subscription to client metrics (KIP-714), which each br
 (name prefixes, or * for all), interval.ms (push interval) and match (client selector). Unsetting all keys deletes the subscription.`
 
 func (a *app) configSet() *cobra.Command {
-	var b brokers
+	var b connect.Brokers
 	cmd := &cobra.Command{
 		Use: "set KIND NAME KEY=VALUE...", Short: "Change settings of a topic, a group, a broker or client metrics", Args: cobra.MinimumNArgs(3), Long: setHelp,
 		Example: "  barnabas config set topic orders max.message.bytes=4194304 min.insync.replicas=2\n" +
@@ -45,14 +48,14 @@ func (a *app) configSet() *cobra.Command {
 				}
 				changes = append(changes, kmsg.IncrementalAlterConfigsRequestResourceConfig{Op: kmsg.IncrementalAlterConfigOpSet, Name: k, Value: &v})
 			}
-			return a.alterConfig(cmd, b, args, changes)
+			return alterConfig(cmd, a.out, b, args, changes)
 		}}
-	b.flag(cmd)
+	b.AddFlags(cmd)
 	return cmd
 }
 
 func (a *app) configUnset() *cobra.Command {
-	var b brokers
+	var b connect.Brokers
 	cmd := &cobra.Command{
 		Use: "unset KIND NAME KEY...", Short: "Reset settings of a topic, a group, a broker or client metrics to their defaults", Args: cobra.MinimumNArgs(3),
 		Example:   "  barnabas config unset topic orders max.message.bytes",
@@ -62,9 +65,9 @@ func (a *app) configUnset() *cobra.Command {
 			for _, k := range args[2:] {
 				changes = append(changes, kmsg.IncrementalAlterConfigsRequestResourceConfig{Op: kmsg.IncrementalAlterConfigOpDelete, Name: k})
 			}
-			return a.alterConfig(cmd, b, args, changes)
+			return alterConfig(cmd, a.out, b, args, changes)
 		}}
-	b.flag(cmd)
+	b.AddFlags(cmd)
 	return cmd
 }
 
@@ -79,7 +82,7 @@ const allBrokers = "all"
 
 // configClient parses the arguments KIND [NAME] and returns a client with the protocol's resource
 // type and name.
-func (b *brokers) configClient(ctx context.Context, args []string) (cl *kgo.Client, kind kmsg.ConfigResourceType, name string, err error) {
+func configClient(ctx context.Context, b *connect.Brokers, args []string) (cl *kgo.Client, kind kmsg.ConfigResourceType, name string, err error) {
 	kind, known := resourceTypes[args[0]]
 	if !known {
 		return nil, 0, "", usagef("%q is not one of %s", args[0], strings.Join(resourceKinds, ", "))
@@ -93,13 +96,13 @@ func (b *brokers) configClient(ctx context.Context, args []string) (cl *kgo.Clie
 			name = ""
 		}
 	}
-	cl, err = b.client(ctx)
+	cl, err = b.Client(ctx)
 	return cl, kind, name, err
 }
 
 // alterConfig atomically applies changes to the resource of kind args[0] and name args[1].
-func (a *app) alterConfig(cmd *cobra.Command, b brokers, args []string, changes []kmsg.IncrementalAlterConfigsRequestResourceConfig) error {
-	cl, kind, name, err := b.configClient(cmd.Context(), args)
+func alterConfig(cmd *cobra.Command, printer *output.Printer, b connect.Brokers, args []string, changes []kmsg.IncrementalAlterConfigsRequestResourceConfig) error {
+	cl, kind, name, err := configClient(cmd.Context(), &b, args)
 	if err != nil {
 		return err
 	}
@@ -119,11 +122,11 @@ func (a *app) alterConfig(cmd *cobra.Command, b brokers, args []string, changes 
 			o.note = " brokers' settings"
 		}
 		if err := kerr.ErrorForCode(r.ErrorCode); err != nil {
-			o.Error = errorText(err, deref(r.ErrorMessage))
+			o.Error = output.ErrorText(err, deref(r.ErrorMessage))
 		}
 		out = append(out, o)
 	}
-	return a.report("changed", out)
+	return reportOutcomes(printer, "changed", out)
 }
 
 func deref(s *string) string {
@@ -134,14 +137,14 @@ func deref(s *string) string {
 }
 
 func (a *app) configGet() *cobra.Command {
-	var b brokers
+	var b connect.Brokers
 	var all bool
 	cmd := &cobra.Command{
 		Use: "get KIND NAME", Short: "Show the configuration of a topic, a group, a broker or client metrics", Args: cobra.ExactArgs(2),
 		Example:   "  barnabas config get topic orders\n  barnabas config get broker 1 --all\n  barnabas config get broker all",
 		ValidArgs: resourceKinds,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			cl, kind, name, err := b.configClient(cmd.Context(), args)
+			cl, kind, name, err := configClient(cmd.Context(), &b, args)
 			if err != nil {
 				return err
 			}
@@ -154,21 +157,21 @@ func (a *app) configGet() *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("get configuration: %w", err)
 			}
-			return a.printConfigs(resp, all)
+			return printConfigs(a.out, resp, all)
 		}}
-	b.flag(cmd)
+	b.AddFlags(cmd)
 	cmd.Flags().BoolVar(&all, "all", false, "include default values")
 	return cmd
 }
 
 func (a *app) configList() *cobra.Command {
-	var b brokers
+	var b connect.Brokers
 	cmd := &cobra.Command{
 		Use: "list KIND", Short: "List configurable resources: topics, groups, brokers or client metrics", Args: cobra.ExactArgs(1),
 		Example:   "  barnabas config list client-metrics",
 		ValidArgs: resourceKinds,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			cl, kind, _, err := b.configClient(cmd.Context(), args)
+			cl, kind, _, err := configClient(cmd.Context(), &b, args)
 			if err != nil {
 				return err
 			}
@@ -186,16 +189,16 @@ func (a *app) configList() *cobra.Command {
 			for _, r := range resp.ConfigResources {
 				names = append(names, r.Name)
 			}
-			if a.output == "json" {
-				return a.json(names)
+			if a.out.IsJSON() {
+				return a.out.JSON(names)
 			}
 			rows := [][]string{{"NAME"}}
 			for _, name := range names {
 				rows = append(rows, []string{name})
 			}
-			return a.table(rows)
+			return a.out.Table(rows)
 		}}
-	b.flag(cmd)
+	b.AddFlags(cmd)
 	return cmd
 }
 
@@ -207,11 +210,11 @@ type configView struct {
 	About  string `json:"about,omitempty"` // the broker's documentation of the key
 }
 
-func (a *app) printConfigs(resp *kmsg.DescribeConfigsResponse, all bool) error {
+func printConfigs(out *output.Printer, resp *kmsg.DescribeConfigsResponse, all bool) error {
 	views := []configView{}
 	for _, r := range resp.Resources {
 		if err := kerr.ErrorForCode(r.ErrorCode); err != nil {
-			return fmt.Errorf("%s: %s", cmp.Or(r.ResourceName, allBrokers), errorText(err, deref(r.ErrorMessage)))
+			return fmt.Errorf("%s: %s", cmp.Or(r.ResourceName, allBrokers), output.ErrorText(err, deref(r.ErrorMessage)))
 		}
 		for _, c := range r.Configs {
 			source := c.Source.String()
@@ -225,12 +228,12 @@ func (a *app) printConfigs(resp *kmsg.DescribeConfigsResponse, all bool) error {
 			views = append(views, configView{c.Name, value, source, deref(c.Documentation)})
 		}
 	}
-	if a.output == "json" {
-		return a.json(views)
+	if out.IsJSON() {
+		return out.JSON(views)
 	}
 	rows := [][]string{{"KEY", "VALUE", "SOURCE", "DESCRIPTION"}}
 	for _, v := range views {
 		rows = append(rows, []string{v.Key, v.Value, v.Source, v.About})
 	}
-	return a.table(rows)
+	return out.Table(rows)
 }

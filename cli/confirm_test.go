@@ -8,12 +8,14 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kfake"
+
+	"github.com/barnabas-mq/barnabas/cli/internal/cmdline"
 )
 
 func TestConflictingAddresses(t *testing.T) {
 	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
 	prod := fakeCluster(t, kfake.ClusterID("prod-id"), kfake.SeedTopics(1, "orders"))
-	staging := splitList(fakeCluster(t, kfake.ClusterID("staging-id"), kfake.SeedTopics(1, "orders", "drafts")))
+	staging := cmdline.SplitList(fakeCluster(t, kfake.ClusterID("staging-id"), kfake.SeedTopics(1, "orders", "drafts")))
 	file := fileWith(t, "bootstrap.servers="+staging[0])
 	if got := mustRun(t, "", "topic", "list", "--command-config", file); !strings.Contains(got, "drafts") {
 		t.Errorf("the file's address is not the default: %s", got)

@@ -15,6 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
+	"github.com/barnabas-mq/barnabas/cli/internal/stall"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
@@ -44,16 +46,16 @@ func TestCommandsWithoutACluster(t *testing.T) {
 		for _, sub := range cmd.Commands() {
 			walk(sub, strings.TrimSpace(path+" "+sub.Name()))
 		}
-		for _, e := range connectionHints {
-			f := cmd.Flags().Lookup(e.flag)
+		for _, e := range connect.Hints {
+			f := cmd.Flags().Lookup(e.Flag)
 			needsNoCluster := path == "data set-aside" // it only asks a broker that holds the directory
 			if f == nil || f.DefValue == "" || cmd.HasSubCommands() || needsNoCluster {
 				continue
 			}
 			asked++
 			args := append(strings.Fields(path), needs[path]...)
-			r := run(t, "a line\n", append(args, "--"+e.flag, closedAddr(t))...)
-			if r.failure == nil || !strings.HasSuffix(r.failure.Error(), ": start that broker, or correct --"+e.flag) {
+			r := run(t, "a line\n", append(args, "--"+e.Flag, closedAddr(t))...)
+			if r.failure == nil || !strings.HasSuffix(r.failure.Error(), ": start that broker, or correct --"+e.Flag) {
 				t.Errorf("%s: %v", path, r.failure)
 			}
 			root := New(Streams{In: strings.NewReader("a line\n"), Out: io.Discard, Err: io.Discard}, "")
@@ -61,10 +63,10 @@ func TestCommandsWithoutACluster(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			_ = sub.Flags().Lookup(e.flag).Value.Set(closedAddr(t)) // simulates an unreachable default
+			_ = sub.Flags().Lookup(e.Flag).Value.Set(closedAddr(t)) // simulates an unreachable default
 			root.SetArgs(args)
-			if err := root.ExecuteContext(t.Context()); err == nil || !strings.HasSuffix(err.Error(), e.otherwise) {
-				t.Errorf("%s without --%s: %v", path, e.flag, err)
+			if err := root.ExecuteContext(t.Context()); err == nil || !strings.HasSuffix(err.Error(), e.Otherwise) {
+				t.Errorf("%s without --%s: %v", path, e.Flag, err)
 			}
 			break
 		}
@@ -213,12 +215,12 @@ func TestSmallISRExplainsOnlyWrites(t *testing.T) {
 		resp.Topics = []kmsg.MetadataResponseTopic{{Topic: new("t"), Partitions: []kmsg.MetadataResponseTopicPartition{{Replicas: []int32{0, 1}, ISR: []int32{0}}}}}
 		return resp, nil, true
 	})
-	cl, err := (&brokers{list: addr}).client(t.Context())
+	cl, err := (&connect.Brokers{List: addr}).Client(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer cl.Close()
-	if write, read := diagnoseStall(t.Context(), cl, "t", true), diagnoseStall(t.Context(), cl, "t", false); !strings.Contains(write, "1 of its 2 replicas in sync") || read != "" {
+	if write, read := stall.Diagnose(t.Context(), cl, "t", true), stall.Diagnose(t.Context(), cl, "t", false); !strings.Contains(write, "1 of its 2 replicas in sync") || read != "" {
 		t.Errorf("producer: %q, consumer: %q", write, read)
 	}
 }

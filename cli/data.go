@@ -13,7 +13,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
 	"github.com/barnabas-mq/barnabas/cli/internal/datafiles"
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
@@ -23,12 +25,12 @@ func (a *app) dataCommand() *cobra.Command {
 }
 
 // withDataPath returns a RunE function that opens the command's argument and closes it afterwards.
-func (a *app) withDataPath(run func(*cobra.Command, *datafiles.Path) error) func(*cobra.Command, []string) error {
+func withDataPath(out *output.Printer, run func(*cobra.Command, *datafiles.Path) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		if args[0] == "" { // an unset variable must not select the image's working directory, the data
 			return usagef("the path is empty")
 		}
-		p, err := datafiles.Open(args[0], slog.New(slog.NewTextHandler(a.Err, &slog.HandlerOptions{Level: slog.LevelWarn})))
+		p, err := datafiles.Open(args[0], slog.New(slog.NewTextHandler(out.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})))
 		if err != nil {
 			return err
 		}
@@ -53,10 +55,10 @@ func (a *app) dataList() *cobra.Command {
 				e := entry{f.Name(), treeSize(filepath.Join(args[0], f.Name()))}
 				entries, rows = append(entries, e), append(rows, []string{e.Name, size(e.Bytes)})
 			}
-			if a.output == "json" {
-				return a.json(entries)
+			if a.out.IsJSON() {
+				return a.out.JSON(entries)
 			}
-			return a.table(rows)
+			return a.out.Table(rows)
 		}}
 }
 
@@ -78,30 +80,30 @@ If PATH is a log directory, all its data moves, and the broker then treats it as
 maintenance mode, unless "cluster health" lists PATH as an unknown directory. "data put-back" undoes the move.`
 
 func (a *app) dataSetAside() *cobra.Command {
-	var admin adminPort
+	var admin connect.AdminPort
 	cmd := &cobra.Command{Use: "set-aside PATH", Short: "Move data to where the broker ignores it", Long: setAsideHelp, Args: cobra.ExactArgs(1),
 		Example: "  barnabas data set-aside /var/lib/barnabas/partitions/orders-3.epoch-12-stray\n  barnabas data set-aside /var/lib/barnabas",
-		RunE: a.withDataPath(func(cmd *cobra.Command, p *datafiles.Path) error {
+		RunE: withDataPath(a.out, func(cmd *cobra.Command, p *datafiles.Path) error {
 			if p.InUse() {
 				var err error
-				if p.Unused, err = admin.reportsUnknown(cmd.Context(), p.String()); err != nil {
+				if p.Unused, err = reportsUnknown(cmd.Context(), &admin, p.String()); err != nil {
 					return fmt.Errorf("a broker is running, and cannot be asked whether it uses %s: stop it, or restart it in maintenance mode (%w)", p, err)
 				}
 			}
 			return a.reportMove(p.SetAside())
 		})}
-	admin.flag(cmd, "admin address of the broker on localhost, if it is running")
+	admin.AddFlags(cmd, "admin address of the broker on localhost, if it is running")
 	return cmd
 }
 
 // reportsUnknown reports whether the local broker lists dir as a directory that it does not use.
-func (p *adminPort) reportsUnknown(ctx context.Context, dir string) (bool, error) {
-	report, err := p.health(ctx, "/healthz?verbose")
+func reportsUnknown(ctx context.Context, p *connect.AdminPort, dir string) (bool, error) {
+	report, err := checkHealth(ctx, p, "/healthz?verbose")
 	if err != nil {
 		return false, err
 	}
-	if !isLoopback((&url.URL{Host: p.list}).Hostname()) { // other nodes have the same paths
-		return false, fmt.Errorf("%s may be another node; use --admin localhost:PORT", p.list)
+	if !connect.IsLoopback((&url.URL{Host: p.List}).Hostname()) { // other nodes have the same paths
+		return false, fmt.Errorf("%s may be another node; use --admin localhost:PORT", p.List)
 	}
 	for _, r := range report.Reasons {
 		listed, _, _ := strings.Cut(r.Detail, ": ")
@@ -116,14 +118,14 @@ func (a *app) reportMove(to string, err error) error {
 	if err != nil {
 		return err
 	}
-	return a.printResult(map[string]string{"path": to}, "moved to %s\n", to)
+	return a.out.Result(map[string]string{"path": to}, "moved to %s\n", to)
 }
 
 func (a *app) dataPutBack() *cobra.Command {
 	return &cobra.Command{Use: "put-back PATH", Short: "Move data from set-aside/ to its place", Args: cobra.ExactArgs(1),
 		Long:    "Move data from set-aside/ to its place in the log directory, which must be free. The broker must be stopped or in maintenance mode.",
 		Example: "  barnabas data put-back /var/lib/barnabas/set-aside/20260131T120000Z/partitions/orders-3",
-		RunE:    a.withDataPath(func(_ *cobra.Command, p *datafiles.Path) error { return a.reportMove(p.PutBack()) })}
+		RunE:    withDataPath(a.out, func(_ *cobra.Command, p *datafiles.Path) error { return a.reportMove(p.PutBack()) })}
 }
 
 func (a *app) dataExport() *cobra.Command {
@@ -131,11 +133,11 @@ func (a *app) dataExport() *cobra.Command {
 		Long: "Write a log directory, or a path in one, to standard output as a tar archive. Unless the path was set aside, the broker must be\n" +
 			"stopped or in maintenance mode. The archive of a whole directory omits set-aside/, and contains the node's private keys.",
 		Example: "  barnabas data export /var/lib/barnabas/set-aside/20260131T120000Z > saved.tar",
-		RunE: a.withDataPath(func(cmd *cobra.Command, p *datafiles.Path) error {
-			if isTerminal(a.Out) {
+		RunE: withDataPath(a.out, func(cmd *cobra.Command, p *datafiles.Path) error {
+			if output.IsTerminal(a.out.Stdout) {
 				return errBinaryOutput
 			}
-			return p.Export(cmd.Context(), a.Out)
+			return p.Export(cmd.Context(), a.out.Stdout)
 		})}
 }
 
@@ -143,15 +145,15 @@ func (a *app) dataImport() *cobra.Command {
 	return &cobra.Command{Use: "import DIRECTORY", Short: "Unpack an exported archive from standard input into set-aside/", Args: cobra.ExactArgs(1),
 		Long:    `Unpack the output of "data export" into set-aside/ in a log directory. The broker uses it only after "data put-back".`,
 		Example: "  barnabas data import /var/lib/barnabas < saved.tar",
-		RunE: a.withDataPath(func(cmd *cobra.Command, p *datafiles.Path) error {
-			if isTerminal(a.In) {
+		RunE: withDataPath(a.out, func(cmd *cobra.Command, p *datafiles.Path) error {
+			if output.IsTerminal(a.in) {
 				return usagef("standard input is a terminal: redirect it from the archive, and omit -t with kubectl exec or docker exec")
 			}
-			batch, err := p.Import(cmd.Context(), a.In)
+			batch, err := p.Import(cmd.Context(), a.in)
 			if err != nil {
 				return err
 			}
-			return a.printResult(map[string]string{"path": batch}, "imported to %s\n", batch)
+			return a.out.Result(map[string]string{"path": batch}, "imported to %s\n", batch)
 		})}
 }
 
@@ -159,19 +161,19 @@ func (a *app) dataDelete() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{Use: "delete PATH", Aliases: []string{"rm"}, Short: "Delete data that was set aside", Args: cobra.ExactArgs(1),
 		Example: "  barnabas data delete /var/lib/barnabas/set-aside/20260131T120000Z --yes",
-		RunE: a.withDataPath(func(_ *cobra.Command, p *datafiles.Path) error {
+		RunE: withDataPath(a.out, func(_ *cobra.Command, p *datafiles.Path) error {
 			if err := p.CheckSetAside(); err != nil {
 				return err
 			}
 			bytes := treeSize(p.String())
 			result := map[string]any{"path": p.String(), "bytes": bytes, "deleted": yes}
 			if !yes {
-				return a.printResult(result, "--yes would delete %s (%s), which may hold the only copy of its records\n", p, size(bytes))
+				return a.out.Result(result, "--yes would delete %s (%s), which may hold the only copy of its records\n", p, size(bytes))
 			}
 			if err := p.Delete(); err != nil {
 				return err
 			}
-			return a.printResult(result, "deleted %s (%s)\n", p, size(bytes))
+			return a.out.Result(result, "deleted %s (%s)\n", p, size(bytes))
 		})}
 	cmd.Flags().BoolVar(&yes, "yes", false, "delete the data instead of only printing its size")
 	return cmd
@@ -182,7 +184,7 @@ func (a *app) dataAcceptLoss() *cobra.Command {
 		Long: "Let a node continue without the metadata that it has lost, or give up its side of conflicting recoveries. Use this only when the\n" +
 			"node's log asks for it. DIRECTORY is the first of its log.dirs. The command creates raft/accept-loss, which the next start consumes.",
 		Example: "  barnabas data accept-loss /var/lib/barnabas",
-		RunE: a.withDataPath(func(_ *cobra.Command, p *datafiles.Path) error {
+		RunE: withDataPath(a.out, func(_ *cobra.Command, p *datafiles.Path) error {
 			file, err := p.AcceptLossFile()
 			if err != nil {
 				return err
@@ -190,6 +192,6 @@ func (a *app) dataAcceptLoss() *cobra.Command {
 			if err := vfs.WriteFileAtomic(vfs.OS(), file, nil); err != nil {
 				return err
 			}
-			return a.printResult(map[string]string{"path": file}, "created %s: restart the node to accept the loss\n", file)
+			return a.out.Result(map[string]string{"path": file}, "created %s: restart the node to accept the loss\n", file)
 		})}
 }

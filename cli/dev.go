@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/barnabas-mq/barnabas/cli/devcluster"
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
 )
 
 const devHelp = `Run a local cluster of one or three brokers until Ctrl-C.
@@ -39,9 +40,9 @@ func (a *app) devCommand() *cobra.Command {
 			if err := errors.Join(devcluster.CheckSettings(c.Set), devcluster.CheckHosts(c.Listen, c.Advertise)); err != nil {
 				return Usage(err)
 			}
-			c.Log = slog.New(&lineHandler{w: a.Err})
-			fmt.Fprintf(a.Err, "starting in %s ...\n", c.Dir)
-			return devcluster.Run(cmd.Context(), c, func(cl devcluster.Cluster) { a.printDev(c.Dir, cl) })
+			c.Log = slog.New(&lineHandler{w: a.out.Stderr})
+			fmt.Fprintf(a.out.Stderr, "starting in %s ...\n", c.Dir)
+			return devcluster.Run(cmd.Context(), c, func(cl devcluster.Cluster) { printDev(a.out, c.Dir, cl) })
 		}}
 	f := cmd.Flags()
 	f.IntVarP(&c.Nodes, "nodes", "n", 0, "number of brokers, 1 or 3 (default: 1, or the size of the existing cluster)")
@@ -57,9 +58,9 @@ func (a *app) devCommand() *cobra.Command {
 	return cmd
 }
 
-func (a *app) printDev(dir string, cl devcluster.Cluster) {
-	if a.output == "json" {
-		_ = a.json(cl) // a closed terminal is no reason to stop the brokers
+func printDev(out *output.Printer, dir string, cl devcluster.Cluster) {
+	if out.IsJSON() {
+		_ = out.JSON(cl) // a closed terminal is no reason to stop the brokers
 		return
 	}
 	rows := [][]string{{"NODE", "PID", "KAFKA", "ZOOKEEPER", "ADMIN", "CONFIGURATION"}}
@@ -68,8 +69,8 @@ func (a *app) printDev(dir string, cl devcluster.Cluster) {
 		rows = append(rows, []string{strconv.Itoa(n.ID), strconv.Itoa(n.PID), n.Kafka, n.ZooKeeper, "http://" + n.Admin, n.Config})
 		kafka, zoo = append(kafka, n.Kafka), append(zoo, n.ZooKeeper)
 	}
-	_ = a.table(rows)
-	fmt.Fprintf(a.Out, "\nready: --bootstrap-server %s, --zookeeper %s; Ctrl-C stops all nodes\n", strings.Join(kafka, ","), strings.Join(zoo, ","))
+	_ = out.Table(rows)
+	fmt.Fprintf(out.Stdout, "\nready: --bootstrap-server %s, --zookeeper %s; Ctrl-C stops all nodes\n", strings.Join(kafka, ","), strings.Join(zoo, ","))
 }
 
 // lineHandler is a slog.Handler that prints each record as one plain line.

@@ -8,6 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
 	"github.com/barnabas-mq/barnabas/internal/archive/api"
 	"github.com/barnabas-mq/barnabas/internal/display"
 )
@@ -28,7 +30,7 @@ type finding struct {
 }
 
 func (a *app) clusterDoctor() *cobra.Command {
-	admin := adminPort{extraTimeout: 10 * time.Second} // the node waits up to 8 s for its test write
+	admin := connect.AdminPort{ExtraTimeout: 10 * time.Second} // the node waits up to 8 s for its test write
 	cmd := &cobra.Command{Use: "doctor", Short: "Diagnose a cluster and suggest remedies", Long: doctorHelp, Args: cobra.NoArgs,
 		Example: "  barnabas cluster doctor -b kafka1:9092,kafka2:9092\n  barnabas cluster doctor -a kafka1:8080   # works while the Kafka port is closed",
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -39,8 +41,8 @@ func (a *app) clusterDoctor() *cobra.Command {
 				Found         []finding   `json:"found"`
 				Backup        *api.Status `json:"backup,omitempty"`
 			}
-			err := admin.get(cmd.Context(), "cluster doctor", "/v1/checkup", &got)
-			if errors.Is(err, errNotAdmin) {
+			err := admin.Get(cmd.Context(), "cluster doctor", "/v1/checkup", &got)
+			if errors.Is(err, connect.ErrNotAdmin) {
 				return fmt.Errorf("%w Older versions and nodes with barnabas.console=false do not support this command", err)
 			} else if err != nil {
 				return err
@@ -52,21 +54,21 @@ func (a *app) clusterDoctor() *cobra.Command {
 			if slices.ContainsFunc(got.Found, func(f finding) bool { return f.Mood == "bad" }) {
 				wrong = errors.New("found problems that affect clients")
 			}
-			if a.output == "json" {
-				return errors.Join(a.json(got), wrong)
+			if a.out.IsJSON() {
+				return errors.Join(a.out.JSON(got), wrong)
 			}
 			if len(got.Found) == 0 {
-				a.printf("%s, %s: no problems found\n", display.Count(got.Brokers, "broker"), display.Count(got.Topics, "topic"))
+				a.out.Printf("%s, %s: no problems found\n", display.Count(got.Brokers, "broker"), display.Count(got.Topics, "topic"))
 			}
 			words := map[string]string{"bad": "ERROR", "care": "WARN ", "note": "NOTE "}
 			for _, f := range got.Found {
-				a.printf("%s %s: %s\n", words[f.Mood], f.Where, f.What)
+				a.out.Printf("%s %s: %s\n", words[f.Mood], f.Where, f.What)
 			}
 			if got.Backup != nil {
-				a.printf("backup: %s\n", escapeControls(got.Backup.String()))
+				a.out.Printf("backup: %s\n", output.Escape(got.Backup.String()))
 			}
 			return wrong
 		}}
-	admin.flag(cmd, "admin ports of nodes, host:port,...")
+	admin.AddFlags(cmd, "admin ports of nodes, host:port,...")
 	return a.watchable(cmd)
 }

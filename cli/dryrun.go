@@ -9,12 +9,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
 	"github.com/barnabas-mq/barnabas/internal/display"
 )
 
 // Kafka's deletion requests have no validate-only mode, so dry runs describe the resources instead.
 
-func (a *app) previewTopicDeletion(ctx context.Context, adm *kadm.Client, names []string) error {
+func previewTopicDeletion(ctx context.Context, printer *output.Printer, adm *kadm.Client, names []string) error {
 	topics, err := adm.ListTopicsWithInternal(ctx, names...)
 	if err != nil {
 		return fmt.Errorf("describe topics: %w", err)
@@ -27,10 +28,10 @@ func (a *app) previewTopicDeletion(ctx context.Context, adm *kadm.Client, names 
 		}
 		out = append(out, o)
 	}
-	return a.report("would delete", out)
+	return reportOutcomes(printer, "would delete", out)
 }
 
-func (a *app) previewGroupDeletion(ctx context.Context, adm *kadm.Client, names []string) error {
+func previewGroupDeletion(ctx context.Context, printer *output.Printer, adm *kadm.Client, names []string) error {
 	var out []outcome
 	for _, name := range names {
 		o := outcome{Name: name}
@@ -42,19 +43,19 @@ func (a *app) previewGroupDeletion(ctx context.Context, adm *kadm.Client, names 
 		}
 		out = append(out, o)
 	}
-	return a.report("would delete", out)
+	return reportOutcomes(printer, "would delete", out)
 }
 
-func (a *app) previewTrim(where []position) error {
+func previewTrim(printer *output.Printer, where []position) error {
 	var out []outcome
 	for _, p := range where {
 		out = append(out, outcome{Name: fmt.Sprintf("%s-%d", p.Topic, p.Partition), Begins: &p.Offset,
 			note: fmt.Sprintf(": log start offset %d -> %d, end offset %d", p.start, p.Offset, p.end)})
 	}
-	return a.report("would trim", out)
+	return reportOutcomes(printer, "would trim", out)
 }
 
-func (a *app) previewACLDeletion(ctx context.Context, cl *kgo.Client, principal string, filters []kmsg.DeleteACLsRequestFilter) error {
+func previewACLDeletion(ctx context.Context, out *output.Printer, cl *kgo.Client, principal string, filters []kmsg.DeleteACLsRequestFilter) error {
 	matches := 0
 	for _, f := range filters {
 		req := kmsg.DescribeACLsRequest{ResourceType: f.ResourceType, ResourceName: f.ResourceName, ResourcePatternType: f.ResourcePatternType,
@@ -73,5 +74,5 @@ func (a *app) previewACLDeletion(ctx context.Context, cl *kgo.Client, principal 
 	if matches == 0 {
 		return fmt.Errorf("no matching ACL for %s: see barnabas acl list", principal)
 	}
-	return a.printResult(map[string]any{"principal": principal, "matched": matches}, "would delete %s of %s\n", display.Count(matches, "ACL"), principal)
+	return out.Result(map[string]any{"principal": principal, "matched": matches}, "would delete %s of %s\n", display.Count(matches, "ACL"), principal)
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/cmdline"
 	"github.com/barnabas-mq/barnabas/internal/request"
 )
 
@@ -35,7 +36,7 @@ func (v *singleValue) Set(text string) error {
 // wrapFlags applies singleValue to the flags of cmd and its subcommands.
 func wrapFlags(cmd *cobra.Command) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if _, repeatable := f.Value.(*topicList); repeatable {
+		if _, repeatable := f.Value.(*cmdline.TopicList); repeatable {
 			return
 		}
 		switch f.Value.Type() {

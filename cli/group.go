@@ -18,6 +18,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/cmdline"
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
+	"github.com/barnabas-mq/barnabas/cli/internal/prompt"
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/request"
 )
@@ -178,46 +182,46 @@ func consumerMemberKinds(ctx context.Context, adm *kadm.Client, names []string) 
 }
 
 func (a *app) groupList() *cobra.Command {
-	var b brokers
+	var b connect.Brokers
 	cmd := &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List groups of all types with their state, members and lag", Args: cobra.NoArgs,
 		Example: "  barnabas group list -b kafka1:9092",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			views, err := b.allGroups(cmd.Context())
+			views, err := allGroups(cmd.Context(), &b)
 			if err != nil {
 				return err
 			}
-			if a.output == "json" {
-				return a.json(views)
+			if a.out.IsJSON() {
+				return a.out.JSON(views)
 			}
 			rows := [][]string{{"GROUP", "TYPE", "STATE", "MEMBERS", "LAG"}}
 			for _, v := range views {
 				rows = append(rows, []string{v.Name, v.Type, v.State, strconv.Itoa(len(v.Members)), strconv.FormatInt(v.Lag, 10)})
 			}
-			return a.table(rows)
+			return a.out.Table(rows)
 		}}
-	b.flag(cmd)
+	b.AddFlags(cmd)
 	return a.watchable(cmd)
 }
 
 // allGroups describes all groups, which needs a response from every broker. A frozen broker stays in
 // Metadata for two more seconds and may be the coordinator, so a timeout is retried with a new
 // client and broker list.
-func (b *brokers) allGroups(ctx context.Context) (views []groupView, err error) {
+func allGroups(ctx context.Context, b *connect.Brokers) (views []groupView, err error) {
 	for range 4 {
-		if views, err = b.allGroupsOnce(ctx); !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
+		if views, err = allGroupsOnce(ctx, b); !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
 			break
 		}
 	}
 	return views, err
 }
 
-func (b *brokers) allGroupsOnce(ctx context.Context) ([]groupView, error) {
-	adm, err := b.admin(ctx)
+func allGroupsOnce(ctx context.Context, b *connect.Brokers) ([]groupView, error) {
+	adm, err := b.Admin(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer adm.Close()
-	ctx, cancel := context.WithTimeout(ctx, 2*responseTimeout-time.Second)
+	ctx, cancel := context.WithTimeout(ctx, 2*connect.ResponseTimeout-time.Second)
 	defer cancel()
 	views, err := describeGroups(ctx, adm)
 	if err != nil && ctx.Err() != nil {
@@ -227,10 +231,10 @@ func (b *brokers) allGroupsOnce(ctx context.Context) ([]groupView, error) {
 }
 
 func (a *app) groupDescribe() *cobra.Command {
-	var b brokers
+	var b connect.Brokers
 	cmd := &cobra.Command{Use: "describe GROUP...", Short: "Show members, assignments, committed offsets and lag", Args: cobra.MinimumNArgs(1),
 		Example: "  barnabas group describe readers --watch",
-		RunE: b.withClient(func(cmd *cobra.Command, names []string, cl *kgo.Client) error {
+		RunE: b.WithClient(func(cmd *cobra.Command, names []string, cl *kgo.Client) error {
 			views, err := describeGroups(cmd.Context(), kadm.NewClient(cl), names...)
 			if err != nil {
 				return err
@@ -240,36 +244,36 @@ func (a *app) groupDescribe() *cobra.Command {
 					return err
 				}
 			}
-			if a.output == "json" {
-				return a.json(views)
+			if a.out.IsJSON() {
+				return a.out.JSON(views)
 			}
 			for i, v := range views {
 				if i > 0 {
-					fmt.Fprintln(a.Out)
+					fmt.Fprintln(a.out.Stdout)
 				}
-				if err := a.printGroup(v); err != nil {
+				if err := printGroup(a.out, v); err != nil {
 					return err
 				}
 			}
 			return nil
 		})}
-	b.flag(cmd)
+	b.AddFlags(cmd)
 	return a.watchable(cmd)
 }
 
-func (a *app) printGroup(v groupView) error {
-	a.printf("%s: %s, %s", v.Name, v.Type, v.State)
+func printGroup(out *output.Printer, v groupView) error {
+	out.Printf("%s: %s, %s", v.Name, v.Type, v.State)
 	if v.Strategy != "" {
-		a.printf(", strategy %s", v.Strategy)
+		out.Printf(", strategy %s", v.Strategy)
 	}
-	a.printf(", %s, lag %d\n", display.Count(len(v.Members), "member"), v.Lag)
-	a.printAssignment(v.Assignment)
+	out.Printf(", %s, lag %d\n", display.Count(len(v.Members), "member"), v.Lag)
+	printAssignment(out, v.Assignment)
 	if len(v.Members) > 0 {
 		rows := [][]string{{"MEMBER", "KIND", "CLIENT", "HOST", "PARTITIONS"}}
 		for _, m := range v.Members {
 			rows = append(rows, []string{m.ID, m.Kind, m.Client, m.Host, m.Partitions})
 		}
-		if err := a.table(rows); err != nil {
+		if err := out.Table(rows); err != nil {
 			return err
 		}
 	}
@@ -280,57 +284,57 @@ func (a *app) printGroup(v groupView) error {
 	for _, o := range v.Offsets {
 		rows = append(rows, []string{o.Topic, strconv.Itoa(int(o.Partition)), orDash(o.Committed), strconv.FormatInt(o.End, 10), orDash(o.Lag), o.Member})
 	}
-	return a.table(rows)
+	return out.Table(rows)
 }
 
 func (a *app) groupExplain() *cobra.Command {
-	var admin adminPort
+	var admin connect.AdminPort
 	cmd := &cobra.Command{Use: "explain GROUP", Short: "Show the causes of a group's last 100 rebalances", Args: cobra.ExactArgs(1),
 		Example: "  barnabas group explain readers -b kafka1:9092",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var got display.RebalanceHistory
-			if err := admin.get(cmd.Context(), "group explain", "/v1/groups/"+url.PathEscape(args[0])+"/rebalances", &got); err != nil {
+			if err := admin.Get(cmd.Context(), "group explain", "/v1/groups/"+url.PathEscape(args[0])+"/rebalances", &got); err != nil {
 				return err
 			}
-			if a.output == "json" {
-				return a.json(got)
+			if a.out.IsJSON() {
+				return a.out.JSON(got)
 			}
 			for _, r := range got.Rebalances {
-				a.printf("%s  %sgeneration %d  %s: %s\n", r.Time.Local().Format(time.DateTime), strings.TrimPrefix(r.Kind+" ", " "), r.Generation, r.Cause, r.Why)
-				a.printf("    members %d -> %d, waited %s", r.Before, r.After, time.Duration(r.WaitedMs)*time.Millisecond)
+				a.out.Printf("%s  %sgeneration %d  %s: %s\n", r.Time.Local().Format(time.DateTime), strings.TrimPrefix(r.Kind+" ", " "), r.Generation, r.Cause, r.Why)
+				a.out.Printf("    members %d -> %d, waited %s", r.Before, r.After, time.Duration(r.WaitedMs)*time.Millisecond)
 				if r.WaitedFor != "" {
-					a.printf(", longest for %s", r.WaitedFor)
+					a.out.Printf(", longest for %s", r.WaitedFor)
 				}
-				fmt.Fprintln(a.Out)
+				fmt.Fprintln(a.out.Stdout)
 				for _, part := range []struct {
 					word string
 					list []string
 				}{{"joined", r.Joined}, {"left", r.Left}, {"held", r.Holds}} {
 					if len(part.list) > 0 {
-						a.printf("    %s: %s\n", part.word, strings.Join(part.list, ", "))
+						a.out.Printf("    %s: %s\n", part.word, strings.Join(part.list, ", "))
 					}
 				}
 				for _, moved := range r.Moved {
-					a.printf("    moved: %s\n", moved)
+					a.out.Printf("    moved: %s\n", moved)
 				}
 			}
-			a.printAssignment(got.Assignment)
+			printAssignment(a.out, got.Assignment)
 			return nil
 		}}
-	admin.flag(cmd, "admin addresses of nodes, host:port,...; uses the first that responds")
+	admin.AddFlags(cmd, "admin addresses of nodes, host:port,...; uses the first that responds")
 	return cmd
 }
 
 func (a *app) groupDelete() *cobra.Command {
-	var b brokers
+	var b connect.Brokers
 	cmd := &cobra.Command{Use: "delete GROUP...", Short: "Delete empty groups and their committed offsets", Args: cobra.MinimumNArgs(1),
 		Example: "  barnabas group delete readers",
-		RunE: b.withAdmin(func(cmd *cobra.Command, names []string, adm *kadm.Client) error {
-			if err := a.confirm(cmd, "delete group "+strings.Join(names, ", ")); err != nil {
+		RunE: b.WithAdmin(func(cmd *cobra.Command, names []string, adm *kadm.Client) error {
+			if err := prompt.Confirm(cmd, "delete group "+strings.Join(names, ", ")); err != nil {
 				return err
 			}
-			if isDryRun(cmd) {
-				return a.previewGroupDeletion(cmd.Context(), adm, names)
+			if cmdline.IsDryRun(cmd) {
+				return previewGroupDeletion(cmd.Context(), a.out, adm, names)
 			}
 			got, err := adm.DeleteGroups(cmd.Context(), names...)
 			if err != nil && len(got) == 0 {
@@ -344,10 +348,10 @@ func (a *app) groupDelete() *cobra.Command {
 				}
 				out = append(out, o)
 			}
-			return a.report("deleted", out)
+			return reportOutcomes(a.out, "deleted", out)
 		})}
-	safeguardFlags(cmd)
-	b.flag(cmd)
+	prompt.SafeguardFlags(cmd)
+	b.AddFlags(cmd)
 	return cmd
 }
 

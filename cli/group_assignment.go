@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
 	"github.com/barnabas-mq/barnabas/internal/display"
 )
 
@@ -33,12 +34,12 @@ func (v *groupView) addAssignment(ctx context.Context, cl *kgo.Client) error {
 	return nil
 }
 
-func (a *app) printAssignment(assignment *display.Assignment) {
+func printAssignment(out *output.Printer, assignment *display.Assignment) {
 	if assignment == nil {
 		return
 	}
-	a.printf("%s\n", assignment.String())
+	out.Printf("%s\n", assignment.String())
 	for _, moved := range assignment.Moved {
-		a.printf("    last moved: %s\n", moved)
+		out.Printf("    last moved: %s\n", moved)
 	}
 }

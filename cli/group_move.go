@@ -13,6 +13,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/display"
 )
@@ -20,7 +22,7 @@ import (
 const movePollInterval = time.Second
 
 func (a *app) groupMove() *cobra.Command {
-	var b brokers
+	var b connect.Brokers
 	var to string
 	var wait time.Duration
 	var check bool
@@ -37,15 +39,15 @@ func (a *app) groupMove() *cobra.Command {
 			if to != "new" && to != display.ZooKeeper {
 				return usagef("--to must be new or zookeeper, not %q (see %s --help)", to, cmd.CommandPath())
 			}
-			adm, err := b.admin(cmd.Context())
+			adm, err := b.Admin(cmd.Context())
 			if err != nil {
 				return err
 			}
 			defer adm.Close()
-			return a.moveGroup(cmd.Context(), adm, args[0], to, wait, check)
+			return moveGroup(cmd.Context(), a.out, adm, args[0], to, wait, check)
 		},
 	}
-	b.flag(cmd)
+	b.AddFlags(cmd)
 	f := cmd.Flags()
 	f.StringVar(&to, "to", "", "new (classic and KIP-848 members) or zookeeper")
 	f.DurationVar(&wait, "wait", 30*time.Minute, "maximum time to wait for the migration")
@@ -72,14 +74,14 @@ type movePartition struct {
 	Lag             *int64 `json:"lag"`
 }
 
-func (a *app) moveGroup(ctx context.Context, adm *kadm.Client, name, to string, wait time.Duration, check bool) error {
+func moveGroup(ctx context.Context, out *output.Printer, adm *kadm.Client, name, to string, wait time.Duration, check bool) error {
 	first, err := describeGroups(ctx, adm, name)
 	if err != nil {
 		return err
 	}
 	before, now := first[0], first[0]
-	if a.output != "json" {
-		if err := a.printGroup(before); err != nil {
+	if !out.IsJSON() {
+		if err := printGroup(out, before); err != nil {
 			return err
 		}
 	}
@@ -87,8 +89,8 @@ func (a *app) moveGroup(ctx context.Context, adm *kadm.Client, name, to string, 
 	missing := remainingMoveSteps(now, to)
 	reported := ""
 	for !check && len(missing) > 0 && time.Now().Before(ends) {
-		if line := moveLine(now); line != reported && a.output != "json" {
-			a.printf("%s  %s; waiting for: %s\n", time.Now().Format(time.TimeOnly), line, strings.Join(missing, "; "))
+		if line := moveLine(now); line != reported && !out.IsJSON() {
+			out.Printf("%s  %s; waiting for: %s\n", time.Now().Format(time.TimeOnly), line, strings.Join(missing, "; "))
 			reported = line
 		}
 		if !clock.Sleep(ctx, movePollInterval) {
@@ -102,7 +104,7 @@ func (a *app) moveGroup(ctx context.Context, adm *kadm.Client, name, to string, 
 		missing = remainingMoveSteps(now, to)
 	}
 	report := moveReport{Group: name, To: to, Done: len(missing) == 0, Missing: append([]string{}, missing...), Partitions: compareMoves(before, now)}
-	if err := a.printMove(report); err != nil {
+	if err := printMove(out, report); err != nil {
 		return err
 	}
 	if back := regressedPartitions(report.Partitions); len(back) > 0 {
@@ -188,21 +190,21 @@ func regressedPartitions(ps []movePartition) (names []string) {
 	return names
 }
 
-func (a *app) printMove(r moveReport) error {
-	if a.output == "json" {
-		return a.json(r)
+func printMove(out *output.Printer, r moveReport) error {
+	if out.IsJSON() {
+		return out.JSON(r)
 	}
 	rows := [][]string{{"TOPIC", "PARTITION", "OWNER BEFORE", "OWNER NOW", "COMMITTED BEFORE", "COMMITTED NOW", "LAG"}}
 	for _, p := range r.Partitions {
 		rows = append(rows, []string{p.Topic, strconv.Itoa(int(p.Partition)), p.Before, p.After, orDash(p.CommittedBefore), orDash(p.CommittedAfter), orDash(p.Lag)})
 	}
-	if err := a.table(rows); err != nil {
+	if err := out.Table(rows); err != nil {
 		return err
 	}
 	word := "moved"
 	if !r.Done {
 		word = "not moved yet (" + strings.Join(r.Missing, "; ") + ")"
 	}
-	_, err := fmt.Fprintf(a.Out, "group %s: %s\n", r.Group, word)
+	_, err := fmt.Fprintf(out.Stdout, "group %s: %s\n", r.Group, word)
 	return errors.Join(err)
 }

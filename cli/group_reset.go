@@ -10,6 +10,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
+	"github.com/barnabas-mq/barnabas/cli/internal/prompt"
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/request"
 )
@@ -25,7 +28,7 @@ its start or end offset, with a warning.
 
 // resetOptions are the flags of `group reset-offsets`.
 type resetOptions struct {
-	brokers
+	connect.Brokers
 	topics           []string
 	to, file         string
 	all, dry, export bool
@@ -49,14 +52,14 @@ func (a *app) groupReset() *cobra.Command {
 			if o.file == "" && (len(o.topics) == 0 && !o.all || o.to == "") {
 				return usagef("specify --to with --topic or --all-topics, or --from-file (see %s --help)", cmd.CommandPath())
 			}
-			if o.export && a.output == "json" {
+			if o.export && a.out.IsJSON() {
 				return usagef("--export conflicts with -o json")
 			}
-			return a.resetOffsets(cmd, args[0], o)
+			return resetOffsets(cmd, a.out, args[0], o)
 		},
 	}
-	o.flag(cmd)
-	yesFlag(cmd)
+	o.AddFlags(cmd)
+	prompt.YesFlag(cmd)
 	f := cmd.Flags()
 	f.StringArrayVarP(&o.topics, "topic", "t", nil, "topic, or topic:partition,...; may be repeated")
 	f.BoolVar(&o.all, "all-topics", false, "reset all partitions for which the group has a committed offset")
@@ -69,9 +72,9 @@ func (a *app) groupReset() *cobra.Command {
 	return cmd
 }
 
-func (a *app) resetOffsets(cmd *cobra.Command, group string, o resetOptions) error {
+func resetOffsets(cmd *cobra.Command, out *output.Printer, group string, o resetOptions) error {
 	ctx := cmd.Context()
-	adm, err := o.admin(ctx)
+	adm, err := o.Admin(ctx)
 	if err != nil {
 		return err
 	}
@@ -95,8 +98,8 @@ func (a *app) resetOffsets(cmd *cobra.Command, group string, o resetOptions) err
 		moved = append(moved, offsetMoved{p.Topic, p.Partition, p.Offset})
 		rows = append(rows, []string{p.Topic, strconv.Itoa(int(p.Partition)), strconv.FormatInt(p.Offset, 10)})
 	}
-	a.warnClamped(where, o.to)
-	if err := a.confirm(cmd, fmt.Sprintf("reset the offsets of group %s in %s", group, display.Count(len(where), "partition"))); err != nil {
+	warnClamped(out, where, o.to)
+	if err := prompt.Confirm(cmd, fmt.Sprintf("reset the offsets of group %s in %s", group, display.Count(len(where), "partition"))); err != nil {
 		return err
 	}
 	if !o.dry {
@@ -110,11 +113,11 @@ func (a *app) resetOffsets(cmd *cobra.Command, group string, o resetOptions) err
 	}
 	switch {
 	case o.export:
-		return csv.NewWriter(a.Out).WriteAll(rows[1:])
-	case a.output == "json":
-		return a.json(moved)
+		return csv.NewWriter(out.Stdout).WriteAll(rows[1:])
+	case out.IsJSON():
+		return out.JSON(moved)
 	}
-	return a.table(rows)
+	return out.Table(rows)
 }
 
 // plan computes the new offsets.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/consume"
 	"github.com/barnabas-mq/barnabas/internal/display"
 )
 
@@ -224,7 +225,7 @@ func TestConsumersNoticeARecreatedTopic(t *testing.T) {
 	if err := <-member; err != nil || out.String() != "old\na\nb\n" {
 		t.Errorf("group member: %q, %v", out, err)
 	}
-	if err := <-simple; !errors.Is(err, errRecreated) {
+	if err := <-simple; !errors.Is(err, consume.ErrRecreated) {
 		t.Errorf("simple consumer: %v", err)
 	}
 }

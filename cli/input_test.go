@@ -1,12 +1,16 @@
 package cli
 
 import (
-	"bufio"
 	"fmt"
+	"io"
 	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kfake"
+
+	"github.com/barnabas-mq/barnabas/cli/internal/clientconfig"
+	"github.com/barnabas-mq/barnabas/cli/internal/prompt"
+	"github.com/barnabas-mq/barnabas/cli/internal/records"
 )
 
 // asUTF16 encodes ASCII text as Windows PowerShell does.
@@ -38,7 +42,7 @@ func TestProduceInputForms(t *testing.T) {
 		}
 	}
 	for _, line := range []string{`{}`, `{"key":"k"}`, `{"key":"k","valueBase64":null}`, `{"value":{"order":1}}`, `{"value":{}}`, `{"value":1}`, `{"value":"v","headersLeftOut":1}`} {
-		if r, err := parseJSON([]byte(line)); err == nil {
+		if r, err := records.ParseJSON([]byte(line)); err == nil {
 			t.Errorf("%s became %+v", line, r)
 		}
 	}
@@ -66,9 +70,6 @@ func TestProduceWithoutAValue(t *testing.T) {
 
 func TestLongLinesAreDiscarded(t *testing.T) {
 	long := strings.Repeat("x", 3<<20)
-	if line, err := readLine(bufio.NewReader(strings.NewReader(long+"\n")), 1000); err != nil || !line.tooLong || line.text != nil {
-		t.Errorf("kept %d bytes: %v", len(line.text), err)
-	}
 	r := run(t, "short\n"+long, "produce", "-t", "t", "-b", fakeCluster(t))
 	if r.failure == nil || !strings.Contains(r.failure.Error(), "line 2 is too long") || !strings.Contains(r.err, "1 line written, 1 failed") {
 		t.Errorf("%+v", r)
@@ -90,8 +91,7 @@ func TestOffsetFileForms(t *testing.T) {
 
 func TestPasswordFileForms(t *testing.T) {
 	for _, content := range []string{"p w", "\ufeffp w\r\n\r\n", asUTF16("p w\r\n")} {
-		a := app{Streams: Streams{In: strings.NewReader(content)}}
-		if got, err := a.readPassword(t.Context()); got != "p w" || err != nil {
+		if got, err := prompt.ReadPassword(t.Context(), strings.NewReader(content), io.Discard); got != "p w" || err != nil {
 			t.Errorf("%q: %q, %v", content, got, err)
 		}
 	}
@@ -104,7 +104,7 @@ func TestImportOfShownProfileKeepsSecrets(t *testing.T) {
 	for _, shown := range []string{text, asJSON, "\ufeff" + asJSON + "\r\n", asUTF16(asJSON)} {
 		mustRun(t, "", "profile", "set", "p", "sasl.username=changed")
 		mustRun(t, "", "profile", "set", "p", "--from-file", fileWith(t, shown))
-		if p, err := loadProfile("p"); err != nil || p.settings["sasl.username"] != `a\b` || p.settings["sasl.password"] != "secret" {
+		if p, err := clientconfig.LoadProfile("p"); err != nil || p.Settings["sasl.username"] != `a\b` || p.Settings["sasl.password"] != "secret" {
 			t.Errorf("%q: %v, %v", shown, p, err)
 		}
 	}

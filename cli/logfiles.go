@@ -10,6 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
+	"github.com/barnabas-mq/barnabas/cli/internal/records"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/log"
@@ -102,7 +104,7 @@ func (a *app) logVerify() *cobra.Command {
 					all = append(all, c)
 				}
 			}
-			if err := a.printChecks(all); err != nil {
+			if err := printChecks(a.out, all); err != nil {
 				return err
 			}
 			if bad > 0 {
@@ -112,9 +114,9 @@ func (a *app) logVerify() *cobra.Command {
 		}}
 }
 
-func (a *app) printChecks(all []logCheck) error {
-	if a.output == "json" {
-		return a.json(all)
+func printChecks(out *output.Printer, all []logCheck) error {
+	if out.IsJSON() {
+		return out.JSON(all)
 	}
 	for _, c := range all {
 		state := "intact"
@@ -124,9 +126,9 @@ func (a *app) printChecks(all []logCheck) error {
 		case len(c.Damaged) > 0:
 			state = "CORRUPT"
 		}
-		fmt.Fprintf(a.Out, "%s: offsets %d to %d, %d bytes: %s\n", c.Dir, c.Start, c.End, c.Bytes, state)
+		fmt.Fprintf(out.Stdout, "%s: offsets %d to %d, %d bytes: %s\n", c.Dir, c.Start, c.End, c.Bytes, state)
 		for _, d := range c.Damaged {
-			fmt.Fprintf(a.Out, "  %s\n", d)
+			fmt.Fprintf(out.Stdout, "  %s\n", d)
 		}
 	}
 	return nil
@@ -135,7 +137,7 @@ func (a *app) printChecks(all []logCheck) error {
 func (a *app) logDump() *cobra.Command {
 	var from int64
 	var count int
-	var records bool
+	var showRecords bool
 	cmd := &cobra.Command{Use: "dump DIRECTORY", Short: "Print the batches of a partition, or its records", Args: cobra.ExactArgs(1),
 		Long:    "Print the batches or records of a partition, one per line. With -o json each line is a JSON object.",
 		Example: "  barnabas log dump /var/lib/barnabas/partitions/orders-3 --records --offset 1200 --count 10",
@@ -155,17 +157,17 @@ func (a *app) logDump() *cobra.Command {
 				if int64(b.LastOffset()) < from || count > 0 && left <= 0 {
 					return nil
 				}
-				if !records {
+				if !showRecords {
 					left--
-					return a.dumpBatch(b, segment, at)
+					return dumpBatch(a.out, b, segment, at)
 				}
-				return a.dumpRecords(codecs, b, id.Offset(from), count, &left)
+				return dumpRecords(a.out, codecs, b, id.Offset(from), count, &left)
 			})
 			if err != nil {
 				return err
 			}
 			for _, d := range got.Damaged {
-				fmt.Fprintf(a.Err, "%v\n", d)
+				fmt.Fprintf(a.out.Stderr, "%v\n", d)
 			}
 			if len(got.Damaged) > 0 && !got.Torn {
 				return fmt.Errorf("%s is corrupt: other replicas may have the missing records", dirs[0])
@@ -175,7 +177,7 @@ func (a *app) logDump() *cobra.Command {
 	f := cmd.Flags()
 	f.Int64Var(&from, "offset", 0, "first offset to print")
 	f.IntVarP(&count, "count", "n", 0, "maximum number of entries to print; 0: all")
-	f.BoolVar(&records, "records", false, "print records, not batches")
+	f.BoolVar(&showRecords, "records", false, "print records, not batches")
 	return cmd
 }
 
@@ -197,12 +199,12 @@ type dumpedBatch struct {
 	Bytes         int       `json:"bytes"`
 }
 
-func (a *app) dumpBatch(b record.Batch, segment id.Offset, at int64) error {
-	if a.output == "json" {
-		return json.NewEncoder(a.Out).Encode(dumpedBatch{b.BaseOffset(), b.LastOffset(), b.Count(), int32(b.LeaderEpoch()), b.ProducerID(), b.ProducerEpoch(), b.BaseSequence(),
+func dumpBatch(out *output.Printer, b record.Batch, segment id.Offset, at int64) error {
+	if out.IsJSON() {
+		return json.NewEncoder(out.Stdout).Encode(dumpedBatch{b.BaseOffset(), b.LastOffset(), b.Count(), int32(b.LeaderEpoch()), b.ProducerID(), b.ProducerEpoch(), b.BaseSequence(),
 			b.IsTransactional(), marker(b), b.Codec().String(), b.MaxTimestamp(), segment, at, len(b)})
 	}
-	_, err := fmt.Fprintf(a.Out, "offsets %d to %d  records %d  epoch %d  producer %d/%d sequence %d  %s%v  %s  segment %d at %d, %d bytes\n", b.BaseOffset(),
+	_, err := fmt.Fprintf(out.Stdout, "offsets %d to %d  records %d  epoch %d  producer %d/%d sequence %d  %s%v  %s  segment %d at %d, %d bytes\n", b.BaseOffset(),
 		b.LastOffset(), b.Count(), b.LeaderEpoch(), b.ProducerID(), b.ProducerEpoch(), b.BaseSequence(), transactional(b), b.Codec(), stamp(b.MaxTimestamp()), segment, at, len(b))
 	return err
 }
@@ -222,10 +224,10 @@ func marker(b record.Batch) string {
 type dumpedRecord struct {
 	Offset    id.Offset `json:"offset"`
 	Timestamp int64     `json:"timestamp"` // milliseconds
-	jsonPair
-	Headers  []jsonPair `json:"headers,omitempty"`
-	Marker   string     `json:"marker,omitempty"` // commit or abort: it ends a transaction
-	Producer int64      `json:"producerId"`
+	records.Pair
+	Headers  []records.Pair `json:"headers,omitempty"`
+	Marker   string         `json:"marker,omitempty"` // commit or abort: it ends a transaction
+	Producer int64          `json:"producerId"`
 }
 
 // transactional returns the dump label of a marker or a transactional batch, or "".
@@ -240,25 +242,25 @@ func transactional(b record.Batch) string {
 	return ""
 }
 
-func (a *app) dumpRecords(codecs *record.Codecs, b record.Batch, from id.Offset, count int, left *int) error {
+func dumpRecords(out *output.Printer, codecs *record.Codecs, b record.Batch, from id.Offset, count int, left *int) error {
 	if m, ok := b.Marker(); ok {
 		if b.BaseOffset() < from || count > 0 && *left <= 0 {
 			return nil
 		}
 		*left--
-		if a.output == "json" {
-			return json.NewEncoder(a.Out).Encode(dumpedRecord{b.BaseOffset(), m.Timestamp, jsonPair{}, nil, marker(b), m.ProducerID})
+		if out.IsJSON() {
+			return json.NewEncoder(out.Stdout).Encode(dumpedRecord{b.BaseOffset(), m.Timestamp, records.Pair{}, nil, marker(b), m.ProducerID})
 		}
-		_, err := fmt.Fprintf(a.Out, "%d  %s  producer %d: %s\n", b.BaseOffset(), stamp(m.Timestamp), m.ProducerID, strings.TrimSpace(transactional(b)))
+		_, err := fmt.Fprintf(out.Stdout, "%d  %s  producer %d: %s\n", b.BaseOffset(), stamp(m.Timestamp), m.ProducerID, strings.TrimSpace(transactional(b)))
 		return err
 	}
-	records, err := codecs.Records(b)
+	decoded, err := codecs.Records(b)
 	if err != nil {
 		return err
 	}
 	var rec record.Record
 	for {
-		more, err := records.Next(&rec)
+		more, err := decoded.Next(&rec)
 		if !more || count > 0 && *left <= 0 {
 			return err
 		}
@@ -266,14 +268,14 @@ func (a *app) dumpRecords(codecs *record.Codecs, b record.Batch, from id.Offset,
 			continue
 		}
 		*left--
-		if a.output == "json" {
-			var headers []jsonPair
+		if out.IsJSON() {
+			var headers []records.Pair
 			for _, h := range rec.FirstHeaders(rec.HeaderCount()) {
-				headers = append(headers, pairOf([]byte(h.Key), h.Value))
+				headers = append(headers, records.PairOf([]byte(h.Key), h.Value))
 			}
-			err = json.NewEncoder(a.Out).Encode(dumpedRecord{rec.Offset, rec.Timestamp, pairOf(rec.Key, rec.Value), headers, "", b.ProducerID()})
+			err = json.NewEncoder(out.Stdout).Encode(dumpedRecord{rec.Offset, rec.Timestamp, records.PairOf(rec.Key, rec.Value), headers, "", b.ProducerID()})
 		} else {
-			_, err = fmt.Fprintf(a.Out, "%d  %s  %s  %s\n", rec.Offset, stamp(rec.Timestamp), quoted(rec.Key), quoted(rec.Value))
+			_, err = fmt.Fprintf(out.Stdout, "%d  %s  %s  %s\n", rec.Offset, stamp(rec.Timestamp), quoted(rec.Key), quoted(rec.Value))
 		}
 		if err != nil {
 			return err

@@ -13,6 +13,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
+	"github.com/barnabas-mq/barnabas/cli/internal/prompt"
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/mirror/api"
 )
@@ -25,7 +28,7 @@ func (a *app) mirrorCommand() *cobra.Command {
 // mirrorCall is a subcommand with the request that its flags fill in.
 type mirrorCall struct {
 	*cobra.Command
-	admin  adminPort
+	admin  connect.AdminPort
 	action api.Action
 	name   string
 	req    api.Request
@@ -43,7 +46,7 @@ func newMirrorCall(action api.Action, short, long, example string, run func(*mir
 			}
 			return run(c)
 		}}
-	c.admin.flag(c.Command, "admin ports of the cluster that holds the copy, host:port,...")
+	c.admin.AddFlags(c.Command, "admin ports of the cluster that holds the copy, host:port,...")
 	return c
 }
 
@@ -74,7 +77,7 @@ func (c *mirrorCall) dryRunFlag() {
 func (c *mirrorCall) send() (*api.Response, error) {
 	ctx, cancel := context.WithTimeout(c.Context(), api.Timeout+5*time.Second)
 	defer cancel()
-	who, err := c.admin.prepare(ctx)
+	who, err := c.admin.Prepare(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -83,19 +86,20 @@ func (c *mirrorCall) send() (*api.Response, error) {
 		method, path = http.MethodPost, path+"/"+string(c.action)
 	}
 	resp := &api.Response{}
-	err = c.admin.firstReachable(func(admin string) error {
-		if c.req.Credentials != nil && who.tls == nil && who.mechanism != "PLAIN" && !isLoopback((&url.URL{Host: admin}).Hostname()) {
+	err = c.admin.FirstReachable(func(admin string) error {
+		// The source's credentials are in the request body, so they need the same protection as a password.
+		if c.req.Credentials != nil && !who.MaySendSecretsTo((&url.URL{Host: admin}).Hostname()) {
 			return usagef("--from-config would be sent to %s in plain text: use TLS in --command-config, or run the command on a node with --admin localhost:PORT", admin)
 		}
-		return who.callAdmin(ctx, method, what, admin, path, c.req, func(ok bool, from io.Reader) error {
+		return who.Call(ctx, method, what, admin, path, c.req, func(ok bool, from io.Reader) error {
 			text, err := io.ReadAll(io.LimitReader(from, 256<<20))
-			switch why := adminErrorMessage(text); {
+			switch why := connect.AdminErrorMessage(text); {
 			case strings.HasPrefix(why, api.ErrUnavailable.Error()):
 				return fmt.Errorf("%s: %w: run the command again, or `barnabas cluster doctor`", what, api.ErrUnavailable)
 			case why != "":
 				return errors.New(why)
 			case err == nil && (!ok || json.Unmarshal(text, resp) != nil):
-				return fmt.Errorf("%w Version 0.1.0 has no mirrors", notAdmin(what, admin))
+				return fmt.Errorf("%w Version 0.1.0 has no mirrors", connect.NotAdmin(what, admin))
 			}
 			return err
 		})
@@ -104,14 +108,14 @@ func (c *mirrorCall) send() (*api.Response, error) {
 }
 
 // printMirrorResult prints an action's warnings and its summary.
-func (a *app) printMirrorResult(resp *api.Response, summary string) error {
+func printMirrorResult(out *output.Printer, resp *api.Response, summary string) error {
 	for _, w := range resp.Warnings {
-		fmt.Fprintf(a.Err, "warning: %s\n", escapeControls(w))
+		fmt.Fprintf(out.Stderr, "warning: %s\n", output.Escape(w))
 	}
 	if resp.DryRun {
 		summary = "dry run: would have " + summary
 	}
-	return a.printResult(resp, "%s\n", summary)
+	return out.Result(resp, "%s\n", summary)
 }
 
 // runMirrorAction returns the implementation of an action without details to report.
@@ -127,7 +131,7 @@ func (a *app) runMirrorAction(done string) func(*mirrorCall) error {
 		} else if len(resp.Topics) > 0 {
 			summary += " with " + topicSummary(resp)
 		}
-		return a.printMirrorResult(resp, summary)
+		return printMirrorResult(a.out, resp, summary)
 	}
 }
 
@@ -135,7 +139,7 @@ func (a *app) runMirrorAction(done string) func(*mirrorCall) error {
 func topicSummary(resp *api.Response) string {
 	text := display.Count(len(resp.Topics), "topic")
 	if n := len(resp.Topics); n > 0 && (n <= 10 || resp.DryRun) {
-		text += " (" + escapeControls(strings.Join(resp.Topics, ", ")) + ")"
+		text += " (" + output.Escape(strings.Join(resp.Topics, ", ")) + ")"
 	}
 	return text
 }
@@ -162,12 +166,12 @@ func (a *app) mirrorResume() *cobra.Command {
 func (a *app) mirrorDelete() *cobra.Command {
 	c := newMirrorCall(api.Delete, "Delete a mirror and its credentials", "No topic is deleted. Promote or fail over the mirror's topics first, or pause the mirror and delete them.",
 		"  barnabas mirror delete east", func(c *mirrorCall) error {
-			if err := a.confirm(c.Command, "delete mirror "+c.name); err != nil {
+			if err := prompt.Confirm(c.Command, "delete mirror "+c.name); err != nil {
 				return err
 			}
 			return a.runMirrorAction("deleted")(c)
 		})
 	c.dryRunFlag()
-	yesFlag(c.Command)
+	prompt.YesFlag(c.Command)
 	return c.Command
 }

@@ -10,6 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/clientconfig"
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
 	"github.com/barnabas-mq/barnabas/internal/clientauth"
 	"github.com/barnabas-mq/barnabas/internal/mirror/api"
 	"github.com/barnabas-mq/barnabas/internal/request"
@@ -45,7 +47,7 @@ func ifChanged[T any](cmd *cobra.Command, name string, get func(string) (T, erro
 
 func (a *app) mirrorConfigure(action api.Action, done, short, long, example string) *cobra.Command {
 	c := newMirrorCall(action, short, long, example, func(c *mirrorCall) error {
-		if err := a.readMirrorSettings(c); err != nil {
+		if err := readMirrorSettings(a.out, c); err != nil {
 			return err
 		}
 		if action == api.Create && c.req.Settings.From == nil {
@@ -72,7 +74,7 @@ func (a *app) mirrorConfigure(action api.Action, done, short, long, example stri
 	return c.Command
 }
 
-func (a *app) readMirrorSettings(c *mirrorCall) (err error) {
+func readMirrorSettings(out *output.Printer, c *mirrorCall) (err error) {
 	f := c.Flags()
 	text := func(name string) *string { return ifChanged(c.Command, name, f.GetString) }
 	patterns := func(name string) *string {
@@ -92,7 +94,7 @@ func (a *app) readMirrorSettings(c *mirrorCall) (err error) {
 		c.req.Settings.BytesPerSecond = &rate
 	}
 	if file := text("from-config"); file != nil {
-		if c.req.Credentials, err = a.bundleCredentials(*file); err != nil {
+		if c.req.Credentials, err = bundleCredentials(out, *file); err != nil {
 			return usagef("--from-config: %v", err)
 		}
 	}
@@ -106,14 +108,14 @@ var nodeResolvedKeys = []string{"sasl.jaas.config", "sasl.username", "sasl.passw
 
 // bundleCredentials reads a client file and the files that it names. BARNABAS_CLIENT_ variables are
 // for the local cluster and do not apply.
-func (a *app) bundleCredentials(file string) (json.RawMessage, error) {
-	settings, err := readClientSettings(file, nil)
+func bundleCredentials(out *output.Printer, file string) (json.RawMessage, error) {
+	settings, err := clientconfig.Read(file, nil)
 	if err != nil {
 		return nil, err
 	}
-	a.warnIgnoredSettings("--from-config", settings, nil)
-	maps.DeleteFunc(settings, func(key, _ string) bool { return !slices.Contains(securityKeys, key) })
-	referring, err := referringKeys(file)
+	clientconfig.WarnIgnored(out.Stderr, "--from-config", settings, nil)
+	maps.DeleteFunc(settings, func(key, _ string) bool { return !slices.Contains(clientconfig.SecurityKeys, key) })
+	referring, err := clientconfig.ReferringKeys(file)
 	if err != nil {
 		return nil, err
 	}

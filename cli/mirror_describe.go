@@ -7,6 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/mirror/api"
 )
@@ -20,14 +22,14 @@ func (a *app) mirrorList() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if a.output == "json" {
-			return a.json(append([]api.Mirror{}, resp.Mirrors...))
+		if a.out.IsJSON() {
+			return a.out.JSON(append([]api.Mirror{}, resp.Mirrors...))
 		}
 		rows := [][]string{{"MIRROR", "STATE", "TOPICS", "LAG", "TIME-LAG", "SOURCE"}}
 		for _, m := range resp.Mirrors {
 			rows = append(rows, []string{m.Name, m.State, fmt.Sprint(m.Topics), orUnknown(m.LagRecords), api.Seconds(m.LagSeconds), *m.Settings.From})
 		}
-		return a.table(rows)
+		return a.out.Table(rows)
 	})
 	c.Use, c.Args = "list", cobra.NoArgs
 	return a.watchable(c.Command)
@@ -40,19 +42,19 @@ func (a *app) mirrorDescribe() *cobra.Command {
 		case err != nil:
 			return err
 		case len(resp.Mirrors) != 1:
-			return notAdmin("mirror describe", c.admin.list)
-		case a.output == "json":
-			return a.json(resp.Mirrors[0])
+			return connect.NotAdmin("mirror describe", c.admin.List)
+		case a.out.IsJSON():
+			return a.out.JSON(resp.Mirrors[0])
 		}
-		return a.printMirror(&resp.Mirrors[0])
+		return printMirror(a.out, &resp.Mirrors[0])
 	}).Command)
 }
 
-func (a *app) printMirror(m *api.Mirror) error {
+func printMirror(out *output.Printer, m *api.Mirror) error {
 	set := m.Settings
 	line := func(show bool, label, value string) {
 		if show && value != "" {
-			a.printf("%-19s %s\n", label+":", value)
+			out.Printf("%-19s %s\n", label+":", value)
 		}
 	}
 	line(true, "Mirror", m.Name)
@@ -75,26 +77,26 @@ func (a *app) printMirror(m *api.Mirror) error {
 		for _, p := range m.Partitions {
 			rows = append(rows, []string{p.Topic, fmt.Sprint(p.Partition), p.State, orUnknown(p.End), orUnknown(p.SourceEnd), orUnknown(p.LagRecords), api.Seconds(p.LagSeconds)})
 		}
-		a.printf("\n")
-		if err := a.table(rows); err != nil {
+		out.Printf("\n")
+		if err := out.Table(rows); err != nil {
 			return err
 		}
 	}
 	if len(m.SetAside)+len(m.Notes)+len(m.Problems) > 0 {
-		a.printf("\n")
+		out.Printf("\n")
 	}
-	a.printSetAside(m.SetAside)
+	printSetAside(out, m.SetAside)
 	for _, note := range m.Notes {
-		a.printf("Note: %s\n", note)
+		out.Printf("Note: %s\n", note)
 	}
 	for _, problem := range m.Problems {
-		a.printf("Problem: %s\n", problem)
+		out.Printf("Problem: %s\n", problem)
 	}
 	return nil
 }
 
-func (a *app) printSetAside(all []api.SetAside) {
+func printSetAside(out *output.Printer, all []api.SetAside) {
 	for _, s := range all {
-		a.printf("Set aside: %s-%d: %s at offsets %d to %d, on broker %d in %s\n", s.Topic, s.Partition, display.Count(int(s.Records), "record"), s.From, s.To-1, s.Broker, s.File)
+		out.Printf("Set aside: %s-%d: %s at offsets %d to %d, on broker %d in %s\n", s.Topic, s.Partition, display.Count(int(s.Records), "record"), s.From, s.To-1, s.Broker, s.File)
 	}
 }

@@ -8,6 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
+	"github.com/barnabas-mq/barnabas/cli/internal/prompt"
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/mirror/api"
 )
@@ -34,7 +36,7 @@ func (a *app) mirrorPromote() *cobra.Command {
 				return usagef("--quiet-period must be between 1ms and %v, and --timeout positive", api.MaxQuietPeriod)
 			}
 			c.req.QuietMs = quiet.Milliseconds()
-			return a.awaitPromotion(c, time.Now().Add(timeout))
+			return awaitPromotion(a.out, c, time.Now().Add(timeout))
 		})
 	c.selectionFlags()
 	c.Flags().DurationVar(&quiet, "quiet-period", 6*time.Second, "how long the source must be unchanged; longer than the consumers' commit interval")
@@ -42,7 +44,7 @@ func (a *app) mirrorPromote() *cobra.Command {
 	return c.Command
 }
 
-func (a *app) awaitPromotion(c *mirrorCall, deadline time.Time) error {
+func awaitPromotion(out *output.Printer, c *mirrorCall, deadline time.Time) error {
 	var shown []string
 	for {
 		resp, err := c.send()
@@ -53,15 +55,15 @@ func (a *app) awaitPromotion(c *mirrorCall, deadline time.Time) error {
 		case err != nil:
 			return err
 		case len(resp.Waiting) == 0:
-			return a.printMirrorResult(resp, "made "+topicSummary(resp)+" writable")
+			return printMirrorResult(out, resp, "made "+topicSummary(resp)+" writable")
 		}
 		for _, why := range resp.Waiting {
 			if !slices.Contains(shown, why) {
-				fmt.Fprintf(a.Err, "not ready: %s\n", escapeControls(why))
+				fmt.Fprintf(out.Stderr, "not ready: %s\n", output.Escape(why))
 			}
 		}
 		if shown = resp.Waiting; last {
-			return errors.Join(a.printResult(resp, ""), errors.New("the topics are not ready; nothing was promoted, and mirroring continues"))
+			return errors.Join(out.Result(resp, ""), errors.New("the topics are not ready; nothing was promoted, and mirroring continues"))
 		}
 		if !clock.Sleep(c.Context(), 250*time.Millisecond) {
 			return c.Context().Err()
@@ -72,29 +74,29 @@ func (a *app) awaitPromotion(c *mirrorCall, deadline time.Time) error {
 func (a *app) mirrorFailover() *cobra.Command {
 	c := newMirrorCall(api.Failover, "Make mirrored topics writable when the source is lost", mirrorFailoverHelp,
 		"  barnabas mirror failover east --dry-run\n  barnabas mirror failover east", func(c *mirrorCall) error {
-			if err := a.confirm(c.Command, "fail over mirror "+c.name); err != nil {
+			if err := prompt.Confirm(c.Command, "fail over mirror "+c.name); err != nil {
 				return err
 			}
 			resp, err := c.send()
 			if err != nil {
 				return err
 			}
-			if a.output != "json" && len(resp.Partitions) > 0 {
+			if a.out.Format != "json" && len(resp.Partitions) > 0 {
 				rows := [][]string{{"TOPIC", "PARTITION", "END", "MISSING", "LAST-CONTACT", "ABORTED-TRANSACTIONS"}}
 				for _, p := range resp.Partitions {
 					rows = append(rows, []string{p.Topic, fmt.Sprint(p.Partition), orUnknown(p.End), orUnknown(p.LagRecords), api.Seconds(p.ContactSeconds), fmt.Sprint(p.OpenTransactions)})
 				}
-				if err := a.table(rows); err != nil {
+				if err := a.out.Table(rows); err != nil {
 					return err
 				}
-				a.printf("\nRecords that the source accepted after the last contact are missing too.\n")
-				a.printf("Checkpoint: %s\n", resp.Checkpoint.String())
-				a.printSetAside(resp.SetAside)
+				a.out.Printf("\nRecords that the source accepted after the last contact are missing too.\n")
+				a.out.Printf("Checkpoint: %s\n", resp.Checkpoint.String())
+				printSetAside(a.out, resp.SetAside)
 			}
-			return a.printMirrorResult(resp, "made "+topicSummary(resp)+" writable")
+			return printMirrorResult(a.out, resp, "made "+topicSummary(resp)+" writable")
 		})
 	c.selectionFlags()
-	yesFlag(c.Command)
+	prompt.YesFlag(c.Command)
 	c.Flags().BoolVar(&c.req.AsIs, "as-is", false, "keep every copied record and offset, even if transactions are partly visible and groups skip input")
 	return c.Command
 }

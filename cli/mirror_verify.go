@@ -12,6 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/clientconfig"
+	"github.com/barnabas-mq/barnabas/cli/internal/cmdline"
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
 	"github.com/barnabas-mq/barnabas/internal/mirror/api"
 	"github.com/barnabas-mq/barnabas/mirror"
 	"github.com/barnabas-mq/barnabas/mirror/compare"
@@ -35,13 +38,13 @@ func (a *app) mirrorVerify() *cobra.Command {
 	var v mirrorVerification
 	c := newMirrorCall(api.Describe, "Compare a mirror's copy with its source", mirrorVerifyHelp,
 		"  barnabas mirror verify east\n  barnabas mirror verify east --topics orders --from-config east.properties", func(c *mirrorCall) error {
-			v.options.Progress = a.Err
+			v.options.Progress = a.out.Stderr
 			report, err := v.run(c)
 			if err != nil {
 				return err
 			}
 			report.Finish(v.ignore)
-			return errors.Join(a.printResult(report, "%s", report), report.Err())
+			return errors.Join(a.out.Result(report, "%s", report), report.Err())
 		})
 	c.Use = "verify NAME"
 	f := c.Flags()
@@ -56,11 +59,11 @@ func (v *mirrorVerification) run(c *mirrorCall) (*compare.Report, error) {
 	if v.options.Wait < 0 {
 		return nil, usagef("--wait must not be negative")
 	}
-	settings, err := readClientSettings(v.fromConfig, nil)
+	settings, err := clientconfig.Read(v.fromConfig, nil)
 	if err != nil {
 		return nil, usagef("--from-config: %v", err)
 	}
-	if keys, _ := referringKeys(v.fromConfig); len(keys) > 0 { // the file was just read
+	if keys, _ := clientconfig.ReferringKeys(v.fromConfig); len(keys) > 0 { // the file was just read
 		return nil, usagef("--from-config: %s refers to a config provider, and this command connects by itself: declare config.providers in the file", keys[0])
 	}
 	resp, err := c.send()
@@ -68,23 +71,23 @@ func (v *mirrorVerification) run(c *mirrorCall) (*compare.Report, error) {
 		return nil, err
 	}
 	if len(resp.Mirrors) != 1 || resp.Mirrors[0].Settings.From == nil {
-		return nil, notAdmin("mirror verify", c.admin.list)
+		return nil, connect.NotAdmin("mirror verify", c.admin.List)
 	}
 	ctx, m := c.Context(), resp.Mirrors[0]
 	if m.State == api.Promoted {
 		return nil, fmt.Errorf("mirror %s has ended, so its topics no longer follow the source: verify a mirror before promoting it", m.Name)
 	}
-	local, err := c.admin.kafkaAddress(ctx)
+	local, err := kafkaAddress(ctx, &c.admin)
 	if err != nil {
 		return nil, err
 	}
-	local.Network = networkOf(ctx)
+	local.Network = connect.NetworkOf(ctx)
 	copied, err := compare.Dial(ctx, "the copy", local)
 	if err != nil {
 		return nil, fmt.Errorf("cannot connect to the copy (%w): name the listener for --command-config with --bootstrap-server", err)
 	}
 	defer copied.Close()
-	source, err := compare.Dial(ctx, "the source", compare.Address{Brokers: splitList(*m.Settings.From),
+	source, err := compare.Dial(ctx, "the source", compare.Address{Brokers: cmdline.SplitList(*m.Settings.From),
 		ZooKeeper: *cmp.Or(m.Settings.ZooKeeper, new("")), ClusterID: m.SourceCluster, Settings: settings, Network: local.Network})
 	if err != nil {
 		return nil, fmt.Errorf("cannot connect to the source (%w): run the command on a host that reaches it, with its TLS and SASL settings in --from-config", err)
@@ -94,11 +97,11 @@ func (v *mirrorVerification) run(c *mirrorCall) (*compare.Report, error) {
 }
 
 // kafkaAddress returns the brokers of --bootstrap-server, or asks the admin ports for them.
-func (p *adminPort) kafkaAddress(ctx context.Context) (a compare.Address, err error) {
+func kafkaAddress(ctx context.Context, p *connect.AdminPort) (a compare.Address, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	who, err := p.prepare(ctx)
-	if a.Brokers, a.Settings = splitList(p.brokers), who.settings; err != nil || len(a.Brokers) > 0 {
+	who, err := p.Prepare(ctx)
+	if a.Brokers, a.Settings = cmdline.SplitList(p.Brokers), who.Settings; err != nil || len(a.Brokers) > 0 {
 		return a, err
 	}
 	var status struct {
@@ -108,11 +111,11 @@ func (p *adminPort) kafkaAddress(ctx context.Context) (a compare.Address, err er
 			Live, ControllerOnly bool
 		}
 	}
-	for _, admin := range splitList(p.list) {
+	for _, admin := range cmdline.SplitList(p.List) {
 		// The status lists every log, so it can exceed the size that get accepts.
-		err = who.callAdmin(ctx, http.MethodGet, "mirror verify", admin, "/v1/status", nil, func(ok bool, from io.Reader) error {
+		err = who.Call(ctx, http.MethodGet, "mirror verify", admin, "/v1/status", nil, func(ok bool, from io.Reader) error {
 			if !ok || json.NewDecoder(from).Decode(&status) != nil {
-				return notAdmin("mirror verify", admin)
+				return connect.NotAdmin("mirror verify", admin)
 			}
 			return nil
 		})

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
 )
 
 // position is the target of a reset or trim in one partition.
@@ -37,15 +39,15 @@ func (p *position) checkTime(requested time.Time) {
 }
 
 // warnClamped reports each clamped position, and a value of --to that looks like a mistyped time.
-func (a *app) warnClamped(where []position, to string) {
+func warnClamped(out *output.Printer, where []position, to string) {
 	beyond := false
 	for _, p := range where {
 		if p.clamped != "" {
-			fmt.Fprintf(a.Err, "warning: %s-%d: %s\n", p.Topic, p.Partition, p.clamped)
+			fmt.Fprintf(out.Stderr, "warning: %s-%d: %s\n", p.Topic, p.Partition, p.clamped)
 			beyond = beyond || p.Offset == p.end
 		}
 	}
 	if date, err := time.Parse("20060102", to); err == nil && beyond {
-		fmt.Fprintf(a.Err, "warning: --to %s is an offset; for the date, use --to %s\n", to, date.Format(time.DateOnly))
+		fmt.Fprintf(out.Stderr, "warning: --to %s is an offset; for the date, use --to %s\n", to, date.Format(time.DateOnly))
 	}
 }

@@ -10,6 +10,10 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/barnabas-mq/barnabas/cli/internal/clientconfig"
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
 )
 
 const profileHelp = `Create or change a profile: the addresses and credentials of a cluster.
@@ -37,12 +41,12 @@ func (a *app) profileCommand() *cobra.Command {
 }
 
 func completeProfile(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
-	names, _ := profileNames() // completion cannot report errors
+	names, _ := clientconfig.ProfileNames() // completion cannot report errors
 	return names, cobra.ShellCompDirectiveNoFileComp
 }
 
 func isProfileKey(key string) bool {
-	return slices.Contains(securityKeys, key) || slices.Contains(profileKeys(), key)
+	return slices.Contains(clientconfig.SecurityKeys, key) || slices.Contains(connect.ProfileKeys(), key)
 }
 
 func (a *app) profileSet() *cobra.Command {
@@ -51,28 +55,28 @@ func (a *app) profileSet() *cobra.Command {
 	cmd := &cobra.Command{Use: "set NAME [KEY=VALUE...]", Short: "Create or change a profile", Long: profileHelp, Args: cobra.MinimumNArgs(1),
 		Example: "  barnabas profile set prod bootstrap.servers=kafka1:9092,kafka2:9092\n  barnabas profile set prod --from-file client.properties",
 		RunE: func(_ *cobra.Command, args []string) error {
-			p, err := loadProfile(args[0])
-			if err != nil && !errors.Is(err, errNoProfile) {
+			p, err := clientconfig.LoadProfile(args[0])
+			if err != nil && !errors.Is(err, clientconfig.ErrNoProfile) {
 				return err
 			}
-			changes, err := a.profileChanges(from, args[1:])
+			changes, err := profileChanges(a.out, from, args[1:])
 			if err != nil {
 				return err
 			}
 			if len(changes)+len(unset) == 0 {
 				return usagef("nothing to change: specify KEY=VALUE, --from-file or --unset")
 			}
-			maps.Copy(p.settings, changes)
+			maps.Copy(p.Settings, changes)
 			for _, key := range unset {
-				if _, ok := p.settings[key]; !ok {
+				if _, ok := p.Settings[key]; !ok {
 					return usagef("--unset: profile %s has no %s", args[0], key)
 				}
-				delete(p.settings, key)
+				delete(p.Settings, key)
 			}
-			if err := writePrivateFile(p.file, formatProperties(p.settings)); err != nil {
+			if err := clientconfig.WritePrivateFile(p.File, clientconfig.FormatProperties(p.Settings)); err != nil {
 				return err
 			}
-			return a.printResult(map[string]string{"profile": args[0], "file": p.file}, "saved profile %s in %s\n", args[0], p.file)
+			return a.out.Result(map[string]string{"profile": args[0], "file": p.File}, "saved profile %s in %s\n", args[0], p.File)
 		}}
 	cmd.Flags().StringVar(&from, "from-file", "", "copy the settings of this client properties file, or saved output of profile show")
 	cmd.Flags().StringArrayVar(&unset, "unset", nil, "remove this key; may be repeated")
@@ -81,25 +85,25 @@ func (a *app) profileSet() *cobra.Command {
 
 // profileChanges merges a file with KEY=VALUE arguments. Paths become absolute, because a profile is
 // used from any directory.
-func (a *app) profileChanges(file string, pairs []string) (map[string]string, error) {
-	changes, err := clientProperties(file, nil)
+func profileChanges(out *output.Printer, file string, pairs []string) (map[string]string, error) {
+	changes, err := clientconfig.Properties(file, nil)
 	if err != nil {
 		return nil, usagef("--from-file: %w", err)
 	}
 	if skipped := slices.DeleteFunc(slices.Sorted(maps.Keys(changes)), isProfileKey); len(skipped) > 0 {
-		fmt.Fprintf(a.Err, "warning: --from-file: ignoring %s\n", strings.Join(skipped, ", "))
+		fmt.Fprintf(out.Stderr, "warning: --from-file: ignoring %s\n", strings.Join(skipped, ", "))
 		maps.DeleteFunc(changes, func(key, _ string) bool { return !isProfileKey(key) })
 	}
 	for _, key := range slices.Sorted(maps.Keys(changes)) {
 		if changes[key] == hiddenValue {
-			fmt.Fprintf(a.Err, "warning: --from-file: ignoring %s, which `profile show` hid; set it separately\n", key)
+			fmt.Fprintf(out.Stderr, "warning: --from-file: ignoring %s, which `profile show` hid; set it separately\n", key)
 			delete(changes, key)
 		}
 	}
 	for _, pair := range pairs {
 		key, value, ok := strings.Cut(pair, "=")
 		if !ok || !isProfileKey(key) {
-			return nil, usagef("%q: use KEY=VALUE with one of %s", key, strings.Join(slices.Concat(profileKeys(), securityKeys), ", "))
+			return nil, usagef("%q: use KEY=VALUE with one of %s", key, strings.Join(slices.Concat(connect.ProfileKeys(), clientconfig.SecurityKeys), ", "))
 		}
 		changes[key] = value
 	}
@@ -124,14 +128,14 @@ func (a *app) profileUse() *cobra.Command {
 			name, message := "", "there is no default profile"
 			if !none {
 				name, message = args[0], "the default profile is "+args[0]
-				if _, err := loadProfile(name); err != nil {
+				if _, err := clientconfig.LoadProfile(name); err != nil {
 					return err
 				}
 			}
-			if err := setDefaultProfile(name); err != nil {
+			if err := clientconfig.SetDefaultProfile(name); err != nil {
 				return err
 			}
-			return a.printResult(map[string]string{"default": name}, "%s\n", message)
+			return a.out.Result(map[string]string{"default": name}, "%s\n", message)
 		}}
 	cmd.Flags().BoolVar(&none, "none", false, "use no profile by default")
 	return cmd
@@ -140,17 +144,17 @@ func (a *app) profileUse() *cobra.Command {
 func (a *app) profileList() *cobra.Command {
 	return &cobra.Command{Use: "list", Short: "List profiles", Args: cobra.NoArgs, Example: "  barnabas profile list",
 		RunE: func(*cobra.Command, []string) error {
-			names, err := profileNames()
+			names, err := clientconfig.ProfileNames()
 			if err != nil {
 				return err
 			}
-			current, err := defaultProfile()
+			current, err := clientconfig.DefaultProfile()
 			if err != nil {
 				return err
 			}
 			rows, all := [][]string{{"PROFILE", "DEFAULT", "BROKERS"}}, []map[string]any{}
 			for _, name := range names {
-				p, err := loadProfile(name)
+				p, err := clientconfig.LoadProfile(name)
 				if err != nil {
 					return err
 				}
@@ -158,13 +162,13 @@ func (a *app) profileList() *cobra.Command {
 				if name == current {
 					mark = "yes"
 				}
-				rows = append(rows, []string{name, mark, p.settings["bootstrap.servers"]})
-				all = append(all, map[string]any{"name": name, "default": name == current, "brokers": p.settings["bootstrap.servers"]})
+				rows = append(rows, []string{name, mark, p.Settings["bootstrap.servers"]})
+				all = append(all, map[string]any{"name": name, "default": name == current, "brokers": p.Settings["bootstrap.servers"]})
 			}
-			if a.output == "json" {
-				return a.json(all)
+			if a.out.IsJSON() {
+				return a.out.JSON(all)
 			}
-			return a.table(rows)
+			return a.out.Table(rows)
 		}}
 }
 
@@ -172,16 +176,16 @@ func (a *app) profileShow() *cobra.Command {
 	return &cobra.Command{Use: "show NAME", Short: "Print a profile without its secrets", Args: cobra.ExactArgs(1), ValidArgsFunction: completeProfile,
 		Example: "  barnabas profile show prod",
 		RunE: func(_ *cobra.Command, args []string) error {
-			p, err := loadProfile(args[0])
+			p, err := clientconfig.LoadProfile(args[0])
 			if err != nil {
 				return err
 			}
-			for key := range p.settings {
+			for key := range p.Settings {
 				if strings.HasSuffix(key, ".password") || strings.HasSuffix(key, ".secret") || key == "sasl.jaas.config" || key == "ssl.keystore.key" || !isProfileKey(key) {
-					p.settings[key] = hiddenValue
+					p.Settings[key] = hiddenValue
 				}
 			}
-			return a.printResult(p.settings, "%s", formatProperties(p.settings))
+			return a.out.Result(p.Settings, "%s", clientconfig.FormatProperties(p.Settings))
 		}}
 }
 
@@ -189,20 +193,20 @@ func (a *app) profileDelete() *cobra.Command {
 	return &cobra.Command{Use: "delete NAME", Short: "Delete a profile", Args: cobra.ExactArgs(1), ValidArgsFunction: completeProfile,
 		Example: "  barnabas profile delete prod",
 		RunE: func(_ *cobra.Command, args []string) error {
-			p, err := loadProfile(args[0])
+			p, err := clientconfig.LoadProfile(args[0])
 			if errors.Is(err, ErrUsage) { // a malformed file can still be deleted
 				return err
 			}
-			current, err := defaultProfile()
+			current, err := clientconfig.DefaultProfile()
 			if err == nil && current == args[0] {
-				err = setDefaultProfile("")
+				err = clientconfig.SetDefaultProfile("")
 			}
 			if err == nil {
-				err = os.Remove(p.file)
+				err = os.Remove(p.File)
 			}
 			if err != nil {
 				return err
 			}
-			return a.printResult(map[string]string{"deleted": args[0]}, "deleted profile %s\n", args[0])
+			return a.out.Result(map[string]string{"deleted": args[0]}, "deleted profile %s\n", args[0])
 		}}
 }

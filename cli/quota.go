@@ -9,6 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
 	"github.com/barnabas-mq/barnabas/internal/request"
 )
 
@@ -30,7 +32,7 @@ func quotaEntityFlags(cmd *cobra.Command, w *request.Whose) {
 }
 
 func (a *app) quotaSet() *cobra.Command {
-	var b brokers
+	var b connect.Brokers
 	var w request.Whose
 	cmd := &cobra.Command{Use: "set KEY=VALUE...", Short: "Set quotas", Long: "Set quotas.\n\n" + quotaHelp, Args: cobra.MinimumNArgs(1),
 		Example: "  barnabas quota set --client-id reports consumer_byte_rate=1048576\n  barnabas quota set --user '*' request_percentage=50",
@@ -44,15 +46,15 @@ func (a *app) quotaSet() *cobra.Command {
 				}
 				rates[key] = &rate
 			}
-			return a.alterQuotas(cmd, &b, w, rates)
+			return alterQuotas(cmd, a.out, &b, w, rates)
 		}}
 	quotaEntityFlags(cmd, &w)
-	b.flag(cmd)
+	b.AddFlags(cmd)
 	return cmd
 }
 
 func (a *app) quotaUnset() *cobra.Command {
-	var b brokers
+	var b connect.Brokers
 	var w request.Whose
 	cmd := &cobra.Command{Use: "unset KEY...", Short: "Remove quotas", Args: cobra.MinimumNArgs(1), Example: "  barnabas quota unset --client-id reports consumer_byte_rate",
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -60,19 +62,19 @@ func (a *app) quotaUnset() *cobra.Command {
 			for _, key := range args {
 				rates[key] = nil
 			}
-			return a.alterQuotas(cmd, &b, w, rates)
+			return alterQuotas(cmd, a.out, &b, w, rates)
 		}}
 	quotaEntityFlags(cmd, &w)
-	b.flag(cmd)
+	b.AddFlags(cmd)
 	return cmd
 }
 
-func (a *app) alterQuotas(cmd *cobra.Command, b *brokers, w request.Whose, rates map[string]*float64) error {
+func alterQuotas(cmd *cobra.Command, out *output.Printer, b *connect.Brokers, w request.Whose, rates map[string]*float64) error {
 	req, err := w.Alter(rates)
 	if err != nil {
 		return Usage(err)
 	}
-	cl, err := b.client(cmd.Context())
+	cl, err := b.Client(cmd.Context())
 	if err != nil {
 		return err
 	}
@@ -86,14 +88,14 @@ func (a *app) alterQuotas(cmd *cobra.Command, b *brokers, w request.Whose, rates
 			return fmt.Errorf("change quotas: %w", err)
 		}
 	}
-	return a.printResult(map[string]bool{"changed": true}, "changed\n")
+	return out.Result(map[string]bool{"changed": true}, "changed\n")
 }
 
 func (a *app) quotaList() *cobra.Command {
-	var b brokers
+	var b connect.Brokers
 	cmd := &cobra.Command{Use: "list", Short: "List quotas", Args: cobra.NoArgs,
 		Example: "  barnabas quota list",
-		RunE: b.withClient(func(cmd *cobra.Command, _ []string, cl *kgo.Client) error {
+		RunE: b.WithClient(func(cmd *cobra.Command, _ []string, cl *kgo.Client) error {
 			resp, err := kmsg.NewPtrDescribeClientQuotasRequest().RequestWith(cmd.Context(), cl)
 			if err == nil {
 				err = kafkaError(resp.ErrorCode, resp.ErrorMessage)
@@ -117,11 +119,11 @@ func (a *app) quotaList() *cobra.Command {
 				}
 				all = append(all, v)
 			}
-			if a.output == "json" {
-				return a.json(all)
+			if a.out.IsJSON() {
+				return a.out.JSON(all)
 			}
-			return a.table(rows)
+			return a.out.Table(rows)
 		})}
-	b.flag(cmd)
+	b.AddFlags(cmd)
 	return cmd
 }

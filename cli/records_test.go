@@ -10,6 +10,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/barnabas-mq/barnabas/cli/internal/cmdline"
+	"github.com/barnabas-mq/barnabas/cli/internal/consume"
 )
 
 func fileWith(t *testing.T, content string) string {
@@ -97,7 +100,7 @@ func TestConsumeSeveralTopics(t *testing.T) {
 
 func TestConsumeReadCommitted(t *testing.T) {
 	b := fakeCluster(t, kfake.SeedTopics(1, "t"))
-	cl, err := kgo.NewClient(kgo.SeedBrokers(splitList(b)...), kgo.TransactionalID("x"), kgo.DefaultProduceTopic("t"))
+	cl, err := kgo.NewClient(kgo.SeedBrokers(cmdline.SplitList(b)...), kgo.TransactionalID("x"), kgo.DefaultProduceTopic("t"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -171,7 +174,7 @@ func TestJSONKeepsPartitions(t *testing.T) {
 func TestLastCountsVisibleRecords(t *testing.T) {
 	b := fakeCluster(t, kfake.SeedTopics(1, "t"))
 	begin := func(id string, values ...string) *kgo.Client {
-		cl, err := kgo.NewClient(kgo.SeedBrokers(splitList(b)...), kgo.TransactionalID(id), kgo.DefaultProduceTopic("t"))
+		cl, err := kgo.NewClient(kgo.SeedBrokers(cmdline.SplitList(b)...), kgo.TransactionalID(id), kgo.DefaultProduceTopic("t"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -186,7 +189,7 @@ func TestLastCountsVisibleRecords(t *testing.T) {
 		return cl
 	}
 	err := begin("committed", "a", "b", "c").EndTransaction(t.Context(), kgo.TryCommit)
-	aborted := begin("aborted", slices.Repeat([]string{"x"}, minTailWindow-2)...)
+	aborted := begin("aborted", slices.Repeat([]string{"x"}, consume.MinTailWindow-2)...)
 	begin("open", "o")
 	if err := errors.Join(err, aborted.EndTransaction(t.Context(), kgo.TryAbort)); err != nil {
 		t.Fatal(err)

@@ -7,6 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/cmdline"
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
+	"github.com/barnabas-mq/barnabas/cli/internal/prompt"
 	"github.com/barnabas-mq/barnabas/internal/archive/api"
 	"github.com/barnabas-mq/barnabas/internal/display"
 )
@@ -36,27 +39,28 @@ recovery point are aborted. Within a topic's delete delay, prefer "barnabas topi
 func (a *app) clusterRestore() *cobra.Command {
 	cmd := &cobra.Command{Use: "restore", Short: "Restore a cluster from object storage", Long: clusterRestoreHelp, Args: cobra.NoArgs,
 		Example: "  barnabas cluster restore --take-over\n  barnabas cluster restore --take-over --at 2026-01-31T12:00:00Z --dry-run\n  barnabas cluster restore --drill"}
-	c := a.newBackupClient(cmd)
+	c := newBackupClient(cmd, a.out)
 	var req api.Request
 	addPointFlag(cmd, &req.Selector, "the last complete point")
 	cmd.Flags().BoolVar(&req.TakeOver, "take-over", false, "replace the original cluster, and continue its backup")
 	cmd.Flags().BoolVar(&req.Force, "force", false, "take over even if the original cluster is running, which ends its backup")
 	cmd.Flags().BoolVar(&req.Drill, "drill", false, "restore a copy that never writes to the store")
 	cmd.Flags().BoolVar(&req.SkipCorrupt, "skip-corrupt", false, skipCorruptUsage)
-	safeguardFlags(cmd)
+	prompt.SafeguardFlags(cmd)
+	cmd.Annotations[prompt.Annotation] = "--take-over"
 	cmd.RunE = func(*cobra.Command, []string) error {
 		if err := req.Check(api.RestoreCluster); err != nil {
 			return Usage(err)
 		}
 		if req.Drill {
-			a.announce(cmd, "restore the backup as a drill")
-		} else if err := a.confirm(cmd, "take the backup over from its cluster and restore it"); err != nil {
+			prompt.Announce(cmd, "restore the backup as a drill")
+		} else if err := prompt.Confirm(cmd, "take the backup over from its cluster and restore it"); err != nil {
 			return err
 		}
-		if err := a.restore(c, api.RestoreCluster, req); err != nil || isDryRun(cmd) {
+		if err := runRestore(a.out, c, api.RestoreCluster, req); err != nil || cmdline.IsDryRun(cmd) {
 			return err
 		}
-		fmt.Fprintln(a.Err, "a restore pauses retention and compaction: review `barnabas cluster retention`, then add --resume")
+		fmt.Fprintln(a.out.Stderr, "a restore pauses retention and compaction: review `barnabas cluster retention`, then add --resume")
 		return nil
 	}
 	return cmd
@@ -65,7 +69,7 @@ func (a *app) clusterRestore() *cobra.Command {
 func (a *app) topicRestore() *cobra.Command {
 	cmd := &cobra.Command{Use: "restore TOPIC", Short: "Restore a topic from object storage", Long: topicRestoreHelp, Args: cobra.ExactArgs(1),
 		Example: "  barnabas topic restore orders\n  barnabas topic restore orders --at 2026-01-31T12:00:00Z --as orders-restored"}
-	c := a.newBackupClient(cmd)
+	c := newBackupClient(cmd, a.out)
 	var req api.Request
 	addPointFlag(cmd, &req.Selector, "the last point that has the topic")
 	cmd.Flags().StringVar(&req.As, "as", "", "name of the restored topic (default: its original name)")
@@ -76,49 +80,49 @@ func (a *app) topicRestore() *cobra.Command {
 		if req.Topic = args[0]; req.Topic == "" || req.As == "" && cmd.Flags().Changed("as") {
 			return usagef("the topic name is empty")
 		}
-		return a.restore(c, api.RestoreTopic, req)
+		return runRestore(a.out, c, api.RestoreTopic, req)
 	}
 	return cmd
 }
 
-// restore starts a restore or attaches to it, and reports it when it is complete.
-func (a *app) restore(c *backupClient, action api.Action, req api.Request) error {
-	defer c.progress.start()()
-	c.progress.set("reading the recovery point")
-	req.DryRun = isDryRun(c.cmd)
+// runRestore starts a restore or attaches to it, and reports it when it is complete.
+func runRestore(out *output.Printer, c *backupClient, action api.Action, req api.Request) error {
+	defer c.progress.Start()()
+	c.progress.Set("reading the recovery point")
+	req.DryRun = cmdline.IsDryRun(c.cmd)
 	resp, err := c.do(action, req)
-	c.progress.set("")
+	c.progress.Set("")
 	if err != nil {
 		return err
 	}
 	r, topic := resp.Restore, cmp.Or(req.As, req.Topic)
 	what := display.Count(len(r.Topics), "topic")
 	if topic != "" {
-		what = "topic " + escapeControls(topic)
+		what = "topic " + output.Escape(topic)
 	}
 	what += fmt.Sprintf(" with %s from %s", display.Count(r.Partitions, "partition"), describePoint(r.Point))
 	switch {
 	case req.DryRun && r.Attached:
-		return a.printResult(resp, "dry run: would follow the earlier restore of %s\n", what)
+		return out.Result(resp, "dry run: would follow the earlier restore of %s\n", what)
 	case req.DryRun:
-		return a.printResult(resp, "dry run: would restore %s, with the offsets of %s, and download %s per replica\n", what, display.Count(r.Groups, "group"), size(r.Bytes))
+		return out.Result(resp, "dry run: would restore %s, with the offsets of %s, and download %s per replica\n", what, display.Count(r.Groups, "group"), size(r.Bytes))
 	case r.Attached:
-		c.progress.println("this restore was started earlier")
+		c.progress.Println("this restore was started earlier")
 	default:
-		c.progress.println("restoring " + what)
+		c.progress.Println("restoring " + what)
 	}
 	if err := c.awaitRestore(topic, r); err != nil {
-		c.progress.println("the restore continues in the cluster: to follow it, run the command again with --at " + escapeControls(r.Point.Name))
+		c.progress.Println("the restore continues in the cluster: to follow it, run the command again with --at " + output.Escape(r.Point.Name))
 		return err
 	}
-	return a.printResult(resp, "restored %s\n%s", what, describeSkipped(r.Skipped))
+	return out.Result(resp, "restored %s\n%s", what, describeSkipped(r.Skipped))
 }
 
 // describeSkipped returns a line for each range.
 func describeSkipped(all []api.Skipped) string {
 	var text strings.Builder
 	for _, s := range all {
-		fmt.Fprintf(&text, "skipped offsets %d to %d of %s-%d", s.First, s.Last, escapeControls(s.Topic), s.Partition)
+		fmt.Fprintf(&text, "skipped offsets %d to %d of %s-%d", s.First, s.Last, output.Escape(s.Topic), s.Partition)
 		if s.AbortedTransactions > 0 {
 			fmt.Fprintf(&text, ", and aborted %s whose outcome is unknown", display.Count(s.AbortedTransactions, "earlier transaction"))
 		}
@@ -129,10 +133,10 @@ func describeSkipped(all []api.Skipped) string {
 
 // awaitRestore updates the progress in r until no partition is pending.
 func (c *backupClient) awaitRestore(topic string, r *api.Restore) error {
-	defer c.progress.set("")
+	defer c.progress.Set("")
 	for r.PendingPartitions > 0 {
 		c.warn(r.Errors)
-		c.progress.set(fmt.Sprintf("restored %d of %d partitions, %s left", max(r.Partitions-r.PendingPartitions, 0), r.Partitions, size(r.PendingBytes)))
+		c.progress.Set(fmt.Sprintf("restored %d of %d partitions, %s left", max(r.Partitions-r.PendingPartitions, 0), r.Partitions, size(r.PendingBytes)))
 		resp, err := c.poll(api.Progress, api.Request{Topic: topic})
 		if err != nil {
 			return err

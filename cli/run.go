@@ -6,6 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
 	"github.com/barnabas-mq/barnabas/internal/machine"
 )
 
@@ -13,21 +15,10 @@ import (
 // Connections go through the network of m. Files that the arguments name, profiles and environment
 // variables are those of the process. Calls may run concurrently.
 func Run(ctx context.Context, m machine.Machine, args []string, stdin io.Reader, stdout, stderr io.Writer) error {
-	a := &app{Streams: Streams{In: stdin, Out: stdout, Err: stderr}, screen: stdout, noCompletion: true}
+	a := &app{in: stdin, out: output.New(stdout, stderr), noCompletion: true}
 	root := a.root()
 	root.SetArgs(append([]string{}, args...)) // cobra reads os.Args in place of nil
-	return root.ExecuteContext(context.WithValue(ctx, networkKey{}, m.Network))
-}
-
-// networkKey is the context key for the machine.Network of a command.
-type networkKey struct{}
-
-// networkOf returns the network of the command that ctx belongs to.
-func networkOf(ctx context.Context) machine.Network {
-	if n, ok := ctx.Value(networkKey{}).(machine.Network); ok {
-		return n
-	}
-	return machine.TCP()
+	return root.ExecuteContext(connect.WithNetwork(ctx, m.Network))
 }
 
 // completeFlag registers shell completion for a flag. cobra keeps the function, and with it the

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
 	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
@@ -50,14 +51,14 @@ func TestResponsiveSeeds(t *testing.T) {
 	hung, _ := frozenServer(t, "")
 	gone := closedAddr(t)
 	up := strings.Split(fakeCluster(t), ",")
-	got := responsiveSeeds(machine.TCP(), []string{hung, up[0], gone}, time.Minute)
+	got := connect.ResponsiveSeeds(machine.TCP(), []string{hung, up[0], gone}, time.Minute)
 	if !slices.Equal(got, up[:1]) {
 		t.Errorf("%v, want %v", got, up[:1])
 	}
-	if got := responsiveSeeds(machine.TCP(), []string{hung, gone}, 50*time.Millisecond); !slices.Equal(got, []string{hung, gone}) {
+	if got := connect.ResponsiveSeeds(machine.TCP(), []string{hung, gone}, 50*time.Millisecond); !slices.Equal(got, []string{hung, gone}) {
 		t.Errorf("no responsive seed: got %v, want all", got)
 	}
-	if got := responsiveSeeds(machine.TCP(), []string{hung}, time.Hour); !slices.Equal(got, []string{hung}) {
+	if got := connect.ResponsiveSeeds(machine.TCP(), []string{hung}, time.Hour); !slices.Equal(got, []string{hung}) {
 		t.Errorf("one seed needs no choice: %v", got)
 	}
 }

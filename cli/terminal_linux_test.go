@@ -12,6 +12,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kfake"
 	"golang.org/x/sys/unix"
+
+	"github.com/barnabas-mq/barnabas/cli/internal/prompt"
 )
 
 // openTerminal returns both ends of a pseudo-terminal.
@@ -38,9 +40,9 @@ func TestConfirmationOnATerminal(t *testing.T) {
 		line, reply string
 		want        error
 	}{
-		{"topic delete t", "\n", errDeclined}, {"topic delete t", "\x04", errDeclined}, {"topic trim t --to latest", "n\n", errDeclined},
-		{"group reset-offsets g -t t --to 9", "no\n", errDeclined}, {"group delete g", "n\n", errDeclined}, {"mirror failover m", "n\n", errDeclined},
-		{"cluster restore --take-over", "n\n", errDeclined},
+		{"topic delete t", "\n", prompt.ErrDeclined}, {"topic delete t", "\x04", prompt.ErrDeclined}, {"topic trim t --to latest", "n\n", prompt.ErrDeclined},
+		{"group reset-offsets g -t t --to 9", "no\n", prompt.ErrDeclined}, {"group delete g", "n\n", prompt.ErrDeclined}, {"mirror failover m", "n\n", prompt.ErrDeclined},
+		{"cluster restore --take-over", "n\n", prompt.ErrDeclined},
 		{"topic delete t --dry-run", "n\n", nil}, {"topic delete t", "Y\n", nil}, {"topic delete u --yes", "n\n", nil},
 	} {
 		keyboard, tty := openTerminal(t)
@@ -63,9 +65,9 @@ func TestPasswordIsNotEchoed(t *testing.T) {
 		}
 		return state.Lflag&unix.ECHO != 0
 	}
-	a, got := app{Streams: Streams{In: tty, Err: io.Discard}}, make(chan string, 1)
+	got := make(chan string, 1)
 	go func() {
-		password, _ := a.readPassword(t.Context())
+		password, _ := prompt.ReadPassword(t.Context(), tty, io.Discard)
 		got <- password
 	}()
 	for deadline := time.Now().Add(time.Minute); echoes(); time.Sleep(time.Millisecond) {

@@ -16,6 +16,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/cmdline"
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
+	"github.com/barnabas-mq/barnabas/cli/internal/prompt"
 	"github.com/barnabas-mq/barnabas/internal/display"
 )
 
@@ -25,7 +29,7 @@ func (a *app) topicCommand() *cobra.Command {
 }
 
 func (a *app) topicCreate() *cobra.Command {
-	var b brokers
+	var b connect.Brokers
 	var partitions int32
 	var replicas int16
 	var configs []string
@@ -39,7 +43,7 @@ func (a *app) topicCreate() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			adm, err := b.admin(cmd.Context())
+			adm, err := b.Admin(cmd.Context())
 			if err != nil {
 				return err
 			}
@@ -48,10 +52,10 @@ func (a *app) topicCreate() *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("create topics: %w", err)
 			}
-			return a.reportCreated(resp.Sorted(), ifNotExists)
+			return reportCreated(a.out, resp.Sorted(), ifNotExists)
 		},
 	}
-	b.flag(cmd)
+	b.AddFlags(cmd)
 	f := cmd.Flags()
 	f.Int32VarP(&partitions, "partitions", "p", -1, "number of partitions; -1: the broker's num.partitions")
 	f.Int16VarP(&replicas, "replication-factor", "r", -1, "number of replicas; -1: the broker's default.replication.factor")
@@ -82,25 +86,25 @@ type outcome struct {
 	note   string
 }
 
-// report prints the outcomes and returns an error if any failed.
-func (a *app) report(did string, all []outcome) error {
+// reportOutcomes prints the outcomes and returns an error if any failed.
+func reportOutcomes(out *output.Printer, did string, all []outcome) error {
 	failed := 0
 	for _, o := range all {
 		if o.Error != "" {
 			failed++
 		}
 	}
-	if a.output == "json" {
-		if err := a.json(all); err != nil {
+	if out.IsJSON() {
+		if err := out.JSON(all); err != nil {
 			return err
 		}
 	} else {
 		for _, o := range all {
 			switch {
 			case o.Error != "":
-				fmt.Fprintf(a.Err, "%s: %s\n", o.Name, o.Error)
+				fmt.Fprintf(out.Stderr, "%s: %s\n", o.Name, o.Error)
 			default:
-				fmt.Fprintf(a.Out, "%s %s%s\n", did, o.Name, o.note)
+				fmt.Fprintf(out.Stdout, "%s %s%s\n", did, o.Name, o.note)
 			}
 		}
 	}
@@ -110,18 +114,7 @@ func (a *app) report(did string, all []outcome) error {
 	return nil
 }
 
-func errorText(err error, message string) string {
-	var e *kerr.Error
-	switch {
-	case message == "" || strings.Contains(err.Error(), message):
-		return err.Error()
-	case errors.As(err, &e): // prefer the broker's message to the generic description
-		return e.Message + ": " + message
-	}
-	return err.Error() + ": " + message
-}
-
-func (a *app) reportCreated(all []kadm.CreateTopicResponse, ifNotExists bool) error {
+func reportCreated(printer *output.Printer, all []kadm.CreateTopicResponse, ifNotExists bool) error {
 	var out []outcome
 	for _, r := range all {
 		o := outcome{Name: r.Topic}
@@ -129,13 +122,13 @@ func (a *app) reportCreated(all []kadm.CreateTopicResponse, ifNotExists bool) er
 		case r.Err != nil && ifNotExists && errors.Is(r.Err, kerr.TopicAlreadyExists):
 			o.note = " (already exists)"
 		case r.Err != nil:
-			o.Error = errorText(r.Err, r.ErrMessage)
+			o.Error = output.ErrorText(r.Err, r.ErrMessage)
 		case r.NumPartitions > 0:
 			o.note = fmt.Sprintf(" with %s and replication factor %d", display.Count(int(r.NumPartitions), "partition"), r.ReplicationFactor)
 		}
 		out = append(out, o)
 	}
-	return a.report("created", out)
+	return reportOutcomes(printer, "created", out)
 }
 
 // topicView is a topic as list and describe show it.
@@ -187,10 +180,10 @@ func (v topicView) underReplicated() (n int) {
 }
 
 func (a *app) topicList() *cobra.Command {
-	var b brokers
+	var b connect.Brokers
 	cmd := &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List topics", Args: cobra.NoArgs,
 		Example: "  barnabas topic list -b kafka1:9092",
-		RunE: b.withAdmin(func(cmd *cobra.Command, _ []string, adm *kadm.Client) error {
+		RunE: b.WithAdmin(func(cmd *cobra.Command, _ []string, adm *kadm.Client) error {
 			topics, err := adm.ListTopics(cmd.Context())
 			if err != nil {
 				return fmt.Errorf("list topics: %w", err)
@@ -199,24 +192,24 @@ func (a *app) topicList() *cobra.Command {
 			for _, t := range topics.Sorted() {
 				views = append(views, viewOf(t))
 			}
-			if a.output == "json" {
-				return a.json(views)
+			if a.out.IsJSON() {
+				return a.out.JSON(views)
 			}
 			rows := [][]string{{"TOPIC", "PARTITIONS", "REPLICAS", "UNDER-REPLICATED"}}
 			for _, v := range views {
 				rows = append(rows, []string{v.Name, strconv.Itoa(len(v.Partitions)), strconv.Itoa(v.replication()), strconv.Itoa(v.underReplicated())})
 			}
-			return a.table(rows)
+			return a.out.Table(rows)
 		})}
-	b.flag(cmd)
+	b.AddFlags(cmd)
 	return cmd
 }
 
 func (a *app) topicDescribe() *cobra.Command {
-	var b brokers
+	var b connect.Brokers
 	cmd := &cobra.Command{Use: "describe TOPIC...", Short: "Show partitions, leaders, replicas, sizes, offsets and configuration", Args: cobra.MinimumNArgs(1),
 		Example: "  barnabas topic describe orders",
-		RunE: b.withClient(func(cmd *cobra.Command, names []string, cl *kgo.Client) error {
+		RunE: b.WithClient(func(cmd *cobra.Command, names []string, cl *kgo.Client) error {
 			adm := kadm.NewClient(cl)
 			topics, err := adm.ListTopicsWithInternal(cmd.Context(), names...)
 			if err != nil {
@@ -240,12 +233,12 @@ func (a *app) topicDescribe() *cobra.Command {
 				views = append(views, v)
 			}
 			addOffsets(cmd.Context(), adm, names, views)
-			if a.output == "json" {
-				return a.json(views)
+			if a.out.IsJSON() {
+				return a.out.JSON(views)
 			}
-			return a.printTopics(views)
+			return printTopics(a.out, views)
 		})}
-	b.flag(cmd)
+	b.AddFlags(cmd)
 	return cmd
 }
 
@@ -262,7 +255,7 @@ func (v topicView) addSizes(dirs kadm.DescribedAllLogDirs) {
 // addOffsets fills in the offsets of the partitions whose leaders respond in time.
 func addOffsets(ctx context.Context, adm *kadm.Client, names []string, views []topicView) {
 	list := func(request func(context.Context, ...string) (kadm.ListedOffsets, error)) kadm.ListedOffsets {
-		ctx, cancel := context.WithTimeout(ctx, responseTimeout/2)
+		ctx, cancel := context.WithTimeout(ctx, connect.ResponseTimeout/2)
 		defer cancel()
 		offsets, _ := request(ctx, names...) // partial after an error
 		return offsets
@@ -326,23 +319,23 @@ func ownConfigs(all kadm.ResourceConfigs, topic string) map[string]string {
 	return out
 }
 
-func (a *app) printTopics(views []topicView) error {
+func printTopics(out *output.Printer, views []topicView) error {
 	for i, v := range views {
 		if i > 0 {
-			fmt.Fprintln(a.Out)
+			fmt.Fprintln(out.Stdout)
 		}
 		var configs []string
 		for k, val := range v.Configs {
 			configs = append(configs, k+"="+val)
 		}
 		sort.Strings(configs)
-		fmt.Fprintf(a.Out, "%s: %s, replication factor %d", v.Name, display.Count(len(v.Partitions), "partition"), v.replication())
+		fmt.Fprintf(out.Stdout, "%s: %s, replication factor %d", v.Name, display.Count(len(v.Partitions), "partition"), v.replication())
 		if v.ID != "" {
-			fmt.Fprintf(a.Out, ", id %s", v.ID)
+			fmt.Fprintf(out.Stdout, ", id %s", v.ID)
 		}
-		fmt.Fprintln(a.Out)
+		fmt.Fprintln(out.Stdout)
 		if len(configs) > 0 {
-			fmt.Fprintf(a.Out, "configuration: %s\n", strings.Join(configs, ", "))
+			fmt.Fprintf(out.Stdout, "configuration: %s\n", strings.Join(configs, ", "))
 		}
 		rows := [][]string{{"PARTITION", "LEADER", "EPOCH", "REPLICAS", "IN SYNC", "BYTES", "START", "END"}}
 		eligible := slices.ContainsFunc(v.Partitions, func(p partitionView) bool { return len(p.Eligible) > 0 })
@@ -367,7 +360,7 @@ func (a *app) printTopics(views []topicView) error {
 				rows[len(rows)-1] = append(rows[len(rows)-1], joinInts(p.Offline))
 			}
 		}
-		if err := a.table(rows); err != nil {
+		if err := out.Table(rows); err != nil {
 			return err
 		}
 	}
@@ -383,7 +376,7 @@ func joinInts(ns []int32) string {
 }
 
 func (a *app) topicAlter() *cobra.Command {
-	var b brokers
+	var b connect.Brokers
 	var partitions int
 	var replicas []int32
 	cmd := &cobra.Command{Use: "alter TOPIC...", Short: "Increase the number of partitions", Args: cobra.MinimumNArgs(1),
@@ -393,13 +386,13 @@ func (a *app) topicAlter() *cobra.Command {
 			if partitions < 1 {
 				return usagef("--partitions is required")
 			}
-			cl, err := b.client(cmd.Context())
+			cl, err := b.Client(cmd.Context())
 			if err != nil {
 				return err
 			}
 			defer cl.Close()
 			if len(replicas) > 0 {
-				return a.addPartitionsOn(cmd.Context(), cl, names, partitions, replicas)
+				return addPartitionsOn(cmd.Context(), a.out, cl, names, partitions, replicas)
 			}
 			resp, err := kadm.NewClient(cl).UpdatePartitions(cmd.Context(), partitions, names...)
 			if err != nil {
@@ -409,20 +402,20 @@ func (a *app) topicAlter() *cobra.Command {
 			for _, r := range resp.Sorted() {
 				o := outcome{Name: r.Topic, note: fmt.Sprintf(" to %d partitions", partitions)}
 				if r.Err != nil {
-					o.Error = errorText(r.Err, r.ErrMessage)
+					o.Error = output.ErrorText(r.Err, r.ErrMessage)
 				}
 				out = append(out, o)
 			}
-			return a.report("altered", out)
+			return reportOutcomes(a.out, "altered", out)
 		}}
-	b.flag(cmd)
+	b.AddFlags(cmd)
 	cmd.Flags().IntVarP(&partitions, "partitions", "p", 0, "the new number of partitions")
 	cmd.Flags().Int32SliceVar(&replicas, "brokers", nil, "IDs of the brokers that are to hold each new partition; by default the cluster chooses")
 	return cmd
 }
 
 func (a *app) topicTrim() *cobra.Command {
-	var b brokers
+	var b connect.Brokers
 	var to string
 	cmd := &cobra.Command{Use: "trim TOPIC[:PARTITION,...]...", Short: "Delete the oldest records", Args: cobra.MinimumNArgs(1),
 		Long: "Delete all records before --to: an offset, latest (all records), a time such as 2026-01-31T12:00:00Z, or a duration ago.\n" +
@@ -440,7 +433,7 @@ func (a *app) topicTrim() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			adm, err := b.admin(cmd.Context())
+			adm, err := b.Admin(cmd.Context())
 			if err != nil {
 				return err
 			}
@@ -458,12 +451,12 @@ func (a *app) topicTrim() *cobra.Command {
 				offsets.AddOffset(o.Topic, o.Partition, o.Offset, -1)
 				deleted, held = deleted+o.Offset-o.start, held+o.end-o.start
 			}
-			a.warnClamped(where, to)
-			if err := a.confirm(cmd, fmt.Sprintf("delete the records at %d of %d offsets of %s", deleted, held, strings.Join(topics, ", "))); err != nil {
+			warnClamped(a.out, where, to)
+			if err := prompt.Confirm(cmd, fmt.Sprintf("delete the records at %d of %d offsets of %s", deleted, held, strings.Join(topics, ", "))); err != nil {
 				return err
 			}
-			if isDryRun(cmd) {
-				return a.previewTrim(where)
+			if cmdline.IsDryRun(cmd) {
+				return previewTrim(a.out, where)
 			}
 			resp, err := adm.DeleteRecords(cmd.Context(), offsets)
 			if err != nil {
@@ -476,28 +469,28 @@ func (a *app) topicTrim() *cobra.Command {
 					o.Error, o.Begins = r.Err.Error(), nil
 				}
 				if errors.Is(r.Err, kerr.PolicyViolation) { // DeleteRecords responses have no error message
-					o.Error = errorText(r.Err, "either the topic's cleanup.policy is compact, or it is mirrored and must be trimmed at its source (see `barnabas mirror list`)")
+					o.Error = output.ErrorText(r.Err, "either the topic's cleanup.policy is compact, or it is mirrored and must be trimmed at its source (see `barnabas mirror list`)")
 				}
 				out = append(out, o)
 			}
-			return a.report("trimmed", out)
+			return reportOutcomes(a.out, "trimmed", out)
 		}}
-	safeguardFlags(cmd)
-	b.flag(cmd)
+	prompt.SafeguardFlags(cmd)
+	b.AddFlags(cmd)
 	cmd.Flags().StringVar(&to, "to", "", "an offset, latest, a time, or a duration ago")
 	return cmd
 }
 
 func (a *app) topicDelete() *cobra.Command {
-	var b brokers
+	var b connect.Brokers
 	cmd := &cobra.Command{Use: "delete TOPIC...", Aliases: []string{"rm"}, Short: "Delete topics and all their records", Args: cobra.MinimumNArgs(1),
 		Example: "  barnabas topic delete orders",
-		RunE: b.withAdmin(func(cmd *cobra.Command, names []string, adm *kadm.Client) error {
-			if err := a.confirm(cmd, "delete topic "+strings.Join(names, ", ")); err != nil {
+		RunE: b.WithAdmin(func(cmd *cobra.Command, names []string, adm *kadm.Client) error {
+			if err := prompt.Confirm(cmd, "delete topic "+strings.Join(names, ", ")); err != nil {
 				return err
 			}
-			if isDryRun(cmd) {
-				return a.previewTopicDeletion(cmd.Context(), adm, names)
+			if cmdline.IsDryRun(cmd) {
+				return previewTopicDeletion(cmd.Context(), a.out, adm, names)
 			}
 			resp, err := adm.DeleteTopics(cmd.Context(), names...)
 			if err != nil {
@@ -507,13 +500,13 @@ func (a *app) topicDelete() *cobra.Command {
 			for _, r := range resp.Sorted() {
 				o := outcome{Name: r.Topic}
 				if r.Err != nil {
-					o.Error = errorText(r.Err, r.ErrMessage)
+					o.Error = output.ErrorText(r.Err, r.ErrMessage)
 				}
 				out = append(out, o)
 			}
-			return a.report("deleted", out)
+			return reportOutcomes(a.out, "deleted", out)
 		})}
-	safeguardFlags(cmd)
-	b.flag(cmd)
+	prompt.SafeguardFlags(cmd)
+	b.AddFlags(cmd)
 	return cmd
 }

@@ -12,6 +12,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/cli/internal/cmdline"
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
+	"github.com/barnabas-mq/barnabas/cli/internal/prompt"
 )
 
 const electHelp = `Elect partition leaders.
@@ -23,11 +28,11 @@ have are lost, so first start every broker that you can. Name the partitions, or
 wait for lost brokers after "cluster recover". A partition whose leader has lost its log must be named.`
 
 func (a *app) topicElect() *cobra.Command {
-	var b brokers
+	var b connect.Brokers
 	var all, unclean bool
 	cmd := &cobra.Command{Use: "elect [TOPIC[:PARTITION,...]...]", Short: "Elect preferred leaders, or bring offline partitions back", Long: electHelp, Args: cobra.ArbitraryArgs,
 		Example: "  barnabas topic elect --all\n  barnabas topic elect orders:3 --unclean",
-		RunE: b.withClient(func(cmd *cobra.Command, args []string, cl *kgo.Client) error {
+		RunE: b.WithClient(func(cmd *cobra.Command, args []string, cl *kgo.Client) error {
 			if all == (len(args) > 0) {
 				return usagef("either name partitions, such as orders:3, or use --all")
 			}
@@ -48,38 +53,39 @@ func (a *app) topicElect() *cobra.Command {
 			}
 			if unclean {
 				req.ElectionType = int8(kadm.ElectLiveReplica)
-				if err := a.confirm(cmd, "accept the loss of records that no running replica has for "+scope); err != nil {
+				if err := prompt.Confirm(cmd, "accept the loss of records that no running replica has for "+scope); err != nil {
 					return err
 				}
 			}
 			verb, outcomes := "elected a leader for", []outcome(nil)
-			if isDryRun(cmd) {
+			if cmdline.IsDryRun(cmd) {
 				verb, outcomes = "would elect a leader for", previewElection(selected, unclean, all)
 			} else if outcomes, err = elect(cmd.Context(), cl, req); err != nil {
 				return fmt.Errorf("elect leaders: %w", err)
 			}
 			// Metadata does not show why a leader refuses to serve, and so whether --all covers it.
-			if unclean && all && (isDryRun(cmd) || len(outcomes) == 0) {
+			if unclean && all && (cmdline.IsDryRun(cmd) || len(outcomes) == 0) {
 				if unserved := unavailablePartitions(cmd.Context(), cl, selected); len(unserved) > 0 {
-					return errors.Join(a.report(verb, outcomes), a.reportUnserved(unserved, isDryRun(cmd)))
+					return errors.Join(reportOutcomes(a.out, verb, outcomes), reportUnserved(a.out, unserved, cmdline.IsDryRun(cmd)))
 				}
 			}
 			if len(outcomes) == 0 {
-				a.printProgress("no election is needed\n")
+				a.out.Progress("no election is needed\n")
 			}
-			return a.report(verb, outcomes)
+			return reportOutcomes(a.out, verb, outcomes)
 		})}
-	safeguardFlags(cmd)
-	b.flag(cmd)
+	prompt.SafeguardFlags(cmd)
+	cmd.Annotations[prompt.Annotation] = "--unclean"
+	b.AddFlags(cmd)
 	cmd.Flags().BoolVar(&all, "all", false, "select every partition that needs an election")
 	cmd.Flags().BoolVar(&unclean, "unclean", false, "allow a replica that is not in sync to lead, which can lose records")
 	return cmd
 }
 
-func (a *app) reportUnserved(unserved []string, dryRun bool) error {
+func reportUnserved(out *output.Printer, unserved []string, dryRun bool) error {
 	list := strings.Join(unserved, "\n  ")
 	if dryRun {
-		_, err := fmt.Fprintf(a.Err, "these unavailable partitions would be included if they wait for brokers after `cluster recover`:\n  %s\n", list)
+		_, err := fmt.Fprintf(out.Stderr, "these unavailable partitions would be included if they wait for brokers after `cluster recover`:\n  %s\n", list)
 		return err
 	}
 	return fmt.Errorf("these partitions have a leader but are unavailable; if `barnabas cluster doctor` reports lost logs, name them as TOPIC:PARTITION:\n  %s", list)
@@ -130,7 +136,7 @@ func elect(ctx context.Context, cl *kgo.Client, req *kmsg.ElectLeadersRequest) (
 			if err := kerr.ErrorForCode(p.ErrorCode); errors.Is(err, kerr.ElectionNotNeeded) {
 				continue
 			} else if err != nil {
-				o.Error = errorText(err, deref(p.ErrorMessage))
+				o.Error = output.ErrorText(err, deref(p.ErrorMessage))
 			}
 			out = append(out, o)
 		}

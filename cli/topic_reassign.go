@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/cli/balance"
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/display"
 )
@@ -23,13 +25,13 @@ Partitions stay available: a replica is removed only when the new ones are in sy
 partition has a leader.`
 
 func (a *app) topicReassign() *cobra.Command {
-	var b brokers
+	var b connect.Brokers
 	var factor int
 	var target []int32
 	var cancel, yes bool
 	cmd := &cobra.Command{Use: "reassign TOPIC[:PARTITION,...]...", Short: "Change the replicas of partitions", Long: reassignHelp, Args: cobra.MinimumNArgs(1),
 		Example: "  barnabas topic reassign orders --replication-factor 3 --yes\n  barnabas topic reassign orders:3 --brokers 4,5,6 --yes\n  barnabas topic reassign orders --cancel --yes",
-		RunE: b.withClient(func(cmd *cobra.Command, args []string, cl *kgo.Client) error {
+		RunE: b.WithClient(func(cmd *cobra.Command, args []string, cl *kgo.Client) error {
 			ctx, adm := cmd.Context(), kadm.NewClient(cl)
 			m, err := selectPartitions(ctx, cl, args)
 			if err != nil {
@@ -37,7 +39,7 @@ func (a *app) topicReassign() *cobra.Command {
 			}
 			wanted := m.Topics.TopicsSet()
 			if cancel {
-				return a.cancelReassignments(ctx, adm, wanted, yes)
+				return cancelReassignments(ctx, a.out, adm, wanted, yes)
 			}
 			now, err := fetchLayout(ctx, cl)
 			if err != nil {
@@ -53,24 +55,24 @@ func (a *app) topicReassign() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := a.showPlan(now.parts, now.brokers, moves, nil); err != nil {
+			if err := showPlan(a.out, now.parts, now.brokers, moves, nil); err != nil {
 				return err
 			}
 			if !yes {
 				if len(moves) > 0 {
-					a.printProgress("\ndry run; add --yes to execute the plan\n")
+					a.out.Progress("\ndry run; add --yes to execute the plan\n")
 				}
 				return nil
 			}
-			if err := a.move(ctx, adm, moves); err != nil {
+			if err := applyMoves(ctx, a.out, adm, moves); err != nil {
 				return err
 			}
-			if err := a.awaitMoves(ctx, adm, wanted); err != nil { // an interrupted run may have started some
+			if err := awaitMoves(ctx, a.out, adm, wanted); err != nil { // an interrupted run may have started some
 				return err
 			}
 			return confirmMoves(ctx, adm, wanted.Topics(), moves)
 		})}
-	b.flag(cmd)
+	b.AddFlags(cmd)
 	f := cmd.Flags()
 	f.IntVarP(&factor, "replication-factor", "r", 0, "add replicas until each partition has this many, spread over racks")
 	f.Int32SliceVar(&target, "brokers", nil, "IDs of the brokers that are to hold the replicas, the preferred leader first")
@@ -84,7 +86,7 @@ func (a *app) topicReassign() *cobra.Command {
 // confirmMoves fails unless the partitions have their planned replicas, because a reassignment also
 // ends when it is cancelled. It allows time for the brokers' metadata to catch up.
 func confirmMoves(ctx context.Context, adm *kadm.Client, names []string, moves []balance.Move) error {
-	deadline := time.Now().Add(responseTimeout)
+	deadline := time.Now().Add(connect.ResponseTimeout)
 	for {
 		topics, err := adm.ListTopicsWithInternal(ctx, names...)
 		if err != nil {
@@ -134,7 +136,7 @@ func (l layout) planMoves(selected []balance.Partition, target []int32) (moves [
 	return moves, nil
 }
 
-func (a *app) cancelReassignments(ctx context.Context, adm *kadm.Client, wanted kadm.TopicsSet, yes bool) error {
+func cancelReassignments(ctx context.Context, printer *output.Printer, adm *kadm.Client, wanted kadm.TopicsSet, yes bool) error {
 	moving, err := adm.ListPartitionReassignments(ctx, wanted)
 	if err != nil {
 		return fmt.Errorf("list reassignments: %w", err)
@@ -145,10 +147,10 @@ func (a *app) cancelReassignments(ctx context.Context, adm *kadm.Client, wanted 
 		out = append(out, outcome{Name: fmt.Sprintf("%s-%d", m.Topic, m.Partition)})
 	}
 	if len(out) == 0 {
-		return a.printResult(out, "no reassignment is in progress\n")
+		return printer.Result(out, "no reassignment is in progress\n")
 	}
 	if !yes {
-		return a.report("--yes would cancel the reassignment of", out)
+		return reportOutcomes(printer, "--yes would cancel the reassignment of", out)
 	}
 	results, err := adm.AlterPartitionAssignments(ctx, req)
 	if err != nil {
@@ -156,14 +158,14 @@ func (a *app) cancelReassignments(ctx context.Context, adm *kadm.Client, wanted 
 	}
 	for i, m := range moving.Sorted() {
 		if r := results[m.Topic][m.Partition]; r.Err != nil {
-			out[i].Error = errorText(r.Err, r.ErrMessage)
+			out[i].Error = output.ErrorText(r.Err, r.ErrMessage)
 		}
 	}
-	return a.report("cancelled the reassignment of", out)
+	return reportOutcomes(printer, "cancelled the reassignment of", out)
 }
 
 // addPartitionsOn implements `topic alter --brokers`. kadm cannot assign the new partitions.
-func (a *app) addPartitionsOn(ctx context.Context, cl *kgo.Client, names []string, total int, replicas []int32) error {
+func addPartitionsOn(ctx context.Context, printer *output.Printer, cl *kgo.Client, names []string, total int, replicas []int32) error {
 	const mostAtOnce = 10_000 // the request lists each one, so a mistyped total must not be expanded
 	topics, err := kadm.NewClient(cl).ListTopicsWithInternal(ctx, names...)
 	if err != nil {
@@ -190,5 +192,5 @@ func (a *app) addPartitionsOn(ctx context.Context, cl *kgo.Client, names []strin
 		}
 		out = append(out, o)
 	}
-	return a.report("altered", out)
+	return reportOutcomes(printer, "altered", out)
 }

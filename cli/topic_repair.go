@@ -9,6 +9,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/cmdline"
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
+	"github.com/barnabas-mq/barnabas/cli/internal/prompt"
 	"github.com/barnabas-mq/barnabas/internal/recovery"
 )
 
@@ -21,7 +25,7 @@ The command also ends the report of records that are missing from every replica.
 records from one, run "barnabas topic restore --as" first.` + adminAccessHelp
 
 func (a *app) topicRepair() *cobra.Command {
-	var admin adminPort
+	var admin connect.AdminPort
 	var force bool
 	cmd := &cobra.Command{Use: "repair TOPIC:PARTITION", Short: "Drop corrupt batches that have no copy, or accept a reported loss",
 		Long: repairHelp, Args: cobra.ExactArgs(1),
@@ -32,49 +36,49 @@ func (a *app) topicRepair() *cobra.Command {
 			if err != nil || topic == "" {
 				return usagef("%q is not TOPIC:PARTITION, such as orders:3", args[0])
 			}
-			return a.repairPartition(cmd, &admin, recovery.RepairRequest{Topic: topic, Partition: int32(partition), Force: force})
+			return repairPartition(cmd, a.out, &admin, recovery.RepairRequest{Topic: topic, Partition: int32(partition), Force: force})
 		}}
-	admin.flag(cmd, "admin address of a node")
-	safeguardFlags(cmd)
+	admin.AddFlags(cmd, "admin address of a node")
+	prompt.SafeguardFlags(cmd)
 	cmd.Flags().BoolVar(&force, "force", false, "drop batches even if a replica that may have them is down")
 	return cmd
 }
 
 // repairPartition always begins with a dry run, so that the repair gives up only what was confirmed.
-func (a *app) repairPartition(cmd *cobra.Command, admin *adminPort, req recovery.RepairRequest) error {
+func repairPartition(cmd *cobra.Command, out *output.Printer, admin *connect.AdminPort, req recovery.RepairRequest) error {
 	name := fmt.Sprintf("%s-%d", req.Topic, req.Partition)
 	req.DryRun = true
-	res, err := admin.repair(cmd.Context(), req)
+	res, err := requestRepair(cmd.Context(), admin, req)
 	if err != nil {
 		return err
 	}
 	if !res.Corrupt && res.Lost == nil {
-		return a.printResult(res, "%s has no known corruption or loss\n%s", name, repairNotes(res))
+		return out.Result(res, "%s has no known corruption or loss\n%s", name, repairNotes(res))
 	}
-	if err := a.confirm(cmd, fmt.Sprintf("repair %s (%s)", name, repairSummary(res))); err != nil {
+	if err := prompt.Confirm(cmd, fmt.Sprintf("repair %s (%s)", name, repairSummary(res))); err != nil {
 		return err
 	}
 	verb := "would repair"
-	if !isDryRun(cmd) {
+	if !cmdline.IsDryRun(cmd) {
 		verb = "repaired"
 		req.DryRun, req.Drop, req.Lost = false, res.Drop, res.Lost
-		if res, err = admin.repair(cmd.Context(), req); err != nil {
+		if res, err = requestRepair(cmd.Context(), admin, req); err != nil {
 			return err
 		}
 	}
-	if err := a.printResult(res, "%s %s: %s\n%s", verb, name, repairSummary(res), repairNotes(res)); err != nil || !res.More {
+	if err := out.Result(res, "%s %s: %s\n%s", verb, name, repairSummary(res), repairNotes(res)); err != nil || !res.More {
 		return err
 	}
 	return fmt.Errorf("another segment of %s is corrupt: repeat the command", name)
 }
 
-func (p *adminPort) repair(ctx context.Context, req recovery.RepairRequest) (res recovery.Repair, err error) {
-	who, err := p.prepare(ctx)
+func requestRepair(ctx context.Context, p *connect.AdminPort, req recovery.RepairRequest) (res recovery.Repair, err error) {
+	who, err := p.Prepare(ctx)
 	if err != nil {
 		return res, err
 	}
-	err = p.firstReachable(func(admin string) error {
-		return who.askAdmin(ctx, recovery.RepairTimeout+responseTimeout, http.MethodPost, "topic repair", admin, "/v1/topics/repair", req, &res)
+	err = p.FirstReachable(func(admin string) error {
+		return who.Ask(ctx, recovery.RepairTimeout+connect.ResponseTimeout, http.MethodPost, "topic repair", admin, "/v1/topics/repair", req, &res)
 	})
 	return res, err
 }

@@ -9,6 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
 )
 
 // The broker's error message replaces the generic description of the error code.
@@ -22,7 +24,7 @@ func TestErrorText(t *testing.T) {
 		{errors.New("cut off"), "by whom", "cut off: by whom"},
 		{errors.New("cut off by whom"), "by whom", "cut off by whom"},
 	} {
-		if got := errorText(c.err, c.message); got != c.want {
+		if got := output.ErrorText(c.err, c.message); got != c.want {
 			t.Errorf("%q, want %q", got, c.want)
 		}
 	}

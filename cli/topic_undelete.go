@@ -7,6 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/recovery"
 )
@@ -19,7 +21,7 @@ After the delay, "barnabas topic restore" restores a topic from object storage.
 With an authorizer, --replace also needs the Delete permission on the topic.` + adminAccessHelp
 
 func (a *app) topicUndelete() *cobra.Command {
-	var admin adminPort
+	var admin connect.AdminPort
 	var req recovery.UndeleteRequest
 	cmd := &cobra.Command{Use: "undelete [TOPIC...]", Short: "Restore or list topics within their delete delay", Long: undeleteHelp, Args: cobra.ArbitraryArgs,
 		Example: "  barnabas topic undelete\n  barnabas topic undelete orders\n  barnabas topic undelete orders --replace",
@@ -32,42 +34,42 @@ func (a *app) topicUndelete() *cobra.Command {
 			case req.DryRun && len(names) == 0:
 				return usagef("--dry-run requires a topic")
 			case len(names) == 0:
-				return a.listDeleted(cmd.Context(), &admin)
+				return listDeleted(cmd.Context(), a.out, &admin)
 			}
 			var out []outcome
 			for _, req.Name = range names {
 				var done recovery.Undeleted
 				o := outcome{Name: req.Name}
-				if err := admin.post(cmd.Context(), "topic undelete", "/v1/topics/undelete", req, &done); err != nil {
+				if err := admin.Post(cmd.Context(), "topic undelete", "/v1/topics/undelete", req, &done); err != nil {
 					o.Error = err.Error()
 				}
 				o.note = fmt.Sprintf(" with %s and %s", display.Count(int(done.Partitions), "partition"), display.Count(int(done.Offsets), "group offset"))
 				if r := done.Replaced; r != nil {
-					o.note += fmt.Sprintf(", deleting the topic with ID %s and %s", escapeControls(r.ID), display.Count(int(r.Partitions), "partition"))
+					o.note += fmt.Sprintf(", deleting the topic with ID %s and %s", output.Escape(r.ID), display.Count(int(r.Partitions), "partition"))
 				}
 				out = append(out, o)
 			}
 			if req.DryRun {
-				return a.report("dry run: would undelete", out)
+				return reportOutcomes(a.out, "dry run: would undelete", out)
 			}
-			return a.report("undeleted", out)
+			return reportOutcomes(a.out, "undeleted", out)
 		}}
-	admin.flag(cmd, "admin address of a node")
+	admin.AddFlags(cmd, "admin address of a node")
 	cmd.Flags().StringVar(&req.ID, "id", "", "topic ID, if several deleted topics had the name")
 	cmd.Flags().BoolVar(&req.Replace, "replace", false, "delete a new topic of the same name; it can be undeleted for at least an hour")
 	cmd.Flags().BoolVar(&req.DryRun, "dry-run", false, "report what would happen and change nothing")
 	return cmd
 }
 
-func (a *app) listDeleted(ctx context.Context, admin *adminPort) error {
+func listDeleted(ctx context.Context, out *output.Printer, admin *connect.AdminPort) error {
 	var deleted recovery.DeletedTopics
-	if err := admin.get(ctx, "topic undelete", "/v1/topics/deleted", &deleted); err != nil {
+	if err := admin.Get(ctx, "topic undelete", "/v1/topics/deleted", &deleted); err != nil {
 		return err
 	}
-	if a.output == "json" || len(deleted.Topics) == 0 {
-		return a.printResult(deleted, "no topic is within its delete delay\n")
+	if out.IsJSON() || len(deleted.Topics) == 0 {
+		return out.Result(deleted, "no topic is within its delete delay\n")
 	}
-	return a.table(deletedRows(deleted.Topics))
+	return out.Table(deletedRows(deleted.Topics))
 }
 
 func deletedRows(topics []recovery.DeletedTopic) [][]string {

@@ -15,6 +15,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/cmdline"
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
+	"github.com/barnabas-mq/barnabas/cli/internal/prompt"
 	"github.com/barnabas-mq/barnabas/internal/request"
 )
 
@@ -111,11 +114,11 @@ func transactions(ctx context.Context, adm *kadm.Client, leaveOut bool, names ..
 }
 
 func (a *app) txnList() *cobra.Command {
-	var b brokers
+	var b connect.Brokers
 	var open bool
 	cmd := &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List transactional IDs, oldest open transaction first", Args: cobra.NoArgs,
 		Example: "  barnabas txn list",
-		RunE: b.withAdmin(func(cmd *cobra.Command, _ []string, adm *kadm.Client) error {
+		RunE: b.WithAdmin(func(cmd *cobra.Command, _ []string, adm *kadm.Client) error {
 			var states []string
 			if open {
 				states = openStates
@@ -137,57 +140,57 @@ func (a *app) txnList() *cobra.Command {
 				}
 				return x.open() && x.Began.Before(*y.Began)
 			})
-			if a.output == "json" {
-				return a.json(views)
+			if a.out.IsJSON() {
+				return a.out.JSON(views)
 			}
 			rows := [][]string{{"ID", "STATE", "OPEN FOR", "TIMEOUT", "PRODUCER", "EPOCH", "PARTITIONS"}}
 			for _, v := range views {
 				rows = append(rows, []string{v.ID, v.State, v.age(), v.Timeout, strconv.FormatInt(v.ProducerID, 10), strconv.Itoa(int(v.Epoch)), v.Partitions})
 			}
-			return a.table(rows)
+			return a.out.Table(rows)
 		})}
-	b.flag(cmd)
+	b.AddFlags(cmd)
 	cmd.Flags().BoolVar(&open, "open", false, "list only open transactions, which block read_committed consumers")
 	return cmd
 }
 
 func (a *app) txnDescribe() *cobra.Command {
-	var b brokers
+	var b connect.Brokers
 	cmd := &cobra.Command{Use: "describe ID...", Short: "Show the producer and latest transaction of a transactional ID", Args: cobra.MinimumNArgs(1),
 		Example: "  barnabas txn describe copier-1",
-		RunE: b.withAdmin(func(cmd *cobra.Command, names []string, adm *kadm.Client) error {
+		RunE: b.WithAdmin(func(cmd *cobra.Command, names []string, adm *kadm.Client) error {
 			views, err := transactions(cmd.Context(), adm, false, names...)
 			if err != nil {
 				return err
 			}
-			if a.output == "json" {
-				return a.json(views)
+			if a.out.IsJSON() {
+				return a.out.JSON(views)
 			}
 			for _, v := range views {
-				a.printf("%s: %s, producer %d in epoch %d, timeout %s\n", v.ID, v.State, v.ProducerID, v.Epoch, v.Timeout)
+				a.out.Printf("%s: %s, producer %d in epoch %d, timeout %s\n", v.ID, v.State, v.ProducerID, v.Epoch, v.Timeout)
 				if v.Began != nil {
-					a.printf("  started %s\n", v.Began.Format(time.RFC3339))
+					a.out.Printf("  started %s\n", v.Began.Format(time.RFC3339))
 				}
 				if v.Partitions != "" {
-					a.printf("  partitions in the transaction: %s\n", v.Partitions)
+					a.out.Printf("  partitions in the transaction: %s\n", v.Partitions)
 				}
 			}
 			return nil
 		})}
-	b.flag(cmd)
+	b.AddFlags(cmd)
 	return cmd
 }
 
 func (a *app) txnAbort() *cobra.Command {
-	var b brokers
+	var b connect.Brokers
 	cmd := &cobra.Command{Use: "abort ID...", Short: "Abort open transactions and fence their producers", Args: cobra.MinimumNArgs(1),
 		Example: "  barnabas txn abort copier-1",
-		RunE: b.withClient(func(cmd *cobra.Command, names []string, cl *kgo.Client) error {
+		RunE: b.WithClient(func(cmd *cobra.Command, names []string, cl *kgo.Client) error {
 			views, err := transactions(cmd.Context(), kadm.NewClient(cl), true, names...)
 			if err != nil {
 				return err
 			}
-			if err := a.confirm(cmd, "abort the transaction of "+strings.Join(names, ", ")); err != nil {
+			if err := prompt.Confirm(cmd, "abort the transaction of "+strings.Join(names, ", ")); err != nil {
 				return err
 			}
 			all := make([]outcome, 0, len(names))
@@ -195,19 +198,19 @@ func (a *app) txnAbort() *cobra.Command {
 				o := outcome{Name: name, Error: "transactional ID not found"}
 				if i := slices.IndexFunc(views, func(v txnView) bool { return v.ID == name }); i >= 0 {
 					o.Error = ""
-					if err := abortTransaction(cmd.Context(), cl, &views[i], isDryRun(cmd)); err != nil {
+					if err := abortTransaction(cmd.Context(), cl, &views[i], cmdline.IsDryRun(cmd)); err != nil {
 						o.Error = err.Error()
 					}
 				}
 				all = append(all, o)
 			}
-			if isDryRun(cmd) {
-				return a.report("would abort", all)
+			if cmdline.IsDryRun(cmd) {
+				return reportOutcomes(a.out, "would abort", all)
 			}
-			return a.report("aborted", all)
+			return reportOutcomes(a.out, "aborted", all)
 		})}
-	safeguardFlags(cmd)
-	b.flag(cmd)
+	prompt.SafeguardFlags(cmd)
+	b.AddFlags(cmd)
 	return cmd
 }
 

@@ -13,6 +13,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/cmdline"
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
+	"github.com/barnabas-mq/barnabas/cli/internal/prompt"
 	"github.com/barnabas-mq/barnabas/internal/request"
 )
 
@@ -21,10 +25,10 @@ func (a *app) userCommand() *cobra.Command {
 }
 
 func (a *app) userList() *cobra.Command {
-	var b brokers
+	var b connect.Brokers
 	cmd := &cobra.Command{Use: "list", Short: "List users and their SASL mechanisms", Args: cobra.NoArgs,
 		Example: "  barnabas user list",
-		RunE: b.withAdmin(func(cmd *cobra.Command, _ []string, adm *kadm.Client) error {
+		RunE: b.WithAdmin(func(cmd *cobra.Command, _ []string, adm *kadm.Client) error {
 			all, err := adm.DescribeUserSCRAMs(cmd.Context())
 			if err != nil {
 				return fmt.Errorf("list users: %w", err)
@@ -41,20 +45,20 @@ func (a *app) userList() *cobra.Command {
 				}
 				users, rows = append(users, v), append(rows, []string{v.Name, strings.Join(v.Mechanisms, ", ")})
 			}
-			if a.output == "json" {
-				return a.json(users)
+			if a.out.IsJSON() {
+				return a.out.JSON(users)
 			}
-			return a.table(rows)
+			return a.out.Table(rows)
 		})}
-	b.flag(cmd)
+	b.AddFlags(cmd)
 	return cmd
 }
 
 func (a *app) userSet() *cobra.Command {
-	var b brokers
+	var b connect.Brokers
 	cmd := &cobra.Command{Use: "set NAME", Short: "Create a user or change a password, read from standard input", Args: cobra.ExactArgs(1),
 		Example: "  barnabas user set alice < password.txt", RunE: func(cmd *cobra.Command, args []string) error {
-			password, err := a.readPassword(cmd.Context())
+			password, err := prompt.ReadPassword(cmd.Context(), a.in, a.out.Stderr)
 			if err != nil {
 				return err
 			}
@@ -62,22 +66,22 @@ func (a *app) userSet() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			cl, err := b.client(cmd.Context())
+			cl, err := b.Client(cmd.Context())
 			if err != nil {
 				return err
 			}
 			defer cl.Close()
-			return a.changeUser(cmd.Context(), cl, "changed", args[0], changes)
+			return changeUser(cmd.Context(), a.out, cl, "changed", args[0], changes)
 		}}
-	b.flag(cmd)
+	b.AddFlags(cmd)
 	return cmd
 }
 
 func (a *app) userDelete() *cobra.Command {
-	var b brokers
+	var b connect.Brokers
 	cmd := &cobra.Command{Use: "delete NAME", Short: "Delete a user; existing connections stay open", Args: cobra.ExactArgs(1),
 		Example: "  barnabas user delete alice",
-		RunE: b.withClient(func(cmd *cobra.Command, args []string, cl *kgo.Client) error {
+		RunE: b.WithClient(func(cmd *cobra.Command, args []string, cl *kgo.Client) error {
 			req := kmsg.NewPtrDescribeUserSCRAMCredentialsRequest()
 			req.Users = []kmsg.DescribeUserSCRAMCredentialsRequestUser{{Name: args[0]}}
 			has, err := req.RequestWith(cmd.Context(), cl)
@@ -93,20 +97,20 @@ func (a *app) userDelete() *cobra.Command {
 			case err != nil:
 				return fmt.Errorf("delete user %s: %w", args[0], err)
 			}
-			if err := a.confirm(cmd, "delete user "+args[0]); err != nil {
+			if err := prompt.Confirm(cmd, "delete user "+args[0]); err != nil {
 				return err
 			}
-			if isDryRun(cmd) {
-				return a.printResult(map[string]string{"user": args[0], "result": "would delete"}, "would delete %s\n", args[0])
+			if cmdline.IsDryRun(cmd) {
+				return a.out.Result(map[string]string{"user": args[0], "result": "would delete"}, "would delete %s\n", args[0])
 			}
-			return a.changeUser(cmd.Context(), cl, "deleted", args[0], request.DeleteUsers(has.Results))
+			return changeUser(cmd.Context(), a.out, cl, "deleted", args[0], request.DeleteUsers(has.Results))
 		})}
-	safeguardFlags(cmd)
-	b.flag(cmd)
+	prompt.SafeguardFlags(cmd)
+	b.AddFlags(cmd)
 	return cmd
 }
 
-func (a *app) changeUser(ctx context.Context, cl *kgo.Client, did, name string, changes []*kmsg.AlterUserSCRAMCredentialsRequest) error {
+func changeUser(ctx context.Context, out *output.Printer, cl *kgo.Client, did, name string, changes []*kmsg.AlterUserSCRAMCredentialsRequest) error {
 	for _, c := range changes {
 		resp, err := c.RequestWith(ctx, cl)
 		if err == nil {
@@ -118,5 +122,5 @@ func (a *app) changeUser(ctx context.Context, cl *kgo.Client, did, name string, 
 			return fmt.Errorf("user %s was not %s: %w", name, did, err)
 		}
 	}
-	return a.printResult(map[string]string{"user": name, "result": did}, "%s %s\n", did, name)
+	return out.Result(map[string]string{"user": name, "result": did}, "%s %s\n", did, name)
 }

@@ -11,6 +11,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/cmdline"
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
 	"github.com/barnabas-mq/barnabas/cli/verify"
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 	"github.com/barnabas-mq/barnabas/internal/machine"
@@ -30,7 +33,7 @@ Topics, groups and transactional IDs have the prefix verify- and are removed aft
 Exit status 1 means that a guarantee was violated or the workload could not start.`
 
 func (a *app) verifyCommand() *cobra.Command {
-	var b brokers
+	var b connect.Brokers
 	var o verify.Options
 	var last time.Duration
 	cmd := &cobra.Command{Use: "verify", Short: "Verify a cluster's guarantees under load", Long: verifyHelp, Args: cobra.NoArgs,
@@ -39,16 +42,16 @@ func (a *app) verifyCommand() *cobra.Command {
 			if o.Rate < 1 || o.Partitions < 1 || last <= 0 {
 				return usagef("--rate, --partitions and --time must be at least 1")
 			}
-			if o.Brokers = splitList(b.list); len(o.Brokers) == 0 {
+			if o.Brokers = cmdline.SplitList(b.List); len(o.Brokers) == 0 {
 				return usagef("--bootstrap-server is empty")
 			}
-			if o.Client, err = securityOptions(cmd.Context(), b.config); err != nil {
+			if o.Client, err = connect.SecurityOptions(cmd.Context(), b.Config); err != nil {
 				return err
 			}
-			o.Dial = machine.Dialer(networkOf(cmd.Context()), kafkaDialTimeout, nil)
-			return a.verify(cmd.Context(), o, last)
+			o.Dial = machine.Dialer(connect.NetworkOf(cmd.Context()), connect.KafkaDialTimeout, nil)
+			return runVerify(cmd.Context(), a.out, o, last)
 		}}
-	b.flag(cmd)
+	b.AddFlags(cmd)
 	f := cmd.Flags()
 	f.StringVarP(&o.ZooKeeper, "zookeeper", "z", "", "also run ZooKeeper clients against these servers, host:port,...[/chroot]")
 	f.DurationVar(&last, "time", time.Minute, "duration of the workload; Ctrl-C ends it early")
@@ -60,13 +63,13 @@ func (a *app) verifyCommand() *cobra.Command {
 	return cmd
 }
 
-func (a *app) verify(ctx context.Context, o verify.Options, last time.Duration) error {
+func runVerify(ctx context.Context, out *output.Printer, o verify.Options, last time.Duration) error {
 	whole := context.WithoutCancel(ctx) // a run ended by Ctrl-C is still checked
 	allowed, refuse := context.WithCancelCause(whole)
 	defer refuse(nil)
 	complaints := &verify.Complaints{Refused: refuse}
 	o.Log = slog.New(complaints)
-	screen := verify.NewScreen(a.Err)
+	screen := verify.NewScreen(out.Stderr)
 	screen.Say("seed %d: clients write and read %s-... for %v", o.Seed, verify.Name(o.Seed), last)
 	starting, cancel := context.WithTimeout(ctx, time.Minute)
 	run, err := verify.Start(starting, whole, o)
@@ -95,11 +98,11 @@ func (a *app) verify(ctx context.Context, o verify.Options, last time.Duration) 
 			screen.Say("last occurrence: %s", line)
 		}
 	}
-	if a.output == "json" {
+	if out.IsJSON() {
 		v.Final, v.Acks = nil, nil
-		err = a.json(v)
+		err = out.JSON(v)
 	} else {
-		_, err = fmt.Fprintln(a.Out, v)
+		_, err = fmt.Fprintln(out.Stdout, v)
 	}
 	if err == nil && len(v.Faults) > 0 {
 		err = fmt.Errorf("the cluster violated its guarantees; the seed was %d", o.Seed)

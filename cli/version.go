@@ -90,12 +90,12 @@ func (a *app) versionCommand() *cobra.Command {
 	return &cobra.Command{Use: "version", Short: "Print the version and commit", Args: cobra.NoArgs,
 		Example: "  barnabas version -o json",
 		RunE: func(*cobra.Command, []string) error {
-			if a.output != "json" {
-				_, err := fmt.Fprintln(a.Out, a.versionLine())
+			if !a.out.IsJSON() {
+				_, err := fmt.Fprintln(a.out.Stdout, a.versionLine())
 				return err
 			}
 			version, commit := currentBuild(a.version)
-			return a.json(struct {
+			return a.out.JSON(struct {
 				Version string `json:"version"`
 				Commit  string `json:"commit,omitempty"`
 				Go      string `json:"go"`

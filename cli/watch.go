@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
 )
 
 const watchEvery = 2 * time.Second
@@ -21,17 +23,17 @@ func (a *app) watchable(cmd *cobra.Command) *cobra.Command {
 		if !watch {
 			return show(cmd, args)
 		}
-		out := a.Out
-		defer func() { a.Out = out }()
+		out := a.out.Stdout
+		defer func() { a.out.Stdout = out }()
 		begin := ""
-		if isTerminal(out) {
+		if output.IsTerminal(out) {
 			begin = "\x1b[H\x1b[2J" // clear the screen
 		}
 		next := time.NewTicker(watchEvery)
 		defer next.Stop()
 		for {
 			var page bytes.Buffer
-			a.Out = &page
+			a.out.Stdout = &page
 			err := show(cmd, args)
 			if errors.Is(err, ErrUsage) {
 				return err

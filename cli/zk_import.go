@@ -14,6 +14,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/cmdline"
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
+	"github.com/barnabas-mq/barnabas/cli/internal/textinput"
 	"github.com/barnabas-mq/barnabas/cli/zkimport"
 )
 
@@ -35,7 +39,7 @@ The exit status is 0 if the import is complete and 1 otherwise. After Ctrl-C it 
 
 // zkImportFlags holds the flags of `zk import`.
 type zkImportFlags struct {
-	to                            zkServers
+	to                            connect.ZooKeeper
 	from, files, fromConfig, auth string
 	path                          string
 	follow, remove, dryRun        bool
@@ -47,8 +51,8 @@ func (a *app) zkImport() *cobra.Command {
 	cmd := &cobra.Command{Use: "import", Short: "Import a ZooKeeper tree and optionally follow its changes", Long: zkImportHelp, Args: cobra.NoArgs,
 		Example: "  barnabas zk import --from old1:2181,old2:2181 --dry-run\n  barnabas zk import --from old1:2181,old2:2181 --follow\n" +
 			"  barnabas zk import --from-files /var/lib/zookeeper",
-		RunE: func(cmd *cobra.Command, _ []string) error { return a.importZnodes(cmd.Context(), &f) }}
-	f.to.flag(cmd)
+		RunE: func(cmd *cobra.Command, _ []string) error { return importZnodes(cmd.Context(), a.out, &f) }}
+	f.to.AddFlags(cmd)
 	cmd.Flags().StringVar(&f.from, "from", "", "ZooKeeper servers to copy from, host:port,...[/chroot]")
 	cmd.Flags().StringVar(&f.files, "from-files", "", "directories of a stopped ZooKeeper to copy from: dataDir[,dataLogDir]")
 	cmd.Flags().StringVar(&f.fromConfig, "from-config", "", "client properties file for the --from servers, in the format of --command-config")
@@ -68,30 +72,21 @@ func (a *app) zkImport() *cobra.Command {
 
 // ensemble returns the connection settings for the source or target, as named by flag.
 func (f *zkImportFlags) ensemble(ctx context.Context, flag, list, config string) (s zkimport.Servers, err error) {
-	if s.Addrs, s.Chroot = splitServers(list); len(s.Addrs) == 0 {
+	if s.Addrs, s.Chroot = connect.SplitServers(list); len(s.Addrs) == 0 {
 		return s, usagef("%s specifies no server", flag)
 	}
 	environ := os.Environ()
 	if flag == "--from" { // the variables hold the target's credentials
 		environ = nil
 	}
-	who, err := readAccountWith(config, environ)
+	who, err := connect.ReadAccountWith(config, environ)
 	if err != nil {
 		return s, err
 	}
-	dial := who.dialZooKeeper(context.WithoutCancel(ctx), func(error) {}) // the last comparison comes after Ctrl-C
+	dial := who.DialZooKeeper(context.WithoutCancel(ctx), func(error) {}) // the last comparison comes after Ctrl-C
 	s.Dial = func(ctx context.Context, addr string) (net.Conn, error) { return dial("tcp", addr, 10*time.Second) }
 	s.Auth, err = readAuth(f.auth)
 	return s, err
-}
-
-// dialAnonymous connects with the account's TLS settings, but without SASL or a client certificate.
-func (who account) dialAnonymous(ctx context.Context, addr string) (net.Conn, error) {
-	anonymous := account{tls: who.tls.Clone()}
-	if anonymous.tls != nil {
-		anonymous.tls.Certificates, anonymous.tls.GetClientCertificate = nil, nil
-	}
-	return anonymous.dialZooKeeper(ctx, func(error) {})("tcp", addr, 10*time.Second)
 }
 
 // readAuth reads addauth credentials from a file with one "scheme credential" pair per line.
@@ -103,7 +98,7 @@ func readAuth(name string) (out []zkimport.Proof, err error) {
 	if err != nil {
 		return nil, usagef("--auth: %v", err)
 	}
-	for i, line := range strings.Split(strings.TrimPrefix(string(text), byteOrderMark), "\n") {
+	for i, line := range strings.Split(strings.TrimPrefix(string(text), textinput.ByteOrderMark), "\n") {
 		if line = strings.TrimSpace(line); line == "" {
 			continue
 		}
@@ -116,22 +111,22 @@ func readAuth(name string) (out []zkimport.Proof, err error) {
 	return out, nil
 }
 
-func (a *app) importZnodes(ctx context.Context, f *zkImportFlags) error {
+func importZnodes(ctx context.Context, out *output.Printer, f *zkImportFlags) error {
 	if !strings.HasPrefix(f.path, "/") {
 		return usagef("--path %q must start with /", f.path)
 	}
 	c := zkimport.Config{Path: path.Clean(f.path), Delete: f.remove, DryRun: f.dryRun, KafkaSettings: f.kafkaSettings}
 	var err error
-	if c.To, err = f.ensemble(ctx, "--zookeeper", f.to.list, f.to.config); err != nil {
+	if c.To, err = f.ensemble(ctx, "--zookeeper", f.to.List, f.to.Config); err != nil {
 		return err
 	}
-	who, err := readAccount(f.to.config)
+	who, err := connect.ReadAccount(f.to.Config)
 	if err != nil {
 		return err
 	}
-	c.DialAnonymous = who.dialAnonymous
-	if f.dryRun && a.output == "text" {
-		c.Planned = func(what, path string) { fmt.Fprintln(a.Out, "would", what, path) }
+	c.DialAnonymous = who.DialAnonymous
+	if f.dryRun && out.Format == "text" {
+		c.Planned = func(what, path string) { fmt.Fprintln(out.Stdout, "would", what, path) }
 	}
 	im := zkimport.New(c)
 	defer im.Close()
@@ -139,12 +134,12 @@ func (a *app) importZnodes(ctx context.Context, f *zkImportFlags) error {
 		return err
 	}
 	if f.files != "" {
-		from, err := zkimport.ReadFiles(splitList(f.files)...)
+		from, err := zkimport.ReadFiles(cmdline.SplitList(f.files)...)
 		if err != nil {
 			return err
 		}
 		if from.Logs == 0 {
-			fmt.Fprintf(a.Err, "no log.* found next to %s: later writes are missing. If the server has a dataLogDir, specify it too\n", from.Snapshot)
+			fmt.Fprintf(out.Stderr, "no log.* found next to %s: later writes are missing. If the server has a dataLogDir, specify it too\n", from.Snapshot)
 		}
 		im.From = from
 	} else {
@@ -160,22 +155,22 @@ func (a *app) importZnodes(ctx context.Context, f *zkImportFlags) error {
 		im.From = from
 	}
 	if f.follow {
-		err = a.followZnodes(ctx, im)
+		err = followZnodes(ctx, out, im)
 	} else {
-		hideProgress := showProgress(a.Err, func(time.Duration) string { return im.Figures.String() })
+		hideProgress := output.ShowProgress(out.Stderr, func(time.Duration) string { return im.Figures.String() })
 		err = im.Compare(ctx)
 		hideProgress()
 	}
 	if err != nil {
 		return err
 	}
-	return a.printImportResult(im, f.dryRun)
+	return printImportResult(out, im, f.dryRun)
 }
 
 // followZnodes returns when ctx has ended and both trees are equal.
-func (a *app) followZnodes(ctx context.Context, im *zkimport.Import) error {
+func followZnodes(ctx context.Context, out *output.Printer, im *zkimport.Import) error {
 	var equal atomic.Value
-	hideProgress := showProgress(a.Err, func(time.Duration) string {
+	hideProgress := output.ShowProgress(out.Stderr, func(time.Duration) string {
 		if at, ok := equal.Load().(string); ok {
 			return fmt.Sprintf("equal at %s; press Ctrl-C to finish; %v", at, &im.Figures)
 		}
@@ -185,8 +180,8 @@ func (a *app) followZnodes(ctx context.Context, im *zkimport.Import) error {
 	err := im.Follow(ctx, func() {
 		at := time.Now().Format(time.TimeOnly)
 		equal.Store(at)
-		if a.output == "text" && (!isTerminal(a.Out) || !isTerminal(a.Err)) {
-			fmt.Fprintf(a.Out, "equal at %s: %v\n", at, &im.Figures)
+		if out.Format == "text" && (!output.IsTerminal(out.Stdout) || !output.IsTerminal(out.Stderr)) {
+			fmt.Fprintf(out.Stdout, "equal at %s: %v\n", at, &im.Figures)
 		}
 	})
 	if ctx.Err() == nil || !errors.Is(err, ctx.Err()) {
@@ -196,12 +191,12 @@ func (a *app) followZnodes(ctx context.Context, im *zkimport.Import) error {
 }
 
 // printImportResult prints the totals and the skipped znodes. It fails if the import is incomplete.
-func (a *app) printImportResult(im *zkimport.Import, dryRun bool) error {
+func printImportResult(out *output.Printer, im *zkimport.Import, dryRun bool) error {
 	left := im.Left()
 	missing := slices.ContainsFunc(left, func(l zkimport.Left) bool { return l.Fault })
-	if a.output == "json" {
+	if out.IsJSON() {
 		f := &im.Figures
-		if err := a.json(struct {
+		if err := out.JSON(struct {
 			DryRun   bool            `json:"dryRun"`
 			Compared int64           `json:"compared"`
 			Created  int64           `json:"created"`
@@ -213,14 +208,14 @@ func (a *app) printImportResult(im *zkimport.Import, dryRun bool) error {
 			return err
 		}
 	} else {
-		fmt.Fprintln(a.Out, &im.Figures)
+		fmt.Fprintln(out.Stdout, &im.Figures)
 		for _, l := range left {
 			const most = 10
 			shown := strings.Join(l.Paths[:min(most, len(l.Paths))], " ")
 			if more := len(l.Paths) - most; more > 0 {
 				shown += fmt.Sprintf(" and %d more (-o json lists all)", more)
 			}
-			fmt.Fprintf(a.Out, "skipped, %s:\n  %s\n", l.Why, shown)
+			fmt.Fprintf(out.Stdout, "skipped, %s:\n  %s\n", l.Why, shown)
 		}
 	}
 	if missing {

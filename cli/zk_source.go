@@ -6,29 +6,31 @@ import (
 	"strings"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/cli/internal/clientconfig"
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
 	"github.com/barnabas-mq/barnabas/cli/zkimport"
 )
 
 // ZooKeeperServers describes how to reach the ensemble of a connection string. configFile holds
 // client properties, and settings overrides them. authFile holds addauth credentials. Both files are
 // optional.
-func ZooKeeperServers(connect, configFile, authFile string, settings map[string]string) (s zkimport.Servers, err error) {
+func ZooKeeperServers(connectString, configFile, authFile string, settings map[string]string) (s zkimport.Servers, err error) {
 	var environ []string
 	for key, value := range settings {
-		environ = append(environ, clientVariablePrefix+key+"="+value)
+		environ = append(environ, clientconfig.VariablePrefix+key+"="+value)
 	}
-	who, err := readAccountWith(configFile, environ)
+	who, err := connect.ReadAccountWith(configFile, environ)
 	if err != nil {
 		return s, usagef("ZooKeeper client settings: %s", strings.TrimPrefix(err.Error(), "--command-config: "))
 	}
-	s.Addrs, s.Chroot = splitServers(connect)
+	s.Addrs, s.Chroot = connect.SplitServers(connectString)
 	for i, addr := range s.Addrs {
 		if _, _, err := net.SplitHostPort(addr); err != nil {
 			s.Addrs[i] = net.JoinHostPort(strings.Trim(addr, "[]"), "2181")
 		}
 	}
 	s.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
-		return who.dialZooKeeper(ctx, func(error) {})("tcp", addr, 10*time.Second)
+		return who.DialZooKeeper(ctx, func(error) {})("tcp", addr, 10*time.Second)
 	}
 	s.Auth, err = readAuth(authFile)
 	return s, err

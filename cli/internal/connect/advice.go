@@ -1,0 +1,100 @@
+package connect
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/barnabas-mq/barnabas/cli/internal/cmdline"
+)
+
+// Hints lists the address flags, each with its default port and the advice to give when
+// its default address is unreachable.
+var Hints = []struct{ Flag, Port, Otherwise string }{
+	{"bootstrap-server", "9092", "start a local broker with `barnabas dev`, or specify one with -b host:9092"},
+	{"admin", "8080", "start a local broker with `barnabas server` or `barnabas dev`, or specify an admin port with --admin host:8080"},
+	{"zookeeper", "2181", "start a local broker with `barnabas dev`, or specify a ZooKeeper port with --zookeeper host:2181"},
+}
+
+// AddAdvice makes cmd and its subcommands append advice to connection errors.
+func AddAdvice(cmd *cobra.Command) {
+	if run := cmd.RunE; run != nil {
+		cmd.RunE = func(cmd *cobra.Command, args []string) error {
+			err := run(cmd, args)
+			if advice := connectionAdvice(cmd, err); advice != "" {
+				return fmt.Errorf("%w: %s", err, advice)
+			}
+			return err
+		}
+	}
+	for _, sub := range cmd.Commands() {
+		AddAdvice(sub)
+	}
+}
+
+// connectionAdvice returns the remedy for a connection error, or "" for any other error.
+func connectionAdvice(cmd *cobra.Command, err error) string {
+	where := unreachableAddress(err)
+	if where == "" || cmd.Context().Err() != nil {
+		return ""
+	}
+	if web := (*url.Error)(nil); errors.As(err, &web) && cmd.Flag("admin") != nil && cmd.Flags().Changed("bootstrap-server") {
+		return "the broker responds, but its admin port is unreachable: specify a reachable one with --admin host:8080"
+	}
+	named := false
+	for _, e := range Hints {
+		f := cmd.Flags().Lookup(e.Flag)
+		if f == nil {
+			continue
+		}
+		list, _, _ := strings.Cut(f.Value.String(), "/") // strip a ZooKeeper chroot
+		if slices.ContainsFunc(cmdline.SplitList(list), func(addr string) bool { return sameAddress(cmd.Context(), addr, e.Port, where) }) {
+			if f.Changed {
+				return "start that broker, or correct " + OriginOf(cmd, e.Flag)
+			}
+			return e.Otherwise
+		}
+		named = named || f.Value.String() != ""
+	}
+	if !named {
+		return ""
+	}
+	return fmt.Sprintf("a broker advertises %s, which is unreachable from this host: start that broker, or correct its advertised.listeners", where)
+}
+
+// unreachableAddress extracts the address or host from a connection error, or returns "".
+func unreachableAddress(err error) string {
+	var web *url.Error
+	var op *net.OpError
+	var dns *net.DNSError
+	switch {
+	case errors.As(err, &dns):
+		return dns.Name
+	case errors.As(err, &op) && op.Op == "dial" && op.Addr != nil:
+		return op.Addr.String()
+	case errors.As(err, &web) && errors.Is(err, context.DeadlineExceeded):
+		if u, err := url.Parse(web.URL); err == nil {
+			return u.Host
+		}
+	}
+	return ""
+}
+
+// sameAddress reports whether addr, whose port defaults to port, equals or resolves to where.
+func sameAddress(ctx context.Context, addr, port, where string) bool {
+	host, p, err := net.SplitHostPort(addr)
+	if err != nil {
+		host, p = addr, port
+	}
+	if host == where || net.JoinHostPort(host, p) == where {
+		return true
+	}
+	ips, _ := net.DefaultResolver.LookupHost(ctx, host) // an unresolvable host was compared above
+	return slices.ContainsFunc(ips, func(ip string) bool { return net.JoinHostPort(ip, p) == where })
+}
