@@ -19,19 +19,19 @@ known to need a missing or corrupt object.`
 
 const backupListHelp = `List the recovery points in the object store, oldest first.
 
-This also works on a new cluster whose object.storage.url names the backup of another. An idle cluster adds no points.
-In a partial point, some partitions were offline or not fully uploaded; it is restored only if --at names it.`
+This also works on a new cluster whose object.storage.url names the backup of another. An idle cluster adds none.
+In a partial recovery point, some partitions were offline or not fully uploaded; it is restored only if --at names it.`
 
 const backupCreateHelp = `Create a recovery point now, and wait until it is in the object store.
 
-The point includes everything that was acknowledged before the command started. If nothing has changed, the last point is reported.
-The command exits with status 1 if the point is partial, or known to need a missing or corrupt object.` + adminAccessHelp
+It includes everything that was acknowledged before the command started. If nothing has changed, the last one is reported.
+The command exits with status 1 if the recovery point is partial, or known to need a missing or corrupt object.` + adminAccessHelp
 
 const backupTakeOverHelp = `Make this cluster the owner of its backup again, and create a recovery point.
 
 Use it to reverse another cluster's take-over, or when this cluster was mistaken for a copy, as after all nodes changed their addresses.
-Nothing is restored, and the other cluster's points stay until they expire. The command is refused while the owner runs, unless you
-add --force.` + adminAccessHelp
+Nothing is restored, and the other cluster's recovery points stay until they expire. The command is refused while the owner runs,
+unless you add --force.` + adminAccessHelp
 
 func (a *app) backupCommand() *cobra.Command {
 	return group("backup", "Inspect and verify the backup in object storage", a.backupStatus(), a.backupList(), a.backupCreate(), a.backupVerify(), a.backupRelease(), a.backupTakeOver())

@@ -10,8 +10,8 @@ import (
 
 const backupReleaseHelp = `Let a recovery point expire that is kept because it has records which the cluster lost.
 
-After an unclean election, the last point with the lost records stays until you restore the topic from it or release it.
-"barnabas cluster doctor" names such points. A released point expires with backup.retention.ms, like any other.` + adminAccessHelp
+After an unclean election, the last recovery point with the lost records stays until you restore the topic from it or release it.
+"barnabas cluster doctor" names such recovery points. Once released, one expires with backup.retention.ms, like any other.` + adminAccessHelp
 
 func (a *app) backupRelease() *cobra.Command {
 	cmd := &cobra.Command{Use: "release POINT", Short: "Let a recovery point with lost records expire", Long: backupReleaseHelp, Args: cobra.ExactArgs(1),

@@ -15,18 +15,18 @@ import (
 
 const backupVerifyHelp = `Check that a recovery point can be restored.
 
-The cluster downloads all data of the point, and reports missing objects, wrong checksums and gaps between offsets.
+The cluster downloads all data of the recovery point, and reports missing objects, wrong checksums and gaps between offsets.
 The command exits with status 1 if it finds any.
 
---repair makes the brokers upload the affected records again now, instead of in the next round, so that later points are intact.
-It cannot repair existing points, or tiered records that are no longer on a broker.` + adminAccessHelp
+--repair makes the brokers upload the affected records again now, instead of in the next round, so that later recovery points are intact.
+It cannot repair existing recovery points, or tiered records that are no longer on a broker.` + adminAccessHelp
 
 func (a *app) backupVerify() *cobra.Command {
 	cmd := &cobra.Command{Use: "verify", Short: "Check that a recovery point can be restored", Long: backupVerifyHelp, Args: cobra.NoArgs,
 		Example: "  barnabas backup verify\n  barnabas backup verify --at 2d\n  barnabas backup verify --repair"}
 	c := newBackupClient(cmd, a.out)
 	var req api.Request
-	addPointFlag(cmd, &req.Selector, "the last complete point")
+	addPointFlag(cmd, &req.Selector, "the last complete recovery point")
 	cmd.Flags().BoolVar(&req.Repair, "repair", false, "upload partitions with missing or corrupt objects again")
 	cmd.RunE = func(*cobra.Command, []string) error {
 		resp, err := c.verify(req)
@@ -86,9 +86,9 @@ func verificationError(problems []api.Problem, repair bool) error {
 	case len(problems) == 0:
 		return nil
 	case !repair:
-		return fmt.Errorf("found %s: run the command with --repair on the cluster that writes the backup, or choose another point with --at", found)
+		return fmt.Errorf("found %s: run the command with --repair on the cluster that writes the backup, or choose another recovery point with --at", found)
 	case slices.ContainsFunc(problems, func(p api.Problem) bool { return !p.Repairing }):
 		return fmt.Errorf("found %s, and the brokers cannot upload everything again: recover the objects from the bucket's versions or replicas", found)
 	}
-	return fmt.Errorf("found %s, which the next point will not have: run `barnabas backup create`, then verify again", found)
+	return fmt.Errorf("found %s, which the next recovery point will not have: run `barnabas backup create`, then verify again", found)
 }

@@ -140,8 +140,9 @@ Level 6 enables mirrors, controller-only nodes, pipelined ZooKeeper writes and n
   highest level of version 0.2.0.
 Level 7 enables object storage, topic undelete, consistent mirror failover, encrypted mirror credentials, and
   ZooKeeper's rules for owner znodes. It is the highest level of version 0.3.0.
-Level 8 enables coordinator-assigned partitions for old consumers, separate deletion of ZooKeeper and Kafka offsets, demotion of
-  slow brokers, a record of lost records, changing shared limits without a restart, and further backup and undelete features.`
+Level 8 enables server-side assignment for ZooKeeper-based consumers, separate deletion of ZooKeeper and Kafka offsets,
+  demotion of slow brokers, a record of lost records, changing shared limits without a restart, and further
+  backup and undelete features.`
 
 func (a *app) clusterLevel() *cobra.Command {
 	var admin connect.AdminPort

@@ -41,7 +41,7 @@ func (a *app) clusterRestore() *cobra.Command {
 		Example: "  barnabas cluster restore --take-over\n  barnabas cluster restore --take-over --at 2026-01-31T12:00:00Z --dry-run\n  barnabas cluster restore --drill"}
 	c := newBackupClient(cmd, a.out)
 	var req api.Request
-	addPointFlag(cmd, &req.Selector, "the last complete point")
+	addPointFlag(cmd, &req.Selector, "the last complete recovery point")
 	cmd.Flags().BoolVar(&req.TakeOver, "take-over", false, "replace the original cluster, and continue its backup")
 	cmd.Flags().BoolVar(&req.Force, "force", false, "take over even if the original cluster is running, which ends its backup")
 	cmd.Flags().BoolVar(&req.Drill, "drill", false, "restore a copy that never writes to the store")
@@ -71,7 +71,7 @@ func (a *app) topicRestore() *cobra.Command {
 		Example: "  barnabas topic restore orders\n  barnabas topic restore orders --at 2026-01-31T12:00:00Z --as orders-restored"}
 	c := newBackupClient(cmd, a.out)
 	var req api.Request
-	addPointFlag(cmd, &req.Selector, "the last point that has the topic")
+	addPointFlag(cmd, &req.Selector, "the last recovery point that has the topic")
 	cmd.Flags().StringVar(&req.As, "as", "", "name of the restored topic (default: its original name)")
 	cmd.Flags().BoolVar(&req.WithOffsets, "with-offsets", false, "with --as, give existing groups their offsets in the copy; it then counts towards their lag")
 	cmd.Flags().BoolVar(&req.SkipCorrupt, "skip-corrupt", false, skipCorruptUsage)
