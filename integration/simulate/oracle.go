@@ -31,6 +31,9 @@ type conditions func(node, dir int) condition
 // catchUpTime is how long a working replica of an available partition may take to be in sync.
 const catchUpTime = 45 * time.Second
 
+// detectionTime is how long the cluster may take a stopped replica for a working one.
+const detectionTime = 15 * time.Second
+
 type partitionID struct {
 	topic  string
 	number int32
@@ -41,6 +44,8 @@ type replica struct {
 	node, dir int
 	// behind is set if records may have been committed without it.
 	behind bool
+	// impairedSince is when it became worse than slow; zero if it is not.
+	impairedSince time.Time
 	// catchingUpSince is when it last began to work in an available partition; zero if it does not.
 	catchingUpSince time.Time
 }
@@ -131,9 +136,18 @@ func (p *partition) canCommit(of conditions) bool {
 
 func (p *partition) trackReplicas(now time.Time, of conditions) {
 	for _, r := range p.replicas {
-		others := 0 // that may be storing records
+		if of(r.node, r.dir) <= slow {
+			r.impairedSince = time.Time{}
+		} else if r.impairedSince.IsZero() {
+			r.impairedSince = now
+		}
+	}
+	for _, r := range p.replicas {
+		others := 0 // that may be storing records, as far as the cluster can know
 		for _, other := range p.replicas {
-			if other != r && of(other.node, other.dir) != stopped {
+			earlier := r.impairedSince.Sub(other.impairedSince)
+			undetected := earlier > 0 && earlier < detectionTime
+			if other != r && (of(other.node, other.dir) != stopped || undetected) {
 				others++
 			}
 		}

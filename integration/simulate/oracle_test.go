@@ -1,6 +1,7 @@
 package main
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -8,7 +9,7 @@ import (
 )
 
 // Each step gives the conditions of nodes 1 to 5 (working, slow, bridged, ? for suspect, X for
-// stopped) and lasts 10 s. The replicas are on the first nodes, and the voters are the last three.
+// stopped) and lasts 20 s, or 5 s if it ends in "!". The replicas are on the first nodes, and the voters are the last three.
 func TestOracle(t *testing.T) {
 	for name, c := range map[string]struct {
 		shape
@@ -16,21 +17,22 @@ func TestOracle(t *testing.T) {
 		steps     []string
 		available bool
 	}{
-		"one replica down":                     {shape{3, 2}, false, []string{"X...."}, true},
-		"below the minimum":                    {shape{3, 2}, false, []string{"X?..."}, false},
-		"no quorum":                            {shape{2, 1}, false, []string{"...XX"}, false},
-		"only a stale replica returns":         {shape{2, 1}, false, []string{"X....", "XX...", ".X..."}, false},
-		"the last replica returns":             {shape{2, 1}, false, []string{"X....", "XX...", "X...."}, true},
-		"one returns of two that stop at once": {shape{2, 1}, false, []string{"XX...", ".X..."}, true},
-		"nothing commits below the minimum":    {shape{3, 2}, false, []string{"X....", "XX...", "XXX..", "..X.."}, true},
-		"no time to catch up":                  {shape{2, 1}, false, []string{"X....", ".....", ".X..."}, false},
-		"time to catch up":                     {shape{2, 1}, false, []string{"X....", ".....", ".....", ".....", ".....", ".....", ".....", ".X..."}, true},
-		"a slow replica is the last but one":   {shape{2, 1}, false, []string{"s....", "sX..."}, true},
-		"a slow replica may be left out":       {shape{3, 1}, false, []string{"s....", "sXX.."}, false},
-		"a bridge costs one node":              {shape{3, 2}, false, []string{"bb..."}, true},
-		"a bridge may cost either node":        {shape{3, 2}, false, []string{"bX.b."}, false},
-		"any node may hold a moved replica":    {shape{2, 1}, true, []string{"....X", "X...."}, false},
-		"one fault during a move":              {shape{2, 1}, true, []string{"X...."}, true},
+		"one replica down":                       {shape{3, 2}, false, []string{"X...."}, true},
+		"below the minimum":                      {shape{3, 2}, false, []string{"X?..."}, false},
+		"no quorum":                              {shape{2, 1}, false, []string{"...XX"}, false},
+		"only a stale replica returns":           {shape{2, 1}, false, []string{"X....", "XX...", ".X..."}, false},
+		"the last replica returns":               {shape{2, 1}, false, []string{"X....", "XX...", "X...."}, true},
+		"the first failure was not yet detected": {shape{2, 1}, false, []string{"X....!", "XX...", "X...."}, false},
+		"one returns of two that stop at once":   {shape{2, 1}, false, []string{"XX...", ".X..."}, true},
+		"nothing commits below the minimum":      {shape{3, 2}, false, []string{"X....", "XX...", "XXX..", "..X.."}, true},
+		"no time to catch up":                    {shape{2, 1}, false, []string{"X....", ".....", ".X..."}, false},
+		"time to catch up":                       {shape{2, 1}, false, []string{"X....", ".....", ".....", ".....", ".....", ".....", ".....", ".X..."}, true},
+		"a slow replica is the last but one":     {shape{2, 1}, false, []string{"s....", "sX..."}, true},
+		"a slow replica may be left out":         {shape{3, 1}, false, []string{"s....", "sXX.."}, false},
+		"a bridge costs one node":                {shape{3, 2}, false, []string{"bb..."}, true},
+		"a bridge may cost either node":          {shape{3, 2}, false, []string{"bX.b."}, false},
+		"any node may hold a moved replica":      {shape{2, 1}, true, []string{"....X", "X...."}, false},
+		"one fault during a move":                {shape{2, 1}, true, []string{"X...."}, true},
 	} {
 		p := &partition{minISR: c.MinISR}
 		for node := range c.Replicas {
@@ -42,7 +44,9 @@ func TestOracle(t *testing.T) {
 			o.update(now, func(node, _ int) condition {
 				return map[byte]condition{'s': slow, 'b': bridged, '?': suspect, 'X': stopped}[step[node-1]]
 			}, 1)
-			now = now.Add(10 * time.Second)
+			if now = now.Add(5 * time.Second); !strings.HasSuffix(step, "!") {
+				now = now.Add(15 * time.Second)
+			}
 		}
 		if got := !p.availableSince.IsZero(); got != c.available {
 			t.Errorf("%s: available %v", name, got)
