@@ -32,8 +32,8 @@ const idleTable = "\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00" +
 
 const firstMutexReason, mutexReasons = 22, 3
 
-// neighbor locates the runtime's table, because the linker sorts initialized data by size. A
-// go:linkname would need a linker flag in every command that builds a cluster test.
+// neighbor locates the runtime's table, because the linker sorts initialized data by size. The
+// linkname directive would need a linker flag in every command that builds a cluster test.
 var neighbor = [len(idleTable)]byte{0xff}
 
 var markMutexWaitsIdle = sync.OnceValue(func() (err error) {
