@@ -12,7 +12,13 @@ import (
 
 // AlterRecord changes one byte of the first uncompressed record with the given text in a replica's
 // first segment. It corrects the batch's CRC, so only a comparison can notice.
-func AlterRecord(t testing.TB, fsys vfs.FS, replicaDir, text string) {
+func AlterRecord(t testing.TB, replicaDir, text string) {
+	t.Helper()
+	AlterRecordIn(t, vfs.OS(), replicaDir, text)
+}
+
+// AlterRecordIn is AlterRecord on the file system of a node.
+func AlterRecordIn(t testing.TB, fsys vfs.FS, replicaDir, text string) {
 	t.Helper()
 	file := filepath.Join(replicaDir, "00000000000000000000.log")
 	data, err := vfs.ReadFile(fsys, file)

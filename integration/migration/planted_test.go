@@ -15,7 +15,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/internal/testtool/reference"
-	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/mirror/compare"
 )
 
@@ -102,7 +101,7 @@ func plantDifferences(t *testing.T, release reference.Release) {
 	}
 	check(admin.DeleteACLs(s.context(), mayRead("User:alice")))
 	check(admin.CreateACLs(s.context(), mayRead("User:bob")))
-	harness.AlterRecord(t, vfs.OS(), filepath.Join(filepath.Dir(s.replicaDir(0, "altered-0")), ownDirectory+"0", "data", "partitions", "altered-0"), "codec0-0-0-3")
+	harness.AlterRecord(t, filepath.Join(filepath.Dir(s.replicaDir(0, "altered-0")), ownDirectory+"0", "data", "partitions", "altered-0"), "codec0-0-0-3")
 	s.expectDifferences([]string{
 		"acl TOPIC:LITERAL:codecs ALLOW User:alice READ from *: missing from the copy",
 		"acl TOPIC:LITERAL:codecs ALLOW User:bob READ from *: only in the copy",

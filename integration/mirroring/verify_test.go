@@ -67,7 +67,7 @@ func TestVerifyCatchesPlantedDifferences(t *testing.T) {
 
 		to.run("mirror pause m")
 		to.Nodes[0].Stop()
-		harness.AlterRecord(t, to.Nodes[0].FS(), filepath.Join(to.Nodes[0].Property("log.dirs"), "partitions", "orders-0"), "value6")
+		harness.AlterRecordIn(t, to.Nodes[0].FS(), filepath.Join(to.Nodes[0].Property("log.dirs"), "partitions", "orders-0"), "value6")
 		to.Nodes[0].Start()
 		to.AwaitServing()
 		from.run("topic create new")
