@@ -27,8 +27,8 @@ func (s *offsetsOwner) writeSharePartition(c *statepb.WriteSharePartition) *stat
 		return s.refuse(statepb.Code_UNKNOWN_PARTITION, "topic %s has no partition %d", t.Name, c.Partition)
 	case p.LeaderEpoch != id.LeaderEpoch(c.LeaderEpoch):
 		return s.refuse(statepb.Code_STALE, "%s-%d has had another leader since", t.Name, c.Partition)
-	case resetSinceRead:
-		return s.refuse(statepb.Code_STALE, "the start offset of group %s in %s-%d was reset or deleted meanwhile", c.Group, t.Name, c.Partition)
+	case resetSinceRead: // the text is part of the replicated result, so it must match earlier releases
+		return s.refuse(statepb.Code_STALE, "group %s was told to go on elsewhere in %s-%d", c.Group, t.Name, c.Partition)
 	}
 	row := &SharePartition{Topic: t.ID, Partition: c.Partition, Began: c.Began, LeaderEpoch: p.LeaderEpoch, Start: id.Offset(c.Start), Records: c.Records, Done: c.Done}
 	if had { // Of is the partition count when the group first read the topic
