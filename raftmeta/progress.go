@@ -169,8 +169,7 @@ func (n *Node) stepDown(stall commitStall) {
 	defer cancel()
 	// A voter without a leader reports itself as blocked, so any response counts.
 	for clock.Sleep(ctx, progressInterval) {
-		leader := n.Leader().ID
-		if replaced := leader != "" && leader != n.cfg.ID; !replaced && n.askVoters(responds) != stepaside.Go {
+		if n.askVoters(responds) != stepaside.Go {
 			n.cfg.Logger.Warn("returning to service because the other voters have no majority without this node")
 			return
 		}
