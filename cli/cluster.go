@@ -142,7 +142,8 @@ Level 7 enables object storage, topic undelete, consistent mirror failover, encr
   ZooKeeper's rules for owner znodes. It is the highest level of version 0.3.0.
 Level 8 enables server-side assignment for ZooKeeper-based consumers, separate deletion of ZooKeeper and Kafka offsets,
   demotion of slow brokers, a record of lost records, changing shared limits without a restart, and further
-  backup and undelete features.`
+  backup and undelete features. It is the highest level of version 0.4.0.
+Level 9 enables corrections to ZooKeeper offsets, Kafka's znodes, settings and shared limits.`
 
 func (a *app) clusterLevel() *cobra.Command {
 	var admin connect.AdminPort

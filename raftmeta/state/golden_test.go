@@ -52,7 +52,12 @@ func TestGoldenLogs(t *testing.T) {
 
 func TestGoldenLogsCoverEveryCommandAndTable(t *testing.T) {
 	succeeded, filled := map[string]bool{}, map[byte]bool{}
-	for _, history := range readHistories(t, fmt.Sprintf("testdata/level%d.jsonl.gz", newestLevel)) {
+	logs, _ := filepath.Glob(fmt.Sprintf("testdata/level%d*.jsonl.gz", newestLevel))
+	histories := readHistories(t, fmt.Sprintf("testdata/level%d.jsonl.gz", Release04Level))
+	for _, file := range logs {
+		histories = append(histories, readHistories(t, file)...)
+	}
+	for _, history := range histories {
 		s := New()
 		for _, e := range history {
 			for i, settled := range s.Apply(e.Index, e.Term, e.data).Settled {

@@ -88,5 +88,8 @@ const (
 	// Release04Level enables every change of the metadata and of stored formats that version 0.3.0
 	// cannot read.
 	Release04Level = 8
-	newestLevel    = Release04Level
+	// Release05Level enables every change of the metadata and of stored formats that version 0.4.0
+	// cannot read.
+	Release05Level = 9
+	newestLevel    = Release05Level
 )
