@@ -26,6 +26,7 @@ func (c *Console) cleanup(w http.ResponseWriter, r *http.Request) {
 		reply(w, http.StatusBadRequest, map[string]string{"error": "invalid request body: " + err.Error()})
 		return
 	}
+	describeChange(r, req.DryRun, "kind", req.Kind, "match", clip(req.Match))
 	ctx, cancel := context.WithTimeout(r.Context(), recoveryTimeout)
 	defer cancel()
 	done, err := cleaner.Cleanup(ctx, req)

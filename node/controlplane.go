@@ -62,6 +62,7 @@ func (n *node) assembleLeading() {
 	})
 	n.controller = control.NewController(control.ControllerConfig{
 		Clock: n.clock, Proposer: n.raft, Views: n.raft, Collector: n.collector, Suspect: n.suspect, Unclean: n.cfg.Topics.UncleanElection,
+		MaxMetadataBytes:      n.cfg.Topics.MaxMetadataBytes,
 		TransactionalIDExpiry: n.cfg.Transactions.IDExpiry, Spread: controller.Spread(n.cfg.LeaderSpread), Log: n.log.With("component", "controller"), Deaf: func() { n.quorum.Look() },
 		SessionTimeout: n.cfg.Failover.SessionTimeout, ApplyTimeout: health.StallTimeout(n.cfg),
 		Voters: func() (ds []id.DirectoryID) {

@@ -14,6 +14,7 @@
 package control
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -53,6 +54,8 @@ type ControllerConfig struct {
 	Unclean bool
 	// TransactionalIDExpiry is the node's transactional.id.expiration.ms.
 	TransactionalIDExpiry time.Duration
+	// MaxMetadataBytes is the node's max.metadata.bytes.
+	MaxMetadataBytes int
 	// SessionTimeout and ApplyTimeout are optional: see controller.Controller.SetTimeouts.
 	SessionTimeout, ApplyTimeout time.Duration
 	// Spread configures automatic preferred leader election.
@@ -151,6 +154,7 @@ func (d *Controller) Run(ctx context.Context, n id.Term) {
 		// Everything up to v was committed before this moment, elections of former terms among it.
 		c := controller.New(v, now, youngest, v.Index())
 		c.Unclean, c.TransactionalIDExpiry, c.Spread = d.cfg.Unclean, d.cfg.TransactionalIDExpiry, d.cfg.Spread
+		c.MaxMetadataBytes = d.cfg.MaxMetadataBytes
 		c.SetTimeouts(d.cfg.SessionTimeout, d.cfg.ApplyTimeout)
 		if dead := d.lastDead.Load(); dead != nil && now-dead.at < deathProofTTL {
 			c.Dead(dead.broker, dead.epoch)
@@ -257,6 +261,16 @@ func (s *service) settled(decision uint64, res *statepb.Result, now time.Duratio
 
 func (cfg *ControllerConfig) log(c *statepb.Command) {
 	switch b := c.Body.(type) {
+	case *statepb.Command_ForgetDeletedTopics:
+		ids := b.ForgetDeletedTopics.TopicIds
+		var first string
+		for _, d := range cfg.Views.View().DeletedTopics() {
+			if bytes.Equal(d.Topic.ID[:], ids[0]) {
+				first = d.Topic.Name
+			}
+		}
+		cfg.Log.Warn("too many deleted topics are kept, so some can no longer be undeleted; lower file.delete.delay.ms for short-lived topics",
+			"topics", len(ids), "first", first)
 	case *statepb.Command_FenceBroker:
 		level := slog.LevelWarn
 		if b.FenceBroker.Left { // controlled shutdown

@@ -87,6 +87,8 @@ type Controller struct {
 	Unclean bool
 	// TransactionalIDExpiry is transactional.id.expiration.ms. It may be set before the first Decide.
 	TransactionalIDExpiry time.Duration
+	// MaxMetadataBytes is the static max.metadata.bytes, or 0 for no limit. Set it before the first Decide.
+	MaxMetadataBytes int
 	// Spread may be set before the first Decide.
 	Spread Spread
 	// Voters are the brokers that vote in Raft, this one among them.
@@ -113,6 +115,7 @@ type Controller struct {
 
 	transactions transactions
 	purge        purge
+	excess       excessCheck
 
 	nextID  uint64
 	pending map[uint64]pendingCommand
@@ -410,6 +413,7 @@ func (c *Controller) Decide(now time.Duration) (out []Decision, next time.Durati
 	out = c.decideSessions(out, now, at)
 	out = c.decideTransactions(out, now, at)
 	out = c.decidePurge(out, now, at)
+	out = c.decideDeletedTopics(out, now)
 	out = c.decideUnused(out, now)
 	return c.decideNotices(out, now, at), next
 }

@@ -10,8 +10,8 @@ import (
 
 // Every byte of ClientBytes and ZnodeBytes is charged to an account, which stands for one
 // application: the groups or transactional IDs with one usage.Pattern, the configurations of one
-// type, or a subtree of znodes. Accounts decide who is rejected at a limit, before a command is
-// proposed. They are derived and private, and Apply never reads them.
+// type, the deleted topics with one pattern, or a subtree of znodes. Accounts decide who is rejected
+// at a limit, before a command is proposed. They are derived and private, and Apply never reads them.
 
 // accountsTables are written only by accountsOwner.
 type accountsTables struct {
@@ -33,6 +33,8 @@ const (
 	groupAccounts       = metadataAccounts + "groups "
 	transactionAccounts = metadataAccounts + "transactional IDs "
 	configAccounts      = metadataAccounts + "configurations of "
+	deletedAccounts     = metadataAccounts + "deleted topics "
+	keptMarkerAccount   = metadataAccounts + "transaction outcomes in deleted topics"
 
 	// groupZnodes is no application's account. It is the sum of those below /consumers.
 	groupZnodes = "c"
@@ -105,6 +107,40 @@ func (s *accountsOwner) chargeConfig(key string, bytes int) {
 	s.charge(configAccount(key), bytes)
 }
 
+func (s *accountsOwner) chargeKeptMarker(_ string, bytes int) {
+	s.charge(keptMarkerAccount, bytes)
+}
+
+// chargeDeletedTopic leaves each group's positions on that group's account, so that deleting a topic
+// gives its readers no new space.
+func (s *accountsOwner) chargeDeletedTopic(old, next *DeletedTopic) {
+	var removed, added []deletedPositions
+	if old != nil {
+		s.charge(deletedAccounts+sharing.Pattern(old.Topic.Name), -old.ownSize())
+		removed = old.groups
+	}
+	if next != nil {
+		s.charge(deletedAccounts+sharing.Pattern(next.Topic.Name), next.ownSize())
+		added = next.groups
+	}
+	// A command changes at most one of what may be thousands of groups.
+	unchanged := func(i, j int) bool {
+		return min(len(removed), len(added)) > 0 && removed[i].bytes == added[j].bytes && removed[i].group == added[j].group
+	}
+	for unchanged(0, 0) {
+		removed, added = removed[1:], added[1:]
+	}
+	for unchanged(len(removed)-1, len(added)-1) {
+		removed, added = removed[:len(removed)-1], added[:len(added)-1]
+	}
+	for i := range removed {
+		s.chargeGroup(removed[i].group, -removed[i].bytes)
+	}
+	for i := range added {
+		s.chargeGroup(added[i].group, added[i].bytes)
+	}
+}
+
 // charge adds bytes, which may be negative, to an account.
 func (s *accountsOwner) charge(key string, bytes int) {
 	before := s.balance(key)
@@ -165,7 +201,7 @@ func (v *View) headroom(key string, growth, limit int) int {
 	})
 	// Names without a common pattern form no large account. They still cannot lock out the other kind.
 	transactions := v.transactions.weight
-	groups := v.ClientBytes() - transactions - v.configs.weight
+	groups := v.ClientBytes() - transactions - v.configs.weight - v.deletedTopicBytes()
 	switch {
 	case strings.HasPrefix(key, groupAccounts) && transactions > 2*groups:
 		larger = max(larger, transactions)

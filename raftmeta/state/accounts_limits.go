@@ -48,10 +48,10 @@ func (v *View) fitsBeyondLimit(c *statepb.Command, most int) bool {
 	if growth <= 0 {
 		return true
 	}
-	if set := c.GetSetConfig(); set != nil {
+	if set := c.GetSetConfig(); set != nil || c.GetCreateTopic() != nil {
 		// Administrators must be able to throttle a client and to raise the limit, whatever clients
 		// have stored. Only configurations themselves can use up the space for that.
-		holdsTheLimit := set.Type == "brokers" && set.Name == AllBrokers
+		holdsTheLimit := set.GetType() == "brokers" && set.GetName() == AllBrokers
 		reserved := v.balance(accountOf(c))+growth <= most/4 && v.configs.weight <= 2*most
 		return holdsTheLimit || reserved
 	}
@@ -68,6 +68,8 @@ func accountOf(c *statepb.Command) string {
 		return transactionAccount(b.AddToTransaction.Id)
 	case *statepb.Command_SetConfig:
 		return configAccount(b.SetConfig.Type)
+	case *statepb.Command_CreateTopic:
+		return configAccount("topics")
 	case *statepb.Command_StageOffsets:
 		return groupAccount(b.StageOffsets.Offsets.GetGroup())
 	case *statepb.Command_CreateZnode:
@@ -202,6 +204,10 @@ func (v *View) Growth(c *statepb.Command) int {
 	return 0
 }
 
+// usualTopicConfig is the size of the settings with which a topic can be created although the
+// metadata is full. max.partitions bounds their sum.
+const usualTopicConfig = 1 << 10
+
 // grows estimates the bytes that c adds.
 func (v *View) grows(c *statepb.Command) int {
 	switch b := c.Body.(type) {
@@ -223,11 +229,12 @@ func (v *View) grows(c *statepb.Command) int {
 		if _, ok := v.Transaction(b.InitTransactionalId.Id); !ok {
 			return (&Transaction{ID: b.InitTransactionalId.Id}).size()
 		}
-	case *statepb.Command_SetConfig:
-		next := Config{Name: b.SetConfig.Name}
-		for _, e := range b.SetConfig.Entries {
-			next.Entries = append(next.Entries, KV{Name: e.Name, Value: e.Value})
+	case *statepb.Command_CreateTopic:
+		if n := sizeOfEntries(pairsOf(b.CreateTopic.Configs)); n > usualTopicConfig {
+			return n
 		}
+	case *statepb.Command_SetConfig:
+		next := Config{Name: b.SetConfig.Name, Entries: pairsOf(b.SetConfig.Entries)}
 		old, ok := v.Config(b.SetConfig.Type, b.SetConfig.Name)
 		if !ok {
 			return next.size()
@@ -235,6 +242,13 @@ func (v *View) grows(c *statepb.Command) int {
 		return max(next.size()-old.size(), 0)
 	}
 	return 0
+}
+
+func pairsOf(entries []*statepb.ConfigEntry) (all []KV) {
+	for _, e := range entries {
+		all = append(all, KV{Name: e.Name, Value: e.Value})
+	}
+	return all
 }
 
 func (v *View) growsByOffsets(c *statepb.CommitOffsets) (n int) {

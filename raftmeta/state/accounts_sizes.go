@@ -3,8 +3,8 @@ package state
 import "strings"
 
 // Every node holds all client-created metadata in memory: offsets, groups, transactional IDs,
-// configurations and znodes. This file estimates its size in bytes, including B-tree overhead, to
-// enforce max.metadata.bytes.
+// configurations, deleted topics and znodes. This file estimates its size in bytes, including B-tree
+// overhead, to enforce max.metadata.bytes.
 
 const rowSize = 200
 
@@ -73,6 +73,37 @@ func (g *Legacy) size() int {
 func (p *SharePartition) size() int { return rowSize + len(p.Records) }
 
 func (c *Config) size() int { return rowSize + 2*len(c.Name) + sizeOfEntries(c.Entries) }
+
+const (
+	// deletedTopicSize covers the row, its index entry and the brokers' record of its logs.
+	deletedTopicSize     = 3 * rowSize
+	deletedPartitionSize = 300
+	keptMarkerSize       = rowSize / 2
+)
+
+// ownSize excludes the positions of groups.
+func (t *DeletedTopic) ownSize() int {
+	return deletedTopicSize + len(t.Topic.Name) + deletedPartitionSize*len(t.partitions.rows) + sizeOfEntries(t.config)
+}
+
+func (t *DeletedTopic) size() int {
+	n := t.ownSize()
+	for i := range t.groups {
+		n += t.groups[i].bytes
+	}
+	return n
+}
+
+func (g *deletedPositions) size() int {
+	n := rowSize/2 + len(g.group) + g.offsets.size()
+	for _, p := range g.shares {
+		n += p.size()
+	}
+	return n
+}
+
+// deletedTopicBytes is the part of ClientBytes that deleted topics add and no group is charged for.
+func (v *View) deletedTopicBytes() int { return v.restorable.counted + v.keptMarkers.weight }
 
 // Told returns the size in bytes of the member's client-supplied fields.
 func (m *Member) Told() int {
@@ -159,7 +190,9 @@ func sizeOfEntries(entries []KV) (n int) {
 	return n
 }
 
-// ClientBytes estimates the memory used by offsets, groups, transactional IDs and configurations.
+// ClientBytes estimates the memory used by offsets, groups, transactional IDs, configurations and
+// deleted topics.
 func (v *View) ClientBytes() int {
-	return v.offsets.weight + v.staged.weight + v.groups.weight + v.legacies.weight + v.transactions.weight + v.configs.weight + v.shares.weight
+	return v.offsets.weight + v.staged.weight + v.groups.weight + v.legacies.weight + v.transactions.weight + v.configs.weight +
+		v.shares.weight + v.restorable.weight + v.keptMarkers.weight
 }

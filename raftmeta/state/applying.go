@@ -45,6 +45,9 @@ func (a *applying) newStat(zx id.ZXID, owner int64) Stat {
 	return Stat{Czxid: zx, Mzxid: zx, Pzxid: zx, Ctime: a.wallMs, Mtime: a.wallMs, EphemeralOwner: owner}
 }
 
+// current returns the rows as they are now. Unlike a published View, it changes with the next write.
+func (a *applying) current() *View { return &View{meta: a.meta, tables: *a.read} }
+
 func (a *applying) holders() holders {
 	return holders{a.read.groups.rows, a.read.topics.rows, a.read.brokers.rows, a.read.znodes.rows, a.meta.Level}
 }

@@ -53,6 +53,8 @@ func (s *State) applyBody(c *statepb.Command, session int64) *statepb.Result {
 		return s.topicsOwner.deleteTopic(b.DeleteTopic)
 	case *statepb.Command_UndeleteTopic:
 		return s.topicsOwner.undeleteTopic(b.UndeleteTopic)
+	case *statepb.Command_ForgetDeletedTopics:
+		return s.topicsOwner.forgetDeletedTopics(b.ForgetDeletedTopics)
 	case *statepb.Command_ReleaseDeletedReplicas:
 		return s.topicsOwner.releaseDeletedReplicas(b.ReleaseDeletedReplicas)
 	case *statepb.Command_RecordLoss:

@@ -187,6 +187,10 @@ var kinds = map[protoreflect.Name]func(d drawer) *pb.Command{
 	"prepare_undelete": func(d drawer) *pb.Command {
 		return &pb.Command{Body: &pb.Command_PrepareUndelete{PrepareUndelete: &pb.UndeleteTopic{TopicId: d.deletedTopic(), Replace: d.yes("replace")}}}
 	},
+	"forget_deleted_topics": func(d drawer) *pb.Command {
+		return &pb.Command{Level: Release05Level, Body: &pb.Command_ForgetDeletedTopics{ForgetDeletedTopics: &pb.ForgetDeletedTopics{
+			TopicIds: [][]byte{d.deletedTopic()}, Group: rapid.SampledFrom([]string{"g0", "g1", ""}).Draw(d.T, "group")}}}
+	},
 	"release_deleted_replicas": func(d drawer) *pb.Command {
 		return &pb.Command{Body: &pb.Command_ReleaseDeletedReplicas{ReleaseDeletedReplicas: &pb.ReleaseDeletedReplicas{
 			TopicId: d.deletedTopic(), Broker: d.n("broker", 1, 3), Partitions: []int32{d.n("partition", 0, 3)}}}}

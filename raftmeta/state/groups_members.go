@@ -157,6 +157,8 @@ func (s *groupsOwner) deleteGroup(c *statepb.DeleteGroup) *statepb.Result {
 		return s.refuse(statepb.Code_NOT_EMPTY, "group %s has members", c.Group)
 	case c.OnlyUnused && (hasDir || len(shares) > 0):
 		return s.refuse(statepb.Code_NOT_EMPTY, "group %s has offsets or znodes", c.Group)
+	case c.IdleMs > 0 && !s.current().GroupIdle(c.Group, c.IdleMs):
+		return s.refuse(statepb.Code_STALE, "group %s is in use", c.Group)
 	}
 	s.groups.del(c.Group)
 	s.offsetsOwner.dropGroupShares(c.Group)

@@ -62,6 +62,10 @@ func (s *offsetsOwner) setShareOffsets(c *statepb.SetShareOffsets) *statepb.Resu
 	case !ok:
 		s.groupsOwner.putGroupRow(&Group{Name: c.Group, Version: uint64(s.index), Generation: 1, ProtocolType: "share", Protocol: "simple", Share: true})
 		s.changed(Change{Kind: GroupChanged, Group: c.Group})
+	case s.meta.Level >= Release05Level: // share partitions have no time of their own for GroupIdle
+		reset := *g
+		reset.EmptySinceMs = 0
+		s.groupsOwner.putGroupRow(&reset)
 	}
 	res := &statepb.Result{Zxid: int64(s.meta.ZXID)}
 	for _, name := range c.Forget {

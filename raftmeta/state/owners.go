@@ -23,7 +23,7 @@ func (s *State) connectOwners() {
 	s.clusterOwner = clusterOwner{&s.applying, s, &s.znodesOwner}
 	s.brokersOwner = brokersOwner{&s.applying, &s.brokersTables, s, &s.topicsOwner, &s.znodesOwner}
 	s.topicsOwner = topicsOwner{&s.applying, &s.topicsTables, &s.brokersOwner, &s.configsOwner,
-		&s.znodesOwner, &s.offsetsOwner, &s.transactionsOwner, &s.backupOwner}
+		&s.znodesOwner, &s.offsetsOwner, &s.transactionsOwner, &s.backupOwner, &s.accountsOwner}
 	s.configsOwner = configsOwner{&s.applying, &s.configsTables, &s.znodesOwner, &s.backupOwner,
 		&s.accountsOwner}
 	s.znodesOwner = znodesOwner{&s.applying, &s.znodesTables, &s.groupsOwner, &s.offsetsOwner,

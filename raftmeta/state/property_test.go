@@ -282,6 +282,18 @@ func checkCounts(t *rapid.T, s *State) {
 	s.legacies.rows.Scan(func(_ string, g *Legacy) bool { bytes += g.size(); return true })
 	s.configs.rows.Scan(func(_ string, c *Config) bool { bytes += c.size(); return true })
 	s.shares.rows.Scan(func(key string, p *SharePartition) bool { bytes += len(key) + p.size(); return true })
+	bytes += keptMarkerSize * s.keptMarkers.size()
+	for _, d := range v.DeletedTopics() {
+		bytes += d.ownSize()
+		for i := range d.groups {
+			bytes += d.groups[i].size()
+		}
+	}
+	charged := 0
+	walk(v.accounts.rows, metadataAccounts, func(a *account) bool { charged += a.bytes; return true })
+	if charged != bytes {
+		t.Fatalf("%d bytes are charged to accounts, there are %d", charged, bytes)
+	}
 	if v.ClientBytes() != bytes {
 		t.Fatalf("%d bytes of offsets, groups, transactional ids and settings are counted, there are %d", v.ClientBytes(), bytes)
 	}

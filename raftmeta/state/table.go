@@ -24,6 +24,8 @@ type table[R row] struct {
 	weight int                       // of all rows
 
 	charge func(key string, bytes int) // receives each change of weight, unless nil
+	// chargeRow replaces charge where a row has several accounts. old or next is nil if there is no row.
+	chargeRow func(old, next R)
 
 	count   func(key string, r R) int // items in a row; nil: they are not counted
 	counted int                       // in all rows
@@ -104,6 +106,9 @@ func (t *table[R]) put(key string, r R) {
 		}
 		addWeight(t, key, grown)
 	}
+	if t.chargeRow != nil {
+		t.chargeRow(old, r)
+	}
 	if t.sum != nil {
 		if had {
 			*t.sum -= rowHash(t.id, key, old.encode)
@@ -122,6 +127,10 @@ func (t *table[R]) del(key string) bool {
 	}
 	if had && t.weigh != nil {
 		addWeight(t, key, -t.weigh(key, old))
+	}
+	if had && t.chargeRow != nil {
+		var none R
+		t.chargeRow(old, none)
 	}
 	if had && t.sum != nil {
 		*t.sum -= rowHash(t.id, key, old.encode)

@@ -59,10 +59,16 @@ type topicsOwner struct {
 	backupOwner interface {
 		releaseObjects(t id.TopicID)
 	}
+	accountsOwner interface {
+		chargeDeletedTopic(old, next *DeletedTopic)
+	}
 }
 
-// defineTables installs the index of deleted topics.
+// defineTables installs the index and the sizes of deleted topics.
 func (s *topicsOwner) defineTables() {
+	s.restorable.weigh = func(_ string, d *DeletedTopic) int { return d.size() }
+	s.restorable.count = func(_ string, d *DeletedTopic) int { return d.ownSize() }
+	s.restorable.chargeRow = s.accountsOwner.chargeDeletedTopic
 	s.restorable.index.define(func(key string) string { // topic ID, expiry
 		n := min(len(key), 8)
 		return key[n:] + key[:n]

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"slices"
 	"strconv"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -103,6 +104,7 @@ func (s *topicsOwner) keepRestorable(t *Topic, delayMs int64) {
 			return true
 		})
 		if _, at.shares = s.read.shares.collect(shareTopicKey(g.Name, t.ID)); len(at.shares)+len(at.offsets.rows) > 0 {
+			at.bytes = at.size()
 			d.groups = append(d.groups, at)
 		}
 	}
@@ -117,15 +119,35 @@ func (s *topicsOwner) expireDeletedTopics() {
 			return
 		}
 		// Brokers erase a topic's logs once this row is gone. Rows are in order of expiry, and only
-		// the bound on their number overrides the delay and a pause.
+		// the bound on their number overrides the delay and a pause. From Release05Level the controller
+		// enforces that bound (see ExcessDeletedTopics).
 		expired := t.ExpiresMs <= s.meta.ClockMs && !s.read.retentionPaused()
-		tooMany := s.restorable.size() > maxDeleted
+		tooMany := s.restorable.size() > maxDeleted && s.meta.Level < Release05Level
 		if !expired && !tooMany {
 			return
 		}
 		s.restorable.del(key)
 		s.finishDeletion(t.Topic.ID)
 	}
+}
+
+// forgetDeletedTopics skips a topic whose undelete is under way.
+func (s *topicsOwner) forgetDeletedTopics(c *statepb.ForgetDeletedTopics) *statepb.Result {
+	for _, topicID := range c.TopicIds {
+		old := s.read.deletedTopic(topicID)
+		if old == nil || s.read.undeleting(old) {
+			continue
+		}
+		if c.Group == "" {
+			s.restorable.del(old.key())
+			s.finishDeletion(old.Topic.ID)
+			continue
+		}
+		d := *old
+		d.groups = slices.DeleteFunc(slices.Clone(old.groups), func(at deletedPositions) bool { return at.group == c.Group })
+		s.restorable.put(d.key(), &d)
+	}
+	return &statepb.Result{}
 }
 
 // finishDeletion drops the rows that outlive a topic's deletion while it can be undeleted.

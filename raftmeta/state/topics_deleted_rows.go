@@ -22,6 +22,7 @@ type deletedPositions struct {
 	group   string
 	offsets offsets
 	shares  []*SharePartition
+	bytes   int // caches size; not encoded
 }
 
 func (t *DeletedTopic) key() string { return keyU64(uint64(t.ExpiresMs)) + string(t.Topic.ID[:]) }
@@ -126,4 +127,5 @@ func (g *deletedPositions) decode(d *dec) {
 			d.unknown()
 		}
 	}
+	g.bytes = g.size()
 }

@@ -165,7 +165,7 @@ func (s *topicsOwner) commitToDeleted(group string, o stagedOffset, zx id.ZXID) 
 	default:
 		saved.rows[i] = &o.offset
 	}
-	o.offset.Mzxid = zx
+	o.offset.Mzxid, d.groups[g].bytes = zx, d.groups[g].size()
 	s.restorable.put(d.key(), &d)
 	if prepared, _ := s.read.preparation(&d); g < prepared.groups { // the undelete has already passed this group
 		s.offsetsOwner.putOffset(group, d.Topic.Name, new(o.offset), zx)

@@ -53,3 +53,9 @@ func (t *tables) preparation(d *DeletedTopic) (progress purge, begun bool) {
 	}
 	return purge{}, false
 }
+
+// undeleting reports whether some of d's positions have been restored.
+func (t *tables) undeleting(d *DeletedTopic) bool {
+	_, begun := t.preparation(d)
+	return begun
+}

@@ -32,6 +32,7 @@ type transactionsOwner struct {
 	}
 	accountsOwner interface {
 		chargeGroup(key string, bytes int)
+		chargeKeptMarker(key string, bytes int)
 		chargeTransaction(key string, bytes int)
 	}
 }
@@ -44,6 +45,8 @@ func (s *transactionsOwner) defineTables() {
 	s.transactions.charge = s.accountsOwner.chargeTransaction
 	s.staged.weigh = func(key string, c *staged) int { return c.size(key) }
 	s.staged.charge = s.accountsOwner.chargeGroup
+	s.keptMarkers.weigh = func(string, *KeptMarker) int { return keptMarkerSize }
+	s.keptMarkers.charge = s.accountsOwner.chargeKeptMarker
 }
 
 // deriveMarkers rebuilds markers from a snapshot.

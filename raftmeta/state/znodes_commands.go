@@ -121,9 +121,15 @@ func (s *znodesOwner) deleteZnode(session int64, c *statepb.DeleteZnode) *statep
 		return s.refuse(statepb.Code_NO_AUTH, "%s is kept by barnabas: clients depend on it", c.Path)
 	case s.groupsOwner.hasClassicMembers(ParsePath(c.Path)):
 		return s.refuse(statepb.Code_NOT_EMPTY, "the group of %s has members that are no znodes: stop them first", c.Path)
+	case c.IdleMs > 0 && !s.current().ZnodeIdle(z, c.IdleMs):
+		return s.refuse(statepb.Code_STALE, "%s is in use", c.Path)
 	}
 	zx := s.zxid()
-	s.removeNode(c.Path, zx)
+	if c.IdleMs > 0 {
+		s.unlinkNode(c.Path, zx)
+	} else {
+		s.removeNode(c.Path, zx)
+	}
 	return &statepb.Result{Zxid: int64(zx)}
 }
 

@@ -80,6 +80,9 @@ type Znode struct {
 	Partition int32
 	// WrittenMs is the cluster time of a TTL znode's last write.
 	WrittenMs int64
+	// ChildDeletedMs is the wall clock when an application's child znode was last deleted, from
+	// Release05Level. It shows that an empty lock or queue directory is in use.
+	ChildDeletedMs int64
 	// Writer is set for a registration with a topic filter, from WriterLevel.
 	Writer *Writer
 }
@@ -118,6 +121,7 @@ func (z *Znode) encode(e *enc) {
 	if z.Writer != nil {
 		e.sub(8, z.Writer.encode)
 	}
+	e.i64(9, z.ChildDeletedMs)
 }
 
 func (z *Znode) decode(d *dec) {
@@ -157,6 +161,8 @@ func (z *Znode) decode(d *dec) {
 		case 8:
 			z.Writer = new(Writer)
 			d.sub(z.Writer.decode)
+		case 9:
+			z.ChildDeletedMs = d.i64()
 		default:
 			d.unknown()
 		}

@@ -24,7 +24,21 @@ func (s *znodesOwner) addNode(path string, z *Znode, zx id.ZXID, owner int64) {
 	s.noteACL(path)
 }
 
+// removeNode deletes a stored znode, and records that as a use of its parent.
 func (s *znodesOwner) removeNode(path string, zx id.ZXID) {
+	s.unlinkNode(path, zx)
+	parent, _ := SplitPath(path)
+	if s.meta.Level < Release05Level || IsRoot(parent) || ParsePath(path).Kind != Free {
+		return
+	}
+	if old, ok := s.znodes.get(znodeKey(parent)); ok && old.ChildDeletedMs != s.wallMs {
+		z := *old
+		z.ChildDeletedMs = s.wallMs
+		s.znodes.put(znodeKey(parent), &z)
+	}
+}
+
+func (s *znodesOwner) unlinkNode(path string, zx id.ZXID) {
 	z, ok := s.znodes.get(znodeKey(path))
 	if !ok {
 		panic(fmt.Sprintf("state: %s is to be removed but not stored", path))

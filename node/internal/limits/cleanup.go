@@ -3,11 +3,13 @@ package limits
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/parallel"
 	"github.com/barnabas-mq/barnabas/internal/usage"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -118,41 +120,59 @@ func (c Cleaner) transactionalIDs(v *state.View, req usage.Cleanup) (s selection
 	return s
 }
 
+// groups also selects the positions that are kept with deleted topics, since their groups are charged
+// for them.
 func (c Cleaner) groups(v *state.View, req usage.Cleanup) (s selection) {
-	sinceMs := v.ClockMs() - req.IdleMs
+	unused, deletedTopics := map[string]bool{}, map[string][][]byte{}
 	v.Groups(func(g *state.Group) bool {
 		if usage.Selects(req.Match, g.Name) {
-			s.add(0, g.Name, groupUnused(v, g.Name, sinceMs))
+			unused[g.Name] = v.GroupIdle(g.Name, req.IdleMs)
 		}
 		return true
 	})
-	s.remove = func(ctx context.Context, name string) (bool, error) {
-		if !groupUnused(c.View(), name, sinceMs) { // Apply checks for members, but not for commits
-			return false, nil
+	if v.Level() >= state.Release05Level {
+		v.DeletedPositions(req.IdleMs, func(group string, topic id.TopicID, idle bool) {
+			if usage.Selects(req.Match, group) {
+				soFar, seen := unused[group]
+				unused[group] = idle && (soFar || !seen)
+				deletedTopics[group] = append(deletedTopics[group], topic[:])
+			}
+		})
+	}
+	for _, name := range slices.Sorted(maps.Keys(unused)) {
+		s.add(0, name, unused[name])
+	}
+	s.remove = func(ctx context.Context, name string) (deleted bool, err error) {
+		if _, exists := c.View().Group(name); exists {
+			if deleted, err = c.deleteGroup(ctx, name, req.IdleMs); !deleted {
+				return false, err
+			}
 		}
-		body := &statepb.Command_DeleteGroup{DeleteGroup: &statepb.DeleteGroup{Group: name}}
-		return applied(c.Coordinate(ctx, &statepb.Command{Version: state.CommandVersion, Level: state.MinLevel, Body: body}))
+		if len(deletedTopics[name]) == 0 {
+			return deleted, nil
+		}
+		forget := &statepb.ForgetDeletedTopics{TopicIds: deletedTopics[name], Group: name}
+		return applied(c.Propose(ctx, &statepb.Command{Level: state.Release05Level,
+			Body: &statepb.Command_ForgetDeletedTopics{ForgetDeletedTopics: forget}}))
 	}
 	return s
 }
 
-// groupUnused reports whether a group has had no member and no commit after sinceMs, and has no
-// offsets in an open transaction. Consumers that assign partitions themselves are not members.
-func groupUnused(v *state.View, name string, sinceMs int64) bool {
-	g, ok := v.Group(name)
-	if !ok || len(g.Members) > 0 || v.HasConsumers(name) {
-		return false
+func (c Cleaner) deleteGroup(ctx context.Context, name string, idleMs int64) (bool, error) {
+	v := c.View()
+	if !v.GroupIdle(name, idleMs) {
+		return false, nil
 	}
-	unused := g.EmptySinceMs <= sinceMs
-	v.Offsets(name, func(_ string, o *state.Offset) bool {
-		unused = unused && o.CommittedMs <= sinceMs
-		return unused
-	})
-	v.StagedOffsets(name, func(string, int32, *state.Transaction) bool {
-		unused = false
-		return false
-	})
-	return unused
+	body := &statepb.Command_DeleteGroup{DeleteGroup: &statepb.DeleteGroup{Group: name, IdleMs: checkedByApply(v, idleMs)}}
+	return applied(c.Coordinate(ctx, &statepb.Command{Version: state.CommandVersion, Level: state.MinLevel, Body: body}))
+}
+
+// checkedByApply returns the IdleMs of a command, which must be 0 while a node may not know the field.
+func checkedByApply(v *state.View, idleMs int64) int64 {
+	if v.Level() < state.Release05Level {
+		return 0
+	}
+	return idleMs
 }
 
 // znodes selects descendants of req.Match, children before their parents.
@@ -175,8 +195,7 @@ func (c Cleaner) znodes(v *state.View, req usage.Cleanup) (s selection, err erro
 			child := path + "/" + name
 			wave, childless := visit(child, z)
 			// The admin port has no ZooKeeper identity, so it deletes only what any client could.
-			deletable := parent.ACL == nil && z.Stat.EphemeralOwner == 0
-			unused := deletable && childless && z.Stat.Mtime <= v.WallMs()-req.IdleMs
+			unused := parent.ACL == nil && childless && v.ZnodeIdle(z, req.IdleMs)
 			s.add(wave, child, unused)
 			height, emptied = max(height, wave+1), emptied && unused
 			return true
@@ -189,7 +208,7 @@ func (c Cleaner) znodes(v *state.View, req usage.Cleanup) (s selection, err erro
 		if now, ok := c.View().Znode(path); !ok || now.Stat.Mzxid != z.Stat.Mzxid { // a recreated znode can have the same version
 			return false, nil
 		}
-		body := &statepb.Command_DeleteZnode{DeleteZnode: &statepb.DeleteZnode{Path: path, Version: z.Stat.Version}}
+		body := &statepb.Command_DeleteZnode{DeleteZnode: &statepb.DeleteZnode{Path: path, Version: z.Stat.Version, IdleMs: checkedByApply(v, req.IdleMs)}}
 		return applied(c.Propose(ctx, &statepb.Command{Body: body}))
 	}
 	return s, nil
