@@ -134,7 +134,7 @@ func (h *groupHandlers) fetchGroup(v *state.View, version, leadershipCode int16,
 		for _, n := range g.Topics[i].Partitions {
 			p := noOffset(n)
 			o, ok := v.Offset(g.Group, t.Topic, n)
-			if !ok && version == 0 {
+			if version == 0 && (!ok || !o.HasZnode()) {
 				o, ok = v.ZooKeeperOffset(g.Group, t.Topic, n)
 			}
 			switch {

@@ -124,7 +124,7 @@ func (c *Coordinator) step(g *group.Group) {
 	if len(g.Gathered)+len(g.Queue)+len(g.Joins)+len(g.Syncs) == 0 {
 		delete(c.parking, g.Name)
 	}
-	if c.Now >= g.UnusedAt && c.hasZnodes(g.Name) { // Apply would refuse the deletion
+	if c.Now >= g.UnusedAt && (c.hasZnodes(g.Name) || c.View.HasOffsets(g.Name)) { // Apply would refuse the deletion
 		g.UnusedAt = core.Never
 	}
 	if c.Now >= g.UnusedAt {
@@ -141,7 +141,7 @@ func (c *Coordinator) step(g *group.Group) {
 	}
 }
 
-// hasZnodes reports whether a group has a directory, as every group with offsets does.
+// hasZnodes reports whether a group has a directory.
 func (c *Coordinator) hasZnodes(name string) bool {
 	_, ok := c.View.Znode(state.GroupDir(name))
 	return ok

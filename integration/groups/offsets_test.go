@@ -8,6 +8,7 @@ import (
 	"maps"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -417,6 +418,47 @@ func TestOffsetsAreResetByEveryTool(t *testing.T) {
 		t.Fatal(err)
 	}
 	want("after deleting the topic", -1)
+}
+
+// Deleting a group's znodes removes its offsets from ZooKeeper only, and fires watches once.
+func TestDeletedOffsetZnodeLeavesKafkasCommit(t *testing.T) {
+	harness.Run(t, func(t *testing.T) {
+		const znode = "/consumers/g/offsets/orders/0"
+		c := harness.Start(t, harness.Options{})
+		harness.CreateTopic(t, c.Brokers(), "orders", 1, 1, nil)
+		adm, conn := admin(t, c.Brokers()), fixture.DialZK(t, c.ZooKeeper())
+		commitAt(t, adm, "g", "orders", map[int32]int64{0: 7}, "")
+		if _, err := conn.Set(znode, []byte("100"), -1); err != nil {
+			t.Fatal(err)
+		}
+		watch := func() <-chan zk.Event {
+			_, _, events, err := conn.ExistsW(znode)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return events
+		}
+		deleted := watch()
+		for dir := znode; dir != "/consumers"; dir = path.Dir(dir) {
+			if err := conn.Delete(dir, -1); err != nil {
+				t.Fatalf("deleting %s: %v", dir, err)
+			}
+		}
+		if kafka, stored := offsetByBothAPIs(t, adm, conn, "g", "orders", 0); kafka != 7 || stored != -1 || (<-deleted).Type != zk.EventNodeDeleted {
+			t.Fatalf("the Kafka API returns %d and the znode %d, want 7 and no znode", kafka, stored)
+		}
+		next := watch()
+		if _, err := adm.DeleteGroup(t.Context(), "g"); err != nil {
+			t.Fatal(err)
+		}
+		if kafka, _ := offsetByBothAPIs(t, adm, conn, "g", "orders", 0); kafka != -1 {
+			t.Fatalf("the deleted group has offset %d", kafka)
+		}
+		commitAt(t, adm, "g", "orders", map[int32]int64{0: 8}, "")
+		if event := <-next; event.Type != zk.EventNodeCreated {
+			t.Errorf("the first event for the missing znode is %v", event.Type)
+		}
+	})
 }
 
 // OffsetCommit responses are dropped and the coordinator is killed repeatedly. A fetched offset

@@ -10,7 +10,9 @@ const rowSize = 200
 
 func (c *offsets) size() (n int) {
 	for _, o := range c.rows {
-		n += rowSize + len(o.Metadata) + len(o.By)
+		for ; o != nil; o = o.kafkaCommit {
+			n += rowSize + len(o.Metadata) + len(o.By)
+		}
 	}
 	return n
 }

@@ -250,11 +250,10 @@ func (g *Group) withoutMembers() *Group {
 }
 
 func (o *Offset) limitedTo(t *statepb.RestoredTopic) Offset {
-	next := *o
 	if int(o.Partition) < len(t.Partitions) {
 		if end := id.Offset(t.Partitions[o.Partition].End); o.Offset > end {
-			next.Offset, next.LoweredFrom, next.LeaderEpoch, next.spelling = end, o.Offset, -1, ""
+			return o.loweredTo(end)
 		}
 	}
-	return next
+	return *o
 }

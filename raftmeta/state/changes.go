@@ -14,6 +14,7 @@ type Change struct {
 	TopicID   id.TopicID
 	Partition int32
 	Following int32 // of OffsetDeleted: how many partitions directly after Partition lost their offsets too
+	NoZnode   bool  // of Offset kinds: the offset's znode was deleted earlier, so ZooKeeper clients see no change
 	Broker    id.BrokerID
 	Session   id.SessionID // of Session kinds; of ZnodeDeleted: whose ephemeral it was
 	Expired   bool         // of SessionEnded: the session timed out instead of being closed

@@ -155,7 +155,7 @@ func (s *groupsOwner) deleteGroup(c *statepb.DeleteGroup) *statepb.Result {
 		return s.refuse(statepb.Code_UNKNOWN_GROUP, "there is no group %s", c.Group)
 	case len(g.Members) > 0, ids != nil && ids.Stat.Children > 0:
 		return s.refuse(statepb.Code_NOT_EMPTY, "group %s has members", c.Group)
-	case c.OnlyUnused && (hasDir || len(shares) > 0):
+	case c.OnlyUnused && (hasDir || len(shares) > 0 || s.read.hasOffsets(c.Group)):
 		return s.refuse(statepb.Code_NOT_EMPTY, "group %s has offsets or znodes", c.Group)
 	case c.IdleMs > 0 && !s.current().GroupIdle(c.Group, c.IdleMs):
 		return s.refuse(statepb.Code_STALE, "group %s is in use", c.Group)
@@ -166,7 +166,7 @@ func (s *groupsOwner) deleteGroup(c *statepb.DeleteGroup) *statepb.Result {
 		s.transactionsOwner.forgetStaged(c.Group, "", -1)
 	}
 	s.changed(Change{Kind: GroupChanged, Group: c.Group})
-	if !hasDir {
+	if !hasDir && !s.read.hasOffsets(c.Group) {
 		return &statepb.Result{Zxid: int64(s.meta.ZXID)}
 	}
 	zx := s.zxid()
@@ -251,15 +251,29 @@ func (s *groupsOwner) noteGroup(path string) {
 		if path != GroupDir(p.Group) {
 			return
 		}
-		g, had := s.groups.get(p.Group)
 		_, there := s.read.znodes.get(znodeKey(GroupDir(p.Group)))
 		if !there {
 			s.dropLegacy(p.Group)
 		}
-		if there && !had {
-			s.bumpGroupVersion(p.Group)
-		} else if !there && had && !g.ByKafka() {
-			s.groups.del(p.Group)
-		}
+		s.keepRowWhileUsed(p.Group, there)
+	}
+}
+
+// keepRowWhileUsed gives a group a row while it has a directory or an offset. The coordinator deletes
+// the row of a group that has had Kafka-protocol members.
+func (s *groupsOwner) keepRowWhileUsed(group string, hasDir bool) {
+	g, had := s.groups.get(group)
+	if used := hasDir || s.read.hasOffsets(group); used && !had {
+		s.bumpGroupVersion(group)
+	} else if !used && had && !g.ByKafka() {
+		s.groups.del(group)
+	}
+}
+
+// noteOffsetsWithoutZnodes follows a change of offsets that may be all that is left of a group.
+func (s *groupsOwner) noteOffsetsWithoutZnodes(group string) {
+	if _, hasDir := s.read.znodes.get(znodeKey(GroupDir(group))); !hasDir {
+		s.keepRowWhileUsed(group, false)
+		s.changed(Change{Kind: GroupChanged, Group: group})
 	}
 }

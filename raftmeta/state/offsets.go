@@ -16,7 +16,7 @@ type offsetsTables struct {
 }
 
 // offsetsOwner owns the positions of groups: committed offsets, whichever protocol wrote them, and
-// the progress of share groups. An offset's parent znode exists as long as the offset does.
+// the progress of share groups. An offset's parent znode exists as long as the offset's znode does.
 type offsetsOwner struct {
 	*applying
 	*offsetsTables
@@ -42,6 +42,7 @@ type offsetsOwner struct {
 		hasClassicMembers(p Path) bool
 		isUnrelatedCommit(g *Group, c *statepb.CommitOffsets) bool
 		protectsOffset(group string, owner *Znode) bool
+		noteOffsetsWithoutZnodes(group string)
 		putGroupRow(g *Group)
 		zooKeeperOwner(group, topic string, partition int32) string
 	}
@@ -85,17 +86,18 @@ func (s *offsetsOwner) putOffsets(g, topic string, news []*Offset, zx id.ZXID) {
 	if old, ok := s.offsets.get(key); ok {
 		c.rows = slices.Clone(old.rows)
 	}
-	created := int32(0)
+	created, withoutZnode := int32(0), false
 	for _, o := range news {
 		o.CommittedMs = s.meta.ClockMs
 		o.Mzxid, o.Mtime = zx, s.wallMs
+		var old *Offset
+		var replaced offsetStores
 		i, had := c.find(o.Partition)
-		kind := OffsetChanged
 		if had {
-			old := c.rows[i]
-			s.recordStores(o, storesOf(s.read.znodes.rows, g, old))
+			old = c.rows[i]
+			replaced = storesOf(s.read.znodes.rows, g, old)
 			s.keepCommitDetails(o, old)
-			o.Czxid, o.Ctime, o.Version = old.Czxid, old.Ctime, old.Version+1
+			s.keepKafkaCommit(o, old, replaced)
 			if o.By == old.By {
 				o.By, o.Since = old.By, old.Since // share the string's memory
 			}
@@ -103,24 +105,33 @@ func (s *offsetsOwner) putOffsets(g, topic string, news []*Offset, zx id.ZXID) {
 				o.Metadata = old.Metadata
 			}
 			c.rows[i] = o
-		} else if stat, ok := s.takeNonNumeric(g, topic, o.Partition); ok {
-			s.recordStores(o, inZooKeeper)
-			o.Czxid, o.Ctime, o.Version = stat.Czxid, stat.Ctime, stat.Version+1
+		} else {
 			c.rows = slices.Insert(c.rows, i, o)
+		}
+		kind := OffsetChanged
+		if had && old.HasZnode() {
+			o.Czxid, o.Ctime, o.Version, o.znodeDeleted = old.Czxid, old.Ctime, old.Version+1, false
+		} else if o.znodeDeleted { // restored or lowered, not committed
+			withoutZnode = true
+		} else if stat, ok := s.takeNonNumeric(g, topic, o.Partition); ok {
+			replaced |= inZooKeeper
+			o.Czxid, o.Ctime, o.Version = stat.Czxid, stat.Ctime, stat.Version+1
 		} else {
 			if kind = OffsetCreated; created == 0 {
 				s.ensureDirs(g, topic, zx)
 			}
-			s.recordStores(o, 0)
 			o.Czxid, o.Ctime = zx, s.wallMs
-			c.rows = slices.Insert(c.rows, i, o)
 			created++
 		}
-		s.changed(Change{Kind: kind, ZXID: zx, Group: g, Topic: topic, Partition: o.Partition})
+		s.recordStores(o, replaced)
+		s.changed(Change{Kind: kind, ZXID: zx, Group: g, Topic: topic, Partition: o.Partition, NoZnode: o.znodeDeleted})
 	}
 	s.offsets.put(key, c)
 	if created > 0 {
 		s.znodesOwner.bumpParent(GroupDir(g)+"/offsets/"+topic, created, zx)
+	}
+	if withoutZnode {
+		s.groupsOwner.noteOffsetsWithoutZnodes(g)
 	}
 }
 

@@ -7,49 +7,55 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-func (s *offsetsOwner) dropOffset(g, topic string, p int32, zx id.ZXID) bool {
-	if !s.deleteOffsetRow(g, topic, p) {
-		return false
+func (s *offsetsOwner) dropOffset(g, topic string, p int32, zx id.ZXID) {
+	o, ok := s.read.offset(g, topic, p)
+	if !ok {
+		return
 	}
-	s.znodesOwner.bumpParent(GroupDir(g)+"/offsets/"+topic, -1, zx)
-	s.changed(Change{Kind: OffsetDeleted, ZXID: zx, Group: g, Topic: topic, Partition: p})
-	return true
+	s.deleteOffsetRow(g, topic, p)
+	s.changed(Change{Kind: OffsetDeleted, ZXID: zx, Group: g, Topic: topic, Partition: p, NoZnode: o.znodeDeleted})
+	if o.HasZnode() {
+		s.znodesOwner.bumpParent(GroupDir(g)+"/offsets/"+topic, -1, zx)
+	} else {
+		s.groupsOwner.noteOffsetsWithoutZnodes(g)
+	}
 }
 
-// deleteOffsetRow removes an offset from its chunk, and reports whether there was one.
-func (s *offsetsOwner) deleteOffsetRow(g, topic string, p int32) bool {
+// deleteOffsetRow removes an existing offset from its chunk.
+func (s *offsetsOwner) deleteOffsetRow(g, topic string, p int32) {
 	key := offsetsKey(g, topic, p)
-	old, ok := s.offsets.get(key)
-	if !ok {
-		return false
-	}
-	i, ok := old.find(p)
-	if !ok {
-		return false
-	}
+	old, _ := s.offsets.get(key)
+	i, _ := old.find(p)
 	if len(old.rows) == 1 {
 		s.offsets.del(key)
 	} else {
 		s.offsets.put(key, &offsets{rows: slices.Delete(slices.Clone(old.rows), i, i+1)})
 	}
-	return true
 }
 
 // dropOffsets removes a group's offsets of a topic and the directory that held them.
 func (s *offsetsOwner) dropOffsets(g, topic string, zx id.ZXID) {
 	dir := GroupDir(g) + "/offsets/" + topic
 	keys, chunks := s.offsets.collect(keyNames(g, topic))
+	znodes := int32(0)
 	for i, c := range chunks {
 		s.offsets.del(keys[i])
-		s.znodesOwner.bumpParent(dir, -int32(len(c.rows)), zx)
 		for j, o := range c.rows {
+			if o.HasZnode() {
+				znodes++
+			}
 			// A Change per offset of a widely read topic would take as much memory as the offsets.
-			if j > 0 && c.rows[j-1].Partition+1 == o.Partition {
+			if j > 0 && c.rows[j-1].Partition+1 == o.Partition && c.rows[j-1].znodeDeleted == o.znodeDeleted {
 				s.changes[len(s.changes)-1].Following++
 				continue
 			}
-			s.changed(Change{Kind: OffsetDeleted, ZXID: zx, Group: g, Topic: topic, Partition: o.Partition})
+			s.changed(Change{Kind: OffsetDeleted, ZXID: zx, Group: g, Topic: topic, Partition: o.Partition, NoZnode: o.znodeDeleted})
 		}
+	}
+	if znodes > 0 {
+		s.znodesOwner.bumpParent(dir, -znodes, zx)
+	} else if len(chunks) > 0 {
+		s.groupsOwner.noteOffsetsWithoutZnodes(g)
 	}
 	if z, ok := s.read.znodes.get(znodeKey(dir)); ok && z.Stat.Children == 0 && len(chunks) > 0 {
 		s.znodesOwner.removeNode(dir, zx)

@@ -17,6 +17,7 @@ func (s *offsetsOwner) importOffset(group, topic string, o Offset, keepStat bool
 		old, _ := s.offsets.get(key)
 		chunk := &offsets{rows: slices.Clone(old.rows)}
 		i, _ := chunk.find(o.Partition)
+		o.znodeDeleted = chunk.rows[i].znodeDeleted
 		chunk.rows[i] = &o
 		s.offsets.put(key, chunk)
 	}

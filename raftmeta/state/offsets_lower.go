@@ -18,9 +18,7 @@ func (s *offsetsOwner) lowerOffsets(c *statepb.LowerOffsets) *statepb.Result {
 	for _, row := range s.read.groupsOf(t.Name, t.ID) {
 		g := row.Name
 		if old, ok := s.read.offset(g, t.Name, c.Partition); ok && old.Offset > end {
-			o := *old
-			o.Offset, o.LoweredFrom, o.LeaderEpoch, o.spelling = end, old.Offset, -1, ""
-			s.putOffset(g, t.Name, &o, zx)
+			s.putOffset(g, t.Name, new(old.loweredTo(end)), zx)
 		}
 		key := sharePartitionKey(g, t.ID, c.Partition)
 		if old, ok := s.shares.get(key); ok && old.MayExceed(end) {

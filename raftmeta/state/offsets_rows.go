@@ -35,6 +35,18 @@ type Offset struct {
 	spelling     string    // the znode's data, if that is not the shortest form of Offset ("007")
 	LoweredFrom  id.Offset // the value that LowerOffsets replaced; 0 after the next commit
 	stores       offsetStores
+	kafkaCommit  *Offset // the last commit through the Kafka API, if a znode write has replaced it
+	znodeDeleted bool    // until the next commit, only the Kafka API shows the offset
+}
+
+// loweredTo returns the offset after the records from end on were lost.
+func (o *Offset) loweredTo(end id.Offset) Offset {
+	next := *o
+	next.Offset, next.LoweredFrom, next.LeaderEpoch, next.spelling = end, o.Offset, -1, ""
+	if o.kafkaCommit != nil && o.kafkaCommit.Offset > end {
+		next.kafkaCommit = nil
+	}
+	return next
 }
 
 func (o *Offset) encode(e *enc) {
@@ -55,6 +67,10 @@ func (o *Offset) encode(e *enc) {
 	e.str(15, o.spelling)
 	e.i64(16, int64(o.LoweredFrom))
 	e.u64(17, uint64(o.stores))
+	if o.kafkaCommit != nil {
+		e.sub(18, o.kafkaCommit.encode)
+	}
+	e.flag(19, o.znodeDeleted)
 }
 
 func (o *Offset) decode(d *dec) {
@@ -94,6 +110,11 @@ func (o *Offset) decode(d *dec) {
 			o.LoweredFrom = id.Offset(d.i64())
 		case 17:
 			o.stores = offsetStores(d.u64())
+		case 18:
+			o.kafkaCommit = new(Offset)
+			d.sub(o.kafkaCommit.decode)
+		case 19:
+			o.znodeDeleted = d.flag()
 		default:
 			d.unknown()
 		}

@@ -1,6 +1,8 @@
 package state
 
 import (
+	"cmp"
+	"slices"
 	"strconv"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -10,7 +12,8 @@ import (
 // Kafka keeps offsets in two stores, ZooKeeper and __consumer_offsets, and removing an offset from
 // one leaves the other. Here both are one row, which records the stores that Kafka would have
 // written. From Release04Level, no expiry or deletion that concerns one store loses an offset that
-// is in the other (docs/design/offsets.md).
+// is in the other (docs/design/offsets.md). A row that is removed from __consumer_offsets becomes a
+// stored znode. One that is removed from ZooKeeper stays, marked as having no znode.
 
 // offsetStores is a set of Kafka's stores. It is empty in rows written below Release04Level.
 type offsetStores uint8
@@ -66,9 +69,49 @@ func (s *offsetsOwner) keepCommitDetails(o, old *Offset) {
 	}
 }
 
-// protectKafkaOffset refuses to remove an offset through its znode if Kafka would keep it.
+// keepKafkaCommit remembers what __consumer_offsets would still hold after a write to ZooKeeper.
+func (s *offsetsOwner) keepKafkaCommit(o, old *Offset, replaced offsetStores) {
+	onlyToZooKeeper := o.Origin == FromZnode && o.By != mirrorCommitter && o.LoweredFrom == 0
+	switch {
+	case s.meta.Level < Release05Level || !onlyToZooKeeper || replaced&inKafka == 0:
+	case old.kafkaCommit != nil:
+		o.kafkaCommit = old.kafkaCommit
+	case old.Offset != o.Offset:
+		o.kafkaCommit = old
+	}
+}
+
+// HasZnode reports whether ZooKeeper clients see the offset.
+func (o *Offset) HasZnode() bool { return !o.znodeDeleted }
+
+// znodeOffset returns the offset that an offset znode shows.
+func (t *tables) znodeOffset(p Path) (*Offset, bool) {
+	o, ok := t.offset(p.Group, p.Topic, p.Partition)
+	return o, ok && o.HasZnode()
+}
+
+// removeFromZooKeeper leaves of an offset what was committed through the Kafka API, if anything. The
+// caller accounts for the znode.
+func (s *offsetsOwner) removeFromZooKeeper(p Path, o *Offset) {
+	if s.meta.Level < Release05Level || storesOf(s.read.znodes.rows, p.Group, o)&inKafka == 0 {
+		s.deleteOffsetRow(p.Group, p.Topic, p.Partition)
+		return
+	}
+	left := *cmp.Or(o.kafkaCommit, o)
+	left.Origin, left.stores, left.znodeDeleted = FromKafka, inKafka, true
+	left.Version, left.spelling = 0, ""
+	key := offsetsKey(p.Group, p.Topic, p.Partition)
+	old, _ := s.offsets.get(key)
+	chunk := &offsets{rows: slices.Clone(old.rows)}
+	i, _ := chunk.find(p.Partition)
+	chunk.rows[i] = &left
+	s.offsets.put(key, chunk)
+}
+
+// protectKafkaOffset refuses to remove an offset through its znode if Kafka would keep it, at the
+// one level that can neither keep nor lose it.
 func (s *offsetsOwner) protectKafkaOffset(p Path, o *Offset) *statepb.Result {
-	if s.meta.Level < Release04Level || storesOf(s.read.znodes.rows, p.Group, o)&inKafka == 0 {
+	if s.meta.Level != Release04Level || storesOf(s.read.znodes.rows, p.Group, o)&inKafka == 0 {
 		return nil
 	}
 	return s.refuse(statepb.Code_NO_AUTH, "the offset of group %s for %s-%d was committed through the Kafka API, so its znode is no leftover: "+
@@ -80,6 +123,7 @@ func (s *offsetsOwner) protectKafkaOffset(p Path, o *Offset) *statepb.Result {
 func (s *offsetsOwner) deleteKafkaOffset(group, topic string, partition int32, zx id.ZXID) {
 	o, ok := s.read.offset(group, topic, partition)
 	if ok && s.meta.Level >= Release04Level && storesOf(s.read.znodes.rows, group, o)&inZooKeeper != 0 {
+		s.deleteOffsetRow(group, topic, partition)
 		s.replaceWithZnode(group, topic, o, &Znode{Data: o.ZnodeData()}, zx)
 		return
 	}
@@ -101,14 +145,16 @@ func (s *offsetsOwner) deleteKafkaOffsets(group string, zx id.ZXID) (remain bool
 		z, _ := s.read.znodes.get(key)
 		remain = remain || z.Stat.Children > 0
 	}
+	if remain {
+		s.dropGroupOffsets(group, zx) // those without a directory
+	}
 	return remain
 }
 
-// replaceWithZnode turns an offset into a stored znode. To ZooKeeper clients that is a write.
+// replaceWithZnode stores a znode where an offset was shown. To ZooKeeper clients that is a write.
 func (s *offsetsOwner) replaceWithZnode(group, topic string, o *Offset, z *Znode, zx id.ZXID) {
 	path := offsetZnodePath(group, topic, o.Partition)
 	z.Stat = Stat{Czxid: o.Czxid, Pzxid: o.Czxid, Mzxid: zx, Ctime: o.Ctime, Mtime: s.wallMs, Version: o.Version + 1}
-	s.deleteOffsetRow(group, topic, o.Partition)
 	s.znodesOwner.takeOverOffset(path, z)
 	s.changed(Change{Kind: OffsetChanged, ZXID: zx, Group: group, Topic: topic, Partition: o.Partition})
 }
@@ -118,11 +164,11 @@ func offsetZnodePath(group, topic string, partition int32) string {
 }
 
 // ZooKeeperOffset is Offset as ZooKeeper-based clients see it. It includes an offset that was deleted
-// through the Kafka API only.
+// through the Kafka API only, and omits one whose znode was deleted.
 func (v *View) ZooKeeperOffset(group, topic string, partition int32) (*Offset, bool) {
 	z, stored := v.Znode(offsetZnodePath(group, topic, partition))
 	if !stored {
-		return v.Offset(group, topic, partition)
+		return v.znodeOffset(Path{Group: group, Topic: topic, Partition: partition})
 	}
 	n, err := strconv.ParseInt(string(z.Data), 10, 64)
 	if err != nil {

@@ -46,6 +46,14 @@ func (v *View) Offsets(g string, fn func(topic string, o *Offset) bool) {
 	})
 }
 
+// HasOffsets reports whether a group has a committed offset.
+func (v *View) HasOffsets(g string) bool { return v.hasOffsets(g) }
+
+func (t *tables) hasOffsets(g string) (has bool) {
+	walk(t.offsets.rows, keyName(g), func(*offsets) bool { has = true; return false })
+	return has
+}
+
 // Position is a group's progress in a partition, for any group type.
 type Position struct {
 	id.TopicPartition

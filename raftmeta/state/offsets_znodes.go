@@ -11,8 +11,8 @@ import (
 
 // The znode /consumers/<group>/offsets/<topic>/<partition> is in one of two tables. While its data
 // is a decimal number it is a committed offset. With any other data (from Release02Level on) it is
-// a stored znode, and the group has no offset for the partition. Its Stat carries over between the
-// two. A stored znode holds a number only after deleteKafkaOffset.
+// a stored znode, and the group has no offset in ZooKeeper. Its Stat carries over between the two.
+// A stored znode holds a number only after deleteKafkaOffset.
 
 // maxOffsetDigits bounds the data that counts as a number, including its sign and leading zeros.
 const maxOffsetDigits = 64
@@ -94,8 +94,8 @@ func (s *offsetsOwner) writeOffsetZnode(session int64, p Path, c *statepb.SetZno
 	return &statepb.Result{Zxid: int64(zx), Path: c.Path, Stat: offsetStat(o)}
 }
 
-// writeNonNumeric stores data that is not a number. That deletes the committed offset, so it is
-// refused when a delete would be.
+// writeNonNumeric stores data that is not a number. That removes the offset from ZooKeeper, so it
+// is refused when a delete would be.
 func (s *offsetsOwner) writeNonNumeric(p Path, c *statepb.SetZnode) *statepb.Result {
 	z, more := &Znode{Data: c.Data, Null: c.Null}, usage{1, int64(len(c.Data))}
 	old, stored := s.read.znodes.get(znodeKey(c.Path))
@@ -107,7 +107,7 @@ func (s *offsetsOwner) writeNonNumeric(p Path, c *statepb.SetZnode) *statepb.Res
 			return r
 		}
 	}
-	o, committed := s.read.offset(p.Group, p.Topic, p.Partition)
+	o, committed := s.read.znodeOffset(p)
 	if committed && s.groupsOwner.hasClassicMembers(p) {
 		return s.refuse(statepb.Code_INVALID, "%s: non-numeric data would delete an offset of a group with active Kafka consumers: stop them first", c.Path)
 	}
@@ -123,6 +123,7 @@ func (s *offsetsOwner) writeNonNumeric(p Path, c *statepb.SetZnode) *statepb.Res
 		s.znodesOwner.touch(z, c.Path, zx)
 		s.znodesOwner.addUsage(c.Path, more)
 	case committed:
+		s.removeFromZooKeeper(p, o)
 		s.replaceWithZnode(p.Group, p.Topic, o, z, zx)
 	default:
 		s.ensureDirs(p.Group, p.Topic, zx)
@@ -144,7 +145,7 @@ func (s *offsetsOwner) takeNonNumeric(group, topic string, partition int32) (Sta
 }
 
 func (s *offsetsOwner) deleteOffsetZnode(p Path, version int32) *statepb.Result {
-	old, ok := s.read.offset(p.Group, p.Topic, p.Partition)
+	old, ok := s.read.znodeOffset(p)
 	switch {
 	case !ok:
 		return s.refuse(statepb.Code_NO_NODE, "no offset of %s for %s-%d", p.Group, p.Topic, p.Partition)
@@ -157,7 +158,9 @@ func (s *offsetsOwner) deleteOffsetZnode(p Path, version int32) *statepb.Result 
 		return r
 	}
 	zx := s.zxid()
-	s.dropOffset(p.Group, p.Topic, p.Partition, zx)
+	s.removeFromZooKeeper(p, old)
+	s.znodesOwner.bumpParent(GroupDir(p.Group)+"/offsets/"+p.Topic, -1, zx)
+	s.changed(Change{Kind: OffsetDeleted, ZXID: zx, Group: p.Group, Topic: p.Topic, Partition: p.Partition})
 	if s.meta.Level < Release04Level { // Kafka keeps pending offsets in __consumer_offsets
 		s.transactionsOwner.forgetStaged(p.Group, p.Topic, p.Partition)
 	}

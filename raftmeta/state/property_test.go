@@ -199,7 +199,15 @@ func checkCounts(t *rapid.T, s *State) {
 		v.Configs(typ, func(*Config) bool { count["/config/"+typ]++; return true })
 	}
 	for _, g := range []string{"g", "g0", "g1"} {
-		v.Offsets(g, func(topic string, _ *Offset) bool { count["/consumers/"+g+"/offsets/"+topic]++; return true })
+		v.Offsets(g, func(topic string, o *Offset) bool {
+			if _, ok := v.Group(g); !ok {
+				t.Fatalf("group %s has offsets and no row", g)
+			}
+			if o.HasZnode() {
+				count["/consumers/"+g+"/offsets/"+topic]++
+			}
+			return true
+		})
 	}
 	for i, z := range zs {
 		path, _ := znodePath(keys[i])

@@ -227,7 +227,7 @@ func (s *znodesOwner) version(path string) (int32, bool) {
 	}
 	switch p := ParsePath(path); p.Kind {
 	case PathOffset:
-		if o, ok := s.read.offset(p.Group, p.Topic, p.Partition); ok {
+		if o, ok := s.read.znodeOffset(p); ok {
 			return o.Version, true
 		}
 	case PathConfig:

@@ -61,7 +61,7 @@ func (t *tables) isOffset(path string) bool {
 	if p.Kind != PathOffset {
 		return false
 	}
-	_, ok := t.offset(p.Group, p.Topic, p.Partition)
+	_, ok := t.znodeOffset(p)
 	return ok
 }
 

@@ -58,8 +58,13 @@ func Events(v *state.View, changes []state.Change, events []Event, sessions []id
 		case state.OffsetCreated:
 			events = append(events, Event{Path: offsetPath(c), Type: Created})
 		case state.OffsetChanged:
-			events = append(events, Event{Path: offsetPath(c), Type: Changed})
+			if !c.NoZnode {
+				events = append(events, Event{Path: offsetPath(c), Type: Changed})
+			}
 		case state.OffsetDeleted:
+			if c.NoZnode {
+				continue
+			}
 			dir := state.GroupDir(c.Group) + "/offsets/" + c.Topic + "/"
 			for n := range c.Following + 1 {
 				events = append(events, Event{Path: dir + strconv.Itoa(int(c.Partition+n)), Type: Deleted})

@@ -244,7 +244,7 @@ func (v View) offset(path string) (Node, bool) {
 		return Node{}, false
 	}
 	o, ok := v.s.Offset(p.Group, p.Topic, p.Partition)
-	if !ok {
+	if !ok || !o.HasZnode() {
 		return Node{}, false
 	}
 	data := o.ZnodeData()
@@ -307,7 +307,9 @@ func (v View) Children(path string, o Observer, names []string) ([]string, Stat,
 	case strings.HasPrefix(path, groupsDir):
 		if p := state.ParsePath(path); p.Kind == state.PathGroupDir && p.Topic != "" && path == state.GroupDir(p.Group)+"/offsets/"+p.Topic {
 			v.s.TopicOffsets(p.Group, p.Topic, func(o *state.Offset) bool {
-				names = append(names, string(decimal(int64(o.Partition))))
+				if o.HasZnode() {
+					names = append(names, string(decimal(int64(o.Partition))))
+				}
 				return true
 			})
 		}
