@@ -3,6 +3,7 @@ package clients
 import (
 	"encoding/json"
 	"regexp"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 var anyErrorCode = regexp.MustCompile(`"ErrorCode":[^0]`)
@@ -25,6 +27,30 @@ func succeedsAt(t *testing.T, broker *kgo.Broker, req kmsg.Request) kmsg.Respons
 	return resp
 }
 
+// Burrow lists the offsets of __consumer_offsets right after the Metadata request that creates it, and
+// exits on the first error. A leader may not have applied the creation yet.
+func TestNewOffsetsTopicAtALaggingBroker(t *testing.T) {
+	harness.Run(t, func(t *testing.T) {
+		c := harness.Start(t, harness.Options{Nodes: 3, Proxied: true, Properties: map[string]string{"offsets.topic.num.partitions": "3"}})
+		first := c.Node(harness.Controller(t, c.Brokers()))
+		second := c.Nodes[first.ID%3]
+		controller, lagging := connectTo(t, first), connectTo(t, second)
+		c.Links.Delay(first.Name, second.Name, 200*time.Millisecond)
+		created := succeedsAt(t, controller, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new(state.OffsetsTopic)}}})
+		partitions := created.(*kmsg.MetadataResponse).Topics[0].Partitions
+		led := slices.IndexFunc(partitions, func(p kmsg.MetadataResponseTopicPartition) bool { return int(p.Leader) == second.ID })
+		succeedsAt(t, lagging, &kmsg.ListOffsetsRequest{ReplicaID: -1, Topics: []kmsg.ListOffsetsRequestTopic{{Topic: state.OffsetsTopic,
+			Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Partition: partitions[led].Partition, CurrentLeaderEpoch: -1, Timestamp: -1}}}}})
+	})
+}
+
+// connectTo returns an open connection to one broker.
+func connectTo(t *testing.T, n *harness.Node) *kgo.Broker {
+	broker := harness.Client(t, []string{n.Kafka}, kgo.RequestTimeoutOverhead(time.Minute)).SeedBrokers()[0]
+	succeedsAt(t, broker, kmsg.NewPtrMetadataRequest())
+	return broker
+}
+
 // A broker that receives the metadata late serves requests that depend on a change which another
 // broker has just acknowledged.
 func TestRequestsAtALaggingBroker(t *testing.T) {
@@ -32,12 +58,7 @@ func TestRequestsAtALaggingBroker(t *testing.T) {
 		c := harness.Start(t, harness.Options{Nodes: 3, Proxied: true})
 		first := c.Node(harness.Controller(t, c.Brokers()))
 		second := c.Nodes[first.ID%3]
-		connect := func(n *harness.Node) *kgo.Broker {
-			broker := harness.Client(t, []string{n.Kafka}, kgo.RequestTimeoutOverhead(time.Minute)).SeedBrokers()[0]
-			succeedsAt(t, broker, kmsg.NewPtrMetadataRequest())
-			return broker
-		}
-		controller, lagging := connect(first), connect(second)
+		controller, lagging := connectTo(t, first), connectTo(t, second)
 		c.Links.Delay(first.Name, second.Name, 200*time.Millisecond)
 		replicas := []int32{int32(second.ID)}
 		create := &kmsg.CreateTopicsRequest{TimeoutMillis: 30_000, Topics: []kmsg.CreateTopicsRequestTopic{{Topic: "t", NumPartitions: -1, ReplicationFactor: -1,
@@ -76,7 +97,7 @@ func TestRequestsAtALaggingBroker(t *testing.T) {
 			&kmsg.DescribeLogDirsRequest{Topics: []kmsg.DescribeLogDirsRequestTopic{{Topic: "t", Partitions: []int32{last}}}},
 		} {
 			requests.Go(func() {
-				if dirs, ok := succeedsAt(t, connect(second), req).(*kmsg.DescribeLogDirsResponse); ok && len(dirs.Dirs[0].Topics) == 0 {
+				if dirs, ok := succeedsAt(t, connectTo(t, second), req).(*kmsg.DescribeLogDirsResponse); ok && len(dirs.Dirs[0].Topics) == 0 {
 					t.Error("DescribeLogDirs omits the new replica")
 				}
 			})
