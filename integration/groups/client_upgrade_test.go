@@ -13,7 +13,7 @@ import (
 // another one. It reads exactly the partitions that are left to it.
 func TestUpgradeWithEveryClient(t *testing.T) {
 	t.Parallel()
-	to := fixture.NewTarget(t)
+	to := fixture.SharedTarget(t)
 	for i, client := range slices.Concat(consumers.ClassicClients(), consumers.KIP848Clients()) {
 		t.Run(client.Name, func(t *testing.T) {
 			g := consumers.NewMixedGroup(t, to, fmt.Sprint("upgrade-", i))

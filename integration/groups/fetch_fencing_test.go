@@ -25,7 +25,7 @@ import (
 // and client ID.
 func TestFrozenOldMember(t *testing.T) {
 	t.Parallel()
-	to := fixture.NewTarget(t)
+	to := fixture.SharedTarget(t)
 	for i, m := range []struct {
 		consumers.Client
 		beside string // client id of a simple consumer of partition 0

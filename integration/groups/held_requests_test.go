@@ -205,7 +205,7 @@ func (h *heldCase) play(t *testing.T, to fixture.Target) {
 	testtool.Eventually(t, fixture.StepTimeout, func() error { return h.leaveWhenDue(t, conn) })
 	testtool.Eventually(t, fixture.StepTimeout, func() error { return h.CheckAssigned(conn, admin, 1) })
 	testtool.Eventually(t, fixture.StepTimeout, func() error { return h.CheckReceived(t, 0, fixture.PerPartition, h.real) })
-	h.verify(t, conn)
+	h.verify(t, conn, to)
 	if to.Cluster != nil {
 		h.verifyHolds(t, to.Cluster.Nodes[0].Admin)
 	}
@@ -224,6 +224,12 @@ func (h *heldCase) verifyHolds(t *testing.T, admin string) {
 	case strings.HasPrefix(h.Name, "JVM"):
 		gates = map[string]bool{"offset": true}
 	}
+	h.awaitHolds(t, admin, gates, time.Millisecond) // the duration depends on when the request arrived
+}
+
+// awaitHolds waits until the rebalance history reports holds of at least this total at the gates.
+func (h *heldCase) awaitHolds(t *testing.T, admin string, gates map[string]bool, least time.Duration) {
+	t.Helper()
 	var held int
 	testtool.Eventually(t, fixture.StepTimeout, func() error { // holds are reported when the generation completes
 		rebalances, err := rebalanceHistory(admin, h.ID)
@@ -243,7 +249,7 @@ func (h *heldCase) verifyHolds(t *testing.T, admin string) {
 				}
 			}
 		}
-		if held == 0 { // the duration depends on when the request arrived
+		if int64(held) < least.Milliseconds() {
 			return fmt.Errorf("%s %s: the history has holds of %d ms at %v: %+v", h.Name, h.kind, held, gates, rebalances)
 		}
 		return nil
@@ -273,8 +279,9 @@ func (h *heldCase) checkJoin(t *testing.T, conn *zk.Conn) error {
 }
 
 // verify checks that the real member kept its session, never gave up, and reported failures only if
-// a hold timed out.
-func (h *heldCase) verify(t *testing.T, conn *zk.Conn) {
+// a hold timed out. Whether the release came in time is the coordinator's record, not this test's
+// guess; TestGatesAreCounted has both orders exactly.
+func (h *heldCase) verify(t *testing.T, conn *zk.Conn, to fixture.Target) {
 	t.Helper()
 	var now *zk.Stat
 	testtool.Eventually(t, fixture.StepTimeout, func() (err error) { now, err = h.registered(conn); return err })
@@ -283,8 +290,15 @@ func (h *heldCase) verify(t *testing.T, conn *zk.Conn) {
 	}
 	_, others := h.real.Received(t)
 	for _, line := range others {
-		refused := h.kind == "bound" || h.kind == "released" && h.left > holdLimit // a slow machine: holds may have ended before the leave
-		if strings.Contains(line, `"gaveup"`) || !refused && (strings.Contains(line, `"failed"`) || strings.Contains(line, `"error"`) || strings.Contains(line, `claimed by other`)) {
+		refused := strings.Contains(line, `"failed"`) || strings.Contains(line, `"error"`) || strings.Contains(line, `claimed by other`)
+		switch {
+		case refused && h.kind == "released" && to.Cluster != nil:
+			t.Logf("%s %s: only a hold that timed out excuses %s", h.Name, h.kind, line)
+			h.awaitHolds(t, to.Cluster.Nodes[0].Admin, map[string]bool{"claim": true, "offset": true}, holdLimit*9/10)
+		case refused && h.kind != "bound":
+			t.Errorf("%s %s: %s", h.Name, h.kind, line)
+		}
+		if strings.Contains(line, `"gaveup"`) {
 			t.Errorf("%s %s: %s", h.Name, h.kind, line)
 		}
 	}

@@ -183,7 +183,7 @@ func nodes(t *testing.T, conn *zk.Conn, group, topic string) (all map[string]int
 func TestOldMemberKilledAndBack(t *testing.T) {
 	t.Parallel()
 	const topic, timeout = "back", 6 * time.Second
-	to := fixture.NewTarget(t)
+	to := fixture.SharedTarget(t)
 	conn := fixture.DialZK(t, strings.Split(to.ZooKeeper, ",")...)
 	admin := kadm.NewClient(harness.Client(t, to.Brokers))
 	harness.CreateTopic(t, to.Brokers, topic, fixture.Partitions, to.Replicas, nil)

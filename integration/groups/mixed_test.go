@@ -21,7 +21,7 @@ import (
 // members join and leave. Every record is consumed, and no partition has two owners.
 func TestMembersOfAllKinds(t *testing.T) {
 	t.Parallel()
-	g := consumers.NewMixedGroup(t, fixture.NewTarget(t), "mixed")
+	g := consumers.NewMixedGroup(t, fixture.SharedTarget(t), "mixed")
 	g.StartOld()
 	g.JoinOld("a", "b", "c")
 	g.Until("three old consumers", func() error { return g.CheckAssigned(3, 0) })
@@ -62,7 +62,7 @@ func TestMembersOfAllKinds(t *testing.T) {
 // load, without loss, duplicates or double ownership.
 func TestRollingMoveThereAndBack(t *testing.T) {
 	t.Parallel()
-	g := consumers.NewMixedGroup(t, fixture.NewTarget(t), "moved")
+	g := consumers.NewMixedGroup(t, fixture.SharedTarget(t), "moved")
 	g.StartOld()
 	olds := []string{"a", "b", "c", "d", "e", "f"}
 	g.JoinOld(olds...)
@@ -99,7 +99,7 @@ func TestRollingMoveThereAndBack(t *testing.T) {
 // waits for it without failing.
 func TestOldConsumerWaitsForABusyMember(t *testing.T) {
 	t.Parallel()
-	to := fixture.NewTarget(t)
+	to := fixture.SharedTarget(t)
 	for _, balancer := range []string{"range", "consumer"} {
 		t.Run(balancer, func(t *testing.T) {
 			g := consumers.NewMixedGroup(t, to, "busy-"+balancer)
@@ -133,7 +133,7 @@ func TestOldConsumerWaitsForABusyMember(t *testing.T) {
 // identical subscriptions.
 func TestMembersOfOtherTopics(t *testing.T) {
 	t.Parallel()
-	to := fixture.NewTarget(t)
+	to := fixture.SharedTarget(t)
 	for _, strategy := range []string{"range", "roundrobin"} {
 		t.Run(strategy, func(t *testing.T) {
 			group, topics := "topics-"+strategy, []string{strategy + "-a", strategy + "-b"}
@@ -195,7 +195,7 @@ func TestMembersOfOtherTopics(t *testing.T) {
 // changed in 1.0. The coordinator infers the assignor from the claims.
 func TestOtherOldConsumersMix(t *testing.T) {
 	t.Parallel()
-	to := fixture.NewTarget(t)
+	to := fixture.SharedTarget(t)
 	for _, d := range []consumers.Client{
 		consumers.Script("kafka-node 2.6.1", testtool.Node, true, consumers.KafkaNodeMember),
 		consumers.HighLevel("0.10.2.2", testtool.Kafka0102, "partition.assignment.strategy=roundrobin"),

@@ -17,7 +17,7 @@ import (
 // one is killed and one leaves.
 func TestOldGroup(t *testing.T) {
 	t.Parallel()
-	to := fixture.NewTarget(t)
+	to := fixture.SharedTarget(t)
 	const partitions = 12
 	harness.CreateTopic(t, to.Brokers, "shared", partitions, to.Replicas, nil)
 	var h check.History

@@ -32,7 +32,11 @@ func TryTool(t testing.TB, lib testtool.Tool, class, input string, args ...strin
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), toolLimit)
 	defer cancel()
-	return run(testtool.JavaCommand(ctx, t, lib, class, append(args, timeoutArgs(t, lib, class)...)...), input)
+	args = append(args, timeoutArgs(t, lib, class)...)
+	if input == "" && sharesJVM(lib, class) {
+		return runInSharedJVM(ctx, t, lib, class, args)
+	}
+	return run(testtool.JavaCommand(ctx, t, lib, class, args...), input)
 }
 
 // timeoutArgs raises a tool's timeouts for a busy machine. Some default to 1.5 s or 5 s.
@@ -65,13 +69,13 @@ func Kcat(t testing.TB, input string, args ...string) string {
 
 // failure is the error of a failed command, with its output.
 type failure struct {
-	cmd    *exec.Cmd
+	args   []string
 	err    error
 	output string
 }
 
 func (f *failure) Error() string {
-	args := f.cmd.Args
+	args := f.args
 	for i, a := range args {
 		if a == "-cp" && i+1 < len(args) { // the class path is long and says nothing
 			args = append([]string{"java"}, args[i+2:]...)
@@ -87,7 +91,7 @@ func run(cmd *exec.Cmd, input string) (string, error) {
 	var stdout, stderr bytes.Buffer
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(input), &stdout, &stderr
 	if err := cmd.Run(); err != nil {
-		return stdout.String(), &failure{cmd, err, stdout.String() + stderr.String()}
+		return stdout.String(), &failure{cmd.Args, err, stdout.String() + stderr.String()}
 	}
 	return stdout.String(), nil
 }
