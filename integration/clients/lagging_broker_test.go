@@ -3,7 +3,6 @@ package clients
 import (
 	"encoding/json"
 	"regexp"
-	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -28,19 +27,27 @@ func succeedsAt(t *testing.T, broker *kgo.Broker, req kmsg.Request) kmsg.Respons
 }
 
 // Burrow lists the offsets of __consumer_offsets right after the Metadata request that creates it, and
-// exits on the first error. A leader may not have applied the creation yet.
+// exits on the first error. The leader may learn of the topic late, and be slow to open its logs.
 func TestNewOffsetsTopicAtALaggingBroker(t *testing.T) {
 	harness.Run(t, func(t *testing.T) {
-		c := harness.Start(t, harness.Options{Nodes: 3, Proxied: true, Properties: map[string]string{"offsets.topic.num.partitions": "3"}})
+		c := harness.Start(t, harness.Options{Nodes: 3, Proxied: true, Struck: true, Properties: map[string]string{"offsets.topic.num.partitions": "50"}})
 		first := c.Node(harness.Controller(t, c.Brokers()))
 		second := c.Nodes[first.ID%3]
-		controller, lagging := connectTo(t, first), connectTo(t, second)
+		brokers := map[int32]*kgo.Broker{}
+		for _, n := range c.Nodes {
+			brokers[int32(n.ID)] = connectTo(t, n)
+		}
 		c.Links.Delay(first.Name, second.Name, 200*time.Millisecond)
-		created := succeedsAt(t, controller, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new(state.OffsetsTopic)}}})
+		second.Strike("disk=slow")
+		created := succeedsAt(t, brokers[int32(first.ID)], &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new(state.OffsetsTopic)}}})
 		partitions := created.(*kmsg.MetadataResponse).Topics[0].Partitions
-		led := slices.IndexFunc(partitions, func(p kmsg.MetadataResponseTopicPartition) bool { return int(p.Leader) == second.ID })
-		succeedsAt(t, lagging, &kmsg.ListOffsetsRequest{ReplicaID: -1, Topics: []kmsg.ListOffsetsRequestTopic{{Topic: state.OffsetsTopic,
-			Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Partition: partitions[led].Partition, CurrentLeaderEpoch: -1, Timestamp: -1}}}}})
+		if len(partitions) != 50 {
+			t.Fatalf("Metadata: %+v", created)
+		}
+		for _, p := range partitions {
+			succeedsAt(t, brokers[p.Leader], &kmsg.ListOffsetsRequest{ReplicaID: -1, Topics: []kmsg.ListOffsetsRequestTopic{{Topic: state.OffsetsTopic,
+				Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Partition: p.Partition, CurrentLeaderEpoch: -1, Timestamp: -1}}}}})
+		}
 	})
 }
 

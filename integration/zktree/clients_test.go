@@ -9,7 +9,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
@@ -35,7 +34,6 @@ func TestOldClientsReadTheTree(t *testing.T) {
 		return harness.Tool(t, jars, class, "", append(args, "--zookeeper", c.ZooKeeper(), "--from-beginning", "--max-messages", "1")...)
 	}
 
-	t.Run("the offsets topic is readable at once", func(t *testing.T) { listNewOffsetsTopic(t, client) })
 	t.Run("kafka-topics places replicas by rack", func(t *testing.T) {
 		harness.Tool(t, testtool.Kafka111, "kafka.admin.TopicCommand", "", "--zookeeper", c.ZooKeeper(), "--create", "--topic", "orders", "--partitions", "6", "--replication-factor", "2")
 		for _, p := range harness.AwaitInSync(t, c.Brokers(), "orders")["orders"].Partitions {
@@ -78,25 +76,4 @@ func TestOldClientsReadTheTree(t *testing.T) {
 			t.Errorf("groups that have read the offsets topic: %v, %v", readers, err)
 		}
 	})
-}
-
-// listNewOffsetsTopic does what Burrow does at its first start, without retries.
-func listNewOffsetsTopic(t *testing.T, client *kgo.Client) {
-	metadata := kmsg.NewPtrMetadataRequest()
-	metadata.Topics = []kmsg.MetadataRequestTopic{{Topic: new(state.OffsetsTopic)}}
-	created, err := metadata.RequestWith(t.Context(), client)
-	must(t, err)
-	if got := created.Topics[0]; len(got.Partitions) != 50 {
-		t.Fatalf("Metadata: %+v", got)
-	}
-	for _, p := range created.Topics[0].Partitions {
-		list := kmsg.NewPtrListOffsetsRequest()
-		list.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: state.OffsetsTopic,
-			Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Partition: p.Partition, CurrentLeaderEpoch: -1, Timestamp: -1}}}}
-		resp, err := list.RequestWith(t.Context(), client.Broker(int(p.Leader)))
-		must(t, err)
-		if code := resp.Topics[0].Partitions[0].ErrorCode; code != 0 {
-			t.Fatalf("ListOffsets for partition %d: error %d", p.Partition, code)
-		}
-	}
 }
