@@ -12,9 +12,10 @@ import (
 )
 
 // Kafka forwards administrative changes to its controller. Here the broker that receives one
-// validates it, so it must first apply every change that any broker has acknowledged.
+// authorizes and validates it, so it must first apply every change that any broker has acknowledged,
+// including a new ACL. That writes nothing to the metadata log.
 
-// readBarrier lets concurrent requests share calls of Deps.CatchUp, each of which costs a Raft entry.
+// readBarrier lets concurrent requests share calls of Deps.CatchUp, each of which costs a round trip to a quorum.
 type readBarrier struct {
 	running   chan struct{} // holds a token during a call
 	started   atomic.Uint64 // number of the latest call

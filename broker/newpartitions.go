@@ -65,7 +65,7 @@ func (w *partitionWait) while(ctx context.Context, limit time.Duration, pending 
 }
 
 // awaitKnown waits until the local view is recent enough to say whether something exists. It polls
-// first, which usually saves the Raft entry, and paces clients that keep asking for a deleted topic.
+// first, which usually saves the round trip, and paces clients that keep asking for a deleted topic.
 func (w *partitionWait) awaitKnown(ctx context.Context, unknown func() bool) {
 	if w.caughtUp || w.limit <= 0 || !unknown() || !w.trailsController() {
 		return

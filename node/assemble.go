@@ -138,7 +138,7 @@ func (n *node) assembleServing(disks []partition.Dir) (err error) {
 	n.proposer = propose.New(propose.Deps{Config: n.cfg, Cluster: n.cluster, Raft: n.raft, Life: n.life})
 	n.zkState, err = zkcompat.NewStateBackend(zkcompat.StateConfig{
 		Proposer: n.proposer, Views: n.raft, Coordinator: n.client, Broker: n.life.BrokerID, KeepTopics: !cfg.Topics.Delete, EnforceQuotas: cfg.ZooKeeperQuotas, MaxZnodeBytes: cfg.ZooKeeperMaxBytes, MaxMetadataBytes: cfg.Topics.MaxMetadataBytes,
-		CheckSetting: n.checkZnodeSetting, Log: log.With("component", "zkcompat"),
+		CheckSetting: n.checkZnodeSetting, CatchUp: n.proposer.CatchUp, Log: log.With("component", "zkcompat"),
 	})
 	if err != nil {
 		return err

@@ -8,7 +8,6 @@ import (
 	"github.com/barnabas-mq/barnabas/broker/quota"
 	"github.com/barnabas-mq/barnabas/internal/memory"
 	"github.com/barnabas-mq/barnabas/node/config"
-	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // newKafka builds the Kafka server, which needs the broker ID from the first registration.
@@ -35,13 +34,7 @@ func (n *node) newKafka() (*broker.Server, error) {
 	}, broker.Deps{Views: n.raft, Proposer: n.proposer, Partitions: broker.FromManager(n.parts), Groups: n.client, Loggers: n.logLevels, ProveLeading: func(ctx context.Context) error {
 		_, err := n.raft.Prove(ctx)
 		return err
-	}, CatchUp: n.catchUpMetadata, InTouch: n.reporter.AwaitLease, Quorum: n.peers.DescribeQuorum, LogEnds: n.ends.Lookup, CheckTiering: checkTiering})
-}
-
-// catchUpMetadata commits a no-op. Once that is applied here, so is every entry committed before it.
-func (n *node) catchUpMetadata(ctx context.Context) error {
-	_, err := n.proposer.Propose(ctx, &statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}})
-	return err
+	}, CatchUp: n.proposer.CatchUp, InTouch: n.reporter.AwaitLease, Quorum: n.peers.DescribeQuorum, LogEnds: n.ends.Lookup, CheckTiering: checkTiering})
 }
 
 // quotas converts the static quota configuration.

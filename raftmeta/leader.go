@@ -241,6 +241,7 @@ func (n *Node) Handlers() map[string]Handler {
 		MethodPromise: n.handlePromise,
 		MethodRecall:  n.recovery.handleReport,
 
-		methodProgress: n.handleProgress,
+		methodProgress:  n.handleProgress,
+		methodReadIndex: n.handleReadIndex,
 	}
 }

@@ -263,6 +263,26 @@ func TestProve(t *testing.T) {
 	}
 }
 
+func TestReadIndexWritesNothing(t *testing.T) {
+	c := newCluster(t, 3, func(k *Config) { steady(k); k.TickEvery = 10 * time.Second })
+	l, f := c.leader(), c.follower()
+	c.bootstrapState()
+	for i := range 20 {
+		written, err := l.ProposeRaw(c.ctx(), createZnode(fmt.Sprint("/n", i), false))
+		rafttest.Must(t, err)
+		for _, n := range []*testNode{f, l} {
+			rafttest.Must(t, n.AwaitReadIndex(c.ctx()))
+			if index := uint64(n.View().Index()); index != written.Index {
+				t.Fatalf("%s has applied index %d after a write at %d", n.id, index, written.Index)
+			}
+		}
+	}
+	c.m.isolate(l.id, c.ids)
+	if l.AwaitReadIndex(c.ctx()) == nil {
+		t.Fatal("an isolated leader supplied a read index")
+	}
+}
+
 // A vote attached to a request saves the quorum round, if it is from a voter and for the current
 // term.
 func TestProveWithVote(t *testing.T) {

@@ -141,10 +141,10 @@ func (c *conn) read(r request) {
 	}
 }
 
-// awaitRead delays a getData as Backend.AwaitRead requires. It returns false if the connection
-// closed.
+// awaitRead delays a getData as Backend.AwaitRead requires, unless it will be denied. It returns
+// false if the connection closed.
 func (c *conn) awaitRead(path string) bool {
-	if c.readOnly || !strings.HasPrefix(path, "/consumers/") {
+	if c.readOnly || !strings.HasPrefix(path, "/consumers/") || !c.may(c.s.published(), ztree.Read, path) {
 		return true
 	}
 	index, err := c.s.cfg.Backend.AwaitRead(c.ctx, c.caller, path)

@@ -43,6 +43,9 @@ type StateConfig struct {
 	Proposer    Proposer    // required
 	Views       Views       // required
 	Coordinator Coordinator // nil: claims are proposed like other writes
+	// CatchUp waits until Views has every change that was committed before the call. If it is nil, a
+	// no-op is proposed instead.
+	CatchUp func(ctx context.Context) error
 	// Broker returns this broker's current ID, which is recorded in the sessions attached here.
 	Broker func() id.BrokerID
 	// KeepTopics refuses to delete topics (delete.topic.enable=false).
@@ -229,6 +232,17 @@ func (b *StateBackend) CloseSession(ctx context.Context, c Caller) (Result, erro
 
 // Sync implements Backend by committing a no-op, which is ordered after all acknowledged writes.
 func (b *StateBackend) Sync(ctx context.Context) (id.Index, error) {
+	if b.cfg.CatchUp == nil {
+		return b.proposeNoOp(ctx)
+	}
+	if err := b.cfg.CatchUp(ctx); err != nil {
+		return 0, err
+	}
+	return b.cfg.Views.View().Index(), nil
+}
+
+// proposeNoOp is Sync, and also waits for this node's earlier proposals.
+func (b *StateBackend) proposeNoOp(ctx context.Context) (id.Index, error) {
 	r, err := b.propose(ctx, &statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}})
 	if err != nil {
 		return 0, err
@@ -313,7 +327,7 @@ func (b *StateBackend) throttleQuotaCreation(ctx context.Context, ws ...Write) (
 		go func() {
 			ctx, cancel := context.WithTimeout(context.Background(), maxQuotaPause)
 			defer cancel()
-			_, _ = b.Sync(ctx) // best effort: wait until the write has been applied
+			_, _ = b.proposeNoOp(ctx) // best effort: wait until the write has been applied
 			time.AfterFunc(min((countingShare-1)*time.Since(begun), maxQuotaPause), func() { <-b.counting })
 		}()
 	}, nil

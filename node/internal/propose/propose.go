@@ -60,6 +60,17 @@ func (p *Proposer) Propose(ctx context.Context, c *statepb.Command) (*statepb.Re
 	return res, err
 }
 
+// CatchUp waits until this node has applied every entry that was committed before the call. It writes
+// to the log only if the leader supplies no read index, as during an election or an upgrade from 0.4.0.
+// Clients without any permission can cause calls.
+func (p *Proposer) CatchUp(ctx context.Context) error {
+	if err := p.Raft.AwaitReadIndex(ctx); err == nil || ctx.Err() != nil {
+		return err
+	}
+	_, err := p.Raft.Propose(ctx, &statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}})
+	return err
+}
+
 // prepareUndelete restores a topic's offsets in steps, and returns the outcome of the last one. A
 // request that times out can be repeated, and continues where it stopped.
 func (p *Proposer) prepareUndelete(ctx context.Context, undelete *statepb.UndeleteTopic) (*statepb.Result, error) {

@@ -1,0 +1,67 @@
+package raftmeta
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+)
+
+// methodReadIndex returns the leader's read index as 8 bytes. Releases up to 0.4.0 do not serve it.
+const methodReadIndex = "raft.read-index"
+
+// AwaitReadIndex waits until View has every entry that was committed before the call, without
+// adding one to the log (Raft's ReadIndex). It asks the leader once, and fails if there is none or
+// it does not confirm its term.
+func (n *Node) AwaitReadIndex(ctx context.Context) error {
+	var response []byte
+	var err error
+	switch lead, change := n.leaderChange(); lead.ID {
+	case "":
+		return ErrNotLeader
+	case n.cfg.ID:
+		response, err = n.handleReadIndex(ctx, lead.ID, nil)
+	default:
+		response, err = n.callLeader(ctx, lead, change, forwardTimeout, methodReadIndex, nil)
+	}
+	if err != nil {
+		return err
+	}
+	if len(response) != 8 {
+		return fmt.Errorf("raftmeta: read index of %d bytes", len(response))
+	}
+	return n.WaitIndex(ctx, id.Index(binary.BigEndian.Uint64(response)))
+}
+
+func (n *Node) handleReadIndex(ctx context.Context, _ id.DirectoryID, _ []byte) ([]byte, error) {
+	term := id.Term(n.leaderTerm())
+	if term == 0 {
+		return nil, ErrNotLeader
+	}
+	committed := n.inst.Load().r.CommitIndex()
+	if !n.isCommandOf(term, committed) {
+		return nil, errors.New("raftmeta: no read index until the next command is committed")
+	}
+	proof, err := n.Prove(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if proof.Term != term {
+		return nil, ErrNotLeader
+	}
+	return binary.BigEndian.AppendUint64(nil, committed), nil
+}
+
+// isCommandOf reports whether a committed entry is a command of term. A leader's commit index may be
+// outdated until it reaches the leader's term, and View.Index skips entries other than commands.
+func (n *Node) isCommandOf(term id.Term, index uint64) bool {
+	if v := n.View(); uint64(v.Index()) >= index {
+		return v.Term() == term
+	}
+	var entry raft.Log
+	return n.stores.Log.GetLog(index, &entry) == nil && entry.Type == raft.LogCommand && id.Term(entry.Term) == term
+}
