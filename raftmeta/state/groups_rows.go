@@ -95,7 +95,7 @@ type Member struct {
 	Consumer    *ConsumerMember // in a consumer group
 	Streams     *StreamsMember  // in a streams group
 	Share       *ShareMember    // in a share group
-	Principal   string          // limits a regex subscription to authorized topics
+	Principal   string          // limits a regex or classic subscription to authorized topics
 
 	bytes int // cached size(), needed on every change of the group
 }

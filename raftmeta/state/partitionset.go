@@ -86,18 +86,15 @@ func (ps PartitionSet) Each(fn func(p TopicIDPartition, epoch int32)) {
 
 // Given returns a partition's assignment epoch, or false if it is not in the set.
 func (ps PartitionSet) Given(p TopicIDPartition) (epoch int32, ok bool) {
-	for i := range ps {
-		if ps[i].TopicID != p.Topic {
-			continue
-		}
-		if j, found := slices.BinarySearch(ps[i].Partitions, p.Partition); found {
-			if j < len(ps[i].Epochs) {
-				epoch = ps[i].Epochs[j]
-			}
-			return epoch, true
-		}
+	i, ok := slices.BinarySearchFunc(ps, p.Topic, func(t TopicPartitions, topic id.TopicID) int { return CompareTopicIDs(t.TopicID, topic) })
+	if !ok {
+		return 0, false
 	}
-	return 0, false
+	j, ok := slices.BinarySearch(ps[i].Partitions, p.Partition)
+	if ok && j < len(ps[i].Epochs) {
+		epoch = ps[i].Epochs[j]
+	}
+	return epoch, ok
 }
 
 // Has reports whether a partition is in the set.
