@@ -1,6 +1,7 @@
 package groupcoord
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -8,6 +9,7 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/groupcoord/topicfilter"
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -20,16 +22,20 @@ func learnTopics(ctx context.Context, v *state.View, sight core.Sight, r *core.R
 		}
 		return
 	}
-	data := r.Command.GetCreateZnode().GetData()
+	create := r.Command.GetCreateZnode()
+	data, writer := create.GetData(), state.Writer{Principal: create.GetPrincipal()}
 	if set := r.Command.GetSetZnode(); set != nil {
-		data = set.Data
+		data, writer.Principal = set.Data, set.Principal
 	}
-	learnRegistration(ctx, v, data)
+	if s, ok := v.Session(id.SessionID(r.Command.GetOrigin().GetSession())); ok {
+		writer.Host = s.Host
+	}
+	learnRegistration(ctx, v, data, sight.OfWriter(v, writer))
 }
 
-func learnRegistration(ctx context.Context, v *state.View, data []byte) {
+func learnRegistration(ctx context.Context, v *state.View, data []byte, sees func(topic string) bool) {
 	if reg, ok := state.ParseRegistration(data); ok && reg.Pattern != "static" && len(reg.Topics) == 1 { // multiple patterns are unsupported
-		learn(ctx, v, topicfilter.Old(reg.Topics[0].Topic), topicfilter.All)
+		learn(ctx, v, topicfilter.Old(reg.Topics[0].Topic), sees)
 	}
 }
 
@@ -52,7 +58,7 @@ func learnGroups(ctx context.Context, v *state.View, sight core.Sight) {
 			}
 		}
 		v.Members(g.Name, func(_ string, z *state.Znode) bool {
-			learnRegistration(ctx, v, z.Data)
+			learnRegistration(ctx, v, z.Data, sight.OfWriter(v, *cmp.Or(z.Writer, &state.Writer{})))
 			return ctx.Err() == nil
 		})
 		return ctx.Err() == nil

@@ -35,6 +35,9 @@ func inRanges(all []Member, partitions map[id.TopicID][]int32, given map[string]
 			if i < extra {
 				n++
 			}
+			if n == 0 {
+				break
+			}
 			given[m].Add(t, ps[:n]...)
 			ps = ps[n:]
 		}

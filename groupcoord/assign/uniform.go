@@ -25,11 +25,22 @@ type uniform struct {
 func newUniform(members []Member, partitions map[id.TopicID][]int32) *uniform {
 	u := &uniform{members: members, readers: map[id.TopicID][]int{}, owner: map[state.TopicIDPartition]int{}, load: make([]int, len(members)),
 		owned: make([][]state.TopicIDPartition, len(members)), same: true}
+	subscribed := make([][]id.TopicID, len(members)) // sorted
 	for i := range members {
-		for _, t := range members[i].Topics {
+		if i > 0 && slices.Equal(members[i].Topics, members[i-1].Topics) {
+			subscribed[i] = subscribed[i-1]
+			continue
+		}
+		subscribed[i] = sortedTopics(members[i].Topics)
+		u.same = u.same && slices.Equal(subscribed[i], subscribed[0])
+	}
+	for i := range members {
+		if u.same && i > 0 { // even needs only the topics
+			break
+		}
+		for _, t := range subscribed[i] {
 			u.readers[t] = append(u.readers[t], i)
 		}
-		u.same = u.same && slices.Equal(sortedTopics(members[i].Topics), sortedTopics(members[0].Topics))
 	}
 	there := map[state.TopicIDPartition]bool{}
 	topics := slices.SortedFunc(maps.Keys(u.readers), state.CompareTopicIDs)
@@ -40,9 +51,10 @@ func newUniform(members []Member, partitions map[id.TopicID][]int32) *uniform {
 	}
 	for i := range members {
 		for _, t := range members[i].Has {
+			_, reads := slices.BinarySearchFunc(subscribed[i], t.TopicID, state.CompareTopicIDs)
 			for _, n := range t.Partitions {
 				p := state.TopicIDPartition{Topic: t.TopicID, Partition: n}
-				if _, taken := u.owner[p]; there[p] && !taken && slices.Contains(members[i].Topics, t.TopicID) {
+				if _, taken := u.owner[p]; there[p] && !taken && reads {
 					u.give(p, i)
 				}
 			}

@@ -18,6 +18,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -56,7 +57,7 @@ func (c *Protocol) Join(g *group.Group, r core.Request, req *kmsg.JoinGroupReque
 		m.ID, known = m.Instance+"-"+r.Kafka.Nonce, false
 	case m.ID == "":
 		m.ID, known = r.Kafka.ClientID+"-"+r.Kafka.Nonce, false
-		if old := g.Current().Member(m.ID); old != nil {
+		if old := g.Member(m.ID); old != nil {
 			known = true // a retry: an earlier coordinator added the member
 		} else if req.Version >= 4 {
 			c.GiveID(g, r.Kafka, m.ID, group.Milliseconds(m.SessionMs))
@@ -64,7 +65,7 @@ func (c *Protocol) Join(g *group.Group, r core.Request, req *kmsg.JoinGroupReque
 			return
 		}
 	}
-	old := g.Current().Member(m.ID)
+	old := g.Member(m.ID)
 	switch {
 	case !known, old == nil:
 		c.Park(g, r, m, req)
@@ -109,6 +110,9 @@ func (c *Protocol) refuseJoin(g *group.Group, m *state.Member, req *kmsg.JoinGro
 		c.ExplainRefusal(g.Name, group.ClientText(m.Client, m.Host), c.Others.Refusal(g.Name))
 		return kerr.InconsistentGroupProtocol
 	}
+	if repeatsJoin(g, m, req) {
+		return nil
+	}
 	others := g.Everyone()
 	for i, o := range others {
 		if o.ID == m.ID || in != nil && o.ID == in.ID {
@@ -137,6 +141,16 @@ func (c *Protocol) refuseJoin(g *group.Group, m *state.Member, req *kmsg.JoinGro
 	return nil
 }
 
+// repeatsJoin reports whether a member rejoins with the protocols that were accepted before, and with
+// no more metadata. Comparing it with the others again would make a rebalance quadratic.
+func repeatsJoin(g *group.Group, m *state.Member, req *kmsg.JoinGroupRequest) bool {
+	old := g.Member(m.ID)
+	if old == nil || g.Joins[m.ID] != nil || req.ProtocolType != g.ProtocolType() || m.Told() > old.Told() {
+		return false
+	}
+	return slices.EqualFunc(old.Protocols, m.Protocols, func(a, b state.GroupProtocol) bool { return a.Name == b.Name })
+}
+
 // MemberOf builds a member from its JoinGroup request.
 func MemberOf(k *core.KafkaRequest, req *kmsg.JoinGroupRequest) *state.Member {
 	m := &state.Member{ID: req.MemberID, Client: k.ClientID, Host: k.Host, SessionMs: req.SessionTimeoutMillis,
@@ -146,6 +160,10 @@ func MemberOf(k *core.KafkaRequest, req *kmsg.JoinGroupRequest) *state.Member {
 	}
 	if req.InstanceID != nil {
 		m.Instance = *req.InstanceID
+	}
+	// Brokers do not authorize the topics of a JoinGroup, so the coordinator must, if it comes to assign them.
+	if storable := len(k.Principal) <= state.MaxText && utf8.ValidString(k.Principal); storable {
+		m.Principal = k.Principal
 	}
 	for _, p := range req.Protocols {
 		m.Protocols = append(m.Protocols, state.GroupProtocol{Name: p.Name, Metadata: p.Metadata})

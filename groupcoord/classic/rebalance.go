@@ -70,10 +70,8 @@ func (c *Protocol) Complete(g *group.Group) {
 	if !c.settle(r) {
 		return
 	}
-	all := g.Pending() == 0 || first
-	for _, m := range g.Members() {
-		all = all && g.Joins[m.ID] != nil
-	}
+	awaited := func(m *state.Member) bool { return g.Joins[m.ID] == nil }
+	all := len(g.Joins) >= len(g.Members()) && (first || g.Pending() == 0) && !slices.ContainsFunc(g.Members(), awaited)
 	if !all && c.Now < r.Ends {
 		return
 	}
@@ -145,7 +143,7 @@ func (c *Protocol) RefuseAll(g *group.Group, e *kerr.Error) {
 	for _, j := range g.Arrived() {
 		c.Fail(j.Request, e)
 		delete(g.Joins, j.Member.ID)
-		if g.Current().Member(j.Member.ID) != nil {
+		if g.Member(j.Member.ID) != nil {
 			c.StartSession(g, j.Member.ID, group.Milliseconds(j.Member.SessionMs))
 		} else {
 			delete(g.Sessions, j.Member.ID)
@@ -158,7 +156,7 @@ func (c *Protocol) RefuseAll(g *group.Group, e *kerr.Error) {
 // Remove removes a member, fails its parked requests and starts a rebalance.
 func (c *Protocol) Remove(g *group.Group, m *state.Member, cause, text string) {
 	c.drop(g, m.ID, kerr.UnknownMemberID)
-	if g.Current().Member(m.ID) == nil {
+	if g.Member(m.ID) == nil {
 		return
 	}
 	c.Prepare(g, cause, text)
@@ -167,7 +165,7 @@ func (c *Protocol) Remove(g *group.Group, m *state.Member, cause, text string) {
 
 // Leave handles LeaveGroup for a current, joining or pending member.
 func (c *Protocol) Leave(g *group.Group, member string, reason *string) *kerr.Error {
-	m := g.Current().Member(member)
+	m := g.Member(member)
 	if j := g.Joins[member]; m == nil && j != nil {
 		m = j.Member
 	}
@@ -187,8 +185,8 @@ func (c *Protocol) Expire(g *group.Group) {
 	for _, s := range g.Sessions { // clear timers left over from a downgrade
 		s.RevokeBy, s.JoinBy, s.SyncBy = core.Never, core.Never, core.Never
 	}
-	for _, id := range due(g.Sessions, c.Now) {
-		m := g.Current().Member(id)
+	for _, id := range g.DueSessions(c.Now) {
+		m := g.Member(id)
 		if m == nil {
 			delete(g.Sessions, id)
 			continue
@@ -201,17 +199,6 @@ func (c *Protocol) Expire(g *group.Group) {
 			c.Remove(g, m, "sync", fmt.Sprintf("%s did not send SyncGroup within %s", group.MemberText(m), group.Milliseconds(m.RebalanceMs)))
 		}
 	}
-}
-
-func due(sessions map[string]*group.Session, now time.Duration) []string {
-	var ids []string
-	for id, s := range sessions {
-		if now >= s.Ends {
-			ids = append(ids, id)
-		}
-	}
-	slices.Sort(ids)
-	return ids
 }
 
 // PutGroup proposes a draft.

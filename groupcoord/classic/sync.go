@@ -28,10 +28,18 @@ func Check(row *state.Group, member string, instance *string) *kerr.Error {
 	return nil
 }
 
+// Find is Check for a group's current row, and returns the member. It takes constant time if it succeeds.
+func Find(g *group.Group, member string, instance *string) (*state.Member, *kerr.Error) {
+	if m := g.Member(member); m != nil && (instance == nil || *instance == "" || *instance == m.Instance) {
+		return m, nil
+	}
+	return nil, Check(g.Current(), member, instance)
+}
+
 // Sync is GroupMetadataManager.classicGroupSync.
 func (c *Protocol) Sync(g *group.Group, r core.Request, req *kmsg.SyncGroupRequest) {
 	row := g.Current()
-	e := Check(row, req.MemberID, req.InstanceID)
+	_, e := Find(g, req.MemberID, req.InstanceID)
 	other := func(asked *string, is string) bool { return asked != nil && *asked != is }
 	switch {
 	case e != nil:
@@ -141,7 +149,7 @@ func (c *Protocol) failSyncs(g *group.Group, e *kerr.Error) {
 
 // Heartbeat is GroupMetadataManager.classicGroupHeartbeat.
 func (c *Protocol) Heartbeat(g *group.Group, req *kmsg.HeartbeatRequest) *kerr.Error {
-	e := Check(g.Row, req.MemberID, req.InstanceID)
+	_, e := Find(g, req.MemberID, req.InstanceID)
 	switch {
 	case e != nil:
 		return e

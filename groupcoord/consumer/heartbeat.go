@@ -18,7 +18,6 @@ package consumer
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -28,6 +27,7 @@ import (
 	"github.com/barnabas-mq/barnabas/groupcoord/assign"
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/groupcoord/group"
+	"github.com/barnabas-mq/barnabas/groupcoord/internal/subscription"
 	"github.com/barnabas-mq/barnabas/groupcoord/topicfilter"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -112,7 +112,10 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *kmsg.ConsumerG
 		return
 	}
 	m, changed := updated(old, member, r.Kafka, req)
-	if (changed || m.Told() > old.Told()) && c.Crowded(g, r, m) || changed && c.Gather(g, r) {
+	_, session := c.timeouts(g.Name)
+	m.SessionMs = int32(session.Milliseconds())
+	differs := old == nil || old.ID != m.ID || !equalMembers(old, m)
+	if (changed || differs && m.Told() > old.Told()) && c.Crowded(g, r, m) || changed && c.Gather(g, r) {
 		return
 	}
 	t := group.Reply{Request: r, Member: member, Owned: owned, Heard: req.Topics != nil}
@@ -124,9 +127,7 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *kmsg.ConsumerG
 	if !g.IsConsumer() {
 		c.migration.Upgrade(g, group.MemberText(m)+" joined")
 	}
-	_, session := c.timeouts(g.Name)
-	m.SessionMs = int32(session.Milliseconds())
-	if old == nil || old.ID != m.ID || !equalMembers(old, m) {
+	if differs {
 		if old != nil && old.ID != m.ID {
 			g.DropMember(old.ID)
 			delete(g.Sessions, old.ID)
@@ -166,17 +167,20 @@ func (c *Protocol) timeouts(group string) (beat, session time.Duration) {
 
 // refuseMember returns why the group cannot accept a member, or nil.
 func (c *Protocol) refuseMember(g *group.Group, r core.Request, req *kmsg.ConsumerGroupHeartbeatRequest) (*kerr.Error, string) {
-	if why := c.Others.Refusal(g.Name); why != "" && g.Current().Member(req.MemberID) == nil {
-		c.ExplainRefusal(g.Name, group.ClientText(r.Kafka.ClientID, r.Kafka.Host), why)
-		return kerr.InconsistentGroupProtocol, why
+	isNew := g.Member(req.MemberID) == nil
+	if isNew {
+		if why := c.Others.Refusal(g.Name); why != "" {
+			c.ExplainRefusal(g.Name, group.ClientText(r.Kafka.ClientID, r.Kafka.Host), why)
+			return kerr.InconsistentGroupProtocol, why
+		}
 	}
 	if !g.IsConsumer() && (len(g.Members()) > 0 || len(g.Joins) > 0) {
 		if e, why := c.migration.RefuseUpgrade(g); e != nil {
 			return e, why
 		}
 	}
-	instance := req.InstanceID != nil && g.Current().Instance(*req.InstanceID) != nil
-	if g.Current().Member(req.MemberID) == nil && !instance && len(g.Members()) >= c.Config.ConsumerMaxSize {
+	instance := req.InstanceID != nil && g.Instance(*req.InstanceID, req.MemberID) != nil
+	if isNew && !instance && len(g.Members()) >= c.Config.ConsumerMaxSize {
 		return kerr.GroupMaxSizeReached, fmt.Sprintf("The consumer group has reached its maximum capacity of %d members.", c.Config.ConsumerMaxSize)
 	}
 	return nil, ""
@@ -185,9 +189,9 @@ func (c *Protocol) refuseMember(g *group.Group, r core.Request, req *kmsg.Consum
 // findMember returns the sender of a heartbeat, or nil for a new member. A static member may
 // replace one that left temporarily, or a classic one.
 func (c *Protocol) findMember(g *group.Group, member string, r core.Request, req *kmsg.ConsumerGroupHeartbeatRequest, owned state.PartitionSet) (*state.Member, *kerr.Error, string) {
-	old := g.Current().Member(member)
+	old := g.Member(member)
 	if req.InstanceID != nil {
-		in := g.Current().Instance(*req.InstanceID)
+		in := g.Instance(*req.InstanceID, req.MemberID)
 		switch {
 		case in == nil && req.MemberEpoch != 0:
 			return nil, kerr.UnknownMemberID, fmt.Sprintf("Instance id %s is unknown.", state.Clip(*req.InstanceID))
@@ -255,21 +259,21 @@ func updated(old *state.Member, member string, k *core.KafkaRequest, req *kmsg.C
 		m.Principal = k.Principal
 	}
 	m.Consumer = cm
-	return m, old == nil || old.Consumer == nil || old.Principal != m.Principal || !slices.Equal(was.Topics, cm.Topics) || was.Regex != cm.Regex || was.Assignor != cm.Assignor
+	return m, old == nil || old.Consumer == nil || cm.Regex != "" && old.Principal != m.Principal || !subscription.Same(was.Topics, cm.Topics) || was.Regex != cm.Regex || was.Assignor != cm.Assignor
 }
 
 // equalMembers compares the fields that a heartbeat can set.
 func equalMembers(a, b *state.Member) bool {
 	return a.Client == b.Client && a.Host == b.Host && a.Principal == b.Principal && a.Instance == b.Instance && a.SessionMs == b.SessionMs && a.RebalanceMs == b.RebalanceMs &&
 		len(a.Protocols) == len(b.Protocols) && a.Consumer != nil && a.Consumer.Rack == b.Consumer.Rack && a.Consumer.Assignor == b.Consumer.Assignor &&
-		a.Consumer.Regex == b.Consumer.Regex && slices.Equal(a.Consumer.Topics, b.Consumer.Topics)
+		a.Consumer.Regex == b.Consumer.Regex && subscription.Same(a.Consumer.Topics, b.Consumer.Topics)
 }
 
 // leave handles member epoch -1 (leave) and -2 (a static member leaves temporarily).
 func (c *Protocol) leave(g *group.Group, r core.Request, req *kmsg.ConsumerGroupHeartbeatRequest) {
-	m := g.Current().Member(req.MemberID)
+	m := g.Member(req.MemberID)
 	if req.InstanceID != nil {
-		in := g.Current().Instance(*req.InstanceID)
+		in := g.Instance(*req.InstanceID, req.MemberID)
 		if in != nil && in.ID != req.MemberID {
 			c.Refuse(r, kerr.FencedInstanceID, fmt.Sprintf("Static member %s was fenced by member %s.", state.Clip(req.MemberID), state.Clip(in.ID)))
 			return
@@ -309,8 +313,8 @@ func (c *Protocol) Remove(g *group.Group, m *state.Member, cause, text string) {
 // Expire removes members whose session or rebalance timeout has passed.
 func (c *Protocol) Expire(g *group.Group) {
 	g.SyncBy = core.Never
-	for _, id := range slices.Sorted(maps.Keys(g.Sessions)) {
-		s, m := g.Sessions[id], g.Current().Member(id)
+	for _, id := range g.DueSessions(c.Now) {
+		s, m := g.Sessions[id], g.Member(id)
 		switch {
 		case m == nil || m.Consumer == nil: // the update that added it was not applied
 			if c.Now >= min(s.Ends, s.RevokeBy, s.JoinBy, s.SyncBy) {
@@ -334,7 +338,7 @@ func (c *Protocol) Expire(g *group.Group) {
 // Tell reconciles a member and responds: immediately if there is no draft, and otherwise once the
 // draft is applied.
 func (c *Protocol) Tell(g *group.Group, t group.Reply) {
-	m := g.Current().Member(t.Member)
+	m := g.Member(t.Member)
 	_, classic := t.Request.Kafka.Body.(*kmsg.JoinGroupRequest)
 	if m == nil || classic != (len(m.Protocols) > 0) {
 		c.Refuse(t.Request, kerr.UnknownMemberID, "the member was removed or replaced while its request was pending")
@@ -359,7 +363,7 @@ func (c *Protocol) heartbeatAnswer(req *kmsg.ConsumerGroupHeartbeatRequest, m *s
 	resp.MemberID, resp.MemberEpoch = &m.ID, m.Consumer.Epoch
 	beat, _ := c.timeouts(req.Group)
 	resp.HeartbeatIntervalMillis = int32(beat.Milliseconds())
-	if t.Full || t.Before == nil || !t.Before.Assigned.Equal(m.Consumer.Assigned) {
+	if t.Full || t.Before == nil || t.Before != m.Consumer && !t.Before.Assigned.Equal(m.Consumer.Assigned) {
 		a := kmsg.NewConsumerGroupHeartbeatResponseAssignment()
 		a.Topics = []kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{}
 		for _, tp := range m.Consumer.Assigned {

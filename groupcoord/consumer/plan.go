@@ -1,15 +1,14 @@
 package consumer
 
 import (
-	"fmt"
 	"hash/fnv"
 	"maps"
 	"slices"
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/groupcoord/assign"
 	"github.com/barnabas-mq/barnabas/groupcoord/group"
+	"github.com/barnabas-mq/barnabas/groupcoord/internal/subscription"
 	"github.com/barnabas-mq/barnabas/groupcoord/topicfilter"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -57,51 +56,26 @@ func (c *Protocol) PutGroup(g *group.Group, d *group.Draft) {
 // Reads returns the sorted IDs of the existing topics that a member subscribes to. Its regex
 // matches only topics that it is authorized to see.
 func (c *Protocol) Reads(g *group.Group, m *state.Member) []id.TopicID {
-	var out []id.TopicID
-	for _, name := range m.Consumer.Topics {
-		if t, ok := c.View.Topic(name); ok {
-			out = append(out, t.ID)
-		}
-	}
-	if m.Consumer.Regex != "" {
-		if filter, err := topicfilter.Compile(m.Consumer.Regex); err == nil { // already checked by Validate
-			sees := c.Config.Sees.Of(c.View, acl.Client{Principal: m.Principal, Host: m.Host})
-			c.View.Topics(func(t *state.Topic) bool {
-				if sees(t.Name) && filter.Match(t.Name) { // in this order, so that timing does not leak hidden topics
-					out = append(out, t.ID)
-				}
-				return true
-			})
-		}
-	}
-	slices.SortFunc(out, state.CompareTopicIDs)
-	return slices.Compact(out)
+	return slices.Clone(c.Subscriptions(g, []*state.Member{m})[0].IDs)
 }
 
 // assignorInput returns the assignable partitions, and the members sorted by ID.
 func (c *Protocol) assignorInput(g *group.Group) (map[id.TopicID][]int32, []assign.Member) {
 	partitions, seats := map[id.TopicID][]int32{}, []assign.Member{}
-	byRegex := map[string][]id.TopicID{}
-	for _, m := range g.Members() {
-		s := assign.Member{ID: m.ID, Instance: m.Instance, Has: m.Consumer.Target}
-		if m.Consumer.Regex == "" {
-			s.Topics = c.Reads(g, m)
-		} else {
-			// One member's host is used for all with the same principal and subscription. Kafka
-			// likewise uses one member's permissions for all with the same regex.
-			key := fmt.Sprintf("%q%q%q", m.Consumer.Regex, m.Consumer.Topics, m.Principal)
-			if _, ok := byRegex[key]; !ok {
-				byRegex[key] = c.Reads(g, m)
-			}
-			s.Topics = byRegex[key]
+	added := map[*subscription.Topics]bool{}
+	for i, topics := range c.Subscriptions(g, g.Members()) {
+		m := g.Members()[i]
+		seats = append(seats, assign.Member{ID: m.ID, Instance: m.Instance, Topics: topics.IDs, Has: m.Consumer.Target})
+		if added[topics] {
+			continue
 		}
-		for _, t := range s.Topics {
+		added[topics] = true
+		for _, t := range topics.IDs {
 			if _, ok := partitions[t]; !ok {
 				row, _ := c.View.TopicByID(t)
 				partitions[t] = c.Others.Partitions(g.Name, row)
 			}
 		}
-		seats = append(seats, s)
 	}
 	slices.SortFunc(seats, func(a, b assign.Member) int { return strings.Compare(a.ID, b.ID) })
 	return partitions, seats

@@ -33,17 +33,8 @@ func (c *Protocol) advance(g *group.Group, m *state.Member, owned state.Partitio
 
 // Free returns a predicate for the partitions that nobody holds.
 func (c *Protocol) Free(g *group.Group) func(state.TopicIDPartition) bool {
-	var held map[state.TopicIDPartition]bool
 	return func(p state.TopicIDPartition) bool {
-		if held == nil {
-			held = map[state.TopicIDPartition]bool{}
-			for _, m := range g.Members() {
-				hold := func(p state.TopicIDPartition, _ int32) { held[p] = true }
-				m.Consumer.Assigned.Each(hold)
-				m.Consumer.Revoking.Each(hold)
-			}
-		}
-		return !held[p] && c.Others.Free(g.Name, p.Topic, p.Partition)
+		return g.Current().Holder(p.Topic, p.Partition) == nil && c.Others.Free(g.Name, p.Topic, p.Partition)
 	}
 }
 

@@ -13,11 +13,14 @@ import (
 // rechecks every group with a pattern.
 const aclBatchDelay = 5 * time.Second
 
+// aclFirstDelay replaces it for the first changes after a pause, such as the ACLs of a new topic.
+const aclFirstDelay = 500 * time.Millisecond
+
 // aclWatch schedules rechecks of the topics that members with patterns are authorized to see.
 type aclWatch struct {
-	seen    id.Index // latest ACL version observed
-	applied id.Index // ACL version of the last recheck
-	at      time.Duration
+	seen      id.Index      // latest ACL version observed
+	at        time.Duration // of the next recheck
+	notBefore time.Duration // aclBatchDelay after the last one
 }
 
 // noteACLChange schedules a recheck if the ACLs have changed.
@@ -27,7 +30,7 @@ func (c *Coordinator) noteACLChange() {
 	}
 	if lists := c.View.ACLs(); lists != c.acls.seen {
 		c.acls.seen = lists
-		c.acls.at = c.At(min(c.acls.at, c.Now+aclBatchDelay))
+		c.acls.at = c.At(min(c.acls.at, max(c.Now+aclFirstDelay, c.acls.notBefore)))
 	}
 }
 
@@ -36,12 +39,12 @@ func (c *Coordinator) applyACLChanges() {
 	if c.Now < c.acls.at {
 		return
 	}
-	c.acls.at, c.acls.applied = core.Never, c.acls.seen
+	c.acls.at, c.acls.notBefore = core.Never, c.Now+aclBatchDelay
 	c.zookeeper.Reconsider()
 	for _, name := range slices.Sorted(maps.Keys(c.mixed.counted)) {
 		c.mixed.turn(name)
 	}
-	for _, name := range c.possibleReaders() {
+	for _, name := range c.possibleReaders(anyACL) {
 		g := c.Get(name)
 		if c.Busy(g) {
 			c.acls.at = c.Now + aclBatchDelay

@@ -6,6 +6,7 @@
 //	turns.go          proposing group updates, and handling their results and timers
 //	migration.go      online conversion between classic and consumer groups
 //	mixed.go          groups with both ZooKeeper-based and Kafka-protocol members
+//	mixed_plan.go     the division of such a group's partitions, and when it is computed
 //	acls.go           reassignment after ACL changes
 //	subscribers.go    finding the groups that a topic's change concerns
 //	describe.go       DescribeGroups and ListGroups

@@ -19,7 +19,7 @@ func TestSubscriptionsWithoutTrailingFields(t *testing.T) {
 			raw := (&kmsg.ConsumerMemberMetadata{Version: actual, Topics: []string{"t"}, OwnedPartitions: owned}).AppendTo(nil)
 			raw[1] = byte(declared)
 			m := &state.Member{Protocols: []state.GroupProtocol{{Name: "range", Metadata: raw}}}
-			if got, err := subscription(m, "range"); err != nil || !slices.Equal(got.Topics, []string{"t"}) || len(got.OwnedPartitions) != int(min(actual, 1)) {
+			if got, err := classicSubscription(m, "range"); err != nil || !slices.Equal(got.Topics, []string{"t"}) || len(got.OwnedPartitions) != int(min(actual, 1)) {
 				t.Errorf("version %d declared as %d: %+v, %v", actual, declared, got, err)
 			}
 			if topics, _ := subscriptions(&state.Group{ProtocolType: consumerType, Protocol: "range", State: state.GroupStable, Members: []*state.Member{m}}); !topics["t"] {

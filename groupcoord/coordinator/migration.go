@@ -24,9 +24,9 @@ import (
 // migration implements consumer.Migration, and serves the classic members of consumer groups.
 type migration struct{ *Coordinator }
 
-// subscription decodes a classic member's metadata for protocol, or else for its first protocol:
+// classicSubscription decodes a classic member's metadata for protocol, or else for its first protocol:
 // all of them carry the same subscription.
-func subscription(m *state.Member, protocol string) (*kmsg.ConsumerMemberMetadata, error) {
+func classicSubscription(m *state.Member, protocol string) (*kmsg.ConsumerMemberMetadata, error) {
 	raw := classic.Metadata(m, protocol)
 	if raw == nil && len(m.Protocols) > 0 {
 		raw = m.Protocols[0].Metadata
@@ -64,7 +64,7 @@ func (c *migration) RefuseUpgrade(g *group.Group) (*kerr.Error, string) {
 		return no("an unsupported custom assignor is in use. Please refer to the documentation or switch to a default assignor before re-attempting the upgrade")
 	}
 	for _, m := range g.Members() {
-		if _, err := subscription(m, g.Current().Protocol); err != nil {
+		if _, err := classicSubscription(m, g.Current().Protocol); err != nil {
 			return no("the embedded consumer protocol is malformed")
 		}
 	}
@@ -120,7 +120,7 @@ func (c *migration) Upgrade(g *group.Group, because string) {
 // convert builds a classic member's consumer group state. During a rebalance, a member without an
 // assignment may still hold the owned partitions of its subscription.
 func (c *migration) convert(m *state.Member, row *state.Group, stable bool, held map[state.TopicIDPartition]bool) *state.ConsumerMember {
-	meta, err := subscription(m, row.Protocol)
+	meta, err := classicSubscription(m, row.Protocol)
 	if err != nil { // checked by RefuseUpgrade
 		meta = &kmsg.ConsumerMemberMetadata{}
 	}
@@ -183,8 +183,8 @@ func (c *migration) Downgrades(g *group.Group) bool { return c.downgradesAtJoin(
 // One that has not is about to rejoin, and the last of them converts the group.
 func (c *migration) downgradesAtJoin(g *group.Group, joining string) bool {
 	row := g.Current()
-	if !row.Consumer || len(row.Members) == 0 || c.Others.Assigns(g.Name) || !c.Config.Migration.Downgrades() || len(row.Members) > c.Config.MaxSize ||
-		slices.ContainsFunc(row.Members, func(m *state.Member) bool { return !m.Classic() }) {
+	if !row.Consumer || len(row.Members) == 0 || !c.Config.Migration.Downgrades() || len(row.Members) > c.Config.MaxSize ||
+		slices.ContainsFunc(row.Members, func(m *state.Member) bool { return !m.Classic() }) || c.Others.Assigns(g.Name) {
 		return false
 	}
 	behind := func(m *state.Member) bool { return m.ID != joining && m.Consumer.Epoch != row.Generation }
@@ -222,7 +222,7 @@ func (c *migration) downgradeInPlace(g *group.Group, r core.Request, member, tex
 
 // convertToClassic rewrites a consumer group's draft as a classic group of the same generation.
 func (c *migration) convertToClassic(g *group.Group, text string) {
-	d := g.Draft
+	d := g.Edit()
 	row := &d.Row
 	for i, m := range row.Members {
 		n := *m
@@ -248,7 +248,7 @@ func (c *migration) convertToClassic(g *group.Group, text string) {
 // assignment encodes partitions for a classic member, in its subscription's version.
 func (c *migration) assignment(m *state.Member, partitions state.PartitionSet) []byte {
 	a := kmsg.NewConsumerMemberAssignment()
-	if meta, err := subscription(m, ""); err == nil {
+	if meta, err := classicSubscription(m, ""); err == nil {
 		a.Version = min(meta.Version, 3)
 	}
 	for _, tp := range partitions.Sorted() {
@@ -272,13 +272,13 @@ func (c *migration) join(g *group.Group, r core.Request, req *kmsg.JoinGroupRequ
 	case m.ID == "" && m.Instance != "":
 		m.ID = m.Instance + "-" + r.Kafka.Nonce
 	case m.ID == "":
-		if m.ID = r.Kafka.ClientID + "-" + r.Kafka.Nonce; req.Version >= 4 && g.Current().Member(m.ID) == nil {
+		if m.ID = r.Kafka.ClientID + "-" + r.Kafka.Nonce; req.Version >= 4 && g.Member(m.ID) == nil {
 			c.GiveID(g, r.Kafka, m.ID, session)
 			c.Do(core.Action{Request: r.ID, Answer: group.Failure(req, kerr.MemberIDRequired, m.ID)})
 			return
 		}
 	}
-	meta, err := subscription(m, "")
+	meta, err := classicSubscription(m, "")
 	if err != nil {
 		c.ExplainRefusal(g.Name, group.ClientText(m.Client, m.Host), err.Error())
 		c.Fail(r, kerr.InconsistentGroupProtocol)
@@ -288,7 +288,7 @@ func (c *migration) join(g *group.Group, r core.Request, req *kmsg.JoinGroupRequ
 	if upgrades { // first, because m may be an existing member that keeps its partitions
 		c.Upgrade(g, group.MemberText(m)+" joined")
 	}
-	old := g.Current().Member(m.ID)
+	old := g.Member(m.ID)
 	if in := g.Current().Instance(m.Instance); in != nil {
 		old = in
 	}
@@ -331,7 +331,7 @@ func (c *migration) join(g *group.Group, r core.Request, req *kmsg.JoinGroupRequ
 			}
 		}
 		c.Downgrade(g, "join", group.MemberText(m)+what)
-		c.classic.Park(g, r, g.Current().Member(m.ID), req)
+		c.classic.Park(g, r, g.Member(m.ID), req)
 		g.Draft.Requests = append(g.Draft.Requests, r)
 		return
 	}
@@ -349,7 +349,7 @@ func (c *migration) join(g *group.Group, r core.Request, req *kmsg.JoinGroupRequ
 func (c *migration) refuse(g *group.Group, m *state.Member, req *kmsg.JoinGroupRequest) *kerr.Error {
 	session := group.Milliseconds(m.SessionMs)
 	in := g.Current().Instance(m.Instance)
-	known := g.Current().Member(m.ID) != nil || in != nil
+	known := g.Member(m.ID) != nil || in != nil
 	switch {
 	case session < c.Config.MinSession || session > c.Config.MaxSession:
 		return kerr.InvalidSessionTimeout
@@ -395,12 +395,11 @@ func sharesProtocol(g *group.Group, m, in *state.Member) bool {
 
 // check looks up a classic member of a consumer group, and validates its instance ID and
 // generation.
-func check(row *state.Group, member string, instance *string, generation int32) (*state.Member, *kerr.Error) {
-	if e := classic.Check(row, member, instance); e != nil {
-		return nil, e
-	}
-	m := row.Member(member)
+func check(g *group.Group, member string, instance *string, generation int32) (*state.Member, *kerr.Error) {
+	m, e := classic.Find(g, member, instance)
 	switch {
+	case e != nil:
+		return nil, e
 	case len(m.Protocols) == 0:
 		return nil, kerr.UnknownMemberID
 	case m.Consumer.Epoch != generation:
@@ -411,7 +410,7 @@ func check(row *state.Group, member string, instance *string, generation int32) 
 
 // sync is GroupMetadataManager.classicGroupSyncToConsumerGroup.
 func (c *migration) sync(g *group.Group, r core.Request, req *kmsg.SyncGroupRequest) {
-	m, e := check(g.Current(), req.MemberID, req.InstanceID, req.Generation)
+	m, e := check(g, req.MemberID, req.InstanceID, req.Generation)
 	switch {
 	case e != nil:
 	case req.ProtocolType != nil && *req.ProtocolType != "consumer" || req.Protocol != nil && *req.Protocol != m.Protocols[0].Name:
@@ -445,7 +444,7 @@ func (c *migration) startRejoinTimer(g *group.Group, m *state.Member) {
 
 // heartbeat is GroupMetadataManager.classicGroupHeartbeatToConsumerGroup.
 func (c *migration) heartbeat(g *group.Group, req *kmsg.HeartbeatRequest) *kerr.Error {
-	m, e := check(g.Row, req.MemberID, req.InstanceID, req.Generation)
+	m, e := check(g, req.MemberID, req.InstanceID, req.Generation)
 	if e != nil {
 		return e
 	}

@@ -2,14 +2,11 @@ package coordinator
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/groupcoord/predict"
@@ -32,38 +29,6 @@ import (
 // Exclusive ownership does not depend on these steps. Apply rejects a claim of a member's
 // partition, and an assignment of a partition with an owner znode or reservation.
 
-// plan is the cached division of a mixed group's partitions.
-type plan struct {
-	key     planKey
-	readers map[string]int
-	// index and at identify the last validation; index is 0 if there was a draft. Holding the View
-	// instead would keep an old version of all metadata in memory.
-	index id.Index
-	at    time.Duration
-
-	// why is the reason that the group cannot have Kafka-protocol members, or "".
-	why          string
-	idle         string            // why members get none of the consumers' partitions, or ""
-	assignors    predict.Assignors // that the consumers may use
-	placeholders []predict.Member
-	published    predict.Layout // as published
-	next         predict.Layout // as it would be published now
-}
-
-// planKey summarizes a plan's inputs. The plan is recomputed when it changes.
-type planKey struct {
-	group   *state.Group
-	legacy  *state.Legacy
-	topics  state.TopicsVersion
-	parked  int    // long-parked claims
-	granted int    // granted claims that are evidence of the assignor
-	readers string // members per topic, including joining ones
-	off     bool
-	views   bool     // see leftByViews
-	acls    id.Index // aclWatch.applied
-	dirs    int32    // children of the owners znode
-}
-
 // mixedGroups connects the two sides by implementing group.Others and zookeeper.Others.
 type mixedGroups struct {
 	*Coordinator
@@ -71,13 +36,13 @@ type mixedGroups struct {
 	asked   map[string]string // digest of the placeholders last requested, by group
 	counted map[string]*plan  // plan at the last Recount, for each group that is or was mixed
 
-	takingOver map[string]bool // groups whose conversion may not have been applied
+	due map[string]time.Duration // when a group needs a turn although nothing has changed
 
-	arriving kmsg.Request // being dispatched, so its subscription is not in the group yet; or nil
+	arriving core.KafkaRequest // being dispatched, so its subscription is not in the group yet; or zero
 }
 
 func newMixedGroups(of *Coordinator) *mixedGroups {
-	return &mixedGroups{Coordinator: of, takingOver: map[string]bool{}, groups: map[string]*plan{}, asked: map[string]string{}, counted: map[string]*plan{}}
+	return &mixedGroups{Coordinator: of, due: map[string]time.Duration{}, groups: map[string]*plan{}, asked: map[string]string{}, counted: map[string]*plan{}}
 }
 
 // hasConsumers reports whether a group has live or still published consumers, or reservations.
@@ -97,210 +62,6 @@ func (c *mixedGroups) consumersGone(group string) bool {
 	}
 	row, _ := c.View.Legacy(group)
 	return !c.hasConsumers(group) || len(row.Reserved) == 0 && len(c.View.Claimed(group)) == 0
-}
-
-// plan returns the group's plan, recomputing it if its inputs changed.
-func (c *mixedGroups) plan(group string) *plan {
-	m, g := c.groups[group], c.All[group]
-	settled := g == nil || g.Draft == nil
-	if m != nil && settled && m.index == c.View.Index() && m.at == c.Now && m.key.views == c.zookeeper.Coordinates(group) {
-		return m
-	}
-	modern := c.readers(group)
-	if key := c.keyOf(group, modern); m == nil || m.key != key {
-		m = &plan{key: key, readers: modern}
-		m.compute(c, group)
-		if _, exists := c.View.Group(group); exists { // its deletion drops the plan at the latest
-			c.groups[group] = m
-		}
-	}
-	if m.index, m.at = 0, c.Now; settled {
-		m.index = c.View.Index()
-	}
-	return m
-}
-
-// readers counts the Kafka-protocol members that subscribe to each topic.
-func (c *mixedGroups) readers(group string) map[string]int {
-	readers := map[string]int{}
-	if row, ok := c.View.Group(group); c.All[group] == nil && (!ok || len(row.Members) == 0) {
-		return readers
-	}
-	g := c.Get(group)
-	for _, o := range g.Members() {
-		if o.Consumer != nil {
-			for _, t := range c.consumer.Reads(g, o) {
-				readers[c.TopicName(t)]++
-			}
-		}
-	}
-	return readers
-}
-
-func (c *mixedGroups) keyOf(group string, modern map[string]int) planKey {
-	k := planKey{off: !c.View.GateOn(group, state.GateGenerations), readers: fmt.Sprint(modern)}
-	if k.views = c.zookeeper.Coordinates(group); k.views {
-		return k
-	}
-	k.group, _ = c.View.Group(group)
-	k.legacy, _ = c.View.Legacy(group)
-	k.topics = c.View.TopicsVersion()
-	if z, ok := c.View.Znode(state.GroupDir(group) + "/owners"); ok && c.Config.Sees != nil {
-		k.dirs = z.Stat.Children
-	}
-	k.acls = c.acls.applied
-	k.granted, k.parked = c.zookeeper.CountClaims(group)
-	return k
-}
-
-func (m *plan) compute(c *mixedGroups, group string) {
-	if m.key.views {
-		return
-	}
-	row := m.key.legacy
-	shown := row != nil && row.Number > 0 && !row.Withdrawn && !row.Coordinated && len(row.Members) > 0
-	var raw []predict.Consumer
-	var nodes []*state.Znode
-	c.View.Members(group, func(memberID string, z *state.Znode) bool {
-		if reg, ok := c.zookeeper.Registration(group, memberID, z); ok { // invalid ones are never published
-			raw, nodes = append(raw, predict.Consumer{ID: memberID, Registration: reg}), append(nodes, z)
-		}
-		return true
-	})
-	var names []string
-	counts, seen := map[string][]int32{}, c.seenBy(nodes, group, m.readers)
-	c.topicsInReach(raw, row, func(t *state.Topic) bool {
-		if !state.InternalTopic(t.Name) {
-			if seen(t.Name) {
-				names = append(names, t.Name)
-			}
-			counts[t.Name] = state.AllPartitions(t.Partitions)
-		}
-		return true
-	})
-	var err error
-	m.assignors = predict.AssignorsOf(row)
-	if shown {
-		err = m.computeNow(c, group, names)
-	}
-	if !shown || !slices.ContainsFunc(raw, func(r predict.Consumer) bool { return row.Shows(r.ID) != nil }) {
-		m.assignors = predict.AnyAssignor // all consumers are new, so earlier claims prove nothing
-	}
-	err = errors.Join(err, m.computeNext(c, group, raw, names, counts))
-	switch {
-	case err != nil:
-		m.why, _, _ = strings.Cut(err.Error(), "\n")
-	case m.key.off && len(raw) > 0:
-		m.why = fmt.Sprintf("the group's gate %q is off, and mixed groups require it: remove it from legacy.gates.off", state.GateGenerations)
-	}
-}
-
-// topicsInReach calls fn for the topics that the consumers name, or for all if a live or published
-// consumer has a pattern.
-func (c *mixedGroups) topicsInReach(consumers []predict.Consumer, row *state.Legacy, fn func(*state.Topic) bool) {
-	named, all := map[string]bool{}, row != nil && row.AllTopics
-	for _, consumer := range consumers {
-		all = all || consumer.Registration.Pattern != "static"
-		for _, t := range consumer.Registration.Topics {
-			named[t.Topic] = true
-		}
-	}
-	if all {
-		c.View.Topics(fn)
-		return
-	}
-	for _, name := range slices.Sorted(maps.Keys(named)) {
-		if t, ok := c.View.Topic(name); ok && !fn(t) {
-			return
-		}
-	}
-}
-
-// seenBy returns a predicate for the topics that the registrations' writers are authorized to see,
-// and that their filters can thus match. Placeholders must have no other topics, because a consumer
-// fails on a topic that it cannot see. If no writer is known, the topics that the group already
-// consumes are assumed.
-func (c *mixedGroups) seenBy(registrations []*state.Znode, group string, readers map[string]int) func(topic string) bool {
-	if c.Config.Sees == nil {
-		return func(string) bool { return true }
-	}
-	byWriter := map[state.Writer]func(string) bool{}
-	for _, z := range registrations {
-		if w := z.Writer; w != nil && byWriter[*w] == nil {
-			byWriter[*w] = c.Config.Sees.OfWriter(c.View, *w)
-		}
-	}
-	if sights := slices.Collect(maps.Values(byWriter)); len(sights) > 0 {
-		return func(topic string) bool {
-			return slices.ContainsFunc(sights, func(sees func(string) bool) bool { return sees(topic) })
-		}
-	}
-	return func(topic string) bool {
-		_, claimed := c.View.Znode(state.GroupDir(group) + "/owners/" + topic)
-		return claimed || readers[topic] > 0
-	}
-}
-
-// computeNow computes the published member list's layout, and infers the consumers' assignor.
-func (m *plan) computeNow(c *mixedGroups, group string, names []string) error {
-	row := m.key.legacy
-	var all []predict.Consumer
-	var nodes []*state.Znode
-	for _, s := range row.Members {
-		if reg, ok := c.zookeeper.Shown(group, s); ok {
-			all, nodes = append(all, predict.Consumer{ID: s.ID, Registration: reg}), append(nodes, &s.Node)
-		}
-	}
-	if row.AllTopics {
-		seen := c.seenBy(nodes, group, m.readers)
-		names = slices.DeleteFunc(slices.Clone(row.All), func(topic string) bool { return !seen(topic) })
-	}
-	counts := map[string][]int32{}
-	for _, t := range row.Topics {
-		counts[t.Name] = state.AllPartitions(t.Partitions)
-	}
-	members, err := predict.MembersShown(group, all, names)
-	if err = cmp.Or(err, c.tooCostly(all)); err != nil {
-		m.published = c.unpredictableLayout(group, all, m.readers)
-		return err
-	}
-	granted, waiting := c.zookeeper.Claims(group, row)
-	var fits bool
-	m.assignors, fits = m.assignors.Learn(members, counts, append(granted, waiting...))
-	if !fits && !row.Complete { // granted claims may stem from the previous generation
-		m.assignors, fits = predict.AssignorsOf(row).Learn(members, counts, waiting)
-	}
-	if !fits {
-		err = fmt.Errorf("the assignment of its ZooKeeper-based consumers matches neither range nor roundrobin")
-	}
-	m.published = predict.LayoutOf(m.assignors, group, members, counts)
-	return err
-}
-
-// computeNext computes the placeholders and layout of the next member list.
-func (m *plan) computeNext(c *mixedGroups, group string, raw []predict.Consumer, names []string, counts map[string][]int32) error {
-	members, err := predict.MembersOf(raw, names)
-	if err = cmp.Or(err, c.tooCostly(raw)); err != nil {
-		m.next = c.unpredictableLayout(group, raw, m.readers)
-		return err
-	}
-	if slices.ContainsFunc(members, func(p predict.Member) bool { return p.KafkaNode }) {
-		m.assignors = predict.Range.Only()
-	}
-	if m.placeholders, err = m.assignors.Placeholders(group, members, counts, m.readers); err != nil {
-		m.idle = err.Error()
-	}
-	m.next = predict.LayoutOf(m.assignors, group, append(slices.Clone(members), m.placeholders...), counts)
-	return nil
-}
-
-// tooCostly is predict.TooCostly, but is skipped under ACLs, where an error could leak hidden topic
-// names.
-func (c *mixedGroups) tooCostly(members []predict.Consumer) error {
-	if c.Config.Sees != nil {
-		return nil
-	}
-	return predict.TooCostly(members)
 }
 
 // Partitions implements group.Others.
@@ -335,13 +96,17 @@ func (c *mixedGroups) Free(group string, t id.TopicID, partition int32) bool {
 // Refusal implements group.Others. It applies only to the first member that shares a topic with the
 // consumers: after that, incompatible consumers are rejected instead.
 func (c *mixedGroups) Refusal(group string) string {
-	if !c.hasConsumers(group) || c.unrelated(group) {
+	if !c.hasConsumers(group) {
 		return ""
 	}
-	if row, ok := c.View.Group(group); ok && len(row.Members) > 0 && c.consumesAny(group, c.currentTopics(group)) {
+	why := c.obstacle(group)
+	if why == "" || c.unrelated(group) {
 		return ""
 	}
-	return c.plan(group).why
+	if stored := c.storedSubscribers(group); len(stored) > 0 && c.sharesTopic(group, stored) {
+		return ""
+	}
+	return why
 }
 
 // Assigns implements group.Others.
@@ -350,7 +115,7 @@ func (c *mixedGroups) Assigns(group string) bool {
 		return false
 	}
 	row, ok := c.View.Group(group)
-	return ok && row.Consumer && len(row.Members) > 0 || c.plan(group).why == ""
+	return ok && row.Consumer && len(row.Members) > 0 || c.obstacle(group) == ""
 }
 
 // Share implements zookeeper.Others.
@@ -358,15 +123,17 @@ func (c *mixedGroups) Share(group string) bool { return c.asked[group] != "" }
 
 // Placeholders implements zookeeper.Others.
 func (c *mixedGroups) Placeholders(group string) []*statepb.Placeholder {
-	if !c.View.HasConsumers(group) {
+	if !c.View.HasConsumers(group) || len(c.readers(group).ByTopic) == 0 {
 		return nil
 	}
+	placeholders := c.plan(group).placeholders
 	var out []*statepb.Placeholder
-	if len(c.readers(group)) == 0 {
-		return nil
-	}
-	for _, p := range c.plan(group).placeholders {
-		out = append(out, &statepb.Placeholder{Id: p.ID, Topics: slices.Sorted(maps.Keys(p.Streams))})
+	for i, p := range placeholders {
+		if i > 0 && len(p.Streams) == len(placeholders[i-1].Streams) { // a subset of the previous one's topics
+			out = append(out, &statepb.Placeholder{Id: p.ID, Topics: out[i-1].Topics})
+		} else {
+			out = append(out, &statepb.Placeholder{Id: p.ID, Topics: slices.Sorted(maps.Keys(p.Streams))})
+		}
 	}
 	return out
 }
@@ -456,7 +223,8 @@ func (c *mixedGroups) Refuse(group, memberID string, reg state.Registration) str
 
 // load evaluates every group at the start of a term.
 func (c *mixedGroups) load() {
-	c.zookeeper.Readers = c.readers
+	c.zookeeper.Readers = func(group string) map[string]int { return c.readers(group).ByTopic }
+	c.zookeeper.ReadersDigest = func(group string) string { return c.readers(group).Digest }
 	c.View.Groups(func(row *state.Group) bool {
 		c.turn(row.Name)
 		return true
@@ -508,16 +276,27 @@ func (c *mixedGroups) changed(changes []state.Change) {
 }
 
 // expire re-evaluates groups with claims in progress, which become evidence of the assignor as they
-// age. It also retries takeOver.
+// age, and those that are due.
 func (c *mixedGroups) expire() {
-	for _, group := range slices.Sorted(maps.Keys(c.takingOver)) {
-		delete(c.takingOver, group)
+	for _, group := range slices.Sorted(maps.Keys(c.due)) {
+		if at := c.due[group]; at > c.Now {
+			c.At(at)
+			continue
+		}
+		delete(c.due, group)
 		c.turn(group)
 	}
 	for _, group := range slices.Sorted(maps.Keys(c.counted)) {
 		if c.zookeeper.Claiming(group) {
 			c.turn(group)
 		}
+	}
+}
+
+// turnAt schedules a group's turn no later than at.
+func (c *mixedGroups) turnAt(group string, at time.Duration) {
+	if earlier, ok := c.due[group]; !ok || at < earlier {
+		c.due[group] = c.At(at)
 	}
 }
 
@@ -541,34 +320,32 @@ func (c *mixedGroups) turn(group string) {
 		return // not mixed: compute the plan on demand instead of for every claim
 	}
 	m := c.plan(group)
-	if c.counted[group] != m { // the placeholders' partitions may have changed
+	changed := c.counted[group] != m
+	if changed { // the placeholders' partitions may have changed
 		c.counted[group] = m
 		c.zookeeper.Recount(group)
 	}
 	if len(row.Members) > 0 && !row.Consumer {
-		if row.ProtocolType == "consumer" && c.Assigns(group) {
+		switch {
+		case row.ProtocolType != "consumer" || m.unrelatedIn == row.Generation:
+		case c.unrelated(group):
+			m.unrelatedIn = row.Generation
+		case c.Assigns(group):
 			c.takeOver(group)
 		}
 		return
 	}
-	if asked := digest(m.placeholders); asked != c.asked[group] {
-		c.asked[group] = asked
+	if m.digest != c.asked[group] {
+		c.asked[group] = m.digest
 		c.zookeeper.LookAgain(group)
 		if c.View.HasConsumers(group) && !m.key.views {
 			c.zookeeper.Rebalance(group, "members", textOf(m, len(row.Members)))
 		}
 	}
-	if row.Consumer && len(row.Members) > 0 && !c.handBack(group) {
+	followsOwners := m.key.views && !m.key.legacy.HasViews() // see leftByViews
+	if row.Consumer && len(row.Members) > 0 && !c.handBack(group) && (changed || followsOwners) {
 		c.Replan(group, "legacy", "the assignment of the ZooKeeper-based consumers changed")
 	}
-}
-
-func digest(placeholders []predict.Member) string {
-	var b strings.Builder
-	for _, p := range placeholders {
-		fmt.Fprintf(&b, "%s %q\n", p.ID, slices.Sorted(maps.Keys(p.Streams)))
-	}
-	return b.String()
 }
 
 func textOf(m *plan, members int) string {
@@ -601,10 +378,7 @@ func (c *mixedGroups) handBack(group string) bool {
 // takeOver converts a classic group to server-side assignment because a consumer has registered.
 func (c *mixedGroups) takeOver(group string) {
 	g := c.Get(group)
-	retry := func() { // a generation that is published meanwhile makes the put stale
-		c.takingOver[group] = true
-		c.At(c.Now + core.RetryAfter)
-	}
+	retry := func() { c.turnAt(group, c.Now+core.RetryAfter) } // a generation that is published meanwhile makes the put stale
 	if c.Busy(g) {
 		retry()
 		return

@@ -142,8 +142,8 @@ func (c *Coordinator) dispatch(g *group.Group, r core.Request) {
 		c.refuseWrongFamily(g, r)
 		return
 	}
-	c.mixed.arriving = r.Kafka.Body
-	defer func() { c.mixed.arriving = nil }()
+	c.mixed.arriving = *r.Kafka
+	defer func() { c.mixed.arriving = core.KafkaRequest{} }()
 	switch req := r.Kafka.Body.(type) {
 	case *kmsg.JoinGroupRequest:
 		if g.IsConsumer() || req.ProtocolType == "consumer" && c.Others.Assigns(g.Name) {
@@ -286,7 +286,7 @@ func (c *Coordinator) removeMember(g *group.Group, member string, instance, reas
 		}
 		member = in.ID
 	}
-	m := g.Current().Member(member)
+	m := g.Member(member)
 	if m != nil && m.Consumer != nil {
 		c.consumer.Remove(g, m, "leave", fmt.Sprintf("%s left%s", group.MemberText(m), group.ReasonText(reason)))
 		return nil

@@ -35,6 +35,10 @@ func (c *Coordinator) possibleReaders(topics ...string) []string {
 	return slices.Sorted(maps.Keys(found))
 }
 
+// anyACL is the entry in c.subscribers of the groups whose assignment depends on ACLs. No topic has
+// this name.
+const anyACL = "/acls"
+
 func subscribedTopics(row *state.Group) (topics []string, regex bool) {
 	if row.Streams != nil {
 		return topology.Topics(row.Streams.Topology), false
@@ -45,6 +49,9 @@ func subscribedTopics(row *state.Group) (topics []string, regex bool) {
 			topics = append(topics, m.Share.Topics...)
 		case m.Consumer != nil:
 			topics, regex = append(topics, m.Consumer.Topics...), regex || m.Consumer.Regex != ""
+			if m.Principal != "" {
+				topics = append(topics, anyACL)
+			}
 		}
 	}
 	slices.Sort(topics)

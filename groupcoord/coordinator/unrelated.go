@@ -1,13 +1,13 @@
 package coordinator
 
 import (
-	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/groupcoord/classic"
+	"github.com/barnabas-mq/barnabas/groupcoord/internal/subscription"
 	"github.com/barnabas-mq/barnabas/groupcoord/predict"
-	"github.com/barnabas-mq/barnabas/groupcoord/topicfilter"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -15,100 +15,67 @@ import (
 // applications that happen to have one group ID. As on Kafka, neither side is rejected or
 // rebalanced because of the other, and a classic group keeps its own assignor.
 
-// memberTopics is what Kafka-protocol members subscribe to, including nonexistent topics.
-type memberTopics struct {
-	names   map[string]bool
-	unknown bool // a subscription cannot be read, so it may include any topic
-}
-
-func (t *memberTopics) add(v *state.View, names []string, regex string) {
-	for _, name := range names {
-		t.names[name] = true
-	}
-	if filter, err := topicfilter.Compile(regex); regex != "" && err == nil {
-		v.Topics(func(topic *state.Topic) bool {
-			if filter.Match(topic.Name) {
-				t.names[topic.Name] = true
-			}
-			return true
-		})
-	}
-}
-
-func (t *memberTopics) addClassic(v *state.View, protocolType string, p state.GroupProtocol) {
-	if protocolType == "consumer" {
-		names, ok := p.SubscribedTopics()
-		t.unknown = t.unknown || !ok
-		t.add(v, names, "")
-	}
-}
-
-// currentTopics returns the subscriptions of a group's stored members.
-func (c *mixedGroups) currentTopics(group string) *memberTopics {
-	t := &memberTopics{names: map[string]bool{}}
-	if row, ok := c.View.Group(group); ok {
-		t.addMembers(c.View, row.ProtocolType, row.Members)
-	}
-	return t
-}
-
-func (t *memberTopics) addMembers(v *state.View, protocolType string, members []*state.Member) {
-	for _, m := range members {
-		switch {
-		case m.Streams != nil || m.Share != nil:
-			t.unknown = true
-		case m.Consumer != nil:
-			t.add(v, m.Consumer.Topics, m.Consumer.Regex)
-		default:
-			for _, p := range m.Protocols {
-				t.addClassic(v, protocolType, p)
-			}
-		}
-	}
-}
-
-// requestedTopics is currentTopics plus the subscriptions that are not stored yet.
-func (c *mixedGroups) requestedTopics(group string) *memberTopics {
-	t := c.currentTopics(group)
-	if c.All[group] != nil {
-		g := c.Get(group)
-		if everyone := g.Everyone(); len(everyone) > 0 {
-			t.addMembers(c.View, g.ProtocolType(), everyone)
-		}
-	}
-	switch req := c.arriving.(type) {
-	case *kmsg.JoinGroupRequest:
-		for _, p := range req.Protocols {
-			t.addClassic(c.View, req.ProtocolType, state.GroupProtocol{Metadata: p.Metadata})
-		}
-	case *kmsg.ConsumerGroupHeartbeatRequest:
-		t.add(c.View, req.SubscribedTopicNames, "")
-		if req.SubscribedTopicRegex != nil {
-			t.add(c.View, nil, *req.SubscribedTopicRegex)
-		}
-	}
-	return t
-}
-
 // unrelated reports whether the two sides of a group have no common topic, counting those who are
 // joining either.
 func (c *mixedGroups) unrelated(group string, joining ...predict.Consumer) bool {
-	return !c.consumesAny(group, c.requestedTopics(group), joining...)
+	members := c.storedSubscribers(group)
+	if c.All[group] != nil {
+		g := c.Get(group)
+		members = append(members, topicSubscribers(g.ProtocolType(), g.Everyone())...)
+	}
+	switch req := c.arriving.Body.(type) {
+	case *kmsg.JoinGroupRequest:
+		members = append(members, topicSubscribers(req.ProtocolType, []*state.Member{classic.MemberOf(&c.arriving, req)})...)
+	case *kmsg.ConsumerGroupHeartbeatRequest:
+		requested := &state.ConsumerMember{Topics: slices.Sorted(slices.Values(req.SubscribedTopicNames))}
+		if req.SubscribedTopicRegex != nil {
+			requested.Regex = *req.SubscribedTopicRegex
+		}
+		members = append(members, &state.Member{Principal: c.arriving.Principal, Host: c.arriving.Host, Consumer: requested})
+	}
+	return !c.sharesTopic(group, members, joining...)
 }
 
-// consumesAny reports whether a live, published or joining consumer may read one of the topics.
-// Below Release04Level, Apply gives a classic group's members all topics.
-func (c *mixedGroups) consumesAny(group string, topics *memberTopics, joining ...predict.Consumer) (found bool) {
-	if topics.unknown || c.View.Level() < state.Release04Level {
+func (c *mixedGroups) storedSubscribers(group string) []*state.Member {
+	if row, ok := c.View.Group(group); ok {
+		return topicSubscribers(row.ProtocolType, row.Members)
+	}
+	return nil
+}
+
+// topicSubscribers omits classic members that are not consumers, such as Kafka Connect's workers.
+func topicSubscribers(protocolType string, members []*state.Member) []*state.Member {
+	return slices.DeleteFunc(slices.Clone(members), func(m *state.Member) bool {
+		return protocolType != consumerType && m.Consumer == nil && m.Streams == nil && m.Share == nil
+	})
+}
+
+// sharesTopic reports whether a consumer may read a topic of one of members.
+func (c *mixedGroups) sharesTopic(group string, members []*state.Member, joining ...predict.Consumer) bool {
+	if len(members) == 0 {
+		return c.consumesAny(group, nil)
+	}
+	checked := map[*subscription.Topics]bool{}
+	for i, topics := range c.Subscriptions(c.Get(group), members) {
+		mayReadAny := topics.Malformed || members[i].Streams != nil || members[i].Share != nil
+		if mayReadAny || !checked[topics] && c.consumesAny(group, topics.Names, joining...) {
+			return true
+		}
+		checked[topics] = true
+	}
+	return false
+}
+
+// consumesAny reports whether a live, published or joining consumer may read one of the sorted
+// topics. Below Release04Level, Apply gives a classic group's members all topics.
+func (c *mixedGroups) consumesAny(group string, topics []string, joining ...predict.Consumer) (found bool) {
+	if c.View.Level() < state.Release04Level {
 		return true
 	}
-	names := slices.Sorted(maps.Keys(topics.names))
-	reads := func(reg state.Registration, valid bool) bool {
-		return valid && len(c.consumedAmong(group, reg, names)) > 0
-	}
+	reads := func(reg state.Registration, valid bool) bool { return valid && c.consumes(group, reg, topics) }
 	c.View.Members(group, func(memberID string, z *state.Znode) bool {
 		reg, valid := c.zookeeper.Registration(group, memberID, z)
-		found = reads(reg, valid) || !valid && len(c.claimedAmong(group, names)) > 0
+		found = reads(reg, valid) || !valid && c.claimsAny(group, topics)
 		return !found
 	})
 	if row, ok := c.View.Legacy(group); ok && !row.Withdrawn && !found {
@@ -117,42 +84,25 @@ func (c *mixedGroups) consumesAny(group string, topics *memberTopics, joining ..
 	return found || slices.ContainsFunc(joining, func(j predict.Consumer) bool { return reads(j.Registration, true) })
 }
 
-// consumedAmong returns the given topics that a consumer reads. For a filter that cannot be
-// evaluated here, they are those with owner znodes. If that guess is wrong, Apply rejects the
-// consumer's claims.
-func (c *mixedGroups) consumedAmong(group string, reg state.Registration, topics []string) []string {
-	reads := func(topic string) bool {
-		for _, t := range reg.Topics {
-			if t.Topic == topic {
-				return true
-			}
-		}
-		return false
+// consumes reports whether a consumer reads one of the sorted topics. For a filter that cannot be
+// evaluated here, owner znodes decide. If that guess is wrong, Apply rejects the consumer's claims.
+func (c *mixedGroups) consumes(group string, reg state.Registration, topics []string) bool {
+	if reg.Pattern == "static" {
+		return slices.ContainsFunc(reg.Topics, func(t state.Subscription) bool {
+			_, found := slices.BinarySearch(topics, t.Topic)
+			return found
+		})
 	}
-	if reg.Pattern != "static" {
-		members, err := predict.MembersOf([]predict.Consumer{{Registration: reg}}, topics)
-		if err != nil {
-			return c.claimedAmong(group, topics)
-		}
-		reads = func(topic string) bool { return members[0].Streams[topic] > 0 }
+	members, err := predict.MembersOf([]predict.Consumer{{Registration: reg}}, topics)
+	if err != nil {
+		return c.claimsAny(group, topics)
 	}
-	return slices.DeleteFunc(slices.Clone(topics), func(topic string) bool { return !reads(topic) })
+	return len(members[0].Streams) > 0
 }
 
-func (c *mixedGroups) claimedAmong(group string, topics []string) []string {
-	return slices.DeleteFunc(slices.Clone(topics), func(topic string) bool {
+func (c *mixedGroups) claimsAny(group string, topics []string) bool {
+	return slices.ContainsFunc(topics, func(topic string) bool {
 		dir, ok := c.View.Znode(state.GroupDir(group) + "/owners/" + topic)
-		return !ok || dir.Stat.Children == 0
+		return ok && dir.Stat.Children > 0
 	})
-}
-
-// unpredictableLayout returns the layout for consumers whose assignment cannot be predicted. They
-// keep all partitions of their topics.
-func (c *mixedGroups) unpredictableLayout(group string, consumers []predict.Consumer, readers map[string]int) predict.Layout {
-	topics := &memberTopics{names: map[string]bool{}}
-	topics.add(c.View, slices.Collect(maps.Keys(readers)), "")
-	if !c.consumesAny(group, topics) {
-		return predict.Layout{}
-	}
-	return predict.AllTheirs(consumers)
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
+	"github.com/barnabas-mq/barnabas/groupcoord/internal/subscription"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -23,6 +24,8 @@ type Draft struct {
 	Changed     map[string]bool // IDs of changed members
 	Gone        []string
 	KindChanged bool // the group converts to another protocol
+
+	sizes map[*state.Member]int // see sizeOf
 }
 
 // Put is a proposed Draft.
@@ -48,6 +51,7 @@ type Reply struct {
 
 // Edit returns the group's draft, creating it from the current row if necessary.
 func (g *Group) Edit() *Draft {
+	g.edits++
 	if g.Draft == nil {
 		g.Draft = &Draft{Row: state.Group{Name: g.Name}}
 		if g.Row != nil {
@@ -56,6 +60,14 @@ func (g *Group) Edit() *Draft {
 		}
 	}
 	return g.Draft
+}
+
+// DraftRevision returns a number that grows with each Edit, or 0 if g is nil or has no draft.
+func (g *Group) DraftRevision() uint64 {
+	if g == nil || g.Draft == nil {
+		return 0
+	}
+	return g.edits
 }
 
 // PutMember adds a member to a consumer group, or changes it.
@@ -84,6 +96,20 @@ func (g *Group) NewEpoch(cause, text string) {
 	if d := g.Edit(); d.NewEpoch == nil {
 		d.NewEpoch = &Reason{cause, text}
 	}
+}
+
+// sizeOf is m.Told, which visits every topic of m. All members of a batch of joins ask for it. d may be nil.
+func (d *Draft) sizeOf(m *state.Member) int {
+	if d == nil {
+		return m.Told()
+	}
+	if d.sizes == nil {
+		d.sizes = map[*state.Member]int{}
+	}
+	if d.sizes[m] == 0 {
+		d.sizes[m] = m.Told()
+	}
+	return d.sizes[m]
 }
 
 // Touch marks a member as changed: only those are proposed.
@@ -144,9 +170,9 @@ func (c *Groups) PutRow(g *Group, d *Draft, level uint32, cmd *statepb.PutGroup)
 func leaveOutTopics(m *statepb.GroupMember, old *state.Member) {
 	switch {
 	case old == nil:
-	case m.Consumer != nil && old.Consumer != nil && slices.Equal(m.Consumer.Topics, old.Consumer.Topics):
+	case m.Consumer != nil && old.Consumer != nil && subscription.Same(m.Consumer.Topics, old.Consumer.Topics):
 		m.Consumer.Topics, m.Consumer.SameTopics = nil, true
-	case m.Share != nil && old.Share != nil && slices.Equal(m.Share.Topics, old.Share.Topics):
+	case m.Share != nil && old.Share != nil && subscription.Same(m.Share.Topics, old.Share.Topics):
 		m.Share.Topics, m.Share.SameTopics = nil, true
 	}
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
+	"github.com/barnabas-mq/barnabas/groupcoord/internal/subscription"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -69,6 +70,12 @@ type Group struct {
 	AssignAt   time.Duration // end of the initial rebalance delay
 	DescribeAt time.Duration // when a member may be asked for the topology's description
 	Shutdown   string        // member that requested application shutdown, or ""
+	// EndpointsEpoch is the hash of the members' endpoints and tasks in the row with EndpointsVersion.
+	EndpointsEpoch   int32
+	EndpointsVersion uint64
+
+	subscriptions subscription.Cache
+	edits         uint64 // calls of Edit
 }
 
 // Join is a parked JoinGroup.
@@ -120,6 +127,41 @@ func (g *Group) Members() []*state.Member {
 	return nil
 }
 
+// Member is Current().Member. It takes constant time for a member with a session.
+func (g *Group) Member(memberID string) *state.Member {
+	members, s := g.Members(), g.Sessions[memberID]
+	if s != nil && s.position < len(members) && members[s.position].ID == memberID {
+		return members[s.position]
+	}
+	i := slices.IndexFunc(members, func(m *state.Member) bool { return m.ID == memberID })
+	if i < 0 {
+		return nil
+	}
+	if s != nil {
+		s.position = i
+	}
+	return members[i]
+}
+
+// Instance is Current().Instance. It takes constant time if the instance ID belongs to memberID.
+func (g *Group) Instance(instance, memberID string) *state.Member {
+	if m := g.Member(memberID); m != nil && instance != "" && m.Instance == instance {
+		return m
+	}
+	return g.Current().Instance(instance)
+}
+
+// DueSessions returns the sorted IDs of the members that have reached a deadline.
+func (g *Group) DueSessions(now time.Duration) (ids []string) {
+	for id, s := range g.Sessions {
+		if now >= min(s.Ends, s.RevokeBy, s.JoinBy, s.SyncBy) {
+			ids = append(ids, id)
+		}
+	}
+	slices.Sort(ids)
+	return ids
+}
+
 // Pending counts the ids that were given out and have not joined.
 func (g *Group) Pending() int {
 	n := 0
@@ -146,7 +188,7 @@ func (g *Group) Everyone() []*state.Member {
 		all = append(all, m)
 	}
 	for _, j := range g.Arrived() {
-		if g.Current().Member(j.Member.ID) == nil {
+		if g.Member(j.Member.ID) == nil {
 			all = append(all, j.Member)
 		}
 	}
@@ -155,8 +197,10 @@ func (g *Group) Everyone() []*state.Member {
 
 // Arrived returns the parked joins in arrival order.
 func (g *Group) Arrived() []*Join {
-	return slices.SortedFunc(maps.Values(g.Joins), func(a, b *Join) int { return a.Order - b.Order })
+	return slices.SortedFunc(maps.Values(g.Joins), byArrival)
 }
+
+func byArrival(a, b *Join) int { return a.Order - b.Order }
 
 // State returns Kafka's name for the group's state.
 func (g *Group) State() string {
@@ -189,10 +233,10 @@ func (g *Group) ProtocolType() string {
 	if len(g.Members()) > 0 {
 		return g.Current().ProtocolType
 	}
-	for _, j := range g.Arrived() {
-		return j.ProtocolType()
+	if len(g.Joins) == 0 {
+		return ""
 	}
-	return ""
+	return slices.MinFunc(slices.Collect(maps.Values(g.Joins)), byArrival).ProtocolType()
 }
 
 // InstanceJoin is the parked join of a static member, nil if there is none.

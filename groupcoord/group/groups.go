@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
+	"github.com/barnabas-mq/barnabas/groupcoord/internal/subscription"
 	"github.com/barnabas-mq/barnabas/internal/deadline"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -45,6 +46,8 @@ type Groups struct {
 	// Timers holds, for each group, a time no later than its earliest deadline. Get makes a group due,
 	// because its caller may set a deadline; the next expiry then computes the exact time.
 	Timers deadline.Queue[string]
+
+	resolver subscription.Resolver
 
 	usageBytes int // upper bound: ended sessions are not subtracted
 	usageOrder int
@@ -186,9 +189,9 @@ const (
 func (c *Groups) NoRoom(g *Group, m *state.Member) string {
 	all, grows := 0, m.Told()
 	for _, o := range g.Everyone() {
-		all += o.Told()
-		if m.ID != "" && o.ID == m.ID || m.Instance != "" && o.Instance == m.Instance {
-			grows -= o.Told()
+		size := g.Draft.sizeOf(o)
+		if all += size; m.ID != "" && o.ID == m.ID || m.Instance != "" && o.Instance == m.Instance {
+			grows -= size
 		}
 	}
 	size, whose, most, hint := all+grows, "the group's member metadata", maxMemberMetadata, ""

@@ -24,7 +24,8 @@ type Session struct {
 	// The task offsets and end offsets that a streams member last reported.
 	Offsets, EndOffsets []kmsg.TaskOffset
 
-	usage memoryUsage
+	usage    memoryUsage
+	position int // in Group.Members when the member was last looked up
 }
 
 // NewSession returns a session that expires at ends.

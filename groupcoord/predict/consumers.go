@@ -115,15 +115,22 @@ type Consumer struct {
 func MembersOf(members []Consumer, topics []string) ([]Member, error) {
 	var out []Member
 	all := 0
-	for _, r := range members {
-		m, err := memberFrom(r.ID, r.Registration, topics)
-		if err != nil {
-			return nil, err
+	streams := 0 // of the previous member
+	for i, r := range members {
+		var m Member
+		if i > 0 && sameRegistration(r.Registration, members[i-1].Registration) {
+			m = Member{ID: r.ID, Streams: out[i-1].Streams, KafkaNode: out[i-1].KafkaNode}
+		} else {
+			var err error
+			if m, err = memberFrom(r.ID, r.Registration, topics); err != nil {
+				return nil, err
+			}
+			streams = 0
+			for _, n := range m.Streams {
+				streams += n
+			}
 		}
-		for _, n := range m.Streams {
-			all += n * (1 + len(m.ID)/idBytesPerStream)
-		}
-		if all > maxAllStreams {
+		if all += streams * (1 + len(m.ID)/idBytesPerStream); all > maxAllStreams {
 			return nil, fmt.Errorf("the group's members request more than %d streams in total", maxAllStreams)
 		}
 		if len(out) > 0 && out[0].KafkaNode != m.KafkaNode {
@@ -132,6 +139,10 @@ func MembersOf(members []Consumer, topics []string) ([]Member, error) {
 		out = append(out, m)
 	}
 	return out, nil
+}
+
+func sameRegistration(a, b state.Registration) bool {
+	return a.Dialect == b.Dialect && a.Pattern == b.Pattern && slices.Equal(a.Topics, b.Topics)
 }
 
 // MembersShown is MembersOf for a published member list, which includes placeholders.

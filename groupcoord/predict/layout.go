@@ -1,5 +1,7 @@
 package predict
 
+import "slices"
+
 // Layout describes the partitions that ZooKeeper-based consumers leave to Kafka-protocol members,
 // given one member list.
 type Layout struct {
@@ -35,9 +37,10 @@ func AllTheirs(all []Consumer) Layout {
 // only if every assignor in p leaves it.
 func LayoutOf(p Assignors, group string, members []Member, counts map[string][]int32) Layout {
 	l := Layout{reads: map[string]bool{}}
-	for _, m := range members {
-		for topic := range m.Streams {
-			l.reads[topic] = l.reads[topic] || !IsPlaceholder(group, m.ID)
+	for _, same := range alike(members) {
+		hasConsumer := slices.ContainsFunc(same, func(m *Member) bool { return !IsPlaceholder(group, m.ID) })
+		for topic := range same[0].Streams {
+			l.reads[topic] = l.reads[topic] || hasConsumer
 		}
 	}
 	for i, s := range p.List() {

@@ -29,19 +29,24 @@ func placeholderID(group string, n int) string {
 
 // IsPlaceholder reports whether a consumer or thread id is a placeholder's.
 func IsPlaceholder(group, consumer string) bool {
-	rest, ok := strings.CutPrefix(consumer, group+placeholderInfix)
-	return ok && len(rest) >= 3 && rest[0] >= '0' && rest[0] <= '9'
+	rest, inGroup := strings.CutPrefix(consumer, group)
+	rest, ok := strings.CutPrefix(rest, placeholderInfix)
+	return inGroup && ok && len(rest) >= 3 && rest[0] >= '0' && rest[0] <= '9'
 }
 
-// placeholders builds sizes[topic] single-threaded subscribers for each topic.
+// placeholders builds sizes[topic] single-threaded subscribers for each topic. Each has a subset of the
+// previous one's topics.
 func placeholders(group string, sizes map[string]int) []Member {
 	var out []Member
-	for topic, size := range sizes {
-		for len(out) < size {
-			out = append(out, Member{ID: placeholderID(group, len(out)), Streams: map[string]int{}})
+	for _, size := range slices.Compact(slices.Sorted(maps.Values(sizes))) {
+		streams := map[string]int{}
+		for topic := range sizes {
+			if sizes[topic] >= size {
+				streams[topic] = 1
+			}
 		}
-		for i := range size {
-			out[i].Streams[topic] = 1
+		for len(out) < size {
+			out = append(out, Member{ID: placeholderID(group, len(out)), Streams: streams})
 		}
 	}
 	return out
@@ -54,11 +59,11 @@ func placeholders(group string, sizes map[string]int) []Member {
 // requires identical subscriptions. Placeholders must then subscribe to all of the consumers'
 // topics, so each topic needs a reader.
 func sizesFor(s Assignor, consumers []Member, partitions map[string][]int32, readers map[string]int) (map[string]int, error) {
-	sizes := map[string]int{}
+	sizes, groups := map[string]int{}, alike(consumers)
 	if s == Range {
 		for topic, threads := range threadsByTopic(consumers) {
 			if readers[topic] > 0 {
-				sizes[topic] = sizeFor(readers[topic], len(threads), subscribers(consumers, topic), len(partitions[topic]))
+				sizes[topic] = sizeFor(readers[topic], len(threads), subscribers(groups, topic), len(partitions[topic]))
 			}
 		}
 		return sizes, nil
@@ -71,19 +76,20 @@ func sizesFor(s Assignor, consumers []Member, partitions map[string][]int32, rea
 	if most == 0 {
 		return sizes, nil
 	}
-	for i := range consumers {
+	for _, group := range groups {
 		n := 0
-		for topic := range consumers[i].Streams {
-			n = max(n, len(consumers[i].threads(topic)))
+		for topic := range group[0].Streams {
+			n = max(n, len(group[0].threads(topic)))
 		}
-		threads += n
+		threads += n * len(group)
 	}
 	size := sizeFor(most, threads, len(consumers), all)
+	mustBeEven := s == RoundRobin011 && Even(consumers)
 	for _, topic := range slices.Sorted(maps.Keys(topics)) {
 		switch {
 		case readers[topic] > 0:
 			sizes[topic] = size
-		case s == RoundRobin011 && Even(consumers):
+		case mustBeEven:
 			return nil, fmt.Errorf("%s requires identical subscriptions, but no Kafka-protocol member subscribes to %s", s, topic)
 		}
 	}
@@ -172,10 +178,10 @@ func sizeFor(readers, threads, consumers, partitions int) int {
 	return max(1, min((2*readers*threads+consumers)/(2*consumers), partitions, maxPlaceholders))
 }
 
-func subscribers(members []Member, topic string) (n int) {
-	for i := range members {
-		if members[i].Streams[topic] > 0 {
-			n++
+func subscribers(groups [][]*Member, topic string) (n int) {
+	for _, group := range groups {
+		if group[0].Streams[topic] > 0 {
+			n += len(group)
 		}
 	}
 	return n

@@ -19,7 +19,9 @@ package predict
 
 import (
 	"cmp"
+	"encoding/binary"
 	"fmt"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -80,7 +82,7 @@ func (p Assignors) List() (out []Assignor) {
 // Member is a consumer as input to an assignor.
 type Member struct {
 	ID        string
-	Streams   map[string]int // by topic, at least 1
+	Streams   map[string]int // by topic, at least 1; members may share the map
 	KafkaNode bool           // kafka-node has one stream per topic, named by the member ID
 }
 
@@ -127,16 +129,40 @@ func (s Assignor) Share(members []Member, partitions map[string][]int32) (Shares
 	return roundRobin(s, topics, partitions)
 }
 
-// threadsByTopic are the threads of each subscribed topic, sorted as Java and JavaScript sort strings.
-func threadsByTopic(members []Member) map[string][]string {
-	out := map[string][]string{}
+// alike groups the members that share one Streams map, as MembersOf and Placeholders arrange for equal
+// subscriptions. Work per topic is then done once per group instead of once per member.
+func alike(members []Member) (groups [][]*Member) {
+	position := map[uintptr]int{}
 	for i := range members {
-		for topic := range members[i].Streams {
-			out[topic] = append(out[topic], members[i].threads(topic)...)
+		streams := reflect.ValueOf(members[i].Streams).Pointer()
+		if _, ok := position[streams]; !ok {
+			position[streams], groups = len(groups), append(groups, nil)
+		}
+		groups[position[streams]] = append(groups[position[streams]], &members[i])
+	}
+	return groups
+}
+
+// threadsByTopic returns the threads of each subscribed topic, sorted as Java and JavaScript sort
+// strings. Topics with the same threads share one slice.
+func threadsByTopic(members []Member) map[string][]string {
+	subscribed := map[string][]byte{} // by topic: the index and stream count of each group that reads it
+	for i, group := range alike(members) {
+		for topic, streams := range group[0].Streams {
+			subscribed[topic] = binary.AppendUvarint(binary.AppendUvarint(subscribed[topic], uint64(i)), uint64(streams))
 		}
 	}
-	for _, threads := range out {
-		slices.SortFunc(threads, compareUTF16)
+	out, known := make(map[string][]string, len(subscribed)), map[string][]string{}
+	for topic, key := range subscribed {
+		threads, ok := known[string(key)]
+		if !ok {
+			for i := range members {
+				threads = append(threads, members[i].threads(topic)...)
+			}
+			slices.SortFunc(threads, compareUTF16)
+			known[string(key)] = threads
+		}
+		out[topic] = threads
 	}
 	return out
 }
@@ -157,7 +183,7 @@ func compareUTF16(a, b string) int {
 func rangeOf(threads []string, partitions []int32) map[int32]string {
 	out := make(map[int32]string, len(partitions))
 	each, more := len(partitions)/len(threads), len(partitions)%len(threads)
-	for i, thread := range threads {
+	for i, thread := range threads[:min(len(threads), len(partitions))] {
 		from := each*i + min(i, more)
 		to := from + each
 		if i < more {
@@ -182,12 +208,16 @@ func roundRobin(s Assignor, topics map[string][]string, partitions map[string][]
 	var all []hashedPartition
 	var circle []string
 	out, subscribed := Shares{}, map[string]map[string]bool{}
+	sets := map[*string]map[string]bool{} // by the first element of a shared slice
 	for topic, threads := range topics {
-		out[topic], subscribed[topic] = map[int32]string{}, map[string]bool{}
-		for _, t := range threads {
-			subscribed[topic][t] = true
+		if sets[&threads[0]] == nil {
+			sets[&threads[0]] = map[string]bool{}
+			for _, t := range threads {
+				sets[&threads[0]][t] = true
+			}
+			circle = append(circle, threads...)
 		}
-		circle = append(circle, threads...)
+		out[topic], subscribed[topic] = map[int32]string{}, sets[&threads[0]]
 		for _, p := range partitions[topic] {
 			all = append(all, hashedPartition{s.hash(topic, p), topic, p})
 		}

@@ -24,6 +24,7 @@ import (
 	"github.com/barnabas-mq/barnabas/groupcoord/assign"
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/groupcoord/group"
+	"github.com/barnabas-mq/barnabas/groupcoord/internal/subscription"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -71,7 +72,7 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *heartbeat) {
 		c.Refuse(r, kerr.GroupIDNotFound, "Group "+g.Name+" is not a share group.")
 		return
 	}
-	old := cur.Member(req.MemberID)
+	old := g.Member(req.MemberID)
 	switch {
 	case old == nil && req.MemberEpoch != joins:
 		c.Refuse(r, kerr.UnknownMemberID, fmt.Sprintf("Member %s is not a member of group %s.", state.Clip(req.MemberID), g.Name))
@@ -151,7 +152,7 @@ func updated(old *state.Member, k *core.KafkaRequest, req *heartbeat) *state.Mem
 }
 
 func same(a, b *state.Member) bool {
-	return a.Client == b.Client && a.Host == b.Host && a.Share.Rack == b.Share.Rack && slices.Equal(a.Share.Topics, b.Share.Topics)
+	return a.Client == b.Client && a.Host == b.Host && a.Share.Rack == b.Share.Rack && subscription.Same(a.Share.Topics, b.Share.Topics)
 }
 
 func (c *Protocol) leave(g *group.Group, r core.Request, req *heartbeat, m *state.Member) {
@@ -169,8 +170,8 @@ func (c *Protocol) remove(g *group.Group, m *state.Member, cause, text string) {
 
 // Expire removes members whose session has timed out.
 func (c *Protocol) Expire(g *group.Group) {
-	for _, id := range slices.Sorted(maps.Keys(g.Sessions)) {
-		s, m := g.Sessions[id], g.Current().Member(id)
+	for _, id := range g.DueSessions(c.Now) {
+		s, m := g.Sessions[id], g.Member(id)
 		switch {
 		case c.Now < s.Ends:
 		case m == nil: // the update that added it was not applied
@@ -190,7 +191,7 @@ func (c *Protocol) Plan(g *group.Group) {
 	row := &d.Row
 	row.Generation = max(g.Highest, row.Generation, 1) + 1 // a new group's first is 2, as in Kafka
 	row.ProtocolType, row.Protocol = "share", assignor
-	partitions, seats := c.assignorInput(row.Members)
+	partitions, seats := c.assignorInput(g)
 	row.Subscribed = digest(partitions)
 	given := assign.Shared(seats, partitions)
 	for i, m := range row.Members {
@@ -214,16 +215,20 @@ func (c *Protocol) Plan(g *group.Group) {
 const assignor = "simple"
 
 // assignorInput returns the subscribed topics' partition counts, and the members sorted by ID.
-func (c *Protocol) assignorInput(members []*state.Member) (map[id.TopicID]int32, []assign.Member) {
+func (c *Protocol) assignorInput(g *group.Group) (map[id.TopicID]int32, []assign.Member) {
 	partitions, seats := map[id.TopicID]int32{}, []assign.Member{}
-	for _, m := range members {
-		s := assign.Member{ID: m.ID, Has: m.Share.Assigned}
-		for _, name := range m.Share.Topics {
-			if t, ok := c.View.Topic(name); ok {
-				s.Topics, partitions[t.ID] = append(s.Topics, t.ID), t.Partitions
-			}
+	added := map[*subscription.Topics]bool{}
+	for i, topics := range c.Subscriptions(g, g.Members()) {
+		m := g.Members()[i]
+		seats = append(seats, assign.Member{ID: m.ID, Topics: topics.IDs, Has: m.Share.Assigned})
+		if added[topics] {
+			continue
 		}
-		seats = append(seats, s)
+		added[topics] = true
+		for _, t := range topics.IDs {
+			row, _ := c.View.TopicByID(t)
+			partitions[t] = row.Partitions
+		}
 	}
 	slices.SortFunc(seats, func(a, b assign.Member) int { return strings.Compare(a.ID, b.ID) })
 	return partitions, seats
@@ -246,7 +251,7 @@ func (c *Protocol) TopicsMoved(g *group.Group) {
 	if p == nil || !g.IsShare() {
 		return
 	}
-	if partitions, _ := c.assignorInput(g.Members()); digest(partitions) != g.Current().Subscribed {
+	if partitions, _ := c.assignorInput(g); digest(partitions) != g.Current().Subscribed {
 		g.NewEpoch(p.Cause, p.Text)
 	}
 }
@@ -254,13 +259,16 @@ func (c *Protocol) TopicsMoved(g *group.Group) {
 // ReadsAny reports whether a member subscribes to any of topics, which need not exist.
 func ReadsAny(row *state.Group, topics []string) bool {
 	return slices.ContainsFunc(row.Members, func(m *state.Member) bool {
-		return slices.ContainsFunc(topics, func(t string) bool { return slices.Contains(m.Share.Topics, t) })
+		return slices.ContainsFunc(topics, func(t string) bool {
+			_, named := slices.BinarySearch(m.Share.Topics, t)
+			return named
+		})
 	})
 }
 
 // respond sends a heartbeat response, deferred until the draft is applied if there is one.
 func (c *Protocol) respond(g *group.Group, t group.Reply) {
-	m := g.Current().Member(t.Member)
+	m := g.Member(t.Member)
 	if m == nil {
 		c.Refuse(t.Request, kerr.UnknownMemberID, "the member was removed while its request was pending")
 		return

@@ -14,7 +14,6 @@ package streams
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -263,7 +262,7 @@ func (c *Protocol) refuse(g *group.Group, r core.Request, req *heartbeat) (*kerr
 		return kerr.GroupIDNotFound, "Group " + g.Name + " is not a streams group."
 	case req.MemberEpoch != 0 && (cur == nil || cur.Streams == nil): // a former member: this error makes it rejoin
 		return kerr.UnknownMemberID, fmt.Sprintf("Member %s is not a member of group %s.", state.Clip(req.MemberID), g.Name)
-	case req.MemberEpoch != 0 || cur.Member(req.MemberID) != nil || req.InstanceID != nil && cur.Instance(*req.InstanceID) != nil:
+	case req.MemberEpoch != 0 || g.Member(req.MemberID) != nil || req.InstanceID != nil && cur.Instance(*req.InstanceID) != nil:
 		return nil, ""
 	case c.View.HasConsumers(g.Name):
 		why := "it has ZooKeeper-based consumers, which cannot share a group with a Streams application"
@@ -278,10 +277,10 @@ func (c *Protocol) refuse(g *group.Group, r core.Request, req *heartbeat) (*kerr
 // findMember returns the sender of a heartbeat, or nil for a new member. A static member may
 // replace one that left temporarily.
 func (c *Protocol) findMember(g *group.Group, r core.Request, req *heartbeat) (*state.Member, *kerr.Error, string) {
-	old := g.Current().Member(req.MemberID)
+	old := g.Member(req.MemberID)
 	if req.InstanceID != nil {
 		member, instance := state.Clip(req.MemberID), state.Clip(*req.InstanceID)
-		switch in := g.Current().Instance(*req.InstanceID); {
+		switch in := g.Instance(*req.InstanceID, req.MemberID); {
 		case in == nil && req.MemberEpoch != 0:
 			return nil, kerr.UnknownMemberID, fmt.Sprintf("Instance id %s is unknown.", instance)
 		case in == nil || in.ID == req.MemberID:
@@ -372,9 +371,9 @@ func same(a, b *state.Member) bool {
 
 // leave handles member epoch -1 (leave) and -2 (a static member leaves temporarily).
 func (c *Protocol) leave(g *group.Group, r core.Request, req *heartbeat) {
-	m := g.Current().Member(req.MemberID)
+	m := g.Member(req.MemberID)
 	if req.InstanceID != nil {
-		in := g.Current().Instance(*req.InstanceID)
+		in := g.Instance(*req.InstanceID, req.MemberID)
 		if in != nil && in.ID != req.MemberID {
 			c.Refuse(r, kerr.FencedInstanceID, fmt.Sprintf("Static member %s with instance id %s was fenced by member %s.", state.Clip(req.MemberID), state.Clip(*req.InstanceID), state.Clip(in.ID)))
 			return
@@ -413,8 +412,8 @@ func (c *Protocol) Remove(g *group.Group, m *state.Member, cause, text string) {
 
 // Expire removes timed-out members, and assigns tasks once the initial rebalance delay is over.
 func (c *Protocol) Expire(g *group.Group) {
-	for _, id := range slices.Sorted(maps.Keys(g.Sessions)) {
-		s, m := g.Sessions[id], g.Current().Member(id)
+	for _, id := range g.DueSessions(c.Now) {
+		s, m := g.Sessions[id], g.Member(id)
 		switch {
 		case m == nil || m.Streams == nil: // the update that added it was not applied
 			if c.Now >= min(s.Ends, s.RevokeBy) {

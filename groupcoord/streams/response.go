@@ -1,9 +1,11 @@
 package streams
 
 import (
+	"encoding/binary"
 	"fmt"
-	"hash/fnv"
+	"hash/crc32"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -26,7 +28,7 @@ const describeAgain = 30 * time.Second
 // respond reconciles a member and sends its response, deferred until the draft is applied if there
 // is one.
 func (c *Protocol) respond(g *group.Group, t group.Reply) {
-	m := g.Current().Member(t.Member)
+	m := g.Member(t.Member)
 	if m == nil {
 		c.Refuse(t.Request, kerr.UnknownMemberID, "the member was removed or replaced while its request was pending")
 		return
@@ -59,15 +61,23 @@ func (c *Protocol) response(g *group.Group, m *state.Member, req *heartbeat, ful
 	if req.Version >= 1 && req.MemberEpoch > 0 && g.Current().Streams.Description == nil && c.Now >= g.DescribeAt {
 		resp.TopologyDescriptionRequired, g.DescribeAt = true, c.Now+describeAgain // ask only one member
 	}
-	if was := g.Row.Member(m.ID); full || was == nil || was.Streams == nil || !was.Streams.Assigned.Equal(m.Streams.Assigned) {
+	if full || reassigned(g, m) {
 		resp.ActiveTasks, resp.StandbyTasks = TaskIDs(m.Streams.Assigned.Active), TaskIDs(m.Streams.Assigned.Standby)
 		resp.WarmupTasks = []kmsg.TaskIDs{} // Kafka 4.4 gives none either
 	}
-	resp.EndpointInformationEpoch, resp.PartitionsByUserEndpoint = c.endpoints(g)
-	if resp.EndpointInformationEpoch == req.EndpointInformationEpoch {
-		resp.PartitionsByUserEndpoint = nil
+	if resp.EndpointInformationEpoch = endpointsEpoch(g); resp.EndpointInformationEpoch != req.EndpointInformationEpoch {
+		resp.PartitionsByUserEndpoint = c.endpoints(g.Current())
 	}
 	return resp
+}
+
+// reassigned reports whether the draft changes a member's tasks.
+func reassigned(g *group.Group, m *state.Member) bool {
+	if g.Draft == nil {
+		return false
+	}
+	was := g.Row.Member(m.ID)
+	return was == nil || was.Streams == nil || !was.Streams.Assigned.Equal(m.Streams.Assigned)
 }
 
 // status returns the conditions that keep the application from running normally.
@@ -109,12 +119,39 @@ func TaskIDs(tasks state.TaskSet) []kmsg.TaskIDs {
 
 type endpoint = kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpoint
 
-// endpoints returns the partitions that each interactive query endpoint serves. The epoch is a hash
-// of the result, so it is stable across failovers.
-func (c *Protocol) endpoints(g *group.Group) (epoch int32, out []endpoint) {
+// endpointsEpoch returns a hash of the inputs of endpoints, which is stable across failovers, or 0 if
+// no member has an endpoint.
+func endpointsEpoch(g *group.Group) int32 {
 	row := g.Current()
-	out = []endpoint{}
-	h := fnv.New32a()
+	if g.Draft == nil && g.EndpointsVersion == row.Version {
+		return g.EndpointsEpoch
+	}
+	var text []byte
+	for _, m := range row.Members {
+		if m.Streams.Host == "" {
+			continue
+		}
+		text = binary.BigEndian.AppendUint16(append(text, m.Streams.Host...), m.Streams.Port)
+		for _, tasks := range []state.TaskSet{m.Streams.Assigned.Active, m.Streams.Assigned.Standby} {
+			text = binary.BigEndian.AppendUint32(text, uint32(len(tasks)))
+			for _, t := range tasks {
+				text = binary.BigEndian.AppendUint32(append(text, t.Subtopology...), uint32(t.Partition))
+			}
+		}
+	}
+	epoch := int32(0)
+	if len(text) > 0 {
+		epoch = int32(crc32.ChecksumIEEE(binary.BigEndian.AppendUint64(text, row.Subscribed))>>1 | 1)
+	}
+	if g.Draft == nil {
+		g.EndpointsEpoch, g.EndpointsVersion = epoch, row.Version
+	}
+	return epoch
+}
+
+// endpoints returns the partitions that each interactive query endpoint serves.
+func (c *Protocol) endpoints(row *state.Group) []endpoint {
+	out := []endpoint{}
 	for _, m := range row.Members {
 		if m.Streams.Host == "" {
 			continue
@@ -131,20 +168,16 @@ func (c *Protocol) endpoints(g *group.Group) (epoch int32, out []endpoint) {
 			p.Topic, p.Partitions = topic, partitions
 			e.StandbyPartitions = append(e.StandbyPartitions, p)
 		})
-		_, _ = fmt.Fprintf(h, "%s %d %v %v\n", e.UserEndpoint.Host, e.UserEndpoint.Port, e.ActivePartitions, e.StandbyPartitions)
 		out = append(out, e)
 	}
-	if len(out) == 0 {
-		return 0, out
-	}
-	return int32(h.Sum32()>>1 | 1), out
+	return out
 }
 
 // read calls fn with each input topic of tasks, and the partitions that they consume.
 func (c *Protocol) read(t *state.Topology, tasks state.TaskSet, fn func(topic string, partitions []int32)) {
 	for _, of := range TaskIDs(tasks) {
-		i := slices.IndexFunc(t.Subtopologies, func(s state.Subtopology) bool { return s.ID == of.SubtopologyID })
-		if i < 0 {
+		i, ok := slices.BinarySearchFunc(t.Subtopologies, of.SubtopologyID, func(s state.Subtopology, id string) int { return strings.Compare(s.ID, id) })
+		if !ok {
 			continue
 		}
 		for _, topic := range t.Subtopologies[i].Reads() {

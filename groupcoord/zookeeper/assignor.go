@@ -60,20 +60,23 @@ func (c *Groups) inferFromViews(g *group) {
 			continue
 		}
 		var claims []predict.Claim
-		partitions := map[string][]int32{}
+		partitions, streams := map[string][]int32{}, map[string]int{}
 		view.Assigned.Each(func(p state.TopicIDPartition, _ int32) {
 			t, exists := c.View.TopicByID(p.Topic)
 			if !exists {
 				return
 			}
 			partitions[t.Name] = append(partitions[t.Name], p.Partition)
+			if n := g.streams[memberID][t.Name]; n > 0 {
+				streams[t.Name] = n
+			}
 			if z := c.View.ClaimOf(g.name, memberID, p); z != nil && z.Stat.Czxid > view.Changed {
 				claims = append(claims, predict.Claim{Topic: t.Name, Partition: p.Partition, Thread: string(z.Data)})
 			}
 		})
 		shown := predict.AnyAssignor
 		if view.Changed != 0 { // otherwise its claims stem from the shared view
-			shown, _ = shown.Learn([]predict.Member{{ID: memberID, Streams: g.streams[memberID]}}, partitions, claims)
+			shown, _ = shown.Learn([]predict.Member{{ID: memberID, Streams: streams}}, partitions, claims)
 		}
 		if shown == onlyRange {
 			g.assignors = onlyRange

@@ -20,7 +20,13 @@ type wanted struct {
 	all          bool     // a member has a pattern
 	placeholders []*statepb.Placeholder
 	digest       string // hash of all inputs to the members' assignors
+	// hides reports whether no member names a topic, and none with a filter may describe it. It is nil
+	// if that cannot happen. Generations cover such topics, in case an ACL reveals them, but the group
+	// must not react to them.
+	hides func(topic string) bool
 }
+
+func (w *wanted) isHidden(topic string) bool { return w.hides != nil && w.hides(topic) }
 
 // refresh loads the published generation and, if g is stale, compares it with the live tree.
 func (c *Groups) refresh(g *group) {
@@ -38,7 +44,10 @@ func (c *Groups) refresh(g *group) {
 	}
 	g.stale = false
 	before := g.want.digest
-	c.computeWanted(g)
+	hid := g.want.hides != nil
+	if c.computeWanted(g); hid || g.want.hides != nil {
+		g.digest = c.shownDigest(g)
+	}
 	switch {
 	case g.want.digest == g.digest:
 		g.since, g.why, g.deaths, g.urgent = core.Never, nil, false, false
@@ -58,7 +67,7 @@ func (c *Groups) refresh(g *group) {
 func (c *Groups) delaySkipsRecords(g *group) bool {
 	for _, name := range g.want.topics {
 		t, ok := c.View.Topic(name)
-		if !ok {
+		if !ok || g.want.isHidden(name) {
 			continue
 		}
 		first := int32(0)
@@ -84,6 +93,7 @@ func (c *Groups) computeWanted(g *group) {
 	g.families = map[string]int{}
 	topics := map[string]bool{}
 	patterns := map[string]state.Registration{} // deduplicated: members usually share a pattern
+	writers := map[state.Writer]bool{}          // of the patterns
 	c.View.Members(g.name, func(memberID string, z *state.Znode) bool {
 		old, ok := g.regs[memberID]
 		p := c.registration(g, memberID, z)
@@ -97,7 +107,7 @@ func (c *Groups) computeWanted(g *group) {
 		w.members = append(w.members, memberID)
 		g.families[p.reg.Dialect.Family()]++
 		if p.reg.Pattern != "static" {
-			patterns[p.key] = p.reg
+			patterns[p.key], writers[writerOf(z)] = p.reg, true
 			return true
 		}
 		for _, t := range p.reg.Topics {
@@ -107,7 +117,9 @@ func (c *Groups) computeWanted(g *group) {
 	})
 	g.regs = seen
 	clear(g.fresh)
-	w.all = len(patterns) > 0
+	if w.all = len(patterns) > 0; w.all && c.cfg.Sees != nil {
+		w.hides = c.hiddenFrom(writers, maps.Clone(topics))
+	}
 	for _, r := range patterns {
 		means := selects(r)
 		c.View.Topics(func(t *state.Topic) bool {
@@ -167,6 +179,9 @@ func (c *Groups) wantedDigest(g *group) string {
 		b.WriteString(placeholderLine(p.Id, slices.Sorted(slices.Values(p.Topics))))
 	}
 	for _, name := range g.want.topics {
+		if g.want.isHidden(name) {
+			continue
+		}
 		st := state.ShownTopic{Name: name}
 		if t, ok := c.View.Topic(name); ok {
 			st.ID, st.Partitions = t.ID, t.Partitions

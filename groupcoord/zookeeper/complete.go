@@ -50,7 +50,7 @@ func (c *Groups) countMissing(g *group) {
 	}
 	clear(g.missing)
 	for _, t := range g.row.Topics {
-		if !g.read[t.Name] {
+		if !g.read[t.Name] || g.want.isHidden(t.Name) {
 			continue
 		}
 		for p := range t.Partitions {
@@ -136,7 +136,7 @@ func (c *Groups) ownerChanged(g *group, p state.Path, kind state.ChangeKind) {
 	g.row = row
 	switch {
 	case !c.isClaimed(g, tp):
-		if g.read[tp.Topic] {
+		if g.read[tp.Topic] && !g.want.isHidden(tp.Topic) {
 			g.missing.Add(tp.Topic, n)
 		}
 	default:

@@ -71,6 +71,8 @@ type Groups struct {
 	others Others
 	// Readers counts a group's Kafka-protocol members by subscribed topic. By default there are none.
 	Readers func(group string) map[string]int
+	// ReadersDigest returns a non-empty text that changes when the result of Readers does.
+	ReadersDigest func(group string) string
 
 	groups    map[string]*group
 	proposing map[core.RequestID]*parked // requests whose command is being proposed
@@ -87,13 +89,16 @@ type Groups struct {
 	unsettled map[string]*group
 	byTopic   *subscribers.Index // as of group.want
 
+	lastData   string // the registration that was parsed last
+	lastParsed parsed
+
 	toReconsider []string // the groups that Reconsider has yet to visit
 }
 
 // New returns empty Groups for a new term. Call Load next.
 func New(t *core.Turn, cfg *core.Config, others Others) *Groups {
 	return &Groups{Turn: t, cfg: cfg, others: others, groups: map[string]*group{}, proposing: map[core.RequestID]*parked{}, taken: map[takenKey]int{}, waiting: map[id.SessionID]*parked{},
-		unsettled: map[string]*group{}, byTopic: subscribers.New(),
+		unsettled: map[string]*group{}, byTopic: subscribers.New(), ReadersDigest: func(string) string { return "none" },
 		puts: map[core.RequestID]*group{}, Readers: func(string) map[string]int { return nil }, filters: filters{reserved: map[string]bool{}}}
 }
 
@@ -440,7 +445,6 @@ func (c *Groups) Expire() {
 func (c *Groups) turn(g *group) {
 	g.next = core.Never
 	c.refresh(g)
-	g.all = g.all || c.waitsForOthers(g)
 	c.turnLeftovers(g)
 	c.turnNewPartitions(g)
 	if !g.coordinated {
@@ -451,6 +455,7 @@ func (c *Groups) turn(g *group) {
 	if g.coordinated { // turnPublish may have chosen the mode again
 		c.turnViews(g)
 	}
+	g.all = g.all || c.waitsForOthers(g) // not for turnViews, which would reconcile all members at each claim
 	c.turnJoins(g)
 	c.turnClaims(g)
 	c.turnReads(g)

@@ -120,14 +120,15 @@ func (c *Groups) countStreams(g *group) error {
 			s.writer = *z.Writer
 		}
 		if known[s] == nil {
-			members, err := predict.MembersOf([]predict.Consumer{{ID: memberID, Registration: p.reg}}, g.want.topics)
+			sees := c.cfg.Sees.OfWriter(c.View, s.writer)
+			visible := slices.DeleteFunc(slices.Clone(g.want.topics), func(topic string) bool { return !sees(topic) })
+			members, err := predict.MembersOf([]predict.Consumer{{ID: memberID, Registration: p.reg}}, visible)
 			if err != nil {
 				return err
 			}
-			if p.reg.Pattern != "static" && !patternSupported(p.reg) {
+			if p.reg.Pattern != "static" && !supportedFor(p.reg, sees) {
 				return fmt.Errorf("the topic filter of member %s is not a supported regular expression", state.Clip(memberID))
 			}
-			sees := c.cfg.Sees.OfWriter(c.View, s.writer)
 			known[s] = members[0].Streams
 			maps.DeleteFunc(known[s], func(topic string, _ int) bool { return !sees(topic) || !c.View.HasZnodes(topic) })
 		}
@@ -232,7 +233,7 @@ func (c *Groups) reconsiderSome() {
 		if g == nil {
 			continue
 		}
-		if setting, _ := c.View.LegacyAssignment(name); g.coordinated || setting != state.AssignByClient {
+		if setting, _ := c.View.LegacyAssignment(name); g.coordinated || g.want.hides != nil || setting != state.AssignByClient {
 			g.stale = true
 			c.turn(g)
 		}

@@ -53,7 +53,8 @@ func (c *Groups) hasCommittingReader(g *group, topic string) bool {
 	}
 	return slices.ContainsFunc(g.row.Members, func(m *state.Shown) bool {
 		p := g.published[m.ID]
-		certain := p.reg.Pattern == "static" || patternSupported(p.reg) && (c.cfg.Sees == nil || m.Node.Writer != nil && c.cfg.Sees.OfWriter(c.View, *m.Node.Writer)(topic))
+		sees := c.cfg.Sees.OfWriter(c.View, writerOf(&m.Node))
+		certain := p.reg.Pattern == "static" || supportedFor(p.reg, sees) && (c.cfg.Sees == nil || m.Node.Writer != nil && sees(topic))
 		return p.ok && !m.Placeholder && certain && subscribes(p.reg, topic) && c.commitsOffsets(g, m)
 	})
 }

@@ -1,6 +1,8 @@
 package zookeeper
 
 import (
+	"slices"
+
 	"github.com/barnabas-mq/barnabas/groupcoord/topicfilter"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -28,8 +30,32 @@ func selects(r state.Registration) func(topic string) bool {
 // patternSupported reports whether the topics that a pattern matches are known exactly. The result
 // depends on all topics, including those that the member is not authorized for.
 func patternSupported(r state.Registration) bool {
+	return supportedFor(r, topicfilter.All)
+}
+
+// supportedFor is patternSupported for the topics that a member may see.
+func supportedFor(r state.Registration, sees func(topic string) bool) bool {
 	f := filterOf(r)
-	return len(r.Topics) == 0 || f != nil && f.Err(topicfilter.All) == nil
+	return len(r.Topics) == 0 || f != nil && f.Err(sees) == nil
+}
+
+// writerOf returns who wrote a registration. A writer that was not recorded sees all topics.
+func writerOf(z *state.Znode) state.Writer {
+	if z.Writer == nil {
+		return state.Writer{}
+	}
+	return *z.Writer
+}
+
+// hiddenFrom returns a predicate for the topics that are not named, and that no writer may describe.
+func (c *Groups) hiddenFrom(writers map[state.Writer]bool, named map[string]bool) func(topic string) bool {
+	var sights []func(string) bool
+	for w := range writers {
+		sights = append(sights, c.cfg.Sees.OfWriter(c.View, w))
+	}
+	return func(topic string) bool {
+		return !named[topic] && !slices.ContainsFunc(sights, func(sees func(string) bool) bool { return sees(topic) })
+	}
 }
 
 // readBy returns the topics that members may consume. Patterns are matched against shown.

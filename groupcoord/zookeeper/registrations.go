@@ -30,10 +30,15 @@ type Work struct {
 }
 
 func (c *Groups) parse(memberID string, data []byte) parsed {
-	c.Cost.Parsed++
-	p := parsed{}
-	if p.reg, p.ok = state.ParseRegistration(data); p.ok {
-		p.key, p.jvmFormat = p.reg.Key(), jvmRegistration.Match(data)
+	if c.lastData != string(data) { // the placeholders of a generation are alike
+		c.Cost.Parsed++
+		c.lastData, c.lastParsed = string(data), parsed{}
+		if reg, ok := state.ParseRegistration(data); ok {
+			c.lastParsed = parsed{reg: reg, ok: true, key: reg.Key(), jvmFormat: jvmRegistration.Match(data)}
+		}
+	}
+	p := c.lastParsed
+	if p.ok {
 		p.line = fmt.Sprintf("%q %s\n", memberID, p.key)
 	}
 	return p
@@ -137,7 +142,9 @@ func (c *Groups) shownDigest(g *group) string {
 	}
 	b.WriteString(standing.String())
 	for _, t := range g.row.Topics {
-		b.WriteString(topicLine(t))
+		if !g.want.isHidden(t.Name) {
+			b.WriteString(topicLine(t))
+		}
 	}
 	return digestOf(b.String() + modeLine(g.row.Coordinated))
 }

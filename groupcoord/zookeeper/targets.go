@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -15,8 +16,14 @@ import (
 // subscribers returns the assignor's input for g.want.members, without their current partitions.
 func (c *Groups) subscribers(g *group) []sticky.Member {
 	members := make([]sticky.Member, len(g.want.members))
+	shared := map[uintptr]map[id.TopicID]int{} // equal subscriptions share a map, as in g.streams
 	for i, memberID := range g.want.members {
+		subscription := reflect.ValueOf(g.streams[memberID]).Pointer()
+		if members[i].Streams = shared[subscription]; members[i].Streams != nil {
+			continue
+		}
 		members[i].Streams = map[id.TopicID]int{}
+		shared[subscription] = members[i].Streams
 		for name, streams := range g.streams[memberID] {
 			if t, ok := c.View.Topic(name); ok {
 				members[i].Streams[t.ID] = streams
@@ -46,7 +53,7 @@ func (c *Groups) kafkaSide(g *group) string {
 	case !head.Consumer:
 		return fmt.Sprint("classic generation ", head.Generation)
 	}
-	return fmt.Sprint(c.Readers(g.name))
+	return c.ReadersDigest(g.name)
 }
 
 // retarget sets the members' targets. What they leave belongs to the Kafka-protocol members.
@@ -66,6 +73,7 @@ func (c *Groups) retarget(g *group, members []*viewMember) {
 			continue
 		}
 		kept[i] = filter(m.Target, func(p state.TopicIDPartition) bool { return served[p.Topic] > 0 && m.owned.Has(p) })
+		input[i].Streams = maps.Clone(input[i].Streams)
 		maps.DeleteFunc(input[i].Streams, func(topic id.TopicID, _ int) bool { return served[topic] > 0 })
 		for _, t := range kept[i] {
 			partitions[t.TopicID] = slices.DeleteFunc(partitions[t.TopicID], func(n int32) bool {

@@ -222,27 +222,30 @@ func (c *Groups) changedViews(g *group, members []*viewMember) (changed []*state
 		}
 		return out
 	}
+	newTopics := c.newTopics(g)
 	for _, m := range members {
 		rebalances := m.nudge || !m.Assigned.Equal(m.was.Assigned)
 		same := !rebalances && m.Revoking.Equal(m.was.Revoking) && m.Target.Equal(m.was.Target) && m.Stalled == m.was.Stalled
 		if same && g.row.ViewOf(m.id) != nil {
 			continue
 		}
+		seesNewTopic := slices.ContainsFunc(newTopics, func(topic string) bool { return g.streams[m.id][topic] > 0 })
 		changed = append(changed, &statepb.MemberView{Id: m.id, Assigned: message(m.Assigned), Revoking: message(m.Revoking),
-			Target: message(m.Target), Stalled: m.Stalled, Rebalances: rebalances, SeesNewTopic: !m.nudge && c.seesNewTopic(g, m.id)})
+			Target: message(m.Target), Stalled: m.Stalled, Rebalances: rebalances, SeesNewTopic: !m.nudge && seesNewTopic})
 	}
 	return changed
 }
 
-// seesNewTopic reports whether the next generation reveals a topic that a published member subscribes to.
-func (c *Groups) seesNewTopic(g *group, memberID string) bool {
-	for name := range g.streams[memberID] {
+// newTopics returns the topics that the next generation reveals.
+func (c *Groups) newTopics(g *group) []string {
+	return slices.DeleteFunc(slices.Clone(g.want.topics), func(name string) bool {
 		shown, _ := g.row.Topic(name)
-		if _, exists := c.View.Topic(name); exists && shown.Partitions == 0 {
+		if shown.Partitions > 0 {
 			return true
 		}
-	}
-	return false
+		_, exists := c.View.Topic(name)
+		return !exists
+	})
 }
 
 // nextGeneration builds the generation that carries new targets. reasons are those not yet in g.why.
