@@ -212,7 +212,7 @@ bench-failover: ## compare producer downtime after a broker kill, freeze or rest
 bench-size: ## measure scaling with brokers, partitions, groups and sessions (Linux; BENCH="-brokers 5 -partitions 2000")
 	$(GO) test ./bench/size $(ONCE) $(BENCH)
 
-bench-scale: ## measure metadata operations beside N and 10 N unrelated objects (BENCH="-objects 2000")
+bench-scale: ## measure metadata operations beside N and 10 N unrelated objects (BENCH="-objects 2000"), and groups of growing size (only those: BENCH="-bench GroupSize")
 	$(GO) test ./bench/scale $(ONCE) $(BENCH)
 
 bench-groups: ## compare consumer group rebalances with Kafka 1.1.1 and 4.4

@@ -3,6 +3,7 @@ package scale
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -26,23 +27,31 @@ const wildcardGroups = 20
 type leader struct {
 	tb          testing.TB
 	state       *state.State
-	coordinator *coordinator.Coordinator
+	coordinator core.Coordinator
 	controller  *controller.Controller
 	epoch       id.BrokerEpoch
 	now         time.Duration
 	last        uint64        // of request and topic IDs
 	actions     []core.Action // of the coordinator, not yet carried out
+
+	responded func(core.Action) // may be nil
+	step      func(run func())  // runs each call of Apply and of the coordinator
+}
+
+func newEmptyLeader(tb testing.TB, cfg core.Config) *leader {
+	cfg.ConsumerSession, cfg.OffsetsCheck = forever, forever
+	l := &leader{tb: tb, state: state.New(), now: time.Hour, coordinator: coordinator.New(cfg), step: func(run func()) { run() }}
+	l.controller = controller.New(l.state.View(), l.now, time.Hour, 0)
+	l.do(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: state.MaxLevel}}})
+	l.epoch = id.BrokerEpoch(l.do(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
+		DirectoryId: "d", Nonce: "n", WantedId: 1, MinLevel: 1, MaxLevel: state.MaxLevel}}}).Epoch)
+	return l
 }
 
 // newLeader creates n each of topics, restorable topics, abandoned groups, consumer groups,
 // ZooKeeper-based groups, sessions and transactional IDs. No operation touches them.
 func newLeader(tb testing.TB, n int) *leader {
-	l := &leader{tb: tb, state: state.New(), now: time.Hour,
-		coordinator: coordinator.New(core.Config{ConsumerSession: forever, OffsetsCheck: forever, Settle: time.Millisecond})}
-	l.controller = controller.New(l.state.View(), l.now, time.Hour, 0)
-	l.do(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: state.MaxLevel}}})
-	l.epoch = id.BrokerEpoch(l.do(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
-		DirectoryId: "d", Nonce: "n", WantedId: 1, MinLevel: 1, MaxLevel: state.MaxLevel}}}).Epoch)
+	l := newEmptyLeader(tb, core.Config{Settle: time.Millisecond})
 	l.createTopic("own")
 	for i := range n {
 		name := fmt.Sprint("unrelated-", i)
@@ -70,8 +79,9 @@ func (l *leader) apply(c *pb.Command) *pb.Result {
 	if err != nil {
 		l.tb.Fatal(err)
 	}
-	a := l.state.Apply(l.state.View().Index()+1, 1, entry)
-	l.actions = append(l.actions, l.coordinator.Changed(a.View, a.Changes, l.now)...)
+	var a state.Applied
+	l.step(func() { a = l.state.Apply(l.state.View().Index()+1, 1, entry) })
+	l.step(func() { l.actions = append(l.actions, l.coordinator.Changed(a.View, a.Changes, l.now)...) })
 	l.controller.Applied(a.View, a.Changes, l.now)
 	return a.Settled[0].Result
 }
@@ -95,13 +105,15 @@ func (l *leader) pass(d time.Duration) {
 		l.controller.Settled(d.ID, l.apply(d.Command), l.now)
 	}
 	if at, _ := l.coordinator.Deadline(); at <= l.now {
-		l.actions = append(l.actions, l.coordinator.Expire(l.state.View(), l.now)...)
+		l.step(func() { l.actions = append(l.actions, l.coordinator.Expire(l.state.View(), l.now)...) })
 	}
 	for len(l.actions) > 0 {
 		a := l.actions[0]
 		if l.actions = l.actions[1:]; a.Propose != nil {
 			res := l.apply(a.Propose)
-			l.actions = append(l.actions, l.coordinator.Settled(l.state.View(), a.Request, res, l.now)...)
+			l.step(func() { l.actions = append(l.actions, l.coordinator.Settled(l.state.View(), a.Request, res, l.now)...) })
+		} else if l.responded != nil && (a.Reply != nil || a.Answer != nil) {
+			l.responded(a)
 		}
 	}
 }
@@ -114,10 +126,12 @@ func (l *leader) await(what string, done func(*state.View) bool) {
 	}
 }
 
-func (l *leader) createTopic(name string) {
+func (l *leader) createTopic(name string) { l.createPartitions(name, 1) }
+
+func (l *leader) createPartitions(name string, n int) {
 	l.last++
 	l.do(&pb.Command{Body: &pb.Command_CreateTopic{CreateTopic: &pb.CreateTopic{Name: name,
-		TopicId: binary.BigEndian.AppendUint64(make([]byte, 8), l.last), Assignments: []*pb.Assignment{{Replicas: []int32{1}}}}}})
+		TopicId: binary.BigEndian.AppendUint64(make([]byte, 8), l.last), Assignments: slices.Repeat([]*pb.Assignment{{Replicas: []int32{1}}}, n)}}})
 }
 
 func (l *leader) deleteTopic(name string, delay time.Duration) {

@@ -1,7 +1,10 @@
-// Package scale measures metadata operations beside N and 10 N unrelated objects: `make bench-scale`.
+// Package scale measures how the cost of operations grows: `make bench-scale`.
 //
-// An operation's cost covers Apply, the group coordinator and the controller, which all clients share.
-// The goal is a ratio of at most 1.5. B-trees get deeper, so it is above 1.
+// BenchmarkScale runs metadata operations beside N and 10 N unrelated objects. An operation's cost
+// covers Apply, the group coordinator and the controller, which all clients share. The goal is a ratio
+// of at most 1.5. B-trees get deeper, so it is above 1.
+//
+// BenchmarkGroupSize makes a group itself ten times as large. The goal is a ratio of at most 15.
 package scale
 
 import (
