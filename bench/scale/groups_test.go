@@ -275,7 +275,7 @@ func TestAllocationsFollowGroupSize(t *testing.T) {
 		}
 		return bytes
 	}
-	base := size{members: 4, topics: 20, partitions: 4}
+	base := size{members: 4, topics: 20, partitions: 6}
 	for _, k := range kinds {
 		small := allocated(k, base)
 		for d, s := range base.timesTen() {

@@ -43,17 +43,24 @@ func subscribedTopics(row *state.Group) (topics []string, regex bool) {
 	if row.Streams != nil {
 		return topology.Topics(row.Streams.Topology), false
 	}
+	named, previous := map[string]bool{}, []string(nil)
 	for _, m := range row.Members {
+		var own []string
 		switch {
 		case m.Share != nil:
-			topics = append(topics, m.Share.Topics...)
+			own = m.Share.Topics
 		case m.Consumer != nil:
-			topics, regex = append(topics, m.Consumer.Topics...), regex || m.Consumer.Regex != ""
-			if m.Principal != "" {
-				topics = append(topics, anyACL)
+			own, regex = m.Consumer.Topics, regex || m.Consumer.Regex != ""
+		}
+		if m.Principal != "" {
+			named[anyACL] = true
+		}
+		if !slices.Equal(own, previous) {
+			for _, topic := range own {
+				named[topic] = true
 			}
 		}
+		previous = own
 	}
-	slices.Sort(topics)
-	return slices.Clone(slices.Compact(topics)), regex
+	return slices.AppendSeq(make([]string, 0, len(named)), maps.Keys(named)), regex
 }

@@ -26,10 +26,13 @@ import (
 )
 
 // Protocol handles the requests and timers of streams groups.
-type Protocol struct{ *group.Groups }
+type Protocol struct {
+	*group.Groups
+	latest *endpointList
+}
 
 // New returns the Protocol for a new term.
-func New(g *group.Groups) *Protocol { return &Protocol{g} }
+func New(g *group.Groups) *Protocol { return &Protocol{Groups: g} }
 
 type heartbeat = kmsg.StreamsGroupHeartbeatRequest
 

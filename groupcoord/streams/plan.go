@@ -36,6 +36,11 @@ func (c *Protocol) Plan(g *group.Group) {
 	c.Explain(g)
 	replies := d.Replies
 	d.Replies, d.NewEpoch = nil, nil
+	for _, t := range replies { // first, so that all responses have the same endpoints
+		if m := g.Member(t.Member); m != nil {
+			c.advance(g, m, owned(t.Request.Kafka.Body.(*heartbeat)))
+		}
+	}
 	for _, t := range replies {
 		c.respond(g, t)
 	}

@@ -71,10 +71,11 @@ func (c *Protocol) free(g *group.Group, to *state.Member) func(state.Task, role)
 				for _, has := range []state.Tasks{m.Streams.Assigned, m.Streams.Revoking} {
 					for _, t := range has.Active {
 						worked[t.Task] = true
-						here[t.Task] = here[t.Task] || m.Streams.Process == to.Streams.Process
 					}
-					for _, t := range has.Standby {
-						here[t.Task] = here[t.Task] || m.Streams.Process == to.Streams.Process
+					if m.Streams.Process == to.Streams.Process {
+						for _, t := range slices.Concat(has.Active, has.Standby) {
+							here[t.Task] = true
+						}
 					}
 				}
 			}

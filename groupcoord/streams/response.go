@@ -66,7 +66,7 @@ func (c *Protocol) response(g *group.Group, m *state.Member, req *heartbeat, ful
 		resp.WarmupTasks = []kmsg.TaskIDs{} // Kafka 4.4 gives none either
 	}
 	if resp.EndpointInformationEpoch = endpointsEpoch(g); resp.EndpointInformationEpoch != req.EndpointInformationEpoch {
-		resp.PartitionsByUserEndpoint = c.endpoints(g.Current())
+		resp.PartitionsByUserEndpoint = c.sharedEndpoints(g.Current(), resp.EndpointInformationEpoch)
 	}
 	return resp
 }
@@ -147,6 +147,21 @@ func endpointsEpoch(g *group.Group) int32 {
 		g.EndpointsEpoch, g.EndpointsVersion = epoch, row.Version
 	}
 	return epoch
+}
+
+// endpointList is a result of endpoints.
+type endpointList struct {
+	group             string
+	generation, epoch int32
+	endpoints         []endpoint
+}
+
+// sharedEndpoints is endpoints, but reuses the latest result, which every member is about to ask for.
+func (c *Protocol) sharedEndpoints(row *state.Group, epoch int32) []endpoint {
+	if l := c.latest; l == nil || l.group != row.Name || l.generation != row.Generation || l.epoch != epoch {
+		c.latest = &endpointList{row.Name, row.Generation, epoch, c.endpoints(row)}
+	}
+	return c.latest.endpoints
 }
 
 // endpoints returns the partitions that each interactive query endpoint serves.

@@ -91,7 +91,7 @@ func (c *Groups) computeWanted(g *group) {
 	w := wanted{}
 	seen := make(map[string]parsed, len(g.regs)+1)
 	g.families = map[string]int{}
-	topics := map[string]bool{}
+	topics, added := map[string]bool{}, map[string]bool{}
 	patterns := map[string]state.Registration{} // deduplicated: members usually share a pattern
 	writers := map[state.Writer]bool{}          // of the patterns
 	c.View.Members(g.name, func(memberID string, z *state.Znode) bool {
@@ -110,9 +110,12 @@ func (c *Groups) computeWanted(g *group) {
 			patterns[p.key], writers[writerOf(z)] = p.reg, true
 			return true
 		}
-		for _, t := range p.reg.Topics {
-			topics[t.Topic] = true
+		if !added[p.key] {
+			for _, t := range p.reg.Topics {
+				topics[t.Topic] = true
+			}
 		}
+		added[p.key] = true
 		return true
 	})
 	g.regs = seen

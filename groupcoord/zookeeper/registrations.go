@@ -34,12 +34,12 @@ func (c *Groups) parse(memberID string, data []byte) parsed {
 		c.Cost.Parsed++
 		c.lastData, c.lastParsed = string(data), parsed{}
 		if reg, ok := state.ParseRegistration(data); ok {
-			c.lastParsed = parsed{reg: reg, ok: true, key: reg.Key(), jvmFormat: jvmRegistration.Match(data)}
+			c.lastParsed = parsed{reg: reg, ok: true, key: digestOf(reg.Key()), jvmFormat: jvmRegistration.Match(data)}
 		}
 	}
 	p := c.lastParsed
 	if p.ok {
-		p.line = fmt.Sprintf("%q %s\n", memberID, p.key)
+		p.line = fmt.Sprintf("%q %x\n", memberID, p.key)
 	}
 	return p
 }
@@ -105,7 +105,7 @@ func (c *Groups) readPublished(g *group, row *state.Legacy) {
 
 // placeholderLine returns a placeholder's contribution to the digest. topics must be sorted.
 func placeholderLine(memberID string, topics []string) string {
-	return fmt.Sprintf("%q stands for others %q\n", memberID, topics)
+	return fmt.Sprintf("%q stands for others %x\n", memberID, digestOf(strings.Join(topics, "\x00")))
 }
 
 func modeLine(coordinated bool) string {

@@ -3,6 +3,7 @@ package state
 import (
 	"bytes"
 	"slices"
+	"sort"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
@@ -86,8 +87,8 @@ func (ps PartitionSet) Each(fn func(p TopicIDPartition, epoch int32)) {
 
 // Given returns a partition's assignment epoch, or false if it is not in the set.
 func (ps PartitionSet) Given(p TopicIDPartition) (epoch int32, ok bool) {
-	i, ok := slices.BinarySearchFunc(ps, p.Topic, func(t TopicPartitions, topic id.TopicID) int { return CompareTopicIDs(t.TopicID, topic) })
-	if !ok {
+	i := sort.Search(len(ps), func(i int) bool { return bytes.Compare(ps[i].TopicID[:], p.Topic[:]) >= 0 })
+	if i == len(ps) || ps[i].TopicID != p.Topic {
 		return 0, false
 	}
 	j, ok := slices.BinarySearch(ps[i].Partitions, p.Partition)

@@ -7,7 +7,7 @@
 package sticky
 
 import (
-	"fmt"
+	"encoding/binary"
 	"maps"
 	"slices"
 
@@ -96,12 +96,18 @@ func bundlesOf(members []Member, partitions map[id.TopicID][]int32, copartition 
 		}
 		b := &bundle{topics: []id.TopicID{topic}, partitions: partitions[topic]}
 		if copartition {
-			key := fmt.Sprint(streams, b.partitions)
-			if first := alike[key]; first != nil {
+			var key []byte
+			for _, n := range streams {
+				key = binary.AppendUvarint(key, uint64(n))
+			}
+			for _, n := range b.partitions {
+				key = binary.AppendUvarint(key, uint64(n))
+			}
+			if first := alike[string(key)]; first != nil {
 				first.topics = append(first.topics, topic)
 				continue
 			}
-			alike[key] = b
+			alike[string(key)] = b
 		}
 		for i, n := range streams {
 			if n > 0 {
