@@ -84,6 +84,7 @@ type group struct {
 	size     size
 	topics   []string
 	members  []member
+	started  int
 	handlers map[core.RequestID]func(core.Action)
 }
 
@@ -154,28 +155,36 @@ func (g *group) isAssigned() bool {
 	return read >= g.size.topics*g.size.partitions && row.HasViews() == (g.kind.assignment == state.AssignAuto)
 }
 
+// add starts n members.
+func (g *group) add(n int) {
+	for i, p := range g.kind.protocols {
+		for range (n + i) / len(g.kind.protocols) {
+			g.started++
+			g.members = append(g.members, p(g, fmt.Sprintf("m%04d", g.started)))
+		}
+		g.settle()
+	}
+}
+
 // groupOperations run in this order on one group.
 var groupOperations = []struct {
 	name string
 	run  func(*group)
 }{
-	{"start", func(g *group) {
-		for _, p := range g.kind.protocols {
-			for range g.size.members / len(g.kind.protocols) {
-				g.members = append(g.members, p(g, fmt.Sprintf("m%04d", len(g.members))))
+	{"start", func(g *group) { g.add(g.size.members) }},
+	// A single member would not do: with member views, it affects more of the others as partitions grow.
+	{"replace half", func(g *group) {
+		var stay []member
+		for i, m := range g.members {
+			if i%2 == 0 {
+				stay = append(stay, m)
+			} else {
+				m.leave()
 			}
-			g.settle()
 		}
-	}},
-	{"join and leave", func(g *group) {
-		for _, p := range g.kind.protocols {
-			m := p(g, "extra")
-			g.members = append(g.members, m)
-			g.settle()
-			m.leave()
-			g.members = g.members[:len(g.members)-1]
-			g.settle()
-		}
+		g.members = stay
+		g.settle()
+		g.add(g.size.members - len(stay))
 	}},
 	{"idle heartbeat", func(g *group) {
 		for range idleHeartbeats {
@@ -225,7 +234,7 @@ func measureGroup(tb testing.TB, k kind, s size) (costs []time.Duration, longest
 // BenchmarkGroupSize prints the process's CPU time for each kind of group, and its growth with the
 // group's size. It then prints the longest step in a large group, for which other groups wait.
 func BenchmarkGroupSize(b *testing.B) {
-	base := size{members: 10, topics: 150, partitions: 4}
+	base := size{members: 10, topics: 100, partitions: 10}
 	selected := slices.DeleteFunc(slices.Clone(kinds), func(k kind) bool { return !strings.Contains(k.name, *onlyKind) })
 	fmt.Printf("| Group | Operation | %d members, %d topics of %d partitions | 10 × %s |\n|---|---|---|---|---|---|\n",
 		base.members, base.topics, base.partitions, strings.Join(dimensions, " | 10 × "))
@@ -275,7 +284,7 @@ func TestAllocationsFollowGroupSize(t *testing.T) {
 		}
 		return bytes
 	}
-	base := size{members: 4, topics: 20, partitions: 6}
+	base := size{members: 4, topics: 10, partitions: 6}
 	for _, k := range kinds {
 		small := allocated(k, base)
 		for d, s := range base.timesTen() {
