@@ -53,12 +53,17 @@ func (h *groupHandlers) findCoordinator(ctx context.Context, c *call, req *kmsg.
 
 func findCoordinatorRule(_ context.Context, a *aclChecker, request kmsg.Request) (func(kmsg.Response), bool) {
 	req := request.(*kmsg.FindCoordinatorRequest)
-	typ := acl.Group
-	if req.CoordinatorType == 1 {
-		typ = acl.TransactionalID
+	refuses := func(key *string) int16 {
+		switch req.CoordinatorType {
+		case 1:
+			return a.refuses(permission{acl.Describe, acl.TransactionalID, *key})
+		case 2: // the share coordinator, which only Kafka's brokers use
+			return a.refuses(onCluster(acl.ClusterAction))
+		}
+		return a.refuses(permission{acl.Describe, acl.Group, *key})
 	}
 	if req.Version < 4 {
-		code := a.refuses(permission{acl.Describe, typ, req.CoordinatorKey})
+		code := refuses(&req.CoordinatorKey)
 		return func(resp kmsg.Response) {
 			if code != 0 {
 				r := resp.(*kmsg.FindCoordinatorResponse)
@@ -66,7 +71,7 @@ func findCoordinatorRule(_ context.Context, a *aclChecker, request kmsg.Request)
 			}
 		}, code != 0
 	}
-	left, refused := splitDenied(req.CoordinatorKeys, func(key *string) int16 { return a.refuses(permission{acl.Describe, typ, *key}) })
+	left, refused := splitDenied(req.CoordinatorKeys, refuses)
 	req.CoordinatorKeys = left
 	return func(resp kmsg.Response) {
 		r := resp.(*kmsg.FindCoordinatorResponse)

@@ -16,18 +16,38 @@ var deleteTopicsAPI = deduplicated(register(20, 6, (*handlers).deleteTopics, del
 	req.Topics = distinct(req.Topics, func(t *kmsg.DeleteTopicsRequestTopic) topicKey { return keyOf(t.Topic, t.TopicID) })
 })
 
-var deleteTopicsRule = both(eachName(acl.Delete, acl.Topic, func(r *kmsg.DeleteTopicsRequest) *[]string { return &r.TopicNames },
+var deleteTopicsRule = both(eachOf(func(r *kmsg.DeleteTopicsRequest) *[]string { return &r.TopicNames },
+	func(a *aclChecker, _ *kmsg.DeleteTopicsRequest, name *string) int16 { return a.refusesDeletion(*name) },
 	func(resp *kmsg.DeleteTopicsResponse, t *string, code int16) {
 		resp.Topics = append(resp.Topics, kmsg.DeleteTopicsResponseTopic{Topic: t, ErrorCode: code})
 	}), eachOf(func(r *kmsg.DeleteTopicsRequest) *[]kmsg.DeleteTopicsRequestTopic { return &r.Topics },
 	func(a *aclChecker, _ *kmsg.DeleteTopicsRequest, t *kmsg.DeleteTopicsRequestTopic) int16 {
-		if t.Topic != nil {
-			return a.refuses(permission{acl.Delete, acl.Topic, *t.Topic})
+		switch {
+		case t.Topic != nil:
+			return a.refusesDeletion(*t.Topic)
+		case a.can(onCluster(acl.Delete)):
+			return 0
 		}
 		return a.refusesTopic(acl.Delete, "", t.TopicID, true)
 	}, func(resp *kmsg.DeleteTopicsResponse, t *kmsg.DeleteTopicsRequestTopic, code int16) {
 		resp.Topics = append(resp.Topics, kmsg.DeleteTopicsResponseTopic{Topic: t.Topic, TopicID: t.TopicID, ErrorCode: code})
 	}))
+
+// refusesDeletion authorizes a deletion by name. It needs Delete on the cluster, or Describe and Delete
+// on the topic. Describe alone reveals that the topic does not exist.
+func (a *aclChecker) refusesDeletion(name string) int16 {
+	if a.can(onCluster(acl.Delete)) {
+		return 0
+	}
+	if code := a.refuses(permission{acl.Describe, acl.Topic, name}); code != 0 {
+		return code
+	}
+	mayDelete := permission{acl.Delete, acl.Topic, name}
+	if _, exists := a.deps.Views.View().Topic(name); !exists && !a.can(mayDelete) {
+		return kerr.UnknownTopicOrPartition.Code
+	}
+	return a.refuses(mayDelete)
+}
 
 // deleteTopics deletes by name, from v6 also by id. A delete by id that finds another topic under
 // the name deletes nothing.

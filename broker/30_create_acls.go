@@ -10,7 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 var createACLsAPI = register(30, 3, (*handlers).createACLs, createACLsRule)
@@ -61,7 +60,6 @@ func created(c *kmsg.CreateACLsRequestCreation) (acl.Pattern, acl.Entry) {
 }
 
 func (h *securityHandlers) refuseCreation(c *kmsg.CreateACLsRequestCreation) *fault {
-	p, _ := created(c)
 	typ, _, typed := strings.Cut(c.Principal, ":")
 	why := ""
 	switch {
@@ -81,8 +79,6 @@ func (h *securityHandlers) refuseCreation(c *kmsg.CreateACLsRequestCreation) *fa
 		why = "the name of the cluster resource must be " + acl.ClusterName
 	case c.ResourceName == "":
 		why = "the resource name must not be empty"
-	default:
-		why = state.ValidPath(p.Path())
 	}
 	if why != "" {
 		return faultOf(kerr.InvalidRequest, why)

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -17,6 +18,10 @@ const znodeUpdateTries = 100
 // changeList applies change to the ACL znode of a resource pattern by compare-and-set, retrying on
 // conflict.
 func (h *securityHandlers) changeList(ctx context.Context, c *call, p acl.Pattern, change func([]acl.Entry) []acl.Entry) *fault {
+	if p.Escaped() && h.deps.Views.View().Level() < state.Release05Level {
+		return faultOf(kerr.InvalidRequest, fmt.Sprintf("the resource name %q needs feature level %d, because it is not a znode path: "+
+			"upgrade all nodes, then run `barnabas cluster level`", clip(p.Name), state.Release05Level))
+	}
 	path := p.Path()
 	for range znodeUpdateTries {
 		z, there := h.deps.Views.View().Znode(path)

@@ -355,3 +355,77 @@ func testShareFetchReauthorizes(t *testing.T, left permission, want int16) {
 		t.Errorf("after Read was restored: %+v", again)
 	}
 }
+
+// The expected codes are Apache Kafka 4.4's.
+func TestDeleteTopicsPermissions(t *testing.T) {
+	f := startWithACLs(t)
+	denied, unknown := kerr.TopicAuthorizationFailed.Code, kerr.UnknownTopicOrPartition.Code
+	for _, c := range []struct {
+		granted        permission
+		denyDescribe   bool
+		topic          string
+		byName, withID int16
+	}{
+		{onCluster(acl.Delete), true, "t", 0, 0},
+		{onT(acl.All, acl.Topic), true, "t", denied, 0},
+		{onT(acl.Describe, acl.Topic), false, "t", denied, denied},
+		{permission{acl.Describe, acl.Topic, "*"}, false, "missing", unknown, denied},
+		{onCluster(acl.Alter), false, "missing", denied, denied},
+	} {
+		f.grant(t, c.granted)
+		if c.denyDescribe {
+			f.handlers.changeList(t.Context(), &call{}, acl.Pattern{Type: acl.Topic, Name: "*"}, func([]acl.Entry) []acl.Entry {
+				return []acl.Entry{{Principal: anonymous, Host: "*", Operation: acl.Describe}}
+			})
+		}
+		for i, want := range []int16{c.byName, c.withID} {
+			if _, ok := f.meta.View().Topic("t"); !ok {
+				f.meta.mustApply(t, createT())
+			}
+			topic, _ := f.meta.View().Topic("t")
+			req := kmsg.NewPtrDeleteTopicsRequest()
+			req.Version, req.Topics = 6, []kmsg.DeleteTopicsRequestTopic{{Topic: &c.topic}, {TopicID: topic.ID}}[i:i+1]
+			if got := roundTrip[*kmsg.DeleteTopicsResponse](f.dial(t), req).Topics[0].ErrorCode; got != want {
+				t.Errorf("%+v, request %d: error %d", c, i, got)
+			}
+		}
+	}
+}
+
+// KRaft-based Kafka accepts any name in an ACL, also one that is not a znode path.
+func TestACLsOnAnyResourceName(t *testing.T) {
+	f := startWithACLs(t)
+	f.grant(t, onCluster(acl.Alter))
+	names := []string{"sales/", "/", "/abs", "app://billing", ".", "a/../b", "tab\t", "\uf8ff", "sales%2F", "sales/app"}
+	create := kmsg.NewPtrCreateACLsRequest()
+	create.Version = 3
+	for _, name := range names {
+		for _, kind := range []kmsg.ACLResourcePatternType{kmsg.ACLResourcePatternTypeLiteral, kmsg.ACLResourcePatternTypePrefixed} {
+			create.Creations = append(create.Creations, kmsg.CreateACLsRequestCreation{ResourceType: acl.Group, ResourceName: name, ResourcePatternType: kind,
+				Principal: anonymous, Host: "*", Operation: acl.Read, PermissionType: kmsg.ACLPermissionTypeAllow})
+		}
+	}
+	if r := roundTrip[*kmsg.CreateACLsResponse](f.dial(t), create).Results[0]; r.ErrorCode == 0 || !strings.Contains(*r.ErrorMessage, "feature level 9") {
+		t.Errorf("an ACL that older nodes would ignore: %+v", r)
+	}
+	f.raiseLevel(t)
+	if codes := errorCodes(reflect.ValueOf(roundTrip[*kmsg.CreateACLsResponse](f.dial(t), create))); slices.Max(codes) != 0 {
+		t.Fatalf("errors %v", codes)
+	}
+	mayRead := func(group string) bool {
+		return f.cfg.Authorizer.Allowed(f.rules(), acl.Client{Principal: anonymous, Host: "127.0.0.1"}, acl.Read, acl.Group, group)
+	}
+	if !mayRead("sales/web") || mayRead("salesforce") || mayRead("sales") {
+		t.Error("the prefix sales/ does not select exactly its groups")
+	}
+	remove := kmsg.NewPtrDeleteACLsRequest()
+	remove.Version, remove.Filters = 3, []kmsg.DeleteACLsRequestFilter{{ResourceType: acl.Group, ResourcePatternType: kmsg.ACLResourcePatternTypeAny,
+		Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny}}
+	var removed []string
+	for _, m := range roundTrip[*kmsg.DeleteACLsResponse](f.dial(t), remove).Results[0].MatchingACLs {
+		removed = append(removed, m.ResourceName)
+	}
+	if slices.Sort(removed); !slices.Equal(removed, slices.Sorted(slices.Values(slices.Repeat(names, 2)))) || slices.ContainsFunc(names, mayRead) {
+		t.Errorf("deleted the ACLs of %q", removed)
+	}
+}

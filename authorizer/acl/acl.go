@@ -3,7 +3,7 @@
 // ACL denies access to all but super users. Rules is immutable and safe for concurrent use.
 //
 // ACLs are stored in the znodes that ZooKeeper-based Kafka and its tools use: /kafka-acl for
-// literal patterns, and /kafka-acl-extended/prefixed for prefixed ones.
+// literal patterns, and /kafka-acl-extended/prefixed for prefixed ones. See also EscapedRoot.
 package acl
 
 import (
@@ -175,7 +175,7 @@ func (p *Policy) AllowedSomewhere(r *Rules, c Client, op kmsg.ACLOperation, typ 
 	if denied(Pattern{Type: typ, Name: wildcard}) {
 		return false
 	}
-	if p.Open {
+	if p.Open && len(r.lists[Pattern{Type: typ, Name: wildcard}]) == 0 { // otherwise every resource has an ACL
 		return true
 	}
 	for pattern, entries := range r.lists {

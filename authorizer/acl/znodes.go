@@ -3,6 +3,7 @@ package acl
 import (
 	"encoding/json"
 	"fmt"
+	"net/url"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -14,6 +15,11 @@ import (
 const (
 	literalRoot  = "/kafka-acl"
 	prefixedRoot = "/kafka-acl-extended/prefixed"
+
+	// EscapedRoot holds the ACLs of names that are not znode paths, such as the prefix "sales/". They
+	// are percent-encoded below a copy of the other two roots. Only KRaft-based Kafka can store such
+	// names, and nodes before state.Release05Level ignore them.
+	EscapedRoot = "/kafka-acl-extended/escaped"
 )
 
 // The names of resource types and operations in znodes.
@@ -44,27 +50,48 @@ func Known(typ kmsg.ACLResourceType, op kmsg.ACLOperation) bool {
 
 // Path returns the znode that stores the pattern's entries.
 func (p Pattern) Path() string {
+	if p.Escaped() {
+		return EscapedRoot + p.dir() + strings.ReplaceAll(url.PathEscape(p.Name), ".", "%2E")
+	}
+	return p.dir() + p.Name
+}
+
+// Escaped reports whether the pattern is stored below EscapedRoot.
+func (p Pattern) Escaped() bool { return p.Name != "" && state.ValidPath(p.dir()+p.Name) != "" }
+
+// dir ends with a slash.
+func (p Pattern) dir() string {
 	root := literalRoot
 	if p.Prefixed {
 		root = prefixedRoot
 	}
-	return root + "/" + typeNames[p.Type] + "/" + p.Name
+	return root + "/" + typeNames[p.Type] + "/"
 }
 
 // FromZnodes parses all ACLs in v.
 func FromZnodes(v *state.View) *Rules {
 	lists := map[Pattern][]Entry{}
 	var faults []string
+	add := func(p Pattern, path string, data []byte) {
+		entries, err := Decode(data)
+		if err != nil {
+			faults = append(faults, fmt.Sprintf("%s: %v", path, err))
+			entries = []Entry{{Principal: everyone, Host: wildcard, Operation: All}}
+		}
+		lists[p] = entries
+	}
 	for typ := range typeNames {
 		for _, prefixed := range []bool{false, true} {
-			root := Pattern{Type: typ, Prefixed: prefixed}.Path()
-			walkZnodes(v, strings.TrimSuffix(root, "/"), func(path string, data []byte) {
-				entries, err := Decode(data)
-				if err != nil {
-					faults = append(faults, fmt.Sprintf("%s: %v", path, err))
-					entries = []Entry{{Principal: everyone, Host: wildcard, Operation: All}}
+			dir := Pattern{Type: typ, Prefixed: prefixed}.dir()
+			walkZnodes(v, strings.TrimSuffix(dir, "/"), func(path string, data []byte) {
+				add(Pattern{Type: typ, Name: path[len(dir):], Prefixed: prefixed}, path, data)
+			})
+			walkZnodes(v, EscapedRoot+strings.TrimSuffix(dir, "/"), func(path string, data []byte) {
+				name, _ := url.PathUnescape(path[len(EscapedRoot+dir):])
+				// Another spelling could not be changed or deleted through the Kafka port.
+				if p := (Pattern{Type: typ, Name: name, Prefixed: prefixed}); p.Path() == path {
+					add(p, path, data)
 				}
-				lists[Pattern{Type: typ, Name: path[len(root):], Prefixed: prefixed}] = entries
 			})
 		}
 	}

@@ -207,6 +207,11 @@ func newTopic(name string) []acl.Need {
 	return []acl.Need{onTopic(acl.Create, name), acl.OnCluster(acl.Create)}
 }
 
+// topicDeletion needs Delete on the cluster, or Describe and Delete on the topic.
+func topicDeletion(name string) [][]acl.Need {
+	return [][]acl.Need{{onTopic(acl.Delete, name), acl.OnCluster(acl.Delete)}, {onTopic(acl.Describe, name), acl.OnCluster(acl.Delete)}}
+}
+
 // topicNeeds covers the /brokers/topics/<topic> subtree.
 func topicNeeds(want Access, read bool, topic string, itself bool) [][]acl.Need {
 	switch {
@@ -217,7 +222,7 @@ func topicNeeds(want Access, read bool, topic string, itself bool) [][]acl.Need 
 	case want == Create:
 		return [][]acl.Need{newTopic(topic)}
 	case want == Delete:
-		return one(onTopic(acl.Delete, topic))
+		return topicDeletion(topic)
 	}
 	return one(onTopic(acl.Alter, topic)) // CreatePartitions
 }
@@ -293,7 +298,7 @@ func adminNeeds(want Access, read bool, names []string) [][]acl.Need {
 	case read:
 		return one(acl.OnCluster(acl.Describe))
 	case want == Create && topic != "":
-		return one(onTopic(acl.Delete, topic))
+		return topicDeletion(topic)
 	}
 	return one(acl.OnCluster(acl.Alter))
 }

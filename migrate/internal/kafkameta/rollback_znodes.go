@@ -104,7 +104,7 @@ func (p *planner) supportedACLs(at string, data []byte) []byte {
 	if err != nil {
 		p.block("ACL znodes are malformed and would stop Kafka's authorizer", "start barnabas and correct or delete them", at)
 	}
-	known := true
+	known := !within(at, acl.EscapedRoot)
 	for dir, since := range aclDirs {
 		known = known && !(within(at, dir) && p.Release.Before(since))
 	}
