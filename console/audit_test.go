@@ -13,7 +13,9 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer"
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/archive/api"
+	mirrorapi "github.com/barnabas-mq/barnabas/internal/mirror/api"
 	"github.com/barnabas-mq/barnabas/internal/recovery"
+	"github.com/barnabas-mq/barnabas/internal/usage"
 )
 
 type restoringNode struct {
@@ -31,6 +33,14 @@ func (restoringNode) Undelete(context.Context, recovery.UndeleteRequest) (recove
 	return recovery.Undeleted{ID: "old", Replaced: &recovery.ReplacedTopic{ID: "new"}}, nil
 }
 
+func (restoringNode) Repair(context.Context, recovery.RepairRequest) (recovery.Repair, error) {
+	return recovery.Repair{}, nil
+}
+
+func (restoringNode) Cleanup(context.Context, usage.Cleanup) (usage.Cleaned, error) {
+	return usage.Cleaned{}, nil
+}
+
 func TestRestoresAreAuthorizedAndLogged(t *testing.T) {
 	s := stateWithACLs(t, map[acl.Pattern][]acl.Entry{
 		{Type: acl.Cluster, Name: acl.ClusterName}: {{Principal: "User:ops", Host: "*", Operation: acl.Alter, Allow: true}},
@@ -38,10 +48,15 @@ func TestRestoresAreAuthorizedAndLogged(t *testing.T) {
 	})
 	var lines strings.Builder
 	c := New(Config{Node: restoringNode{fakeNode: &fakeNode{}}, Metrics: prometheus.NewRegistry(), View: s.View, Log: slog.New(slog.NewTextHandler(&lines, nil)),
+		Mirrors: func(context.Context, string, mirrorapi.Action, mirrorapi.Request) (*mirrorapi.Response, error) {
+			return &mirrorapi.Response{}, nil
+		},
 		Access: &Access{Password: checkPassword, Authorizer: authorizer.New(acl.Policy{}, slog.New(slog.DiscardHandler))}})
 	mux := http.NewServeMux()
 	c.registerRecovery(mux)
 	c.registerBackups(mux)
+	c.registerMirrors(mux)
+	mux.HandleFunc("POST /v1/cluster/cleanup", c.authorized(alterCluster, c.cleanup))
 	for _, want := range []struct {
 		path, body string
 		code       int
@@ -53,6 +68,12 @@ func TestRestoresAreAuthorizedAndLogged(t *testing.T) {
 		{"topics/undelete", `{"name":"scratch","replace":true,"dryRun":true}`, http.StatusOK, ""},
 		{"backups/restore-topic", `{"topic":"salaries","as":"scratch"}`, http.StatusOK, "topic=salaries as=scratch point=p1"},
 		{"backups/restore-cluster", `{"takeOver":true}`, http.StatusOK, "takeOver=true point=p1"},
+		{"cluster/cleanup", `{"kind":"groups","match":"a-","idleMs":1}`, http.StatusOK, "kind=groups match=a-"},
+		{"cluster/cleanup", `{"kind":"groups","match":"a-","idleMs":1,"dryRun":true}`, http.StatusOK, ""},
+		{"topics/repair", `{}`, http.StatusOK, "path=/v1/topics/repair"},
+		{"topics/repair", `{"dryRun":true}`, http.StatusOK, ""},
+		{"mirrors/m/promote", `{}`, http.StatusOK, "path=/v1/mirrors/m/promote"},
+		{"mirrors/m/promote", `{"dryRun":true}`, http.StatusOK, ""},
 	} {
 		lines.Reset()
 		w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/v1/"+want.path, strings.NewReader(want.body))

@@ -54,7 +54,7 @@ func (s *groupSums) emit(out groupSink) {
 	for g := range s.view.Groups {
 		members := len(g.Members)
 		s.view.Members(g.Name, func(string, *state.Znode) bool { members++; return true })
-		out(familyMembers, float64(members), groupLabels{g.Name})
+		out(familyMembers, float64(members), groupLabels{nameLabel(g.Name)})
 	}
 	s.eachTopic(func(t topicSum) { out(familyOffsetSum, t.offsets, groupLabels{t.group, t.topic}) })
 	s.eachTopic(func(t topicSum) {
@@ -75,9 +75,10 @@ func (s *groupSums) eachTopic(fn func(topicSum)) {
 	var sums []topicSum
 	for g := range s.view.Groups {
 		sums = sums[:0]
+		label := nameLabel(g.Name)
 		s.view.Positions(g.Name, func(p state.Position) { // a topic's positions are adjacent
 			if len(sums) == 0 || sums[len(sums)-1].topic != p.Topic {
-				sums = append(sums, topicSum{group: g.Name, topic: p.Topic})
+				sums = append(sums, topicSum{group: label, topic: p.Topic})
 			}
 			t := &sums[len(sums)-1]
 			t.offsets += float64(p.At)
@@ -106,9 +107,10 @@ func (s *groupPositions) emit(out groupSink, maxOffsets int) {
 	}
 	family := func(f *groupFamily, valueOf func(group string, p state.Position) (int64, bool)) {
 		for _, g := range groups {
+			label := nameLabel(g)
 			s.view.Positions(g, func(p state.Position) {
 				if value, ok := valueOf(g, p); ok {
-					out(f, float64(value), groupLabels{g, p.Topic, strconv.Itoa(int(p.Partition))})
+					out(f, float64(value), groupLabels{label, p.Topic, strconv.Itoa(int(p.Partition))})
 				}
 			})
 		}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"unicode/utf8"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/protobuf/proto"
@@ -18,7 +19,7 @@ import (
 
 // scraperOfGroups serves a cluster with a topic of 50 partitions, which 100 abandoned groups, one with an
 // unusual name and the live group "z" have read.
-func scraperOfGroups(t *testing.T, stream *GroupStream) func(query string) string {
+func scraperOfGroups(t *testing.T, stream *GroupStream, moreGroups ...string) func(query string) string {
 	topic := &pb.CreateTopic{Name: "t", TopicId: make([]byte, 16)}
 	logs, items := map[id.TopicPartition]LogMarks{}, []*pb.OffsetItem{}
 	for p := range int32(50) {
@@ -38,6 +39,9 @@ func scraperOfGroups(t *testing.T, stream *GroupStream) func(query string) strin
 	}
 	for i := range 100 {
 		commands = append(commands, commit(fmt.Sprint("abandoned-", i), "", -1))
+	}
+	for _, group := range moreGroups {
+		commands = append(commands, commit(group, "", -1))
 	}
 	entry, err := proto.Marshal(&pb.Entry{Commands: commands})
 	if err != nil {
@@ -86,5 +90,21 @@ func TestDefaultScrapeIsBoundedAndHasEveryLag(t *testing.T) {
 		if got := strings.Count(text, series); got != want {
 			t.Errorf("%d series %s, want %d", got, series, want)
 		}
+	}
+}
+
+func TestLongGroupIDsAreShortenedAndStayDistinct(t *testing.T) {
+	long := strings.Repeat("é", 16_000)
+	series := map[string]bool{}
+	for line := range strings.Lines(scraperOfGroups(t, &GroupStream{}, long+"a", long+"b")("?partitions=true")) {
+		if len(line) > 2*maxLabel || !utf8.ValidString(line) {
+			t.Fatalf("a line of %d bytes: %.300q", len(line), line)
+		}
+		if strings.HasPrefix(line, `kafka_consumergroup_lag{consumergroup="éé`) {
+			series[line] = true
+		}
+	}
+	if len(series) != 100 {
+		t.Errorf("%d series for two groups with 50 partitions", len(series))
 	}
 }

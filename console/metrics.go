@@ -2,6 +2,8 @@ package console
 
 import (
 	"context"
+	"crypto/sha256"
+	"fmt"
 	"net"
 	"strconv"
 	"time"
@@ -31,7 +33,7 @@ var (
 	descZnodes          = desc("barnabas_zk_znodes", "Znodes visible to ZooKeeper clients. Exported by the controller.")
 	descEphemerals      = desc("barnabas_zk_ephemerals", "Ephemeral znodes. Exported by the controller.")
 	descZnodeBytes      = desc("barnabas_zk_data_bytes", "Estimated memory used by znodes on each node, limited by zookeeper.max.bytes. Exported by the controller.")
-	descMetadata        = desc("barnabas_metadata_bytes", "Estimated memory used by offsets, groups, transactional IDs and configuration on each node, limited by max.metadata.bytes. Exported by the controller.")
+	descMetadata        = desc("barnabas_metadata_bytes", "Estimated memory used by offsets, groups, transactional IDs, configuration and deleted topics on each node, limited by max.metadata.bytes. Exported by the controller.")
 	descIndex           = desc("barnabas_raft_applied_index", "Index of the last Raft entry applied on this node.")
 	descTerm            = desc("barnabas_raft_term", "Term of the last Raft entry applied on this node.")
 )
@@ -47,6 +49,18 @@ func gaugesTo(ch chan<- prometheus.Metric) gaugeFunc {
 	return func(d *prometheus.Desc, value float64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, labels...)
 	}
+}
+
+// maxLabel bounds the bytes of a label that a client chose, since every series repeats it.
+const maxLabel = 255
+
+// nameLabel shortens a long group or transactional ID. A digest keeps the series of different IDs apart.
+func nameLabel(name string) string {
+	if len(name) <= maxLabel {
+		return name
+	}
+	digest := sha256.Sum256([]byte(name))
+	return fmt.Sprintf("%s%x", state.Clip(name), digest[:16])
 }
 
 func oneIf(b bool) float64 {

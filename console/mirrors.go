@@ -48,6 +48,7 @@ func (c *Console) mirrors(w http.ResponseWriter, r *http.Request) {
 	case err != nil:
 		reply(w, http.StatusConflict, map[string]string{"error": err.Error()})
 	default:
+		describeChange(r, req.DryRun)
 		reply(w, http.StatusOK, resp)
 	}
 }

@@ -29,5 +29,6 @@ func (c *Console) repair(w http.ResponseWriter, r *http.Request) {
 		reply(w, http.StatusConflict, map[string]string{"error": err.Error()})
 		return
 	}
+	describeChange(r, req.DryRun)
 	reply(w, http.StatusOK, done)
 }

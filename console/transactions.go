@@ -30,6 +30,6 @@ func transactions(v *state.View, now time.Time, gauge gaugeFunc) {
 	})
 	gauge(descTransactions, float64(open))
 	for _, t := range oldest {
-		gauge(descOpenFor, now.Sub(time.UnixMilli(t.BeganWall)).Seconds(), t.ID, strconv.FormatInt(t.Producer.ID, 10))
+		gauge(descOpenFor, now.Sub(time.UnixMilli(t.BeganWall)).Seconds(), nameLabel(t.ID), strconv.FormatInt(t.Producer.ID, 10))
 	}
 }
