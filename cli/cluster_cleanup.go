@@ -20,7 +20,8 @@ KIND is transactional-ids, groups or znodes. MATCH is a prefix of the names, or 
 prints it. For znodes it is the path whose descendants are deleted.
 
 Anything written within --idle is kept. So are open transactions, groups with members, ephemeral znodes, and znodes whose
-parent has an ACL. A deleted group loses its committed offsets.` + adminAccessHelp
+parent has an ACL. A write to any znode of a group keeps the whole group. A deleted group loses its committed offsets,
+also those in topics that can still be undeleted.` + adminAccessHelp
 
 func (a *app) clusterCleanup() *cobra.Command {
 	var admin connect.AdminPort

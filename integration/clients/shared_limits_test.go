@@ -98,6 +98,17 @@ func TestLeaksAreContainedAndCleanedUp(t *testing.T) {
 			run(fmt.Sprintf("deleted 0\nkept %d ", k.kept), append(cleanup, "--idle=1ms")...)
 		}
 
+		// The offsets in a deleted topic stay charged to their group until it is cleaned up.
+		harness.CreateTopic(t, c.Brokers(), "scratch", 1, 1, nil)
+		run("", "config", "set", "-b", c.Bootstrap(), "topic", "scratch", "file.delete.delay.ms=86400000")
+		for _, group := range []string{"old-2", "billing"} {
+			must(kadm.NewClient(cl).CommitAllOffsets(t.Context(), group, kadm.Offsets{"scratch": {0: {Topic: "scratch", LeaderEpoch: -1}}}))
+		}
+		run("", "topic", "delete", "-b", c.Bootstrap(), "scratch")
+		run("deleted 0\nkept 1 ", "cluster", "cleanup", "-a", admin, "groups", "old-")
+		fixture.AwaitCLI(t, "deleted 1,", "cluster", "cleanup", "-a", admin, "groups", "old-", "--idle=1ms")
+		run("1 group offset", "topic", "undelete", "-a", admin, "scratch")
+
 		byName := harness.Client(t, c.Brokers(), kgo.MaxVersions(kversion.V3_0_0())) // later versions produce by topic ID
 		for producer := range int64(60) {
 			batch := fixture.Batch([][]byte{{1}}, func(b *kmsg.RecordBatch) { b.ProducerID, b.ProducerEpoch, b.FirstSequence = 5000+producer, 0, 0 })
