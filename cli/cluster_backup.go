@@ -49,7 +49,7 @@ func (a *app) clusterBackup() *cobra.Command {
 					}
 					if !toStdout {
 						size, err = writeFileAtomically(args[0], from)
-					} else if size, err = io.Copy(a.out.Stdout, from); err != nil {
+					} else if size, err = io.Copy(a.out.Data(), from); err != nil {
 						err = fmt.Errorf("the backup is incomplete: %w", err)
 					}
 					return err

@@ -137,7 +137,7 @@ func (a *app) dataExport() *cobra.Command {
 			if output.IsTerminal(a.out.Stdout) {
 				return errBinaryOutput
 			}
-			return p.Export(cmd.Context(), a.out.Stdout)
+			return p.Export(cmd.Context(), a.out.Data())
 		})}
 }
 

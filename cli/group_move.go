@@ -205,6 +205,6 @@ func printMove(out *output.Printer, r moveReport) error {
 	if !r.Done {
 		word = "not moved yet (" + strings.Join(r.Missing, "; ") + ")"
 	}
-	_, err := fmt.Fprintf(out.Stdout, "group %s: %s\n", r.Group, word)
+	_, err := fmt.Fprintf(out.Stdout, "group %s: %s\n", output.Escape(r.Group), output.Escape(word))
 	return errors.Join(err)
 }

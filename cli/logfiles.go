@@ -201,7 +201,7 @@ type dumpedBatch struct {
 
 func dumpBatch(out *output.Printer, b record.Batch, segment id.Offset, at int64) error {
 	if out.IsJSON() {
-		return json.NewEncoder(out.Stdout).Encode(dumpedBatch{b.BaseOffset(), b.LastOffset(), b.Count(), int32(b.LeaderEpoch()), b.ProducerID(), b.ProducerEpoch(), b.BaseSequence(),
+		return json.NewEncoder(out.Data()).Encode(dumpedBatch{b.BaseOffset(), b.LastOffset(), b.Count(), int32(b.LeaderEpoch()), b.ProducerID(), b.ProducerEpoch(), b.BaseSequence(),
 			b.IsTransactional(), marker(b), b.Codec().String(), b.MaxTimestamp(), segment, at, len(b)})
 	}
 	_, err := fmt.Fprintf(out.Stdout, "offsets %d to %d  records %d  epoch %d  producer %d/%d sequence %d  %s%v  %s  segment %d at %d, %d bytes\n", b.BaseOffset(),
@@ -249,7 +249,7 @@ func dumpRecords(out *output.Printer, codecs *record.Codecs, b record.Batch, fro
 		}
 		*left--
 		if out.IsJSON() {
-			return json.NewEncoder(out.Stdout).Encode(dumpedRecord{b.BaseOffset(), m.Timestamp, records.Pair{}, nil, marker(b), m.ProducerID})
+			return json.NewEncoder(out.Data()).Encode(dumpedRecord{b.BaseOffset(), m.Timestamp, records.Pair{}, nil, marker(b), m.ProducerID})
 		}
 		_, err := fmt.Fprintf(out.Stdout, "%d  %s  producer %d: %s\n", b.BaseOffset(), stamp(m.Timestamp), m.ProducerID, strings.TrimSpace(transactional(b)))
 		return err
@@ -273,7 +273,7 @@ func dumpRecords(out *output.Printer, codecs *record.Codecs, b record.Batch, fro
 			for _, h := range rec.FirstHeaders(rec.HeaderCount()) {
 				headers = append(headers, records.PairOf([]byte(h.Key), h.Value))
 			}
-			err = json.NewEncoder(out.Stdout).Encode(dumpedRecord{rec.Offset, rec.Timestamp, records.PairOf(rec.Key, rec.Value), headers, "", b.ProducerID()})
+			err = json.NewEncoder(out.Data()).Encode(dumpedRecord{rec.Offset, rec.Timestamp, records.PairOf(rec.Key, rec.Value), headers, "", b.ProducerID()})
 		} else {
 			_, err = fmt.Fprintf(out.Stdout, "%d  %s  %s  %s\n", rec.Offset, stamp(rec.Timestamp), quoted(rec.Key), quoted(rec.Value))
 		}

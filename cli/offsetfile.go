@@ -6,22 +6,21 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/barnabas-mq/barnabas/internal/javaconf"
+	"github.com/barnabas-mq/barnabas/internal/textfile"
 )
 
 // readOffsets reads what `group reset-offsets` prints with --export or -o json.
 func readOffsets(file string) (offsets kadm.Offsets, err error) {
-	data, err := os.ReadFile(file)
+	content, err := textfile.Read(file)
 	if err != nil {
 		return nil, err
 	}
-	content, parse := javaconf.Decode(data), parseOffsetsCSV
+	parse := parseOffsetsCSV
 	if strings.HasPrefix(strings.TrimSpace(content), "[") {
 		parse = parseOffsetsJSON
 	}
@@ -49,7 +48,7 @@ func parseOffsetsJSON(content string) (offsets kadm.Offsets, err error) {
 
 // parseOffsetsCSV also accepts what spreadsheets add: a header, empty rows and other separators.
 func parseOffsetsCSV(content string) (offsets kadm.Offsets, err error) {
-	r := csv.NewReader(strings.NewReader(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(content)))
+	r := csv.NewReader(strings.NewReader(content))
 	r.FieldsPerRecord = -1
 	rows := strings.TrimSpace(content)
 	if i := strings.IndexAny(rows, ",;\t"); i >= 0 { // none is valid in a topic name

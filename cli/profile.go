@@ -14,6 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/internal/clientconfig"
 	"github.com/barnabas-mq/barnabas/cli/internal/connect"
 	"github.com/barnabas-mq/barnabas/cli/internal/output"
+	"github.com/barnabas-mq/barnabas/internal/redact"
 )
 
 const profileHelp = `Create or change a profile: the addresses and credentials of a cluster.
@@ -180,8 +181,9 @@ func (a *app) profileShow() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			for key := range p.Settings {
-				if strings.HasSuffix(key, ".password") || strings.HasSuffix(key, ".secret") || key == "sasl.jaas.config" || key == "ssl.keystore.key" || !isProfileKey(key) {
+			for key, value := range p.Settings {
+				secretInURL := strings.HasSuffix(key, ".url") && strings.HasPrefix(value, "http") && redact.URL(value) != value
+				if secretInURL || strings.HasSuffix(key, ".password") || strings.HasSuffix(key, ".secret") || key == "sasl.jaas.config" || key == "ssl.keystore.key" || !isProfileKey(key) {
 					p.Settings[key] = hiddenValue
 				}
 			}

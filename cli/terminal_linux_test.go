@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -103,5 +104,34 @@ func TestIdleMemberLeavesWhenItsPipeCloses(t *testing.T) {
 	}
 	if got := do("", "group describe g"); !strings.Contains(got, "0 members, lag 0") {
 		t.Error(got)
+	}
+}
+
+// Messages are escaped everywhere. Records are escaped on a terminal, and unchanged in a pipe.
+func TestOnlyPipesReceiveControlCharacters(t *testing.T) {
+	const sequence, shown = "\x1b[2J", `\x1b[2J`
+	b := fakeCluster(t, kfake.SeedTopics(1, "t"))
+	run := func(out io.Writer, args ...string) {
+		root := New(Streams{In: strings.NewReader(sequence + "\n"), Out: out, Err: out}, "")
+		root.SetArgs(append(args, "-b", b))
+		if err := root.Execute(); err != nil {
+			fmt.Fprintln(root.ErrOrStderr(), err)
+		}
+	}
+	consume := []string{"consume", "-t", "t", "--from-beginning", "--count", "1"}
+	var messages, piped strings.Builder
+	run(io.Discard, "produce", "-t", "t")
+	run(&messages, "group", "delete", sequence)
+	run(&messages, "txn", "abort", sequence)
+	if text := messages.String(); strings.Contains(text, sequence) || !strings.Contains(text, shown) {
+		t.Errorf("messages: %q", text)
+	}
+	if run(&piped, consume...); piped.String() != sequence+"\n" {
+		t.Errorf("in a pipe: %q", piped.String())
+	}
+	keyboard, tty := openTerminal(t)
+	run(tty, consume...)
+	if line, err := bufio.NewReader(keyboard).ReadString('\n'); line != shown+"\r\n" {
+		t.Errorf("on a terminal: %q, %v", line, err)
 	}
 }

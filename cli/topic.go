@@ -102,9 +102,9 @@ func reportOutcomes(out *output.Printer, did string, all []outcome) error {
 		for _, o := range all {
 			switch {
 			case o.Error != "":
-				fmt.Fprintf(out.Stderr, "%s: %s\n", o.Name, o.Error)
+				fmt.Fprintf(out.Stderr, "%s: %s\n", output.Escape(o.Name), output.Escape(o.Error))
 			default:
-				fmt.Fprintf(out.Stdout, "%s %s%s\n", did, o.Name, o.note)
+				fmt.Fprintf(out.Stdout, "%s %s%s\n", did, output.Escape(o.Name), o.note)
 			}
 		}
 	}

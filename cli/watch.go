@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/barnabas-mq/barnabas/cli/internal/output"
+	"github.com/barnabas-mq/barnabas/internal/terminal"
 )
 
 const watchEvery = 2 * time.Second
@@ -44,7 +45,8 @@ func (a *app) watchable(cmd *cobra.Command) *cobra.Command {
 			if err != nil { // possibly transient, so keep watching
 				fmt.Fprintf(&page, "%v\n", err)
 			}
-			if _, err := io.WriteString(out, begin+page.String()); err != nil {
+			fmt.Fprint(terminal.Raw(out), begin)
+			if _, err := io.WriteString(out, page.String()); err != nil {
 				return err
 			}
 			select {

@@ -96,7 +96,7 @@ func (a *app) zkGet() *cobra.Command {
 						Stat zk.Stat `json:"stat"`
 					}{p, string(data), *stat})
 				}
-				_, err = fmt.Fprintf(a.out.Stdout, "%s\n", data)
+				_, err = fmt.Fprintf(a.out.Data(), "%s\n", data)
 				return err
 			})
 		}}

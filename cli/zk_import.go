@@ -17,8 +17,8 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/internal/cmdline"
 	"github.com/barnabas-mq/barnabas/cli/internal/connect"
 	"github.com/barnabas-mq/barnabas/cli/internal/output"
-	"github.com/barnabas-mq/barnabas/cli/internal/textinput"
 	"github.com/barnabas-mq/barnabas/cli/zkimport"
+	"github.com/barnabas-mq/barnabas/internal/textfile"
 )
 
 const zkImportHelp = `Import a ZooKeeper tree into the cluster: data, ACLs and the counters of sequential znodes.
@@ -94,11 +94,11 @@ func readAuth(name string) (out []zkimport.Proof, err error) {
 	if name == "" {
 		return nil, nil
 	}
-	text, err := os.ReadFile(name)
+	text, err := textfile.Read(name)
 	if err != nil {
 		return nil, usagef("--auth: %v", err)
 	}
-	for i, line := range strings.Split(strings.TrimPrefix(string(text), textinput.ByteOrderMark), "\n") {
+	for i, line := range strings.Split(text, "\n") {
 		if line = strings.TrimSpace(line); line == "" {
 			continue
 		}

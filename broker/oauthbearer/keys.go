@@ -14,13 +14,14 @@ import (
 	"log/slog"
 	"net/http"
 	"net/url"
-	"os"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
 
+	"github.com/barnabas-mq/barnabas/internal/redact"
+	"github.com/barnabas-mq/barnabas/internal/textfile"
 	"github.com/barnabas-mq/barnabas/internal/tlsfiles"
 )
 
@@ -95,12 +96,12 @@ func (v *Verifier) Run(ctx context.Context) {
 			return
 		case err != nil:
 			if backoff == 0 {
-				v.log.Error("cannot fetch the OAUTHBEARER JWKS; keeping the previous keys and retrying", "from", redacted(v.cfg.Keys), "error", err)
+				v.log.Error("cannot fetch the OAUTHBEARER JWKS; keeping the previous keys and retrying", "from", redact.URL(v.cfg.Keys), "error", err)
 			}
 			backoff = min(max(2*backoff, v.cfg.Backoff, time.Millisecond), max(v.cfg.MaxBackoff, v.cfg.Backoff, time.Millisecond))
 			keys, wait = old.keys, backoff
 		case backoff > 0:
-			v.log.Info("the OAUTHBEARER JWKS is available again", "from", redacted(v.cfg.Keys))
+			v.log.Info("the OAUTHBEARER JWKS is available again", "from", redact.URL(v.cfg.Keys))
 			backoff = 0
 		}
 		v.known.Store(&keySnapshot{keys, make(chan struct{}), err == nil || old.read})
@@ -155,15 +156,6 @@ func (v *Verifier) find(ctx context.Context, by jose.Header) (out []jose.JSONWeb
 	}
 }
 
-// redacted returns a URL with its password masked.
-func redacted(address string) string {
-	u, err := url.Parse(address)
-	if err != nil {
-		return "an invalid URL"
-	}
-	return u.Redacted()
-}
-
 // read loads the JWKS, skipping encryption keys, symmetric keys and unknown key types.
 func (v *Verifier) read(ctx context.Context) (out []jose.JSONWebKey, err error) {
 	text, err := v.fetch(ctx)
@@ -172,7 +164,7 @@ func (v *Verifier) read(ctx context.Context) (out []jose.JSONWebKey, err error) 
 	}
 	var set struct{ Keys []json.RawMessage }
 	if err := json.Unmarshal(text, &set); err != nil {
-		return nil, fmt.Errorf("%s is not a JSON Web Key Set: %w", redacted(v.cfg.Keys), err)
+		return nil, fmt.Errorf("%s is not a JSON Web Key Set: %w", redact.URL(v.cfg.Keys), err)
 	}
 	for _, raw := range set.Keys {
 		var k jose.JSONWebKey
@@ -184,7 +176,7 @@ func (v *Verifier) read(ctx context.Context) (out []jose.JSONWebKey, err error) 
 		}
 	}
 	if out == nil {
-		return nil, fmt.Errorf("%s has no public key for signatures", redacted(v.cfg.Keys))
+		return nil, fmt.Errorf("%s has no public key for signatures", redact.URL(v.cfg.Keys))
 	}
 	return out, nil
 }
@@ -208,15 +200,16 @@ func canonicalBase64(key json.RawMessage) []byte {
 
 func (v *Verifier) fetch(ctx context.Context) ([]byte, error) {
 	if name, ok := fileOf(v.cfg.Keys); ok {
-		return os.ReadFile(name)
+		text, err := textfile.Read(name)
+		return []byte(text), err
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, v.cfg.Keys, nil)
 	if err != nil {
-		return nil, err
+		return nil, redact.Error(err)
 	}
 	resp, err := v.http.Do(req)
 	if err != nil {
-		return nil, err
+		return nil, redact.Error(err)
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {

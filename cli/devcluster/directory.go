@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/platform"
+	"github.com/barnabas-mq/barnabas/internal/textfile"
 )
 
 const (
@@ -191,7 +192,8 @@ func (d *directory) writeConfigs(h hosts) error {
 	moved, rehosted := d.manifest.Dir != d.path, d.manifest.Hosts != h
 	for _, n := range d.manifest.Nodes {
 		file := d.node(n.ID, configName)
-		text, err := os.ReadFile(file)
+		edited, err := textfile.Read(file)
+		text := []byte(edited)
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
 			text = []byte(d.configText(n, voters) + d.objectStoreText())

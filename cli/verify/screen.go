@@ -3,12 +3,11 @@ package verify
 import (
 	"fmt"
 	"io"
-	"os"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/mattn/go-isatty"
+	"github.com/barnabas-mq/barnabas/internal/terminal"
 )
 
 // Screen displays a run's progress, in place on a terminal and otherwise as periodic lines.
@@ -23,8 +22,7 @@ type Screen struct {
 
 // NewScreen returns a screen whose clock begins now.
 func NewScreen(out io.Writer) *Screen {
-	f, ok := out.(*os.File)
-	return &Screen{out: out, terminal: ok && isatty.IsTerminal(f.Fd()), begun: time.Now()}
+	return &Screen{out: out, terminal: terminal.Is(out), begun: time.Now()}
 }
 
 // Begin resets the elapsed time.
@@ -52,7 +50,9 @@ func (s *Screen) Draw(lines ...string) {
 		return
 	}
 	s.clear()
-	fmt.Fprint(s.out, noWrap, strings.Join(lines, "\n"), "\n", wrap)
+	fmt.Fprint(terminal.Raw(s.out), noWrap)
+	fmt.Fprintln(s.out, strings.Join(lines, "\n"))
+	fmt.Fprint(terminal.Raw(s.out), wrap)
 	s.drawn = len(lines)
 }
 
@@ -75,7 +75,7 @@ func (s *Screen) clock() string { return fmt.Sprintf("%6.1f s", time.Since(s.beg
 
 func (s *Screen) clear() {
 	if s.drawn > 0 {
-		fmt.Fprintf(s.out, "\r\x1b[%dA\x1b[J", s.drawn) // the terminal may have echoed ^C
+		fmt.Fprintf(terminal.Raw(s.out), "\r\x1b[%dA\x1b[J", s.drawn) // the terminal may have echoed ^C
 		s.drawn = 0
 	}
 }

@@ -68,7 +68,7 @@ func run(args []string) int {
 	}
 	stopped := errors.Is(err, context.Canceled) && ctx.Err() != nil
 	if err != nil && !stopped {
-		fmt.Fprintf(os.Stderr, "barnabas: %v\n", err)
+		fmt.Fprintf(root.ErrOrStderr(), "barnabas: %v\n", err)
 	}
 	switch {
 	case stopped, interrupted.Load():

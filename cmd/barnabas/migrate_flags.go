@@ -20,6 +20,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/internal/request"
+	"github.com/barnabas-mq/barnabas/internal/textfile"
 	"github.com/barnabas-mq/barnabas/migrate"
 	"github.com/barnabas-mq/barnabas/node/configload"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
@@ -122,11 +123,11 @@ func (s *migrateStep) parseOptions() (err error) {
 		}
 	}
 	if s.secretFile != "" {
-		data, err := os.ReadFile(s.secretFile)
+		text, err := textfile.ReadSecret(s.secretFile)
 		if err != nil {
 			return fmt.Errorf("--secret-file: %w", err)
 		}
-		if o.Secret = strings.TrimSpace(string(data)); len(o.Secret) < minSecretLength || !utf8.Valid(data) || strings.Contains(o.Secret, "${") {
+		if o.Secret = strings.TrimSpace(text); len(o.Secret) < minSecretLength || !utf8.ValidString(text) || strings.Contains(o.Secret, "${") {
 			return fmt.Errorf("--secret-file needs at least %d random letters or digits: create it with `openssl rand -hex 16`", minSecretLength)
 		}
 	}

@@ -6,12 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 	"time"
 
-	"github.com/mattn/go-isatty"
-
+	"github.com/barnabas-mq/barnabas/internal/terminal"
 	"github.com/barnabas-mq/barnabas/migrate"
 )
 
@@ -34,7 +32,7 @@ func (s *migrateStep) confirm(question string) error {
 		return nil
 	}
 	fmt.Fprintln(s.ErrOrStderr(), question)
-	if !isTerminal(s.InOrStdin()) {
+	if !terminal.Is(s.InOrStdin()) {
 		return errors.New("nothing was changed: pass --yes to confirm")
 	}
 	fmt.Fprint(s.ErrOrStderr(), "Type yes to continue: ")
@@ -52,11 +50,6 @@ func (s *migrateStep) confirm(question string) error {
 		}
 		return nil
 	}
-}
-
-func isTerminal(stream any) bool {
-	f, ok := stream.(*os.File)
-	return ok && isatty.IsTerminal(f.Fd())
 }
 
 // migrateProgress overwrites one line on a terminal, and prints a line every ten seconds elsewhere.
@@ -82,7 +75,7 @@ func (p *migrateProgress) update(step string, done, total int64) {
 	}
 	p.clear()
 	fmt.Fprintf(p.out, "%s: %d%% (%s of %s)", step, 100*min(done, total)/max(total, 1), migrate.FormatBytes(done), migrate.FormatBytes(total))
-	if p.drawn, p.next = isTerminal(p.out), now.Add(200*time.Millisecond); !p.drawn {
+	if p.drawn, p.next = terminal.Is(p.out), now.Add(200*time.Millisecond); !p.drawn {
 		fmt.Fprintln(p.out)
 		p.next = now.Add(10 * time.Second)
 	}
@@ -90,7 +83,7 @@ func (p *migrateProgress) update(step string, done, total int64) {
 
 func (p *migrateProgress) clear() {
 	if p.drawn {
-		fmt.Fprint(p.out, "\r\x1b[K")
+		terminal.EraseLine(p.out)
 		p.drawn = false
 	}
 }

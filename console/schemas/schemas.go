@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/textfile"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
@@ -149,5 +150,5 @@ func (s *Schemas) read(name string) (string, error) {
 		return "", fmt.Errorf("%s is outside the schema directory", name)
 	}
 	text, err := vfs.ReadFile(s.cfg.FS, filepath.Join(s.cfg.Folder, name))
-	return string(text), err
+	return textfile.Decode(text), err
 }

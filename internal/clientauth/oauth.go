@@ -5,12 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"path/filepath"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
+
+	"github.com/barnabas-mq/barnabas/internal/textfile"
 )
 
 const (
@@ -83,13 +84,10 @@ func (l loader) tokenSource() (tokenSource, error) {
 		return endpoint.token, nil
 	}
 	if bundled, err := l.read(tokenPurpose, path); !l.local {
-		return func(context.Context) (string, error) { return string(bundled), nil }, err
+		return func(context.Context) (string, error) { return textfile.Decode(bundled), nil }, err
 	}
 	// A local token may be renewed between connections.
-	return func(context.Context) (string, error) {
-		text, err := os.ReadFile(path)
-		return string(text), err
-	}, nil
+	return func(context.Context) (string, error) { return textfile.Read(path) }, nil
 }
 
 // saslExtensions returns the extensions of KIP-342, in Java's or librdkafka's notation.

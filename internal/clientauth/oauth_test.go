@@ -92,3 +92,25 @@ func TestTokensAreRenewedBeforeTheyExpire(t *testing.T) {
 		}
 	})
 }
+
+func TestErrorsRepeatNoSecretOfTheTokenURL(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/hangs-up" {
+			panic(http.ErrAbortHandler)
+		}
+		http.Error(w, `{"error":"`+r.URL.Path[1:]+`"}`, http.StatusUnauthorized)
+	}))
+	defer server.Close()
+	for _, path := range []string{"/hangs-up", "/invalid_client", "/other"} {
+		address := strings.Replace(server.URL, "//", "//hunter1:hunter2@", 1) + path + "?key=hunter3#hunter4"
+		auth, _, err := Load(map[string]string{"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "OAUTHBEARER", tokenURLKey: address,
+			"sasl.oauthbearer.client.id": "app", "sasl.oauthbearer.client.secret": "hunter5"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, _, err = auth.SASL.Authenticate(t.Context(), "")
+		if text := fmt.Sprint(err); strings.Contains(text, "hunter") || !strings.Contains(text, server.URL+path) {
+			t.Error(text)
+		}
+	}
+}

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/barnabas-mq/barnabas/internal/javaconf"
+	"github.com/barnabas-mq/barnabas/internal/textfile"
 )
 
 func (l loader) mechanism() (sasl.Mechanism, error) {
@@ -51,11 +52,11 @@ func (l loader) kerberos() (sasl.Mechanism, error) {
 		return nil, errors.New("sasl.kerberos.service.name is missing: set it to kafka for brokers named kafka/host@REALM, or set sasl.mechanism, which defaults to GSSAPI")
 	}
 	if l.local {
-		data, err := os.ReadFile(cmp.Or(os.Getenv("KRB5_CONFIG"), javaconf.SystemProperties(os.Getenv("KAFKA_OPTS"))["java.security.krb5.conf"], "/etc/krb5.conf"))
+		text, err := textfile.Read(cmp.Or(os.Getenv("KRB5_CONFIG"), javaconf.SystemProperties(os.Getenv("KAFKA_OPTS"))["java.security.krb5.conf"], "/etc/krb5.conf"))
 		if err != nil {
 			return nil, fmt.Errorf("krb5.conf: %w", err)
 		}
-		l.Files["krb5.conf"] = data
+		l.Files["krb5.conf"] = []byte(text)
 	}
 	conf, err := config.NewFromString(string(l.Files["krb5.conf"]))
 	if err != nil {

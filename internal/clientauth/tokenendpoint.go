@@ -13,6 +13,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/redact"
 )
 
 const (
@@ -100,14 +102,14 @@ func (e *tokenEndpoint) request(ctx context.Context) (token string, lifetime tim
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, e.url.String(), strings.NewReader(form.Encode()))
 	if err != nil {
-		return "", 0, err
+		return "", 0, redact.Error(err)
 	}
 	req.SetBasicAuth(e.clientID, e.secret)
 	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	req.Header.Set("Accept", "application/json")
 	resp, err := e.client.Do(req)
 	if err != nil {
-		return "", 0, err
+		return "", 0, redact.Error(err)
 	}
 	defer resp.Body.Close()
 	var body struct {
@@ -118,9 +120,9 @@ func (e *tokenEndpoint) request(ctx context.Context) (token string, lifetime tim
 	err = json.NewDecoder(io.LimitReader(resp.Body, maxTokenResponse)).Decode(&body)
 	switch {
 	case slices.Contains(oauthErrors, body.Error):
-		return "", 0, fmt.Errorf("%s responded with %s: check the client ID, secret and scope", e.url.Redacted(), body.Error)
+		return "", 0, fmt.Errorf("%s responded with %s: check the client ID, secret and scope", redact.URL(e.url.String()), body.Error)
 	case resp.StatusCode != http.StatusOK || err != nil || body.AccessToken == "":
-		return "", 0, fmt.Errorf("%s responded with status %d and no token: check %s", e.url.Redacted(), resp.StatusCode, tokenURLKey)
+		return "", 0, fmt.Errorf("%s responded with status %d and no token: check %s", redact.URL(e.url.String()), resp.StatusCode, tokenURLKey)
 	}
 	seconds, _ := body.ExpiresIn.Float64() // 0 if absent
 	return body.AccessToken, time.Duration(seconds * float64(time.Second)), nil

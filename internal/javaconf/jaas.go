@@ -2,10 +2,11 @@ package javaconf
 
 import (
 	"fmt"
-	"os"
 	"regexp"
 	"strconv"
 	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/textfile"
 )
 
 // JAASProperty is the system property that names a JAAS file.
@@ -69,11 +70,11 @@ func (j JAAS) Module(section, mechanism string) (modules string) {
 // ReadJAAS reads a JAAS file from a path or file: URL, and replaces ${name} with system properties.
 func ReadJAAS(location string, system map[string]string) (JAAS, error) {
 	path := strings.TrimPrefix(strings.TrimPrefix(location, "="), "file:")
-	data, err := os.ReadFile(path)
+	text, err := textfile.Read(path)
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the JAAS file: %w", err)
 	}
-	j, err := parseJAAS(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(Decode(data)), system)
+	j, err := parseJAAS(text, system)
 	if err != nil {
 		return nil, fmt.Errorf("JAAS file %s: %w", path, err)
 	}

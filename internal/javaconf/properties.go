@@ -5,42 +5,13 @@
 package javaconf
 
 import (
-	"bytes"
-	"encoding/binary"
 	"fmt"
 	"strconv"
 	"strings"
 	"unicode/utf16"
-	"unicode/utf8"
-)
 
-// Decode returns the text of a file: UTF-16 if it looks like it, UTF-8 if it is valid, and
-// otherwise Latin-1. A byte order mark is dropped.
-func Decode(data []byte) string {
-	data = bytes.TrimPrefix(data, []byte("\ufeff"))
-	var order binary.ByteOrder
-	switch {
-	case len(data) < 2 || len(data)%2 != 0:
-	case data[0] == 0xff && data[1] == 0xfe || data[1] == 0:
-		order = binary.LittleEndian
-	case data[0] == 0xfe && data[1] == 0xff || data[0] == 0:
-		order = binary.BigEndian
-	}
-	var units []uint16
-	switch {
-	case order != nil:
-		for i := 0; i < len(data); i += 2 {
-			units = append(units, order.Uint16(data[i:]))
-		}
-	case utf8.Valid(data):
-		return string(data)
-	default:
-		for _, b := range data {
-			units = append(units, uint16(b))
-		}
-	}
-	return strings.TrimPrefix(string(utf16.Decode(units)), "\ufeff")
-}
+	"github.com/barnabas-mq/barnabas/internal/textfile"
+)
 
 // Property is one entry of a properties file.
 type Property struct {
@@ -53,7 +24,7 @@ const blanks = " \t\f"
 // Properties parses a file by the grammar of java.util.Properties. Entries are in file order; of
 // two with one key, Java uses the later. Errors never quote the file, which may hold passwords.
 func Properties(data []byte) (out []Property, err error) {
-	lines := strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(Decode(data)), "\n")
+	lines := strings.Split(textfile.Decode(data), "\n")
 	var logical []byte
 	first := 0
 	for i, line := range append(lines, "") {

@@ -9,6 +9,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/textfile"
 )
 
 const providerPackage = "org.apache.kafka.common.config.provider."
@@ -124,8 +126,7 @@ func (p Providers) provide(name, path, key string) (string, error) {
 		if key != filepath.Base(key) {
 			return "", fmt.Errorf("%q is not a file name", key)
 		}
-		content, err := os.ReadFile(filepath.Join(path, key))
-		return string(content), err
+		return textfile.ReadSecret(filepath.Join(path, key))
 	default:
 		return "", fmt.Errorf("class %q is not supported: use %sEnvVarConfigProvider, FileConfigProvider or DirectoryConfigProvider", class, providerPackage)
 	}
@@ -156,11 +157,11 @@ func provideVariable(name, pattern string) (string, error) {
 }
 
 func provideProperty(file, key string) (string, error) {
-	data, err := os.ReadFile(file)
+	text, err := textfile.Read(file)
 	if err != nil {
 		return "", err
 	}
-	properties, err := Properties(data)
+	properties, err := Properties([]byte(text))
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", file, err)
 	}

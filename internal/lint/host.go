@@ -18,6 +18,7 @@ var hostAccess = map[string]*regexp.Regexp{
 	"net":                         regexp.MustCompile(`^(Dial|Listen($|Config|Packet|TCP|UDP|Unix))`),
 	"crypto/tls":                  regexp.MustCompile(`^(Dial|Listen)`),
 	"net/http":                    regexp.MustCompile(`^(Default(Client|Transport)|Get|Head|Post|PostForm|ListenAndServe.*)$`),
+	Module + "/internal/textfile": regexp.MustCompile(`^Read`),
 	Module + "/internal/vfs":      regexp.MustCompile(`^OS$`),
 	Module + "/internal/machine":  regexp.MustCompile(`^(Local|TCP)$`),
 	Module + "/internal/clock":    regexp.MustCompile(`^System$`),

@@ -14,20 +14,20 @@ type Component struct {
 }
 
 // Common lists the components that any package may import.
-var Common = []string{"internal/setting", "internal/usage", "internal/id", "internal/idle", "internal/clock", "internal/deadline", "internal/lease", "internal/machine", "internal/memory", "internal/parallel", "internal/platform", "internal/ratelimit", "internal/stepaside"}
+var Common = []string{"internal/setting", "internal/usage", "internal/id", "internal/idle", "internal/clock", "internal/deadline", "internal/lease", "internal/machine", "internal/memory", "internal/parallel", "internal/platform", "internal/ratelimit", "internal/redact", "internal/stepaside", "internal/textfile"}
 
 // Closed lists the components whose packages may be imported only if named in Component.Imports.
 var Closed = []string{"cmd", "integration", "bench", "tools"}
 
 // Components is the allowed import graph. Every package must belong to one of its components.
 var Components = []Component{
-	{Dir: "cmd", Imports: []string{"mirror/compare", "internal/request", "node", "node/config", "node/configload", "cli", "cli/zkconsumer", "cli/devcluster", "cli/demo", "migrate", "internal/display", "zkcompat/zkclient"}},
-	{Dir: "cli", Imports: []string{"internal/archive/api", "internal/recovery", "mirror/compare", "mirror", "internal/clientauth", "internal/mirror/api", "cli/zkconsumer", "cli/devcluster", "cli/demo", "cli/verify", "cli/verify/check", "cli/balance", "cli/zkimport", "partition/log", "partition/record", "internal/javaconf", "internal/vfs", "internal/request", "internal/display", "internal/tlsfiles"}}, // `log` reads a stopped broker's files
+	{Dir: "cmd", Imports: []string{"internal/terminal", "mirror/compare", "internal/request", "node", "node/config", "node/configload", "cli", "cli/zkconsumer", "cli/devcluster", "cli/demo", "migrate", "internal/display", "zkcompat/zkclient"}},
+	{Dir: "cli", Imports: []string{"internal/terminal", "internal/archive/api", "internal/recovery", "mirror/compare", "mirror", "internal/clientauth", "internal/mirror/api", "cli/zkconsumer", "cli/devcluster", "cli/demo", "cli/verify", "cli/verify/check", "cli/balance", "cli/zkimport", "partition/log", "partition/record", "internal/javaconf", "internal/vfs", "internal/request", "internal/display", "internal/tlsfiles"}}, // `log` reads a stopped broker's files
 	{Dir: "cli/demo", Imports: []string{"cli/devcluster"}},
 	{Dir: "cli/zkconsumer"}, // a client like any other: independent of our server's code
 	{Dir: "cli/balance"},
 	{Dir: "cli/zkimport", Imports: []string{"zkcompat/zkclient", "zkcompat/jute", "zkcompat/ztree"}}, // the wire format, and which paths are Kafka's
-	{Dir: "cli/verify", Imports: []string{"cli/verify/check", "cli/zkconsumer"}},
+	{Dir: "cli/verify", Imports: []string{"internal/terminal", "cli/verify/check", "cli/zkconsumer"}},
 	{Dir: "cli/verify/check"}, // pure functions
 	{Dir: "cli/devcluster", Imports: []string{"internal/archive/settings", "node/config"}}, // writes the configuration files that node reads
 	{Dir: "node", Any: true}, // wires all components together
@@ -122,6 +122,9 @@ var Components = []Component{
 	{Dir: "internal/memory"},
 	{Dir: "internal/request"},
 	{Dir: "internal/display"},
+	{Dir: "internal/redact"},
+	{Dir: "internal/terminal"},
+	{Dir: "internal/textfile"},
 	{Dir: "internal/certchain"},
 	{Dir: "internal/tlsfiles", Imports: []string{"internal/certchain", "internal/javaregexp", "internal/filecache"}},
 	{Dir: "internal/kerberos", Imports: []string{"internal/javaregexp", "internal/filecache"}},

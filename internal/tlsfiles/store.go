@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/pavlo-v-chernykh/keystore-go/v4"
+
+	"github.com/barnabas-mq/barnabas/internal/textfile"
 )
 
 // Store is a key store or a trust store.
@@ -33,7 +35,7 @@ var pemBlock = regexp.MustCompile(`\s*(-----BEGIN [A-Z0-9 ]+-----)\s*([^-]+?)\s*
 
 func (s Store) read() (data []byte, typ string, err error) {
 	if s.PEM != "" {
-		return []byte(pemBlock.ReplaceAllString(s.PEM, "$1\n$2\n$3\n")), "PEM", nil
+		return []byte(pemBlock.ReplaceAllString(textfile.Decode([]byte(s.PEM)), "$1\n$2\n$3\n")), "PEM", nil
 	}
 	if s.Location == "" {
 		return nil, "", errors.New("location is missing")
@@ -43,9 +45,9 @@ func (s Store) read() (data []byte, typ string, err error) {
 	} else if data, err = os.ReadFile(s.Location); err != nil {
 		return nil, "", err
 	}
-	switch { // like Java, accept either binary format whichever is configured
-	case bytes.Contains(data, []byte("-----BEGIN ")):
-		typ = "PEM"
+	switch text := textfile.Decode(data); { // like Java, accept either binary format whichever is configured
+	case strings.Contains(text, "-----BEGIN "):
+		data, typ = []byte(text), "PEM"
 	case bytes.HasPrefix(data, []byte{0xfe, 0xed, 0xfe, 0xed}):
 		typ = "JKS"
 	default:
@@ -152,7 +154,6 @@ func certifies(cert *x509.Certificate, key any) bool {
 }
 
 func readPEM(data []byte) (out contents) {
-	data = bytes.TrimPrefix(data, []byte("\ufeff"))
 	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
 		switch {
 		case block.Type == "CERTIFICATE":

@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"os"
 	"path"
 	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/javaconf"
+	"github.com/barnabas-mq/barnabas/internal/textfile"
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
@@ -100,11 +100,11 @@ func (g *gathered) readEnvironment(environ []string, explicit map[string]string)
 		case imageKeys[v.name] != "" && strings.HasSuffix(v.name, "_FILENAME"):
 			g.values[v.key] = secretFile(v.value)
 		case imageKeys[v.name] != "" && strings.HasSuffix(v.name, "_CREDENTIALS"):
-			password, err := os.ReadFile(secretFile(v.value))
+			password, err := textfile.ReadSecret(secretFile(v.value))
 			if err != nil {
 				return fmt.Errorf("%s: %w", v.name, err)
 			}
-			g.values[v.key] = string(password)
+			g.values[v.key] = password
 		default:
 			g.values[v.key] = v.value
 		}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -14,20 +13,21 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/barnabas-mq/barnabas/internal/javaconf"
+	"github.com/barnabas-mq/barnabas/internal/textfile"
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
 // readFile reads .yaml and .yml as YAML, and everything else as Java properties.
 func (g *gathered) readFile(file string) error {
-	data, err := os.ReadFile(file)
+	text, err := textfile.Read(file)
 	if err != nil {
 		return fmt.Errorf("cannot read the configuration: %w", err)
 	}
 	switch strings.ToLower(filepath.Ext(file)) {
 	case ".yaml", ".yml":
-		err = readYAML(g.values, javaconf.Decode(data))
+		err = readYAML(g.values, text)
 	default:
-		err = g.readProperties(data)
+		err = g.readProperties([]byte(text))
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", file, err)

@@ -12,6 +12,7 @@ import (
 	"syscall"
 
 	"github.com/barnabas-mq/barnabas/cli/internal/cmdline"
+	"github.com/barnabas-mq/barnabas/internal/textfile"
 )
 
 const (
@@ -91,8 +92,8 @@ func DefaultProfile() (string, error) {
 	if _, err := os.Stat(file); errors.Is(err, os.ErrNotExist) || errors.Is(err, os.ErrPermission) || errors.Is(err, syscall.ENOTDIR) {
 		return "", nil
 	}
-	name, err := os.ReadFile(file)
-	return strings.TrimSpace(string(name)), err
+	name, err := textfile.Read(file)
+	return strings.TrimSpace(name), err
 }
 
 // SetDefaultProfile stores the name that DefaultProfile returns.

@@ -3,18 +3,16 @@
 package clientconfig
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/cli/internal/textinput"
 	"github.com/barnabas-mq/barnabas/internal/javaconf"
+	"github.com/barnabas-mq/barnabas/internal/textfile"
 )
 
 // VariablePrefix starts the environment variables for security settings:
@@ -38,19 +36,17 @@ var SecurityKeys = []string{
 func Properties(file string, environ []string) (map[string]string, error) {
 	settings := map[string]string{}
 	if file != "" {
-		data, err := os.ReadFile(file)
+		text, err := textfile.Read(file)
 		if err != nil {
 			return nil, err
 		}
-		decoded, _ := textinput.Decode(bytes.NewReader(data))
-		text, _ := io.ReadAll(decoded) // reads from memory
-		if text = bytes.TrimLeft(text, textinput.ByteOrderMark+" \t\r\n"); bytes.HasPrefix(text, []byte("{")) {
-			if err := json.Unmarshal(text, &settings); err != nil {
+		if strings.HasPrefix(strings.TrimSpace(text), "{") {
+			if err := json.Unmarshal([]byte(text), &settings); err != nil {
 				return nil, fmt.Errorf("%s: expected a JSON object with string values, as printed by `profile show -o json`: %w", file, err)
 			}
-			data = nil // no properties follow
+			text = "" // no properties follow
 		}
-		properties, err := javaconf.Properties(data)
+		properties, err := javaconf.Properties([]byte(text))
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", file, err)
 		}

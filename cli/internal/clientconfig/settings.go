@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/javaconf"
+	"github.com/barnabas-mq/barnabas/internal/textfile"
 )
 
 // Read reads the properties of a Java or librdkafka client, and returns them under Java's keys.
@@ -26,11 +27,11 @@ func Read(name string, environ []string) (map[string]string, error) {
 	}
 	for key, javaKey := range map[string]string{"ssl.key.location": "ssl.keystore.key", "ssl.certificate.location": "ssl.keystore.certificate.chain"} {
 		if set[key] != "" && set[javaKey] == "" && set["ssl.keystore.location"] == "" {
-			pem, err := os.ReadFile(set[key])
+			pem, err := textfile.Read(set[key])
 			if err != nil {
 				return nil, fmt.Errorf("%s: %w", key, err)
 			}
-			set[javaKey] = string(pem)
+			set[javaKey] = pem
 		}
 	}
 	if !strings.HasPrefix(strings.ToUpper(set["security.protocol"]), "SASL_") {

@@ -146,11 +146,11 @@ func consume(cmd *cobra.Command, out *output.Printer, o consumeOptions) error {
 	if out.IsJSON() && !cmd.Flags().Changed("format") {
 		o.format = "json"
 	}
-	print, err := records.NewPrinter(out.Stdout, o.format, o.count)
+	print, err := records.NewPrinter(out.Data(), o.format, o.count)
 	if err != nil {
 		return err
 	}
-	ctx, stop := untilPipeCloses(cmd.Context(), out.Stdout)
+	ctx, stop := untilPipeCloses(cmd.Context(), out.Data())
 	defer stop()
 	switch {
 	case o.zookeeper != "":

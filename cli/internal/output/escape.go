@@ -6,8 +6,8 @@ import (
 	"unicode"
 )
 
-// Escape escapes control characters, so that names chosen by clients cannot inject terminal
-// escape sequences.
+// Escape escapes control characters, so that names chosen by clients cannot add lines or
+// columns to the output.
 func Escape(text string) string {
 	var b strings.Builder
 	for _, r := range text {

@@ -5,26 +5,32 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+
+	"github.com/barnabas-mq/barnabas/internal/terminal"
 )
 
 // Printer writes to a command's standard output and error, in the format that -o selects.
 type Printer struct {
-	Stdout, Stderr io.Writer
+	Stdout, Stderr io.Writer // they escape control characters; see Data
 	Screen         io.Writer // the original Stdout, which --watch replaces with a buffer
 	Format         string    // text or json
 }
 
 // New returns a Printer for text output.
 func New(stdout, stderr io.Writer) *Printer {
+	stdout, stderr = terminal.Escaping(stdout), terminal.Escaping(stderr)
 	return &Printer{Stdout: stdout, Stderr: stderr, Screen: stdout, Format: "text"}
 }
+
+// Data returns standard output for records and files, which only a terminal receives escaped.
+func (p *Printer) Data() io.Writer { return terminal.Data(p.Stdout) }
 
 // IsJSON reports whether results are to be written as JSON.
 func (p *Printer) IsJSON() bool { return p.Format == "json" }
 
 // JSON writes v as one indented document.
 func (p *Printer) JSON(v any) error {
-	enc := json.NewEncoder(p.Stdout)
+	enc := json.NewEncoder(p.Data())
 	enc.SetIndent("", "  ")
 	return enc.Encode(v)
 }
@@ -45,7 +51,7 @@ func (p *Printer) Progress(format string, args ...any) {
 	}
 }
 
-// Printf writes to standard output, escaping control characters in string arguments.
+// Printf writes to standard output, and also escapes line feeds and tabs in string arguments.
 func (p *Printer) Printf(format string, args ...any) {
 	for i, arg := range args {
 		if text, ok := arg.(string); ok {

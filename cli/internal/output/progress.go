@@ -4,13 +4,11 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 	"time"
 
-	"github.com/mattn/go-isatty"
-
 	"github.com/barnabas-mq/barnabas/cli/internal/periodic"
+	"github.com/barnabas-mq/barnabas/internal/terminal"
 )
 
 // ShowProgress redraws a status line once an operation has run for two seconds, if w is a terminal.
@@ -22,23 +20,22 @@ func ShowProgress(w io.Writer, draw func(elapsed time.Duration) string) (hide fu
 	begin, shown := time.Now(), false
 	stop := periodic.Every(200*time.Millisecond, func(context.Context) {
 		if elapsed := time.Since(begin); elapsed > 2*time.Second {
-			fmt.Fprintf(w, "\r\x1b[K%s", draw(elapsed))
+			line := draw(elapsed)
+			terminal.EraseLine(w)
+			fmt.Fprint(w, line)
 			shown = true
 		}
 	})
 	return func() {
 		stop()
 		if shown {
-			fmt.Fprint(w, "\r\x1b[K")
+			terminal.EraseLine(w)
 		}
 	}
 }
 
 // IsTerminal reports whether a stream is a terminal.
-func IsTerminal(w any) bool {
-	f, ok := w.(*os.File)
-	return ok && isatty.IsTerminal(f.Fd())
-}
+func IsTerminal(w any) bool { return terminal.Is(w) }
 
 // Bar renders a progress bar for a fraction between 0 and 1.
 func Bar(share float64) string {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cli/internal/periodic"
+	"github.com/barnabas-mq/barnabas/internal/terminal"
 )
 
 // StatusLine shows the progress of a long operation between other messages. It is redrawn on a
@@ -25,8 +26,8 @@ func NewStatusLine(w io.Writer) *StatusLine { return &StatusLine{w: w} }
 
 // Start shows the line until stop is called.
 func (s *StatusLine) Start() (stop func()) {
-	terminal, interval := IsTerminal(s.w), 5*time.Second
-	if terminal {
+	redrawn, interval := IsTerminal(s.w), 5*time.Second
+	if redrawn {
 		interval = 500 * time.Millisecond
 	}
 	began := time.Now()
@@ -38,7 +39,7 @@ func (s *StatusLine) Start() (stop func()) {
 		}
 		s.erase()
 		fmt.Fprintf(s.w, "%s (%v)", s.text, time.Since(began).Round(time.Second))
-		if s.drawn = terminal; !terminal {
+		if s.drawn = redrawn; !redrawn {
 			fmt.Fprintln(s.w)
 		}
 	})
@@ -64,7 +65,7 @@ func (s *StatusLine) Println(message string) {
 
 func (s *StatusLine) erase() {
 	if s.drawn {
-		fmt.Fprint(s.w, "\r\x1b[K")
+		terminal.EraseLine(s.w)
 		s.drawn = false
 	}
 }

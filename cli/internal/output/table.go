@@ -10,13 +10,14 @@ import (
 	"unicode/utf8"
 
 	"github.com/barnabas-mq/barnabas/internal/platform"
+	"github.com/barnabas-mq/barnabas/internal/terminal"
 )
 
 const columnGap = 2
 
 // Columns returns the terminal width, or 0 if w is not a terminal.
 func Columns(w io.Writer) int {
-	if f, ok := w.(*os.File); ok {
+	if f, ok := terminal.Raw(w).(*os.File); ok {
 		return platform.Columns(f)
 	}
 	return 0

@@ -7,7 +7,7 @@ import (
 	"errors"
 	"io"
 
-	"github.com/barnabas-mq/barnabas/cli/internal/textinput"
+	"github.com/barnabas-mq/barnabas/internal/textfile"
 )
 
 const (
@@ -77,7 +77,7 @@ func (o produceOptions) readLines(ctx context.Context, r io.Reader, out chan<- [
 	}
 	converted := false
 	if o.line.stripsEncoding() {
-		r, converted = textinput.Decode(r)
+		r, converted = textfile.NewReader(r)
 	}
 	br := bufio.NewReaderSize(r, 1<<20)
 	var batch []inputLine
@@ -88,10 +88,10 @@ func (o produceOptions) readLines(ctx context.Context, r io.Reader, out chan<- [
 		atEnd := err != nil
 		line.number = number
 		invalid := converted && bytes.Contains(line.text, []byte("\uFFFD")) // the decoder's replacement character
-		line.garbled = invalid || textinput.LooksLikeUTF16(line.text)
+		line.garbled = invalid || textfile.LooksLikeUTF16(line.text)
 		mayStartFile := number == 1 || o.line.isJSON() // concatenated JSON files have a mark each
 		if mayStartFile && o.line.stripsEncoding() {
-			line.text = bytes.TrimPrefix(line.text, []byte(textinput.ByteOrderMark))
+			line.text = bytes.TrimPrefix(line.text, []byte(textfile.ByteOrderMark))
 		}
 		if !o.line.skips(line, atEnd) {
 			if blank != nil {

@@ -12,13 +12,13 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/internal/cmdline"
 	"github.com/barnabas-mq/barnabas/cli/internal/output"
-	"github.com/barnabas-mq/barnabas/cli/internal/textinput"
+	"github.com/barnabas-mq/barnabas/internal/textfile"
 )
 
 // ReadPassword reads the first line of standard input, because other users can see a command line.
 func ReadPassword(ctx context.Context, stdin io.Reader, stderr io.Writer) (string, error) {
 	read := func() ([]byte, error) {
-		decoded, _ := textinput.Decode(stdin)
+		decoded, _ := textfile.NewReader(stdin)
 		in := bufio.NewScanner(decoded)
 		in.Scan()
 		return in.Bytes(), in.Err()
@@ -40,7 +40,7 @@ func ReadPassword(ctx context.Context, stdin io.Reader, stderr io.Writer) (strin
 	if ctx.Err() != nil {
 		return "", ctx.Err()
 	}
-	if password = strings.TrimPrefix(password, textinput.ByteOrderMark); err != nil || password == "" {
+	if password, _, _ = strings.Cut(textfile.Decode([]byte(password)), "\n"); err != nil || password == "" {
 		return "", cmdline.Usagef("no password on the first line of standard input")
 	}
 	return password, nil

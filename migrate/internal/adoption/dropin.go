@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/javaconf"
+	"github.com/barnabas-mq/barnabas/internal/textfile"
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
@@ -82,8 +83,8 @@ func (h *Host) servicePaths() map[string]bool {
 	mentions := slices.Collect(maps.Values(h.Properties))
 	text := strings.Join(mentions, "\n") + "\n" + os.Getenv("KAFKA_OPTS")
 	for _, file := range []string{h.File, h.Properties[javaconf.JAASProperty]} {
-		content, _ := os.ReadFile(file) // an error is reported with the configuration
-		text += "\n" + commentLine.ReplaceAllString(string(content), "")
+		content, _ := textfile.Read(file) // an error is reported with the configuration
+		text += "\n" + commentLine.ReplaceAllString(content, "")
 	}
 	paths := map[string]bool{absolute(h.File): false}
 	for _, path := range append(mentions, pathInText.FindAllString(text, -1)...) {

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/textfile"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
@@ -215,8 +216,8 @@ func (h *Host) planZooKeeperPort(ctx context.Context, in *inspection) {
 func (h *Host) planController(ctx context.Context, in *inspection, tree *zkclient.Tree) error {
 	p := &in.plan
 	myID := 0 // a standalone server has none
-	if data, err := os.ReadFile(filepath.Join(h.disks[0].source, "myid")); err == nil {
-		if myID, err = strconv.Atoi(strings.TrimSpace(string(data))); err != nil {
+	if text, err := textfile.Read(filepath.Join(h.disks[0].source, "myid")); err == nil {
+		if myID, err = strconv.Atoi(strings.TrimSpace(text)); err != nil {
 			return fmt.Errorf("ZooKeeper's myid file is invalid: %w", err)
 		}
 	}

@@ -8,12 +8,12 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
-	"os"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/cluster/trust"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/textfile"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -109,11 +109,11 @@ func rehearsalKeys(p plan, c config.Config) (*trust.Keys, error) {
 		}
 		return trust.Found(authority, rehearsalDirectory(p.Node), time.Now())
 	}
-	text, err := os.ReadFile(c.Certificate)
+	text, err := textfile.Read(c.Certificate)
 	if err != nil {
 		return nil, err
 	}
-	keys, err := trust.Parse(text)
+	keys, err := trust.Parse([]byte(text))
 	if err == nil {
 		keys.Foreign = true
 	}

@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"maps"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -17,6 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/cluster/trust"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/textfile"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
@@ -180,9 +180,11 @@ func (r *rollbackRun) offer(ctx context.Context) (*rollbackOffer, error) {
 		}
 		offer.Logs[name] = r.logs[name].Position
 	}
-	if port.Keys, err = os.ReadFile(cmp.Or(h.Config.Certificate, h.disks[0].data(keysFile))); err != nil {
+	keys, err := textfile.Read(cmp.Or(h.Config.Certificate, h.disks[0].data(keysFile)))
+	if err != nil {
 		return nil, err
 	}
+	port.Keys = []byte(keys)
 	h.record.Rollback = port
 	return offer, h.enter(started)
 }

@@ -2,12 +2,13 @@ package adoption
 
 import (
 	"maps"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/textfile"
 )
 
 // DefaultUnit is the systemd unit that the packages install.
@@ -39,11 +40,11 @@ func readUnit(dirs []string, name string) (unit, error) {
 	}
 	u := unit{}
 	for _, key := range slices.Sorted(maps.Keys(files)) {
-		text, err := os.ReadFile(files[key])
+		text, err := textfile.Read(files[key])
 		if err != nil {
 			return nil, err
 		}
-		for line := range strings.Lines(strings.ReplaceAll(string(text), "\\\n", " ")) {
+		for line := range strings.Lines(strings.ReplaceAll(text, "\\\n", " ")) {
 			key, value, _ := strings.Cut(line, "=")
 			if key, value = strings.TrimSpace(key), strings.TrimSpace(value); value == "" {
 				delete(u, key)

@@ -17,7 +17,6 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"os"
 	"sync"
 	"time"
 
@@ -25,6 +24,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cluster/trust"
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/textfile"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/internal/datadir"
@@ -156,11 +156,11 @@ func renewBootstrapKeys(dir *datadir.Dir, k *trust.Keys) (*trust.Keys, error) {
 
 // externalKeys loads the operator-managed keys in cluster.certificate.
 func externalKeys(cfg config.Config) (*trust.Keys, error) {
-	text, err := os.ReadFile(cfg.Certificate)
+	text, err := textfile.Read(cfg.Certificate)
 	if err != nil {
 		return nil, fmt.Errorf("cluster.certificate: %w", err)
 	}
-	k, err := trust.Parse(text)
+	k, err := trust.Parse([]byte(text))
 	if err != nil {
 		return nil, fmt.Errorf("cluster.certificate: %s: %w", cfg.Certificate, err)
 	}

@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/broker"
 	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/textfile"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -71,12 +71,12 @@ func (mm *Manager) CreateInitialUser(ctx context.Context) error {
 }
 
 func readPassword(file string) (string, error) {
-	text, err := os.ReadFile(file)
+	text, err := textfile.Read(file)
 	if err != nil {
 		return "", fmt.Errorf("barnabas.initial.user.password.file: %w", err)
 	}
-	line, _, _ := strings.Cut(strings.TrimPrefix(string(text), "\ufeff"), "\n")
-	if line = strings.TrimSuffix(line, "\r"); line == "" {
+	line, _, _ := strings.Cut(text, "\n")
+	if line == "" {
 		return "", fmt.Errorf("barnabas.initial.user.password.file: %s has no password on its first line", file)
 	}
 	return line, nil

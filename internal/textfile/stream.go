@@ -1,5 +1,4 @@
-// Package textinput detects the encoding of text files and standard input, and converts it to UTF-8.
-package textinput
+package textfile
 
 import (
 	"bufio"
@@ -14,9 +13,9 @@ import (
 // ByteOrderMark is U+FEFF, which some editors write at the start of a UTF-8 file.
 const ByteOrderMark = "\ufeff"
 
-// Decode converts input that starts with a UTF-16 or UTF-32 byte order mark to UTF-8. Windows
+// NewReader converts input that starts with a UTF-16 or UTF-32 byte order mark to UTF-8. Windows
 // PowerShell redirects output as UTF-16.
-func Decode(r io.Reader) (_ io.Reader, converted bool) {
+func NewReader(r io.Reader) (_ io.Reader, converted bool) {
 	br := bufio.NewReader(r)
 	if _, err := br.Peek(1); err == io.EOF { // a terminal reports the end only once
 		return bytes.NewReader(nil), false

@@ -1,0 +1,60 @@
+// Package textfile reads the text that operators supply, however their editor or shell saved it.
+// `go test ./internal/lint` fails if other code reads such a file by itself.
+package textfile
+
+import (
+	"bytes"
+	"io"
+	"os"
+	"strings"
+	"unicode/utf8"
+
+	"golang.org/x/text/encoding"
+	"golang.org/x/text/encoding/charmap"
+	"golang.org/x/text/encoding/unicode"
+)
+
+// Read returns the decoded text of a file.
+func Read(name string) (string, error) {
+	data, err := os.ReadFile(name)
+	return Decode(data), err
+}
+
+// ReadSecret is Read for a file that may hold random bytes instead of text. Those are returned unchanged.
+func ReadSecret(name string) (string, error) {
+	data, err := os.ReadFile(name)
+	if !utf8.Valid(data) && !LooksLikeUTF16(data) {
+		return string(data), err
+	}
+	return Decode(data), err
+}
+
+var lineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n")
+
+// Decode converts UTF-8, UTF-16, UTF-32 with a byte order mark, or else Latin-1, to UTF-8. Lines end
+// in LF, and none begins with a byte order mark, even where files were concatenated.
+func Decode(data []byte) string {
+	text := lineEnds.Replace(string(toUTF8(data)))
+	return strings.ReplaceAll(strings.TrimLeft(text, ByteOrderMark), "\n"+ByteOrderMark, "\n")
+}
+
+func toUTF8(data []byte) []byte {
+	if r, converted := NewReader(bytes.NewReader(data)); converted {
+		text, _ := io.ReadAll(r) // reads from memory, and replaces what is invalid
+		return text
+	}
+	data = bytes.TrimPrefix(data, []byte(ByteOrderMark))
+	var from encoding.Encoding
+	switch inPairs := len(data) > 0 && len(data)%2 == 0; {
+	case inPairs && data[1] == 0:
+		from = unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM)
+	case inPairs && data[0] == 0:
+		from = unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM)
+	case utf8.Valid(data):
+		return data
+	default:
+		from = charmap.ISO8859_1
+	}
+	text, _ := from.NewDecoder().Bytes(data) // replaces what is invalid
+	return text
+}
