@@ -4,6 +4,7 @@ package textfile
 
 import (
 	"bytes"
+	"fmt"
 	"io"
 	"os"
 	"strings"
@@ -14,10 +15,14 @@ import (
 	"golang.org/x/text/encoding/unicode"
 )
 
-// Read returns the decoded text of a file.
+// Read returns the decoded text of a file. It rejects binary files and mixed or truncated encodings.
 func Read(name string) (string, error) {
 	data, err := os.ReadFile(name)
-	return Decode(data), err
+	text := Decode(data)
+	if before, _, found := strings.Cut(text, "\x00"); found {
+		return "", fmt.Errorf("%s: line %d contains a NUL byte: save the file as UTF-8 text", name, strings.Count(before, "\n")+1)
+	}
+	return text, err
 }
 
 // ReadSecret is Read for a file that may hold random bytes instead of text. Those are returned unchanged.
@@ -39,7 +44,7 @@ func Decode(data []byte) string {
 }
 
 func toUTF8(data []byte) []byte {
-	if r, converted := NewReader(bytes.NewReader(data)); converted {
+	if r, converted := NewReader(bytes.NewReader(data)); converted && len(data)%2 == 0 {
 		text, _ := io.ReadAll(r) // reads from memory, and replaces what is invalid
 		return text
 	}

@@ -47,3 +47,11 @@ func TestBinarySecretsAreUnchanged(t *testing.T) {
 		}
 	}
 }
+
+func TestMixedEncodingsAreRejected(t *testing.T) {
+	for _, content := range []string{"\xff\xfep\x00w\x00\n", "key=1\nk\x00=\x002\x00"} {
+		if got, err := Read(saved(t, content)); err == nil || !strings.Contains(err.Error(), "save the file as UTF-8") {
+			t.Errorf("%q: %q, %v", content, got, err)
+		}
+	}
+}
