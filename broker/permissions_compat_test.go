@@ -217,6 +217,7 @@ func TestEveryAPIUnderManyACLsLikeKafka44(t *testing.T) {
 		for _, v := range requestVariants[a.key] {
 			compare(a, newest, v, "t")
 		}
+		t.Logf("compared %s", a.name)
 	}
 	if t.Logf("compared %d responses, of which Kafka denied %d", compared, denied); denied < compared/4 || denied > compared*9/10 {
 		t.Error("the ACLs do not decide the responses")
@@ -243,9 +244,11 @@ func variantRequest(t *testing.T, a api, version int16, v requestVariant, name s
 	if v.change != nil {
 		v.change(req)
 	}
-	eachField(reflect.ValueOf(req), "", func(_ string, field reflect.Value) {
+	eachField(reflect.ValueOf(req), "", func(fieldName string, field reflect.Value) {
 		if field.Kind() == reflect.String && field.String() == "t" {
 			field.SetString(name)
+		} else if fieldName == "ProducerID" && field.Int() == 0 {
+			field.SetInt(1 << 40) // nobody's, so that no transaction begins
 		}
 	})
 	return req
