@@ -15,6 +15,9 @@ var alterConfigsAPI = register(33, 2, (*handlers).alterConfigs, alterConfigsRule
 
 var alterConfigsRule = eachOf(func(r *kmsg.AlterConfigsRequest) *[]kmsg.AlterConfigsRequestResource { return &r.Resources },
 	func(a *aclChecker, _ *kmsg.AlterConfigsRequest, r *kmsg.AlterConfigsRequestResource) int16 {
+		if r.ResourceType == kmsg.ConfigResourceTypeBrokerLogger && !a.can(onCluster(acl.AlterConfigs)) {
+			return kerr.InvalidRequest.Code // this API does not support loggers, which Kafka checks first
+		}
 		return a.refuses(configPermission(acl.AlterConfigs, r.ResourceType, r.ResourceName))
 	}, func(resp *kmsg.AlterConfigsResponse, r *kmsg.AlterConfigsRequestResource, code int16) {
 		out := kmsg.NewAlterConfigsResponseResource()

@@ -167,7 +167,8 @@ func TestEveryAPIUnderManyACLsLikeKafka44(t *testing.T) {
 		known[k.ApiKey] = k
 	}
 	compared, denied := 0, 0
-	compare := func(a api, version int16, v requestVariant, name string) {
+	outer := t // connections outlive the subtests
+	compare := func(t *testing.T, a api, version int16, v requestVariant, name string) {
 		var outcomes [2][]string
 		for n, b := range both {
 			topic := b.topic(t)
@@ -175,7 +176,7 @@ func TestEveryAPIUnderManyACLsLikeKafka44(t *testing.T) {
 				req := variantRequest(t, a, version, v, name, topic)
 				resp := tryRequest(clients[b][i], req)
 				if resp == nil {
-					clients[b][i] = dialFrom(t, set.host, b.addr)
+					clients[b][i] = dialFrom(outer, set.host, b.addr)
 				}
 				outcome := authorizationOutcome(resp, v.lists)
 				outcomes[n] = append(outcomes[n], outcome)
@@ -208,16 +209,17 @@ func TestEveryAPIUnderManyACLsLikeKafka44(t *testing.T) {
 		if a.key == produceKey {
 			oldest = 3 // Kafka advertises older versions, but rejects them
 		}
-		for _, version := range slices.Compact([]int16{oldest, newest}) {
-			compare(a, version, requestVariant{}, "t")
-			if a.key != 3 || version == newest { // old versions of Metadata would create the topic
-				compare(a, version, requestVariant{}, fmt.Sprintf("t-missing-%d-%d", a.key, version))
+		t.Run(a.name, func(t *testing.T) {
+			for _, version := range slices.Compact([]int16{oldest, newest}) {
+				compare(t, a, version, requestVariant{}, "t")
+				if a.key != 3 || version == newest { // old versions of Metadata would create the topic
+					compare(t, a, version, requestVariant{}, fmt.Sprintf("t-missing-%d-%d", a.key, version))
+				}
 			}
-		}
-		for _, v := range requestVariants[a.key] {
-			compare(a, newest, v, "t")
-		}
-		t.Logf("compared %s", a.name)
+			for _, v := range requestVariants[a.key] {
+				compare(t, a, newest, v, "t")
+			}
+		})
 	}
 	if t.Logf("compared %d responses, of which Kafka denied %d", compared, denied); denied < compared/4 || denied > compared*9/10 {
 		t.Error("the ACLs do not decide the responses")

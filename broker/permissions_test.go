@@ -15,6 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer"
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 const anonymous = "User:ANONYMOUS"
@@ -243,6 +244,10 @@ func TestEveryAPIRequiresItsPermissions(t *testing.T) {
 				f.grant(t, granted...)
 				if _, ok := f.meta.View().Topic("t"); !ok { // the previous request may have deleted it
 					f.meta.mustApply(t, createT())
+				}
+				if a.key == kmsg.OffsetDelete.Int16() { // reports its topics only for a group that exists
+					f.meta.mustApply(t, &statepb.Command{Body: &statepb.Command_CommitOffsets{CommitOffsets: &statepb.CommitOffsets{
+						Group: "t", Generation: -1, Items: []*statepb.OffsetItem{{Topic: "t"}}}}})
 				}
 				req := a.newRequest(v)
 				fillRequest(reflect.ValueOf(req).Elem())
