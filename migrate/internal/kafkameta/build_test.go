@@ -91,8 +91,8 @@ func TestAuthoritativeReplica(t *testing.T) {
 		in := sourceInput(t, sourceTree(znodes{eventsPath + "/partitions/0/state": c.state}))
 		in.Logs[1] = c.log1
 		s := adopt(t, in)
-		s.apply(`register_broker{directory_id:"d2" wanted_id:2 max_level:8 keeps_log:true}`, `register_broker{directory_id:"d0" max_level:8 keeps_log:true}`,
-			`register_broker{directory_id:"d1" wanted_id:1 max_level:8 keeps_log:true}`)
+		s.apply(`register_broker{directory_id:"d2" wanted_id:2 max_level:9 keeps_log:true}`, `register_broker{directory_id:"d0" max_level:9 keeps_log:true}`,
+			`register_broker{directory_id:"d1" wanted_id:1 max_level:9 keeps_log:true}`)
 		p, _ := s.View().Partition("events", 0)
 		equal(t, name+": ISR", p.ISR, c.isr)
 		equal(t, name+": leader", p.Leader, c.isr[0])
