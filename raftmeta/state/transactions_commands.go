@@ -256,8 +256,10 @@ func (s *transactionsOwner) markersWritten(c *statepb.MarkersWritten) *statepb.R
 		if !sameEpoch || !sameTransaction {
 			continue // it confirms an earlier transaction's marker
 		}
-		written := partsRow(w.Partitions)
-		s.clearMarkers(t, written.Has)
+		written := partsRow(w.Partitions) // not a valid set: a leader repeats topics, in any order
+		s.clearMarkers(t, func(p TopicIDPartition) bool {
+			return slices.ContainsFunc(written, func(one TopicPartitions) bool { return PartitionSet{one}.Has(p) })
+		})
 	}
 	return &statepb.Result{}
 }
