@@ -25,19 +25,28 @@ func (n *node) newCoordinator() core.Coordinator {
 	cfg := groupsConfig(n.cfg.Groups, n.cfg.Topics.MaxMetadataBytes)
 	cfg.Silence = n.controller.Silence
 	if n.authorizer != nil {
-		cfg.Sees = n.sees
+		cfg.Sees, cfg.Reads = n.sees, n.reads
 	}
 	return coordinator.New(cfg)
 }
 
 // sees implements core.Sight: it returns a filter for the topics that the client may describe.
 func (n *node) sees(v *state.View, who acl.Client) func(topic string) bool {
+	return n.permittedTopics(v, who, acl.Describe)
+}
+
+// reads is like sees, for the topics that the client may read.
+func (n *node) reads(v *state.View, who acl.Client) func(topic string) bool {
+	return n.permittedTopics(v, who, acl.Read)
+}
+
+func (n *node) permittedTopics(v *state.View, who acl.Client, op acl.Operation) func(topic string) bool {
 	a := n.authorizer
 	if a == nil {
 		return topicfilter.All
 	}
 	rules := a.Rules(v)
-	return func(topic string) bool { return a.Allowed(rules, who, acl.Describe, acl.Topic, topic) }
+	return func(topic string) bool { return a.Allowed(rules, who, op, acl.Topic, topic) }
 }
 
 // assembleLeading builds the leader-only components, the failure detector, and the reporter, which

@@ -353,6 +353,8 @@ func TestFiltersRecordTheirWriter(t *testing.T) {
 		c.must(jute.OpSetData, &jute.SetDataRequest{Path: alone, Data: filter, Version: -1})
 		want(alone, "User:ANONYMOUS")
 		c.must(jute.OpSetData, &jute.SetDataRequest{Path: alone, Data: []byte(`{"version":1,"subscription":{"t":1},"pattern":"static"}`), Version: -1})
+		want(alone, "User:ANONYMOUS") // a JVM consumer's view depends on its ACLs too
+		c.must(jute.OpSetData, &jute.SetDataRequest{Path: alone, Data: []byte("t"), Version: -1})
 		want(alone, "")
 	}
 }

@@ -56,6 +56,8 @@ type conn struct {
 	// listed is the generation from which the client last listed its group's members.
 	listed *state.Legacy
 
+	consumer consumerTracker
+
 	// Guarded by watches.mu.
 	armed [tables]map[string]struct{}
 	gone  bool

@@ -32,6 +32,17 @@ func (b *StateBackend) AwaitRead(ctx context.Context, c Caller, path string) (id
 	return id.Index(r.Index), nil
 }
 
+// requestSharedView asks the coordinator to end the member views of a group for the sake of one member,
+// and reports whether it agreed.
+func (b *StateBackend) requestSharedView(ctx context.Context, c Caller, group, member string) bool {
+	if b.cfg.Coordinator == nil {
+		return false
+	}
+	r, err := b.cfg.Coordinator.Do(ctx, &statepb.Command{Version: state.CommandVersion, Level: state.Release04Level, Origin: c.origin(),
+		Body: &statepb.Command_ExplainSharedView{ExplainSharedView: &statepb.ExplainSharedView{Group: group, Nonconforming: member}}})
+	return err == nil && r.Code == statepb.Code_OK
+}
+
 // AwaitPart implements Backend.
 func (b *StateBackend) AwaitPart(ctx context.Context, c Caller, w Write) (Result, error) {
 	plan := ztree.New(b.view.Load()).Plan(planned(w), nil)

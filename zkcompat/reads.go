@@ -40,6 +40,9 @@ func watched(op jute.Op) table {
 
 // find authorizes and performs a read.
 func (c *conn) find(t Tree, op jute.Op, path string) (f readResult, code jute.Code) {
+	if watched(op) == dataTable && c.hidesTopic(t, path) {
+		return f, jute.NoNode
+	}
 	if !c.may(t, accesses[op], path) {
 		return f, jute.NoAuth
 	}
@@ -106,12 +109,12 @@ func (c *conn) read(r request) {
 		return
 	}
 	as, path := c.s.cutChroot(req.Path)
-	if r.Op == jute.OpGetData && !c.awaitRead(path) {
+	if r.Op == jute.OpGetData && (!c.awaitRead(path) || !c.awaitHandover(path)) {
 		return
 	}
 	var f readResult
 	var code jute.Code
-	lists := watched(r.Op) == childTable
+	lists, viewFailed := watched(r.Op) == childTable, false
 	c.answer(func(t Tree) (int32, jute.Code) {
 		if lists { // the children are listed below, outside Server.gate
 			f.Node, code = c.look(t, accesses[r.Op], path)
@@ -121,6 +124,7 @@ func (c *conn) read(r request) {
 		if absent := code == jute.NoNode; req.Watch && (code == jute.OK || absent && r.Op == jute.OpExists) {
 			c.arm(t, watched(r.Op), as, path, absent)
 		}
+		viewFailed = c.trackRead(r.Op, path, f.Data)
 		return r.Xid, code
 	}, func(t Tree, b []byte) []byte {
 		if lists {
@@ -138,6 +142,11 @@ func (c *conn) read(r request) {
 	})
 	if code == jute.NoAuth {
 		c.logDenied(r.Op, path)
+	} else if code == jute.NoNode && c.hidesTopic(c.s.published(), path) {
+		c.warn("topic hidden from a consumer that lacks Read permission on it", "principal", c.who.Load().Principal, "path", clip(path))
+	}
+	if viewFailed {
+		c.leaveMemberView()
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/internal/jvmconsumer"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
@@ -18,6 +19,7 @@ func (s *Server) watchTopicACLs(ctx context.Context, from Tree) {
 	s.every(ctx, revokeInterval, func() {
 		if rules := s.cfg.Authorizer.Rules(s.published().State()); rules != notified {
 			s.notifyTopicVisibility(notified, rules)
+			s.notifyRevealedTopics()
 			notified = rules
 		}
 	})
@@ -44,5 +46,16 @@ func (s *Server) notifyTopicVisibility(before, now *acl.Rules) {
 	defer s.gate.Unlock()
 	for _, w := range s.watches.take(childTable, path, func(w *watch) bool { return !moved[w.c.who.Load().Client] }) {
 		w.c.event(jute.Event{Type: jute.NodeChildrenChanged, Path: underChroot(w.chroot, path)}.AppendFrame(nil))
+	}
+}
+
+// notifyRevealedTopics fires the watches of consumers that wait for a topic that was hidden from them.
+func (s *Server) notifyRevealedTopics() {
+	for _, path := range s.watches.armedPaths(dataTable, nil) {
+		if jvmconsumer.IsTopic(path) {
+			s.gate.Lock()
+			s.fireMissed(dataTable, path, func(w *watch) bool { return !w.absent })
+			s.gate.Unlock()
+		}
 	}
 }

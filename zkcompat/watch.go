@@ -7,6 +7,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/jvmconsumer"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
@@ -425,10 +426,13 @@ func (s *Server) fireMissed(t table, path string, skip func(*watch) bool) {
 	}
 	var out []firing
 	s.watches.take(t, path, func(w *watch) bool {
-		if skip != nil && skip(w) || !w.c.may(s.tree, ztree.Read, path) {
+		if skip != nil && skip(w) || !w.c.may(s.tree, ztree.Read, path) || w.absent && w.c.hidesTopic(s.tree, path) {
 			return true
 		}
 		typ := missed(s.tree, t, path, w.c.observer(), w.zxid, w.absent)
+		if t == childTable && jvmconsumer.IsMemberList(path) {
+			typ = w.memberListEvent(s.tree, path, typ)
+		}
 		if typ == 0 {
 			return true
 		}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
+	"github.com/barnabas-mq/barnabas/internal/jvmconsumer"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
@@ -41,7 +42,9 @@ func (w watchRequest) restore() {
 	denied := "" // the first path that the client may not read
 	rearm := func(tab table, absent bool) func(Tree, string) {
 		return func(t Tree, shown string) {
-			if _, path := c.s.cutChroot(shown); c.may(t, ztree.Read, path) {
+			if as, path := c.s.cutChroot(shown); absent && c.hidesTopic(t, path) {
+				c.arm(t, tab, as, path, absent)
+			} else if c.may(t, ztree.Read, path) {
 				w.rearm(t, tab, shown, req.RelativeZxid, absent)
 			} else {
 				denied = cmp.Or(denied, path, "/")
@@ -130,6 +133,9 @@ func (c *conn) arm(t Tree, tab table, as, path string, absent bool) {
 	seen := t.Zxid()
 	if since, gated := t.Gated(path, c.observer()); gated {
 		seen = since // the client has not seen later changes to the live znode
+	}
+	if g := t.Listing(path, c.observer()); g != nil && tab == childTable {
+		c.consumer.with(func(tracker *jvmconsumer.Tracker) { tracker.Watching(g.Zxid) })
 	}
 	n, greedy := c.s.watches.arm(tab, path, watch{c: c, chroot: as, zxid: int64(seen), absent: absent})
 	if greedy != nil {

@@ -124,6 +124,7 @@ func (c *conn) write(r request) {
 // respondToWrite sends the result of a write that this node has applied.
 func (c *conn) respondToWrite(r request, o *writeOp, res Result) {
 	c.logWrite(o, &res)
+	c.trackWrite(&o.Write, res.Code)
 	c.replyAt(res.zxid, func(t Tree) (int32, jute.Code) {
 		o.finish(t, c.observer(), &res)
 		return r.Xid, res.Code

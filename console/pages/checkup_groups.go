@@ -17,7 +17,7 @@ func (a *advice) stalledMembers(g *state.Legacy) {
 		}
 	}
 	if len(stalled) > 0 {
-		a.add(severityWarning, "Group "+g.Group, "%s stalled and left partitions unread: %s. Other subscribers, if there are any, take those partitions over. "+
+		a.add(severityWarning, "Group "+g.Group, "%s stalled and left partitions unread: %s. A consumer that has given up tries again when a member joins or leaves. "+
 			"Check the log of each stalled consumer, and restart it.", display.Count(len(stalled), "member"), abbreviate(stalled))
 	}
 }

@@ -155,7 +155,9 @@ func (m *plan) compute(c *mixedGroups, group string) {
 	var nodes []*state.Znode
 	c.View.Members(group, func(memberID string, z *state.Znode) bool {
 		if reg, ok := c.zookeeper.Registration(group, memberID, z); ok { // invalid ones are never published
-			raw, nodes = append(raw, predict.Consumer{ID: memberID, Registration: reg}), append(nodes, z)
+			if raw = append(raw, predict.Consumer{ID: memberID, Registration: reg}); reg.Pattern != "static" {
+				nodes = append(nodes, z)
+			}
 		}
 		return true
 	})
@@ -241,7 +243,9 @@ func (m *plan) computeNow(c *mixedGroups, group string, names []string) error {
 	var nodes []*state.Znode
 	for _, s := range row.Members {
 		if reg, ok := c.zookeeper.Shown(group, s); ok {
-			all, nodes = append(all, predict.Consumer{ID: s.ID, Registration: reg}), append(nodes, &s.Node)
+			if all = append(all, predict.Consumer{ID: s.ID, Registration: reg}); reg.Pattern != "static" {
+				nodes = append(nodes, &s.Node)
+			}
 		}
 	}
 	if row.AllTopics {

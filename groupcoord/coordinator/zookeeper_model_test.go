@@ -17,6 +17,7 @@ import (
 	"github.com/barnabas-mq/barnabas/groupcoord/predict"
 	"github.com/barnabas-mq/barnabas/groupcoord/topicfilter"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/jvmconsumer"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
@@ -49,6 +50,8 @@ const (
 	actBackoff
 	actGivenUp // after four attempts
 	actGone
+	actInListener // in a slow rebalance listener
+	actHeld       // its node holds its read of the view
 )
 
 // zkMember simulates one consumer.
@@ -77,6 +80,14 @@ type zkMember struct {
 	seenGen  int32
 	refused  int
 	waited   time.Duration // time that its requests spent at earlier coordinators
+
+	listener
+	fetching   bool                // its last attempt succeeded, and no other has begun
+	rebalances int                 // attempts
+	resume     func()              // continues after the listener
+	tracker    jvmconsumer.Tracker // of its node
+	listSeen   id.ZXID             // the version of the member list that its watch has seen
+	idleUntil  time.Duration       // end of jvmconsumer.IdleHold
 }
 
 func newZKGroup(t testing.TB) *zkGroup { return newZKGroupAt(t, 1) }
@@ -186,6 +197,7 @@ func (m *zkMember) start() {
 	p := m.p
 	m.session, m.expired, m.owned, m.tries = p.openSession(6000), false, nil, 0
 	m.act, m.pending, m.watch = actJoining, false, map[string]bool{}
+	m.tracker, m.fetching = jvmconsumer.Tracker{}, false
 	for _, dir := range []string{"/consumers/g", "/consumers/g/ids", "/consumers/g/owners", "/consumers/g/offsets"} {
 		p.apply(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: dir, Null: true}}})
 	}
@@ -271,10 +283,10 @@ func (p *zkGroup) applied(v *state.View, changes []state.Change) {
 					continue
 				}
 				since, gated := ztree.New(v).Gated(path, m.observer())
-				if row, _ := v.Legacy("g"); gated && row.ViewOf(m.name) != nil && !m.viewChanged(ztree.New(v), path, since) {
+				if gated != (e.Type == ztree.Shown) {
 					continue
 				}
-				if gated != (e.Type == ztree.Shown) {
+				if row, _ := v.Legacy("g"); gated && row.ViewOf(m.name) != nil && !m.viewChanged(ztree.New(v), path, since) {
 					continue
 				}
 				p.events++
@@ -282,6 +294,10 @@ func (p *zkGroup) applied(v *state.View, changes []state.Change) {
 					continue // its matching topics are unchanged
 				}
 				delete(m.watch, path)
+				if path == "/brokers/topics" { // it subscribes to the member list again
+					path = memberList
+				}
+				m.tracker.Exists(path)
 				m.pending = true
 			}
 		}
@@ -305,9 +321,12 @@ func (p *zkGroup) replied(name string, r core.Request, res *pb.Result) {
 			return
 		}
 		m.act = actRebalance
+		m.tracker.Wrote(memberList+"/"+m.name, true)
+		m.tracker.Exists(memberList)
 	case actReading:
 		m.claimNext()
 	case actClaiming:
+		m.tracker.Wrote(m.ownerPath(m.want[0]), res.Code == pb.Code_OK)
 		if res.Code == pb.Code_OK {
 			m.owned = append(m.owned, m.want[0])
 			m.want = m.want[1:]
@@ -323,6 +342,9 @@ func (p *zkGroup) replied(name string, r core.Request, res *pb.Result) {
 func (m *zkMember) arm() {
 	m.watch = map[string]bool{"/consumers/g/ids": true}
 	m.reads, m.armedAt, m.absent = m.shownTopics(), m.view().Zxid(), map[string]bool{}
+	if m.listSeen = m.armedAt; m.view().Listing(memberList, m.observer()) != nil {
+		m.tracker.Watching(m.view().Listing(memberList, m.observer()).Zxid)
+	}
 	for _, t := range m.reads {
 		_, exists := m.view().Node("/brokers/topics/"+t, m.observer())
 		m.watch["/brokers/topics/"+t], m.absent["/brokers/topics/"+t] = true, !exists
@@ -335,6 +357,11 @@ func (m *zkMember) arm() {
 // viewChanged reports whether a publication makes a member with its own view rebalance. The deletion of
 // a topic does not.
 func (m *zkMember) viewChanged(v ztree.View, path string, since id.ZXID) bool {
+	if view, ok := v.MemberView(m.observer()); ok && path == memberList {
+		due := since > m.listSeen
+		m.listSeen = max(m.listSeen, since)
+		return m.tracker.Notify(view, due)
+	}
 	_, exists := v.Node(path, m.observer())
 	if m.absent[path] && exists {
 		return true
@@ -394,6 +421,10 @@ func (m *zkMember) step() bool {
 		m.rebalance()
 	case m.act == actBackoff && m.p.now >= m.until:
 		m.act = actRebalance
+	case m.act == actInListener && m.p.now >= m.until:
+		m.resume()
+	case m.act == actHeld && !m.held():
+		m.plan()
 	default:
 		return false
 	}
@@ -423,9 +454,20 @@ func (m *zkMember) rebalance() {
 		m.failed() // it reads its own registration first, and releases nothing
 		return
 	}
-	if m.dialect != state.DialectPykafka {
-		m.release(slices.Clone(m.owned))
-	}
+	m.beginAttempt()
+	m.callListener(beforeRelease, func() {
+		if m.dialect != state.DialectPykafka {
+			m.release(slices.Clone(m.owned))
+		}
+		if m.act, m.idleUntil, m.until = actHeld, m.p.now+jvmconsumer.IdleHold, core.Never; !m.held() {
+			m.plan()
+		}
+	})
+}
+
+// plan reads the view and begins to claim.
+func (m *zkMember) plan() {
+	m.readTopics()
 	want, ok := m.assignment()
 	if !ok {
 		m.fail()
@@ -450,7 +492,7 @@ func (m *zkMember) rebalance() {
 
 func (m *zkMember) readNext() {
 	if len(m.want) == 0 {
-		m.act = actSteady
+		m.callListener(beforeStart, m.startFetchers)
 		return
 	}
 	m.act = actReading

@@ -66,7 +66,7 @@ func (w viewGroup) wantShares(want ...int) {
 	}
 }
 
-// Replacing a member notifies five members, whatever the size of the group.
+// Replacing a member notifies four others, whatever the size of the group.
 func TestViewsRollingDeploy(t *testing.T) {
 	for _, size := range []int{30, 100} {
 		w := newViewGroup(t)
@@ -84,7 +84,7 @@ func TestViewsRollingDeploy(t *testing.T) {
 			w.join(1, "t:2", predict.Range)
 		}
 		w.wantShares(append(make([]int, 5), slices.Repeat([]int{2}, size)...)...)
-		if w.events != 25 || w.failures != 0 || len(w.gates) != 0 {
+		if w.events != 20 || w.failures != 0 || len(w.gates) != 0 {
 			t.Errorf("%d members: %d events, %d failures, holds %v", size, w.events, w.failures, w.gates)
 		}
 		if history := w.row().Rebalances; len(history[len(history)-1].Moved) != 2 {
@@ -93,22 +93,25 @@ func TestViewsRollingDeploy(t *testing.T) {
 	}
 }
 
-// The first member reads everything at once, and a burst of joins does not interrupt it for each.
+// The first member reads everything at once. Each later one has its share after its first rebalance, so
+// that no start position changes once it has started.
 func TestViewsBurstOfJoins(t *testing.T) {
 	w := newViewGroup(t)
 	w.unreadTopic("t", 40)
 	w.pass(time.Second)
-	w.jvm("t:1", predict.Range).start()
-	w.run()
-	w.wantShares(40)
-	for range 19 {
-		w.jvm("t:1", predict.Range).start()
-		w.pass(50 * time.Millisecond)
+	for n := 1; n <= 20; n++ {
+		m := w.jvm("t:1", predict.Range)
+		m.start()
+		w.run()
+		if len(m.owned) < 40/n || m.rebalances != 1 || strings.Contains(w.assignments(), "nobody") {
+			t.Fatalf("member %d after %d rebalances: %s", n, m.rebalances, w.assignments())
+		}
 	}
-	w.pass(time.Second)
+	events := w.events
+	w.pass(3 * time.Second)
 	w.wantShares(slices.Repeat([]int{2}, 20)...)
-	if w.events != 20 {
-		t.Errorf("%d events", w.events)
+	if w.events != events || w.failures != 0 {
+		t.Errorf("%d later events, %d failures", w.events-events, w.failures)
 	}
 }
 
@@ -159,28 +162,30 @@ func TestViewsStrayClaims(t *testing.T) {
 	w.wantMode(state.AssignByCoordinator, "")
 }
 
-// A stuck member keeps what it reads and its session. What it leaves unread goes to the others.
+// A stuck member keeps its share and its session, and is reported. It delays only its own partitions.
 func TestViewsStalledMember(t *testing.T) {
 	w := newViewGroup(t)
 	w.topic("t", 12)
 	stuck := w.join(3, "t:1", predict.Range)
 	stuck.paused = true
 	w.members[0].quit(false)
-	w.pass(11 * time.Second)
-	w.wantShares(0, 8, 4)
+	w.pass(16 * time.Second)
+	w.wantShares(0, 6, 4)
 	w.failover()
-	w.join(1, "t:1", predict.Range)
-	w.members[1].quit(false)
 	w.pass(time.Second)
-	w.wantShares(0, 0, 4, 8)
+	w.wantMode(state.AssignByCoordinator, stuck.name+" has not finished")
+	w.join(1, "t:1", predict.Range) // it takes what the stuck member has not claimed
+	w.wantShares(0, 4, 4, 4)
 	stuck.paused = false
 	w.pass(time.Second)
-	w.wantShares(0, 0, 6, 6)
+	if _, why := w.s.View().AssignedBy("g"); strings.Contains(why, stuck.name) {
+		t.Error(why)
+	}
 
 	stuck.paused = true // now it does not release
 	w.join(1, "t:1", predict.Range)
 	w.pass(time.Minute)
-	w.wantShares(0, 0, 6, 4, 2)
+	w.wantShares(0, 3, 4, 3, 2)
 	if stuck.expired {
 		t.Error("its session was expired")
 	}
@@ -314,7 +319,7 @@ func TestViewsInMixedGroups(t *testing.T) {
 	}
 }
 
-// Under random faults, topic changes and switches of mode, no partition has two owners. Afterwards all
+// Under random faults, listeners, topic changes and switches of mode, no partition has two owners. Afterwards all
 // partitions are read, and a new coordinator changes nothing.
 func TestViewsProperty(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
@@ -328,6 +333,7 @@ func TestViewsProperty(t *testing.T) {
 		for i := range 2 {
 			w.consumer(fmt.Sprint("M", i), "t").classic = rapid.Bool().Draw(rt, "classic")
 		}
+		threw := false
 		for range rapid.IntRange(1, 60).Draw(rt, "steps") {
 			switch u, exists := w.s.View().Topic("u"); rapid.IntRange(0, 12).Draw(rt, "kind") {
 			case 5:
@@ -338,6 +344,10 @@ func TestViewsProperty(t *testing.T) {
 				} else {
 					w.unreadTopic("u", 3)
 				}
+			case 7:
+				m := rapid.SampledFrom(w.members).Draw(rt, "whose listener")
+				m.listener = rapid.SampledFrom(listeners).Draw(rt, "listener")
+				threw = threw || m.throws != [2]bool{} || m.needsTopics
 			default:
 				w.randomStep(rt)
 			}
@@ -348,11 +358,20 @@ func TestViewsProperty(t *testing.T) {
 			m.paused = false
 		}
 		for _, m := range w.members {
-			if m.paused = false; m.act == actIdle {
+			if m.paused, m.listener = false, (listener{}); m.act == actIdle {
 				m.restart()
 			}
 		}
-		w.pass(90 * time.Second)
+		w.pass(45 * time.Second)
+		if threw { // as on Kafka, a member that has given up waits for a change
+			w.join(1, "t:1", predict.Range)
+		}
+		w.pass(45 * time.Second)
+		for _, m := range w.members {
+			if m.act == actGivenUp && len(m.owned) == 0 && threw { // it has nothing to read
+				m.act = actSteady
+			}
+		}
 		before, events := w.assignments(), w.events
 		w.failover()
 		w.pass(3 * time.Second)

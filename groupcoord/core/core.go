@@ -107,6 +107,7 @@ type Config struct {
 	MaxSession   time.Duration // group.max.session.timeout.ms; default 30 min
 	MaxSize      int           // group.max.size; default no limit
 	Sees         Sight
+	Reads        Sight // like Sees, for the topics that a client may consume
 
 	// Consumer groups (KIP-848).
 	ConsumerHeartbeat time.Duration // group.consumer.heartbeat.interval.ms; default 1 s (Kafka: 5 s), to spread changes quickly

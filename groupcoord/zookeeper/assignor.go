@@ -48,7 +48,20 @@ func (c *Groups) inferAssignor(g *group) bool {
 			g.assignors = onlyRange
 		}
 	}
-	return decided(g.assignors)
+	return decided(g.assignors) || g.keepsViewMembers() && c.rangeIsTolerable(g)
+}
+
+// rangeIsTolerable reports whether treating the members as range members at most doubles the largest share.
+// Leaving the views for a new topic would make them rebalance twice, so the inference can then wait for a
+// join or leave.
+func (c *Groups) rangeIsTolerable(g *group) bool {
+	largestShare := func(copartition bool) (largest int) {
+		for _, target := range sticky.Assign(c.subscribers(g), c.partitions(g), copartition) {
+			largest = max(largest, count(target, func(state.TopicIDPartition) bool { return true }))
+		}
+		return largest
+	}
+	return largestShare(true) <= 2*largestShare(false)
 }
 
 // inferFromViews examines how members with several streams have spread their partitions over them.

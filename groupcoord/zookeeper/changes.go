@@ -148,7 +148,7 @@ func isLiteralFilter(r state.Registration, topic string) bool {
 
 // topicListNotifies reports whether the change to the topic list is enough to make every wildcard
 // member rebalance. They ignore the event unless their set of matching topics changed.
-func (g *group) topicListNotifies() bool {
+func (c *Groups) topicListNotifies(g *group) bool {
 	var moved []string
 	for _, name := range g.want.topics {
 		if _, ok := g.row.Topic(name); !ok {
@@ -162,11 +162,15 @@ func (g *group) topicListNotifies() bool {
 			}
 		}
 	}
-	for _, p := range g.regs {
+	for memberID, p := range g.regs {
 		if !p.ok || p.reg.Pattern == "static" {
 			continue
 		}
-		if !slices.ContainsFunc(moved, selects(p.reg)) || !patternSupported(p.reg) {
+		matches, sees := selects(p.reg), func(string) bool { return c.cfg.Sees == nil }
+		if z, ok := c.View.Znode(state.GroupDir(g.name) + "/ids/" + memberID); ok && z.Writer != nil {
+			sees = c.cfg.Sees.OfWriter(c.View, *z.Writer)
+		}
+		if !slices.ContainsFunc(moved, func(topic string) bool { return matches(topic) && sees(topic) }) || !patternSupported(p.reg) {
 			return false
 		}
 	}
@@ -220,7 +224,6 @@ func (c *Groups) memberRegistered(g *group, memberID string, p parsed) {
 	if memberID == g.expired { // it keeps fetching its former partitions until its registration returns
 		g.expired, g.urgent = "", g.urgent || g.row != nil && g.row.Complete
 	}
-	c.noteJoin(g)
 	cause := "join"
 	if g.row.Shows(memberID) != nil {
 		cause = "registration"

@@ -27,7 +27,7 @@ const GaveUpAfter = 4 * time.Second
 // claimFailed tracks only JVM consumers. Other libraries report the failure to the application, and may
 // share their session with other consumers.
 func (c *Groups) claimFailed(g *group, h *parked) {
-	if g.row.HasViews() { // see updateStalls
+	if g.row.HasViews() { // the next attempt reads a view whose partitions are free
 		return
 	}
 	c.noteDispute(g, h)

@@ -92,6 +92,8 @@ type Groups struct {
 	lastData   string // the registration that was parsed last
 	lastParsed parsed
 
+	lastChanged *state.View // the view of the previous call of Changed
+
 	toReconsider []string // the groups that Reconsider has yet to visit
 }
 
@@ -123,6 +125,9 @@ type group struct {
 	views
 	failed   map[id.SessionID]*failedMember
 	backoffs map[id.SessionID]*backoff // of registered members that were refused a claim
+
+	staleClaims []staleClaim
+	committers  map[string]bool // by member ID; see rememberCommitters
 }
 
 // changes tracks what has changed since the last publication.
@@ -177,7 +182,7 @@ type requests struct {
 
 // Load finds the groups at the start of the term.
 func (c *Groups) Load() {
-	c.level = c.View.Level()
+	c.level, c.lastChanged = c.View.Level(), c.View
 	c.View.Fences(func(f *state.Fence) bool {
 		if c.groups[f.Group] == nil {
 			c.turn(c.group(f.Group))
@@ -206,7 +211,7 @@ func (c *Groups) group(name string) *group {
 		row, _ := c.View.Legacy(name)
 		g.views = views{assignors: predict.AssignorsOf(row), progress: map[string]*progress{}}
 		if row != nil {
-			g.coordinated, g.nonconforming = row.Coordinated, row.Nonconforming
+			g.coordinated, g.nonconforming, g.nonconformity = row.Coordinated, row.Nonconforming, nonconformityOf(row)
 		}
 		c.beginGeneration(g, row)
 	}
@@ -214,7 +219,8 @@ func (c *Groups) group(name string) *group {
 	return g
 }
 
-// Request handles a registration, claim or offset read. It returns false for other requests.
+// Request handles a registration, a claim, an offset read or a request for the shared view. It returns
+// false for other requests.
 func (c *Groups) Request(r core.Request) bool {
 	h := &parked{req: r, proposal: r.Command, session: id.SessionID(r.Command.GetOrigin().GetSession()), since: c.Now - r.Waited}
 	c.order++
@@ -239,6 +245,9 @@ func (c *Groups) Request(r core.Request) bool {
 	case *statepb.Command_AwaitOffsets:
 		h.gate, h.group = state.GateOffset, b.AwaitOffsets.Group
 		c.awaitOffsets(c.group(h.group), h)
+		return true
+	case *statepb.Command_ExplainSharedView:
+		c.viewFailed(r, b.ExplainSharedView)
 		return true
 	default:
 		return false
@@ -302,6 +311,8 @@ func (c *Groups) Settled(r core.RequestID, res *statepb.Result) bool {
 func (c *Groups) Changed(changes []state.Change) {
 	reconsider := c.level != c.View.Level()
 	c.level = c.View.Level()
+	before := c.lastChanged
+	c.lastChanged = c.View
 	touched, expired := map[string]bool{}, map[id.SessionID]bool{}
 	for i := range changes {
 		if changes[i].Expired {
@@ -346,6 +357,9 @@ func (c *Groups) Changed(changes []state.Change) {
 		case state.TopicCreated, state.TopicDeleted, state.TopicGrown:
 			for name, g := range c.concernedBy(ch.Topic) {
 				g.stale, g.all, g.grown = true, true, append(g.grown, ch.Topic)
+				if ch.Kind == state.TopicDeleted {
+					g.rememberCommitters(before)
+				}
 				touched[name] = true
 			}
 		case state.ConfigCreated, state.ConfigData, state.ConfigDeleted:

@@ -72,6 +72,10 @@ func (c *Groups) obstacle(g *group, setting string) string {
 		g.streams = nil
 		return err.Error()
 	}
+	if memberID := g.memberWithoutTopics(); memberID != "" {
+		g.streams = nil
+		return "the topic filter of member " + state.Clip(memberID) + " matches no topic that it may read"
+	}
 	g.settled = c.claimsSettled(g)
 	if !c.inferAssignor(g) {
 		return "the members' claims have not yet shown whether they use range or roundrobin; set " + state.LegacyAssignor + " to skip this"
@@ -83,6 +87,24 @@ func (c *Groups) obstacle(g *group, setting string) string {
 		return "the members are finishing a rebalance, after which the coordinator takes over"
 	}
 	return ""
+}
+
+// memberWithoutTopics returns a member whose filter matches nothing while others have topics, or "". Up to
+// 0.10.1, the round-robin assignor fails unless some member that it sees has a topic.
+func (g *group) memberWithoutTopics() string {
+	without := slices.IndexFunc(g.want.members, func(memberID string) bool {
+		return len(g.streams[memberID]) == 0 && g.regs[memberID].reg.Pattern != "static"
+	})
+	if without < 0 || !slices.ContainsFunc(g.want.members, func(memberID string) bool { return len(g.streams[memberID]) > 0 }) {
+		return ""
+	}
+	return g.want.members[without]
+}
+
+// keepsViewMembers reports whether the published members have views, and the next generation has the same.
+func (g *group) keepsViewMembers() bool {
+	return g.row.HasViews() && len(g.want.members) == len(g.row.Members) &&
+		!slices.ContainsFunc(g.want.members, func(memberID string) bool { return g.shownKey(memberID) != g.regs[memberID].key })
 }
 
 // unidentified returns why a member may not get a view, as a predicate of a sentence, or "".
@@ -98,7 +120,7 @@ func (c *Groups) unidentified(g *group, memberID, setting string) string {
 	case registrations != 1:
 		return "has no ZooKeeper session of its own"
 	case memberID == g.nonconforming:
-		return "did not claim its assigned partitions as the JVM consumer does"
+		return g.nonconformity
 	case setting == state.AssignAuto && !generatedID.MatchString(consumerID):
 		return fmt.Sprintf("has a fixed consumer.id; set %s=%s if it needs no predictable assignment", state.LegacyAssignment, state.AssignByCoordinator)
 	}
@@ -129,8 +151,9 @@ func (c *Groups) countStreams(g *group) error {
 			if p.reg.Pattern != "static" && !supportedFor(p.reg, sees) {
 				return fmt.Errorf("the topic filter of member %s is not a supported regular expression", state.Clip(memberID))
 			}
+			reads := c.cfg.Reads.OfWriter(c.View, s.writer)
 			known[s] = members[0].Streams
-			maps.DeleteFunc(known[s], func(topic string, _ int) bool { return !sees(topic) || !c.View.HasZnodes(topic) })
+			maps.DeleteFunc(known[s], func(topic string, _ int) bool { return !sees(topic) || !reads(topic) || !c.View.HasZnodes(topic) })
 		}
 		g.streams[memberID] = known[s]
 	}
@@ -167,7 +190,31 @@ func (c *Groups) checkConformance(g *group, h *parked, refused bool) {
 		}
 	}
 	if !conforms {
-		g.nonconforming, g.stale = memberID, true
+		g.nonconforming, g.nonconformity, g.stale = memberID, strayedFromView, true
+	}
+}
+
+// The values of views.nonconformity.
+const (
+	strayedFromView = "did not claim its assigned partitions as the JVM consumer does"
+	failedInView    = "failed to rebalance in a view of its own; its rebalance listener may need the whole group's assignment"
+)
+
+// nonconformityOf returns what the nonconforming member of a generation did.
+func nonconformityOf(row *state.Legacy) string {
+	if strings.HasSuffix(row.SharedBecause, failedInView) {
+		return failedInView
+	}
+	return strayedFromView
+}
+
+// viewFailed returns a group to the shared view at the request of a member's node, which has seen the
+// member fail in its view.
+func (c *Groups) viewFailed(r core.Request, report *statepb.ExplainSharedView) {
+	c.Do(core.Action{Request: r.ID, Reply: &statepb.Result{Index: uint64(c.View.Index())}})
+	if g := c.groups[report.Group]; g != nil && g.coordinated {
+		g.nonconforming, g.nonconformity, g.stale = report.Nonconforming, failedInView, true
+		c.turn(g)
 	}
 }
 

@@ -150,7 +150,7 @@ func (c *Groups) publish(g *group, withdraw bool) {
 	cmd.Strategy = c.others.Assignors(g.name)
 	if !withdraw {
 		cmd.Members, cmd.Placeholders, cmd.Topics, cmd.AllTopics = g.want.members, g.want.placeholders, g.want.topics, g.want.all
-		cmd.ListTells = c.cfg.Sees == nil && g.topicListNotifies()
+		cmd.ListTells = c.topicListNotifies(g)
 	}
 	c.put(g, &statepb.Command{Body: &statepb.Command_PublishGeneration{PublishGeneration: cmd}})
 }

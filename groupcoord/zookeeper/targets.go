@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/groupcoord/internal/sticky"
+	"github.com/barnabas-mq/barnabas/groupcoord/predict"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -57,38 +58,53 @@ func (c *Groups) kafkaSide(g *group) string {
 }
 
 // retarget sets the members' targets. What they leave belongs to the Kafka-protocol members.
-func (c *Groups) retarget(g *group, members []*viewMember) {
+func (c *Groups) retarget(g *group, members []*viewMember, mixed bool) {
+	for _, m := range members {
+		m.Target = filter(m.Target, func(p state.TopicIDPartition) bool { return g.streams[m.id][c.topicName(p.Topic)] > 0 })
+	}
+	if !mixed && c.targetsSuffice(g, members) {
+		return
+	}
 	input, partitions, readers := c.subscribers(g), c.partitions(g), c.Readers(g.name)
 	kafka := c.kafkaMembers(g, members, input, readers)
-	served := maps.Clone(kafka.Streams) // topics with a subscriber that is not stalled
 	for i, m := range members {
-		input[i].Target, input[i].Holds = m.Target, union(m.Assigned, m.Revoking)
-		if !m.Stalled {
-			maps.Copy(served, input[i].Streams)
-		}
-	}
-	kept := make([]state.PartitionSet, len(members))
-	for i, m := range members {
-		if !m.Stalled {
-			continue
-		}
-		kept[i] = filter(m.Target, func(p state.TopicIDPartition) bool { return served[p.Topic] > 0 && m.owned.Has(p) })
-		input[i].Streams = maps.Clone(input[i].Streams)
-		maps.DeleteFunc(input[i].Streams, func(topic id.TopicID, _ int) bool { return served[topic] > 0 })
-		for _, t := range kept[i] {
-			partitions[t.TopicID] = slices.DeleteFunc(partitions[t.TopicID], func(n int32) bool {
-				return kept[i].Has(state.TopicIDPartition{Topic: t.TopicID, Partition: n})
-			})
-		}
+		input[i].Target, input[i].Holds = m.Target, m.owned
 	}
 	// A classic group's leader assigns its topics until the coordinator has taken that over.
 	maps.DeleteFunc(partitions, func(topic id.TopicID, _ []int32) bool {
 		return c.View.Holding(g.name, c.topicName(topic), 0).ByLeader
 	})
-	targets := sticky.Assign(append(input, kafka), partitions, g.assignors == onlyRange)
+	targets := sticky.Assign(append(input, kafka), partitions, g.assignors&onlyRange != 0)
 	for i, m := range members {
-		m.Target = union(targets[i], kept[i])
+		m.Target = targets[i]
 	}
+}
+
+// targetsSuffice reports whether the members' targets cover all partitions, and nobody new wants a share.
+// They may be uneven, after the deletion of a topic or as the members' own assignor left them. Evening them
+// out would interrupt members at a time when Kafka does not.
+func (c *Groups) targetsSuffice(g *group, members []*viewMember) bool {
+	if g.disputed || g.row.HasViews() && g.assignors != predict.AssignorsOf(g.row) {
+		return false
+	}
+	untargeted, subscribed := 0, map[string]bool{}
+	for _, m := range members {
+		if m.joining {
+			return false
+		}
+		for name := range g.streams[m.id] {
+			if before, known := g.planned[m.id]; known && before[name] == 0 { // its ACLs have changed
+				return false
+			}
+			if t, exists := c.View.Topic(name); exists && !subscribed[name] {
+				subscribed[name], untargeted = true, untargeted+int(t.Partitions)
+			}
+		}
+		for _, t := range m.Target {
+			untargeted -= len(t.Partitions)
+		}
+	}
+	return untargeted == 0
 }
 
 // kafkaMembers returns one assignor member that stands for all Kafka-protocol members. Each of them

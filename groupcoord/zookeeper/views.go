@@ -6,23 +6,23 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
-	"github.com/barnabas-mq/barnabas/groupcoord/internal/reconcile"
 	"github.com/barnabas-mq/barnabas/groupcoord/predict"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Members with their own views are reconciled like those of a KIP-848 group. A generation is the group
-// epoch, a member's owner znodes are the partitions that its heartbeat would report, and its view is
-// the response.
+// A member's view converges on its target. A partition leaves the view of its holder at once, and enters
+// the next one when the holder has deleted its owner znode. Both members get their event when the target
+// changes, so that their rebalance listeners run at the same time, as on Kafka. The node of the receiving
+// member holds its read of the view until the partition has arrived (package jvmconsumer).
 //
-// A JVM consumer releases all its partitions in each rebalance, so its owner znodes are a valid report
-// only once it has claimed its whole view. Until then the view stays as it is, unless the member stalls.
+// Nothing here depends on how long a member takes. One that does not follow its view keeps its share, and
+// gets another event whenever it would on Kafka.
 
 const (
-	// grantWindow is how long a released partition waits for others that the same member is about to
-	// get, so that the member rebalances once.
-	grantWindow = 200 * time.Millisecond
+	// claimGrace is how long an unclaimed partition stays in a view whose target has lost it. The member
+	// may have read the view already, and a refused claim would cost it an attempt.
+	claimGrace = time.Second
 	// staleViewPause is the back-off after Apply has rejected views because a member claimed or released.
 	staleViewPause = 10 * time.Millisecond
 )
@@ -31,17 +31,15 @@ const (
 type views struct {
 	assignors     predict.Assignors // that the members may be configured with
 	nonconforming string            // see state.Legacy
+	nonconformity string            // what that member did, as the predicate of a sentence
 	progress      map[string]*progress
 	converged     bool // every member has claimed its target
 
-	replan    bool          // the targets must be recomputed
-	kafkaSide string        // Groups.kafkaSide when they last were
-	checked   *state.Legacy // the row that the last reconciliation saw
-	checkAt   time.Duration // when to reconcile again if that is still current
-
-	joinedAt  time.Duration // time of the latest join, or 0
-	revokeAt  time.Duration // revocations wait for more joins until then
-	burstEnds time.Duration // upper limit of revokeAt
+	replan    bool                      // the targets must be recomputed
+	kafkaSide string                    // Groups.kafkaSide when they last were
+	planned   map[string]map[string]int // mode.streams at that time, or nil
+	checked   *state.Legacy             // the row that the last reconciliation saw
+	checkAt   time.Duration             // when to reconcile again if that is still current
 }
 
 // viewMember is a member during one reconciliation.
@@ -54,6 +52,8 @@ type viewMember struct {
 	owned   state.PartitionSet // the held partitions that it has owner znodes for
 	joining bool               // it has read no view with its current subscription
 	nudge   bool               // it must rebalance even if its view stays the same
+
+	awaitsMore bool // its target has just gained a partition that another member has yet to release
 }
 
 // turnViews advances a group that the coordinator assigns, and proposes at most one command.
@@ -69,14 +69,15 @@ func (c *Groups) turnViews(g *group) {
 	}
 	g.checked, g.checkAt = g.row, core.Never
 	members := c.observeMembers(g)
-	reasons := c.updateStalls(g, members)
-	if g.replan || len(reasons) > 0 {
-		c.retarget(g, members)
+	if g.replan {
+		c.retarget(g, members, kafkaSide != "")
 	}
 	retargeted := slices.ContainsFunc(members, func(m *viewMember) bool { return !m.Target.Equal(m.was.Target) })
-	newGeneration := g.since != core.Never || retargeted || len(reasons) > 0 || g.assignors != predict.AssignorsOf(g.row)
-	if newGeneration && kafkaSide != g.kafkaSide && len(g.why) == 0 {
-		reasons = append(reasons, reason{"members", "the group's Kafka-protocol members changed"})
+	newGeneration := g.since != core.Never || retargeted || g.assignors != predict.AssignorsOf(g.row)
+	groupChanged := newGeneration && c.groupChanged(g)
+	for _, m := range members {
+		m.nudge = m.nudge || groupChanged && !m.acknowledged() // it may have given up
+		c.updateStall(g, m)
 	}
 	c.reconcileMembers(g, members)
 
@@ -85,9 +86,9 @@ func (c *Groups) turnViews(g *group) {
 		cmd.Generation, cmd.Revision = g.row.Number, g.row.Revision
 	}
 	if newGeneration {
-		cmd.Next = c.nextGeneration(g, members, reasons)
+		cmd.Next = c.nextGeneration(g, members, kafkaSide)
 	} else {
-		g.replan, g.kafkaSide = false, kafkaSide
+		g.replan, g.kafkaSide, g.planned = false, kafkaSide, g.streams
 	}
 	if newGeneration || len(cmd.Views) > 0 {
 		g.converged, g.checkAt = false, c.Now // Apply may reject it
@@ -96,6 +97,19 @@ func (c *Groups) turnViews(g *group) {
 	}
 	c.completeViews(g, members)
 	g.wake(g.checkAt)
+}
+
+// groupChanged reports whether the next generation has other members than the published views, or a
+// topic that has grown. On ZooKeeper, every member would get an event.
+func (c *Groups) groupChanged(g *group) bool {
+	if !g.row.HasViews() {
+		return false
+	}
+	grown := func(shown state.ShownTopic) bool {
+		t, exists := c.View.Topic(shown.Name)
+		return exists && t.ID == shown.ID && t.Partitions > shown.Partitions
+	}
+	return !g.keepsViewMembers() || slices.ContainsFunc(g.row.Topics, grown)
 }
 
 // recheckAt schedules a reconciliation no later than at.
@@ -142,43 +156,39 @@ func (c *Groups) partitionSet(byName map[string][]int32) state.PartitionSet {
 	return set.Set()
 }
 
-// reconcileMembers moves each member one step toward its target.
+// reconcileMembers moves each member's view as far toward its target as the owner znodes allow.
 func (c *Groups) reconcileMembers(g *group, members []*viewMember) {
-	held, revoking := map[state.TopicIDPartition]bool{}, map[state.TopicIDPartition]bool{}
+	held := map[state.TopicIDPartition]bool{}
 	for _, m := range members {
-		if m.unreleased == 0 { // the next owner need not wait until this one has claimed the rest again
-			m.Revoking = nil
-		}
-		if m.Stalled || m.joining {
-			m.Assigned = filter(m.Assigned, func(p state.TopicIDPartition) bool { return m.Target.Has(p) || m.owned.Has(p) })
-		}
+		c.revoke(g, m)
+		union(m.Assigned, m.Revoking).Each(func(p state.TopicIDPartition, _ int32) { held[p] = true })
+	}
+	for _, m := range members {
+		m.Assigned = union(m.Assigned, filter(m.Target, func(p state.TopicIDPartition) bool { return !held[p] && c.unowned(g, p) }))
+		m.awaitsMore = count(m.Target, func(p state.TopicIDPartition) bool { return held[p] && !m.Assigned.Has(p) && !m.was.Target.Has(p) }) > 0
+	}
+}
+
+// revoke takes the partitions out of a member's view that its target lacks, and ends the revocations
+// that it has acknowledged.
+func (c *Groups) revoke(g *group, m *viewMember) {
+	unclaimedSurplus := func(p state.TopicIDPartition) bool {
+		return !m.Target.Has(p) && !m.owned.Has(p) && c.topicName(p.Topic) != ""
+	}
+	if m.joining || count(m.Assigned, unclaimedSurplus) == 0 {
+		m.dropAt = core.Never
+	} else if m.dropAt = min(m.dropAt, c.Now+claimGrace); m.dropAt > c.Now {
+		g.recheckAt(m.dropAt)
+	}
+	mayClaimSurplus := m.dropAt != core.Never && m.dropAt > c.Now
+	holds := union(m.Assigned, filter(m.Revoking, m.owned.Has))
+	m.Revoking = filter(holds, func(p state.TopicIDPartition) bool { return !m.Target.Has(p) && m.owned.Has(p) })
+	m.Assigned = filter(holds, func(p state.TopicIDPartition) bool {
 		// A classic member can take a partition while its holder is unregistered. If the holder returns
 		// with its view, it can never claim the partition, and the view would block the group's conversion.
-		m.Assigned = filter(m.Assigned, func(p state.TopicIDPartition) bool {
-			return m.owned.Has(p) || !c.View.Holding(g.name, c.topicName(p.Topic), p.Partition).ByMember()
-		})
-		m.Assigned.Each(func(p state.TopicIDPartition, _ int32) { held[p] = true })
-		m.Revoking.Each(func(p state.TopicIDPartition, _ int32) { held[p], revoking[p] = true, true })
-	}
-	free := func(p state.TopicIDPartition) bool { return !held[p] && c.unowned(g, p) }
-	for _, m := range members {
-		reported := m.unclaimed == 0 || m.Stalled || m.joining
-		if !reported || m.Assigned.Equal(m.Target) {
-			m.grantBy = core.Never
-			continue
-		}
-		if at := c.stepAt(g, m, free, revoking); at > c.Now {
-			g.recheckAt(at)
-			continue
-		}
-		current := &state.ConsumerMember{State: state.MemberUnreleased, Assigned: m.Assigned, Revoking: m.Revoking, Target: m.Target}
-		if len(m.Revoking) > 0 {
-			current.State = state.MemberUnrevoked
-		}
-		const noEpoch = -1 // these members commit without one
-		next := reconcile.Step(current, noEpoch, m.owned, true, free)
-		m.Assigned, m.Revoking = next.Assigned, next.Revoking
-	}
+		lost := !m.owned.Has(p) && c.View.Holding(g.name, c.topicName(p.Topic), p.Partition).ByMember()
+		return !lost && (m.Target.Has(p) || mayClaimSurplus && unclaimedSurplus(p))
+	})
 }
 
 // unowned reports whether a partition exists, and has neither an owner znode nor a Kafka-protocol holder.
@@ -186,32 +196,6 @@ func (c *Groups) unowned(g *group, p state.TopicIDPartition) bool {
 	topic := c.topicName(p.Topic)
 	has := c.View.Holding(g.name, topic, p.Partition)
 	return topic != "" && has.Owner == nil && !has.ByMember()
-}
-
-// stepAt returns when a member's view should change, so that changes close together cause one rebalance.
-func (c *Groups) stepAt(g *group, m *viewMember, free func(state.TopicIDPartition) bool, revoking map[state.TopicIDPartition]bool) time.Duration {
-	if count(m.Target, free) == 0 {
-		m.grantBy = core.Never
-		return g.revokeAt
-	}
-	moreToCome := count(m.Target, func(p state.TopicIDPartition) bool { return revoking[p] }) > 0
-	if m.joining || !moreToCome {
-		return c.Now
-	}
-	m.grantBy = min(m.grantBy, c.Now+grantWindow)
-	return m.grantBy
-}
-
-// noteJoin defers revocations during a burst of joins. That interrupts nobody: the registrations return,
-// and the owners keep reading.
-func (c *Groups) noteJoin(g *group) {
-	if inBurst := g.joinedAt != 0 && c.Now < g.joinedAt+settleInBurst; inBurst {
-		if g.revokeAt <= c.Now {
-			g.burstEnds = c.Now + maxDelay
-		}
-		g.revokeAt = min(c.Now+settleInBurst, g.burstEnds)
-	}
-	g.joinedAt = c.Now
 }
 
 // changedViews returns the views that differ from the published ones.
@@ -224,8 +208,10 @@ func (c *Groups) changedViews(g *group, members []*viewMember) (changed []*state
 	}
 	newTopics := c.newTopics(g)
 	for _, m := range members {
-		rebalances := m.nudge || !m.Assigned.Equal(m.was.Assigned)
-		same := !rebalances && m.Revoking.Equal(m.was.Revoking) && m.Target.Equal(m.was.Target) && m.Stalled == m.was.Stalled
+		// As on Kafka, the deletion of a topic is no reason to rebalance.
+		remaining := filter(m.was.Assigned, func(p state.TopicIDPartition) bool { return c.topicName(p.Topic) != "" })
+		rebalances := m.nudge || m.awaitsMore || !m.Assigned.Equal(remaining)
+		same := !rebalances && m.Assigned.Equal(m.was.Assigned) && m.Revoking.Equal(m.was.Revoking) && m.Target.Equal(m.was.Target) && m.Stalled == m.was.Stalled
 		if same && g.row.ViewOf(m.id) != nil {
 			continue
 		}
@@ -248,15 +234,14 @@ func (c *Groups) newTopics(g *group) []string {
 	})
 }
 
-// nextGeneration builds the generation that carries new targets. reasons are those not yet in g.why.
-func (c *Groups) nextGeneration(g *group, members []*viewMember, reasons []reason) *statepb.PublishGeneration {
-	if g.since == core.Never && len(reasons) == 0 {
-		reasons = []reason{{"members", "the members, their assignor or their ACLs changed"}}
-	}
-	for _, r := range reasons {
-		if !slices.Contains(g.why, r) {
-			g.addReason(r.cause, r.text)
-		}
+// nextGeneration builds the generation that carries new targets.
+func (c *Groups) nextGeneration(g *group, members []*viewMember, kafkaSide string) *statepb.PublishGeneration {
+	switch {
+	case len(g.why) > 0:
+	case kafkaSide != g.kafkaSide:
+		g.addReason("members", "the group's Kafka-protocol members changed")
+	case g.since == core.Never:
+		g.addReason("members", "the members, their assignor or their ACLs changed")
 	}
 	record := c.explanation(g, false)
 	if c.KeepsHistory() {

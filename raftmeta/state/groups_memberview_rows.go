@@ -16,7 +16,7 @@ type MemberView struct {
 	// either kind, and only its holder can claim it.
 	Assigned, Revoking, Target PartitionSet
 
-	Stalled  bool    // it left partitions unread, and gets only those that nobody else can read
+	Stalled  bool    // it has not followed its view for some time
 	Changed  id.ZXID // when it was last asked to rebalance, or 0: later claims acknowledge Assigned
 	Notified id.ZXID // when its watch on the member list last fired
 }
@@ -126,8 +126,10 @@ func (v *View) LegacyAssignment(group string) (value, source string) {
 	if v.meta.MemberViews {
 		return AssignAuto, "this is the cluster's default for JVM consumers"
 	}
-	return AssignByClient, "this is the default in upgraded and adopted clusters; set " + LegacyAssignment + "=" + AssignAuto + " to change it"
+	return AssignByClient, upgradedDefault
 }
+
+const upgradedDefault = "this is the default in upgraded and adopted clusters; set " + LegacyAssignment + "=" + AssignAuto + " to change it"
 
 // AssignedBy returns who assigns the partitions of a group's ZooKeeper-based consumers now,
 // AssignByCoordinator or AssignByClient, and why. Both are empty if it has no such consumers.
@@ -140,15 +142,40 @@ func (v *View) AssignedBy(group string) (mode, reason string) {
 	switch {
 	case row.HasViews():
 		if i := slices.IndexFunc(row.Members, func(m *Shown) bool { return m.View.Stalled }); i >= 0 {
-			source += "; member " + Clip(row.Members[i].ID) + " left partitions unread, and has a reduced share"
+			source += "; member " + Clip(row.Members[i].ID) + " has not finished its rebalance, and may have left partitions unread"
 		}
 		return AssignByCoordinator, source
 	case setting == AssignByClient:
-		return AssignByClient, source
+		return AssignByClient, source + v.viewsAdvice(row)
 	case row != nil && row.SharedBecause != "":
 		return AssignByClient, row.SharedBecause
 	}
 	return AssignByClient, "no member has been identified as a JVM consumer"
+}
+
+// viewsAdvice returns a clause that recommends member views to a group that has opted out only by the
+// cluster's default and would benefit, or "".
+func (v *View) viewsAdvice(row *Legacy) string {
+	if row == nil {
+		return ""
+	}
+	if _, source := v.LegacyAssignment(row.Group); source != upgradedDefault {
+		return ""
+	}
+	consumers := 0
+	for _, m := range row.Members {
+		if m.Placeholder {
+			continue
+		}
+		if reg, _ := ParseRegistration(m.Node.Data); reg.Dialect != DialectJVM {
+			return ""
+		}
+		consumers++
+	}
+	if consumers < 2 {
+		return ""
+	}
+	return ". This group would benefit: its " + strconv.Itoa(consumers) + " JVM consumers all rebalance at each join or leave, and then only those whose partitions move would"
 }
 
 func (m *MemberView) size() (n int) {

@@ -85,6 +85,29 @@ func (v View) May(a *Asker, want Access, path string) bool {
 	return true
 }
 
+// HidesTopic reports whether o is a JVM consumer for which a topic's znode must be absent: it may not
+// describe the topic, or it subscribes to the topic and may not read it. On Kafka, such a consumer reads
+// its other topics. The result does not depend on whether the topic exists.
+func (v View) HidesTopic(a *Asker, o Observer, topic string) (hides bool) {
+	may := func(op acl.Operation) bool {
+		return a.Policy == nil || a.Policy.Has(a.Rules, a.Client, onTopic(op, topic))
+	}
+	describes := may(acl.Describe)
+	if describes && may(acl.Read) {
+		return false
+	}
+	v.s.GroupsOf(o.Session, func(group string) bool {
+		member, _ := v.s.MemberOf(o.Session, group)
+		if z, ok := v.s.Znode(state.GroupDir(group) + "/ids/" + member); ok {
+			reg, _ := state.ParseRegistration(z.Data)
+			subscribes := reg.Pattern != "static" || slices.ContainsFunc(reg.Topics, func(s state.Subscription) bool { return s.Topic == topic })
+			hides = reg.Dialect == state.DialectJVM && (!describes || subscribes)
+		}
+		return !hides
+	})
+	return hides
+}
+
 // isMemberACL reports whether the governing ACL is on a znode that a group's consumers create and
 // share. Enforcing it would lock out other members, even after its creator lost access to the
 // group.

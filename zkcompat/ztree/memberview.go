@@ -1,10 +1,12 @@
 package ztree
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/jvmconsumer"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -19,6 +21,58 @@ func (v View) viewer(g *state.Legacy, o Observer) *state.Shown {
 	}
 	own, _ := v.s.MemberOf(o.Session, g.Group)
 	return g.Shows(own)
+}
+
+// MemberView describes o's member view, if it has one. Such a session belongs to only one group.
+func (v View) MemberView(o Observer) (view jvmconsumer.View, ok bool) {
+	v.s.GroupsOf(o.Session, func(group string) bool {
+		g, _ := v.s.Legacy(group)
+		if !g.HasViews() {
+			return true
+		}
+		if m := v.viewer(g, o); m != nil {
+			view, ok = jvmconsumer.View{Group: group, Member: m.ID, Generation: g.Zxid, Empty: len(m.View.Assigned)+len(m.View.Revoking) == 0,
+				Incoming:          func() bool { return v.incoming(group, m.View) && !v.mustRelease(o, m.View) },
+				GroupChangedSince: func(since id.ZXID) bool { return v.groupChangedSince(g, since) }}, true
+		}
+		return !ok
+	})
+	return view, ok
+}
+
+// incoming reports whether a member's target has a partition that its view lacks, and that no
+// Kafka-protocol member holds. Those release a partition only after their next heartbeat.
+func (v View) incoming(group string, view *state.MemberView) (found bool) {
+	view.Target.Each(func(p state.TopicIDPartition, _ int32) {
+		if found || view.Assigned.Has(p) {
+			return
+		}
+		t, exists := v.s.TopicByID(p.Topic)
+		found = exists && !v.s.Holding(group, t.Name, p.Partition).ByMember()
+	})
+	return found
+}
+
+// mustRelease reports whether a member has owner znodes outside its view. Others wait for those, so it
+// must not wait for them in turn. Only a consumer of 0.8.1 reads its view before it releases.
+func (v View) mustRelease(o Observer, view *state.MemberView) bool {
+	return slices.ContainsFunc(v.s.Ephemerals(o.Session), func(path string) bool {
+		owner := state.ParsePath(path)
+		t, exists := v.s.Topic(owner.Topic)
+		partition, _ := state.ParsePartition(owner.Name)
+		return owner.Kind == state.PathOwner && (!exists || !view.Assigned.Has(state.TopicIDPartition{Topic: t.ID, Partition: partition}))
+	})
+}
+
+// groupChangedSince reports whether ZooKeeper would have fired a member's watch that its view mutes.
+func (v View) groupChangedSince(g *state.Legacy, since id.ZXID) bool {
+	if ids, ok := v.s.Znode(state.GroupDir(g.Group) + "/ids"); ok && ids.Stat.Pzxid > since {
+		return true
+	}
+	return slices.ContainsFunc(g.Topics, func(shown state.ShownTopic) bool {
+		t, exists := v.s.Topic(shown.Name)
+		return exists && t.Pzxid > max(since, t.Stat.Czxid)
+	})
 }
 
 // lastEvent returns the zxid of the last change of path that fires the watches of m.

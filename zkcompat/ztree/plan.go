@@ -151,11 +151,14 @@ func (v View) planMember(w Write) Plan {
 	plan := planStored(w)
 	// With data it is a join. kafka-node creates without and sets the data only after the reply.
 	plan.Coordinator = !w.Sequential && (w.Op == OpCreate && w.Ephemeral && w.Data != nil || w.Op == OpSetData)
-	if reg, ok := state.ParseRegistration(w.Data); !ok || reg.Pattern == "static" {
+	// The writer's ACLs decide what a filter matches, and which topics a member view has.
+	reg, ok := state.ParseRegistration(w.Data)
+	hasFilter := reg.Pattern != "static"
+	if !ok || !hasFilter && reg.Dialect != state.DialectJVM {
 		return plan
 	}
 	switch c := plan.Command; {
-	case w.Op == OpCreate && !plan.Coordinator: // the coordinator must reserve capacity for the filter
+	case hasFilter && w.Op == OpCreate && !plan.Coordinator: // the coordinator must reserve capacity for the filter
 		return refuse(statepb.Code_INVALID, "%s: a registration with a topic filter must be ephemeral, and not sequential", w.Path)
 	case v.s.Level() < state.WriterLevel:
 	case w.Op == OpCreate:

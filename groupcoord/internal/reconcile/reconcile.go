@@ -1,6 +1,5 @@
-// Package reconcile implements the incremental reconciliation of KIP-848, for members of consumer groups
-// and for ZooKeeper-based consumers with member views. The package is deterministic: it does no I/O and
-// reads no clock.
+// Package reconcile implements the incremental reconciliation of KIP-848 for members of consumer groups.
+// The package is deterministic: it does no I/O and reads no clock.
 package reconcile
 
 import "github.com/barnabas-mq/barnabas/raftmeta/state"

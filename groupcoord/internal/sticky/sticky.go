@@ -22,8 +22,8 @@ type Member struct {
 	Holds   state.PartitionSet // what it may be reading, which it gives up last
 }
 
-// bundle is a set of topics with equal partitions and subscribers. Each partition number goes to one
-// member in all of them.
+// bundle is a set of topics with equal partitions and subscribers, whose streams are in the same
+// proportion. Each partition number goes to one member in all of them.
 type bundle struct {
 	topics     []id.TopicID
 	partitions []int32
@@ -97,7 +97,7 @@ func bundlesOf(members []Member, partitions map[id.TopicID][]int32, copartition 
 		b := &bundle{topics: []id.TopicID{topic}, partitions: partitions[topic]}
 		if copartition {
 			var key []byte
-			for _, n := range streams {
+			for _, n := range proportions(streams) {
 				key = binary.AppendUvarint(key, uint64(n))
 			}
 			for _, n := range b.partitions {
@@ -119,6 +119,21 @@ func bundlesOf(members []Member, partitions map[id.TopicID][]int32, copartition 
 		bundles = append(bundles, b)
 	}
 	return bundles
+}
+
+// proportions divides the members' streams by their greatest common divisor, which must not be 0.
+func proportions(streams []int) []int {
+	divisor := 0
+	for _, n := range streams {
+		for n != 0 {
+			divisor, n = n, divisor%n
+		}
+	}
+	reduced := make([]int, len(streams))
+	for i, n := range streams {
+		reduced[i] = n / divisor
+	}
+	return reduced
 }
 
 // keep leaves each partition with its previous target or, if it has none, with its holder, as far as
