@@ -10,6 +10,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/jvmconsumer"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
@@ -21,11 +22,13 @@ type oldConsumer struct {
 	id       string
 	life     int     // session counter; invalidates callbacks of earlier sessions
 	owned    []int32 // partitions that it reads now
+	claimed  []int32 // partitions whose owner znodes it has created
 	want     []int32 // partitions that it has yet to claim
 	busy     bool    // a rebalance attempt is in progress
 	again    bool    // a watch fired during the attempt
 	attempts int     // consecutive failed attempts
 	watches  id.ZXID // zxid of the watched member list; 0 after the watch has fired
+	listener listenerKind
 
 	readers []*reader
 	conns   []*fetchConn
@@ -41,7 +44,7 @@ func (o *oldConsumer) boot() {
 	o.begun = o.register
 	o.startClient()
 	o.life++
-	o.owned = nil
+	o.owned, o.claimed = nil, nil
 	o.startReaders()
 }
 
@@ -96,6 +99,9 @@ func (o *oldConsumer) write(w ztree.Write, done func(statepb.Code)) {
 				o.hangUp(at, a)
 				return
 			}
+			if w.Op == ztree.OpCreate {
+				a.tracker.Wrote(w.Path, res.Code == statepb.Code_OK)
+			}
 			answer(func() { done(res.Code) })
 		}
 		if plan.Command == nil {
@@ -129,7 +135,21 @@ func (o *oldConsumer) hangUp(at *node, a *attachment) {
 // changed.
 func (n *node) fireMemberWatches() {
 	for _, o := range n.w.oldConsumers { // watches carry over to the next broker
-		if seen := o.watches; n.sessions[o.session] != nil && o.at == n && seen != 0 && seen != listed(ztree.New(n.view), o.session) {
+		a := n.sessions[o.session]
+		if a == nil || o.at != n || o.watches == 0 {
+			continue
+		}
+		v, seen := ztree.New(n.view), o.watches
+		fire := seen != listed(v, o.session)
+		if view, ok := v.MemberView(ztree.Observer{Session: o.session}); ok && a.fired != seen {
+			if fire = a.tracker.Notify(view, fire); !fire {
+				o.watches = listed(v, o.session)
+			}
+		} else if ok {
+			fire = true // the event may have been lost
+		}
+		if fire {
+			a.fired = seen
 			n.send(&o.machine, func() {
 				if o.watches == seen && o.at == n {
 					o.watches = 0
@@ -160,7 +180,7 @@ func (o *oldConsumer) register() {
 	if fixed := o.w.fixedIDs && o.life%2 == 1; o.w.memberViews && !fixed {
 		o.id += "-1700000000000-0123abcd" // as in a generated ID
 	}
-	o.owned, o.want, o.busy, o.again, o.attempts, o.watches = nil, nil, false, false, 0, 0
+	o.owned, o.claimed, o.want, o.busy, o.again, o.attempts, o.watches = nil, nil, nil, false, false, 0, 0
 	o.mkdirs([]string{groupDir, memberDir, groupDir + "/owners", ownerDir}, func() {
 		data := fmt.Sprintf(`{"version":1,"subscription":{"%s":1},"pattern":"static","timestamp":"%d"}`, topic, o.w.now.Milliseconds())
 		o.write(ztree.Write{Op: ztree.OpCreate, Path: memberDir + "/" + o.id, Data: []byte(data), Ephemeral: true}, func(code statepb.Code) {
@@ -188,13 +208,20 @@ func (o *oldConsumer) rebalance() {
 		return
 	}
 	o.busy, o.again = true, false
-	o.release(func() { o.computeAssignment(func(want []int32) { o.want = want; o.claim() }) })
+	o.owned = nil
+	o.track(func(t *jvmconsumer.Tracker) {
+		t.Listed("/brokers/ids")
+		t.Read(memberDir+"/"+o.id, nil)
+	})
+	o.callListener(throwsBeforeRelease, func() {
+		o.release(func() { o.computeAssignment(func(want []int32) { o.want = want; o.claim() }) })
+	})
 }
 
-// release stops consuming, then deletes the owner znodes.
+// release deletes the owner znodes.
 func (o *oldConsumer) release(done func()) {
-	owned := o.owned
-	o.owned = nil
+	owned := o.claimed
+	o.claimed = nil
 	var next func()
 	next = func() {
 		if len(owned) == 0 {
@@ -218,10 +245,10 @@ func (o *oldConsumer) computeAssignment(done func(want []int32)) {
 	o.call(func(at *node, a *attachment, answer func(func())) {
 		v, as := ztree.New(at.view), ztree.Observer{Session: a.session}
 		names, _, _ := v.Children(memberDir, as, nil)
-		shown, seen := v.Listing(memberDir, as), listed(v, a.session)
+		shown, seen := v.Listing(memberDir, as), a.watch(v)
 		answer(func() {
 			list, generation, o.watches = names, shown, seen
-			o.call(func(at *node, a *attachment, answer func(func())) {
+			o.readTopic(func(at *node, a *attachment, answer func(func())) {
 				want, ok := rangeAssignment(ztree.New(at.view), ztree.Observer{Session: a.session, Listed: generation}, list, o.id)
 				answer(func() {
 					if ok {
@@ -266,8 +293,12 @@ func rangeAssignment(v ztree.View, as ztree.Observer, list []string, self string
 // claim reads the offset and then creates the owner znode for each wanted partition.
 func (o *oldConsumer) claim() {
 	if len(o.want) == 0 {
-		o.attempts = 0
-		o.rest()
+		o.callListener(throwsBeforeStart, func() {
+			if o.owned, o.attempts = slices.Clone(o.claimed), 0; len(o.owned) > 0 {
+				o.track(func(t *jvmconsumer.Tracker) { t.Listed("/brokers/ids") })
+			}
+			o.rest()
+		})
 		return
 	}
 	p := o.want[0]
@@ -280,7 +311,7 @@ func (o *oldConsumer) claim() {
 				o.failed()
 				return
 			}
-			o.owned, o.want = append(o.owned, p), o.want[1:]
+			o.claimed, o.want = append(o.claimed, p), o.want[1:]
 			o.claim()
 		})
 	})
@@ -309,22 +340,32 @@ func (o *oldConsumer) awaitOffset(p int32, done func()) {
 	})
 }
 
-// failed ends an attempt. After four, the consumer gives up until a watch fires.
+// failed ends an attempt in which a claim was refused or the members could not be read.
 func (o *oldConsumer) failed() {
 	o.want = nil
-	o.release(func() {
-		if o.attempts++; o.attempts%4 == 0 {
-			o.w.logf("%s gives up", o.name)
-			o.rest()
-			return
+	o.release(o.retry)
+}
+
+// retry begins another attempt after a pause. After four, the consumer gives up until a watch fires.
+func (o *oldConsumer) retry() {
+	if o.attempts++; o.attempts%4 == 0 {
+		o.w.logf("%s gives up", o.name)
+		o.rest()
+		return
+	}
+	o.pause(2*time.Second, func() {
+		o.busy = false
+		o.rebalance()
+	})
+}
+
+// pause calls then after d, unless the session has changed.
+func (o *oldConsumer) pause(d time.Duration, then func()) {
+	life := o.life
+	o.after(d, func() {
+		if o.life == life {
+			then()
 		}
-		life := o.life
-		o.after(2*time.Second, func() {
-			if o.life == life {
-				o.busy = false
-				o.rebalance()
-			}
-		})
 	})
 }
 

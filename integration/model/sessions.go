@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/jvmconsumer"
 	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -38,6 +39,8 @@ type attachment struct {
 	timeout time.Duration
 	lease   lease.Session
 	waits   func() // cancels the pending coordinator request; nil if there is none
+	tracker jvmconsumer.Tracker
+	fired   id.ZXID // the version of the member list whose watch has fired, or 0
 }
 
 func (c *client) boot() {

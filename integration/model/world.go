@@ -78,6 +78,7 @@ func newWorld(seed uint64, nodes int) *world {
 		a.boot()
 	}
 	w.makeTopic()
+	w.installListeners(listenerKind(seed / 3 % uint64(listenerKinds)))
 	return w
 }
 
