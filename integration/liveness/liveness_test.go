@@ -18,8 +18,9 @@ import (
 )
 
 var (
-	seeds    = flag.String("seeds", "1,2,3", "comma-separated seeds of the schedules")
-	traceDir = flag.String("traces", "", "directory for traces and client logs; a run whose trace is already there is not repeated")
+	seeds            = flag.String("seeds", "1,2,3", "comma-separated seeds of the schedules")
+	firstApplication = flag.Uint64("applications", 1, "first of the consecutive seeds of the generated applications")
+	traceDir         = flag.String("traces", "", "directory for traces and client logs; a run whose trace is already there is not repeated")
 )
 
 func TestMain(m *testing.M) {
@@ -73,6 +74,32 @@ func TestOperationsMatchKafka(t *testing.T) {
 	fmt.Printf("\nKafka / barnabas:\n\n%s\n", table)
 }
 
+func TestApplicationsMatchKafka(t *testing.T) {
+	dir := cmp.Or(*traceDir, testtool.Folder(t))
+	var apps []application
+	for i := range uint64(20) {
+		apps = append(apps, drawApplication(*firstApplication+i))
+	}
+	var theirs, ours map[uint64]*trace
+	t.Run("kafka", func(t *testing.T) { theirs = deploy(t, filepath.Join(dir, "kafka-applications"), apps, startKafkaWith) })
+	t.Run("barnabas", func(t *testing.T) {
+		ours = deploy(t, filepath.Join(dir, "barnabas-applications"), apps, startBarnabasWith)
+	})
+	table := applicationsHeader
+	for _, a := range apps {
+		if theirs[a.Seed] == nil || ours[a.Seed] == nil {
+			t.Errorf("seed %d (%v) did not complete on both systems", a.Seed, a)
+			continue
+		}
+		row, violations := a.compare([2]*trace{kafka: theirs[a.Seed], barnabas: ours[a.Seed]})
+		table += row
+		for _, violation := range violations {
+			t.Errorf("seed %d (%v): %s", a.Seed, a, violation)
+		}
+	}
+	fmt.Printf("\nKafka / barnabas:\n\n%s\n", table)
+}
+
 // operationTraces runs the operations on one cluster, in a subtest whose end stops all its processes.
 func operationTraces(t *testing.T, dir, system string, start func(*testing.T) *cluster) map[operation]*trace {
 	traces := map[operation]*trace{}
@@ -101,9 +128,11 @@ func traceOf(t *testing.T, dir, system string, seed uint64, start func(*testing.
 	return result
 }
 
+const traceFile = "trace.json"
+
 // recorded returns the trace in a directory. If there is none, it stores the one that run produces.
 func recorded(t *testing.T, dir string, run func(dir string) *trace) (result *trace) {
-	file := filepath.Join(dir, "trace.json")
+	file := filepath.Join(dir, traceFile)
 	if data, err := os.ReadFile(file); err == nil {
 		t.Logf("reusing %s", file)
 		must(t, json.Unmarshal(data, &result))

@@ -7,6 +7,7 @@ import (
 	"context"
 	"encoding/binary"
 	"hash/crc32"
+	"maps"
 	"sync"
 	"time"
 
@@ -20,12 +21,18 @@ import (
 // makes up for missed ticks: otherwise the slower system would have fewer records to skip or repeat.
 type producer struct {
 	*pool
+	feeds   func(topic string) bool
 	mu      sync.Mutex
 	written map[partition]int // the last tick
 }
 
 func produce(ctx context.Context, addrs []string) {
-	p, start := &producer{pool: newPool("producer", addrs), written: map[partition]int{}}, time.Now()
+	produceTo(ctx, addrs, func(string) bool { return true })
+}
+
+// produceTo writes to the topics that feeds accepts at the time.
+func produceTo(ctx context.Context, addrs []string, feeds func(topic string) bool) {
+	p, start := &producer{pool: newPool("producer", addrs), feeds: feeds, written: map[partition]int{}}, time.Now()
 	defer p.close()
 	var wg sync.WaitGroup
 	for broker := range addrs {
@@ -70,12 +77,13 @@ func (p *producer) due(m metadata, broker, tick int) map[string][]kmsg.ProduceRe
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	due := map[string][]kmsg.ProduceRequestTopicPartition{}
+	maps.DeleteFunc(p.written, func(part partition, _ int) bool { return !p.feeds(part.Topic) })
 	for part, leader := range m.leaders {
 		n := 1
 		if last, ok := p.written[part]; ok {
 			n = tick - last
 		}
-		if leader == broker && n > 0 {
+		if leader == broker && n > 0 && p.feeds(part.Topic) {
 			due[part.Topic] = append(due[part.Topic], kmsg.ProduceRequestTopicPartition{Partition: part.Number, Records: bytes.Repeat(record, n)})
 		}
 	}

@@ -21,6 +21,11 @@ const (
 	growTopic         event = "Topic grows"
 	deleteTopic       event = "Topic is deleted"
 	restartBrokers    event = "Brokers restart in turn"
+
+	// These happen only to generated applications.
+	firstRecords  event = "First records arrive"
+	recreateTopic event = "Topic is created again"
+	listenersFail event = "Member joins after an outage of the listeners"
 )
 
 var events = []event{join, leave, kill, freeze, expire, moveLeaders, restartController, createTopics, growTopic, deleteTopic, restartBrokers}
