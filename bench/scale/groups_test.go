@@ -65,7 +65,7 @@ var kinds = []kind{
 	{"ZooKeeper, member views", []protocol{zooKeeper}, state.AssignAuto},
 	{"mixed, shared view", []protocol{zooKeeper, consumer}, state.AssignByClient},
 	{"mixed, member views", []protocol{zooKeeper, regexConsumer}, state.AssignAuto},
-	{"mixed, classic members", []protocol{zooKeeper, classic}, state.AssignAuto},
+	{"mixed, classic members", []protocol{classic, zooKeeper}, state.AssignAuto},
 }
 
 type size struct{ members, topics, partitions int } // partitions per topic
@@ -152,7 +152,8 @@ func (g *group) isAssigned() bool {
 		read += m.partitions()
 	}
 	row, _ := g.state.View().Legacy(groupName)
-	return read >= g.size.topics*g.size.partitions && row.HasViews() == (g.kind.assignment == state.AssignAuto)
+	needsViews := g.kind.assignment == state.AssignAuto && g.state.View().HasConsumers(groupName)
+	return read >= g.size.topics*g.size.partitions && row.HasViews() == needsViews
 }
 
 // add starts n members.
@@ -187,8 +188,14 @@ var groupOperations = []struct {
 		g.add(g.size.members - len(stay))
 	}},
 	{"idle heartbeat", func(g *group) {
-		for range idleHeartbeats {
-			g.members[len(g.members)-1].act()
+		for _, m := range slices.Backward(g.members) {
+			if _, pings := m.(*zooKeeperMember); pings {
+				continue
+			}
+			for range idleHeartbeats {
+				m.act()
+			}
+			return
 		}
 	}},
 }
@@ -276,6 +283,9 @@ func TestAllocationsFollowGroupSize(t *testing.T) {
 	allocated := func(k kind, s size) (bytes []uint64) {
 		g := newGroup(t, k, s)
 		for _, op := range groupOperations {
+			if op.name == "idle heartbeat" && !k.hasHeartbeats() {
+				continue
+			}
 			var before, after runtime.MemStats
 			runtime.ReadMemStats(&before)
 			op.run(g)

@@ -91,7 +91,7 @@ func (c *Coordinator) describeZooKeeper(out *kmsg.ConsumerGroupDescribeResponseG
 		o.MemberID, o.ClientID, o.ClientHost, o.MemberEpoch, o.MemberType = m.MemberID, m.ClientID, m.ClientHost, row.Generation(), 0
 		o.SubscribedTopics = []string{}
 		if z, ok := c.View.Znode(state.GroupDir(out.Group) + "/ids/" + m.MemberID); ok {
-			if reg, ok := state.ParseRegistration(z.Data); ok {
+			if reg, ok := c.zookeeper.Registration(out.Group, m.MemberID, z); ok {
 				for _, t := range reg.Topics {
 					o.SubscribedTopics = append(o.SubscribedTopics, t.Topic)
 				}

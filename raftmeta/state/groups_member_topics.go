@@ -1,6 +1,7 @@
 package state
 
 import (
+	"bytes"
 	"encoding/binary"
 	"slices"
 
@@ -14,36 +15,51 @@ import (
 // SubscribedTopics returns the topic names in a classic consumer's metadata. It reads only the
 // prefix that all versions share. ok is false if that is malformed.
 func (p GroupProtocol) SubscribedTopics() (topics []string, ok bool) {
-	const versionSize, countSize, lengthSize = 2, 4, 2
-	if len(p.Metadata) < versionSize+countSize {
+	if p.eachTopic(func(name []byte) { topics = append(topics, string(name)) }) == nil {
 		return nil, false
-	}
-	rest := p.Metadata[versionSize+countSize:]
-	for range binary.BigEndian.Uint32(p.Metadata[versionSize:]) {
-		if len(rest) < lengthSize {
-			return nil, false
-		}
-		end := lengthSize + int(binary.BigEndian.Uint16(rest))
-		if len(rest) < end {
-			return nil, false
-		}
-		topics, rest = append(topics, string(rest[lengthSize:end])), rest[end:]
 	}
 	return topics, true
 }
 
-// mayConsume is false only if no Kafka-protocol member subscribes to a topic.
+// eachTopic calls fn for each of SubscribedTopics. It returns the prefix that it read, or nil if that
+// is malformed.
+func (p GroupProtocol) eachTopic(fn func(name []byte)) (prefix []byte) {
+	const versionSize, countSize, lengthSize = 2, 4, 2
+	if len(p.Metadata) < versionSize+countSize {
+		return nil
+	}
+	rest := p.Metadata[versionSize+countSize:]
+	for range binary.BigEndian.Uint32(p.Metadata[versionSize:]) {
+		if len(rest) < lengthSize {
+			return nil
+		}
+		end := lengthSize + int(binary.BigEndian.Uint16(rest))
+		if len(rest) < end {
+			return nil
+		}
+		fn(rest[lengthSize:end])
+		rest = rest[end:]
+	}
+	return p.Metadata[:len(p.Metadata)-len(rest)]
+}
+
+// mayConsume is false only if no Kafka-protocol member subscribes to a topic. It runs for every
+// partition that a ZooKeeper-based consumer reads.
 func (g *Group) mayConsume(topic string) bool {
 	if g.Share || g.Streams != nil {
 		return true
 	}
+	var lacking []byte // the last list of topics that was read; members usually have the same
 	return g.ProtocolType == "consumer" && slices.ContainsFunc(g.Members, func(m *Member) bool {
 		if m.Consumer != nil {
 			return m.Consumer.Regex != "" || slices.Contains(m.Consumer.Topics, topic)
 		}
-		return slices.ContainsFunc(m.Protocols, func(p GroupProtocol) bool {
-			topics, ok := p.SubscribedTopics()
-			return !ok || slices.Contains(topics, topic)
+		return slices.ContainsFunc(m.Protocols, func(p GroupProtocol) (found bool) {
+			if lacking != nil && bytes.HasPrefix(p.Metadata, lacking) {
+				return false
+			}
+			lacking = p.eachTopic(func(name []byte) { found = found || string(name) == topic })
+			return found || lacking == nil
 		})
 	})
 }
