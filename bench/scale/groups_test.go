@@ -85,6 +85,7 @@ type group struct {
 	topics   []string
 	members  []member
 	started  int
+	together bool // Kafka requests arrive before the proposals of earlier ones are applied
 	handlers map[core.RequestID]func(core.Action)
 }
 
@@ -118,7 +119,9 @@ func (g *group) request(r core.Request, handle func(core.Action)) {
 	r.ID = core.RequestID(g.last)
 	g.handlers[r.ID] = handle
 	g.step(func() { g.actions = append(g.actions, g.coordinator.Request(g.state.View(), r, g.now)...) })
-	g.pass(0)
+	if !g.together {
+		g.pass(0)
+	}
 }
 
 func (g *group) round() {
@@ -176,6 +179,7 @@ var groupOperations = []struct {
 	// A single member would not do: with member views, it affects more of the others as partitions grow.
 	{"replace half", func(g *group) {
 		var stay []member
+		g.together = true
 		for i, m := range g.members {
 			if i%2 == 0 {
 				stay = append(stay, m)
@@ -183,7 +187,7 @@ var groupOperations = []struct {
 				m.leave()
 			}
 		}
-		g.members = stay
+		g.members, g.together = stay, false
 		g.settle()
 		g.add(g.size.members - len(stay))
 	}},
@@ -241,12 +245,19 @@ func measureGroup(tb testing.TB, k kind, s size) (costs []time.Duration, longest
 // BenchmarkGroupSize prints the process's CPU time for each kind of group, and its growth with the
 // group's size. It then prints the longest step in a large group, for which other groups wait.
 func BenchmarkGroupSize(b *testing.B) {
-	base := size{members: 10, topics: 100, partitions: 10}
+	const baseRuns = 3 // the short runs vary most
+	base := size{members: 10, topics: 50, partitions: 12}
 	selected := slices.DeleteFunc(slices.Clone(kinds), func(k kind) bool { return !strings.Contains(k.name, *onlyKind) })
 	fmt.Printf("| Group | Operation | %d members, %d topics of %d partitions | 10 × %s |\n|---|---|---|---|---|---|\n",
 		base.members, base.topics, base.partitions, strings.Join(dimensions, " | 10 × "))
 	for _, k := range selected {
-		small, _ := measureGroup(b, k, base)
+		small := make([]time.Duration, len(groupOperations))
+		for range baseRuns {
+			costs, _ := measureGroup(b, k, base)
+			for i := range costs {
+				small[i] += costs[i] / baseRuns
+			}
+		}
 		var large [][]time.Duration
 		for _, s := range base.timesTen() {
 			costs, _ := measureGroup(b, k, s)

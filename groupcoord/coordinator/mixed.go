@@ -320,9 +320,9 @@ func (c *mixedGroups) turn(group string) {
 		return // not mixed: compute the plan on demand instead of for every claim
 	}
 	m := c.plan(group)
-	changed := c.counted[group] != m
-	if changed { // the placeholders' partitions may have changed
-		c.counted[group] = m
+	before := c.counted[group]
+	changed := before != m
+	if c.counted[group] = m; changed && !m.publishesSame(before) {
 		c.zookeeper.Recount(group)
 	}
 	if len(row.Members) > 0 && !row.Consumer {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"sort"
 	"strings"
@@ -86,6 +87,12 @@ func (c *mixedGroups) plan(group string) *plan {
 	}
 	m.validated = moment
 	return m
+}
+
+// publishesSame reports whether both plans give the same partitions of one shared generation to the
+// placeholders.
+func (m *plan) publishesSame(other *plan) bool {
+	return other != nil && !m.key.views && m.key.legacy == other.key.legacy && m.assignors == other.assignors && reflect.DeepEqual(m.published, other.published)
 }
 
 // obstacle returns plan.why. That does not depend on the members, so members that join together do

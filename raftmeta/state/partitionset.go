@@ -2,6 +2,7 @@ package state
 
 import (
 	"bytes"
+	"encoding/binary"
 	"slices"
 	"sort"
 
@@ -87,7 +88,11 @@ func (ps PartitionSet) Each(fn func(p TopicIDPartition, epoch int32)) {
 
 // Given returns a partition's assignment epoch, or false if it is not in the set.
 func (ps PartitionSet) Given(p TopicIDPartition) (epoch int32, ok bool) {
-	i := sort.Search(len(ps), func(i int) bool { return bytes.Compare(ps[i].TopicID[:], p.Topic[:]) >= 0 })
+	high, low := halves(&p.Topic) // comparing integers is much faster than CompareTopicIDs
+	i := sort.Search(len(ps), func(i int) bool {
+		h, l := halves(&ps[i].TopicID)
+		return h > high || h == high && l >= low
+	})
 	if i == len(ps) || ps[i].TopicID != p.Topic {
 		return 0, false
 	}
@@ -96,6 +101,10 @@ func (ps PartitionSet) Given(p TopicIDPartition) (epoch int32, ok bool) {
 		epoch = ps[i].Epochs[j]
 	}
 	return epoch, ok
+}
+
+func halves(t *id.TopicID) (high, low uint64) {
+	return binary.BigEndian.Uint64(t[:8]), binary.BigEndian.Uint64(t[8:])
 }
 
 // Has reports whether a partition is in the set.

@@ -163,7 +163,11 @@ func classicTopics(protocols []state.GroupProtocol) (topics []string, malformed 
 }
 
 func (e *entry) digest(principal string) [sha256.Size]byte {
-	text := []byte{0}
+	size := 1 + len(principal) + len(e.regex)
+	for _, name := range e.named {
+		size += len(name) + 1
+	}
+	text := make([]byte, 1, size+2*binary.MaxVarintLen32)
 	if e.malformed {
 		text[0] = 1
 	}
