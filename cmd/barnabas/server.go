@@ -136,7 +136,11 @@ func runServer(cmd *cobra.Command, o serverOptions) error {
 		debug.SetGCPercent(gcPercent)
 	}
 	if err := timerslack.Raise(); err != nil {
-		log.Debug("failed to raise the timer slack; small requests cost more CPU time", "error", err)
+		log.Info("failed to raise the timer slack; small requests cost more CPU time", "error", err)
+	}
+	for _, f := range platform.Fallbacks() {
+		log.Warn("a system call is unavailable; allow it in the systemd unit's SystemCallFilter or the container's seccomp profile, or upgrade the kernel if it lacks the call",
+			"call", f.Call, "consequence", f.Consequence, "error", f.Err)
 	}
 	ctx := cmd.Context()
 	if o.stopWithStdin {

@@ -42,3 +42,10 @@ func Datasync(f *os.File) error {
 	}
 	return nil
 }
+
+// Fallback is an optional system call that this process cannot use.
+type Fallback struct {
+	Call        string
+	Consequence string
+	Err         error
+}

@@ -28,3 +28,6 @@ func SyncVolume(*os.File) error { return errors.ErrUnsupported }
 
 // Evict does nothing outside Linux.
 func Evict(int, int64) {}
+
+// Fallbacks is empty outside Linux, where no optional system call is used.
+func Fallbacks() []Fallback { return nil }

@@ -72,7 +72,9 @@ func (d *Dir) open() error {
 		d.env.Log.Warn("failed to remove partial copies left by replica moves", slog.String("directory", d.Path), slog.Any("error", err))
 	}
 	var err error
-	if d.volume, err = vfs.OpenVolume(d.env.FS, d.Path); err != nil && !errors.Is(err, vfs.ErrNoVolume) {
+	if d.volume, err = vfs.OpenVolume(d.env.FS, d.Path); errors.Is(err, vfs.ErrNoVolume) {
+		d.env.Log.Info("syncing each log separately: syncfs needs Linux 5.17 and ext4, XFS or Btrfs", slog.String("directory", d.Path))
+	} else if err != nil {
 		return err
 	}
 	if err := d.journal.Replay(); err != nil {
