@@ -1,6 +1,8 @@
 package state
 
 import (
+	"encoding/binary"
+
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -21,14 +23,57 @@ func (s *offsetsOwner) lowerOffsets(c *statepb.LowerOffsets) *statepb.Result {
 			s.putOffset(g, t.Name, new(old.loweredTo(end)), zx)
 		}
 		key := sharePartitionKey(g, t.ID, c.Partition)
-		if old, ok := s.shares.get(key); ok && old.MayExceed(end) {
-			s.shares.put(key, &SharePartition{Topic: t.ID, Partition: c.Partition, Began: max(uint64(s.index), old.Began+1),
-				LeaderEpoch: -1, Start: min(old.Start, end), Of: old.Of})
+		old, ok := s.shares.get(key)
+		if !ok {
+			continue
+		}
+		lowered := &SharePartition{Topic: t.ID, Partition: c.Partition, Began: max(uint64(s.index), old.Began+1),
+			LeaderEpoch: -1, Start: min(old.Start, end), Of: old.Of}
+		exceeds := old.MayExceed(end)
+		if s.meta.Level >= Release05Level {
+			lowered.Records, lowered.Done, exceeds = old.below(end)
+		}
+		if exceeds {
+			s.shares.put(key, lowered)
 		}
 	}
 	return &statepb.Result{Zxid: int64(zx)}
 }
 
-// MayExceed reports whether the group may have acknowledged offsets at or beyond end. Records is
-// opaque here, so any acknowledgement after Start counts.
+// MayExceed reports whether the group has completed any offset after Start, or Start is beyond end.
+// Below Release05Level, lowering such a row discards all of its Records.
 func (p *SharePartition) MayExceed(end id.Offset) bool { return p.Start > end || p.Done > 0 }
+
+// Exceeds reports whether the group has state for an offset at or beyond end.
+func (p *SharePartition) Exceeds(end id.Offset) bool {
+	_, _, exceeds := p.below(end)
+	return exceeds
+}
+
+// below returns Records and Done without the offsets from end on, and whether there were any.
+// Records is a sequence of runs, each a length and a state as uvarints (inflight.Saved). A malformed
+// run is dropped with all that follow it.
+func (p *SharePartition) below(end id.Offset) (records []byte, done int64, exceeds bool) {
+	const stateDone = 1
+	if p.Start > end {
+		return nil, 0, true
+	}
+	left := uint64(end - p.Start)
+	for rest := p.Records; len(rest) > 0; {
+		length, n := binary.Uvarint(rest)
+		if n <= 0 || left == 0 {
+			return records, done, true
+		}
+		state, m := binary.Uvarint(rest[n:])
+		if m <= 0 {
+			return records, done, true
+		}
+		kept := min(length, left)
+		records = binary.AppendUvarint(binary.AppendUvarint(records, kept), state)
+		if state == stateDone {
+			done += int64(kept)
+		}
+		rest, left, exceeds = rest[n+m:], left-kept, kept < length
+	}
+	return records, done, exceeds
+}

@@ -10,6 +10,7 @@ import (
 // Saved is the persistent state. Records holds two uvarints for each run from Start on: its length,
 // and then 1 if it is done or else twice its delivery count. Acquired records are saved as they
 // were before the acquisition. A trailing run without deliveries is omitted.
+// The metadata state machine truncates Records after a loss, so the encoding must not change.
 type Saved struct {
 	Start   id.Offset
 	Records []byte

@@ -48,7 +48,7 @@ func (p *proposer) commitLowerOffsets(ctx context.Context, epoch id.LeaderEpoch,
 			commands = append(commands, &statepb.Command{Level: state.MinLevel, Body: &statepb.Command_SetZnode{SetZnode: &statepb.SetZnode{
 				Path: fmt.Sprintf("%s/offsets/%s/%d", state.GroupDir(g.Name), p.meta.tp.Topic, p.meta.tp.Partition), Data: fmt.Append(nil, int64(end)), Version: o.Version}}})
 		} else if g.Share && v.Level() >= state.Release03Level {
-			if p, ok := v.SharePartition(g.Name, p.meta.topicID, p.meta.tp.Partition); ok && p.MayExceed(end) {
+			if p, ok := v.SharePartition(g.Name, p.meta.topicID, p.meta.tp.Partition); ok && p.Exceeds(end) {
 				beyond[g.Name] = p.Start
 			}
 		}
