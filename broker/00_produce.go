@@ -231,6 +231,9 @@ func (h *partitionHandlers) produced(c *call, req *kmsg.ProduceRequest, results 
 				failed = r.Err
 			}
 			p := producedPartition(req.Version, req.Topics[i].Partitions[j].Partition, r, &blamed)
+			if p.ErrorCode == kerr.InvalidTxnState.Code && req.Version == 11 && req.TransactionID != nil {
+				p.ErrorCode = kerr.TransactionAbortable.Code // KIP-890; later versions add the partition to the transaction
+			}
 			if p.ErrorCode == kerr.NotLeaderForPartition.Code && req.Version >= 10 {
 				if leader, epoch, ok := leaders.find(t.Topic, t.TopicID, p.Partition); ok {
 					p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch = leader, epoch

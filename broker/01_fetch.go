@@ -70,6 +70,7 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 	}
 	fr.Memory, fr.Files, fr.Rack, fr.Listener = &c.lent, c.files, req.Rack, c.listener
 	fr.Cursor = c.fetchCursor
+	fr.AnyReplica = req.ReplicaID == debuggingReplica || req.ReplicaState.ID == debuggingReplica // moved in v15
 	if c.limited {
 		fr.MaxBytes = h.throttle.maxFetchBytes(c, fr.MaxBytes)
 	}

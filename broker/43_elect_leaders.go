@@ -70,8 +70,38 @@ func (h *topicHandlers) electLeaders(ctx context.Context, _ *call, req *kmsg.Ele
 			resp.Topics = append(resp.Topics, out)
 		}
 	}
+	if req.ElectionType == uncleanElection && !all {
+		open = h.withoutServing(ctx, v, open)
+	}
 	h.elect(ctx, req, open)
 	return resp
+}
+
+// withoutServing responds with ELECTION_NOT_NEEDED for the partitions whose leaders serve, and returns
+// the others. The metadata does not show that, so it asks the leaders.
+func (h *topicHandlers) withoutServing(ctx context.Context, v *state.View, open []openElection) (rest []openElection) {
+	var led []openElection
+	var asked []id.TopicPartition
+	for _, p := range open {
+		if row, ok := v.Partition(p.topic, p.out.Partition); ok && row.Leader != id.NoBroker && !isUnsure(v, row) {
+			led, asked = append(led, p), append(asked, id.TopicPartition{Topic: p.topic, Partition: p.out.Partition})
+		} else {
+			rest = append(rest, p)
+		}
+	}
+	for i, end := range h.deps.LogEnds(ctx, asked) {
+		if p := led[i]; end >= 0 {
+			p.out.ErrorCode, p.out.ErrorMessage = faultOf(kerr.ElectionNotNeeded, "").codeAndMessage()
+		} else {
+			rest = append(rest, p)
+		}
+	}
+	return rest
+}
+
+// isUnsure reports whether a partition's leader may be waiting for all replicas after a metadata loss.
+func isUnsure(v *state.View, row *state.Partition) bool {
+	return row.Unsure || v.Level() < state.UnsureLevel && slices.ContainsFunc(row.Replicas, v.Awaited)
 }
 
 type openElection struct {
@@ -112,8 +142,7 @@ func (h *topicHandlers) elect(ctx context.Context, req *kmsg.ElectLeadersRequest
 //
 // An explicitly named partition gets an unclean election even if it has a leader, because that
 // leader may have lost records and be refusing to serve (partition/internal/replica/compare.go).
-// Only an operator can know that. Healthy partitions are unharmed, since the longest log wins. A
-// request for all partitions also covers those whose leaders await all replicas after a metadata
+// A request for all partitions also covers those whose leaders await all replicas after a metadata
 // loss.
 func election(v *state.View, topic string, p int32, unclean, all bool) (*statepb.Election, *fault) {
 	t, ok := v.Topic(topic)
@@ -128,11 +157,10 @@ func election(v *state.View, topic string, p int32, unclean, all bool) (*statepb
 		r, ok := v.Broker(b)
 		return ok && r.Liveness == state.Live
 	}
-	unsure := row.Unsure || v.Level() < state.UnsureLevel && slices.ContainsFunc(row.Replicas, v.Awaited)
 	e := &statepb.Election{TopicId: t.ID[:], Partition: p, PartitionEpoch: int32(row.Epoch), Unclean: unclean}
 	first := row.Replicas[0]
 	switch {
-	case !unclean && row.Leader == first, unclean && all && row.Leader != id.NoBroker && !unsure:
+	case !unclean && row.Leader == first, unclean && all && row.Leader != id.NoBroker && !isUnsure(v, row):
 		return nil, faultOf(kerr.ElectionNotNeeded, "")
 	case !unclean && (!live(first) || !slices.Contains(row.ISR, first)):
 		return nil, faultOf(kerr.PreferredLeaderNotAvailable, fmt.Sprintf("The preferred leader was not available. Broker %d is offline or out of sync.", first))

@@ -86,6 +86,9 @@ func (h *configHandlers) alterResource(ctx context.Context, typ kmsg.ConfigResou
 		if f == nil && typ == kmsg.ConfigResourceTypeTopic {
 			f = h.checkTiering(v, name, row, configAfter(row, cmd))
 		}
+		if f == nil && typ == kmsg.ConfigResourceTypeGroupConfig {
+			f = h.checkGroupTimeouts(configAfter(row, cmd))
+		}
 		if f != nil || validateOnly {
 			return f
 		}

@@ -84,15 +84,3 @@ func brokerRows(v *state.View, broker id.BrokerID) []brokerRow {
 	}
 	return rows
 }
-
-// dynamic returns the dynamic values of a broker key, in order of precedence.
-func (b *broker) dynamic(v *state.View, name string) (out []synonym) {
-	for _, row := range brokerRows(v, b.cfg.ID) {
-		for _, kv := range row.entries {
-			if kv.Name == name {
-				out = append(out, synonym{name, kv.Value, row.source})
-			}
-		}
-	}
-	return out
-}

@@ -76,7 +76,14 @@ func (b *broker) brokerSynonyms(v *state.View, keys map[string]Key, clusterWide 
 	}
 	for _, row := range rows {
 		for _, kv := range row.entries {
-			if !state.SecretSetting(kv.Name) { // old tools may have stored them; they have no effect
+			// Old tools may have stored any key. An unknown one hides no value in force, and is
+			// listed so that tools can remove it.
+			_, known := keys[kv.Name]
+			if _, static := b.cfg.Static[kv.Name]; static {
+				known = true
+			}
+			inForce := clusterWide && !setting.Ignored(setting.FromCluster, kv.Name, kv.Value)
+			if inForce || !known && !state.SecretSetting(kv.Name) {
 				add(kv.Name, kv.Value, row.source)
 			}
 		}
@@ -89,14 +96,23 @@ func (b *broker) brokerSynonyms(v *state.View, keys map[string]Key, clusterWide 
 	self := strconv.Itoa(int(b.cfg.ID)) // the cluster may have assigned it
 	static["node.id"], static["broker.id"] = self, self
 	for name, value := range static {
-		add(name, value, kmsg.ConfigSourceStaticBrokerConfig)
+		if !IsDynamicSetting(name) {
+			add(name, value, kmsg.ConfigSourceStaticBrokerConfig)
+		}
 	}
 	for name, k := range keys {
+		if def, ok := setting.Dynamic(name); ok {
+			in := synonymsOf(v.BrokerSources(b.cfg.ID, static), def, k.Default)
+			if def.HiddenUnlessSet || k.Default == "" && len(in) > 1 {
+				in = in[:len(in)-1]
+			}
+			if len(in) > 0 {
+				sources[name] = in
+			}
+			continue
+		}
 		if _, ok := static[name]; k.Given && !ok {
 			add(name, "", kmsg.ConfigSourceStaticBrokerConfig)
-		}
-		if def, ok := setting.Dynamic(name); ok && def.HiddenUnlessSet {
-			continue
 		}
 		if k.Default != "" || sources[name] == nil {
 			add(name, k.Default, kmsg.ConfigSourceDefaultConfig)
@@ -117,7 +133,10 @@ func (h *configHandlers) describeBroker(v *state.View, req *kmsg.DescribeConfigs
 		if !wants(r, name) {
 			continue
 		}
-		k := keys[name]
+		k, known := keys[name]
+		if !known && sources[name][0].source != kmsg.ConfigSourceStaticBrokerConfig {
+			k.Help = setting.NoEffect + "The key is not a dynamic broker configuration."
+		}
 		c := described(req, name, cmp.Or(k.Type, kmsg.ConfigTypeString), k.Help, !IsDynamicSetting(name), sources[name])
 		if c.IsDefault && k.Default == "" {
 			c.Value, c.ConfigSynonyms = nil, c.ConfigSynonyms[:0]

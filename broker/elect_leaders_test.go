@@ -63,9 +63,14 @@ func TestElectLeadersOverEveryVersion(t *testing.T) {
 		if got := elect(v, true); len(got) != 0 {
 			t.Errorf("v%d: unclean elections of partitions with leaders: %v", v, got)
 		}
-		if got := elect(v, true, named); got[0] != 0 {
-			t.Errorf("v%d: an unclean election of a named partition: %v", v, got)
+		if got := elect(v, true, named); got[0] != 84 || got[7] != 3 {
+			t.Errorf("v%d: an unclean election of a partition whose leader serves: %v", v, got)
 		}
+		f.parts.unserved.Store(true)
+		if got := elect(v, true, named); got[0] != 0 {
+			t.Errorf("v%d: an unclean election of a partition whose leader does not serve: %v", v, got)
+		}
+		f.parts.unserved.Store(false)
 		if leader, epoch := row(); leader != 1 || epoch != before+1 {
 			t.Errorf("v%d: broker %d leads at epoch %d after %d", v, leader, epoch, before)
 		}

@@ -160,6 +160,7 @@ type fakePartitions struct {
 	closedConns    []uint64               // closed connections
 	replaced       string                 // topic for which this broker is a deposed leader
 	acks           int16                  // of the last append
+	unserved       atomic.Bool            // leaders report no log ends
 	lookups        atomic.Int64           // counts ListOffset and other per-partition operations
 	onSecondLookup func()                 // optional hook in ListOffset
 	last           partition.FetchRequest // the last long poll
@@ -435,7 +436,7 @@ func (f *fakePartitions) ends(_ context.Context, of []id.TopicPartition) (out []
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, tp := range of {
-		if l, err := f.log(tp.Topic, tp.Partition); err == nil {
+		if l, err := f.log(tp.Topic, tp.Partition); err == nil && !f.unserved.Load() {
 			out = append(out, l.end)
 		} else {
 			out = append(out, -1)

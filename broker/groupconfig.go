@@ -1,15 +1,12 @@
 package broker
 
 import (
-	"cmp"
 	"fmt"
-	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -61,7 +58,7 @@ var configKinds = map[kmsg.ConfigResourceType]*configKind{
 		return nil
 	}, groupSetting, func(set map[string]string) *fault {
 		return checkConfigs(set, groupSetting, "group", kerr.InvalidConfig)
-	}, groupConfigsFit},
+	}, nil},
 }
 
 // groupSettings is every group setting. Those defined here have no broker key, and their rules
@@ -100,20 +97,17 @@ func defaultOf(v *state.View, def *setting.Definition) string {
 
 func groupSetting(name string) (*setting.Definition, bool) { return groupSettings.Find(name) }
 
-// groupConfigsFit checks a group's settings against each other, or against the defaults.
-func groupConfigsFit(all map[string]string) *fault {
-	ms := func(name string) int64 {
-		v, ok := all[name]
-		if !ok {
-			def, _ := groupSetting(name)
-			v = def.Default
-		}
-		n, _ := strconv.ParseInt(v, 10, 64) // checked
-		return n
-	}
-	for _, of := range [][2]string{{state.GroupHeartbeat, state.GroupSession}, {state.ShareHeartbeat, state.ShareSession}, {state.StreamsHeartbeat, state.StreamsSession}} {
-		if ms(of[0]) >= ms(of[1]) {
-			return faultOf(kerr.InvalidConfig, fmt.Sprintf("%s must be less than %s", of[0], of[1]))
+// checkGroupTimeouts checks the heartbeat intervals and session timeouts that would be in force with
+// a group's overrides.
+func (b *broker) checkGroupTimeouts(overrides *state.Config) *fault {
+	s := setting.Sources{Group: overrides, File: b.cfg.Static}
+	for _, of := range [][2]*setting.Definition{
+		{setting.ConsumerHeartbeatIntervalMs, setting.ConsumerSessionTimeoutMs},
+		{setting.ShareHeartbeatIntervalMs, setting.ShareSessionTimeoutMs},
+		{setting.StreamsHeartbeatIntervalMs, setting.StreamsSessionTimeoutMs},
+	} {
+		if s.Int(of[0]) >= s.Int(of[1]) {
+			return faultOf(kerr.InvalidConfig, fmt.Sprintf("%s must be less than %s", of[0].Name, of[1].Name))
 		}
 	}
 	return nil
@@ -132,27 +126,12 @@ func (h *configHandlers) describeGroup(v *state.View, req *kmsg.DescribeConfigsR
 	if f := configKinds[kmsg.ConfigResourceTypeGroupConfig].exists(v, r.ResourceName); f != nil {
 		return nil, f
 	}
-	row, _ := v.Config(state.GroupConfigs, r.ResourceName)
+	sources := v.GroupSources(r.ResourceName, h.cfg.ID, h.cfg.Static)
 	var out []kmsg.DescribeConfigsResponseResourceConfig
 	for _, def := range groupSettings {
-		if !wants(r, def.Name) {
-			continue
+		if wants(r, def.Name) {
+			out = append(out, described(req, def.Name, kmsg.ConfigType(def.Type), def.Help, false, synonymsOf(sources, def, defaultOf(v, def))))
 		}
-		var in []synonym
-		if row != nil {
-			if value, ok := row.Get(def.Name); ok {
-				in = append(in, synonym{def.Name, value, kmsg.ConfigSourceGroupConfig})
-			}
-		}
-		broker := cmp.Or(def.Broker, def.Name)
-		if value, ok := v.BrokerSettings(id.NoBroker).Get(broker); ok && def.Name == state.LegacyAssignment {
-			in = append(in, synonym{broker, value, kmsg.ConfigSourceDynamicDefaultBrokerConfig})
-		}
-		if value, ok := h.cfg.Static[broker]; ok {
-			in = append(in, synonym{broker, value, kmsg.ConfigSourceStaticBrokerConfig})
-		}
-		in = append(in, synonym{broker, defaultOf(v, def), kmsg.ConfigSourceDefaultConfig})
-		out = append(out, described(req, def.Name, kmsg.ConfigType(def.Type), def.Help, false, in))
 	}
 	return out, nil
 }

@@ -6,35 +6,28 @@ import (
 	"strings"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/sharepartition"
 	"github.com/barnabas-mq/barnabas/sharepartition/inflight"
 )
 
-// shareSettings resolves a share group's settings from the group configuration, then the broker's,
-// then the defaults.
+func (h *shareHandlers) groupSources(group string) setting.Sources {
+	return h.deps.Views.View().GroupSources(group, h.cfg.ID, h.cfg.Static)
+}
+
+// shareSettings returns the values in force of a share group's settings.
 func (h *shareHandlers) shareSettings(group string) sharepartition.Settings {
-	row, _ := h.deps.Views.View().Config(state.GroupConfigs, group)
-	get := func(name string) string {
-		if row != nil {
-			if v, ok := row.Get(name); ok {
-				return v
-			}
-		}
-		if v, ok := h.cfg.Static[state.BrokerSetting(name)]; ok {
-			return v
-		}
-		def, _ := groupSetting(name)
-		return def.Default
-	}
-	number := func(name string) int {
-		n, _ := strconv.Atoi(get(name)) // checked
-		return n
-	}
-	set := sharepartition.Settings{Limits: inflight.Limits{Locks: number(state.ShareLocks), Deliveries: number(state.ShareDeliveries), Lock: time.Duration(number(state.ShareLock)) * time.Millisecond}}
-	set.Reset, _ = parseReset(get(state.ShareReset))
-	if get(state.ShareIsolation) == "read_committed" {
+	s := h.groupSources(group)
+	set := sharepartition.Settings{Limits: inflight.Limits{
+		Locks:      int(s.Int(setting.SharePartitionMaxRecordLocks)),
+		Deliveries: int(s.Int(setting.ShareDeliveryCountLimit)),
+		Lock:       time.Duration(s.Int(setting.ShareRecordLockDurationMs)) * time.Millisecond,
+	}}
+	reset, _ := groupSetting(state.ShareReset)
+	set.Reset, _ = parseReset(s.Text(reset)) // Sources returns only valid values
+	if s.Text(setting.ShareIsolationLevel) == "read_committed" {
 		set.Isolation = partition.ReadCommitted
 	}
 	return set
@@ -42,12 +35,7 @@ func (h *shareHandlers) shareSettings(group string) sharepartition.Settings {
 
 // shareRenews reports whether a share group allows acquisition lock renewal.
 func (h *shareHandlers) shareRenews(group string) bool {
-	row, ok := h.deps.Views.View().Config(state.GroupConfigs, group)
-	if !ok {
-		return true
-	}
-	v, ok := row.Get(state.ShareRenew)
-	return !ok || strings.EqualFold(v, "true")
+	return h.groupSources(group).Bool(setting.ShareRenewAcknowledgeEnable)
 }
 
 func shareReset(v string) error {

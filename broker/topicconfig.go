@@ -19,10 +19,7 @@ func topicSetting(name string) (*setting.Definition, bool) { return setting.Topi
 
 // topicConfigsFit checks a topic's settings against each other, as Kafka does.
 func topicConfigsFit(all map[string]string) *fault {
-	number := func(def *setting.Definition) int64 {
-		n, _ := strconv.ParseInt(cmp.Or(all[def.Name], def.Default), 10, 64) // each was checked by itself
-		return n
-	}
+	number := setting.Sources{Topic: configEntries(all)}.Int
 	if least, most := number(setting.MinCompactionLagMs), number(setting.MaxCompactionLagMs); least > most {
 		return faultOf(kerr.InvalidConfig, fmt.Sprintf("min.compaction.lag.ms (%d) must not exceed max.compaction.lag.ms (%d)", least, most))
 	}
@@ -43,31 +40,26 @@ type synonym struct {
 	source      kmsg.ConfigSource
 }
 
+// synonymsOf returns a setting's values in order of precedence. byDefault is its default here.
+func synonymsOf(s setting.Sources, def *setting.Definition, byDefault string) []synonym {
+	values := s.Values(def)
+	values[len(values)-1].Text = byDefault
+	out := make([]synonym, len(values))
+	for i, v := range values {
+		out[i] = synonym{v.Key, v.Text, kmsg.ConfigSource(v.Source)}
+	}
+	return out
+}
+
 // topicSynonyms returns where a topic's setting comes from; the first is in force. entries is the
 // topic's row, nil if it has none; replicas is the topic's replication factor.
 func (b *broker) topicSynonyms(v *state.View, def *setting.Definition, entries *state.Config, replicas int) []synonym {
-	var out []synonym
-	if entries != nil {
-		if v, ok := entries.Get(def.Name); ok {
-			out = append(out, synonym{def.Name, v, kmsg.ConfigSourceDynamicTopicConfig})
-		}
-	}
-	broker := def.Broker
-	if broker == "" {
-		return append(out, synonym{def.Name, def.Default, kmsg.ConfigSourceDefaultConfig})
-	}
-	out = append(out, b.dynamic(v, broker)...)
-	if v, ok := b.cfg.Static[broker]; ok {
-		out = append(out, synonym{broker, v, kmsg.ConfigSourceStaticBrokerConfig})
-	}
-	value := def.Default
+	s := v.BrokerSources(b.cfg.ID, b.cfg.Static)
+	s.Topic = entries
 	if def == setting.MinInSyncReplicas {
-		value = strconv.Itoa((replicas + 1) / 2)
-		if b.cfg.MinISR > 0 {
-			value = strconv.Itoa(int(b.cfg.MinISR))
-		}
+		return synonymsOf(s, def, strconv.Itoa(cmp.Or(int(b.cfg.MinISR), (replicas+1)/2)))
 	}
-	return append(out, synonym{broker, value, kmsg.ConfigSourceDefaultConfig})
+	return synonymsOf(s, def, def.Default)
 }
 
 // configEntries turns a map into rows in order of name.

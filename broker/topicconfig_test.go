@@ -3,6 +3,7 @@ package broker
 import (
 	"os"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -35,7 +36,8 @@ func TestIgnoredSettingsAreDocumented(t *testing.T) {
 			t.Fatalf("cannot find the variable of %s", s.Name)
 		}
 		use := regexp.MustCompile(`setting\.` + string(variable[1]) + `\b`)
-		if read := use.Match(source); read != s.HasEffect() {
+		isFallback := slices.ContainsFunc(setting.Topics(), func(d *setting.Definition) bool { return d.Fallback == s })
+		if read := use.Match(source) || isFallback; read != s.HasEffect() {
 			t.Errorf("%s: read by partition %t, and its help says %q", s.Name, read, s.Help)
 		}
 	}

@@ -160,6 +160,8 @@ func previewElection(m kadm.Metadata, unclean, all bool) []outcome {
 				continue
 			case unclean && len(running) == 0:
 				o.Error = "all replicas are offline"
+			case unclean && p.Leader >= 0:
+				o.note = " among brokers " + joinInts(running) + ", unless its leader is serving"
 			case unclean:
 				o.note = " among brokers " + joinInts(running)
 			case slices.Contains(running, preferred) && slices.Contains(p.ISR, preferred):

@@ -3,7 +3,6 @@ package node
 import (
 	"cmp"
 	"context"
-	"time"
 
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/internal/memory"
@@ -11,31 +10,21 @@ import (
 	"github.com/barnabas-mq/barnabas/node/internal/clientports"
 	"github.com/barnabas-mq/barnabas/node/internal/diskguard"
 	"github.com/barnabas-mq/barnabas/partition"
-	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
 // assemblePartitions builds the replica manager.
 func (n *node) assemblePartitions(disks []partition.Dir) (err error) {
 	cfg, log := n.cfg, n.log
-	timestamps := record.CreateTime
-	if cfg.Log.LogAppendTime {
-		timestamps = record.LogAppendTime
-	}
 	var guarded []string
 	for _, d := range disks[1:] { // the node cannot run without the first, which holds the metadata log
 		guarded = append(guarded, d.Path)
 	}
 	n.diskGuard = diskguard.New(n.machine.FS, guarded)
 	n.parts, err = partition.New(partition.Config{
-		Dirs: disks, EndsDir: n.dir.RaftDir(), UnsyncedAcks: !cfg.Log.FlushOnAck, ReadNearby: cfg.Log.ReadNearby, MaxMessageBytes: cfg.Log.MessageMaxBytes,
-		MinISR: int(cfg.Topics.MinISR), UncleanElection: cfg.Topics.UncleanElection,
-		SegmentBytes: int64(cfg.Log.SegmentBytes), SegmentMs: cfg.Log.RollAfter.Milliseconds(),
-		IndexIntervalBytes: int64(cfg.Log.IndexIntervalBytes), ReplicaFetchBytes: cfg.Network.ReplicaFetchMaxBytes, FetchBytes: cfg.Network.FetchMaxBytes,
-		RetentionMs: limit(int64(cfg.Log.RetentionTime), int64(time.Millisecond)), RetentionBytes: limit(cfg.Log.RetentionBytes, 1), RetentionCheck: cfg.Log.RetentionCheck,
-		CleanupPolicy: cfg.Log.CleanupPolicy, ScrubBytesPerSecond: cfg.Log.ScrubBytes, Cleaner: cleaner(cfg.Log.Cleaner),
-		ProducerExpiry: cfg.Transactions.ProducerExpiry, SegmentJitterMs: cfg.Log.RollJitter.Milliseconds(), DeleteDelay: cfg.Log.DeleteDelay,
-		TimestampType: timestamps, TimestampBeforeMax: cfg.Log.TimestampBeforeMax, TimestampAfterMax: max(cfg.Log.TimestampAfterMax, time.Millisecond),
-		OpenFiles: clientports.LogFiles(), ReplicaLagMax: cfg.Topics.ReplicaLagMax, ReadBelowMinISR: cfg.Topics.ReadBelowMinISR, BrokerDefaults: static(cfg),
+		Dirs: disks, EndsDir: n.dir.RaftDir(), UnsyncedAcks: !cfg.Log.FlushOnAck, ReadNearby: cfg.Log.ReadNearby, BrokerDefaults: topicDefaults(cfg),
+		ReplicaFetchBytes: cfg.Network.ReplicaFetchMaxBytes, FetchBytes: cfg.Network.FetchMaxBytes, RetentionCheck: cfg.Log.RetentionCheck,
+		ScrubBytesPerSecond: cfg.Log.ScrubBytes, Cleaner: cleaner(cfg.Log.Cleaner), ProducerExpiry: cfg.Transactions.ProducerExpiry,
+		OpenFiles: clientports.LogFiles(), ReplicaLagMax: cfg.Topics.ReplicaLagMax, ReadBelowMinISR: cfg.Topics.ReadBelowMinISR,
 		BackupInterval:   n.archive.Interval,
 		MaxProducerBytes: cmp.Or(cfg.Transactions.MaxProducerBytes, int(memory.Resolve(cfg.MemoryLimit)/8)),
 	}, partition.Deps{
@@ -60,17 +49,7 @@ func (n *node) assemblePartitions(disks []partition.Dir) (err error) {
 }
 
 func cleaner(c config.Cleaner) partition.Cleaner {
-	ms := func(d time.Duration) int64 { return max(d.Milliseconds(), 1) }
-	return partition.Cleaner{Off: !c.Enable, Threads: c.Threads, Every: c.Every, MemoryBytes: c.MemoryBytes, BytesPerSecond: c.BytesPerSecond,
-		DirtyRatio: max(c.DirtyRatio, 1e-9), DeletesKeptMs: ms(c.DeletesKept), MinLagMs: c.MinLag.Milliseconds(), MaxLagMs: ms(c.MaxLag)}
-}
-
-// limit converts a configured limit to the given unit for package partition, where 0 is unlimited.
-func limit(n, unit int64) int64 {
-	if n == config.Unlimited {
-		return 0
-	}
-	return max(n/unit, 1)
+	return partition.Cleaner{Off: !c.Enable, Threads: c.Threads, Every: c.Every, MemoryBytes: c.MemoryBytes, BytesPerSecond: c.BytesPerSecond}
 }
 
 // runPartitions opens the replicas once the view has caught up with what the disk holds.
@@ -79,6 +58,7 @@ func (n *node) runPartitions(ctx context.Context) error {
 	case <-ctx.Done():
 		return nil
 	case <-n.members.ReplicasMayOpen():
+		logIgnoredSettings(n.log, n.raft.View(), n.life.BrokerID())
 		return n.parts.Run(ctx)
 	}
 }

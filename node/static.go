@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -38,6 +39,18 @@ func static(c config.Config) map[string]string {
 	return set
 }
 
+// topicDefaults returns the value of every topic setting's broker key, as DescribeConfigs resolves it
+// in the absence of dynamic values.
+func topicDefaults(c config.Config) map[string]string {
+	file, all := setting.Sources{File: static(c)}, map[string]string{}
+	for _, def := range setting.Topics() {
+		if def.Broker != "" {
+			all[def.Broker] = file.Text(def)
+		}
+	}
+	return all
+}
+
 // configKeys describes every key that has an effect.
 func configKeys(c config.Config) map[string]broker.Key {
 	keys := map[string]broker.Key{}
@@ -60,15 +73,14 @@ func formatListeners(listeners []config.Listener) string {
 // have filled, and the settings whose value can come from more than one key.
 func resolvedSettings(c config.Config) map[string]string {
 	num := func(n int64) string { return strconv.FormatInt(n, 10) }
-	millis := func(d time.Duration) string {
-		if d == math.MaxInt64 { // for ever
-			return num(math.MaxInt64)
+	millis := func(def *setting.Definition, d time.Duration) string {
+		switch d {
+		case config.Unlimited:
+			return "-1"
+		case math.MaxInt64:
+			return num(exactMillis(c, def))
 		}
 		return num(d.Milliseconds())
-	}
-	retention := num(-1)
-	if c.Log.RetentionTime != config.Unlimited {
-		retention = num(c.Log.RetentionTime.Milliseconds())
 	}
 	all := map[string]string{
 		"listeners":            formatListeners(c.Listeners),
@@ -76,27 +88,56 @@ func resolvedSettings(c config.Config) map[string]string {
 		"log.dirs":             strings.Join(c.DataDirs, ","),
 		setting.UncleanLeaderElectionEnable.Broker: strconv.FormatBool(c.Topics.UncleanElection),
 		setting.SegmentBytes.Broker:                num(int64(c.Log.SegmentBytes)),
-		setting.SegmentMs.Broker:                   num(c.Log.RollAfter.Milliseconds()),
-		setting.SegmentJitterMs.Broker:             num(c.Log.RollJitter.Milliseconds()),
-		setting.FileDeleteDelayMs.Broker:           millis(c.Log.DeleteDelay),
+		setting.SegmentMs.Broker:                   millis(setting.SegmentMs, c.Log.RollAfter),
+		setting.SegmentJitterMs.Broker:             millis(setting.SegmentJitterMs, c.Log.RollJitter),
+		setting.FileDeleteDelayMs.Broker:           millis(setting.FileDeleteDelayMs, c.Log.DeleteDelay),
 		setting.IndexIntervalBytes.Broker:          num(int64(c.Log.IndexIntervalBytes)),
 		setting.MaxMessageBytes.Broker:             num(int64(c.Log.MessageMaxBytes)),
-		setting.RetentionMs.Broker:                 retention,
+		setting.RetentionMs.Broker:                 millis(setting.RetentionMs, c.Log.RetentionTime),
 		setting.CleanupPolicy.Broker:               c.Log.CleanupPolicy,
 		setting.MinCleanableDirtyRatio.Broker:      strconv.FormatFloat(c.Log.Cleaner.DirtyRatio, 'g', -1, 64),
-		setting.DeleteRetentionMs.Broker:           num(c.Log.Cleaner.DeletesKept.Milliseconds()),
-		setting.MinCompactionLagMs.Broker:          num(c.Log.Cleaner.MinLag.Milliseconds()),
+		setting.DeleteRetentionMs.Broker:           millis(setting.DeleteRetentionMs, c.Log.Cleaner.DeletesKept),
+		setting.MinCompactionLagMs.Broker:          millis(setting.MinCompactionLagMs, c.Log.Cleaner.MinLag),
 		setting.RetentionBytes.Broker:              num(c.Log.RetentionBytes),
-		setting.MaxCompactionLagMs.Broker:          millis(c.Log.Cleaner.MaxLag),
-		setting.MessageTimestampBeforeMaxMs.Broker: millis(c.Log.TimestampBeforeMax),
-		setting.MessageTimestampAfterMaxMs.Broker:  num(c.Log.TimestampAfterMax.Milliseconds()),
+		setting.MaxCompactionLagMs.Broker:          millis(setting.MaxCompactionLagMs, c.Log.Cleaner.MaxLag),
+		setting.MessageTimestampBeforeMaxMs.Broker: millis(setting.MessageTimestampBeforeMaxMs, c.Log.TimestampBeforeMax),
+		setting.MessageTimestampAfterMaxMs.Broker:  millis(setting.MessageTimestampAfterMaxMs, c.Log.TimestampAfterMax),
 		setting.MessageTimestampType.Broker:        "CreateTime",
 	}
 	if _, port, err := net.SplitHostPort(c.AdminListen); err == nil {
 		all["admin.port"] = port // the CLI discovers the admin port through this key
 	}
+	if c.Topics.MinISR > 0 {
+		all[setting.MinInSyncReplicas.Broker] = num(int64(c.Topics.MinISR))
+	}
 	if c.Log.LogAppendTime {
 		all[setting.MessageTimestampType.Broker] = "LogAppendTime"
 	}
 	return all
+}
+
+// exactMillis returns a setting that is too long for a time.Duration, from the first of its keys that
+// was given.
+func exactMillis(c config.Config, def *setting.Definition) int64 {
+	keys := []string{def.Broker}
+	for _, synonym := range def.File.Coarser {
+		keys = append(keys, synonym.Name)
+	}
+	for _, key := range keys {
+		i := slices.IndexFunc(c.Settings, func(s config.Setting) bool { return s.Name == key && s.Given })
+		if i < 0 {
+			continue
+		}
+		n, err := strconv.ParseInt(c.Settings[i].Value, 10, 64)
+		switch {
+		case err != nil:
+		case strings.HasSuffix(key, ".hours"):
+			return n * time.Hour.Milliseconds()
+		case strings.HasSuffix(key, ".minutes"):
+			return n * time.Minute.Milliseconds()
+		default:
+			return n
+		}
+	}
+	return math.MaxInt64
 }

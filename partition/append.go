@@ -42,7 +42,8 @@ type Appending struct {
 	acks    *replica.Acks
 }
 
-// Append appends items and returns one result for each. acks=0 never waits, and acks=1 rarely. Any
+// Append appends items and returns one result for each. acks=0 never waits, and acks=1 rarely
+// or for flush.messages. Any
 // other value waits, for at most timeout, until the whole ISR and at least min.insync.replicas have
 // the records on disk. A timeout of 0 or less does not wait. A duplicate batch gets its original
 // offset and waits like a new one.
@@ -104,9 +105,7 @@ func (m *Manager) appendItem(a *Appending, i int, item *AppendItem, acks int16) 
 		}
 		return err
 	}
-	overtakes := func(b record.Batch, logEnd id.Offset) bool {
-		return m.first.isMissing(item, b, logEnd, m.env.Clock.Boot())
-	}
+	overtakes := func(b record.Batch) bool { return m.first.isMissing(item, b, m.env.Clock.Boot()) }
 	out, err := r.Append(prepared.Batches, item.TransactionalID, item.Behind, overtakes, a.acks, i)
 	if err != nil {
 		return err

@@ -93,7 +93,8 @@ type Config struct {
 	// RetryFailed is the delay before a failed replica is reopened, and how long a full disk must
 	// have free space before it accepts writes again. Default 10 s.
 	RetryFailed time.Duration
-	// BrokerDefaults are the broker's static settings by key. They supply the defaults of topic settings that have no field here.
+	// BrokerDefaults are the broker's static settings by key. They supply the defaults of topic settings, and take precedence
+	// over the fields that do the same.
 	BrokerDefaults map[string]string
 	// OpenFiles bounds the files that all logs together keep open. Default 1000.
 	OpenFiles int
@@ -112,6 +113,7 @@ func (c Config) withDefaults() Config {
 			*p = d
 		}
 	}
+	c.BrokerDefaults = c.topicDefaults()
 	def(&c.MaxMessageBytes, int(setting.MaxMessageBytes.DefaultInt()))
 	def(&c.ReplicaFetchBytes, 1<<20)
 	def(&c.ReplicaReplyBytes, 10<<20)
@@ -124,7 +126,6 @@ func (c Config) withDefaults() Config {
 	c.Cleaner = c.Cleaner.withDefaults()
 	dur(&c.RetentionCheck, 5*time.Minute)
 	dur(&c.ScrubEvery, 3*24*time.Hour)
-	dur(&c.TimestampAfterMax, time.Duration(setting.MessageTimestampAfterMaxMs.DefaultInt())*time.Millisecond)
 	dur(&c.ProducerExpiry, time.Duration(setting.ProducerIDExpirationMs.DefaultInt())*time.Millisecond)
 	return c
 }
@@ -268,24 +269,21 @@ func (c Cleaner) withDefaults() Cleaner {
 	if c.MemoryBytes == 0 {
 		c.MemoryBytes = setting.LogCleanerDedupeBufferSize.DefaultInt()
 	}
-	if c.DirtyRatio == 0 {
-		c.DirtyRatio = setting.MinCleanableDirtyRatio.DefaultFloat()
-	}
-	if c.DeletesKeptMs == 0 {
-		c.DeletesKeptMs = setting.DeleteRetentionMs.DefaultInt()
-	}
-	if c.MaxLagMs == 0 {
-		c.MaxLagMs = setting.MaxCompactionLagMs.DefaultInt()
-	}
 	return c
 }
+
+// Larger values mean the same in practice, and would overflow.
+const (
+	maxCleanerBackoffMs = 1 << 42
+	maxCleanerBytes     = 1 << 62
+)
 
 // cleaner returns the cleaner's configuration with dynamic broker settings applied.
 func (m *Manager) cleaner() maintenance.CleanerConfig {
 	c, set := m.cfg.Cleaner, m.env.Settings()
 	c.Threads = int(set.Number(setting.LogCleanerThreads.Name, float64(c.Threads)))
-	c.Every = time.Duration(set.Number(setting.LogCleanerBackoffMs.Name, float64(c.Every.Milliseconds()))) * time.Millisecond
-	c.MemoryBytes = int64(set.Number(setting.LogCleanerDedupeBufferSize.Name, float64(c.MemoryBytes)))
+	c.Every = time.Duration(min(set.Number(setting.LogCleanerBackoffMs.Name, float64(c.Every.Milliseconds())), maxCleanerBackoffMs)) * time.Millisecond
+	c.MemoryBytes = int64(min(set.Number(setting.LogCleanerDedupeBufferSize.Name, float64(c.MemoryBytes)), maxCleanerBytes))
 	c.BytesPerSecond = set.Number(setting.LogCleanerIOMaxBytesPerSecond.Name, c.BytesPerSecond)
 	return maintenance.CleanerConfig{Threads: c.Threads, Every: c.Every, MemoryBytes: c.MemoryBytes, BytesPerSecond: c.BytesPerSecond}
 }

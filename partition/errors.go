@@ -39,6 +39,7 @@ var (
 	ErrOffsetNotAvailable  = (*Error)(errcode.ErrOffsetNotAvailable)
 	ErrUnknownTopicID      = (*Error)(errcode.ErrUnknownTopicID)
 	ErrUnsupportedForFetch = (*Error)(errcode.ErrUnsupportedForFetch)
+	ErrNoDownconversion    = (*Error)(errcode.ErrNoDownconversion)
 	// ErrStopped: the Manager is not running any more.
 	ErrStopped = errcode.ErrStopped
 )

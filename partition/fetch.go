@@ -41,6 +41,8 @@ type FetchRequest struct {
 	Client    Client // only for the deprecated Manager.Fetches; a node leaves it empty
 	// Rack is the client's rack, if any. Listener is the listener that it connects to.
 	Rack, Listener string
+	// AnyReplica lets an in-sync follower serve a client without a rack, and disables redirects (the debugging replica ID).
+	AnyReplica bool
 	// Memory provides the buffers for the response's records. nil means unlimited.
 	Memory Memory
 	// Files allows large results to be returned as file ranges for sendfile, from version 10 on.
@@ -183,7 +185,7 @@ func failedResult(err error) FetchResult {
 // Item errors: ErrUnknownTopicOrPartition, ErrUnknownTopicID, ErrNotLeader, ErrOffsetOutOfRange
 // (outside the log; between high watermark and log end the result is empty), ErrFencedLeaderEpoch,
 // ErrUnknownLeaderEpoch, ErrOffsetNotAvailable (a new leader, after MaxWait),
-// ErrUnsupportedForFetch, ErrStorage.
+// ErrUnsupportedForFetch, ErrNoDownconversion, ErrStorage.
 func (m *Manager) Fetch(ctx context.Context, req *FetchRequest) []FetchResult {
 	m.recordFetch(req, m.env.Clock.Boot())
 	if req.Memory == nil {
@@ -343,12 +345,12 @@ func (m *Manager) fetchItem(ctx context.Context, req *FetchRequest, item *FetchI
 	if err != nil {
 		return failedResult(err), 0
 	}
-	s, err := r.BeginRead(item.LeaderEpoch, req.allowsFollower())
+	s, err := r.BeginRead(item.LeaderEpoch, req.AnyReplica || req.allowsFollower())
 	if err != nil {
 		return failedResult(err), 0
 	}
 	var nearby *id.BrokerID
-	if req.allowsFollower() {
+	if req.allowsFollower() && !req.AnyReplica {
 		nearby = r.PreferredReplica(req.Rack, req.Listener, item.Offset)
 	}
 	l, hw := s.Log, s.HighWatermark
@@ -366,6 +368,8 @@ func (m *Manager) fetchItem(ctx context.Context, req *FetchRequest, item *FetchI
 	case req.Version >= 4 && req.Version < 10 && r.Config().Compression.Codec == record.Zstd:
 		// As in Kafka, only the topic's setting counts, not a batch's codec. Before v4, conversion decompresses zstd.
 		err = fmt.Errorf("%w: %s has compression.type=zstd", ErrUnsupportedForFetch, r)
+	case req.Version < r.Config().MinFetchVersion:
+		err = fmt.Errorf("%w: %s has message.downconversion.enable=false", ErrNoDownconversion, r)
 	case item.Offset < end && (left > 0 || first) && nearby == nil:
 		bounds := readBounds{end: end, limit: min(left, item.MaxBytes), share: share, first: first}
 		if item.Offset < span.localStart {

@@ -11,15 +11,15 @@ import (
 
 // A log accepts any sequence from a producer that it does not know, because the producer's state
 // may have expired (KIP-360). But if a new producer's second batch is written before its first, no
-// retry of the first can succeed. firstBatches recognizes the producers that are new.
+// retry of the first can succeed. firstBatches recognizes the producers that are certainly new.
+// An empty log is no evidence: running producers continue their sequences into a recreated topic,
+// and librdkafka treats a rejection as fatal.
 type firstBatches struct {
 	refused recentSet[producerInPartition] // their batch with sequence 0 got a retriable error
-	deleted recentSet[string]              // topic names
 }
 
 const (
-	refusalMemory  = 2 * time.Minute // the default of delivery.timeout.ms
-	deletionMemory = 7 * 24 * time.Hour
+	refusalMemory = 2 * time.Minute // the default of delivery.timeout.ms
 	// epochPerTransactionVersion is the first Produce version whose transactions each have their own
 	// producer epoch, and so begin with sequence 0 (KIP-890).
 	epochPerTransactionVersion = 12
@@ -50,7 +50,8 @@ func (f *firstBatches) noteRefusal(item *AppendItem, why error, now time.Duratio
 	if !isFirst || len(item.Topic) > maxTopicNameBytes {
 		return
 	}
-	for _, retriable := range []error{ErrNotLeader, ErrUnknownTopicOrPartition, ErrUnknownTopicID, ErrNotEnoughReplicas, ErrStorage} {
+	for _, retriable := range []error{ErrNotLeader, ErrUnknownTopicOrPartition, ErrUnknownTopicID, ErrNotEnoughReplicas, ErrStorage,
+		record.ErrTooLarge} { // the Java producer splits such a batch and sends it again
 		if errors.Is(why, retriable) {
 			f.refused.add(producerOf(item, b), now+refusalMemory)
 		}
@@ -59,11 +60,9 @@ func (f *firstBatches) noteRefusal(item *AppendItem, why error, now time.Duratio
 
 // isMissing reports whether b, whose producer the log does not know, has overtaken that producer's
 // first batch.
-func (f *firstBatches) isMissing(item *AppendItem, b record.Batch, logEnd id.Offset, now time.Duration) bool {
+func (f *firstBatches) isMissing(item *AppendItem, b record.Batch, now time.Duration) bool {
 	beginsTransaction := b.IsTransactional() && item.Version >= epochPerTransactionVersion
-	// Producers continue their sequences into a recreated topic, and some treat a rejection as fatal.
-	neverWritten := logEnd == 0 && !f.deleted.has(item.Topic, now)
-	return beginsTransaction || neverWritten || f.refused.has(producerOf(item, b), now)
+	return beginsTransaction || f.refused.has(producerOf(item, b), now)
 }
 
 // recentKeys is the size of one generation of a recentSet.

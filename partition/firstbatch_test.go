@@ -2,10 +2,12 @@ package partition
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
+	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
 func TestFirstBatchIsNotOvertaken(t *testing.T) {
@@ -25,12 +27,18 @@ func TestFirstBatchIsNotOvertaken(t *testing.T) {
 		}
 		send("before the topic exists", 101, 0, ErrUnknownTopicOrPartition)
 		create(2)
-		send("a second batch in an empty log", 102, 1, ErrOutOfOrderSequence)
-		send("its first batch", 102, 0, nil)
+		send("the successor of a refused batch, in an empty log", 101, 1, ErrOutOfOrderSequence)
+		send("a producer that continues from a log that this broker never saw", 102, 5, nil)
 		send("the successor of a refused batch, in a log with records", 101, 1, ErrOutOfOrderSequence)
 		send("the retry of the refused batch", 101, 0, nil)
 		send("the retry of its successor", 101, 1, nil)
 		send("a producer whose state may have expired", 103, 7, nil)
+
+		large := batchWith(t, idempotent(104, 0, 0), strings.Repeat("x", 2<<20))
+		if err := b.produce("t", 0, -1, time.Second, large).Err; !errors.Is(err, record.ErrTooLarge) {
+			t.Fatal(err)
+		}
+		send("the successor of a batch that its producer is splitting", 104, 1, ErrOutOfOrderSequence)
 
 		w := c.writer("w")
 		w.add("t", 0)
@@ -45,6 +53,6 @@ func TestFirstBatchIsNotOvertaken(t *testing.T) {
 
 		c.deleteTopic("t")
 		create(3)
-		send("a producer that continues in a recreated topic", 102, 1, nil)
+		send("a producer that continues in a recreated topic", 102, 6, nil)
 	})
 }

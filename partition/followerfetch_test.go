@@ -91,3 +91,18 @@ func TestEveryInSyncReplicaListsItsOffsets(t *testing.T) {
 		}
 	})
 }
+
+// kafka-replica-verification.sh reads every replica, without a rack.
+func TestAnyReplicaServesTheDebuggingID(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, shortTimeouts)
+		c.createTopic("t", 1, []int32{1, 2, 3})
+		mustProduce(t, c.leader("t", 0), "t", 0, "x")
+		for _, b := range c.brokers {
+			eventually(t, fmt.Sprint("the record from broker ", b.id), func() bool {
+				res := b.m.Fetch(t.Context(), &FetchRequest{Version: 4, AnyReplica: true, Items: []FetchItem{{Topic: "t", LeaderEpoch: -1, MaxBytes: 1 << 20}}})[0]
+				return res.HighWatermark == 1 && len(res.Records) > 0
+			})
+		}
+	})
+}

@@ -166,7 +166,6 @@ func (m *Manager) ApplyChanges(v *state.View, changes []state.Change) {
 		case state.TopicDeleted:
 			m.work.delete(maintenance.DeletedTopic{Name: c.Topic, ID: c.TopicID, Delay: m.localDeleteDelay(before, c.Topic)})
 			m.replicas.FenceTopic(c)
-			m.first.deleted.add(c.Topic, m.env.Clock.Boot()+deletionMemory)
 		case state.TopicCreated, state.TopicGrown:
 			m.work.topic(c.Topic)
 		case state.PartitionChanged:

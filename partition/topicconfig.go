@@ -2,6 +2,8 @@ package partition
 
 import (
 	"cmp"
+	"log/slog"
+	"maps"
 	"math"
 	"strconv"
 	"strings"
@@ -15,97 +17,142 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// configOf resolves a topic's settings. An invalid value is logged and the default is used.
+// configOf converts the values in force of a topic's settings, which DescribeConfigs also reports.
 func (m *Manager) configOf(v *state.View, topic string, tid id.TopicID) *replica.TopicConfig {
+	m.logInvalidSettings(v, topic)
+	self, _ := m.env.Self()
+	s := v.TopicSources(topic, self, m.cfg.BrokerDefaults)
+	policy, format := s.Text(setting.CleanupPolicy), s.Text(setting.MessageFormatVersion)
 	c := &replica.TopicConfig{
-		MaxMessageBytes: m.cfg.MaxMessageBytes,
-		MinISR:          m.cfg.MinISR,
-		TimestampType:   m.cfg.TimestampType,
-		Before:          cmp.Or(m.cfg.TimestampBeforeMax.Milliseconds(), math.MaxInt64), After: m.cfg.TimestampAfterMax.Milliseconds(),
-		Deletes: strings.Contains(cmp.Or(m.cfg.CleanupPolicy, setting.CleanupPolicy.Default), "delete"), Compacts: strings.Contains(m.cfg.CleanupPolicy, "compact"),
-		DirtyRatio: m.cfg.Cleaner.DirtyRatio, DeletesKeptMs: m.cfg.Cleaner.DeletesKeptMs, MinLagMs: m.cfg.Cleaner.MinLagMs, MaxLagMs: m.cfg.Cleaner.MaxLagMs,
-		RetentionMs: cmp.Or(m.cfg.RetentionMs, -1), RetentionBytes: cmp.Or(m.cfg.RetentionBytes, -1),
-		DeleteDelay: m.cfg.DeleteDelay,
-		Paused:      v.RetentionPaused() && !state.InternalTopic(topic),
-		Unclean:     v.UncleanElection(topic, m.cfg.UncleanElection),
+		MaxMessageBytes: int(min(s.Int(setting.MaxMessageBytes), MaxBatchBytes)),
+		MaxRecordBytes:  int(s.Int(setting.MaxDecompressedMessageBytes)),
+		Compression:     compressionOf(s),
+		MinISR:          int(s.Int(setting.MinInSyncReplicas)),
+		Before:          cmp.Or(s.Int(setting.MessageTimestampBeforeMaxMs), record.NoTolerance),
+		After:           cmp.Or(s.Int(setting.MessageTimestampAfterMaxMs), record.NoTolerance),
+		Deletes:         strings.Contains(policy, "delete"),
+		Compacts:        strings.Contains(policy, "compact"),
+		DirtyRatio:      s.Float(setting.MinCleanableDirtyRatio),
+		Unclean:         s.Bool(setting.UncleanLeaderElectionEnable),
+		DeletesKeptMs:   s.Int(setting.DeleteRetentionMs),
+		MinLagMs:        s.Int(setting.MinCompactionLagMs),
+		MaxLagMs:        s.Int(setting.MaxCompactionLagMs),
+		RetentionMs:     s.Int(setting.RetentionMs),
+		RetentionBytes:  s.Int(setting.RetentionBytes),
+		AgesByFile:      fetchVersionOf(format) == 0 || strings.HasPrefix(format, "0.10.0"), // as in Kafka before 0.10.1
+		DeleteDelay:     durationOf(s.Int(setting.FileDeleteDelayMs)),
+		FlushMessages:   s.Int(setting.FlushMessages),
+		FlushAfter:      durationOf(s.Int(setting.FlushMs)),
+		Paused:          v.RetentionPaused() && !state.InternalTopic(topic),
+		ThrottledIn:     replica.ParseThrottled(s.Text(setting.FollowerReplicationThrottledReplicas), self),
+		ThrottledOut:    replica.ParseThrottled(s.Text(setting.LeaderReplicationThrottledReplicas), self),
 		Log: log.Config{
-			SegmentBytes: m.cfg.SegmentBytes, SegmentMs: m.cfg.SegmentMs, JitterMs: m.cfg.SegmentJitterMs, IndexIntervalBytes: m.cfg.IndexIntervalBytes,
-			BackgroundRolls: true, RollSlots: m.rolls, Small: m.small, TopicID: tid, Logger: m.env.Log,
+			SegmentBytes:       s.Int(setting.SegmentBytes),
+			SegmentMs:          s.Int(setting.SegmentMs),
+			IndexIntervalBytes: max(s.Int(setting.IndexIntervalBytes), 1), // both 0 and 1 index every batch
+			IndexBytes:         s.Int(setting.SegmentIndexBytes),
+			KeepsDeleted:       true, // also without a delay: freeing a large file is too slow for the path of appends
+			BackgroundRolls:    true, RollSlots: m.rolls, Small: m.small, TopicID: tid, Logger: m.env.Log,
 		},
 	}
-	self, _ := m.env.Self()
-	values := topicValues{topic: topic, dynamic: v.TopicSettings(topic, self), static: m.cfg.BrokerDefaults, log: m.env.Log}
-	values.ifDynamic(setting.MaxMessageBytes, func(n int64) { c.MaxMessageBytes = int(min(n, MaxBatchBytes)) }) // earlier builds took more
-	values.ifSet(setting.MaxDecompressedMessageBytes, func(n int64) { c.MaxRecordBytes = int(n) })
-	if text, ok := values.text(setting.CompressionType); ok {
-		c.Compression, _ = record.ParseCompression(text) // an invalid value keeps the producer's codec
-	}
-	setLevel := func(n int64) { c.Compression.Level = int(n) }
-	switch c.Compression.Codec {
-	case record.Gzip:
-		values.ifSet(setting.CompressionGzipLevel, setLevel)
-	case record.LZ4:
-		values.ifSet(setting.CompressionLZ4Level, setLevel)
-	case record.Zstd:
-		values.ifSet(setting.CompressionZstdLevel, setLevel)
-	}
-	values.ifDynamic(setting.MinInSyncReplicas, func(n int64) { c.MinISR = int(n) })
-	values.ifDynamic(setting.SegmentBytes, func(n int64) { c.Log.SegmentBytes = n })
-	values.ifDynamic(setting.SegmentMs, func(n int64) { c.Log.SegmentMs = n })
-	values.ifDynamic(setting.SegmentJitterMs, func(n int64) { c.Log.JitterMs = n })
-	c.Log.JitterMs = cmp.Or(c.Log.JitterMs, defaultJitterMs(c.Log.SegmentMs))
-	values.ifDynamic(setting.IndexIntervalBytes, func(n int64) { c.Log.IndexIntervalBytes = n })
-	values.ifDynamic(setting.MessageTimestampDifferenceMaxMs, func(n int64) { c.Before, c.After = max(n, 1), max(n, 1) }) // deprecated; the next two override it
-	values.ifDynamic(setting.MessageTimestampBeforeMaxMs, func(n int64) { c.Before = max(n, 1) })
-	values.ifDynamic(setting.MessageTimestampAfterMaxMs, func(n int64) { c.After = max(n, 1) })
-	values.ifDynamic(setting.DeleteRetentionMs, func(n int64) { c.DeletesKeptMs = n })
-	values.ifDynamic(setting.MinCompactionLagMs, func(n int64) { c.MinLagMs = n })
-	values.ifDynamic(setting.MaxCompactionLagMs, func(n int64) { c.MaxLagMs = n })
-	if text, ok := values.dynamic.Get(setting.MinCleanableDirtyRatio.Name); ok && setting.MinCleanableDirtyRatio.Valid.Check(text) == nil {
-		c.DirtyRatio, _ = strconv.ParseFloat(text, 64)
-	}
-	values.ifDynamic(setting.RetentionMs, func(n int64) { c.RetentionMs = n })
-	format, _ := values.text(setting.MessageFormatVersion) // Kafka before 0.10.1 ages segments by file time
-	c.AgesByFile = strings.HasPrefix(format, "0.8") || strings.HasPrefix(format, "0.9") || strings.HasPrefix(format, "0.10.0")
-	values.ifDynamic(setting.RetentionBytes, func(n int64) { c.RetentionBytes = n })
+	c.Log.JitterMs = cmp.Or(s.Int(setting.SegmentJitterMs), defaultJitterMs(c.Log.SegmentMs))
 	localLimit := func(def *setting.Definition, total int64) int64 {
-		if n := values.number(def); n != -2 { // -2 selects the limit for both tiers
+		if n := s.Int(def); n != -2 { // -2 selects the limit for both tiers
 			return n
 		}
 		return total
 	}
 	c.LocalRetentionMs = localLimit(setting.LocalRetentionMs, c.RetentionMs)
 	c.LocalRetentionBytes = localLimit(setting.LocalRetentionBytes, c.RetentionBytes)
-	values.ifDynamic(setting.FileDeleteDelayMs, func(n int64) {
-		c.DeleteDelay = time.Duration(min(n, math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
-	})
-	c.Log.KeepsDeleted = true // also without a delay: freeing a large file is too slow for the path of appends
-	if text, ok := values.dynamic.Get(setting.FollowerReplicationThrottledReplicas.Name); ok {
-		c.ThrottledIn = replica.ParseThrottled(text, self)
+	if s.Text(setting.MessageTimestampType) == "LogAppendTime" {
+		c.TimestampType = record.LogAppendTime
 	}
-	if text, ok := values.dynamic.Get(setting.LeaderReplicationThrottledReplicas.Name); ok {
-		c.ThrottledOut = replica.ParseThrottled(text, self)
-	}
-	if p, ok := values.text(setting.CleanupPolicy); ok { // Config.CleanupPolicy cannot express the empty list
-		c.Deletes, c.Compacts = strings.Contains(p, "delete"), strings.Contains(p, "compact")
-	}
-	if t, ok := values.dynamic.Get(setting.MessageTimestampType.Name); ok {
-		c.TimestampType = record.CreateTime
-		if t == "LogAppendTime" {
-			c.TimestampType = record.LogAppendTime
-		}
+	if !s.Bool(setting.MessageDownconversionEnable) {
+		c.MinFetchVersion = fetchVersionOf(format)
 	}
 	return c
 }
 
-// defaultJitterMs keeps a topic's partitions from all rolling within one produce request, which would
-// wait for each roll in turn. A segmentMs of 0 stands for the default of a week.
-func defaultJitterMs(segmentMs int64) int64 {
-	const longest = 60_000
-	if segmentMs == 0 {
-		return longest
+func (m *Manager) logInvalidSettings(v *state.View, topic string) {
+	row, ok := v.Config("topics", topic)
+	if !ok {
+		return
 	}
-	return min(segmentMs/10, longest)
+	for _, kv := range row.Entries {
+		if def, known := setting.Topics().Find(kv.Name); known && !def.Usable(kv.Value) {
+			m.env.Log.Warn("ignoring invalid topic configuration value", slog.String("topic", topic), slog.String("key", kv.Name), slog.String("value", kv.Value))
+		}
+	}
+}
+
+func compressionOf(s setting.Sources) record.Compression {
+	c, _ := record.ParseCompression(s.Text(setting.CompressionType)) // Sources returns only valid values
+	switch c.Codec {
+	case record.Gzip:
+		c.Level = int(s.Int(setting.CompressionGzipLevel))
+	case record.LZ4:
+		c.Level = int(s.Int(setting.CompressionLZ4Level))
+	case record.Zstd:
+		c.Level = int(s.Int(setting.CompressionZstdLevel))
+	}
+	return c
+}
+
+// fetchVersionOf returns the first Fetch version that carries a message.format.version.
+func fetchVersionOf(format string) int16 {
+	switch {
+	case strings.HasPrefix(format, "0.8"), strings.HasPrefix(format, "0.9"):
+		return 0
+	case strings.HasPrefix(format, "0.10"):
+		return 2
+	}
+	return 4
+}
+
+// durationOf converts milliseconds. More than 292 years become math.MaxInt64.
+func durationOf(ms int64) time.Duration {
+	if ms > math.MaxInt64/int64(time.Millisecond) {
+		return math.MaxInt64
+	}
+	return time.Duration(ms) * time.Millisecond
+}
+
+// defaultJitterMs keeps a topic's partitions from all rolling within one produce request, which would
+// wait for each roll in turn.
+func defaultJitterMs(segmentMs int64) int64 { return min(segmentMs/10, 60_000) }
+
+// topicDefaults returns BrokerDefaults, completed with the fields that are set and that it has no key for.
+func (c *Config) topicDefaults() map[string]string {
+	all := map[string]string{}
+	for def, n := range map[*setting.Definition]int64{
+		setting.MaxMessageBytes: int64(c.MaxMessageBytes), setting.MinInSyncReplicas: int64(c.MinISR),
+		setting.SegmentBytes: c.SegmentBytes, setting.SegmentMs: c.SegmentMs, setting.SegmentJitterMs: c.SegmentJitterMs,
+		setting.IndexIntervalBytes: c.IndexIntervalBytes, setting.FileDeleteDelayMs: c.DeleteDelay.Milliseconds(),
+		setting.RetentionMs: c.RetentionMs, setting.RetentionBytes: c.RetentionBytes, setting.DeleteRetentionMs: c.Cleaner.DeletesKeptMs,
+		setting.MinCompactionLagMs: c.Cleaner.MinLagMs, setting.MaxCompactionLagMs: c.Cleaner.MaxLagMs,
+		setting.MessageTimestampBeforeMaxMs: c.TimestampBeforeMax.Milliseconds(), setting.MessageTimestampAfterMaxMs: c.TimestampAfterMax.Milliseconds(),
+	} {
+		if n != 0 {
+			all[def.Broker] = strconv.FormatInt(n, 10)
+		}
+	}
+	if c.RetentionMs == 0 {
+		all[setting.RetentionMs.Broker] = "-1"
+	}
+	if c.Cleaner.DirtyRatio != 0 {
+		all[setting.MinCleanableDirtyRatio.Broker] = strconv.FormatFloat(c.Cleaner.DirtyRatio, 'g', -1, 64)
+	}
+	if c.CleanupPolicy != "" {
+		all[setting.CleanupPolicy.Broker] = c.CleanupPolicy
+	}
+	if c.TimestampType == record.LogAppendTime {
+		all[setting.MessageTimestampType.Broker] = "LogAppendTime"
+	}
+	if c.UncleanElection {
+		all[setting.UncleanLeaderElectionEnable.Broker] = "true"
+	}
+	maps.Copy(all, c.BrokerDefaults)
+	return all
 }
 
 // localDeleteDelay is the delete delay of a topic if the metadata does not track it, and otherwise 0.

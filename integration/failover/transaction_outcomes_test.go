@@ -242,7 +242,8 @@ func TestLateProduce(t *testing.T) {
 	}{
 		// Before KIP-890 both transactions have the same epoch. As in Kafka, a late record would join the
 		// next transaction, so that case is omitted.
-		{"old producer, between transactions", 11, 4, false, kerr.InvalidTxnState.Code},
+		{"old producer, between transactions", 10, 4, false, kerr.InvalidTxnState.Code},
+		{"old producer that knows abortable errors", 11, 4, false, kerr.TransactionAbortable.Code},
 		{"between transactions", 12, 5, false, kerr.InvalidProducerEpoch.Code},
 		{"within the next transaction", 12, 5, true, kerr.InvalidProducerEpoch.Code},
 	} {

@@ -78,14 +78,24 @@ func TestElectionMetrics(t *testing.T) {
 		controller := c.Node(harness.Controller(t, c.Brokers()))
 		stopped := c.Node(controller.ID%3 + 1)
 		running := slices.DeleteFunc(slices.Clone(c.Nodes), func(n *harness.Node) bool { return n == stopped })
+		shared := int32(-1) // a partition without a replica on the controller
+		for n, p := range harness.AwaitInSync(t, c.Brokers(), "orders")["orders"].Partitions {
+			if !slices.Contains(p.Replicas, int32(controller.ID)) {
+				shared = n
+			}
+		}
 		stopped.Stop()
 		fixture.AwaitSums(t, running, map[string]float64{"barnabas_leaders": 6, "barnabas_unclean_leader_elections_total": 0})
 		if got := fixture.SumMetric(t, running, "barnabas_leader_elections_total"); got < 2 {
 			t.Errorf("%v elections after the leader of two partitions stopped", got)
 		}
 
+		third := c.Node(stopped.ID%3 + 1) // the only in-sync replica of the partitions that it shares with stopped
+		third.Stop()
+		stopped.Start()
+		running = []*harness.Node{controller, stopped}
 		req := kmsg.NewPtrElectLeadersRequest()
-		req.ElectionType, req.Topics = 1, []kmsg.ElectLeadersRequestTopic{{Topic: "orders", Partitions: []int32{0}}} // unclean
+		req.ElectionType, req.Topics = 1, []kmsg.ElectLeadersRequestTopic{{Topic: "orders", Partitions: []int32{shared}}} // unclean
 		client := harness.Client(t, []string{controller.Kafka})
 		fixture.Retry(t, func(ctx context.Context) error {
 			resp, err := req.RequestWith(ctx, client)

@@ -9,10 +9,10 @@
 //
 // A topic's value is the first of these that is set: its own, the dynamic value of the broker key
 // for one broker, that for all brokers, the broker key in the configuration file, and the default.
+// Sources implements this order.
 package setting
 
 import (
-	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -32,7 +32,8 @@ const (
 )
 
 // NoEffect starts the Help of a setting that is validated, stored and described only so that
-// definitions from Kafka can be used unchanged.
+// definitions from Kafka can be used unchanged. That is reserved for settings that tune Kafka's
+// implementation, or that only modify a feature which cannot be enabled.
 const NoEffect = "No effect. "
 
 // Definition describes one setting. It is immutable. Name, Type, Valid and Help are required.
@@ -52,7 +53,9 @@ type Definition struct {
 	// Since is the first ZooKeeper-based release of Kafka that has the topic setting, or empty if
 	// none has. A rollback to a release without the setting leaves it out.
 	Since string
-	// StoredMax, unless 0, replaces Valid.Max for stored values. See ParseStored.
+	// Fallback is an older setting whose dynamic value applies unless this one has a dynamic value.
+	Fallback *Definition
+	// StoredMax, unless 0, is the largest stored value that is used as Valid.Max instead of ignored.
 	StoredMax int64
 	// NegativeIsUnlimited stores every negative value as -1.
 	NegativeIsUnlimited bool
@@ -76,6 +79,7 @@ type File struct {
 	Valid     *Rule  // replaces Definition.Valid
 	Clamp     bool   // Kafka accepts values out of range: the nearest is used, with a warning
 	Added     bool   // version 0.1.0 ignored the key, so an invalid value must not stop one of its data directories
+	Lenient   bool   // version 0.4.0 ignored the key, so an invalid value is only a warning
 	Help      string // replaces Definition.Help
 	Kafka     string // how the key differs from Kafka's, apart from its default and range
 	// Coarser lists synonyms in minutes or hours, in order of precedence. The code that uses the
@@ -99,13 +103,6 @@ func (d *Definition) DefaultInt() int64 {
 func (d *Definition) DefaultFloat() float64 {
 	f, _ := strconv.ParseFloat(d.Default, 64) // a test validates the defaults
 	return f
-}
-
-// ParseStored parses an integer from the metadata and reports whether it can be used. A stored value
-// may never have been validated, because znode writes and migrations also store settings.
-func (d *Definition) ParseStored(text string) (int64, bool) {
-	n, err := strconv.ParseInt(text, 10, 64)
-	return n, err == nil && n >= d.Valid.Min && n <= cmp.Or(d.StoredMax, d.Valid.Max)
 }
 
 // Canonical returns a value as Kafka describes it after parsing. The configuration APIs validate

@@ -95,13 +95,16 @@ var (
 	FlushMessages = topic(Definition{
 		Name: "flush.messages", Broker: "log.flush.interval.messages", Since: "0.8.2",
 		Type: Long, Default: "9223372036854775807", Valid: atLeast(1),
-		Help: NoEffect + "Writes with acks=all are flushed before they are acknowledged.",
+		Help: "Number of unsynced records at which a replica syncs its log before it acknowledges a write, whatever acks and flush.on.ack are.",
+		File: File{Lenient: true},
 	})
 
 	FlushMs = topic(Definition{
 		Name: "flush.ms", Broker: "log.flush.interval.ms", Since: "0.8.2",
 		Type: Long, Default: "9223372036854775807", Valid: atLeast(0),
-		Help: NoEffect + "Writes with acks=all are flushed before they are acknowledged.",
+		Help:  "Longest time for which a replica leaves a record unsynced. With flush.on.ack=true, every record is synced immediately.",
+		Kafka: "Needs no `log.flush.scheduler.interval.ms`.",
+		File:  File{NoDefault: true, Lenient: true},
 	})
 
 	FollowerReplicationThrottledReplicas = topic(Definition{
@@ -180,8 +183,9 @@ var (
 	MessageDownconversionEnable = topic(Definition{
 		Name: "message.downconversion.enable", Broker: "log.message.downconversion.enable", Since: "2.0",
 		Type: Boolean, Default: "true", Valid: boolean,
-		Help:  NoEffect + "Records are always down-converted for old consumers.",
+		Help:  "Serves consumers that need an older message format than message.format.version. If false, they get UNSUPPORTED_VERSION.",
 		Kafka: removedInKafka4,
+		File:  File{Lenient: true},
 	})
 
 	MessageFormatVersion = topic(Definition{
@@ -195,15 +199,17 @@ var (
 	MessageTimestampAfterMaxMs = topic(Definition{
 		Name: "message.timestamp.after.max.ms", Broker: "log.message.timestamp.after.max.ms", Since: "3.6",
 		Type: Long, Default: "3600000", Valid: atLeast(0),
-		Help: "How far a record's timestamp may be ahead of the broker's clock.",
-		File: File{Help: "Maximum time by which a record's timestamp may be ahead of the broker's clock."},
+		Fallback: MessageTimestampDifferenceMaxMs,
+		Help:     "How far a record's timestamp may be ahead of the broker's clock.",
+		File:     File{Help: "Maximum time by which a record's timestamp may be ahead of the broker's clock."},
 	})
 
 	MessageTimestampBeforeMaxMs = topic(Definition{
 		Name: "message.timestamp.before.max.ms", Broker: "log.message.timestamp.before.max.ms", Since: "3.6",
 		Type: Long, Default: "9223372036854775807", Valid: atLeast(0),
-		Help: "How far a record's timestamp may be behind the broker's clock.",
-		File: File{Help: "Maximum time by which a record's timestamp may precede the broker's clock."},
+		Fallback: MessageTimestampDifferenceMaxMs,
+		Help:     "How far a record's timestamp may be behind the broker's clock.",
+		File:     File{Help: "Maximum time by which a record's timestamp may precede the broker's clock."},
 	})
 
 	MessageTimestampDifferenceMaxMs = topic(Definition{
@@ -241,9 +247,8 @@ var (
 	MinInSyncReplicas = topic(Definition{
 		Name: "min.insync.replicas", Broker: "min.insync.replicas", Since: "0.8.2",
 		Type: Int, Valid: Within(1, math.MaxInt32),
-		StoredMax: math.MaxInt16,
-		Help:      "Minimum number of in-sync replicas for a write with acks=all. If unset, each topic requires half its replication factor, rounded up.",
-		Kafka:     "Kafka's default is 1.",
+		Help:  "Minimum number of in-sync replicas for a write with acks=all. If unset, each topic requires half its replication factor, rounded up.",
+		Kafka: "Kafka's default is 1.",
 		File: File{
 			Formula: "(replicas+1)/2", Valid: new(Within(1, 32767)),
 			Help: "Minimum number of in-sync replicas for an acks=all write to succeed.",
@@ -324,7 +329,9 @@ var (
 	SegmentIndexBytes = topic(Definition{
 		Name: "segment.index.bytes", Broker: "log.index.size.max.bytes", Since: "0.8.2",
 		Type: Int, Default: "10485760", Valid: Within(4, math.MaxInt32),
-		Help: NoEffect + "An index grows with its segment.",
+		Help:  "Size of the offset index, at 8 bytes per entry, at which a new segment is rolled.",
+		Kafka: "Indexes are not preallocated, and the time index has no limit of its own.",
+		File:  File{Lenient: true},
 	})
 
 	SegmentJitterMs = topic(Definition{
@@ -354,7 +361,8 @@ var (
 	UncleanLeaderElectionEnable = topic(Definition{
 		Name: "unclean.leader.election.enable", Broker: "unclean.leader.election.enable", Since: "0.8.2",
 		Type: Boolean, Default: "false", Valid: boolean,
-		Help: "Allow an out-of-sync replica to become leader when no in-sync replica is available. This can lose committed records.",
-		File: File{Help: "Elect an out-of-sync replica when no in-sync replica is available. This can lose committed records."},
+		Help:  "Allow an out-of-sync replica to become leader when no in-sync replica is available. This can lose committed records. A dynamic value for one broker decides whether that broker's replicas may be elected.",
+		Kafka: "Kafka uses the controller's per-broker value.",
+		File:  File{Help: "Elect an out-of-sync replica when no in-sync replica is available. This can lose committed records."},
 	})
 )

@@ -126,7 +126,13 @@ func TestAllErrorsAreReportedTogether(t *testing.T) {
 // An empty value, as left by a template, must not silently select the default. Some keys may be empty.
 func TestEmptyKeys(t *testing.T) {
 	for _, s := range specs {
-		_, err := Parse(values(inDirectory, s.name+"= "), "box") // some keys are validated only with a store
+		c, err := Parse(values(inDirectory, s.name+"= "), "box") // some keys are validated only with a store
+		if s.lenient {
+			if err != nil || !slices.ContainsFunc(c.Notes, func(n Note) bool { return n.Key == s.name && strings.Contains(n.Why, "has no value") }) {
+				t.Errorf("%s: no warning: %v, %v", s.name, c.Notes, err)
+			}
+			continue
+		}
 		if refused := err != nil && strings.Contains(err.Error(), s.name+": has no value"); refused != s.requiresValue() {
 			t.Errorf("%s: %v", s.name, err)
 		}

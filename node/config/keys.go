@@ -31,6 +31,7 @@ type spec struct {
 	perMechanism bool
 	oneOf        []string // the valid values of a text
 	added        bool     // version 0.1.0 ignored the key, so an invalid value must not stop one of its data directories
+	lenient      bool     // version 0.4.0 ignored the key, so an invalid value is only a warning
 }
 
 // requiresValue reports whether an empty value is an error, as it would silently select a default.

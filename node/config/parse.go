@@ -96,6 +96,11 @@ func (p *parser) fault(key, format string, args ...any) {
 		delete(p.given, key)
 		return
 	}
+	if known[key].lenient {
+		p.note(key, "ignored: "+fmt.Sprintf(format, args...))
+		delete(p.given, key)
+		return
+	}
 	if known[key].added {
 		p.refuse(key, format, args...)
 		delete(p.given, key)

@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/setting"
 )
 
 // Setting is the effective value of one key, as DescribeConfigs reports it.
@@ -84,7 +86,8 @@ func (p *parser) settings() []Setting {
 
 // hidden also covers free text from a config provider, which usually holds secrets.
 func (p *parser) hidden(s spec) bool {
-	return sensitive(s.name) || p.references[s.name] != "" && s.kind == kText && s.oneOf == nil
+	_, dynamic := setting.Dynamic(s.name) // none is secret, and they take effect through Setting.Value
+	return sensitive(s.name) || p.references[s.name] != "" && s.kind == kText && s.oneOf == nil && !dynamic
 }
 
 func (p *parser) effective(s spec) string {

@@ -303,7 +303,8 @@ func (l *Log) mustRoll(v *view, b record.Batch, size int64, last id.Offset, now 
 	}
 	remaining := l.writer.cfg.SegmentMs - max(age, 0)
 	expired := remaining < max(l.writer.cfg.JitterMs, 0) && remaining < l.jitter(a.base) // most appends need no hash
-	return expired || a.size+size > l.writer.cfg.SegmentBytes
+	indexFull := l.writer.cfg.IndexBytes > 0 && int64(len(a.index)+1)*indexEntrySize > l.writer.cfg.IndexBytes
+	return expired || indexFull || a.size+size > l.writer.cfg.SegmentBytes
 }
 
 // jitter returns a segment's roll jitter in milliseconds, a stable hash of directory and base.

@@ -51,6 +51,8 @@ type Config struct {
 	JitterMs int64
 	// IndexIntervalBytes is index.interval.bytes, the distance of index entries. Default 4096.
 	IndexIntervalBytes int64
+	// IndexBytes is segment.index.bytes: a segment whose offset index has no space for another entry is sealed. Default: no bound.
+	IndexBytes int64
 	// Small bounds the small segments of this log and of others. Default: no bound.
 	Small *SmallSegments
 	// KeepsDeleted: SetLogStart leaves the records of each segment in a .deleted file, until RemoveDeleted or Open.

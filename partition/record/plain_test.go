@@ -40,7 +40,7 @@ func TestSkipPlainAgreesWithNext(t *testing.T) {
 		if err != nil {
 			continue
 		}
-		got, want := fast.skipPlain(keys), timestamps{NoTimestamp, NoTimestamp}
+		got, want := fast.skipPlain(keys), noTimestamps
 		slow, _ := codecs.Records(b)
 		for slow.left > fast.left {
 			skipped++

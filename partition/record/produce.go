@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 )
 
 // ProduceRules configures the validation of one partition's Produce payload.
@@ -20,7 +21,7 @@ type ProduceRules struct {
 	// Now is the wall clock in milliseconds.
 	Now int64
 	// MaxBefore and MaxAfter are how far a CreateTime may be in the past and in the future of Now, in milliseconds
-	// (message.timestamp.before.max.ms and .after.max.ms); 0 means any.
+	// (message.timestamp.before.max.ms and .after.max.ms); 0 and math.MaxInt64 mean any, and NoTolerance means 0 ms.
 	MaxBefore, MaxAfter int64
 	// NeedKeys refuses records without a key (cleanup.policy=compact).
 	NeedKeys bool
@@ -33,6 +34,9 @@ type ProduceRules struct {
 	// MaxRecordBytes is max.decompressed.message.bytes: the largest record of a compressed batch. 0 means no limit.
 	MaxRecordBytes int
 }
+
+// NoTolerance is the ProduceRules.MaxBefore or MaxAfter for a limit of 0 ms.
+const NoTolerance = -1
 
 // Prepared is a payload ready to be appended by a leader.
 type Prepared struct {
@@ -161,7 +165,7 @@ func (c *Codecs) validateRecords(b Batch, records Records, r ProduceRules) error
 		}
 		seen = seen.with(rec.Timestamp)
 	}
-	if err := cmp.Or(r.checkTimestamp(seen.newest), r.checkTimestamp(seen.oldest)); err != nil {
+	if err := cmp.Or(r.checkTimestamp(seen.newest), r.checkTimestamp(min(seen.oldest, seen.newest))); err != nil {
 		return c.recordErrors(b, r, err)
 	}
 	if seen.newest != b.MaxTimestamp() { // sarama does not fill it in
@@ -224,16 +228,19 @@ func (r *ProduceRules) checkTimestamp(ts int64) error {
 	if r.TimestampType == LogAppendTime || ts == NoTimestamp {
 		return nil
 	}
-	if ts < 0 {
-		return fmt.Errorf("%w: %d", ErrInvalidTimestamp, ts)
-	}
 	switch {
-	case r.MaxBefore > 0 && r.Now-ts > r.MaxBefore:
-		return fmt.Errorf("%w: %d is more than %d ms before the broker's time, %d", ErrInvalidTimestamp, ts, r.MaxBefore, r.Now)
-	case r.MaxAfter > 0 && ts-r.Now > r.MaxAfter:
-		return fmt.Errorf("%w: %d is more than %d ms after the broker's time, %d", ErrInvalidTimestamp, ts, r.MaxAfter, r.Now)
+	case ts < r.Now && exceeds(r.Now-ts, r.MaxBefore):
+		return fmt.Errorf("%w: %d is more than %d ms before the broker's time, %d", ErrInvalidTimestamp, ts, max(r.MaxBefore, 0), r.Now)
+	case ts > r.Now && exceeds(ts-r.Now, r.MaxAfter):
+		return fmt.Errorf("%w: %d is more than %d ms after the broker's time, %d", ErrInvalidTimestamp, ts, max(r.MaxAfter, 0), r.Now)
 	}
 	return nil
+}
+
+// exceeds compares a positive distance, which may have overflowed, with MaxBefore or MaxAfter.
+func exceeds(distance, limit int64) bool {
+	unlimited := limit == 0 || limit == math.MaxInt64
+	return !unlimited && uint64(distance) > uint64(max(limit, 0))
 }
 
 // prepareLegacy converts up (LogValidator.convertAndAssignOffsetsNonCompressed and its sibling).

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -679,6 +680,28 @@ func TestMaxTimestampIsComputedFromRecords(t *testing.T) {
 						t.Errorf("%s: record with timestamp %d: %v", name, middle, err)
 					}
 				}
+			}
+		}
+	}
+}
+
+func TestTimestampLimitsAtTheirExtremes(t *testing.T) {
+	const day = 86_400_000
+	for _, c := range []struct {
+		before, after, ts int64
+		ok                bool
+	}{
+		{math.MaxInt64, 1000, -day, true}, {math.MaxInt64, 1000, math.MinInt64, true}, {0, 0, -day, true},
+		{1000, math.MaxInt64, testNow * 1_000_000, true}, {1000, math.MaxInt64, math.MaxInt64, true},
+		{1000, 1000, -day, false}, {math.MaxInt64 - 1, 1000, math.MinInt64, false}, {1000, 1000, NoTimestamp, true},
+		{NoTolerance, NoTolerance, testNow, true}, {NoTolerance, 1000, testNow - 1, false}, {1000, NoTolerance, testNow + 1, false},
+	} {
+		usual, odd := Record{Timestamp: testNow}, Record{Timestamp: c.ts}
+		for _, records := range [][]Record{{odd}, {usual, odd}} { // the header shows only the first and the newest
+			rules := ProduceRules{Version: 9, MaxBatchBytes: 1000, Now: testNow, MaxBefore: c.before, MaxAfter: c.after}
+			_, err := NewCodecs(0).PrepareProduce(build(t, PlainHeader(), records...), rules)
+			if c.ok && err != nil || !c.ok && !errors.Is(err, ErrInvalidTimestamp) {
+				t.Errorf("%+v in a batch of %d: %v", c, len(records), err)
 			}
 		}
 	}

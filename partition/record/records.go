@@ -111,7 +111,7 @@ func (r *Records) Next(rec *Record) (bool, error) {
 // It stops at the first record that needs the full check in Next.
 func (r *Records) skipPlain(keys bool) timestamps {
 	p, left, last, most := r.d.p, r.left, r.last, r.b.LastOffsetDelta()
-	base, seen := r.b.BaseTimestamp(), timestamps{NoTimestamp, NoTimestamp}
+	base, seen := r.b.BaseTimestamp(), noTimestamps
 	for ; left > 0 && len(p) >= plainHead; left-- {
 		head := (*[plainHead]byte)(p)
 		size, i := shortVarint(head[:], 0)
@@ -148,12 +148,17 @@ func (r *Records) skipPlain(keys bool) timestamps {
 // plainHead is the largest number of bytes before a record's key in skipPlain: the attributes and four varints.
 const plainHead = 1 + 4*3
 
-// timestamps are the smallest and the largest of some records; NoTimestamp while none has one.
+// timestamps are the smallest and the largest of some records, apart from NoTimestamp. As in Kafka,
+// newest stays NoTimestamp if all are before 1970.
 type timestamps struct{ oldest, newest int64 }
 
+var noTimestamps = timestamps{math.MaxInt64, NoTimestamp}
+
 func (t timestamps) with(ts int64) timestamps {
-	ts = max(ts, NoTimestamp)
-	return timestamps{int64(min(uint64(t.oldest), uint64(ts))), max(t.newest, ts)} // without a sign, NoTimestamp is the largest
+	if ts == NoTimestamp {
+		return t
+	}
+	return timestamps{min(t.oldest, ts), max(t.newest, ts)}
 }
 
 // Results of shortVarint.

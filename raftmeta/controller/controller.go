@@ -517,8 +517,9 @@ func (c *Controller) decideLeaders(out []Decision) []Decision {
 		if i < 0 {
 			i = slices.IndexFunc(p.Replicas, func(b id.BrokerID) bool { return p.HasCommitted(b) && c.available(b) })
 		}
-		if i < 0 && c.view.UncleanElection(tp.Topic, c.Unclean) && !(p.Unsure && slices.ContainsFunc(p.Replicas, c.view.Awaited)) {
-			i, unclean = slices.IndexFunc(p.Replicas, c.available), true
+		if i < 0 && !(p.Unsure && slices.ContainsFunc(p.Replicas, c.view.Awaited)) {
+			allowed := func(b id.BrokerID) bool { return c.available(b) && c.view.UncleanElectionOf(tp.Topic, b, c.Unclean) }
+			i, unclean = slices.IndexFunc(p.Replicas, allowed), true
 		}
 		if i < 0 {
 			c.block(c.leaderless, tp)

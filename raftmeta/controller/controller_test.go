@@ -430,9 +430,15 @@ func TestUncleanElections(t *testing.T) {
 	for name, c := range map[string]struct {
 		node    bool
 		topic   string
+		brokers map[string]string // by entity name
 		unclean bool
 	}{
 		"off": {}, "on": {node: true, unclean: true}, "on for the topic": {topic: "true", unclean: true}, "off for the topic": {node: true, topic: "false"},
+		"off for the cluster":      {node: true, brokers: map[string]string{state.AllBrokers: "false"}},
+		"off for each broker":      {node: true, brokers: map[string]string{"1": "false", "2": "false", "3": "false"}},
+		"off for the candidate":    {brokers: map[string]string{state.AllBrokers: "true", "3": "false"}},
+		"on for the candidate":     {brokers: map[string]string{"3": "true"}, unclean: true},
+		"on for the other brokers": {brokers: map[string]string{"1": "true", "2": "true"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t, 3)
@@ -454,6 +460,12 @@ func TestUncleanElections(t *testing.T) {
 			if c.topic != "" {
 				f.apply(&statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{Type: "topics", Name: "t", ZnodeVersion: -1,
 					Entries: []*statepb.ConfigEntry{{Name: "unclean.leader.election.enable", Value: c.topic}}}}})
+			}
+			for _, name := range []string{"1", "2", "3", state.AllBrokers} {
+				if value, ok := c.brokers[name]; ok {
+					f.apply(&statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{Type: "brokers", Name: name, ZnodeVersion: -1,
+						Entries: []*statepb.ConfigEntry{{Name: "unclean.leader.election.enable", Value: value}}}}})
+				}
 			}
 			f.run(second, 1, 3)
 			p := f.part("t")

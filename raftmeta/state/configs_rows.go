@@ -10,8 +10,11 @@ type Config struct {
 	Stat       Stat
 }
 
-// Get returns an entry's value.
+// Get returns an entry's value. A nil Config has no entries.
 func (c *Config) Get(name string) (string, bool) {
+	if c == nil {
+		return "", false
+	}
 	for _, kv := range c.Entries {
 		if kv.Name == name {
 			return kv.Value, true

@@ -1,8 +1,6 @@
 package state
 
 import (
-	"strings"
-
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/setting"
 )
@@ -10,11 +8,16 @@ import (
 // Config returns the dynamic configuration of an entity of a type (topics, brokers, clients, users).
 func (v *View) Config(typ, name string) (*Config, bool) { return v.configs.get(keyNames(typ, name)) }
 
-// UncleanElection returns a topic's unclean.leader.election.enable.
+// UncleanElection returns a topic's unclean.leader.election.enable, without per-broker values.
 func (v *View) UncleanElection(topic string, byDefault bool) bool {
-	set := v.TopicSettings(topic, id.NoBroker)
-	if on, ok := set.Get(setting.UncleanLeaderElectionEnable.Name); ok {
-		return strings.EqualFold(on, "true")
+	return v.UncleanElectionOf(topic, id.NoBroker, byDefault)
+}
+
+// UncleanElectionOf reports whether a broker may be elected for a topic while it is out of sync.
+// byDefault is the value in the configuration file.
+func (v *View) UncleanElectionOf(topic string, candidate id.BrokerID, byDefault bool) bool {
+	if on, ok := v.TopicSources(topic, candidate, nil).Dynamic(setting.UncleanLeaderElectionEnable); ok {
+		return on == "true"
 	}
 	return byDefault
 }

@@ -24,16 +24,32 @@ func SecretSetting(name string) bool {
 // VoterCount is the cluster-wide key for the number of Raft voters. Other nodes are non-voters.
 const VoterCount = setting.VoterCountKey
 
-// Voters returns VoterCount clamped to 3 or 5, since a znode write can store any value.
-func (v *View) Voters() int {
-	if v.BrokerSettings(id.NoBroker).Number(VoterCount, 3) >= 5 {
-		return 5
-	}
-	return 3
+// Voters returns VoterCount, which is 3 or 5.
+func (v *View) Voters() int { return int(v.BrokerSources(id.NoBroker, nil).Int(setting.VoterCount)) }
+
+// BrokerSources returns the configuration of a broker whose configuration file has the given values.
+// NoBroker omits per-broker values.
+func (v *View) BrokerSources(at id.BrokerID, file map[string]string) setting.Sources {
+	rows := v.brokerSettings(at)
+	return setting.Sources{Broker: rows[0], Cluster: rows[1], File: file}
 }
 
-// TopicSettings is a topic's dynamic configuration, including dynamic broker defaults. Callers fall
-// back to the broker's configuration file.
+// TopicSources is BrokerSources with a topic's own configuration.
+func (v *View) TopicSources(topic string, at id.BrokerID, file map[string]string) setting.Sources {
+	s := v.BrokerSources(at, file)
+	s.Topic, _ = v.Config("topics", topic)
+	return s
+}
+
+// GroupSources is BrokerSources with a group's own configuration.
+func (v *View) GroupSources(group string, at id.BrokerID, file map[string]string) setting.Sources {
+	s := v.BrokerSources(at, file)
+	s.Group, _ = v.Config(GroupConfigs, group)
+	return s
+}
+
+// TopicSettings is a topic's dynamic configuration as stored, including dynamic broker defaults.
+// TopicSources gives the values in force.
 type TopicSettings struct {
 	topic   *Config
 	brokers BrokerSettings
@@ -86,12 +102,17 @@ func (s BrokerSettings) Get(name string) (string, bool) {
 	return "", false
 }
 
-// Number returns a numeric setting, or file if it is unset or invalid.
+// Number returns the dynamic value in force of a numeric setting, or else file.
 func (s BrokerSettings) Number(name string, file float64) float64 {
-	if text, ok := s.Get(name); ok {
-		if n, err := strconv.ParseFloat(text, 64); err == nil {
-			return n
-		}
+	text, ok := s.Get(name)
+	if def, known := setting.Dynamic(name); ok && known {
+		text, _ = setting.Sources{Broker: s[0], Cluster: s[1]}.Dynamic(def)
+	}
+	if text == "" {
+		return file
+	}
+	if n, err := strconv.ParseFloat(text, 64); err == nil {
+		return n
 	}
 	return file
 }

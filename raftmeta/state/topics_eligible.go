@@ -33,8 +33,14 @@ func (p *Partition) clearEligible() { p.Eligible, p.LastKnown = nil, nil }
 
 // MinISR returns a partition's effective min.insync.replicas, as far as the metadata knows its
 // leader's configuration.
-func (v *View) MinISR(topic string, p *Partition) int { return v.minISR(topic, p) }
+func (v *View) MinISR(topic string, p *Partition) int {
+	if n := v.TopicSources(topic, p.Leader, nil).Int(setting.MinInSyncReplicas); n > 0 {
+		return p.MinISR(int(n))
+	}
+	return v.minISR(topic, p)
+}
 
+// minISR is the minimum that Apply uses. Its results are fixed, so it ignores values above 32767.
 func (t *tables) minISR(topic string, p *Partition) int {
 	settings := t.topicSettings(topic, p.Leader)
 	if text, ok := settings.Get(setting.MinInSyncReplicas.Name); ok {

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -44,7 +45,21 @@ func (v *verification) compareTopicSettings(ctx context.Context) {
 			v.report.Note("the adoption raised %s of %s from %d to %s for the new message format", size, topic, limit, raised)
 			want[size] = raised
 		}
+		v.skipIgnored("topics", topic, want, served.Values)
 		v.report.Settings(topic, want, served.Values)
+	}
+}
+
+// skipIgnored takes the settings out of a comparison that were adopted but are not in force, and so
+// are not described.
+func (v *verification) skipIgnored(typ, name string, want, served map[string]string) {
+	in := kafkameta.SourceOf(typ, name)
+	for key, value := range want {
+		if served[key] != value && v.initialSetting(typ, name, key) == value && value != "" && setting.Ignored(in, key, value) {
+			v.report.Note("%s of %s/%s is not in force: %s", key, typ, name, setting.WhyNotInForce(in, key, value))
+			delete(want, key)
+			delete(served, key)
+		}
 	}
 }
 
@@ -116,7 +131,7 @@ func (v *verification) compareBrokerSettings(ctx context.Context, broker kmsg.Re
 			return err
 		}
 		name := cmp.Or(r.ResourceName, state.AllBrokers)
-		want, served := v.kafka.Configs["brokers/"+name], map[string]string{}
+		want, served := maps.Clone(v.kafka.Configs["brokers/"+name]), map[string]string{}
 		for _, c := range r.Configs {
 			if c.Value != nil && (r.ResourceName == "" || c.Source == kmsg.ConfigSourceDynamicBrokerConfig) {
 				served[c.Name] = *c.Value
@@ -126,6 +141,7 @@ func (v *verification) compareBrokerSettings(ctx context.Context, broker kmsg.Re
 		if key := setting.MessageFormatVersion.Broker; want[key] == "" && served[key] == v.initialSetting("brokers", name, key) {
 			delete(served, key)
 		}
+		v.skipIgnored("brokers", name, want, served)
 		v.report.Settings("brokers/"+name, want, served)
 	}
 	return nil

@@ -60,18 +60,33 @@ func (p *parser) checkSetting(typ, name, key, value string) {
 	hasPrefix := func(prefixes ...string) bool {
 		return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(key, prefix) })
 	}
+	_, isDynamic := setting.Dynamic(key)
+	listenerLimit := hasPrefix("listener.name.") && strings.HasSuffix(key, "."+setting.MaxConnections.Name)
 	switch subject := settingName(typ, name, key); {
 	case typ == "topics" && (key == setting.RemoteStorageEnable.Name || key == "confluent.tier.enable") && strings.EqualFold(value, "true"):
 		p.block("topics use tiered storage, whose remote segments barnabas cannot import", "copy their records to topics without it, then leave them out with --exclude-topic", name)
-	case typ == "topics" && topicKeys[key] == "":
-		p.warn("dynamic settings are kept but have no effect in barnabas", "", subject)
-	case typ != "brokers", topicKeyOf(key) != "", strings.HasSuffix(key, ".throttled.rate"), strings.Contains(key, setting.MaxConnections.Name), hasPrefix("replica.alter.log.dirs."):
-	case state.SecretSetting(key), hasPrefix("listener", "advertised.", "ssl.", "sasl.", "principal."):
+	case typ != "topics" && typ != "brokers":
+	case typ == "brokers" && !isDynamic && !listenerLimit && (state.SecretSetting(key) || hasPrefix("listener", "advertised.", "ssl.", "sasl.", "principal.")):
 		p.block("barnabas reads listener and security settings only from server.properties, but these are dynamic",
 			"put them in server.properties, then remove them with kafka-configs.sh --delete-config", subject)
+	case typ == "brokers" && !isDynamic:
+		p.warn("dynamic broker settings have no effect in barnabas", "put those that you need in server.properties", subject)
 	default:
-		p.warn("dynamic broker settings may have no effect in barnabas", "put those that you need in server.properties", subject)
+		if why := setting.WhyNotInForce(SourceOf(typ, name), key, value); why != "" {
+			p.warn("dynamic settings are kept but have no effect in barnabas", "", subject+" ("+why+")")
+		}
 	}
+}
+
+// SourceOf returns the level of the dynamic configuration of a topic or broker entity.
+func SourceOf(typ, name string) setting.Source {
+	switch {
+	case typ == "topics":
+		return setting.FromTopic
+	case name == state.AllBrokers:
+		return setting.FromCluster
+	}
+	return setting.FromBroker
 }
 
 func settingName(typ, name, key string) string {

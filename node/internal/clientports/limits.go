@@ -83,8 +83,8 @@ func (sv *Servers) LimitConnections(v *state.View) {
 	}
 	if l := sv.kafkaLimit.Load(); l != nil {
 		var ips map[netip.Addr]int
-		if list, ok := set.Get(setting.MaxConnectionsPerIPOverrides.Name); ok {
-			ips, _ = setting.ParseConnectionOverrides(list) // an invalid value, written through ZooKeeper, is ignored
+		if list, ok := v.BrokerSources(self, nil).Dynamic(setting.MaxConnectionsPerIPOverrides); ok {
+			ips, _ = setting.ParseConnectionOverrides(list) // Sources returns only valid values
 		}
 		l.Set(min(int(set.Number(setting.MaxConnections.Name, float64(c.MaxConnections))), OpenFiles()/8*3),
 			int(set.Number(setting.MaxConnectionsPerIP.Name, float64(c.MaxConnectionsPerIP))), ips)

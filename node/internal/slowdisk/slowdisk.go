@@ -12,12 +12,12 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/internal/lifecycle"
@@ -170,8 +170,8 @@ func (w *Watcher) reconcile(ctx context.Context) (obstacle string) {
 // demotionObstacle returns why a slow node must not be demoted, or "". enabled is the value in its
 // configuration file.
 func demotionObstacle(v *state.View, self *state.Broker, enabled bool) string {
-	if dynamic, ok := v.BrokerSettings(self.ID).Get(state.SlowBrokerDemotion); ok {
-		enabled = strings.EqualFold(strings.TrimSpace(dynamic), "true")
+	if dynamic, ok := v.BrokerSources(self.ID, nil).Dynamic(setting.SlowBrokerDemotionEnable); ok {
+		enabled = dynamic == "true"
 	}
 	switch {
 	case !enabled:

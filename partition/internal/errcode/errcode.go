@@ -42,6 +42,7 @@ var (
 	ErrReplicaNotAvailable          = &Error{9, "replica is not available on this broker"}
 	ErrNotEnoughReplicas            = &Error{19, "fewer in-sync replicas than min.insync.replicas"}
 	ErrNotEnoughReplicasAfterAppend = &Error{20, "appended, but fewer in-sync replicas than min.insync.replicas"}
+	ErrNoDownconversion             = &Error{35, "the Fetch version requires an older message format"}
 	ErrInvalidRequest               = &Error{42, "invalid request"}
 	ErrPolicyViolation              = &Error{44, "request violates the topic's policy"}
 	ErrOutOfOrderSequence           = &Error{45, "out of order sequence number"}

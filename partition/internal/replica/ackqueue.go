@@ -14,6 +14,8 @@ import (
 // Invariants: waits is ordered by offset and has no settled write. acked never decreases.
 type ackQueue struct {
 	waits []*ackWait
+	// flushes wait for the local sync, whatever their acks (flush.messages).
+	flushes []*ackWait
 	// acked is the end of what this leader or an earlier one may have acknowledged with acks=1. acksOneEnd includes the writes that still wait.
 	acked, acksOneEnd id.Offset
 }
@@ -30,7 +32,19 @@ func (q *ackQueue) insert(w *ackWait) {
 func (q *ackQueue) remove(w *ackWait) {
 	if at := slices.Index(q.waits, w); at >= 0 {
 		q.waits = slices.Delete(q.waits, at, at+1)
+	} else if at := slices.Index(q.flushes, w); at >= 0 {
+		q.flushes = slices.Delete(q.flushes, at, at+1)
 	}
+}
+
+// releaseFlushes settles the flushes that are on disk.
+func (q *ackQueue) releaseFlushes(synced id.Offset) {
+	q.flushes = slices.DeleteFunc(q.flushes, func(w *ackWait) bool {
+		if w.need <= synced {
+			w.settle(nil)
+		}
+		return w.settled
+	})
 }
 
 // release acknowledges the writes below the high watermark, if enough replicas are in sync.
@@ -74,10 +88,10 @@ func (q *ackQueue) failOlder(age time.Duration, why error) {
 }
 
 func (q *ackQueue) failAll(why error) {
-	for _, w := range q.waits {
+	for _, w := range slices.Concat(q.waits, q.flushes) {
 		w.settle(why)
 	}
-	q.waits = nil
+	q.waits, q.flushes = nil, nil
 }
 
 // noteSynced records the local sync time of the writes up to end, for Acks.Took.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 type Acks struct {
 	env          *env.Env
 	waits        []*ackWait // by request item; nil if the item does not wait
+	flushes      []*ackWait // like waits, for the local sync that flush.messages requires; nil if no item waits
 	left         atomic.Int32
 	done         chan struct{}
 	begun        time.Time
@@ -57,10 +59,11 @@ func (a *Acks) Wait(ctx context.Context, timeout time.Duration) {
 
 // Result returns the outcome of an item after Wait. appendErr is what Append returned for it.
 func (a *Acks) Result(i int, appendErr error) error {
-	if w := a.waits[i]; w != nil {
-		w.r.mu.Lock()
-		defer w.r.mu.Unlock()
-		return w.err
+	if appendErr == nil {
+		if a.flushes != nil {
+			return cmp.Or(a.waits[i].result(), a.flushes[i].result())
+		}
+		return a.waits[i].result()
 	}
 	v, ok := appendErr.(*tentativeError)
 	if !ok {
@@ -98,7 +101,7 @@ func (a *Acks) wait(ctx context.Context, timeout time.Duration) {
 	case <-ctx.Done():
 		late = func(r *Replica) error { return fmt.Errorf("append to %s: %w", r, context.Cause(ctx)) }
 	}
-	for _, w := range a.waits {
+	for _, w := range slices.Concat(a.waits, a.flushes) {
 		if w == nil {
 			continue
 		}
@@ -130,6 +133,16 @@ func (a *ackWait) settle(err error) {
 	a.of.countDown()
 }
 
+// result returns the error of a settled wait. A nil wait has none.
+func (a *ackWait) result() error {
+	if a == nil {
+		return nil
+	}
+	a.r.mu.Lock()
+	defer a.r.mu.Unlock()
+	return a.err
+}
+
 // countDown closes done when the last append has settled.
 func (a *Acks) countDown() {
 	if a.left.Add(-1) == 0 {
@@ -143,6 +156,16 @@ func (a *Acks) add(i int, r *Replica, need id.Offset) *ackWait {
 	a.waits[i] = &ackWait{of: a, r: r, need: need}
 	a.left.Add(1)
 	return a.waits[i]
+}
+
+// addFlush makes item i wait until r has synced its log up to need.
+func (a *Acks) addFlush(i int, r *Replica, need id.Offset) *ackWait {
+	if a.flushes == nil {
+		a.flushes = make([]*ackWait, len(a.waits))
+	}
+	a.flushes[i] = &ackWait{of: a, r: r, need: need}
+	a.left.Add(1)
+	return a.flushes[i]
 }
 
 // await queues a write that was appended in epoch, or settles it at once.

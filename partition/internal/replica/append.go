@@ -63,6 +63,7 @@ func (r *Replica) Append(batches []byte, transactionalID string, staleMetadata b
 	if len(batches) > 0 && (all || a.one && !r.lead.acknowledgeOne(out.Last+1)) {
 		r.lead.await(epoch, a.add(i, r, out.Last+1))
 	}
+	r.awaitFlush(epoch, a, i)
 	r.faults.wrote()
 	r.mu.Unlock()
 	if !out.Duplicate && len(batches) > 0 {
@@ -73,7 +74,7 @@ func (r *Replica) Append(batches []byte, transactionalID string, staleMetadata b
 
 // Overtakes reports whether a batch with a sequence above 0, from a producer that the log does not
 // know, has arrived before that producer's first batch.
-type Overtakes func(b record.Batch, logEnd id.Offset) bool
+type Overtakes func(b record.Batch) bool
 
 // checkFirstSequence rejects a batch that overtakes its producer's first one. appendMu is held.
 func (r *Replica) checkFirstSequence(l *log.Log, batches []byte, overtakes Overtakes) error {
@@ -82,7 +83,7 @@ func (r *Replica) checkFirstSequence(l *log.Log, batches []byte, overtakes Overt
 		return nil // the log rejects malformed batches
 	}
 	epoch, _, _ := l.OpenTransaction(b.ProducerID())
-	if known := epoch >= 0; known || !overtakes(b, l.LogEnd()) {
+	if known := epoch >= 0; known || !overtakes(b) {
 		return nil
 	}
 	return fmt.Errorf("%w: %s: producer %d begins with sequence %d, expected 0", errcode.ErrOutOfOrderSequence, r, b.ProducerID(), b.BaseSequence())
@@ -226,6 +227,7 @@ func (r *Replica) AppendMarkers(due func(*state.View, *log.Log) []log.Marker) (*
 		r.lead.advance()
 	}
 	r.lead.await(epoch, a.add(0, r, l.LogEnd()))
+	r.awaitFlush(epoch, a, 0)
 	r.mu.Unlock()
 	a.Seal()
 	r.requestSync()

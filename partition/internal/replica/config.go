@@ -18,7 +18,7 @@ type TopicConfig struct {
 	Compression                           record.Compression
 	MinISR                                int // 0: by replica count
 	TimestampType                         record.TimestampType
-	Before, After                         int64 // how far a timestamp may be in the past and in the future, ms
+	Before, After                         int64 // record.ProduceRules.MaxBefore and MaxAfter
 	Deletes, Compacts                     bool  // cleanup.policy
 	DirtyRatio                            float64
 	Unclean                               bool // unclean.leader.election.enable
@@ -28,6 +28,9 @@ type TopicConfig struct {
 	RetentionBytes                        int64
 	LocalRetentionMs, LocalRetentionBytes int64               // of a tiered topic; -1 means unlimited
 	DeleteDelay                           time.Duration       // file.delete.delay.ms
+	FlushMessages                         int64               // flush.messages
+	FlushAfter                            time.Duration       // flush.ms; math.MaxInt64 means never
+	MinFetchVersion                       int16               // above 0 with message.downconversion.enable=false
 	Paused                                bool                // retention and compaction wait for the operator
 	ThrottledIn, ThrottledOut             ThrottledPartitions // follower. and leader.replication.throttled.replicas
 	Log                                   log.Config
@@ -71,11 +74,16 @@ func (m *Metadata) throttled() bool {
 
 // Configure applies a topic configuration to the open log.
 func (r *Replica) Configure(conf *TopicConfig) {
+	old := r.Config()
 	if !r.Meta.configure(conf) {
 		return
 	}
 	if err := r.store.log.SetConfig(conf.Log); err != nil {
 		r.Logger().Warn("failed to apply the new log configuration; keeping the previous one", slog.Any("error", err))
+	}
+	if l := r.store.log; r.env.UnsyncedAcks && l.SyncedEnd() < l.LogEnd() && conf.FlushAfter != old.FlushAfter {
+		r.flush.stop()
+		r.requestSync()
 	}
 	r.mu.Lock()
 	r.lead.advance() // min.insync.replicas may be lower now

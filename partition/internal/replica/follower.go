@@ -144,6 +144,7 @@ func (r *Replica) appendFetched(l *log.Log, d replication.Decision, part *replic
 		r.mu.Lock()
 		r.faults.wrote()
 		r.mu.Unlock()
+		err = r.flushFetched(l)
 	}
 	return wrote, err
 }

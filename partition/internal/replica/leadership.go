@@ -162,6 +162,9 @@ func (ld *leadership) syncedEnd(l *log.Log) id.Offset {
 // writes below the high watermark if enough replicas are in sync.
 func (ld *leadership) advance() {
 	ld.watch.touch()
+	if len(ld.term.acks.flushes) > 0 {
+		ld.term.acks.releaseFlushes(ld.store.log.SyncedEnd())
+	}
 	if ld.role != Leading || ld.term.compare != nil || ld.meta.Row().LeaderEpoch != ld.epoch { // the next leader may have another ISR
 		return
 	}

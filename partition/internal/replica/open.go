@@ -191,6 +191,7 @@ func (s *Set) Close(r *Replica, closing func(*log.Log) error) {
 	r.lead.leave(Closed, fmt.Errorf("%w: %s", r.Meta.goneError(), r)) // a replica that only moves is not unknown
 	l := r.store.log
 	r.mu.Unlock()
+	r.flush.stop()
 	if l != nil {
 		if err := closing(l); err != nil && !errors.Is(err, log.ErrClosed) {
 			r.Logger().Error("log not closed cleanly", slog.Any("error", err))

@@ -85,6 +85,8 @@ type Replica struct {
 	// appendMu serializes log writes and role changes. Replacing the log also requires mu.
 	appendMu sync.Mutex
 
+	flush flushTimer
+
 	countedBytes int64 // its share of Traffic.Stored; only Tick uses it
 
 	mu        sync.Mutex // guards the owners below

@@ -23,12 +23,21 @@ func (s *Set) syncLoop(ctx context.Context) {
 	}
 }
 
-// requestSync schedules a sync of what has been appended so far.
+// requestSync schedules a sync of what has been appended so far. With flush.on.ack=false, the topic's
+// flush settings decide when.
 func (r *Replica) requestSync() {
 	if !r.env.UnsyncedAcks {
-		r.unsynced.Add(r)
-		r.syncDue.Notify()
+		r.queueSync()
+	} else if l := r.store.currentLog(); l != nil && r.flushDue(l) {
+		r.queueSync()
+	} else {
+		r.flush.start(r.Config().FlushAfter, r.queueSync)
 	}
+}
+
+func (r *Replica) queueSync() {
+	r.unsynced.Add(r)
+	r.syncDue.Notify()
 }
 
 // VolumeSyncThreshold is the number of dirty logs at which one syncfs is cheaper than syncing each.
