@@ -255,8 +255,7 @@ func (c *mixedGroups) changed(changes []state.Change) {
 			touched[ch.Group] = true
 		case state.TopicCreated, state.TopicDeleted, state.TopicGrown:
 			if len(c.counted) > 0 {
-				touchMixed(c.zookeeper.ConcernedBy(ch.Topic)...)
-				touchMixed(c.possibleReaders(ch.Topic)...)
+				touchMixed(c.zookeeper.ConcernedBy(ch.Topic)...) // a topic of the members alone changes the group's row
 			}
 		case state.ConfigCreated, state.ConfigData, state.ConfigDeleted:
 			all = all || ch.Type == "brokers" && ch.Name == state.AllBrokers

@@ -41,6 +41,21 @@ func TestUnmixedGroupComputesNoPlanPerClaim(t *testing.T) {
 	}
 }
 
+// Another team may create thousands of topics in a row.
+func TestUnrelatedTopicCausesNoPlan(t *testing.T) {
+	w := newMixedGroup(t)
+	w.topic("t", 4)
+	w.add("g_a", state.DialectJVM, "~t.*").start()
+	w.consumer("M1", "t").start()
+	w.pass(20 * time.Second)
+	w.want(t, "shared", "M1 t[2 3]; g_a t[0 1]")
+	before := w.coordinator.mixed.groups["g"]
+	w.topic("other", 1)
+	if w.pass(3 * time.Second); before == nil || w.coordinator.mixed.groups["g"] != before {
+		t.Error("a topic that nobody reads, or an idle heartbeat, caused a new plan")
+	}
+}
+
 // Work grows linearly with the group: registrations are cached, and a change rechecks only the
 // requests that wait for it.
 func TestWorkGrowsWithTheGroup(t *testing.T) {

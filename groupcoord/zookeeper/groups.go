@@ -388,7 +388,7 @@ func (c *Groups) concernedBy(topic string) map[string]*group {
 		}
 	}
 	for name := range c.byTopic.Of(topic) {
-		if g := c.groups[name]; g != nil && (g.mayRead(topic) || c.waitsForOthers(g)) {
+		if g := c.groups[name]; g != nil && g.mayRead(topic) {
 			concerned[name] = g
 		}
 	}
