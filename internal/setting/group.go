@@ -161,7 +161,7 @@ var (
 
 	StreamsRackAwareAssignmentTags = group(Definition{
 		Name: "streams.rack.aware.assignment.tags",
-		Type: List, Valid: only("", "tasks are not assigned by client tags"),
+		Type: List, Valid: tagNames,
 		Help: NoEffect + "The sticky assignor does not use client tags.",
 	})
 

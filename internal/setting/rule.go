@@ -123,6 +123,13 @@ var gzipLevel = Rule{Min: -1, Max: 9, Check: func(v string) error {
 	return nil
 }}
 
+var tagNames = Rule{Check: func(v string) error {
+	if slices.Contains(ListItems(v), "") {
+		return errors.New("expected a list without empty items")
+	}
+	return nil
+}}
+
 var connectionOverrides = Rule{Check: func(v string) error {
 	_, err := ParseConnectionOverrides(v)
 	return err
