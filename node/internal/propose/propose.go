@@ -1,7 +1,7 @@
 // Package propose submits the metadata commands of the Kafka, ZooKeeper and admin ports to Raft.
 //
 // Proposer adds this broker's defaults to each command. After creating a topic it waits until all
-// live brokers know the topic. It is safe for concurrent use.
+// live brokers know the topic, and briefly after other administrative changes. It is safe for concurrent use.
 package propose
 
 import (
@@ -41,7 +41,8 @@ func New(d Deps) *Proposer {
 }
 
 // Propose adds this broker's partition limit and delete delay to a command and proposes it. If it
-// creates a topic, Propose waits for all live brokers to learn of that.
+// creates a topic, Propose waits for all live brokers to learn of that. After other administrative
+// changes it waits for at most administrativeLimit.
 func (p *Proposer) Propose(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
 	makesTopic := limitPartitions(c, p.Config.Topics.MaxPartitions)
 	p.addDeleteDelay(c)
@@ -54,8 +55,14 @@ func (p *Proposer) Propose(ctx context.Context, c *statepb.Command) (*statepb.Re
 		}
 	}
 	res, err := p.Raft.Propose(ctx, c)
-	if err == nil && res.Code == statepb.Code_OK && makesTopic {
+	switch {
+	case err != nil || res.Code != statepb.Code_OK:
+	case makesTopic:
 		p.AwaitOthers(ctx, id.Index(res.Index))
+	case isAdministrative(c):
+		briefly, cancel := context.WithTimeout(ctx, administrativeLimit)
+		defer cancel()
+		p.AwaitOthers(briefly, id.Index(res.Index))
 	}
 	return res, err
 }
