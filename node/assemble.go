@@ -10,6 +10,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/authorizer"
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/broker"
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/console"
 	"github.com/barnabas-mq/barnabas/groupcoord"
@@ -138,7 +139,7 @@ func (n *node) assembleServing(disks []partition.Dir) (err error) {
 	n.proposer = propose.New(propose.Deps{Config: n.cfg, Cluster: n.cluster, Raft: n.raft, Life: n.life})
 	n.zkState, err = zkcompat.NewStateBackend(zkcompat.StateConfig{
 		Proposer: n.proposer, Views: n.raft, Coordinator: n.client, Broker: n.life.BrokerID, KeepTopics: !cfg.Topics.Delete, EnforceQuotas: cfg.ZooKeeperQuotas, MaxZnodeBytes: cfg.ZooKeeperMaxBytes, MaxMetadataBytes: cfg.Topics.MaxMetadataBytes,
-		CheckSetting: n.checkZnodeSetting, CatchUp: n.proposer.CatchUp, Log: log.With("component", "zkcompat"),
+		CheckSetting: n.checkZnodeSetting, CheckConfig: broker.CheckZnodeConfig, CatchUp: n.proposer.CatchUp, Log: log.With("component", "zkcompat"),
 	})
 	if err != nil {
 		return err

@@ -50,7 +50,7 @@ func (n *Node) transportOptions() transport.Options {
 		ID: raft.ServerID(n.cfg.ID), Stream: n.cfg.Stream, Addrs: n.cfg.Addrs, Logger: n.cfg.Logger, Clock: n.cfg.Clock,
 		HeartbeatInterval: min(n.cfg.HeartbeatTimeout/4, n.cfg.Lease*2/5),
 		HeartbeatTimeout:  n.cfg.HeartbeatTimeout, ElectionTimeout: n.cfg.ElectionTimeout,
-		Permissions: n.recovery.permissions, Admit: n.recovery.admit, Withdrawn: n.isWithdrawn,
+		Permissions: n.recovery.permissions, Admit: n.recovery.admit, Withdrawn: n.isWithdrawn, OnEntries: n.noteReceived,
 		SlowDisk: n.stores.Log.Slow, Applied: n.applied, Snapshot: n.stores.Log.Snapshot,
 	}
 }

@@ -54,6 +54,7 @@ type Node struct {
 	prover   prover
 	voter    confirmations
 	promises promises
+	received received
 
 	withdrawn   atomic.Bool // see Withdraw
 	steppedDown atomic.Bool // set by watchProgress, with the same effect

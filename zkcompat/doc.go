@@ -28,6 +28,8 @@
 //     of the published tree.
 //   - Clients read their own writes. The reply to a write waits until the published tree includes
 //     it.
+//   - A read briefly waits for writes to its znode that this node has received but not applied, so it
+//     rarely misses one that another node has acknowledged. Only sync guarantees that.
 //   - Ephemeral znodes are deleted by the command that ends their session. The connection is closed
 //     after that command's events.
 //

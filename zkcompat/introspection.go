@@ -4,7 +4,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
+	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
 // This file handles the introspection requests of ZooKeeper 3.5 and later.
@@ -17,6 +19,9 @@ func (c *conn) countDescendants(r request) {
 		return
 	}
 	_, path := c.s.cutChroot(req.Path)
+	if !c.awaitReceived(r, func(v ztree.View, cmd *statepb.Command) bool { return v.MayChangeSubtree(cmd, path) }) {
+		return
+	}
 	t := c.s.published()
 	count, code := int32(0), jute.OK
 	if !c.may(t, accesses[r.Op], path) {

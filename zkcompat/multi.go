@@ -241,6 +241,10 @@ const maxMultiReadBytes = 16 << 20
 // without counting towards maxMultiReadBytes.
 const maxMultiReadNames = 500_000
 
+// maxComparedPaths is the size of a multiRead above which it is cheaper to wait for all unapplied
+// commands than to compare each with its paths.
+const maxComparedPaths = 100
+
 // read serves a multiRead from a single tree. Its operations fail independently.
 func (m multi) read() {
 	parts, ok := m.decode()
@@ -253,6 +257,11 @@ func (m multi) read() {
 		if !c.throttleRead() || p.Op == jute.OpGetData && !c.awaitRead(paths[i]) {
 			return
 		}
+	}
+	if !c.awaitReceived(m.r, func(v ztree.View, cmd *statepb.Command) bool {
+		return len(paths) > maxComparedPaths || slices.ContainsFunc(paths, func(path string) bool { return v.MayChange(cmd, path) })
+	}) {
+		return
 	}
 	var denied []int
 	c.answer(func(Tree) (int32, jute.Code) { return m.r.Xid, jute.OK }, func(t Tree, b []byte) []byte {
@@ -299,7 +308,7 @@ func (b *StateBackend) Multi(ctx context.Context, c Caller, ws []Write, examine 
 	defer end()
 	for try := range maxReplans {
 		t := b.rehearse(c, ws, examine)
-		if (len(t.command.Parts) == 0 || len(t.parts) < len(t.results)) && try == 0 { // as in Write: sync before deciding locally
+		if (len(t.command.Parts) == 0 || len(t.parts) < len(t.results) || t.current) && try == 0 { // as in Write: sync before deciding locally
 			if _, err := b.Sync(ctx); err != nil {
 				return nil, err
 			}
@@ -328,12 +337,14 @@ type transaction struct {
 	parts   []part   // parallel to command.Parts
 	results []Result // one per write; the last may be a failure
 	repeats []int    // indexes of writes that repeat an earlier write's topic assignment
+	current bool     // some plan is ztree.Plan.Current
 }
 
 // part links a subcommand to the index of its write.
 type part struct {
 	write int
 	plan  ztree.Plan
+	then  bool // the subcommand is plan.Then, whose result is not reported
 }
 
 // maxTopics limits the topics that one transaction creates or deletes. Each requires a scan of all
@@ -364,6 +375,7 @@ func (b *StateBackend) rehearse(c Caller, ws []Write, examine func(Tree, *Write)
 			return refuse(Result{Code: jute.BadArguments, Reason: fmt.Sprintf("the ACLs in a transaction are limited to %d bytes: split it", maxMultiACLBytes)})
 		}
 		plan := b.plan(now, &w)
+		t.current = t.current || plan.Current
 		if plan.Command == nil {
 			if res := result(plan, &statepb.Result{Code: plan.Code, Text: plan.Text}); res.Code != jute.OK {
 				return refuse(res)
@@ -387,10 +399,14 @@ func (b *StateBackend) rehearse(c Caller, ws []Write, examine func(Tree, *Write)
 		if w.Judged != nil && !aclChecked[w.Judged.Path] {
 			plan.Command.Judged, aclChecked[w.Judged.Path] = before.Judged(w.Judged.Path), true
 		}
-		t.command.Parts, t.parts = append(t.command.Parts, plan.Command), append(t.parts, part{i, plan})
+		t.command.Parts, t.parts = append(t.command.Parts, plan.Command), append(t.parts, part{write: i, plan: plan})
 		if r.Code != statepb.Code_OK {
 			t.command.Unfinished = i < len(ws)-1
 			break
+		}
+		if plan.Then != nil {
+			stage.Do(int64(c.Session), plan.Then)
+			t.command.Parts, t.parts = append(t.command.Parts, plan.Then), append(t.parts, part{write: i, then: true})
 		}
 	}
 	return t
@@ -429,6 +445,9 @@ func (t *transaction) settle(ws []Write, r *statepb.Result) bool {
 		return true
 	case statepb.Code_OK:
 		for i, p := range t.parts {
+			if p.then {
+				continue
+			}
 			t.results[p.write] = result(p.plan, r.Parts[i])
 			t.results[p.write].Index = id.Index(r.Index)
 		}

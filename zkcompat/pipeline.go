@@ -163,7 +163,7 @@ func (p *pipeline) plan(w *Write) (ztree.Plan, bool) {
 		return ztree.Plan{}, false
 	}
 	plan := p.backend.plan(now, w)
-	return plan, !plan.Coordinator && state.Pipelinable(plan.Command)
+	return plan, !plan.Coordinator && !plan.Current && state.Pipelinable(plan.Command)
 }
 
 // propose returns the outcome of the command, and the results of the requests that were applied. Those of a transaction end with the part that failed.

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
@@ -112,6 +114,9 @@ func (c *conn) read(r request) {
 	if r.Op == jute.OpGetData && (!c.awaitRead(path) || !c.awaitHandover(path)) {
 		return
 	}
+	if !c.awaitReceived(r, func(v ztree.View, cmd *statepb.Command) bool { return v.MayChange(cmd, path) }) {
+		return
+	}
 	var f readResult
 	var code jute.Code
 	lists, viewFailed := watched(r.Op) == childTable, false
@@ -148,6 +153,15 @@ func (c *conn) read(r request) {
 	if viewFailed {
 		c.leaveMemberView()
 	}
+}
+
+// awaitReceived delays a read while this node has yet to apply a command that affects it, because
+// another node may already have acknowledged that write. It returns false if the connection closed.
+func (c *conn) awaitReceived(r request, affects func(ztree.View, *statepb.Command) bool) bool {
+	if await := c.s.cfg.AwaitReceived; await != nil {
+		await(c.ctx, r.received, func(v *state.View, cmd *statepb.Command) bool { return affects(ztree.New(v), cmd) })
+	}
+	return c.ctx.Err() == nil
 }
 
 // awaitRead delays a getData as Backend.AwaitRead requires, unless it will be denied. It returns

@@ -19,6 +19,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/internal/loglimit"
 	"github.com/barnabas-mq/barnabas/internal/memory"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // Config holds a Server's dependencies and limits. Zero values select the defaults, shown in
@@ -53,6 +55,10 @@ type Config struct {
 	MaxOpenFiles, MaxClientConnections int
 	// CurrentClientConnections, if set, returns the dynamic value of MaxClientConnections.
 	CurrentClientConnections func() int
+
+	// AwaitReceived, if set, is called before a read that arrived at the boot time asked. It briefly
+	// waits for the unapplied commands that affects selects (raftmeta.Node.AwaitReceived).
+	AwaitReceived func(ctx context.Context, asked time.Duration, affects func(*state.View, *statepb.Command) bool)
 
 	// Self returns this broker's ID. It may be nil.
 	Self func() id.BrokerID

@@ -63,7 +63,10 @@ type StateConfig struct {
 	// CheckSetting, if not nil, validates a topic configuration entry. It must accept unknown keys,
 	// which old tools may write.
 	CheckSetting func(name, value string) error
-	Log          *slog.Logger // default: slog.Default
+	// CheckConfig, if not nil, rejects a configuration of any type that would not take effect. changed
+	// has the entries of c that are not stored yet.
+	CheckConfig func(v *state.View, c *statepb.SetConfig, changed []*statepb.ConfigEntry) error
+	Log         *slog.Logger // default: slog.Default
 }
 
 // StateBackend implements Backend on the metadata state machine. The node must call Applied for
@@ -271,7 +274,7 @@ func (b *StateBackend) Write(ctx context.Context, c Caller, w Write) (Result, er
 	for try := range maxReplans {
 		v := ztree.New(b.view.Load()) // never older than what the session has seen
 		plan := b.plan(v, &w)
-		if plan.Command == nil && try == 0 { // a local decision must reflect all acknowledged writes
+		if (plan.Command == nil || plan.Current) && try == 0 { // a local decision must reflect all acknowledged writes
 			if _, err := b.Sync(ctx); err != nil {
 				return Result{}, err
 			}
@@ -287,7 +290,7 @@ func (b *StateBackend) Write(ctx context.Context, c Caller, w Write) (Result, er
 				return Result{}, err
 			}
 			switch stale := r.Code == statepb.Code_STALE; {
-			case stale && plan.Moved:
+			case stale && plan.Moved, plan.Current && slices.ContainsFunc(r.Parts, isStale):
 				continue
 			case stale && w.Judged != nil:
 				return Result{Index: id.Index(r.Index), Stale: true}, nil
@@ -301,6 +304,8 @@ func (b *StateBackend) Write(ctx context.Context, c Caller, w Write) (Result, er
 	}
 	return Result{}, fmt.Errorf("zkcompat: write to %s keeps conflicting with concurrent changes", w.Path)
 }
+
+func isStale(r *statepb.Result) bool { return r.Code == statepb.Code_STALE }
 
 const (
 	// countingShare limits one broker's clients to 1/countingShare of the state machine's time for
@@ -341,7 +346,7 @@ func makesQuota(w Write) bool {
 // plan turns a write into a command or a rejection, applying this broker's policies and limits.
 func (b *StateBackend) plan(v ztree.View, w *Write) ztree.Plan {
 	plan := v.Plan(planned(*w), newTopicID())
-	if code, why := b.forbids(plan.Command); code != statepb.Code_OK {
+	if code, why := b.forbids(v.State(), plan.Command); code != statepb.Code_OK {
 		return ztree.Plan{Code: code, Text: why}
 	}
 	b.enforceQuotas(v.State(), plan.Command)
@@ -370,26 +375,45 @@ func (b *StateBackend) enforceQuotas(v *state.View, c *statepb.Command) {
 	}
 }
 
-// forbids rejects topic deletion if it is disabled, and invalid topic configurations. In Kafka only
-// the tools validate those; its brokers log the error and then fail to restart.
-func (b *StateBackend) forbids(c *statepb.Command) (statepb.Code, string) {
+// forbids rejects topic deletion if it is disabled, and invalid configurations. In Kafka only the
+// tools validate those; its brokers log the error and then fail to restart.
+func (b *StateBackend) forbids(v *state.View, c *statepb.Command) (statepb.Code, string) {
 	if b.cfg.KeepTopics && c.GetDeleteTopic() != nil {
 		return statepb.Code_NO_AUTH, "topic deletion is disabled: delete.topic.enable is false"
 	}
 	set := c.GetSetConfig()
-	if b.cfg.CheckSetting == nil || set.GetType() != "topics" {
+	if len(set.GetEntries()) == 0 {
 		return statepb.Code_OK, ""
 	}
+	changed := changedEntries(v, set)
 	var wrong []error
-	for _, e := range set.Entries {
-		if err := b.cfg.CheckSetting(e.Name, e.Value); err != nil {
-			wrong = append(wrong, err)
+	if b.cfg.CheckSetting != nil && set.Type == "topics" {
+		for _, e := range changed {
+			wrong = append(wrong, b.cfg.CheckSetting(e.Name, e.Value))
 		}
 	}
-	if wrong == nil {
-		return statepb.Code_OK, ""
+	err := errors.Join(wrong...)
+	if err == nil && b.cfg.CheckConfig != nil {
+		err = b.cfg.CheckConfig(v, set, changed)
 	}
-	return statepb.Code_INVALID, errors.Join(wrong...).Error()
+	if err != nil {
+		return statepb.Code_INVALID, err.Error()
+	}
+	return statepb.Code_OK, ""
+}
+
+// changedEntries returns the entries that are not stored yet. Tools write back the whole configuration,
+// so an invalid entry from a migration or an earlier release must not block other changes.
+func changedEntries(v *state.View, set *statepb.SetConfig) []*statepb.ConfigEntry {
+	row, ok := v.Config(set.Type, set.Name)
+	if !ok {
+		return set.Entries
+	}
+	stored := make(map[state.KV]bool, len(row.Entries))
+	for _, kv := range row.Entries {
+		stored[kv] = true
+	}
+	return slices.DeleteFunc(slices.Clone(set.Entries), func(e *statepb.ConfigEntry) bool { return stored[state.KV{Name: e.Name, Value: e.Value}] })
 }
 
 // full returns an error message if the write would grow the znodes beyond MaxZnodeBytes, or else
@@ -435,6 +459,14 @@ func (b *StateBackend) full(v *state.View, w *Write, c *statepb.Command) string 
 
 func (b *StateBackend) submit(ctx context.Context, c Caller, plan ztree.Plan) (*statepb.Result, error) {
 	cmd := plan.Command
+	if plan.Then != nil {
+		both := &statepb.Multi{Parts: []*statepb.Command{cmd, plan.Then}}
+		r, err := b.propose(ctx, &statepb.Command{Level: state.MultiLevel, Origin: c.origin(), Body: &statepb.Command_Multi{Multi: both}})
+		if err != nil || r.Code != statepb.Code_OK {
+			return r, err
+		}
+		return &statepb.Result{Index: r.Index, Zxid: r.Zxid, Stat: r.Parts[0].Stat}, nil
+	}
 	cmd.Origin = c.origin()
 	if !plan.Coordinator || b.cfg.Coordinator == nil {
 		return b.propose(ctx, cmd)

@@ -210,7 +210,12 @@ func TestWrongSettingsAreRefused(t *testing.T) {
 	if row, ok := n.View().Config("topics", "t"); !ok || !slices.Equal(row.Entries, []state.KV{{Name: "flux", Value: "high"}, {Name: "retention.ms", Value: "1000"}}) {
 		t.Errorf("%+v", row)
 	}
-	a.create("/config/clients/c", string(doc("soon")), 0) // only topic configurations are validated
+	a.create("/config/clients/c", string(doc("soon")), 0) // CheckSetting is only for topics
+
+	// A stored value that is invalid does not block other changes.
+	n.await(id.Index(n.f.apply(&statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{Type: "topics", Name: "t", Replace: true,
+		Entries: []*statepb.ConfigEntry{{Name: "retention.ms", Value: "adopted"}}}}}).Index))
+	a.must(jute.OpSetData, &jute.SetDataRequest{Path: "/config/topics/t", Data: doc("adopted"), Version: -1})
 }
 
 // leaderless is a metadata log without a leader.

@@ -89,7 +89,7 @@ func partitionPath(topic string, p int32) string {
 }
 
 func configEvent(c *state.Change, typ EventType, events []Event) []Event {
-	path := state.ConfigPath(c.Type, c.Name)
+	path := configZnode(c.Type, c.Name)
 	if path == "" {
 		return events
 	}

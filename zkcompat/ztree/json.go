@@ -1,7 +1,9 @@
 package ztree
 
 import (
+	"bytes"
 	"encoding/json"
+	"fmt"
 	"strconv"
 	"strings"
 
@@ -82,15 +84,39 @@ func brokerJSON(b *state.Broker) []byte {
 // topicJSON renders /brokers/topics/<topic>, limited to the given number of partitions.
 func (v View) topicJSON(t *state.Topic, partitions int32) []byte {
 	b := append(make([]byte, 0, 40+12*int(t.Partitions)), topicHead...)
+	moving := false
 	v.s.Partitions(t.Name, func(n int32, p *state.Partition) bool {
 		if n >= partitions {
 			return false
 		}
-		b = appendPartition(b, n, p.Replicas)
+		b, moving = appendPartition(b, n, p.Replicas), moving || p.Reassigned()
 		return true
 	})
-	return append(b, `}}`...)
+	if b = append(b, '}'); moving {
+		b = v.appendMoves(b, t)
+	}
+	return append(b, '}')
 }
+
+// appendMoves appends the fields in which Kafka 2.4 and later list a topic's reassignments, if it has any.
+func (v View) appendMoves(b []byte, t *state.Topic) []byte {
+	lists := func(of func(*state.Partition) []id.BrokerID) (fields []byte) {
+		v.s.Partitions(t.Name, func(n int32, p *state.Partition) bool {
+			if p.Reassigned() && len(of(p)) > 0 {
+				fields = appendPartition(fields, n, of(p))
+			}
+			return true
+		})
+		return bytes.TrimPrefix(fields, []byte(","))
+	}
+	added, removed := lists((*state.Partition).Arriving), lists(removing)
+	if len(added)+len(removed) == 0 {
+		return b
+	}
+	return fmt.Appendf(b, `,"adding_replicas":{%s},"removing_replicas":{%s}`, added, removed)
+}
+
+func removing(p *state.Partition) []id.BrokerID { return p.Removing }
 
 // assignmentsJSON is topicJSON of a topic that is being written.
 func assignmentsJSON(as []*statepb.Assignment) []byte {

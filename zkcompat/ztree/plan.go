@@ -56,6 +56,11 @@ type Plan struct {
 	// Moved means that the plan depends on metadata that may change. After STALE, replan from a
 	// newer view.
 	Moved bool
+	// Current means that the command omits what the view does not call for, so the view must include
+	// every acknowledged write.
+	Current bool
+	// Then, if not nil, must be applied atomically after Command, whose result is that of the write.
+	Then *statepb.Command
 	// Known is an error code that counts as success, as when deleting a missing topic.
 	Known statepb.Code
 	// Path is the path that a create returns if the command's result has none.
@@ -102,13 +107,14 @@ func (v View) Plan(w Write, topicID []byte) Plan {
 	case OpRaiseCounter: // only stored znodes have sequential children
 		return command(&statepb.Command{Level: state.CounterLevel, Body: &statepb.Command_RaiseCounter{RaiseCounter: &statepb.RaiseCounter{Path: w.Path, Creates: w.Version}}})
 	}
-	if w.Path == reassignPath || w.Path == preferredPath || strings.HasPrefix(w.Path, deleteDir) {
-		if p, ok := v.planAdmin(w); ok {
-			return p
-		}
+	if p, ok := v.planAdmin(w); ok {
+		return p
 	}
-	if w.Path == state.ServersPath {
+	if w.Path == state.ServersPath || w.Path == ipsPath && !w.Sequential && !(w.Op == OpSetACL && v.storesIPsDir()) {
 		return v.planReadOnly(w)
+	}
+	if name, ok := strings.CutPrefix(w.Path, ipsPath+"/"); ok {
+		return v.planIPConfig(w, name)
 	}
 	if state.HoldsRights(w.Path) && (w.Ephemeral || w.Container || w.TTL > 0) {
 		return refuse(statepb.Code_NO_AUTH, "%s: a Kafka ACL must be a persistent znode, so that every change can be audited", w.Path)
@@ -171,6 +177,9 @@ func (v View) planMember(w Write) Plan {
 
 // planCheck plans a version check of a stored or rendered znode.
 func (v View) planCheck(w Write) Plan {
+	if within(w.Path, ipsPath) { // the state machine does not know these paths
+		return v.planReadOnly(w)
+	}
 	if user, ok := clientsOf(w.Path); ok { // exists as long as the user, always at version 0
 		if w.Version > 0 {
 			return v.planReadOnly(w)
@@ -249,16 +258,14 @@ func (v View) planReadOnly(w Write) Plan {
 // topicDoc is the JSON in /brokers/topics/<t>.
 type topicDoc struct {
 	Partitions map[string][]int32 `json:"partitions"`
+	Adding     map[string][]int32 `json:"adding_replicas"`
+	Removing   map[string][]int32 `json:"removing_replicas"`
 }
 
 var errDense = errors.New("partitions must be numbered from 0 without gaps")
 
-// assignments reads a partition map in the order of its partitions.
-func assignments(data []byte) ([]*statepb.Assignment, error) {
-	var doc topicDoc
-	if err := decode(data, &doc); err != nil {
-		return nil, err
-	}
+// assignments returns the partition map in the order of its partitions.
+func (doc *topicDoc) assignments() ([]*statepb.Assignment, error) {
 	out := make([]*statepb.Assignment, len(doc.Partitions))
 	for k, replicas := range doc.Partitions {
 		p, ok := state.ParsePartition(k)
@@ -301,9 +308,16 @@ func (v View) planTopic(w Write, p state.Path, topicID []byte) Plan {
 	case w.Op == OpSetData && w.Version != -1 && w.Version != t.Stat.Version:
 		return refuse(statepb.Code_BAD_VERSION, "%s is at version %d", w.Path, t.Stat.Version)
 	}
-	as, err := assignments(w.Data)
+	var doc topicDoc
+	if err := decode(w.Data, &doc); err != nil {
+		return refuse(statepb.Code_INVALID, "%s: %v", w.Path, err)
+	}
+	as, err := doc.assignments()
 	if err != nil {
 		return refuse(statepb.Code_INVALID, "%s: %v", w.Path, err)
+	}
+	if !v.inProgress(p.Topic, doc.Adding, (*state.Partition).Arriving) || !v.inProgress(p.Topic, doc.Removing, removing) {
+		return refuse(statepb.Code_NO_AUTH, "%s: adding_replicas and removing_replicas cannot be changed here; use %s to move replicas", w.Path, reassignPath)
 	}
 	if w.Op == OpCreate {
 		plan := command(&statepb.Command{Body: &statepb.Command_CreateTopic{CreateTopic: &statepb.CreateTopic{
@@ -314,6 +328,24 @@ func (v View) planTopic(w Write, p state.Path, topicID []byte) Plan {
 	return v.planGrowth(w, t, as)
 }
 
+// inProgress reports whether each list of a written adding_replicas or removing_replicas is empty, or
+// repeats what the topic's znode has. Tools that add partitions write these fields back.
+func (v View) inProgress(topic string, written map[string][]int32, current func(*state.Partition) []id.BrokerID) bool {
+	for name, replicas := range written {
+		if len(replicas) == 0 {
+			continue
+		}
+		n, ok := state.ParsePartition(name)
+		if !ok {
+			return false
+		}
+		if p, ok := v.s.Partition(topic, n); !ok || !sameReplicas(current(p), replicas) {
+			return false
+		}
+	}
+	return true
+}
+
 // planGrowth plans an update of a topic's partition map. It may add partitions but not change
 // existing ones.
 func (v View) planGrowth(w Write, t *state.Topic, as []*statepb.Assignment) Plan {
@@ -322,18 +354,19 @@ func (v View) planGrowth(w Write, t *state.Topic, as []*statepb.Assignment) Plan
 		same = same && sameReplicas(p.Replicas, as[n].Replicas)
 		return same
 	})
+	length := len(assignmentsJSON(as)) + len(v.appendMoves(nil, t))
 	switch {
 	case !same:
 		return refuse(statepb.Code_NO_AUTH, "%s: partitions can only be added here; use /admin/reassign_partitions to move replicas", w.Path)
 	case len(as) == int(t.Partitions):
-		return Plan{Unchanged: new(stat(&t.Stat, len(assignmentsJSON(as))))} // no-op: no watch fires
+		return Plan{Unchanged: new(stat(&t.Stat, length))} // no-op: no watch fires
 	}
 	grow := &statepb.CreatePartitions{Name: t.Name, From: t.Partitions, Assignments: as[t.Partitions:]}
 	if v.s.Level() >= state.TopicVersionLevel {
 		grow.NextVersion = w.Version + 1
 	}
 	plan := command(&statepb.Command{Body: &statepb.Command_CreatePartitions{CreatePartitions: grow}})
-	plan.Moved, plan.length = true, len(assignmentsJSON(as))
+	plan.Moved, plan.length = true, length
 	return plan
 }
 
@@ -378,8 +411,8 @@ func (v View) planConfig(w Write, p state.Path) Plan {
 		set.ZnodeVersion = -1
 	}
 	_, exists := v.s.Config(p.Type, p.Name)
-	if p.Type == state.UserClientConfigs && v.s.Level() < state.QuotasLevel {
-		return refuse(statepb.Code_NO_AUTH, "%s: quotas per user and client id require feature level %d: upgrade all nodes, then run `barnabas cluster level`", w.Path, state.QuotasLevel)
+	if (p.Type == state.UserClientConfigs || p.Type == state.IPConfigs) && v.s.Level() < state.QuotasLevel {
+		return refuse(statepb.Code_NO_AUTH, "%s: quotas per address, or per user and client id, require feature level %d: upgrade all nodes, then run `barnabas cluster level`", w.Path, state.QuotasLevel)
 	}
 	user, _, below := strings.Cut(p.Name, "/")
 	if _, ok := v.s.Config("users", user); below && !ok {
@@ -390,7 +423,7 @@ func (v View) planConfig(w Write, p state.Path) Plan {
 		return refuse(statepb.Code_NODE_EXISTS, "%s exists", w.Path)
 	case w.Op == OpSetData && !exists:
 		return refuse(statepb.Code_NO_NODE, "%s does not exist", w.Path)
-	case w.Op == OpCreate && w.Data == nil:
+	case w.Op == OpCreate && len(w.Data) == 0:
 		return plan // created as a parent directory: the configuration is empty
 	}
 	var doc configDoc
@@ -408,98 +441,5 @@ func (v View) planConfig(w Write, p state.Path) Plan {
 		written.Entries = append(written.Entries, state.KV{Name: k, Value: doc.Config[k]})
 	}
 	plan.length = len(configJSON(&written))
-	return plan
-}
-
-// ---- /admin ----
-
-const (
-	deleteDir     = "/admin/delete_topics/"
-	reassignPath  = state.ReassignedPath
-	preferredPath = "/admin/preferred_replica_election"
-)
-
-type adminDoc struct {
-	Partitions []struct {
-		Topic     string  `json:"topic"`
-		Partition int32   `json:"partition"`
-		Replicas  []int32 `json:"replicas"`
-	} `json:"partitions"`
-}
-
-// planAdmin plans a request that a Kafka tool makes by creating a znode under /admin. Except for
-// reassignments, it completes before the reply, so the znode never appears. ok is false for other
-// writes.
-func (v View) planAdmin(w Write) (p Plan, ok bool) {
-	if w.Op != OpCreate || w.hasCreateFlags() {
-		return Plan{}, false
-	}
-	if topic, is := strings.CutPrefix(w.Path, deleteDir); is {
-		if strings.Contains(topic, "/") {
-			return Plan{}, false
-		}
-		p = command(&statepb.Command{Body: &statepb.Command_DeleteTopic{DeleteTopic: &statepb.DeleteTopic{Name: topic}}})
-		p.Path, p.Known = w.Path, statepb.Code_UNKNOWN_TOPIC // Kafka's controller ignores an unknown topic too
-		return p, true
-	}
-	var doc adminDoc
-	if err := decode(w.Data, &doc); err != nil {
-		return refuse(statepb.Code_INVALID, "%s: %v", w.Path, err), true
-	}
-	if w.Path == preferredPath {
-		return v.planPreferred(w, doc), true
-	}
-	return v.planReassignment(w, doc), true
-}
-
-// planReassignment starts reassigning the partitions whose replicas differ. The znode exists until
-// all have moved, so only one request runs at a time, as in Kafka.
-func (v View) planReassignment(w Write, doc adminDoc) Plan {
-	if _, ok := v.s.Znode(reassignPath); ok {
-		return refuse(statepb.Code_NODE_EXISTS, "%s exists: a partition reassignment is in progress", w.Path)
-	}
-	cmd := &statepb.ReassignPartitions{}
-	for _, m := range doc.Partitions {
-		t, ok := v.s.Topic(m.Topic)
-		row, ok2 := v.s.Partition(m.Topic, m.Partition)
-		if ok && ok2 && len(m.Replicas) > 0 && !sameReplicas(row.Replicas, m.Replicas) { // Kafka's controller ignores others too
-			cmd.Reassignments = append(cmd.Reassignments, &statepb.Reassignment{TopicId: t.ID[:], Partition: m.Partition, Replicas: m.Replicas})
-		}
-	}
-	if len(cmd.Reassignments) == 0 {
-		return Plan{Path: w.Path}
-	}
-	if v.s.Level() < state.ReassignLevel {
-		return refuse(statepb.Code_NO_AUTH, "%s: partition reassignment requires feature level %d: upgrade all nodes, then run `barnabas cluster level`", w.Path, state.ReassignLevel)
-	}
-	slices.SortFunc(cmd.Reassignments, func(a, b *statepb.Reassignment) int { return bytes.Compare(a.TopicId, b.TopicId) })
-	plan := command(&statepb.Command{Level: state.ReassignLevel, Body: &statepb.Command_ReassignPartitions{ReassignPartitions: cmd}})
-	plan.Path = w.Path
-	return plan
-}
-
-// planPreferred makes the first replica of each partition the leader where it is live and in sync.
-func (v View) planPreferred(w Write, doc adminDoc) Plan {
-	elect := &statepb.ElectLeaders{}
-	for _, want := range doc.Partitions {
-		t, ok := v.s.Topic(want.Topic)
-		if !ok {
-			continue
-		}
-		row, ok := v.s.Partition(want.Topic, want.Partition)
-		if !ok || row.Leader == row.Replicas[0] || !slices.Contains(row.ISR, row.Replicas[0]) {
-			continue
-		}
-		if b, ok := v.s.Broker(row.Replicas[0]); !ok || b.Liveness != state.Live {
-			continue
-		}
-		elect.Elections = append(elect.Elections, &statepb.Election{TopicId: t.ID[:], Partition: want.Partition,
-			PartitionEpoch: int32(row.Epoch), Leader: int32(row.Replicas[0])})
-	}
-	if len(elect.Elections) == 0 {
-		return Plan{Path: w.Path}
-	}
-	plan := command(&statepb.Command{Body: &statepb.Command_ElectLeaders{ElectLeaders: elect}})
-	plan.Path = w.Path
 	return plan
 }

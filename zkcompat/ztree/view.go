@@ -44,6 +44,9 @@ func (v View) Node(path string, o Observer) (Node, bool) {
 	if g := v.generation(path, o); g != nil {
 		return v.shownNode(path, g, o)
 	}
+	if within(path, ipsPath) {
+		return v.ipNode(path)
+	}
 	if z, ok := v.s.Znode(path); ok {
 		return v.stored(path, z), true
 	}
@@ -61,10 +64,11 @@ func (v View) Node(path string, o Observer) (Node, bool) {
 }
 
 const (
-	idsDir    = "/brokers/ids/"
-	topicsDir = "/brokers/topics/"
-	configDir = "/config/"
-	groupsDir = "/consumers/"
+	idsDir     = "/brokers/ids/"
+	topicsDir  = "/brokers/topics/"
+	configPath = "/config"
+	configDir  = configPath + "/"
+	groupsDir  = "/consumers/"
 )
 
 // stored converts a stored znode. For a few well-known paths it renders the data from other
@@ -94,6 +98,10 @@ func (v View) stored(path string, z *state.Znode) Node {
 		}
 	}
 	n.Stat = stat(&z.Stat, len(n.Data))
+	if path == configPath && !v.storesIPsDir() {
+		n.Stat.NumChildren++
+		n.Stat.Cversion++
+	}
 	return n
 }
 
@@ -269,11 +277,16 @@ func (v View) Children(path string, o Observer, names []string) ([]string, Stat,
 	if n.Stat.NumChildren == 0 {
 		return names, n.Stat, true
 	}
+	if path == ipsPath {
+		return v.appendIPs(names), n.Stat, true
+	}
 	v.s.ZnodeChildren(path, func(name string, _ *state.Znode) bool {
 		names = append(names, name)
 		return true
 	})
 	switch {
+	case path == configPath && !v.storesIPsDir():
+		names = append(names, state.IPConfigs)
 	case path == "/brokers/ids":
 		v.s.Brokers(func(b *state.Broker) bool {
 			if b.Visible {

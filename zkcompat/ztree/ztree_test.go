@@ -339,7 +339,7 @@ func draw(r *rapid.T, m *machine, names *rapid.Generator[string]) *statepb.Comma
 		"/consumers/" + name + "/ids/" + sub, "/consumers/" + name + "/owners", "/consumers/" + name + "/owners/" + sub,
 		fmt.Sprintf("/consumers/%s/owners/%s/%d", name, sub, num), "/consumers/" + name + "/offsets", "/consumers/" + name + "/offsets/" + sub,
 		fmt.Sprintf("/consumers/%s/offsets/%s/%d", name, sub, num), "/config/topics/" + name, "/brokers/topics/" + name,
-		"/config/changes/config_change_", "/admin/delete_topics/" + name, "/config/clients/" + name,
+		"/config/changes/config_change_", "/admin/delete_topics/" + name, "/config/clients/" + name, fmt.Sprint("/config/ips/::", num+1),
 		"/config/users/" + name, "/config/users/" + name + "/clients", "/config/users/" + name + "/clients/" + sub}
 	switch rapid.IntRange(0, 9).Draw(r, "kind") {
 	case 0:

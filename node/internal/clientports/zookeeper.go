@@ -26,7 +26,7 @@ func (sv *Servers) zooKeeperConfig() (zkcompat.Config, error) {
 		SetACL: cfg.ZooKeeperSetACL, Admins: cfg.ZooKeeperAdmins, RequireSASL: cfg.ZooKeeperRequireSASL,
 		MinTimeout: cfg.ZooKeeperMinSession, MaxTimeout: cfg.ZooKeeperMaxSession, MemoryLimit: int64(memory.Resolve(cfg.MemoryLimit)),
 		DataDir: cfg.DataDirs[0], MaxOpenFiles: OpenFiles(), CurrentClientConnections: func() int { return sv.zooKeeperPerAddress(sv.Raft.View()) },
-		SkipACL: cfg.ZooKeeperSkipACL, SuperDigest: cfg.ZooKeeperSuperDigest, ReadOnly: cfg.ZooKeeperReadOnly, Log: log}, nil
+		SkipACL: cfg.ZooKeeperSkipACL, SuperDigest: cfg.ZooKeeperSuperDigest, ReadOnly: cfg.ZooKeeperReadOnly, AwaitReceived: sv.Raft.AwaitReceived, Log: log}, nil
 }
 
 func (sv *Servers) listenZooKeeper() (net.Listener, error) {

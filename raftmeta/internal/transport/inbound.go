@@ -44,8 +44,13 @@ func (t *Transport) receive(r raft.RPC) {
 		r.Respond(response, err)
 		return
 	}
-	if q, ok := r.Command.(*raft.AppendEntriesRequest); ok && len(q.Entries) > 0 && t.opts.SlowDisk() {
-		t.deliver(localRPC(commitBeforeAppend(q)), nil)
+	if q, ok := r.Command.(*raft.AppendEntriesRequest); ok && len(q.Entries) > 0 {
+		if t.opts.OnEntries != nil {
+			t.opts.OnEntries(q.Entries)
+		}
+		if t.opts.SlowDisk() {
+			t.deliver(localRPC(commitBeforeAppend(q)), nil)
+		}
 	}
 	if !t.deliver(r, nil) {
 		r.Respond(nil, errSuspended)

@@ -41,7 +41,7 @@ var (
 	errTermEnded = errors.New("raftmeta: the term of this request has ended")
 )
 
-// Options configures a Network. Only Addrs, Clock and HeartbeatInterval are optional.
+// Options configures a Network. Only Addrs, Clock, HeartbeatInterval and OnEntries are optional.
 type Options struct {
 	ID     raft.ServerID
 	Stream raft.StreamLayer
@@ -55,6 +55,7 @@ type Options struct {
 
 	Permissions func() recovery.Permissions
 	Admit       func(request any) error // sees each request first, and may reject it
+	OnEntries   func([]*raft.Log)       // sees a leader's entries before Raft stores them, and must not block
 	Withdrawn   func() bool             // while true, the node sends responses but no requests
 	SlowDisk    func() bool
 	Applied     func() uint64           // the last index passed to the state machine

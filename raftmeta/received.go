@@ -1,0 +1,129 @@
+package raftmeta
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// maxReadHold is how long after its arrival an entry can delay reads. An entry that takes longer waits
+// for a slow disk, an election or a quorum, and reads then use the applied state.
+const maxReadHold = 250 * time.Millisecond
+
+// received holds the entries that have recently arrived from a leader. Another node may apply and
+// acknowledge one of them before this node does.
+type received struct {
+	entries atomic.Pointer[[]*receivedEntry] // in order of index; elements are never replaced
+
+	mu          sync.Mutex // serializes add
+	term, index uint64     // of the last entry added
+}
+
+type receivedEntry struct {
+	index    id.Index
+	arrived  time.Duration             // boot time
+	commands func() []*statepb.Command // decodes them on first use
+}
+
+// add records the entries of an AppendEntries request, and forgets those that no read will wait for. A
+// repeated entry is ignored, so that a leader's retries do not prolong the wait.
+func (r *received) add(entries []*raft.Log, applied id.Index, now time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	kept := r.load()
+	for len(kept) > 0 && (kept[0].index <= applied || now-kept[0].arrived >= maxReadHold) {
+		kept = kept[1:]
+	}
+	for _, e := range entries {
+		if e.Term < r.term || e.Term == r.term && e.Index <= r.index {
+			continue
+		}
+		r.term, r.index = e.Term, e.Index
+		for len(kept) > 0 && kept[len(kept)-1].index >= id.Index(e.Index) { // a new leader overwrites it
+			kept = slices.Clip(kept[:len(kept)-1])
+		}
+		if e.Type == raft.LogCommand {
+			kept = append(kept, &receivedEntry{id.Index(e.Index), now, sync.OnceValue(func() []*statepb.Command { return decodeAwaited(e.Data) })})
+		}
+	}
+	r.entries.Store(&kept)
+}
+
+func (r *received) load() []*receivedEntry {
+	if entries := r.entries.Load(); entries != nil {
+		return *entries
+	}
+	return nil
+}
+
+func (n *Node) noteReceived(entries []*raft.Log) {
+	n.received.add(entries, n.View().Index(), n.cfg.Clock.Boot())
+}
+
+// AwaitReceived waits until View has the entries that this node has received and that contain a
+// command which affects selects. Offset commits of the Kafka API are never offered to affects. It sends
+// no messages, so it cannot wait for an entry that is still on its way; see Prove for a guarantee.
+//
+// asked is the boot time at which the read arrived. The wait ends maxReadHold after that, or after the
+// entry's arrival, whichever is earlier.
+func (n *Node) AwaitReceived(ctx context.Context, asked time.Duration, affects func(*state.View, *statepb.Command) bool) {
+	v := n.View()
+	for _, e := range slices.Backward(n.received.load()) {
+		if e.index <= v.Index() {
+			return
+		}
+		left := min(asked, e.arrived) + maxReadHold - n.cfg.Clock.Boot()
+		if left <= 0 {
+			return
+		}
+		if slices.ContainsFunc(e.commands(), func(c *statepb.Command) bool { return affects(v, c) }) {
+			ctx, cancel := context.WithTimeout(ctx, left)
+			_ = n.WaitIndex(ctx, e.index) // after an error the read uses the applied state
+			cancel()
+			return
+		}
+	}
+}
+
+var fieldCommitOffsets = (&statepb.Command{}).ProtoReflect().Descriptor().Fields().ByName("commit_offsets").Number()
+
+// decodeAwaited returns the commands of an entry, except offset commits, which are most of a busy log.
+// It skips what it cannot decode, which is for Apply to report.
+func decodeAwaited(entry []byte) (commands []*statepb.Command) {
+	eachBytesField(entry, fieldCommands, func(encoded []byte) {
+		isCommit := false
+		eachBytesField(encoded, fieldCommitOffsets, func([]byte) { isCommit = true })
+		if isCommit {
+			return
+		}
+		if c := new(statepb.Command); proto.Unmarshal(encoded, c) == nil {
+			commands = append(commands, c)
+		}
+	})
+	return commands
+}
+
+// eachBytesField calls visit with each value of a length-delimited field of an encoded message.
+func eachBytesField(message []byte, field protowire.Number, visit func([]byte)) {
+	for len(message) > 0 {
+		num, typ, size := protowire.ConsumeField(message)
+		if size < 0 {
+			return
+		}
+		if num == field && typ == protowire.BytesType {
+			value, _ := protowire.ConsumeBytes(message[protowire.SizeTag(num):size])
+			visit(value)
+		}
+		message = message[size:]
+	}
+}
