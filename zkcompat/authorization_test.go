@@ -133,6 +133,8 @@ var kafkaPaths = []struct {
 	{"/config/clients/c", clusters(acl.DescribeConfigs), clusters(acl.AlterConfigs), clusters(acl.AlterConfigs), clusters(acl.AlterConfigs)},
 	{"/config/brokers", nil, clusters(acl.AlterConfigs), clusters(acl.AlterConfigs), clusters(acl.AlterConfigs)},
 	{"/config/brokers/1", clusters(acl.DescribeConfigs), clusters(acl.AlterConfigs), clusters(acl.AlterConfigs), clusters(acl.AlterConfigs)},
+	{"/config/ips", clusters(acl.DescribeConfigs), clusters(acl.AlterConfigs), clusters(acl.AlterConfigs), clusters(acl.AlterConfigs)},
+	{"/config/ips/192.0.2.1", clusters(acl.DescribeConfigs), clusters(acl.AlterConfigs), clusters(acl.AlterConfigs), clusters(acl.AlterConfigs)},
 	{"/config/users", nil, clusters(acl.AlterConfigs), clusters(acl.AlterConfigs), clusters(acl.AlterConfigs)},
 	{"/config/users/alice", superUsers, superUsers, superUsers, superUsers},
 	{"/config/users/alice/clients", superUsers, superUsers, superUsers, superUsers},
@@ -222,7 +224,7 @@ func TestKafkaPathPermissions(t *testing.T) {
 		g.make(path, "")
 	}
 	g.make("/consumers/g/offsets/t/0", "7")
-	for _, path := range []string{"/config/users/alice", "/config/clients/c", "/config/topics/t", "/config/brokers/1"} {
+	for _, path := range []string{"/config/users/alice", "/config/clients/c", "/config/topics/t", "/config/brokers/1", "/config/ips/192.0.2.1"} {
 		g.make(path, `{"version":1,"config":{}}`)
 	}
 	g.everyNodeHasARow("/")

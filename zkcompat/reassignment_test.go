@@ -12,7 +12,7 @@ import (
 // Cruise Control adds moves with a conditional setData.
 func TestAddingMovesChecksTheVersion(t *testing.T) {
 	f := newFakeLog(t, 2).raise(t, state.MaxLevel)
-	_, addr := serve(t, f.backend(t))
+	_, addr := serve(t, f.backend(t), nil)
 	c := session(t, addr)
 	c.create("/brokers/topics/t", `{"version":1,"partitions":{"0":[1],"1":[1],"2":[1]}}`, 0)
 	move := func(partition int) string {
