@@ -23,6 +23,9 @@ var deliberate = []string{
 	// Brokers do not send each other messages through znodes.
 	`/config/changes/config_change_0+ .* => -`,
 	`/(admin/delete_topics|config/changes) stat: .* => version=0 cversion=0` + persistent,
+	// Kafka 2.8 added this directory.
+	`/config/ips (data|stat): - => .*`,
+	`/config stat: .* => version=0 cversion=6` + persistent,
 	// These exist from the start, and a chroot is another name of the root.
 	`/controller_epoch stat: .* => version=1 cversion=0` + persistent,
 	`/(zookeeper)? stat: .* => version=0 cversion=\d+` + persistent,
