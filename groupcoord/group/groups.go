@@ -15,6 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/groupcoord/internal/subscription"
 	"github.com/barnabas-mq/barnabas/internal/deadline"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -222,9 +223,10 @@ func (c *Groups) Crowded(g *Group, r core.Request, m *state.Member) bool {
 
 // Setting returns a numeric group config, or the broker's value if the group has no override.
 func (c *Groups) Setting(group, name string, broker int64) int64 {
-	if row, ok := c.View.Config(state.GroupConfigs, group); ok {
-		v, _ := row.Get(name)
-		if n, err := strconv.ParseInt(v, 10, 32); err == nil && n >= 0 {
+	row, configured := c.View.Config(state.GroupConfigs, group)
+	if def, known := setting.Groups().Find(name); configured && known {
+		text, _ := setting.Sources{Group: row}.Dynamic(def)
+		if n, err := strconv.ParseInt(text, 10, 64); err == nil {
 			return n
 		}
 	}
