@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // methodReadIndex returns the leader's read index as 8 bytes. Releases up to 0.4.0 do not serve it.
@@ -42,8 +43,10 @@ func (n *Node) handleReadIndex(ctx context.Context, _ id.DirectoryID, _ []byte) 
 	if term == 0 {
 		return nil, ErrNotLeader
 	}
+	// The view may have reached this term since the commit index was read.
 	committed := n.inst.Load().r.CommitIndex()
-	if !n.isCommandOf(term, committed) {
+	v := n.View()
+	if committed = max(committed, uint64(v.Index())); !n.isCommandOf(v, term, committed) {
 		return nil, errors.New("raftmeta: no read index until the next command is committed")
 	}
 	proof, err := n.Prove(ctx)
@@ -58,8 +61,8 @@ func (n *Node) handleReadIndex(ctx context.Context, _ id.DirectoryID, _ []byte) 
 
 // isCommandOf reports whether a committed entry is a command of term. A leader's commit index may be
 // outdated until it reaches the leader's term, and View.Index skips entries other than commands.
-func (n *Node) isCommandOf(term id.Term, index uint64) bool {
-	if v := n.View(); uint64(v.Index()) >= index {
+func (n *Node) isCommandOf(v *state.View, term id.Term, index uint64) bool {
+	if uint64(v.Index()) == index {
 		return v.Term() == term
 	}
 	var entry raft.Log
