@@ -143,7 +143,8 @@ Level 7 enables object storage, topic undelete, consistent mirror failover, encr
 Level 8 enables server-side assignment for ZooKeeper-based consumers, separate deletion of ZooKeeper and Kafka offsets,
   demotion of slow brokers, a record of lost records, changing shared limits without a restart, and further
   backup and undelete features. It is the highest level of version 0.4.0.
-Level 9 enables corrections to ZooKeeper offsets, Kafka's znodes, settings and shared limits.`
+Level 9 enables deleting the znode of an offset that has a Kafka commit, any resource name in ACLs, a fair bound on
+  deleted topics, exact cleanup, and share acknowledgements that survive a loss of later records.`
 
 func (a *app) clusterLevel() *cobra.Command {
 	var admin connect.AdminPort
