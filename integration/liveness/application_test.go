@@ -74,6 +74,9 @@ func drawApplication(seed uint64) application {
 		}
 		a.Partitions, a.Streams = append(a.Partitions, oneOf[int32](random, 2, 4, 4, 6)), append(a.Streams, streams)
 	}
+	if a.Listener == lookup { // some members get no partition of this topic
+		a.Partitions[len(a.Partitions)-1] = 1
+	}
 	a.Waiter = a.Filter == "whitelist" && a.Listener != mirrorMaker && random.IntN(2) == 0
 	a.Absence = oneOf(random, time.Second, a.settle())
 
@@ -86,6 +89,9 @@ func drawApplication(seed uint64) application {
 	}
 	random.Shuffle(len(possible), func(i, j int) { possible[i], possible[j] = possible[j], possible[i] })
 	a.Events = possible[:3]
+	if i := slices.Index(a.Events, recreateTopic); i >= 0 && a.Listener == lookup && len(a.Partitions) == 1 {
+		a.Events[i] = possible[3] // the listener would fail on Kafka too
+	}
 	if a.Listener == failingRelease || a.Listener == failingStart {
 		a.Events[random.IntN(len(a.Events))] = listenersFail
 	}
