@@ -11,6 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/groupcoord/predict"
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/jvmconsumer"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -316,6 +317,40 @@ func TestViewsRecreatedTopic(t *testing.T) {
 				if o, ok := w.s.View().Offset("g", "t", n); !ok || o.Offset != 0 {
 					t.Errorf("%s: partition %d starts at %+v", what, n, o)
 				}
+			}
+		}
+	}
+}
+
+// A commit for the deleted topic that a consumer repeats after its release does not move the start of the
+// new one. Commits count again once the partition is claimed.
+func TestViewsDropCommitsOfADeletedTopic(t *testing.T) {
+	for level, want := range map[uint32]id.Offset{state.Release04Level: 46, state.Release05Level: 0} {
+		for _, origin := range []pb.OffsetOrigin{pb.OffsetOrigin_ORIGIN_KAFKA, pb.OffsetOrigin_ORIGIN_ZNODE} {
+			w := newViewGroup(t)
+			w.apply(&pb.Command{Body: &pb.Command_RaiseLevel{RaiseLevel: &pb.RaiseLevel{Level: level}}})
+			w.unreadTopic("t", 1)
+			m := w.join(1, "t:1", predict.Range)
+			commit := func(offset int64) id.Offset {
+				write := &pb.Command{Origin: m.origin(), Body: &pb.Command_SetZnode{SetZnode: &pb.SetZnode{Path: "/consumers/g/offsets/t/0",
+					Data: fmt.Append(nil, offset), Version: -1}}}
+				if _, exists := w.s.View().Offset("g", "t", 0); !exists || origin == pb.OffsetOrigin_ORIGIN_KAFKA {
+					write = &pb.Command{Body: &pb.Command_CommitOffsets{CommitOffsets: &pb.CommitOffsets{Group: "g", Generation: -1, By: "g@10.0.0.1",
+						From: pb.OffsetOrigin_ORIGIN_KAFKA, Items: []*pb.OffsetItem{{Topic: "t", Offset: offset, RetentionMs: -1}}}}}
+				}
+				w.must(write)
+				o, _ := w.s.View().Offset("g", "t", 0)
+				return o.Offset
+			}
+			commit(46)
+			w.deleteTopic("t")
+			w.unreadTopic("t", 1)
+			m.release(slices.Clone(m.owned))
+			if got := commit(46); got != want {
+				t.Errorf("level %d, %v: the new topic starts at %d", level, origin, got)
+			}
+			if w.run(); commit(3) != 3 {
+				t.Errorf("level %d, %v: the owner's commit was dropped", level, origin)
 			}
 		}
 	}

@@ -273,6 +273,9 @@ func (s *offsetsOwner) checkLateItems(c *statepb.CommitOffsets) []*statepb.Resul
 	for i, it := range c.Items {
 		z := who.owner(c.Group, it.Topic, it.Partition)
 		if z == nil {
+			if c.By != "" && s.awaitsFirstReader(c.Group, it.Topic, it.Partition) {
+				parts = refusePart(parts, len(c.Items), i, s.refuse(statepb.Code_OFFSET_STALE, "%s-%d is new, and no member has claimed it", it.Topic, it.Partition))
+			}
 			continue
 		}
 		ses, ok := s.read.sessions.get(keyU64(uint64(z.Stat.EphemeralOwner)))
@@ -291,6 +294,22 @@ func (s *offsetsOwner) checkLateItems(c *statepb.CommitOffsets) []*statepb.Resul
 	return parts
 }
 
+// awaitsFirstReader reports whether a partition without an owner znode is about to enter a member view, with
+// the offset 0 that the coordinator commits for new partitions. A consumer's commit can then only stem from
+// a deleted topic of the same name: consumers repeat a failed commit for several seconds.
+func (s *offsetsOwner) awaitsFirstReader(group, topic string, partition int32) bool {
+	if s.meta.Level < Release05Level {
+		return false
+	}
+	g, _ := s.read.legacies.get(group)
+	o, committed := s.read.offset(group, topic, partition)
+	if _, covered := g.Topic(topic); !g.HasViews() || !covered && !g.AllTopics || !committed {
+		return false
+	}
+	member, byLeader := s.holders().member(group, topic, partition)
+	return o.Offset == 0 && o.By == "" && o.Origin == FromZnode && member == nil && !byLeader
+}
+
 // lateWrite reports whether a member writes the offset znode of a partition that it has lost and
 // that another client has since committed. Writes of non-members, such as tools, always apply.
 func (s *offsetsOwner) lateWrite(session int64, member string, p Path) (*Offset, bool) {
@@ -303,7 +322,10 @@ func (s *offsetsOwner) lateWrite(session int64, member string, p Path) (*Offset,
 		return o, ok && o.By != member
 	}
 	z := who.owner(p.Group, p.Topic, p.Partition)
-	if claimedByOther := z != nil && z.Stat.EphemeralOwner != session; !claimedByOther {
+	if z == nil {
+		return o, s.awaitsFirstReader(p.Group, p.Topic, p.Partition)
+	}
+	if claimedByOther := z.Stat.EphemeralOwner != session; !claimedByOther {
 		return o, false
 	}
 	committedSinceClaim := ok && o.By != member && o.Mzxid > z.Stat.Czxid
