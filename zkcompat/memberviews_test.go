@@ -135,8 +135,13 @@ func TestMemberViewsFollowTheRebalance(t *testing.T) {
 	if m.Xid != read || len(b.partitionsIn(m)) != 1 {
 		t.Fatal(m)
 	}
-	b.claim(b.partitionsIn(m)) // and then its listener throws
+	b.claim(b.partitionsIn(m))
+	b.listBrokers()
 	b.wantEvents(0)
+
+	b.subscribe() // as after the event of a topic
+	b.release()
+	b.claim(b.readView()) // and then its listener throws
 
 	g.join().rebalance()
 	a.wantEvents(0)

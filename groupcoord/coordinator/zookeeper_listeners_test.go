@@ -85,7 +85,7 @@ func (m *zkMember) readTopics() {
 }
 
 func (m *zkMember) startFetchers() {
-	if m.act, m.fetching = actSteady, true; len(m.owned) > 0 {
+	if m.act, m.fetching, m.started = actSteady, true, true; len(m.owned) > 0 {
 		m.tracker.Listed("/brokers/ids")
 	}
 }
@@ -153,6 +153,34 @@ func TestViewsSlowListeners(t *testing.T) {
 					t.Errorf("callback %d takes %v, change %d: rebalances %v", callback, delay, i, counts)
 				}
 			}
+		}
+	}
+}
+
+// Members that start together with slow listeners each rebalance once. One that is slow between reading
+// its view and claiming loses no attempt.
+func TestViewsOverlappingStarts(t *testing.T) {
+	w := newViewGroup(t)
+	w.topic("t", 12)
+	slow := w.jvm("t:1", predict.Range)
+	slow.paused = true
+	slow.start()
+	slow.arm()
+	slow.want, _ = slow.assignment()
+	for range 3 {
+		m := w.jvm("t:1", predict.Range)
+		m.delay[beforeRelease] = 5 * time.Second
+		m.start()
+		w.pass(time.Second)
+	}
+	slow.paused = false
+	slow.tracker.Read("/brokers/topics/t", nil)
+	slow.readNext()
+	w.pass(time.Minute)
+	w.wantShares(3, 3, 3, 3)
+	for _, m := range w.members[1:] {
+		if m.rebalances != 1 || w.failures != 0 {
+			t.Errorf("%s rebalanced %d times; %d failures", m.name, m.rebalances, w.failures)
 		}
 	}
 }

@@ -83,6 +83,7 @@ type zkMember struct {
 
 	listener
 	fetching   bool                // its last attempt succeeded, and no other has begun
+	started    bool                // an attempt has succeeded in this session
 	rebalances int                 // attempts
 	resume     func()              // continues after the listener
 	tracker    jvmconsumer.Tracker // of its node
@@ -197,7 +198,7 @@ func (m *zkMember) start() {
 	p := m.p
 	m.session, m.expired, m.owned, m.tries = p.openSession(6000), false, nil, 0
 	m.act, m.pending, m.watch = actJoining, false, map[string]bool{}
-	m.tracker, m.fetching = jvmconsumer.Tracker{}, false
+	m.tracker, m.fetching, m.started = jvmconsumer.Tracker{}, false, false
 	for _, dir := range []string{"/consumers/g", "/consumers/g/ids", "/consumers/g/owners", "/consumers/g/offsets"} {
 		p.apply(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: dir, Null: true}}})
 	}

@@ -333,7 +333,7 @@ func TestViewsProperty(t *testing.T) {
 		for i := range 2 {
 			w.consumer(fmt.Sprint("M", i), "t").classic = rapid.Bool().Draw(rt, "classic")
 		}
-		threw := false
+		threw, slow := false, false
 		for range rapid.IntRange(1, 60).Draw(rt, "steps") {
 			switch u, exists := w.s.View().Topic("u"); rapid.IntRange(0, 12).Draw(rt, "kind") {
 			case 5:
@@ -345,9 +345,10 @@ func TestViewsProperty(t *testing.T) {
 					w.unreadTopic("u", 3)
 				}
 			case 7:
-				m := rapid.SampledFrom(w.members).Draw(rt, "whose listener")
+				m := w.members[rapid.IntRange(0, len(w.members)-1).Draw(rt, "whose listener")]
 				m.listener = rapid.SampledFrom(listeners).Draw(rt, "listener")
 				threw = threw || m.throws != [2]bool{} || m.needsTopics
+				slow = slow || m.delay != [2]time.Duration{}
 			default:
 				w.randomStep(rt)
 			}
@@ -363,12 +364,21 @@ func TestViewsProperty(t *testing.T) {
 			}
 		}
 		w.pass(45 * time.Second)
+		for _, m := range w.members {
+			if m.act == actGivenUp && !m.started { // its application got an exception
+				m.quit(false)
+			}
+		}
+		// In the shared view that a listener may have caused, different assignors conflict as on Kafka.
+		if row, _ := w.s.View().Legacy("g"); threw && row != nil && row.Nonconforming != "" && w.member(row.Nonconforming).act != actGone {
+			w.member(row.Nonconforming).quit(false)
+		}
 		if threw { // as on Kafka, a member that has given up waits for a change
 			w.join(1, "t:1", predict.Range)
 		}
 		w.pass(45 * time.Second)
 		for _, m := range w.members {
-			if m.act == actGivenUp && len(m.owned) == 0 && threw { // it has nothing to read
+			if m.act == actGivenUp && len(m.owned) == 0 && (threw || slow) { // as on Kafka, and it has nothing to read
 				m.act = actSteady
 			}
 		}

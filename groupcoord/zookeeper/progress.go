@@ -14,12 +14,12 @@ type progress struct {
 	// spare a reconciliation for each owner znode.
 	unclaimed, unreleased int
 
-	dropAt    time.Duration // end of its claimGrace, or core.Never
-	stalledAt time.Duration // when it counts as stalled unless it acknowledges its view, or core.Never
-	stray     strayClaim    // its first under the current view
+	surplusSince time.Duration // start of its claimGrace, or core.Never
+	stalledAt    time.Duration // when it counts as stalled unless it acknowledges its view, or core.Never
+	stray        strayClaim    // its first under the current view
 }
 
-func newProgress() *progress { return &progress{dropAt: core.Never, stalledAt: core.Never} }
+func newProgress() *progress { return &progress{surplusSince: core.Never, stalledAt: core.Never} }
 
 // acknowledged reports whether the member owns exactly what its view shows.
 func (p *progress) acknowledged() bool { return p.unclaimed == 0 && p.unreleased == 0 }
@@ -34,8 +34,8 @@ func (c *Groups) viewOwnerChanged(g *group, tp id.TopicPartition, kind state.Cha
 		return
 	}
 	p := g.progress[holder.ID]
-	if p.dropAt != core.Never { // it is still at work
-		p.dropAt = c.Now + claimGrace
+	if p.surplusSince != core.Never { // it is still at work
+		p.surplusSince = c.Now
 	}
 	outstanding := p.unclaimed
 	switch {

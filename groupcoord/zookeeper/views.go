@@ -22,7 +22,10 @@ import (
 const (
 	// claimGrace is how long an unclaimed partition stays in a view whose target has lost it. The member
 	// may have read the view already, and a refused claim would cost it an attempt.
-	claimGrace = time.Second
+	claimGrace = CompleteWithin
+	// shortClaimGrace applies to a member that is stalled or has yet to release, and is thus unlikely to
+	// have read its view.
+	shortClaimGrace = time.Second
 	// staleViewPause is the back-off after Apply has rejected views because a member claimed or released.
 	staleViewPause = 10 * time.Millisecond
 )
@@ -53,6 +56,7 @@ type viewMember struct {
 	joining bool               // it has read no view with its current subscription
 	nudge   bool               // it must rebalance even if its view stays the same
 
+	outdated   int  // its claims of Assigned that predate the last event
 	awaitsMore bool // its target has just gained a partition that another member has yet to release
 }
 
@@ -76,8 +80,9 @@ func (c *Groups) turnViews(g *group) {
 	newGeneration := g.since != core.Never || retargeted || g.assignors != predict.AssignorsOf(g.row)
 	groupChanged := newGeneration && c.groupChanged(g)
 	for _, m := range members {
-		m.nudge = m.nudge || groupChanged && !m.acknowledged() // it may have given up
 		c.updateStall(g, m)
+		// Its node notifies a member that may have given up, but only if it is connected now.
+		m.nudge = m.nudge || groupChanged && m.Stalled
 	}
 	c.reconcileMembers(g, members)
 
@@ -139,6 +144,9 @@ func (c *Groups) observeMembers(g *group) []*viewMember {
 		m.unreleased = count(m.Revoking, m.owned.Has)
 		m.unclaimed = count(m.Assigned, func(p state.TopicIDPartition) bool {
 			z := c.View.ClaimOf(g.name, memberID, p)
+			if z != nil && z.Stat.Czxid <= m.Changed {
+				m.outdated++
+			}
 			return (z == nil || z.Stat.Czxid <= m.Changed) && c.topicName(p.Topic) != ""
 		})
 		members = append(members, m)
@@ -175,12 +183,20 @@ func (c *Groups) revoke(g *group, m *viewMember) {
 	unclaimedSurplus := func(p state.TopicIDPartition) bool {
 		return !m.Target.Has(p) && !m.owned.Has(p) && c.topicName(p.Topic) != ""
 	}
-	if m.joining || count(m.Assigned, unclaimedSurplus) == 0 {
-		m.dropAt = core.Never
-	} else if m.dropAt = min(m.dropAt, c.Now+claimGrace); m.dropAt > c.Now {
-		g.recheckAt(m.dropAt)
+	mayClaimSurplus := !m.joining && count(m.Assigned, unclaimedSurplus) > 0
+	if mayClaimSurplus {
+		m.surplusSince = min(m.surplusSince, c.Now)
+		dropAt := m.surplusSince + claimGrace
+		if m.Stalled || m.unreleased > 0 || m.outdated > 0 {
+			dropAt = m.surplusSince + shortClaimGrace
+		}
+		if mayClaimSurplus = c.Now < dropAt; mayClaimSurplus {
+			g.recheckAt(dropAt)
+		}
 	}
-	mayClaimSurplus := m.dropAt != core.Never && m.dropAt > c.Now
+	if !mayClaimSurplus {
+		m.surplusSince = core.Never
+	}
 	holds := union(m.Assigned, filter(m.Revoking, m.owned.Has))
 	m.Revoking = filter(holds, func(p state.TopicIDPartition) bool { return !m.Target.Has(p) && m.owned.Has(p) })
 	m.Assigned = filter(holds, func(p state.TopicIDPartition) bool {

@@ -81,6 +81,7 @@ func TestMemberViews(t *testing.T) {
 	producer := harness.Produce(t, to.Brokers, deployed, &history, harness.ProducerOptions{Interval: 5 * time.Millisecond,
 		Opts: []kgo.Opt{kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.RecordPartitioner(kgo.RoundRobinPartitioner())}})
 	producer.AwaitAcks(t, 200)
+	d.verifyReadOnce(history.Acks()) // all members fetch, so none has a rebalance left from the burst of joins
 	before := d.settle(members)
 	for n := range d.jvms {
 		d.send("leave", n)

@@ -68,6 +68,7 @@ type Tracker struct {
 	generation    id.ZXID // the latest that its watch on the member list has seen
 
 	registered bool // on this connection
+	starting   bool // createMessageStreams has begun the current rebalance
 	attempts   int  // not counting repetitions of steps 1 and 2
 	triggers   int  // upper bound of the rebalances that are due and have not begun
 	missedMap  bool // the attempt read a partition map without partitions
@@ -157,6 +158,9 @@ func (t *Tracker) beginAttempt() (viewFailed bool) {
 	retry := t.attempts > 0 && t.triggers == 0
 	neverSucceeded := t.registered && t.attempts == 1
 	viewFailed = retry && !t.refused && (t.missedMap || neverSucceeded)
+	if !retry {
+		t.starting = t.registered && t.attempts == 0 && t.triggers > 0 // after an expiry it does not subscribe first
+	}
 	t.step, t.willRead, t.missedMap, t.refused = began, true, false, false
 	t.attempts, t.triggers = t.attempts+1, max(t.triggers-1, 0)
 	return viewFailed
@@ -190,11 +194,12 @@ func (t *Tracker) Watching(generation id.ZXID) { t.generation = generation }
 // coordinator has asked it to rebalance.
 //
 // A consumer that has yet to read its view needs no event. One that has not finished its rebalance may
-// have given up, and so gets an event whenever it would on ZooKeeper.
+// have given up, and so gets an event whenever it would on ZooKeeper. That is pointless in its first
+// rebalance: if that fails, the application gets an exception instead of its streams.
 func (t *Tracker) Notify(v View, due bool) bool {
 	since := t.generation
 	t.generation = v.Generation
-	mayHaveGivenUp := t.step != resting && !t.held
+	mayHaveGivenUp := t.step != resting && !t.held && !t.starting
 	anotherChance := mayHaveGivenUp && v.Generation > since && (due || !v.Empty && v.GroupChangedSince(since))
 	fire := anotherChance || due && !t.willRead
 	t.willRead = t.willRead || fire
