@@ -19,7 +19,7 @@ func (c *Groups) subscribers(g *group) []sticky.Member {
 	members := make([]sticky.Member, len(g.want.members))
 	shared := map[uintptr]map[id.TopicID]int{} // equal subscriptions share a map, as in g.streams
 	for i, memberID := range g.want.members {
-		subscription := reflect.ValueOf(g.streams[memberID]).Pointer()
+		subscription := identity(g.streams[memberID])
 		if members[i].Streams = shared[subscription]; members[i].Streams != nil {
 			continue
 		}
@@ -87,25 +87,42 @@ func (c *Groups) targetsSuffice(g *group, members []*viewMember) bool {
 	if g.disputed || g.row.HasViews() && g.assignors != predict.AssignorsOf(g.row) {
 		return false
 	}
-	untargeted, subscribed := 0, map[string]bool{}
+	type change struct {
+		before, now uintptr
+		known       bool
+	}
+	untargeted, compared, subscribed := 0, map[change]bool{}, map[string]bool{}
 	for _, m := range members {
 		if m.joining {
 			return false
 		}
-		for name := range g.streams[m.id] {
-			if before, known := g.planned[m.id]; known && before[name] == 0 { // its ACLs have changed
-				return false
-			}
-			if t, exists := c.View.Topic(name); exists && !subscribed[name] {
-				subscribed[name], untargeted = true, untargeted+int(t.Partitions)
-			}
-		}
 		for _, t := range m.Target {
 			untargeted -= len(t.Partitions)
+		}
+		now := g.streams[m.id]
+		before, known := g.planned[m.id]
+		key := change{identity(before), identity(now), known}
+		if compared[key] {
+			continue
+		}
+		compared[key] = true
+		for name := range now {
+			if known && before[name] == 0 { // its ACLs have changed
+				return false
+			}
+			subscribed[name] = true
+		}
+	}
+	for name := range subscribed {
+		if t, exists := c.View.Topic(name); exists {
+			untargeted += int(t.Partitions)
 		}
 	}
 	return untargeted == 0
 }
+
+// identity is equal for members with equal subscriptions, which share one map.
+func identity(streams map[string]int) uintptr { return reflect.ValueOf(streams).Pointer() }
 
 // kafkaMembers returns one assignor member that stands for all Kafka-protocol members. Each of them
 // counts as the consumers' average number of streams.

@@ -84,9 +84,9 @@ func Copartitioned(members []Member, partitions map[id.TopicID][]int32) bool {
 
 func bundlesOf(members []Member, partitions map[id.TopicID][]int32, copartition bool) (bundles []*bundle) {
 	loads := make([]load, len(members))
-	alike := map[string]*bundle{}
+	alike, streams := map[string]*bundle{}, make([]int, len(members))
 	for _, topic := range slices.SortedFunc(maps.Keys(partitions), state.CompareTopicIDs) {
-		streams, total := make([]int, len(members)), 0
+		total := 0
 		for i, m := range members {
 			streams[i] = m.Streams[topic]
 			total += streams[i]
