@@ -53,7 +53,7 @@ func TestGoldenLogs(t *testing.T) {
 func TestGoldenLogsCoverEveryCommandAndTable(t *testing.T) {
 	succeeded, filled := map[string]bool{}, map[byte]bool{}
 	logs, _ := filepath.Glob(fmt.Sprintf("testdata/level%d*.jsonl.gz", newestLevel))
-	histories := readHistories(t, fmt.Sprintf("testdata/level%d.jsonl.gz", Release04Level))
+	var histories [][]goldenEntry
 	for _, file := range logs {
 		histories = append(histories, readHistories(t, file)...)
 	}
