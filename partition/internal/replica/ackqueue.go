@@ -29,6 +29,8 @@ func (q *ackQueue) insert(w *ackWait) {
 	}
 }
 
+func (q *ackQueue) insertFlush(w *ackWait) { q.flushes = append(q.flushes, w) }
+
 func (q *ackQueue) remove(w *ackWait) {
 	if at := slices.Index(q.waits, w); at >= 0 {
 		q.waits = slices.Delete(q.waits, at, at+1)

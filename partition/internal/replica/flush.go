@@ -75,6 +75,6 @@ func (r *Replica) awaitFlush(epoch id.LeaderEpoch, a *Acks, i int) {
 		w.settle(fmt.Errorf("%w: %s lost its leadership after the append", errcode.ErrNotLeader, r))
 		return
 	}
-	r.lead.term.acks.flushes = append(r.lead.term.acks.flushes, w)
+	r.lead.term.acks.insertFlush(w)
 	r.queueSync()
 }
