@@ -92,10 +92,11 @@ func topic(op acl.Operation) acl.Need { return acl.Need{Operation: op, Type: acl
 func group(op acl.Operation) acl.Need { return acl.Need{Operation: op, Type: acl.Group, Name: "g"} }
 
 var (
-	onCluster  = acl.OnCluster
-	superUsers = all{{acl.Need{}}}
-	clusters   = func(op acl.Operation) all { return all{{onCluster(op)}} }
-	newTopic   = anyOf{topic(acl.Create), onCluster(acl.Create)}
+	onCluster   = acl.OnCluster
+	superUsers  = all{{acl.Need{}}}
+	clusters    = func(op acl.Operation) all { return all{{onCluster(op)}} }
+	newTopic    = anyOf{topic(acl.Create), onCluster(acl.Create)}
+	deleteTopic = anyOf{topic(acl.Delete), onCluster(acl.Delete)}
 )
 
 // kafkaPaths lists Kafka's znodes with the permissions needed to read, create, set and delete them.
@@ -110,7 +111,7 @@ var kafkaPaths = []struct {
 	{"/brokers/ids/1", nil, clusters(acl.ClusterAction), clusters(acl.ClusterAction), clusters(acl.ClusterAction)},
 	{"/brokers/seqid", nil, clusters(acl.ClusterAction), clusters(acl.ClusterAction), clusters(acl.ClusterAction)},
 	{"/brokers/topics", nil, clusters(acl.ClusterAction), clusters(acl.ClusterAction), clusters(acl.ClusterAction)},
-	{"/brokers/topics/t", all{{topic(acl.Describe)}}, all{newTopic}, all{{topic(acl.Alter)}}, all{{topic(acl.Delete)}}},
+	{"/brokers/topics/t", all{{topic(acl.Describe)}}, all{newTopic}, all{{topic(acl.Alter)}}, all{deleteTopic}},
 	{"/brokers/topics/t/partitions", all{{topic(acl.Describe)}}, clusters(acl.ClusterAction), clusters(acl.ClusterAction), clusters(acl.ClusterAction)},
 	{"/brokers/topics/t/partitions/0", all{{topic(acl.Describe)}}, clusters(acl.ClusterAction), clusters(acl.ClusterAction), clusters(acl.ClusterAction)},
 	{"/brokers/topics/t/partitions/0/state", all{{topic(acl.Describe)}}, clusters(acl.ClusterAction), clusters(acl.ClusterAction), clusters(acl.ClusterAction)},
@@ -142,7 +143,7 @@ var kafkaPaths = []struct {
 	{"/config/changes/config_change_0000000000", clusters(acl.DescribeConfigs), all{{onCluster(acl.AlterConfigs), topic(acl.AlterConfigs)}}, clusters(acl.AlterConfigs), clusters(acl.AlterConfigs)},
 	{"/admin", nil, clusters(acl.Alter), clusters(acl.Alter), clusters(acl.Alter)},
 	{"/admin/delete_topics", nil, clusters(acl.Alter), clusters(acl.Alter), clusters(acl.Alter)},
-	{"/admin/delete_topics/t", all{{topic(acl.Describe)}}, all{{topic(acl.Delete)}}, clusters(acl.Alter), clusters(acl.Alter)},
+	{"/admin/delete_topics/t", all{{topic(acl.Describe)}}, all{deleteTopic}, clusters(acl.Alter), clusters(acl.Alter)},
 	{"/admin/reassign_partitions", clusters(acl.Describe), clusters(acl.Alter), clusters(acl.Alter), clusters(acl.Alter)},
 	{"/admin/preferred_replica_election", clusters(acl.Describe), clusters(acl.Alter), clusters(acl.Alter), clusters(acl.Alter)},
 	{"/controller", nil, clusters(acl.ClusterAction), clusters(acl.ClusterAction), clusters(acl.ClusterAction)},
