@@ -406,3 +406,39 @@ func TestViewsAreRecommended(t *testing.T) {
 	w.pass(3 * time.Second)
 	want(false)
 }
+
+// With the shared view, offset 0 is committed while the deleted topic's owner still has its claim. Neither
+// its commits nor those that it repeats after the release move the start of the new topic.
+func TestSharedViewDropsCommitsOfADeletedTopic(t *testing.T) {
+	for _, origin := range []pb.OffsetOrigin{pb.OffsetOrigin_ORIGIN_KAFKA, pb.OffsetOrigin_ORIGIN_ZNODE} {
+		w := newViewGroup(t)
+		w.must(&pb.Command{Body: &pb.Command_RaiseLevel{RaiseLevel: &pb.RaiseLevel{Level: state.Release05Level}}})
+		w.configure(state.GroupConfigs, "g", state.LegacyAssignment, state.AssignByClient)
+		w.unreadTopic("t", 1)
+		m := w.join(1, "t:1", predict.Range)
+		commit := func(offset int64) id.Offset {
+			write := &pb.Command{Origin: m.origin(), Body: &pb.Command_SetZnode{SetZnode: &pb.SetZnode{Path: "/consumers/g/offsets/t/0",
+				Data: fmt.Append(nil, offset), Version: -1}}}
+			if _, exists := w.s.View().Offset("g", "t", 0); !exists || origin == pb.OffsetOrigin_ORIGIN_KAFKA {
+				write = &pb.Command{Body: &pb.Command_CommitOffsets{CommitOffsets: &pb.CommitOffsets{Group: "g", Generation: -1, By: "g@10.0.0.1",
+					From: pb.OffsetOrigin_ORIGIN_KAFKA, Items: []*pb.OffsetItem{{Topic: "t", Offset: offset, RetentionMs: -1}}}}}
+			}
+			w.must(write)
+			o, _ := w.s.View().Offset("g", "t", 0)
+			return o.Offset
+		}
+		commit(46)
+		w.deleteTopic("t")
+		w.unreadTopic("t", 1)
+		if got := commit(2); got != 0 {
+			t.Errorf("%v: before the release, the new topic starts at %d", origin, got)
+		}
+		m.release(slices.Clone(m.owned))
+		if got := commit(46); got != 0 {
+			t.Errorf("%v: after the release, the new topic starts at %d", origin, got)
+		}
+		if w.pass(3 * time.Second); commit(3) != 3 {
+			t.Errorf("%v: the owner's commit was dropped", origin)
+		}
+	}
+}

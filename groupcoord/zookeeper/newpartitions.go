@@ -36,7 +36,7 @@ func (c *Groups) turnNewPartitions(g *group) {
 			case !c.startsEmpty(name, p):
 			case g.coordinated && c.hasStaleClaim(g, t, p):
 				g.staleClaims = append(g.staleClaims, staleClaim{state.TopicIDPartition{Topic: t.ID, Partition: p}, commits})
-			case commits && (!committed || offset.Mzxid < t.Stat.Czxid): // a member may commit to a topic after its deletion
+			case commits && (!committed || offset.Mzxid < t.Stat.Czxid || c.hasStaleClaim(g, t, p)): // a member may commit to a topic after its deletion
 				rewind(t, p)
 			}
 		}

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -272,10 +273,11 @@ func (s *offsetsOwner) checkLateItems(c *statepb.CommitOffsets) []*statepb.Resul
 	var parts []*statepb.Result
 	for i, it := range c.Items {
 		z := who.owner(c.Group, it.Topic, it.Partition)
+		if c.By != "" && s.awaitsFirstReader(c.Group, it.Topic, it.Partition, z) {
+			parts = refusePart(parts, len(c.Items), i, s.refuse(statepb.Code_OFFSET_STALE, "%s-%d is new, and no member has claimed it", it.Topic, it.Partition))
+			continue
+		}
 		if z == nil {
-			if c.By != "" && s.awaitsFirstReader(c.Group, it.Topic, it.Partition) {
-				parts = refusePart(parts, len(c.Items), i, s.refuse(statepb.Code_OFFSET_STALE, "%s-%d is new, and no member has claimed it", it.Topic, it.Partition))
-			}
 			continue
 		}
 		ses, ok := s.read.sessions.get(keyU64(uint64(z.Stat.EphemeralOwner)))
@@ -294,20 +296,29 @@ func (s *offsetsOwner) checkLateItems(c *statepb.CommitOffsets) []*statepb.Resul
 	return parts
 }
 
-// awaitsFirstReader reports whether a partition without an owner znode is about to enter a member view, with
-// the offset 0 that the coordinator commits for new partitions. A consumer's commit can then only stem from
-// a deleted topic of the same name: consumers repeat a failed commit for several seconds.
-func (s *offsetsOwner) awaitsFirstReader(group, topic string, partition int32) bool {
+// awaitsFirstReader reports whether a partition has the offset 0 that the coordinator commits for new
+// partitions, and a JVM consumer is about to claim it. A consumer's commit can then only stem from a deleted
+// topic of the same name: its owner has yet to rebalance, or repeats a failed commit for several seconds.
+// owner is the partition's owner znode, or nil.
+func (s *offsetsOwner) awaitsFirstReader(group, topic string, partition int32, owner *Znode) bool {
 	if s.meta.Level < Release05Level {
 		return false
 	}
-	g, _ := s.read.legacies.get(group)
 	o, committed := s.read.offset(group, topic, partition)
-	if _, covered := g.Topic(topic); !g.HasViews() || !covered && !g.AllTopics || !committed {
+	if byCoordinator := committed && o.Offset == 0 && o.By == "" && o.Origin == FromZnode; !byCoordinator {
 		return false
 	}
+	if owner != nil {
+		t, exists := s.read.topics.get(topic)
+		return exists && owner.Dialect == DialectJVM && owner.Stat.Czxid < t.Stat.Czxid
+	}
+	g, published := s.read.legacies.get(group)
+	if _, covered := g.Topic(topic); !published || !covered && !g.AllTopics {
+		return false
+	}
+	hasJVMConsumer := g.HasViews() || slices.ContainsFunc(g.Members, func(m *Shown) bool { return !m.Placeholder && m.Node.Dialect == DialectJVM })
 	member, byLeader := s.holders().member(group, topic, partition)
-	return o.Offset == 0 && o.By == "" && o.Origin == FromZnode && member == nil && !byLeader
+	return hasJVMConsumer && member == nil && !byLeader
 }
 
 // lateWrite reports whether a member writes the offset znode of a partition that it has lost and
@@ -322,10 +333,10 @@ func (s *offsetsOwner) lateWrite(session int64, member string, p Path) (*Offset,
 		return o, ok && o.By != member
 	}
 	z := who.owner(p.Group, p.Topic, p.Partition)
-	if z == nil {
-		return o, s.awaitsFirstReader(p.Group, p.Topic, p.Partition)
+	if s.awaitsFirstReader(p.Group, p.Topic, p.Partition, z) {
+		return o, true
 	}
-	if claimedByOther := z.Stat.EphemeralOwner != session; !claimedByOther {
+	if claimedByOther := z != nil && z.Stat.EphemeralOwner != session; !claimedByOther {
 		return o, false
 	}
 	committedSinceClaim := ok && o.By != member && o.Mzxid > z.Stat.Czxid
