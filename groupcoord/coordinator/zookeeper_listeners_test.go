@@ -350,6 +350,22 @@ func TestViewsRecreatedTopic(t *testing.T) {
 	}
 }
 
+// committer returns a function that commits t-0 for m, through the Kafka API or the znode, and returns
+// the stored offset.
+func (w viewGroup) committer(m *zkMember, origin pb.OffsetOrigin) func(int64) id.Offset {
+	return func(offset int64) id.Offset {
+		write := &pb.Command{Origin: m.origin(), Body: &pb.Command_SetZnode{SetZnode: &pb.SetZnode{Path: "/consumers/g/offsets/t/0",
+			Data: fmt.Append(nil, offset), Version: -1}}}
+		if _, exists := w.s.View().Offset("g", "t", 0); !exists || origin == pb.OffsetOrigin_ORIGIN_KAFKA {
+			write = &pb.Command{Body: &pb.Command_CommitOffsets{CommitOffsets: &pb.CommitOffsets{Group: "g", Generation: -1, By: "g@10.0.0.1",
+				From: pb.OffsetOrigin_ORIGIN_KAFKA, Items: []*pb.OffsetItem{{Topic: "t", Offset: offset, RetentionMs: -1}}}}}
+		}
+		w.must(write)
+		o, _ := w.s.View().Offset("g", "t", 0)
+		return o.Offset
+	}
+}
+
 // A commit for the deleted topic that a consumer repeats after its release does not move the start of the
 // new one. Commits count again once the partition is claimed.
 func TestViewsDropCommitsOfADeletedTopic(t *testing.T) {
@@ -359,17 +375,7 @@ func TestViewsDropCommitsOfADeletedTopic(t *testing.T) {
 			w.apply(&pb.Command{Body: &pb.Command_RaiseLevel{RaiseLevel: &pb.RaiseLevel{Level: level}}})
 			w.unreadTopic("t", 1)
 			m := w.join(1, "t:1", predict.Range)
-			commit := func(offset int64) id.Offset {
-				write := &pb.Command{Origin: m.origin(), Body: &pb.Command_SetZnode{SetZnode: &pb.SetZnode{Path: "/consumers/g/offsets/t/0",
-					Data: fmt.Append(nil, offset), Version: -1}}}
-				if _, exists := w.s.View().Offset("g", "t", 0); !exists || origin == pb.OffsetOrigin_ORIGIN_KAFKA {
-					write = &pb.Command{Body: &pb.Command_CommitOffsets{CommitOffsets: &pb.CommitOffsets{Group: "g", Generation: -1, By: "g@10.0.0.1",
-						From: pb.OffsetOrigin_ORIGIN_KAFKA, Items: []*pb.OffsetItem{{Topic: "t", Offset: offset, RetentionMs: -1}}}}}
-				}
-				w.must(write)
-				o, _ := w.s.View().Offset("g", "t", 0)
-				return o.Offset
-			}
+			commit := w.committer(m, origin)
 			commit(46)
 			w.deleteTopic("t")
 			w.unreadTopic("t", 1)
@@ -384,7 +390,8 @@ func TestViewsDropCommitsOfADeletedTopic(t *testing.T) {
 	}
 }
 
-// A group in an upgraded cluster is told about member views if it has something to gain.
+// In an upgraded cluster, `group explain` recommends server-side assignment for groups of two or more JVM
+// consumers.
 func TestViewsAreRecommended(t *testing.T) {
 	w := newViewGroup(t)
 	w.configure("brokers", state.AllBrokers, state.ClusterLegacyAssignment, "")
@@ -416,17 +423,7 @@ func TestSharedViewDropsCommitsOfADeletedTopic(t *testing.T) {
 		w.configure(state.GroupConfigs, "g", state.LegacyAssignment, state.AssignByClient)
 		w.unreadTopic("t", 1)
 		m := w.join(1, "t:1", predict.Range)
-		commit := func(offset int64) id.Offset {
-			write := &pb.Command{Origin: m.origin(), Body: &pb.Command_SetZnode{SetZnode: &pb.SetZnode{Path: "/consumers/g/offsets/t/0",
-				Data: fmt.Append(nil, offset), Version: -1}}}
-			if _, exists := w.s.View().Offset("g", "t", 0); !exists || origin == pb.OffsetOrigin_ORIGIN_KAFKA {
-				write = &pb.Command{Body: &pb.Command_CommitOffsets{CommitOffsets: &pb.CommitOffsets{Group: "g", Generation: -1, By: "g@10.0.0.1",
-					From: pb.OffsetOrigin_ORIGIN_KAFKA, Items: []*pb.OffsetItem{{Topic: "t", Offset: offset, RetentionMs: -1}}}}}
-			}
-			w.must(write)
-			o, _ := w.s.View().Offset("g", "t", 0)
-			return o.Offset
-		}
+		commit := w.committer(m, origin)
 		commit(46)
 		w.deleteTopic("t")
 		w.unreadTopic("t", 1)

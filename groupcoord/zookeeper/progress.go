@@ -52,10 +52,11 @@ func (c *Groups) viewOwnerChanged(g *group, tp id.TopicPartition, kind state.Cha
 	}
 }
 
-// stalledAfter is how long a member may take to follow its view before operators are told.
+// stalledAfter is how long a rebalance of one member may take before it is reported as stalled.
 const stalledAfter = 15 * time.Second
 
-// updateStall marks a member that does not follow its view. The mark changes no assignment.
+// updateStall marks a member that has not finished its rebalance. It keeps its target assignment, and
+// gets shortClaimGrace for partitions that leave it.
 func (c *Groups) updateStall(g *group, m *viewMember) {
 	if m.acknowledged() {
 		m.Stalled, m.stalledAt = false, core.Never
