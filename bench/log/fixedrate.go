@@ -17,6 +17,13 @@ const rampUp = 250 * time.Millisecond
 
 // fixedRate produces keyed records on a schedule while one consumer tails the topic.
 func fixedRate(ctx context.Context, b *bench, s *side) (result, error) {
+	return withOpenLoop(ctx, b, s, func(loop openLoop) (result, error) {
+		return s.timed(func() ([]time.Duration, error) { return loop.run(ctx, b.length) })
+	})
+}
+
+// withOpenLoop connects a producer and a tailing consumer, and calls measure after their ramp-up.
+func withOpenLoop(ctx context.Context, b *bench, s *side, measure func(openLoop) (result, error)) (result, error) {
 	producer, err := franzProducer(ctx, s, kgo.ProducerLinger(time.Millisecond))
 	if err != nil {
 		return result{}, err
@@ -33,11 +40,11 @@ func fixedRate(ctx context.Context, b *bench, s *side) (result, error) {
 		return result{}, err
 	}
 	defer consumer.Close()
-	loop := openLoop{producer: producer, consumer: consumer, value: randomBytes(s.size), rate: b.rate}
+	loop := openLoop{producer: producer, consumer: consumer, value: randomBytes(s.size), rate: cmp.Or(s.rate, b.rate)}
 	if _, err := loop.run(ctx, rampUp); err != nil {
 		return result{}, err
 	}
-	return s.timed(func() ([]time.Duration, error) { return loop.run(ctx, b.length) })
+	return measure(loop)
 }
 
 // openLoop sends records without waiting for earlier ones.
@@ -52,16 +59,9 @@ type openLoop struct {
 func (o openLoop) run(ctx context.Context, length time.Duration) ([]time.Duration, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, length+time.Minute, errors.New("records were not consumed within a minute; lower -rate"))
 	defer cancel()
-	total := max(1, int(length.Seconds()*float64(o.rate)))
+	total := o.records(length)
 	work, start := newLoad(ctx), time.Now()
-	work.client(func() error {
-		for n := 0; n < total && work.ctx.Err() == nil; n++ {
-			due := time.Duration(n) * time.Second / time.Duration(o.rate)
-			time.Sleep(due - time.Since(start))
-			o.producer.Produce(ctx, &kgo.Record{Key: binary.BigEndian.AppendUint64(nil, uint64(due)), Value: o.value}, work.acked)
-		}
-		return o.producer.Flush(ctx)
-	})
+	work.client(func() error { return o.produce(ctx, work, start, total) })
 	latencies := make([]time.Duration, 0, total)
 	var err error
 	for len(latencies) < total && err == nil {
@@ -75,4 +75,18 @@ func (o openLoop) run(ctx context.Context, length time.Duration) ([]time.Duratio
 		err = fetches.Err()
 	}
 	return latencies, cmp.Or(work.end(), err)
+}
+
+func (o openLoop) records(length time.Duration) int {
+	return max(1, int(length.Seconds()*float64(o.rate)))
+}
+
+// produce sends total records on the schedule that begins at start, unless work ends first.
+func (o openLoop) produce(ctx context.Context, work *load, start time.Time, total int) error {
+	for n := 0; n < total && work.ctx.Err() == nil; n++ {
+		due := time.Duration(n) * time.Second / time.Duration(o.rate)
+		time.Sleep(due - time.Since(start))
+		o.producer.Produce(ctx, &kgo.Record{Key: binary.BigEndian.AppendUint64(nil, uint64(due)), Value: o.value}, work.acked)
+	}
+	return o.producer.Flush(ctx)
 }

@@ -12,6 +12,9 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 //go:embed java/*.java
@@ -115,4 +118,37 @@ func legacyConsume(ctx context.Context, b *bench, s *side) (result, error) {
 		return result{}, err
 	}
 	return b.runJava(ctx, s, "Legacy", "kafka-0.8.2.2", "consume", strings.Join(s.ZooKeeper, ","), s.data.name, n, s.groups)
+}
+
+// legacyTail produces at a fixed rate with franz-go, while one high-level consumer tails the topic.
+func legacyTail(ctx context.Context, b *bench, s *side) (result, error) {
+	producer, err := franzProducer(ctx, s, kgo.ProducerLinger(time.Millisecond))
+	if err != nil {
+		return result{}, err
+	}
+	defer producer.Close()
+	d, err := b.driver(ctx, "Legacy", "kafka-0.8.2.2")
+	if err != nil {
+		return result{}, err
+	}
+	loop := openLoop{producer: producer, value: randomBytes(s.size), rate: s.rate}
+	total := loop.records(b.length)
+	if _, err := fmt.Fprintln(d.in, "tail", strings.Join(s.ZooKeeper, ","), s.data.name, total); err != nil {
+		return result{}, err
+	}
+	if err := d.await("start"); err != nil {
+		return result{}, err
+	}
+	r, err := s.metered(func() (int64, error) {
+		work := newLoad(ctx)
+		work.client(func() error { return loop.produce(ctx, work, time.Now(), total) })
+		return int64(total), errors.Join(d.await("end"), work.end())
+	})
+	if err != nil {
+		return r, err
+	}
+	if _, err := fmt.Fprintln(d.in, "close"); err != nil {
+		return r, err
+	}
+	return r, d.await("closed")
 }

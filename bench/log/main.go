@@ -102,7 +102,7 @@ func run(o options, lines []workload) (err error) {
 	if err = errors.Join(failed, b.crashes, err); err != nil || o.results == "" {
 		return err
 	}
-	return page.Replace(o.results, setup+out.tables[tableHead]+out.tables[diskTableHead])
+	return page.Replace(o.results, setup+out.tables[tableHead]+out.tables[diskTableHead]+out.tables[restartTableHead])
 }
 
 // measureAll runs the workloads in order. After a failure it continues on fresh clusters.

@@ -41,6 +41,7 @@ type result struct {
 	cpu      float64       // of all nodes, in ns per operation
 	jit      float64       // the share of cpu that JIT compilers used
 	p50, p99 time.Duration // 0 unless operations are timed individually
+	longest  time.Duration // only of a round with a restart
 	peak     int64         // resident bytes of all nodes
 }
 
@@ -80,6 +81,11 @@ func (b *bench) measure(ctx context.Context, l workload, rest []workload) error 
 	}
 	for _, s := range sides {
 		b.report.add(tableHead, row(s, sides[0]))
+	}
+	for _, s := range sides {
+		if s.results[0].longest > 0 {
+			b.report.add(restartTableHead, restartRow(s))
+		}
 	}
 	for _, s := range sides {
 		if l.paced && b.diskTime > 0 && s.Admin != nil {
@@ -159,11 +165,16 @@ func (b *bench) round(ctx context.Context, s *side, last bool) (r result, err er
 			profiling.Go(func() { profileErrs[i] = launch.SaveProfile(ctx, admin, file, b.length) })
 		}
 	}
-	compiling, err := jit.Share(s.PIDs(), func() (err error) {
+	if s.Admin != nil { // barnabas has no JIT compiler, and a round may replace its processes
 		r, err = s.run(ctx, b, s)
-		return err
-	})
-	r.jit = compiling
+	} else {
+		var compiling float64
+		compiling, err = jit.Share(s.PIDs(), func() (err error) {
+			r, err = s.run(ctx, b, s)
+			return err
+		})
+		r.jit = compiling
+	}
 	profiling.Wait()
 	if err = errors.Join(err, errors.Join(profileErrs...)); err != nil {
 		return r, err

@@ -15,6 +15,7 @@ type workload struct {
 	fill          step  // if set, it writes the dataset before the first round
 	partitions    int32 // 0: no topic
 	size          int   // of a value, in bytes
+	rate          int   // records per second, if the workload has its own rate instead of -rate
 	producers     int
 	groups        int // each reads everything
 	codec         string
@@ -50,6 +51,12 @@ var clientWorkloads = []workload{
 	{name: "keyed-1000", systems: againstKafka, run: franzProduce, keyed: true, dataset: "keyed-1000", partitions: 1000, size: 1024},
 	{name: "fixed-100", systems: againstKafka, run: fixedRate, paced: true, dataset: "keyed-100", partitions: 100, size: 1024},
 	{name: "fixed-6", systems: againstKafka, run: fixedRate, paced: true, dataset: "keyed-6", partitions: 6, size: 1024},
+	{name: "slow-50", systems: againstKafka, run: fixedRate, rate: 100, dataset: "small-50", partitions: 50, size: 256},
+	{name: "small-50", systems: againstKafka, run: fixedRate, rate: 1000, dataset: "small-50", partitions: 50, size: 256},
+	{name: "slow-2000", systems: againstKafka, run: fixedRate, rate: 100, dataset: "small-2000", partitions: 2000, size: 256},
+	{name: "small-2000", systems: againstKafka, run: fixedRate, rate: 1000, dataset: "small-2000", partitions: 2000, size: 256},
+	{name: "restart-2000", systems: []string{barnabas}, run: restartUnderLoad, rate: 1000, dataset: "small-2000", partitions: 2000, size: 256},
+	{name: "0.8.2-tail-2000", systems: againstOldKafka, run: legacyTail, rate: 100, dataset: "legacy-2000", partitions: 2000, size: 256},
 	{name: "java-1k", systems: againstKafka, run: producerPerformance, partitions: 6, size: 1024},
 	{name: "latency", systems: byDurability, run: franzLatency, partitions: 6, size: 1024},
 	{name: "franz-1k", systems: byDurability, run: franzProduce, diskBound: true, partitions: 6, size: 1024},

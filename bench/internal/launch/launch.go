@@ -92,10 +92,23 @@ func (c *Cluster) Restart(ctx context.Context) error {
 	return c.scope.run(func() { c.awaitBrokers(ctx) })
 }
 
+// RestartNode shuts node i down cleanly and starts it again. It does not wait until the node serves.
+func (c *Cluster) RestartNode(i int) error {
+	if c.nodes == nil {
+		return errNoRestart
+	}
+	return c.scope.run(func() {
+		c.nodes[i].Stop()
+		c.nodes[i].Start()
+	})
+}
+
+var errNoRestart = errors.New("only barnabas and Kafka 4.4 can be stopped and restarted")
+
 // eachNode calls do for all nodes concurrently.
 func (c *Cluster) eachNode(do func(*harness.Node)) error {
 	if c.nodes == nil {
-		return errors.New("only barnabas and Kafka 4.4 can be stopped and restarted")
+		return errNoRestart
 	}
 	errs := make([]error, len(c.nodes))
 	var running sync.WaitGroup

@@ -18,10 +18,10 @@ public class Legacy {
         });
         org.apache.log4j.Logger.getRootLogger().setLevel(org.apache.log4j.Level.OFF);
         for (Scanner in = new Scanner(System.in); in.hasNext(); System.out.println("closed")) {
-            if (in.next().equals("produce")) {
-                produce(in.next(), in.next(), in.nextLong(), in.nextInt(), in.next());
-            } else {
-                consume(in.next(), in.next(), in.nextLong(), in.nextInt());
+            switch (in.next()) {
+                case "produce" -> produce(in.next(), in.next(), in.nextLong(), in.nextInt(), in.next());
+                case "tail" -> tail(in.next(), in.next(), in.nextLong(), in);
+                default -> consume(in.next(), in.next(), in.nextLong(), in.nextInt());
             }
         }
         System.exit(0);
@@ -66,6 +66,38 @@ public class Legacy {
             text.append("\"attribute_").append(field).append("\":").append(random.nextInt(1_000_000)).append(',');
         }
         return text.substring(0, size).getBytes();
+    }
+
+    /** Reads new records in a new group. It leaves the group after the next word of input, so that leaving is not measured. */
+    static void tail(String zookeeper, String topic, long records, Scanner in) throws Exception {
+        Properties p = new Properties();
+        String group = "bench-" + System.nanoTime();
+        p.putAll(Map.of("zookeeper.connect", zookeeper, "group.id", group, "auto.offset.reset", "largest", "auto.commit.enable", "false",
+            "consumer.timeout.ms", "60000", "zookeeper.session.timeout.ms", "30000"));
+        var consumer = Consumer.createJavaConsumerConnector(new ConsumerConfig(p));
+        var messages = consumer.createMessageStreams(Map.of(topic, 1)).get(topic).get(0).iterator();
+        while (!leadersFound(group)) {
+            Thread.sleep(100);
+        }
+        measure(List.of(new Thread(() -> {
+            for (long n = 0; n < records; n++) {
+                messages.next().message();
+            }
+        })));
+        in.next();
+        consumer.shutdown();
+    }
+
+    /** Reports whether the consumer of a group has started its fetchers and has no partition left to add to them. */
+    static boolean leadersFound(String group) {
+        boolean fetching = false, idle = false;
+        for (var thread : Thread.getAllStackTraces().entrySet()) {
+            String name = thread.getKey().getName();
+            fetching |= name.startsWith("ConsumerFetcherThread-" + group);
+            idle |= name.startsWith(group) && name.endsWith("leader-finder-thread")
+                && Arrays.stream(thread.getValue()).anyMatch(frame -> frame.getClassName().endsWith("ConditionObject") && frame.getMethodName().equals("await"));
+        }
+        return fetching && idle;
     }
 
     /** Reads the topic concurrently in new groups of one consumer each. Joining is not measured. */
