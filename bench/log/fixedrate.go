@@ -23,8 +23,8 @@ func fixedRate(ctx context.Context, b *bench, s *side) (result, error) {
 }
 
 // withOpenLoop connects a producer and a tailing consumer, and calls measure after their ramp-up.
-func withOpenLoop(ctx context.Context, b *bench, s *side, measure func(openLoop) (result, error)) (result, error) {
-	producer, err := franzProducer(ctx, s, kgo.ProducerLinger(time.Millisecond))
+func withOpenLoop(ctx context.Context, b *bench, s *side, measure func(openLoop) (result, error), opts ...kgo.Opt) (result, error) {
+	producer, err := franzProducer(ctx, s, append(opts, kgo.ProducerLinger(time.Millisecond))...)
 	if err != nil {
 		return result{}, err
 	}
@@ -35,7 +35,7 @@ func withOpenLoop(ctx context.Context, b *bench, s *side, measure func(openLoop)
 	}
 	offsets := map[int32]kgo.Offset{}
 	ends.Each(func(o kadm.ListedOffset) { offsets[o.Partition] = kgo.NewOffset().At(o.Offset) })
-	consumer, err := s.data.client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{s.data.name: offsets}))
+	consumer, err := s.data.client(append(opts, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{s.data.name: offsets}))...)
 	if err != nil {
 		return result{}, err
 	}

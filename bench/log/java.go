@@ -122,7 +122,7 @@ func legacyConsume(ctx context.Context, b *bench, s *side) (result, error) {
 
 // legacyTail produces at a fixed rate with franz-go, while one high-level consumer tails the topic.
 func legacyTail(ctx context.Context, b *bench, s *side) (result, error) {
-	producer, err := franzProducer(ctx, s, kgo.ProducerLinger(time.Millisecond))
+	producer, err := franzProducer(ctx, s, kgo.ProducerLinger(time.Millisecond), kgo.DisableIdempotentWrite()) // the peer's format has no producer IDs
 	if err != nil {
 		return result{}, err
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 const restartTableHead = `| Workload | System | Longest wait of a record in each round, ms |
@@ -15,7 +16,11 @@ const restartTableHead = `| Workload | System | Longest wait of a record in each
 `
 
 // restartRound is long enough for a node to stop, to start and to lead its partitions again.
-const restartRound = 25 * time.Second
+const restartRound = 15 * time.Second
+
+// clientBackoff is the Java client's retry.backoff.ms. By default franz-go refreshes its metadata at most
+// every 5 s, and the round would measure that.
+const clientBackoff = 100 * time.Millisecond
 
 // restartUnderLoad is fixedRate with a clean restart of one node, a different one in each round.
 func restartUnderLoad(ctx context.Context, b *bench, s *side) (result, error) {
@@ -23,29 +28,49 @@ func restartUnderLoad(ctx context.Context, b *bench, s *side) (result, error) {
 		restarted := make(chan error, 1)
 		go func() {
 			time.Sleep(time.Second)
-			restarted <- s.RestartNode(len(s.results) % nodes)
+			restarted <- s.restart(ctx, len(s.results)%nodes, s.data.name)
 		}()
 		start := time.Now()
 		took, err := loop.run(ctx, restartRound)
 		rate := float64(len(took)) / time.Since(start).Seconds()
+		if len(restarted) == 0 {
+			err = errors.Join(err, fmt.Errorf("the restart outlasted the round of %v", restartRound))
+		}
 		if err = errors.Join(err, <-restarted); err != nil {
 			return result{}, err
 		}
 		slices.Sort(took)
-		return result{rate: rate, p50: took[len(took)/2], p99: took[len(took)*99/100], longest: slices.Max(took)}, s.checkPreferredLeaders(ctx, s.data.name)
-	})
+		return result{rate: rate, p50: took[len(took)/2], p99: took[len(took)*99/100], longest: slices.Max(took)}, nil
+	}, kgo.MetadataMinAge(clientBackoff), kgo.RetryBackoffFn(func(int) time.Duration { return clientBackoff }))
 }
 
-// checkPreferredLeaders fails if the restart outlasted the round, which would leave part of it unmeasured.
-func (s system) checkPreferredLeaders(ctx context.Context, name string) error {
+// restart restarts a node, and returns its partitions to it once it is in sync, as a rolling restart does.
+func (s system) restart(ctx context.Context, node int, topic string) error {
+	ctx, cancel := context.WithTimeout(ctx, startLimit)
+	defer cancel()
+	if err := s.RestartNode(node); err != nil {
+		return err
+	}
 	return s.admin(func(a *kadm.Client) error {
-		m, err := a.Metadata(ctx, name)
-		for _, p := range m.Topics[name].Partitions {
-			if p.Leader != p.Replicas[0] || len(p.ISR) != nodes {
-				return fmt.Errorf("after %v, partition %d has leader %d and ISR %v of replicas %v", restartRound, p.Partition, p.Leader, p.ISR, p.Replicas)
+		for ; ctx.Err() == nil; time.Sleep(500 * time.Millisecond) {
+			m, err := a.Metadata(ctx, topic)
+			inSync, moved := err == nil && len(m.Topics[topic].Partitions) > 0, kadm.TopicsSet{}
+			for _, p := range m.Topics[topic].Partitions {
+				if inSync = inSync && len(p.ISR) == nodes; inSync && p.Leader != p.Replicas[0] {
+					moved.Add(topic, p.Partition)
+				}
+			}
+			if !inSync {
+				continue
+			}
+			if len(moved) == 0 {
+				return nil
+			}
+			if _, err := a.ElectLeaders(ctx, kadm.ElectPreferredReplica, moved); err != nil {
+				return err
 			}
 		}
-		return err
+		return fmt.Errorf("node %d does not lead its partitions again: %w", node+1, ctx.Err())
 	})
 }
 

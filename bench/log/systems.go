@@ -59,7 +59,9 @@ func (s system) await(ctx context.Context) error {
 func (s system) topic(ctx context.Context, name string, partitions int32) (t topic, err error) {
 	t = topic{name: name, led: map[string][]int32{}, tls: s.TLS}
 	return t, s.admin(func(a *kadm.Client) error {
-		if _, err := a.CreateTopic(ctx, partitions, nodes, s.topicConfig, name); err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
+		_, err := a.CreateTopic(ctx, partitions, nodes, s.topicConfig, name)
+		underway := errors.Is(err, kerr.TopicAlreadyExists) || errors.Is(err, kerr.RequestTimedOut) // Kafka 1.1.1 is slow with many partitions
+		if err != nil && !underway {
 			return err
 		}
 		for {
