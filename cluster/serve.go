@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/memory"
@@ -20,6 +21,9 @@ type serverConn struct {
 	c    *Cluster
 	conn *conn
 	wg   sync.WaitGroup // handlers
+	// One goroutine that has finished a handler waits on spare for the next. A new one would have to grow its stack again.
+	spare    chan func()
+	hasSpare atomic.Bool
 
 	mu       sync.Mutex
 	peer     Peer
@@ -29,7 +33,7 @@ type serverConn struct {
 
 // serve runs an accepted RPC connection until it ends and its handlers have returned.
 func (c *Cluster) serve(nc net.Conn, peer Peer) {
-	s := &serverConn{c: c, conn: newConn(c.ctx, nc, &c.cfg), peer: peer, running: map[uint64]context.CancelFunc{}}
+	s := &serverConn{c: c, conn: newConn(c.ctx, nc, &c.cfg), peer: peer, running: map[uint64]context.CancelFunc{}, spare: make(chan func())}
 	c.mu.Lock()
 	if c.stopped || !s.conn.secured() && c.refusesPlain() { // either may have changed since the handshake
 		c.mu.Unlock()
@@ -158,8 +162,29 @@ func (s *serverConn) request(f frame) error {
 	s.running[f.call] = cancel
 	s.inflight += len(f.body)
 	s.mu.Unlock()
-	s.wg.Go(func() { s.run(ctx, cancel, h, peer, f, r.b) })
+	s.start(func() { s.run(ctx, cancel, h, peer, f, r.b) })
 	return nil
+}
+
+// start runs a handler on the spare goroutine, or else on a new one.
+func (s *serverConn) start(handle func()) {
+	select {
+	case s.spare <- handle:
+	default:
+		s.wg.Go(func() { s.work(handle) })
+	}
+}
+
+// work runs a handler, and then serves as the spare goroutine unless there is one.
+func (s *serverConn) work(handle func()) {
+	for handle(); s.hasSpare.CompareAndSwap(false, true); handle() {
+		select {
+		case handle = <-s.spare:
+			s.hasSpare.Store(false)
+		case <-s.conn.ctx.Done():
+			return
+		}
+	}
 }
 
 func (s *serverConn) run(ctx context.Context, cancel context.CancelFunc, h handler, peer Peer, f frame, payload []byte) {
