@@ -76,7 +76,8 @@ type Conn struct {
 	claims     []claim
 	generation int32 // see publications
 
-	delay *Delay // the latest, which may be over
+	delay  *Delay // the latest, which may be over
+	owners ownerCache
 }
 
 // Observe records a fetch, and starts a delay if a gate applies to it.
@@ -88,14 +89,11 @@ func (c *Conn) Observe(v *state.View, f Fetch, now time.Duration) {
 		}
 	}
 	c.answered, c.generation, c.claims = now, publications(group), c.claims[:0]
-	for _, p := range f.Positions {
-		v.ClaimsFrom(f.Host, p.Topic, p.Partition, func(group string, owner *state.Session) {
-			if v.Generation(owner.ID, group) != nil || v.MemberDialect(owner.ID, group) != state.DialectUnknown {
-				c.claims = append(c.claims, claim{p, group, owner})
-			}
-		})
-	}
+	c.claims = c.owners.appendClaims(c.claims, v, f)
 }
+
+// NeedsAllPositions reports whether a gate may apply to the next fetch, which must then list its idle partitions too.
+func (c *Conn) NeedsAllPositions() bool { return len(c.claims) > 0 || c.generation != 0 }
 
 // Delayed returns the reason why a response with records must wait, or nil if it may be sent.
 // The result is never modified.
@@ -125,6 +123,9 @@ func (c *Conn) fence(v *state.View, named *state.Legacy, f Fetch, now time.Durat
 		if _, alive := v.Session(cl.owner.ID); !alive && (named == nil || named.Group == cl.group) {
 			lost[cl.TopicPartition] = cl
 		}
+	}
+	if len(lost) == 0 {
+		return nil
 	}
 	var d *Delay
 	for _, p := range f.Positions {

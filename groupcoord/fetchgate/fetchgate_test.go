@@ -204,3 +204,25 @@ func TestDelaysAreBoundedAndSpaced(t *testing.T) {
 		t.Errorf("only %d delays", delays)
 	}
 }
+
+// An old consumer lists all its partitions in every fetch, while commits keep changing the view.
+func TestListedPartitionsCostNoAllocation(t *testing.T) {
+	const partitions = 500
+	g := newGroup(t, jvm)
+	f := Fetch{ClientID: "g", Host: host, Positions: []Position{{TopicPartition: id.TopicPartition{Topic: "t"}}}}
+	for p := int32(1); p < partitions; p++ {
+		g.apply(&pb.Command{Origin: g.owner, Body: &pb.Command_ClaimOwner{ClaimOwner: &pb.ClaimOwner{Group: g.name, Topic: "t", Name: fmt.Sprint(p), Ephemeral: true}}})
+		f.Positions = append(f.Positions, Position{TopicPartition: id.TopicPartition{Topic: "t", Partition: p}})
+	}
+	views := []*state.View{g.state.View()}
+	g.create(nil, "/offsets/t/1", "5")
+	views = append(views, g.state.View())
+	n := testing.AllocsPerRun(5, func() {
+		for _, v := range views {
+			g.conn.Observe(v, f, g.now)
+		}
+	})
+	if n > partitions/5 || len(g.conn.claims) != partitions || !g.conn.NeedsAllPositions() {
+		t.Errorf("%v allocations for %d claims", n, len(g.conn.claims))
+	}
+}

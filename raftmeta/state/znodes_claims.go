@@ -64,6 +64,16 @@ func (s *znodesOwner) moveClaims(ses *Session, from string) {
 	})
 }
 
+// SameClaims returns a function that reports whether a later view has the owner znodes and gate settings of v. It
+// may be false although they are equal. The function does not keep the rest of v in memory.
+func (v *View) SameClaims() func(later *View) bool {
+	claims, configs := v.claims.rows, v.configs.rows
+	return func(later *View) bool { return later.claims.rows == claims && later.configs.rows == configs }
+}
+
+// HasClaims reports whether any session owns a partition.
+func (v *View) HasClaims() bool { return v.claims.size() > 0 }
+
 // ClaimedFrom reports whether ClaimsFrom finds a claim.
 func (v *View) ClaimedFrom(host, topic string, partition int32) (claimed bool) {
 	v.ClaimsFrom(host, topic, partition, func(string, *Session) { claimed = true })
