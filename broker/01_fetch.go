@@ -39,11 +39,13 @@ func (c *call) fetchWait(millis int32) time.Duration {
 // fetch serves a full or incremental fetch (see fetchsession.go).
 func (h *partitionHandlers) fetch(ctx context.Context, c *call, req *kmsg.FetchRequest) kmsg.Response {
 	full := req.SessionEpoch <= beginSession
-	session, code := h.sessions.begin(c.who(), req, h.deps.Views.View().Level(), time.Now())
-	if n := weightOf(req.Topics); session != nil && !full && n > transport.LightRequest { // the request's weight excludes cached partitions
+	v := h.deps.Views.View()
+	turn, code := h.sessions.begin(c.who(), req, v.Level(), v.ACLs(), time.Now())
+	if n := weightOf(req.Topics); turn != nil && !full && n > transport.LightRequest { // the request's weight excludes cached partitions
 		if h.unanswered.TryAcquire(c.host, n) {
 			defer h.unanswered.Release(c.host, n)
 		} else {
+			h.sessions.abandon(turn)
 			code = kerr.FetchSessionIDNotFound.Code // forces a full fetch
 		}
 	}
@@ -52,16 +54,17 @@ func (h *partitionHandlers) fetch(ctx context.Context, c *call, req *kmsg.FetchR
 		resp.ErrorCode = code
 		return resp
 	}
-	resp := h.fetchNamed(ctx, c, req)
-	if session != nil {
-		h.sessions.end(session, full, resp)
+	resp := h.fetchNamed(ctx, c, req, turn)
+	if turn != nil {
+		h.sessions.end(turn, full, resp)
 	}
 	return resp
 }
 
-// fetchNamed reads every partition in the request. Fetch v0 and v1 get magic 0, v2 and v3 magic 1,
-// and later versions the stored format.
-func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.FetchRequest) *fetchResponse {
+// fetchNamed reads every partition in the request, and those idle ones of its session that change.
+// turn is nil without a session. Fetch v0 and v1 get magic 0, v2 and v3 magic 1, and later versions
+// the stored format.
+func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.FetchRequest, turn *sessionTurn) *fetchResponse {
 	resp := &fetchResponse{FetchResponse: req.ResponseKind().(*kmsg.FetchResponse)}
 	fr := partition.FetchRequest{
 		Version:  req.Version,
@@ -70,6 +73,10 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 	}
 	fr.Memory, fr.Files, fr.Rack, fr.Listener = &c.lent, c.files, req.Rack, c.listener
 	fr.Cursor = c.fetchCursor
+	hasIdle := false
+	if turn != nil {
+		fr.Session, fr.Incremental, hasIdle = turn.watch, true, turn.hasIdle
+	}
 	fr.AnyReplica = req.ReplicaID == debuggingReplica || req.ReplicaState.ID == debuggingReplica // moved in v15
 	if c.limited {
 		fr.MaxBytes = h.throttle.maxFetchBytes(c, fr.MaxBytes)
@@ -102,10 +109,16 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 	}
 	var results []partition.FetchResult
 	switch {
-	case len(fr.Items) > 0:
-		h.awaitFetchable(ctx, &fr)
-		begun := time.Now()
+	case len(fr.Items) > 0 || hasIdle:
+		if !hasIdle { // an idle partition is an established one
+			h.awaitFetchable(ctx, &fr)
+		}
+		if turn == nil {
+			fr.Session = h.sessions.listing(c.fetchListing, len(fr.Items))
+		}
+		begun, listed := time.Now(), len(fr.Items)
 		results = h.deps.Partitions.Fetch(ctx, &fr)
+		names = appendJoined(req, names, fr.Items[listed:])
 		c.spent.disk, c.spent.parked = time.Since(begun)-fr.Waited, fr.Waited
 		c.spent.parked += h.delayFetch(ctx, c, fr.Items, results)
 	case refused > 0:
@@ -113,7 +126,8 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 		return resp
 	}
 	asked := fr.Items
-	resp.files = make([]*partition.Stretch, 0, len(asked))
+	resp.files, resp.idle = make([]*partition.Stretch, 0, len(asked)), make([]bool, 0, len(asked))
+	resp.revisit = throttled || c.fetchGate != nil && c.fetchGate.NeedsAllPositions()
 	leaders := leaderHints{view: h.deps.Views.View(), self: h.cfg.ID, listener: c.listener}
 	acls = h.aclChecker(c)                                // ACLs may have changed during the long poll
 	throttled = throttled || h.throttle.fetchThrottled(c) // and other connections may have used up the quota
@@ -150,7 +164,7 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 				}
 			}
 			t.Partitions = append(t.Partitions, out)
-			resp.files = append(resp.files, r.File)
+			resp.files, resp.idle = append(resp.files, r.File), append(resp.idle, r.Idle)
 		}
 		resp.Topics = append(resp.Topics, t)
 	}
@@ -158,6 +172,23 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 		resp.Brokers = append(resp.Brokers, kmsg.FetchResponseBroker{NodeID: int32(n.id), Host: n.host, Port: n.port, Rack: n.rack})
 	}
 	return resp
+}
+
+// appendJoined adds the idle partitions that joined a fetch to its request and to its topic names.
+func appendJoined(req *kmsg.FetchRequest, names []string, joined []partition.FetchItem) []string {
+	for i := range joined {
+		item := &joined[i]
+		if last := len(names) - 1; last < 0 || names[last] != item.Topic || req.Topics[last].TopicID != item.TopicID {
+			t := kmsg.NewFetchRequestTopic()
+			if t.TopicID = item.TopicID; req.Version < 13 {
+				t.Topic = item.Topic
+			}
+			req.Topics, names = append(req.Topics, t), append(names, item.Topic)
+		}
+		t := &req.Topics[len(names)-1]
+		t.Partitions = append(t.Partitions, kmsg.FetchRequestTopicPartition{Partition: item.Partition})
+	}
+	return names
 }
 
 // lastFetchedEpoch returns the epoch that the client wants checked against the log, or nil.
@@ -190,11 +221,14 @@ func topicNames(v *state.View, req *kmsg.FetchRequest) []string {
 	return names
 }
 
-// fetchResponse is a Fetch response whose records may be file ranges. files has one entry per
-// partition, in response order.
+// fetchResponse is a Fetch response whose records may be file ranges. files and idle have one
+// entry per partition, in response order.
 type fetchResponse struct {
 	*kmsg.FetchResponse
 	files []*partition.Stretch
+	idle  []bool
+	// revisit makes the session's next fetch list all partitions: the quota has altered their limits, or a gate follows them.
+	revisit bool
 }
 
 func fetchedPartition(req *kmsg.FetchRequest, n int32, r *partition.FetchResult) kmsg.FetchResponseTopicPartition {

@@ -57,8 +57,9 @@ type conn struct {
 	mutedUntil atomic.Int64 // end of throttling, in nanoseconds since begun
 	unparked   time.Time    // when the last long poll completed; writer only
 
-	fetchCursor id.TopicPartition // only the writer uses it
-	fetchGate   connGate
+	fetchCursor  id.TopicPartition // only the writer uses it
+	fetchGate    connGate
+	fetchListing fetchListing
 }
 
 // software is the client's self-reported library (KIP-511).
@@ -135,6 +136,7 @@ func (c *conn) serve(ctx context.Context) {
 	_ = c.sock.Wire.Close()
 	<-written
 	c.backlog.Close()
+	c.srv.handlers.partitionHandlers.sessions.closeListing(&c.fetchListing)
 	c.srv.deps.Partitions.ConnectionClosed(c.id)
 	c.srv.handlers.connectionClosed(c.id)
 }
@@ -267,7 +269,7 @@ func (c *conn) accept(ctx context.Context, f *transport.Frame) (slot, error) {
 		api: a, version: f.Version, corr: f.CorrelationID, listener: c.listener, login: c.login, addr: c.addr, host: c.host, conn: c.id, files: c.sock.SendsFiles(), arrived: time.Now(),
 		lent: transport.Loan{Pool: c.srv.unsent, Host: c.host}, limited: c.srv.throttle.quotas().Any() && (c.login == nil || c.login.User != ""), // quotas apply only after authentication
 	}
-	cl.fetchCursor, cl.fetchGate = &c.fetchCursor, &c.fetchGate
+	cl.fetchCursor, cl.fetchGate, cl.fetchListing = &c.fetchCursor, &c.fetchGate, &c.fetchListing
 	sl := slot{call: cl, bytes: int64(len(f.Body))}
 	if f.Version < 0 || f.Version > a.max { // only ApiVersions gets here
 		cl.version = 0

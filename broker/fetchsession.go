@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"maps"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -11,13 +12,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/memory"
+	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // A fetch session (KIP-227) caches a client's partitions, so that requests and responses carry only
 // changes. Clients without one send full fetches. A session is tied to a principal and host, not a
 // connection, and is invisible to other clients.
+//
+// Each partition of a session is either pending or idle. A fetch lists the pending ones. Package
+// partition watches the idle ones, and adds those that change.
 const (
 	maxFetchSessions   = 1000            // max.incremental.fetch.session.cache.slots
 	sessionEvictionAge = 2 * time.Minute // idle time after which a session may be evicted
@@ -34,7 +40,7 @@ type fetchSessions struct {
 
 	mu   sync.Mutex
 	all  map[int32]*fetchSession
-	held int // bytes of memory
+	held int // bytes of memory, including that of listings
 }
 
 func (fs *fetchSessions) maxBytes() int { return int(fs.limit.Size(memory.FetchSessions)) }
@@ -47,14 +53,27 @@ func (fs *fetchSessions) usage() memory.Usage {
 
 // fetchSession is guarded by fetchSessions.mu, which is held briefly before and after a fetch.
 type fetchSession struct {
-	id    int32
-	owner acl.Client
-	byID  bool  // the client names topics by id, as from v13 on
-	epoch int32 // of the next request
-	used  time.Time
-	parts []*cachedPartition // in the order in which they are read
-	index map[sessionKey]*cachedPartition
-	held  int // bytes of memory
+	id      int32
+	owner   acl.Client
+	byID    bool  // the client names topics by id, as from v13 on
+	epoch   int32 // of the next request
+	used    time.Time
+	index   map[sessionKey]*cachedPartition
+	deleted int // from index since it was built
+	held    int // bytes of memory
+
+	pending []*cachedPartition // in the order in which they are read
+	served  []*cachedPartition // also pending; they had records in the last response, and are read last to prevent starvation
+	idle    *partition.FetchSession
+	lent    bool     // a running fetch owns idle
+	acls    id.Index // the version of the ACLs that the idle partitions were authorized with
+}
+
+// sessionTurn is one fetch in a session.
+type sessionTurn struct {
+	*fetchSession
+	watch   *partition.FetchSession // on loan from the session, which may have replaced it since
+	hasIdle bool
 }
 
 type sessionKey struct {
@@ -67,26 +86,30 @@ type cachedPartition struct {
 	topic     topicKey
 	ask       kmsg.FetchRequestTopicPartition
 	hw, start int64
-	sent      bool // the last response had records
+	idle      bool
 }
 
 // size estimates the memory in bytes, including the name, whose length the client controls.
 func (p *cachedPartition) size() int { return len(p.topic.name) + partitionWeight }
 
-const partitionWeight = 192
+// Estimates of the bytes per partition.
+const (
+	partitionWeight = pendingWeight + listedWeight // in a session, with its subscription
+	pendingWeight   = 192                          // in a request
+)
 
 // weightOf estimates the bytes that an expanded session request holds while it waits.
 func weightOf(topics []kmsg.FetchRequestTopic) (n int64) {
 	for i := range topics {
-		n += partitionWeight * int64(len(topics[i].Partitions))
+		n += pendingWeight * int64(len(topics[i].Partitions))
 	}
 	return n
 }
 
-// begin finds or creates the request's session, and expands req to all its partitions. A nil
-// session with code 0 means a sessionless fetch. Sessions require feature level
+// begin finds or creates the request's session, and expands req to its pending partitions. A nil
+// turn with code 0 means a sessionless fetch. Otherwise the caller must call end. Sessions require feature level
 // state.FetchSessionsLevel (docs/design/replication.md).
-func (fs *fetchSessions) begin(who acl.Client, req *kmsg.FetchRequest, level uint32, now time.Time) (*fetchSession, int16) {
+func (fs *fetchSessions) begin(who acl.Client, req *kmsg.FetchRequest, level uint32, acls id.Index, now time.Time) (*sessionTurn, int16) {
 	if req.Version < 7 || req.SessionEpoch == noSession && req.SessionID == 0 {
 		return nil, 0
 	}
@@ -101,13 +124,13 @@ func (fs *fetchSessions) begin(who acl.Client, req *kmsg.FetchRequest, level uin
 		if req.SessionEpoch == noSession || len(req.Topics) == 0 || level < state.FetchSessionsLevel {
 			return nil, 0
 		}
-		s = &fetchSession{owner: who, epoch: 1, used: now, byID: req.Version >= 13}
+		s = &fetchSession{owner: who, epoch: 1, used: now, byID: req.Version >= 13, idle: &partition.FetchSession{}, acls: acls}
 		s.update(req)
 		if !fs.makeSpaceLocked(s.held, now) {
 			return nil, 0
 		}
 		fs.addLocked(s)
-		return s, 0
+		return s.lend(), 0
 	}
 	switch {
 	case s == nil:
@@ -121,11 +144,22 @@ func (fs *fetchSessions) begin(who acl.Client, req *kmsg.FetchRequest, level uin
 	if s.epoch++; s.epoch < 0 {
 		s.epoch = 1
 	}
+	if s.lent || s.acls != acls {
+		s.acls = acls
+		s.revisitAll()
+	}
+	for _, item := range s.idle.RemoveChanged() {
+		topic := topicKey{id: item.TopicID}
+		if !s.byID {
+			topic.name = item.Topic
+		}
+		s.makePending(s.index[sessionKey{topic, item.Partition}])
+	}
 	fs.held -= s.held
 	s.update(req)
 	fs.held += s.held
 	switch {
-	case len(s.parts) == 0:
+	case len(s.index) == 0:
 		fs.dropLocked(s)
 		return nil, 0
 	case fs.held > fs.maxBytes(): // force a full fetch
@@ -133,7 +167,35 @@ func (fs *fetchSessions) begin(who acl.Client, req *kmsg.FetchRequest, level uin
 		return nil, kerr.FetchSessionIDNotFound.Code
 	}
 	req.Topics = s.topics()
-	return s, 0
+	return s.lend(), 0
+}
+
+func (s *fetchSession) lend() *sessionTurn {
+	s.lent = true
+	return &sessionTurn{fetchSession: s, watch: s.idle, hasIdle: len(s.pending) < len(s.index)}
+}
+
+// releaseIdle stops watching the idle partitions. If a fetch is running, its end does that.
+func (s *fetchSession) releaseIdle() {
+	if !s.lent {
+		s.idle.Clear()
+	}
+	s.idle, s.lent = &partition.FetchSession{}, false
+}
+
+// revisitAll makes every partition pending.
+func (s *fetchSession) revisitAll() {
+	s.releaseIdle()
+	for _, p := range s.index {
+		s.makePending(p)
+	}
+}
+
+func (s *fetchSession) makePending(p *cachedPartition) {
+	if p != nil && p.idle {
+		s.idle.Remove(p.topic.name, p.topic.id, p.ask.Partition)
+		p.idle, s.pending = false, append(s.pending, p)
+	}
 }
 
 // makeSpaceLocked reports whether a new session of size bytes fits, evicting idle sessions as needed.
@@ -145,7 +207,7 @@ func (fs *fetchSessions) makeSpaceLocked(size int, now time.Time) bool {
 				oldest = s
 			}
 		}
-		if size > fs.maxBytes() || now.Sub(oldest.used) < sessionEvictionAge {
+		if oldest == nil || size > fs.maxBytes() || now.Sub(oldest.used) < sessionEvictionAge {
 			return false
 		}
 		fs.dropLocked(oldest)
@@ -169,14 +231,12 @@ func (fs *fetchSessions) dropLocked(s *fetchSession) {
 	if s != nil {
 		delete(fs.all, s.id)
 		fs.held -= s.held
+		s.releaseIdle()
 	}
 }
 
-// update applies the request's added, changed and forgotten partitions.
+// update applies the request's added, changed and forgotten partitions, and moves the served ones to the end of pending.
 func (s *fetchSession) update(req *kmsg.FetchRequest) {
-	if len(req.Topics) == 0 && len(req.ForgottenTopics) == 0 {
-		return
-	}
 	if s.index == nil {
 		s.index = map[sessionKey]*cachedPartition{}
 	}
@@ -186,36 +246,40 @@ func (s *fetchSession) update(req *kmsg.FetchRequest) {
 		for _, ask := range t.Partitions {
 			if p := s.index[sessionKey{topic, ask.Partition}]; p != nil {
 				p.ask = ask
+				s.makePending(p)
 				continue
 			}
 			p := &cachedPartition{topic: topic, ask: ask, hw: -1, start: -1}
-			s.parts, s.index[sessionKey{topic, ask.Partition}] = append(s.parts, p), p
+			s.pending, s.index[sessionKey{topic, ask.Partition}] = append(s.pending, p), p
 			s.held += p.size()
 		}
 	}
-	gone := map[*cachedPartition]bool{}
 	for _, t := range req.ForgottenTopics {
 		for _, n := range t.Partitions {
-			if p := s.index[sessionKey{topicKey{name: t.Topic, id: t.TopicID}, n}]; p != nil && !gone[p] {
-				gone[p] = true
+			key := sessionKey{topicKey{name: t.Topic, id: t.TopicID}, n}
+			if p := s.index[key]; p != nil {
+				s.makePending(p)
+				delete(s.index, key)
 				s.held -= p.size()
+				s.deleted++
 			}
 		}
 	}
-	if len(gone) > 0 {
-		s.parts = slices.DeleteFunc(s.parts, func(p *cachedPartition) bool { return gone[p] })
-		s.index = make(map[sessionKey]*cachedPartition, len(s.parts)) // a map does not shrink
-		for _, p := range s.parts {
-			s.index[sessionKey{p.topic, p.ask.Partition}] = p
-		}
+	s.pending, s.served = append(s.pending, s.served...), nil
+	if len(req.ForgottenTopics) > 0 {
+		s.pending = slices.DeleteFunc(s.pending, func(p *cachedPartition) bool { return s.index[sessionKey{p.topic, p.ask.Partition}] != p })
+	}
+	if s.deleted > len(s.index) { // neither a map nor a slice shrinks
+		s.revisitAll()
+		s.index, s.pending, s.deleted = maps.Collect(maps.All(s.index)), slices.Clone(s.pending), 0
 	}
 }
 
-// topics returns all partitions in read order, grouping adjacent ones of the same topic.
+// topics returns the pending partitions in read order, grouping adjacent ones of the same topic.
 func (s *fetchSession) topics() (all []kmsg.FetchRequestTopic) {
 	var last topicKey
-	asks := make([]kmsg.FetchRequestTopicPartition, len(s.parts))
-	for i, p := range s.parts {
+	asks := make([]kmsg.FetchRequestTopicPartition, len(s.pending))
+	for i, p := range s.pending {
 		if len(all) == 0 || last != p.topic {
 			t := kmsg.NewFetchRequestTopic()
 			t.Topic, t.TopicID, last = p.topic.name, p.topic.id, p.topic
@@ -227,28 +291,42 @@ func (s *fetchSession) topics() (all []kmsg.FetchRequestTopic) {
 	return all
 }
 
-// end records the offsets in resp and, unless full is set, removes unchanged partitions from it.
-// Partitions that returned records move to the back, to prevent starvation.
-func (fs *fetchSessions) end(s *fetchSession, full bool, resp *fetchResponse) {
+// abandon ends a turn without a fetch, and closes its session.
+func (fs *fetchSessions) abandon(turn *sessionTurn) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
+	if turn.idle == turn.watch {
+		fs.dropLocked(turn.fetchSession)
+	}
+	turn.watch.Clear()
+}
+
+// end records the offsets in resp and, unless full is set, removes unchanged partitions from it.
+func (fs *fetchSessions) end(turn *sessionTurn, full bool, resp *fetchResponse) {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	s := turn.fetchSession
 	resp.SessionID = s.id
+	if superseded := s.idle != turn.watch; superseded { // the session was closed, or has served a later fetch
+		turn.watch.Clear()
+		return
+	}
+	s.lent, s.pending = false, s.pending[:0]
 	topics, files, next := resp.Topics[:0], resp.files[:0], 0
 	for _, t := range resp.Topics {
 		reported := t.Partitions[:0]
 		for _, r := range t.Partitions {
-			file := resp.files[next]
-			next++
-			news := full
-			if p := s.index[sessionKey{topicKey{name: t.Topic, id: t.TopicID}, r.Partition}]; p != nil {
-				p.sent = file != nil || len(r.RecordBatches) > 0
-				redirects := r.PreferredReadReplica >= 0 || r.DivergingEpoch.Epoch >= 0
-				news = news || p.sent || r.ErrorCode != 0 || redirects || r.HighWatermark != p.hw || r.LogStartOffset != p.start
-				if p.hw, p.start = r.HighWatermark, r.LogStartOffset; r.ErrorCode != 0 {
-					p.hw = -1 // resend the partition once the error clears
-				}
+			p, file := s.index[sessionKey{topicKey{name: t.Topic, id: t.TopicID}, r.Partition}], resp.files[next]
+			hasRecords := file != nil || len(r.RecordBatches) > 0
+			if p == nil { // a full fetch both named and forgot it
+				turn.watch.Remove(t.Topic, t.TopicID, r.Partition)
+			} else if p.idle = resp.idle[next]; hasRecords {
+				s.served = append(s.served, p)
+			} else if !p.idle {
+				s.pending = append(s.pending, p)
 			}
-			if news {
+			next++
+			if changed := p != nil && p.noteResponse(&r); changed || hasRecords || full {
 				reported, files = append(reported, r), append(files, file)
 			}
 		}
@@ -257,12 +335,17 @@ func (fs *fetchSessions) end(s *fetchSession, full bool, resp *fetchResponse) {
 		}
 	}
 	resp.Topics, resp.files = topics, files
-	var sent []*cachedPartition
-	s.parts = slices.DeleteFunc(s.parts, func(p *cachedPartition) bool {
-		if p.sent {
-			sent = append(sent, p)
-		}
-		return p.sent
-	})
-	s.parts = append(s.parts, sent...)
+	if resp.revisit {
+		s.revisitAll()
+	}
+}
+
+// noteResponse remembers the offsets of a response, and reports whether the client needs it even without records.
+func (p *cachedPartition) noteResponse(r *kmsg.FetchResponseTopicPartition) bool {
+	redirects := r.PreferredReadReplica >= 0 || r.DivergingEpoch.Epoch >= 0
+	news := r.ErrorCode != 0 || redirects || r.HighWatermark != p.hw || r.LogStartOffset != p.start
+	if p.hw, p.start = r.HighWatermark, r.LogStartOffset; r.ErrorCode != 0 {
+		p.hw = -1 // resend the partition once the error clears
+	}
+	return news
 }

@@ -20,12 +20,15 @@ func TestFetchSession(t *testing.T) {
 }
 
 func testFetchSession(t *testing.T, version int16) {
-	f := start(t, nil)
+	f := startReal(t, nil)
 	f.meta.raise(t, state.FetchSessionsLevel)
 	c := f.dial(t)
 	for _, topic := range []string{"a", "b"} {
 		if got := createTopic(c, 4, topic, 2, 1, nil); got.ErrorCode != 0 {
 			t.Fatalf("%+v", got)
+		}
+		for p := range int32(2) {
+			waitFor(t, func() bool { return !f.handlers.partitionHandlers.isOpening(topic, p) })
 		}
 	}
 	id, epoch := int32(0), int32(0)
@@ -156,10 +159,10 @@ func TestNoFetchSessionsBelowTheirLevel(t *testing.T) {
 func TestFetchSessionsAreBounded(t *testing.T) {
 	var fs fetchSessions
 	now := time.Now()
-	begin := func() *fetchSession {
+	begin := func() *sessionTurn {
 		req := fetchOne(12, "t", 0, 0, 0)
 		req.SessionEpoch = 0
-		s, code := fs.begin(annAtHost1, req, state.FetchSessionsLevel, now)
+		s, code := fs.begin(annAtHost1, req, state.FetchSessionsLevel, 0, now)
 		if code != 0 {
 			t.Fatal(code)
 		}
@@ -184,7 +187,7 @@ func TestFetchSessionsAreBounded(t *testing.T) {
 func TestFetchSessionsMemoryIsBounded(t *testing.T) {
 	var fs fetchSessions
 	now := time.Now()
-	fetch := func(id, epoch int32, name string, first, n int) (*fetchSession, int16) {
+	fetch := func(id, epoch int32, name string, first, n int) (*sessionTurn, int16) {
 		req := fetchOne(12, name, 0, 0, 0)
 		req.SessionID, req.SessionEpoch = id, epoch
 		req.Topics[0].Partitions[0].Partition = int32(first)
@@ -193,10 +196,10 @@ func TestFetchSessionsMemoryIsBounded(t *testing.T) {
 			ask.Partition = int32(first + p)
 			req.Topics[0].Partitions = append(req.Topics[0].Partitions, ask)
 		}
-		s, code := fs.begin(annAtHost1, req, state.FetchSessionsLevel, now)
+		s, code := fs.begin(annAtHost1, req, state.FetchSessionsLevel, 0, now)
 		held := 0
 		for _, s := range fs.all {
-			for _, p := range s.parts {
+			for _, p := range s.index {
 				held += p.size()
 			}
 		}

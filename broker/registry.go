@@ -76,8 +76,9 @@ type call struct {
 	took         time.Duration // processing time so far, including waits; see worked
 	waited       atomic.Int64  // nanoseconds of took spent blocked
 
-	fetchCursor *id.TopicPartition // of its connection: see partition.FetchRequest.Cursor
-	fetchGate   *connGate          // of its connection
+	fetchCursor  *id.TopicPartition // of its connection: see partition.FetchRequest.Cursor
+	fetchGate    *connGate          // of its connection
+	fetchListing *fetchListing      // of its connection
 }
 
 // Frame size limits for APIs other than Produce. They allow tens of thousands of list items.

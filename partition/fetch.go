@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -50,10 +49,19 @@ type FetchRequest struct {
 	// Cursor is the partition at which a Fetch before v3 starts to read if not everything fits. Fetch updates it, and the caller keeps it
 	// for the connection's next request. nil: the first item.
 	Cursor *id.TopicPartition
+	// Session, if set, keeps the items whose results are Idle, so that later fetches need not read them until they change.
+	Session *FetchSession
+	// Incremental includes the session's idle partitions that Items does not list: Fetch appends one to Items when its
+	// result may have changed. Otherwise the session forgets them.
+	Incremental bool
 	// Waited is set by Fetch to the time it spent waiting for records.
 	Waited time.Duration
 
-	cold coldFetch
+	cold  coldFetch
+	watch fetchWatch
+	// now is the Boot time at which the current pass over the items began, and leased whether the broker lease was held then.
+	now    time.Duration
+	leased bool
 }
 
 // Memory reserves from a budget shared by all unsent responses. Fetch calls it from one goroutine.
@@ -108,6 +116,7 @@ type FetchResult struct {
 	Aborted       []AbortedTransaction // with ReadCommitted
 	Nearby        *id.BrokerID         // preferred read replica (KIP-392); if set, there are no records
 	Diverging     *EpochEnd            // set, without records, if the log contradicts LastFetchedEpoch
+	Idle          bool                 // the item is now in FetchRequest.Session
 
 	traffic *replica.Traffic // of its topic
 }
@@ -161,6 +170,11 @@ func (r *FetchResult) hasRecordsFrom(req *FetchRequest, from id.Offset) bool {
 	return from < end && r.Err == nil && !r.redirects()
 }
 
+// settles reports whether reading an item again would give the same empty result until its replica changes.
+func (r *FetchResult) settles(item *FetchItem) bool {
+	return item.Offset >= r.HighWatermark && r.Err == nil && !r.redirects()
+}
+
 // cutShort reports whether a result is below MinBytes although more records are available, so that
 // waiting would not enlarge it.
 func (r *FetchResult) cutShort(req *FetchRequest) bool {
@@ -187,7 +201,6 @@ func failedResult(err error) FetchResult {
 // ErrUnknownLeaderEpoch, ErrOffsetNotAvailable (a new leader, after MaxWait),
 // ErrUnsupportedForFetch, ErrNoDownconversion, ErrStorage.
 func (m *Manager) Fetch(ctx context.Context, req *FetchRequest) []FetchResult {
-	m.recordFetch(req, m.env.Clock.Boot())
 	if req.Memory == nil {
 		req.Memory = unlimitedMemory{}
 	}
@@ -196,47 +209,44 @@ func (m *Manager) Fetch(ctx context.Context, req *FetchRequest) []FetchResult {
 	if req.cold = (coldFetch{}); m.env.Remote != nil {
 		req.cold.wake = p.Signal()
 	}
+	out := req.beginWatch()
+	defer req.endWatch()
+	req.watch.session.changes.Park(p.Signal())
+	m.beginPass(req)
+	m.recordFetch(req, req.now)
 	var counted *accumulated
 	var again time.Duration
 	var changed []int // indexes of the items to count
-	for watching := false; ; {
+	for ; ; m.beginPass(req) {
 		waitOver := p.Expired || req.MinBytes <= 0 || req.MaxWait <= 0
 		ready := false
+		changed = req.appendChanged(changed[:0])
 		if counted != nil && !waitOver {
-			if changed = p.AppendChanged(changed[:0]); again != replica.UntilWoken { // a retry has no wakeup to name its item
-				changed = slices.Grow(changed[:0], len(req.Items))
-				for i := range req.Items {
-					changed = append(changed, i)
-				}
+			if again != replica.UntilWoken { // a retry has no wakeup to name its item
+				changed = req.appendUnsettled(changed[:0])
 			}
 			again, ready = m.countNew(ctx, req, counted, changed)
 		}
 		if counted == nil || ready || waitOver {
-			out, total, retry, atOnce := m.fetchOnce(ctx, req)
-			done := total >= req.MinBytes || ready && total > 0 || waitOver
-			stalled := total == 0 && req.cold.blocked && !atOnce
+			read := m.fetchLeased(ctx, req, out)
+			out = read.out
+			done := read.bytes >= req.MinBytes || ready && read.bytes > 0 || waitOver
+			stalled := read.bytes == 0 && req.cold.blocked && !read.atOnce
 			if stalled {
 				done = time.Since(req.cold.since) >= remoteWait
 			}
-			if atOnce || done {
+			if read.err != nil {
+				return failedResults(req, read.err)
+			}
+			if read.atOnce || done {
 				req.cold.finish(out, stalled)
 				req.Memory.Keep(inMemory(out))
+				req.keepIdle(out)
 				countRead(out)
 				return out
 			}
-			again, counted = retry, newAccumulated(req, out)
+			again, counted = read.again, newAccumulated(req, out)
 			req.Memory.Drop()
-		}
-		if !watching {
-			watching = true
-			p.Signal() // also when there is nothing to watch
-			for i := range req.Items {
-				if r := m.replicas.Find(id.TopicPartition{Topic: req.Items[i].Topic, Partition: req.Items[i].Partition}); r != nil {
-					p.WatchHighWatermark(r, i)
-				}
-			}
-			again = 0 // recheck all items for changes that preceded the watch
-			continue
 		}
 		begun := time.Now()
 		var goesOn bool
@@ -287,18 +297,51 @@ const (
 	bytesPerSkip = 16 << 10
 )
 
-// fetchOnce reads all items, stopping if ctx ends. again is the delay before retrying a partition
-// whose high watermark cannot be exposed yet. atOnce means that the response must not wait.
-func (m *Manager) fetchOnce(ctx context.Context, req *FetchRequest) (out []FetchResult, total int, again time.Duration, atOnce bool) {
+// fetchPass is the outcome of reading the items of a fetch.
+type fetchPass struct {
+	out    []FetchResult
+	bytes  int
+	again  time.Duration // the delay before retrying a partition whose high watermark cannot be exposed yet
+	atOnce bool          // the response must not wait
+	err    error         // the context ended, and out is incomplete
+}
+
+// beginPass reads the clock and the broker lease for all items.
+func (m *Manager) beginPass(req *FetchRequest) {
+	req.now = m.env.Clock.Boot()
+	_, req.leased = m.env.Lease().Held(req.now)
+}
+
+// fetchLeased is fetchOnce with the lease check that must follow it. The broker lease covers all items at once.
+// Without it each item, even an idle one, is read and checked against the lease of its own partition.
+func (m *Manager) fetchLeased(ctx context.Context, req *FetchRequest, previous []FetchResult) fetchPass {
+	if req.leased {
+		read := m.fetchOnce(ctx, req, previous)
+		if m.beginPass(req); req.leased {
+			return read
+		}
+		req.Memory.Drop()
+	}
+	req.unsettleAll()
+	return m.fetchOnce(ctx, req, previous)
+}
+
+// fetchOnce reads the items that are not settled. The others keep their previous results.
+func (m *Manager) fetchOnce(ctx context.Context, req *FetchRequest, previous []FetchResult) fetchPass {
+	out := append(previous, make([]FetchResult, len(req.Items)-len(previous))...)
+	if req.Version < 3 && len(req.Items) > 1 { // so that only partitions with records get a share
+		m.settleItems(ctx, req, out)
+	}
 	left := m.responseLimit(req)
 	asked := 0
-	for i := range req.Items {
-		asked = min(asked+req.Items[i].MaxBytes, left)
+	for i, w := range req.watch.items {
+		if !w.settled {
+			asked = min(asked+req.Items[i].MaxBytes, left)
+		}
 	}
 	left = req.Memory.Some(asked)
-	again = replica.UntilWoken
+	total, again, atOnce := 0, replica.UntilWoken, false
 	req.cold.waiting, req.cold.blocked = 0, false
-	out = make([]FetchResult, len(req.Items))
 	start, share := 0, noShare
 	var cursor *id.TopicPartition // nil once it has been moved
 	if req.Version < 3 {
@@ -307,12 +350,16 @@ func (m *Manager) fetchOnce(ctx context.Context, req *FetchRequest) (out []Fetch
 	}
 	records, skips := 0, 0
 	for n := range req.Items {
-		if ctx.Err() != nil {
-			return failedResults(req, context.Cause(ctx)), 0, again, true
-		}
 		i := (start + n) % len(req.Items)
-		item := &req.Items[i]
-		res, wait := m.fetchItem(ctx, req, item, left, share, total == 0)
+		item, w := &req.Items[i], req.watch.items[i]
+		if w.settled {
+			continue
+		}
+		if ctx.Err() != nil {
+			return fetchPass{err: context.Cause(ctx)}
+		}
+		res, wait := m.fetchItem(ctx, req, item, w, left, share, total == 0)
+		w.settled = res.settles(item)
 		if cursor != nil && total > 0 && left < item.MaxBytes && res.size() == 0 && item.Offset < res.HighWatermark {
 			*cursor = item.topicPartition()
 			cursor, atOnce = nil, true // the response is full
@@ -336,22 +383,33 @@ func (m *Manager) fetchOnce(ctx context.Context, req *FetchRequest) (out []Fetch
 		again = min(again, wait)
 		atOnce = atOnce || wait == 0
 	}
-	return out, total, again, atOnce
+	return fetchPass{out: out, bytes: total, again: again, atOnce: atOnce}
 }
 
-// fetchItem reads one partition. first says that nothing has been read yet, so that one batch may pass the limits.
-func (m *Manager) fetchItem(ctx context.Context, req *FetchRequest, item *FetchItem, left, share int, first bool) (res FetchResult, wait time.Duration) {
+// settleItems finds the items that have no records, without reading any.
+func (m *Manager) settleItems(ctx context.Context, req *FetchRequest, out []FetchResult) {
+	for i, w := range req.watch.items {
+		if !w.settled {
+			out[i], _ = m.fetchItem(ctx, req, &req.Items[i], w, 0, noShare, false)
+			w.settled = out[i].settles(&req.Items[i])
+		}
+	}
+}
+
+// fetchItem reads one partition, and has w woken by its next change. first says that nothing has been read yet, so that one batch may pass the limits.
+func (m *Manager) fetchItem(ctx context.Context, req *FetchRequest, item *FetchItem, w *watch, left, share int, first bool) (res FetchResult, wait time.Duration) {
 	r, err := m.replicas.LookupID(item.Topic, item.TopicID, item.Partition)
 	if err != nil {
 		return failedResult(err), 0
 	}
-	s, err := r.BeginRead(item.LeaderEpoch, req.AnyReplica || req.allowsFollower())
+	w.sub.WatchReads(r)
+	s, err := r.BeginFetch(item.LeaderEpoch, req.AnyReplica || req.allowsFollower(), req.now)
 	if err != nil {
 		return failedResult(err), 0
 	}
 	var nearby *id.BrokerID
 	if req.allowsFollower() && !req.AnyReplica {
-		nearby = r.PreferredReplica(req.Rack, req.Listener, item.Offset)
+		nearby = s.PreferredReplica(req.Rack, req.Listener, item.Offset, req.now)
 	}
 	l, hw := s.Log, s.HighWatermark
 	span := m.spanOf(r, l)
@@ -379,7 +437,11 @@ func (m *Manager) fetchItem(ctx context.Context, req *FetchRequest, item *FetchI
 		}
 	}
 	// Check the lease after the read, and before returning err, which also reveals log state.
-	if wait, no := s.Confirm(); no != nil {
+	now := req.now // fetchLeased checks that the broker lease has lasted
+	if !req.leased {
+		now = m.env.Clock.Boot()
+	}
+	if wait, no := s.Confirm(now); no != nil {
 		return failedResult(no), wait
 	}
 	if s.Follower && res.LogStart > s.AgreedStart {
@@ -394,7 +456,7 @@ func (m *Manager) fetchItem(ctx context.Context, req *FetchRequest, item *FetchI
 		return res, remoteRetry
 	case errors.Is(err, ErrOffsetOutOfRange) && m.env.Remote != nil:
 		if l.LogStart() > span.localStart { // possibly evicted during the read
-			return m.fetchItem(ctx, req, item, left, share, first)
+			return m.fetchItem(ctx, req, item, w, left, share, first)
 		}
 		if s.Follower && item.Offset < l.LogStart() && m.env.View().Tiered(r.ID.Topic) { // a follower can evict before it applies the row
 			err = fmt.Errorf("%w: offset %d of %s is below this follower's log", ErrNotLeader, item.Offset, r)

@@ -85,6 +85,7 @@ type testClock struct {
 	began time.Time
 	jump  atomic.Int64
 	wall  atomic.Int64 // offset of the wall clock only
+	reads atomic.Int64 // of the boot clock, each a system call on a real one
 }
 
 func newTestClock() *testClock { return &testClock{began: time.Now()} }
@@ -93,6 +94,7 @@ func (c *testClock) Now() time.Time {
 	return time.Now().Add(time.Duration(c.jump.Load() + c.wall.Load()))
 }
 func (c *testClock) Boot() time.Duration {
+	c.reads.Add(1)
 	return time.Hour + time.Since(c.began) + time.Duration(c.jump.Load())
 }
 

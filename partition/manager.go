@@ -175,6 +175,7 @@ func (m *Manager) ApplyChanges(v *state.View, changes []state.Change) {
 		case state.TierChanged:
 			if r := m.replicas.Find(id.TopicPartition{Topic: c.Topic, Partition: c.Partition}); r != nil {
 				m.jobs.Changed([]*replica.Replica{r})
+				m.replicas.TierChanged(r)
 			}
 		case state.MarkerDue:
 			m.markers.Add(id.TopicPartition{Topic: c.Topic, Partition: c.Partition}, c.Name)

@@ -52,19 +52,22 @@ func (m *Manager) countNew(ctx context.Context, req *FetchRequest, a *accumulate
 	again = replica.UntilWoken
 	limit := m.responseLimit(req)
 	goal := min(req.MinBytes, limit)
+	for _, joined := range req.Items[len(a.items):] {
+		a.items = append(a.items, countedItem{next: joined.Offset})
+	}
 	for _, i := range changed {
 		rest := req.Items[i]
 		if a.items[i].next > rest.Offset {
 			rest.Offset, rest.LastFetchedEpoch = a.items[i].next, nil // the epoch describes the original offset
 		}
-		res, wait := m.fetchItem(ctx, req, &rest, 0, noShare, false) // without space, it returns only the offsets
+		res, wait := m.fetchItem(ctx, req, &rest, req.watch.items[i], 0, noShare, false) // without space, it returns only the offsets
 		if res.hasRecordsFrom(req, rest.Offset) {
 			if anyRecordSuffices := goal-a.bytes <= 1; anyRecordSuffices {
 				return again, true
 			}
-			res, wait = m.fetchItem(ctx, req, &rest, req.Memory.Some(min(rest.MaxBytes, limit)), noShare, true)
+			res, wait = m.fetchItem(ctx, req, &rest, req.watch.items[i], req.Memory.Some(min(rest.MaxBytes, limit)), noShare, true)
 			a.add(req, i, &res)
-			ready = res.cutShort(req) || a.items[i].bytes > rest.MaxBytes || m.rolledBetween(&req.Items[i], rest.Offset)
+			ready = res.cutShort(req) || a.items[i].bytes > rest.MaxBytes || m.rolledBetween(&req.Items[i], rest.Offset, req.now)
 			req.Memory.Drop()
 		}
 		if res.Err != nil {
@@ -80,11 +83,11 @@ func (m *Manager) countNew(ctx context.Context, req *FetchRequest, a *accumulate
 
 // rolledBetween reports whether an offset is in a later segment than the item's. The response cannot
 // include its records, so waiting would only delay them.
-func (m *Manager) rolledBetween(item *FetchItem, later id.Offset) bool {
+func (m *Manager) rolledBetween(item *FetchItem, later id.Offset, now time.Duration) bool {
 	r, err := m.replicas.LookupID(item.Topic, item.TopicID, item.Partition)
 	if err != nil {
 		return true // the full read reports the error
 	}
-	s, err := r.BeginRead(item.LeaderEpoch, true)
+	s, err := r.BeginFetch(item.LeaderEpoch, true, now)
 	return err != nil || later > item.Offset && s.Log.BaseOf(later) > item.Offset
 }

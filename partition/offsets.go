@@ -46,13 +46,13 @@ func (m *Manager) leader(topic string, partition int32, epoch id.LeaderEpoch) (l
 	if err != nil {
 		return leaderRead{}, err
 	}
-	s, err := r.BeginRead(epoch, false)
+	s, err := r.BeginRead(epoch)
 	return leaderRead{s, m}, err
 }
 
 // confirmLease checks that the result may be exposed. It must be called after the read.
 func (s *leaderRead) confirmLease() error {
-	_, err := s.Confirm()
+	_, err := s.Confirm(s.m.env.Clock.Boot())
 	return err
 }
 
@@ -79,7 +79,7 @@ func (m *Manager) ListReplicaOffset(topic string, partition int32, ts int64, epo
 		return TimedOffset{}, err
 	}
 	_, needsLeader := extension.ParseEndAt(ts)
-	snapshot, err := r.BeginRead(epoch, !needsLeader)
+	snapshot, err := r.BeginFetch(epoch, !needsLeader, m.env.Clock.Boot())
 	if err != nil {
 		return TimedOffset{}, err
 	}

@@ -19,14 +19,15 @@ const noShare = math.MaxInt
 // planOldFetch returns the item to read first and each item's share of budget bytes.
 func (m *Manager) planOldFetch(req *FetchRequest, budget int) (start, share int) {
 	var asked int64
-	for i := range req.Items {
+	unsettled := req.appendUnsettled(nil)
+	for _, i := range unsettled {
 		asked += int64(req.Items[i].MaxBytes)
 	}
 	if asked <= int64(budget) || len(req.Items) == 1 {
 		return 0, noShare
 	}
 	var backlogs []int
-	for i := range req.Items {
+	for _, i := range unsettled {
 		if n := m.backlog(&req.Items[i]); n > 0 {
 			backlogs = append(backlogs, n)
 		}

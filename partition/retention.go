@@ -25,7 +25,7 @@ func (m *Manager) PreviewRetention() (all []RetentionPreview) {
 	ctx, cancel := context.WithTimeout(context.Background(), previewTimeout)
 	defer cancel()
 	for _, r := range m.replicas.All() {
-		snapshot, err := r.BeginRead(-1, false)
+		snapshot, err := r.BeginRead(-1)
 		if err != nil {
 			continue
 		}

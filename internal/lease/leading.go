@@ -83,6 +83,9 @@ func (l *Leading) Gone(b id.BrokerID) { delete(l.waits, b) }
 
 // ServesFrom returns when all earlier leaders' leases have expired, or 0 if there are none.
 func (l *Leading) ServesFrom() time.Duration {
+	if len(l.waits) == 0 { // cheaper than starting an iteration, for each partition of a fetch
+		return 0
+	}
 	var from time.Duration
 	for _, t := range l.waits {
 		from = max(from, t)

@@ -32,7 +32,7 @@ var pools = [NumPools]struct {
 	Requests:          {"requests", 12, 400 * mib, "Kafka requests above 64 KiB that are being received. When full, further ones wait."},
 	DecodedRequests:   {"decoded_requests", 6, 256 * mib, "Decoded Kafka requests above 16 KiB that await a response. When full, hosts that hold more than 1/64 of it lose the requesting connection; the others may fill it to twice its size."},
 	Responses:         {"responses", 16, 128 * mib, "Unsent Kafka responses above 64 KiB. When full, fetches return less, and clients that do not read are disconnected."},
-	FetchSessions:     {"fetch_sessions", 2, 64 * mib, "Incremental fetch sessions. When full, clients send full fetch requests."},
+	FetchSessions:     {"fetch_sessions", 5, 192 * mib, "Incremental fetch sessions and, in up to half of it, the idle partitions of other consumers. When full, clients send full fetch requests, and each listed partition is read."},
 	ShareSessions:     {"share_sessions", 1, 64 * mib, "Share sessions. When full, new ones are rejected."},
 	LogTail:           {"log_tail", 4, 32 * mib, "Cache of recently appended batches and, in up to a quarter of it, of compressed batches converted for old consumers. When full, reads go to the segment files."},
 	Compaction:        {"compaction", 8, 128 * mib, "Default of `log.cleaner.dedupe.buffer.size`. When full, compaction takes more passes. Not in the metrics."},

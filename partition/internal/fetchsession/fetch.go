@@ -94,7 +94,7 @@ func (f *fetch) serve(ctx context.Context) (_ *peerwire.Response, err error) {
 		p.Timeout = 0 // return the new session immediately
 	}
 	defer p.Close()
-	s.park(p.Signal())
+	s.changes.Park(p.Signal())
 	for slept := false; ; slept = true {
 		out, news := f.read()
 		if news || p.Expired || p.Timeout <= 0 {
@@ -187,9 +187,6 @@ func (f *fetch) read() (out []replication.Response, news bool) {
 	out = make([]replication.Response, 0, len(active))
 	again, sent := active[:0], make([]*item, 0, len(active)) // those with records in this reply come last in the next
 	for _, it := range active {
-		if f.s.items[it.key] != it {
-			continue // removed from the session
-		}
 		part := replication.NewResponse(it.key)
 		// Once one partition has filled the reply, the rest is left out of it.
 		settled, err := false, it.err
@@ -217,7 +214,7 @@ func (f *fetch) read() (out []replication.Response, news bool) {
 		}
 	}
 	for _, it := range append(again, sent...) {
-		f.s.activate(it, false)
+		it.sub.Activate()
 	}
 	return out, news
 }

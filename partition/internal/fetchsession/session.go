@@ -1,6 +1,6 @@
 // Package fetchsession is the leader's side of incremental fetch sessions between brokers. A Cache
 // holds one session per follower and is safe for concurrent use. Only a session's newest fetch is
-// served. The lock order is session.turn, the replica's lock, session.mu.
+// served. The lock order is session.turn, the replica's lock, that of replica.Changes.
 //
 // A session has one item per partition. An item is active while it may have something to send, and
 // otherwise idle. A periodic sweep reports the follower's unchanged position to the replicas of
@@ -13,7 +13,6 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"slices"
 	"sync"
 	"time"
 
@@ -22,7 +21,6 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
-	"github.com/barnabas-mq/barnabas/partition/internal/task"
 	"github.com/barnabas-mq/barnabas/partition/replication"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -69,9 +67,7 @@ type session struct {
 	unconfirmed []*item       // sent in the last response, which may have been lost
 	swept       time.Duration // Boot time of the last sweep
 
-	mu      sync.Mutex  // taken after a replica's lock
-	active  []*item     // may have unsent changes; the others are idle
-	waiting task.Signal // of the newest fetch
+	changes replica.Changes // the active items; it wakes the newest fetch
 }
 
 // item is one partition of a session.
@@ -84,58 +80,33 @@ type item struct {
 	hw           id.Offset        // last sent to the follower, or unknownOffset
 	start        id.Offset        // likewise
 	startPending bool             // start was pending
-
-	active bool // it is in active, guarded by s.mu
 }
 
 const unknownOffset id.Offset = -2
 
-// activate notes that an item may have news.
-func (s *session) activate(it *item, wake bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !it.active {
-		it.active = true
-		s.active = append(s.active, it)
+// current returns the items of those subscriptions that are still in the session. turn is held.
+func (s *session) current(subs []*replica.Subscription) []*item {
+	items := make([]*item, 0, len(subs))
+	for _, sub := range subs {
+		if it := sub.Item.(*item); s.items[it.key] == it {
+			items = append(items, it)
+		}
 	}
-	if wake && s.waiting != nil {
-		s.waiting.Notify()
-	}
+	return items
 }
 
 // peek returns the active items. turn is held.
-func (s *session) peek() []*item {
-	s.mu.Lock()
-	active := slices.Clone(s.active)
-	s.mu.Unlock()
-	return slices.DeleteFunc(active, func(it *item) bool { return s.items[it.key] != it })
-}
+func (s *session) peek() []*item { return s.current(s.changes.Peek()) }
 
-// take returns and clears the active items.
-func (s *session) take() []*item {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	all := s.active
-	s.active = make([]*item, 0, len(all))
-	for _, it := range all {
-		it.active = false
-	}
-	return all
-}
-
-// park registers w for wakeups, and wakes the superseded fetch if it is still waiting.
-func (s *session) park(w task.Signal) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.waiting != nil {
-		s.waiting.Notify()
-	}
-	s.waiting = w
-}
+// take returns and clears the active items. turn is held.
+func (s *session) take() []*item { return s.current(s.changes.Take()) }
 
 // find returns a fetch's session, creating it for a full fetch.
 func (ss *Cache) find(from lease.Member, req *peerwire.Request, sent time.Duration) (*session, error) {
-	fresh := &session{from: from, sent: sent, items: map[state.TopicIDPartition]*item{}}
+	var fresh *session
+	if req.SessionEpoch == peerwire.NoSession || req.SessionEpoch == peerwire.InitialEpoch {
+		fresh = &session{from: from, sent: sent, items: map[state.TopicIDPartition]*item{}}
+	}
 	if req.SessionEpoch == peerwire.NoSession {
 		return fresh, nil
 	}
@@ -154,7 +125,7 @@ func (ss *Cache) find(from lease.Member, req *peerwire.Request, sent time.Durati
 		s.sent = sent
 	}
 	ss.mu.Unlock()
-	if err != nil || fresh.id == 0 {
+	if err != nil || fresh == nil {
 		return s, err
 	}
 	if s != nil {
@@ -198,7 +169,7 @@ func (ss *Cache) EvictDead() {
 
 // end closes a session that has been removed from the cache.
 func (s *session) end() {
-	s.park(nil)
+	s.changes.Park(nil)
 	s.turn.Lock()
 	defer s.turn.Unlock()
 	s.close()
@@ -213,8 +184,8 @@ func (s *session) close() {
 
 func (s *session) add(it *item) {
 	s.items[it.key] = it
+	it.sub = replica.Subscription{Changes: &s.changes, Item: it, Heartbeat: &s.heartbeat}
 	if it.r != nil {
-		it.sub = replica.Subscription{Heartbeat: &s.heartbeat, Wake: func() { s.activate(it, true) }}
 		it.r.Subscribe(&it.sub)
 	}
 }
@@ -256,7 +227,7 @@ func (s *session) update(replicas *replica.Set, req *peerwire.Request) (named []
 			s.add(it)
 		}
 		it.pos, it.hw, it.start = pos, unknownOffset, unknownOffset
-		s.activate(it, false)
+		it.sub.Activate()
 		named = append(named, it)
 	}
 	return named, nil

@@ -172,7 +172,7 @@ func (j *Jobs) limits(snapshot replica.Snapshot, conf *replica.TopicConfig, now 
 // deleteOld is the retentionCheck of Retain. It deletes segments below the high watermark, oldest
 // first.
 func (j *Jobs) deleteOld(ctx context.Context, r *replica.Replica, now int64) (next int64, err error) {
-	snapshot, err := r.BeginRead(-1, false)
+	snapshot, err := r.BeginRead(-1)
 	if err != nil {
 		return never, nil
 	}

@@ -62,7 +62,7 @@ func (j *Jobs) deleteOldRemote(ctx context.Context, r *replica.Replica, now int6
 	if !hasRemote(row) || r.Config().Paused {
 		return never, nil
 	}
-	snapshot, err := r.BeginRead(-1, false)
+	snapshot, err := r.BeginRead(-1)
 	if err != nil {
 		return never, nil
 	}

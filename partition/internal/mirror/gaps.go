@@ -120,13 +120,13 @@ func (s *sink) audit(ctx context.Context, source *kafkaSource, throttle *env.Thr
 
 // compareCompacted returns errStale if consumers would build different tables from the two logs.
 func (s *sink) compareCompacted(ctx context.Context, source *kafkaSource, throttle *env.Throttle, g gaps) error {
-	snap, err := s.replica.BeginRead(-1, false)
+	snap, err := s.replica.BeginRead(-1)
 	if err != nil {
 		return errNotYet
 	}
 	wait := func(d time.Duration) (stillCopying bool) {
 		clock.Sleep(ctx, d)
-		_, err := s.replica.BeginRead(snap.Epoch, false)
+		_, err := s.replica.BeginRead(snap.Epoch)
 		return err == nil && ctx.Err() == nil && s.mayCopy()
 	}
 	fetch := s.probe(ctx, source, int64(max(throttle.Limit(scanBytes), minFetchBytes)))

@@ -49,7 +49,7 @@ func (s *sink) rollBack(ctx context.Context) error {
 		return nil
 	}
 	defer s.writing.Unlock()
-	snap, err := s.replica.BeginRead(-1, false)
+	snap, err := s.replica.BeginRead(-1)
 	if err != nil {
 		return localFault(err)
 	}

@@ -92,7 +92,7 @@ func (s *sink) Position(_ id.BrokerID, maxBytes int32) (replication.Position, bo
 func (s *sink) ApplyFetch(pos replication.Position, res *replication.Response) (wrote bool, err error) {
 	s.writing.Lock()
 	defer s.writing.Unlock()
-	snap, err := s.replica.BeginRead(pos.Epoch, false)
+	snap, err := s.replica.BeginRead(pos.Epoch)
 	if err != nil || snap.Log.LogEnd() != pos.Tail.End || !s.mayCopy() {
 		return false, errNotYet
 	}
@@ -304,7 +304,7 @@ func (s *sink) interrupt() {
 }
 
 func (s *sink) status() (Status, bool) {
-	snap, err := s.replica.BeginRead(-1, false)
+	snap, err := s.replica.BeginRead(-1)
 	if err != nil || s.replica.Meta.Mirror() != s.mirror {
 		return Status{}, false
 	}

@@ -20,7 +20,7 @@ func (r *Replica) Cut(barrier id.Index) (*tier.Cut, error) {
 	defer r.mu.Unlock()
 	err := r.lead.leads(-1)
 	if err == nil {
-		_, err = r.lead.visible(r.store.hw)
+		_, err = r.lead.visible(r.store.hw, r.env.Clock.Boot())
 	}
 	l, lead, end := r.store.log, &r.lead.term, r.store.hw
 	if err == nil && !lead.mirrored {

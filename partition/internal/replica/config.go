@@ -89,5 +89,6 @@ func (r *Replica) Configure(conf *TopicConfig) {
 	r.lead.advance() // min.insync.replicas may be lower now
 	r.lead.compare() // and an unclean election allowed
 	r.lead.considerISR(r.env.Clock.Boot())
+	r.watch.hw.wake() // and old fetch versions refused
 	r.mu.Unlock()
 }

@@ -174,7 +174,10 @@ func (r *Replica) followWatermarks(l *log.Log, part *replication.Response, match
 	r.mu.Lock()
 	r.watch.touch()
 	r.repair.verifiedBy(r.lead.epoch)
-	r.retention.follow(start, part.StartPending, l.LogStart())
+	agreed := r.retention.agreed
+	if r.retention.follow(start, part.StartPending, l.LogStart()); r.retention.agreed != agreed {
+		r.watch.hw.wake()
+	}
 	hw, caughtUp := part.Committed(r.store.hw, l.LogEnd())
 	r.store.raiseHighWatermark(hw)
 	if matches {

@@ -204,7 +204,7 @@ func TestLeadership(t *testing.T) {
 			c.steps(x)
 			read := x.leads(-1)
 			if read == nil {
-				_, read = x.visible(x.store.hw)
+				_, read = x.visible(x.store.hw, x.env.Clock.Boot())
 			}
 			if x.role != c.role || !errors.Is(read, c.read) || !slices.Equal(x.asked, c.asked) {
 				t.Errorf("got %v, read error %v, tasks %q; want %v, %v, %q", x.role, read, x.asked, c.role, c.read, c.asked)

@@ -14,8 +14,8 @@ import (
 // visible checks that hw may be exposed to consumers: it has reached the inherited log end,
 // the inherited log start offset is agreed, and the lease is held. Read hw and the data first. With
 // an error, wait is the delay before a retry, or 0 to return the error immediately.
-func (ld *leadership) visible(hw id.Offset) (wait time.Duration, err error) {
-	if wait, err := ld.mayServe(ld.env.Clock.Boot()); err != nil {
+func (ld *leadership) visible(hw id.Offset, now time.Duration) (wait time.Duration, err error) {
+	if wait, err := ld.mayServe(now); err != nil {
 		return wait, err
 	}
 	if hw < ld.term.epochStart {

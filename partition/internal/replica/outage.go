@@ -36,7 +36,7 @@ func (r *Replica) Obstacle() (Obstacle, bool) {
 	o := Obstacle{HighWatermark: r.store.hw, LogLost: r.lead.role == Failed || r.repair.lostBelow > 0}
 	err := r.lead.leads(-1)
 	if err == nil {
-		_, err = r.lead.visible(r.store.hw)
+		_, err = r.lead.visible(r.store.hw, r.env.Clock.Boot())
 	}
 	switch unwritable := r.lead.unwritableMember(); {
 	case r.lead.role == Failed:

@@ -21,32 +21,37 @@ type Snapshot struct {
 	AgreedStart   id.Offset // no electable replica's log starts below this; set by Confirm
 }
 
-// BeginRead checks the role and the client's leader epoch (-1: none). allowFollower also admits an in-sync follower (KIP-392).
-func (r *Replica) BeginRead(epoch id.LeaderEpoch, allowFollower bool) (Snapshot, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return Snapshot{Replica: r, Log: r.store.log, HighWatermark: r.store.hw, Epoch: r.lead.epoch, Follower: r.lead.role == Following}, r.lead.readable(allowFollower, epoch)
+// BeginRead checks that the replica leads, and in the given leader epoch unless that is -1.
+func (r *Replica) BeginRead(epoch id.LeaderEpoch) (Snapshot, error) {
+	return r.BeginFetch(epoch, false, 0)
 }
 
-// Confirm checks, after the read, that the epoch is unchanged and that a leader holds its lease. With an error, retry is when another
+// BeginFetch is BeginRead for a client. allowFollower also admits a follower that is in sync at the Boot time now (KIP-392).
+func (r *Replica) BeginFetch(epoch id.LeaderEpoch, allowFollower bool, now time.Duration) (Snapshot, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return Snapshot{Replica: r, Log: r.store.log, HighWatermark: r.store.hw, Epoch: r.lead.epoch, Follower: r.lead.role == Following}, r.lead.readable(allowFollower, epoch, now)
+}
+
+// Confirm checks, after the read, that the epoch is unchanged and that a leader holds its lease at the Boot time now. With an error, retry is when another
 // attempt may succeed; 0: the client should get the error now.
-func (s *Snapshot) Confirm() (retry time.Duration, err error) {
+func (s *Snapshot) Confirm(now time.Duration) (retry time.Duration, err error) {
 	r := s.Replica
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.lead.readable(s.Follower, -1) != nil || r.lead.epoch != s.Epoch {
+	if r.lead.readable(s.Follower, -1, now) != nil || r.lead.epoch != s.Epoch {
 		return 0, fmt.Errorf("%w: the leader of %s changed", errcode.ErrNotLeader, r)
 	}
 	if s.AgreedStart = r.retention.agreed; r.lead.role != Leading {
 		return 0, nil
 	}
-	return r.lead.visible(s.HighWatermark)
+	return r.lead.visible(s.HighWatermark, now)
 }
 
 // readable checks that a consumer may read from this replica. A follower must be in sync and
 // hold the broker lease, or it could stall its consumers unnoticed. It must also have reached the
 // current leader's high watermark, or it could expose a lower one.
-func (ld *leadership) readable(allowFollower bool, epoch id.LeaderEpoch) error {
+func (ld *leadership) readable(allowFollower bool, epoch id.LeaderEpoch, now time.Duration) error {
 	if ld.role != Following || !allowFollower {
 		return ld.leads(epoch)
 	}
@@ -54,7 +59,7 @@ func (ld *leadership) readable(allowFollower bool, epoch id.LeaderEpoch) error {
 		return err
 	}
 	self, _ := ld.env.Self()
-	_, leased := ld.env.Lease().Held(ld.env.Clock.Boot())
+	_, leased := ld.env.Lease().Held(now)
 	if row := ld.meta.Row(); row.LeaderEpoch != ld.epoch || !slices.Contains(row.ISR, self) || !leased || !ld.caughtUp || ld.repair.corrupt() {
 		return fmt.Errorf("%w: %s is a follower of broker %d and may be out of sync", errcode.ErrNotLeader, ld.meta, row.Leader)
 	}
@@ -63,13 +68,14 @@ func (ld *leadership) readable(allowFollower bool, epoch id.LeaderEpoch) error {
 
 // PreferredReplica returns the preferred read replica (KIP-392), or nil. It requires NearbyLevel:
 // older followers reject consumers, and franz-go would retry a downgraded one for half an hour.
-func (r *Replica) PreferredReplica(rack, listener string, offset id.Offset) *id.BrokerID {
+func (s *Snapshot) PreferredReplica(rack, listener string, offset id.Offset, now time.Duration) *id.BrokerID {
+	r := s.Replica
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.lead.role != Leading || !r.env.ReadNearby || r.env.View().Level() < state.NearbyLevel {
 		return nil
 	}
-	leader := r.lead.input(r.env.Clock.Boot())
+	leader := r.lead.input(now)
 	if b := leader.Nearby(rack, listener, offset); b != id.NoBroker {
 		return &b
 	}

@@ -84,6 +84,7 @@ func (r *Replica) setLogStart(l *log.Log, to id.Offset, why string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.repair.deletedBelow(min(l.LogStart(), l.FirstBase()))
+	r.watch.hw.wake()
 	return err
 }
 
@@ -115,7 +116,7 @@ func (r *Replica) DeleteBelow(ctx context.Context, offset id.Offset) (id.Offset,
 	err := r.lead.leads(-1)
 	epoch, hw := r.lead.epoch, r.store.hw
 	if err == nil {
-		_, err = r.lead.visible(hw)
+		_, err = r.lead.visible(hw, r.env.Clock.Boot())
 	}
 	r.mu.Unlock()
 	switch {

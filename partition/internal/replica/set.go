@@ -135,6 +135,7 @@ func (s *Set) Fence(v *state.View, tp id.TopicPartition, topic id.TopicID) {
 	if r == nil || r.TopicID != topic {
 		return
 	}
+	defer r.watch.hw.wake()
 	if row, ok := v.Partition(tp.Topic, tp.Partition); ok {
 		if t, ok := v.Topic(tp.Topic); ok && t.ID == topic {
 			r.Meta.fence(row)
@@ -149,9 +150,13 @@ func (s *Set) FenceTopic(c *state.Change) {
 	for p := range c.Partition { // for a topic deletion, Partition is the partition count
 		if r := s.Find(id.TopicPartition{Topic: c.Topic, Partition: p}); r != nil && r.TopicID == c.TopicID {
 			r.Meta.fence(deletedRow)
+			r.watch.hw.wake()
 		}
 	}
 }
+
+// TierChanged wakes the consumers of a partition whose log start offset in object storage may have changed.
+func (s *Set) TierChanged(r *Replica) { r.watch.hw.wake() }
 
 // Updates counts the calls of Update. While it stays the same, no replica was added or reassigned.
 func (s *Set) Updates() uint64 { return s.updates.Load() }

@@ -22,7 +22,7 @@ type Status struct {
 	CaughtUp      bool          // it follows, and had reached the high watermark at its last fetch
 	Problem       error         // why it is offline, or cannot read or write
 	Awaited       []id.BrokerID // brokers that must return after a metadata recovery
-	Waiters       int           // parked consumer fetches
+	Waiters       int           // parked consumer fetches and idle fetch sessions
 
 	// The rest is set on leaders only.
 	UnderMinISR bool
@@ -36,7 +36,7 @@ func (r *Replica) Status() Status {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	st := Status{Role: r.lead.role, Epoch: r.lead.epoch, Log: r.store.log, HighWatermark: r.store.hw, CorruptFrom: r.repair.corruptFrom, CaughtUp: r.lead.caughtUp, LostRecords: r.repair.lostBelow > 0,
-		Problem: cmp.Or(r.faults.failure, r.faults.writeErr, r.repair.lossProblem()), Awaited: r.lead.awaited(r.env.View()), Waiters: len(r.watch.hw.signals),
+		Problem: cmp.Or(r.faults.failure, r.faults.writeErr, r.repair.lossProblem()), Awaited: r.lead.awaited(r.env.View()), Waiters: r.watch.hw.count(),
 		UnderMinISR: r.lead.role == Leading && len(r.lead.isr.members) < r.Meta.minISR(), NoRecords: r.lead.term.compare != nil && r.lead.term.compare.recordsMissing}
 	if r.faults.failure == nil && r.repair.corrupt() {
 		st.Problem = errors.New(r.repair.describe(r.ID, r.store.log, r.lead.leadsAlone()))

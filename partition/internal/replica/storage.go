@@ -53,7 +53,13 @@ func (st *storage) raiseHighWatermark(hw id.Offset) (raised bool) {
 	return raised
 }
 
-func (st *storage) truncatedTo(end id.Offset) { st.hw = min(st.hw, end) }
+func (st *storage) truncatedTo(end id.Offset) {
+	st.hw = min(st.hw, end)
+	st.watch.hw.wake()
+}
 
 // restartedAt records that the log is empty, and that everything below start is committed.
-func (st *storage) restartedAt(start id.Offset) { st.hw = start }
+func (st *storage) restartedAt(start id.Offset) {
+	st.hw = start
+	st.watch.hw.wake()
+}

@@ -44,24 +44,15 @@ func (s *Set) wakeIdle(h *Heartbeat) {
 		for _, sub := range r.lead.followers.subscriptions {
 			if sub.Heartbeat == h {
 				r.lead.followers.endIdle(sub)
-				sub.Wake()
+				sub.wake()
 			}
 		}
 		r.mu.Unlock()
 	}
 }
 
-// Subscription connects a replica to a follower's fetch session.
-type Subscription struct {
-	Heartbeat *Heartbeat
-	// Wake is called, with the replica locked, when there may be something new for the follower. The session must then call RecordFetch
-	// regularly until TryIdle succeeds.
-	Wake func()
-
-	idle *beat // the last one applied; nil: not idle. Guarded by Replica.mu.
-}
-
-// Subscribe adds the replica to a session.
+// Subscribe adds the replica to a follower's session. Whenever there may be something new for the follower, it wakes the
+// subscription. The session must then call RecordFetch regularly until TryIdle succeeds.
 func (r *Replica) Subscribe(sub *Subscription) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -24,10 +24,11 @@ func (a *activeList) add(r *Replica) {
 	a.replicas = append(a.replicas, r)
 }
 
-// Touch activates the replica after its log was changed from outside this package.
+// Touch activates the replica and wakes its consumers, after its log or metadata was changed from outside this package.
 func (r *Replica) Touch() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.watch.hw.wake()
 	r.watch.touch()
 }
 

@@ -133,6 +133,9 @@ func (ld *leadership) stoppedFetching(last map[id.BrokerID]time.Duration) {
 
 // fetched records whether a response has brought this follower to its leader's high watermark.
 func (ld *leadership) fetched(caughtUp bool) {
+	if ld.caughtUp && !caughtUp { // its consumers have to move
+		ld.watch.hw.wake()
+	}
 	if ld.caughtUp = caughtUp; caughtUp && !ld.repair.complete {
 		ld.repair.markComplete()
 	}

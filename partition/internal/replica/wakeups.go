@@ -1,10 +1,10 @@
 package replica
 
-// wakeups holds who waits for a change of one replica. Replica.mu guards it.
+// wakeups holds who waits for a change of one replica. Replica.mu guards all but the watchers.
 //
 // Invariant: the replica is in the active list exactly while ticksLeft is above 0.
 type wakeups struct {
-	hw        watchers // consumers: the high watermark, lease or role changed
+	hw        watchers // consumers: see Subscription.WatchReads
 	start     watchers // the log start of a follower has risen, or the role changed
 	ticksLeft uint8
 	activate  func() // adds the replica to the active list
