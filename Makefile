@@ -48,7 +48,7 @@ export GOFLAGS += -count=1 -overlay=$(OVERLAY)
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help build build-pgo pgo run demo demo-migrate tools unit test-brokers test test-ci test-listed test-releases test-deploy test-all race race-all planted-faults cross-compile release-check release-report lint chaos simulate scenarios compat fuzz bench bench-sustained bench-go bench-znodes bench-idle bench-churn bench-failover bench-size bench-scale bench-groups bench-mirror bench-search bench-tiered bench-backup bench-migrate dist generate clean
+.PHONY: help build build-pgo pgo run demo demo-migrate tools unit test-brokers test test-ci test-listed test-releases test-deploy test-all race race-all planted-faults cross-compile release-check release-report lint chaos simulate scenarios compat fuzz bench bench-sustained bench-active bench-go bench-znodes bench-idle bench-churn bench-failover bench-size bench-scale bench-groups bench-mirror bench-search bench-tiered bench-backup bench-migrate dist generate clean
 
 help: ## print this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -191,6 +191,12 @@ bench: build-pgo ## compare with Kafka and ZooKeeper and update bench/RESULTS.md
 bench-sustained: build-pgo ## compare latency under sustained load with Kafka and update bench/SUSTAINED.md (Linux; 25 minutes; BENCH="-scenarios steady" only prints a subset)
 	@tools/fetch.sh kafka-4.4
 	$(GO) run ./bench/sustained -bin $(BIN) $(or $(BENCH),-results bench/SUSTAINED.md)
+
+bench-active: build ## compare the cost of small records on 50 and 2,000 partitions with Kafka, and restart a node under that load (Linux, 35 minutes)
+	@tools/fetch.sh kafka-4.4 kafka-1.1.1 kafka-0.8.2.2 zookeeper-3.9.5
+	$(GO) run ./bench/log -bin $(BIN) -tools $(TOOLS) -lines slow-50,small-50,slow-2000,small-2000 -time 3s $(BENCH)
+	$(GO) run ./bench/log -bin $(BIN) -tools $(TOOLS) -lines restart-2000 -rounds 3 -warm 0 $(BENCH)
+	$(GO) run ./bench/log -bin $(BIN) -tools $(TOOLS) -lines 0.8.2-tail-2000 -rounds 2 -time 15s $(BENCH)
 
 bench-go: ## run the Go benchmarks
 	$(GO) test -run '^$$' -bench . -benchmem $(filter-out %/bench/groups %/bench/failover %/bench/size %/bench/scale %/bench/mirror %/bench/migrate %/bench/search %/bench/tiered,$(UNIT))

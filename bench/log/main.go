@@ -43,9 +43,9 @@ func main() {
 	flag.IntVar(&o.maxWarmup, "warm", 40, "warm-up rounds after which a peer that still improves fails the run; 0 skips the warm-up")
 	flag.DurationVar(&o.jitTime, "jit-time", time.Minute, "longest wait for a peer's JIT compiler in each workload; a new Kafka 4.4 cluster first gets four times that")
 	flag.DurationVar(&o.length, "time", 2*time.Second, "length of a round for one system")
-	flag.IntVar(&o.rate, "rate", 100, "records per second of the fixed-rate workloads; it should saturate neither system")
+	flag.IntVar(&o.rate, "rate", 100, "records per second of the fixed-* workloads; it should saturate neither system")
 	flag.IntVar(&o.diskRate, "disk-rate", 2000, "records per second of the round that counts disk writes")
-	flag.DurationVar(&o.diskTime, "disk-time", 0, "length of an extra round that counts barnabas's disk writes in each fixed-rate workload (default: 30s with -results, otherwise none)")
+	flag.DurationVar(&o.diskTime, "disk-time", 0, "length of an extra round that counts barnabas's disk writes in each fixed-* workload (default: 30s with -results, otherwise none)")
 	flag.BoolVar(&o.verbose, "v", false, "print every round")
 	flag.Parse()
 	if o.results != "" {
