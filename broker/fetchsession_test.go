@@ -28,7 +28,9 @@ func testFetchSession(t *testing.T, version int16) {
 			t.Fatalf("%+v", got)
 		}
 		for p := range int32(2) {
-			waitFor(t, func() bool { return !f.handlers.partitionHandlers.isOpening(topic, p) })
+			req := fetchOne(12, topic, 0, 0, 0)
+			req.Topics[0].Partitions[0].Partition = p
+			waitFor(t, func() bool { return roundTrip[*kmsg.FetchResponse](c, req).Topics[0].Partitions[0].ErrorCode == 0 })
 		}
 	}
 	id, epoch := int32(0), int32(0)
