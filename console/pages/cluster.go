@@ -55,7 +55,8 @@ type clusterBody struct {
 	underMinISR []string // partitions that have a leader, and too few replicas in sync for acks=all
 	// The brokers that are missing from those ISRs, and from the others.
 	required, spare outOfSync
-	removed         bool // this node was removed from the cluster
+	alone           soleMembers // of the partitions in underMinISR
+	removed         bool        // this node was removed from the cluster
 }
 
 // finding is a problem or risk reported to the operator.
@@ -132,7 +133,7 @@ func examine(v *visit) (*clusterBody, []Report, error) {
 
 // count counts topics and partitions, and returns the names of the leaderless partitions.
 func (b *clusterBody) count(v *state.View) (offline []string) {
-	b.required, b.spare = outOfSync{}, outOfSync{}
+	b.required, b.spare, b.alone = outOfSync{}, outOfSync{}, soleMembers{}
 	v.Topics(func(t *state.Topic) bool {
 		b.Topics++
 		v.Partitions(t.Name, func(n int32, p *state.Partition) bool {
@@ -149,6 +150,7 @@ func (b *clusterBody) count(v *state.View) (offline []string) {
 			} else if len(p.ISR) < len(p.Replicas) && len(p.ISR) < v.MinISR(t.Name, p) {
 				b.underMinISR = append(b.underMinISR, fmt.Sprintf("%s-%d", t.Name, n))
 				b.required.add(p)
+				b.alone.add(p)
 			} else {
 				b.spare.add(p)
 			}
@@ -273,7 +275,7 @@ func (b *clusterBody) findTroubles(v *state.View, quorum *kmsg.DescribeQuorumRes
 	}
 	if n := len(b.underMinISR); n > 0 {
 		say(severityError, "Partitions", "%s with fewer in-sync replicas than min.insync.replicas, where acks=all writes fail: %s. %s",
-			display.Count(n, "partition"), abbreviate(b.underMinISR), b.required.explain(v, reports))
+			display.Count(n, "partition"), abbreviate(b.underMinISR), b.required.explain(v, reports)+b.alone.advise(v, reports))
 	}
 	if n := b.Partitions.UnderReplicated - len(b.underMinISR); n > 0 {
 		say(severityWarning, "Partitions", "%s under-replicated. %s", display.Count(n, "partition"), b.spare.explain(v, reports))

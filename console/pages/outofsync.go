@@ -48,5 +48,29 @@ func whyOutOfSync(v *state.View, b id.BrokerID, reports []Report) string {
 	case v.Demoted(b):
 		return "is demoted for a slow disk, and rejoins when it is needed or the disk recovers"
 	}
-	return "is catching up"
+	return catchingUp
+}
+
+// catchingUp is said of a broker without a known fault.
+const catchingUp = "is catching up"
+
+// soleMembers holds the leaders that are alone in an ISR, each with the followers of one such partition.
+type soleMembers map[id.BrokerID][]id.BrokerID
+
+func (s soleMembers) add(p *state.Partition) {
+	if len(p.ISR) == 1 {
+		s[p.Leader] = slices.DeleteFunc(slices.Clone(p.Replicas), func(b id.BrokerID) bool { return b == p.Leader })
+	}
+}
+
+// advise names the leaders whose followers all lag without a known fault. They may never catch up,
+// because the leader's link can pass heartbeats and drop records.
+func (s soleMembers) advise(v *state.View, reports []Report) (advice string) {
+	hasFault := func(b id.BrokerID) bool { return whyOutOfSync(v, b, reports) != catchingUp }
+	for _, leader := range slices.Sorted(maps.Keys(s)) {
+		if !slices.ContainsFunc(s[leader], hasFault) {
+			advice += fmt.Sprintf(" If this lasts, check the network of broker %d for packet loss or an MTU mismatch: it leads, and none of its followers keeps up.", leader)
+		}
+	}
+	return advice
 }

@@ -400,7 +400,11 @@ func TestCheckupReportsUnderMinISR(t *testing.T) {
 		"is catching up":                              {Broker: 2, Serves: true},
 	} {
 		n.reports[1] = report
-		assertPage(t, want, serve(t, n, nil)("/v1/checkup", ""), 200, ": strict-0. Broker 2 "+want, "under-replicated. Broker 2 "+want)
+		page := serve(t, n, nil)("/v1/checkup", "")
+		assertPage(t, want, page, 200, ": strict-0. Broker 2 "+want, "under-replicated. Broker 2 "+want)
+		if blamed := strings.Contains(page.Body.String(), "check the network of broker 1"); blamed != (want == "is catching up") {
+			t.Errorf("%s: the leader's network is suspected: %v", want, blamed)
+		}
 	}
 }
 
