@@ -58,12 +58,21 @@ func (r *run) checkWrites(ledger *audit.HealthLedger) {
 		}
 		succeeded, responses := p.outage()
 		ledger.Attempted("write "+p.partitionID.String(), true, succeeded)
+		if isStranded(p.refusingLeader(), r.active) { // the outage must be reported, and end with the fault
+			p.stranded = now
+		}
 		expected := r.oracle.partitions[p.partitionID]
-		if since := expected.availableSince; !since.IsZero() && !now.Before(settled) && min(now.Sub(succeeded), now.Sub(since)) > writeGap {
+		if since := expected.availableSince; !since.IsZero() && !now.Before(settled) && min(now.Sub(succeeded), now.Sub(since), now.Sub(p.stranded)) > writeGap {
 			r.violate("availability", "%v has accepted no write for %v, although it could since %v; replicas:%s; responses:%s", p.partitionID,
 				now.Sub(succeeded).Round(time.Second), now.Sub(since).Round(time.Second), r.describeLocked(expected), responses)
 		}
 	}
+}
+
+// isStranded reports whether a leader is on a link that drops large packets. As in Kafka, it keeps a
+// partition whose followers all lag (docs/design/partial-failures.md).
+func isStranded(leader int, active []*fault) bool {
+	return slices.ContainsFunc(active, func(f *fault) bool { return f.Kind == "mtu" && f.node == leader })
 }
 
 func (r *run) describeLocked(p *partition) (text string) {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -37,6 +38,8 @@ type probe struct {
 	partitionID
 	minISR int
 	acks   int16
+	// stranded is when isStranded last held for its leader. run.mu guards it.
+	stranded time.Time
 
 	mu        sync.Mutex
 	leader    int       // the last broker that acknowledged a record
@@ -164,6 +167,18 @@ func (p *probe) outage() (since time.Time, responses string) {
 		}
 	}
 	return p.succeeded, responses
+}
+
+// refusingLeader returns a broker whose latest response is NOT_ENOUGH_REPLICAS, or 0.
+func (p *probe) refusingLeader() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for broker, err := range p.lastError {
+		if errors.Is(err, kerr.NotEnoughReplicas) {
+			return broker
+		}
+	}
+	return 0
 }
 
 // checkFormerLeader checks that the end offset does not go back: once the new leader reports one,
