@@ -136,15 +136,16 @@ type broker struct {
 	stalled       bool          // as of its last report
 }
 
-// reported records the broker's applied index and detects a stall. newest is the leader's index.
-func (m *broker) reported(applied, newest id.Index, now, timeout time.Duration) {
+// reported records the broker's applied index and detects a stall. newest is the leader's index, which
+// it applied at newestAt. A broker is stalled only if the others have gone on committing without it.
+func (m *broker) reported(applied, newest id.Index, newestAt, now, timeout time.Duration) {
 	if applied > m.applied {
 		m.applied, m.waitingSince = applied, 0
 	}
 	if m.applied < newest && m.waitingSince == 0 {
 		m.waitingSince = now
 	}
-	m.stalled = m.waitingSince != 0 && now-m.waitingSince >= max(StandsStillAfter, timeout)
+	m.stalled = m.waitingSince != 0 && newestAt-m.waitingSince >= max(StandsStillAfter, timeout)
 }
 
 type move struct {
@@ -228,7 +229,7 @@ func (c *Controller) Heard(b id.BrokerID, epoch id.BrokerEpoch, applied id.Index
 		return false
 	}
 	if m := c.brokers[b]; m != nil {
-		if m.reported(applied, c.view.Index(), now, c.applyTimeout); m.stalled {
+		if m.reported(applied, c.view.Index(), c.applied, now, c.applyTimeout); m.stalled {
 			return false
 		}
 		if last := max(m.lastHeartbeat, m.absentSince); now-last > Quiet {

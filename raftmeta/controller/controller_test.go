@@ -220,7 +220,10 @@ func TestBrokerWithStalledMetadataIsFenced(t *testing.T) {
 		t.Fatal("fenced despite making progress")
 	}
 	start := f.now
-	run(3 * StandsStillAfter)
+	for range 6 { // like an idle leader
+		tick()
+		run(StandsStillAfter / 2)
+	}
 	if p := f.part("t"); f.row(2).Liveness != state.Fenced || p.Leader != 1 || slices.Contains(p.ISR, 2) {
 		t.Fatalf("after %v at entry %d of %d: %+v, %+v", f.now-start, applied, f.v.Index(), f.row(2), p)
 	}
@@ -231,6 +234,20 @@ func TestBrokerWithStalledMetadataIsFenced(t *testing.T) {
 	applied = f.v.Index()
 	if run(3 * StandsStillAfter); f.row(2).Liveness != state.Live {
 		t.Error("the restarted broker was fenced although it has caught up")
+	}
+}
+
+// When shared storage stalls, one broker may lack the last entry. Fencing it would take effect as the
+// disks recover, and could leave its partitions to a replica that is still hung.
+func TestBrokerIsNotStalledWhileNothingCommits(t *testing.T) {
+	f := newFixture(t, 3)
+	f.begin(0)
+	behind := f.v.Index() - 1
+	for end := f.now + 3*StandsStillAfter; f.now < end; {
+		f.c.Heard(2, f.epoch[2], behind, nil, f.now)
+		if cmds := f.run(lease.ReportEvery/2, 1, 3); len(cmds) > 0 {
+			t.Fatal(cmds)
+		}
 	}
 }
 
