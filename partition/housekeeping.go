@@ -16,11 +16,11 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
 )
 
-// housekeep periodically shrinks ISRs, reopens failed replicas, retries deletions, expires
-// producers and checks for a new broker epoch.
+// housekeep periodically shrinks ISRs, detects lost leases, reopens failed replicas, retries deletions
+// and checks for a new broker epoch. It must not wait for a disk or for a log's write lock, because
+// one hung directory would then suspend these checks for all.
 func (m *Manager) housekeep(ctx context.Context) {
 	_, epoch := m.env.Self()
-	lastExpiry := m.env.LogNow()
 	deletes := m.env.Clock.Boot() + m.cfg.RetryFailed
 	for range task.Ticks(ctx, m.env.Clock, m.env.CheckEvery()) {
 		if _, e := m.env.Self(); e != epoch {
@@ -40,6 +40,13 @@ func (m *Manager) housekeep(ctx context.Context) {
 		m.budget.Changed(changed)
 		m.toCheckpoint.Add(changed...)
 		m.checkpointDue.Notify()
+	}
+}
+
+// expireProducers periodically forgets idle producers.
+func (m *Manager) expireProducers(ctx context.Context) {
+	lastExpiry := m.env.LogNow()
+	for range task.Ticks(ctx, m.env.Clock, m.env.CheckEvery()) {
 		expiry := int64(m.env.Settings().Number(setting.ProducerIDExpirationMs.Name, float64(m.cfg.ProducerExpiry.Milliseconds())))
 		if logNow := m.env.LogNow(); logNow-lastExpiry >= min(expiry, expireEvery.Milliseconds()) {
 			lastExpiry = logNow

@@ -117,7 +117,7 @@ func (m *Manager) Run(ctx context.Context) error {
 		FoundCorruption: m.jobs.FoundCorruption, SetAside: m.deleter.SetAside})
 	m.markers.Start()
 	m.SelfChanged()
-	for _, loop := range []func(context.Context){m.reconcile, m.housekeep, m.budget.Run, m.purge, m.checkpointEnds, m.watchDisks, m.shedLeadership, m.yieldWhileDemoted, m.moves.Run, m.restores.Report} {
+	for _, loop := range []func(context.Context){m.reconcile, m.housekeep, m.expireProducers, m.budget.Run, m.purge, m.checkpointEnds, m.watchDisks, m.shedLeadership, m.yieldWhileDemoted, m.moves.Run, m.restores.Report} {
 		m.env.Go(loop)
 	}
 	for _, d := range m.dirs.All {

@@ -253,3 +253,32 @@ func TestLeaderOnALinkThatDropsLargePacketsIsReplaced(t *testing.T) {
 		c.AwaitServing()
 	})
 }
+
+// A segment roll holds its log's lock during a sync. If the check of leases waited for that lock, a
+// deposed leader would go on acknowledging records in its other directory.
+func TestHungSegmentRollDoesNotProlongAcksOne(t *testing.T) {
+	harness.Run(t, func(t *testing.T) {
+		c := startLoaded(t, 3)
+		rollOften := []kadm.AlterConfig{{Name: "segment.ms", Value: new("1")}}
+		if _, err := c.admin.AlterTopicConfigs(t.Context(), rollOften, c.topics...); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(3 * time.Second)
+		hung := c.Node(1)
+		hung.Strike("disk=hung-syncs\ndir=" + hung.LogDirs()[0])
+		time.Sleep(20 * time.Second)
+		c.Node(2).Kill() // the others have no majority, so node 1 reopens its ports with stale metadata
+		time.Sleep(5 * time.Second)
+		for _, topic := range c.topics[:2] { // it led one in each directory
+			req := fixture.ProduceRequest(topic, 0, fixture.Batch([][]byte{[]byte("doomed")}, nil))
+			req.Acks = 1
+			resp, conn := kmsg.ProduceResponse{Version: req.Version}, fixture.DialRaw(t, hung.Kafka)
+			_ = conn.SetDeadline(time.Now().Add(5 * time.Second))
+			if err := conn.RoundTrip(req, &resp); err == nil && resp.Topics[0].Partitions[0].ErrorCode == 0 {
+				t.Errorf("the deposed leader of %s acknowledged a record", topic)
+			}
+		}
+		c.Node(2).Start()
+		c.wantNoLoss()
+	})
+}

@@ -109,12 +109,15 @@ func (r *recent) read(f Fetch, limit id.Offset, near int64) (data []byte, all bo
 	return r.bytes[from:to:to], true
 }
 
-// Forget drops the cached batches if nothing was appended since the last call.
+// Forget drops the cached batches if nothing was appended since the last call. It never waits: while
+// a writer holds the log, perhaps for a hung disk, the batches stay until a later call.
 func (l *Log) Forget() {
 	if v := l.view.Load(); v.active.recent[1].bytes == nil || l.forgetAt.Swap(int64(v.end)) != int64(v.end) {
 		return
 	}
-	l.writer.Lock()
+	if !l.writer.TryLock() {
+		return
+	}
 	defer l.writer.Unlock()
 	next := *l.view.Load()
 	next.active.recent = [2]recent{}
