@@ -21,6 +21,7 @@ func TestChartUpdates(t *testing.T) {
 		})
 	}
 	stage("PodDown", helmInstallPrevious, testUpgradeWithPodDown)
+	stage("OlderChart", helmInstallPrevious, testOnDeleteAfterAnOlderChart)
 	stage("BrokenUpdate", helmInstallPrevious, testBrokenUpdateCanBeCorrected)
 	stage("AdmissionPolicy", helmInstall+"--set updates.admissionPolicy=true", testAdmissionPolicy)
 	stage("LargerVolumes", helmInstall+`--values "$REPO/integration/install/testdata/pod-values.yaml"`, testLargerVolumes)
@@ -57,12 +58,7 @@ func testUpgradeWithPodDown(t *testing.T, h host) {
 	expectPhases(t, h, "Running Running Running")
 
 	t.Log("The remedy in the message updates the broken pod first.")
-	const (
-		onDelete      = helmUpgrade + "--set config.num.partitions=3 --set updates.strategy=OnDelete"
-		removeDefault = `kubectl -n kafka patch statefulset barnabas -p '{"spec": {"updateStrategy": {"rollingUpdate": null}}}'`
-	)
-	h.fails(t, onDelete, removeDefault)
-	h.run(t, removeDefault+"; "+onDelete)
+	h.run(t, helmUpgrade+"--set config.num.partitions=3 --set updates.strategy=OnDelete")
 	expectPhases(t, h, "Running Running Running")
 	h.run(t, "kubectl delete pod barnabas-0")
 	h.fails(t, helmUpgrade+"--set updates.strategy=RollingUpdate", "barnabas-0 is not ready")
@@ -75,6 +71,18 @@ func testUpgradeWithPodDown(t *testing.T, h host) {
 	t.Log("The values that repairs need can change while a pod is down.")
 	h.run(t, helmUpgrade+"--set 'founded=true,maintenance={1},perBroker.1.barnabas.token=example'")
 	expectPhases(t, h, "Running Pending Running")
+}
+
+// The chart recognizes a StatefulSet from before 0.4.0 by its missing annotation.
+func testOnDeleteAfterAnOlderChart(t *testing.T, h host) {
+	const (
+		onDelete      = helmUpgrade + "--set updates.strategy=OnDelete"
+		removeDefault = `kubectl -n kafka patch statefulset barnabas -p '{"spec": {"updateStrategy": {"rollingUpdate": null}}}'`
+	)
+	h.run(t, "kubectl annotate statefulset barnabas checksum/pod-")
+	h.fails(t, onDelete, removeDefault)
+	h.run(t, removeDefault+"; "+onDelete)
+	expectPhases(t, h, "Running Running Running")
 }
 
 func testBrokenUpdateCanBeCorrected(t *testing.T, h host) {
