@@ -38,16 +38,36 @@ func (n *Node) leaderChange() (Leader, <-chan struct{}) {
 	return n.lead, n.change
 }
 
+// noteHeartbeat takes the leader of a new term from its heartbeat. Raft names it only after several
+// syncs, and a broker that waited for them on a slow disk would be fenced.
+func (n *Node) noteHeartbeat(leader raft.ServerID, term uint64) {
+	n.mu.Lock()
+	isNew := id.Term(term) > n.announced.Term
+	if isNew {
+		n.announced = Leader{ID: id.DirectoryID(leader), Term: id.Term(term)}
+	}
+	n.mu.Unlock()
+	if isNew {
+		n.refreshLeader()
+	}
+}
+
 // refreshLeader updates the cached leader. The instance's observer calls it on every change.
 func (n *Node) refreshLeader() {
-	r := n.inst.Load().r
-	_, rid := r.LeaderWithID()
-	lead := Leader{ID: id.DirectoryID(rid), Term: id.Term(r.CurrentTerm())}
-	if lead.ID == "" || lead.ID == n.cfg.ID && r.State() != raft.Leader {
-		lead = Leader{}
-	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	r := n.inst.Load().r
+	_, rid := r.LeaderWithID()
+	term, role := id.Term(r.CurrentTerm()), r.State()
+	lead := Leader{ID: id.DirectoryID(rid), Term: term}
+	if lead.ID == "" || lead.ID == n.cfg.ID && role != raft.Leader {
+		lead = Leader{}
+	}
+	n.namedTerm = max(n.namedTerm, lead.Term)
+	// A deposed leader names itself until Raft steps down, because runTerms relies on that change.
+	if raftIsBehind := n.announced.Term > n.namedTerm && n.announced.Term >= term; raftIsBehind && role != raft.Leader && role != raft.Shutdown {
+		lead = n.announced
+	}
 	if lead != n.lead {
 		n.lead = lead
 		close(n.change)

@@ -43,6 +43,8 @@ type Node struct {
 	sequence    *sequence
 	sequenceSet chan struct{} // closed when sequence is set, replaced by every new sequence
 	lead        Leader
+	announced   Leader                           // by the heartbeat with the highest term
+	namedTerm   id.Term                          // the last term in which Raft named a leader
 	change      chan struct{}                    // closed and replaced when lead changes
 	leading     []func(context.Context, id.Term) // run while this node leads
 	err         error

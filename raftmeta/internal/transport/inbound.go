@@ -125,8 +125,12 @@ func (t *Transport) receiveHeartbeat(r raft.RPC) {
 		r.Respond(nil, err)
 		return
 	}
-	response := t.heartbeatResponse(r.Command.(*raft.AppendEntriesRequest))
+	q := r.Command.(*raft.AppendEntriesRequest)
+	response := t.heartbeatResponse(q)
 	if response.Success {
+		if t.opts.OnHeartbeat != nil {
+			t.opts.OnHeartbeat(raft.ServerID(q.ID), q.Term)
+		}
 		select {
 		case t.heartbeats <- localRPC(r.Command):
 		default: // one is already waiting

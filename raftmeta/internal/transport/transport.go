@@ -41,7 +41,7 @@ var (
 	errTermEnded = errors.New("raftmeta: the term of this request has ended")
 )
 
-// Options configures a Network. Only Addrs, Clock, HeartbeatInterval and OnEntries are optional.
+// Options configures a Network. Only Addrs, Clock, HeartbeatInterval, OnEntries and OnHeartbeat are optional.
 type Options struct {
 	ID     raft.ServerID
 	Stream raft.StreamLayer
@@ -54,9 +54,10 @@ type Options struct {
 	ElectionTimeout   time.Duration // for a candidate that can expect to win
 
 	Permissions func() recovery.Permissions
-	Admit       func(request any) error // sees each request first, and may reject it
-	OnEntries   func([]*raft.Log)       // sees a leader's entries before Raft stores them, and must not block
-	Withdrawn   func() bool             // while true, the node sends responses but no requests
+	Admit       func(request any) error                 // sees each request first, and may reject it
+	OnEntries   func([]*raft.Log)                       // sees a leader's entries before Raft stores them, and must not block
+	OnHeartbeat func(leader raft.ServerID, term uint64) // sees an accepted heartbeat before Raft does, and must not block
+	Withdrawn   func() bool                             // while true, the node sends responses but no requests
 	SlowDisk    func() bool
 	Applied     func() uint64           // the last index passed to the state machine
 	Snapshot    func() recovery.EntryID // the end of the latest durable snapshot
