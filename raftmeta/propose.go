@@ -247,6 +247,18 @@ func (n *Node) proposeLocally(ctx context.Context, raw []byte) (*statepb.Result,
 // after the local apply. The command must be idempotent, like RegisterBroker (by nonce), Bootstrap
 // or FenceBroker (by epoch). Errors: ErrUnknown if ctx ends first, ErrTooLarge, ErrStopped.
 func (n *Node) ProposeRaw(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
+	r, err := n.CommitRaw(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	if err := n.WaitIndex(ctx, id.Index(r.Index)); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrUnknown, err)
+	}
+	return r, nil
+}
+
+// CommitRaw is ProposeRaw without the wait for the local apply.
+func (n *Node) CommitRaw(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
 	raw, err := encodeCommand(c, entryMax)
 	if err != nil {
 		return nil, err
@@ -257,9 +269,6 @@ func (n *Node) ProposeRaw(ctx context.Context, c *statepb.Command) (*statepb.Res
 		if lead.ID != "" {
 			r, err := n.rawTo(ctx, lead, change, raw)
 			if err == nil {
-				if err := n.WaitIndex(ctx, id.Index(r.Index)); err != nil {
-					return nil, fmt.Errorf("%w: %w", ErrUnknown, err)
-				}
 				return r, nil
 			}
 			if errors.Is(err, ErrStopped) || errors.Is(err, errBadRequest) {

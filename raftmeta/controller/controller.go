@@ -345,6 +345,7 @@ func (c *Controller) Applied(v *state.View, changes []state.Change, now time.Dur
 				}
 				c.brokers[ch.Broker] = &broker{epoch: row.Epoch, absentSince: now}
 				c.book.Registered(ch.Broker, now)
+				c.book.Need(ch.Broker, v.Index()) // its heartbeats may begin before it has caught up
 			}
 		case state.BrokerFenced:
 			c.reportsEnded(ch.Broker, now, false)

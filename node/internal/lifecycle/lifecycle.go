@@ -26,6 +26,7 @@ type State struct {
 	Served     chan struct{} // closed by package clientports when the ports open
 	Stopped    chan struct{} // closed by package node when it stops
 
+	Committed atomic.Pointer[Registration] // set by package membership before it is applied here and becomes Self
 	Self      atomic.Pointer[Registration] // set by package membership; the epoch is 0 until registered
 	Serving   atomic.Bool                  // set by package clientports while the ports are open
 	Withdrawn atomic.Bool                  // set by package health while a stalled disk or link keeps the node out of service
@@ -92,11 +93,13 @@ func (r *Problem) Text() string {
 	return ""
 }
 
-// ReportingEpoch is BrokerEpoch for broker heartbeats. A withdrawn node sends none, so the controller
+// ReportingEpoch is BrokerEpoch for broker heartbeats. The session timeout runs from the commit of a
+// registration, so they do not wait for this node's disk. A withdrawn node sends none, so the controller
 // fences it.
 func (s *State) ReportingEpoch() (id.BrokerID, id.BrokerEpoch) {
-	if s.Withdrawn.Load() {
+	r := s.Committed.Load()
+	if r == nil || s.Withdrawn.Load() {
 		return s.BrokerID(), 0
 	}
-	return s.BrokerEpoch()
+	return r.Broker, r.Epoch
 }

@@ -65,7 +65,7 @@ func (mm *Manager) Register(ctx context.Context) error {
 // openKnown waits until the view has every entry committed before the call. If the directory
 // belongs to a known broker, it also waits for the replicas to open.
 func (mm *Manager) openKnown(ctx context.Context) error {
-	res, err := mm.proposeRaw(ctx, &statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}})
+	res, err := mm.commitRaw(ctx, &statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}})
 	if err != nil {
 		return err
 	}
@@ -117,6 +117,8 @@ func (mm *Manager) registerOnce(ctx context.Context, first bool) (*lifecycle.Reg
 	case res.Code != statepb.Code_OK:
 		return nil, fmt.Errorf("this broker cannot join the cluster: %s", res.Text)
 	}
+	r := &lifecycle.Registration{Broker: id.BrokerID(res.Value), Epoch: id.BrokerEpoch(res.Epoch)}
+	mm.Life.Committed.Store(r)
 	if err := mm.Raft.WaitIndex(ctx, id.Index(res.Index)); err != nil {
 		return nil, err
 	}
@@ -130,7 +132,7 @@ func (mm *Manager) registerOnce(ctx context.Context, first bool) (*lifecycle.Reg
 		return nil, err
 	}
 	mm.Cluster.SetClusterID(mm.Dir.ClusterID())
-	return &lifecycle.Registration{Broker: id.BrokerID(res.Value), Epoch: id.BrokerEpoch(res.Epoch)}, nil
+	return r, nil
 }
 
 // registerAsSuccessor proposes a registration that supersedes the last known broker epoch. It
@@ -138,18 +140,21 @@ func (mm *Manager) registerOnce(ctx context.Context, first bool) (*lifecycle.Reg
 func (mm *Manager) registerAsSuccessor(ctx context.Context, reg *statepb.RegisterBroker) (*statepb.Result, error) {
 	for {
 		reg.EndsBelow = mm.Raft.View().EndsBelow(mm.Dir.Directory)
-		res, err := mm.proposeRaw(ctx, &statepb.Command{Body: &statepb.Command_RegisterBroker{RegisterBroker: reg}})
+		res, err := mm.commitRaw(ctx, &statepb.Command{Body: &statepb.Command_RegisterBroker{RegisterBroker: reg}})
 		if err != nil || res.Code != statepb.Code_STALE {
 			return res, err
+		}
+		if err := mm.Raft.WaitIndex(ctx, id.Index(res.Index)); err != nil {
+			return nil, err
 		}
 	}
 }
 
-// proposeRaw retries an idempotent command, without a sequence number, until the leader of a
-// bootstrapped cluster returns a result.
-func (mm *Manager) proposeRaw(ctx context.Context, cmd *statepb.Command) (*statepb.Result, error) {
+// commitRaw retries an idempotent command, without a sequence number, until the leader of a
+// bootstrapped cluster returns a result. It may not be applied here yet.
+func (mm *Manager) commitRaw(ctx context.Context, cmd *statepb.Command) (*statepb.Result, error) {
 	for {
-		res, err := mm.Raft.ProposeRaw(ctx, cmd)
+		res, err := mm.Raft.CommitRaw(ctx, cmd)
 		if errors.Is(err, raftmeta.ErrStopped) || err == nil && res.Code != statepb.Code_NOT_BOOTSTRAPPED {
 			return res, err
 		}
