@@ -142,8 +142,7 @@ func (l *Log) Compact(ctx context.Context, r CompactRules) (done Compacted, err 
 	if err != nil && !errors.Is(err, errTruncated) {
 		return c.done, err
 	}
-	l.writer.Lock()
-	defer l.writer.Unlock()
+	defer l.lockToCommitCompaction()()
 	now, closed := l.writable()
 	if closed != nil {
 		return c.done, closed
@@ -487,10 +486,21 @@ func (l *Log) swap(name string, old []*segment, a *active, dropped, replacedBy i
 	return compacted, err
 }
 
+// CommitsCompaction reports whether an append would wait for a compaction, which may take a dozen syncs.
+func (l *Log) CommitsCompaction() bool { return l.committingCompaction.Load() }
+
+func (l *Log) lockToCommitCompaction() (unlock func()) {
+	l.writer.Lock()
+	l.committingCompaction.Store(true)
+	return func() {
+		l.committingCompaction.Store(false)
+		l.writer.Unlock()
+	}
+}
+
 // publishSwap is swap, but leaves the files of the old segments open.
 func (l *Log) publishSwap(name string, old []*segment, a *active, dropped, replacedBy id.Offset) (*segment, error) {
-	l.writer.Lock()
-	defer l.writer.Unlock()
+	defer l.lockToCommitCompaction()()
 	v, err := l.writable()
 	if err != nil {
 		return nil, errors.Join(err, l.fs.Remove(name))

@@ -14,8 +14,6 @@ import (
 // admitOne rejects an acks=1 write that could not be acknowledged, so that the producer's retries leave no duplicates in the log.
 func (ld *leadership) admitOne() error {
 	switch lead := &ld.term; {
-	case lead.superseded:
-		return fmt.Errorf("%w: %s has a new leader", errcode.ErrNotLeader, ld.meta)
 	case lead.acks.holdsOnes() && lead.leaseLostAt != 0:
 		return fmt.Errorf("%w: %s has no metadata quorum, and a stopped replica could be elected without this write", errcode.ErrNotLeader, ld.meta)
 	case lead.leaseLostAt != 0 && ld.replaced(ld.env.Clock.Boot()): // a successor would truncate it

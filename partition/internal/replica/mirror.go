@@ -31,13 +31,17 @@ func (m *Metadata) MirrorCheckpoint() *statepb.CheckpointPartition {
 	return nil
 }
 
-// writable checks that the replica leads a partition that is not mirrored.
+// writable checks that the replica leads a partition that is not mirrored, and knows of no successor.
 func (ld *leadership) writable() error {
-	if err := ld.leads(-1); err != nil || !ld.term.mirrored {
+	switch err := ld.leads(-1); {
+	case err != nil:
 		return err
+	case ld.term.superseded: // the write would have to be truncated
+		return fmt.Errorf("%w: %s has a new leader", errcode.ErrNotLeader, ld.meta)
+	case ld.term.mirrored: // retriable, because it only happens while mirroring starts or ends; otherwise package broker has rejected the request
+		return fmt.Errorf("%w: %s is mirrored", errcode.ErrNotLeader, ld.meta)
 	}
-	// Retriable, because it only happens while mirroring starts or ends. Otherwise package broker has rejected the request.
-	return fmt.Errorf("%w: %s is mirrored", errcode.ErrNotLeader, ld.meta)
+	return nil
 }
 
 // BeginMirror returns the log once mirrored records can be committed: enough replicas are in sync, and each has matched its log with this one.

@@ -120,7 +120,7 @@ func (r *Replica) ReadFinal(pos replication.Position, maxBytes int) []byte {
 	return batches
 }
 
-// supersede stops acks=1 writes in an epoch, and reports whether this replica leads in it.
+// supersede stops writes in an epoch, and reports whether this replica leads in it.
 func (ld *leadership) supersede(epoch id.LeaderEpoch) (leads bool) {
 	if leads = ld.leadsIn(epoch); leads {
 		ld.term.superseded = true

@@ -1,0 +1,127 @@
+package failover
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
+)
+
+// slowestDisk is just within the 2 s per sync that a cluster tolerates.
+const slowestDisk = "sync=1950ms"
+
+// logged returns the lines of all nodes' logs that contain text.
+func (c *loadedCluster) logged(text string) (lines []string) {
+	for _, n := range c.Nodes {
+		for line := range strings.Lines(n.Log(100_000)) {
+			if strings.Contains(line, text) {
+				lines = append(lines, line)
+			}
+		}
+	}
+	return lines
+}
+
+// awaitDemotion waits until a broker leads no partition.
+func (c *loadedCluster) awaitDemotion(broker int) {
+	testtool.Eventually(c.t, time.Minute, func() error {
+		for topic, p := range c.partitions() {
+			if int(p.Leader) == broker {
+				return fmt.Errorf("%s: %v", topic, c.layout()[topic])
+			}
+		}
+		return nil
+	})
+}
+
+// Raft needs several syncs to store a new term, and names the new leader only afterwards.
+func TestSlowRaftLeaderIsNotFencedByItsSuccessor(t *testing.T) {
+	harness.Run(t, func(t *testing.T) {
+		c := startLoaded(t, 2)
+		slow := harness.Controller(t, c.Brokers())
+		c.Node(slow).Strike(slowestDisk)
+		c.awaitDemotion(slow)
+		time.Sleep(30 * time.Second)
+		if harness.Controller(t, c.Brokers()) == slow {
+			t.Errorf("node %d is still the Raft leader", slow)
+		}
+		if fenced := c.logged("fencing a broker"); len(fenced) > 0 {
+			t.Error(fenced)
+		}
+		c.wantNoLoss()
+	})
+}
+
+// A broker with a slow disk applies its registration later than the session timeout allows.
+func TestSlowBrokerStaysRegistered(t *testing.T) {
+	harness.Run(t, func(t *testing.T) {
+		c := startLoaded(t, 2)
+		slow := c.Node(harness.Controller(t, c.Brokers())%3 + 1)
+		slow.Strike(slowestDisk)
+		slow.Pause()
+		time.Sleep(5 * time.Second)
+		slow.Resume()
+		time.Sleep(time.Minute)
+		if fenced := c.logged("fencing a broker"); len(fenced) != 1 {
+			t.Errorf("want one fencing, for the pause: %v", fenced)
+		}
+		c.wantNoLoss()
+	})
+}
+
+// A slow broker applies the election of its successor late. Records that it appended meanwhile would
+// have to be truncated, which takes eight syncs and holds up all its replicas.
+func TestTransferFromASlowBrokerTruncatesNothing(t *testing.T) {
+	harness.Run(t, func(t *testing.T) {
+		c := startLoaded(t, 2)
+		slow := harness.Controller(t, c.Brokers())%3 + 1
+		c.Node(slow).Strike("sync=800ms")
+		c.awaitDemotion(slow)
+		time.Sleep(30 * time.Second)
+		if truncated := c.logged("log truncated"); len(truncated) > 0 {
+			t.Error(truncated)
+		}
+		c.wantNoLoss()
+	})
+}
+
+// A follower has one fetcher for all partitions of a leader.
+func TestCompactionOnASlowFollowerDelaysNoOtherPartition(t *testing.T) {
+	harness.Run(t, func(t *testing.T) {
+		c := startLoaded(t, 2)
+		leader := harness.Controller(t, c.Brokers())
+		slow := leader%3 + 1
+		req := kmsg.NewPtrCreateTopicsRequest()
+		req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: "table", NumPartitions: -1, ReplicationFactor: -1,
+			ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{int32(leader), int32(slow)}}},
+			Configs: []kmsg.CreateTopicsRequestTopicConfig{{Name: "cleanup.policy", Value: new("compact")}, {Name: "segment.ms", Value: new("20000")},
+				{Name: "min.cleanable.dirty.ratio", Value: new("0")}, {Name: "min.insync.replicas", Value: new("1")}}}}
+		client := harness.Client(t, c.Brokers(), kgo.DefaultProduceTopic("table"), kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite())
+		if resp, err := req.RequestWith(t.Context(), client); err != nil || resp.Topics[0].ErrorCode != 0 {
+			t.Fatal(resp, err)
+		}
+		time.Sleep(time.Second)
+		c.Node(slow).Strike("sync=1200ms")
+		for range 120 {
+			if err := client.ProduceSync(t.Context(), kgo.KeyStringRecord("key", "value")).FirstErr(); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Second)
+		}
+		if c.Node(slow).Logged("log compacted", "topic=table") == 0 {
+			t.Error("the follower has not compacted its log")
+		}
+		for _, topic := range c.topics {
+			if c.Node(leader).Logged("ISR changed", "topic="+topic, fmt.Sprintf("to=[%d]", leader)) > 0 {
+				t.Errorf("the follower has left the ISR of %s", topic)
+			}
+		}
+		c.wantNoLoss()
+	})
+}
