@@ -3,6 +3,7 @@ package failover
 import (
 	"errors"
 	"fmt"
+	"net/http"
 	"testing"
 	"time"
 
@@ -98,5 +99,22 @@ func TestStoppingAStrandedLeaderResumesWrites(t *testing.T) {
 		s := strandLeader(t)
 		s.leader.Stop()
 		s.awaitWrite()
+	})
+}
+
+// A new connection takes three round trips, which together exceed the timeout of a Raft request.
+func TestDistantVoterRejoins(t *testing.T) {
+	harness.Run(t, func(t *testing.T) {
+		c := harness.Start(t, harness.Options{Nodes: 3, Proxied: true})
+		distant := c.Node(harness.Controller(t, c.Brokers())%3 + 1)
+		distant.Stop()
+		for _, n := range c.Nodes {
+			if n != distant {
+				c.Links.Delay(distant.Name, n.Name, 190*time.Millisecond)
+				c.Links.Delay(n.Name, distant.Name, 190*time.Millisecond)
+			}
+		}
+		distant.Start()
+		fixture.AwaitStatus(t, distant, "/readyz", http.StatusOK)
 	})
 }

@@ -12,8 +12,10 @@ import (
 )
 
 const (
-	// rpcTimeout limits a dial, and a small request to a peer that shows no sign of life.
+	// rpcTimeout limits a small request to a peer that shows no sign of life.
 	rpcTimeout = time.Second
+	// dialRoundTrips is how many round trips a new connection takes: for TCP, TLS and the hello.
+	dialRoundTrips = 3
 	// slowPeerLimit is the extra time for a peer that responds to heartbeats: its disk may be slow.
 	slowPeerLimit = 10 * time.Second
 
@@ -50,12 +52,12 @@ func (l *streamLayer) Accept() (net.Conn, error) {
 	return l.track(c, "", err)
 }
 
-// Dial implements raft.StreamLayer.
+// Dial implements raft.StreamLayer. The library passes its timeout for one round trip.
 func (l *streamLayer) Dial(a raft.ServerAddress, d time.Duration) (net.Conn, error) {
 	if l.withdrawn() {
 		return nil, errWithdrawn
 	}
-	c, err := l.StreamLayer.Dial(a, d)
+	c, err := l.StreamLayer.Dial(a, dialRoundTrips*d)
 	return l.track(c, a, err)
 }
 
