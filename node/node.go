@@ -116,7 +116,9 @@ func RunOn(ctx context.Context, m machine.Machine, cfg config.Config, log *slog.
 	limitMemory(cfg.MemoryLimit, log)
 	m.FS = vfs.Tracked(m.FS)
 	for {
+		stopLogging := logStalls(ctx, m.FS, health.StallTimeout(cfg), log)
 		n, err := assemble(m, cfg, log)
+		stopLogging()
 		if err != nil {
 			return err
 		}

@@ -76,3 +76,21 @@ func TestHungLogDirFailsAlone(t *testing.T) {
 		fixture.AwaitStatus(t, one, "/healthz", http.StatusOK)
 	})
 }
+
+func TestStartBesideAHungDirectoryNamesIt(t *testing.T) {
+	harness.Run(t, func(t *testing.T) {
+		c := startLoaded(t, 3)
+		n := c.Node(1)
+		dirs := n.LogDirs()
+		n.Stop()
+		n.Strike("disk=hung\ndir=" + dirs[1])
+		n.Start()
+		fixture.AwaitLog(t, n, "disk is stalled", "remove it from log.dirs", dirs[1])
+		n.Kill()
+		n.Configure(map[string]string{"log.dirs": dirs[0]})
+		n.Start()
+		harness.AwaitInSync(t, c.Brokers(), c.topics...)
+		fixture.AwaitStatus(t, n, "/readyz?insync", http.StatusOK)
+		c.wantNoLoss()
+	})
+}
