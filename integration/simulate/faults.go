@@ -19,6 +19,7 @@ type fault struct {
 
 	leaves       condition // may change while the fault lasts
 	began, ended time.Time // ended is zero while it lasts
+	blocksStart  bool      // the node was started while this fault hung one of its disks
 }
 
 func (f *fault) affects(node int) bool { return f.node == node || f.kind.hasPeer && f.Peer == node }
@@ -126,14 +127,15 @@ func (r *run) allowLocked(bound time.Duration) {
 	r.oracle.update(time.Now(), r.conditionLocked, r.Config.Dirs)
 }
 
-// conditionLocked implements conditions. A fault of the first log directory affects the whole node.
+// conditionLocked implements conditions. A fault of the first log directory affects the whole node, as
+// does one that blocks its start.
 func (r *run) conditionLocked(node, dir int) (worst condition) {
 	for _, f := range r.active {
 		switch {
 		case !f.affects(node):
 		case f.Dir == 0 || f.Dir == dir:
 			worst = max(worst, f.leaves)
-		case f.Dir == 1:
+		case f.Dir == 1 || f.blocksStart:
 			worst = max(worst, min(f.leaves, suspect))
 		case f.leaves == slow: // a broker is demoted as a whole
 			worst = max(worst, slow)
@@ -167,7 +169,17 @@ func (r *run) stop(f *fault, n *harness.Node) {
 	r.allowLocked(f.kind.bound)
 }
 
-func (r *run) start(_ *fault, n *harness.Node) { n.Start() }
+// start notes the hung disks that the node must wait for: it reads all log directories before it serves any.
+func (r *run) start(_ *fault, n *harness.Node) {
+	r.mu.Lock()
+	for _, f := range r.active {
+		if f.node == n.ID && (f.Kind == "hung" || f.Kind == "hung-reads") {
+			f.blocksStart = true
+		}
+	}
+	r.mu.Unlock()
+	n.Start()
+}
 
 // The node may have exited after a disk fault, so the errors of these two mean nothing.
 func (r *run) freeze(_ *fault, n *harness.Node) { _ = n.Machine().Process().Signal(syscall.SIGSTOP) }
