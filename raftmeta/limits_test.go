@@ -14,7 +14,7 @@ import (
 // The library limits memory in entries, each of up to 1 MiB. Its automatic snapshots must be off.
 func TestRaftLimits(t *testing.T) {
 	k := (&Node{cfg: Config{Logger: rafttest.DiscardLogger()}.withDefaults()}).raftConfig(nil)
-	if k.MaxAppendEntries != 16 || storage.CachedEntries != 256 || entryTarget != 64<<10 || entryMax != 1<<20 {
+	if k.MaxAppendEntries != 256 || storage.CachedEntries != 256 || entryTarget != 64<<10 || entryMax != 1<<20 {
 		t.Errorf("%d entries a message, %d cached, entries of %d to %d bytes", k.MaxAppendEntries, storage.CachedEntries, entryTarget, entryMax)
 	}
 	if k.SnapshotThreshold < 1<<60 || k.SnapshotInterval < 24*time.Hour {

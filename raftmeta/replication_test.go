@@ -9,7 +9,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
-	"github.com/barnabas-mq/barnabas/raftmeta/internal/transport"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -17,14 +16,16 @@ import (
 // send one message every second or two.
 func TestReturnedFollowerCatchesUp(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 3, nil)
+	c := newCluster(t, 3, func(k *Config) { k.SnapshotBytes = 1 << 30 })
 	c.bootstrapState()
 	l, away := c.leader(), c.follower()
 	c.register(l)
 	c.stop(away.id)
-	const entries = 30 * transport.MaxAppendEntries
+	const entries = 30 * 16 // 16 of this size fill a message
 	for i := range entries {
-		r, err := l.Propose(c.ctx(), createZnode(fmt.Sprintf("/n%d", i), false))
+		create := createZnode(fmt.Sprintf("/n%d", i), false)
+		create.GetCreateZnode().Data = make([]byte, 63<<10)
+		r, err := l.Propose(c.ctx(), create)
 		rafttest.Must(t, err)
 		if r.Code != statepb.Code_OK {
 			t.Fatal(r)

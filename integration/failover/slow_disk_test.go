@@ -6,10 +6,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/go-zookeeper/zk"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
@@ -123,5 +125,32 @@ func TestCompactionOnASlowFollowerDelaysNoOtherPartition(t *testing.T) {
 			}
 		}
 		c.wantNoLoss()
+	})
+}
+
+// A follower syncs once for each request, so the entries in one must not limit its rate.
+func TestSlowFollowerKeepsUpWithTheMetadata(t *testing.T) {
+	harness.Run(t, func(t *testing.T) {
+		c := harness.Start(t, harness.Options{Nodes: 3, Struck: true})
+		leader := c.Node(harness.Controller(t, c.Brokers()))
+		slow := c.Node(leader.ID%3 + 1)
+		writer, reader := fixture.DialZK(t, leader.ZooKeeper), fixture.DialZK(t, slow.ZooKeeper)
+		if _, err := writer.Create("/counter", nil, 0, zk.WorldACL(zk.PermAll)); err != nil {
+			t.Fatal(err)
+		}
+		slow.Strike("disk=slow")
+		const writes, perSecond = 1500, 200
+		tick := time.NewTicker(time.Second / perSecond)
+		defer tick.Stop()
+		for range writes {
+			<-tick.C
+			if _, err := writer.Set("/counter", nil, -1); err != nil {
+				t.Fatal(err)
+			}
+		}
+		_, stat, err := reader.Get("/counter")
+		if err != nil || writes-stat.Version > 2*perSecond {
+			t.Errorf("the slow node has %d of %d writes: %v", stat.Version, writes, err)
+		}
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/raftmeta"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/transport"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -74,7 +75,7 @@ func TestCorruptFounderDoesNotElectItself(t *testing.T) {
 func TestReplayThroughSoleVoterConfiguration(t *testing.T) {
 	simulate(t, 3, founderTimesOutFirst, func(c *cluster) {
 		founder := c.hosts[0]
-		for range 100 {
+		for range 2 * transport.MaxAppendEntries {
 			c.commit(1)
 		}
 		c.grow(3)

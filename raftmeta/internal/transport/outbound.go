@@ -19,6 +19,7 @@ func (t *Transport) AppendEntries(to raft.ServerID, a raft.ServerAddress, q *raf
 	if isHeartbeat(q) {
 		return t.sendHeartbeat(to, a, q, r)
 	}
+	limitSize(q)
 	for {
 		if err := t.mayReplicate(q.Term); err != nil {
 			return err

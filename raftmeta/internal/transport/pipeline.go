@@ -22,7 +22,7 @@ func (t *Transport) AppendEntriesPipeline(id raft.ServerID, a raft.ServerAddress
 	t.mu.Lock()
 	matched := t.matched[id]
 	t.mu.Unlock()
-	if t.raft.LastIndex() > matched+MaxAppendEntries {
+	if t.raft.LastIndex() > matched+entriesOfAnySize {
 		return nil, raft.ErrPipelineReplicationNotSupported
 	}
 	in, err := t.NetworkTransport.AppendEntriesPipeline(id, a)
@@ -115,6 +115,7 @@ func (p *pipeline) AppendEntries(q *raft.AppendEntriesRequest, r *raft.AppendEnt
 	if err := p.mayReplicate(q.Term); err != nil {
 		return nil, err
 	}
+	limitSize(q)
 	if sent, ok := p.claim(q); ok {
 		return sent, nil
 	}

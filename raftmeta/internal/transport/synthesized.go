@@ -19,6 +19,19 @@ func (n *Network) header() raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(n.opts.ID), Addr: n.net.EncodePeer(n.opts.ID, n.net.LocalAddr())}
 }
 
+// limitSize removes the last entries of a large request. The library limits only their number.
+//
+// Safety: any prefix is a valid request, and the library takes the follower's progress from q itself.
+func limitSize(q *raft.AppendEntriesRequest) {
+	bytes := 0
+	for i, e := range q.Entries {
+		if bytes += len(e.Data); bytes > maxAppendBytes && i >= entriesOfAnySize {
+			q.Entries = q.Entries[:i]
+			return
+		}
+	}
+}
+
 // limitCommit keeps a follower from committing beyond the prefix that a request matches. The library
 // commits up to its own last index, which may belong to a deposed leader.
 //

@@ -29,8 +29,12 @@ import (
 )
 
 const (
-	// MaxAppendEntries is the number of entries per request. Each may be as large as 1 MiB.
-	MaxAppendEntries = 16
+	// MaxAppendEntries is the most entries in a request. A follower syncs once for each request, so this
+	// bounds the rate at which one with a slow disk keeps up.
+	MaxAppendEntries = 256
+	// A request has room for entriesOfAnySize, each of up to 1 MiB, and for more up to maxAppendBytes in total.
+	entriesOfAnySize = 16
+	maxAppendBytes   = 1 << 20
 
 	connPool = 5
 )

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net"
 	"reflect"
+	"slices"
 	"testing"
 	"time"
 
@@ -174,6 +175,15 @@ func TestEarlyCommitStopsAtThePreviousEntry(t *testing.T) {
 		}
 		rafttest.Must(t, <-done)
 	})
+}
+
+func TestLimitSize(t *testing.T) {
+	for size, want := range map[int]int{100: 256, 4 << 10: 256, 8 << 10: 128, 64 << 10: 16, 1 << 20: 16} {
+		q := &raft.AppendEntriesRequest{Entries: slices.Repeat([]*raft.Log{{Data: make([]byte, size)}}, MaxAppendEntries)}
+		if limitSize(q); len(q.Entries) != want {
+			t.Errorf("%d entries of %d bytes, want %d", len(q.Entries), size, want)
+		}
+	}
 }
 
 func TestSkipSnapshotPrefix(t *testing.T) {
