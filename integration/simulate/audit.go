@@ -89,7 +89,11 @@ func mayLose(leader int, acked time.Time, faults []*fault) bool {
 		}
 	}
 	return slices.ContainsFunc(faults, func(f *fault) bool {
-		if !f.affects(leader) || f.began.After(copiedBy) || acked.Sub(f.began) > lossAfter {
+		noticeable := f.began
+		if f.Kind == "freeze" { // as in Kafka, a process that resumes first serves the requests in its sockets
+			noticeable = f.ended
+		}
+		if !f.affects(leader) || f.began.After(copiedBy) || acked.Sub(noticeable) > lossAfter {
 			return false
 		}
 		stopBesideFailure := f.Kind == "restart" && slices.ContainsFunc(faults, func(other *fault) bool {

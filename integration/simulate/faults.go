@@ -88,8 +88,11 @@ func (r *run) release(f *fault) {
 }
 
 // applyLocked makes the machines, the links and the oracle match the active faults. The cluster has
-// bound to adapt.
+// bound to adapt, or longer beside a stalled disk, on which a change of leader takes many syncs.
 func (r *run) applyLocked(bound time.Duration) {
+	if slices.ContainsFunc(r.active, func(f *fault) bool { return f.Kind == "stall" }) {
+		bound = max(bound, partialBound)
+	}
 	for _, n := range r.cluster.Nodes {
 		var faults, rejected []string
 		for _, f := range r.active {

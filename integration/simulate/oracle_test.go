@@ -72,6 +72,8 @@ func TestWhenAcksOneMayLose(t *testing.T) {
 		"a power cut of another node":   {[]*fault{during("power", 2, 101, 110)}, false},
 		"just isolated":                 {[]*fault{during("cut", 1, 99, 150)}, true},
 		"isolated for long":             {[]*fault{during("cut", 1, 70, 150)}, false},
+		"resumed just before":           {[]*fault{during("freeze", 1, 70, 100)}, true},
+		"resumed long ago":              {[]*fault{during("freeze", 1, 50, 80)}, false},
 		"a clean stop":                  {[]*fault{during("restart", 1, 100, 110)}, false},
 		"a clean stop beside a failure": {[]*fault{during("hung", 2, 90, 130), during("restart", 1, 100, 110)}, true},
 		"a follower could not copy it":  {[]*fault{during("kill", 2, 90, 130), during("power", 1, 125, 140)}, true},
