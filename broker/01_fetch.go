@@ -66,47 +66,15 @@ func (h *partitionHandlers) fetch(ctx context.Context, c *call, req *kmsg.FetchR
 // the stored format.
 func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.FetchRequest, turn *sessionTurn) *fetchResponse {
 	resp := &fetchResponse{FetchResponse: req.ResponseKind().(*kmsg.FetchResponse)}
-	fr := partition.FetchRequest{
-		Version:  req.Version,
-		MaxWait:  c.fetchWait(req.MaxWaitMillis),
-		MinBytes: int(max(req.MinBytes, 0)), MaxBytes: h.cfg.FetchMaxBytes, Isolation: partition.Isolation(req.IsolationLevel),
-	}
-	fr.Memory, fr.Files, fr.Rack, fr.Listener = &c.lent, c.files, req.Rack, c.listener
-	fr.Cursor = c.fetchCursor
-	hasIdle := false
-	if turn != nil {
-		fr.Session, fr.Incremental, hasIdle = turn.watch, true, turn.hasIdle
-	}
-	fr.AnyReplica = req.ReplicaID == debuggingReplica || req.ReplicaState.ID == debuggingReplica // moved in v15
-	if c.limited {
-		fr.MaxBytes = h.throttle.maxFetchBytes(c, fr.MaxBytes)
-	}
-	throttled := h.throttle.fetchThrottled(c)
+	throttled, hasIdle := h.throttle.fetchThrottled(c), turn != nil && turn.hasIdle
+	names := topicNames(h.deps.Views.View(), req)
+	fr := h.fetchOptions(c, req, turn)
 	partitionLimit := int32(math.MaxInt32) // bytes per partition
 	if throttled {                         // still return end offsets, or the client would assume it has caught up
 		fr.MaxWait, partitionLimit = 0, 0
 	}
-	refused := 0
-	names := topicNames(h.deps.Views.View(), req)
-	if req.Version >= 3 {
-		fr.MaxBytes = min(fr.MaxBytes, int(max(req.MaxBytes, 1)))
-	}
-	acls := h.aclChecker(c)
-	for i := range req.Topics {
-		if acls.refusesFetch(names[i]) != 0 {
-			refused++
-			continue
-		}
-		fr.Items = slices.Grow(fr.Items, len(req.Topics[i].Partitions))
-		for j := range req.Topics[i].Partitions {
-			p := &req.Topics[i].Partitions[j]
-			fr.Items = append(fr.Items, partition.FetchItem{
-				Topic: names[i], TopicID: req.Topics[i].TopicID, Partition: p.Partition, Offset: id.Offset(p.FetchOffset),
-				LeaderEpoch: id.LeaderEpoch(p.CurrentLeaderEpoch), MaxBytes: int(min(max(p.PartitionMaxBytes, 0), partitionLimit)),
-				LastFetchedEpoch: lastFetchedEpoch(req.Version, p),
-			})
-		}
-	}
+	var refused int
+	fr.Items, refused = h.authorizedItems(c, req, names, partitionLimit)
 	var results []partition.FetchResult
 	switch {
 	case len(fr.Items) > 0 || hasIdle:
@@ -125,15 +93,70 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 	default: // the client is only closing its session
 		return resp
 	}
-	asked := fr.Items
-	resp.files, resp.idle = make([]*partition.Stretch, 0, len(asked)), make([]bool, 0, len(asked))
 	resp.revisit = throttled || c.fetchGate != nil && c.fetchGate.NeedsAllPositions()
-	leaders := leaderHints{view: h.deps.Views.View(), self: h.cfg.ID, listener: c.listener}
-	acls = h.aclChecker(c)                                // ACLs may have changed during the long poll
-	throttled = throttled || h.throttle.fetchThrottled(c) // and other connections may have used up the quota
+	throttled = throttled || h.throttle.fetchThrottled(c) // other connections may have used up the quota
 
 	// A wait for object storage can outlast MaxWait, and with it the SASL session.
 	expired := fr.Waited > fr.MaxWait && c.fetchWait(1) == 0
+	if throttled || expired {
+		for i := range results {
+			r := &results[i]
+			r.Records, r.File, r.Aborted = nil, nil, nil
+		}
+	}
+	h.addFetched(resp, c, req, names, fr.Items, results)
+	return resp
+}
+
+// fetchOptions translates all of a request but its partitions.
+func (h *partitionHandlers) fetchOptions(c *call, req *kmsg.FetchRequest, turn *sessionTurn) partition.FetchRequest {
+	fr := partition.FetchRequest{
+		Version:  req.Version,
+		MaxWait:  c.fetchWait(req.MaxWaitMillis),
+		MinBytes: int(max(req.MinBytes, 0)), MaxBytes: h.cfg.FetchMaxBytes, Isolation: partition.Isolation(req.IsolationLevel),
+	}
+	fr.Memory, fr.Files, fr.Rack, fr.Listener = &c.lent, c.files, req.Rack, c.listener
+	fr.Cursor = c.fetchCursor
+	if turn != nil {
+		fr.Session, fr.Incremental = turn.watch, true
+	}
+	fr.AnyReplica = req.ReplicaID == debuggingReplica || req.ReplicaState.ID == debuggingReplica // moved in v15
+	if c.limited {
+		fr.MaxBytes = h.throttle.maxFetchBytes(c, fr.MaxBytes)
+	}
+	if req.Version >= 3 {
+		fr.MaxBytes = min(fr.MaxBytes, int(max(req.MaxBytes, 1)))
+	}
+	return fr
+}
+
+// authorizedItems lists the partitions of the topics that the caller may read, and counts the other topics.
+func (h *partitionHandlers) authorizedItems(c *call, req *kmsg.FetchRequest, names []string, partitionLimit int32) (items []partition.FetchItem, refused int) {
+	acls := h.aclChecker(c)
+	for i := range req.Topics {
+		if acls.refusesFetch(names[i]) != 0 {
+			refused++
+			continue
+		}
+		items = slices.Grow(items, len(req.Topics[i].Partitions))
+		for j := range req.Topics[i].Partitions {
+			p := &req.Topics[i].Partitions[j]
+			items = append(items, partition.FetchItem{
+				Topic: names[i], TopicID: req.Topics[i].TopicID, Partition: p.Partition, Offset: id.Offset(p.FetchOffset),
+				LeaderEpoch: id.LeaderEpoch(p.CurrentLeaderEpoch), MaxBytes: int(min(max(p.PartitionMaxBytes, 0), partitionLimit)),
+				LastFetchedEpoch: lastFetchedEpoch(req.Version, p),
+			})
+		}
+	}
+	return items, refused
+}
+
+// addFetched adds each partition of req to resp. results belong to asked, which is in the same order
+// but lacks the topics that were refused.
+func (h *partitionHandlers) addFetched(resp *fetchResponse, c *call, req *kmsg.FetchRequest, names []string, asked []partition.FetchItem, results []partition.FetchResult) {
+	resp.files, resp.idle = make([]*partition.Stretch, 0, len(asked)), make([]bool, 0, len(asked))
+	leaders := leaderHints{view: h.deps.Views.View(), self: h.cfg.ID, listener: c.listener}
+	acls := h.aclChecker(c) // ACLs may have changed during the long poll
 	for i := range req.Topics {
 		forbidden := acls.refusesFetch(names[i])
 		t := kmsg.NewFetchResponseTopic()
@@ -146,9 +169,6 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 				r, asked, results = results[0], asked[1:], results[1:]
 			} else if forbidden == 0 { // authorized only since the read
 				forbidden = kerr.TopicAuthorizationFailed.Code
-			}
-			if throttled || expired {
-				r.Records, r.File, r.Aborted = nil, nil, nil
 			}
 			if forbidden != 0 {
 				r = partition.FetchResult{HighWatermark: -1, LastStable: -1, LogStart: -1}
@@ -171,7 +191,6 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 	for _, n := range leaders.brokers {
 		resp.Brokers = append(resp.Brokers, kmsg.FetchResponseBroker{NodeID: int32(n.id), Host: n.host, Port: n.port, Rack: n.rack})
 	}
-	return resp
 }
 
 // appendJoined adds the idle partitions that joined a fetch to its request and to its topic names.
