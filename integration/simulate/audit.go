@@ -78,10 +78,10 @@ const (
 )
 
 // mayLose reports whether the faults excuse the loss of a record that a leader acknowledged with
-// acks=1. The time during which another node was impaired does not count towards lossBefore,
-// because the followers may have been unable to copy the record.
+// acks=1. The time during which another node was impaired, or the leader's link dropped
+// records, does not count towards lossBefore, because the followers may have been unable to copy the record.
 func mayLose(leader int, acked time.Time, faults []*fault) bool {
-	impaired := func(f *fault) bool { return f.node != leader && f.leaves != working }
+	impaired := func(f *fault) bool { return f.node != leader && f.leaves != working || f.Kind == "mtu" }
 	copiedBy := acked.Add(lossBefore)
 	for _, f := range faults { // in the order of their beginning
 		if impaired(f) && f.overlaps(acked, copiedBy) && f.ended.Add(lossBefore).After(copiedBy) {

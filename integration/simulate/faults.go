@@ -70,6 +70,14 @@ func (r *run) admit(e event) (admitted []*fault) {
 		return nil
 	}
 	r.logf("begins: %v", e)
+	for _, f := range admitted {
+		inSharedStall := func(other *fault) bool {
+			return other.node == f.node && other.All && strings.HasPrefix(other.Kind, "hung")
+		}
+		if k.uses == process && slices.ContainsFunc(r.active, inSharedStall) {
+			r.oracle.stopsDuringSharedStall(f.node)
+		}
+	}
 	r.active, r.past = append(r.active, admitted...), append(r.past, admitted...)
 	r.applyLocked(k.bound)
 	if e.Kind == "reject" {

@@ -66,8 +66,6 @@ type oracle struct {
 	// Once replicas or votes may have moved, any node may hold them.
 	replicasMoved, votesMoved bool
 	everImpaired              map[int]bool
-	// quorumSince is since when the voters may have had a quorum; zero if they certainly have none.
-	quorumSince time.Time
 }
 
 func (o *oracle) update(now time.Time, of conditions, dirs int) {
@@ -83,14 +81,8 @@ func (o *oracle) update(now time.Time, of conditions, dirs int) {
 		}
 	}
 	quorum := o.hasQuorum(of)
-	if !o.mayHaveQuorum(of) {
-		o.quorumSince = time.Time{}
-	} else if o.quorumSince.IsZero() {
-		o.quorumSince = now
-	}
-	quorumIsNew := !o.quorumSince.IsZero() && now.Sub(o.quorumSince) < detectionTime
 	for _, p := range o.partitions {
-		p.trackReplicas(now, of, quorumIsNew)
+		p.trackReplicas(now, of)
 		available := quorum && p.canCommit(of)
 		if o.replicasMoved {
 			available = quorum && (len(impaired) == 0 || len(o.everImpaired) <= len(p.replicas)-p.minISR)
@@ -129,16 +121,6 @@ func (o *oracle) hasQuorum(of conditions) bool {
 	return len(members)-usable(members) <= (len(o.voters)-1)/2
 }
 
-// mayHaveQuorum is hasQuorum if everything works that may.
-func (o *oracle) mayHaveQuorum(of conditions) bool {
-	return o.hasQuorum(func(node, dir int) condition {
-		if of(node, dir) == stopped {
-			return stopped
-		}
-		return working
-	})
-}
-
 // canCommit requires min.insync.replicas working replicas, and one with all committed records.
 func (p *partition) canCommit(of conditions) bool {
 	var members []condition
@@ -152,9 +134,7 @@ func (p *partition) canCommit(of conditions) bool {
 	return allWork || complete && usable(members) >= p.minISR
 }
 
-// trackReplicas finds the replicas that may be behind. Failures are detected only with a quorum, so a
-// new one may record the shutdown of a running replica before it notices a hung one.
-func (p *partition) trackReplicas(now time.Time, of conditions, quorumIsNew bool) {
+func (p *partition) trackReplicas(now time.Time, of conditions) {
 	for _, r := range p.replicas {
 		if of(r.node, r.dir) <= slow {
 			r.impairedSince = time.Time{}
@@ -166,7 +146,7 @@ func (p *partition) trackReplicas(now time.Time, of conditions, quorumIsNew bool
 		others := 0 // that may be storing records, as far as the cluster can know
 		for _, other := range p.replicas {
 			earlier := r.impairedSince.Sub(other.impairedSince)
-			undetected := earlier > 0 && earlier < detectionTime || quorumIsNew && of(r.node, r.dir) == suspect
+			undetected := earlier > 0 && earlier < detectionTime
 			if other != r && (of(other.node, other.dir) != stopped || undetected) {
 				others++
 			}
@@ -182,6 +162,18 @@ func (p *partition) trackReplicas(now time.Time, of conditions, quorumIsNew bool
 			r.catchingUpSince = now
 		case now.Sub(r.catchingUpSince) >= catchUpTime:
 			r.behind = false
+		}
+	}
+}
+
+// stopsDuringSharedStall records that a node leaves its ISRs while the other members' disks hang too.
+// The cluster keeps those, and with min.insync.replicas=1 cannot know that they commit nothing.
+func (o *oracle) stopsDuringSharedStall(node int) {
+	for _, p := range o.partitions {
+		for _, r := range p.replicas {
+			if r.node == node && p.minISR == 1 && len(p.replicas) > 1 {
+				r.behind, r.catchingUpSince = true, time.Time{}
+			}
 		}
 	}
 }

@@ -24,9 +24,6 @@ func TestOracle(t *testing.T) {
 		"the last replica returns":               {shape{2, 1}, false, []string{"X....", "XX...", "X...."}, true},
 		"the first failure was not yet detected": {shape{2, 1}, false, []string{"X....!", "XX...", "X...."}, false},
 		"one returns of two that stop at once":   {shape{2, 1}, false, []string{"XX...", ".X..."}, true},
-		"a shutdown outlasts a shared stall":     {shape{2, 1}, false, []string{"XXXXX", "X????!", "X...."}, false},
-		"a shared stall ends on one replica":     {shape{2, 1}, false, []string{"XXXXX", "XX...!", "X...."}, true},
-		"a shutdown long after that stall":       {shape{2, 1}, false, []string{"XXXXX", "X....", "X?...!", "X...."}, true},
 		"nothing commits below the minimum":      {shape{3, 2}, false, []string{"X....", "XX...", "XXX..", "..X.."}, true},
 		"no time to catch up":                    {shape{2, 1}, false, []string{"X....", ".....", ".X..."}, false},
 		"time to catch up":                       {shape{2, 1}, false, []string{"X....", ".....", ".....", ".....", ".....", ".....", ".....", ".X..."}, true},
@@ -57,6 +54,21 @@ func TestOracle(t *testing.T) {
 	}
 }
 
+func TestStopDuringASharedStallCostsOnlyAMinimumOfOne(t *testing.T) {
+	for s, want := range map[shape]bool{{2, 1}: true, {3, 1}: true, {3, 2}: false, {1, 1}: false} {
+		p := &partition{minISR: s.MinISR}
+		for node := range s.Replicas {
+			p.replicas = append(p.replicas, &replica{node: node + 1})
+		}
+		(&oracle{partitions: map[partitionID]*partition{{}: p}}).stopsDuringSharedStall(1)
+		for _, r := range p.replicas {
+			if r.behind != (want && r.node == 1) {
+				t.Errorf("%v: node %d is behind: %v", s, r.node, r.behind)
+			}
+		}
+	}
+}
+
 // Node 1 acknowledges a record at second 100.
 func TestWhenAcksOneMayLose(t *testing.T) {
 	during := func(kind string, node int, from, to int64) *fault {
@@ -66,18 +78,20 @@ func TestWhenAcksOneMayLose(t *testing.T) {
 		faults  []*fault
 		excused bool
 	}{
-		"no fault":                      {nil, false},
-		"a power cut soon after":        {[]*fault{during("power", 1, 102, 110)}, true},
-		"a power cut much later":        {[]*fault{during("power", 1, 110, 120)}, false},
-		"a power cut of another node":   {[]*fault{during("power", 2, 101, 110)}, false},
-		"just isolated":                 {[]*fault{during("cut", 1, 99, 150)}, true},
-		"isolated for long":             {[]*fault{during("cut", 1, 70, 150)}, false},
-		"resumed just before":           {[]*fault{during("freeze", 1, 70, 100)}, true},
-		"resumed long ago":              {[]*fault{during("freeze", 1, 50, 80)}, false},
-		"a clean stop":                  {[]*fault{during("restart", 1, 100, 110)}, false},
-		"a clean stop beside a failure": {[]*fault{during("hung", 2, 90, 130), during("restart", 1, 100, 110)}, true},
-		"a follower could not copy it":  {[]*fault{during("kill", 2, 90, 130), during("power", 1, 125, 140)}, true},
-		"the follower had time later":   {[]*fault{during("kill", 2, 90, 110), during("power", 1, 125, 140)}, false},
+		"no fault":                        {nil, false},
+		"a power cut soon after":          {[]*fault{during("power", 1, 102, 110)}, true},
+		"a power cut much later":          {[]*fault{during("power", 1, 110, 120)}, false},
+		"a power cut of another node":     {[]*fault{during("power", 2, 101, 110)}, false},
+		"just isolated":                   {[]*fault{during("cut", 1, 99, 150)}, true},
+		"isolated for long":               {[]*fault{during("cut", 1, 70, 150)}, false},
+		"a link has long dropped records": {[]*fault{during("mtu", 1, 70, 150)}, false},
+		"and then its leader fails":       {[]*fault{during("mtu", 1, 70, 150), during("kill", 1, 120, 130)}, true},
+		"resumed just before":             {[]*fault{during("freeze", 1, 70, 100)}, true},
+		"resumed long ago":                {[]*fault{during("freeze", 1, 50, 80)}, false},
+		"a clean stop":                    {[]*fault{during("restart", 1, 100, 110)}, false},
+		"a clean stop beside a failure":   {[]*fault{during("hung", 2, 90, 130), during("restart", 1, 100, 110)}, true},
+		"a follower could not copy it":    {[]*fault{during("kill", 2, 90, 130), during("power", 1, 125, 140)}, true},
+		"the follower had time later":     {[]*fault{during("kill", 2, 90, 110), during("power", 1, 125, 140)}, false},
 	} {
 		if got := mayLose(1, time.Unix(100, 0), c.faults); got != c.excused {
 			t.Errorf("%s: excused %v", name, got)
