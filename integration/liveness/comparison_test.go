@@ -58,6 +58,9 @@ func (c *comparison) add(traces [2]*trace) (violations []string) {
 			if !slices.Contains(w.Written, s.partition) {
 				continue
 			}
+			if awaitsRebalance(s, w, ours) && awaitsRebalance(s, traces[kafka].Windows[i], theirs) {
+				continue
+			}
 			want, got := theirs.pause(traces[kafka].Windows[i]), ours.pause(w)
 			if assignsByLeader(s.Reader) {
 				rank := slices.Index(byPause(outcomes[barnabas], s, w), s)
@@ -98,6 +101,14 @@ const generatedIDs = "JVM 0.8.2, generated IDs"
 // leaders, so its members own different partitions on each, and pauses are compared by rank.
 func assignsByLeader(reader string) bool {
 	return strings.HasPrefix(reader, "pykafka") || strings.HasPrefix(reader, "wvanbergen")
+}
+
+// awaitsRebalance reports whether pykafka has not noticed an added partition when brokers restart. On
+// either system it does so only at its next rebalance, which a restart causes only on Kafka.
+func awaitsRebalance(s stream, w window, o outcome) bool {
+	restarts := w.Event == restartBrokers || w.Event == restartController
+	unread := len(o.progress) == 0 || o.progress[0] > w.From
+	return strings.HasPrefix(s.Reader, "pykafka") && s.partition == partition{mainTopic, mainPartitions} && restarts && unread
 }
 
 // byPause returns the streams of s's reader and topic, in order of their pause in a window.
