@@ -323,11 +323,13 @@ func testEpochFencing(t *testing.T) {
 	epoch := c.partitionState("t", 0).LeaderEpoch
 	// The old leader learns nothing; its lease is gone, and its followers leave it.
 	old.holdMetadata(true)
+	c.brokers[2].unreachable.Store(old.id, struct{}{}) // the final fetch would stop its appends
 	c.elect("t", 0, 2)
 	b := c.leader("t", 0)
 	if b.id != 2 {
 		t.Fatalf("broker %d leads", b.id)
 	}
+	b.unreachable.Clear()
 	pending := old.m.BeginAppend([]AppendItem{{Topic: "t", Records: batchOf(t, "lost"), Version: 9}}, -1)
 	eventually(t, "the old leader to refuse consumers", func() bool {
 		res := old.fetch("t", 0, 0)

@@ -487,10 +487,12 @@ func TestAbortedRecordOfAFormerLeaderStaysAborted(t *testing.T) {
 		time.Sleep(2 * fetchsession.MaxWait) // followers learn the high watermark
 		old.holdMetadata(true)
 		old.unreachable.Store(id.BrokerID(2), struct{}{})
+		c.brokers[2].unreachable.Store(old.id, struct{}{}) // the final fetch would stop its appends
 		if !c.elect("t", 0, 2) {
 			t.Fatal("no election")
 		}
 		synctest.Wait()
+		c.brokers[2].unreachable.Clear()
 		if err := w.write(old, "t", 0, "aborted"); err == nil {
 			t.Fatal("a leader that was replaced acknowledges")
 		}
