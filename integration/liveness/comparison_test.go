@@ -12,6 +12,9 @@ import (
 // extraPause is how much longer than on Kafka a partition may pause.
 const extraPause = 2 * time.Second
 
+// The topic that all readers share, and its partitions before it grows.
+const mainTopic, mainPartitions = "t-main", 6
+
 // Indexes of the two systems.
 const kafka, barnabas = 0, 1
 

@@ -14,8 +14,7 @@ import (
 )
 
 const (
-	mainTopic, doomedTopic = "t-main", "t-doomed"
-	mainPartitions         = 6
+	doomedTopic = "t-doomed"
 
 	// outage outlasts a session, whose expiry ZooKeeper rounds up to its tick of 2 s.
 	outage = sessionTimeout + 3*time.Second
