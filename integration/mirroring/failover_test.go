@@ -32,7 +32,10 @@ func (s *site) startPipelines(pause time.Duration) (stop func()) {
 			kgo.ConsumerGroup(name), kgo.ConsumeTopics("in"), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
 		must(s.t, err)
 		wg.Go(func() {
-			defer session.Close()
+			<-ctx.Done()
+			session.Close() // only Close ends a ProduceSync whose records are still buffered
+		})
+		wg.Go(func() {
 			for clock.Sleep(ctx, pause) {
 				for _, in := range session.PollRecords(ctx, 1).Records() {
 					if err := transform(ctx, session, fmt.Append(nil, name, in.Offset)); err != nil {
