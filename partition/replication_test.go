@@ -472,8 +472,8 @@ func testIdempotentRetryAfterFailover(t *testing.T) {
 	}
 }
 
-// A deposed leader may still hold its lease while its successor accepts writes. A producer with
-// stale metadata must get a retriable error from it, since a sequence error is fatal.
+// A deposed leader may not know that its successor accepts writes. A producer with stale metadata
+// must get a retriable error from it, since a sequence error is fatal.
 func TestDeposedLeaderReturnsNoSequenceError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{})
@@ -488,12 +488,15 @@ func TestDeposedLeaderReturnsNoSequenceError(t *testing.T) {
 		c.waitISR("t", 0, 3) // otherwise the new leader would hand over to a longer log
 		old.holdMetadata(true)
 		next := c.brokers[old.id%3+1]
+		next.unreachable.Store(old.id, struct{}{}) // the final fetch would stop its appends
 		if !c.elect("t", 0, next.id) {
 			t.Fatal("not elected")
 		}
 		eventually(t, "the successor to take records", func() bool { return produce(next, 1) == nil })
-		if err := produce(old, 2); !errors.Is(err, ErrNotLeader) {
-			t.Errorf("old leader: %v, want ErrNotLeader", err)
+		for _, acks := range []int16{1, -1} { // without a lease, only acks=all gets as far as the sequence check
+			if err := old.produce("t", 0, acks, 0, batchWith(t, idempotent(77, 0, 2), "a")).Err; !errors.Is(err, ErrNotLeader) {
+				t.Errorf("old leader, acks=%d: %v, want ErrNotLeader", acks, err)
+			}
 		}
 		if err := produce(next, 2); err != nil {
 			t.Error(err)

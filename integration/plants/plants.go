@@ -18,7 +18,7 @@ var plants = []plant{
 	{"older-log", "a candidate with an older log gets votes", "", ""},
 	{"cut-at-mark", "a log is truncated to the high watermark", "partition", "TestRestartedFollowerKeepsWhatWasAcked"},
 	{"asked-uncounted", "the high watermark ignores a replica whose ISR addition is pending", "partition/replication", "TestHighWatermark"},
-	{"eligible-uncounted", "a leader ignores eligible leader replicas outside the ISR", "partition", "TestReplicaLosesEligibility"},
+	{"eligible-uncounted", "a leader ignores eligible leader replicas outside the ISR", "partition", "TestLeaderWaitsUntilEligibilityIsRevoked"},
 	{"replaced-isr", "a replaced leader changes the ISR", "raftmeta/state", "TestAlterPartitionIsCompareAndSet"},
 	{"former-incarnation", "a replica joins the ISR based on fetches from an earlier broker epoch", "raftmeta/state", "TestAlterPartitionIsCompareAndSet"},
 	{"empty-disk", "a broker with an empty disk may lead as before", "raftmeta/state", "TestEligibleReplicas"},
