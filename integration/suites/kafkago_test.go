@@ -37,8 +37,10 @@ const (
 )
 
 // kafkaGoBroken matches the tests that are not run. Those that check offsets call a nil function,
-// which ends the process. The other expects two readers to get equal shares of three partitions.
-const kafkaGoBroken = "TestReaderConsumerGroup/^(verify_offset_committed.*|consumer_group_commits_on_close|consumer_group_rebalance)$"
+// which ends the process. Another expects two readers to get equal shares of three partitions. The
+// last uses no broker, and fails if its own goroutines run in the wrong order.
+const kafkaGoBroken = "TestReaderConsumerGroup/^(verify_offset_committed.*|consumer_group_commits_on_close|consumer_group_rebalance)$" +
+	"|^TestCommitLoopImmediateFlushOnGenerationEnd$"
 
 // Runs the packages of segmentio/kafka-go whose tests use a broker.
 func TestKafkaGo(t *testing.T) {
@@ -56,6 +58,9 @@ func TestKafkaGo(t *testing.T) {
 		"authorizer.class.name":          "kafka.security.authorizer.AclAuthorizer",
 		"allow.everyone.if.no.acl.found": "true",
 		"message.max.bytes":              "50000000",
+
+		// TestReaderReadCompactedMessage needs a second compaction if the first one begins while it writes.
+		"log.cleaner.min.cleanable.ratio": "0.01",
 
 		"listener.name.sasl_plaintext.plain.sasl.jaas.config": `org.apache.kafka.common.security.plain.PlainLoginModule required user_adminplain="admin-secret";`,
 	}})
