@@ -52,7 +52,11 @@ func TestGoldenLogs(t *testing.T) {
 
 func TestGoldenLogsCoverEveryCommandAndTable(t *testing.T) {
 	succeeded, filled := map[string]bool{}, map[byte]bool{}
-	logs, _ := filepath.Glob(fmt.Sprintf("testdata/level%d*.jsonl.gz", newestLevel))
+	var logs []string
+	for level := Release05Level; level <= newestLevel; level++ {
+		files, _ := filepath.Glob(fmt.Sprintf("testdata/level%d*.jsonl.gz", level))
+		logs = append(logs, files...)
+	}
 	var histories [][]goldenEntry
 	for _, file := range logs {
 		histories = append(histories, readHistories(t, file)...)

@@ -91,5 +91,8 @@ const (
 	// Release05Level enables every change of the metadata and of stored formats that version 0.4.0
 	// cannot read.
 	Release05Level = 9
-	newestLevel    = Release05Level
+	// release06Level enables every change of the metadata and of stored formats that version 0.5.0
+	// cannot read. Code compares with a constant that names the feature and has this value.
+	release06Level = 10
+	newestLevel    = release06Level
 )
