@@ -99,6 +99,8 @@ type Controller struct {
 	book    *lease.Book
 	lastRun time.Duration
 
+	firstStart firstStart
+
 	applyTimeout time.Duration // see SetTimeouts
 
 	brokers       map[id.BrokerID]*broker
@@ -407,6 +409,7 @@ func (c *Controller) Decide(now time.Duration) (out []Decision, next time.Durati
 	c.detectPause(now)
 	next = now + DecideEvery
 	at := func(t time.Duration) { next = min(next, max(t, now)) }
+	c.trackFirstStart(now)
 	out = c.decideBrokers(out, now, at)
 	c.rebalanceLeaders(now, at)
 	c.recheckBlocked(now)
@@ -513,6 +516,10 @@ func (c *Controller) decideLeaders(out []Decision) []Decision {
 		p, ok := c.view.Partition(tp.Topic, tp.Partition)
 		if !ok || p.Leader != id.NoBroker {
 			delete(c.leaderless, tp)
+			continue
+		}
+		if !c.firstStart.over && c.view.AwaitsFirstLeader(p) {
+			c.block(c.leaderless, tp)
 			continue
 		}
 		i, unclean := slices.IndexFunc(p.Replicas, func(b id.BrokerID) bool { return c.electable(p, b) }), false

@@ -10,6 +10,14 @@ func (v *View) ZnodeIdle(z *Znode, idleMs int64) bool {
 	return z.Stat.EphemeralOwner == 0 && max(z.Stat.Mtime, z.ChildDeletedMs) <= v.WallMs()-idleMs
 }
 
+// OffsetAgeMs returns the time since an offset was committed, also if that was before its import.
+func (v *View) OffsetAgeMs(o *Offset) int64 {
+	if imported := o.CommittedMs == 0 && o.Mtime > 0; imported {
+		return max(v.ClockMs(), v.WallMs()-o.Mtime)
+	}
+	return v.ClockMs() - o.CommittedMs
+}
+
 // GroupIdle reports whether a group exists, and for idleMs has had no member, no commit and no write
 // to any of its znodes. A group with offsets in an open transaction is never idle. Consumers that
 // assign partitions themselves are not members, and may keep their positions in znodes of any layout.
@@ -20,8 +28,9 @@ func (v *View) GroupIdle(name string, idleMs int64) bool {
 	}
 	sinceMs := v.ClockMs() - idleMs
 	idle := g.EmptySinceMs <= sinceMs
+	emptySinceImport := g.EmptySinceMs < 0
 	v.Offsets(name, func(_ string, o *Offset) bool {
-		idle = idle && o.CommittedMs <= sinceMs
+		idle = idle && (o.CommittedMs <= sinceMs || emptySinceImport && v.OffsetAgeMs(o) >= idleMs)
 		return idle
 	})
 	v.StagedOffsets(name, func(string, int32, *Transaction) bool {
@@ -54,7 +63,7 @@ func (v *View) DeletedPositions(idleMs int64, fn func(group string, topic id.Top
 			at := &d.groups[i]
 			idle := !v.undeleting(d) && (len(at.shares) == 0 || d.DeletedMs <= v.WallMs()-idleMs)
 			for _, o := range at.offsets.rows {
-				idle = idle && o.CommittedMs <= v.ClockMs()-idleMs
+				idle = idle && v.OffsetAgeMs(o) >= idleMs
 			}
 			fn(at.group, d.Topic.ID, idle)
 		}

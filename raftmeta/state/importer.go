@@ -19,11 +19,12 @@ type ImportHeader struct {
 }
 
 // Importer builds the first state of a cluster that replaces Kafka and ZooKeeper. Call its methods
-// in the order of this file. The cluster clock starts at zero, so every retention period and
-// timeout starts again.
+// in the order of this file. The cluster clock starts at zero, so timeouts and the retention of
+// offsets start again, and whatever was last used at the source has a negative time of use.
 type Importer struct {
-	s     *State
-	stats map[string]Stat // of the source; applied last, because adding a child changes its parent
+	s            *State
+	stats        map[string]Stat  // of the source; applied last, because adding a child changes its parent
+	groupsUsedMs map[string]int64 // wall clock of each group's last known use
 }
 
 // NewImporter starts a state at index 1 and, like every new cluster, at MaxLevel.
@@ -35,7 +36,7 @@ func NewImporter(h ImportHeader) *Importer {
 	s.clusterOwner.bootstrap(&statepb.Bootstrap{ClusterId: h.ClusterID, Level: MaxLevel})
 	s.term = h.Term
 	s.sharedZXID = s.zxid()
-	return &Importer{s: s, stats: map[string]Stat{}}
+	return &Importer{s: s, stats: map[string]Stat{}, groupsUsedMs: map[string]int64{}}
 }
 
 // AddBroker adds a node that has yet to register.
@@ -44,9 +45,18 @@ func (im *Importer) AddBroker(b Broker) {
 }
 
 // AddTopic adds a topic with the Replicas, ISR and LeaderEpoch of each partition. The first member
-// of an ISR that registers becomes the leader.
+// of an ISR becomes the leader when it registers: see View.AwaitsFirstLeader.
 func (im *Importer) AddTopic(name string, topicID id.TopicID, partitions []Partition) error {
 	return im.s.topicsOwner.adoptTopic(name, topicID, partitions)
+}
+
+// SetTopicStat gives a topic's znode its Stat from the source, so that restored watches on it do not
+// fire.
+func (im *Importer) SetTopicStat(name string, stat Stat) {
+	if t, ok := im.s.topics.get(name); ok { // no View has the row yet
+		stat.Children, stat.Creates = t.Stat.Children, t.Stat.Creates
+		t.Stat = stat
+	}
 }
 
 // AddConfig sets the dynamic configuration of an entity.
@@ -61,15 +71,25 @@ func (im *Importer) AddConfig(typ, name string, values map[string]string) error 
 	return nil
 }
 
-// AddZnode adds a persistent znode after its parent, with its Data, Null, ACL and Stat. An offset
+// AddSession adds a session whose client has yet to reconnect.
+func (im *Importer) AddSession(session id.SessionID, password []byte, timeoutMs int32) {
+	im.s.znodesOwner.adoptSession(session, password, timeoutMs)
+}
+
+// AddZnode adds a znode after its parent, with its Data, Null, ACL, Stat and ChildDeletedMs. An offset
 // znode becomes a committed offset.
 func (im *Importer) AddZnode(path string, z Znode, container bool, ttlMs int64) error {
 	s := im.s
 	s.changes = s.changes[:0]
 	if !IsRoot(path) {
-		if r := s.znodesOwner.createZnode(0, &statepb.CreateZnode{Path: path, Data: z.Data, Null: z.Null, Container: container, TtlMs: ttlMs}); r.Code != statepb.Code_OK {
+		owner := z.Stat.EphemeralOwner
+		create := &statepb.CreateZnode{Path: path, Data: z.Data, Null: z.Null, Ephemeral: s.znodesOwner.hasSession(owner), Container: container, TtlMs: ttlMs}
+		if r := s.znodesOwner.createZnode(owner, create); r.Code != statepb.Code_OK {
 			return fmt.Errorf("znode %s: %s", path, r.Text)
 		}
+	}
+	if group := ParsePath(path).Group; group != "" {
+		im.GroupUsed(group, max(z.Stat.Mtime, z.ChildDeletedMs))
 	}
 	if s.znodesOwner.adoptContent(path, &z) {
 		im.stats[path] = z.Stat
@@ -90,6 +110,15 @@ func (im *Importer) AddGroup(g Group) {
 	im.s.groupsOwner.putGroupRow(&g)
 }
 
+// GroupUsed records that a group was in use at a wall-clock time, which is not positive if it is
+// unknown. Offsets and znodes imply their own times.
+func (im *Importer) GroupUsed(name string, wallMs int64) {
+	if wallMs <= 0 {
+		wallMs = im.s.wallMs
+	}
+	im.groupsUsedMs[name] = max(im.groupsUsedMs[name], wallMs)
+}
+
 // GroupOffset is an offset with its group and topic.
 type GroupOffset struct {
 	Group, Topic string
@@ -102,6 +131,7 @@ func (im *Importer) AddOffset(o GroupOffset) {
 	row.Since = uint64(im.s.index)
 	im.s.offsetsOwner.putOffset(o.Group, o.Topic, &row, im.s.zxid())
 	row.Mtime = o.Offset.Mtime
+	im.GroupUsed(o.Group, row.Mtime)
 	im.s.changes = im.s.changes[:0]
 }
 
@@ -111,14 +141,72 @@ func (im *Importer) AddTransaction(t Transaction, pending []GroupOffset) {
 	im.s.transactionsOwner.adoptTransaction(t, pending)
 }
 
+// TransactionUsed records when a transactional ID was last used, by the wall clock.
+func (im *Importer) TransactionUsed(name string, wallMs int64) {
+	if t, ok := im.s.transactions.get(name); ok && !t.Unfinished() { // no View has the row yet
+		t.UsedMs = im.s.clockAt(wallMs)
+	}
+}
+
+// clockAt converts a wall-clock time at the source to the cluster clock during an import. An unknown
+// or future time counts as now.
+func (a *applying) clockAt(wallMs int64) int64 {
+	if wallMs <= 0 {
+		return 0
+	}
+	return min(wallMs-a.wallMs, 0)
+}
+
+// backdateGroups dates the empty groups, and the directories that their offsets have implied, to
+// their last use. No View has these rows yet.
+func (im *Importer) backdateGroups() {
+	for name, usedMs := range im.groupsUsedMs {
+		g, ok := im.s.groups.get(name)
+		if !ok || g.EmptySinceMs == 0 || usedMs >= im.s.wallMs {
+			continue
+		}
+		g.EmptySinceMs = im.s.clockAt(usedMs)
+		_, dirs := im.s.znodes.collect(keyName(GroupDir(name) + "/offsets"))
+		for _, path := range []string{GroupDir(name), GroupDir(name) + "/offsets"} {
+			if z, ok := im.s.znodes.get(znodeKey(path)); ok {
+				dirs = append(dirs, z)
+			}
+		}
+		for _, z := range dirs {
+			z.Stat.Ctime, z.Stat.Mtime = min(z.Stat.Ctime, usedMs), min(z.Stat.Mtime, usedMs)
+		}
+	}
+}
+
 // Finish returns the state. The Importer must not be used afterwards.
 func (im *Importer) Finish() *State {
 	s := im.s
+	im.backdateGroups()
 	s.znodesOwner.adoptStats(im.stats)
 	s.znodesOwner.recountQuotas()
 	s.sharedZXID, s.changes = 0, nil
 	s.view = s.freeze()
 	return s
+}
+
+// KeptLeadersLevel is the feature level from which an imported partition keeps its leader.
+const KeptLeadersLevel = release06Level
+
+// AwaitsFirstStart reports whether the broker was imported with its logs and has never registered.
+func (b *Broker) AwaitsFirstStart() bool {
+	return b.Epoch == 1 && b.Nonce == "" && b.Liveness == Fenced && b.Directory != ""
+}
+
+// AwaitsFirstLeader reports whether a partition is reserved for the broker that led it in Kafka, so
+// that the metadata which clients have cached stays valid. The controller limits that wait.
+func (v *View) AwaitsFirstLeader(p *Partition) bool { return v.awaitsFirstLeader(p, v.Level()) }
+
+func (t *tables) awaitsFirstLeader(p *Partition, level uint32) bool {
+	if level < KeptLeadersLevel || p.Leader != id.NoBroker || len(p.ISR) == 0 {
+		return false
+	}
+	b, ok := t.brokers.get(keyU32(uint32(p.ISR[0])))
+	return ok && b.AwaitsFirstStart()
 }
 
 // FirstZXID is the zxid of the cluster's bootstrap. A znode with a lower one was imported.

@@ -161,7 +161,7 @@ func (s *topicsOwner) nextLeader(p *Partition, not id.BrokerID, eligible bool) i
 // log at once instead of proposing a command for each of possibly thousands of partitions.
 func (s *topicsOwner) electReturned(b id.BrokerID, zx id.ZXID, alone bool) {
 	s.eachPartition(func(t *Topic, n int32, old *Partition) {
-		if old.Leader == id.NoBroker && old.HasCommitted(b) {
+		if old.Leader == id.NoBroker && old.HasCommitted(b) && !s.read.awaitsFirstLeader(old, s.meta.Level) {
 			p := *old
 			if s.setLeader(&p, b, true); alone && len(p.ISR) == 1 {
 				p.clearEligible()

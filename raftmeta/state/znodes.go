@@ -1,6 +1,7 @@
 package state
 
 import (
+	"encoding/binary"
 	"fmt"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -44,7 +45,7 @@ type znodesOwner struct {
 // defineTables installs the functions that maintain the tables' counts and sizes.
 func (s *znodesOwner) defineTables() {
 	s.ephemerals.count = func(key string, _ *marker) int {
-		if key >= keyU64(1<<63) { // a container or TTL znode
+		if isLifetime(int64(binary.BigEndian.Uint64([]byte(key[:8])))) {
 			return 0
 		}
 		return 1
@@ -63,7 +64,7 @@ func (s *znodesOwner) deriveZnodes() error {
 			err = fmt.Errorf("%w: a znode's key without a parent", ErrSnapshot)
 			return false
 		}
-		if o := z.Stat.EphemeralOwner; o < 0 || o >= firstSession && o < brokerEphemeral {
+		if o := z.Stat.EphemeralOwner; o < 0 || o >= firstSession && o < brokerEphemeral || o != 0 && s.hasSession(o) {
 			s.ephemerals.put(ephemeralKey(o, path), &marker{})
 		}
 		if key, ok := s.claimKey(path, z); ok {

@@ -18,11 +18,22 @@ const (
 )
 
 // Session returns the ephemeral owner that clients see, which is 0 for container and TTL znodes.
-func (s *Stat) Session() id.SessionID { return id.SessionID(max(s.EphemeralOwner, 0)) }
+func (s *Stat) Session() id.SessionID {
+	if isLifetime(s.EphemeralOwner) {
+		return 0
+	}
+	return id.SessionID(s.EphemeralOwner)
+}
+
+// isLifetime reports whether an owner marks a container or TTL znode. Other negative owners are
+// sessions that were imported from a ZooKeeper server with a myid above 127.
+func isLifetime(owner int64) bool {
+	return owner == containerOwner || owner >= timedOwner && owner <= timedOwner+MaxTTL
+}
 
 // timeToLive returns the TTL in milliseconds, or 0.
 func (s *Stat) timeToLive() int64 {
-	if s.EphemeralOwner < timedOwner || s.EphemeralOwner >= 0 {
+	if s.EphemeralOwner < timedOwner || s.EphemeralOwner > timedOwner+MaxTTL {
 		return 0
 	}
 	return s.EphemeralOwner - timedOwner

@@ -62,14 +62,17 @@ func (s *znodesOwner) continueSequences(src *View) {
 	})
 }
 
-// adoptContent gives a stored znode the data and ACL of z. It returns false if path is not stored.
+// adoptContent gives a stored znode the data, ACL and age of z. It returns false if path is not stored.
 func (s *znodesOwner) adoptContent(path string, z *Znode) bool {
 	old, ok := s.znodes.get(znodeKey(path))
 	if !ok {
 		return false
 	}
 	next := *old
-	next.Data, next.Null, next.ACL = z.Data, z.Null, z.ACL
+	next.Data, next.Null, next.ACL, next.ChildDeletedMs = z.Data, z.Null, z.ACL, z.ChildDeletedMs
+	if next.Stat.timeToLive() > 0 {
+		next.WrittenMs = s.clockAt(z.Stat.Mtime)
+	}
 	s.znodes.put(znodeKey(path), &next)
 	return true
 }

@@ -7,7 +7,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// brokerEphemeral is the reserved range of ephemeral owners of broker znodes; session ids never reach it.
+// brokerEphemeral is the reserved range of ephemeral owners of broker znodes. New session IDs never
+// reach it, and imported ones have a timestamp where these owners have zeros.
 const brokerEphemeral = int64(0x7b) << 56
 
 // firstSession is the base of session IDs.
@@ -18,6 +19,9 @@ func (s *znodesOwner) createSession(c *statepb.CreateSession) *statepb.Result {
 		return s.refuse(statepb.Code_INVALID, "a session needs a password of 16 bytes and a timeout")
 	}
 	s.meta.NextSession++
+	for s.hasSession(firstSession + s.meta.NextSession) { // imported from ZooKeeper
+		s.meta.NextSession++
+	}
 	ses := &Session{ID: id.SessionID(firstSession + s.meta.NextSession), Password: c.Password, TimeoutMs: c.TimeoutMs,
 		AttachEpoch: 1, Broker: id.BrokerID(c.Broker), Host: c.Host}
 	s.sessions.put(keyU64(uint64(ses.ID)), ses)
@@ -25,6 +29,20 @@ func (s *znodesOwner) createSession(c *statepb.CreateSession) *statepb.Result {
 	s.changed(Change{Kind: SessionCreated, ZXID: zx, Session: ses.ID, Broker: ses.Broker})
 	return &statepb.Result{Zxid: int64(zx), Value: int64(ses.ID), Epoch: ses.AttachEpoch}
 }
+
+func (s *znodesOwner) hasSession(session int64) bool {
+	_, ok := s.sessions.get(keyU64(uint64(session)))
+	return ok
+}
+
+// adoptSession implements Importer.AddSession.
+func (s *znodesOwner) adoptSession(session id.SessionID, password []byte, timeoutMs int32) {
+	s.sessions.put(keyU64(uint64(session)), &Session{ID: session, Password: password, TimeoutMs: timeoutMs, Broker: id.NoBroker})
+}
+
+// AwaitsClient reports whether the session was imported from ZooKeeper, and its client has yet to
+// reconnect.
+func (s *Session) AwaitsClient() bool { return s.AttachEpoch == 0 }
 
 // attachSession moves a session to a new connection: writes of the old one are refused from here on.
 func (s *znodesOwner) attachSession(c *statepb.AttachSession) *statepb.Result {

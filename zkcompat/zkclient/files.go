@@ -33,6 +33,7 @@ type Files struct {
 	time       int64 // of the last change
 	nodes      map[string]*fileNode
 	ephemerals map[int64]map[string]bool // by session
+	sessions   map[int64]int32           // timeouts in milliseconds
 }
 
 type fileNode struct {
@@ -140,7 +141,7 @@ const otherFiles = "specify both dataDir and dataLogDir, or use the files of ano
 func (f *Files) lacks(zxid int64) bool { return zxid > f.Zxid && uint32(zxid) > 0 }
 
 func newFiles() *Files {
-	return &Files{nodes: map[string]*fileNode{"/": {names: map[string]bool{}}}, ephemerals: map[int64]map[string]bool{}}
+	return &Files{nodes: map[string]*fileNode{"/": {names: map[string]bool{}}}, ephemerals: map[int64]map[string]bool{}, sessions: map[int64]int32{}}
 }
 
 // unpacked returns a file's content; snapshots may be compressed (zookeeper.snapshot.compression.method).
@@ -174,8 +175,8 @@ func (f *Files) readSnapshot(name string) error {
 	d.Int()  // version
 	d.Long() // database
 	for range d.Int() {
-		d.Long() // session
-		if d.Int(); d.Err() != nil {
+		session := d.Long()
+		if f.sessions[session] = d.Int(); d.Err() != nil {
 			return d.Err()
 		}
 	}
@@ -246,7 +247,7 @@ func (n *fileNode) decodeOwner(owner int64) {
 	case uint64(owner)&extended == extended && uint64(owner)&kind == 0:
 		n.TTL = owner & value
 	default:
-		n.Ephemeral = owner != 0
+		n.Ephemeral, n.Session = owner != 0, owner
 	}
 }
 
@@ -322,6 +323,9 @@ func entryAt(log []byte, at int) []byte {
 	return entry
 }
 
+// opCreateSession occurs only in transaction logs.
+const opCreateSession jute.Op = -10
+
 // entry applies one log entry.
 func (f *Files) entry(b []byte) error {
 	d := jute.NewDecoder(b)
@@ -334,7 +338,12 @@ func (f *Files) entry(b []byte) error {
 		return d.Err()
 	}
 	f.Zxid, f.time = zxid, time
+	if op == opCreateSession {
+		f.sessions[session] = d.Int()
+		return d.Err()
+	}
 	if op == jute.OpClose {
+		delete(f.sessions, session)
 		for p := range f.ephemerals[session] {
 			f.drop(p)
 		}

@@ -92,6 +92,7 @@ func TestFiles(t *testing.T) {
 			live, err = readLive()
 			must(nil, err)
 			must(conn.Create("/last", nil, 0, open))
+			session := conn.SessionID()
 			server.Kill()
 
 			dir := filepath.Join(server.Dir, "data")
@@ -100,6 +101,9 @@ func TestFiles(t *testing.T) {
 				f, err := ReadFiles(dir)
 				must(nil, err)
 				stored := f.Tree()
+				if owner := stored.Nodes["/e"].Session; owner != session || stored.Sessions[owner] != 20000 {
+					t.Errorf("/e belongs to %d of the sessions %v, want %d", owner, stored.Sessions, session)
+				}
 				for path, want := range live.Nodes {
 					if got := stored.Nodes[path]; path != "/" && !strings.HasPrefix(path, "/zookeeper") && got.Stat != want.Stat {
 						t.Errorf("%s has %+v in the files and %+v on the server", path, got.Stat, want.Stat)

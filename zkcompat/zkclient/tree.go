@@ -24,7 +24,8 @@ type Node struct {
 	Creates   int32      `json:",omitempty"` // the number of the next sequential child
 	Children  int32      `json:",omitempty"`
 	Ephemeral bool       `json:",omitempty"`
-	// ZooKeeper records these two only in its files.
+	// These three are read only from ZooKeeper's files.
+	Session   int64 `json:",omitempty"` // the owner of an ephemeral znode
 	Container bool  `json:",omitempty"`
 	TTL       int64 `json:",omitempty"` // milliseconds
 	Stat
@@ -43,6 +44,8 @@ type Tree struct {
 	Live       bool            // read from a running server, so its ephemeral znodes are current
 	Nodes      map[string]Node // by path
 	Unreadable []string        // roots of the subtrees that are missing for lack of permission
+	// Sessions has the timeout of each open session, in milliseconds. It is nil if the tree is Live.
+	Sessions map[int64]int32 `json:",omitempty"`
 }
 
 func (t *Tree) add(path string, n Node) {
@@ -54,7 +57,7 @@ func (t *Tree) add(path string, n Node) {
 
 // Tree returns all znodes.
 func (f *Files) Tree() *Tree {
-	t := &Tree{Zxid: f.Zxid, Nodes: make(map[string]Node, len(f.nodes))}
+	t := &Tree{Zxid: f.Zxid, Sessions: f.sessions, Nodes: make(map[string]Node, len(f.nodes))}
 	for path := range f.nodes {
 		n, _ := f.Node(path)
 		t.add(path, n)

@@ -1,12 +1,14 @@
 package kafkameta
 
 import (
+	"encoding/binary"
 	"slices"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
 
 // Input is what the hosts have found after Kafka stopped. The order within its lists does not matter.
@@ -25,6 +27,7 @@ type Input struct {
 // Result is the first state of the adopted cluster.
 type Result struct {
 	Snapshot *state.Snapshot
+	View     *state.View                            // of the Snapshot
 	Leaders  map[id.TopicPartition]kafkalog.Summary // the authoritative logs
 	Findings []Finding                              // warnings, in addition to the Cluster's
 }
@@ -65,7 +68,7 @@ func Build(in Input) (*Result, error) {
 		return nil, err
 	}
 	s := b.im.Finish()
-	return &Result{s.Snapshot(), b.leaders, found}, nil
+	return &Result{s.Snapshot(), s.View(), b.leaders, found}, nil
 }
 
 // header puts every counter above all values that clients and logs may hold.
@@ -126,10 +129,15 @@ func (b *builder) addConfigs() error {
 }
 
 func (b *builder) addZnodes() error {
+	for session, timeoutMs := range b.Cluster.Sessions {
+		if timeoutMs > 0 {
+			b.im.AddSession(id.SessionID(session), sessionPassword(session), timeoutMs)
+		}
+	}
 	for _, path := range sortedKeys(b.Cluster.Znodes) {
 		n := b.Cluster.Znodes[path]
-		z := state.Znode{Data: n.Data, Null: n.Data == nil, Stat: state.Stat{Czxid: id.ZXID(n.Czxid), Mzxid: id.ZXID(n.Mzxid), Pzxid: id.ZXID(n.Pzxid),
-			Ctime: n.Ctime, Mtime: n.Mtime, Version: n.Version, Aversion: n.Aversion, Creates: n.Creates}}
+		z := state.Znode{Data: n.Data, Null: n.Data == nil, Stat: importedStat(n.Stat), ChildDeletedMs: min(b.Cluster.ChildDeletedMs[path], b.Now.UnixMilli())}
+		z.Stat.Creates, z.Stat.EphemeralOwner = n.Creates, n.Session
 		for _, a := range n.ACL {
 			z.ACL = append(z.ACL, state.ACL(a))
 		}
@@ -138,4 +146,20 @@ func (b *builder) addZnodes() error {
 		}
 	}
 	return nil
+}
+
+func importedStat(s zkclient.Stat) state.Stat {
+	return state.Stat{Czxid: id.ZXID(s.Czxid), Mzxid: id.ZXID(s.Mzxid), Pzxid: id.ZXID(s.Pzxid), Ctime: s.Ctime, Mtime: s.Mtime, Version: s.Version, Aversion: s.Aversion}
+}
+
+// sessionPassword returns the password that ZooKeeper gave a session's client. ZooKeeper does not
+// store it, but draws it from a java.util.Random that is seeded with the ID and a constant.
+func sessionPassword(session int64) (password []byte) {
+	const zooKeeperSecret, multiplier, increment, mask = 0xB3415C00, 0x5DEECE66D, 0xB, 1<<48 - 1
+	seed := uint64(session) ^ zooKeeperSecret ^ multiplier
+	for range 4 {
+		seed = (seed*multiplier + increment) & mask
+		password = binary.LittleEndian.AppendUint32(password, uint32(seed>>16))
+	}
+	return password
 }

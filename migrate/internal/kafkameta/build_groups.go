@@ -81,6 +81,9 @@ func (b *builder) addGroups() {
 		if g.Generation > 0 {
 			b.im.AddGroup(row)
 		}
+		if g.ChangedMs > 0 {
+			b.im.GroupUsed(g.Name, g.ChangedMs)
+		}
 		for _, o := range g.Offsets {
 			b.commit(g.Name, o)
 		}
@@ -134,6 +137,7 @@ func (b *builder) addTransactions() {
 			}
 		}
 		b.im.AddTransaction(row, pending)
+		b.im.TransactionUsed(t.ID, t.UpdatedMs)
 	}
 	if !b.Rehearsal {
 		b.reportHanging(unfinished)

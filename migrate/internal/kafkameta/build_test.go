@@ -81,7 +81,7 @@ func TestAuthoritativeReplica(t *testing.T) {
 		log1  []kafkalog.Summary
 		isr   []id.BrokerID
 	}{
-		"identical follower":               {leaderState(1, 3, "1,0"), eventsLog(40, 38), []id.BrokerID{0, 1}},
+		"identical follower":               {leaderState(1, 3, "1,0"), eventsLog(40, 38), []id.BrokerID{1, 0}},
 		"follower is behind":               {leaderState(1, 3, "1,0"), eventsLog(45, 38), []id.BrokerID{1}},
 		"follower has an uncommitted tail": {leaderState(1, 3, "1,0"), eventsLog(36, 30), []id.BrokerID{1}},
 		"leader lost committed records":    {leaderState(1, 3, "1,0"), eventsLog(20, 38), []id.BrokerID{0}},
@@ -91,8 +91,8 @@ func TestAuthoritativeReplica(t *testing.T) {
 		in := sourceInput(t, sourceTree(znodes{eventsPath + "/partitions/0/state": c.state}))
 		in.Logs[1] = c.log1
 		s := adopt(t, in)
-		s.apply(`register_broker{directory_id:"d2" wanted_id:2 max_level:9 keeps_log:true}`, `register_broker{directory_id:"d0" max_level:9 keeps_log:true}`,
-			`register_broker{directory_id:"d1" wanted_id:1 max_level:9 keeps_log:true}`)
+		s.apply(`register_broker{directory_id:"d2" wanted_id:2 max_level:99 keeps_log:true}`, `register_broker{directory_id:"d0" max_level:99 keeps_log:true}`,
+			`register_broker{directory_id:"d1" wanted_id:1 max_level:99 keeps_log:true}`)
 		p, _ := s.View().Partition("events", 0)
 		equal(t, name+": ISR", p.ISR, c.isr)
 		equal(t, name+": leader", p.Leader, c.isr[0])
@@ -152,7 +152,7 @@ func TestZnodesKeepTheirStat(t *testing.T) {
 	tree.Nodes["/app"], tree.Nodes["/app/lock"] = app, lock
 	v := adopt(t, sourceInput(t, tree)).View()
 	z, _ := v.Znode("/app")
-	equal(t, "/app", z, &state.Znode{Null: true, ACL: []state.ACL{{Perms: 31, Scheme: "sasl", ID: "app"}},
+	equal(t, "/app", z, &state.Znode{Null: true, ChildDeletedMs: writtenMs + 1000, ACL: []state.ACL{{Perms: 31, Scheme: "sasl", ID: "app"}},
 		Stat: state.Stat{Czxid: 5, Mzxid: 6, Pzxid: 7, Ctime: writtenMs - 1, Mtime: writtenMs, Version: 3, Creates: 41, Children: 1}})
 	z, _ = v.Znode("/manager/settings")
 	equal(t, "data in the chroot", string(z.Data), "inside")

@@ -44,6 +44,9 @@ func (b *builder) addTopics() error {
 		if err := b.im.AddTopic(t.Name, t.ID, rows); err != nil {
 			return err
 		}
+		if stat, ok := b.Cluster.TopicStats[t.Name]; ok {
+			b.im.SetTopicStat(t.Name, importedStat(stat))
+		}
 		if err := b.im.AddConfig("topics", t.Name, b.topicConfig(t)); err != nil {
 			return err
 		}
@@ -52,7 +55,7 @@ func (b *builder) addTopics() error {
 }
 
 // partition keeps in the ISR the replicas whose logs equal the authoritative one, so that any of
-// them can lead.
+// them can lead. The last leader comes first.
 func (b *builder) partition(tp id.TopicPartition, p Partition) state.Partition {
 	logs := b.logs[tp]
 	row := state.Partition{Replicas: p.Replicas, LeaderEpoch: max(p.LeaderEpoch, 0) + 1} // converted batches have epoch 0
@@ -61,11 +64,11 @@ func (b *builder) partition(tp id.TopicPartition, p Partition) state.Partition {
 		return row
 	}
 	leader := b.authoritative(tp, p)
-	b.leaders[tp] = logs[leader]
+	b.leaders[tp], row.ISR = logs[leader], []id.BrokerID{leader}
 	for _, replica := range p.Replicas {
 		l, ok := logs[replica]
 		row.LeaderEpoch = max(row.LeaderEpoch, l.LastEpoch+1)
-		if replica == leader || ok && slices.Contains(p.ISR, replica) && l.Identical(logs[leader]) {
+		if replica != leader && ok && slices.Contains(p.ISR, replica) && l.Identical(logs[leader]) {
 			row.ISR = append(row.ISR, replica)
 		}
 	}

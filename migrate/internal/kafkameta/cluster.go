@@ -53,6 +53,11 @@ type Cluster struct {
 	Evidence        string                                  // for OldestRelease
 	Findings        []Finding
 
+	Sessions   map[int64]int32          `json:",omitempty"` // timeouts in milliseconds; known only from ZooKeeper's files
+	TopicStats map[string]zkclient.Stat `json:",omitempty"`
+	// ChildDeletedMs has, for Znodes that have lost a child, the latest time at which that can have been.
+	ChildDeletedMs map[string]int64 `json:",omitempty"`
+
 	Others   []string      `json:",omitempty"` // chroots of the ensemble's other Kafka clusters; the root is ""
 	Excluded []string      `json:",omitempty"` // topics that exist but are left out
 	Lost     []id.BrokerID `json:",omitempty"` // brokers whose logs are unavailable; the caller sets it

@@ -188,6 +188,7 @@ func (d *decoder) membership(key, value []byte) error {
 	}
 	g := d.group(k.Group)
 	g.Generation, g.ProtocolType, g.Protocol, g.Leader = v.Generation, v.ProtocolType, orEmpty(v.Protocol), orEmpty(v.Leader)
+	g.ChangedMs = max(v.CurrentStateTimestamp, 0)
 	for _, m := range v.Members {
 		if v.Version == 0 {
 			m.RebalanceTimeoutMillis = m.SessionTimeoutMillis
@@ -216,7 +217,7 @@ func (d *decoder) transaction(key, value []byte) error {
 	if _, ok := phases[v.State]; !ok {
 		return fmt.Errorf("unknown transaction state %d", v.State)
 	}
-	t := Transaction{k.TransactionalID, d.partition, state.ProducerEpoch{ID: v.ProducerID, Epoch: v.ProducerEpoch}, v.TimeoutMillis, v.State, v.StartTimestamp, map[string][]int32{}}
+	t := Transaction{k.TransactionalID, d.partition, state.ProducerEpoch{ID: v.ProducerID, Epoch: v.ProducerEpoch}, v.TimeoutMillis, v.State, v.StartTimestamp, v.LastUpdateTimestamp, map[string][]int32{}}
 	for _, topic := range v.Topics {
 		t.Partitions[topic.Topic] = append(t.Partitions[topic.Topic], topic.Partitions...)
 	}

@@ -29,6 +29,7 @@ type parser struct {
 func Parse(tree *zkclient.Tree, chroot string, excluded ...string) (*Cluster, error) {
 	p := &parser{tree: tree, findings: findings{}, Cluster: &Cluster{Chroot: strings.TrimSuffix(chroot, "/"), Zxid: tree.Zxid,
 		Configs: map[string]map[string]map[string]string{}, Znodes: map[string]zkclient.Node{}, InChroot: map[string]bool{},
+		Sessions: tree.Sessions, TopicStats: map[string]zkclient.Stat{}, ChildDeletedMs: map[string]int64{},
 		OldestRelease: oldestRelease, Evidence: "ZooKeeper has no znode of a later release"}}
 	p.Others = slices.DeleteFunc(Chroots(tree), func(root string) bool { return root == p.Chroot })
 	p.Excluded = slices.DeleteFunc(slices.Clone(excluded), func(name string) bool { return !p.exists(topicsPath + "/" + name) })
@@ -64,6 +65,7 @@ func Parse(tree *zkclient.Tree, chroot string, excluded ...string) (*Cluster, er
 	}
 	slices.SortFunc(p.Brokers, func(a, b Broker) int { return cmp.Compare(a.ID, b.ID) })
 	p.detectRelease()
+	p.dateDeletions()
 	if tree.Live && len(p.Brokers) > 0 { // ISRs shrink in every shutdown
 		p.warn("partitions are under-replicated", "let the replicas catch up first, or they copy the difference after the adoption", p.partitionsWhere(underReplicated)...)
 		p.warn("partitions have no leader", "start their brokers: the adoption needs the last leader's log",
@@ -128,7 +130,7 @@ func (p *parser) readInside(path string, n zkclient.Node) {
 	switch {
 	case parent == "/brokers/ids":
 		p.readBroker(path, name)
-	case n.Ephemeral:
+	case p.endsWithSource(path, n):
 	case parent == topicsPath:
 		p.readTopic(path, name, n)
 	case isConfig:
@@ -151,11 +153,16 @@ func (p *parser) readInside(path string, n zkclient.Node) {
 	}
 }
 
+// endsWithSource reports whether a znode is ephemeral and cannot be adopted with its session.
+func (p *parser) endsWithSource(path string, n zkclient.Node) bool {
+	return n.Ephemeral && (p.Sessions[n.Session] <= 0 || !isCopied(path) || state.ParsePath(path).Kind == state.PathOffset)
+}
+
 // readOutside copies a znode outside the chroot. In barnabas the chroot is an alias of the root, so
 // names can collide.
 func (p *parser) readOutside(path string, n zkclient.Node) {
 	switch top := topLevel(path); {
-	case n.Ephemeral, path == state.ServersPath:
+	case p.endsWithSource(path, n), n.Ephemeral && ztree.Kafkas(path), path == state.ServersPath:
 	case path == "/" || !p.InChroot[top] && !ztree.Kafkas(path) && isCopied(path):
 		p.Znodes[path] = n
 	case len(p.Others) > 0 && p.shadowed(path) && !ztree.Kafkas(path):
@@ -218,7 +225,7 @@ func (p *parser) readTopic(path, name string, n zkclient.Node) {
 		isr := slices.DeleteFunc(s.ISR, func(b id.BrokerID) bool { return !slices.Contains(replicas, b) })
 		t.Partitions = append(t.Partitions, Partition{replicas, isr, s.Leader, s.LeaderEpoch})
 	}
-	p.Topics = append(p.Topics, t)
+	p.Topics, p.TopicStats[name] = append(p.Topics, t), n.Stat
 }
 
 func (p *parser) topicID(path, name, encoded string, n zkclient.Node) id.TopicID {

@@ -26,6 +26,7 @@ type Group struct {
 	Name                           string
 	Partition                      int32 // of the internal topic
 	Generation                     int32 // 0: it has only offsets
+	ChangedMs                      int64 `json:",omitempty"` // when the members last changed; unknown before Kafka 2.1
 	ProtocolType, Protocol, Leader string
 	Members                        []*state.Member
 	Offsets                        []Offset
@@ -51,6 +52,7 @@ type Transaction struct {
 	TimeoutMs  int32
 	State      kmsg.TransactionState
 	StartMs    int64
+	UpdatedMs  int64 `json:",omitempty"`
 	Partitions map[string][]int32
 }
 

@@ -1,0 +1,38 @@
+package controller
+
+import (
+	"time"
+
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// firstStartWait is how long after the first broker of an adopted cluster the others may register
+// without losing their leaderships.
+const firstStartWait = 10 * time.Second
+
+// firstStart is the time in which the brokers of a cluster that was adopted from Kafka open their logs.
+// Until it is over, partitions wait for their leaders from Kafka, and imported sessions do not age.
+type firstStart struct {
+	over     bool
+	deadline time.Duration // 0 until a broker is live
+}
+
+func (c *Controller) trackFirstStart(now time.Duration) {
+	f := &c.firstStart
+	if f.over {
+		return
+	}
+	awaited := false
+	for b := range c.view.Brokers {
+		awaited = awaited || b.AwaitsFirstStart()
+		if b.Liveness == state.Live && !b.ControllerOnly && f.deadline == 0 {
+			f.deadline = now + firstStartWait
+		}
+	}
+	for s := range c.view.Sessions {
+		if s.AwaitsClient() {
+			c.sessions.touch(s.ID, now)
+		}
+	}
+	f.over = !awaited || f.deadline != 0 && now >= f.deadline
+}
