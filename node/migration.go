@@ -35,10 +35,21 @@ func (n *node) firstStart(ctx context.Context, manager *lifecycle.Systemd) error
 			log.Warn("failed to renew the cluster certificate", "error", err)
 		}
 	})
+	if n.life.Blank {
+		go n.electAtOnce(ctx)
+	}
 	return n.migration.FirstStart(ctx, self, func(reason string) {
 		n.life.JoinProblem.Set(reason)
 		report(reason)
 	}, log)
+}
+
+// electAtOnce spares the clients an election timeout: the first term of an adopted cluster has no
+// leader to wait for.
+func (n *node) electAtOnce(ctx context.Context) {
+	if n.life.Await(ctx, n.life.Started) == nil {
+		n.raft.LeaderIsDead("ZooKeeper")
+	}
 }
 
 // watchOldFiles measures Kafka's files for `cluster doctor`.

@@ -1,6 +1,7 @@
 package log
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"math"
@@ -209,6 +210,31 @@ func (il *ImportedLog) compaction() (to id.Offset, betweenSegments bool) {
 	return to, betweenSegments
 }
 
+// CompletesImport reports whether a file of this name may remain from an earlier CompleteImport, which
+// saves the next one from creating it.
+func CompletesImport(name string) bool {
+	return name == metadataFile || name == epochsFile || name == checkpointFile
+}
+
+// updateImported gives a file this content with the fewest writes. It need not be atomic, because an
+// interrupted import is repeated.
+func (l *Log) updateImported(name string, data []byte) error {
+	path := filepath.Join(l.dir, name)
+	old, err := vfs.ReadFile(l.fs, path)
+	if err != nil {
+		return vfs.WriteFileAtomic(l.fs, path, data)
+	}
+	f, err := l.fs.OpenRW(path)
+	if err != nil {
+		return err
+	}
+	if !bytes.Equal(old, data) {
+		_, err = f.WriteAt(data, 0)
+		err = errors.Join(err, f.Truncate(int64(len(data))))
+	}
+	return errors.Join(err, f.Sync(), f.Close()) // an interrupted import may not have synced it
+}
+
 // CompleteImport leaves an imported log as a clean shutdown would, so that it opens without a scan. It returns the open transactions.
 func (c *Closing) CompleteImport(dir string, il ImportedLog) ([]OpenTransaction, error) {
 	last := &il.Segments[len(il.Segments)-1]
@@ -245,8 +271,13 @@ func (c *Closing) CompleteImport(dir string, il ImportedLog) ([]OpenTransaction,
 		}
 	}
 	clean := checkpoint{start: v.start, recovery: v.end, clean: true, activeBase: last.Base, activeSize: last.Size, epochs: sumOfEpochs(v.epochs)}
-	if err := errors.Join(WriteMetadata(c.fs, dir, il.TopicID), l.writeEpochs(v.epochs), l.writeCheckpoint(clean)); err != nil {
+	if err := errors.Join(l.updateImported(epochsFile, encodeEpochs(v.epochs)), l.updateImported(checkpointFile, clean.encode())); err != nil {
 		return nil, err
+	}
+	if stored, err := ReadMetadata(c.fs, dir); err != nil || stored != il.TopicID {
+		if err := WriteMetadata(c.fs, dir, il.TopicID); err != nil {
+			return nil, err
+		}
 	}
 	description, err := l.describe(v)
 	if err != nil {

@@ -202,7 +202,7 @@ func (k *fakeBroker) records() (all []string) {
 func (k *fakeBroker) prepare() Stats {
 	k.t.Helper()
 	defer unchanged(k.t, k.dir())()
-	stats, err := Prepare(k.t.Context(), []Dir{k.Dir}, Options{})
+	stats, err := Prepare(k.t.Context(), []Dir{k.Dir}, Options{TopicIDs: map[string]id.TopicID{events.Topic: eventsID}})
 	check(k.t, err)
 	return stats
 }

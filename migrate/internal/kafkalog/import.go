@@ -42,6 +42,9 @@ type Options struct {
 	Progress func(done, total int64)
 	// Include, unless nil, selects replicas. Kafka's internal topics are never imported.
 	Include func(id.TopicPartition) bool
+	// TopicIDs lets Prepare write the files that complete a log, so that Finish writes nothing for a
+	// replica without new records.
+	TopicIDs map[string]id.TopicID
 }
 
 // Stats counts the work of one call.
@@ -59,7 +62,7 @@ type Stats struct {
 // Finish makes them. It must not be called once a node has used a target directory, because it
 // discards whatever the source does not have.
 func Prepare(ctx context.Context, dirs []Dir, opts Options) (Stats, error) {
-	_, stats, err := (&importRun{opts: opts}).run(ctx, dirs)
+	_, stats, err := (&importRun{opts: opts, topicIDs: opts.TopicIDs}).run(ctx, dirs)
 	return stats, err
 }
 
@@ -94,11 +97,8 @@ func (run *importRun) run(ctx context.Context, dirs []Dir) (summaries []Summary,
 		}
 		// Completed work is kept after an error too.
 		defer func() { err = cmp.Or(err, t.commit(), t.fs.Close()) }()
-		var closing *log.Closing
-		if run.final {
-			closing = log.CloseAll(t.fs, t.Target)
-			defer func() { err = cmp.Or(err, closing.End()) }()
-		}
+		closing := log.CloseAll(t.fs, t.Target)
+		defer func() { err = cmp.Or(err, closing.End()) }()
 		if err := run.plan(t, closing, replicas); err != nil {
 			return nil, stats, err
 		}

@@ -21,7 +21,7 @@ type replicaImport struct {
 	*importWorker
 	run         *importRun
 	target      *target
-	closing     *log.Closing // nil for Prepare
+	closing     *log.Closing
 	tp          id.TopicPartition
 	source, dir string      // the replica's directories in the source and in the target
 	checkpoints checkpoints // Kafka's offset checkpoint files
@@ -107,7 +107,7 @@ func (r *replicaImport) update() error {
 		}
 	}
 	if !r.run.final {
-		return nil
+		return r.completeEarly(replicaState{Segments: done})
 	}
 	return r.complete(replicaState{Segments: done})
 }
@@ -132,7 +132,7 @@ func (r *replicaImport) keepReusable(sources []sourceSegment) (kept []segmentSta
 	}
 	r.target.setState(r.tp, replicaState{Segments: kept})
 	for _, name := range names {
-		if !needed[name] {
+		if !needed[name] && !(len(kept) > 0 && log.CompletesImport(name)) {
 			if err := os.Remove(filepath.Join(r.dir, name)); err != nil {
 				return nil, err
 			}
@@ -222,6 +222,26 @@ func (p *part) intact(dir string) bool {
 	return err == nil && info.Size() == p.Size
 }
 
+func (r *replicaImport) describe(parts []part) log.ImportedLog {
+	last := parts[len(parts)-1]
+	imported := log.ImportedLog{TopicID: r.run.topicIDs[r.tp.Topic], Start: min(max(r.checkpoints.logStart[r.tp], parts[0].Base), last.End)}
+	if cleaned := r.checkpoints.cleaner[r.tp]; cleaned <= last.Base { // a higher one is left from a deleted topic
+		imported.CleanedTo = cleaned
+	}
+	for _, p := range parts {
+		imported.Segments = append(imported.Segments, p.ImportedSegment)
+	}
+	return imported
+}
+
+// completeEarly creates the files of complete while Kafka runs. complete corrects those that are outdated.
+func (r *replicaImport) completeEarly(state replicaState) (err error) {
+	if _, known := r.run.topicIDs[r.tp.Topic]; known && len(state.Segments) > 0 {
+		_, err = r.closing.CompleteImport(r.dir, r.describe(state.parts()))
+	}
+	return err
+}
+
 // complete makes the log ready to open and records its summary.
 func (r *replicaImport) complete(state replicaState) (err error) {
 	topicID := r.run.topicIDs[r.tp.Topic]
@@ -232,14 +252,7 @@ func (r *replicaImport) complete(state replicaState) (err error) {
 		return err
 	}
 	parts := state.parts()
-	last := parts[len(parts)-1]
-	imported := log.ImportedLog{TopicID: topicID, Start: min(max(r.checkpoints.logStart[r.tp], parts[0].Base), last.End)}
-	if cleaned := r.checkpoints.cleaner[r.tp]; cleaned <= last.Base { // a higher one is left from a deleted topic
-		imported.CleanedTo = cleaned
-	}
-	for _, p := range parts {
-		imported.Segments = append(imported.Segments, p.ImportedSegment)
-	}
+	imported := r.describe(parts)
 	open, err := r.closing.CompleteImport(r.dir, imported)
 	if err != nil {
 		return err

@@ -97,6 +97,14 @@ func TestImportFollowsAChangingLog(t *testing.T) {
 	}
 }
 
+func TestFinishWritesNothingForAnUnchangedReplica(t *testing.T) {
+	k := newBroker(t, 2)
+	k.produce(50)
+	k.prepare()
+	defer unchanged(t, k.imported())()
+	k.finish()
+}
+
 func TestFinishReadsOnlyNewBytes(t *testing.T) {
 	for _, magic := range []int8{0, 1, 2} {
 		k := newBroker(t, magic)
