@@ -152,6 +152,8 @@ func detailedGroups(v *state.View, maxOffsets int) (selected []string, omitted i
 			withMembers = append(withMembers, g.Name)
 		case committedRecently(v, g.Name):
 			committing = append(committing, g.Name)
+		case abandoned(v, g):
+			omitted++
 		default:
 			idle = append(idle, g.Name)
 		}
@@ -168,9 +170,17 @@ func detailedGroups(v *state.View, maxOffsets int) (selected []string, omitted i
 	return selected, omitted
 }
 
+// abandonedAfter is how long a group must have been unused at its import to get no series per partition.
+const abandonedAfter = 30 * 24 * time.Hour
+
+// abandoned reports whether a group was imported from Kafka long after its last use, and is still unused.
+func abandoned(v *state.View, g *state.Group) bool {
+	return g.EmptySinceMs <= -abandonedAfter.Milliseconds() && v.GroupIdle(g.Name, v.ClockMs()+abandonedAfter.Milliseconds())
+}
+
 func committedRecently(v *state.View, group string) (recent bool) {
 	v.Offsets(group, func(_ string, o *state.Offset) bool {
-		recent = v.ClockMs()-o.CommittedMs < recentCommit.Milliseconds()
+		recent = v.OffsetAgeMs(o) < recentCommit.Milliseconds()
 		return !recent
 	})
 	return recent

@@ -91,12 +91,12 @@ groups:
           description: "The dashboard shows the error codes."
 
       - alert: BarnabasGroupFallsBehind
-        expr: min_over_time(deriv(sum by (job, consumergroup) (kafka_consumergroup_lag_sum)[10m:1m])[20m:1m]) > 0 and sum by (job, consumergroup) (kafka_consumergroup_lag_sum) > 10000
+        expr: min_over_time(deriv(sum by (job, consumergroup) (kafka_consumergroup_lag_sum)[10m:1m])[20m:1m]) > 0 and sum by (job, consumergroup) (kafka_consumergroup_lag_sum) > 10000 and on (job, consumergroup) (max_over_time(kafka_consumergroup_members[1d]) > 0 or changes(kafka_consumergroup_current_offset_sum[1d]) > 0)
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "The lag of consumer group {{ $labels.consumergroup }} keeps growing."
-          description: "Run `barnabas group describe` for its members and their lag."
+          description: "The group has had a member or a commit within a day. Run `barnabas group describe` for its members and their lag."
 
       - alert: BarnabasTransactionStaysOpen
         expr: barnabas_transaction_open_seconds > 900
