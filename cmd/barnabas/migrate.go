@@ -15,8 +15,8 @@ const migrateHelp = `Adopt a cluster of Kafka and ZooKeeper in place, or return 
 Run each step on every host, with the broker's unchanged server.properties. On a host that runs only ZooKeeper, use its zoo.cfg.
 
   1. migrate drop-in, check, prepare and rehearse, while Kafka serves
-  2. stop Kafka, then migrate adopt
-  3. stop ZooKeeper, then barnabas server and migrate verify
+  2. stop Kafka and ZooKeeper, then migrate adopt
+  3. barnabas server and migrate verify
   4. migrate finish to delete Kafka's files, or migrate rollback to return to Kafka
 
 Every command can be interrupted and run again. Run as root, it writes files as the owner of Kafka's.`
@@ -37,12 +37,13 @@ const dropInHelp = `Print a systemd drop-in that runs the packaged service as Ka
 
 The unit's sandbox hides /tmp and /home and makes /usr read-only. The drop-in lifts that where this host's files need it.`
 
-const adoptHelp = `Complete the import after Kafka has stopped on all hosts.
+const adoptHelp = `Complete the import after Kafka and ZooKeeper have stopped on all hosts. Their files are not modified, and both can still start.
 
-It reads the running ZooKeeper, or a stopped server's files. Later changes to znodes are not adopted, so use the files if other
-applications write to ZooKeeper. Kafka's and ZooKeeper's files are not modified, and Kafka can still start.
+Run it on all brokers at the same time: they choose the newest of ZooKeeper's files, with its sessions and ephemeral znodes. On hosts
+that run only ZooKeeper, run it and start the node first. The client ports open when all brokers have started.
 
-The command does not wait for other hosts. The first "barnabas server" does, and opens its client ports when all brokers have started.`
+With --zookeeper-files, or if ZooKeeper is still running, the command works alone. A running ZooKeeper's sessions and later writes are
+not adopted, and the command names the applications that this affects.`
 
 const rollbackHelp = `Return to Kafka with the records, topics and offsets written since the adoption.
 

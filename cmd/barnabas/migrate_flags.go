@@ -74,6 +74,7 @@ func (s *migrateStep) importFlags() {
 	s.zooKeeperFilesFlag()
 	f.StringSliceVar(&s.options.ExcludedTopics, "exclude-topic", nil, "topics to leave out, the same on all hosts; an empty value clears the list")
 	f.StringSliceVar(&s.options.CorruptSegments, "exclude-corrupt", nil, "segments without another replica whose invalid batches are left out, as TOPIC-PARTITION/FILE.log")
+	f.StringVar(&s.options.ZooConfig, "zoo-cfg", "", "zoo.cfg of the ZooKeeper server on this broker's host (default: that of the running server)")
 	f.StringVar(&s.options.Chroot, "chroot", "", "with a zoo.cfg, the chroot of the Kafka cluster if there are several")
 	f.BoolVar(&s.options.AcceptDataLoss, "accept-data-loss", false, "with --without, let an out-of-sync replica lead if no other is left")
 }
@@ -190,6 +191,6 @@ func (s *migrateStep) host() (*migrate.Host, error) {
 		settings = nil
 	}
 	servers, err := cli.ZooKeeperServers(h.Properties["zookeeper.connect"], s.zooKeeperConfig, s.zooKeeperAuth, settings)
-	h.ZooKeeper = zkclient.Servers(servers)
+	h.ZooKeeper, h.AdoptedConfig = zkclient.Servers(servers), s.sources().LoadAdopted
 	return h, err
 }

@@ -15,7 +15,8 @@ import (
 )
 
 const migrateVerifyHelp = `Compare what barnabas serves with the files and znodes that Kafka left: topics, offset ranges,
-the checksum of every record, group offsets, settings, quotas, SCRAM users and ACLs.
+the checksum of every record, group offsets, settings, quotas, SCRAM users and ACLs. Other
+applications' znodes are compared with the state in which barnabas started.
 
 Run it on every broker's host after the switch and before "migrate finish". It changes nothing, and
 clients may be running. The exit status is 1 if anything differs or cannot be read.

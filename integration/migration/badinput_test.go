@@ -60,6 +60,7 @@ func TestBadInput(t *testing.T) {
 	records := s.read("codecs")
 	s.StopKafka(syscall.SIGKILL, s.Brokers...)
 	s.StopZooKeeper()
+	s.copiedFiles = true
 	s.refused(first, "Kafka has run since", "server")
 
 	s.run(s.Brokers[:1], "adopt")

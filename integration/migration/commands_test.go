@@ -39,7 +39,7 @@ func (s *scenario) command(h *reference.Host, step string, extra ...string) *exe
 	case "rehearse":
 		args = append(args, "--unit=") // the machine may have the package installed
 	case "adopt":
-		if h.Config != "" && !s.Ensemble[0].ZooKeeper.Alive() {
+		if h.Config != "" && s.copiedFiles {
 			args = append(args, "--zookeeper-files", s.Ensemble[0].ZooData)
 		}
 	}
@@ -65,7 +65,7 @@ func (s *scenario) run(hosts []*reference.Host, step string, extra ...string) st
 			s.t.Fatalf("%s: %v\n%s\n%s", p.Log, err, p.Tail(20), out.String())
 		}
 	}
-	if *demo {
+	if *demo && len(hosts) > 0 {
 		text := fmt.Sprintf("\n$ barnabas migrate %s --config server.properties %s\n%s", step, strings.Join(extra, " "), out.String())
 		fmt.Println(strings.NewReplacer("\n", "\n        ", s.Dir+"/", "").Replace(text))
 	}
@@ -133,13 +133,14 @@ func (s *scenario) adopt() map[string]string {
 		}
 	} else {
 		s.interrupt("adopt")
-		s.run(s.Hosts, "adopt")
+		others := s.Hosts[len(s.Brokers):]
+		s.run(others, "adopt")
+		s.startNodes(others)
+		s.run(s.Brokers, "adopt")
+		s.stopBarnabas()
 		s.interrupt("server")
 	}
-	s.nodes = nil
-	for _, h := range s.Hosts {
-		s.nodes = append(s.nodes, s.Start(h.Dir, "barnabas", s.command(h, "server")))
-	}
+	s.startNodes(s.Hosts)
 	s.eventually(func() error {
 		for _, p := range s.nodes {
 			if !p.Alive() {
@@ -156,6 +157,13 @@ func (s *scenario) adopt() map[string]string {
 		return nil
 	})
 	return sums
+}
+
+func (s *scenario) startNodes(hosts []*reference.Host) {
+	s.nodes = nil
+	for _, h := range hosts {
+		s.nodes = append(s.nodes, s.Start(h.Dir, "barnabas", s.command(h, "server")))
+	}
 }
 
 func (s *scenario) stopBarnabas() {

@@ -30,6 +30,8 @@ type scenario struct {
 	nodes   []*testtool.Process
 	records map[position]record // expected of history
 	facts   map[string]string   // expected of metadata
+
+	copiedFiles bool // adopt gets --zookeeper-files
 }
 
 func migrate(t *testing.T, layout reference.Layout, secure bool, properties ...string) {
@@ -81,9 +83,11 @@ func migrate(t *testing.T, layout reference.Layout, secure bool, properties ...s
 	s.say("Killing Kafka and ZooKeeper, and adopting again")
 	s.prepare()
 	s.noteCommits()
+	checkSession := s.holdLock()
 	s.StopKafka(syscall.SIGKILL, s.Brokers...)
 	s.StopZooKeeper()
 	sums = s.adopt()
+	checkSession()
 	s.awaitProgress()
 	s.run(s.Hosts, "verify")
 	s.report(differences(sums, s.checksums()))

@@ -58,7 +58,7 @@ func (h *Host) Prepare(ctx context.Context, bytesPerSecond int64) (*ImportReport
 		return nil, h.releaseIfFull(err)
 	}
 	h.record.Imported = true
-	return h.importReport(in, stats, "when "+h.command("migrate rehearse")+" has passed on all hosts, stop Kafka on all of them and run "+h.command("migrate adopt")), h.enter(prepared)
+	return h.importReport(in, stats, "when "+h.command("migrate rehearse")+" has passed on all hosts, stop Kafka and ZooKeeper on all of them and run "+h.command("migrate adopt")), h.enter(prepared)
 }
 
 // Adopt completes the import after Kafka has stopped, and stores what the other brokers need at the
@@ -82,6 +82,10 @@ func (h *Host) Adopt(ctx context.Context) (*ImportReport, error) {
 		if err := errors.Join(writePacked(h.file(offerFile), offer), writePacked(h.file(znodesFile), in.tree)); err != nil {
 			return nil, err
 		}
+	} else if !in.tree.Live && in.plan.Server != nil {
+		if err := writePacked(h.file(finalCopyFile), finalCopy{in.plan.Server, in.tree.Zxid, in.tree}); err != nil {
+			return nil, err
+		}
 	}
 	stamp, err := h.stampOf(in.cluster)
 	if err != nil {
@@ -93,7 +97,13 @@ func (h *Host) Adopt(ctx context.Context) (*ImportReport, error) {
 	if err := h.enter(adopted); err != nil {
 		return nil, err
 	}
-	return h.importReport(in, stats, "when all hosts are adopted, stop ZooKeeper and run "+h.command("server")+" on each"), nil
+	next := "when all hosts are adopted, run " + h.command("server") + " on each"
+	if in.tree.Live {
+		next = "when all hosts are adopted, stop ZooKeeper and run " + h.command("server") + " on each"
+	} else if h.ZooKeeperOnly {
+		next = "run " + h.command("server") + " now: the brokers' `migrate adopt` reads the znodes from it"
+	}
+	return h.importReport(in, stats, next), nil
 }
 
 // beginImport validates everything that can be known before reading the logs, takes the locks and
@@ -117,12 +127,17 @@ func (h *Host) beginImport(ctx context.Context, held *locks, stopped bool) (*ins
 			return nil, err
 		}
 	}
-	in, err := h.inspect(ctx)
+	readTree := h.readTree
+	if stopped {
+		readTree = h.readFinalTree
+	}
+	in, err := h.inspectWith(ctx, readTree)
 	if err != nil {
 		return nil, err
 	}
 	if stopped {
 		requireStopped(ctx, in.cluster, &in.findings)
+		in.warnOfWriters()
 	}
 	if err := in.findings.Err(); err != nil {
 		return nil, err
@@ -149,7 +164,7 @@ func (h *Host) beginImport(ctx context.Context, held *locks, stopped bool) (*ins
 
 // storePlan also deletes what an earlier attempt has left.
 func (h *Host) storePlan(p plan) error {
-	stale := []string{h.file(adoptionFile), h.file(rollbackFile), h.disks[0].data(keysFile), h.disks[0].data(raftDir)}
+	stale := []string{h.file(adoptionFile), h.file(rollbackFile), h.file(finalCopyFile), h.disks[0].data(keysFile), h.disks[0].data(raftDir)}
 	if !slices.Equal(p.Without, h.record.Without) {
 		// A lost broker may have formed a cluster with this node's directory ID, and must not find the
 		// node if it returns.
@@ -181,6 +196,7 @@ func requireStopped(ctx context.Context, c *kafkameta.Cluster, findings *Finding
 func (h *Host) importOptions(in *inspection) kafkalog.Options {
 	return kafkalog.Options{
 		Include:  in.includes(),
+		TopicIDs: in.cluster.TopicIDs(),
 		Progress: func(done, total int64) { h.Progress("importing logs", done, total) },
 	}
 }

@@ -9,8 +9,10 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // Assumptions behind the downtime estimate. They are several times slower than bench/migrate
@@ -109,6 +111,28 @@ func (r *CheckReport) readCoordinators(ctx context.Context, h *Host, in *inspect
 		return
 	}
 	r.Groups, r.TransactionalIDs = len(share.Groups), len(share.Transactions)
+	if result, err := kafkameta.Build(h.localInput(in, share, nil)); err == nil { // the blockers have been reported
+		r.measureMetadata(h, result.View)
+	}
+}
+
+// measureMetadata predicts the memory that every node will need for the imported metadata.
+func (r *CheckReport) measureMetadata(h *Host, v *state.View) {
+	const year = 365 * 24 * time.Hour
+	r.MetadataBytes, r.ZnodeBytes = int64(v.ClientBytes()), int64(v.ZnodeBytes())
+	for g := range v.Groups {
+		if v.GroupIdle(g.Name, year.Milliseconds()) {
+			r.IdleGroups++
+		}
+	}
+	warnIfLarge := func(key string, bytes, limit int64) {
+		if limit > 0 && bytes > limit/2 {
+			r.Findings.warn("raise it with --override, or delete what is unused with `barnabas cluster cleanup` after the switch",
+				"the import takes %s of the %s that %s allows", FormatBytes(bytes), FormatBytes(limit), key)
+		}
+	}
+	warnIfLarge(setting.MaxMetadataBytes.Name, r.MetadataBytes, int64(h.Config.Topics.MaxMetadataBytes))
+	warnIfLarge(setting.ZooKeeperMaxBytes.Name, r.ZnodeBytes, int64(h.Config.ZooKeeperMaxBytes))
 }
 
 // addSurveys sums up sizes by topic and directory, and returns the number of bytes that remain to
@@ -175,12 +199,18 @@ func (h *Host) remainingSteps(ctx context.Context, p plan) (steps []Step) {
 		run("migrate prepare", secret+withoutFlags(p.Without)+strings.Join(append([]string{""}, p.ExcludedTopics...), " --exclude-topic "))
 		run("migrate rehearse", " --peers, at the same time")
 		add(brokers, "stop Kafka")
-		run("migrate adopt", withoutFlags(p.Without))
 	}
 	if !p.SharedEnsemble {
 		add(ensemble, "stop ZooKeeper")
 	}
-	run("server", "")
+	start := func(hosts []string, file string) {
+		if h.record.Phase != adopted {
+			add(hosts, "barnabas migrate adopt --config "+file+withoutFlags(p.Without)+", at the same time")
+		}
+		add(hosts, "barnabas server --config "+file)
+	}
+	start(separate, zooFile) // the brokers read the znodes from these nodes
+	start(brokers, brokerFile)
 	add(brokers, "barnabas migrate verify --config "+brokerFile)
 	run("migrate finish", ", once you no longer need a rollback")
 	return steps

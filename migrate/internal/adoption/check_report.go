@@ -32,6 +32,11 @@ type CheckReport struct {
 	KeptDefaults     []kafkameta.Default  `json:"keptDefaults,omitempty"`
 	Logs             map[string]TopicLogs `json:"logs"`
 	Dirs             []DirSpace           `json:"logDirs,omitempty"`
+	// MetadataBytes and ZnodeBytes count towards max.metadata.bytes and zookeeper.max.bytes. IdleGroups
+	// have been unused for a year. All three cover ZooKeeper and what this broker coordinates.
+	MetadataBytes int64 `json:"metadataBytes"`
+	ZnodeBytes    int64 `json:"znodeBytes"`
+	IdleGroups    int   `json:"idleGroups"`
 	// Expired is what the first retention pass deletes, by topic.
 	Expired map[string]kafkalog.Expired `json:"expired"`
 	// DowntimeSeconds applies right after a prepare, and DowntimeNowSeconds without a further one.
@@ -96,6 +101,10 @@ func (r *CheckReport) printBroker(w io.Writer) {
 		fmt.Fprintf(w, "listeners\t%s; %s authorizer\n", strings.Join(r.Listeners, ", "), map[bool]string{true: "with an", false: "no"}[r.Authorizer])
 	}
 	fmt.Fprintf(w, "coordinates\t%s, %s\n", display.Count(r.Groups, "group"), display.Count(r.TransactionalIDs, "transactional id"))
+	if r.ZnodeBytes > 0 {
+		fmt.Fprintf(w, "memory\t%s of znodes and %s of other metadata, plus what other brokers coordinate; %s unused for a year\n",
+			FormatBytes(r.ZnodeBytes), FormatBytes(r.MetadataBytes), display.Count(r.IdleGroups, "group"))
+	}
 	for _, d := range r.Dirs {
 		free := ""
 		if d.FreeBytes >= 0 {

@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	pollInterval = 50 * time.Millisecond
+	pollInterval = 20 * time.Millisecond
 	chunkBytes   = 4 << 20
 	chunkTimeout = time.Minute
 )
@@ -71,18 +71,11 @@ func (x *exchange[O, V]) participants() []id.BrokerID { return slices.Sorted(map
 func (x *exchange[O, V]) register() {
 	x.settled = map[id.BrokerID]bool{x.self: true}
 	handle := func(method string, f func(argument int) ([]byte, error)) {
-		x.port.HandleLate(x.name+method, func(_ context.Context, _ cluster.Peer, payload []byte) ([]byte, error) {
-			argument, err := strconv.ParseUint(string(payload), 10, 31)
-			if err != nil {
-				return nil, err
-			}
+		handleNumber(x.port, x.name+method, func(argument int) ([]byte, error) {
 			x.mu.Lock()
 			defer x.mu.Unlock()
-			return f(int(argument))
+			return f(argument)
 		})
-	}
-	chunk := func(data []byte, offset int) []byte {
-		return data[min(offset, len(data)):min(offset+chunkBytes, len(data))]
 	}
 	handle(".status", func(int) ([]byte, error) {
 		return json.Marshal(peerStatus{x.self, x.participants(), x.token, x.problem, exists(x.file)})
@@ -98,26 +91,50 @@ func (x *exchange[O, V]) register() {
 	})
 }
 
+// handleNumber serves a method whose request is one number.
+func handleNumber(port *cluster.Cluster, method string, f func(argument int) ([]byte, error)) {
+	port.HandleLate(method, func(_ context.Context, _ cluster.Peer, payload []byte) ([]byte, error) {
+		argument, err := strconv.ParseUint(string(payload), 10, 31)
+		if err != nil {
+			return nil, err
+		}
+		return f(int(argument))
+	})
+}
+
+func chunk(data []byte, offset int) []byte {
+	return data[min(offset, len(data)):min(offset+chunkBytes, len(data))]
+}
+
 func (x *exchange[O, V]) call(ctx context.Context, b id.BrokerID, method string, argument int, timeout time.Duration) ([]byte, error) {
+	return callNumber(ctx, x.port, x.peers[b], x.name+method, argument, timeout)
+}
+
+func callNumber(ctx context.Context, port *cluster.Cluster, addr, method string, argument int, timeout time.Duration) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	return x.port.Call(ctx, cluster.ToAddr(x.peers[b]), x.name+method, []byte(strconv.Itoa(argument)))
+	return port.Call(ctx, cluster.ToAddr(addr), method, []byte(strconv.Itoa(argument)))
 }
 
 func (x *exchange[O, V]) download(ctx context.Context, b id.BrokerID, method string, into any) error {
+	if err := download(ctx, x.port, x.peers[b], x.name+method, into); err != nil {
+		return fmt.Errorf("%w from broker %d: %w", errTransfer, b, err)
+	}
+	return nil
+}
+
+// download fetches a packed value in chunks.
+func download(ctx context.Context, port *cluster.Cluster, addr, method string, into any) error {
 	var data []byte
 	for {
-		chunk, err := x.call(ctx, b, method, len(data), chunkTimeout)
+		chunk, err := callNumber(ctx, port, addr, method, len(data), chunkTimeout)
 		if data = append(data, chunk...); err == nil && len(chunk) == chunkBytes {
 			continue
 		}
-		if err == nil {
-			err = unpack(data, into)
-		}
 		if err != nil {
-			return fmt.Errorf("%w from broker %d: %w", errTransfer, b, err)
+			return err
 		}
-		return nil
+		return unpack(data, into)
 	}
 }
 

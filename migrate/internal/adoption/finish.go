@@ -144,7 +144,7 @@ func (s *Site) oldFiles() (superseded, kept []string, err error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) { // an earlier Finish has deleted it
 		return nil, nil, err
 	}
-	v := inventory{superseded: s.onAllDisks(offerFile, znodesFile, adoptionFile, proposalFile, stagedFile, exportDir, sharesDir, retiredDir, kafkalog.ProgressDir)}
+	v := inventory{superseded: s.onAllDisks(offerFile, znodesFile, finalCopyFile, adoptionFile, proposalFile, stagedFile, exportDir, sharesDir, retiredDir, kafkalog.ProgressDir)}
 	for _, dir := range s.record.ZooKeeperDirs {
 		entries, err := os.ReadDir(dir)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -33,6 +33,7 @@ type adoption struct {
 	Members  []raftmeta.Member
 	Leaders  []leaderLog
 	Findings Findings
+	Zxid     int64 // of the copy of ZooKeeper that was adopted; 0 before release 0.6.0
 }
 
 type leaderLog struct {
@@ -74,6 +75,9 @@ func OpenNode(dataDirs []string, port *cluster.Cluster) (*Node, error) {
 			"`barnabas migrate adopt --without ID` on each",
 	}
 	n.exchange.register()
+	if s.ZooKeeperOnly && !s.registered() {
+		serveFinalCopy(port, func() ([]byte, error) { return readBytes(s.file(finalCopyFile)) })
+	}
 	return n, nil
 }
 
@@ -176,6 +180,7 @@ func (n *Node) decide(_ context.Context, offerOf func(id.BrokerID) (*adoptionOff
 		addr := joinAddress(offer.Node.Cluster.Host, int(offer.Node.Cluster.Port))
 		a.Members = append(a.Members, raftmeta.Member{Server: raftmeta.Server{ID: offer.Node.Directory, Addr: addr}, Voter: i == 0 || i < 3 && len(brokers) >= 3})
 	}
+	a.Zxid = in.Cluster.Zxid
 	newest := in.Cluster.Fingerprint()
 	if outdated := slices.DeleteFunc(brokers, func(b id.BrokerID) bool { return fingerprints[b] == newest }); len(outdated) > 0 {
 		return nil, fmt.Errorf("topics or leaders changed in ZooKeeper after brokers %v were adopted, or their --exclude-topic differs: stop barnabas there, "+

@@ -49,6 +49,8 @@ type Host struct {
 	// Config is Properties as barnabas reads them, unless there is a ConfigError.
 	Config      config.Config
 	ConfigError error
+	// AdoptedConfig reads the configuration again, as the adopted node will.
+	AdoptedConfig func() (config.Config, error)
 	// ZooKeeper reaches the ensemble of zookeeper.connect.
 	ZooKeeper zkclient.Servers
 	// Progress and Waiting report on long operations. Neither may be nil.
@@ -61,6 +63,7 @@ type Options struct {
 	Secret    string
 	Release   kafkameta.Release
 	Chroot    string
+	ZooConfig string                 // zoo.cfg of the ZooKeeper server on a broker's host
 	Nodes     map[id.BrokerID]string // the brokers' cluster ports
 	Overrides map[string]string
 	// ExcludedTopics and CorruptSegments replace the remembered lists unless they are nil.

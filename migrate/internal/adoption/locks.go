@@ -132,6 +132,9 @@ func (d disk) chown(owner platform.Inode) error {
 	}
 	defer root.Close()
 	return fs.WalkDir(root.FS(), filepath.Base(d.home), func(path string, _ fs.DirEntry, err error) error {
+		if filepath.Join(d.source, path) == d.work(importDir) { // it is large, and only its owner writes there
+			return fs.SkipDir
+		}
 		var info fs.FileInfo
 		if err == nil {
 			info, err = root.Lstat(path)

@@ -14,7 +14,6 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/textfile"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
@@ -194,7 +193,8 @@ func (h *Host) planZooKeeperPort(ctx context.Context, in *inspection) {
 		case own, isThisMachine(ctx, host, p.Hosts[p.Node]):
 			local = append(local, joinAddress("", port)) // ZooKeeper's default
 		case !slices.ContainsFunc(slices.Collect(maps.Values(p.Hosts)), onBroker):
-			elsewhere = append(elsewhere, addr)
+			_, clusterPort := splitAddress(h.Config.ClusterAdvertise)
+			elsewhere, p.SeparateServers = append(elsewhere, addr), append(p.SeparateServers, joinAddress(host, clusterPort))
 		}
 	}
 	if rank := p.rank(p.Node); rank < len(local) {
@@ -215,11 +215,9 @@ func (h *Host) planZooKeeperPort(ctx context.Context, in *inspection) {
 // have formed the cluster.
 func (h *Host) planController(ctx context.Context, in *inspection, tree *zkclient.Tree) error {
 	p := &in.plan
-	myID := 0 // a standalone server has none
-	if text, err := textfile.Read(filepath.Join(h.disks[0].source, "myid")); err == nil {
-		if myID, err = strconv.Atoi(strings.TrimSpace(text)); err != nil {
-			return fmt.Errorf("ZooKeeper's myid file is invalid: %w", err)
-		}
+	myID, err := readMyID(h.disks[0].source)
+	if err != nil {
+		return err
 	}
 	if p.Node = h.Config.NodeID; p.Node == id.NoBroker {
 		p.Node = id.BrokerID(zooKeeperNodeBase + myID)

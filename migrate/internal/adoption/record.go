@@ -73,6 +73,10 @@ type plan struct {
 	Derived   map[string]string `json:"derived"`
 	// ZooKeeperDirs are the version-2 directories of a ZooKeeper host.
 	ZooKeeperDirs []string `json:"zooKeeperDirs,omitempty"`
+	// Server is the ZooKeeper server on this host, if there is one and its configuration was found.
+	Server *zooKeeperServer `json:"zooKeeperServer,omitempty"`
+	// SeparateServers are the cluster ports of the hosts in zookeeper.connect that have no broker.
+	SeparateServers []string `json:"separateServers,omitempty"`
 	// SharedEnsemble means that ZooKeeper holds other Kafka clusters too.
 	SharedEnsemble bool `json:"sharedEnsemble,omitempty"`
 }
@@ -115,6 +119,8 @@ func (s *Site) rollingBack() bool {
 	p := s.record.Phase
 	return p == exported || p == vacated || p == restored || p == started && exists(s.file(rollbackFile))
 }
+
+func readBytes(file string) ([]byte, error) { return os.ReadFile(file) }
 
 func readJSON(file string, v any) error { return readEncoded(file, v, json.Unmarshal) }
 

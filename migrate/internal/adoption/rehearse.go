@@ -157,12 +157,7 @@ func (h *Host) rehearseMetadata(ctx context.Context, in *inspection, logs []kafk
 	if err != nil {
 		return err
 	}
-	input := kafkameta.Input{Rehearsal: true, Cluster: in.cluster, Release: p.Release, Shares: []*kafkameta.Share{share},
-		Logs: map[id.BrokerID][]kafkalog.Summary{p.Node: logs}, Properties: h.Properties, Now: time.Now()}
-	for b := range p.Peers {
-		input.Nodes = append(input.Nodes, state.Broker{ID: b, Directory: rehearsalDirectory(b)})
-	}
-	result, err := kafkameta.Build(input)
+	result, err := kafkameta.Build(h.localInput(in, share, logs))
 	if err != nil {
 		return err
 	}
@@ -182,6 +177,17 @@ func (h *Host) rehearseMetadata(ctx context.Context, in *inspection, logs []kafk
 		view.Groups(func(*state.Group) bool { r.Groups++; return true })
 	}
 	return err
+}
+
+// localInput is the part of the first snapshot's input that this broker has while Kafka runs.
+func (h *Host) localInput(in *inspection, share *kafkameta.Share, logs []kafkalog.Summary) kafkameta.Input {
+	p := in.plan
+	input := kafkameta.Input{Rehearsal: true, Cluster: in.cluster, Release: p.Release, Shares: []*kafkameta.Share{share},
+		Logs: map[id.BrokerID][]kafkalog.Summary{p.Node: logs}, Properties: h.Properties, Now: time.Now()}
+	for b := range p.Peers {
+		input.Nodes = append(input.Nodes, state.Broker{ID: b, Directory: rehearsalDirectory(b)})
+	}
+	return input
 }
 
 func rehearsalDirectory(b id.BrokerID) id.DirectoryID {

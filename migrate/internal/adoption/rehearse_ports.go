@@ -63,12 +63,7 @@ func isZooKeeperAdmin(ctx context.Context, addr string) bool {
 
 // meetPeers runs the exchange of the first start with the agreement codes as offers.
 func (h *Host) meetPeers(ctx context.Context, p plan, c config.Config, limit time.Duration) error {
-	keys, err := rehearsalKeys(p, c)
-	if err != nil {
-		return err
-	}
-	port, err := cluster.New(cluster.Config{Listen: c.ClusterListen, Advertise: p.Peers[p.Node], Directory: rehearsalDirectory(p.Node), ClusterID: p.ClusterID,
-		Keys: keys, Incarnation: rand.Uint64() | 1, MinLevel: state.MinLevel, MaxLevel: state.MaxLevel})
+	port, err := commandPort(p, c)
 	if err != nil {
 		return err
 	}
@@ -99,6 +94,16 @@ func (h *Host) meetPeers(ctx context.Context, p plan, c config.Config, limit tim
 		x.linger(ctx, coordinatorLinger)
 	}
 	return err
+}
+
+// commandPort returns an unstarted cluster port for a command that runs before the node exists.
+func commandPort(p plan, c config.Config) (*cluster.Cluster, error) {
+	keys, err := rehearsalKeys(p, c)
+	if err != nil {
+		return nil, err
+	}
+	return cluster.New(cluster.Config{Listen: c.ClusterListen, Advertise: p.Peers[p.Node], Directory: rehearsalDirectory(p.Node), ClusterID: p.ClusterID,
+		Keys: keys, Incarnation: rand.Uint64() | 1, MinLevel: state.MinLevel, MaxLevel: state.MaxLevel})
 }
 
 func rehearsalKeys(p plan, c config.Config) (*trust.Keys, error) {

@@ -32,14 +32,15 @@ const (
 	rehearsalDir = "rehearsal"    // disposable copies
 	retiredDir   = "retired"      // what rollbacks have replaced
 
-	recordFile   = "state.json"
-	offerFile    = "offer.json.gz"
-	znodesFile   = "znodes.json.gz"
-	stampFile    = "kafka.json"
-	adoptionFile = "adoption.json.gz"
-	proposalFile = "proposal.json.gz"
-	stagedFile   = "export.json"
-	rollbackFile = "rollback.json.gz"
+	recordFile    = "state.json"
+	offerFile     = "offer.json.gz"
+	znodesFile    = "znodes.json.gz"
+	finalCopyFile = "zookeeper.json.gz" // on a host without a broker
+	stampFile     = "kafka.json"
+	adoptionFile  = "adoption.json.gz"
+	proposalFile  = "proposal.json.gz"
+	stagedFile    = "export.json"
+	rollbackFile  = "rollback.json.gz"
 )
 
 // Files that both Kafka and barnabas keep in their directories.

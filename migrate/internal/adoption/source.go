@@ -24,6 +24,10 @@ type inspection struct {
 
 // inspect reads ZooKeeper and plans this host's node. It writes nothing.
 func (h *Host) inspect(ctx context.Context) (*inspection, error) {
+	return h.inspectWith(ctx, h.readTree)
+}
+
+func (h *Host) inspectWith(ctx context.Context, readTree func(context.Context) (*zkclient.Tree, error)) (*inspection, error) {
 	if err := h.requireDirs(); err != nil {
 		return nil, err
 	}
@@ -38,7 +42,7 @@ func (h *Host) inspect(ctx context.Context) (*inspection, error) {
 			return nil, err
 		}
 	}
-	tree, err := h.readTree(ctx)
+	tree, err := readTree(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +74,10 @@ func (h *Host) inspect(ctx context.Context) (*inspection, error) {
 		in.findings.block("correct "+h.File, "%v", h.ConfigError)
 		return in, nil
 	}
-	return in, h.planNode(ctx, in, tree)
+	if err := h.planNode(ctx, in, tree); err != nil {
+		return nil, err
+	}
+	return in, h.planServer(ctx, in)
 }
 
 const wrongEnsemble = "correct zookeeper.connect and its chroot, or --zookeeper-files"

@@ -32,6 +32,7 @@ type VerifyOptions struct {
 type verification struct {
 	*Host
 	report *compare.Report
+	znodes *zkclient.Tree
 	kafka  *original.Metadata
 	files  original.Dirs
 	served *compare.Cluster
@@ -40,6 +41,7 @@ type verification struct {
 	// The state and the log ends with which barnabas started. Expected values come from Kafka;
 	// these distinguish a later change from a wrong import.
 	initial     *state.View
+	initialZxid int64
 	initialEnds map[id.TopicPartition]int64
 }
 
@@ -65,6 +67,7 @@ func (h *Host) Verify(ctx context.Context, o VerifyOptions) (*compare.Report, er
 	v.compareTopicSettings(ctx)
 	v.compareOtherSettings(ctx)
 	v.compareACLs(ctx)
+	v.compareZnodes()
 	v.compareOffsets(ctx)
 	v.compareLogs(ctx, o.Options)
 	r := v.report
@@ -102,6 +105,7 @@ func (v *verification) readKafka(ctx context.Context) (err error) {
 	for _, name := range slices.Concat(v.record.ExcludedTopics, v.record.CorruptSegments) {
 		v.report.Note("the adoption was told to exclude data of %s", name)
 	}
+	v.znodes = tree
 	excluded := func(topic string) bool { return slices.Contains(v.record.ExcludedTopics, topic) }
 	if v.kafka, err = original.ParseZnodes(tree, strings.TrimSuffix(v.record.Chroot, "/"), excluded); err == nil {
 		v.files, err = original.OpenDirs(v.logDirs())
@@ -118,7 +122,7 @@ func (v *verification) readInitial() error {
 	if err != nil {
 		return err
 	}
-	v.initial, v.initialEnds = s.View(), map[id.TopicPartition]int64{}
+	v.initial, v.initialZxid, v.initialEnds = s.View(), d.Value.Zxid, map[id.TopicPartition]int64{}
 	for _, l := range d.Value.Leaders {
 		v.initialEnds[l.Partition] = int64(l.Log.End)
 	}

@@ -1,0 +1,131 @@
+package adoption
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/textfile"
+	"github.com/barnabas-mq/barnabas/migrate/internal/process"
+	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
+)
+
+// zooKeeperServer is one member of the ensemble, as its zoo.cfg describes it.
+type zooKeeperServer struct {
+	ID        int      `json:"id"`   // 0 for a standalone server
+	Dirs      []string `json:"dirs"` // dataDir, and dataLogDir if it differs
+	Voters    []int    `json:"voters"`
+	Observers []int    `json:"observers,omitempty"`
+	// Quorum is a number of Voters among which one has every acknowledged write.
+	Quorum int `json:"quorum"`
+}
+
+// planServer remembers where the ZooKeeper server of this host keeps its files, because only its
+// running process reveals that.
+func (h *Host) planServer(ctx context.Context, in *inspection) (err error) {
+	p := &in.plan
+	switch addr := p.Derived["zookeeper.listener"]; {
+	case h.ZooKeeperOnly && h.ZooConfig != "":
+		return errors.New("--zoo-cfg applies only to a broker's host: --config already names a zoo.cfg")
+	case h.ZooKeeperOnly:
+		p.Server, err = readServer(h.File, absolute("."))
+	case h.ZooConfig != "":
+		p.Server, err = readServer(h.ZooConfig, absolute("."))
+	case addr == "" || !in.tree.Live:
+		p.Server = h.record.Server
+	default:
+		_, found, err := runningServer(ctx, addr)
+		if p.Server = cmp.Or(found, h.record.Server); p.Server == nil && !p.SharedEnsemble {
+			in.findings.warn("run this as root, or pass --zoo-cfg to `migrate prepare`", "the files of the ZooKeeper server on this host were not found (%v)", err)
+		}
+	}
+	return err
+}
+
+// runningServer identifies the ZooKeeper server that listens at an address of this host.
+func runningServer(ctx context.Context, addr string) (*process.Process, *zooKeeperServer, error) {
+	p, err := process.Listening(ctx, addr)
+	if err != nil {
+		return nil, nil, err
+	}
+	n := len(p.Args)
+	if n < 2 || !strings.HasPrefix(p.Args[n-2], "org.apache.zookeeper.server.") {
+		return nil, nil, fmt.Errorf("process %d listens at %s, but is not a ZooKeeper server that was started with a configuration file", p.PID, addr)
+	}
+	server, err := readServer(p.Args[n-1], p.Dir)
+	return p, server, err
+}
+
+// readServer parses a zoo.cfg. Relative paths start at workDir.
+func readServer(file, workDir string) (*zooKeeperServer, error) {
+	locate := func(path string) string {
+		if filepath.IsAbs(path) {
+			return filepath.Clean(path)
+		}
+		return filepath.Join(workDir, path)
+	}
+	values, err := readProperties(locate(file))
+	if err != nil {
+		return nil, err
+	}
+	if values["dataDir"] == "" {
+		return nil, fmt.Errorf("%s is missing or has no dataDir: pass ZooKeeper's zoo.cfg", file)
+	}
+	if dynamic := values["dynamicConfigFile"]; dynamic != "" {
+		members, err := readProperties(locate(dynamic))
+		if err != nil || len(members) == 0 {
+			return nil, errors.Join(fmt.Errorf("cannot read the ensemble's members from %s", dynamic), err)
+		}
+		maps.Copy(values, members)
+	}
+	s := &zooKeeperServer{Dirs: slices.Compact([]string{locate(values["dataDir"]), locate(cmp.Or(values["dataLogDir"], values["dataDir"]))})}
+	hierarchical := false
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		kind, text, _ := strings.Cut(key, ".")
+		switch n, err := strconv.Atoi(text); {
+		case err != nil:
+		case kind == "group":
+			hierarchical = true
+		case kind == "server" && strings.Contains(strings.ToLower(values[key]), ":observer"):
+			s.Observers = append(s.Observers, n)
+		case kind == "server":
+			s.Voters = append(s.Voters, n)
+		}
+	}
+	if standalone := len(s.Voters)+len(s.Observers) <= 1; standalone {
+		s.Voters = []int{0}
+	} else if s.ID, err = readMyID(s.Dirs[0]); err != nil {
+		return nil, err
+	}
+	if s.Quorum = len(s.Voters)/2 + 1; hierarchical {
+		s.Quorum = len(s.Voters)
+	}
+	return s, nil
+}
+
+// readMyID returns 0 for a standalone server, which needs no ID.
+func readMyID(dataDir string) (int, error) {
+	text, err := textfile.Read(filepath.Join(dataDir, "myid"))
+	if err != nil {
+		return 0, nil
+	}
+	n, err := strconv.Atoi(strings.TrimSpace(text))
+	if err != nil {
+		return 0, fmt.Errorf("ZooKeeper's myid file is invalid: %w", err)
+	}
+	return n, nil
+}
+
+func (s *zooKeeperServer) readTree() (*zkclient.Tree, error) {
+	files, err := zkclient.ReadFiles(s.Dirs...)
+	if err != nil {
+		return nil, fmt.Errorf("cannot read ZooKeeper's files: %w", err)
+	}
+	return files.Tree(), nil
+}
