@@ -62,10 +62,8 @@ func (m *Manager) BeginAppend(items []AppendItem, acks int16) *Appending {
 	a := &Appending{results: make([]AppendResult, len(items)), acks: replica.NewAcks(m.env, len(items), acks)}
 	for i := range items {
 		a.results[i] = AppendResult{BaseOffset: -1, AppendTime: -1, LogStart: -1}
-		if err := m.appendItem(a, i, &items[i], acks); err != nil {
-			a.results[i].Err = err
-			m.first.noteRefusal(&items[i], err, m.env.Clock.Boot())
-		}
+		a.results[i].Err = m.appendItem(a, i, &items[i], acks)
+		m.first.noteOutcome(&items[i], a.results[i].Err, m.env.Clock)
 	}
 	a.acks.Seal()
 	return a

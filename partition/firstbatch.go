@@ -2,9 +2,11 @@ package partition
 
 import (
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
@@ -43,18 +45,19 @@ func producerOf(item *AppendItem, b record.Batch) producerInPartition {
 	return p
 }
 
-// noteRefusal records that an item was not written, if its producer is going to retry a first batch.
-func (f *firstBatches) noteRefusal(item *AppendItem, why error, now time.Duration) {
+// noteOutcome records whether a first batch is still to come. That is certain only after a retriable
+// error. Any other outcome ends the wait for it: a producer never resends an oversized or invalid record.
+func (f *firstBatches) noteOutcome(item *AppendItem, outcome error, c clock.Clock) {
 	b, _, err := record.Next(item.Records)
 	isFirst := err == nil && b.ProducerID() >= 0 && b.BaseSequence() == 0
 	if !isFirst || len(item.Topic) > maxTopicNameBytes {
 		return
 	}
-	for _, retriable := range []error{ErrNotLeader, ErrUnknownTopicOrPartition, ErrUnknownTopicID, ErrNotEnoughReplicas, ErrStorage,
-		record.ErrTooLarge} { // the Java producer splits such a batch and sends it again
-		if errors.Is(why, retriable) {
-			f.refused.add(producerOf(item, b), now+refusalMemory)
-		}
+	retriable := []error{ErrNotLeader, ErrUnknownTopicOrPartition, ErrUnknownTopicID, ErrNotEnoughReplicas, ErrStorage}
+	if slices.ContainsFunc(retriable, func(kind error) bool { return errors.Is(outcome, kind) }) {
+		f.refused.add(producerOf(item, b), c.Boot()+refusalMemory)
+	} else {
+		f.refused.remove(producerOf(item, b))
 	}
 }
 
@@ -88,4 +91,11 @@ func (s *recentSet[K]) has(key K, now time.Duration) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return now < max(s.newer[key], s.older[key])
+}
+
+func (s *recentSet[K]) remove(key K) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.newer, key)
+	delete(s.older, key)
 }

@@ -26,6 +26,7 @@ func TestFirstBatchIsNotOvertaken(t *testing.T) {
 			}
 		}
 		send("before the topic exists", 101, 0, ErrUnknownTopicOrPartition)
+		send("another producer before the topic exists", 105, 0, ErrUnknownTopicOrPartition)
 		create(2)
 		send("the successor of a refused batch, in an empty log", 101, 1, ErrOutOfOrderSequence)
 		send("a producer that continues from a log that this broker never saw", 102, 5, nil)
@@ -34,11 +35,13 @@ func TestFirstBatchIsNotOvertaken(t *testing.T) {
 		send("the retry of its successor", 101, 1, nil)
 		send("a producer whose state may have expired", 103, 7, nil)
 
-		large := batchWith(t, idempotent(104, 0, 0), strings.Repeat("x", 2<<20))
-		if err := b.produce("t", 0, -1, time.Second, large).Err; !errors.Is(err, record.ErrTooLarge) {
-			t.Fatal(err)
+		for producer, what := range map[int64]string{104: "an oversized record", 105: "a retry that was too large"} {
+			large := batchWith(t, idempotent(producer, 0, 0), strings.Repeat("x", 2<<20))
+			if err := b.produce("t", 0, -1, time.Second, large).Err; !errors.Is(err, record.ErrTooLarge) {
+				t.Fatal(err)
+			}
+			send("the successor of "+what, producer, 1, nil)
 		}
-		send("the successor of a batch that its producer is splitting", 104, 1, ErrOutOfOrderSequence)
 
 		w := c.writer("w")
 		w.add("t", 0)
@@ -54,5 +57,6 @@ func TestFirstBatchIsNotOvertaken(t *testing.T) {
 		c.deleteTopic("t")
 		create(3)
 		send("a producer that continues in a recreated topic", 102, 6, nil)
+		send("the same for a producer whose first batch needed a retry", 101, 2, nil)
 	})
 }
