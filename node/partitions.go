@@ -5,6 +5,7 @@ import (
 	"context"
 
 	"github.com/barnabas-mq/barnabas/cluster"
+	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/internal/memory"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/internal/clientports"
@@ -25,6 +26,7 @@ func (n *node) assemblePartitions(disks []partition.Dir) (err error) {
 		ReplicaFetchBytes: cfg.Network.ReplicaFetchMaxBytes, FetchBytes: cfg.Network.FetchMaxBytes, RetentionCheck: cfg.Log.RetentionCheck,
 		ScrubBytesPerSecond: cfg.Log.ScrubBytes, Cleaner: cleaner(cfg.Log.Cleaner), ProducerExpiry: cfg.Transactions.ProducerExpiry,
 		OpenFiles: clientports.LogFiles(), ReplicaLagMax: cfg.Topics.ReplicaLagMax, ReadBelowMinISR: cfg.Topics.ReadBelowMinISR,
+		ReplacedAfter:    lease.ReplacedAfter(cfg.Failover.SessionTimeout, cfg.Failover.HeartbeatTimeout),
 		BackupInterval:   n.archive.Interval,
 		MaxProducerBytes: cmp.Or(cfg.Transactions.MaxProducerBytes, int(memory.Resolve(cfg.MemoryLimit)/8)),
 	}, partition.Deps{

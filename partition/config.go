@@ -74,6 +74,9 @@ type Config struct {
 	// ReplicaLagMax is replica.lag.time.max.ms: a follower that was not caught up for longer leaves the ISR. Default 10 s. Time in
 	// which the leader itself did not run, or parked the follower's fetch, does not count.
 	ReplicaLagMax time.Duration
+	// ReplacedAfter is how long a leader without a lease holds writes before it assumes that it was replaced. It follows
+	// from broker.session.timeout.ms and cluster.heartbeat.timeout.ms. Default 1 s.
+	ReplacedAfter time.Duration
 	// ReplicaFetchBytes is replica.fetch.max.bytes, per partition and reply. Default 1 MiB. The first batch always comes.
 	ReplicaFetchBytes int
 	// ReplicaReplyBytes bounds a reply to a replica over all partitions. Default 10 MiB.
@@ -122,6 +125,7 @@ func (c Config) withDefaults() Config {
 	def(&c.OpenFiles, 1000)
 	dur(&c.ReplicaLagMax, 10*time.Second)
 	dur(&c.ReplicaFetchWait, fetchsession.MaxWait)
+	dur(&c.ReplacedAfter, lease.ReplacedAfter(0, 0))
 	dur(&c.RetryFailed, 10*time.Second)
 	c.Cleaner = c.Cleaner.withDefaults()
 	dur(&c.RetentionCheck, 5*time.Minute)

@@ -132,6 +132,11 @@ func (l *Leading) MayServe(now time.Duration, broker Lease, others []Member) (un
 	if len(l.waits) > 0 && now < l.ServesFrom() {
 		return 0, false
 	}
+	return l.Held(now, broker, others)
+}
+
+// Held is MayServe without the wait for earlier leaders, which only reads need.
+func (l *Leading) Held(now time.Duration, broker Lease, others []Member) (until time.Duration, held bool) {
 	until = now + Duration
 	for _, m := range others {
 		f := l.fetchers[m.Broker]
@@ -142,8 +147,17 @@ func (l *Leading) MayServe(now time.Duration, broker Lease, others []Member) (un
 			until = min(until, f.stamp+Duration)
 		}
 	}
-	if held, ok := broker.Held(now); ok {
-		until = max(until, held)
+	if ends, ok := broker.Held(now); ok {
+		until = max(until, ends)
 	}
 	return until, true
+}
+
+// ReplacedAfter returns how long a partition leader must have been without a lease before it assumes
+// that it was replaced. By then the controller has fenced an isolated broker. And if the controller
+// itself was silent, its successor grants leases again: Raft's randomized timer starts an election
+// within three heartbeat timeouts. Zero selects a default timeout.
+func ReplacedAfter(sessionTimeout, raftHeartbeatTimeout time.Duration) time.Duration {
+	fenced := max(sessionTimeout, FenceAfter) + Settle
+	return max(fenced, 3*raftHeartbeatTimeout) - Duration
 }

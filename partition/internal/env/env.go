@@ -26,6 +26,7 @@ type Env struct {
 
 	UnsyncedAcks, ReadBelowMinISR, ReadNearby     bool
 	ReplicaLagMax, ReplicaFetchWait, RetryFailed  time.Duration
+	ReplacedAfter                                 time.Duration
 	ReplicaFetchBytes, ReplicaReplyBytes, Workers int
 
 	FS          vfs.FS

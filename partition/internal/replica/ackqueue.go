@@ -65,12 +65,15 @@ func (q *ackQueue) appendedOne(end id.Offset) { q.acksOneEnd = max(q.acksOneEnd,
 // holdsOnes reports whether an acks=1 write has not been acknowledged.
 func (q *ackQueue) holdsOnes() bool { return q.acked < q.acksOneEnd }
 
-// releaseOnes acknowledges the acks=1 writes below replication.Leader.AckLimit.
-func (q *ackQueue) releaseOnes(leader *replication.Leader, hw id.Offset) {
+// needsLease reports whether a write is held that may be acknowledged before it is committed.
+func (q *ackQueue) needsLease() bool { return q.holdsOnes() || len(q.flushes) > 0 }
+
+// releaseOnes acknowledges the acks=1 writes below limit.
+func (q *ackQueue) releaseOnes(limit id.Offset) {
 	if !q.holdsOnes() {
 		return
 	}
-	q.acked = max(q.acked, min(q.acksOneEnd, leader.AckLimit(hw)))
+	q.acked = max(q.acked, min(q.acksOneEnd, limit))
 	q.waits = slices.DeleteFunc(q.waits, func(w *ackWait) bool {
 		if w.of.one && w.need <= q.acked {
 			w.settle(nil)
@@ -81,12 +84,13 @@ func (q *ackQueue) releaseOnes(leader *replication.Leader, hw id.Offset) {
 
 // failOlder fails the writes whose requests have lasted at least age.
 func (q *ackQueue) failOlder(age time.Duration, why error) {
-	q.waits = slices.DeleteFunc(q.waits, func(w *ackWait) bool {
+	fail := func(w *ackWait) bool {
 		if time.Since(w.of.begun) >= age {
 			w.settle(why)
 		}
 		return w.settled
-	})
+	}
+	q.waits, q.flushes = slices.DeleteFunc(q.waits, fail), slices.DeleteFunc(q.flushes, fail)
 }
 
 func (q *ackQueue) failAll(why error) {

@@ -25,7 +25,7 @@ type Acks struct {
 	hasTentative bool  // some results are tentativeErrors
 	stale        error // why the metadata could not confirm them
 	all          bool  // acks=all
-	one          bool  // acks=1, which waits only during a shutdown or election, for up to MinAckWait even if the timeout is shorter
+	one          bool  // acks=1, which rarely waits (acksone.go)
 
 	written, settled time.Duration // time from NewAcks to Seal, and to the last result
 }
@@ -81,37 +81,56 @@ func (a *Acks) Result(i int, appendErr error) error {
 	return v.error
 }
 
+// leasePoll is how often held acks=1 writes check the broker lease, whose renewal wakes nobody.
+const leasePoll = 50 * time.Millisecond
+
 func (a *Acks) wait(ctx context.Context, timeout time.Duration) {
-	if a.one {
-		timeout = max(timeout, MinAckWait)
+	var poll <-chan time.Time
+	if a.one { // Kafka ignores the timeout with acks=1, so a short one must not fail a held write
+		timeout, poll = max(timeout, MinAckWait, a.env.ReplacedAfter), time.Tick(leasePoll)
 	}
 	timer := time.NewTimer(max(timeout-time.Since(a.begun), 0))
 	defer timer.Stop()
-	var late func(r *Replica) error
-	select {
-	case <-a.done:
-		return
-	case <-timer.C:
-		late = func(r *Replica) error {
-			if !a.one && len(r.lead.isr.members) < r.Meta.minISR() && r.lead.role == Leading {
-				return fmt.Errorf("%w: %s has %d in sync, %d required", errcode.ErrNotEnoughReplicasAfterAppend, r, len(r.lead.isr.members), r.Meta.minISR())
-			}
-			return fmt.Errorf("%w: %s was not replicated within %v", errcode.ErrRequestTimedOut, r, timeout)
+	checkLease := func(w *ackWait) { w.r.lead.checkLease(a.env.Clock.Boot()) }
+	for {
+		select {
+		case <-a.done:
+			return
+		case <-poll:
+			a.eachWaiting(checkLease)
+		case <-timer.C:
+			a.eachWaiting(func(w *ackWait) { w.abandon(a.timeoutError(w.r, timeout)) })
+			return
+		case <-ctx.Done():
+			a.eachWaiting(func(w *ackWait) { w.abandon(fmt.Errorf("append to %s: %w", w.r, context.Cause(ctx))) })
+			return
 		}
-	case <-ctx.Done():
-		late = func(r *Replica) error { return fmt.Errorf("append to %s: %w", r, context.Cause(ctx)) }
 	}
+}
+
+// eachWaiting calls fn for each unsettled wait, with the lock of its replica.
+func (a *Acks) eachWaiting(fn func(*ackWait)) {
 	for _, w := range slices.Concat(a.waits, a.flushes) {
 		if w == nil {
 			continue
 		}
 		w.r.mu.Lock()
 		if !w.settled {
-			w.r.lead.term.acks.remove(w)
-			w.settle(late(w.r))
+			fn(w)
 		}
 		w.r.mu.Unlock()
 	}
+}
+
+// timeoutError explains why an append was not acknowledged in time. r.mu is held.
+func (a *Acks) timeoutError(r *Replica, timeout time.Duration) error {
+	if !a.one && len(r.lead.isr.members) < r.Meta.minISR() && r.lead.role == Leading {
+		return fmt.Errorf("%w: %s has %d in sync, %d required", errcode.ErrNotEnoughReplicasAfterAppend, r, len(r.lead.isr.members), r.Meta.minISR())
+	}
+	if a.one && r.lead.term.leaseLostAt != 0 { // unlike a timeout, this makes the producer refresh its metadata
+		return r.lead.errIsolated()
+	}
+	return fmt.Errorf("%w: %s was not replicated within %v", errcode.ErrRequestTimedOut, r, timeout)
 }
 
 // ackWait is an append that waits for replication.
@@ -131,6 +150,12 @@ func (a *ackWait) settle(err error) {
 	}
 	a.settled, a.err = true, err
 	a.of.countDown()
+}
+
+// abandon takes the wait out of its queue and fails it. r.mu is held.
+func (a *ackWait) abandon(why error) {
+	a.r.lead.term.acks.remove(a)
+	a.settle(why)
 }
 
 // result returns the error of a settled wait. A nil wait has none.

@@ -1,36 +1,43 @@
 package replica
 
-import (
-	"fmt"
+import "github.com/barnabas-mq/barnabas/internal/id"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
-)
+// An acks=1 write is normally acknowledged immediately. It is appended but held in two cases:
+//   - The leader has no lease, so a successor may already lack the write. It waits for the lease or
+//     for the high watermark.
+//   - During a controlled shutdown or just after an election, it waits for electable followers that
+//     might otherwise never fetch it (replication.Leader.AckLimit).
+//
+// An acks=0 write is admitted by the same rule, and has no response to hold.
 
-// An acks=1 write is normally acknowledged immediately. During a controlled shutdown or just after
-// an election, it waits for electable followers that might otherwise never fetch it.
-// replication.Leader.AckLimit is the offset below which no wait is needed.
-
-// admitOne rejects an acks=1 write that could not be acknowledged, so that the producer's retries leave no duplicates in the log.
+// admitOne rejects a write with acks=0 or 1 from the time at which the first held write fails. Further
+// retries would only leave duplicates in the log.
 func (ld *leadership) admitOne() error {
-	switch lead := &ld.term; {
-	case lead.acks.holdsOnes() && lead.leaseLostAt != 0:
-		return fmt.Errorf("%w: %s has no metadata quorum, and a stopped replica could be elected without this write", errcode.ErrNotLeader, ld.meta)
-	case lead.leaseLostAt != 0 && ld.replaced(ld.env.Clock.Boot()): // a successor would truncate it
-		return fmt.Errorf("%w: %s cannot reach the controller or its followers", errcode.ErrNotLeader, ld.meta)
+	if now := ld.env.Clock.Boot(); !ld.holdsLease(now) && now-ld.term.leaseLostAt >= max(ld.env.ReplacedAfter, MinAckWait) {
+		return ld.errIsolated()
 	}
 	return nil
 }
 
 // acknowledgeOne reports whether an appended acks=1 write is acknowledged at once. Otherwise it must wait.
 func (ld *leadership) acknowledgeOne(end id.Offset) bool {
-	if lead := &ld.term; ld.role == Leading && !lead.superseded {
-		lead.acks.appendedOne(end)
-		if leader := ld.input(0); end <= max(lead.acks.acked, leader.AckLimit(ld.store.hw)) {
-			lead.acks.releaseOnes(&leader, ld.store.hw)
-			return true
-		}
-		ld.considerISR(ld.env.Clock.Boot()) // an eligible replica outside the ISR may have to lose its eligibility
+	if ld.role != Leading || ld.term.superseded {
+		return false
 	}
+	acks, leader := &ld.term.acks, ld.input(0)
+	acks.appendedOne(end)
+	acks.releaseOnes(min(leader.AckLimit(ld.store.hw), ld.sureBelow())) // after the append, which may have taken any time
+	if end <= acks.acked {
+		return true
+	}
+	ld.considerISR(ld.env.Clock.Boot()) // an eligible replica outside the ISR may have to lose its eligibility
 	return false
+}
+
+// sureBelow returns the offset below which no record can already be lost to a successor.
+func (ld *leadership) sureBelow() id.Offset {
+	if ld.holdsLease(ld.env.Clock.Boot()) {
+		return ld.store.log.LogEnd()
+	}
+	return ld.store.hw
 }

@@ -162,9 +162,6 @@ func (ld *leadership) syncedEnd(l *log.Log) id.Offset {
 // writes below the high watermark if enough replicas are in sync.
 func (ld *leadership) advance() {
 	ld.watch.touch()
-	if len(ld.term.acks.flushes) > 0 {
-		ld.term.acks.releaseFlushes(ld.store.log.SyncedEnd())
-	}
 	if ld.role != Leading || ld.term.compare != nil || ld.meta.Row().LeaderEpoch != ld.epoch { // the next leader may have another ISR
 		return
 	}
@@ -182,6 +179,10 @@ func (ld *leadership) advance() {
 		ld.followers.wake()
 	}
 	ld.term.acks.noteSynced(leader.Synced)
-	ld.term.acks.releaseOnes(&leader, ld.store.hw)
+	if ld.term.acks.needsLease() {
+		sure := ld.sureBelow()
+		ld.term.acks.releaseFlushes(min(ld.store.log.SyncedEnd(), sure))
+		ld.term.acks.releaseOnes(min(leader.AckLimit(ld.store.hw), sure))
+	}
 	ld.term.acks.release(&leader, ld.store.hw)
 }

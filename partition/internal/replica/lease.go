@@ -45,36 +45,46 @@ func (ld *leadership) mayServe(now time.Duration) (wait time.Duration, err error
 	return 0, nil
 }
 
-const (
-	// replacedAfter is how long after losing its lease a leader can assume that the controller has
-	// fenced and, if possible, replaced it.
-	replacedAfter = time.Second
-	// MinAckWait is the least time that a write waits for a leader change. Old producers make only
-	// three attempts, which together should outlast a cluster restart.
-	MinAckWait = 2500 * time.Millisecond
-)
+// MinAckWait is the least time that a write waits for a leader change. Old producers make only
+// three attempts, which together should outlast a cluster restart.
+const MinAckWait = 2500 * time.Millisecond
 
-// checkLease tracks when the lease was lost. After replacedAfter it fails waiting writes with
-// ErrNotLeader, so that producers find the new leader.
-func (ld *leadership) checkLease(now time.Duration) {
-	if ld.role != Leading {
-		return
+// holdsLease reports whether this leader can be sure at now that it has no successor. It records when
+// a loss of the lease was first seen, so a suspended process counts from when it resumes.
+func (ld *leadership) holdsLease(now time.Duration) bool {
+	broker := ld.env.Lease()
+	_, held := broker.Held(now)
+	if !held {
+		_, held = ld.followers.lease.Held(now, broker, ld.leaseMembers())
 	}
-	lead := &ld.term
-	if _, may := ld.followers.lease.MayServe(now, ld.env.Lease(), ld.leaseMembers()); may || now < ld.followers.lease.ServesFrom() {
+	if held {
 		ld.term.leaseLostAt = 0
-		return
-	}
-	if ld.term.leaseLostAt == 0 {
+	} else if ld.term.leaseLostAt == 0 {
 		ld.term.leaseLostAt = now
 	}
-	if ld.replaced(now) {
-		lead.acks.failOlder(MinAckWait, fmt.Errorf("%w: %s cannot reach the controller or its followers", errcode.ErrNotLeader, ld.meta))
+	return held
+}
+
+// checkLease releases the writes that were held for a lease that has returned. Once the leader must
+// have been replaced, it fails waiting writes with ErrNotLeader, so that producers find the new one.
+func (ld *leadership) checkLease(now time.Duration) {
+	switch {
+	case ld.role != Leading:
+	case ld.holdsLease(now):
+		if ld.term.acks.needsLease() {
+			ld.advance()
+		}
+	case ld.replaced(now):
+		ld.term.acks.failOlder(MinAckWait, ld.errIsolated())
 	}
 }
 
+func (ld *leadership) errIsolated() error {
+	return fmt.Errorf("%w: %s cannot reach the controller or its followers", errcode.ErrNotLeader, ld.meta)
+}
+
 func (ld *leadership) replaced(now time.Duration) bool {
-	return ld.role == Leading && ld.term.leaseLostAt != 0 && now-ld.term.leaseLostAt >= replacedAfter
+	return ld.role == Leading && ld.term.leaseLostAt != 0 && now-ld.term.leaseLostAt >= ld.env.ReplacedAfter
 }
 
 // leaseMembers lists the electable followers.

@@ -1,0 +1,75 @@
+package partition
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+)
+
+// A node that is both controller and follower ends both kinds of lease when it pauses.
+func TestUnsureLeaderHoldsWritesForTheConfiguredTimeouts(t *testing.T) {
+	for _, timeouts := range [][2]time.Duration{{9 * time.Second, 6 * time.Second}, {9 * time.Second, 0}, {0, 6 * time.Second}} {
+		t.Run(fmt.Sprint(timeouts), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := tenRecords(t, Config{ReplacedAfter: lease.ReplacedAfter(timeouts[0], timeouts[1])})
+				leader := c.leader("t", 0)
+				c.noQuorum.Store(true)
+				c.brokers[3].unreachable.Store(leader.id, true)
+				results := make(chan error, 3)
+				for range cap(results) {
+					time.Sleep(2100 * time.Millisecond)
+					must(t, leader.produce("t", 0, 0, 0, batchOf(t, "acks=0")).Err)
+					go func() { results <- leader.produce("t", 0, 1, time.Second, batchOf(t, "acks=1")).Err }()
+				}
+				if synctest.Wait(); len(results) > 0 {
+					t.Fatalf("a leader without a lease responded: %v", <-results)
+				}
+				c.noQuorum.Store(false)
+				if time.Sleep(100 * time.Millisecond); len(results) < cap(results) {
+					t.Errorf("%d writes were released when the lease returned", len(results))
+				}
+				for range cap(results) {
+					must(t, <-results)
+				}
+
+				c.noQuorum.Store(true)
+				time.Sleep(20 * time.Second)
+				for acks := range int16(2) {
+					if err := leader.produce("t", 0, acks, time.Second, batchOf(t, "late")).Err; !errors.Is(err, ErrNotLeader) {
+						t.Errorf("acks=%d after the timeouts: %v", acks, err)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestLeaderAcknowledgesNothingAfterAFreeze(t *testing.T) {
+	for _, duringAppend := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			c := tenRecords(t, Config{})
+			leader := c.leader("t", 0)
+			leader.holdMetadata(true)
+			c.fence(leader.id, false)
+			synctest.Wait()
+			freeze := func(op vfs.Op) error {
+				if op.Kind == vfs.OpWriteAt && strings.HasSuffix(op.Name, ".log") {
+					c.clock.jump.Store(int64(time.Minute))
+				}
+				return nil
+			}
+			if leader.fault.Store(&freeze); !duringAppend {
+				c.clock.jump.Store(int64(time.Minute))
+			}
+			if err := leader.produce("t", 0, 1, time.Minute, batchOf(t, "the successor lacks it")).Err; !errors.Is(err, ErrNotLeader) {
+				t.Errorf("frozen during the append: %t: %v, want ErrNotLeader", duringAppend, err)
+			}
+		})
+	}
+}
