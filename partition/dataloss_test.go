@@ -16,12 +16,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
-	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/replication"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -881,10 +879,9 @@ func TestMismatchedTailIsReadOutsideReplicaLock(t *testing.T) {
 		}
 		b.fault.Store(&probe)
 		defer b.fault.Store(nil)
-		from := lease.Member{Broker: 2, Epoch: id.BrokerEpoch(c.brokers[2].epoch.Load() + 1)}
-		must(t, r.RecordFetch(&replica.Subscription{}, &replica.FollowerFetch{From: from, Sent: c.clock.Boot()}, &pos, c.clock.Boot()))
-		if !read.Load() || pos.Tail.End == 0 {
-			t.Errorf("read from disk: %t, tail %+v; want a read that finds the mismatch", read.Load(), pos.Tail)
+		matches, err := r.MatchesTail(&pos)
+		if must(t, err); !read.Load() || matches {
+			t.Errorf("read from disk: %t, matches: %t; want a read that finds the mismatch", read.Load(), matches)
 		}
 	})
 }

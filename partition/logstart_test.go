@@ -2,6 +2,7 @@ package partition
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -180,7 +181,7 @@ func TestProducersSeeAnAgreedLogStart(t *testing.T) {
 		}
 		c.elect("t", 0, 2)
 		synctest.Wait()
-		if res := c.brokers[2].produce("t", 0, 0, time.Second, batchOf(t, "v")); res.Err != nil || res.LogStart != -1 { // acks=1 would wait for the first fetch of broker 3
+		if res := c.brokers[2].produce("t", 0, 0, time.Second, batchOf(t, "v")); !errors.Is(res.Err, ErrNotLeader) || res.LogStart != -1 { // acks=1 would wait for the first fetch of broker 3
 			t.Errorf("before it is agreed: %+v", res)
 		}
 		c.brokers[3].unreachable.Clear()
@@ -190,7 +191,7 @@ func TestProducersSeeAnAgreedLogStart(t *testing.T) {
 	})
 }
 
-// A deposed leader may still acknowledge writes, but its log start offset may be stale.
+// A deposed leader may still acknowledge the retry of a committed batch, but its log start offset may be stale.
 func TestDeposedLeaderOmitsLogStartFromProduce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := tenRecords(t, Config{})

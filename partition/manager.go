@@ -33,7 +33,6 @@ type Manager struct {
 	files    vfs.FS      // env.FS below the journals
 	restored func() bool // Deps.RolledBack
 	small    *log.SmallSegments
-	rolls    chan struct{} // log.Config.RollSlots
 
 	dirs     *logdir.Set
 	replicas *replica.Set
@@ -81,16 +80,20 @@ func New(cfg Config, deps Deps) (*Manager, error) {
 	replicas := replica.NewSet(e, dirs)
 	m := &Manager{
 		cfg: cfg, env: e, files: files, restored: deps.RolledBack, small: &log.SmallSegments{Own: 16, Each: 4096, All: 100_000},
-		rolls: make(chan struct{}, 1),
-		dirs:  dirs, replicas: replicas, sessions: fetchsession.NewCache(e, replicas), markers: markers.NewWriter(e, replicas),
+		dirs: dirs, replicas: replicas, sessions: fetchsession.NewCache(e, replicas), markers: markers.NewWriter(e, replicas),
 		jobs: maintenance.NewJobs(e, replicas), deleter: maintenance.NewDeleter(e, replicas, dirs), mirrors: mirror.NewSet(e), work: newWorkQueue(),
 		budget:   maintenance.NewProducerBudget(e, cfg.MaxProducerBytes),
 		restores: restore.NewDownloads(e), checkpointDue: task.NewSignal(), diskUnwritable: task.NewSignal(), ready: make(chan struct{}), silent: make(chan struct{}),
 	}
 	m.moves = maintenance.NewMover(e, replicas, dirs, m.work.reconcile)
+	// The directories share the memory for a leader's responses.
+	responseBytes := min(max(cfg.ReplicaReplyBytes/len(paths), cfg.ReplicaFetchBytes), cfg.ReplicaReplyBytes)
 	m.fetchers = fetcher.NewPool(e, fetcher.Config[*replica.Replica]{
-		Source: func(leader id.BrokerID) fetcher.Source { return fetcher.NewPeerSource(e, leader) },
-		Sync:   replica.SyncAll, AwaitChanges: m.work.awaitRoles, Throttle: e.Throttle(setting.FollowerReplicationThrottledRate.Name),
+		Source: func(leader id.BrokerID, dir int) fetcher.Source {
+			return fetcher.NewPeerSource(e, leader, dir, responseBytes)
+		},
+		ResponseBytes: responseBytes,
+		Sync:          replica.Sync, AwaitChanges: m.work.awaitRoles, Throttle: e.Throttle(setting.FollowerReplicationThrottledRate.Name),
 		MayPause:   func(r *replica.Replica) bool { return r.Meta.MayPauseCatchUp() },
 		MayOverlap: func() bool { return e.View().Level() >= state.Release03Level },
 	})

@@ -261,7 +261,7 @@ func TestShutdownWaitsForSlowFollowers(t *testing.T) {
 		c.brokers[2].unreachable.Store(old.id, true)
 		must(t, old.produce("t", 0, 1, time.Second, batchOf(t, "last")).Err)
 		synctest.Wait()
-		old.m.replicas.ObserveSync(2 * time.Second)
+		old.m.replicas.All()[0].ObserveSync(2 * time.Second)
 		time.AfterFunc(25*time.Second, c.brokers[2].unreachable.Clear)
 		old.m.HandOver(t.Context())
 		c.stopAndFence(1)

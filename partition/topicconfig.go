@@ -52,7 +52,7 @@ func (m *Manager) configOf(v *state.View, topic string, tid id.TopicID) *replica
 			IndexIntervalBytes: max(s.Int(setting.IndexIntervalBytes), 1), // both 0 and 1 index every batch
 			IndexBytes:         s.Int(setting.SegmentIndexBytes),
 			KeepsDeleted:       true, // also without a delay: freeing a large file is too slow for the path of appends
-			BackgroundRolls:    true, RollSlots: m.rolls, Small: m.small, TopicID: tid, Logger: m.env.Log,
+			BackgroundRolls:    true, Small: m.small, TopicID: tid, Logger: m.env.Log,
 		},
 	}
 	c.Log.JitterMs = cmp.Or(s.Int(setting.SegmentJitterMs), defaultJitterMs(c.Log.SegmentMs))

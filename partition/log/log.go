@@ -59,7 +59,7 @@ type Config struct {
 	KeepsDeleted bool
 	// BackgroundRolls lets an append that rolls the segment return before the indexes are durable.
 	BackgroundRolls bool
-	// RollSlots is a semaphore that the logs of a broker share. Its capacity, at least 1, bounds the
+	// RollSlots is a semaphore that the logs of a disk share. Its capacity, at least 1, bounds the
 	// rolls that sync in the background at once. Default: no bound.
 	RollSlots chan struct{}
 	// TopicID, unless zero, is kept in partition.metadata; Open refuses a directory of another topic.
@@ -266,9 +266,12 @@ func (l *Log) Mark() Mark {
 
 // SyncedTo records that the file system was synced after m was taken. It returns false if the log
 // was meanwhile truncated, closed or otherwise invalidated, or is on another file system than its
-// parent directory. It then needs its own Sync.
+// parent directory. It then needs its own Sync. So does a log that is busy with a roll or another sync:
+// the caller serves many logs, and must not wait for one.
 func (l *Log) SyncedTo(m Mark) bool {
-	l.syncMu.Lock()
+	if !l.syncMu.TryLock() {
+		return false
+	}
 	defer l.syncMu.Unlock()
 	if v := l.view.Load(); v.gen != m.gen || l.Failed() != nil || !journal.OnVolume(v.active.log) {
 		return false

@@ -34,6 +34,9 @@ const All id.Offset = math.MaxInt64
 // Errors: ErrOffsetOutOfRange, ErrClosed, I/O errors, and *CorruptError if the first batch is bad.
 // A later bad batch only ends the result.
 func (l *Log) Read(f Fetch) ([]byte, error) {
+	if v := l.view.Load(); v.caches(f.Offset) { // it needs no file, so it need not wait while files are replaced
+		return l.readView(v, f)
+	}
 	l.replacing.RLock()
 	defer l.replacing.RUnlock()
 	for {
@@ -453,15 +456,7 @@ func (l *Log) segmentTimes(v *view, i int) (maxTimestamp, []timeEntry, error) {
 
 // firstWith returns the first record at or above start for which match is true, searching from the
 // batch that holds from. match receives the batch's largest timestamp and the record's.
-func (r *segmentReader) firstWith(from, start id.Offset, match func(batch, rec int64) bool) (t TimedOffset, found bool, err error) {
-	err = ToRead.WithCodecs(func(codecs *record.Codecs) (err error) {
-		t, found, err = r.firstIn(codecs, from, start, match)
-		return err
-	})
-	return t, found, err
-}
-
-func (r *segmentReader) firstIn(codecs *record.Codecs, from, start id.Offset, match func(batch, rec int64) bool) (TimedOffset, bool, error) {
+func (r *segmentReader) firstWith(from, start id.Offset, match func(batch, rec int64) bool) (TimedOffset, bool, error) {
 	from = max(from, start)
 	for {
 		var largest int64
@@ -488,23 +483,30 @@ func (r *segmentReader) firstIn(codecs *record.Codecs, from, start id.Offset, ma
 		if err := b.Check(); err != nil {
 			return TimedOffset{}, false, r.corrupt(at.pos, from, err)
 		}
-		records, err := codecs.Records(b)
-		if err != nil {
-			return TimedOffset{}, false, err
-		}
-		var rec record.Record
-		for {
-			more, err := records.Next(&rec)
-			if err != nil {
-				return TimedOffset{}, false, err
-			}
-			if !more {
-				break
-			}
-			if rec.Offset >= start && match(largest, rec.Timestamp) {
-				return TimedOffset{Offset: rec.Offset, Timestamp: rec.Timestamp}, true, nil
-			}
+		first, found, err := firstIn(b, func(rec *record.Record) bool { return rec.Offset >= start && match(largest, rec.Timestamp) })
+		if found || err != nil {
+			return first, found, err
 		}
 		from = b.LastOffset() + 1
 	}
+}
+
+// firstIn searches one batch. All logs share the codecs, so they are never held during a read.
+func firstIn(b record.Batch, match func(*record.Record) bool) (first TimedOffset, found bool, err error) {
+	err = ToRead.WithCodecs(func(codecs *record.Codecs) error {
+		records, err := codecs.Records(b)
+		if err != nil {
+			return err
+		}
+		var rec record.Record
+		for !found {
+			if more, err := records.Next(&rec); err != nil || !more {
+				return err
+			}
+			found = match(&rec)
+		}
+		first = TimedOffset{Offset: rec.Offset, Timestamp: rec.Timestamp}
+		return nil
+	})
+	return first, found, err
 }

@@ -64,6 +64,13 @@ func newRecent(first int) []byte {
 	return b
 }
 
+// Cached reports whether a Read at offset would now be served from memory, without waiting for the disk.
+func (l *Log) Cached(offset id.Offset) bool { return l.view.Load().caches(offset) }
+
+func (v *view) caches(offset id.Offset) bool {
+	return !v.closed && (v.active.recent[0].holds(offset) || v.active.recent[1].holds(offset))
+}
+
 // readRecent is Read from memory; ok is false if the offset is not there.
 func (a *active) readRecent(f Fetch, limit id.Offset) (data []byte, ok bool) {
 	older, newer := &a.recent[0], &a.recent[1]

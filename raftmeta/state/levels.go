@@ -94,5 +94,8 @@ const (
 	// release06Level enables every change of the metadata and of stored formats that version 0.5.0
 	// cannot read. Code compares with a constant that names the feature and has this value.
 	release06Level = 10
-	newestLevel    = release06Level
+	// DirectorySessionsLevel lets a follower keep one fetch session for each of its log directories. Nothing
+	// is stored, so it suffices that the leader's build supports this level.
+	DirectorySessionsLevel = release06Level
+	newestLevel            = release06Level
 )

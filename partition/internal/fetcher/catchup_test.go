@@ -22,7 +22,7 @@ func TestCatchUpPausesOnlyWhileItGains(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withSession(t, func(t *testing.T, pool *Pool[*fakeSink], src *fakeSource, a, b *fakeSink) {
-				pool.fetchers[1].cfg.MayPause = func(s *fakeSink) bool { return s == a && !c.needed }
+				pool.fetchers[route{leader: 1}].cfg.MayPause = func(s *fakeSink) bool { return s == a && !c.needed }
 				const fetchTime = 10 * time.Millisecond
 				respond := func(watermark id.Offset) {
 					if time.Sleep(fetchTime); !c.quiet {

@@ -39,7 +39,7 @@ const (
 	maxOverlaps = 3
 )
 
-// fetcher replicates from one leader on one goroutine: fetch, append, sync, fetch. Each fetch
+// fetcher replicates from one leader to one directory: fetch, append, sync, fetch. Each fetch
 // acknowledges what is synced.
 type fetcher[S Sink] struct {
 	env    *env.Env
@@ -62,6 +62,8 @@ type fetcher[S Sink] struct {
 	largestBatch int
 	overlaps     int // consecutive fetches, including the next, that overlap a sync
 	pauses       pauses[S]
+	overdue      map[S]*application[S] // responses that were still being applied when their round ended
+	retained     []retainedResponse    // that these are part of, oldest first
 }
 
 type partition[S Sink] struct {
@@ -71,6 +73,7 @@ type partition[S Sink] struct {
 	pos       replication.Position // in the last request that named it
 	syncLater bool                 // its last append is synced during the next fetch
 	progress  progress             // at the last response with records
+	busySince time.Time            // since when it has waited for its own append or sync; zero if it does not
 	notBefore time.Time
 	backoff   time.Duration
 }
@@ -78,6 +81,15 @@ type partition[S Sink] struct {
 func (p *partition[S]) backOff() {
 	p.backoff = nextBackoff(p.backoff)
 	p.notBefore = time.Now().Add(p.backoff)
+}
+
+// awaitDisk delays a busy partition by a fraction of the time that it has waited. The next fetch waits
+// no longer than that. Interrupting the fetch instead would discard a response that is in transit.
+func (p *partition[S]) awaitDisk(now time.Time) {
+	if p.busySince.IsZero() {
+		p.busySince = now
+	}
+	p.notBefore = now.Add(min(applyOverdue/4+now.Sub(p.busySince)/8, MaxBackoff))
 }
 
 // round is one fetch in preparation.
@@ -99,6 +111,7 @@ func (f *fetcher[S]) interruptLocked() {
 }
 
 func (f *fetcher[S]) run(ctx context.Context) {
+	defer f.releaseResponses(-1)
 	for backoff := time.Duration(0); ctx.Err() == nil; {
 		err := f.fetch(ctx)
 		if err == nil {
@@ -124,6 +137,7 @@ func (f *fetcher[S]) sleep(ctx context.Context, d time.Duration) {
 
 // fetch makes one request and applies its response. An interruption is no error.
 func (f *fetcher[S]) fetch(ctx context.Context) error {
+	f.settleOverdue()
 	r := f.collect()
 	again := slices.Concat(r.unfollowed, r.current) // unless the source confirms them
 	defer func() { f.dirty.Add(again...) }()
@@ -132,7 +146,7 @@ func (f *fetcher[S]) fetch(ctx context.Context) error {
 	for _, p := range r.current {
 		if p.syncLater = p.syncLater && !r.Full; p.syncLater {
 			later = append(later, p)
-		} else {
+		} else if f.overdue[p.sink] == nil {
 			now = append(now, p) // a former leader may have unsynced records
 		}
 	}
@@ -164,13 +178,12 @@ func (f *fetcher[S]) fetch(ctx context.Context) error {
 	var arena memory.Arena
 	f.pauses.began = time.Now()
 	res, err := f.source.Fetch(memory.WithArena(ctx, &arena), &r.Request)
-	if err != nil {
+	if err != nil { // an abandoned call may still use the arena
 		if ctx.Err() != nil {
 			return nil
 		}
 		return err
 	}
-	defer arena.Release() // not after an error: an abandoned call may still use it
 	f.inSession = res.Session
 	for _, p := range r.named {
 		p.confirmed = true
@@ -180,7 +193,7 @@ func (f *fetcher[S]) fetch(ctx context.Context) error {
 			delete(f.members, key)
 		}
 	}
-	again = append(r.delayed, f.apply(res.Partitions)...)
+	again = append(r.delayed, f.apply(res.Partitions, &arena)...)
 	return nil
 }
 
@@ -269,12 +282,20 @@ func (f *fetcher[S]) position(p *partition[S], now time.Time, boot time.Duration
 	if now.Before(p.notBefore) {
 		return pos, false
 	}
-	pos, ok = p.sink.Position(f.leader, int32(maxBytes))
-	// The leader checks only synced records for divergence, so it must have sent the others itself.
-	if !ok || pos.Received > 0 && (!p.syncLater || pos.Epoch != p.pos.Epoch || pos.Generation != p.pos.Generation) {
+	if f.overdue[p.sink] != nil {
+		p.awaitDisk(now)
+		return pos, false
+	}
+	if pos, ok = p.sink.Position(f.leader, int32(maxBytes)); !ok {
 		p.backOff() // its role is changing
 		return pos, false
 	}
+	// The leader checks only synced records for divergence, so it must have sent the others itself.
+	if pos.Received > 0 && (!p.syncLater || pos.Epoch != p.pos.Epoch || pos.Generation != p.pos.Generation) {
+		p.awaitDisk(now)
+		return pos, false
+	}
+	p.busySince = time.Time{}
 	p.requested.Store(true)
 	f.largestBatch = max(f.largestBatch, p.sink.LargestBatch())
 	return pos, true
@@ -286,48 +307,4 @@ func (f *fetcher[S]) remove(r *round[S], p *partition[S]) {
 		p.confirmed = false // even if this fetch is cancelled
 		r.removed, r.Removed = append(r.removed, p), append(r.Removed, key)
 	}
-}
-
-// apply makes all appends, which the next round syncs together. It returns the partitions of the response.
-func (f *fetcher[S]) apply(responses []replication.Response) (parts []*partition[S]) {
-	type result struct {
-		res   *replication.Response
-		wrote bool
-		err   error
-	}
-	results := make([]*result, 0, len(responses))
-	parts = make([]*partition[S], 0, len(responses))
-	size := 0
-	for i := range responses {
-		if p := f.members[responses[i].Key]; p != nil {
-			parts, results = append(parts, p), append(results, &result{res: &responses[i]})
-			size += len(responses[i].Records)
-		}
-	}
-	task.OnDisk(results, 1, func(it *result) { // a segment roll or a truncation syncs
-		p := f.members[it.res.Key]
-		it.wrote, it.err = p.sink.ApplyFetch(p.pos, it.res)
-	})
-	for i, it := range results {
-		if it.wrote && it.err == nil {
-			f.noteProgress(parts[i], it.res)
-		}
-	}
-	if f.overlaps++; len(f.pauses.due) > 0 || size < overlapBytes || f.overlaps > maxOverlaps || f.cfg.MayOverlap == nil || !f.cfg.MayOverlap() {
-		f.overlaps = 0
-	}
-	for i, it := range results {
-		p := parts[i]
-		p.syncLater = f.overlaps > 0 && it.wrote && it.err == nil && p.sink.NeedsSync()
-		if it.wrote && p.sink.Throttled() {
-			f.cfg.Throttle.Record(len(it.res.Records))
-		}
-		if it.err == nil {
-			p.backoff = 0
-			continue
-		}
-		p.backOff()
-		f.env.Log.Debug("replica fetch rejected", slog.Any("replica", p.sink), slog.Int("leader", int(f.leader)), slog.Int("epoch", int(p.pos.Epoch)), slog.Any("error", it.err))
-	}
-	return parts
 }

@@ -23,12 +23,14 @@ type fakeSink struct {
 	partition   int32
 	end, synced id.Offset
 	reads       atomic.Int32 // of its position
+	applyTakes  time.Duration
 }
 
 func (s *fakeSink) Key() state.TopicIDPartition {
 	return state.TopicIDPartition{Partition: s.partition}
 }
 func (s *fakeSink) NeedsSync() bool   { return s.synced < s.end }
+func (s *fakeSink) Directory() int    { return 0 }
 func (s *fakeSink) Throttled() bool   { return false }
 func (s *fakeSink) LargestBatch() int { return 0 }
 
@@ -41,6 +43,7 @@ func (s *fakeSink) ApplyFetch(_ replication.Position, res *replication.Response)
 	if res.Code != 0 {
 		return false, errors.New("rejected")
 	}
+	time.Sleep(s.applyTakes)
 	s.end += id.Offset(len(res.Records))
 	return len(res.Records) > 0, nil
 }
@@ -92,7 +95,7 @@ func withSession(t *testing.T, test func(t *testing.T, pool *Pool[*fakeSink], sr
 		e.Start(t.Context())
 		t.Cleanup(e.Wait)
 		src := &fakeSource{t, make(chan *Request, 10), make(chan []replication.Response), make(chan error)}
-		pool := NewPool(e, Config[*fakeSink]{Source: func(id.BrokerID) Source { return src }, AwaitChanges: func(context.Context) {},
+		pool := NewPool(e, Config[*fakeSink]{Source: func(id.BrokerID, int) Source { return src }, ResponseBytes: 10, AwaitChanges: func(context.Context) {},
 			Sync: func(sinks []*fakeSink) {
 				for _, s := range sinks {
 					s.synced = s.end
@@ -152,5 +155,29 @@ func TestLargeResponseIsSyncedFirstByDefault(t *testing.T) {
 	withSession(t, func(t *testing.T, _ *Pool[*fakeSink], src *fakeSource, a, _ *fakeSink) {
 		src.responses <- []replication.Response{{Key: a.Key(), Records: make([]byte, overlapBytes)}}
 		src.expect(fmt.Sprint("0@", overlapBytes))
+	})
+}
+
+func TestBusyPartitionKeepsItsResponseAndDelaysNoOther(t *testing.T) {
+	withSession(t, func(t *testing.T, _ *Pool[*fakeSink], src *fakeSource, a, b *fakeSink) {
+		a.applyTakes = time.Minute
+		began := time.Now()
+		src.responses <- []replication.Response{{Key: a.Key(), Records: []byte("abc")}, {Key: b.Key(), Records: []byte("d")}}
+		if req := src.expect("-0", "1@1"); time.Since(began) > 2*applyOverdue || req.MaxWait > applyOverdue {
+			t.Errorf("the next fetch was sent after %v, and may wait %v", time.Since(began), req.MaxWait)
+		}
+		time.Sleep(a.applyTakes)
+		src.responses <- nil
+		src.expect("0@3")
+	})
+}
+
+func TestOverdueResponsesHaveBoundedMemory(t *testing.T) {
+	withSession(t, func(t *testing.T, _ *Pool[*fakeSink], src *fakeSource, a, b *fakeSink) {
+		a.applyTakes, b.applyTakes = time.Hour, time.Minute
+		src.responses <- []replication.Response{{Key: a.Key(), Records: make([]byte, 11)}}
+		src.expect("-0")
+		src.responses <- []replication.Response{{Key: b.Key(), Records: make([]byte, 11)}}
+		src.expect("1@11")
 	})
 }

@@ -1,7 +1,9 @@
 // Package fetcher copies partitions from a Source to Sinks. It owns the fetch loop, backoff and
 // throttling; what a response means is up to the Sink.
 //
-// A Pool is safe for concurrent use and runs one goroutine per leader. A fetch acknowledges
+// A Pool is safe for concurrent use and runs one fetcher per leader and log directory, so that no
+// fetcher waits for two disks. Nor does it wait for one partition: a sink whose append or sync is
+// overdue finishes in the background, and is left out of the fetches until then. A fetch acknowledges
 // everything below its offset, so that offset covers only synced records.
 package fetcher
 
@@ -21,6 +23,8 @@ import (
 type Sink interface {
 	comparable
 	Key() state.TopicIDPartition
+	// Directory is constant. Sinks share a fetcher only if they have the same.
+	Directory() int
 	// Position returns what to fetch, or false if the sink does not follow that broker now.
 	Position(leader id.BrokerID, maxBytes int32) (replication.Position, bool)
 	// ApplyFetch applies the response to a position, and must not retain its records. After an error the partition backs off.
@@ -33,8 +37,11 @@ type Sink interface {
 
 // Config connects a Pool.
 type Config[S Sink] struct {
-	Source func(leader id.BrokerID) Source
-	Sync   func([]S)
+	Source func(leader id.BrokerID, directory int) Source
+	// Sync receives sinks of one directory. It may leave some to finish in the background.
+	Sync func([]S)
+	// ResponseBytes is the size of a full response.
+	ResponseBytes int
 	// MayOverlap reports whether sources understand Position.Received, so that a fetch can overlap a
 	// sync. nil means that they never do.
 	MayOverlap func() bool
@@ -45,28 +52,36 @@ type Config[S Sink] struct {
 	Throttle     *env.Throttle
 }
 
-// Pool runs one fetcher per leader.
+// route is what the partitions of one fetcher have in common.
+type route struct {
+	leader    id.BrokerID
+	directory int
+}
+
+// Pool runs one fetcher per leader and log directory.
 type Pool[S Sink] struct {
 	env *env.Env
 	cfg Config[S]
 
 	mu       sync.Mutex // taken before a fetcher's
-	fetchers map[id.BrokerID]*fetcher[S]
+	fetchers map[route]*fetcher[S]
 }
 
 // NewPool returns a pool without fetchers.
 func NewPool[S Sink](e *env.Env, cfg Config[S]) *Pool[S] {
-	return &Pool[S]{env: e, cfg: cfg, fetchers: map[id.BrokerID]*fetcher[S]{}}
+	return &Pool[S]{env: e, cfg: cfg, fetchers: map[route]*fetcher[S]{}}
 }
 
 // Follow starts fetching a partition from a leader.
 func (p *Pool[S]) Follow(sink S, leader id.BrokerID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	f := p.fetchers[leader]
+	to := route{leader, sink.Directory()}
+	f := p.fetchers[to]
 	if f == nil {
-		f = &fetcher[S]{env: p.env, cfg: p.cfg, leader: leader, source: p.cfg.Source(leader), parts: map[S]*partition[S]{}, wake: task.NewSignal()}
-		p.fetchers[leader] = f
+		f = &fetcher[S]{env: p.env, cfg: p.cfg, leader: leader, source: p.cfg.Source(leader, to.directory),
+			parts: map[S]*partition[S]{}, overdue: map[S]*application[S]{}, wake: task.NewSignal()}
+		p.fetchers[to] = f
 		p.env.Go(f.run)
 	}
 	f.mu.Lock()

@@ -38,22 +38,27 @@ type Response struct {
 
 // PeerSource fetches from another broker of this cluster.
 type PeerSource struct {
-	env     *env.Env
-	leader  id.BrokerID
-	stamp   *peerwire.Stamp // of the last response
-	session int32
-	epoch   int32 // responses received in the session
+	env       *env.Env
+	leader    id.BrokerID
+	directory int
+	maxBytes  int             // of a response
+	stamp     *peerwire.Stamp // of the last response
+	session   int32
+	epoch     int32 // responses received in the session
 }
 
 // NewPeerSource does not connect.
-func NewPeerSource(e *env.Env, leader id.BrokerID) *PeerSource {
-	return &PeerSource{env: e, leader: leader}
+func NewPeerSource(e *env.Env, leader id.BrokerID, directory, maxBytes int) *PeerSource {
+	return &PeerSource{env: e, leader: leader, directory: directory, maxBytes: maxBytes}
 }
 
 // Fetch implements Source.
 func (s *PeerSource) Fetch(ctx context.Context, req *Request) (Response, error) {
 	if req.Full {
 		s.session, s.epoch = 0, peerwire.InitialEpoch
+		if !s.mayOpenSession() {
+			s.epoch = peerwire.NoSession
+		}
 	}
 	res, err := s.call(ctx, req)
 	if err != nil {
@@ -71,13 +76,23 @@ func (s *PeerSource) Fetch(ctx context.Context, req *Request) (Response, error) 
 	return Response{Partitions: res.Partitions, Session: s.session != 0 && s.epoch > 0}, nil
 }
 
+// mayOpenSession is false if a session would displace that of the first directory, because the leader's
+// release keeps only one for each follower.
+func (s *PeerSource) mayOpenSession() bool {
+	leader, ok := s.env.View().Broker(s.leader)
+	return s.directory == 0 || ok && leader.MaxLevel >= state.DirectorySessionsLevel
+}
+
 // call times out on lack of progress. The leader gets a second per MiB to read the largest batch.
 func (s *PeerSource) call(ctx context.Context, req *Request) (*peerwire.Response, error) {
 	ctx, cancel := idle.WithTimeout(ctx, s.env.ReplicaFetchWait+10*time.Second+time.Duration(req.LargestBatch>>20)*time.Second)
 	defer cancel()
 	self, _ := s.env.Self()
-	wire := peerwire.Request{Replica: self, SessionID: s.session, SessionEpoch: s.epoch, MaxWait: req.MaxWait, MaxBytes: s.env.ReplicaReplyBytes,
+	wire := peerwire.Request{Replica: self, Directory: s.directory, SessionID: s.session, SessionEpoch: s.epoch, MaxWait: req.MaxWait, MaxBytes: s.maxBytes,
 		Sent: req.Sent, Stamp: s.stamp, Positions: req.Changed, Forgotten: req.Removed}
+	if s.stamp == nil { // no fetch renews the leader's lease before its first response
+		wire.MaxWait = 0
+	}
 	reply, err := s.env.Call(ctx, s.leader, peerwire.MethodFetch, wire.AppendTo(peerwire.Header()))
 	if err == nil {
 		reply, err = peerwire.Body(reply)

@@ -169,7 +169,7 @@ func (f *fetch) endWait() {
 }
 
 func (it *item) endWait(f *fetch, now time.Duration) {
-	if it.err == nil && it.pos.MaxBytes > 0 { // otherwise it did not wait because it was caught up
+	if it.err == nil && it.pos.MaxBytes > 0 && !it.awaitsDisk { // otherwise it did not wait because it was caught up
 		it.r.RecordWait(&f.FollowerFetch, it.pos.Epoch, now)
 	}
 }
@@ -187,12 +187,14 @@ func (f *fetch) read() (out []replication.Response, news bool) {
 	out = make([]replication.Response, 0, len(active))
 	again, sent := active[:0], make([]*item, 0, len(active)) // those with records in this reply come last in the next
 	for _, it := range active {
-		part := replication.NewResponse(it.key)
 		// Once one partition has filled the reply, the rest is left out of it.
-		settled, err := false, it.err
-		if err == nil {
-			settled, err = it.r.ReadForFollower(&f.FollowerFetch, &it.pos, &part, left, first, &f.delay)
+		res, ok := f.readItem(it, left, first)
+		if it.awaitsDisk = !ok; it.awaitsDisk {
+			again = append(again, it)
+			continue
 		}
+		part, settled, err := res.part, res.settled, res.err
+		f.delay = max(f.delay, res.delay)
 		if err != nil {
 			part.Code = errcode.Code(err)
 		}
@@ -231,7 +233,11 @@ func (s *session) respond(out []replication.Response) *peerwire.Response {
 
 // arrive reports the follower's position to the replica.
 func (f *fetch) arrive(it *item, now time.Duration) {
-	if it.r != nil {
-		it.err = it.r.RecordFetch(&it.sub, &f.FollowerFetch, &it.pos, now)
+	if it.r == nil {
+		return
 	}
+	if !it.tailCompared {
+		f.s.compareTail(it)
+	}
+	it.err = it.r.RecordFetch(&it.sub, &f.FollowerFetch, &it.pos, now)
 }

@@ -1,5 +1,6 @@
 // Package fetchsession is the leader's side of incremental fetch sessions between brokers. A Cache
-// holds one session per follower and is safe for concurrent use. Only a session's newest fetch is
+// holds one session per follower and log directory of that follower, and is safe for concurrent use.
+// Only a session's newest fetch is
 // served. The lock order is session.turn, the replica's lock, that of replica.Changes.
 //
 // A session has one item per partition. An item is active while it may have something to send, and
@@ -39,24 +40,31 @@ var ErrSuperseded = errors.New("superseded by a later fetch from the same follow
 // errNoSession makes the follower send a full fetch.
 var errNoSession = errors.New("no such fetch session")
 
-// Cache holds the sessions of all followers, one for each broker.
+// fetcherID identifies the sender of a session's fetches.
+type fetcherID struct {
+	broker    id.BrokerID
+	directory int
+}
+
+// Cache holds the sessions of all followers.
 type Cache struct {
 	env      *env.Env
 	replicas *replica.Set
 
 	mu       sync.Mutex
-	byBroker map[id.BrokerID]*session
+	sessions map[fetcherID]*session
 }
 
 // NewCache returns a cache without sessions.
 func NewCache(e *env.Env, replicas *replica.Set) *Cache {
-	return &Cache{env: e, replicas: replicas, byBroker: map[id.BrokerID]*session{}}
+	return &Cache{env: e, replicas: replicas, sessions: map[fetcherID]*session{}}
 }
 
 type session struct {
-	from lease.Member
-	id   int32         // 0: of a single fetch
-	sent time.Duration // of the newest fetch, by the follower's clock; guarded by Cache.mu
+	fetcher fetcherID
+	from    lease.Member
+	id      int32         // 0: of a single fetch
+	sent    time.Duration // of the newest fetch, by the follower's clock; guarded by Cache.mu
 
 	heartbeat replica.Heartbeat
 
@@ -66,6 +74,7 @@ type session struct {
 	items       map[state.TopicIDPartition]*item
 	unconfirmed []*item       // sent in the last response, which may have been lost
 	swept       time.Duration // Boot time of the last sweep
+	overdue     []overdueRead // may still be running
 
 	changes replica.Changes // the active items; it wakes the newest fetch
 }
@@ -80,6 +89,9 @@ type item struct {
 	hw           id.Offset        // last sent to the follower, or unknownOffset
 	start        id.Offset        // likewise
 	startPending bool             // start was pending
+	reading      *diskRead        // an overdue read whose result has not been used
+	tailCompared bool             // pos.Tail was compared with the log, and cleared if it matched
+	awaitsDisk   bool             // the last pass skipped it
 }
 
 const unknownOffset id.Offset = -2
@@ -103,22 +115,23 @@ func (s *session) take() []*item { return s.current(s.changes.Take()) }
 
 // find returns a fetch's session, creating it for a full fetch.
 func (ss *Cache) find(from lease.Member, req *peerwire.Request, sent time.Duration) (*session, error) {
+	fetcher := fetcherID{from.Broker, req.Directory}
 	var fresh *session
 	if req.SessionEpoch == peerwire.NoSession || req.SessionEpoch == peerwire.InitialEpoch {
-		fresh = &session{from: from, sent: sent, items: map[state.TopicIDPartition]*item{}}
+		fresh = &session{fetcher: fetcher, from: from, sent: sent, items: map[state.TopicIDPartition]*item{}}
 	}
 	if req.SessionEpoch == peerwire.NoSession {
 		return fresh, nil
 	}
 	ss.mu.Lock()
-	s := ss.byBroker[from.Broker]
+	s := ss.sessions[fetcher]
 	var err error
 	switch {
 	case s != nil && (from.Epoch < s.from.Epoch || from.Epoch == s.from.Epoch && sent <= s.sent):
 		err = fmt.Errorf("%w: broker %d", ErrSuperseded, from.Broker)
 	case req.SessionEpoch == peerwire.InitialEpoch:
 		fresh.id = 1 + rand.Int32N(math.MaxInt32)
-		ss.byBroker[from.Broker] = fresh
+		ss.sessions[fetcher] = fresh
 	case s == nil || s.from != from || s.id != req.SessionID:
 		err = errNoSession
 	default:
@@ -138,7 +151,7 @@ func (ss *Cache) find(from lease.Member, req *peerwire.Request, sent time.Durati
 func (ss *Cache) Heartbeats() (all []*replica.Heartbeat) {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
-	for _, s := range ss.byBroker {
+	for _, s := range ss.sessions {
 		all = append(all, &s.heartbeat)
 	}
 	return all
@@ -148,16 +161,16 @@ func (ss *Cache) Heartbeats() (all []*replica.Heartbeat) {
 func (ss *Cache) newest(s *session, sent time.Duration) bool {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
-	return s.id == 0 || s.sent == sent && ss.byBroker[s.from.Broker] == s
+	return s.id == 0 || s.sent == sent && ss.sessions[s.fetcher] == s
 }
 
 // EvictDead closes the sessions of brokers that are not live any more, or have restarted.
 func (ss *Cache) EvictDead() {
 	var gone []*session
 	ss.mu.Lock()
-	for b, s := range ss.byBroker {
-		if !ss.env.IsLive(b) || ss.env.BrokerEpoch(b) > s.from.Epoch {
-			delete(ss.byBroker, b)
+	for fetcher, s := range ss.sessions {
+		if b := fetcher.broker; !ss.env.IsLive(b) || ss.env.BrokerEpoch(b) > s.from.Epoch {
+			delete(ss.sessions, fetcher)
 			gone = append(gone, s)
 		}
 	}
@@ -227,6 +240,7 @@ func (s *session) update(replicas *replica.Set, req *peerwire.Request) (named []
 			s.add(it)
 		}
 		it.pos, it.hw, it.start = pos, unknownOffset, unknownOffset
+		it.tailCompared = false
 		it.sub.Activate()
 		named = append(named, it)
 	}

@@ -38,6 +38,8 @@ type Dir struct {
 	journal *journal.Journal
 	ends    *Checkpoint // Set.Ends
 
+	rolls chan struct{} // log.Config.RollSlots
+
 	deleteFailed atomic.Bool
 	deleting     sync.Mutex // held while files are removed
 
@@ -210,6 +212,12 @@ func (d *Dir) LogClosed() { d.synced.Store(false) }
 
 // AddReplicas adjusts and returns the number of replica directories, which placement balances.
 func (d *Dir) AddReplicas(n int64) int64 { return d.replicas.Add(n) }
+
+// LogConfig completes a topic's log configuration for this directory.
+func (d *Dir) LogConfig(c log.Config) log.Config {
+	c.RollSlots = d.rolls
+	return c
+}
 
 // OpenClean opens a log from the record of a clean shutdown. It returns nil if the log needs recovery.
 func (d *Dir) OpenClean(path string, c log.Config) (*log.Log, error) {

@@ -51,7 +51,7 @@ type Set struct {
 func NewSet(e *env.Env, paths []string) *Set {
 	s := &Set{env: e}
 	for i, path := range paths {
-		d := &Dir{env: e, events: &s.Events, Path: path, Number: i}
+		d := &Dir{env: e, events: &s.Events, Path: path, Number: i, rolls: make(chan struct{}, 1)}
 		d.journal = journal.New(e.FS, filepath.Clean(path), e.Log, d.syncVolume)
 		s.All, e.FS = append(s.All, d), d.journal
 	}

@@ -54,10 +54,11 @@ func openSession(ctx context.Context, l *link, m *state.Mirror) (*session, error
 	s.scope.Start(ctx)
 	s.throttle = s.scope.NewThrottle(func() float64 { return float64(s.rate.Load()) })
 	s.fetchers = fetcher.NewPool(s.scope, fetcher.Config[*sink]{
-		Source:       func(b id.BrokerID) fetcher.Source { return s.source(client, b) },
-		Sync:         func([]*sink) {}, // the source needs no acknowledgement
-		AwaitChanges: func(context.Context) {},
-		Throttle:     s.throttle,
+		Source:        func(b id.BrokerID, _ int) fetcher.Source { return s.source(client, b) },
+		Sync:          func([]*sink) {}, // the source needs no acknowledgement
+		AwaitChanges:  func(context.Context) {},
+		ResponseBytes: responseBytes,
+		Throttle:      s.throttle,
 	})
 	return s, nil
 }

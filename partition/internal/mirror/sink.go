@@ -67,6 +67,9 @@ func (s *sink) NeedsSync() bool             { return false }
 func (s *sink) Throttled() bool             { return true }
 func (s *sink) LargestBatch() int           { return 0 }
 
+// Directory is the same for all sinks: the fetcher syncs none, and long polls on one connection would wait for each other.
+func (s *sink) Directory() int { return 0 }
+
 // Position implements fetcher.Sink. Tail.End is the log end.
 func (s *sink) Position(_ id.BrokerID, maxBytes int32) (replication.Position, bool) {
 	snap, err := s.replica.BeginMirror()

@@ -28,6 +28,7 @@ const (
 // Request is a follower's fetch.
 type Request struct {
 	Replica                 id.BrokerID
+	Directory               int // of the follower
 	SessionID, SessionEpoch int32
 	MaxWait                 time.Duration
 	MaxBytes                int
@@ -65,6 +66,9 @@ func (r *Request) AppendTo(dst []byte) []byte {
 		r.Stamp.put(&req.UnknownTags)
 	}
 	setNumber(&req.UnknownTags, tagSent, int64(r.Sent))
+	if r.Directory > 0 {
+		setNumber(&req.UnknownTags, tagDirectory, int64(r.Directory))
+	}
 	for _, key := range r.Forgotten {
 		req.ForgottenTopics = append(req.ForgottenTopics, kmsg.FetchRequestForgottenTopic{TopicID: key.Topic, Partitions: []int32{key.Partition}})
 	}
@@ -83,6 +87,7 @@ func ReadRequest(body []byte) (*Request, error) {
 	}
 	r := &Request{Replica: id.BrokerID(req.ReplicaID), SessionID: req.SessionID, SessionEpoch: req.SessionEpoch, MaxBytes: int(req.MaxBytes),
 		MaxWait: time.Duration(req.MaxWaitMillis) * time.Millisecond, Sent: time.Duration(max(readNumber(&req.UnknownTags, tagSent), 0)), Stamp: readStamp(&req.UnknownTags)}
+	r.Directory = int(max(readNumber(&req.UnknownTags, tagDirectory), 0))
 	for _, t := range req.ForgottenTopics {
 		for _, p := range t.Partitions {
 			r.Forgotten = append(r.Forgotten, state.TopicIDPartition{Topic: t.TopicID, Partition: p})

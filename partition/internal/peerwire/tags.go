@@ -62,6 +62,10 @@ const tagReceived = 10009
 // a tiered partition that starts there.
 const tagProducers = 10010
 
+// tagDirectory (request) numbers the follower's log directory in 8 bytes, unless it is the first. The
+// leader keeps a session for each. It requires a leader that supports state.DirectorySessionsLevel.
+const tagDirectory = 10011
+
 // setNumber omits a negative number.
 func setNumber(tags *kmsg.Tags, tag uint32, n int64) {
 	if n >= 0 {

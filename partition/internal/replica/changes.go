@@ -34,8 +34,8 @@ type Subscription struct {
 // Activate lists the subscription in its Changes, without waking the reader.
 func (sub *Subscription) Activate() { sub.Changes.add(sub, false) }
 
-// wake also wakes the reader.
-func (sub *Subscription) wake() { sub.Changes.add(sub, true) }
+// Wake also wakes the reader.
+func (sub *Subscription) Wake() { sub.Changes.add(sub, true) }
 
 func (c *Changes) add(sub *Subscription, wake bool) {
 	c.mu.Lock()
@@ -113,7 +113,7 @@ func (ws *watchers) wake() {
 	defer ws.mu.Unlock()
 	for _, sub := range ws.subs {
 		sub.slot = 0
-		sub.wake()
+		sub.Wake()
 	}
 	clear(ws.subs)
 	ws.subs = ws.subs[:0]

@@ -78,7 +78,7 @@ func (r *Replica) Configure(conf *TopicConfig) {
 	if !r.Meta.configure(conf) {
 		return
 	}
-	if err := r.store.log.SetConfig(conf.Log); err != nil {
+	if err := r.store.log.SetConfig(r.Dir.LogConfig(conf.Log)); err != nil {
 		r.Logger().Warn("failed to apply the new log configuration; keeping the previous one", slog.Any("error", err))
 	}
 	if l := r.store.log; r.env.UnsyncedAcks && l.SyncedEnd() < l.LogEnd() && conf.FlushAfter != old.FlushAfter {

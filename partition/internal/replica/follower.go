@@ -58,6 +58,9 @@ func (m *Metadata) MayPauseCatchUp() bool {
 	return enoughInSync && !row.HasCommitted(self) && !m.throttled()
 }
 
+// Directory numbers the log directory.
+func (r *Replica) Directory() int { return r.Dir.Number }
+
 // LargestBatch is the topic's max.message.bytes.
 func (r *Replica) LargestBatch() int { return r.Config().MaxMessageBytes }
 
@@ -78,8 +81,6 @@ func (r *Replica) ApplyFetch(pos replication.Position, part *replication.Respons
 		return false, errors.New("waiting for removal from the ISR")
 	case role != Following || stale:
 		return false, nil
-	case len(part.Records) > 0 && l.CommitsCompaction(): // waiting would hold up the fetcher's other partitions
-		return false, errors.New("the log is committing a compaction")
 	}
 	own := replication.FollowerLog{Start: l.LogStart(), End: l.LogEnd(), FetchOffset: max(pos.Offset, pos.Received), Electable: electable, OnlyCopy: r.Meta.mayBeOnlyCopy(l)}
 	own.OpenTransactions = own.End < part.DeletesFrom && len(l.OpenTransactions()) > 0

@@ -77,6 +77,6 @@ func (fs *followers) wake() {
 	fs.watch.touch()
 	for _, sub := range fs.subscriptions {
 		fs.endIdle(sub)
-		sub.wake()
+		sub.Wake()
 	}
 }

@@ -30,7 +30,15 @@ func (c *lagClock) check(boot time.Duration) {
 	c.clock.Check(boot)
 }
 
-// LagLimit is how long a follower may lag.
-func (s *shared) LagLimit() time.Duration {
-	return replication.LagLimit(s.env.ReplicaLagMax, time.Duration(s.lastSync.Load()))
+// lagLimit is how long the follower of a leader in this directory may lag.
+func (s *syncer) lagLimit() time.Duration {
+	return replication.LagLimit(s.env.ReplicaLagMax, time.Duration(s.last.Load()))
+}
+
+// LagLimit is how long a follower may lag at most.
+func (s *Set) LagLimit() (limit time.Duration) {
+	for _, dir := range s.syncers {
+		limit = max(limit, dir.lagLimit())
+	}
+	return limit
 }

@@ -32,18 +32,29 @@ func (r *Replica) RecordWait(f *FollowerFetch, epoch id.LeaderEpoch, now time.Du
 	}
 }
 
-// RecordFetch updates a follower's progress and the leader's lease. It clears a Tail that matches the log.
+// MatchesTail reports whether this replica leads, and has no other batch at a follower's Tail. It may read from the disk.
+func (r *Replica) MatchesTail(pos *replication.Position) (bool, error) {
+	r.mu.Lock()
+	l, err := r.store.log, r.lead.elected(pos.Epoch)
+	r.mu.Unlock()
+	return err == nil && !l.Contradicts(log.Tail(pos.Tail)), err
+}
+
+// NeedsDisk reports whether ReadForFollower may have to wait for the disk.
+func (r *Replica) NeedsDisk(pos *replication.Position) bool {
+	l, next := r.store.currentLog(), max(pos.Offset, pos.Received)
+	if l == nil {
+		return false
+	}
+	needsProducers := pos.LastEpoch < 0 && l.LogStart() > 0
+	return pos.Tail.End != 0 || needsProducers || next != l.LogEnd() && !l.Cached(next)
+}
+
+// RecordFetch updates a follower's progress and the leader's lease. A position with a Tail counts as divergent.
 func (r *Replica) RecordFetch(sub *Subscription, f *FollowerFetch, pos *replication.Position, now time.Duration) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	//plant:older-epoch pos.Epoch = max(pos.Epoch, r.lead.epoch)
-	if l := r.store.log; pos.Tail.End != 0 && r.lead.elected(pos.Epoch) == nil {
-		r.mu.Unlock() // comparing the last batch's checksum may read from disk
-		if !l.Contradicts(log.Tail(pos.Tail)) {
-			pos.Tail = replication.Tail{}
-		}
-		r.mu.Lock()
-	}
 	r.lead.followers.endIdle(sub)
 	return r.lead.recordFetch(f, pos, now)
 }

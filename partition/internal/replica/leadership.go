@@ -102,7 +102,7 @@ func (ld *leadership) input(now time.Duration) replication.Leader {
 		Self: lease.Member{Broker: self, Epoch: epoch}, Replicas: ld.isr.replicas, ISR: ld.isr.members, Eligible: ld.isr.eligible, Asked: ld.isr.proposed(), Followers: ld.followers.progress,
 		Start: ld.store.log.LogStart(), DeletesFrom: ld.store.log.DeletesFrom(), End: ld.store.log.LogEnd(), Synced: ld.syncedEnd(ld.store.log), Took: ld.term.epochStart,
 		Named: ld.retention.target, Unagreed: ld.retention.pending(),
-		MinISR: ld.meta.minISR(), Lag: ld.lag.at(now), LagMax: ld.LagLimit(), View: ld.env.View(),
+		MinISR: ld.meta.minISR(), Lag: ld.lag.at(now), LagMax: ld.store.syncer.lagLimit(), View: ld.env.View(),
 		AcksOneEnd: ld.term.acks.acksOneEnd, Stopping: ld.leaving.Load(), Stalled: ld.store.dir.Stalled(), ReadBelowMinISR: ld.env.ReadBelowMinISR,
 	}
 	if row := ld.meta.Row(); row.Reassigned() {

@@ -92,7 +92,7 @@ func newLeadershipTest(t *testing.T) *leadershipTest {
 	t.Cleanup(func() { _ = l.Close() })
 	deps := leadershipDeps{meta: new(Metadata), retention: new(retention), repair: new(newRepair()), watch: &wakeups{activate: func() {}}, tasks: &x.asked}
 	deps.meta.init(e, id.TopicPartition{Topic: "t"}, id.TopicID{1}, &state.Partition{Leader: id.NoBroker, Epoch: -1}, &TopicConfig{MinISR: 2})
-	deps.store = &storage{watch: deps.watch, dir: logdir.NewSet(e, []string{"data"}).All[0]}
+	deps.store = &storage{watch: deps.watch, syncer: newSyncer(e, nil), dir: logdir.NewSet(e, []string{"data"}).All[0]}
 	deps.store.opened(l)
 	deps.repair.markComplete()
 	x.leadership = newLeadership(&shared{env: e, lag: newLagClock(x.clock.boot, time.Hour), host: Host{AbortHanging: func(id.TopicPartition) {}}}, deps)

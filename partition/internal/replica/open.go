@@ -35,7 +35,7 @@ func (s *Set) Open(tp id.TopicPartition, topic id.TopicID, row *state.Partition,
 func (r *Replica) open(conf *TopicConfig, rolledBack bool) {
 	var found log.Recovery
 	checkpointed := r.dirs.Ends.Get(r.Key())
-	c := conf.Log
+	c := r.Dir.LogConfig(conf.Log)
 	c.EpochsBelow, c.StartsAt = r.Row().LeaderEpoch+1, checkpointed.Start
 	if !checkpointed.Lost {
 		c.DurableTo = checkpointed.End
@@ -213,7 +213,12 @@ func (s *Set) StopServing() {
 // CloseLogs closes all logs and records the clean shutdown. It reports whether all were synced.
 func (s *Set) CloseLogs() (synced bool) {
 	var unsynced atomic.Bool
-	SyncAll(slices.DeleteFunc(s.All(), func(r *Replica) bool { return r.store.log == nil || r.store.log.SyncedEnd() == r.store.log.LogEnd() }))
+	task.InParallel(s.syncers, len(s.syncers), func(dir *syncer) {
+		dir.round(slices.DeleteFunc(s.All(), func(r *Replica) bool {
+			return r.Dir != dir.dir || r.store.log == nil || r.store.log.SyncedEnd() == r.store.log.LogEnd()
+		}))
+		dir.running.Wait()
+	})
 	closing := map[*logdir.Dir]*log.Closing{}
 	for _, d := range s.dirs.All {
 		if d.Offline() != nil {

@@ -32,7 +32,7 @@
 //     that data loss in a log directory is detected.
 //   - Agreed log start offset: one that every electable replica has reached.
 //   - Touch: schedule a replica for the periodic checks of Set.Tick, which skips idle replicas.
-//   - Reconciler: the goroutine of package partition that opens, updates and closes replicas.
+//   - Reconciler: the part of package partition that opens, updates and closes replicas.
 //   - Boot time: monotonic time since the machine booted, including suspension.
 //   - Level: the cluster's feature level, like Kafka's metadata.version.
 package replica
@@ -106,7 +106,7 @@ func newReplica(s *shared, tp id.TopicPartition, topic id.TopicID, row *state.Pa
 	r.Meta.init(s.env, tp, topic, row, conf)
 	r.repair = newRepair()
 	r.watch = wakeups{activate: func() { s.active.add(r) }}
-	r.store = storage{shared: s, mu: &r.mu, meta: &r.Meta, repair: &r.repair, watch: &r.watch, dir: dir, path: r.Path}
+	r.store = storage{shared: s, mu: &r.mu, meta: &r.Meta, repair: &r.repair, watch: &r.watch, dir: dir, syncer: s.syncers[dir.Number], path: r.Path}
 	r.proposer = proposer{shared: s, mu: &r.mu, meta: &r.Meta, lead: &r.lead, repair: &r.repair}
 	r.lead = newLeadership(s, leadershipDeps{
 		meta: &r.Meta, store: &r.store, retention: &r.retention, repair: &r.repair, watch: &r.watch, tasks: &r.proposer,

@@ -11,7 +11,6 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
-	"github.com/barnabas-mq/barnabas/partition/internal/task"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -47,10 +46,7 @@ type shared struct {
 	updates   atomic.Uint64
 	copyOut   *env.Throttle
 	elector   elector
-
-	unsynced task.Pending[*Replica]
-	syncDue  task.Signal
-	lastSync atomic.Int64 // duration of the latest sync
+	syncers   []*syncer // by Dir.Number
 
 	leaving       atomic.Bool // a controlled shutdown has begun
 	stoppingPeers sync.Map    // id.BrokerID -> the id.BrokerEpoch that announced its shutdown
@@ -65,14 +61,20 @@ type Set struct {
 
 // NewSet returns an empty set.
 func NewSet(e *env.Env, dirs *logdir.Set) *Set {
-	return &Set{replicas: map[id.TopicPartition]*Replica{}, shared: &shared{env: e, elector: elector{e}, dirs: dirs, syncDue: task.NewSignal(), proposals: make(chan struct{}, maxProposals),
+	var syncers []*syncer
+	for _, d := range dirs.All {
+		syncers = append(syncers, newSyncer(e, d))
+	}
+	return &Set{replicas: map[id.TopicPartition]*Replica{}, shared: &shared{env: e, elector: elector{e}, dirs: dirs, syncers: syncers, proposals: make(chan struct{}, maxProposals),
 		lag: newLagClock(e.Clock.Boot(), 2*e.CheckEvery()), copyOut: e.Throttle(setting.LeaderReplicationThrottledRate.Name)}}
 }
 
 // Start must be called before the first replica is opened.
 func (s *Set) Start(host Host) {
 	s.host, s.began = host, s.env.Clock.Boot()
-	s.env.Go(s.syncLoop)
+	for _, dir := range s.syncers {
+		s.env.Go(dir.run)
+	}
 }
 
 // ByKey finds the replica that another broker asks for.

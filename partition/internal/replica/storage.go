@@ -23,6 +23,7 @@ type storage struct {
 	repair *repair
 	watch  *wakeups
 	dir    *logdir.Dir
+	syncer *syncer // of dir
 	path   string
 
 	log                 *log.Log // nil: not open. Replacing it also requires appendMu.

@@ -44,7 +44,7 @@ func (s *Set) wakeIdle(h *Heartbeat) {
 		for _, sub := range r.lead.followers.subscriptions {
 			if sub.Heartbeat == h {
 				r.lead.followers.endIdle(sub)
-				sub.wake()
+				sub.Wake()
 			}
 		}
 		r.mu.Unlock()

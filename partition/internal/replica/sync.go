@@ -2,11 +2,12 @@ package replica
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 	"github.com/barnabas-mq/barnabas/partition/internal/journal"
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
@@ -14,12 +15,35 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
-// syncLoop group-commits the leaders' logs. Each round syncs all dirty logs in parallel, and
-// appends made meanwhile share the next round. There is no timer, so a lone append is synced
-// immediately and an idle broker does nothing.
-func (s *Set) syncLoop(ctx context.Context) {
-	for s.syncDue.Wait(ctx) {
-		SyncAll(s.unsynced.Take())
+// syncer makes the logs of one directory durable. Leaders queue their logs for its loop, and
+// fetchers call round themselves. It is safe for concurrent use.
+//
+// Invariant: a round waits only for this directory, and not for a few logs that are slower than the rest.
+type syncer struct {
+	env    *env.Env
+	dir    *logdir.Dir
+	queued task.Pending[*Replica]
+	due    task.Signal
+	last   atomic.Int64 // duration of the latest sync
+
+	mu sync.Mutex
+	// syncing holds the replicas whose own sync is running. The value is true if another was requested meanwhile.
+	syncing map[*Replica]bool
+	running sync.WaitGroup // counts the keys of syncing
+}
+
+// syncOverdue is how long a round waits for the sync of a single log.
+const syncOverdue = 100 * time.Millisecond
+
+func newSyncer(e *env.Env, dir *logdir.Dir) *syncer {
+	return &syncer{env: e, dir: dir, due: task.NewSignal(), syncing: map[*Replica]bool{}}
+}
+
+// run group-commits the queued logs. Appends made during a round share the next. There is no timer,
+// so a lone append is synced immediately and an idle broker does nothing.
+func (s *syncer) run(ctx context.Context) {
+	for s.due.Wait(ctx) {
+		s.round(s.queued.Take())
 	}
 }
 
@@ -36,68 +60,87 @@ func (r *Replica) requestSync() {
 }
 
 func (r *Replica) queueSync() {
-	r.unsynced.Add(r)
-	r.syncDue.Notify()
+	r.store.syncer.queued.Add(r)
+	r.store.syncer.due.Notify()
 }
 
 // VolumeSyncThreshold is the number of dirty logs at which one syncfs is cheaper than syncing each.
 const VolumeSyncThreshold = journal.VolumeSyncThreshold
 
-// SyncAll syncs replicas of one Set and waits for all of them.
-func SyncAll(rs []*Replica) {
-	var rounds []func()
-	var direct []*Replica
-	journaled := map[*logdir.Dir][]*Replica{}
-	for _, r := range rs {
-		if l := r.store.currentLog(); l != nil && l.Journaled() {
-			journaled[r.Dir] = append(journaled[r.Dir], r)
-		} else {
-			direct = append(direct, r)
-		}
+// Sync syncs replicas of one directory. Those that are overdue finish in the background.
+func Sync(rs []*Replica) {
+	if len(rs) > 0 {
+		rs[0].store.syncer.round(rs)
 	}
-	for _, rs := range journaled {
-		rounds = append(rounds, func() { commitJournaled(rs) })
-	}
-	if len(direct) > 0 {
-		rounds = append(rounds, func() { syncFiles(direct) })
-	}
-	task.InParallel(rounds, len(rounds), func(round func()) { round() })
 }
 
-// commitJournaled syncs replicas of one directory with one commit of its journal. Syncing them in
-// turn would instead commit again for each that was appended to meanwhile.
-func commitJournaled(rs []*Replica) {
-	d := rs[0].Dir
+func (s *syncer) round(rs []*Replica) {
+	s.mu.Lock()
+	rs = slices.DeleteFunc(rs, s.postponeLocked)
+	s.mu.Unlock()
+	journaled := task.GroupBy(rs, func(r *Replica) bool {
+		l := r.store.currentLog()
+		return l != nil && l.Journaled()
+	})
+	var direct sync.WaitGroup
+	if rs := journaled[false]; len(rs) > 0 {
+		direct.Go(func() { s.syncFiles(rs) })
+	}
+	if rs := journaled[true]; len(rs) > 0 {
+		s.commitJournaled(rs)
+	}
+	direct.Wait()
+}
+
+// postponeLocked reports whether a replica is being synced, and if so has it queued afterwards.
+func (s *syncer) postponeLocked(r *Replica) bool {
+	_, busy := s.syncing[r]
+	if busy {
+		s.syncing[r] = true
+	}
+	return busy
+}
+
+// commitJournaled syncs replicas with one commit of the journal. Syncing them in turn would instead
+// commit again for each that was appended to meanwhile.
+func (s *syncer) commitJournaled(rs []*Replica) {
 	began := time.Now()
-	rest := syncTogether(rs, (*log.Log).Journaled, d.CommitJournal)
-	rs[0].env.Pressure.Committed(time.Since(began))
-	syncFiles(rest)
+	rest := syncTogether(rs, (*log.Log).Journaled, s.dir.CommitJournal)
+	if s.env.Pressure.Committed(time.Since(began)); len(rest) > 0 {
+		s.syncFiles(rest)
+	}
 }
 
 // syncFiles syncs the replicas' segments, or the whole file system where that is cheaper.
-func syncFiles(rs []*Replica) {
-	if len(rs) == 0 {
-		return
-	}
-	workers := rs[0].env.Workers
+func (s *syncer) syncFiles(rs []*Replica) {
 	if len(rs) >= VolumeSyncThreshold {
-		on := map[*logdir.Dir][]*Replica{}
-		for _, r := range rs {
-			on[r.Dir] = append(on[r.Dir], r)
-		}
-		var mu sync.Mutex
-		rs = nil
-		task.InParallel(slices.Collect(maps.Keys(on)), len(on), func(d *logdir.Dir) {
-			rest := on[d]
-			if len(rest) >= VolumeSyncThreshold {
-				rest = syncTogether(rest, func(*log.Log) bool { return true }, d.SyncVolume)
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			rs = append(rs, rest...)
-		})
+		rs = syncTogether(rs, func(*log.Log) bool { return true }, s.dir.SyncVolume)
 	}
-	task.OnDisk(rs, workers, func(r *Replica) { _ = r.sync() })
+	s.mu.Lock()
+	rs = slices.DeleteFunc(rs, s.postponeLocked)
+	for _, r := range rs {
+		s.syncing[r] = false
+	}
+	s.running.Add(len(rs))
+	s.mu.Unlock()
+	finished := task.UntilOverdue(rs, s.env.Workers, syncOverdue, s.syncFile)
+	s.mu.Lock()
+	wholeDiskIsSlow := len(s.syncing) > s.env.Workers
+	s.mu.Unlock()
+	if wholeDiskIsSlow { // further appends should share a round instead of lengthening the disk's queue
+		<-finished
+	}
+}
+
+func (s *syncer) syncFile(r *Replica) {
+	defer s.running.Done()
+	_ = r.sync() // an error fails the replica
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.syncing[r] {
+		r.queueSync()
+	}
+	delete(s.syncing, r)
 }
 
 // syncTogether calls sync once for all logs that it covers, and returns the replicas that still need
@@ -148,7 +191,7 @@ func (r *Replica) sync() error {
 }
 
 // ObserveSync records the duration of a sync that had data to write.
-func (s *shared) ObserveSync(took time.Duration) {
-	s.lastSync.Store(int64(took))
-	s.env.Synced(took)
+func (r *Replica) ObserveSync(took time.Duration) {
+	r.store.syncer.last.Store(int64(took))
+	r.env.Synced(took)
 }

@@ -1,0 +1,118 @@
+package fetcher
+
+import (
+	"log/slog"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/memory"
+	"github.com/barnabas-mq/barnabas/partition/internal/task"
+	"github.com/barnabas-mq/barnabas/partition/replication"
+)
+
+const (
+	// applyOverdue is how long a round waits for one partition. An append takes microseconds, but a
+	// truncation, a segment roll, a deletion or the wait for a compaction takes several syncs.
+	applyOverdue = 20 * time.Millisecond
+	// maxRetainedResponses bounds the memory of overdue partitions, in full responses. Beyond it the
+	// disk does not keep up as a whole, and the fetcher waits.
+	maxRetainedResponses = 2
+)
+
+// application is one partition's part of a response. Its worker owns wrote and err until it sets done.
+type application[S Sink] struct {
+	to    *partition[S]
+	pos   replication.Position
+	res   *replication.Response
+	wrote bool
+	err   error
+	done  atomic.Bool
+}
+
+// retainedResponse is the memory of a response, which is needed until applied is closed.
+type retainedResponse struct {
+	arena   *memory.Arena
+	bytes   int
+	applied <-chan struct{}
+}
+
+// apply makes the appends, which the next round syncs together. It returns the partitions of the response.
+func (f *fetcher[S]) apply(responses []replication.Response, arena *memory.Arena) (parts []*partition[S]) {
+	all := make([]*application[S], 0, len(responses))
+	parts = make([]*partition[S], 0, len(responses))
+	size := 0
+	for i := range responses {
+		if p := f.members[responses[i].Key]; p != nil {
+			parts, all = append(parts, p), append(all, &application[S]{to: p, pos: p.pos, res: &responses[i]})
+			size += len(responses[i].Records)
+		}
+	}
+	applied := task.UntilOverdue(all, 1, applyOverdue, func(a *application[S]) {
+		a.wrote, a.err = a.to.sink.ApplyFetch(a.pos, a.res)
+		a.done.Store(true)
+	})
+	f.retained = append(f.retained, retainedResponse{arena, size, applied})
+	f.releaseResponses(maxRetainedResponses * f.cfg.ResponseBytes)
+	appended := make([]*partition[S], 0, len(all))
+	for _, a := range all {
+		if !a.done.Load() {
+			f.overdue[a.to.sink] = a
+		} else if f.settle(a); a.wrote && a.err == nil {
+			appended = append(appended, a.to)
+		}
+	}
+	if f.overlaps++; len(f.pauses.due) > 0 || size < overlapBytes || f.overlaps > maxOverlaps || f.cfg.MayOverlap == nil || !f.cfg.MayOverlap() {
+		f.overlaps = 0
+	}
+	for _, p := range appended {
+		p.syncLater = f.overlaps > 0 && p.sink.NeedsSync()
+	}
+	return parts
+}
+
+// settle schedules a partition's next fetch by the result of its last.
+func (f *fetcher[S]) settle(a *application[S]) {
+	p := a.to
+	if a.wrote && p.sink.Throttled() {
+		f.cfg.Throttle.Record(len(a.res.Records))
+	}
+	if a.err != nil {
+		p.backOff()
+		f.env.Log.Debug("replica fetch rejected", slog.Any("replica", p.sink), slog.Int("leader", int(f.leader)), slog.Int("epoch", int(a.pos.Epoch)), slog.Any("error", a.err))
+		return
+	}
+	if p.backoff, p.notBefore = 0, (time.Time{}); a.wrote {
+		f.noteProgress(p, a.res)
+	}
+}
+
+// settleOverdue lets the partitions that have finished in the background rejoin the fetches.
+func (f *fetcher[S]) settleOverdue() {
+	for sink, a := range f.overdue {
+		if a.done.Load() {
+			delete(f.overdue, sink)
+			f.settle(a)
+		}
+	}
+}
+
+// releaseResponses recycles the responses that were applied, and waits while the others exceed limit
+// bytes. It waits for the newest, because an older one is more likely to have a partition that hangs.
+func (f *fetcher[S]) releaseResponses(limit int) {
+	for {
+		bytes := 0
+		f.retained = slices.DeleteFunc(f.retained, func(r retainedResponse) bool {
+			if !task.Closed(r.applied) {
+				bytes += r.bytes
+				return false
+			}
+			r.arena.Release()
+			return true
+		})
+		if len(f.retained) == 0 || bytes <= limit {
+			return
+		}
+		<-f.retained[len(f.retained)-1].applied
+	}
+}
