@@ -101,7 +101,7 @@ type Config struct {
 	BrokerDefaults map[string]string
 	// OpenFiles bounds the files that all logs together keep open. Default 1000.
 	OpenFiles int
-	// Workers bounds the disk operations that run at once: opens, role changes, syncs. Default 16.
+	// Workers bounds the disk operations that run at once in a directory: opens, role changes, syncs. Default 16.
 	Workers int
 }
 

@@ -27,7 +27,7 @@
 // requests run on their caller's.
 //
 // Terms:
-//   - Reconciler: the goroutine that opens, updates and deletes replicas to match the metadata.
+//   - Reconciler: the goroutine whose tasks open, update and delete replicas to match the metadata.
 //   - View: an immutable snapshot of the metadata. A row is one partition's entry in it.
 //   - Electable: in the ISR or an eligible leader replica (KIP-966).
 //   - Lease: the time-limited permission to serve reads, renewed by the controller or by followers.

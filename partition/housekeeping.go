@@ -44,20 +44,20 @@ func (m *Manager) housekeep(ctx context.Context) {
 }
 
 // expireProducers periodically forgets idle producers.
-func (m *Manager) expireProducers(ctx context.Context) {
+func (m *Manager) expireProducers(ctx context.Context, d *logdir.Dir) {
 	lastExpiry := m.env.LogNow()
 	for range task.Ticks(ctx, m.env.Clock, m.env.CheckEvery()) {
 		expiry := int64(m.env.Settings().Number(setting.ProducerIDExpirationMs.Name, float64(m.cfg.ProducerExpiry.Milliseconds())))
 		if logNow := m.env.LogNow(); logNow-lastExpiry >= min(expiry, expireEvery.Milliseconds()) {
 			lastExpiry = logNow
-			m.jobs.ExpireProducers(logNow - expiry)
+			m.jobs.ExpireProducers(d, logNow-expiry)
 		}
 	}
 }
 
 // purge removes the logs of deleted topics after their delay.
-func (m *Manager) purge(ctx context.Context) {
-	m.deleter.Purge(ctx, func(t maintenance.DeletedTopic) {
+func (m *Manager) purge(ctx context.Context, d *logdir.Dir) {
+	m.deleter.Purge(ctx, d, func(t maintenance.DeletedTopic) {
 		m.work.delete(t)
 		m.work.wake()
 	})
@@ -82,11 +82,10 @@ func (m *Manager) checkpointEnds(ctx context.Context) {
 	}
 }
 
-// watchDisks periodically checks for offline and full log directories.
-func (m *Manager) watchDisks(ctx context.Context) {
-	reporter := maintenance.NewDirReporter(m.env, m.replicas, m.dirs)
+// watchDisk periodically checks whether a log directory is offline or full.
+func (m *Manager) watchDisk(ctx context.Context, d *logdir.Dir, reporter *maintenance.DirReporter) {
 	for range task.Ticks(ctx, m.env.Clock, m.env.CheckEvery()) {
-		m.dirs.Check()
+		d.Check()
 		reporter.Report()
 	}
 }

@@ -81,7 +81,7 @@ func New(cfg Config, deps Deps) (*Manager, error) {
 	m := &Manager{
 		cfg: cfg, env: e, files: files, restored: deps.RolledBack, small: &log.SmallSegments{Own: 16, Each: 4096, All: 100_000},
 		dirs: dirs, replicas: replicas, sessions: fetchsession.NewCache(e, replicas), markers: markers.NewWriter(e, replicas),
-		jobs: maintenance.NewJobs(e, replicas), deleter: maintenance.NewDeleter(e, replicas, dirs), mirrors: mirror.NewSet(e), work: newWorkQueue(),
+		jobs: maintenance.NewJobs(e, replicas, len(paths)), deleter: maintenance.NewDeleter(e, replicas, dirs), mirrors: mirror.NewSet(e), work: newWorkQueue(),
 		budget:   maintenance.NewProducerBudget(e, cfg.MaxProducerBytes),
 		restores: restore.NewDownloads(e), checkpointDue: task.NewSignal(), diskUnwritable: task.NewSignal(), ready: make(chan struct{}), silent: make(chan struct{}),
 	}
@@ -120,13 +120,17 @@ func (m *Manager) Run(ctx context.Context) error {
 		FoundCorruption: m.jobs.FoundCorruption, SetAside: m.deleter.SetAside})
 	m.markers.Start()
 	m.SelfChanged()
-	for _, loop := range []func(context.Context){m.reconcile, m.housekeep, m.expireProducers, m.budget.Run, m.purge, m.checkpointEnds, m.watchDisks, m.shedLeadership, m.yieldWhileDemoted, m.moves.Run, m.restores.Report} {
+	for _, loop := range []func(context.Context){m.reconcile, m.housekeep, m.budget.Run, m.checkpointEnds, m.shedLeadership, m.yieldWhileDemoted, m.moves.Run, m.restores.Report} {
 		m.env.Go(loop)
 	}
-	for _, d := range m.dirs.All {
+	reporter := maintenance.NewDirReporter(m.env, m.replicas, m.dirs)
+	for _, d := range m.dirs.All { // each has its own loops, because any of them can hang
 		m.env.Go(d.MaintainJournal)
+		m.env.Go(func(ctx context.Context) { m.watchDisk(ctx, d, reporter) })
+		m.env.Go(func(ctx context.Context) { m.jobs.Retain(ctx, d, m.cfg.RetentionCheck) })
+		m.env.Go(func(ctx context.Context) { m.expireProducers(ctx, d) })
+		m.env.Go(func(ctx context.Context) { m.purge(ctx, d) })
 	}
-	m.env.Go(func(ctx context.Context) { m.jobs.Retain(ctx, m.cfg.RetentionCheck) })
 	if m.env.Remote != nil {
 		m.env.Go(func(ctx context.Context) { m.jobs.RetainRemote(ctx, m.cfg.RetentionCheck) })
 	}

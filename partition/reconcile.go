@@ -4,18 +4,18 @@ import (
 	"context"
 	"log/slog"
 	"slices"
-	"sync"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/maintenance"
-	"github.com/barnabas-mq/barnabas/partition/internal/replica"
-	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/internal/schedule"
+	"github.com/barnabas-mq/barnabas/partition/internal/task"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// reconcile is the goroutine that opens, updates and deletes replicas to match the metadata.
+// reconcile starts the tasks that make the replicas match the metadata. It waits for none of them and
+// does no I/O, so a hung disk or a busy log delays only the tasks that need it.
 func (m *Manager) reconcile(ctx context.Context) {
-	first := true
+	tasks := schedule.New[maintenance.DeletedTopic]()
 	for m.work.kick.Wait(ctx) {
 		b := m.work.take()
 		v := m.env.View()
@@ -23,47 +23,51 @@ func (m *Manager) reconcile(ctx context.Context) {
 			for _, t := range v.DeletedTopics() {
 				b.deleted = append(b.deleted, maintenance.DeletedTopic{Name: t.Topic.Name, ID: t.Topic.ID})
 			}
-		}
-		if len(b.deleted) > 0 {
-			m.deleter.DeleteTopics(b.deleted)
-		}
-		affected := m.affected(v, &b)
-		m.replicas.FetchFromPredecessors(ctx, v, affected)
-		configs := map[string]func() *replica.TopicConfig{} // shared by the replicas of a topic
-		for _, tp := range affected {
-			if configs[tp.Topic] == nil {
-				if t, ok := v.Topic(tp.Topic); ok {
-					configs[t.Name] = sync.OnceValue(func() *replica.TopicConfig { return m.configOf(v, t.Name, t.ID) })
-				}
+			if self, _ := m.env.Self(); self != id.NoBroker && v.Index() > 0 {
+				tasks.RequestScan()
 			}
 		}
-		given := make(chan struct{})
-		m.work.rolesAssigned.Store(&given)
-		InParallel(affected, m.cfg.Workers, func(tp id.TopicPartition) {
-			if ctx.Err() == nil {
-				m.reconcilePartition(ctx, v, tp, configs[tp.Topic])
-			}
-		})
-		close(given)
-		m.deleter.DeleteReassigned()
-		if self, _ := m.env.Self(); b.all && self != id.NoBroker && v.Index() > 0 && ctx.Err() == nil {
-			m.deleter.ScanUnknown(v, m.localDeleteDelay(v, ""))
-			if first {
-				for _, d := range m.dirs.All {
-					d.Started()
-				}
-				if err := m.replicas.Checkpoint(m.replicas.All()); err != nil { // persist known losses before the logs are relied on
-					m.env.Log.Warn("failed to checkpoint log end offsets at startup", slog.Any("error", err))
-				}
-				close(m.ready)
-			}
-			first = false
+		b.reportTo(tasks)
+		if deleted := tasks.StartDeletions(); len(deleted) > 0 {
+			m.env.Go(func(context.Context) {
+				m.deleter.DeleteTopics(deleted)
+				m.work.ended(func(e *endedTasks) { e.deletions = append(e.deletions, deleted...) })
+			})
+		}
+		if updates := tasks.StartUpdates(m.affected(v, &b)); len(updates) > 0 {
+			given := make(chan struct{})
+			m.work.rolesAssigned.Store(&given)
+			m.env.Go(func(ctx context.Context) {
+				defer close(given)
+				newUpdateRound(m, v, updates).run(ctx)
+			})
+		}
+		if ctx.Err() == nil && tasks.StartScan() { // after a cancellation, updates end without opening their logs
+			m.env.Go(func(context.Context) {
+				m.scan(v)
+				m.work.ended(func(e *endedTasks) { e.scan = true })
+			})
 		}
 		if len(b.brokers) > 0 || b.all {
-			m.sessions.EvictDead()
+			m.env.Go(func(context.Context) { m.sessions.EvictDead() })
 			m.replicas.BrokersChanged(v)
 		}
 	}
+}
+
+// scan looks for unknown directories. The first scan completes the startup.
+func (m *Manager) scan(v *state.View) {
+	m.deleter.ScanUnknown(v, m.localDeleteDelay(v, ""))
+	if task.Closed(m.ready) {
+		return
+	}
+	for _, d := range m.dirs.All {
+		d.Started()
+	}
+	if err := m.replicas.Checkpoint(m.replicas.All()); err != nil { // persist known losses before the logs are relied on
+		m.env.Log.Warn("failed to checkpoint log end offsets at startup", slog.Any("error", err))
+	}
+	close(m.ready)
 }
 
 // affected lists the partitions that a batch of work concerns.
@@ -101,57 +105,10 @@ func (m *Manager) affected(v *state.View, b *batch) []id.TopicPartition {
 	return out
 }
 
-// reconcilePartition makes one replica match v.
-func (m *Manager) reconcilePartition(ctx context.Context, v *state.View, tp id.TopicPartition, config func() *replica.TopicConfig) {
-	self, _ := m.env.Self()
-	topic, ok := v.Topic(tp.Topic)
-	row, ok2 := v.Partition(tp.Topic, tp.Partition)
-	wanted := ok && ok2 && slices.Contains(row.Replicas, self)
-	r := m.replicas.Find(tp)
-	if r != nil && (!wanted || r.TopicID != topic.ID || r.Meta.Deleted()) {
-		recovered := ok2 && state.Leapt(r.Status().Epoch, row.LeaderEpoch) // a metadata recovery may have lost the assignment
-		reassigned := ok && ok2 && r.TopicID == topic.ID && !wanted
-		if reassigned && !recovered && !r.MayHoldLostRecords() {
-			m.replicas.Close(r, (*log.Log).Abandon)
-			m.deleter.Reassigned(r)
-		} else {
-			m.replicas.Close(r, (*log.Log).Close)
-			if reassigned { // report the directory
-				m.work.everything()
-				m.work.wake()
-			}
-		}
-		r = nil
-	}
-	if !wanted {
-		m.moves.Cancel(tp)
-		return
-	}
-	var moved *replica.Replica
-	if r != nil && (m.replicas.RebuildIfRequested(r, row, m.moves.Cancel) || m.moves.Finish(ctx, r)) {
-		r, moved = nil, r
-	}
-	conf := config()
-	if r == nil {
-		r = m.replicas.Open(tp, topic.ID, row, conf, m.dirs.Place(tp, topic.ID, conf.Log, m.moves.TakeDestination), m.rolledBack())
-		if moved != nil {
-			r.Inherit(moved, row)
-		}
-	}
-	r.Update(v, row, conf, m.rolledBack())
-	m.mirrors.Update(r)
-	m.restores.Update(r)
-}
-
 // rolledBack reports whether logs opened now come from a restored data directory. Logs opened after
 // startup never do.
 func (m *Manager) rolledBack() bool {
-	select {
-	case <-m.ready:
-		return false
-	default:
-		return m.restored()
-	}
+	return !task.Closed(m.ready) && m.restored()
 }
 
 // MoveReplica moves a replica to the log directory dir, named as in DiskInfo. Errors:

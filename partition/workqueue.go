@@ -9,6 +9,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/fetcher"
 	"github.com/barnabas-mq/barnabas/partition/internal/maintenance"
+	"github.com/barnabas-mq/barnabas/partition/internal/schedule"
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
 )
 
@@ -29,6 +30,36 @@ type batch struct {
 	configs    map[string]struct{}
 	partitions map[id.TopicPartition]struct{}
 	brokers    map[id.BrokerID]struct{}
+	ended      endedTasks
+}
+
+// endedTasks are those that have finished since the last round.
+type endedTasks struct {
+	updates   []id.TopicPartition
+	deletions []maintenance.DeletedTopic
+	scan      bool
+}
+
+// reportTo passes the ended tasks and the new deletions to the schedule, and adds the partitions
+// that were waiting for those tasks to the batch.
+func (b *batch) reportTo(tasks *schedule.Schedule[maintenance.DeletedTopic]) {
+	for _, tp := range b.ended.updates {
+		if tasks.EndUpdate(tp) {
+			b.partitions[tp] = struct{}{}
+		}
+	}
+	for _, t := range b.ended.deletions {
+		tasks.EndDeletion(t.Name)
+	}
+	if b.ended.scan {
+		tasks.EndScan()
+	}
+	for _, t := range b.deleted {
+		tasks.RequestDeletion(t.Name, t)
+	}
+	for _, tp := range tasks.Resumed() {
+		b.partitions[tp] = struct{}{}
+	}
 }
 
 func newBatch() batch {
@@ -59,6 +90,12 @@ func (q *workQueue) partition(tp id.TopicPartition) {
 }
 func (q *workQueue) delete(t maintenance.DeletedTopic) {
 	q.do(func(b *batch) { b.deleted = append(b.deleted, t) })
+}
+
+// ended records the end of tasks, and wakes the reconciler.
+func (q *workQueue) ended(record func(*endedTasks)) {
+	q.do(func(b *batch) { record(&b.ended) })
+	q.kick.Notify()
 }
 
 // wake starts a round if work is queued. Most metadata entries, such as offset commits, queue none.

@@ -34,7 +34,7 @@ import (
 const (
 	defaultStallTimeout = 7 * time.Second
 	// sharedStallTimeouts is how many stall timeouts a directory stays in service while most brokers
-	// stall. Isolating it then frees the other directories, whose partitions have been waiting too.
+	// stall. Isolating it then lets replicas on intact disks take over its partitions.
 	sharedStallTimeouts = 3
 
 	steppedDown = "this node stepped down as Raft leader because the voters received its heartbeats but not its entries: check its network for packet loss or an MTU mismatch"
@@ -135,7 +135,6 @@ func (hm *Monitor) nodeStalls(limit time.Duration) map[string]vfs.Stall {
 // isolate fails the stalled log directories after the first, and resumes those that respond again.
 func (hm *Monitor) isolate(stalled map[string]vfs.Stall, brokers stepaside.Tally) {
 	suspects := hm.blockingStalls(hm.suspectAfter())
-	allWait := len(suspects) > 0                     // the goroutines that sync and replicate serve all directories
 	_, firstHangs := suspects[hm.Config.DataDirs[0]] // then no replica is saved, and waiting spares the logs a recovery
 	// An abandoned operation may have taken effect, so every log must be recovered. Only a
 	// directory that has gone offline guarantees that.
@@ -144,7 +143,8 @@ func (hm *Monitor) isolate(stalled map[string]vfs.Stall, brokers stepaside.Tally
 	}
 	for i, dir := range hm.Config.DataDirs {
 		guard := hm.guardOf(dir)
-		hm.Parts.SetStalled(i, allWait || guard.Failed())
+		_, suspect := suspects[dir]
+		hm.Parts.SetStalled(i, suspect || firstHangs || guard.Failed())
 		s, isStalled := stalled[dir]
 		situation := stepaside.Situation{Fault: stepaside.HungDisk, Action: stepaside.Isolate, Others: brokers,
 			Lasting: s.For >= sharedStallTimeouts*StallTimeout(hm.Config)}

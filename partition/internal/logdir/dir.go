@@ -28,7 +28,7 @@ type Dir struct {
 	Number   int          // in Config.Dirs
 	replicas atomic.Int64 // directories of replicas in it
 
-	closed       *log.Closed // how the last run left the logs; set before the reconciler runs, nil after its first round
+	closed       *log.Closed // how the last run left the logs; set before the reconciler runs, nil after its first scan
 	volume       vfs.Volume  // set before the reconciler runs; nil if syncfs is unavailable; guarded by syncing
 	startupSync  sync.Once   // see syncAtStartup
 	synced       atomic.Bool // syncfs has run, and no log that this process wrote to was closed since
@@ -38,7 +38,8 @@ type Dir struct {
 	journal *journal.Journal
 	ends    *Checkpoint // Set.Ends
 
-	rolls chan struct{} // log.Config.RollSlots
+	rolls   chan struct{} // log.Config.RollSlots
+	workers chan struct{} // semaphore of the logs that are being opened or closed
 
 	deleteFailed atomic.Bool
 	deleting     sync.Mutex // held while files are removed
@@ -50,7 +51,7 @@ type Dir struct {
 
 	full  atomic.Pointer[fullDisk] // nil: records are taken
 	left  atomic.Int64             // bytes to admit before free space is checked again
-	short time.Duration            // Boot time at which space was last short; only Set.Check uses it
+	short time.Duration            // Boot time at which space was last short; only Check uses it
 
 	refusesUntil atomic.Int64 // Boot time until which a replica may be rejecting writes
 }
@@ -83,12 +84,18 @@ func (d *Dir) open() error {
 		return err
 	}
 	d.closed = log.ReadClosed(d.env.FS, d.Path)
+	return d.countReplicas()
+}
+
+func (d *Dir) countReplicas() error {
 	names, err := d.env.FS.ReadDir(d.Path)
+	var n int64
 	for _, name := range names {
 		if _, _, ok := ParseName(name); ok {
-			d.replicas.Add(1)
+			n++
 		}
 	}
+	d.replicas.Store(n)
 	return err
 }
 
@@ -130,6 +137,15 @@ func (d *Dir) takeOffline(why error, final bool) {
 	d.detach()
 }
 
+// Check detects that the directory has failed, filled up or recovered.
+func (d *Dir) Check() {
+	now := d.env.Clock.Boot()
+	if d.checkHealth(now); d.Offline() == nil {
+		d.checkJournal()
+		d.checkSpace(now)
+	}
+}
+
 // checkHealth takes a failed directory offline, or a recovered one online. It skips the first
 // directory, whose failure stops the node.
 func (d *Dir) checkHealth(now time.Duration) {
@@ -137,7 +153,7 @@ func (d *Dir) checkHealth(now time.Duration) {
 	switch {
 	case d.Number == 0 || lost != nil && (lost.final || now-lost.tried < d.env.RetryFailed):
 	case lost != nil:
-		if err := d.probeWrite(); err != nil && !IsFull(err) || d.journal.Replay() != nil {
+		if err := d.probeWrite(); err != nil && !IsFull(err) || d.journal.Replay() != nil || d.countReplicas() != nil {
 			d.lost.Store(&lostDisk{why: lost.why, tried: now})
 			return
 		}
@@ -190,7 +206,7 @@ func (d *Dir) Offline() error {
 	return nil
 }
 
-// Stalled reports whether the replicas wait for a disk that is not responding, which may be that of another directory.
+// Stalled reports whether the replicas wait for a disk that is not responding: their own, or that of the metadata.
 func (d *Dir) Stalled() bool { return d.stalled.Load() }
 
 // SetStalled sets what Stalled returns.
@@ -212,6 +228,12 @@ func (d *Dir) LogClosed() { d.synced.Store(false) }
 
 // AddReplicas adjusts and returns the number of replica directories, which placement balances.
 func (d *Dir) AddReplicas(n int64) int64 { return d.replicas.Add(n) }
+
+// TakeWorker waits for a turn to open or close a log.
+func (d *Dir) TakeWorker() (release func()) {
+	d.workers <- struct{}{}
+	return func() { <-d.workers }
+}
 
 // LogConfig completes a topic's log configuration for this directory.
 func (d *Dir) LogConfig(c log.Config) log.Config {

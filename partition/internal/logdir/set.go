@@ -10,7 +10,7 @@
 //   - set aside (*-stray): it may hold the only copy of records, and stays until its topic is
 //     deleted for good.
 //
-// Health and space may be queried concurrently. One goroutine calls Set.Check, and only the
+// Health and space may be queried concurrently. One goroutine calls Dir.Check, and only the
 // reconciler opens logs.
 package logdir
 
@@ -25,6 +25,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/journal"
+	"github.com/barnabas-mq/barnabas/partition/internal/task"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/replication"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -51,22 +52,11 @@ type Set struct {
 func NewSet(e *env.Env, paths []string) *Set {
 	s := &Set{env: e}
 	for i, path := range paths {
-		d := &Dir{env: e, events: &s.Events, Path: path, Number: i, rolls: make(chan struct{}, 1)}
+		d := &Dir{env: e, events: &s.Events, Path: path, Number: i, rolls: make(chan struct{}, 1), workers: make(chan struct{}, e.Workers)}
 		d.journal = journal.New(e.FS, filepath.Clean(path), e.Log, d.syncVolume)
 		s.All, e.FS = append(s.All, d), d.journal
 	}
 	return s
-}
-
-// Check detects directories that have failed, filled up or recovered.
-func (s *Set) Check() {
-	for _, d := range s.All {
-		now := s.env.Clock.Boot()
-		if d.checkHealth(now); d.Offline() == nil {
-			d.checkJournal()
-			d.checkSpace(now)
-		}
-	}
 }
 
 // Close releases the directories and the checkpoint.
@@ -84,14 +74,17 @@ func (s *Set) Close() error {
 // Open opens the directories and the checkpoint. A failure of the first directory is fatal; others
 // are taken offline.
 func (s *Set) Open(checkpointDir string, offline func(i int) error) (err error) {
-	for i, d := range s.All {
-		if why := offline(i); why != nil {
+	task.InParallel(s.All, len(s.All), func(d *Dir) {
+		if d.Number == 0 {
+			err = d.open()
+		} else if why := offline(d.Number); why != nil {
 			d.takeOffline(why, true)
-		} else if err := d.open(); err != nil && i == 0 {
-			return err
-		} else if err != nil {
-			d.takeOffline(err, false)
+		} else if why := d.open(); why != nil {
+			d.takeOffline(why, false)
 		}
+	})
+	if err != nil {
+		return err
 	}
 	s.Ends, err = openCheckpoint(s.env.FS, checkpointDir)
 	for _, d := range s.All {
@@ -149,17 +142,20 @@ func (s *Set) Place(tp id.TopicPartition, topic id.TopicID, conf log.Config, req
 	return fewest
 }
 
-// load ranks directories for a new replica: by replica count, with full ones last.
-func (d *Dir) load() dirLoad { return dirLoad{d.full.Load() != nil, d.replicas.Load()} }
+// load ranks directories for a new replica: by replica count, with full and stalled ones last.
+func (d *Dir) load() dirLoad { return dirLoad{d.full.Load() != nil, d.Stalled(), d.replicas.Load()} }
 
 type dirLoad struct {
-	full     bool
-	replicas int64
+	full, stalled bool
+	replicas      int64
 }
 
 func (a dirLoad) less(b dirLoad) bool {
 	if a.full != b.full {
 		return b.full
+	}
+	if a.stalled != b.stalled {
+		return b.stalled
 	}
 	return a.replicas < b.replicas
 }

@@ -25,7 +25,7 @@ type DirReporter struct {
 	env       *env.Env
 	replicas  *replica.Set
 	dirs      *logdir.Set
-	proposing atomic.Bool
+	proposing atomic.Bool // a report is being prepared or proposed
 
 	// The last comparison that found nothing to correct.
 	checkedRow     *state.Broker
@@ -40,16 +40,16 @@ func NewDirReporter(e *env.Env, replicas *replica.Set, dirs *logdir.Set) *DirRep
 // MaxAssignments bounds the replicas that one command names.
 const MaxAssignments = 1000
 
-// Report corrects what the metadata says of the directories here.
+// Report corrects what the metadata says of the directories here. It may be called concurrently.
 func (p *DirReporter) Report() {
-	if p.proposing.Load() {
+	if p.proposing.Swap(true) {
 		return
 	}
 	cmds := p.Corrections()
 	if len(cmds) == 0 {
+		p.proposing.Store(false)
 		return
 	}
-	p.proposing.Store(true)
 	p.env.Go(func(ctx context.Context) {
 		defer p.proposing.Store(false)
 		for _, c := range cmds {

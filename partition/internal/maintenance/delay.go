@@ -85,8 +85,8 @@ func (x *Deleter) foundKept(v *state.View, d *logdir.Dir, name string, k state.T
 }
 
 // Purge passes the topics whose delay has ended to remove, which must lead to DeleteTopics. It also
-// frees kept logs early on disks that are short of space.
-func (x *Deleter) Purge(ctx context.Context, remove func(DeletedTopic)) {
+// frees kept logs early while d is short of space. It runs once for each directory.
+func (x *Deleter) Purge(ctx context.Context, d *logdir.Dir, remove func(DeletedTopic)) {
 	for range task.Ticks(ctx, x.env.Clock, x.env.CheckEvery()) {
 		if v := x.env.View(); !x.isCurrent(v) || v.RetentionPaused() {
 			continue
@@ -95,11 +95,9 @@ func (x *Deleter) Purge(ctx context.Context, remove func(DeletedTopic)) {
 		for _, t := range due {
 			remove(t)
 		}
-		for _, d := range x.dirs.All {
-			if left > 0 && len(due) == 0 && d.Offline() == nil && d.Short() {
-				if err := x.freeSpace(ctx, d); err != nil {
-					x.env.Log.Warn("failed to free the logs of deleted topics; will retry", slog.String("directory", d.Path), slog.Any("error", err))
-				}
+		if left > 0 && len(due) == 0 && d.Offline() == nil && d.Short() {
+			if err := x.freeSpace(ctx, d); err != nil {
+				x.env.Log.Warn("failed to free the logs of deleted topics; will retry", slog.String("directory", d.Path), slog.Any("error", err))
 			}
 		}
 	}

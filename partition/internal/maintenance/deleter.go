@@ -20,13 +20,12 @@ import (
 )
 
 // Deleter removes the logs of deleted topics and reassigned replicas, and tracks directories that the metadata does not know.
-// Its deletions must not run while replicas are being opened.
+// Package schedule keeps its deletions apart from the opening of the same replicas.
 type Deleter struct {
-	env        *env.Env
-	replicas   *replica.Set
-	dirs       *logdir.Set
-	reassigned task.Pending[reassignedLog]
-	failed     task.Pending[DeletedTopic]
+	env      *env.Env
+	replicas *replica.Set
+	dirs     *logdir.Set
+	failed   task.Pending[DeletedTopic]
 
 	mu      sync.Mutex
 	unknown []UnknownDirectory
@@ -58,9 +57,9 @@ func (x *Deleter) SetAside(path string) {
 	}
 }
 
-// Reassigned queues the log of a closed replica for DeleteReassigned.
-func (x *Deleter) Reassigned(r *replica.Replica) {
-	x.reassigned.Add(reassignedLog{r.ID, r.TopicID, r.Dir})
+// DeleteReassigned deletes the log of a closed replica.
+func (x *Deleter) DeleteReassigned(r *replica.Replica) {
+	x.deleteReassigned(reassignedLog{r.ID, r.TopicID, r.Dir})
 }
 
 // TakeFailed returns the deletions to retry.
@@ -91,10 +90,9 @@ type reassignedLog struct {
 	Dir     *logdir.Dir
 }
 
-// DeleteReassigned deletes the logs of reassigned replicas. It skips them if the view predates this
+// deleteReassigned deletes the logs of reassigned replicas. It skips them if the view predates this
 // broker's registration, since the partition may have been assigned back.
-func (x *Deleter) DeleteReassigned() {
-	left := x.reassigned.Take()
+func (x *Deleter) deleteReassigned(left ...reassignedLog) {
 	self, _ := x.env.Self()
 	v := x.env.View()
 	if !x.isCurrent(v) {
@@ -147,14 +145,14 @@ func (x *Deleter) DeleteTopics(deleted []DeletedTopic) {
 	if err := x.dirs.Ends.Remove(func(k state.TopicIDPartition) bool { kept, ok := keep[k.Topic]; return ok && !kept }); err != nil {
 		x.env.Log.Warn("failed to remove deleted topics from the log end checkpoint", slog.Any("error", err))
 	}
-	for _, d := range x.dirs.All {
+	task.InParallel(x.dirs.All, len(x.dirs.All), func(d *logdir.Dir) {
 		if d.Offline() != nil {
 			x.failed.Add(deleted...)
 		} else if err := d.DeleteTopics(keep, names); err != nil {
 			x.env.Log.Error("failed to remove the logs of deleted topics; will retry", slog.String("directory", d.Path), slog.Any("error", err))
 			x.failed.Add(deleted...)
 		}
-	}
+	})
 }
 
 // ScanUnknown records the directories that the metadata does not know. It deletes empty ones, and
@@ -164,6 +162,7 @@ func (x *Deleter) ScanUnknown(v *state.View, delay time.Duration) {
 	known := slices.Clone(x.unknown)
 	x.mu.Unlock()
 	var found []UnknownDirectory
+	var reassigned []reassignedLog
 	var missed []DeletedTopic
 	deleted := sync.OnceValue(v.Deleted)
 	for _, d := range x.dirs.All {
@@ -195,7 +194,7 @@ func (x *Deleter) ScanUnknown(v *state.View, delay time.Duration) {
 			}
 			found = append(found, u)
 			if tp := (id.TopicPartition{Topic: topic, Partition: partition}); err == nil && name == logdir.Name(tp) && hasFullHistory(v, tp, t) && !x.mayBeOnlyCopy(v, tp, u.Path) {
-				x.reassigned.Add(reassignedLog{tp, t, d})
+				reassigned = append(reassigned, reassignedLog{tp, t, d})
 			} else if !slices.Contains(known, u) {
 				x.env.Log.Warn("ignoring unknown partition directory", slog.String("directory", u.Path), slog.String("reason", u.Why))
 			}
@@ -212,7 +211,7 @@ func (x *Deleter) ScanUnknown(v *state.View, delay time.Duration) {
 	if len(missed) > 0 {
 		x.DeleteTopics(missed)
 	}
-	x.DeleteReassigned()
+	x.deleteReassigned(reassigned...)
 }
 
 // hasFullHistory reports whether the metadata has the partition and all its reassignments. A

@@ -2,10 +2,10 @@
 // moves between directories (Mover, DirReporter) and deletion (Deleter).
 //
 // Retention and compaction touch only records below the high watermark, and logs unknown to the
-// metadata are kept. Each job has its own goroutine; logs are closed and discarded only on the
-// reconciler's.
+// metadata are kept. Each job has its own goroutine; logs are closed and discarded only by the
+// reconciler.
 //
-// The reconciler is the goroutine of package partition that opens and closes replicas. Scrubbing
+// The reconciler is the part of package partition that opens and closes replicas. Scrubbing
 // rereads logs to find corruption. A kept log belongs to a deleted topic that can still be
 // undeleted. A directory that is set aside was renamed and left for the operator. Boot time is
 // monotonic time since the machine booted, and a level is the cluster's feature level.
@@ -22,6 +22,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
+	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
 	"github.com/barnabas-mq/barnabas/partition/log"
@@ -36,13 +37,15 @@ type Jobs struct {
 	damaged  task.Signal
 
 	// The replicas that each job has to look at in its next round.
-	toRetain, toRetainRemote, toClean, toExpire task.Pending[*replica.Replica]
-	cleaning                                    atomic.Bool // Clean runs
+	toRetain, toExpire      []task.Pending[*replica.Replica] // by Dir.Number
+	toRetainRemote, toClean task.Pending[*replica.Replica]
+	cleaning                atomic.Bool // Clean runs
 }
 
 // NewJobs starts nothing.
-func NewJobs(e *env.Env, replicas *replica.Set) *Jobs {
-	j := &Jobs{env: e, replicas: replicas, damaged: task.NewSignal()}
+func NewJobs(e *env.Env, replicas *replica.Set, dirs int) *Jobs {
+	j := &Jobs{env: e, replicas: replicas, damaged: task.NewSignal(),
+		toRetain: make([]task.Pending[*replica.Replica], dirs), toExpire: make([]task.Pending[*replica.Replica], dirs)}
 	j.wall.begin(e.Clock)
 	return j
 }
@@ -55,8 +58,10 @@ func (j *Jobs) FoundCorruption() { j.damaged.Notify() }
 
 // Changed queues replicas whose log, role or configuration may have changed. Others are not visited until something in them is due.
 func (j *Jobs) Changed(replicas []*replica.Replica) {
-	j.toRetain.Add(replicas...)
-	j.toExpire.Add(replicas...)
+	for _, r := range replicas {
+		j.toRetain[r.Dir.Number].Add(r)
+		j.toExpire[r.Dir.Number].Add(r)
+	}
 	if j.env.Remote != nil {
 		j.toRetainRemote.Add(replicas...)
 	}
@@ -65,12 +70,12 @@ func (j *Jobs) Changed(replicas []*replica.Replica) {
 	}
 }
 
-// ExpireProducers forgets the producers last seen before a time.
-func (j *Jobs) ExpireProducers(before int64) {
-	for _, r := range j.toExpire.Take() {
+// ExpireProducers forgets the producers of a directory's logs that were last seen before a time.
+func (j *Jobs) ExpireProducers(d *logdir.Dir, before int64) {
+	for _, r := range j.toExpire[d.Number].Take() {
 		if st := r.Status(); st.Log != nil && st.Role != replica.Closed {
 			if st.Log.ExpireProducers(before); st.Log.ProducerCount() > 0 {
-				j.toExpire.Add(r)
+				j.toExpire[d.Number].Add(r)
 			}
 		}
 	}
@@ -79,14 +84,20 @@ func (j *Jobs) ExpireProducers(before int64) {
 // never is the expiry time of a log that only a change can make deletable.
 const never int64 = math.MaxInt64
 
-// Retain deletes and evicts the expired segments of the partitions that this broker leads. It never
-// waits for object storage.
-func (j *Jobs) Retain(ctx context.Context, interval time.Duration) {
-	s := newSchedule(&j.toRetain, j.deleteOld)
+// Retain deletes and evicts the expired segments of the partitions that this broker leads in a
+// directory. It never waits for object storage.
+func (j *Jobs) Retain(ctx context.Context, d *logdir.Dir, interval time.Duration) {
+	s := newSchedule(&j.toRetain[d.Number], j.deleteOld)
 	s.spread = interval / 2
 	for range task.Ticks(ctx, j.env.Clock, interval) {
-		j.wall.watch(j.env.Clock.Now().UnixMilli(), j.env.Clock.Boot(), j.env.Log)
-		j.toRetain.Add(j.replicas.Active()...)
+		if d.Number == 0 { // the clock has one writer
+			j.wall.watch(j.env.Clock.Now().UnixMilli(), j.env.Clock.Boot(), j.env.Log)
+		}
+		for _, r := range j.replicas.Active() {
+			if r.Dir == d {
+				s.changed.Add(r)
+			}
+		}
 		s.run(ctx, j.wall.at(j.env.Clock.Boot()))
 	}
 }
@@ -102,7 +113,7 @@ type schedule struct {
 	expiries map[*replica.Replica]int64
 	earliest int64
 	// spread is the most time by which pauses may prolong a run. Each deletion makes every replica
-	// sync, and followers do that between fetches, so many at once would stall replication.
+	// sync, so many at once would keep the disks from the producers.
 	spread time.Duration
 }
 

@@ -3,12 +3,13 @@ package markers
 import (
 	"context"
 	"log/slog"
-	"slices"
+	"sync"
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
+	"github.com/barnabas-mq/barnabas/partition/internal/task"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/replication"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -18,29 +19,37 @@ import (
 // metadata loss can drop its marker and keep its records, which blocks read_committed consumers
 // forever. A new leader therefore aborts such transactions.
 
-// hasOpen says whether a replica is here and has open transactions.
-func (w *Writer) hasOpen(tp id.TopicPartition) bool {
-	r := w.replicas.Find(tp)
-	if r == nil || r.Meta.Mirror() != "" {
-		return false
-	}
+// hasOpen says whether a replica has open transactions.
+func hasOpen(r *replica.Replica) bool {
 	l := r.HealthyLog() // in a damaged one it may be the marker that cannot be read
-	return l != nil && len(l.OpenTransactions()) > 0
+	return l != nil && r.Meta.Mirror() == "" && len(l.OpenTransactions()) > 0
 }
 
+// endHanging inspects the queued partitions without waiting for any, because a log may be busy.
 func (w *Writer) endHanging(ctx context.Context) {
 	for w.inspect.Wait(ctx) {
-		in := slices.DeleteFunc(w.suspects.Take(), func(tp id.TopicPartition) bool { return !w.hasOpen(tp) })
-		for len(in) > 0 && ctx.Err() == nil && w.env.CatchUp(ctx) != nil {
-			clock.Sleep(ctx, env.RetryBackoff)
-		}
-		for _, tp := range in {
-			if r := w.replicas.Find(tp); r != nil && ctx.Err() == nil {
-				if err := AbortHanging(r); err != nil {
-					r.Logger().Debug("failed to abort hanging transactions; the next leader will retry", slog.Any("error", err))
-				}
+		suspects := w.suspects.Take()
+		catchUp := sync.OnceFunc(func() {
+			for ctx.Err() == nil && w.env.CatchUp(ctx) != nil {
+				clock.Sleep(ctx, env.RetryBackoff)
 			}
-		}
+		})
+		w.env.Go(func(ctx context.Context) {
+			task.OnDisk(suspects, 1, func(tp id.TopicPartition) { w.endHangingIn(ctx, tp, catchUp) })
+		})
+	}
+}
+
+func (w *Writer) endHangingIn(ctx context.Context, tp id.TopicPartition, catchUp func()) {
+	r := w.replicas.Find(tp)
+	if r == nil || !hasOpen(r) {
+		return
+	}
+	if catchUp(); ctx.Err() != nil {
+		return
+	}
+	if err := AbortHanging(r); err != nil {
+		r.Logger().Debug("failed to abort hanging transactions; the next leader will retry", slog.Any("error", err))
 	}
 }
 

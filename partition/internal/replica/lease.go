@@ -137,19 +137,23 @@ func (s *Set) WaitsFor() []id.BrokerID {
 	return out
 }
 
-// BrokersChanged stops waiting for the leases of brokers that have re-registered or shut down, and
-// re-evaluates comparisons and ISRs.
+// forgetExited stops waiting for the leases of brokers that have re-registered or shut down.
+func (ld *leadership) forgetExited(v *state.View) {
+	for _, b := range ld.followers.lease.Waits() {
+		if row, ok := v.Broker(b); ok && (row.Liveness == state.Left || row.Epoch > ld.term.newest) {
+			ld.followers.lease.Gone(b)
+			ld.watch.hw.wake()
+		}
+	}
+}
+
+// BrokersChanged re-evaluates the leaders' waits for leases, their comparisons and their ISRs.
 func (s *Set) BrokersChanged(v *state.View) {
 	now := s.env.Clock.Boot()
 	for _, r := range s.All() {
 		r.mu.Lock()
 		if r.lead.role == Leading {
-			for _, b := range r.lead.followers.lease.Waits() {
-				if row, ok := v.Broker(b); ok && (row.Liveness == state.Left || row.Epoch > r.lead.term.newest) {
-					r.lead.followers.lease.Gone(b)
-					r.watch.hw.wake()
-				}
-			}
+			r.lead.forgetExited(v)
 			r.lead.compare()
 			r.lead.considerISR(now)
 			r.watch.start.wake() // DeleteRecords waits for no dead broker

@@ -4,7 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"slices"
-	"sync"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
@@ -18,34 +17,26 @@ import (
 // epoch, it fetches the rest of the previous leader's log. That request also stops further appends there. For replication this is the same as one
 // more fetch in the previous epoch. If it fails, the new leader begins with what it has, as after a crash.
 
-// FetchFromPredecessors makes the final fetches for those of the partitions that this broker is about to lead.
-func (s *Set) FetchFromPredecessors(ctx context.Context, v *state.View, partitions []id.TopicPartition) {
+// Predecessor returns the broker to which a replica owes a final fetch before it leads in row's epoch, or NoBroker.
+func (s *Set) Predecessor(r *Replica, row *state.Partition) id.BrokerID {
 	self, _ := s.env.Self()
-	byLeader := map[id.BrokerID][]*Replica{}
-	for _, tp := range partitions {
-		r := s.Find(tp)
-		row, ok := v.Partition(tp.Topic, tp.Partition)
-		if r == nil || !ok || row.Leader != self {
-			continue
-		}
-		r.mu.Lock()
-		if r.lead.role == Following && r.lead.epoch+1 == row.LeaderEpoch && r.repair.complete && slices.Contains(row.ISR, r.lead.leader) {
-			byLeader[r.lead.leader] = append(byLeader[r.lead.leader], r)
-		}
-		r.mu.Unlock()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	succeeds := row.Leader == self && r.lead.role == Following && r.lead.epoch+1 == row.LeaderEpoch
+	if succeeds && r.repair.complete && slices.Contains(row.ISR, r.lead.leader) {
+		return r.lead.leader
 	}
-	var calls sync.WaitGroup
-	for leader, replicas := range byLeader {
-		calls.Go(func() {
-			for more := true; more; {
-				var err error
-				if more, err = s.finalFetch(ctx, leader, replicas); err != nil {
-					s.env.Log.Info("taking over without a final fetch from the previous leader", slog.Int("broker", int(leader)), slog.Any("error", err))
-				}
-			}
-		})
+	return id.NoBroker
+}
+
+// FetchFromPredecessor makes the final fetches of replicas that have the same Predecessor.
+func (s *Set) FetchFromPredecessor(ctx context.Context, leader id.BrokerID, replicas []*Replica) {
+	for more := true; more; {
+		var err error
+		if more, err = s.finalFetch(ctx, leader, replicas); err != nil {
+			s.env.Log.Info("taking over without a final fetch from the previous leader", slog.Int("broker", int(leader)), slog.Any("error", err))
+		}
 	}
-	calls.Wait()
 }
 
 // finalFetch makes one call, and reports whether a log has grown, in which case more records may remain.

@@ -88,6 +88,7 @@ func (ld *leadership) beginLeading(v *state.View, row *state.Partition, unsure b
 		ld.term.mirrored = t.Mirror != ""
 	}
 	ld.followers.beginTerm(lease.NewLeading(&ld.followed, from, now))
+	ld.forgetExited(ld.env.View())
 	ld.retention.beginTerm(ld.store.log.LogStart())
 	ld.track()
 	switch {

@@ -1,0 +1,197 @@
+package partition
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
+	"github.com/barnabas-mq/barnabas/partition/internal/schedule"
+	"github.com/barnabas-mq/barnabas/partition/internal/task"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// updateRound makes some partitions match one view. Rounds overlap, but never share a partition.
+type updateRound struct {
+	m    *Manager
+	view *state.View
+
+	kept     []*update // their logs are open and stay so, unless a move or a rebuild is due
+	replaced []*update // their logs are to be closed or reopened
+	added    []*update // they have no replica yet
+	idle     []*update // they have nothing to do in this round
+}
+
+// update is the work for one partition.
+type update struct {
+	schedule.Update
+	topic    id.TopicID
+	row      *state.Partition            // nil if the view has no such partition
+	config   func() *replica.TopicConfig // shared by the replicas of a topic
+	wanted   bool                        // row assigns a replica to this broker
+	replica  *replica.Replica            // nil while there is none
+	dir      *logdir.Dir                 // nil until a new replica is placed
+	obsolete bool                        // replica must be closed for good
+}
+
+func newUpdateRound(m *Manager, v *state.View, permitted []schedule.Update) *updateRound {
+	round := &updateRound{m: m, view: v}
+	self, _ := m.env.Self()
+	configs := map[id.TopicID]func() *replica.TopicConfig{}
+	for _, p := range permitted {
+		u := &update{Update: p, replica: m.replicas.Find(p.TopicPartition)}
+		t, exists := v.Topic(p.Topic)
+		if row, ok := v.Partition(p.Topic, p.Partition); ok && exists {
+			if configs[t.ID] == nil {
+				configs[t.ID] = sync.OnceValue(func() *replica.TopicConfig { return m.configOf(v, t.Name, t.ID) })
+			}
+			u.topic, u.config = t.ID, configs[t.ID]
+			u.row, u.wanted = row, slices.Contains(row.Replicas, self)
+		}
+		u.obsolete = u.replica != nil && (!u.wanted || u.replica.TopicID != u.topic || u.replica.Meta.Deleted())
+		switch {
+		case u.replica != nil && !u.obsolete && u.replica.Status().Role != replica.Failed:
+			round.kept = append(round.kept, u)
+		case u.RoleOnly || u.replica == nil && !u.wanted:
+			round.idle = append(round.idle, u)
+		case u.replica != nil:
+			u.dir = u.replica.Dir
+			round.replaced = append(round.replaced, u)
+		default:
+			round.added = append(round.added, u)
+		}
+	}
+	return round
+}
+
+// run reports the end of each update to the reconciler, and returns after the last.
+func (round *updateRound) run(ctx context.Context) {
+	var groups sync.WaitGroup
+	defer groups.Wait()
+	groups.Go(func() { round.assignRoles(ctx) })
+	groups.Go(func() { round.openAndClose(ctx, round.replaced) })
+	for _, u := range round.idle {
+		if !u.wanted {
+			round.m.moves.Cancel(u.TopicPartition)
+		}
+	}
+	round.end(round.idle...)
+	for _, u := range round.added {
+		if ctx.Err() != nil {
+			return
+		}
+		u.dir = round.place(u)
+	}
+	round.openAndClose(ctx, round.added)
+}
+
+// assignRoles updates the open replicas, in groups that depend on the same disk and the same broker.
+func (round *updateRound) assignRoles(ctx context.Context) {
+	type dependencies struct {
+		dir         *logdir.Dir
+		predecessor id.BrokerID
+	}
+	replicas := round.m.replicas
+	of := func(u *update) dependencies {
+		return dependencies{u.replica.Dir, replicas.Predecessor(u.replica, u.row)}
+	}
+	var groups sync.WaitGroup
+	defer groups.Wait()
+	for shared, updates := range task.GroupBy(round.kept, of) {
+		groups.Go(func() {
+			if shared.predecessor != id.NoBroker {
+				var elected []*replica.Replica
+				for _, u := range updates {
+					elected = append(elected, u.replica)
+				}
+				replicas.FetchFromPredecessor(ctx, shared.predecessor, elected)
+			}
+			task.OnDisk(updates, round.m.cfg.Workers, func(u *update) { round.apply(ctx, u) })
+		})
+	}
+}
+
+// openAndClose runs the updates that need the disk, each directory at its own pace.
+func (round *updateRound) openAndClose(ctx context.Context, updates []*update) {
+	var groups sync.WaitGroup
+	defer groups.Wait()
+	for dir, updates := range task.GroupBy(updates, func(u *update) *logdir.Dir { return u.dir }) {
+		groups.Go(func() {
+			task.InParallel(updates, round.m.cfg.Workers, func(u *update) {
+				defer dir.TakeWorker()()
+				round.apply(ctx, u)
+			})
+		})
+	}
+}
+
+// apply makes one replica match the view.
+func (round *updateRound) apply(ctx context.Context, u *update) {
+	defer round.end(u)
+	if ctx.Err() != nil {
+		return
+	}
+	if !u.RoleOnly {
+		round.openOrClose(ctx, u)
+	}
+	if m, r := round.m, u.replica; r != nil {
+		r.Update(round.view, u.row, u.config(), m.rolledBack())
+		m.mirrors.Update(r)
+		m.restores.Update(r)
+	}
+}
+
+// openOrClose leaves u.replica set only if the view wants one here.
+func (round *updateRound) openOrClose(ctx context.Context, u *update) {
+	m := round.m
+	if u.obsolete {
+		round.closeObsolete(u)
+		u.replica, u.dir = nil, nil
+	}
+	if !u.wanted {
+		m.moves.Cancel(u.TopicPartition)
+		return
+	}
+	moved := u.replica
+	if moved != nil && !m.replicas.RebuildIfRequested(moved, u.row, m.moves.Cancel) && !m.moves.Finish(ctx, moved) {
+		return
+	}
+	if moved != nil || u.dir == nil {
+		u.dir = round.place(u)
+	}
+	u.replica = m.replicas.Open(u.TopicPartition, u.topic, u.row, u.config(), u.dir, m.rolledBack())
+	if moved != nil {
+		u.replica.Inherit(moved, u.row)
+	}
+}
+
+// closeObsolete also deletes the log of a replica that was reassigned, unless it may be the only copy.
+func (round *updateRound) closeObsolete(u *update) {
+	m, r := round.m, u.replica
+	recovered := u.row != nil && state.Leapt(r.Status().Epoch, u.row.LeaderEpoch) // a metadata recovery may have lost the assignment
+	reassigned := u.row != nil && r.TopicID == u.topic && !u.wanted
+	if reassigned && !recovered && !r.MayHoldLostRecords() {
+		m.replicas.Close(r, (*log.Log).Abandon)
+		m.deleter.DeleteReassigned(r)
+		return
+	}
+	m.replicas.Close(r, (*log.Log).Close)
+	if reassigned { // report the directory
+		m.work.everything()
+	}
+}
+
+func (round *updateRound) place(u *update) *logdir.Dir {
+	return round.m.dirs.Place(u.TopicPartition, u.topic, u.config().Log, round.m.moves.TakeDestination)
+}
+
+func (round *updateRound) end(updates ...*update) {
+	round.m.work.ended(func(e *endedTasks) {
+		for _, u := range updates {
+			e.updates = append(e.updates, u.TopicPartition)
+		}
+	})
+}
