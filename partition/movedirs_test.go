@@ -324,3 +324,21 @@ func TestDirectoryIsChosenBeforeTheTopicExists(t *testing.T) {
 		}
 	})
 }
+
+func TestMoveRequestedWhileTheReplicaOpens(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, Config{Dirs: []Dir{{Path: "a/partitions"}, {Path: "b/partitions"}}})
+		b := c.brokers[1]
+		release := b.hang(vfs.OpSync, "t-0/")
+		c.createTopic("t", 1, []int32{1})
+		synctest.Wait()
+		if err := b.m.MoveReplica("t", 0, "b"); !errors.Is(err, ErrReplicaNotAvailable) {
+			t.Errorf("before the replica is open: %v", err)
+		}
+		release()
+		eventually(t, "the move", func() bool {
+			logs := b.m.DescribeLogs()
+			return len(logs) == 1 && logs[0].Dir == "b"
+		})
+	})
+}

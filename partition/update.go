@@ -166,6 +166,7 @@ func (round *updateRound) openOrClose(ctx context.Context, u *update) {
 	if moved != nil {
 		u.replica.Inherit(moved, u.row)
 	}
+	m.moves.Opened(u.replica)
 }
 
 // closeObsolete also deletes the log of a replica that was reassigned, unless it may be the only copy.

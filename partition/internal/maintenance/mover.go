@@ -60,6 +60,13 @@ func (ms *Mover) TakeDestination(tp id.TopicPartition) *logdir.Dir {
 	return w.to
 }
 
+// Opened starts a move that was requested after the replica was placed, but before it was open.
+func (ms *Mover) Opened(r *replica.Replica) {
+	if ms.want(r.ID) != nil {
+		ms.kick.Notify()
+	}
+}
+
 // Progress returns the destination of a replica's move and the bytes copied so far.
 func (ms *Mover) Progress(tp id.TopicPartition) (dir string, bytes int64) {
 	ms.mu.Lock()
@@ -119,7 +126,10 @@ func (ms *Mover) nextMove() (r *replica.Replica, w *move) {
 	defer ms.mu.Unlock()
 	for tp, w := range ms.wanted {
 		if r := ms.replicas.Find(tp); r != nil && w.copied == nil {
-			return r, w
+			if r.Dir != w.to {
+				return r, w
+			}
+			delete(ms.wanted, tp) // it was placed there anyway
 		}
 	}
 	return nil, nil
@@ -257,9 +267,9 @@ func (ms *Mover) Move(topic string, partition int32, dir string) error {
 		ms.prefer(tp, to)
 		return fmt.Errorf("%w: %s-%d", errcode.ErrUnknownTopicOrPartition, topic, partition)
 	}
-	r := ms.replicas.Find(tp)
 	ms.mu.Lock()
 	defer ms.mu.Unlock()
+	r := ms.replicas.Find(tp) // under the lock, so that either this call or Opened sees the other
 	if was := ms.wanted[tp]; was != nil && was.to == to {
 		return nil
 	}
