@@ -20,6 +20,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/replication"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -879,7 +880,7 @@ func TestMismatchedTailIsReadOutsideReplicaLock(t *testing.T) {
 		}
 		b.fault.Store(&probe)
 		defer b.fault.Store(nil)
-		matches, err := r.MatchesTail(&pos)
+		matches, err := replica.MatchesTail(r, &pos)
 		if must(t, err); !read.Load() || matches {
 			t.Errorf("read from disk: %t, matches: %t; want a read that finds the mismatch", read.Load(), matches)
 		}

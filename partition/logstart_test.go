@@ -181,7 +181,7 @@ func TestProducersSeeAnAgreedLogStart(t *testing.T) {
 		}
 		c.elect("t", 0, 2)
 		synctest.Wait()
-		if res := c.brokers[2].produce("t", 0, 0, time.Second, batchOf(t, "v")); !errors.Is(res.Err, ErrNotLeader) || res.LogStart != -1 { // acks=1 would wait for the first fetch of broker 3
+		if res := c.brokers[2].produce("t", 0, 0, time.Second, batchOf(t, "v")); res.Err != nil || res.LogStart != -1 { // acks=1 would wait for the first fetch of broker 3
 			t.Errorf("before it is agreed: %+v", res)
 		}
 		c.brokers[3].unreachable.Clear()
@@ -205,7 +205,7 @@ func TestDeposedLeaderOmitsLogStartFromProduce(t *testing.T) {
 		c.fence(1, false)
 		must(t, c.deleteBelow(5))
 		c.wantStart(5)
-		if res := old.produce("t", 0, 1, time.Second, batchOf(t, "v")); res.Err != nil || res.LogStart != -1 {
+		if res := old.produce("t", 0, 1, time.Second, batchOf(t, "v")); !errors.Is(res.Err, ErrNotLeader) || res.LogStart != -1 {
 			t.Errorf("with acks=1: %+v", res)
 		}
 		if res := old.produce("t", 0, -1, time.Second, repeated()); res.Err != nil || res.LogStart != -1 {

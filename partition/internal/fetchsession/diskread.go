@@ -6,6 +6,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/memory"
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
 	"github.com/barnabas-mq/barnabas/partition/replication"
 )
@@ -105,7 +106,7 @@ func (s *session) compareTail(it *item) {
 		it.tailCompared = true
 		return
 	}
-	d := s.fromDisk(it, true, func(d *diskRead) { d.tailMatches, d.err = it.r.MatchesTail(&d.pos) })
+	d := s.fromDisk(it, true, func(d *diskRead) { d.tailMatches, d.err = replica.MatchesTail(it.r, &d.pos) })
 	if it.tailCompared = d != nil && d.err == nil; it.tailCompared && d.tailMatches {
 		it.pos.Tail = replication.Tail{}
 	}
@@ -122,7 +123,7 @@ func (f *fetch) readItem(it *item, left int, first bool) (_ readResult, ok bool)
 		return readResult{part: replication.NewResponse(it.key), err: it.err}, true
 	case !it.tailCompared:
 		return readResult{}, false
-	case it.reading == nil && !it.r.NeedsDisk(&it.pos):
+	case it.reading == nil && !replica.NeedsDisk(it.r, &it.pos):
 		return f.readAt(it, &it.pos, f.Arena, left, first), true
 	}
 	d := f.s.fromDisk(it, false, func(d *diskRead) { d.readResult = f.readAt(it, &d.pos, &d.arena, left, first) })

@@ -32,8 +32,8 @@ func (r *Replica) RecordWait(f *FollowerFetch, epoch id.LeaderEpoch, now time.Du
 	}
 }
 
-// MatchesTail reports whether this replica leads, and has no other batch at a follower's Tail. It may read from the disk.
-func (r *Replica) MatchesTail(pos *replication.Position) (bool, error) {
+// MatchesTail reports whether a replica leads, and has no other batch at a follower's Tail. It may read from the disk.
+func MatchesTail(r *Replica, pos *replication.Position) (bool, error) {
 	r.mu.Lock()
 	l, err := r.store.log, r.lead.elected(pos.Epoch)
 	r.mu.Unlock()
@@ -41,7 +41,7 @@ func (r *Replica) MatchesTail(pos *replication.Position) (bool, error) {
 }
 
 // NeedsDisk reports whether ReadForFollower may have to wait for the disk.
-func (r *Replica) NeedsDisk(pos *replication.Position) bool {
+func NeedsDisk(r *Replica, pos *replication.Position) bool {
 	l, next := r.store.currentLog(), max(pos.Offset, pos.Received)
 	if l == nil {
 		return false
