@@ -54,7 +54,7 @@ func assemble(m machine.Machine, cfg config.Config, log *slog.Logger) (_ *node, 
 		cfg = membership.AsReplacement(cfg)
 		n.cfg = cfg
 	}
-	disks, err := n.dir.OpenDisks(cfg.DataDirs[1:], cfg.Replace, m.MountPoint)
+	disks, err := n.dir.OpenDisks(cfg.DataDirs[1:], cfg.Replace, m.MountPoint, health.StallTimeout(cfg))
 	if err != nil {
 		return nil, err
 	}

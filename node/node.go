@@ -133,7 +133,7 @@ func RunOn(ctx context.Context, m machine.Machine, cfg config.Config, log *slog.
 func (n *node) run(ctx context.Context) (err error) {
 	defer func() { err = errors.Join(err, n.dir.Close()) }()
 	defer n.archive.Close()
-	if n.migration, err = migrate.OpenNode(n.cfg.DataDirs, n.cluster); err != nil {
+	if n.migration, err = migrate.OpenNode(n.dirsToAdopt(), n.cluster); err != nil {
 		return err
 	} else if n.migration != nil {
 		defer n.migration.Close()

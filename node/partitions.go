@@ -21,6 +21,7 @@ func (n *node) assemblePartitions(disks []partition.Dir) (err error) {
 		guarded = append(guarded, d.Path)
 	}
 	n.diskGuard = diskguard.New(n.machine.FS, guarded)
+	n.holdHungDisks()
 	n.parts, err = partition.New(partition.Config{
 		Dirs: disks, EndsDir: n.dir.RaftDir(), UnsyncedAcks: !cfg.Log.FlushOnAck, ReadNearby: cfg.Log.ReadNearby, BrokerDefaults: topicDefaults(cfg),
 		ReplicaFetchBytes: cfg.Network.ReplicaFetchMaxBytes, FetchBytes: cfg.Network.FetchMaxBytes, RetentionCheck: cfg.Log.RetentionCheck,

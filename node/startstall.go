@@ -19,10 +19,33 @@ func logStalls(ctx context.Context, fsys vfs.FS, timeout time.Duration, log *slo
 		for clock.Sleep(ctx, timeout) {
 			if stalls := vfs.TrackerOf(fsys).Stalled(timeout / 2); len(stalls) > 0 {
 				s := stalls[0]
-				log.Error("disk is stalled, and this node cannot start until it responds: repair it, or remove it from log.dirs unless it is the first",
+				log.Error("disk is stalled during the startup; this node needs the first of log.dirs, and starts without any other",
 					"operation", s.Op, "path", s.Path, "pending", s.For.Round(time.Millisecond))
 			}
 		}
 	})
 	return func() { cancel(); wg.Wait() }
+}
+
+// holdHungDisks keeps the directories that hung at startup offline until they have opened. They then
+// return like any directory after a stall.
+func (n *node) holdHungDisks() {
+	for _, disk := range n.dir.HungDisks() {
+		release := n.diskGuard.Dir(disk.PartitionsDir()).Hold()
+		go func() {
+			if err := disk.Await(); err != nil {
+				n.log.Error("log directory responds again but cannot be used, and stays offline until a restart", "dir", disk.Path, "error", err)
+				return
+			}
+			release()
+		}()
+	}
+}
+
+// dirsToAdopt returns the directories in which to look for a migration. Only the first start needs all of them.
+func (n *node) dirsToAdopt() []string {
+	if n.dir.ClusterID() == "" {
+		return n.cfg.DataDirs
+	}
+	return n.dir.WithoutHung(n.cfg.DataDirs)
 }

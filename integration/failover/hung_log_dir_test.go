@@ -16,8 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// A disk hangs while a new replica is opened, which blocks the goroutine that opens the replicas of
-// all log directories.
+// A disk hangs while a new replica is opened.
 func TestHungLogDirFailsAlone(t *testing.T) {
 	harness.Run(t, func(t *testing.T) {
 		c := harness.Prepare(t, harness.Options{Nodes: 3, Struck: true})
@@ -85,7 +84,7 @@ func TestStartBesideAHungDirectoryNamesIt(t *testing.T) {
 		n.Stop()
 		n.Strike("disk=hung\ndir=" + dirs[1])
 		n.Start()
-		fixture.AwaitLog(t, n, "disk is stalled", "remove it from log.dirs", dirs[1])
+		fixture.AwaitLog(t, n, "disk is stalled", dirs[1])
 		n.Kill()
 		n.Configure(map[string]string{"log.dirs": dirs[0]})
 		n.Start()
@@ -93,4 +92,48 @@ func TestStartBesideAHungDirectoryNamesIt(t *testing.T) {
 		fixture.AwaitStatus(t, n, "/readyz?insync", http.StatusOK)
 		c.wantNoLoss()
 	})
+}
+
+func TestNodeStartsBesideAHungDirectory(t *testing.T) {
+	for _, fault := range []string{"hung", "hung-reads", "hung-syncs"} {
+		t.Run(fault, func(t *testing.T) {
+			harness.Run(t, func(t *testing.T) {
+				c := startLoaded(t, 1) // broker 1 has the only replicas of t0 and t1, one in each directory
+				n := c.Node(1)
+				n.Kill()
+				n.Strike("disk=" + fault + "\ndir=" + n.LogDirs()[1])
+				n.Start()
+				c.wantWrites(15*time.Second, 0)
+				fixture.AwaitStatus(t, n, "/healthz", http.StatusServiceUnavailable)
+				c.heal(1)
+				c.wantWrites(30*time.Second, 1)
+				fixture.AwaitStatus(t, n, "/healthz", http.StatusOK)
+				c.wantNoLoss()
+			})
+		})
+	}
+}
+
+func TestIntactDirectoriesNeverWaitForHungOnes(t *testing.T) {
+	for _, fault := range []string{"hung", "hung-syncs"} {
+		t.Run(fault, func(t *testing.T) {
+			harness.Run(t, func(t *testing.T) {
+				c := startLoaded(t, 3)
+				for _, n := range c.Nodes {
+					n.Strike("disk=" + fault + "\ndir=" + n.LogDirs()[1])
+				}
+				for range 10 {
+					c.wantWrites(time.Second, 0, 2, 4)
+				}
+				c.Node(1).Kill() // the elections concern both directories
+				c.wantWrites(5*time.Second, 0, 2, 4)
+				for range 50 {
+					c.wantWrites(time.Second, 0, 2, 4)
+				}
+				c.heal(1)
+				c.Node(1).Start()
+				c.wantNoLoss()
+			})
+		})
+	}
 }

@@ -42,7 +42,7 @@ type Dir struct {
 	Identity
 	// KeepsLog is true if the disk has every write acknowledged before the next registration.
 	KeepsLog bool
-	more     []*Dir // the other log.dirs in use (disks.go)
+	disks    []*Disk // the other log.dirs
 
 	clusterMu sync.Mutex // guards ClusterID, which registration sets while other goroutines run
 }
@@ -80,8 +80,8 @@ func ReadIdentity(path string) (Identity, error) {
 
 func (d *Dir) Close() error {
 	err := d.lock.Close()
-	for _, m := range d.more {
-		err = errors.Join(err, m.Close())
+	for _, disk := range d.disks {
+		err = errors.Join(err, disk.close())
 	}
 	return err
 }

@@ -1,11 +1,12 @@
 package datadir
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition"
@@ -14,20 +15,28 @@ import (
 // OpenDisks opens the log.dirs after the first, which holds the node's own state and is already
 // open. Each has its own identity, whose Home names the first. An unusable directory is marked lost
 // for this run, with its replicas. One that is locked or belongs to another node is an error.
-func (d *Dir) OpenDisks(dirs []string, adopt bool, mountPoint func(string) string) ([]partition.Dir, error) {
+//
+// A directory in which an operation exceeds stallTimeout continues to open in the background. It is not
+// marked lost, and the caller must keep it out of use as HungDisks describes.
+func (d *Dir) OpenDisks(dirs []string, adopt bool, mountPoint func(string) string, stallTimeout time.Duration) ([]partition.Dir, error) {
+	for _, path := range dirs {
+		d.disks = append(d.disks, d.beginOpening(path, adopt, mountPoint))
+	}
+	for _, disk := range d.disks {
+		disk.awaitUnlessHung(vfs.TrackerOf(d.FS), stallTimeout)
+	}
 	out := []partition.Dir{{Path: d.PartitionsDir()}}
 	var mounts []string
-	for _, path := range dirs {
-		more, err := d.openDisk(path, adopt, mountPoint)
-		if errors.Is(err, vfs.ErrLocked) || errors.Is(err, errNotOurs) {
-			return nil, err
+	for _, disk := range d.disks {
+		dir, mount := partition.Dir{Path: disk.PartitionsDir()}, d.mountOf(disk.Path)
+		if !disk.hung {
+			dir.Lost, mount = disk.err, cmp.Or(disk.mount, mount)
 		}
-		out = append(out, partition.Dir{Path: filepath.Join(path, "partitions"), Lost: err})
-		if err == nil {
-			d.more = append(d.more, more)
-			mounts = append(mounts, mountPoint(path))
-		} else if before := d.mountOf(path); before != "" {
-			mounts = append(mounts, before)
+		if errors.Is(dir.Lost, vfs.ErrLocked) || errors.Is(dir.Lost, errNotOurs) {
+			return nil, dir.Lost
+		}
+		if out = append(out, dir); mount != "" {
+			mounts = append(mounts, mount)
 		}
 	}
 	slices.Sort(mounts)
@@ -41,12 +50,12 @@ func (d *Dir) OpenDisks(dirs []string, adopt bool, mountPoint func(string) strin
 var errNotOurs = errors.New("correct log.dirs")
 
 // openDisk opens a secondary log directory. It fails if the disk is no longer mounted, so that the
-// bare mount point is not mistaken for an empty disk.
-func (d *Dir) openDisk(path string, adopt bool, mountPoint func(string) string) (*Dir, error) {
+// bare mount point is not mistaken for an empty disk. before is its mount point in the last run.
+func (d *Dir) openDisk(path, before string, adopt bool, mountPoint func(string) string) (*Dir, error) {
 	if _, err := d.FS.Stat(path); err != nil && !errors.Is(err, vfs.ErrNotExist) {
 		return nil, err
 	}
-	if before := d.mountOf(path); len(mountPoint(path)) < len(before) {
+	if len(mountPoint(path)) < len(before) {
 		return nil, fmt.Errorf("nothing is mounted at %s: mount the disk and restart this node, or remove the directory from log.dirs", before)
 	}
 	more, err := Open(d.FS, path, Identity{Home: d.Directory})

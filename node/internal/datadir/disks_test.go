@@ -49,7 +49,7 @@ func TestLogDirsAtEachStart(t *testing.T) {
 		if err := vfs.EnsureDir(mem, d.RaftDir()+"/wal"); err != nil {
 			t.Fatal(err)
 		}
-		return d.OpenDisks(strings.Fields(f.dirs), f.adopt, mountPoint)
+		return d.OpenDisks(strings.Fields(f.dirs), f.adopt, mountPoint, time.Hour)
 	}
 	expect := func(lost ...string) {
 		t.Helper()

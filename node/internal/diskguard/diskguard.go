@@ -1,7 +1,7 @@
 // Package diskguard turns a hung disk into a failed one, so that it costs only its log directory.
 //
-// A system call on a hung disk cannot be interrupted, and the goroutines that sync, replicate and
-// open logs serve all directories. FS therefore runs each operation in a guarded directory on
+// A system call on a hung disk cannot be interrupted, and its caller may hold the locks of a
+// replica that another broker should take over. FS therefore runs each operation in a guarded directory on
 // another goroutine. Fail abandons those operations: their callers get ErrStalled, and package
 // partition takes the directory offline as after any I/O error.
 //
@@ -73,6 +73,13 @@ func (d *Dir) Fail() {
 		close(d.period)
 		d.period = nil
 	}
+}
+
+// Hold is Fail for an operation that began outside the guard: Resume has no effect before release.
+func (d *Dir) Hold() (release func()) {
+	d.addRunning(1)
+	d.Fail()
+	return func() { d.addRunning(-1) }
 }
 
 // Failed reports whether the directory rejects operations. It is false for a nil Dir.

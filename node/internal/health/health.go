@@ -83,7 +83,9 @@ type Monitor struct {
 
 // New registers RPC handlers, so it must be called before the cluster port starts.
 func New(d Deps) *Monitor {
-	hm := &Monitor{Deps: d, scanOutages: d.Parts.OutageScanner(), volatile: volatileLocations(d.Dir.FS, d.Config)}
+	responding := d.Config
+	responding.DataDirs = d.Dir.WithoutHung(responding.DataDirs)
+	hm := &Monitor{Deps: d, scanOutages: d.Parts.OutageScanner(), volatile: volatileLocations(d.Dir.FS, responding)}
 	hm.Cluster.Handle(methodDisks, hm.handleDisks)
 	hm.Cluster.Handle(methodOffline, hm.handleOffline)
 	return hm
