@@ -33,7 +33,7 @@ UNIT = $(shell $(GO) list ./broker ./zkcompat ./cli ./raftmeta ./partition/... .
 # .ci/release-only.txt divides the tests between CI and the release check.
 GATES = $(GO) run ./tools/gates
 # The tools that the tests of CI need.
-CI_TOOLS := $(CORE_TOOLS)
+CI_TOOLS := $(CORE_TOOLS) kafka-0.8.1.1 kafka-0.9.0.1 kafka-0.10.2.2 kafka-1.1.1 venv node sarama kafka-go
 # Packages with tests that run third-party programs or compare with a live Kafka.
 COMPAT = $(or $(shell $(GATES) tagged compat),$(error cannot list the packages of make compat))
 # For builds that only have to succeed.

@@ -94,5 +94,5 @@ func (g *Gates) Check() (faults []string, err error) {
 	if g.MarkPromises(string(page)) != string(page) {
 		faults = append(faults, PromisesFile+" names the wrong gate for a test: run `go run ./tools/gates promises`")
 	}
-	return faults, nil
+	return append(faults, g.checkCitations(string(page))...), nil
 }

@@ -69,7 +69,10 @@ func TestCheckReportsEachFault(t *testing.T) {
 		{"none of the forms", []string{ListFile, "Too slow.\n\ta TestOne FuzzTwo\n"}},
 		{"wrong gate", []string{PromisesFile, "`TestThree` (release)"}},
 		{"wrong gate", []string{PromisesFile, "`TestThree`", ListFile, "Too slow.\n\tb\n"}},
-		{"", []string{PromisesFile, "`TestThree` (release), `TestOne` (CI and release), `FuzzTwo`", ListFile, "Too slow.\n\tb\n"}},
+		{"several packages have `TestOne`", []string{PromisesFile, "`TestOne`"}},
+		{"there is no test `a TestThree`", []string{PromisesFile, "`a TestThree`"}},
+		{"wrong gate", []string{PromisesFile, "`b TestOne`", ListFile, "Too slow.\n\tb\n"}},
+		{"", []string{PromisesFile, "`TestThree` (release), `a TestOne`, `b TestOne` (release), `FuzzTwo`", ListFile, "Too slow.\n\tb\n"}},
 	} {
 		var faults []string
 		g, err := Load(repository(c.files...))

@@ -1,31 +1,47 @@
 package gates
 
-import "regexp"
+import (
+	"fmt"
+	"regexp"
+)
 
 // PromisesFile is the page that lists the tests of documented behavior.
 const PromisesFile = "docs/PROMISES.md"
 
-var citedTest = regexp.MustCompile("`((?:Test|Fuzz)\\w+)`(?: \\((?:CI and )?release\\))?")
+// citedTest matches a test's name, optionally after its package, and its mark.
+var citedTest = regexp.MustCompile("(`(?:([\\w/]+) )?((?:Test|Fuzz)\\w+)`)(?: \\(release\\))?")
 
-// MarkPromises returns the page with a mark after each test that the release check runs. A name
-// that several packages use can be in both gates.
-func (g *Gates) MarkPromises(page string) string {
-	type placement struct {
-		name string
-		gate Gate
-	}
-	runs := map[placement]bool{}
+// resolve returns a citation without its mark, and the tests that it can mean.
+func (g *Gates) resolve(citation string) (unmarked string, tests []Test) {
+	m := citedTest.FindStringSubmatch(citation)
 	for _, t := range g.Tests {
-		runs[placement{t.Name, g.Of(t)}] = true
-	}
-	return citedTest.ReplaceAllStringFunc(page, func(citation string) string {
-		name := citedTest.FindStringSubmatch(citation)[1]
-		switch {
-		case !runs[placement{name, Release}]:
-			return "`" + name + "`"
-		case runs[placement{name, CI}]:
-			return "`" + name + "` (CI and release)"
+		if pkg, name := m[2], m[3]; t.Name == name && (pkg == "" || t.Package == pkg) {
+			tests = append(tests, t)
 		}
-		return "`" + name + "` (release)"
+	}
+	return m[1], tests
+}
+
+// MarkPromises returns the page with a mark after each test that the release check runs.
+func (g *Gates) MarkPromises(page string) string {
+	return citedTest.ReplaceAllStringFunc(page, func(citation string) string {
+		unmarked, tests := g.resolve(citation)
+		if len(tests) == 1 && g.Of(tests[0]) == Release {
+			return unmarked + " (release)"
+		}
+		return unmarked
 	})
+}
+
+// checkCitations reports the citations that do not identify one test.
+func (g *Gates) checkCitations(page string) (faults []string) {
+	for _, citation := range citedTest.FindAllString(page, -1) {
+		switch unmarked, tests := g.resolve(citation); {
+		case len(tests) == 0:
+			faults = append(faults, fmt.Sprintf("%s: there is no test %s", PromisesFile, unmarked))
+		case len(tests) > 1:
+			faults = append(faults, fmt.Sprintf("%s: several packages have %s: name one, as in `%s %s`", PromisesFile, unmarked, tests[0].Package, tests[0].Name))
+		}
+	}
+	return faults
 }

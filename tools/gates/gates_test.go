@@ -27,7 +27,7 @@ func example(t *testing.T) *gates.Gates {
 `)}}
 	for pkg, tests := range map[string]string{
 		"a": "TestA TestShared TestSlowToo TestTable", "b": "TestShared", "broker": "TestB",
-		"integration/c": "TestC TestSlow TestRealClients", "integration/d": "TestD", "integration/plants": "TestP",
+		"integration/c": "TestC TestSlow TestRealClients TestKafka111", "integration/d": "TestD", "integration/plants": "TestP",
 	} {
 		source := "package p\n"
 		for _, name := range strings.Fields(tests) {
@@ -45,18 +45,20 @@ func example(t *testing.T) *gates.Gates {
 func TestCIRunsWhatIsNotListed(t *testing.T) {
 	commands, err := ciCommands(example(t), nil)
 	want := []string{
-		"-p=4 -skip=^(TestShared|TestSlowToo|TestTable)$ ./broker ./a",
+		"-p=4 -skip=^(TestShared|TestSlowToo|TestTable)$ ./a",
 		"-p=4 ./b", // its TestShared is not listed
-		"-skip=^(TestC|TestSlow)$ ./integration/c",
+		"-p=3 ./broker",
+		"-p=1 -parallel=1 -skip=^(TestC|TestSlow|TestRealClients)$ ./integration/c",
+		"-skip=^(TestC|TestSlow|TestKafka111)$ ./integration/c",
 		"-parallel=1 ./integration/plants",
-		"-skip=^(TestSlow|TestRealClients)$ ./integration/c",
+		"-skip=^(TestSlow|TestRealClients|TestKafka111)$ ./integration/c",
 	}
 	if err != nil || len(commands) != len(want) {
 		t.Fatal(commands, err)
 	}
 	for i, command := range commands {
-		if !strings.HasSuffix(strings.Join(command, " "), want[i]) || slices.Contains(command, "-race") != (i == 4) {
-			t.Errorf("%q does not end with %q, or only the last command should have -race", command, want[i])
+		if !strings.HasSuffix(strings.Join(command, " "), want[i]) || slices.Contains(command, "-race") != (i == 2 || i == 6) {
+			t.Errorf("%q does not end with %q, or only the broker and the last command should have -race", command, want[i])
 		}
 	}
 	if commands, err := ciCommands(example(t), []string{"./integration/d"}); err == nil {

@@ -22,6 +22,9 @@ var (
 	withRace = []string{"go", "run", "-exec=env CGO_ENABLED=1", "./tools/gotest", "-count=1", "-vet=off", "-race", "-exec=env CGO_ENABLED=0"}
 	// slowest starts first, so that no package runs alone at the end.
 	slowest = []string{"broker", "zkcompat", "cli", "raftmeta", "partition", "partition/log", "integration/simulate", "integration/groups"}
+	// concurrent matches the packages whose unit tests run with the race detector. The others are pure or
+	// mostly sequential, and take several times as long with it.
+	concurrent = regexp.MustCompile(`^(broker|cluster|groupcoord|partition|raftmeta|sharepartition|zkcompat)(/internal/.*)?$|^node/(control|internal/diskguard)$`)
 	// explorers run on one goroutine or start other programs, so the race detector would see nothing.
 	explorers = []string{"integration/simulate", "integration/model", "integration/plants"}
 	// onProcesses matches the tests of CI that start broker processes. They run in real time, so they
@@ -30,6 +33,10 @@ var (
 		"TestRealClients", "TestOldGroup", "TestMembersOfAllKinds", "TestShortChaos",
 		"TestUpgradeFromReleaseAndRollback", `TestReleased\w+`,
 		"TestStrayReplicasAndExitsAreDetected", "TestTooFewFilesForActivePartitionsAreReported",
+	}))
+	// onManyProcesses is like onProcesses, but each starts so many JVMs that it runs alone.
+	onManyProcesses = regexp.MustCompile(exactly([]string{
+		"TestKafka111", "TestMemberViews", "TestRollingMoveThereAndBack", "TestUpgradeWithEveryClient",
 	}))
 )
 
@@ -94,7 +101,7 @@ func ciCommands(g *gates.Gates, chosen []string) (commands [][]string, err error
 		chosen = slices.DeleteFunc(slices.Clone(slowest), func(pkg string) bool { return !slices.Contains(all, pkg) })
 		chosen = append(chosen, slices.DeleteFunc(slices.Clone(all), func(pkg string) bool { return slices.Contains(slowest, pkg) })...)
 	}
-	var unit, exploring, integration []string
+	var unit, racing, exploring, integration []string
 	for _, pkg := range chosen {
 		switch pkg = path.Clean(pkg); {
 		case !slices.Contains(all, pkg):
@@ -103,6 +110,8 @@ func ciCommands(g *gates.Gates, chosen []string) (commands [][]string, err error
 			exploring = append(exploring, pkg)
 		case strings.HasPrefix(pkg+"/", "integration/"):
 			integration = append(integration, pkg)
+		case concurrent.MatchString(pkg):
+			racing = append(racing, pkg)
 		default:
 			unit = append(unit, pkg)
 		}
@@ -114,11 +123,15 @@ func ciCommands(g *gates.Gates, chosen []string) (commands [][]string, err error
 	}
 	// Most unit tests and processes wait, so more of them run at once than a small machine has cores.
 	add(goTest, []string{"-timeout=30m", "-p=4"}, unit, func(string) bool { return true })
+	add(withRace, []string{"-timeout=30m", "-p=3"}, racing, func(string) bool { return true })
+	add(goTest, []string{"-timeout=30m", "-p=1", "-parallel=1"}, integration, onManyProcesses.MatchString)
 	add(goTest, []string{"-timeout=30m", "-p=3", "-parallel=1"}, integration, onProcesses.MatchString)
 	add(goTest, []string{"-timeout=45m", "-p=2", "-parallel=1"}, exploring, func(string) bool { return true })
 	// Clusters in virtual time run inside the test, where the race detector sees them. Each keeps a
 	// core busy, so only two tests run at once.
-	add(withRace, []string{"-timeout=45m", "-p=2", "-parallel=1"}, integration, func(name string) bool { return !onProcesses.MatchString(name) })
+	add(withRace, []string{"-timeout=45m", "-p=2", "-parallel=1"}, integration, func(name string) bool {
+		return !onProcesses.MatchString(name) && !onManyProcesses.MatchString(name)
+	})
 	return commands, nil
 }
 
