@@ -1,4 +1,4 @@
-# barnabas: what a developer does, one word each. `make` prints this list.
+# barnabas: what a developer does, one word each. `make` prints the main targets.
 
 GO      ?= go
 BIN     := bin/barnabas
@@ -41,16 +41,25 @@ UNOPTIMIZED := -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w'
 # Benchmarks of whole clusters run once, and print their own tables.
 ONCE := -v -run '^$$' -bench . -benchtime 1x -timeout 60m
 
-# PLANT=name: chaos, simulate and unit run with a fault in the code, which they should find (docs/RELIABILITY.md).
+# PLANT=name: chaos, simulate and unit run with a fault in the code, which they should find (docs/TESTING.md).
 ifneq ($(and $(PLANT),$(filter chaos simulate unit,$(MAKECMDGOALS))),)
 OVERLAY := $(or $(shell $(GO) run ./integration/plants $(PLANT)),$(error nothing was planted))
 export GOFLAGS += -count=1 -overlay=$(OVERLAY)
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help build build-pgo pgo run demo demo-migrate tools unit test-brokers test test-ci test-listed test-releases test-deploy test-all race race-all planted-faults cross-compile release-check release-report lint chaos simulate scenarios compat fuzz bench bench-sustained bench-active bench-go bench-znodes bench-idle bench-churn bench-failover bench-size bench-scale bench-groups bench-mirror bench-search bench-tiered bench-backup bench-migrate dist generate clean
+.PHONY: help help-all build build-pgo pgo run demo demo-migrate tools unit test-brokers test test-ci test-listed test-releases test-deploy test-all race race-all planted-faults cross-compile release-check release-report lint chaos simulate scenarios compat fuzz bench bench-sustained bench-active bench-go bench-znodes bench-idle bench-churn bench-failover bench-size bench-scale bench-groups bench-mirror bench-search bench-tiered bench-backup bench-migrate dist generate clean
 
-help: ## print this list
+# $(call describe,HEADING,TARGETS) prints the descriptions of targets, without their variables.
+describe = echo '$(1)'; for target in $(2); do \
+	awk -F':.*\#\# ' -v name=$$target '$$1 == name {sub(/ \(.*=.*\)$$/, "", $$2); printf "  make %-13s %s\n", $$1, $$2}' $(MAKEFILE_LIST); done
+
+help: ## print the main targets
+	@$(call describe,Try it,build run demo demo-migrate)
+	@$(call describe,Test it,test lint chaos simulate)
+	@$(call describe,More,bench dist help-all)
+
+help-all: ## print all targets, with their variables
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## build bin/barnabas, a static binary
@@ -80,7 +89,7 @@ tools: ## download the test dependencies (Kafka and ZooKeeper jars, kcat, client
 	@tools/fetch.sh
 
 unit: ## run the unit tests
-	$(GO) test -short $(UNIT)
+	@$(GO) test -short $(UNIT)
 
 # The brokers are compiled before the first cluster starts. GOGC makes the compiler trade memory for time.
 test-brokers:
@@ -91,7 +100,7 @@ test-brokers:
 # The unit tests that need other programs skip themselves under -short, which CI=true would count as a failure.
 test: test-brokers ## run the unit tests, real old and new clients on three nodes, a short chaos run and a restore
 	@tools/fetch.sh --optional $(CORE_TOOLS)
-	$(FULL_PROPERTIES) CI= $(GOTEST) -short -timeout 50m -p 4 $(UNIT)
+	@$(FULL_PROPERTIES) CI= $(GOTEST) -short -timeout 50m -p 4 $(UNIT)
 	$(GO) test -vet=off -run '^$$' $(CORE_PACKAGES) >/dev/null
 	$(GOTEST) -timeout 15m -p 3 -parallel 1 -run '$(CORE_TESTS)' $(CORE_PACKAGES)
 
@@ -135,11 +144,11 @@ integration-rest:
 	$(INTEGRATION) $(filter-out $(addprefix %/integration/,$(SUBJECTS)),$(shell $(GO) list ./integration/...))
 
 race: ## run the unit tests with the race detector
-	CGO_ENABLED=1 $(GO) test -race -short $(UNIT)
+	@CGO_ENABLED=1 $(GO) test -race -short $(UNIT)
 
 # Plain go test accepts the skips of tests that cannot run with cgo. With CI=true a missing tool still fails.
 race-all: tools ## run the unit tests with the race detector, including those that need other programs
-	CGO_ENABLED=1 $(GO) test -race -count=1 -vet=off -timeout 60m -p 4 -skip '$(EXHAUSTIVE)' $(UNIT)
+	@CGO_ENABLED=1 $(GO) test -race -count=1 -vet=off -timeout 60m -p 4 -skip '$(EXHAUSTIVE)' $(UNIT)
 
 planted-faults: ## check that the unit tests, the model and the simulator find the planted faults
 	$(GOTEST) -timeout 3h ./integration/plants
