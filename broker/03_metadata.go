@@ -138,7 +138,7 @@ func (h *topicHandlers) autoCreate(ctx context.Context, c *call, req *kmsg.Metad
 	}
 	faults := make([]*fault, len(specs))
 	var full atomic.Pointer[fault] // set at the cluster's partition limit; skips the remaining topics
-	each(len(specs), func(i int) {
+	h.changeEach(ctx, len(specs), eachLimit, func(ctx context.Context, i int) {
 		if faults[i] = full.Load(); faults[i] != nil {
 			return
 		}

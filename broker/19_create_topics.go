@@ -42,7 +42,7 @@ func (h *topicHandlers) createTopics(ctx context.Context, c *call, req *kmsg.Cre
 		partitions += min(max(int(req.Topics[i].NumPartitions), 1), state.MaxPartitions) // an oversized topic gets its own error
 	}
 	limitFault := checkRequestLimits(len(req.Topics), partitions)
-	each(len(req.Topics), func(i int) {
+	h.changeEach(ctx, len(req.Topics), eachLimit, func(ctx context.Context, i int) {
 		t := &req.Topics[i]
 		out := kmsg.NewCreateTopicsResponseTopic()
 		out.Topic, out.Configs = t.Topic, []kmsg.CreateTopicsResponseTopicConfig{}

@@ -61,7 +61,7 @@ func (h *topicHandlers) deleteTopics(ctx context.Context, c *call, req *kmsg.Del
 		}
 	}
 	resp.Topics = make([]kmsg.DeleteTopicsResponseTopic, len(asked))
-	each(len(asked), func(i int) {
+	h.changeEach(ctx, len(asked), eachLimit, func(ctx context.Context, i int) {
 		out := kmsg.NewDeleteTopicsResponseTopic()
 		out.Topic, out.TopicID = asked[i].Topic, asked[i].TopicID
 		if f := h.deleteTopic(ctx, c, req, &out); f != nil {

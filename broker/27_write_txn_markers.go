@@ -53,7 +53,8 @@ func (h *transactionHandlers) writeTxnMarkers(ctx context.Context, _ *call, req 
 		return true
 	})
 	hanging := h.abortHanging(ctx, req, open)
-	for i := range req.Markers {
+	resp.Markers = make([]kmsg.WriteTxnMarkersResponseMarker, len(req.Markers))
+	each(len(req.Markers), func(i int) {
 		m := &req.Markers[i]
 		out := kmsg.NewWriteTxnMarkersResponseMarker()
 		out.ProducerID = m.ProducerID
@@ -83,8 +84,8 @@ func (h *transactionHandlers) writeTxnMarkers(ctx context.Context, _ *call, req 
 			}
 			out.Topics = append(out.Topics, ot)
 		}
-		resp.Markers = append(resp.Markers, out)
-	}
+		resp.Markers[i] = out
+	})
 	return resp
 }
 

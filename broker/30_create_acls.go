@@ -33,17 +33,14 @@ func (h *securityHandlers) createACLs(ctx context.Context, c *call, req *kmsg.Cr
 			added[p] = append(added[p], e)
 		}
 	}
-	outcome := map[acl.Pattern]*fault{}
-	for p, more := range added {
-		outcome[p] = h.changeList(ctx, c, p, func(now []acl.Entry) []acl.Entry {
-			for _, e := range more {
-				if !slices.Contains(now, e) {
-					now = append(now, e)
-				}
+	outcome := h.changeLists(ctx, c, added, func(now, more []acl.Entry) []acl.Entry {
+		for _, e := range more {
+			if !slices.Contains(now, e) {
+				now = append(now, e)
 			}
-			return now
-		})
-	}
+		}
+		return now
+	})
 	for i := range req.Creations {
 		if faults[i] == nil {
 			p, _ := created(&req.Creations[i])

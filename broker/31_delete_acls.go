@@ -37,12 +37,9 @@ func (h *securityHandlers) deleteACLs(ctx context.Context, c *call, req *kmsg.De
 			gone[l.Pattern] = append(gone[l.Pattern], l.Entries...)
 		}
 	}
-	outcome := map[acl.Pattern]*fault{}
-	for p, entries := range gone {
-		outcome[p] = h.changeList(ctx, c, p, func(now []acl.Entry) []acl.Entry {
-			return slices.DeleteFunc(now, func(e acl.Entry) bool { return slices.Contains(entries, e) })
-		})
-	}
+	outcome := h.changeLists(ctx, c, gone, func(now, entries []acl.Entry) []acl.Entry {
+		return slices.DeleteFunc(now, func(e acl.Entry) bool { return slices.Contains(entries, e) })
+	})
 	for i := range chosen {
 		for _, l := range chosen[i] {
 			for _, e := range l.Entries {

@@ -31,7 +31,16 @@ func (h *configHandlers) alterConfigs(ctx context.Context, _ *call, req *kmsg.Al
 	twice := appearsTwice(req.Resources, func(r *kmsg.AlterConfigsRequestResource) resourceKey {
 		return resourceKey{r.ResourceType, r.ResourceName}
 	})
-	for i := range req.Resources {
+	largest := 0
+	for _, r := range req.Resources {
+		size := len(r.ResourceName)
+		for _, c := range r.Configs {
+			size += settingSize(c.Name, c.Value)
+		}
+		largest = max(largest, size)
+	}
+	resp.Resources = make([]kmsg.AlterConfigsResponseResource, len(req.Resources))
+	h.changeEach(ctx, len(req.Resources), h.configLimit(largest), func(ctx context.Context, i int) {
 		r := &req.Resources[i]
 		out := kmsg.NewAlterConfigsResponseResource()
 		out.ResourceType, out.ResourceName = r.ResourceType, r.ResourceName
@@ -55,7 +64,7 @@ func (h *configHandlers) alterConfigs(ctx context.Context, _ *call, req *kmsg.Al
 			f = h.alterResource(ctx, r.ResourceType, r.ResourceName, req.ValidateOnly, decide)
 		}
 		out.ErrorCode, out.ErrorMessage = f.codeAndMessage()
-		resp.Resources = append(resp.Resources, out)
-	}
+		resp.Resources[i] = out
+	})
 	return resp
 }

@@ -33,7 +33,7 @@ func (h *topicHandlers) createPartitions(ctx context.Context, c *call, req *kmsg
 		}
 	}
 	limitFault := checkRequestLimits(len(req.Topics), added)
-	each(len(req.Topics), func(i int) {
+	h.changeEach(ctx, len(req.Topics), eachLimit, func(ctx context.Context, i int) {
 		t := &req.Topics[i]
 		out := kmsg.NewCreatePartitionsResponseTopic()
 		out.Topic = t.Topic

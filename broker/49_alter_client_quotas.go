@@ -40,7 +40,15 @@ func (h *configHandlers) alterClientQuotas(ctx context.Context, c *call, req *km
 		e, _ := quotaEntity(a.Entity)
 		return e
 	})
-	each(len(req.Entries), func(i int) {
+	largest := 0
+	for _, e := range req.Entries {
+		size := 0
+		for _, p := range e.Entity {
+			size += settingSize(p.Type, p.Name)
+		}
+		largest = max(largest, size)
+	}
+	h.changeEach(ctx, len(req.Entries), h.configLimit(largest), func(ctx context.Context, i int) {
 		out := kmsg.NewAlterClientQuotasResponseEntry()
 		for _, p := range req.Entries[i].Entity {
 			out.Entity = append(out.Entity, kmsg.AlterClientQuotasResponseEntryEntity{Type: p.Type, Name: p.Name})

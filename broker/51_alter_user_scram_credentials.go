@@ -82,7 +82,13 @@ func (h *securityHandlers) alterUserScramCredentials(ctx context.Context, c *cal
 		}
 		note(u.Name, u.Mechanism, e, f)
 	}
-	for _, user := range order {
+	largest := 0
+	for user, change := range changes {
+		largest = max(largest, len(user)+len(change.entry.Value))
+	}
+	resp.Results = make([]kmsg.AlterUserSCRAMCredentialsResponseResult, len(order))
+	h.changeEach(ctx, len(order), h.configLimit(largest), func(ctx context.Context, i int) {
+		user := order[i]
 		f := changes[user].fault
 		if f == nil {
 			r, err := h.propose(ctx, 0, &statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{
@@ -96,7 +102,7 @@ func (h *securityHandlers) alterUserScramCredentials(ctx context.Context, c *cal
 		out := kmsg.NewAlterUserSCRAMCredentialsResponseResult()
 		out.User = user
 		out.ErrorCode, out.ErrorMessage = f.codeAndMessage()
-		resp.Results = append(resp.Results, out)
-	}
+		resp.Results[i] = out
+	})
 	return resp
 }

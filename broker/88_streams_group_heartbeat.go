@@ -74,7 +74,7 @@ func (h *groupHandlers) createInternal(ctx context.Context, c *call, group strin
 	}
 	faults := make([]*fault, len(problem.Create))
 	acls := h.aclChecker(c)
-	each(len(problem.Create), func(i int) {
+	h.changeEach(ctx, len(problem.Create), eachLimit, func(ctx context.Context, i int) {
 		if acls.refusesNewTopic(problem.Create[i].Name) != 0 {
 			faults[i] = faultOf(kerr.TopicAuthorizationFailed, "the application is not authorized to create the topic")
 			return

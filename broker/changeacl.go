@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -14,6 +15,20 @@ import (
 
 // znodeUpdateTries limits the compare-and-set attempts on an ACL or token znode.
 const znodeUpdateTries = 100
+
+// changeLists concurrently applies change to each pattern's ACL and its given entries, and returns
+// the outcomes.
+func (h *securityHandlers) changeLists(ctx context.Context, c *call, given map[acl.Pattern][]acl.Entry, change func(now, given []acl.Entry) []acl.Entry) map[acl.Pattern]*fault {
+	patterns, faults := slices.Collect(maps.Keys(given)), make([]*fault, len(given))
+	h.changeEach(ctx, len(patterns), smallLimit, func(ctx context.Context, i int) {
+		faults[i] = h.changeList(ctx, c, patterns[i], func(now []acl.Entry) []acl.Entry { return change(now, given[patterns[i]]) })
+	})
+	outcome := map[acl.Pattern]*fault{}
+	for i, p := range patterns {
+		outcome[p] = faults[i]
+	}
+	return outcome
+}
 
 // changeList applies change to the ACL znode of a resource pattern by compare-and-set, retrying on
 // conflict.
@@ -69,6 +84,9 @@ func (h *securityHandlers) changeList(ctx context.Context, c *call, p acl.Patter
 func (h *securityHandlers) createParents(ctx context.Context, path string) *fault {
 	for i := range path {
 		if i == 0 || path[i] != '/' {
+			continue
+		}
+		if _, exists := h.deps.Views.View().Znode(path[:i]); exists {
 			continue
 		}
 		cmd := &statepb.CreateZnode{Path: path[:i], Null: true}

@@ -215,6 +215,9 @@ type Deps struct {
 	// CatchUp waits until Views has every change that was committed before the call. It may be nil if
 	// Views never lags.
 	CatchUp func(ctx context.Context) error
+	// Batch returns a context under which Proposer leaves its waits for other brokers to one call of
+	// finish. It may be nil if Proposer does not wait for them.
+	Batch func(ctx context.Context) (_ context.Context, finish func())
 	// CheckTiering returns why topics cannot be tiered at present, or nil. Leave it nil if the node
 	// has no object storage.
 	CheckTiering func() error

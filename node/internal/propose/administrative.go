@@ -1,10 +1,13 @@
 package propose
 
 import (
+	"context"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -13,6 +16,56 @@ import (
 // to apply it. Tools read such a change back from any broker. One that takes longer is slow or
 // unreachable, and must not hold up each change.
 const administrativeLimit = 100 * time.Millisecond
+
+// Some tools send one request for each item, as all do on the ZooKeeper port. After lateLimit
+// consecutive waits for a broker have timed out, only one change in each latePause waits for it.
+const (
+	lateLimit = 3
+	latePause = 2 * time.Second
+)
+
+// lateBrokers tracks the brokers that exceeded administrativeLimit at their last wait.
+type lateBrokers struct {
+	mu sync.Mutex
+	by map[id.BrokerID]lateness
+}
+
+type lateness struct {
+	timeouts int
+	last     time.Time
+}
+
+func (l *lateBrokers) skips(b id.BrokerID) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.by[b].timeouts >= lateLimit && time.Since(l.by[b].last) < latePause
+}
+
+// record takes the outcome of a wait. Concurrent timeouts count once, since one delay causes them all.
+func (l *lateBrokers) record(b id.BrokerID, began time.Time, timedOut bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !timedOut {
+		delete(l.by, b)
+	} else if !began.Before(l.by[b].last) {
+		l.by[b] = lateness{l.by[b].timeouts + 1, time.Now()}
+	}
+}
+
+// awaitBriefly waits up to administrativeLimit for the other brokers to apply index.
+func (p *Proposer) awaitBriefly(ctx context.Context, index id.Index) {
+	began := time.Now()
+	briefly, cancel := context.WithTimeout(ctx, administrativeLimit)
+	defer cancel()
+	p.forOthers(func(b *state.Broker) {
+		if p.late.skips(b.ID) {
+			return
+		}
+		if p.awaitOther(briefly, b, index); ctx.Err() == nil {
+			p.late.record(b.ID, began, briefly.Err() != nil)
+		}
+	})
+}
 
 // isAdministrative reports whether c changes existing topics, configurations, quotas, credentials or
 // ACLs. Such commands are rare, unlike writes of ordinary znodes.

@@ -31,18 +31,21 @@ type Deps struct {
 }
 
 // Proposer proposes commands on behalf of clients. It is safe for concurrent use.
-type Proposer struct{ Deps }
+type Proposer struct {
+	Deps
+	late lateBrokers
+}
 
 // New registers RPC handlers, so it must be called before the cluster port starts.
 func New(d Deps) *Proposer {
-	p := &Proposer{Deps: d}
+	p := &Proposer{Deps: d, late: lateBrokers{by: map[id.BrokerID]lateness{}}}
 	p.Cluster.Handle(methodApplied, p.HandleApplied)
 	return p
 }
 
 // Propose adds this broker's partition limit and delete delay to a command and proposes it. If it
 // creates a topic, Propose waits for all live brokers to learn of that. After other administrative
-// changes it waits for at most administrativeLimit.
+// changes it waits for at most administrativeLimit. Within a Batch it leaves both waits to that.
 func (p *Proposer) Propose(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
 	makesTopic := limitPartitions(c, p.Config.Topics.MaxPartitions)
 	p.addDeleteDelay(c)
@@ -55,14 +58,8 @@ func (p *Proposer) Propose(ctx context.Context, c *statepb.Command) (*statepb.Re
 		}
 	}
 	res, err := p.Raft.Propose(ctx, c)
-	switch {
-	case err != nil || res.Code != statepb.Code_OK:
-	case makesTopic:
-		p.AwaitOthers(ctx, id.Index(res.Index))
-	case isAdministrative(c):
-		briefly, cancel := context.WithTimeout(ctx, administrativeLimit)
-		defer cancel()
-		p.AwaitOthers(briefly, id.Index(res.Index))
+	if err == nil && res.Code == statepb.Code_OK && (makesTopic || isAdministrative(c)) {
+		p.committed(ctx, id.Index(res.Index), makesTopic)
 	}
 	return res, err
 }
@@ -131,11 +128,16 @@ const (
 func (p *Proposer) AwaitOthers(ctx context.Context, index id.Index) {
 	ctx, cancel := context.WithTimeout(ctx, othersLimit)
 	defer cancel()
+	p.forOthers(func(b *state.Broker) { p.awaitOther(ctx, b, index) })
+}
+
+// forOthers calls f concurrently for every other live broker.
+func (p *Proposer) forOthers(f func(*state.Broker)) {
 	self := p.Life.BrokerID()
 	var wg sync.WaitGroup
 	for _, b := range p.Raft.View().LiveBrokers() {
 		if b.ID != self {
-			wg.Go(func() { p.awaitOther(ctx, b, index) })
+			wg.Go(func() { f(b) })
 		}
 	}
 	wg.Wait()
