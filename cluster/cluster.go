@@ -57,7 +57,9 @@ type Cluster struct {
 	cfg Config
 	log *slog.Logger
 	// refusalLog rate-limits log messages about refused connections.
-	refusalLog loglimit.Limit[refusedPeer]
+	refusalLog  loglimit.Limit[refusedPeer]
+	backoff     backoff
+	singleCalls atomic.Uint64 // counts the calls of CallOnce
 	// sought is the last cluster member that dialed this address expecting another data directory.
 	sought  atomic.Pointer[Peer]
 	misdial atomic.Pointer[Misdial]    // the last connection that was meant for another node or cluster
@@ -192,6 +194,7 @@ func (c *Cluster) SetRegistration(b id.BrokerID, e id.BrokerEpoch) {
 func (c *Cluster) changeSelf(change func(*Identity)) {
 	c.mu.Lock()
 	change(&c.self)
+	c.backoff.reset()
 	listeners := c.onSelfChange
 	body := c.self.append(nil)
 	// Pushed under the lock, as in serve and runPeer, so that each connection receives every change
@@ -386,6 +389,7 @@ func (c *Cluster) handshake(raw net.Conn) (net.Conn, byte, Peer, error) {
 		}
 		return nc, 0, peer, err
 	}
+	c.backoff.connected(identity)
 	if err := writeWelcome(nc, statusOK, self.append(nil)); err != nil {
 		return nc, 0, peer, err
 	}
@@ -404,17 +408,24 @@ func (c *Cluster) accepts(kind byte) bool {
 	return c.acceptor[kind] != nil
 }
 
-// dial connects and performs the handshake. All errors wrap ErrUnreachable.
+// dial connects and performs the handshake, unless the peer keeps refusing (backoff.go). All errors wrap ErrUnreachable.
 func (c *Cluster) dial(ctx context.Context, kind byte, addr string, want id.DirectoryID) (net.Conn, Peer, error) {
 	keys := c.keys.Load()
 	if awaitsCertificate := keys == nil && c.cfg.Closed; awaitsCertificate {
 		return nil, Peer{}, unreachable(addr, errors.New("this node is waiting for its certificate"))
 	}
+	key := dialKey{addr, want, kind}
+	if err := c.backoff.paused(key, time.Now()); err != nil {
+		return nil, Peer{}, err
+	}
 	nc, peer, err := c.dialAs(ctx, keys, kind, addr, want)
 	// Anyone on the path can pretend to have no certificate, so the fallback to plaintext is allowed
 	// only while the cluster is enabling TLS. errPlain implies that keys is not nil.
 	if peerLacksCertificate := errors.Is(err, errPlain); peerLacksCertificate && keys.Plain == trust.PlainSpoken {
-		return c.dialAs(ctx, nil, kind, addr, want)
+		nc, peer, err = c.dialAs(ctx, nil, kind, addr, want)
+	}
+	if c.backoff.record(key, err, time.Now()); err == nil {
+		c.backoff.connected(peer.Identity)
 	}
 	return nc, peer, err
 }

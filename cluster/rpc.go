@@ -88,8 +88,16 @@ func (c *Cluster) CallProbe(ctx context.Context, t Target, method string, payloa
 	return c.call(ctx, t, classProbe, method, payload)
 }
 
-// class separates the connections to one peer.
-type class byte
+// CallOnce is Call over a new connection, which it closes afterwards. It tests a link without the risk of
+// blocking other calls.
+func (c *Cluster) CallOnce(ctx context.Context, t Target, method string, payload []byte) ([]byte, error) {
+	own := classProbe + class(c.singleCalls.Add(1))
+	defer c.dropPeers(ErrLost, func(k peerKey, _ *peerConn) bool { return k.class == own })
+	return c.call(ctx, t, own, method, payload)
+}
+
+// class separates the connections to one peer. Each value above classProbe belongs to one CallOnce.
+type class uint64
 
 const (
 	classControl class = iota

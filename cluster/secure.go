@@ -104,6 +104,7 @@ func (b *prefixedConn) Read(p []byte) (int, error) {
 // on the old ones. Call Recheck to close connections that are no longer acceptable.
 func (c *Cluster) SetKeys(k *trust.Keys) {
 	c.keys.Store(k)
+	c.backoff.reset()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for key, p := range c.peers {
