@@ -24,6 +24,10 @@ func (p raftPeers) CallProbe(ctx context.Context, to id.DirectoryID, method stri
 	return p.c.CallProbe(ctx, cluster.ToDirectory(to), method, payload)
 }
 
+func (p raftPeers) CallOnce(ctx context.Context, to id.DirectoryID, method string, payload []byte) ([]byte, error) {
+	return p.c.CallOnce(ctx, cluster.ToDirectory(to), method, payload)
+}
+
 // brokerPeers adapts the cluster port to partition.Peers. Replica fetches use bulk connections.
 type brokerPeers struct{ c *cluster.Cluster }
 

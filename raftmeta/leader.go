@@ -261,6 +261,7 @@ func (n *Node) Handlers() map[string]Handler {
 		MethodPromise: n.handlePromise,
 		MethodRecall:  n.recovery.handleReport,
 
+		methodTestLinks: n.handleTestLinks,
 		methodProgress:  n.handleProgress,
 		methodReadIndex: n.handleReadIndex,
 	}

@@ -59,7 +59,7 @@ type Node struct {
 	received received
 
 	withdrawn   atomic.Bool // see Withdraw
-	steppedDown atomic.Bool // set by watchProgress, with the same effect
+	steppedDown atomic.Bool // set by stepDown, with the same effect
 
 	electing bool // guarded by mu: runEarlyElection is running
 }
@@ -114,6 +114,7 @@ func (n *Node) Start() (err error) {
 	n.wg.Go(n.runTerms)
 	n.wg.Go(n.runSnapshots)
 	n.wg.Go(n.watchProgress)
+	n.wg.Go(n.watchMembers)
 	n.wg.Go(func() { n.prover.run(n) })
 	return nil
 }

@@ -16,7 +16,7 @@ import (
 // long transfer stays, because its successor would have to wait too. Safety depends on none of this.
 
 const (
-	// methodProgress asks a voter for its followerProgress.
+	// methodProgress asks a member for its followerProgress. It ignores the payload.
 	methodProgress = "raft.progress"
 
 	progressInterval = time.Second
@@ -32,13 +32,18 @@ const (
 // followerProgress shows whether a follower is working on the leader's entries.
 type followerProgress struct {
 	LastIndex uint64 `json:"lastIndex"`
+	Applied   uint64 `json:"applied"`  // 0 from releases up to 0.5.0
 	Received  uint64 `json:"received"` // bytes of Raft requests since the node started
 	Blocked   bool   `json:"blocked"`  // by its disk or its state machine
 }
 
 // idleSince reports whether the follower could have stored entries, but received none.
 func (p followerProgress) idleSince(before followerProgress) bool {
-	return !p.Blocked && p.LastIndex == before.LastIndex && p.Received-before.Received < minTransferBytes
+	return !p.Blocked && p.unchangedSince(before)
+}
+
+func (p followerProgress) unchangedSince(before followerProgress) bool {
+	return p.LastIndex == before.LastIndex && p.Received-before.Received < minTransferBytes
 }
 
 func (n *Node) handleProgress(context.Context, id.DirectoryID, []byte) ([]byte, error) {
@@ -48,7 +53,7 @@ func (n *Node) handleProgress(context.Context, id.DirectoryID, []byte) ([]byte, 
 	r := n.inst.Load().r
 	// The transport responds to heartbeats, but only Raft's main loop records them.
 	mainLoopBusy := time.Since(r.LastContact()) > n.cfg.HeartbeatTimeout
-	return json.Marshal(followerProgress{LastIndex: r.LastIndex(), Received: n.network.Received(), Blocked: mainLoopBusy || n.stores.Full()})
+	return json.Marshal(followerProgress{LastIndex: r.LastIndex(), Applied: uint64(n.View().Index()), Received: n.network.Received(), Blocked: mainLoopBusy || n.stores.Full()})
 }
 
 // commitStall is a period in which a leader has uncommitted entries and its commit index stands.
@@ -76,17 +81,15 @@ func (n *Node) watchProgress() {
 			stall = commitStall{}
 		case commit >= r.LastIndex(): // LastIndex excludes what the leader's own disk is still writing
 			stall = commitStall{}
-			n.keepProbesConnected()
 		case term != stall.term || commit != stall.commit:
 			stall = commitStall{term: term, commit: commit, followers: map[id.DirectoryID]followerProgress{}}
-			n.keepProbesConnected()
 		default:
 			switch n.findIdleVoters(stall.followers) {
 			case stepaside.Stay:
 				stall.starved = 0
 			case stepaside.Go:
 				if stall.starved++; stall.starved >= starvedChecks && r.CommitIndex() == commit {
-					n.stepDown(stall)
+					n.stepDown(term, commit, n.majorityResponds)
 					stall = commitStall{}
 				}
 			}
@@ -94,53 +97,69 @@ func (n *Node) watchProgress() {
 	}
 }
 
-// prober is implemented by Peers that can keep small calls apart from those that a bad link blocks.
+// prober is implemented by Peers that can keep calls apart, because a large one on a bad link blocks
+// its connection. CallProbe shares a connection with small calls only, and CallOnce with none.
 type prober interface {
 	CallProbe(ctx context.Context, to id.DirectoryID, method string, payload []byte) ([]byte, error)
+	CallOnce(ctx context.Context, to id.DirectoryID, method string, payload []byte) ([]byte, error)
+}
+
+// plainProber adapts Peers that have only Call.
+type plainProber struct{ Peers }
+
+func (p plainProber) CallProbe(ctx context.Context, to id.DirectoryID, method string, payload []byte) ([]byte, error) {
+	return p.Call(ctx, to, method, payload)
+}
+
+func (p plainProber) CallOnce(ctx context.Context, to id.DirectoryID, method string, payload []byte) ([]byte, error) {
+	return p.Call(ctx, to, method, payload)
+}
+
+func (n *Node) prober() prober {
+	if p, ok := n.cfg.Peers.(prober); ok {
+		return p
+	}
+	return plainProber{n.cfg.Peers}
+}
+
+// askProgress returns the progress of each member, or nil for one that does not respond.
+func (n *Node) askProgress(members []id.DirectoryID) []*followerProgress {
+	ctx, cancel := context.WithTimeout(n.ctx, progressInterval*3/4)
+	defer cancel()
+	all := make([]*followerProgress, len(members))
+	var calls sync.WaitGroup
+	for i, member := range members {
+		calls.Go(func() {
+			var progress followerProgress
+			if response, err := n.prober().CallProbe(ctx, member, methodProgress, nil); err == nil && json.Unmarshal(response, &progress) == nil {
+				all[i] = &progress
+			}
+		})
+	}
+	calls.Wait()
+	return all
 }
 
 // askVoters asks the other voters for their progress, and decides whether enough of them could take
 // over. classify is called serially, with each response.
 func (n *Node) askVoters(classify func(id.DirectoryID, followerProgress) stepaside.Condition) stepaside.Verdict {
-	ctx, cancel := context.WithTimeout(n.ctx, progressInterval*3/4)
-	defer cancel()
-	call := n.cfg.Peers.Call
-	if p, ok := n.cfg.Peers.(prober); ok {
-		call = p.CallProbe
-	}
 	voters := votersOf(n.inst.Load().r)
 	situation := stepaside.Situation{Fault: stepaside.BadLink, Action: stepaside.Withdraw, Voters: len(voters)}
-	var mu sync.Mutex
-	var calls sync.WaitGroup
-	for _, voter := range voters {
-		if voter == n.cfg.ID {
-			continue
+	others := without(voters, []id.DirectoryID{n.cfg.ID})
+	for i, progress := range n.askProgress(others) {
+		condition := stepaside.Unknown
+		if progress != nil {
+			condition = classify(others[i], *progress)
 		}
-		calls.Go(func() {
-			var progress followerProgress
-			response, err := call(ctx, voter, methodProgress, nil)
-			mu.Lock()
-			defer mu.Unlock()
-			condition := stepaside.Unknown
-			if err == nil && json.Unmarshal(response, &progress) == nil {
-				condition = classify(voter, progress)
-			}
-			situation.Others.Add(condition)
-		})
+		situation.Others.Add(condition)
 	}
-	calls.Wait()
 	return stepaside.Decide(situation)
 }
 
-// responds counts every voter that responds as working.
-func responds(id.DirectoryID, followerProgress) stepaside.Condition { return stepaside.Working }
-
-// keepProbesConnected queries the voters while nothing is wrong. A TLS handshake needs large packets, so
-// the connections could not be opened once the link drops those.
-func (n *Node) keepProbesConnected() {
-	if _, ok := n.cfg.Peers.(prober); ok {
-		n.askVoters(responds)
-	}
+// majorityResponds reports whether the other voters could elect a leader. A voter without a leader
+// reports itself as blocked, so any response counts.
+func (n *Node) majorityResponds() bool {
+	return n.askVoters(func(id.DirectoryID, followerProgress) stepaside.Condition { return stepaside.Working }) == stepaside.Go
 }
 
 // findIdleVoters decides whether enough voters to elect another leader acknowledge heartbeats but
@@ -160,16 +179,17 @@ func (n *Node) findIdleVoters(latest map[id.DirectoryID]followerProgress) stepas
 
 // stepDown withdraws this node for long enough that the others elect a leader, unless they lose
 // their majority meanwhile.
-func (n *Node) stepDown(stall commitStall) {
-	n.steppedDown.Store(true)
+func (n *Node) stepDown(term, commit uint64, replaceable func() bool) {
+	if n.steppedDown.Swap(true) {
+		return
+	}
 	defer n.steppedDown.Store(false)
 	n.cfg.Logger.Error("stepping down as Raft leader: the voters receive its heartbeats but not its entries; check this node's network for packet loss or an MTU mismatch",
-		"term", stall.term, "commit_index", stall.commit)
+		"term", term, "commit_index", commit)
 	ctx, cancel := context.WithTimeout(n.ctx, stepDownTimeouts*n.cfg.HeartbeatTimeout)
 	defer cancel()
-	// A voter without a leader reports itself as blocked, so any response counts.
 	for clock.Sleep(ctx, progressInterval) {
-		if n.askVoters(responds) != stepaside.Go {
+		if !replaceable() {
 			n.cfg.Logger.Warn("returning to service because the other voters have no majority without this node")
 			return
 		}
