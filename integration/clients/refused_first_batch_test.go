@@ -17,11 +17,11 @@ import (
 )
 
 // refusals has the topic settings by which a broker refuses the first of six batches, whose keys are 0 to 5.
-var refusals = map[string]map[string]string{
-	"too-large": {"max.message.bytes": "10000"},
-	"no-key":    {"cleanup.policy": "compact"},
-	"timestamp": {"message.timestamp.before.max.ms": "3600000"},
-	retriable:   {"min.insync.replicas": "3"},
+var refusals = map[string]map[string]*string{
+	"too-large": {"max.message.bytes": new("10000")},
+	"no-key":    {"cleanup.policy": new("compact")},
+	"timestamp": {"message.timestamp.before.max.ms": new("3600000")},
+	retriable:   {"min.insync.replicas": new("3")},
 }
 
 // retriable refuses every batch until the test lowers the setting.
