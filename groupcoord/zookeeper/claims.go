@@ -17,44 +17,44 @@ const claimTries = 5
 
 // claim holds the claims of libraries that back off after a refusal. wvanbergen/kafka retries every
 // second instead, and a hold would block the other partitions that share its session.
-func (c *Groups) claim(g *group, h *parked) {
-	c.refresh(g)
-	member, _ := c.View.MemberOf(h.session, g.name)
-	h.reg, h.until = g.regs[member], c.deadline(h, ClaimBound)
-	if !c.holdsClaim(g, h) {
-		c.proposeRequest(h)
-		return
+func (rq *requests) claim(h *parked) (isParked bool) {
+	rq.refresh()
+	member, _ := rq.View.MemberOf(h.session, rq.name)
+	h.reg, h.until = rq.live.regs[member], rq.deadline(h, ClaimBound)
+	if !rq.holdsClaim(h) {
+		rq.proposeRequest(h)
+		return false
 	}
-	c.park(&g.claims, h)
-	c.turn(g)
+	rq.park(&rq.claims, h)
+	return true
 }
 
-func (c *Groups) holdsClaim(g *group, h *parked) bool {
-	return h.partition >= 0 && h.reg.ok && h.reg.reg.Dialect != state.DialectWvanbergen && c.View.GateOn(g.name, state.GateClaim)
+func (rq *requests) holdsClaim(h *parked) bool {
+	return h.partition >= 0 && h.reg.ok && h.reg.reg.Dialect != state.DialectWvanbergen && rq.View.GateOn(rq.name, state.GateClaim)
 }
 
-func (c *Groups) claimSettled(g *group, h *parked, res *statepb.Result) {
-	g.markPartitionDue(state.OwnersTopic(h.topic), h.partition)
+func (rq *requests) claimSettled(h *parked, res *statepb.Result) {
+	rq.markPartitionDue(state.OwnersTopic(h.topic), h.partition)
 	if res.Code == statepb.Code_NODE_EXISTS && h.req.Repeat {
-		if path, own := ownClaim(c.View, h.req.Command); own {
-			res = &statepb.Result{Index: res.Index, Zxid: int64(c.View.ZXID()), Path: path}
+		if path, own := ownClaim(rq.View, h.req.Command); own {
+			res = &statepb.Result{Index: res.Index, Zxid: int64(rq.View.ZXID()), Path: path}
 		}
 	}
 	if res.Code == statepb.Code_NODE_EXISTS && h.tries < claimTries {
-		if _, waits := c.blocked(g, h); waits {
+		if _, waits := rq.blocked(h); waits {
 			h.tries++
-			c.park(&g.claims, h)
+			rq.park(&rq.claims, h)
 			return
 		}
 	}
-	c.checkConformance(g, h, res.Code == statepb.Code_NODE_EXISTS)
+	rq.views.checkConformance(h, res.Code == statepb.Code_NODE_EXISTS)
 	switch res.Code {
 	case statepb.Code_OK:
-		delete(g.failed, h.session)
+		rq.failures.claimGranted(h.session)
 	case statepb.Code_NODE_EXISTS:
-		c.claimFailed(g, h)
+		rq.failures.claimFailed(h)
 	}
-	c.answer(g, h, res)
+	rq.answer(h, res)
 }
 
 // ownClaim reports whether an earlier attempt of the same claim created the owner znode.
@@ -67,57 +67,57 @@ func ownClaim(v *state.View, cmd *statepb.Command) (path string, own bool) {
 }
 
 // blocked reports whether a claim must wait, and for which session (0: not for a session).
-func (c *Groups) blocked(g *group, h *parked) (by id.SessionID, waits bool) {
-	if !c.holdsClaim(g, h) {
+func (rq *requests) blocked(h *parked) (by id.SessionID, waits bool) {
+	if !rq.holdsClaim(h) {
 		return 0, false
 	}
 	topic := state.OwnersTopic(h.topic)
-	if g.row.HasViews() { // a partition in the member's view is free, and any other will not become so
-		_, staged := c.View.OffsetStaged(g.name, topic, h.partition)
+	if rq.gen.row.HasViews() { // a partition in the member's view is free, and any other will not become so
+		_, staged := rq.View.OffsetStaged(rq.name, topic, h.partition)
 		return 0, staged
 	}
-	if has := c.View.Holding(g.name, topic, h.partition); has.ByMember() || has.Reserved != nil {
+	if has := rq.View.Holding(rq.name, topic, h.partition); has.ByMember() || has.Reserved != nil {
 		return 0, true
 	}
-	if owner, ok := c.View.Owner(g.name, h.topic, h.req.Command.GetClaimOwner().Name); ok {
+	if owner, ok := rq.View.Owner(rq.name, h.topic, h.req.Command.GetClaimOwner().Name); ok {
 		by = owner.Stat.Session()
 		// If both claims follow the same member list, the assignors disagree and no release will come.
-		disputed := !g.overlaps && g.row != nil && !g.row.Complete && owner.Stat.Czxid > g.row.Zxid
+		disputed := !rq.gen.overlaps && rq.gen.row != nil && !rq.gen.row.Complete && owner.Stat.Czxid > rq.gen.row.Zxid
 		return by, by != 0 && by != h.session && !disputed
 	}
-	_, staged := c.View.OffsetStaged(g.name, topic, h.partition) // the member would read an undecided offset
+	_, staged := rq.View.OffsetStaged(rq.name, topic, h.partition) // the member would read an undecided offset
 	return 0, staged
 }
 
 // turnClaims grants what is free, the oldest claim first, and refuses what has waited too long.
-func (c *Groups) turnClaims(g *group) {
-	for _, h := range slices.Clone(g.claims) {
-		if h.until <= c.Now {
+func (rq *requests) turnClaims() {
+	for _, h := range slices.Clone(rq.claims) {
+		if h.until <= rq.Now {
 			h.due = true
 		}
-		if !g.takeDue(h, &c.Cost) {
-			c.wakeForClaim(g, h)
+		if !rq.takeDue(h) {
+			rq.wakeForClaim(h)
 			continue
 		}
-		by, waits := c.blocked(g, h)
-		taken := c.isTaken(g.name, h.topic, h.partition)
+		by, waits := rq.blocked(h)
+		taken := rq.inFlight.isTaken(rq.name, h.topic, h.partition)
 		if !waits && !taken {
-			g.dropClaim(h)
-			c.stopWaiting(h)
-			c.proposeRequest(h)
+			rq.dropClaim(h)
+			rq.inFlight.stopWaiting(h)
+			rq.proposeRequest(h)
 			continue
 		}
 		if by != 0 {
-			c.limitHandover(g, h)
+			rq.limitHandover(h)
 		}
-		if h.until <= c.Now && c.abortFor(g, h, &statepb.OwnedPartition{Topic: state.OwnersTopic(h.topic), Partition: h.partition}) {
+		if h.until <= rq.Now && rq.abortFor(h, &statepb.OwnedPartition{Topic: state.OwnersTopic(h.topic), Partition: h.partition}) {
 			continue
 		}
-		if h.until <= c.Now {
-			c.refuseClaim(g, h, "the partition was not released in time")
+		if h.until <= rq.Now {
+			rq.refuseClaim(h, "the partition was not released in time")
 			continue
 		}
-		c.wakeForClaim(g, h)
+		rq.wakeForClaim(h)
 		h.waited = true
 	}
 }
@@ -125,58 +125,53 @@ func (c *Groups) turnClaims(g *group) {
 // abortFor aborts the transactions with pending offsets for the given partitions, at most once per
 // timed-out request, and reports whether it did. Their producers are members that have lost the
 // partitions, so partitions that still have an owner are skipped.
-func (c *Groups) abortFor(g *group, h *parked, of ...*statepb.OwnedPartition) bool {
+func (rq *requests) abortFor(h *parked, of ...*statepb.OwnedPartition) bool {
 	if h.aborts {
 		return false
 	}
 	ended := map[string]bool{}
 	for _, p := range of {
-		has := c.View.Holding(g.name, p.Topic, p.Partition)
-		t, staged := c.View.OffsetStaged(g.name, p.Topic, p.Partition)
+		has := rq.View.Holding(rq.name, p.Topic, p.Partition)
+		t, staged := rq.View.OffsetStaged(rq.name, p.Topic, p.Partition)
 		if !staged || ended[t.ID] || has.ByMember() || has.Owner != nil || has.Reserved != nil {
 			continue
 		}
 		ended[t.ID] = true
-		c.Propose(t.Abort())
+		rq.Propose(t.Abort())
 	}
 	if len(ended) == 0 {
 		return false
 	}
-	h.aborts, h.until = true, c.Now+abortBound
-	g.wake(h.until)
+	h.aborts, h.until = true, rq.Now+abortBound
+	rq.sched.wake(h.until)
 	return true
 }
 
 // wakeForClaim schedules a turn for the claim's deadline, and for when it becomes evidence of its
 // member's assignor (see waitedClaim).
-func (c *Groups) wakeForClaim(g *group, h *parked) {
-	g.wake(h.until)
-	if evidenceAt := h.since + waitedClaim; evidenceAt > c.Now {
-		g.wake(evidenceAt)
+func (rq *requests) wakeForClaim(h *parked) {
+	rq.sched.wake(h.until)
+	if evidenceAt := h.since + waitedClaim; evidenceAt > rq.Now {
+		rq.sched.wake(evidenceAt)
 	}
 }
 
-// isTaken reports whether another claim of a partition is under way.
-func (c *Groups) isTaken(group, topic string, partition int32) bool {
-	return c.taken[takenKey{group, topic, partition}] > 0
-}
-
-func (g *group) dropClaim(h *parked) bool {
-	i := slices.Index(g.claims, h)
+func (rq *requests) dropClaim(h *parked) bool {
+	i := slices.Index(rq.claims, h)
 	if i >= 0 {
-		g.claims = slices.Delete(g.claims, i, i+1)
+		rq.claims = slices.Delete(rq.claims, i, i+1)
 	}
 	return i >= 0
 }
 
 // refuseClaim responds with NODE_EXISTS, as ZooKeeper would have done immediately.
-func (c *Groups) refuseClaim(g *group, h *parked, why string) {
-	if !g.dropClaim(h) {
+func (rq *requests) refuseClaim(h *parked, why string) {
+	if !rq.dropClaim(h) {
 		return
 	}
-	if member, ok := c.View.MemberOf(h.session, g.name); ok && h.reg.reg.Pattern != "static" && !c.others.Share(g.name) && c.View.Holding(g.name, h.topic, h.partition).ByMember() {
-		c.ExplainRefusal(g.name, member, "its topic filter matches a topic of the group's Kafka-protocol members: to share that topic, use a filter in RE2 syntax")
+	if member, ok := rq.View.MemberOf(h.session, rq.name); ok && h.reg.reg.Pattern != "static" && !rq.others.Share(rq.name) && rq.View.Holding(rq.name, h.topic, h.partition).ByMember() {
+		rq.ExplainRefusal(rq.name, member, "its topic filter matches a topic of the group's Kafka-protocol members: to share that topic, use a filter in RE2 syntax")
 	}
-	c.claimFailed(g, h)
-	c.answer(g, h, &statepb.Result{Code: statepb.Code_NODE_EXISTS, Text: why})
+	rq.failures.claimFailed(h)
+	rq.answer(h, &statepb.Result{Code: statepb.Code_NODE_EXISTS, Text: why})
 }

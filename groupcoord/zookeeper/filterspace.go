@@ -1,6 +1,9 @@
 package zookeeper
 
-import "github.com/barnabas-mq/barnabas/internal/id"
+import (
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
 
 // A small wildcard registration produces a generation that lists every topic. That counts toward
 // max.metadata.bytes only once published, and thousands of groups could register in the meantime,
@@ -13,46 +16,55 @@ type filters struct {
 	sizeAt   id.Index // log index at which size was computed
 }
 
+func (f *filters) reserve(group string) { f.reserved[group] = true }
+
+func (f *filters) release(group string) { delete(f.reserved, group) }
+
+// bytesWithAnother returns the space that the reservations would take with one more.
+func (f *filters) bytesWithAnother(v *state.View) int {
+	if f.sizeAt != v.Index() {
+		f.size, f.sizeAt = v.FilterSize(), v.Index()
+	}
+	return (len(f.reserved) + 1) * f.size
+}
+
 // showsAllTopics reports whether the published generation is already charged for a filter.
-func (g *group) showsAllTopics() bool { return g.row != nil && g.row.AllTopics }
+func (gn *generation) showsAllTopics() bool { return gn.row != nil && gn.row.AllTopics }
 
 // checkFilterSpace returns why a wildcard registration does not fit in the metadata, or "".
-func (c *Groups) checkFilterSpace(g *group, h *parked) string {
-	f := &c.filters
-	if h.reg.reg.Pattern == "static" || g.showsAllTopics() || f.reserved[g.name] {
+func (rq *requests) checkFilterSpace(h *parked) string {
+	f := &rq.filters
+	if h.reg.reg.Pattern == "static" || rq.gen.showsAllTopics() || f.reserved[rq.name] {
 		return ""
 	}
-	if f.sizeAt != c.View.Index() {
-		f.size, f.sizeAt = c.View.FilterSize(), c.View.Index()
-	}
-	if why := c.View.FullForGroup(g.name, (len(f.reserved)+1)*f.size, c.cfg.MaxMetadata); why != "" {
+	if why := rq.View.FullForGroup(rq.name, f.bytesWithAnother(rq.View), rq.cfg.MaxMetadata); why != "" {
 		return "cannot register a topic filter: " + why
 	}
 	return ""
 }
 
 // admit proposes a registration, reserving space if it has a filter.
-func (c *Groups) admit(g *group, h *parked) {
+func (rq *requests) admit(h *parked) {
 	if h.reg.ok && h.reg.reg.Pattern != "static" {
-		g.filterPendingUntil = c.Now + pendingJoinTimeout
-		c.turnFilterSpace(g)
+		rq.filterPendingUntil = rq.Now + pendingJoinTimeout
+		rq.turnFilterSpace()
 	}
-	c.proposeRequest(h)
+	rq.proposeRequest(h)
 }
 
 // turnFilterSpace keeps the reservation until the generation is published or the registration has
 // failed to appear.
-func (c *Groups) turnFilterSpace(g *group) {
-	if g.showsAllTopics() {
-		g.filterPendingUntil = 0
+func (rq *requests) turnFilterSpace() {
+	if rq.gen.showsAllTopics() {
+		rq.filterPendingUntil = 0
 	}
 	switch {
-	case g.filterPendingUntil > c.Now:
-		c.filters.reserved[g.name] = true
-		g.wake(c.At(g.filterPendingUntil))
-	case g.want.all && !g.showsAllTopics():
-		c.filters.reserved[g.name] = true
+	case rq.filterPendingUntil > rq.Now:
+		rq.filters.reserve(rq.name)
+		rq.sched.wake(rq.At(rq.filterPendingUntil))
+	case rq.live.want.all && !rq.gen.showsAllTopics():
+		rq.filters.reserve(rq.name)
 	default:
-		delete(c.filters.reserved, g.name)
+		rq.filters.release(rq.name)
 	}
 }

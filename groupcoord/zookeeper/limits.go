@@ -36,8 +36,8 @@ const (
 
 // deadline returns when a request must be answered. ZooKeeper's C client sends no pings while a request
 // is outstanding, and tolerates a third of the session timeout. A quarter leaves time for a commit.
-func (c *Groups) deadline(h *parked, bound time.Duration) time.Duration {
-	if s, ok := c.View.Session(h.session); ok {
+func (tm *term) deadline(h *parked, bound time.Duration) time.Duration {
+	if s, ok := tm.View.Session(h.session); ok {
 		bound = min(bound, time.Duration(s.TimeoutMs)*time.Millisecond/4)
 	}
 	return h.since + bound
@@ -45,22 +45,22 @@ func (c *Groups) deadline(h *parked, bound time.Duration) time.Duration {
 
 // limitHandover bounds a request that waits for another consumer's release. All such requests of a
 // generation share one window, so that delays do not add up over partitions and retries.
-func (c *Groups) limitHandover(g *group, h *parked) {
-	if g.handoverEnds == 0 || !c.showsGenerations(g) && c.Now > g.handoverEnds+CompleteWithin {
-		g.handoverEnds = c.Now + maxDelay
+func (rq *requests) limitHandover(h *parked) {
+	if rq.handoverEnds == 0 || !rq.showsGenerations() && rq.Now > rq.handoverEnds+CompleteWithin {
+		rq.handoverEnds = rq.Now + maxDelay
 	}
-	h.until = min(h.until, g.handoverEnds)
+	h.until = min(h.until, rq.handoverEnds)
 }
 
 // silent reports whether a session has missed a ping. Clients send one every third of their timeout.
-func (c *Groups) silent(session id.SessionID) bool {
-	s, ok := c.View.Session(session)
-	return ok && c.cfg.Silence != nil && c.cfg.Silence(session) > time.Duration(s.TimeoutMs)*time.Millisecond/2
+func (tm *term) silent(session id.SessionID) bool {
+	s, ok := tm.View.Session(session)
+	return ok && tm.cfg.Silence != nil && tm.cfg.Silence(session) > time.Duration(s.TimeoutMs)*time.Millisecond/2
 }
 
 // mayHold reports whether a registration may still be held. Past its deadline, that requires a client
 // that keeps sending pings.
-func (c *Groups) mayHold(g *group, h *parked) bool {
-	g.wake(max(h.until, c.Now+SilenceBeat))
-	return c.Now < h.until || !c.silent(h.session)
+func (rq *requests) mayHold(h *parked) bool {
+	rq.sched.wake(max(h.until, rq.Now+SilenceBeat))
+	return rq.Now < h.until || !rq.silent(h.session)
 }

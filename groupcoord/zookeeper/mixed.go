@@ -13,15 +13,15 @@ const waitedClaim = time.Second
 
 // claimsStalled reports whether an incomplete generation has claims, but no recent one. They then
 // count as evidence of the assignor.
-func (c *Groups) claimsStalled(g *group) bool {
-	return g.row != nil && !g.row.Complete && g.claimedBy != "" && g.claimedAt+waitedClaim <= c.Now
+func (gn *generation) claimsStalled() bool {
+	return gn.row != nil && !gn.row.Complete && gn.claimedBy != "" && gn.claimedAt+waitedClaim <= gn.Now
 }
 
 // Claims returns the claims from which the consumers' assignor can be inferred: those granted in a
 // complete or stalled generation, and those parked for at least waitedClaim.
 func (c *Groups) Claims(group string, row *state.Legacy) (granted, waiting []predict.Claim) {
 	g := c.groups[group]
-	if row.Complete || g != nil && g.number == row.Number && c.claimsStalled(g) {
+	if row.Complete || g != nil && g.gen.number == row.Number && g.gen.claimsStalled() {
 		c.View.GroupOwners(group, func(topic, name string, z *state.Znode) {
 			if n, ok := state.ParsePartition(name); ok && z.Stat.Czxid > row.Zxid {
 				granted = append(granted, predict.Claim{Topic: topic, Partition: n, Thread: string(z.Data)})
@@ -29,7 +29,7 @@ func (c *Groups) Claims(group string, row *state.Legacy) (granted, waiting []pre
 		})
 	}
 	if g != nil {
-		for _, h := range g.claims {
+		for _, h := range g.requests.claims {
 			if h.since+waitedClaim <= c.Now && h.partition >= 0 {
 				waiting = append(waiting, predict.Claim{Topic: h.topic, Partition: h.partition, Thread: string(h.req.Command.GetClaimOwner().GetData())})
 			}
@@ -44,13 +44,13 @@ func (c *Groups) CountClaims(group string) (granted, waiting int) {
 	if g == nil {
 		return 0, 0
 	}
-	for _, h := range g.claims {
+	for _, h := range g.requests.claims {
 		if h.since+waitedClaim <= c.Now {
 			waiting++
 		}
 	}
-	if row, ok := c.View.Legacy(group); ok && row.Complete || c.claimsStalled(g) {
-		granted = g.granted
+	if row, ok := c.View.Legacy(group); ok && row.Complete || g.gen.claimsStalled() {
+		granted = g.gen.granted
 	}
 	return granted, waiting
 }
@@ -58,13 +58,13 @@ func (c *Groups) CountClaims(group string) (granted, waiting int) {
 // Claiming reports whether Claims may soon return more evidence.
 func (c *Groups) Claiming(group string) bool {
 	g := c.groups[group]
-	return g != nil && (len(g.claims) > 0 || c.claimsStalled(g))
+	return g != nil && (len(g.requests.claims) > 0 || g.gen.claimsStalled())
 }
 
 // Recount recomputes a group's unclaimed partitions after the placeholders' share changed.
 func (c *Groups) Recount(group string) {
 	if g := c.groups[group]; g != nil {
-		c.countMissing(g)
+		g.gen.countMissing()
 		c.turn(g)
 	}
 }
@@ -72,6 +72,6 @@ func (c *Groups) Recount(group string) {
 // LookAgain makes the group's next turn recheck all parked requests.
 func (c *Groups) LookAgain(group string) {
 	if g := c.groups[group]; g != nil {
-		g.all = true
+		g.sched.recheckAll()
 	}
 }

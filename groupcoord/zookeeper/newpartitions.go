@@ -8,55 +8,72 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// newPartitions gives a start offset to the partitions that appear while a group is subscribed to them.
+//
+// Invariant: its turn precedes publication, so the offset is proposed before a member can read it.
+type newPartitions struct {
+	scope
+	sched *schedule
+	live  *membership
+	gen   *generation
+	mode  *mode
+
+	grown       []string        // topics that changed since the last turn
+	staleClaims []staleClaim    // partitions that get their offset once they are released
+	committers  map[string]bool // by member ID; see rememberCommitters
+}
+
+func (np *newPartitions) topicChanged(topic string) { np.grown = append(np.grown, topic) }
+
 // turnNewPartitions commits offset 0 for partitions that appeared while the group was subscribed to them,
 // before a generation shows them. Consumers start at the log end by default, and a partition accepts
 // writes sooner than on Kafka, so they would otherwise skip more records.
-func (c *Groups) turnNewPartitions(g *group) {
-	if len(g.grown)+len(g.staleClaims) == 0 || !c.mayPut(g) {
+func (np *newPartitions) turnNewPartitions() {
+	if len(np.grown)+len(np.staleClaims) == 0 || !np.sched.mayPut() {
 		return
 	}
-	commit := &statepb.CommitOffsets{Group: g.name, Generation: -1, From: statepb.OffsetOrigin_ORIGIN_ZNODE, NotSince: int64(c.View.ZXID())}
+	commit := &statepb.CommitOffsets{Group: np.name, Generation: -1, From: statepb.OffsetOrigin_ORIGIN_ZNODE, NotSince: int64(np.View.ZXID())}
 	rewind := func(t *state.Topic, p int32) {
 		commit.Items = append(commit.Items, &statepb.OffsetItem{Topic: t.Name, TopicId: t.ID[:], Partition: p, LeaderEpoch: -1, RetentionMs: -1})
 	}
-	slices.Sort(g.grown)
-	for _, name := range slices.Compact(g.grown) {
-		t, ok := c.View.Topic(name)
+	slices.Sort(np.grown)
+	for _, name := range slices.Compact(np.grown) {
+		t, ok := np.View.Topic(name)
 		if !ok || t.Mirror != "" {
 			continue
 		}
-		commits := c.hasCommittingReader(g, name)
+		commits := np.hasCommittingReader(name)
 		first := int32(0)
-		if shown, _ := g.row.Topic(name); shown.ID == t.ID {
+		if shown, _ := np.gen.row.Topic(name); shown.ID == t.ID {
 			first = shown.Partitions
 		}
 		for p := first; p < t.Partitions; p++ {
-			offset, committed := c.View.Offset(g.name, name, p)
+			offset, committed := np.View.Offset(np.name, name, p)
 			switch {
-			case !c.startsEmpty(name, p):
-			case g.coordinated && c.hasStaleClaim(g, t, p):
-				g.staleClaims = append(g.staleClaims, staleClaim{state.TopicIDPartition{Topic: t.ID, Partition: p}, commits})
-			case commits && (!committed || offset.Mzxid < t.Stat.Czxid || c.hasStaleClaim(g, t, p)): // a member may commit to a topic after its deletion
+			case !np.startsEmpty(name, p):
+			case np.mode.coordinated && np.hasStaleClaim(t, p):
+				np.staleClaims = append(np.staleClaims, staleClaim{state.TopicIDPartition{Topic: t.ID, Partition: p}, commits})
+			case commits && (!committed || offset.Mzxid < t.Stat.Czxid || np.hasStaleClaim(t, p)): // a member may commit to a topic after its deletion
 				rewind(t, p)
 			}
 		}
 	}
-	g.grown = nil
-	g.staleClaims = slices.DeleteFunc(g.staleClaims, func(claim staleClaim) bool {
-		t, exists := c.View.TopicByID(claim.Topic)
-		if !exists || !g.coordinated {
+	np.grown = nil
+	np.staleClaims = slices.DeleteFunc(np.staleClaims, func(claim staleClaim) bool {
+		t, exists := np.View.TopicByID(claim.Topic)
+		if !exists || !np.mode.coordinated {
 			return true
 		}
-		if c.hasStaleClaim(g, t, claim.Partition) {
+		if np.hasStaleClaim(t, claim.Partition) {
 			return false
 		}
-		if _, committed := c.View.Offset(g.name, t.Name, claim.Partition); committed || claim.commits {
+		if _, committed := np.View.Offset(np.name, t.Name, claim.Partition); committed || claim.commits {
 			rewind(t, claim.Partition)
 		}
 		return true
 	})
-	if len(commit.Items) > 0 && c.View.GateOn(g.name, state.GateOffset) {
-		c.put(g, &statepb.Command{Body: &statepb.Command_CommitOffsets{CommitOffsets: commit}})
+	if len(commit.Items) > 0 && np.View.GateOn(np.name, state.GateOffset) {
+		np.sched.put(&statepb.Command{Body: &statepb.Command_CommitOffsets{CommitOffsets: commit}})
 	}
 }
 
@@ -68,42 +85,42 @@ type staleClaim struct {
 	commits bool // see hasCommittingReader
 }
 
-func (c *Groups) hasStaleClaim(g *group, t *state.Topic, partition int32) bool {
-	owner := c.View.Holding(g.name, t.Name, partition).Owner
+func (np *newPartitions) hasStaleClaim(t *state.Topic, partition int32) bool {
+	owner := np.View.Holding(np.name, t.Name, partition).Owner
 	return owner != nil && owner.Stat.Czxid < t.Stat.Czxid
 }
 
 // rememberCommitters keeps the evidence of commitsOffsets, which the deletion of a topic erases. before is
 // an earlier view that still has the topic's offsets.
-func (g *group) rememberCommitters(before *state.View) {
-	if g.row == nil || before == nil {
+func (np *newPartitions) rememberCommitters(before *state.View) {
+	if np.gen.row == nil || before == nil {
 		return
 	}
 	committers := map[string]bool{}
-	for _, m := range g.row.Members {
-		committers[m.ID] = g.commitsOffsets(before, m)
+	for _, m := range np.gen.row.Members {
+		committers[m.ID] = np.commitsOffsets(before, m)
 	}
-	g.committers = committers
+	np.committers = committers
 }
 
 // startsEmpty reports whether a partition that has just appeared has no earlier records. Restored and
 // undeleted partitions continue their leader epochs.
-func (c *Groups) startsEmpty(topic string, partition int32) bool {
-	p, ok := c.View.Partition(topic, partition)
+func (np *newPartitions) startsEmpty(topic string, partition int32) bool {
+	p, ok := np.View.Partition(topic, partition)
 	return ok && p.LeaderEpoch == 0
 }
 
 // hasCommittingReader reports whether a member of the published generation certainly reads a topic, and
 // commits what it reads.
-func (c *Groups) hasCommittingReader(g *group, topic string) bool {
-	if _, wanted := slices.BinarySearch(g.want.topics, topic); !wanted || g.row == nil {
+func (np *newPartitions) hasCommittingReader(topic string) bool {
+	if _, wanted := slices.BinarySearch(np.live.want.topics, topic); !wanted || np.gen.row == nil {
 		return false
 	}
-	return slices.ContainsFunc(g.row.Members, func(m *state.Shown) bool {
-		p := g.published[m.ID]
-		sees := c.cfg.Sees.OfWriter(c.View, writerOf(&m.Node))
-		certain := p.reg.Pattern == "static" || supportedFor(p.reg, sees) && (c.cfg.Sees == nil || m.Node.Writer != nil && sees(topic))
-		return p.ok && !m.Placeholder && certain && subscribes(p.reg, topic) && g.commitsOffsets(c.View, m)
+	return slices.ContainsFunc(np.gen.row.Members, func(m *state.Shown) bool {
+		p := np.gen.published[m.ID]
+		sees := np.cfg.Sees.OfWriter(np.View, writerOf(&m.Node))
+		certain := p.reg.Pattern == "static" || supportedFor(p.reg, sees) && (np.cfg.Sees == nil || m.Node.Writer != nil && sees(topic))
+		return p.ok && !m.Placeholder && certain && subscribes(p.reg, topic) && np.commitsOffsets(np.View, m)
 	})
 }
 
@@ -114,13 +131,13 @@ func subscribes(reg state.Registration, topic string) bool {
 // commitsOffsets reports whether a member has committed since it registered. One that never commits would
 // return to offset 0 at every rebalance and restart. OffsetCommit names no member, so any such commit in
 // the member's topics counts.
-func (g *group) commitsOffsets(v *state.View, m *state.Shown) (commits bool) {
-	if g.committers[m.ID] {
+func (np *newPartitions) commitsOffsets(v *state.View, m *state.Shown) (commits bool) {
+	if np.committers[m.ID] {
 		return true
 	}
-	v.Offsets(g.name, func(topic string, o *state.Offset) bool {
+	v.Offsets(np.name, func(topic string, o *state.Offset) bool {
 		byOffsetCommit := strings.Contains(o.By, "@")
-		commits = o.Mzxid > m.Node.Stat.Czxid && (byOffsetCommit || o.By == state.ClientKey(m.ID)) && subscribes(g.published[m.ID].reg, topic)
+		commits = o.Mzxid > m.Node.Stat.Czxid && (byOffsetCommit || o.By == state.ClientKey(m.ID)) && subscribes(np.gen.published[m.ID].reg, topic)
 		return !commits
 	})
 	return commits

@@ -1,6 +1,7 @@
 package zookeeper
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -9,6 +10,30 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
+
+// requests holds a group's parked requests.
+//
+// Invariants: each list is in arrival order, a request is in at most one list or else being proposed
+// (inFlight), and every parked request has a turn scheduled.
+type requests struct {
+	scope
+	sched    *schedule
+	live     *membership
+	gen      *generation
+	mode     *mode
+	views    *views
+	failures *failures
+	refresh  func() // brings live and gen up to date with the metadata
+
+	joins              []*parked              // stored registrations that await their generation
+	claims             []*parked              // wait for a partition's release
+	reads              []*parked              // wait for the previous owner's commit
+	incompatible       []*parked              // registrations that have a rejectionReason
+	pendingJoins       []pendingJoin          // admitted in a multi, which the client's node proposes
+	filterPendingUntil time.Duration          // a wildcard registration may be in flight until then
+	used               map[state.Gate]gateUse // for the generation's history entry
+	handoverEnds       time.Duration          // see limitHandover; 0: no request has waited in this generation
+}
 
 // parked is a request whose response is deferred.
 type parked struct {
@@ -45,76 +70,43 @@ type takenKey struct {
 }
 
 // park inserts a request into list in arrival order.
-func (c *Groups) park(list *[]*parked, h *parked) {
+func (rq *requests) park(list *[]*parked, h *parked) {
 	i, _ := slices.BinarySearchFunc(*list, h, func(a, b *parked) int { return a.order - b.order })
 	*list = slices.Insert(*list, i, h)
 	h.due = true
-	if h.session != 0 {
-		c.waiting[h.session] = h
-	}
+	rq.inFlight.startWaiting(h)
 }
 
-func (c *Groups) proposeRequest(h *parked) {
-	c.proposing[h.req.ID] = h
-	if h.gate == state.GateClaim {
-		c.taken[takenKey{h.group, h.topic, h.partition}]++
-	}
-	c.Do(core.Action{Request: h.req.ID, Propose: h.proposal})
-}
-
-func (c *Groups) endProposal(h *parked) {
-	delete(c.proposing, h.req.ID)
-	if h.gate != state.GateClaim {
-		return
-	}
-	k := takenKey{h.group, h.topic, h.partition}
-	if c.taken[k]--; c.taken[k] <= 0 {
-		delete(c.taken, k)
-	}
-}
-
-func (c *Groups) isProposing(group string) bool {
-	for _, h := range c.proposing {
-		if h.group == group {
-			return true
-		}
-	}
-	return false
+func (rq *requests) proposeRequest(h *parked) {
+	rq.inFlight.beginProposal(h)
+	rq.Do(core.Action{Request: h.req.ID, Propose: h.proposal})
 }
 
 // answer ends a parked request.
-func (c *Groups) answer(g *group, h *parked, res *statepb.Result) {
-	c.stopWaiting(h)
-	if f := g.failed[h.session]; f != nil {
-		f.at = c.Now // time spent parked does not count as giving up
-	}
-	c.recordHold(g, h)
-	res.Index = max(res.Index, uint64(c.View.Index())) // the client's node must first catch up to this view
-	c.Do(core.Action{Request: h.req.ID, Reply: res})
-}
-
-func (c *Groups) stopWaiting(h *parked) {
-	if c.waiting[h.session] == h {
-		delete(c.waiting, h.session)
-	}
+func (rq *requests) answer(h *parked, res *statepb.Result) {
+	rq.inFlight.stopWaiting(h)
+	rq.failures.answered(h.session)
+	rq.recordHold(h)
+	res.Index = max(res.Index, uint64(rq.View.Index())) // the client's node must first catch up to this view
+	rq.Do(core.Action{Request: h.req.ID, Reply: res})
 }
 
 // takeDue reports whether this turn must recheck a parked request, and clears its due flag.
-func (g *group) takeDue(h *parked, work *Work) bool {
-	if !h.due && !g.all {
+func (rq *requests) takeDue(h *parked) bool {
+	if !h.due && !rq.sched.all {
 		return false
 	}
 	h.due = false
-	work.Looked++
+	rq.cost.Looked++
 	return true
 }
 
 // markMemberDue flags a member's parked requests after its registration changed.
-func (g *group) markMemberDue(memberID string, session id.SessionID) {
-	for _, h := range g.joins {
+func (rq *requests) markMemberDue(memberID string, session id.SessionID) {
+	for _, h := range rq.joins {
 		h.due = h.due || h.memberID == memberID
 	}
-	for _, list := range [][]*parked{g.claims, g.reads} {
+	for _, list := range [][]*parked{rq.claims, rq.reads} {
 		for _, h := range list {
 			h.due = h.due || h.session == session
 		}
@@ -122,11 +114,11 @@ func (g *group) markMemberDue(memberID string, session id.SessionID) {
 }
 
 // markPartitionDue flags the claims and offset reads that wait for a partition.
-func (g *group) markPartitionDue(topic string, partition int32) {
-	for _, h := range g.claims {
+func (rq *requests) markPartitionDue(topic string, partition int32) {
+	for _, h := range rq.claims {
 		h.due = h.due || h.partition == partition && state.OwnersTopic(h.topic) == topic
 	}
-	for _, h := range g.reads {
+	for _, h := range rq.reads {
 		h.due = h.due || slices.ContainsFunc(h.req.Command.GetAwaitOffsets().GetPartitions(), func(p *statepb.OwnedPartition) bool {
 			return p.Partition == partition && state.OwnersTopic(p.Topic) == topic
 		})
@@ -134,11 +126,45 @@ func (g *group) markPartitionDue(topic string, partition int32) {
 }
 
 // recordHold adds a request's time parked to the statistics.
-func (c *Groups) recordHold(g *group, h *parked) {
+func (rq *requests) recordHold(h *parked) {
 	if !h.waited {
 		return
 	}
-	u, held := g.used[h.gate], c.Now-h.since
-	g.used[h.gate] = gateUse{u.n + 1, u.total + held}
-	c.Do(core.Action{Count: &core.Count{Gate: string(h.gate), Held: held}})
+	u, held := rq.used[h.gate], rq.Now-h.since
+	rq.used[h.gate] = gateUse{u.n + 1, u.total + held}
+	rq.Do(core.Action{Count: &core.Count{Gate: string(h.gate), Held: held}})
+}
+
+// cancel drops a parked request, and reports whether it was one of this group.
+func (rq *requests) cancel(r core.RequestID) bool {
+	for _, list := range []*[]*parked{&rq.joins, &rq.claims, &rq.reads, &rq.incompatible} {
+		i := slices.IndexFunc(*list, func(h *parked) bool { return h.req.ID == r })
+		if i < 0 {
+			continue
+		}
+		h := (*list)[i]
+		*list = slices.Delete(*list, i, i+1)
+		rq.inFlight.stopWaiting(h)
+		rq.recordHold(h)
+		return true
+	}
+	return false
+}
+
+func (rq *requests) isEmpty() bool {
+	return len(rq.joins)+len(rq.claims)+len(rq.reads)+len(rq.incompatible)+len(rq.pendingJoins) == 0
+}
+
+// resetHandover gives a new generation its own handover window.
+func (rq *requests) resetHandover() { rq.handoverEnds = 0 }
+
+// gatesUsed summarizes and resets the generation's hold statistics.
+func (rq *requests) gatesUsed() []string {
+	var out []string
+	for gate, u := range rq.used {
+		out = append(out, fmt.Sprintf("%s %dx, %d ms", gate, u.n, u.total.Milliseconds()))
+	}
+	slices.Sort(out)
+	clear(rq.used)
+	return out
 }

@@ -48,10 +48,10 @@ func writerOf(z *state.Znode) state.Writer {
 }
 
 // hiddenFrom returns a predicate for the topics that are not named, and that no writer may describe.
-func (c *Groups) hiddenFrom(writers map[state.Writer]bool, named map[string]bool) func(topic string) bool {
+func (tm *term) hiddenFrom(writers map[state.Writer]bool, named map[string]bool) func(topic string) bool {
 	var sights []func(string) bool
 	for w := range writers {
-		sights = append(sights, c.cfg.Sees.OfWriter(c.View, w))
+		sights = append(sights, tm.cfg.Sees.OfWriter(tm.View, w))
 	}
 	return func(topic string) bool {
 		return !named[topic] && !slices.ContainsFunc(sights, func(sees func(string) bool) bool { return sees(topic) })

@@ -1,6 +1,7 @@
 package zookeeper
 
 import (
+	"strings"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
@@ -25,17 +26,17 @@ func newProgress() *progress { return &progress{surplusSince: core.Never, stalle
 func (p *progress) acknowledged() bool { return p.unclaimed == 0 && p.unreleased == 0 }
 
 // viewOwnerChanged schedules a reconciliation if a claim or release may allow a further step.
-func (c *Groups) viewOwnerChanged(g *group, tp id.TopicPartition, kind state.ChangeKind) {
-	topic, _ := g.row.Topic(tp.Topic)
+func (vs *views) viewOwnerChanged(tp id.TopicPartition, kind state.ChangeKind) {
+	topic, _ := vs.gen.row.Topic(tp.Topic)
 	partition := state.TopicIDPartition{Topic: topic.ID, Partition: tp.Partition}
-	holder := g.row.Holder(partition)
-	if holder == nil || g.progress[holder.ID] == nil {
-		g.recheckAt(c.Now)
+	holder := vs.gen.row.Holder(partition)
+	if holder == nil || vs.progress[holder.ID] == nil {
+		vs.recheckAt(vs.Now)
 		return
 	}
-	p := g.progress[holder.ID]
+	p := vs.progress[holder.ID]
 	if p.surplusSince != core.Never { // it is still at work
-		p.surplusSince = c.Now
+		p.surplusSince = vs.Now
 	}
 	outstanding := p.unclaimed
 	switch {
@@ -43,12 +44,12 @@ func (c *Groups) viewOwnerChanged(g *group, tp id.TopicPartition, kind state.Cha
 		p.unreleased--
 		outstanding = p.unreleased
 	case kind == state.ZnodeCreated:
-		g.claimedBy = state.Clip(holder.ID)
+		vs.gen.noteClaimant(holder.ID)
 		p.unclaimed--
 		outstanding = p.unclaimed
 	}
 	if outstanding <= 0 {
-		g.recheckAt(c.Now)
+		vs.recheckAt(vs.Now)
 	}
 }
 
@@ -57,13 +58,47 @@ const stalledAfter = 15 * time.Second
 
 // updateStall marks a member that has not finished its rebalance. It keeps its target assignment, and
 // gets shortClaimGrace for partitions that leave it.
-func (c *Groups) updateStall(g *group, m *viewMember) {
+func (vs *views) updateStall(m *viewMember) {
 	if m.acknowledged() {
 		m.Stalled, m.stalledAt = false, core.Never
 		return
 	}
-	m.stalledAt = min(m.stalledAt, c.Now+stalledAfter)
-	if m.Stalled = m.Stalled || m.stalledAt <= c.Now; !m.Stalled {
-		g.recheckAt(m.stalledAt)
+	m.stalledAt = min(m.stalledAt, vs.Now+stalledAfter)
+	if m.Stalled = m.Stalled || m.stalledAt <= vs.Now; !m.Stalled {
+		vs.recheckAt(m.stalledAt)
+	}
+}
+
+// strayClaim identifies a refused claim, so that a repetition is recognized.
+type strayClaim struct {
+	takenKey
+	view       id.ZXID // MemberView.Changed
+	session    id.SessionID
+	connection uint64 // the session's attach epoch: clients repeat a request after a reconnect
+}
+
+// checkConformance returns the group to the shared view if a claim shows that its member is not a JVM
+// consumer. One stray claim proves nothing, since the view may have changed after the member read it.
+// Its next attempt reads the view again, and so cannot make the same claim.
+func (vs *views) checkConformance(h *parked, refused bool) {
+	memberID, _ := vs.View.MemberOf(h.session, vs.name)
+	row, _ := vs.View.Legacy(vs.name)
+	view, p := row.ViewOf(memberID), vs.progress[memberID]
+	session, alive := vs.View.Session(h.session)
+	if view == nil || p == nil || !alive {
+		return
+	}
+	claim := h.req.Command.GetClaimOwner()
+	_, plainName := state.ParsePartition(claim.Name)
+	conforms := plainName && claim.Ephemeral && strings.HasPrefix(string(claim.Data), memberID+"-")
+	if topic, _ := row.Topic(h.topic); refused && !view.Holds(state.TopicIDPartition{Topic: topic.ID, Partition: h.partition}) {
+		stray := strayClaim{takenKey{h.group, h.topic, h.partition}, view.Changed, h.session, session.AttachEpoch}
+		conforms = conforms && (stray != p.stray || h.req.Repeat)
+		if p.stray.view != stray.view || p.stray.session != stray.session || p.stray.connection != stray.connection {
+			p.stray = stray
+		}
+	}
+	if !conforms {
+		vs.mode.blame(memberID, strayedFromView)
 	}
 }

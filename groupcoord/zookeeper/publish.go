@@ -11,55 +11,24 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// showsGenerations reports whether a group's consumers read generations instead of the live tree.
-// Mixed groups always do, because placeholders exist only in generations.
-func (c *Groups) showsGenerations(g *group) bool {
-	return c.View.GateOn(g.name, state.GateGenerations) || c.others.Share(g.name)
-}
-
-func (c *Groups) turnPublish(g *group) {
-	on := c.showsGenerations(g)
-	shown := g.row != nil && g.row.Number > 0 && !g.row.Withdrawn
+// dueAt returns when to publish the pending changes. on means that the group uses generations, and shown
+// that its members read one now.
+func (bt *batch) dueAt(on, shown bool) time.Duration {
+	at := bt.settlesAt()
 	switch {
-	case !c.mayPut(g):
-		return
-	case !on && (!shown || g.since == core.Never): // publish pending changes before withdrawing
-		if shown {
-			c.publish(g, true)
-		}
-		return
-	case g.since == core.Never:
-		return
+	case bt.urgent || !on:
+		at = bt.Now
+	case bt.joinsInTurn() && bt.gen.row.Complete:
+		at = bt.Now
+	case bt.joinsInTurn():
+		at = bt.gen.claimedAt + SettleAfter
+	case shown && !bt.gen.row.Complete: // let the members finish, unless their claims have stalled
+		at = max(bt.since+maxDelay, bt.gen.claimedAt+SettleAfter)
 	}
-	at := c.settlesAt(g)
-	switch {
-	case g.urgent || !on:
-		at = c.Now
-	case g.joinsInTurn() && g.row.Complete:
-		at = c.Now
-	case g.joinsInTurn():
-		at = g.claimedAt + SettleAfter
-	case shown && !g.row.Complete: // let the members finish, unless their claims have stalled
-		at = max(g.since+maxDelay, g.claimedAt+SettleAfter)
-	}
-	for _, h := range g.joins { // deadlines are not in arrival order
+	for _, h := range bt.requests.joins { // deadlines are not in arrival order
 		at = min(at, h.until)
 	}
-	if at > c.Now {
-		g.wake(at)
-		return
-	}
-	if until := g.since + JoinBound; !c.others.GaveUp(g.name, until) {
-		if until > c.Now {
-			g.wake(until)
-		}
-		return
-	}
-	g.stale = true // this same change may have removed Kafka-protocol members
-	if c.refresh(g); g.since != core.Never && !g.coordinated {
-		g.countLoneJoin()
-		c.publish(g, false)
-	}
+	return at
 }
 
 // loneJoinLimit is the number of batching windows that may merge nothing before joins are no longer
@@ -67,105 +36,95 @@ func (c *Groups) turnPublish(g *group) {
 const loneJoinLimit = 2
 
 // isLoneJoin reports whether the only pending change is one join.
-func (g *group) isLoneJoin() bool {
-	return len(g.joins) == 1 && len(g.why) == 1 && g.why[0].cause == "join"
+func (bt *batch) isLoneJoin() bool {
+	return len(bt.requests.joins) == 1 && len(bt.why) == 1 && bt.why[0].cause == "join"
 }
 
 // followsGeneration reports whether the pending changes began soon after the last publication.
-func (g *group) followsGeneration() bool {
-	return g.publishAt != core.Never && g.since-g.publishAt < CompleteWithin
+func (bt *batch) followsGeneration() bool {
+	return bt.publishAt != core.Never && bt.since-bt.publishAt < CompleteWithin
 }
 
 // joinsInTurn reports whether each member seems to start only after the previous one's join returned.
 // Holding such joins merges nothing, and the delays add up.
-func (g *group) joinsInTurn() bool {
-	return g.row != nil && g.loneJoins >= loneJoinLimit && g.isLoneJoin() && g.followsGeneration()
+func (bt *batch) joinsInTurn() bool {
+	return bt.gen.row != nil && bt.loneJoins >= loneJoinLimit && bt.isLoneJoin() && bt.followsGeneration()
 }
 
 // countLoneJoin updates loneJoins for a generation that is being published.
-func (g *group) countLoneJoin() {
-	if !g.isLoneJoin() || !g.followsGeneration() {
-		g.loneJoins = 0
+func (bt *batch) countLoneJoin() {
+	if !bt.isLoneJoin() || !bt.followsGeneration() {
+		bt.loneJoins = 0
 	}
-	if g.isLoneJoin() && !g.urgent {
-		g.loneJoins++
+	if bt.isLoneJoin() && !bt.urgent {
+		bt.loneJoins++
 	}
 }
 
 // settlesAt returns the end of the batching window, absent further changes. Consumers that crash
 // together expire one by one, each a session timeout after its last ping, so after an expiry the
 // window stays open while another member is silent.
-func (c *Groups) settlesAt(g *group) time.Duration {
-	at := g.last + SettleAfter
-	if len(g.joins) > 0 && g.publishAt != core.Never && g.since-g.publishAt < SettleAtMost {
-		at = g.last + settleInBurst
-		if len(g.joins) > 1 {
-			at = g.last + settleInStream
+func (bt *batch) settlesAt() time.Duration {
+	at := bt.last + SettleAfter
+	if len(bt.requests.joins) > 0 && bt.publishAt != core.Never && bt.since-bt.publishAt < SettleAtMost {
+		at = bt.last + settleInBurst
+		if len(bt.requests.joins) > 1 {
+			at = bt.last + settleInStream
 		}
 	}
 	switch {
-	case !g.deaths:
-	case c.cfg.Silence == nil:
-		at = max(at, g.died+settleDeaths)
-	case c.hasSilentMember(g):
-		at = max(at, c.Now+SilenceBeat)
+	case !bt.deaths:
+	case bt.cfg.Silence == nil:
+		at = max(at, bt.died+settleDeaths)
+	case bt.live.hasSilentMember():
+		at = max(at, bt.Now+SilenceBeat)
 	}
-	if c.mayBeReconnecting(g) {
-		at = max(at, c.Now+SilenceBeat)
+	if bt.mayBeReconnecting() {
+		at = max(at, bt.Now+SilenceBeat)
 	}
-	return min(at, g.since+maxDelay)
+	return min(at, bt.since+maxDelay)
 }
 
 // mayBeReconnecting reports whether a kafka-node member has left without closing its session. After any
 // disconnection that library opens another session, deletes its znodes and registers again. It keeps
 // fetching meanwhile, so a takeover would only repeat its uncommitted records.
-func (c *Groups) mayBeReconnecting(g *group) bool {
-	return slices.ContainsFunc(g.reconnecting, func(s id.SessionID) bool {
-		_, alive := c.View.Session(s)
+func (bt *batch) mayBeReconnecting() bool {
+	return slices.ContainsFunc(bt.reconnecting, func(s id.SessionID) bool {
+		_, alive := bt.View.Session(s)
 		return alive
 	})
 }
 
-// hasSilentMember reports whether a member's session is likely to expire soon.
-func (c *Groups) hasSilentMember(g *group) bool {
-	for _, p := range g.regs {
-		if c.silent(id.SessionID(p.owner)) {
-			return true
-		}
-	}
-	return false
-}
-
-func (c *Groups) publish(g *group, withdraw bool) {
+func (bt *batch) publish(withdraw bool) {
 	number := int32(1)
-	if g.row != nil {
-		number = g.row.Number + 1
+	if bt.gen.row != nil {
+		number = bt.gen.row.Number + 1
 	}
-	r := c.explanation(g, withdraw)
-	g.reported = len(g.why)
-	cmd := &statepb.PublishGeneration{Group: g.name, Generation: number, Withdraw: withdraw, Rebalance: r}
-	if head, ok := c.View.Group(g.name); ok && len(head.Members) > 0 {
+	r := bt.explanation(withdraw)
+	bt.markReported()
+	cmd := &statepb.PublishGeneration{Group: bt.name, Generation: number, Withdraw: withdraw, Rebalance: r}
+	if head, ok := bt.View.Group(bt.name); ok && len(head.Members) > 0 {
 		cmd.GroupVersion = head.Version // fail if assignments changed since Others.GaveUp
 	}
-	cmd.Strategy = c.others.Assignors(g.name)
+	cmd.Strategy = bt.others.Assignors(bt.name)
 	if !withdraw {
-		cmd.Members, cmd.Placeholders, cmd.Topics, cmd.AllTopics = g.want.members, g.want.placeholders, g.want.topics, g.want.all
-		cmd.ListTells = c.topicListNotifies(g)
+		cmd.Members, cmd.Placeholders, cmd.Topics, cmd.AllTopics = bt.live.want.members, bt.live.want.placeholders, bt.live.want.topics, bt.live.want.all
+		cmd.ListTells = bt.live.topicListNotifies()
 	}
-	c.put(g, &statepb.Command{Body: &statepb.Command_PublishGeneration{PublishGeneration: cmd}})
+	bt.sched.put(&statepb.Command{Body: &statepb.Command_PublishGeneration{PublishGeneration: cmd}})
 }
 
 // explanation builds a generation's history entry. The first recorded reason supplies the cause.
-func (c *Groups) explanation(g *group, withdraw bool) *statepb.Rebalance {
+func (bt *batch) explanation(withdraw bool) *statepb.Rebalance {
 	r := &statepb.Rebalance{Cause: "topics", Text: "topics of the group were created, deleted or given more partitions", Kind: state.KindLegacy}
-	if g.row != nil {
-		real := slices.DeleteFunc(slices.Clone(g.row.Members), func(m *state.Shown) bool { return m.Placeholder })
-		if !slices.EqualFunc(g.want.members, real, func(id string, m *state.Shown) bool { return id == m.ID }) {
+	if bt.gen.row != nil {
+		real := slices.DeleteFunc(slices.Clone(bt.gen.row.Members), func(m *state.Shown) bool { return m.Placeholder })
+		if !slices.EqualFunc(bt.live.want.members, real, func(id string, m *state.Shown) bool { return id == m.ID }) {
 			r.Cause, r.Text = "failover", "members joined or left while there was no coordinator"
 		}
 	}
 	var texts []string
-	for i, w := range g.why {
+	for i, w := range bt.why {
 		if i == 0 {
 			r.Cause = w.cause
 		}
@@ -174,55 +133,55 @@ func (c *Groups) explanation(g *group, withdraw bool) *statepb.Rebalance {
 	if len(texts) > 0 {
 		r.Text = strings.Join(texts, "; ")
 	}
-	if len(g.why) == maxReasons {
+	if len(bt.why) == maxReasons {
 		r.Text += "; and more"
 	}
-	c.explainMode(g, r)
+	bt.mode.explainMode(r)
 	if withdraw {
 		r.Cause, r.Text = "gate", "the barrier gate was disabled: members see znode changes immediately"
-	} else if g.since != core.Never {
-		r.WaitedMs = (c.Now - g.since).Milliseconds()
+	} else if bt.since != core.Never {
+		r.WaitedMs = (bt.Now - bt.since).Milliseconds()
 	}
 	return r
 }
 
 // generationPublished resets batching, and logs and counts the new generation.
-func (c *Groups) generationPublished(g *group) {
-	g.why, g.reported = g.why[min(g.reported, len(g.why)):], 0
-	g.since, g.deaths, g.urgent, g.reconnecting = core.Never, false, false, nil
-	g.stale = true
-	g.publishAt = c.Now
-	if g.number == 0 {
+func (bt *batch) generationPublished() {
+	bt.why, bt.reported = bt.why[min(bt.reported, len(bt.why)):], 0
+	bt.since, bt.deaths, bt.urgent, bt.reconnecting = core.Never, false, false, nil
+	bt.live.invalidate()
+	bt.publishAt = bt.Now
+	if bt.gen.number == 0 {
 		return
 	}
-	c.Do(core.Action{Count: &core.Count{Kind: state.KindLegacy, Reason: c.lastCause(g)}, Note: c.publishedNote(g)})
+	bt.Do(core.Action{Count: &core.Count{Kind: state.KindLegacy, Reason: bt.lastCause()}, Note: bt.publishedNote()})
 }
 
-func (c *Groups) lastCause(g *group) string {
-	if r := c.lastRecord(g); r != nil {
+func (bt *batch) lastCause() string {
+	if r := bt.lastRecord(); r != nil {
 		return r.Cause
 	}
 	return "unknown"
 }
 
-func (c *Groups) lastRecord(g *group) *state.Rebalance {
-	head, ok := c.View.Group(g.name)
+func (bt *batch) lastRecord() *state.Rebalance {
+	head, ok := bt.View.Group(bt.name)
 	if !ok {
 		return nil
 	}
 	for i := len(head.Rebalances) - 1; i >= 0; i-- {
-		if r := head.Rebalances[i]; r.Kind == state.KindLegacy && r.Generation == g.row.Number {
+		if r := head.Rebalances[i]; r.Kind == state.KindLegacy && r.Generation == bt.gen.row.Number {
 			return r
 		}
 	}
 	return nil
 }
 
-func (c *Groups) publishedNote(g *group) *core.Note {
-	r := c.lastRecord(g)
+func (bt *batch) publishedNote() *core.Note {
+	r := bt.lastRecord()
 	if r == nil {
 		return nil
 	}
-	return core.NewNote("ZooKeeper-based group rebalanced", "group", g.name, "generation", r.Generation, "cause", r.Cause, "reason", r.Text,
-		"before", r.Before, "after", r.After, "settled", time.Duration(r.WaitedMs)*time.Millisecond, "joins", len(g.joins))
+	return core.NewNote("ZooKeeper-based group rebalanced", "group", bt.name, "generation", r.Generation, "cause", r.Cause, "reason", r.Text,
+		"before", r.Before, "after", r.After, "settled", time.Duration(r.WaitedMs)*time.Millisecond, "joins", len(bt.requests.joins))
 }

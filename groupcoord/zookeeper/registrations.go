@@ -8,8 +8,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// A registration is parsed once per znode version, and cached in group.regs (current members),
-// group.fresh (parsed since the last refresh) and group.published (the published generation).
+// A registration is parsed once per znode version, and cached in membership.regs (current members),
+// membership.fresh (parsed since the last refresh) and generation.published (the published generation).
 
 // parsed is one version of a registration znode.
 type parsed struct {
@@ -29,15 +29,22 @@ type Work struct {
 	Looked int // checks of parked requests
 }
 
-func (c *Groups) parse(memberID string, data []byte) parsed {
-	if c.lastData != string(data) { // the placeholders of a generation are alike
-		c.Cost.Parsed++
-		c.lastData, c.lastParsed = string(data), parsed{}
+// parser parses registrations, and remembers the last one.
+type parser struct {
+	cost       *Work
+	lastData   string
+	lastParsed parsed // of lastData, without the fields that depend on the member
+}
+
+func (ps *parser) parse(memberID string, data []byte) parsed {
+	if ps.lastData != string(data) { // the placeholders of a generation are alike
+		ps.cost.Parsed++
+		ps.lastData, ps.lastParsed = string(data), parsed{}
 		if reg, ok := state.ParseRegistration(data); ok {
-			c.lastParsed = parsed{reg: reg, ok: true, key: digestOf(reg.Key()), jvmFormat: jvmRegistration.Match(data)}
+			ps.lastParsed = parsed{reg: reg, ok: true, key: digestOf(reg.Key()), jvmFormat: jvmRegistration.Match(data)}
 		}
 	}
-	p := c.lastParsed
+	p := ps.lastParsed
 	if p.ok {
 		p.line = fmt.Sprintf("%q %x\n", memberID, p.key)
 	}
@@ -45,15 +52,15 @@ func (c *Groups) parse(memberID string, data []byte) parsed {
 }
 
 // registration parses a member's znode, using the caches.
-func (c *Groups) registration(g *group, memberID string, z *state.Znode) parsed {
-	for _, known := range []map[string]parsed{g.regs, g.fresh} {
+func (ms *membership) registration(memberID string, z *state.Znode) parsed {
+	for _, known := range []map[string]parsed{ms.regs, ms.fresh} {
 		if p, ok := known[memberID]; ok && p.mzxid == z.Stat.Mzxid {
 			return p
 		}
 	}
-	p := c.parse(memberID, z.Data)
+	p := ms.parser.parse(memberID, z.Data)
 	p.mzxid, p.owner = z.Stat.Mzxid, z.Stat.EphemeralOwner
-	g.fresh[memberID] = p
+	ms.fresh[memberID] = p
 	return p
 }
 
@@ -61,9 +68,9 @@ func (c *Groups) registration(g *group, memberID string, z *state.Znode) parsed 
 func (c *Groups) Registration(group, memberID string, z *state.Znode) (reg state.Registration, ok bool) {
 	p := parsed{}
 	if g := c.groups[group]; g != nil {
-		p = c.registration(g, memberID, z)
+		p = g.live.registration(memberID, z)
 	} else {
-		p = c.parse(memberID, z.Data)
+		p = c.term.parser.parse(memberID, z.Data)
 	}
 	return p.reg, p.ok
 }
@@ -71,35 +78,35 @@ func (c *Groups) Registration(group, memberID string, z *state.Znode) (reg state
 // Shown parses a member's published registration; ok is false if it is invalid.
 func (c *Groups) Shown(group string, m *state.Shown) (reg state.Registration, ok bool) {
 	if g := c.groups[group]; g != nil {
-		if p, known := g.published[m.ID]; known && p.mzxid == m.Node.Stat.Mzxid {
+		if p, known := g.gen.published[m.ID]; known && p.mzxid == m.Node.Stat.Mzxid {
 			return p.reg, p.ok
 		}
 	}
-	p := c.parse(m.ID, m.Node.Data)
+	p := c.term.parser.parse(m.ID, m.Node.Data)
 	return p.reg, p.ok
 }
 
-// readPublished rebuilds g.published, reusing cached registrations.
-func (c *Groups) readPublished(g *group, row *state.Legacy) {
-	before := g.published
-	g.published = map[string]parsed{}
+// readPublished rebuilds published, reusing cached registrations.
+func (gn *generation) readPublished(row *state.Legacy) {
+	before := gn.published
+	gn.published = map[string]parsed{}
 	if row == nil {
 		return
 	}
 	for _, m := range row.Members {
 		p, ok := before[m.ID]
 		if !ok || p.mzxid != m.Node.Stat.Mzxid {
-			p = c.registration(g, m.ID, &m.Node)
+			p = gn.live.registration(m.ID, &m.Node)
 		}
 		if m.Placeholder {
-			delete(g.fresh, m.ID)
+			gn.live.forget(m.ID)
 			var topics []string
 			for _, t := range p.reg.Topics {
 				topics = append(topics, t.Topic)
 			}
 			p.line = placeholderLine(m.ID, topics)
 		}
-		g.published[m.ID] = p
+		gn.published[m.ID] = p
 	}
 }
 
@@ -120,31 +127,31 @@ func topicLine(t state.ShownTopic) string {
 }
 
 // shownKey returns the key of a member's published registration, or "" if there is none.
-func (g *group) shownKey(memberID string) string {
-	if g.row.Shows(memberID) == nil {
+func (gn *generation) shownKey(memberID string) string {
+	if gn.row.Shows(memberID) == nil {
 		return ""
 	}
-	return g.published[memberID].key
+	return gn.published[memberID].key
 }
 
 // shownDigest is wantedDigest of what is published.
-func (c *Groups) shownDigest(g *group) string {
-	if g.row == nil || g.row.Number == 0 || g.row.Withdrawn {
+func (gn *generation) shownDigest() string {
+	if gn.row == nil || gn.row.Number == 0 || gn.row.Withdrawn {
 		return ""
 	}
 	var b, standing strings.Builder
-	for _, m := range g.row.Members {
+	for _, m := range gn.row.Members {
 		if m.Placeholder {
-			standing.WriteString(g.published[m.ID].line)
+			standing.WriteString(gn.published[m.ID].line)
 		} else {
-			b.WriteString(g.published[m.ID].line)
+			b.WriteString(gn.published[m.ID].line)
 		}
 	}
 	b.WriteString(standing.String())
-	for _, t := range g.row.Topics {
-		if !g.want.isHidden(t.Name) {
+	for _, t := range gn.row.Topics {
+		if !gn.live.want.isHidden(t.Name) {
 			b.WriteString(topicLine(t))
 		}
 	}
-	return digestOf(b.String() + modeLine(g.row.Coordinated))
+	return digestOf(b.String() + modeLine(gn.row.Coordinated))
 }

@@ -14,67 +14,36 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// subscribers returns the assignor's input for g.want.members, without their current partitions.
-func (c *Groups) subscribers(g *group) []sticky.Member {
-	members := make([]sticky.Member, len(g.want.members))
-	shared := map[uintptr]map[id.TopicID]int{} // equal subscriptions share a map, as in g.streams
-	for i, memberID := range g.want.members {
-		subscription := identity(g.streams[memberID])
-		if members[i].Streams = shared[subscription]; members[i].Streams != nil {
-			continue
-		}
-		members[i].Streams = map[id.TopicID]int{}
-		shared[subscription] = members[i].Streams
-		for name, streams := range g.streams[memberID] {
-			if t, ok := c.View.Topic(name); ok {
-				members[i].Streams[t.ID] = streams
-			}
-		}
-	}
-	return members
-}
-
-// partitions returns the partitions of the group's topics.
-func (c *Groups) partitions(g *group) map[id.TopicID][]int32 {
-	partitions := map[id.TopicID][]int32{}
-	for _, name := range g.want.topics {
-		if t, ok := c.View.Topic(name); ok {
-			partitions[t.ID] = state.AllPartitions(t.Partitions)
-		}
-	}
-	return partitions
-}
-
-// kafkaSide summarizes what the targets depend on in the group's Kafka-protocol members.
-func (c *Groups) kafkaSide(g *group) string {
-	head, ok := c.View.Group(g.name)
+// kafkaDigest summarizes what the targets depend on in the group's Kafka-protocol members.
+func (vs *views) kafkaDigest() string {
+	head, ok := vs.View.Group(vs.name)
 	switch {
 	case !ok || len(head.Members) == 0:
 		return ""
 	case !head.Consumer:
 		return fmt.Sprint("classic generation ", head.Generation)
 	}
-	return c.ReadersDigest(g.name)
+	return vs.readersDigest(vs.name)
 }
 
 // retarget sets the members' targets. What they leave belongs to the Kafka-protocol members.
-func (c *Groups) retarget(g *group, members []*viewMember, mixed bool) {
+func (vs *views) retarget(members []*viewMember, mixed bool) {
 	for _, m := range members {
-		m.Target = filter(m.Target, func(p state.TopicIDPartition) bool { return g.streams[m.id][c.topicName(p.Topic)] > 0 })
+		m.Target = filter(m.Target, func(p state.TopicIDPartition) bool { return vs.mode.streams[m.id][vs.topicName(p.Topic)] > 0 })
 	}
-	if !mixed && c.targetsSuffice(g, members) {
+	if !mixed && vs.targetsSuffice(members) {
 		return
 	}
-	input, partitions, readers := c.subscribers(g), c.partitions(g), c.Readers(g.name)
-	kafka := c.kafkaMembers(g, members, input, readers)
+	input, partitions, readers := vs.mode.subscribers(), vs.live.partitions(), vs.readers(vs.name)
+	kafka := vs.kafkaMembers(members, input, readers)
 	for i, m := range members {
 		input[i].Target, input[i].Holds = m.Target, m.owned
 	}
 	// A classic group's leader assigns its topics until the coordinator has taken that over.
 	maps.DeleteFunc(partitions, func(topic id.TopicID, _ []int32) bool {
-		return c.View.Holding(g.name, c.topicName(topic), 0).ByLeader
+		return vs.View.Holding(vs.name, vs.topicName(topic), 0).ByLeader
 	})
-	targets := sticky.Assign(append(input, kafka), partitions, g.assignors&onlyRange != 0)
+	targets := sticky.Assign(append(input, kafka), partitions, vs.mode.assignors&onlyRange != 0)
 	for i, m := range members {
 		m.Target = targets[i]
 	}
@@ -83,8 +52,8 @@ func (c *Groups) retarget(g *group, members []*viewMember, mixed bool) {
 // targetsSuffice reports whether the members' targets cover all partitions, and nobody new wants a share.
 // They may be uneven, after the deletion of a topic or as the members' own assignor left them. Evening them
 // out would interrupt members at a time when Kafka does not.
-func (c *Groups) targetsSuffice(g *group, members []*viewMember) bool {
-	if g.disputed || g.row.HasViews() && g.assignors != predict.AssignorsOf(g.row) {
+func (vs *views) targetsSuffice(members []*viewMember) bool {
+	if vs.gen.disputed || vs.gen.row.HasViews() && vs.mode.assignors != predict.AssignorsOf(vs.gen.row) {
 		return false
 	}
 	type change struct {
@@ -99,8 +68,8 @@ func (c *Groups) targetsSuffice(g *group, members []*viewMember) bool {
 		for _, t := range m.Target {
 			untargeted -= len(t.Partitions)
 		}
-		now := g.streams[m.id]
-		before, known := g.planned[m.id]
+		now := vs.mode.streams[m.id]
+		before, known := vs.planned[m.id]
 		key := change{identity(before), identity(now), known}
 		if compared[key] {
 			continue
@@ -114,7 +83,7 @@ func (c *Groups) targetsSuffice(g *group, members []*viewMember) bool {
 		}
 	}
 	for name := range subscribed {
-		if t, exists := c.View.Topic(name); exists {
+		if t, exists := vs.View.Topic(name); exists {
 			untargeted += int(t.Partitions)
 		}
 	}
@@ -126,20 +95,20 @@ func identity(streams map[string]int) uintptr { return reflect.ValueOf(streams).
 
 // kafkaMembers returns one assignor member that stands for all Kafka-protocol members. Each of them
 // counts as the consumers' average number of streams.
-func (c *Groups) kafkaMembers(g *group, members []*viewMember, consumers []sticky.Member, readers map[string]int) sticky.Member {
+func (vs *views) kafkaMembers(members []*viewMember, consumers []sticky.Member, readers map[string]int) sticky.Member {
 	kafka := sticky.Member{Streams: map[id.TopicID]int{}}
 	if len(readers) == 0 {
 		return kafka
 	}
-	targeted := previousTargets(g.row, members)
+	targeted := previousTargets(vs.gen.row, members)
 	var rest state.PartitionSetBuilder
-	for topic, partitions := range c.partitions(g) {
+	for topic, partitions := range vs.live.partitions() {
 		streams, subscribers := 0, 0
 		for _, m := range consumers {
 			streams += m.Streams[topic]
 			subscribers += min(1, m.Streams[topic])
 		}
-		n := readers[c.topicName(topic)]
+		n := readers[vs.topicName(topic)]
 		if n == 0 || subscribers == 0 {
 			continue
 		}
@@ -149,7 +118,7 @@ func (c *Groups) kafkaMembers(g *group, members []*viewMember, consumers []stick
 		})...)
 	}
 	kafka.Target = rest.Set()
-	if head, ok := c.View.Group(g.name); ok {
+	if head, ok := vs.View.Group(vs.name); ok {
 		kafka.Holds = filter(kafka.Target, func(p state.TopicIDPartition) bool { return head.Holder(p.Topic, p.Partition) != nil })
 	}
 	return kafka
@@ -170,15 +139,15 @@ func previousTargets(row *state.Legacy, members []*viewMember) map[state.TopicID
 }
 
 // moves describes the changes of targets for the group's history, with one entry per pair of members.
-func (c *Groups) moves(g *group, members []*viewMember) (lines []string) {
+func (vs *views) moves(members []*viewMember) (lines []string) {
 	const maxLines, maxNamed = 10, 8
-	before, after := previousTargets(g.row, members), map[state.TopicIDPartition]string{}
+	before, after := previousTargets(vs.gen.row, members), map[state.TopicIDPartition]string{}
 	for _, m := range members {
 		m.Target.Each(func(p state.TopicIDPartition, _ int32) { after[p] = m.id })
 	}
 	routes := map[string][]string{}
-	for _, name := range g.want.topics {
-		t, exists := c.View.Topic(name)
+	for _, name := range vs.live.want.topics {
+		t, exists := vs.View.Topic(name)
 		for n := int32(0); exists && n < t.Partitions; n++ {
 			p := state.TopicIDPartition{Topic: t.ID, Partition: n}
 			if before[p] == after[p] {
@@ -198,20 +167,12 @@ func (c *Groups) moves(g *group, members []*viewMember) (lines []string) {
 		moved := routes[route]
 		what := strings.Join(moved, ", ")
 		// Whoever may describe the group must not learn which topics a filter matches.
-		if hidden := c.cfg.Sees != nil && g.want.all; hidden || len(moved) > maxNamed {
+		if hidden := vs.cfg.Sees != nil && vs.live.want.all; hidden || len(moved) > maxNamed {
 			what = fmt.Sprintf("%d of the partitions", len(moved))
 		}
 		lines = append(lines, what+" "+route)
 	}
 	return lines
-}
-
-// topicName returns "" for a deleted topic.
-func (c *Groups) topicName(topic id.TopicID) string {
-	if t, ok := c.View.TopicByID(topic); ok {
-		return t.Name
-	}
-	return ""
 }
 
 func union(a, b state.PartitionSet) state.PartitionSet {

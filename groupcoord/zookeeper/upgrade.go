@@ -25,29 +25,29 @@ func (c *Groups) Fencing(group string, tp id.TopicPartition) bool { return false
 // turnLeftovers removes reservations, which Apply creates below state.Release03Level, and the fences
 // that a coordinator of version 0.2.0 stored. A reservation keeps other consumers from claiming an
 // expired member's partition. A fence barred one connection from fetching a partition.
-func (c *Groups) turnLeftovers(g *group) {
-	if !c.mayPut(g) {
+func (gn *generation) turnLeftovers() {
+	if !gn.sched.mayPut() {
 		return
 	}
-	if g.row != nil && len(g.row.Reserved) > 0 {
-		release := &statepb.ReleaseOwners{Group: g.name, Session: int64(g.row.Reserved[0].Session)}
-		for _, r := range g.row.Reserved {
+	if gn.row != nil && len(gn.row.Reserved) > 0 {
+		release := &statepb.ReleaseOwners{Group: gn.name, Session: int64(gn.row.Reserved[0].Session)}
+		for _, r := range gn.row.Reserved {
 			if int64(r.Session) == release.Session {
 				release.Owned = append(release.Owned, &statepb.OwnedPartition{Topic: r.Topic, Partition: r.Partition})
 			}
 		}
-		c.put(g, &statepb.Command{Body: &statepb.Command_ReleaseOwners{ReleaseOwners: release}})
+		gn.sched.put(&statepb.Command{Body: &statepb.Command_ReleaseOwners{ReleaseOwners: release}})
 		return
 	}
 	var fenced []*statepb.FencedFetch
-	c.View.Fences(func(f *state.Fence) bool {
-		if f.Group == g.name {
+	gn.View.Fences(func(f *state.Fence) bool {
+		if f.Group == gn.name {
 			conn := core.Fetcher{Broker: f.Broker, Epoch: f.Epoch, Conn: f.Conn}
 			fenced = append(fenced, conn.From(id.TopicPartition{Topic: f.Topic, Partition: f.Partition}))
 		}
 		return true
 	})
 	if len(fenced) > 0 {
-		c.put(g, &statepb.Command{Body: &statepb.Command_FenceFetches{FenceFetches: &statepb.FenceFetches{Group: g.name, Lift: true, Fetches: fenced}}})
+		gn.sched.put(&statepb.Command{Body: &statepb.Command_FenceFetches{FenceFetches: &statepb.FenceFetches{Group: gn.name, Lift: true, Fetches: fenced}}})
 	}
 }

@@ -30,20 +30,29 @@ const (
 	staleViewPause = 10 * time.Millisecond
 )
 
-// views is the in-memory state for a group's member views. The assignments are in state.Legacy.
+// views reconciles a group's member views. The assignments themselves are in state.Legacy.
+//
+// Invariant: the fields only save work or time a step, so a new coordinator can start without them.
 type views struct {
-	assignors     predict.Assignors // that the members may be configured with
-	nonconforming string            // see state.Legacy
-	nonconformity string            // what that member did, as the predicate of a sentence
-	progress      map[string]*progress
-	converged     bool // every member has claimed its target
+	scope
+	sched    *schedule
+	live     *membership
+	gen      *generation
+	batch    *batch
+	mode     *mode
+	requests *requests
+
+	progress  map[string]*progress // by member ID
+	converged bool                 // every member has claimed its target
 
 	replan    bool                      // the targets must be recomputed
-	kafkaSide string                    // Groups.kafkaSide when they last were
+	kafkaSide string                    // kafkaDigest when they last were
 	planned   map[string]map[string]int // mode.streams at that time, or nil
 	checked   *state.Legacy             // the row that the last reconciliation saw
 	checkAt   time.Duration             // when to reconcile again if that is still current
 }
+
+func (vs *views) invalidateTargets() { vs.replan = true }
 
 // viewMember is a member during one reconciliation.
 type viewMember struct {
@@ -61,103 +70,103 @@ type viewMember struct {
 }
 
 // turnViews advances a group that the coordinator assigns, and proposes at most one command.
-func (c *Groups) turnViews(g *group) {
-	if !c.mayPut(g) {
+func (vs *views) turnViews() {
+	if !vs.sched.mayPut() {
 		return
 	}
-	kafkaSide := c.kafkaSide(g)
-	g.replan = g.replan || kafkaSide != g.kafkaSide
-	if due := g.replan || g.all || g.checked != g.row || g.checkAt <= c.Now; !due {
-		g.wake(g.checkAt)
+	kafkaSide := vs.kafkaDigest()
+	vs.replan = vs.replan || kafkaSide != vs.kafkaSide
+	if due := vs.replan || vs.sched.all || vs.checked != vs.gen.row || vs.checkAt <= vs.Now; !due {
+		vs.sched.wake(vs.checkAt)
 		return
 	}
-	g.checked, g.checkAt = g.row, core.Never
-	members := c.observeMembers(g)
-	if g.replan {
-		c.retarget(g, members, kafkaSide != "")
+	vs.checked, vs.checkAt = vs.gen.row, core.Never
+	members := vs.observeMembers()
+	if vs.replan {
+		vs.retarget(members, kafkaSide != "")
 	}
 	retargeted := slices.ContainsFunc(members, func(m *viewMember) bool { return !m.Target.Equal(m.was.Target) })
-	newGeneration := g.since != core.Never || retargeted || g.assignors != predict.AssignorsOf(g.row)
-	groupChanged := newGeneration && c.groupChanged(g)
+	newGeneration := vs.batch.since != core.Never || retargeted || vs.mode.assignors != predict.AssignorsOf(vs.gen.row)
+	groupChanged := newGeneration && vs.groupChanged()
 	for _, m := range members {
-		c.updateStall(g, m)
+		vs.updateStall(m)
 		// Its node notifies a member that may have given up, but only if it is connected now.
 		m.nudge = m.nudge || groupChanged && m.Stalled
 	}
-	c.reconcileMembers(g, members)
+	vs.reconcileMembers(members)
 
-	cmd := &statepb.PublishViews{Group: g.name, Views: c.changedViews(g, members)}
-	if g.row != nil {
-		cmd.Generation, cmd.Revision = g.row.Number, g.row.Revision
+	cmd := &statepb.PublishViews{Group: vs.name, Views: vs.changedViews(members)}
+	if vs.gen.row != nil {
+		cmd.Generation, cmd.Revision = vs.gen.row.Number, vs.gen.row.Revision
 	}
 	if newGeneration {
-		cmd.Next = c.nextGeneration(g, members, kafkaSide)
+		cmd.Next = vs.nextGeneration(members, kafkaSide)
 	} else {
-		g.replan, g.kafkaSide, g.planned = false, kafkaSide, g.streams
+		vs.replan, vs.kafkaSide, vs.planned = false, kafkaSide, vs.mode.streams
 	}
 	if newGeneration || len(cmd.Views) > 0 {
-		g.converged, g.checkAt = false, c.Now // Apply may reject it
-		c.put(g, &statepb.Command{Level: state.Release04Level, Body: &statepb.Command_PublishViews{PublishViews: cmd}})
+		vs.converged, vs.checkAt = false, vs.Now // Apply may reject it
+		vs.sched.put(&statepb.Command{Level: state.Release04Level, Body: &statepb.Command_PublishViews{PublishViews: cmd}})
 		return
 	}
-	c.completeViews(g, members)
-	g.wake(g.checkAt)
+	vs.completeViews(members)
+	vs.sched.wake(vs.checkAt)
 }
 
 // groupChanged reports whether the next generation has other members than the published views, or a
 // topic that has grown. On ZooKeeper, every member would get an event.
-func (c *Groups) groupChanged(g *group) bool {
-	if !g.row.HasViews() {
+func (vs *views) groupChanged() bool {
+	if !vs.gen.row.HasViews() {
 		return false
 	}
 	grown := func(shown state.ShownTopic) bool {
-		t, exists := c.View.Topic(shown.Name)
+		t, exists := vs.View.Topic(shown.Name)
 		return exists && t.ID == shown.ID && t.Partitions > shown.Partitions
 	}
-	return !g.keepsViewMembers() || slices.ContainsFunc(g.row.Topics, grown)
+	return !vs.live.keepsViewMembers() || slices.ContainsFunc(vs.gen.row.Topics, grown)
 }
 
 // recheckAt schedules a reconciliation no later than at.
-func (g *group) recheckAt(at time.Duration) { g.checkAt = min(g.checkAt, at) }
+func (vs *views) recheckAt(at time.Duration) { vs.checkAt = min(vs.checkAt, at) }
 
-// observeMembers returns g.want.members with their views and owner znodes.
-func (c *Groups) observeMembers(g *group) []*viewMember {
-	maps.DeleteFunc(g.progress, func(memberID string, _ *progress) bool { return !g.regs[memberID].ok })
+// observeMembers returns the wanted members with their views and owner znodes.
+func (vs *views) observeMembers() []*viewMember {
+	maps.DeleteFunc(vs.progress, func(memberID string, _ *progress) bool { return !vs.live.regs[memberID].ok })
 	var inherited map[string]map[string][]int32
-	if !g.row.HasViews() {
-		inherited = c.View.Claimed(g.name)
+	if !vs.gen.row.HasViews() {
+		inherited = vs.View.Claimed(vs.name)
 	}
 	var members []*viewMember
-	for _, memberID := range g.want.members {
-		if g.progress[memberID] == nil {
-			g.progress[memberID] = newProgress()
+	for _, memberID := range vs.live.want.members {
+		if vs.progress[memberID] == nil {
+			vs.progress[memberID] = newProgress()
 		}
-		m := &viewMember{id: memberID, progress: g.progress[memberID], joining: g.shownKey(memberID) != g.regs[memberID].key}
-		owns := func(p state.TopicIDPartition) bool { return c.View.ClaimOf(g.name, memberID, p) != nil }
-		if view := g.row.ViewOf(memberID); view != nil {
+		m := &viewMember{id: memberID, progress: vs.progress[memberID], joining: vs.gen.shownKey(memberID) != vs.live.regs[memberID].key}
+		owns := func(p state.TopicIDPartition) bool { return vs.View.ClaimOf(vs.name, memberID, p) != nil }
+		if view := vs.gen.row.ViewOf(memberID); view != nil {
 			m.was = *view
 		} else {
-			m.was.Assigned = filter(c.partitionSet(inherited[memberID]), owns)
-			m.was.Target, m.nudge = m.was.Assigned, m.joining || g.disputed
+			m.was.Assigned = filter(vs.partitionSet(inherited[memberID]), owns)
+			m.was.Target, m.nudge = m.was.Assigned, m.joining || vs.gen.disputed
 		}
 		m.MemberView, m.owned = m.was, filter(union(m.was.Assigned, m.was.Revoking), owns)
 		m.unreleased = count(m.Revoking, m.owned.Has)
 		m.unclaimed = count(m.Assigned, func(p state.TopicIDPartition) bool {
-			z := c.View.ClaimOf(g.name, memberID, p)
+			z := vs.View.ClaimOf(vs.name, memberID, p)
 			if z != nil && z.Stat.Czxid <= m.Changed {
 				m.outdated++
 			}
-			return (z == nil || z.Stat.Czxid <= m.Changed) && c.topicName(p.Topic) != ""
+			return (z == nil || z.Stat.Czxid <= m.Changed) && vs.topicName(p.Topic) != ""
 		})
 		members = append(members, m)
 	}
 	return members
 }
 
-func (c *Groups) partitionSet(byName map[string][]int32) state.PartitionSet {
+func (vs *views) partitionSet(byName map[string][]int32) state.PartitionSet {
 	var set state.PartitionSetBuilder
 	for name, partitions := range byName {
-		if t, ok := c.View.Topic(name); ok {
+		if t, ok := vs.View.Topic(name); ok {
 			set.Add(t.ID, partitions...)
 		}
 	}
@@ -165,33 +174,33 @@ func (c *Groups) partitionSet(byName map[string][]int32) state.PartitionSet {
 }
 
 // reconcileMembers moves each member's view as far toward its target as the owner znodes allow.
-func (c *Groups) reconcileMembers(g *group, members []*viewMember) {
+func (vs *views) reconcileMembers(members []*viewMember) {
 	held := map[state.TopicIDPartition]bool{}
 	for _, m := range members {
-		c.revoke(g, m)
+		vs.revoke(m)
 		union(m.Assigned, m.Revoking).Each(func(p state.TopicIDPartition, _ int32) { held[p] = true })
 	}
 	for _, m := range members {
-		m.Assigned = union(m.Assigned, filter(m.Target, func(p state.TopicIDPartition) bool { return !held[p] && c.unowned(g, p) }))
+		m.Assigned = union(m.Assigned, filter(m.Target, func(p state.TopicIDPartition) bool { return !held[p] && vs.unowned(p) }))
 		m.awaitsMore = count(m.Target, func(p state.TopicIDPartition) bool { return held[p] && !m.Assigned.Has(p) && !m.was.Target.Has(p) }) > 0
 	}
 }
 
 // revoke takes the partitions out of a member's view that its target lacks, and ends the revocations
 // that it has acknowledged.
-func (c *Groups) revoke(g *group, m *viewMember) {
+func (vs *views) revoke(m *viewMember) {
 	unclaimedSurplus := func(p state.TopicIDPartition) bool {
-		return !m.Target.Has(p) && !m.owned.Has(p) && c.topicName(p.Topic) != ""
+		return !m.Target.Has(p) && !m.owned.Has(p) && vs.topicName(p.Topic) != ""
 	}
 	mayClaimSurplus := !m.joining && count(m.Assigned, unclaimedSurplus) > 0
 	if mayClaimSurplus {
-		m.surplusSince = min(m.surplusSince, c.Now)
+		m.surplusSince = min(m.surplusSince, vs.Now)
 		dropAt := m.surplusSince + claimGrace
 		if m.Stalled || m.unreleased > 0 || m.outdated > 0 {
 			dropAt = m.surplusSince + shortClaimGrace
 		}
-		if mayClaimSurplus = c.Now < dropAt; mayClaimSurplus {
-			g.recheckAt(dropAt)
+		if mayClaimSurplus = vs.Now < dropAt; mayClaimSurplus {
+			vs.recheckAt(dropAt)
 		}
 	}
 	if !mayClaimSurplus {
@@ -202,36 +211,36 @@ func (c *Groups) revoke(g *group, m *viewMember) {
 	m.Assigned = filter(holds, func(p state.TopicIDPartition) bool {
 		// A classic member can take a partition while its holder is unregistered. If the holder returns
 		// with its view, it can never claim the partition, and the view would block the group's conversion.
-		lost := !m.owned.Has(p) && c.View.Holding(g.name, c.topicName(p.Topic), p.Partition).ByMember()
+		lost := !m.owned.Has(p) && vs.View.Holding(vs.name, vs.topicName(p.Topic), p.Partition).ByMember()
 		return !lost && (m.Target.Has(p) || mayClaimSurplus && unclaimedSurplus(p))
 	})
 }
 
 // unowned reports whether a partition exists, and has neither an owner znode nor a Kafka-protocol holder.
-func (c *Groups) unowned(g *group, p state.TopicIDPartition) bool {
-	topic := c.topicName(p.Topic)
-	has := c.View.Holding(g.name, topic, p.Partition)
+func (vs *views) unowned(p state.TopicIDPartition) bool {
+	topic := vs.topicName(p.Topic)
+	has := vs.View.Holding(vs.name, topic, p.Partition)
 	return topic != "" && has.Owner == nil && !has.ByMember()
 }
 
 // changedViews returns the views that differ from the published ones.
-func (c *Groups) changedViews(g *group, members []*viewMember) (changed []*statepb.MemberView) {
+func (vs *views) changedViews(members []*viewMember) (changed []*statepb.MemberView) {
 	message := func(set state.PartitionSet) (out []*statepb.TopicPartitions) {
 		for _, t := range set {
 			out = append(out, &statepb.TopicPartitions{TopicId: t.TopicID[:], Partitions: t.Partitions})
 		}
 		return out
 	}
-	newTopics := c.newTopics(g)
+	newTopics := vs.newTopics()
 	for _, m := range members {
 		// As on Kafka, the deletion of a topic is no reason to rebalance.
-		remaining := filter(m.was.Assigned, func(p state.TopicIDPartition) bool { return c.topicName(p.Topic) != "" })
+		remaining := filter(m.was.Assigned, func(p state.TopicIDPartition) bool { return vs.topicName(p.Topic) != "" })
 		rebalances := m.nudge || m.awaitsMore || !m.Assigned.Equal(remaining)
 		same := !rebalances && m.Assigned.Equal(m.was.Assigned) && m.Revoking.Equal(m.was.Revoking) && m.Target.Equal(m.was.Target) && m.Stalled == m.was.Stalled
-		if same && g.row.ViewOf(m.id) != nil {
+		if same && vs.gen.row.ViewOf(m.id) != nil {
 			continue
 		}
-		seesNewTopic := slices.ContainsFunc(newTopics, func(topic string) bool { return g.streams[m.id][topic] > 0 })
+		seesNewTopic := slices.ContainsFunc(newTopics, func(topic string) bool { return vs.mode.streams[m.id][topic] > 0 })
 		changed = append(changed, &statepb.MemberView{Id: m.id, Assigned: message(m.Assigned), Revoking: message(m.Revoking),
 			Target: message(m.Target), Stalled: m.Stalled, Rebalances: rebalances, SeesNewTopic: !m.nudge && seesNewTopic})
 	}
@@ -239,53 +248,53 @@ func (c *Groups) changedViews(g *group, members []*viewMember) (changed []*state
 }
 
 // newTopics returns the topics that the next generation reveals.
-func (c *Groups) newTopics(g *group) []string {
-	return slices.DeleteFunc(slices.Clone(g.want.topics), func(name string) bool {
-		shown, _ := g.row.Topic(name)
+func (vs *views) newTopics() []string {
+	return slices.DeleteFunc(slices.Clone(vs.live.want.topics), func(name string) bool {
+		shown, _ := vs.gen.row.Topic(name)
 		if shown.Partitions > 0 {
 			return true
 		}
-		_, exists := c.View.Topic(name)
+		_, exists := vs.View.Topic(name)
 		return !exists
 	})
 }
 
 // nextGeneration builds the generation that carries new targets.
-func (c *Groups) nextGeneration(g *group, members []*viewMember, kafkaSide string) *statepb.PublishGeneration {
+func (vs *views) nextGeneration(members []*viewMember, kafkaSide string) *statepb.PublishGeneration {
 	switch {
-	case len(g.why) > 0:
-	case kafkaSide != g.kafkaSide:
-		g.addReason("members", "the group's Kafka-protocol members changed")
-	case g.since == core.Never:
-		g.addReason("members", "the members, their assignor or their ACLs changed")
+	case len(vs.batch.why) > 0:
+	case kafkaSide != vs.kafkaSide:
+		vs.batch.addReason("members", "the group's Kafka-protocol members changed")
+	case vs.batch.since == core.Never:
+		vs.batch.addReason("members", "the members, their assignor or their ACLs changed")
 	}
-	record := c.explanation(g, false)
-	if c.KeepsHistory() {
-		record.Moved = c.moves(g, members)
+	record := vs.batch.explanation(false)
+	if vs.KeepsHistory() {
+		record.Moved = vs.moves(members)
 	}
-	g.reported = len(g.why)
-	return &statepb.PublishGeneration{Members: g.want.members, Topics: g.want.topics, AllTopics: g.want.all, Strategy: int32(g.assignors), Rebalance: record}
+	vs.batch.markReported()
+	return &statepb.PublishGeneration{Members: vs.live.want.members, Topics: vs.live.want.topics, AllTopics: vs.live.want.all, Strategy: int32(vs.mode.assignors), Rebalance: record}
 }
 
 // completeViews closes the generation's history entry once every member has claimed its target, or
 // after CompleteWithin. Reconciliation continues either way.
-func (c *Groups) completeViews(g *group, members []*viewMember) {
+func (vs *views) completeViews(members []*viewMember) {
 	late := slices.IndexFunc(members, func(m *viewMember) bool { return !m.acknowledged() })
 	if late < 0 {
 		late = slices.IndexFunc(members, func(m *viewMember) bool { return !m.Assigned.Equal(m.Target) })
 	}
-	g.converged = late < 0
-	waitedFor := g.claimedBy
+	vs.converged = late < 0
+	waitedFor := vs.gen.claimedBy
 	switch {
-	case g.row.Complete:
+	case vs.gen.row.Complete:
 		return
-	case !g.converged && c.Now < g.began+CompleteWithin:
-		g.recheckAt(g.began + CompleteWithin)
+	case !vs.converged && vs.Now < vs.gen.began+CompleteWithin:
+		vs.recheckAt(vs.gen.began + CompleteWithin)
 		return
-	case !g.converged:
+	case !vs.converged:
 		waitedFor = state.Clip(members[late].id) + ", which has not reached its assignment"
 	}
-	g.recheckAt(c.Now) // Apply may reject it
-	c.put(g, &statepb.Command{Body: &statepb.Command_CompleteGeneration{CompleteGeneration: &statepb.CompleteGeneration{Group: g.name,
-		Generation: g.row.Number, Rebalance: &statepb.Rebalance{WaitedMs: (c.Now - g.began).Milliseconds(), WaitedFor: waitedFor, Holds: g.gatesUsed()}}}})
+	vs.recheckAt(vs.Now) // Apply may reject it
+	vs.sched.put(&statepb.Command{Body: &statepb.Command_CompleteGeneration{CompleteGeneration: &statepb.CompleteGeneration{Group: vs.name,
+		Generation: vs.gen.row.Number, Rebalance: &statepb.Rebalance{WaitedMs: (vs.Now - vs.gen.began).Milliseconds(), WaitedFor: waitedFor, Holds: vs.requests.gatesUsed()}}}})
 }

@@ -1,0 +1,170 @@
+package zookeeper
+
+import (
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/groupcoord/core"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// group connects the owners of one group's state, and calls them in order. Its fields never change.
+type group struct {
+	scope
+	sched    *schedule
+	live     *membership
+	gen      *generation
+	batch    *batch
+	mode     *mode
+	views    *views
+	requests *requests
+	failures *failures
+	starts   *newPartitions
+}
+
+func newGroup(t *term, name string) *group {
+	g := &group{scope{t, name}, new(schedule), new(membership), new(generation), new(batch), new(mode), new(views), new(requests), new(failures), new(newPartitions)}
+	*g.sched = schedule{scope: g.scope, next: core.Never}
+	*g.live = membership{scope: g.scope, gen: g.gen,
+		stale: true, regs: map[string]parsed{}, fresh: map[string]parsed{}}
+	*g.gen = generation{scope: g.scope, sched: g.sched, live: g.live}
+	*g.batch = batch{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen, mode: g.mode, requests: g.requests,
+		since: core.Never, publishAt: core.Never}
+	*g.mode = mode{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen, batch: g.batch}
+	*g.views = views{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen, batch: g.batch, mode: g.mode, requests: g.requests,
+		progress: map[string]*progress{}}
+	*g.requests = requests{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen, mode: g.mode, views: g.views, failures: g.failures,
+		refresh: g.refresh, used: map[state.Gate]gateUse{}}
+	*g.failures = failures{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen, mode: g.mode,
+		failed: map[id.SessionID]*failedMember{}, backoffs: map[id.SessionID]*backoff{}}
+	*g.starts = newPartitions{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen, mode: g.mode}
+	return g
+}
+
+// load starts from the stored generation.
+func (g *group) load() {
+	row, _ := g.View.Legacy(g.name)
+	g.mode.restore(row)
+	g.beginGeneration(row)
+}
+
+func (g *group) beginGeneration(row *state.Legacy) {
+	g.failures.forgetRefusals()
+	g.requests.resetHandover()
+	g.gen.begin(row, len(g.requests.claims) > 0)
+}
+
+// refresh loads the published generation and, if the membership is stale, compares it with the live tree.
+func (g *group) refresh() {
+	row, _ := g.View.Legacy(g.name)
+	if row.Generation() != g.gen.number {
+		g.beginGeneration(row)
+		g.batch.generationPublished()
+	}
+	g.gen.update(row)
+	if awaitsViews := g.mode.streams != nil && !row.HasViews(); awaitsViews && g.gen.claimsSettled() != g.mode.settled {
+		g.live.invalidate()
+	}
+	if !g.live.stale {
+		return
+	}
+	before := g.live.want
+	g.live.computeWanted(g.batch.memberRegistered)
+	g.views.invalidateTargets()
+	g.mode.chooseMode()
+	g.live.completeWanted(g.mode.coordinated)
+	if before.hides != nil || g.live.want.hides != nil {
+		g.gen.updateDigest()
+	}
+	g.batch.compare(before.digest)
+}
+
+// advance gives each owner its turn. Only one of them can propose, so the order is their priority.
+func (g *group) advance() {
+	g.sched.beginTurn()
+	g.refresh()
+	g.gen.turnLeftovers()
+	g.starts.turnNewPartitions()
+	if !g.mode.coordinated {
+		g.gen.turnCompletion(g.requests.gatesUsed)
+		g.turnPublish()
+		g.mode.turnSharedReason()
+	}
+	if g.mode.coordinated { // turnPublish may have chosen the mode again
+		g.views.turnViews()
+	}
+	if g.waitsForOthers() { // not for turnViews, which would reconcile all members at each claim
+		g.sched.recheckAll()
+	}
+	g.requests.turnJoins()
+	g.requests.turnClaims()
+	g.requests.turnReads()
+	g.requests.turnPendingJoins()
+	g.requests.turnIncompatible()
+	g.failures.turnFailed()
+	g.requests.turnFilterSpace()
+	if g.live.stale { // a refused claim may change the mode
+		g.sched.wake(g.Now)
+	}
+	g.sched.endTurn()
+}
+
+// isIdle reports whether the group has nothing to answer, propose or publish.
+func (g *group) isIdle() bool {
+	proposes := g.sched.putting != 0 || g.sched.retryAt > g.Now
+	return g.requests.isEmpty() && len(g.failures.failed) == 0 && !proposes && g.batch.since == core.Never
+}
+
+// turnPublish publishes the next shared generation once it is due.
+func (g *group) turnPublish() {
+	on := g.showsGenerations()
+	shown := g.gen.row != nil && g.gen.row.Number > 0 && !g.gen.row.Withdrawn
+	switch {
+	case !g.sched.mayPut():
+		return
+	case !on && (!shown || g.batch.since == core.Never): // publish pending changes before withdrawing
+		if shown {
+			g.batch.publish(true)
+		}
+		return
+	case g.batch.since == core.Never:
+		return
+	}
+	at := g.batch.dueAt(on, shown)
+	if at > g.Now {
+		g.sched.wake(at)
+		return
+	}
+	if until := g.batch.since + JoinBound; !g.others.GaveUp(g.name, until) {
+		if until > g.Now {
+			g.sched.wake(until)
+		}
+		return
+	}
+	g.live.invalidate() // this same change may have removed Kafka-protocol members
+	if g.refresh(); g.batch.since != core.Never && !g.mode.coordinated {
+		g.batch.countLoneJoin()
+		g.batch.publish(false)
+	}
+}
+
+// ownerChanged updates claim tracking after a change to an owner znode.
+func (g *group) ownerChanged(p state.Path, kind state.ChangeKind) {
+	number := p.Name[strings.LastIndexByte(p.Name, '-')+1:]
+	n, ok := state.ParsePartition(number)
+	if !ok {
+		return
+	}
+	tp := id.TopicPartition{Topic: state.OwnersTopic(p.Topic), Partition: n}
+	g.requests.markPartitionDue(tp.Topic, n)
+	if g.gen.row.HasViews() {
+		g.views.viewOwnerChanged(tp, kind)
+	}
+	g.gen.trackClaim(p, tp, kind)
+}
+
+func (g *group) memberLeft(memberID string, session id.SessionID, expired bool) {
+	g.failures.registrationDeleted(session, memberID)
+	g.batch.recordLeave(memberID, session, expired)
+	g.gen.expectNoClaims(memberID)
+}

@@ -1,0 +1,80 @@
+package zookeeper
+
+import (
+	"github.com/barnabas-mq/barnabas/groupcoord/core"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// inFlight indexes the unanswered requests and proposals of all groups.
+//
+// Invariant: taken counts exactly the claims in proposing.
+type inFlight struct {
+	proposing map[core.RequestID]*parked // requests whose command is being proposed
+	taken     map[takenKey]int           // number of claims being proposed per partition
+	waiting   map[id.SessionID]*parked   // the parked request of each session; at most one
+	puts      map[core.RequestID]string  // the group of each of the coordinator's own proposals
+	arrivals  int                        // requests received in this term
+}
+
+func newInFlight() inFlight {
+	return inFlight{proposing: map[core.RequestID]*parked{}, taken: map[takenKey]int{}, waiting: map[id.SessionID]*parked{}, puts: map[core.RequestID]string{}}
+}
+
+// nextOrder numbers an arriving request.
+func (f *inFlight) nextOrder() int {
+	f.arrivals++
+	return f.arrivals
+}
+
+func (f *inFlight) beginPut(r core.RequestID, group string) { f.puts[r] = group }
+
+func (f *inFlight) endPut(r core.RequestID) (group string, ok bool) {
+	group, ok = f.puts[r]
+	delete(f.puts, r)
+	return group, ok
+}
+
+func (f *inFlight) beginProposal(h *parked) {
+	f.proposing[h.req.ID] = h
+	if h.gate == state.GateClaim {
+		f.taken[takenKey{h.group, h.topic, h.partition}]++
+	}
+}
+
+func (f *inFlight) endProposal(h *parked) {
+	delete(f.proposing, h.req.ID)
+	if h.gate != state.GateClaim {
+		return
+	}
+	k := takenKey{h.group, h.topic, h.partition}
+	if f.taken[k]--; f.taken[k] <= 0 {
+		delete(f.taken, k)
+	}
+}
+
+func (f *inFlight) isProposing(group string) bool {
+	for _, h := range f.proposing {
+		if h.group == group {
+			return true
+		}
+	}
+	return false
+}
+
+// isTaken reports whether another claim of a partition is under way.
+func (f *inFlight) isTaken(group, topic string, partition int32) bool {
+	return f.taken[takenKey{group, topic, partition}] > 0
+}
+
+func (f *inFlight) startWaiting(h *parked) {
+	if h.session != 0 {
+		f.waiting[h.session] = h
+	}
+}
+
+func (f *inFlight) stopWaiting(h *parked) {
+	if f.waiting[h.session] == h {
+		delete(f.waiting, h.session)
+	}
+}

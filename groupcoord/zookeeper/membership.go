@@ -1,0 +1,219 @@
+package zookeeper
+
+import (
+	"crypto/sha256"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// membership is what the live tree says about a group: its registrations, and the generation that they
+// call for.
+//
+// Invariant: unless stale is set, want, regs and families match the metadata.
+type membership struct {
+	scope
+	gen *generation
+
+	stale    bool // want must be recomputed
+	want     wanted
+	regs     map[string]parsed // registrations by member ID when want was computed
+	fresh    map[string]parsed // registrations parsed since then
+	families map[string]int    // count of valid registrations per client library family
+}
+
+// invalidate makes the next refresh read the live tree and choose the mode again.
+func (ms *membership) invalidate() { ms.stale = true }
+
+// forget drops a cached registration that has no live znode.
+func (ms *membership) forget(memberID string) { delete(ms.fresh, memberID) }
+
+// wanted is the content of the next generation, if it were published now.
+type wanted struct {
+	members      []string // IDs of members with valid registrations, sorted
+	topics       []string // subscribed topics, including nonexistent ones, sorted
+	all          bool     // a member has a pattern
+	placeholders []*statepb.Placeholder
+	digest       string // hash of all inputs to the members' assignors
+	// hides reports whether no member names a topic, and none with a filter may describe it. It is nil
+	// if that cannot happen. Generations cover such topics, in case an ACL reveals them, but the group
+	// must not react to them.
+	hides func(topic string) bool
+}
+
+func (w *wanted) isHidden(topic string) bool { return w.hides != nil && w.hides(topic) }
+
+// computeWanted rebuilds want from the live tree, and reports each new or changed registration.
+// completeWanted must follow.
+func (ms *membership) computeWanted(registered func(memberID string, p parsed)) {
+	ms.stale = false
+	w := wanted{}
+	seen := make(map[string]parsed, len(ms.regs)+1)
+	ms.families = map[string]int{}
+	topics, added := map[string]bool{}, map[string]bool{}
+	patterns := map[string]state.Registration{} // deduplicated: members usually share a pattern
+	writers := map[state.Writer]bool{}          // of the patterns
+	ms.View.Members(ms.name, func(memberID string, z *state.Znode) bool {
+		old, ok := ms.regs[memberID]
+		p := ms.registration(memberID, z)
+		if p.ok && old.mzxid != p.mzxid && p.key != ms.gen.shownKey(memberID) && (!ok || p.key != old.key) {
+			registered(memberID, p)
+		}
+		seen[memberID] = p
+		if !p.ok {
+			return true // hide it, or every member's rebalance would fail
+		}
+		w.members = append(w.members, memberID)
+		ms.families[p.reg.Dialect.Family()]++
+		if p.reg.Pattern != "static" {
+			patterns[p.key], writers[writerOf(z)] = p.reg, true
+			return true
+		}
+		if !added[p.key] {
+			for _, t := range p.reg.Topics {
+				topics[t.Topic] = true
+			}
+		}
+		added[p.key] = true
+		return true
+	})
+	ms.regs = seen
+	clear(ms.fresh)
+	if w.all = len(patterns) > 0; w.all && ms.cfg.Sees != nil {
+		w.hides = ms.hiddenFrom(writers, maps.Clone(topics))
+	}
+	for _, r := range patterns {
+		means := selects(r)
+		ms.View.Topics(func(t *state.Topic) bool {
+			if !topics[t.Name] && (!state.InternalTopic(t.Name) || ms.View.HasZnodes(t.Name) && isLiteralFilter(r, t.Name)) && means(t.Name) {
+				topics[t.Name] = true
+			}
+			return true
+		})
+	}
+	w.topics = slices.Sorted(maps.Keys(topics))
+	ms.want = w
+	ms.byTopic.Set(ms.name, w.topics, w.all)
+}
+
+// completeWanted adds the parts of want that depend on the mode.
+func (ms *membership) completeWanted(coordinated bool) {
+	ms.want.placeholders = ms.others.Placeholders(ms.name)
+	ms.want.digest = ms.wantedDigest(coordinated)
+}
+
+// isLiteralFilter reports whether a filter is exactly the topic's name, which is how the console
+// consumer subscribes.
+func isLiteralFilter(r state.Registration, topic string) bool {
+	return len(r.Topics) == 1 && r.Topics[0].Topic == topic
+}
+
+// topicListNotifies reports whether the change to the topic list is enough to make every wildcard
+// member rebalance. They ignore the event unless their set of matching topics changed.
+func (ms *membership) topicListNotifies() bool {
+	var moved []string
+	for _, name := range ms.want.topics {
+		if _, ok := ms.gen.row.Topic(name); !ok {
+			moved = append(moved, name)
+		}
+	}
+	if ms.gen.row != nil {
+		for _, t := range ms.gen.row.Topics {
+			if _, ok := slices.BinarySearch(ms.want.topics, t.Name); !ok {
+				moved = append(moved, t.Name)
+			}
+		}
+	}
+	for memberID, p := range ms.regs {
+		if !p.ok || p.reg.Pattern == "static" {
+			continue
+		}
+		matches, sees := selects(p.reg), func(string) bool { return ms.cfg.Sees == nil }
+		if z, ok := ms.View.Znode(state.GroupDir(ms.name) + "/ids/" + memberID); ok && z.Writer != nil {
+			sees = ms.cfg.Sees.OfWriter(ms.View, *z.Writer)
+		}
+		if !slices.ContainsFunc(moved, func(topic string) bool { return matches(topic) && sees(topic) }) || !patternSupported(p.reg) {
+			return false
+		}
+	}
+	return true
+}
+
+func (ms *membership) wantedDigest(coordinated bool) string {
+	var b strings.Builder
+	for _, m := range ms.want.members {
+		b.WriteString(ms.regs[m].line)
+	}
+	for _, p := range ms.want.placeholders {
+		b.WriteString(placeholderLine(p.Id, slices.Sorted(slices.Values(p.Topics))))
+	}
+	for _, name := range ms.want.topics {
+		if ms.want.isHidden(name) {
+			continue
+		}
+		st := state.ShownTopic{Name: name}
+		if t, ok := ms.View.Topic(name); ok {
+			st.ID, st.Partitions = t.ID, t.Partitions
+		}
+		b.WriteString(topicLine(st))
+	}
+	return digestOf(b.String() + modeLine(coordinated))
+}
+
+// digestOf hashes lines to bound the memory per group. Empty input has an empty digest.
+func digestOf(lines string) string {
+	if lines == "" {
+		return ""
+	}
+	sum := sha256.Sum256([]byte(lines))
+	return string(sum[:])
+}
+
+// mayRead reports whether a member names a topic, or has a filter that does not exclude it.
+func (ms *membership) mayRead(topic string) bool {
+	if _, wanted := slices.BinarySearch(ms.want.topics, topic); wanted {
+		return true
+	}
+	for _, p := range ms.regs {
+		if p.ok && p.reg.Pattern != "static" && selects(p.reg)(topic) {
+			return true
+		}
+	}
+	return false
+}
+
+// hasPublishedMember reports whether a member of the published generation is still registered.
+func (ms *membership) hasPublishedMember() bool {
+	return slices.ContainsFunc(ms.want.members, func(memberID string) bool { return ms.gen.row.Shows(memberID) != nil })
+}
+
+// keepsViewMembers reports whether the published members have views, and the next generation has the same.
+func (ms *membership) keepsViewMembers() bool {
+	return ms.gen.row.HasViews() && len(ms.want.members) == len(ms.gen.row.Members) &&
+		!slices.ContainsFunc(ms.want.members, func(memberID string) bool { return ms.gen.shownKey(memberID) != ms.regs[memberID].key })
+}
+
+// hasSilentMember reports whether a member's session is likely to expire soon.
+func (ms *membership) hasSilentMember() bool {
+	for _, p := range ms.regs {
+		if ms.silent(id.SessionID(p.owner)) {
+			return true
+		}
+	}
+	return false
+}
+
+// partitions returns the partitions of the group's topics.
+func (ms *membership) partitions() map[id.TopicID][]int32 {
+	partitions := map[id.TopicID][]int32{}
+	for _, name := range ms.want.topics {
+		if t, ok := ms.View.Topic(name); ok {
+			partitions[t.ID] = state.AllPartitions(t.Partitions)
+		}
+	}
+	return partitions
+}

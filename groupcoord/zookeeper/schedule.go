@@ -1,0 +1,78 @@
+package zookeeper
+
+import (
+	"time"
+
+	"github.com/barnabas-mq/barnabas/groupcoord/core"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// schedule decides when a group has its next turn, and when it may propose.
+//
+// Invariant: at most one put is in flight, so each is decided on the outcome of the previous one.
+type schedule struct {
+	scope
+
+	next    time.Duration  // when the next turn is due, or core.Never
+	all     bool           // the next turn rechecks all parked requests and views, due or not
+	atRest  bool           // the last turn left no timer, parked request or rebalance
+	putting core.RequestID // proposal in flight; 0: none
+	retryAt time.Duration  // end of the back-off after a failed proposal
+}
+
+// beginTurn forgets the timer. Each owner that still needs one calls wake during the turn.
+func (sc *schedule) beginTurn() { sc.next = core.Never }
+
+// endTurn sets the timer for the next turn.
+func (sc *schedule) endTurn() {
+	sc.all = false
+	if sc.next <= sc.Now { // blocked on a proposal or on Kafka-protocol members
+		sc.next = sc.Now + core.RetryAfter
+	}
+	if sc.next != core.Never {
+		sc.At(sc.next)
+	}
+}
+
+func (sc *schedule) recheckAll() { sc.all = true }
+
+func (sc *schedule) setAtRest(atRest bool) { sc.atRest = atRest }
+
+// wake schedules the group's next turn no later than at.
+func (sc *schedule) wake(at time.Duration) { sc.next = min(sc.next, at) }
+
+// mayPut reports whether the group has no proposal in flight and is not backing off after a failed one.
+func (sc *schedule) mayPut() bool {
+	if sc.retryAt > sc.Now {
+		sc.wake(sc.retryAt)
+	}
+	return sc.putting == 0 && sc.retryAt <= sc.Now
+}
+
+// put proposes a command that changes a group: one at a time.
+func (sc *schedule) put(cmd *statepb.Command) {
+	sc.putting = sc.Propose(cmd)
+	sc.inFlight.beginPut(sc.putting, sc.name)
+}
+
+// tooLargePause is the back-off after a command that was too large for the log. It cannot succeed
+// until an operator raises the feature level.
+const tooLargePause = 10 * time.Second
+
+// putSettled ends a put, and backs off if it failed.
+func (sc *schedule) putSettled(r core.RequestID, res *statepb.Result, hasViews bool) {
+	if sc.putting == r {
+		sc.putting = 0
+	}
+	switch res.Code {
+	case statepb.Code_STALE_TERM: // outcome unknown: decide again from the metadata
+		sc.retryAt = sc.Now + core.RetryAfter
+	case statepb.Code_STALE:
+		if hasViews {
+			sc.retryAt = sc.Now + staleViewPause
+		}
+	case statepb.Code_TOO_LARGE:
+		sc.retryAt = sc.Now + tooLargePause
+		sc.Do(core.Action{Note: core.NewNote("update of ZooKeeper-based group rejected; will retry", "group", sc.name, "reason", res.Text)})
+	}
+}

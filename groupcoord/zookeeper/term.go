@@ -1,0 +1,61 @@
+package zookeeper
+
+import (
+	"fmt"
+
+	"github.com/barnabas-mq/barnabas/groupcoord/core"
+	"github.com/barnabas-mq/barnabas/groupcoord/internal/subscribers"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// term is what all groups share during one Raft term.
+type term struct {
+	*core.Turn
+	cfg           *core.Config
+	others        Others
+	readers       func(group string) map[string]int // Groups.Readers
+	readersDigest func(group string) string         // Groups.ReadersDigest
+	cost          *Work
+
+	parser   parser
+	inFlight inFlight
+	filters  filters
+	byTopic  *subscribers.Index // as of membership.want
+}
+
+// scope tells an owner its term and its group. It never changes.
+type scope struct {
+	*term
+	name string
+}
+
+// showsGenerations reports whether a group's consumers read generations instead of the live tree.
+// Mixed groups always do, because placeholders exist only in generations.
+func (sp *scope) showsGenerations() bool {
+	return sp.View.GateOn(sp.name, state.GateGenerations) || sp.others.Share(sp.name)
+}
+
+// waitsForOthers reports whether requests may wait for Kafka-protocol members, whose progress
+// changes none of the group's znodes.
+func (sp *scope) waitsForOthers() bool {
+	head, ok := sp.View.Group(sp.name)
+	return ok && len(head.Members) > 0 || sp.others.Share(sp.name)
+}
+
+// describeMember formats a member's ID, client library and host.
+func (tm *term) describeMember(memberID string, reg state.Registration, session int64) string {
+	s, ok := tm.View.Session(id.SessionID(session))
+	if !ok || s.Host == "" {
+		return fmt.Sprintf("%s (%s)", state.Clip(memberID), reg.Dialect)
+	}
+	return fmt.Sprintf("%s (%s at %s)", state.Clip(memberID), reg.Dialect, s.Host)
+}
+
+// topicName returns "" for a deleted topic.
+func (tm *term) topicName(topic id.TopicID) string {
+	if t, ok := tm.View.TopicByID(topic); ok {
+		return t.Name
+	}
+	return ""
+}
