@@ -2,6 +2,7 @@ package liveness
 
 import (
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -23,7 +24,9 @@ type application struct {
 	Forbidden  string // one more topic that is hidden or describable, but not readable; or ""
 	Listener   string // one of listeners, or ""
 	Delay      time.Duration
+	Unequal    bool // the listener of every other member takes a tenth of Delay
 	Members    int
+	Together   bool          // they start at the same time
 	Waiter     bool          // the last of them has a filter that matches only the topic that is created later
 	Absence    time.Duration // of a deleted topic
 	Events     []event
@@ -95,6 +98,22 @@ func drawApplication(seed uint64) application {
 	if a.Listener == failingRelease || a.Listener == failingStart {
 		a.Events[random.IntN(len(a.Events))] = listenersFail
 	}
+	if a.Listener == mirrorMaker {
+		return a
+	}
+	a.Unequal = a.Delay > 0 && random.IntN(3) > 0
+	if a.Together = !a.Waiter && random.IntN(3) == 0; a.Together {
+		a.Events = append(a.Events, joinTogether)
+	}
+	if !a.Waiter && random.IntN(2) == 0 {
+		a.Events = append(a.Events, modernJoin, oneOf(random, join, leave), modernLeave, join, modernLeave)
+		if len(a.Partitions) > 1 && a.Listener != lookup { // two topics that it can join by partition number
+			a.Partitions[1], a.Streams[1] = a.Partitions[0], a.Streams[0]
+			if slices.Contains(a.Events, growTopic) {
+				a.Partitions[1]++
+			}
+		}
+	}
 	return a
 }
 
@@ -113,6 +132,15 @@ func (a application) String() string {
 	}
 	if a.Forbidden != "" {
 		traits = append(traits, a.Forbidden+" topic")
+	}
+	if a.Unequal {
+		traits = append(traits, "unequal listeners")
+	}
+	if a.Together {
+		traits = append(traits, "simultaneous start")
+	}
+	if slices.Contains(a.Events, modernJoin) {
+		traits = append(traits, "KafkaConsumers")
 	}
 	if a.Waiter {
 		traits = append(traits, "waiting member")
@@ -142,8 +170,77 @@ func (t *trace) longestPause(reader string, w window) (longest time.Duration) {
 	return longest
 }
 
+// duplicates counts the records that arrived in a window and had arrived before.
+func (t *trace) duplicates(w window) (n int) {
+	seen := map[delivery]bool{}
+	for _, d := range t.Deliveries {
+		record := delivery{stream: d.stream, Offset: d.Offset}
+		if seen[record] && d.At >= w.From && d.At < w.To {
+			n++
+		}
+		seen[record] = true
+	}
+	return n
+}
+
+func (t *trace) allDuplicates() int { return t.duplicates(window{To: math.MaxInt64}) }
+
+// splitNumbers returns the partition numbers that range keeps on one member, and that different members
+// were reading at the end of a window.
+func (a application) splitNumbers(t *trace, w window) (split []int32) {
+	if a.Assignor != "range" || a.Listener == mirrorMaker { // its records do not name their member
+		return nil
+	}
+	readers, sizes := map[partition]int{}, map[string]int{}
+	for _, d := range t.Deliveries {
+		if d.At > w.To-time.Second && d.At < w.To {
+			readers[d.partition] = d.Member
+		}
+	}
+	for _, p := range w.Written {
+		sizes[p.Topic]++
+	}
+	type bundle struct {
+		size, streams int
+		number        int32
+	}
+	first := map[bundle]int{}
+	for _, p := range w.Written {
+		var index int
+		_, err := fmt.Sscanf(p.Topic, a.group()+"-%d", &index)
+		member, read := readers[p]
+		if err != nil || !read { // the topic that is created later has other subscribers
+			continue
+		}
+		b := bundle{sizes[p.Topic], a.Streams[index], p.Number}
+		if other, known := first[b]; known && other != member {
+			split = append(split, p.Number)
+		}
+		first[b] = member
+	}
+	return split
+}
+
+const defaultSessionTimeout = 6 * time.Second
+
+// modernHeartbeat is a KafkaConsumer's default interval, after which it learns of a rebalance.
+const modernHeartbeat = 3 * time.Second
+
+// allowedPause returns the longest pause that barnabas may have in a window. On Kafka the two kinds of
+// member both read every record, so a mixed group never pauses there. With one owner per partition, a
+// handover takes a listener's delay and a heartbeat.
+func (a application) allowedPause(w window, onKafka time.Duration) time.Duration {
+	if w.Mixed {
+		onKafka = max(onKafka, a.Delay+modernHeartbeat)
+	}
+	if w.Event == freeze { // the frozen members may have had no partitions on Kafka
+		onKafka = max(onKafka, a.Delay+defaultSessionTimeout)
+	}
+	return onKafka + extraPause
+}
+
 // applicationsHeader begins the Markdown table whose rows application.compare returns.
-const applicationsHeader = "| Seed | Application | Longest pause of each event (s) | Skipped | Failed starts |\n|---:|---|---|---:|---:|\n"
+const applicationsHeader = "| Seed | Application | Longest pause of each event (s) | Skipped | Duplicates | Failed starts |\n|---:|---|---|---:|---:|---:|\n"
 
 // compare returns an application's row of the report, and what barnabas did worse. The failures in its
 // traces are members that did not start.
@@ -153,9 +250,21 @@ func (a application) compare(traces [2]*trace) (row string, violations []string)
 	for i, w := range ours.Windows {
 		want, got := theirs.longestPause(a.group(), theirs.Windows[i]), ours.longestPause(a.group(), w)
 		pauses = append(pauses, fmt.Sprintf("%.1f / %.1f", want.Seconds(), got.Seconds()))
-		if got > want+extraPause {
+		if got > a.allowedPause(w, want) {
 			violations = append(violations, fmt.Sprintf("paused %.1f s after step %d (%s); on Kafka %.1f s", got.Seconds(), i, w.Event, want.Seconds()))
 		}
+		// What a rebalance repeats depends on the time since the last commit. What a woken member repeats
+		// depends on a race, so that counts only in the total of all applications.
+		uncommitted := len(w.Written) * int(commitEvery/produceEvery)
+		if want, got := theirs.duplicates(theirs.Windows[i]), ours.duplicates(w); got > want+uncommitted && w.Event != freeze {
+			violations = append(violations, fmt.Sprintf("repeated %d records after step %d (%s); on Kafka %d", got, i, w.Event, want))
+		}
+		if split := a.splitNumbers(ours, w); len(split) > 0 {
+			violations = append(violations, fmt.Sprintf("split the partition numbers %v between members after step %d (%s)", split, i, w.Event))
+		}
+	}
+	for _, commit := range ours.LostCommits {
+		violations = append(violations, "lost an acknowledged commit: "+commit)
 	}
 	if ours.skipped() > theirs.skipped() {
 		violations = append(violations, fmt.Sprintf("skipped %d records; on Kafka %d", ours.skipped(), theirs.skipped()))
@@ -168,8 +277,8 @@ func (a application) compare(traces [2]*trace) (row string, violations []string)
 	if len(theirs.Deliveries) == 0 {
 		violations = append(violations, "it read nothing on Kafka, so the comparison proves nothing")
 	}
-	return fmt.Sprintf("| %d | %v | %s | %d / %d | %d / %d |\n", a.Seed, a, strings.Join(pauses, ", "), theirs.skipped(), ours.skipped(),
-		len(theirs.Failures), len(ours.Failures)), violations
+	return fmt.Sprintf("| %d | %v | %s | %d / %d | %d / %d | %d / %d |\n", a.Seed, a, strings.Join(pauses, ", "), theirs.skipped(), ours.skipped(),
+		theirs.allDuplicates(), ours.allDuplicates(), len(theirs.Failures), len(ours.Failures)), violations
 }
 
 func TestFirstApplicationsCoverEveryTrait(t *testing.T) {
@@ -180,6 +289,7 @@ func TestFirstApplicationsCoverEveryTrait(t *testing.T) {
 	}
 	for _, trait := range slices.Concat(listeners, versions, []string{"range", "roundrobin", "static", "whitelist", "blacklist", "zookeeper",
 		"kafka", "dual", "auto commit", "timer commit", "listener commit", "smallest", "largest", "hidden", "describable", "waiting member",
+		"unequal listeners", "simultaneous start", string(joinTogether), string(modernJoin), string(modernLeave),
 		string(join), string(leave), string(growTopic), string(createTopics), string(recreateTopic), string(listenersFail)}) {
 		if !strings.Contains(all.String(), trait) {
 			t.Errorf("no application has %q:\n%s", trait, &all)
@@ -188,7 +298,8 @@ func TestFirstApplicationsCoverEveryTrait(t *testing.T) {
 }
 
 func TestApplicationsFindEachRegression(t *testing.T) {
-	a, p := drawApplication(1), partition{"t", 0}
+	a := application{Assignor: "range", Streams: []int{1, 1}}
+	p, twin := partition{a.group() + "-0", 0}, partition{a.group() + "-1", 0}
 	baseline := func() *trace {
 		tr := &trace{Windows: []window{{To: 10 * time.Second, Written: []partition{p}}}, Failures: []failure{{Reader: "member 1"}}}
 		for n := range int64(50) {
@@ -197,11 +308,20 @@ func TestApplicationsFindEachRegression(t *testing.T) {
 		return tr
 	}
 	for want, edit := range map[string]func(*trace){
-		"":                       func(tr *trace) { tr.Deliveries = append(tr.Deliveries, tr.Deliveries[49]) },
-		"paused 4.2 s":           func(tr *trace) { tr.Deliveries = tr.Deliveries[:30] },
-		"paused 10.0 s":          func(tr *trace) { tr.Deliveries = nil },
-		"skipped 1 records":      func(tr *trace) { tr.Deliveries[49].Offset++ },
-		"skipped 2 records":      func(tr *trace) { tr.Deliveries = tr.Deliveries[2:] },
+		"":                     func(tr *trace) { tr.Deliveries = append(tr.Deliveries, tr.Deliveries[49]) },
+		"paused 4.2 s":         func(tr *trace) { tr.Deliveries = tr.Deliveries[:30] },
+		"paused 10.0 s":        func(tr *trace) { tr.Deliveries = nil },
+		"skipped 1 records":    func(tr *trace) { tr.Deliveries[49].Offset++ },
+		"skipped 2 records":    func(tr *trace) { tr.Deliveries = tr.Deliveries[2:] },
+		"repeated 6 records":   func(tr *trace) { tr.Deliveries = append(tr.Deliveries, tr.Deliveries[44:]...) },
+		"lost an acknowledged": func(tr *trace) { tr.LostCommits = []string{"t-0"} },
+		"split the partition numbers [0]": func(tr *trace) {
+			tr.Windows[0].Written = []partition{p, twin}
+			for _, d := range tr.Deliveries {
+				d.partition, d.Member = twin, 1
+				tr.Deliveries = append(tr.Deliveries, d)
+			}
+		},
 		"member 2 did not start": func(tr *trace) { tr.Failures[0].Reader = "member 2" },
 	} {
 		ours := baseline()

@@ -25,6 +25,31 @@ const (
 	stagger = 5 * time.Second
 )
 
+// sharedFault happens to several applications at once, when each has had its own events.
+type sharedFault struct {
+	event
+	pending sync.WaitGroup // the applications that are not ready for it
+	inject  func()         // the first call injects it, and every call returns when it is over
+}
+
+// planFaults returns the shared faults by seed: a freeze of the application's JVM, and the brokers' restart.
+func planFaults(apps []application, c *cluster, jvms *hosts) map[uint64][]*sharedFault {
+	restart := &sharedFault{event: restartBrokers, inject: sync.OnceFunc(c.restartInTurn)}
+	freezes, faults := map[string]*sharedFault{}, map[uint64][]*sharedFault{}
+	for _, version := range versions {
+		freezes[version] = &sharedFault{event: freeze, inject: sync.OnceFunc(func() { jvms.freeze(version) })}
+	}
+	for _, a := range apps {
+		if faults[a.Seed] = []*sharedFault{freezes[a.Version], restart}; a.Listener == mirrorMaker {
+			faults[a.Seed] = []*sharedFault{restart}
+		}
+		for _, f := range faults[a.Seed] {
+			f.pending.Add(1)
+		}
+	}
+	return faults
+}
+
 // deployment is one application on one system.
 type deployment struct {
 	application
@@ -34,9 +59,11 @@ type deployment struct {
 	fed      *sync.Map // the topics that the producer writes to, each with its name in the trace
 	recorder recorder
 	replies  chan string
+	faults   []*sharedFault // those still to come
 
 	topics  map[string]int32 // the permitted ones, with their partition counts
-	running []int
+	running []int            // high-level consumers, oldest first
+	modern  []int            // KafkaConsumers
 	joined  int
 	windows []window
 }
@@ -45,7 +72,12 @@ func (d *deployment) topic(suffix any) string { return fmt.Sprint(d.group(), "-"
 
 // run starts the application, lets its events happen and stops it.
 func (d *deployment) run(dir string) *trace {
-	d.recorder.start, d.replies, d.topics = time.Now(), make(chan string, 1), map[string]int32{}
+	d.recorder.start, d.replies, d.topics = time.Now(), make(chan string, 8), map[string]int32{}
+	defer func() { // if this application fails, the others continue
+		for _, f := range d.faults {
+			f.pending.Done()
+		}
+	}()
 	d.hosts.groups.Store(d.group(), d.receive)
 	for i, n := range d.Partitions {
 		d.createTopic(d.topic(i), n)
@@ -54,12 +86,20 @@ func (d *deployment) run(dir string) *trace {
 		d.cluster.createTopic(d.topic("forbidden"), 2)
 		d.cluster.restrictTopic(d.topic("forbidden"), d.Forbidden == "describable")
 	}
-	if d.Listener == mirrorMaker {
+	switch {
+	case d.Listener == mirrorMaker:
 		d.startMirrorMaker()
-	} else {
-		for range d.Members {
+	case d.Together:
+		d.joinTogether(d.Members)
+		time.Sleep(d.settle()) // the first to return may still have to share
+	default:
+		for member := range d.Members {
 			d.join()
-			time.Sleep(2 * d.Delay) // overlapping slow rebalances collide by chance, on either system
+			// Overlapping slow rebalances collide by chance, on either system. But the last start must
+			// itself outlast the slow releases.
+			if member < d.Members-1 || d.Listener != slowRelease {
+				time.Sleep(2 * d.Delay)
+			}
 		}
 	}
 	time.Sleep(time.Second) // for the fetchers to find their start offsets
@@ -70,6 +110,13 @@ func (d *deployment) run(dir string) *trace {
 	})
 	for _, e := range d.Events {
 		d.perform(e)
+	}
+	d.checkBystanderCommit()
+	for _, f := range d.faults {
+		d.faults = d.faults[1:]
+		f.pending.Done()
+		f.pending.Wait()
+		d.observe(f.event, d.settle(), f.inject)
 	}
 	result := d.recorder.snapshot(d.windows)
 	d.cluster.saveHistory(d.group(), dir)
@@ -84,7 +131,9 @@ func (d *deployment) run(dir string) *trace {
 
 func (d *deployment) receive(line string) {
 	r := delivery{stream: stream{Reader: d.group()}}
-	if _, err := fmt.Sscanf(line, "record %s %d %d", &r.Topic, &r.Number, &r.Offset); err != nil {
+	if what, lost := strings.CutPrefix(line, "lost "); lost {
+		d.recorder.lostCommit(what)
+	} else if _, err := fmt.Sscanf(line, "record %s %d %d %d", &r.Topic, &r.Number, &r.Offset, &r.Member); err != nil {
 		d.replies <- line
 	} else if name, fed := d.fed.Load(r.Topic); fed {
 		r.Topic = name.(string)
@@ -94,7 +143,10 @@ func (d *deployment) receive(line string) {
 
 // observe records the window that begins with an action and ends some time after it.
 func (d *deployment) observe(e event, after time.Duration, action func()) {
-	w := window{step: step{Event: e}, From: d.recorder.now()}
+	w := window{step: step{Event: e}, From: d.recorder.now(), Mixed: e == modernJoin || len(d.modern) > 0}
+	if w.Mixed {
+		after += modernHeartbeat
+	}
 	d.t.Logf("%s %s", time.Now().Format("15:04:05.000"), e)
 	action()
 	time.Sleep(after)
@@ -115,6 +167,18 @@ func (d *deployment) perform(e event) {
 		d.observe(e, d.settle(), d.join)
 	case leave:
 		d.observe(e, d.settle(), d.leave)
+	case joinTogether:
+		d.observe(e, d.settle(), func() { d.joinTogether(2) })
+	case modernJoin:
+		d.observe(e, d.settle(), func() {
+			d.joinModern()
+			d.joinModern()
+		})
+	case modernLeave:
+		d.observe(e, d.settle(), func() {
+			d.stop(modernHost, d.modern[0])
+			d.modern = d.modern[1:]
+		})
 	case growTopic:
 		d.observe(e, d.settle(), func() {
 			d.cluster.addPartition(first, d.topics[first])
@@ -137,10 +201,10 @@ func (d *deployment) perform(e event) {
 			d.createTopic(first, partitions)
 		})
 	case listenersFail:
-		d.hosts.send(d.t, d.application, "fail")
+		d.tellListeners("fail")
 		d.join()
 		time.Sleep(givingUp)
-		d.hosts.send(d.t, d.application, "recover")
+		d.tellListeners("recover")
 		d.observe(e, d.settle(), d.join)
 	}
 }
@@ -160,12 +224,55 @@ func (d *deployment) await() string {
 	}
 }
 
-// join returns when createMessageStreams has.
-func (d *deployment) join() {
-	member := d.joined
+func (d *deployment) tellListeners(command string) {
+	d.hosts.send(d.t, d.hostOf(0), command, d.group())
+	d.hosts.send(d.t, d.hostOf(1), command, d.group())
+}
+
+func (d *deployment) join() { d.joinTogether(1) }
+
+// joinTogether starts members, and returns when createMessageStreams has in each.
+func (d *deployment) joinTogether(n int) {
+	for range n {
+		d.start()
+	}
+	for range n {
+		var outcome string
+		var member int
+		_, err := fmt.Sscan(d.await(), &outcome, &member)
+		must(d.t, err)
+		if outcome == "started" {
+			d.running = append(d.running, member)
+		} else {
+			d.recorder.failed(fmt.Sprint("member ", member))
+		}
+	}
+	slices.Sort(d.running)
+}
+
+// joinModern starts a KafkaConsumer with the application's topics and assignor.
+func (d *deployment) joinModern() {
+	assignor := map[string]string{"range": "RangeAssignor", "roundrobin": "RoundRobinAssignor"}[d.Assignor]
+	d.hosts.send(d.t, modernHost, "start", d.group(), fmt.Sprint(d.joined), "group.id="+d.group(), "bootstrap.servers="+strings.Join(d.cluster.kafka, ","),
+		"enable.auto.commit=false", "partition.assignment.strategy=org.apache.kafka.clients.consumer."+assignor,
+		"app.topics="+strings.Join(slices.Sorted(maps.Keys(d.topics)), ","))
+	d.await()
+	d.modern = append(d.modern, d.joined)
 	d.joined++
-	args := append(d.consumerProperties(), "app.commit="+d.Commit, "app.listener="+d.Listener, fmt.Sprint("app.delay=", d.Delay.Milliseconds()),
+}
+
+// start starts the next high-level consumer.
+func (d *deployment) start() {
+	member, delay := d.joined, d.Delay
+	d.joined++
+	if d.Unequal && member%2 == 1 {
+		delay /= 10
+	}
+	args := append(d.consumerProperties(), "app.commit="+d.Commit, "app.listener="+d.Listener, fmt.Sprint("app.delay=", delay.Milliseconds()),
 		fmt.Sprint("auto.commit.enable=", d.Commit == "auto"), fmt.Sprint("app.streams=", d.Streams[0]))
+	if d.Unequal || d.Together && d.Delay > 0 { // on Kafka, four attempts would not outlast the others' rebalances
+		args = append(args, "rebalance.max.retries=10")
+	}
 	var topics, streams []string
 	for i, n := range d.Streams {
 		topics, streams = append(topics, d.topic(i)), append(streams, fmt.Sprint(d.topic(i), ":", n))
@@ -186,19 +293,18 @@ func (d *deployment) join() {
 	if slices.Contains(d.Events, recreateTopic) && len(topics) > 0 { // the listener does not expect a deleted topic
 		topics = topics[1:]
 	}
-	d.hosts.send(d.t, d.application, "start", append([]string{fmt.Sprint(member), "app.lookup=" + strings.Join(topics, ",")}, args...)...)
-	if d.await() == "started" {
-		d.running = append(d.running, member)
-	} else {
-		d.recorder.failed(fmt.Sprint("member ", member))
-	}
+	d.hosts.send(d.t, d.hostOf(member), append([]string{"start", d.group(), fmt.Sprint(member), "app.lookup=" + strings.Join(topics, ",")}, args...)...)
+}
+
+func (d *deployment) stop(host string, member int) {
+	d.hosts.send(d.t, host, "stop", d.group(), fmt.Sprint(member))
+	d.await()
 }
 
 // leave stops the oldest member.
 func (d *deployment) leave() {
 	if len(d.running) > 0 {
-		d.hosts.send(d.t, d.application, "stop", fmt.Sprint(d.running[0]))
-		d.await()
+		d.stop(d.hostOf(d.running[0]), d.running[0])
 		d.running = d.running[1:]
 	}
 }
@@ -238,7 +344,7 @@ func (d *deployment) startMirrorMaker() {
 	time.Sleep(d.settle())
 }
 
-// deploy runs applications at the same time on one broker, and returns the traces of those that completed.
+// deploy runs applications at the same time on one cluster, and returns the traces of those that completed.
 // Those that have a trace in dir are not run again.
 func deploy(t *testing.T, dir string, apps []application, start func(*testing.T, int, map[string]string) *cluster) map[uint64]*trace {
 	authorized := maps.Clone(properties)
@@ -246,6 +352,7 @@ func deploy(t *testing.T, dir string, apps []application, start func(*testing.T,
 	var (
 		shared     *cluster
 		jvms       *hosts
+		faults     map[uint64][]*sharedFault
 		fed        sync.Map
 		mu         sync.Mutex
 		traces     = map[uint64]*trace{}
@@ -257,7 +364,9 @@ func deploy(t *testing.T, dir string, apps []application, start func(*testing.T,
 	})
 	if len(missing) > 0 {
 		must(t, os.MkdirAll(dir, 0o755))
-		shared, jvms = start(t, 1, authorized), startHosts(t, dir, missing)
+		shared, jvms = start(t, brokers, authorized), startHosts(t, dir, missing)
+		shared.createTopic(bystanderTopic, 1)
+		faults = planFaults(missing, shared, jvms)
 		t.Cleanup(background.Wait)
 		background.Go(func() {
 			produceTo(t.Context(), shared.kafka, func(topic string) bool { _, ok := fed.Load(topic); return ok })
@@ -271,7 +380,7 @@ func deploy(t *testing.T, dir string, apps []application, start func(*testing.T,
 					c := &cluster{t: t, kafka: shared.kafka, zooKeeper: shared.zooKeeper, console: shared.console, admin: newPool("admin", shared.kafka)}
 					defer c.admin.close()
 					time.Sleep(stagger * time.Duration(slices.IndexFunc(missing, func(b application) bool { return b.Seed == a.Seed })))
-					return (&deployment{application: a, t: t, cluster: c, hosts: jvms, fed: &fed}).run(dir)
+					return (&deployment{application: a, t: t, cluster: c, hosts: jvms, fed: &fed, faults: faults[a.Seed]}).run(dir)
 				})
 				mu.Lock()
 				defer mu.Unlock()

@@ -20,6 +20,7 @@ import (
 var (
 	seeds            = flag.String("seeds", "1,2,3", "comma-separated seeds of the schedules")
 	firstApplication = flag.Uint64("applications", 1, "first of the consecutive seeds of the generated applications")
+	applicationCount = flag.Uint64("application-count", 20, "number of generated applications, at most 26")
 	traceDir         = flag.String("traces", "", "directory for traces and client logs; a run whose trace is already there is not repeated")
 )
 
@@ -77,7 +78,7 @@ func TestOperationsMatchKafka(t *testing.T) {
 func TestApplicationsMatchKafka(t *testing.T) {
 	dir := cmp.Or(*traceDir, testtool.Folder(t))
 	var apps []application
-	for i := range uint64(20) {
+	for i := range *applicationCount {
 		apps = append(apps, drawApplication(*firstApplication+i))
 	}
 	var theirs, ours map[uint64]*trace
@@ -86,16 +87,22 @@ func TestApplicationsMatchKafka(t *testing.T) {
 		ours = deploy(t, filepath.Join(dir, "barnabas-applications"), apps, startBarnabasWith)
 	})
 	table := applicationsHeader
+	var duplicates [2]int
 	for _, a := range apps {
 		if theirs[a.Seed] == nil || ours[a.Seed] == nil {
 			t.Errorf("seed %d (%v) did not complete on both systems", a.Seed, a)
 			continue
 		}
+		duplicates[kafka] += theirs[a.Seed].allDuplicates()
+		duplicates[barnabas] += ours[a.Seed].allDuplicates()
 		row, violations := a.compare([2]*trace{kafka: theirs[a.Seed], barnabas: ours[a.Seed]})
 		table += row
 		for _, violation := range violations {
 			t.Errorf("seed %d (%v): %s", a.Seed, a, violation)
 		}
+	}
+	if duplicates[barnabas] > duplicates[kafka] {
+		t.Errorf("%d duplicates in all; on Kafka %d", duplicates[barnabas], duplicates[kafka])
 	}
 	fmt.Printf("\nKafka / barnabas:\n\n%s\n", table)
 }

@@ -18,10 +18,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-const (
-	sessionTimeout = 4 * time.Second // the shortest that ZooKeeper grants
-	commitEvery    = time.Second
-)
+const sessionTimeout = 4 * time.Second // the shortest that ZooKeeper grants
 
 // library is a client library with a group of its own.
 //

@@ -15,7 +15,7 @@ type operation struct {
 }
 
 var (
-	rollingDeploy  = operation{"Rolling deploy: 5 of 30 members", "deploy", 30, 60, 35}
+	rollingDeploy  = operation{"Rolling deploy: 5 of 30 members", "deploy", 30, 60, 30}
 	clientUpgrade  = operation{"Upgrade of 3 members to KafkaConsumer", "upgrade", 3, 12, 30}
 	brokerRestarts = operation{"Clean restart of each broker", "restart", 6, 12, 0}
 

@@ -30,6 +30,12 @@ func (r *recorder) failed(reader string) {
 	r.trace.Failures = append(r.trace.Failures, failure{reader, r.now()})
 }
 
+func (r *recorder) lostCommit(what string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.trace.LostCommits = append(r.trace.LostCommits, what)
+}
+
 func (r *recorder) rebalanced() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -56,5 +62,5 @@ func (r *recorder) active(reader, topic string) (partitions, members int) {
 func (r *recorder) snapshot(windows []window) *trace {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return &trace{windows, slices.Clone(r.trace.Deliveries), slices.Clone(r.trace.Failures), slices.Clone(r.trace.Rebalances)}
+	return &trace{windows, slices.Clone(r.trace.Deliveries), slices.Clone(r.trace.Failures), slices.Clone(r.trace.Rebalances), slices.Clone(r.trace.LostCommits)}
 }

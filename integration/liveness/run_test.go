@@ -46,7 +46,7 @@ func play(t *testing.T, c *cluster, libraries []library, steps []step, dir strin
 		from := r.recorder.now()
 		r.perform(s)
 		time.Sleep(settle)
-		windows = append(windows, window{s, from, r.recorder.now(), c.partitions()})
+		windows = append(windows, window{step: s, From: from, To: r.recorder.now(), Written: c.partitions()})
 	}
 	return r.recorder.snapshot(windows)
 }

@@ -26,6 +26,9 @@ const (
 	firstRecords  event = "First records arrive"
 	recreateTopic event = "Topic is created again"
 	listenersFail event = "Member joins after an outage of the listeners"
+	joinTogether  event = "Two members join at once"
+	modernJoin    event = "Two KafkaConsumers join"
+	modernLeave   event = "KafkaConsumer leaves"
 )
 
 var events = []event{join, leave, kill, freeze, expire, moveLeaders, restartController, createTopics, growTopic, deleteTopic, restartBrokers}

@@ -11,6 +11,9 @@ import (
 // produceEvery is the interval between two records of a partition.
 const produceEvery = 200 * time.Millisecond
 
+// commitEvery is the interval between two commits of a member.
+const commitEvery = time.Second
+
 type partition struct {
 	Topic  string
 	Number int32
@@ -26,10 +29,11 @@ func (s stream) String() string { return fmt.Sprintf("%s, %s-%d", s.Reader, s.To
 
 // trace is what the clients observed during one schedule on one system. Times count from its start.
 type trace struct {
-	Windows    []window
-	Deliveries []delivery // in order of time
-	Failures   []failure
-	Rebalances []time.Duration // when a member of a fleet began one
+	Windows     []window
+	Deliveries  []delivery // in order of time
+	Failures    []failure
+	Rebalances  []time.Duration // when a member of a fleet began one
+	LostCommits []string        // acknowledged commits that did not read back
 }
 
 // window is the time from one step to the next.
@@ -37,6 +41,7 @@ type window struct {
 	step
 	From, To time.Duration
 	Written  []partition // that exist at its end
+	Mixed    bool        // the group had KafkaConsumers in it
 }
 
 type delivery struct {

@@ -26,6 +26,7 @@ public final class Host {
     private static final Map<String, Host> MEMBERS = new ConcurrentHashMap<>();
 
     private final String group;
+    private final String member;
     private final Properties properties = new Properties();
     private final CountDownLatch stop = new CountDownLatch(1);
     private volatile boolean failing;
@@ -51,6 +52,7 @@ public final class Host {
 
     private Host(String[] words) {
         group = words[1];
+        member = words[2];
         for (String property : List.of(words).subList(3, words.length)) {
             String[] pair = property.split("=", 2);
             properties.put(pair[0], pair[1]);
@@ -71,7 +73,7 @@ public final class Host {
                     .invoke(connector, Proxy.newProxyInstance(listener.getClassLoader(), new Class<?>[] {listener}, this::listen));
             }
             subscribe().forEach(stream -> new Thread(() -> read(stream)).start());
-            System.out.println(group + " started");
+            System.out.println(group + " started " + member);
             outcome = "stopped";
             while (!stop.await(1, TimeUnit.SECONDS)) {
                 if (!setting("commit").equals("auto")) {
@@ -85,7 +87,7 @@ public final class Host {
         var metrics = com.yammer.metrics.Metrics.defaultRegistry();
         List.copyOf(metrics.allMetrics().keySet()).forEach(metrics::removeMetric);
         connector.shutdown();
-        System.out.println(group + " " + outcome);
+        System.out.println(group + " " + outcome + " " + member);
     }
 
     private void commit() {
@@ -135,7 +137,7 @@ public final class Host {
     private void read(KafkaStream<byte[], byte[]> stream) {
         for (ConsumerIterator<byte[], byte[]> records = stream.iterator(); records.hasNext();) {
             MessageAndMetadata<byte[], byte[]> record = records.next();
-            System.out.println(group + " record " + record.topic() + " " + record.partition() + " " + record.offset());
+            System.out.println(group + " record " + record.topic() + " " + record.partition() + " " + record.offset() + " " + member);
         }
     }
 }

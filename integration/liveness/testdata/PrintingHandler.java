@@ -17,7 +17,7 @@ public final class PrintingHandler implements MirrorMaker.MirrorMakerMessageHand
 
     @Override
     public List<ProducerRecord<byte[], byte[]>> handle(BaseConsumerRecord record) {
-        System.out.println(group + " record " + record.topic() + " " + record.partition() + " " + record.offset());
+        System.out.println(group + " record " + record.topic() + " " + record.partition() + " " + record.offset() + " 0");
         return List.of();
     }
 }
