@@ -62,6 +62,14 @@ var (
 		Kafka: "Not in Kafka.",
 	})
 
+	LegacyFallback = group(Definition{
+		Name: LegacyFallbackKey,
+		Type: String, Valid: Anything,
+		Help: "The ZooKeeper-based member whose rebalance listener failed without the whole group's assignment. The coordinator sets it from feature level 10. " +
+			"Until it is unset, the members assign the partitions themselves.",
+		Kafka: "Not in Kafka.",
+	})
+
 	ShareAssignmentIntervalMs = group(Definition{
 		Name: "share.assignment.interval.ms",
 		Type: Int, Default: "0", Valid: Within(0, math.MaxInt32),

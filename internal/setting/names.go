@@ -7,6 +7,7 @@ const (
 	ConsumerSessionTimeoutMsKey       = "consumer.session.timeout.ms"
 	LegacyAssignmentKey               = "legacy.assignment"
 	LegacyAssignorKey                 = "legacy.assignor"
+	LegacyFallbackKey                 = "legacy.fallback"
 	MaxMetadataBytesKey               = "max.metadata.bytes"
 	MaxProducerStateBytesKey          = "max.producer.state.bytes"
 	RetentionPausedKey                = "barnabas.retention.paused"

@@ -66,6 +66,12 @@ func (g *Legacy) size() int {
 	for _, t := range g.Topics {
 		n += shownTopicSize + len(t.Name)
 	}
+	for _, t := range g.Omitted {
+		n += shownTopicSize + 4*len(t.Partitions)
+	}
+	for _, mark := range g.deleted {
+		n += 2*shownTopicSize + len(mark.topic) + 4*len(mark.unclaimed)
+	}
 	for _, r := range g.Reserved {
 		n += rowSize + len(r.Topic) + len(r.Name) + len(r.Member)
 	}

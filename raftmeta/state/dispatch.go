@@ -110,6 +110,8 @@ func (s *State) applyBody(c *statepb.Command, session int64) *statepb.Result {
 		return s.groupsOwner.publishGeneration(b.PublishGeneration)
 	case *statepb.Command_PublishViews:
 		return s.groupsOwner.publishViews(b.PublishViews)
+	case *statepb.Command_ReportRebalance:
+		return s.groupsOwner.reportRebalance(b.ReportRebalance)
 	case *statepb.Command_ExplainSharedView:
 		return s.groupsOwner.explainSharedView(b.ExplainSharedView)
 	case *statepb.Command_CompleteGeneration:

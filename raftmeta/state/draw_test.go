@@ -399,6 +399,9 @@ var kinds = map[protoreflect.Name]func(d drawer) *pb.Command{
 	"explain_shared_view": func(d drawer) *pb.Command {
 		return &pb.Command{Body: &pb.Command_ExplainSharedView{ExplainSharedView: &pb.ExplainSharedView{Group: d.name("g", 1), Reason: "a reason", Nonconforming: "g0_a"}}}
 	},
+	"report_rebalance": func(d drawer) *pb.Command {
+		return &pb.Command{Body: &pb.Command_ReportRebalance{ReportRebalance: &pb.ReportRebalance{Group: d.name("g", 1), Member: "g0_a", Progress: uint32(d.n("progress", 0, 4))}}}
+	},
 	"complete_generation": func(d drawer) *pb.Command {
 		c := &pb.CompleteGeneration{Group: d.name("g", 1), Rebalance: &pb.Rebalance{WaitedMs: 5}}
 		if g, ok := d.v.Legacy(c.Group); ok {

@@ -72,9 +72,10 @@ func (s *groupsOwner) checkClaim(session int64, c *statepb.ClaimOwner) *statepb.
 	return nil
 }
 
-// claimed drops the partition's reservation and the new owner's fetch fences after a claim.
+// claimed drops the partition's deletion mark, its reservation and the new owner's fetch fences after a claim.
 func (s *groupsOwner) claimed(session int64, c *statepb.ClaimOwner) {
 	partition, _ := claimPartition(c.Name)
+	s.unmark(c.Group, c.Topic, partition)
 	s.unreserve(c.Group, func(r *Reservation) bool { return r.Topic == c.Topic && r.Partition == partition })
 	member, _ := s.read.memberOf(session, c.Group)
 	s.liftFences(func(f *Fence) bool {

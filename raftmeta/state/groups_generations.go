@@ -38,12 +38,30 @@ func (s *groupsOwner) publishGeneration(c *statepb.PublishGeneration) *statepb.R
 	if !c.Withdraw {
 		s.showTopics(g, c, zx, old)
 		s.showMembers(g, old, c, zx)
+		g.deleted = s.deletedTopicsOf(old, g)
+	}
+	if c.OmitHeld && s.meta.Level >= GroupFactsLevel {
+		g.Omitted = head.heldPartitions()
 	}
 	g.Complete = len(g.Members) == 0
 	s.legacies.put(c.Group, g)
 	s.notifyGeneration(old, g, zx)
 	s.recordRebalance(c.Group, generationRecord(s.wallMs, old, g, c.Rebalance))
 	return &statepb.Result{Zxid: int64(zx), Value: int64(g.Number)}
+}
+
+// heldPartitions returns what the members of a consumer group may be reading.
+func (g *Group) heldPartitions() PartitionSet {
+	var held PartitionSetBuilder
+	for _, m := range g.Members {
+		if m.Consumer == nil {
+			continue
+		}
+		for _, t := range slices.Concat(m.Consumer.Assigned, m.Consumer.Revoking) {
+			held.Add(t.TopicID, t.Partitions...)
+		}
+	}
+	return held.Set()
 }
 
 func (s *groupsOwner) showMembers(g, old *Legacy, c *statepb.PublishGeneration, zx id.ZXID) {
@@ -64,7 +82,7 @@ func (s *groupsOwner) showMembers(g, old *Legacy, c *statepb.PublishGeneration, 
 	}
 	slices.SortFunc(g.Members, func(a, b *Shown) int { return cmp.Compare(a.ID, b.ID) })
 	g.Members = slices.CompactFunc(g.Members, func(a, b *Shown) bool { return a.ID == b.ID })
-	hadSharedView := old.Number > 0 && !old.Withdrawn && !old.Coordinated
+	hadSharedView := old.Number > 0 && !old.Withdrawn && !old.Coordinated && len(old.Omitted) == 0
 	sameMembers := hadSharedView && slices.EqualFunc(old.Members, g.Members, sameShown)
 	if sameMembers && g.topicWatchesNotifyAll(old, c.ListTells) { // every member rebalances without another event
 		return

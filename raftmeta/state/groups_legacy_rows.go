@@ -30,6 +30,14 @@ type Legacy struct {
 	Revision      int32  // counts the changes of views, for compare-and-set
 	SharedBecause string // why it is not Coordinated although its settings allow that
 	Nonconforming string // a member that did not follow its view; no views are used while it is registered
+
+	// KafkaSide summarizes the Kafka-protocol members that the views' targets leave a share for, in the
+	// coordinator's encoding.
+	KafkaSide string
+	// Omitted are the partitions that a shared generation's partition maps lack, because Kafka-protocol
+	// members held them. Such a generation bridges the wait for a busy member.
+	Omitted PartitionSet
+	deleted []deletionMark // ascending by topic
 }
 
 // Shown is a registration as members see it.
@@ -93,6 +101,11 @@ func (g *Legacy) Topic(name string) (t ShownTopic, ok bool) {
 	return g.Topics[i], true
 }
 
+// PartitionsOf returns the partitions in a topic's map of a shared generation.
+func (g *Legacy) PartitionsOf(t ShownTopic) []int32 {
+	return slices.DeleteFunc(AllPartitions(t.Partitions), func(n int32) bool { return g.Omitted.Has(TopicIDPartition{t.ID, n}) })
+}
+
 // Placeholders reports whether the generation has stand-ins for Kafka-protocol members.
 func (g *Legacy) Placeholders() bool {
 	return g != nil && slices.ContainsFunc(g.Members, func(m *Shown) bool { return m.Placeholder })
@@ -138,6 +151,13 @@ func (g *Legacy) encode(e *enc) {
 	e.i64(16, int64(g.Revision))
 	e.str(17, g.SharedBecause)
 	e.str(18, g.Nonconforming)
+	if len(g.Omitted) > 0 {
+		e.sub(19, (&ConsumerMember{Assigned: g.Omitted}).encode)
+	}
+	for i := range g.deleted {
+		e.sub(20, g.deleted[i].encode)
+	}
+	e.str(21, g.KafkaSide)
 }
 
 func (g *Legacy) decode(d *dec) {
@@ -185,6 +205,16 @@ func (g *Legacy) decode(d *dec) {
 			g.SharedBecause = d.str()
 		case 18:
 			g.Nonconforming = d.str()
+		case 19:
+			var sets ConsumerMember
+			d.sub(sets.decode)
+			g.Omitted = sets.Assigned
+		case 20:
+			var mark deletionMark
+			d.sub(mark.decode)
+			g.deleted = append(g.deleted, mark)
+		case 21:
+			g.KafkaSide = d.str()
 		default:
 			d.unknown()
 		}

@@ -19,6 +19,8 @@ type MemberView struct {
 	Stalled  bool    // it has not followed its view for some time
 	Changed  id.ZXID // when it was last asked to rebalance, or 0: later claims acknowledge Assigned
 	Notified id.ZXID // when its watch on the member list last fired
+
+	Progress RebalanceProgress // outlives its connection
 }
 
 // Holds reports whether the member may be reading a partition.
@@ -141,7 +143,7 @@ func (v *View) AssignedBy(group string) (mode, reason string) {
 	setting, source := v.LegacyAssignment(group)
 	switch {
 	case row.HasViews():
-		if i := slices.IndexFunc(row.Members, func(m *Shown) bool { return m.View.Stalled }); i >= 0 {
+		if i := slices.IndexFunc(row.Members, func(m *Shown) bool { return m.View.Stalled || m.View.Unfinished() }); i >= 0 {
 			source += "; member " + Clip(row.Members[i].ID) + " has not finished its rebalance, and may have left partitions unread"
 		}
 		return AssignByCoordinator, source
@@ -193,6 +195,7 @@ func (m *MemberView) encode(e *enc) {
 	e.flag(2, m.Stalled)
 	e.i64(3, int64(m.Changed))
 	e.i64(4, int64(m.Notified))
+	e.u64(5, uint64(m.Progress))
 }
 
 func (m *MemberView) decode(d *dec) {
@@ -208,6 +211,8 @@ func (m *MemberView) decode(d *dec) {
 			m.Changed = id.ZXID(d.i64())
 		case 4:
 			m.Notified = id.ZXID(d.i64())
+		case 5:
+			m.Progress = RebalanceProgress(d.u64())
 		default:
 			d.unknown()
 		}

@@ -31,6 +31,9 @@ func (s *groupsOwner) publishViews(c *statepb.PublishViews) *statepb.Result {
 		if m.Rebalances {
 			views[m.Id].Changed = zx
 		}
+		if m.Rebalances && views[m.Id].Progress == RebalanceFailing { // its next attempts may succeed
+			views[m.Id].Progress = RebalanceUnfinished
+		}
 		if m.Rebalances && !m.SeesNewTopic {
 			views[m.Id].Notified = zx
 		}
@@ -38,6 +41,9 @@ func (s *groupsOwner) publishViews(c *statepb.PublishViews) *statepb.Result {
 	g := *old
 	if c.Next != nil {
 		g = s.coordinatedGeneration(old, c.Next, zx)
+	}
+	if s.meta.Level >= GroupFactsLevel {
+		g.KafkaSide = string(c.KafkaSide)
 	}
 	g.Revision, g.Members = old.Revision+1, slices.Clone(g.Members)
 	for i, m := range g.Members {
@@ -61,6 +67,7 @@ func (s *groupsOwner) coordinatedGeneration(old *Legacy, c *statepb.PublishGener
 		AllTopics: c.AllTopics, AllZxid: old.AllZxid, Reserved: old.Reserved, Strategy: c.Strategy}
 	s.showTopics(&g, c, zx, old)
 	s.showMembers(&g, &Legacy{}, &statepb.PublishGeneration{Group: old.Group, Members: c.Members}, zx)
+	g.deleted = s.deletedTopicsOf(old, &g)
 	return g
 }
 
@@ -82,7 +89,7 @@ func viewsAfter(old *Legacy, c *statepb.PublishViews) map[string]*MemberView {
 	for _, m := range c.Views {
 		if was := views[m.Id]; was != nil {
 			views[m.Id] = &MemberView{Assigned: partsRow(m.Assigned), Revoking: partsRow(m.Revoking), Target: partsRow(m.Target),
-				Stalled: m.Stalled, Changed: was.Changed, Notified: was.Notified}
+				Stalled: m.Stalled, Changed: was.Changed, Notified: was.Notified, Progress: was.Progress}
 		}
 	}
 	return views

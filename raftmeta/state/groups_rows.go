@@ -32,8 +32,8 @@ type Group struct {
 	// and all members, and Member.Share is set. State and Subscribed are as in a consumer group.
 	Share bool
 
-	// EmptySinceMs is the cluster clock when the last member of any kind left, at least 1; 0 while
-	// there are members.
+	// EmptySinceMs is the cluster clock when the last member of any kind left, and 0 only while
+	// there are members. It is negative for a group that was last used before its import.
 	EmptySinceMs int64
 }
 

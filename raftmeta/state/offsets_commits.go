@@ -29,6 +29,9 @@ func (s *offsetsOwner) commitOffsets(c *statepb.CommitOffsets) *statepb.Result {
 	for i, it := range c.Items {
 		if res.Parts == nil || res.Parts[i].Code == statepb.Code_OK {
 			row := s.offsetRow(c, it) // allocated separately, so that one row does not pin the whole commit
+			if c.Member == "" && c.By != "" && s.read.isRecreated(c.Group, it.Topic, it.Partition, s.holders()) {
+				row.Offset = 0 // the partition has no offset yet, and this one is from the deleted topic
+			}
 			run = append(run, &row)
 		} else if s.meta.Level < offsetsLevel {
 			continue
@@ -277,7 +280,7 @@ func (s *offsetsOwner) checkLateItems(c *statepb.CommitOffsets) []*statepb.Resul
 			parts = refusePart(parts, len(c.Items), i, s.refuse(statepb.Code_OFFSET_STALE, "%s-%d is new, and no member has claimed it", it.Topic, it.Partition))
 			continue
 		}
-		if z == nil {
+		if z == nil || s.read.isRecreated(c.Group, it.Topic, it.Partition, who) { // a deleted topic's owner protects nothing
 			continue
 		}
 		ses, ok := s.read.sessions.get(keyU64(uint64(z.Stat.EphemeralOwner)))
@@ -296,15 +299,17 @@ func (s *offsetsOwner) checkLateItems(c *statepb.CommitOffsets) []*statepb.Resul
 	return parts
 }
 
-// awaitsFirstReader reports whether a partition has the offset 0 that the coordinator commits for new
-// partitions, and a JVM consumer is about to claim it. A consumer's commit can then only stem from a deleted
-// topic of the same name: its owner has yet to rebalance, or repeats a failed commit for several seconds.
-// owner is the partition's owner znode, or nil.
+// inferredRecreationLevel is the only feature level at which an offset 0 without a committer is taken for the
+// sign of a recreated topic. A tool's write looks the same.
+const inferredRecreationLevel = Release05Level
+
+// awaitsFirstReader reports whether a consumer's commit must leave a partition's offset as it is, because it
+// stems from a deleted topic of the same name. owner is the partition's owner znode, or nil.
 func (s *offsetsOwner) awaitsFirstReader(group, topic string, partition int32, owner *Znode) bool {
-	if s.meta.Level < Release05Level {
-		return false
-	}
 	o, committed := s.read.offset(group, topic, partition)
+	if s.meta.Level != inferredRecreationLevel {
+		return committed && s.read.isRecreated(group, topic, partition, s.holders())
+	}
 	if byCoordinator := committed && o.Offset == 0 && o.By == "" && o.Origin == FromZnode; !byCoordinator {
 		return false
 	}

@@ -90,6 +90,9 @@ func (s *offsetsOwner) writeOffsetZnode(session int64, p Path, c *statepb.SetZno
 	if s.meta.Level >= Release02Level && string(o.ZnodeData()) != string(c.Data) {
 		o.spelling = string(c.Data)
 	}
+	if by != "" && s.read.isRecreated(p.Group, p.Topic, p.Partition, s.holders()) {
+		o.Offset, o.spelling = 0, "" // the partition has no offset yet, and this one is from the deleted topic
+	}
 	s.putOffset(p.Group, p.Topic, o, zx)
 	return &statepb.Result{Zxid: int64(zx), Path: c.Path, Stat: offsetStat(o)}
 }

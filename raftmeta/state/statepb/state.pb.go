@@ -548,6 +548,7 @@ type Command struct {
 	//	*Command_PurgeOffsets
 	//	*Command_PrepareUndelete
 	//	*Command_ForgetDeletedTopics
+	//	*Command_ReportRebalance
 	Body          isCommand_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1384,6 +1385,15 @@ func (x *Command) GetForgetDeletedTopics() *ForgetDeletedTopics {
 	return nil
 }
 
+func (x *Command) GetReportRebalance() *ReportRebalance {
+	if x != nil {
+		if x, ok := x.Body.(*Command_ReportRebalance); ok {
+			return x.ReportRebalance
+		}
+	}
+	return nil
+}
+
 type isCommand_Body interface {
 	isCommand_Body()
 }
@@ -1716,6 +1726,10 @@ type Command_ForgetDeletedTopics struct {
 	ForgetDeletedTopics *ForgetDeletedTopics `protobuf:"bytes,210,opt,name=forget_deleted_topics,json=forgetDeletedTopics,proto3,oneof"` // level 9
 }
 
+type Command_ReportRebalance struct {
+	ReportRebalance *ReportRebalance `protobuf:"bytes,230,opt,name=report_rebalance,json=reportRebalance,proto3,oneof"` // level 10
+}
+
 func (*Command_Bootstrap) isCommand_Body() {}
 
 func (*Command_Tick) isCommand_Body() {}
@@ -1879,6 +1893,8 @@ func (*Command_PurgeOffsets) isCommand_Body() {}
 func (*Command_PrepareUndelete) isCommand_Body() {}
 
 func (*Command_ForgetDeletedTopics) isCommand_Body() {}
+
+func (*Command_ReportRebalance) isCommand_Body() {}
 
 // Part is a piece of a command that is too large for one entry: an encoded Command, cut. The pieces of one follow each other in the log, and the
 // last one comes to what the command comes to. A piece is OUT_OF_ORDER_SEQUENCE when one before it is missing.
@@ -7359,6 +7375,7 @@ type PublishGeneration struct {
 	Rebalance     *Rebalance             `protobuf:"bytes,9,opt,name=rebalance,proto3" json:"rebalance,omitempty"`                    // cause and text
 	Strategy      int32                  `protobuf:"varint,10,opt,name=strategy,proto3" json:"strategy,omitempty"`                    // by which the members are expected to share partitions out: state.Legacy.Strategy
 	ListTells     bool                   `protobuf:"varint,11,opt,name=list_tells,json=listTells,proto3" json:"list_tells,omitempty"` // topics came or went that each member with a pattern reads: it learns of the generation by the list of topics
+	OmitHeld      bool                   `protobuf:"varint,12,opt,name=omit_held,json=omitHeld,proto3" json:"omit_held,omitempty"`    // level 10: the partition maps omit what Kafka-protocol members hold
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7470,15 +7487,23 @@ func (x *PublishGeneration) GetListTells() bool {
 	return false
 }
 
+func (x *PublishGeneration) GetOmitHeld() bool {
+	if x != nil {
+		return x.OmitHeld
+	}
+	return false
+}
+
 // PublishViews changes the assignments of ZooKeeper-based consumers that the coordinator assigns. It is STALE if
 // the group has changed, or if the views no longer fit the owner znodes.
 type PublishViews struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	Generation    int32                  `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"` // decided on
-	Revision      int32                  `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`     // decided on
-	Views         []*MemberView          `protobuf:"bytes,4,rep,name=views,proto3" json:"views,omitempty"`            // only those that change
-	Next          *PublishGeneration     `protobuf:"bytes,5,opt,name=next,proto3" json:"next,omitempty"`              // if set, starts a generation with its members, topics, strategy and record
+	Generation    int32                  `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"`               // decided on
+	Revision      int32                  `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`                   // decided on
+	Views         []*MemberView          `protobuf:"bytes,4,rep,name=views,proto3" json:"views,omitempty"`                          // only those that change
+	Next          *PublishGeneration     `protobuf:"bytes,5,opt,name=next,proto3" json:"next,omitempty"`                            // if set, starts a generation with its members, topics, strategy and record
+	KafkaSide     []byte                 `protobuf:"bytes,6,opt,name=kafka_side,json=kafkaSide,proto3" json:"kafka_side,omitempty"` // level 10: state.Legacy.KafkaSide
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7544,6 +7569,13 @@ func (x *PublishViews) GetViews() []*MemberView {
 func (x *PublishViews) GetNext() *PublishGeneration {
 	if x != nil {
 		return x.Next
+	}
+	return nil
+}
+
+func (x *PublishViews) GetKafkaSide() []byte {
+	if x != nil {
+		return x.KafkaSide
 	}
 	return nil
 }
@@ -7682,7 +7714,8 @@ type ExplainSharedView struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	Nonconforming string                 `protobuf:"bytes,3,opt,name=nonconforming,proto3" json:"nonconforming,omitempty"` // the member that did not follow its view, if that is the reason
+	Nonconforming string                 `protobuf:"bytes,3,opt,name=nonconforming,proto3" json:"nonconforming,omitempty"`                // the member that did not follow its view, if that is the reason
+	WithdrawnBy   string                 `protobuf:"bytes,4,opt,name=withdrawn_by,json=withdrawnBy,proto3" json:"withdrawn_by,omitempty"` // only in a request to the coordinator: this member fails in the shared view too
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7738,6 +7771,74 @@ func (x *ExplainSharedView) GetNonconforming() string {
 	return ""
 }
 
+func (x *ExplainSharedView) GetWithdrawnBy() string {
+	if x != nil {
+		return x.WithdrawnBy
+	}
+	return ""
+}
+
+// ReportRebalance stores how far a member with a view has come in its rebalance.
+type ReportRebalance struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Member        string                 `protobuf:"bytes,2,opt,name=member,proto3" json:"member,omitempty"`
+	Progress      uint32                 `protobuf:"varint,3,opt,name=progress,proto3" json:"progress,omitempty"` // state.RebalanceProgress
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportRebalance) Reset() {
+	*x = ReportRebalance{}
+	mi := &file_state_proto_msgTypes[83]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportRebalance) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportRebalance) ProtoMessage() {}
+
+func (x *ReportRebalance) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[83]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportRebalance.ProtoReflect.Descriptor instead.
+func (*ReportRebalance) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{83}
+}
+
+func (x *ReportRebalance) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *ReportRebalance) GetMember() string {
+	if x != nil {
+		return x.Member
+	}
+	return ""
+}
+
+func (x *ReportRebalance) GetProgress() uint32 {
+	if x != nil {
+		return x.Progress
+	}
+	return 0
+}
+
 // CompleteGeneration says that the published generation has come to its end: joins of the next are let in.
 type CompleteGeneration struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -7750,7 +7851,7 @@ type CompleteGeneration struct {
 
 func (x *CompleteGeneration) Reset() {
 	*x = CompleteGeneration{}
-	mi := &file_state_proto_msgTypes[83]
+	mi := &file_state_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7762,7 +7863,7 @@ func (x *CompleteGeneration) String() string {
 func (*CompleteGeneration) ProtoMessage() {}
 
 func (x *CompleteGeneration) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[83]
+	mi := &file_state_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7775,7 +7876,7 @@ func (x *CompleteGeneration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteGeneration.ProtoReflect.Descriptor instead.
 func (*CompleteGeneration) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{83}
+	return file_state_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *CompleteGeneration) GetGroup() string {
@@ -7809,7 +7910,7 @@ type OwnedPartition struct {
 
 func (x *OwnedPartition) Reset() {
 	*x = OwnedPartition{}
-	mi := &file_state_proto_msgTypes[84]
+	mi := &file_state_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7821,7 +7922,7 @@ func (x *OwnedPartition) String() string {
 func (*OwnedPartition) ProtoMessage() {}
 
 func (x *OwnedPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[84]
+	mi := &file_state_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7834,7 +7935,7 @@ func (x *OwnedPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OwnedPartition.ProtoReflect.Descriptor instead.
 func (*OwnedPartition) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{84}
+	return file_state_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *OwnedPartition) GetTopic() string {
@@ -7863,7 +7964,7 @@ type ReleaseOwners struct {
 
 func (x *ReleaseOwners) Reset() {
 	*x = ReleaseOwners{}
-	mi := &file_state_proto_msgTypes[85]
+	mi := &file_state_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7875,7 +7976,7 @@ func (x *ReleaseOwners) String() string {
 func (*ReleaseOwners) ProtoMessage() {}
 
 func (x *ReleaseOwners) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[85]
+	mi := &file_state_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7888,7 +7989,7 @@ func (x *ReleaseOwners) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseOwners.ProtoReflect.Descriptor instead.
 func (*ReleaseOwners) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{85}
+	return file_state_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ReleaseOwners) GetGroup() string {
@@ -7925,7 +8026,7 @@ type AwaitOffsets struct {
 
 func (x *AwaitOffsets) Reset() {
 	*x = AwaitOffsets{}
-	mi := &file_state_proto_msgTypes[86]
+	mi := &file_state_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7937,7 +8038,7 @@ func (x *AwaitOffsets) String() string {
 func (*AwaitOffsets) ProtoMessage() {}
 
 func (x *AwaitOffsets) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[86]
+	mi := &file_state_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7950,7 +8051,7 @@ func (x *AwaitOffsets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitOffsets.ProtoReflect.Descriptor instead.
 func (*AwaitOffsets) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{86}
+	return file_state_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *AwaitOffsets) GetGroup() string {
@@ -7987,7 +8088,7 @@ type FencedFetch struct {
 
 func (x *FencedFetch) Reset() {
 	*x = FencedFetch{}
-	mi := &file_state_proto_msgTypes[87]
+	mi := &file_state_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7999,7 +8100,7 @@ func (x *FencedFetch) String() string {
 func (*FencedFetch) ProtoMessage() {}
 
 func (x *FencedFetch) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[87]
+	mi := &file_state_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8012,7 +8113,7 @@ func (x *FencedFetch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FencedFetch.ProtoReflect.Descriptor instead.
 func (*FencedFetch) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{87}
+	return file_state_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *FencedFetch) GetBroker() int32 {
@@ -8063,7 +8164,7 @@ type FenceFetches struct {
 
 func (x *FenceFetches) Reset() {
 	*x = FenceFetches{}
-	mi := &file_state_proto_msgTypes[88]
+	mi := &file_state_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8075,7 +8176,7 @@ func (x *FenceFetches) String() string {
 func (*FenceFetches) ProtoMessage() {}
 
 func (x *FenceFetches) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[88]
+	mi := &file_state_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8088,7 +8189,7 @@ func (x *FenceFetches) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceFetches.ProtoReflect.Descriptor instead.
 func (*FenceFetches) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{88}
+	return file_state_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *FenceFetches) GetGroup() string {
@@ -8130,7 +8231,7 @@ type ExplainRefusal struct {
 
 func (x *ExplainRefusal) Reset() {
 	*x = ExplainRefusal{}
-	mi := &file_state_proto_msgTypes[89]
+	mi := &file_state_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8142,7 +8243,7 @@ func (x *ExplainRefusal) String() string {
 func (*ExplainRefusal) ProtoMessage() {}
 
 func (x *ExplainRefusal) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[89]
+	mi := &file_state_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8155,7 +8256,7 @@ func (x *ExplainRefusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRefusal.ProtoReflect.Descriptor instead.
 func (*ExplainRefusal) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{89}
+	return file_state_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *ExplainRefusal) GetGroup() string {
@@ -8190,7 +8291,7 @@ type WriteSharePartition struct {
 
 func (x *WriteSharePartition) Reset() {
 	*x = WriteSharePartition{}
-	mi := &file_state_proto_msgTypes[90]
+	mi := &file_state_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8202,7 +8303,7 @@ func (x *WriteSharePartition) String() string {
 func (*WriteSharePartition) ProtoMessage() {}
 
 func (x *WriteSharePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[90]
+	mi := &file_state_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8215,7 +8316,7 @@ func (x *WriteSharePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteSharePartition.ProtoReflect.Descriptor instead.
 func (*WriteSharePartition) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{90}
+	return file_state_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *WriteSharePartition) GetGroup() string {
@@ -8286,7 +8387,7 @@ type SetShareOffsets struct {
 
 func (x *SetShareOffsets) Reset() {
 	*x = SetShareOffsets{}
-	mi := &file_state_proto_msgTypes[91]
+	mi := &file_state_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8298,7 +8399,7 @@ func (x *SetShareOffsets) String() string {
 func (*SetShareOffsets) ProtoMessage() {}
 
 func (x *SetShareOffsets) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[91]
+	mi := &file_state_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8311,7 +8412,7 @@ func (x *SetShareOffsets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetShareOffsets.ProtoReflect.Descriptor instead.
 func (*SetShareOffsets) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{91}
+	return file_state_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *SetShareOffsets) GetGroup() string {
@@ -8346,7 +8447,7 @@ type ShareOffset struct {
 
 func (x *ShareOffset) Reset() {
 	*x = ShareOffset{}
-	mi := &file_state_proto_msgTypes[92]
+	mi := &file_state_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8358,7 +8459,7 @@ func (x *ShareOffset) String() string {
 func (*ShareOffset) ProtoMessage() {}
 
 func (x *ShareOffset) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[92]
+	mi := &file_state_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8371,7 +8472,7 @@ func (x *ShareOffset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareOffset.ProtoReflect.Descriptor instead.
 func (*ShareOffset) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{92}
+	return file_state_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *ShareOffset) GetTopic() string {
@@ -8409,7 +8510,7 @@ type InitTransactionalId struct {
 
 func (x *InitTransactionalId) Reset() {
 	*x = InitTransactionalId{}
-	mi := &file_state_proto_msgTypes[93]
+	mi := &file_state_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8421,7 +8522,7 @@ func (x *InitTransactionalId) String() string {
 func (*InitTransactionalId) ProtoMessage() {}
 
 func (x *InitTransactionalId) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[93]
+	mi := &file_state_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8434,7 +8535,7 @@ func (x *InitTransactionalId) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitTransactionalId.ProtoReflect.Descriptor instead.
 func (*InitTransactionalId) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{93}
+	return file_state_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *InitTransactionalId) GetId() string {
@@ -8478,7 +8579,7 @@ type AddToTransaction struct {
 
 func (x *AddToTransaction) Reset() {
 	*x = AddToTransaction{}
-	mi := &file_state_proto_msgTypes[94]
+	mi := &file_state_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8490,7 +8591,7 @@ func (x *AddToTransaction) String() string {
 func (*AddToTransaction) ProtoMessage() {}
 
 func (x *AddToTransaction) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[94]
+	mi := &file_state_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8503,7 +8604,7 @@ func (x *AddToTransaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddToTransaction.ProtoReflect.Descriptor instead.
 func (*AddToTransaction) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{94}
+	return file_state_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *AddToTransaction) GetId() string {
@@ -8548,7 +8649,7 @@ type StageOffsets struct {
 
 func (x *StageOffsets) Reset() {
 	*x = StageOffsets{}
-	mi := &file_state_proto_msgTypes[95]
+	mi := &file_state_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8560,7 +8661,7 @@ func (x *StageOffsets) String() string {
 func (*StageOffsets) ProtoMessage() {}
 
 func (x *StageOffsets) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[95]
+	mi := &file_state_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8573,7 +8674,7 @@ func (x *StageOffsets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageOffsets.ProtoReflect.Descriptor instead.
 func (*StageOffsets) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{95}
+	return file_state_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *StageOffsets) GetId() string {
@@ -8627,7 +8728,7 @@ type EndTransaction struct {
 
 func (x *EndTransaction) Reset() {
 	*x = EndTransaction{}
-	mi := &file_state_proto_msgTypes[96]
+	mi := &file_state_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8639,7 +8740,7 @@ func (x *EndTransaction) String() string {
 func (*EndTransaction) ProtoMessage() {}
 
 func (x *EndTransaction) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[96]
+	mi := &file_state_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8652,7 +8753,7 @@ func (x *EndTransaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndTransaction.ProtoReflect.Descriptor instead.
 func (*EndTransaction) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{96}
+	return file_state_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *EndTransaction) GetId() string {
@@ -8707,7 +8808,7 @@ type MarkersWritten struct {
 
 func (x *MarkersWritten) Reset() {
 	*x = MarkersWritten{}
-	mi := &file_state_proto_msgTypes[97]
+	mi := &file_state_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8719,7 +8820,7 @@ func (x *MarkersWritten) String() string {
 func (*MarkersWritten) ProtoMessage() {}
 
 func (x *MarkersWritten) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[97]
+	mi := &file_state_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8732,7 +8833,7 @@ func (x *MarkersWritten) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkersWritten.ProtoReflect.Descriptor instead.
 func (*MarkersWritten) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{97}
+	return file_state_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *MarkersWritten) GetTransactions() []*WrittenMarkers {
@@ -8755,7 +8856,7 @@ type WrittenMarkers struct {
 
 func (x *WrittenMarkers) Reset() {
 	*x = WrittenMarkers{}
-	mi := &file_state_proto_msgTypes[98]
+	mi := &file_state_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8767,7 +8868,7 @@ func (x *WrittenMarkers) String() string {
 func (*WrittenMarkers) ProtoMessage() {}
 
 func (x *WrittenMarkers) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[98]
+	mi := &file_state_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8780,7 +8881,7 @@ func (x *WrittenMarkers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WrittenMarkers.ProtoReflect.Descriptor instead.
 func (*WrittenMarkers) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{98}
+	return file_state_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *WrittenMarkers) GetId() string {
@@ -8828,7 +8929,7 @@ type ForgetTransactionalIds struct {
 
 func (x *ForgetTransactionalIds) Reset() {
 	*x = ForgetTransactionalIds{}
-	mi := &file_state_proto_msgTypes[99]
+	mi := &file_state_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8840,7 +8941,7 @@ func (x *ForgetTransactionalIds) String() string {
 func (*ForgetTransactionalIds) ProtoMessage() {}
 
 func (x *ForgetTransactionalIds) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[99]
+	mi := &file_state_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8853,7 +8954,7 @@ func (x *ForgetTransactionalIds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetTransactionalIds.ProtoReflect.Descriptor instead.
 func (*ForgetTransactionalIds) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{99}
+	return file_state_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *ForgetTransactionalIds) GetIds() []*ForgottenId {
@@ -8873,7 +8974,7 @@ type ForgottenId struct {
 
 func (x *ForgottenId) Reset() {
 	*x = ForgottenId{}
-	mi := &file_state_proto_msgTypes[100]
+	mi := &file_state_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8885,7 +8986,7 @@ func (x *ForgottenId) String() string {
 func (*ForgottenId) ProtoMessage() {}
 
 func (x *ForgottenId) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[100]
+	mi := &file_state_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8898,7 +8999,7 @@ func (x *ForgottenId) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgottenId.ProtoReflect.Descriptor instead.
 func (*ForgottenId) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{100}
+	return file_state_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ForgottenId) GetId() string {
@@ -8939,7 +9040,7 @@ type PutMirror struct {
 
 func (x *PutMirror) Reset() {
 	*x = PutMirror{}
-	mi := &file_state_proto_msgTypes[101]
+	mi := &file_state_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8951,7 +9052,7 @@ func (x *PutMirror) String() string {
 func (*PutMirror) ProtoMessage() {}
 
 func (x *PutMirror) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[101]
+	mi := &file_state_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8964,7 +9065,7 @@ func (x *PutMirror) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutMirror.ProtoReflect.Descriptor instead.
 func (*PutMirror) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{101}
+	return file_state_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *PutMirror) GetName() string {
@@ -9082,7 +9183,7 @@ type DeleteMirror struct {
 
 func (x *DeleteMirror) Reset() {
 	*x = DeleteMirror{}
-	mi := &file_state_proto_msgTypes[102]
+	mi := &file_state_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9094,7 +9195,7 @@ func (x *DeleteMirror) String() string {
 func (*DeleteMirror) ProtoMessage() {}
 
 func (x *DeleteMirror) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[102]
+	mi := &file_state_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9107,7 +9208,7 @@ func (x *DeleteMirror) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteMirror.ProtoReflect.Descriptor instead.
 func (*DeleteMirror) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{102}
+	return file_state_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *DeleteMirror) GetName() string {
@@ -9129,7 +9230,7 @@ type MirrorTopic struct {
 
 func (x *MirrorTopic) Reset() {
 	*x = MirrorTopic{}
-	mi := &file_state_proto_msgTypes[103]
+	mi := &file_state_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9141,7 +9242,7 @@ func (x *MirrorTopic) String() string {
 func (*MirrorTopic) ProtoMessage() {}
 
 func (x *MirrorTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[103]
+	mi := &file_state_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9154,7 +9255,7 @@ func (x *MirrorTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorTopic.ProtoReflect.Descriptor instead.
 func (*MirrorTopic) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{103}
+	return file_state_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *MirrorTopic) GetMirror() string {
@@ -9191,7 +9292,7 @@ type PromoteTopics struct {
 
 func (x *PromoteTopics) Reset() {
 	*x = PromoteTopics{}
-	mi := &file_state_proto_msgTypes[104]
+	mi := &file_state_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9203,7 +9304,7 @@ func (x *PromoteTopics) String() string {
 func (*PromoteTopics) ProtoMessage() {}
 
 func (x *PromoteTopics) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[104]
+	mi := &file_state_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9216,7 +9317,7 @@ func (x *PromoteTopics) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteTopics.ProtoReflect.Descriptor instead.
 func (*PromoteTopics) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{104}
+	return file_state_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *PromoteTopics) GetMirror() string {
@@ -9257,7 +9358,7 @@ type PromotedTopic struct {
 
 func (x *PromotedTopic) Reset() {
 	*x = PromotedTopic{}
-	mi := &file_state_proto_msgTypes[105]
+	mi := &file_state_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9269,7 +9370,7 @@ func (x *PromotedTopic) String() string {
 func (*PromotedTopic) ProtoMessage() {}
 
 func (x *PromotedTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[105]
+	mi := &file_state_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9282,7 +9383,7 @@ func (x *PromotedTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromotedTopic.ProtoReflect.Descriptor instead.
 func (*PromotedTopic) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{105}
+	return file_state_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *PromotedTopic) GetTopicId() []byte {
@@ -9311,7 +9412,7 @@ type RaiseMirrorEpochs struct {
 
 func (x *RaiseMirrorEpochs) Reset() {
 	*x = RaiseMirrorEpochs{}
-	mi := &file_state_proto_msgTypes[106]
+	mi := &file_state_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9323,7 +9424,7 @@ func (x *RaiseMirrorEpochs) String() string {
 func (*RaiseMirrorEpochs) ProtoMessage() {}
 
 func (x *RaiseMirrorEpochs) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[106]
+	mi := &file_state_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9336,7 +9437,7 @@ func (x *RaiseMirrorEpochs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseMirrorEpochs.ProtoReflect.Descriptor instead.
 func (*RaiseMirrorEpochs) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{106}
+	return file_state_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *RaiseMirrorEpochs) GetPartitions() []*MirrorEpoch {
@@ -9371,7 +9472,7 @@ type MirrorEpoch struct {
 
 func (x *MirrorEpoch) Reset() {
 	*x = MirrorEpoch{}
-	mi := &file_state_proto_msgTypes[107]
+	mi := &file_state_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9383,7 +9484,7 @@ func (x *MirrorEpoch) String() string {
 func (*MirrorEpoch) ProtoMessage() {}
 
 func (x *MirrorEpoch) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[107]
+	mi := &file_state_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9396,7 +9497,7 @@ func (x *MirrorEpoch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorEpoch.ProtoReflect.Descriptor instead.
 func (*MirrorEpoch) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{107}
+	return file_state_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *MirrorEpoch) GetTopicId() []byte {
@@ -9431,7 +9532,7 @@ type RequestRewind struct {
 
 func (x *RequestRewind) Reset() {
 	*x = RequestRewind{}
-	mi := &file_state_proto_msgTypes[108]
+	mi := &file_state_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9443,7 +9544,7 @@ func (x *RequestRewind) String() string {
 func (*RequestRewind) ProtoMessage() {}
 
 func (x *RequestRewind) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[108]
+	mi := &file_state_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9456,7 +9557,7 @@ func (x *RequestRewind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestRewind.ProtoReflect.Descriptor instead.
 func (*RequestRewind) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{108}
+	return file_state_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *RequestRewind) GetMirror() string {
@@ -9491,7 +9592,7 @@ type CompleteRewind struct {
 
 func (x *CompleteRewind) Reset() {
 	*x = CompleteRewind{}
-	mi := &file_state_proto_msgTypes[109]
+	mi := &file_state_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9503,7 +9604,7 @@ func (x *CompleteRewind) String() string {
 func (*CompleteRewind) ProtoMessage() {}
 
 func (x *CompleteRewind) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[109]
+	mi := &file_state_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9516,7 +9617,7 @@ func (x *CompleteRewind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteRewind.ProtoReflect.Descriptor instead.
 func (*CompleteRewind) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{109}
+	return file_state_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *CompleteRewind) GetTopicId() []byte {
@@ -9597,7 +9698,7 @@ type MirrorOffsets struct {
 
 func (x *MirrorOffsets) Reset() {
 	*x = MirrorOffsets{}
-	mi := &file_state_proto_msgTypes[110]
+	mi := &file_state_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9609,7 +9710,7 @@ func (x *MirrorOffsets) String() string {
 func (*MirrorOffsets) ProtoMessage() {}
 
 func (x *MirrorOffsets) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[110]
+	mi := &file_state_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9622,7 +9723,7 @@ func (x *MirrorOffsets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorOffsets.ProtoReflect.Descriptor instead.
 func (*MirrorOffsets) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{110}
+	return file_state_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *MirrorOffsets) GetMirror() string {
@@ -9679,7 +9780,7 @@ type SetMirrorCheckpoint struct {
 
 func (x *SetMirrorCheckpoint) Reset() {
 	*x = SetMirrorCheckpoint{}
-	mi := &file_state_proto_msgTypes[111]
+	mi := &file_state_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9691,7 +9792,7 @@ func (x *SetMirrorCheckpoint) String() string {
 func (*SetMirrorCheckpoint) ProtoMessage() {}
 
 func (x *SetMirrorCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[111]
+	mi := &file_state_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9704,7 +9805,7 @@ func (x *SetMirrorCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMirrorCheckpoint.ProtoReflect.Descriptor instead.
 func (*SetMirrorCheckpoint) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{111}
+	return file_state_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *SetMirrorCheckpoint) GetMirror() string {
@@ -9743,7 +9844,7 @@ type MirrorCheckpoint struct {
 
 func (x *MirrorCheckpoint) Reset() {
 	*x = MirrorCheckpoint{}
-	mi := &file_state_proto_msgTypes[112]
+	mi := &file_state_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9755,7 +9856,7 @@ func (x *MirrorCheckpoint) String() string {
 func (*MirrorCheckpoint) ProtoMessage() {}
 
 func (x *MirrorCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[112]
+	mi := &file_state_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9768,7 +9869,7 @@ func (x *MirrorCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorCheckpoint.ProtoReflect.Descriptor instead.
 func (*MirrorCheckpoint) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{112}
+	return file_state_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *MirrorCheckpoint) GetTimeMs() int64 {
@@ -9824,7 +9925,7 @@ type CheckpointTopic struct {
 
 func (x *CheckpointTopic) Reset() {
 	*x = CheckpointTopic{}
-	mi := &file_state_proto_msgTypes[113]
+	mi := &file_state_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9836,7 +9937,7 @@ func (x *CheckpointTopic) String() string {
 func (*CheckpointTopic) ProtoMessage() {}
 
 func (x *CheckpointTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[113]
+	mi := &file_state_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9849,7 +9950,7 @@ func (x *CheckpointTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointTopic.ProtoReflect.Descriptor instead.
 func (*CheckpointTopic) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{113}
+	return file_state_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *CheckpointTopic) GetName() string {
@@ -9884,7 +9985,7 @@ type CheckpointPartition struct {
 
 func (x *CheckpointPartition) Reset() {
 	*x = CheckpointPartition{}
-	mi := &file_state_proto_msgTypes[114]
+	mi := &file_state_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9896,7 +9997,7 @@ func (x *CheckpointPartition) String() string {
 func (*CheckpointPartition) ProtoMessage() {}
 
 func (x *CheckpointPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[114]
+	mi := &file_state_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9909,7 +10010,7 @@ func (x *CheckpointPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointPartition.ProtoReflect.Descriptor instead.
 func (*CheckpointPartition) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{114}
+	return file_state_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *CheckpointPartition) GetStart() int64 {
@@ -9945,7 +10046,7 @@ type TrackMirrorAcls struct {
 
 func (x *TrackMirrorAcls) Reset() {
 	*x = TrackMirrorAcls{}
-	mi := &file_state_proto_msgTypes[115]
+	mi := &file_state_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9957,7 +10058,7 @@ func (x *TrackMirrorAcls) String() string {
 func (*TrackMirrorAcls) ProtoMessage() {}
 
 func (x *TrackMirrorAcls) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[115]
+	mi := &file_state_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9970,7 +10071,7 @@ func (x *TrackMirrorAcls) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrackMirrorAcls.ProtoReflect.Descriptor instead.
 func (*TrackMirrorAcls) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{115}
+	return file_state_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *TrackMirrorAcls) GetMirror() string {
@@ -10003,7 +10104,7 @@ type BackupBarrier struct {
 
 func (x *BackupBarrier) Reset() {
 	*x = BackupBarrier{}
-	mi := &file_state_proto_msgTypes[116]
+	mi := &file_state_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10015,7 +10116,7 @@ func (x *BackupBarrier) String() string {
 func (*BackupBarrier) ProtoMessage() {}
 
 func (x *BackupBarrier) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[116]
+	mi := &file_state_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10028,7 +10129,7 @@ func (x *BackupBarrier) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupBarrier.ProtoReflect.Descriptor instead.
 func (*BackupBarrier) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{116}
+	return file_state_proto_rawDescGZIP(), []int{117}
 }
 
 // SetBackupState replaces the BackupState. It is STALE unless state.version is the current one.
@@ -10041,7 +10142,7 @@ type SetBackupState struct {
 
 func (x *SetBackupState) Reset() {
 	*x = SetBackupState{}
-	mi := &file_state_proto_msgTypes[117]
+	mi := &file_state_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10053,7 +10154,7 @@ func (x *SetBackupState) String() string {
 func (*SetBackupState) ProtoMessage() {}
 
 func (x *SetBackupState) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[117]
+	mi := &file_state_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10066,7 +10167,7 @@ func (x *SetBackupState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetBackupState.ProtoReflect.Descriptor instead.
 func (*SetBackupState) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{117}
+	return file_state_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *SetBackupState) GetState() *BackupState {
@@ -10104,7 +10205,7 @@ type BackupState struct {
 
 func (x *BackupState) Reset() {
 	*x = BackupState{}
-	mi := &file_state_proto_msgTypes[118]
+	mi := &file_state_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10116,7 +10217,7 @@ func (x *BackupState) String() string {
 func (*BackupState) ProtoMessage() {}
 
 func (x *BackupState) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[118]
+	mi := &file_state_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10129,7 +10230,7 @@ func (x *BackupState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupState.ProtoReflect.Descriptor instead.
 func (*BackupState) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{118}
+	return file_state_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *BackupState) GetVersion() uint64 {
@@ -10271,7 +10372,7 @@ type LostRecords struct {
 
 func (x *LostRecords) Reset() {
 	*x = LostRecords{}
-	mi := &file_state_proto_msgTypes[119]
+	mi := &file_state_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10283,7 +10384,7 @@ func (x *LostRecords) String() string {
 func (*LostRecords) ProtoMessage() {}
 
 func (x *LostRecords) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[119]
+	mi := &file_state_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10296,7 +10397,7 @@ func (x *LostRecords) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostRecords.ProtoReflect.Descriptor instead.
 func (*LostRecords) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{119}
+	return file_state_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *LostRecords) GetPoint() string {
@@ -10332,7 +10433,7 @@ type LostTiers struct {
 
 func (x *LostTiers) Reset() {
 	*x = LostTiers{}
-	mi := &file_state_proto_msgTypes[120]
+	mi := &file_state_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10344,7 +10445,7 @@ func (x *LostTiers) String() string {
 func (*LostTiers) ProtoMessage() {}
 
 func (x *LostTiers) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[120]
+	mi := &file_state_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10357,7 +10458,7 @@ func (x *LostTiers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostTiers.ProtoReflect.Descriptor instead.
 func (*LostTiers) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{120}
+	return file_state_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *LostTiers) GetRecovery() uint64 {
@@ -10385,7 +10486,7 @@ type LostTier struct {
 
 func (x *LostTier) Reset() {
 	*x = LostTier{}
-	mi := &file_state_proto_msgTypes[121]
+	mi := &file_state_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10397,7 +10498,7 @@ func (x *LostTier) String() string {
 func (*LostTier) ProtoMessage() {}
 
 func (x *LostTier) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[121]
+	mi := &file_state_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10410,7 +10511,7 @@ func (x *LostTier) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostTier.ProtoReflect.Descriptor instead.
 func (*LostTier) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{121}
+	return file_state_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *LostTier) GetTopicId() []byte {
@@ -10444,7 +10545,7 @@ type AllowRestoreGaps struct {
 
 func (x *AllowRestoreGaps) Reset() {
 	*x = AllowRestoreGaps{}
-	mi := &file_state_proto_msgTypes[122]
+	mi := &file_state_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10456,7 +10557,7 @@ func (x *AllowRestoreGaps) String() string {
 func (*AllowRestoreGaps) ProtoMessage() {}
 
 func (x *AllowRestoreGaps) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[122]
+	mi := &file_state_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10469,7 +10570,7 @@ func (x *AllowRestoreGaps) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllowRestoreGaps.ProtoReflect.Descriptor instead.
 func (*AllowRestoreGaps) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{122}
+	return file_state_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *AllowRestoreGaps) GetTopicIds() [][]byte {
@@ -10493,7 +10594,7 @@ type RecordRestoreGap struct {
 
 func (x *RecordRestoreGap) Reset() {
 	*x = RecordRestoreGap{}
-	mi := &file_state_proto_msgTypes[123]
+	mi := &file_state_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10505,7 +10606,7 @@ func (x *RecordRestoreGap) String() string {
 func (*RecordRestoreGap) ProtoMessage() {}
 
 func (x *RecordRestoreGap) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[123]
+	mi := &file_state_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10518,7 +10619,7 @@ func (x *RecordRestoreGap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordRestoreGap.ProtoReflect.Descriptor instead.
 func (*RecordRestoreGap) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{123}
+	return file_state_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *RecordRestoreGap) GetTopicId() []byte {
@@ -10571,7 +10672,7 @@ type Tier struct {
 
 func (x *Tier) Reset() {
 	*x = Tier{}
-	mi := &file_state_proto_msgTypes[124]
+	mi := &file_state_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10583,7 +10684,7 @@ func (x *Tier) String() string {
 func (*Tier) ProtoMessage() {}
 
 func (x *Tier) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[124]
+	mi := &file_state_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10596,7 +10697,7 @@ func (x *Tier) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tier.ProtoReflect.Descriptor instead.
 func (*Tier) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{124}
+	return file_state_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *Tier) GetStart() int64 {
@@ -10651,7 +10752,7 @@ type CommitTiers struct {
 
 func (x *CommitTiers) Reset() {
 	*x = CommitTiers{}
-	mi := &file_state_proto_msgTypes[125]
+	mi := &file_state_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10663,7 +10764,7 @@ func (x *CommitTiers) String() string {
 func (*CommitTiers) ProtoMessage() {}
 
 func (x *CommitTiers) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[125]
+	mi := &file_state_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10676,7 +10777,7 @@ func (x *CommitTiers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitTiers.ProtoReflect.Descriptor instead.
 func (*CommitTiers) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{125}
+	return file_state_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *CommitTiers) GetPartitions() []*TierCommit {
@@ -10703,7 +10804,7 @@ type TierCommit struct {
 
 func (x *TierCommit) Reset() {
 	*x = TierCommit{}
-	mi := &file_state_proto_msgTypes[126]
+	mi := &file_state_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10715,7 +10816,7 @@ func (x *TierCommit) String() string {
 func (*TierCommit) ProtoMessage() {}
 
 func (x *TierCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[126]
+	mi := &file_state_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10728,7 +10829,7 @@ func (x *TierCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TierCommit.ProtoReflect.Descriptor instead.
 func (*TierCommit) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{126}
+	return file_state_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *TierCommit) GetTopicId() []byte {
@@ -10790,7 +10891,7 @@ type AdvanceTierStarts struct {
 
 func (x *AdvanceTierStarts) Reset() {
 	*x = AdvanceTierStarts{}
-	mi := &file_state_proto_msgTypes[127]
+	mi := &file_state_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10802,7 +10903,7 @@ func (x *AdvanceTierStarts) String() string {
 func (*AdvanceTierStarts) ProtoMessage() {}
 
 func (x *AdvanceTierStarts) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[127]
+	mi := &file_state_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10815,7 +10916,7 @@ func (x *AdvanceTierStarts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceTierStarts.ProtoReflect.Descriptor instead.
 func (*AdvanceTierStarts) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{127}
+	return file_state_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *AdvanceTierStarts) GetPartitions() []*TierStart {
@@ -10841,7 +10942,7 @@ type TierStart struct {
 
 func (x *TierStart) Reset() {
 	*x = TierStart{}
-	mi := &file_state_proto_msgTypes[128]
+	mi := &file_state_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10853,7 +10954,7 @@ func (x *TierStart) String() string {
 func (*TierStart) ProtoMessage() {}
 
 func (x *TierStart) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[128]
+	mi := &file_state_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10866,7 +10967,7 @@ func (x *TierStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TierStart.ProtoReflect.Descriptor instead.
 func (*TierStart) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{128}
+	return file_state_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *TierStart) GetTopicId() []byte {
@@ -10926,7 +11027,7 @@ type RestoreBackup struct {
 
 func (x *RestoreBackup) Reset() {
 	*x = RestoreBackup{}
-	mi := &file_state_proto_msgTypes[129]
+	mi := &file_state_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10938,7 +11039,7 @@ func (x *RestoreBackup) String() string {
 func (*RestoreBackup) ProtoMessage() {}
 
 func (x *RestoreBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[129]
+	mi := &file_state_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10951,7 +11052,7 @@ func (x *RestoreBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreBackup.ProtoReflect.Descriptor instead.
 func (*RestoreBackup) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{129}
+	return file_state_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *RestoreBackup) GetPoint() string {
@@ -11008,7 +11109,7 @@ type RestoredTopic struct {
 
 func (x *RestoredTopic) Reset() {
 	*x = RestoredTopic{}
-	mi := &file_state_proto_msgTypes[130]
+	mi := &file_state_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11020,7 +11121,7 @@ func (x *RestoredTopic) String() string {
 func (*RestoredTopic) ProtoMessage() {}
 
 func (x *RestoredTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[130]
+	mi := &file_state_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11033,7 +11134,7 @@ func (x *RestoredTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredTopic.ProtoReflect.Descriptor instead.
 func (*RestoredTopic) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{130}
+	return file_state_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *RestoredTopic) GetSource() string {
@@ -11081,7 +11182,7 @@ type RestoredPartition struct {
 
 func (x *RestoredPartition) Reset() {
 	*x = RestoredPartition{}
-	mi := &file_state_proto_msgTypes[131]
+	mi := &file_state_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11093,7 +11194,7 @@ func (x *RestoredPartition) String() string {
 func (*RestoredPartition) ProtoMessage() {}
 
 func (x *RestoredPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[131]
+	mi := &file_state_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11106,7 +11207,7 @@ func (x *RestoredPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredPartition.ProtoReflect.Descriptor instead.
 func (*RestoredPartition) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{131}
+	return file_state_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *RestoredPartition) GetReplicas() []int32 {
@@ -11178,7 +11279,7 @@ type ReplicasRestored struct {
 
 func (x *ReplicasRestored) Reset() {
 	*x = ReplicasRestored{}
-	mi := &file_state_proto_msgTypes[132]
+	mi := &file_state_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11190,7 +11291,7 @@ func (x *ReplicasRestored) String() string {
 func (*ReplicasRestored) ProtoMessage() {}
 
 func (x *ReplicasRestored) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[132]
+	mi := &file_state_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11203,7 +11304,7 @@ func (x *ReplicasRestored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicasRestored.ProtoReflect.Descriptor instead.
 func (*ReplicasRestored) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{132}
+	return file_state_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *ReplicasRestored) GetBroker() int32 {
@@ -11237,7 +11338,7 @@ type Annotate struct {
 
 func (x *Annotate) Reset() {
 	*x = Annotate{}
-	mi := &file_state_proto_msgTypes[133]
+	mi := &file_state_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11249,7 +11350,7 @@ func (x *Annotate) String() string {
 func (*Annotate) ProtoMessage() {}
 
 func (x *Annotate) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[133]
+	mi := &file_state_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11262,7 +11363,7 @@ func (x *Annotate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Annotate.ProtoReflect.Descriptor instead.
 func (*Annotate) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{133}
+	return file_state_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *Annotate) GetNote() string {
@@ -11280,7 +11381,7 @@ const file_state_proto_rawDesc = "" +
 	"\x05Entry\x12\"\n" +
 	"\rclock_step_ms\x18\x01 \x01(\x04R\vclockStepMs\x12\x17\n" +
 	"\awall_ms\x18\x02 \x01(\x03R\x06wallMs\x126\n" +
-	"\bcommands\x18\x03 \x03(\v2\x1a.barnabas.state.v1.CommandR\bcommands\"\xea2\n" +
+	"\bcommands\x18\x03 \x03(\v2\x1a.barnabas.state.v1.CommandR\bcommands\"\xbc3\n" +
 	"\aCommand\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\rR\x05level\x12!\n" +
@@ -11379,7 +11480,8 @@ const file_state_proto_rawDesc = "" +
 	"\x12record_restore_gap\x18\xbf\x01 \x01(\v2#.barnabas.state.v1.RecordRestoreGapH\x00R\x10recordRestoreGap\x12G\n" +
 	"\rpurge_offsets\x18\x9d\x01 \x01(\v2\x1f.barnabas.state.v1.PurgeOffsetsH\x00R\fpurgeOffsets\x12N\n" +
 	"\x10prepare_undelete\x18\x9e\x01 \x01(\v2 .barnabas.state.v1.UndeleteTopicH\x00R\x0fprepareUndelete\x12]\n" +
-	"\x15forget_deleted_topics\x18\xd2\x01 \x01(\v2&.barnabas.state.v1.ForgetDeletedTopicsH\x00R\x13forgetDeletedTopicsB\x06\n" +
+	"\x15forget_deleted_topics\x18\xd2\x01 \x01(\v2&.barnabas.state.v1.ForgetDeletedTopicsH\x00R\x13forgetDeletedTopics\x12P\n" +
+	"\x10report_rebalance\x18\xe6\x01 \x01(\v2\".barnabas.state.v1.ReportRebalanceH\x00R\x0freportRebalanceB\x06\n" +
 	"\x04body\"`\n" +
 	"\x04Part\x12\x18\n" +
 	"\acommand\x18\x01 \x01(\x04R\acommand\x12\x16\n" +
@@ -11851,7 +11953,7 @@ const file_state_proto_rawDesc = "" +
 	"\aidle_ms\x18\x04 \x01(\x03R\x06idleMs\"5\n" +
 	"\vPlaceholder\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
-	"\x06topics\x18\x02 \x03(\tR\x06topics\"\x96\x03\n" +
+	"\x06topics\x18\x02 \x03(\tR\x06topics\"\xb3\x03\n" +
 	"\x11PublishGeneration\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1e\n" +
 	"\n" +
@@ -11868,7 +11970,8 @@ const file_state_proto_rawDesc = "" +
 	"\bstrategy\x18\n" +
 	" \x01(\x05R\bstrategy\x12\x1d\n" +
 	"\n" +
-	"list_tells\x18\v \x01(\bR\tlistTells\"\xcf\x01\n" +
+	"list_tells\x18\v \x01(\bR\tlistTells\x12\x1b\n" +
+	"\tomit_held\x18\f \x01(\bR\bomitHeld\"\xee\x01\n" +
 	"\fPublishViews\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1e\n" +
 	"\n" +
@@ -11876,7 +11979,9 @@ const file_state_proto_rawDesc = "" +
 	"generation\x12\x1a\n" +
 	"\brevision\x18\x03 \x01(\x05R\brevision\x123\n" +
 	"\x05views\x18\x04 \x03(\v2\x1d.barnabas.state.v1.MemberViewR\x05views\x128\n" +
-	"\x04next\x18\x05 \x01(\v2$.barnabas.state.v1.PublishGenerationR\x04next\"\xb8\x02\n" +
+	"\x04next\x18\x05 \x01(\v2$.barnabas.state.v1.PublishGenerationR\x04next\x12\x1d\n" +
+	"\n" +
+	"kafka_side\x18\x06 \x01(\fR\tkafkaSide\"\xb8\x02\n" +
 	"\n" +
 	"MemberView\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12>\n" +
@@ -11888,11 +11993,16 @@ const file_state_proto_rawDesc = "" +
 	"rebalances\x18\x06 \x01(\bR\n" +
 	"rebalances\x12$\n" +
 	"\x0esees_new_topic\x18\a \x01(\bR\fseesNewTopic\"\x0e\n" +
-	"\fPurgeOffsets\"g\n" +
+	"\fPurgeOffsets\"\x8a\x01\n" +
 	"\x11ExplainSharedView\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12$\n" +
-	"\rnonconforming\x18\x03 \x01(\tR\rnonconforming\"\x86\x01\n" +
+	"\rnonconforming\x18\x03 \x01(\tR\rnonconforming\x12!\n" +
+	"\fwithdrawn_by\x18\x04 \x01(\tR\vwithdrawnBy\"[\n" +
+	"\x0fReportRebalance\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
+	"\x06member\x18\x02 \x01(\tR\x06member\x12\x1a\n" +
+	"\bprogress\x18\x03 \x01(\rR\bprogress\"\x86\x01\n" +
 	"\x12CompleteGeneration\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1e\n" +
 	"\n" +
@@ -12271,7 +12381,7 @@ func file_state_proto_rawDescGZIP() []byte {
 }
 
 var file_state_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_state_proto_msgTypes = make([]protoimpl.MessageInfo, 134)
+var file_state_proto_msgTypes = make([]protoimpl.MessageInfo, 135)
 var file_state_proto_goTypes = []any{
 	(Code)(0),                      // 0: barnabas.state.v1.Code
 	(OffsetOrigin)(0),              // 1: barnabas.state.v1.OffsetOrigin
@@ -12361,57 +12471,58 @@ var file_state_proto_goTypes = []any{
 	(*MemberView)(nil),             // 85: barnabas.state.v1.MemberView
 	(*PurgeOffsets)(nil),           // 86: barnabas.state.v1.PurgeOffsets
 	(*ExplainSharedView)(nil),      // 87: barnabas.state.v1.ExplainSharedView
-	(*CompleteGeneration)(nil),     // 88: barnabas.state.v1.CompleteGeneration
-	(*OwnedPartition)(nil),         // 89: barnabas.state.v1.OwnedPartition
-	(*ReleaseOwners)(nil),          // 90: barnabas.state.v1.ReleaseOwners
-	(*AwaitOffsets)(nil),           // 91: barnabas.state.v1.AwaitOffsets
-	(*FencedFetch)(nil),            // 92: barnabas.state.v1.FencedFetch
-	(*FenceFetches)(nil),           // 93: barnabas.state.v1.FenceFetches
-	(*ExplainRefusal)(nil),         // 94: barnabas.state.v1.ExplainRefusal
-	(*WriteSharePartition)(nil),    // 95: barnabas.state.v1.WriteSharePartition
-	(*SetShareOffsets)(nil),        // 96: barnabas.state.v1.SetShareOffsets
-	(*ShareOffset)(nil),            // 97: barnabas.state.v1.ShareOffset
-	(*InitTransactionalId)(nil),    // 98: barnabas.state.v1.InitTransactionalId
-	(*AddToTransaction)(nil),       // 99: barnabas.state.v1.AddToTransaction
-	(*StageOffsets)(nil),           // 100: barnabas.state.v1.StageOffsets
-	(*EndTransaction)(nil),         // 101: barnabas.state.v1.EndTransaction
-	(*MarkersWritten)(nil),         // 102: barnabas.state.v1.MarkersWritten
-	(*WrittenMarkers)(nil),         // 103: barnabas.state.v1.WrittenMarkers
-	(*ForgetTransactionalIds)(nil), // 104: barnabas.state.v1.ForgetTransactionalIds
-	(*ForgottenId)(nil),            // 105: barnabas.state.v1.ForgottenId
-	(*PutMirror)(nil),              // 106: barnabas.state.v1.PutMirror
-	(*DeleteMirror)(nil),           // 107: barnabas.state.v1.DeleteMirror
-	(*MirrorTopic)(nil),            // 108: barnabas.state.v1.MirrorTopic
-	(*PromoteTopics)(nil),          // 109: barnabas.state.v1.PromoteTopics
-	(*PromotedTopic)(nil),          // 110: barnabas.state.v1.PromotedTopic
-	(*RaiseMirrorEpochs)(nil),      // 111: barnabas.state.v1.RaiseMirrorEpochs
-	(*MirrorEpoch)(nil),            // 112: barnabas.state.v1.MirrorEpoch
-	(*RequestRewind)(nil),          // 113: barnabas.state.v1.RequestRewind
-	(*CompleteRewind)(nil),         // 114: barnabas.state.v1.CompleteRewind
-	(*MirrorOffsets)(nil),          // 115: barnabas.state.v1.MirrorOffsets
-	(*SetMirrorCheckpoint)(nil),    // 116: barnabas.state.v1.SetMirrorCheckpoint
-	(*MirrorCheckpoint)(nil),       // 117: barnabas.state.v1.MirrorCheckpoint
-	(*CheckpointTopic)(nil),        // 118: barnabas.state.v1.CheckpointTopic
-	(*CheckpointPartition)(nil),    // 119: barnabas.state.v1.CheckpointPartition
-	(*TrackMirrorAcls)(nil),        // 120: barnabas.state.v1.TrackMirrorAcls
-	(*BackupBarrier)(nil),          // 121: barnabas.state.v1.BackupBarrier
-	(*SetBackupState)(nil),         // 122: barnabas.state.v1.SetBackupState
-	(*BackupState)(nil),            // 123: barnabas.state.v1.BackupState
-	(*LostRecords)(nil),            // 124: barnabas.state.v1.LostRecords
-	(*LostTiers)(nil),              // 125: barnabas.state.v1.LostTiers
-	(*LostTier)(nil),               // 126: barnabas.state.v1.LostTier
-	(*AllowRestoreGaps)(nil),       // 127: barnabas.state.v1.AllowRestoreGaps
-	(*RecordRestoreGap)(nil),       // 128: barnabas.state.v1.RecordRestoreGap
-	(*Tier)(nil),                   // 129: barnabas.state.v1.Tier
-	(*CommitTiers)(nil),            // 130: barnabas.state.v1.CommitTiers
-	(*TierCommit)(nil),             // 131: barnabas.state.v1.TierCommit
-	(*AdvanceTierStarts)(nil),      // 132: barnabas.state.v1.AdvanceTierStarts
-	(*TierStart)(nil),              // 133: barnabas.state.v1.TierStart
-	(*RestoreBackup)(nil),          // 134: barnabas.state.v1.RestoreBackup
-	(*RestoredTopic)(nil),          // 135: barnabas.state.v1.RestoredTopic
-	(*RestoredPartition)(nil),      // 136: barnabas.state.v1.RestoredPartition
-	(*ReplicasRestored)(nil),       // 137: barnabas.state.v1.ReplicasRestored
-	(*Annotate)(nil),               // 138: barnabas.state.v1.Annotate
+	(*ReportRebalance)(nil),        // 88: barnabas.state.v1.ReportRebalance
+	(*CompleteGeneration)(nil),     // 89: barnabas.state.v1.CompleteGeneration
+	(*OwnedPartition)(nil),         // 90: barnabas.state.v1.OwnedPartition
+	(*ReleaseOwners)(nil),          // 91: barnabas.state.v1.ReleaseOwners
+	(*AwaitOffsets)(nil),           // 92: barnabas.state.v1.AwaitOffsets
+	(*FencedFetch)(nil),            // 93: barnabas.state.v1.FencedFetch
+	(*FenceFetches)(nil),           // 94: barnabas.state.v1.FenceFetches
+	(*ExplainRefusal)(nil),         // 95: barnabas.state.v1.ExplainRefusal
+	(*WriteSharePartition)(nil),    // 96: barnabas.state.v1.WriteSharePartition
+	(*SetShareOffsets)(nil),        // 97: barnabas.state.v1.SetShareOffsets
+	(*ShareOffset)(nil),            // 98: barnabas.state.v1.ShareOffset
+	(*InitTransactionalId)(nil),    // 99: barnabas.state.v1.InitTransactionalId
+	(*AddToTransaction)(nil),       // 100: barnabas.state.v1.AddToTransaction
+	(*StageOffsets)(nil),           // 101: barnabas.state.v1.StageOffsets
+	(*EndTransaction)(nil),         // 102: barnabas.state.v1.EndTransaction
+	(*MarkersWritten)(nil),         // 103: barnabas.state.v1.MarkersWritten
+	(*WrittenMarkers)(nil),         // 104: barnabas.state.v1.WrittenMarkers
+	(*ForgetTransactionalIds)(nil), // 105: barnabas.state.v1.ForgetTransactionalIds
+	(*ForgottenId)(nil),            // 106: barnabas.state.v1.ForgottenId
+	(*PutMirror)(nil),              // 107: barnabas.state.v1.PutMirror
+	(*DeleteMirror)(nil),           // 108: barnabas.state.v1.DeleteMirror
+	(*MirrorTopic)(nil),            // 109: barnabas.state.v1.MirrorTopic
+	(*PromoteTopics)(nil),          // 110: barnabas.state.v1.PromoteTopics
+	(*PromotedTopic)(nil),          // 111: barnabas.state.v1.PromotedTopic
+	(*RaiseMirrorEpochs)(nil),      // 112: barnabas.state.v1.RaiseMirrorEpochs
+	(*MirrorEpoch)(nil),            // 113: barnabas.state.v1.MirrorEpoch
+	(*RequestRewind)(nil),          // 114: barnabas.state.v1.RequestRewind
+	(*CompleteRewind)(nil),         // 115: barnabas.state.v1.CompleteRewind
+	(*MirrorOffsets)(nil),          // 116: barnabas.state.v1.MirrorOffsets
+	(*SetMirrorCheckpoint)(nil),    // 117: barnabas.state.v1.SetMirrorCheckpoint
+	(*MirrorCheckpoint)(nil),       // 118: barnabas.state.v1.MirrorCheckpoint
+	(*CheckpointTopic)(nil),        // 119: barnabas.state.v1.CheckpointTopic
+	(*CheckpointPartition)(nil),    // 120: barnabas.state.v1.CheckpointPartition
+	(*TrackMirrorAcls)(nil),        // 121: barnabas.state.v1.TrackMirrorAcls
+	(*BackupBarrier)(nil),          // 122: barnabas.state.v1.BackupBarrier
+	(*SetBackupState)(nil),         // 123: barnabas.state.v1.SetBackupState
+	(*BackupState)(nil),            // 124: barnabas.state.v1.BackupState
+	(*LostRecords)(nil),            // 125: barnabas.state.v1.LostRecords
+	(*LostTiers)(nil),              // 126: barnabas.state.v1.LostTiers
+	(*LostTier)(nil),               // 127: barnabas.state.v1.LostTier
+	(*AllowRestoreGaps)(nil),       // 128: barnabas.state.v1.AllowRestoreGaps
+	(*RecordRestoreGap)(nil),       // 129: barnabas.state.v1.RecordRestoreGap
+	(*Tier)(nil),                   // 130: barnabas.state.v1.Tier
+	(*CommitTiers)(nil),            // 131: barnabas.state.v1.CommitTiers
+	(*TierCommit)(nil),             // 132: barnabas.state.v1.TierCommit
+	(*AdvanceTierStarts)(nil),      // 133: barnabas.state.v1.AdvanceTierStarts
+	(*TierStart)(nil),              // 134: barnabas.state.v1.TierStart
+	(*RestoreBackup)(nil),          // 135: barnabas.state.v1.RestoreBackup
+	(*RestoredTopic)(nil),          // 136: barnabas.state.v1.RestoredTopic
+	(*RestoredPartition)(nil),      // 137: barnabas.state.v1.RestoredPartition
+	(*ReplicasRestored)(nil),       // 138: barnabas.state.v1.ReplicasRestored
+	(*Annotate)(nil),               // 139: barnabas.state.v1.Annotate
 }
 var file_state_proto_depIdxs = []int32{
 	6,   // 0: barnabas.state.v1.Entry.commands:type_name -> barnabas.state.v1.Command
@@ -12455,152 +12566,153 @@ var file_state_proto_depIdxs = []int32{
 	80,  // 38: barnabas.state.v1.Command.put_group:type_name -> barnabas.state.v1.PutGroup
 	81,  // 39: barnabas.state.v1.Command.delete_group:type_name -> barnabas.state.v1.DeleteGroup
 	83,  // 40: barnabas.state.v1.Command.publish_generation:type_name -> barnabas.state.v1.PublishGeneration
-	88,  // 41: barnabas.state.v1.Command.complete_generation:type_name -> barnabas.state.v1.CompleteGeneration
-	90,  // 42: barnabas.state.v1.Command.release_owners:type_name -> barnabas.state.v1.ReleaseOwners
-	91,  // 43: barnabas.state.v1.Command.await_offsets:type_name -> barnabas.state.v1.AwaitOffsets
-	93,  // 44: barnabas.state.v1.Command.fence_fetches:type_name -> barnabas.state.v1.FenceFetches
+	89,  // 41: barnabas.state.v1.Command.complete_generation:type_name -> barnabas.state.v1.CompleteGeneration
+	91,  // 42: barnabas.state.v1.Command.release_owners:type_name -> barnabas.state.v1.ReleaseOwners
+	92,  // 43: barnabas.state.v1.Command.await_offsets:type_name -> barnabas.state.v1.AwaitOffsets
+	94,  // 44: barnabas.state.v1.Command.fence_fetches:type_name -> barnabas.state.v1.FenceFetches
 	64,  // 45: barnabas.state.v1.Command.expire_offsets:type_name -> barnabas.state.v1.ExpireOffsets
-	94,  // 46: barnabas.state.v1.Command.explain_refusal:type_name -> barnabas.state.v1.ExplainRefusal
-	138, // 47: barnabas.state.v1.Command.annotate:type_name -> barnabas.state.v1.Annotate
-	98,  // 48: barnabas.state.v1.Command.init_transactional_id:type_name -> barnabas.state.v1.InitTransactionalId
-	99,  // 49: barnabas.state.v1.Command.add_to_transaction:type_name -> barnabas.state.v1.AddToTransaction
-	100, // 50: barnabas.state.v1.Command.stage_offsets:type_name -> barnabas.state.v1.StageOffsets
-	101, // 51: barnabas.state.v1.Command.end_transaction:type_name -> barnabas.state.v1.EndTransaction
-	102, // 52: barnabas.state.v1.Command.markers_written:type_name -> barnabas.state.v1.MarkersWritten
-	104, // 53: barnabas.state.v1.Command.forget_transactional_ids:type_name -> barnabas.state.v1.ForgetTransactionalIds
-	95,  // 54: barnabas.state.v1.Command.write_share_partition:type_name -> barnabas.state.v1.WriteSharePartition
-	96,  // 55: barnabas.state.v1.Command.set_share_offsets:type_name -> barnabas.state.v1.SetShareOffsets
+	95,  // 46: barnabas.state.v1.Command.explain_refusal:type_name -> barnabas.state.v1.ExplainRefusal
+	139, // 47: barnabas.state.v1.Command.annotate:type_name -> barnabas.state.v1.Annotate
+	99,  // 48: barnabas.state.v1.Command.init_transactional_id:type_name -> barnabas.state.v1.InitTransactionalId
+	100, // 49: barnabas.state.v1.Command.add_to_transaction:type_name -> barnabas.state.v1.AddToTransaction
+	101, // 50: barnabas.state.v1.Command.stage_offsets:type_name -> barnabas.state.v1.StageOffsets
+	102, // 51: barnabas.state.v1.Command.end_transaction:type_name -> barnabas.state.v1.EndTransaction
+	103, // 52: barnabas.state.v1.Command.markers_written:type_name -> barnabas.state.v1.MarkersWritten
+	105, // 53: barnabas.state.v1.Command.forget_transactional_ids:type_name -> barnabas.state.v1.ForgetTransactionalIds
+	96,  // 54: barnabas.state.v1.Command.write_share_partition:type_name -> barnabas.state.v1.WriteSharePartition
+	97,  // 55: barnabas.state.v1.Command.set_share_offsets:type_name -> barnabas.state.v1.SetShareOffsets
 	7,   // 56: barnabas.state.v1.Command.part:type_name -> barnabas.state.v1.Part
 	25,  // 57: barnabas.state.v1.Command.undelete_topic:type_name -> barnabas.state.v1.UndeleteTopic
 	27,  // 58: barnabas.state.v1.Command.release_deleted_replicas:type_name -> barnabas.state.v1.ReleaseDeletedReplicas
 	30,  // 59: barnabas.state.v1.Command.lower_offsets:type_name -> barnabas.state.v1.LowerOffsets
 	28,  // 60: barnabas.state.v1.Command.record_loss:type_name -> barnabas.state.v1.RecordLoss
 	29,  // 61: barnabas.state.v1.Command.accept_loss:type_name -> barnabas.state.v1.AcceptLoss
-	106, // 62: barnabas.state.v1.Command.put_mirror:type_name -> barnabas.state.v1.PutMirror
-	107, // 63: barnabas.state.v1.Command.delete_mirror:type_name -> barnabas.state.v1.DeleteMirror
-	108, // 64: barnabas.state.v1.Command.mirror_topic:type_name -> barnabas.state.v1.MirrorTopic
-	109, // 65: barnabas.state.v1.Command.promote_topics:type_name -> barnabas.state.v1.PromoteTopics
-	111, // 66: barnabas.state.v1.Command.raise_mirror_epochs:type_name -> barnabas.state.v1.RaiseMirrorEpochs
-	113, // 67: barnabas.state.v1.Command.request_rewind:type_name -> barnabas.state.v1.RequestRewind
-	114, // 68: barnabas.state.v1.Command.complete_rewind:type_name -> barnabas.state.v1.CompleteRewind
-	115, // 69: barnabas.state.v1.Command.mirror_offsets:type_name -> barnabas.state.v1.MirrorOffsets
-	120, // 70: barnabas.state.v1.Command.track_mirror_acls:type_name -> barnabas.state.v1.TrackMirrorAcls
-	116, // 71: barnabas.state.v1.Command.set_mirror_checkpoint:type_name -> barnabas.state.v1.SetMirrorCheckpoint
-	121, // 72: barnabas.state.v1.Command.backup_barrier:type_name -> barnabas.state.v1.BackupBarrier
-	122, // 73: barnabas.state.v1.Command.set_backup_state:type_name -> barnabas.state.v1.SetBackupState
-	130, // 74: barnabas.state.v1.Command.commit_tiers:type_name -> barnabas.state.v1.CommitTiers
-	132, // 75: barnabas.state.v1.Command.advance_tier_starts:type_name -> barnabas.state.v1.AdvanceTierStarts
-	134, // 76: barnabas.state.v1.Command.restore_backup:type_name -> barnabas.state.v1.RestoreBackup
-	137, // 77: barnabas.state.v1.Command.replicas_restored:type_name -> barnabas.state.v1.ReplicasRestored
+	107, // 62: barnabas.state.v1.Command.put_mirror:type_name -> barnabas.state.v1.PutMirror
+	108, // 63: barnabas.state.v1.Command.delete_mirror:type_name -> barnabas.state.v1.DeleteMirror
+	109, // 64: barnabas.state.v1.Command.mirror_topic:type_name -> barnabas.state.v1.MirrorTopic
+	110, // 65: barnabas.state.v1.Command.promote_topics:type_name -> barnabas.state.v1.PromoteTopics
+	112, // 66: barnabas.state.v1.Command.raise_mirror_epochs:type_name -> barnabas.state.v1.RaiseMirrorEpochs
+	114, // 67: barnabas.state.v1.Command.request_rewind:type_name -> barnabas.state.v1.RequestRewind
+	115, // 68: barnabas.state.v1.Command.complete_rewind:type_name -> barnabas.state.v1.CompleteRewind
+	116, // 69: barnabas.state.v1.Command.mirror_offsets:type_name -> barnabas.state.v1.MirrorOffsets
+	121, // 70: barnabas.state.v1.Command.track_mirror_acls:type_name -> barnabas.state.v1.TrackMirrorAcls
+	117, // 71: barnabas.state.v1.Command.set_mirror_checkpoint:type_name -> barnabas.state.v1.SetMirrorCheckpoint
+	122, // 72: barnabas.state.v1.Command.backup_barrier:type_name -> barnabas.state.v1.BackupBarrier
+	123, // 73: barnabas.state.v1.Command.set_backup_state:type_name -> barnabas.state.v1.SetBackupState
+	131, // 74: barnabas.state.v1.Command.commit_tiers:type_name -> barnabas.state.v1.CommitTiers
+	133, // 75: barnabas.state.v1.Command.advance_tier_starts:type_name -> barnabas.state.v1.AdvanceTierStarts
+	135, // 76: barnabas.state.v1.Command.restore_backup:type_name -> barnabas.state.v1.RestoreBackup
+	138, // 77: barnabas.state.v1.Command.replicas_restored:type_name -> barnabas.state.v1.ReplicasRestored
 	84,  // 78: barnabas.state.v1.Command.publish_views:type_name -> barnabas.state.v1.PublishViews
 	87,  // 79: barnabas.state.v1.Command.explain_shared_view:type_name -> barnabas.state.v1.ExplainSharedView
-	127, // 80: barnabas.state.v1.Command.allow_restore_gaps:type_name -> barnabas.state.v1.AllowRestoreGaps
-	128, // 81: barnabas.state.v1.Command.record_restore_gap:type_name -> barnabas.state.v1.RecordRestoreGap
+	128, // 80: barnabas.state.v1.Command.allow_restore_gaps:type_name -> barnabas.state.v1.AllowRestoreGaps
+	129, // 81: barnabas.state.v1.Command.record_restore_gap:type_name -> barnabas.state.v1.RecordRestoreGap
 	86,  // 82: barnabas.state.v1.Command.purge_offsets:type_name -> barnabas.state.v1.PurgeOffsets
 	25,  // 83: barnabas.state.v1.Command.prepare_undelete:type_name -> barnabas.state.v1.UndeleteTopic
 	26,  // 84: barnabas.state.v1.Command.forget_deleted_topics:type_name -> barnabas.state.v1.ForgetDeletedTopics
-	0,   // 85: barnabas.state.v1.Result.code:type_name -> barnabas.state.v1.Code
-	9,   // 86: barnabas.state.v1.Result.stat:type_name -> barnabas.state.v1.Stat
-	8,   // 87: barnabas.state.v1.Result.parts:type_name -> barnabas.state.v1.Result
-	15,  // 88: barnabas.state.v1.RegisterBroker.endpoints:type_name -> barnabas.state.v1.Endpoint
-	15,  // 89: barnabas.state.v1.RegisterBroker.zookeeper:type_name -> barnabas.state.v1.Endpoint
-	15,  // 90: barnabas.state.v1.RegisterBroker.cluster:type_name -> barnabas.state.v1.Endpoint
-	15,  // 91: barnabas.state.v1.RegisterBroker.admin:type_name -> barnabas.state.v1.Endpoint
-	21,  // 92: barnabas.state.v1.CreateTopic.assignments:type_name -> barnabas.state.v1.Assignment
-	22,  // 93: barnabas.state.v1.CreateTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
-	21,  // 94: barnabas.state.v1.CreatePartitions.assignments:type_name -> barnabas.state.v1.Assignment
-	34,  // 95: barnabas.state.v1.ElectLeaders.elections:type_name -> barnabas.state.v1.Election
-	36,  // 96: barnabas.state.v1.ReassignPartitions.reassignments:type_name -> barnabas.state.v1.Reassignment
-	38,  // 97: barnabas.state.v1.CompleteReassignments.reassigned:type_name -> barnabas.state.v1.Reassigned
-	40,  // 98: barnabas.state.v1.AssignReplicasToDirs.dirs:type_name -> barnabas.state.v1.LogDir
-	41,  // 99: barnabas.state.v1.AssignReplicasToDirs.replicas:type_name -> barnabas.state.v1.ReplicasInDir
-	69,  // 100: barnabas.state.v1.ReplicasInDir.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	22,  // 101: barnabas.state.v1.SetConfig.entries:type_name -> barnabas.state.v1.ConfigEntry
-	46,  // 102: barnabas.state.v1.ExpireSessions.sessions:type_name -> barnabas.state.v1.CloseSession
-	50,  // 103: barnabas.state.v1.CreateZnode.acl:type_name -> barnabas.state.v1.Acl
-	50,  // 104: barnabas.state.v1.SetAcl.acl:type_name -> barnabas.state.v1.Acl
-	6,   // 105: barnabas.state.v1.Multi.parts:type_name -> barnabas.state.v1.Command
-	57,  // 106: barnabas.state.v1.Multi.pipeline:type_name -> barnabas.state.v1.PipelineStep
-	6,   // 107: barnabas.state.v1.PipelineStep.command:type_name -> barnabas.state.v1.Command
-	49,  // 108: barnabas.state.v1.PipelineStep.judged:type_name -> barnabas.state.v1.Judged
-	0,   // 109: barnabas.state.v1.PipelineStep.expected:type_name -> barnabas.state.v1.Code
-	50,  // 110: barnabas.state.v1.ClaimOwner.acl:type_name -> barnabas.state.v1.Acl
-	1,   // 111: barnabas.state.v1.CommitOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
-	61,  // 112: barnabas.state.v1.CommitOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	61,  // 113: barnabas.state.v1.DeleteOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	65,  // 114: barnabas.state.v1.ExpireOffsets.items:type_name -> barnabas.state.v1.ExpiredOffset
-	66,  // 115: barnabas.state.v1.GroupMember.protocols:type_name -> barnabas.state.v1.GroupProtocol
-	68,  // 116: barnabas.state.v1.GroupMember.consumer:type_name -> barnabas.state.v1.ConsumerMember
-	70,  // 117: barnabas.state.v1.GroupMember.streams:type_name -> barnabas.state.v1.StreamsMember
-	73,  // 118: barnabas.state.v1.GroupMember.share:type_name -> barnabas.state.v1.ShareMember
-	3,   // 119: barnabas.state.v1.ConsumerMember.state:type_name -> barnabas.state.v1.MemberState
-	69,  // 120: barnabas.state.v1.ConsumerMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
-	69,  // 121: barnabas.state.v1.ConsumerMember.revoking:type_name -> barnabas.state.v1.TopicPartitions
-	69,  // 122: barnabas.state.v1.ConsumerMember.target:type_name -> barnabas.state.v1.TopicPartitions
-	3,   // 123: barnabas.state.v1.StreamsMember.state:type_name -> barnabas.state.v1.MemberState
-	22,  // 124: barnabas.state.v1.StreamsMember.tags:type_name -> barnabas.state.v1.ConfigEntry
-	71,  // 125: barnabas.state.v1.StreamsMember.assigned:type_name -> barnabas.state.v1.StreamsTasks
-	71,  // 126: barnabas.state.v1.StreamsMember.revoking:type_name -> barnabas.state.v1.StreamsTasks
-	71,  // 127: barnabas.state.v1.StreamsMember.target:type_name -> barnabas.state.v1.StreamsTasks
-	72,  // 128: barnabas.state.v1.StreamsTasks.active:type_name -> barnabas.state.v1.StreamsTask
-	72,  // 129: barnabas.state.v1.StreamsTasks.standby:type_name -> barnabas.state.v1.StreamsTask
-	69,  // 130: barnabas.state.v1.ShareMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
-	75,  // 131: barnabas.state.v1.StreamsGroup.topology:type_name -> barnabas.state.v1.StreamsTopology
-	76,  // 132: barnabas.state.v1.StreamsTopology.subtopologies:type_name -> barnabas.state.v1.StreamsSubtopology
-	77,  // 133: barnabas.state.v1.StreamsSubtopology.repartitions:type_name -> barnabas.state.v1.StreamsTopic
-	77,  // 134: barnabas.state.v1.StreamsSubtopology.changelogs:type_name -> barnabas.state.v1.StreamsTopic
-	78,  // 135: barnabas.state.v1.StreamsSubtopology.copartitions:type_name -> barnabas.state.v1.StreamsCopartition
-	22,  // 136: barnabas.state.v1.StreamsTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
-	2,   // 137: barnabas.state.v1.PutGroup.state:type_name -> barnabas.state.v1.GroupState
-	67,  // 138: barnabas.state.v1.PutGroup.members:type_name -> barnabas.state.v1.GroupMember
-	79,  // 139: barnabas.state.v1.PutGroup.rebalance:type_name -> barnabas.state.v1.Rebalance
-	74,  // 140: barnabas.state.v1.PutGroup.streams:type_name -> barnabas.state.v1.StreamsGroup
-	82,  // 141: barnabas.state.v1.PublishGeneration.placeholders:type_name -> barnabas.state.v1.Placeholder
-	79,  // 142: barnabas.state.v1.PublishGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
-	85,  // 143: barnabas.state.v1.PublishViews.views:type_name -> barnabas.state.v1.MemberView
-	83,  // 144: barnabas.state.v1.PublishViews.next:type_name -> barnabas.state.v1.PublishGeneration
-	69,  // 145: barnabas.state.v1.MemberView.assigned:type_name -> barnabas.state.v1.TopicPartitions
-	69,  // 146: barnabas.state.v1.MemberView.revoking:type_name -> barnabas.state.v1.TopicPartitions
-	69,  // 147: barnabas.state.v1.MemberView.target:type_name -> barnabas.state.v1.TopicPartitions
-	79,  // 148: barnabas.state.v1.CompleteGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
-	89,  // 149: barnabas.state.v1.ReleaseOwners.owned:type_name -> barnabas.state.v1.OwnedPartition
-	89,  // 150: barnabas.state.v1.AwaitOffsets.partitions:type_name -> barnabas.state.v1.OwnedPartition
-	92,  // 151: barnabas.state.v1.FenceFetches.fetches:type_name -> barnabas.state.v1.FencedFetch
-	79,  // 152: barnabas.state.v1.ExplainRefusal.rebalance:type_name -> barnabas.state.v1.Rebalance
-	97,  // 153: barnabas.state.v1.SetShareOffsets.offsets:type_name -> barnabas.state.v1.ShareOffset
-	69,  // 154: barnabas.state.v1.AddToTransaction.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	62,  // 155: barnabas.state.v1.StageOffsets.offsets:type_name -> barnabas.state.v1.CommitOffsets
-	103, // 156: barnabas.state.v1.MarkersWritten.transactions:type_name -> barnabas.state.v1.WrittenMarkers
-	69,  // 157: barnabas.state.v1.WrittenMarkers.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	105, // 158: barnabas.state.v1.ForgetTransactionalIds.ids:type_name -> barnabas.state.v1.ForgottenId
-	23,  // 159: barnabas.state.v1.MirrorTopic.topic:type_name -> barnabas.state.v1.CreateTopic
-	110, // 160: barnabas.state.v1.PromoteTopics.topics:type_name -> barnabas.state.v1.PromotedTopic
-	112, // 161: barnabas.state.v1.RaiseMirrorEpochs.partitions:type_name -> barnabas.state.v1.MirrorEpoch
-	69,  // 162: barnabas.state.v1.RequestRewind.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	1,   // 163: barnabas.state.v1.MirrorOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
-	61,  // 164: barnabas.state.v1.MirrorOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	117, // 165: barnabas.state.v1.SetMirrorCheckpoint.checkpoint:type_name -> barnabas.state.v1.MirrorCheckpoint
-	118, // 166: barnabas.state.v1.MirrorCheckpoint.topics:type_name -> barnabas.state.v1.CheckpointTopic
-	115, // 167: barnabas.state.v1.MirrorCheckpoint.groups:type_name -> barnabas.state.v1.MirrorOffsets
-	119, // 168: barnabas.state.v1.CheckpointTopic.partitions:type_name -> barnabas.state.v1.CheckpointPartition
-	123, // 169: barnabas.state.v1.SetBackupState.state:type_name -> barnabas.state.v1.BackupState
-	4,   // 170: barnabas.state.v1.BackupState.mode:type_name -> barnabas.state.v1.BackupMode
-	124, // 171: barnabas.state.v1.BackupState.lost_records:type_name -> barnabas.state.v1.LostRecords
-	125, // 172: barnabas.state.v1.BackupState.lost_tiers:type_name -> barnabas.state.v1.LostTiers
-	126, // 173: barnabas.state.v1.LostTiers.partitions:type_name -> barnabas.state.v1.LostTier
-	131, // 174: barnabas.state.v1.CommitTiers.partitions:type_name -> barnabas.state.v1.TierCommit
-	129, // 175: barnabas.state.v1.TierCommit.tier:type_name -> barnabas.state.v1.Tier
-	133, // 176: barnabas.state.v1.AdvanceTierStarts.partitions:type_name -> barnabas.state.v1.TierStart
-	135, // 177: barnabas.state.v1.RestoreBackup.topics:type_name -> barnabas.state.v1.RestoredTopic
-	123, // 178: barnabas.state.v1.RestoreBackup.backup:type_name -> barnabas.state.v1.BackupState
-	136, // 179: barnabas.state.v1.RestoredTopic.partitions:type_name -> barnabas.state.v1.RestoredPartition
-	129, // 180: barnabas.state.v1.RestoredPartition.tier:type_name -> barnabas.state.v1.Tier
-	69,  // 181: barnabas.state.v1.ReplicasRestored.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	182, // [182:182] is the sub-list for method output_type
-	182, // [182:182] is the sub-list for method input_type
-	182, // [182:182] is the sub-list for extension type_name
-	182, // [182:182] is the sub-list for extension extendee
-	0,   // [0:182] is the sub-list for field type_name
+	88,  // 85: barnabas.state.v1.Command.report_rebalance:type_name -> barnabas.state.v1.ReportRebalance
+	0,   // 86: barnabas.state.v1.Result.code:type_name -> barnabas.state.v1.Code
+	9,   // 87: barnabas.state.v1.Result.stat:type_name -> barnabas.state.v1.Stat
+	8,   // 88: barnabas.state.v1.Result.parts:type_name -> barnabas.state.v1.Result
+	15,  // 89: barnabas.state.v1.RegisterBroker.endpoints:type_name -> barnabas.state.v1.Endpoint
+	15,  // 90: barnabas.state.v1.RegisterBroker.zookeeper:type_name -> barnabas.state.v1.Endpoint
+	15,  // 91: barnabas.state.v1.RegisterBroker.cluster:type_name -> barnabas.state.v1.Endpoint
+	15,  // 92: barnabas.state.v1.RegisterBroker.admin:type_name -> barnabas.state.v1.Endpoint
+	21,  // 93: barnabas.state.v1.CreateTopic.assignments:type_name -> barnabas.state.v1.Assignment
+	22,  // 94: barnabas.state.v1.CreateTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
+	21,  // 95: barnabas.state.v1.CreatePartitions.assignments:type_name -> barnabas.state.v1.Assignment
+	34,  // 96: barnabas.state.v1.ElectLeaders.elections:type_name -> barnabas.state.v1.Election
+	36,  // 97: barnabas.state.v1.ReassignPartitions.reassignments:type_name -> barnabas.state.v1.Reassignment
+	38,  // 98: barnabas.state.v1.CompleteReassignments.reassigned:type_name -> barnabas.state.v1.Reassigned
+	40,  // 99: barnabas.state.v1.AssignReplicasToDirs.dirs:type_name -> barnabas.state.v1.LogDir
+	41,  // 100: barnabas.state.v1.AssignReplicasToDirs.replicas:type_name -> barnabas.state.v1.ReplicasInDir
+	69,  // 101: barnabas.state.v1.ReplicasInDir.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	22,  // 102: barnabas.state.v1.SetConfig.entries:type_name -> barnabas.state.v1.ConfigEntry
+	46,  // 103: barnabas.state.v1.ExpireSessions.sessions:type_name -> barnabas.state.v1.CloseSession
+	50,  // 104: barnabas.state.v1.CreateZnode.acl:type_name -> barnabas.state.v1.Acl
+	50,  // 105: barnabas.state.v1.SetAcl.acl:type_name -> barnabas.state.v1.Acl
+	6,   // 106: barnabas.state.v1.Multi.parts:type_name -> barnabas.state.v1.Command
+	57,  // 107: barnabas.state.v1.Multi.pipeline:type_name -> barnabas.state.v1.PipelineStep
+	6,   // 108: barnabas.state.v1.PipelineStep.command:type_name -> barnabas.state.v1.Command
+	49,  // 109: barnabas.state.v1.PipelineStep.judged:type_name -> barnabas.state.v1.Judged
+	0,   // 110: barnabas.state.v1.PipelineStep.expected:type_name -> barnabas.state.v1.Code
+	50,  // 111: barnabas.state.v1.ClaimOwner.acl:type_name -> barnabas.state.v1.Acl
+	1,   // 112: barnabas.state.v1.CommitOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
+	61,  // 113: barnabas.state.v1.CommitOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	61,  // 114: barnabas.state.v1.DeleteOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	65,  // 115: barnabas.state.v1.ExpireOffsets.items:type_name -> barnabas.state.v1.ExpiredOffset
+	66,  // 116: barnabas.state.v1.GroupMember.protocols:type_name -> barnabas.state.v1.GroupProtocol
+	68,  // 117: barnabas.state.v1.GroupMember.consumer:type_name -> barnabas.state.v1.ConsumerMember
+	70,  // 118: barnabas.state.v1.GroupMember.streams:type_name -> barnabas.state.v1.StreamsMember
+	73,  // 119: barnabas.state.v1.GroupMember.share:type_name -> barnabas.state.v1.ShareMember
+	3,   // 120: barnabas.state.v1.ConsumerMember.state:type_name -> barnabas.state.v1.MemberState
+	69,  // 121: barnabas.state.v1.ConsumerMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
+	69,  // 122: barnabas.state.v1.ConsumerMember.revoking:type_name -> barnabas.state.v1.TopicPartitions
+	69,  // 123: barnabas.state.v1.ConsumerMember.target:type_name -> barnabas.state.v1.TopicPartitions
+	3,   // 124: barnabas.state.v1.StreamsMember.state:type_name -> barnabas.state.v1.MemberState
+	22,  // 125: barnabas.state.v1.StreamsMember.tags:type_name -> barnabas.state.v1.ConfigEntry
+	71,  // 126: barnabas.state.v1.StreamsMember.assigned:type_name -> barnabas.state.v1.StreamsTasks
+	71,  // 127: barnabas.state.v1.StreamsMember.revoking:type_name -> barnabas.state.v1.StreamsTasks
+	71,  // 128: barnabas.state.v1.StreamsMember.target:type_name -> barnabas.state.v1.StreamsTasks
+	72,  // 129: barnabas.state.v1.StreamsTasks.active:type_name -> barnabas.state.v1.StreamsTask
+	72,  // 130: barnabas.state.v1.StreamsTasks.standby:type_name -> barnabas.state.v1.StreamsTask
+	69,  // 131: barnabas.state.v1.ShareMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
+	75,  // 132: barnabas.state.v1.StreamsGroup.topology:type_name -> barnabas.state.v1.StreamsTopology
+	76,  // 133: barnabas.state.v1.StreamsTopology.subtopologies:type_name -> barnabas.state.v1.StreamsSubtopology
+	77,  // 134: barnabas.state.v1.StreamsSubtopology.repartitions:type_name -> barnabas.state.v1.StreamsTopic
+	77,  // 135: barnabas.state.v1.StreamsSubtopology.changelogs:type_name -> barnabas.state.v1.StreamsTopic
+	78,  // 136: barnabas.state.v1.StreamsSubtopology.copartitions:type_name -> barnabas.state.v1.StreamsCopartition
+	22,  // 137: barnabas.state.v1.StreamsTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
+	2,   // 138: barnabas.state.v1.PutGroup.state:type_name -> barnabas.state.v1.GroupState
+	67,  // 139: barnabas.state.v1.PutGroup.members:type_name -> barnabas.state.v1.GroupMember
+	79,  // 140: barnabas.state.v1.PutGroup.rebalance:type_name -> barnabas.state.v1.Rebalance
+	74,  // 141: barnabas.state.v1.PutGroup.streams:type_name -> barnabas.state.v1.StreamsGroup
+	82,  // 142: barnabas.state.v1.PublishGeneration.placeholders:type_name -> barnabas.state.v1.Placeholder
+	79,  // 143: barnabas.state.v1.PublishGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
+	85,  // 144: barnabas.state.v1.PublishViews.views:type_name -> barnabas.state.v1.MemberView
+	83,  // 145: barnabas.state.v1.PublishViews.next:type_name -> barnabas.state.v1.PublishGeneration
+	69,  // 146: barnabas.state.v1.MemberView.assigned:type_name -> barnabas.state.v1.TopicPartitions
+	69,  // 147: barnabas.state.v1.MemberView.revoking:type_name -> barnabas.state.v1.TopicPartitions
+	69,  // 148: barnabas.state.v1.MemberView.target:type_name -> barnabas.state.v1.TopicPartitions
+	79,  // 149: barnabas.state.v1.CompleteGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
+	90,  // 150: barnabas.state.v1.ReleaseOwners.owned:type_name -> barnabas.state.v1.OwnedPartition
+	90,  // 151: barnabas.state.v1.AwaitOffsets.partitions:type_name -> barnabas.state.v1.OwnedPartition
+	93,  // 152: barnabas.state.v1.FenceFetches.fetches:type_name -> barnabas.state.v1.FencedFetch
+	79,  // 153: barnabas.state.v1.ExplainRefusal.rebalance:type_name -> barnabas.state.v1.Rebalance
+	98,  // 154: barnabas.state.v1.SetShareOffsets.offsets:type_name -> barnabas.state.v1.ShareOffset
+	69,  // 155: barnabas.state.v1.AddToTransaction.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	62,  // 156: barnabas.state.v1.StageOffsets.offsets:type_name -> barnabas.state.v1.CommitOffsets
+	104, // 157: barnabas.state.v1.MarkersWritten.transactions:type_name -> barnabas.state.v1.WrittenMarkers
+	69,  // 158: barnabas.state.v1.WrittenMarkers.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	106, // 159: barnabas.state.v1.ForgetTransactionalIds.ids:type_name -> barnabas.state.v1.ForgottenId
+	23,  // 160: barnabas.state.v1.MirrorTopic.topic:type_name -> barnabas.state.v1.CreateTopic
+	111, // 161: barnabas.state.v1.PromoteTopics.topics:type_name -> barnabas.state.v1.PromotedTopic
+	113, // 162: barnabas.state.v1.RaiseMirrorEpochs.partitions:type_name -> barnabas.state.v1.MirrorEpoch
+	69,  // 163: barnabas.state.v1.RequestRewind.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	1,   // 164: barnabas.state.v1.MirrorOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
+	61,  // 165: barnabas.state.v1.MirrorOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	118, // 166: barnabas.state.v1.SetMirrorCheckpoint.checkpoint:type_name -> barnabas.state.v1.MirrorCheckpoint
+	119, // 167: barnabas.state.v1.MirrorCheckpoint.topics:type_name -> barnabas.state.v1.CheckpointTopic
+	116, // 168: barnabas.state.v1.MirrorCheckpoint.groups:type_name -> barnabas.state.v1.MirrorOffsets
+	120, // 169: barnabas.state.v1.CheckpointTopic.partitions:type_name -> barnabas.state.v1.CheckpointPartition
+	124, // 170: barnabas.state.v1.SetBackupState.state:type_name -> barnabas.state.v1.BackupState
+	4,   // 171: barnabas.state.v1.BackupState.mode:type_name -> barnabas.state.v1.BackupMode
+	125, // 172: barnabas.state.v1.BackupState.lost_records:type_name -> barnabas.state.v1.LostRecords
+	126, // 173: barnabas.state.v1.BackupState.lost_tiers:type_name -> barnabas.state.v1.LostTiers
+	127, // 174: barnabas.state.v1.LostTiers.partitions:type_name -> barnabas.state.v1.LostTier
+	132, // 175: barnabas.state.v1.CommitTiers.partitions:type_name -> barnabas.state.v1.TierCommit
+	130, // 176: barnabas.state.v1.TierCommit.tier:type_name -> barnabas.state.v1.Tier
+	134, // 177: barnabas.state.v1.AdvanceTierStarts.partitions:type_name -> barnabas.state.v1.TierStart
+	136, // 178: barnabas.state.v1.RestoreBackup.topics:type_name -> barnabas.state.v1.RestoredTopic
+	124, // 179: barnabas.state.v1.RestoreBackup.backup:type_name -> barnabas.state.v1.BackupState
+	137, // 180: barnabas.state.v1.RestoredTopic.partitions:type_name -> barnabas.state.v1.RestoredPartition
+	130, // 181: barnabas.state.v1.RestoredPartition.tier:type_name -> barnabas.state.v1.Tier
+	69,  // 182: barnabas.state.v1.ReplicasRestored.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	183, // [183:183] is the sub-list for method output_type
+	183, // [183:183] is the sub-list for method input_type
+	183, // [183:183] is the sub-list for extension type_name
+	183, // [183:183] is the sub-list for extension extendee
+	0,   // [0:183] is the sub-list for field type_name
 }
 
 func init() { file_state_proto_init() }
@@ -12691,6 +12803,7 @@ func file_state_proto_init() {
 		(*Command_PurgeOffsets)(nil),
 		(*Command_PrepareUndelete)(nil),
 		(*Command_ForgetDeletedTopics)(nil),
+		(*Command_ReportRebalance)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -12698,7 +12811,7 @@ func file_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_state_proto_rawDesc), len(file_state_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   134,
+			NumMessages:   135,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
