@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/jvmconsumer"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
@@ -32,14 +33,21 @@ func (b *StateBackend) AwaitRead(ctx context.Context, c Caller, path string) (id
 	return id.Index(r.Index), nil
 }
 
-// requestSharedView asks the coordinator to end the member views of a group for the sake of one member,
-// and reports whether it agreed.
-func (b *StateBackend) requestSharedView(ctx context.Context, c Caller, group, member string) bool {
+// reportRebalance stores a member's progress, and returns the log index of that.
+func (b *StateBackend) reportRebalance(ctx context.Context, c Caller, v jvmconsumer.View, progress jvmconsumer.Progress) (id.Index, error) {
+	r, err := b.propose(ctx, &statepb.Command{Level: state.GroupFactsLevel, Origin: c.origin(),
+		Body: &statepb.Command_ReportRebalance{ReportRebalance: &statepb.ReportRebalance{Group: v.Group, Member: v.Member, Progress: uint32(progress)}}})
+	return id.Index(r.GetIndex()), err
+}
+
+// explainSharedView tells the coordinator whether a member needs the shared view, and reports whether that
+// succeeded.
+func (b *StateBackend) explainSharedView(ctx context.Context, c Caller, report *statepb.ExplainSharedView) bool {
 	if b.cfg.Coordinator == nil {
 		return false
 	}
 	r, err := b.cfg.Coordinator.Do(ctx, &statepb.Command{Version: state.CommandVersion, Level: state.Release04Level, Origin: c.origin(),
-		Body: &statepb.Command_ExplainSharedView{ExplainSharedView: &statepb.ExplainSharedView{Group: group, Nonconforming: member}}})
+		Body: &statepb.Command_ExplainSharedView{ExplainSharedView: report}})
 	return err == nil && r.Code == statepb.Code_OK
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/jvmconsumer"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
@@ -17,6 +18,9 @@ import (
 type consumerTracker struct {
 	mu      sync.Mutex
 	tracker jvmconsumer.Tracker
+
+	storing bool // storeProgress is running
+	recheck bool // and must compare the tracker with the metadata once more
 }
 
 func (c *consumerTracker) with(do func(*jvmconsumer.Tracker)) {
@@ -32,18 +36,68 @@ func (c *conn) memberView(t Tree) (jvmconsumer.View, bool) {
 
 // trackRead records a read. The caller holds Server.gate, so that no view changes between the read and
 // its record.
-func (c *conn) trackRead(op jute.Op, path string, data []byte) (viewFailed bool) {
+func (c *conn) trackRead(tree Tree, op jute.Op, path string, data []byte) (request jvmconsumer.Request, progressed bool) {
+	ownView := false
+	if op == jute.OpGetData && jvmconsumer.IsTopic(path) {
+		_, ownView = c.memberView(tree)
+	}
 	c.consumer.with(func(t *jvmconsumer.Tracker) {
+		before, _ := t.Progress()
 		switch op {
 		case jute.OpExists:
 			t.Exists(path)
 		case jute.OpGetChildren, jute.OpGetChildren2:
 			t.Listed(path)
 		case jute.OpGetData:
-			viewFailed = t.Read(path, data)
+			request = t.Read(path, data, ownView)
 		}
+		after, _ := t.Progress()
+		progressed = after != before
 	})
-	return viewFailed
+	return request, progressed
+}
+
+// reportProgress stores the client's progress in the background, so that no rebalance waits for it.
+func (c *conn) reportProgress() {
+	running := false
+	c.consumer.with(func(*jvmconsumer.Tracker) {
+		running, c.consumer.storing, c.consumer.recheck = c.consumer.storing, true, true
+	})
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !running && !c.closed {
+		c.wg.Go(c.storeProgress)
+	}
+}
+
+// storeProgress proposes the tracker's latest progress, one command at a time. After a failure, the next
+// step of the client or publication of its group tries again.
+func (c *conn) storeProgress() {
+	backend, hasGroups := c.s.cfg.Backend.(*StateBackend)
+	for hasGroups {
+		var progress jvmconsumer.Progress
+		var due, observed bool
+		c.consumer.with(func(t *jvmconsumer.Tracker) {
+			due = c.consumer.recheck
+			c.consumer.storing, c.consumer.recheck = due, false
+			progress, observed = t.Progress()
+		})
+		if !due {
+			return
+		}
+		tree := c.s.published()
+		v, hasView := c.memberView(tree)
+		if !observed || !hasView || v.Progress == progress || tree.State().Level() < state.GroupFactsLevel {
+			continue
+		}
+		index, err := backend.reportRebalance(c.ctx, c.caller, v, progress)
+		if err == nil {
+			err = c.s.awaitIndex(c.ctx, index)
+		}
+		if err != nil && c.ctx.Err() == nil {
+			c.warn("the progress of a consumer's rebalance was not stored", "group", v.Group, "error", err)
+		}
+	}
 }
 
 // trackWrite records the result of a write.
@@ -57,11 +111,13 @@ func (c *conn) trackWrite(w *Write, code jute.Code) {
 // awaitHandover delays a rebalance's first read of the member view until the partitions that other
 // members are releasing have entered it. It returns false if the connection closed.
 func (c *conn) awaitHandover(path string) bool {
-	hold := false
-	c.consumer.with(func(t *jvmconsumer.Tracker) { hold = t.Hold(path) })
-	if hold {
-		c.awaitView(jvmconsumer.IdleHold, func(v jvmconsumer.View) bool { return !v.Empty || !v.Incoming() })
-		c.awaitView(jvmconsumer.BusyHold, func(v jvmconsumer.View) bool { return !v.Incoming() })
+	var hold jvmconsumer.Hold
+	held := false
+	c.consumer.with(func(t *jvmconsumer.Tracker) { hold, held = t.Hold(path) })
+	if held {
+		for _, limit := range []time.Duration{jvmconsumer.LongHold, jvmconsumer.BusyHold} {
+			c.awaitView(limit, func(v jvmconsumer.View) bool { return hold.Limit(v) < limit })
+		}
 	}
 	return c.ctx.Err() == nil
 }
@@ -76,18 +132,24 @@ func (c *conn) awaitView(limit time.Duration, ready func(jvmconsumer.View) bool)
 	})
 }
 
-// leaveMemberView returns the client's group to the shared view, in time for the client's current
-// attempt to rebalance. If that fails, its next retry asks again.
-func (c *conn) leaveMemberView() {
-	v, hasView := c.memberView(c.s.published())
+// requestView passes the tracker's request to the coordinator. registration is the path of the client's
+// own. The shared view arrives in time for its current attempt, or else its next retry asks again.
+func (c *conn) requestView(request jvmconsumer.Request, registration string) {
+	member := state.ParsePath(registration)
+	own, _ := c.s.published().State().MemberOf(c.caller.Session, member.Group)
 	backend, hasGroups := c.s.cfg.Backend.(*StateBackend)
-	if !hasView || !hasGroups {
+	if own == "" || !hasGroups {
 		return
 	}
-	ctx, cancel := context.WithTimeout(c.ctx, jvmconsumer.BusyHold)
+	ctx, cancel := context.WithTimeout(c.ctx, 2*jvmconsumer.BusyHold)
 	defer cancel()
-	if backend.requestSharedView(ctx, c.caller, v.Group, v.Member) {
-		c.awaitView(jvmconsumer.BusyHold, func(jvmconsumer.View) bool { return false })
+	if request == jvmconsumer.WithdrawSharedView {
+		backend.explainSharedView(ctx, c.caller, &statepb.ExplainSharedView{Group: member.Group, WithdrawnBy: own})
+	} else if backend.explainSharedView(ctx, c.caller, &statepb.ExplainSharedView{Group: member.Group, Nonconforming: own}) {
+		_ = c.s.await(ctx, func(t Tree) bool { // after the limit, the client reads its own view again
+			_, hasView := c.memberView(t)
+			return !hasView
+		})
 	}
 }
 
@@ -99,8 +161,15 @@ func (w *watch) memberListEvent(t Tree, path string, missed jute.EventType) jute
 	if !hasView || path != state.GroupDir(v.Group)+"/ids" || missed != 0 && !due {
 		return missed
 	}
-	fire := false
-	w.c.consumer.with(func(tracker *jvmconsumer.Tracker) { fire = tracker.Notify(v, due) })
+	var fire, unstored bool
+	w.c.consumer.with(func(tracker *jvmconsumer.Tracker) {
+		fire = tracker.Notify(v, due)
+		progress, observed := tracker.Progress()
+		unstored = observed && progress != v.Progress
+	})
+	if unstored && t.State().Level() >= state.GroupFactsLevel { // for example, this is its first view
+		w.c.reportProgress()
+	}
 	if fire {
 		return jute.NodeChildrenChanged
 	}

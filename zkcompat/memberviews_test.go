@@ -27,7 +27,7 @@ type viewGroup struct {
 }
 
 func newViewGroup(t *testing.T) *viewGroup {
-	f := newFakeLog(t, 1).raise(t, state.Release04Level)
+	f := newFakeLog(t, 1).raise(t, state.GroupFactsLevel)
 	g := &viewGroup{t: t, node: f.coordinated(t, f.coordinate(t), 0)}
 	_, g.addr = serve(t, g.node.b, nil)
 	f.group(t, session(t, g.addr))
@@ -52,6 +52,16 @@ func (g *viewGroup) join() *jvmConsumer {
 	c.do(jute.OpCreate, createReq(memberList+"/"+c.id, jvmRegistration("t"), jute.FlagEphemeral))
 	c.subscribe()
 	return c
+}
+
+func (g *viewGroup) awaitProgress(c *jvmConsumer, want state.RebalanceProgress) {
+	g.t.Helper()
+	testtool.Eventually(g.t, time.Minute, func() error {
+		if row, _ := g.node.View().Legacy("g"); row.ViewOf(c.id).Progress != want {
+			return fmt.Errorf("the stored progress of %s is %d, want %d", c.id, row.ViewOf(c.id).Progress, want)
+		}
+		return nil
+	})
 }
 
 func (c *jvmConsumer) do(op jute.Op, rec appender) message {
@@ -142,16 +152,19 @@ func TestMemberViewsFollowTheRebalance(t *testing.T) {
 	b.subscribe() // as after the event of a topic
 	b.release()
 	b.claim(b.readView()) // and then its listener throws
+	g.awaitProgress(a, state.RebalanceFinished)
+	g.awaitProgress(b, state.RebalanceUnfinished)
 
 	g.join().rebalance()
 	a.wantEvents(0)
 	b.wantEvents(1)
 	b.rebalance()
+	g.awaitProgress(b, state.RebalanceFinished)
 	g.join()
 	b.wantEvents(0)
 }
 
-// A member that repeats an attempt after a view without partitions gets the shared view in that attempt.
+// A member that fails twice in its view gets the shared view in its third attempt.
 // One that rebalances because of an event does not.
 func TestFailedAttemptEndsMemberViews(t *testing.T) {
 	g := newViewGroup(t)
@@ -168,6 +181,8 @@ func TestFailedAttemptEndsMemberViews(t *testing.T) {
 	if got := standby.readView(); len(got) != 0 {
 		t.Fatal("its view has the partitions", got)
 	}
+	standby.release()
+	standby.readView()
 	standby.release()
 	testtool.Eventually(t, time.Minute, func() error {
 		if mode, why := g.node.View().AssignedBy("g"); !strings.Contains(why, "g_3 failed to rebalance in a view of its own") {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/jvmconsumer"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
@@ -119,7 +120,8 @@ func (c *conn) read(r request) {
 	}
 	var f readResult
 	var code jute.Code
-	lists, viewFailed := watched(r.Op) == childTable, false
+	var viewRequest jvmconsumer.Request
+	lists, progressed := watched(r.Op) == childTable, false
 	c.answer(func(t Tree) (int32, jute.Code) {
 		if lists { // the children are listed below, outside Server.gate
 			f.Node, code = c.look(t, accesses[r.Op], path)
@@ -129,7 +131,7 @@ func (c *conn) read(r request) {
 		if absent := code == jute.NoNode; req.Watch && (code == jute.OK || absent && r.Op == jute.OpExists) {
 			c.arm(t, watched(r.Op), as, path, absent)
 		}
-		viewFailed = c.trackRead(r.Op, path, f.Data)
+		viewRequest, progressed = c.trackRead(t, r.Op, path, f.Data)
 		return r.Xid, code
 	}, func(t Tree, b []byte) []byte {
 		if lists {
@@ -150,8 +152,11 @@ func (c *conn) read(r request) {
 	} else if code == jute.NoNode && c.hidesTopic(c.s.published(), path) {
 		c.warn("topic hidden from a consumer that lacks Read permission on it", "principal", c.who.Load().Principal, "path", clip(path))
 	}
-	if viewFailed {
-		c.leaveMemberView()
+	if progressed {
+		c.reportProgress()
+	}
+	if viewRequest != jvmconsumer.NoRequest {
+		c.requestView(viewRequest, path)
 	}
 }
 

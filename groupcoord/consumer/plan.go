@@ -8,6 +8,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/groupcoord/assign"
 	"github.com/barnabas-mq/barnabas/groupcoord/group"
+	"github.com/barnabas-mq/barnabas/groupcoord/internal/sticky"
 	"github.com/barnabas-mq/barnabas/groupcoord/internal/subscription"
 	"github.com/barnabas-mq/barnabas/groupcoord/topicfilter"
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -24,10 +25,10 @@ func (c *Protocol) Plan(g *group.Group) {
 	row := &d.Row
 	row.Generation = max(g.Highest, row.Generation, 1) + 1 // a new group's first is 2, as at Kafka
 	row.ProtocolType, row.Consumer = "consumer", true
-	row.Protocol = preferredAssignor(row.Members)
 	partitions, seats := c.assignorInput(g)
 	row.Subscribed = digest(partitions)
-	targets := assign.Partitions(row.Protocol, seats, partitions)
+	var targets map[string]state.PartitionSet
+	row.Protocol, targets = c.assign(g, seats, partitions)
 	for i, m := range row.Members {
 		if to := targets[m.ID]; !to.Equal(m.Consumer.Target) {
 			n, cm := *m, *m.Consumer
@@ -95,6 +96,71 @@ func digest(partitions map[id.TopicID][]int32) uint64 {
 	return h.Sum64()
 }
 
+// assign returns the group's assignor and the members' targets.
+//
+// Members of the consumer protocol vote, as in Kafka. But if the coordinator has taken over from the
+// members' own assignors, one request for range decides: breaking its promise gives wrong results, and not
+// just uneven load. Partitions then stay where they are, as far as that promise allows.
+func (c *Protocol) assign(g *group.Group, members []assign.Member, partitions map[id.TopicID][]int32) (string, map[string]state.PartitionSet) {
+	assignor, mixed := preferredAssignor(g.Members()), c.Others.Assigns(g.Name)
+	if mixed { // the consumers' share may have changed since a target was set, so only what members read stays
+		for i := range members {
+			members[i].Has = retained(g.Member(members[i].ID).Consumer)
+		}
+	}
+	reliesOnRange := func(m *state.Member) bool { return m.WantsRange() && (mixed || m.Classic()) }
+	promiseHolds := !mixed && assignor == assign.Range || len(partitions) < 2 && assignor == assign.Uniform
+	if promiseHolds || !slices.ContainsFunc(g.Members(), reliesOnRange) {
+		return assignor, assign.Partitions(assignor, members, partitions)
+	}
+	input := make([]sticky.Member, len(members))
+	for i, m := range members {
+		input[i] = sticky.Member{Target: m.Has, Holds: retained(g.Member(m.ID).Consumer)}
+		if i > 0 && slices.Equal(m.Topics, members[i-1].Topics) {
+			input[i].Streams = input[i-1].Streams
+			continue
+		}
+		input[i].Streams = map[id.TopicID]int{}
+		for _, topic := range m.Topics {
+			input[i].Streams[topic] = 1
+		}
+	}
+	targets := map[string]state.PartitionSet{}
+	place := sticky.Assign
+	if mixed && onlyGains(g, members, partitions) {
+		place = sticky.Extend
+	}
+	for i, target := range place(input, partitions, true) {
+		targets[members[i].ID] = target
+	}
+	return assign.Range, targets
+}
+
+// retained returns the part of a member's target that it already has.
+func retained(m *state.ConsumerMember) state.PartitionSet {
+	var both state.PartitionSetBuilder
+	m.Target.Each(func(p state.TopicIDPartition, _ int32) {
+		if m.Assigned.Has(p) {
+			both.Add(p.Topic, p.Partition)
+		}
+	})
+	return both.Set()
+}
+
+// onlyGains reports whether nobody has joined, subscribed or lost a partition since the last assignment.
+// What a regex matched then is not known.
+func onlyGains(g *group.Group, members []assign.Member, partitions map[id.TopicID][]int32) bool {
+	return !slices.ContainsFunc(members, func(m assign.Member) (changed bool) {
+		was, is := g.Row.Member(m.ID), g.Member(m.ID).Consumer
+		changed = was == nil || was.Consumer == nil || is.Regex != "" || !slices.Equal(was.Consumer.Topics, is.Topics)
+		m.Has.Each(func(p state.TopicIDPartition, _ int32) {
+			_, assignable := slices.BinarySearch(partitions[p.Topic], p.Partition)
+			changed = changed || !assignable
+		})
+		return changed
+	})
+}
+
 // preferredAssignor is the one that most members ask for (ConsumerGroup.computePreferredServerAssignor).
 func preferredAssignor(members []*state.Member) string {
 	votes := map[string]int{}
@@ -130,7 +196,7 @@ func (c *Protocol) RightsMoved(g *group.Group) {
 		return
 	}
 	partitions, seats := c.assignorInput(g)
-	targets := assign.Partitions(row.Protocol, seats, partitions)
+	_, targets := c.assign(g, seats, partitions)
 	if slices.ContainsFunc(row.Members, func(m *state.Member) bool { return !targets[m.ID].Equal(m.Consumer.Target) }) {
 		g.NewEpoch("topics", "the set of topics that members are authorized to describe changed")
 	}

@@ -539,5 +539,9 @@ func (f *kafkaGroup) settled() bool {
 		}
 		least, most = min(least, len(x.reads)), max(most, len(x.reads))
 	}
-	return len(of) == f.all() && (!row.Consumer || most-least <= 1)
+	spread := 1
+	if row.Protocol == "range" { // it moves a partition number of all topics together
+		spread = len(f.topics)
+	}
+	return len(of) == f.all() && (!row.Consumer || most-least <= spread)
 }

@@ -335,7 +335,7 @@ func (c *migration) join(g *group.Group, r core.Request, req *kmsg.JoinGroupRequ
 		g.Draft.Requests = append(g.Draft.Requests, r)
 		return
 	}
-	if changed {
+	if changed || len(m.Consumer.Topics) > 1 && m.WantsRange() != old.WantsRange() {
 		g.NewEpoch("join", fmt.Sprintf("%s joined%s", group.MemberText(m), group.ReasonText(req.Reason)))
 	}
 	if g.Draft.NewEpoch != nil {

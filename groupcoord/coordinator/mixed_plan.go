@@ -261,7 +261,7 @@ func (m *plan) computeNow(c *mixedGroups, group string, names []string) error {
 	}
 	counts := map[string][]int32{}
 	for _, t := range row.Topics {
-		counts[t.Name] = state.AllPartitions(t.Partitions)
+		counts[t.Name] = row.PartitionsOf(t)
 	}
 	members, err := predict.MembersShown(group, all, names)
 	if err = cmp.Or(err, c.tooCostly(all)); err != nil {

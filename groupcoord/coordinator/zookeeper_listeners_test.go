@@ -37,11 +37,22 @@ func (m *zkMember) beginAttempt() {
 	m.fetching = false
 	m.rebalances++
 	m.tracker.Listed("/brokers/ids")
-	viewFailed := m.tracker.Read(memberList+"/"+m.name, nil)
-	if _, hasView := m.view().MemberView(m.observer()); viewFailed && hasView {
-		m.p.ask("node", core.Request{Command: &pb.Command{Body: &pb.Command_ExplainSharedView{
-			ExplainSharedView: &pb.ExplainSharedView{Group: "g", Nonconforming: m.name}}}})
+	report := map[jvmconsumer.Request]*pb.ExplainSharedView{jvmconsumer.UseSharedView: {Group: "g", Nonconforming: m.name},
+		jvmconsumer.WithdrawSharedView: {Group: "g", WithdrawnBy: m.name}}[m.tracker.Read(memberList+"/"+m.name, nil, false)]
+	if report != nil {
+		m.p.ask("node", core.Request{Command: &pb.Command{Body: &pb.Command_ExplainSharedView{ExplainSharedView: report}}})
 	}
+}
+
+// storeProgress does what the member's node does in the background, and reports whether there was anything.
+func (m *zkMember) storeProgress() bool {
+	view, hasView := m.view().MemberView(m.observer())
+	progress, observed := m.tracker.Progress()
+	if !hasView || !observed || progress == view.Progress || m.p.s.View().Level() < state.GroupFactsLevel {
+		return false
+	}
+	m.p.must(&pb.Command{Body: &pb.Command_ReportRebalance{ReportRebalance: &pb.ReportRebalance{Group: "g", Member: m.name, Progress: uint32(progress)}}})
+	return true
 }
 
 func (m *zkMember) callListener(callback int, then func()) {
@@ -67,20 +78,20 @@ func (m *zkMember) missesTopic() bool {
 // held reports whether the member's node still holds its read of the view.
 func (m *zkMember) held() bool {
 	view, ok := m.view().MemberView(m.observer())
-	if !ok || !m.tracker.Hold("/brokers/topics/t") || !view.Incoming() {
+	hold, held := m.tracker.Hold("/brokers/topics/t")
+	if !ok || !held {
 		return false
 	}
-	if !view.Empty || m.p.now >= m.idleUntil {
-		m.until = min(m.until, m.p.now+jvmconsumer.BusyHold)
-	}
+	m.until = min(m.until, m.p.now+hold.Limit(view))
 	return m.p.now < m.until
 }
 
 func (m *zkMember) readTopics() {
-	m.tracker.Read("/brokers/topics/t", nil) // ends the hold, also if it has no topic
+	_, ownView := m.view().MemberView(m.observer())
+	m.tracker.Read("/brokers/topics/t", nil, ownView) // ends the hold, also if it has no topic
 	for _, topic := range m.shownTopics() {
 		n, _ := m.view().Node("/brokers/topics/"+topic, m.observer())
-		m.tracker.Read("/brokers/topics/"+topic, n.Data)
+		m.tracker.Read("/brokers/topics/"+topic, n.Data, ownView)
 	}
 }
 
@@ -174,7 +185,7 @@ func TestViewsOverlappingStarts(t *testing.T) {
 		w.pass(time.Second)
 	}
 	slow.paused = false
-	slow.tracker.Read("/brokers/topics/t", nil)
+	slow.tracker.Read("/brokers/topics/t", nil, true)
 	slow.readNext()
 	w.pass(time.Minute)
 	w.wantShares(3, 3, 3, 3)
@@ -255,7 +266,14 @@ func TestViewsFallBackForAListener(t *testing.T) {
 		if !m.fetching || w.failures != 1 {
 			t.Errorf("%s: fetching %v, %d failures", topics, m.fetching, w.failures)
 		}
-		m.quit(false)
+		for _, m := range w.members { // the fallback outlives the whole group
+			m.quit(false)
+		}
+		w.pass(6 * time.Second)
+		w.failover()
+		w.join(2, topics, predict.Range)
+		w.wantMode(state.AssignByClient, "config unset group g legacy.fallback")
+		w.configure(state.GroupConfigs, "g", "legacy.fallback", "")
 		w.pass(6 * time.Second)
 		w.wantMode(state.AssignByCoordinator, "")
 	}
@@ -369,10 +387,9 @@ func (w viewGroup) committer(m *zkMember, origin pb.OffsetOrigin) func(int64) id
 // A commit for the deleted topic that a consumer repeats after its release does not move the start of the
 // new one. Commits count again once the partition is claimed.
 func TestViewsDropCommitsOfADeletedTopic(t *testing.T) {
-	for level, want := range map[uint32]id.Offset{state.Release04Level: 46, state.Release05Level: 0} {
+	for level, want := range map[uint32]id.Offset{state.Release04Level: 46, state.Release05Level: 0, state.GroupFactsLevel: 0} {
 		for _, origin := range []pb.OffsetOrigin{pb.OffsetOrigin_ORIGIN_KAFKA, pb.OffsetOrigin_ORIGIN_ZNODE} {
-			w := newViewGroup(t)
-			w.apply(&pb.Command{Body: &pb.Command_RaiseLevel{RaiseLevel: &pb.RaiseLevel{Level: level}}})
+			w := newViewGroupAt(t, level)
 			w.unreadTopic("t", 1)
 			m := w.join(1, "t:1", predict.Range)
 			commit := w.committer(m, origin)
@@ -417,9 +434,14 @@ func TestViewsAreRecommended(t *testing.T) {
 // With the shared view, offset 0 is committed while the deleted topic's owner still has its claim. Neither
 // its commits nor those that it repeats after the release move the start of the new topic.
 func TestSharedViewDropsCommitsOfADeletedTopic(t *testing.T) {
+	for _, level := range []uint32{state.Release05Level, state.GroupFactsLevel} {
+		t.Run(fmt.Sprint("level ", level), func(t *testing.T) { testSharedViewDropsCommits(t, level) })
+	}
+}
+
+func testSharedViewDropsCommits(t *testing.T, level uint32) {
 	for _, origin := range []pb.OffsetOrigin{pb.OffsetOrigin_ORIGIN_KAFKA, pb.OffsetOrigin_ORIGIN_ZNODE} {
-		w := newViewGroup(t)
-		w.must(&pb.Command{Body: &pb.Command_RaiseLevel{RaiseLevel: &pb.RaiseLevel{Level: state.Release05Level}}})
+		w := newViewGroupAt(t, level)
 		w.configure(state.GroupConfigs, "g", state.LegacyAssignment, state.AssignByClient)
 		w.unreadTopic("t", 1)
 		m := w.join(1, "t:1", predict.Range)

@@ -88,7 +88,6 @@ type zkMember struct {
 	resume     func()              // continues after the listener
 	tracker    jvmconsumer.Tracker // of its node
 	listSeen   id.ZXID             // the version of the member list that its watch has seen
-	idleUntil  time.Duration       // end of jvmconsumer.IdleHold
 }
 
 func newZKGroup(t testing.TB) *zkGroup { return newZKGroupAt(t, 1) }
@@ -414,6 +413,7 @@ func (m *zkMember) step() bool {
 		m.start()
 		return true
 	}
+	stored := m.storeProgress()
 	switch {
 	case m.act == actSteady && m.pending, m.act == actGivenUp && m.pending:
 		m.tries = 0
@@ -427,7 +427,7 @@ func (m *zkMember) step() bool {
 	case m.act == actHeld && !m.held():
 		m.plan()
 	default:
-		return false
+		return stored
 	}
 	return true
 }
@@ -449,7 +449,7 @@ func (m *zkMember) release(tps []id.TopicPartition) {
 
 // rebalance is one attempt: release, read the view, claim. pykafka keeps what stays its own.
 func (m *zkMember) rebalance() {
-	m.pending = false
+	m.pending = m.pending && m.tries > 0 && m.throws != [2]bool{} // an event outlasts the retries of a failing listener
 	m.arm()
 	if _, registered := m.view().Node("/consumers/g/ids/"+m.name, m.observer()); !registered && m.dialect == state.DialectJVM {
 		m.failed() // it reads its own registration first, and releases nothing
@@ -460,7 +460,7 @@ func (m *zkMember) rebalance() {
 		if m.dialect != state.DialectPykafka {
 			m.release(slices.Clone(m.owned))
 		}
-		if m.act, m.idleUntil, m.until = actHeld, m.p.now+jvmconsumer.IdleHold, core.Never; !m.held() {
+		if m.act, m.until = actHeld, core.Never; !m.held() {
 			m.plan()
 		}
 	})

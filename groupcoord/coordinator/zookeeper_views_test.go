@@ -11,6 +11,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/groupcoord/predict"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/jvmconsumer"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -18,9 +19,11 @@ import (
 // viewGroup is a simulated group in an upgraded cluster that has turned member views on.
 type viewGroup struct{ *mixedGroup }
 
-func newViewGroup(t testing.TB) viewGroup {
+func newViewGroup(t testing.TB) viewGroup { return newViewGroupAt(t, state.GroupFactsLevel) }
+
+func newViewGroupAt(t testing.TB, level uint32) viewGroup {
 	w := viewGroup{newMixedGroup(t)}
-	w.must(&pb.Command{Body: &pb.Command_RaiseLevel{RaiseLevel: &pb.RaiseLevel{Level: state.Release04Level}}})
+	w.must(&pb.Command{Body: &pb.Command_RaiseLevel{RaiseLevel: &pb.RaiseLevel{Level: level}}})
 	w.configure("brokers", state.AllBrokers, state.ClusterLegacyAssignment, state.AssignAuto)
 	return w
 }
@@ -185,6 +188,8 @@ func TestViewsStalledMember(t *testing.T) {
 	stuck.paused = true // now it does not release
 	w.join(1, "t:1", predict.Range)
 	w.pass(time.Minute)
+	w.wantShares(0, 3, 4, 3, 0) // the new member waits for its whole share
+	w.pass(jvmconsumer.LongHold)
 	w.wantShares(0, 3, 4, 3, 2)
 	if stuck.expired {
 		t.Error("its session was expired")
@@ -321,9 +326,13 @@ func TestViewsInMixedGroups(t *testing.T) {
 
 // Under random faults, listeners, topic changes and switches of mode, no partition has two owners. Afterwards all
 // partitions are read, and a new coordinator changes nothing.
-func TestViewsProperty(t *testing.T) {
+func TestViewsProperty(t *testing.T) { testViewsProperty(t, state.GroupFactsLevel) }
+
+func TestViewsPropertyWithoutStoredFacts(t *testing.T) { testViewsProperty(t, state.Release04Level) }
+
+func testViewsProperty(t *testing.T, level uint32) {
 	rapid.Check(t, func(rt *rapid.T) {
-		w := newViewGroup(t)
+		w := newViewGroupAt(t, level)
 		w.topic("t", rapid.IntRange(1, 12).Draw(rt, "partitions"))
 		w.topic("u", 3)
 		for range rapid.IntRange(1, 5).Draw(rt, "old members") {
@@ -373,6 +382,7 @@ func TestViewsProperty(t *testing.T) {
 		if row, _ := w.s.View().Legacy("g"); threw && row != nil && row.Nonconforming != "" && w.member(row.Nonconforming).act != actGone {
 			w.member(row.Nonconforming).quit(false)
 		}
+		w.configure(state.GroupConfigs, "g", "legacy.fallback", "")
 		if threw { // as on Kafka, a member that has given up waits for a change
 			w.join(1, "t:1", predict.Range)
 		}

@@ -96,7 +96,7 @@ func (gn *generation) countMissing() {
 		if !gn.read[t.Name] || gn.live.want.isHidden(t.Name) {
 			continue
 		}
-		for p := range t.Partitions {
+		for _, p := range gn.row.PartitionsOf(t) {
 			if !gn.isClaimed(id.TopicPartition{Topic: t.Name, Partition: p}) {
 				gn.missing.Add(t.Name, p)
 			}

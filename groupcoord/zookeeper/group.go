@@ -139,6 +139,9 @@ func (g *group) turnPublish() {
 		if until > g.Now {
 			g.sched.wake(until)
 		}
+		if g.batch.needsInterim() {
+			g.batch.publishInterim()
+		}
 		return
 	}
 	g.live.invalidate() // this same change may have removed Kafka-protocol members

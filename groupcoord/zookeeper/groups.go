@@ -120,6 +120,8 @@ func (c *Groups) Load() {
 		if _, ok := c.View.Legacy(row.Name); ok || c.View.HasConsumers(row.Name) {
 			g := c.group(row.Name)
 			g.failures.findUnregistered()
+			g.refresh()
+			g.starts.findUnpublished()
 			c.turn(g)
 		}
 		return true
@@ -396,14 +398,19 @@ func (c *Groups) Coordinates(group string) bool {
 	return row.HasViews()
 }
 
-// viewFailed returns a group to the shared view at the request of a member's node, which has seen the
-// member fail in its view.
+// viewFailed handles a node's report that a member fails in its own view, or in the shared view as well.
 func (c *Groups) viewFailed(r core.Request, report *statepb.ExplainSharedView) {
 	c.Do(core.Action{Request: r.ID, Reply: &statepb.Result{Index: uint64(c.View.Index())}})
-	if g := c.groups[report.Group]; g != nil && g.mode.coordinated {
-		g.mode.blame(report.Nonconforming, failedInView)
-		c.turn(g)
+	g := c.groups[report.Group]
+	switch {
+	case g == nil:
+		return
+	case report.WithdrawnBy != "":
+		g.mode.withdrawFallback(report.WithdrawnBy)
+	case g.mode.coordinated:
+		g.mode.fallBack(report.Nonconforming)
 	}
+	c.turn(g)
 }
 
 // groupsSharingSession returns the groups with views in which a new registration's session has a member.

@@ -77,6 +77,9 @@ func (md *mode) chooseMode() {
 
 // obstacle returns why the group cannot use member views now, or "".
 func (md *mode) obstacle(setting string) string {
+	if why := md.fallbackReason(); why != "" {
+		return why
+	}
 	for _, memberID := range md.live.want.members {
 		if why := md.unidentified(memberID, setting); why != "" {
 			return "member " + state.Clip(memberID) + " " + why

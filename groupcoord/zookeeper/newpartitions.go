@@ -25,6 +25,16 @@ type newPartitions struct {
 
 func (np *newPartitions) topicChanged(topic string) { np.grown = append(np.grown, topic) }
 
+// findUnpublished notes the topics that changed too late for the previous coordinator.
+func (np *newPartitions) findUnpublished() {
+	for _, name := range np.live.want.topics {
+		shown, _ := np.gen.row.Topic(name)
+		if t, ok := np.View.Topic(name); ok && (t.ID != shown.ID || t.Partitions > shown.Partitions) {
+			np.topicChanged(name)
+		}
+	}
+}
+
 // turnNewPartitions commits offset 0 for partitions that appeared while the group was subscribed to them,
 // before a generation shows them. Consumers start at the log end by default, and a partition accepts
 // writes sooner than on Kafka, so they would otherwise skip more records.
@@ -51,7 +61,7 @@ func (np *newPartitions) turnNewPartitions() {
 			offset, committed := np.View.Offset(np.name, name, p)
 			switch {
 			case !np.startsEmpty(name, p):
-			case np.mode.coordinated && np.hasStaleClaim(t, p):
+			case np.View.Level() < state.GroupFactsLevel && np.mode.coordinated && np.hasStaleClaim(t, p):
 				np.staleClaims = append(np.staleClaims, staleClaim{state.TopicIDPartition{Topic: t.ID, Partition: p}, commits})
 			case commits && (!committed || offset.Mzxid < t.Stat.Czxid || np.hasStaleClaim(t, p)): // a member may commit to a topic after its deletion
 				rewind(t, p)
@@ -80,6 +90,7 @@ func (np *newPartitions) turnNewPartitions() {
 // staleClaim is a partition of a new topic whose owner znode was created for a deleted topic of the same
 // name. Until the owner releases it, it commits its position in the deleted topic, or the log end to which
 // it has reset that. Offset 0 is therefore committed after the release, before a view gets the partition.
+// From state.GroupFactsLevel, Apply marks such partitions instead.
 type staleClaim struct {
 	state.TopicIDPartition
 	commits bool // see hasCommittingReader

@@ -123,6 +123,9 @@ func (bt *batch) explanation(withdraw bool) *statepb.Rebalance {
 			r.Cause, r.Text = "failover", "members joined or left while there was no coordinator"
 		}
 	}
+	if bt.gen.row != nil && len(bt.gen.row.Omitted) > 0 {
+		r.Cause, r.Text = "members", "the Kafka-protocol members have released their partitions"
+	}
 	var texts []string
 	for i, w := range bt.why {
 		if i == 0 {

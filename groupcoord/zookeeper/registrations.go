@@ -148,6 +148,9 @@ func (gn *generation) shownDigest() string {
 		}
 	}
 	b.WriteString(standing.String())
+	if len(gn.row.Omitted) > 0 { // no wanted generation equals an interim one
+		b.WriteString("interim\n")
+	}
 	for _, t := range gn.row.Topics {
 		if !gn.live.want.isHidden(t.Name) {
 			b.WriteString(topicLine(t))

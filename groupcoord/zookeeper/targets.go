@@ -23,15 +23,23 @@ func (vs *views) kafkaDigest() string {
 	case !head.Consumer:
 		return fmt.Sprint("classic generation ", head.Generation)
 	}
-	return vs.readersDigest(vs.name)
+	return fmt.Sprint(vs.readersDigest(vs.name), vs.kafkaWantsRange())
+}
+
+// kafkaWantsRange reports whether a Kafka-protocol member needs the same partition numbers of all topics
+// in what the targets leave.
+func (vs *views) kafkaWantsRange() bool {
+	head, ok := vs.View.Group(vs.name)
+	return ok && head.Consumer && slices.ContainsFunc(head.Members, (*state.Member).WantsRange)
 }
 
 // retarget sets the members' targets. What they leave belongs to the Kafka-protocol members.
-func (vs *views) retarget(members []*viewMember, mixed bool) {
+func (vs *views) retarget(members []*viewMember, kafkaSide string) {
 	for _, m := range members {
 		m.Target = filter(m.Target, func(p state.TopicIDPartition) bool { return vs.mode.streams[m.id][vs.topicName(p.Topic)] > 0 })
 	}
-	if !mixed && vs.targetsSuffice(members) {
+	untargeted, sameDemand := vs.surveyTargets(members)
+	if kafkaSide == "" && sameDemand && untargeted == 0 {
 		return
 	}
 	input, partitions, readers := vs.mode.subscribers(), vs.live.partitions(), vs.readers(vs.name)
@@ -43,27 +51,55 @@ func (vs *views) retarget(members []*viewMember, mixed bool) {
 	maps.DeleteFunc(partitions, func(topic id.TopicID, _ []int32) bool {
 		return vs.View.Holding(vs.name, vs.topicName(topic), 0).ByLeader
 	})
-	targets := sticky.Assign(append(input, kafka), partitions, vs.mode.assignors&onlyRange != 0)
+	assign := sticky.Assign
+	if sameDemand && vs.keepsTopics() { // members have left, or nothing has changed
+		switch sideIsStored := vs.View.Level() >= state.GroupFactsLevel; {
+		case kafkaSide == "", sideIsStored && kafkaSide == vs.gen.row.KafkaSide:
+			assign = sticky.Extend
+		case sideIsStored && hasFewer(readers, vs.plannedReaders):
+			assign, kafka.Target = sticky.Extend, kafka.Holds
+		}
+	}
+	targets := assign(append(input, kafka), partitions, vs.mode.assignors&onlyRange != 0 || vs.kafkaWantsRange())
 	for i, m := range members {
 		m.Target = targets[i]
 	}
 }
 
-// targetsSuffice reports whether the members' targets cover all partitions, and nobody new wants a share.
-// They may be uneven, after the deletion of a topic or as the members' own assignor left them. Evening them
-// out would interrupt members at a time when Kafka does not.
-func (vs *views) targetsSuffice(members []*viewMember) bool {
+// keepsTopics reports whether the published views were made for all wanted topics, as they are now.
+func (vs *views) keepsTopics() bool {
+	return vs.gen.row.HasViews() && !slices.ContainsFunc(vs.live.want.topics, func(name string) bool {
+		shown, _ := vs.gen.row.Topic(name)
+		t, exists := vs.View.Topic(name)
+		return exists && !vs.live.want.isHidden(name) && (t.ID != shown.ID || t.Partitions != shown.Partitions)
+	})
+}
+
+// hasFewer reports whether some topic has lost readers, and none has gained any.
+func hasFewer(readers, before map[string]int) bool {
+	for topic, n := range readers {
+		if n > before[topic] {
+			return false
+		}
+	}
+	return !maps.Equal(readers, before)
+}
+
+// surveyTargets reports whether no consumer newly wants a share and, if so, counts the partitions without a
+// target. The targets may be uneven, after the deletion of a topic or as the members' own assignor left them.
+// Evening them out would interrupt members at a time when Kafka does not.
+func (vs *views) surveyTargets(members []*viewMember) (untargeted int, sameDemand bool) {
 	if vs.gen.disputed || vs.gen.row.HasViews() && vs.mode.assignors != predict.AssignorsOf(vs.gen.row) {
-		return false
+		return 0, false
 	}
 	type change struct {
 		before, now uintptr
 		known       bool
 	}
-	untargeted, compared, subscribed := 0, map[change]bool{}, map[string]bool{}
+	compared, subscribed := map[change]bool{}, map[string]bool{}
 	for _, m := range members {
 		if m.joining {
-			return false
+			return 0, false
 		}
 		for _, t := range m.Target {
 			untargeted -= len(t.Partitions)
@@ -77,7 +113,7 @@ func (vs *views) targetsSuffice(members []*viewMember) bool {
 		compared[key] = true
 		for name := range now {
 			if known && before[name] == 0 { // its ACLs have changed
-				return false
+				return 0, false
 			}
 			subscribed[name] = true
 		}
@@ -87,7 +123,7 @@ func (vs *views) targetsSuffice(members []*viewMember) bool {
 			untargeted += int(t.Partitions)
 		}
 	}
-	return untargeted == 0
+	return untargeted, true
 }
 
 // identity is equal for members with equal subscriptions, which share one map.

@@ -45,11 +45,12 @@ type views struct {
 	progress  map[string]*progress // by member ID
 	converged bool                 // every member has claimed its target
 
-	replan    bool                      // the targets must be recomputed
-	kafkaSide string                    // kafkaDigest when they last were
-	planned   map[string]map[string]int // mode.streams at that time, or nil
-	checked   *state.Legacy             // the row that the last reconciliation saw
-	checkAt   time.Duration             // when to reconcile again if that is still current
+	replan         bool                      // the targets must be recomputed
+	kafkaSide      string                    // kafkaDigest when they last were
+	planned        map[string]map[string]int // mode.streams at that time, or nil
+	plannedReaders map[string]int            // term.readers at that time
+	checked        *state.Legacy             // the row that the last reconciliation saw
+	checkAt        time.Duration             // when to reconcile again if that is still current
 }
 
 func (vs *views) invalidateTargets() { vs.replan = true }
@@ -71,7 +72,7 @@ type viewMember struct {
 
 // turnViews advances a group that the coordinator assigns, and proposes at most one command.
 func (vs *views) turnViews() {
-	if !vs.sched.mayPut() {
+	if !vs.sched.mayPut() || vs.awaitsTakeover() {
 		return
 	}
 	kafkaSide := vs.kafkaDigest()
@@ -83,7 +84,7 @@ func (vs *views) turnViews() {
 	vs.checked, vs.checkAt = vs.gen.row, core.Never
 	members := vs.observeMembers()
 	if vs.replan {
-		vs.retarget(members, kafkaSide != "")
+		vs.retarget(members, kafkaSide)
 	}
 	retargeted := slices.ContainsFunc(members, func(m *viewMember) bool { return !m.Target.Equal(m.was.Target) })
 	newGeneration := vs.batch.since != core.Never || retargeted || vs.mode.assignors != predict.AssignorsOf(vs.gen.row)
@@ -91,7 +92,7 @@ func (vs *views) turnViews() {
 	for _, m := range members {
 		vs.updateStall(m)
 		// Its node notifies a member that may have given up, but only if it is connected now.
-		m.nudge = m.nudge || groupChanged && m.Stalled
+		m.nudge = m.nudge || groupChanged && (m.Stalled || m.Unfinished())
 	}
 	vs.reconcileMembers(members)
 
@@ -99,12 +100,16 @@ func (vs *views) turnViews() {
 	if vs.gen.row != nil {
 		cmd.Generation, cmd.Revision = vs.gen.row.Number, vs.gen.row.Revision
 	}
+	kafkaSideChanged := false
+	if vs.View.Level() >= state.GroupFactsLevel {
+		cmd.KafkaSide, kafkaSideChanged = []byte(kafkaSide), vs.gen.row.HasViews() && vs.gen.row.KafkaSide != kafkaSide
+	}
 	if newGeneration {
 		cmd.Next = vs.nextGeneration(members, kafkaSide)
-	} else {
-		vs.replan, vs.kafkaSide, vs.planned = false, kafkaSide, vs.mode.streams
+	} else if !kafkaSideChanged {
+		vs.replan, vs.kafkaSide, vs.planned, vs.plannedReaders = false, kafkaSide, vs.mode.streams, vs.readers(vs.name)
 	}
-	if newGeneration || len(cmd.Views) > 0 {
+	if newGeneration || kafkaSideChanged || len(cmd.Views) > 0 {
 		vs.converged, vs.checkAt = false, vs.Now // Apply may reject it
 		vs.sched.put(&statepb.Command{Level: state.Release04Level, Body: &statepb.Command_PublishViews{PublishViews: cmd}})
 		return
@@ -175,9 +180,9 @@ func (vs *views) partitionSet(byName map[string][]int32) state.PartitionSet {
 
 // reconcileMembers moves each member's view as far toward its target as the owner znodes allow.
 func (vs *views) reconcileMembers(members []*viewMember) {
-	held := map[state.TopicIDPartition]bool{}
+	held, early := map[state.TopicIDPartition]bool{}, vs.notYetNeeded(members)
 	for _, m := range members {
-		vs.revoke(m)
+		vs.revoke(m, early)
 		union(m.Assigned, m.Revoking).Each(func(p state.TopicIDPartition, _ int32) { held[p] = true })
 	}
 	for _, m := range members {
@@ -186,11 +191,40 @@ func (vs *views) reconcileMembers(members []*viewMember) {
 	}
 }
 
+// notYetNeeded returns the targets of the members that read nothing and wait for a Kafka-protocol member.
+// A starting member takes its share at once, so whatever others released sooner would be unread.
+func (vs *views) notYetNeeded(members []*viewMember) map[state.TopicIDPartition]bool {
+	head, ok := vs.View.Group(vs.name)
+	if !ok || len(head.Members) == 0 {
+		return nil
+	}
+	early := map[state.TopicIDPartition]bool{}
+	heldByKafkaMember := func(p state.TopicIDPartition) bool { return head.Holder(p.Topic, p.Partition) != nil }
+	for _, m := range members {
+		if len(m.owned) == 0 && count(m.Target, heldByKafkaMember) > 0 {
+			m.Target.Each(func(p state.TopicIDPartition, _ int32) { early[p] = true })
+		}
+	}
+	return early
+}
+
+// awaitsTakeover reports whether the coordinator is about to take over from a classic group's leader. A
+// member that joined before that would start without a share.
+func (vs *views) awaitsTakeover() bool {
+	head, ok := vs.View.Group(vs.name)
+	if !ok || head.Consumer || vs.batch.since == core.Never || vs.others.GaveUp(vs.name, vs.batch.since+maxDelay) {
+		return false
+	}
+	vs.sched.wake(vs.batch.since + maxDelay)
+	return true
+}
+
 // revoke takes the partitions out of a member's view that its target lacks, and ends the revocations
-// that it has acknowledged.
-func (vs *views) revoke(m *viewMember) {
+// that it has acknowledged. The member continues to read those in early.
+func (vs *views) revoke(m *viewMember, early map[state.TopicIDPartition]bool) {
+	stays := func(p state.TopicIDPartition) bool { return m.Target.Has(p) || early[p] && m.was.Assigned.Has(p) }
 	unclaimedSurplus := func(p state.TopicIDPartition) bool {
-		return !m.Target.Has(p) && !m.owned.Has(p) && vs.topicName(p.Topic) != ""
+		return !stays(p) && !m.owned.Has(p) && vs.topicName(p.Topic) != ""
 	}
 	mayClaimSurplus := !m.joining && count(m.Assigned, unclaimedSurplus) > 0
 	if mayClaimSurplus {
@@ -207,12 +241,12 @@ func (vs *views) revoke(m *viewMember) {
 		m.surplusSince = core.Never
 	}
 	holds := union(m.Assigned, filter(m.Revoking, m.owned.Has))
-	m.Revoking = filter(holds, func(p state.TopicIDPartition) bool { return !m.Target.Has(p) && m.owned.Has(p) })
+	m.Revoking = filter(holds, func(p state.TopicIDPartition) bool { return !stays(p) && m.owned.Has(p) })
 	m.Assigned = filter(holds, func(p state.TopicIDPartition) bool {
 		// A classic member can take a partition while its holder is unregistered. If the holder returns
 		// with its view, it can never claim the partition, and the view would block the group's conversion.
 		lost := !m.owned.Has(p) && vs.View.Holding(vs.name, vs.topicName(p.Topic), p.Partition).ByMember()
-		return !lost && (m.Target.Has(p) || mayClaimSurplus && unclaimedSurplus(p))
+		return !lost && (stays(p) || mayClaimSurplus && unclaimedSurplus(p))
 	})
 }
 

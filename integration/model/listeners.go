@@ -78,18 +78,19 @@ func (a *attachment) watch(v ztree.View) id.ZXID {
 func (o *oldConsumer) readTopic(read func(at *node, a *attachment, answer func(func()))) {
 	const path = "/brokers/topics/" + topic
 	o.call(func(at *node, a *attachment, answer func(func())) {
-		until, hold := o.w.now+jvmconsumer.IdleHold, a.tracker.Hold(path)
+		until := o.w.now + jvmconsumer.LongHold
+		hold, held := a.tracker.Hold(path)
 		var look func()
 		look = func() {
 			view, ok := ztree.New(at.view).MemberView(ztree.Observer{Session: a.session})
-			if ok && !view.Empty {
-				until = min(until, o.w.now+jvmconsumer.BusyHold)
+			if ok {
+				until = min(until, o.w.now+hold.Limit(view))
 			}
-			if hold && ok && view.Incoming() && o.w.now < until {
+			if held && ok && o.w.now < until {
 				at.after(20*time.Millisecond, look)
 				return
 			}
-			a.tracker.Read(path, nil)
+			a.tracker.Read(path, nil, ok)
 			read(at, a, answer)
 		}
 		look()

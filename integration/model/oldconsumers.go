@@ -211,7 +211,7 @@ func (o *oldConsumer) rebalance() {
 	o.owned = nil
 	o.track(func(t *jvmconsumer.Tracker) {
 		t.Listed("/brokers/ids")
-		t.Read(memberDir+"/"+o.id, nil)
+		t.Read(memberDir+"/"+o.id, nil, false)
 	})
 	o.callListener(throwsBeforeRelease, func() {
 		o.release(func() { o.computeAssignment(func(want []int32) { o.want = want; o.claim() }) })

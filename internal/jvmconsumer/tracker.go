@@ -13,51 +13,57 @@
 //
 // A failed attempt is repeated a few times, and then the consumer waits for an event. Its ZooKeeper
 // library calls exists on a watched znode before it triggers a rebalance, so an attempt without such a
-// call is a retry.
+// call is a retry. docs/design/member-views.md lists each inference, and what follows if it is wrong.
 package jvmconsumer
 
 import (
 	"bytes"
 	"strings"
-	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-)
-
-// Limits of a held read. When one ends, the member reads its view as it is, and gets an event later.
-const (
-	// IdleHold applies while the view has no partition, so that the wait leaves none unread. It covers
-	// MirrorMaker's listener, which takes 10 s.
-	IdleHold = 13 * time.Second
-	// BusyHold applies from then on.
-	BusyHold = 1500 * time.Millisecond
 )
 
 // View describes a consumer's member view in one version of the metadata.
 type View struct {
 	Group, Member string
-	Generation    id.ZXID // when the group's generation was published
-	Empty         bool    // it has no partition to read or to release
+	Generation    id.ZXID  // when the group's generation was published
+	Empty         bool     // it has no partition to read or to release
+	Progress      Progress // as stored
 
-	// Incoming reports whether a handover among ZooKeeper-based members will add a partition.
-	Incoming func() bool
+	// Incoming returns who holds the partitions that handovers will add.
+	Incoming func() Holders
 	// GroupChangedSince reports whether a member has joined or left, or a topic has grown.
 	GroupChangedSince func(id.ZXID) bool
 }
+
+// Progress has the values and meanings of state.RebalanceProgress.
+type Progress uint8
+
+// The values of Progress.
+const (
+	Unknown Progress = iota
+	Unfinished
+	Failing
+	Finished
+)
 
 // step is the last one that a consumer has reached.
 type step uint8
 
 const (
-	unknown  step = iota // it registered on an earlier connection
-	resting              // it has started its fetchers, or has not begun an attempt
-	began                // step 1
-	readView             // step 3, which is the last for a consumer without partitions
-	claimed              // step 4
+	unobserved step = iota // it registered on an earlier connection
+	registered             // it has not begun an attempt since
+	began                  // step 1
+	readView               // step 3, which is the last for a consumer without partitions
+	claimed                // step 4
+	fetching               // step 5, or the first request of a retry
 )
 
 // maxTriggers is the number of rebalances that a consumer can have queued. It merges further ones.
 const maxTriggers = 2
+
+// maxOpenings is how often the requests of step 1 occur in one attempt.
+const maxOpenings = 2
 
 // Tracker follows one connection. The zero value is ready for use.
 type Tracker struct {
@@ -67,12 +73,23 @@ type Tracker struct {
 	held          bool    // its read of a topic is waiting
 	generation    id.ZXID // the latest that its watch on the member list has seen
 
-	registered bool // on this connection
-	starting   bool // createMessageStreams has begun the current rebalance
-	attempts   int  // not counting repetitions of steps 1 and 2
-	triggers   int  // upper bound of the rebalances that are due and have not begun
-	missedMap  bool // the attempt read a partition map without partitions
-	refused    bool // the attempt failed to claim a partition
+	attempted bool // on this connection
+	starting  bool // the current or next rebalance is that of createMessageStreams
+	triggers  int  // upper bound of the rebalances that are due and have not begun
+
+	attempt  attempt
+	fallback fallback
+}
+
+// attempt is what the current attempt to rebalance has shown.
+type attempt struct {
+	openings      int  // occurrences of step 1, since the last event
+	ownView       bool // it read a member view
+	hasPartitions bool // in what it read
+	refused       bool // it failed to claim a partition
+	// mayBeLast is set if earlier attempts may have failed. A consumer that has given up still lists the
+	// brokers to find its offset coordinator, which looks like step 5.
+	mayBeLast bool
 }
 
 // kind is a class of znodes.
@@ -85,7 +102,6 @@ const (
 	memberList
 	registration
 	owner
-	offset
 )
 
 func kindOf(path string) kind {
@@ -108,16 +124,18 @@ func kindOf(path string) kind {
 		return registration
 	case dir == "owners" && depth == 2:
 		return owner
-	case dir == "offsets" && depth == 2:
-		return offset
 	}
 	return other
 }
 
 // Exists records an exists request.
 func (t *Tracker) Exists(path string) {
-	if k := kindOf(path); k == memberList || k == topic && t.attempts > 0 { // before that, it only subscribes
+	k := kindOf(path)
+	if k == memberList || k == topic && t.attempted { // before that, it only subscribes
 		t.triggers = min(t.triggers+1, maxTriggers)
+	}
+	if k == memberList && t.step == registered && !t.attempted { // after an expiry it does not subscribe first
+		t.starting = true
 	}
 }
 
@@ -126,65 +144,90 @@ func (t *Tracker) Listed(path string) {
 	switch kindOf(path) {
 	case brokers:
 		t.listedBrokers = true
-		if t.step == claimed || t.step == unknown {
-			t.step = resting
+		if t.step == fetching { // a retry would have read its registration by now
+			t.fallback.succeeded()
+		} else if t.step == claimed && !t.attempt.refused {
+			t.step = fetching
 		}
 	case memberList:
 		t.listedBrokers = false
 	}
 }
 
-// Read records the response to a getData request. It reports whether the consumer begins to repeat an
-// attempt that may have failed because of its view. A listener gets the assignment of all members that
-// the consumer sees, and may expect topics or partitions there that the view hides.
-func (t *Tracker) Read(path string, data []byte) (viewFailed bool) {
+// Read records the response to a getData request, and returns what to ask of the coordinator before the
+// next one. ownView means that a partition map is from a member view.
+func (t *Tracker) Read(path string, data []byte, ownView bool) (request Request) {
 	switch kindOf(path) {
 	case registration:
 		if t.listedBrokers && t.step != began {
-			viewFailed = t.beginAttempt()
+			request = t.beginAttempt()
+		}
+		if t.listedBrokers {
+			t.attempt.openings++
 		}
 		t.listedBrokers = false
 	case topic:
 		t.listedBrokers, t.willRead, t.held = false, false, false
-		t.missedMap = t.missedMap || bytes.HasSuffix(data, []byte("{}}"))
 		if t.step == began {
-			t.step = readView
+			t.step, t.attempt.ownView = readView, ownView
+		}
+		if t.step == readView && len(data) > 0 && !bytes.HasSuffix(data, []byte("{}}")) {
+			t.attempt.hasPartitions = true
 		}
 	}
-	return viewFailed
+	return request
 }
 
-func (t *Tracker) beginAttempt() (viewFailed bool) {
-	retry := t.attempts > 0 && t.triggers == 0
-	neverSucceeded := t.registered && t.attempts == 1
-	viewFailed = retry && !t.refused && (t.missedMap || neverSucceeded)
-	if !retry {
-		t.starting = t.registered && t.attempts == 0 && t.triggers > 0 // after an expiry it does not subscribe first
+func (t *Tracker) beginAttempt() (request Request) {
+	if !t.attempted && !t.starting { // rebalances may be left over from an earlier connection or session
+		t.triggers = maxTriggers
 	}
-	t.step, t.willRead, t.missedMap, t.refused = began, true, false, false
-	t.attempts, t.triggers = t.attempts+1, max(t.triggers-1, 0)
-	return viewFailed
+	last, retry := t.attempt, t.triggers == 0 || t.attempt.refused
+	// In the shared view, a consumer can get nothing of the partitions that it reads.
+	reachedListener := !last.refused && (t.step >= claimed || !last.hasPartitions || !last.ownView)
+	switch {
+	case !retry:
+		t.starting = t.starting && !t.attempted
+		t.triggers--
+		t.fallback.beginRebalance()
+	case reachedListener:
+		request = t.fallback.listenerFailed(last.ownView, t.starting)
+	}
+	t.attempt = attempt{mayBeLast: retry && !last.refused && !t.starting}
+	t.step, t.willRead, t.attempted = began, true, true
+	return request
 }
 
 // Wrote records the result of a create or setData request.
 func (t *Tracker) Wrote(path string, ok bool) {
 	switch k := kindOf(path); {
+	case k == registration && t.attempted: // it handles one more expiry, and rebalances for it
+		t.triggers = maxTriggers
 	case k == registration && ok:
-		t.step, t.registered, t.willRead = resting, true, true
+		t.step, t.willRead, t.starting = registered, true, false
 	case k == owner && !ok:
-		t.refused = true
+		t.attempt.refused = true
+	case k == owner && t.step == unobserved:
+		t.step, t.attempt.mayBeLast = claimed, true
 	case k == owner && t.step == readView:
 		t.step = claimed
-	case k == offset && t.step == unknown: // it commits only offsets that have advanced
-		t.step = resting
 	}
 }
 
-// Hold reports whether a getData request is the first read of the view in a rebalance. Such a read should
-// wait for View.Incoming, so that one rebalance suffices. The hold ends with Read.
-func (t *Tracker) Hold(path string) bool {
-	t.held = t.willRead && kindOf(path) == topic
-	return t.held
+// Progress returns how far the consumer has come. If this connection has not shown that, observed is
+// false and the stored value stands.
+func (t *Tracker) Progress() (p Progress, observed bool) {
+	switch {
+	case t.step < began:
+		return Unknown, false
+	case t.step == fetching && !t.attempt.mayBeLast:
+		return Finished, true
+	case t.step == fetching, t.starting:
+		return Unknown, true
+	case t.step == began && t.attempt.openings > maxOpenings:
+		return Failing, true
+	}
+	return Unfinished, true
 }
 
 // Watching records that the consumer watches the member list of a generation.
@@ -199,10 +242,20 @@ func (t *Tracker) Watching(generation id.ZXID) { t.generation = generation }
 func (t *Tracker) Notify(v View, due bool) bool {
 	since := t.generation
 	t.generation = v.Generation
-	mayHaveGivenUp := t.step != resting && !t.held && !t.starting
-	anotherChance := mayHaveGivenUp && v.Generation > since && (due || !v.Empty && v.GroupChangedSince(since))
+	progress, observed := t.Progress()
+	if !observed {
+		progress = v.Progress
+	}
+	groupChanged := func() bool { return v.Generation > since && v.GroupChangedSince(since) }
+	if t.fallback.useless && groupChanged() {
+		t.fallback = fallback{}
+	}
+	mayHaveGivenUp := progress != Finished && t.step != registered && !t.held && !t.starting
+	anotherChance := mayHaveGivenUp && (due && v.Generation > since || !v.Empty && groupChanged())
 	fire := anotherChance || due && !t.willRead
-	t.willRead = t.willRead || fire
+	if fire {
+		t.willRead, t.attempt.openings = true, 0
+	}
 	return fire
 }
 

@@ -7,9 +7,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// play feeds requests to a tracker, one for each letter, and reports whether one of them showed that a
-// view failed.
-func play(t *Tracker, requests string) (viewFailed bool) {
+// play feeds requests to a tracker, one for each letter, and returns its own requests: U for
+// UseSharedView and W for WithdrawSharedView.
+func play(t *Tracker, requests string) (asked string) {
 	const self, owner = "/consumers/g/ids/g_a", "/consumers/g/owners/t/0"
 	for _, r := range requests {
 		switch r {
@@ -22,52 +22,62 @@ func play(t *Tracker, requests string) (viewFailed bool) {
 		case 'L':
 			t.Listed("/consumers/g/ids")
 		case 'R':
-			viewFailed = t.Read(self, nil) || viewFailed
-		case 'T':
-			t.Read("/brokers/topics/t", []byte(`{"version":1,"partitions":{"0":[1]}}`))
+			asked += map[Request]string{UseSharedView: "U", WithdrawSharedView: "W"}[t.Read(self, nil, false)]
+		case 'T', 'S':
+			t.Read("/brokers/topics/t", []byte(`{"version":1,"partitions":{"0":[1]}}`), r == 'T')
 		case 't':
-			t.Read("/brokers/topics/t", []byte(`{"version":1,"partitions":{}}`))
+			t.Read("/brokers/topics/t", []byte(`{"version":1,"partitions":{}}`), true)
 		case 'C', 'c':
 			t.Wrote(owner, r == 'C')
 		case 'O':
 			t.Wrote("/consumers/g/offsets/t/0", true)
 		}
 	}
-	return viewFailed
+	return asked
 }
 
 // The requests of an attempt up to its claims are those of ZookeeperConsumerConnector.rebalance.
 func TestTrackerFollowsEachVersion(t *testing.T) {
 	attempts := map[string]string{"0.8.1": "BRLRBT", "0.8.2": "BRBRTLRL", "1.1": "BRBRLRTL"}
-	// J registers, E follows an event or subscribes, A is an attempt and a one with an empty view, C and c
-	// are granted and refused claims, and O commits.
+	// J registers, E follows an event or subscribes, A is an attempt, a one with an empty view and H one
+	// with the shared view, C and c are granted and refused claims, and O commits.
 	for name, tc := range map[string]struct {
-		requests           string
-		chance, viewFailed bool
+		requests string
+		chance   bool
+		asked    string
 	}{
-		"fetching":                      {requests: "JEL ACB"},
-		"fetching after an event":       {requests: "JEL ACB EL ACB"},
-		"starting":                      {requests: "JEL AC"},
-		"failed before the release":     {requests: "JEL ACB EL BRB BRB", chance: true},
-		"failed before the start":       {requests: "JEL ACB EL AC", chance: true},
-		"failed at both":                {requests: "JEL ACB EL AC BRB", chance: true},
-		"recovered":                     {requests: "JEL ACB EL AC ACB"},
-		"failed after an expiry":        {requests: "J AC", chance: true},
-		"rebalanced twice after expiry": {requests: "J aCB EL aCB"},
-		"refused":                       {requests: "JEL Ac ACB"},
-		"failed in its first view":      {requests: "JEL AC ACB", viewFailed: true},
-		"failed without a topic":        {requests: "JEL ACB EL aC ACB", viewFailed: true},
-		"queued event without a topic":  {requests: "JEL EL aCB aCB"},
-		"reconnected":                   {chance: true},
-		"reconnected and committed":     {requests: "O"},
-		"reconnected and found leaders": {requests: "B"},
+		"fetching":                         {requests: "JEL ACB"},
+		"fetching after an event":          {requests: "JEL ACB EL ACB"},
+		"starting":                         {requests: "JEL AC"},
+		"failed before the release":        {requests: "JEL ACB EL BRB BRB", chance: true},
+		"failed before the start":          {requests: "JEL ACB EL AC", chance: true},
+		"failed at both":                   {requests: "JEL ACB EL AC BRB", chance: true},
+		"recovered":                        {requests: "JEL ACB EL AC ACB", chance: true},
+		"failed after an expiry":           {requests: "J AC", chance: true},
+		"rebalanced twice after expiry":    {requests: "J aCB EL aCB"},
+		"refused":                          {requests: "JEL Ac ACB"},
+		"failed in its first view":         {requests: "JEL AC HCB", asked: "U"},
+		"failed in an empty view":          {requests: "JEL a HCB", asked: "U"},
+		"failed to read its offsets":       {requests: "JEL A ACB"},
+		"failed twice":                     {requests: "JEL ACB EL AC AC HCB EL HCB", asked: "U"},
+		"failed after a reconnect":         {requests: "EL AC AC AC HCB EL HCB", asked: "U"},
+		"failed in the shared view too":    {requests: "JEL ACB EL AC AC HC EL HC HC AC AC AC", asked: "UW", chance: true},
+		"refused in the shared view":       {requests: "JEL AC Hc EL HC HCB", asked: "U"},
+		"failed long after the fallback":   {requests: "JEL AC HCB EL HCB EL HC HC HC HC", asked: "U", chance: true},
+		"gave up and sought a coordinator": {requests: "JEL HCB EL HC HC HC HC B", chance: true},
+		"rebalance left from an expiry":    {requests: "J ACB ACB"},
+		"expired twice":                    {requests: "EL J ACB ACB J ACB ACB"},
+		"queued event without a topic":     {requests: "JEL EL aCB aCB"},
+		"reconnected":                      {chance: true},
+		"reconnected and committed":        {requests: "O", chance: true},
+		"reconnected and listed brokers":   {requests: "B", chance: true},
 	} {
 		for version, attempt := range attempts {
 			var tracker Tracker
-			viewFailed := play(&tracker, strings.NewReplacer("A", attempt, "a", strings.Replace(attempt, "T", "t", 1)).Replace(tc.requests))
+			asked := play(&tracker, strings.NewReplacer("A", attempt, "a", strings.Replace(attempt, "T", "t", 1), "H", strings.Replace(attempt, "T", "S", 1)).Replace(tc.requests))
 			chance := tracker.Notify(View{Generation: 1, GroupChangedSince: func(id.ZXID) bool { return true }}, false)
-			if chance != tc.chance || viewFailed != tc.viewFailed {
-				t.Errorf("%s, %s: event %v, view failed %v", version, name, chance, viewFailed)
+			if chance != tc.chance || asked != tc.asked {
+				t.Errorf("%s, %s: event %v, asked %q", version, name, chance, asked)
 			}
 		}
 	}

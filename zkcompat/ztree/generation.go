@@ -137,7 +137,9 @@ func (v View) shownNode(path string, g *state.Legacy, o Observer) (Node, bool) {
 	case !ok || st.Partitions == 0 || t.ID != st.ID:
 		return Node{}, false
 	case viewer != nil && depth == 0:
-		return v.assignedTopic(t, viewer.View), true
+		return v.assignedTopic(t, viewer.View.Assigned), true
+	case len(g.Omitted) > 0 && depth == 0:
+		return v.assignedTopic(t, state.PartitionSet{{TopicID: t.ID, Partitions: g.PartitionsOf(st)}}), true
 	case t.Partitions == st.Partitions:
 		return v.topic(path[len(topicsDir):])
 	case depth == 1:

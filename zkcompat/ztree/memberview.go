@@ -32,7 +32,8 @@ func (v View) MemberView(o Observer) (view jvmconsumer.View, ok bool) {
 		}
 		if m := v.viewer(g, o); m != nil {
 			view, ok = jvmconsumer.View{Group: group, Member: m.ID, Generation: g.Zxid, Empty: len(m.View.Assigned)+len(m.View.Revoking) == 0,
-				Incoming:          func() bool { return v.incoming(group, m.View) && !v.mustRelease(o, m.View) },
+				Incoming:          func() jvmconsumer.Holders { return v.incoming(g, o, m.View) },
+				Progress:          jvmconsumer.Progress(m.View.Progress),
 				GroupChangedSince: func(since id.ZXID) bool { return v.groupChangedSince(g, since) }}, true
 		}
 		return !ok
@@ -40,17 +41,35 @@ func (v View) MemberView(o Observer) (view jvmconsumer.View, ok bool) {
 	return view, ok
 }
 
-// incoming reports whether a member's target has a partition that its view lacks, and that no
-// Kafka-protocol member holds. Those release a partition only after their next heartbeat.
-func (v View) incoming(group string, view *state.MemberView) (found bool) {
+// incoming returns who holds the partitions of a member's target that its view lacks. It omits those who
+// will not release them.
+func (v View) incoming(g *state.Legacy, o Observer, view *state.MemberView) (from jvmconsumer.Holders) {
+	failuresAreKnown := v.s.Level() >= state.GroupFactsLevel
 	view.Target.Each(func(p state.TopicIDPartition, _ int32) {
-		if found || view.Assigned.Has(p) {
+		if view.Assigned.Has(p) {
 			return
 		}
 		t, exists := v.s.TopicByID(p.Topic)
-		found = exists && !v.s.Holding(group, t.Name, p.Partition).ByMember()
+		if !exists {
+			return
+		}
+		holding := v.s.Holding(g.Group, t.Name, p.Partition)
+		switch owner := g.ViewOf(holding.Consumer); {
+		case holding.ByMember():
+			from |= jvmconsumer.KafkaMember
+		case holding.Owner == nil: // the coordinator is about to pass it on
+			from |= jvmconsumer.ActiveConsumer
+		case owner == nil, owner == view, owner.Progress == state.RebalanceFailing:
+		case !owner.Stalled:
+			from |= jvmconsumer.ActiveConsumer
+		case failuresAreKnown:
+			from |= jvmconsumer.SlowConsumer
+		}
 	})
-	return found
+	if from != 0 && v.mustRelease(o, view) {
+		return 0
+	}
+	return from
 }
 
 // mustRelease reports whether a member has owner znodes outside its view. Others wait for those, so it
@@ -91,10 +110,10 @@ func (v View) lastEvent(path string, g *state.Legacy, m *state.Shown) id.ZXID {
 	return g.Zxid
 }
 
-// assignedTopic renders a topic's znode with only a member's assigned partitions.
-func (v View) assignedTopic(t *state.Topic, view *state.MemberView) Node {
+// assignedTopic renders a topic's znode with only the given partitions.
+func (v View) assignedTopic(t *state.Topic, partitions state.PartitionSet) Node {
 	data := []byte(topicHead)
-	for _, assigned := range view.Assigned {
+	for _, assigned := range partitions {
 		if assigned.TopicID != t.ID {
 			continue
 		}

@@ -1,5 +1,5 @@
-// Package sticky computes the target assignment of ZooKeeper-based consumers. The package is
-// deterministic: it does no I/O and reads no clock.
+// Package sticky computes the target assignment of ZooKeeper-based consumers, and of the range members
+// that share a group with other kinds. The package is deterministic: it does no I/O and reads no clock.
 //
 // Each member gets a share of each topic in proportion to its streams, rounded up or down. The rounding
 // evens out the members' totals. Within those rules partitions stay where they are, so assigning a
@@ -44,6 +44,24 @@ type load struct{ member, partitions, streams int }
 // Assign returns each member's target. With copartition, topics that have the same partitions and
 // subscribers are assigned alike, as by the range assignor.
 func Assign(members []Member, partitions map[id.TopicID][]int32, copartition bool) []state.PartitionSet {
+	bundles := distribute(members, partitions, copartition, true)
+	for moved := true; moved; {
+		moved = false
+		for _, b := range bundles {
+			moved = b.evenOut() || moved
+		}
+	}
+	return targetsOf(members, bundles)
+}
+
+// Extend is like Assign, but takes nothing from a member's target for the sake of balance. It only assigns
+// the partitions that have no target.
+func Extend(members []Member, partitions map[id.TopicID][]int32, copartition bool) []state.PartitionSet {
+	return targetsOf(members, distribute(members, partitions, copartition, false))
+}
+
+// distribute assigns every partition. With balance, it moves partitions until each share is within its bounds.
+func distribute(members []Member, partitions map[id.TopicID][]int32, copartition, balance bool) []*bundle {
 	bundles := bundlesOf(members, partitions, copartition)
 	targeted, holders := map[state.TopicIDPartition]int{}, map[state.TopicIDPartition]int{}
 	for i, m := range members {
@@ -51,17 +69,17 @@ func Assign(members []Member, partitions map[id.TopicID][]int32, copartition boo
 		m.Holds.Each(func(p state.TopicIDPartition, _ int32) { holders[p] = i })
 	}
 	for _, b := range bundles {
-		b.keep(targeted, holders)
+		b.keep(targeted, holders, balance)
 	}
 	for _, b := range bundles {
-		b.fill()
-	}
-	for moved := true; moved; {
-		moved = false
-		for _, b := range bundles {
-			moved = b.evenOut() || moved
+		if b.fill(); balance {
+			b.topUp()
 		}
 	}
+	return bundles
+}
+
+func targetsOf(members []Member, bundles []*bundle) []state.PartitionSet {
 	builders := make([]state.PartitionSetBuilder, len(members))
 	for _, b := range bundles {
 		for _, s := range b.shares {
@@ -136,9 +154,9 @@ func proportions(streams []int) []int {
 	return reduced
 }
 
-// keep leaves each partition with its previous target or, if it has none, with its holder, as far as
-// their shares allow.
-func (b *bundle) keep(targeted, holders map[state.TopicIDPartition]int) {
+// keep leaves each partition with its previous target or, if it has none, with its holder. With balance,
+// it does so only as far as their shares allow.
+func (b *bundle) keep(targeted, holders map[state.TopicIDPartition]int, balance bool) {
 	shares := map[int]*share{}
 	for _, s := range b.shares {
 		shares[s.member] = s
@@ -159,7 +177,7 @@ func (b *bundle) keep(targeted, holders map[state.TopicIDPartition]int) {
 			}
 			switch {
 			case held != (s == holder):
-			case s != nil && len(s.partitions) < s.most:
+			case s != nil && (s.hasRoom() || !balance):
 				b.give(s, n)
 			default:
 				b.free = append(b.free, n)
@@ -172,7 +190,7 @@ func (s *share) short() bool    { return len(s.partitions) < s.least }
 func (s *share) hasRoom() bool  { return len(s.partitions) < s.most }
 func (s *share) canSpare() bool { return len(s.partitions) > s.least }
 
-// fill assigns the free partitions, and brings every share up to its minimum.
+// fill assigns the free partitions.
 func (b *bundle) fill() {
 	for _, n := range b.free {
 		to := b.receiver((*share).short)
@@ -181,6 +199,10 @@ func (b *bundle) fill() {
 		}
 		b.give(to, n)
 	}
+}
+
+// topUp brings every share up to its minimum.
+func (b *bundle) topUp() {
 	for to := b.receiver((*share).short); to != nil; to = b.receiver((*share).short) {
 		b.give(to, b.take(b.donor()))
 	}

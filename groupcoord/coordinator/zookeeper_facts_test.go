@@ -1,0 +1,237 @@
+package coordinator
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"github.com/barnabas-mq/barnabas/groupcoord/predict"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/jvmconsumer"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// readers maps each partition to the member of either kind that owns it.
+func (w viewGroup) readers() map[id.TopicPartition]string {
+	readers := map[id.TopicPartition]string{}
+	for _, m := range w.members {
+		for _, tp := range m.owned {
+			readers[tp] = m.name
+		}
+	}
+	for _, m := range w.kafkaMembers {
+		for tp := range m.owned {
+			readers[tp] = m.name
+		}
+	}
+	return readers
+}
+
+// joinClassic starts a classic member with the range assignor, and lets the group settle.
+func (w viewGroup) joinClassic(topics ...string) *kafkaMember {
+	m := w.consumer(fmt.Sprint("M", len(w.kafkaMembers)), topics...)
+	m.classic, m.eager = true, true
+	m.start()
+	w.pass(15 * time.Second)
+	return m
+}
+
+// A classic range member gets equal partition numbers at every step of a move, or else the group says so.
+func TestMixedGroupsKeepRangesPromise(t *testing.T) {
+	for _, mode := range []string{state.AssignAuto, state.AssignByClient} {
+		for _, assignor := range []predict.Assignor{predict.Range, predict.RoundRobin10} {
+			w := newViewGroup(t)
+			w.configure(state.GroupConfigs, "g", state.LegacyAssignment, mode)
+			w.topic("a", 11)
+			w.topic("b", 11)
+			w.join(4, "a:1,b:1", assignor)
+			for _, old := range w.members[:3] {
+				old.quit(false)
+				w.joinClassic("a", "b")
+				readers, split := w.readers(), false
+				for tp, reader := range readers {
+					promised := assignor == predict.Range || w.kafkaMember(reader) != nil
+					for _, tp.Topic = range []string{"a", "b"} {
+						split = split || promised && readers[tp] != reader
+					}
+				}
+				impossible := mode == state.AssignByClient && assignor != predict.Range
+				if warnings := w.s.View().UnhonoredAssignors("g"); len(readers) != 22 || split != impossible || split != (len(warnings) > 0) {
+					t.Errorf("%s, %v: %s; warnings %q", mode, assignor, w.assignments(), warnings)
+				}
+			}
+		}
+	}
+}
+
+// With member views, those that stay keep every partition, whichever kind of member leaves.
+func TestLeaveTakesNothingFromOthers(t *testing.T) {
+	rapid.Check(t, func(rt *rapid.T) {
+		w := newViewGroup(t)
+		w.check = nil
+		for _, topic := range []string{"a", "b", "c"} {
+			w.topic(topic, rapid.IntRange(1, 9).Draw(rt, "partitions"))
+		}
+		w.configure(state.GroupConfigs, "g", state.LegacyAssignor, rapid.SampledFrom([]string{"range", "roundrobin"}).Draw(rt, "assignor"))
+		var leaves []func()
+		for range rapid.IntRange(2, 5).Draw(rt, "old members") {
+			m := w.join(1, rapid.SampledFrom([]string{"a:1,b:1,c:1", "a:2,b:2,c:2"}).Draw(rt, "streams"), predict.Range)
+			leaves = append(leaves, func() { m.quit(false) })
+		}
+		for range rapid.IntRange(0, 3).Draw(rt, "modern members") {
+			m := w.consumer(fmt.Sprint("M", len(leaves)), "a", "b", "c")
+			m.classic = rapid.Bool().Draw(rt, "classic")
+			m.eager = m.classic // and so range
+			leaves = append(leaves, m.start().leave)
+			w.pass(5 * time.Second)
+		}
+		all := len(w.readers())
+		leaves[rapid.IntRange(0, len(leaves)-1).Draw(rt, "leaver")]()
+		before := w.readers()
+		w.pass(5 * time.Second)
+		w.failover()
+		w.pass(5 * time.Second)
+		after := w.readers()
+		for tp, reader := range before {
+			if after[tp] != reader || len(after) != all {
+				rt.Fatalf("%v was with %s: %s", tp, reader, w.assignments())
+			}
+		}
+	})
+}
+
+func TestStartingMemberGetsItsWholeShare(t *testing.T) {
+	for name, slowDown := range map[string]func(viewGroup){
+		"unequal listeners": func(w viewGroup) {
+			w.join(2, "t:1", predict.Range)
+			w.members[0].delay[beforeRelease], w.members[1].delay[beforeRelease] = time.Second/2, 35*time.Second
+		},
+		"a busy KafkaConsumer": func(w viewGroup) {
+			w.join(1, "t:1", predict.Range)
+			w.joinClassic("t").paused = true
+		},
+		"only KafkaConsumers": func(w viewGroup) {
+			w.joinClassic("t")
+			w.joinClassic("t")
+		},
+	} {
+		w := newViewGroup(t)
+		w.topic("t", 12)
+		slowDown(w)
+		m := w.jvm("t:1", predict.Range)
+		m.start()
+		w.pass(30 * time.Second)
+		for _, busy := range w.kafkaMembers {
+			if busy.paused = false; len(w.readers()) != 12 {
+				t.Errorf("%s: partitions are unread during the wait: %s", name, w.assignments())
+			}
+		}
+		if w.pass(10 * time.Second); len(m.owned) != 4 || m.rebalances != 1 {
+			t.Errorf("%s: %d partitions after %d rebalances", name, len(m.owned), m.rebalances)
+		}
+	}
+}
+
+func TestStartDoesNotWaitForAFailingMember(t *testing.T) {
+	for level, limit := range map[uint32]time.Duration{state.Release05Level: 16 * time.Second, state.GroupFactsLevel: 5 * time.Second} {
+		w := newViewGroupAt(t, level)
+		w.topic("t", 12)
+		w.join(2, "t:1", predict.Range).throws[beforeRelease] = true
+		m := w.jvm("t:1", predict.Range)
+		m.start()
+		if w.pass(limit); len(m.owned) != 2 {
+			t.Errorf("level %d: %s", level, w.assignments())
+		}
+	}
+}
+
+func TestBusyMemberDoesNotBlockATakeover(t *testing.T) {
+	for _, then := range []string{"polls", "leaves"} {
+		w := newViewGroup(t)
+		w.configure(state.GroupConfigs, "g", state.LegacyAssignment, state.AssignByClient)
+		w.topic("t", 12)
+		stays := w.join(2, "t:1", predict.RoundRobin10)
+		busy := w.joinClassic("t")
+		busy.paused = true
+		w.members[0].quit(false)
+		w.pass(7 * time.Second)
+		w.wantShares(0, 8)
+		stays.rebalances = 0
+		w.failover()
+		w.pass(20 * time.Second)
+		want := 6
+		if busy.paused = false; then == "leaves" {
+			busy.leave()
+			want = 12
+		}
+		w.pass(10 * time.Second)
+		if w.wantShares(0, want); len(w.readers()) != 12 || stays.rebalances != 1 || w.failures != 0 {
+			t.Errorf("the busy member %s: %d rebalances, %d failures: %s", then, stays.rebalances, w.failures, w.assignments())
+		}
+	}
+}
+
+// After a restart of their node, only the member that had given up rebalances at the next join, although
+// both have listed the brokers to find their offset coordinator.
+func TestProgressOutlivesTheConnection(t *testing.T) {
+	w := newViewGroup(t)
+	w.topic("t", 2)
+	failing := w.join(1, "t:1", predict.Range)
+	failing.throws[beforeStart] = true
+	w.join(1, "t:1", predict.Range)
+	w.pass(time.Minute)
+	failing.listener = listener{}
+	w.failover()
+	for _, m := range w.members {
+		m.tracker = jvmconsumer.Tracker{}
+		m.arm()
+		m.tracker.Listed("/brokers/ids")
+	}
+	w.pass(time.Second)
+	w.wantMode(state.AssignByCoordinator, failing.name+" has not finished")
+	if counts := w.rebalancesDuring(func() { w.join(1, "t:1", predict.Range) }); !slices.Equal(counts, []int{1, 0, 1}) || w.unread() > 0 {
+		t.Errorf("rebalances %v, %d partitions are unread", counts, w.unread())
+	}
+}
+
+// An offset 0 that a tool wrote is no sign of a recreated topic.
+func TestCommitAfterAToolsZeroIsStored(t *testing.T) {
+	w := newViewGroup(t)
+	w.unreadTopic("t", 1)
+	w.unreadTopic("u", 1)
+	m := w.join(1, "~u", predict.Range)
+	for _, path := range []string{"/consumers/g/offsets/t", "/consumers/g/offsets/t/0"} {
+		w.must(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: path, Data: []byte("0")}}})
+	}
+	if got := w.committer(m, pb.OffsetOrigin_ORIGIN_KAFKA)(7); got != 7 {
+		t.Errorf("the offset is %d", got)
+	}
+}
+
+func TestRecreationOutlivesTheCoordinator(t *testing.T) {
+	for _, end := range []string{"claim", "session"} {
+		w := newViewGroup(t)
+		w.unreadTopic("t", 1)
+		m := w.join(1, "t:1", predict.Range)
+		commit := w.committer(m, pb.OffsetOrigin_ORIGIN_KAFKA)
+		commit(46)
+		m.paused = true
+		w.deleteTopic("t")
+		w.failover()
+		w.unreadTopic("t", 1)
+		w.failover()
+		if first, second := commit(46), commit(47); first != 0 || second != 0 || len(w.s.View().RecreatedPartitions("g")) != 1 {
+			t.Errorf("offsets %d and %d; marked: %v", first, second, w.s.View().RecreatedPartitions("g"))
+		}
+		if m.paused = false; end == "session" {
+			m.quit(false)
+		}
+		if w.pass(time.Second); commit(3) != 3 || len(w.s.View().RecreatedPartitions("g")) != 0 {
+			t.Errorf("the mark outlived the %s", end)
+		}
+	}
+}

@@ -1,0 +1,44 @@
+package jvmconsumer
+
+import "time"
+
+// Limits of a held read. When one ends, the member reads its view as it is, and gets an event later.
+const (
+	// LongHold applies to a member that is starting or has no partition. A consumer has no timeout for a
+	// read, so this is a KafkaConsumer's default max.poll.interval.ms, the longest that it may take to release.
+	LongHold = 5 * time.Minute
+	// BusyHold applies to other members, whose own partitions are unread meanwhile.
+	BusyHold = 1500 * time.Millisecond
+)
+
+// Holders is a set of kinds of member that have yet to release a partition.
+type Holders uint8
+
+const (
+	// ActiveConsumer is a ZooKeeper-based member that follows its view.
+	ActiveConsumer Holders = 1 << iota
+	// SlowConsumer is one that is stalled, but not known to fail.
+	SlowConsumer
+	// KafkaMember releases only after its next heartbeat and poll.
+	KafkaMember
+)
+
+// Hold is the wait of a rebalance's first read of the view, which lets one rebalance suffice.
+type Hold struct{ starting bool }
+
+// Hold reports whether a getData request is such a read. The hold ends with Read.
+func (t *Tracker) Hold(path string) (h Hold, held bool) {
+	t.held = t.willRead && kindOf(path) == topic
+	return Hold{t.starting}, t.held
+}
+
+// Limit returns LongHold, BusyHold, or 0 if the read need not wait. A limit counts from when it first applies.
+func (h Hold) Limit(v View) time.Duration {
+	switch from := v.Incoming(); {
+	case h.starting && from != 0, v.Empty && from&ActiveConsumer != 0:
+		return LongHold
+	case from&^KafkaMember != 0:
+		return BusyHold
+	}
+	return 0
+}
