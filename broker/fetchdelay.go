@@ -23,6 +23,8 @@ type connGate struct {
 	fetchgate.Conn
 	origin    time.Time
 	positions []fetchgate.Position // reused
+
+	fetched fetchPositions // has its own lock, for Server.FetchPositions
 }
 
 // fetchDelays tracks the delayed responses of all connections.
@@ -74,6 +76,7 @@ func (h *partitionHandlers) delayFetch(ctx context.Context, c *call, items []par
 	if g.origin.IsZero() {
 		g.origin = begun
 	}
+	g.fetched.record(items, results)
 	g.positions = g.positions[:0]
 	records := false
 	for i, r := range results {

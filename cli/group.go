@@ -289,7 +289,7 @@ func printGroup(out *output.Printer, v groupView) error {
 
 func (a *app) groupExplain() *cobra.Command {
 	var admin connect.AdminPort
-	cmd := &cobra.Command{Use: "explain GROUP", Short: "Show the causes of a group's last 100 rebalances", Args: cobra.ExactArgs(1),
+	cmd := &cobra.Command{Use: "explain GROUP", Short: "Show the causes of a group's last 100 rebalances, and its stalled partitions", Args: cobra.ExactArgs(1),
 		Example: "  barnabas group explain readers -b kafka1:9092",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var got display.RebalanceHistory
@@ -319,6 +319,12 @@ func (a *app) groupExplain() *cobra.Command {
 				}
 			}
 			printAssignment(a.out, got.Assignment)
+			for _, warning := range got.Warnings {
+				a.out.Printf("%s\n", warning)
+			}
+			if len(got.Stalls) > 0 {
+				a.out.Printf("%s\n", display.DescribeStalls(got.Stalls))
+			}
 			return nil
 		}}
 	admin.AddFlags(cmd, "admin addresses of nodes, host:port,...; uses the first that responds")

@@ -30,6 +30,8 @@ import (
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/connlimit"
+	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/loglimit"
 	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/internal/mirror/api"
@@ -82,6 +84,8 @@ type Config struct {
 	MaxConnections int
 	// Hosts are names under which browsers may reach this port, besides those that the brokers advertise.
 	Hosts []string
+	// GroupStalls returns a group's stalled partitions, and the brokers that did not report theirs. It may be nil.
+	GroupStalls func(ctx context.Context, group string) ([]display.Stall, []id.BrokerID)
 	// Secure enables TLS alongside plaintext; nil disables it.
 	Secure *tls.Config
 	// Access controls everything except health checks and metrics. If it is nil, anyone may read,

@@ -1,13 +1,18 @@
 package console
 
 import (
+	"context"
+	"fmt"
+	"maps"
 	"net/http"
+	"slices"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/display"
 )
 
-// rebalances serves a group's recent rebalances, oldest first, from the local metadata.
+// rebalances serves a group's recent rebalances, oldest first, from the local metadata, and its present faults.
 func (c *Console) rebalances(w http.ResponseWriter, r *http.Request) {
 	name := r.PathValue("group")
 	row, ok := c.cfg.View().Group(name)
@@ -24,5 +29,43 @@ func (c *Console) rebalances(w http.ResponseWriter, r *http.Request) {
 	if mode, reason := c.cfg.View().AssignedBy(name); mode != "" {
 		out.Assignment = &display.Assignment{Mode: mode, Reason: reason}
 	}
+	visible := func(string) bool { return true }
+	if c.cfg.Access != nil { // whoever may describe the group must not learn which topics its filter matches
+		who, ok := c.identify(w, r)
+		if !ok {
+			return
+		}
+		visible = func(topic string) bool {
+			return c.may(r, who, acl.Need{Operation: acl.Describe, Type: acl.Topic, Name: topic})
+		}
+	}
+	c.addFaults(r.Context(), &out, visible)
 	reply(w, http.StatusOK, out)
+}
+
+// addFaults sets a history's stalls and warnings. It names only visible topics.
+func (c *Console) addFaults(ctx context.Context, out *display.RebalanceHistory, visible func(topic string) bool) {
+	v := c.cfg.View()
+	out.Warnings = v.UnhonoredAssignors(out.Group)
+	warn := func(format string, args ...any) { out.Warnings = append(out.Warnings, fmt.Sprintf(format, args...)) }
+	recreated := map[string][]int32{}
+	for _, tp := range v.RecreatedPartitions(out.Group) {
+		recreated[tp.Topic] = append(recreated[tp.Topic], tp.Partition)
+	}
+	for _, topic := range slices.Sorted(maps.Keys(recreated)) {
+		if visible(topic) {
+			warn("Topic %s was deleted and created again. Consumers' commits of its partitions %v do not count until a member claims them.", topic, recreated[topic])
+		}
+	}
+	if c.cfg.GroupStalls == nil {
+		return
+	}
+	stalls, silent := c.cfg.GroupStalls(ctx, out.Group)
+	out.Stalls = slices.DeleteFunc(stalls, func(s display.Stall) bool { return !visible(s.Topic) })
+	if hidden := len(stalls) - len(out.Stalls); hidden > 0 {
+		warn("%s stalled in topics that you may not describe.", display.Count(hidden, "partition"))
+	}
+	if len(silent) > 0 {
+		warn("The partitions of the brokers %v were not checked for stalls: they did not respond, or run an older version.", silent)
+	}
 }

@@ -81,6 +81,10 @@ func (p *Pages) diagnose(r *http.Request) (*diagnosis, error) {
 	found.racks()
 	found.voterRacks(b.brokers)
 	found.legacyEndpoints()
+	if finder, ok := p.node.(stallFinder); ok {
+		stalls, _ := finder.GroupStalls(ctx, "") // silent brokers are reported above
+		found.stalledPartitions(stalls)
+	}
 	v.view.Legacies(func(g *state.Legacy) bool {
 		found.stalledMembers(g)
 		return true

@@ -114,6 +114,8 @@ type RebalanceHistory struct {
 	Generation int32       `json:"generation"`
 	Rebalances []Rebalance `json:"rebalances"` // oldest first
 	Assignment *Assignment `json:"assignment,omitempty"`
+	Stalls     []Stall     `json:"stalls,omitempty"`
+	Warnings   []string    `json:"warnings,omitempty"` // whole sentences about the group's present state
 }
 
 // Rebalance describes one rebalance and its cause.

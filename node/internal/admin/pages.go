@@ -94,6 +94,7 @@ func NewPages(d PagesDeps) *Pages {
 	pg.Cluster.Handle(methodClients, pg.handleClients)
 	pg.Cluster.Handle(methodGuests, pg.handleGuests)
 	pg.Cluster.Handle(methodWatching, pg.handleWatching)
+	pg.Cluster.Handle(methodStalls, pg.handleStalls)
 	return pg
 }
 

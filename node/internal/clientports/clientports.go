@@ -24,6 +24,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/tlsfiles"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/internal/lifecycle"
+	"github.com/barnabas-mq/barnabas/node/internal/stall"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/zkcompat"
@@ -48,6 +49,7 @@ type Servers struct {
 	Deps
 	ZooKeeper *zkcompat.Server
 	zkConfig  zkcompat.Config
+	Stalls    stall.Detector // follows the fetches on the Kafka port
 
 	closeZooKeeper context.CancelFunc // closes only that port; set before Life.Serving
 

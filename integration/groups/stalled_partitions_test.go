@@ -1,0 +1,88 @@
+package groups
+
+import (
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/go-zookeeper/zk"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
+)
+
+// The doctor, `group explain` and the metric report the partitions that a live group has stopped reading,
+// although other groups at the same address read them. A group that fetches and never commits is healthy.
+func TestStalledPartitionsAreReported(t *testing.T) {
+	harness.Run(t, func(t *testing.T) {
+		c := harness.Start(t, harness.Options{Nodes: 3})
+		harness.CreateTopic(t, c.Brokers(), "t", 3, 1, nil)
+		producer := harness.Client(t, c.Brokers(), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		produce := func(rounds int) {
+			for range rounds {
+				for n := range int32(3) {
+					if err := producer.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Partition: n}).FirstErr(); err != nil {
+						t.Fatal(err)
+					}
+				}
+				time.Sleep(10 * time.Second)
+			}
+		}
+		member := func(group string, paused ...int32) *kgo.Client {
+			client := harness.Client(t, c.Brokers(), kgo.ClientID(group+"-1"), kgo.ConsumerGroup(group), kgo.ConsumeTopics("t"), kgo.DisableAutoCommit())
+			client.PauseFetchPartitions(map[string][]int32{"t": paused})
+			go func() {
+				for t.Context().Err() == nil {
+					client.PollFetches(t.Context())
+				}
+			}()
+			return client
+		}
+		member("healthy")
+		stuck := member("stuck", 1)
+		old := fixture.DialZK(t, c.ZooKeeper()) // it registers as pykafka does, claims one partition and reads none
+		for _, dir := range []string{"", "/ids", "/owners", "/owners/t"} {
+			createNode(t, old, "/consumers/old"+dir, nil, 0)
+		}
+		createNode(t, old, "/consumers/old/ids/host:1", []byte("t"), zk.FlagEphemeral)
+		createNode(t, old, "/consumers/old/owners/t/1-0", []byte("host:1"), zk.FlagEphemeral)
+
+		wantStalls := func(want int) {
+			t.Helper()
+			total := 0
+			for _, node := range c.Nodes {
+				for _, line := range fixture.Scrape(t, node.Admin, "barnabas_group_partitions_stalled") {
+					n, _ := strconv.Atoi(strings.TrimPrefix(line, "barnabas_group_partitions_stalled "))
+					total += n
+				}
+			}
+			if total != want {
+				t.Fatalf("the metric counts %d stalls, want %d", total, want)
+			}
+		}
+		produce(2)
+		wantStalls(0)
+		produce(3)
+		wantStalls(2) // those without an owner
+		produce(4)
+		wantStalls(4)
+		for group, finding := range map[string]string{
+			"stuck": `1 partition stalled.*: t-1 \(lag 9,`,
+			"old":   `(?s)3 partitions stalled.*t-0.*owner\s+host:1.*t-2.*no\s+owner.*restart\s+all\s+members`,
+		} {
+			for _, command := range [][]string{{"cluster", "doctor"}, {"group", "explain", group}} {
+				out, err := fixture.RunCLI(t, "", append(command, "-a", c.Node(1).Admin)...)
+				if !regexp.MustCompile(finding).MatchString(out) || strings.Contains(out, "Group healthy") {
+					t.Errorf("%v lacks %s: %v\n%s", command, finding, err, out)
+				}
+			}
+		}
+		stuck.ResumeFetchPartitions(map[string][]int32{"t": {1}})
+		old.Close()
+		time.Sleep(90 * time.Second) // an idle topic is no stall either
+		wantStalls(0)
+	})
+}

@@ -1,0 +1,45 @@
+package display
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Stall is a partition that has lag, and that a live group neither fetches nor commits.
+type Stall struct {
+	Group     string `json:"group"`
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Lag       int64  `json:"lag"`
+	Seconds   int64  `json:"seconds"`           // without progress, as far as its leader has seen
+	Owner     string `json:"owner,omitempty"`   // the member that holds it, if that is known
+	Unowned   bool   `json:"unowned,omitempty"` // no member does
+}
+
+// DescribeStalls returns the finding and the remedy for one or more stalls of one group.
+func DescribeStalls(stalls []Stall) string {
+	const maxNamed = 5
+	stalls = slices.SortedFunc(slices.Values(stalls), func(a, b Stall) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+	})
+	var names []string
+	for _, s := range stalls[:min(len(stalls), maxNamed)] {
+		owner := ""
+		if s.Unowned {
+			owner = ", no owner"
+		} else if s.Owner != "" {
+			owner = ", owner " + s.Owner
+		}
+		names = append(names, fmt.Sprintf("%s-%d (lag %d, %d s%s)", s.Topic, s.Partition, s.Lag, s.Seconds, owner))
+	}
+	if more := len(stalls) - maxNamed; more > 0 {
+		names = append(names, fmt.Sprintf("and %d more", more))
+	}
+	remedy := "Check the consumers' logs, and restart a member that is stuck."
+	if slices.ContainsFunc(stalls, func(s Stall) bool { return s.Unowned }) {
+		remedy += " If partitions were added under pykafka, restart all members."
+	}
+	return fmt.Sprintf("%s stalled, neither fetched nor committed: %s. %s", Count(len(stalls), "partition"), strings.Join(names, ", "), remedy)
+}

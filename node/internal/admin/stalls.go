@@ -1,0 +1,36 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/cluster"
+	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/node/internal/peers"
+)
+
+// methodStalls takes a group, or nothing for all groups, and returns a JSON []display.Stall.
+const methodStalls = "console.stalls"
+
+// GroupStalls collects a group's stalled partitions from all live brokers, or those of all groups for "".
+// silent lists the brokers that did not report theirs.
+func (pg *Pages) GroupStalls(ctx context.Context, group string) (all []display.Stall, silent []id.BrokerID) {
+	all = pg.localStalls(group)
+	for broker, answer := range peers.Query[[]display.Stall](ctx, pg.Peers, peers.Request{Method: methodStalls, Payload: []byte(group), Bulk: true}) {
+		if all = append(all, answer.Value...); answer.Err != nil {
+			silent = append(silent, broker)
+		}
+	}
+	slices.Sort(silent)
+	return all, silent
+}
+
+func (pg *Pages) localStalls(group string) []display.Stall {
+	return slices.DeleteFunc(slices.Clone(pg.Health.GroupStalls()), func(s display.Stall) bool { return group != "" && s.Group != group })
+}
+
+func (pg *Pages) handleStalls(_ context.Context, _ cluster.Peer, group []byte) ([]byte, error) {
+	return json.Marshal(pg.localStalls(string(group)))
+}
