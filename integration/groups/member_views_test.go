@@ -1,6 +1,7 @@
 package groups
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -80,15 +81,26 @@ func TestMemberViews(t *testing.T) {
 	var history check.History
 	producer := harness.Produce(t, to.Brokers, deployed, &history, harness.ProducerOptions{Interval: 5 * time.Millisecond,
 		Opts: []kgo.Opt{kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.RecordPartitioner(kgo.RoundRobinPartitioner())}})
-	producer.AwaitAcks(t, 200)
-	d.verifyReadOnce(history.Acks()) // all members fetch, so none has a rebalance left from the burst of joins
+	awaitFetching := func() { // a member that is still rebalancing at the next change rebalances again
+		producer.AwaitAcks(t, 200)
+		d.verifyReadOnce(history.Acks())
+		testtool.Eventually(t, fixture.StepTimeout, func() error {
+			for _, n := range to.Cluster.Nodes {
+				if text := fixture.AdminText(t, n.Admin, "/v1/groups/"+deployed+"/rebalances"); strings.Contains(text, "has not finished") {
+					return errors.New(text)
+				}
+			}
+			return nil
+		})
+	}
+	awaitFetching()
 	before := d.settle(members)
 	for n := range d.jvms {
 		d.send("leave", n)
 		d.settle(members - 1)
 		d.send("join", members+n)
 		d.settle(members)
-		producer.AwaitAcks(t, 100)
+		awaitFetching()
 		after := d.settle(members)
 		maps.DeleteFunc(before, func(member string, claimed int64) bool { return after[member] != claimed })
 		if len(before) < members-3 {
