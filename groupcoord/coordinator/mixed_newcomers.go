@@ -12,8 +12,12 @@ import (
 // would learn of that only from its next heartbeat, 3 s later by default. Its first SyncGroup
 // therefore waits for the partitions, and then makes it rejoin.
 
-// maxFirstSyncWait limits that wait, because a member may get no partitions at all.
-const maxFirstSyncWait = 2 * time.Second
+const (
+	// maxFirstSyncWait limits that wait while the member has no target, because it may get no partitions at all.
+	maxFirstSyncWait = 2 * time.Second
+	// maxHandoverWait applies otherwise. It is below the 30 s after which most clients give up a request.
+	maxHandoverWait = 25 * time.Second
+)
 
 // isIdleNewcomer reports whether a member has joined a mixed group only once, and got no partitions.
 func (c *migration) isIdleNewcomer(g *group.Group, m *state.Member) bool {
@@ -33,5 +37,9 @@ func (c *migration) awaitsFirstPartitions(g *group.Group, m *state.Member) bool 
 	}
 	joined := s.SyncBy - group.Milliseconds(m.RebalanceMs)
 	nearRemoval := min(s.Ends, s.SyncBy)-c.Now < maxFirstSyncWait
-	return c.Now < joined+maxFirstSyncWait && !nearRemoval
+	limit := maxFirstSyncWait
+	if len(m.Consumer.Target) > 0 {
+		limit = maxHandoverWait
+	}
+	return c.Now < joined+limit && !nearRemoval
 }

@@ -40,3 +40,18 @@ func TestSurplusClassicNewcomerJoins(t *testing.T) {
 		}
 	}
 }
+
+func TestClassicNewcomerWaitsForASlowListener(t *testing.T) {
+	w := newViewGroup(t)
+	w.topic("t", 12)
+	w.join(2, "t:1", predict.Range).delay[beforeRelease] = 5 * time.Second
+	m := w.consumer("M", "t")
+	m.classic = true
+	m.start()
+	for end := w.now + 6*time.Second; !m.joined && w.now < end; {
+		w.pass(10 * time.Millisecond)
+	}
+	if len(m.owned) != 4 {
+		t.Errorf("the first assignment has %d partitions, want 4: %s", len(m.owned), w.assignments())
+	}
+}

@@ -2,7 +2,6 @@ package groups
 
 import (
 	"regexp"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -43,7 +42,7 @@ func TestStalledPartitionsAreReported(t *testing.T) {
 		}
 		member("healthy")
 		stuck := member("stuck", 1)
-		old := fixture.DialZK(t, c.ZooKeeper()) // it registers as pykafka does, claims one partition and reads none
+		old := fixture.DialZK(t, strings.Split(c.ZooKeeper(), ",")...) // it registers as pykafka does, claims one partition and reads none
 		for _, dir := range []string{"", "/ids", "/owners", "/owners/t"} {
 			createNode(t, old, "/consumers/old"+dir, nil, 0)
 		}
@@ -52,14 +51,7 @@ func TestStalledPartitionsAreReported(t *testing.T) {
 
 		wantStalls := func(want int) {
 			t.Helper()
-			total := 0
-			for _, node := range c.Nodes {
-				for _, line := range fixture.Scrape(t, node.Admin, "barnabas_group_partitions_stalled") {
-					n, _ := strconv.Atoi(strings.TrimPrefix(line, "barnabas_group_partitions_stalled "))
-					total += n
-				}
-			}
-			if total != want {
+			if total := int(fixture.SumMetric(t, c.Nodes, "barnabas_group_partitions_stalled")); total != want {
 				t.Fatalf("the metric counts %d stalls, want %d", total, want)
 			}
 		}

@@ -44,25 +44,23 @@ type load struct{ member, partitions, streams int }
 // Assign returns each member's target. With copartition, topics that have the same partitions and
 // subscribers are assigned alike, as by the range assignor.
 func Assign(members []Member, partitions map[id.TopicID][]int32, copartition bool) []state.PartitionSet {
-	bundles := distribute(members, partitions, copartition, true)
-	for moved := true; moved; {
-		moved = false
-		for _, b := range bundles {
-			moved = b.evenOut() || moved
-		}
-	}
-	return targetsOf(members, bundles)
+	return distribute(members, bundlesOf(members, partitions, copartition, nil), true)
 }
 
 // Extend is like Assign, but takes nothing from a member's target for the sake of balance. It only assigns
 // the partitions that have no target.
 func Extend(members []Member, partitions map[id.TopicID][]int32, copartition bool) []state.PartitionSet {
-	return targetsOf(members, distribute(members, partitions, copartition, false))
+	return distribute(members, bundlesOf(members, partitions, copartition, nil), false)
 }
 
-// distribute assigns every partition. With balance, it moves partitions until each share is within its bounds.
-func distribute(members []Member, partitions map[id.TopicID][]int32, copartition, balance bool) []*bundle {
-	bundles := bundlesOf(members, partitions, copartition)
+// Range is Assign, or without balance Extend, with copartition for some of each topic's partitions. sizes
+// has the topics' whole partition counts, which must be equal too for topics to be assigned alike.
+func Range(members []Member, partitions map[id.TopicID][]int32, sizes map[id.TopicID]int32, balance bool) []state.PartitionSet {
+	return distribute(members, bundlesOf(members, partitions, true, sizes), balance)
+}
+
+// distribute assigns every partition. With balance, it also moves partitions to even out the shares.
+func distribute(members []Member, bundles []*bundle, balance bool) []state.PartitionSet {
 	targeted, holders := map[state.TopicIDPartition]int{}, map[state.TopicIDPartition]int{}
 	for i, m := range members {
 		m.Target.Each(func(p state.TopicIDPartition, _ int32) { targeted[p] = i })
@@ -76,10 +74,12 @@ func distribute(members []Member, partitions map[id.TopicID][]int32, copartition
 			b.topUp()
 		}
 	}
-	return bundles
-}
-
-func targetsOf(members []Member, bundles []*bundle) []state.PartitionSet {
+	for moved := balance; moved; {
+		moved = false
+		for _, b := range bundles {
+			moved = b.evenOut() || moved
+		}
+	}
 	builders := make([]state.PartitionSetBuilder, len(members))
 	for _, b := range bundles {
 		for _, s := range b.shares {
@@ -97,10 +97,10 @@ func targetsOf(members []Member, bundles []*bundle) []state.PartitionSet {
 
 // Copartitioned reports whether Assign's copartition argument matters for this input.
 func Copartitioned(members []Member, partitions map[id.TopicID][]int32) bool {
-	return slices.ContainsFunc(bundlesOf(members, partitions, true), func(b *bundle) bool { return len(b.topics) > 1 })
+	return slices.ContainsFunc(bundlesOf(members, partitions, true, nil), func(b *bundle) bool { return len(b.topics) > 1 })
 }
 
-func bundlesOf(members []Member, partitions map[id.TopicID][]int32, copartition bool) (bundles []*bundle) {
+func bundlesOf(members []Member, partitions map[id.TopicID][]int32, copartition bool, sizes map[id.TopicID]int32) (bundles []*bundle) {
 	loads := make([]load, len(members))
 	alike, streams := map[string]*bundle{}, make([]int, len(members))
 	for _, topic := range slices.SortedFunc(maps.Keys(partitions), state.CompareTopicIDs) {
@@ -114,7 +114,7 @@ func bundlesOf(members []Member, partitions map[id.TopicID][]int32, copartition 
 		}
 		b := &bundle{topics: []id.TopicID{topic}, partitions: partitions[topic]}
 		if copartition {
-			var key []byte
+			key := binary.AppendUvarint(nil, uint64(sizes[topic]))
 			for _, n := range proportions(streams) {
 				key = binary.AppendUvarint(key, uint64(n))
 			}
