@@ -17,7 +17,7 @@ import (
 // An empty log is no evidence: running producers continue their sequences into a recreated topic,
 // and librdkafka treats a rejection as fatal.
 type firstBatches struct {
-	refused recentSet[producerInPartition] // their batch with sequence 0 got a retriable error
+	refused recentSet[producerInPartition] // their batch with sequence 0 was refused, and another will come
 }
 
 const (
@@ -45,20 +45,31 @@ func producerOf(item *AppendItem, b record.Batch) producerInPartition {
 	return p
 }
 
-// noteOutcome records whether a first batch is still to come. That is certain only after a retriable
-// error. Any other outcome ends the wait for it: a producer never resends an oversized or invalid record.
+// noteOutcome records whether a batch with sequence 0 is still to come.
 func (f *firstBatches) noteOutcome(item *AppendItem, outcome error, c clock.Clock) {
 	b, _, err := record.Next(item.Records)
 	isFirst := err == nil && b.ProducerID() >= 0 && b.BaseSequence() == 0
 	if !isFirst || len(item.Topic) > maxTopicNameBytes {
 		return
 	}
-	retriable := []error{ErrNotLeader, ErrUnknownTopicOrPartition, ErrUnknownTopicID, ErrNotEnoughReplicas, ErrStorage}
-	if slices.ContainsFunc(retriable, func(kind error) bool { return errors.Is(outcome, kind) }) {
+	if resendsFirstSequence(item.Version, outcome) {
 		f.refused.add(producerOf(item, b), c.Boot()+refusalMemory)
 	} else {
 		f.refused.remove(producerOf(item, b))
 	}
+}
+
+// resendsFirstSequence reports whether a producer is certain to use sequence 0 again.
+func resendsFirstSequence(produceVersion int16, outcome error) bool {
+	isAny := func(kinds ...error) bool {
+		return slices.ContainsFunc(kinds, func(kind error) bool { return errors.Is(outcome, kind) })
+	}
+	// After a final error, most producers continue their sequence or begin a new epoch. Java 1.0 to 2.0
+	// renumbers the batches in flight from 0 instead, because the brokers of its time refused them. If one
+	// was written, a later batch gets its sequence, and is acknowledged as a duplicate but lost.
+	renumbers := produceVersion == 5 || produceVersion == 6
+	return isAny(ErrNotLeader, ErrUnknownTopicOrPartition, ErrUnknownTopicID, ErrNotEnoughReplicas, ErrStorage) ||
+		renumbers && isAny(record.ErrTooLarge, record.ErrInvalidTimestamp)
 }
 
 // isMissing reports whether b, whose producer the log does not know, has overtaken that producer's

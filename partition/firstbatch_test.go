@@ -43,6 +43,13 @@ func TestFirstBatchIsNotOvertaken(t *testing.T) {
 			send("the successor of "+what, producer, 1, nil)
 		}
 
+		ofJava111 := AppendItem{Topic: "t", Records: batchWith(t, idempotent(106, 0, 0), strings.Repeat("x", 2<<20)), Version: 5}
+		if err := b.m.Append(t.Context(), []AppendItem{ofJava111}, -1, time.Second)[0].Err; !errors.Is(err, record.ErrTooLarge) {
+			t.Fatal(err)
+		}
+		send("a batch that its producer is going to renumber", 106, 1, ErrOutOfOrderSequence)
+		send("the renumbered batch", 106, 0, nil)
+
 		w := c.writer("w")
 		w.add("t", 0)
 		h := idempotent(w.producer.ID, w.producer.Epoch, 1)

@@ -40,6 +40,12 @@ func TestRefusedFirstBatchLikeKafka44(t *testing.T) {
 		if strings.HasSuffix(topic, retriable) { // Kafka sometimes lets a later batch overtake the first
 			want = delivery{"012345", "012345"}
 		}
+		want.stored = want.acknowledged // Kafka 4.4 loses an acknowledged record of Java 1.1.1
+		if topic == "java-1.1.1-no-key" {
+			// As on Kafka 1.1.1, this client gets CORRUPT_MESSAGE and retries for ever. How many batches it
+			// has sent by then depends on timing.
+			want = delivery{ours[topic].acknowledged, ours[topic].acknowledged}
+		}
 		if ours[topic] != want {
 			t.Errorf("%s: %+v, want %+v", topic, ours[topic], want)
 		}

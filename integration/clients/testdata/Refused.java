@@ -18,17 +18,17 @@ public class Refused {
                 sent.add(producer.send(new ProducerRecord<>(args[1] + refusal, 0, timestamp, key, value)));
             }
             System.out.println("sent " + refusal);
+            long deadline = System.nanoTime() + TimeUnit.SECONDS.toNanos(30); // 1.1.1 has no delivery timeout
             var acknowledged = new StringBuilder();
             for (int i = 0; i < sent.size(); i++) {
                 try {
-                    sent.get(i).get();
+                    sent.get(i).get(deadline - System.nanoTime(), TimeUnit.NANOSECONDS);
                     acknowledged.append(i);
-                } catch (ExecutionException e) {
-                    System.err.println(refusal + ", record " + i + ": " + e.getCause());
+                } catch (ExecutionException | TimeoutException e) {
+                    System.err.println(refusal + ", record " + i + ": " + e);
                 }
             }
             System.out.println("acknowledged " + refusal + " " + acknowledged);
-            producer.close();
         }
     }
 }

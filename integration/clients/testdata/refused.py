@@ -28,7 +28,7 @@ def with_librdkafka(brokers: str, topic: str, refusal: str) -> list[int]:
     for key, value, timestamp in records(refusal):
         producer.produce(topic, value, key, partition=0, timestamp=timestamp, on_delivery=delivered)
     print("sent", refusal, flush=True)
-    producer.flush()
+    producer.flush(30)
     return sorted(acknowledged)
 
 
