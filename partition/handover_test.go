@@ -84,3 +84,24 @@ func TestHandOverIgnoresAcksOneTimeout(t *testing.T) {
 		must(t, b.produce("t", 0, 1, 0, batchOf(t, "second")).Err)
 	})
 }
+
+func TestSuccessorThatCannotStoreTheLastRecordsHandsBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2, Config{MinISR: 2})
+		c.createTopic("t", 1, []int32{1, 2})
+		leader, full := c.leader("t", 0), c.brokers[2]
+		mustProduce(t, leader, "t", 0, "replicated")
+		full.usable.Store(1)
+		time.Sleep(2 * time.Second)
+		must(t, leader.produce("t", 0, 1, time.Second, batchOf(t, "acknowledged")).Err)
+		if !c.elect("t", 0, full.id) {
+			t.Fatal("the election was refused")
+		}
+		time.Sleep(time.Second)
+		full.usable.Store(0)
+		time.Sleep(time.Minute)
+		if got, err := c.leader("t", 0).read("t", 0, 0); got[1] != "acknowledged" {
+			t.Errorf("the partition has %v, %v", got, err)
+		}
+	})
+}

@@ -123,7 +123,7 @@ func (f *fetch) readItem(it *item, left int, first bool) (_ readResult, ok bool)
 		return readResult{part: replication.NewResponse(it.key), err: it.err}, true
 	case !it.tailCompared:
 		return readResult{}, false
-	case it.reading == nil && !replica.NeedsDisk(it.r, &it.pos):
+	case it.reading == nil && !replica.NeedsDisk(it.r, &it.pos, left > 0 || first):
 		return f.readAt(it, &it.pos, f.Arena, left, first), true
 	}
 	d := f.s.fromDisk(it, false, func(d *diskRead) { d.readResult = f.readAt(it, &d.pos, &d.arena, left, first) })

@@ -40,14 +40,15 @@ func MatchesTail(r *Replica, pos *replication.Position) (bool, error) {
 	return err == nil && !l.Contradicts(log.Tail(pos.Tail)), err
 }
 
-// NeedsDisk reports whether ReadForFollower may have to wait for the disk.
-func NeedsDisk(r *Replica, pos *replication.Position) bool {
+// NeedsDisk reports whether ReadForFollower may have to wait for the disk. hasSpace is false for a full response.
+func NeedsDisk(r *Replica, pos *replication.Position, hasSpace bool) bool {
 	l, next := r.store.currentLog(), max(pos.Offset, pos.Received)
 	if l == nil {
 		return false
 	}
 	needsProducers := pos.LastEpoch < 0 && l.LogStart() > 0
-	return pos.Tail.End != 0 || needsProducers || next != l.LogEnd() && !l.Cached(next)
+	needsFile := pos.MaxBytes > 0 && next != l.LogEnd() && !l.Cached(next)
+	return pos.Tail.End != 0 || hasSpace && (needsProducers || needsFile)
 }
 
 // RecordFetch updates a follower's progress and the leader's lease. A position with a Tail counts as divergent.

@@ -29,8 +29,9 @@ type leadership struct {
 	role          Role
 	epoch         id.LeaderEpoch // of the role
 	leader        id.BrokerID
-	finishedEpoch id.LeaderEpoch // may not lead at or below this epoch: followers may have more of it
-	refused       id.LeaderEpoch // the last leadership refused, so that it is logged once
+	finishedEpoch id.LeaderEpoch    // may not lead at or below this epoch: followers may have more of it
+	refused       id.LeaderEpoch    // the last leadership refused, so that it is logged once
+	declined      *declinedElection // the last one, or nil
 	followed      lease.Following
 	caughtUp      bool // this follower has reached the last high watermark that the current leader sent
 

@@ -66,8 +66,14 @@ func (p *proposer) successor(ctx context.Context, row *state.Partition, self, he
 	p.mu.Lock()
 	role, intact := p.lead.role, p.lead.keepsAcknowledged()
 	reopened := role == Idle && intact && p.lead.store.log.LatestEpoch() <= row.LeaderEpoch
+	declined := p.lead.declined
 	p.mu.Unlock()
-	if to = heir; to == id.NoBroker && reopened {
+	to = heir
+	if declined.is(row.LeaderEpoch) && slices.Contains(row.ISR, declined.predecessor) &&
+		p.elector.condition(ctx, declined.predecessor, p.meta.key()) == stepaside.Working {
+		to = declined.predecessor
+	}
+	if to == id.NoBroker && reopened {
 		to = self // it may have acks=1 records that the others lack
 	}
 	if to == id.NoBroker {

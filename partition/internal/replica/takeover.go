@@ -15,7 +15,8 @@ import (
 
 // A preferred leader election or a reassignment replaces a leader that is still acknowledging acks=1 writes. So before the new leader begins its
 // epoch, it fetches the rest of the previous leader's log. That request also stops further appends there. For replication this is the same as one
-// more fetch in the previous epoch. If it fails, the new leader begins with what it has, as after a crash.
+// more fetch in the previous epoch. If it fails, the new leader begins with what it has, as after a crash. If the new leader receives
+// records that it cannot store, it hands the partition back.
 
 // Predecessor returns the broker to which a replica owes a final fetch before it leads in row's epoch, or NoBroker.
 func (s *Set) Predecessor(r *Replica, row *state.Partition) id.BrokerID {
@@ -87,9 +88,24 @@ func (r *Replica) appendFinal(l *log.Log, end replication.EpochEnd, batches []by
 		err = r.CheckError("append fetched records", l, err)
 	}
 	if err != nil {
-		r.Logger().Warn("failed to append the previous leader's last records", slog.Any("error", err))
+		r.Logger().Warn("failed to append the previous leader's last records; handing the partition back", slog.Any("error", err))
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.lead.decline()
 	}
 }
+
+// declinedElection is a leader epoch that a follower did not begin, because its predecessor has more records.
+type declinedElection struct {
+	epoch       id.LeaderEpoch
+	predecessor id.BrokerID
+}
+
+// decline makes mayLead refuse the epoch after the one that this replica follows in.
+func (ld *leadership) decline() { ld.declined = &declinedElection{ld.epoch + 1, ld.leader} }
+
+// is accepts a nil receiver.
+func (d *declinedElection) is(epoch id.LeaderEpoch) bool { return d != nil && d.epoch == epoch }
 
 // ReadFinal stops appends in the requested epoch and returns the records that the successor lacks. It returns none unless this process led that
 // epoch, and the successor's log is a prefix of this one with all committed records.

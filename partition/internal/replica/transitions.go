@@ -31,6 +31,8 @@ func (ld *leadership) mayLead(v *state.View, row *state.Partition, self id.Broke
 	switch {
 	case ld.role == Failed:
 		why = "disk failure"
+	case ld.declined.is(row.LeaderEpoch):
+		why = "the previous leader has records that this disk cannot store"
 	case row.LeaderEpoch <= ld.finishedEpoch:
 		why = "this process was already leader in this epoch"
 	case ld.store.log.LatestEpoch() >= row.LeaderEpoch:
