@@ -25,6 +25,12 @@ var (
 	// concurrent matches the packages whose unit tests run with the race detector. The others are pure or
 	// mostly sequential, and take several times as long with it.
 	concurrent = regexp.MustCompile(`^(broker|cluster|groupcoord|partition|raftmeta|sharepartition|zkcompat)(/internal/.*)?$|^node/(control|internal/diskguard)$`)
+	// repetitive matches their tests that repeat one workload many times, or idle for virtual hours. Only
+	// the release check runs these with the race detector.
+	repetitive = regexp.MustCompile(exactly([]string{
+		"TestBackupFromBeforeAMove", "TestOldBackupLosesNoRecords", "TestOneDiskFaultLosesNoRecords", "TestOperatorAcceptsLostDisk",
+		"TestRetentionAfterAClockThatWasBehind", "TestRetentionByTime", "TestRetentionOfOddTimestamps",
+	}))
 	// explorers run on one goroutine or start other programs, so the race detector would see nothing.
 	explorers = []string{"integration/simulate", "integration/model", "integration/plants"}
 	// onProcesses matches the tests of CI that start broker processes. They run in real time, so they
@@ -123,7 +129,8 @@ func ciCommands(g *gates.Gates, chosen []string) (commands [][]string, err error
 	}
 	// Most unit tests and processes wait, so more of them run at once than a small machine has cores.
 	add(goTest, []string{"-timeout=30m", "-p=4"}, unit, func(string) bool { return true })
-	add(withRace, []string{"-timeout=30m", "-p=3"}, racing, func(string) bool { return true })
+	add(withRace, []string{"-timeout=30m", "-p=3"}, racing, func(name string) bool { return !repetitive.MatchString(name) })
+	add(goTest, []string{"-timeout=30m", "-p=2"}, racing, repetitive.MatchString)
 	add(goTest, []string{"-timeout=30m", "-p=1", "-parallel=1"}, integration, onManyProcesses.MatchString)
 	add(goTest, []string{"-timeout=30m", "-p=3", "-parallel=1"}, integration, onProcesses.MatchString)
 	add(goTest, []string{"-timeout=45m", "-p=2", "-parallel=1"}, exploring, func(string) bool { return true })
