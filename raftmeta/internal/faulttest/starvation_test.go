@@ -12,12 +12,12 @@ func (c *cluster) connectPair(a, b *host, l link) {
 	c.net.set(b.ID, a.ID, l)
 }
 
-// missEntries restarts a host after more commits than fit in a packet, and returns the last znode.
+// missEntries restarts a host after 50 commits of the given size, and returns the last znode.
 // fault runs before the start.
-func (c *cluster) missEntries(h *host, fault func()) (path string) {
+func (c *cluster) missEntries(h *host, size int, fault func()) (path string) {
 	c.kill(h)
 	for range 50 {
-		path = c.commit(500)
+		path = c.commit(size)
 	}
 	fault()
 	c.start(h)
@@ -50,7 +50,7 @@ func TestStarvedMemberCatchesUp(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, test.voters, test.tune, func(c *cluster) {
 				c.grow(test.voters)
-				path := c.missEntries(c.hosts[2], func() { test.fault(c) })
+				path := c.missEntries(c.hosts[2], 2000, func() { test.fault(c) })
 				c.await("the member catches up", 40*time.Second, func() bool {
 					_, ok := c.hosts[2].process.Load().View().Znode(path)
 					return ok
@@ -80,10 +80,23 @@ func TestLeaderStaysIfNoOtherWouldServeMoreMembers(t *testing.T) {
 			simulate(t, 4, nil, func(c *cluster) {
 				c.grow(4)
 				c.keepsLeader(func() {
-					c.missEntries(c.hosts[2], func() { fault(c) })
+					c.missEntries(c.hosts[2], 2000, func() { fault(c) })
 					time.Sleep(time.Minute)
 				})
 			})
 		})
 	}
+}
+
+func TestMemberOnABadLinkCatchesUpWithSmallEntries(t *testing.T) {
+	simulate(t, 3, nil, func(c *cluster) {
+		c.grow(3)
+		c.keepsLeader(func() {
+			path := c.missEntries(c.hosts[2], 200, func() { c.connect(c.hosts[2], link{mtu: 1500}) })
+			c.await("the member catches up", 20*time.Second, func() bool {
+				_, ok := c.hosts[2].process.Load().View().Znode(path)
+				return ok
+			})
+		})
+	})
 }

@@ -24,7 +24,7 @@ func (t *Transport) AppendEntries(to raft.ServerID, a raft.ServerAddress, q *raf
 		if err := t.mayReplicate(q.Term); err != nil {
 			return err
 		}
-		err, pause := t.NetworkTransport.AppendEntries(to, a, q, r), retryInterval
+		err, pause := t.sendEntries(to, a, q, r), retryInterval
 		switch {
 		case err != nil:
 		case r.Success:

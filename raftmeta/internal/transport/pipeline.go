@@ -22,7 +22,7 @@ func (t *Transport) AppendEntriesPipeline(id raft.ServerID, a raft.ServerAddress
 	t.mu.Lock()
 	matched := t.matched[id]
 	t.mu.Unlock()
-	if t.raft.LastIndex() > matched+entriesOfAnySize {
+	if t.raft.LastIndex() > matched+entriesOfAnySize || t.needsSmallRequests(id) {
 		return nil, raft.ErrPipelineReplicationNotSupported
 	}
 	in, err := t.NetworkTransport.AppendEntriesPipeline(id, a)

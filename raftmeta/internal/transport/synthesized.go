@@ -32,6 +32,19 @@ func limitSize(q *raft.AppendEntriesRequest) {
 	}
 }
 
+// limitToPacket keeps the entries that fit in smallRequestBytes, and at least one.
+//
+// Safety: as for limitSize.
+func limitToPacket(q *raft.AppendEntriesRequest) {
+	bytes := 0
+	for i, e := range q.Entries {
+		if bytes += entryOverhead + len(e.Data); bytes > smallRequestBytes && i > 0 {
+			q.Entries = q.Entries[:i]
+			return
+		}
+	}
+}
+
 // limitCommit keeps a follower from committing beyond the prefix that a request matches. The library
 // commits up to its own last index, which may belong to a deposed leader.
 //

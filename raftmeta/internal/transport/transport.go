@@ -127,8 +127,9 @@ type Transport struct {
 	delivering sync.RWMutex  // read-locked while a request is offered to Raft
 
 	mu        sync.Mutex
-	matched   map[raft.ServerID]uint64    // last index acknowledged outside a pipeline
-	pipelines map[raft.ServerID]*pipeline // the latest to each follower
+	matched   map[raft.ServerID]uint64      // last index acknowledged outside a pipeline
+	lost      map[raft.ServerID]lostRequest // the latest to each follower
+	pipelines map[raft.ServerID]*pipeline   // the latest to each follower
 
 	suspended, closed      chan struct{}
 	suspendOnce, closeOnce sync.Once
@@ -147,7 +148,7 @@ func (n *Network) Open() *Transport {
 		NetworkTransport: n.net, network: n, opts: &n.opts,
 		pacer:    pacer{clock: n.opts.Clock, every: n.opts.HeartbeatInterval},
 		requests: make(chan raft.RPC), heartbeats: make(chan raft.RPC, 1),
-		matched: map[raft.ServerID]uint64{}, pipelines: map[raft.ServerID]*pipeline{},
+		matched: map[raft.ServerID]uint64{}, lost: map[raft.ServerID]lostRequest{}, pipelines: map[raft.ServerID]*pipeline{},
 		suspended: make(chan struct{}), closed: make(chan struct{}),
 	}
 	t.pusher = newPusher(t.sendCommit)

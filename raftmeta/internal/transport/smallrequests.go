@@ -1,0 +1,45 @@
+package transport
+
+import (
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// A follower whose own link drops large packets gains nothing from another leader. When a request gets
+// no response although heartbeats do, the next ones therefore fit in one packet, as far as their entries allow.
+const (
+	smallRequestBytes = 1 << 10
+	entryOverhead     = 100 // bytes on the wire besides an entry's data
+	// smallRequestsFor ends the period, because nothing shows that a link has been repaired.
+	smallRequestsFor = 10 * time.Second
+)
+
+// lostRequest is an AppendEntries that timed out after slowPeerLimit.
+type lostRequest struct {
+	at  time.Time
+	end uint64 // its last index
+}
+
+func (t *Transport) needsSmallRequests(to raft.ServerID) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return time.Since(t.lost[to].at) < smallRequestsFor
+}
+
+// sendEntries makes one attempt. It may remove the last entries of q.
+func (t *Transport) sendEntries(to raft.ServerID, a raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
+	if t.needsSmallRequests(to) {
+		limitToPacket(q)
+	}
+	began := time.Now()
+	err := t.NetworkTransport.AppendEntries(to, a, q, r)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if err != nil && len(q.Entries) > 1 && time.Since(began) >= slowPeerLimit {
+		t.lost[to] = lostRequest{time.Now(), endOf(q)}
+	} else if arrivedLate := err == nil && r.LastLog == t.lost[to].end && r.LastLog > endOf(q); arrivedLate {
+		delete(t.lost, to) // the disk was slow, and needs large requests
+	}
+	return err
+}
