@@ -59,12 +59,34 @@ func (r *run) checkLosses(p *probe, final []check.Record) {
 		stored[rec.Place()] = rec.CRC
 	}
 	for _, a := range p.acked {
-		switch crc, found := stored[a.Place()]; {
-		case found && crc == a.CRC:
+		if crc, found := stored[a.Place()]; found && crc == a.CRC {
+			continue
+		}
+		switch excuse := mayLose(a, r.Config.slack(), r.past); {
+		case slices.ContainsFunc(p.lossy, func(in period) bool { return !a.at.Before(in.from) && !a.at.After(in.to) }):
+			r.count(uncleanElection)
 		case p.acks != 1:
 			r.violate("lost", "%v, which node %d acknowledged at %.3f s", a.Place(), a.broker, a.at.Sub(r.began).Seconds())
-		case !mayLose(a.broker, a.at, r.past):
+		case excuse == none:
 			r.violate("acks=1 loss", "%v is lost, which node %d acknowledged at %.3f s, although it did not fail around then", a.Place(), a.broker, a.at.Sub(r.began).Seconds())
+		default:
+			r.count(excuse)
+		}
+	}
+}
+
+type period struct{ from, to time.Time }
+
+// noteUncleanElectionsLocked records which partitions may have lost records in the episode that has
+// ended. All replicas had the earlier ones, unless a disk was destroyed.
+func (r *run) noteUncleanElectionsLocked() {
+	atRisk := period{r.recoveredAt, time.Now()}
+	if r.repairing != 0 {
+		atRisk.from = r.began
+	}
+	for _, p := range r.probes {
+		if r.oracle != nil && r.oracle.partitions[p.partitionID].mayHaveLost {
+			p.lossy = append(p.lossy, atRisk)
 		}
 	}
 }
@@ -77,10 +99,11 @@ const (
 	lossAfter  = 15 * time.Second
 )
 
-// mayLose reports whether the faults excuse the loss of a record that a leader acknowledged with
+// mayLose returns how the faults excuse the loss of a record that a leader acknowledged with
 // acks=1. The time during which another node was impaired, or the leader's link dropped
 // records, does not count towards lossBefore, because the followers may have been unable to copy the record.
-func mayLose(leader int, acked time.Time, faults []*fault) bool {
+func mayLose(a ack, slack time.Duration, faults []*fault) exemption {
+	leader, acked := a.broker, a.at
 	impaired := func(f *fault) bool { return f.node != leader && f.leaves != working || f.Kind == "mtu" }
 	copiedBy := acked.Add(lossBefore)
 	for _, f := range faults { // in the order of their beginning
@@ -88,19 +111,25 @@ func mayLose(leader int, acked time.Time, faults []*fault) bool {
 			copiedBy = f.ended.Add(lossBefore)
 		}
 	}
-	return slices.ContainsFunc(faults, func(f *fault) bool {
-		noticeable := f.began
-		if f.Kind == "freeze" { // as in Kafka, a process that resumes first serves the requests in its sockets
-			noticeable = f.ended
+	for _, f := range faults {
+		detected := acked.Sub(f.began) > lossAfter+slack
+		if f.Kind == "freeze" { // it delays the response, and a process that resumes checks its lease
+			detected = a.sent.After(f.began)
 		}
-		if !f.affects(leader) || f.began.After(copiedBy) || acked.Sub(noticeable) > lossAfter {
-			return false
-		}
-		stopBesideFailure := f.Kind == "restart" && slices.ContainsFunc(faults, func(other *fault) bool {
+		isFailure := func(other *fault) bool {
 			return !other.kind.orderly && other.overlaps(f.began.Add(-partialBound), f.ended)
-		})
-		return !f.kind.orderly || stopBesideFailure
-	})
+		}
+		switch {
+		case !f.affects(leader) || f.began.After(copiedBy) || detected:
+		case !f.kind.orderly && f.began.After(acked.Add(lossBefore)):
+			return followersImpaired
+		case !f.kind.orderly:
+			return leaderFailed
+		case f.Kind == "restart" && slices.ContainsFunc(faults, isFailure):
+			return stopBesideFailure
+		}
+	}
+	return none
 }
 
 // compareReplicas checks that all replicas hold the same bytes.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -50,22 +51,35 @@ func (r *run) startChecks() (stop func()) {
 func (r *run) checkWrites(ledger *audit.HealthLedger) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.allowLocked(0)
-	now, settled := time.Now(), r.adaptedBy
+	r.updateOracleLocked()
+	now := time.Now()
 	for _, p := range r.probes {
-		if p.acks == 1 { // these writes can make a partition wait for its leader (docs/RELIABILITY.md)
-			continue
-		}
 		succeeded, responses := p.outage()
 		ledger.Attempted("write "+p.partitionID.String(), true, succeeded)
-		if isStranded(p.refusingLeader(), r.active) { // the outage must be reported, and end with the fault
-			p.stranded = now
-		}
 		expected := r.oracle.partitions[p.partitionID]
-		if since := expected.availableSince; !since.IsZero() && !now.Before(settled) && min(now.Sub(succeeded), now.Sub(since), now.Sub(p.stranded)) > writeGap {
-			r.violate("availability", "%v has accepted no write for %v, although it could since %v; replicas:%s; responses:%s", p.partitionID,
-				now.Sub(succeeded).Round(time.Second), now.Sub(since).Round(time.Second), r.describeLocked(expected), responses)
+		excuse := expected.exemption(now)
+		if isStranded(p.refusingLeader(), r.active) { // the outage must be reported, and end with the fault
+			r.oracle.leadsWithoutFollowers(expected, p.refusingLeader())
+			excuse = cmp.Or(expected.unavailable, strandedLeader)
+			expected.grace.grant(now, now.Add(crashBound+r.oracle.slack))
 		}
+		if len(r.active) > 0 {
+			r.count(excuse)
+		}
+		if excuse == none && now.Sub(succeeded) > writeGap+r.oracle.slack {
+			r.violate("availability", "%v has accepted no write for %v, although it could since %v; replicas:%s; responses:%s", p.partitionID,
+				now.Sub(succeeded).Round(time.Second), now.Sub(expected.availableSince).Round(time.Second), r.describeLocked(expected), responses)
+		}
+	}
+}
+
+// wrote tells the oracle that a write to a partition succeeded.
+func (r *run) wrote(id partitionID, a ack) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.oracle.partitions[id].wrote(a.broker, a.sent)
+	if isStranded(a.broker, r.active) {
+		r.oracle.leadsWithoutFollowers(r.oracle.partitions[id], a.broker)
 	}
 }
 
@@ -81,7 +95,7 @@ func (r *run) describeLocked(p *partition) (text string) {
 	}
 	for _, replica := range p.replicas {
 		state := []string{"working", "slow", "bridged", "suspect", "stopped"}[r.conditionLocked(replica.node, replica.dir)]
-		if replica.behind {
+		if replica.behind != none {
 			state += ", behind"
 		}
 		text += fmt.Sprintf(" %d/%d (%s)", replica.node, replica.dir, state)
@@ -106,7 +120,7 @@ func (r *run) checkGroups(unread map[verify.Lag]time.Time) {
 		}
 		id := partitionID{r.load.Whole()[0], lag.Partition}
 		since := r.oracle.partitions[id].availableSince
-		if !since.IsZero() && min(time.Since(since), time.Since(unread[lag])) > groupBound {
+		if !since.IsZero() && min(time.Since(since), time.Since(unread[lag])) > groupBound+r.oracle.slack {
 			r.violate("groups", "group %s has not read offset %d of the available partition %v for %v", lag.Group, lag.Offset, id, groupBound)
 		}
 	}
@@ -129,7 +143,7 @@ func (r *run) checkHealth(ctx context.Context, n *harness.Node, ledger *audit.He
 func (r *run) checkDoctor(ctx context.Context) {
 	for _, p := range r.probes {
 		since, _ := p.outage()
-		if p.acks == 1 || time.Since(since) < audit.OutageLimit {
+		if time.Since(since) < audit.OutageLimit {
 			continue
 		}
 		n := r.anyNode()
@@ -153,11 +167,14 @@ func doctor(ctx context.Context, n *harness.Node) (string, error) {
 func (r *run) awaitRecovery() {
 	began := time.Now()
 	for r.ctx.Err() == nil {
+		r.removeStrays()
 		o, err := r.recovered()
 		if err == nil {
 			r.mu.Lock()
-			r.oracle, r.repairing = o, 0
-			r.allowLocked(0)
+			r.noteUncleanElectionsLocked()
+			r.oracle, r.repairing, r.operated = o, 0, false
+			r.recoveredAt, r.recoveredFrom = time.Now(), len(r.past)
+			r.updateOracleLocked()
 			r.mu.Unlock()
 			r.logf("the cluster is healthy")
 			break

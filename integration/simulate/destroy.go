@@ -19,7 +19,7 @@ func (r *run) loseData(f *fault, n *harness.Node) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.repairing = n.ID
-	r.oracle.setBehind(n.ID, true)
+	r.oracle.setBehind(n.ID, staleReplicas)
 	r.oracle.votesMoved = true
 }
 

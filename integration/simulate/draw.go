@@ -10,6 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// episodesPerHistory does not count the final pause.
 const episodesPerHistory = 4
 
 // drawer makes the random choices of one history.
@@ -23,6 +24,7 @@ type drawer struct {
 func draw(seed uint64) history {
 	d := &drawer{Rand: rand.New(rand.NewPCG(seed, 0)), history: history{Seed: seed}}
 	d.drawConfig()
+	d.drawSettings()
 	for ; d.episode < episodesPerHistory; d.episode++ {
 		if d.oneIn(3) {
 			d.drawRaces()
@@ -30,6 +32,7 @@ func draw(seed uint64) history {
 			d.drawOverlap()
 		}
 	}
+	d.drawPause()
 	return d.history
 }
 
@@ -78,8 +81,15 @@ func (d *drawer) drawOverlap() {
 	}
 }
 
+// drawPause draws a silence that is too short for the configured timeouts, most often of the controller.
+func (d *drawer) drawPause() {
+	timeout := d.Config.timeout(sessionTimeoutKey)
+	d.add(event{Episode: d.episode, Kind: pick(d, "freeze", "cut"), Lasts: d.between(timeout/2, timeout), Node: pick(d, raftLeader, raftLeader, 1+d.IntN(d.Config.Nodes))})
+}
+
 // drawRaces draws bursts of two or three short faults of a few kinds. They hit elections, leases
-// and ISR changes that are in progress.
+// and ISR changes that are in progress. One more fault outlasts the last burst, so that the cluster must
+// recover without that node.
 func (d *drawer) drawRaces() {
 	at, rarelyUsed := duration(0), map[string]bool{}
 	for _, name := range slices.Sorted(maps.Keys(kinds)) {
@@ -102,6 +112,9 @@ func (d *drawer) drawRaces() {
 		}
 		at += d.between(4*time.Second, 12*time.Second)
 	}
+	e := d.newEvent(func(k kind) int { return min(k.lasting, k.racing) })
+	e.At, e.Lasts, e.All = d.Events[len(d.Events)-1].At, d.between(45*time.Second, 60*time.Second), false
+	d.add(e)
 }
 
 // newEvent draws a kind by weight, and its target.

@@ -19,10 +19,12 @@ type fault struct {
 
 	leaves       condition // may change while the fault lasts
 	began, ended time.Time // ended is zero while it lasts
-	blocksStart  bool      // the node was started while this fault hung one of its disks
 }
 
 func (f *fault) affects(node int) bool { return f.node == node || f.kind.hasPeer && f.Peer == node }
+
+// reaches reports whether the fault can affect a log directory. One of the first affects the whole node.
+func (f *fault) reaches(node, dir int) bool { return f.affects(node) && (f.Dir <= 1 || f.Dir == dir) }
 
 // overlaps reports whether the fault lasted at some time in [from, to].
 func (f *fault) overlaps(from, to time.Time) bool {
@@ -79,7 +81,8 @@ func (r *run) admit(e event) (admitted []*fault) {
 		}
 	}
 	r.active, r.past = append(r.active, admitted...), append(r.past, admitted...)
-	r.applyLocked(k.bound)
+	r.applyLocked()
+	r.disturbLocked(admitted...)
 	if e.Kind == "reject" {
 		r.load.AllowStaleOffsets(staleWindow)
 	}
@@ -92,15 +95,12 @@ func (r *run) release(f *fault) {
 	r.logf("ends: %s on node %d", f.Kind, f.node)
 	f.ended = time.Now()
 	r.active = slices.DeleteFunc(r.active, func(other *fault) bool { return other == f })
-	r.applyLocked(f.kind.bound)
+	r.applyLocked()
+	r.disturbLocked(f)
 }
 
-// applyLocked makes the machines, the links and the oracle match the active faults. The cluster has
-// bound to adapt, or longer beside a stalled disk, on which a change of leader takes many syncs.
-func (r *run) applyLocked(bound time.Duration) {
-	if slices.ContainsFunc(r.active, func(f *fault) bool { return f.Kind == "stall" }) {
-		bound = max(bound, partialBound)
-	}
+// applyLocked makes the machines and the links match the active faults.
+func (r *run) applyLocked() {
 	for _, n := range r.cluster.Nodes {
 		var faults, rejected []string
 		for _, f := range r.active {
@@ -127,26 +127,35 @@ func (r *run) applyLocked(bound time.Duration) {
 		}
 		n.Strike(strings.Join(append(faults, "reject="+strings.Join(rejected, ",")), "\n"))
 	}
-	r.allowLocked(bound)
 }
 
-// allowLocked updates the oracle, and suspends the availability check for bound.
-func (r *run) allowLocked(bound time.Duration) {
-	if until := time.Now().Add(bound); until.After(r.adaptedBy) {
-		r.adaptedBy = until
+// disturbLocked updates the oracle after faults have begun, changed or ended.
+func (r *run) disturbLocked(faults ...*fault) {
+	for _, f := range faults {
+		d := disturbance{reaches: f.reaches, bound: f.kind.bound, latent: f.kind.latent && f.ended.IsZero()}
+		if d.bound == 0 {
+			continue
+		}
+		if slices.ContainsFunc(r.active, func(other *fault) bool { return other.Kind == "stall" }) { // a change of leader takes many syncs
+			d.bound = partialBound
+		}
+		r.oracle.disturb(time.Now(), d)
 	}
+	r.updateOracleLocked()
+}
+
+func (r *run) updateOracleLocked() {
 	r.oracle.update(time.Now(), r.conditionLocked, r.Config.Dirs)
 }
 
-// conditionLocked implements conditions. A fault of the first log directory affects the whole node, as
-// does one that blocks its start.
+// conditionLocked implements conditions. A fault of the first log directory affects the whole node.
 func (r *run) conditionLocked(node, dir int) (worst condition) {
 	for _, f := range r.active {
 		switch {
 		case !f.affects(node):
 		case f.Dir == 0 || f.Dir == dir:
 			worst = max(worst, f.leaves)
-		case f.Dir == 1 || f.blocksStart:
+		case f.Dir == 1:
 			worst = max(worst, min(f.leaves, suspect))
 		case f.leaves == slow: // a broker is demoted as a whole
 			worst = max(worst, slow)
@@ -177,20 +186,10 @@ func (r *run) stop(f *fault, n *harness.Node) {
 		r.violate("clean stop", "node %d did not shut down cleanly: %v", n.ID, err)
 	}
 	f.leaves = stopped
-	r.allowLocked(f.kind.bound)
+	r.disturbLocked(f)
 }
 
-// start notes the hung disks that the node must wait for: it reads all log directories before it serves any.
-func (r *run) start(_ *fault, n *harness.Node) {
-	r.mu.Lock()
-	for _, f := range r.active {
-		if f.node == n.ID && (f.Kind == "hung" || f.Kind == "hung-reads") {
-			f.blocksStart = true
-		}
-	}
-	r.mu.Unlock()
-	n.Start()
-}
+func (r *run) start(_ *fault, n *harness.Node) { n.Start() }
 
 // The node may have exited after a disk fault, so the errors of these two mean nothing.
 func (r *run) freeze(_ *fault, n *harness.Node) { _ = n.Machine().Process().Signal(syscall.SIGSTOP) }

@@ -26,6 +26,7 @@ type config struct {
 	Shapes     []shape           `json:"shapes"`
 	Partitions int32             `json:"partitions,omitempty"` // that are probed of each shape; 0 is 3
 	Settings   map[string]string `json:"settings,omitempty"`
+	Unclean    bool              `json:"unclean,omitempty"` // the probed topics permit unclean elections
 }
 
 // shape is the redundancy of a topic.
@@ -102,6 +103,9 @@ func (h history) String() string {
 	}
 	if len(c.Settings) > 0 {
 		text += fmt.Sprint(", ", c.Settings)
+	}
+	if c.Unclean {
+		text += ", unclean elections"
 	}
 	for _, e := range h.Events {
 		text += fmt.Sprintf("\n%3d  episode %d, at %v  %v", e.Number, e.Episode, e.At, e)

@@ -9,7 +9,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// The times within which a partition must accept writes after an event begins or ends.
+// The times within which an affected partition must accept writes after an event begins or ends.
 const (
 	// crashBound applies to a node that stops, starts or falls silent.
 	crashBound = 15 * time.Second
@@ -41,11 +41,13 @@ type kind struct {
 	clusterWide bool          // it uses no node
 	destructive bool          // it destroys data, so it begins while all replicas are in sync
 
-	uses    resource
-	leaves  condition
-	bound   time.Duration
-	orderly bool // it must lose no record that was acknowledged with acks=1
-	mayExit bool // the node may exit if the fault affects its first log directory
+	uses     resource
+	leaves   condition
+	bound    time.Duration // 0 if it must not interrupt writes
+	latent   bool          // writes may succeed before it causes an outage
+	silences bool          // the others cannot tell it from a pause
+	orderly  bool          // it must lose no record that was acknowledged with acks=1
+	mayExit  bool          // the node may exit if the fault affects its first log directory
 
 	// A fault has any of these.
 	inject     string // in the syntax of internal/faultinject; DELAY stands for event.Delay
@@ -63,19 +65,19 @@ func init() { // avoids an initialization cycle: the actions read kinds
 		"kill": {what: "the process is killed", lasting: 1, meanwhile: 3, racing: 3, shared: 6,
 			uses: process, leaves: stopped, bound: crashBound, begin: (*run).kill, end: (*run).start},
 		"power": {what: "the host loses power", lasting: 3, meanwhile: 4, racing: 6, shared: 3,
-			uses: process, leaves: stopped, bound: crashBound, begin: (*run).powerOff, end: (*run).start},
+			uses: process, leaves: stopped, bound: crashBound, silences: true, begin: (*run).powerOff, end: (*run).start},
 		"restart": {what: "a clean stop and a start", lasting: 2, meanwhile: 14, racing: 3, shared: 8,
 			uses: process, leaves: suspect, bound: crashBound, orderly: true, begin: (*run).stop, end: (*run).start},
 		"freeze": {what: "the process is suspended", lasting: 1, meanwhile: 1, racing: 3,
-			uses: process, leaves: stopped, bound: crashBound, begin: (*run).freeze, end: (*run).thaw},
+			uses: process, leaves: stopped, bound: crashBound, silences: true, begin: (*run).freeze, end: (*run).thaw},
 
 		"cut": {what: "the node cannot reach the others, but its clients", lasting: 1, meanwhile: 2, racing: 4,
-			leaves: suspect, bound: crashBound, link: cutting(either)},
+			leaves: suspect, bound: crashBound, silences: true, link: cutting(either)},
 		"deaf":   {what: "inbound traffic is dropped", lasting: 1, meanwhile: 1, racing: 2, leaves: suspect, bound: partialBound, link: cutting(inbound)},
 		"mute":   {what: "outbound traffic is dropped", lasting: 1, meanwhile: 1, racing: 2, leaves: suspect, bound: partialBound, link: cutting(outbound)},
 		"bridge": {what: "two nodes cannot reach each other", lasting: 1, meanwhile: 1, racing: 2, hasPeer: true, leaves: bridged, bound: partialBound, link: cutting(withPeer)},
 		"reject": {what: "a firewall rejects traffic between nodes", lasting: 1, meanwhile: 1, racing: 1, leaves: suspect, bound: crashBound},
-		"mtu":    {what: "the node's links drop large packets", lasting: 1, meanwhile: 1, leaves: suspect, bound: partialBound, link: limitingPackets},
+		"mtu":    {what: "the node's links drop large packets", lasting: 1, meanwhile: 1, leaves: suspect, bound: partialBound, latent: true, link: limitingPackets},
 		"delay": {what: "the node's links have high latency", lasting: 1, meanwhile: 1, maxDelay: 200 * time.Millisecond,
 			leaves: working, bound: crashBound, orderly: true, link: delaying(either)},
 		"lag-in":  {what: "inbound traffic takes seconds", racing: 3, maxDelay: 3 * time.Second, leaves: suspect, bound: partialBound, link: delaying(inbound)},
@@ -88,12 +90,12 @@ func init() { // avoids an initialization cycle: the actions read kinds
 		"hung":        {what: "the disk blocks", lasting: 2, meanwhile: 1, racing: 1, shared: 2, uses: disks, leaves: stopped, bound: partialBound, inject: "disk=hung"},
 		"hung-syncs":  {what: "syncs block", lasting: 3, meanwhile: 1, racing: 1, shared: 2, uses: disks, leaves: stopped, bound: partialBound, inject: "disk=hung-syncs"},
 		"hung-writes": {what: "writes block", lasting: 1, meanwhile: 1, racing: 1, shared: 2, uses: disks, leaves: stopped, bound: partialBound, inject: "disk=hung-writes"},
-		"hung-reads":  {what: "reads block", lasting: 1, meanwhile: 1, uses: disks, leaves: suspect, bound: partialBound, inject: "disk=hung-reads"},
+		"hung-reads":  {what: "reads block", lasting: 1, meanwhile: 1, uses: disks, leaves: suspect, bound: partialBound, latent: true, inject: "disk=hung-reads"},
 		"full":        {what: "the disk is full", lasting: 2, meanwhile: 1, racing: 1, shared: 4, uses: disks, leaves: suspect, bound: partialBound, mayExit: true, inject: "disk=full"},
 		"broken":      {what: "the disk fails each write", lasting: 2, meanwhile: 1, racing: 1, uses: disks, leaves: stopped, bound: partialBound, mayExit: true, inject: "disk=broken"},
 
-		"ahead":  {what: "the clock is an hour ahead", lasting: 1, racing: 1, uses: wallClock, bound: crashBound, orderly: true, inject: "clock=1h"},
-		"behind": {what: "the clock is an hour behind", meanwhile: 1, racing: 1, uses: wallClock, bound: crashBound, orderly: true, inject: "clock=-1h"},
+		"ahead":  {what: "the clock is an hour ahead", lasting: 1, racing: 1, uses: wallClock, orderly: true, inject: "clock=1h"},
+		"behind": {what: "the clock is an hour behind", meanwhile: 1, racing: 1, uses: wallClock, orderly: true, inject: "clock=-1h"},
 
 		"wipe":   destroying("the node is replaced by an empty one", (*run).wipe),
 		"rot":    destroying("a bit flips in a partition log", (*run).rot),

@@ -5,12 +5,14 @@
 // (kinds.go). A run (run.go) injects them while the workloads of `make chaos` and the probes use the
 // cluster. The oracle derives from the events what must work. checks.go compares that with what
 // clients see and with what the nodes report, and audit.go checks safety at the end.
+// exemptions.go lists every outage and loss that they accept.
 package main
 
 import (
 	"context"
 	"flag"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"os/signal"
@@ -74,7 +76,11 @@ func parseFlags() options {
 		}
 		return nil
 	})
-	flag.Parse()
+	list := flag.Bool("exemptions", false, "print the outages and losses that the rules accept, with their reasons")
+	if flag.Parse(); *list {
+		printExemptions()
+		os.Exit(0)
+	}
 	flag.Visit(func(f *flag.Flag) { o.seeded = o.seeded || f.Name == "seed" })
 	switch {
 	case flag.NArg() > 0:
@@ -95,7 +101,10 @@ func usageError(format string, args ...any) {
 // configured adds the settings of the command line.
 func (o options) configured(h history) history {
 	if len(o.settings) > 0 {
-		h.Config.Settings = o.settings
+		settings := map[string]string{}
+		maps.Copy(settings, h.Config.Settings)
+		maps.Copy(settings, o.settings)
+		h.Config.Settings = settings
 	}
 	return h
 }
@@ -125,7 +134,7 @@ func (o options) playOne(ctx context.Context) (passed bool) {
 	}
 	h = o.configured(h)
 	result, finished := mustExecute(ctx, h)
-	fmt.Printf("%v\n\n%s\n", h, result.output)
+	fmt.Printf("%v\n\n%s\n%v\n", h, result.output, result.Tally)
 	if result.Violation != nil {
 		fmt.Println("logs:", result.logs)
 	} else if finished {
@@ -146,6 +155,7 @@ func (o options) explore(ctx context.Context) (passed bool) {
 		mu              sync.Mutex
 		started, played int
 		simulated       time.Duration
+		total           tally
 		failures        []failure
 		wg              sync.WaitGroup
 	)
@@ -173,6 +183,7 @@ func (o options) explore(ctx context.Context) (passed bool) {
 				}
 				mu.Lock()
 				played, simulated = played+1, simulated+result.Virtual
+				total.add(result.Tally)
 				if result.Violation != nil {
 					fmt.Printf("seed %d breaks a rule: %v\n", h.Seed, result.Violation)
 					if failures = append(failures, failure{h, result}); !o.keepOn {
@@ -186,6 +197,7 @@ func (o options) explore(ctx context.Context) (passed bool) {
 		})
 	}
 	wg.Wait()
+	fmt.Println(total)
 	fmt.Printf("%d histories from seed %d on, %.1f virtual hours in %v: ", played, o.seed, simulated.Hours(), time.Since(began).Round(time.Second))
 	if failures == nil {
 		fmt.Println("no rule was broken")

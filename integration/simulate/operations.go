@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
 // An operator's routine, with the commands of docs/guide/operations.md. An operation may fail while
@@ -60,7 +62,8 @@ func (r *run) mayMove(votes bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.oracle.replicasMoved, r.oracle.votesMoved = true, r.oracle.votesMoved || votes
-	r.allowLocked(crashBound)
+	r.oracle.disturb(time.Now(), disturbance{reaches: func(int, int) bool { return votes }, bound: crashBound})
+	r.updateOracleLocked()
 }
 
 // roll restarts up to three nodes. Like docs/guide/upgrades.md, it goes on only when the gate
@@ -85,8 +88,8 @@ func (r *run) roll(e event) {
 			return
 		}
 		r.mu.Lock()
-		r.oracle.setBehind(n.ID, false)
-		r.allowLocked(0)
+		r.oracle.setBehind(n.ID, none)
+		r.updateOracleLocked()
 		r.mu.Unlock()
 	}
 }
@@ -120,6 +123,10 @@ func (r *run) move(e event) {
 			moves.Assign(t.name, p, to)
 		}
 	}
+	r.reassign(moves)
+}
+
+func (r *run) reassign(moves kadm.AlterPartitionAssignmentsReq) {
 	r.insist("the reassignment", func(ctx context.Context) error {
 		done, err := r.admin.AlterPartitionAssignments(ctx, moves)
 		if err != nil {
@@ -163,6 +170,30 @@ func (r *run) remove(event) {
 		r.members = slices.DeleteFunc(r.members, func(id int) bool { return id == n.ID })
 		r.mu.Unlock()
 		r.release(f)
+	}
+}
+
+// removeStrays deletes the records that replicas have set aside after an unclean election. Health
+// checks fail until an operator has dealt with them (docs/guide/disks.md).
+func (r *run) removeStrays() {
+	var prefixes []string
+	r.mu.Lock()
+	for _, p := range r.probes {
+		if r.oracle != nil && r.oracle.partitions[p.partitionID].mayHaveLost {
+			prefixes = append(prefixes, p.partitionID.String()+".")
+		}
+	}
+	r.mu.Unlock()
+	for _, n := range r.memberNodes() {
+		for _, dir := range r.dirs[n.ID] {
+			for _, stray := range list(n, filepath.Join(dir, "partitions"), "-stray") {
+				name := filepath.Base(stray)
+				if slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) }) {
+					r.must(vfs.RemoveAll(n.FS(), stray))
+					r.must(n.FS().SyncDir(filepath.Dir(stray)))
+				}
+			}
+		}
 	}
 }
 

@@ -6,8 +6,8 @@ import (
 )
 
 // This file decides what the cluster must be able to do. It knows where replicas and voters were
-// when the episode began, and which faults were injected since. It never asks the cluster what
-// works.
+// when the episode began, and which faults were injected since. It also learns of the probes'
+// acknowledged writes, but never asks the cluster what works.
 
 // condition says what a fault leaves of a node or of one of its log directories. Higher is worse.
 type condition int
@@ -42,8 +42,8 @@ type partitionID struct {
 // replica is the oracle's knowledge of one replica.
 type replica struct {
 	node, dir int
-	// behind is set if records may have been committed without it.
-	behind bool
+	// behind says why it may not be electable; none if it is.
+	behind exemption
 	// impairedSince is when it became worse than slow; zero if it is not.
 	impairedSince time.Time
 	// catchingUpSince is when it last began to work in an available partition; zero if it does not.
@@ -53,6 +53,13 @@ type replica struct {
 type partition struct {
 	replicas []*replica
 	minISR   int
+	acksOne  bool // its leader acknowledges records alone
+	unclean  bool // any replica may be elected
+
+	unavailable exemption // why it may be unable to accept writes; none if it is able
+	grace       grace
+	// mayHaveLost is set once an unclean election was possible.
+	mayHaveLost bool
 	// availableSince is when the partition last became able to accept writes; zero if it is not.
 	availableSince time.Time
 }
@@ -62,6 +69,11 @@ type oracle struct {
 	nodes      []int
 	voters     []int
 	partitions map[partitionID]*partition
+
+	slack      time.Duration // see config.slack
+	noEligible bool          // only ISR members can be elected
+	// quorumAdaptedBy is when the voters must have adapted to the events that reached them.
+	quorumAdaptedBy time.Time
 
 	// Once replicas or votes may have moved, any node may hold them.
 	replicasMoved, votesMoved bool
@@ -82,15 +94,28 @@ func (o *oracle) update(now time.Time, of conditions, dirs int) {
 	}
 	quorum := o.hasQuorum(of)
 	for _, p := range o.partitions {
-		p.trackReplicas(now, of)
-		available := quorum && p.canCommit(of)
-		if o.replicasMoved {
-			available = quorum && (len(impaired) == 0 || len(o.everImpaired) <= len(p.replicas)-p.minISR)
+		o.trackReplicas(p, now, of)
+		stale := p.lacksCompleteReplica(of)
+		switch p.unavailable = none; {
+		case !quorum:
+			p.unavailable = noQuorum
+		case o.replicasMoved:
+			if len(impaired) > 0 && len(o.everImpaired) > len(p.replicas)-p.minISR {
+				p.unavailable = unknownPlacement
+			}
+		case usable(p.conditions(of)) < p.minISR:
+			p.unavailable = tooFewReplicas
+		case !p.unclean:
+			p.unavailable = stale
 		}
-		if !available {
+		if p.unclean && (stale != none || p.unavailable == noQuorum || p.unavailable == unknownPlacement) {
+			p.mayHaveLost = true
+		}
+		if p.unavailable != none {
 			p.availableSince = time.Time{}
 		} else if p.availableSince.IsZero() {
 			p.availableSince = now
+			p.grace.grant(now, now.Add(crashBound+o.slack))
 		}
 	}
 }
@@ -109,32 +134,76 @@ func usable(members []condition) (n int) {
 	return n - bridge
 }
 
-func (o *oracle) hasQuorum(of conditions) bool {
-	candidates := o.voters
+func (o *oracle) possibleVoters() []int {
 	if o.votesMoved {
-		candidates = o.nodes
+		return o.nodes
 	}
+	return o.voters
+}
+
+func (o *oracle) hasQuorum(of conditions) bool {
 	var members []condition
-	for _, node := range candidates {
+	for _, node := range o.possibleVoters() {
 		members = append(members, of(node, 1))
 	}
 	return len(members)-usable(members) <= (len(o.voters)-1)/2
 }
 
-// canCommit requires min.insync.replicas working replicas, and one with all committed records.
-func (p *partition) canCommit(of conditions) bool {
-	var members []condition
-	complete := false
+func (p *partition) conditions(of conditions) (all []condition) {
 	for _, r := range p.replicas {
-		c := of(r.node, r.dir)
-		members = append(members, c)
-		complete = complete || c <= slow && !r.behind
+		all = append(all, of(r.node, r.dir))
 	}
-	allWork := slices.Max(members) <= slow
-	return allWork || complete && usable(members) >= p.minISR
+	return all
 }
 
-func (p *partition) trackReplicas(now time.Time, of conditions) {
+// lacksCompleteReplica returns none if a working replica certainly has all acknowledged records.
+func (p *partition) lacksCompleteReplica(of conditions) exemption {
+	if slices.Max(p.conditions(of)) <= slow {
+		return none
+	}
+	why := tooFewReplicas
+	for _, r := range p.replicas {
+		if of(r.node, r.dir) <= slow && why != none {
+			why = r.behind
+		}
+	}
+	return why
+}
+
+// fewestToAcknowledge is the number of replicas that can make progress which the others must not undo.
+func (o *oracle) fewestToAcknowledge(p *partition) int {
+	if p.acksOne || o.noEligible {
+		return 1
+	}
+	return p.minISR
+}
+
+// mayFallBehind returns why the cluster may now go on without a replica, or none.
+func (o *oracle) mayFallBehind(p *partition, r *replica, of conditions) exemption {
+	var running, undetected, together int // of the others
+	for _, other := range p.replicas {
+		switch earlier := r.impairedSince.Sub(other.impairedSince); {
+		case other == r:
+		case of(other.node, other.dir) != stopped:
+			running++
+		case earlier == 0:
+			together++
+		case earlier > 0 && earlier < detectionTime+o.slack:
+			undetected++
+		}
+	}
+	switch c, needed := of(r.node, r.dir), o.fewestToAcknowledge(p); {
+	case c == slow && running >= max(2, p.minISR), c > slow && running >= needed:
+		return staleReplicas
+	case c > slow && running+undetected >= needed:
+		return undetectedFailure
+	case c > slow && o.noEligible && together > 0:
+		return noEligibleReplicas
+	}
+	return none
+}
+
+func (o *oracle) trackReplicas(p *partition, now time.Time, of conditions) {
 	for _, r := range p.replicas {
 		if of(r.node, r.dir) <= slow {
 			r.impairedSince = time.Time{}
@@ -143,25 +212,15 @@ func (p *partition) trackReplicas(now time.Time, of conditions) {
 		}
 	}
 	for _, r := range p.replicas {
-		others := 0 // that may be storing records, as far as the cluster can know
-		for _, other := range p.replicas {
-			earlier := r.impairedSince.Sub(other.impairedSince)
-			undetected := earlier > 0 && earlier < detectionTime
-			if other != r && (of(other.node, other.dir) != stopped || undetected) {
-				others++
-			}
-		}
-		c := of(r.node, r.dir)
-		skippable := c > slow && others >= p.minISR || c == slow && others >= max(2, p.minISR)
-		switch {
-		case skippable:
-			r.behind, r.catchingUpSince = true, time.Time{}
-		case c > slow || p.availableSince.IsZero():
+		switch why := o.mayFallBehind(p, r, of); {
+		case why != none:
+			r.behind, r.catchingUpSince = why, time.Time{}
+		case of(r.node, r.dir) > slow || p.availableSince.IsZero():
 			r.catchingUpSince = time.Time{}
 		case r.catchingUpSince.IsZero():
 			r.catchingUpSince = now
-		case now.Sub(r.catchingUpSince) >= catchUpTime:
-			r.behind = false
+		case now.Sub(r.catchingUpSince) >= catchUpTime+o.slack:
+			r.behind = none
 		}
 	}
 }
@@ -171,15 +230,25 @@ func (p *partition) trackReplicas(now time.Time, of conditions) {
 func (o *oracle) stopsDuringSharedStall(node int) {
 	for _, p := range o.partitions {
 		for _, r := range p.replicas {
-			if r.node == node && p.minISR == 1 && len(p.replicas) > 1 {
-				r.behind, r.catchingUpSince = true, time.Time{}
+			if r.node == node && o.fewestToAcknowledge(p) == 1 && len(p.replicas) > 1 {
+				r.behind, r.catchingUpSince = sharedStall, time.Time{}
 			}
 		}
 	}
 }
 
+// leadsWithoutFollowers records that a leader serves while its link drops records. Its followers may leave
+// the ISR, and then stay electable only if it cannot go on alone.
+func (o *oracle) leadsWithoutFollowers(p *partition, leader int) {
+	for _, r := range p.replicas {
+		if r.node != leader && o.fewestToAcknowledge(p) == 1 {
+			r.behind, r.catchingUpSince = strandedLeader, time.Time{}
+		}
+	}
+}
+
 // setBehind records that a node lost records, or that its replicas are in sync.
-func (o *oracle) setBehind(node int, behind bool) {
+func (o *oracle) setBehind(node int, behind exemption) {
 	for _, p := range o.partitions {
 		for _, r := range p.replicas {
 			if r.node == node {

@@ -62,7 +62,7 @@ func TestStopDuringASharedStallCostsOnlyAMinimumOfOne(t *testing.T) {
 		}
 		(&oracle{partitions: map[partitionID]*partition{{}: p}}).stopsDuringSharedStall(1)
 		for _, r := range p.replicas {
-			if r.behind != (want && r.node == 1) {
+			if (r.behind == sharedStall) != (want && r.node == 1) {
 				t.Errorf("%v: node %d is behind: %v", s, r.node, r.behind)
 			}
 		}
@@ -86,14 +86,16 @@ func TestWhenAcksOneMayLose(t *testing.T) {
 		"isolated for long":               {[]*fault{during("cut", 1, 70, 150)}, false},
 		"a link has long dropped records": {[]*fault{during("mtu", 1, 70, 150)}, false},
 		"and then its leader fails":       {[]*fault{during("mtu", 1, 70, 150), during("kill", 1, 120, 130)}, true},
-		"resumed just before":             {[]*fault{during("freeze", 1, 70, 100)}, true},
+		"resumed just before":             {[]*fault{during("freeze", 1, 70, 100)}, false},
+		"resumed from a short freeze":     {[]*fault{during("freeze", 1, 95, 100)}, false},
+		"frozen before the response":      {[]*fault{during("freeze", 1, 99, 100)}, true},
 		"resumed long ago":                {[]*fault{during("freeze", 1, 50, 80)}, false},
 		"a clean stop":                    {[]*fault{during("restart", 1, 100, 110)}, false},
 		"a clean stop beside a failure":   {[]*fault{during("hung", 2, 90, 130), during("restart", 1, 100, 110)}, true},
 		"a follower could not copy it":    {[]*fault{during("kill", 2, 90, 130), during("power", 1, 125, 140)}, true},
 		"the follower had time later":     {[]*fault{during("kill", 2, 90, 110), during("power", 1, 125, 140)}, false},
 	} {
-		if got := mayLose(1, time.Unix(100, 0), c.faults); got != c.excused {
+		if got := mayLose(ack{broker: 1, sent: time.Unix(99, 0), at: time.Unix(100, 0)}, 0, c.faults) != none; got != c.excused {
 			t.Errorf("%s: excused %v", name, got)
 		}
 	}

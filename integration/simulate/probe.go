@@ -38,13 +38,14 @@ type probe struct {
 	partitionID
 	minISR int
 	acks   int16
-	// stranded is when isStranded last held for its leader. run.mu guards it.
-	stranded time.Time
+	// lossy holds the periods whose records an unclean election may have lost. run.mu guards it.
+	lossy []period
 
 	mu        sync.Mutex
 	leader    int       // the last broker that acknowledged a record
 	succeeded time.Time // when it did
 	lastError map[int]error
+	rejected  rejection // the first by leader since succeeded
 	acked     []ack
 	searching chan struct{} // closed when the leader is overdue, and replaced after a success
 	overdue   *time.Timer
@@ -53,9 +54,9 @@ type probe struct {
 // ack is an acknowledged record.
 type ack struct {
 	check.Record
-	id     recordID
-	broker int
-	at     time.Time
+	id       recordID
+	broker   int
+	sent, at time.Time
 }
 
 func newProbe(r *run, t topic, number int32) *probe {
@@ -113,6 +114,7 @@ func (p *probe) write(ctx context.Context, n *harness.Node, c *connection) {
 	if err != nil {
 		panic(err) // the record is valid and uncompressed
 	}
+	sent := time.Now()
 	resp, err := c.roundTrip(ctx, produceTimeout+time.Second, &kmsg.ProduceRequest{Version: 8, Acks: p.acks, TimeoutMillis: int32(produceTimeout.Milliseconds()),
 		Topics: []kmsg.ProduceRequestTopic{{Topic: p.topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: p.number, Records: batch}}}}})
 	var result kmsg.ProduceResponseTopicPartition
@@ -124,9 +126,13 @@ func (p *probe) write(ctx context.Context, n *harness.Node, c *connection) {
 		p.failed(n.ID, err)
 		return
 	}
-	a := ack{check.NewRecord("probe", p.topic, p.number, result.BaseOffset, nil, value), id, n.ID, time.Now()}
-	former := p.acknowledged(a)
+	a := ack{check.NewRecord("probe", p.topic, p.number, result.BaseOffset, nil, value), id, n.ID, sent, time.Now()}
+	former, rejected := p.acknowledged(a)
+	p.run.wrote(p.partitionID, a)
 	if p.acks == 1 {
+		if former == n.ID && rejected.err != nil {
+			p.run.checkRejection(p, n.ID, rejected)
+		}
 		return
 	}
 	p.checkDurability(ctx, c, a)
@@ -139,20 +145,24 @@ func (p *probe) failed(broker int, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.lastError[broker] = err
+	if _, responded := err.(*kerr.Error); responded && broker == p.leader && p.rejected.err == nil {
+		p.rejected = rejection{time.Now(), err}
+	}
 }
 
-// acknowledged records a success, and returns the previous leader.
-func (p *probe) acknowledged(a ack) (former int) {
+// acknowledged records a success, and returns the previous leader and its first rejection, if any.
+func (p *probe) acknowledged(a ack) (former int, rejected rejection) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	former, p.leader, p.succeeded, p.acked = p.leader, a.broker, a.at, append(p.acked, a)
+	rejected, p.rejected = p.rejected, rejection{}
 	clear(p.lastError)
 	if p.overdue == nil || !p.overdue.Stop() {
 		p.searching = make(chan struct{})
 	}
 	searching := p.searching
 	p.overdue = time.AfterFunc(probeInterval+quickInterval, func() { close(searching) })
-	return former
+	return former, rejected
 }
 
 // outage returns when the last write succeeded, and the brokers' responses since.
@@ -197,8 +207,12 @@ func (p *probe) checkFormerLeader(ctx context.Context, leader *connection, forme
 	r := p.run
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	mistakenForDead := slices.ContainsFunc(r.past, func(f *fault) bool { return f.Kind == "reject" && asked.Sub(f.began) < staleWindow })
-	if served && stale < end && !mistakenForDead {
+	behindFirewall := slices.ContainsFunc(r.past, func(f *fault) bool { return f.Kind == "reject" && asked.Sub(f.began) < staleWindow })
+	switch {
+	case !served || stale >= end:
+	case behindFirewall:
+		r.count(mistakenForDead)
+	default:
 		r.violate("one leader", "node %d reports the end offset %d of %v after node %d has reported %d", former.ID, stale, p.partitionID, a.broker, end)
 	}
 }

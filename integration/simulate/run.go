@@ -26,14 +26,15 @@ func (v violation) String() string { return v.Rule + ": " + v.What }
 // run is one execution of a history.
 type run struct {
 	history
-	t      *testing.T
-	report func(v violation, at time.Duration)
-	ctx    context.Context // ends with the first violation
-	cancel context.CancelFunc
-	began  time.Time
-	random *rand.Rand // for the goroutine of the test
-	turn   atomic.Int64
-	broken sync.Once
+	t       *testing.T
+	report  func(outcome)
+	ctx     context.Context // ends with the first violation
+	cancel  context.CancelFunc
+	began   time.Time
+	random  *rand.Rand // for the goroutine of the test
+	turn    atomic.Int64
+	broken  sync.Once
+	excused [numExemptions]atomic.Int64 // see tally
 
 	// Constant once the events begin.
 	world     *virtual.World
@@ -49,24 +50,27 @@ type run struct {
 
 	rotten string // the name of the replica directory in which a bit was flipped
 
-	mu           sync.Mutex
-	members      []int // the nodes that belong to the cluster
-	active, past []*fault
-	oracle       *oracle
-	adaptedBy    time.Time // until then, the cluster may still be reacting to an event
-	repairing    int       // the node that lost data in this episode
+	mu            sync.Mutex
+	members       []int // the nodes that belong to the cluster
+	active, past  []*fault
+	oracle        *oracle
+	recoveredAt   time.Time // when this episode began
+	recoveredFrom int       // the number of faults in past that belong to earlier episodes
+	operated      bool      // an operation has begun in this episode
+	repairing     int       // the node that lost data in this episode
 }
 
 // play runs a history in virtual time. It reports the first violation, and
-// returns how much virtual time passed.
-func play(t *testing.T, h history, report func(v violation, at time.Duration)) (took time.Duration) {
+// otherwise returns the outcome.
+func play(t *testing.T, h history, report func(outcome)) (result outcome) {
 	virtual.Run(t, func(t *testing.T) {
 		r := &run{history: h, t: t, report: report, began: time.Now(), random: rand.New(rand.NewPCG(h.Seed, 1)), world: virtual.Of(t)}
 		r.ctx, r.cancel = context.WithCancel(t.Context())
 		defer r.cancel()
-		defer func() { took = time.Since(r.began) }()
+		defer func() { result = r.outcome(nil) }()
 		r.startCluster()
 		r.startWorkloads()
+		r.place()
 		r.awaitRecovery()
 		stopChecks := r.startChecks()
 		r.sleep(warmUp)
@@ -81,7 +85,17 @@ func play(t *testing.T, h history, report func(v violation, at time.Duration)) (
 			r.audit()
 		}
 	})
-	return took
+	return result
+}
+
+func (r *run) count(e exemption) { r.excused[e].Add(1) }
+
+func (r *run) outcome(v *violation) outcome {
+	o := outcome{Violation: v, Virtual: time.Since(r.began)}
+	for e := range r.excused {
+		o.Tally[e] = int(r.excused[e].Load())
+	}
+	return o
 }
 
 // warmUp lets the groups form before the first event.
@@ -100,6 +114,9 @@ func (r *run) playEpisode(events []event) {
 		}
 		if operate := kinds[e.Kind].operate; operate != nil {
 			r.logf("begins: %v", e)
+			r.mu.Lock()
+			r.operated = true
+			r.mu.Unlock()
 			wg.Go(func() { operate(r, e) })
 		} else {
 			r.startFault(e, &wg)
@@ -132,7 +149,7 @@ func (r *run) violate(rule, format string, args ...any) {
 	r.broken.Do(func() {
 		v := violation{rule, fmt.Sprintf(format, args...)}
 		r.logf("BROKEN: %v", v)
-		r.report(v, time.Since(r.began))
+		r.report(r.outcome(&v))
 		r.cancel()
 	})
 }

@@ -90,12 +90,12 @@ func (r *run) createTopic(t topic, configs map[string]*string) {
 // startWorkloads starts the clients of `make chaos`, and prepares the probes.
 func (r *run) startWorkloads() {
 	main := r.Config.Shapes[0]
-	r.topics = []topic{{acksOneTopic, main, 2}}
+	r.topics = []topic{{acksOneTopic, main, 3}}
 	for _, s := range r.Config.Shapes {
 		r.topics = append(r.topics, topic{"probe-" + s.String(), s, cmp.Or(r.Config.Partitions, 3)})
 	}
 	for _, t := range r.topics {
-		r.createTopic(t, map[string]*string{})
+		r.createTopic(t, map[string]*string{"unclean.leader.election.enable": new(fmt.Sprint(r.Config.Unclean))})
 		for p := range t.partitions {
 			r.probes = append(r.probes, newProbe(r, t, p))
 		}
@@ -148,7 +148,7 @@ func (r *run) raftLeader() int {
 
 // survey returns an oracle for the present placement of voters and replicas. All are in sync.
 func (r *run) survey(ctx context.Context) (*oracle, error) {
-	o := &oracle{partitions: map[partitionID]*partition{}, everImpaired: map[int]bool{}}
+	o := &oracle{partitions: map[partitionID]*partition{}, everImpaired: map[int]bool{}, slack: r.Config.slack(), noEligible: !r.Config.keepsEligibleReplicas()}
 	members := r.memberNodes()
 	var quorum struct {
 		Brokers []struct {
@@ -179,7 +179,7 @@ func (r *run) survey(ctx context.Context) (*oracle, error) {
 			if len(placed.Replicas) != t.Replicas || len(placed.ISR) != t.Replicas {
 				return nil, fmt.Errorf("%s-%d has the replicas %v and the ISR %v", t.name, number, placed.Replicas, placed.ISR)
 			}
-			p := &partition{minISR: t.MinISR}
+			p := &partition{minISR: t.MinISR, acksOne: t.name == acksOneTopic, unclean: r.Config.Unclean && t.name != r.load.Whole()[0]}
 			for _, node := range placed.Replicas {
 				dir, _ := r.replicaDir(int(node), t.name, number)
 				if dir == 0 {

@@ -28,6 +28,7 @@ const resultPrefix = "result: "
 type outcome struct {
 	Violation *violation
 	Virtual   time.Duration
+	Tally     tally
 	output    string // the timeline
 	logs      string // the directory with the logs of a failed run
 }
@@ -52,12 +53,12 @@ func work() {
 	}
 	os.Args = []string{os.Args[0], "-test.v"}
 	test := func(t *testing.T) {
-		took := play(t, h, func(v violation, at time.Duration) {
-			finish(outcome{Violation: &v, Virtual: at})
+		passed := play(t, h, func(failed outcome) {
+			finish(failed)
 			os.Exit(1)
 		})
 		if !t.Failed() {
-			finish(outcome{Virtual: took})
+			finish(passed)
 		}
 	}
 	testing.Main(func(_, _ string) (bool, error) { return true, nil }, []testing.InternalTest{{Name: "history", F: test}}, nil, nil)

@@ -1,0 +1,115 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+)
+
+// exemption is a reason for which the simulator accepts an outage or a loss. Every check that lets one
+// pass names its row in the table below, and each run prints how much each row excused.
+type exemption int
+
+const (
+	none exemption = iota
+
+	noQuorum
+	tooFewReplicas
+	staleReplicas
+	undetectedFailure
+	sharedStall
+	noEligibleReplicas
+	unknownPlacement
+	strandedLeader
+	adapting
+	latentFault
+
+	leaderFailed
+	followersImpaired
+	stopBesideFailure
+	uncleanElection
+
+	mistakenForDead
+
+	numExemptions
+)
+
+// The things that an exemption excuses, as the summary counts them.
+const (
+	outage     = "partition-seconds"
+	loss       = "lost records"
+	staleReads = "stale offsets"
+)
+
+// A finding is answered by a fix of the product. A new row needs a reason why no cluster could do better, or
+// why the remedy would be worse.
+var exemptions = [numExemptions]struct{ excuses, name, reason string }{
+	noQuorum: {outage, "no certain quorum",
+		"Leaders and ISRs change only with a majority of the voters. A node with a bad link, a faulty first disk or lost data may not count, nor one of two that cannot reach each other. If votes may have moved, any node may be a voter."},
+	tooFewReplicas: {outage, "too few replicas",
+		"Fewer than min.insync.replicas replicas certainly work."},
+	staleReplicas: {outage, "only stale replicas",
+		"Records may have been acknowledged while the working replicas were faulty or slow, and those have had less than catchUpTime since. Electing one would lose the records."},
+	undetectedFailure: {outage, "two failures in quick succession",
+		"A replica that failed less than detectionTime before another may have committed records without it, as far as the cluster can know. Kafka waits for it too."},
+	sharedStall: {outage, "a stop while all disks hang",
+		"The others stay in the ISR, and with min.insync.replicas=1 nothing proves that they committed no more."},
+	noEligibleReplicas: {outage, "no eligible replicas",
+		"With strict.min.isr.enable=false only the last ISR member can lead, as in Kafka before 3.7. That can be any of the replicas that failed together."},
+	unknownPlacement: {outage, "moving replicas",
+		"The oracle does not ask the cluster how far a reassignment has come, so until the episode ends any faulty node may hold a replica."},
+	strandedLeader: {outage, "a leader whose link drops records",
+		"It may respond with NOT_ENOUGH_REPLICAS, as in Kafka, because fencing it could lose acknowledged records. If it has acknowledged any alone, the partition waits for it. Health checks and the doctor must report the outage."},
+	adapting: {outage, "failover",
+		"An event must be detected before leaders and ISRs change. This covers the partitions with a replica in its reach, and those that need the controller if it reaches a voter. It ends with the first write after the event, or at the bound of the event's kind."},
+	latentFault: {outage, "failover from a latent fault",
+		"Some faults let writes pass before they cause an outage, so a write does not end the wait: dropped large packets and hung reads."},
+
+	leaderFailed: {loss, "acks=1 at a failing leader",
+		"The leader acknowledged the record up to lossBefore before it failed, or up to lossAfter afterwards, while its fault was undetected. A freeze excuses only records that were sent before it."},
+	followersImpaired: {loss, "acks=1 without followers",
+		"As before, but the followers could not copy the record in time, because they were faulty or the leader's link dropped it."},
+	stopBesideFailure: {loss, "acks=1 at a stop beside a failure",
+		"A controlled shutdown waits only a limited time for a failed follower or a quorum."},
+	uncleanElection: {loss, "unclean elections",
+		"The topic permits them, and in that episode no replica with all records was certain to work."},
+
+	mistakenForDead: {staleReads, "a rejecting firewall",
+		"A refused connection counts as proof of death, so the former leader serves until its lease ends (docs/design/leases.md)."},
+}
+
+// tally counts what each exemption excused. The element none counts the partition-seconds in which writes were demanded.
+// Seconds count only while a fault lasts.
+type tally [numExemptions]int
+
+func (t *tally) add(other tally) {
+	for e, n := range other {
+		t[e] += n
+	}
+}
+
+func (t tally) String() string {
+	seconds := t[none]
+	for e, row := range exemptions {
+		if row.excuses == outage {
+			seconds += t[e]
+		}
+	}
+	percent := func(n int) float64 { return 100 * float64(n) / float64(max(seconds, 1)) }
+	lines := []string{fmt.Sprintf("demanded writes in %.0f%% of %d %s during faults", percent(t[none]), seconds, outage)}
+	for e, row := range exemptions {
+		switch {
+		case exemption(e) == none || t[e] == 0:
+		case row.excuses == outage:
+			lines = append(lines, fmt.Sprintf("  excused %4.1f%%: %s", percent(t[e]), row.name))
+		default:
+			lines = append(lines, fmt.Sprintf("  excused %d %s: %s", t[e], row.excuses, row.name))
+		}
+	}
+	return strings.Join(lines, "\n")
+}
+
+func printExemptions() {
+	for _, row := range exemptions[none+1:] {
+		fmt.Printf("%s (%s)\n    %s\n", row.name, row.excuses, row.reason)
+	}
+}
