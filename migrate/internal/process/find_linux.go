@@ -49,7 +49,9 @@ func listeningSockets(ctx context.Context, addr string) (map[string]bool, error)
 	if err := errors.Join(err, procErr); err != nil {
 		return nil, err
 	}
+	//lint:ignore SA1019 netlink is faster, but needs a kernel module and another library
 	v4, err := proc.NetTCP()
+	//lint:ignore SA1019 as above
 	v6, _ := proc.NetTCP6() // IPv6 may be disabled
 	sockets := map[string]bool{}
 	for _, s := range append(v4, v6...) {

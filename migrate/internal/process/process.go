@@ -24,3 +24,7 @@ type Command struct {
 	Dir      string
 	UID, GID uint32
 }
+
+// Sockets are duplicates of another process's listening sockets. Their ports stay open, with the
+// connections that wait there, when that process ends.
+type Sockets []int
