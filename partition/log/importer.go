@@ -147,13 +147,13 @@ func (im *Importer) Add(b record.Batch) {
 // Close writes the segment's indexes and then the producer state. The caller syncs the directory.
 func (im *Importer) Close() (ImportedSegment, error) {
 	l, a, s := im.log, &im.active, im.segment
-	err := vfs.WriteTail(l.fs, segmentPath(l.dir, s.Base, indexSuffix), s.IndexEntries*indexEntrySize, encodeIndex(a.index))
+	err := l.writeImported(segmentPath(l.dir, s.Base, indexSuffix), s.IndexEntries*indexEntrySize, encodeIndex(a.index))
 	if err != nil {
 		return s, err
 	}
 	// The file ends with an entry for the largest timestamp. TimeEntries does not count it, so a resumed import overwrites it.
 	times := appendTime(slices.Clip(a.times), a.base, a.maxTimestamp)[1:]
-	if err := vfs.WriteTail(l.fs, segmentPath(l.dir, s.Base, timeIndexSuffix), s.TimeEntries*timeEntrySize, encodeTimes(times)); err != nil {
+	if err := l.writeImported(segmentPath(l.dir, s.Base, timeIndexSuffix), s.TimeEntries*timeEntrySize, encodeTimes(times)); err != nil {
 		return s, err
 	}
 	s.IndexEntries += int64(len(a.index))
@@ -216,23 +216,29 @@ func CompletesImport(name string) bool {
 	return name == metadataFile || name == epochsFile || name == checkpointFile
 }
 
-// updateImported gives a file this content with the fewest writes. It need not be atomic, because an
-// interrupted import is repeated.
+// updateImported gives a file this content, unless it has it already.
 func (l *Log) updateImported(name string, data []byte) error {
 	path := filepath.Join(l.dir, name)
-	old, err := vfs.ReadFile(l.fs, path)
-	if err != nil {
-		return vfs.WriteFileAtomic(l.fs, path, data)
+	if old, err := vfs.ReadFile(l.fs, path); err != nil || !bytes.Equal(old, data) {
+		return errors.Join(l.writeImported(path, 0, data), l.fs.SyncDir(l.dir))
 	}
-	f, err := l.fs.OpenRW(path)
+	f, err := l.fs.Open(path)
 	if err != nil {
 		return err
 	}
-	if !bytes.Equal(old, data) {
-		_, err = f.WriteAt(data, 0)
-		err = errors.Join(err, f.Truncate(int64(len(data))))
+	return errors.Join(f.Sync(), f.Close()) // an interrupted import may not have synced it
+}
+
+// writeImported replaces a file's content from a position on. It need not be atomic, because an interrupted
+// import is repeated. A whole file is deleted first: ext4 writes new files together, but truncated or
+// renamed ones at once, with a seek for each.
+func (l *Log) writeImported(path string, position int64, data []byte) error {
+	if position == 0 {
+		if err := l.fs.Remove(path); err != nil && !errors.Is(err, vfs.ErrNotExist) {
+			return err
+		}
 	}
-	return errors.Join(err, f.Sync(), f.Close()) // an interrupted import may not have synced it
+	return vfs.WriteTail(l.fs, path, position, data)
 }
 
 // CompleteImport leaves an imported log as a clean shutdown would, so that it opens without a scan. It returns the open transactions.
