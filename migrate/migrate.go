@@ -1,10 +1,12 @@
 // Package migrate adopts a cluster of Kafka and ZooKeeper in place, and returns it to Kafka. It is
 // the entry point for the command line (Host, Site) and for a running broker (Node). Under
-// internal/, adoption orders the steps, kafkalog converts logs, kafkameta converts metadata, and
-// original reads Kafka's data independently for verification. See docs/design/migration.md.
+// internal/, adoption orders the steps, kafkalog converts logs, kafkameta converts metadata,
+// switchover replaces the running processes, and original reads Kafka's data independently for
+// verification. See docs/design/migration.md.
 package migrate
 
 import (
+	"context"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cluster"
@@ -23,6 +25,8 @@ type (
 	Options = adoption.Options
 	// Rehearsal configures Host.Rehearse.
 	Rehearsal = adoption.Rehearsal
+	// SwitchOptions configures Host.Switch.
+	SwitchOptions = adoption.SwitchOptions
 	// VerifyOptions configures Host.Verify.
 	VerifyOptions = adoption.VerifyOptions
 )
@@ -37,6 +41,12 @@ func Locate(get func(key string) string) (*Site, error) { return adoption.Locate
 func OpenNode(dataDirs []string, port *cluster.Cluster) (*Node, error) {
 	return adoption.OpenNode(dataDirs, port)
 }
+
+// RunSwitchAgent runs the background process that Host.Switch starts with this directory.
+func RunSwitchAgent(ctx context.Context, dir string) error { return adoption.RunSwitchAgent(ctx, dir) }
+
+// Switching reports whether a switch in progress holds the client ports of the node in dataDirs.
+func Switching(dataDirs []string) bool { return adoption.Switching(dataDirs) }
 
 // DataDir returns the data directory inside an adopted log directory, and any other dir unchanged.
 func DataDir(dir string) string { return adoption.DataDir(dir) }

@@ -106,6 +106,9 @@ func (n *node) assembleLeading() {
 func (n *node) touches() (_ []id.SessionID, earlier map[id.SessionID]time.Duration, answered func()) {
 	r := n.ports.ZooKeeper.Touches()
 	answered = func() { n.ports.ZooKeeper.AckTouches(r) }
+	if waiting := n.sessionsAwaitingPorts(); waiting != nil {
+		return waiting, nil, func() {}
+	}
 	if n.raft.View().Level() < state.SessionAgeLevel {
 		return r.All(), nil, answered
 	}

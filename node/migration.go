@@ -2,8 +2,10 @@ package node
 
 import (
 	"context"
+	"net"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/migrate"
 	"github.com/barnabas-mq/barnabas/node/internal/lifecycle"
 	"github.com/barnabas-mq/barnabas/node/internal/membership"
@@ -35,6 +37,7 @@ func (n *node) firstStart(ctx context.Context, manager *lifecycle.Systemd) error
 			log.Warn("failed to renew the cluster certificate", "error", err)
 		}
 	})
+	n.ports.Gate = n.awaitSwitch
 	if n.life.Blank {
 		go n.electAtOnce(ctx)
 	}
@@ -52,9 +55,43 @@ func (n *node) electAtOnce(ctx context.Context) {
 	}
 }
 
+// awaitSwitch keeps the client ports closed until `migrate switch` has committed, if it started this node.
+func (n *node) awaitSwitch(ctx context.Context) ([]net.Listener, error) {
+	return n.migration.AwaitSwitch(ctx, func() bool { return fullyReplicated(n.raft.View()) })
+}
+
+// fullyReplicated reports whether every partition has a leader and all its replicas in sync.
+func fullyReplicated(v *state.View) bool {
+	ok := true
+	v.Topics(func(t *state.Topic) bool {
+		v.Partitions(t.Name, func(_ int32, p *state.Partition) bool {
+			ok = p.Leader != id.NoBroker && len(p.ISR) == len(p.Replicas)
+			return ok
+		})
+		return ok
+	})
+	return ok
+}
+
+// sessionsAwaitingPorts returns the imported sessions until this node opens its client ports. They count
+// as active, because their clients cannot reconnect yet.
+func (n *node) sessionsAwaitingPorts() (sessions []id.SessionID) {
+	select {
+	case <-n.life.Served:
+		return nil
+	default:
+	}
+	for s := range n.raft.View().Sessions {
+		if s.AwaitsClient() {
+			sessions = append(sessions, s.ID)
+		}
+	}
+	return sessions
+}
+
 // watchOldFiles measures Kafka's files for `cluster doctor`.
 func (n *node) watchOldFiles(ctx context.Context) error {
-	if n.migration != nil && n.life.Await(ctx, n.life.Registered) == nil {
+	if n.migration != nil && n.life.Await(ctx, n.life.Served) == nil {
 		n.migration.WatchOldFiles(ctx, n.pages.OldFiles.Set)
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 	"syscall"
 
 	"github.com/barnabas-mq/barnabas/internal/machine"
+	"github.com/barnabas-mq/barnabas/migrate"
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
@@ -17,8 +18,11 @@ func portsFree(network machine.Network, c config.Config) error {
 	for _, l := range c.BoundListeners() {
 		ports = append(ports, port{"listener " + l.Name, "listeners", l.Address()})
 	}
-	ports = append(ports, port{"ZooKeeper port", "zookeeper.listener", c.ZooKeeperListen}, port{"admin port", "admin.listener", c.AdminListen},
-		port{"cluster port", "cluster.listener", c.ClusterListen})
+	ports = append(ports, port{"ZooKeeper port", "zookeeper.listener", c.ZooKeeperListen})
+	if migrate.Switching(c.DataDirs) { // the node will inherit the client ports
+		ports = nil
+	}
+	ports = append(ports, port{"admin port", "admin.listener", c.AdminListen}, port{"cluster port", "cluster.listener", c.ClusterListen})
 	for _, p := range ports {
 		if p.addr == "" {
 			continue

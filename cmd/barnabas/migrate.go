@@ -14,17 +14,18 @@ const migrateHelp = `Adopt a cluster of Kafka and ZooKeeper in place, or return 
 
 Run each step on every host, with the broker's unchanged server.properties. On a host that runs only ZooKeeper, use its zoo.cfg.
 
-  1. migrate drop-in, check, prepare and rehearse, while Kafka serves
-  2. stop Kafka and ZooKeeper, then migrate adopt
-  3. barnabas server and migrate verify
-  4. migrate finish to delete Kafka's files, or migrate rollback to return to Kafka
+  1. migrate drop-in, check and prepare, while Kafka serves
+  2. migrate switch
+  3. migrate finish to delete Kafka's files, or migrate rollback to return to Kafka
+
+The manual steps in place of migrate switch are: migrate rehearse, stop Kafka and ZooKeeper, migrate adopt, barnabas server, migrate verify.
 
 Every command can be interrupted and run again. Run as root, it writes files as the owner of Kafka's.`
 
 const prepareHelp = `Verify and import the logs while Kafka serves, to keep the downtime short.
 
 Sealed segments are indexed, and active segments and old message formats are copied, into a directory __barnabas-N inside each log
-directory. A reserve of disk space is left to Kafka. Repeat the command just before the stop.
+directory. A reserve of disk space is left to Kafka. Before a manual switch, repeat the command.
 
 The brokers' addresses, the secret, --source-version, --nodes, --override and the exclusions are remembered for the later steps.`
 
@@ -63,7 +64,7 @@ func migrateCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "migrate", Short: "Adopt a Kafka and ZooKeeper cluster in place, or roll it back", Long: migrateHelp, Args: cobra.NoArgs,
 		Example: "  barnabas migrate check --config /etc/kafka/server.properties",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
-	cmd.AddCommand(migrateDropIn(), migrateCheck(), migratePrepare(), migrateRehearse(), migrateAdopt(), migrateVerify(), migrateRollback(), migrateFinish())
+	cmd.AddCommand(migrateDropIn(), migrateCheck(), migratePrepare(), migrateSwitch(), migrateRehearse(), migrateAdopt(), migrateVerify(), migrateRollback(), migrateFinish())
 	return cmd
 }
 

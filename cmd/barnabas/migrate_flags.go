@@ -60,10 +60,15 @@ func newMigrateStep(name, short string, exampleFlags ...string) *migrateStep {
 func (s *migrateStep) sourceFlags() {
 	f := s.Flags()
 	f.StringVar(&s.release, "source-version", "", "Kafka's release, such as 1.1.1 (default: detected)")
-	f.StringVar(&s.zooKeeperConfig, "zookeeper-config", "", "client properties for ZooKeeper (default: the broker's zookeeper.ssl.* and JAAS Client section)")
-	f.StringVar(&s.zooKeeperAuth, "zookeeper-auth", "", "file of addauth credentials, one per line, such as digest user:password")
+	s.zooKeeperFlags()
 	f.Int32SliceVar(&s.without, "without", nil, "IDs of permanently lost brokers; the same on all hosts")
 	f.Lookup("without").DefValue = ""
+}
+
+func (s *migrateStep) zooKeeperFlags() {
+	f := s.Flags()
+	f.StringVar(&s.zooKeeperConfig, "zookeeper-config", "", "client properties for ZooKeeper (default: the broker's zookeeper.ssl.* and JAAS Client section)")
+	f.StringVar(&s.zooKeeperAuth, "zookeeper-auth", "", "file of addauth credentials, one per line, such as digest user:password")
 }
 
 func (s *migrateStep) importFlags() {

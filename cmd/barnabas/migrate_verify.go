@@ -24,6 +24,8 @@ clients may be running. The exit status is 1 if anything differs or cannot be re
 New records and topics, advanced group offsets and expired records are listed as changes. They
 count as differences only with --exact.`
 
+const defaultVerifyWait = 10 * time.Second
+
 func migrateVerify() *cobra.Command {
 	s := newMigrateStep("verify", "Compare the adopted cluster with Kafka's files", "", " --command-config admin.properties --exact")
 	s.Long, s.asNode = migrateVerifyHelp, true
@@ -34,7 +36,7 @@ func migrateVerify() *cobra.Command {
 	clientFile := f.String("command-config", "", "Kafka client properties file of a super user")
 	f.StringSliceVar(&s.options.ZooKeeperFiles, "zookeeper-files", nil, "read a stopped ZooKeeper server's dataDir[,dataLogDir] instead of the copy that adopt made")
 	f.BoolVar(&o.Exact, "exact", false, "count changes since the switch as differences")
-	f.DurationVar(&o.Wait, "wait", 10*time.Second, "how long high watermarks may take to reach the ends of Kafka's logs")
+	f.DurationVar(&o.Wait, "wait", defaultVerifyWait, "how long high watermarks may take to reach the ends of Kafka's logs")
 	f.Var(&ignore, "ignore", "accept the differences whose line matches; may be repeated")
 	return s.runs(func(h *migrate.Host) (err error) {
 		if o.Wait < 0 {
@@ -43,15 +45,23 @@ func migrateVerify() *cobra.Command {
 		if o.Settings, err = cli.ClientSettings(*clientFile); err != nil {
 			return err
 		}
-		if os.Getenv("GOMEMLIMIT") == "" { // the keys of a compacted partition may exceed the limit of the other steps
-			debug.SetMemoryLimit(math.MaxInt64)
-		}
-		o.Progress = s.ErrOrStderr()
-		report, err := h.Verify(s.Context(), o)
+		report, err := s.verify(h, o, ignore)
 		if err != nil {
 			return err
 		}
-		report.Finish(ignore)
 		return errors.Join(s.print(report, nil), report.Err())
 	})
+}
+
+func (s *migrateStep) verify(h *migrate.Host, o migrate.VerifyOptions, ignore compare.Ignore) (*compare.Report, error) {
+	if os.Getenv("GOMEMLIMIT") == "" { // the keys of a compacted partition may exceed the limit of the other steps
+		debug.SetMemoryLimit(math.MaxInt64)
+	}
+	o.Progress = s.ErrOrStderr()
+	report, err := h.Verify(s.Context(), o)
+	if err != nil {
+		return nil, err
+	}
+	report.Finish(ignore)
+	return report, nil
 }

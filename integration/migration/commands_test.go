@@ -36,6 +36,9 @@ func (s *scenario) command(h *reference.Host, step string, extra ...string) *exe
 		fallthrough
 	case "check":
 		args = append(args, "--override", fmt.Sprint("cluster.port=", h.Ports.Cluster), "--override", fmt.Sprint("admin.port=", h.Ports.Admin))
+	case "switch":
+		args = append(args, "--no-supervisor", "--state-dir", filepath.Join(h.Dir, "switch"))
+		fallthrough
 	case "rehearse":
 		args = append(args, "--unit=") // the machine may have the package installed
 	case "adopt":
@@ -56,7 +59,9 @@ func (s *scenario) run(hosts []*reference.Host, step string, extra ...string) st
 	for i, h := range hosts {
 		cmd := s.command(h, step, extra...)
 		if i == 0 {
-			cmd.Stdout = &out
+			if cmd.Stdout = &out; *demo {
+				cmd.Stderr = &out
+			}
 		}
 		running = append(running, s.Start(h.Dir, step, cmd))
 	}
@@ -137,7 +142,9 @@ func (s *scenario) adopt() map[string]string {
 		s.run(others, "adopt")
 		s.startNodes(others)
 		s.run(s.Brokers, "adopt")
-		s.stopBarnabas()
+		for _, p := range s.nodes {
+			p.Kill()
+		}
 		s.interrupt("server")
 	}
 	s.startNodes(s.Hosts)

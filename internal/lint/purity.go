@@ -11,7 +11,7 @@ import (
 var Pure = []string{"internal/setting", "internal/usage", "cli/balance", "raftmeta/state", "raftmeta/controller", "node/internal/slowdisk/outlier", "raftmeta/internal/recovery", "authorizer/acl", "broker/delegation", "broker/quota", "broker/telemetry", "groupcoord/core", "groupcoord/coordinator", "groupcoord/classic", "groupcoord/consumer", "groupcoord/group", "groupcoord/internal/subscribers", "groupcoord/internal/subscription", "groupcoord/share", "groupcoord/zookeeper", "groupcoord/fetchgate", "groupcoord/assign", "groupcoord/predict", "groupcoord/internal/reconcile", "groupcoord/internal/sticky", "zkcompat/ztree", "internal/jvmconsumer", "zkcompat/jute", "zkcompat/digestmd5", "partition/record", "partition/replication", "sharepartition/inflight", "internal/deadline", "internal/lease", "internal/stepaside", "internal/display"}
 
 // PureFiles lists the files that follow the same rules inside a package that does not.
-var PureFiles = []string{"partition/internal/replica/verdict.go", "partition/internal/replica/repairstep.go",
+var PureFiles = []string{"migrate/internal/switchover/protocol.go", "partition/internal/replica/verdict.go", "partition/internal/replica/repairstep.go",
 	"partition/internal/replica/isrstate.go", "partition/internal/replica/retentionstate.go", "partition/internal/replica/repairstate.go"}
 
 // PureExempt lists the exceptions below Pure: generated code and its generator.

@@ -1,12 +1,14 @@
 package adoption
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -28,6 +30,9 @@ type ImportReport struct {
 	Settings map[string]string `json:"settings"` // that the node adds to its configuration file
 	Findings Findings          `json:"findings"`
 	Next     string            `json:"next"`
+
+	source *inspection
+	took   time.Duration // for Prepare to read the logs
 }
 
 func (r *ImportReport) String() string {
@@ -48,7 +53,7 @@ func (h *Host) Prepare(ctx context.Context, bytesPerSecond int64) (*ImportReport
 	if err != nil {
 		return nil, err
 	}
-	options := h.importOptions(in)
+	began, options := time.Now(), h.importOptions(in)
 	options.BytesPerSecond = bytesPerSecond
 	if err := kafkameta.ShareCache(h.file(sharesDir)).Prepare(ctx, h.logDirs(), bytesPerSecond, in.plan.CorruptSegments...); err != nil {
 		return nil, h.releaseIfFull(err)
@@ -58,7 +63,9 @@ func (h *Host) Prepare(ctx context.Context, bytesPerSecond int64) (*ImportReport
 		return nil, h.releaseIfFull(err)
 	}
 	h.record.Imported = true
-	return h.importReport(in, stats, "when "+h.command("migrate rehearse")+" has passed on all hosts, stop Kafka and ZooKeeper on all of them and run "+h.command("migrate adopt")), h.enter(prepared)
+	report := h.importReport(in, stats, "when all hosts are prepared, run "+h.command("migrate switch")+" on each, or the manual steps of `barnabas migrate --help`")
+	report.source, report.took = in, time.Since(began)
+	return report, h.enter(prepared)
 }
 
 // Adopt completes the import after Kafka has stopped, and stores what the other brokers need at the
@@ -112,7 +119,7 @@ func (h *Host) beginImport(ctx context.Context, held *locks, stopped bool) (*ins
 	if err := h.requireDirs(); err != nil {
 		return nil, err
 	}
-	if err := h.mayImport(); err != nil {
+	if err := cmp.Or(h.requireNoSwitch(), h.mayImport()); err != nil {
 		return nil, err
 	}
 	// Kafka is locked before ZooKeeper is read, and a waiting node holds Kafka's lock too.
@@ -122,7 +129,10 @@ func (h *Host) beginImport(ctx context.Context, held *locks, stopped bool) (*ins
 			return nil, fmt.Errorf("%w (or another migrate command is running)", err)
 		}
 	}
-	if stopped {
+	if h.frozen && !h.gate().Fenced() { // checked under the lock, whose holder an abort kills
+		return nil, errors.New("no switch is in progress")
+	}
+	if stopped && !h.frozen {
 		if err := h.lockKafka(held); err != nil {
 			return nil, err
 		}
@@ -135,7 +145,7 @@ func (h *Host) beginImport(ctx context.Context, held *locks, stopped bool) (*ins
 	if err != nil {
 		return nil, err
 	}
-	if stopped {
+	if stopped && !h.frozen {
 		requireStopped(ctx, in.cluster, &in.findings)
 		in.warnOfWriters()
 	}
@@ -173,10 +183,12 @@ func (h *Host) storePlan(p plan) error {
 		}
 	}
 	stale = append(stale, h.onAllDisks(kafkalog.ProgressDir, rehearsalDir, proposalFile)...)
+	stale = append(append(stale, h.gate().Marker()), h.provisionalData()...)
 	if err := removeAll(stale); err != nil {
 		return err
 	}
 	h.record.plan, h.record.Disks, h.record.Rollback, h.record.Imported = p, len(h.disks), nil, false
+	h.record.Provisional = h.frozen
 	return h.enter(prepared)
 }
 

@@ -197,6 +197,11 @@ func (h *Host) remainingSteps(ctx context.Context, p plan) (steps []Step) {
 			add([]string{"one host"}, "openssl rand -hex 16 > secret, and copy the file to the others")
 		}
 		run("migrate prepare", secret+withoutFlags(p.Without)+strings.Join(append([]string{""}, p.ExcludedTopics...), " --exclude-topic "))
+		if !p.SharedEnsemble && len(p.Without) == 0 {
+			run("migrate switch", ", on all hosts at the same time")
+			run("migrate finish", ", once you no longer need a rollback")
+			return steps
+		}
 		run("migrate rehearse", " --peers, at the same time")
 		add(brokers, "stop Kafka")
 	}

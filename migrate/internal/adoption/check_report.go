@@ -115,7 +115,7 @@ func (r *CheckReport) printBroker(w io.Writer) {
 	if r.Expired != nil {
 		fmt.Fprintf(w, "retention\tthe first pass deletes %s\n", describeExpired(r.Expired))
 	}
-	fmt.Fprintf(w, "downtime\tabout %d s from Kafka's exit after a fresh prepare, %d s without\n", r.DowntimeSeconds, r.DowntimeNowSeconds)
+	fmt.Fprintf(w, "downtime\tin a manual switch, about %d s from Kafka's exit after a fresh prepare, %d s without\n", r.DowntimeSeconds, r.DowntimeNowSeconds)
 
 	const shown = 15
 	topics := slices.SortedFunc(maps.Keys(r.Logs), func(a, b string) int {

@@ -33,7 +33,7 @@ type exchange[Offer, Value any] struct {
 	port  *cluster.Cluster
 	self  id.BrokerID
 	peers map[id.BrokerID]string // includes self
-	file  string                 // of the decision
+	file  string                 // of the decision; empty if it need not outlive the process
 
 	decide  func(ctx context.Context, offer func(id.BrokerID) (*Offer, error)) (*Value, error)
 	waiting func(reason string)
@@ -41,11 +41,12 @@ type exchange[Offer, Value any] struct {
 	// persistent makes a failure of decide a reason to wait for a changed offer, instead of an error.
 	persistent bool
 
-	mu      sync.Mutex
-	token   string // identifies the data behind offer
-	offer   []byte
-	problem string               // why decide failed
-	settled map[id.BrokerID]bool // peers that have the decision or know the problem
+	mu       sync.Mutex
+	token    string // identifies the data behind offer
+	offer    []byte
+	decision []byte               // packed, if there is no file
+	problem  string               // why decide failed
+	settled  map[id.BrokerID]bool // peers that have the decision or know the problem
 }
 
 type decision[Value any] struct {
@@ -78,10 +79,13 @@ func (x *exchange[O, V]) register() {
 		})
 	}
 	handle(".status", func(int) ([]byte, error) {
-		return json.Marshal(peerStatus{x.self, x.participants(), x.token, x.problem, exists(x.file)})
+		return json.Marshal(peerStatus{x.self, x.participants(), x.token, x.problem, x.decision != nil || exists(x.file)})
 	})
 	handle(".offer", func(offset int) ([]byte, error) { return chunk(x.offer, offset), nil })
 	handle(".decision", func(offset int) ([]byte, error) {
+		if x.file == "" {
+			return chunk(x.decision, offset), nil
+		}
 		data, err := os.ReadFile(x.file)
 		return chunk(data, offset), err
 	})
@@ -276,7 +280,14 @@ func (x *exchange[O, V]) accept(ctx context.Context, d *decision[V]) (*V, error)
 		return nil, errNotIncluded
 	}
 	var err error
-	if x.update(func() { err = writePacked(x.file, d) }); err != nil { // locked, so that no peer reads it before it is durable
+	x.update(func() { // locked, so that no peer reads it before it is durable
+		if x.file == "" {
+			x.decision, err = pack(d)
+		} else {
+			err = writePacked(x.file, d)
+		}
+	})
+	if err != nil {
 		return nil, err
 	}
 	x.settle(ctx)

@@ -94,6 +94,9 @@ func (h *Host) lockBegun(held *locks) error {
 	if h.record.Phase == "" {
 		return fmt.Errorf("%s has no migration in progress: begin one with %s", h.disks[0].source, h.command("migrate check"))
 	}
+	if err := h.requireNoSwitch(); err != nil {
+		return err
+	}
 	return h.lockMigration(held)
 }
 

@@ -84,7 +84,7 @@ func OpenNode(dataDirs []string, port *cluster.Cluster) (*Node, error) {
 // guard refuses to run beside Kafka, or on data that Kafka has superseded.
 func (n *Node) guard() error {
 	s := n.site
-	if err := s.mayStart(); err != nil || s.ZooKeeperOnly {
+	if err := s.mayStart(); err != nil || s.ZooKeeperOnly || s.record.Provisional { // AwaitSwitch calls it again
 		return err
 	}
 	// One lock stops Kafka, and the node must be able to start after another disk has failed.

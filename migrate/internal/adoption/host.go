@@ -2,8 +2,8 @@
 // operation runs on one host and can be repeated after a crash. docs/design/migration.md describes
 // the steps.
 //
-// A Host runs Check, Prepare, Rehearse and Adopt, and later Verify, Rollback or Finish. Its Site
-// stores the current phase on disk, and a file lock serializes the steps that write.
+// A Host runs Check, Prepare, and Switch or Rehearse and Adopt, and later Verify, Rollback or Finish.
+// Its Site stores the current phase on disk, and a file lock serializes the steps that write.
 //
 // Terms:
 //   - Adoption: importing Kafka's logs and znodes. Kafka's files remain until Finish. The switch is
@@ -56,6 +56,8 @@ type Host struct {
 	// Progress and Waiting report on long operations. Neither may be nil.
 	Progress func(step string, done, total int64)
 	Waiting  func(reason string)
+
+	frozen bool // a switch has frozen Kafka and stopped ZooKeeper, and holds their ports
 }
 
 // Options are the operator's choices. Prepare and Adopt remember those of the first group.

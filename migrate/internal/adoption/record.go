@@ -43,6 +43,8 @@ type record struct {
 	// Imported means that the last Prepare has read all logs.
 	Imported  bool `json:"imported,omitempty"`
 	Rollbacks int  `json:"rollbacks,omitempty"` // completed ones
+	// Provisional means that the adoption is part of a switch, and that the node has never served.
+	Provisional bool `json:"provisional,omitempty"`
 	// Rollback lets a repeated rollback reach the other brokers without the node's data.
 	Rollback *rollbackPort `json:"rollback,omitempty"`
 }
@@ -91,6 +93,9 @@ func (s *Site) load() error {
 		return fmt.Errorf("cannot read the state of the migration: %w", err)
 	case r.Version != recordVersion:
 		return fmt.Errorf("%s has version %d: use the barnabas release that wrote it", s.file(recordFile), r.Version)
+	}
+	if r.Provisional && (r.Phase == adopted || r.Phase == started) && s.gate().Aborted() {
+		r.Phase = prepared
 	}
 	s.record = r
 	return nil

@@ -28,6 +28,8 @@ type Rehearsal struct {
 	Peers bool
 	// NodeConfig reads the configuration again, as the adopted node will.
 	NodeConfig func() (config.Config, error)
+
+	peersLater bool // a switch tests the connections when all hosts have joined
 }
 
 // RehearsalReport is the result of Rehearse.
@@ -84,7 +86,7 @@ func (h *Host) Rehearse(ctx context.Context, o Rehearsal) (*RehearsalReport, err
 	if c, err := o.NodeConfig(); err != nil {
 		r.Findings.block("correct it, and let that user read every file that it names", "user %d cannot use the configuration: %v", r.User, err)
 	} else if h.ConfigError == nil {
-		h.rehearsePorts(ctx, in.plan, c, o.Peers, r)
+		h.rehearsePorts(ctx, in.plan, c, o, r)
 	}
 	if !h.ZooKeeperOnly {
 		h.rehearseData(ctx, in, o.BytesPerSecond, r)

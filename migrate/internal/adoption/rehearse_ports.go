@@ -22,7 +22,7 @@ import (
 const peerWait = 2 * time.Minute
 
 // rehearsePorts checks that the ports that only barnabas uses can be opened.
-func (h *Host) rehearsePorts(ctx context.Context, p plan, c config.Config, peers bool, r *RehearsalReport) {
+func (h *Host) rehearsePorts(ctx context.Context, p plan, c config.Config, o Rehearsal, r *RehearsalReport) {
 	for _, port := range [][2]string{{"cluster.port", c.ClusterListen}, {"admin.port", c.AdminListen}} {
 		key, addr := port[0], port[1]
 		if addr == "" {
@@ -35,11 +35,11 @@ func (h *Host) rehearsePorts(ctx context.Context, p plan, c config.Config, peers
 		}
 	}
 	switch {
-	case h.ZooKeeperOnly || len(p.Peers) == 1:
-	case !peers:
+	case h.ZooKeeperOnly || len(p.Peers) == 1 || o.peersLater:
+	case !o.Peers:
 		r.Findings.warn("rehearse on all brokers at the same time with --peers", "the secret and the connections between the brokers were not tested")
 	default:
-		if err := h.meetPeers(ctx, p, c, peerWait); err != nil {
+		if err := h.meetPeers(ctx, p, c); err != nil {
 			r.Findings.block("", "the brokers could not form a cluster: %v", err)
 		} else {
 			r.Peers = len(p.Peers) - 1
@@ -62,14 +62,14 @@ func isZooKeeperAdmin(ctx context.Context, addr string) bool {
 }
 
 // meetPeers runs the exchange of the first start with the agreement codes as offers.
-func (h *Host) meetPeers(ctx context.Context, p plan, c config.Config, limit time.Duration) error {
+func (h *Host) meetPeers(ctx context.Context, p plan, c config.Config) error {
 	port, err := commandPort(p, c)
 	if err != nil {
 		return err
 	}
 	code, waitingFor := p.agreement(), ""
-	x := &exchange[string, string]{name: "migrate.rehearse", port: port, self: p.Node, peers: p.Peers, file: h.disks[0].work(rehearsalDir, adoptionFile),
-		remedy:  "run `barnabas migrate rehearse --peers` there now, and open the cluster port between the hosts",
+	x := &exchange[string, string]{name: "migrate.rehearse", port: port, self: p.Node, peers: p.Peers,
+		remedy:  "run the same command there now, and open the cluster port between the hosts",
 		waiting: func(reason string) { waitingFor = reason; h.Waiting(reason) },
 		decide: func(_ context.Context, offerOf func(id.BrokerID) (*string, error)) (*string, error) {
 			for b := range p.Peers {
@@ -86,7 +86,7 @@ func (h *Host) meetPeers(ctx context.Context, p plan, c config.Config, limit tim
 		return err
 	}
 	defer port.Stop()
-	limited, cancel := context.WithTimeout(ctx, limit)
+	limited, cancel := context.WithTimeout(ctx, peerWait)
 	defer cancel()
 	if _, err = x.agree(limited, &code, code); errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("gave up %s", waitingFor)

@@ -25,7 +25,7 @@ func (h *Host) planRelease(ctx context.Context, in *inspection) {
 		p.Release, p.Evidence, p.Exact = h.Release, releaseFromCLI, true
 	}
 	// A release without a cluster ID may log an error for ApiVersions.
-	if p.Evidence != releaseFromCLI && !h.ZooKeeperOnly && in.cluster.ClusterID != "" {
+	if p.Evidence != releaseFromCLI && !h.ZooKeeperOnly && !h.frozen && in.cluster.ClusterID != "" {
 		for _, l := range h.Config.Listeners {
 			if l.TLS != nil {
 				continue

@@ -7,8 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -48,7 +46,7 @@ func (h *Host) readFinalTree(ctx context.Context) (*zkclient.Tree, error) {
 	if h.ZooKeeperOnly {
 		addrs = []string{h.Config.ZooKeeperListen}
 	}
-	running := slices.ContainsFunc(addrs, func(addr string) bool { return listening(ctx, addr) })
+	running := !h.frozen && slices.ContainsFunc(addrs, func(addr string) bool { return listening(ctx, addr) })
 	if knowsPeers := h.record.Phase != "" && h.AdoptedConfig != nil; knowsPeers && !running && !h.ZooKeeperOnly {
 		return h.gatherTree(ctx)
 	}
@@ -81,15 +79,10 @@ func (h *Host) gatherTree(ctx context.Context) (*zkclient.Tree, error) {
 	if err != nil {
 		return nil, err
 	}
-	scratch, err := os.MkdirTemp("", "barnabas-znodes")
-	if err != nil {
-		return nil, err
-	}
-	defer os.RemoveAll(scratch)
 	peers := maps.Clone(h.record.Peers)
 	maps.DeleteFunc(peers, func(b id.BrokerID, _ string) bool { return h.isLost(b) && b != h.record.Node })
 	g := newGathering(port, h.record.Node, peers, h.record.SeparateServers, own)
-	g.file, g.waiting = filepath.Join(scratch, finalCopyFile), h.Waiting
+	g.waiting = h.Waiting
 	if err := port.Start(); err != nil {
 		return nil, err
 	}

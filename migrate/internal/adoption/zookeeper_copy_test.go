@@ -48,7 +48,7 @@ func TestBrokersAdoptTheNewestCopyOfAQuorum(t *testing.T) {
 			var wg sync.WaitGroup
 			for i, own := range c.brokers {
 				g := newGathering(hosts[i].port, hosts[i].self, peers, separate, own)
-				g.file, g.waiting = hosts[i].file, hosts[i].waiting
+				g.waiting = hosts[i].waiting
 				wg.Go(func() {
 					tree, err := g.run(ctx)
 					if (err == nil) != (c.refusal == "") || !strings.Contains(fmt.Sprint(err), c.refusal) || err == nil && tree.Zxid != 9 {

@@ -50,6 +50,9 @@ type Servers struct {
 	ZooKeeper *zkcompat.Server
 	zkConfig  zkcompat.Config
 	Stalls    stall.Detector // follows the fetches on the Kafka port
+	// Gate, if it is set before Serve, delays the ports until it returns. Its listeners take the place of
+	// new ones on the same port numbers.
+	Gate func(context.Context) ([]net.Listener, error)
 
 	closeZooKeeper context.CancelFunc // closes only that port; set before Life.Serving
 
@@ -77,6 +80,13 @@ func (sv *Servers) Serve(ctx context.Context) error {
 	case <-ctx.Done():
 		return nil
 	case <-sv.Life.Registered:
+	}
+	if sv.Gate != nil {
+		inherited, err := sv.Gate(ctx)
+		if err != nil {
+			return err
+		}
+		sv.Network = &inheritingNetwork{sv.Network, inherited}
 	}
 	kafka, err := sv.NewKafka()
 	if err != nil {

@@ -1,0 +1,104 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/barnabas-mq/barnabas/cli"
+	"github.com/barnabas-mq/barnabas/migrate"
+)
+
+const switchHelp = `Replace the running Kafka and ZooKeeper with barnabas, while their clients wait. Run it as root on every host, after "migrate prepare".
+
+It imports what is new, rehearses, predicts the pause, shows what it will do and asks. When all hosts have confirmed, each freezes Kafka,
+stops ZooKeeper, holds their ports and starts its node. If all nodes are ready within --max-pause, the broker with the lowest ID stores the
+decision, and the nodes take over. Any earlier failure returns to Kafka. Finally, the command verifies the result.
+
+A supervised process does the work, so closing the terminal changes nothing: run the command again to follow it.
+
+If the deciding broker is lost during the pause, the hosts that were ready wait for its return. To end that wait, keep that broker's host
+off, and pass --resolve on each waiting host: commit if any host has printed "DECIDED: commit", and otherwise abort. After such an abort,
+start the lost host without a network first. If it has committed, stop its node and run "migrate rollback --discard" there.`
+
+func migrateSwitch() *cobra.Command {
+	s := newMigrateStep("switch", "Replace the running Kafka and ZooKeeper with a short pause", "", " --command-config admin.properties --yes")
+	s.Long = switchHelp
+	s.zooKeeperFlags()
+	s.unitFlag()
+	var o migrate.SwitchOptions
+	f := s.Flags()
+	f.DurationVar(&o.MaxPause, "max-pause", 8*time.Second, "return to Kafka after this pause; beyond replica.lag.time.max.ms, Kafka then shrinks its ISRs")
+	f.DurationVar(&o.Wait, "wait", 30*time.Minute, "how long to wait for the other hosts before the pause")
+	f.IntVar(&o.Port, "port", 7945, "port that the broker with the lowest ID opens for the other hosts")
+	f.StringVar(&o.StateDir, "state-dir", "/var/lib/barnabas-switch", "directory for the state of the switch, which must survive a reboot")
+	f.BoolVar(&o.NoSupervisor, "no-supervisor", false, "confirm that nothing restarts a Kafka or ZooKeeper that has no systemd service")
+	f.BoolVar(&o.SkipRehearsal, "skip-rehearsal", false, "do not read the import back, for example after \"migrate rehearse\"")
+	f.StringVar(&o.Resolve, "resolve", "", "decide in place of a lost broker: commit or abort")
+	f.BoolVar(&s.yes, "yes", false, "do not ask for confirmation")
+	rate := f.String("rate", "100MiB", "maximum bytes to read per second while Kafka serves; 0 is unlimited")
+	clientFile := f.String("command-config", "", "Kafka client properties file of a super user, for the verification")
+	step, agent := f.String("step", "", "run one step for a switch"), f.String("agent", "", "run the agent of the switch in this directory")
+	f.Lookup("step").Hidden, f.Lookup("agent").Hidden = true, true
+	withHost := s.runs(func(h *migrate.Host) error {
+		bytesPerSecond, err := parseByteRate(*rate)
+		if err = errors.Join(err, validateSwitch(o)); err != nil {
+			return cli.Usage(err)
+		}
+		if *step != "" {
+			defer s.progress.clear()
+			return h.SwitchStep(s.Context(), *step, bytesPerSecond, o.MaxPause, s.OutOrStdout())
+		}
+		o.Flags = []string{"--config", s.file, "--rate", *rate, "--zookeeper-config", s.zooKeeperConfig, "--zookeeper-auth", s.zooKeeperAuth}
+		for _, pair := range s.overrides {
+			o.Flags = append(o.Flags, "--override", pair)
+		}
+		return s.switchAndVerify(h, o, *clientFile)
+	}).RunE
+	s.RunE = func(cmd *cobra.Command, args []string) error {
+		if *agent != "" {
+			return migrate.RunSwitchAgent(s.Context(), *agent)
+		}
+		return withHost(cmd, args)
+	}
+	return s.Command
+}
+
+func validateSwitch(o migrate.SwitchOptions) error {
+	switch {
+	case o.MaxPause <= 0 || o.Wait <= 0:
+		return errors.New("--max-pause and --wait must be positive")
+	case o.Port < 1 || o.Port > 65535:
+		return errors.New("--port must be between 1 and 65535")
+	case o.StateDir == "":
+		return errors.New("--state-dir must name a directory")
+	case o.Resolve != "" && o.Resolve != "commit" && o.Resolve != "abort":
+		return fmt.Errorf("--resolve %q: use commit or abort", o.Resolve)
+	}
+	return nil
+}
+
+func (s *migrateStep) switchAndVerify(h *migrate.Host, o migrate.SwitchOptions, clientFile string) (err error) {
+	var verify migrate.VerifyOptions
+	if verify.Settings, err = cli.ClientSettings(clientFile); err != nil {
+		return err
+	}
+	o.Confirm, o.Out, verify.Wait = s.confirm, s.ErrOrStderr(), defaultVerifyWait
+	report, err := h.Switch(s.Context(), o)
+	if err != nil {
+		return err
+	}
+	s.asNode = true
+	if h, err = s.host(); err == nil {
+		report.Verification, err = s.verify(h, verify, nil)
+	}
+	if err == nil {
+		err = report.Verification.Err()
+	}
+	if err != nil {
+		err = fmt.Errorf("barnabas serves, but the verification failed (`barnabas migrate verify` repeats it): %w", err)
+	}
+	return errors.Join(s.print(report, nil), err)
+}

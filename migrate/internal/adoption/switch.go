@@ -1,0 +1,270 @@
+package adoption
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/cluster"
+	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/migrate/internal/process"
+	"github.com/barnabas-mq/barnabas/migrate/internal/switchover"
+	"github.com/barnabas-mq/barnabas/mirror/compare"
+	"github.com/barnabas-mq/barnabas/node/config"
+)
+
+// SwitchOptions are the operator's choices for Switch.
+type SwitchOptions struct {
+	MaxPause, Wait time.Duration
+	Port           int // on which the coordinator's agent listens
+	StateDir       string
+	NoSupervisor   bool
+	SkipRehearsal  bool
+	Resolve        string // "commit", "abort" or ""
+
+	Flags   []string // with which other migrate commands reach the same configuration and ensemble
+	Confirm func(question string) error
+	Out     io.Writer // for progress
+}
+
+// SwitchReport is the result of a switch that was committed.
+type SwitchReport struct {
+	Node         id.BrokerID     `json:"node"`
+	PauseSeconds float64         `json:"pauseSeconds"`
+	Verification *compare.Report `json:"verification,omitempty"`
+}
+
+func (r *SwitchReport) String() string {
+	text := fmt.Sprintf("switched node %d to barnabas after a pause of %.1f s\n", r.Node, r.PauseSeconds)
+	if r.Verification != nil {
+		text += r.Verification.String()
+	}
+	return text
+}
+
+// Switch replaces the running Kafka and ZooKeeper together with the same call on all other hosts. If a
+// switch has begun, it follows that one.
+func (h *Host) Switch(ctx context.Context, o SwitchOptions) (*SwitchReport, error) {
+	if err := h.requireDirs(); err != nil {
+		return nil, err
+	}
+	if h.record.Phase == "" || h.record.Phase == rolledBack {
+		return nil, fmt.Errorf("this host is not prepared: run %s first", h.command("migrate prepare"))
+	}
+	journal := switchover.Journal(filepath.Join(absolute(o.StateDir), fmt.Sprintf("%s-%d", url.PathEscape(h.record.ClusterID), h.record.Node)))
+	if err := journal.Open(); err != nil {
+		return nil, err
+	}
+	last, err := journal.Status()
+	switch unfinished := last.Phase != "" && !last.Phase.Final(); {
+	case err != nil:
+	case o.Resolve != "" && last.Phase != switchover.Voted:
+		err = fmt.Errorf("--resolve applies only to a host that has voted and lacks the decision, but this one's switch is %s", cmp.Or(last.Phase, "not begun"))
+	case o.Resolve != "":
+		if err = o.Confirm("If any host has decided otherwise, Kafka and barnabas will both accept writes."); err == nil {
+			err = errors.Join(journal.Ask(switchover.Request(o.Resolve)), journal.Resume(ctx))
+		}
+	case unfinished, last.Phase == switchover.Committed && h.formed():
+		err = journal.Resume(ctx)
+	default:
+		err = h.beginSwitch(ctx, o, journal)
+	}
+	if err != nil {
+		return nil, err
+	}
+	switch last, err = journal.Follow(ctx, o.Out); {
+	case err != nil:
+		return nil, err
+	case last.Phase == switchover.Committed:
+		return &SwitchReport{Node: h.record.Node, PauseSeconds: last.Pause.Seconds()}, h.awaitServing(ctx)
+	case last.Paused:
+		return nil, fmt.Errorf("aborted, and Kafka serves again after a pause of %.1f s: %s", last.Pause.Seconds(), last.Reason)
+	}
+	return nil, fmt.Errorf("aborted before the pause: %s", last.Reason)
+}
+
+func (h *Host) beginSwitch(ctx context.Context, o SwitchOptions, journal switchover.Journal) error {
+	if err := cmp.Or(h.requireNoSwitch(), h.mayImport(), h.ConfigError); err != nil {
+		return err
+	}
+	job, err := h.planSwitch(ctx, o)
+	if err != nil {
+		return fmt.Errorf("%w. Nothing was changed; `barnabas migrate --help` lists the manual steps", err)
+	}
+	var prediction bytes.Buffer
+	limit := "--max-pause=" + o.MaxPause.String()
+	fmt.Fprintln(o.Out, "importing what is new")
+	err = job.Migrate(ctx, &prediction, o.Out, "switch", "--step", switchover.StepEstimate, limit)
+	if err == nil && !o.SkipRehearsal {
+		err = job.Migrate(ctx, o.Out, o.Out, "switch", "--step", switchover.StepRehearse, "--unit="+h.Unit)
+	}
+	if err != nil {
+		return cmp.Or(ctx.Err(), errors.New("this host is not ready to switch, and Kafka keeps serving"))
+	}
+	job.Self.Args = append(job.Self.Args, limit)
+	fmt.Fprint(o.Out, describeSwitch(job, journal), prediction.String())
+	if err := o.Confirm("The switch continues if this terminal is closed. Ctrl-C aborts it until the decision."); err != nil {
+		return err
+	}
+	return journal.Begin(ctx, job)
+}
+
+// planSwitch identifies the processes that own this configuration's files and ports.
+func (h *Host) planSwitch(ctx context.Context, o SwitchOptions) (*switchover.Job, error) {
+	p := h.record.plan
+	c, err := h.AdoptedConfig()
+	binary, binaryErr := os.Executable()
+	switch err = errors.Join(err, binaryErr); {
+	case err != nil:
+		return nil, err
+	case p.SharedEnsemble:
+		return nil, errors.New("other Kafka clusters use this ZooKeeper ensemble, so it cannot be stopped")
+	case len(p.Without) > 0:
+		return nil, fmt.Errorf("a switch needs every broker, but this host was prepared without %v", p.Without)
+	}
+	job := &switchover.Job{Member: switchover.Member{Node: p.Node, Attempt: rand.Text()}, Brokers: slices.Sorted(maps.Keys(p.Peers)),
+		ClusterID: p.ClusterID, Secret: c.Secret, Wait: o.Wait, MaxPause: o.MaxPause, Gate: h.gate(),
+		Self: process.Command{Path: binary, Args: o.Flags, Env: os.Environ(), Dir: absolute("."), UID: uint32(os.Geteuid())}}
+	if c.Certificate != "" {
+		job.Certificate = absolute(c.Certificate)
+	}
+	bound, _ := splitAddress(c.ClusterListen)
+	coordinator, _ := splitAddress(p.Peers[job.Brokers[0]])
+	job.Listen, job.Coordinator, job.Barnabas = joinAddress(bound, o.Port), joinAddress(coordinator, o.Port), h.nodeService(job.Self)
+	if p.Node != job.Brokers[0] {
+		job.Listen = "localhost:0"
+	}
+	if !h.ZooKeeperOnly {
+		if job.Kafka, err = h.findKafka(c); err != nil {
+			return nil, err
+		}
+	}
+	if h.ZooKeeperOnly || p.Derived["zookeeper.listener"] != "" {
+		found, server, err := runningServer(ctx, c.ZooKeeperListen)
+		if err != nil {
+			return nil, fmt.Errorf("cannot identify ZooKeeper at the node's ZooKeeper port: %w", err)
+		}
+		if p.Server != nil && !slices.Equal(server.Dirs, p.Server.Dirs) {
+			return nil, fmt.Errorf("the ZooKeeper server at %s uses %v, but this host was prepared for %v", c.ZooKeeperListen, server.Dirs, p.Server.Dirs)
+		}
+		job.ZooKeeper = &switchover.Service{Name: "ZooKeeper", Process: *found, Addrs: []string{c.ZooKeeperListen}}
+		job.Server, job.Ensemble = server.ID, slices.Concat(server.Voters, server.Observers)
+	}
+	return job, job.Inspect(ctx, o.NoSupervisor)
+}
+
+func (h *Host) findKafka(c config.Config) (*switchover.Service, error) {
+	s := &switchover.Service{Name: "Kafka"}
+	for _, dir := range h.logDirs() {
+		s.Lock = absolute(filepath.Join(dir, lockFile))
+		p, err := process.Locking(s.Lock)
+		if err != nil {
+			return nil, fmt.Errorf("cannot identify the running Kafka: %w", err)
+		} else if s.Process.PID != 0 && p.PID != s.Process.PID {
+			return nil, fmt.Errorf("both process %d and process %d use directories of log.dirs", s.Process.PID, p.PID)
+		}
+		s.Process = *p
+	}
+	for _, l := range c.BoundListeners() {
+		s.Addrs = append(s.Addrs, l.Address())
+	}
+	return s, nil
+}
+
+func (h *Host) nodeService(self process.Command) switchover.Service {
+	owner, _ := ownerOf(h.disks[0].source) // the directory exists
+	self.UID, self.GID, self.Args = uint32(owner.UID), uint32(owner.GID), []string{self.Path, "server", "--config", absolute(h.File)}
+	for key, value := range h.Overrides {
+		self.Args = append(self.Args, "--override", key+"="+value)
+	}
+	return switchover.Service{Name: "barnabas", Process: process.Process{Command: self}, Unit: h.Unit, Lock: absolute(h.disks[0].data(lockFile))}
+}
+
+func describeSwitch(job *switchover.Job, journal switchover.Journal) string {
+	var steps []string
+	last := "serve the waiting clients"
+	if job.Kafka != nil {
+		steps, last = append(steps, fmt.Sprintf("freeze %v and reset its connections", job.Kafka)), "kill Kafka and "+last
+	}
+	if job.ZooKeeper != nil {
+		steps = append(steps, fmt.Sprintf("kill %v and hold its port", job.ZooKeeper))
+	}
+	if job.Barnabas.Unit != "" {
+		last += ", then enable the new unit and disable the old ones"
+	}
+	steps = append(steps, "start "+cmp.Or(job.Barnabas.Unit, "barnabas without a supervisor, with its log in "+journal.LogOf(&job.Barnabas)),
+		fmt.Sprintf("if all nodes are ready within %v, %s", job.MaxPause, last), "otherwise, return to Kafka and ZooKeeper")
+	return "\nWhen all hosts have confirmed, this one will:\n  - " + strings.Join(steps, "\n  - ") + "\n"
+}
+
+// awaitServing gives a node that had to be started again the time to open its ports.
+func (h *Host) awaitServing(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), peerWait)
+	defer cancel()
+	addr := h.Config.ZooKeeperListen
+	if !h.ZooKeeperOnly && h.ConfigError == nil {
+		addr = h.Config.Listeners[0].Address()
+	}
+	for h.load() != nil || h.record.Provisional || !listening(ctx, addr) {
+		if !clock.Sleep(ctx, pollInterval) {
+			return fmt.Errorf("the switch is committed, but the node does not serve %s yet: read its log, and do not start Kafka", addr)
+		}
+	}
+	return nil
+}
+
+// RunSwitchAgent runs the agent that Switch has installed.
+func RunSwitchAgent(ctx context.Context, journal string) error {
+	return switchover.Journal(journal).Run(ctx, func(job *switchover.Job) (*cluster.Cluster, error) {
+		return commandPort(plan{Node: job.Node, ClusterID: job.ClusterID}, config.Config{ClusterListen: job.Listen, Secret: job.Secret, Certificate: job.Certificate})
+	})
+}
+
+func (s *Site) gate() switchover.Gate {
+	return switchover.Gate{Source: absolute(s.disks[0].source), Work: absolute(s.disks[0].work())}
+}
+
+func (h *Host) requireNoSwitch() error {
+	if h.gate().Fenced() && !h.frozen {
+		return fmt.Errorf("a switch is in progress on this host: follow it with %s, with the same --state-dir", h.command("migrate switch"))
+	}
+	return nil
+}
+
+// Switching reports whether the node in these directories is part of a switch in progress, which holds
+// its client ports.
+func Switching(dataDirs []string) bool {
+	if len(dataDirs) == 0 {
+		return false
+	}
+	home := filepath.Dir(dataDirs[0])
+	return homeName.MatchString(filepath.Base(home)) && switchover.Gate{Source: filepath.Dir(home)}.Fenced()
+}
+
+// AwaitSwitch returns when the node may serve, with the listening sockets that it inherits from Kafka and
+// ZooKeeper. The switch commits only after ready has returned true.
+func (n *Node) AwaitSwitch(ctx context.Context, ready func() bool) ([]net.Listener, error) {
+	s := n.site
+	if !s.record.Provisional {
+		return nil, nil
+	}
+	listeners, err := s.gate().Await(ctx, ready)
+	if err != nil {
+		return nil, err
+	}
+	s.record.Provisional = false
+	return listeners, cmp.Or(s.enter(started), n.guard())
+}

@@ -1,0 +1,130 @@
+package adoption
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/internal/platform"
+	"github.com/barnabas-mq/barnabas/migrate/internal/switchover"
+)
+
+// A pause is predicted as the duration of the last incremental import plus these.
+const (
+	pauseBase       = time.Second
+	pausePerReplica = 400 * time.Microsecond
+	pausePerZnode   = 30 * time.Microsecond
+)
+
+// maxCatchUps is how many imports may pass before the predicted pause must fit.
+const maxCatchUps = 4
+
+// SwitchStep runs one of the steps that a switch delegates to a process of its own.
+func (h *Host) SwitchStep(ctx context.Context, step string, bytesPerSecond int64, maxPause time.Duration, out io.Writer) error {
+	switch step {
+	case switchover.StepCatchUp:
+		if err := h.testConnections(ctx); err != nil {
+			return err
+		}
+		fallthrough
+	case switchover.StepEstimate:
+		return h.catchUp(ctx, bytesPerSecond, maxPause, out)
+	case switchover.StepRehearse:
+		report, err := h.Rehearse(ctx, Rehearsal{BytesPerSecond: bytesPerSecond, NodeConfig: h.AdoptedConfig, peersLater: true})
+		if err != nil {
+			return err
+		}
+		if fmt.Fprint(out, report); report.Findings.Blockers() > 0 {
+			return fmt.Errorf("found %s", display.Count(report.Findings.Blockers(), "blocker"))
+		}
+		return nil
+	case switchover.StepAdopt:
+		h.frozen = true
+		_, err := h.Adopt(ctx)
+		return err
+	case switchover.StepRelease:
+		return h.releaseLinks()
+	}
+	return fmt.Errorf("unknown step %q", step)
+}
+
+func (h *Host) testConnections(ctx context.Context) error {
+	c, err := h.AdoptedConfig()
+	if err != nil || h.ZooKeeperOnly {
+		return err
+	}
+	return h.meetPeers(ctx, h.record.plan, c)
+}
+
+// catchUp imports until so little is new that the pause will fit. The first import only clears the backlog.
+func (h *Host) catchUp(ctx context.Context, bytesPerSecond int64, maxPause time.Duration, out io.Writer) error {
+	agreed := h.record.agreement()
+	for pass := 1; ; pass++ {
+		r, err := h.Prepare(ctx, bytesPerSecond)
+		if err != nil {
+			return err
+		}
+		var findings Findings
+		findings.requireBrokers(r.source)
+		if n := r.source.cluster.Counts().UnderReplicated; n > 0 {
+			findings.block("let them catch up", "replicas are out of sync in %s", display.Count(n, "partition"))
+		}
+		if r.Agreement != agreed || h.record.SharedEnsemble {
+			findings.block("repeat `barnabas migrate prepare` and this command on every host", "the brokers that use this ensemble have changed")
+		}
+		pause := pauseBase + r.took + time.Duration(r.Replicas)*pausePerReplica + time.Duration(len(r.source.tree.Nodes))*pausePerZnode
+		if pause > maxPause && pass == maxCatchUps {
+			findings.block("raise it or --rate, or wait for less traffic", "the predicted pause of %.1f s exceeds --max-pause (%v)", pause.Seconds(), maxPause)
+		}
+		if err := findings.Err(); err != nil {
+			return err
+		} else if pause <= maxPause && pass > 1 {
+			_, err = fmt.Fprintf(out, "This host predicts a pause of about %.0f s.\n", pause.Seconds())
+			return err
+		}
+	}
+}
+
+// releaseLinks lets Kafka's retention free space again after an aborted switch.
+func (h *Host) releaseLinks() error {
+	var held locks
+	defer held.release()
+	if err := h.lockBegun(&held); err != nil {
+		return err
+	}
+	if err := errors.Join(h.mayImport(), h.lockNode(&held)); err != nil {
+		return err
+	}
+	err := h.storePlan(h.record.plan)
+	for _, d := range h.dirs() {
+		err = errors.Join(err, filepath.Walk(d.Target, func(path string, info fs.FileInfo, err error) error {
+			if err == nil && isSegment(info.Name()) && platform.HardLinked(info) {
+				return os.Remove(path)
+			} else if errors.Is(err, fs.ErrNotExist) {
+				return nil
+			}
+			return err
+		}))
+	}
+	return err
+}
+
+// provisionalData lists the data of a node that an aborted switch has started. That node has never
+// served, but may have changed its logs, so they cannot become the import again.
+func (s *Site) provisionalData() (paths []string) {
+	for _, d := range s.disks {
+		entries, _ := os.ReadDir(d.data()) // it may not exist
+		for _, e := range entries {
+			if s.record.Provisional && e.Name() != lockFile {
+				paths = append(paths, d.data(e.Name()))
+			}
+		}
+	}
+	return paths
+}

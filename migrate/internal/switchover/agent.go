@@ -1,0 +1,290 @@
+package switchover
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/cluster"
+	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+)
+
+const (
+	method        = "migrate.switch"
+	pauseInterval = 10 * time.Millisecond // the polling interval while clients wait
+	callTimeout   = 2 * time.Second
+	retryInterval = time.Second // of the work that follows the decision
+	// farewellWait is how long a participant that has finished tries to report that.
+	farewellWait = 5 * time.Second
+)
+
+var phaseText = map[Phase]string{
+	Joining:    "waiting for the other hosts",
+	CatchingUp: "all hosts have joined; importing the newest records",
+	Ready:      "ready to pause",
+	Pausing:    "pausing the clients",
+	Voted:      "the node is ready to serve",
+	Committing: "DECIDED: commit",
+	Committed:  "switched to barnabas",
+	Aborting:   "DECIDED: abort",
+	Aborted:    "returned to Kafka",
+}
+
+// agent drives the machine of one host. Only the goroutine of run uses its fields; others send it events.
+type agent struct {
+	*host
+	m       *machine
+	stored  Status
+	events  chan func()
+	entered time.Time // into the current phase
+
+	stopWork context.CancelFunc
+	workDone chan struct{}
+
+	remark   string // the last one about a wait
+	mayLeave bool   // no other host needs this agent once it has finished
+}
+
+// Run is the agent. It returns nil only when the switch is over, and must otherwise be started again.
+// newPort returns an unstarted port with the cluster's credentials.
+func (j Journal) Run(ctx context.Context, newPort func(*Job) (*cluster.Cluster, error)) error {
+	if !exists(j.path(jobFile)) {
+		return nil
+	}
+	lock, err := vfs.OS().Lock(j.path(lockFile))
+	if err != nil {
+		return err
+	}
+	defer lock.Close()
+	progress, err := os.OpenFile(j.path(progressFile), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	if err != nil {
+		progress = os.Stderr // a full disk must not keep Kafka frozen
+	}
+	a := &agent{host: &host{journal: j, log: log.New(progress, "", log.Ltime)}, events: make(chan func()), stopWork: func() {}}
+	if err := errors.Join(j.read(jobFile, &a.Job), ignore(j.read(statusFile, &a.stored), fs.ErrNotExist)); err != nil {
+		return err
+	}
+	if a.m = newMachine(a.stored.State, a.Brokers); a.m.Phase == "" {
+		a.m.State = State{Member: a.Member, Phase: Joining}
+	} else {
+		a.m.fail("its agent was restarted")
+	}
+	a.stored.Phase = "" // so that the phase is entered again
+	life, end := context.WithCancel(context.WithoutCancel(ctx))
+	defer end()
+	go a.connect(life, newPort)
+	if err := a.run(life, ctx); err != nil {
+		return err
+	}
+	return errors.Join(a.uninstallAgent(life), remove(j.path(jobFile)))
+}
+
+// run handles events until the switch is over. The end of signaled aborts the switch if possible.
+func (a *agent) run(ctx, signaled context.Context) error {
+	began, tick := time.Now(), time.NewTicker(idleInterval)
+	defer tick.Stop()
+	for {
+		if a.m.Phase != a.stored.Phase {
+			if err := a.enter(ctx); err != nil {
+				return err
+			}
+			continue
+		}
+		select {
+		case event := <-a.events:
+			event()
+			continue
+		case <-tick.C:
+		}
+		switch a.takeRequest(); {
+		case a.m.Phase.Final():
+			if a.mayLeave || a.m.coordinates() && a.m.awaited() == nil || !a.m.coordinates() && time.Since(a.entered) > farewellWait {
+				return nil
+			} else if signaled.Err() != nil {
+				return signaled.Err()
+			}
+		case signaled.Err() != nil:
+			a.m.fail("its agent was stopped")
+		case a.m.Paused && time.Since(a.stored.PausedAt) > a.MaxPause:
+			a.m.fail(fmt.Sprintf("the pause reached --max-pause (%v)%s", a.MaxPause, a.waitsFor(" while it waited for ")))
+		case !a.m.Paused && time.Since(began) > a.Wait:
+			a.m.fail(fmt.Sprintf("the hosts were not ready within --wait (%v)%s", a.Wait, a.waitsFor(": it waited for ")))
+		default:
+			a.m.advance()
+			a.explainWait(a.waitsFor("waiting for "))
+		}
+	}
+}
+
+// enter stores the machine's new phase and starts its work.
+func (a *agent) enter(ctx context.Context) error {
+	phase := a.m.Phase
+	a.stored.State, a.entered = a.m.State, time.Now()
+	if phase == Pausing {
+		a.stored.PausedAt = a.entered
+	}
+	if phase.aborts() { // it need not be stored first, because a restart would arrive at it too
+		a.log.Print(phaseText[phase])
+		a.startWork(ctx)
+		if err := a.journal.write(statusFile, a.stored); err != nil {
+			a.log.Print(err)
+		}
+		return nil
+	}
+	if err := a.journal.write(statusFile, a.stored); err != nil && phase.commits() {
+		return err // the file may have either phase, and the next start follows it
+	} else if err != nil {
+		a.m.fail(err.Error())
+		if a.m.inDoubt() {
+			return err
+		}
+		return nil
+	}
+	a.log.Print(phaseText[phase])
+	a.startWork(ctx)
+	return nil
+}
+
+// startWork cancels the work of the previous phase, and runs that of the current one after it. Work that
+// follows the decision is repeated until it succeeds.
+func (a *agent) startWork(life context.Context) {
+	s, previous, done := a.m.State, a.workDone, make(chan struct{})
+	if afterWork[s.Phase] == "" {
+		return
+	}
+	a.stopWork()
+	ctx, cancel := context.WithCancel(life)
+	a.stopWork, a.workDone = cancel, done
+	go func() {
+		if previous != nil {
+			<-previous
+		}
+		err := a.work(ctx, s)
+		for ; err != nil && s.Phase.decided() && clock.Sleep(ctx, retryInterval); err = a.work(ctx, s) {
+			a.log.Print("retrying: ", err)
+		}
+		resumed := a.resumed
+		close(done)
+		a.do(life, func() {
+			if err != nil {
+				a.m.fail(err.Error())
+			} else if a.m.done(s.Phase); !resumed.IsZero() {
+				a.stored.Pause = resumed.Sub(a.stored.PausedAt)
+			}
+		})
+	}()
+}
+
+// do runs an event in the goroutine of run, and reports whether it has.
+func (a *agent) do(ctx context.Context, event func()) bool {
+	done := make(chan struct{})
+	select {
+	case a.events <- func() { event(); close(done) }:
+		<-done
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+func (a *agent) takeRequest() {
+	var r Request
+	if a.journal.read(requestFile, &r) != nil {
+		return
+	}
+	switch _ = os.Remove(a.journal.path(requestFile)); r { // a repetition is harmless
+	case Cancel:
+		a.m.fail("the command was interrupted")
+	case ForceCommit, ForceAbort:
+		a.m.resolve(r == ForceCommit)
+	case dismiss:
+		a.mayLeave = a.m.Phase.Final()
+	}
+}
+
+// waitsFor names the hosts for which an idle coordinator waits, after a prefix, or returns "".
+func (a *agent) waitsFor(prefix string) string {
+	if names := a.m.awaited(); a.m.coordinates() && afterWork[a.m.Phase] == "" && names != nil {
+		return prefix + strings.Join(names, ", ")
+	}
+	return ""
+}
+
+func (a *agent) explainWait(remark string) {
+	if remark != "" && remark != a.remark && time.Since(a.entered) > callTimeout {
+		a.remark = remark
+		a.log.Print(remark)
+	}
+}
+
+// connect exchanges states with the other hosts until ctx ends.
+func (a *agent) connect(ctx context.Context, newPort func(*Job) (*cluster.Cluster, error)) {
+	for {
+		port, err := newPort(&a.Job)
+		if err == nil {
+			if a.Node == a.Brokers[0] {
+				err = a.serve(ctx, port)
+			} else if err = port.Start(); err == nil {
+				a.poll(ctx, port)
+			}
+			port.Stop()
+		}
+		if err == nil || !a.do(ctx, func() { a.m.fail(err.Error()) }) || !clock.Sleep(ctx, retryInterval) {
+			return
+		}
+	}
+}
+
+func (a *agent) serve(ctx context.Context, port *cluster.Cluster) error {
+	port.HandleLate(method, func(_ context.Context, _ cluster.Peer, payload []byte) ([]byte, error) {
+		var report, own State
+		if err := json.Unmarshal(payload, &report); err != nil {
+			return nil, err
+		}
+		// A new phase is stored between the two events.
+		if !a.do(ctx, func() { a.m.receive(report) }) || !a.do(ctx, func() { own = a.m.State }) {
+			return nil, ctx.Err()
+		}
+		return json.Marshal(own)
+	})
+	if err := port.Start(); err != nil {
+		return fmt.Errorf("%w: pass another --port on every host", err)
+	}
+	<-ctx.Done()
+	return nil
+}
+
+func (a *agent) poll(ctx context.Context, port *cluster.Cluster) {
+	for own := (State{}); a.do(ctx, func() { own = a.m.State }); {
+		var response State
+		request, _ := json.Marshal(own) // only strings and numbers
+		limited, cancel := context.WithTimeout(ctx, callTimeout)
+		reply, err := port.Call(limited, cluster.ToAddr(a.Coordinator), method, request)
+		if cancel(); err == nil {
+			err = json.Unmarshal(reply, &response)
+		}
+		a.do(ctx, func() {
+			switch {
+			case err == nil:
+				a.m.follow(response)
+				a.mayLeave = a.mayLeave || own.Phase.decided()
+			case a.m.inDoubt():
+				a.explainWait(fmt.Sprintf("CLIENTS ARE PAUSED until broker %d at %s reports its decision. If it is lost, see --resolve in `barnabas migrate switch --help`", a.Brokers[0], a.Coordinator))
+			case !a.m.Phase.decided():
+				a.explainWait(fmt.Sprintf("cannot reach broker %d at %s (%v): run the command there, and open that port", a.Brokers[0], a.Coordinator, err))
+			}
+		})
+		if urgent := own.Phase == Ready || own.Paused && !own.Phase.decided(); urgent {
+			time.Sleep(pauseInterval)
+		} else {
+			time.Sleep(idleInterval)
+		}
+	}
+}

@@ -1,0 +1,64 @@
+package switchover
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/migrate/internal/process"
+)
+
+// Gate is the files through which an agent controls a node that was adopted beside a frozen Kafka.
+//
+// The fence exists from the pause until the outcome is complete. Kafka refuses to start with it, because
+// it is not named like a partition. The commit marker lets the node serve, and is created behind the fence.
+type Gate struct {
+	Source string // the first of log.dirs, or ZooKeeper's dataDir
+	Work   string // the migration's directory inside it
+}
+
+func (g Gate) fence() string  { return filepath.Join(g.Source, "barnabas_switch_in_progress") }
+func (g Gate) socket() string { return filepath.Join(g.Work, "switch.socket") }
+
+// Marker returns the path of the commit marker.
+func (g Gate) Marker() string { return filepath.Join(g.Work, "switch.committed") }
+
+// Fenced reports whether a switch is in progress.
+func (g Gate) Fenced() bool { return exists(g.fence()) }
+
+// Committed reports whether the node may serve.
+func (g Gate) Committed() bool { return exists(g.Marker()) }
+
+// Aborted reports whether the node will never serve.
+func (g Gate) Aborted() bool { return !g.Fenced() && !g.Committed() }
+
+func (g Gate) raiseFence() error  { return createMarker(g.fence()) }
+func (g Gate) removeFence() error { return remove(g.fence()) }
+func (g Gate) open() error        { return createMarker(g.Marker()) }
+func (g Gate) nodeReady() bool    { return process.Sockets(nil).Send(g.socket()) == nil }
+
+// createMarker creates a directory, which unlike a file is never created through a symbolic link.
+func createMarker(path string) error {
+	return errors.Join(ignore(os.Mkdir(path, 0o755), fs.ErrExist), vfs.OS().SyncDir(filepath.Dir(path)))
+}
+
+// Await runs in the node. It lets the agent vote once ready returns true, waits for the commit, and
+// returns the listening sockets that the agent has held.
+func (g Gate) Await(ctx context.Context, ready func() bool) ([]net.Listener, error) {
+	await := func(condition func() bool) error {
+		return until(ctx, pauseInterval, func() (bool, error) {
+			if g.Aborted() {
+				return false, errors.New("the switch was aborted, and Kafka serves again")
+			}
+			return g.Committed() || condition(), nil
+		})
+	}
+	if err := await(ready); err != nil {
+		return nil, err
+	}
+	return process.Receive(g.socket(), func() error { return await(g.Committed) })
+}

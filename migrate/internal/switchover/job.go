@@ -1,0 +1,215 @@
+package switchover
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/platform"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/migrate/internal/process"
+)
+
+// Job is everything that an agent needs, so that it works whatever happens to the configuration.
+type Job struct {
+	Member
+	Brokers []id.BrokerID // sorted
+	// The agent binds Listen. Participants serve nothing there, and connect to Coordinator.
+	Listen, Coordinator            string
+	ClusterID, Secret, Certificate string
+
+	Wait     time.Duration // from the agent's start until the pause
+	MaxPause time.Duration // from then until the decision
+
+	Kafka, ZooKeeper *Service // nil if the host has none
+	Barnabas         Service
+	Gate             Gate
+	Self             process.Command // this program, with the flags that its `migrate` subcommands get as Args
+}
+
+// Status is the content of a Journal.
+type Status struct {
+	State
+	PausedAt time.Time
+	Pause    time.Duration // until either system served again; known once the Phase is Final
+}
+
+// Request is an operator's instruction to a running agent.
+type Request string
+
+// The requests.
+const (
+	Cancel      Request = "cancel" // abort, if this host still may
+	ForceCommit Request = "commit"
+	ForceAbort  Request = "abort"
+	dismiss     Request = "dismiss" // stop serving the decision to absent hosts
+)
+
+// Journal is the directory through which a command and its agent communicate. The agent executes what
+// it finds there, so unlike the migration's other files it is out of the reach of Kafka's user.
+type Journal string
+
+const (
+	jobFile      = "job.json" // exists until the agent has ended
+	statusFile   = "status.json"
+	requestFile  = "request.json"
+	progressFile = "progress.log"
+	lockFile     = ".lock" // held by the agent
+)
+
+// idleInterval is the polling interval outside the pause.
+const idleInterval = 100 * time.Millisecond
+
+func (j Journal) path(name string) string { return filepath.Join(string(j), name) }
+
+func (j Journal) read(name string, v any) error {
+	data, err := vfs.ReadFile(vfs.OS(), j.path(name))
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(data, v)
+}
+
+func (j Journal) write(name string, v any) error {
+	data, err := json.MarshalIndent(v, "", "  ")
+	if err != nil {
+		return err
+	}
+	return vfs.WriteSecret(vfs.OS(), j.path(name), data)
+}
+
+// Open creates the directory, or checks that no other user controls it.
+func (j Journal) Open() error {
+	if err := vfs.EnsureDir(vfs.OS(), string(j)); err != nil {
+		return fmt.Errorf("%w: run this as root, or pass --state-dir", err)
+	}
+	for _, dir := range []string{filepath.Dir(string(j)), string(j)} {
+		if owner := platform.Owner(dir); owner != 0 && owner != os.Geteuid() {
+			return fmt.Errorf("%s belongs to user %d: pass a --state-dir that only this user can change", dir, owner)
+		}
+	}
+	return os.Chmod(string(j), 0o700)
+}
+
+// Status returns the state of the last attempt. Its Phase is empty if there was none.
+func (j Journal) Status() (s Status, err error) {
+	hasAgent := exists(j.path(jobFile))
+	err = ignore(j.read(statusFile, &s), fs.ErrNotExist)
+	if hasAgent && s.Phase == "" {
+		s.Phase = Joining
+	} else if !hasAgent && s.Phase != "" && !s.Phase.Final() { // only an abort can end without being stored
+		s.Phase, s.Reason = Aborted, "the state could not be stored in "+string(j)
+	}
+	return s, err
+}
+
+// Ask passes a request to the agent.
+func (j Journal) Ask(r Request) error { return j.write(requestFile, r) }
+
+// Begin starts the agent of a new attempt.
+func (j Journal) Begin(ctx context.Context, job *Job) error {
+	if s, err := j.Status(); err != nil || s.Phase != "" && !s.Phase.Final() {
+		return errors.Join(errors.New("another switch has begun on this host: run the command again to follow it"), err)
+	}
+	if err := j.Ask(dismiss); err != nil {
+		return err
+	}
+	var lock io.Closer
+	err := until(ctx, idleInterval, func() (done bool, err error) {
+		if lock, err = vfs.OS().Lock(j.path(lockFile)); errors.Is(err, vfs.ErrLocked) {
+			return false, nil
+		}
+		return true, err
+	})
+	if err != nil {
+		return err
+	}
+	_ = job.systemd(ctx, "stop", job.agentUnit()) // the last agent may still be exiting; usually there is no such unit
+	if err = remove(j.path(jobFile), j.path(statusFile), j.path(requestFile), j.path(progressFile)); err == nil {
+		err = j.write(jobFile, job)
+	}
+	if err = errors.Join(err, lock.Close()); err != nil {
+		return err
+	}
+	if err := j.Resume(context.WithoutCancel(ctx)); err != nil {
+		return errors.Join(err, j.Ask(Cancel)) // in case the agent starts later
+	}
+	return nil
+}
+
+// Resume starts the agent if it has work and is not running.
+func (j Journal) Resume(ctx context.Context) error {
+	var job Job
+	if err := j.read(jobFile, &job); err != nil {
+		return ignore(err, fs.ErrNotExist)
+	}
+	lock, err := vfs.OS().Lock(j.path(lockFile))
+	if err != nil {
+		return ignore(err, vfs.ErrLocked)
+	}
+	return errors.Join(lock.Close(), job.installAgent(ctx, j))
+}
+
+// Follow copies the agent's progress to out until it has finished. The end of ctx cancels the switch.
+func (j Journal) Follow(ctx context.Context, out io.Writer) (Status, error) {
+	progress, err := os.OpenFile(j.path(progressFile), os.O_CREATE|os.O_RDONLY, 0o600)
+	if err != nil {
+		return Status{}, err
+	}
+	defer progress.Close()
+	defer context.AfterFunc(ctx, func() { _ = j.Ask(Cancel) })() // the deadlines apply anyway
+	for ; ; time.Sleep(idleInterval) {
+		s, err := j.Status()
+		_, _ = io.Copy(out, progress) // the terminal may be gone
+		if err == nil && s.Phase == "" {
+			err = fmt.Errorf("the state could not be stored in %s", j)
+		}
+		if err != nil || s.Phase.Final() {
+			return s, err
+		}
+	}
+}
+
+// until polls a condition.
+func until(ctx context.Context, interval time.Duration, condition func() (bool, error)) error {
+	for {
+		if done, err := condition(); done || err != nil {
+			return err
+		}
+		if !clock.Sleep(ctx, interval) {
+			return context.Cause(ctx)
+		}
+	}
+}
+
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
+}
+
+// remove durably deletes the files and empty directories that exist.
+func remove(paths ...string) error {
+	for _, path := range paths {
+		if err := os.Remove(path); errors.Is(err, fs.ErrNotExist) {
+			continue
+		} else if err := errors.Join(err, vfs.OS().SyncDir(filepath.Dir(path))); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func ignore(err, expected error) error {
+	if errors.Is(err, expected) {
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,195 @@
+// Package switchover moves clients from a running Kafka to barnabas in a two-phase commit. Each host
+// runs an agent, which drives the pure state machine of this file and acts on the local processes. The
+// broker with the lowest ID coordinates. See docs/design/migration-switch.md.
+//
+// Invariant: Kafka and barnabas are never both writable. A host votes only while its Kafka is frozen
+// and its ZooKeeper is dead, and resumes them after that only if the coordinator has aborted. No node
+// serves until the coordinator has stored a commit, which needs every vote.
+package switchover
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+)
+
+// Phase is a host's progress. It is stored before the host acts on it or reports it.
+type Phase string
+
+// The phases, in order. Kafka serves during the first three.
+const (
+	Joining    Phase = "joining"
+	CatchingUp Phase = "catching-up"
+	Ready      Phase = "ready"
+	Pausing    Phase = "pausing"
+	Voted      Phase = "voted"
+	Committing Phase = "committing"
+	Committed  Phase = "committed"
+	Aborting   Phase = "aborting"
+	Aborted    Phase = "aborted"
+)
+
+// afterWork has the phases in which a host works, with the phase that follows each.
+var afterWork = map[Phase]Phase{CatchingUp: Ready, Pausing: Voted, Committing: Committed, Aborting: Aborted}
+
+func (p Phase) commits() bool { return p == Committing || p == Committed }
+func (p Phase) aborts() bool  { return p == Aborting || p == Aborted }
+func (p Phase) decided() bool { return p.commits() || p.aborts() }
+
+// Final reports whether the host has nothing left to do.
+func (p Phase) Final() bool { return p == Committed || p == Aborted }
+
+// Member is one host in one attempt to switch.
+type Member struct {
+	Node    id.BrokerID
+	Attempt string // random, and new for each attempt
+	// Server is the ID of the host's ZooKeeper server, and Ensemble has those of all servers. It is nil
+	// on a host without one.
+	Server   int
+	Ensemble []int
+}
+
+// State is what a host stores. It is also the only message: a participant sends its own to the
+// coordinator, one request at a time, and gets the coordinator's in response.
+type State struct {
+	Member
+	Phase   Phase
+	Members map[id.BrokerID]string // the Attempt of every host, fixed when Joining ends
+	Paused  bool                   // Pausing was entered
+	Reason  string                 // for the abort
+}
+
+// machine decides the phases of one host. State changes only together with its Phase.
+type machine struct {
+	State
+	brokers []id.BrokerID         // sorted
+	reports map[id.BrokerID]State // on the coordinator, the last from each participant; lost in a crash
+}
+
+func newMachine(s State, brokers []id.BrokerID) *machine {
+	return &machine{State: s, brokers: brokers, reports: map[id.BrokerID]State{}}
+}
+
+func (m *machine) coordinates() bool { return m.Node == m.brokers[0] }
+
+// inDoubt reports whether the outcome may have been decided without this host knowing it.
+func (m *machine) inDoubt() bool { return m.Phase == Voted && !m.coordinates() }
+
+// done records that the work of a phase has succeeded.
+func (m *machine) done(p Phase) {
+	if m.Phase == p {
+		m.Phase = afterWork[p]
+		m.advance()
+	}
+}
+
+// fail aborts if this host still may. Errors, deadlines, restarts and cancellations all lead here.
+func (m *machine) fail(reason string) {
+	if !m.inDoubt() {
+		m.abort(fmt.Sprintf("node %d: %s", m.Node, reason))
+	}
+}
+
+func (m *machine) abort(reason string) {
+	if !m.Phase.decided() {
+		m.Phase, m.Reason = Aborting, reason
+	}
+}
+
+// resolve applies an operator's decision in place of a lost coordinator's.
+func (m *machine) resolve(commit bool) {
+	if !commit {
+		m.abort("an operator passed --resolve abort")
+	} else if m.inDoubt() {
+		m.Phase = Committing
+	}
+}
+
+// follow handles the coordinator's response.
+func (m *machine) follow(c State) {
+	switch included := c.Members[m.Node] == m.Attempt; {
+	case !included && m.Phase != Joining: // only an abort permits another attempt
+		m.abort("the coordinator has begun another attempt")
+	case !included:
+	case c.Phase.aborts():
+		m.abort(c.Reason)
+	case m.Phase == Joining:
+		m.Phase, m.Members = CatchingUp, c.Members
+	case m.Phase == Ready && c.Paused:
+		m.Phase, m.Paused = Pausing, true
+	case m.Phase == Voted && c.Phase.commits():
+		m.Phase = Committing
+	}
+}
+
+// receive handles a participant's request.
+func (m *machine) receive(r State) {
+	m.reports[r.Node] = r
+	switch attempt, isMember := m.Members[r.Node]; {
+	case m.Phase == Joining && r.Phase != Joining: // it has given up, or belongs to an earlier attempt
+		delete(m.reports, r.Node)
+	case isMember && (r.Attempt != attempt || r.Phase.aborts()):
+		m.abort(cmp.Or(r.Reason, fmt.Sprintf("node %d has begun another attempt", r.Node)))
+	}
+	m.advance()
+}
+
+// advance moves the coordinator on when all hosts have reached its phase.
+func (m *machine) advance() {
+	if !m.coordinates() || len(m.awaited()) > 0 {
+		return
+	}
+	switch m.Phase {
+	case Joining:
+		m.Phase, m.Members = CatchingUp, map[id.BrokerID]string{m.Node: m.Attempt}
+		for node, r := range m.reports {
+			m.Members[node] = r.Attempt
+		}
+	case Ready:
+		m.Phase, m.Paused = Pausing, true
+	case Voted:
+		m.Phase = Committing
+	}
+}
+
+// awaited names the hosts that have not reached the coordinator's phase, or do not know its decision.
+func (m *machine) awaited() (names []string) {
+	if m.Phase == Joining {
+		return m.absent()
+	}
+	for _, node := range slices.Sorted(maps.Keys(m.Members)) {
+		r, reported := m.reports[node]
+		informed := m.Phase.decided() && reported && (r.Phase.decided() || r.Attempt != m.Members[node])
+		if node != m.Node && r.Phase != m.Phase && !informed {
+			names = append(names, fmt.Sprint("node ", node))
+		}
+	}
+	return names
+}
+
+// absent names the brokers and ZooKeeper servers that have no agent yet.
+func (m *machine) absent() (names []string) {
+	for _, b := range m.brokers[1:] {
+		if _, ok := m.reports[b]; !ok {
+			names = append(names, fmt.Sprint("broker ", b))
+		}
+	}
+	present := map[int]bool{}
+	for _, r := range append(slices.Collect(maps.Values(m.reports)), m.State) {
+		for _, server := range r.Ensemble {
+			present[server] = present[server] || server == r.Server
+		}
+	}
+	for _, server := range slices.Sorted(maps.Keys(present)) {
+		if !present[server] {
+			names = append(names, fmt.Sprint("ZooKeeper server ", server))
+		}
+	}
+	if len(present) == 0 {
+		names = append(names, "ZooKeeper's hosts")
+	}
+	return names
+}
