@@ -12,6 +12,7 @@ var samples = map[*setting.Definition][]string{
 	setting.CleanupPolicy:                        {"compact", "delete", "compact,delete"},
 	setting.FollowerReplicationThrottledReplicas: {"", "*"},
 	setting.LeaderReplicationThrottledReplicas:   {"", "*"},
+	setting.LegacyFallback:                       {"", "readers_host-1"},
 	setting.LogCleanerIOMaxBytesPerSecond:        {"1", "1e+18"},
 	setting.MaxConnectionsPerIPOverrides:         {"127.0.0.1:0", "127.0.0.1:2147483647"},
 	setting.MessageFormatVersion:                 {"0.8.2", "3.0-IV1"},
