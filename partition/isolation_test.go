@@ -35,7 +35,6 @@ func (c *cluster) promptly(what, topic string) {
 }
 
 func TestHungPartitionDelaysNoOther(t *testing.T) {
-	synctest.LetTimePassUnderMutexes(t)
 	for name, tc := range map[string]struct {
 		broker id.BrokerID
 		kind   vfs.OpKind
@@ -74,7 +73,6 @@ func TestHungPartitionDelaysNoOther(t *testing.T) {
 }
 
 func TestFollowerCatchesUpFromOverdueReads(t *testing.T) {
-	synctest.LetTimePassUnderMutexes(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, Config{MinISR: 1, ReplicaReplyBytes: 700 << 10})
 		const partitions = 10

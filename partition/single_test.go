@@ -11,7 +11,12 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	if err := synctest.PrepareMutexes(); err != nil { // slow disks sleep under the locks of a replica
+		panic(err)
+	}
+	goleak.VerifyTestMain(m)
+}
 
 func TestOneNodeServes(t *testing.T) { synctest.Test(t, testOneNodeServes) }
 

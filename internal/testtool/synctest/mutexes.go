@@ -16,9 +16,17 @@ import (
 // Call it while no bubble runs.
 func LetTimePassUnderMutexes(t testing.TB) {
 	t.Helper()
-	if err := markMutexWaitsIdle(); err != nil {
-		t.Fatalf("virtual time does not work with %s: %v; compare internal/testtool/synctest/mutexes.go with isIdleInSynctest in runtime/runtime2.go", runtime.Version(), err)
+	if err := PrepareMutexes(); err != nil {
+		t.Fatal(err)
 	}
+}
+
+// PrepareMutexes is LetTimePassUnderMutexes for a TestMain.
+func PrepareMutexes() error {
+	if err := markMutexWaitsIdle(); err != nil {
+		return fmt.Errorf("virtual time does not work with %s: %w; compare internal/testtool/synctest/mutexes.go with isIdleInSynctest in runtime/runtime2.go", runtime.Version(), err)
+	}
+	return nil
 }
 
 // idleTable is the content of runtime.isIdleInSynctest in Go 1.26, which is indexed by wait reason.
