@@ -95,7 +95,7 @@ func TestFullDiskGivesLeadershipsAway(t *testing.T) {
 				if waited := time.Since(began); waited > 2*time.Second {
 					t.Errorf("a new topic was led there for %v", waited)
 				}
-				time.Sleep(time.Minute)
+				time.Sleep(time.Minute + 500*time.Millisecond) // between two disk checks
 				victim(b, false)
 				time.Sleep(9 * time.Second)
 				if !away() {
