@@ -24,7 +24,8 @@ var (
 	slowest = []string{"broker", "zkcompat", "cli", "raftmeta", "partition", "partition/log", "integration/simulate", "integration/groups"}
 	// concurrent matches the packages whose unit tests run with the race detector. The others are pure or
 	// mostly sequential, and take several times as long with it.
-	concurrent = regexp.MustCompile(`^(broker|cluster|groupcoord|partition|raftmeta|sharepartition|zkcompat)(/internal/.*)?$|^node/(control|internal/diskguard)$`)
+	concurrent = regexp.MustCompile(`^(broker|cluster|groupcoord|partition|sharepartition|zkcompat)(/internal/.*)?$` +
+		`|^raftmeta(/internal/transport)?$|^node/(control|internal/diskguard)$`)
 	// repetitive matches their tests that repeat one workload many times, or idle for virtual hours. Only
 	// the release check runs these with the race detector.
 	repetitive = regexp.MustCompile(exactly([]string{
