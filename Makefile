@@ -81,9 +81,9 @@ demo: build ## kill a broker while ZooKeeper-based consumers read, and verify th
 	@if command -v java >/dev/null && command -v mvn >/dev/null; then tools/fetch.sh kafka-0.8.2.2 classes; fi
 	$(GO) run ./cli/demo -bin $(BIN) -tools $(TOOLS)
 
-demo-migrate: build ## adopt a real Kafka 1.1.1 cluster under load, roll back, adopt again, and account for every record (Linux)
+demo-migrate: build ## switch a real Kafka 1.1.1 cluster under load, roll back, and account for every record (Linux)
 	@tools/fetch.sh kafka-0.8.2.2 kafka-1.1.1 classes venv
-	@cd integration/migration && BARNABAS_BIN=$(abspath $(BIN)) $(GO) test -vet=off -run '^TestKafka111$$' -demo
+	@cd integration/migration && BARNABAS_BIN=$(abspath $(BIN)) $(GO) test -vet=off -tags compat -run '^TestSwitchKafka111$$' -demo
 
 tools: ## download the test dependencies (Kafka and ZooKeeper jars, kcat, client libraries)
 	@tools/fetch.sh
@@ -248,7 +248,7 @@ bench-tiered: ## compare tiered topics with Kafka 4.4, and time a restore (Linux
 bench-backup: ## count the bytes that a backup uploads and retains, on a simulated clock (BENCH="-cost 168h")
 	$(GO) test ./archive/internal/round -count 1 -timeout 1h -v -run TestCostBenchmark -cost 24h $(BENCH)
 
-bench-migrate: ## compare the downtime of an adoption with a restart of Kafka (Linux, 35 GB of disk; BENCH="-partitions 100")
+bench-migrate: ## compare a switch and a manual adoption with restarts of Kafka (Linux, root, 35 GB of disk; BENCH="-bench Switch")
 	@tools/fetch.sh kafka-1.1.1 kafka-2.8.2 kafka-3.9.1
 	$(GO) test ./bench/migrate $(ONCE) $(BENCH)
 

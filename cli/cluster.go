@@ -143,8 +143,11 @@ Level 7 enables object storage, topic undelete, consistent mirror failover, encr
 Level 8 enables server-side assignment for ZooKeeper-based consumers, separate deletion of ZooKeeper and Kafka offsets,
   demotion of slow brokers, a record of lost records, changing shared limits without a restart, and further
   backup and undelete features. It is the highest level of version 0.4.0.
-Level 9 enables deleting the znode of an offset that has a Kafka commit, any resource name in ACLs, a fair bound on
-  deleted topics, exact cleanup, and share acknowledgements that survive a loss of later records.`
+Level 9 enables deleting the znode of an offset that has a Kafka commit, any resource name in ACLs, a limit on deleted
+  topics by name prefix, a cleanup that notices concurrent writes, and share acknowledgements that survive a loss of
+  later records. It is the highest level of version 0.5.0.
+Level 10 stores facts about ZooKeeper-based groups: recreated topics, unfinished rebalances and the fallback to the
+  shared view.`
 
 func (a *app) clusterLevel() *cobra.Command {
 	var admin connect.AdminPort
