@@ -66,7 +66,8 @@ func switchAndRollBack(t *testing.T, layout reference.Layout, secure bool) {
 		return
 	}
 	s := &scenario{binary: harness.Binary(t, false), began: time.Now()}
-	s.clients = newCluster(t, layout, secure, "auto.leader.rebalance.enable=false").declareClients()
+	// The history includes a DeleteRecords, which survives a switch only once Kafka has checkpointed it.
+	s.clients = newCluster(t, layout, secure, "auto.leader.rebalance.enable=false", "log.flush.start.offset.checkpoint.interval.ms=1000").declareClients()
 	s.say("Starting %d brokers of Kafka %s with ZooKeeper, and the clients", len(s.Brokers), s.Release)
 	s.declareHistory()
 	s.startKafka()
@@ -75,6 +76,7 @@ func switchAndRollBack(t *testing.T, layout reference.Layout, secure bool) {
 	s.awaitProgress()
 	s.say("Checking and preparing while Kafka serves")
 	s.prepare()
+	s.awaitLogStartCheckpoint()
 	s.remember()
 	checkSession := s.holdLock()
 	if !*demo {
@@ -123,6 +125,18 @@ func switchAndRollBack(t *testing.T, layout reference.Layout, secure bool) {
 	s.startLegacy()
 	s.startFranz()
 	s.verify("Kafka")
+}
+
+func (s *scenario) awaitLogStartCheckpoint() {
+	for _, broker := range slices.Concat(s.topics["trimmed"]...) {
+		s.eventually(func() error {
+			checkpoint, err := os.ReadFile(filepath.Join(s.replicaDir(broker, "trimmed-0"), "..", "log-start-offset-checkpoint"))
+			if s.hasTransactions() && !strings.Contains(string(checkpoint), "trimmed 0 ") {
+				return fmt.Errorf("broker %d has not checkpointed the log start offset (%v)", broker, err)
+			}
+			return nil
+		})
+	}
 }
 
 func (s *scenario) abortAtTheDeadline() {
