@@ -12,6 +12,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/platform"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/migrate/internal/switchover"
 )
 
@@ -32,6 +33,7 @@ func (h *Host) SwitchStep(ctx context.Context, step string, bytesPerSecond int64
 		if err := h.testConnections(ctx); err != nil {
 			return err
 		}
+		h.awaitLogStarts(ctx, out)
 		fallthrough
 	case switchover.StepEstimate:
 		return h.catchUp(ctx, bytesPerSecond, maxPause, out)
@@ -60,6 +62,22 @@ func (h *Host) testConnections(ctx context.Context) error {
 		return err
 	}
 	return h.meetPeers(ctx, h.record.plan, c)
+}
+
+// logStartWait covers the default of log.flush.start.offset.checkpoint.interval.ms.
+const logStartWait = 70 * time.Second
+
+// awaitLogStarts keeps the switch from undoing a DeleteRecords, because a frozen Kafka writes no checkpoint.
+func (h *Host) awaitLogStarts(ctx context.Context, out io.Writer) {
+	if h.ZooKeeperOnly {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, logStartWait)
+	defer cancel()
+	fmt.Fprintln(out, "Waiting up to a minute for Kafka to checkpoint its log start offsets.")
+	for _, dir := range kafkalog.AwaitLogStarts(ctx, h.logDirs()) {
+		fmt.Fprintf(out, "Warning: Kafka wrote no checkpoint in %s. Repeat any recent DeleteRecords after the switch.\n", dir)
+	}
 }
 
 // catchUp imports until so little is new that the pause will fit. The first import only clears the backlog.
