@@ -586,7 +586,9 @@ func (l testLog) Handle(_ context.Context, r slog.Record) error {
 	if l.c.onLog != nil {
 		l.c.onLog(l.id, r)
 	}
-	l.c.t.Log(line)
+	if _, fuzzing := l.c.t.(*testing.F); !fuzzing { // F.Log panics while the fuzz target runs
+		l.c.t.Log(line)
+	}
 	return nil
 }
 

@@ -53,7 +53,7 @@ func serveThrough(t testing.TB, b zkcompat.Backend, edit func(*zkcompat.Config),
 type testLog struct{ t testing.TB }
 
 func (l testLog) Write(b []byte) (int, error) {
-	if testing.Verbose() {
+	if _, fuzzing := l.t.(*testing.F); testing.Verbose() && !fuzzing { // F.Logf panics while the fuzz target runs
 		l.t.Logf("%s", b)
 	}
 	return len(b), nil
