@@ -17,12 +17,16 @@ import (
 // syscall-filter @system-service`, and against the default seccomp profiles of container runtimes.
 var allowedBy = map[string][]string{
 	"@system-service": {"Close", "Fadvise", "Fallocate", "FcntlFlock", "FcntlInt", "Fdatasync", "Flock", "Fsync", "Getrlimit", "IoctlGetWinsize", "Kill", "Poll",
-		"PrctlRetInt", "Rmdir", "SYS_CLOCK_GETTIME", "SYS_PRCTL", "Sendfile", "Setgid", "Setgroups", "Setuid", "Stat", "Statfs", "Syncfs", "Uname", "Write"},
+		"PrctlRetInt", "Rmdir", "SYS_CLOCK_GETTIME", "SYS_PRCTL", "Sendfile", "Setgid", "Setgroups", "Setuid", "Stat", "Statfs", "Syncfs", "Uname", "Write",
+		"Getsockname", "GetsockoptInt", "Listen", "PidfdOpen", "PidfdSendSignal", "Recvmsg", "SYS_CONNECT", "Sendmsg", "Socket"},
 	"cachestat": {"Cachestat"},
 }
 
 // noCallOfTheirOwn are conversions, and functions that take a SYS_ constant.
-var noCallOfTheirOwn = []string{"AllThreadsSyscall", "ByteSliceToString", "RawSyscall"}
+var noCallOfTheirOwn = []string{"AllThreadsSyscall", "ByteSliceToString", "ParseSocketControlMessage", "ParseUnixRights", "RawSyscall", "Syscall", "UnixRights"}
+
+// outsideTheUnit are used only by `migrate switch` and its agent, which has a unit without a filter.
+var outsideTheUnit = []string{"PidfdGetfd"}
 
 func TestSystemdUnitAllowsOurSystemCalls(t *testing.T) {
 	const root = "../.."
@@ -30,7 +34,7 @@ func TestSystemdUnitAllowsOurSystemCalls(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	allowed := slices.Clone(noCallOfTheirOwn)
+	allowed := slices.Concat(noCallOfTheirOwn, outsideTheUnit)
 	for _, filter := range regexp.MustCompile(`(?m)^SystemCallFilter=(.*)$`).FindAllSubmatch(unit, -1) {
 		for entry := range strings.FieldsSeq(string(filter[1])) {
 			allowed = append(allowed, allowedBy[entry]...)
