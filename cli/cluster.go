@@ -146,8 +146,8 @@ Level 8 enables server-side assignment for ZooKeeper-based consumers, separate d
 Level 9 enables deleting the znode of an offset that has a Kafka commit, any resource name in ACLs, a limit on deleted
   topics by name prefix, a cleanup that notices concurrent writes, and share acknowledgements that survive a loss of
   later records. It is the highest level of version 0.5.0.
-Level 10 stores facts about ZooKeeper-based groups: recreated topics, unfinished rebalances and the fallback to the
-  shared view.`
+Level 10 enables stored facts about ZooKeeper-based groups: recreated topics, unfinished rebalances and the fallback
+  to the shared view.`
 
 func (a *app) clusterLevel() *cobra.Command {
 	var admin connect.AdminPort
