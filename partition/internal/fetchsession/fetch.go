@@ -103,8 +103,9 @@ func (f *fetch) serve(ctx context.Context) (_ *peerwire.Response, err error) {
 			}
 			return s.respond(out), nil
 		}
+		wakeup := f.nextWakeup()
 		s.turn.Unlock()
-		alive := p.Sleep(ctx, f.nextWakeup())
+		alive := p.Sleep(ctx, wakeup)
 		s.turn.Lock()
 		if err := f.checkCurrent(); err != nil {
 			return nil, err
@@ -125,7 +126,7 @@ func (f *fetch) checkCurrent() error {
 	return fmt.Errorf("%w: broker %d", ErrSuperseded, f.s.from.Broker)
 }
 
-// nextWakeup returns the longest sleep before a throttle expires or a sweep is due.
+// nextWakeup returns the longest sleep before a throttle expires or a sweep is due. turn is held.
 func (f *fetch) nextWakeup() time.Duration {
 	if f.delay > 0 {
 		return min(f.delay, f.untilSweep())
