@@ -2,9 +2,10 @@ package replica
 
 import "github.com/barnabas-mq/barnabas/internal/id"
 
-// An acks=1 write is normally acknowledged immediately. It is appended but held in two cases:
+// An acks=1 write is normally acknowledged immediately. It is appended but held in three cases:
 //   - The leader has no lease, so a successor may already lack the write. It waits for the lease or
 //     for the high watermark.
+//   - The leader's disk is stalled, so a follower whose disk stalls too may take over without the write.
 //   - During a controlled shutdown or just after an election, it waits for electable followers that
 //     might otherwise never fetch it (replication.Leader.AckLimit).
 //
@@ -34,9 +35,10 @@ func (ld *leadership) acknowledgeOne(end id.Offset) bool {
 	return false
 }
 
-// sureBelow returns the offset below which no record can already be lost to a successor.
+// sureBelow returns the offset below which no record is lost to a present or imminent successor.
 func (ld *leadership) sureBelow() id.Offset {
-	if ld.holdsLease(ld.env.Clock.Boot()) {
+	mayResign := ld.store.dir.Stalled() && len(ld.isr.members)+len(ld.isr.eligible) > 1
+	if ld.holdsLease(ld.env.Clock.Boot()) && !mayResign {
 		return ld.store.log.LogEnd()
 	}
 	return ld.store.hw
