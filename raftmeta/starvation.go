@@ -15,7 +15,7 @@ import (
 
 // A leader can commit through a majority while its entries or snapshots never reach another member,
 // which then starves. The member's progress does not show whose link is at fault, so the voters test
-// their links to it. The leader gives way only to one that passes a test which the leader fails.
+// their links to it. The leader hands over only to one that passes a test which the leader fails.
 // Safety depends on none of this.
 
 const (
