@@ -46,9 +46,9 @@ func (l *Log) AppendAsLeader(batches []byte, epoch id.LeaderEpoch, now int64) (A
 		}
 		//plant:written-twice condition false
 		if b.ProducerID() >= 0 {
-			old, err := l.writer.producers.validate(b)
+			old, err := l.producers.byID.validate(b)
 			if old != nil || errors.Is(err, ErrOutOfOrderSequence) {
-				old, err = l.validateAfterAbort(v, b, old, err)
+				old, err = l.producers.validateAfterAbort(v, b, old, err)
 			}
 			if err != nil {
 				return Appended{}, err
@@ -96,8 +96,8 @@ func (l *Log) appendNumbered(batches []byte, now int64, leader bool) (Appended, 
 			run.epochsFrom = 0
 		}
 		if len(run.bytes) > 0 {
-			if run.holes && !l.holes.Load() || run.epochsFrom > l.DeletesFrom() {
-				if err := l.noteCompacted(l.cleaned(), max(run.epochsFrom, l.DeletesFrom())); err != nil {
+			if run.holes && !l.compaction.holes.Load() || run.epochsFrom > l.DeletesFrom() {
+				if err := l.compaction.noteCompacted(l.compaction.cleaned(), max(run.epochsFrom, l.DeletesFrom())); err != nil {
 					return out, err
 				}
 			}
@@ -193,7 +193,7 @@ func (l *Log) write(v *view, batches []byte, now int64, wanted bool) error {
 	}
 	if _, err := a.log.WriteAt(batches, a.size); err != nil {
 		if cutErr := a.log.Truncate(a.size); cutErr != nil {
-			return l.fail("truncate a failed write", fmt.Errorf("%w (after %w)", cutErr, err))
+			return l.durability.fail("truncate a failed write", fmt.Errorf("%w (after %w)", cutErr, err))
 		}
 		return fmt.Errorf("append to %s: %w", a.log.Name(), err)
 	}
@@ -213,16 +213,16 @@ func (l *Log) write(v *view, batches []byte, now int64, wanted bool) error {
 	for rest := batches; len(rest) > 0; {
 		var b record.Batch
 		if b, rest, err = record.Next(rest); err != nil {
-			return l.fail("append", err) // both callers checked: a broken invariant
+			return l.durability.fail("append", err) // both callers checked: a broken invariant
 		}
 		if n := len(epochs); n == 0 || epochs[n-1].Epoch != b.LeaderEpoch() {
 			epochs = cutEpochs(epochs, next.end) // drop an epoch without records, even across a hole
 			if epochs, err = addEpoch(epochs, EpochStart{b.LeaderEpoch(), b.BaseOffset()}); err != nil {
-				return l.fail("append", err)
+				return l.durability.fail("append", err)
 			}
 		}
 		since = a.add(b, since, l.writer.cfg.IndexIntervalBytes)
-		l.note(a, b, now)
+		l.producers.note(a, b, now)
 		next.end = b.LastOffset() + 1
 	}
 	l.writer.bytesSince = since
@@ -246,13 +246,13 @@ func LastOffset(batches []byte) (last id.Offset) {
 // skipTo replaces the empty active segment with one at base, to cross a hole that is larger than a
 // segment's relative offsets can span.
 func (l *Log) skipTo(v *view, base id.Offset, now int64) (*view, error) {
-	if err := l.finishRolls(); err != nil {
+	if err := l.rolls.finish(); err != nil {
 		return nil, err
 	}
-	l.syncMu.Lock()
-	defer l.syncMu.Unlock()
-	l.loose.Store(true)
-	if err := l.noteCompacted(l.cleaned(), l.DeletesFrom()); err != nil {
+	l.durability.mu.Lock()
+	defer l.durability.mu.Unlock()
+	l.compaction.setLoose(true)
+	if err := l.compaction.noteCompacted(l.compaction.cleaned(), l.DeletesFrom()); err != nil {
 		return nil, err
 	}
 	a, err := l.beginSegment(createSegment, base, now)
@@ -264,13 +264,13 @@ func (l *Log) skipTo(v *view, base id.Offset, now int64) (*view, error) {
 	next.active, next.end = a, base
 	if len(v.sealed) == 0 {
 		next.start = base
-		if err := l.writeCheckpoint(checkpoint{start: base, recovery: base}); err != nil {
+		if err := l.recovery.writeCheckpoint(checkpoint{start: base, recovery: base}); err != nil {
 			return nil, errors.Join(err, a.log.Close())
 		}
 	}
 	l.publish(&next)
-	l.synced.Store(int64(base))
-	return &next, l.removeSegment(v.active.base, v.active.log)
+	l.durability.setEnd(base)
+	return &next, l.files.removeSegment(v.active.base, v.active.log)
 }
 
 // rollIfNeeded seals the active segment if the batches, of size bytes and up to offset last, should not go into it.
@@ -314,7 +314,7 @@ func (l *Log) jitter(base id.Offset) int64 {
 		return 0
 	}
 	h := fnv.New64a()
-	fmt.Fprint(h, l.dir, base)
+	fmt.Fprint(h, l.files.dir, base)
 	return int64(h.Sum64() % uint64(most))
 }
 
@@ -349,16 +349,16 @@ func (l *Log) RollOlder(before, now int64) error {
 // beginSegment creates the next segment. On failure it removes the partial one: appends may
 // continue in the current segment, which Open would truncate at the newer one's base.
 func (l *Log) beginSegment(create func(vfs.FS, string, id.Offset, int64) (active, error), base id.Offset, now int64) (active, error) {
-	a, err := create(l.fs, l.dir, base, now)
+	a, err := create(l.files.fs, l.files.dir, base, now)
 	if err == nil {
 		return a, nil
 	}
-	left := removeFiles(l.fs, l.dir, base, logSuffix)
+	left := removeFiles(l.files.fs, l.files.dir, base, logSuffix)
 	if left == nil {
-		left = l.fs.SyncDir(l.dir)
+		left = l.files.fs.SyncDir(l.files.dir)
 	}
 	if left != nil {
-		return a, l.fail("remove a partially created segment", errors.Join(err, left))
+		return a, l.durability.fail("remove a partially created segment", errors.Join(err, left))
 	}
 	return a, err
 }

@@ -20,7 +20,7 @@ func consistently[T any](l *Log, read func(*view) (T, error)) (result T, err err
 	for {
 		v := l.view.Load()
 		if v.closed {
-			return result, fmt.Errorf("%s: %w", l.dir, ErrClosed)
+			return result, fmt.Errorf("%s: %w", l.files.dir, ErrClosed)
 		}
 		if result, err = read(v); l.view.Load().gen == v.gen {
 			return result, err
@@ -48,12 +48,12 @@ func (l *Log) ReadExcerpt(f Fetch) (Excerpt, error) {
 			return e, err
 		}
 		first := record.Batch(e.Batches).BaseOffset()
-		info, err := l.fs.Stat(segmentPath(l.dir, l.reader(v, v.find(first)).base, logSuffix))
+		info, err := l.files.fs.Stat(segmentPath(l.files.dir, l.reader(v, v.find(first)).base, logSuffix))
 		if err != nil {
 			return e, err
 		}
 		e.ModTime = info.ModTime.UnixMilli()
-		found, err := l.abortedIn(v, first, LastOffset(e.Batches)+1)
+		found, err := l.files.abortedIn(v, first, LastOffset(e.Batches)+1)
 		for _, a := range found {
 			e.Aborted = append(e.Aborted, AbortedRange{a.ProducerID, a.First, a.marker})
 		}
@@ -78,7 +78,7 @@ func (l *Log) SegmentRanges() []SegmentRange {
 }
 
 // CleanedTo returns the offset up to which this log has completed a compaction.
-func (l *Log) CleanedTo() id.Offset { return l.cleaned() }
+func (l *Log) CleanedTo() id.Offset { return l.compaction.cleaned() }
 
 // SizeFrom returns the size of the batch that holds an offset and of all later ones.
 func (l *Log) SizeFrom(offset id.Offset) (int64, error) {
@@ -140,7 +140,7 @@ func (l *Log) scanProducers(v *view, s snapshot, from, to id.Offset) (_ snapshot
 	}
 	last := v.find(to)
 	if s.producers == nil || from > to || from < l.reader(v, last).base {
-		if s, from, err = loadProducers(l.fs, l.dir, to); err != nil {
+		if s, from, err = loadProducers(l.files.fs, l.files.dir, to); err != nil {
 			return s, err
 		}
 		s.ended = nil
@@ -176,7 +176,7 @@ func (l *Log) SeedProducers(start id.Offset, state []byte, now int64) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	v, err := l.writable()
-	if err != nil || len(v.sealed) > 0 || v.active.base != start || v.end != start || len(l.writer.producers) > 0 {
+	if err != nil || len(v.sealed) > 0 || v.active.base != start || v.end != start || len(l.producers.byID) > 0 {
 		return err
 	}
 	s, ok := decodeSnapshot(state)
@@ -186,12 +186,12 @@ func (l *Log) SeedProducers(start id.Offset, state []byte, now int64) error {
 	for _, p := range s.producers {
 		p.lastSeen = now // the source may have had another cluster's clock
 	}
-	s.transactional = s.transactional || l.writer.transactional
-	if err := vfs.WriteFileAtomic(l.fs, segmentPath(l.dir, start, producersSuffix), s.encode()); err != nil {
+	s.transactional = s.transactional || l.producers.transactional
+	if err := vfs.WriteFileAtomic(l.files.fs, segmentPath(l.files.dir, start, producersSuffix), s.encode()); err != nil {
 		return err
 	}
-	l.writer.producers, l.writer.transactional, l.writer.settled = s.producers, s.transactional, false
-	l.unstable.become(restoreUnstable(s.producers, nil))
+	l.producers.restore(snapshot{producers: s.producers, transactional: s.transactional})
+	l.writer.settled = false
 	return nil
 }
 

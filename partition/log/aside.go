@@ -33,26 +33,26 @@ func (l *Log) TruncateAside(offset id.Offset, unique string, admit func(bytes in
 	if offset < 0 {
 		return Aside{}, fmt.Errorf("%w: cannot truncate to %d", ErrOffsetOutOfRange, offset)
 	}
-	l.syncMu.Lock()
-	defer l.syncMu.Unlock()
+	l.durability.mu.Lock()
+	defer l.durability.mu.Unlock()
 	from := max(offset, v.start)
 	if from >= v.end {
 		_, err := l.truncate(v, offset)
 		return Aside{}, err
 	}
-	if _, err := l.syncLocked(); err != nil {
+	if _, err := l.durability.syncLocked(l.view.Load()); err != nil {
 		return Aside{}, err
 	}
-	dir, err := l.asideDir(unique, v.end)
+	dir, err := l.files.asideDir(unique, v.end)
 	if err == nil {
 		err = l.copyAside(v, from, dir, admit)
 	}
 	if err != nil {
-		return Aside{}, fmt.Errorf("set aside offsets %d to %d of %s: %w", from, v.end-1, l.dir, err)
+		return Aside{}, fmt.Errorf("set aside offsets %d to %d of %s: %w", from, v.end-1, l.files.dir, err)
 	}
-	end, err := l.cut(v, from, func(base id.Offset, f vfs.File) error { return l.moveSegment(base, f, dir) })
+	end, err := l.cut(v, from, func(base id.Offset, f vfs.File) error { return l.files.moveSegment(base, f, dir) })
 	if err != nil {
-		return Aside{}, l.fail(fmt.Sprintf("truncate to %d", offset), err)
+		return Aside{}, l.durability.fail(fmt.Sprintf("truncate to %d", offset), err)
 	}
 	if offset < end {
 		_, err = l.truncate(l.view.Load(), offset)
@@ -61,10 +61,10 @@ func (l *Log) TruncateAside(offset id.Offset, unique string, admit func(bytes in
 }
 
 // asideDir chooses a directory that has no segments, or whose first segment begins at end.
-func (l *Log) asideDir(unique string, end id.Offset) (string, error) {
+func (d logFiles) asideDir(unique string, end id.Offset) (string, error) {
 	for n, name := 2, unique; ; n, name = n+1, fmt.Sprint(unique, ".", n) {
-		dir := suffixedPath(l.dir, name, straySuffix)
-		bases, err := offsetsOf(l.fs, dir, logSuffix)
+		dir := suffixedPath(d.dir, name, straySuffix)
+		bases, err := offsetsOf(d.fs, dir, logSuffix)
 		if err != nil && !errors.Is(err, vfs.ErrNotExist) {
 			return "", err
 		}
@@ -83,41 +83,41 @@ func (l *Log) copyAside(v *view, offset id.Offset, dir string, admit func(int64)
 		err = admit(size - kept.size)
 	}
 	if err == nil {
-		err = vfs.EnsureDir(l.fs, dir)
+		err = vfs.EnsureDir(l.files.fs, dir)
 	}
 	if err != nil {
 		return err
 	}
 	for _, name := range []string{metadataFile, compactedFile} {
-		data, err := vfs.ReadFile(l.fs, filepath.Join(l.dir, name))
+		data, err := vfs.ReadFile(l.files.fs, filepath.Join(l.files.dir, name))
 		if err == nil {
-			err = vfs.ReplaceFile(l.fs, filepath.Join(dir, name), data)
+			err = vfs.ReplaceFile(l.files.fs, filepath.Join(dir, name), data)
 		}
 		if err != nil && !errors.Is(err, vfs.ErrNotExist) {
 			return err
 		}
 	}
 	path := segmentPath(dir, base, logSuffix)
-	if err = copyTail(l.fs, path+".tmp", kept.log, kept.size, size); err == nil {
-		err = l.fs.Rename(path+".tmp", path)
+	if err = copyTail(l.files.fs, path+".tmp", kept.log, kept.size, size); err == nil {
+		err = l.files.fs.Rename(path+".tmp", path)
 	}
 	if err != nil {
-		_ = l.fs.Remove(path + ".tmp") // the next attempt overwrites it otherwise
+		_ = l.files.fs.Remove(path + ".tmp") // the next attempt overwrites it otherwise
 		return err
 	}
-	return l.fs.SyncDir(dir)
+	return l.files.fs.SyncDir(dir)
 }
 
 // moveSegment is removeSegment, but moves the records into dir.
-func (l *Log) moveSegment(base id.Offset, f vfs.File, dir string) error {
+func (d logFiles) moveSegment(base id.Offset, f vfs.File, dir string) error {
 	size, err := f.Size()
 	if err == nil && size > 0 { // an empty active segment would replace the one set aside before
-		if err = l.fs.Rename(segmentPath(l.dir, base, logSuffix), segmentPath(dir, base, logSuffix)); err == nil {
-			err = l.fs.SyncDir(dir)
+		if err = d.fs.Rename(segmentPath(d.dir, base, logSuffix), segmentPath(dir, base, logSuffix)); err == nil {
+			err = d.fs.SyncDir(dir)
 		}
 	}
 	if err != nil {
 		return err
 	}
-	return l.removeSegment(base, f)
+	return d.removeSegment(base, f)
 }

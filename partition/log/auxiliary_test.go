@@ -58,20 +58,20 @@ func TestCorruptAuxiliaryFiles(t *testing.T) {
 		clone := func() *vfs.Mem { return fsys.CrashClone(newRand(1), vfs.Crash{Keep: 1}) }
 		reopened, _ := open(t, clone(), cfg)
 		want := derivedState(t, reopened)
-		names, err := fsys.ReadDir(l.dir)
+		names, err := fsys.ReadDir(l.files.dir)
 		must(t, err)
 		faults := map[string]int{}
 		for _, n := range names {
 			if strings.HasSuffix(n, logSuffix) {
 				continue
 			}
-			name := l.dir + "/" + n
+			name := l.files.dir + "/" + n
 			info, err := fsys.Stat(name)
 			must(t, err)
 			check := func(what string, corrupt func(vfs.FS)) {
 				disk := clone()
 				corrupt(disk)
-				l, _, err := Open(disk, l.dir, cfg, now)
+				l, _, err := Open(disk, l.files.dir, cfg, now)
 				got := ""
 				if err == nil {
 					got = derivedState(t, l)

@@ -43,13 +43,6 @@ func (c checkpoint) encode() []byte {
 	return fmt.Appendf([]byte(body), "crc %08x\n", crc32.ChecksumIEEE([]byte(body)))
 }
 
-func (l *Log) writeCheckpoint(c checkpoint) error {
-	if err := vfs.WriteFileAtomic(l.fs, filepath.Join(l.dir, checkpointFile), c.encode()); err != nil {
-		return err
-	}
-	return l.removeMarks()
-}
-
 // readCheckpoint returns ok == false if the file is missing or corrupt.
 func readCheckpoint(fsys vfs.FS, dir string) (c checkpoint, ok bool, err error) {
 	data, err := vfs.ReadFile(fsys, filepath.Join(dir, checkpointFile))

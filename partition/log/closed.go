@@ -67,12 +67,12 @@ func CloseAll(fsys vfs.FS, root string) *Closing {
 // Close syncs and closes l and records its description, which End makes durable.
 func (c *Closing) Close(l *Log) error {
 	return l.close(func(v *view) error {
-		if _, err := l.syncLocked(); err != nil {
+		if _, err := l.durability.syncLocked(l.view.Load()); err != nil {
 			return err
 		}
 		description, err := l.describe(v)
 		if err == nil && description != nil {
-			c.add(filepath.Base(l.dir), description)
+			c.add(filepath.Base(l.files.dir), description)
 		}
 		return err
 	})
@@ -182,7 +182,7 @@ func (c *Closed) Open(fsys vfs.FS, dir string, cfg Config, now int64) *Log {
 	if cfg.validate() != nil {
 		return nil // Open says what is wrong
 	}
-	l := &Log{fs: fsys, dir: dir}
+	l := unopened(fsys, dir)
 	l.writer.cfg = cfg
 	if !l.resume(description, now) {
 		return nil
@@ -215,8 +215,8 @@ func endWhenClosed(fsys vfs.FS, dir string) id.Offset {
 	if c.description(&d); c.bad {
 		return 0
 	}
-	l := &Log{fs: fsys, dir: dir}
-	if names, _, err := l.stamps(d.view.active.base); err != nil || names != d.names {
+	l := unopened(fsys, dir)
+	if names, _, err := l.files.stamps(d.view.active.base); err != nil || names != d.names {
 		return 0
 	}
 	return d.view.end
@@ -231,14 +231,14 @@ func (l *Log) describe(v *view) ([]byte, error) {
 	if slices.ContainsFunc(v.sealed, func(s *segment) bool { return s.kept != nil }) {
 		return nil, nil // a .txnindex file is unwritten because the disk was full
 	}
-	if len(l.writer.marks) > 0 {
+	if len(l.recovery.marks) > 0 {
 		return nil, nil // only Open handles start marks (earlier builds remove them)
 	}
-	d := description{topic: l.writer.cfg.TopicID, view: *v, since: l.writer.bytesSince, gaps: l.gaps(), cleaned: l.cleaned(),
-		deletesFrom: l.DeletesFrom(), replacedBy: l.ReplacedBy(), txnIndexed: l.writer.txnIndexed}
-	d.producers = l.encodeProducers()
+	d := description{topic: l.writer.cfg.TopicID, view: *v, since: l.writer.bytesSince, gaps: l.compaction.gaps(), cleaned: l.compaction.cleaned(),
+		deletesFrom: l.DeletesFrom(), replacedBy: l.ReplacedBy(), txnIndexed: l.producers.txnIndexed}
+	d.producers = l.producers.encode()
 	var err error
-	if d.names, d.newest, err = l.stamps(v.active.base); err != nil {
+	if d.names, d.newest, err = l.files.stamps(v.active.base); err != nil {
 		return nil, err
 	}
 	c := coder{}
@@ -247,12 +247,12 @@ func (l *Log) describe(v *view) ([]byte, error) {
 }
 
 // stamps returns the stamps of the log's directory and of the segment at base.
-func (l *Log) stamps(base id.Offset) (names, newest stamp, err error) {
-	dir, err := l.fs.Stat(l.dir)
+func (d logFiles) stamps(base id.Offset) (names, newest stamp, err error) {
+	dir, err := d.fs.Stat(d.dir)
 	if err != nil {
 		return names, newest, err
 	}
-	log, err := l.fs.Stat(segmentPath(l.dir, base, logSuffix))
+	log, err := d.fs.Stat(segmentPath(d.dir, base, logSuffix))
 	return stampOf(dir), stampOf(log), err
 }
 
@@ -282,34 +282,31 @@ func (l *Log) resume(encoded []byte, now int64) bool {
 	if !ok || d.topic != cfg.TopicID || cfg.StartsAt > v.start {
 		return false
 	}
-	names, newest, err := l.stamps(v.active.base)
+	names, newest, err := l.files.stamps(v.active.base)
 	if err != nil || names != d.names || names == (stamp{}) || newest.size < v.active.size {
 		return false
 	}
 	for i, sealed := range v.sealed {
-		if info, err := l.fs.Stat(segmentPath(l.dir, sealed.base, logSuffix)); d.gaps != anywhere && (err != nil || info.Size != sealed.size) {
+		if info, err := l.files.fs.Stat(segmentPath(l.files.dir, sealed.base, logSuffix)); d.gaps != anywhere && (err != nil || info.Size != sealed.size) {
 			return false // Open finds what is lost; in a loose log it would take that for a hole
 		}
 		sealed.next = v.active.base
 		if i+1 < len(v.sealed) {
 			sealed.next = v.sealed[i+1].base
 		}
-		if list, err := l.abortedOf(sealed); err != nil || len(list) != sealed.aborted {
+		if list, err := l.files.abortedOf(sealed); err != nil || len(list) != sealed.aborted {
 			return false
 		}
-		sealed.log, sealed.verified = vfs.OpenLater(l.fs, segmentPath(l.dir, sealed.base, logSuffix)), verifiedFrom(sealed.size)
+		sealed.log, sealed.verified = vfs.OpenLater(l.files.fs, segmentPath(l.files.dir, sealed.base, logSuffix)), verifiedFrom(sealed.size)
 	}
-	v.active.log, v.active.verified = vfs.OpenLater(l.fs, segmentPath(l.dir, v.active.base, logSuffix)), nil
+	v.active.log, v.active.verified = vfs.OpenLater(l.files.fs, segmentPath(l.files.dir, v.active.base, logSuffix)), nil
 	v.active.created = now
-	l.holes.Store(d.gaps != none)
-	l.loose.Store(d.gaps == anywhere)
-	l.cleanedTo.Store(int64(d.cleaned))
-	l.deletesFrom.Store(int64(d.deletesFrom))
-	l.replacedBy.Store(int64(d.replacedBy))
-	l.writer.bytesSince, l.writer.producers, l.writer.transactional, l.writer.txnIndexed = d.since, s.producers, s.transactional, d.txnIndexed
-	l.writer.recoveryPoint = v.end
-	l.unstable.become(restoreUnstable(s.producers, s.ended))
-	l.synced.Store(int64(v.end))
+	l.compaction.resume(&d)
+	l.producers.restore(s)
+	l.producers.setIndexed(d.txnIndexed)
+	l.writer.bytesSince = d.since
+	l.recovery.setPoint(v.end)
+	l.durability.setEnd(v.end)
 	if newest != d.newest && !l.catchUp(v, newest.size, now) || cfg.DurableTo > v.end || v.latestEpoch() >= cfg.EpochsBelow {
 		_ = l.closeFiles(v) // they were only read
 		return false
@@ -326,7 +323,7 @@ func (l *Log) resume(encoded []byte, now int64) bool {
 func (l *Log) catchUp(v *view, size, now int64) bool {
 	a := &v.active
 	var err error
-	if a.size > 0 && (size == a.size || l.holes.Load()) { // else the next batch tells where the last one ends
+	if a.size > 0 && (size == a.size || l.compaction.holes.Load()) { // else the next batch tells where the last one ends
 		from, next := int64(0), a.base
 		if n := len(a.index); n > 0 {
 			from = int64(a.index[n-1].position)
@@ -346,7 +343,7 @@ func (l *Log) catchUp(v *view, size, now int64) bool {
 			err = bad
 		}
 		l.writer.bytesSince = a.add(b, l.writer.bytesSince, l.writer.cfg.IndexIntervalBytes)
-		l.note(a, b, now)
+		l.producers.note(a, b, now)
 		v.end = b.LastOffset() + 1
 	}
 	from, next, bad := l.walkDurable(a.log, a.size, size, v.end, add)
@@ -356,7 +353,7 @@ func (l *Log) catchUp(v *view, size, now int64) bool {
 	if vfs.Persist(a.log, from, size) != nil { // the previous process may have failed to sync these bytes
 		return false
 	}
-	end, bad := scan(a.log, from, size, next, l.holes.Load(), func(b record.Batch, _ int64) error { add(b); return nil })
+	end, bad := scan(a.log, from, size, next, l.compaction.holes.Load(), func(b record.Batch, _ int64) error { add(b); return nil })
 	return err == nil && bad == nil && end.cause == nil
 }
 
@@ -383,16 +380,6 @@ const (
 	anywhere      // also between segments; earlier builds write this for any log with holes
 	within        // only inside segments
 )
-
-func (l *Log) gaps() gaps {
-	switch {
-	case l.loose.Load():
-		return anywhere
-	case l.holes.Load():
-		return within
-	}
-	return none
-}
 
 // coder encodes or decodes varints, so that one function defines both directions of a format.
 type coder struct {

@@ -105,7 +105,7 @@ func TestOpenDetectsLostSealedData(t *testing.T) {
 			must(t, c.End())
 			disk, how = k.fs, "closed"
 		}
-		name := segmentPath(k.l.dir, lost.base, logSuffix)
+		name := segmentPath(k.l.files.dir, lost.base, logSuffix)
 		if k.rng.IntN(2) == 0 {
 			must(t, disk.Remove(name))
 			how += ", then a segment is gone"
@@ -122,7 +122,7 @@ func TestOpenDetectsLostSealedData(t *testing.T) {
 			how += fmt.Sprintf(", then a segment is cut from %d to %d bytes", len(data), size)
 		}
 		for range 2 { // the loss is reported again until it is repaired
-			l, r, err := openAgain(disk, k.l.dir, k.cfg)
+			l, r, err := openAgain(disk, k.l.files.dir, k.cfg)
 			must(t, err)
 			if len(r.Damaged) == 0 || l.LogStart() != start {
 				t.Errorf("compacted %t, %s: log start was %d, is %d; recovery %+v", compacted, how, start, l.LogStart(), r)
@@ -292,9 +292,9 @@ func TestShorterThanDurable(t *testing.T) {
 	appendN(t, l, 10, 0)
 	_, err := l.Sync()
 	must(t, err)
-	info, err := disk.Stat(segmentPath(l.dir, 0, logSuffix))
+	info, err := disk.Stat(segmentPath(l.files.dir, 0, logSuffix))
 	must(t, err)
-	flipBits(t, disk, segmentPath(l.dir, 0, logSuffix), info.Size-1, 1)
+	flipBits(t, disk, segmentPath(l.files.dir, 0, logSuffix), info.Size-1, 1)
 	l, r := open(t, disk, Config{DurableTo: l.LogEnd() + 1})
 	if r.CutBytes == 0 || l.LogEnd() != 10 {
 		t.Errorf("%d bytes were cut, the log ends at %d", r.CutBytes, l.LogEnd())

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"math"
 	"path/filepath"
 	"slices"
@@ -13,7 +12,6 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
@@ -73,10 +71,10 @@ type Compacted struct {
 // compactable lists the sealed segments below an offset up to the first with a timestamp after before; records without one are as old as their file.
 func (l *Log) compactable(v *view, upTo id.Offset, before int64) []*segment {
 	young := func(s *segment) bool {
-		if s.maxTS != record.NoTimestamp || s.next <= l.cleaned() {
+		if s.maxTS != record.NoTimestamp || s.next <= l.compaction.cleaned() {
 			return s.maxTS > before
 		}
-		info, err := l.fs.Stat(segmentPath(l.dir, s.base, logSuffix))
+		info, err := l.files.fs.Stat(segmentPath(l.files.dir, s.base, logSuffix))
 		return err != nil || info.ModTime.UnixMilli() > before
 	}
 	n := slices.IndexFunc(v.sealed, func(s *segment) bool { return s.next > upTo || before != 0 && young(s) })
@@ -94,7 +92,7 @@ func (l *Log) Dirty(upTo id.Offset, before int64) (clean, dirty, since int64) {
 	since = record.NoTimestamp
 	for _, s := range l.compactable(v, upTo, before) {
 		switch {
-		case s.next <= l.cleaned():
+		case s.next <= l.compaction.cleaned():
 			clean += s.size
 		default:
 			if dirty == 0 {
@@ -105,8 +103,6 @@ func (l *Log) Dirty(upTo id.Offset, before int64) (clean, dirty, since int64) {
 	}
 	return clean, dirty, since
 }
-
-func (l *Log) cleaned() id.Offset { return id.Offset(l.cleanedTo.Load()) }
 
 // Compact compacts the sealed segments below r.UpTo. It may run concurrently with anything but
 // another Compact. Segments deleted meanwhile are skipped; after a concurrent truncation no
@@ -122,7 +118,7 @@ func (l *Log) Compact(ctx context.Context, r CompactRules) (done Compacted, err 
 	defer compactionCodecs.Put(codecs)
 	c := compactor{l: l, v: v, rules: r, codecs: codecs, segments: l.compactable(v, r.UpTo, r.WrittenBefore),
 		aborted: map[int64][]aborted{}, begun: map[int64]bool{}}
-	c.done.From = max(l.cleaned(), v.start)
+	c.done.From = max(l.compaction.cleaned(), v.start)
 	c.done.To = c.done.From
 	c.deletesTo = min(r.DeletesTo, c.done.From)
 	if n := len(c.segments); v.closed || n == 0 || c.segments[n-1].next <= c.done.From {
@@ -151,7 +147,7 @@ func (l *Log) Compact(ctx context.Context, r CompactRules) (done Compacted, err 
 		c.done.To = c.done.From
 		return c.done, nil
 	}
-	return c.done, l.noteCompacted(c.done.To, l.DeletesFrom())
+	return c.done, l.compaction.noteCompacted(c.done.To, l.DeletesFrom())
 }
 
 // errTruncated means that input segments disappeared although the log start has not passed them.
@@ -248,7 +244,7 @@ func (c *compactor) batches(ctx context.Context, s *segment, fn func(record.Batc
 			return err
 		}
 		if b.LastOffset() >= s.next {
-			return &CorruptError{Dir: c.l.dir, Segment: s.base, Position: pos, Offset: expected, Cause: overlapsNext(b, s.next)}
+			return &CorruptError{Dir: c.l.files.dir, Segment: s.base, Position: pos, Offset: expected, Cause: overlapsNext(b, s.next)}
 		}
 		expected = b.LastOffset() + 1
 		if err := c.worked(len(b)); err != nil {
@@ -256,11 +252,11 @@ func (c *compactor) batches(ctx context.Context, s *segment, fn func(record.Batc
 		}
 		return fn(b)
 	})
-	if err == nil && end.cause == nil && end.next < s.next && !c.l.loose.Load() {
+	if err == nil && end.cause == nil && end.next < s.next && !c.l.compaction.loose.Load() {
 		end.cause = endsEarly(end.next, s.next)
 	}
 	if err == nil && end.cause != nil {
-		err = &CorruptError{Dir: c.l.dir, Segment: s.base, Position: end.position, Offset: end.next, Cause: end.cause}
+		err = &CorruptError{Dir: c.l.files.dir, Segment: s.base, Position: end.position, Offset: end.next, Cause: end.cause}
 	}
 	return err
 }
@@ -293,8 +289,8 @@ func (c *compactor) compactGroup(ctx context.Context) error {
 		return nil
 	}
 	first, limit := c.segments[0], c.l.segmentBytes()
-	name := segmentPath(c.l.dir, first.base, logSuffix) + ".tmp"
-	f, err := c.l.fs.Create(name)
+	name := segmentPath(c.l.files.dir, first.base, logSuffix) + ".tmp"
+	f, err := c.l.files.fs.Create(name)
 	if err != nil {
 		return err
 	}
@@ -317,7 +313,7 @@ func (c *compactor) compactGroup(ctx context.Context) error {
 		err = f.Sync()
 	}
 	if err = errors.Join(err, f.Close()); err != nil {
-		return c.classifyError(old, errors.Join(err, c.l.fs.Remove(name)))
+		return c.classifyError(old, errors.Join(err, c.l.files.fs.Remove(name)))
 	}
 	if c.last, err = c.l.swap(name, old, &a, c.dropped, c.done.To); errors.Is(err, errTruncated) {
 		return c.classifyError(old, err)
@@ -448,7 +444,7 @@ func (l *Log) newestOfProducer(b record.Batch) bool {
 	}
 	l.writer.Lock()
 	defer l.writer.Unlock()
-	p := l.writer.producers[b.ProducerID()]
+	p := l.producers.byID[b.ProducerID()]
 	switch {
 	case p == nil:
 		return false
@@ -503,39 +499,39 @@ func (l *Log) publishSwap(name string, old []*segment, a *active, dropped, repla
 	defer l.lockToCommitCompaction()()
 	v, err := l.writable()
 	if err != nil {
-		return nil, errors.Join(err, l.fs.Remove(name))
+		return nil, errors.Join(err, l.files.fs.Remove(name))
 	}
 	i := slices.Index(v.sealed, old[0])
 	if i < 0 || len(v.sealed) < i+len(old) || !slices.Equal(v.sealed[i:i+len(old)], old) {
-		return nil, errors.Join(errTruncated, l.fs.Remove(name))
+		return nil, errors.Join(errTruncated, l.files.fs.Remove(name))
 	}
-	if firstHole := !l.holes.Load() && replacedBy != notCompacted; firstHole || dropped > l.DeletesFrom() || replacedBy > l.ReplacedBy() {
-		if err := l.noteReplaced(l.cleaned(), max(dropped, l.DeletesFrom()), max(replacedBy, l.ReplacedBy())); err != nil {
-			return nil, errors.Join(err, l.fs.Remove(name))
+	if firstHole := !l.compaction.holes.Load() && replacedBy != notCompacted; firstHole || dropped > l.DeletesFrom() || replacedBy > l.ReplacedBy() {
+		if err := l.compaction.noteReplaced(l.compaction.cleaned(), max(dropped, l.DeletesFrom()), max(replacedBy, l.ReplacedBy())); err != nil {
+			return nil, errors.Join(err, l.files.fs.Remove(name))
 		}
 	}
 	next := old[len(old)-1].next
-	ready := swapPath(l.dir, a.base, next)
-	//plant:swap-order for _, s := range old { _ = removeFiles(l.fs, l.dir, s.base, logSuffix) }
-	if err := l.fs.Rename(name, ready); err != nil {
+	ready := swapPath(l.files.dir, a.base, next)
+	//plant:swap-order for _, s := range old { _ = removeFiles(l.files.fs, l.files.dir, s.base, logSuffix) }
+	if err := l.files.fs.Rename(name, ready); err != nil {
 		return nil, err
 	}
 	// Readers open files by name and must not see the new content through the old view.
 	l.replacing.Lock()
 	defer l.replacing.Unlock()
-	if err := l.finishSwap(ready, a.base, next); err != nil {
-		return nil, l.fail("swap in a compacted segment", err)
+	if err := l.files.finishSwap(ready, a.base, next); err != nil {
+		return nil, l.durability.fail("swap in a compacted segment", err)
 	}
-	f, err := l.fs.OpenRW(segmentPath(l.dir, a.base, logSuffix))
+	f, err := l.files.fs.OpenRW(segmentPath(l.files.dir, a.base, logSuffix))
 	if err == nil {
 		a.log = f
-		err = a.writeIndexes(l.fs, l.dir)
+		err = a.writeIndexes(l.files.fs, l.files.dir)
 	}
-	if err == nil && l.writer.txnIndexed {
-		err = writeAborted(l.fs, l.dir, a.base, a.aborted)
+	if err == nil && l.producers.txnIndexed {
+		err = writeAborted(l.files.fs, l.files.dir, a.base, a.aborted)
 	}
 	if err != nil {
-		return nil, l.fail("swap in a compacted segment", err)
+		return nil, l.durability.fail("swap in a compacted segment", err)
 	}
 	changed, compacted := *v, a.seal(next)
 	changed.gen++
@@ -559,44 +555,36 @@ func parseSwapName(name string) (base, next id.Offset, ok bool) {
 // finishSwap removes the segments that the .swap file ready replaces, and renames it to .log. Each
 // step is idempotent and durable before the next. The rename becomes durable with the next
 // directory sync; until then Open may have to repeat it.
-func (l *Log) finishSwap(ready string, base, next id.Offset) error {
+func (d logFiles) finishSwap(ready string, base, next id.Offset) error {
 	//plant:swap-unsynced skip
-	if err := l.fs.SyncDir(l.dir); err != nil {
+	if err := d.fs.SyncDir(d.dir); err != nil {
 		return err
 	}
-	names, err := l.fs.ReadDir(l.dir)
+	names, err := d.fs.ReadDir(d.dir)
 	if err != nil {
 		return err
 	}
 	for _, n := range names {
 		if at, ok := parseSegmentName(n, logSuffix); ok && at >= base && at < next {
-			if err := removeFiles(l.fs, l.dir, at, logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix); err != nil {
+			if err := removeFiles(d.fs, d.dir, at, logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix); err != nil {
 				return err
 			}
 		}
 	}
-	if err := l.fs.SyncDir(l.dir); err != nil {
+	if err := d.fs.SyncDir(d.dir); err != nil {
 		return err
 	}
-	return l.fs.Rename(ready, segmentPath(l.dir, base, logSuffix))
+	return d.fs.Rename(ready, segmentPath(d.dir, base, logSuffix))
 }
-
-const (
-	compactedFormat = "barnabas compacted 1\nto %d\n"
-	// Earlier builds neither read nor write these.
-	compactedDeletes  = "deletes from %d\n"
-	compactedReplaced = "replaced by %d\n"
-	compactedTight    = "tight\n" // not loose
-)
 
 // DeletesFrom returns the offset from which the log has every tombstone and marker, and the exact
 // start of each leader epoch, which followers need for truncation. Below it, compaction may have
 // removed them, here or on the leader that the log was copied from.
-func (l *Log) DeletesFrom() id.Offset { return id.Offset(l.deletesFrom.Load()) }
+func (l *Log) DeletesFrom() id.Offset { return l.compaction.deletes() }
 
 // ReplacedBy returns an offset above every record that superseded another in a compaction, here or
 // on the leader. Truncating below it may lose both versions of a key.
-func (l *Log) ReplacedBy() id.Offset { return max(id.Offset(l.replacedBy.Load()), l.cleaned()) }
+func (l *Log) ReplacedBy() id.Offset { return l.compaction.replaced() }
 
 // FilledFrom durably raises DeletesFrom and ReplacedBy to those of the log being replicated.
 func (l *Log) FilledFrom(deletesFrom, replacedBy id.Offset) error {
@@ -608,64 +596,5 @@ func (l *Log) FilledFrom(deletesFrom, replacedBy id.Offset) error {
 	if _, err := l.writable(); err != nil {
 		return err
 	}
-	return l.noteReplaced(l.cleaned(), max(deletesFrom, l.DeletesFrom()), max(replacedBy, l.ReplacedBy()))
-}
-
-// noteCompacted durably records that the log may have holes, the cleaned offset and DeletesFrom.
-// The writer lock is held, or the log is being opened.
-func (l *Log) noteCompacted(to, deletesFrom id.Offset) error {
-	return l.noteReplaced(to, deletesFrom, l.ReplacedBy())
-}
-
-// noteReplaced is noteCompacted with another ReplacedBy.
-func (l *Log) noteReplaced(to, deletesFrom, replacedBy id.Offset) error {
-	body := fmt.Sprintf(compactedFormat, to)
-	if deletesFrom > 0 {
-		body += fmt.Sprintf(compactedDeletes, deletesFrom)
-	}
-	if replacedBy > to {
-		body += fmt.Sprintf(compactedReplaced, replacedBy)
-	}
-	if !l.loose.Load() {
-		body += compactedTight
-	}
-	body += fmt.Sprintf("crc %08x\n", crc32.ChecksumIEEE([]byte(body)))
-	if err := vfs.WriteFileAtomic(l.fs, filepath.Join(l.dir, compactedFile), []byte(body)); err != nil {
-		return err
-	}
-	l.holes.Store(true)
-	l.cleanedTo.Store(int64(to))
-	l.deletesFrom.Store(int64(deletesFrom))
-	l.replacedBy.Store(int64(replacedBy))
-	return nil
-}
-
-// readCompacted loads the file "compacted". If it is corrupt, holes are allowed anywhere.
-func (l *Log) readCompacted() error {
-	data, err := vfs.ReadFile(l.fs, filepath.Join(l.dir, compactedFile))
-	if errors.Is(err, vfs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	l.holes.Store(true)
-	l.loose.Store(true)
-	var to, deletesFrom, replacedBy int64
-	text := string(data)
-	if i := strings.LastIndex(text, "crc "); i >= 0 && text[i:] == fmt.Sprintf("crc %08x\n", crc32.ChecksumIEEE(data[:i])) {
-		if _, err := fmt.Sscanf(text[:i], compactedFormat, &to); err == nil {
-			l.cleanedTo.Store(to)
-			l.loose.Store(!strings.HasSuffix(text[:i], compactedTight))
-			if _, err := fmt.Sscanf(text[:i], compactedFormat+compactedDeletes, &to, &deletesFrom); err == nil {
-				l.deletesFrom.Store(deletesFrom)
-			}
-			for line := range strings.Lines(text[:i]) {
-				if _, err := fmt.Sscanf(line, compactedReplaced, &replacedBy); err == nil {
-					l.replacedBy.Store(replacedBy)
-				}
-			}
-		}
-	}
-	return nil
+	return l.compaction.noteReplaced(l.compaction.cleaned(), max(deletesFrom, l.DeletesFrom()), max(replacedBy, l.ReplacedBy()))
 }

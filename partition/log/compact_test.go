@@ -296,10 +296,10 @@ func TestCompaction(t *testing.T) {
 				t.Fatalf("producers %+v, after a restart %+v", before, after)
 			}
 			k.l = l
-			files, err := offsetsOf(k.fs, l.dir, producersSuffix)
+			files, err := offsetsOf(k.fs, l.files.dir, producersSuffix)
 			must(t, err)
 			for _, at := range files {
-				must(t, removeFiles(k.fs, l.dir, at, producersSuffix))
+				must(t, removeFiles(k.fs, l.files.dir, at, producersSuffix))
 			}
 		}
 		follower, _ := open(t, vfs.NewMem(nil), k.cfg)
@@ -551,8 +551,8 @@ func TestTruncationDuringCompaction(t *testing.T) {
 		}
 		done, err := k.l.Compact(context.Background(), r)
 		must(t, err)
-		if end := k.l.LogEnd(); cut && done.To > done.From || k.l.cleaned() > end {
-			t.Fatalf("%+v, and compacted up to %d of %d", done, k.l.cleaned(), end)
+		if end := k.l.LogEnd(); cut && done.To > done.From || k.l.compaction.cleaned() > end {
+			t.Fatalf("%+v, and compacted up to %d of %d", done, k.l.compaction.cleaned(), end)
 		}
 	}
 }
@@ -597,7 +597,7 @@ func TestCompactionReportsCorruption(t *testing.T) {
 				k.endAll()
 				must(t, k.l.Roll(now))
 			}
-			name := segmentPath(k.l.dir, 0, logSuffix)
+			name := segmentPath(k.l.files.dir, 0, logSuffix)
 			data, err := vfs.ReadFile(k.fs, name)
 			must(t, err)
 			moves := false
@@ -723,7 +723,7 @@ func TestRefetchedSegmentsAreCompactedAgain(t *testing.T) {
 	must(t, err)
 	must(t, l.Close())
 	for _, s := range segments[1:] {
-		must(t, fsys.Remove(segmentPath(l.dir, s.Base, logSuffix)))
+		must(t, fsys.Remove(segmentPath(l.files.dir, s.Base, logSuffix)))
 	}
 	l, _ = open(t, fsys, cfg)
 	write()
@@ -780,7 +780,7 @@ func TestInspectionOfAnInterruptedCompaction(t *testing.T) {
 	_, err := k.l.Compact(t.Context(), k.rules())
 	must(t, err)
 	for i, fsys := range kills {
-		got, err := Inspect(fsys, k.l.dir, nil)
+		got, err := Inspect(fsys, k.l.files.dir, nil)
 		must(t, err)
 		l, _ := open(t, fsys, k.cfg)
 		if want := len(readAll(t, l)); len(got.Damaged) > 0 || got.Batches != int64(want) {

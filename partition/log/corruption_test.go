@@ -40,7 +40,7 @@ func TestCorruptEpochFileIsDetectedAfterOtherCheckpoints(t *testing.T) {
 		}
 		must(t, change(l))
 		disk := fsys.CrashClone(newRand(1), vfs.Crash{Keep: 1})
-		must(t, vfs.WriteFileAtomic(disk, filepath.Join(l.dir, epochsFile), encodeEpochs([]EpochStart{{2, 0}})))
+		must(t, vfs.WriteFileAtomic(disk, filepath.Join(l.files.dir, epochsFile), encodeEpochs([]EpochStart{{2, 0}})))
 		if after, _ := open(t, disk, Config{}); after.EpochAt(1) != 3 {
 			t.Errorf("after %s, offset 1 has epoch %d, want 3", name, after.EpochAt(1))
 		}
@@ -63,7 +63,7 @@ func testOneCorruptFile(t *testing.T, seed uint64) {
 		}
 		if k.rng.IntN(2) == 0 {
 			must(t, k.l.Close())
-			l, _, err := openAgain(k.fs, k.l.dir, k.cfg)
+			l, _, err := openAgain(k.fs, k.l.files.dir, k.cfg)
 			must(t, err)
 			k.l = l
 		}
@@ -90,9 +90,9 @@ func testOneCorruptFile(t *testing.T, seed uint64) {
 		must(t, k.l.Close())
 		disk, how = k.fs, "closed"
 	}
-	names, err := disk.ReadDir(k.l.dir)
+	names, err := disk.ReadDir(k.l.files.dir)
 	must(t, err)
-	name := filepath.Join(k.l.dir, names[k.rng.IntN(len(names))])
+	name := filepath.Join(k.l.files.dir, names[k.rng.IntN(len(names))])
 	fault := k.rng.IntN(4)
 	if compacted && filepath.Ext(name) == logSuffix && fault%2 == 1 {
 		return // a batch may shift into a gap, and an older copy has more records
@@ -135,7 +135,7 @@ func testOneCorruptFile(t *testing.T, seed uint64) {
 	}
 	cfg := k.cfg
 	cfg.StartsAt, cfg.DurableTo, cfg.EpochsBelow = k.l.LogStart(), end, 1
-	l, r, err := openAgain(disk, k.l.dir, cfg)
+	l, r, err := openAgain(disk, k.l.files.dir, cfg)
 	if err != nil {
 		if !errors.Is(err, ErrNoTopicID) {
 			t.Errorf("%s: %v", how, err)
@@ -174,7 +174,7 @@ func TestMisplacedBatches(t *testing.T) {
 		_, err := l.Sync()
 		must(t, err)
 		disk := fsys.CrashClone(newRand(1), vfs.Crash{Keep: 1})
-		name := segmentPath(l.dir, 0, logSuffix)
+		name := segmentPath(l.files.dir, 0, logSuffix)
 		data, err := vfs.ReadFile(disk, name)
 		must(t, err)
 		for rest := data; len(rest) > 0; {
@@ -320,7 +320,7 @@ func TestCorruptHeaderLeavesValidPrefix(t *testing.T) {
 			written = append(written, b)
 		}
 		victim := 1 + rng.IntN(len(written)-1) // the first could shift into the gap undetected
-		flipBits(t, fsys, segmentPath(l.dir, 0, logSuffix), int64(victim*len(written[0])+[]int{1, 7, 7, 11, 18}[rng.IntN(5)]), 1<<rng.IntN(5))
+		flipBits(t, fsys, segmentPath(l.files.dir, 0, logSuffix), int64(victim*len(written[0])+[]int{1, 7, 7, 11, 18}[rng.IntN(5)]), 1<<rng.IntN(5))
 		if cfg.DurableTo = l.LogEnd(); seed%2 == 0 {
 			l, _ = open(t, fsys.CrashClone(rng, vfs.Crash{Keep: 1}), cfg)
 		}

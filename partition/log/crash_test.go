@@ -153,7 +153,7 @@ func (l *workload) stop() error {
 	if l.rng.IntN(3) == 0 {
 		return l.l.Close()
 	}
-	c := CloseAll(l.l.fs, "data")
+	c := CloseAll(l.l.files.fs, "data")
 	if err := c.Close(l.l); err != nil {
 		return err
 	}
@@ -165,7 +165,7 @@ func (l *workload) reopen() error {
 	if l.rng.IntN(3) == 0 {
 		open = openAlone
 	}
-	log, _, err := open(l.l.fs, "data/t-0", l.cfg)
+	log, _, err := open(l.l.files.fs, "data/t-0", l.cfg)
 	if err == nil {
 		l.l = log
 	}
@@ -181,10 +181,10 @@ func (l *workload) delete() error {
 		return err
 	}
 	l.deleted = true
-	if err := Discard(l.l.fs, "data/t-0", "x"); err != nil {
+	if err := Discard(l.l.files.fs, "data/t-0", "x"); err != nil {
 		return err
 	}
-	_, err := FinishDeletes(l.l.fs, "data")
+	_, err := FinishDeletes(l.l.files.fs, "data")
 	return err
 }
 

@@ -86,10 +86,7 @@ func (l *Log) BeginEpoch(epoch id.LeaderEpoch) error {
 		return err
 	}
 	l.publish(&next)
-	// A log that was still catching up may end below these bounds, and is complete from here on. A
-	// crash restores the higher values, which costs time but no records.
-	l.deletesFrom.Store(min(l.deletesFrom.Load(), int64(v.end)))
-	l.replacedBy.Store(min(l.replacedBy.Load(), int64(v.end)))
+	l.compaction.completeFrom(v.end)
 	return nil
 }
 
@@ -105,7 +102,7 @@ func (l *Log) SetEpochBefore(start id.Offset, epoch id.LeaderEpoch) error {
 	}
 	next := *v
 	next.epochs = []EpochStart{{epoch, start - 1}}
-	if err := l.writeEpochs(next.epochs); err != nil {
+	if err := l.files.writeEpochs(next.epochs); err != nil {
 		return err
 	}
 	l.publish(&next)
@@ -209,8 +206,8 @@ func encodeEpochs(epochs []EpochStart) []byte {
 	return b.Bytes()
 }
 
-func (l *Log) writeEpochs(epochs []EpochStart) error {
-	return vfs.WriteFileAtomic(l.fs, filepath.Join(l.dir, epochsFile), encodeEpochs(epochs))
+func (d logFiles) writeEpochs(epochs []EpochStart) error {
+	return vfs.WriteFileAtomic(d.fs, filepath.Join(d.dir, epochsFile), encodeEpochs(epochs))
 }
 
 func sumOfEpochs(epochs []EpochStart) uint32 { return crc32.Checksum(encodeEpochs(epochs), castagnoli) }

@@ -19,14 +19,14 @@ func TestRecoveryDefersEpochsOfTheActiveSegment(t *testing.T) {
 		_, err = l.Sync()
 		must(t, err)
 		want = append(want, EpochStart{id.LeaderEpoch(i), id.Offset(i)})
-		before, _ := readEpochs(fsys, l.dir)
+		before, _ := readEpochs(fsys, l.files.dir)
 		for range 2 {
 			fsys = fsys.CrashClone(newRand(1), vfs.Crash{})
 			if l, _ = open(t, fsys, cfg); !slices.Equal(l.Epochs(), want) {
 				t.Fatalf("epochs after a crash: %v, want %v", l.Epochs(), want)
 			}
 		}
-		if after, _ := readEpochs(fsys, l.dir); !slices.Equal(after, before) {
+		if after, _ := readEpochs(fsys, l.files.dir); !slices.Equal(after, before) {
 			t.Errorf("recovery changed the epoch file from %v to %v", before, after)
 		}
 	}
@@ -34,7 +34,7 @@ func TestRecoveryDefersEpochsOfTheActiveSegment(t *testing.T) {
 		t.Fatal("the log never rolled")
 	}
 	must(t, l.Close())
-	if stored, err := readEpochs(fsys, l.dir); err != nil || !slices.Equal(stored, want) {
+	if stored, err := readEpochs(fsys, l.files.dir); err != nil || !slices.Equal(stored, want) {
 		t.Errorf("epoch file after Close: %v, %v, want %v", stored, err, want)
 	}
 }

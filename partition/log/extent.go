@@ -20,13 +20,13 @@ type Extent struct {
 
 // ReadExtent describes a log that is not open, and changes nothing. It reads only the newest segment, unless the epochs file is unusable.
 func ReadExtent(fsys vfs.FS, dir string) (Extent, error) {
-	l := &Log{fs: fsys, dir: dir}
+	l := unopened(fsys, dir)
 	names, err := fsys.ReadDir(dir)
 	if err != nil {
 		return Extent{}, err
 	}
 	cp, _, err := readCheckpoint(fsys, dir)
-	if err = errors.Join(err, l.readCompacted()); err != nil {
+	if err = errors.Join(err, l.compaction.load()); err != nil {
 		return Extent{}, err
 	}
 	e := Extent{Files: segmentFiles(names)}

@@ -75,9 +75,9 @@ func TestRollFilesAreDurableAfterFailedSync(t *testing.T) {
 			t.Fatalf("%s: the roll succeeded", suffix)
 		}
 		open(t, mem, cfg)
-		cached, err := vfs.ReadFile(mem, segmentPath(l.dir, 0, suffix))
+		cached, err := vfs.ReadFile(mem, segmentPath(l.files.dir, 0, suffix))
 		must(t, err)
-		durable, err := vfs.ReadFile(mem.CrashClone(newRand(1), vfs.Crash{}), segmentPath(l.dir, 0, suffix))
+		durable, err := vfs.ReadFile(mem.CrashClone(newRand(1), vfs.Crash{}), segmentPath(l.files.dir, 0, suffix))
 		if err != nil || len(cached) == 0 || !bytes.Equal(cached, durable) {
 			t.Errorf("%s: the disk has %x, %v; want %x", suffix, durable, err, cached)
 		}
@@ -90,7 +90,7 @@ func TestFailedPatchDoesNotHideCorruption(t *testing.T) {
 	commitBatches(t, l, 3, "x")
 	must(t, l.Roll(now))
 	intact := bytes.Join(asBytes(readAll(t, l)), nil)
-	flip(t, mem, segmentPath(l.dir, 0, logSuffix), record.HeaderSize+5)
+	flip(t, mem, segmentPath(l.files.dir, 0, logSuffix), record.HeaderSize+5)
 	broken = true
 	if _, err := l.Patch(0, intact); !errors.Is(err, ErrFailed) {
 		t.Fatal(err)

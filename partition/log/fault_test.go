@@ -134,7 +134,7 @@ func TestBitRotIsNeverServed(t *testing.T) {
 		}
 		must(t, l.Checkpoint())
 		want := readAll(t, l)
-		flipBits(t, fsys, segmentPath(l.dir, 0, logSuffix), at, 1<<(bit%8))
+		flipBits(t, fsys, segmentPath(l.files.dir, 0, logSuffix), at, 1<<(bit%8))
 		bad := 0
 		check := func(l *Log) {
 			for _, b := range want {
@@ -197,7 +197,7 @@ func TestCorruptIndexDoesNotAffectReads(t *testing.T) {
 	}
 	want := len(readAll(t, l))
 	for _, suffix := range []string{indexSuffix, timeIndexSuffix} {
-		name := segmentPath(l.dir, 0, suffix)
+		name := segmentPath(l.files.dir, 0, suffix)
 		info, err := fsys.Stat(name)
 		must(t, err)
 		if info.Size < 12 {
@@ -230,7 +230,7 @@ func TestTruncatedSegmentFiles(t *testing.T) {
 			if newest {
 				seg = segs[len(segs)-1]
 			}
-			f, err := fsys.OpenRW(segmentPath(l.dir, seg.Base, logSuffix))
+			f, err := fsys.OpenRW(segmentPath(l.files.dir, seg.Base, logSuffix))
 			must(t, err)
 			must(t, f.Truncate(max(0, seg.Size-cut)))
 			must(t, f.Close())
@@ -266,7 +266,7 @@ func TestTrailingGarbageIsRemoved(t *testing.T) {
 		must(t, err)
 		must(t, l.Close())
 		for _, seg := range segs {
-			f, err := fsys.OpenRW(segmentPath(l.dir, seg.Base, logSuffix))
+			f, err := fsys.OpenRW(segmentPath(l.files.dir, seg.Base, logSuffix))
 			must(t, err)
 			more := make([]byte, seg.Size)
 			if n > 0 { // copies of earlier batches, possibly partial
@@ -300,7 +300,7 @@ func TestTruncationAtCorruptionRepairsLog(t *testing.T) {
 		must(t, l.Close())
 		for range 1 + rng.IntN(2) {
 			from, to := segs[rng.IntN(len(segs))], segs[rng.IntN(len(segs))]
-			source, err := fsys.OpenRW(segmentPath(l.dir, from.Base, logSuffix))
+			source, err := fsys.OpenRW(segmentPath(l.files.dir, from.Base, logSuffix))
 			must(t, err)
 			part := make([]byte, 1+rng.Int64N(from.Size))
 			at := rng.Int64N(from.Size - int64(len(part)) + 1)
@@ -309,7 +309,7 @@ func TestTruncationAtCorruptionRepairsLog(t *testing.T) {
 			}
 			_, err = source.ReadAt(part, at)
 			must(t, err)
-			f, err := fsys.OpenRW(segmentPath(l.dir, to.Base, logSuffix))
+			f, err := fsys.OpenRW(segmentPath(l.files.dir, to.Base, logSuffix))
 			must(t, err)
 			where := to.Size
 			if rng.IntN(3) == 0 {
@@ -351,12 +351,12 @@ func TestRotInTheNewestSegmentIsKeptAside(t *testing.T) {
 	}
 	must(t, l.Checkpoint())
 	size := l.Size() / 5
-	flip(t, fsys, segmentPath(l.dir, 0, logSuffix), size+size/2)
+	flip(t, fsys, segmentPath(l.files.dir, 0, logSuffix), size+size/2)
 	l, r := open(t, fsys, Config{})
 	if !r.Rot || r.CutAt != 2 || r.CutBytes != 4*size || r.LostBelow != 10 || l.LogEnd() != 2 {
 		t.Fatalf("%+v", r)
 	}
-	info, err := fsys.Stat(fmt.Sprintf("%s.%d.damaged", segmentPath(l.dir, 0, logSuffix), size))
+	info, err := fsys.Stat(fmt.Sprintf("%s.%d.damaged", segmentPath(l.files.dir, 0, logSuffix), size))
 	if err != nil || info.Size != 4*size {
 		t.Fatal(info, err)
 	}
@@ -374,13 +374,13 @@ func TestAuxiliaryFilesAreRebuilt(t *testing.T) {
 		}
 		epochs := l.Epochs()
 		must(t, l.Close())
-		names, err := fsys.ReadDir(l.dir)
+		names, err := fsys.ReadDir(l.files.dir)
 		must(t, err)
 		for _, n := range names {
 			if strings.HasSuffix(n, logSuffix) {
 				continue
 			}
-			name := l.dir + "/" + n
+			name := l.files.dir + "/" + n
 			if broken {
 				f, err := fsys.Create(name)
 				must(t, err)
@@ -514,7 +514,7 @@ func TestChangedEpochs(t *testing.T) {
 		for bit := range 32 {
 			fsys, l, size := write()
 			at := int64(i)*size + 12 + int64(bit/8)
-			name := segmentPath(l.dir, 0, logSuffix)
+			name := segmentPath(l.files.dir, 0, logSuffix)
 			flipBits(t, fsys, name, at, 1<<(bit%8))
 			for j, b := range readAll(t, l) {
 				if b.LeaderEpoch() != written[j] {
@@ -553,7 +553,7 @@ func TestOpenOnAFullDisk(t *testing.T) {
 	}
 	want, epochs := l.LogEnd(), l.Epochs()
 	must(t, l.closeFiles(l.view.Load()))
-	must(t, mem.Remove(l.dir+"/"+checkpointFile))
+	must(t, mem.Remove(l.files.dir+"/"+checkpointFile))
 	for _, fsys := range []vfs.FS{full, mem, mem} {
 		l, _ := open(t, fsys, Config{SegmentBytes: 1000})
 		if l.LogEnd() != want || !slices.Equal(l.Epochs(), epochs) {
@@ -564,8 +564,8 @@ func TestOpenOnAFullDisk(t *testing.T) {
 				t.Errorf("record %d by its time: %v, %t, %v", i, at, found, err)
 			}
 		}
-		l.fs = mem // space is available again
-		must(t, l.writeCheckpoint(checkpoint{recovery: want}))
+		l.recovery.fs = mem // space is available again
+		must(t, l.recovery.writeCheckpoint(checkpoint{recovery: want}))
 		must(t, l.closeFiles(l.view.Load()))
 	}
 }
@@ -654,7 +654,7 @@ func TestLogStartMarkerFile(t *testing.T) {
 		start, full = l.view.Load().sealed[0].next+1, true
 		size := l.Size()
 		must(t, l.SetLogStart(start, now))
-		if full = false; sizeOf(mem, l.dir) >= size {
+		if full = false; sizeOf(mem, l.files.dir) >= size {
 			t.Fatal("no space was freed")
 		}
 		return l, mem, start
@@ -672,12 +672,12 @@ func TestLogStartMarkerFile(t *testing.T) {
 	}
 	t.Run("no space for a directory entry", func(t *testing.T) {
 		l, mem, start := marked(t, true)
-		want(t, mem, l.dir, start)
+		want(t, mem, l.files.dir, start)
 	})
 	t.Run("moved", func(t *testing.T) {
 		l, mem, start := marked(t, false)
 		must(t, l.Abandon())
-		m, err := BeginMove(mem, l.dir, "other", "x")
+		m, err := BeginMove(mem, l.files.dir, "other", "x")
 		must(t, err)
 		must(t, m.End(func(int) error { return nil }))
 		want(t, mem, m.to, start)
@@ -686,10 +686,10 @@ func TestLogStartMarkerFile(t *testing.T) {
 		l, mem, _ := marked(t, false)
 		c := CloseAll(mem, "data")
 		must(t, errors.Join(c.Close(l), c.End()))
-		l, _, err := openAgain(mem, l.dir, cfg)
+		l, _, err := openAgain(mem, l.files.dir, cfg)
 		must(t, err)
 		must(t, l.TruncateFullyAndStartAt(1, now))
-		want(t, mem.CrashClone(newRand(1), vfs.Crash{}), l.dir, 1)
+		want(t, mem.CrashClone(newRand(1), vfs.Crash{}), l.files.dir, 1)
 	})
 }
 
@@ -703,7 +703,7 @@ func TestTimestampLookupSurvivesCorruptIndex(t *testing.T) {
 		must(t, err)
 	}
 	must(t, l.Roll(now))
-	name := segmentPath(l.dir, 0, timeIndexSuffix)
+	name := segmentPath(l.files.dir, 0, timeIndexSuffix)
 	info, err := fsys.Stat(name)
 	must(t, err)
 	if info.Size < 5*timeEntrySize {

@@ -14,25 +14,25 @@ import (
 // unshare durably replaces a hard-linked segment by a copy and opens the copy. It returns nil if the segment has no other name.
 // The content stays the same, so readers may use either file meanwhile.
 func (l *Log) unshare(base id.Offset, f vfs.File) (vfs.File, error) {
-	path := segmentPath(l.dir, base, logSuffix)
-	info, err := l.fs.Stat(path)
+	path := segmentPath(l.files.dir, base, logSuffix)
+	info, err := l.files.fs.Stat(path)
 	if err != nil || !info.HardLinked {
 		return nil, err
 	}
 	temp := path + ".copy.tmp" // compaction may be writing path + ".tmp"
-	if err := copyTail(l.fs, temp, f, 0, info.Size); err != nil {
-		_ = l.fs.Remove(temp) // Open removes it otherwise
+	if err := copyTail(l.files.fs, temp, f, 0, info.Size); err != nil {
+		_ = l.files.fs.Remove(temp) // Open removes it otherwise
 		return nil, fmt.Errorf("copy hard-linked segment %s: %w", path, err)
 	}
 	var private vfs.File
-	if err = l.fs.Rename(temp, path); err == nil {
-		err = l.fs.SyncDir(l.dir)
+	if err = l.files.fs.Rename(temp, path); err == nil {
+		err = l.files.fs.SyncDir(l.files.dir)
 	}
 	if err == nil {
-		private, err = l.fs.OpenRW(path)
+		private, err = l.files.fs.OpenRW(path)
 	}
 	if err != nil { // f still refers to the shared file, which the name no longer reveals
-		return nil, l.fail("replace a hard-linked segment", err)
+		return nil, l.durability.fail("replace a hard-linked segment", err)
 	}
 	return private, nil
 }

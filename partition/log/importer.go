@@ -87,8 +87,8 @@ func ResumeImport(fsys vfs.FS, dir string, s ImportedSegment) (*Importer, error)
 
 // importedLog returns an unopened log with the producer state at the end of a segment.
 func importedLog(fsys vfs.FS, dir string, s *ImportedSegment) (*Log, error) {
-	l := &Log{fs: fsys, dir: dir}
-	l.writer.producers = producers{}
+	l := unopened(fsys, dir)
+	l.producers.restore(snapshot{producers: producers{}})
 	if s == nil {
 		return l, nil
 	}
@@ -101,8 +101,7 @@ func importedLog(fsys vfs.FS, dir string, s *ImportedSegment) (*Log, error) {
 	if !ok {
 		return nil, fmt.Errorf("%w: %s", ErrImportState, path)
 	}
-	l.writer.producers, l.writer.transactional = state.producers, state.transactional
-	l.unstable.become(restoreUnstable(state.producers, state.ended))
+	l.producers.restore(state)
 	return l, nil
 }
 
@@ -140,34 +139,34 @@ func (im *Importer) Add(b record.Batch) {
 		s.Epochs = append(s.Epochs, EpochStart{b.LeaderEpoch(), b.BaseOffset()})
 	}
 	s.UnindexedBytes = im.active.add(b, s.UnindexedBytes, defaultIndexInterval)
-	im.log.note(&im.active, b, 0)
+	im.log.producers.note(&im.active, b, 0)
 	s.End = b.LastOffset() + 1
 }
 
 // Close writes the segment's indexes and then the producer state. The caller syncs the directory.
 func (im *Importer) Close() (ImportedSegment, error) {
 	l, a, s := im.log, &im.active, im.segment
-	err := l.writeImported(segmentPath(l.dir, s.Base, indexSuffix), s.IndexEntries*indexEntrySize, encodeIndex(a.index))
+	err := l.files.writeImported(segmentPath(l.files.dir, s.Base, indexSuffix), s.IndexEntries*indexEntrySize, encodeIndex(a.index))
 	if err != nil {
 		return s, err
 	}
 	// The file ends with an entry for the largest timestamp. TimeEntries does not count it, so a resumed import overwrites it.
 	times := appendTime(slices.Clip(a.times), a.base, a.maxTimestamp)[1:]
-	if err := l.writeImported(segmentPath(l.dir, s.Base, timeIndexSuffix), s.TimeEntries*timeEntrySize, encodeTimes(times)); err != nil {
+	if err := l.files.writeImported(segmentPath(l.files.dir, s.Base, timeIndexSuffix), s.TimeEntries*timeEntrySize, encodeTimes(times)); err != nil {
 		return s, err
 	}
 	s.IndexEntries += int64(len(a.index))
 	s.TimeEntries += int64(len(a.times) - 1)
 	s.IndexedTimestamp = a.times[len(a.times)-1].timestamp
 	s.Size, s.Tail, s.FirstTimestamp, s.MaxTimestamp, s.MaxTimestampOffset = a.size, a.tail, a.firstTS, a.maxTS, a.maxTSOffset
-	s.Transactional, s.Aborted, s.OpenAfter = l.writer.transactional, len(a.aborted), im.openProducers()
+	s.Transactional, s.Aborted, s.OpenAfter = l.producers.transactional, len(a.aborted), im.openProducers()
 	if s.Transactional {
-		if err := writeAborted(l.fs, l.dir, s.Base, a.aborted); err != nil {
+		if err := writeAborted(l.files.fs, l.files.dir, s.Base, a.aborted); err != nil {
 			return s, err
 		}
 	}
-	state := snapshot{l.writer.producers, s.Transactional, l.unstable.unsettled()}
-	return s, vfs.ReplaceFile(l.fs, segmentPath(l.dir, s.End, producersSuffix), state.encode())
+	state := snapshot{l.producers.byID, s.Transactional, l.producers.unstable.unsettled()}
+	return s, vfs.ReplaceFile(l.files.fs, segmentPath(l.files.dir, s.End, producersSuffix), state.encode())
 }
 
 // ImportedLog describes a log whose segments have all been imported.
@@ -217,12 +216,12 @@ func CompletesImport(name string) bool {
 }
 
 // updateImported gives a file this content, unless it has it already.
-func (l *Log) updateImported(name string, data []byte) error {
-	path := filepath.Join(l.dir, name)
-	if old, err := vfs.ReadFile(l.fs, path); err != nil || !bytes.Equal(old, data) {
-		return errors.Join(l.writeImported(path, 0, data), l.fs.SyncDir(l.dir))
+func (d logFiles) updateImported(name string, data []byte) error {
+	path := filepath.Join(d.dir, name)
+	if old, err := vfs.ReadFile(d.fs, path); err != nil || !bytes.Equal(old, data) {
+		return errors.Join(d.writeImported(path, 0, data), d.fs.SyncDir(d.dir))
 	}
-	f, err := l.fs.Open(path)
+	f, err := d.fs.Open(path)
 	if err != nil {
 		return err
 	}
@@ -232,13 +231,13 @@ func (l *Log) updateImported(name string, data []byte) error {
 // writeImported replaces a file's content from a position on. It need not be atomic, because an interrupted
 // import is repeated. A whole file is deleted first: ext4 writes new files together, but truncated or
 // renamed ones at once, with a seek for each.
-func (l *Log) writeImported(path string, position int64, data []byte) error {
+func (d logFiles) writeImported(path string, position int64, data []byte) error {
 	if position == 0 {
-		if err := l.fs.Remove(path); err != nil && !errors.Is(err, vfs.ErrNotExist) {
+		if err := d.fs.Remove(path); err != nil && !errors.Is(err, vfs.ErrNotExist) {
 			return err
 		}
 	}
-	return vfs.WriteTail(l.fs, path, position, data)
+	return vfs.WriteTail(d.fs, path, position, data)
 }
 
 // CompleteImport leaves an imported log as a clean shutdown would, so that it opens without a scan. It returns the open transactions.
@@ -255,11 +254,11 @@ func (c *Closing) CompleteImport(dir string, il ImportedLog) ([]OpenTransaction,
 	if v.active.aborted, err = importedAborted(c.fs, dir, last); err != nil {
 		return nil, err
 	}
-	l.writer.transactional = slices.ContainsFunc(il.Segments, func(s ImportedSegment) bool { return s.Transactional })
-	l.writer.txnIndexed, l.writer.bytesSince, l.writer.cfg.TopicID = l.writer.transactional, last.UnindexedBytes, il.TopicID
+	l.producers.setImported(slices.ContainsFunc(il.Segments, func(s ImportedSegment) bool { return s.Transactional }))
+	l.writer.bytesSince, l.writer.cfg.TopicID = last.UnindexedBytes, il.TopicID
 	for i := range il.Segments {
 		s := &il.Segments[i]
-		if l.writer.transactional && !s.Transactional {
+		if l.producers.transactional && !s.Transactional {
 			if err := writeAborted(c.fs, dir, s.Base, nil); err != nil {
 				return nil, err
 			}
@@ -271,13 +270,13 @@ func (c *Closing) CompleteImport(dir string, il ImportedLog) ([]OpenTransaction,
 		}
 	}
 	if to, betweenSegments := il.compaction(); to > 0 {
-		l.loose.Store(betweenSegments)
-		if err := l.noteReplaced(il.CleanedTo, to, to); err != nil {
+		l.compaction.setLoose(betweenSegments)
+		if err := l.compaction.noteReplaced(il.CleanedTo, to, to); err != nil {
 			return nil, err
 		}
 	}
 	clean := checkpoint{start: v.start, recovery: v.end, clean: true, activeBase: last.Base, activeSize: last.Size, epochs: sumOfEpochs(v.epochs)}
-	if err := errors.Join(l.updateImported(epochsFile, encodeEpochs(v.epochs)), l.updateImported(checkpointFile, clean.encode())); err != nil {
+	if err := errors.Join(l.files.updateImported(epochsFile, encodeEpochs(v.epochs)), l.files.updateImported(checkpointFile, clean.encode())); err != nil {
 		return nil, err
 	}
 	if stored, err := ReadMetadata(c.fs, dir); err != nil || stored != il.TopicID {

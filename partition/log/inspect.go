@@ -25,8 +25,8 @@ type Inspection struct {
 // valid batch with its segment and position.
 func Inspect(fsys vfs.FS, dir string, fn func(segment id.Offset, position int64, b record.Batch) error) (Inspection, error) {
 	var out Inspection
-	l := &Log{fs: fsys, dir: dir}
-	if err := l.readCompacted(); err != nil {
+	l := unopened(fsys, dir)
+	if err := l.compaction.load(); err != nil {
 		return out, err
 	}
 	cp, known, err := readCheckpoint(fsys, dir)
@@ -58,7 +58,7 @@ func Inspect(fsys vfs.FS, dir string, fn func(segment id.Offset, position int64,
 		}
 		newest := i == len(bases)-1
 		switch {
-		case end.cause != nil || l.loose.Load():
+		case end.cause != nil || l.compaction.loose.Load():
 		case newest && end.next < durable:
 			end.cause = fmt.Errorf("%w: the log ends at offset %d, but was synced up to %d", record.ErrCorrupt, end.next, durable)
 		case !newest && end.next != bases[i+1]:
@@ -94,7 +94,7 @@ func segmentFiles(names []string) map[id.Offset]string {
 
 // segment scans one segment. torn means that it stopped at a bad batch with no valid successor.
 func (out *Inspection) segment(l *Log, base id.Offset, name string, fn func(id.Offset, int64, record.Batch) error) (end scanEnd, torn bool, err error) {
-	f, err := l.fs.Open(filepath.Join(l.dir, name))
+	f, err := l.files.fs.Open(filepath.Join(l.files.dir, name))
 	if err != nil {
 		return end, false, err
 	}
@@ -104,7 +104,7 @@ func (out *Inspection) segment(l *Log, base id.Offset, name string, fn func(id.O
 		return end, false, err
 	}
 	out.Bytes += size
-	end, err = scan(f, 0, size, base, l.holes.Load(), func(b record.Batch, at int64) error {
+	end, err = scan(f, 0, size, base, l.compaction.holes.Load(), func(b record.Batch, at int64) error {
 		out.Batches++
 		if fn == nil {
 			return nil

@@ -88,7 +88,7 @@ func journaledFaultAt(t *testing.T, codecs *record.Codecs, seed uint64, fault st
 	k.l, _ = open(t, confirmedSyncDir{j}, k.cfg)
 	commit := func(w *workload) error { return errors.Join(w.append(), w.sync()) }
 	all := append(slices.Clone(steps), commit, commit, commit, commit, commit, commit,
-		func(*workload) error { return j.Checkpoint() }, func(w *workload) error { return w.l.finishRolls() })
+		func(*workload) error { return j.Checkpoint() }, func(w *workload) error { return w.l.rolls.finish() })
 	w := &workload{keyedLog: k}
 	armed = true
 	for i := 0; i < 16 && w.canContinue(err); i++ {
@@ -286,10 +286,10 @@ func TestBackgroundRollPrunesProducerSnapshots(t *testing.T) {
 		must(t, err)
 	}
 	rollTwice()
-	must(t, k.l.finishRolls())
-	segments, err := offsetsOf(k.fs, k.l.dir, logSuffix)
+	must(t, k.l.rolls.finish())
+	segments, err := offsetsOf(k.fs, k.l.files.dir, logSuffix)
 	must(t, err)
-	if snapshots, err := offsetsOf(k.fs, k.l.dir, producersSuffix); err != nil || !slices.Equal(snapshots, segments[1:]) {
+	if snapshots, err := offsetsOf(k.fs, k.l.files.dir, producersSuffix); err != nil || !slices.Equal(snapshots, segments[1:]) {
 		t.Errorf("snapshots at %v for segments at %v, %v", snapshots, segments, err)
 	}
 }

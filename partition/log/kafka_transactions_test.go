@@ -203,7 +203,7 @@ func TestCompactsTransactionsAsKafkaDoes(t *testing.T) {
 			must(t, err)
 			produceTo(t, client, k.topic, b)
 			upTo := k.copy()
-			if before, ours := describeSegments(t, vfs.OS(), k.dir(), upTo), describeSegments(t, k.fs, k.l.dir, upTo); !slices.Equal(before, ours) {
+			if before, ours := describeSegments(t, vfs.OS(), k.dir(), upTo), describeSegments(t, k.fs, k.l.files.dir, upTo); !slices.Equal(before, ours) {
 				t.Fatalf("%s, before compaction %d:\nKafka has %s\nwe have   %s", k.topic, round, strings.Join(before, "\n"), strings.Join(ours, "\n"))
 			}
 			cleans(0)
@@ -219,10 +219,10 @@ func TestCompactsTransactionsAsKafkaDoes(t *testing.T) {
 			rules.Now, rules.DeletesKept = time.Now().UnixMilli(), kept
 			_, err = k.l.Compact(context.Background(), rules)
 			must(t, err)
-			if theirs, ours := describeSegments(t, vfs.OS(), k.dir(), upTo), describeSegments(t, k.fs, k.l.dir, upTo); !slices.Equal(theirs, ours) {
+			if theirs, ours := describeSegments(t, vfs.OS(), k.dir(), upTo), describeSegments(t, k.fs, k.l.files.dir, upTo); !slices.Equal(theirs, ours) {
 				t.Fatalf("%s, compaction %d up to %d:\nKafka keeps\n%s\nwe keep\n%s", k.topic, round, upTo, strings.Join(theirs, "\n"), strings.Join(ours, "\n"))
 			}
-			theirs, ours := storedRecords(t, vfs.OS(), k.dir(), upTo), storedRecords(t, k.fs, k.l.dir, upTo)
+			theirs, ours := storedRecords(t, vfs.OS(), k.dir(), upTo), storedRecords(t, k.fs, k.l.files.dir, upTo)
 			if fmt.Sprint(sorted(theirs)) != fmt.Sprint(sorted(ours)) {
 				t.Fatalf("%s, compaction %d:\nKafka keeps %v\nwe keep     %v", k.topic, round, sorted(theirs), sorted(ours))
 			}

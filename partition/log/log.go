@@ -112,51 +112,49 @@ func (c Config) validate() error {
 }
 
 // Log is an open partition log. It is safe for concurrent use.
+//
+// A Log holds the segments, and orders the steps of each change. The other state belongs to parts
+// that alone change their fields, and that do not know the Log.
 type Log struct {
-	fs  vfs.FS
-	dir string
+	files logFiles
+	// view is the current state of the segments. Only the holder of the writer lock replaces it.
+	view atomic.Pointer[view]
 
-	view   atomic.Pointer[view]
-	synced atomic.Int64
-	failed atomic.Pointer[error]
-	// holes is set once the log was compacted, here or on a leader. Otherwise a hole is corruption.
-	holes atomic.Bool
-	// loose also allows holes between segments. They come from compaction by earlier builds, or are
-	// too large for a segment to span.
-	loose     atomic.Bool
-	cleanedTo atomic.Int64 // compacted up to here
-	// deletesFrom is DeletesFrom.
-	deletesFrom atomic.Int64
-	// replacedBy is ReplacedBy, as far as it is not cleanedTo.
-	replacedBy atomic.Int64
-	forgetAt   atomic.Int64 // the log end when Forget was called last
-	evictedTo  atomic.Int64 // position in the active segment; see TrimPageCache
+	durability durability
+	recovery   recoveryState
+	rolls      unfinishedRolls
+	producers  producerState
+	compaction compactionState
+
+	forgetAt  atomic.Int64 // the log end when Forget was called last
+	evictedTo atomic.Int64 // position in the active segment; see TrimPageCache
 	// replacing is read-locked by readers, and write-locked to rename or replace segment files.
 	replacing sync.RWMutex
 	// committingCompaction is set while a compaction holds the writer lock for its syncs.
 	committingCompaction atomic.Bool
 
-	unstable unstable
-	rolls    unfinishedRolls
-	// dirUnsynced means that the name of the active segment may not be durable. Set under syncMu.
-	dirUnsynced atomic.Bool
-
-	// syncMu keeps the active file from being swapped or cut under a running Sync. Taken after writer.Mutex.
-	syncMu sync.Mutex
-
-	// writer is what only the writer touches.
+	// writer is the writer lock, and the fields that only its holder uses.
 	writer struct {
 		sync.Mutex
-		cfg           Config
-		bytesSince    int64 // bytes appended since the last index entry
-		small         int   // small sealed segments counted in cfg.Small
-		producers     producers
-		recoveryPoint id.Offset
-		marks         []id.Offset // offsets of the start mark files (startmark.go)
-		transactional bool        // the log has had a transaction
-		txnIndexed    bool        // each sealed segment has a .txnindex file
-		settled       bool        // Close has nothing to write
+		cfg        Config
+		bytesSince int64 // bytes appended since the last index entry
+		small      int   // small sealed segments counted in cfg.Small
+		settled    bool  // Close has nothing to write
 	}
+}
+
+// unopened returns a Log without a view.
+func unopened(fsys vfs.FS, dir string) *Log {
+	files := logFiles{fsys, dir}
+	l := &Log{
+		files:      files,
+		durability: durability{logFiles: files},
+		recovery:   recoveryState{logFiles: files},
+		producers:  producerState{logFiles: files},
+		compaction: compactionState{logFiles: files},
+	}
+	l.rolls = unfinishedRolls{logFiles: files, durability: &l.durability}
+	return l
 }
 
 // view is what readers see: one immutable state of the log. The backing arrays of its slices are append-only while gen stays.
@@ -177,7 +175,7 @@ func (l *Log) LogStart() id.Offset { return l.view.Load().start }
 func (l *Log) LogEnd() id.Offset { return l.view.Load().end }
 
 // SyncedEnd is the offset below which everything is durable. It may be read without a Sync, and falls only by truncation.
-func (l *Log) SyncedEnd() id.Offset { return id.Offset(l.synced.Load()) }
+func (l *Log) SyncedEnd() id.Offset { return l.durability.end() }
 
 // Size is how many bytes the .log files hold.
 func (l *Log) Size() int64 {
@@ -190,15 +188,10 @@ func (l *Log) Size() int64 {
 }
 
 // Dir is the log's directory.
-func (l *Log) Dir() string { return l.dir }
+func (l *Log) Dir() string { return l.files.dir }
 
 // Failed returns why the log takes no more writes, or nil.
-func (l *Log) Failed() error {
-	if p := l.failed.Load(); p != nil {
-		return *p
-	}
-	return nil
-}
+func (l *Log) Failed() error { return l.durability.failure() }
 
 // SetConfig changes the configuration; it counts from the next append on. TopicID, Logger and Small stay.
 func (l *Log) SetConfig(cfg Config) error {
@@ -216,40 +209,9 @@ func (l *Log) SetConfig(cfg Config) error {
 // Sync makes all that was appended before the call durable and returns the offset below which everything now is. It may run
 // beside appends and reads; one fdatasync, none if nothing is dirty. After an error the log has failed.
 func (l *Log) Sync() (id.Offset, error) {
-	l.syncMu.Lock()
-	defer l.syncMu.Unlock()
-	return l.syncLocked()
-}
-
-// syncLocked needs syncMu. Only the active segment can be dirty.
-func (l *Log) syncLocked() (id.Offset, error) {
-	v := l.view.Load()
-	if v.closed {
-		return 0, ErrClosed
-	}
-	if err := l.Failed(); err != nil {
-		return 0, err
-	}
-	if l.SyncedEnd() == v.end {
-		return v.end, nil
-	}
-	if err := l.syncActive(v); err != nil {
-		return 0, l.fail("sync", err)
-	}
-	l.synced.Store(int64(v.end))
-	return v.end, nil
-}
-
-// syncActive syncs the active segment and, at the same time, its name if that is new.
-func (l *Log) syncActive(v *view) error {
-	if !l.dirUnsynced.Load() {
-		return v.active.log.Sync()
-	}
-	defer l.dirUnsynced.Store(false)
-	named := make(chan error, 1)
-	go func() { named <- l.fs.SyncDir(l.dir) }()
-	err := v.active.log.Sync()
-	return errors.Join(err, <-named)
+	l.durability.mu.Lock()
+	defer l.durability.mu.Unlock()
+	return l.durability.syncLocked(l.view.Load())
 }
 
 // Mark is a log's write position before a sync of the whole file system, or a journal commit.
@@ -269,32 +231,20 @@ func (l *Log) Mark() Mark {
 // parent directory. It then needs its own Sync. So does a log that is busy with a roll or another sync:
 // the caller serves many logs, and must not wait for one.
 func (l *Log) SyncedTo(m Mark) bool {
-	if !l.syncMu.TryLock() {
+	if !l.durability.mu.TryLock() {
 		return false
 	}
-	defer l.syncMu.Unlock()
+	defer l.durability.mu.Unlock()
 	if v := l.view.Load(); v.gen != m.gen || l.Failed() != nil || !journal.OnVolume(v.active.log) {
 		return false
 	}
-	if m.end > l.SyncedEnd() {
-		l.synced.Store(int64(m.end))
-		l.dirUnsynced.Store(false) // a roll syncs, so m is later than the last one
-	}
+	l.durability.advance(m.end)
 	return true
-}
-
-// fail records that the log must not be written any more.
-func (l *Log) fail(what string, cause error) error {
-	err := fmt.Errorf("%w: %s: %s: %w", ErrFailed, l.dir, what, cause)
-	if l.failed.CompareAndSwap(nil, &err) {
-		return err
-	}
-	return l.Failed()
 }
 
 // writable is appendable for other changes, which must wait for unfinished rolls.
 func (l *Log) writable() (*view, error) {
-	_ = l.finishRolls() // appendable reports a failure
+	_ = l.rolls.finish() // appendable reports a failure
 	return l.appendable()
 }
 
@@ -302,7 +252,7 @@ func (l *Log) writable() (*view, error) {
 func (l *Log) appendable() (*view, error) {
 	v := l.view.Load()
 	if v.closed {
-		return nil, fmt.Errorf("%s: %w", l.dir, ErrClosed)
+		return nil, fmt.Errorf("%s: %w", l.files.dir, ErrClosed)
 	}
 	if err := l.Failed(); err != nil {
 		return nil, err
@@ -322,11 +272,11 @@ func (l *Log) Checkpoint() error {
 	if _, err := l.Sync(); err != nil {
 		return err
 	}
-	if err := l.writeEpochs(v.epochs); err != nil {
+	if err := l.files.writeEpochs(v.epochs); err != nil {
 		return err
 	}
-	l.writer.recoveryPoint = v.end
-	return l.writeCheckpoint(checkpointAt(v))
+	l.recovery.setPoint(v.end)
+	return l.recovery.writeCheckpoint(checkpointAt(v))
 }
 
 // Close persists all state, so that the next Open needs no scan, and closes the files. A failed log
@@ -353,14 +303,14 @@ func (l *Log) Abandon() error {
 func (l *Log) close(last func(*view) error) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
-	l.syncMu.Lock()
-	defer l.syncMu.Unlock()
+	l.durability.mu.Lock()
+	defer l.durability.mu.Unlock()
 	v := l.view.Load()
 	if v.closed {
 		return nil
 	}
 	failedBefore := l.Failed() != nil
-	err := l.finishRolls()
+	err := l.rolls.finish()
 	if failedBefore {
 		err = nil
 	} else if err == nil {
@@ -371,19 +321,19 @@ func (l *Log) close(last func(*view) error) error {
 
 // writeCleanState writes everything that Open needs to skip recovery.
 func (l *Log) writeCleanState(v *view) error {
-	if _, err := l.syncLocked(); err != nil {
+	if _, err := l.durability.syncLocked(l.view.Load()); err != nil {
 		return err
 	}
-	if err := v.active.writeIndexes(l.fs, l.dir); err != nil {
+	if err := v.active.writeIndexes(l.files.fs, l.files.dir); err != nil {
 		return err
 	}
-	if err := l.writeProducers(v); err != nil {
+	if err := l.producers.write(v); err != nil {
 		return err
 	}
-	if err := l.writeEpochs(v.epochs); err != nil {
+	if err := l.files.writeEpochs(v.epochs); err != nil {
 		return err
 	}
-	return l.writeCheckpoint(checkpoint{start: v.start, recovery: v.end, clean: true, activeBase: v.active.base, activeSize: v.active.size, epochs: sumOfEpochs(v.epochs)})
+	return l.recovery.writeCheckpoint(checkpoint{start: v.start, recovery: v.end, clean: true, activeBase: v.active.base, activeSize: v.active.size, epochs: sumOfEpochs(v.epochs)})
 }
 
 // closeFiles publishes the closed state and closes every file.
@@ -415,7 +365,7 @@ type SegmentInfo struct {
 func (l *Log) Segments() ([]SegmentInfo, error) {
 	v := l.view.Load()
 	if v.closed {
-		return nil, fmt.Errorf("%s: %w", l.dir, ErrClosed)
+		return nil, fmt.Errorf("%s: %w", l.files.dir, ErrClosed)
 	}
 	out := make([]SegmentInfo, 0, len(v.sealed)+1)
 	for _, s := range v.sealed {
@@ -423,7 +373,7 @@ func (l *Log) Segments() ([]SegmentInfo, error) {
 	}
 	out = append(out, SegmentInfo{Base: v.active.base, Size: v.active.size, MaxTimestamp: v.active.maxTS})
 	for i := range out {
-		info, err := l.fs.Stat(segmentPath(l.dir, out[i].Base, logSuffix))
+		info, err := l.files.fs.Stat(segmentPath(l.files.dir, out[i].Base, logSuffix))
 		if err != nil && l.viewAfterRenames().gen != v.gen {
 			return l.Segments() // removed meanwhile
 		}

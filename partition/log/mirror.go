@@ -1,9 +1,6 @@
 package log
 
 import (
-	"maps"
-	"slices"
-
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
@@ -18,19 +15,14 @@ func (l *Log) AppendMirrored(batches []byte, now int64) (Appended, error) {
 func (l *Log) ForgetProducersBefore(epoch id.LeaderEpoch) {
 	l.writer.Lock()
 	defer l.writer.Unlock()
-	maps.DeleteFunc(l.writer.producers, func(_ int64, p *producer) bool {
-		known := len(p.batches)
-		p.batches = slices.DeleteFunc(p.batches, func(b producerBatch) bool { return l.EpochAt(b.last) < epoch })
-		if len(p.batches) < known {
-			l.writer.settled = false
-		}
-		return known > 0 && len(p.batches) == 0 && p.open == nil
-	})
+	if l.producers.forgetBatches(func(b producerBatch) bool { return l.EpochAt(b.last) < epoch }) {
+		l.writer.settled = false
+	}
 }
 
 // Transactional reports whether a transaction has ever written to the log.
 func (l *Log) Transactional() bool {
 	l.writer.Lock()
 	defer l.writer.Unlock()
-	return l.writer.transactional
+	return l.producers.transactional
 }

@@ -449,7 +449,7 @@ func (x *machine) examine(fsys *vfs.Mem, before *model, synced id.Offset) {
 		if b.ProducerID() < 0 || b.LastOffset() < end {
 			continue
 		}
-		if old, _ := l.writer.producers.validate(b); old != nil && old.last >= end {
+		if old, _ := l.producers.byID.validate(b); old != nil && old.last >= end {
 			x.t.Fatalf("power loss: batch at %d is taken for a duplicate, but the log ends at %d", b.BaseOffset(), end)
 		}
 	}

@@ -17,7 +17,7 @@ func TestMoveDuringCompaction(t *testing.T) {
 			k.endAll()
 			must(t, k.l.Roll(now))
 		}
-		m, err := BeginMove(vfs.Bounded(k.fs, 1), k.l.dir, "other", "x") // forces files to be reopened by name
+		m, err := BeginMove(vfs.Bounded(k.fs, 1), k.l.files.dir, "other", "x") // forces files to be reopened by name
 		must(t, err)
 		pieces := 0
 		must(t, m.Ahead(k.l, func(int) (err error) {
@@ -41,9 +41,9 @@ func TestMoveDuringCompaction(t *testing.T) {
 func TestMoveEndsACompaction(t *testing.T) {
 	k := newKeyedLog(t, 1)
 	k.write(2)
-	begun := segmentPath(k.l.dir, 0, logSuffix) + ".tmp"
+	begun := segmentPath(k.l.files.dir, 0, logSuffix) + ".tmp"
 	must(t, vfs.WriteFileAtomic(k.fs, begun, nil))
-	m, err := BeginMove(k.fs, k.l.dir, "other", "x")
+	m, err := BeginMove(k.fs, k.l.files.dir, "other", "x")
 	must(t, err)
 	must(t, k.l.Close())
 	remove := sync.OnceValue(func() error { return k.fs.Remove(begun) })

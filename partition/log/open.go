@@ -48,7 +48,7 @@ func Open(fsys vfs.FS, dir string, cfg Config, now int64) (*Log, Recovery, error
 	if err := cfg.validate(); err != nil {
 		return nil, Recovery{}, fmt.Errorf("open log %s: %w", dir, err)
 	}
-	o := opener{l: &Log{fs: fsys, dir: dir}, now: now, lost: -1}
+	o := opener{l: unopened(fsys, dir), now: now, lost: -1}
 	o.l.writer.cfg = cfg
 	if err := o.open(); err != nil {
 		o.l.countSmall(nil)
@@ -89,21 +89,21 @@ type opener struct {
 func (o *opener) open() (err error) {
 	l := o.l
 	durable := l.writer.cfg.DurableTo
-	if err := vfs.EnsureDir(l.fs, l.dir); err != nil {
+	if err := vfs.EnsureDir(l.files.fs, l.files.dir); err != nil {
 		return err
 	}
 	var known bool
-	if o.cp, known, err = readCheckpoint(l.fs, l.dir); err != nil {
+	if o.cp, known, err = readCheckpoint(l.files.fs, l.files.dir); err != nil {
 		return err
 	}
 	o.cp.start = max(o.cp.start, l.writer.cfg.StartsAt)
 	o.known = known || durable > 0
 	if !o.known { // Kafka may have written this directory
-		if err := rejectLegacySegments(l.fs, l.dir); err != nil {
+		if err := rejectLegacySegments(l.files.fs, l.files.dir); err != nil {
 			return err
 		}
 	}
-	if err := checkTopic(l.fs, l.dir, l.writer.cfg.TopicID); err != nil {
+	if err := checkTopic(l.files.fs, l.files.dir, l.writer.cfg.TopicID); err != nil {
 		return err
 	}
 	bases, err := o.segments()
@@ -139,8 +139,8 @@ func (o *opener) open() (err error) {
 	o.v.active.verified = verifiedFrom(o.v.active.size)
 	l.learnTail(&o.v)
 	l.view.Store(&o.v)
-	l.synced.Store(int64(o.v.end))
-	l.writer.recoveryPoint = o.v.end
+	l.durability.setEnd(o.v.end)
+	l.recovery.setPoint(o.v.end)
 	asOf, found, err := l.rebuildProducers(&o.v, func(int64) int64 { return o.now })
 	if err != nil {
 		return err
@@ -160,11 +160,11 @@ func (o *opener) open() (err error) {
 	stale := false // the checkpoint has the checksum of another file of epochs
 	if o.epochFileOutdated() {
 		stale, sum = o.cp.epochs != 0, o.v.rebuildableEpochsSum()
-		if err := ignoreDiskFull(l.writeEpochs(o.v.epochs)); err != nil {
+		if err := ignoreDiskFull(l.files.writeEpochs(o.v.epochs)); err != nil {
 			return err
 		}
 	}
-	if !shorter && !known && o.v.end == 0 && len(o.v.epochs) == 0 && len(l.writer.producers) == 0 {
+	if !shorter && !known && o.v.end == 0 && len(o.v.epochs) == 0 && len(l.producers.byID) == 0 {
 		// A never-used log needs no checkpoint, since a missing one reads as zeros. This matters
 		// when thousands of partitions are created at once.
 		l.writer.settled, o.report.Clean = true, len(bases) > 0
@@ -174,7 +174,7 @@ func (o *opener) open() (err error) {
 	if !shorter && !stale && !lessThanClosed && o.report.ScannedBytes < cheapScan && o.v.start == o.cp.start && o.v.end >= o.cp.recovery {
 		return nil // rescanning is cheaper than a checkpoint
 	}
-	return ignoreDiskFull(l.writeCheckpoint(checkpoint{start: o.v.start, recovery: o.v.end, epochs: sum}))
+	return ignoreDiskFull(l.recovery.writeCheckpoint(checkpoint{start: o.v.start, recovery: o.v.end, epochs: sum}))
 }
 
 // epochFileOutdated reports whether Open must rewrite the epoch file. As in a running log, the file may lack the epochs that begin in the
@@ -201,10 +201,10 @@ func ignoreDiskFull(err error) error {
 
 // create makes the first segment of an empty log: a new one, or one whose TruncateFullyAndStartAt was interrupted.
 func (o *opener) create(base id.Offset) error {
-	if err := o.l.clearHistory(); err != nil {
+	if err := o.l.producers.clearHistory(); err != nil {
 		return err
 	}
-	a, err := createSegment(o.l.fs, o.l.dir, base, o.now)
+	a, err := createSegment(o.l.files.fs, o.l.files.dir, base, o.now)
 	if err != nil {
 		return err
 	}
@@ -217,14 +217,14 @@ func (o *opener) create(base id.Offset) error {
 // log start and orphaned indexes, left by an interrupted SetLogStart or truncation.
 func (o *opener) segments() ([]id.Offset, error) {
 	l := o.l
-	if err := l.readCompacted(); err != nil {
+	if err := l.compaction.load(); err != nil {
 		return nil, err
 	}
-	names, err := l.fs.ReadDir(l.dir)
+	names, err := l.files.fs.ReadDir(l.files.dir)
 	for _, name := range names {
 		if base, next, ok := parseSwapName(name); ok && err == nil { // a compaction was interrupted
-			if err = l.finishSwap(filepath.Join(l.dir, name), base, next); err == nil {
-				names, err = l.fs.ReadDir(l.dir)
+			if err = l.files.finishSwap(filepath.Join(l.files.dir, name), base, next); err == nil {
+				names, err = l.files.fs.ReadDir(l.files.dir)
 			}
 		}
 	}
@@ -243,7 +243,7 @@ func (o *opener) segments() ([]id.Offset, error) {
 		}
 	}
 	for len(bases) > 1 && bases[1] <= o.cp.start {
-		if err := removeFiles(l.fs, l.dir, bases[0], logSuffix); err != nil {
+		if err := removeFiles(l.files.fs, l.files.dir, bases[0], logSuffix); err != nil {
 			return nil, err
 		}
 		delete(have, bases[0])
@@ -252,7 +252,7 @@ func (o *opener) segments() ([]id.Offset, error) {
 	if o.known && len(bases) > 0 && bases[0] > o.cp.start {
 		// The oldest segments are lost. Add a placeholder: advancing the log start would make
 		// followers delete their copies.
-		f, err := l.fs.Create(segmentPath(l.dir, o.cp.start, logSuffix))
+		f, err := l.files.fs.Create(segmentPath(l.files.dir, o.cp.start, logSuffix))
 		if err == nil {
 			err = f.Close()
 		}
@@ -268,15 +268,15 @@ func (o *opener) segments() ([]id.Offset, error) {
 			switch {
 			case !ok:
 			case have[base]:
-				l.writer.transactional = l.writer.transactional || suffix == txnIndexSuffix // even if the transactions were cut off: the file is still there
+				l.producers.noteTransactional(suffix == txnIndexSuffix) // even if the transactions were cut off: the file is still there
 			default:
-				if err := removeFiles(l.fs, l.dir, base, suffix); err != nil {
+				if err := removeFiles(l.files.fs, l.files.dir, base, suffix); err != nil {
 					return nil, err
 				}
 			}
 		}
 		if isLeftover(name) {
-			if err := l.fs.Remove(filepath.Join(l.dir, name)); err != nil && !errors.Is(err, vfs.ErrNotExist) {
+			if err := l.files.fs.Remove(filepath.Join(l.files.dir, name)); err != nil && !errors.Is(err, vfs.ErrNotExist) {
 				return nil, err
 			}
 		}
@@ -290,7 +290,7 @@ func isLeftover(name string) bool {
 }
 
 func (o *opener) openFile(base id.Offset) (vfs.File, int64, error) {
-	f, err := o.l.fs.OpenRW(segmentPath(o.l.dir, base, logSuffix))
+	f, err := o.l.files.fs.OpenRW(segmentPath(o.l.files.dir, base, logSuffix))
 	if err != nil {
 		return nil, 0, err
 	}
@@ -301,7 +301,7 @@ func (o *opener) openFile(base id.Offset) (vfs.File, int64, error) {
 
 func (o *opener) damaged(base id.Offset, end scanEnd) {
 	o.report.Damaged = append(o.report.Damaged,
-		&CorruptError{Dir: o.l.dir, Segment: base, Position: end.position, Offset: end.next, Cause: end.cause})
+		&CorruptError{Dir: o.l.files.dir, Segment: base, Position: end.position, Offset: end.next, Cause: end.cause})
 }
 
 // openSealed opens a sealed segment. It was durable before its successor existed, so any defect is
@@ -319,8 +319,8 @@ func (o *opener) openSealed(base, next id.Offset) error {
 		if end, trusted, err = o.loadIndexed(&a, size); err != nil {
 			return err
 		}
-		trusted = trusted && end.cause == nil && (end.next == next || l.loose.Load() && end.next <= next && base != o.lost)
-	} else if err := l.persistTxnIndex(base); err != nil {
+		trusted = trusted && end.cause == nil && (end.next == next || l.compaction.loose.Load() && end.next <= next && base != o.lost)
+	} else if err := l.files.persistTxnIndex(base); err != nil {
 		return err
 	}
 	if !trusted {
@@ -328,7 +328,7 @@ func (o *opener) openSealed(base, next id.Offset) error {
 		if err != nil {
 			return err
 		}
-		if end.next > next || end.cause == nil && end.next < next && (!l.loose.Load() || base == o.lost) {
+		if end.next > next || end.cause == nil && end.next < next && (!l.compaction.loose.Load() || base == o.lost) {
 			end.cause = endsEarly(end.next, next)
 		}
 		if end.next > next { // which of its batches are wrong is not known
@@ -346,9 +346,9 @@ func (o *opener) openSealed(base, next id.Offset) error {
 		case end.cause != nil:
 			o.damaged(base, end)
 		}
-		err = a.writeIndexes(l.fs, l.dir)
+		err = a.writeIndexes(l.files.fs, l.files.dir)
 		if err != nil && ignoreDiskFull(err) == nil { // partial indexes would mislead
-			err = removeFiles(l.fs, l.dir, base, indexSuffix, timeIndexSuffix)
+			err = removeFiles(l.files.fs, l.files.dir, base, indexSuffix, timeIndexSuffix)
 		}
 		if err != nil {
 			return err
@@ -364,7 +364,7 @@ func (o *opener) openSealed(base, next id.Offset) error {
 func (o *opener) loadIndexed(a *active, size int64) (end scanEnd, ok bool, err error) {
 	l := o.l
 	end.next = a.base
-	a.index, a.times, err = loadIndexes(l.fs, l.dir, a.base, size)
+	a.index, a.times, err = loadIndexes(l.files.fs, l.files.dir, a.base, size)
 	if errors.Is(err, errBadIndex) || errors.Is(err, vfs.ErrNotExist) {
 		return end, false, nil
 	}
@@ -447,7 +447,7 @@ func (o *opener) scan(a *active, size int64, epochs bool) (scanEnd, error) {
 	if err != nil {
 		return scanEnd{}, err
 	}
-	end, err := scan(a.log, from, size, next, l.holes.Load(), func(b record.Batch, _ int64) error { add(b); return nil })
+	end, err := scan(a.log, from, size, next, l.compaction.holes.Load(), func(b record.Batch, _ int64) error { add(b); return nil })
 	l.writer.bytesSince = since
 	o.report.ScannedBytes += end.position - from
 	if err == nil && end.cause != nil {
@@ -478,7 +478,7 @@ func (l *Log) walkDurable(f vfs.File, at, size int64, next id.Offset, add func(r
 	}
 	var wrong error
 	at, _, _, err := seek(f, at, size, func(b record.Batch) bool {
-		if wrong = follows(b, next, l.holes.Load()); wrong != nil || b.LastOffset() >= l.writer.cfg.DurableTo {
+		if wrong = follows(b, next, l.compaction.holes.Load()); wrong != nil || b.LastOffset() >= l.writer.cfg.DurableTo {
 			return true
 		}
 		add(b)
@@ -505,7 +505,7 @@ func (o *opener) openNewest(base id.Offset) error {
 		if err != nil {
 			return err
 		}
-		if ok && end.cause == nil && (end.next == o.cp.recovery || l.loose.Load()) {
+		if ok && end.cause == nil && (end.next == o.cp.recovery || l.compaction.loose.Load()) {
 			o.report.Clean = o.report.ScannedBytes == 0
 			o.v.active, o.v.end = a, o.cp.recovery
 			return nil
@@ -521,7 +521,7 @@ func (o *opener) openNewest(base id.Offset) error {
 	if err != nil {
 		return err
 	}
-	if l.holes.Load() {
+	if l.compaction.holes.Load() {
 		if end, err = o.checkDurableBoundary(&a, end); err != nil {
 			return err
 		}
@@ -578,8 +578,8 @@ func (o *opener) cutTail(a *active, size int64, end scanEnd, durable id.Offset) 
 	o.report.Damaged = slices.DeleteFunc(o.report.Damaged, func(d *CorruptError) bool { return d.Segment == a.base && d.Position >= end.position })
 	if end.next < max(durable, o.cp.recovery) || validBatchFollows(a.log, size, end) {
 		o.report.Rot = true
-		name := segmentPath(o.l.dir, a.base, logSuffix) + fmt.Sprintf(".%d.damaged", end.position)
-		if err := copyTail(o.l.fs, name, a.log, end.position, size); err != nil {
+		name := segmentPath(o.l.files.dir, a.base, logSuffix) + fmt.Sprintf(".%d.damaged", end.position)
+		if err := copyTail(o.l.files.fs, name, a.log, end.position, size); err != nil {
 			return fmt.Errorf("save the truncated bytes: %w", err)
 		}
 	}
@@ -628,10 +628,10 @@ func (o *opener) resolveStart() error {
 		return nil
 	}
 	l := o.l
-	err := l.removeSegment(o.v.active.base, o.v.active.log)
+	err := l.files.removeSegment(o.v.active.base, o.v.active.log)
 	for _, s := range slices.Backward(o.v.sealed) {
 		if err == nil {
-			err = l.removeSegment(s.base, s.log)
+			err = l.files.removeSegment(s.base, s.log)
 		}
 	}
 	if err != nil {
@@ -644,20 +644,12 @@ func (o *opener) resolveStart() error {
 	return o.create(o.cp.start)
 }
 
-// clampCleaned lowers the cleaned offset to the log end, because refetched records are dirty.
-func (o *opener) clampCleaned() error {
-	l := o.l
-	if l.cleaned() <= o.v.end {
-		return nil
-	}
-	l.cleanedTo.Store(int64(o.v.end))
-	return ignoreDiskFull(l.noteCompacted(o.v.end, l.DeletesFrom()))
-}
+func (o *opener) clampCleaned() error { return o.l.compaction.clampCleaned(o.v.end) }
 
 // loadEpochs takes the file for what was not scanned, and the scan for the rest. Without a good file all headers are read.
 func (o *opener) loadEpochs() error {
 	l := o.l
-	epochs, err := readEpochs(l.fs, l.dir)
+	epochs, err := readEpochs(l.files.fs, l.files.dir)
 	if n := len(epochs); n > 0 && epochs[n-1].Epoch >= l.writer.cfg.EpochsBelow || err == nil && o.cp.epochs != 0 && o.cp.epochs != sumOfEpochs(epochs) {
 		err = errBadEpochs
 	}
@@ -687,7 +679,7 @@ func (o *opener) loadEpochs() error {
 
 // log logs any corruption, loss or truncation that recovery found.
 func (o *opener) log() {
-	r, logger := &o.report, o.l.writer.cfg.Logger.With("dir", o.l.dir, "log_end", o.l.LogEnd())
+	r, logger := &o.report, o.l.writer.cfg.Logger.With("dir", o.l.files.dir, "log_end", o.l.LogEnd())
 	for _, d := range r.Damaged {
 		logger.Error("log segment is corrupt and must be restored from another replica", "offset", d.Offset, "error", d.Error())
 	}

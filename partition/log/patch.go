@@ -43,7 +43,7 @@ func (l *Log) Patch(offset id.Offset, theirs []byte) (int, error) {
 		return 0, err
 	}
 	if err := r.log.Sync(); err != nil {
-		return 0, l.fail("sync repaired batches", errors.Join(err, l.undoPatch(damage, corrupt)))
+		return 0, l.durability.fail("sync repaired batches", errors.Join(err, l.undoPatch(damage, corrupt)))
 	}
 	return n, nil
 }
@@ -51,7 +51,7 @@ func (l *Log) Patch(offset id.Offset, theirs []byte) (int, error) {
 // undoPatch puts corrupt bytes back after a failed sync. The page cache would otherwise show a repair
 // that is not on disk, and recovery does not rewrite records that were durable once.
 func (l *Log) undoPatch(damage *CorruptError, corrupt []byte) error {
-	f, err := l.fs.OpenRW(segmentPath(l.dir, damage.Segment, logSuffix)) // the failed handle rejects writes
+	f, err := l.files.fs.OpenRW(segmentPath(l.files.dir, damage.Segment, logSuffix)) // the failed handle rejects writes
 	if err != nil {
 		return err
 	}

@@ -34,7 +34,7 @@ func TestPatchRestoresTheRecordsOrWritesNone(t *testing.T) {
 		sealed := ours.l.view.Load().sealed
 		s := sealed[ours.rng.IntN(len(sealed))]
 		file := func() []byte {
-			data, err := vfs.ReadFile(ours.fs, segmentPath(ours.l.dir, s.base, logSuffix))
+			data, err := vfs.ReadFile(ours.fs, segmentPath(ours.l.files.dir, s.base, logSuffix))
 			must(t, err)
 			return data
 		}

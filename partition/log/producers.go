@@ -171,9 +171,9 @@ type ProducerInfo struct {
 func (l *Log) Producers() []ProducerInfo {
 	l.writer.Lock()
 	defer l.writer.Unlock()
-	out := make([]ProducerInfo, 0, len(l.writer.producers))
-	for _, pid := range slices.Sorted(maps.Keys(l.writer.producers)) {
-		p := l.writer.producers[pid]
+	out := make([]ProducerInfo, 0, len(l.producers.byID))
+	for _, pid := range slices.Sorted(maps.Keys(l.producers.byID)) {
+		p := l.producers.byID[pid]
 		info := ProducerInfo{ID: pid, Epoch: p.epoch, LastSequence: -1, LastSeen: p.lastSeen, LastTimestamp: -1, TransactionStart: -1, CoordinatorEpoch: p.coordinator}
 		if n := len(p.batches); n > 0 {
 			info.LastSequence, info.LastTimestamp = p.batches[n-1].lastSeq, p.batches[n-1].timestamp
@@ -191,12 +191,11 @@ func (l *Log) Producers() []ProducerInfo {
 func (l *Log) ExpireProducers(before int64) int {
 	l.writer.Lock()
 	defer l.writer.Unlock()
-	n := len(l.writer.producers)
-	maps.DeleteFunc(l.writer.producers, func(_ int64, p *producer) bool { return p.lastSeen < before && p.open == nil })
-	if len(l.writer.producers) < n {
+	removed := l.producers.expire(before)
+	if removed > 0 {
 		l.writer.settled = false
 	}
-	return n - len(l.writer.producers)
+	return removed
 }
 
 // A producers file: "BPS1", CRC-32C of the rest, count; per producer, ids ascending: id 8, epoch 2, lastSeen 8, batches 1; per batch:
@@ -321,18 +320,6 @@ func decodeSnapshot(p []byte) (s snapshot, ok bool) {
 	return s, len(p) == 0
 }
 
-// writeProducers writes the state as of the end of v, which is durable.
-func (l *Log) writeProducers(v *view) error {
-	if err := l.writeTxnIndex(v); err != nil {
-		return err
-	}
-	return vfs.WriteFileAtomic(l.fs, segmentPath(l.dir, v.end, producersSuffix), l.encodeProducers())
-}
-
-func (l *Log) encodeProducers() []byte {
-	return snapshot{l.writer.producers, l.writer.transactional, l.unstable.unsettled()}.encode()
-}
-
 // offsetsOf lists the offsets by which files with a suffix are named, the lowest first.
 func offsetsOf(fsys vfs.FS, dir, suffix string) ([]id.Offset, error) {
 	names, err := fsys.ReadDir(dir)
@@ -370,15 +357,15 @@ func loadProducers(fsys vfs.FS, dir string, offset id.Offset) (s snapshot, from 
 }
 
 // pruneProducers removes files that no truncation will need: those that are not at the base of a segment or at the end.
-func (l *Log) pruneProducers(v *view) error {
-	offsets, err := offsetsOf(l.fs, l.dir, producersSuffix)
+func (d logFiles) pruneProducers(v *view) error {
+	offsets, err := offsetsOf(d.fs, d.dir, producersSuffix)
 	if err != nil {
 		return err
 	}
 	for _, o := range offsets {
 		_, sealed := slices.BinarySearchFunc(v.sealed, o, func(s *segment, o id.Offset) int { return int(max(-1, min(1, s.base-o))) })
 		if !sealed && o != v.active.base {
-			if err := l.fs.Remove(segmentPath(l.dir, o, producersSuffix)); err != nil {
+			if err := d.fs.Remove(segmentPath(d.dir, o, producersSuffix)); err != nil {
 				return err
 			}
 		}

@@ -12,7 +12,7 @@ import (
 func (l *Log) ProducerCount() int {
 	l.writer.Lock()
 	defer l.writer.Unlock()
-	return len(l.writer.producers)
+	return len(l.producers.byID)
 }
 
 // TrimProducers evicts the longest idle producers until keep are left, and returns the number
@@ -22,9 +22,7 @@ func (l *Log) ProducerCount() int {
 func (l *Log) TrimProducers(keep int, activeSince int64) int {
 	l.writer.Lock()
 	defer l.writer.Unlock()
-	before := len(l.writer.producers)
-	l.writer.producers = l.writer.producers.trim(keep, activeSince)
-	evicted := before - len(l.writer.producers)
+	evicted := l.producers.trim(keep, activeSince)
 	if evicted > 0 {
 		l.writer.settled = false
 	}

@@ -42,7 +42,7 @@ func (l *Log) Read(f Fetch) ([]byte, error) {
 	for {
 		v := l.view.Load()
 		if v.closed {
-			return nil, fmt.Errorf("%s: %w", l.dir, ErrClosed)
+			return nil, fmt.Errorf("%s: %w", l.files.dir, ErrClosed)
 		}
 		data, err := l.readView(v, f)
 		if l.view.Load().gen == v.gen {
@@ -81,7 +81,7 @@ func (l *Log) BaseOf(offset id.Offset) id.Offset {
 func (l *Log) HasUntimed(base id.Offset) bool {
 	v := l.view.Load()
 	r := l.reader(v, v.find(base))
-	if r.next <= l.cleaned() {
+	if r.next <= l.compaction.cleaned() {
 		return false
 	}
 	_, _, found, err := seek(r.log, 0, r.size, func(b record.Batch) bool { return b.MaxTimestamp() == record.NoTimestamp })
@@ -95,7 +95,7 @@ func (l *Log) SizeAt(offset id.Offset) (int, error) {
 	for {
 		v := l.view.Load()
 		if v.closed {
-			return 0, fmt.Errorf("%s: %w", l.dir, ErrClosed)
+			return 0, fmt.Errorf("%s: %w", l.files.dir, ErrClosed)
 		}
 		size, err := l.sizeAt(v, offset)
 		if l.view.Load().gen == v.gen {
@@ -159,11 +159,11 @@ type segmentReader struct {
 }
 
 func (l *Log) reader(v *view, i int) *segmentReader {
-	r := &segmentReader{fs: l.fs, dir: l.dir, holes: l.holes.Load(), loose: l.loose.Load(), epochs: v.epochs}
+	r := &segmentReader{fs: l.files.fs, dir: l.files.dir, holes: l.compaction.holes.Load(), loose: l.compaction.loose.Load(), epochs: v.epochs}
 	if i < len(v.sealed) {
 		s := v.sealed[i]
 		r.base, r.next, r.log, r.size, r.verified = s.base, s.next, s.log, s.size, s.verified
-		r.lastEntry = func(bound indexBound) indexEntry { return lastEntryInFile(l.fs, l.dir, s, bound) }
+		r.lastEntry = func(bound indexBound) indexEntry { return lastEntryInFile(l.files.fs, l.files.dir, s, bound) }
 		return r
 	}
 	a := &v.active
@@ -416,7 +416,7 @@ func (l *Log) byTime(find func(*view) (TimedOffset, bool, error)) (TimedOffset, 
 	for {
 		v := l.view.Load()
 		if v.closed {
-			return TimedOffset{}, false, fmt.Errorf("%s: %w", l.dir, ErrClosed)
+			return TimedOffset{}, false, fmt.Errorf("%s: %w", l.files.dir, ErrClosed)
 		}
 		t, found, err := find(v)
 		if found {
@@ -447,7 +447,7 @@ func (l *Log) segmentTimes(v *view, i int) (maxTimestamp, []timeEntry, error) {
 		return v.active.maxTimestamp, v.active.times, nil
 	}
 	s := v.sealed[i]
-	_, times, err := loadIndexes(l.fs, l.dir, s.base, s.size)
+	_, times, err := loadIndexes(l.files.fs, l.files.dir, s.base, s.size)
 	if err != nil && (errors.Is(err, errBadIndex) || errors.Is(err, vfs.ErrNotExist)) {
 		times, err = nil, nil // the search begins at the segment's start
 	}

@@ -26,7 +26,7 @@ func (l *Log) AppendRestored(batches []byte, modTime, now int64) error {
 	}
 	v := l.view.Load()
 	for i := v.find(from); i <= len(v.sealed); i++ {
-		if err := l.fs.SetModTime(segmentPath(l.dir, l.reader(v, i).base, logSuffix), time.UnixMilli(modTime)); err != nil {
+		if err := l.files.fs.SetModTime(segmentPath(l.files.dir, l.reader(v, i).base, logSuffix), time.UnixMilli(modTime)); err != nil {
 			return err
 		}
 	}
@@ -41,7 +41,7 @@ func (l *Log) RollRestored(next, now int64) error {
 	period := max(l.writer.cfg.SegmentMs/2, 1)
 	l.writer.Unlock()
 	base := l.view.Load().active.base
-	info, err := l.fs.Stat(segmentPath(l.dir, base, logSuffix))
+	info, err := l.files.fs.Stat(segmentPath(l.files.dir, base, logSuffix))
 	if err != nil || info.ModTime.UnixMilli()/period == next/period || !l.HasUntimed(base) {
 		return err
 	}

@@ -42,7 +42,7 @@ func (l *Log) PlanRewrite(offset id.Offset, copies func(from, to id.Offset) [][]
 	v := l.view.Load()
 	i := v.find(offset)
 	if i == len(v.sealed) {
-		return nil, fmt.Errorf("%s: offset %d is in the active segment", l.dir, offset)
+		return nil, fmt.Errorf("%s: offset %d is in the active segment", l.files.dir, offset)
 	}
 	w := &Rewrite{l: l, old: v.sealed[i], reader: l.reader(v, i), copies: copies}
 	var err error
@@ -117,8 +117,8 @@ func (w *Rewrite) Apply(unique string, admit func(bytes int64) error) (aside str
 	if err := admit(w.old.size); err != nil {
 		return "", err
 	}
-	name := segmentPath(l.dir, w.old.base, logSuffix) + ".repair.tmp"
-	f, err := l.fs.Create(name)
+	name := segmentPath(l.files.dir, w.old.base, logSuffix) + ".repair.tmp"
+	f, err := l.files.fs.Create(name)
 	if err != nil {
 		return "", err
 	}
@@ -127,7 +127,7 @@ func (w *Rewrite) Apply(unique string, admit func(bytes int64) error) (aside str
 		aside, err = w.setAside(unique)
 	}
 	if err != nil {
-		return "", errors.Join(err, l.fs.Remove(name))
+		return "", errors.Join(err, l.files.fs.Remove(name))
 	}
 	if _, err = l.swap(name, []*segment{w.old}, &a, 0, notCompacted); errors.Is(err, errTruncated) {
 		err = errLogChanged
@@ -137,7 +137,7 @@ func (w *Rewrite) Apply(unique string, admit func(bytes int64) error) (aside str
 
 // write durably writes the new segment. It fails rather than drop anything that was not planned.
 func (w *Rewrite) write(a *active) (err error) {
-	if a.aborted, err = w.l.abortedOf(w.old); err != nil {
+	if a.aborted, err = w.l.files.abortedOf(w.old); err != nil {
 		return err
 	}
 	out := bufio.NewWriterSize(vfs.NewWriter(a.log, 0), scanChunk)
@@ -168,7 +168,7 @@ func (w *Rewrite) write(a *active) (err error) {
 // setAside durably copies each corrupt byte range into a file named after its first offset.
 // The files are not segments, which `barnabas log verify` would report forever.
 func (w *Rewrite) setAside(unique string) (string, error) {
-	fsys, dir := w.l.fs, suffixedPath(w.l.dir, unique, straySuffix)
+	fsys, dir := w.l.files.fs, suffixedPath(w.l.files.dir, unique, straySuffix)
 	ranges := slices.DeleteFunc(slices.Clone(w.damage), func(d damage) bool { return d.position == d.end })
 	if len(ranges) == 0 {
 		return "", nil
@@ -181,7 +181,7 @@ func (w *Rewrite) setAside(unique string) (string, error) {
 			return "", err
 		}
 	}
-	metadata, err := vfs.ReadFile(fsys, filepath.Join(w.l.dir, metadataFile))
+	metadata, err := vfs.ReadFile(fsys, filepath.Join(w.l.files.dir, metadataFile))
 	if err == nil { // it lets the deletion of the topic find the directory
 		err = vfs.ReplaceFile(fsys, filepath.Join(dir, metadataFile), metadata)
 	}

@@ -89,7 +89,7 @@ func TestRewriteKeepsOtherBatchesAndOutcomes(t *testing.T) {
 			delete(want, b.BaseOffset())
 			b[at] ^= 1 << c.rng.IntN(8)
 		}
-		f, err := disk.OpenRW(segmentPath(l.dir, l.BaseOf(dropped.First), logSuffix))
+		f, err := disk.OpenRW(segmentPath(l.files.dir, l.BaseOf(dropped.First), logSuffix))
 		c.ok(err)
 		_, err = f.WriteAt(slices.Concat(segment...), 0)
 		c.ok(err)

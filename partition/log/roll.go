@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"sync"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
@@ -16,15 +15,6 @@ import (
 
 // maxUnfinishedRolls bounds the segments that recovery must scan. The next roll waits for them.
 const maxUnfinishedRolls = 16
-
-// unfinishedRolls are the rolls whose files are written but not durable.
-type unfinishedRolls struct {
-	manual bool // a test calls finishRolls
-
-	mu       sync.Mutex
-	queue    []stagedRoll  // oldest first
-	finished chan struct{} // closed when the queue is empty; nil unless somebody is working on it
-}
 
 // stagedRoll lists the files of one roll.
 type stagedRoll struct {
@@ -39,21 +29,21 @@ type stagedFile struct{ temp, path string }
 // Recovery relies on older segments being durable before the newest exists. It may return an error
 // after the roll has taken effect.
 func (l *Log) roll(v *view, now int64) (*view, error) {
-	if err := l.finishRolls(); err != nil {
+	if err := l.rolls.finish(); err != nil {
 		return nil, err
 	}
-	l.syncMu.Lock()
-	defer l.syncMu.Unlock()
-	if _, err := l.syncLocked(); err != nil {
+	l.durability.mu.Lock()
+	defer l.durability.mu.Unlock()
+	if _, err := l.durability.syncLocked(l.view.Load()); err != nil {
 		return nil, err
 	}
-	if err := v.active.writeIndexes(l.fs, l.dir); err != nil {
+	if err := v.active.writeIndexes(l.files.fs, l.files.dir); err != nil {
 		return nil, err
 	}
-	if err := l.writeEpochs(v.epochs); err != nil {
+	if err := l.files.writeEpochs(v.epochs); err != nil {
 		return nil, err
 	}
-	if err := l.writeProducers(v); err != nil {
+	if err := l.producers.write(v); err != nil {
 		return nil, err
 	}
 	a, err := l.beginSegment(createSegment, v.end, now)
@@ -61,10 +51,10 @@ func (l *Log) roll(v *view, now int64) (*view, error) {
 		return nil, err
 	}
 	next := l.publishRoll(v, a)
-	if err := l.writeCheckpoint(checkpointAt(v)); err != nil {
+	if err := l.recovery.writeCheckpoint(checkpointAt(v)); err != nil {
 		return nil, err
 	}
-	return next, l.pruneProducers(next)
+	return next, l.files.pruneProducers(next)
 }
 
 // checkpointAt is the checkpoint of a log whose records and epochs are all durable.
@@ -78,23 +68,20 @@ func (l *Log) publishRoll(v *view, a active) *view {
 	next.active = a
 	next.active.tail = v.active.tail
 	l.writer.bytesSince = 0
-	l.writer.recoveryPoint = v.end
+	l.recovery.setPoint(v.end)
 	l.publish(&next)
 	return &next
 }
 
 // rollForAppend is roll, but syncs only the segment's unsynced records if it can.
 func (l *Log) rollForAppend(v *view, now int64) (*view, error) {
-	l.rolls.mu.Lock()
-	backlog := len(l.rolls.queue)
-	l.rolls.mu.Unlock()
 	// Recovery trusts the files of a segment that ends at the recovery point.
-	if !l.writer.cfg.BackgroundRolls || v.end <= l.writer.recoveryPoint || len(l.writer.marks) > 0 || backlog >= maxUnfinishedRolls {
+	if !l.writer.cfg.BackgroundRolls || v.end <= l.recovery.point || len(l.recovery.marks) > 0 || l.rolls.full() {
 		return l.roll(v, now)
 	}
-	l.syncMu.Lock()
-	defer l.syncMu.Unlock()
-	if _, err := l.syncLocked(); err != nil {
+	l.durability.mu.Lock()
+	defer l.durability.mu.Unlock()
+	if _, err := l.durability.syncLocked(l.view.Load()); err != nil {
 		return nil, err
 	}
 	var a active
@@ -104,19 +91,14 @@ func (l *Log) rollForAppend(v *view, now int64) (*view, error) {
 	}
 	if err != nil {
 		for _, f := range staged.replaces {
-			_ = l.fs.Remove(f.temp) // Open removes it otherwise
+			_ = l.files.fs.Remove(f.temp) // Open removes it otherwise
 		}
 		return nil, err
 	}
 	//plant:directory-unsynced skip
-	l.dirUnsynced.Store(true)
+	l.durability.rolled()
 	staged.after = l.publishRoll(v, a)
-	l.rolls.mu.Lock()
-	l.rolls.queue = append(l.rolls.queue, staged)
-	l.rolls.mu.Unlock()
-	if !l.rolls.manual {
-		go l.finishRollsInTurn(l.writer.cfg.RollSlots)
-	}
+	l.rolls.add(staged, l.writer.cfg.RollSlots)
 	return staged.after, nil
 }
 
@@ -124,76 +106,43 @@ func (l *Log) rollForAppend(v *view, now int64) (*view, error) {
 func (l *Log) stageRoll(v *view) (r stagedRoll, err error) {
 	a := &v.active
 	index := func(suffix string, data []byte) {
-		path := segmentPath(l.dir, a.base, suffix)
-		r.indexes, err = append(r.indexes, path), errors.Join(err, writeUnsynced(l.fs, path, data))
+		path := segmentPath(l.files.dir, a.base, suffix)
+		r.indexes, err = append(r.indexes, path), errors.Join(err, writeUnsynced(l.files.fs, path, data))
 	}
 	replace := func(path string, data []byte) {
 		temp := fmt.Sprintf("%s.%d.tmp", path, v.end)
-		r.replaces, err = append(r.replaces, stagedFile{temp, path}), errors.Join(err, writeUnsynced(l.fs, temp, data))
+		r.replaces, err = append(r.replaces, stagedFile{temp, path}), errors.Join(err, writeUnsynced(l.files.fs, temp, data))
 	}
-	if l.writer.transactional {
-		err = l.backfillTxnIndexes(v)
+	if l.producers.transactional {
+		err = l.producers.backfillTxnIndexes(v)
 		index(txnIndexSuffix, encodeAborted(a.aborted))
 	}
 	index(indexSuffix, encodeIndex(a.index))
 	index(timeIndexSuffix, a.encodeTimeIndex())
-	replace(filepath.Join(l.dir, epochsFile), encodeEpochs(v.epochs))
-	replace(segmentPath(l.dir, v.end, producersSuffix), l.encodeProducers())
-	replace(filepath.Join(l.dir, checkpointFile), checkpointAt(v).encode())
+	replace(filepath.Join(l.files.dir, epochsFile), encodeEpochs(v.epochs))
+	replace(segmentPath(l.files.dir, v.end, producersSuffix), l.producers.encode())
+	replace(filepath.Join(l.files.dir, checkpointFile), checkpointAt(v).encode())
 	return r, err
 }
 
-// finishRollsInTurn waits for a slot, because the partitions of a topic roll at about the same time,
-// and their syncs would delay the appends that have yet to roll. Other callers of finishRolls need none.
-func (l *Log) finishRollsInTurn(slots chan struct{}) {
-	if slots != nil {
-		slots <- struct{}{}
-		defer func() { <-slots }()
-	}
-	_ = l.finishRolls() // an error fails the log
-}
-
-// finishRolls makes the files of all earlier rolls durable. After an error the log has failed.
-func (l *Log) finishRolls() error {
-	u := &l.rolls
-	u.mu.Lock()
-	if finished := u.finished; finished != nil {
-		u.mu.Unlock()
-		<-finished
-		return l.Failed()
-	}
-	defer u.mu.Unlock()
-	for u.finished = make(chan struct{}); len(u.queue) > 0 && l.Failed() == nil; u.queue = u.queue[1:] {
-		r := u.queue[0]
-		u.mu.Unlock()
-		if err := l.finishRoll(r); err != nil {
-			_ = l.fail("finish a segment roll", err)
-		}
-		u.mu.Lock()
-	}
-	close(u.finished)
-	u.queue, u.finished = nil, nil
-	return l.Failed()
-}
-
-func (l *Log) finishRoll(r stagedRoll) error {
+func (d logFiles) finishRoll(r stagedRoll) error {
 	for _, path := range r.indexes {
-		if err := syncFile(l.fs, path); err != nil {
+		if err := syncFile(d.fs, path); err != nil {
 			return err
 		}
 	}
 	for _, f := range r.replaces {
-		if err := syncFile(l.fs, f.temp); err != nil {
+		if err := syncFile(d.fs, f.temp); err != nil {
 			return err
 		}
-		if err := l.fs.Rename(f.temp, f.path); err != nil {
+		if err := d.fs.Rename(f.temp, f.path); err != nil {
 			return err
 		}
-		if err := l.fs.SyncDir(l.dir); err != nil {
+		if err := d.fs.SyncDir(d.dir); err != nil {
 			return err
 		}
 	}
-	_ = l.pruneProducers(r.after) // the next roll tries again
+	_ = d.pruneProducers(r.after) // the next roll tries again
 	return nil
 }
 
@@ -208,17 +157,17 @@ func (o *opener) snapshotRolls() error {
 		if sealed.next <= o.cp.recovery {
 			continue
 		}
-		s, from, err := loadProducers(l.fs, l.dir, sealed.next)
+		s, from, err := loadProducers(l.files.fs, l.files.dir, sealed.next)
 		if err != nil {
 			return err
 		}
-		if from == sealed.next || from < l.DeletesFrom() && sealed.next <= l.cleaned() {
+		if from == sealed.next || from < l.DeletesFrom() && sealed.next <= l.compaction.cleaned() {
 			continue
 		}
 		u := restoreUnstable(s.producers, s.ended)
 		_, err = l.replay(&o.v, from, sealed.next, s.producers, u, func(int64) int64 { return o.now })
 		if err == nil {
-			err = vfs.WriteFileAtomic(l.fs, segmentPath(l.dir, sealed.next, producersSuffix), snapshot{s.producers, l.writer.transactional, u.unsettled()}.encode())
+			err = vfs.WriteFileAtomic(l.files.fs, segmentPath(l.files.dir, sealed.next, producersSuffix), snapshot{s.producers, l.producers.transactional, u.unsettled()}.encode())
 		}
 		if err != nil {
 			return ignoreDiskFull(err)
@@ -229,8 +178,8 @@ func (o *opener) snapshotRolls() error {
 
 // persistTxnIndex makes the transaction index of an unfinished roll durable, if there is one. Recovery
 // replaces the roll's other files, but keeps this one if its content is right.
-func (l *Log) persistTxnIndex(base id.Offset) error {
-	f, err := l.fs.OpenRW(segmentPath(l.dir, base, txnIndexSuffix))
+func (d logFiles) persistTxnIndex(base id.Offset) error {
+	f, err := d.fs.OpenRW(segmentPath(d.dir, base, txnIndexSuffix))
 	if errors.Is(err, vfs.ErrNotExist) {
 		return nil
 	} else if err != nil {

@@ -20,7 +20,7 @@ func (o *opener) splitAfterCorruption(a *active, size int64, bad scanEnd, durabl
 	if bad.next >= durable { // it may be a torn write
 		return nil
 	}
-	if o.l.holes.Load() { // gaps are legal, so nothing proves the offset at which the log resumes
+	if o.l.compaction.holes.Load() { // gaps are legal, so nothing proves the offset at which the log resumes
 		return nil
 	}
 	r := &segmentReader{log: a.log, size: size, base: a.base, next: durable}
@@ -51,7 +51,7 @@ func (o *opener) splitAfterCorruption(a *active, size int64, bad scanEnd, durabl
 
 // inTransaction reports whether any transaction is open at an offset of the newest segment.
 func (o *opener) inTransaction(a *active, at id.Offset) (bool, error) {
-	s, from, err := loadProducers(o.l.fs, o.l.dir, at)
+	s, from, err := loadProducers(o.l.files.fs, o.l.files.dir, at)
 	if err != nil {
 		return false, err
 	}
@@ -65,17 +65,17 @@ func (o *opener) inTransaction(a *active, at id.Offset) (bool, error) {
 func (o *opener) split(a *active, size int64, d damage) error {
 	l := o.l
 	// Both segments must be scanned: the epoch file may lack the epochs that begin in them.
-	if err := l.writeCheckpoint(checkpoint{start: o.cp.start, recovery: min(o.cp.recovery, a.base), epochs: o.cp.epochs}); err != nil {
+	if err := l.recovery.writeCheckpoint(checkpoint{start: o.cp.start, recovery: min(o.cp.recovery, a.base), epochs: o.cp.epochs}); err != nil {
 		return err
 	}
-	name := segmentPath(l.dir, d.to, logSuffix)
-	if err := copyTail(l.fs, name+".tmp", a.log, d.end, size); err != nil {
-		return errors.Join(err, l.fs.Remove(name+".tmp"))
+	name := segmentPath(l.files.dir, d.to, logSuffix)
+	if err := copyTail(l.files.fs, name+".tmp", a.log, d.end, size); err != nil {
+		return errors.Join(err, l.files.fs.Remove(name+".tmp"))
 	}
-	if err := l.fs.Rename(name+".tmp", name); err != nil {
+	if err := l.files.fs.Rename(name+".tmp", name); err != nil {
 		return err
 	}
-	if err := l.fs.SyncDir(l.dir); err != nil {
+	if err := l.files.fs.SyncDir(l.files.dir); err != nil {
 		return err
 	}
 	if err := errors.Join(a.log.Truncate(d.end), a.log.Sync()); err != nil {

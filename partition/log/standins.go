@@ -44,7 +44,7 @@ func (l *Log) newStandIns(v *view, seg *segment) (*standIns, error) {
 	}
 	// Open transactions are read first, so that one which aborts meanwhile is not taken for committed.
 	l.writer.Lock()
-	for pid, p := range l.writer.producers {
+	for pid, p := range l.producers.byID {
 		if p.open != nil {
 			s.uncommitted[pid] = []recovery.Range{{First: p.open.first, Last: All}}
 		}
@@ -60,7 +60,7 @@ func (l *Log) newStandIns(v *view, seg *segment) (*standIns, error) {
 	for _, a := range s.aborted {
 		s.uncommitted[a.ProducerID] = append(s.uncommitted[a.ProducerID], recovery.Range{First: a.First, Last: a.marker})
 	}
-	before, from, err := loadProducers(l.fs, l.dir, seg.base)
+	before, from, err := loadProducers(l.files.fs, l.files.dir, seg.base)
 	if err == nil && from < seg.base {
 		_, err = l.replay(v, from, seg.base, before.producers, restoreUnstable(before.producers, nil), func(int64) int64 { return 0 })
 	}

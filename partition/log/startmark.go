@@ -22,7 +22,7 @@ func (l *Log) freeSpace(v *view, n int, start id.Offset) (*view, error) {
 	next, err := l.markStart(v, n, start)
 	if errors.Is(err, syscall.ENOSPC) && l.Failed() == nil { // even the rename needs space; indexes can be rebuilt
 		for _, s := range gone {
-			if err := removeFiles(l.fs, l.dir, s.base, indexSuffix, timeIndexSuffix); err != nil {
+			if err := removeFiles(l.files.fs, l.files.dir, s.base, indexSuffix, timeIndexSuffix); err != nil {
 				return v, err
 			}
 		}
@@ -32,65 +32,26 @@ func (l *Log) freeSpace(v *view, n int, start id.Offset) (*view, error) {
 		return v, err
 	}
 	for _, s := range gone {
-		err = errors.Join(err, removeFiles(l.fs, l.dir, s.base, logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix), s.log.Close())
+		err = errors.Join(err, removeFiles(l.files.fs, l.files.dir, s.base, logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix), s.log.Close())
 	}
-	return next, errors.Join(err, l.tidyMarks(start))
+	return next, errors.Join(err, l.recovery.tidyMarks(start))
 }
 
 // markStart is the commit point of freeSpace.
 func (l *Log) markStart(v *view, n int, start id.Offset) (*view, error) {
 	l.replacing.Lock() // readers hold files by name
 	defer l.replacing.Unlock()
-	if err := l.fs.Rename(segmentPath(l.dir, v.sealed[0].base, logSuffix), segmentPath(l.dir, start, startSuffix)); err != nil {
+	if err := l.files.fs.Rename(segmentPath(l.files.dir, v.sealed[0].base, logSuffix), segmentPath(l.files.dir, start, startSuffix)); err != nil {
 		return nil, err
 	}
-	l.writer.marks = append(l.writer.marks, start)
+	l.recovery.addMarks(start)
 	//plant:start-unsynced skip
-	if err := l.fs.SyncDir(l.dir); err != nil {
-		return nil, l.fail("persist the log start offset", err)
+	if err := l.files.fs.SyncDir(l.files.dir); err != nil {
+		return nil, l.durability.fail("persist the log start offset", err)
 	}
 	next := v.from(n, start)
 	l.publish(next)
 	return next, nil
-}
-
-// tidyMarks empties the current mark, which is durable, and removes older ones.
-func (l *Log) tidyMarks(start id.Offset) error {
-	for _, old := range l.writer.marks {
-		if old < start {
-			if err := removeFiles(l.fs, l.dir, old, startSuffix); err != nil {
-				return err
-			}
-		}
-	}
-	l.writer.marks = []id.Offset{start}
-	path := segmentPath(l.dir, start, startSuffix)
-	if info, err := l.fs.Stat(path); err != nil || info.HardLinked { // the other name keeps the records
-		return err
-	}
-	f, err := l.fs.OpenRW(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(ignoreDiskFull(f.Truncate(0)), f.Close())
-}
-
-// removeMarks removes the marks after a checkpoint. The removal must be durable, because the
-// checkpoint may have a lower log start.
-func (l *Log) removeMarks() error {
-	if len(l.writer.marks) == 0 {
-		return nil
-	}
-	for _, start := range l.writer.marks {
-		if err := removeFiles(l.fs, l.dir, start, startSuffix); err != nil {
-			return err
-		}
-	}
-	if err := l.fs.SyncDir(l.dir); err != nil {
-		return err
-	}
-	l.writer.marks = nil
-	return nil
 }
 
 // markedStart returns the highest start mark among file names, or 0, and all the marks.
@@ -110,9 +71,10 @@ func (o *opener) recoverMarks(names []string) error {
 	if len(marks) == 0 {
 		return nil
 	}
-	l.writer.marks, o.cp.start, o.known = marks, max(o.cp.start, start), true
-	if err := l.fs.SyncDir(l.dir); err != nil { // after a kill the name may be in memory only
+	l.recovery.addMarks(marks...)
+	o.cp.start, o.known = max(o.cp.start, start), true
+	if err := l.files.fs.SyncDir(l.files.dir); err != nil { // after a kill the name may be in memory only
 		return err
 	}
-	return l.tidyMarks(start)
+	return l.recovery.tidyMarks(start)
 }

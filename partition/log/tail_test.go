@@ -10,7 +10,7 @@ import (
 // A failover compares thousands of logs at once, so comparing equal tails must not read segments.
 func TestTailNeedsNoDisk(t *testing.T) {
 	stop := func(l *Log) {
-		closing := CloseAll(l.fs, "data")
+		closing := CloseAll(l.files.fs, "data")
 		must(t, closing.Close(l))
 		must(t, closing.End())
 	}

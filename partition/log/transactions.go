@@ -2,7 +2,6 @@ package log
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -24,34 +23,6 @@ func (l *Log) AppendMarker(m Marker, epoch id.LeaderEpoch, now int64) (Appended,
 	return l.AppendAsLeader(b, epoch, now)
 }
 
-// validateAfterAbort rechecks a batch that appears duplicate or out of order. After an abort a
-// producer continues from the last sequence it knows was written, and librdkafka assumes that
-// batches unacknowledged at a leader change were not. The next transaction may thus reuse aborted
-// sequences. Treating them as duplicates would acknowledge records without storing them.
-func (l *Log) validateAfterAbort(v *view, b record.Batch, old *producerBatch, wrong error) (*producerBatch, error) {
-	p := l.writer.producers[b.ProducerID()]
-	if !b.IsTransactional() || b.ProducerEpoch() != p.epoch {
-		return old, wrong
-	}
-	for _, had := range slices.Backward(p.batches) {
-		if had.firstSeq != b.BaseSequence() {
-			continue
-		}
-		gone, err := l.abortedIn(v, had.base, had.last+1)
-		switch next := record.AddSequence(p.batches[len(p.batches)-1].lastSeq, 1); {
-		case err != nil:
-			return nil, err
-		case !slices.ContainsFunc(gone, func(a aborted) bool { return a.ProducerID == b.ProducerID() && a.First <= had.base }):
-			return old, wrong
-		case p.open != nil && b.BaseSequence() != next:
-			return nil, fmt.Errorf("%w: producer %d sent sequences %d to %d after later ones in the same transaction", ErrOutOfOrderSequence, b.ProducerID(),
-				b.BaseSequence(), b.LastSequence())
-		}
-		return nil, nil
-	}
-	return old, wrong
-}
-
 // OpenTransaction is a transaction that no marker has ended yet.
 type OpenTransaction struct {
 	ProducerID int64
@@ -64,7 +35,7 @@ type OpenTransaction struct {
 func (l *Log) OpenTransaction(producerID int64) (epoch int16, first id.Offset, open bool) {
 	l.writer.Lock()
 	defer l.writer.Unlock()
-	p := l.writer.producers[producerID]
+	p := l.producers.byID[producerID]
 	switch {
 	case p == nil:
 		return -1, -1, false
@@ -79,7 +50,7 @@ func (l *Log) OpenTransactions() []OpenTransaction {
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	var out []OpenTransaction
-	for pid, p := range l.writer.producers {
+	for pid, p := range l.producers.byID {
 		if p.open != nil {
 			out = append(out, OpenTransaction{pid, p.epoch, p.open.first, p.lastSeen})
 		}
@@ -92,17 +63,8 @@ func (l *Log) OpenTransactions() []OpenTransaction {
 // open or whose marker is not below hw, capped at hw. It never decreases unless hw does, and does
 // not block on I/O.
 func (l *Log) FirstUnstable(hw id.Offset) id.Offset {
-	//plant:stable-inclusive return min(hw-1, max(l.unstable.first(hw), l.LogStart())) + 1
-	return min(hw, max(l.unstable.first(hw), l.LogStart()))
-}
-
-// note updates producer and transaction state for an appended batch.
-func (l *Log) note(a *active, b record.Batch, now int64) {
-	l.writer.transactional = l.writer.transactional || b.IsTransactional()
-	began, ended := l.writer.producers.update(b, now)
-	if found := l.unstable.note(b, began, ended); found != nil {
-		a.aborted = append(a.aborted, *found)
-	}
+	//plant:stable-inclusive return min(hw-1, max(l.producers.unstable.first(hw), l.LogStart())) + 1
+	return min(hw, max(l.producers.unstable.first(hw), l.LogStart()))
 }
 
 // openTransaction is shared by its producer's state and unstable.
@@ -201,14 +163,14 @@ func (u *unstable) first(hw id.Offset) id.Offset {
 
 // restoreUnstable builds the transaction state of a producer snapshot.
 func restoreUnstable(ps producers, ended []endedTransaction) *unstable {
-	u := &unstable{ended: ended}
+	var open []*openTransaction
 	for p := range maps.Values(ps) {
 		if p.open != nil {
-			u.open = append(u.open, p.open)
+			open = append(open, p.open)
 		}
 	}
-	slices.SortFunc(u.open, func(a, b *openTransaction) int { return cmp.Compare(a.first, b.first) })
-	return u
+	slices.SortFunc(open, func(a, b *openTransaction) int { return cmp.Compare(a.first, b.first) })
+	return &unstable{open: open, ended: ended}
 }
 
 // unsettled are the ended transactions that first still looks at.

@@ -124,7 +124,7 @@ func TestStaleTransactionIndexIsRebuilt(t *testing.T) {
 		_, err = l.AppendMarker(marker(pid, 0, false), 0, now)
 		must(t, err)
 	}
-	file := segmentPath(l.dir, 0, txnIndexSuffix)
+	file := segmentPath(l.files.dir, 0, txnIndexSuffix)
 	abort(1)
 	must(t, l.Close())
 	older, err := vfs.ReadFile(fsys, file)

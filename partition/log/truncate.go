@@ -3,7 +3,6 @@ package log
 import (
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"sort"
 	"syscall"
@@ -27,12 +26,12 @@ func (l *Log) TruncateTo(offset id.Offset) (id.Offset, error) {
 	if err != nil {
 		return 0, err
 	}
-	l.syncMu.Lock()
-	defer l.syncMu.Unlock()
+	l.durability.mu.Lock()
+	defer l.durability.mu.Unlock()
 	return l.truncate(v, offset)
 }
 
-// truncate is TruncateTo with the writer lock and syncMu held.
+// truncate is TruncateTo with the writer lock and durability.mu held.
 func (l *Log) truncate(v *view, offset id.Offset) (id.Offset, error) {
 	switch {
 	case offset >= v.end:
@@ -43,9 +42,9 @@ func (l *Log) truncate(v *view, offset id.Offset) (id.Offset, error) {
 	case offset < v.start:
 		return offset, l.restartAt(v, offset, 0)
 	}
-	end, err := l.cut(v, offset, l.removeSegment)
+	end, err := l.cut(v, offset, l.files.removeSegment)
 	if err != nil {
-		return 0, l.fail(fmt.Sprintf("truncate to %d", offset), err)
+		return 0, l.durability.fail(fmt.Sprintf("truncate to %d", offset), err)
 	}
 	return end, nil
 }
@@ -65,8 +64,8 @@ func (l *Log) cut(v *view, offset id.Offset, dispose func(id.Offset, vfs.File) e
 	if err != nil {
 		return 0, err
 	}
-	if l.cleaned() > next.end {
-		if err := l.noteCompacted(next.end, l.DeletesFrom()); err != nil {
+	if l.compaction.cleaned() > next.end {
+		if err := l.compaction.noteCompacted(next.end, l.DeletesFrom()); err != nil {
 			return 0, err
 		}
 	}
@@ -74,14 +73,15 @@ func (l *Log) cut(v *view, offset id.Offset, dispose func(id.Offset, vfs.File) e
 	next.epochs = cutEpochs(v.epochs, next.end)
 	next.start = min(v.start, next.end) // lower only if the log start lay within a batch that goes
 	l.learnTail(&next)
-	recovery := min(l.writer.recoveryPoint, next.active.base)
-	if err := l.writeCheckpoint(checkpoint{start: next.start, recovery: recovery, epochs: next.rebuildableEpochsSum()}); err != nil {
+	recovery := min(l.recovery.point, next.active.base)
+	if err := l.recovery.writeCheckpoint(checkpoint{start: next.start, recovery: recovery, epochs: next.rebuildableEpochsSum()}); err != nil {
 		return 0, err
 	}
 	// Publish first, so that readers stop using the data before it is removed.
 	l.publish(&next)
-	l.writer.recoveryPoint, l.writer.bytesSince = recovery, since
-	l.synced.Store(min(l.synced.Load(), int64(next.end)))
+	l.recovery.setPoint(recovery)
+	l.writer.bytesSince = since
+	l.durability.setEnd(min(l.SyncedEnd(), next.end))
 	if i < len(v.sealed) {
 		if err := v.removeFrom(i+1, dispose); err != nil {
 			return 0, err
@@ -93,14 +93,14 @@ func (l *Log) cut(v *view, offset id.Offset, dispose func(id.Offset, vfs.File) e
 	if err := next.active.log.Sync(); err != nil {
 		return 0, err
 	}
-	l.synced.Store(int64(next.end))
-	if err := l.writeEpochs(next.epochs); err != nil {
+	l.durability.setEnd(next.end)
+	if err := l.files.writeEpochs(next.epochs); err != nil {
 		return 0, err
 	}
-	if err := l.lowerDeletesFrom(next.end); err != nil {
+	if err := l.compaction.lowerDeletesFrom(next.end); err != nil {
 		return 0, err
 	}
-	old := l.writer.producers
+	old := l.producers.byID
 	_, _, err = l.rebuildProducers(&next, func(pid int64) int64 {
 		if p := old[pid]; p != nil {
 			return p.lastSeen
@@ -118,13 +118,13 @@ func (l *Log) reopenAt(v *view, i int, offset id.Offset, resume bool) (a active,
 	} else {
 		s := v.sealed[i]
 		a = active{base: s.base, log: s.log, size: s.size, firstTS: s.firstTS}
-		if a.index, a.times, err = loadIndexes(l.fs, l.dir, s.base, s.size); err != nil {
+		if a.index, a.times, err = loadIndexes(l.files.fs, l.files.dir, s.base, s.size); err != nil {
 			a.index, a.times = nil, nil
 		}
 	}
 	size, rel := a.size, int64(offset-a.base)
 	if i < len(v.sealed) {
-		if a.aborted, err = l.abortedOf(v.sealed[i]); err != nil {
+		if a.aborted, err = l.files.abortedOf(v.sealed[i]); err != nil {
 			return a, 0, 0, err
 		}
 	}
@@ -143,7 +143,7 @@ func (l *Log) reopenAt(v *view, i int, offset id.Offset, resume bool) (a active,
 	a.size = int64(at.position)
 	holes := true // the first batch at an index entry begins at an offset that is not known here
 	if n == 0 {
-		holes = l.holes.Load()
+		holes = l.compaction.holes.Load()
 	}
 	indexed := a.base + id.Offset(at.offset)
 	found, err := scan(a.log, a.size, size, next, holes, func(b record.Batch, pos int64) error {
@@ -184,17 +184,6 @@ func (v *view) removeFrom(i int, dispose func(id.Offset, vfs.File) error) error 
 	return err
 }
 
-// removeSegment deletes the files of a segment, durably.
-func (l *Log) removeSegment(base id.Offset, f vfs.File) error {
-	if err := removeFiles(l.fs, l.dir, base, logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix); err != nil {
-		return err
-	}
-	if err := l.fs.SyncDir(l.dir); err != nil {
-		return err
-	}
-	return f.Close()
-}
-
 func removeFiles(fsys vfs.FS, dir string, base id.Offset, suffixes ...string) error {
 	for _, suffix := range suffixes {
 		if err := fsys.Remove(segmentPath(dir, base, suffix)); err != nil && !errors.Is(err, vfs.ErrNotExist) {
@@ -208,27 +197,27 @@ func removeFiles(fsys vfs.FS, dir string, base id.Offset, suffixes ...string) er
 // snapshots beyond the log end, which would look valid once the log regrows. from is the snapshot's
 // offset, and found lists the transactions aborted since.
 func (l *Log) rebuildProducers(v *view, lastSeen func(pid int64) int64) (from id.Offset, found []aborted, err error) {
-	offsets, err := offsetsOf(l.fs, l.dir, producersSuffix)
+	offsets, err := offsetsOf(l.files.fs, l.files.dir, producersSuffix)
 	if err != nil {
 		return 0, nil, err
 	}
 	if n := len(offsets); n > 0 && offsets[n-1] > v.end {
 		for _, o := range offsets {
 			if o > v.end {
-				if err := removeFiles(l.fs, l.dir, o, producersSuffix); err != nil {
+				if err := removeFiles(l.files.fs, l.files.dir, o, producersSuffix); err != nil {
 					return 0, nil, err
 				}
 			}
 		}
-		if err := l.fs.SyncDir(l.dir); err != nil {
+		if err := l.files.fs.SyncDir(l.files.dir); err != nil {
 			return 0, nil, err
 		}
 	}
-	s, from, err := loadProducers(l.fs, l.dir, v.end)
+	s, from, err := loadProducers(l.files.fs, l.files.dir, v.end)
 	if err != nil {
 		return 0, nil, err
 	}
-	l.writer.transactional = l.writer.transactional || s.transactional
+	l.producers.noteTransactional(s.transactional)
 	u := restoreUnstable(s.producers, s.ended)
 	if len(u.open) > 0 && from < min(v.end, l.DeletesFrom()) { // markers may be compacted away, so derive open transactions from the records
 		s.producers, u, from = producers{}, &unstable{}, 0
@@ -236,8 +225,7 @@ func (l *Log) rebuildProducers(v *view, lastSeen func(pid int64) int64) (from id
 	if from < v.end {
 		found, err = l.replay(v, from, v.end, s.producers, u, lastSeen)
 	}
-	l.writer.producers = s.producers
-	l.unstable.become(u)
+	l.producers.replace(s.producers, u)
 	return from, found, err
 }
 
@@ -247,7 +235,7 @@ func (l *Log) replay(v *view, from, to id.Offset, ps producers, u *unstable, las
 		if b.BaseOffset() < from || b.LastOffset() >= to {
 			return
 		}
-		l.writer.transactional = l.writer.transactional || b.IsTransactional()
+		l.producers.noteTransactional(b.IsTransactional())
 		began, ended := ps.update(b, lastSeen(b.ProducerID()))
 		if a := u.note(b, began, ended); a != nil {
 			found = append(found, *a)
@@ -290,8 +278,8 @@ func (l *Log) TruncateFullyAndStartAt(offset id.Offset, now int64) error {
 	if err != nil {
 		return err
 	}
-	l.syncMu.Lock()
-	defer l.syncMu.Unlock()
+	l.durability.mu.Lock()
+	defer l.durability.mu.Unlock()
 	return l.restartAt(v, offset, now)
 }
 
@@ -300,79 +288,53 @@ func (l *Log) restartAt(v *view, offset id.Offset, now int64) error {
 		return fmt.Errorf("%w: a log cannot start at %d", ErrOffsetOutOfRange, offset)
 	}
 	if err := l.restart(v, offset, now); err != nil {
-		return l.fail(fmt.Sprintf("reset the log to offset %d", offset), err)
+		return l.durability.fail(fmt.Sprintf("reset the log to offset %d", offset), err)
 	}
 	return nil
 }
 
 func (l *Log) restart(v *view, offset id.Offset, now int64) error {
-	if l.cleaned() > offset {
-		if err := l.noteCompacted(offset, l.DeletesFrom()); err != nil {
+	if l.compaction.cleaned() > offset {
+		if err := l.compaction.noteCompacted(offset, l.DeletesFrom()); err != nil {
 			return err
 		}
 	}
-	c := checkpoint{start: offset, recovery: min(l.writer.recoveryPoint, v.start, offset)}
-	err := l.writeCheckpoint(c)
+	c := checkpoint{start: offset, recovery: min(l.recovery.point, v.start, offset)}
+	err := l.recovery.writeCheckpoint(c)
 	if errors.Is(err, syscall.ENOSPC) && len(v.sealed) > 0 { // free space by deleting segments first
 		if v, err = l.freeSpace(v, len(v.sealed), max(v.start, v.active.base)); err == nil {
-			err = l.writeCheckpoint(c)
+			err = l.recovery.writeCheckpoint(c)
 		}
 	}
 	if err != nil {
 		return err
 	}
 	next := view{gen: v.gen + 1, start: offset, end: offset, active: newActive(offset, nil, now)}
-	l.synced.Store(int64(offset))
+	l.durability.setEnd(offset)
 	l.publish(&next)
-	if err := v.removeFrom(0, l.removeSegment); err != nil {
+	if err := v.removeFrom(0, l.files.removeSegment); err != nil {
 		return err
 	}
-	if err := l.clearHistory(); err != nil {
+	if err := l.producers.clearHistory(); err != nil {
 		return err
 	}
-	a, err := createSegment(l.fs, l.dir, offset, now)
+	a, err := createSegment(l.files.fs, l.files.dir, offset, now)
 	if err != nil {
 		return err
 	}
 	ready := next
 	ready.active = a
-	l.writer.producers, l.writer.bytesSince, l.writer.recoveryPoint = producers{}, 0, offset
-	l.writer.transactional, l.writer.txnIndexed = false, false
+	l.producers.restore(snapshot{producers: producers{}})
+	l.producers.setIndexed(false)
+	l.recovery.setPoint(offset)
+	l.writer.bytesSince = 0
 	l.publish(&ready)
 	if l.DeletesFrom() > offset || l.ReplacedBy() > offset { // other records will stand there
-		if err := l.noteReplaced(l.cleaned(), min(l.DeletesFrom(), offset), offset); err != nil {
+		if err := l.compaction.noteReplaced(l.compaction.cleaned(), min(l.DeletesFrom(), offset), offset); err != nil {
 			return err
 		}
 	}
-	return l.writeCheckpoint(checkpoint{start: offset, recovery: offset})
-}
-
-// lowerDeletesFrom caps DeletesFrom after a durable truncation, since the offsets will be reused.
-func (l *Log) lowerDeletesFrom(to id.Offset) error {
-	if l.DeletesFrom() <= to {
-		return nil
-	}
-	return l.noteCompacted(l.cleaned(), to)
-}
-
-// clearHistory durably removes producer snapshots and epochs, so that a reset log does not reject a
-// new batch as a duplicate or a new epoch as stale.
-func (l *Log) clearHistory() error {
-	offsets, err := offsetsOf(l.fs, l.dir, producersSuffix)
-	if err != nil {
-		return err
-	}
-	for _, o := range offsets {
-		if err := removeFiles(l.fs, l.dir, o, producersSuffix); err != nil {
-			return err
-		}
-	}
-	l.unstable.become(&unstable{})
-	_, err = l.fs.Stat(filepath.Join(l.dir, epochsFile))
-	if errors.Is(err, vfs.ErrNotExist) && len(offsets) == 0 {
-		return nil // a new directory
-	}
-	return l.writeEpochs(nil) // syncs the directory
+	return l.recovery.writeCheckpoint(checkpoint{start: offset, recovery: offset})
 }
 
 // SetLogStart durably raises the log start offset and removes the segments entirely below it
@@ -405,17 +367,17 @@ func (l *Log) SetLogStart(offset id.Offset, now int64) error {
 	for n < len(v.sealed) && v.sealed[n].next <= offset {
 		n++
 	}
-	stored, _, err := readCheckpoint(l.fs, l.dir) // the epoch file stays as it is
+	stored, _, err := readCheckpoint(l.files.fs, l.files.dir) // the epoch file stays as it is
 	if err != nil {
 		return err
 	}
-	c := checkpoint{start: offset, recovery: l.writer.recoveryPoint, epochs: stored.epochs}
-	err = l.writeCheckpoint(c)
+	c := checkpoint{start: offset, recovery: l.recovery.point, epochs: stored.epochs}
+	err = l.recovery.writeCheckpoint(c)
 	if errors.Is(err, syscall.ENOSPC) && n > 0 {
 		if v, err = l.freeSpace(v, n, offset); err != nil {
 			return err
 		}
-		return errors.Join(l.pruneProducers(v), ignoreDiskFull(l.writeCheckpoint(c)))
+		return errors.Join(l.files.pruneProducers(v), ignoreDiskFull(l.recovery.writeCheckpoint(c)))
 	}
 	if err != nil {
 		return err
@@ -424,22 +386,22 @@ func (l *Log) SetLogStart(offset id.Offset, now int64) error {
 	l.publish(next)
 	for _, s := range v.sealed[:n] {
 		if l.writer.cfg.KeepsDeleted {
-			_ = l.fs.Rename(segmentPath(l.dir, s.base, logSuffix), segmentPath(l.dir, s.base, deletedSuffix)) // on failure it is removed below
+			_ = l.files.fs.Rename(segmentPath(l.files.dir, s.base, logSuffix), segmentPath(l.files.dir, s.base, deletedSuffix)) // on failure it is removed below
 		}
-		err = errors.Join(err, removeFiles(l.fs, l.dir, s.base, logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix), s.log.Close())
+		err = errors.Join(err, removeFiles(l.files.fs, l.files.dir, s.base, logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix), s.log.Close())
 	}
-	return errors.Join(err, l.pruneProducers(next))
+	return errors.Join(err, l.files.pruneProducers(next))
 }
 
 // RemoveDeleted removes the files that Config.KeepsDeleted has left of segments that began below an offset. The log may be closed, or gone.
 func (l *Log) RemoveDeleted(below id.Offset) error {
-	bases, err := offsetsOf(l.fs, l.dir, deletedSuffix)
+	bases, err := offsetsOf(l.files.fs, l.files.dir, deletedSuffix)
 	if errors.Is(err, vfs.ErrNotExist) {
 		return nil
 	}
 	for _, base := range bases {
 		if base < below {
-			err = errors.Join(err, removeFiles(l.fs, l.dir, base, deletedSuffix))
+			err = errors.Join(err, removeFiles(l.files.fs, l.files.dir, base, deletedSuffix))
 		}
 	}
 	return err

@@ -91,32 +91,6 @@ func writeAborted(fsys vfs.FS, dir string, base id.Offset, entries []aborted) er
 	return vfs.WriteFileAtomic(fsys, segmentPath(dir, base, txnIndexSuffix), encodeAborted(entries))
 }
 
-// writeTxnIndex durably writes the active segment's file.
-func (l *Log) writeTxnIndex(v *view) error {
-	if !l.writer.transactional {
-		return nil
-	}
-	if err := l.backfillTxnIndexes(v); err != nil {
-		return err
-	}
-	return writeAborted(l.fs, l.dir, v.active.base, v.active.aborted) // syncs the directory
-}
-
-// backfillTxnIndexes gives empty files to the segments before a log's first transaction. They are
-// not synced: a power loss costs the next Open a scan.
-func (l *Log) backfillTxnIndexes(v *view) error {
-	if l.writer.txnIndexed {
-		return nil
-	}
-	for _, s := range v.sealed {
-		if err := writeUnsynced(l.fs, segmentPath(l.dir, s.base, txnIndexSuffix), encodeAborted(nil)); err != nil {
-			return err
-		}
-	}
-	l.writer.txnIndexed = true
-	return nil
-}
-
 // Aborted lists, for read_committed fetches, the aborted transactions with records in [from, upTo).
 // It may include some that only end there. Errors: ErrClosed, *CorruptError, I/O errors.
 func (l *Log) Aborted(from, upTo id.Offset) (out []AbortedTransaction, err error) {
@@ -133,16 +107,16 @@ func (l *Log) abortedBetween(from, upTo id.Offset) ([]aborted, error) {
 	for {
 		v := l.view.Load()
 		if v.closed {
-			return nil, fmt.Errorf("%s: %w", l.dir, ErrClosed)
+			return nil, fmt.Errorf("%s: %w", l.files.dir, ErrClosed)
 		}
-		out, err := l.abortedIn(v, from, upTo)
+		out, err := l.files.abortedIn(v, from, upTo)
 		if l.view.Load().gen == v.gen {
 			return out, err
 		}
 	}
 }
 
-func (l *Log) abortedIn(v *view, from, upTo id.Offset) (out []aborted, err error) {
+func (d logFiles) abortedIn(v *view, from, upTo id.Offset) (out []aborted, err error) {
 	// add is false when nothing later concerns what is below upTo.
 	add := func(a aborted) bool {
 		if a.marker >= from && a.First < upTo {
@@ -162,7 +136,7 @@ func (l *Log) abortedIn(v *view, from, upTo id.Offset) (out []aborted, err error
 			}
 			continue
 		}
-		if more, err := l.abortedInFile(s, from, add); !more || err != nil {
+		if more, err := d.abortedInFile(s, from, add); !more || err != nil {
 			return out, err
 		}
 	}
@@ -176,8 +150,8 @@ func (l *Log) abortedIn(v *view, from, upTo id.Offset) (out []aborted, err error
 }
 
 // abortedInFile calls add with the entries of a sealed segment whose marker is at from or later, until it has enough.
-func (l *Log) abortedInFile(s *segment, from id.Offset, add func(aborted) bool) (more bool, err error) {
-	f, err := l.fs.Open(segmentPath(l.dir, s.base, txnIndexSuffix))
+func (d logFiles) abortedInFile(s *segment, from id.Offset, add func(aborted) bool) (more bool, err error) {
+	f, err := d.fs.Open(segmentPath(d.dir, s.base, txnIndexSuffix))
 	if err != nil {
 		return false, err
 	}
@@ -205,23 +179,23 @@ func (l *Log) abortedInFile(s *segment, from id.Offset, add func(aborted) bool) 
 		}
 	}
 	if errors.Is(err, errBadIndex) || errors.Is(err, io.EOF) {
-		err = &CorruptError{Dir: l.dir, Segment: s.base, Offset: s.base, Cause: fmt.Errorf("%w: transaction index: %w", record.ErrCorrupt, err)}
+		err = &CorruptError{Dir: d.dir, Segment: s.base, Offset: s.base, Cause: fmt.Errorf("%w: transaction index: %w", record.ErrCorrupt, err)}
 	}
 	return more, err
 }
 
 // abortedOf are the entries of a sealed segment.
-func (l *Log) abortedOf(s *segment) ([]aborted, error) {
+func (d logFiles) abortedOf(s *segment) ([]aborted, error) {
 	if s.aborted == 0 || s.kept != nil {
 		return s.kept, nil
 	}
-	return readAborted(l.fs, l.dir, s.base)
+	return readAborted(d.fs, d.dir, s.base)
 }
 
 // loadAborted assigns aborted transactions to segments, using the index files for markers below
 // from and found for the rest. If a file is missing or corrupt, it replays the whole log.
 func (l *Log) loadAborted(v *view, from id.Offset, found []aborted) error {
-	if !l.writer.transactional {
+	if !l.producers.transactional {
 		return nil
 	}
 	bases := make([]id.Offset, 0, len(v.sealed)+1)
@@ -234,7 +208,7 @@ func (l *Log) loadAborted(v *view, from id.Offset, found []aborted) error {
 	files, good := make([][]aborted, len(v.sealed)+1), make([]bool, len(v.sealed)+1)
 	for i, base := range bases {
 		var err error
-		files[i], err = readAborted(l.fs, l.dir, base)
+		files[i], err = readAborted(l.files.fs, l.files.dir, base)
 		if good[i] = err == nil; good[i] {
 			continue
 		}
@@ -261,14 +235,14 @@ func (l *Log) loadAborted(v *view, from id.Offset, found []aborted) error {
 		if good[i] && slices.Equal(list, files[i]) {
 			continue
 		}
-		if err := writeAborted(l.fs, l.dir, s.base, list); ignoreDiskFull(err) != nil {
+		if err := writeAborted(l.files.fs, l.files.dir, s.base, list); ignoreDiskFull(err) != nil {
 			return err
 		} else if err != nil {
 			s.kept = list
 		}
 	}
 	v.active.aborted = part(len(v.sealed), All)
-	l.writer.txnIndexed = true
+	l.producers.setIndexed(true)
 	return nil
 }
 
@@ -278,7 +252,7 @@ func (l *Log) loadAborted(v *view, from id.Offset, found []aborted) error {
 // scan.
 func (l *Log) MendAborted(rest func() error) (rebuilt int, err error) {
 	l.writer.Lock()
-	v, indexed := l.view.Load(), l.writer.txnIndexed
+	v, indexed := l.view.Load(), l.producers.txnIndexed
 	l.writer.Unlock()
 	if !indexed {
 		return 0, nil
@@ -318,7 +292,7 @@ func (l *Log) repairTxnIndex(s *segment, found []aborted) (wrote bool, err error
 	if i < 0 { // deleted, cut or compacted meanwhile
 		return false, nil
 	}
-	listed, err := l.abortedOf(s)
+	listed, err := l.files.abortedOf(s)
 	if errors.Is(err, errBadIndex) || errors.Is(err, vfs.ErrNotExist) {
 		listed, err = nil, nil
 	}
@@ -329,7 +303,7 @@ func (l *Log) repairTxnIndex(s *segment, found []aborted) (wrote bool, err error
 	}
 	l.replacing.Lock()
 	defer l.replacing.Unlock()
-	if err := writeAborted(l.fs, l.dir, s.base, found); err != nil {
+	if err := writeAborted(l.files.fs, l.files.dir, s.base, found); err != nil {
 		return false, err
 	}
 	rebuilt, changed := *s, *v

@@ -1,0 +1,153 @@
+package log
+
+import (
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+)
+
+// compactionState records what compaction, here or on a leader, may have removed from a log. It is
+// stored in the file "compacted". Readers need no lock, and changes need the writer lock.
+//
+// Invariant: a hole or a higher bound is durable before any segment relies on it.
+type compactionState struct {
+	logFiles
+	// holes is set once the log was compacted. Until then, a missing offset is corruption.
+	holes atomic.Bool
+	// loose also allows holes between segments. They come from compaction by earlier builds, or are
+	// too large for a segment to span.
+	loose atomic.Bool
+	// cleanedTo is the offset up to which this log was compacted.
+	cleanedTo atomic.Int64
+	// deletesFrom is Log.DeletesFrom.
+	deletesFrom atomic.Int64
+	// replacedBy is Log.ReplacedBy, where that exceeds cleanedTo.
+	replacedBy atomic.Int64
+}
+
+const (
+	compactedFormat = "barnabas compacted 1\nto %d\n"
+	// Earlier builds neither read nor write these.
+	compactedDeletes  = "deletes from %d\n"
+	compactedReplaced = "replaced by %d\n"
+	compactedTight    = "tight\n" // not loose
+)
+
+func (c *compactionState) cleaned() id.Offset { return id.Offset(c.cleanedTo.Load()) }
+
+func (c *compactionState) deletes() id.Offset { return id.Offset(c.deletesFrom.Load()) }
+
+func (c *compactionState) replaced() id.Offset {
+	return max(id.Offset(c.replacedBy.Load()), c.cleaned())
+}
+
+func (c *compactionState) gaps() gaps {
+	switch {
+	case c.loose.Load():
+		return anywhere
+	case c.holes.Load():
+		return within
+	}
+	return none
+}
+
+// noteCompacted durably records that the log may have holes, the cleaned offset and DeletesFrom.
+// The writer lock is held, or the log is being opened.
+func (c *compactionState) noteCompacted(to, deletesFrom id.Offset) error {
+	return c.noteReplaced(to, deletesFrom, c.replaced())
+}
+
+// noteReplaced is noteCompacted with another ReplacedBy.
+func (c *compactionState) noteReplaced(to, deletesFrom, replacedBy id.Offset) error {
+	body := fmt.Sprintf(compactedFormat, to)
+	if deletesFrom > 0 {
+		body += fmt.Sprintf(compactedDeletes, deletesFrom)
+	}
+	if replacedBy > to {
+		body += fmt.Sprintf(compactedReplaced, replacedBy)
+	}
+	if !c.loose.Load() {
+		body += compactedTight
+	}
+	body += fmt.Sprintf("crc %08x\n", crc32.ChecksumIEEE([]byte(body)))
+	if err := vfs.WriteFileAtomic(c.fs, filepath.Join(c.dir, compactedFile), []byte(body)); err != nil {
+		return err
+	}
+	c.holes.Store(true)
+	c.cleanedTo.Store(int64(to))
+	c.deletesFrom.Store(int64(deletesFrom))
+	c.replacedBy.Store(int64(replacedBy))
+	return nil
+}
+
+// load loads the file "compacted". If it is corrupt, holes are allowed anywhere.
+func (c *compactionState) load() error {
+	data, err := vfs.ReadFile(c.fs, filepath.Join(c.dir, compactedFile))
+	if errors.Is(err, vfs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	c.holes.Store(true)
+	c.loose.Store(true)
+	var to, deletesFrom, replacedBy int64
+	text := string(data)
+	if i := strings.LastIndex(text, "crc "); i >= 0 && text[i:] == fmt.Sprintf("crc %08x\n", crc32.ChecksumIEEE(data[:i])) {
+		if _, err := fmt.Sscanf(text[:i], compactedFormat, &to); err == nil {
+			c.cleanedTo.Store(to)
+			c.loose.Store(!strings.HasSuffix(text[:i], compactedTight))
+			if _, err := fmt.Sscanf(text[:i], compactedFormat+compactedDeletes, &to, &deletesFrom); err == nil {
+				c.deletesFrom.Store(deletesFrom)
+			}
+			for line := range strings.Lines(text[:i]) {
+				if _, err := fmt.Sscanf(line, compactedReplaced, &replacedBy); err == nil {
+					c.replacedBy.Store(replacedBy)
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// lowerDeletesFrom caps DeletesFrom after a durable truncation, since the offsets will be reused.
+func (c *compactionState) lowerDeletesFrom(to id.Offset) error {
+	if c.deletes() <= to {
+		return nil
+	}
+	return c.noteCompacted(c.cleaned(), to)
+}
+
+// resume adopts the state of a clean shutdown.
+func (c *compactionState) resume(d *description) {
+	c.holes.Store(d.gaps != none)
+	c.loose.Store(d.gaps == anywhere)
+	c.cleanedTo.Store(int64(d.cleaned))
+	c.deletesFrom.Store(int64(d.deletesFrom))
+	c.replacedBy.Store(int64(d.replacedBy))
+}
+
+// setLoose allows or forbids holes between segments. The next change that is stored includes it.
+func (c *compactionState) setLoose(loose bool) { c.loose.Store(loose) }
+
+// completeFrom lowers the bounds to the end of a log that was still catching up and now leads. A
+// crash restores the higher values, which costs time but no records.
+func (c *compactionState) completeFrom(end id.Offset) {
+	c.deletesFrom.Store(min(c.deletesFrom.Load(), int64(end)))
+	c.replacedBy.Store(min(c.replacedBy.Load(), int64(end)))
+}
+
+// clampCleaned lowers the cleaned offset to the end of a recovered log, because refetched records are dirty.
+func (c *compactionState) clampCleaned(end id.Offset) error {
+	if c.cleaned() <= end {
+		return nil
+	}
+	c.cleanedTo.Store(int64(end))
+	return ignoreDiskFull(c.noteCompacted(end, c.deletes()))
+}

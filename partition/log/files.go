@@ -1,0 +1,23 @@
+package log
+
+import (
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+)
+
+// logFiles is the directory of a log. Its methods change files, and no state in memory.
+type logFiles struct {
+	fs  vfs.FS
+	dir string
+}
+
+// removeSegment deletes the files of a segment, durably.
+func (d logFiles) removeSegment(base id.Offset, f vfs.File) error {
+	if err := removeFiles(d.fs, d.dir, base, logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix); err != nil {
+		return err
+	}
+	if err := d.fs.SyncDir(d.dir); err != nil {
+		return err
+	}
+	return f.Close()
+}

@@ -1,0 +1,170 @@
+package log
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+// producerState is what a log knows about idempotent producers and their transactions. The writer
+// lock guards it, except for unstable.
+//
+// Invariant: it is the result of applying the log's batches in order, less the producers that expired.
+type producerState struct {
+	logFiles
+	// byID has the epoch, the last batches and the open transaction of each producer.
+	byID producers
+	// unstable has the transactions that hold back the last stable offset. It shares the open ones with byID.
+	unstable unstable
+	// transactional is set once the log has had a transaction. It selects the snapshot format.
+	transactional bool
+	// txnIndexed is set if each sealed segment has a .txnindex file.
+	txnIndexed bool
+}
+
+// restore replaces the state by a snapshot, which must not be shared.
+func (ps *producerState) restore(s snapshot) {
+	ps.transactional = s.transactional
+	ps.replace(s.producers, restoreUnstable(s.producers, s.ended))
+}
+
+// replace adopts producers and their transactions, which must not be shared.
+func (ps *producerState) replace(byID producers, u *unstable) {
+	ps.byID = byID
+	ps.unstable.become(u)
+}
+
+// noteTransactional sets transactional if seen is true.
+func (ps *producerState) noteTransactional(seen bool) { ps.transactional = ps.transactional || seen }
+
+func (ps *producerState) setIndexed(indexed bool) { ps.txnIndexed = indexed }
+
+// setImported records whether an import found transactions, in which case it indexes all segments.
+func (ps *producerState) setImported(transactional bool) {
+	ps.transactional, ps.txnIndexed = transactional, transactional
+}
+
+// expire is Log.ExpireProducers.
+func (ps *producerState) expire(before int64) (removed int) {
+	had := len(ps.byID)
+	maps.DeleteFunc(ps.byID, func(_ int64, p *producer) bool { return p.lastSeen < before && p.open == nil })
+	return had - len(ps.byID)
+}
+
+// trim is Log.TrimProducers.
+func (ps *producerState) trim(keep int, activeSince int64) (evicted int) {
+	had := len(ps.byID)
+	ps.byID = ps.byID.trim(keep, activeSince)
+	return had - len(ps.byID)
+}
+
+// forgetBatches drops the selected batches, and the producers that have nothing else.
+func (ps *producerState) forgetBatches(selected func(producerBatch) bool) (changed bool) {
+	maps.DeleteFunc(ps.byID, func(_ int64, p *producer) bool {
+		known := len(p.batches)
+		p.batches = slices.DeleteFunc(p.batches, selected)
+		changed = changed || len(p.batches) < known
+		return known > 0 && len(p.batches) == 0 && p.open == nil
+	})
+	return changed
+}
+
+// note updates producer and transaction state for an appended batch.
+func (ps *producerState) note(a *active, b record.Batch, now int64) {
+	ps.transactional = ps.transactional || b.IsTransactional()
+	began, ended := ps.byID.update(b, now)
+	if found := ps.unstable.note(b, began, ended); found != nil {
+		a.aborted = append(a.aborted, *found)
+	}
+}
+
+// validateAfterAbort rechecks a batch that appears duplicate or out of order. After an abort a
+// producer continues from the last sequence it knows was written, and librdkafka assumes that
+// batches unacknowledged at a leader change were not. The next transaction may thus reuse aborted
+// sequences. Treating them as duplicates would acknowledge records without storing them.
+func (ps *producerState) validateAfterAbort(v *view, b record.Batch, old *producerBatch, wrong error) (*producerBatch, error) {
+	p := ps.byID[b.ProducerID()]
+	if !b.IsTransactional() || b.ProducerEpoch() != p.epoch {
+		return old, wrong
+	}
+	for _, had := range slices.Backward(p.batches) {
+		if had.firstSeq != b.BaseSequence() {
+			continue
+		}
+		gone, err := ps.abortedIn(v, had.base, had.last+1)
+		switch next := record.AddSequence(p.batches[len(p.batches)-1].lastSeq, 1); {
+		case err != nil:
+			return nil, err
+		case !slices.ContainsFunc(gone, func(a aborted) bool { return a.ProducerID == b.ProducerID() && a.First <= had.base }):
+			return old, wrong
+		case p.open != nil && b.BaseSequence() != next:
+			return nil, fmt.Errorf("%w: producer %d sent sequences %d to %d after later ones in the same transaction", ErrOutOfOrderSequence, b.ProducerID(),
+				b.BaseSequence(), b.LastSequence())
+		}
+		return nil, nil
+	}
+	return old, wrong
+}
+
+// write writes the state as of the end of v, which is durable.
+func (ps *producerState) write(v *view) error {
+	if err := ps.writeTxnIndex(v); err != nil {
+		return err
+	}
+	return vfs.WriteFileAtomic(ps.fs, segmentPath(ps.dir, v.end, producersSuffix), ps.encode())
+}
+
+func (ps *producerState) encode() []byte {
+	return snapshot{ps.byID, ps.transactional, ps.unstable.unsettled()}.encode()
+}
+
+// writeTxnIndex durably writes the active segment's file.
+func (ps *producerState) writeTxnIndex(v *view) error {
+	if !ps.transactional {
+		return nil
+	}
+	if err := ps.backfillTxnIndexes(v); err != nil {
+		return err
+	}
+	return writeAborted(ps.fs, ps.dir, v.active.base, v.active.aborted) // syncs the directory
+}
+
+// backfillTxnIndexes gives empty files to the segments before a log's first transaction. They are
+// not synced: a power loss costs the next Open a scan.
+func (ps *producerState) backfillTxnIndexes(v *view) error {
+	if ps.txnIndexed {
+		return nil
+	}
+	for _, s := range v.sealed {
+		if err := writeUnsynced(ps.fs, segmentPath(ps.dir, s.base, txnIndexSuffix), encodeAborted(nil)); err != nil {
+			return err
+		}
+	}
+	ps.txnIndexed = true
+	return nil
+}
+
+// clearHistory durably removes producer snapshots and epochs, so that a reset log does not reject a
+// new batch as a duplicate or a new epoch as stale.
+func (ps *producerState) clearHistory() error {
+	offsets, err := offsetsOf(ps.fs, ps.dir, producersSuffix)
+	if err != nil {
+		return err
+	}
+	for _, o := range offsets {
+		if err := removeFiles(ps.fs, ps.dir, o, producersSuffix); err != nil {
+			return err
+		}
+	}
+	ps.unstable.become(&unstable{})
+	_, err = ps.fs.Stat(filepath.Join(ps.dir, epochsFile))
+	if errors.Is(err, vfs.ErrNotExist) && len(offsets) == 0 {
+		return nil // a new directory
+	}
+	return ps.writeEpochs(nil) // syncs the directory
+}
