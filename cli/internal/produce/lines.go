@@ -25,14 +25,18 @@ type inputLine struct {
 	number  int64 // within its file, from 1
 	tooLong bool  // the text was discarded
 	garbled bool  // it seems to be UTF-16 that was not converted, or its conversion met invalid data
+	innerCR bool  // the start of the line has a CR that is followed by more than an LF
 }
 
 // readLine reads one line, and keeps at most limit bytes in memory.
 func readLine(br *bufio.Reader, limit int64) (line inputLine, err error) {
 	for size := int64(0); size <= limit+maxSkippedBytes; {
 		piece, err := br.ReadSlice('\n')
+		if size == 0 {
+			line.innerCR = bytes.IndexByte(bytes.TrimRight(piece, "\r\n"), '\r') >= 0
+		}
 		if size += int64(len(piece)); size > limit {
-			line = inputLine{tooLong: true}
+			line.text, line.tooLong = nil, true
 		} else {
 			line.text = append(line.text, piece...)
 		}

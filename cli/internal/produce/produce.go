@@ -166,6 +166,10 @@ func produce(ctx context.Context, stdin io.Reader, out *output.Printer, o produc
 	if run.garbled > 0 {
 		fmt.Fprintf(out.Stderr, "warning: %s may be garbled: the input looks like UTF-16 that is invalid or was not converted; save it as UTF-8\n", display.Count(run.garbled, "line"))
 	}
+	if run.crFiles > 0 {
+		fmt.Fprintf(out.Stderr, "warning: the first line of %s contains carriage returns (CR), which do not end a record: "+
+			"convert CR line endings with tr '\\r' '\\n', or pass --keep-cr if they are data\n", display.Count(run.crFiles, "input"))
+	}
 	if run.aborts > 0 {
 		fmt.Fprintf(out.Stderr, "warning: the input has %s, whose records were produced like all others\n", display.Count(run.aborts, "aborted transaction"))
 	}

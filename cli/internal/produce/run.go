@@ -29,6 +29,7 @@ type produceRun struct {
 	unsplit                    atomic.Int64   // lines without the key separator
 	aborts                     int            // abort markers in a log dump
 	garbled                    int            // see inputLine.garbled
+	crFiles                    int            // inputs whose first line seems to hold several, separated by CR
 	valueless                  int            // JSON lines with neither a key nor a value
 	pending                    sync.WaitGroup // records whose callback has not returned
 
@@ -126,6 +127,9 @@ func (p *produceRun) send(ctx context.Context, line inputLine) {
 	}
 	if valueMissing {
 		p.valueless++
+	}
+	if line.number == 1 && line.innerCR && !p.o.line.keepCR {
+		p.crFiles++
 	}
 	if line.garbled {
 		p.garbled++
