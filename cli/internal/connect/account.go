@@ -13,7 +13,6 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/internal/clientconfig"
 	"github.com/barnabas-mq/barnabas/cli/internal/cmdline"
 	"github.com/barnabas-mq/barnabas/internal/clientauth"
-	"github.com/barnabas-mq/barnabas/internal/machine"
 )
 
 // Account holds a client's credentials and TLS settings.
@@ -65,5 +64,5 @@ func SecurityOptions(ctx context.Context, name string) (opts []kgo.Opt, err erro
 	if who.login != nil {
 		opts = append(opts, kgo.SASL(who.login))
 	}
-	return append(opts, kgo.Dialer(machine.Dialer(NetworkOf(ctx), KafkaDialTimeout, who.TLS))), nil
+	return append(opts, kgo.Dialer(who.dialer(NetworkOf(ctx), KafkaDialTimeout))), nil
 }

@@ -195,12 +195,12 @@ func (who AdminCaller) Call(ctx context.Context, method, command, admin, path st
 	}
 	if who.user != "" {
 		if !who.MaySendSecretsTo(req.URL.Hostname()) {
-			return cmdline.Usagef("--command-config: the password would be sent to %s in plain text: use SASL_SSL, or sasl.mechanism=PLAIN on a trusted network", admin)
+			return cmdline.Usagef("--command-config: the password would be sent to %s in plain text: use SASL_SSL, or sasl.mechanism=PLAIN on a trusted network, or run the command on that node with --admin localhost:%s", admin, req.URL.Port())
 		}
 		req.SetBasicAuth(who.user, who.password)
 	}
 	dial := machine.Dialer(NetworkOf(ctx), 15*time.Second, nil) // below Post's timeout, so that a dead host is skipped
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: who.TLS, DialContext: dial}}
+	client := &http.Client{Transport: &http.Transport{TLSClientConfig: tlsFor(req.URL.Hostname(), who.TLS, machineNames), DialContext: dial}}
 	defer client.CloseIdleConnections()
 	resp, err := client.Do(req)
 	if err != nil {

@@ -2,6 +2,7 @@ package connect
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
@@ -40,6 +41,9 @@ func AddAdvice(cmd *cobra.Command) {
 
 // connectionAdvice returns the remedy for a connection error, or "" for any other error.
 func connectionAdvice(cmd *cobra.Command, err error) string {
+	if mismatch, ok := errors.AsType[x509.HostnameError](err); ok && mismatch.Host == localhost {
+		return "address the node by a name in its certificate, with -b host:9092 or, for its admin port, --admin host:8080"
+	}
 	where := unreachableAddress(err)
 	if where == "" || cmd.Context().Err() != nil {
 		return ""

@@ -14,7 +14,7 @@ func NetworkOf(ctx context.Context) machine.Network {
 	if n, ok := ctx.Value(networkKey{}).(machine.Network); ok {
 		return n
 	}
-	return machine.TCP()
+	return localNetwork{machine.TCP()}
 }
 
 // WithNetwork makes the commands that run with the returned context connect through n.

@@ -1,14 +1,28 @@
 package connect
 
-import "github.com/go-zookeeper/zk"
+import (
+	"strings"
+
+	"github.com/go-zookeeper/zk"
+)
 
 // ZooKeeperHosts leaves host names unresolved for TLS, which verifies the certificate against the
 // dialled name.
 func (who Account) ZooKeeperHosts() zk.HostProvider {
 	if who.TLS == nil {
-		return zk.NewDNSHostProvider()
+		return &resolvedHosts{zk.NewDNSHostProvider()}
 	}
 	return &namedHosts{}
+}
+
+// resolvedHosts resolves the servers' names, but leaves a sole localhost to localNetwork.
+type resolvedHosts struct{ zk.HostProvider }
+
+func (h *resolvedHosts) Init(servers []string) error {
+	if len(servers) == 1 && strings.HasPrefix(servers[0], localhost+":") {
+		h.HostProvider = &namedHosts{}
+	}
+	return h.HostProvider.Init(servers)
 }
 
 // namedHosts tries the servers in turn. Only the connection's own goroutine advances it.

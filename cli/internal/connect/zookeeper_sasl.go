@@ -15,14 +15,13 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cli/zkimport"
-	"github.com/barnabas-mq/barnabas/internal/machine"
 )
 
 // DialZooKeeper returns a dialer that applies the account's TLS and SASL settings. It also passes
 // connection and authentication errors to failed, because go-zookeeper only retries them.
 func (who Account) DialZooKeeper(ctx context.Context, failed func(error)) func(network, addr string, timeout time.Duration) (net.Conn, error) {
 	return func(network, addr string, timeout time.Duration) (net.Conn, error) {
-		nc, err := machine.Dialer(NetworkOf(ctx), timeout, who.TLS)(ctx, network, addr)
+		nc, err := who.dialer(NetworkOf(ctx), timeout)(ctx, network, addr)
 		if err != nil {
 			failed(err)
 			return nil, err
