@@ -398,7 +398,7 @@ func TestClusterInit(t *testing.T) {
 		srv.Close()
 		switch name {
 		case "good":
-			if r.failure != nil || !strings.HasPrefix(r.out, "cluster abc initialized\n") || !strings.HasSuffix(r.out, "\n  barnabas server --join kafka1:7946 --token x.y\n") {
+			if r.failure != nil || !strings.HasPrefix(r.out, "cluster abc initialized\n") || !strings.HasSuffix(r.out, "\n  barnabas server --config server.properties --join kafka1:7946 --token x.y\n") {
 				t.Errorf("%+v", r)
 			}
 		case "no join token":

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/url"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -38,14 +39,31 @@ type initResponse struct {
 type joinInfo struct {
 	Join  string `json:"join,omitempty"`  // address; empty if not yet available
 	Token string `json:"token,omitempty"` // empty if not required
+	// Config is the responding node's configuration file: empty if it has none, and nil before version 0.6.0.
+	Config *string `json:"config,omitempty"`
 }
 
+// plainWord matches an argument that a shell needs no quotes for.
+var plainWord = regexp.MustCompile(`^[\w./@:+=,-]+$`)
+
+// printJoin prints the command that starts a new node with the settings of the responding one.
 func printJoin(out *output.Printer, i joinInfo) error {
-	if i.Token == "" {
-		_, err := fmt.Fprintf(out.Stdout, "add other nodes with\n  barnabas server --join %s\n", i.Join)
-		return err
+	file := "server.properties"
+	if i.Config != nil {
+		file = *i.Config
 	}
-	_, err := fmt.Fprintf(out.Stdout, "add other nodes within an hour with\n  barnabas server --join %s --token %s\n", i.Join, i.Token)
+	settings, command, deadline := "this node's variables and flags", "barnabas server", ""
+	if file != "" {
+		if !plainWord.MatchString(file) {
+			file = "'" + strings.ReplaceAll(file, "'", `'\''`) + "'"
+		}
+		settings, command = "a copy of this node's configuration", command+" --config "+file
+	}
+	command += " --join " + i.Join
+	if i.Token != "" {
+		command, deadline = command+" --token "+i.Token, " within an hour"
+	}
+	_, err := fmt.Fprintf(out.Stdout, "add other nodes%s: give each %s, with its own ID and addresses, and run\n  %s\n", deadline, settings, command)
 	return err
 }
 
@@ -78,7 +96,7 @@ func (a *app) clusterToken() *cobra.Command {
 				return a.out.JSON(answer)
 			}
 			if member != "" && answer.Token != "" {
-				_, err := fmt.Fprintf(a.out.Stdout, "within an hour, start that node once with\n  --token %s\n", answer.Token)
+				_, err := fmt.Fprintf(a.out.Stdout, "within an hour, start that node once with its usual command and\n  --token %s\n", answer.Token)
 				return err
 			}
 			return printJoin(a.out, answer)
@@ -234,7 +252,8 @@ type brokerView struct {
 const statusHelp = `Show brokers, the metadata quorum and partition health.
 
 Changes to topics, groups and leaders need a majority of the voters. Reachability is reported as seen by the queried broker.
-Exits with status 1 if the quorum is lost, or if a partition has no leader or is unavailable on its leader.`
+Without a controller the state of partitions is unknown: counts are shown as ? or, in JSON, as null.
+Exits with status 1 in that case, or if a partition has no leader or is unavailable on its leader.`
 
 func (a *app) clusterStatus() *cobra.Command {
 	var b connect.Brokers
@@ -242,20 +261,24 @@ func (a *app) clusterStatus() *cobra.Command {
 		Example: "  barnabas cluster status --watch",
 		Long:    statusHelp,
 		RunE: b.WithClient(func(cmd *cobra.Command, _ []string, cl *kgo.Client) error {
+			// Ask for the quorum first: without it, the other requests are delayed and return stale data.
+			v, err := awaitController(cmd.Context(), cl)
+			switch {
+			case connect.IsDialError(err):
+				return fmt.Errorf("cluster status: %w (a node that starts without a quorum keeps this port closed; `barnabas cluster doctor` on its host shows how to recover)", err)
+			case err != nil:
+				return fmt.Errorf("cluster status: %w", err)
+			case v.isStale():
+				return reportNoController(cmd.Context(), a.out, cl, v)
+			}
 			m, err := kadm.NewClient(cl).Metadata(cmd.Context())
 			if err != nil {
 				return fmt.Errorf("cluster status: %w", err)
 			}
-			v := summarize(m)
+			v.addMetadata(m)
 			v.Unserved, v.LostDirs = unavailablePartitions(cmd.Context(), cl, m), offlineLogDirs(cmd.Context(), cl, m)
-			if err := v.addQuorum(cmd.Context(), cl); err != nil {
-				return fmt.Errorf("cluster status: %w", err)
-			}
 			if err := printCluster(a.out, v); err != nil {
 				return err
-			}
-			if v.Quorum != nil && v.Quorum.MayFail < 0 {
-				return fmt.Errorf("the cluster has lost its quorum: %s", v.Quorum)
 			}
 			if v.Offline > 0 {
 				return fmt.Errorf("no leader for %s: run `barnabas cluster doctor` for the cause", display.Count(v.Offline, "partition"))
@@ -269,21 +292,28 @@ func (a *app) clusterStatus() *cobra.Command {
 	return a.watchable(cmd)
 }
 
-func summarize(m kadm.Metadata) clusterView {
+// addMetadata fills in the brokers and the state of their partitions.
+func (v *clusterView) addMetadata(m kadm.Metadata) {
 	var all display.Partitions
 	for _, t := range m.Topics {
 		for _, p := range t.Partitions {
 			display.Add(&all, p.Leader, p.Replicas, p.ISR)
 		}
 	}
-	v := clusterView{ClusterID: m.Cluster, Controller: m.Controller, Brokers: []brokerView{}, Topics: len(m.Topics),
-		Partitions: all.All, UnderReplicated: all.UnderReplicated, Offline: all.Offline}
-	for _, b := range m.Brokers {
-		bv := brokerView{ID: b.NodeID, Address: fmt.Sprintf("%s:%d", b.Host, b.Port), Leads: all.Leads[b.NodeID], InSync: all.InSync[b.NodeID]}
-		bv.Rack = deref(b.Rack)
-		v.Brokers = append(v.Brokers, bv)
+	v.ClusterID, v.Topics, v.Partitions, v.UnderReplicated, v.Offline = m.Cluster, len(m.Topics), all.All, all.UnderReplicated, all.Offline
+	if v.Quorum == nil {
+		v.Controller = m.Controller
 	}
-	return v
+	for _, b := range m.Brokers {
+		bv := v.broker(b.NodeID)
+		bv.Address, bv.Rack, bv.ControllerOnly = fmt.Sprintf("%s:%d", b.Host, b.Port), deref(b.Rack), false
+		bv.Leads, bv.InSync = all.Leads[b.NodeID], all.InSync[b.NodeID]
+	}
+	v.sortBrokers()
+}
+
+func (v *clusterView) sortBrokers() {
+	slices.SortStableFunc(v.Brokers, func(a, b brokerView) int { return cmp.Compare(a.ID, b.ID) })
 }
 
 // unavailablePartitions sends ListOffsets to each leader and lists the partitions that return an
@@ -366,7 +396,7 @@ func (v *clusterView) addQuorum(ctx context.Context, cl *kgo.Client) error {
 		return err
 	}
 	for _, n := range nodes {
-		if b := v.broker(n.NodeID); b.Address == "" && len(n.Listeners) == 1 && n.Listeners[0].Name == "CONTROLLER" {
+		if b := v.broker(n.NodeID); len(n.Listeners) == 1 && n.Listeners[0].Name == "CONTROLLER" {
 			b.ControllerOnly, b.Address = true, net.JoinHostPort(n.Listeners[0].Host, strconv.Itoa(int(n.Listeners[0].Port)))
 		}
 	}
@@ -375,11 +405,11 @@ func (v *clusterView) addQuorum(ctx context.Context, cl *kgo.Client) error {
 		b := v.broker(r.ReplicaID)
 		b.Votes, b.Answers = i < len(q.CurrentVoters), display.Answers(&r)
 	}
-	slices.SortStableFunc(v.Brokers, func(a, b brokerView) int { return int(a.ID) - int(b.ID) })
+	v.sortBrokers()
 	return nil
 }
 
-// broker returns the broker with the id, added if Metadata does not name it.
+// broker returns the broker with the id, which it adds if necessary.
 func (v *clusterView) broker(id int32) *brokerView {
 	for i := range v.Brokers {
 		if v.Brokers[i].ID == id && id >= 0 {
@@ -391,11 +421,19 @@ func (v *clusterView) broker(id int32) *brokerView {
 }
 
 func printCluster(out *output.Printer, v clusterView) error {
-	if out.IsJSON() {
+	figure := strconv.Itoa
+	switch {
+	case out.IsJSON() && v.isStale():
+		return out.JSON(v.withoutFigures())
+	case out.IsJSON():
 		return out.JSON(v)
+	case v.isStale():
+		figure = func(int) string { return "?" }
+		fmt.Fprintf(out.Stdout, "cluster %s: no controller, so the state of partitions is unknown\n", v.ClusterID)
+	default:
+		fmt.Fprintf(out.Stdout, "cluster %s: %s, %s, %d under-replicated, %d without a leader\n",
+			v.ClusterID, display.Count(v.Topics, "topic"), display.Count(v.Partitions, "partition"), v.UnderReplicated, v.Offline)
 	}
-	fmt.Fprintf(out.Stdout, "cluster %s: %s, %s, %d under-replicated, %d without a leader\n",
-		v.ClusterID, display.Count(v.Topics, "topic"), display.Count(v.Partitions, "partition"), v.UnderReplicated, v.Offline)
 	for _, p := range v.Unserved[:min(len(v.Unserved), 10)] {
 		fmt.Fprintln(out.Stdout, "unavailable:", p)
 	}
@@ -418,7 +456,7 @@ func printCluster(out *output.Printer, v clusterView) error {
 		} else if b.ID == v.Controller {
 			mark = "controller"
 		}
-		rows = append(rows, []string{name, b.Address, strconv.Itoa(b.Leads), strconv.Itoa(b.InSync), yes[b.Votes], yes[b.Answers], mark})
+		rows = append(rows, []string{name, b.Address, figure(b.Leads), figure(b.InSync), yes[b.Votes], yes[b.Answers], mark})
 	}
 	if slices.ContainsFunc(v.Brokers, func(b brokerView) bool { return b.Rack != "" }) {
 		last := len(rows[0]) - 1 // the other columns keep their positions

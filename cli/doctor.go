@@ -17,8 +17,8 @@ import (
 const doctorHelp = `Diagnose a cluster and suggest remedies.
 
 The command verifies that a metadata write commits; the write changes nothing. It also checks brokers, the quorum, partitions,
-rack placement, disks, clocks, limits, configuration, versions, the backup, clients, and whether ZooKeeper-based consumers
-can reach the brokers.
+rack placement, disks, clocks, limits, configuration, settings that differ between nodes, certificate expiry, versions,
+the backup, clients, and whether ZooKeeper-based consumers can reach the brokers.
 
 ERROR means that clients are affected now, and makes the command exit with status 1. WARN needs attention. NOTE is informational.
 With -o json the field "mood" holds these severities as bad, care and note.`

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -50,7 +51,7 @@ func (c *Console) client(r *http.Request) (acl.Client, error) {
 	who := acl.Client{Principal: authorizer.Anonymous}
 	who.Host, _, _ = net.SplitHostPort(r.RemoteAddr)
 	if user, password, given := r.BasicAuth(); given {
-		for !isLocalRequest(r) { // queue one check per remote address, so that none starves the others
+		for !c.isLocalRequest(r) { // queue one check per remote address, so that none starves the others
 			mine := make(chan struct{})
 			other, taken := c.waiting.LoadOrStore(who.Host, mine)
 			if !taken {
@@ -95,7 +96,7 @@ func (c *Console) client(r *http.Request) (acl.Client, error) {
 // allow them.
 func (c *Console) may(r *http.Request, who acl.Client, need acl.Need) bool {
 	a, known := c.cfg.Access.Authorizer, who.Principal != authorizer.Anonymous
-	if need.Operation == acl.Alter && (a == nil || !known) && !isLocalRequest(r) {
+	if need.Operation == acl.Alter && (a == nil || !known) && !c.isLocalRequest(r) {
 		return false
 	}
 	if a == nil {
@@ -225,7 +226,7 @@ func clip(s string) string { return s[:min(len(s), 200)] }
 // can run a program here is trusted with the cluster.
 func (c *Console) localOnly(serve http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if !isLocalRequest(r) {
+		if !c.isLocalRequest(r) {
 			c.refuse(w, r, http.StatusForbidden, "this endpoint accepts only local requests: run the command on the node's host and connect to localhost")
 			return
 		}
@@ -233,8 +234,9 @@ func (c *Console) localOnly(serve http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-func isLocalRequest(r *http.Request) bool {
-	if r.Header.Get("Origin") != "" || isForwarded(r) || !isOwnName(r.Host) || isBrowser(r) && !isMachine(r.Host) {
+func (c *Console) isLocalRequest(r *http.Request) bool {
+	namesThisNode := isMachine(r.Host) || !isBrowser(r) && (isOwnName(r.Host) || c.isConfiguredName(r.Host))
+	if r.Header.Get("Origin") != "" || isForwarded(r) || !namesThisNode {
 		return false
 	}
 	local, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
@@ -245,6 +247,14 @@ func isLocalRequest(r *http.Request) bool {
 	host, _, err := net.SplitHostPort(local.String())
 	ip := net.ParseIP(client)
 	return err == nil && ip != nil && (ip.IsLoopback() || ip.Equal(net.ParseIP(host)))
+}
+
+// isConfiguredName reports whether a Host header names one of Config.OwnHosts.
+func (c *Console) isConfiguredName(host string) bool {
+	if name, _, err := net.SplitHostPort(host); err == nil {
+		host = name
+	}
+	return slices.ContainsFunc(c.cfg.OwnHosts, func(own string) bool { return strings.EqualFold(own, host) })
 }
 
 // isForwarded reports whether a request has a proxy's forwarding headers.

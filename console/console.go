@@ -84,6 +84,10 @@ type Config struct {
 	MaxConnections int
 	// Hosts are names under which browsers may reach this port, besides those that the brokers advertise.
 	Hosts []string
+	// OwnHosts are the names in this node's configuration. Programs on its machine may use them like localhost.
+	OwnHosts []string
+	// ConfigFile is the node's configuration file, for the command that adds a node. It may be empty.
+	ConfigFile string
 	// GroupStalls returns a group's stalled partitions, and the brokers that did not report theirs. It may be nil.
 	GroupStalls func(ctx context.Context, group string) ([]display.Stall, []id.BrokerID)
 	// Secure enables TLS alongside plaintext; nil disables it.
@@ -289,7 +293,7 @@ func (c *Console) init(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		c.cfg.Log.Warn("failed to create a join token", "error", err) // not fatal: `cluster token` can create one later
 	}
-	answer := map[string]string{"clusterId": clusterID, "join": address, "token": token}
+	answer := map[string]string{"clusterId": clusterID, "join": address, "token": token, "config": c.cfg.ConfigFile}
 	reasons := c.cfg.Node.Unready()
 	if i := slices.IndexFunc(reasons, Reason.stops); i >= 0 {
 		answer["unready"] = reasons[i].Detail
@@ -303,7 +307,7 @@ func (c *Console) token(w http.ResponseWriter, r *http.Request) {
 		reply(w, http.StatusConflict, map[string]string{"error": err.Error()})
 		return
 	}
-	reply(w, http.StatusOK, map[string]string{"join": address, "token": token})
+	reply(w, http.StatusOK, map[string]string{"join": address, "token": token, "config": c.cfg.ConfigFile})
 }
 
 func (c *Console) certify(w http.ResponseWriter, r *http.Request) {

@@ -61,7 +61,7 @@ var endpoints = []struct{ pattern, access, description string }{
 	{"GET /v1/groups/{group}/rebalances", "describe, on the group", "Returns ~group~, ~generation~ and the recent ~rebalances~ with their causes and ~moved~ partitions, oldest first. With ZooKeeper-based members, ~assignment~ has the ~mode~ and its ~reason~. 404 for an unknown group."},
 	{"POST /v1/cluster/init", "local", "Initializes a cluster on an empty node. An optional JSON body with ~user~ and ~password~ creates the first SCRAM user, also in an existing cluster to which no client can authenticate. " +
 		"Returns ~clusterId~, ~join~, ~token~ and, if the node is not ready yet, ~unready~. 400 for an invalid body, 409 on failure."},
-	{"POST /v1/cluster/token", "alter", "Creates a join token that is valid for an hour. ~?for=~ takes the broker or directory ID of a rejoining node. Returns ~join~ (the address) and ~token~. 409 on failure."},
+	{"POST /v1/cluster/token", "alter", "Creates a join token that is valid for an hour. ~?for=~ takes the broker or directory ID of a rejoining node. Returns ~join~ (the address), ~token~ and ~config~ (this node's configuration file). 409 on failure."},
 	{"POST /v1/cluster/certify", "alter", "Rotates the certificate authority and all node certificates. Returns the offline nodes in ~away~. 409 on failure."},
 	{"POST /v1/cluster/level", "alter", "Irreversibly raises the feature level to ~?level=~, by default the highest that all live brokers support. Returns ~level~. 400 for an invalid number, 409 on failure."},
 	{"GET /v1/cluster/backup", "alter", "Downloads a binary metadata backup, which contains password hashes. 503 on failure."},

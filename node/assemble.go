@@ -19,9 +19,11 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/internal/admin"
+	"github.com/barnabas-mq/barnabas/node/internal/certexpiry"
 	"github.com/barnabas-mq/barnabas/node/internal/certs"
 	"github.com/barnabas-mq/barnabas/node/internal/clientports"
 	"github.com/barnabas-mq/barnabas/node/internal/datadir"
+	"github.com/barnabas-mq/barnabas/node/internal/drift"
 	"github.com/barnabas-mq/barnabas/node/internal/health"
 	"github.com/barnabas-mq/barnabas/node/internal/lifecycle"
 	"github.com/barnabas-mq/barnabas/node/internal/limits"
@@ -154,9 +156,16 @@ func (n *node) assembleServing(disks []partition.Dir) (err error) {
 // assembleOperations builds membership, mirroring, health checks, metrics and the admin port.
 func (n *node) assembleOperations() (err error) {
 	access := admin.Access(n.cfg, n.authorizer, n.raft.View)
+	n.expiry = certexpiry.New(certexpiry.Deps{
+		Config: n.cfg, Log: n.log, Clock: n.clock, ClusterKeys: n.cluster.Keys, View: n.raft.View, OpenCredentials: n.mirrorKeys.OpenCredentials,
+	})
+	n.drift = drift.New(drift.Deps{
+		Config: n.cfg, Resolved: resolvedSettings(n.cfg), ClientCAs: n.expiry.ClientCAs, Forward: admin.Forward,
+		Log: n.log, Cluster: n.cluster, View: n.raft.View, Life: n.life,
+	})
 	n.members = membership.New(membership.Deps{
 		Config: n.cfg, Log: n.log, Dir: n.dir, Cluster: n.cluster, Raft: n.raft, Parts: n.parts,
-		Authorizer: n.authorizer, Quorum: n.quorum, Access: access, Life: n.life, Peers: n.peers, Certs: n.certs,
+		Authorizer: n.authorizer, Quorum: n.quorum, Access: access, Life: n.life, Peers: n.peers, Certs: n.certs, Drift: n.drift,
 	})
 	n.mirrors = mirroring.New(mirroring.Deps{
 		Config: n.cfg, Log: n.log, Cluster: n.cluster, Raft: n.raft, Parts: n.parts, Authorizer: n.authorizer,
@@ -165,7 +174,7 @@ func (n *node) assembleOperations() (err error) {
 	n.health = health.New(health.Deps{
 		Config: n.cfg, Log: n.log, Clock: n.clock, Dir: n.dir, Cluster: n.cluster, Raft: n.raft,
 		Parts: n.parts, Reporter: n.reporter, Life: n.life, Peers: n.peers, Certs: n.certs, Members: n.members, Ports: n.ports,
-		SlowDisk: n.slowDisk, DiskGuard: n.diskGuard,
+		SlowDisk: n.slowDisk, DiskGuard: n.diskGuard, Expiry: n.expiry,
 	})
 	sources := &metrics.Sources{
 		Config: n.cfg, Raft: n.raft, Parts: n.parts, Groups: n.groups, Znodes: n.zkState, Peers: n.peers,
@@ -173,10 +182,10 @@ func (n *node) assembleOperations() (err error) {
 	}
 	sources.Register(n.registry, n.partitionRegistry)
 	shared := &limits.Monitor{Config: n.cfg, Log: n.log.With("component", "node"), View: n.raft.View, Parts: n.parts, Ports: n.ports}
-	n.registry.MustRegister(shared)
+	n.registry.MustRegister(shared, n.expiry)
 	// Peers query these two even if this node has no admin port.
 	n.pages = admin.NewPages(admin.PagesDeps{
-		Limits: shared,
+		Limits: shared, Drift: n.drift,
 		Config: n.cfg, Log: n.log, Clock: n.clock, Dir: n.dir, Cluster: n.cluster, Raft: n.raft,
 		Parts: n.parts, Life: n.life, Peers: n.peers, Certs: n.certs, Ports: n.ports, Health: n.health, Mirrors: n.mirrors, Archive: n.archive,
 	})

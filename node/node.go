@@ -34,10 +34,12 @@ import (
 	"github.com/barnabas-mq/barnabas/node/control"
 	"github.com/barnabas-mq/barnabas/node/internal/admin"
 	"github.com/barnabas-mq/barnabas/node/internal/archiving"
+	"github.com/barnabas-mq/barnabas/node/internal/certexpiry"
 	"github.com/barnabas-mq/barnabas/node/internal/certs"
 	"github.com/barnabas-mq/barnabas/node/internal/clientports"
 	"github.com/barnabas-mq/barnabas/node/internal/datadir"
 	"github.com/barnabas-mq/barnabas/node/internal/diskguard"
+	"github.com/barnabas-mq/barnabas/node/internal/drift"
 	"github.com/barnabas-mq/barnabas/node/internal/health"
 	"github.com/barnabas-mq/barnabas/node/internal/lifecycle"
 	"github.com/barnabas-mq/barnabas/node/internal/loglevel"
@@ -95,6 +97,8 @@ type node struct {
 	ports      *clientports.Servers
 
 	health                      *health.Monitor
+	drift                       *drift.Service
+	expiry                      *certexpiry.Monitor
 	slowDisk                    *slowdisk.Watcher
 	pages                       *admin.Pages
 	console                     *console.Console // nil if the admin port is disabled
@@ -213,6 +217,8 @@ func (n *node) work(ctx context.Context, manager *lifecycle.Systemd) error {
 	do("initialization", n.members.AutoInit)
 	do("initial user", n.members.CreateInitialUser)
 	do("configuration risks", n.health.LogRisks)
+	do("configuration drift", n.drift.LogDifferences)
+	do("certificate expiry", n.expiry.Run)
 	do("contact record", n.members.SaveContact)
 	do("conflict detection", n.health.WatchConflicts)
 	do("outage detection", n.health.WatchOutages)

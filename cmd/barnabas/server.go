@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"runtime/debug"
 	"strings"
 	"sync"
@@ -52,7 +53,7 @@ func serverCommand() *cobra.Command {
 		Use: "server [FILE]", Short: "Run one broker", Long: serverHelp, Args: cobra.MaximumNArgs(1),
 		Example: "  barnabas server --init\n" +
 			"  barnabas server --config /etc/kafka/server.properties\n" +
-			"  barnabas server --log.dirs /var/lib/barnabas --join kafka1:7946 --token ...\n" +
+			"  barnabas server --config server.properties --join kafka1:7946 --token ...\n" +
 			"  barnabas server --config server.properties --check",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if o.listKeys {
@@ -116,6 +117,11 @@ func runServer(cmd *cobra.Command, o serverOptions) error {
 		return cli.Usage(err)
 	}
 	c.Version = cli.BuildVersion(version)
+	if o.file != "" {
+		if c.File, err = filepath.Abs(o.file); err != nil {
+			return err
+		}
+	}
 	for _, n := range c.Notes {
 		log.Warn("configuration warning", "key", n.Key, "reason", n.Why)
 	}

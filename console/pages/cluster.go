@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/console"
 	"github.com/barnabas-mq/barnabas/internal/archive/api"
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -110,6 +111,7 @@ func examine(v *visit) (*clusterBody, []Report, error) {
 		return nil, nil, forbidden(v, need)
 	}
 	b := &clusterBody{Level: v.view.Level(), Index: v.view.Index()}
+	settingFindings := compareSettings(v)
 	reports := v.node.Reports(v.Context())
 	offline := b.count(v.view)
 	quorum := askQuorum(v)
@@ -121,6 +123,7 @@ func examine(v *visit) (*clusterBody, []Report, error) {
 		b.Troubles = mirrorTroubles(v)
 	}
 	b.examineBackup(v)
+	b.Troubles = append(b.Troubles, settingFindings()...)
 	b.findTroubles(v.view, quorum, offline, reports)
 	if i := slices.IndexFunc(reports, func(r Report) bool { return r.Removed != "" && r.Broker == v.node.Self() }); i >= 0 {
 		// Peers ignore a removed node and its metadata is stale, so its other findings are invalid.
@@ -252,6 +255,10 @@ func (r *brokerRow) measure(of *Report) {
 	r.Free = of.Free
 }
 
+func startedWithoutQuorum(r Report) bool {
+	return r.Broker == id.NoBroker && slices.ContainsFunc(r.Reasons, func(why console.Reason) bool { return why.Name == "raft" })
+}
+
 // findTroubles lists the findings, most severe first, and sets the verdict.
 func (b *clusterBody) findTroubles(v *state.View, quorum *kmsg.DescribeQuorumResponseTopicPartition, offline []string, reports []Report) {
 	say := func(mood, where, format string, args ...any) {
@@ -261,10 +268,12 @@ func (b *clusterBody) findTroubles(v *state.View, quorum *kmsg.DescribeQuorumRes
 		q := display.QuorumOf(quorum)
 		b.Quorum = q.String()
 		if q.MayFail < 0 {
-			say(severityError, "Metadata", "%s. Topics, groups and leaders cannot change until the quorum is restored.", b.Quorum)
+			say(severityError, "Metadata", "%s. Topics, groups and leaders cannot change until the quorum is restored. %s.", b.Quorum, display.QuorumRemedy)
 		} else if q.MayFail == 0 && q.Voters > 1 {
 			say(severityWarning, "Metadata", "%s.", b.Quorum)
 		}
+	} else if slices.ContainsFunc(reports, startedWithoutQuorum) {
+		say(severityError, "Metadata", "A node that starts without a quorum serves no clients. %s.", display.QuorumRemedy)
 	}
 	if n := len(offline); n > 0 {
 		say(severityError, "Partitions", "%s without a leader, offline until a replica with all committed records returns: %s. %s.",
@@ -301,12 +310,12 @@ func (b *clusterBody) findTroubles(v *state.View, quorum *kmsg.DescribeQuorumRes
 		if r.Broker == id.NoBroker {
 			where = "This node"
 		}
-		for _, why := range r.Reasons {
+		for _, why := range groupFailedReplicas(r.Reasons) {
 			mood := severityWarning
 			switch {
 			case why.Name == display.ReasonNoLeader, why.Name == display.ReasonMinISR, why.Name == display.ReasonLoss:
 				continue // reported above for the whole cluster
-			case !r.Serves, why.Name == "recovery", why.Name == display.ReasonUnavailable, why.Name == display.ReasonConflict:
+			case !r.Serves, why.Name == "recovery", why.Name == display.ReasonUnavailable, why.Name == display.ReasonConflict, why.Name == display.ReasonExpired:
 				mood = severityError
 			}
 			say(mood, where, "%s: %s.", why.Name, strings.TrimSuffix(why.Detail, "."))

@@ -199,6 +199,22 @@ groups:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its limit for {{ $labels.resource }}."
           description: "barnabas cluster doctor names the largest users and the remedy."
 
+      - alert: BarnabasCertificateExpiring
+        expr: min by (job, instance, subject) (barnabas_certificate_expiry_timestamp_seconds) - time() < 30 * 86400
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate {{ $labels.subject }} on {{ $labels.instance }} has less than 30 days left."
+          description: "Connections that depend on it fail once it expires. barnabas cluster doctor shows where it is used."
+
+      - alert: BarnabasCertificateAboutToExpire
+        expr: min by (job, instance, subject) (barnabas_certificate_expiry_timestamp_seconds) - time() < 7 * 86400
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The certificate {{ $labels.subject }} on {{ $labels.instance }} has less than 7 days left."
+          description: "Connections that depend on it fail once it expires. barnabas cluster doctor shows where it is used."
+
       - alert: BarnabasRetentionPaused
         expr: max by (job) (barnabas_retention_paused) > 0
         for: 1h

@@ -79,6 +79,12 @@ func TestLostLogDir(t *testing.T) {
 				if says := strings.Contains(out, "offline log directory: "+second+" of broker 1, with 6 replicas\n"); err != nil || says != lost {
 					return fmt.Errorf("cluster status (%v): %s", err, out)
 				}
+				for _, command := range []string{"doctor", "health"} {
+					out, _ = fixture.RunCLI(t, "", "cluster", command, "-a", one.Admin)
+					if once := strings.Count(out, "disk: "+second) == 1 && !strings.Contains(out, "replica failed") && !strings.Contains(out, "logs: "); once != lost {
+						return fmt.Errorf("cluster %s: %s", command, out)
+					}
+				}
 				out, err = fixture.RunCLI(t, "", "topic", "describe", "t", "-b", one.Kafka)
 				if says := strings.Contains(out, "OFFLINE"); err != nil || says != lost {
 					return fmt.Errorf("topic describe (%v): %s", err, out)

@@ -3,6 +3,7 @@ package operations
 import (
 	"fmt"
 	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -32,4 +33,42 @@ func TestDoctorNamesAHungDisk(t *testing.T) {
 		hung.Strike("")
 		fixture.AwaitCLI(t, `"metadataWrite": "committed"`, "cluster", "doctor", "-a", hung.Admin, "-o", "json")
 	})
+}
+
+func TestStatusAndDoctorWithoutAQuorum(t *testing.T) {
+	for name, lose := range map[string]func(*harness.Node){"killed": (*harness.Node).Kill, "frozen": (*harness.Node).Pause} {
+		t.Run(name, func(t *testing.T) {
+			harness.Run(t, func(t *testing.T) {
+				c := harness.Start(t, harness.Options{Nodes: 3})
+				harness.CreateTopic(t, c.Brokers(), "orders", 6, 3, nil)
+				last := c.Node(1)
+				lose(c.Node(2))
+				lose(c.Node(3))
+				fails := func(args ...string) string {
+					out, err := fixture.RunCLI(t, "", append([]string{"cluster"}, args...)...)
+					if err == nil || strings.Contains(out, "0 under-replicated") {
+						t.Fatalf("%v: %v\n%s", args, err, out)
+					}
+					return out
+				}
+				for range 2 { // before and after the broker's lease has expired
+					begun := time.Now()
+					fixture.WantContains(t, fails("status", "-b", c.Bootstrap()), "1 of 3 voters", c.Node(2).Kafka, "cluster recover")
+					if took := time.Since(begun); took > 5*time.Second && last.Machine() != nil { // virtual time
+						t.Errorf("the status took %v", took)
+					}
+					fixture.WantContains(t, fails("doctor", "-a", last.Admin), "cluster recover")
+				}
+				fixture.WantContains(t, fails("status", "-b", last.Kafka, "-o", "json"), `"underReplicated": null`, `"leads": null`, `"controller": -1`)
+
+				last.Kill()
+				last.Start()
+				fixture.AwaitLog(t, last, "this node is not ready")
+				fixture.WantContains(t, fails("status", "-b", last.Kafka), "without a quorum")
+				fixture.WantContains(t, fails("doctor", "-a", last.Admin), "cluster recover")
+				c.Node(2).Kill()
+				c.Node(3).Kill()
+			})
+		})
+	}
 }

@@ -25,7 +25,7 @@ func TestNodesJoinWithPrintedCommands(t *testing.T) {
 	for i, prints := range []string{"init", "token"} {
 		n := c.Node(2 + i)
 		_, line, _ := strings.Cut(fixture.AwaitCLI(t, "--token", "cluster", prints, "-a", one.Admin), "barnabas server ")
-		args := append([]string{"server", "--config", n.Config}, strings.Fields(line)...)
+		args := strings.Fields("server " + strings.Replace(line, one.Config, n.Config, 1))
 		joined = append(joined, testtool.Start(t, "node-"+n.Name, exec.Command(harness.Binary(t, false), args...)))
 		fixture.AwaitStatus(t, n, "/readyz", http.StatusOK)
 	}

@@ -101,20 +101,25 @@ func (l loader) load() (auth Auth, err error) {
 
 // tls interprets the ssl.* settings. peer prefixes the purposes of their files, and is "" for brokers.
 func (l loader) tls(peer string) (*tls.Config, error) {
-	var pem string
-	if key := l.Settings["ssl.keystore.key"]; key != "" {
-		pem = l.Settings["ssl.keystore.certificate.chain"] + "\n" + key
-	}
-	keys, err := l.store(peer, "keystore", pem)
-	if err != nil {
-		return nil, err
-	}
-	trusted, err := l.store(peer, "truststore", l.Settings["ssl.truststore.certificates"])
+	stores, err := l.stores(peer)
 	if err != nil {
 		return nil, err
 	}
 	algorithm, set := l.Settings["ssl.endpoint.identification.algorithm"]
-	return tlsfiles.Client(tlsfiles.Config{KeyStore: keys, TrustStore: trusted, KeyPassword: l.Settings["ssl.key.password"]}, set && algorithm == "")
+	return tlsfiles.Client(stores, set && algorithm == "")
+}
+
+func (l loader) stores(peer string) (c tlsfiles.Config, err error) {
+	var pem string
+	if key := l.Settings["ssl.keystore.key"]; key != "" {
+		pem = l.Settings["ssl.keystore.certificate.chain"] + "\n" + key
+	}
+	c.KeyPassword = l.Settings["ssl.key.password"]
+	if c.KeyStore, err = l.store(peer, "keystore", pem); err != nil {
+		return c, err
+	}
+	c.TrustStore, err = l.store(peer, "truststore", l.Settings["ssl.truststore.certificates"])
+	return c, err
 }
 
 func (l loader) store(peer, purpose, pem string) (tlsfiles.Store, error) {

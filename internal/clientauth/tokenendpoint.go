@@ -57,7 +57,7 @@ func (l loader) tokenEndpoint() (*tokenEndpoint, error) {
 		scope:    cmp.Or(setting("scope"), options["scope"]),
 	}
 	// As in Kafka, the endpoint's TLS settings are options of the login module.
-	config, err := loader{Bundle{Settings: options, Files: l.Files}, l.local}.tls("token endpoint ")
+	config, err := loader{Bundle{Settings: options, Files: l.Files}, l.local}.tls(tokenEndpointPeer)
 	if err != nil {
 		return nil, fmt.Errorf("sasl.jaas.config: %w", err)
 	}

@@ -96,7 +96,11 @@ func (c Config) Check() error {
 
 // expired returns an error if the preferred certificate has expired.
 func expired(c *tls.Config, now time.Time) error {
-	if end := c.Certificates[0].Leaf.NotAfter; now.After(end) {
+	return leafExpired(c.Certificates[0].Leaf, now)
+}
+
+func leafExpired(leaf *x509.Certificate, now time.Time) error {
+	if end := leaf.NotAfter; now.After(end) {
 		return fmt.Errorf("ssl.keystore: the certificate expired at %s", end.Format(time.RFC3339))
 	}
 	return nil
@@ -150,10 +154,13 @@ func Server(c Config, log *slog.Logger) (*tls.Config, error) {
 	return &tls.Config{MinVersion: tls.VersionTLS12, GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return files.At(time.Now()), nil }}, nil
 }
 
+func (c Config) fileNames() []string {
+	return append([]string{c.KeyStore.Location, c.TrustStore.Location}, c.ProviderFiles...)
+}
+
 // files returns the reloader. It never replaces a valid certificate with an expired one.
 func (c Config) files(now *tls.Config, log *slog.Logger) *filecache.Files[*tls.Config] {
-	names := append([]string{c.KeyStore.Location, c.TrustStore.Location}, c.ProviderFiles...)
-	return filecache.New(now, "certificates", names, log, func(old *tls.Config, at time.Time) (*tls.Config, error) {
+	return filecache.New(now, "certificates", c.fileNames(), log, func(old *tls.Config, at time.Time) (*tls.Config, error) {
 		next, err := c.server()
 		if err == nil && expired(old, at) == nil {
 			err = expired(next, at)

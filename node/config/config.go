@@ -36,6 +36,8 @@ type LeaderSpread struct {
 type Config struct {
 	// Version is the build version reported to peers. The caller sets it after Parse.
 	Version string
+	// File is the absolute path of the configuration file, or empty. The caller sets it after Parse.
+	File string
 	// InitialLevel is the feature level of a cluster that this node creates, or 0 for the highest. The
 	// caller sets it after Parse.
 	InitialLevel uint32
@@ -75,6 +77,8 @@ type Config struct {
 	SnapshotBytes int64
 	// Replace declares the directory that had NodeID, or this node's address, permanently lost.
 	Replace bool
+	// AllowDifferentSettings lets a new node join with laxer security or retention than the others.
+	AllowDifferentSettings bool
 	// Maintenance keeps the node from opening its data, so that offline commands can use it.
 	Maintenance bool
 	// InitialUser is the SCRAM user to create if the cluster has none, or empty. Its password is

@@ -77,6 +77,7 @@ var fileOnlySpecs = []spec{
 	{name: "metadata.log.max.record.bytes.between.snapshots", kind: kInt, def: "4194304", min: 1, max: maxInt32, clamp: true, help: "Minimum growth of the metadata log between snapshots. Half this amount is retained for lagging nodes, and at least 32 MiB unless it is below the default."},
 	{name: "barnabas.voter.replace.after", kind: kMillis, def: "600000", min: 0, max: maxInt64, help: "Time a Raft voter may be unreachable before another node replaces it as a voter. 0 disables replacement."},
 	{name: "barnabas.replace", kind: kBool, def: "false", help: "Start with an empty data directory in place of the permanently lost broker that had this node.id."},
+	{name: "barnabas.allow.different.settings", kind: kBool, def: "false", help: "Let a new node join although its settings admit clients or delete data that the other nodes would not."},
 	{name: "barnabas.maintenance", kind: kBool, def: "false", help: "Serve only health checks and leave the data unopened, so that commands that need a stopped broker can run in its container."},
 
 	// Directories and listeners.

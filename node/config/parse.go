@@ -157,6 +157,7 @@ func (p *parser) identity(c *Config) {
 	if c.Replace = p.ints["barnabas.replace"] == 1; c.Replace && c.NodeID == id.NoBroker {
 		p.fault("barnabas.replace", "needs the node.id of the lost broker that this node replaces")
 	}
+	c.AllowDifferentSettings = p.ints["barnabas.allow.different.settings"] == 1
 	c.Token, c.Secret, c.Certificate = p.given["barnabas.token"], p.given["barnabas.cluster.secret"], p.given["cluster.certificate"]
 	if c.Secret != "" && len(c.Secret) < shortestSecret {
 		p.fault("barnabas.cluster.secret", "has fewer than %d characters, so anyone who reaches the cluster port could guess it offline: use the output of `openssl rand -hex 16`. "+

@@ -43,6 +43,7 @@ func AddFlags(f *pflag.FlagSet) {
 	f.String("join", "", "Cluster address (host:7946) of a node to join through (barnabas.join).")
 	f.String("token", "", `Join token printed by "barnabas cluster token" (barnabas.token).`)
 	f.Bool("replace", false, "Replace the broker with this node.id, whose data directory is permanently lost (barnabas.replace).")
+	f.Bool("allow-different-settings", false, "Join even with laxer security or retention than the other nodes (barnabas.allow.different.settings).")
 	f.Bool("maintenance", false, "Serve only health checks, so that offline commands can use the data (barnabas.maintenance).")
 }
 
@@ -170,9 +171,9 @@ func (s Sources) explicit() (map[string]string, error) {
 		}
 		values[strings.ToLower(strings.TrimSpace(key))] = value
 	}
-	for _, name := range []string{"join", "token", "replace", "maintenance"} {
+	for _, name := range []string{"join", "token", "replace", "allow-different-settings", "maintenance"} {
 		if f := s.Flags.Lookup(name); f.Value.String() != f.DefValue {
-			values["barnabas."+name] = f.Value.String()
+			values["barnabas."+strings.ReplaceAll(name, "-", ".")] = f.Value.String()
 		}
 	}
 	return values, nil

@@ -25,6 +25,7 @@ import (
 	"github.com/barnabas-mq/barnabas/node/internal/certs"
 	"github.com/barnabas-mq/barnabas/node/internal/clientports"
 	"github.com/barnabas-mq/barnabas/node/internal/datadir"
+	"github.com/barnabas-mq/barnabas/node/internal/drift"
 	"github.com/barnabas-mq/barnabas/node/internal/health"
 	"github.com/barnabas-mq/barnabas/node/internal/lifecycle"
 	"github.com/barnabas-mq/barnabas/node/internal/limits"
@@ -60,6 +61,7 @@ type PagesDeps struct {
 	Cluster *cluster.Cluster
 	Raft    *raftmeta.Node
 	Limits  *limits.Monitor
+	Drift   *drift.Service
 	Parts   *partition.Manager
 	Life    *lifecycle.State
 	Peers   *peers.Network
@@ -120,11 +122,16 @@ func (pg *Pages) Ask(ctx context.Context, at id.BrokerID, who acl.Client, req km
 	if at == pg.Life.BrokerID() {
 		return pg.serveLocally(ctx, who, req)
 	}
+	return Forward(ctx, pg.Cluster, cluster.ToBroker(at), who, req)
+}
+
+// Forward has another node authorize and serve a client's Kafka request.
+func Forward(ctx context.Context, port *cluster.Cluster, to cluster.Target, who acl.Client, req kmsg.Request) (kmsg.Response, error) {
 	head, err := json.Marshal(forwardedRequest{who, req.Key(), req.GetVersion()})
 	if err != nil {
 		return nil, err
 	}
-	b, err := pg.Cluster.CallBulk(ctx, cluster.ToBroker(at), methodAsk, req.AppendTo(append(head, '\n')))
+	b, err := port.CallBulk(ctx, to, methodAsk, req.AppendTo(append(head, '\n')))
 	if err != nil {
 		return nil, err
 	}
@@ -184,6 +191,11 @@ func (pg *Pages) Reports(ctx context.Context) []pages.Report {
 	}
 	slices.SortFunc(out, func(a, b pages.Report) int { return int(a.Broker) - int(b.Broker) })
 	return out
+}
+
+// SettingDifferences describes the settings on which the running nodes disagree, by key.
+func (pg *Pages) SettingDifferences(ctx context.Context) map[string]string {
+	return drift.Differences(pg.Drift.Members(ctx))
 }
 
 // Histories collects the samples of all live brokers.
@@ -257,6 +269,8 @@ func (pg *Pages) report() pages.Report {
 	r := pages.Report{Broker: pg.Life.BrokerID(), Serves: !slices.ContainsFunc(unready, func(r console.Reason) bool { return !r.Serves }),
 		Reasons: append(unready, pg.Health.Unhealthy()...), Free: -1, History: pg.history.Samples(pages.Subject{}), Clock: pg.Clock.Now().UnixMilli(), Files: clientports.OpenFiles(), Removed: pg.Health.Removed(),
 		OldFiles: pg.OldFiles.Text(), MaxMetadata: pg.Config.Topics.MaxMetadataBytes, MaxZnodes: pg.Config.ZooKeeperMaxBytes, Warnings: slices.Concat(pg.Config.Unhonoured, filecache.Failures(), pg.Certs.Warnings(), pg.Health.Risks())}
+	expiring, _ := pg.Health.Expiry.Findings()
+	r.Warnings = append(r.Warnings, expiring...)
 	r.Limits = pg.Limits.All()
 	r.Withheld = pg.Health.Withheld().Findings()
 	for _, d := range pg.Health.DiskInfo() {

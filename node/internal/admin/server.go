@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"net"
+	"slices"
 
 	"github.com/barnabas-mq/barnabas/authorizer"
 	"github.com/barnabas-mq/barnabas/broker"
@@ -22,12 +23,26 @@ func (ap *API) NewServer(c console.Config, pg *Pages) (_ *console.Console, err e
 	}
 	c.Listen, c.Hosts, c.MaxConnections = ap.Config.AdminListen, ap.Config.ConsoleHosts, clientports.AdminConnections()
 	c.Node, c.ZooKeeper, c.View, c.Routes = ap, zkCommands{ap.Ports.ActiveZooKeeper}, ap.Raft.View, ap.routes()
+	c.OwnHosts, c.ConfigFile = ownHosts(ap.Config), ap.Config.File
 	c.GroupStalls = pg.GroupStalls
 	c.Log = ap.Log.With("component", "console")
 	if ap.Config.Console {
 		c.Pages = pages.New(pg, !consoleAllowsChanges(ap.Config, c.Access), c.Log)
 	}
 	return console.New(c), nil
+}
+
+// ownHosts returns the hosts of the addresses that the node binds or advertises.
+func ownHosts(cfg config.Config) (hosts []string) {
+	for _, l := range slices.Concat(cfg.Listeners, cfg.Advertised) {
+		hosts = append(hosts, l.Host)
+	}
+	for _, addr := range []string{cfg.AdminListen, cfg.ClusterListen, cfg.ClusterAdvertise} {
+		if host, _, err := net.SplitHostPort(addr); err == nil {
+			hosts = append(hosts, host)
+		}
+	}
+	return hosts
 }
 
 // Access returns the admin port's access control, or nil if no listener authenticates clients and

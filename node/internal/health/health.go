@@ -23,6 +23,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/node/config"
+	"github.com/barnabas-mq/barnabas/node/internal/certexpiry"
 	"github.com/barnabas-mq/barnabas/node/internal/certs"
 	"github.com/barnabas-mq/barnabas/node/internal/clientports"
 	"github.com/barnabas-mq/barnabas/node/internal/datadir"
@@ -62,6 +63,7 @@ type Deps struct {
 	Ports     *clientports.Servers
 	SlowDisk  *slowdisk.Watcher
 	DiskGuard *diskguard.FS
+	Expiry    *certexpiry.Monitor
 }
 
 // Monitor reports this node's problems.
@@ -102,15 +104,17 @@ func (hm *Monitor) Unready() []console.Reason {
 		return append(why, console.Reason{Name: "network", Detail: steppedDown})
 	}
 	why = append(why, hm.notServingReasons()...)
-	for _, d := range hm.DiskInfo() {
+	disks := hm.DiskInfo()
+	for _, d := range disks {
 		if d.Full != nil { // reads, deletions and retention changes still work
 			why = append(why, console.Reason{Name: display.ReasonDisk, Detail: d.Dir + " is full; its replicas reject writes until space is freed: " + d.Full.Error(), Serves: true})
 		}
 		if d.Lost != nil {
-			why = append(why, console.Reason{Name: display.ReasonDisk, Detail: d.Dir + " is lost and its replicas are offline; other log directories are unaffected: " + d.Lost.Error(), Serves: true})
+			why = append(why, console.Reason{Name: display.ReasonDisk, Detail: d.Dir + " is lost and its replicas are offline until it recovers, or you replace the disk and restart the node; other log directories are unaffected: " + d.Lost.Error(), Serves: true})
 		}
 	}
-	if n, first := hm.Parts.Failed(); n > 0 {
+	// A lost directory explains its replicas. Unhealthy lists those that have failed elsewhere.
+	if n, first := hm.Parts.Failed(); n > 0 && len(lostDirs(disks)) == 0 {
 		why = append(why, console.Reason{Name: display.ReasonLogs, Detail: fmt.Sprintf("%d replicas cannot use their logs, such as %v", n, first), Serves: true})
 	}
 	if waiting, brokers := hm.Parts.Awaited(); len(waiting) > 0 {
@@ -274,18 +278,33 @@ func (hm *Monitor) Unhealthy() (why []console.Reason) {
 	if lost := hm.Certs.AuthorityLost(); lost != "" {
 		why = append(why, console.Reason{Name: "certificates", Detail: lost})
 	}
+	_, expired := hm.Expiry.Findings()
+	for _, certificate := range expired {
+		why = append(why, console.Reason{Name: display.ReasonExpired, Detail: certificate})
+	}
 	if unresolved := hm.Life.Unresolved.Text(); unresolved != "" {
 		why = append(why, console.Reason{Name: "dns", Detail: unresolved})
 	}
 	return append(why, hm.replicasQuery.get(hm.unhealthyReplicas)...)
 }
 
+func lostDirs(disks []partition.DiskInfo) map[string]bool {
+	lost := map[string]bool{}
+	for _, d := range disks {
+		if d.Lost != nil {
+			lost[d.Dir] = true
+		}
+	}
+	return lost
+}
+
 func (hm *Monitor) unhealthyReplicas() (why []console.Reason) {
 	for _, u := range hm.Parts.Unknown() {
 		why = append(why, console.Reason{Name: "unknown directory", Detail: u.Path + ": " + u.Why})
 	}
+	lost := lostDirs(hm.DiskInfo()) // Unready reports each of them once
 	for l := range hm.Parts.Logs(nil) {
-		if l.Failure != nil {
+		if l.Failure != nil && !lost[l.Dir] {
 			why = append(why, console.Reason{Name: display.ReasonReplicaFailed, Detail: fmt.Sprintf("%s-%d: %v", l.Topic, l.Partition, l.Failure)})
 		}
 	}

@@ -26,6 +26,7 @@ import (
 	"github.com/barnabas-mq/barnabas/node/control"
 	"github.com/barnabas-mq/barnabas/node/internal/certs"
 	"github.com/barnabas-mq/barnabas/node/internal/datadir"
+	"github.com/barnabas-mq/barnabas/node/internal/drift"
 	"github.com/barnabas-mq/barnabas/node/internal/lifecycle"
 	"github.com/barnabas-mq/barnabas/node/internal/peers"
 	"github.com/barnabas-mq/barnabas/partition"
@@ -47,6 +48,7 @@ type Deps struct {
 	Life       *lifecycle.State
 	Peers      *peers.Network
 	Certs      *certs.Manager
+	Drift      *drift.Service
 }
 
 // Manager makes this node a member of a cluster and keeps it registered.
@@ -142,6 +144,9 @@ func (mm *Manager) joinThrough(ctx context.Context, seed string, me []byte) erro
 			seed, peer.Addr, err)
 	}
 	mm.Cluster.SetClusterID(peer.ClusterID) // to accept the leader's Raft streams
+	if err := mm.Drift.CheckJoin(ctx, seed, peer.Broker); err != nil {
+		return err
+	}
 	_, err = mm.Cluster.Call(ctx, cluster.ToAddr(seed), methodJoin, me)
 	return err
 }

@@ -1,0 +1,90 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
+	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/display"
+)
+
+// electionWait is how long `cluster status` waits for reachable voters to elect a controller.
+const electionWait = 2500 * time.Millisecond
+
+func (v *clusterView) lostQuorum() bool { return v.Quorum != nil && v.Quorum.MayFail < 0 }
+
+// isStale reports whether no controller keeps the broker's metadata current.
+func (v *clusterView) isStale() bool { return v.lostQuorum() || v.Quorum != nil && v.Controller < 0 }
+
+// awaitController describes only the quorum, which a broker does without a controller.
+func awaitController(ctx context.Context, cl *kgo.Client) (clusterView, error) {
+	for deadline := time.Now().Add(electionWait); ; {
+		v := clusterView{Brokers: []brokerView{}}
+		if err := v.addQuorum(ctx, cl); err != nil {
+			return v, err
+		}
+		electing := v.isStale() && !v.lostQuorum()
+		if !electing || time.Now().After(deadline) || !clock.Sleep(ctx, 100*time.Millisecond) {
+			return v, ctx.Err()
+		}
+	}
+}
+
+// reportNoController prints the nodes of v, and returns the remedy as an error. It shows no leaders
+// and ISRs, because they have not followed the failures.
+func reportNoController(ctx context.Context, out *output.Printer, cl *kgo.Client, v clusterView) error {
+	v.Controller = -1
+	v.addAddresses(ctx, cl)
+	if err := printCluster(out, v); err != nil {
+		return err
+	}
+	if v.lostQuorum() {
+		return fmt.Errorf("the cluster has lost its quorum: %s. %s", v.Quorum, display.QuorumRemedy)
+	}
+	return fmt.Errorf("this broker knows no controller: run `barnabas cluster doctor` for the cause. %s", display.QuorumRemedy)
+}
+
+// addAddresses fills in the cluster ID and the brokers' addresses, if a seed responds. Unlike
+// Metadata, DescribeCluster does not wait for a controller.
+func (v *clusterView) addAddresses(ctx context.Context, cl *kgo.Client) {
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.IncludeFencedBrokers = true
+	for _, seed := range cl.SeedBrokers() {
+		if resp, err := req.RequestWith(ctx, seed); err == nil {
+			v.ClusterID = resp.ClusterID
+			for _, described := range resp.Brokers {
+				b := v.broker(described.NodeID)
+				b.Address, b.Rack = net.JoinHostPort(described.Host, strconv.Itoa(int(described.Port))), deref(described.Rack)
+			}
+			return
+		}
+	}
+}
+
+// withoutFigures returns v for JSON, with null in place of the counts.
+func (v clusterView) withoutFigures() any {
+	type broker struct {
+		brokerView
+		Leads  *int `json:"leads"`
+		InSync *int `json:"inSync"`
+	}
+	out := struct {
+		clusterView
+		Brokers         []broker `json:"brokers"`
+		Topics          *int     `json:"topics"`
+		Partitions      *int     `json:"partitions"`
+		UnderReplicated *int     `json:"underReplicated"`
+		Offline         *int     `json:"offline"`
+	}{clusterView: v}
+	for _, b := range v.Brokers {
+		out.Brokers = append(out.Brokers, broker{brokerView: b})
+	}
+	return out
+}

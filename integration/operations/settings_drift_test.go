@@ -1,0 +1,57 @@
+package operations
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
+)
+
+// laxReplacement returns a cluster that keeps records forever, and a replacement for its dead third
+// broker that would not.
+func laxReplacement(t *testing.T) (*harness.Cluster, *harness.Node) {
+	c := harness.Start(t, harness.Options{Nodes: 3, Properties: map[string]string{"log.retention.hours": "-1"}})
+	n := c.Node(3)
+	n.Kill()
+	n.Replace()
+	n.Configure(map[string]string{"log.retention.hours": "1"})
+	return c, n
+}
+
+func TestLaxerNodeJoinsOnlyWithTheOverride(t *testing.T) {
+	harness.Run(t, func(t *testing.T) {
+		c, n := laxReplacement(t)
+		n.Start()
+		testtool.Eventually(t, harness.StartLimit, func() error { return fixture.CheckExited(n) })
+		fixture.WantContains(t, n.Log(20), "log.retention.ms is 3600000 here, but -1 on node", "--allow-different-settings")
+		n.Kill()
+		c.Node(1).AwaitVoters(3) // the dead voter was not removed
+
+		for _, override := range []string{"true", "false"} { // a restart needs none
+			n.Configure(map[string]string{"barnabas.allow.different.settings": override})
+			n.Start()
+			fixture.AwaitStatus(t, n, "/readyz?insync", http.StatusOK)
+			fixture.AwaitLog(t, n, "a setting differs", "log.retention.ms")
+			const difference = "log.retention.ms differs between nodes: -1 on nodes 1, 2 and 3600000 on node 3"
+			fixture.AwaitCLI(t, "WARN  Settings: "+difference, "cluster", "doctor", "-a", c.Node(1).Admin)
+			fixture.WantContains(t, fixture.AdminText(t, n.Admin, "/"), difference)
+			n.Stop()
+		}
+	})
+}
+
+func TestDynamicSettingsOverrideDifferentFiles(t *testing.T) {
+	harness.Run(t, func(t *testing.T) {
+		c, n := laxReplacement(t)
+		fixture.AwaitCLI(t, "", "config", "set", "broker", "all", "log.retention.ms=86400000", "-b", c.Node(1).Kafka)
+		fixture.AwaitCLI(t, "86400000", "config", "get", "broker", "1", "-b", c.Node(1).Kafka)
+		n.Start()
+		fixture.AwaitStatus(t, n, "/readyz?insync", http.StatusOK)
+		if out := fixture.AwaitCLI(t, "", "cluster", "doctor", "-a", n.Admin); strings.Contains(out, "Settings") {
+			t.Error(out)
+		}
+	})
+}

@@ -1,0 +1,145 @@
+package certexpiry
+
+import (
+	"context"
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/barnabas-mq/barnabas/cluster/trust"
+	"github.com/barnabas-mq/barnabas/internal/clientauth"
+	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
+	"github.com/barnabas-mq/barnabas/node/config"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+const day = 24 * time.Hour
+
+func check(t *testing.T, errs ...error) {
+	t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// selfSigned returns a key and its certificate in PEM format.
+func selfSigned(t *testing.T, name string, left time.Duration) (key, certificate string) {
+	public, private, errKey := ed25519.GenerateKey(nil)
+	template := &x509.Certificate{Subject: pkix.Name{CommonName: name}, NotAfter: time.Now().Add(left), IsCA: true, BasicConstraintsValid: true}
+	signed, errSign := x509.CreateCertificate(rand.Reader, template, template, public, private)
+	encoded, errEncode := x509.MarshalPKCS8PrivateKey(private)
+	check(t, errKey, errSign, errEncode)
+	return string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: encoded})), string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: signed}))
+}
+
+func storeFile(t *testing.T, name string, left time.Duration) string {
+	file := filepath.Join(t.TempDir(), name+".pem")
+	key, certificate := selfSigned(t, name, left)
+	check(t, os.WriteFile(file, []byte(key+certificate), 0o600))
+	return file
+}
+
+func newMonitor(t *testing.T, settings map[string]string, keys *trust.Keys) *Monitor {
+	c, err := config.Parse(settings, "kafka1")
+	check(t, err)
+	return New(Deps{Config: c, Log: slog.New(slog.DiscardHandler), Clock: clock.System{}, ClusterKeys: func() *trust.Keys { return keys }, View: state.New().View})
+}
+
+func wantFindings(t *testing.T, m *Monitor, warnings, outages int, texts ...string) {
+	t.Helper()
+	w, o := m.Findings()
+	for _, text := range append(texts, "") {
+		if len(w) != warnings || len(o) != outages || !strings.Contains(strings.Join(append(w, o...), "\n"), text) {
+			t.Fatalf("warnings %q and outages %q, want %d and %d with %q", w, o, warnings, outages, text)
+		}
+	}
+}
+
+func TestEveryCertificateIsReportedAhead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		key, own := selfSigned(t, "node", 40*day)
+		_, authority := selfSigned(t, "nodes", 40*day)
+		keys, err := trust.Parse([]byte(key + own + authority))
+		check(t, err)
+		keys.Foreign = true
+		m := newMonitor(t, map[string]string{
+			"listeners": "SSL://:9092,SASL_PLAINTEXT://:9093", "ssl.client.auth": "required",
+			"ssl.keystore.location": storeFile(t, "broker", 40*day), "ssl.truststore.location": storeFile(t, "clients", 40*day),
+			"sasl.enabled.mechanisms": "OAUTHBEARER", "sasl.oauthbearer.jwks.endpoint.url": "file:///keys",
+			"sasl.oauthbearer.expected.issuer": "a", "sasl.oauthbearer.expected.audience": "b",
+			"listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config": `M required ssl.truststore.location="` + storeFile(t, "issuer", 40*day) + `";`,
+			"object.storage.url": "s3://bucket/a?region=x", "object.storage.credentials": "environment", "object.storage.ca.file": storeFile(t, "store", 40*day),
+		}, keys)
+		registry := prometheus.NewPedanticRegistry()
+		registry.MustRegister(m)
+		families, err := registry.Gather()
+		check(t, err)
+		if series := families[0].Metric; len(series) != 10 || series[0].Gauge.GetValue() != float64(time.Now().Add(40*day).Unix()) {
+			t.Errorf("series: %v", series)
+		}
+		if got := m.ClientCAs(); len(got) != 3 || !strings.HasPrefix(got[0], "CN=clients (key ") {
+			t.Errorf("client CAs: %q", got)
+		}
+		wantFindings(t, m, 0, 0)
+		time.Sleep(11 * day)
+		wantFindings(t, m, 6, 0, `"CN=broker" (listener SSL, ZooKeeper port, admin port) expires`, "CN=clients", "CN=issuer", "CN=store", `"CN=nodes" (cluster.certificate)`)
+		time.Sleep(30 * day)
+		wantFindings(t, m, 4, 2, `"CN=node" (cluster.certificate) expired`)
+	})
+}
+
+func TestOnlyAUsableRenewalEndsTheWarning(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		file := storeFile(t, "old", day)
+		m := newMonitor(t, map[string]string{"listeners": "SSL://:9092", "ssl.keystore.location": file}, nil)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go m.Run(ctx)
+		check(t, os.Rename(storeFile(t, "expired", -day), file))
+		time.Sleep(2 * refreshInterval)
+		wantFindings(t, m, 1, 0, "CN=old")
+		check(t, os.Rename(storeFile(t, "renewed", 365*day), file))
+		time.Sleep(2 * refreshInterval)
+		wantFindings(t, m, 0, 0)
+	})
+}
+
+func TestClusterIssuedCertificatesWarnOnlyWhenRenewalIsOverdue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		authority, err := trust.NewAuthority("c")
+		check(t, err)
+		first, err := trust.Found(authority, "d", time.Now())
+		check(t, err)
+		wantFindings(t, newMonitor(t, nil, first), 0, 0)
+		key, errKey := trust.NewKey()
+		own, err := authority.Sign(key.Public(), "d", 1, time.Now())
+		check(t, errKey, err)
+		m := newMonitor(t, nil, trust.New(key, own, first.Authorities))
+		time.Sleep(trust.Lifetime*2/3 + time.Minute)
+		wantFindings(t, m, 0, 0)
+		time.Sleep(day)
+		wantFindings(t, m, 1, 0, "failed to renew")
+	})
+}
+
+func TestMirrorCredentialsListTheirCertificates(t *testing.T) {
+	_, bundle, err := clientauth.Load(map[string]string{
+		"security.protocol": "SSL", "ssl.keystore.location": storeFile(t, "mirror", day), "ssl.truststore.location": storeFile(t, "source", day),
+	})
+	check(t, err)
+	if got := bundle.Certificates(); len(got.Own) != 1 || len(got.Trusted) != 1 || got.Trusted[0].Subject.CommonName != "source" {
+		t.Errorf("%+v", got)
+	}
+}

@@ -1,0 +1,153 @@
+package drift
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/cluster"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/node/config"
+	"github.com/barnabas-mq/barnabas/node/control"
+	"github.com/barnabas-mq/barnabas/node/internal/lifecycle"
+	"github.com/barnabas-mq/barnabas/node/internal/peers"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+const (
+	// methodOwn returns the Values of the callee's configuration file as JSON.
+	methodOwn = "settings.own"
+	// methodSurvey takes the broker ID that a new node asks for, and returns a survey. Both are JSON.
+	methodSurvey = "settings.survey"
+)
+
+// survey is what a new node compares itself with.
+type survey struct {
+	Members []Member `json:"members"`
+	Dynamic Values   `json:"dynamic"` // the values that will override the new node's file
+}
+
+// Deps holds the dependencies of Service.
+type Deps struct {
+	Config config.Config
+	// Resolved has the file's value of each setting that has synonyms, such as log.retention.hours.
+	Resolved map[string]string
+	// ClientCAs identifies the CAs whose client certificates this node accepts.
+	ClientCAs func() []string
+	// Forward has another node serve a Kafka request.
+	Forward func(context.Context, *cluster.Cluster, cluster.Target, acl.Client, kmsg.Request) (kmsg.Response, error)
+	Log     *slog.Logger
+	Cluster *cluster.Cluster
+	View    func() *state.View
+	Life    *lifecycle.State
+}
+
+// Service publishes this node's settings and collects those of the others. It stores nothing, so it
+// works at every feature level. It is safe for concurrent use.
+type Service struct{ Deps }
+
+// New registers RPC handlers, so it must be called before the cluster port starts.
+func New(d Deps) *Service {
+	s := &Service{d}
+	s.Cluster.Handle(methodOwn, func(context.Context, cluster.Peer, []byte) ([]byte, error) { return json.Marshal(s.own()) })
+	s.Cluster.Handle(methodSurvey, s.handleSurvey)
+	return s
+}
+
+func (s *Service) own() Values { return describeConfig(s.Config, s.Resolved, s.ClientCAs()).values() }
+
+// Members returns the registered nodes in ascending ID. It takes at most peers.QueryTimeout.
+func (s *Service) Members(ctx context.Context) []Member {
+	ctx, cancel := context.WithTimeout(ctx, peers.QueryTimeout)
+	defer cancel()
+	v := s.View()
+	brokers := v.RegisteredBrokers()
+	members := make([]Member, len(brokers))
+	var wg sync.WaitGroup
+	for i, b := range brokers {
+		wg.Go(func() {
+			members[i] = Member{b.ID, b.ControllerOnly, s.valuesOf(ctx, b).overriddenBy(dynamicValues(v.BrokerSources(b.ID, nil)))}
+		})
+	}
+	wg.Wait()
+	return members
+}
+
+// valuesOf returns nil for a node that is down or does not respond.
+func (s *Service) valuesOf(ctx context.Context, b *state.Broker) (values Values) {
+	if b.Directory == s.Cluster.Self().Directory {
+		return s.own()
+	}
+	if b.Liveness != state.Live {
+		return nil
+	}
+	response, err := s.Cluster.Call(ctx, cluster.ToDirectory(b.Directory), methodOwn, nil)
+	if cluster.CodeOf(err) == cluster.CodeNoMethod {
+		if old, err := s.surveyOldNode(ctx, cluster.ToDirectory(b.Directory), b.ID); err == nil {
+			return old.Members[0].Values
+		}
+	}
+	if err != nil || json.Unmarshal(response, &values) != nil {
+		return nil
+	}
+	return values
+}
+
+var errNoMembers = errors.New("that node belongs to no cluster yet, or is waiting for its quorum: if all nodes are new, run `barnabas cluster init` on one of them")
+
+func (s *Service) handleSurvey(ctx context.Context, _ cluster.Peer, payload []byte) ([]byte, error) {
+	var wanted id.BrokerID
+	if err := json.Unmarshal(payload, &wanted); err != nil {
+		return nil, fmt.Errorf("malformed request for settings: %w", err)
+	}
+	if s.Life.BrokerID() == id.NoBroker { // its view may lack members and dynamic values
+		return nil, errNoMembers
+	}
+	return json.Marshal(survey{s.Members(ctx), dynamicValues(s.View().BrokerSources(wanted, nil))})
+}
+
+// CheckJoin compares this node with the cluster of the node at seed, before its first join. If it
+// must not join, the error has control.CodeNotTakenIn. Any other error is retriable.
+func (s *Service) CheckJoin(ctx context.Context, seed string, seedID id.BrokerID) error {
+	if s.Config.AllowDifferentSettings {
+		return nil
+	}
+	var found survey
+	response, err := s.Cluster.Call(ctx, cluster.ToAddr(seed), methodSurvey, fmt.Appendf(nil, "%d", s.Config.NodeID))
+	if cluster.CodeOf(err) == cluster.CodeNoMethod {
+		found, err = s.surveyOldNode(ctx, cluster.ToAddr(seed), seedID)
+	} else if err == nil {
+		err = json.Unmarshal(response, &found)
+	}
+	if err != nil {
+		return fmt.Errorf("cannot read the cluster's settings: %w", err)
+	}
+	objections := Objections(s.own().overriddenBy(found.Dynamic), found.Members)
+	if len(objections) == 0 {
+		return nil
+	}
+	return &cluster.Error{Code: control.CodeNotTakenIn, Message: "it would admit clients or delete data that the other nodes would not:\n  " + strings.Join(objections, "\n  ") +
+		"\nStart it with their settings (--config FILE) or, if the difference is intended, with --allow-different-settings"}
+}
+
+// LogDifferences logs the differences once, when the node has started, because a restart is never refused.
+func (s *Service) LogDifferences(ctx context.Context) error {
+	select {
+	case <-ctx.Done():
+	case <-s.Life.Served:
+		differences := Differences(s.Members(ctx))
+		for _, key := range slices.Sorted(maps.Keys(differences)) {
+			s.Log.Warn("a setting differs between nodes; unless a rolling change is in progress, correct their configuration", "key", key, "values", differences[key])
+		}
+	}
+	return nil
+}
