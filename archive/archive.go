@@ -20,6 +20,7 @@ import (
 	"github.com/barnabas-mq/barnabas/archive/internal/verify"
 	"github.com/barnabas-mq/barnabas/internal/archive/settings"
 	"github.com/barnabas-mq/barnabas/internal/archive/tier"
+	"github.com/barnabas-mq/barnabas/internal/clock/date"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -38,6 +39,7 @@ type Raft interface {
 type Config struct {
 	Settings    *settings.Settings
 	Machine     *machine.Machine // reaches the store; default machine.Local
+	Date        *date.Clock      // dates and expires recovery points; default: the clock of the process
 	MemoryLimit int64            // of the node, in bytes; 0 if unknown
 	Raft        Raft
 	Source      func() tier.Source

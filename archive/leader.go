@@ -31,7 +31,7 @@ func (a *Archive) Run(ctx context.Context, term id.Term) {
 	l := &leader{ctx: ctx, term: term, raft: a.cfg.Raft, store: a.store}
 	l.rounds = round.New(round.Config{
 		Store: a.store, Location: location, View: view, Propose: l.propose, Upload: a.upload, Log: a.cfg.Log,
-		Interval: set.Interval, Retention: set.Retention, DeleteDelay: set.DeleteDelay, Started: a.started,
+		Interval: set.Interval, Retention: set.Retention, DeleteDelay: set.DeleteDelay, Started: a.started, Date: a.cfg.Date,
 	})
 	l.restores = &restore.Service{
 		Store: a.store, Location: location, View: view, Propose: l.propose, TakeOver: l.rounds.TakeOver, Downloads: a.downloads,

@@ -42,7 +42,7 @@ const (
 func (h *securityHandlers) createDelegationToken(ctx context.Context, c *call, req *kmsg.CreateDelegationTokenRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.CreateDelegationTokenResponse)
 	resp.IssueTimestamp, resp.ExpiryTimestamp, resp.MaxTimestamp, resp.HMAC = -1, -1, -1, []byte{}
-	now := time.Now().UnixMilli()
+	now := h.deps.Date.Now().UnixMilli()
 	t := delegation.Token{ID: newTokenID(), Owner: ownerOf(c.principal, req), Requester: c.principal, Issued: now}
 	resp.PrincipalType, resp.PrincipalName, _ = strings.Cut(t.Owner, ":")
 	resp.TokenRequesterPrincipalType, resp.TokenRequesterPrincipalName, _ = strings.Cut(t.Requester, ":")

@@ -3,7 +3,6 @@ package broker
 import (
 	"context"
 	"slices"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -55,7 +54,7 @@ func (h *transactionHandlers) listTransactions(ctx context.Context, c *call, req
 	for _, p := range req.ProducerIDFilters {
 		producers[p] = true
 	}
-	now, acls := time.Now().UnixMilli(), h.aclChecker(c)
+	now, acls := h.deps.Date.Now().UnixMilli(), h.aclChecker(c)
 	h.deps.Views.View().Transactions(func(t *state.Transaction) bool {
 		switch {
 		case len(req.StateFilters) > 0 && !states[t.String()]:

@@ -14,6 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/broker/internal/transport"
 	"github.com/barnabas-mq/barnabas/broker/quota"
+	"github.com/barnabas-mq/barnabas/internal/clock/date"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/memory"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -204,6 +205,8 @@ type Deps struct {
 	Proposer   Proposer
 	Partitions Partitions
 	Groups     Groups
+	// Date dates and expires tokens. If nil, the clock of the process does.
+	Date *date.Clock
 	// Loggers reads and changes log levels. If nil, the broker has no loggers.
 	Loggers Loggers
 	// ProveLeading returns nil once a quorum has confirmed this node's Raft leadership in a round

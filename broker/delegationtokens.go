@@ -57,7 +57,7 @@ func (h *securityHandlers) changeToken(ctx context.Context, c *call, proof []byt
 		return -1, code
 	}
 	for range znodeUpdateTries {
-		now := time.Now().UnixMilli()
+		now := h.deps.Date.Now().UnixMilli()
 		t, version, ok := h.tokenByHMAC(proof)
 		next := expires(now)
 		switch {

@@ -24,7 +24,7 @@ const (
 // isOpening reports whether this broker has a replica of a new partition that is not readable yet.
 func (b *broker) isOpening(topic string, n int32) bool {
 	p, ok := b.deps.Views.View().Partition(topic, n)
-	if !ok || time.Since(time.UnixMilli(p.Ctime)) >= newPartitionAge {
+	if !ok || b.deps.Date.Now().Sub(time.UnixMilli(p.Ctime)) >= newPartitionAge {
 		return false
 	}
 	// During a failover, clients are better off with an error that sends them to another broker. Lag

@@ -8,7 +8,8 @@
 //
 // Terms:
 //   - The hello and the welcome are the handshake's request and response.
-//   - An incarnation is one run of a node's process.
+//   - An incarnation is one run of a node's process. It is confirmed once it has responded at the
+//     member's address (incarnations.go).
 //   - A lease lets a broker act as partition leader for a limited time. The Raft leader renews it in
 //     response to a report, after confirming its own leadership with a quorum (Prove).
 //   - A goodbye announces a controlled shutdown.
@@ -57,9 +58,10 @@ type Cluster struct {
 	cfg Config
 	log *slog.Logger
 	// refusalLog rate-limits log messages about refused connections.
-	refusalLog  loglimit.Limit[refusedPeer]
-	backoff     backoff
-	singleCalls atomic.Uint64 // counts the calls of CallOnce
+	refusalLog   loglimit.Limit[refusedPeer]
+	backoff      backoff
+	incarnations incarnations
+	singleCalls  atomic.Uint64 // counts the calls of CallOnce
 	// sought is the last cluster member that dialed this address expecting another data directory.
 	sought  atomic.Pointer[Peer]
 	misdial atomic.Pointer[Misdial]    // the last connection that was meant for another node or cluster
@@ -77,6 +79,7 @@ type Cluster struct {
 	self         Identity
 	handlers     map[string]handler
 	addrs        map[id.DirectoryID]string
+	names        map[string]*hostName // by "host:port"
 	brokers      map[id.BrokerID]id.DirectoryID
 	peers        map[peerKey]*peerConn    // outgoing RPC connections
 	served       map[*serverConn]struct{} // incoming RPC connections
@@ -98,14 +101,16 @@ func New(cfg Config) (*Cluster, error) {
 		cfg: cfg, log: cfg.Logger,
 		self: Identity{ClusterID: cfg.ClusterID, Directory: cfg.Directory, Incarnation: cfg.Incarnation, Broker: id.NoBroker,
 			Version: cfg.Version, MinLevel: cfg.MinLevel, MaxLevel: cfg.MaxLevel, Addr: cfg.Advertise},
-		handlers:  map[string]handler{},
-		addrs:     map[id.DirectoryID]string{},
-		brokers:   map[id.BrokerID]id.DirectoryID{},
-		peers:     map[peerKey]*peerConn{},
-		served:    map[*serverConn]struct{}{},
-		sockets:   map[net.Conn]time.Time{},
-		acceptor:  map[byte]func(net.Conn, Peer){},
-		listeners: map[*streams]struct{}{},
+		incarnations: incarnations{confirmed: map[id.DirectoryID]uint64{}, checks: map[incarnation]*incarnationCheck{}},
+		names:        map[string]*hostName{},
+		handlers:     map[string]handler{},
+		addrs:        map[id.DirectoryID]string{},
+		brokers:      map[id.BrokerID]id.DirectoryID{},
+		peers:        map[peerKey]*peerConn{},
+		served:       map[*serverConn]struct{}{},
+		sockets:      map[net.Conn]time.Time{},
+		acceptor:     map[byte]func(net.Conn, Peer){},
+		listeners:    map[*streams]struct{}{},
 	}
 	c.keys.Store(cfg.Keys)
 	var err error
@@ -317,6 +322,10 @@ func (c *Cluster) greet(raw net.Conn) {
 	case kindProbe, kindJoin:
 		nc.Close()
 	default:
+		if c.checkIncarnation(c.ctx, peer, kind == kindRaft) != nil { // the check logs it
+			nc.Close()
+			return
+		}
 		accept(nc, peer)
 	}
 }
@@ -330,7 +339,8 @@ type refusedPeer struct {
 
 // logRefusal logs a refused connection, subject to the rate limit.
 func (c *Cluster) logRefusal(nc net.Conn, peer Peer, err error) {
-	if errors.Is(err, errNotYet) || errors.Is(err, errLeft) { // normal during startup; the peer retries
+	isSelf := peer.Directory == c.cfg.Directory && peer.Incarnation == c.cfg.Incarnation
+	if isSelf || errors.Is(err, errNotYet) || errors.Is(err, errLeft) { // normal during startup; the peer retries
 		c.log.Debug("cluster: connection refused", "from", nc.RemoteAddr().String(), "directory", peer.Directory, "error", err)
 		return
 	}
@@ -418,16 +428,25 @@ func (c *Cluster) dial(ctx context.Context, kind byte, addr string, want id.Dire
 	if err := c.backoff.paused(key, time.Now()); err != nil {
 		return nil, Peer{}, err
 	}
-	nc, peer, err := c.dialAs(ctx, keys, kind, addr, want)
-	// Anyone on the path can pretend to have no certificate, so the fallback to plaintext is allowed
-	// only while the cluster is enabling TLS. errPlain implies that keys is not nil.
-	if peerLacksCertificate := errors.Is(err, errPlain); peerLacksCertificate && keys.Plain == trust.PlainSpoken {
-		nc, peer, err = c.dialAs(ctx, nil, kind, addr, want)
+	nc, peer, err := c.dialName(ctx, addr, want, func(addr string) (net.Conn, Peer, error) {
+		nc, peer, err := c.dialAs(ctx, keys, kind, addr, want)
+		// Anyone on the path can pretend to have no certificate, so the fallback to plaintext is allowed
+		// only while the cluster is enabling TLS. errPlain implies that keys is not nil.
+		if peerLacksCertificate := errors.Is(err, errPlain); peerLacksCertificate && keys.Plain == trust.PlainSpoken {
+			return c.dialAs(ctx, nil, kind, addr, want)
+		}
+		return nc, peer, err
+	})
+	if err != nil {
+		err = unreachable(addr, err)
 	}
-	if c.backoff.record(key, err, time.Now()); err == nil {
-		c.backoff.connected(peer.Identity)
+	if c.backoff.record(key, err, time.Now()); err != nil {
+		return nil, Peer{}, err
 	}
-	return nc, peer, err
+	if c.backoff.connected(peer.Identity); want != "" {
+		c.incarnations.confirm(peer.Identity)
+	}
+	return nc, peer, nil
 }
 
 // dialAs makes one attempt: over TLS with keys, or in plaintext if they are nil.
@@ -436,7 +455,7 @@ func (c *Cluster) dialAs(ctx context.Context, keys *trust.Keys, kind byte, addr 
 	defer cancel()
 	raw, err := c.cfg.Dial(connect, addr)
 	if err != nil {
-		return nil, Peer{}, unreachable(addr, err)
+		return nil, Peer{}, connectError{err}
 	}
 	stop := context.AfterFunc(ctx, func() { raw.Close() })
 	nc, peer, err := c.clientHandshake(ctx, raw, keys, kind, want)
@@ -450,7 +469,7 @@ func (c *Cluster) dialAs(ctx context.Context, keys *trust.Keys, kind byte, addr 
 		} else if errors.Is(err, os.ErrDeadlineExceeded) {
 			err = fmt.Errorf("no handshake response within %v: %w", c.cfg.DialTimeout, context.DeadlineExceeded)
 		}
-		return nil, Peer{}, unreachable(addr, err)
+		return nil, Peer{}, err
 	}
 	_ = raw.SetDeadline(time.Time{}) // fails only if closed, which the next use reports
 	return nc, peer, nil

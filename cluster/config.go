@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cluster/trust"
+	"github.com/barnabas-mq/barnabas/internal/clock/date"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/machine"
 )
@@ -48,6 +49,14 @@ type Config struct {
 	Dial        func(ctx context.Context, addr string) (net.Conn, error)
 	NewListener func(addr string) (net.Listener, error)
 
+	// Lookup resolves a host name. It defaults to the system's resolver, unless Dial is set: that then
+	// receives the names.
+	Lookup func(ctx context.Context, host string) (ips []string, err error)
+	// KnownIPs holds an IP address by "host:port", for use while Lookup fails. See Cluster.KnownIPs.
+	KnownIPs map[string]string
+
+	// Date decides whether certificates have expired. Default: the clock of the process.
+	Date *date.Clock
 	// Keys are the mutual TLS credentials; see SetKeys. If nil, the node uses plaintext and trusts
 	// every peer.
 	Keys *trust.Keys
@@ -77,6 +86,9 @@ func (c Config) withDefaults() Config {
 		c.MaxQueuedBytes = 4 << 20
 	}
 	network := machine.ForPeers(machine.TCP())
+	if c.Dial == nil && c.Lookup == nil {
+		c.Lookup = machine.ResolverOf(network).LookupHost
+	}
 	if c.Dial == nil {
 		c.Dial = network.Dial
 	}
@@ -90,6 +102,14 @@ func (c Config) withDefaults() Config {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
 	return c
+}
+
+// lookupHost is Lookup for callers that cannot leave names to Dial.
+func (c Config) lookupHost(ctx context.Context, host string) ([]string, error) {
+	if c.Lookup == nil || net.ParseIP(host) != nil {
+		return net.DefaultResolver.LookupHost(ctx, host)
+	}
+	return c.Lookup(ctx, host)
 }
 
 func (c Config) validate() error {

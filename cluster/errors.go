@@ -50,12 +50,14 @@ const (
 	// CodeBusy: the connection already carries as many calls or bytes as the peer allows; not run.
 	CodeBusy Code = 3
 	// CodeStranger: the method is for cluster members, and one side has no cluster ID yet or the
-	// caller's certificate has expired; not run.
+	// caller's certificate has expired, or the caller does not respond at its address; not run.
 	CodeStranger Code = 4
 	// CodeCanceled: the handler gave up because its context ended.
 	CodeCanceled Code = 5
 	// CodeNotLeader: the peer is not (or not surely any more) the Raft leader; ask the leader.
 	CodeNotLeader Code = 6
+	// CodeDuplicate: another process with the caller's data directory responds at its address; not run.
+	CodeDuplicate Code = 8
 	// CodeFirstOfRooms is the first code that other packages may define.
 	CodeFirstOfRooms Code = 100
 )
@@ -91,7 +93,7 @@ func NotSent(err error) bool {
 		return true
 	}
 	switch CodeOf(err) {
-	case CodeNoMethod, CodeBusy, CodeStranger:
+	case CodeNoMethod, CodeBusy, CodeStranger, CodeDuplicate:
 		return true
 	}
 	return false
@@ -100,12 +102,14 @@ func NotSent(err error) bool {
 // unreachable wraps the cause of a failed dial or handshake in the sentinel(s) that describe it.
 func unreachable(addr string, cause error) error {
 	switch {
-	case errors.Is(cause, syscall.ECONNREFUSED):
+	case isRefused(cause):
 		return fmt.Errorf("cluster: %s: %w: %w", addr, ErrUnreachable, ErrRefused)
 	default:
 		return fmt.Errorf("cluster: %s: %w: %w", addr, ErrUnreachable, cause)
 	}
 }
+
+func isRefused(err error) bool { return errors.Is(err, syscall.ECONNREFUSED) }
 
 // ctxError turns the end of a caller's context into the package's error.
 func ctxError(ctx context.Context, what string) error {

@@ -67,7 +67,7 @@ type Gossip struct {
 func (c *Cluster) StartGossip(cfg GossipConfig) (*Gossip, error) {
 	g := &Gossip{c: c, cfg: cfg.withDefaults(), log: c.log, update: make(chan struct{}, 1), peers: map[id.DirectoryID]Identity{},
 		addrs: map[string]string{}, changed: make(chan struct{})}
-	ip, port, err := gossipAddr(c.Self().Addr, c.Addr())
+	ip, port, err := c.gossipAddr(c.Self().Addr, c.Addr())
 	if err != nil {
 		return nil, err
 	}
@@ -101,7 +101,7 @@ func (c *Cluster) StartGossip(cfg GossipConfig) (*Gossip, error) {
 // substitutes the machine's first non-loopback IPv4 address for a wildcard, which peers cannot
 // dial. If the port is bound on all interfaces it does the same for loopback, to which many
 // machines resolve their own name.
-func gossipAddr(addr string, bound net.Addr) (net.IP, int, error) {
+func (c *Cluster) gossipAddr(addr string, bound net.Addr) (net.IP, int, error) {
 	host, p, err := net.SplitHostPort(addr)
 	if err != nil {
 		return nil, 0, fmt.Errorf("cluster: advertised address %q: %w", addr, err)
@@ -110,14 +110,14 @@ func gossipAddr(addr string, bound net.Addr) (net.IP, int, error) {
 	if err != nil {
 		return nil, 0, fmt.Errorf("cluster: advertised address %q: %w", addr, err)
 	}
-	a, err := net.ResolveIPAddr("ip", host)
+	ip, err := c.ownIP(host)
 	if err != nil {
 		return nil, 0, fmt.Errorf("cluster: advertised address %q: %w", addr, err)
 	}
 	tcp, ok := bound.(*net.TCPAddr)
 	everywhere := ok && tcp.IP.IsUnspecified()
-	if a.IP != nil && !a.IP.IsUnspecified() && !(everywhere && a.IP.IsLoopback()) {
-		return a.IP, port, nil
+	if ip != nil && !ip.IsUnspecified() && !(everywhere && ip.IsLoopback()) {
+		return ip, port, nil
 	}
 	locals, err := net.InterfaceAddrs()
 	if err != nil {
@@ -131,6 +131,21 @@ func gossipAddr(addr string, bound net.Addr) (net.IP, int, error) {
 		}
 	}
 	return best, port, nil
+}
+
+// ownIP resolves this node's host name, preferring IPv4. An empty name yields nil.
+func (c *Cluster) ownIP(host string) (best net.IP, _ error) {
+	if host == "" {
+		return nil, nil
+	}
+	ips, err := c.cfg.lookupHost(c.ctx, host)
+	for _, text := range ips {
+		text, _, _ = strings.Cut(text, "%") // an IPv6 zone
+		if ip := net.ParseIP(text); best == nil || best.To4() == nil && ip.To4() != nil {
+			best = ip
+		}
+	}
+	return best, err
 }
 
 // Stop announces this node's departure and ends discovery. Peers that miss the announcement detect
@@ -198,7 +213,7 @@ func (g *Gossip) join(seed string) error {
 	if err != nil {
 		return err
 	}
-	ips, err := net.DefaultResolver.LookupHost(g.ctx, host)
+	ips, err := g.c.cfg.lookupHost(g.ctx, host)
 	if err != nil {
 		return err
 	}

@@ -23,10 +23,11 @@ type HandlerFunc func(ctx context.Context, peer Peer, payload []byte) ([]byte, e
 type VecHandlerFunc func(ctx context.Context, peer Peer, payload []byte) (net.Buffers, error)
 
 type handler struct {
-	f            VecHandlerFunc
-	open         bool
-	allowExpired bool
-	arena        bool // the context carries a memory.Arena
+	f              VecHandlerFunc
+	open           bool
+	allowExpired   bool
+	needsConfirmed bool // the caller must have responded at its address
+	arena          bool // the context carries a memory.Arena
 }
 
 // Handle registers the method for members of this cluster. A second registration of one name panics.
@@ -38,9 +39,10 @@ func (c *Cluster) HandleOpen(method string, f HandlerFunc) {
 }
 
 // HandleLate registers a method that also serves members with an expired certificate, so that they
-// can renew it.
+// can renew it. Such methods carry Raft and credentials, so they serve only a process that has
+// responded at the member's address.
 func (c *Cluster) HandleLate(method string, f HandlerFunc) {
-	c.handle(method, handler{f: vec(f), allowExpired: true})
+	c.handle(method, handler{f: vec(f), allowExpired: true, needsConfirmed: true})
 }
 
 // HandleVec is Handle for large replies.
@@ -138,11 +140,21 @@ func (c *Cluster) call(ctx context.Context, t Target, cl class, method string, p
 		if p.err != nil {
 			return nil, p.err
 		}
-		if b, err := p.call(ctx, method, payload); !errors.Is(err, errRetired) {
+		b, err := p.call(ctx, method, payload)
+		if err != nil && refusesCaller(err) && time.Since(p.opened) >= redialAfter {
+			c.mu.Lock()
+			c.renewLocked(p.key, p)
+			c.mu.Unlock()
+		}
+		if !errors.Is(err, errRetired) {
 			return b, err
 		}
 	}
 }
+
+// redialAfter is the age from which a connection is replaced when the peer refuses its caller, so that
+// no refusal outlives its cause.
+const redialAfter = time.Second
 
 // callSelf runs a handler of this node as a call from itself.
 func (c *Cluster) callSelf(ctx context.Context, method string, payload []byte) ([]byte, error) {
@@ -212,7 +224,7 @@ func (c *Cluster) peer(addr string, dir id.DirectoryID, cl class) (*peerConn, er
 	if p := c.peers[k]; p != nil {
 		return p, nil
 	}
-	p := &peerConn{ready: make(chan struct{}), pending: map[uint64]pendingCall{}}
+	p := &peerConn{key: k, opened: time.Now(), ready: make(chan struct{}), pending: map[uint64]pendingCall{}}
 	p.ctx, p.cancel = context.WithCancel(c.ctx)
 	c.peers[k] = p
 	c.wg.Go(func() { c.runPeer(k, p, addr) })
@@ -240,6 +252,8 @@ func (c *Cluster) dropPeers(cause error, match func(peerKey, *peerConn) bool) {
 
 // peerConn is the calling side of one RPC connection.
 type peerConn struct {
+	key    peerKey
+	opened time.Time       // when the dial began
 	ctx    context.Context // ends the dial
 	cancel context.CancelFunc
 	ready  chan struct{} // closed when conn or err is set

@@ -114,11 +114,11 @@ func (c *Cluster) SetKeys(k *trust.Keys) {
 
 // renewLocked retires a pooled connection, so that later calls dial again.
 func (c *Cluster) renewLocked(key peerKey, p *peerConn) {
-	if c.peers[key] != p || p.established() == nil {
+	if c.stopped || c.peers[key] != p || p.established() == nil {
 		return
 	}
 	delete(c.peers, key)
-	context.AfterFunc(c.ctx, func() { p.conn.fail(ErrStopped) }) // Stop sees only c.peers
+	context.AfterFunc(p.conn.ctx, func() { p.conn.fail(ErrStopped) }) // Stop sees only c.peers, but ends this context
 	c.wg.Go(p.retire)
 }
 
@@ -132,8 +132,8 @@ func (c *Cluster) Recheck() {
 	for _, s := range served {
 		if expired, err := c.recheckConn(s.conn.tls, kindRPC, s.currentPeer()); err != nil {
 			s.conn.fail(err)
-		} else if expired {
-			s.expire()
+		} else {
+			s.setExpired(expired)
 		}
 	}
 	for key, p := range dialed {
@@ -166,7 +166,7 @@ func (c *Cluster) recheckConn(s *secured, kind byte, peer Peer) (expired bool, e
 	if keys == nil {
 		return false, nil
 	}
-	card, err := keys.Read(s.ConnectionState().PeerCertificates, time.Now())
+	card, err := c.readCertificate(keys, s.ConnectionState().PeerCertificates)
 	if err != nil {
 		return false, err
 	}
@@ -174,6 +174,17 @@ func (c *Cluster) recheckConn(s *secured, kind byte, peer Peer) (expired bool, e
 		return false, errors.New(why)
 	}
 	return card.Expired, nil
+}
+
+// readCertificate verifies a peer's chain. A member's certificate expires only by a confirmed date.
+// That grants nothing, because a member keeps its access to Raft and renewal in any case.
+func (c *Cluster) readCertificate(keys *trust.Keys, shown []*x509.Certificate) (trust.Card, error) {
+	card, err := keys.Read(shown, c.cfg.Date.Now())
+	if err == nil && card.Expired && card.Since > 0 && c.cfg.Standing(card.Directory, card.Since) == Member {
+		reached, confirmed := c.cfg.Date.Confirmed()
+		card.Expired = confirmed && reached.After(shown[0].NotAfter)
+	}
+	return card, err
 }
 
 func (c *Cluster) refusesPlain() bool {
@@ -207,7 +218,7 @@ func (c *Cluster) secure(ctx context.Context, nc net.Conn, keys *trust.Keys) (ne
 	if trust.IsBlank(shown) {
 		return s, nil, errPlain
 	}
-	card, err := keys.Read(shown, time.Now())
+	card, err := c.readCertificate(keys, shown)
 	if errors.Is(err, trust.ErrUntrusted) && !errors.Is(err, trust.ErrOtherAuthority) {
 		return nil, nil, fmt.Errorf("%w: %w", ErrOtherCluster, err)
 	}
@@ -246,7 +257,7 @@ func (c *Cluster) receive(nc net.Conn) (_ net.Conn, kind byte, _ *trust.Card, er
 	}
 	var shown []*x509.Certificate
 	if shown = s.ConnectionState().PeerCertificates; keys != nil && len(shown) > 0 {
-		card, err := keys.Read(shown, time.Now())
+		card, err := c.readCertificate(keys, shown)
 		if errors.Is(err, trust.ErrUntrusted) && strings.HasPrefix(shown[0].Issuer.CommonName, trust.AuthorityPrefix) {
 			c.recordMisdial(nc, id.DirectoryID(shown[0].Subject.CommonName))
 		}
@@ -287,15 +298,20 @@ func (c *Cluster) checkCertificate(nc net.Conn, kind byte, card *trust.Card, pee
 		return statusUnregistered, string(peer.Directory) + " needs a join token to rejoin (`barnabas cluster token`)"
 	}
 	if card.Expired && standing == Member && card.Since == 0 { // or a join token would grant access forever
-		return statusNotMember, fmt.Sprintf("its first certificate has expired: start that node with a join token (`barnabas cluster token --for %s`)", peer.Directory)
+		return statusNotMember, fmt.Sprintf("its first certificate has expired: start that node with a join token (`barnabas cluster token --for %s`)%s", peer.Directory, c.clockAdvice())
 	}
 	if card.Expired && standing != Member {
-		return statusNotMember, "the certificate has expired: start that node with a join token (`barnabas cluster token`)"
+		return statusNotMember, "the certificate has expired: start that node with a join token (`barnabas cluster token`)" + c.clockAdvice()
 	}
 	if card.Expired && (kind == kindPacket || kind == kindStream) {
 		return statusNotMember, "the certificate has expired; the node gets a new one when there is a Raft leader"
 	}
 	return statusOK, ""
+}
+
+// clockAdvice completes a refusal for expiry, which a wrong clock on either side also causes.
+func (c *Cluster) clockAdvice() string {
+	return ", or correct the clocks if today is not " + c.cfg.Date.Now().UTC().Format(time.DateOnly) + " or they differ by an hour"
 }
 
 // A node requests its first certificate inside TLS: `'J' | length u16 | request`. The response is
@@ -345,7 +361,13 @@ var errTokenRefused = errors.New("connection closed without a response: the join
 func (c *Cluster) AskToJoin(ctx context.Context, addr, fingerprint string, question []byte) (answer []byte, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*c.cfg.DialTimeout)
 	defer cancel()
-	nc, err := c.cfg.Dial(ctx, addr)
+	nc, _, err := c.dialName(ctx, addr, "", func(addr string) (net.Conn, Peer, error) {
+		nc, err := c.cfg.Dial(ctx, addr)
+		if err != nil {
+			return nil, Peer{}, connectError{err}
+		}
+		return nc, Peer{}, nil
+	})
 	if err != nil {
 		return nil, unreachable(addr, err)
 	}
@@ -364,7 +386,7 @@ func (c *Cluster) AskToJoin(ctx context.Context, addr, fingerprint string, quest
 	}
 	keys, ok := trust.Believes(shown, fingerprint)
 	if ok {
-		_, err = keys.Read(shown, time.Now())
+		_, err = c.readCertificate(keys, shown)
 	}
 	if !ok || err != nil {
 		return nil, unreachable(addr, fmt.Errorf("%w than the join token is for: the CA fingerprint differs. `barnabas cluster certify` invalidates older tokens", ErrOtherCluster))

@@ -59,11 +59,11 @@ func (s *serverConn) currentPeer() Peer {
 	return s.peer
 }
 
-// expire restricts the connection to HandleLate methods.
-func (s *serverConn) expire() {
+// setExpired restricts the connection to HandleLate methods, or lifts that restriction.
+func (s *serverConn) setExpired(expired bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.peer.Expired = true
+	s.peer.Expired = expired
 }
 
 func (s *serverConn) readRequests(nc net.Conn) error {
@@ -194,7 +194,14 @@ func (s *serverConn) run(ctx context.Context, cancel context.CancelFunc, h handl
 		arena = new(memory.Arena)
 		ctx = memory.WithArena(ctx, arena)
 	}
-	b, err := h.f(ctx, peer, payload)
+	var b net.Buffers
+	var err error
+	if !h.open {
+		err = s.c.checkIncarnation(ctx, peer, h.needsConfirmed)
+	}
+	if err == nil {
+		b, err = h.f(ctx, peer, payload)
+	}
 	s.mu.Lock()
 	delete(s.running, f.call)
 	s.inflight -= len(f.body)

@@ -16,7 +16,7 @@ import (
 // reaches them through functions.
 func (n *node) assembleArchive() (err error) {
 	n.archive, err = archiving.New(archiving.Deps{
-		Config: n.cfg, Machine: n.machine, Log: n.log, Cluster: n.cluster, Raft: n.raft, IsController: n.peers.IsController,
+		Config: n.cfg, Machine: n.machine, Date: n.date, Log: n.log, Cluster: n.cluster, Raft: n.raft, IsController: n.peers.IsController,
 		Source: func() tier.Source { return n.parts.ArchiveSource() }, PlaceReplicas: n.placeReplicas,
 	})
 	return err

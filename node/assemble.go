@@ -15,6 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/console"
 	"github.com/barnabas-mq/barnabas/groupcoord"
 	"github.com/barnabas-mq/barnabas/groupcoord/export"
+	"github.com/barnabas-mq/barnabas/internal/clock/date"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/node/config"
@@ -22,6 +23,7 @@ import (
 	"github.com/barnabas-mq/barnabas/node/internal/certexpiry"
 	"github.com/barnabas-mq/barnabas/node/internal/certs"
 	"github.com/barnabas-mq/barnabas/node/internal/clientports"
+	"github.com/barnabas-mq/barnabas/node/internal/clockpoll"
 	"github.com/barnabas-mq/barnabas/node/internal/datadir"
 	"github.com/barnabas-mq/barnabas/node/internal/drift"
 	"github.com/barnabas-mq/barnabas/node/internal/health"
@@ -42,7 +44,7 @@ import (
 // assemble opens the data directory and builds the components without starting them.
 func assemble(m machine.Machine, cfg config.Config, log *slog.Logger) (_ *node, err error) {
 	log, logLevels := loglevel.Wrap(log)
-	n := &node{machine: m, cfg: cfg, log: log, logLevels: logLevels, clock: m.Clock}
+	n := &node{machine: m, cfg: cfg, log: log, logLevels: logLevels, clock: m.Clock, date: date.New(m.Clock)}
 	n.dir, err = datadir.Open(m.FS, cfg.DataDirs[0], datadir.Identity{Directory: cfg.DirectoryID, ClusterID: cfg.ClusterID})
 	if err != nil {
 		return nil, err
@@ -70,13 +72,14 @@ func assemble(m machine.Machine, cfg config.Config, log *slog.Logger) (_ *node, 
 		return nil, err
 	}
 	n.life = lifecycle.New(blank, n.dir.ClusterID() != "")
-	keys, err := certs.Load(cfg, n.dir, n.life)
+	keys, err := certs.Load(cfg, n.dir, n.life, n.date.Now())
 	if err != nil {
 		return nil, err
 	}
 	peerNetwork := machine.ForPeers(m.Network)
 	n.cluster, err = cluster.New(cluster.Config{
 		Keys: keys, Closed: cfg.Token != "", Dial: peerNetwork.Dial, NewListener: peerNetwork.Listen,
+		Lookup: machine.ResolverOf(peerNetwork).LookupHost, KnownIPs: peers.LoadKnownIPs(n.dir), Date: n.date,
 		Standing: func(d id.DirectoryID, since id.Index) cluster.Standing { return n.certs.Standing(d, since) }, // certs is set below
 		Listen:   cfg.ClusterListen, Advertise: cfg.ClusterAdvertise, Directory: n.dir.Directory, ClusterID: cmp.Or(n.dir.ClusterID(), cfg.ClusterID),
 		Incarnation: incarnation(), Version: cfg.Version, MinLevel: state.MinLevel, MaxLevel: state.MaxLevel, Logger: log.With("component", "cluster"),
@@ -87,15 +90,16 @@ func assemble(m machine.Machine, cfg config.Config, log *slog.Logger) (_ *node, 
 	n.raft, err = raftmeta.New(raftmeta.Config{
 		FS: m.FS, Disk: m.DiskUsage, MountPoint: m.MountPoint,
 		Dir: n.dir.RaftDir(), ID: n.dir.Directory, Bootstrap: n.voters(), Stream: n.cluster.StreamLayer(),
-		Addrs: n.cluster.AddressProvider(), Peers: raftPeers{n.cluster}, Clock: n.clock, Logger: log.With("component", "raftmeta"),
+		Addrs: n.cluster.AddressProvider(), Peers: raftPeers{n.cluster}, Clock: n.date, Logger: log.With("component", "raftmeta"),
 		SnapshotBytes: n.cfg.SnapshotBytes, HeartbeatTimeout: cfg.Failover.HeartbeatTimeout, ElectionTimeout: cfg.Failover.ElectionTimeout,
 	})
 	if err != nil {
 		return nil, err
 	}
 	n.peers = peers.New(peers.Deps{Config: n.cfg, Log: n.log, Dir: n.dir, Cluster: n.cluster, Raft: n.raft, Life: n.life})
+	n.clocks = clockpoll.New(clockpoll.Deps{Log: n.log, System: n.clock, Date: n.date, Cluster: n.cluster, Raft: n.raft})
 	n.certs = certs.New(certs.Deps{
-		Config: n.cfg, Log: n.log, Clock: n.clock, Dir: n.dir, Cluster: n.cluster, Raft: n.raft,
+		Config: n.cfg, Log: n.log, Clock: n.clock, Date: n.date, Dir: n.dir, Cluster: n.cluster, Raft: n.raft,
 		Life: n.life, Peers: n.peers,
 	})
 	n.assembleLeading()
@@ -129,7 +133,7 @@ func (n *node) assembleServing(disks []partition.Dir) (err error) {
 	}
 	n.ends = peers.NewLogEnds(peers.LogEndsDeps{Cluster: n.cluster, Raft: n.raft, Parts: n.parts, Life: n.life})
 	n.export, err = export.New(export.Config{
-		Self: n.life.BrokerID, Log: offsetsLog{n.parts, n.clock}, Format: export.Format(cfg.Groups.OffsetsTopicFormat), Logger: log.With("component", "export"),
+		Self: n.life.BrokerID, Log: offsetsLog{n.parts, n.date}, Format: export.Format(cfg.Groups.OffsetsTopicFormat), Logger: log.With("component", "export"),
 	})
 	if err != nil {
 		return err
@@ -147,7 +151,7 @@ func (n *node) assembleServing(disks []partition.Dir) (err error) {
 		return err
 	}
 	n.ports, err = clientports.New(clientports.Deps{
-		Config: n.cfg, Log: n.log, Clock: n.clock, Raft: n.raft, Authorizer: n.authorizer, Znodes: n.zkState,
+		Config: n.cfg, Log: n.log, Clock: n.clock, Date: n.date, Raft: n.raft, Authorizer: n.authorizer, Znodes: n.zkState,
 		NewKafka: n.newKafka, NewAuthorizer: n.newAuthorizer, Life: n.life, Network: n.machine.Network,
 	})
 	return err
@@ -157,7 +161,7 @@ func (n *node) assembleServing(disks []partition.Dir) (err error) {
 func (n *node) assembleOperations() (err error) {
 	access := admin.Access(n.cfg, n.authorizer, n.raft.View)
 	n.expiry = certexpiry.New(certexpiry.Deps{
-		Config: n.cfg, Log: n.log, Clock: n.clock, ClusterKeys: n.cluster.Keys, View: n.raft.View, OpenCredentials: n.mirrorKeys.OpenCredentials,
+		Config: n.cfg, Log: n.log, Clock: n.date, ClusterKeys: n.cluster.Keys, View: n.raft.View, OpenCredentials: n.mirrorKeys.OpenCredentials,
 	})
 	n.drift = drift.New(drift.Deps{
 		Config: n.cfg, Resolved: resolvedSettings(n.cfg), ClientCAs: n.expiry.ClientCAs, Forward: admin.Forward,
@@ -174,7 +178,7 @@ func (n *node) assembleOperations() (err error) {
 	n.health = health.New(health.Deps{
 		Config: n.cfg, Log: n.log, Clock: n.clock, Dir: n.dir, Cluster: n.cluster, Raft: n.raft,
 		Parts: n.parts, Reporter: n.reporter, Life: n.life, Peers: n.peers, Certs: n.certs, Members: n.members, Ports: n.ports,
-		SlowDisk: n.slowDisk, DiskGuard: n.diskGuard, Expiry: n.expiry,
+		SlowDisk: n.slowDisk, DiskGuard: n.diskGuard, Clocks: n.clocks, Expiry: n.expiry,
 	})
 	sources := &metrics.Sources{
 		Config: n.cfg, Raft: n.raft, Parts: n.parts, Groups: n.groups, Znodes: n.zkState, Peers: n.peers,
@@ -190,7 +194,7 @@ func (n *node) assembleOperations() (err error) {
 		Parts: n.parts, Life: n.life, Peers: n.peers, Certs: n.certs, Ports: n.ports, Health: n.health, Mirrors: n.mirrors, Archive: n.archive,
 	})
 	adminAPI := admin.New(admin.Deps{
-		Cleaner: limits.Cleaner{View: n.raft.View, Propose: n.proposer.Propose, Coordinate: n.client.Do},
+		Cleaner: limits.Cleaner{View: n.raft.View, Date: n.date, Propose: n.proposer.Propose, Coordinate: n.client.Do},
 		Config:  n.cfg, Log: n.log, Dir: n.dir, Cluster: n.cluster, Raft: n.raft, Parts: n.parts,
 		Life: n.life, Certs: n.certs, Members: n.members, Proposer: n.proposer, Ports: n.ports, Health: n.health, Archive: n.archive,
 	})

@@ -31,7 +31,7 @@ func (n *node) newKafka() (*broker.Server, error) {
 		Delegation:  broker.Delegation{Key: c.Delegation.Key, MaxLifetime: c.Delegation.MaxLifetime, Expiry: c.Delegation.Expiry},
 		MemoryLimit: int64(memory.Resolve(c.MemoryLimit)),
 		Secret:      func() []byte { return n.cluster.Keys().Secret() },
-	}, broker.Deps{Views: n.raft, Proposer: n.proposer, Partitions: broker.FromManager(n.parts), Groups: n.client, Loggers: n.logLevels, ProveLeading: func(ctx context.Context) error {
+	}, broker.Deps{Date: n.date, Views: n.raft, Proposer: n.proposer, Partitions: broker.FromManager(n.parts), Groups: n.client, Loggers: n.logLevels, ProveLeading: func(ctx context.Context) error {
 		_, err := n.raft.Prove(ctx)
 		return err
 	}, CatchUp: n.proposer.CatchUp, Batch: n.proposer.Batch, InTouch: n.reporter.AwaitLease, Quorum: n.peers.DescribeQuorum, LogEnds: n.ends.Lookup, CheckTiering: checkTiering})

@@ -26,6 +26,7 @@ import (
 	"github.com/barnabas-mq/barnabas/groupcoord"
 	"github.com/barnabas-mq/barnabas/groupcoord/export"
 	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/clock/date"
 	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/internal/memory"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
@@ -37,6 +38,7 @@ import (
 	"github.com/barnabas-mq/barnabas/node/internal/certexpiry"
 	"github.com/barnabas-mq/barnabas/node/internal/certs"
 	"github.com/barnabas-mq/barnabas/node/internal/clientports"
+	"github.com/barnabas-mq/barnabas/node/internal/clockpoll"
 	"github.com/barnabas-mq/barnabas/node/internal/datadir"
 	"github.com/barnabas-mq/barnabas/node/internal/diskguard"
 	"github.com/barnabas-mq/barnabas/node/internal/drift"
@@ -64,6 +66,7 @@ type node struct {
 	log       *slog.Logger
 	logLevels *loglevel.Registry
 	clock     clock.Clock
+	date      *date.Clock // for whatever deletes or expires by the date
 	dir       *datadir.Dir
 	life      *lifecycle.State
 	migration *migrate.Node // nil unless the node was adopted from Kafka
@@ -71,6 +74,7 @@ type node struct {
 	cluster  *cluster.Cluster
 	raft     *raftmeta.Node
 	peers    *peers.Network
+	clocks   *clockpoll.Poller
 	certs    *certs.Manager
 	members  *membership.Manager
 	reporter *cluster.Reporter
@@ -211,6 +215,8 @@ func (n *node) work(ctx context.Context, manager *lifecycle.Systemd) error {
 	var wg sync.WaitGroup
 	do := func(what string, fn func(context.Context) error) { wg.Go(func() { run(what, fn) }) }
 	do("metadata log", n.watchRaft)
+	do("clocks", n.clocks.Run)
+	do("peer addresses", func(ctx context.Context) error { return n.peers.SaveKnownIPs(ctx, n.clock) })
 	do("disk watchdog", n.health.WatchDisks)
 	do("slow disk detection", n.slowDisk.Run)
 	do("joining", n.members.Join)

@@ -117,7 +117,7 @@ func (r *Remains) Recover() (known bool, err error) {
 		if err != nil {
 			return false, err
 		}
-		if _, err := certs.Bootstrap(r.dir, a); err != nil {
+		if _, err := certs.Bootstrap(r.dir, a, time.Now()); err != nil {
 			return false, err
 		}
 	}

@@ -84,7 +84,7 @@ func (m *Manager) appendItem(a *Appending, i int, item *AppendItem, acks int16) 
 		return err
 	}
 	conf := r.Config()
-	now := m.env.Clock.Now().UnixMilli()
+	now := m.env.Date.Now().UnixMilli()
 	var prepared record.Prepared
 	if err := log.ToAppend.WithCodecs(func(codecs *record.Codecs) (err error) {
 		prepared, err = codecs.PrepareProduce(item.Records, record.ProduceRules{

@@ -9,6 +9,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/archive/tier"
 	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/clock/date"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/internal/machine"
@@ -185,6 +186,7 @@ var ErrNoMethod = errcode.ErrNoMethod
 type Deps struct {
 	FS       vfs.FS       // default: the machine's
 	Clock    clock.Clock  // default: the machine's
+	Date     *date.Clock  // for timestamps and retention; default: Clock, as on a sole voter
 	Logger   *slog.Logger // default: none
 	Views    Views
 	Proposer Proposer
@@ -221,6 +223,9 @@ func (d Deps) withDefaults() Deps {
 	}
 	if d.Clock == nil {
 		d.Clock = clock.System{}
+	}
+	if d.Date == nil {
+		d.Date = date.Alone(d.Clock)
 	}
 	if d.RolledBack == nil {
 		d.RolledBack = func() bool { return false }

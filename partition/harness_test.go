@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/barnabas-mq/barnabas/internal/archive/tier"
+	"github.com/barnabas-mq/barnabas/internal/clock/date"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
@@ -84,13 +85,25 @@ type broker struct {
 
 // testClock follows package time, including under synctest. It can jump to simulate a freeze.
 type testClock struct {
+	date  *date.Clock // of a voter with this clock
 	began time.Time
 	jump  atomic.Int64
 	wall  atomic.Int64 // offset of the wall clock only
 	reads atomic.Int64 // of the boot clock, each a system call on a real one
 }
 
-func newTestClock() *testClock { return &testClock{began: time.Now()} }
+func newTestClock() *testClock {
+	c := &testClock{began: time.Now()}
+	c.date = date.New(c)
+	c.confirm()
+	return c
+}
+
+// confirm makes two other voters report the right date.
+func (c *testClock) confirm() {
+	right := date.Reading{Time: c.began.Round(0), Boot: time.Hour}
+	c.date.Update(date.Survey{Voters: 3, SelfVotes: true, Others: []date.Reading{right, right}})
+}
 
 func (c *testClock) Now() time.Time {
 	return time.Now().Add(time.Duration(c.jump.Load() + c.wall.Load()))
@@ -337,7 +350,7 @@ func (b *broker) start() {
 			}
 			return -1, -1
 		},
-		FS: fsys, Clock: c.clock, Logger: slog.New(testLog{c, b.id}), Views: b, Proposer: b, Peers: b, Remote: c.remote, Restorer: c.restorer,
+		FS: fsys, Clock: c.clock, Date: c.clock.date, Logger: slog.New(testLog{c, b.id}), Views: b, Proposer: b, Peers: b, Remote: c.remote, Restorer: c.restorer,
 		Lease: func() lease.Lease {
 			b.leaseChecks.Add(1)
 			var l lease.Lease

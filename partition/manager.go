@@ -68,7 +68,7 @@ func New(cfg Config, deps Deps) (*Manager, error) {
 		UnsyncedAcks: cfg.UnsyncedAcks, ReadBelowMinISR: cfg.ReadBelowMinISR, ReadNearby: cfg.ReadNearby,
 		ReplicaLagMax: cfg.ReplicaLagMax, ReplicaFetchWait: cfg.ReplicaFetchWait, RetryFailed: cfg.RetryFailed, ReplacedAfter: cfg.ReplacedAfter,
 		ReplicaFetchBytes: cfg.ReplicaFetchBytes, ReplicaReplyBytes: cfg.ReplicaReplyBytes, Workers: cfg.Workers,
-		FS: files, Clock: deps.Clock, Log: deps.Logger, Self: deps.Self, Lease: deps.Lease, Disk: deps.Disk, Synced: deps.Synced,
+		FS: files, Clock: deps.Clock, Date: deps.Date, Log: deps.Logger, Self: deps.Self, Lease: deps.Lease, Disk: deps.Disk, Synced: deps.Synced,
 		InitialView: deps.Views.View, Propose: deps.Proposer.Propose, Call: deps.Peers.Call, OpenCredentials: deps.OpenCredentials, Network: deps.Network,
 		Remote: deps.Remote, Restorer: deps.Restorer, BackupInterval: cfg.BackupInterval, RequestPoint: deps.RequestPoint,
 	}
@@ -166,7 +166,6 @@ func (m *Manager) Synced() bool {
 func (m *Manager) ApplyChanges(v *state.View, changes []state.Change) {
 	before := m.env.View()
 	m.env.SetView(v)
-	m.jobs.ObserveClock(v.WallMs())
 	for i := range changes {
 		c := &changes[i]
 		switch c.Kind {

@@ -181,7 +181,7 @@ func (m *Manager) ListOffsetsV0(topic string, partition int32, ts int64, n int) 
 		starts = append(starts, segmentStart{max(seg.Base, span.localStart), seg.ModTime})
 	}
 	if segments[len(segments)-1].Size > 0 {
-		starts = append(starts, segmentStart{s.Log.LogEnd(), m.env.Clock.Now().UnixMilli()})
+		starts = append(starts, segmentStart{s.Log.LogEnd(), m.env.Date.Now().UnixMilli()})
 	}
 	out := s.startsBefore(starts, ts)
 	if len(out) < n && ts != TimestampEarliest && span.hasRemote() {

@@ -19,6 +19,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/clock/date"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -28,6 +29,7 @@ import (
 
 // Deps holds a Manager's dependencies. All are required.
 type Deps struct {
+	Date     *date.Clock // for resets by duration; if nil, the clock of the process
 	Self     id.BrokerID
 	Views    interface{ View() *state.View }
 	Proposer interface {
@@ -231,7 +233,7 @@ func (m *Manager) startAt(topic string, n int32, set Settings) (id.Offset, error
 	case set.Reset.Earliest:
 		ts = partition.TimestampEarliest
 	case set.Reset.Since > 0:
-		ts = time.Now().Add(-set.Reset.Since).UnixMilli()
+		ts = m.deps.Date.Now().Add(-set.Reset.Since).UnixMilli()
 	}
 	found, err := m.deps.Log.ListOffset(topic, n, ts, -1, set.Isolation)
 	if err == nil && found.Offset < 0 { // no record is that recent

@@ -206,6 +206,9 @@ func (k *Keys) Read(shown []*x509.Certificate, now time.Time) (Card, error) {
 	if own.NotAfter.Before(at) {
 		at = own.NotAfter
 	}
+	if at.Before(own.NotBefore) { // a clock that is behind must not make the peer look like another cluster's
+		at = own.NotBefore
+	}
 	if err := certchain.Trust(k.Authorities).Verify(shown, at, x509.ExtKeyUsageAny); err != nil {
 		if unknown := (x509.UnknownAuthorityError{}); errors.As(err, &unknown) {
 			if slices.ContainsFunc(k.Authorities, func(a *x509.Certificate) bool { return bytes.Equal(a.RawSubject, own.RawIssuer) }) {
@@ -218,7 +221,10 @@ func (k *Keys) Read(shown []*x509.Certificate, now time.Time) (Card, error) {
 	c := Card{Expired: now.After(own.NotAfter)}
 	if k.Foreign {
 		if c.Expired {
-			return c, fmt.Errorf("its certificate expired at %s", own.NotAfter.Format(time.RFC3339))
+			return c, fmt.Errorf("its certificate expired at %s, and this node's date is %s", own.NotAfter.Format(time.RFC3339), now.UTC().Format(time.DateOnly))
+		}
+		if now.Before(own.NotBefore) {
+			return c, fmt.Errorf("its certificate is not valid before %s, and this node's clock shows %s", own.NotBefore.Format(time.RFC3339), now.UTC().Format(time.RFC3339))
 		}
 		return c, nil
 	}

@@ -271,3 +271,22 @@ func TestUntrustedChainVerificationIsBounded(t *testing.T) {
 		}
 	}
 }
+
+// A machine without a battery starts in 1970. Only an operator's certificate has a start that counts.
+func TestClockBeforeTheStartOfACertificate(t *testing.T) {
+	a, err := NewAuthority("c")
+	if err != nil {
+		t.Fatal(err)
+	}
+	k, err := Found(a, "d", time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := k.Check(time.Unix(0, 0)); err != nil {
+		t.Errorf("from the cluster's CA: %v", err)
+	}
+	k.Foreign = true
+	if err := k.Check(time.Unix(0, 0)); err == nil || errors.Is(err, ErrUntrusted) {
+		t.Errorf("from the operator's CA: %v", err)
+	}
+}

@@ -177,7 +177,7 @@ var scenarioTests = map[string][]string{
 	"S27": {"integration/zookeeper/TestSessionsOverFailOvers"},
 	"S28": {"zkcompat/TestPromisesWithUnknownOutcomes"},
 	"S29": {"integration/zookeeper/TestSessionsSurviveInterruptedSnapshotInstall", "raftmeta/internal/storage/TestKillAtEveryStepOfInstall"},
-	"S32": {"partition/internal/maintenance/TestJumpsOfTheClock"},
+	"S32": {"internal/clock/date/TestJumpsOfTheClock"},
 
 	"backup": {"integration/backup/TestAllDisksLost", "integration/backup/TestPointsAreConsistentUnderKills"},
 	"mirror": {"integration/disaster/TestDisasterRecovery"},

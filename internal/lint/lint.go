@@ -1,6 +1,6 @@
 // Package lint checks the repository rules that the compiler does not: the import graph
-// (imports.go), the restrictions on pure packages (purity.go), access to the host (host.go) and references in comments and docs
-// (citations.go). It also reports the largest functions and files (largest.go).
+// (imports.go), the restrictions on pure packages (purity.go), access to the host (host.go), the use of
+// dates (dates.go) and references in comments and docs (citations.go). It also reports the largest functions and files (largest.go).
 //
 // Load parses the source into a Tree, which the checks only read. `go test ./internal/lint` applies
 // them to this repository.

@@ -14,6 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/archive/internal/format"
 	"github.com/barnabas-mq/barnabas/archive/internal/index"
 	"github.com/barnabas-mq/barnabas/archive/internal/store"
+	"github.com/barnabas-mq/barnabas/internal/clock/date"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/parallel"
 )
@@ -50,6 +51,7 @@ type Owner interface {
 // restarts the delay of every object.
 type Collector struct {
 	Store     store.Store
+	Date      *date.Clock
 	Retention time.Duration // of points
 	Delay     time.Duration // from finding an object unreferenced to deleting it
 	Log       *slog.Logger
@@ -65,9 +67,20 @@ type Collector struct {
 
 // Due reports whether a collection could make progress. It makes no request.
 func (c *Collector) Due(roots Roots) bool {
-	_, expired := split(c.points, roots.Pinned, c.Retention, time.Now())
-	return len(expired) > 0 || len(c.unreferenced) > 0 || time.Since(c.swept) >= idlePeriod ||
+	_, expired := c.split(c.points, roots)
+	return len(expired) > 0 || len(c.unreferenced) > 0 || c.sweepOverdue() ||
 		roots.Written != c.roots.Written || !maps.Equal(roots.Manifests, c.roots.Manifests)
+}
+
+func (c *Collector) sweepOverdue() bool { return time.Since(c.swept) >= idlePeriod }
+
+// split keeps all points while the date is not confirmed.
+func (c *Collector) split(points []format.PointInfo, roots Roots) (kept, expired []format.PointInfo) {
+	now, confirmed := c.Date.Confirmed()
+	if !confirmed {
+		return points, nil
+	}
+	return split(points, roots.Pinned, c.Retention, now)
 }
 
 // Expire deletes the expired points, and prepares Sweep. It fails if the listing hides a known point,
@@ -81,7 +94,7 @@ func (c *Collector) Expire(ctx context.Context, roots Roots) error {
 	if roots.Continued != "" && !slices.ContainsFunc(points, func(p format.PointInfo) bool { return p.Key() == roots.Continued }) {
 		return &format.ObjectError{Key: roots.Continued, Err: store.ErrNotFound}
 	}
-	kept, expired := split(points, roots.Pinned, c.Retention, time.Now())
+	kept, expired := c.split(points, roots)
 	if err := c.Owner.Retain(ctx, kept); err != nil {
 		return err
 	}

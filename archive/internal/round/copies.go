@@ -84,7 +84,7 @@ func (l *Leader) checkOriginalStopped(ctx context.Context) error {
 	switch l.original = cmp.Or(l.original, newest.Round); {
 	case newest.Round != l.original:
 		return l.yieldToOriginal(ctx)
-	case time.Since(newest.Time()).Abs() < min(2*l.cfg.Interval, maxSilence):
+	case l.cfg.Date.Now().Sub(newest.Time()).Abs() < min(2*l.cfg.Interval, maxSilence):
 		return errAwaitingSilence
 	}
 	return nil

@@ -22,6 +22,7 @@ import (
 	"github.com/barnabas-mq/barnabas/archive/internal/verify"
 	"github.com/barnabas-mq/barnabas/internal/archive/api"
 	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/clock/date"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -40,6 +41,7 @@ type Config struct {
 	Location                         string // the store's URL
 	Interval, Retention, DeleteDelay time.Duration
 	Started                          time.Time // of this process
+	Date                             *date.Clock
 	View                             func() *state.View
 	// Propose commits a command in the leader's term, and returns after View reflects it.
 	Propose func(context.Context, *statepb.Command) (*statepb.Result, error)
@@ -76,7 +78,7 @@ type Leader struct {
 func New(cfg Config) *Leader {
 	l := &Leader{
 		cfg: cfg, wake: make(chan struct{}, 1), turn: make(chan struct{}, 1), repairs: map[state.TopicIDPartition]bool{},
-		collector: gc.Collector{Store: cfg.Store, Retention: cfg.Retention, Delay: cfg.DeleteDelay, Log: cfg.Log},
+		collector: gc.Collector{Store: cfg.Store, Date: cfg.Date, Retention: cfg.Retention, Delay: cfg.DeleteDelay, Log: cfg.Log},
 		writer:    rand.Text(), damage: newDamage(cfg.View().Backup().LostObjects),
 	}
 	l.collector.Owner = collectionOwner{l}

@@ -7,7 +7,6 @@ import (
 	"io"
 	"reflect"
 	"slices"
-	"time"
 
 	"github.com/barnabas-mq/barnabas/archive/internal/format"
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -75,7 +74,7 @@ func (l *Leader) backUp(ctx context.Context) (out outcome, err error) {
 	if err := l.own(ctx); err != nil {
 		return out, err
 	}
-	p := &format.Point{PointInfo: format.PointInfo{TimeMs: time.Now().UnixMilli()}}
+	p := &format.Point{PointInfo: format.PointInfo{TimeMs: l.pointTimeMs()}}
 	if p.Round, err = l.barrier(ctx); err != nil {
 		return out, err
 	}
@@ -123,6 +122,16 @@ func (l *Leader) backUp(ctx context.Context) (out outcome, err error) {
 	}
 	out.point, out.timeMs, out.barrier = &l.previous.PointInfo, p.TimeMs, v.Index()
 	return out, nil
+}
+
+// pointTimeMs returns the date of a new point. Its predecessor's age counts from then, so a clock that
+// is not confirmed may not date it back.
+func (l *Leader) pointTimeMs() int64 {
+	now := l.cfg.Date.Now().UnixMilli()
+	if _, confirmed := l.cfg.Date.Confirmed(); !confirmed && l.previous != nil {
+		return max(now, l.previous.TimeMs, l.cfg.View().Backup().CurrentMs)
+	}
+	return now
 }
 
 func summarize(partitions []*partition) (out outcome) {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"strings"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -15,7 +14,7 @@ import (
 func (l *Leader) update(ctx context.Context, change func(*statepb.BackupState)) error {
 	v := l.cfg.View()
 	next := v.Backup()
-	next.SinceMs = cmp.Or(next.SinceMs, time.Now().UnixMilli())
+	next.SinceMs = cmp.Or(next.SinceMs, l.cfg.Date.Now().UnixMilli())
 	if change(next); proto.Equal(next, v.Backup()) {
 		return nil
 	}

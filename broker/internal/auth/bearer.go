@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"strings"
-	"time"
 
 	"github.com/barnabas-mq/barnabas/broker/oauthbearer"
 )
@@ -61,7 +60,7 @@ func (l *Session) bearer(ctx context.Context, message string) (answer []byte, wh
 	if !ok {
 		return nil, who, ErrCredentials
 	}
-	if who.User, who.until, l.Denied = l.Config.Tokens.Judge(ctx, token, time.Now()); errors.Is(l.Denied, oauthbearer.ErrNoKeys) {
+	if who.User, who.until, l.Denied = l.Config.Tokens.Judge(ctx, token, l.Date.Now()); errors.Is(l.Denied, oauthbearer.ErrNoKeys) {
 		return nil, identity{}, l.Denied
 	} else if l.Denied != nil {
 		return []byte(InvalidToken), identity{}, nil

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/broker/delegation"
+	"github.com/barnabas-mq/barnabas/internal/clock/date"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -28,7 +29,8 @@ type Credentials struct {
 // scramLogin is the server side of one SCRAM exchange. No library is used, because librdkafka 2.0
 // repeats its client nonce, which Kafka accepts and libraries reject.
 type scramLogin struct {
-	tokenKey    string        // see broker.Delegation
+	tokenKey    string // see broker.Delegation
+	date        *date.Clock
 	secret      func() []byte // see broker.Config
 	unknownUser bool          // Credentials are decoys
 	hash        func() hash.Hash
@@ -86,7 +88,7 @@ func (l *scramLogin) loadCredentials(v *state.View, mechanism, name string, byTo
 	}
 	t, ok := delegation.Find(v, name)
 	user, named := strings.CutPrefix(t.Owner, "User:")
-	if !ok || !named || l.tokenKey == "" || t.Expired(time.Now().UnixMilli()) {
+	if !ok || !named || l.tokenKey == "" || t.Expired(l.date.Now().UnixMilli()) {
 		return ErrCredentials
 	}
 	salt := []byte(rand.Text())
@@ -97,7 +99,7 @@ func (l *scramLogin) loadCredentials(v *state.View, mechanism, name string, byTo
 	l.who, l.Credentials = identity{User: user, until: time.UnixMilli(t.Expires), ByToken: true}, NewCredentials(l.hash, salted, salt, tokenIterations)
 	l.stillValid = func(v *state.View) bool {
 		now, ok := delegation.Find(v, name)
-		return ok && !now.Expired(time.Now().UnixMilli())
+		return ok && !now.Expired(l.date.Now().UnixMilli())
 	}
 	return nil
 }

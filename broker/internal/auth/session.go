@@ -25,6 +25,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/broker/internal/transport"
 	"github.com/barnabas-mq/barnabas/broker/oauthbearer"
+	"github.com/barnabas-mq/barnabas/internal/clock/date"
 	"github.com/barnabas-mq/barnabas/internal/kerberos"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -56,6 +57,7 @@ type Session struct {
 	Config    *Config
 	TokenKey  string        // see broker.Delegation
 	Secret    func() []byte // see broker.Config
+	Date      *date.Clock   // see broker.Deps
 	Addr      string        // the client's
 	Mechanism string        // of the exchange in progress, if any
 	Bare      bool          // tokens arrive without SaslAuthenticate framing (clients before Kafka 1.0)
@@ -119,6 +121,9 @@ func (l *Session) Step(ctx context.Context, v *state.View, token []byte) (answer
 	case l.User != "" && l.User != who.User:
 		return nil, fmt.Errorf("re-authentication cannot change the principal from %.100s to %.100s", l.User, who.User)
 	}
+	if !who.until.IsZero() { // from here on the monotonic clock counts
+		who.until = time.Now().Add(who.until.Sub(l.Date.Now()))
+	}
 	if d := l.Config.Lifetimes[l.Mechanism]; d > 0 {
 		if end := time.Now().Add(d); who.until.IsZero() || end.Before(who.until) {
 			who.until = end
@@ -168,7 +173,7 @@ func (l *Session) evaluate(ctx context.Context, v *state.View, token []byte) (an
 		if l.starts++; l.starts > MaxStarts {
 			return nil, who, ErrCredentials
 		}
-		l.scram = &scramLogin{tokenKey: l.TokenKey, secret: l.Secret}
+		l.scram = &scramLogin{tokenKey: l.TokenKey, date: l.Date, secret: l.Secret}
 		if answer, err = l.scram.begin(v, l.Mechanism, string(token)); err == nil {
 			l.tried = l.scram.who.User
 		}

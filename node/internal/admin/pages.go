@@ -86,7 +86,7 @@ type Pages struct {
 // NewPages registers RPC handlers, so it must be called before the cluster port starts.
 func NewPages(d PagesDeps) *Pages {
 	pg := &Pages{PagesDeps: d}
-	pg.guests = pages.OpenGuestBook(pg.Dir.FS, pg.Dir.ClientsFile(), pg.Clock, pg.Log.With("component", "console"))
+	pg.guests = pages.OpenGuestBook(pg.Dir.FS, pg.Dir.ClientsFile(), pg.Health.Clocks.Date, pg.Log.With("component", "console"))
 	if pg.Config.AdminListen != "" && pg.Config.Console {
 		pg.schemas = schemas.New(schemas.Config{Folder: pg.Config.Schemas, Registry: pg.Config.SchemaRegistry, FS: pg.Dir.FS, Clock: pg.Clock})
 	}
@@ -268,7 +268,7 @@ func (pg *Pages) report() pages.Report {
 	unready := pg.Health.Unready()
 	r := pages.Report{Broker: pg.Life.BrokerID(), Serves: !slices.ContainsFunc(unready, func(r console.Reason) bool { return !r.Serves }),
 		Reasons: append(unready, pg.Health.Unhealthy()...), Free: -1, History: pg.history.Samples(pages.Subject{}), Clock: pg.Clock.Now().UnixMilli(), Files: clientports.OpenFiles(), Removed: pg.Health.Removed(),
-		OldFiles: pg.OldFiles.Text(), MaxMetadata: pg.Config.Topics.MaxMetadataBytes, MaxZnodes: pg.Config.ZooKeeperMaxBytes, Warnings: slices.Concat(pg.Config.Unhonoured, filecache.Failures(), pg.Certs.Warnings(), pg.Health.Risks())}
+		OldFiles: pg.OldFiles.Text(), MaxMetadata: pg.Config.Topics.MaxMetadataBytes, MaxZnodes: pg.Config.ZooKeeperMaxBytes, Warnings: slices.Concat(pg.Config.Unhonoured, filecache.Failures(), pg.Certs.Warnings(), pg.Health.Risks(), pg.Health.Clocks.Warnings(), pg.Cluster.Warnings())}
 	expiring, _ := pg.Health.Expiry.Findings()
 	r.Warnings = append(r.Warnings, expiring...)
 	r.Limits = pg.Limits.All()

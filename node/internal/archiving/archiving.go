@@ -13,6 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/internal/archive/api"
 	"github.com/barnabas-mq/barnabas/internal/archive/tier"
+	"github.com/barnabas-mq/barnabas/internal/clock/date"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/internal/memory"
@@ -30,6 +31,7 @@ const (
 type Deps struct {
 	Config        config.Config
 	Machine       machine.Machine
+	Date          *date.Clock
 	Log           *slog.Logger
 	Cluster       *cluster.Cluster
 	Raft          *raftmeta.Node
@@ -63,7 +65,7 @@ func New(d Deps) (*Service, error) {
 	}
 	a, err := archive.New(archive.Config{
 		Settings: d.Config.ObjectStorage, MemoryLimit: int64(memory.Resolve(d.Config.MemoryLimit)), MaxPartitions: d.Config.Topics.MaxPartitions,
-		Machine: &d.Machine, Raft: d.Raft, Source: d.Source, Call: s.callBroker, PlaceReplicas: d.PlaceReplicas, Log: d.Log.With("component", "archive"),
+		Machine: &d.Machine, Date: d.Date, Raft: d.Raft, Source: d.Source, Call: s.callBroker, PlaceReplicas: d.PlaceReplicas, Log: d.Log.With("component", "archive"),
 	})
 	if err != nil {
 		return nil, fmt.Errorf("object storage: %w", err)

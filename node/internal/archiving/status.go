@@ -21,7 +21,8 @@ var states = map[statepb.BackupMode]api.State{
 
 // Status describes the backup according to this node's metadata.
 func (s *Service) Status() api.Status {
-	return statusOf(s.Raft.View(), s.Config.ObjectStorage, s.started, time.Now())
+	now := s.Date.Now()
+	return statusOf(s.Raft.View(), s.Config.ObjectStorage, now.Add(-time.Since(s.started)), now)
 }
 
 func statusOf(v *state.View, cfg *settings.Settings, nodeStarted, now time.Time) api.Status {

@@ -23,6 +23,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/cluster/trust"
 	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/clock/date"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/textfile"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
@@ -57,6 +58,7 @@ type Deps struct {
 	Config  config.Config
 	Log     *slog.Logger
 	Clock   clock.Clock
+	Date    *date.Clock
 	Dir     *datadir.Dir
 	Cluster *cluster.Cluster
 	Raft    *raftmeta.Node
@@ -111,7 +113,7 @@ type certGrant struct {
 
 // Load loads the keys from cluster.certificate or the data directory, or derives a new node's
 // keys from the cluster secret. It returns nil if there are none.
-func Load(cfg config.Config, dir *datadir.Dir, life *lifecycle.State) (*trust.Keys, error) {
+func Load(cfg config.Config, dir *datadir.Dir, life *lifecycle.State, now time.Time) (*trust.Keys, error) {
 	if cfg.Certificate != "" {
 		return externalKeys(cfg)
 	}
@@ -121,7 +123,7 @@ func Load(cfg config.Config, dir *datadir.Dir, life *lifecycle.State) (*trust.Ke
 		if err != nil {
 			return nil, fmt.Errorf("%s is corrupt: %w: move it aside (`barnabas data set-aside`) and start this node with a join token (`barnabas cluster token --for %s` on another node)", dir.KeysFile(), err, dir.Directory)
 		}
-		return renewBootstrapKeys(dir, k)
+		return renewBootstrapKeys(dir, k, now)
 	}
 	if !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("data directory: %w", err)
@@ -133,12 +135,12 @@ func Load(cfg config.Config, dir *datadir.Dir, life *lifecycle.State) (*trust.Ke
 	if err != nil {
 		return nil, err
 	}
-	return Bootstrap(dir, a)
+	return Bootstrap(dir, a, now)
 }
 
 // Bootstrap issues and saves an initial node's own certificate; no peer can sign one yet.
-func Bootstrap(dir *datadir.Dir, a *trust.Authority) (*trust.Keys, error) {
-	k, err := trust.Found(a, dir.Directory, time.Now())
+func Bootstrap(dir *datadir.Dir, a *trust.Authority, now time.Time) (*trust.Keys, error) {
+	k, err := trust.Found(a, dir.Directory, now)
 	if err != nil {
 		return nil, err
 	}
@@ -147,11 +149,11 @@ func Bootstrap(dir *datadir.Dir, a *trust.Authority) (*trust.Keys, error) {
 
 // renewBootstrapKeys renews an expiring bootstrap certificate while the node waits for its peers.
 // It returns k if no renewal is due.
-func renewBootstrapKeys(dir *datadir.Dir, k *trust.Keys) (*trust.Keys, error) {
-	if !k.First() || !k.Signs() || k.Left(time.Now()) > trust.FirstLifetime/3 {
+func renewBootstrapKeys(dir *datadir.Dir, k *trust.Keys, now time.Time) (*trust.Keys, error) {
+	if !k.First() || !k.Signs() || k.Left(now) > trust.FirstLifetime/3 {
 		return k, nil
 	}
-	return Bootstrap(dir, k.Signer)
+	return Bootstrap(dir, k.Signer, now)
 }
 
 // externalKeys loads the operator-managed keys in cluster.certificate.
@@ -298,13 +300,13 @@ func (cm *Manager) refreshKeys(ctx context.Context) error {
 			cm.Cluster.SetKeys(next)
 		}
 		if err == nil {
-			if err = next.Check(time.Now()); err != nil {
+			if err = next.Check(cm.Date.Now()); err != nil {
 				err = fmt.Errorf("cluster.certificate: %s: the other nodes will refuse this one: %w", cm.Config.Certificate, err)
 			}
 		}
 		return err
 	}
-	if next, err := renewBootstrapKeys(cm.Dir, k); err != nil || next != k {
+	if next, err := renewBootstrapKeys(cm.Dir, k, cm.Date.Now()); err != nil || next != k {
 		if err == nil {
 			cm.Cluster.SetKeys(next)
 		}
@@ -318,7 +320,7 @@ func (cm *Manager) refreshKeys(ctx context.Context) error {
 	if !k.Signs() && cm.Peers.IsVoter() { // before renewal: this node may be the leader that has to sign
 		noSigner = cm.getSigner(ctx)
 	}
-	if k.First() || k.Left(time.Now()) < trust.Lifetime/3 {
+	if k.First() || k.Left(cm.Date.Now()) < trust.Lifetime/3 {
 		if err := cm.requestCertificate(ctx, func(ctx context.Context, key []byte) ([]byte, error) {
 			return cm.Cluster.Call(ctx, cluster.ToDirectory(lead), methodCertify, certRequest{Key: key}.marshal())
 		}); err != nil {
@@ -335,7 +337,7 @@ func (cm *Manager) RenewBootstrapCertificate() error {
 	if current == nil {
 		return nil
 	}
-	renewed, err := renewBootstrapKeys(cm.Dir, current)
+	renewed, err := renewBootstrapKeys(cm.Dir, current, cm.Date.Now())
 	if err == nil && renewed != current {
 		cm.Cluster.SetKeys(renewed)
 	}

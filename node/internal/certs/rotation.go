@@ -182,7 +182,7 @@ func (cm *Manager) certifyMember(ctx context.Context, m peers.Member, by *trust.
 	if err != nil {
 		return err
 	}
-	own, err := by.Sign(public, m.Directory, cm.Raft.View().Index(), time.Now())
+	own, err := by.Sign(public, m.Directory, cm.Raft.View().Index(), cm.Date.Now())
 	if err != nil {
 		return err
 	}

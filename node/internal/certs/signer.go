@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/cluster/trust"
@@ -57,7 +56,7 @@ func (cm *Manager) sign(ctx context.Context, from id.DirectoryID, request []byte
 		return nil, &cluster.Error{Code: cluster.CodeNotLeader, Message: cm.noSigner()}
 	}
 	answer := func(d id.DirectoryID, since id.Index) ([]byte, error) {
-		own, err := k.Signer.Sign(public, d, since, time.Now())
+		own, err := k.Signer.Sign(public, d, since, cm.Date.Now())
 		if err != nil {
 			return nil, err
 		}
@@ -73,7 +72,7 @@ func (cm *Manager) sign(ctx context.Context, from id.DirectoryID, request []byte
 		}
 		return answer(from, v.Index())
 	}
-	token, err := k.Signer.Admits(w.Proof, w.Directory, w.Key, time.Now())
+	token, err := k.Signer.Admits(w.Proof, w.Directory, w.Key, cm.Date.Now())
 	if errors.Is(err, trust.ErrTokenExpired) {
 		return nil, &cluster.Error{Code: control.CodeNotTakenIn, Message: err.Error()}
 	} else if err != nil {

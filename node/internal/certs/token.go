@@ -58,7 +58,7 @@ func (cm *Manager) Obtain(ctx context.Context) error {
 			cm.Life.JoinProblem.Set(fmt.Sprintf("failed to obtain a certificate through %s: %v", seed, err))
 		}
 		registered := cm.Life.Registered
-		if token.Named() && !token.Expired(time.Now()) { // may be needed to move from the old cluster to a recovered one
+		if token.Named() && !token.Expired(cm.Date.Now()) { // may be needed to move from the old cluster to a recovered one
 			registered = nil
 		}
 		select {
@@ -88,7 +88,7 @@ func (cm *Manager) token() (string, error) {
 
 // newToken creates a join token for one directory, or for any new node if of is empty.
 func (cm *Manager) newToken(a *trust.Authority, of id.DirectoryID) string {
-	ends := time.Now().Add(trust.TokenLifetime)
+	ends := cm.Date.Now().Add(trust.TokenLifetime)
 	if of == "" && cm.Raft.View().Level() < state.ProvedTokenLevel {
 		return a.OldToken(ends).Text()
 	}
@@ -104,7 +104,7 @@ func (cm *Manager) certified(ctx context.Context, fingerprint string) bool {
 	case k.Foreign:
 		return true
 	case !cm.Life.WasMember || k.First():
-		return k.Left(time.Now()) > 0
+		return k.Left(cm.Date.Now()) > 0
 	}
 	for {
 		select {

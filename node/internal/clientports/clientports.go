@@ -11,13 +11,13 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/barnabas-mq/barnabas/authorizer"
 	"github.com/barnabas-mq/barnabas/broker"
 	"github.com/barnabas-mq/barnabas/broker/delegation"
 	"github.com/barnabas-mq/barnabas/broker/oauthbearer"
 	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/clock/date"
 	"github.com/barnabas-mq/barnabas/internal/connlimit"
 	"github.com/barnabas-mq/barnabas/internal/kerberos"
 	"github.com/barnabas-mq/barnabas/internal/machine"
@@ -35,6 +35,7 @@ type Deps struct {
 	Config        config.Config
 	Log           *slog.Logger
 	Clock         clock.Clock
+	Date          *date.Clock
 	Network       machine.Network
 	Raft          *raftmeta.Node
 	Authorizer    *authorizer.Authorizer // nil if authorization is disabled
@@ -211,9 +212,13 @@ func (sv *Servers) DeleteTokens(ctx context.Context) {
 		if !clock.Sleep(ctx, sv.Config.Delegation.Delete) {
 			return
 		}
-		now, old := time.Now().UnixMilli(), map[string]int32{}
+		now, confirmed := sv.Date.Confirmed()
+		if !confirmed {
+			continue
+		}
+		old := map[string]int32{}
 		delegation.Each(sv.Raft.View(), func(t delegation.Token, version int32) {
-			if t.Expired(now) {
+			if t.Expired(now.UnixMilli()) {
 				old[delegation.Path(t.ID)] = version
 			}
 		})

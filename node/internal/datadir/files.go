@@ -49,5 +49,8 @@ func (d *Dir) metaCopy() string { return filepath.Join(d.Path, "meta.properties.
 // ClientsFile holds the console's history of clients.
 func (d *Dir) ClientsFile() string { return filepath.Join(d.Path, "clients.json") }
 
+// KnownIPsFile holds the last known IP addresses of the members that advertise host names.
+func (d *Dir) KnownIPsFile() string { return filepath.Join(d.Path, "peer-addresses") }
+
 // MembershipFile lists the current and former members of the cluster.
 func (d *Dir) MembershipFile() string { return filepath.Join(d.Path, "leavers") }

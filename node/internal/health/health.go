@@ -26,6 +26,7 @@ import (
 	"github.com/barnabas-mq/barnabas/node/internal/certexpiry"
 	"github.com/barnabas-mq/barnabas/node/internal/certs"
 	"github.com/barnabas-mq/barnabas/node/internal/clientports"
+	"github.com/barnabas-mq/barnabas/node/internal/clockpoll"
 	"github.com/barnabas-mq/barnabas/node/internal/datadir"
 	"github.com/barnabas-mq/barnabas/node/internal/diskguard"
 	"github.com/barnabas-mq/barnabas/node/internal/lifecycle"
@@ -51,6 +52,7 @@ type Deps struct {
 	Config    config.Config
 	Log       *slog.Logger
 	Clock     clock.Clock
+	Clocks    *clockpoll.Poller
 	Dir       *datadir.Dir
 	Cluster   *cluster.Cluster
 	Raft      *raftmeta.Node
@@ -281,6 +283,9 @@ func (hm *Monitor) Unhealthy() (why []console.Reason) {
 	_, expired := hm.Expiry.Findings()
 	for _, certificate := range expired {
 		why = append(why, console.Reason{Name: display.ReasonExpired, Detail: certificate})
+	}
+	if wrong := hm.Clocks.Problem(); wrong != "" {
+		why = append(why, console.Reason{Name: "clock", Detail: wrong})
 	}
 	if unresolved := hm.Life.Unresolved.Text(); unresolved != "" {
 		why = append(why, console.Reason{Name: "dns", Detail: unresolved})

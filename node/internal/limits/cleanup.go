@@ -2,6 +2,7 @@ package limits
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -9,6 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/clock/date"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/parallel"
 	"github.com/barnabas-mq/barnabas/internal/usage"
@@ -20,6 +23,8 @@ import (
 const (
 	// cleanupFor is how long one request deletes. It is below the admin port's timeout.
 	cleanupFor = 15 * time.Second
+	// dateWait is how long a request waits for a confirmed date.
+	dateWait = 5 * time.Second
 	// concurrentDeletions bounds the commands that other clients' commands wait behind.
 	concurrentDeletions = 64
 )
@@ -27,6 +32,7 @@ const (
 // Cleaner deletes unused metadata with the commands that expiry and clients use.
 type Cleaner struct {
 	View func() *state.View
+	Date *date.Clock
 	// Propose submits a command to the metadata log, and Coordinate to the group coordinator.
 	Propose, Coordinate func(context.Context, *statepb.Command) (*statepb.Result, error)
 }
@@ -50,8 +56,26 @@ func (s *selection) add(wave int, name string, unused bool) {
 	s.waves[wave] = append(s.waves[wave], name)
 }
 
+// dateConfirmed reports whether the date of the last entry, from which Apply computes the ages of
+// znodes, has been reached. It waits for a node that has only just joined.
+func (c Cleaner) dateConfirmed(ctx context.Context, v *state.View) bool {
+	ctx, cancel := context.WithTimeout(ctx, dateWait)
+	defer cancel()
+	for {
+		if now, confirmed := c.Date.Confirmed(); confirmed {
+			return v.WallMs() <= now.Add(date.Tolerance).UnixMilli()
+		}
+		if !clock.Sleep(ctx, dateWait/50) {
+			return false
+		}
+	}
+}
+
 // Cleanup serves a valid request. v must include all that was committed before the request.
 func (c Cleaner) Cleanup(ctx context.Context, v *state.View, req usage.Cleanup) (done usage.Cleaned, err error) {
+	if agesByDate := req.Kind != usage.TransactionalIDs; agesByDate && !c.dateConfirmed(ctx, v) {
+		return done, errors.New("ages cannot be determined, because a majority of the voters does not confirm the controller's clock, or it has jumped within the last hour: see `barnabas cluster doctor`")
+	}
 	var s selection
 	switch req.Kind {
 	case usage.TransactionalIDs:

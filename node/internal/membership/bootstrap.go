@@ -186,7 +186,7 @@ func (mm *Manager) InitCluster(ctx context.Context, user, password string) (stri
 		if err != nil {
 			return "", err
 		}
-		k, err := certs.Bootstrap(mm.Dir, a)
+		k, err := certs.Bootstrap(mm.Dir, a, mm.Certs.Date.Now())
 		if err != nil {
 			return "", err
 		}

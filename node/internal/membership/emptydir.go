@@ -116,6 +116,8 @@ func (mm *Manager) askKnows(ctx context.Context, to cluster.Target, payload []by
 	defer cancel()
 	b, err := mm.Cluster.Call(ctx, to, methodKnows, payload)
 	switch {
+	case cluster.CodeOf(err) == cluster.CodeDuplicate:
+		return knows, err
 	case err != nil:
 		return 0, err
 	case len(b) != 1 || b[0] == notYet:
@@ -162,7 +164,7 @@ func (mm *Manager) retireIdentity() error {
 	return fmt.Errorf("%w: %s replaces the lost %s", ErrNewIdentity, next, lost)
 }
 
-// Displaced asks the voters whether this node was replaced or unregistered, and returns an
+// Displaced asks the voters whether this node was replaced or unregistered, or is a copy, and returns an
 // explanation. It returns "" unless one of them confirms it.
 func (mm *Manager) Displaced(ctx context.Context) string {
 	if !mm.Life.WasMember || mm.Raft.Leader().ID != "" {
@@ -173,6 +175,9 @@ func (mm *Manager) Displaced(ctx context.Context) string {
 			continue
 		}
 		answer, err := mm.askKnows(ctx, cluster.ToDirectory(m.ID), nil)
+		if cluster.CodeOf(err) == cluster.CodeDuplicate {
+			return "the voters refuse this node: " + err.Error()
+		}
 		if errors.Is(err, cluster.ErrUnregistered) {
 			return "this node was unregistered: to rejoin, start it with a join token (`barnabas cluster token` on a cluster member)"
 		}

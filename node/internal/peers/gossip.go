@@ -13,7 +13,8 @@ import (
 
 // Discover adds gossiped addresses to the cluster port's address book, so that a node that moved is
 // reachable before it registers again, and one seed suffices to reach all voters. An advertised
-// address may be misconfigured, so it replaces a known one only after a successful probe.
+// address may be misconfigured, so it replaces a known one only if the node responds there
+// and no longer at the known one.
 // onDismissed is called when a known broker is alive but missing from the Raft configuration.
 func (nw *Network) Discover(ctx context.Context, onDismissed func()) error {
 	seeds := append([]string(nil), nw.Config.Join...)
@@ -39,8 +40,10 @@ func (nw *Network) Discover(ctx context.Context, onDismissed func()) error {
 	for {
 		peers, changed := g.Peers()
 		for _, p := range peers {
-			if old, known := nw.Cluster.Address(p.Directory); !known || old != p.Addr && nw.Dial(ctx, p.Directory, p.Addr) == nil {
+			if old, known := nw.Cluster.Address(p.Directory); !known {
 				nw.Cluster.SetAddress(p.Directory, p.Addr)
+			} else if old != p.Addr {
+				_ = nw.Dial(ctx, p.Directory, p.Addr) // after a failure, the known address stays
 			}
 		}
 		if slices.ContainsFunc(peers, func(p cluster.Identity) bool { return nw.dismissed(p.Directory) }) {

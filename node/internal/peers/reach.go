@@ -45,8 +45,10 @@ func (nw *Network) Dial(ctx context.Context, d id.DirectoryID, addr string) erro
 		return fmt.Errorf("a different node is listening there (%s)", peer.Directory)
 	}
 	if known, _ := nw.Cluster.Address(d); known != addr {
-		if _, err := nw.Cluster.Probe(ctx, cluster.ToDirectory(d)); err != nil {
+		if original, err := nw.Cluster.Probe(ctx, cluster.ToDirectory(d)); err != nil {
 			nw.Cluster.SetAddress(d, addr)
+		} else if original.Incarnation != peer.Incarnation {
+			return fmt.Errorf("it is a copy of the node at %s, which is running", known)
 		}
 	}
 	return nil

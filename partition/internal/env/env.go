@@ -11,6 +11,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/archive/tier"
 	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/clock/date"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/internal/machine"
@@ -31,6 +32,7 @@ type Env struct {
 
 	FS          vfs.FS
 	Clock       clock.Clock
+	Date        *date.Clock
 	Log         *slog.Logger
 	Self        func() (id.BrokerID, id.BrokerEpoch)
 	Lease       func() lease.Lease

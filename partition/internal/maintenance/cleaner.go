@@ -85,7 +85,7 @@ func (j *Jobs) cleanDue(ctx context.Context, c CleanerConfig, pace *pace) (needs
 func (j *Jobs) takeDirtiest(pass *cleanerPass) (best *replica.Replica, upTo id.Offset) {
 	pass.mu.Lock()
 	defer pass.mu.Unlock()
-	now, most := j.wall.at(j.env.Clock.Boot()), 0.0
+	now, most := j.confirmedNow(), 0.0
 	for _, r := range pass.candidates {
 		conf := r.Config()
 		if !conf.Compacts || conf.Paused || pass.taken[r] {
@@ -103,10 +103,10 @@ func (j *Jobs) takeDirtiest(pass *cleanerPass) (best *replica.Replica, upTo id.O
 			}
 		}
 		backedUp, held := r.BackedUp(l, hw)
-		allowed := measureCleanable(l, conf, backedUp, now)
+		allowed := j.measureCleanable(l, conf, backedUp, now)
 		if held {
 			j.toClean.Add(r)
-			if all := measureCleanable(l, conf, hw, now); all.due && all.dirty > allowed.dirty {
+			if all := j.measureCleanable(l, conf, hw, now); all.due && all.dirty > allowed.dirty {
 				pass.needsPoint = true
 			}
 		}
@@ -131,9 +131,9 @@ type cleanable struct {
 	due          bool
 }
 
-func measureCleanable(l *log.Log, conf *replica.TopicConfig, upTo id.Offset, now int64) cleanable {
+func (j *Jobs) measureCleanable(l *log.Log, conf *replica.TopicConfig, upTo id.Offset, now int64) cleanable {
 	if conf.AgesByFile && conf.MinLagMs > 0 {
-		upTo = modifiedBefore(l, upTo, compactsBefore(conf, now))
+		upTo = j.modifiedBefore(l, upTo, compactsBefore(conf, now))
 	}
 	clean, dirty, since := l.Dirty(upTo, compactsBefore(conf, now))
 	ratio := float64(dirty) / float64(max(clean+dirty, 1))
@@ -142,8 +142,8 @@ func measureCleanable(l *log.Log, conf *replica.TopicConfig, upTo id.Offset, now
 }
 
 // modifiedBefore lowers upTo to the first uncompacted segment whose file is newer than before.
-func modifiedBefore(l *log.Log, upTo id.Offset, before int64) id.Offset {
-	segments, err := l.Segments()
+func (j *Jobs) modifiedBefore(l *log.Log, upTo id.Offset, before int64) id.Offset {
+	segments, err := j.segments(l)
 	if err != nil {
 		return 0 // the next round tries again
 	}
@@ -161,7 +161,7 @@ func compactsBefore(c *replica.TopicConfig, now int64) int64 {
 	if c.MinLagMs == 0 {
 		return 0
 	}
-	return now - c.MinLagMs
+	return max(now-c.MinLagMs, noDate)
 }
 
 func (j *Jobs) compact(ctx context.Context, r *replica.Replica, upTo id.Offset, memory int64, p *pace) {
@@ -170,12 +170,16 @@ func (j *Jobs) compact(ctx context.Context, r *replica.Replica, upTo id.Offset, 
 	if l == nil {
 		return
 	}
-	now, hasRoom := j.wall.at(j.env.Clock.Boot()), r.Dir.CompactionGuard()
+	now, hasRoom := j.confirmedNow(), r.Dir.CompactionGuard()
+	deletesKept := conf.DeletesKeptMs
+	if now == noDate { // a later compaction starts the retention period of the tombstones
+		deletesKept = math.MaxInt64
+	}
 	throttle := p.wait
 	if configured := p.perSecond > 0; !configured && !r.Dir.Short() {
-		throttle = (&yielder{pressure: &j.env.Pressure, since: time.Now()}).wait
+		throttle = newYielder(&j.env.Pressure).wait
 	}
-	done, err := l.Compact(ctx, log.CompactRules{UpTo: upTo, WrittenBefore: compactsBefore(conf, now), Now: now, DeletesKept: conf.DeletesKeptMs, DeletesTo: deletesTo, MemoryBytes: memory,
+	done, err := l.Compact(ctx, log.CompactRules{UpTo: upTo, WrittenBefore: compactsBefore(conf, now), Now: now, DeletesKept: deletesKept, DeletesTo: deletesTo, MemoryBytes: memory,
 		Work: func(n int) error { return cmp.Or(hasRoom(n), throttle(ctx, n)) }})
 	switch {
 	case ctx.Err() != nil, errors.Is(err, log.ErrClosed): // the replica was deleted, or has moved

@@ -21,7 +21,7 @@ func (j *Jobs) evict(snapshot replica.Snapshot, row *state.Tier, now int64) (nex
 	if !j.mayEvict(r) {
 		return now, nil
 	}
-	segments, err := l.Segments()
+	segments, err := j.segments(l)
 	if err != nil {
 		return now, r.CheckError("list segments", l, err)
 	}

@@ -36,3 +36,5 @@ func (y *yielder) wait(ctx context.Context, bytes int) error {
 	}
 	return ctx.Err()
 }
+
+func newYielder(p *env.Pressure) *yielder { return &yielder{pressure: p, since: time.Now()} }

@@ -33,7 +33,6 @@ import (
 type Jobs struct {
 	env      *env.Env
 	replicas *replica.Set
-	wall     retentionClock
 	damaged  task.Signal
 
 	// The replicas that each job has to look at in its next round.
@@ -44,14 +43,30 @@ type Jobs struct {
 
 // NewJobs starts nothing.
 func NewJobs(e *env.Env, replicas *replica.Set, dirs int) *Jobs {
-	j := &Jobs{env: e, replicas: replicas, damaged: task.NewSignal(),
+	return &Jobs{env: e, replicas: replicas, damaged: task.NewSignal(),
 		toRetain: make([]task.Pending[*replica.Replica], dirs), toExpire: make([]task.Pending[*replica.Replica], dirs)}
-	j.wall.begin(e.Clock)
-	return j
 }
 
-// ObserveClock records the Raft leader's wall clock, in milliseconds.
-func (j *Jobs) ObserveClock(ms int64) { j.wall.observeLeader(ms, j.env.Clock.Boot()) }
+// noDate stands for the present while the date is not confirmed. Nothing is old enough to expire by it,
+// so only the limits on size apply.
+const noDate int64 = 1
+
+// confirmedNow returns the date by which records expire, in milliseconds, or noDate.
+func (j *Jobs) confirmedNow() int64 {
+	if now, ok := j.env.Date.Confirmed(); ok {
+		return now.UnixMilli()
+	}
+	return noDate
+}
+
+// segments lists a log's segments, with modification times that allow for a system clock that was behind.
+func (j *Jobs) segments(l *log.Log) ([]log.SegmentInfo, error) {
+	segments, err := l.Segments()
+	for i, s := range segments {
+		segments[i].ModTime = j.env.Date.FileTime(time.UnixMilli(s.ModTime)).UnixMilli()
+	}
+	return segments, err
+}
 
 // FoundCorruption makes the scrubber checkpoint the position of corrupt data.
 func (j *Jobs) FoundCorruption() { j.damaged.Notify() }
@@ -90,15 +105,12 @@ func (j *Jobs) Retain(ctx context.Context, d *logdir.Dir, interval time.Duration
 	s := newSchedule(&j.toRetain[d.Number], j.deleteOld)
 	s.spread = interval / 2
 	for range task.Ticks(ctx, j.env.Clock, interval) {
-		if d.Number == 0 { // the clock has one writer
-			j.wall.watch(j.env.Clock.Now().UnixMilli(), j.env.Clock.Boot(), j.env.Log)
-		}
 		for _, r := range j.replicas.Active() {
 			if r.Dir == d {
 				s.changed.Add(r)
 			}
 		}
-		s.run(ctx, j.wall.at(j.env.Clock.Boot()))
+		s.run(ctx, j.confirmedNow())
 	}
 }
 
@@ -198,7 +210,7 @@ func (j *Jobs) deleteOld(ctx context.Context, r *replica.Replica, now int64) (ne
 	if conf.Paused {
 		return next, nil
 	}
-	e, due, err := expiredByMetadata(snapshot, conf, row, now)
+	e, due, err := j.expiredByMetadata(snapshot, conf, row, now)
 	if err != nil || e.To == e.From {
 		return min(next, due), err
 	}
@@ -212,11 +224,11 @@ type Expired struct {
 	Reason   string
 }
 
-// Preview returns what retention would delete from a log now, even if it is paused.
+// Preview returns what retention would delete from a log now, even if it is paused or waits for the date.
 func (j *Jobs) Preview(ctx context.Context, snapshot replica.Snapshot, conf *replica.TopicConfig) (Expired, error) {
-	now, row := j.wall.at(j.env.Clock.Boot()), snapshot.Replica.Meta.Tier()
+	now, row := j.env.Date.Now().UnixMilli(), snapshot.Replica.Meta.Tier()
 	conf, _ = j.limits(snapshot, conf, now)
-	e, _, err := expiredByMetadata(snapshot, conf, row, now)
+	e, _, err := j.expiredByMetadata(snapshot, conf, row, now)
 	if err != nil || !hasRemote(row) || e.To >= row.End || j.env.Remote == nil {
 		return e, err
 	}
@@ -233,13 +245,13 @@ func hasLimits(r *replica.Replica, c *replica.TopicConfig) bool {
 }
 
 // expired applies retention to the local log alone. It also returns the time at which the result may change.
-func expired(snapshot replica.Snapshot, conf *replica.TopicConfig, now int64) (_ Expired, next int64, err error) {
+func (j *Jobs) expired(snapshot replica.Snapshot, conf *replica.TopicConfig, now int64) (_ Expired, next int64, err error) {
 	r, l, hw := snapshot.Replica, snapshot.Log, snapshot.HighWatermark
 	if !hasLimits(r, conf) {
 		return Expired{}, never, nil
 	}
 	//plant:deleted-above hw++
-	segments, err := l.Segments()
+	segments, err := j.segments(l)
 	if err != nil {
 		return Expired{}, now, r.CheckError("list segments", l, err)
 	}

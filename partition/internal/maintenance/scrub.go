@@ -64,7 +64,7 @@ func (j *Jobs) Scrub(ctx context.Context, dir string, bytesPerSecond int64, inte
 	s := scrubber{Jobs: j, name: name, pace: pace{perSecond: float64(bytesPerSecond)}, scrubbed: parseScrubbed(string(text))}
 	for ctx.Err() == nil {
 		if s.at == (state.TopicIDPartition{}) {
-			now := j.wall.at(j.env.Clock.Boot())
+			now := j.env.Date.Now().UnixMilli()
 			if wait := interval - time.Duration(now-s.began)*time.Millisecond; wait > 0 && wait <= interval {
 				select {
 				case <-ctx.Done():

@@ -20,8 +20,8 @@ func hasRemote(row *state.Tier) bool { return row != nil && row.Start < row.End 
 
 // expiredByMetadata is expired for a partition with an optional tier row. It treats the remote
 // records as one segment, so that an outage of the store does not keep expired records on disk.
-func expiredByMetadata(snapshot replica.Snapshot, conf *replica.TopicConfig, row *state.Tier, now int64) (_ Expired, next int64, err error) {
-	local, next, err := expired(snapshot, conf, now)
+func (j *Jobs) expiredByMetadata(snapshot replica.Snapshot, conf *replica.TopicConfig, row *state.Tier, now int64) (_ Expired, next int64, err error) {
+	local, next, err := j.expired(snapshot, conf, now)
 	if err != nil || !hasRemote(row) || !hasLimits(snapshot.Replica, conf) || row.Start >= local.From {
 		return local, next, err
 	}
@@ -53,7 +53,7 @@ func localBytes(snapshot replica.Snapshot, from id.Offset) (int64, error) {
 func (j *Jobs) RetainRemote(ctx context.Context, interval time.Duration) {
 	s := newSchedule(&j.toRetainRemote, j.deleteOldRemote)
 	for range task.Ticks(ctx, j.env.Clock, interval) {
-		s.run(ctx, j.wall.at(j.env.Clock.Boot()))
+		s.run(ctx, j.confirmedNow())
 	}
 }
 

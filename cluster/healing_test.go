@@ -1,0 +1,206 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/cluster/trust"
+	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/clock/date"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/testtool/memnet"
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
+)
+
+// site is a network in memory, on which the members a and b have host names.
+type site struct {
+	t       *testing.T
+	net     *memnet.Network
+	hosts   map[string]*memnet.Host
+	started uint64
+
+	mu      sync.Mutex
+	records map[string]string
+	delay   time.Duration
+}
+
+const ipA, ipB, ipOther = "127.0.0.1", "127.0.0.2", "127.0.0.3"
+
+func onSite(t *testing.T, test func(*testing.T, *site)) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &site{t: t, net: memnet.New(), hosts: map[string]*memnet.Host{}, records: map[string]string{"a": ipA, "b": ipB}}
+		for _, ip := range []string{ipA, ipB, ipOther} {
+			s.hosts[ip] = s.net.AddHost(netip.MustParseAddr(ip))
+		}
+		test(t, s)
+	})
+}
+
+// resolveB changes the record of b, which "" deletes, and the time that a lookup takes.
+func (s *site) resolveB(ip string, delay time.Duration) {
+	synctest.Wait()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.records["b"], s.delay = ip, delay
+}
+
+func (s *site) lookup(ctx context.Context, host string) ([]string, error) {
+	s.mu.Lock()
+	ip, delay := s.records[host], s.delay
+	s.mu.Unlock()
+	if !clock.Sleep(ctx, delay) || ip == "" {
+		return nil, &net.DNSError{Err: "no such host", Name: host}
+	}
+	return []string{ip}, nil
+}
+
+func (s *site) start(dir, ip string, changes ...func(*Config)) *Cluster {
+	sockets := s.hosts[ip].Start()
+	s.started++
+	c := start(s.t, dir, func(c *Config) {
+		c.Listen, c.Advertise, c.Incarnation, c.DialTimeout = ip+":1", dir+":1", s.started, time.Second
+		c.Dial, c.NewListener, c.Lookup = sockets.Dial, sockets.Listen, s.lookup
+		c.Keys, c.Standing = signed(s.t, authority(s.t, "secret"), dir, time.Now()), func(id.DirectoryID, id.Index) Standing { return Member }
+		for _, change := range changes {
+			change(c)
+		}
+	})
+	c.SetAddress("a", "a:1")
+	c.SetAddress("b", "b:1")
+	c.Handle("usual", echo)
+	c.HandleLate("raft", echo)
+	return c
+}
+
+// wantCodes calls both methods of a. A code of 0 stands for success.
+func (s *site) wantCodes(when string, from *Cluster, usual, raft Code) {
+	s.t.Helper()
+	time.Sleep(redialAfter)
+	for i, method := range []string{"raft", "usual"} {
+		want := []Code{raft, usual}[i]
+		if _, err := from.Call(testCtx(s.t), ToDirectory("a"), method, nil); CodeOf(err) != want || want == 0 && err != nil {
+			s.t.Errorf("%s, method %s: %v, want code %d", when, method, err, want)
+		}
+	}
+}
+
+// wantProbe probes b, which must not wait for a slow lookup.
+func (s *site) wantProbe(when string, from *Cluster, want error) {
+	s.t.Helper()
+	began := time.Now()
+	_, err := from.Probe(testCtx(s.t), ToDirectory("b"))
+	if took := time.Since(began); !errors.Is(err, want) || errors.Is(err, ErrRefused) != (want == ErrRefused) || took > 2*lookupGrace {
+		s.t.Errorf("%s: %v after %v, want %v", when, err, took, want)
+	}
+}
+
+func TestOnlyTheProcessAtTheAddressIsBelieved(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		a, original, duplicate := s.start("a", ipA), s.start("b", ipB), s.start("b", ipOther)
+		s.wantCodes("a copy", duplicate, CodeDuplicate, CodeDuplicate)
+		s.wantCodes("the original", original, 0, 0)
+		original.Stop()
+		s.wantCodes("a copy while the original is down", duplicate, 0, CodeStranger)
+
+		a.StreamLayer()
+		stream, err := duplicate.StreamLayer().Dial("a", time.Minute)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = stream.SetDeadline(time.Now().Add(time.Minute))
+		if _, err := stream.Read(make([]byte, 1)); isTimeout(err) {
+			t.Error("the Raft stream of a copy stays open")
+		}
+
+		original = s.start("b", ipB)
+		s.wantCodes("the restarted original", original, 0, 0)
+		duplicate.Stop()
+		moved := s.start("b", ipOther, func(c *Config) { c.Advertise = ipOther + ":1" })
+		s.wantCodes("a copy with its own address", moved, CodeDuplicate, CodeDuplicate)
+		original.Stop()
+		s.wantCodes("a node that has moved", moved, 0, 0)
+	})
+}
+
+func TestDialsDoNotWaitForDNS(t *testing.T) {
+	for name, dns := range map[string]struct {
+		ip    string
+		delay time.Duration
+	}{"slow": {ipB, 5 * time.Second}, "silent": {"", 10 * time.Second}, "failing": {"", 0}} {
+		onSite(t, func(t *testing.T, s *site) {
+			a, b := s.start("a", ipA), s.start("b", ipB)
+			s.wantProbe("healthy", a, nil)
+			s.resolveB(dns.ip, dns.delay)
+			s.wantProbe(name, a, nil)
+			if time.Sleep(15 * time.Second); len(a.Warnings()) != 1 {
+				t.Errorf("%s: the warnings are %q", name, a.Warnings())
+			}
+			b.Stop()
+			s.wantProbe(name+", peer stopped", a, ErrRefused)
+			s.start("b", ipB)
+			s.wantProbe(name+", peer restarted", a, nil)
+			a.Stop()
+			s.wantProbe(name+", after a restart", s.start("a", ipA, func(c *Config) { c.KnownIPs = a.KnownIPs() }), nil)
+		})
+	}
+}
+
+func TestOutdatedIPAddressIsNoProofOfDeath(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		a, b := s.start("a", ipA), s.start("b", ipB)
+		s.wantProbe("at first", a, nil)
+		s.resolveB(ipOther, 0)
+		s.wantProbe("with a wrong record", a, nil)
+		b.Stop()
+		s.resolveB("", 0)
+		b = s.start("b", ipOther)
+		s.wantCodes("moved, without a record", b, 0, CodeStranger)
+		s.wantProbe("moved, without a record", a, ErrUnreachable)
+		s.resolveB(ipOther, 0)
+		s.wantProbe("moved", a, nil)
+		s.wantCodes("moved", b, 0, 0)
+	})
+}
+
+func TestNameFollowsANodeWhoseIPAddressWasReassigned(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		a, b := s.start("a", ipA), s.start("b", ipB)
+		s.wantProbe("at first", a, nil)
+		b.Stop()
+		s.start("c", ipB)
+		s.start("b", ipOther)
+		s.resolveB(ipOther, 0)
+		if peer, err := a.Probe(testCtx(t), ToAddr("b:1")); err != nil || peer.Directory != "b" {
+			t.Errorf("reached %q: %v", peer.Directory, err)
+		}
+	})
+}
+
+func TestRefusalForExpiryEndsWithItsCause(t *testing.T) {
+	for name, heal := range map[string]func(a, b *Cluster){
+		"the listener checks again": func(a, _ *Cluster) { a.Recheck() },
+		"the caller dials again": func(_, b *Cluster) {
+			time.Sleep(redialAfter)
+			_, _ = b.Call(context.Background(), ToDirectory("a"), "usual", nil) // the last refusal
+		},
+	} {
+		onSite(t, func(t *testing.T, s *site) {
+			system := synctest.NewClock()
+			dates := date.New(system)
+			confirm := func(offset time.Duration) {
+				dates.Update(date.Survey{Voters: 1, Others: []date.Reading{{Time: time.Now().Add(offset), Boot: system.Boot()}}})
+			}
+			confirm(2 * trust.Lifetime)
+			a, b := s.start("a", ipA, func(c *Config) { c.Date = dates }), s.start("b", ipB)
+			s.wantCodes("expired", b, CodeStranger, 0)
+			confirm(0)
+			heal(a, b)
+			s.wantCodes(name, b, 0, 0)
+		})
+	}
+}

@@ -1,0 +1,267 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+)
+
+// Names are resolved in the background, and a member is dialed first at the IP address where it last
+// responded. The handshake proves who is there. See "Host names" in docs/design/peers.md.
+
+const (
+	// lookupGrace is how long a dial that has addresses to try waits for newer ones, unless the previous
+	// lookup took longer.
+	lookupGrace   = 100 * time.Millisecond
+	lookupTimeout = time.Minute
+	// lookupProblemLifetime is how long a failed or slow lookup is reported if no other follows.
+	lookupProblemLifetime = time.Minute
+)
+
+// hostName is what is known about the host in one "host:port".
+type hostName struct {
+	host  string
+	saved string // from Config.KnownIPs; tried only while DNS has no answer
+
+	mu      sync.Mutex
+	good    string               // the IP at which the member last completed a handshake, or ""
+	failed  map[string]time.Time // when each IP last failed, unless it has succeeded since
+	running chan struct{}        // closed when the lookup ends; nil unless one runs
+	began   time.Time            // of the latest lookup
+	last    lookup               // the latest that has ended
+}
+
+type lookup struct {
+	ips   []string
+	err   error
+	took  time.Duration
+	ended time.Time
+}
+
+// refreshName returns the state of a host name, and starts a lookup unless one runs.
+func (c *Cluster) refreshName(addr, host string) *hostName {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	n := c.names[addr]
+	if n == nil {
+		n = &hostName{host: host, saved: c.cfg.KnownIPs[addr], failed: map[string]time.Time{}}
+		c.names[addr] = n
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.running == nil && !c.stopped {
+		n.running, n.began = make(chan struct{}), time.Now()
+		c.wg.Go(func() { c.lookUp(n) })
+	}
+	return n
+}
+
+func (c *Cluster) lookUp(n *hostName) {
+	ctx, cancel := context.WithTimeout(c.ctx, lookupTimeout)
+	defer cancel()
+	ips, err := c.cfg.Lookup(ctx, n.host)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	close(n.running)
+	n.running, n.last = nil, lookup{ips, err, time.Since(n.began), time.Now()}
+	maps.DeleteFunc(n.failed, func(ip string, _ time.Time) bool { return ip != n.good && !slices.Contains(ips, ip) })
+}
+
+// working returns the IP at which the member last responded, unless that has failed since.
+func (n *hostName) working() string {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if !n.failed[n.good].IsZero() {
+		return ""
+	}
+	return n.good
+}
+
+// awaitLookup waits briefly for a running lookup, or up to limit if there is no address to try.
+func (n *hostName) awaitLookup(ctx context.Context, limit time.Duration) {
+	n.mu.Lock()
+	running := n.running
+	if hasAddress := n.good != "" || n.saved != "" || len(n.last.ips) > 0; hasAddress {
+		if limit = lookupGrace - time.Since(n.began); n.last.took > lookupGrace {
+			limit = 0
+		}
+	}
+	n.mu.Unlock()
+	if running == nil || limit <= 0 {
+		return
+	}
+	select {
+	case <-running:
+	case <-ctx.Done():
+	case <-time.After(limit):
+	}
+}
+
+// candidates is a snapshot of a hostName for one dial.
+type candidates struct {
+	lookup
+	current bool     // no lookup is pending
+	good    string   // see hostName
+	all     []string // to try; the last to have failed comes last, so a silent one cannot use up every dial
+}
+
+func (n *hostName) candidates() candidates {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	c := candidates{lookup: n.last, current: n.running == nil, good: n.good, all: slices.Clone(n.last.ips)}
+	if n.good != "" && !slices.Contains(c.all, n.good) {
+		c.all = append(c.all, n.good)
+	}
+	if len(c.all) == 0 && n.saved != "" {
+		c.all = []string{n.saved}
+	}
+	slices.SortStableFunc(c.all, func(a, b string) int { return n.failed[a].Compare(n.failed[b]) })
+	return c
+}
+
+// record takes the outcome of a dial. isMember means that the node with this name has responded.
+func (n *hostName) record(ip string, isMember bool, err error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if delete(n.failed, ip); err != nil {
+		n.failed[ip] = time.Now()
+	}
+	reassigned := err == nil && !isMember || errors.Is(err, ErrWrongPeer) || errors.Is(err, ErrOtherCluster) || errors.Is(err, ErrSelf)
+	if err == nil && isMember && slices.Contains(n.last.ips, ip) {
+		n.good = ip
+	} else if reassigned && ip == n.good {
+		n.good = ""
+	}
+}
+
+// connectFunc connects to "ip:port" and performs a handshake. A failure to connect is a connectError.
+type connectFunc func(addr string) (net.Conn, Peer, error)
+
+// connectError means that no TCP connection was established.
+type connectError struct{ error }
+
+func (e connectError) Unwrap() error { return e.error }
+
+// dialName calls connect for the IP addresses of addr until one succeeds. want is the expected
+// directory, or "" for whichever node has that name.
+func (c *Cluster) dialName(ctx context.Context, addr string, want id.DirectoryID, connect connectFunc) (net.Conn, Peer, error) {
+	host, port, _ := net.SplitHostPort(addr) // connect reports a malformed address
+	if _, err := netip.ParseAddr(host); err == nil || host == "" || c.cfg.Lookup == nil {
+		return connect(addr)
+	}
+	name, failures := c.refreshName(addr, host), map[string]error{}
+	try := func(ip string, inDNS bool) (net.Conn, Peer) {
+		nc, peer, err := connect(net.JoinHostPort(ip, port))
+		isMember := want != "" || peer.Addr == addr
+		if !errors.Is(err, context.Canceled) {
+			name.record(ip, isMember, err)
+		}
+		if err != nil {
+			failures[ip] = err
+		} else if !isMember && !inDNS {
+			nc.Close()
+			return nil, Peer{}
+		}
+		return nc, peer
+	}
+	if ip := name.working(); ip != "" {
+		if nc, peer := try(ip, false); nc != nil {
+			return nc, peer, nil
+		}
+	}
+	name.awaitLookup(ctx, c.cfg.DialTimeout)
+	known := name.candidates()
+	for _, ip := range known.all {
+		if failures[ip] == nil && ctx.Err() == nil {
+			if nc, peer := try(ip, slices.Contains(known.ips, ip)); nc != nil {
+				return nc, peer, nil
+			}
+		}
+	}
+	if err := known.explain(failures, c.incarnations.mayHaveMoved(want)); err != nil {
+		return nil, Peer{}, err
+	}
+	return nil, Peer{}, &lookupError{host, cmp.Or(ctx.Err(), known.err, context.DeadlineExceeded)}
+}
+
+// lookupError means that no address of a host is known to be current. It hides a refusal by a name
+// server, which would count as one by the peer.
+type lookupError struct {
+	host  string
+	cause error
+}
+
+func (e *lookupError) Error() string { return fmt.Sprintf("cannot resolve %s: %v", e.host, e.cause) }
+
+func (e *lookupError) Is(target error) bool {
+	return (target == context.DeadlineExceeded || target == context.Canceled) && errors.Is(e.cause, target)
+}
+
+// explain chooses among the errors of a dial, or returns nil if none says anything about the member. A
+// refused connection is proof of death, so it counts only at an address that is not in doubt.
+func (c candidates) explain(failures map[string]error, mayHaveMoved bool) error {
+	var handshake, timeout, refused, other error
+	for _, ip := range c.all {
+		err, inDNS := failures[ip], slices.Contains(c.ips, ip)
+		superseded := !inDNS && len(c.ips) > 0
+		switch {
+		case err == nil:
+		case errors.Is(err, context.DeadlineExceeded):
+			timeout = err
+		case superseded:
+		case !errors.As(err, new(connectError)):
+			if inDNS || ip == c.good {
+				handshake = cmp.Or(handshake, err)
+			}
+		case !isRefused(err):
+			other = err
+		case inDNS && c.current || ip == c.good && !mayHaveMoved:
+			refused = err
+		}
+	}
+	return cmp.Or(handshake, timeout, refused, other)
+}
+
+// KnownIPs returns the value of Config.KnownIPs for the next start.
+func (c *Cluster) KnownIPs() map[string]string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	ips := map[string]string{}
+	for _, addr := range c.addrs {
+		ip := c.cfg.KnownIPs[addr]
+		if n := c.names[addr]; n != nil {
+			ip = cmp.Or(n.candidates().good, ip)
+		}
+		if ip != "" {
+			ips[addr] = ip
+		}
+	}
+	return ips
+}
+
+// Warnings describes a recent DNS fault that known addresses have masked.
+func (c *Cluster) Warnings() []string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	const consequence = "; it uses the last known addresses, and is slow to find a node that moves: check DNS"
+	for _, addr := range slices.Sorted(maps.Keys(c.names)) {
+		n := c.names[addr]
+		switch known := n.candidates(); {
+		case len(known.all) == 0 || time.Since(known.ended) > lookupProblemLifetime:
+		case known.err != nil:
+			return []string{fmt.Sprintf("this node cannot resolve %s (%v)%s", n.host, known.err, consequence)}
+		case known.took > c.cfg.DialTimeout:
+			return []string{fmt.Sprintf("this node needs %v to resolve %s%s", known.took.Round(time.Second), n.host, consequence)}
+		}
+	}
+	return nil
+}

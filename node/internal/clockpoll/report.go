@@ -1,0 +1,105 @@
+package clockpoll
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/clock/date"
+)
+
+// condition classifies the state of the clocks. Each change is logged.
+type condition int
+
+const (
+	healthy     condition = iota
+	disputed              // the voters disagree
+	wrong                 // the voters contradict this node
+	unconfirmed           // too few voters respond
+	jumped                // the majority's date has jumped
+)
+
+// silenceLimit is how long too few voters may respond before that is reported.
+const silenceLimit = time.Minute
+
+const waiting = "nothing is deleted by age"
+
+// Problem describes a wrong clock, or returns "".
+func (p *Poller) Problem() string {
+	if c, text := p.diagnose(); c == disputed || c == wrong {
+		return text
+	}
+	return ""
+}
+
+// Warnings describes why deletions are delayed although no clock is known to be wrong.
+func (p *Poller) Warnings() []string {
+	if c, text := p.diagnose(); c == unconfirmed || c == jumped {
+		return []string{text}
+	}
+	return nil
+}
+
+func (p *Poller) logChange(logged condition) condition {
+	c, text := p.diagnose()
+	switch {
+	case c == logged:
+	case c != healthy:
+		p.Log.Warn(text)
+	case p.Date.Status().Confirmed:
+		p.Log.Info("a majority of the voters confirms this node's clock again")
+	default:
+		return logged
+	}
+	return c
+}
+
+func (p *Poller) diagnose() (condition, string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch s := p.Date.Status(); {
+	case s.Disputed:
+		return disputed, fmt.Sprintf("no majority of the voters' clocks agrees to within %v, so %s (%s): synchronize them with NTP",
+			date.Tolerance, waiting, p.describeVotersLocked())
+	case s.Error != 0:
+		return wrong, fmt.Sprintf("this node's clock is %s the date that the voters confirm, which it uses instead: synchronize it with NTP",
+			describe(s.Error, "ahead of", "behind"))
+	case !s.Confirmed && len(p.voters) > 0 && p.System.Boot()-p.confirmedAt > silenceLimit:
+		return unconfirmed, fmt.Sprintf("this node cannot read the clocks of a majority of the voters, so %s (%s): start them, or check the network",
+			waiting, p.describeVotersLocked())
+	case s.Jump != 0:
+		return jumped, fmt.Sprintf("the system clock jumped %s on a majority of the voters: correct it if it is wrong. For %v, deletions use the earlier of the two dates",
+			describe(s.Jump, "ahead", "back"), date.JumpDelay)
+	}
+	return healthy, ""
+}
+
+func (p *Poller) describeVotersLocked() string {
+	var all []string
+	for _, voter := range p.voters {
+		name, shows := string(voter), "does not respond"
+		if b, ok := p.Raft.View().BrokerByDirectory(voter); ok {
+			name = fmt.Sprint("broker ", b.ID)
+		}
+		if r, ok := p.readings[voter]; ok {
+			shows = "shows " + r.At(p.System.Boot()).UTC().Format(time.RFC3339)
+		} else if voter == p.self {
+			shows = "shows " + p.System.Now().UTC().Format(time.RFC3339)
+		}
+		all = append(all, name+" "+shows)
+	}
+	return strings.Join(all, ", ")
+}
+
+// describe returns the size of a difference, followed by the word for its sign.
+func describe(d time.Duration, positive, negative string) string {
+	const day = 24 * time.Hour
+	direction := positive
+	if d < 0 {
+		direction = negative
+	}
+	if d = d.Abs(); d >= 2*day {
+		return fmt.Sprintf("%d days %s", d.Round(day)/day, direction)
+	}
+	return fmt.Sprintf("%v %s", d.Round(time.Second), direction)
+}
