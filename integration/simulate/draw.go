@@ -33,6 +33,7 @@ func draw(seed uint64) history {
 		}
 	}
 	d.drawPause()
+	d.drawAmbient()
 	return d.history
 }
 
@@ -93,7 +94,7 @@ func (d *drawer) drawPause() {
 func (d *drawer) drawRaces() {
 	at, rarelyUsed := duration(0), map[string]bool{}
 	for _, name := range slices.Sorted(maps.Keys(kinds)) {
-		rarelyUsed[kinds[name].what] = d.oneIn(2)
+		rarelyUsed[kinds[name].what] = kinds[name].ambient == 0 && d.oneIn(2)
 	}
 	weight := func(k kind) int {
 		if rarelyUsed[k.what] {

@@ -14,8 +14,9 @@ import (
 // fault is an event as it affects one node. Its mutable fields are guarded by run.mu.
 type fault struct {
 	event
-	kind kind
-	node int
+	kind      kind
+	node      int
+	duplicate *harness.Node // of a "copy"; only the goroutine of the fault uses it
 
 	leaves       condition // may change while the fault lasts
 	began, ended time.Time // ended is zero while it lasts

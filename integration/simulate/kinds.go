@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/virtual"
 	"github.com/barnabas-mq/barnabas/internal/testtool/memnet"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -25,6 +26,7 @@ const (
 	process
 	disks
 	wallClock
+	nameServers
 )
 
 // kind is a kind of event.
@@ -33,6 +35,7 @@ type kind struct {
 
 	// The weights for a lasting fault, for an event during one, and for a burst of short faults.
 	lasting, meanwhile, racing int
+	ambient                    int // the weight among the faults of the environment, which have no other
 	// fits, unless nil, reports whether the kind may be added to a history.
 	fits        func(h history, episode int) bool
 	shared      int           // one in this many events affects all nodes; 0 means none
@@ -96,6 +99,12 @@ func init() { // avoids an initialization cycle: the actions read kinds
 
 		"ahead":  {what: "the clock is an hour ahead", lasting: 1, racing: 1, uses: wallClock, orderly: true, inject: "clock=1h"},
 		"behind": {what: "the clock is an hour behind", meanwhile: 1, racing: 1, uses: wallClock, orderly: true, inject: "clock=-1h"},
+
+		"next-year": ambient(kind{what: "the clock is a year ahead", uses: wallClock, inject: "clock=8760h"}),
+		"last-year": ambient(kind{what: "the clock is a year behind", uses: wallClock, inject: "clock=-8760h"}),
+		"dns-slow":  failingDNS("the first name server is down", virtual.DNS{Delay: 5 * time.Second}),
+		"dns-down":  failingDNS("all name servers are down", virtual.DNS{Delay: 10 * time.Second, Fails: true}),
+		"copy":      ambient(kind{what: "a snapshot of the node runs on another machine", shared: 3, begin: (*run).startCopy, end: (*run).killCopy}),
 
 		"wipe":   destroying("the node is replaced by an empty one", (*run).wipe),
 		"rot":    destroying("a bit flips in a partition log", (*run).rot),

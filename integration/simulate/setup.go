@@ -64,6 +64,7 @@ func (r *run) startCluster() {
 		m.InitialLevel, m.SyncTime = c.Level, time.Duration(1+r.random.IntN(8))*time.Millisecond
 		m.Observe = r.synced.observer(n.ID)
 	}
+	r.prepareEnvironment()
 	for _, n := range r.cluster.Nodes[:c.Nodes] {
 		r.members = append(r.members, n.ID)
 		if n.Start(); n.ID == 1 {

@@ -36,6 +36,7 @@ type Machine struct {
 	disks   *vfs.Mem
 	dirs    []string // the mount points of disks
 	process *Process
+	dns     DNS
 }
 
 // NewMachine adds a machine with the next free address.

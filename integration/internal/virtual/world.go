@@ -33,8 +33,9 @@ type World struct {
 	// Both have the address 127.0.0.1.
 	Clients, Operator Client
 
-	test string
-	runs sync.WaitGroup // of all processes, including the killed ones
+	test  string
+	names sync.Map       // IP addresses by host name
+	runs  sync.WaitGroup // of all processes, including the killed ones
 
 	mu       sync.Mutex
 	random   *rand.Rand
