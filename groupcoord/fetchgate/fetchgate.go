@@ -113,7 +113,8 @@ func (c *Conn) Delayed(v *state.View, now time.Duration) *Delay {
 
 // fence applies if the connection was silent while a session at its host ended, and now fetches a
 // partition that has passed from that session to another member. If the client ID names a group, only
-// that group's sessions count.
+// that group's sessions count. A delay affects the whole response, so there is none if the fetch has another
+// partition of that session, which nobody has taken over.
 func (c *Conn) fence(v *state.View, named *state.Legacy, f Fetch, now time.Duration) *Delay {
 	lost := map[id.TopicPartition]claim{}
 	for _, cl := range c.claims {
@@ -133,7 +134,11 @@ func (c *Conn) fence(v *state.View, named *state.Legacy, f Fetch, now time.Durat
 		if !ok || p.advancedSince(cl.Position) { // a woken member continues where it stopped
 			continue
 		}
-		if !takenOver(v, cl.group, p) || named == nil && resumesOtherGroup(v, f.Host, cl.group, p) {
+		holding := v.Holding(cl.group, p.Topic, p.Partition)
+		if holding.Owner == nil && !holding.ByMember() {
+			return nil
+		}
+		if resumesGroup(v, cl.group, holding.Owner, p) || named == nil && resumesOtherGroup(v, f.Host, cl.group, p) {
 			continue
 		}
 		if d == nil {
@@ -144,14 +149,12 @@ func (c *Conn) fence(v *state.View, named *state.Legacy, f Fetch, now time.Durat
 	return d
 }
 
-// takenOver reports whether a partition has an owner that is probably not the fetcher. An owner that
-// reuses its predecessor's connection starts at the committed offset.
-func takenOver(v *state.View, group string, p Position) bool {
-	holding := v.Holding(group, p.Topic, p.Partition)
+// resumesGroup reports whether a fetch starts at the committed offset, as does a new owner that reuses its
+// predecessor's connection. owner is nil for a Kafka-protocol member.
+func resumesGroup(v *state.View, group string, owner *state.Znode, p Position) bool {
 	committed, ok := v.Offset(group, p.Topic, p.Partition)
 	// A commit after the claim may be the woken member's own stale position.
-	resumes := ok && committed.Offset == p.Offset && (holding.Owner == nil || committed.Mzxid < holding.Owner.Stat.Czxid)
-	return (holding.Owner != nil || holding.ByMember()) && !resumes
+	return ok && committed.Offset == p.Offset && (owner == nil || committed.Mzxid < owner.Stat.Czxid)
 }
 
 // resumesOtherGroup reports whether a fetch starts where an owner at its host would, in another group.

@@ -118,6 +118,28 @@ func TestFence(t *testing.T) {
 	}
 }
 
+// The woken member is the only reader of a partition that nobody has taken over.
+func TestFenceSparesAPartitionWithoutASuccessor(t *testing.T) {
+	for _, bothTaken := range []bool{false, true} {
+		g := newGroup(t, jvm)
+		claimSecond := func() {
+			g.apply(&pb.Command{Origin: g.owner, Body: &pb.Command_ClaimOwner{ClaimOwner: &pb.ClaimOwner{Group: g.name, Topic: "t", Name: "1", Partition: 1, Ephemeral: true}}})
+		}
+		both := []Position{{id.TopicPartition{Topic: "t"}, 50, 0}, {id.TopicPartition{Topic: "t", Partition: 1}, 50, 0}}
+		claimSecond()
+		g.conn.Observe(g.state.View(), Fetch{"app", host, g.now, both}, g.now)
+		g.now += 10 * time.Second
+		g.expire()
+		if g.claim(g.join(jvm)); bothTaken {
+			claimSecond()
+		}
+		g.conn.Observe(g.state.View(), Fetch{"app", host, g.now, both}, g.now)
+		if delay := g.conn.Delayed(g.state.View(), g.now); (delay != nil) != bothTaken {
+			t.Errorf("both partitions taken over: %v; delay: %v", bothTaken, delay)
+		}
+	}
+}
+
 // A woken member's commit makes its own position the committed offset.
 func TestFenceSurvivesAStaleCommit(t *testing.T) {
 	g := newGroup(t, jvm)
