@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/groupcoord/predict"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/jvmconsumer"
@@ -186,14 +187,17 @@ func TestViewsStalledMember(t *testing.T) {
 	}
 
 	stuck.paused = true // now it does not release
-	w.join(1, "t:1", predict.Range)
+	last := w.join(1, "t:1", predict.Range)
 	w.pass(time.Minute)
-	w.wantShares(0, 3, 4, 3, 0) // the new member waits for its whole share
+	w.wantShares(0, 3, 4, 5, 0) // the others read the share that the new member waits for
 	w.pass(jvmconsumer.LongHold)
-	w.wantShares(0, 3, 4, 3, 2)
-	if stuck.expired {
-		t.Error("its session was expired")
+	w.wantShares(0, 3, 4, 5, 0)
+	if stuck.expired || !last.started {
+		t.Errorf("its session was expired: %v; the new member has started: %v", stuck.expired, last.started)
 	}
+	stuck.paused = false
+	w.pass(time.Second)
+	w.wantShares(0, 3, 3, 3, 3)
 }
 
 // Range members get co-partitioned topics and round-robin members even totals, also with one stream.
@@ -400,4 +404,54 @@ func testViewsProperty(t *testing.T, level uint32) {
 			rt.Fatalf("%s: %s\n%s\nafter a failover and %d events: %s\n%s\n%s", mode, why, before, w.events-events, w.assignments(), w.dump(), w.out.String())
 		}
 	})
+}
+
+// While a starting member waits for a hung holder, the others read the rest of its share, and keep equal
+// partition numbers together.
+func TestHungHolderDelaysOnlyItsOwnPartitions(t *testing.T) {
+	for then, share := range map[string]int{"resumes": 12, "leaves": 16, "fails": 8} {
+		w := newViewGroup(t)
+		w.topic("a", 24)
+		w.topic("b", 24)
+		hung := w.join(3, "a:1,b:1", predict.Range)
+		hung.paused = true
+		m := w.join(1, "a:1,b:1", predict.Range)
+		w.pass(13 * time.Second)
+		readers := w.readers()
+		for n := range int32(24) {
+			if a := readers[id.TopicPartition{Topic: "a", Partition: n}]; a == "" || a != readers[id.TopicPartition{Topic: "b", Partition: n}] {
+				t.Fatal(w.assignments())
+			}
+		}
+		if counts := w.rebalancesDuring(func() { w.failover(); w.pass(time.Minute) }); slices.Max(counts) > 0 || m.started {
+			t.Errorf("during the wait: rebalances %v, started %v", counts, m.started)
+		}
+		if hung.paused, hung.throws[beforeRelease] = false, then == "fails"; then == "leaves" {
+			hung.quit(false)
+		}
+		if w.pass(7 * time.Second); len(m.owned) != share || m.rebalances > 0 || len(w.readers()) != 48 {
+			t.Errorf("the holder %s: %d further rebalances: %s", then, m.rebalances, w.assignments())
+		}
+	}
+}
+
+// A group whose claims have not shown its assignor keeps the shared view when a hidden topic appears.
+func TestHiddenTopicDoesNotChangeTheMode(t *testing.T) {
+	w := newViewGroup(t)
+	w.principal, w.hidden = "User:reader", map[string]bool{"hidden": true}
+	w.coordinator.Config.Sees = func(*state.View, acl.Client) func(string) bool {
+		return func(topic string) bool { return !w.hidden[topic] }
+	}
+	w.topic("a", 4)
+	w.topic("b", 4)
+	for range 2 {
+		m := w.jvm("~.*", predict.Range)
+		m.paused = true
+		m.start()
+	}
+	w.pass(time.Minute)
+	w.wantMode(state.AssignByClient, "have not yet shown")
+	w.unreadTopic("hidden", 1)
+	w.pass(time.Second)
+	w.wantMode(state.AssignByClient, "have not yet shown")
 }

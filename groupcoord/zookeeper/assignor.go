@@ -42,7 +42,9 @@ func (md *mode) inferAssignor() bool {
 	case md.gen.disputed:
 		md.assignors = onlyRange
 	case md.settled:
-		timedOut := len(md.gen.missing) > 0 && md.Now-md.gen.began >= CompleteWithin && len(md.batch.why) == 0
+		// A generation that was completed early never times out. Otherwise any later evaluation would
+		// change the mode, even one for a topic that the members may not see.
+		timedOut := len(md.gen.missing) > 0 && !md.gen.mayStayUnclaimed && md.Now-md.gen.began >= CompleteWithin && len(md.batch.why) == 0
 		if shown := predict.Assignors(md.others.Assignors(md.name)); decided(shown) {
 			md.assignors = shown
 		} else if timedOut {

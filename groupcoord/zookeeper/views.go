@@ -185,27 +185,11 @@ func (vs *views) reconcileMembers(members []*viewMember) {
 		vs.revoke(m, early)
 		union(m.Assigned, m.Revoking).Each(func(p state.TopicIDPartition, _ int32) { held[p] = true })
 	}
+	vs.reassignUnread(members, early)
 	for _, m := range members {
 		m.Assigned = union(m.Assigned, filter(m.Target, func(p state.TopicIDPartition) bool { return !held[p] && vs.unowned(p) }))
 		m.awaitsMore = count(m.Target, func(p state.TopicIDPartition) bool { return held[p] && !m.Assigned.Has(p) && !m.was.Target.Has(p) }) > 0
 	}
-}
-
-// notYetNeeded returns the targets of the members that read nothing and wait for a Kafka-protocol member.
-// A starting member takes its share at once, so whatever others released sooner would be unread.
-func (vs *views) notYetNeeded(members []*viewMember) map[state.TopicIDPartition]bool {
-	head, ok := vs.View.Group(vs.name)
-	if !ok || len(head.Members) == 0 {
-		return nil
-	}
-	early := map[state.TopicIDPartition]bool{}
-	heldByKafkaMember := func(p state.TopicIDPartition) bool { return head.Holder(p.Topic, p.Partition) != nil }
-	for _, m := range members {
-		if len(m.owned) == 0 && count(m.Target, heldByKafkaMember) > 0 {
-			m.Target.Each(func(p state.TopicIDPartition, _ int32) { early[p] = true })
-		}
-	}
-	return early
 }
 
 // awaitsTakeover reports whether the coordinator is about to take over from a classic group's leader. A

@@ -37,9 +37,9 @@ func TestResponsesDoNotDependOnHiddenResources(t *testing.T) {
 		return
 	}
 	if len(transcripts[0]) == 0 || len(transcripts[0]) != len(transcripts[1]) {
-		t.Fatalf("the transcripts have %d and %d lines", len(transcripts[0]), len(transcripts[1]))
+		t.Errorf("the transcripts have %d and %d lines", len(transcripts[0]), len(transcripts[1]))
 	}
-	for i, alone := range transcripts[0] {
+	for i, alone := range transcripts[0][:min(len(transcripts[0]), len(transcripts[1]))] {
 		if beside := transcripts[1][i]; beside != alone {
 			t.Fatalf("line %d differs, after\n%.600s\nalone:  %.3000s\nbeside: %.3000s", i, transcripts[0][max(i-1, 0)], alone, beside)
 		}
