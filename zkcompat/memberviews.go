@@ -37,10 +37,7 @@ func (c *conn) memberView(t Tree) (jvmconsumer.View, bool) {
 // trackRead records a read. The caller holds Server.gate, so that no view changes between the read and
 // its record.
 func (c *conn) trackRead(tree Tree, op jute.Op, path string, data []byte) (request jvmconsumer.Request, progressed bool) {
-	ownView := false
-	if op == jute.OpGetData && jvmconsumer.IsTopic(path) {
-		_, ownView = c.memberView(tree)
-	}
+	ownView := op == jute.OpGetData && jvmconsumer.IsTopic(path) && ztree.New(tree.State()).OmitsPartitions(c.observer())
 	c.consumer.with(func(t *jvmconsumer.Tracker) {
 		before, _ := t.Progress()
 		switch op {
@@ -147,8 +144,7 @@ func (c *conn) requestView(request jvmconsumer.Request, registration string) {
 		backend.explainSharedView(ctx, c.caller, &statepb.ExplainSharedView{Group: member.Group, WithdrawnBy: own})
 	} else if backend.explainSharedView(ctx, c.caller, &statepb.ExplainSharedView{Group: member.Group, Nonconforming: own}) {
 		_ = c.s.await(ctx, func(t Tree) bool { // after the limit, the client reads its own view again
-			_, hasView := c.memberView(t)
-			return !hasView
+			return !ztree.New(t.State()).OmitsPartitions(c.observer())
 		})
 	}
 }

@@ -126,7 +126,10 @@ func (c *mixedGroups) Placeholders(group string) []*statepb.Placeholder {
 	if !c.View.HasConsumers(group) || len(c.readers(group).ByTopic) == 0 {
 		return nil
 	}
-	placeholders := c.plan(group).placeholders
+	return placeholderMessages(c.plan(group).placeholders)
+}
+
+func placeholderMessages(placeholders []predict.Member) []*statepb.Placeholder {
 	var out []*statepb.Placeholder
 	for i, p := range placeholders {
 		if i > 0 && len(p.Streams) == len(placeholders[i-1].Streams) { // a subset of the previous one's topics
@@ -225,6 +228,7 @@ func (c *mixedGroups) Refuse(group, memberID string, reg state.Registration) str
 func (c *mixedGroups) load() {
 	c.zookeeper.Readers = func(group string) map[string]int { return c.readers(group).ByTopic }
 	c.zookeeper.ReadersDigest = func(group string) string { return c.readers(group).Digest }
+	c.zookeeper.Covering = func(group string) []*statepb.Placeholder { return placeholderMessages(c.plan(group).covering) }
 	c.View.Groups(func(row *state.Group) bool {
 		c.turn(row.Name)
 		return true

@@ -28,12 +28,13 @@ type mixedGroup struct {
 
 // kafkaMember simulates a client of the consumer protocol or the classic one (eager or cooperative).
 type kafkaMember struct {
-	w       *mixedGroup
-	name    string
-	topics  []string
-	classic bool
-	eager   bool          // classic: revokes everything before rejoining
-	maxPoll time.Duration // max.poll.interval.ms; 0 means a minute
+	w        *mixedGroup
+	name     string
+	topics   []string
+	classic  bool
+	eager    bool          // classic: revokes everything before rejoining
+	assignor string        // classic: replaces range or cooperative-sticky
+	maxPoll  time.Duration // max.poll.interval.ms; 0 means a minute
 
 	up       bool
 	paused   bool           // the application does not poll, so ownership does not change
@@ -89,7 +90,7 @@ func (w *mixedGroup) kafkaMember(name string) *kafkaMember {
 }
 
 func (m *kafkaMember) start() *kafkaMember {
-	*m = kafkaMember{w: m.w, name: m.name, topics: m.topics, classic: m.classic, eager: m.eager, maxPoll: cmp.Or(m.maxPoll, time.Minute), up: true, next: m.w.now, errors: m.errors,
+	*m = kafkaMember{w: m.w, name: m.name, topics: m.topics, classic: m.classic, eager: m.eager, assignor: m.assignor, maxPoll: cmp.Or(m.maxPoll, time.Minute), up: true, next: m.w.now, errors: m.errors,
 		owned: map[id.TopicPartition]bool{}}
 	if !m.classic {
 		m.id = fmt.Sprintf("%s.%d", m.name, m.w.nonces)
@@ -209,7 +210,7 @@ func (m *kafkaMember) stepClassic() bool {
 	if m.eager {
 		name = "range"
 	}
-	req.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: name, Metadata: meta.AppendTo(nil)}}
+	req.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: cmp.Or(m.assignor, name), Metadata: meta.AppendTo(nil)}}
 	m.send(req)
 	return true
 }

@@ -33,9 +33,10 @@ type plan struct {
 	idle         string            // why members get none of the consumers' partitions, or ""
 	assignors    predict.Assignors // that the consumers may use
 	placeholders []predict.Member
-	digest       string         // of placeholders; "" if there are none
-	published    predict.Layout // as published
-	next         predict.Layout // as it would be published now
+	digest       string           // of placeholders; "" if there are none
+	published    predict.Layout   // as published
+	next         predict.Layout   // as it would be published now
+	covering     []predict.Member // see coverOmitted; only during an interim generation
 
 	followsOwners bool  // it rests on a guess that any owner znode may change
 	unrelatedIn   int32 // generation of a classic group in which the sides had no common topic, or 0
@@ -296,6 +297,27 @@ func (m *plan) computeNext(c *mixedGroups, group string, raw []predict.Consumer,
 	}
 	m.digest = digest(m.placeholders)
 	m.next = predict.LayoutOf(m.assignors, group, append(slices.Clone(members), m.placeholders...), counts)
+	if row := m.key.legacy; row != nil && len(row.Omitted) > 0 {
+		m.covering = m.coverOmitted(c, group, members, counts)
+	}
+	return nil
+}
+
+// maxPadding limits the layouts that coverOmitted computes.
+const maxPadding = 64
+
+// coverOmitted returns placeholders that get every partition that the interim generation omits, or nil.
+// With equal subscriptions, one more for each stream that has left restores the former positions.
+func (m *plan) coverOmitted(c *mixedGroups, group string, consumers []predict.Member, counts map[string][]int32) []predict.Member {
+	for padded := m.placeholders; padded != nil && len(padded) <= len(m.placeholders)+maxPadding; padded = predict.Pad(group, padded) {
+		layout, covers := predict.LayoutOf(m.assignors, group, slices.Concat(consumers, padded), counts), true
+		m.key.legacy.Omitted.Each(func(p state.TopicIDPartition, _ int32) {
+			covers = covers && layout.Leaves(c.TopicName(p.Topic), p.Partition)
+		})
+		if covers {
+			return padded
+		}
+	}
 	return nil
 }
 

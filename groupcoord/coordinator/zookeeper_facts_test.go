@@ -3,6 +3,7 @@ package coordinator
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -171,6 +172,78 @@ func TestBusyMemberDoesNotBlockATakeover(t *testing.T) {
 		w.pass(10 * time.Second)
 		if w.wantShares(0, want); len(w.readers()) != 12 || stays.rebalances != 1 || w.failures != 0 {
 			t.Errorf("the busy member %s: %d rebalances, %d failures: %s", then, stays.rebalances, w.failures, w.assignments())
+		}
+	}
+}
+
+// A listener that throws in an interim generation gets all partitions before its attempts run out.
+func TestInterimGenerationEndsForAListener(t *testing.T) {
+	for _, streams := range []string{"t:1", "t:3"} {
+		w := newViewGroup(t)
+		w.configure(state.GroupConfigs, "g", state.LegacyAssignment, state.AssignByClient)
+		w.topic("t", 24)
+		leaves, stays := w.join(1, streams, predict.RoundRobin10), w.join(1, "t:1", predict.RoundRobin10)
+		busy := w.joinClassic("t")
+		busy.paused, stays.needsAll = true, true
+		share := len(stays.owned)
+		leaves.quit(false)
+		w.pass(15 * time.Second)
+		if !stays.fetching || len(stays.owned) < share || w.failures != 2 {
+			t.Errorf("%s: fetching %v after %d failures: %s", streams, stays.fetching, w.failures, w.assignments())
+		}
+		w.failover()
+		busy.paused = false
+		w.pass(15 * time.Second)
+		if w.wantShares(0, 12); len(w.readers()) != 24 || w.failures != 2 {
+			t.Errorf("%s: %d failures: %s", streams, w.failures, w.assignments())
+		}
+	}
+}
+
+// An outage that ends after two attempts looks like a listener that needs the shared view. The member
+// still reads from its third attempt, as on Kafka, and the remedy interrupts nobody.
+func TestNeedlessFallbackLeavesNothingUnread(t *testing.T) {
+	w := newViewGroup(t)
+	w.topic("t", 12)
+	m := w.join(3, "t:1", predict.Range)
+	m.throws[beforeStart] = true
+	w.members[0].quit(false)
+	w.pass(3 * time.Second)
+	m.listener = listener{}
+	if w.pass(1100 * time.Millisecond); w.unread() > 0 || w.failures != 2 {
+		t.Errorf("%d failures: %s", w.failures, w.assignments())
+	}
+	w.pass(10 * time.Second)
+	w.wantMode(state.AssignByClient, "config unset group g legacy.fallback")
+	counts := w.rebalancesDuring(func() {
+		w.configure(state.GroupConfigs, "g", "legacy.fallback", "")
+		w.pass(10 * time.Second)
+	})
+	if w.wantMode(state.AssignByCoordinator, ""); slices.Max(counts) > 0 || w.unread() > 0 {
+		t.Errorf("rebalances %v: %s", counts, w.assignments())
+	}
+}
+
+// Each assignor that is not honored is named once, for as long as the coordinator assigns.
+func TestUnhonoredAssignorsAreNamed(t *testing.T) {
+	for assignor, want := range map[string]int{"by-rack": 1, "roundrobin": 0, "range": 0} {
+		w := newViewGroup(t)
+		w.topic("t", 6)
+		old := w.join(1, "t:1", predict.Range)
+		for _, name := range []string{"M0", "M1"} {
+			m := w.consumer(name, "t")
+			m.classic, m.eager, m.assignor = true, true, assignor
+			m.start()
+			w.pass(15 * time.Second)
+		}
+		warnings := w.s.View().UnhonoredAssignors("g")
+		if len(warnings) != want || want > 0 && !(strings.Contains(warnings[0], `"by-rack"`) && strings.Contains(warnings[0], "cannot run it, and uses uniform")) {
+			t.Errorf("%s: %q", assignor, warnings)
+		}
+		old.quit(false)
+		w.pass(15 * time.Second)
+		if warnings := w.s.View().UnhonoredAssignors("g"); len(warnings) > 0 {
+			t.Errorf("%s, with only classic members: %q", assignor, warnings)
 		}
 	}
 }

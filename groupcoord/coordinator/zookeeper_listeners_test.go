@@ -27,6 +27,7 @@ type listener struct {
 	delay       [2]time.Duration // by callback
 	throws      [2]bool
 	needsTopics bool // beforeStart throws unless the assignment has each topic
+	needsAll    bool // or each partition
 }
 
 var listeners = []listener{{}, {delay: [2]time.Duration{beforeRelease: 10 * time.Second}}, {delay: [2]time.Duration{beforeStart: 3 * time.Second}},
@@ -57,7 +58,7 @@ func (m *zkMember) storeProgress() bool {
 
 func (m *zkMember) callListener(callback int, then func()) {
 	m.resume = func() {
-		if m.throws[callback] || callback == beforeStart && m.needsTopics && m.missesTopic() {
+		if m.throws[callback] || callback == beforeStart && (m.needsTopics && m.missesTopic() || m.needsAll && m.missesPartition()) {
 			m.failed()
 		} else {
 			then()
@@ -75,6 +76,14 @@ func (m *zkMember) missesTopic() bool {
 	})
 }
 
+func (m *zkMember) missesPartition() bool {
+	return slices.ContainsFunc(m.shownTopics(), func(topic string) bool {
+		n, _ := m.view().Node("/brokers/topics/"+topic, m.observer())
+		t, _ := m.p.s.View().Topic(topic)
+		return bytes.Count(n.Data, []byte("[")) < int(t.Partitions)
+	})
+}
+
 // held reports whether the member's node still holds its read of the view.
 func (m *zkMember) held() bool {
 	view, ok := m.view().MemberView(m.observer())
@@ -87,7 +96,7 @@ func (m *zkMember) held() bool {
 }
 
 func (m *zkMember) readTopics() {
-	_, ownView := m.view().MemberView(m.observer())
+	ownView := m.view().OmitsPartitions(m.observer())
 	m.tracker.Read("/brokers/topics/t", nil, ownView) // ends the hold, also if it has no topic
 	for _, topic := range m.shownTopics() {
 		n, _ := m.view().Node("/brokers/topics/"+topic, m.observer())

@@ -16,6 +16,19 @@ func (p Assignors) Placeholders(group string, consumers []Member, partitions map
 	return placeholders(group, sizes), err
 }
 
+// Pad returns a result of Placeholders with one more placeholder for each of its topics, or nil if it is
+// empty or at the limit.
+func Pad(group string, standing []Member) []Member {
+	if len(standing) == 0 || len(standing) == maxPlaceholders {
+		return nil
+	}
+	padded := slices.Concat(standing[:1], standing)
+	for i := range padded {
+		padded[i].ID = placeholderID(group, i)
+	}
+	return padded
+}
+
 // placeholderInfix stands between a group's name and a placeholder's number. It sorts after the ids that old clients make.
 const placeholderInfix = "_~barnabas-"
 

@@ -148,10 +148,10 @@ func (rq *requests) abortFor(h *parked, of ...*statepb.OwnedPartition) bool {
 }
 
 // wakeForClaim schedules a turn for the claim's deadline, and for when it becomes evidence of its
-// member's assignor (see waitedClaim).
+// member's assignor (see Groups.Claims).
 func (rq *requests) wakeForClaim(h *parked) {
 	rq.sched.wake(h.until)
-	if evidenceAt := h.since + waitedClaim; evidenceAt > rq.Now {
+	if evidenceAt := h.since + claimsQuiet; evidenceAt > rq.Now {
 		rq.sched.wake(evidenceAt)
 	}
 }

@@ -187,20 +187,17 @@ func (gn *generation) turnCompletion(takeHolds func() []string) {
 	if gn.row == nil || gn.row.Number == 0 || gn.row.Complete || gn.row.Withdrawn || gn.row.Coordinated || !gn.sched.mayPut() {
 		return
 	}
-	waited, why := gn.Now-gn.began, gn.claimedBy
+	waited, why, quietAt := gn.Now-gn.began, gn.claimedBy, gn.claimedAt+claimsQuiet
 	switch {
 	case len(gn.missing) == 0:
-	case gn.mayStayUnclaimed && gn.Now >= gn.claimedAt+completeDeaths:
+	case gn.mayStayUnclaimed && gn.Now >= quietAt:
 		why = "a member that failed, left, re-registered or has an unsupported pattern"
 	case waited >= CompleteWithin:
 		why = gn.firstMissing()
 	default:
 		gn.sched.wake(gn.began + CompleteWithin)
-		if evidenceAt := gn.claimedAt + waitedClaim; evidenceAt > gn.Now && gn.row.Placeholders() {
-			gn.sched.wake(evidenceAt)
-		}
-		if gn.mayStayUnclaimed {
-			gn.sched.wake(gn.claimedAt + completeDeaths)
+		if quietAt > gn.Now && (gn.mayStayUnclaimed || gn.row.Placeholders()) {
+			gn.sched.wake(quietAt)
 		}
 		return
 	}

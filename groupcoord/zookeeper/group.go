@@ -139,9 +139,7 @@ func (g *group) turnPublish() {
 		if until > g.Now {
 			g.sched.wake(until)
 		}
-		if g.batch.needsInterim() {
-			g.batch.publishInterim()
-		}
+		g.batch.turnInterim()
 		return
 	}
 	g.live.invalidate() // this same change may have removed Kafka-protocol members

@@ -83,7 +83,9 @@ type Groups struct {
 	Readers func(group string) map[string]int
 	// ReadersDigest returns a non-empty text that changes when the result of Readers does.
 	ReadersDigest func(group string) string
-	Cost          Work
+	// Covering returns placeholders that get every partition that an interim generation omits, or nil.
+	Covering func(group string) []*statepb.Placeholder
+	Cost     Work
 
 	term   *term
 	groups map[string]*group
@@ -99,10 +101,12 @@ type Groups struct {
 // New returns empty Groups for a new term. Call Load next.
 func New(t *core.Turn, cfg *core.Config, others Others) *Groups {
 	c := &Groups{Turn: t, groups: map[string]*group{}, unsettled: map[string]*group{},
-		Readers: func(string) map[string]int { return nil }, ReadersDigest: func(string) string { return "none" }}
+		Readers: func(string) map[string]int { return nil }, ReadersDigest: func(string) string { return "none" },
+		Covering: func(string) []*statepb.Placeholder { return nil }}
 	c.term = &term{Turn: t, cfg: cfg, others: others, cost: &c.Cost,
 		readers:       func(group string) map[string]int { return c.Readers(group) },
 		readersDigest: func(group string) string { return c.ReadersDigest(group) },
+		covering:      func(group string) []*statepb.Placeholder { return c.Covering(group) },
 		parser:        parser{cost: &c.Cost}, inFlight: newInFlight(), filters: filters{reserved: map[string]bool{}}, byTopic: subscribers.New()}
 	return c
 }
@@ -407,7 +411,7 @@ func (c *Groups) viewFailed(r core.Request, report *statepb.ExplainSharedView) {
 		return
 	case report.WithdrawnBy != "":
 		g.mode.withdrawFallback(report.WithdrawnBy)
-	case g.mode.coordinated:
+	case g.mode.coordinated, g.gen.isInterim():
 		g.mode.fallBack(report.Nonconforming)
 	}
 	c.turn(g)

@@ -13,15 +13,17 @@ const maxDelay = 1500 * time.Millisecond
 
 // Batching of changes into generations.
 const (
-	SettleAfter    = 300 * time.Millisecond  // quiet time after the last change
-	settleInBurst  = 800 * time.Millisecond  // the same in a burst of joins
-	settleInStream = 1200 * time.Millisecond // the same once several joins of a burst are waiting
-	SettleAtMost   = 3 * time.Second         // a join this soon after a generation is part of a burst
-	settleDeaths   = 700 * time.Millisecond  // quiet time after a session expiry, without Config.Silence
-	SilenceBeat    = 100 * time.Millisecond  // polling interval of Config.Silence
-	CompleteWithin = 10 * time.Second        // a generation counts as complete this long after its publication
-	completeDeaths = 1 * time.Second         // or this long after the last claim, if some claims may never come
+	SettleAfter    = 300 * time.Millisecond // quiet time after the last change
+	settleInBurst  = 800 * time.Millisecond // the same in a burst of joins, or of expiries without Config.Silence
+	SettleAtMost   = 3 * time.Second        // a join this soon after a generation is part of a burst
+	SilenceBeat    = 100 * time.Millisecond // polling interval of Config.Silence
+	CompleteWithin = 10 * time.Second       // a generation counts as complete this long after its publication
 )
+
+// claimsQuiet is the time after which a rebalancing member is no longer expected to make its next claim.
+// The claims so far then count as evidence of the assignor, and complete a generation whose other claims
+// may never come.
+const claimsQuiet = time.Second
 
 // Upper limits of holds. The session timeout and maxDelay usually end a hold sooner.
 const (

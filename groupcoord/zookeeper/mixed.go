@@ -1,24 +1,19 @@
 package zookeeper
 
 import (
-	"time"
-
 	"github.com/barnabas-mq/barnabas/groupcoord/predict"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// waitedClaim is the age at which a parked claim becomes evidence of its member's assignor. A
-// younger claim may stem from the previous generation.
-const waitedClaim = time.Second
-
 // claimsStalled reports whether an incomplete generation has claims, but no recent one. They then
 // count as evidence of the assignor.
 func (gn *generation) claimsStalled() bool {
-	return gn.row != nil && !gn.row.Complete && gn.claimedBy != "" && gn.claimedAt+waitedClaim <= gn.Now
+	return gn.row != nil && !gn.row.Complete && gn.claimedBy != "" && gn.claimedAt+claimsQuiet <= gn.Now
 }
 
 // Claims returns the claims from which the consumers' assignor can be inferred: those granted in a
-// complete or stalled generation, and those parked for at least waitedClaim.
+// complete or stalled generation, and those parked for at least claimsQuiet. A younger one may stem
+// from the previous generation.
 func (c *Groups) Claims(group string, row *state.Legacy) (granted, waiting []predict.Claim) {
 	g := c.groups[group]
 	if row.Complete || g != nil && g.gen.number == row.Number && g.gen.claimsStalled() {
@@ -30,7 +25,7 @@ func (c *Groups) Claims(group string, row *state.Legacy) (granted, waiting []pre
 	}
 	if g != nil {
 		for _, h := range g.requests.claims {
-			if h.since+waitedClaim <= c.Now && h.partition >= 0 {
+			if h.since+claimsQuiet <= c.Now && h.partition >= 0 {
 				waiting = append(waiting, predict.Claim{Topic: h.topic, Partition: h.partition, Thread: string(h.req.Command.GetClaimOwner().GetData())})
 			}
 		}
@@ -45,7 +40,7 @@ func (c *Groups) CountClaims(group string) (granted, waiting int) {
 		return 0, 0
 	}
 	for _, h := range g.requests.claims {
-		if h.since+waitedClaim <= c.Now {
+		if h.since+claimsQuiet <= c.Now {
 			waiting++
 		}
 	}

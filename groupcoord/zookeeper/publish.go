@@ -69,17 +69,13 @@ func (bt *batch) settlesAt() time.Duration {
 	if len(bt.requests.joins) > 0 && bt.publishAt != core.Never && bt.since-bt.publishAt < SettleAtMost {
 		at = bt.last + settleInBurst
 		if len(bt.requests.joins) > 1 {
-			at = bt.last + settleInStream
+			at = bt.since + maxDelay
 		}
 	}
-	switch {
-	case !bt.deaths:
-	case bt.cfg.Silence == nil:
-		at = max(at, bt.died+settleDeaths)
-	case bt.live.hasSilentMember():
-		at = max(at, bt.Now+SilenceBeat)
+	if bt.deaths && bt.cfg.Silence == nil {
+		at = max(at, bt.died+settleInBurst)
 	}
-	if bt.mayBeReconnecting() {
+	if bt.deaths && bt.live.hasSilentMember() || bt.mayBeReconnecting() {
 		at = max(at, bt.Now+SilenceBeat)
 	}
 	return min(at, bt.since+maxDelay)
@@ -123,8 +119,8 @@ func (bt *batch) explanation(withdraw bool) *statepb.Rebalance {
 			r.Cause, r.Text = "failover", "members joined or left while there was no coordinator"
 		}
 	}
-	if bt.gen.row != nil && len(bt.gen.row.Omitted) > 0 {
-		r.Cause, r.Text = "members", "the Kafka-protocol members have released their partitions"
+	if bt.gen.isInterim() {
+		r.Cause, r.Text = "members", releasedReason
 	}
 	var texts []string
 	for i, w := range bt.why {

@@ -7,6 +7,7 @@ import (
 	"github.com/barnabas-mq/barnabas/groupcoord/internal/subscribers"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // term is what all groups share during one Raft term.
@@ -14,8 +15,9 @@ type term struct {
 	*core.Turn
 	cfg           *core.Config
 	others        Others
-	readers       func(group string) map[string]int // Groups.Readers
-	readersDigest func(group string) string         // Groups.ReadersDigest
+	readers       func(group string) map[string]int         // Groups.Readers
+	readersDigest func(group string) string                 // Groups.ReadersDigest
+	covering      func(group string) []*statepb.Placeholder // Groups.Covering
 	cost          *Work
 
 	parser   parser

@@ -155,7 +155,7 @@ func (t *Tracker) Listed(path string) {
 }
 
 // Read records the response to a getData request, and returns what to ask of the coordinator before the
-// next one. ownView means that a partition map is from a member view.
+// next one. ownView means that a partition map is from a member view, or omits partitions as one does.
 func (t *Tracker) Read(path string, data []byte, ownView bool) (request Request) {
 	switch kindOf(path) {
 	case registration:

@@ -41,6 +41,16 @@ func (v View) MemberView(o Observer) (view jvmconsumer.View, ok bool) {
 	return view, ok
 }
 
+// OmitsPartitions reports whether o's partition maps are those of a member view or an interim generation.
+func (v View) OmitsPartitions(o Observer) (omits bool) {
+	v.s.GroupsOf(o.Session, func(group string) bool {
+		g, ok := v.s.Legacy(group)
+		omits = ok && (len(g.Omitted) > 0 || v.viewer(g, o) != nil)
+		return !omits
+	})
+	return omits
+}
+
 // incoming returns who holds the partitions of a member's target that its view lacks. It omits those who
 // will not release them.
 func (v View) incoming(g *state.Legacy, o Observer, view *state.MemberView) (from jvmconsumer.Holders) {
