@@ -253,6 +253,12 @@ func (t *Tracker) Notify(v View, due bool) bool {
 	mayHaveGivenUp := progress != Finished && t.step != registered && !t.held && !t.starting
 	anotherChance := mayHaveGivenUp && (due && v.Generation > since || !v.Empty && groupChanged())
 	fire := anotherChance || due && !t.willRead
+	// A consumer that fetches has no rebalance queued. Surplus triggers, as from subscribing to a new topic,
+	// would hide a failure and delay the trial of the shared view. If it has just begun a queued rebalance
+	// instead, that counts as the one failure that is tolerated.
+	if fire && t.step == fetching && !t.willRead && !t.starting {
+		t.triggers = max(t.triggers-1, 0)
+	}
 	if fire {
 		t.willRead, t.attempt.openings = true, 0
 	}

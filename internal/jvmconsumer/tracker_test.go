@@ -17,6 +17,8 @@ func play(t *Tracker, requests string) (asked string) {
 			t.Wrote(self, true)
 		case 'E':
 			t.Exists("/consumers/g/ids")
+		case 'N':
+			t.Notify(View{}, true)
 		case 'B':
 			t.Listed("/brokers/ids")
 		case 'L':
@@ -40,7 +42,7 @@ func play(t *Tracker, requests string) (asked string) {
 func TestTrackerFollowsEachVersion(t *testing.T) {
 	attempts := map[string]string{"0.8.1": "BRLRBT", "0.8.2": "BRBRTLRL", "1.1": "BRBRLRTL"}
 	// J registers, E follows an event or subscribes, A is an attempt, a one with an empty view and H one
-	// with the shared view, C and c are granted and refused claims, and O commits.
+	// with the shared view, C and c are granted and refused claims, O commits, and N is an event.
 	for name, tc := range map[string]struct {
 		requests string
 		chance   bool
@@ -62,6 +64,8 @@ func TestTrackerFollowsEachVersion(t *testing.T) {
 		"failed twice":                     {requests: "JEL ACB EL AC AC HCB EL HCB", asked: "U"},
 		"failed after a reconnect":         {requests: "EL AC AC AC HCB EL HCB", asked: "U"},
 		"failed in the shared view too":    {requests: "JEL ACB EL AC AC HC EL HC HC AC AC AC", asked: "UW", chance: true},
+		"outage after a new topic":         {requests: "JEL ACB EEL ACB NEL AC AC H EL C HC HC", asked: "UW", chance: true},
+		"event before a queued rebalance":  {requests: "JEL ACB NEL A NEL CB NEL ACB ACB NEL ACB"},
 		"refused in the shared view":       {requests: "JEL AC Hc EL HC HCB", asked: "U"},
 		"failed long after the fallback":   {requests: "JEL AC HCB EL HCB EL HC HC HC HC", asked: "U", chance: true},
 		"gave up and sought a coordinator": {requests: "JEL HCB EL HC HC HC HC B", chance: true},
