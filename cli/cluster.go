@@ -263,6 +263,12 @@ func (a *app) clusterStatus() *cobra.Command {
 		RunE: b.WithClient(func(cmd *cobra.Command, _ []string, cl *kgo.Client) error {
 			// Ask for the quorum first: without it, the other requests are delayed and return stale data.
 			v, err := awaitController(cmd.Context(), cl)
+			if err != nil && !connect.IsDialError(err) {
+				// The client retries Metadata, and names causes such as missing SASL settings.
+				if _, err = kadm.NewClient(cl).BrokerMetadata(cmd.Context()); err == nil {
+					v, err = awaitController(cmd.Context(), cl)
+				}
+			}
 			switch {
 			case connect.IsDialError(err):
 				return fmt.Errorf("cluster status: %w (a node that starts without a quorum keeps this port closed; `barnabas cluster doctor` on its host shows how to recover)", err)
