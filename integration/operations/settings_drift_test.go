@@ -8,6 +8,7 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/internal/testtool/releases"
 )
 
 // laxReplacement returns a cluster that keeps records forever, and a replacement for its dead third
@@ -54,4 +55,25 @@ func TestDynamicSettingsOverrideDifferentFiles(t *testing.T) {
 			t.Error(out)
 		}
 	})
+}
+
+func TestSettingsAreComparedWithVersion050(t *testing.T) {
+	t.Parallel()
+	old, _ := harness.OfCommit(t, releases.Named("0.5.0").Commit)
+	c := harness.Start(t, harness.Options{Nodes: 3, Binary: old, Properties: map[string]string{"log.retention.hours": "-1", "min.insync.replicas": "2"}})
+	n := c.Node(3)
+	n.Kill()
+	n.Replace()
+	n.Use(harness.Binary(t, false))
+	n.Configure(map[string]string{"log.retention.hours": "1"})
+	n.Start()
+	fixture.AwaitLog(t, n, "log.retention.ms is 3600000 here, but -1 on node")
+	n.Kill()
+
+	n.Configure(map[string]string{"log.retention.hours": "-1", "num.partitions": "7"})
+	n.Start()
+	fixture.AwaitStatus(t, n, "/readyz?insync", http.StatusOK)
+	if out := fixture.AwaitCLI(t, "on nodes 1, 2 and 7 on node 3", "cluster", "doctor", "-a", n.Admin); strings.Count(out, "Settings:") != 1 {
+		t.Errorf("equal settings are reported:\n%s", out)
+	}
 }
