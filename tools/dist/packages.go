@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"os"
+	"path"
 	"path/filepath"
 
 	"github.com/goreleaser/nfpm/v2"
@@ -25,19 +26,22 @@ func (r *release) packages(t target, binary string) error {
 	file := func(kind, source, destination string, mode os.FileMode) *files.Content {
 		return &files.Content{Type: kind, Source: source, Destination: destination, FileInfo: &files.ContentFileInfo{Owner: "root", Group: "root", Mode: mode, MTime: r.commitTime}}
 	}
-	pages, err := filepath.Glob(filepath.Join(r.root, "docs/guide/*.md"))
+	pages, err := manualFiles(os.DirFS(r.root))
 	if err != nil {
 		return err
 	}
-	var guide files.Contents
-	for _, page := range append(pages, filepath.Join(r.root, "CHANGELOG.md")) {
-		guide = append(guide, file(files.TypeFile, page, "/usr/share/doc/barnabas/"+filepath.Base(page), 0o644))
+	var manual files.Contents
+	for _, dir := range directoriesOf(pages) { // rpm removes only the directories that a package lists
+		manual = append(manual, file(files.TypeDir, "", path.Join(manualDir, dir), 0o755))
+	}
+	for _, page := range pages {
+		manual = append(manual, file(files.TypeFile, filepath.Join(r.root, page), path.Join(manualDir, page), 0o644))
 	}
 	for _, kind := range []string{"deb", "rpm"} {
 		legal, licence := "/usr/share/licenses/barnabas/", "LICENSE"
 		needs := []string{"systemd"}
 		if kind == "deb" {
-			legal, licence = "/usr/share/doc/barnabas/", "copyright"
+			legal, licence = manualDir+"/", "copyright"
 			needs = []string{"systemd | systemd-standalone-sysusers"}
 		}
 		info := nfpm.WithDefaults(&nfpm.Info{
@@ -58,7 +62,7 @@ func (r *release) packages(t target, binary string) error {
 				RPM:     nfpm.RPM{BuildHost: "localhost", Summary: "Kafka-compatible message broker that needs no ZooKeeper", Group: "System Environment/Daemons"},
 			},
 		})
-		info.Contents = append(info.Contents, guide...)
+		info.Contents = append(info.Contents, manual...)
 		for _, h := range helpFiles {
 			folder := map[string]string{"deb": h.deb, "rpm": h.rpm}[kind]
 			info.Contents = append(info.Contents, file(files.TypeFile, filepath.Join(r.helpDir, h.name), "/usr/share/"+folder+"/"+h.name, 0o644))
