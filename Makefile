@@ -36,6 +36,9 @@ GATES = $(GO) run ./tools/gates
 CI_TOOLS := $(CORE_TOOLS) kafka-0.8.1.1 kafka-0.9.0.1 kafka-0.10.2.2 kafka-1.1.1 venv node sarama kafka-go
 # Packages with tests that run third-party programs or compare with a live Kafka.
 COMPAT = $(or $(shell $(GATES) tagged compat),$(error cannot list the packages of make compat))
+COMPAT_TOOLS := kafka-streams-3.9.1 kafka-connect-4.3.1 storm-1.2.2 spark-3.5.10 flink-2.2 librdkafka kazoo-tests curator-2.12 curator-4.2 curator-5.9 kafka-2.8.2 kafka-3.9.1 \
+	java-8 flink-1.7.2 spark-1.6.3 flume-1.6.0 burrow kafka-go-tests kafka-tests-4.4 kafka-utils helm
+COMPAT_TEST = $(GO) test -tags compat -count=1 -timeout 180m -v -p 1
 # For builds that only have to succeed.
 UNOPTIMIZED := -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w'
 # Benchmarks of whole clusters run once, and print their own tables.
@@ -113,7 +116,7 @@ test-listed: test-brokers ## run the tests of one package that .ci/release-only.
 	@CI= tools/fetch.sh
 	$(GATES) listed $(PACKAGE)
 
-release-check: ## run all that CI leaves out, resuming an earlier run on the same tree (hours; PARTS="cross-compile integration/groups" selects some)
+release-check: ## run all that CI leaves out, except for parts that passed with the same inputs (hours; PARTS="cross-compile integration/groups" selects some)
 	@$(GATES) release-check $(PARTS)
 
 release-report: ## print which parts of the release check have passed, failed and not run on this tree
@@ -184,11 +187,21 @@ scenarios: tools ## run the full-length fault scenarios for groups, transactions
 	BARNABAS_LONG=1 $(GO) run ./tools/gotest -timeout 60m -p 1 -run 'TestCoordinatorLost|TestClassicGroupLosesItsCoordinator|TestConsumerGroupLosesItsCoordinator|TestRollingMove|TestSessionsOverFailOvers|TestZombieCommit|TestThawedCoordinator|TestOldMember|TestCopiersUnderFaults|TestJavaCopierUnderFaults|TestOutcomesOverKilledLeaders|TestRetentionKeepsItsBounds|TestHistories|TestModelHistories' ./integration/groups ./integration/failover ./integration/zookeeper ./integration/simulate ./integration/model
 
 compat: tools ## run third-party programs, client test suites and live comparisons with Kafka (over an hour; RUN=TestFranzGo selects one)
-	@tools/fetch.sh kafka-streams-3.9.1 kafka-connect-4.3.1 storm-1.2.2 spark-3.5.10 flink-2.2 librdkafka kazoo-tests curator-2.12 curator-4.2 curator-5.9 kafka-2.8.2 kafka-3.9.1 \
-		java-8 flink-1.7.2 spark-1.6.3 flume-1.6.0 burrow kafka-go-tests kafka-tests-4.4 kafka-utils helm
+	@tools/fetch.sh $(COMPAT_TOOLS)
 	$(GO) vet -tags compat $(COMPAT)
-	$(if $(RUN),,BARNABAS_LONG=1 $(GOTEST) -timeout 60m -run TestUpgradeNodeByNodeAndBack ./integration/operations)
-	$(GO) test -tags compat -count=1 -timeout 180m -v -p 1 $(if $(RUN),-run '$(RUN)') $(COMPAT)
+	$(if $(RUN),,$(MAKE) --no-print-directory compat-upgrade)
+	$(COMPAT_TEST) $(if $(RUN),-run '$(RUN)') $(COMPAT)
+
+# The release check runs compat in these parts. A tool that cannot be fetched fails only the tests that need it.
+.PHONY: compat-upgrade compat-part
+compat-upgrade:
+	@CI= tools/fetch.sh
+	BARNABAS_LONG=1 $(GOTEST) -timeout 60m -run TestUpgradeNodeByNodeAndBack ./integration/operations
+compat-part:
+	@CI= tools/fetch.sh
+	@CI= tools/fetch.sh --optional $(COMPAT_TOOLS)
+	$(GO) vet -tags compat ./$(PACKAGE)
+	$(COMPAT_TEST) -run '^($(TESTS))$$' ./$(PACKAGE)
 
 fuzz: ## run each fuzz target (FUZZ=20s)
 	@tools/fuzz.sh $(FUZZ)

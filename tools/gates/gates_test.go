@@ -67,8 +67,8 @@ func TestCIRunsWhatIsNotListed(t *testing.T) {
 }
 
 func TestReleaseCheckRunsWhatIsListed(t *testing.T) {
-	const want = "[{cross [make cross]} {a [make test-listed PACKAGE=a]} {table [make table]} " +
-		"{integration/c [make test-listed PACKAGE=integration/c]} {integration/d [make test-listed PACKAGE=integration/d]}]"
+	const want = "[{cross [make cross] []} {a [make test-listed PACKAGE=a] [a]} {table [make table] [a]} " +
+		"{integration/c [make test-listed PACKAGE=integration/c] [integration/c]} {integration/d [make test-listed PACKAGE=integration/d] [integration/d]}]"
 	if got := fmt.Sprint(partsOf(example(t))); got != want {
 		t.Errorf("parts = %s, want %s", got, want)
 	}
@@ -106,7 +106,7 @@ func newClone(t *testing.T, namesAndScripts ...string) *clone {
 		t.Setenv(name, "")
 	}
 	for pair := range slices.Chunk(namesAndScripts, 2) {
-		c.parts = append(c.parts, part{pair[0], []string{"sh", "-c", "echo " + pair[0] + ` >>"$STATE/ran"; ` + pair[1]}})
+		c.parts = append(c.parts, part{name: pair[0], command: []string{"sh", "-c", "echo " + pair[0] + ` >>"$STATE/ran"; ` + pair[1]}})
 	}
 	c.shell("git init -q && git -c user.name=test -c user.email=test@example.org -c commit.gpgsign=false commit -q --allow-empty -m empty")
 	return c

@@ -18,7 +18,7 @@ import (
 const usage = `usage: go run ./tools/gates COMMAND
   ci [PACKAGE...]          run the tests of CI
   listed PACKAGE           run the tests of a package that CI leaves out
-  release-check [PART...]  run the parts that have not yet passed on this tree
+  release-check [PART...]  run the parts that have not yet passed with their current inputs
   release-report           print the recorded results of this tree
   tagged TAG               print the packages whose tests need a build tag
   promises                 update the gates in ` + gates.PromisesFile

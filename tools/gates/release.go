@@ -14,30 +14,7 @@ import (
 	"strings"
 	"syscall"
 	"time"
-
-	"github.com/barnabas-mq/barnabas/internal/gates"
 )
-
-// part is the unit that the release check records and resumes: a make target, or the listed tests
-// of one package.
-type part struct {
-	name    string
-	command []string
-}
-
-// partsOf returns the parts in the order of the list.
-func partsOf(g *gates.Gates) (parts []part) {
-	for _, e := range g.Entries {
-		p := part{e.Target, []string{"make", e.Target}}
-		if e.Target == "" {
-			p = part{e.Package, []string{"make", "test-listed", "PACKAGE=" + e.Package}}
-		}
-		if !slices.ContainsFunc(parts, func(other part) bool { return other.name == p.name }) {
-			parts = append(parts, p)
-		}
-	}
-	return parts
-}
 
 // The results of a part. A part that was interrupted has not run.
 const (
@@ -49,44 +26,26 @@ const (
 // overrides are the variables that make a part test less than the tree, or something else.
 var overrides = []string{"BARNABAS_BIN", "BARNABAS_DIST", "BARNABAS_PREVIOUS_BIN", "BARNABAS_UPDATE", "BENCH", "PLANT", "RUN"}
 
-// releaseCheck runs parts and records their results for one state of the working tree.
+// releaseCheck runs parts, and records each one's results under the fingerprint of its inputs.
 type releaseCheck struct {
 	root    string
-	tree    string // Git's hash of the files
-	records string // a directory with each part's results, one line per attempt, and the logs
+	current *snapshot // taken at the start and after each part
+	records string    // a directory with each part's results, one line per attempt, and the logs
 	parts   []part
 	out     io.Writer
 }
 
 func newReleaseCheck(root string, parts []part, out io.Writer) (*releaseCheck, error) {
-	tree, err := treeOf(root)
+	current, err := takeSnapshot(root)
 	if err != nil {
 		return nil, err
 	}
 	tools := cmp.Or(os.Getenv("BARNABAS_TOOLS"), filepath.Join(root, ".tools"))
-	return &releaseCheck{root: root, tree: tree, records: filepath.Join(tools, "release-check", tree), parts: parts, out: out}, nil
-}
-
-// treeOf hashes the working tree with its uncommitted changes, and leaves Git's index alone.
-func treeOf(root string) (string, error) {
-	dir, err := os.MkdirTemp("", "release-check")
-	if err != nil {
-		return "", err
-	}
-	defer os.RemoveAll(dir)
-	var out []byte
-	for _, args := range [][]string{{"read-tree", "HEAD"}, {"add", "--all"}, {"write-tree"}} {
-		cmd := exec.Command("git", args...)
-		cmd.Dir, cmd.Env, cmd.Stderr = root, append(os.Environ(), "GIT_INDEX_FILE="+filepath.Join(dir, "index")), os.Stderr
-		if out, err = cmd.Output(); err != nil {
-			return "", fmt.Errorf("git %s: %w: run the release check in a Git clone", args[0], err)
-		}
-	}
-	return strings.TrimSpace(string(out)), nil
+	return &releaseCheck{root: root, current: current, records: filepath.Join(tools, "release-check"), parts: parts, out: out}, nil
 }
 
 func (c *releaseCheck) resultsFile(p part) string {
-	return filepath.Join(c.records, strings.ReplaceAll(p.name, "/", "_"))
+	return filepath.Join(c.records, strings.NewReplacer("/", "_", ":", "_").Replace(p.name)+"."+c.current.fingerprint(p))
 }
 
 func (c *releaseCheck) logFile(p part, attempt int) string {
@@ -120,7 +79,7 @@ func (c *releaseCheck) run(ctx context.Context, names []string) error {
 		}
 	}
 	for _, name := range names {
-		if !slices.ContainsFunc(c.parts, func(p part) bool { return p.name == name }) {
+		if !slices.ContainsFunc(c.parts, func(p part) bool { return p.selectedBy(name) }) {
 			return fmt.Errorf("there is no part %q: choose among those in the report", name)
 		}
 	}
@@ -130,7 +89,7 @@ func (c *releaseCheck) run(ctx context.Context, names []string) error {
 		if err != nil {
 			return err
 		}
-		if len(names) == 0 || slices.Contains(names, p.name) {
+		if len(names) == 0 || slices.ContainsFunc(names, p.selectedBy) {
 			byResult[resultOf(attempts)] = append(byResult[resultOf(attempts)], p)
 		}
 	}
@@ -170,10 +129,14 @@ func (c *releaseCheck) runPart(ctx context.Context, p part) error {
 		fmt.Fprintln(log, err)
 		result = failed
 	}
-	if tree, err := treeOf(c.root); err != nil {
+	after, err := takeSnapshot(c.root)
+	if err != nil {
 		return err
-	} else if tree != c.tree {
-		return errors.New("files changed while it ran, so its result is not recorded: see git status")
+	}
+	before := c.current
+	c.current = after
+	if after.fingerprint(p) != before.fingerprint(p) {
+		return errors.New("its input files changed while it ran, so its result is not recorded: see git status")
 	}
 	fmt.Fprintf(c.out, "%s %s after %v\n", p.name, result, time.Since(begun).Round(time.Second))
 	return os.WriteFile(c.resultsFile(p), []byte(strings.Join(append(attempts, result), "\n")+"\n"), 0o644)
@@ -195,7 +158,7 @@ func (c *releaseCheck) report() error {
 		}
 		lines[result] = append(lines[result], line)
 	}
-	fmt.Fprintf(c.out, "Release check of tree %.12s\n", c.tree)
+	fmt.Fprintf(c.out, "Release check of tree %.12s\n", c.current.tree)
 	for _, result := range []string{passed, failed, notRun} {
 		for _, line := range lines[result] {
 			fmt.Fprintf(c.out, "  %-7s  %s\n", result, line)
