@@ -14,6 +14,16 @@ export BARNABAS_TOOLS := $(TOOLS)
 export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
 export CGO_ENABLED := 0
 
+# Virtual time changes a table of the Go runtime (internal/testtool/synctest), so tests need this minor release of Go.
+# Any of its patch releases is used as installed. Another Go downloads this one. TEST_GO=local tries the installed Go.
+TEST_GO ?= go1.26.8
+ANY_GO_TARGETS := help help-all build build-pgo run demo dist clean
+ifneq ($(filter-out $(ANY_GO_TARGETS),$(MAKECMDGOALS)),)
+ifeq ($(filter $(basename $(TEST_GO)).%,$(shell $(GO) env GOVERSION)),)
+export GOTOOLCHAIN := $(TEST_GO)
+endif
+endif
+
 # The cluster tests of `make test`, and the tools that they need.
 CORE_TESTS := ^(TestRealClients|TestOldGroup|TestMembersOfAllKinds|TestShortChaos|TestBackupAndRestore)$$
 CORE_PACKAGES := ./integration/clients ./integration/groups ./integration/chaos ./integration/backup
