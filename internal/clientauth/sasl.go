@@ -8,11 +8,8 @@ import (
 	"strings"
 
 	"github.com/jcmturner/gokrb5/v8/client"
-	"github.com/jcmturner/gokrb5/v8/config"
-	"github.com/jcmturner/gokrb5/v8/credentials"
 	"github.com/jcmturner/gokrb5/v8/keytab"
 	"github.com/twmb/franz-go/pkg/sasl"
-	"github.com/twmb/franz-go/pkg/sasl/kerberos"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
@@ -58,7 +55,7 @@ func (l loader) kerberos() (sasl.Mechanism, error) {
 		}
 		l.Files["krb5.conf"] = []byte(text)
 	}
-	conf, err := config.NewFromString(string(l.Files["krb5.conf"]))
+	conf, err := parseKrb5Conf(string(l.Files["krb5.conf"]))
 	if err != nil {
 		return nil, fmt.Errorf("krb5.conf: %w", err)
 	}
@@ -68,13 +65,13 @@ func (l loader) kerberos() (sasl.Mechanism, error) {
 			return nil, fmt.Errorf("%s cannot be read, or is not a keytab", file) // the error may have the keys in it
 		}
 		user, realm, _ := strings.Cut(options["principal"], "@")
-		return kerberos.Auth{Client: client.NewWithKeytab(user, cmp.Or(realm, conf.LibDefaults.DefaultRealm), keys, conf), Service: service}.AsMechanismWithClose(), nil
+		return newGSSAPI(client.NewWithKeytab(user, cmp.Or(realm, conf.LibDefaults.DefaultRealm), keys, conf), service), nil
 	}
 	if !l.local {
 		return nil, errors.New(`sasl.jaas.config needs keyTab="...": brokers cannot use your ticket cache`)
 	}
 	file := cmp.Or(options["ticketCache"], strings.TrimPrefix(os.Getenv("KRB5CCNAME"), "FILE:"), fmt.Sprintf("/tmp/krb5cc_%d", os.Getuid()))
-	cache, err := credentials.LoadCCache(file)
+	cache, err := loadTicketCache(file)
 	if err != nil {
 		return nil, fmt.Errorf(`sasl.jaas.config names no keyTab="...", and there is no ticket cache (run kinit): %w`, err)
 	}
@@ -82,7 +79,7 @@ func (l loader) kerberos() (sasl.Mechanism, error) {
 	if err != nil {
 		return nil, err
 	}
-	return kerberos.Auth{Client: by, Service: service}.AsMechanismWithClose(), nil
+	return newGSSAPI(by, service), nil
 }
 
 // jaasOptions returns the options of the login module. Their librdkafka equivalents take

@@ -85,7 +85,9 @@ func (l *Login) verifyTicket(token []byte) ([]byte, error) {
 	}
 	now := time.Now()
 	from, _ := types.GetHostAddress(l.from)
-	shown.Ticket.Realm = l.a.realm // use only this service's key, whatever server the ticket names
+	// The ticket's server name is not authenticated, yet gokrb5 selects the key and the authenticator's
+	// key usage by it.
+	shown.Ticket.SName, shown.Ticket.Realm = l.a.service, l.a.realm
 	keys := l.a.keys.At(now)
 	shown.Ticket.EncPart.KVNO = l.a.keyVersion(keys, shown.Ticket.EncPart)
 	if ok, err := shown.Verify(keys, skew, from, &l.a.service); err != nil || !ok {

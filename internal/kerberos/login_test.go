@@ -87,6 +87,7 @@ func acceptor(t testing.TB, log *bytes.Buffer) *Acceptor {
 type client struct {
 	name, realm          string // alice@EXAMPLE.COM
 	claimedRealm         string // realm in the authenticator; default: realm
+	claimedService       string // service in the unencrypted part of the ticket; default: broker
 	password             string // derives the service key; default: the correct one
 	etype                int32  // encryption type; default: aes256
 	ticketEtype, session int32  // override etype for the service key and the session key
@@ -117,6 +118,7 @@ func (c client) initialToken(t testing.TB) (token []byte, auth types.Authenticat
 	if c.subkey {
 		auth.SubKey = newKey(etype)
 	}
+	service = types.NewPrincipalName(2, cmp.Or(c.claimedService, broker))
 	req, err := messages.NewAPReq(messages.Ticket{TktVNO: iana.PVNO, Realm: localRealm, SName: service, EncPart: secret}, session, auth)
 	must(t, err)
 	if c.mutual {
@@ -208,6 +210,8 @@ func TestAuthentication(t *testing.T) {
 		"service principal":            {client{name: "storm/two", realm: localRealm}, Client{Principal: "storm/two@" + localRealm, User: "storm"}, ""},
 		"foreign realm":                {client{name: "alice", realm: "OTHER"}, Client{Principal: "alice@OTHER", User: "alice-elsewhere"}, ""},
 		"false realm in authenticator": {client{name: "alice", realm: "OTHER", claimedRealm: localRealm}, Client{Principal: "alice@OTHER", User: "alice-elsewhere"}, ""},
+		"alias of the service":         {client{name: "alice", realm: localRealm, claimedService: "kafka/alias"}, alice, ""},
+		"authenticator for the KDC":    {client{name: "alice", realm: localRealm, claimedService: "krbtgt/" + localRealm}, Client{}, "could not decrypt authenticator"},
 		"realm without a rule":         {client{name: "alice", realm: "THIRD"}, Client{}, "no rule in sasl.kerberos.principal.to.local.rules matches alice@THIRD"},
 		"three-component name":         {client{name: "a/b/c", realm: localRealm}, Client{}, "must have the form"},
 		"expired ticket":               {client{name: "alice", realm: localRealm, lifetime: -time.Hour}, Client{}, "expired"},
