@@ -11,9 +11,15 @@ import (
 // A record without a timestamp is as old as its segment file, and ListOffsets v0 always goes by file
 // times. A restore therefore gives each segment the time of the file that its newest records came
 // from. Whatever interrupts that makes records younger, never older.
+//
+// All times are Unix milliseconds. modTime and writeTime are file times, which may lie far in the
+// past. now is the log's current time, which is only passed on to AppendMirrored and Roll.
 
-// AppendRestored is AppendMirrored for batches from a segment that was last modified at modTime, in
-// milliseconds, or at an unknown time if that is 0. The log must have no other writer.
+// maxBatchOffsets is the number of offsets that one batch may span: its last offset delta is an int32.
+const maxBatchOffsets = math.MaxInt32
+
+// AppendRestored is AppendMirrored for batches from a segment that was last modified at modTime, or
+// at an unknown time if that is 0. The log must have no other writer.
 func (l *Log) AppendRestored(batches []byte, modTime, now int64) error {
 	if modTime > 0 {
 		if err := l.RollRestored(modTime, now); err != nil {
@@ -25,7 +31,7 @@ func (l *Log) AppendRestored(batches []byte, modTime, now int64) error {
 		return err
 	}
 	v := l.view.Load()
-	for i := v.find(from); i <= len(v.sealed); i++ {
+	for i := v.find(from); i <= len(v.sealed); i++ { // the append may have rolled; the last index is the active segment
 		if err := l.files.fs.SetModTime(segmentPath(l.files.dir, l.reader(v, i).base, logSuffix), time.UnixMilli(modTime)); err != nil {
 			return err
 		}
@@ -33,17 +39,22 @@ func (l *Log) AppendRestored(batches []byte, modTime, now int64) error {
 	return nil
 }
 
-// RollRestored seals an active segment that has records without timestamps, if a write at the wall
-// clock time next would fall into another period of half segment.ms. A restored record thus loses
-// less than that much of its age.
-func (l *Log) RollRestored(next, now int64) error {
+// RollRestored prepares for a write that will set the active segment's file time to writeTime, and so
+// change the age of its records without timestamps. Time is divided into periods of half segment.ms.
+// If the segment has such records and its file time is in another period, it is sealed first. A
+// restored record thus loses less than one period of its age.
+func (l *Log) RollRestored(writeTime, now int64) error {
 	l.writer.Lock()
 	period := max(l.writer.cfg.SegmentMs/2, 1)
 	l.writer.Unlock()
 	base := l.view.Load().active.base
 	info, err := l.files.fs.Stat(segmentPath(l.files.dir, base, logSuffix))
-	if err != nil || info.ModTime.UnixMilli()/period == next/period || !l.HasUntimed(base) {
+	if err != nil {
 		return err
+	}
+	samePeriod := info.ModTime.UnixMilli()/period == writeTime/period
+	if samePeriod || !l.HasUntimed(base) {
+		return nil
 	}
 	return l.Roll(now)
 }
@@ -63,7 +74,10 @@ func (l *Log) AppendGap(from, to id.Offset, markers []Marker, modTime, now int64
 		record.Batch(b).Assign(from, epoch)
 		batches, from = append(batches, b...), from+1
 	}
-	if from = max(from, to-math.MaxInt32); from < to {
+	// The batch must move the log end to the end of the gap. If it cannot span the whole gap, the
+	// offsets before it stay unused, as after compaction.
+	from = max(from, to-maxBatchOffsets)
+	if from < to {
 		b, err := emptyBatch(record.PlainHeader(), from, to-1, modTime)
 		if err != nil {
 			return err

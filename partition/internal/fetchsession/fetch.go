@@ -55,13 +55,13 @@ func (f *fetch) sweepEvery() time.Duration { return min(lease.ReportEvery, f.env
 // fetch is one follower's fetch at its leader.
 type fetch struct {
 	replica.FollowerFetch
-	env   *env.Env
-	cache *Cache
-	s     *session
-	req   *peerwire.Request
-	named []*item
-	swept bool          // recorded for all active partitions
-	delay time.Duration // until throttled partitions may resume; 0 if none
+	env      *env.Env
+	cache    *Cache
+	s        *session
+	req      *peerwire.Request
+	named    []*item       // the partitions that the request lists
+	hasSwept bool          // it has been recorded for all active partitions
+	delay    time.Duration // until throttled partitions may resume; 0 if none
 }
 
 // serve waits until there is something to send. It holds session.turn except while waiting.
@@ -136,18 +136,18 @@ func (f *fetch) nextWakeup() time.Duration {
 
 // untilSweep returns the time until the next sweep.
 func (f *fetch) untilSweep() time.Duration {
-	if f.swept {
+	if f.hasSwept {
 		return replica.UntilWoken
 	}
-	return max(f.s.swept+f.sweepEvery()-f.env.Clock.Boot(), time.Millisecond)
+	return max(f.s.lastSweep+f.sweepEvery()-f.env.Clock.Boot(), time.Millisecond)
 }
 
 // sweep records the fetch for all active partitions if that is due, and reports whether it was.
 func (f *fetch) sweep(now time.Duration) bool {
-	if f.swept || now-f.s.swept < f.sweepEvery() {
+	if f.hasSwept || now-f.s.lastSweep < f.sweepEvery() {
 		return false
 	}
-	f.swept, f.s.swept = true, now
+	f.hasSwept, f.s.lastSweep = true, now
 	for _, it := range f.s.peek() {
 		f.arrive(it, now)
 	}
@@ -158,7 +158,7 @@ func (f *fetch) sweep(now time.Duration) bool {
 func (f *fetch) endWait() {
 	now := f.env.Clock.Boot()
 	f.cache.replicas.Beat(&f.s.heartbeat, &f.FollowerFetch, now)
-	if !f.swept {
+	if !f.hasSwept {
 		for _, it := range f.named {
 			it.endWait(f, now)
 		}
@@ -179,47 +179,70 @@ func (it *item) endWait(f *fetch, now time.Duration) {
 // response. A higher high watermark alone does not, unless consumers read from followers.
 func (f *fetch) read() (out []replication.Response, news bool) {
 	f.delay = 0
-	left := f.env.ReplicaReplyBytes
+	bytesLeft := f.env.ReplicaReplyBytes
 	if f.req.MaxBytes > 0 {
-		left = min(left, f.req.MaxBytes)
+		bytesLeft = min(bytesLeft, f.req.MaxBytes)
 	}
-	first := true
 	active := f.s.take()
 	out = make([]replication.Response, 0, len(active))
-	again, sent := active[:0], make([]*item, 0, len(active)) // those with records in this reply come last in the next
+	// Both lists stay active. Partitions with records in this response come last in the next, so
+	// that none starves when responses are full.
+	withoutRecords, withRecords := active[:0], make([]*item, 0, len(active))
 	for _, it := range active {
-		// Once one partition has filled the reply, the rest is left out of it.
-		res, ok := f.readItem(it, left, first)
-		if it.awaitsDisk = !ok; it.awaitsDisk {
-			again = append(again, it)
+		res, ready := f.readItem(it, bytesLeft, len(withRecords) == 0)
+		it.awaitsDisk = !ready
+		if it.awaitsDisk {
+			withoutRecords = append(withoutRecords, it)
 			continue
 		}
-		part, settled, err := res.part, res.settled, res.err
 		f.delay = max(f.delay, res.delay)
-		if err != nil {
-			part.Code = errcode.Code(err)
+		if res.err != nil {
+			res.part.Code = errcode.Code(res.err)
 		}
-		below := it.pos.LogStart < part.LogStart && part.LogStart <= it.pos.Offset // the follower has yet to adopt the leader's log start offset
-		urgent := err != nil || len(part.Records) > 0 || part.Diverging.Epoch >= 0 || below
-		known := part.HighWatermark == it.hw && part.LogStart == it.start && part.StartPending == it.startPending
-		urgent = urgent || f.env.ReadNearby && part.HighWatermark > it.hw
-		if urgent || !known {
-			out = append(out, part)
+		change := f.classify(it, &res)
+		if change != noChange {
+			out = append(out, res.part)
 		}
-		news = news || urgent
-		first = first && len(part.Records) == 0
-		left -= len(part.Records) + len(part.Producers)
+		news = news || change == urgentChange
+		bytesLeft -= len(res.part.Records) + len(res.part.Producers)
 		switch {
-		case len(part.Records) > 0:
-			sent = append(sent, it)
-		case urgent || !known || !settled || !it.r.TryIdle(&it.sub, &it.pos):
-			again = append(again, it)
+		case len(res.part.Records) > 0:
+			withRecords = append(withRecords, it)
+		case change == noChange && res.settled && it.r.TryIdle(&it.sub, &it.pos):
+			// The replica activates the partition at its next change.
+		default:
+			withoutRecords = append(withoutRecords, it)
 		}
 	}
-	for _, it := range append(again, sent...) {
+	for _, it := range append(withoutRecords, withRecords...) {
 		it.sub.Activate()
 	}
 	return out, news
+}
+
+// changeKind says how soon a follower needs the result of reading a partition.
+type changeKind int
+
+const (
+	noChange         changeKind = iota // it is left out of the response
+	deferrableChange                   // it is sent when the fetch ends for another reason
+	urgentChange                       // it ends the fetch's wait
+)
+
+// classify compares a result with the follower's position and the offsets that it was last sent.
+func (f *fetch) classify(it *item, res *readResult) changeKind {
+	part := &res.part
+	switch {
+	case res.err != nil, len(part.Records) > 0, part.Diverging.Epoch >= 0:
+		return urgentChange
+	case it.pos.LogStart < part.LogStart && part.LogStart <= it.pos.Offset:
+		return urgentChange // the follower has yet to adopt the leader's log start offset
+	case f.env.ReadNearby && part.HighWatermark > it.hw:
+		return urgentChange // consumers may be waiting at the follower
+	case part.HighWatermark != it.hw, part.LogStart != it.start, part.StartPending != it.startPending:
+		return deferrableChange
+	}
+	return noChange
 }
 
 // respond builds the response and remembers the offsets sent in it.

@@ -73,7 +73,7 @@ type session struct {
 	epoch       int32
 	items       map[state.TopicIDPartition]*item
 	unconfirmed []*item       // sent in the last response, which may have been lost
-	swept       time.Duration // Boot time of the last sweep
+	lastSweep   time.Duration // Boot time of the last sweep
 	overdue     []overdueRead // may still be running
 
 	changes replica.Changes // the active items; it wakes the newest fetch

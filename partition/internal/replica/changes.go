@@ -23,8 +23,8 @@ type Subscription struct {
 	active bool // it is listed in Changes, whose lock guards this
 
 	// Of a follower's subscription, which lasts until Unsubscribe:
-	Heartbeat *Heartbeat
-	idle      *beat // the last one applied; nil: not idle. Guarded by Replica.mu.
+	Heartbeat   *Heartbeat
+	appliedBeat *beat // the latest that the replica has applied; nil unless idle. Guarded by Replica.mu.
 
 	// Of a client's subscription, which ends with its first wakeup:
 	watched *watchers // only the reader uses this

@@ -11,14 +11,23 @@ import (
 // followers is a leader's record of its followers: their progress, the lease that their fetches
 // extend, and their fetch sessions. The sessions outlast a term.
 //
-// Invariant: a subscription is idle only while its follower has the whole log. Whatever changes
-// the log, the replica set or the role calls wake.
+// A subscription is idle while its session skips the partition. The session then records each fetch
+// once, in its Heartbeat, and readHeartbeats applies the latest to the progress and the lease.
+//
+// Invariants:
+//   - A subscription is idle only while its follower has the whole log. Whatever changes the log,
+//     the replica set or the role calls wake.
+//   - A Heartbeat's idleCount is the number of its idle subscriptions, over all replicas.
 type followers struct {
+	// watch.touch schedules the replica's periodic checks, which stop while nothing changes. They
+	// must reconsider the ISR and the lease whenever a follower becomes idle or active.
 	watch         *wakeups
-	progress      map[id.BrokerID]*replication.Follower
-	lease         *lease.Leading
-	subscriptions []*Subscription
+	progress      map[id.BrokerID]*replication.Follower // nil between terms
+	lease         *lease.Leading                        // nil between terms
+	subscriptions []*Subscription                       // one for each fetch session that includes the partition
 }
+
+func (sub *Subscription) isIdle() bool { return sub.appliedBeat != nil }
 
 func (fs *followers) beginTerm(l *lease.Leading) {
 	fs.progress, fs.lease = map[id.BrokerID]*replication.Follower{}, l
@@ -35,44 +44,47 @@ func (fs *followers) unsubscribe(sub *Subscription) {
 
 // beginIdle lets the session's Heartbeat, whose latest beat is last, stand in for the follower's fetches.
 func (fs *followers) beginIdle(sub *Subscription, last *beat) {
-	if sub.idle == nil {
-		sub.Heartbeat.idle.Add(1)
+	if !sub.isIdle() {
+		sub.Heartbeat.idleCount.Add(1)
 	}
 	fs.applyBeat(sub, last)
 	fs.watch.touch()
 }
 
+// endIdle credits the follower with its fetches so far. Later beats no longer count for the partition.
 func (fs *followers) endIdle(sub *Subscription) {
 	fs.watch.touch()
-	if sub.idle != nil {
+	if sub.isIdle() {
 		fs.readHeartbeats()
-		sub.idle = nil
-		sub.Heartbeat.idle.Add(-1)
+		sub.appliedBeat = nil
+		sub.Heartbeat.idleCount.Add(-1)
 	}
 }
 
 func (fs *followers) isIdle(b id.BrokerID) bool {
-	return slices.ContainsFunc(fs.subscriptions, func(sub *Subscription) bool { return sub.idle != nil && sub.idle.From.Broker == b })
+	return slices.ContainsFunc(fs.subscriptions, func(sub *Subscription) bool { return sub.isIdle() && sub.appliedBeat.From.Broker == b })
 }
 
 // readHeartbeats brings the idle followers up to date.
 func (fs *followers) readHeartbeats() {
 	for _, sub := range fs.subscriptions {
-		if last := sub.Heartbeat.last.Load(); sub.idle != nil && sub.idle != last {
+		if last := sub.Heartbeat.last.Load(); sub.isIdle() && sub.appliedBeat != last {
 			fs.applyBeat(sub, last)
 		}
 	}
 }
 
+// applyBeat marks sub as idle, and counts b as a fetch at the log end unless it is stale or from
+// another broker epoch.
 func (fs *followers) applyBeat(sub *Subscription, b *beat) {
-	sub.idle = b
+	sub.appliedBeat = b
 	if f := fs.progress[b.From.Broker]; f != nil && f.Epoch == b.From.Epoch && f.Newer(b.From.Epoch, b.Sent) {
 		f.Idle(b.lag)
 		fs.lease.Fetched(b.From, b.Stamp, b.Stamped, b.boot)
 	}
 }
 
-// wake tells every session that there may be something new.
+// wake notifies every session that there may be something new.
 func (fs *followers) wake() {
 	fs.watch.touch()
 	for _, sub := range fs.subscriptions {

@@ -13,8 +13,8 @@ import (
 
 // Heartbeat is the latest fetch of a session.
 type Heartbeat struct {
-	last atomic.Pointer[beat]
-	idle atomic.Int64 // subscriptions that depend on it
+	last      atomic.Pointer[beat]
+	idleCount atomic.Int64 // the number of idle subscriptions, which depend on it
 }
 
 type beat struct {
@@ -30,7 +30,7 @@ func (s *Set) Beat(h *Heartbeat, f *FollowerFetch, now time.Duration) {
 
 // overdue reports whether idle replicas may have to shrink their ISR, or have lost their lease.
 func (s *Set) overdue(h *Heartbeat, now time.Duration) bool {
-	if h.idle.Load() == 0 {
+	if h.idleCount.Load() == 0 {
 		return false
 	}
 	last := h.last.Load()
