@@ -15,33 +15,54 @@ import (
 	"github.com/barnabas-mq/barnabas/partition"
 )
 
-var listOffsetsAPI = deduplicated(register(2, 11, (*handlers).listOffsets, listOffsetsRule).frames(listFrames), func(req *kmsg.ListOffsetsRequest) {
-	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.ListOffsetsRequestTopic) (string, *[]kmsg.ListOffsetsRequestTopicPartition) {
-		return t.Topic, &t.Partitions
-	}, func(p *kmsg.ListOffsetsRequestTopicPartition) int32 { return p.Partition })
-})
+var listOffsetsAPI = deduplicated(register(2, 11, (*handlers).listOffsets, listOffsetsRule).frames(listFrames), dedupeListOffsets)
 
-var listOffsetsRule = eachOf(func(r *kmsg.ListOffsetsRequest) *[]kmsg.ListOffsetsRequestTopic { return &r.Topics },
-	func(a *aclChecker, _ *kmsg.ListOffsetsRequest, t *kmsg.ListOffsetsRequestTopic) int16 {
-		return a.refuses(permission{acl.Describe, acl.Topic, t.Topic})
-	}, func(resp *kmsg.ListOffsetsResponse, t *kmsg.ListOffsetsRequestTopic, code int16) {
-		out := kmsg.ListOffsetsResponseTopic{Topic: t.Topic}
-		for i := range t.Partitions {
-			p := kmsg.NewListOffsetsResponseTopicPartition()
-			p.Partition, p.ErrorCode = t.Partitions[i].Partition, code
-			out.Partitions = append(out.Partitions, p)
-		}
-		resp.Topics = append(resp.Topics, out)
-	})
+// dedupeListOffsets keeps one lookup for each partition.
+func dedupeListOffsets(req *kmsg.ListOffsetsRequest) {
+	partitionsOf := func(t *kmsg.ListOffsetsRequestTopic) (string, *[]kmsg.ListOffsetsRequestTopicPartition) {
+		return t.Topic, &t.Partitions
+	}
+	numberOf := func(p *kmsg.ListOffsetsRequestTopicPartition) int32 { return p.Partition }
+	req.Topics = distinctPartitions(req.Topics, partitionsOf, numberOf)
+}
+
+// listOffsetsRule requires the Describe permission on each topic.
+var listOffsetsRule = eachOf(listOffsetsTopics, authorizeListOffsetsTopic, denyListOffsetsTopic)
+
+func listOffsetsTopics(req *kmsg.ListOffsetsRequest) *[]kmsg.ListOffsetsRequestTopic {
+	return &req.Topics
+}
+
+func authorizeListOffsetsTopic(a *aclChecker, _ *kmsg.ListOffsetsRequest, t *kmsg.ListOffsetsRequestTopic) (code int16) {
+	return a.refuses(permission{acl.Describe, acl.Topic, t.Topic})
+}
+
+// denyListOffsetsTopic adds the topic to the response, with the error code in each partition.
+func denyListOffsetsTopic(resp *kmsg.ListOffsetsResponse, t *kmsg.ListOffsetsRequestTopic, code int16) {
+	out := kmsg.ListOffsetsResponseTopic{Topic: t.Topic}
+	for i := range t.Partitions {
+		out.Partitions = append(out.Partitions, failedOffsetLookup(t.Partitions[i].Partition, code))
+	}
+	resp.Topics = append(resp.Topics, out)
+}
+
+func failedOffsetLookup(n int32, code int16) kmsg.ListOffsetsResponseTopicPartition {
+	out := kmsg.NewListOffsetsResponseTopicPartition()
+	out.Partition, out.ErrorCode = n, code
+	return out
+}
 
 // debuggingReplica is the replica ID of tools that compare replicas, and so also read from followers.
 const debuggingReplica = -2
 
-// followerOffsets is an optional extension of Partitions; see partition.Manager.
+// followerOffsets looks up offsets on a replica that need not be the leader. partition.Manager
+// implements it. It is separate from Partitions, because a released interface cannot gain methods.
 type followerOffsets interface {
 	ListReplicaOffset(topic string, n int32, ts int64, epoch id.LeaderEpoch, level partition.Isolation) (partition.TimedOffset, error)
 }
 
+// followerOffsetsOf returns p's implementation, if it has one. The server wraps p in timedPartitions,
+// which hides every method that Partitions does not declare.
 func followerOffsetsOf(p Partitions) (followerOffsets, bool) {
 	if timed, ok := p.(timedPartitions); ok {
 		p = timed.Partitions
@@ -68,12 +89,13 @@ func (h *partitionHandlers) listOffsets(ctx context.Context, _ *call, req *kmsg.
 				return resp
 			}
 			p, out := &req.Topics[i].Partitions[j], &t.Partitions[j]
-			if !tiered || p.Timestamp == partition.TimestampLatest && p.MaxNumOffsets <= 1 {
+			onlyLogEnd := p.Timestamp == partition.TimestampLatest && p.MaxNumOffsets <= 1
+			if !tiered || onlyLogEnd { // needs no object storage
 				*out = h.listOffset(req, topic, p)
 				continue
 			}
-			out.Default()
-			out.Partition, out.ErrorCode = p.Partition, oldCode(kerr.KafkaStorageError.Code, req.Version, listOffsetsCodes)
+			// The client gets this retriable error if the lookup does not start within tieredLookupWindow.
+			*out = failedOffsetLookup(p.Partition, oldCode(kerr.KafkaStorageError.Code, req.Version, listOffsetsCodes))
 			lookups = append(lookups, func() { *out = h.listOffset(req, topic, p) })
 		}
 		resp.Topics = append(resp.Topics, t)

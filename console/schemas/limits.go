@@ -76,6 +76,7 @@ func (a *avroNames) add(of any) {
 // budget is the number of decoded bytes that a record may still use.
 type budget int64
 
+// take charges for one value with n bytes of text, and reports whether the budget covers it.
 func (r *budget) take(n int) bool {
 	*r -= valueCost + budget(min(max(n, 0), maxDecodedBytes))
 	return *r >= 0
@@ -137,56 +138,68 @@ func isKind(word string) bool {
 }
 
 // link replaces each type reference with its definition. It rejects names that the decoder might
-// resolve differently.
+// resolve differently. space is the enclosing namespace.
 func (all avroTypes) link(n *avro.SchemaNode, space string) error {
 	if !isKind(n.Type) {
-		meant := cmp.Or(all[nameIn(space, n.Type)], all[nameIn("", n.Type)])
-		if meant == nil {
+		definition := cmp.Or(all[nameIn(space, n.Type)], all[nameIn("", n.Type)])
+		if definition == nil {
 			return fmt.Errorf("%.100s is used before it is defined", n.Type)
 		}
-		*n = *meant // they share their fields
+		*n = *definition // they share their fields
 		return nil
+	}
+	if refersToTypeNamedLikeKind(n) {
+		return fmt.Errorf("the type name %s is reused", n.Type)
 	}
 	if slices.Contains(namedKinds, n.Type) {
 		name := nameIn(n.Namespace, n.Name)
-		if name.name == "" {
-			return fmt.Errorf("the type name %s is reused", n.Type)
-		}
 		all[name], space = n, name.space
 	}
-	var inner []*avro.SchemaNode
-	switch n.Type {
-	case "record", "error":
-		for i := range n.Fields {
-			inner = append(inner, &n.Fields[i].Type)
-		}
-	case "union":
-		for i := range n.Branches {
-			inner = append(inner, &n.Branches[i])
-		}
-	case "array":
-		inner = append(inner, n.Items)
-	case "map":
-		inner = append(inner, n.Values)
-	}
-	for _, in := range inner {
-		if in == nil {
-			return fmt.Errorf("the type name %s is reused", n.Type)
-		}
-		if err := all.link(in, space); err != nil {
+	for _, child := range childrenOf(n) {
+		if err := all.link(child, space); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
+// refersToTypeNamedLikeKind reports whether n is a reference to a type that the schema has named
+// "record", "array" or the like. It looks like a definition of that kind, but lacks the name or the
+// element type that a definition must have.
+func refersToTypeNamedLikeKind(n *avro.SchemaNode) bool {
+	if slices.Contains(namedKinds, n.Type) {
+		return nameIn(n.Namespace, n.Name).name == ""
+	}
+	return slices.Contains(childrenOf(n), nil)
+}
+
+// childrenOf returns the types of n's fields, branches or elements.
+func childrenOf(n *avro.SchemaNode) (children []*avro.SchemaNode) {
+	switch n.Type {
+	case "record", "error":
+		for i := range n.Fields {
+			children = append(children, &n.Fields[i].Type)
+		}
+	case "union":
+		for i := range n.Branches {
+			children = append(children, &n.Branches[i])
+		}
+	case "array":
+		children = append(children, n.Items)
+	case "map":
+		children = append(children, n.Values)
+	}
+	return children
+}
+
 // avroWalk scans an Avro record to check its decoded size, without building values.
 type avroWalk struct {
-	rest   []byte
+	rest   []byte // the unread part of the record
 	budget budget
 	err    error // the first error
 }
 
+// check records the error unless ok, and reports whether the walk can continue.
 func (w *avroWalk) check(ok bool, otherwise error) bool {
 	if !ok && w.err == nil {
 		w.err = otherwise
@@ -210,12 +223,15 @@ func (w *avroWalk) number() int64 {
 	return v
 }
 
+// index reads the position of an enum symbol or union branch.
 func (w *avroWalk) index(among int) (int64, bool) {
 	i := w.number()
 	return i, w.check(i >= 0 && i < int64(among), errBroken)
 }
 
+// value skips one value of type n, and charges for it.
 func (w *avroWalk) value(n *avro.SchemaNode, depth int) {
+	// A decimal expands to Scale fractional digits, however short its encoding. Other types have no scale.
 	if !w.take(n.Scale) || !w.check(depth < maxDepth, errLarge) {
 		return
 	}
@@ -231,9 +247,11 @@ func (w *avroWalk) value(n *avro.SchemaNode, depth int) {
 	case "int", "long":
 		w.number()
 	case "string", "bytes":
-		if in := (avroWalk{rest: w.bytes(w.number())}); n.LogicalType == "big-decimal" { // unscaled value, then scale
-			in.bytes(in.number())
-			scale := int(in.number())
+		content := w.bytes(w.number())
+		if n.LogicalType == "big-decimal" { // each value carries its own scale
+			decimal := avroWalk{rest: content}
+			decimal.bytes(decimal.number()) // the unscaled value
+			scale := int(decimal.number())
 			w.take(max(scale, -scale))
 		}
 	case "enum":
@@ -255,6 +273,7 @@ func (w *avroWalk) value(n *avro.SchemaNode, depth int) {
 	}
 }
 
+// blocks calls item for each element of an array or map, which Avro encodes in counted blocks.
 func (w *avroWalk) blocks(item func()) {
 	for count := w.number(); count != 0 && w.err == nil; count = w.number() {
 		if count < 0 {
