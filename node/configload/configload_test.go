@@ -22,15 +22,38 @@ func writeFile(t *testing.T, name, text string) string {
 	return file
 }
 
-func loadText(t *testing.T, name, text string, env []string, args ...string) (map[string]string, error) {
+func expectEqual[T any](t *testing.T, what string, got, want T) {
+	t.Helper()
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("%s = %+v, want %+v", what, got, want)
+	}
+}
+
+func expectLoadError(t *testing.T, s Sources, want string) {
+	t.Helper()
+	if _, err := s.Load(); err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("error = %v, want one with %q", err, want)
+	}
+}
+
+func expectNotes(t *testing.T, c config.Config, want int) {
+	t.Helper()
+	if len(c.Notes) != want {
+		t.Errorf("notes = %v, want %d", c.Notes, want)
+	}
+}
+
+// gatherValues returns the merged keys and values of the sources, before validation.
+func gatherValues(t *testing.T, name, text string, env []string, args ...string) map[string]string {
 	t.Helper()
 	g, err := sourcesOf(t, name, text, env, args...).gather()
 	if err != nil {
-		return nil, err
+		t.Fatal(err)
 	}
-	return g.values, nil
+	return g.values
 }
 
+// sourcesOf returns a file with the name and text, KEY=VALUE environment variables, and flags.
 func sourcesOf(t *testing.T, name, text string, env []string, args ...string) Sources {
 	t.Helper()
 	file := ""
@@ -50,35 +73,29 @@ func sourcesOf(t *testing.T, name, text string, env []string, args ...string) So
 }
 
 func TestPropertiesKeepDotsAndPrefixes(t *testing.T) {
-	got, err := loadText(t, "server.properties", "# ${comment}\nbroker.id=7\nbroker.id.generation.enable=false\nlog.dirs = /a,/b\nunknown.Key:x\n"+
+	got := gatherValues(t, "server.properties", "# ${comment}\nbroker.id=7\nbroker.id.generation.enable=false\nlog.dirs = /a,/b\nunknown.Key:x\n"+
 		"advertised.listeners=PLAINTEXT://h:9092\n", nil)
 	want := map[string]string{"broker.id": "7", "broker.id.generation.enable": "false", "log.dirs": "/a,/b", "unknown.key": "x",
 		"advertised.listeners": "PLAINTEXT://h:9092"}
-	if err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("%v %v", got, err)
-	}
+	expectEqual(t, "values", got, want)
 }
 
 func TestYAML(t *testing.T) {
-	got, err := loadText(t, "b.yaml", "node.id: 3\nlog:\n  dirs: [/a, /b]\n  retention: {ms: 500ms, bytes: 1073741824}\nlisteners: \"PLAINTEXT://:9092\"\n"+
+	got := gatherValues(t, "b.yaml", "node.id: 3\nlog:\n  dirs: [/a, /b]\n  retention: {ms: 500ms, bytes: 1073741824}\nlisteners: \"PLAINTEXT://:9092\"\n"+
 		"auto.create.topics.enable: false\nssl.key.password: 012345\nnum.partitions: 1_000\nlistener.name.a: &a {x: 1, y: 1}\nlistener.name.b: {<<: *a, y: 2}\n", nil)
 	want := map[string]string{"node.id": "3", "log.dirs": "/a,/b", "log.retention.ms": "500ms", "log.retention.bytes": "1073741824",
 		"listeners": "PLAINTEXT://:9092", "auto.create.topics.enable": "false", "ssl.key.password": "012345", "num.partitions": "1000",
 		"listener.name.a.x": "1", "listener.name.a.y": "1", "listener.name.b.x": "1", "listener.name.b.y": "2"}
-	if err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("%v %v", got, err)
-	}
+	expectEqual(t, "values", got, want)
 }
 
 func TestPrecedence(t *testing.T) {
-	got, err := loadText(t, "s.properties", "num.partitions=1\nlog.dirs=/file\nport=1\n",
+	got := gatherValues(t, "s.properties", "num.partitions=1\nlog.dirs=/file\nport=1\n",
 		[]string{"BARNABAS_NUM_PARTITIONS=2", "BARNABAS_LOG_DIRS=/env", "BARNABAS_NO_SUCH=1", "BARNABAS_PORT=tcp://10.0.0.1:9092",
 			"BARNABAS_SERVICE_HOST=10.0.0.1", "BARNABAS_PORT_9092_TCP_ADDR=10.0.0.1", "BARNABAS_LOG_LEVEL=debug", "OTHER=1"},
 		"--log.dirs", "/flag", "--join", "h:7946")
 	want := map[string]string{"num.partitions": "2", "log.dirs": "/flag", "port": "1", "barnabas.join": "h:7946"}
-	if err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("%v %v", got, err)
-	}
+	expectEqual(t, "values", got, want)
 }
 
 // An empty value differs from an absent key. An empty variable counts as absent, because Compose
@@ -92,18 +109,18 @@ func TestEmptyValues(t *testing.T) {
 		"flag":                 {text: "log.dirs=/d\n", args: []string{"--log.dirs", ""}},
 		"environment and file": {text: "log.dirs=/d\n", env: []string{"BARNABAS_LOG_DIRS="}, want: "/d"},
 	} {
-		got, err := loadText(t, "s.properties", c.text, c.env, c.args...)
-		if dirs, given := got["log.dirs"]; err != nil || !given || dirs != c.want {
-			t.Errorf("%s: %q %v", where, got, err)
+		got := gatherValues(t, "s.properties", c.text, c.env, c.args...)
+		if dirs, given := got["log.dirs"]; !given || dirs != c.want {
+			t.Errorf("%s: values = %q, want log.dirs=%q", where, got, c.want)
 		}
 	}
-	if got, err := loadText(t, "s.properties", "", []string{"BARNABAS_LOG_DIRS="}); err != nil || len(got) > 0 {
-		t.Errorf("an empty variable: %q %v", got, err)
+	if got := gatherValues(t, "s.properties", "", []string{"BARNABAS_LOG_DIRS="}); len(got) > 0 {
+		t.Errorf("an empty variable gives %q, want no values", got)
 	}
 }
 
 func TestBadFiles(t *testing.T) {
-	for name, c := range map[string][2]string{
+	for name, c := range map[string]struct{ text, wantError string }{
 		"a.properties":      {"log.dirs=${HOME}/x\n", "log.dirs: ${...} is not expanded"},
 		"b.yaml":            {"a: [", "is not valid YAML"},
 		"empty.yaml":        {"port: 1\nlog.retention.hours:\n", "line 2: log.retention.hours has no value"},
@@ -116,9 +133,7 @@ func TestBadFiles(t *testing.T) {
 		"tls.cfg":           {"tickTime=2000\nsecureClientPort=2281", "secureClientPort"},
 		"c.yaml":            {"a: [{b: 1}]", "item 1 is not a plain value"},
 	} {
-		if _, err := sourcesOf(t, name, c[0], nil).Load(); err == nil || !strings.Contains(err.Error(), c[1]) {
-			t.Errorf("%s: %v", name, err)
-		}
+		t.Run(name, func(t *testing.T) { expectLoadError(t, sourcesOf(t, name, c.text, nil), c.wantError) })
 	}
 	if _, err := (Sources{File: "/no/such/file"}).Load(); err == nil {
 		t.Error("a missing file was accepted")
@@ -153,9 +168,12 @@ func TestImageVariables(t *testing.T) {
 		"listener.name.a.ssl.client.auth": "c", "listener.name.a_ssl.ssl.client.auth": "d", "listener.name.in-1.max.connections": "5",
 		"ssl.keystore.location": "/etc/kafka/secrets/k.jks", "ssl.key.password": "pw\n", "ssl.client.auth": "required",
 	}
-	if !reflect.DeepEqual(g.values, want) || len(g.notes) != 2 || g.notes[0].Key != "KAFKA_LOG_RETENSION_MS" || g.notes[1].Key != "BARNABAS_NO_SUCH" {
-		t.Errorf("%v\n%v", g.values, g.notes)
+	expectEqual(t, "values", g.values, want)
+	var reported []string
+	for _, note := range g.notes {
+		reported = append(reported, note.Key)
 	}
+	expectEqual(t, "unknown variables", reported, []string{"KAFKA_LOG_RETENSION_MS", "BARNABAS_NO_SUCH"})
 }
 
 func TestConfigProviders(t *testing.T) {
@@ -164,9 +182,10 @@ func TestConfigProviders(t *testing.T) {
 	providers := "config.providers=env, File,dir\nconfig.providers.env.class=" + providerPackage + "EnvVarConfigProvider\nconfig.providers.File.class=" + providerPackage +
 		"FileConfigProvider\nconfig.providers.dir.class=" + providerPackage + "DirectoryConfigProvider\n"
 	c := configure(t, providers+"log.retention.hours=${env:KEEP}${env::KEEP}\nbroker.rack=${File:"+file+":Rack}\nnum.partitions=${dir:"+dir+":count}", "KEEP=5")
-	if c.Log.RetentionTime != 55*time.Hour || c.Rack != "r${1}" || c.Topics.Partitions != 7 || len(c.Notes) > 0 {
-		t.Errorf("%v %q %d %v", c.Log.RetentionTime, c.Rack, c.Topics.Partitions, c.Notes)
-	}
+	expectEqual(t, "retention from two references to a variable", c.Log.RetentionTime, 55*time.Hour)
+	expectEqual(t, "rack from a file", c.Rack, "r${1}")
+	expectEqual(t, "partitions from a directory", c.Topics.Partitions, 7)
+	expectNotes(t, c, 0)
 	for _, s := range c.Settings {
 		if s.Value == c.Rack {
 			t.Errorf("text from a provider is exposed: %+v", s)
@@ -181,9 +200,7 @@ func TestConfigProviders(t *testing.T) {
 		"${env:KEEP}\nconfig.providers.env.param.allowlist.pattern=KE":                "allowlist.pattern",
 		"${File:" + file + ":Rack}\nconfig.providers.File.param.allowed.paths=" + dir: "allowed.paths",
 	} {
-		if _, err := sourcesOf(t, "s", providers+"broker.rack="+value, nil).Load(); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v", value, err)
-		}
+		expectLoadError(t, sourcesOf(t, "s", providers+"broker.rack="+value, nil), want)
 	}
 }
 
@@ -198,9 +215,9 @@ func TestJAASFile(t *testing.T) {
 				t.Errorf("listener %d: %q, want %q", i, got, want)
 			}
 		}
-		if c.ZooKeeperUsers["kafka"] != "zk" || strings.Join(c.ZooKeeperAdmins, " ") != "User:kafka User:super" || len(c.Notes) > 0 {
-			t.Errorf("%v %v %v", c.ZooKeeperUsers, c.ZooKeeperAdmins, c.Notes)
-		}
+		expectEqual(t, "ZooKeeper password of kafka", c.ZooKeeperUsers["kafka"], "zk")
+		expectEqual(t, "ZooKeeper administrators", c.ZooKeeperAdmins, []string{"User:kafka", "User:super"})
+		expectNotes(t, c, 0)
 	}
 }
 
@@ -208,12 +225,20 @@ func TestZooCfg(t *testing.T) {
 	const zoo = "tickTime=3000\ndataDir=/zk\nclientPort=2182\nclientPortAddress=127.0.0.1\nmaxClientCnxns=60\nmaxSessionTimeout=180000\nsessionRequireClientSASLAuth=true\n"
 	const users = "zookeeper.sasl.jaas.config=M required user_a=b;\n"
 	named := users + "zookeeper.config.file=" + writeFile(t, "zoo.cfg", zoo+"ssl.keyStore.location=/zk.jks")
-	for text, address := range map[string]string{users + zoo: "127.0.0.1:2182", named: "127.0.0.1:2182", named + "\nzookeeper.port=7": "127.0.0.1:7"} {
-		c := configure(t, text)
-		if c.ZooKeeperListen != address || c.Network.ZooKeeperPerIP != 60 || c.ZooKeeperMinSession != 6*time.Second || c.ZooKeeperMaxSession != 3*time.Minute ||
-			!c.ZooKeeperRequireSASL || len(c.Notes) != 2 {
-			t.Errorf("%s\n%s %v %v %v", text, c.ZooKeeperListen, c.ZooKeeperMinSession, c.ZooKeeperMaxSession, c.Notes)
-		}
+	for _, test := range []struct{ name, text, wantAddress string }{
+		{"inline", users + zoo, "127.0.0.1:2182"},
+		{"separate file", named, "127.0.0.1:2182"},
+		{"overridden port", named + "\nzookeeper.port=7", "127.0.0.1:7"},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			c := configure(t, test.text)
+			expectEqual(t, "address", c.ZooKeeperListen, test.wantAddress)
+			expectEqual(t, "connections per address", c.Network.ZooKeeperPerIP, 60)
+			expectEqual(t, "minimum session timeout (two ticks)", c.ZooKeeperMinSession, 6*time.Second)
+			expectEqual(t, "maximum session timeout", c.ZooKeeperMaxSession, 3*time.Minute)
+			expectEqual(t, "SASL required", c.ZooKeeperRequireSASL, true)
+			expectNotes(t, c, 2)
+		})
 	}
 }
 
@@ -232,8 +257,15 @@ func TestUpgradedDataDirectory(t *testing.T) {
 		t.Run(c.warning, func(t *testing.T) {
 			s := sourcesOf(t, c.file, c.text+"\nlog.dirs: "+dir, strings.Fields(c.env))
 			asBefore := func(c config.Config) bool { return c.DataDirs[0] == dir && c.NodeID != 7 && !c.ZooKeeperSetACL }
-			if got, err := s.Load(); err != nil || !asBefore(got) || len(got.Unhonoured) != 1 || !strings.Contains(got.Unhonoured[0], c.warning) {
-				t.Errorf("%q, %v", got.Unhonoured, err)
+			got, err := s.Load()
+			if err != nil {
+				t.Fatal(err)
+			}
+			if !asBefore(got) {
+				t.Errorf("the setting was applied: log.dirs=%v node.id=%d zookeeper.set.acl=%v", got.DataDirs, got.NodeID, got.ZooKeeperSetACL)
+			}
+			if len(got.Unhonoured) != 1 || !strings.Contains(got.Unhonoured[0], c.warning) {
+				t.Errorf("warnings = %q, want one with %q", got.Unhonoured, c.warning)
 			}
 			s.Overrides = []string{strictKey + "=true"}
 			if got, err := s.Load(); err == nil && asBefore(got) {
@@ -241,7 +273,8 @@ func TestUpgradedDataDirectory(t *testing.T) {
 			}
 		})
 	}
-	if c := configure(t, "zookeeper.set.acl=true\r\nlog.cleanup.policy=delete,\\\r\n compact\r\nlog.dirs="+dir); !c.ZooKeeperSetACL || c.Log.CleanupPolicy != "delete,compact" {
-		t.Errorf("supported settings were not applied: %v %s", c.ZooKeeperSetACL, c.Log.CleanupPolicy)
-	}
+	// Supported settings still apply.
+	c := configure(t, "zookeeper.set.acl=true\r\nlog.cleanup.policy=delete,\\\r\n compact\r\nlog.dirs="+dir)
+	expectEqual(t, "zookeeper.set.acl", c.ZooKeeperSetACL, true)
+	expectEqual(t, "log.cleanup.policy", c.Log.CleanupPolicy, "delete,compact")
 }
