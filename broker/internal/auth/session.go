@@ -54,23 +54,58 @@ var SCRAMs = map[int8]struct {
 // Once the session expires, the client must re-authenticate on the same connection (KIP-368) before
 // sending another request.
 type Session struct {
-	Config    *Config
-	TokenKey  string        // see broker.Delegation
-	Secret    func() []byte // see broker.Config
-	Date      *date.Clock   // see broker.Deps
-	Addr      string        // the client's
-	Mechanism string        // of the exchange in progress, if any
-	Bare      bool          // tokens arrive without SaslAuthenticate framing (clients before Kafka 1.0)
-	scram     *scramLogin
-	ticket    *kerberos.Login
-	starts    int   // SCRAM exchanges begun since the last success
-	Denied    error // why the OAUTHBEARER token was rejected
-	identity
-	ends    atomic.Pointer[time.Time] // copy of until for other goroutines
-	Logins  atomic.Uint32             // number of successful authentications
-	by      string                    // mechanism that authenticated User
-	tried   string                    // user of the last password attempt, if that user exists
-	Refusal string                    // why authentication failed; stops reads, and closes after pending responses
+	Config   *Config
+	TokenKey string        // see broker.Delegation
+	Secret   func() []byte // see broker.Config
+	Date     *date.Clock   // see broker.Deps
+	Addr     string        // the client's
+
+	exchange // zero unless one is in progress
+	identity // zero until the first success
+
+	firstMechanism string // the mechanism that authenticated User
+	scramStarts    int    // SCRAM exchanges begun since the last success
+	attemptedUser  string // user of the last password attempt, if that user exists
+	Refusal        string // why authentication failed; stops reads, and closes after pending responses
+
+	sharedExpiry atomic.Pointer[time.Time] // copy of until for other goroutines
+	Logins       atomic.Uint32             // number of successful authentications
+}
+
+// exchange is the state of one authentication attempt, from the handshake to the last token.
+type exchange struct {
+	Mechanism string
+	Bare      bool            // tokens arrive without SaslAuthenticate framing (clients before Kafka 1.0)
+	Denied    error           // why the OAUTHBEARER token was rejected
+	scram     *scramLogin     // set by the first SCRAM token
+	ticket    *kerberos.Login // set by the first GSSAPI token
+}
+
+// phase is a state of a Session. Begin starts an exchange, and the Step that succeeds ends it:
+//
+//	unauthenticated -> authenticating -> authenticated <-> reauthenticating
+//
+// A failed Step does not change the phase; the caller closes the connection.
+type phase int
+
+const (
+	unauthenticated phase = iota
+	authenticating
+	authenticated
+	reauthenticating
+)
+
+func (l *Session) phase() phase {
+	hasUser, inExchange := l.User != "", l.Mechanism != ""
+	switch {
+	case hasUser && inExchange:
+		return reauthenticating
+	case hasUser:
+		return authenticated
+	case inExchange:
+		return authenticating
+	}
+	return unauthenticated
 }
 
 // identity is an authenticated user.
@@ -87,18 +122,19 @@ func (l *Session) CanBegin() bool { return l.User == "" || !l.until.IsZero() }
 // Begin starts an exchange, and reports whether the mechanism is enabled. version is that of the
 // SaslHandshake request.
 func (l *Session) Begin(mechanism string, version int16) bool {
-	l.scram, l.ticket, l.Denied, l.Mechanism, l.tried, l.Bare = nil, nil, nil, "", "", false
+	l.exchange = exchange{}
+	l.attemptedUser = ""
 	if !slices.Contains(l.Config.Mechanisms, mechanism) {
 		return false
 	}
-	l.Mechanism, l.Bare = mechanism, version == 0
+	l.exchange = exchange{Mechanism: mechanism, Bare: version == 0}
 	return true
 }
 
 // IsRawTicket reports whether the supposed API key is the start of a raw GSSAPI token. Kafka 0.9
 // clients send one without a handshake.
 func (l *Session) IsRawTicket(key int16) bool {
-	return l != nil && l.User == "" && l.Mechanism == "" && key>>8 == kerberos.FirstByte && slices.Contains(l.Config.Mechanisms, GSSAPI)
+	return l != nil && l.phase() == unauthenticated && key>>8 == kerberos.FirstByte && slices.Contains(l.Config.Mechanisms, GSSAPI)
 }
 
 // MaxStarts limits unfinished SCRAM exchanges, since each may cost a password hash.
@@ -109,8 +145,8 @@ var ErrCredentials = errors.New("invalid username or password")
 
 // Step processes one client token and returns the server's reply.
 func (l *Session) Step(ctx context.Context, v *state.View, token []byte) (answer []byte, err error) {
-	if l.by != "" && l.by != l.Mechanism {
-		return nil, fmt.Errorf("re-authentication must use the original mechanism, %s", l.by)
+	if l.firstMechanism != "" && l.firstMechanism != l.Mechanism {
+		return nil, fmt.Errorf("re-authentication must use the original mechanism, %s", l.firstMechanism)
 	}
 	answer, who, err := l.evaluate(ctx, v, token)
 	switch {
@@ -121,6 +157,13 @@ func (l *Session) Step(ctx context.Context, v *state.View, token []byte) (answer
 	case l.User != "" && l.User != who.User:
 		return nil, fmt.Errorf("re-authentication cannot change the principal from %.100s to %.100s", l.User, who.User)
 	}
+	l.complete(who)
+	return answer, nil
+}
+
+// complete ends a successful exchange. The session expires with the credentials or after the
+// mechanism's configured lifetime, whichever comes first.
+func (l *Session) complete(who identity) {
 	if !who.until.IsZero() { // from here on the monotonic clock counts
 		who.until = time.Now().Add(who.until.Sub(l.Date.Now()))
 	}
@@ -129,17 +172,19 @@ func (l *Session) Step(ctx context.Context, v *state.View, token []byte) (answer
 			who.until = end
 		}
 	}
-	l.identity, l.by, l.Mechanism, l.Bare, l.scram, l.ticket, l.starts = who, l.Mechanism, "", false, nil, nil, 0
-	l.ends.Store(&who.until)
+	l.identity = who
+	l.firstMechanism = l.Mechanism
+	l.exchange = exchange{}
+	l.scramStarts = 0
+	l.sharedExpiry.Store(&who.until)
 	l.Logins.Add(1)
-	return answer, nil
 }
 
 // Expiry returns the session's expiry, if it has one. Any goroutine may call it, even on a nil
 // Session.
 func (l *Session) Expiry() (end time.Time, ok bool) {
 	if l != nil {
-		if at := l.ends.Load(); at != nil {
+		if at := l.sharedExpiry.Load(); at != nil {
 			end = *at
 		}
 	}
@@ -169,13 +214,13 @@ func (l *Session) evaluate(ctx context.Context, v *state.View, token []byte) (an
 		}
 		answer, client, err := l.ticket.Step(token)
 		return answer, identity{User: client.User}, err
-	case l.scram == nil:
-		if l.starts++; l.starts > MaxStarts {
+	case l.scram == nil: // the first of SCRAM's two tokens
+		if l.scramStarts++; l.scramStarts > MaxStarts {
 			return nil, who, ErrCredentials
 		}
 		l.scram = &scramLogin{tokenKey: l.TokenKey, date: l.Date, secret: l.Secret}
 		if answer, err = l.scram.begin(v, l.Mechanism, string(token)); err == nil {
-			l.tried = l.scram.who.User
+			l.attemptedUser = l.scram.who.User
 		}
 		return answer, who, err
 	}
@@ -190,7 +235,7 @@ func (l *Session) evaluate(ctx context.Context, v *state.View, token []byte) (an
 // no expiry. As in Kafka, a token that expired within the allowed clock skew also yields 0, and its
 // session is already expired.
 func (l *Session) Lifetime() time.Duration {
-	if l.Mechanism != "" || l.until.IsZero() {
+	if l.phase() != authenticated || l.until.IsZero() {
 		return 0
 	}
 	return max(0, time.Until(l.until))
@@ -198,14 +243,14 @@ func (l *Session) Lifetime() time.Duration {
 
 // Check returns an error if the API is not allowed in the current authentication state.
 func (l *Session) Check(key kmsg.Key) error {
-	switch {
+	switch phase := l.phase(); {
 	case l.Denied != nil && key != kmsg.SASLAuthenticate:
 		return l.Denied
-	case l.User == "":
+	case phase == unauthenticated, phase == authenticating:
 		if key != kmsg.ApiVersions && key != kmsg.SASLHandshake && key != kmsg.SASLAuthenticate {
 			return transport.Refuse("login", "received %s before authentication; set security.protocol=SASL_PLAINTEXT or SASL_SSL on the client", key.Name())
 		}
-	case l.Mechanism != "":
+	case phase == reauthenticating:
 		if key != kmsg.SASLAuthenticate {
 			return transport.Refuse("login", "received %s during re-authentication", key.Name())
 		}
@@ -224,7 +269,7 @@ func (l *Session) plain(token []byte) (string, error) {
 	user := string(parts[1])
 	want, known := l.Config.Passwords[user]
 	if known {
-		l.tried = user
+		l.attemptedUser = user
 	}
 	if same := SamePassword(want, parts[2]); !known || !same {
 		return "", ErrCredentials
@@ -275,8 +320,8 @@ func readVerifier(text string) (c Credentials, ok bool) {
 // Failure describes a failed authentication for the log. An unknown username is left out, because
 // it may be a password.
 func (l *Session) Failure() string {
-	if l.tried != "" {
-		return fmt.Sprintf("%s, for user %.100s", l.Refusal, l.tried)
+	if l.attemptedUser != "" {
+		return fmt.Sprintf("%s, for user %.100s", l.Refusal, l.attemptedUser)
 	} else if l.scram != nil && l.scram.unknownUser {
 		return l.Refusal + ": the user has no credentials for " + l.Mechanism
 	}
