@@ -20,10 +20,18 @@ const (
 	retryAfter      = 10 * time.Second
 )
 
+// Sizes are those of a journal file, in bytes.
+type Sizes struct {
+	// Due is the size at which a checkpoint begins, as soon as the previous one has ended.
+	Due int64
+	// Limit is the size by which the previous checkpoint must have ended. A quarter beyond it,
+	// appends bypass the journal.
+	Limit int64
+}
+
 // Maintain starts the journal after the first small append, checkpoints it, and replaces it after
-// an error, until ctx ends. fileBytes returns the argument of Start, or 0 while the journal must
-// not be used.
-func (j *Journal) Maintain(ctx context.Context, fileBytes func() int64) {
+// an error, until ctx ends. sizes returns zeros while the journal must not be started.
+func (j *Journal) Maintain(ctx context.Context, sizes func() Sizes) {
 	var flusher sync.WaitGroup
 	defer flusher.Wait()
 	flusher.Go(func() { j.flushBusy(ctx) })
@@ -42,9 +50,11 @@ func (j *Journal) Maintain(ctx context.Context, fileBytes func() int64) {
 			}
 			filledIn := min(time.Since(switched), checkpointEvery)
 			switched = time.Now()
-			err = j.checkpoint(ctx, filledIn*2/3) // it should end before the next file is full
-		} else if size := fileBytes(); size > 0 {
-			err = j.Start(size)
+			j.resize(sizes())
+			err = j.checkpoint(ctx, filledIn*2/3) // if the disk allows, it ends before the next is due
+		} else if allowed := sizes(); allowed.Due > 0 {
+			err = j.Start(allowed.Due)
+			j.resize(allowed)
 		} else {
 			clock.Sleep(ctx, retryAfter)
 		}
@@ -56,6 +66,21 @@ func (j *Journal) Maintain(ctx context.Context, fileBytes func() int64) {
 			clock.Sleep(ctx, retryAfter)
 		}
 	}
+}
+
+func (j *Journal) resize(sizes Sizes) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if sizes.Due > 0 {
+		j.sizes = sizes
+	}
+}
+
+// observe records the duration of a synced write to a journal file.
+func (j *Journal) observe(took time.Duration) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.device.observe(took)
 }
 
 // Start creates the journal files, each of which will grow to about fileBytes. It must follow Replay.
@@ -72,7 +97,7 @@ func (j *Journal) Start(fileBytes int64) error {
 	var files [2]*file
 	for i := 0; i < len(files) && err == nil; i++ {
 		if files[i], err = openFile(filepath.Join(j.dir, fileNames[i]), j.FS.Create); err == nil {
-			err = files[i].recycle(uint64(i + 1))
+			err = files[i].recycle(uint64(i+1), j.observe)
 		}
 	}
 	if err == nil {
@@ -80,7 +105,8 @@ func (j *Journal) Start(fileBytes int64) error {
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.active, j.spare, j.fileBytes, j.accepting = files[0], files[1], fileBytes, err == nil
+	j.active, j.spare = files[0], files[1]
+	j.sizes, j.accepting = Sizes{Due: fileBytes, Limit: fileBytes}, err == nil
 	return err
 }
 
@@ -98,7 +124,7 @@ func (j *Journal) checkpoint(ctx context.Context, period time.Duration) error {
 	}
 	unflushed := full.runs
 	if period > 0 {
-		unflushed = j.flushGradually(ctx, unflushed, period)
+		unflushed = j.flushGradually(ctx, full, period)
 	}
 	return j.reclaim(full, unflushed)
 }
@@ -108,6 +134,7 @@ func (j *Journal) checkpoint(ctx context.Context, period time.Duration) error {
 type fullFile struct {
 	*file
 	lastFrame uint64
+	switched  uint64 // Journal.tick at the switch
 	runs      []*run
 }
 
@@ -126,7 +153,8 @@ func (j *Journal) switchFiles() (*fullFile, error) {
 	case <-j.due: // it concerned the previous file
 	default:
 	}
-	return &fullFile{j.spare, j.committed, j.allRunsLocked()}, nil
+	j.tick++
+	return &fullFile{j.spare, j.committed, j.tick, j.allRunsLocked()}, nil
 }
 
 // reclaim persists the runs of a full file that are still unflushed, and recycles the file.
@@ -143,7 +171,7 @@ func (j *Journal) reclaim(full *fullFile, unflushed []*run) error {
 	j.restoring.Lock()
 	defer j.restoring.Unlock()
 	if err == nil {
-		err = full.recycle(j.active.generation + 1)
+		err = full.recycle(j.active.generation+1, j.observe)
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -165,6 +193,13 @@ func (j *Journal) Stop() error {
 	j.maintaining.Lock()
 	defer j.maintaining.Unlock()
 	return j.stop()
+}
+
+// Enlarged reports whether Stop would free more space than a journal needs.
+func (j *Journal) Enlarged() bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.enlarged && j.accepting
 }
 
 // stopIfFull empties the journal if a log's file has run out of space. A replay could need space,
@@ -210,7 +245,8 @@ func (j *Journal) stop() error {
 func (j *Journal) resetLocked() []*file {
 	j.awaitIdleLocked()
 	files := []*file{j.active, j.spare}
-	j.lastEntry = 0
+	j.lastEntry, j.produced = 0, 0
+	j.device, j.enlarged = device{}, false
 	j.committed = j.open.number + 1 // no frame that anybody waits for is needed now
 	j.open, j.sealed, j.revoked = frame{}, frame{}, nil
 	j.open.reset(j.committed + 1)

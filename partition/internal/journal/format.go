@@ -6,6 +6,7 @@ import (
 	"errors"
 	"hash/crc32"
 	"slices"
+	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
@@ -131,17 +132,20 @@ func encodeFile(fr *frame) []byte {
 }
 
 // recycle durably empties the file. The header's copies are written in turn, so one is always valid.
-func (f *file) recycle(generation uint64) error {
+// observe gets the duration of each write.
+func (f *file) recycle(generation uint64, observe func(time.Duration)) error {
 	block := make([]byte, blockSize)
 	h := newFileHeader(generation)
 	h.put(block[:headerSize])
 	for _, at := range []int64{0, blockSize} {
+		began := time.Now()
 		if _, err := f.WriteAt(block, at); err != nil {
 			return err
 		}
 		if err := f.Sync(); err != nil {
 			return err
 		}
+		observe(time.Since(began))
 	}
 	f.generation, f.salt, f.end, f.size = generation, h.salt, firstFrame, max(f.size, firstFrame)
 	return nil

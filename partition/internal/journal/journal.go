@@ -24,16 +24,10 @@ import (
 	"log/slog"
 	"runtime"
 	"sync"
+	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
-)
-
-const (
-	// maxAppend is the largest append in bytes that is cheaper to write twice than to sync.
-	maxAppend = 128 << 10
-	// maxFrame bounds the memory of uncommitted entries. A further append commits them first.
-	maxFrame = 2 << 20
 )
 
 // Journal is the commit journal of one log directory. It passes everything through until Start.
@@ -47,7 +41,7 @@ type Journal struct {
 	appended task.Signal // there was a small append
 	due      task.Signal // the active file is full or has failed
 
-	busy      task.Pending[*run] // runs whose segment has reached maxUnflushed
+	busy      task.Pending[*run] // runs whose segment has a whole step to flush
 	busyAdded task.Signal
 
 	checkpointing sync.Mutex // held while spare has frames, so that no second checkpoint switches back to it
@@ -60,9 +54,11 @@ type Journal struct {
 	mu            sync.Mutex
 	idle          sync.Cond // signaled when writing ends
 	active, spare *file     // frames go to active; spare is empty except during a checkpoint
-	fileBytes     int64     // the size of active at which a checkpoint is due
-	accepting     bool      // new entries; revocations are written regardless
-	err           error     // why the last frame could not be written
+	sizes         Sizes     // of active
+	device        device
+	enlarged      bool  // a file has grown well beyond sizes.Due
+	accepting     bool  // new entries; revocations are written regardless
+	err           error // why the last frame could not be written
 
 	dirID    vfs.FileID // of dir, as Replay found it
 	detached bool       // see Detach
@@ -73,6 +69,7 @@ type Journal struct {
 
 	open, sealed frame  // open collects entries, while sealed is written or awaits a retry
 	revoked      []byte // the revocations in open
+	produced     int    // the bytes that Pace has admitted to open
 	lastEntry    uint64 // number of the frame with the last append
 	committed    uint64 // number of the last durable frame
 	writing      bool
@@ -99,15 +96,17 @@ func New(fsys vfs.FS, dir string, logger *slog.Logger, syncVolume func() bool) *
 
 // addLocked copies an append into the open frame. It returns false if the append bypasses the journal.
 func (j *Journal) addLocked(s *segment, position int64, data []byte) bool {
-	if len(data) > maxAppend {
+	if len(data) <= largestAppend {
+		j.appended.Notify()
+	}
+	if len(data) > j.device.maxAppend() {
 		return false
 	}
-	j.appended.Notify()
-	for j.accepting && len(j.open.bytes)+len(data) > maxFrame {
+	for j.accepting && len(j.open.bytes)+len(data) > j.device.maxFrame() {
 		_ = j.commitLocked(j.open.number) // an error clears accepting
 	}
 	// The extra quarter is for the time until the checkpoint has switched files.
-	if !j.accepting || s.failureLocked() != nil || j.active.end > j.fileBytes+j.fileBytes/4 {
+	if !j.accepting || s.failureLocked() != nil || j.active.end > j.sizes.Limit+j.sizes.Limit/4 {
 		return false
 	}
 	r := j.runLocked(s.dir, s.path)
@@ -122,6 +121,22 @@ func (j *Journal) addLocked(s *segment, position int64, data []byte) bool {
 	j.open.bytes = appendEntry(j.open.bytes, r.id, s.relative, position, !s.needsFlushLocked(), data)
 	j.countUnflushedLocked(r, len(data))
 	return true
+}
+
+// Pace delays a producer's append of that size until the next frame, if producers have used their
+// part of this one. On a saturated disk they thus slow down, and followers keep up with their leaders.
+func (j *Journal) Pace(bytes int) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if bytes > j.device.maxAppend() {
+		return
+	}
+	for j.accepting && j.produced+bytes > j.device.producerBytes() {
+		_ = j.commitLocked(j.open.number) // an error clears accepting
+	}
+	if j.accepting {
+		j.produced += bytes
+	}
 }
 
 // Commit makes the appends durable that Covers has confirmed. If it returns false, each segment must
@@ -145,13 +160,16 @@ func (j *Journal) commitLocked(number uint64) error {
 		if j.sealed.number <= j.committed {
 			j.open, j.sealed = j.sealed, j.open
 			j.open.reset(j.sealed.number + 1)
+			j.produced = 0
 			// Revocations are written twice, so that one corrupt frame cannot revive a run.
 			j.open.bytes, j.revoked = append(j.open.bytes, j.revoked...), j.revoked[:0]
 		}
 		f := j.active
 		j.writing = true
 		j.mu.Unlock()
+		began := time.Now()
 		end, err := f.write(&j.sealed)
+		took := time.Since(began)
 		if err == nil { // a frame in a file that was removed is not durable
 			err = f.checkPath(j.FS, f.size)
 		}
@@ -163,7 +181,9 @@ func (j *Journal) commitLocked(number uint64) error {
 			j.due.Notify()
 			return err
 		}
-		if j.committed, f.end = j.sealed.number, end; end >= j.fileBytes {
+		j.device.observe(took)
+		j.enlarged = j.enlarged || end > j.sizes.Due*3/2
+		if j.committed, f.end = j.sealed.number, end; end >= j.sizes.Due {
 			j.due.Notify()
 		}
 	}

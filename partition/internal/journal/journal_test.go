@@ -158,7 +158,7 @@ func TestOneSyncCommitsAllPartitions(t *testing.T) {
 }
 
 func TestLargeAppendsAreWrittenOnce(t *testing.T) {
-	d, large := newDisk(t), strings.Repeat("x", maxAppend+1)
+	d, large := newDisk(t), strings.Repeat("x", fastAppend+1)
 	d.commit(d.create(0), large)
 	if wantContent(t, d.cutPower().mem, 0, large); d.active.end != firstFrame {
 		t.Errorf("the journal grew to %d bytes", d.active.end)
@@ -166,13 +166,13 @@ func TestLargeAppendsAreWrittenOnce(t *testing.T) {
 }
 
 func TestFullFrameIsCommitted(t *testing.T) {
-	d, data := newDisk(t), strings.Repeat("x", maxAppend)
-	must(t, d.Start(4*maxFrame))
-	f, appends := d.create(0), maxFrame/maxAppend+2
+	d, data := newDisk(t), strings.Repeat("x", fastAppend)
+	must(t, d.Start(4*fastFrame))
+	f, appends := d.create(0), fastFrame/fastAppend+2
 	for range appends {
 		must(t, appendTo(f, data))
 	}
-	if !Covers(f) || len(d.open.bytes) > maxFrame {
+	if !Covers(f) || len(d.open.bytes) > fastFrame {
 		t.Fatalf("covered: %t, with %d bytes in memory", Covers(f), len(d.open.bytes))
 	}
 	must(t, f.Sync())
@@ -195,11 +195,11 @@ func TestMaintainStartsAndRecyclesTheJournal(t *testing.T) {
 		must(t, d.Stop())
 		const fileBytes = 16 * blockSize
 		enabledAt := time.Now().Add(time.Minute)
-		go d.Maintain(t.Context(), func() int64 {
+		go d.Maintain(t.Context(), func() Sizes {
 			if time.Now().Before(enabledAt) {
-				return 0
+				return Sizes{}
 			}
-			return fileBytes
+			return Sizes{fileBytes, fileBytes}
 		})
 		f := d.create(0)
 		d.commit(f, "a")
@@ -261,7 +261,7 @@ func TestPowerCutAtEveryStep(t *testing.T) {
 			case step < 9:
 				data := strings.Repeat(string(rune('A'+i)), 1+steps.IntN(5000))
 				if i == 40 {
-					data = strings.Repeat("!", maxAppend+1)
+					data = strings.Repeat("!", fastAppend+1)
 				}
 				written[p] += data
 				must(t, appendTo(f, data))
@@ -410,7 +410,7 @@ func TestTruncationBehindTheRunIsFlushed(t *testing.T) {
 	d := newDisk(t)
 	f := d.create(0)
 	d.commit(f, "journaled")
-	d.commit(f, strings.Repeat("x", maxAppend+1))
+	d.commit(f, strings.Repeat("x", fastAppend+1))
 	must(t, errors.Join(f.Truncate(int64(len("journaled"))), f.Sync()))
 	wantContent(t, d.cutPower().replay(), 0, "journaled")
 }

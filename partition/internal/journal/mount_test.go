@@ -28,7 +28,7 @@ func TestSegmentOnAnotherVolumeIsSyncedItself(t *testing.T) {
 	wantContent(t, d.cutPower().replay().cutPower().mem, 0, "a")
 	must(t, d.Checkpoint())
 	wantContent(t, d.cutPower().mem, 0, "a")
-	large := strings.Repeat("x", maxAppend+1)
+	large := strings.Repeat("x", fastAppend+1)
 	must(t, appendTo(f, large))
 	d.SyncVolume()
 	must(t, f.Sync())

@@ -186,7 +186,7 @@ func apply(segment vfs.File, entries []storedEntry, restarted bool) (unapplied [
 	var data []byte
 	for err == nil && len(entries) > 0 && entries[0].position <= size {
 		position, n := entries[0].position, 0
-		for data = data[:0]; n < len(entries) && entries[n].position == position+int64(len(data)) && len(data) < maxAppend; n++ {
+		for data = data[:0]; n < len(entries) && entries[n].position == position+int64(len(data)) && len(data) < fastAppend; n++ {
 			e := entries[n]
 			data = append(data, make([]byte, e.size)...)
 			if err := readPadded(e.file, data[len(data)-int(e.size):], e.at); err != nil {

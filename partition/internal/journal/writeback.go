@@ -6,84 +6,132 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/partition/internal/task"
 )
 
 // A commit queues behind whatever the disk is already writing. Flushing a whole journal file's
 // worth of records at once would stall every producer, so segments are flushed in small steps.
+// Between steps the disk belongs to commits, the metadata log and readers.
+//
+// A checkpoint takes as long as that needs, while the other file grows. On a slow or busy disk
+// checkpoints are thus rarer, and write more for each seek. Only a checkpoint that would not end
+// before the file's limit takes a larger share of the disk.
+//
 // Durability does not depend on this file: a checkpoint flushes whatever these steps have left.
 
 const (
-	// maxUnflushed is the number of journaled bytes at which a segment is flushed before its checkpoint.
-	maxUnflushed = 256 << 10
-	// maxSteps is how many segments a checkpoint flushes separately. Any others share a syncfs.
+	// maxSteps is how many steps a checkpoint plans. The segments that do not fit share a syncfs.
 	maxSteps = 1024
 	// maxStepPause keeps a checkpoint of few segments short.
 	maxStepPause = 100 * time.Millisecond
+	// restFactor is the pause after a step, as a multiple of its duration. maxRest bounds it.
+	restFactor = 3
+	maxRest    = 500 * time.Millisecond
+	// maxUrgency bounds the factor by which a checkpoint that is behind enlarges its steps.
+	maxUrgency = 16
 )
 
 // countUnflushedLocked notes bytes that were added to a run.
 func (j *Journal) countUnflushedLocked(r *run, bytes int) {
-	if r.segment.unflushed += bytes; r.segment.unflushed >= maxUnflushed {
+	if r.segment.unflushed += bytes; r.segment.unflushed >= j.device.stepBytes() {
 		j.busy.Add(r)
 		j.busyAdded.Notify()
 	}
 }
 
-// flushBusy flushes segments that have reached maxUnflushed, one at a time, until ctx ends.
+// flushBusy flushes segments that have a whole step to flush, one at a time, until ctx ends.
 func (j *Journal) flushBusy(ctx context.Context) {
 	for j.busyAdded.Wait(ctx) {
 		for _, r := range j.busy.Take() {
-			if j.hasUnflushed(r, maxUnflushed) && r.segment.flush() != nil {
+			if j.isBusy(r) && r.segment.flush() != nil {
 				j.due.Notify() // a checkpoint restores the segment
 			}
 		}
 	}
 }
 
-// hasUnflushed reports whether a run is in force, and its segment has that many bytes to flush.
-func (j *Journal) hasUnflushed(r *run, bytes int) bool {
+// isBusy reports whether a run is in force, and its segment has a whole step to flush.
+func (j *Journal) isBusy(r *run) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return r.segment != nil && r.revoked == 0 && r.segment.unflushed >= bytes
+	return r.segment != nil && r.revoked == 0 && r.segment.unflushed >= j.device.stepBytes()
 }
 
-// flushGradually flushes the segments of runs one at a time, evenly over a period. It returns the
-// runs that it did not flush, which are all the rest once it is too slow for the appends.
-func (j *Journal) flushGradually(ctx context.Context, runs []*run, period time.Duration) (rest []*run) {
-	steps, rest := j.chooseSteps(runs)
-	began := time.Now()
-	for i, r := range steps {
-		pause := min(period/time.Duration(len(steps)), maxStepPause)
-		overdue := time.Since(began) > checkpointEvery
-		if overdue || j.mustHurry() || !clock.Sleep(ctx, time.Duration(i)*pause-time.Since(began)) {
-			return slices.Concat(rest, steps[i:])
-		}
-		if flushed := j.hasUnflushed(r, 0) && r.segment.flush() == nil; !flushed {
-			rest = append(rest, r)
-		}
-	}
-	return rest
-}
-
-// chooseSteps returns the runs with the most unflushed bytes, and the others.
-func (j *Journal) chooseSteps(runs []*run) (steps, rest []*run) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	for _, r := range runs {
-		if r.segment != nil && r.segment.unflushed > 0 {
-			steps = append(steps, r)
-		} else {
-			rest = append(rest, r)
+// flushGradually flushes the segments of a full file in steps, over at least a period. It returns the
+// runs that it did not flush, which are all the rest once the other file has reached its limit.
+func (j *Journal) flushGradually(ctx context.Context, full *fullFile, period time.Duration) []*run {
+	waiting, began := j.plan(full.runs), time.Now()
+	planned, urgency := len(waiting), 1
+	for len(waiting) > 0 && j.fill() < 1 && ctx.Err() == nil {
+		var step []*run
+		step, waiting = j.nextStep(full, waiting, urgency)
+		stepBegan := time.Now()
+		// Concurrent flushes share the commits of the file system's own journal.
+		task.InParallel(step, len(step), func(r *run) { _ = r.segment.flush() }) // a failure leaves the run unflushed
+		done := planned - len(waiting)
+		if behind := j.fill() > allowedFill(done, planned); behind {
+			urgency = min(urgency+1, maxUrgency)
+		} else if urgency > 1 {
+			urgency--
+		} else if len(waiting) > 0 {
+			evenly := time.Duration(done)*min(period/time.Duration(planned), maxStepPause) - time.Since(began)
+			clock.Sleep(ctx, min(max(evenly, restFactor*time.Since(stepBegan)), maxRest))
 		}
 	}
-	slices.SortFunc(steps, func(a, b *run) int { return b.segment.unflushed - a.segment.unflushed })
-	n := min(len(steps), maxSteps)
-	return steps[:n], append(rest, steps[n:]...)
-}
-
-// mustHurry reports whether the journal has stopped, or will soon need its spare file.
-func (j *Journal) mustHurry() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return !j.accepting || j.active.end >= j.fileBytes
+	return slices.DeleteFunc(slices.Clone(full.runs), full.isFlushedLocked)
+}
+
+// allowedFill is how full the active file may be when a checkpoint has flushed some of its segments.
+func allowedFill(done, planned int) float64 { return 0.1 + 0.75*float64(done)/float64(planned) }
+
+// isFlushedLocked reports whether a run's segment has had a successful flush that began after the switch.
+func (f *fullFile) isFlushedLocked(r *run) bool {
+	return r.segment != nil && r.segment.failureLocked() == nil && r.segment.flushed >= f.switched
+}
+
+// plan returns the runs to flush in steps, those with the most unflushed bytes first.
+func (j *Journal) plan(runs []*run) []*run {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	runs = slices.DeleteFunc(slices.Clone(runs), func(r *run) bool { return r.segment == nil })
+	slices.SortFunc(runs, func(a, b *run) int { return b.segment.unflushed - a.segment.unflushed })
+	return runs[:min(len(runs), maxSteps*j.device.stepSegments())]
+}
+
+// nextStep takes one step's runs from the start of waiting, and skips those that need no flush.
+func (j *Journal) nextStep(full *fullFile, waiting []*run, urgency int) (step, rest []*run) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	bytes := 0
+	for i, r := range waiting {
+		if r.revoked > 0 || full.isFlushedLocked(r) {
+			continue
+		}
+		bytes += r.segment.unflushed
+		if len(step) == urgency*j.device.stepSegments() || len(step) > 0 && bytes > urgency*j.device.stepBytes() {
+			return step, waiting[i:]
+		}
+		step = append(step, r)
+	}
+	return step, nil
+}
+
+// fill returns the size of the active file as a fraction of its limit, or 1 if the journal has stopped.
+func (j *Journal) fill() float64 {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if !j.accepting {
+		return 1
+	}
+	return float64(j.active.end) / float64(j.sizes.Limit)
+}
+
+// DefersWriteback reports whether a sync of the whole file system would have to write a backlog
+// that checkpoints are spreading over time.
+func (j *Journal) DefersWriteback() bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.accepting && j.enlarged && j.active.end < j.sizes.Limit
 }

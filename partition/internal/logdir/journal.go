@@ -10,24 +10,36 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
+	"github.com/barnabas-mq/barnabas/partition/internal/journal"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // MaintainJournal runs the directory's commit journal until ctx ends.
-func (d *Dir) MaintainJournal(ctx context.Context) { d.journal.Maintain(ctx, d.journalFileBytes) }
+func (d *Dir) MaintainJournal(ctx context.Context) { d.journal.Maintain(ctx, d.journalSizes) }
 
-// journalFileBytes is a quarter of the reserved space, or 0 if the journal is not to be used.
-// Releases before Release03Level would ignore it after a crash.
-func (d *Dir) journalFileBytes() int64 {
+// maxJournalFile bounds a journal file, and thus the replay after a crash.
+const maxJournalFile = 256 << 20
+
+// journalSizes lets a journal file grow from a quarter of the reserved space to a sixteenth of the free
+// space. It returns zeros if the journal is not to be used. Releases before Release03Level would ignore it after a crash.
+func (d *Dir) journalSizes() journal.Sizes {
 	if d.env.UnsyncedAcks || d.env.View().Level() < state.Release03Level || d.Offline() != nil || d.Full() != nil {
-		return 0
+		return journal.Sizes{}
 	}
-	if total, _ := d.env.Disk(d.Path); total > 0 {
-		return reserveFor(total) / 4
+	total, usable := d.env.Disk(d.Path)
+	if total <= 0 {
+		return journal.Sizes{Due: ReservedBytes / 4, Limit: maxJournalFile}
 	}
-	return ReservedBytes / 4
+	due := reserveFor(total) / 4
+	return journal.Sizes{Due: due, Limit: min(max(usable/16, due), maxJournalFile)}
 }
+
+// Pace delays a producer's append while the disk is saturated.
+func (d *Dir) Pace(bytes int) { d.journal.Pace(bytes) }
+
+// DefersWriteback reports whether SyncVolume would have much more to write than the caller's logs.
+func (d *Dir) DefersWriteback() bool { return d.journal.DefersWriteback() }
 
 // StopJournals syncs the journaled segments and removes the journals.
 func (s *Set) StopJournals() {
@@ -57,6 +69,9 @@ func (d *Dir) detach() {
 func (d *Dir) checkJournal() {
 	if !d.journal.Remounted() {
 		d.journal.CheckFiles()
+		if d.journal.Enlarged() && d.Short() {
+			_ = d.journal.Stop() // the next append starts a smaller one, or reports the error
+		}
 		return
 	}
 	d.events.Offline(d, fmt.Errorf("%w: %s %w", errcode.ErrStorage, d.Path, vfs.ErrDisplaced))

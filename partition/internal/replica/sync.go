@@ -113,7 +113,7 @@ func (s *syncer) commitJournaled(rs []*Replica) {
 
 // syncFiles syncs the replicas' segments, or the whole file system where that is cheaper.
 func (s *syncer) syncFiles(rs []*Replica) {
-	if len(rs) >= VolumeSyncThreshold {
+	if len(rs) >= VolumeSyncThreshold && !s.dir.DefersWriteback() {
 		rs = syncTogether(rs, func(*log.Log) bool { return true }, s.dir.SyncVolume)
 	}
 	s.mu.Lock()

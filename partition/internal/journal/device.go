@@ -1,0 +1,47 @@
+package journal
+
+import "time"
+
+// device derives the sizes of writes from the latency of the disk. A write should be large enough
+// for its transfer to outweigh that latency. A wrong estimate costs speed, never durability.
+type device struct {
+	// latency is the shortest synced write to the journal since it started, or 0 before the first.
+	// Unlike an average, it does not grow with the load.
+	latency time.Duration
+}
+
+// The sizes for a disk with fastLatency or less. They grow in proportion to the latency, up to maxScale times.
+const (
+	fastLatency = 250 * time.Microsecond
+	maxScale    = 16
+
+	fastAppend = 128 << 10
+	fastFrame  = 2 << 20
+	fastStep   = 256 << 10
+)
+
+// observe records the duration of a synced write.
+func (d *device) observe(took time.Duration) {
+	if d.latency == 0 || took < d.latency {
+		d.latency = max(took, 1)
+	}
+}
+
+// scale is 1 on a local SSD, and maxScale on a spinning disk.
+func (d device) scale() int { return int(min(max(d.latency/fastLatency, 1), maxScale)) }
+
+// largestAppend is the highest maxAppend of any device.
+const largestAppend = fastAppend * maxScale / 2
+
+// maxAppend is the largest append in bytes that is cheaper to write twice than to sync.
+func (d device) maxAppend() int { return fastAppend * max(d.scale()/2, 1) }
+
+// maxFrame bounds the memory of uncommitted entries. A further append commits them first.
+func (d device) maxFrame() int { return fastFrame * max(d.scale()/2, 1) }
+
+// producerBytes is the part of a frame that producers may fill. The rest is for replication.
+func (d device) producerBytes() int { return max(d.maxFrame()/4, fastFrame) }
+
+// stepBytes and stepSegments bound one step of writeback, which a commit may have to wait for.
+func (d device) stepBytes() int    { return fastStep * d.scale() }
+func (d device) stepSegments() int { return min(d.scale(), 8) }
