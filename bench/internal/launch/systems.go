@@ -19,6 +19,7 @@ type Barnabas struct {
 	FirstPort int    // of 12 consecutive ports; 0 picks free ones
 	TLS       bool   // for Kafka clients
 	Settings  Settings
+	LogDirs   []string // one for each node; nil for temporary ones
 }
 
 func (b Barnabas) start(c *Cluster) {
@@ -30,7 +31,10 @@ func (b Barnabas) start(c *Cluster) {
 			n.Configure(Settings{"listeners": "SSL://" + n.Kafka, "advertised.listeners": "SSL://" + n.Kafka})
 		}
 	}
-	for _, n := range h.Nodes {
+	for i, n := range h.Nodes {
+		if b.LogDirs != nil {
+			n.Configure(Settings{"log.dirs": b.LogDirs[i]})
+		}
 		n.Configure(b.Settings)
 		c.Admin = append(c.Admin, n.Admin)
 		c.ZooKeeper = append(c.ZooKeeper, n.ZooKeeper)
@@ -83,13 +87,20 @@ func (k Kafka) start(c *Cluster) {
 // OldKafka is Apache Kafka 1.1.1 with one server of ZooKeeper 3.9.5.
 type OldKafka struct {
 	Settings Settings // of the brokers
+	LogDirs  []string // one for each broker; nil for temporary ones
 }
 
 func (k OldKafka) start(c *Cluster) {
 	settings := kafkaDefaults()
 	maps.Copy(settings, k.Settings)
-	r := ZooKeeper{}.startEnsemble(c, reference.Layout{Release: "1.1.1", Brokers: Nodes, ZooKeepers: 1,
-		Properties: func(*reference.Host) []string { return lines(settings) }})
+	unused := k.LogDirs
+	properties := func(*reference.Host) []string {
+		if len(unused) > 0 {
+			settings["log.dirs"], unused = unused[0], unused[1:]
+		}
+		return lines(settings)
+	}
+	r := ZooKeeper{}.startEnsemble(c, reference.Layout{Release: "1.1.1", Brokers: Nodes, ZooKeepers: 1, Properties: properties})
 	r.StartKafka(r.Brokers...)
 	c.Brokers = r.Bootstrap()
 	for _, h := range r.Brokers {

@@ -36,7 +36,7 @@ func (d *Disk) call(r request) (s status, err error) {
 }
 
 func (d *Disk) mount() error {
-	if err := mountLoop(filepath.Join(d.set.drives, strconv.Itoa(d.index)), d.Dir, d.set.fileSystem); err != nil {
+	if err := mountLoop(filepath.Join(d.set.drives, strconv.Itoa(d.index)), d.Dir, d.set.fileSystem, d.set.timing != nil); err != nil {
 		return fmt.Errorf("cannot mount %s on %s (dmesg may say why): %w", d.set.fileSystem, d.Dir, err)
 	}
 	d.mounted = true

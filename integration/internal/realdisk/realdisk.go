@@ -1,5 +1,5 @@
 // Package realdisk provides Linux file systems on disks that can lose power, reject writes and fill
-// up:
+// up, or that are as slow as a modelled device:
 //
 //	program -> ext4 or XFS -> loop device -> FUSE file -> disk server -> sparse image
 //
@@ -28,6 +28,8 @@ import (
 	"strconv"
 	"sync"
 	"testing"
+
+	"github.com/barnabas-mq/barnabas/internal/testtool/disktime"
 )
 
 // diskSize is the capacity of a disk. Its image occupies only what was written.
@@ -37,11 +39,13 @@ type fileSystem struct {
 	pack         string // the Debian package with its mkfs
 	mkfsOptions  []string
 	mountOptions string
+	timedOptions []string // replace mkfsOptions
 }
 
 var fileSystems = map[string]fileSystem{
-	"ext4": {"e2fsprogs", []string{"-q", "-b", "4096", "-m", "0", "-N", "131072", "-J", "size=8", "-E", "lazy_itable_init=0"}, "errors=remount-ro"},
-	"xfs":  {"xfsprogs", []string{"-q", "-s", "size=4096"}, ""},
+	"ext4": {"e2fsprogs", []string{"-q", "-b", "4096", "-m", "0", "-N", "131072", "-J", "size=8", "-E", "lazy_itable_init=0"}, "errors=remount-ro",
+		[]string{"-q", "-b", "4096", "-E", "lazy_itable_init=0,lazy_journal_init=0"}},
+	"xfs": {"xfsprogs", []string{"-q", "-s", "size=4096"}, "", []string{"-q", "-s", "size=4096"}},
 }
 
 // Check returns an error that says what this machine lacks for disks with the named file system.
@@ -84,7 +88,8 @@ type Set struct {
 	Disks []*Disk
 
 	fileSystem string
-	drives     string // mount point of the FUSE file system
+	timing     *disktime.Device // nil for disks that inject faults
+	drives     string           // mount point of the FUSE file system
 
 	mu        sync.Mutex // held throughout each operation, so that nothing is mounted after Close
 	server    *exec.Cmd
@@ -95,10 +100,14 @@ type Set struct {
 // Start creates dir, and in it n images and their mount points, numbered from 1. The process must
 // have called Isolate, and may have only one Set at a time.
 func Start(dir, fileSystem string, n int) (*Set, error) {
+	return start(dir, &Set{fileSystem: fileSystem}, n)
+}
+
+func start(dir string, s *Set, n int) (*Set, error) {
 	if !isolated() {
 		return nil, errors.New("real disks need a private mount namespace: call Isolate first")
 	}
-	s := &Set{fileSystem: fileSystem, drives: filepath.Join(dir, "drives")}
+	s.drives = filepath.Join(dir, "drives")
 	for _, name := range []string{dir, s.drives} {
 		if err := os.Mkdir(name, 0o700); err != nil { // a new directory holds nobody else's files
 			return nil, err
@@ -108,7 +117,7 @@ func Start(dir, fileSystem string, n int) (*Set, error) {
 	for i := range n {
 		d := &Disk{Dir: filepath.Join(dir, strconv.Itoa(i+1)), set: s, index: i}
 		image := d.Dir + ".img"
-		if err := errors.Join(os.Mkdir(d.Dir, 0o700), format(image, fileSystem)); err != nil {
+		if err := errors.Join(os.Mkdir(d.Dir, 0o700), s.format(image)); err != nil {
 			return nil, err
 		}
 		s.Disks, images = append(s.Disks, d), append(images, image)
@@ -117,22 +126,30 @@ func Start(dir, fileSystem string, n int) (*Set, error) {
 		return nil, fmt.Errorf("cannot start the disk server: %w", err)
 	}
 	for _, d := range s.Disks {
-		if err := d.mount(); err != nil {
+		_, err := d.call(request{Op: opSetTiming, Timing: s.timing})
+		if err == nil {
+			err = d.mount()
+		}
+		if err != nil {
 			return nil, errors.Join(err, s.Close())
 		}
 	}
 	return s, nil
 }
 
-func format(image, name string) error {
+func (s *Set) format(image string) error {
+	size, options := int64(diskSize), fileSystems[s.fileSystem].mkfsOptions
+	if s.timing != nil {
+		size, options = timedDiskSize, fileSystems[s.fileSystem].timedOptions
+	}
 	f, err := os.OpenFile(image, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(f.Truncate(diskSize), f.Close()); err != nil {
+	if err := errors.Join(f.Truncate(size), f.Close()); err != nil {
 		return err
 	}
-	mkfs := exec.Command("mkfs."+name, slices.Concat(fileSystems[name].mkfsOptions, []string{image})...)
+	mkfs := exec.Command("mkfs."+s.fileSystem, slices.Concat(options, []string{image})...)
 	if out, err := mkfs.CombinedOutput(); err != nil {
 		return fmt.Errorf("%s: %w: %s", mkfs, err, out)
 	}

@@ -13,10 +13,15 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fs"
 	"github.com/hanwen/go-fuse/v2/fuse"
+
+	"github.com/barnabas-mq/barnabas/internal/testtool/disktime"
 )
 
 // serverName is the first argument, argv[0], of the disk server.
 const serverName = "realdisk-server"
+
+// queueDepth is the number of requests that a SATA drive accepts at once.
+const queueDepth = 32
 
 type operation int
 
@@ -26,15 +31,17 @@ const (
 	opHoldFlushes
 	opPowerOff
 	opPowerOn
+	opSetTiming
 )
 
 // request is one JSON value on the server's standard input. Its response is a status.
 type request struct {
-	Op   operation
-	Disk int
-	Rule Rule    // for opReject
-	Keep float64 // for opPowerOff
-	Seed uint64  // for opPowerOff
+	Op     operation
+	Disk   int
+	Rule   Rule             // for opReject
+	Keep   float64          // for opPowerOff
+	Timing *disktime.Device // for opSetTiming
+	Seed   uint64           // for opPowerOff
 }
 
 type status struct {
@@ -57,11 +64,16 @@ func Serve() error {
 			return err
 		}
 		defer medium.Close()
-		files = append(files, &driveFile{drive: &drive{medium: medium, size: diskSize}})
+		info, err := medium.Stat()
+		if err != nil {
+			return err
+		}
+		files = append(files, &driveFile{drive: &drive{medium: medium, size: info.Size()}})
 	}
 	root := &fs.Inode{}
 	_, err := fs.Mount("/dev/fd/3", root, &fs.Options{
-		MountOptions: fuse.MountOptions{MaxWrite: 1 << 20, DisableXAttrs: true, DisableSplice: true},
+		MountOptions: fuse.MountOptions{MaxWrite: 1 << 20, DisableXAttrs: true, DisableSplice: true,
+			ExtraCapabilities: fuse.CAP_ASYNC_DIO, MaxBackground: queueDepth * len(files)},
 		OnAdd: func(ctx context.Context) {
 			for i, f := range files {
 				root.AddChild(strconv.Itoa(i), root.NewPersistentInode(ctx, f, fs.StableAttr{}), false)
@@ -80,7 +92,7 @@ func Serve() error {
 			return err
 		}
 		f := files[r.Disk]
-		if err := r.apply(f.drive); err != nil {
+		if err := r.apply(f); err != nil {
 			return err
 		}
 		if err := responses.Encode(status{Attached: f.opens.Load() > 0, Rejected: f.drive.rejectedWrites()}); err != nil {
@@ -89,8 +101,15 @@ func Serve() error {
 	}
 }
 
-func (r request) apply(d *drive) error {
-	switch r.Op {
+func (r request) apply(f *driveFile) error {
+	if f.timed.Load() != nil && r.Op != opStatus {
+		return errors.New("a timed disk cannot inject faults")
+	}
+	switch d := f.drive; r.Op {
+	case opSetTiming:
+		if r.Timing != nil {
+			f.timed.Store(&timedDrive{medium: d.medium, queue: disktime.Queue{Device: *r.Timing}})
+		}
 	case opReject:
 		d.reject(r.Rule)
 	case opHoldFlushes:
@@ -107,7 +126,15 @@ func (r request) apply(d *drive) error {
 type driveFile struct {
 	fs.Inode
 	drive *drive
+	timed atomic.Pointer[timedDrive] // replaces drive, unless it is nil
 	opens atomic.Int32
+}
+
+func (f *driveFile) device() blockDevice {
+	if timed := f.timed.Load(); timed != nil {
+		return timed
+	}
+	return f.drive
 }
 
 var _ interface {
@@ -137,13 +164,13 @@ func (f *driveFile) Release(context.Context, fs.FileHandle) syscall.Errno {
 }
 
 func (f *driveFile) Read(_ context.Context, _ fs.FileHandle, into []byte, at int64) (fuse.ReadResult, syscall.Errno) {
-	return fuse.ReadResultData(into), fs.ToErrno(f.drive.read(into, at))
+	return fuse.ReadResultData(into), fs.ToErrno(f.device().read(into, at))
 }
 
 func (f *driveFile) Write(_ context.Context, _ fs.FileHandle, data []byte, at int64) (uint32, syscall.Errno) {
-	return uint32(len(data)), fs.ToErrno(f.drive.write(data, at))
+	return uint32(len(data)), fs.ToErrno(f.device().write(data, at))
 }
 
 func (f *driveFile) Fsync(context.Context, fs.FileHandle, uint32) syscall.Errno {
-	return fs.ToErrno(f.drive.flush())
+	return fs.ToErrno(f.device().flush())
 }

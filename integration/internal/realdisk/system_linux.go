@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"strconv"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -61,8 +62,9 @@ func mountFUSE(dir string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), "/dev/fuse"), nil
 }
 
-func mountLoop(file, dir, fileSystem string) error {
-	device, err := attachLoop(file)
+// mountLoop mounts the file system in a file. If concurrent is set, the file gets several requests at once.
+func mountLoop(file, dir, fileSystem string, concurrent bool) error {
+	device, err := attachLoop(file, concurrent)
 	if err != nil {
 		return fmt.Errorf("cannot attach a loop device: %w", err)
 	}
@@ -72,7 +74,7 @@ func mountLoop(file, dir, fileSystem string) error {
 
 // attachLoop attaches a free loop device, which detaches when it is neither open nor mounted. One
 // call sets the file and that flag, so a kill cannot separate them.
-func attachLoop(file string) (*os.File, error) {
+func attachLoop(file string, concurrent bool) (*os.File, error) {
 	backing, err := os.OpenFile(file, os.O_RDWR, 0)
 	if err != nil {
 		return nil, err
@@ -84,6 +86,9 @@ func attachLoop(file string) (*os.File, error) {
 	}
 	defer control.Close()
 	config := unix.LoopConfig{Fd: uint32(backing.Fd()), Size: sectorSize, Info: unix.LoopInfo64{Flags: unix.LO_FLAGS_AUTOCLEAR}}
+	if concurrent {
+		config.Info.Flags |= unix.LO_FLAGS_DIRECT_IO
+	}
 	for attempt := 1; ; attempt++ {
 		number, err := unix.IoctlRetInt(int(control.Fd()), unix.LOOP_CTL_GET_FREE)
 		if err != nil {
@@ -109,3 +114,10 @@ func detach(dir string) error {
 }
 
 func allocate(f *os.File, at, size int64) error { return unix.Fallocate(int(f.Fd()), 0, at, size) }
+
+// sleepUntil blocks its thread, because Go's timers can be a millisecond late.
+func sleepUntil(end time.Time) {
+	for left := time.Until(end); left > 0; left = time.Until(end) {
+		_ = unix.Nanosleep(new(unix.NsecToTimespec(int64(left))), nil) // the loop resumes after a signal
+	}
+}
