@@ -14,7 +14,14 @@ import (
 // lostInPowerCuts cuts the power of all nodes under load, and returns the acknowledged records that are gone.
 func lostInPowerCuts(t *testing.T, flushOnAck string) (lost []check.Fault) {
 	Run(t, func(t *testing.T) {
-		c := Start(t, Options{Nodes: 3, Struck: true, Properties: map[string]string{"flush.on.ack": flushOnAck}})
+		c := Prepare(t, Options{Nodes: 3, Struck: true, Properties: map[string]string{"flush.on.ack": flushOnAck}})
+		for _, n := range c.Nodes {
+			if m := n.Machine(); m != nil { // a random loss can spare one replica in every cut
+				m.LosesAllUnsynced = flushOnAck == "false"
+			}
+			n.Start()
+		}
+		c.AwaitServing()
 		CreateTopic(t, c.Brokers(), "t", 3, 3, nil)
 		var history check.History
 		producer := Produce(t, c.Brokers(), "t", &history, ProducerOptions{Interval: 20 * time.Millisecond})

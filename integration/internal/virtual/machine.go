@@ -10,6 +10,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/faultinject"
+	"github.com/barnabas-mq/barnabas/internal/testtool/disktime"
 	"github.com/barnabas-mq/barnabas/internal/testtool/memnet"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
@@ -21,6 +22,10 @@ type Machine struct {
 	Addr netip.Addr
 	// SyncTime is how long a sync of a healthy disk takes.
 	SyncTime time.Duration
+	// Device, unless nil, replaces SyncTime: each disk then has a queue, and a cost for each seek.
+	Device *disktime.Device
+	// LosesAllUnsynced makes every power loss take all unsynced data, instead of a random part.
+	LosesAllUnsynced bool
 	// InitialLevel is the feature level of a cluster that this node creates; 0 is the highest.
 	InitialLevel uint32
 	// Observe, unless nil, is called when a disk operation begins. Its result, unless nil, is
@@ -37,6 +42,7 @@ type Machine struct {
 	dirs    []string // the mount points of disks
 	process *Process
 	dns     DNS
+	timed   map[string]*disktime.Files // by mount point
 }
 
 // NewMachine adds a machine with the next free address.
@@ -94,6 +100,27 @@ func (m *Machine) Process() *Process {
 	return m.process
 }
 
+// awaitDisk sleeps for as long as an operation takes on the healthy disk at a mount point.
+func (m *Machine) awaitDisk(mountPoint string, op vfs.Op) {
+	if m.Device != nil {
+		m.timing(mountPoint).Await(op)
+	} else if op.Kind == vfs.OpSync || op.Kind == vfs.OpSyncDir {
+		time.Sleep(m.SyncTime)
+	}
+}
+
+func (m *Machine) timing(mountPoint string) *disktime.Files {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.timed == nil {
+		m.timed = map[string]*disktime.Files{}
+	}
+	if m.timed[mountPoint] == nil {
+		m.timed[mountPoint] = disktime.NewFiles(*m.Device)
+	}
+	return m.timed[mountPoint]
+}
+
 // crash replaces the disks with what survives. The old process keeps the old ones.
 func (m *Machine) crash(c vfs.Crash) {
 	m.mu.Lock()
@@ -105,7 +132,7 @@ func (m *Machine) crash(c vfs.Crash) {
 func (m *Machine) powerLoss() vfs.Crash {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.random.IntN(2) == 0 {
+	if m.LosesAllUnsynced || m.random.IntN(2) == 0 {
 		return vfs.Crash{}
 	}
 	return vfs.Crash{Keep: m.random.Float64(), Torn: true}

@@ -138,9 +138,7 @@ func (p *Process) beforeDiskOperation(op vfs.Op) (err error) {
 		if m.Observe != nil {
 			applied = m.Observe(op)
 		}
-		if op.Kind == vfs.OpSync || op.Kind == vfs.OpSyncDir {
-			time.Sleep(m.SyncTime)
-		}
+		m.awaitDisk(mountPoint(p.files.dirs, op.Name), op)
 		err = vfs.Inject(op, p.files, p.faults)
 		p.sockets.AwaitThaw()
 	}

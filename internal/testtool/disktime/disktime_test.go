@@ -32,7 +32,7 @@ func TestRequestsQueue(t *testing.T) {
 
 func TestSyncOfTheVolumeSeeksToEachFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		files, began := NewFiles("/d", Devices["spinning"]), time.Now()
+		files, began := NewFiles(Devices["spinning"]), time.Now()
 		for _, name := range []string{"/d/a", "/d/b", "/d/a"} {
 			files.Await(vfs.Op{Kind: vfs.OpWriteAt, Name: name, Len: 160e3})
 		}

@@ -1,6 +1,7 @@
 package disktime
 
 import (
+	"strings"
 	"sync"
 	"time"
 
@@ -10,16 +11,15 @@ import (
 // Files charges the syncs of an in-memory file system to a device. Writes and reads use the page
 // cache, and are free. It is safe for concurrent use.
 type Files struct {
-	root  string
 	queue Queue
 
 	mu    sync.Mutex
 	dirty map[string]int64 // the bytes written to each file since its last sync
 }
 
-// NewFiles models the file system that is mounted at root.
-func NewFiles(root string, d Device) *Files {
-	return &Files{root: root, queue: Queue{Device: d}, dirty: map[string]int64{}}
+// NewFiles models one file system.
+func NewFiles(d Device) *Files {
+	return &Files{queue: Queue{Device: d}, dirty: map[string]int64{}}
 }
 
 // Await sleeps for as long as an operation takes. It is meant for the function that vfs.WithFaults calls.
@@ -42,14 +42,16 @@ func (f *Files) submit(op vfs.Op) (written time.Time) {
 		delete(f.dirty, op.Name)
 	case op.Kind == vfs.OpSyncDir:
 		written = f.queue.Transfer(Elsewhere, directoryBlock, true)
-	case op.Kind == vfs.OpSync && op.Name == f.root: // syncfs
-		for _, bytes := range f.dirty {
-			written = f.queue.Transfer(Elsewhere, bytes, true)
-		}
-		clear(f.dirty)
 	case op.Kind == vfs.OpSync && f.dirty[op.Name] > 0:
 		written = f.queue.Transfer(Elsewhere, f.dirty[op.Name], true)
 		delete(f.dirty, op.Name)
+	case op.Kind == vfs.OpSync: // of a clean file, or of the volume of a directory
+		for name, bytes := range f.dirty {
+			if strings.HasPrefix(name, op.Name+"/") {
+				written = f.queue.Transfer(Elsewhere, bytes, true)
+				delete(f.dirty, name)
+			}
+		}
 	}
 	return written
 }
