@@ -1,13 +1,17 @@
 package platform
 
 import (
+	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -18,7 +22,8 @@ import (
 var allowedBy = map[string][]string{
 	"@system-service": {"Close", "Fadvise", "Fallocate", "FcntlFlock", "FcntlInt", "Fdatasync", "Flock", "Fsync", "Getrlimit", "IoctlGetWinsize", "Kill", "Poll",
 		"PrctlRetInt", "Rmdir", "SYS_CLOCK_GETTIME", "SYS_PRCTL", "Sendfile", "Setgid", "Setgroups", "Setuid", "Stat", "Statfs", "Syncfs", "Uname", "Write",
-		"Getsockname", "GetsockoptInt", "Listen", "PidfdOpen", "PidfdSendSignal", "Recvmsg", "SYS_CONNECT", "Sendmsg", "Socket"},
+		"Getsockname", "GetsockoptInt", "Listen", "PidfdOpen", "PidfdSendSignal", "Recvmsg", "SYS_CONNECT", "Sendmsg", "Socket", "Mmap", "Munmap"},
+	"mincore":   {"SYS_MINCORE"},
 	"cachestat": {"Cachestat"},
 }
 
@@ -67,16 +72,51 @@ func TestSystemdUnitAllowsOurSystemCalls(t *testing.T) {
 	}
 }
 
-// The probe with an invalid descriptor agrees with a real call.
+// without runs fn on a thread whose kernel appears to lack some system calls.
+func without(t *testing.T, calls []uint32, fn func()) {
+	filter := []unix.SockFilter{{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}} // loads the call's number
+	for _, call := range calls {
+		filter = append(filter, unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JEQ, K: call, Jf: 1},
+			unix.SockFilter{Code: unix.BPF_RET, K: unix.SECCOMP_RET_ERRNO | uint32(unix.ENOSYS)})
+	}
+	filter = append(filter, unix.SockFilter{Code: unix.BPF_RET, K: unix.SECCOMP_RET_ALLOW})
+	var thread sync.WaitGroup
+	defer thread.Wait()
+	thread.Go(func() {
+		runtime.LockOSThread() // for good, so that the filter ends with this goroutine
+		err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
+		program := unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}
+		if _, _, errno := unix.Syscall(unix.SYS_PRCTL, unix.PR_SET_SECCOMP, unix.SECCOMP_MODE_FILTER, uintptr(unsafe.Pointer(&program))); err != nil || errno != 0 {
+			t.Errorf("cannot install a seccomp filter: %v, %v", err, errno)
+			return
+		}
+		fn()
+	})
+}
+
+// A missing cachestat matters, and is reported, only if mincore is missing too.
 func TestMissingCachestatIsReported(t *testing.T) {
+	const written, size = 1 << 20, 64 << 20 // the rest is a hole, which is not cached
 	f, err := os.Create(filepath.Join(t.TempDir(), "file"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	reported := slices.ContainsFunc(Fallbacks(), func(f Fallback) bool { return f.Call == "cachestat" })
-	err = unix.Cachestat(uint(f.Fd()), &unix.CachestatRange{}, &unix.Cachestat_t{}, 0)
-	if reported != (err != nil) {
-		t.Errorf("reported: %t, but the call returns %v", reported, err)
+	if _, err := f.Write(make([]byte, written)); errors.Join(err, f.Truncate(size)) != nil {
+		t.Fatal("cannot write the file")
+	}
+	for _, missing := range [][]uint32{nil, {unix.SYS_CACHESTAT}, {unix.SYS_CACHESTAT, unix.SYS_MINCORE}} {
+		without(t, missing, func() {
+			works := len(missing) < 2
+			if reported := slices.ContainsFunc(Fallbacks(), func(f Fallback) bool { return f.Call == "mincore" }); reported == works {
+				t.Errorf("without calls %v, a fallback is reported: %t", missing, reported)
+			}
+			if got := InMemory(int(f.Fd()), 5000, written); got != works {
+				t.Errorf("without calls %v, written pages are in memory: %t", missing, got)
+			}
+			if InMemory(int(f.Fd()), 5000, size) {
+				t.Errorf("without calls %v, a hole is in memory", missing)
+			}
+		})
 	}
 }

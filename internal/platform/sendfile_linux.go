@@ -4,7 +4,9 @@ import (
 	"errors"
 	"io"
 	"os"
+	"slices"
 	"syscall"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -49,13 +51,28 @@ func SendFile(to syscall.RawConn, fd int, at int64, size int) (n int, err error)
 	return n, nil
 }
 
-// InMemory reports whether a file range is entirely in the page cache. It returns false if
-// cachestat(2) is unavailable, as before Linux 6.5.
+// InMemory reports whether a range of a writable file is entirely in the page cache.
 func InMemory(fd int, from, to int64) bool {
 	page := int64(os.Getpagesize())
 	var pages unix.Cachestat_t
-	err := unix.Cachestat(uint(fd), &unix.CachestatRange{Off: uint64(from), Len: uint64(to - from)}, &pages, 0)
-	return err == nil && pages.Cache == uint64((to-1)/page-from/page+1)
+	if unix.Cachestat(uint(fd), &unix.CachestatRange{Off: uint64(from), Len: uint64(to - from)}, &pages, 0) != nil {
+		return inCore(fd, from, to) // cachestat needs Linux 6.5
+	}
+	return pages.Cache == uint64((to-1)/page-from/page+1)
+}
+
+// inCore is InMemory by mincore(2). The mapping is never accessed, so it reads nothing from the disk.
+func inCore(fd int, from, to int64) bool {
+	page := os.Getpagesize()
+	from -= from % int64(page)
+	mapped, err := unix.Mmap(fd, from, int(to-from), unix.PROT_NONE, unix.MAP_SHARED)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = unix.Munmap(mapped) }() // it fails only for an invalid range
+	resident := make([]byte, (len(mapped)+page-1)/page)
+	_, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&mapped[0])), uintptr(len(mapped)), uintptr(unsafe.Pointer(&resident[0])))
+	return errno == 0 && !slices.ContainsFunc(resident, func(flags byte) bool { return flags&1 == 0 })
 }
 
 // Evict advises the kernel to drop the first n bytes of a file from the page cache. Dirty pages stay.
