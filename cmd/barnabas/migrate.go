@@ -32,7 +32,9 @@ The brokers' addresses, the secret, --source-version, --nodes, --override and th
 const rehearseHelp = `Try the adoption on disposable copies while Kafka serves. The exit status is 1 if there are blockers.
 
 As the service's user, it reads the configuration, opens the new ports, opens and reads back every prepared replica, and builds the
-cluster's metadata. It also checks the installed systemd unit. With --peers, run it on all brokers at the same time.`
+cluster's metadata. It also checks the installed systemd unit. With --peers, run it on all brokers at the same time.
+
+It writes 34 MB to each disk, and compares the speed with Kafka's recent writes. Run it at the time of your highest load.`
 
 const dropInHelp = `Print a systemd drop-in that runs the packaged service as Kafka's user, with its configuration and KAFKA_OPTS.
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/migrate/internal/diskcheck"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 	"github.com/barnabas-mq/barnabas/node/config"
@@ -34,20 +35,24 @@ type Rehearsal struct {
 
 // RehearsalReport is the result of Rehearse.
 type RehearsalReport struct {
-	Node      id.BrokerID `json:"node"`
-	User      int         `json:"uid"`
-	Agreement string      `json:"agreement"`
-	Replicas  int         `json:"replicas"`
-	Records   int64       `json:"records"`
-	Bytes     int64       `json:"bytes"`
-	Groups    int         `json:"groups"`
-	Peers     int         `json:"peers"` // other brokers that were reached and agree
-	Findings  Findings    `json:"findings"`
+	Node      id.BrokerID            `json:"node"`
+	User      int                    `json:"uid"`
+	Agreement string                 `json:"agreement"`
+	Replicas  int                    `json:"replicas"`
+	Records   int64                  `json:"records"`
+	Bytes     int64                  `json:"bytes"`
+	Groups    int                    `json:"groups"`
+	Peers     int                    `json:"peers"` // other brokers that were reached and agree
+	Disks     []diskcheck.Prediction `json:"disks,omitempty"`
+	Findings  Findings               `json:"findings"`
 }
 
 func (r *RehearsalReport) String() string {
 	text := fmt.Sprintf("rehearsed node %d as user %d: read back %s with %s (%s) and %s\n", r.Node, r.User,
 		display.Count(r.Replicas, "replica"), display.Count(int(r.Records), "record"), FormatBytes(r.Bytes), display.Count(r.Groups, "group"))
+	for _, p := range r.Disks {
+		text += describeDisk(p)
+	}
 	if r.Peers > 0 {
 		text += fmt.Sprintf("reached %s with the same agreement code\n", display.Count(r.Peers, "other broker"))
 	}
@@ -89,6 +94,7 @@ func (h *Host) Rehearse(ctx context.Context, o Rehearsal) (*RehearsalReport, err
 		h.rehearsePorts(ctx, in.plan, c, o, r)
 	}
 	if !h.ZooKeeperOnly {
+		h.rehearseDisks(ctx, r)
 		h.rehearseData(ctx, in, o.BytesPerSecond, r)
 	}
 	return r, errors.Join(ctx.Err(), removeAll(scratch))
