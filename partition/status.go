@@ -70,13 +70,15 @@ type DiskInfo struct {
 	Total, Usable int64  // file system size and space available for records, in bytes; -1 if unknown
 	// Lost is an ErrStorage if the directory is offline, and Full if it is out of space.
 	Lost, Full error
+	// Overloaded means that writes have waited for the disk during most of the last 40 seconds.
+	Overloaded bool
 }
 
 // Disks lists Config.Dirs.
 func (m *Manager) Disks() []DiskInfo {
 	out := make([]DiskInfo, len(m.dirs.All))
 	for i, d := range m.dirs.All {
-		out[i] = DiskInfo{Dir: filepath.Dir(d.Path), Total: -1, Usable: -1, Full: d.Full()}
+		out[i] = DiskInfo{Dir: filepath.Dir(d.Path), Total: -1, Usable: -1, Full: d.Full(), Overloaded: d.Overloaded()}
 		if out[i].Lost = d.Offline(); out[i].Lost == nil {
 			out[i].Total, out[i].Usable = d.Space()
 		}

@@ -48,6 +48,7 @@ type Dir struct {
 	check atomic.Bool // a write test is due, because a replica failed
 
 	stalled atomic.Bool // see Stalled
+	waits   waits       // see Overloaded
 
 	full  atomic.Pointer[fullDisk] // nil: records are taken
 	left  atomic.Int64             // bytes to admit before free space is checked again

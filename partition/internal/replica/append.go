@@ -14,6 +14,7 @@ import (
 
 // Append writes batches as the leader, wakes the followers, and registers the wait as item i of a.
 func (r *Replica) Append(batches []byte, transactionalID string, staleMetadata bool, overtakes Overtakes, a *Acks, i int) (log.Appended, error) {
+	defer r.Dir.Waited(time.Now())
 	r.Dir.Pace(len(batches))
 	r.appendMu.Lock()
 	defer r.appendMu.Unlock()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
@@ -115,6 +116,7 @@ func (r *Replica) ApplyFetch(pos replication.Position, part *replication.Respons
 
 // appendFetched writes a response's records. appendMu is held.
 func (r *Replica) appendFetched(l *log.Log, d replication.Decision, part *replication.Response) (wrote bool, err error) {
+	defer r.Dir.Waited(time.Now())
 	if err = r.Dir.Admit(len(part.Records)); err == nil && d.Action == replication.ResetAndAppend {
 		err = r.reset(l, d.Offset)
 	}

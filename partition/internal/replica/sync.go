@@ -194,4 +194,5 @@ func (r *Replica) sync() error {
 func (r *Replica) ObserveSync(took time.Duration) {
 	r.store.syncer.last.Store(int64(took))
 	r.env.Synced(took)
+	r.Dir.Waited(time.Now().Add(-took))
 }
