@@ -31,7 +31,7 @@ type options struct {
 }
 
 func main() {
-	debug.SetGCPercent(800) // the clients' own pauses count as latency
+	debug.SetGCPercent(200) // the clients' own pauses count as latency
 	if err := run(); err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		os.Exit(1)

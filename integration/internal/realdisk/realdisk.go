@@ -44,7 +44,7 @@ type fileSystem struct {
 
 var fileSystems = map[string]fileSystem{
 	"ext4": {"e2fsprogs", []string{"-q", "-b", "4096", "-m", "0", "-N", "131072", "-J", "size=8", "-E", "lazy_itable_init=0"}, "errors=remount-ro",
-		[]string{"-q", "-b", "4096", "-E", "lazy_itable_init=0,lazy_journal_init=0"}},
+		[]string{"-q", "-b", "4096", "-i", "262144", "-J", "size=128", "-E", "lazy_itable_init=0,lazy_journal_init=0"}},
 	"xfs": {"xfsprogs", []string{"-q", "-s", "size=4096"}, "", []string{"-q", "-s", "size=4096"}},
 }
 

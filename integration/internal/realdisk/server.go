@@ -108,7 +108,7 @@ func (r request) apply(f *driveFile) error {
 	switch d := f.drive; r.Op {
 	case opSetTiming:
 		if r.Timing != nil {
-			f.timed.Store(&timedDrive{medium: d.medium, queue: disktime.Queue{Device: *r.Timing}})
+			f.timed.Store(&timedDrive{medium: newCompressedImage(d.medium), queue: disktime.Queue{Device: *r.Timing}})
 		}
 	case opReject:
 		d.reject(r.Rule)

@@ -1,13 +1,11 @@
 package realdisk
 
 import (
-	"os"
-
 	"github.com/barnabas-mq/barnabas/internal/testtool/disktime"
 )
 
 // timedDiskSize holds minutes of a benchmark's records.
-const timedDiskSize = 16 << 30
+const timedDiskSize = 64 << 30
 
 // blockDevice is a drive or a timedDrive.
 type blockDevice interface {
@@ -18,20 +16,19 @@ type blockDevice interface {
 
 // timedDrive takes as long as a modelled device. It has no write cache and no faults.
 type timedDrive struct {
-	medium *os.File
+	medium *compressedImage
 	queue  disktime.Queue
 }
 
 func (d *timedDrive) read(into []byte, at int64) error {
 	defer sleepUntil(d.queue.Transfer(at, int64(len(into)), false))
-	_, err := d.medium.ReadAt(into, at)
-	return err
+	return d.medium.read(into, at)
 }
 
 func (d *timedDrive) write(data []byte, at int64) error {
 	defer sleepUntil(d.queue.Transfer(at, int64(len(data)), true))
-	_, err := d.medium.WriteAt(data, at)
-	return err
+	d.medium.write(data, at)
+	return nil
 }
 
 func (d *timedDrive) flush() error {
@@ -39,8 +36,8 @@ func (d *timedDrive) flush() error {
 	return nil
 }
 
-// StartTimed is Start for disks with the timing of a device, and with the default size of the file
-// system's journal. They do not support power cuts or rejected writes.
+// StartTimed is Start for disks with the timing of a device, and with a file system journal of
+// a usual size. They do not support power cuts or rejected writes.
 func StartTimed(dir, fileSystem string, n int, device disktime.Device) (*Set, error) {
 	return start(dir, &Set{fileSystem: fileSystem, timing: &device}, n)
 }
