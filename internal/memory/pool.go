@@ -17,6 +17,7 @@ const (
 	ZKReadAhead
 	ZKResponses
 	ZKWatches
+	WriteCache
 	NumPools
 )
 
@@ -41,6 +42,7 @@ var pools = [NumPools]struct {
 	ZKReadAhead:       {"zk_read_ahead", 3, 64 * mib, "The part of `zk_requests` beyond each connection's own queue. When full, reading pauses."},
 	ZKResponses:       {"zk_responses", 3, 64 * mib, "Unsent ZooKeeper responses and events. When full, clients that do not read are disconnected."},
 	ZKWatches:         {"zk_watches", 6, 256 * mib, "ZooKeeper watches. When full, the connection with the most is closed."},
+	WriteCache:        {"write_cache", 4, 512 * mib, "Journaled records that await their segment file, on slow disks with many active partitions. When full, they go to the page cache, whose writeback delays commits."},
 }
 
 // String is the pool's label in metrics.

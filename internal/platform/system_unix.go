@@ -114,3 +114,13 @@ func Columns(f *os.File) int {
 	}
 	return int(size.Col)
 }
+
+// OffHeap returns memory that the garbage collector does not count, if the system has any. It must
+// not be accessed after release.
+func OffHeap(size int) (memory []byte, release func()) {
+	memory, err := unix.Mmap(-1, 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANON)
+	if err != nil {
+		return make([]byte, size), func() {}
+	}
+	return memory, func() { _ = unix.Munmap(memory) } // it fails only for an invalid range
+}

@@ -76,3 +76,6 @@ func Columns(f *os.File) int {
 	}
 	return int(info.Window.Right-info.Window.Left) + 1
 }
+
+// OffHeap returns ordinary memory on Windows.
+func OffHeap(size int) (memory []byte, release func()) { return make([]byte, size), func() {} }

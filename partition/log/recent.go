@@ -6,6 +6,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/memory"
+	"github.com/barnabas-mq/barnabas/partition/internal/journal"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
@@ -19,8 +20,14 @@ var (
 	memoryLimit atomic.Int64 // of the process
 )
 
-// SetMemoryLimit sizes the cache of recent batches, which all logs of the process share.
-func SetMemoryLimit(l memory.Limit) { memoryLimit.Store(int64(l)) }
+// SetMemoryLimit sizes the cache of recent batches and the write cache, which all logs of the process share.
+func SetMemoryLimit(l memory.Limit) {
+	memoryLimit.Store(int64(l))
+	journal.SetMemoryLimit(l)
+}
+
+// WriteCacheUsage returns the state of the cache of journaled appends.
+func WriteCacheUsage() memory.Usage { return journal.MemoryUsage() }
 
 // MemoryUsage returns the state of the cache of recent batches.
 func MemoryUsage() memory.Usage {

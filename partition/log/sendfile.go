@@ -7,6 +7,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/journal"
 )
 
 // Stretch is a byte range of a segment for zero-copy transfer with sendfile. It owns a file
@@ -83,10 +84,10 @@ func (p *verifiedRanges) beforeCheck(f vfs.File) {
 	}
 }
 
-// inMemory reports whether a range and its readahead are in the page cache. If not, it marks the
+// inMemory reports whether a range, which includes its readahead, is in the page cache. If not, it marks the
 // whole file unverified.
 func (p *verifiedRanges) inMemory(fd int, from, to, size int64) bool {
-	if platform.InMemory(fd, from, min(to+readAhead, size)) {
+	if platform.InMemory(fd, from, to) {
 		return true
 	}
 	p.from.Store(size)
@@ -131,7 +132,8 @@ func (l *Log) Stretch(f Fetch) *Stretch {
 	}
 	batches, ok := r.rangeFrom(at, max(int64(f.MaxBytes), at.size), limit)
 	to := at.pos + batches.size
-	if !ok || batches.size < minStretch || !r.verified.holds(at.pos, to) || vfs.Modified(r.log) != r.verified.modified.Load() {
+	inFile := journal.InFile(r.log, r.size)
+	if !ok || batches.size < minStretch || to > inFile || !r.verified.holds(at.pos, to) || vfs.Modified(r.log) != r.verified.modified.Load() {
 		return nil
 	}
 	if stretches.Add(1) > maxStretches {
@@ -143,7 +145,7 @@ func (l *Log) Stretch(f Fetch) *Stretch {
 		stretches.Add(-1)
 		return nil
 	}
-	if !r.verified.inMemory(s.FD, at.pos, to, r.size) || l.view.Load().gen != v.gen { // evicted or rewritten meanwhile
+	if !r.verified.inMemory(s.FD, at.pos, min(to+readAhead, inFile), r.size) || l.view.Load().gen != v.gen { // evicted or rewritten meanwhile
 		s.Close()
 		return nil
 	}

@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"path/filepath"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
@@ -27,6 +26,8 @@ type Sizes struct {
 	// Limit is the size by which the previous checkpoint must have ended. A quarter beyond it,
 	// appends bypass the journal.
 	Limit int64
+	// Ample means that the disk has far more free space than the write cache could need.
+	Ample bool
 }
 
 // Maintain starts the journal after the first small append, checkpoints it, and replaces it after
@@ -99,6 +100,9 @@ func (j *Journal) Start(fileBytes int64) error {
 		if files[i], err = openFile(filepath.Join(j.dir, fileNames[i]), j.FS.Create); err == nil {
 			err = files[i].recycle(uint64(i+1), j.observe)
 		}
+	}
+	if err == nil { // unlike the first, these writes allocate no blocks, and so show the latency of the device
+		err = files[1].recycle(files[1].generation, j.observe)
 	}
 	if err == nil {
 		err = j.FS.SyncDir(j.dir)
@@ -205,7 +209,7 @@ func (j *Journal) Enlarged() bool {
 // stopIfFull empties the journal if a log's file has run out of space. A replay could need space,
 // and retention cannot free any in a log that does not open.
 func (j *Journal) stopIfFull(path string, err error) {
-	if !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT) || filepath.Dir(filepath.Dir(path)) != j.dir {
+	if !isFull(err) || filepath.Dir(filepath.Dir(path)) != j.dir {
 		return
 	}
 	j.mu.Lock()

@@ -45,3 +45,8 @@ func (d device) producerBytes() int { return max(d.maxFrame()/4, fastFrame) }
 // stepBytes and stepSegments bound one step of writeback, which a commit may have to wait for.
 func (d device) stepBytes() int    { return fastStep * d.scale() }
 func (d device) stepSegments() int { return min(d.scale(), 8) }
+
+// suffersFromWriteback reports whether commits would wait for long if the kernel wrote back that many segments.
+func (d device) suffersFromWriteback(segments int) bool {
+	return d.latency >= time.Millisecond && time.Duration(segments)*min(d.latency, 4*time.Millisecond) >= 200*time.Millisecond
+}

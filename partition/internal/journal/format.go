@@ -164,7 +164,9 @@ func (f *file) write(fr *frame) (end int64, err error) {
 	if _, err := f.WriteAt(padded, f.end); err != nil {
 		return 0, err
 	}
-	if end = f.end + int64(len(padded)); end > f.size {
+	if end = f.end + int64(len(padded)); n >= len(zeros) { // the next frame would not fit into the zeros either
+		f.size = max(f.size, end)
+	} else if end > f.size {
 		ahead, err := f.WriteAt(zeros[:min(end, int64(len(zeros)))], end)
 		if err != nil {
 			return 0, err

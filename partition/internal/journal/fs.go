@@ -32,6 +32,9 @@ func (j *Journal) Open(path string) (vfs.File, error) {
 	if err := j.complete(path); err != nil {
 		return nil, err
 	}
+	if err := j.writeTailAt(path); err != nil {
+		return nil, err
+	}
 	return j.FS.Open(path)
 }
 
@@ -39,6 +42,9 @@ func (j *Journal) Open(path string) (vfs.File, error) {
 func (j *Journal) Stat(path string) (vfs.Info, error) {
 	if err := j.complete(path); err != nil {
 		return vfs.Info{}, err
+	}
+	if s := j.cachedSegment(path); s != nil {
+		return s.tail.stat(func() (vfs.Info, error) { return j.FS.Stat(path) })
 	}
 	return j.FS.Stat(path)
 }

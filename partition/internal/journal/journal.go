@@ -4,7 +4,7 @@
 // A Journal is a vfs.FS that wraps the directory's file system. An append goes to its segment as
 // usual, and a copy goes into the next frame. Syncing the segment then only commits that frame.
 // A checkpoint syncs the segments themselves, which frees the frames. After a crash, Replay writes
-// the copies back.
+// the copies back. On a slow disk, writecache.go delays the appends to the segments too.
 //
 // The entries of one segment form a run. The invariant is that a segment with a run has only been
 // appended to. Anything else (truncating, overwriting, reopening, renaming or removing it or its
@@ -56,6 +56,7 @@ type Journal struct {
 	active, spare *file     // frames go to active; spare is empty except during a checkpoint
 	sizes         Sizes     // of active
 	device        device
+	urgency       int   // at least 1; it multiplies the steps of a checkpoint that is behind, and divides the producers' part of a frame
 	enlarged      bool  // a file has grown well beyond sizes.Due
 	accepting     bool  // new entries; revocations are written regardless
 	err           error // why the last frame could not be written
@@ -66,6 +67,7 @@ type Journal struct {
 
 	runs    map[string][]*run // by partition directory
 	lastRun uint64
+	cached  map[string]*segment // the open segments that have used the write cache, by path
 
 	open, sealed frame  // open collects entries, while sealed is written or awaits a retry
 	revoked      []byte // the revocations in open
@@ -83,8 +85,8 @@ type Journal struct {
 // Once it has hit an I/O error it must always return false. The journals of a broker's log
 // directories wrap one another.
 func New(fsys vfs.FS, dir string, logger *slog.Logger, syncVolume func() bool) *Journal {
-	j := &Journal{FS: fsys, dir: dir, logger: logger.With(slog.String("directory", dir)), syncVolume: syncVolume,
-		appended: task.NewSignal(), due: task.NewSignal(), busyAdded: task.NewSignal(), runs: map[string][]*run{}}
+	j := &Journal{FS: fsys, dir: dir, logger: logger.With(slog.String("directory", dir)), syncVolume: syncVolume, urgency: 1,
+		appended: task.NewSignal(), due: task.NewSignal(), busyAdded: task.NewSignal(), runs: map[string][]*run{}, cached: map[string]*segment{}}
 	j.unapplied = &unappliedFiles{}
 	if sibling, ok := fsys.(*Journal); ok {
 		j.unapplied = sibling.unapplied
@@ -131,7 +133,7 @@ func (j *Journal) Pace(bytes int) {
 	if bytes > j.device.maxAppend() {
 		return
 	}
-	for j.accepting && j.produced+bytes > j.device.producerBytes() {
+	for j.accepting && j.produced >= j.device.producerBytes()/j.urgency {
 		_ = j.commitLocked(j.open.number) // an error clears accepting
 	}
 	if j.accepting {
@@ -203,7 +205,7 @@ func (j *Journal) SyncVolume() bool {
 	j.mu.Lock()
 	began := j.tick
 	j.mu.Unlock()
-	if !j.syncVolume() || j.checkDir() != nil {
+	if j.writeAllTails() != nil || !j.syncVolume() || j.checkDir() != nil {
 		return false
 	}
 	j.mu.Lock()

@@ -199,7 +199,7 @@ func TestMaintainStartsAndRecyclesTheJournal(t *testing.T) {
 			if time.Now().Before(enabledAt) {
 				return Sizes{}
 			}
-			return Sizes{fileBytes, fileBytes}
+			return Sizes{Due: fileBytes, Limit: fileBytes}
 		})
 		f := d.create(0)
 		d.commit(f, "a")
@@ -223,7 +223,9 @@ func TestMaintainStartsAndRecyclesTheJournal(t *testing.T) {
 
 // Power is cut before every disk operation of a random workload, and again during each replay.
 // Each segment then has what was synced, and nothing that was truncated or deleted.
-func TestPowerCutAtEveryStep(t *testing.T) {
+func TestPowerCutAtEveryStep(t *testing.T) { cutPowerAtEveryStep(t, func(*disk) {}) }
+
+func cutPowerAtEveryStep(t *testing.T, beforeStep func(*disk)) {
 	for seed := range uint64(8) {
 		steps, cuts, d := rand.New(rand.NewPCG(seed, 0)), rand.New(rand.NewPCG(seed, 1)), newDisk(t)
 		files := []vfs.File{d.create(0), d.create(1), d.create(2)}
@@ -256,12 +258,14 @@ func TestPowerCutAtEveryStep(t *testing.T) {
 			return nil
 		}
 		for i := 0; i < 60 && !t.Failed(); i++ {
+			beforeStep(d)
 			p := steps.IntN(len(files))
+			wantReadable(t, d, files[p], written[p])
 			switch f, step := files[p], steps.IntN(20); {
 			case step < 9:
 				data := strings.Repeat(string(rune('A'+i)), 1+steps.IntN(5000))
 				if i == 40 {
-					data = strings.Repeat("!", fastAppend+1)
+					data = strings.Repeat("!", d.device.maxAppend()+1)
 				}
 				written[p] += data
 				must(t, appendTo(f, data))
@@ -288,13 +292,16 @@ func TestPowerCutAtEveryStep(t *testing.T) {
 	}
 }
 
-func TestConcurrentCommitsAndCheckpoints(t *testing.T) {
+func TestConcurrentCommitsAndCheckpoints(t *testing.T) { commitConcurrently(t, func(*disk) {}) }
+
+func commitConcurrently(t *testing.T, beforeAppend func(*disk)) {
 	d := newDisk(t)
 	var writers sync.WaitGroup
 	for p := range 8 {
 		f := d.create(p)
 		writers.Go(func() {
 			for n := 1; n <= 100; n++ {
+				beforeAppend(d)
 				err := appendTo(f, "a")
 				switch (n + p) % 16 {
 				case 0:

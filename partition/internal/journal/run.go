@@ -145,11 +145,19 @@ func (j *Journal) persist(runs []*run) error {
 	if dirty >= VolumeSyncThreshold {
 		j.SyncVolume() // flush syncs only the segments that this did not cover
 	}
-	task.OnDisk(open, flushWorkers, func(r *run) { _ = r.segment.flush() }) // a failure calls for a restore
+	var unwritten error // why a tail is still in the write cache
+	task.OnDisk(open, flushWorkers, func(r *run) {
+		err := r.segment.flush()
+		j.mu.Lock()
+		defer j.mu.Unlock()
+		if isFull(err) && r.segment.err == nil { // any other failure calls for a restore
+			unwritten = err
+		}
+	})
 	if len(j.needingRestore(runs)) == 0 {
-		return nil
+		return unwritten
 	}
-	return j.restore(runs)
+	return errors.Join(unwritten, j.restore(runs))
 }
 
 func (j *Journal) needingRestore(runs []*run) []*run {

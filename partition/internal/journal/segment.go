@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"cmp"
 	"errors"
 	"path/filepath"
 	"strings"
@@ -16,6 +17,7 @@ type segment struct {
 	size                int64  // -1 if unknown; only the writer uses it
 	appended            bool   // through this handle; only the writer uses it
 	mount               uint64 // Journal.mount when the file was opened
+	tail                tail   // see writecache.go
 
 	// Journal.mu guards the rest. The numbers are values of Journal.tick.
 	changed  uint64      // the last change
@@ -131,34 +133,57 @@ func (s *segment) WriteAt(p []byte, position int64) (int, error) {
 		s.appended = true
 		s.j.RetireUnapplied(s.dir)
 	}
-	n, err := s.File.WriteAt(p, position)
-	if err != nil || position != size {
-		s.bypass()
-		s.j.stopIfFull(s.path, err)
-		return n, err
+	cached := position == size && s.cache(p, position)
+	if !cached {
+		if err := s.writeTail(); err != nil {
+			return 0, err
+		}
+		if n, err := s.File.WriteAt(p, position); err != nil || position != size {
+			s.bypass()
+			s.j.stopIfFull(s.path, err)
+			return n, err
+		}
 	}
+	if journaled := s.journal(p, position); cached && !journaled {
+		return len(p), s.writeTail()
+	}
+	return len(p), nil
+}
+
+// journal records an append that the file or the tail has. It returns false if only a flush makes that durable.
+func (s *segment) journal(p []byte, position int64) bool {
 	j := s.j
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	journaled := j.addLocked(s, position, p) // may unlock
 	j.tick++
-	if s.size, s.changed = size+int64(n), j.tick; !journaled {
+	if s.size, s.changed = position+int64(len(p)), j.tick; !journaled {
 		s.bypassed = j.tick
 	}
-	return n, nil
+	return journaled
 }
 
 func (s *segment) Truncate(size int64) error {
 	if err := s.prepare(size); err != nil {
 		return err
 	}
+	if _, end, found := s.tail.bounds(); found && end == size { // as after an append that a full disk refused
+		return nil
+	}
 	s.j.retireApplied(s.dir)
 	defer s.bypass()
+	s.tail.cut(size)
+	if err := s.writeTail(); err != nil {
+		return err
+	}
 	return s.File.Truncate(size)
 }
 
 func (s *segment) Allocate(size int64) error {
 	defer s.bypass()
+	if err := s.writeTail(); err != nil {
+		return err
+	}
 	return s.File.Allocate(size)
 }
 
@@ -209,7 +234,8 @@ func (s *segment) flush() error {
 	dirty := s.dirtyLocked()
 	s.flushing, s.unflushed = true, 0
 	j.mu.Unlock()
-	if dirty {
+	unwritten := s.writeTail() // it decides whether its error fails the segment
+	if dirty && unwritten == nil {
 		err = s.File.Sync()
 	}
 	if err == nil && id != nil {
@@ -217,7 +243,8 @@ func (s *segment) flush() error {
 	}
 	j.mu.Lock()
 	j.flushEnded.Broadcast()
-	if s.flushing, s.err = false, err; err == nil {
+	s.flushing, s.err = false, cmp.Or(s.err, err)
+	if err = cmp.Or(s.err, unwritten); err == nil {
 		s.flushed = began
 	}
 	return err
@@ -250,13 +277,20 @@ func (s *segment) Close() error {
 	var err error
 	if owns {
 		err = s.flush()
+	} else {
+		_ = s.writeTail() // the segment was abandoned, or its directory detached
 	}
 	j.mu.Lock()
 	s.awaitFlushLocked() // of a checkpoint
 	if owns && err == nil {
 		j.revokeLocked(r) // so that deleting many logs takes one commit
 	}
+	s.err = cmp.Or(s.err, err) // only the run has a tail that could not be written
+	if j.cached[s.path] == s {
+		delete(j.cached, s.path)
+	}
 	j.mu.Unlock()
+	s.tail.cut(0)
 	return errors.Join(err, s.File.Close())
 }
 
@@ -264,7 +298,7 @@ func (s *segment) Close() error {
 func (s *segment) Duplicate() (int, error) { return vfs.Duplicate(s.File) }
 
 // Modified supports vfs.Modified.
-func (s *segment) Modified() int64 { return vfs.Modified(s.File) }
+func (s *segment) Modified() int64 { return s.tail.modifiedTime(s.File) }
 
 // Evict supports vfs.Evict.
 func (s *segment) Evict() { vfs.Evict(s.File) }

@@ -61,19 +61,20 @@ func (j *Journal) isBusy(r *run) bool {
 // runs that it did not flush, which are all the rest once the other file has reached its limit.
 func (j *Journal) flushGradually(ctx context.Context, full *fullFile, period time.Duration) []*run {
 	waiting, began := j.plan(full.runs), time.Now()
-	planned, urgency := len(waiting), 1
+	planned := len(waiting)
+	defer j.setUrgency(0)
 	for len(waiting) > 0 && j.fill() < 1 && ctx.Err() == nil {
 		var step []*run
-		step, waiting = j.nextStep(full, waiting, urgency)
+		step, waiting = j.nextStep(full, waiting)
 		stepBegan := time.Now()
-		// Concurrent flushes share the commits of the file system's own journal.
+		// Flushes that begin together share the commits of the file system's own journal.
+		for _, r := range step {
+			_ = r.segment.writeTail() // the flush tries again
+		}
 		task.InParallel(step, len(step), func(r *run) { _ = r.segment.flush() }) // a failure leaves the run unflushed
 		done := planned - len(waiting)
-		if behind := j.fill() > allowedFill(done, planned); behind {
-			urgency = min(urgency+1, maxUrgency)
-		} else if urgency > 1 {
-			urgency--
-		} else if len(waiting) > 0 {
+		behind := j.fill() - allowedFill(done, planned)
+		if j.setUrgency(behind); behind <= 0 && len(waiting) > 0 {
 			evenly := time.Duration(done)*min(period/time.Duration(planned), maxStepPause) - time.Since(began)
 			clock.Sleep(ctx, min(max(evenly, restFactor*time.Since(stepBegan)), maxRest))
 		}
@@ -84,7 +85,14 @@ func (j *Journal) flushGradually(ctx context.Context, full *fullFile, period tim
 }
 
 // allowedFill is how full the active file may be when a checkpoint has flushed some of its segments.
-func allowedFill(done, planned int) float64 { return 0.1 + 0.75*float64(done)/float64(planned) }
+func allowedFill(done, planned int) float64 { return 0.1 + 0.7*float64(done)/float64(planned) }
+
+// setUrgency adds a step for every 2% by which the active file exceeds allowedFill.
+func (j *Journal) setUrgency(behind float64) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.urgency = min(1+int(max(behind, 0)*50), maxUrgency)
+}
 
 // isFlushedLocked reports whether a run's segment has had a successful flush that began after the switch.
 func (f *fullFile) isFlushedLocked(r *run) bool {
@@ -101,7 +109,7 @@ func (j *Journal) plan(runs []*run) []*run {
 }
 
 // nextStep takes one step's runs from the start of waiting, and skips those that need no flush.
-func (j *Journal) nextStep(full *fullFile, waiting []*run, urgency int) (step, rest []*run) {
+func (j *Journal) nextStep(full *fullFile, waiting []*run) (step, rest []*run) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	bytes := 0
@@ -110,7 +118,7 @@ func (j *Journal) nextStep(full *fullFile, waiting []*run, urgency int) (step, r
 			continue
 		}
 		bytes += r.segment.unflushed
-		if len(step) == urgency*j.device.stepSegments() || len(step) > 0 && bytes > urgency*j.device.stepBytes() {
+		if len(step) == j.urgency*j.device.stepSegments() || len(step) > 0 && bytes > j.urgency*j.device.stepBytes() {
 			return step, waiting[i:]
 		}
 		step = append(step, r)

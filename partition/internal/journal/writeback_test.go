@@ -38,7 +38,7 @@ func TestSegmentsAreFlushedInSmallSteps(t *testing.T) {
 				}
 				return nil
 			})
-			go d.Maintain(t.Context(), func() Sizes { return Sizes{1 << 20, 1 << 20} })
+			go d.Maintain(t.Context(), func() Sizes { return Sizes{Due: 1 << 20, Limit: 1 << 20} })
 			const size, appends = 16 << 10, 256
 			for i := range appends {
 				f := files[i%partitions]

@@ -29,14 +29,17 @@ func (d *Dir) journalSizes() journal.Sizes {
 	}
 	total, usable := d.env.Disk(d.Path)
 	if total <= 0 {
-		return journal.Sizes{Due: ReservedBytes / 4, Limit: maxJournalFile}
+		return journal.Sizes{Due: ReservedBytes / 4, Limit: maxJournalFile, Ample: true}
 	}
 	due := reserveFor(total) / 4
-	return journal.Sizes{Due: due, Limit: min(max(usable/16, due), maxJournalFile)}
+	return journal.Sizes{Due: due, Limit: min(max(usable/16, due), maxJournalFile), Ample: usable >= 2*journal.MemoryUsage().Size+4*reserveFor(total)}
 }
 
 // Pace delays a producer's append while the disk is saturated.
 func (d *Dir) Pace(bytes int) { d.journal.Pace(bytes) }
+
+// WriteThrough makes the appends to the log at path survive the end of this process.
+func (d *Dir) WriteThrough(path string) error { return d.journal.WriteThrough(path) }
 
 // DefersWriteback reports whether SyncVolume would have much more to write than the caller's logs.
 func (d *Dir) DefersWriteback() bool { return d.journal.DefersWriteback() }

@@ -28,6 +28,7 @@ func (r *Replica) Append(batches []byte, transactionalID string, staleMetadata b
 		err = r.lead.admitOne()
 	}
 	l, epoch := r.store.log, r.lead.epoch
+	onlyCopy := len(r.lead.isr.members) == 1
 	r.mu.Unlock()
 	if err == nil {
 		err = r.Dir.Admit(len(batches))
@@ -44,6 +45,9 @@ func (r *Replica) Append(batches []byte, transactionalID string, staleMetadata b
 		return log.Appended{}, a.tentative(r, epoch, err, false)
 	}
 	out, err := l.AppendAsLeader(batches, epoch, r.env.LogNow())
+	if err == nil && onlyCopy && !all { // as in Kafka, such a write must survive a kill before its sync
+		_ = r.Dir.WriteThrough(r.Path) // the sync follows all the same, and the next append reports the error
+	}
 	if err != nil {
 		if err = r.checkAppendError(l, err); errors.Is(err, errcode.ErrOutOfOrderSequence) || errors.Is(err, errcode.ErrInvalidProducerEpoch) {
 			err = a.tentative(r, epoch, err, false)

@@ -1,0 +1,81 @@
+package journal
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/testtool/disktime"
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+)
+
+// onSpinningDisk appends to 200 segments for a virtual minute, while the kernel writes back every
+// 30 s. The disk's bandwidth and the journal have a 32nd of their usual sizes, to save memory.
+func onSpinningDisk(t *testing.T, bytesPerSecond int, check func(longestCommit time.Duration, perSecond []int)) {
+	const partitions, linger, scale = 200, 200 * time.Millisecond, 32
+	synctest.Test(t, func(t *testing.T) {
+		device := disktime.Devices["spinning"]
+		device.BytesPerSecond /= scale
+		d, timing := &disk{t: t, mem: vfs.NewMem(nil)}, disktime.NewFiles(device)
+		timed := vfs.WithFaults(d.mem, func(op vfs.Op) error { timing.Await(op); return nil })
+		volume, err := vfs.OpenVolume(timed, root)
+		d.Journal = New(timed, root, slog.New(slog.DiscardHandler), func() bool { return volume.Sync() == nil })
+		sizes := Sizes{Due: 32 << 20 / scale, Limit: 256 << 20 / scale, Ample: true}
+		must(t, errors.Join(err, vfs.EnsureDir(d, root), d.Replay(), d.Start(sizes.Due)))
+		d.resize(sizes)
+		var files []vfs.File
+		for p := range partitions {
+			files = append(files, d.create(p))
+		}
+		ctx, stop := context.WithCancel(t.Context())
+		var background sync.WaitGroup
+		background.Go(func() { d.Maintain(ctx, func() Sizes { return sizes }) })
+		background.Go(func() {
+			for clock.Sleep(ctx, 30*time.Second) {
+				_ = volume.Sync()
+			}
+		})
+		batch := make([]byte, bytesPerSecond/scale/partitions/int(time.Second/linger))
+		began, perSecond, longest, bypassed := time.Now(), make([]int, 3), time.Duration(0), 0
+		for round := 0; time.Since(began) < time.Minute; round++ {
+			perSecond[time.Since(began)/(20*time.Second)] += len(batch) * partitions * scale / 20
+			due := time.Now()
+			for _, f := range files {
+				d.Pace(len(batch) * scale)
+				if _, err := f.WriteAt(batch, int64(round*len(batch))); err != nil || !Covers(f) {
+					bypassed++
+				}
+			}
+			d.Commit()
+			longest = max(longest, time.Since(due))
+			time.Sleep(time.Duration(round+1)*linger - time.Since(began))
+		}
+		stop()
+		background.Wait()
+		if must(t, d.Stop()); bypassed > 0 {
+			t.Errorf("%d appends bypassed the journal", bypassed)
+		}
+		check(longest, perSecond)
+	})
+}
+
+func TestCommitsDoNotWaitForWritebackOnASpinningDisk(t *testing.T) {
+	onSpinningDisk(t, 10e6, func(longest time.Duration, _ []int) {
+		if longest > 300*time.Millisecond {
+			t.Errorf("a commit took %v", longest)
+		}
+	})
+}
+
+func TestThroughputStaysLevelBeyondTheLimitOfTheDisk(t *testing.T) {
+	onSpinningDisk(t, 150e6, func(_ time.Duration, perSecond []int) {
+		if min(perSecond[0], perSecond[1], perSecond[2]) < 35e6 {
+			t.Errorf("the rates were %v, want at least 35 MB/s throughout", perSecond)
+		}
+	})
+}

@@ -1,0 +1,68 @@
+package journal
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"github.com/barnabas-mq/barnabas/internal/memory"
+	"github.com/barnabas-mq/barnabas/internal/platform"
+)
+
+const (
+	pageBytes = 8 << 10
+	slabBytes = 4 << 20
+)
+
+// The write cache is shared by all journals of the process.
+var (
+	cachePages  pageAllocator
+	memoryLimit atomic.Int64
+)
+
+// SetMemoryLimit sizes the write cache.
+func SetMemoryLimit(l memory.Limit) { memoryLimit.Store(int64(l)) }
+
+// MemoryUsage returns the state of the write cache.
+func MemoryUsage() memory.Usage {
+	return memory.Usage{Pool: memory.WriteCache, Used: cachePages.used.Load(), Size: memory.Limit(memoryLimit.Load()).Size(memory.WriteCache)}
+}
+
+// pageAllocator keeps the write cache outside Go's heap, where it would allow twice its size in
+// garbage. A page must not be accessed after put. It is safe for concurrent use.
+type pageAllocator struct {
+	used atomic.Int64 // bytes that were taken; it changes under mu
+
+	mu       sync.Mutex
+	free     []*[pageBytes]byte
+	releases []func() // one for each slab
+}
+
+func (a *pageAllocator) take() *[pageBytes]byte {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if len(a.free) == 0 {
+		slab, release := platform.OffHeap(slabBytes)
+		a.releases = append(a.releases, release)
+		for ; len(slab) > 0; slab = slab[pageBytes:] {
+			a.free = append(a.free, (*[pageBytes]byte)(slab))
+		}
+	}
+	page := a.free[len(a.free)-1]
+	a.free = a.free[:len(a.free)-1]
+	a.used.Add(pageBytes)
+	return page
+}
+
+// put frees a page. The last one returns the slabs to the system, unless there is only one.
+func (a *pageAllocator) put(page *[pageBytes]byte) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.free = append(a.free, page)
+	if a.used.Add(-pageBytes) == 0 && len(a.releases) > 1 {
+		clear(a.free[:cap(a.free)]) // the heap may grow into these addresses
+		for _, release := range a.releases {
+			release()
+		}
+		a.free, a.releases = nil, nil
+	}
+}

@@ -1,0 +1,157 @@
+package journal
+
+import (
+	"sync"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+)
+
+// gatherBytes is how much of a tail one system call writes.
+const gatherBytes = 256 << 10
+
+var gatherBuffers = sync.Pool{New: func() any { return new([gatherBytes]byte) }}
+
+// tail is the end of a segment that is in the write cache instead of its file. It is safe for concurrent use.
+//
+// Invariant: unless the tail is empty, the file has the bytes below start, and pages has the rest.
+type tail struct {
+	// moving is held while the tail is written to the file or cut. Appends and reads do not wait for it.
+	moving sync.Mutex
+
+	// mu guards the rest, and is never held during I/O.
+	mu         sync.RWMutex
+	start, end int64              // positions in the segment; equal if the tail is empty
+	pages      []*[pageBytes]byte // aligned with the segment; the first holds start
+	appendedAt time.Time
+	// Writing the tail changed the file's modification time from shown to actual, but not the segment.
+	modified struct{ shown, actual int64 }
+}
+
+// add appends data at the segment's end. It returns false if the cache is full.
+func (t *tail) add(data []byte, position int64) bool {
+	if pool := MemoryUsage(); pool.Used+int64(len(data)) > pool.Size {
+		return false
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.start == t.end {
+		t.start, t.end = position, position
+	}
+	for len(data) > 0 {
+		page, within := t.locate(t.end)
+		if page == len(t.pages) {
+			t.pages = append(t.pages, cachePages.take())
+		}
+		n := copy(t.pages[page][within:], data)
+		data, t.end = data[n:], t.end+int64(n)
+	}
+	t.appendedAt = time.Now()
+	return true
+}
+
+func (t *tail) locate(position int64) (page, within int) {
+	return int(position/pageBytes - t.start/pageBytes), int(position % pageBytes)
+}
+
+// bounds returns the positions of the tail, and false if it is empty.
+func (t *tail) bounds() (start, end int64, found bool) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.start, t.end, t.start < t.end
+}
+
+// read fills the tail's part of p, which begins at a position of the segment. The file has the first
+// inFile bytes of p, and the cached bytes follow them.
+func (t *tail) read(p []byte, position int64) (inFile, cached int) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	if t.start == t.end || position+int64(len(p)) <= t.start {
+		return len(p), 0
+	}
+	inFile = int(max(t.start-position, 0))
+	return inFile, t.copyLocked(p[inFile:], position+int64(inFile))
+}
+
+func (t *tail) copyLocked(p []byte, position int64) (n int) {
+	for p = p[:min(int64(len(p)), max(t.end-position, 0))]; n < len(p); {
+		page, within := t.locate(position + int64(n))
+		n += copy(p[n:], t.pages[page][within:])
+	}
+	return n
+}
+
+// moveTo writes the present tail to its file, and drops it. After an error the tail is unchanged.
+func (t *tail) moveTo(f vfs.File) error {
+	t.moving.Lock()
+	defer t.moving.Unlock()
+	start, end, found := t.bounds()
+	if !found {
+		return nil
+	}
+	buffer := gatherBuffers.Get().(*[gatherBytes]byte)
+	defer gatherBuffers.Put(buffer)
+	shown := t.modifiedTime(f)
+	for at := start; at < end; at += gatherBytes {
+		part := buffer[:min(end-at, gatherBytes)]
+		t.read(part, at)
+		if _, err := f.WriteAt(part, at); err != nil {
+			return err
+		}
+	}
+	actual := vfs.Modified(f)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.modified.shown, t.modified.actual = shown, actual
+	t.keepLocked(end, t.end)
+	return nil
+}
+
+// modifiedTime is vfs.Modified, without the changes that moveTo has made.
+func (t *tail) modifiedTime(f vfs.File) int64 {
+	at := vfs.Modified(f)
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	if at == t.modified.actual {
+		return t.modified.shown
+	}
+	return at
+}
+
+// stat completes the description of the file.
+func (t *tail) stat(describe func() (vfs.Info, error)) (vfs.Info, error) {
+	t.mu.RLock() // first, because the tail may move to the file just after describe
+	found, end, appendedAt := t.start < t.end, t.end, t.appendedAt
+	t.mu.RUnlock()
+	info, err := describe()
+	if err == nil && found {
+		info.Size, info.ModTime = end, appendedAt
+	}
+	return info, err
+}
+
+// cut drops the bytes from a position on.
+func (t *tail) cut(position int64) {
+	t.moving.Lock()
+	defer t.moving.Unlock()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.keepLocked(t.start, min(max(position, t.start), t.end))
+}
+
+// keepLocked reduces the tail to a part of it, and frees the other pages.
+func (t *tail) keepLocked(start, end int64) {
+	first, _ := t.locate(start)
+	last, _ := t.locate(end - 1)
+	var kept []*[pageBytes]byte
+	for i, page := range t.pages {
+		if start < end && first <= i && i <= last {
+			kept = append(kept, page)
+		} else {
+			t.pages[i] = nil
+			cachePages.put(page)
+		}
+	}
+	t.start, t.end = start, end
+	t.pages = kept
+}

@@ -1,0 +1,140 @@
+package journal
+
+import (
+	"errors"
+	"io"
+	"maps"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+)
+
+// Linux writes all dirty files back every 30 seconds, and commits queue behind that. With hundreds of
+// segments on a spinning disk it takes seconds. Journaled appends then stay in a write cache, as in
+// BookKeeper, and reach their file only when it is about to be flushed.
+//
+// Invariant: cached bytes are in a run, or else the append that cached them has not succeeded. Whatever
+// reads a segment through the Journal sees them, and whatever syncs its file writes them first.
+
+// cachesLocked reports whether an append of that size should go to the write cache.
+func (j *Journal) cachesLocked(bytes int) bool {
+	return j.accepting && j.sizes.Ample && bytes <= j.device.maxAppend() && j.device.suffersFromWriteback(len(j.runs))
+}
+
+// cache takes an append at the end of the segment, or returns false.
+func (s *segment) cache(data []byte, position int64) bool {
+	j := s.j
+	j.mu.Lock()
+	wanted := j.cachesLocked(len(data))
+	if wanted {
+		j.cached[s.path] = s
+	}
+	j.mu.Unlock()
+	return wanted && s.tail.add(data, position)
+}
+
+// writeTail moves the cached bytes to the file. On a full disk they stay, so that the log can be read
+// and retention can free space. Any other error fails the segment, which is then restored from its run.
+func (s *segment) writeTail() error {
+	if _, _, found := s.tail.bounds(); !found {
+		return nil
+	}
+	s.j.mu.Lock()
+	err := s.failureLocked()
+	s.j.mu.Unlock()
+	if err != nil {
+		return err
+	}
+	if err = s.tail.moveTo(s.File); err != nil && !isFull(err) {
+		s.j.mu.Lock()
+		defer s.j.mu.Unlock()
+		s.err = err
+	}
+	return err
+}
+
+func isFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
+
+// cachedSegment returns the segment at a path if it may have cached bytes, and otherwise nil.
+func (j *Journal) cachedSegment(path string) *segment {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if s := j.cached[path]; s != nil && s.failureLocked() == nil {
+		return s
+	}
+	return nil
+}
+
+func (j *Journal) writeTailAt(path string) error {
+	if s := j.cachedSegment(path); s != nil {
+		return s.writeTail()
+	}
+	return nil
+}
+
+func (j *Journal) writeAllTails() error {
+	j.mu.Lock()
+	paths := slices.Collect(maps.Keys(j.cached))
+	j.mu.Unlock()
+	for _, path := range paths {
+		if err := j.writeTailAt(path); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// WriteThrough makes the appends in a partition directory survive the end of this process, as a
+// commit would, but without waiting for the disk.
+func (j *Journal) WriteThrough(dir string) (err error) {
+	j.mu.Lock()
+	var runs []*run
+	if len(j.cached) > 0 {
+		runs = slices.Clone(j.runs[dir])
+	}
+	j.mu.Unlock()
+	for _, r := range runs {
+		err = errors.Join(err, j.writeTailAt(r.path))
+	}
+	return err
+}
+
+// InFile returns how many of a segment's first size bytes a descriptor from vfs.Duplicate can read.
+func InFile(f vfs.File, size int64) int64 {
+	if s, ok := f.(*segment); ok {
+		if start, _, found := s.tail.bounds(); found {
+			return min(start, size)
+		}
+	}
+	return size
+}
+
+// SetModTime implements vfs.FS.
+func (j *Journal) SetModTime(path string, at time.Time) error {
+	if err := j.writeTailAt(path); err != nil {
+		return err
+	}
+	return j.FS.SetModTime(path, at)
+}
+
+func (s *segment) ReadAt(p []byte, position int64) (int, error) {
+	inFile, cached := s.tail.read(p, position)
+	if inFile > 0 {
+		if n, err := s.File.ReadAt(p[:inFile], position); n < inFile || cached == 0 {
+			return n, err
+		}
+	}
+	if inFile+cached < len(p) {
+		return inFile + cached, io.EOF
+	}
+	return len(p), nil
+}
+
+func (s *segment) Size() (int64, error) {
+	if _, end, found := s.tail.bounds(); found {
+		return end, nil
+	}
+	return s.File.Size()
+}

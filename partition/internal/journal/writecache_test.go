@@ -1,0 +1,126 @@
+package journal
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/memory"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+)
+
+// useCache sends appends to the write cache until the next commit, which shows that the disk is fast.
+func (d *disk) useCache() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.sizes.Ample, d.device.latency = true, time.Millisecond
+	for !d.device.suffersFromWriteback(len(d.runs)) {
+		d.runs[fmt.Sprint(time.Now(), len(d.runs))] = nil
+	}
+}
+
+// cachedFile returns a segment with "old" in its file, and a committed "new" in the write cache.
+func cachedFile(t *testing.T) (*disk, vfs.File) {
+	d := newDisk(t)
+	f := d.create(0)
+	d.commit(f, "old")
+	d.useCache()
+	d.commit(f, "new")
+	wantContent(t, d.mem, 0, "old")
+	return d, f
+}
+
+// wantReadable checks an open segment without causing it to be written.
+func wantReadable(t *testing.T, d *disk, f vfs.File, want string) {
+	t.Helper()
+	got := make([]byte, len(want)+1)
+	n, err := f.ReadAt(got, int64(len(want)/3))
+	if err != io.EOF || string(got[:n]) != want[len(want)/3:] {
+		t.Fatalf("read %.20q (%d bytes), %v; want the last two thirds of %d bytes", got, n, err, len(want))
+	}
+	if info, err := d.Stat(f.Name()); err != nil || info.Size != int64(len(want)) {
+		t.Fatalf("the size is %d, %v; want %d", info.Size, err, len(want))
+	}
+}
+
+func TestPowerCutWithTheWriteCache(t *testing.T) {
+	cutPowerAtEveryStep(t, (*disk).useCache)
+	commitConcurrently(t, (*disk).useCache)
+}
+
+func TestCachedAppendsReachTheFileWhenItIsNeeded(t *testing.T) {
+	for name, event := range map[string]func(*disk, vfs.File) error{
+		"open":          func(d *disk, _ vfs.File) error { _, err := d.Open(pathOf(0)); return err },
+		"reopen":        func(d *disk, _ vfs.File) error { _, err := d.OpenRW(pathOf(0)); return err },
+		"set the time":  func(d *disk, _ vfs.File) error { return d.SetModTime(pathOf(0), time.Now()) },
+		"write through": func(d *disk, _ vfs.File) error { return d.WriteThrough(filepath.Dir(pathOf(0))) },
+		"syncfs":        func(d *disk, _ vfs.File) error { d.SyncVolume(); return nil },
+		"checkpoint":    func(d *disk, _ vfs.File) error { return d.Checkpoint() },
+		"stop":          func(d *disk, _ vfs.File) error { return d.Stop() },
+		"close":         func(_ *disk, f vfs.File) error { return f.Close() },
+		"abandon":       func(_ *disk, f vfs.File) error { Abandon(f); return f.Close() },
+		"remount":       func(d *disk, f vfs.File) error { d.Detach(); return errors.Join(f.Close(), d.Replay()) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			before := MemoryUsage().Used
+			d, f := cachedFile(t)
+			if wantReadable(t, d, f, "oldnew"); InFile(f, 6) != 3 {
+				t.Errorf("sendfile may read %d bytes, want 3", InFile(f, 6))
+			}
+			must(t, event(d, f))
+			if wantContent(t, d.mem, 0, "oldnew"); MemoryUsage().Used != before {
+				t.Errorf("%d bytes stay in the cache", MemoryUsage().Used-before)
+			}
+		})
+	}
+}
+
+func TestFailedWriteOfTheCacheLosesNothing(t *testing.T) {
+	for _, c := range []struct {
+		fault error
+		close bool
+	}{{syscall.ENOSPC, false}, {syscall.ENOSPC, true}, {syscall.EIO, false}, {syscall.EIO, true}} {
+		d, f := cachedFile(t)
+		d.setHook(func(op vfs.Op) error {
+			if op.Kind == vfs.OpWriteAt && op.Name == pathOf(0) {
+				return &vfs.ShortWrite{N: 1, Err: c.fault}
+			}
+			return nil
+		})
+		if d.SyncVolume() || d.Checkpoint() == nil || d.Stop() == nil || appendTo(f, "more") == nil {
+			t.Fatalf("%+v: an operation succeeded without the cached bytes", c)
+		}
+		if c.fault == syscall.ENOSPC { // the log stays usable, so that retention can free space
+			must(t, errors.Join(f.Truncate(6), f.Sync()))
+			wantReadable(t, d, f, "oldnew")
+		}
+		if c.close && f.Close() == nil {
+			t.Errorf("%+v: Close succeeded", c)
+		}
+		wantContent(t, d.cutPower().replay(), 0, "oldnew")
+		d.setHook(nil)
+		must(t, d.Stop())
+		wantContent(t, d.cutPower().mem, 0, "oldnew")
+	}
+}
+
+func TestWriteCacheStaysWithinItsPool(t *testing.T) {
+	SetMemoryLimit(memory.MinLimit)
+	defer SetMemoryLimit(0)
+	d, before, data := newDisk(t), MemoryUsage(), strings.Repeat("x", fastAppend)
+	must(t, d.Start(1<<30))
+	f, appends := d.create(0), int(2*before.Size/fastAppend)
+	for range appends {
+		d.useCache()
+		if d.commit(f, data); MemoryUsage().Used > max(before.Used, before.Size) {
+			t.Fatalf("the cache has %d of %d bytes", MemoryUsage().Used, before.Size)
+		}
+	}
+	must(t, f.Close())
+	wantContent(t, d.cutPower().replay(), 0, strings.Repeat(data, appends))
+}
