@@ -61,7 +61,7 @@ export GOFLAGS += -count=1 -overlay=$(OVERLAY)
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help help-all build build-pgo pgo run demo demo-migrate tools unit test-brokers test test-ci test-listed test-releases test-deploy test-all race race-all planted-faults cross-compile release-check release-report lint chaos simulate scenarios compat fuzz bench bench-sustained bench-active bench-go bench-znodes bench-idle bench-churn bench-failover bench-size bench-scale bench-groups bench-mirror bench-search bench-tiered bench-backup bench-migrate dist generate clean
+.PHONY: help help-all build build-pgo pgo run demo demo-migrate tools unit test-brokers test test-ci test-listed test-releases test-deploy test-all race race-all planted-faults cross-compile release-check release-report lint chaos simulate scenarios compat fuzz bench bench-sustained bench-disks bench-active bench-go bench-znodes bench-idle bench-churn bench-failover bench-size bench-scale bench-groups bench-mirror bench-search bench-tiered bench-backup bench-migrate dist generate clean
 
 # $(call describe,HEADING,TARGETS) prints the descriptions of targets, without their variables.
 describe = echo '$(1)'; for target in $(2); do \
@@ -223,6 +223,10 @@ bench: build-pgo ## compare with Kafka and ZooKeeper and update bench/RESULTS.md
 bench-sustained: build-pgo ## compare latency under sustained load with Kafka and update bench/SUSTAINED.md (Linux; 25 minutes; BENCH="-scenarios steady" only prints a subset)
 	@tools/fetch.sh kafka-4.4
 	$(GO) run ./bench/sustained -bin $(BIN) $(or $(BENCH),-results bench/SUSTAINED.md)
+
+bench-disks: build ## compare with Kafka 1.1.1 on modelled disks (Linux, root; DEVICE=spinning, cloud-500 or cloud-3000; DISK=ext4 or xfs; BENCH="-loads 300x10")
+	@tools/fetch.sh kafka-1.1.1 zookeeper-3.9.5 mkfs.$(or $(DISK),ext4)
+	$(GO) run ./integration/timeddisks -device $(or $(DEVICE),spinning) -fs $(or $(DISK),ext4) $(GO) run ./bench/disks -bin $(BIN) $(BENCH)
 
 bench-active: build ## compare the cost of small records on 50 and 2,000 partitions with Kafka, and restart a node under that load (Linux, 35 minutes)
 	@tools/fetch.sh kafka-4.4 kafka-1.1.1 kafka-0.8.2.2 zookeeper-3.9.5

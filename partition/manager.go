@@ -94,8 +94,10 @@ func New(cfg Config, deps Deps) (*Manager, error) {
 		},
 		ResponseBytes: responseBytes,
 		Sync:          replica.Sync, AwaitChanges: m.work.awaitRoles, Throttle: e.Throttle(setting.FollowerReplicationThrottledRate.Name),
-		MayPause:   func(r *replica.Replica) bool { return r.Meta.MayPauseCatchUp() },
-		MayOverlap: func() bool { return e.View().Level() >= state.Release03Level },
+		MayPause: func(r *replica.Replica) bool { return r.Meta.MayPauseCatchUp() },
+		MayOverlap: func(r *replica.Replica, bytes int) bool {
+			return e.View().Level() >= state.Release03Level && bytes >= r.Dir.LargeWrite()
+		},
 	})
 	m.clients.find = func(tp id.TopicPartition) (fetchedReplica, bool) {
 		r := replicas.Find(tp)

@@ -121,6 +121,14 @@ groups:
           summary: "A disk of {{ $labels.instance }} is much slower than those of the other brokers."
           description: "barnabas cluster doctor names the directory. Check the device and its I/O limits."
 
+      - alert: BarnabasDiskOverloaded
+        expr: avg_over_time(barnabas_log_dirs_overloaded[5m]) > 0.5
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A disk of {{ $labels.instance }} cannot keep up with the writes."
+          description: "barnabas cluster doctor names the directory. Add log directories or brokers, or limit producers."
+
       - alert: BarnabasLogDirOffline
         expr: barnabas_log_dirs_offline > 0
         for: 1m

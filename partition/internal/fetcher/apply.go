@@ -62,7 +62,7 @@ func (f *fetcher[S]) apply(responses []replication.Response, arena *memory.Arena
 			appended = append(appended, a.to)
 		}
 	}
-	if f.overlaps++; len(f.pauses.due) > 0 || size < overlapBytes || f.overlaps > maxOverlaps || f.cfg.MayOverlap == nil || !f.cfg.MayOverlap() {
+	if f.overlaps++; len(f.pauses.due) > 0 || size < overlapBytes || f.overlaps > maxOverlaps || f.cfg.MayOverlap == nil || !f.cfg.MayOverlap(parts[0].sink, size) {
 		f.overlaps = 0
 	}
 	for _, p := range appended {

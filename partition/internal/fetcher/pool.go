@@ -42,9 +42,9 @@ type Config[S Sink] struct {
 	Sync func([]S)
 	// ResponseBytes is the size of a full response.
 	ResponseBytes int
-	// MayOverlap reports whether sources understand Position.Received, so that a fetch can overlap a
-	// sync. nil means that they never do.
-	MayOverlap func() bool
+	// MayOverlap reports whether a fetch may overlap the sync of that many bytes in a sink's directory.
+	// The sources must understand Position.Received. nil means never.
+	MayOverlap func(sink S, bytes int) bool
 	// MayPause reports whether a sink may catch up more slowly for the sake of the others. nil means never.
 	MayPause func(S) bool
 	// AwaitChanges returns when a burst of Follow and Unfollow calls is over.

@@ -50,3 +50,15 @@ func (d device) stepSegments() int { return min(d.scale(), 8) }
 func (d device) suffersFromWriteback(segments int) bool {
 	return d.latency >= time.Millisecond && time.Duration(segments)*min(d.latency, 4*time.Millisecond) >= 200*time.Millisecond
 }
+
+// zerosAhead is the step in which a journal file grows. It bounds the delay that growth adds to a commit.
+func (d device) zerosAhead(sizes Sizes) int {
+	return max(min(d.stepBytes(), int(sizes.Due/8)), len(zeros))
+}
+
+// LargeWrite returns the bytes that take the disk about as long to write as to sync, or longer.
+func (j *Journal) LargeWrite() int {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.device.stepBytes()
+}

@@ -151,11 +151,12 @@ func (f *file) recycle(generation uint64, observe func(time.Duration)) error {
 	return nil
 }
 
-// zeros extend a file ahead of its frames. Its length bounds the delay that this adds to a commit.
+// zeros extend a file ahead of its frames.
 var zeros = make([]byte, 512<<10)
 
-// write durably writes a frame at f.end, and returns where it ends.
-func (f *file) write(fr *frame) (end int64, err error) {
+// write durably writes a frame at f.end, and returns where it ends. If the file grows, up to ahead
+// zeros follow the frame, so that the next commits change no metadata.
+func (f *file) write(fr *frame, ahead int) (end int64, err error) {
 	n := len(fr.bytes)
 	padded := slices.Grow(fr.bytes, wholeBlocks(n)-n)[:wholeBlocks(n)]
 	clear(padded[n:])
@@ -164,14 +165,17 @@ func (f *file) write(fr *frame) (end int64, err error) {
 	if _, err := f.WriteAt(padded, f.end); err != nil {
 		return 0, err
 	}
-	if end = f.end + int64(len(padded)); n >= len(zeros) { // the next frame would not fit into the zeros either
-		f.size = max(f.size, end)
-	} else if end > f.size {
-		ahead, err := f.WriteAt(zeros[:min(end, int64(len(zeros)))], end)
-		if err != nil {
-			return 0, err
+	end = f.end + int64(len(padded))
+	size := max(f.size, end)
+	if nextFramesFit := n < ahead/2; end > f.size && nextFramesFit {
+		for size < end+min(end, int64(ahead)) {
+			written, err := f.WriteAt(zeros[:min(end, int64(len(zeros)))], size)
+			if err != nil {
+				return 0, err
+			}
+			size += int64(written)
 		}
-		f.size = end + int64(ahead)
 	}
+	f.size = size
 	return end, f.Sync()
 }

@@ -166,11 +166,11 @@ func (j *Journal) commitLocked(number uint64) error {
 			// Revocations are written twice, so that one corrupt frame cannot revive a run.
 			j.open.bytes, j.revoked = append(j.open.bytes, j.revoked...), j.revoked[:0]
 		}
-		f := j.active
+		f, ahead := j.active, j.device.zerosAhead(j.sizes)
 		j.writing = true
 		j.mu.Unlock()
 		began := time.Now()
-		end, err := f.write(&j.sealed)
+		end, err := f.write(&j.sealed, ahead)
 		took := time.Since(began)
 		if err == nil { // a frame in a file that was removed is not durable
 			err = f.checkPath(j.FS, f.size)

@@ -38,6 +38,9 @@ func (d *Dir) journalSizes() journal.Sizes {
 // Pace delays a producer's append while the disk is saturated.
 func (d *Dir) Pace(bytes int) { d.journal.Pace(bytes) }
 
+// LargeWrite returns the size from which a write is limited by the disk's bandwidth instead of its latency.
+func (d *Dir) LargeWrite() int { return d.journal.LargeWrite() }
+
 // WriteThrough makes the appends to the log at path survive the end of this process.
 func (d *Dir) WriteThrough(path string) error { return d.journal.WriteThrough(path) }
 
