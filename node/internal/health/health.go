@@ -277,6 +277,7 @@ func (hm *Monitor) Unhealthy() (why []console.Reason) {
 	if slow := hm.SlowDisk.Problem(); slow != "" {
 		why = append(why, console.Reason{Name: "slow disk", Detail: slow})
 	}
+	why = append(why, hm.OverloadedDisks()...)
 	if lost := hm.Certs.AuthorityLost(); lost != "" {
 		why = append(why, console.Reason{Name: "certificates", Detail: lost})
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
@@ -165,6 +166,7 @@ func (s *scrubber) read(ctx context.Context, r *replica.Replica) {
 			return
 		}
 		s.offset = max(s.offset, l.LogStart())
+		began := time.Now()
 		data, err := l.Read(log.Fetch{Offset: s.offset, MaxBytes: scrubChunk, UpTo: log.All, MinOneBatch: true, Buffer: s.buffer})
 		if errors.Is(err, log.ErrOffsetOutOfRange) && s.offset < l.LogStart() {
 			continue // deleted meanwhile
@@ -180,6 +182,7 @@ func (s *scrubber) read(ctx context.Context, r *replica.Replica) {
 		if s.env.Clock.Boot()-s.noted > scrubSaveInterval {
 			s.saveProgress()
 		}
+		clock.Sleep(ctx, s.env.Pressure.Pause(len(data), time.Since(began))) // commits go first
 		_ = s.pace.wait(ctx, len(data))
 	}
 }
