@@ -139,6 +139,7 @@ var Components = []Component{
 	{Dir: "internal/lint"},
 	{Dir: "internal/gates"},
 	{Dir: "internal/testtool"},
+	{Dir: "internal/testtool/disktime", Imports: []string{"internal/vfs"}},
 	{Dir: "integration", Any: true},
 	{Dir: "bench", Any: true, Imports: []string{"integration/harness"}}, // clusters are started in one way
 	{Dir: "tools", Any: true},

@@ -166,7 +166,7 @@ func (s *scrubber) read(ctx context.Context, r *replica.Replica) {
 			return
 		}
 		s.offset = max(s.offset, l.LogStart())
-		began := time.Now()
+		began := s.env.Clock.Boot()
 		data, err := l.Read(log.Fetch{Offset: s.offset, MaxBytes: scrubChunk, UpTo: log.All, MinOneBatch: true, Buffer: s.buffer})
 		if errors.Is(err, log.ErrOffsetOutOfRange) && s.offset < l.LogStart() {
 			continue // deleted meanwhile
@@ -182,7 +182,7 @@ func (s *scrubber) read(ctx context.Context, r *replica.Replica) {
 		if s.env.Clock.Boot()-s.noted > scrubSaveInterval {
 			s.saveProgress()
 		}
-		clock.Sleep(ctx, s.env.Pressure.Pause(len(data), time.Since(began))) // commits go first
+		clock.Sleep(ctx, s.env.Pressure.Pause(len(data), s.env.Clock.Boot()-began)) // commits go first
 		_ = s.pace.wait(ctx, len(data))
 	}
 }
