@@ -39,7 +39,8 @@ func writeBack(dirs []string) error {
 func evict(dirs []string, topic string) (err error) {
 	for _, dir := range dirs {
 		segments, _ := filepath.Glob(filepath.Join(dir, topic+"-*", "*.log"))
-		if len(segments) == 0 {
+		ofBarnabas, _ := filepath.Glob(filepath.Join(dir, "partitions", topic+"-*", "*.log"))
+		if segments = append(segments, ofBarnabas...); len(segments) == 0 {
 			return fmt.Errorf("%s has no segments of %s", dir, topic)
 		}
 		for _, name := range segments {

@@ -27,6 +27,8 @@ const (
 	// restFactor is the pause after a step, as a multiple of its duration. maxRest bounds it.
 	restFactor = 3
 	maxRest    = 500 * time.Millisecond
+	// headStart is the fraction of its limit that the active file may fill before the first step.
+	headStart = 0.15
 	// maxUrgency bounds the factor by which a checkpoint that is behind enlarges its steps.
 	maxUrgency = 16
 )
@@ -76,7 +78,9 @@ func (j *Journal) flushGradually(ctx context.Context, full *fullFile, period tim
 		behind := j.fill() - allowedFill(done, planned)
 		if j.setUrgency(behind); behind <= 0 && len(waiting) > 0 {
 			evenly := time.Duration(done)*min(period/time.Duration(planned), maxStepPause) - time.Since(began)
-			clock.Sleep(ctx, min(max(evenly, restFactor*time.Since(stepBegan)), maxRest))
+			rest := min(max(evenly, restFactor*time.Since(stepBegan)), maxRest)
+			// The rests shorten gradually, because a commit could wait for two steps that have none between them.
+			clock.Sleep(ctx, time.Duration(float64(rest)*min(-behind/headStart, 1)))
 		}
 	}
 	j.mu.Lock()
@@ -85,7 +89,7 @@ func (j *Journal) flushGradually(ctx context.Context, full *fullFile, period tim
 }
 
 // allowedFill is how full the active file may be when a checkpoint has flushed some of its segments.
-func allowedFill(done, planned int) float64 { return 0.1 + 0.7*float64(done)/float64(planned) }
+func allowedFill(done, planned int) float64 { return headStart + (0.8-headStart)*float64(done)/float64(planned) }
 
 // setUrgency adds a step for every 2% by which the active file exceeds allowedFill.
 func (j *Journal) setUrgency(behind float64) {
