@@ -71,8 +71,8 @@ func OpenNode(dataDirs []string, port *cluster.Cluster) (*Node, error) {
 	}
 	n.exchange = &exchange[adoptionOffer, adoption]{
 		name: "migrate.adopt", port: port, self: s.record.Node, peers: s.record.Peers, file: s.file(adoptionFile), decide: n.decide, persistent: true,
-		remedy: "run `barnabas migrate adopt` and `barnabas server` there. If a broker is permanently lost, stop the others and run " +
-			"`barnabas migrate adopt --without ID` on each",
+		remedy: "run `barnabas migrate adopt --config FILE` and `barnabas server --config FILE` there. If a broker is permanently lost, stop the others and run " +
+			"`barnabas migrate adopt --without ID --config FILE` on each",
 	}
 	n.exchange.register()
 	if s.ZooKeeperOnly && !s.registered() {

@@ -135,7 +135,7 @@ func (g *gathering) choose(ctx context.Context, offerOf func(id.BrokerID) (*fina
 	}
 	holder, err := newestOfQuorum(copies)
 	if err != nil && len(absent) > 0 {
-		return nil, fmt.Errorf("%w from %s, and %w: run `barnabas migrate adopt` and then `barnabas server` there (%s)", errTransfer, strings.Join(absent, ", "), err, otherCopies)
+		return nil, fmt.Errorf("%w from %s, and %w: run `barnabas migrate adopt --config FILE` and then `barnabas server --config FILE` there (%s)", errTransfer, strings.Join(absent, ", "), err, otherCopies)
 	} else if err != nil {
 		return nil, fmt.Errorf("%w: pass --zoo-cfg on the other servers' hosts (%s)", err, otherCopies)
 	}

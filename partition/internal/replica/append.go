@@ -251,7 +251,7 @@ func (r *Replica) writeMarkers(v *state.View, l *log.Log, epoch id.LeaderEpoch, 
 	r.lead.term.commits.record(commits, r.env.Clock.Boot())
 	r.mu.Unlock()
 	for _, marker := range markers {
-		marker.CoordinatorEpoch, marker.Timestamp = coordinator, r.env.Clock.Now().UnixMilli()
+		marker.CoordinatorEpoch, marker.Timestamp = coordinator, r.env.Date.Now().UnixMilli()
 		if _, err := l.AppendMarker(marker, epoch, r.env.LogNow()); err != nil {
 			return r.checkAppendError(l, err)
 		}
