@@ -16,16 +16,7 @@ const (
 )
 
 // each calls fn for 0 to n-1, several at a time, and returns when all are done.
-func each(n int, fn func(i int)) { eachUpTo(n, eachLimit, fn) }
-
-func eachUpTo(n, limit int, fn func(i int)) {
-	if n == 1 {
-		fn(0)
-		return
-	}
-	// Neither the context nor the calls can fail.
-	_ = parallel.For(context.Background(), n, limit, func(_ context.Context, i int) error { fn(i); return nil })
-}
+func each(n int, fn func(i int)) { parallel.Range(n, eachLimit, fn) }
 
 // changeEach is each for the items of an administrative request, with up to limit at a time. It waits
 // for the other brokers once, after the last item.
@@ -38,7 +29,7 @@ func (b *broker) changeEach(ctx context.Context, n, limit int, change func(ctx c
 			finish()
 		}()
 	}
-	eachUpTo(n, limit, func(i int) { change(ctx, i) })
+	parallel.Range(n, limit, func(i int) { change(ctx, i) })
 }
 
 // configLimit is the limit of changeEach for configurations of up to largest bytes. Concurrent

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/parallel"
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/internal/schedule"
@@ -120,7 +121,7 @@ func (round *updateRound) openAndClose(ctx context.Context, updates []*update) {
 	defer groups.Wait()
 	for dir, updates := range task.GroupBy(updates, func(u *update) *logdir.Dir { return u.dir }) {
 		groups.Go(func() {
-			task.InParallel(updates, round.m.cfg.Workers, func(u *update) {
+			parallel.Each(updates, round.m.cfg.Workers, func(u *update) {
 				defer dir.TakeWorker()()
 				round.apply(ctx, u)
 			})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/parallel"
 	"github.com/barnabas-mq/barnabas/partition/internal/fetcher"
 	"github.com/barnabas-mq/barnabas/partition/internal/maintenance"
 	"github.com/barnabas-mq/barnabas/partition/internal/schedule"
@@ -117,7 +118,7 @@ func (q *workQueue) take() batch {
 
 // InParallel runs fn on each item, at most n at a time, and waits for all. One item runs on the caller's goroutine.
 func InParallel[T any](items []T, n int, fn func(T)) {
-	task.InParallel(items, n, fn)
+	parallel.Each(items, n, fn)
 }
 
 // awaitRoles waits until the reconciler's current round has assigned its roles. Thousands may

@@ -9,6 +9,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/parallel"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/partition/record"
 	"github.com/barnabas-mq/barnabas/sharepartition/inflight"
@@ -152,7 +153,7 @@ func (f *fetch) planAll(ctx context.Context, w *waiter) (readings []reading, wai
 			take(&p)
 		}
 	}
-	partition.InParallel(writing, maxParallelWrites, func(p *planned) {
+	parallel.Each(writing, maxParallelWrites, func(p *planned) {
 		for p.write != nil {
 			if err := p.write(ctx); err != nil {
 				*p = planned{reading: reading{item: p.item}, err: err}

@@ -11,8 +11,8 @@ import (
 	"sync"
 	"syscall"
 
+	"github.com/barnabas-mq/barnabas/internal/parallel"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
-	"github.com/barnabas-mq/barnabas/partition/internal/task"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
@@ -138,7 +138,7 @@ func (j *Journal) locate() error {
 // sync the kernel considers such pages clean.
 func (j *Journal) rewriteAll(runs []*run, volumeSyncFollows bool) (done []*run, first error) {
 	var mu sync.Mutex
-	task.InParallel(runs, VolumeSyncThreshold, func(r *run) {
+	parallel.Each(runs, VolumeSyncThreshold, func(r *run) {
 		unapplied, err := j.applyTo(r.path, r.stored.entries, r.segment == nil, volumeSyncFollows)
 		if err == nil && mayBeAcknowledged(unapplied) {
 			err = j.saveUnapplied(r, unapplied)

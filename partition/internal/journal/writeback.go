@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
-	"github.com/barnabas-mq/barnabas/partition/internal/task"
+	"github.com/barnabas-mq/barnabas/internal/parallel"
 )
 
 // A commit queues behind whatever the disk is already writing. Flushing a whole journal file's
@@ -73,7 +73,7 @@ func (j *Journal) flushGradually(ctx context.Context, full *fullFile, period tim
 		for _, r := range step {
 			_ = r.segment.writeTail() // the flush tries again
 		}
-		task.InParallel(step, len(step), func(r *run) { _ = r.segment.flush() }) // a failure leaves the run unflushed
+		parallel.Each(step, len(step), func(r *run) { _ = r.segment.flush() }) // a failure leaves the run unflushed
 		done := planned - len(waiting)
 		behind := j.fill() - allowedFill(done, planned)
 		if j.setUrgency(behind); behind <= 0 && len(waiting) > 0 {
@@ -89,7 +89,9 @@ func (j *Journal) flushGradually(ctx context.Context, full *fullFile, period tim
 }
 
 // allowedFill is how full the active file may be when a checkpoint has flushed some of its segments.
-func allowedFill(done, planned int) float64 { return headStart + (0.8-headStart)*float64(done)/float64(planned) }
+func allowedFill(done, planned int) float64 {
+	return headStart + (0.8-headStart)*float64(done)/float64(planned)
+}
 
 // setUrgency adds a step for every 2% by which the active file exceeds allowedFill.
 func (j *Journal) setUrgency(behind float64) {

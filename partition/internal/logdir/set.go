@@ -22,10 +22,10 @@ import (
 	"sync"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/parallel"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/journal"
-	"github.com/barnabas-mq/barnabas/partition/internal/task"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/replication"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -74,7 +74,7 @@ func (s *Set) Close() error {
 // Open opens the directories and the checkpoint. A failure of the first directory is fatal; others
 // are taken offline.
 func (s *Set) Open(checkpointDir string, offline func(i int) error) (err error) {
-	task.InParallel(s.All, len(s.All), func(d *Dir) {
+	parallel.Each(s.All, len(s.All), func(d *Dir) {
 		if d.Number == 0 {
 			err = d.open()
 		} else if why := offline(d.Number); why != nil {

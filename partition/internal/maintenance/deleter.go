@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/parallel"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
@@ -141,11 +142,11 @@ func (x *Deleter) DeleteTopics(deleted []DeletedTopic) {
 			x.replicas.Close(r, (*log.Log).Abandon)
 		}
 	}
-	task.InParallel(open, x.env.Workers, func(r *replica.Replica) { x.replicas.Close(r, (*log.Log).Close) })
+	parallel.Each(open, x.env.Workers, func(r *replica.Replica) { x.replicas.Close(r, (*log.Log).Close) })
 	if err := x.dirs.Ends.Remove(func(k state.TopicIDPartition) bool { kept, ok := keep[k.Topic]; return ok && !kept }); err != nil {
 		x.env.Log.Warn("failed to remove deleted topics from the log end checkpoint", slog.Any("error", err))
 	}
-	task.InParallel(x.dirs.All, len(x.dirs.All), func(d *logdir.Dir) {
+	parallel.Each(x.dirs.All, len(x.dirs.All), func(d *logdir.Dir) {
 		if d.Offline() != nil {
 			x.failed.Add(deleted...)
 		} else if err := d.DeleteTopics(keep, names); err != nil {

@@ -5,8 +5,8 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/parallel"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
-	"github.com/barnabas-mq/barnabas/partition/internal/task"
 )
 
 // rollback records that the log, at a given leader epoch and end, has no commit marker at or above
@@ -20,7 +20,7 @@ type rollback struct {
 func (l *link) serveFailovers(ctx context.Context) {
 	for clock.Sleep(ctx, minStepInterval) {
 		if m, ok := l.env.View().Mirror(l.name); ok && m.Failover != nil {
-			task.InParallel(l.current(), parallelRewinds, func(s *sink) {
+			parallel.Each(l.current(), parallelRewinds, func(s *sink) {
 				if err := s.rollBack(ctx); err != nil {
 					s.fail(err)
 				}

@@ -13,10 +13,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/parallel"
 	"github.com/barnabas-mq/barnabas/mirror/source"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/fetcher"
-	"github.com/barnabas-mq/barnabas/partition/internal/task"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -204,12 +204,12 @@ func findRoute(t *kmsg.MetadataResponseTopic, tp id.TopicPartition, sourceID id.
 }
 
 // forEach runs a job on each partition. It uses a client of its own, whose requests do not queue behind long polls.
-func (s *session) forEach(ctx context.Context, m *state.Mirror, sinks []*sink, parallel int, job func(*sink, *kafkaSource) error) {
+func (s *session) forEach(ctx context.Context, m *state.Mirror, sinks []*sink, workers int, job func(*sink, *kafkaSource) error) {
 	client, dialErr := source.Opener(s.link.env.OpenCredentials).DialOn(ctx, s.link.env.Network, m)
 	if dialErr == nil {
 		defer client.Close()
 	}
-	task.InParallel(sinks, parallel, func(sink *sink) {
+	parallel.Each(sinks, workers, func(sink *sink) {
 		err := dialErr
 		if r, ok := s.route(sink.Key()); ok && err == nil {
 			err = job(sink, s.source(client, r.leader))

@@ -9,10 +9,10 @@ import (
 	"sync/atomic"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/parallel"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
-	"github.com/barnabas-mq/barnabas/partition/internal/task"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -213,7 +213,7 @@ func (s *Set) StopServing() {
 // CloseLogs closes all logs and records the clean shutdown. It reports whether all were synced.
 func (s *Set) CloseLogs() (synced bool) {
 	var unsynced atomic.Bool
-	task.InParallel(s.syncers, len(s.syncers), func(dir *syncer) {
+	parallel.Each(s.syncers, len(s.syncers), func(dir *syncer) {
 		dir.round(slices.DeleteFunc(s.All(), func(r *Replica) bool {
 			return r.Dir != dir.dir || r.store.log == nil || r.store.log.SyncedEnd() == r.store.log.LogEnd()
 		}))
@@ -227,7 +227,7 @@ func (s *Set) CloseLogs() (synced bool) {
 			closing[d] = c
 		}
 	}
-	task.InParallel(s.All(), s.env.Workers, func(r *Replica) {
+	parallel.Each(s.All(), s.env.Workers, func(r *Replica) {
 		r.appendMu.Lock()
 		defer r.appendMu.Unlock()
 		if r.store.log == nil {

@@ -4,26 +4,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-)
 
-// InParallel runs fn on each item, at most n at a time, and waits for all. One item runs on the
-// caller's goroutine. It is on the sync path, so unlike errgroup it starts no goroutine per item.
-func InParallel[T any](items []T, n int, fn func(T)) {
-	if len(items) == 1 {
-		fn(items[0])
-		return
-	}
-	var wg sync.WaitGroup
-	var next atomic.Int64
-	for range min(n, len(items)) {
-		wg.Go(func() {
-			for i := next.Add(1); i <= int64(len(items)); i = next.Add(1) {
-				fn(items[i-1])
-			}
-		})
-	}
-	wg.Wait()
-}
+	"github.com/barnabas-mq/barnabas/internal/parallel"
+)
 
 const (
 	// widenAfter is how long a round of disk operations may take before the rest of it runs with up to maxDiskWorkers at once.
@@ -35,7 +18,7 @@ const (
 // takes about as long as one operation.
 func OnDisk[T any](items []T, n int, fn func(T)) {
 	if len(items) <= n {
-		InParallel(items, n, fn)
+		parallel.Each(items, n, fn)
 		return
 	}
 	var next atomic.Int64
