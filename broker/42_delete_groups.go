@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -28,7 +29,7 @@ func (h *groupHandlers) deleteGroups(ctx context.Context, c *call, req *kmsg.Del
 	resp.Groups = make([]kmsg.DeleteGroupsResponseGroup, len(req.Groups))
 	v := h.deps.Views.View()
 	ownTool := c.clientID == "barnabas-cli" || c.clientID == "barnabas-console" || c.clientID == "barnabas-verify"
-	keepZooKeeper := !ownTool && v.Level() >= state.Release04Level
+	keepZooKeeper := !ownTool && v.Level() >= feature.OffsetStores
 	each(len(req.Groups), func(i int) {
 		out := kmsg.NewDeleteGroupsResponseGroup()
 		out.Group = req.Groups[i]

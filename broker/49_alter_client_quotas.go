@@ -12,6 +12,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/broker/quota"
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -85,8 +86,8 @@ func (h *configHandlers) alterQuotas(ctx context.Context, c *call, asked *kmsg.A
 		return faultOf(kerr.UnsupportedVersion, fmt.Sprintf("ip quotas and combined user and client-id quotas require feature level %d; upgrade all nodes, then run `barnabas cluster level`",
 			state.QuotasLevel))
 	}
-	if named := quota.Named(quota.Default); (e.User == named || e.Client == named) && v.Level() < state.Release04Level { // 0.3.0 would apply it to everyone
-		return faultOf(kerr.UnsupportedVersion, needsLevel("quotas for the name "+quota.Default, state.Release04Level))
+	if named := quota.Named(quota.Default); (e.User == named || e.Client == named) && v.Level() < feature.LiteralDefaultQuota { // 0.3.0 would apply it to everyone
+		return faultOf(kerr.UnsupportedVersion, needsLevel("quotas for the name "+quota.Default, feature.LiteralDefaultQuota))
 	}
 	if validateOnly {
 		return nil

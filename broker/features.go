@@ -9,16 +9,16 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// feature is a Kafka feature flag (KIP-584). at derives its finalized version from the cluster's
+// kafkaFeature is a Kafka feature flag (KIP-584). at derives its finalized version from the cluster's
 // feature level.
-type feature struct {
+type kafkaFeature struct {
 	name     string
 	min, max int16 // versions that this build can serve
 	at       func(level uint32) int16
 }
 
 // features is sorted by name.
-var features = []feature{
+var features = []kafkaFeature{
 	{"eligible.leader.replicas.version", 0, 1, fromLevel(state.EligibleLevel, 1)}, // KIP-966
 	{"group.version", 0, 1, fromLevel(0, 1)},                                      // consumer groups (KIP-848)
 	{"metadata.version", 7, 30, fromLevel(0, 30)},                                 // 4.3, the highest that Kafka UIs recognize

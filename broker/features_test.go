@@ -17,7 +17,7 @@ import (
 func TestFeaturesFollowTheFeatureLevel(t *testing.T) {
 	all := features
 	t.Cleanup(func() { features = all })
-	features = append(features[:len(features):len(features)], feature{"test.version", 0, 2, func(level uint32) int16 { return int16(2 * (level - 1)) }})
+	features = append(features[:len(features):len(features)], kafkaFeature{"test.version", 0, 2, func(level uint32) int16 { return int16(2 * (level - 1)) }})
 	f := start(t, nil)
 	c := f.dial(t)
 	finalized := func() (version int16, epoch int64) {

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/mirror/extension"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -29,7 +30,7 @@ func readOnly(v *state.View, topic string) *fault {
 
 // tagForMirror adds a view's index to a response for another cluster's mirror.
 func tagForMirror(c *call, v *state.View, tags *kmsg.Tags) {
-	if strings.HasPrefix(c.clientID, extension.ClientPrefix) && v.Level() >= state.Release03Level {
+	if strings.HasPrefix(c.clientID, extension.ClientPrefix) && v.Level() >= feature.MirrorCheckpoints {
 		extension.SetIndex(tags, v.Index())
 	}
 }

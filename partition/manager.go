@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
@@ -96,7 +97,7 @@ func New(cfg Config, deps Deps) (*Manager, error) {
 		Sync:          replica.Sync, AwaitChanges: m.work.awaitRoles, Throttle: e.Throttle(setting.FollowerReplicationThrottledRate.Name),
 		MayPause: func(r *replica.Replica) bool { return r.Meta.MayPauseCatchUp() },
 		MayOverlap: func(r *replica.Replica, bytes int) bool {
-			return e.View().Level() >= state.Release03Level && bytes >= r.Dir.LargeWrite()
+			return e.View().Level() >= feature.OverlappedFetches && bytes >= r.Dir.LargeWrite()
 		},
 	})
 	m.clients.find = func(tp id.TopicPartition) (fetchedReplica, bool) {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
@@ -157,7 +158,7 @@ func (c *Config) topicDefaults() map[string]string {
 
 // localDeleteDelay is the delete delay of a topic if the metadata does not track it, and otherwise 0.
 func (m *Manager) localDeleteDelay(v *state.View, topic string) time.Duration {
-	if v.Level() >= state.Release03Level {
+	if v.Level() >= feature.Undelete {
 		return 0
 	}
 	return m.configOf(v, topic, id.TopicID{}).DeleteDelay

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/jvmconsumer"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -46,7 +47,7 @@ func (b *StateBackend) explainSharedView(ctx context.Context, c Caller, report *
 	if b.cfg.Coordinator == nil {
 		return false
 	}
-	r, err := b.cfg.Coordinator.Do(ctx, &statepb.Command{Version: state.CommandVersion, Level: state.Release04Level, Origin: c.origin(),
+	r, err := b.cfg.Coordinator.Do(ctx, &statepb.Command{Version: state.CommandVersion, Level: feature.MemberViews, Origin: c.origin(),
 		Body: &statepb.Command_ExplainSharedView{ExplainSharedView: report}})
 	return err == nil && r.Code == statepb.Code_OK
 }

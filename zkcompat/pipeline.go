@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -73,7 +74,7 @@ func (c *conn) planPipeline() *pipeline {
 		}
 	}
 	before := b.view.Load()
-	if before.Level() < state.Release02Level {
+	if before.Level() < feature.PipelinedWrites {
 		return nil
 	}
 	c.sentRequest.Store(true)
@@ -168,7 +169,7 @@ func (p *pipeline) plan(w *Write) (ztree.Plan, bool) {
 
 // propose returns the outcome of the command, and the results of the requests that were applied. Those of a transaction end with the part that failed.
 func (p *pipeline) propose(ctx context.Context) (overall Result, results [][]Result, err error) {
-	all, err := p.backend.propose(ctx, &statepb.Command{Level: state.Release02Level, Origin: p.caller.origin(),
+	all, err := p.backend.propose(ctx, &statepb.Command{Level: feature.PipelinedWrites, Origin: p.caller.origin(),
 		Body: &statepb.Command_Multi{Multi: &statepb.Multi{Pipeline: p.steps}}})
 	if err != nil {
 		return Result{}, nil, err

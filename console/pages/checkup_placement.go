@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
@@ -55,7 +56,7 @@ func (a *advice) legacyEndpoints() {
 		}
 		hidden = append(hidden, fmt.Sprint(b.ID))
 		if slices.ContainsFunc(b.Endpoints, func(e state.Endpoint) bool { return e.Protocol == "" }) {
-			remedy = fmt.Sprintf("Add a listener named PLAINTEXT. A plaintext listener with another name is published when the broker restarts at feature level %d.", state.Release02Level)
+			remedy = fmt.Sprintf("Add a listener named PLAINTEXT. A plaintext listener with another name is published when the broker restarts at feature level %d.", feature.ListenerDetails)
 		}
 	}
 	if len(hidden) == 0 || !servesZooKeeper {

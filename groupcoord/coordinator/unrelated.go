@@ -8,6 +8,7 @@ import (
 	"github.com/barnabas-mq/barnabas/groupcoord/classic"
 	"github.com/barnabas-mq/barnabas/groupcoord/internal/subscription"
 	"github.com/barnabas-mq/barnabas/groupcoord/predict"
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -67,9 +68,9 @@ func (c *mixedGroups) sharesTopic(group string, members []*state.Member, joining
 }
 
 // consumesAny reports whether a live, published or joining consumer may read one of the sorted
-// topics. Below Release04Level, Apply gives a classic group's members all topics.
+// topics. Below feature.UnrelatedConsumers, Apply gives a classic group's members all topics.
 func (c *mixedGroups) consumesAny(group string, topics []string, joining ...predict.Consumer) (found bool) {
-	if c.View.Level() < state.Release04Level {
+	if c.View.Level() < feature.UnrelatedConsumers {
 		return true
 	}
 	reads := func(reg state.Registration, valid bool) bool { return valid && c.consumes(group, reg, topics) }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/groupcoord/predict"
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -210,7 +211,7 @@ func (md *mode) turnSharedReason() {
 		return
 	}
 	if changed := md.gen.row.SharedBecause != md.sharedBecause || md.gen.row.Nonconforming != md.nonconforming; changed && md.sched.mayPut() {
-		md.sched.put(&statepb.Command{Level: state.Release04Level, Body: &statepb.Command_ExplainSharedView{
+		md.sched.put(&statepb.Command{Level: feature.MemberViews, Body: &statepb.Command_ExplainSharedView{
 			ExplainSharedView: &statepb.ExplainSharedView{Group: md.name, Reason: md.sharedBecause, Nonconforming: md.nonconforming}}})
 	}
 }

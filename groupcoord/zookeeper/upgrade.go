@@ -22,7 +22,7 @@ const (
 // Deprecated: brokers apply fences on their own; see package fetchgate.
 func (c *Groups) Fencing(group string, tp id.TopicPartition) bool { return false }
 
-// turnLeftovers removes reservations, which Apply creates below state.Release03Level, and the fences
+// turnLeftovers removes reservations, which Apply creates below feature.PlainClaims, and the fences
 // that a coordinator of version 0.2.0 stored. A reservation keeps other consumers from claiming an
 // expired member's partition. A fence barred one connection from fetching a partition.
 func (gn *generation) turnLeftovers() {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/groupcoord/predict"
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -111,7 +112,7 @@ func (vs *views) turnViews() {
 	}
 	if newGeneration || kafkaSideChanged || len(cmd.Views) > 0 {
 		vs.converged, vs.checkAt = false, vs.Now // Apply may reject it
-		vs.sched.put(&statepb.Command{Level: state.Release04Level, Body: &statepb.Command_PublishViews{PublishViews: cmd}})
+		vs.sched.put(&statepb.Command{Level: feature.MemberViews, Body: &statepb.Command_PublishViews{PublishViews: cmd}})
 		return
 	}
 	vs.completeViews(members)

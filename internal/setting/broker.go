@@ -1,13 +1,14 @@
 package setting
 
-import "math"
+import (
+	"math"
+
+	"github.com/barnabas-mq/barnabas/internal/feature"
+)
 
 // fewestConnections is the lowest connection limit at which an admin tool can still revert the
 // setting.
 const fewestConnections = 5
-
-// release04Level is Release04Level of raftmeta/state, which imports this package.
-const release04Level = 8
 
 const noThreadPools = NoEffect + "Threads are managed by the Go runtime."
 
@@ -109,14 +110,14 @@ var (
 	MaxMetadataBytes = broker(Definition{
 		Name: MaxMetadataBytesKey,
 		Type: Int, Default: "536870912", Valid: Within(1<<20, math.MaxInt32),
-		ClusterWide: true, Level: release04Level,
+		ClusterWide: true, Level: feature.DynamicLimits,
 		Help: "Memory limit for committed offsets, groups, transactional IDs and dynamic configuration. Beyond it, the applications that hold the most are rejected.",
 	})
 
 	MaxProducerStateBytes = broker(Definition{
 		Name: MaxProducerStateBytesKey,
 		Type: Long, Default: "0", Valid: atLeast(1 << 20),
-		Level: release04Level,
+		Level: feature.DynamicLimits,
 		Help:  "Memory limit for the state of idempotent producers in all partitions of a broker. Beyond it, the partitions with the most producers evict idle ones. 0 means an eighth of barnabas.memory.limit.bytes.",
 		File:  File{Valid: new(atLeast(0))},
 	})
@@ -174,21 +175,21 @@ var (
 	TransactionalIDExpirationMs = broker(Definition{
 		Name: TransactionalIDExpirationMsKey,
 		Type: Int, Default: "604800000", Valid: Within(1, math.MaxInt32),
-		ClusterWide: true, Level: release04Level,
+		ClusterWide: true, Level: feature.DynamicLimits,
 		Help: "Time after which an unused transactional ID expires.",
 	})
 
 	ZooKeeperMaxBytes = broker(Definition{
 		Name: ZooKeeperMaxBytesKey,
 		Type: Int, Default: "268435456", Valid: Within(1<<20, math.MaxInt32),
-		ClusterWide: true, Level: release04Level,
+		ClusterWide: true, Level: feature.DynamicLimits,
 		Help: "Memory limit for znodes created by clients. Beyond it, writes to the largest subtrees are rejected.",
 	})
 
 	ZooKeeperMaxClientCnxns = broker(Definition{
 		Name: ZooKeeperMaxClientCnxnsKey,
 		Type: Int, Default: "0", Valid: Within(0, math.MaxInt32),
-		Level: release04Level,
+		Level: feature.DynamicLimits,
 		Help:  "Maximum number of ZooKeeper connections from one IP address (maxClientCnxns). 0 means half of the port's capacity.",
 	})
 )

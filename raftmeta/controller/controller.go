@@ -39,6 +39,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -453,7 +454,7 @@ func (c *Controller) decideBrokers(out []Decision, now time.Duration, at func(ti
 					pendingCommand{broker: b.ID, holds: c.hold(b.ID)}))
 			}
 		case b.Visible && shown > 1:
-			mayBeRestarting := b.Liveness != state.Left || c.view.Level() >= state.Release04Level
+			mayBeRestarting := b.Liveness != state.Left || c.view.Level() >= feature.LastingBrokerZnodes
 			if mayBeRestarting && now < m.absentSince+HideAfter {
 				at(m.absentSince + HideAfter)
 				return true

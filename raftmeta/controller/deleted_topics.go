@@ -3,8 +3,8 @@ package controller
 import (
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -22,7 +22,7 @@ type excessCheck struct {
 // decideDeletedTopics ends the delete delays of topics that exceed the bound on deleted topics.
 func (c *Controller) decideDeletedTopics(out []Decision, now time.Duration) []Decision {
 	_, inFlight := c.pending[c.excess.decision]
-	if inFlight || now < c.excess.next || c.view.Level() < state.Release05Level {
+	if inFlight || now < c.excess.next || c.view.Level() < feature.DeletedTopicBound {
 		return out
 	}
 	c.excess.next = now + excessCheckInterval
@@ -34,7 +34,7 @@ func (c *Controller) decideDeletedTopics(out []Decision, now time.Duration) []De
 		return out
 	}
 	body := &statepb.Command_ForgetDeletedTopics{ForgetDeletedTopics: forget}
-	d := c.newDecision(&statepb.Command{Level: state.Release05Level, Body: body}, pendingCommand{broker: id.NoBroker})
+	d := c.newDecision(&statepb.Command{Level: feature.DeletedTopicBound, Body: body}, pendingCommand{broker: id.NoBroker})
 	c.excess.decision = d.ID
 	return append(out, d)
 }

@@ -3,8 +3,8 @@ package controller
 import (
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -26,7 +26,7 @@ func (c *Controller) decidePurge(out []Decision, now time.Duration, at func(time
 	if _, inFlight := c.pending[c.purge.decision]; inFlight || now < c.purge.next {
 		return out
 	}
-	step := c.newDecision(&statepb.Command{Level: state.Release04Level, Body: &statepb.Command_PurgeOffsets{PurgeOffsets: &statepb.PurgeOffsets{}}},
+	step := c.newDecision(&statepb.Command{Level: feature.OffsetSteps, Body: &statepb.Command_PurgeOffsets{PurgeOffsets: &statepb.PurgeOffsets{}}},
 		pendingCommand{broker: id.NoBroker})
 	c.purge = purge{decision: step.ID, next: now + purgeInterval}
 	return append(out, step)

@@ -3,6 +3,7 @@ package state
 import (
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/setting"
 )
 
@@ -10,7 +11,7 @@ import (
 // can also set it on a tiered topic, where it is not: tiered records are the backup's objects.
 func (v *View) ExcludedFromBackup(topic string) bool {
 	disabled := strings.EqualFold(strings.TrimSpace(v.topicValue(topic, setting.BackupEnable.Name)), "false")
-	if !disabled || v.meta.Level < Release04Level {
+	if !disabled || v.meta.Level < feature.BackupExclusion {
 		return false
 	}
 	t, ok := v.Topic(topic)

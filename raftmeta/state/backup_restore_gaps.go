@@ -1,6 +1,7 @@
 package state
 
 import (
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -21,8 +22,8 @@ func (v *View) RestoreGaps(t id.TopicID, partition int32) []*RestoreGap {
 }
 
 func (s *backupOwner) allowRestoreGaps(c *statepb.AllowRestoreGaps) *statepb.Result {
-	if s.meta.Level < Release04Level {
-		return s.refuse(statepb.Code_LEVEL, "needs feature level %d, the cluster is at %d", Release04Level, s.meta.Level)
+	if s.meta.Level < feature.RestoreGaps {
+		return s.refuse(statepb.Code_LEVEL, "needs feature level %d, the cluster is at %d", feature.RestoreGaps, s.meta.Level)
 	}
 	for _, topicID := range c.TopicIds {
 		if old, ok := s.topicRestores.get(string(topicID)); ok {

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/setting"
 )
@@ -49,7 +50,9 @@ func (v *View) HasTiers(t id.TopicID) (has bool) {
 // Tiered reports whether remote.storage.enable is in effect. A znode write can also set it on a
 // compacted, mirrored or internal topic, where it is not. A cleanup policy in a broker's
 // configuration file is not known here.
-func (v *View) Tiered(topic string) bool { return v.meta.Level >= Release03Level && v.tiered(topic) }
+func (v *View) Tiered(topic string) bool {
+	return v.meta.Level >= feature.ObjectStorage && v.tiered(topic)
+}
 
 func (t *tables) tiered(topic string) bool {
 	if !t.topicFlag(topic, setting.RemoteStorageEnable.Name) {

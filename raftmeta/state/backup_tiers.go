@@ -1,6 +1,7 @@
 package state
 
 import (
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -17,7 +18,7 @@ func (s *backupOwner) commitTiers(c *statepb.CommitTiers) *statepb.Result {
 // commitTier publishes an upload, after which replicas may delete their local copies. It is
 // compare-and-set on the leader epoch and the manifest, so that no upload replaces a later one.
 func (s *backupOwner) commitTier(c *statepb.TierCommit) *statepb.Result {
-	recovered := c.Recovered && s.meta.Level >= Release04Level
+	recovered := c.Recovered && s.meta.Level >= feature.TierRecovery
 	t, old, r := s.tierInEpoch(c.TopicId, c.Partition, c.LeaderEpoch, recovered)
 	switch {
 	case r != nil:

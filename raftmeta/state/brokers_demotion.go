@@ -3,6 +3,7 @@ package state
 import (
 	"slices"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -21,8 +22,8 @@ func (v *View) Demoted(b id.BrokerID) bool {
 // setBrokerDemoted only sets the flag. Partition leaders change the ISRs, because they alone know
 // which followers can take the broker's place.
 func (s *brokersOwner) setBrokerDemoted(c *statepb.SetBrokerDemoted) *statepb.Result {
-	if s.meta.Level < Release04Level {
-		return s.refuse(statepb.Code_LEVEL, "needs feature level %d, the cluster is at %d", Release04Level, s.meta.Level)
+	if s.meta.Level < feature.Demotion {
+		return s.refuse(statepb.Code_LEVEL, "needs feature level %d, the cluster is at %d", feature.Demotion, s.meta.Level)
 	}
 	old, ok := s.brokers.get(keyU32(uint32(c.Broker)))
 	if !ok || uint64(old.Epoch) != c.Epoch || old.Liveness != Live {

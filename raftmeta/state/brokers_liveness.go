@@ -1,6 +1,7 @@
 package state
 
 import (
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -25,7 +26,7 @@ func (s *brokersOwner) fenceBroker(c *statepb.FenceBroker) *statepb.Result {
 	zx := s.zxid()
 	s.topicsOwner.failOverBroker(b.ID, zx, c.Proven || c.Left, false)
 	s.changed(Change{Kind: BrokerFenced, ZXID: zx, Broker: b.ID})
-	if c.Left && s.meta.Level < Release04Level { // from that level, the znode outlasts a quick restart
+	if c.Left && s.meta.Level < feature.LastingBrokerZnodes { // from that level, the znode outlasts a quick restart
 		s.setBrokerVisible(&statepb.SetBrokerVisible{Broker: c.Broker, Epoch: c.Epoch})
 	}
 	return &statepb.Result{Zxid: int64(zx)}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -44,7 +45,7 @@ func (s *brokersOwner) registerBroker(c *statepb.RegisterBroker) *statepb.Result
 	}
 	for _, p := range c.Endpoints {
 		e := endpoint(p)
-		if s.meta.Level >= Release02Level {
+		if s.meta.Level >= feature.ListenerDetails {
 			e.Protocol = p.GetProtocol()
 		}
 		b.Endpoints = append(b.Endpoints, e)
@@ -98,7 +99,7 @@ func (s *brokersOwner) showRegistered(old, b *Broker, zx id.ZXID) {
 		return
 	}
 	b.Visible = true
-	if old != nil && old.Visible && slices.Equal(old.Endpoints, b.Endpoints) && (old.Rack == b.Rack || s.meta.Level < Release02Level) {
+	if old != nil && old.Visible && slices.Equal(old.Endpoints, b.Endpoints) && (old.Rack == b.Rack || s.meta.Level < feature.ListenerDetails) {
 		b.Stat = old.Stat
 		s.brokers.put(keyU32(uint32(b.ID)), b)
 		return

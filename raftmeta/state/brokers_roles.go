@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -25,8 +26,8 @@ func (v *View) RefusesRole(c *statepb.RegisterBroker) string {
 func refusesRole(level uint32, old *Broker, c *statepb.RegisterBroker) string {
 	switch {
 	case !c.ControllerOnly:
-	case level < Release02Level:
-		return fmt.Sprintf("process.roles=controller needs feature level %d, and the cluster is at %d: run `barnabas cluster level`", Release02Level, level)
+	case level < feature.ControllerOnlyNodes:
+		return fmt.Sprintf("process.roles=controller needs feature level %d, and the cluster is at %d: run `barnabas cluster level`", feature.ControllerOnlyNodes, level)
 	case old != nil && !old.ControllerOnly: // partitions may list it as a replica
 		return fmt.Sprintf("node %d is a broker and cannot change to process.roles=controller: add the role broker, or use an empty directory and a new node.id", old.ID)
 	}

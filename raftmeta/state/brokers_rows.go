@@ -7,7 +7,7 @@ type Endpoint struct {
 	Listener string
 	Host     string
 	Port     int32
-	Protocol string // empty below Release02Level; see SecurityProtocol
+	Protocol string // empty below feature.ListenerDetails; see SecurityProtocol
 }
 
 func (p *Endpoint) encode(e *enc) {
@@ -155,7 +155,7 @@ func (b *Broker) decode(d *dec) {
 }
 
 // SecurityProtocol returns PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. For a broker that registered
-// below Release02Level it goes by the listener's name, and returns "" for a custom name.
+// below feature.ListenerDetails it goes by the listener's name, and returns "" for a custom name.
 func (p *Endpoint) SecurityProtocol() string {
 	if p.Protocol != "" {
 		return p.Protocol

@@ -3,6 +3,7 @@ package state
 import (
 	"slices"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -37,7 +38,7 @@ func (s *clusterOwner) bootstrap(c *statepb.Bootstrap) *statepb.Result {
 		panic(newer("the cluster was founded at feature level %d, this build serves %d to %d", c.Level, MinLevel, MaxLevel))
 	}
 	s.meta.ClusterID, s.meta.Level = c.ClusterId, c.Level
-	s.meta.MemberViews = c.MemberViews && c.Level >= Release04Level
+	s.meta.MemberViews = c.MemberViews && c.Level >= feature.MemberViews
 	zx := s.zxid()
 	s.znodesOwner.createRoots(zx)
 	return &statepb.Result{Zxid: int64(zx)}

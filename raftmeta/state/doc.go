@@ -39,7 +39,7 @@
 //   - A generation is a frozen copy of registrations and topics that members are "shown" instead of
 //     the live tree, so that all compute the same assignment. A placeholder is a synthetic
 //     registration in it that stands in for Kafka-protocol members.
-//   - A claim is an owner znode. Below Release03Level, a reservation briefly keeps an expired
+//   - A claim is an owner znode. Below feature.PlainClaims, a reservation briefly keeps an expired
 //     session's partition for it.
 //   - A Gate is a safeguard that deviates from plain ZooKeeper, and can be disabled per group.
 //   - A stored Fence is a leftover of earlier versions. No node creates or enforces one.

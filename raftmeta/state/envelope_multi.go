@@ -1,10 +1,13 @@
 package state
 
-import "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+import (
+	"github.com/barnabas-mq/barnabas/internal/feature"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
 
 // multi applies a ZooKeeper multi atomically, with one zxid.
 func (s *State) multi(session int64, c *statepb.Multi) *statepb.Result {
-	if len(c.Pipeline) > 0 && s.meta.Level >= Release02Level {
+	if len(c.Pipeline) > 0 && s.meta.Level >= feature.PipelinedWrites {
 		return s.pipeline(session, c.Pipeline)
 	}
 	for _, part := range c.Parts {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -45,12 +46,12 @@ func (s *groupsOwner) checkHolder(c *statepb.ClaimOwner) *statepb.Result {
 	return nil
 }
 
-// checkClaim rejects, below Release03Level, a claim of a partition that is reserved or has an owner
+// checkClaim rejects, below feature.PlainClaims, a claim of a partition that is reserved or has an owner
 // znode under another name. From that level only equal names conflict, as in ZooKeeper: pykafka puts
 // the leader's ID in the name and abandons the znode when leadership moves.
 func (s *groupsOwner) checkClaim(session int64, c *statepb.ClaimOwner) *statepb.Result {
 	partition, _ := claimPartition(c.Name)
-	if partition < 0 || s.meta.Level >= Release03Level {
+	if partition < 0 || s.meta.Level >= feature.PlainClaims {
 		return nil
 	}
 	var taken *statepb.Result
@@ -139,15 +140,15 @@ func (s *groupsOwner) guardDelete(session int64, p Path, z *Znode) *statepb.Resu
 }
 
 // gatesApply reports whether a session's writes are subject to its group's gates. From
-// Release03Level, members of unknown client libraries get plain ZooKeeper behavior.
+// feature.PlainClaims, members of unknown client libraries get plain ZooKeeper behavior.
 func (s *groupsOwner) gatesApply(session int64, group string) bool {
-	return s.meta.Level < Release03Level || memberDialect(s.read.ephemerals.rows, s.read.znodes.rows, session, group) != DialectUnknown
+	return s.meta.Level < feature.PlainClaims || memberDialect(s.read.ephemerals.rows, s.read.znodes.rows, session, group) != DialectUnknown
 }
 
 // protectsOffset reports whether the commit gate may rely on an owner znode. One of pykafka may have
 // been abandoned, and would then block the commits of the actual owner.
 func (s *groupsOwner) protectsOffset(group string, owner *Znode) bool {
-	return s.meta.Level < Release03Level || owner.Dialect != DialectPykafka && s.gatesApply(owner.Stat.EphemeralOwner, group)
+	return s.meta.Level < feature.PlainClaims || owner.Dialect != DialectPykafka && s.gatesApply(owner.Stat.EphemeralOwner, group)
 }
 
 // owned lists a session's partitions in one group, collected before its ephemerals are deleted.

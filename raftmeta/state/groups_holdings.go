@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
@@ -132,7 +133,7 @@ func (r holders) member(group, topic string, partition int32) (m *Member, byLead
 	if t, ok := r.topics.Get(topic); ok {
 		m = g.Holder(t.ID, partition)
 	}
-	return m, !g.Consumer && (r.level < Release04Level || g.mayConsume(topic))
+	return m, !g.Consumer && (r.level < feature.UnrelatedConsumers || g.mayConsume(topic))
 }
 
 // owner returns the owner znode of a partition below the directory of a topic, nil if there is none.

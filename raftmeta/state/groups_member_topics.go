@@ -5,11 +5,12 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // Kafka keeps ZooKeeper-based and Kafka-protocol groups apart, so unrelated applications may have
-// the same group ID. From Release04Level, Kafka-protocol members restrict the claims and commits of
+// the same group ID. From feature.UnrelatedConsumers, Kafka-protocol members restrict the claims and commits of
 // ZooKeeper-based consumers only in topics that they may consume.
 
 // SubscribedTopics returns the topic names in a classic consumer's metadata. It reads only the
@@ -68,7 +69,7 @@ func (g *Group) mayConsume(topic string) bool {
 // of the group's Kafka-protocol members.
 func (s *groupsOwner) isUnrelatedCommit(g *Group, c *statepb.CommitOffsets) bool {
 	namesMember := c.Generation >= 0 || c.Member != "" || c.Instance != ""
-	if namesMember || g == nil || len(g.Members) == 0 || s.meta.Level < Release04Level {
+	if namesMember || g == nil || len(g.Members) == 0 || s.meta.Level < feature.UnrelatedConsumers {
 		return false
 	}
 	ids, ok := s.read.znodes.get(znodeKey(GroupDir(g.Name) + "/ids"))

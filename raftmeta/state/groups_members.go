@@ -6,6 +6,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -170,7 +171,7 @@ func (s *groupsOwner) deleteGroup(c *statepb.DeleteGroup) *statepb.Result {
 		return &statepb.Result{Zxid: int64(s.meta.ZXID)}
 	}
 	zx := s.zxid()
-	if c.KeepZookeeper && s.meta.Level >= Release04Level && s.offsetsOwner.deleteKafkaOffsets(c.Group, zx) {
+	if c.KeepZookeeper && s.meta.Level >= feature.OffsetStores && s.offsetsOwner.deleteKafkaOffsets(c.Group, zx) {
 		s.bumpGroupVersion(c.Group) // every group directory has a row
 		return &statepb.Result{Zxid: int64(zx)}
 	}

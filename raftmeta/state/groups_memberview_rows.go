@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/setting"
 )
@@ -110,7 +111,7 @@ func (v *View) DefaultLegacyAssignment() string {
 
 // LegacyAssignment returns a group's effective value of that setting, and a sentence on its source.
 func (v *View) LegacyAssignment(group string) (value, source string) {
-	if v.Level() < Release04Level {
+	if v.Level() < feature.MemberViews {
 		return AssignByClient, "assignment by the coordinator needs feature level 8"
 	}
 	if !v.GateOn(group, GateGenerations) {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -15,8 +16,8 @@ func (s *groupsOwner) publishViews(c *statepb.PublishViews) *statepb.Result {
 		old = &Legacy{Group: c.Group}
 	}
 	switch _, exists := s.groups.get(c.Group); {
-	case s.meta.Level < Release04Level:
-		return s.refuse(statepb.Code_LEVEL, "member views need feature level %d", Release04Level)
+	case s.meta.Level < feature.MemberViews:
+		return s.refuse(statepb.Code_LEVEL, "member views need feature level %d", feature.MemberViews)
 	case !exists:
 		return s.refuse(statepb.Code_UNKNOWN_GROUP, "there is no group %s", c.Group)
 	case c.Generation != old.Number, c.Revision != old.Revision, c.Next == nil && !old.Coordinated:
@@ -153,8 +154,8 @@ func (s *groupsOwner) checkViewClaim(session int64, c *statepb.ClaimOwner) *stat
 func (s *groupsOwner) explainSharedView(c *statepb.ExplainSharedView) *statepb.Result {
 	old, ok := s.legacies.get(c.Group)
 	switch {
-	case s.meta.Level < Release04Level:
-		return s.refuse(statepb.Code_LEVEL, "member views need feature level %d", Release04Level)
+	case s.meta.Level < feature.MemberViews:
+		return s.refuse(statepb.Code_LEVEL, "member views need feature level %d", feature.MemberViews)
 	case !ok:
 		return s.refuse(statepb.Code_STALE, "group %s has no generation", c.Group)
 	}

@@ -4,6 +4,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -74,7 +75,7 @@ func (s *mirrorsOwner) mirrorTopic(c *statepb.MirrorTopic) *statepb.Result {
 	copyable := c.Topic != nil && !InternalTopic(c.Topic.Name)
 	running := !m.Paused && !m.Finished
 	// A promoted topic may have the only copy of its records, so it is mirrored again only once deleted.
-	staysPromoted := promoted && (exists || s.meta.Level < Release03Level)
+	staysPromoted := promoted && (exists || s.meta.Level < feature.MirrorRecopy)
 	if !copyable || !running || staysPromoted {
 		return s.refuse(statepb.Code_INVALID, "mirror %s does not copy topic %s", m.Name, c.Topic.GetName())
 	}

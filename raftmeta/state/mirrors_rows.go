@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -71,7 +72,7 @@ func (m *Mirror) HasPromoted(topic string) bool {
 
 // Put returns the command that stores m's settings if the row is still at m.Version.
 func (m *Mirror) Put() *statepb.Command {
-	return &statepb.Command{Level: Release02Level, Body: &statepb.Command_PutMirror{PutMirror: &statepb.PutMirror{
+	return &statepb.Command{Level: feature.Mirrors, Body: &statepb.Command_PutMirror{PutMirror: &statepb.PutMirror{
 		Name: m.Name, Version: m.Version, Servers: m.Servers, Zookeeper: m.ZooKeeper, Credentials: []byte(m.Credentials), SourceCluster: m.SourceCluster,
 		Topics: m.Topics, ExcludeTopics: m.ExcludeTopics, Groups: m.Groups, ExcludeGroups: m.ExcludeGroups,
 		Acls: m.ACLs, BytesPerSecond: m.BytesPerSecond, ReplicationFactor: m.ReplicationFactor, Paused: m.Paused, Failback: m.Failback,

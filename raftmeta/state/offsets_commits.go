@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -301,7 +302,7 @@ func (s *offsetsOwner) checkLateItems(c *statepb.CommitOffsets) []*statepb.Resul
 
 // inferredRecreationLevel is the only feature level at which an offset 0 without a committer is taken for the
 // sign of a recreated topic. A tool's write looks the same.
-const inferredRecreationLevel = Release05Level
+const inferredRecreationLevel = feature.InferredRecreation
 
 // awaitsFirstReader reports whether a consumer's commit must leave a partition's offset as it is, because it
 // stems from a deleted topic of the same name. owner is the partition's owner znode, or nil.

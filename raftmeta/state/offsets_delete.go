@@ -3,6 +3,7 @@ package state
 import (
 	"slices"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -73,7 +74,7 @@ func (s *offsetsOwner) expireOffsets(c *statepb.ExpireOffsets) *statepb.Result {
 	zx := s.zxid()
 	dropped, pending := int64(0), s.read.pendingOffsets(c.Group)
 	for _, it := range c.Items {
-		if pending[id.TopicPartition{Topic: it.Topic, Partition: it.Partition}] && s.meta.Level >= Release04Level {
+		if pending[id.TopicPartition{Topic: it.Topic, Partition: it.Partition}] && s.meta.Level >= feature.PendingOffsets {
 			continue
 		}
 		if o, ok := s.read.offset(c.Group, it.Topic, it.Partition); ok && int64(o.Mzxid) == it.Mzxid {

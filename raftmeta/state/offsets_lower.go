@@ -3,6 +3,7 @@ package state
 import (
 	"encoding/binary"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -30,7 +31,7 @@ func (s *offsetsOwner) lowerOffsets(c *statepb.LowerOffsets) *statepb.Result {
 		lowered := &SharePartition{Topic: t.ID, Partition: c.Partition, Began: max(uint64(s.index), old.Began+1),
 			LeaderEpoch: -1, Start: min(old.Start, end), Of: old.Of}
 		exceeds := old.MayExceed(end)
-		if s.meta.Level >= Release05Level {
+		if s.meta.Level >= feature.SeparateOffsetRecords {
 			lowered.Records, lowered.Done, exceeds = old.below(end)
 		}
 		if exceeds {
@@ -41,7 +42,7 @@ func (s *offsetsOwner) lowerOffsets(c *statepb.LowerOffsets) *statepb.Result {
 }
 
 // MayExceed reports whether the group has completed any offset after Start, or Start is beyond end.
-// Below Release05Level, lowering such a row discards all of its Records.
+// Below feature.SeparateOffsetRecords, lowering such a row discards all of its Records.
 func (p *SharePartition) MayExceed(end id.Offset) bool { return p.Start > end || p.Done > 0 }
 
 // Exceeds reports whether the group has state for an offset at or beyond end.

@@ -3,6 +3,7 @@ package state
 import (
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -30,7 +31,7 @@ type purge struct {
 
 // dropTopicOffsets removes the offsets of a topic that was just deleted, or begins to.
 func (s *offsetsOwner) dropTopicOffsets(topic string, groups []*Group, zx id.ZXID) {
-	if s.meta.Level >= Release04Level {
+	if s.meta.Level >= feature.OffsetSteps {
 		s.purgeSome(topic, zx)
 		return
 	}

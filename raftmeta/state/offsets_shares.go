@@ -1,6 +1,7 @@
 package state
 
 import (
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -62,7 +63,7 @@ func (s *offsetsOwner) setShareOffsets(c *statepb.SetShareOffsets) *statepb.Resu
 	case !ok:
 		s.groupsOwner.putGroupRow(&Group{Name: c.Group, Version: uint64(s.index), Generation: 1, ProtocolType: "share", Protocol: "simple", Share: true})
 		s.changed(Change{Kind: GroupChanged, Group: c.Group})
-	case s.meta.Level >= Release05Level: // share partitions have no time of their own for GroupIdle
+	case s.meta.Level >= feature.CheckedCleanup: // share partitions have no time of their own for GroupIdle
 		reset := *g
 		reset.EmptySinceMs = 0
 		s.groupsOwner.putGroupRow(&reset)

@@ -5,17 +5,18 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // Kafka keeps offsets in two stores, ZooKeeper and __consumer_offsets, and removing an offset from
 // one leaves the other. Here both are one row, which records the stores that Kafka would have
-// written. From Release04Level, no expiry or deletion that concerns one store loses an offset that
+// written. From feature.OffsetStores, no expiry or deletion that concerns one store loses an offset that
 // is in the other (docs/design/offsets.md). A row that is removed from __consumer_offsets becomes a
 // stored znode. One that is removed from ZooKeeper stays, marked as having no znode.
 
-// offsetStores is a set of Kafka's stores. It is empty in rows written below Release04Level.
+// offsetStores is a set of Kafka's stores. It is empty in rows written below feature.OffsetStores.
 type offsetStores uint8
 
 const (
@@ -51,7 +52,7 @@ func (v *View) OffsetStores(group string, o *Offset) (zooKeeper, kafka bool) {
 
 // recordStores sets the stores of a new row: its writer's, and those of what it replaces.
 func (s *offsetsOwner) recordStores(o *Offset, replaced offsetStores) {
-	if s.meta.Level < Release04Level {
+	if s.meta.Level < feature.OffsetStores {
 		return
 	}
 	o.stores |= replaced | o.Origin.store()
@@ -64,7 +65,7 @@ func (s *offsetsOwner) recordStores(o *Offset, replaced offsetStores) {
 // offset, as the second half of a dual commit does.
 func (s *offsetsOwner) keepCommitDetails(o, old *Offset) {
 	repeats := o.Origin == FromZnode && o.Offset == old.Offset && o.Metadata == "" && o.By != mirrorCommitter
-	if repeats && s.meta.Level >= Release04Level {
+	if repeats && s.meta.Level >= feature.OffsetStores {
 		o.Metadata, o.LeaderEpoch = old.Metadata, old.LeaderEpoch
 	}
 }
@@ -73,7 +74,7 @@ func (s *offsetsOwner) keepCommitDetails(o, old *Offset) {
 func (s *offsetsOwner) keepKafkaCommit(o, old *Offset, replaced offsetStores) {
 	onlyToZooKeeper := o.Origin == FromZnode && o.By != mirrorCommitter && o.LoweredFrom == 0
 	switch {
-	case s.meta.Level < Release05Level || !onlyToZooKeeper || replaced&inKafka == 0:
+	case s.meta.Level < feature.SeparateOffsetRecords || !onlyToZooKeeper || replaced&inKafka == 0:
 	case old.kafkaCommit != nil:
 		o.kafkaCommit = old.kafkaCommit
 	case old.Offset != o.Offset:
@@ -93,7 +94,7 @@ func (t *tables) znodeOffset(p Path) (*Offset, bool) {
 // removeFromZooKeeper leaves of an offset what was committed through the Kafka API, if anything. The
 // caller accounts for the znode.
 func (s *offsetsOwner) removeFromZooKeeper(p Path, o *Offset) {
-	if s.meta.Level < Release05Level || storesOf(s.read.znodes.rows, p.Group, o)&inKafka == 0 {
+	if s.meta.Level < feature.SeparateOffsetRecords || storesOf(s.read.znodes.rows, p.Group, o)&inKafka == 0 {
 		s.deleteOffsetRow(p.Group, p.Topic, p.Partition)
 		return
 	}
@@ -111,7 +112,7 @@ func (s *offsetsOwner) removeFromZooKeeper(p Path, o *Offset) {
 // protectKafkaOffset refuses to remove an offset through its znode if Kafka would keep it, at the
 // one level that can neither keep nor lose it.
 func (s *offsetsOwner) protectKafkaOffset(p Path, o *Offset) *statepb.Result {
-	if s.meta.Level != Release04Level || storesOf(s.read.znodes.rows, p.Group, o)&inKafka == 0 {
+	if s.meta.Level != feature.OffsetStores || storesOf(s.read.znodes.rows, p.Group, o)&inKafka == 0 {
 		return nil
 	}
 	return s.refuse(statepb.Code_NO_AUTH, "the offset of group %s for %s-%d was committed through the Kafka API, so its znode is no leftover: "+
@@ -122,7 +123,7 @@ func (s *offsetsOwner) protectKafkaOffset(p Path, o *Offset) *statepb.Result {
 // stored znode, which only ZooKeeper-based clients read. Their next commit makes it an offset again.
 func (s *offsetsOwner) deleteKafkaOffset(group, topic string, partition int32, zx id.ZXID) {
 	o, ok := s.read.offset(group, topic, partition)
-	if ok && s.meta.Level >= Release04Level && storesOf(s.read.znodes.rows, group, o)&inZooKeeper != 0 {
+	if ok && s.meta.Level >= feature.OffsetStores && storesOf(s.read.znodes.rows, group, o)&inZooKeeper != 0 {
 		s.deleteOffsetRow(group, topic, partition)
 		s.replaceWithZnode(group, topic, o, &Znode{Data: o.ZnodeData()}, zx)
 		return

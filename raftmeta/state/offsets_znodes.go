@@ -5,12 +5,13 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // The znode /consumers/<group>/offsets/<topic>/<partition> is in one of two tables. While its data
-// is a decimal number it is a committed offset. With any other data (from Release02Level on) it is
+// is a decimal number it is a committed offset. With any other data (from feature.FreeOffsetZnodes on) it is
 // a stored znode, and the group has no offset in ZooKeeper. Its Stat carries over between the two.
 // A stored znode holds a number only after deleteKafkaOffset.
 
@@ -19,7 +20,7 @@ const maxOffsetDigits = 64
 
 // parseOffset accepts ASCII digits with an optional sign and, like Java's Long.parseLong, no white space.
 func (s *offsetsOwner) parseOffset(data []byte) (id.Offset, bool) {
-	if len(data) > maxOffsetDigits && s.meta.Level >= Release02Level {
+	if len(data) > maxOffsetDigits && s.meta.Level >= feature.FreeOffsetZnodes {
 		return 0, false
 	}
 	n, err := strconv.ParseInt(string(data), 10, 64)
@@ -42,10 +43,10 @@ func offsetStat(o *Offset) *statepb.Stat {
 }
 
 func (s *offsetsOwner) createOffsetZnode(session int64, p Path, c *statepb.CreateZnode) *statepb.Result {
-	if s.meta.Level >= Release02Level && (c.Ephemeral || c.Sequential) {
+	if s.meta.Level >= feature.FreeOffsetZnodes && (c.Ephemeral || c.Sequential) {
 		return s.refuse(statepb.Code_INVALID, "%s is an offset znode: it cannot be ephemeral or sequential", c.Path)
 	}
-	if _, ok := s.parseOffset(c.Data); s.meta.Level < Release02Level && (!ok || c.Ephemeral || c.Sequential) {
+	if _, ok := s.parseOffset(c.Data); s.meta.Level < feature.FreeOffsetZnodes && (!ok || c.Ephemeral || c.Sequential) {
 		return s.refuse(statepb.Code_INVALID, "%s holds an offset: a persistent node with a decimal number", c.Path)
 	}
 	return s.writeOffsetZnode(session, p, &statepb.SetZnode{Path: c.Path, Data: c.Data, Null: c.Null, Quota: c.Quota})
@@ -59,7 +60,7 @@ func (s *offsetsOwner) setOffsetZnode(session int64, p Path, c *statepb.SetZnode
 		return s.refuse(statepb.Code_NO_NODE, "%s does not exist", c.Path)
 	case c.Version != -1 && version != c.Version:
 		return s.refuse(statepb.Code_BAD_VERSION, "%s is at version %d", c.Path, version)
-	case !isNumber && s.meta.Level < Release02Level:
+	case !isNumber && s.meta.Level < feature.FreeOffsetZnodes:
 		return s.refuse(statepb.Code_INVALID, "%s holds an offset: %q is no decimal number", c.Path, c.Data)
 	}
 	return s.writeOffsetZnode(session, p, c)
@@ -87,7 +88,7 @@ func (s *offsetsOwner) writeOffsetZnode(session int64, p Path, c *statepb.SetZno
 	}
 	zx := s.zxid()
 	o := &Offset{Partition: p.Partition, Offset: n, LeaderEpoch: -1, RetentionMs: -1, Origin: FromZnode, By: by, Since: uint64(s.index)}
-	if s.meta.Level >= Release02Level && string(o.ZnodeData()) != string(c.Data) {
+	if s.meta.Level >= feature.FreeOffsetZnodes && string(o.ZnodeData()) != string(c.Data) {
 		o.spelling = string(c.Data)
 	}
 	if by != "" && s.read.isRecreated(p.Group, p.Topic, p.Partition, s.holders()) {
@@ -164,7 +165,7 @@ func (s *offsetsOwner) deleteOffsetZnode(p Path, version int32) *statepb.Result 
 	s.removeFromZooKeeper(p, old)
 	s.znodesOwner.bumpParent(GroupDir(p.Group)+"/offsets/"+p.Topic, -1, zx)
 	s.changed(Change{Kind: OffsetDeleted, ZXID: zx, Group: p.Group, Topic: p.Topic, Partition: p.Partition})
-	if s.meta.Level < Release04Level { // Kafka keeps pending offsets in __consumer_offsets
+	if s.meta.Level < feature.PendingOffsets { // Kafka keeps pending offsets in __consumer_offsets
 		s.transactionsOwner.forgetStaged(p.Group, p.Topic, p.Partition)
 	}
 	return &statepb.Result{Zxid: int64(zx)}

@@ -3,6 +3,7 @@ package state
 import (
 	"slices"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -111,7 +112,7 @@ func (s *topicsOwner) partitionByID(topic []byte, n int32) (*Topic, *Partition, 
 // putPartition replaces a partition's row: its epoch and its state znode's version go up by one.
 func (s *topicsOwner) putPartition(t *Topic, n int32, p *Partition, zx id.ZXID) {
 	p.Epoch++
-	if (p.Unclean || p.Unsure) && s.meta.Level >= Release03Level {
+	if (p.Unclean || p.Unsure) && s.meta.Level >= feature.ElectionRecords {
 		p.UncleanEpoch = p.LeaderEpoch
 	}
 	p.Mzxid, p.Mtime, p.ControllerEpoch = zx, s.wallMs, s.meta.ControllerEpoch

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -157,7 +158,7 @@ func (s *topicsOwner) createPartitions(c *statepb.CreatePartitions) *statepb.Res
 // leader must look for existing logs, in an epoch above theirs.
 func (s *topicsOwner) recoveredEpoch(t *Topic) id.LeaderEpoch {
 	first, ok := s.read.partition(t.Name, 0)
-	if !ok || s.meta.Level < Release03Level || len(s.meta.Recoveries) == 0 || t.Mirror != "" || !Leapt(0, first.LeaderEpoch) {
+	if !ok || s.meta.Level < feature.ElectionRecords || len(s.meta.Recoveries) == 0 || t.Mirror != "" || !Leapt(0, first.LeaderEpoch) {
 		return 0
 	}
 	return first.LeaderEpoch

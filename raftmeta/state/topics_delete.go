@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -85,7 +86,7 @@ func (s *topicsOwner) deleteDelayMs(topic string, defaultMs int64) int64 {
 
 // keepRestorable saves the rows that the deletion of a topic is about to remove.
 func (s *topicsOwner) keepRestorable(t *Topic, delayMs int64) {
-	if delayMs <= 0 || s.meta.Level < Release03Level || InternalTopic(t.Name) {
+	if delayMs <= 0 || s.meta.Level < feature.Undelete || InternalTopic(t.Name) {
 		s.finishDeletion(t.ID)
 		return
 	}
@@ -119,10 +120,10 @@ func (s *topicsOwner) expireDeletedTopics() {
 			return
 		}
 		// Brokers erase a topic's logs once this row is gone. Rows are in order of expiry, and only
-		// the bound on their number overrides the delay and a pause. From Release05Level the controller
+		// the bound on their number overrides the delay and a pause. From feature.DeletedTopicBound the controller
 		// enforces that bound (see ExcessDeletedTopics).
 		expired := t.ExpiresMs <= s.meta.ClockMs && !s.read.retentionPaused()
-		tooMany := s.restorable.size() > maxDeleted && s.meta.Level < Release05Level
+		tooMany := s.restorable.size() > maxDeleted && s.meta.Level < feature.DeletedTopicBound
 		if !expired && !tooMany {
 			return
 		}

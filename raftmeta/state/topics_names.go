@@ -1,6 +1,10 @@
 package state
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/feature"
+)
 
 const maxTopicName = 249
 
@@ -31,9 +35,9 @@ const OffsetsTopic = "__consumer_offsets"
 func InternalTopic(name string) bool { return name == OffsetsTopic }
 
 // HasZnodes reports whether a topic of that name appears in /brokers/topics. Internal topics do
-// from Release02Level on.
+// from feature.InternalTopicZnodes on.
 func (v *View) HasZnodes(topic string) bool { return hasZnodes(topic, v.meta.Level) }
 
 func hasZnodes(topic string, level uint32) bool {
-	return level >= Release02Level || !InternalTopic(topic)
+	return level >= feature.InternalTopicZnodes || !InternalTopic(topic)
 }

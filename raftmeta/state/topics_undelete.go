@@ -3,6 +3,7 @@ package state
 import (
 	"slices"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -146,7 +147,7 @@ func (s *topicsOwner) changeDeletedPartitions(change func(*Partition)) {
 // process the transaction's input a second time. It reports whether the offset took effect.
 func (s *topicsOwner) commitToDeleted(group string, o stagedOffset, zx id.ZXID) bool {
 	old := s.read.deletedTopic(o.topicID[:])
-	if old == nil || s.meta.Level < Release04Level {
+	if old == nil || s.meta.Level < feature.OffsetSteps {
 		return false
 	}
 	d := *old

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -15,7 +16,7 @@ const undeleteHoldMs = 30_000
 // NeedsPreparation reports whether a topic has too many positions to undelete it in one entry.
 func (v *View) NeedsPreparation(c *statepb.UndeleteTopic) bool {
 	d := v.deletedTopic(c.TopicId)
-	return d != nil && v.Level() >= Release04Level && groupsInStep(d.groups) < len(d.groups)
+	return d != nil && v.Level() >= feature.OffsetSteps && groupsInStep(d.groups) < len(d.groups)
 }
 
 func groupsInStep(groups []deletedPositions) (n int) {

@@ -4,6 +4,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -216,7 +217,7 @@ func (s *transactionsOwner) endTransaction(c *statepb.EndTransaction) *statepb.R
 // which the caller stores.
 func (s *transactionsOwner) finishTransaction(t *Transaction, outcome TransactionPhase, epoch epochPolicy) {
 	t.Phase, t.Marker = outcome, t.Producer
-	if s.meta.Level >= Release03Level {
+	if s.meta.Level >= feature.DecisionIndex {
 		t.Decided = s.index
 	}
 	if epoch == bumpEpoch {

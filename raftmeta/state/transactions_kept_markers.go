@@ -1,9 +1,12 @@
 package state
 
-import "github.com/barnabas-mq/barnabas/internal/id"
+import (
+	"github.com/barnabas-mq/barnabas/internal/feature"
+	"github.com/barnabas-mq/barnabas/internal/id"
+)
 
 // A transaction does not wait for markers in a deleted topic, because its producer would stall for
-// the whole delete delay. From Release04Level its outcome is kept with the topic instead, so that an
+// the whole delete delay. From feature.KeptMarkers its outcome is kept with the topic instead, so that an
 // undelete brings back all or nothing of it.
 
 // KeptMarker is the marker of a transaction that a partition could not write, because its topic was
@@ -27,7 +30,7 @@ func (v *View) KeptMarkers(p TopicIDPartition) []*KeptMarker {
 // keepMarker records the outcome of t for a partition, if its topic can be undeleted.
 func (s *transactionsOwner) keepMarker(t *Transaction, p TopicIDPartition) {
 	d := s.read.deletedTopic(p.Topic[:])
-	if d == nil || s.meta.Level < Release04Level {
+	if d == nil || s.meta.Level < feature.KeptMarkers {
 		return
 	}
 	epoch := d.partitions.rows[p.Partition].LeaderEpoch

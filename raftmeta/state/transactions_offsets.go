@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -146,7 +147,7 @@ func compareStaged(a, b stagedOffset) int {
 // keepStagedAhead ensures that the offsets which an undelete writes at zx do not supersede those
 // that open transactions staged after them.
 func (s *transactionsOwner) keepStagedAhead(topic id.TopicID, saved deletedPositions, zx id.ZXID) {
-	if s.meta.Level < Release04Level {
+	if s.meta.Level < feature.OffsetSteps {
 		return
 	}
 	keys, all := s.staged.collect(keyName(saved.group))

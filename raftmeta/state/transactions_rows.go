@@ -73,7 +73,7 @@ type Transaction struct {
 	Groups []string
 	// Marker is the producer that the markers name.
 	Marker ProducerEpoch
-	// Decided is the entry that ended the last transaction; 0 below Release03Level.
+	// Decided is the entry that ended the last transaction; 0 below feature.DecisionIndex.
 	Decided id.Index
 }
 

@@ -3,6 +3,7 @@ package state
 import (
 	"fmt"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -268,7 +269,7 @@ func (s *znodesOwner) topicVersion(p Path) (int32, bool) {
 
 // isNonNumeric reports whether there is an offset znode at path whose data is not a number.
 func (s *znodesOwner) isNonNumeric(path string) bool {
-	if s.meta.Level < Release02Level || ParsePath(path).Kind != PathOffset {
+	if s.meta.Level < feature.FreeOffsetZnodes || ParsePath(path).Kind != PathOffset {
 		return false
 	}
 	_, ok := s.znodes.get(znodeKey(path))

@@ -81,7 +81,7 @@ type Znode struct {
 	// WrittenMs is the cluster time of a TTL znode's last write.
 	WrittenMs int64
 	// ChildDeletedMs is the wall clock when an application's child znode was last deleted, from
-	// Release05Level. It shows that an empty lock or queue directory is in use.
+	// feature.CheckedCleanup. It shows that an empty lock or queue directory is in use.
 	ChildDeletedMs int64
 	// Writer is set for a JVM consumer's registration and for any with a topic filter, from WriterLevel.
 	Writer *Writer

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
@@ -28,7 +29,7 @@ func (s *znodesOwner) addNode(path string, z *Znode, zx id.ZXID, owner int64) {
 func (s *znodesOwner) removeNode(path string, zx id.ZXID) {
 	s.unlinkNode(path, zx)
 	parent, _ := SplitPath(path)
-	if s.meta.Level < Release05Level || IsRoot(parent) || ParsePath(path).Kind != Free {
+	if s.meta.Level < feature.CheckedCleanup || IsRoot(parent) || ParsePath(path).Kind != Free {
 		return
 	}
 	if old, ok := s.znodes.get(znodeKey(parent)); ok && old.ChildDeletedMs != s.wallMs {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/archive/internal/format"
 	"github.com/barnabas-mq/barnabas/internal/archive/api"
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -189,7 +190,7 @@ func shorten(items []string) []string {
 }
 
 func (p *plan) command() *statepb.Command {
-	return &statepb.Command{Level: state.Release03Level, Body: &statepb.Command_RestoreBackup{RestoreBackup: p.restore}}
+	return &statepb.Command{Level: feature.ObjectStorage, Body: &statepb.Command_RestoreBackup{RestoreBackup: p.restore}}
 }
 
 func (p *plan) response(dryRun bool) *api.Response {

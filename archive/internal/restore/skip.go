@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/barnabas-mq/barnabas/internal/archive/api"
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -13,9 +14,9 @@ import (
 // withSkipping runs a request that starts a restore or attaches to it, and then applies its
 // SkipCorrupt. name is as for restoredTopics.
 func (s *Service) withSkipping(ctx context.Context, req api.Request, name string, restore func(context.Context, api.Request) (*api.Response, error)) (*api.Response, error) {
-	if level := s.View().Level(); req.SkipCorrupt && level < state.Release04Level {
+	if level := s.View().Level(); req.SkipCorrupt && level < feature.RestoreGaps {
 		return nil, fmt.Errorf("--skip-corrupt needs feature level %d, and the cluster is at %d: upgrade all nodes, then run `barnabas cluster level`",
-			state.Release04Level, level)
+			feature.RestoreGaps, level)
 	}
 	resp, err := restore(ctx, req)
 	if err != nil || !req.SkipCorrupt || req.DryRun {
@@ -25,7 +26,7 @@ func (s *Service) withSkipping(ctx context.Context, req api.Request, name string
 	for _, t := range restoredTopics(v, name) {
 		allow.TopicIds, tiered = append(allow.TopicIds, t.ID[:]), tiered || v.HasTiers(t.ID)
 	}
-	res, err := s.Propose(ctx, &statepb.Command{Level: state.Release04Level, Body: &statepb.Command_AllowRestoreGaps{AllowRestoreGaps: allow}})
+	res, err := s.Propose(ctx, &statepb.Command{Level: feature.RestoreGaps, Body: &statepb.Command_AllowRestoreGaps{AllowRestoreGaps: allow}})
 	if err != nil {
 		return nil, err
 	}

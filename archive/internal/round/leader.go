@@ -23,6 +23,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/archive/api"
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/clock/date"
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -88,7 +89,7 @@ func New(cfg Config) *Leader {
 
 // Run runs rounds, checks and collections until ctx ends.
 func (l *Leader) Run(ctx context.Context) {
-	for l.cfg.View().Level() < state.Release03Level {
+	for l.cfg.View().Level() < feature.ObjectStorage {
 		if !clock.Sleep(ctx, time.Second) {
 			return
 		}
@@ -200,7 +201,7 @@ func (l *Leader) Repair(ctx context.Context, partitions []state.TopicIDPartition
 }
 
 func (l *Leader) propose(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
-	c.Level = state.Release03Level
+	c.Level = feature.ObjectStorage
 	res, err := l.cfg.Propose(ctx, c)
 	if err == nil && res.Code != statepb.Code_OK {
 		err = errors.New(res.Text)

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/archive/internal/format"
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -30,7 +31,7 @@ func (l *Leader) keepLostRecords(ctx context.Context, p *format.Point, partition
 		l.cfg.Log.Warn("partitions have lost records that an earlier recovery point still has", "topic", lost.Topic, "partitions", lost.Partitions, "point", l.previous.Name())
 	}
 	v := l.cfg.View()
-	if v.Level() < state.Release04Level {
+	if v.Level() < feature.LossRecords {
 		return nil
 	}
 	return l.update(ctx, func(b *statepb.BackupState) {

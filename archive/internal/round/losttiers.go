@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/archive/internal/format"
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -18,7 +19,7 @@ import (
 // not wait until this cluster owns it.
 func (l *Leader) findLostTiers(ctx context.Context) error {
 	v := l.cfg.View()
-	if v.Level() < state.Release04Level || len(v.Recoveries()) == 0 || v.LostTiers() != nil {
+	if v.Level() < feature.TierRecovery || len(v.Recoveries()) == 0 || v.LostTiers() != nil {
 		return nil
 	}
 	points, err := format.ListPoints(ctx, l.cfg.Store)

@@ -16,6 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/archive/internal/store"
 	"github.com/barnabas-mq/barnabas/internal/archive/tier"
 	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/parallel"
 	"github.com/barnabas-mq/barnabas/internal/ratelimit"
@@ -173,7 +174,7 @@ func (j *job) takeCut() (err error) {
 
 func (j *job) tierCommit() *statepb.TierCommit {
 	m := j.chain.Manifest
-	recovered := j.rowIsOutdated() && j.View().Level() >= state.Release04Level
+	recovered := j.rowIsOutdated() && j.View().Level() >= feature.TierRecovery
 	followsChain := j.cut.Tiered && !j.revivesRecords(&j.chain) || recovered
 	if !followsChain || m.Key == "" || m.Key == j.committed.Manifest || m.End < j.row.End {
 		return nil

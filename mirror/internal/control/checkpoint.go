@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/mirror/api"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -107,7 +108,7 @@ func describeCheckpoint(c *statepb.MirrorCheckpoint) *api.Checkpoint {
 }
 
 func setCheckpoint(mirror string, c *statepb.MirrorCheckpoint, failover bool) *statepb.Command {
-	return &statepb.Command{Level: state.Release03Level, Body: &statepb.Command_SetMirrorCheckpoint{
+	return &statepb.Command{Level: feature.MirrorCheckpoints, Body: &statepb.Command_SetMirrorCheckpoint{
 		SetMirrorCheckpoint: &statepb.SetMirrorCheckpoint{Mirror: mirror, Checkpoint: c, Failover: failover}}}
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/barnabas-mq/barnabas/internal/clientauth"
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/javaconf"
 	"github.com/barnabas-mq/barnabas/internal/mirror/api"
 	"github.com/barnabas-mq/barnabas/mirror/internal/keyring"
@@ -62,25 +63,25 @@ func (s *Service) protect(ctx context.Context, m *state.Mirror, dryRun bool, res
 		resp.Warnings = append(resp.Warnings, fmt.Sprintf("the mirror stops when the uploaded OAuth token expires, unless every node has a current one in %s "+
 			"and lists that file in a config provider's param.allowed.paths", path))
 	}
-	switch old := s.View().Level() < state.Release03Level; {
+	switch old := s.View().Level() < feature.MirrorSecrets; {
 	case !unencrypted(m):
-	case bundle.RequestsTokens() && s.View().Level() < state.Release04Level:
-		return fmt.Errorf("an OAuth token endpoint needs feature level %d: %s", state.Release04Level, remedy)
+	case bundle.RequestsTokens() && s.View().Level() < feature.MirrorOAuth:
+		return fmt.Errorf("an OAuth token endpoint needs feature level %d: %s", feature.MirrorOAuth, remedy)
 	case old && bundle.References:
-		return fmt.Errorf("references to the nodes' config providers need feature level %d: %s", state.Release03Level, remedy)
+		return fmt.Errorf("references to the nodes' config providers need feature level %d: %s", feature.MirrorSecrets, remedy)
 	case old:
-		resp.Warnings = append(resp.Warnings, fmt.Sprintf("credentials are stored unencrypted below feature level %d: %s", state.Release03Level, remedy))
+		resp.Warnings = append(resp.Warnings, fmt.Sprintf("credentials are stored unencrypted below feature level %d: %s", feature.MirrorSecrets, remedy))
 	case !dryRun:
 		m.Credentials, err = s.Keys.Seal(ctx, m.Credentials)
 	}
 	return err
 }
 
-// encryptStored encrypts the credentials that were stored below Release03Level.
+// encryptStored encrypts the credentials that were stored below feature.MirrorSecrets.
 func (s *Service) encryptStored(ctx context.Context) {
 	v := s.View()
 	for _, stored := range v.Mirrors() {
-		if v.Level() < state.Release03Level || !unencrypted(stored) {
+		if v.Level() < feature.MirrorSecrets || !unencrypted(stored) {
 			continue
 		}
 		m := *stored

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/mirror/api"
 	"github.com/barnabas-mq/barnabas/mirror/source"
@@ -133,8 +134,8 @@ func (f *failover) plan(req api.Request) (*statepb.MirrorCheckpoint, error) {
 		return nil, nil
 	case len(f.topics) == 0:
 		return nil, nil
-	case f.copied.view.Level() < state.Release03Level:
-		f.warnings.add("checkpoint", fmt.Sprint("needs feature level ", state.Release03Level, inconsistent))
+	case f.copied.view.Level() < feature.MirrorCheckpoints:
+		f.warnings.add("checkpoint", fmt.Sprint("needs feature level ", feature.MirrorCheckpoints, inconsistent))
 		return nil, nil
 	case m.Failover != nil && slices.ContainsFunc(f.topics, func(t *state.Topic) bool { return !m.FailingOver(t.Name) }):
 		return nil, errors.New(unfinishedFailover(m))
@@ -229,7 +230,7 @@ func (f *failover) restoreOffsets(ctx context.Context, plan *statepb.MirrorCheck
 		}
 		if len(cmd.Items) > 0 {
 			commands["group "+g.Group] = append(commands["group "+g.Group],
-				&statepb.Command{Level: state.Release03Level, Body: &statepb.Command_MirrorOffsets{MirrorOffsets: cmd}})
+				&statepb.Command{Level: feature.MirrorCheckpoints, Body: &statepb.Command_MirrorOffsets{MirrorOffsets: cmd}})
 		}
 	}
 	r := &round{Config: &f.Config, problems: findings{}}

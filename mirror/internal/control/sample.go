@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/mirror/api"
 	"github.com/barnabas-mq/barnabas/mirror/source"
@@ -33,14 +34,14 @@ type sample struct {
 	// outputs are the high watermarks right after the offsets were read; nil for an exact sample. The
 	// offsets are safe to use once all transactions below these have their markers.
 	outputs    source.Watermarks
-	checkpoint *statepb.MirrorCheckpoint // nil with err, or below Release03Level
+	checkpoint *statepb.MirrorCheckpoint // nil with err, or below feature.MirrorCheckpoints
 }
 
 // sample reads the source's offsets, and then log ends that include the output for those offsets.
 // partitions is a recent state of the copy.
 func (r *round) sample(ctx context.Context, topics []*state.Topic, partitions []api.Partition) *sample {
 	s, v, names := &sample{began: time.Now()}, r.View(), r.atSource(topics)
-	if v.Level() < state.Release03Level || len(names) == 0 {
+	if v.Level() < feature.MirrorCheckpoints || len(names) == 0 {
 		s.sourceOffsets = r.readOffsets(ctx, topics)
 		return s
 	}

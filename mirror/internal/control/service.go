@@ -27,6 +27,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/internal/mirror/api"
 	"github.com/barnabas-mq/barnabas/mirror/internal/keyring"
@@ -189,7 +190,7 @@ func (s *Service) apply(ctx context.Context, req api.Request, cmd *statepb.Comma
 }
 
 func (c *Config) commit(ctx context.Context, cmd *statepb.Command) error {
-	cmd.Level = max(cmd.Level, state.Release02Level)
+	cmd.Level = max(cmd.Level, feature.Mirrors)
 	res, err := c.Propose(ctx, cmd)
 	if err == nil && res.Code != statepb.Code_OK {
 		err = errors.New(res.Text)

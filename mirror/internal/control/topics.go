@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/mirror/source"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -67,8 +68,8 @@ func (r *round) selects(v *state.View, p topicPlan) bool {
 	case r.mirror.HasPromoted(p.name) && p.local != nil:
 		r.notes.add(p.name, "writable here and no longer copied")
 		return false
-	case r.mirror.HasPromoted(p.name) && v.Level() < state.Release03Level:
-		r.problems.add(p.name, fmt.Sprintf("was promoted and deleted; copying it again needs feature level %d: run `barnabas cluster level`, or add it to --exclude-topics", state.Release03Level))
+	case r.mirror.HasPromoted(p.name) && v.Level() < feature.MirrorRecopy:
+		r.problems.add(p.name, fmt.Sprintf("was promoted and deleted; copying it again needs feature level %d: run `barnabas cluster level`, or add it to --exclude-topics", feature.MirrorRecopy))
 		return false
 	case p.local == nil:
 		return true

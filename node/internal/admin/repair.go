@@ -7,10 +7,10 @@ import (
 	"fmt"
 
 	"github.com/barnabas-mq/barnabas/cluster"
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/recovery"
 	"github.com/barnabas-mq/barnabas/partition"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -67,7 +67,7 @@ func (ap *API) Repair(ctx context.Context, req recovery.RepairRequest) (done rec
 	} else if req.Lost != nil {
 		topic, _ := v.Topic(req.Topic)
 		accept := &statepb.AcceptLoss{TopicId: topic.ID[:], Partition: req.Partition, From: int64(req.Lost.First), To: int64(req.Lost.Last + 1)}
-		if _, err := ap.proposeForAdmin(ctx, &statepb.Command{Level: state.Release04Level, Body: &statepb.Command_AcceptLoss{AcceptLoss: accept}}); err != nil {
+		if _, err := ap.proposeForAdmin(ctx, &statepb.Command{Level: feature.LossRecords, Body: &statepb.Command_AcceptLoss{AcceptLoss: accept}}); err != nil {
 			return done, err
 		}
 		done.Lost = req.Lost

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/recovery"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -42,9 +43,9 @@ func describeDeleted(v *state.View) []recovery.DeletedTopic {
 // DeletedTopics implements recovery.Service.
 func (ap *API) DeletedTopics(ctx context.Context) (recovery.DeletedTopics, error) {
 	v, err := ap.latestView(ctx)
-	if err == nil && v.Level() < state.Release03Level {
+	if err == nil && v.Level() < feature.Undelete {
 		err = fmt.Errorf("only topics deleted at feature level %d can be undeleted, and the cluster is at %d: upgrade all nodes, then run `barnabas cluster level`",
-			state.Release03Level, v.Level())
+			feature.Undelete, v.Level())
 	}
 	return recovery.DeletedTopics{Topics: describeDeleted(v)}, err
 }
@@ -73,7 +74,7 @@ func (ap *API) Undelete(ctx context.Context, req recovery.UndeleteRequest) (done
 		done.Replaced = &recovery.ReplacedTopic{ID: base64.RawURLEncoding.EncodeToString(t.ID[:]), Partitions: t.Partitions}
 	}
 	undelete := &statepb.UndeleteTopic{TopicId: topicID, Replace: req.Replace, Most: ap.Config.Topics.MaxPartitions}
-	cmd := &statepb.Command{Level: state.Release03Level, Body: &statepb.Command_UndeleteTopic{UndeleteTopic: undelete}}
+	cmd := &statepb.Command{Level: feature.Undelete, Body: &statepb.Command_UndeleteTopic{UndeleteTopic: undelete}}
 	var res *statepb.Result
 	if req.DryRun {
 		if res = v.Rehearse().Do(0, cmd); res.Code != statepb.Code_OK {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/archive/api"
 	"github.com/barnabas-mq/barnabas/internal/archive/settings"
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -53,8 +54,8 @@ func checkLevel(v *state.View) error {
 	switch level := v.Level(); {
 	case v.ClusterID() == "":
 		return errors.New("this node is not part of a cluster yet: run `barnabas cluster init`, or wait until it has joined")
-	case level < state.Release03Level:
-		return fmt.Errorf("object storage needs feature level %d, and the cluster is at %d: upgrade all nodes, then run `barnabas cluster level`", state.Release03Level, level)
+	case level < feature.ObjectStorage:
+		return fmt.Errorf("object storage needs feature level %d, and the cluster is at %d: upgrade all nodes, then run `barnabas cluster level`", feature.ObjectStorage, level)
 	}
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/clock/date"
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/parallel"
 	"github.com/barnabas-mq/barnabas/internal/usage"
@@ -154,7 +155,7 @@ func (c Cleaner) groups(v *state.View, req usage.Cleanup) (s selection) {
 		}
 		return true
 	})
-	if v.Level() >= state.Release05Level {
+	if v.Level() >= feature.CheckedCleanup {
 		v.DeletedPositions(req.IdleMs, func(group string, topic id.TopicID, idle bool) {
 			if usage.Selects(req.Match, group) {
 				soFar, seen := unused[group]
@@ -176,7 +177,7 @@ func (c Cleaner) groups(v *state.View, req usage.Cleanup) (s selection) {
 			return deleted, nil
 		}
 		forget := &statepb.ForgetDeletedTopics{TopicIds: deletedTopics[name], Group: name}
-		return applied(c.Propose(ctx, &statepb.Command{Level: state.Release05Level,
+		return applied(c.Propose(ctx, &statepb.Command{Level: feature.CheckedCleanup,
 			Body: &statepb.Command_ForgetDeletedTopics{ForgetDeletedTopics: forget}}))
 	}
 	return s
@@ -193,7 +194,7 @@ func (c Cleaner) deleteGroup(ctx context.Context, name string, idleMs int64) (bo
 
 // checkedByApply returns the IdleMs of a command, which must be 0 while a node may not know the field.
 func checkedByApply(v *state.View, idleMs int64) int64 {
-	if v.Level() < state.Release05Level {
+	if v.Level() < feature.CheckedCleanup {
 		return 0
 	}
 	return idleMs

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/node/internal/datadir"
 	"github.com/barnabas-mq/barnabas/node/internal/lifecycle"
@@ -174,7 +175,7 @@ func (mm *Manager) registerCommand() (*statepb.RegisterBroker, error) {
 		r.Endpoints = append(r.Endpoints, &statepb.Endpoint{Listener: l.Name, Host: l.Host, Port: int32(l.Port), Protocol: l.Protocol})
 	}
 	if mm.Config.ControllerOnly {
-		r.ControllerOnly, r.Endpoints, r.MinLevel = true, nil, max(r.MinLevel, state.Release02Level)
+		r.ControllerOnly, r.Endpoints, r.MinLevel = true, nil, max(r.MinLevel, feature.ControllerOnlyNodes)
 	}
 	var err error
 	if r.Cluster, err = ParseEndpoint(mm.Peers.Advertised(), ""); err != nil {

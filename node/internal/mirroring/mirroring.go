@@ -18,6 +18,7 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer"
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/idle"
 	"github.com/barnabas-mq/barnabas/internal/machine"
@@ -106,8 +107,8 @@ func (mr *Router) Run(ctx context.Context, term id.Term) {
 
 // Do is an api.Handler that forwards to the Raft leader.
 func (mr *Router) Do(ctx context.Context, name string, action api.Action, req api.Request) (*api.Response, error) {
-	if level := mr.Raft.View().Level(); level < state.Release02Level {
-		return nil, fmt.Errorf("mirrors need feature level %d, and the cluster is at %d: upgrade all nodes, then run `barnabas cluster level`", state.Release02Level, level)
+	if level := mr.Raft.View().Level(); level < feature.Mirrors {
+		return nil, fmt.Errorf("mirrors need feature level %d, and the cluster is at %d: upgrade all nodes, then run `barnabas cluster level`", feature.Mirrors, level)
 	}
 	payload, err := json.Marshal(mirrorCall{name, action, req})
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/node/config"
@@ -79,7 +80,7 @@ func (p *Proposer) CatchUp(ctx context.Context) error {
 // request that times out can be repeated, and continues where it stopped.
 func (p *Proposer) prepareUndelete(ctx context.Context, undelete *statepb.UndeleteTopic) (*statepb.Result, error) {
 	for {
-		res, err := p.Raft.Propose(ctx, &statepb.Command{Level: state.Release04Level, Body: &statepb.Command_PrepareUndelete{PrepareUndelete: undelete}})
+		res, err := p.Raft.Propose(ctx, &statepb.Command{Level: feature.OffsetSteps, Body: &statepb.Command_PrepareUndelete{PrepareUndelete: undelete}})
 		if err != nil || res.Code != statepb.Code_OK || res.Value == 0 {
 			return res, err
 		}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/node/config"
@@ -157,7 +158,7 @@ func (w *Watcher) reconcile(ctx context.Context) (obstacle string) {
 	if wanted := obstacle == ""; wanted != row.Demoted {
 		ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 		defer cancel()
-		res, err := w.Raft.Propose(ctx, &statepb.Command{Version: state.CommandVersion, Level: state.Release04Level,
+		res, err := w.Raft.Propose(ctx, &statepb.Command{Version: state.CommandVersion, Level: feature.Demotion,
 			Body: &statepb.Command_SetBrokerDemoted{SetBrokerDemoted: &statepb.SetBrokerDemoted{Broker: int32(self), Epoch: uint64(epoch), Demoted: wanted}}})
 		if err != nil || res.Code != statepb.Code_OK {
 			w.Log.Info("failed to change this broker's demotion; retrying", "demoted", wanted, "error", err, "reason", res.GetText())
@@ -178,8 +179,8 @@ func demotionObstacle(v *state.View, self *state.Broker, enabled bool) string {
 		return state.SlowBrokerDemotion + " is false"
 	case self.ControllerOnly:
 		return "it has no replicas"
-	case v.Level() < state.Release04Level:
-		return fmt.Sprintf("that needs feature level %d (`barnabas cluster level`)", state.Release04Level)
+	case v.Level() < feature.Demotion:
+		return fmt.Sprintf("that needs feature level %d (`barnabas cluster level`)", feature.Demotion)
 	}
 	for _, other := range v.LiveBrokers() {
 		if other.ID != self.ID && other.Demoted {

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"path/filepath"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
@@ -22,9 +23,9 @@ func (d *Dir) MaintainJournal(ctx context.Context) { d.journal.Maintain(ctx, d.j
 const maxJournalFile = 256 << 20
 
 // journalSizes lets a journal file grow from a quarter of the reserved space to a sixteenth of the free
-// space. It returns zeros if the journal is not to be used. Releases before Release03Level would ignore it after a crash.
+// space. It returns zeros if the journal is not to be used. Releases before feature.Journal would ignore it after a crash.
 func (d *Dir) journalSizes() journal.Sizes {
-	if d.env.UnsyncedAcks || d.env.View().Level() < state.Release03Level || d.Offline() != nil || d.Full() != nil {
+	if d.env.UnsyncedAcks || d.env.View().Level() < feature.Journal || d.Offline() != nil || d.Full() != nil {
 		return journal.Sizes{}
 	}
 	total, usable := d.env.Disk(d.Path)

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
@@ -21,7 +22,7 @@ import (
 )
 
 // The logs of a deleted topic stay for as long as the metadata can restore it. Its expiry there is
-// final, so no broker removes what an undelete needs. Below Release03Level each broker times the
+// final, so no broker removes what an undelete needs. Below feature.Undelete each broker times the
 // delay itself and, like Kafka, restarts it when it starts.
 
 // delayed is a deleted topic whose logs are kept.
@@ -151,6 +152,6 @@ func (x *Deleter) release(ctx context.Context, topic id.TopicID, partitions []in
 	ctx, cancel := context.WithTimeout(ctx, env.ProposeTimeout)
 	defer cancel()
 	self, _ := x.env.Self()
-	return x.env.Propose(ctx, &statepb.Command{Version: state.CommandVersion, Level: state.Release03Level, Body: &statepb.Command_ReleaseDeletedReplicas{
+	return x.env.Propose(ctx, &statepb.Command{Version: state.CommandVersion, Level: feature.Undelete, Body: &statepb.Command_ReleaseDeletedReplicas{
 		ReleaseDeletedReplicas: &statepb.ReleaseDeletedReplicas{TopicId: topic[:], Broker: int32(self), Partitions: partitions}}})
 }

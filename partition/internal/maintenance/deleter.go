@@ -40,7 +40,7 @@ type UnknownDirectory struct{ Path, Why string }
 type DeletedTopic struct {
 	Name string
 	ID   id.TopicID
-	// Delay is how long its logs stay in any case. From Release03Level on, the metadata decides.
+	// Delay is how long its logs stay in any case. From feature.Undelete on, the metadata decides.
 	Delay time.Duration
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
@@ -97,7 +98,7 @@ func (s *sink) reportRewind(ctx context.Context, snap replica.Snapshot) error {
 func propose(ctx context.Context, e *env.Env, cmd *statepb.Command) (*statepb.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, env.ProposeTimeout)
 	defer cancel()
-	cmd.Version, cmd.Level = state.CommandVersion, state.Release02Level
+	cmd.Version, cmd.Level = state.CommandVersion, feature.Mirrors
 	res, err := e.Propose(ctx, cmd)
 	if err == nil && res.Code != statepb.Code_OK {
 		err = errors.New(res.Text)

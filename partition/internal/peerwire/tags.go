@@ -55,7 +55,7 @@ const tagTail = 10007
 
 // tagReceived (request partition) is the follower's log end offset in 8 bytes, sent when it has
 // unsynced records beyond the fetch offset. The leader sends records from there on, but only the
-// fetch offset counts as replicated. It requires the feature level state.Release03Level.
+// fetch offset counts as replicated. It requires the feature level feature.OverlappedFetches.
 const tagReceived = 10009
 
 // tagProducers (response partition) is the producer state at the log start offset, for a follower of

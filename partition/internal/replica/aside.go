@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -18,7 +19,7 @@ type tailKind uint8
 
 const (
 	expendable tailKind = iota // never committed, or available elsewhere
-	unverified                 // below Release03Level, an unclean election leaves no trace
+	unverified                 // below feature.ElectionRecords, an unclean election leaves no trace
 	committed                  // possibly the only copy of committed records
 )
 
@@ -28,7 +29,7 @@ const (
 )
 
 // NeedsAttention reports whether a directory that was set aside is a health problem. It is not if it
-// is only a precaution, which any failover can leave below Release03Level, or if it holds corrupt
+// is only a precaution, which any failover can leave below feature.ElectionRecords, or if it holds corrupt
 // bytes that an operator has given up.
 func NeedsAttention(name string) bool {
 	label := name[strings.LastIndexByte(name, '.')+1:] // a topic's name can resemble one
@@ -48,7 +49,7 @@ func MayHaveLost(v *state.View, topic string, row *state.Partition, epoch id.Lea
 }
 
 // addedAfterRecovery reports whether a partition was added to a recovered topic below
-// Release03Level. It then reuses the epochs of any partition that the metadata has forgotten.
+// feature.ElectionRecords. It then reuses the epochs of any partition that the metadata has forgotten.
 func addedAfterRecovery(v *state.View, topic string, row *state.Partition) bool {
 	first, ok := v.Partition(topic, 0)
 	return ok && state.Leapt(0, first.LeaderEpoch) && !state.Leapt(0, row.LeaderEpoch)
@@ -73,13 +74,13 @@ func (m *Metadata) classifyTail(l *log.Log, from, hw id.Offset) tailKind {
 	self, _ := m.env.Self()
 	v, row := m.env.View(), m.Row()
 	from = max(from, l.LogStart())
-	wasMirrored := v.Level() >= state.Release03Level && max(l.EpochAt(l.LogEnd()-1), row.UncleanEpoch) < row.WritableEpoch
+	wasMirrored := v.Level() >= feature.ElectionRecords && max(l.EpochAt(l.LogEnd()-1), row.UncleanEpoch) < row.WritableEpoch
 	switch {
 	case m.Mirror() != "" || wasMirrored:
 		return expendable // mirrored: the source has them, or the leader has set them aside
 	case from < hw || MayHaveLost(v, m.tp.Topic, row, max(l.EpochAt(from), 0)):
 		return committed
-	case v.Level() < state.Release03Level && !row.HasCommitted(self):
+	case v.Level() < feature.ElectionRecords && !row.HasCommitted(self):
 		return unverified
 	}
 	return expendable

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/recovery"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
@@ -37,7 +38,7 @@ func (p *proposer) recordLoss(step *prerequisite, epoch id.LeaderEpoch, lost rec
 }
 
 func (p *proposer) commitLoss(ctx context.Context, epoch id.LeaderEpoch, lost recovery.Range) error {
-	if p.env.View().Level() < state.Release04Level {
+	if p.env.View().Level() < feature.LossRecords {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.repair.rememberLoss(lost)
@@ -48,7 +49,7 @@ func (p *proposer) commitLoss(ctx context.Context, epoch id.LeaderEpoch, lost re
 	ctx, cancel := context.WithTimeout(ctx, env.ProposeTimeout)
 	defer cancel()
 	res, err := p.env.Propose(ctx, &statepb.Command{
-		Version: state.CommandVersion, Level: state.Release04Level,
+		Version: state.CommandVersion, Level: feature.LossRecords,
 		Body: &statepb.Command_RecordLoss{RecordLoss: &statepb.RecordLoss{
 			TopicId: p.meta.topicID[:], Partition: p.meta.tp.Partition, LeaderEpoch: int32(epoch),
 			From: int64(lost.First), To: int64(lost.Last + 1),

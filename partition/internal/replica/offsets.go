@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -43,19 +44,19 @@ func (p *proposer) commitLowerOffsets(ctx context.Context, epoch id.LeaderEpoch,
 	var commands []*statepb.Command
 	v.TopicGroups(p.meta.tp.Topic, p.meta.topicID, func(g *state.Group) bool {
 		if o, ok := v.Offset(g.Name, p.meta.tp.Topic, p.meta.tp.Partition); ok && o.Offset > end {
-			// Below Release03Level, only a write of its znode changes the offset of an active group.
+			// Below feature.LowerOffsets, only a write of its znode changes the offset of an active group.
 			beyond[g.Name] = o.Offset
 			commands = append(commands, &statepb.Command{Level: state.MinLevel, Body: &statepb.Command_SetZnode{SetZnode: &statepb.SetZnode{
 				Path: fmt.Sprintf("%s/offsets/%s/%d", state.GroupDir(g.Name), p.meta.tp.Topic, p.meta.tp.Partition), Data: fmt.Append(nil, int64(end)), Version: o.Version}}})
-		} else if g.Share && v.Level() >= state.Release03Level {
+		} else if g.Share && v.Level() >= feature.LowerOffsets {
 			if p, ok := v.SharePartition(g.Name, p.meta.topicID, p.meta.tp.Partition); ok && p.Exceeds(end) {
 				beyond[g.Name] = p.Start
 			}
 		}
 		return true
 	})
-	if len(beyond) > 0 && v.Level() >= state.Release03Level {
-		commands = []*statepb.Command{{Level: state.Release03Level, Body: &statepb.Command_LowerOffsets{LowerOffsets: &statepb.LowerOffsets{
+	if len(beyond) > 0 && v.Level() >= feature.LowerOffsets {
+		commands = []*statepb.Command{{Level: feature.LowerOffsets, Body: &statepb.Command_LowerOffsets{LowerOffsets: &statepb.LowerOffsets{
 			TopicId: p.meta.topicID[:], Partition: p.meta.tp.Partition, LeaderEpoch: int32(epoch), LogEnd: int64(end)}}}}
 	}
 	ctx, cancel := context.WithTimeout(ctx, env.ProposeTimeout)

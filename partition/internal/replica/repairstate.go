@@ -23,7 +23,7 @@ type repair struct {
 	lostBelow    id.Offset      // records up to here were durable and are gone; 0: none known
 	tailVerified bool           // the current leader has verified the last batch (log.Tail)
 	matchedIn    id.LeaderEpoch // the latest epoch in which the log was known to be a prefix of the leader's
-	// unrecordedLoss takes the place of the row's Loss below Release04Level.
+	// unrecordedLoss takes the place of the row's Loss below feature.LossRecords.
 	unrecordedLoss *recovery.Range
 
 	running  truncation // guarded by appendMu instead

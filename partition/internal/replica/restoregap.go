@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/archive/tier"
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/log"
@@ -27,7 +28,7 @@ func (s restoreSink) Skip(ctx context.Context, gap tier.RestoreGap) error {
 	r := s.r
 	ctx, cancel := context.WithTimeout(ctx, env.ProposeTimeout)
 	defer cancel()
-	res, err := r.env.Propose(ctx, &statepb.Command{Version: state.CommandVersion, Level: state.Release04Level,
+	res, err := r.env.Propose(ctx, &statepb.Command{Version: state.CommandVersion, Level: feature.RestoreGaps,
 		Body: &statepb.Command_RecordRestoreGap{RecordRestoreGap: &statepb.RecordRestoreGap{
 			TopicId: r.TopicID[:], Partition: r.ID.Partition, From: int64(gap.From), To: int64(gap.To), Aborted: int32(unknown)}}})
 	if err != nil {

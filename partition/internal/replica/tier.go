@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
@@ -79,7 +80,7 @@ func (m *Metadata) advanceTierStart(ctx context.Context, epoch id.LeaderEpoch, d
 	defer cancel()
 	start := &statepb.TierStart{TopicId: m.topicID[:], Partition: m.tp.Partition, LeaderEpoch: int32(epoch), Start: int64(d.To),
 		PreviousStart: int64(d.From), RemovedBytes: d.RemoteBytes}
-	res, err := m.env.Propose(ctx, &statepb.Command{Version: state.CommandVersion, Level: state.Release03Level,
+	res, err := m.env.Propose(ctx, &statepb.Command{Version: state.CommandVersion, Level: feature.ObjectStorage,
 		Body: &statepb.Command_AdvanceTierStarts{AdvanceTierStarts: &statepb.AdvanceTierStarts{Partitions: []*statepb.TierStart{start}}}})
 	if err != nil {
 		return fmt.Errorf("%w: commit the log start offset of %s: %w", errcode.ErrRequestTimedOut, m, err)

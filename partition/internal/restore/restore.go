@@ -16,6 +16,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/archive/tier"
 	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
@@ -127,7 +128,7 @@ func (d *Downloads) Report(ctx context.Context) {
 				report.Partitions = append(report.Partitions, &statepb.TopicPartitions{TopicId: r.TopicID[:], Partitions: []int32{r.ID.Partition}})
 			}
 			attempt, cancel := context.WithTimeout(ctx, env.ProposeTimeout)
-			res, err := d.env.Propose(attempt, &statepb.Command{Version: state.CommandVersion, Level: state.Release03Level,
+			res, err := d.env.Propose(attempt, &statepb.Command{Version: state.CommandVersion, Level: feature.ObjectStorage,
 				Body: &statepb.Command_ReplicasRestored{ReplicasRestored: report}})
 			cancel()
 			if err != nil || res.Code != statepb.Code_OK {
