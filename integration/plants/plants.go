@@ -3,7 +3,7 @@ package main
 // plant is a deliberate bug. Directives in the source say where it goes.
 type plant struct {
 	name, what string
-	pkg, test  string // the unit test that fails with it; empty if only integration/model has the code
+	pkg, test  string // the unit test that fails with it
 }
 
 var plants = []plant{
@@ -15,7 +15,7 @@ var plants = []plant{
 	{"no-grace", "a new partition leader does not wait for its predecessor's lease to expire", "internal/lease", "TestNewLeadingWaits"},
 	{"grace-forgotten", "an election drops the pending wait for an earlier leader's lease", "raftmeta/state", "TestGraceStaysUntilALeaderHasWaited"},
 	{"vote-forgotten", "a vote is forgotten", "raftmeta/internal/storage", "TestAnyCorruptionIsDetected"},
-	{"older-log", "a candidate with an older log gets votes", "", ""},
+	{"older-log", "a candidate with an older log gets votes", "raftmeta/internal/faulttest", "TestVoteGoesToOneUpToDateCandidate"},
 	{"cut-at-mark", "a log is truncated to the high watermark", "partition", "TestRestartedFollowerKeepsWhatWasAcked"},
 	{"asked-uncounted", "the high watermark ignores a replica whose ISR addition is pending", "partition/replication", "TestHighWatermark"},
 	{"eligible-uncounted", "a leader ignores eligible leader replicas outside the ISR", "partition", "TestLeaderWaitsUntilEligibilityIsRevoked"},

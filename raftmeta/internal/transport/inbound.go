@@ -79,11 +79,13 @@ func (t *Transport) filter(request any) (response any, err error) {
 			return t.appliedSnapshotResponse(q), nil
 		}
 	case *raft.RequestPreVoteRequest:
+		//plant:older-log q.LastLogTerm = q.Term
 		if !may.MayCampaign() {
 			return t.catchUpPreVoteResponse(q, may), nil
 		}
 		t.skipVoterCheck(&q.RPCHeader, q.LastLogIndex)
 	case *raft.RequestVoteRequest:
+		//plant:older-log q.LastLogTerm = q.Term
 		if !may.MayVote(id.DirectoryID(q.ID), recovery.EntryID{Index: q.LastLogIndex, Term: q.LastLogTerm}) {
 			return t.voteRefusal(), nil
 		}
