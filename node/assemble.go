@@ -18,6 +18,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clock/date"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/machine"
+	"github.com/barnabas-mq/barnabas/internal/nodetrace"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/internal/admin"
 	"github.com/barnabas-mq/barnabas/node/internal/certexpiry"
@@ -42,9 +43,9 @@ import (
 )
 
 // assemble opens the data directory and builds the components without starting them.
-func assemble(m machine.Machine, cfg config.Config, log *slog.Logger) (_ *node, err error) {
+func assemble(m machine.Machine, cfg config.Config, log *slog.Logger, trace *nodetrace.Hooks) (_ *node, err error) {
 	log, logLevels := loglevel.Wrap(log)
-	n := &node{machine: m, cfg: cfg, log: log, logLevels: logLevels, clock: m.Clock, date: date.New(m.Clock)}
+	n := &node{machine: m, cfg: cfg, log: log, logLevels: logLevels, clock: m.Clock, date: date.New(m.Clock), trace: trace}
 	n.dir, err = datadir.Open(m.FS, cfg.DataDirs[0], datadir.Identity{Directory: cfg.DirectoryID, ClusterID: cfg.ClusterID})
 	if err != nil {
 		return nil, err
@@ -88,7 +89,7 @@ func assemble(m machine.Machine, cfg config.Config, log *slog.Logger) (_ *node, 
 		return nil, err
 	}
 	n.raft, err = raftmeta.New(raftmeta.Config{
-		FS: m.FS, Disk: m.DiskUsage, MountPoint: m.MountPoint,
+		FS: m.FS, Disk: m.DiskUsage, MountPoint: m.MountPoint, TrackHash: trace != nil,
 		Dir: n.dir.RaftDir(), ID: n.dir.Directory, Bootstrap: n.voters(), Stream: n.cluster.StreamLayer(),
 		Addrs: n.cluster.AddressProvider(), Peers: raftPeers{n.cluster}, Clock: n.date, Logger: log.With("component", "raftmeta"),
 		SnapshotBytes: n.cfg.SnapshotBytes, HeartbeatTimeout: cfg.Failover.HeartbeatTimeout, ElectionTimeout: cfg.Failover.ElectionTimeout,

@@ -124,7 +124,7 @@ func TestGeneratedReferenceMetrics(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n, err := assemble(machine.Local(), cfg, slog.New(slog.DiscardHandler))
+	n, err := assemble(machine.Local(), cfg, slog.New(slog.DiscardHandler), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

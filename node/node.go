@@ -29,6 +29,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clock/date"
 	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/internal/memory"
+	"github.com/barnabas-mq/barnabas/internal/nodetrace"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/migrate"
 	"github.com/barnabas-mq/barnabas/node/config"
@@ -69,7 +70,8 @@ type node struct {
 	date      *date.Clock // for whatever deletes or expires by the date
 	dir       *datadir.Dir
 	life      *lifecycle.State
-	migration *migrate.Node // nil unless the node was adopted from Kafka
+	migration *migrate.Node    // nil unless the node was adopted from Kafka
+	trace     *nodetrace.Hooks // nil outside simulations
 
 	cluster  *cluster.Cluster
 	raft     *raftmeta.Node
@@ -125,7 +127,7 @@ func RunOn(ctx context.Context, m machine.Machine, cfg config.Config, log *slog.
 	m.FS = vfs.Tracked(m.FS)
 	for {
 		stopLogging := logStalls(ctx, m.FS, health.StallTimeout(cfg), log)
-		n, err := assemble(m, cfg, log)
+		n, err := assemble(m, cfg, log, nodetrace.From(ctx))
 		stopLogging()
 		if err != nil {
 			return err
@@ -189,6 +191,7 @@ func (n *node) run(ctx context.Context) (err error) {
 	n.peers.LearnMembers()
 	n.log.Info("node started", "directory", n.dir.Directory, "data", n.dir.Path, "cluster port", n.cluster.Addr())
 
+	defer n.startTrace()()
 	return n.work(ctx, manager)
 }
 

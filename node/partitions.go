@@ -31,7 +31,7 @@ func (n *node) assemblePartitions(disks []partition.Dir) (err error) {
 		BackupInterval:   n.archive.Interval,
 		MaxProducerBytes: cmp.Or(cfg.Transactions.MaxProducerBytes, int(memory.Resolve(cfg.MemoryLimit)/8)),
 	}, partition.Deps{
-		Clock: n.clock, Date: n.date, Logger: log.With("component", "partition"), Views: n.raft, Proposer: n.raft, Peers: brokerPeers{n.cluster},
+		Clock: n.clock, Date: n.date, Logger: log.With("component", "partition"), Views: n.raft, Proposer: n.replicaProposer(), Peers: brokerPeers{n.cluster},
 		Lease: n.reporter.Lease, Self: n.life.BrokerEpoch, Synced: n.synced, RolledBack: n.raft.RolledBack, FS: n.diskGuard,
 		Disk:    func(path string) (total, usable int64) { return n.diskGuard.DiskUsage(path, n.machine.DiskUsage) },
 		Network: n.machine.Network, OpenCredentials: n.mirrorKeys.OpenCredentials, Remote: n.archive.Remote, Restorer: n.archive.Restorer, RequestPoint: n.archive.RequestPoint,

@@ -119,6 +119,7 @@ var Components = []Component{
 	{Dir: "internal/platform"},
 	{Dir: "internal/clock", Imports: []string{"internal/faultinject"}},
 	{Dir: "internal/lease"},
+	{Dir: "internal/nodetrace"},
 	{Dir: "internal/stepaside"},
 	{Dir: "internal/loglimit"},
 	{Dir: "internal/memory"},
