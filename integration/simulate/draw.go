@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/testtool/disktime"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -34,8 +35,16 @@ func draw(seed uint64) history {
 	}
 	d.drawPause()
 	d.drawAmbient()
+	if seed > fixedSeeds && d.oneIn(4) { // last, so that it changes no event
+		d.Config.Device = pick(d, deviceNames...)
+	}
 	return d.history
 }
+
+// fixedSeeds is the last seed that TestHistories runs.
+const fixedSeeds = 20
+
+var deviceNames = slices.Sorted(maps.Keys(disktime.Devices))
 
 func (d *drawer) oneIn(n int) bool { return d.IntN(n) == 0 }
 

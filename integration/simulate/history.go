@@ -27,6 +27,8 @@ type config struct {
 	Partitions int32             `json:"partitions,omitempty"` // that are probed of each shape; 0 is 3
 	Settings   map[string]string `json:"settings,omitempty"`
 	Unclean    bool              `json:"unclean,omitempty"` // the probed topics permit unclean elections
+	Drift      bool              `json:"drift,omitempty"`   // the lease clocks of odd nodes run fast by maxDrift
+	Device     string            `json:"device,omitempty"`  // a key of disktime.Devices; without it only syncs take time
 }
 
 // shape is the redundancy of a topic.
@@ -45,7 +47,8 @@ type event struct {
 	Kind    string   `json:"kind"`
 	At      duration `json:"at"` // since the start of the episode
 	Lasts   duration `json:"lasts"`
-	Node    int      `json:"node"`            // an ID, or raftLeader
+	Node    int      `json:"node"`            // an ID, raftLeader, or with When firstNode or secondNode
+	When    string   `json:"when,omitempty"`  // a trigger, for which it waits from At on
 	All     bool     `json:"all,omitempty"`   // it affects all nodes, and Node for Extra longer
 	Extra   duration `json:"extra,omitempty"` // only with All
 	Peer    int      `json:"peer,omitempty"`  // for a fault between two nodes
@@ -69,9 +72,14 @@ func (d *duration) UnmarshalText(text []byte) error {
 }
 
 func (e event) String() string {
-	k, who := kinds[e.Kind], fmt.Sprint("node ", e.Node)
-	if e.Node == raftLeader {
+	k, who, peer := kinds[e.Kind], fmt.Sprint("node ", e.Node), fmt.Sprint("node ", e.Peer)
+	switch e.Node {
+	case raftLeader:
 		who = "the Raft leader"
+	case firstNode:
+		who, peer = "the first node", "the second"
+	case secondNode:
+		who, peer = "the second node", "the first"
 	}
 	text := fmt.Sprintf("%s: %s", e.Kind, who)
 	switch {
@@ -80,7 +88,10 @@ func (e event) String() string {
 	case k.clusterWide:
 		text = e.Kind
 	case k.hasPeer:
-		text += fmt.Sprint(" and node ", e.Peer)
+		text += " and " + peer
+	}
+	if e.When != "" {
+		text += ", on " + e.When
 	}
 	if e.Dir > 0 {
 		text += fmt.Sprint(", log directory ", e.Dir)
@@ -106,6 +117,12 @@ func (h history) String() string {
 	}
 	if c.Unclean {
 		text += ", unclean elections"
+	}
+	if c.Drift {
+		text += ", drifting clocks"
+	}
+	if c.Device != "" {
+		text += ", " + c.Device + " disks"
 	}
 	for _, e := range h.Events {
 		text += fmt.Sprintf("\n%3d  episode %d, at %v  %v", e.Number, e.Episode, e.At, e)
@@ -169,11 +186,17 @@ func decode(text string) (h history, err error) {
 	if c := h.Config; c.Nodes < c.Voters || c.Voters < 3 || c.Dirs < 1 || c.Partitions < 0 || len(c.Shapes) == 0 {
 		return h, fmt.Errorf("the configuration needs at least 3 voters, as many nodes, a log directory and a shape")
 	}
+	if device := h.Config.Device; device != "" && !slices.Contains(deviceNames, device) {
+		return h, fmt.Errorf("the configuration has the unknown device %q: use one of %v", device, deviceNames)
+	}
 	for _, e := range h.Events {
 		if _, known := kinds[e.Kind]; !known {
 			return h, fmt.Errorf("event %d has the unknown kind %q", e.Number, e.Kind)
 		}
-		if min(e.Node, e.Peer, e.Dir) < 0 || max(e.Node, e.Peer) > h.Config.Nodes || e.Dir > h.Config.Dirs {
+		if err := e.checkTrigger(); err != nil {
+			return h, err
+		}
+		if e.Node < secondNode || min(e.Peer, e.Dir) < 0 || max(e.Node, e.Peer) > h.Config.Nodes || e.Dir > h.Config.Dirs {
 			return h, fmt.Errorf("event %d names a node or a log directory that the configuration lacks", e.Number)
 		}
 	}

@@ -5,7 +5,8 @@
 // (kinds.go). A run (run.go) injects them while the workloads of `make chaos` and the probes use the
 // cluster. The oracle derives from the events what must work. checks.go compares that with what
 // clients see and with what the nodes report, and audit.go checks safety at the end.
-// exemptions.go lists every outage and loss that they accept.
+// invariants.go checks the inside of the nodes, and fires the triggers for which events can wait.
+// exemptions.go lists every outage and loss that the checks accept.
 package main
 
 import (
@@ -31,6 +32,7 @@ type options struct {
 	real, virtual   time.Duration
 	histories, jobs int
 	events, replay  string
+	protocol        bool
 	whole, keepOn   bool
 	settings        map[string]string
 }
@@ -65,6 +67,7 @@ func parseFlags() options {
 	flag.IntVar(&o.jobs, "jobs", runtime.GOMAXPROCS(0), "number of histories that run at once")
 	flag.StringVar(&o.events, "faults", "", "run only the seed's history, with only these event numbers, such as 3,8")
 	flag.StringVar(&o.replay, "replay", "", "run only the history in this file")
+	flag.BoolVar(&o.protocol, "protocol", false, "draw histories that aim at leases, elections and ISR changes; without -seed, begin with the saved ones")
 	flag.BoolVar(&o.whole, "whole", false, "print a failing history without shrinking it")
 	flag.BoolVar(&o.keepOn, "continue", false, "list every failing seed instead of stopping at the first")
 	flag.Func("set", "broker settings, such as 'flush.on.ack=false', separated by spaces", func(list string) error {
@@ -98,6 +101,13 @@ func usageError(format string, args ...any) {
 	os.Exit(2)
 }
 
+func (o options) draw(seed uint64) history {
+	if o.protocol {
+		return drawProtocol(seed)
+	}
+	return draw(seed)
+}
+
 // configured adds the settings of the command line.
 func (o options) configured(h history) history {
 	if len(o.settings) > 0 {
@@ -119,7 +129,7 @@ func mustExecute(ctx context.Context, h history) (outcome, bool) {
 }
 
 func (o options) playOne(ctx context.Context) (passed bool) {
-	h, err := draw(o.seed), error(nil)
+	h, err := o.draw(o.seed), error(nil)
 	if o.replay != "" {
 		var text []byte
 		if text, err = os.ReadFile(o.replay); err == nil {
@@ -159,12 +169,20 @@ func (o options) explore(ctx context.Context) (passed bool) {
 		failures        []failure
 		wg              sync.WaitGroup
 	)
+	var kept []history // those that have yet to start, whatever the limits
+	if o.protocol && !o.seeded {
+		kept = keptProtocolHistories()
+	}
 	began := time.Now()
 	searching, stop := context.WithCancel(ctx)
 	defer stop()
 	next := func() (h history, more bool) {
 		mu.Lock()
 		defer mu.Unlock()
+		if len(kept) > 0 {
+			h, kept = kept[0], kept[1:]
+			return o.configured(h), true
+		}
 		switch more = time.Since(began) < o.real; {
 		case o.histories > 0:
 			more = started < o.histories
@@ -172,7 +190,7 @@ func (o options) explore(ctx context.Context) (passed bool) {
 			more = simulated < o.virtual
 		}
 		started++
-		return o.configured(draw(o.seed + uint64(started-1))), more
+		return o.configured(o.draw(o.seed + uint64(started-1))), more
 	}
 	for range o.jobs {
 		wg.Go(func() {

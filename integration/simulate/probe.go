@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -68,6 +69,8 @@ func newProbe(r *run, t topic, number int32) *probe {
 }
 
 func (id partitionID) String() string { return fmt.Sprintf("%s-%d", id.topic, id.number) }
+
+func (id partitionID) isProbed() bool { return strings.HasPrefix(id.topic, probePrefix) }
 
 func (p *probe) start(ctx context.Context, wg *sync.WaitGroup) {
 	p.succeeded, p.searching = time.Now(), make(chan struct{})
@@ -218,13 +221,19 @@ func (p *probe) checkFormerLeader(ctx context.Context, leader *connection, forme
 }
 
 func (p *probe) endOffset(ctx context.Context, c *connection) (end int64, served bool) {
-	resp, err := c.roundTrip(ctx, time.Second, &kmsg.ListOffsetsRequest{Version: 5, ReplicaID: -1, Topics: []kmsg.ListOffsetsRequestTopic{{Topic: p.topic,
-		Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Partition: p.number, CurrentLeaderEpoch: -1, Timestamp: -1}}}}})
+	end, err := p.endOffsetIn(ctx, c, -1)
+	return end, err == nil
+}
+
+// endOffsetIn fails unless the broker serves the partition in that leader epoch, or with -1 in any.
+func (id partitionID) endOffsetIn(ctx context.Context, c *connection, epoch int32) (int64, error) {
+	resp, err := c.roundTrip(ctx, time.Second, &kmsg.ListOffsetsRequest{Version: 5, ReplicaID: -1, Topics: []kmsg.ListOffsetsRequestTopic{{Topic: id.topic,
+		Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Partition: id.number, CurrentLeaderEpoch: epoch, Timestamp: -1}}}}})
 	if err != nil {
-		return 0, false
+		return 0, err
 	}
 	result := resp.(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0]
-	return result.Offset, result.ErrorCode == 0
+	return result.Offset, kerr.ErrorForCode(result.ErrorCode)
 }
 
 // checkDurability checks that an acknowledged record is synced on min.insync.replicas disks, and on

@@ -36,6 +36,8 @@ type run struct {
 	broken  sync.Once
 	excused [numExemptions]atomic.Int64 // see tally
 
+	triggers triggers
+
 	// Constant once the events begin.
 	world     *virtual.World
 	cluster   *harness.Cluster
@@ -109,18 +111,27 @@ func (r *run) playEpisode(events []event) {
 		if !r.sleep(time.Until(began.Add(time.Duration(e.At)))) {
 			return
 		}
-		if e.Node == raftLeader {
-			e.Node = r.raftLeader()
-		}
-		if operate := kinds[e.Kind].operate; operate != nil {
-			r.logf("begins: %v", e)
-			r.mu.Lock()
-			r.operated = true
-			r.mu.Unlock()
-			wg.Go(func() { operate(r, e) })
+		if e.When != "" {
+			r.beginOnTrigger(e, &wg)
 		} else {
-			r.startFault(e, &wg)
+			r.begin(e, &wg)
 		}
+	}
+}
+
+// begin starts an event, which continues in wg.
+func (r *run) begin(e event, wg *sync.WaitGroup) {
+	if e.Node == raftLeader {
+		e.Node = r.raftLeader()
+	}
+	if operate := kinds[e.Kind].operate; operate != nil {
+		r.logf("begins: %v", e)
+		r.mu.Lock()
+		r.operated = true
+		r.mu.Unlock()
+		wg.Go(func() { operate(r, e) })
+	} else {
+		r.startFault(e, wg)
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/verify"
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/internal/testtool/disktime"
 )
 
 // topic is a topic whose partitions the simulation follows.
@@ -26,7 +27,8 @@ type topic struct {
 }
 
 const (
-	acksOneTopic = "probe-acks-1"
+	probePrefix  = "probe-" // of the names of probed topics
+	acksOneTopic = probePrefix + "acks-1"
 	savedTopic   = "saved" // is deleted and restored
 
 	// workloadRate is the number of records a second of each producer. It paces the other clients too.
@@ -34,6 +36,8 @@ const (
 	workloadPartitions = 3
 	// patience exceeds the timeouts of the clients.
 	patience = 2 * time.Minute
+	// maxDrift is the difference in clock rates that internal/lease allows for.
+	maxDrift = 0.01
 )
 
 func (r *run) startCluster() {
@@ -51,6 +55,7 @@ func (r *run) startCluster() {
 	maps.Copy(settings, c.Settings)
 	r.cluster = harness.Prepare(r.t, harness.Options{Nodes: nodes, Joined: true, Properties: settings})
 	r.dirs, r.peerAddrs, r.synced = map[int][]string{}, map[int]string{}, newSyncTracker()
+	monitor := newMonitor(r)
 	for _, n := range r.cluster.Nodes {
 		for dir := range c.Dirs {
 			r.dirs[n.ID] = append(r.dirs[n.ID], filepath.Join(r.cluster.Dir, n.Name, fmt.Sprint("disk-", dir+1)))
@@ -63,6 +68,13 @@ func (r *run) startCluster() {
 		m := n.Machine()
 		m.InitialLevel, m.SyncTime = c.Level, time.Duration(1+r.random.IntN(8))*time.Millisecond
 		m.Observe = r.synced.observer(n.ID)
+		if device, ok := disktime.Devices[c.Device]; ok {
+			m.Device = &device
+		}
+		if c.Drift && n.ID%2 == 1 {
+			m.Drift = maxDrift
+		}
+		monitor.attach(n)
 	}
 	r.prepareEnvironment()
 	for _, n := range r.cluster.Nodes[:c.Nodes] {
@@ -93,7 +105,7 @@ func (r *run) startWorkloads() {
 	main := r.Config.Shapes[0]
 	r.topics = []topic{{acksOneTopic, main, 3}}
 	for _, s := range r.Config.Shapes {
-		r.topics = append(r.topics, topic{"probe-" + s.String(), s, cmp.Or(r.Config.Partitions, 3)})
+		r.topics = append(r.topics, topic{probePrefix + s.String(), s, cmp.Or(r.Config.Partitions, 3)})
 	}
 	for _, t := range r.topics {
 		r.createTopic(t, map[string]*string{"unclean.leader.election.enable": new(fmt.Sprint(r.Config.Unclean))})

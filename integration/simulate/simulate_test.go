@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -28,14 +29,14 @@ func simulate(t *testing.T, args ...string) (string, error) {
 func TestHistories(t *testing.T) {
 	histories := "2"
 	if os.Getenv("BARNABAS_LONG") != "" {
-		histories = "20"
+		histories = strconv.Itoa(fixedSeeds)
 	}
 	if out, err := simulate(t, "-seed", "1", "-histories", histories, "-whole"); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
 }
 
-// Each file in testdata is a history that once broke a rule.
+// Each file in testdata is a history that once broke a rule, or that breaks one with a planted fault.
 func TestKeptHistories(t *testing.T) {
 	files, _ := filepath.Glob("testdata/*.json")
 	if len(files) == 0 {
@@ -43,7 +44,7 @@ func TestKeptHistories(t *testing.T) {
 	}
 	for _, file := range files {
 		t.Run(filepath.Base(file), func(t *testing.T) {
-			if out, err := simulate(t, "-replay", file); err != nil {
+			if out, err := simulate(t, "-replay", file); err != nil || strings.Contains(out, notTriggered) {
 				t.Errorf("%v\n%s", err, out)
 			}
 		})
@@ -80,6 +81,25 @@ func TestSeedsDrawEveryKindAndSurviveEncoding(t *testing.T) {
 	}
 }
 
+func TestSeedsDrawEveryTriggerAndDevice(t *testing.T) {
+	drawn := map[string]bool{}
+	for seed := range uint64(200) {
+		h := drawProtocol(seed)
+		if again, err := decode(h.encode()); err != nil || !reflect.DeepEqual(again, drawProtocol(seed)) {
+			t.Fatalf("seed %d: %v\n%v\n%v", seed, err, h, again)
+		}
+		for _, e := range h.Events {
+			drawn[e.When] = true
+		}
+		drawn[draw(seed).Config.Device] = true
+	}
+	for _, name := range slices.Concat(triggerNames, deviceNames) {
+		if !drawn[name] {
+			t.Errorf("no seed draws %s", name)
+		}
+	}
+}
+
 // Ignoring a mistake would make a replay pass misleadingly.
 func TestUnknownEventsAreRefused(t *testing.T) {
 	if h, err := draw(1).chosen("0,2"); err != nil || len(h.Events) != 2 {
@@ -90,7 +110,8 @@ func TestUnknownEventsAreRefused(t *testing.T) {
 			t.Errorf("%s was accepted", list)
 		}
 	}
-	for _, edit := range [][2]string{{`"kind":"`, `"kind":"no-`}, {`"lasts"`, `"last"`}, {`"node":`, `"node":9`}, {`"dirs":`, `"dirs":-`}} {
+	for _, edit := range [][2]string{{`"kind":"`, `"kind":"no-`}, {`"lasts"`, `"last"`}, {`"node":`, `"node":9`}, {`"dirs":`, `"dirs":-`},
+		{`"dirs":`, `"device":"tape","dirs":`}, {`"lasts"`, `"when":"never","lasts"`}, {`"node":1`, `"node":-1`}} {
 		if _, err := decode(strings.Replace(draw(1).encode(), edit[0], edit[1], 1)); err == nil {
 			t.Errorf("%s was accepted", edit[1])
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/faultinject"
+	"github.com/barnabas-mq/barnabas/internal/nodetrace"
 	"github.com/barnabas-mq/barnabas/internal/testtool/disktime"
 	"github.com/barnabas-mq/barnabas/internal/testtool/memnet"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
@@ -31,6 +32,13 @@ type Machine struct {
 	// Observe, unless nil, is called when a disk operation begins. Its result, unless nil, is
 	// called when the operation takes effect.
 	Observe func(vfs.Op) (applied func())
+	// ObserveLog, unless nil, is called for each line that a live process logs.
+	ObserveLog func(line []byte)
+	// Trace, unless nil, returns the hooks for a new process.
+	Trace func(*Process) *nodetrace.Hooks
+	// Drift is the fraction by which the boot clock runs fast. Timers keep the bubble's rate, so it
+	// must not be negative: they would fire early.
+	Drift float64
 
 	world  *World
 	clock  clock.Clock

@@ -16,6 +16,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/faultinject"
 	"github.com/barnabas-mq/barnabas/internal/machine"
+	"github.com/barnabas-mq/barnabas/internal/nodetrace"
 	"github.com/barnabas-mq/barnabas/internal/testtool/memnet"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/node"
@@ -50,6 +51,9 @@ func (m *Machine) Start(cfg config.Config, invalid error, log io.WriteCloser) *P
 	defer m.mu.Unlock()
 	p := &Process{machine: m, sockets: m.Host.Start(), files: mount(m.disks, m.dirs), log: log, cancel: cancel, done: make(chan struct{})}
 	m.process = p
+	if m.Trace != nil {
+		ctx = nodetrace.With(ctx, m.Trace(p))
+	}
 	m.world.runs.Go(func() {
 		err := invalid
 		if err == nil {
@@ -179,6 +183,9 @@ func (o output) Write(line []byte) (int, error) {
 	if !o.Alive() {
 		return len(line), nil
 	}
+	if o.machine.ObserveLog != nil {
+		o.machine.ObserveLog(line)
+	}
 	return o.log.Write(line)
 }
 
@@ -189,9 +196,11 @@ func (c processClock) Now() time.Time {
 	return c.machine.clock.Now().Add(c.faults().Clock)
 }
 
-func (c processClock) Boot() time.Duration {
-	c.sockets.AwaitThaw()
-	return c.machine.clock.Boot()
+// Boot reads the clock that measures the node's leases. It blocks while the process is frozen.
+func (p *Process) Boot() time.Duration {
+	p.sockets.AwaitThaw()
+	now := p.machine.clock.Boot()
+	return now + time.Duration(float64(now)*p.machine.Drift)
 }
 
 type firewall struct{ *Process }

@@ -1,0 +1,227 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"regexp"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/virtual"
+	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/nodetrace"
+	"github.com/barnabas-mq/barnabas/raftmeta"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// monitor observes the inside of the nodes, fires the triggers, and checks internal invariants.
+// Violating one harms clients only if more faults follow at the right time, which a history rarely achieves.
+//
+// Its hooks run on the nodes' goroutines, so they wait neither for another node nor for run.mu.
+type monitor struct {
+	run *run
+
+	mu      sync.Mutex
+	running map[*virtual.Process]nodetrace.Node
+	newest  *state.View                            // the most advanced view of any node
+	hashes  map[id.Index]uint64                    // of the first node that reached each index
+	winners map[string]int                         // by Raft term
+	nonces  map[id.BrokerEpoch]string              // of the registration that received each epoch
+	led     map[partitionID]map[int]id.LeaderEpoch // the last epoch in which each node led
+}
+
+func newMonitor(r *run) *monitor {
+	return &monitor{run: r, running: map[*virtual.Process]nodetrace.Node{}, newest: state.New().View(), hashes: map[id.Index]uint64{},
+		winners: map[string]int{}, nonces: map[id.BrokerEpoch]string{}, led: map[partitionID]map[int]id.LeaderEpoch{}}
+}
+
+// attach observes every future process of a node.
+func (m *monitor) attach(n *harness.Node) {
+	n.Machine().ObserveLog = func(line []byte) { m.logged(n.ID, line) }
+	n.Machine().Trace = func(p *virtual.Process) *nodetrace.Hooks {
+		return &nodetrace.Hooks{
+			Started: func(inside nodetrace.Node) func() { return m.started(n.ID, p, inside) },
+			Proposing: func(command any) {
+				if change := command.(*statepb.Command).GetAlterPartition(); change != nil && p.Alive() {
+					m.proposing(change)
+				}
+			},
+		}
+	}
+}
+
+func (m *monitor) started(node int, p *virtual.Process, inside nodetrace.Node) (stopped func()) {
+	raft := inside.Raft.(*raftmeta.Node)
+	_, unsubscribe := raft.Subscribe(func(u raftmeta.Update) {
+		if p.Alive() {
+			m.applied(node, raft, u)
+		}
+	})
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.running[p] = inside
+	return func() {
+		unsubscribe()
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		delete(m.running, p)
+	}
+}
+
+// electionWon matches the only source that reports every election together with its term.
+var electionWon = regexp.MustCompile(`msg="election won".* term=(\d+)`)
+
+// logged checks that a Raft term has at most one leader.
+func (m *monitor) logged(node int, line []byte) {
+	match := electionWon.FindSubmatch(line)
+	if match == nil {
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	term := string(match[1])
+	if other, won := m.winners[term]; won {
+		m.run.violate("election safety", "nodes %d and %d both won the Raft term %s", other, node, term)
+	}
+	m.winners[term] = node
+	m.run.triggers.fire(raftElection, node, healthyVoter)
+}
+
+// applied checks that equal indexes have equal states. It checks each entry on the first node that applies it.
+func (m *monitor) applied(node int, raft *raftmeta.Node, u raftmeta.Update) {
+	index, hash := raft.Hash() // of the state before u
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if known, ok := m.hashes[index]; ok && known != hash {
+		m.run.violate("metadata differs", "node %d has a different state at index %d", node, index)
+	}
+	if m.hashes[index] = hash; u.View.Index() <= m.newest.Index() {
+		return
+	}
+	for _, c := range u.Changes {
+		switch c.Kind {
+		case state.SessionEnded:
+			if left := u.View.Ephemerals(c.Session); len(left) > 0 {
+				m.run.violate("ephemeral znodes", "%v outlived their session", left)
+			}
+		case state.BrokerRegistered:
+			b, _ := u.View.Broker(c.Broker)
+			if other, given := m.nonces[b.Epoch]; given && other != b.Nonce {
+				m.run.violate("broker epochs", "node %d registered with the reused epoch %d", b.ID, b.Epoch)
+			}
+			m.nonces[b.Epoch] = b.Nonce
+		case state.BrokerFenced:
+			if b, _ := u.View.Broker(c.Broker); b.Liveness == state.Fenced {
+				for p, inside := range m.running {
+					go m.run.checkFence(b, p, inside)
+				}
+			}
+		case state.PartitionChanged:
+			m.partitionChangedLocked(partitionID{c.Topic, c.Partition}, u.View)
+		}
+	}
+	m.newest = u.View
+}
+
+func (m *monitor) partitionChangedLocked(p partitionID, v *state.View) {
+	old, existed := m.newest.Partition(p.topic, p.number)
+	row, exists := v.Partition(p.topic, p.number)
+	if !existed || !exists || old.Leader == row.Leader || !p.isProbed() {
+		return
+	}
+	if m.led[p] == nil {
+		m.led[p] = map[int]id.LeaderEpoch{}
+	}
+	if old.Leader != id.NoBroker {
+		m.led[p][int(old.Leader)] = old.LeaderEpoch
+	}
+	if row.Unclean || row.Unsure { // leases exclude only successors that were in sync or eligible
+		clear(m.led[p])
+	}
+	if row.Leader == id.NoBroker {
+		return
+	}
+	delete(m.led[p], int(row.Leader))
+	go m.run.checkSuccession(p, row, maps.Clone(m.led[p]))
+	if old.Leader != id.NoBroker {
+		m.run.triggers.fire(leaderChange, int(row.Leader), int(old.Leader))
+	}
+}
+
+// proposing fires the triggers of ISR changes.
+func (m *monitor) proposing(c *statepb.AlterPartition) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	t, known := m.newest.TopicByID(id.TopicID(c.TopicId))
+	if !known {
+		return
+	}
+	row, known := m.newest.Partition(t.Name, c.Partition)
+	if !known || int32(row.Epoch) != c.PartitionEpoch {
+		return
+	}
+	for _, b := range row.Replicas {
+		switch is, will := slices.Contains(row.ISR, b), slices.Contains(c.Isr, int32(b)); {
+		case will && !is:
+			m.run.triggers.fire(isrExpansion, int(c.Broker), int(b))
+		case is && !will:
+			m.run.triggers.fire(isrShrink, int(c.Broker), int(b))
+		}
+	}
+}
+
+// checkFence checks that a process holds no lease for a fenced broker epoch, because new leaders do
+// not wait for it. It blocks while the process is frozen.
+func (r *run) checkFence(fenced *state.Broker, p *virtual.Process, inside nodetrace.Node) {
+	lease, now := inside.Lease(), p.Boot()
+	until, held := lease.Held(now)
+	if _, epoch := inside.Self(); held && epoch == fenced.Epoch && p.Alive() && !r.excusesStaleLeader() {
+		r.violate("fencing", "node %d is fenced, and its lease lasts for %v more", fenced.ID, until-now)
+	}
+}
+
+// checkSuccession checks that no earlier leader epoch serves a read once the epoch of row has served one.
+func (r *run) checkSuccession(p partitionID, row *state.Partition, former map[int]id.LeaderEpoch) {
+	if !r.beginsServing(int(row.Leader), p, row.LeaderEpoch) {
+		return
+	}
+	for node, epoch := range former {
+		go func() {
+			if r.beginsServing(node, p, epoch) && !r.excusesStaleLeader() {
+				r.violate("one leader", "node %d serves %v in epoch %d after node %d has in epoch %d", node, p, epoch, row.Leader, row.LeaderEpoch)
+			}
+		}()
+	}
+}
+
+// beginsServing reports whether a node serves a read in a leader epoch within quickSearch.
+func (r *run) beginsServing(node int, p partitionID, epoch id.LeaderEpoch) bool {
+	ctx, cancel := context.WithTimeout(r.ctx, quickSearch)
+	defer cancel()
+	c := &connection{addr: r.cluster.Node(node).Kafka}
+	defer c.close()
+	for {
+		_, err := p.endOffsetIn(ctx, c, int32(epoch))
+		if err == nil || errors.Is(err, kerr.FencedLeaderEpoch) || !clock.Sleep(ctx, quickInterval) {
+			return err == nil
+		}
+	}
+}
+
+// excusesStaleLeader applies the exemption mistakenForDead.
+func (r *run) excusesStaleLeader() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	excused := r.hadFaultLocked(time.Now().Add(-staleWindow), func(f *fault) bool { return f.Kind == "reject" })
+	if excused {
+		r.count(mistakenForDead)
+	}
+	return excused
+}
