@@ -203,8 +203,10 @@ func (j *Journal) Stop() error {
 func (j *Journal) Enlarged() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.enlarged && j.accepting
+	return j.enlargedLocked()
 }
+
+func (j *Journal) enlargedLocked() bool { return j.accepting && j.longest > j.sizes.Due*3/2 }
 
 // stopIfFull empties the journal if a log's file has run out of space. A replay could need space,
 // and retention cannot free any in a log that does not open.
@@ -250,7 +252,7 @@ func (j *Journal) resetLocked() []*file {
 	j.awaitIdleLocked()
 	files := []*file{j.active, j.spare}
 	j.lastEntry, j.produced = 0, 0
-	j.device, j.enlarged = device{}, false
+	j.device, j.longest = device{}, 0
 	j.committed = j.open.number + 1 // no frame that anybody waits for is needed now
 	j.open, j.sealed, j.revoked = frame{}, frame{}, nil
 	j.open.reset(j.committed + 1)

@@ -20,6 +20,9 @@ const (
 	fastStep   = 256 << 10
 )
 
+// slowLatency separates spinning disks and network volumes from local SSDs.
+const slowLatency = time.Millisecond
+
 // observe records the duration of a synced write.
 func (d *device) observe(took time.Duration) {
 	if d.latency == 0 || took < d.latency {
@@ -47,8 +50,13 @@ func (d device) stepBytes() int    { return fastStep * d.scale() }
 func (d device) stepSegments() int { return min(d.scale(), 8) }
 
 // suffersFromWriteback reports whether commits would wait for long if the kernel wrote back that many segments.
-func (d device) suffersFromWriteback(segments int) bool {
-	return d.latency >= time.Millisecond && time.Duration(segments)*min(d.latency, 4*time.Millisecond) >= 200*time.Millisecond
+// Under a heavy load each has up to a step to write, which takes several seeks' time.
+func (d device) suffersFromWriteback(segments int, heavyLoad bool) bool {
+	perSegment := min(d.latency, maxScale*fastLatency)
+	if heavyLoad {
+		perSegment *= 4
+	}
+	return d.latency >= slowLatency && time.Duration(segments)*perSegment >= 200*time.Millisecond
 }
 
 // zerosAhead is the step in which a journal file grows. It bounds the delay that growth adds to a commit.

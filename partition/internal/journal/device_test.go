@@ -79,3 +79,24 @@ func TestThroughputStaysLevelBeyondTheLimitOfTheDisk(t *testing.T) {
 		}
 	})
 }
+
+func TestReadsYieldOnlyToACheckpointThatIsBehind(t *testing.T) {
+	const read = 10 * time.Millisecond
+	for _, c := range []struct {
+		latency time.Duration
+		lag     lag
+		want    time.Duration
+	}{{4 * time.Millisecond, 0, read}, {4 * time.Millisecond, 1, 4 * read}, {fastLatency, 1, read}} {
+		synctest.Test(t, func(t *testing.T) {
+			d := newDisk(t)
+			f := d.create(0)
+			d.commit(f, "a")
+			d.device.latency, d.lag = c.latency, c.lag
+			d.setHook(func(vfs.Op) error { time.Sleep(read); return nil })
+			began := time.Now()
+			if _, err := f.ReadAt(make([]byte, 1), 0); err != nil || time.Since(began) != c.want {
+				t.Errorf("%+v: the read took %v, %v", c, time.Since(began), err)
+			}
+		})
+	}
+}

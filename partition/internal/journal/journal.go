@@ -56,8 +56,8 @@ type Journal struct {
 	active, spare *file     // frames go to active; spare is empty except during a checkpoint
 	sizes         Sizes     // of active
 	device        device
-	urgency       int   // at least 1; it multiplies the steps of a checkpoint that is behind, and divides the producers' part of a frame
-	enlarged      bool  // a file has grown well beyond sizes.Due
+	lag           lag   // of the running checkpoint, or 0
+	longest       int64 // the highest end of a file since Start
 	accepting     bool  // new entries; revocations are written regardless
 	err           error // why the last frame could not be written
 
@@ -85,7 +85,7 @@ type Journal struct {
 // Once it has hit an I/O error it must always return false. The journals of a broker's log
 // directories wrap one another.
 func New(fsys vfs.FS, dir string, logger *slog.Logger, syncVolume func() bool) *Journal {
-	j := &Journal{FS: fsys, dir: dir, logger: logger.With(slog.String("directory", dir)), syncVolume: syncVolume, urgency: 1,
+	j := &Journal{FS: fsys, dir: dir, logger: logger.With(slog.String("directory", dir)), syncVolume: syncVolume,
 		appended: task.NewSignal(), due: task.NewSignal(), busyAdded: task.NewSignal(), runs: map[string][]*run{}, cached: map[string]*segment{}}
 	j.unapplied = &unappliedFiles{}
 	if sibling, ok := fsys.(*Journal); ok {
@@ -133,7 +133,7 @@ func (j *Journal) Pace(bytes int) {
 	if bytes > j.device.maxAppend() {
 		return
 	}
-	for j.accepting && j.produced >= j.device.producerBytes()/j.urgency {
+	for j.accepting && j.produced >= j.device.producerBytes()/j.lag.urgency() {
 		_ = j.commitLocked(j.open.number) // an error clears accepting
 	}
 	if j.accepting {
@@ -184,7 +184,7 @@ func (j *Journal) commitLocked(number uint64) error {
 			return err
 		}
 		j.device.observe(took)
-		j.enlarged = j.enlarged || end > j.sizes.Due*3/2
+		j.longest = max(j.longest, end)
 		if j.committed, f.end = j.sealed.number, end; end >= j.sizes.Due {
 			j.due.Notify()
 		}

@@ -27,8 +27,10 @@ const (
 	// restFactor is the pause after a step, as a multiple of its duration. maxRest bounds it.
 	restFactor = 3
 	maxRest    = 500 * time.Millisecond
-	// headStart is the fraction of its limit that the active file may fill before the first step.
-	headStart = 0.15
+	// targetFill is the fraction of its limit that the active file may reach during a checkpoint without lag.
+	targetFill = 0.65
+	// restlessLag is the lag from which a checkpoint does not rest.
+	restlessLag = 0.15
 	// maxUrgency bounds the factor by which a checkpoint that is behind enlarges its steps.
 	maxUrgency = 16
 )
@@ -64,7 +66,7 @@ func (j *Journal) isBusy(r *run) bool {
 func (j *Journal) flushGradually(ctx context.Context, full *fullFile, period time.Duration) []*run {
 	waiting, began := j.plan(full.runs), time.Now()
 	planned := len(waiting)
-	defer j.setUrgency(0)
+	defer j.setLag(0)
 	for len(waiting) > 0 && j.fill() < 1 && ctx.Err() == nil {
 		var step []*run
 		step, waiting = j.nextStep(full, waiting)
@@ -75,12 +77,12 @@ func (j *Journal) flushGradually(ctx context.Context, full *fullFile, period tim
 		}
 		parallel.Each(step, len(step), func(r *run) { _ = r.segment.flush() }) // a failure leaves the run unflushed
 		done := planned - len(waiting)
-		behind := j.fill() - allowedFill(done, planned)
-		if j.setUrgency(behind); behind <= 0 && len(waiting) > 0 {
+		behind := lag(j.fill() - targetFill*float64(done)/float64(planned))
+		if j.setLag(behind); len(waiting) > 0 {
 			evenly := time.Duration(done)*min(period/time.Duration(planned), maxStepPause) - time.Since(began)
 			rest := min(max(evenly, restFactor*time.Since(stepBegan)), maxRest)
 			// The rests shorten gradually, because a commit could wait for two steps that have none between them.
-			clock.Sleep(ctx, time.Duration(float64(rest)*min(-behind/headStart, 1)))
+			clock.Sleep(ctx, time.Duration(float64(rest)*(1-behind.strain())))
 		}
 	}
 	j.mu.Lock()
@@ -88,16 +90,33 @@ func (j *Journal) flushGradually(ctx context.Context, full *fullFile, period tim
 	return slices.DeleteFunc(slices.Clone(full.runs), full.isFlushedLocked)
 }
 
-// allowedFill is how full the active file may be when a checkpoint has flushed some of its segments.
-func allowedFill(done, planned int) float64 {
-	return headStart + (0.8-headStart)*float64(done)/float64(planned)
-}
+// lag is how far a checkpoint is behind, as the fraction of its limit by which the active file is too full.
+type lag float64
 
-// setUrgency adds a step for every 2% by which the active file exceeds allowedFill.
-func (j *Journal) setUrgency(behind float64) {
+// strain rises from 0 to 1 while the checkpoint gives up its rests.
+func (l lag) strain() float64 { return min(max(float64(l)/restlessLag, 0), 1) }
+
+// urgency multiplies the steps, and divides the producers' part of a frame. From restlessLag on, every 2% add one.
+func (l lag) urgency() int { return min(1+int(max(l-restlessLag, 0)*50), maxUrgency) }
+
+func (j *Journal) setLag(l lag) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.urgency = min(1+int(max(behind, 0)*50), maxUrgency)
+	j.lag = l
+}
+
+// yieldAfterRead pauses a reader that had to wait for a slow disk, while a checkpoint needs that disk.
+// The reader keeps at least a quarter of its speed.
+func (j *Journal) yieldAfterRead(took time.Duration) {
+	if took < slowLatency {
+		return // it came from the page cache
+	}
+	j.mu.Lock()
+	strain, slow := j.lag.strain(), j.device.latency >= slowLatency
+	j.mu.Unlock()
+	if slow {
+		time.Sleep(min(time.Duration(restFactor*min(2*strain, 1)*float64(took)), maxRest))
+	}
 }
 
 // isFlushedLocked reports whether a run's segment has had a successful flush that began after the switch.
@@ -124,7 +143,7 @@ func (j *Journal) nextStep(full *fullFile, waiting []*run) (step, rest []*run) {
 			continue
 		}
 		bytes += r.segment.unflushed
-		if len(step) == j.urgency*j.device.stepSegments() || len(step) > 0 && bytes > j.urgency*j.device.stepBytes() {
+		if len(step) == j.lag.urgency()*j.device.stepSegments() || len(step) > 0 && bytes > j.lag.urgency()*j.device.stepBytes() {
 			return step, waiting[i:]
 		}
 		step = append(step, r)
@@ -147,5 +166,5 @@ func (j *Journal) fill() float64 {
 func (j *Journal) DefersWriteback() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.accepting && j.enlarged && j.active.end < j.sizes.Limit
+	return j.enlargedLocked() && j.active.end < j.sizes.Limit
 }

@@ -20,7 +20,7 @@ import (
 
 // cachesLocked reports whether an append of that size should go to the write cache.
 func (j *Journal) cachesLocked(bytes int) bool {
-	return j.accepting && j.sizes.Ample && bytes <= j.device.maxAppend() && j.device.suffersFromWriteback(len(j.runs))
+	return j.accepting && j.sizes.Ample && bytes <= j.device.maxAppend() && j.device.suffersFromWriteback(len(j.runs), j.longest >= j.sizes.Due)
 }
 
 // cache takes an append at the end of the segment, or returns false.
@@ -122,7 +122,9 @@ func (j *Journal) SetModTime(path string, at time.Time) error {
 func (s *segment) ReadAt(p []byte, position int64) (int, error) {
 	inFile, cached := s.tail.read(p, position)
 	if inFile > 0 {
-		if n, err := s.File.ReadAt(p[:inFile], position); n < inFile || cached == 0 {
+		began := time.Now()
+		n, err := s.File.ReadAt(p[:inFile], position)
+		if s.j.yieldAfterRead(time.Since(began)); n < inFile || cached == 0 {
 			return n, err
 		}
 	}

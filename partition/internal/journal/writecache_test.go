@@ -19,7 +19,7 @@ func (d *disk) useCache() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.sizes.Ample, d.device.latency = true, time.Millisecond
-	for !d.device.suffersFromWriteback(len(d.runs)) {
+	for !d.device.suffersFromWriteback(len(d.runs), false) {
 		d.runs[fmt.Sprint(time.Now(), len(d.runs))] = nil
 	}
 }
