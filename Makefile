@@ -163,7 +163,7 @@ race: ## run the unit tests with the race detector
 race-all: tools ## run the unit tests with the race detector, including those that need other programs
 	@CGO_ENABLED=1 $(GO) test -race -count=1 -vet=off -timeout 60m -p 4 -skip '$(EXHAUSTIVE)' $(UNIT)
 
-planted-faults: ## check that the unit tests, the model and the simulator find the planted faults
+planted-faults: ## check that the unit tests and the simulator find the planted faults
 	$(GOTEST) -timeout 3h ./integration/plants
 
 cross-compile: ## check that the broker compiles for macOS and Windows
@@ -190,11 +190,11 @@ chaos: ## inject faults into a cluster under load and verify the results (SEED=1
 	$(if $(findstring backup,$(SCENARIO)),@tools/fetch.sh kafka-0.8.2.2 classes seaweedfs)
 	$(GO) run -ldflags '-X main.version=$(VERSION)' ./integration/chaos $(if $(SEED),-seed $(SEED)) $(if $(TIME),-time $(TIME)) $(if $(FAULTS),-faults $(FAULTS)) $(if $(SCENARIO),-scenario $(SCENARIO)) $(if $(RATE),-rate $(RATE)) $(if $(KAFKA),-kafka) $(if $(DISK),-disk $(DISK)) $(if $(SET),-set '$(SET)')
 
-simulate: ## run clusters in virtual time under combined faults until a rule is broken (SEED=1 TIME=10m or VIRTUAL=10h; FAULTS=3,8 selects events of one seed; REPLAY=file, SET=key=value; MODEL=1 runs the deterministic model)
-	$(GO) run ./integration/$(if $(MODEL),model,simulate) $(if $(SEED),-seed $(SEED)) $(if $(TIME),-time $(TIME)) $(if $(VIRTUAL),-virtual $(VIRTUAL)) $(if $(FAULTS),-faults $(FAULTS)) $(if $(REPLAY),-replay $(REPLAY)) $(if $(SET),-set '$(SET)')
+simulate: ## run clusters in virtual time under combined faults until a rule is broken (SEED=1 TIME=10m or VIRTUAL=10h; FAULTS=3,8 selects events of one seed; REPLAY=file, SET=key=value; MODEL=1 aims at leases, elections and ISR changes)
+	$(GO) run ./integration/simulate $(if $(MODEL),-protocol) $(if $(SEED),-seed $(SEED)) $(if $(TIME),-time $(TIME)) $(if $(VIRTUAL),-virtual $(VIRTUAL)) $(if $(FAULTS),-faults $(FAULTS)) $(if $(REPLAY),-replay $(REPLAY)) $(if $(SET),-set '$(SET)')
 
 scenarios: tools ## run the full-length fault scenarios for groups, transactions and retention
-	BARNABAS_LONG=1 $(GO) run ./tools/gotest -timeout 60m -p 1 -run 'TestCoordinatorLost|TestClassicGroupLosesItsCoordinator|TestConsumerGroupLosesItsCoordinator|TestRollingMove|TestSessionsOverFailOvers|TestZombieCommit|TestThawedCoordinator|TestOldMember|TestCopiersUnderFaults|TestJavaCopierUnderFaults|TestOutcomesOverKilledLeaders|TestRetentionKeepsItsBounds|TestHistories|TestModelHistories' ./integration/groups ./integration/failover ./integration/zookeeper ./integration/simulate ./integration/model
+	BARNABAS_LONG=1 $(GO) run ./tools/gotest -timeout 60m -p 1 -run 'TestCoordinatorLost|TestClassicGroupLosesItsCoordinator|TestConsumerGroupLosesItsCoordinator|TestRollingMove|TestSessionsOverFailOvers|TestZombieCommit|TestThawedCoordinator|TestOldMember|TestCopiersUnderFaults|TestJavaCopierUnderFaults|TestOutcomesOverKilledLeaders|TestRetentionKeepsItsBounds|TestHistories' ./integration/groups ./integration/failover ./integration/zookeeper ./integration/simulate
 
 compat: tools ## run third-party programs, client test suites and live comparisons with Kafka (over an hour; RUN=TestFranzGo selects one)
 	@tools/fetch.sh $(COMPAT_TOOLS)

@@ -4,7 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -50,23 +50,26 @@ func TestSimulatorFindsPlantedFaults(t *testing.T) {
 	}
 }
 
-// The model must detect every bug but those in retention and compaction, which it does not have.
-func TestModelFindsPlantedFaults(t *testing.T) {
+// The schedule of goroutines is random, so a history may miss a bug in some runs.
+func TestProtocolHistoriesFindLeaseFaults(t *testing.T) {
 	if testing.Short() {
-		t.Skip("it builds the model and runs many histories")
+		t.Skip("it builds the simulator and runs histories")
 	}
-	absent := []string{"swap-unsynced", "swap-order", "compacted-above", "deleted-above", "start-unsynced"}
-	model := build(t, "build", "./integration/model")
-	for _, p := range plants {
-		if slices.Contains(absent, p.name) {
-			continue
-		}
-		t.Run(p.name, func(t *testing.T) {
-			cmd := exec.Command(model, "-seed", "1", "-histories", "1000", "-whole")
-			cmd.Env = append(os.Environ(), "PLANT="+p.name)
-			if out, _ := cmd.CombinedOutput(); !strings.Contains(string(out), "breaks a rule") {
-				t.Errorf("not found:\n%s", out)
+	const attempts = 20
+	simulator, found := build(t, "build", "./integration/simulate"), regexp.MustCompile("BROKEN: (fencing|one leader)")
+	for name, history := range map[string]string{
+		"early-fence": "leases", "no-grace": "leases", "fetch-receipt": "leases", "lease-receipt": "leases", "former-leases": "elections",
+	} {
+		t.Run(name, func(t *testing.T) {
+			var out []byte
+			for range attempts {
+				cmd := exec.Command(simulator, "-replay", "../simulate/testdata/protocol-"+history+".json")
+				cmd.Env = append(os.Environ(), "PLANT="+name, "BARNABAS_LOGS="+t.TempDir())
+				if out, _ = cmd.CombinedOutput(); found.Match(out) {
+					return
+				}
 			}
+			t.Errorf("not found in %d runs; the last:\n%s", attempts, out)
 		})
 	}
 }
@@ -77,9 +80,6 @@ func TestUnitTestsFindEveryPlantedFault(t *testing.T) {
 	}
 	built := map[string]string{}
 	for _, p := range plants {
-		if p.test == "" {
-			continue
-		}
 		if built[p.pkg] == "" {
 			built[p.pkg] = build(t, "test -c -vet=off", "./"+p.pkg)
 		}

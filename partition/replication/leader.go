@@ -4,7 +4,7 @@
 // (Leader.Counts).
 //
 // The package has no I/O, goroutines, locks or clock: callers supply time and locking. Package
-// partition runs it in the broker, and integration/model in a single-threaded simulation.
+// partition runs it in the broker.
 //
 // A replica is electable if it is in the ISR or an eligible leader replica (KIP-966). A leader's
 // inherited records are those it had when elected; they end at Leader.Took. A follower with a

@@ -32,8 +32,8 @@ var (
 		"TestBackupFromBeforeAMove", "TestOldBackupLosesNoRecords", "TestOneDiskFaultLosesNoRecords", "TestOperatorAcceptsLostDisk",
 		"TestRetentionAfterAClockThatWasBehind", "TestRetentionByTime", "TestRetentionOfOddTimestamps",
 	}))
-	// explorers run on one goroutine or start other programs, so the race detector would see nothing.
-	explorers = []string{"integration/simulate", "integration/model", "integration/plants"}
+	// explorers start other programs, so the race detector would see nothing.
+	explorers = []string{"integration/simulate", "integration/plants"}
 	// onProcesses matches the tests of CI that start broker processes. They run in real time, so they
 	// must not compete with clusters in virtual time, and the race detector would see only their clients.
 	onProcesses = regexp.MustCompile(exactly([]string{
