@@ -154,7 +154,7 @@ func TestKilledRunLeavesNothing(t *testing.T) {
 func TestExistingImagesAreNotFormatted(t *testing.T) {
 	image := filepath.Join(t.TempDir(), "image")
 	must(t, os.WriteFile(image, []byte("data"), 0o600))
-	if err := format(image, "ext4"); !errors.Is(err, os.ErrExist) {
+	if err := (&Set{fileSystem: "ext4"}).format(image); !errors.Is(err, os.ErrExist) {
 		t.Errorf("got %v, want a refusal", err)
 	}
 }

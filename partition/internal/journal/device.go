@@ -23,6 +23,8 @@ const (
 // slowLatency separates spinning disks and network volumes from local SSDs.
 const slowLatency = time.Millisecond
 
+func (d device) slow() bool { return d.latency >= slowLatency }
+
 // observe records the duration of a synced write.
 func (d *device) observe(took time.Duration) {
 	if d.latency == 0 || took < d.latency {
@@ -56,7 +58,7 @@ func (d device) suffersFromWriteback(segments int, heavyLoad bool) bool {
 	if heavyLoad {
 		perSegment *= 4
 	}
-	return d.latency >= slowLatency && time.Duration(segments)*perSegment >= 200*time.Millisecond
+	return d.slow() && time.Duration(segments)*perSegment >= 200*time.Millisecond
 }
 
 // zerosAhead is the step in which a journal file grows. It bounds the delay that growth adds to a commit.

@@ -14,10 +14,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
-// onSpinningDisk appends to 200 segments for a virtual minute, while the kernel writes back every
+// onSpinningDisk appends as a producer or follower for a virtual minute, while the kernel writes back every
 // 30 s. The disk's bandwidth and the journal have a 32nd of their usual sizes, to save memory.
-func onSpinningDisk(t *testing.T, bytesPerSecond int, check func(longestCommit time.Duration, perSecond []int)) {
-	const partitions, linger, scale = 200, 200 * time.Millisecond, 32
+func onSpinningDisk(t *testing.T, partitions, bytesPerSecond int, producer bool, check func(longestCommit time.Duration, perSecond []int)) {
+	const linger, scale = 200 * time.Millisecond, 32
 	synctest.Test(t, func(t *testing.T) {
 		device := disktime.Devices["spinning"]
 		device.BytesPerSecond /= scale
@@ -46,7 +46,9 @@ func onSpinningDisk(t *testing.T, bytesPerSecond int, check func(longestCommit t
 			perSecond[time.Since(began)/(20*time.Second)] += len(batch) * partitions * scale / 20
 			due := time.Now()
 			for _, f := range files {
-				d.Pace(len(batch) * scale)
+				if producer {
+					d.Pace(len(batch))
+				}
 				if _, err := f.WriteAt(batch, int64(round*len(batch))); err != nil || !Covers(f) {
 					bypassed++
 				}
@@ -65,7 +67,7 @@ func onSpinningDisk(t *testing.T, bytesPerSecond int, check func(longestCommit t
 }
 
 func TestCommitsDoNotWaitForWritebackOnASpinningDisk(t *testing.T) {
-	onSpinningDisk(t, 10e6, func(longest time.Duration, _ []int) {
+	onSpinningDisk(t, 200, 10e6, true, func(longest time.Duration, _ []int) {
 		if longest > 300*time.Millisecond {
 			t.Errorf("a commit took %v", longest)
 		}
@@ -73,7 +75,7 @@ func TestCommitsDoNotWaitForWritebackOnASpinningDisk(t *testing.T) {
 }
 
 func TestThroughputStaysLevelBeyondTheLimitOfTheDisk(t *testing.T) {
-	onSpinningDisk(t, 150e6, func(_ time.Duration, perSecond []int) {
+	onSpinningDisk(t, 200, 150e6, true, func(_ time.Duration, perSecond []int) {
 		if min(perSecond[0], perSecond[1], perSecond[2]) < 35e6 {
 			t.Errorf("the rates were %v, want at least 35 MB/s throughout", perSecond)
 		}
@@ -99,4 +101,13 @@ func TestReadsYieldOnlyToACheckpointThatIsBehind(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Followers are not paced like producers, and still must not overrun a checkpoint of many segments.
+func TestFollowersDoNotOverrunTheJournal(t *testing.T) {
+	onSpinningDisk(t, 1500, 150e6, false, func(_ time.Duration, perSecond []int) {
+		if min(perSecond[0], perSecond[1], perSecond[2]) < 10e6 {
+			t.Errorf("the rates were %v, want at least 10 MB/s throughout", perSecond)
+		}
+	})
 }

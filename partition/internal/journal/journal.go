@@ -56,7 +56,8 @@ type Journal struct {
 	active, spare *file     // frames go to active; spare is empty except during a checkpoint
 	sizes         Sizes     // of active
 	device        device
-	lag           lag   // of the running checkpoint, or 0
+	lag           lag // of the running checkpoint, or 0
+	ration        ration
 	longest       int64 // the highest end of a file since Start
 	accepting     bool  // new entries; revocations are written regardless
 	err           error // why the last frame could not be written
@@ -72,6 +73,7 @@ type Journal struct {
 	open, sealed frame  // open collects entries, while sealed is written or awaits a retry
 	revoked      []byte // the revocations in open
 	produced     int    // the bytes that Pace has admitted to open
+	sealedBytes  int    // the size of sealed, whose bytes belong to their writer
 	lastEntry    uint64 // number of the frame with the last append
 	committed    uint64 // number of the last durable frame
 	writing      bool
@@ -104,6 +106,7 @@ func (j *Journal) addLocked(s *segment, position int64, data []byte) bool {
 	if len(data) > j.device.maxAppend() {
 		return false
 	}
+	j.awaitRationLocked(&j.ration.appended, len(data), j.atLimitLocked)
 	for j.accepting && len(j.open.bytes)+len(data) > j.device.maxFrame() {
 		_ = j.commitLocked(j.open.number) // an error clears accepting
 	}
@@ -123,22 +126,6 @@ func (j *Journal) addLocked(s *segment, position int64, data []byte) bool {
 	j.open.bytes = appendEntry(j.open.bytes, r.id, s.relative, position, !s.needsFlushLocked(), data)
 	j.countUnflushedLocked(r, len(data))
 	return true
-}
-
-// Pace delays a producer's append of that size until the next frame, if producers have used their
-// part of this one. On a saturated disk they thus slow down, and followers keep up with their leaders.
-func (j *Journal) Pace(bytes int) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if bytes > j.device.maxAppend() {
-		return
-	}
-	for j.accepting && j.produced >= j.device.producerBytes()/j.lag.urgency() {
-		_ = j.commitLocked(j.open.number) // an error clears accepting
-	}
-	if j.accepting {
-		j.produced += bytes
-	}
 }
 
 // Commit makes the appends durable that Covers has confirmed. If it returns false, each segment must
@@ -162,7 +149,7 @@ func (j *Journal) commitLocked(number uint64) error {
 		if j.sealed.number <= j.committed {
 			j.open, j.sealed = j.sealed, j.open
 			j.open.reset(j.sealed.number + 1)
-			j.produced = 0
+			j.produced, j.sealedBytes = 0, len(j.sealed.bytes)
 			// Revocations are written twice, so that one corrupt frame cannot revive a run.
 			j.open.bytes, j.revoked = append(j.open.bytes, j.revoked...), j.revoked[:0]
 		}

@@ -20,7 +20,7 @@ import (
 // Durability does not depend on this file: a checkpoint flushes whatever these steps have left.
 
 const (
-	// maxSteps is how many steps a checkpoint plans. The segments that do not fit share a syncfs.
+	// maxSteps is how many steps a checkpoint plans on a fast disk. The segments that do not fit share a syncfs.
 	maxSteps = 1024
 	// maxStepPause keeps a checkpoint of few segments short.
 	maxStepPause = 100 * time.Millisecond
@@ -29,10 +29,6 @@ const (
 	maxRest    = 500 * time.Millisecond
 	// targetFill is the fraction of its limit that the active file may reach during a checkpoint without lag.
 	targetFill = 0.65
-	// restlessLag is the lag from which a checkpoint does not rest.
-	restlessLag = 0.15
-	// maxUrgency bounds the factor by which a checkpoint that is behind enlarges its steps.
-	maxUrgency = 16
 )
 
 // countUnflushedLocked notes bytes that were added to a run.
@@ -62,12 +58,12 @@ func (j *Journal) isBusy(r *run) bool {
 }
 
 // flushGradually flushes the segments of a full file in steps, over at least a period. It returns the
-// runs that it did not flush, which are all the rest once the other file has reached its limit.
+// runs that it did not flush.
 func (j *Journal) flushGradually(ctx context.Context, full *fullFile, period time.Duration) []*run {
 	waiting, began := j.plan(full.runs), time.Now()
 	planned := len(waiting)
-	defer j.setLag(0)
-	for len(waiting) > 0 && j.fill() < 1 && ctx.Err() == nil {
+	defer j.endLag()
+	for len(waiting) > 0 && j.staysGradual() && ctx.Err() == nil {
 		var step []*run
 		step, waiting = j.nextStep(full, waiting)
 		stepBegan := time.Now()
@@ -78,7 +74,7 @@ func (j *Journal) flushGradually(ctx context.Context, full *fullFile, period tim
 		parallel.Each(step, len(step), func(r *run) { _ = r.segment.flush() }) // a failure leaves the run unflushed
 		done := planned - len(waiting)
 		behind := lag(j.fill() - targetFill*float64(done)/float64(planned))
-		if j.setLag(behind); len(waiting) > 0 {
+		if j.noteStep(behind, float64(len(step))/float64(planned)); len(waiting) > 0 {
 			evenly := time.Duration(done)*min(period/time.Duration(planned), maxStepPause) - time.Since(began)
 			rest := min(max(evenly, restFactor*time.Since(stepBegan)), maxRest)
 			// The rests shorten gradually, because a commit could wait for two steps that have none between them.
@@ -88,35 +84,6 @@ func (j *Journal) flushGradually(ctx context.Context, full *fullFile, period tim
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(full.runs), full.isFlushedLocked)
-}
-
-// lag is how far a checkpoint is behind, as the fraction of its limit by which the active file is too full.
-type lag float64
-
-// strain rises from 0 to 1 while the checkpoint gives up its rests.
-func (l lag) strain() float64 { return min(max(float64(l)/restlessLag, 0), 1) }
-
-// urgency multiplies the steps, and divides the producers' part of a frame. From restlessLag on, every 2% add one.
-func (l lag) urgency() int { return min(1+int(max(l-restlessLag, 0)*50), maxUrgency) }
-
-func (j *Journal) setLag(l lag) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.lag = l
-}
-
-// yieldAfterRead pauses a reader that had to wait for a slow disk, while a checkpoint needs that disk.
-// The reader keeps at least a quarter of its speed.
-func (j *Journal) yieldAfterRead(took time.Duration) {
-	if took < slowLatency {
-		return // it came from the page cache
-	}
-	j.mu.Lock()
-	strain, slow := j.lag.strain(), j.device.latency >= slowLatency
-	j.mu.Unlock()
-	if slow {
-		time.Sleep(min(time.Duration(restFactor*min(2*strain, 1)*float64(took)), maxRest))
-	}
 }
 
 // isFlushedLocked reports whether a run's segment has had a successful flush that began after the switch.
@@ -130,6 +97,9 @@ func (j *Journal) plan(runs []*run) []*run {
 	defer j.mu.Unlock()
 	runs = slices.DeleteFunc(slices.Clone(runs), func(r *run) bool { return r.segment == nil })
 	slices.SortFunc(runs, func(a, b *run) int { return b.segment.unflushed - a.segment.unflushed })
+	if j.device.slow() {
+		return runs
+	}
 	return runs[:min(len(runs), maxSteps*j.device.stepSegments())]
 }
 
@@ -166,5 +136,17 @@ func (j *Journal) fill() float64 {
 func (j *Journal) DefersWriteback() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.enlargedLocked() && j.active.end < j.sizes.Limit
+	return j.enlargedLocked() && j.staysGradualLocked()
+}
+
+// staysGradual is false once the remaining segments should share a syncfs. On a slow disk that would
+// take long enough to count as a stall.
+func (j *Journal) staysGradual() bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.staysGradualLocked()
+}
+
+func (j *Journal) staysGradualLocked() bool {
+	return j.accepting && (j.device.slow() || j.active.end < j.sizes.Limit)
 }
