@@ -5,9 +5,9 @@ import "time"
 // These follow docs/design/journal.md, and were checked against bench/DISKS.md.
 const (
 	// checkpointBytes is what a checkpoint covers on a busy disk with enough free space.
-	checkpointBytes = 200 << 20
+	checkpointBytes = 400 << 20
 	// usableShare is the part of a disk's time that commits and the metadata log leave for records.
-	usableShare = 0.8
+	usableShare = 0.6
 )
 
 // Prediction is how a node will fare on a disk, if the other nodes have similar ones.
@@ -29,7 +29,7 @@ func Predict(d Device, l Load, free int64, synced bool) Prediction {
 	limit, acksAll := max(d.BytesPerSecond, l.BytesPerSecond), time.Duration(0)
 	if synced {
 		// Each byte goes to the journal and to its segment, and each checkpoint visits all active segments.
-		perCheckpoint := float64(max(min(checkpointBytes, free/20), checkpointBytes/8))
+		perCheckpoint := float64(max(min(checkpointBytes, free/20), checkpointBytes/16))
 		limit = usableShare / (2/d.BytesPerSecond + float64(l.Partitions)*d.PerSegment.Seconds()/perCheckpoint)
 		acksAll = d.Overwrite // the replicas sync at the same time
 	}

@@ -74,6 +74,7 @@ func (j *Journal) resize(sizes Sizes) {
 	defer j.mu.Unlock()
 	if sizes.Due > 0 {
 		j.sizes = sizes
+		j.sizes.Limit = min(sizes.Limit, j.device.maxFile())
 	}
 }
 
@@ -203,10 +204,10 @@ func (j *Journal) Stop() error {
 func (j *Journal) Enlarged() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.enlargedLocked()
+	return j.accepting && j.enlargedLocked()
 }
 
-func (j *Journal) enlargedLocked() bool { return j.accepting && j.longest > j.sizes.Due*3/2 }
+func (j *Journal) enlargedLocked() bool { return j.longest > j.sizes.Due*3/2 }
 
 // stopIfFull empties the journal if a log's file has run out of space. A replay could need space,
 // and retention cannot free any in a log that does not open.

@@ -61,6 +61,14 @@ func (d device) suffersFromWriteback(segments int, heavyLoad bool) bool {
 	return d.slow() && time.Duration(segments)*perSegment >= 200*time.Millisecond
 }
 
+// maxFile bounds a journal file, and thus the replay after a crash.
+func (d device) maxFile() int64 {
+	if d.slow() {
+		return 512 << 20
+	}
+	return 256 << 20
+}
+
 // zerosAhead is the step in which a journal file grows. It bounds the delay that growth adds to a commit.
 func (d device) zerosAhead(sizes Sizes) int {
 	return max(min(d.stepBytes(), int(sizes.Due/8)), len(zeros))

@@ -30,6 +30,10 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
 )
 
+// evictEvery is how much of a large journal stays in the page cache. Only a restore reads it, and it
+// would displace the records that consumers need.
+const evictEvery = 16 << 20
+
 // Journal is the commit journal of one log directory. It passes everything through until Start.
 type Journal struct {
 	vfs.FS
@@ -154,6 +158,7 @@ func (j *Journal) commitLocked(number uint64) error {
 			j.open.bytes, j.revoked = append(j.open.bytes, j.revoked...), j.revoked[:0]
 		}
 		f, ahead := j.active, j.device.zerosAhead(j.sizes)
+		evicts := j.device.slow() && j.enlargedLocked()
 		j.writing = true
 		j.mu.Unlock()
 		began := time.Now()
@@ -161,6 +166,9 @@ func (j *Journal) commitLocked(number uint64) error {
 		took := time.Since(began)
 		if err == nil { // a frame in a file that was removed is not durable
 			err = f.checkPath(j.FS, f.size)
+		}
+		if err == nil && evicts && end/evictEvery > f.end/evictEvery {
+			vfs.Evict(f.File)
 		}
 		j.mu.Lock()
 		j.writing, j.err = false, err

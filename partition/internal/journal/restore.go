@@ -97,7 +97,7 @@ func (j *Journal) restore(runs []*run) error {
 		return r.stored == nil || j.runLocked(filepath.Dir(r.path), r.path) != r
 	})
 	j.mu.Unlock()
-	together := len(runs) >= VolumeSyncThreshold && j.SyncVolume()
+	together := len(runs) >= VolumeSyncThreshold && storedBytes(runs) <= maxVolumeSyncBytes && j.SyncVolume()
 	done, err := j.rewriteAll(runs, together)
 	if together && !j.SyncVolume() {
 		done, err = j.rewriteAll(runs, false)
@@ -108,6 +108,18 @@ func (j *Journal) restore(runs []*run) error {
 		r.restored, r.stored = true, nil
 	}
 	return err
+}
+
+// maxVolumeSyncBytes is the most that a restore leaves to one syncfs, which must not count as a stall.
+const maxVolumeSyncBytes = 96 << 20
+
+func storedBytes(runs []*run) (total int64) {
+	for _, r := range runs {
+		for _, e := range r.stored.entries {
+			total += int64(e.size)
+		}
+	}
+	return total
 }
 
 // locate finds the entries of all runs that need a restore, so that the files are read only once.

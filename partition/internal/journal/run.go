@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/parallel"
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
 )
 
@@ -141,12 +142,16 @@ func (j *Journal) persist(runs []*run) error {
 			dirty++
 		}
 	}
+	backlog := j.device.slow() && j.enlargedLocked()
 	j.mu.Unlock()
-	if dirty >= VolumeSyncThreshold {
+	each, workers := task.OnDisk[*run], flushWorkers
+	if backlog { // a single sync of everything would take long enough to count as a stall
+		each, workers = parallel.Each[*run], VolumeSyncThreshold
+	} else if dirty >= VolumeSyncThreshold {
 		j.SyncVolume() // flush syncs only the segments that this did not cover
 	}
 	var unwritten error // why a tail is still in the write cache
-	task.OnDisk(open, flushWorkers, func(r *run) {
+	each(open, workers, func(r *run) {
 		err := r.segment.flush()
 		j.mu.Lock()
 		defer j.mu.Unlock()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"path/filepath"
 
 	"github.com/barnabas-mq/barnabas/internal/feature"
@@ -19,9 +20,6 @@ import (
 // MaintainJournal runs the directory's commit journal until ctx ends.
 func (d *Dir) MaintainJournal(ctx context.Context) { d.journal.Maintain(ctx, d.journalSizes) }
 
-// maxJournalFile bounds a journal file, and thus the replay after a crash.
-const maxJournalFile = 256 << 20
-
 // journalSizes lets a journal file grow from a quarter of the reserved space to a sixteenth of the free
 // space. It returns zeros if the journal is not to be used. Releases before feature.Journal would ignore it after a crash.
 func (d *Dir) journalSizes() journal.Sizes {
@@ -30,10 +28,10 @@ func (d *Dir) journalSizes() journal.Sizes {
 	}
 	total, usable := d.env.Disk(d.Path)
 	if total <= 0 {
-		return journal.Sizes{Due: ReservedBytes / 4, Limit: maxJournalFile, Ample: true}
+		return journal.Sizes{Due: ReservedBytes / 4, Limit: math.MaxInt64, Ample: true}
 	}
 	due := reserveFor(total) / 4
-	return journal.Sizes{Due: due, Limit: min(max(usable/16, due), maxJournalFile), Ample: usable >= 2*journal.MemoryUsage().Size+4*reserveFor(total)}
+	return journal.Sizes{Due: due, Limit: max(usable/16, due), Ample: usable >= 2*journal.MemoryUsage().Size+4*reserveFor(total)}
 }
 
 // Pace delays a producer's append while the disk is saturated.
