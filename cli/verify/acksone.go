@@ -51,6 +51,7 @@ func (a *acksOne) start(ctx context.Context) error {
 			client.TryProduce(a.writers.ctx, kgo.KeyStringRecord(strconv.Itoa(i), strconv.Itoa(i)), func(rec *kgo.Record, err error) {
 				if err == nil {
 					a.acked(recordOf("acks=1", rec))
+					a.ledger.trace("ack", recordOf("acks=1", rec))
 				}
 			})
 		}

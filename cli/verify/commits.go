@@ -141,6 +141,7 @@ func (c *commits) verify(_ context.Context, v *Verdict) error {
 		// double the search.
 		history = slices.DeleteFunc(history, func(op porcupine.Operation) bool { return op.Return == math.MaxInt64 && !fetched[op.Input] })
 		checkLinearizable(v, offsets, history, "the offset of group "+group)
+		c.traceOperations(offsets, history, group)
 	}
 	return nil
 }

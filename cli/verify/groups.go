@@ -144,11 +144,13 @@ func (gs *groups) receive(g *group, name string, order *check.ReadOrder, rec *kg
 	if rec.Topic != gs.recordsTopic {
 		w := written(name, rec)
 		g.committed.Add(w.Record)
+		gs.ledger.trace("read", w.Record)
 		gs.transactions.verifyRead(w)
 		return
 	}
 	seen := recordOf(name, rec)
 	g.receive(seen)
+	gs.ledger.trace("read", seen)
 	if f, ok := order.Read(seen); !ok {
 		gs.ledger.fault(f)
 	}
@@ -169,6 +171,7 @@ func (gs *groups) startZKMember(g *group, id string, lifetime time.Duration) err
 				gs.ledger.got(1)
 				g.succeeded()
 				g.receive(recordOf(g.name+"-"+id, rec))
+				gs.ledger.trace("read", recordOf(g.name+"-"+id, rec))
 				return nil
 			}})
 	}

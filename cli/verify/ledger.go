@@ -9,6 +9,8 @@ import (
 
 // ledger holds a run's live counters, produce latencies and faults. It is safe for concurrent use.
 type ledger struct {
+	tracer func(event string, detail any) // Options.Trace
+
 	mu       sync.Mutex
 	begun    time.Time
 	waiting  map[*wait]struct{}
@@ -29,6 +31,12 @@ type wait struct{ since time.Time }
 
 func (l *ledger) begin() {
 	l.begun, l.waiting, l.byRule = time.Now(), map[*wait]struct{}{}, map[string]int{}
+}
+
+func (l *ledger) trace(event string, detail any) {
+	if l.tracer != nil {
+		l.tracer(event, detail)
+	}
 }
 
 func (l *ledger) sent() *wait {
@@ -61,6 +69,7 @@ func (l *ledger) wroteNode()  { l.mu.Lock(); l.writes++; l.mu.Unlock() }
 const maxFaultsPerRule = 100
 
 func (l *ledger) fault(f check.Fault) {
+	l.trace("violation", f)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.byRule[f.Rule]++; l.byRule[f.Rule] <= maxFaultsPerRule {

@@ -48,3 +48,17 @@ func describeViolation(model porcupine.Model, history []porcupine.Operation) str
 	}
 	return describe(first) + " cannot follow " + describe(history[longest[len(longest)-1]])
 }
+
+// traceOperations passes the history of one object to Options.Trace.
+func (l *load) traceOperations(model porcupine.Model, history []porcupine.Operation, object string) {
+	if l.o.Trace == nil {
+		return
+	}
+	for _, op := range history {
+		detail := map[string]any{"object": object, "what": model.DescribeOperation(op.Input, op.Output), "called": l.ledger.begun.Add(time.Duration(op.Call))}
+		if op.Return <= l.sinceStart() { // otherwise its outcome is unknown
+			detail["returned"] = l.ledger.begun.Add(time.Duration(op.Return))
+		}
+		l.o.Trace("operation", detail)
+	}
+}

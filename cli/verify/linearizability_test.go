@@ -30,7 +30,7 @@ func TestCommitLinearizability(t *testing.T) {
 		"applied twice":            {history{commit(1, 0, never), fetch(1, 1), commit(2, 3, 4), fetch(1, 5)}, 1},
 	} {
 		var v Verdict
-		cs := commits{history: map[string]history{"g": c.history}}
+		cs := commits{load: &load{}, history: map[string]history{"g": c.history}}
 		if err := cs.verify(t.Context(), &v); err != nil || len(v.Faults) != c.faults {
 			t.Errorf("%s: %v", name, v.Faults)
 		}
@@ -54,7 +54,7 @@ func TestZnodeLinearizability(t *testing.T) {
 		"rejected but applied": {history{set(0, refused, 0, 1), set(1, done, 2, 3)}, 1},
 	} {
 		var v Verdict
-		zs := znodes{all: []*znode{{history: c.history}}}
+		zs := znodes{load: &load{}, all: []*znode{{history: c.history}}}
 		if zs.verifyWrites(&v); len(v.Faults) != c.faults {
 			t.Errorf("%s: %v", name, v.Faults)
 		}

@@ -35,6 +35,7 @@ func newLoad(life context.Context, o Options) *load {
 	l := &load{o: o, name: name, recordsTopic: name + "-records", transactionsTopic: name + "-transactions",
 		writers: newClientGroup(life), readers: newClientGroup(life), answers: newClientGroup(life)}
 	l.ledger.begin()
+	l.ledger.tracer = o.Trace
 	return l
 }
 

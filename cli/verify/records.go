@@ -61,6 +61,7 @@ func (r *records) startProducer(name string) error {
 					return
 				}
 				r.acks.Acked(recordOf(name, rec))
+				r.ledger.trace("ack", recordOf(name, rec))
 				r.ends.pass(rec.Partition, rec.Offset)
 				succeeded()
 			})

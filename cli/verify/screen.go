@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/cli/verify/check"
 	"github.com/barnabas-mq/barnabas/internal/terminal"
 )
 
@@ -100,8 +101,28 @@ func Comma(n int) string {
 	return s
 }
 
-// shownFaults limits the faults printed in a verdict.
-const shownFaults = 20
+// shownFaults limits the faults of each rule that a verdict prints.
+const shownFaults = 5
+
+// writeFaults lists examples of every broken rule, beginning with lost records.
+func writeFaults(w io.Writer, faults []check.Fault) {
+	rules, byRule := []string{"lost"}, map[string][]check.Fault{"lost": nil}
+	for _, f := range faults {
+		if _, listed := byRule[f.Rule]; !listed {
+			rules = append(rules, f.Rule)
+		}
+		byRule[f.Rule] = append(byRule[f.Rule], f)
+	}
+	for _, rule := range rules {
+		all := byRule[rule]
+		for _, f := range all[:min(len(all), shownFaults)] {
+			fmt.Fprintf(w, "  %s\n", f)
+		}
+		if more := len(all) - shownFaults; more > 0 {
+			fmt.Fprintf(w, "  %s: ... and %s more\n", rule, Comma(more))
+		}
+	}
+}
 
 // String formats the verdict for display.
 func (v Verdict) String() string {
@@ -110,12 +131,7 @@ func (v Verdict) String() string {
 		fmt.Fprintf(&b, "PASSED: all %s acknowledged records are there, once and in order, and %d groups have received each of them.\n", Comma(v.Acked), v.Groups)
 	} else {
 		fmt.Fprintf(&b, "FAILED, with %s acknowledged records. Violations: %s\n", Comma(v.Acked), Comma(len(v.Faults)))
-		for _, f := range v.Faults[:min(len(v.Faults), shownFaults)] {
-			fmt.Fprintf(&b, "  %s\n", f)
-		}
-		if more := len(v.Faults) - shownFaults; more > 0 {
-			fmt.Fprintf(&b, "  ... and %d more\n", more)
-		}
+		writeFaults(&b, v.Faults)
 	}
 	if v.Unfinished {
 		b.WriteString("Whether records were lost is not known: they could not be read at the end.")

@@ -44,6 +44,7 @@ func (t *table) start(ctx context.Context) error {
 			delete(t.newest, key)
 			if rec, err := client.ProduceSync(t.writers.ctx, kgo.KeyStringRecord(key, strconv.Itoa(i))).First(); err == nil {
 				t.newest[key] = recordOf("table", rec)
+				t.ledger.trace("ack", t.newest[key])
 				succeeded()
 			}
 		}

@@ -115,6 +115,7 @@ func (t *transactions) committed(transaction string, records []*kgo.Record) {
 	t.set(transaction, check.Committed)
 	for _, rec := range records {
 		t.acks.Acked(recordOf(transaction, rec))
+		t.ledger.trace("ack", recordOf(transaction, rec))
 	}
 }
 

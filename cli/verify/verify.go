@@ -39,6 +39,9 @@ type Options struct {
 	Log        *slog.Logger  // receives client errors
 	// Dial connects to the ZooKeeper servers, and their consumers to the brokers. nil is TCP.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
+	// Trace, unless nil, receives the history from many goroutines: "ack" and "read" with a check.Record,
+	// "violation" with each check.Fault found while running, and finally "operation" for znodes and offsets.
+	Trace func(event string, detail any)
 }
 
 const defaultRate = 200
@@ -76,7 +79,7 @@ type leftovers struct{ topics, groups, znodes []string }
 // Run is a verification in progress, from Start to Finish.
 type Run struct {
 	*load
-	workloads []workload // in reporting order: the verdict prints only the first faults
+	workloads []workload // in reporting order
 
 	// Workloads that are also accessed directly.
 	records      *records

@@ -264,6 +264,7 @@ func (zs *znodes) readFinal(ctx context.Context, s *session) error {
 func (zs *znodes) verifyWrites(v *Verdict) {
 	for _, z := range zs.all {
 		checkLinearizable(v, versions.ToModel(), z.history, z.path)
+		zs.traceOperations(versions.ToModel(), z.history, z.path)
 	}
 }
 
