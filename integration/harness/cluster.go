@@ -5,8 +5,8 @@
 // be partitioned and delayed. Producer and CommittedReader generate and record load. Everything that
 // the harness starts ends with its test.
 //
-// Cluster and Node have no locks: do not start, stop or configure a Node while another goroutine
-// uses it. Producer and CommittedReader run in the background and may be queried concurrently.
+// Only one goroutine at a time may start, stop or configure a Node; others may query its state and
+// properties. Producer and CommittedReader run in the background and may be queried concurrently.
 package harness
 
 import (
@@ -16,6 +16,7 @@ import (
 	"maps"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -41,8 +42,9 @@ type Options struct {
 	Race       bool              // a binary with the race detector: slower, and a race ends the node
 	Struck     bool              // enable Node.Strike, and make Kill lose a random part of unsynced changes
 	Kafka44    bool              // run Apache Kafka 4.4 for comparison; no ZooKeeper or admin ports
+	Kafka111   bool              // run Apache Kafka 1.1.1 with ZooKeeper; no admin ports
 	Files      int               // open file limit per node; 0 inherits the test's
-	Joined     bool              // form the cluster with `cluster init` on node 1 and joins; excludes Proxied
+	Joined     bool              // form the cluster with `cluster init` on node 1 and joins
 	Binary     string            // the barnabas binary to run instead of a build of this tree
 	FirstPort  int               // the first of four consecutive ports per barnabas node; 0 picks free ones
 }
@@ -65,14 +67,17 @@ type Node struct {
 	Admin     string
 	Config    string // its properties file
 
-	t         testing.TB
-	host      host
-	dir       string
+	t       testing.TB
+	host    host
+	dir     string
+	cluster *Cluster
+
+	// mu lets other goroutines read the fields below. The one that controls the node takes it only to write.
+	mu        sync.Mutex
 	keys      map[string]string // of its properties file
-	cluster   *Cluster
-	shouldRun bool    // started, and neither killed nor stopped
-	run       int     // counts starts, for the names of logs
-	proc      process // nil before the first start
+	shouldRun bool              // started, and neither killed nor stopped
+	run       int               // counts starts, for the names of logs
+	proc      process           // nil before the first start
 }
 
 // host is where a node runs: processHost or virtualHost.
@@ -118,6 +123,9 @@ func Prepare(t testing.TB, o Options) *Cluster {
 	if o.Kafka44 {
 		return prepareKafka44(t, o)
 	}
+	if o.Kafka111 {
+		return prepareKafka111(t, o)
+	}
 	c := &Cluster{Dir: testtool.Folder(t)}
 	var directories, peers []string
 	for id := 1; id <= o.Nodes; id++ {
@@ -150,6 +158,9 @@ func Prepare(t testing.TB, o Options) *Cluster {
 				"barnabas.voters": voters(directories, peers), "barnabas.cluster.secret": "secret of " + clusterID})
 		case i > 0:
 			properties["barnabas.join"] = peers[0]
+		}
+		if o.Proxied && c.Net != nil { // the proxy recognizes a node by it
+			properties["barnabas.directory.id"] = directories[i]
 		}
 		maps.Copy(properties, o.Properties)
 		n.Configure(properties)

@@ -136,9 +136,11 @@ func (n *Node) Replace() {
 		}
 		return fmt.Errorf("no node issued a join token for node %d: %w", n.ID, err)
 	})
+	n.mu.Lock()
 	for _, k := range []string{"barnabas.cluster.id", "barnabas.voters", "barnabas.cluster.secret"} {
 		delete(n.keys, k)
 	}
+	n.mu.Unlock()
 	n.Configure(map[string]string{"barnabas.directory.id": proxy.Successor(n.Property("barnabas.directory.id")), "barnabas.replace": "true",
 		"barnabas.join": through.Property("cluster.advertised.listener"), "barnabas.token": token})
 }

@@ -19,6 +19,8 @@ import (
 // Configure changes keys of the node's properties file, for its next start.
 func (n *Node) Configure(properties map[string]string) {
 	n.t.Helper()
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	if n.keys == nil {
 		n.keys = map[string]string{}
 	}
@@ -42,13 +44,17 @@ const shownRuns = 3
 // Start starts the node's process; it does not wait until it serves.
 func (n *Node) Start() {
 	n.t.Helper()
+	n.mu.Lock()
 	n.run++
+	n.mu.Unlock()
 	run, log := n.run, n.LogFile()
 	proc, err := n.host.start(log)
 	if err != nil {
 		n.t.Fatal(err)
 	}
+	n.mu.Lock()
 	n.proc, n.shouldRun = proc, true
+	n.mu.Unlock()
 	n.t.Cleanup(func() {
 		if n.t.Failed() && run > n.run-shownRuns {
 			if run == n.run && n.Ended() {
@@ -89,7 +95,11 @@ func (n *Node) Strike(orders string) {
 }
 
 // Property returns a key of the node's properties file.
-func (n *Node) Property(key string) string { return n.keys[key] }
+func (n *Node) Property(key string) string {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.keys[key]
+}
 
 // LogDirs returns the entries of log.dirs.
 func (n *Node) LogDirs() []string { return strings.Split(n.Property("log.dirs"), ",") }
@@ -101,7 +111,9 @@ func (n *Node) FS() vfs.FS { return n.host.files() }
 // be undone.
 func (n *Node) Kill() {
 	if n.shouldRun { // after Stop, preserve any changes that the test made to the files
+		n.mu.Lock()
 		n.shouldRun = false
+		n.mu.Unlock()
 		n.host.kill()
 	}
 	n.host.exited()
@@ -113,7 +125,9 @@ const javaTerminated = 128 + int(syscall.SIGTERM)
 // Stop sends SIGTERM and fails the test unless the node shuts down cleanly.
 func (n *Node) Stop() {
 	n.t.Helper()
+	n.mu.Lock()
 	n.shouldRun = false
+	n.mu.Unlock()
 	err := n.proc.Stop(time.Minute)
 	if exit := (*exec.ExitError)(nil); err != nil && !(errors.As(err, &exit) && exit.ExitCode() == javaTerminated) {
 		n.t.Errorf("node %d did not shut down cleanly: %v", n.ID, err)
@@ -135,10 +149,18 @@ func (n *Node) signal(s syscall.Signal) {
 }
 
 // Alive reports whether the node's process runs.
-func (n *Node) Alive() bool { return n.proc != nil && n.proc.Alive() }
+func (n *Node) Alive() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.proc != nil && n.proc.Alive()
+}
 
 // Ended reports whether the process exited unexpectedly.
-func (n *Node) Ended() bool { return n.shouldRun && !n.Alive() }
+func (n *Node) Ended() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.shouldRun && !n.proc.Alive()
+}
 
 // Pid returns the process id of the current run. A virtual node has none.
 func (n *Node) Pid() int { return n.proc.(*testtool.Process).Pid() }
@@ -147,7 +169,11 @@ func (n *Node) Pid() int { return n.proc.(*testtool.Process).Pid() }
 func (n *Node) Log(lines int) string { return tail(n.LogFile(), lines) }
 
 // LogFile returns the path of the current run's log.
-func (n *Node) LogFile() string { return filepath.Join(n.dir, fmt.Sprintf("run-%d.log", n.run)) }
+func (n *Node) LogFile() string {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return filepath.Join(n.dir, fmt.Sprintf("run-%d.log", n.run))
+}
 
 // Logged counts the lines of the current run's log that contain all the texts.
 func (n *Node) Logged(texts ...string) int {
