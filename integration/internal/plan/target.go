@@ -1,0 +1,87 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Role says how the target of an event is chosen when the event begins.
+type Role string
+
+// The roles. Except for the first two, these are also their names in a file.
+const (
+	Node        Role = "node"
+	Instance    Role = "instance"
+	Controller  Role = "controller"
+	Leader      Role = "leader"
+	Follower    Role = "follower"
+	Coordinator Role = "coordinator"
+	Previous    Role = "previous" // the node of the previous event
+	All         Role = "all"
+)
+
+// Target is the parsed form of Event.Target.
+type Target struct {
+	Role   Role
+	Name   string // of a topic, group or application; an empty topic is the run's first
+	Number int    // a node ID, a partition, or an instance from 1; instance 0 is all
+}
+
+// Target returns the target of an event. It cannot fail for a validated plan.
+func (p Plan) Target(e Event) (Target, error) {
+	if Faults[e.Kind].Scope == Application {
+		return p.instance(e.Target)
+	}
+	if id, err := strconv.Atoi(e.Target); err == nil && id >= 1 && id <= p.Machines() {
+		return Target{Role: Node, Number: id}, nil
+	}
+	prefix, name, _ := strings.Cut(e.Target, ":")
+	switch role := Role(prefix); {
+	case e.Target == "" && e.Node > 0:
+		return Target{Role: Node, Number: e.Node}, nil
+	case e.Target == "":
+		return Target{Role: Controller}, nil
+	case name == "" && slices.Contains([]Role{Controller, Leader, Follower, Previous, All}, role), name != "" && role == Coordinator:
+		return Target{Role: role, Name: name}, nil
+	case role == Leader || role == Follower:
+		return p.partition(role, name)
+	}
+	return Target{}, fmt.Errorf("there is no target %q; choose from 1 to %d, all, controller, leader:TOPIC-0, follower:TOPIC-0, coordinator:GROUP, previous. "+
+		"The faults of applications are kill-app, freeze-app and restart-app", e.Target, p.Machines())
+}
+
+func (p Plan) partition(role Role, name string) (Target, error) {
+	var choices []string
+	for _, t := range p.Topics {
+		suffix, ok := strings.CutPrefix(name, t.Name+"-")
+		if n, err := strconv.Atoi(suffix); ok && err == nil && n >= 0 && n < int(t.Partitions) {
+			return Target{Role: role, Name: t.Name, Number: n}, nil
+		}
+		choices = append(choices, fmt.Sprintf("%s-0 to %[1]s-%d", t.Name, t.Partitions-1))
+	}
+	return Target{}, unknown("partition", name, choices)
+}
+
+// instance parses NAME or NAME/NUMBER. An empty target is the first application with a command.
+func (p Plan) instance(target string) (Target, error) {
+	var choices []string
+	for _, a := range p.Apps {
+		for i := 0; i <= a.Instances && !a.External; i++ {
+			name := strings.TrimSuffix(fmt.Sprint(a.Name, "/", i), "/0")
+			if target == name || target == "" {
+				return Target{Role: Instance, Name: a.Name, Number: i}, nil
+			}
+			choices = append(choices, name)
+		}
+	}
+	return Target{}, unknown("application with a command", target, choices)
+}
+
+func unknown(what, name string, choices []string) error {
+	if len(choices) == 0 {
+		return fmt.Errorf("there is no %s %q, and the plan declares none", what, name)
+	}
+	return fmt.Errorf("there is no %s %q; choose from %s", what, name, strings.Join(choices, ", "))
+}

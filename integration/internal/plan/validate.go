@@ -1,0 +1,131 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+)
+
+// Bounds that keep a typing error from exhausting the machine.
+const (
+	maxNodes     = 9
+	maxDirs      = 8
+	maxInstances = 100
+	maxRepeat    = 10_000
+)
+
+var validName = regexp.MustCompile(`^\w[\w.-]{0,199}$`)
+
+// Validate fills in the defaults of topics and applications, and records every mistake.
+func (p *Plan) Validate(m *Mistakes) {
+	c := p.Config
+	m.Require(c.Nodes >= 3 && p.Machines() <= maxNodes, "/config/nodes", "a cluster has 3 to %d nodes, including those that join", maxNodes)
+	m.Require(c.Voters == 3 || c.Voters == 5 && c.Nodes >= 5, "/config/voters", "voters must be 3, or 5 with at least 5 nodes")
+	m.Require(c.Dirs >= 1 && c.Dirs <= maxDirs, "/config/dirs", "dirs must be 1 to %d", maxDirs)
+	for i, s := range c.Shapes {
+		m.Require(1 <= s.MinISR && s.MinISR <= s.Replicas && s.Replicas <= c.Nodes, fmt.Sprint("/config/shapes/", i), "a shape needs 1 <= minISR <= replicas <= nodes")
+	}
+	m.Require(p.Repeat <= maxRepeat, "/repeat", "repeat must be at most %d", maxRepeat)
+	m.Require(p.Strict || p.Limits == Limits{}, "/limits", "limits need `strict: true`")
+	declared := p.topicNames()
+	for i := range p.Apps {
+		p.validateApp(m, i, declared)
+	}
+	for i := range p.Topics {
+		p.validateTopic(m, i)
+	}
+	for i := range p.Events {
+		p.validateEvent(m, i)
+	}
+}
+
+func (p *Plan) topicNames() (names []string) {
+	for _, t := range p.Topics {
+		names = append(names, t.Name)
+	}
+	return names
+}
+
+// validateApp also adds the application's output topic, and its input topic if the plan declares none.
+func (p *Plan) validateApp(m *Mistakes, i int, declared []string) {
+	a, at := &p.Apps[i], fmt.Sprint("/apps/", i)
+	a.Name = cmp.Or(a.Name, "app")
+	m.Require(validName.MatchString(a.Name), at+"/name", "a name consists of letters, digits, '.', '_' and '-'")
+	m.Require(!slices.ContainsFunc(p.Apps[:i], func(b App) bool { return b.Name == a.Name }), at+"/name", "two applications are named %s", a.Name)
+	m.Require(a.External == (a.Command == ""), at, "an application needs either a command or `external: true`")
+	m.Require(a.Instances <= maxInstances, at+"/instances", "instances must be 1 to %d", maxInstances)
+	a.Instances = min(max(a.Instances, 1), maxInstances)
+	if len(declared) > 0 {
+		a.Topic = cmp.Or(a.Topic, declared[0])
+		m.Require(a.Topic == None || slices.Contains(declared, a.Topic), at+"/topic", "%v, none", unknown("topic", a.Topic, declared))
+	}
+	a.Topic = cmp.Or(a.Topic, "input")
+	for _, name := range []string{a.Topic, a.OutputTopic()} {
+		if name != "" && name != None && !slices.Contains(p.topicNames(), name) {
+			p.Topics = append(p.Topics, Topic{Name: name})
+		}
+	}
+	switch {
+	case a.Output == "" || a.Output == None:
+	case a.Topic == None:
+		m.Add(at+"/output", "output needs a topic to compare it with")
+	case a.Output == "stdout":
+		m.Require(!a.External, at+"/output", "the run cannot see what an external application prints; choose from topic:NAME, none")
+	default:
+		m.Require(validName.MatchString(a.OutputTopic()), at+"/output", "%v", unknown("output", a.Output, []string{"stdout", "topic:NAME", None}))
+		m.Require(a.OutputTopic() != a.Topic, at+"/output", "the output topic must differ from the input topic")
+	}
+	for key, names := range map[string][]string{"/allow": a.Allow, "/forbid": a.Forbid} {
+		for _, name := range names {
+			m.Require(slices.Contains(AppChecks, name), at+key, "%v", unknown("check", name, AppChecks))
+		}
+	}
+}
+
+func (p *Plan) validateTopic(m *Mistakes, i int) {
+	t, at := &p.Topics[i], fmt.Sprint("/topics/", i)
+	t.Partitions, t.Replicas = cmp.Or(t.Partitions, 3), cmp.Or(t.Replicas, 3)
+	m.Require(validName.MatchString(t.Name), at+"/name", "a topic needs a name of letters, digits, '.', '_' and '-', not %q", t.Name)
+	m.Require(slices.Index(p.topicNames(), t.Name) == i, at+"/name", "two topics are named %s", t.Name)
+	m.Require(t.Replicas <= p.Config.Nodes, at+"/replicas", "replicas must be 1 to %d", p.Config.Nodes)
+	if slices.ContainsFunc(p.Apps, func(a App) bool { return a.OutputTopic() == t.Name }) {
+		t.Input = cmp.Or(t.Input, None)
+		m.Require(t.Input == None, at+"/input", "an output topic takes no input")
+	}
+	m.Require(t.Input != "" || t.ID+t.Separator == "", at, "id and separator need an input file")
+	m.Require(t.Input != None || t.Rate == 0, at+"/rate", "a topic without input has no rate")
+	_, err := regexp.Compile(t.ID)
+	m.Require(err == nil, at+"/id", "%v", err)
+}
+
+func (p *Plan) validateEvent(m *Mistakes, i int) {
+	e, at := p.Events[i], fmt.Sprint("/events/", i)
+	f, known := Faults[e.Kind]
+	if !known {
+		m.Add(at+"/kind", "%v", unknown("kind", e.Kind, slices.Sorted(maps.Keys(Faults))))
+		return
+	}
+	target, err := p.Target(e)
+	all, sequential := e.All || target.Role == All, e.After != nil
+	m.Require(err == nil, at+"/target", "%v", err)
+	m.Require(e.Target == "" && f.Scope != Application || e.Node == 0 && !e.All, at, "use target without node and all")
+	m.Require(target.Role != Previous || sequential && i > 0, at+"/target", "previous needs `after` and an earlier event")
+	m.Require(e.Kind != "join" || e.Target == "", at+"/target", "join adds the next node, and takes no target")
+	m.Require(!all || f.Scope == OneNode && !f.Operation && !f.Destructive && !f.Alone, at, "%s cannot have all nodes as its target", e.Kind)
+	m.Require(max(e.Node, e.Peer) <= p.Machines(), at, "the nodes are 1 to %d", p.Machines())
+	m.Require(e.Node >= 0 || e.When != "" && e.Node >= SecondNode, at+"/node", "only an event with `when` can name the nodes -1 and -2")
+	m.Require(e.Peer == 0 || f.Links == WithPeer, at+"/peer", "%s takes no peer", e.Kind)
+	m.Require(e.Dir == 0 || f.Uses == Disks, at+"/dir", "%s takes no dir", e.Kind)
+	m.Require(e.Dir <= p.Config.Dirs, at+"/dir", "the log directories are 1 to %d", p.Config.Dirs)
+	m.Require(e.Delay == 0 || f.delays(), at+"/delay", "%s takes no delay; `at` or `after` says when it begins", e.Kind)
+	m.Require(e.Extra == 0 || all, at+"/extra", "extra needs all nodes as the target")
+	m.Require(e.Lasts > 0 || f.Operation || m.lines[at+"/lasts"] > 0, at, "%s needs a duration, such as `lasts: 5s`", e.Kind)
+	m.Require(sequential || !f.Alone, at, "%s cannot overlap other events: use `after` instead of `at`", e.Kind)
+	m.Require(!p.Strict || sequential && !all, at, "a strict plan has one fault at a time: use `after` and a single target")
+	previous := p.Events[max(i-1, 0)]
+	m.Require(e.Episode >= previous.Episode, at, "this event needs `episode: %d` or a later one", previous.Episode)
+	mixed := sequential && e.At > 0 || e.Episode == previous.Episode && sequential != (previous.After != nil)
+	m.Require(!mixed, at, "the events of an episode must all use `at`, or all use `after`")
+}
