@@ -184,11 +184,17 @@ lint: ## check formatting, vet, staticcheck, vulnerabilities, API compatibility,
 	@if [ "$(CI)" = true ]; then $(GO) generate ./... && git diff --exit-code; fi
 	@$(GO) run ./tools/largest
 
-chaos: ## inject faults into a cluster under load and verify the results (SEED=1 TIME=10m FAULTS=kill,freeze SCENARIO=S09 or all, RATE=200, KAFKA=1, DISK=ext4 or xfs, SET=key=value)
+# The application's shell expands its variables, so make must not. Both $NAME and $$NAME work.
+unexport APP
+chaos: export CHAOS_APP := $(subst $$$$,$$,$(value APP))
+chaos: ## inject faults into a cluster or your application, and verify the results (APP='command' or WAIT=1, TOPIC=name INPUT=file; SCENARIO=file, S09 or all; SEED=1 TIME=10m FAULTS=kill,freeze RATE=200, KAFKA=1.1.1 or 4.4, DISK=ext4 or xfs, SET=key=value)
 	$(if $(filter ext4 xfs,$(DISK)),@[ "$$(id -u)" != 0 ] || tools/fetch.sh mkfs.$(DISK))
-	$(if $(KAFKA),@tools/fetch.sh kafka-4.4)
-	$(if $(findstring backup,$(SCENARIO)),@tools/fetch.sh kafka-0.8.2.2 classes seaweedfs)
-	$(GO) run -ldflags '-X main.version=$(VERSION)' ./integration/chaos $(if $(SEED),-seed $(SEED)) $(if $(TIME),-time $(TIME)) $(if $(FAULTS),-faults $(FAULTS)) $(if $(SCENARIO),-scenario $(SCENARIO)) $(if $(RATE),-rate $(RATE)) $(if $(KAFKA),-kafka) $(if $(DISK),-disk $(DISK)) $(if $(SET),-set '$(SET)')
+	$(if $(KAFKA),@tools/fetch.sh kafka-$(or $(filter 1.1.1,$(KAFKA)),4.4))
+	$(if $(findstring examples/console-consumer,$(SCENARIO)),@tools/fetch.sh kafka-0.8.2.2)
+	$(if $(findstring examples/commit-first,$(SCENARIO)),@tools/fetch.sh venv)
+	$(if $(findstring backup,$(filter-out %.yaml %.yml %.json,$(SCENARIO))),@tools/fetch.sh kafka-0.8.2.2 classes seaweedfs)
+	$(GO) run -ldflags '-X main.version=$(VERSION)' ./integration/chaos $(if $(SEED),-seed $(SEED)) $(if $(TIME),-time $(TIME)) $(if $(FAULTS),-faults $(FAULTS)) $(if $(SCENARIO),-scenario '$(SCENARIO)') $(if $(RATE),-rate $(RATE)) \
+		$(if $(value APP),-app "$$CHAOS_APP") $(if $(WAIT),-wait) $(if $(TOPIC),-topic '$(TOPIC)') $(if $(INPUT),-input '$(INPUT)') $(if $(KAFKA),-kafka=$(KAFKA)) $(if $(DISK),-disk $(DISK)) $(if $(SET),-set '$(SET)')
 
 simulate: ## run clusters in virtual time under combined faults until a rule is broken (SEED=1 TIME=10m or VIRTUAL=10h; FAULTS=3,8 selects events of one seed; REPLAY=file, SET=key=value; MODEL=1 aims at leases, elections and ISR changes)
 	$(GO) run ./integration/simulate $(if $(MODEL),-protocol) $(if $(SEED),-seed $(SEED)) $(if $(TIME),-time $(TIME)) $(if $(VIRTUAL),-virtual $(VIRTUAL)) $(if $(FAULTS),-faults $(FAULTS)) $(if $(REPLAY),-replay $(REPLAY)) $(if $(SET),-set '$(SET)')

@@ -2,189 +2,214 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+
 	"github.com/barnabas-mq/barnabas/cli/verify"
 	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/apps"
 	"github.com/barnabas-mq/barnabas/integration/internal/audit"
-	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/integration/internal/plan"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
-// chaos is one run of a fault plan against a cluster under load.
+// chaos is one run of a plan against a cluster under load.
 type chaos struct {
+	job
 	t                standaloneT
 	cluster          cluster
-	limits           limits
 	screen           *verify.Screen
-	ownProcessGroups bool // keeps Ctrl-C from reaching the nodes
+	results          string // the directory for the plan, the history and the applications' output
+	ownProcessGroups bool   // keeps Ctrl-C from reaching the nodes
 	loadStarted      atomic.Bool
 
-	load     *verify.Run
+	load     *verify.Run // nil without the built-in workload
+	apps     *apps.Run
+	history  history
 	watcher  *watcher
 	injector *injector
+	joined   atomic.Int32 // the number of join events that have begun
 
+	// Only events that run one at a time use these.
+	previous      int       // the node of the last event
 	twoDisksFreed time.Time // when the last full-two fault ended
+
+	verdict   verify.Verdict
+	appResult apps.Result
+	completed []string // the IDs of the checks that ran
 }
 
-// run executes the plan. It returns the clients' verdict and any failures found by other checks.
-func (c *chaos) run(ctx context.Context, plan []step, o verify.Options) (v verify.Verdict, broken []string) {
-	defer func() {
-		if p := recover(); p != nil {
-			o, ok := p.(fatalError)
-			if !ok {
-				panic(p)
-			}
-			c.t.fail(o.why)
-		}
-		if len(v.Faults) > 0 {
-			c.t.fail("")
-		}
-		c.t.end()
-		broken = c.t.faults
-	}()
+func (c *chaos) ran(ids ...string) { c.completed = append(c.completed, ids...) }
+
+// run executes the plan, and stops everything that it started.
+func (c *chaos) run(ctx context.Context) report {
+	if c.t.try("", func() { c.execute(ctx) }) {
+		c.ran(runCheck)
+	}
+	if slices.ContainsFunc(c.checks(), hasFailed) {
+		c.t.fail("")
+	}
+	c.t.end()
+	return c.report()
+}
+
+func (c *chaos) execute(ctx context.Context) {
+	c.prepareResults()
 	fmt.Println("building and starting the brokers; the first build takes minutes")
 	c.cluster.t = &c.t
-	c.cluster.startFor(plan, c.ownProcessGroups)
-	if o.Brokers, o.Keep = c.cluster.Brokers(), true; !c.cluster.kafka {
-		o.ZooKeeper = c.cluster.ZooKeeper()
-		// Handovers adds a ZooKeeper-based group whose members keep expiring. It is off if the cluster starts
-		// on an earlier build: up to 0.2.0, blocking a former owner's fetches could stall a live consumer.
-		o.Handovers = !c.cluster.earlier
-	}
-	for _, s := range plan {
-		needs := kinds[s.kind].load
-		o.Partitions, o.Replicas = max(o.Partitions, needs.Partitions), max(o.Replicas, needs.Replicas)
-	}
+	c.cluster.startFor(c.Plan, c.ownProcessGroups)
 	life, end := context.WithCancel(context.Background())
 	defer end()
-	var err error
-	if c.load, err = verify.Start(life, life, o); err != nil {
-		c.t.Fatal(err)
-	}
-	// Whole lists the workload topics that retain every record.
-	c.injector = &injector{cluster: &c.cluster, topics: c.load.Whole(), upgraded: map[int]bool{},
-		corrupter: audit.Corrupter{T: &c.t, FS: vfs.OS(), Random: rand.New(rand.NewPCG(o.Seed, 1)), Say: c.screen.Say, Root: c.cluster.Dir}}
+	c.injector = &injector{cluster: &c.cluster, topics: c.startClients(life), upgraded: map[int]bool{},
+		corrupter: audit.Corrupter{T: &c.t, FS: vfs.OS(), Random: rand.New(rand.NewPCG(c.Seed, 1)), Say: c.screen.Say, Root: c.cluster.Dir}}
 	stopWitness := func() {}
 	if c.cluster.disks != nil {
-		c.injector.real = &diskInjector{cluster: &c.cluster, random: rand.New(rand.NewPCG(o.Seed, 2)), screen: c.screen}
-		c.injector.real.witness, stopWitness = startWitness(&c.t, o.Brokers)
+		c.injector.real = &diskInjector{cluster: &c.cluster, random: rand.New(rand.NewPCG(c.Seed, 2)), screen: c.screen}
+		c.injector.real.witness, stopWitness = startWitness(&c.t, c.cluster.Brokers())
 		defer stopWitness()
 	}
+	stopHealth := c.checkHealth(c.replicas())
+	defer stopHealth()
+	c.apps.AwaitReady(ctx)
 	c.screen.Begin()
 	c.loadStarted.Store(true)
 	defer c.screen.Clear()
-	c.screen.Say("%d brokers are running; %d faults are planned. Logs: %s", len(c.cluster.running()), len(plan), c.cluster.Dir)
+	c.screen.Say("%d brokers are running. Planned faults: %d. Logs: %s", len(c.cluster.running()), len(c.Events), c.cluster.Dir)
 	var stop func()
-	c.watcher, stop = watch(&c.cluster, c.load, c.screen)
+	c.watcher, stop = watch(&c.cluster, c.numbers, c.screen)
 	defer stop()
-	stopHealth := c.checkHealth(o.Replicas)
-	defer stopHealth()
-	c.play(ctx, plan)
+	c.play(ctx)
 	stopWitness()
+	if real := c.injector.real; real != nil && real.cuts > 0 {
+		c.ran("C18")
+	}
 	c.screen.Say("fault injection finished; reading all records")
-	v, err = c.load.Finish(life)
+	c.finishClients(life)
 	stopHealth()
-	v.Left = "" // the cluster is gone when the verdict is read
+	c.screen.Say("comparing replicas")
+	c.inspect()
+}
+
+// prepareResults replaces the files of an earlier run with the plan and an empty history.
+func (c *chaos) prepareResults() {
+	stale, _ := filepath.Glob(filepath.Join(c.results, apps.LogPattern))
+	for _, file := range append(stale, filepath.Join(c.results, "report.json"), filepath.Join(c.results, "junit.xml")) {
+		os.Remove(file)
+	}
+	err := errors.Join(os.MkdirAll(c.results, 0o755), os.WriteFile(filepath.Join(c.results, "plan.yaml"), c.file, 0o644),
+		c.history.open(filepath.Join(c.results, "history.jsonl")))
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	c.screen.Say("comparing replicas")
-	in := inspection{&c.cluster, c.load.Whole(), c.injector.corrupted, c.injector.recovered}
-	in.compareNodes()
-	return v, nil
-}
-
-// play injects the faults in order and waits until the cluster serves again.
-func (c *chaos) play(ctx context.Context, plan []step) {
-	if c.limits.rebalances > 0 {
-		defer c.countRebalances(ctx)()
-	}
-	// If no fault in the plan may lose acks=1 records, losing one fails the run.
-	if isOrderly(plan) && !c.cluster.kafka {
-		defer c.load.RequireAcksOne()()
-	}
-	last := 0
-	for _, s := range plan {
-		if c.t.Failed() || !clock.Sleep(ctx, s.after) {
-			break
+	c.t.Cleanup(func() {
+		if err := c.history.close(); err != nil {
+			c.t.Error(err)
 		}
-		c.cluster.checkNoExits()
-		switch s.node {
-		case leader:
-			s.node = c.watcher.raftLeader()
-		case partitionLeader:
-			s.node = c.partitionLeader()
-		case sameNode:
-			s.node = last
-		}
-		last = s.node
-		c.inject(ctx, s)
-		if c.cluster.kafka { // Kafka starts too slowly to recover between faults
-			c.cluster.AwaitServing()
-		}
-	}
-	clock.Sleep(ctx, meanPause/2)
-	c.cluster.checkNoExits()
-	c.cluster.AwaitServing()
-}
-
-// partitionLeader returns the leader of partition 0 of the first workload topic.
-func (c *chaos) partitionLeader() (node int) {
-	testtool.Eventually(&c.t, harness.StartLimit, func() error {
-		topic := c.load.Whole()[0]
-		if node = int(harness.Leaders(&c.t, c.cluster.Brokers(), topic)[0]); node < 1 {
-			return fmt.Errorf("%s-0 has no leader", topic)
-		}
-		return nil
 	})
-	return node
 }
 
-// inject runs one fault from beginning to end. Checks specific to its kind run just before it ends
-// (atPeak) and afterwards, except in upgrade tests. A long single-node fault (isLong) is held until
-// the other nodes have served the clients.
-func (c *chaos) inject(ctx context.Context, s step) {
-	var atPeak, afterwards func()
-	if expect := kinds[s.kind].expect; expect != nil && !c.cluster.earlier {
-		atPeak, afterwards = expect(c, ctx, s)
+// hasWorkload reports whether the clients of `barnabas verify` run. Applications replace them by default.
+func (c *chaos) hasWorkload() bool {
+	return len(c.Apps) == 0 || c.Strict || c.Workload != plan.Workload{}
+}
+
+// replicas returns the replication factor of the workload.
+func (c *chaos) replicas() int16 {
+	if needs(c.Plan, func(k kind) bool { return k.everywhere }) {
+		return int16(c.Config.Nodes)
 	}
-	defer c.watcher.begin(s)() // records the event even if the run fails during the fault
-	kinds[s.kind].begin(c.injector, s)
-	begun := time.Now()
-	var before metrics
-	if s.isLong() {
-		before = c.cluster.metrics(c.cluster.next(s.node))
+	return int16(c.Config.MainShape().Replicas)
+}
+
+// hasHandovers reports whether the workload has a ZooKeeper-based group whose members keep expiring.
+// Up to 0.2.0, blocking a former owner's fetches could stall a live consumer.
+func (c *chaos) hasHandovers() bool { return !c.cluster.kafka && !c.cluster.earlier }
+
+// startClients starts the workload and the applications. It returns the topics that retain every record.
+func (c *chaos) startClients(life context.Context) (whole []string) {
+	o := apps.Options{Brokers: c.cluster.addresses(), ZooKeeper: c.cluster.zooKeeperConnect(), Separate: c.cluster.zooKeeper,
+		Dir: c.results, Say: c.screen.Say, Trace: c.history.add}
+	if c.hasWorkload() {
+		load := verify.Options{Brokers: o.Brokers, ZooKeeper: o.ZooKeeper, Seed: c.Seed, Rate: c.Workload.Rate, Topics: c.Workload.Topics,
+			NoMoves: c.Workload.NoMoves, Replicas: c.replicas(), Patience: harness.StartLimit, Keep: true, Handovers: c.hasHandovers(), Trace: o.Trace}
+		for _, e := range c.Events {
+			load.Partitions = max(load.Partitions, kinds[e.Kind].partitions)
+		}
+		var err error
+		if c.load, err = verify.Start(life, life, load); err != nil {
+			c.t.Fatal(err)
+		}
+		whole = c.load.Whole()
+		if !c.Strict { // a fault at time 0 must find groups and records
+			c.load.AwaitProgress(life)
+		}
 	}
-	if c.limits.failOver > 0 {
-		c.timeFailOver(ctx, s, begun)
+	c.apps = apps.Start(&c.t, c.Plan, o)
+	for _, t := range c.Topics {
+		if t.RetainsAll() {
+			whole = append(whole, t.Name)
+		}
 	}
-	if clock.Sleep(ctx, s.lasts-time.Since(begun)) && s.isLong() && !c.reportsSafeWait(s, begun) {
-		c.awaitProgressUnderFault(ctx, s, begun, before)
+	return whole
+}
+
+func (c *chaos) numbers() (n verify.Numbers) {
+	if c.load != nil {
+		n = c.load.Numbers()
 	}
-	if atPeak != nil && ctx.Err() == nil {
-		atPeak()
+	return c.apps.Numbers(n)
+}
+
+func (c *chaos) finishClients(life context.Context) {
+	if c.load != nil {
+		var err error
+		if c.verdict, err = c.load.Finish(life); err != nil {
+			c.t.Fatal(err)
+		}
+		c.ran("C2", "C3", "C4", "C5", "C6", "C7", "C8", "C14", "C20")
+		if c.cluster.zooKeeperConnect() != "" {
+			c.ran("C9", "C10", "C11")
+		}
+		if c.hasHandovers() {
+			c.ran("C16")
+		}
 	}
-	kinds[s.kind].end(c.injector, s)
-	if s.kind == "full-two" {
-		c.twoDisksFreed = time.Now()
-	}
-	if afterwards != nil {
-		afterwards()
+	if c.appResult = c.apps.Finish(); c.load != nil || c.appResult.Acked > 0 {
+		c.ran("C1")
 	}
 }
 
-// awaitProgressUnderFault (C13) waits until the clients progress despite the fault, and checks that
-// the other nodes have no election storm.
-func (c *chaos) awaitProgressUnderFault(ctx context.Context, s step, begun time.Time, before metrics) {
-	if still := c.load.AwaitProgress(ctx); len(still) > 0 && ctx.Err() == nil {
-		c.t.Errorf("with %s, the remaining nodes did not serve clients: %v", s, still)
+// inspect checks the nodes after all clients have stopped.
+func (c *chaos) inspect() {
+	unsynced := func(settings map[string]string) bool { return strings.EqualFold(settings["flush.on.ack"], "false") }
+	in := inspection{cluster: &c.cluster, topics: c.injector.topics, corrupted: c.injector.corrupted, recovered: c.injector.recovered,
+		unsynced: unsynced(c.Config.Settings) || slices.ContainsFunc(c.Topics, func(t plan.Topic) bool { return unsynced(t.Settings) })}
+	var topics kadm.TopicDetails
+	var ends kadm.ListedOffsets
+	if !c.t.try("C13: ", func() { topics, ends = in.awaitInSync() }) {
+		return
 	}
-	if err := checkElectionRate(before, c.cluster.metrics(c.cluster.next(s.node)), time.Since(begun)); err != nil {
-		c.t.Errorf("with %s: %v", s, err)
+	in.checkNoExits()
+	if c.ran("C13", "C15"); in.kafka {
+		return
 	}
+	stillInUse := slices.ContainsFunc(c.Apps, func(a plan.App) bool { return a.External })
+	if !in.earlier && !stillInUse {
+		c.t.try("C15: ", func() {
+			testtool.Eventually(in.t, harness.StartLimit, func() error { return in.nothingLeftOver(topics) })
+			in.awaitIdle(topics)
+		})
+	}
+	c.t.try("C12: ", func() { in.compareNodes(topics, ends) })
+	c.ran("C12")
 }

@@ -4,33 +4,75 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cli/verify"
 	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/audit"
+	"github.com/barnabas-mq/barnabas/integration/internal/plan"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
+
+// inTurn returns an event that begins a second after the previous one. Node 0 is the controller.
+func inTurn(kind string, node int, lasts time.Duration) plan.Event {
+	return plan.Event{Kind: kind, Node: node, After: new(plan.Duration(time.Second)), Lasts: plan.Duration(lasts)}
+}
+
+func strictJob(events ...plan.Event) *job {
+	j := &job{Plan: plan.New(events...)}
+	j.Seed, j.Strict = 1, true
+	return j
+}
+
+func mustLoad(t *testing.T, name string) *job {
+	t.Helper()
+	j, err := backend{}.load(name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return j
+}
+
+func runJob(t *testing.T, j *job) (*chaos, report) {
+	c := &chaos{job: *j, screen: verify.NewScreen(io.Discard), results: t.TempDir()}
+	r := c.run(t.Context())
+	t.Log(r.Logs, r.text("-"))
+	return c, r
+}
+
+// mustPass requires that all faults are injected, and that no check fails.
+func mustPass(t *testing.T, j *job) (*chaos, report) {
+	t.Helper()
+	c, r := runJob(t, j)
+	if r.Failed || len(r.Events) != len(j.Events) || c.history.acks == 0 {
+		t.Errorf("%d of %d faults were injected; %s", len(r.Events), len(j.Events), r.Summary)
+	}
+	return c, r
+}
+
+func expectVerdict(t *testing.T, r report, want audit.Verdict, ids ...string) {
+	t.Helper()
+	for _, id := range ids {
+		if !slices.ContainsFunc(r.Checks, func(c audit.Check) bool { return c.ID == id && c.Verdict == want }) {
+			t.Errorf("the verdict of %s is not %q", id, want)
+		}
+	}
+}
 
 // Injects each kind of fault once in a fixed order, then a long outage of the Raft leader.
 func TestChaos(t *testing.T) {
 	t.Parallel()
-	const seed = 1
-	c := &chaos{screen: verify.NewScreen(io.Discard)}
-	var plan []step
+	var events []plan.Event
 	names, _ := choose("")
 	for i, name := range names {
-		k := kinds[name]
-		plan = append(plan, step{kind: name, node: i % 4, after: time.Second, lasts: k.least})
+		events = append(events, inTurn(name, i%4, kinds[name].least))
 	}
-	plan = append(plan, step{kind: "kill", node: leader, after: time.Second, lasts: longFault})
-	r := report{Again: "go test -run TestChaos ./integration/chaos"}
-	r.Verdict, r.Broken = c.run(t.Context(), plan, verify.Options{Seed: seed, Replicas: 3, Patience: harness.StartLimit})
-	if r.collect(c); r.Failed() {
-		t.Error(r.Logs, r.text("-"))
-	}
-	if len(r.Events) != len(plan) || r.Verdict.Acked < 1000 || r.Verdict.Groups != 4 {
-		t.Errorf("%d of %d faults were injected; %s", len(r.Events), len(plan), r.text("-"))
+	c, r := mustPass(t, strictJob(append(events, inTurn("kill", 0, longFault))...))
+	if c.verdict.Acked < 1000 || c.verdict.Groups != 4 {
+		t.Errorf("%d records reached %d groups", c.verdict.Acked, c.verdict.Groups)
 	}
 	file := filepath.Join(t.TempDir(), "page.html")
 	if err := r.write(file); err != nil {
@@ -44,26 +86,63 @@ func TestChaos(t *testing.T) {
 // A new node joins and receives replicas, then the Raft leader is removed from the cluster.
 func TestNodesJoinAndLeave(t *testing.T) {
 	t.Parallel()
-	c := &chaos{screen: verify.NewScreen(io.Discard)}
-	plan := []step{{kind: "join", node: maxNodes, after: time.Second}, {kind: "remove", node: leader, after: time.Second}}
-	r := report{Again: "go test -run TestNodesJoinAndLeave ./integration/chaos"}
-	r.Verdict, r.Broken = c.run(t.Context(), plan, verify.Options{Seed: 1, Rate: 50, Replicas: 3, Patience: harness.StartLimit})
-	if r.collect(c); r.Failed() || len(r.Events) != len(plan) {
-		t.Error(r.Logs, r.text("-"))
-	}
+	j := strictJob(inTurn("join", 0, 0), inTurn("remove", 0, 0))
+	j.Events[1].Target = "controller"
+	j.Config.Nodes, j.Workload.Rate = 4, 50
+	mustPass(t, j)
 }
 
 // TestShortChaos is the chaos run of `make test`. TestChaos covers every kind of fault.
 func TestShortChaos(t *testing.T) {
 	t.Parallel()
-	c := &chaos{screen: verify.NewScreen(io.Discard)}
-	var plan []step
+	j := strictJob()
 	for _, name := range []string{"kill", "freeze", "cut"} {
-		plan = append(plan, step{kind: name, node: leader, after: 2 * time.Second, lasts: kinds[name].least})
+		j.Events = append(j.Events, plan.Event{Kind: name, After: new(plan.Duration(2 * time.Second)), Lasts: plan.Duration(kinds[name].least)})
 	}
-	r := report{Again: "go test -run TestShortChaos ./integration/chaos"}
-	r.Verdict, r.Broken = c.run(t.Context(), plan, verify.Options{Seed: 1, Replicas: 3, Patience: harness.StartLimit})
-	if r.collect(c); r.Failed() || len(r.Events) != len(plan) || r.Verdict.Acked == 0 {
-		t.Errorf("%d of %d faults were injected; %v %s", len(r.Events), len(plan), r.Logs, r.text("-"))
+	mustPass(t, j)
+}
+
+func TestUnsyncedReplicasRaiseNoFalseAlarm(t *testing.T) {
+	j := strictJob()
+	j.Strict, j.Workload.Rate = false, 50
+	j.Config.Settings = map[string]string{"flush.on.ack": "false"}
+	_, r := mustPass(t, j)
+	expectVerdict(t, r, audit.Passed, "C12")
+}
+
+func TestConsoleConsumerSurvivesBrokerFaults(t *testing.T) {
+	testtool.Need(t, testtool.Java)
+	testtool.Need(t, testtool.Kafka082)
+	_, r := runJob(t, mustLoad(t, "examples/console-consumer.yaml"))
+	expectVerdict(t, r, audit.Passed, "console/lost", "console/behind", "console/crashes", "C1")
+	if r.Failed || len(r.Events) < 2 { // a busy machine may delay the kill into the freeze, and skip one of them
+		t.Errorf("%d faults were injected; %s", len(r.Events), r.Summary)
+	}
+}
+
+// From its first output on, the consumer holds committed records, so the time of the kill does not matter.
+func TestConsumerThatCommitsFirstIsCaught(t *testing.T) {
+	testtool.Need(t, testtool.Python)
+	t.Setenv("BARNABAS_LOGS", testtool.Folder(t)) // the failed run keeps its directory
+	j := mustLoad(t, "examples/commit-first.yaml")
+	j.Apps[0].Allow = []string{"crashes"} // a commit may fail on a busy machine
+	_, r := runJob(t, j)
+	expectVerdict(t, r, audit.Failed, "billing/lost")
+	expectVerdict(t, r, audit.Passed, "billing/behind", "C1")
+}
+
+func TestEndOfAFaultLeavesTheOthersInPlace(t *testing.T) {
+	x := &injector{cluster: &cluster{Cluster: harness.Prepare(t, harness.Options{Nodes: 3, Proxied: true, Binary: "unused"})}}
+	on := func(kind string) step { return step{Event: plan.Event{Kind: kind}, node: 1} }
+	for _, kind := range []string{"cut", "deaf", "slow", "ahead"} {
+		x.impose(on(kind))
+	}
+	x.heal(on("cut"))
+	x.heal(on("slow"))
+	if o := &x.overlay; !o.links[[2]int{2, 1}].Cut || o.links[[2]int{1, 2}].Cut || o.injected[1] != "clock=1h" {
+		t.Errorf("links %v, injected %v", o.links, o.injected)
+	}
+	if x.claims.take(x.claimsOf(on("freeze"))...) == nil || x.claims.take(x.claimsOf(on("kill-all"))...) != nil {
+		t.Error("exactly one fault must get the process")
 	}
 }

@@ -4,19 +4,25 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log"
 	"maps"
+	"math"
 	"net/http"
 	"path/filepath"
 	"reflect"
 	"slices"
+	"sync"
+	"syscall"
 	"testing"
 	"time"
 
+	"github.com/go-zookeeper/zk"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/plan"
 	"github.com/barnabas-mq/barnabas/integration/internal/realdisk"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
@@ -24,77 +30,167 @@ import (
 // cluster is the cluster under test, with a client for observing it.
 type cluster struct {
 	*harness.Cluster
-	t       testing.TB
-	client  *kgo.Client
-	kafka   bool // it is Apache Kafka, in place of barnabas
+	t      testing.TB
+	client *kgo.Client
+	backend
 	earlier bool // bootstrapped with harness.Earlier
+	voters  int
+	disks   *realdisk.Set // nil without a fileSystem
 
-	settings   map[string]string // overrides the configuration of every node
-	fileSystem string            // of real disks; empty if the brokers simulate disk faults
-	disks      *realdisk.Set     // nil without a fileSystem
+	absent   sync.Map // the IDs of nodes that have not joined yet, or were removed
+	impaired sync.Map // by ID, the nodes with a failing disk in this timed episode; the value says whether one may exit
 }
 
-// startFor starts the cluster that the plan needs. If apart is set, Ctrl-C does not reach the
-// nodes.
-func (c *cluster) startFor(plan []step, apart bool) {
-	o := harness.Options{Nodes: 3, Proxied: true, Struck: c.fileSystem == "", Kafka44: c.kafka, Properties: map[string]string{"min.insync.replicas": "2",
+// options returns the cluster that the plan needs.
+func (c *cluster) options(p plan.Plan) harness.Options {
+	o := harness.Options{Nodes: p.Machines(), Proxied: true, Struck: c.fileSystem == "", Kafka44: c.kafka && !c.zooKeeper, Kafka111: c.zooKeeper}
+	o.Properties = map[string]string{"min.insync.replicas": fmt.Sprint(p.Config.MainShape().MinISR),
 		// Roll segments, compact and take snapshots often enough to coincide with faults.
-		"log.roll.ms": "20000", "log.cleaner.backoff.ms": "2000", "metadata.log.max.record.bytes.between.snapshots": "32768"}}
-	if slices.ContainsFunc(plan, func(s step) bool { return kinds[s.kind].machines }) {
-		o.Nodes, o.Joined, o.Proxied = maxNodes, true, false
+		"log.roll.ms": "20000", "log.cleaner.backoff.ms": "2000", "metadata.log.max.record.bytes.between.snapshots": "32768"}
+	if !c.kafka && (o.Nodes > 3 || needs(p, func(k kind) bool { return k.joined })) {
+		o.Joined, o.Proxied = true, needs(p, func(k kind) bool { return k.Links != plan.NoLinks })
+	}
+	if p.Count("lose") > 0 || p.Strict && o.Joined {
 		o.Properties["barnabas.voter.replace.after"] = "10s"
 	}
-	maps.Copy(o.Properties, c.settings)
+	if !c.kafka && !c.earlier { // repeated faults must not keep a node demoted for the rest of the run
+		o.Properties["slow.broker.probation.max.ms"] = "10000"
+	}
+	if p.Count("last-year") > 0 { // otherwise a leader may reject the present as the future, as in Kafka
+		o.Properties["log.message.timestamp.after.max.ms"] = fmt.Sprint(int64(math.MaxInt64))
+	}
+	maps.Copy(o.Properties, p.Config.Settings)
+	return o
+}
+
+// startFor starts the cluster of a plan. If apart is set, Ctrl-C does not reach the nodes.
+func (c *cluster) startFor(p plan.Plan, apart bool) {
+	c.earlier, c.voters = needs(p, func(k kind) bool { return k.earlier }), p.Config.Voters
+	o := c.options(p)
 	c.Cluster = harness.Prepare(c.t, o)
 	c.Apart = apart
 	if c.fileSystem != "" {
 		c.mountDisks()
 	}
-	if c.earlier = slices.ContainsFunc(plan, func(s step) bool { return kinds[s.kind].earlier }); c.earlier {
-		earlier, _ := harness.Earlier(c.t)
-		for _, n := range c.Nodes {
-			n.Use(earlier)
-		}
-	}
-	racked := slices.ContainsFunc(plan, func(s step) bool { return s.kind == "rack" })
 	for _, n := range c.Nodes {
-		if !c.kafka && !c.earlier { // repeated faults must not keep a node demoted for the rest of the run
-			n.Configure(map[string]string{"slow.broker.probation.max.ms": "10000"})
+		c.configure(n, p)
+		if n.ID > p.Config.Nodes {
+			c.absent.Store(n.ID, true)
+			continue
 		}
-		if racked {
-			n.Configure(map[string]string{"broker.rack": racks[n.ID-1]})
-		}
-		if !slices.ContainsFunc(plan, func(s step) bool { return s.kind == "join" && s.node == n.ID }) {
-			n.Start()
-		}
+		n.Start()
 		if o.Joined && n.ID == 1 {
 			n.Init()
 		}
-		if racked && n.ID == 3 { // one rack starts with a majority
+		if p.Count("rack") > 0 && n.ID == 3 { // one rack starts with a majority
 			c.Node(1).AwaitVoters(3)
 		}
 	}
 	c.AwaitServing()
+	if c.voters != 3 {
+		testtool.Eventually(c.t, harness.StartLimit, func() error {
+			_, err := harness.CLI(context.Background(), "", "cluster", "voters", fmt.Sprint(c.voters), "-b", c.Node(1).Kafka)
+			return err
+		})
+	}
 	if !c.kafka {
-		c.Node(1).AwaitVoters(3)
+		c.Node(1).AwaitVoters(c.voters)
 	}
 	c.client = harness.Client(c.t, c.Brokers(), kgo.AlwaysRetryEOF())
 }
 
-// next returns the node with the next ID, wrapping around.
-func (c *cluster) next(node int) *harness.Node { return c.Node(node%len(c.Nodes) + 1) }
+// configure selects a node's build, rack and log directories.
+func (c *cluster) configure(n *harness.Node, p plan.Plan) {
+	if c.earlier {
+		earlier, _ := harness.Earlier(c.t)
+		n.Use(earlier)
+	}
+	if p.Config.Racks > 0 {
+		n.Configure(map[string]string{"broker.rack": fmt.Sprint("rack-", n.ID%p.Config.Racks)})
+	} else if p.Count("rack") > 0 {
+		n.Configure(map[string]string{"broker.rack": defaultRacks[n.ID-1 : n.ID]})
+	}
+	for dir := 2; dir <= p.Config.Dirs; dir++ {
+		n.Configure(map[string]string{"log.dirs": fmt.Sprintf("%s,%s-%d", n.Property("log.dirs"), n.LogDirs()[0], dir)})
+	}
+}
+
+// startNode starts a stopped node. Kafka 1.1 would exit while ZooKeeper has its former registration.
+func (c *cluster) startNode(n *harness.Node) {
+	if c.zooKeeper {
+		conn, _, err := zk.Connect([]string{n.ZooKeeper}, 30*time.Second, zk.WithLogger(log.New(io.Discard, "", 0)))
+		if err != nil {
+			c.t.Fatal(err)
+		}
+		defer conn.Close()
+		testtool.Eventually(c.t, harness.StartLimit, func() error {
+			registered, _, err := conn.Exists("/brokers/ids/" + n.Name)
+			if registered {
+				return fmt.Errorf("broker %d is still registered in ZooKeeper", n.ID)
+			}
+			return err
+		})
+	}
+	n.Start()
+}
+
+// stopNode requires a clean shutdown, unless the node's disk is impaired.
+func (c *cluster) stopNode(n *harness.Node) {
+	if _, impaired := c.impaired.Load(n.ID); !impaired {
+		n.Stop()
+		return
+	}
+	c.impaired.Store(n.ID, true)
+	signalNode(n, syscall.SIGTERM)
+	for begun := time.Now(); n.Alive() && time.Since(begun) < time.Minute; {
+		time.Sleep(50 * time.Millisecond)
+	}
+	n.Kill()
+}
+
+// members returns the nodes that belong to the cluster, whether they run or not.
+func (c *cluster) members() []*harness.Node {
+	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n *harness.Node) bool {
+		_, absent := c.absent.Load(n.ID)
+		return absent
+	})
+}
+
+// addresses returns the Kafka addresses of the members.
+func (c *cluster) addresses() (all []string) {
+	for _, n := range c.members() {
+		all = append(all, n.Kafka)
+	}
+	return all
+}
+
+// zooKeeperConnect returns the value of zookeeper.connect, or "" for Kafka 4.4.
+func (c *cluster) zooKeeperConnect() string {
+	if c.kafka {
+		return c.Node(1).ZooKeeper
+	}
+	return c.ZooKeeper()
+}
+
+// next returns the member with the next ID, wrapping around.
+func (c *cluster) next(node int) *harness.Node {
+	members := c.members()
+	return members[max(0, slices.IndexFunc(members, func(n *harness.Node) bool { return n.ID > node }))]
+}
 
 func (c *cluster) others(node int) []*harness.Node {
-	return slices.Delete(slices.Clone(c.Nodes), node-1, node)
+	return slices.DeleteFunc(c.members(), func(n *harness.Node) bool { return n.ID == node })
 }
 
 // targets returns the nodes that a step affects.
 func (c *cluster) targets(s step) []*harness.Node {
-	switch kinds[s.kind].scope {
-	case allNodes:
-		return c.Nodes
-	case theOthers:
+	switch kinds[s.Kind].Scope {
+	case plan.AllNodes:
+		return c.members()
+	case plan.OtherNodes:
 		return c.others(s.node)
+	case plan.Application:
+		return nil
 	}
 	return []*harness.Node{c.Node(s.node)}
 }
@@ -103,15 +199,31 @@ func (c *cluster) running() []*harness.Node {
 	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n *harness.Node) bool { return !n.Alive() })
 }
 
-func (c *cluster) replicaDir(node int, topic string, partition any) string {
-	return filepath.Join(c.Node(node).Property("log.dirs"), "partitions", fmt.Sprintf("%s-%v", topic, partition))
+// inReplicas returns the paths that match a pattern among the replicas in all log directories.
+func inReplicas(n *harness.Node, pattern string) (paths []string) {
+	for _, dir := range n.LogDirs() {
+		found, _ := filepath.Glob(filepath.Join(dir, "partitions", pattern)) // the pattern is valid
+		paths = append(paths, found...)
+	}
+	return paths
+}
+
+// replicaDir returns where a replica is, or else where it would be in the first log directory.
+func (c *cluster) replicaDir(node int, topic string, partition int32) string {
+	n, name := c.Node(node), fmt.Sprint(topic, "-", partition)
+	return append(inReplicas(n, name), filepath.Join(n.LogDirs()[0], "partitions", name))[0]
+}
+
+func (c *cluster) mayExit(n *harness.Node) bool {
+	mayExit, impaired := c.impaired.Load(n.ID)
+	return impaired && mayExit.(bool)
 }
 
 // checkNoExits fails the run if a node exited unexpectedly. The next fault could restart it and
 // hide the exit.
 func (c *cluster) checkNoExits() {
 	for _, n := range c.Nodes {
-		if n.Ended() {
+		if n.Ended() && !c.mayExit(n) {
 			c.t.Fatalf("node %d exited unexpectedly:\n%s", n.ID, n.Log(5))
 		}
 	}
@@ -122,7 +234,7 @@ const silent = 0
 
 // leaderAt returns the Raft leader according to one node, or a negative ID if it knows none.
 func (c *cluster) leaderAt(ctx context.Context, node *kgo.Broker) int32 {
-	if c.kafka {
+	if c.kafka && !c.zooKeeper {
 		leader, _ := harness.QuorumLeader(ctx, node)
 		return int32(leader)
 	}

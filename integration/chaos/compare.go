@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"path/filepath"
@@ -21,46 +22,56 @@ type inspection struct {
 	topics    []string // topics that retain every record
 	corrupted []string // replica directories in which a bit was flipped
 	recovered bool     // the cluster was recovered from quorum loss
+	unsynced  bool     // a setting acknowledges records before they are synced
 }
 
-// compareNodes (C12, C13) waits until every replica is in sync again. Then it compares the nodes' disks.
-func (in *inspection) compareNodes() {
-	var ends kadm.ListedOffsets
+// awaitInSync (C13) waits until every replica is in sync again.
+func (in *inspection) awaitInSync() (topics kadm.TopicDetails, ends kadm.ListedOffsets) {
 	testtool.Eventually(in.t, harness.StartLimit, func() (err error) {
-		admin := kadm.NewClient(in.client)
-		if ends, err = admin.ListEndOffsets(context.Background(), in.topics...); err != nil {
-			return err
+		if len(in.topics) > 0 { // none would mean all
+			ends, err = kadm.NewClient(in.client).ListEndOffsets(context.Background(), in.topics...)
 		}
-		return ends.Error()
+		return cmp.Or(err, ends.Error())
 	})
-	if !in.earlier { // the earlier build does not support reassignment
+	if !in.earlier && !in.zooKeeper { // these have no API for reassignments
 		in.awaitMoves(ends.Offsets().TopicsSet())
 	}
-	topics := harness.AwaitInSync(in.t, in.Brokers())
-	in.checkNoExits()
-	if in.kafka {
-		return
+	return harness.AwaitInSync(in.t, in.addresses()), ends
+}
+
+// compareNodes (C12) compares the nodes' disks, and stops the nodes. The files of a running node hold
+// only what it has synced, so unsynced replicas are compared after the stop.
+func (in *inspection) compareNodes(topics kadm.TopicDetails, ends kadm.ListedOffsets) {
+	if in.unsynced {
+		for _, dir := range in.corrupted {
+			testtool.Eventually(in.t, harness.StartLimit, func() error { return repaired(dir) })
+		}
+		in.awaitInSync()
+	} else {
+		in.compareReplicas(topics, ends)
 	}
-	if !in.earlier {
-		testtool.Eventually(in.t, harness.StartLimit, func() error { return in.nothingLeftOver(topics) })
-		in.awaitIdle(topics)
+	if err := audit.CompareMetadata(in.running()); err != nil {
+		in.t.Fatal(err)
 	}
-	ends.Each(func(end kadm.ListedOffset) { // the files have what was synced, and maybe a torn end
+	if in.unsynced {
+		in.compareReplicas(topics, ends)
+	}
+}
+
+func (in *inspection) compareReplicas(topics kadm.TopicDetails, ends kadm.ListedOffsets) {
+	ends.Each(func(end kadm.ListedOffset) {
 		var replicas []string
 		for _, broker := range topics[end.Topic].Partitions[end.Partition].Replicas {
 			replicas = append(replicas, in.replicaDir(int(broker), end.Topic, end.Partition))
 		}
 		rotten := slices.ContainsFunc(in.corrupted, func(dir string) bool { return filepath.Base(dir) == filepath.Base(replicas[0]) })
 		compare := func() error { return sameBytes(replicas, id.Offset(end.Offset), rotten) }
-		if rotten { // the scrub may not have reached it yet
+		if rotten && !in.unsynced { // the scrub may not have reached it yet
 			testtool.Eventually(in.t, harness.StartLimit, compare)
 		} else if err := compare(); err != nil {
-			in.t.Error(err)
+			in.t.Errorf("C12: %v", err)
 		}
 	})
-	if err := audit.CompareMetadata(in.running()); err != nil {
-		in.t.Error(err)
-	}
 }
 
 // nothingLeftOver (C15) checks that deleted and reassigned replicas are gone from disk. After a
@@ -77,7 +88,7 @@ func (in *inspection) nothingLeftOver(topics kadm.TopicDetails) error {
 		return n.Alive() && n.Logged("transferring leadership to a replica with a longer log") > 0
 	})
 	for _, n := range in.running() {
-		dirs, _ := filepath.Glob(in.replicaDir(n.ID, "verify", "*")) // the pattern is valid
+		dirs := inReplicas(n, "verify-*")
 		kept := func(dir string) bool {
 			return wanted[dir] || unclean && n.Logged(dir+" ", "the partition is not assigned to this broker")+n.Logged(dir, "barnabas log dump") > 0
 		}

@@ -37,9 +37,12 @@ func (x *injector) replace(s step) {
 // awaitRedundancy returns when any one disk may be lost.
 func (x *injector) awaitRedundancy() {
 	for _, n := range x.running() {
-		n.AwaitVoters(3)
+		n.AwaitVoters(x.voters)
 	}
-	for _, dir := range x.corrupted {
+	x.mu.Lock()
+	corrupted := x.corrupted
+	x.mu.Unlock()
+	for _, dir := range corrupted {
 		testtool.Eventually(x.t, harness.StartLimit, func() error { return repaired(dir) })
 	}
 	admin := kadm.NewClient(x.client)
@@ -52,7 +55,7 @@ func (x *injector) awaitRedundancy() {
 		}
 		for _, t := range all {
 			for _, p := range t.Partitions {
-				if len(p.ISR) < 2 {
+				if len(p.ISR) < min(2, len(p.Replicas)) {
 					return fmt.Errorf("%s-%d has a single in-sync replica: ISR %v, replicas %v", t.Topic, p.Partition, p.ISR, p.Replicas)
 				}
 			}
@@ -78,9 +81,11 @@ func repaired(dir string) error {
 func (x *injector) rot(s step) {
 	n := x.Node(s.node)
 	n.Kill()
-	if err := os.RemoveAll(filepath.Join(n.Property("log.dirs"), "raft", "scrubbed")); err != nil {
+	if err := os.RemoveAll(filepath.Join(n.LogDirs()[0], "raft", "scrubbed")); err != nil {
 		x.t.Fatal(err)
 	}
+	x.mu.Lock()
+	defer x.mu.Unlock()
 	segment := x.corrupter.Pick(x.segments(n))
 	x.corrupted = append(x.corrupted, filepath.Dir(segment))
 	x.corrupter.Flip(segment)
@@ -89,12 +94,14 @@ func (x *injector) rot(s step) {
 // rotMetadata changes one bit of the metadata log, of a snapshot, or of the vote.
 func (x *injector) rotMetadata(s step) {
 	x.wipe(s)
-	dir := filepath.Join(x.Node(s.node).Property("log.dirs"), "raft")
+	dir := filepath.Join(x.Node(s.node).LogDirs()[0], "raft")
 	var files []string
 	for _, pattern := range []string{"wal/*.wal", "snapshots/*.snap", "vote", "stable.db"} {
 		found, _ := filepath.Glob(filepath.Join(dir, pattern)) // the pattern is valid
 		files = append(files, found...)
 	}
+	x.mu.Lock()
+	defer x.mu.Unlock()
 	x.corrupter.Flip(x.corrupter.Pick(files))
 }
 
@@ -105,6 +112,8 @@ func (x *injector) tear(s step) {
 
 // tearLog truncates the newest segment of a random partition.
 func (x *injector) tearLog(n *harness.Node) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
 	all := x.segments(n)
 	dir, newest := filepath.Dir(x.corrupter.Pick(all)), ""
 	for _, segment := range all {
@@ -125,7 +134,7 @@ func (x *injector) startAndAwaitReady(s step) {
 // isolateWhenRedundant partitions a node from its peers once its data is redundant.
 func (x *injector) isolateWhenRedundant(s step) {
 	x.awaitRedundancy()
-	x.cut(s)
+	x.impose(s)
 }
 
 // replaceTorn is killAndStartLate with a truncated partition log.
@@ -139,7 +148,7 @@ func (x *injector) replaceTorn(s step) {
 // forceLeader makes a node lead the quorum and its partitions by stopping both peers. The peer that
 // stops first misses metadata entries, so it cannot win the election when it returns first.
 func (x *injector) forceLeader(s step) {
-	for _, n := range x.Nodes {
+	for _, n := range x.members() {
 		x.awaitReady(n)
 	}
 	others := x.others(s.node)
@@ -170,6 +179,10 @@ func (x *injector) readAll(step) {
 
 // segments returns the node's segment files of the workload topics, sorted.
 func (x *injector) segments(n *harness.Node) []string {
-	files, _ := filepath.Glob(filepath.Join(x.replicaDir(n.ID, "verify", "*"), "*.log")) // the pattern is valid
-	return files
+	files := inReplicas(n, "verify-*/*.log")
+	for _, topic := range x.topics {
+		files = append(files, inReplicas(n, topic+"-*/*.log")...)
+	}
+	slices.Sort(files)
+	return slices.Compact(files)
 }

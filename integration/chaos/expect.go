@@ -5,11 +5,12 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/integration/harness"
 )
 
 // An expectation is what one kind of fault must or must not cause, beyond what the clients always
@@ -19,14 +20,13 @@ type expectation func(c *chaos, ctx context.Context, s step) (atPeak, afterwards
 
 // awaitHealthy returns when the effects of earlier faults are over.
 func (c *chaos) awaitHealthy() {
+	if c.cluster.kafka {
+		harness.AwaitInSync(&c.t, c.cluster.addresses())
+		return
+	}
 	for _, n := range c.cluster.running() {
 		c.cluster.awaitReady(n)
 	}
-}
-
-// isOrderly reports whether a plan has nothing that may lose records produced with acks=1.
-func isOrderly(plan []step) bool {
-	return !slices.ContainsFunc(plan, func(s step) bool { return !kinds[s.kind].orderly })
 }
 
 // keepsAcksOne fails the run if a record that was acknowledged during the stop is lost. The next
@@ -48,7 +48,7 @@ func (c *chaos) keepsLeader(_ context.Context, s step) (atPeak, afterwards func(
 	before := term()
 	return nil, func() {
 		if now := term(); now != before || now == 0 {
-			c.t.Errorf("with %s, the Raft term went from %.0f to %.0f", s, before, now)
+			c.t.Errorf("C19: with %s, the Raft term went from %.0f to %.0f", s, before, now)
 		}
 	}
 }
@@ -66,12 +66,12 @@ func (c *chaos) namesDisk(_ context.Context, s step) (atPeak, afterwards func())
 		n := c.cluster.Node(s.node)
 		resp, err := adminClient.Get("http://" + n.Admin + "/readyz")
 		if err != nil {
-			c.t.Errorf("with %s: %v", s, err)
+			c.t.Errorf("C19: with %s: %v", s, err)
 			return
 		}
 		defer resp.Body.Close()
-		if body, _ := io.ReadAll(resp.Body); resp.StatusCode == http.StatusOK || !strings.Contains(string(body), n.Property("log.dirs")) {
-			c.t.Errorf("with %s, its /readyz does not name the disk: %s %s", s, resp.Status, body)
+		if body, _ := io.ReadAll(resp.Body); resp.StatusCode == http.StatusOK || !strings.Contains(string(body), n.LogDirs()[max(s.Dir-1, 0)]) {
+			c.t.Errorf("C19: with %s, its /readyz does not name the disk: %s %s", s, resp.Status, body)
 		}
 	}, nil
 }
@@ -82,10 +82,12 @@ const staleWindow = 3 * time.Second
 // losesLease fails the run if the isolated node still answers as a partition leader after staleWindow.
 func (c *chaos) losesLease(ctx context.Context, s step) (atPeak, afterwards func()) {
 	c.awaitHealthy()
-	c.load.AllowStaleOffsets(staleWindow)
+	if s.lasts <= staleWindow {
+		return nil, nil
+	}
 	return func() {
 		if err := c.answersAsLeader(ctx, s.node); err != nil {
-			c.t.Errorf("with %s: %v", s, err)
+			c.t.Errorf("C19: with %s: %v", s, err)
 		}
 	}, nil
 }

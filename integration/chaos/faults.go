@@ -1,13 +1,14 @@
 package main
 
 import (
-	"fmt"
-	"strings"
+	"sync"
+	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/apps"
 	"github.com/barnabas-mq/barnabas/integration/internal/audit"
 )
 
@@ -18,19 +19,24 @@ type injector struct {
 	real      *diskInjector // nil unless the disks are real
 	topics    []string      // topics that retain every record
 
-	upgraded  map[int]bool   // nodes switched from the earlier build to this one
+	overlay overlay
+	claims  claims
+
+	// Only faults that run alone use these.
+	upgraded  map[int]bool // nodes switched from the earlier build to this one
+	recovered bool         // the cluster was recovered from quorum loss
+
+	mu        sync.Mutex     // guards corrupter and the fields below
 	corrupted []string       // replica directories in which a bit was flipped
 	moving    kadm.TopicsSet // partitions being reassigned
-	recovered bool           // the cluster was recovered from quorum loss
 }
-
-// slow is the one-way latency of the "delay" fault.
-const slow = 200 * time.Millisecond
 
 func (x *injector) kill(s step) { x.powerOff(x.targets(s)) }
 
 func (x *injector) powerOff(nodes []*harness.Node) {
 	if x.real != nil {
+		x.real.mu.Lock()
+		defer x.real.mu.Unlock()
 		x.real.cutPower(nodes)
 		return
 	}
@@ -41,17 +47,15 @@ func (x *injector) powerOff(nodes []*harness.Node) {
 
 func (x *injector) start(s step) {
 	for _, n := range x.targets(s) {
-		n.Start()
+		x.startNode(n)
 	}
 }
 
 // allButOne kills all nodes and restarts all but the step's node.
 func (x *injector) allButOne(s step) {
-	x.powerOff(x.Nodes)
-	for _, n := range x.Nodes {
-		if n.ID != s.node {
-			n.Start()
-		}
+	x.powerOff(x.members())
+	for _, n := range x.others(s.node) {
+		x.startNode(n)
 	}
 }
 
@@ -80,78 +84,33 @@ func (x *injector) switchVersion(s step) {
 	n.Start()
 }
 
-func (x *injector) stop(s step)   { x.Node(s.node).Stop() }
-func (x *injector) freeze(s step) { x.Node(s.node).Pause() }
-func (x *injector) thaw(s step)   { x.Node(s.node).Resume() }
-func (x *injector) heal(step)     { x.Net.Heal() }
+func (x *injector) stop(s step) { x.stopNode(x.Node(s.node)) }
 
-// inProcessFault returns a fault that happens inside the broker.
-func inProcessFault(text string) func(*injector, step) {
-	return func(x *injector, s step) {
-		for _, n := range x.targets(s) {
-			n.Strike(text)
-		}
+// A node may have exited because of an overlapping disk fault; checkNoExits reports any other exit.
+func (x *injector) freeze(s step) { signalNode(x.Node(s.node), syscall.SIGSTOP) }
+func (x *injector) thaw(s step)   { signalNode(x.Node(s.node), syscall.SIGCONT) }
+
+func signalNode(n *harness.Node, s syscall.Signal) {
+	if n.Alive() {
+		_ = syscall.Kill(n.Pid(), s) // fails only if it has just exited
 	}
 }
 
-// repairDisk clears the disk fault. The node may have exited, so it is always restarted, as an
-// operator would do.
+// repairDisk clears the disk fault. The node may have exited, so it is restarted, as an operator would
+// do, unless another fault controls its process.
 func (x *injector) repairDisk(s step) {
-	n := x.Node(s.node)
-	n.Strike("")
-	n.Kill()
-	n.Start()
-}
-
-func (x *injector) cut(s step) {
-	x.deafen(s)
-	x.mute(s)
-}
-
-func (x *injector) deafen(s step) {
-	for _, other := range x.others(s.node) {
-		x.Net.Cut(other.Name, fmt.Sprint(s.node))
-	}
-}
-
-func (x *injector) mute(s step) {
-	for _, other := range x.others(s.node) {
-		x.Net.Cut(fmt.Sprint(s.node), other.Name)
-	}
-}
-
-func (x *injector) bridge(s step) {
-	x.Net.Isolate(fmt.Sprint(s.node), x.next(s.node).Name)
-}
-
-func (x *injector) delay(s step) {
-	for _, other := range x.others(s.node) {
-		x.Net.Delay(fmt.Sprint(s.node), other.Name, slow)
-		x.Net.Delay(other.Name, fmt.Sprint(s.node), slow)
-	}
-}
-
-// reject imitates iptables -j REJECT --reject-with tcp-reset in both directions: connections are
-// reset, and new ones are refused.
-func (x *injector) reject(s step) {
-	const address = "cluster.advertised.listener"
-	n := x.Node(s.node)
-	var peers []string
-	for _, other := range x.others(s.node) {
-		other.Strike("reject=" + n.Property(address))
-		peers = append(peers, other.Property(address))
-	}
-	n.Strike("reject=" + strings.Join(peers, ","))
-	x.cut(s) // blocks connections opened before a node has read its fault file
-	time.Sleep(100 * time.Millisecond)
-	for _, other := range x.others(s.node) {
-		x.Net.Reset(n.Name, other.Name)
-	}
-}
-
-func (x *injector) accept(s step) {
-	for _, n := range x.Nodes {
-		n.Strike("")
-	}
 	x.heal(s)
+	if release := x.claims.take(processOf(s.node)); release != nil {
+		defer release()
+		x.kill(s)
+		x.start(s)
+	}
+}
+
+func onInstance(action func(*apps.Instance)) func(*injector, step) {
+	return func(_ *injector, s step) { action(s.instance) }
+}
+
+func signalling(s syscall.Signal) func(*injector, step) {
+	return onInstance(func(in *apps.Instance) { in.Signal(s) })
 }

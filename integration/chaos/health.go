@@ -49,10 +49,11 @@ func (c *chaos) checkHealth(replicas int16) (stop func()) {
 	if c.cluster.kafka || c.cluster.earlier {
 		return func() {}
 	}
+	c.ran("C17")
 	var admins []string
 	for _, n := range c.cluster.Nodes {
 		admins = append(admins, n.Admin)
 	}
 	harness.CreateTopic(&c.t, []string{c.cluster.running()[0].Kafka}, canaryTopic, int32(len(admins)), cmp.Or(replicas, 3), nil)
-	return watchHealth(harness.Client(&c.t, c.cluster.Brokers()), admins, c.load.Whole(), audit.OutageLimit, func(err error) { c.t.Error(err) })
+	return watchHealth(harness.Client(&c.t, c.cluster.Brokers()), admins, c.injector.topics, audit.OutageLimit, func(err error) { c.t.Error(err) })
 }

@@ -6,171 +6,202 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/cli/verify"
+	"github.com/barnabas-mq/barnabas/integration/internal/apps"
+	"github.com/barnabas-mq/barnabas/integration/internal/plan"
 )
 
-// kind is a kind of fault.
+// kind is how this program injects a plan.Fault.
 type kind struct {
-	what        string        // description for the report
-	least, most time.Duration // range of durations
-	scope       faultScope
-	earlier     bool           // needs a cluster bootstrapped by the earlier build, so runs only on request
-	machines    bool           // needs more than three nodes; scenarios only
-	special     bool           // scenarios only
-	realDisk    bool           // has no simulated form
-	load        verify.Options // the partitions and replicas that it needs
-	orderly     bool           // a plan of only such faults must not lose records produced with acks=1
-	expect      expectation    // nil: only the checks of the clients
-	begin, end  func(*injector, step)
+	plan.Fault
+	least, most time.Duration         // range of durations in a random plan; zero if only scenarios use it
+	earlier     bool                  // needs a cluster bootstrapped by the earlier build, so runs only on request
+	joined      bool                  // needs a cluster that was formed by `cluster init`
+	realDisk    bool                  // has no simulated form
+	partitions  int32                 // that it needs in the workload
+	everywhere  bool                  // needs a replica of the workload on every node
+	stopsOthers bool                  // stops more nodes than its target
+	orderly     bool                  // a strict plan of only such faults must not lose records produced with acks=1
+	expect      expectation           // nil: only the checks of the clients
+	begin, end  func(*injector, step) // by default, impose and heal
 }
 
-// faultScope selects the nodes that a fault affects.
-type faultScope int
-
-const (
-	theNode faultScope = iota // of the step
-	theOthers
-	allNodes
-)
-
-// kinds are the faults by the names that -faults takes.
+// kinds holds the entries of plan.Faults that real processes support.
 var kinds map[string]kind
 
 func init() { // avoids an initialization cycle: the actions read kinds
-	fill, free := byDisk(inProcessFault("disk=full"), (*diskInjector).fill), byDisk(inProcessFault(""), (*diskInjector).free)
+	fill, free := byDisk((*injector).impose, (*diskInjector).fill), byDisk((*injector).heal, (*diskInjector).free)
 	kinds = map[string]kind{
-		"kill":     {what: "powered off (SIGKILL; unsynced writes may be lost)", least: 500 * time.Millisecond, most: 8 * time.Second, begin: (*injector).kill, end: (*injector).start},
-		"kill-all": {what: "powered off simultaneously", least: 200 * time.Millisecond, most: 2 * time.Second, scope: allNodes, begin: (*injector).kill, end: (*injector).start},
-		"late":     {what: "kept down after a power failure of all nodes", least: time.Second, most: 10 * time.Second, begin: (*injector).allButOne, end: (*injector).start},
-		"alone":    {what: "isolated and then killed", least: 2 * time.Second, most: 10 * time.Second, begin: (*injector).cut, end: (*injector).killAndStartLate},
-		"restart":  {what: "shut down (SIGTERM)", least: 500 * time.Millisecond, most: 5 * time.Second, orderly: true, begin: (*injector).stop, end: (*injector).start},
-		"freeze":   {what: "frozen (SIGSTOP)", least: time.Second, most: 20 * time.Second, begin: (*injector).freeze, end: (*injector).thaw},
-		"cut":      {what: "partitioned from the other nodes, but not from clients", least: 2 * time.Second, most: 15 * time.Second, begin: (*injector).cut, end: (*injector).heal},
-		"deaf":     {what: "with inbound cluster traffic dropped", least: 2 * time.Second, most: 15 * time.Second, begin: (*injector).deafen, end: (*injector).heal},
-		"mute":     {what: "with outbound cluster traffic dropped", least: 2 * time.Second, most: 15 * time.Second, begin: (*injector).mute, end: (*injector).heal},
-		"bridge":   {what: "partitioned from one peer only", least: 2 * time.Second, most: 15 * time.Second, begin: (*injector).bridge, end: (*injector).heal},
-		"delay":    {what: "with 200 ms of latency in both directions", least: 3 * time.Second, most: 15 * time.Second, begin: (*injector).delay, end: (*injector).heal},
-		"full":     {what: "with a full disk", least: 2 * time.Second, most: 15 * time.Second, begin: fill, end: free},
-		"full-two": {what: "with full disks", least: 2 * time.Second, most: 15 * time.Second, scope: theOthers, begin: fill, end: free},
-		"slow":     {what: "with a slow disk (300 ms per sync)", least: 5 * time.Second, most: 15 * time.Second, begin: inProcessFault("disk=slow"), end: inProcessFault("")},
-		"broken":   {what: "on a disk that fails each write", least: time.Second, most: 8 * time.Second, begin: byDisk(inProcessFault("disk=broken"), (*diskInjector).rejectAllWrites), end: byDisk((*injector).repairDisk, (*diskInjector).reboot)},
-		"ahead":    {what: "with its clock an hour ahead", least: 3 * time.Second, most: 15 * time.Second, begin: inProcessFault("clock=1h"), end: inProcessFault("")},
-		"behind":   {what: "with its clock an hour behind", least: 3 * time.Second, most: 15 * time.Second, begin: inProcessFault("clock=-1h"), end: inProcessFault("")},
-		"rot":      {what: "killed, with a bit flipped in a partition log", least: 500 * time.Millisecond, most: 3 * time.Second, begin: (*injector).rot, end: (*injector).start},
-		"torn":     {what: "killed, with a partition log truncated", least: 500 * time.Millisecond, most: 3 * time.Second, begin: (*injector).tear, end: (*injector).startAndAwaitReady},
-		"forget":   {what: "killed, with a bit flipped in its metadata", least: 500 * time.Millisecond, most: 3 * time.Second, begin: (*injector).rotMetadata, end: (*injector).startAndAwaitReady},
-		"wipe":     {what: "down to have its disk replaced by an empty one", least: 500 * time.Millisecond, most: 8 * time.Second, begin: (*injector).wipe, end: (*injector).replace},
-		"upgrade":  {what: "shut down to change its version", least: 500 * time.Millisecond, most: 3 * time.Second, earlier: true, begin: (*injector).stop, end: (*injector).switchVersion},
+		"kill":     {least: 500 * time.Millisecond, most: 8 * time.Second, begin: (*injector).kill, end: (*injector).start},
+		"kill-all": {least: 200 * time.Millisecond, most: 2 * time.Second, begin: (*injector).kill, end: (*injector).start},
+		"late":     {least: time.Second, most: 10 * time.Second, stopsOthers: true, begin: (*injector).allButOne, end: (*injector).start},
+		"alone":    {least: 2 * time.Second, most: 10 * time.Second, begin: (*injector).impose, end: (*injector).killAndStartLate},
+		"restart":  {least: 500 * time.Millisecond, most: 5 * time.Second, orderly: true, begin: (*injector).stop, end: (*injector).start},
+		"freeze":   {least: time.Second, most: 20 * time.Second, begin: (*injector).freeze, end: (*injector).thaw},
+		"cut":      {least: 2 * time.Second, most: 15 * time.Second},
+		"deaf":     {least: 2 * time.Second, most: 15 * time.Second},
+		"mute":     {least: 2 * time.Second, most: 15 * time.Second},
+		"bridge":   {least: 2 * time.Second, most: 15 * time.Second},
+		"delay":    {least: 3 * time.Second, most: 15 * time.Second},
+		"full":     {least: 2 * time.Second, most: 15 * time.Second, begin: fill, end: free},
+		"full-two": {least: 2 * time.Second, most: 15 * time.Second, begin: fill, end: free},
+		"slow":     {least: 5 * time.Second, most: 15 * time.Second},
+		"broken":   {least: time.Second, most: 8 * time.Second, begin: byDisk((*injector).impose, (*diskInjector).rejectAllWrites), end: byDisk((*injector).repairDisk, (*diskInjector).reboot)},
+		"ahead":    {least: 3 * time.Second, most: 15 * time.Second},
+		"behind":   {least: 3 * time.Second, most: 15 * time.Second},
+		"rot":      {least: 500 * time.Millisecond, most: 3 * time.Second, begin: (*injector).rot, end: (*injector).start},
+		"torn":     {least: 500 * time.Millisecond, most: 3 * time.Second, begin: (*injector).tear, end: (*injector).startAndAwaitReady},
+		"forget":   {least: 500 * time.Millisecond, most: 3 * time.Second, begin: (*injector).rotMetadata, end: (*injector).startAndAwaitReady},
+		"wipe":     {least: 500 * time.Millisecond, most: 8 * time.Second, begin: (*injector).wipe, end: (*injector).replace},
+		"upgrade":  {least: 500 * time.Millisecond, most: 3 * time.Second, earlier: true, begin: (*injector).stop, end: (*injector).switchVersion},
 
-		"stop-all":        {what: "shut down one after another", least: 200 * time.Millisecond, most: 3 * time.Second, scope: allNodes, orderly: true, expect: (*chaos).keepsAcksOne, begin: (*injector).stopInTurn, end: (*injector).startInTurn},
-		"stop-together":   {what: "shut down simultaneously", least: 200 * time.Millisecond, most: 3 * time.Second, scope: allNodes, orderly: true, expect: (*chaos).keepsAcksOne, begin: (*injector).stopTogether, end: (*injector).startInTurn},
-		"restart-stalled": {what: "shut down while a follower's disk stalls", least: 4 * time.Second, most: 6 * time.Second, orderly: true, expect: (*chaos).keepsAcksOne, begin: (*injector).stopBesideStall, end: (*injector).start},
-		"hung":            {what: "with a hung disk", least: stallDetected, most: 20 * time.Second, expect: (*chaos).namesDisk, begin: inProcessFault("disk=hung"), end: inProcessFault("")},
-		"hung-syncs":      {what: "with hung syncs", least: 2 * time.Second, most: 20 * time.Second, expect: (*chaos).namesDisk, begin: inProcessFault("disk=hung-syncs"), end: inProcessFault("")},
-		"hung-writes":     {what: "with hung writes", least: 2 * time.Second, most: 20 * time.Second, expect: (*chaos).namesDisk, begin: inProcessFault("disk=hung-writes"), end: inProcessFault("")},
-		"hung-reads":      {what: "with hung reads", least: 2 * time.Second, most: 20 * time.Second, begin: inProcessFault("disk=hung-reads"), end: inProcessFault("")},
-		"stall":           {what: "with a briefly stalled disk", least: 3 * time.Second, most: 5 * time.Second, expect: (*chaos).keepsLeader, begin: inProcessFault("disk=hung-syncs"), end: inProcessFault("")},
-		"slow-all":        {what: "with slow disks (2 s per sync)", least: 6 * time.Second, most: 20 * time.Second, scope: allNodes, expect: (*chaos).keepsLeader, begin: inProcessFault("sync=2s"), end: inProcessFault("")},
-		"reject":          {what: "behind a firewall that rejects traffic between nodes", least: staleWindow + time.Second, most: 15 * time.Second, expect: (*chaos).losesLease, begin: (*injector).reject, end: (*injector).accept},
+		"stop-all":        {least: 200 * time.Millisecond, most: 3 * time.Second, orderly: true, expect: (*chaos).keepsAcksOne, begin: (*injector).stopInTurn, end: (*injector).startInTurn},
+		"stop-together":   {least: 200 * time.Millisecond, most: 3 * time.Second, orderly: true, expect: (*chaos).keepsAcksOne, begin: (*injector).stopTogether, end: (*injector).startInTurn},
+		"restart-stalled": {least: 4 * time.Second, most: 6 * time.Second, orderly: true, expect: (*chaos).keepsAcksOne, begin: (*injector).stopBesideStall, end: (*injector).start},
+		"hung":            {least: stallDetected, most: 20 * time.Second, expect: (*chaos).namesDisk},
+		"hung-syncs":      {least: 2 * time.Second, most: 20 * time.Second, expect: (*chaos).namesDisk},
+		"hung-writes":     {least: 2 * time.Second, most: 20 * time.Second, expect: (*chaos).namesDisk},
+		"hung-reads":      {least: 2 * time.Second, most: 20 * time.Second},
+		"stall":           {least: 3 * time.Second, most: 5 * time.Second, expect: (*chaos).keepsLeader},
+		"slow-all":        {least: 6 * time.Second, most: 20 * time.Second, expect: (*chaos).keepsLeader},
+		"reject":          {least: staleWindow + time.Second, most: 15 * time.Second, expect: (*chaos).losesLease},
 
-		"replay":  {what: "powered off, and again during recovery", least: 100 * time.Millisecond, most: time.Second, scope: allNodes, realDisk: true, begin: onRealDisk((*diskInjector).cutDuringRecovery), end: (*injector).start},
-		"crash":   {what: "between a process crash and a power cut", least: 500 * time.Millisecond, most: 5 * time.Second, scope: allNodes, realDisk: true, begin: onRealDisk((*diskInjector).crash), end: onRealDisk((*diskInjector).rebootAfterCrash)},
-		"eio":     {what: "between a failed write and a power cut", least: 500 * time.Millisecond, most: 3 * time.Second, realDisk: true, begin: onRealDisk((*diskInjector).rejectWrite), end: onRealDisk((*diskInjector).rebootWhenRecovered)},
-		"eio-all": {what: "between a failed write and a power cut", least: 500 * time.Millisecond, most: 3 * time.Second, scope: allNodes, realDisk: true, begin: onRealDisk((*diskInjector).rejectWrite), end: onRealDisk((*diskInjector).rebootWhenRecovered)},
+		"replay":  {least: 100 * time.Millisecond, most: time.Second, realDisk: true, begin: onRealDisk((*diskInjector).cutDuringRecovery), end: (*injector).start},
+		"crash":   {least: 500 * time.Millisecond, most: 5 * time.Second, realDisk: true, begin: onRealDisk((*diskInjector).crash), end: onRealDisk((*diskInjector).rebootAfterCrash)},
+		"eio":     {least: 500 * time.Millisecond, most: 3 * time.Second, realDisk: true, begin: onRealDisk((*diskInjector).rejectWrite), end: onRealDisk((*diskInjector).rebootWhenRecovered)},
+		"eio-all": {least: 500 * time.Millisecond, most: 3 * time.Second, realDisk: true, begin: onRealDisk((*diskInjector).rejectWrite), end: onRealDisk((*diskInjector).rebootWhenRecovered)},
 
-		"slow-one": {what: "with a persistently slow disk (300 ms per sync)", least: longFault, most: 20 * time.Second, expect: (*chaos).bypassesSlowDisk, begin: inProcessFault("disk=slow"), end: inProcessFault("")},
-		"mtu":      {what: "on a link that drops large packets", least: longFault, most: 20 * time.Second, expect: (*chaos).resumesWrites, begin: (*injector).dropLargePackets, end: (*injector).heal},
-		"rack":     {what: "powered off with its rack", machines: true, load: verify.Options{Replicas: maxNodes}, begin: (*injector).killRack, end: (*injector).startRack},
+		"slow-one": {least: longFault, most: 20 * time.Second, expect: (*chaos).bypassesSlowDisk},
+		"mtu":      {least: longFault, most: 20 * time.Second, expect: (*chaos).resumesWrites, begin: (*injector).dropLargePackets, end: (*injector).heal},
+		"rack":     {joined: true, everywhere: true, stopsOthers: true, begin: (*injector).killRack, end: (*injector).startRack},
 
-		"last": {what: "isolated, then killed with a partition log truncated", special: true, begin: (*injector).isolateWhenRedundant, end: (*injector).replaceTorn},
-		"lead": {what: "elected leader and read from", special: true, begin: (*injector).forceLeader, end: (*injector).readAll},
+		"last": {begin: (*injector).isolateWhenRedundant, end: (*injector).replaceTorn},
+		"lead": {begin: (*injector).forceLeader, end: (*injector).readAll},
 
-		"join":    {what: "added to the cluster, before rebalancing", machines: true, begin: (*injector).join, end: (*injector).balance},
-		"remove":  {what: "drained and stopped, but still registered", machines: true, begin: (*injector).drain, end: (*injector).unregister},
-		"lose":    {what: "permanently lost", machines: true, begin: (*injector).wipe, end: (*injector).removeDead},
-		"move":    {what: "reassigning all their replicas", scope: allNodes, machines: true, load: verify.Options{Partitions: 100}, begin: (*injector).moveAll, end: (*injector).awaitReassignments},
-		"recover": {what: "the only voter that has not lost its disk", machines: true, load: verify.Options{Replicas: maxNodes}, begin: (*injector).loseVoters, end: (*injector).recover},
+		"join":    {joined: true, begin: (*injector).join, end: (*injector).balance},
+		"remove":  {joined: true, begin: (*injector).drain, end: (*injector).unregister},
+		"lose":    {joined: true, begin: (*injector).wipe, end: (*injector).removeDead},
+		"move":    {joined: true, partitions: 100, begin: (*injector).moveAll, end: (*injector).awaitReassignments},
+		"recover": {joined: true, everywhere: true, begin: (*injector).loseVoters, end: (*injector).recover},
+		"roll":    {begin: (*injector).roll},
+		"elect":   {begin: (*injector).elect},
+
+		"power":     {begin: (*injector).kill, end: (*injector).start},
+		"lag-in":    {},
+		"lag-out":   {},
+		"next-year": {},
+		"last-year": {},
+
+		"kill-app":    {least: time.Second, most: 8 * time.Second, begin: onInstance((*apps.Instance).Kill), end: onInstance((*apps.Instance).Start)},
+		"restart-app": {least: time.Second, most: 5 * time.Second, begin: onInstance((*apps.Instance).Stop), end: onInstance((*apps.Instance).Start)},
+		"freeze-app":  {least: time.Second, most: 20 * time.Second, begin: signalling(syscall.SIGSTOP), end: signalling(syscall.SIGCONT)},
+	}
+	for name, k := range kinds {
+		k.Fault = plan.Faults[name]
+		if k.begin == nil {
+			k.begin = (*injector).impose
+		}
+		if k.end == nil {
+			k.end = (*injector).heal
+		}
+		kinds[name] = k
 	}
 }
 
-// maxNodes is the cluster size for membership scenarios.
-const maxNodes = 5
+// needs reports whether any kind in the plan has a property.
+func needs(p plan.Plan, property func(kind) bool) bool {
+	return slices.ContainsFunc(p.Events, func(e plan.Event) bool { return property(kinds[e.Kind]) })
+}
 
-// These stand for a node that is chosen when the step begins.
-const (
-	leader          = -iota // of the Raft quorum
-	partitionLeader         // of partition 0 of the first workload topic
-	sameNode                // the previous step's target
-)
-
-// step is one fault of a plan.
+// step is an event whose target has been resolved to one node or instance.
 type step struct {
-	kind  string
-	node  int           // node ID, or one of the placeholders above
-	after time.Duration // pause after the previous step
-	lasts time.Duration
+	plan.Event
+	node     int // 0 for an instance
+	instance *apps.Instance
+	lasts    time.Duration
+	held     bool // it also lasts until the clients have made progress
 }
 
 func (s step) String() string {
-	who := fmt.Sprint("node ", s.node)
-	switch kinds[s.kind].scope {
-	case allNodes:
-		who = "all nodes"
-	case theOthers:
-		who = "all but " + who
+	k, who := kinds[s.Kind], fmt.Sprint("node ", s.node)
+	if strings.Trim(s.Target, "0123456789") != "" && !s.All {
+		who += " (" + s.Target + ")"
 	}
-	return fmt.Sprintf("%s %s for %v", who, kinds[s.kind].what, s.lasts)
+	switch k.Scope {
+	case plan.AllNodes:
+		who = "all nodes"
+	case plan.OtherNodes:
+		who = "all but " + who
+	case plan.Application:
+		who = s.instance.Name
+	}
+	text := who + " " + k.What
+	if s.Latency() > 0 {
+		text += fmt.Sprintf(" (%v)", s.Latency())
+	}
+	if s.Peer > 0 {
+		text += fmt.Sprintf(" (node %d)", s.Peer)
+	}
+	if s.Dir > 0 {
+		text += fmt.Sprintf(" (log directory %d)", s.Dir)
+	}
+	return text
 }
 
-// longFault is the duration from which a single-node fault is held until the other nodes have
+// longFault is the duration from which a strict plan holds a single-node fault until the other nodes have
 // served clients. Shorter faults may end in the middle of a failover.
 const longFault = 10 * time.Second
-
-func (s step) isLong() bool { return kinds[s.kind].scope == theNode && s.lasts >= longFault }
 
 // meanPause is the mean time between two faults.
 const meanPause = 5 * time.Second
 
-// randomPlan draws faults that fit into total. The plan is deterministic for a given r.
-func randomPlan(r *rand.Rand, names []string, nodes int, total time.Duration) (plan []step) {
-	between := func(least, most time.Duration) time.Duration {
-		return (least + time.Duration(r.Int64N(int64(most-least)+1))).Round(time.Millisecond)
+// randomEvents draws faults that fit into total. They are deterministic for a given r.
+func randomEvents(r *rand.Rand, names []string, nodes int, total time.Duration) (events []plan.Event) {
+	between := func(least, most time.Duration) plan.Duration {
+		return plan.Duration((least + time.Duration(r.Int64N(int64(most-least)+1))).Round(time.Millisecond))
 	}
 	for at := time.Duration(0); ; {
-		s := step{kind: names[r.IntN(len(names))], node: r.IntN(2 * nodes), after: between(meanPause/2, meanPause*3/2)}
-		if s.node > nodes {
-			s.node = leader // as often as all others together
+		name, node := names[r.IntN(len(names))], r.IntN(2*nodes)
+		k := kinds[name]
+		e := plan.Event{Kind: name, After: new(between(meanPause/2, meanPause*3/2)), Lasts: between(k.least, k.most)}
+		switch {
+		case k.Scope == plan.Application:
+		case node == 0 || node > nodes: // as often as all others together
+			e.Target = string(plan.Controller)
+		default:
+			e.Target = fmt.Sprint(node)
 		}
-		s.lasts = between(kinds[s.kind].least, kinds[s.kind].most)
-		if at += s.after + s.lasts; at > total {
-			return plan
+		if at += time.Duration(*e.After + e.Lasts); at > total {
+			return events
 		}
-		plan = append(plan, s)
+		events = append(events, e)
 	}
 }
 
-// signals lists the faults that need neither broker hooks nor the proxy. Only these work with
-// Apache Kafka.
-const signals = "kill,kill-all,late,restart,freeze"
+const (
+	// signals lists the faults that need neither broker hooks nor the proxy, and so work with Apache Kafka.
+	signals = "kill,kill-all,late,restart,freeze"
+	// The default faults of a run with an application. They are the same for Apache Kafka.
+	externalAppDefaults = "kill,restart,freeze"
+	appDefaults         = externalAppDefaults + ",kill-app,restart-app,freeze-app"
+)
 
-// faultNames returns the faults that a random plan may use.
-func faultNames() []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(kinds)), func(name string) bool { return kinds[name].machines || kinds[name].special })
-}
-
-// choose parses a list of fault names. An empty list selects all that need neither the earlier
-// build nor real disks.
+// choose parses a list of faults for a random plan. An empty list selects all that need neither the
+// earlier build, real disks nor an application.
 func choose(list string) ([]string, error) {
-	all := faultNames()
+	all := slices.DeleteFunc(slices.Sorted(maps.Keys(kinds)), func(name string) bool { return kinds[name].most == 0 })
 	if list == "" {
-		return slices.DeleteFunc(all, func(name string) bool { return kinds[name].earlier || kinds[name].realDisk }), nil
+		return slices.DeleteFunc(all, func(name string) bool {
+			k := kinds[name]
+			return k.earlier || k.realDisk || k.Scope == plan.Application
+		}), nil
 	}
 	names := strings.Split(list, ",")
 	for _, n := range names {
 		if !slices.Contains(all, n) {
-			return nil, fmt.Errorf("there is no fault %q: %s", n, strings.Join(all, ", "))
+			return nil, fmt.Errorf("there is no fault %q for random plans; choose from %s", n, strings.Join(all, ", "))
 		}
 	}
 	return names, nil

@@ -14,14 +14,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
-// limits holds a scenario's extra bounds. Zero disables a bound.
-type limits struct {
-	rebalances int           // of any one group, from the first fault to the last
-	failOver   time.Duration // until other nodes take over the faulty node's leaderships
-	recovery   time.Duration // from the start of a partial failure until service is normal
-	write      time.Duration // of an acks=all write beside a demoted node
-}
-
 // countRebalances waits until the groups have formed. The returned function checks the number of
 // rebalances since then.
 func (c *chaos) countRebalances(ctx context.Context) (verifyCount func()) {
@@ -30,8 +22,8 @@ func (c *chaos) countRebalances(ctx context.Context) (verifyCount func()) {
 	return func() {
 		n := c.load.Numbers().Rebalances - before
 		c.screen.Say("no group had more than %d rebalances", n)
-		if n > c.limits.rebalances && !c.cluster.kafka {
-			c.t.Errorf("a group had %d rebalances, and %d are allowed", n, c.limits.rebalances)
+		if n > c.Limits.Rebalances && !c.cluster.kafka {
+			c.t.Errorf("C19: a group had %d rebalances, and %d are allowed", n, c.Limits.Rebalances)
 		}
 	}
 }
@@ -49,8 +41,8 @@ func (c *chaos) timeFailOver(ctx context.Context, s step, begun time.Time) {
 		case err == nil:
 			c.screen.Say("failover took %v", took)
 			return
-		case took > c.limits.failOver && !c.cluster.kafka || took > harness.StartLimit:
-			c.t.Errorf("with %s, after %v: %v", s, took, err)
+		case took > time.Duration(c.Limits.Failover) && !c.cluster.kafka || took > harness.StartLimit:
+			c.t.Errorf("C19: with %s, after %v: %v", s, took, err)
 			return
 		case !clock.Sleep(ctx, 20*time.Millisecond):
 			return

@@ -1,17 +1,16 @@
-// Command chaos runs a cluster under the verification workload, injects faults, and checks the
-// clients' histories and the nodes' disks. It prints a verdict and writes an HTML report. `make
-// chaos` runs it.
+// Command chaos runs a cluster under the verification workload or a user's applications, injects faults,
+// and checks the clients' histories and the nodes' disks. `make chaos` runs it.
 //
-// A plan is a list of steps, drawn from a seed or fixed by a scenario. Each step names a kind of
-// fault, which the injector begins and ends. A watcher records the timeline, and an inspection
-// compares the nodes afterwards. Labels such as C13 and S01 refer to docs/guide/chaos-testing.md.
+// A plan (package plan) is drawn from a seed or read from a file, and fitted to the backend (load.go).
+// play.go resolves each event to steps, which the injector begins and ends. A watcher records the
+// timeline, an inspection compares the nodes afterwards, and checks.go sorts all findings into the rows
+// of the report. Labels such as C13 and S01 refer to docs/guide/chaos-testing.md.
 //
-// One goroutine runs the steps, one at a time. The workload, watcher and health probes run
-// concurrently with it. A seed reproduces the plan, but not the timing of the cluster.
+// Each step has a goroutine, and claims the process, disk or clock that it changes. A seed reproduces
+// the plan, but not the timing of the cluster.
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -22,6 +21,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -29,7 +29,6 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cli/verify"
-	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/integration/internal/realdisk"
 )
 
@@ -37,13 +36,23 @@ var (
 	seed     = flag.Uint64("seed", rand.Uint64()>>32, "seed for the fault plan and the workload; the same seed injects the same faults")
 	total    = flag.Duration("time", 2*time.Minute, "how long to inject faults, such as 90s or 10m")
 	faults   = flag.String("faults", "", "comma-separated fault types (default: all)")
-	scenario = flag.String("scenario", "", "run fixed scenarios instead of random faults: all, or any of "+strings.Join(scenarioNames(), ","))
+	scenario = flag.String("scenario", "", "run fixed scenarios instead of random faults: a YAML or JSON file, all, or any of "+strings.Join(scenarioNames(), ","))
 	rate     = flag.Int("rate", 200, "records per second for each of the two producers")
-	kafka    = flag.Bool("kafka", false, "test Apache Kafka 4.4 instead, with the faults "+signals)
+	app      = flag.String("app", "", "shell command of an application to test")
+	wait     = flag.Bool("wait", false, "wait for an application that is started elsewhere")
+	topic    = flag.String("topic", "", "the topic that the application consumes (default: input)")
+	input    = flag.String("input", "", "a file with the topic's records, one per line (default: generated)")
 	disk     = flag.String("disk", "", "run the ordinary binary on real file systems, ext4 or xfs; needs root")
 	set      = flag.String("set", "", "space-separated broker settings, such as flush.on.ack=false")
-	pageFile = flag.String("report", "chaos.html", "path of the HTML report")
+	pageFile = flag.String("report", "chaos.html", "path of the HTML report; the other results are in a directory beside it")
+
+	selected backend // by -kafka and -disk
 )
+
+func isSet(name string) (set bool) {
+	flag.Visit(func(f *flag.Flag) { set = set || f.Name == name })
+	return set
+}
 
 func main() {
 	if realdisk.IsServer() {
@@ -53,13 +62,19 @@ func main() {
 		}
 		return
 	}
+	flag.BoolFunc("kafka", "test Apache Kafka instead: -kafka=4.4, or -kafka=1.1.1 with ZooKeeper", selected.setKafka)
 	flag.Parse()
+	selected.fileSystem = *disk
 	switch {
 	case flag.NArg() > 0:
 		usageError("unexpected argument %q: separate list items with commas, without spaces", flag.Arg(0))
 	case *rate < 1:
 		usageError("the rate must be at least 1")
-	case *kafka && *disk != "":
+	case *app == "" && !*wait && *topic+*input != "":
+		usageError("TOPIC and INPUT need APP or WAIT")
+	case *app != "" && *wait:
+		usageError("leave out APP or WAIT")
+	case selected.kafka && *disk != "":
 		usageError("real disks are not supported with Apache Kafka: leave out DISK or KAFKA")
 	}
 	if *disk != "" {
@@ -130,11 +145,8 @@ func settings() map[string]string {
 	all := map[string]string{}
 	for setting := range strings.FieldsSeq(*set) {
 		key, value, ok := strings.Cut(setting, "=")
-		switch {
-		case !ok || key == "":
+		if !ok || key == "" {
 			usageError("invalid setting %q: write key=value, and separate settings with spaces", setting)
-		case key == "log.dirs" || key == "log.dir":
-			usageError("%s cannot be set, because faults destroy data there: BARNABAS_LOGS selects where a run creates its directories", key)
 		}
 		all[key] = value
 	}
@@ -142,70 +154,59 @@ func settings() map[string]string {
 }
 
 func playRandom(ctx context.Context) (passed bool) {
-	if *kafka {
-		*faults = cmp.Or(*faults, signals)
+	switch {
+	case *faults != "":
+	case *disk != "":
+		*faults = realDiskDefaults
+	case *app != "":
+		*faults = appDefaults
+	case *wait:
+		*faults = externalAppDefaults
+	case selected.kafka:
+		*faults = signals
 	}
-	if *disk != "" {
-		*faults = cmp.Or(*faults, realDiskDefaults)
-	}
-	names, err := choose(*faults)
+	j, err := selected.draw(*faults)
 	if err != nil {
 		usageError("%v", err)
 	}
-	for _, name := range names {
-		if *kafka && !isSignal(name) {
-			usageError("%s is not supported with Apache Kafka. Supported: %s", name, signals)
+	return playPlan(ctx, j, variable("TIME", total.String())+variable("FAULTS", *faults), *pageFile)
+}
+
+// loadScenarios reads all selected scenarios before any runs. One that consists of tests has no job.
+func loadScenarios() (names []string, jobs map[string]*job) {
+	for _, name := range []string{"time", "faults"} {
+		if isSet(name) {
+			usageError("a scenario has its own time and faults: leave out %s", strings.ToUpper(name))
 		}
-		if err := checkDisk(name, *disk); err != nil {
+	}
+	wanted, jobs := strings.Split(*scenario, ","), map[string]*job{}
+	if *scenario == "all" {
+		wanted = scenarioNames()
+	}
+	for _, name := range wanted {
+		switch j, err := selected.load(name); {
+		case err == nil:
+			names, jobs[name] = append(names, name), j
+		case *scenario != "all" || !errors.Is(err, errUnsupported):
 			usageError("%v", err)
 		}
 	}
-	how := fmt.Sprint("TIME=", *total)
-	if *faults != "" {
-		how += " FAULTS=" + *faults
-	}
-	plan := randomPlan(rand.New(rand.NewPCG(*seed, 0)), names, 3, *total)
-	if len(plan) == 0 {
-		usageError("no fault of this seed fits into %v: increase TIME", *total)
-	}
-	return playPlan(ctx, plan, verify.Options{}, limits{}, how, *pageFile)
+	return names, jobs
 }
 
 func playScenarios(ctx context.Context) (passed bool) {
-	flag.Visit(func(f *flag.Flag) {
-		if f.Name == "time" || f.Name == "faults" {
-			usageError("a scenario has its own time and faults: leave out %s", strings.ToUpper(f.Name))
-		}
-	})
-	names := strings.Split(*scenario, ",")
-	if *scenario == "all" {
-		names = slices.DeleteFunc(scenarioNames(), func(name string) bool { return checkScenarioDisk(name, *disk) != nil })
-	}
-	for _, name := range names {
-		if !slices.Contains(scenarioNames(), name) {
-			usageError("there is no scenario %q: all, %s", name, strings.Join(scenarioNames(), ", "))
-		}
-		if err := checkScenarioDisk(name, *disk); err != nil {
-			usageError("%v", err)
-		}
-		if *set != "" && scenarios[name] == nil {
-			usageError("%s consists of tests with their own settings: leave out SET", name)
-		}
-		if *kafka && !supportsKafka(name) {
-			usageError("%s is not supported with Apache Kafka. Supported: %s", name, strings.Join(slices.DeleteFunc(scenarioNames(), func(n string) bool { return !supportsKafka(n) }), ","))
-		}
-	}
-	if len(names) == 1 {
-		return playScenario(ctx, names[0], *pageFile) && playTests(ctx, names)
+	names, jobs := loadScenarios()
+	if name := names[0]; len(names) == 1 {
+		return (jobs[name] == nil || playPlan(ctx, jobs[name], variable("SCENARIO", name), *pageFile)) && playTests(ctx, names)
 	}
 	begun := time.Now()
 	var failed []string
 	for _, name := range names {
-		if scenarios[name] == nil {
+		if jobs[name] == nil {
 			continue
 		}
 		fmt.Printf("\n== %s\n", name)
-		passed := playScenario(ctx, name, strings.TrimSuffix(*pageFile, ".html")+"-"+name+".html")
+		passed := playPlan(ctx, jobs[name], variable("SCENARIO", name), strings.TrimSuffix(*pageFile, ".html")+"-"+filepath.Base(name)+".html")
 		if ctx.Err() != nil {
 			fmt.Printf("\nInterrupted during %s. Earlier failures: %v\n", name, failed)
 			return false
@@ -225,19 +226,6 @@ func playScenarios(ctx context.Context) (passed bool) {
 	return true
 }
 
-func isSignal(kind string) bool { return slices.Contains(strings.Split(signals, ","), kind) }
-
-func supportsKafka(name string) bool {
-	plan := scenarios[name]
-	return plan != nil && !slices.ContainsFunc(plan(), func(s step) bool { return !isSignal(s.kind) })
-}
-
-// playScenario plays the plan of a scenario, if it has one.
-func playScenario(ctx context.Context, name, file string) (passed bool) {
-	plan := scenarios[name]
-	return plan == nil || playPlan(ctx, plan(), loads[name], scenarioLimits[name], "SCENARIO="+name, file)
-}
-
 // playTests runs the tests of some scenarios at full length, side by side.
 func playTests(ctx context.Context, names []string) (passed bool) {
 	folders, tests := map[string]bool{}, map[string]bool{}
@@ -247,7 +235,7 @@ func playTests(ctx context.Context, names []string) (passed bool) {
 			folders["./"+folder], tests[test] = true, true
 		}
 	}
-	if *kafka || *disk != "" || len(tests) == 0 {
+	if selected.kafka || *disk != "" || len(tests) == 0 {
 		return true
 	}
 	chosen := slices.Sorted(maps.Keys(tests))
@@ -261,34 +249,41 @@ func playTests(ctx context.Context, names []string) (passed bool) {
 
 // playPlan runs a plan on a new cluster and prints the verdict. how holds the make variables that
 // select this plan.
-func playPlan(ctx context.Context, plan []step, load verify.Options, within limits, how, file string) (passed bool) {
-	r := report{Again: fmt.Sprintf("make chaos SEED=%d %s RATE=%d", *seed, how, *rate), Build: filepath.Base(cmp.Or(os.Getenv("BARNABAS_BIN"), version))}
-	if plant := os.Getenv("PLANT"); plant != "" {
-		r.Again += " PLANT=" + plant
+func playPlan(ctx context.Context, j *job, how, file string) (passed bool) {
+	again := fmt.Sprint("make chaos SEED=", j.Seed, how)
+	for _, name := range []string{"rate", "disk", "set", "app", "wait", "topic", "input"} {
+		if isSet(name) {
+			again += variable(strings.ToUpper(name), flag.Lookup(name).Value.String())
+		}
 	}
-	if *kafka {
-		r.Again, r.Build = r.Again+" KAFKA=1", "Apache Kafka 4.4"
+	again += variable("KAFKA", selected.kafkaVersion()) + variable("PLANT", os.Getenv("PLANT"))
+	fmt.Println(again) // printed first, so that an aborted run can be reproduced
+	for _, what := range j.skipped {
+		fmt.Println("skipped:", what)
 	}
-	if *disk != "" {
-		r.Again += " DISK=" + *disk
-	}
-	if *set != "" {
-		r.Again += fmt.Sprintf(" SET=%q", *set)
-	}
-	fmt.Println(r.Again) // printed first, so that an aborted run can be reproduced
-	c := &chaos{cluster: cluster{kafka: *kafka, fileSystem: *disk, settings: settings()}, limits: within, ownProcessGroups: true, screen: verify.NewScreen(os.Stdout)}
+	c := &chaos{job: *j, cluster: cluster{backend: selected}, ownProcessGroups: true, screen: verify.NewScreen(os.Stdout),
+		results: strings.TrimSuffix(file, ".html") + "-results"}
 	activeRun.Store(c)
 	defer activeRun.Store(nil)
-	load.Seed, load.Rate, load.Replicas, load.Patience = *seed, *rate, 3, harness.StartLimit
-	r.Verdict, r.Broken = c.run(ctx, plan, load)
-	r.collect(c)
-	err := r.write(file)
-	if r.Kept != "" { // the next run overwrites the other one
-		err = errors.Join(err, r.write(filepath.Join(r.Kept, filepath.Base(file))))
-	}
-	if err != nil {
-		r.Broken = append(r.Broken, err.Error())
-	}
+	r := c.run(ctx)
+	r.Again = again
 	fmt.Println(r.text(file))
-	return !r.Failed()
+	if err := r.write(file); err != nil {
+		fmt.Fprintln(os.Stderr, "chaos: cannot save the report:", err)
+		return false
+	}
+	return !r.Failed
+}
+
+var shellWord = regexp.MustCompile(`^[\w,./=-]+$`)
+
+// variable returns an argument for make with a leading space, or "" if the value is empty.
+func variable(name, value string) string {
+	if value == "" {
+		return ""
+	}
+	if !shellWord.MatchString(value) {
+		value = "'" + strings.ReplaceAll(value, "'", `'\''`) + "'"
+	}
+	return " " + name + "=" + value
 }

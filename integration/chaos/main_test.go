@@ -10,9 +10,9 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/cli/verify"
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/audit"
 	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
@@ -38,7 +38,7 @@ func startChaos(t *testing.T, args string, env ...string) *testtool.Process {
 func expectExit(t *testing.T, p *testtool.Process, code int, want string) {
 	t.Helper()
 	var exit *exec.ExitError
-	if err := p.WaitFor(5 * harness.StartLimit); !errors.As(err, &exit) || exit.ExitCode() != code || !strings.Contains(p.Tail(10), want) {
+	if err := p.WaitFor(5 * harness.StartLimit); !errors.As(err, &exit) || exit.ExitCode() != code || !strings.Contains(p.Tail(60), want) {
 		t.Errorf("it ended with %v, want %d and %q", err, code, want)
 	}
 }
@@ -54,6 +54,12 @@ func TestInvalidFlagsAreRejected(t *testing.T) {
 		"-disk fat":                    "there is no file system",
 		"-disk xfs -kafka":             "leave out DISK or KAFKA",
 		"-set flush.on.ack":            "write key=value",
+		"-set flush.on.akc=false":      "there is no broker setting",
+		"-set flush.on.ack=maybe":      "flush.on.ack:",
+		"-set log.dirs=data":           "cannot be set",
+		"-faults kill-app":             "needs APP",
+		"-app true -input missing":     "no such file",
+		"-kafka=2":                     "choose from 1.1.1, 4.4",
 	} {
 		expectExit(t, startChaos(t, args), 2, want)
 	}
@@ -100,24 +106,45 @@ func TestStatusLine(t *testing.T) {
 	}
 }
 
-// The text and HTML reports of a failed run give the cause and the log directory, and never "PASSED".
+// Every format gives the losses and each other cause, however many violations precede them, and shows
+// a program's output as text.
 func TestFailureIsReported(t *testing.T) {
-	for why, r := range map[string]report{
-		"node 3 has panicked": {Broken: []string{"node 3 has panicked"}, Verdict: verify.Verdict{Acked: 5, Groups: 3}},
-		"stands still: all":   {Verdict: verify.Verdict{Faults: []check.Fault{{Rule: "stands still", What: "all"}}}},
+	kept := t.TempDir()
+	c := &chaos{cluster: cluster{Cluster: &harness.Cluster{Dir: kept}}, results: t.TempDir()}
+	c.prepareResults()
+	record := check.NewRecord("producer", "t", 0, 7, nil, nil)
+	c.history.add("ack", record)
+	for range 1000 {
+		c.history.add("violation", check.Fault{Rule: "mark fell"})
+	}
+	c.verdict.Faults = append(check.NoLoss([]check.Record{record}, nil), check.Fault{Rule: "a new rule"})
+	c.t.Error("node 3 panicked: <script>\x1b[2J")
+	c.t.Cleanup(func() { c.t.Log("the end of a log") })
+	c.t.end()
+	r := c.report()
+	expectVerdict(t, r, audit.Failed, "C1", "C14", "C15", runCheck)
+	expectVerdict(t, r, audit.NotRun, "C2")
+	if !r.Checks[0].Findings[0].At.Equal(c.history.ackedAt[record.Place()]) || r.Checks[1].Count != 1000 {
+		t.Error("the loss lacks the time of its acknowledgement, or violations were dropped")
+	}
+	if err := r.write(filepath.Join(c.results, "page.html")); err != nil {
+		t.Fatal(err)
+	}
+	const loss = "the cluster lost 1 of 1 records"
+	for file, wanted := range map[string][]string{
+		"page.html":     {loss, "node 3 panicked", kept, "the end of a log"},
+		"report.json":   {loss, `"failed": true`},
+		"junit.xml":     {`failures="4"`, "t-0@7"},
+		"history.jsonl": {`"offset":7`},
 	} {
-		c := &chaos{cluster: cluster{Cluster: &harness.Cluster{Dir: "the-folder"}}}
-		c.t.Cleanup(func() { c.t.Log("the end of a log") })
-		c.t.end()
-		r.collect(c)
-		var html strings.Builder
-		if err := page.Execute(&html, r); err != nil || !strings.Contains(html.String(), "the end of a log") {
-			t.Errorf("the page has no logs: %v", err)
-		}
-		for _, output := range []string{r.text("-"), html.String()} {
-			if !strings.Contains(output, why) || !strings.Contains(output, "the-folder") || strings.Contains(output, "PASSED") {
-				t.Errorf("%s:\n%s", why, output)
+		data, err := os.ReadFile(filepath.Join(kept, "results", file))
+		for _, want := range wanted {
+			if text := string(data); !strings.Contains(text, want) || strings.Contains(text, "<script>") {
+				t.Errorf("%s lacks %q, or has markup: %v", file, want, err)
 			}
 		}
+	}
+	if text := r.text("-"); !strings.HasPrefix(text, "\nFAILED: "+loss) || !strings.Contains(text, kept) || strings.Contains(text, "PASSED") || strings.Contains(text, "\x1b") {
+		t.Error(text)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os/exec"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
@@ -29,17 +30,20 @@ func (x *injector) operate(wanted string, args ...string) {
 	})
 }
 
-func (x *injector) bootstrap() string { return x.running()[0].Kafka }
+func (x *injector) bootstrap() string { return strings.Join(x.addresses(), ",") }
 
 func (x *injector) join(s step) {
 	x.start(s)
-	x.AwaitServing()
+	x.absent.Delete(s.node)
+	x.awaitReady(x.Node(s.node))
 }
 
 func (x *injector) balance(step) { x.operate("", "balance", "--yes", "-b", x.bootstrap()) }
 
 func (x *injector) drain(s step) {
 	x.operate("stop it", "remove", fmt.Sprint(s.node), "--yes", "-b", x.bootstrap())
+	defer x.awaitProcess(s.node)()
+	x.absent.Store(s.node, true)
 	x.stop(s)
 }
 
@@ -48,33 +52,40 @@ func (x *injector) unregister(s step) {
 	x.awaitQuorum()
 }
 
-func (x *injector) awaitQuorum() { x.operate("3 of 3 voters reachable", "status", "-b", x.bootstrap()) }
+func (x *injector) awaitQuorum() {
+	x.operate(fmt.Sprintf("%d of %[1]d voters reachable", x.voters), "status", "-b", x.bootstrap())
+}
 
 // removeDead waits until a dead voter has been replaced automatically, then unregisters it.
 func (x *injector) removeDead(s step) {
+	x.absent.Store(s.node, true)
 	x.awaitQuorum()
 	x.unregister(s)
 }
 
 // moveAll reassigns every replica to the next node.
-func (x *injector) moveAll(step) {
+func (x *injector) moveAll(step) { testtool.Eventually(x.t, harness.StartLimit, x.tryMoveAll) }
+
+func (x *injector) tryMoveAll() error {
 	admin := kadm.NewClient(x.client)
 	all, err := admin.ListTopics(context.Background())
 	if err != nil {
-		x.t.Fatal(err)
+		return err
 	}
 	var moves kadm.AlterPartitionAssignmentsReq
 	all.EachPartition(func(p kadm.PartitionDetail) {
 		var to []int32
 		for _, broker := range p.Replicas[:min(len(p.Replicas), 3)] { // a partition under reassignment lists extra replicas
-			to = append(to, broker%int32(len(x.Nodes))+1)
+			to = append(to, int32(x.next(int(broker)).ID))
 		}
 		moves.Assign(p.Topic, p.Partition, to)
 	})
 	answers, err := admin.AlterPartitionAssignments(context.Background(), moves)
 	if err != nil {
-		x.t.Fatal(err)
+		return err
 	}
+	x.mu.Lock()
+	defer x.mu.Unlock()
 	x.moving = nil
 	answers.Each(func(a kadm.AlterPartitionAssignmentsResponse) {
 		if a.Err == nil { // else its topic was deleted meanwhile
@@ -82,11 +93,36 @@ func (x *injector) moveAll(step) {
 		}
 	})
 	if len(x.moving) == 0 {
-		x.t.Fatalf("no partition moves: %v", answers.Error())
+		return fmt.Errorf("no partition moves: %v", answers.Error())
+	}
+	return nil
+}
+
+func (x *injector) awaitReassignments(step) {
+	x.mu.Lock()
+	moving := x.moving
+	x.mu.Unlock()
+	x.awaitMoves(moving)
+}
+
+// roll restarts each node once the previous one is in sync again.
+func (x *injector) roll(s step) {
+	for _, n := range x.from(s.node) {
+		release := x.awaitProcess(n.ID)
+		x.stopNode(n)
+		time.Sleep(s.lasts / 2) // as in the simulator
+		n.Start()
+		release()
+		x.awaitReady(n)
 	}
 }
 
-func (x *injector) awaitReassignments(step) { x.awaitMoves(x.moving) }
+// elect makes one attempt, because the election fails while a preferred replica is out of sync.
+func (x *injector) elect(step) {
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	defer cancel()
+	_, _ = kadm.NewClient(x.client).ElectLeaders(ctx, kadm.ElectPreferredReplica, nil)
+}
 
 // loseVoters kills all voters but the step's node. recover discards their disks.
 func (x *injector) loseVoters(s step) {
@@ -105,7 +141,7 @@ func (x *injector) recover(s step) {
 	for _, n := range left {
 		n.Stop()
 	}
-	x.operate("", "recover", first.Property("log.dirs"), "--yes")
+	x.operate("", "recover", first.LogDirs()[0], "--yes")
 	x.recovered = true
 	for _, n := range left {
 		n.Start()
@@ -116,7 +152,7 @@ func (x *injector) recover(s step) {
 		_, err := kadm.NewClient(x.client).ElectLeaders(context.Background(), kadm.ElectLiveReplica, nil)
 		return err
 	})
-	for _, n := range x.Nodes {
+	for _, n := range x.members() {
 		if !n.Alive() {
 			n.Replace()
 			n.Start()

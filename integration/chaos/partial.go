@@ -21,22 +21,12 @@ import (
 
 // Partial failures: the cluster must recover while the fault lasts.
 
-const (
-	// slowSync is the delay of disk=slow. A faster write cannot have waited for that disk.
-	slowSync = 300 * time.Millisecond
-	// largestPacket lets heartbeats and TLS handshakes pass.
-	largestPacket = 8950
-)
-
-// racks holds broker.rack in the order of the nodes. The first three are the initial voters.
-var racks = [maxNodes]string{"a", "a", "b", "c", "c"}
+// defaultRacks holds broker.rack in the order of the nodes. The first three are the initial voters.
+const defaultRacks = "aabccbabc"
 
 // dropLargePackets also commits offsets, so that a metadata entry exceeds the limit.
 func (x *injector) dropLargePackets(s step) {
-	for _, other := range x.others(s.node) {
-		x.Net.LimitPackets(fmt.Sprint(s.node), other.Name, largestPacket)
-		x.Net.LimitPackets(other.Name, fmt.Sprint(s.node), largestPacket)
-	}
+	x.impose(s)
 	go func() { _ = x.commitLargeEntry() }() // times out if the node is the Raft leader; the failover is being timed
 }
 
@@ -51,7 +41,7 @@ func (c *cluster) commitLargeEntry() error {
 }
 
 func (x *injector) rackOf(s step) []*harness.Node {
-	return slices.DeleteFunc(slices.Clone(x.Nodes), func(n *harness.Node) bool { return racks[n.ID-1] != racks[s.node-1] })
+	return slices.DeleteFunc(x.members(), func(n *harness.Node) bool { return n.Property("broker.rack") != x.Node(s.node).Property("broker.rack") })
 }
 
 // killRack first waits until `cluster doctor` considers that safe.
@@ -80,7 +70,7 @@ func (x *injector) startRack(s step) {
 func (c *chaos) bypassesSlowDisk(ctx context.Context, s step) (atPeak, afterwards func()) {
 	return c.recovers(ctx, s, func() error {
 		n := c.cluster.Node(s.node)
-		if health, err := adminText(n, "/healthz?verbose"); !strings.Contains(health, n.Property("log.dirs")+" is slow") {
+		if health, err := adminText(n, "/healthz?verbose"); !strings.Contains(health, n.LogDirs()[max(s.Dir-1, 0)]+" is slow") {
 			return errors.Join(fmt.Errorf("its /healthz does not name the disk: %s", health), err)
 		}
 		m, err := c.cluster.metadataAt(c.cluster.next(s.node), canaryTopic)
@@ -92,7 +82,7 @@ func (c *chaos) bypassesSlowDisk(ctx context.Context, s step) (atPeak, afterward
 				return fmt.Errorf("it is in the ISR of %s-%d", canaryTopic, p.Partition)
 			}
 		}
-		return errors.Join(replaced(int32(s.node), m), c.cluster.writeCanaries(ctx, c.cluster.next(s.node), cmp.Or(c.limits.write, probeTimeout)))
+		return errors.Join(replaced(int32(s.node), m), c.cluster.writeCanaries(ctx, c.cluster.next(s.node), cmp.Or(time.Duration(c.Limits.Write), probeTimeout)))
 	}), c.awaitHealthy
 }
 
@@ -113,8 +103,8 @@ func (c *chaos) recovers(ctx context.Context, s step, check func() error) (atPea
 			case err == nil:
 				c.screen.Say("service is normal %v into the fault", took)
 				return
-			case took > cmp.Or(c.limits.recovery, harness.StartLimit):
-				c.t.Errorf("with %s, no recovery after %v: %v", s, took, err)
+			case took > cmp.Or(time.Duration(c.Limits.Recovery), harness.StartLimit):
+				c.t.Errorf("C19: with %s, no recovery after %v: %v", s, took, err)
 				return
 			}
 		}

@@ -6,11 +6,13 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/integration/internal/plan"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
@@ -19,42 +21,46 @@ func TestTheSameSeedDrawsTheSameFaults(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	draw := func(seed uint64, total time.Duration) []step {
-		return randomPlan(rand.New(rand.NewPCG(seed, 0)), names, 3, total)
+	draw := func(seed uint64, total time.Duration) []plan.Event {
+		return randomEvents(rand.New(rand.NewPCG(seed, 0)), names, 3, total)
 	}
-	plan := draw(7, time.Hour)
-	if !slices.Equal(plan, draw(7, time.Hour)) {
+	events := draw(7, time.Hour)
+	if !reflect.DeepEqual(events, draw(7, time.Hour)) {
 		t.Error("the same seed produced different plans")
 	}
-	if slices.Equal(plan, draw(8, time.Hour)) {
+	if reflect.DeepEqual(events, draw(8, time.Hour)) {
 		t.Error("different seeds produced the same plan")
 	}
-	if short := draw(7, time.Minute); !slices.Equal(short, plan[:len(short)]) {
+	if short := draw(7, time.Minute); !reflect.DeepEqual(short, events[:len(short)]) {
 		t.Error("a shorter plan is not a prefix of the longer one")
 	}
 	byKind, leaders, sum := map[string]int{}, 0, time.Duration(0)
-	for _, s := range plan {
-		k := kinds[s.kind]
-		if s.lasts < k.least || s.lasts > k.most || s.node < 0 || s.node > 3 {
+	for _, s := range events {
+		k := kinds[s.Kind]
+		if _, err := plan.New().Target(s); err != nil || time.Duration(s.Lasts) < k.least || time.Duration(s.Lasts) > k.most {
 			t.Errorf("%+v", s)
 		}
-		byKind[s.kind]++
-		if s.node == leader {
+		byKind[s.Kind]++
+		if s.Target == "controller" {
 			leaders++
 		}
-		sum += s.after + s.lasts
+		sum += time.Duration(*s.After + s.Lasts)
 	}
-	if len(byKind) != len(names) || leaders < len(plan)/3 || leaders > len(plan)*2/3 || sum > time.Hour || sum < 50*time.Minute {
-		t.Errorf("%v, %d of %d at leaders, %v", byKind, leaders, len(plan), sum)
+	if len(byKind) != len(names) || leaders < len(events)/3 || leaders > len(events)*2/3 || sum > time.Hour || sum < 50*time.Minute {
+		t.Errorf("%v, %d of %d at leaders, %v", byKind, leaders, len(events), sum)
 	}
 }
 
 func TestScenariosNameFaultsThatExist(t *testing.T) {
-	for name, plan := range scenarios {
-		for _, s := range plan() {
-			if _, ok := kinds[s.kind]; !ok || s.lasts <= 0 {
-				t.Errorf("%s: %+v", name, s)
-			}
+	histories, _ := filepath.Glob("../simulate/testdata/*.json")
+	for _, name := range append(scenarioNames(), histories...) {
+		if name != "real-disks" { // see TestFaultsOfRealDisks
+			mustLoad(t, name)
+		}
+	}
+	for name, k := range kinds {
+		if k.What == "" {
+			t.Errorf("plan.Faults lacks %s", name)
 		}
 	}
 	if _, err := choose("kill,flood"); err == nil {
@@ -65,7 +71,7 @@ func TestScenariosNameFaultsThatExist(t *testing.T) {
 // The tests that scenarios name must exist, because `go test -run` passes if nothing matches.
 func TestEveryScenarioIsImplemented(t *testing.T) {
 	for i := 1; i <= 32; i++ {
-		if name := fmt.Sprintf("S%02d", i); scenarios[name] == nil && scenarioTests[name] == nil {
+		if name := fmt.Sprintf("S%02d", i); builtInPlan(name) == "" && scenarioTests[name] == nil {
 			t.Errorf("%s has neither a plan nor a test", name)
 		}
 	}

@@ -6,8 +6,8 @@ import (
 	"math"
 	"math/rand/v2"
 	"path/filepath"
-	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -21,35 +21,8 @@ import (
 // destroy a replica on purpose, which C18 would report.
 const (
 	realDiskDefaults = "kill,kill-all,late,replay,crash,eio,eio-all,broken,full,full-two"
-	realDiskFaults   = realDiskDefaults + ",alone,restart,stop-all,stop-together,freeze,cut,deaf,mute,bridge,delay"
+	realDiskFaults   = realDiskDefaults + ",power,lag-in,lag-out,alone,restart,stop-all,stop-together,freeze,cut,deaf,mute,bridge,delay"
 )
-
-// checkDisk returns an error unless the fault works on the file system. "" is the simulated one.
-func checkDisk(fault, fileSystem string) error {
-	switch {
-	case fileSystem == "" && kinds[fault].realDisk:
-		return fmt.Errorf("the fault %s needs DISK=ext4 or DISK=xfs", fault)
-	case fileSystem != "" && !slices.Contains(strings.Split(realDiskFaults, ","), fault):
-		return fmt.Errorf("the fault %s is not supported on real disks. Supported: %s", fault, realDiskFaults)
-	}
-	return nil
-}
-
-// checkScenarioDisk is checkDisk for all faults of a scenario.
-func checkScenarioDisk(name, fileSystem string) error {
-	if scenarios[name] == nil {
-		if fileSystem != "" {
-			return fmt.Errorf("%s is not supported on real disks: leave out DISK", name)
-		}
-		return nil
-	}
-	for _, s := range scenarios[name]() {
-		if err := checkDisk(s.kind, fileSystem); err != nil {
-			return fmt.Errorf("%s: %w", name, err)
-		}
-	}
-	return nil
-}
 
 // mountDisks puts each node's data on a disk of its own.
 func (c *cluster) mountDisks() {
@@ -71,6 +44,7 @@ func (c *cluster) mountDisks() {
 // diskInjector implements the faults of real disks.
 type diskInjector struct {
 	*cluster
+	mu      sync.Mutex // serializes the actions of overlapping faults
 	witness *witness
 	random  *rand.Rand
 	screen  *verify.Screen
@@ -89,6 +63,8 @@ func byDisk(simulated func(*injector, step), real func(*diskInjector, []*harness
 		if x.real == nil {
 			simulated(x, s)
 		} else {
+			x.real.mu.Lock()
+			defer x.real.mu.Unlock()
 			real(x.real, x.targets(s))
 		}
 	}
@@ -119,9 +95,7 @@ func (x *diskInjector) cutPower(nodes []*harness.Node) {
 	x.must(x.disks.CutPower(disks, x.random, func() {
 		x.sleepUpTo(200 * time.Millisecond) // a node that does not wait for its sync acknowledges now
 		for _, n := range nodes {
-			if n.Alive() {
-				_ = syscall.Kill(n.Pid(), syscall.SIGKILL) // fails only if it has just exited
-			}
+			signalNode(n, syscall.SIGKILL)
 		}
 	}))
 	x.cuts++

@@ -1,24 +1,30 @@
 package main
 
 import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/plan"
 	"github.com/barnabas-mq/barnabas/integration/internal/realdisk"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// A run on real disks needs a process of its own, which finds these plans by name.
-func init() {
-	const brief = 500 * time.Millisecond
-	scenarios["test-disk-faults"] = func() []step {
-		return []step{{"eio-all", 1, 0, brief}, {"eio-all", 1, 0, brief}, {"full", 1, 2 * time.Second, time.Second}, {"replay", 1, 0, brief}}
+func scenarioFile(t *testing.T, events ...plan.Event) string {
+	file := filepath.Join(t.TempDir(), "plan.yaml")
+	text, err := strictJob(events...).YAML()
+	if err = errors.Join(err, os.WriteFile(file, text, 0o644)); err != nil {
+		t.Fatal(err)
 	}
-	// The first loss ends this run.
-	scenarios["test-cuts"] = func() []step { return repeat(step{"kill-all", 1, 3 * time.Second, brief}, 20) }
+	return file
 }
+
+const brief = 500 * time.Millisecond
 
 func startOnRealDisks(t *testing.T, fileSystem, args string) *testtool.Process {
 	realdisk.Need(t, fileSystem)
@@ -29,7 +35,8 @@ func startOnRealDisks(t *testing.T, fileSystem, args string) *testtool.Process {
 func TestRealDisks(t *testing.T) {
 	for _, fileSystem := range []string{"ext4", "xfs"} {
 		t.Run(fileSystem, func(t *testing.T) {
-			p := startOnRealDisks(t, fileSystem, "-scenario test-disk-faults")
+			file := scenarioFile(t, inTurn("eio-all", 1, brief), inTurn("eio-all", 1, brief), inTurn("full", 1, time.Second), inTurn("replay", 1, brief))
+			p := startOnRealDisks(t, fileSystem, "-scenario "+file)
 			if err := p.WaitFor(5 * harness.StartLimit); err != nil {
 				t.Fatal(err)
 			}
@@ -43,16 +50,21 @@ func TestRealDisks(t *testing.T) {
 }
 
 func TestRealDisksLoseUnsyncedRecords(t *testing.T) {
-	expectExit(t, startOnRealDisks(t, "ext4", "-scenario test-cuts -set flush.on.ack=false"), 1, "FAILED: C18")
+	cut := plan.Event{Kind: "kill-all", After: new(plan.Duration(3 * time.Second)), Lasts: plan.Duration(brief)}
+	file := scenarioFile(t, slices.Repeat([]plan.Event{cut}, 20)...) // the first loss ends the run
+	expectExit(t, startOnRealDisks(t, "ext4", "-set flush.on.ack=false -scenario "+file), 1, "FAILED: a disk lost acknowledged records")
 }
 
 func TestFaultsOfRealDisks(t *testing.T) {
-	if _, err := choose(realDiskFaults); err != nil {
-		t.Error(err)
+	xfs := backend{fileSystem: "xfs"}
+	for name := range strings.SplitSeq(realDiskFaults, ",") {
+		if err := xfs.supports(name); err != nil {
+			t.Error(err)
+		}
 	}
 	// The ordinary binary would ignore the faults of S32, and S15 starts its own cluster.
 	for name, supported := range map[string]bool{"real-disks": true, "S06": true, "S30": true, "S32": false, "S15": false} {
-		if err := checkScenarioDisk(name, "xfs"); (err == nil) != supported {
+		if _, err := xfs.load(name); (err == nil) != supported {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -1,15 +1,22 @@
 package main
 
 import (
+	"bytes"
+	"cmp"
 	_ "embed"
+	"encoding/json"
+	"encoding/xml"
+	"errors"
 	"fmt"
 	"html/template"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cli/verify"
+	"github.com/barnabas-mq/barnabas/integration/internal/audit"
 )
 
 // version is the commit. make sets it.
@@ -20,191 +27,170 @@ var pageText string
 
 var page = template.Must(template.New("report").Funcs(template.FuncMap{"seconds": func(d time.Duration) string { return fmt.Sprintf("%.1f", d.Seconds()) }}).Parse(pageText))
 
-// report is the template data of the HTML report.
+// report is the result of a run: the content of report.json, and the data of the HTML template.
 type report struct {
-	Verdict verify.Verdict
-	Broken  []string // failures outside the verdict, such as a panic or no recovery
-	Events  []event
-	Samples []sample
-	Again   string // command that reproduces the plan
-	Build   string
-	Disks   string // what happened to real disks
-	Logs    string // the ends of the nodes' logs, after a failure
-	Kept    string // the folder with all logs and data, after a failure
+	Failed     bool          `json:"failed"`
+	Summary    string        `json:"summary"` // one sentence about what was lost
+	Again      string        `json:"reproduce"`
+	Build      string        `json:"build"`
+	Start      time.Time     `json:"start"` // time 0 of the plan
+	Statistics []string      `json:"statistics"`
+	Skipped    []string      `json:"skipped"` // the parts of the plan that did not run, and why
+	Events     []event       `json:"faults"`
+	Checks     []audit.Check `json:"checks"`
+	Kept       string        `json:"kept,omitempty"` // the folder with all logs and data, after a failure
+
+	Results string   `json:"-"` // see chaos.results
+	Lanes   []string `json:"-"` // the nodes and instances
+	Samples []sample `json:"-"`
+	Logs    string   `json:"-"` // the ends of the nodes' logs, after a failure
 }
 
-// collect copies a finished run's timeline and logs into the report.
-func (r *report) collect(c *chaos) {
-	if r.Logs = c.t.epilogue; c.watcher != nil {
-		r.Events, r.Samples = c.watcher.events, c.watcher.samples
+// report describes a finished run.
+func (c *chaos) report() report {
+	r := report{Checks: c.checks(), Skipped: c.skipped, Results: c.results, Logs: c.t.epilogue, Start: time.Now(),
+		Build: filepath.Base(cmp.Or(os.Getenv("BARNABAS_BIN"), version))}
+	r.Failed, r.Summary = slices.ContainsFunc(r.Checks, hasFailed), c.summary(r.Checks)
+	if c.cluster.kafka {
+		r.Build = "Apache Kafka " + c.cluster.kafkaVersion()
+	}
+	if w := c.watcher; w != nil {
+		r.Start, r.Events, r.Samples = w.begun, w.events, w.samples
+		r.Skipped = append(r.Skipped, w.skipped...)
+	}
+	for n := range c.Machines() {
+		r.Lanes = append(r.Lanes, fmt.Sprint("node ", n+1))
+	}
+	for _, a := range c.Apps {
+		for i := range a.Instances {
+			r.Lanes = append(r.Lanes, fmt.Sprint(a.Name, "/", i+1))
+		}
+	}
+	if v := c.verdict; v.Acked > 0 {
+		v.Faults, v.Left = nil, ""
+		r.Statistics = strings.Split(v.String(), "\n")[1:] // the summary replaces its first line
+	}
+	if slices.ContainsFunc(r.Samples, func(s sample) bool { return s.Stall > time.Second }) {
+		r.Statistics = append(r.Statistics, r.longestWait())
 	}
 	if x := c.injector; x != nil && x.real != nil {
-		r.Disks = fmt.Sprintf("Power cuts on %s: %d. Write errors: %d.", x.fileSystem, x.real.cuts, x.real.writeErrors)
+		r.Statistics = append(r.Statistics, fmt.Sprintf("Power cuts on %s: %d. Write errors: %d.", x.fileSystem, x.real.cuts, x.real.writeErrors))
 	}
-	if r.Failed() && c.cluster.Cluster != nil {
+	if r.Failed && c.cluster.Cluster != nil {
 		r.Kept = c.cluster.Dir
 	}
+	return r
 }
 
-// Clients returns the clients' verdict, if any. It omits "PASSED" if another check failed.
-func (r report) Clients() string {
-	switch v := r.Verdict; {
-	case v.Groups == 0 && len(v.Faults) == 0:
-		return ""
-	case len(r.Broken) > 0:
-		return strings.Replace(v.String(), "PASSED:", "The clients saw nothing wrong:", 1)
-	default:
-		return v.String()
+// longestWait relates the longest wait for an acknowledgement to the faults of that time.
+func (r report) longestWait() string {
+	worst := slices.MaxFunc(r.Samples, func(a, b sample) int { return cmp.Compare(a.Stall, b.Stall) })
+	from := max(0, worst.At-worst.Stall)
+	text := fmt.Sprintf("A producer waited longest from about %.0f s to %.0f s", from.Seconds(), worst.At.Seconds())
+	joint := ", during"
+	for _, e := range r.Events {
+		if e.From < worst.At && e.Until > from {
+			text += fmt.Sprintf("%s %s (%s)", joint, e.Kind, strings.Join(e.Lanes, ", "))
+			joint = ","
+		}
 	}
+	return text + "."
+}
+
+// Since returns a time's position on the timeline.
+func (r report) Since(at time.Time) time.Duration { return max(0, at.Sub(r.Start)) }
+
+// Example returns the first finding of a check, or why it did not run.
+func (r report) Example(c audit.Check) string {
+	if c.Count == 0 {
+		return c.Note
+	}
+	return fmt.Sprintf("at %.1f s: %s", r.Since(c.Findings[0].At).Seconds(), audit.Printable(c.Findings[0].What))
 }
 
 // text is the verdict for the terminal.
 func (r report) text(file string) string {
 	var b strings.Builder
-	for _, why := range r.Broken {
-		fmt.Fprintf(&b, "FAILED: %s\n", strings.TrimSpace(why))
+	verdict := "PASSED"
+	if r.Failed {
+		verdict = "FAILED"
 	}
-	if said := r.Clients(); said != "" {
-		fmt.Fprintln(&b, said)
+	fmt.Fprintf(&b, "\n%s: %s\n\n", verdict, r.Summary)
+	for _, c := range r.Checks {
+		switch {
+		case c.Count > 0:
+			example := strings.ReplaceAll(r.Example(c), "\n", "\n         | ")
+			fmt.Fprintf(&b, "%-8s %s %s: %s\n%9s%s\n", c.Verdict, c.ID, c.Name, verify.Comma(c.Count), "", example)
+		case c.Note != "":
+			fmt.Fprintf(&b, "%-8s %s %s (%s)\n", c.Verdict, c.ID, c.Name, c.Note)
+		default:
+			fmt.Fprintf(&b, "%-8s %s %s\n", c.Verdict, c.ID, c.Name)
+		}
 	}
-	if r.Disks != "" {
-		fmt.Fprintln(&b, r.Disks)
+	fmt.Fprintf(&b, "\n%s\n", strings.Join(r.Statistics, "\n"))
+	for _, what := range r.Skipped {
+		fmt.Fprintln(&b, "Skipped:", what)
 	}
 	if r.Kept != "" {
 		fmt.Fprintf(&b, "The logs and data of the nodes are kept in %s\n", r.Kept)
 	}
-	fmt.Fprintf(&b, "Faults injected: %d. Report: %s\nTo reproduce: %s", len(r.Events), file, r.Again)
+	fmt.Fprintf(&b, "%s. Faults injected: %d. Report: %s. Plan, history and output: %s\nTo reproduce: %s", verdict, len(r.Events), file, r.Results, r.Again)
 	return b.String()
 }
 
+// write saves the report in all formats. A failed run keeps a copy, because the next run overwrites these.
 func (r report) write(file string) error {
-	f, err := os.Create(file)
-	if err != nil {
+	var html bytes.Buffer
+	asJSON, jsonErr := json.MarshalIndent(r, "", " ")
+	asXML, xmlErr := r.junit()
+	if err := errors.Join(page.Execute(&html, r), jsonErr, xmlErr); err != nil {
 		return err
 	}
-	if err := page.Execute(f, r); err != nil {
-		f.Close()
+	err := errors.Join(os.WriteFile(file, html.Bytes(), 0o644),
+		os.WriteFile(filepath.Join(r.Results, "report.json"), asJSON, 0o644),
+		os.WriteFile(filepath.Join(r.Results, "junit.xml"), asXML, 0o644))
+	if err != nil || r.Kept == "" {
 		return err
 	}
-	return f.Close()
+	return errors.Join(os.WriteFile(filepath.Join(r.Kept, filepath.Base(file)), html.Bytes(), 0o644),
+		os.CopyFS(filepath.Join(r.Kept, "results"), os.DirFS(r.Results)))
 }
 
-// Sizes of the drawing, in its own units.
-const (
-	width  = 1000
-	height = 120 // of one curve
-)
-
-// Length is the time that the drawing shows.
-func (r report) Length() time.Duration {
-	last := time.Second
-	for _, s := range r.Samples {
-		last = max(last, s.At)
+// junit returns a test suite with a case for each check.
+func (r report) junit() ([]byte, error) {
+	type reason struct {
+		Message string `xml:"message,attr"`
 	}
-	for _, e := range r.Events {
-		last = max(last, e.Until)
+	type testCase struct {
+		Class   string  `xml:"classname,attr"`
+		Name    string  `xml:"name,attr"`
+		Failure *reason `xml:"failure"`
+		Skipped *reason `xml:"skipped"`
+		Output  string  `xml:"system-out,omitempty"`
 	}
-	return last
-}
-
-func (r report) x(at time.Duration) float64 { return float64(at) / float64(r.Length()) * width }
-
-// Lane returns the y coordinate of a node's timeline.
-func (report) Lane(node int) int { return 30 * node }
-
-// Nodes returns the cluster size.
-func (r report) Nodes() int {
-	if slices.ContainsFunc(r.Events, func(e event) bool { return kinds[e.Kind].machines }) {
-		return maxNodes
-	}
-	return 3
-}
-
-// Lanes maps each node ID to its Lane.
-func (r report) Lanes() map[int]int {
-	lanes := map[int]int{}
-	for n := 1; n <= r.Nodes(); n++ {
-		lanes[n] = r.Lane(n)
-	}
-	return lanes
-}
-
-// Ticks are the marks on the axis of time.
-func (r report) Ticks() (all []bar) {
-	step := time.Second
-	for _, factor := range []time.Duration{5, 2, 3, 2, 5, 2, 3, 2, 6, 4} { // up to a day
-		if r.Length() > 10*step {
-			step *= factor
+	suite := struct {
+		XMLName  xml.Name   `xml:"testsuite"`
+		Name     string     `xml:"name,attr"`
+		Tests    int        `xml:"tests,attr"`
+		Failures int        `xml:"failures,attr"`
+		Skipped  int        `xml:"skipped,attr"`
+		Seconds  float64    `xml:"time,attr"`
+		Cases    []testCase `xml:"testcase"`
+	}{Name: "chaos", Tests: len(r.Checks), Seconds: r.Length().Round(time.Millisecond).Seconds()}
+	for _, c := range r.Checks {
+		tc, found := testCase{Class: "chaos", Name: c.ID + " " + c.Name}, fmt.Sprintf("%d found, the first %s", c.Count, r.Example(c))
+		switch c.Verdict {
+		case audit.Failed:
+			tc.Failure = &reason{found}
+			suite.Failures++
+		case audit.NotRun:
+			tc.Skipped = &reason{c.Note}
+			suite.Skipped++
+		case audit.Noted:
+			tc.Output = found
 		}
+		suite.Cases = append(suite.Cases, tc)
 	}
-	for at := time.Duration(0); at < r.Length(); at += step {
-		all = append(all, bar{X: r.x(at), What: fmt.Sprintf("%.0f s", at.Seconds())})
-	}
-	return all
-}
-
-// Failed says whether anything was wrong.
-func (r report) Failed() bool { return len(r.Broken) > 0 || len(r.Verdict.Faults) > 0 }
-
-// bar is a stretch of time on one node's line.
-type bar struct {
-	X, Width float64
-	Node     int
-	Kind     string
-	What     string
-}
-
-// Bars are the faults.
-func (r report) Bars() (all []bar) {
-	for _, e := range r.Events {
-		for _, n := range e.Nodes {
-			all = append(all, bar{r.x(e.From), max(2, r.x(e.Until)-r.x(e.From)), n, e.Kind, fmt.Sprintf("%.1f s: %s", e.From.Seconds(), e.What)})
-		}
-	}
-	return all
-}
-
-// Leaders are the stretches in which a node led the Raft quorum.
-func (r report) Leaders() (all []bar) {
-	for _, s := range r.Samples {
-		x := r.x(s.At)
-		if n := len(all); n > 0 && all[n-1].Node == s.Leads {
-			all[n-1].Width = x - all[n-1].X
-			continue
-		}
-		all = append(all, bar{X: x, Width: 1, Node: s.Leads})
-	}
-	return all
-}
-
-// curve is one line of the drawing.
-type curve struct {
-	Name, Points, Most string
-}
-
-// Curves returns the charts of throughput, latency and lag.
-func (r report) Curves() []curve {
-	curves := []struct {
-		name, unit string
-		value      func(now, before sample) float64
-	}{
-		{"records acknowledged per second", "", func(now, before sample) float64 { return float64(now.Acked - before.Acked) }},
-		{"records consumed per second by all groups", "", func(now, before sample) float64 { return float64(now.Received - before.Received) }},
-		{"longest wait for an acknowledgement", " s", func(now, _ sample) float64 { return now.Stall.Seconds() }},
-		{"lag of the slowest group", "", func(now, _ sample) float64 { return float64(now.Unread) }},
-	}
-	var drawn []curve
-	for _, c := range curves {
-		most, values := 0.0, make([]float64, len(r.Samples))
-		for i, s := range r.Samples {
-			values[i] = c.value(s, r.Samples[max(0, i-1)])
-			most = max(most, values[i])
-		}
-		var points strings.Builder
-		for i, s := range r.Samples {
-			fmt.Fprintf(&points, "%.1f,%.1f ", r.x(s.At), height-values[i]/max(most, 1e-9)*(height-14))
-		}
-		drawn = append(drawn, curve{c.name, points.String(), fmt.Sprintf("%.4g%s", most, c.unit)})
-	}
-	return drawn
+	text, err := xml.MarshalIndent(suite, "", " ")
+	return append([]byte(xml.Header), text...), err
 }

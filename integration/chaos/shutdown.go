@@ -15,8 +15,9 @@ const stagger = time.Second
 
 // from lists all nodes, beginning with the given one.
 func (c *cluster) from(node int) (order []*harness.Node) {
-	for i := range c.Nodes {
-		order = append(order, c.next(node+i-1))
+	for range c.members() {
+		n := c.next(node - 1)
+		order, node = append(order, n), n.ID+1
 	}
 	return order
 }
@@ -24,15 +25,15 @@ func (c *cluster) from(node int) (order []*harness.Node) {
 func (x *injector) stopInTurn(s step) {
 	for _, n := range x.from(s.node) {
 		time.Sleep(stagger)
-		n.Stop()
+		x.stopNode(n)
 	}
 }
 
 func (x *injector) stopTogether(step) {
 	time.Sleep(stagger)
 	var stopping sync.WaitGroup
-	for _, n := range x.Nodes {
-		stopping.Go(n.Stop)
+	for _, n := range x.members() {
+		stopping.Go(func() { x.stopNode(n) })
 	}
 	stopping.Wait()
 }

@@ -3,8 +3,12 @@ package main
 import (
 	"fmt"
 	"os"
+	"strings"
 	"sync"
 	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/integration/internal/audit"
 )
 
 // standaloneT implements testing.TB outside `go test`, so that this program can use the test
@@ -16,7 +20,7 @@ type standaloneT struct {
 
 	mu       sync.Mutex
 	cleanups []func()
-	faults   []string
+	faults   []audit.Finding
 	failed   bool
 	ending   bool
 	aborted  bool   // later failures are ignored
@@ -85,8 +89,23 @@ func (s *standaloneT) fail(why string) {
 		return
 	}
 	if s.failed = true; why != "" {
-		s.faults = append(s.faults, why)
+		s.faults = append(s.faults, audit.Finding{At: time.Now(), What: strings.TrimSpace(why)})
 	}
+}
+
+// try calls f, and reports whether it returned. It records a call of Fatal, with the prefix.
+func (s *standaloneT) try(prefix string, f func()) (returned bool) {
+	defer func() {
+		switch p := recover().(type) {
+		case nil:
+		case fatalError:
+			s.fail(prefix + p.why)
+		default:
+			panic(p)
+		}
+	}()
+	f()
+	return true
 }
 
 func (s *standaloneT) Failed() bool {

@@ -18,23 +18,25 @@ import (
 // watcher records the timeline of a run and displays its live status.
 type watcher struct {
 	cluster *cluster
-	load    *verify.Run
+	numbers func() verify.Numbers
 	screen  *verify.Screen
 	begun   time.Time
 
 	mu      sync.Mutex
-	leads   int     // last agreed Raft leader; 0 before the first
-	named   []int32 // the leader that each node last reported
-	present string  // a line about the fault under way
-	events  []event
+	leads   int      // last agreed Raft leader; 0 before the first
+	named   []int32  // the leader that each node last reported
+	events  []event  // in the order of their starts
+	skipped []string // the events that could not be injected, and why
 	samples []sample
 }
 
 // event records an injected fault.
 type event struct {
-	Nodes       []int
-	Kind, What  string
-	From, Until time.Duration // since the start
+	Lanes []string      `json:"targets"` // such as "node 1" or "billing/2"
+	Kind  string        `json:"kind"`
+	What  string        `json:"what"`
+	From  time.Duration `json:"fromNanos"`  // since the start
+	Until time.Duration `json:"untilNanos"` // 0 while it lasts
 }
 
 // sample is a per-second snapshot of the workload counters and Raft leader.
@@ -45,8 +47,8 @@ type sample struct {
 }
 
 // watch starts a watcher. After stop, events and samples need no lock.
-func watch(c *cluster, load *verify.Run, screen *verify.Screen) (w *watcher, stop func()) {
-	w = &watcher{cluster: c, load: load, screen: screen, begun: time.Now(), named: make([]int32, len(c.Nodes))}
+func watch(c *cluster, numbers func() verify.Numbers, screen *verify.Screen) (w *watcher, stop func()) {
+	w = &watcher{cluster: c, numbers: numbers, screen: screen, begun: time.Now(), named: make([]int32, len(c.Nodes))}
 	ctx, cancel := context.WithCancel(context.Background())
 	var watching sync.WaitGroup
 	watching.Go(func() { w.sample(ctx) })
@@ -59,42 +61,72 @@ func watch(c *cluster, load *verify.Run, screen *verify.Screen) (w *watcher, sto
 func (w *watcher) raftLeader() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return max(w.leads, 1)
+	return w.leads
 }
 
-// begin records the start of a fault. Calling over records its end.
-func (w *watcher) begin(s step) (over func()) {
-	e := event{Kind: s.kind, What: s.String(), From: time.Since(w.begun)}
+// begin records the start of a fault. Calling over records its end and its real duration. reason, if
+// not empty, says why it outlasted its plan.
+func (w *watcher) begin(s step) (over func(reason string)) {
+	e := event{Kind: s.Kind, What: s.String(), From: time.Since(w.begun)}
 	for _, n := range w.cluster.targets(s) {
-		e.Nodes = append(e.Nodes, n.ID)
+		e.Lanes = append(e.Lanes, "node "+n.Name)
 	}
-	w.screen.Say("%s", e.What)
+	if s.instance != nil {
+		e.Lanes = []string{s.instance.Name}
+	}
+	switch {
+	case kinds[s.Kind].Operation:
+		w.screen.Say("%s", s)
+	case s.held:
+		w.screen.Say("%s for at least %v, and until every client has made progress", s, s.lasts)
+	default:
+		w.screen.Say("%s for %v", s, s.lasts)
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.present = "now: " + e.What
-	return func() {
+	i := len(w.events)
+	w.events = append(w.events, e)
+	return func(reason string) {
 		e.Until = time.Since(w.begun)
+		took := (e.Until - e.From).Round(100 * time.Millisecond)
+		e.What += fmt.Sprint(" for ", took)
+		if took > s.lasts+time.Second && !kinds[s.Kind].Operation {
+			e.What += fmt.Sprintf(" (%v planned; %s)", s.lasts, cmp.Or(reason, "the rest was spent stopping or restoring it"))
+			w.screen.Say("ended: %s", e.What)
+		}
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		w.present, w.events = "", append(w.events, e)
+		w.events[i] = e
 	}
+}
+
+func (w *watcher) skip(what fmt.Stringer, why string) {
+	w.screen.Say("skipped: %s: %s", what, why)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.skipped = append(w.skipped, fmt.Sprintf("%s: %s", what, why))
 }
 
 // sample records and displays a sample every second.
 func (w *watcher) sample(ctx context.Context) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
-	var before verify.Numbers
+	before := w.numbers()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
 		}
-		now := w.load.Numbers()
+		now := w.numbers()
 		w.mu.Lock()
 		w.samples = append(w.samples, sample{time.Since(w.begun), agreedLeader(w.named), now})
-		lines := []string{now.Line(before, time.Second), statusLine(w.named), w.present}
+		lines := []string{now.Line(before, time.Second), statusLine(w.named)}
+		for _, e := range w.events {
+			if e.Until == 0 {
+				lines = append(lines, "now: "+e.What)
+			}
+		}
 		w.mu.Unlock()
 		before = now
 		w.screen.Draw(lines...)
@@ -139,4 +171,14 @@ func (w *watcher) pollLeader(ctx context.Context, i int, node *kgo.Broker) {
 		w.leads = cmp.Or(agreedLeader(w.named), w.leads)
 		w.mu.Unlock()
 	}
+}
+
+// responsive returns the given node if it responded last time, or else another that did.
+func (w *watcher) responsive(node int) int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.named[node-1] != silent {
+		return node
+	}
+	return cmp.Or(1+slices.IndexFunc(w.named, func(whom int32) bool { return whom != silent }), node)
 }

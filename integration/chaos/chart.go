@@ -1,0 +1,124 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Sizes of the drawing, in its own units.
+const (
+	width      = 1000
+	height     = 120 // of one curve
+	laneHeight = 30
+	markHeight = 18
+)
+
+// Length is the time that the drawing shows.
+func (r report) Length() time.Duration {
+	last := time.Second
+	for _, s := range r.Samples {
+		last = max(last, s.At)
+	}
+	for _, e := range r.Events {
+		last = max(last, e.Until)
+	}
+	return last
+}
+
+func (r report) x(at time.Duration) float64 { return float64(at) / float64(r.Length()) * width }
+
+// Lane returns the y coordinate of the timeline of a node or an instance.
+func (r report) Lane(name string) int { return laneHeight * (slices.Index(r.Lanes, name) + 1) }
+
+// MarkLane returns the y coordinate of the i-th mark, below the other lanes.
+func (r report) MarkLane(i int) int { return laneHeight*len(r.Lanes) + markHeight*(i+1) }
+
+// Marks are the first findings of the checks. Lane is the check's ID, and Kind its verdict.
+func (r report) Marks() (all []bar) {
+	for _, c := range r.Checks {
+		if c.Count > 0 {
+			all = append(all, bar{X: min(width, r.x(r.Since(c.Findings[0].At))), Lane: c.ID, Kind: string(c.Verdict), What: r.Example(c)})
+		}
+	}
+	return all
+}
+
+// Ticks are the marks on the axis of time.
+func (r report) Ticks() (all []bar) {
+	step := time.Second
+	for _, factor := range []time.Duration{5, 2, 3, 2, 5, 2, 3, 2, 6, 4} { // up to a day
+		if r.Length() > 10*step {
+			step *= factor
+		}
+	}
+	for at := time.Duration(0); at < r.Length(); at += step {
+		all = append(all, bar{X: r.x(at), What: fmt.Sprintf("%.0f s", at.Seconds())})
+	}
+	return all
+}
+
+// bar is a stretch of time on one lane.
+type bar struct {
+	X, Width float64
+	Lane     string
+	Kind     string
+	What     string
+}
+
+// Bars are the faults.
+func (r report) Bars() (all []bar) {
+	for _, e := range r.Events {
+		for _, n := range e.Lanes {
+			all = append(all, bar{r.x(e.From), max(2, r.x(e.Until)-r.x(e.From)), n, e.Kind, fmt.Sprintf("%.1f s: %s", e.From.Seconds(), e.What)})
+		}
+	}
+	return all
+}
+
+// Leaders are the stretches in which a node led the Raft quorum.
+func (r report) Leaders() (all []bar) {
+	for _, s := range r.Samples {
+		x, lane := r.x(s.At), fmt.Sprint("node ", s.Leads)
+		if n := len(all); n > 0 && all[n-1].Lane == lane {
+			all[n-1].Width = x - all[n-1].X
+			continue
+		}
+		all = append(all, bar{X: x, Width: 1, Lane: lane})
+	}
+	return all
+}
+
+// curve is one line of the drawing.
+type curve struct {
+	Name, Points, Most string
+}
+
+// Curves returns the charts of throughput, latency and lag.
+func (r report) Curves() []curve {
+	curves := []struct {
+		name, unit string
+		value      func(now, before sample) float64
+	}{
+		{"records acknowledged per second", "", func(now, before sample) float64 { return float64(now.Acked - before.Acked) }},
+		{"records consumed per second by all groups", "", func(now, before sample) float64 { return float64(now.Received - before.Received) }},
+		{"longest wait for an acknowledgement", " s", func(now, _ sample) float64 { return now.Stall.Seconds() }},
+		{"lag of the slowest group", "", func(now, _ sample) float64 { return float64(now.Unread) }},
+	}
+	var drawn []curve
+	for _, c := range curves {
+		most, values := 0.0, make([]float64, len(r.Samples))
+		for i, s := range r.Samples {
+			values[i] = c.value(s, r.Samples[max(0, i-1)])
+			values[i] = max(values[i], 0) // committed offsets may go back
+			most = max(most, values[i])
+		}
+		var points strings.Builder
+		for i, s := range r.Samples {
+			fmt.Fprintf(&points, "%.1f,%.1f ", r.x(s.At), height-values[i]/max(most, 1e-9)*(height-14))
+		}
+		drawn = append(drawn, curve{c.name, points.String(), fmt.Sprintf("%.4g%s", most, c.unit)})
+	}
+	return drawn
+}

@@ -1,0 +1,53 @@
+# 25 write errors and at least 55 power cuts. Needs DISK.
+strict: true
+events:
+  - {after: 0s, kind: eio-all, lasts: 500ms}
+  - {after: 3s, kind: kill-all, lasts: 500ms}
+  - {after: 0s, kind: eio-all, lasts: 500ms}
+  - {after: 3s, kind: kill, target: controller, lasts: 500ms}
+  - {after: 0s, kind: eio, target: controller, lasts: 500ms}
+  - {after: 3s, kind: replay, lasts: 500ms}
+  - {after: 0s, kind: eio-all, lasts: 500ms}
+  - {after: 3s, kind: crash, lasts: 500ms}
+  - {after: 0s, kind: eio-all, lasts: 500ms}
+  - {after: 3s, kind: late, target: controller, lasts: 500ms}
+  - {after: 0s, kind: eio, target: 1, lasts: 500ms}
+  - {after: 3s, kind: kill-all, lasts: 500ms}
+  - {after: 0s, kind: eio-all, lasts: 500ms}
+  - {after: 3s, kind: kill, target: controller, lasts: 500ms}
+  - {after: 0s, kind: eio-all, lasts: 500ms}
+  - {after: 3s, kind: replay, lasts: 500ms}
+  - {after: 0s, kind: eio, target: 2, lasts: 500ms}
+  - {after: 3s, kind: crash, lasts: 500ms}
+  - {after: 0s, kind: eio-all, lasts: 500ms}
+  - {after: 3s, kind: late, target: controller, lasts: 500ms}
+  - {after: 0s, kind: eio-all, lasts: 500ms}
+  - {after: 3s, kind: kill-all, lasts: 500ms}
+  - {after: 0s, kind: eio, target: 3, lasts: 500ms}
+  - {after: 3s, kind: kill, target: controller, lasts: 500ms}
+  - {after: 0s, kind: eio-all, lasts: 500ms}
+  - {after: 3s, kind: replay, lasts: 500ms}
+  - {after: 0s, kind: eio-all, lasts: 500ms}
+  - {after: 3s, kind: crash, lasts: 500ms}
+  - {after: 0s, kind: eio, target: controller, lasts: 500ms}
+  - {after: 3s, kind: late, target: controller, lasts: 500ms}
+  - {after: 0s, kind: eio-all, lasts: 500ms}
+  - {after: 3s, kind: kill-all, lasts: 500ms}
+  - {after: 0s, kind: eio-all, lasts: 500ms}
+  - {after: 3s, kind: kill, target: controller, lasts: 500ms}
+  - {after: 0s, kind: eio, target: 1, lasts: 500ms}
+  - {after: 3s, kind: replay, lasts: 500ms}
+  - {after: 0s, kind: eio-all, lasts: 500ms}
+  - {after: 3s, kind: crash, lasts: 500ms}
+  - {after: 0s, kind: eio-all, lasts: 500ms}
+  - {after: 3s, kind: late, target: controller, lasts: 500ms}
+  - {after: 0s, kind: eio, target: 2, lasts: 500ms}
+  - {after: 3s, kind: kill-all, lasts: 500ms}
+  - {after: 0s, kind: eio-all, lasts: 500ms}
+  - {after: 3s, kind: kill, target: controller, lasts: 500ms}
+  - {after: 0s, kind: eio-all, lasts: 500ms}
+  - {after: 3s, kind: replay, lasts: 500ms}
+  - {after: 0s, kind: eio, target: 3, lasts: 500ms}
+  - {after: 3s, kind: crash, lasts: 500ms}
+  - {after: 0s, kind: eio-all, lasts: 500ms}
+  - {after: 3s, kind: late, target: controller, lasts: 500ms}

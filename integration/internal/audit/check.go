@@ -1,0 +1,44 @@
+package audit
+
+import (
+	"strings"
+	"time"
+	"unicode"
+)
+
+// Verdict is the outcome of a check.
+type Verdict string
+
+// The verdicts.
+const (
+	Passed Verdict = "passed"
+	Failed Verdict = "failed"
+	Noted  Verdict = "noted" // it has findings, which are allowed
+	NotRun Verdict = "not run"
+)
+
+// Check is one row of a report.
+type Check struct {
+	ID       string    `json:"id"`
+	Name     string    `json:"name"`
+	Verdict  Verdict   `json:"verdict"`
+	Note     string    `json:"note,omitempty"` // why it did not run
+	Count    int       `json:"count"`          // of the findings
+	Findings []Finding `json:"findings,omitempty"`
+}
+
+// Finding is one violation or observation.
+type Finding struct {
+	At   time.Time `json:"time"`
+	What string    `json:"what"`
+}
+
+// Printable replaces the control characters in a program's output, which a terminal would obey.
+func Printable(text string) string {
+	return strings.Map(func(r rune) rune {
+		if unicode.IsControl(r) && r != '\n' && r != '\t' {
+			return unicode.ReplacementChar
+		}
+		return r
+	}, text)
+}
