@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/integration/internal/plan"
 	"github.com/barnabas-mq/barnabas/internal/testtool/disktime"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -62,13 +63,13 @@ func (d *drawer) drawConfig() {
 	if d.oneIn(5) {
 		c.Level = pick[uint32](d, state.Release02Level, state.Release03Level)
 	}
-	c.Shapes = []shape{pick(d, shape{3, 2}, shape{3, 2}, shape{3, 2}, shape{3, 1}, shape{2, 1}, shape{2, 1}, shape{2, 2}, shape{1, 1})}
-	for _, s := range []shape{{3, 2}, {2, 1}, {3, 1}} {
+	c.Shapes = []shape{pick(d, shapeOf(3, 2), shapeOf(3, 2), shapeOf(3, 2), shapeOf(3, 1), shapeOf(2, 1), shapeOf(2, 1), shapeOf(2, 2), shapeOf(1, 1))}
+	for _, s := range []shape{shapeOf(3, 2), shapeOf(2, 1), shapeOf(3, 1)} {
 		if s != c.Shapes[0] && !d.oneIn(3) {
 			c.Shapes = append(c.Shapes, s)
 		}
 	}
-	if s := pick(d, shape{1, 1}, shape{2, 2}, shape{3, 3}); s != c.Shapes[0] && d.oneIn(3) { // their outages would excuse a red health check
+	if s := pick(d, shapeOf(1, 1), shapeOf(2, 2), shapeOf(3, 3)); s != c.Shapes[0] && d.oneIn(3) { // their outages would excuse a red health check
 		c.Shapes = append(c.Shapes, s)
 	}
 	d.Config = c
@@ -103,10 +104,10 @@ func (d *drawer) drawPause() {
 func (d *drawer) drawRaces() {
 	at, rarelyUsed := duration(0), map[string]bool{}
 	for _, name := range slices.Sorted(maps.Keys(kinds)) {
-		rarelyUsed[kinds[name].what] = kinds[name].ambient == 0 && d.oneIn(2)
+		rarelyUsed[name] = kinds[name].ambient == 0 && d.oneIn(2)
 	}
 	weight := func(k kind) int {
-		if rarelyUsed[k.what] {
+		if rarelyUsed[k.name] {
 			return k.racing
 		}
 		return 10 * k.racing
@@ -138,16 +139,16 @@ func (d *drawer) newEvent(weight func(kind) int) event {
 	e := event{Episode: d.episode, Kind: pick(d, urn...), Node: 1 + d.IntN(d.Config.Nodes)}
 	k := kinds[e.Kind]
 	e.All = k.shared > 0 && d.oneIn(k.shared)
-	if k.hasPeer {
+	if k.hasPeer() {
 		e.Peer = 1 + (e.Node+d.IntN(d.Config.Nodes-1))%d.Config.Nodes
 	}
-	if k.uses == disks && d.Config.Dirs > 1 {
+	if k.Uses == plan.Disks && d.Config.Dirs > 1 {
 		e.Dir = pick(d, 0, 1, 2, 2)
 	}
 	if k.maxDelay > 0 {
 		e.Delay = d.between(10*time.Millisecond, k.maxDelay)
 	}
-	if !k.destructive && d.oneIn(4) {
+	if !k.Destructive && d.oneIn(4) {
 		e.Node = raftLeader
 	}
 	return e

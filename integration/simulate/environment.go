@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/plan"
 	"github.com/barnabas-mq/barnabas/integration/internal/virtual"
 	"github.com/barnabas-mq/barnabas/internal/testtool/memnet"
 )
@@ -32,7 +33,7 @@ func (d *drawer) drawAmbient() {
 
 // prepareEnvironment configures the nodes for the faults that the history has.
 func (r *run) prepareEnvironment() {
-	if slices.ContainsFunc(r.Events, func(e event) bool { return kinds[e.Kind].uses == nameServers }) {
+	if slices.ContainsFunc(r.Events, func(e event) bool { return kinds[e.Kind].Uses == plan.NameServers }) {
 		r.cluster.UseHostNames()
 	}
 	if r.has("last-year") { // a leader that no majority corrects takes the present for the future, as in Kafka
@@ -47,8 +48,8 @@ func settingDNS(dns virtual.DNS) func(*run, *fault, *harness.Node) {
 }
 
 // failingDNS returns a kind that changes the name servers of one node or all.
-func failingDNS(what string, dns virtual.DNS) kind {
-	return ambient(kind{what: what, shared: 2, uses: nameServers, begin: settingDNS(dns), end: settingDNS(virtual.DNS{})})
+func failingDNS(dns virtual.DNS) kind {
+	return ambient(kind{shared: 2, begin: settingDNS(dns), end: settingDNS(virtual.DNS{})})
 }
 
 // startCopy hides the original from the copy, which would otherwise find it and exit.

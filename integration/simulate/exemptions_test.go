@@ -136,7 +136,7 @@ func TestSeedsDrawSettingsAndPlacements(t *testing.T) {
 		c := draw(seed).Config
 		unclean, adopted, raised = unclean || c.Unclean, adopted || !c.keepsEligibleReplicas(), raised || c.Settings[sessionTimeoutKey] != ""
 		place := func(seed uint64) [][]replica {
-			return drawPlacement(rand.New(rand.NewPCG(seed, 0)), c, topic{shape: shape{3, 2}, partitions: 30})
+			return drawPlacement(rand.New(rand.NewPCG(seed, 0)), c, topic{shape: shapeOf(3, 2), partitions: 30})
 		}
 		if first := place(seed); !reflect.DeepEqual(first, place(seed)) || reflect.DeepEqual(first, place(seed+1)) {
 			t.Errorf("seed %d does not determine the placement", seed)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/plan"
 	"github.com/barnabas-mq/barnabas/internal/testtool/memnet"
 )
 
@@ -22,7 +23,7 @@ type fault struct {
 	began, ended time.Time // ended is zero while it lasts
 }
 
-func (f *fault) affects(node int) bool { return f.node == node || f.kind.hasPeer && f.Peer == node }
+func (f *fault) affects(node int) bool { return f.node == node || f.kind.hasPeer() && f.Peer == node }
 
 // reaches reports whether the fault can affect a log directory. One of the first affects the whole node.
 func (f *fault) reaches(node, dir int) bool { return f.affects(node) && (f.Dir <= 1 || f.Dir == dir) }
@@ -39,12 +40,12 @@ func (r *run) startFault(e event, wg *sync.WaitGroup) {
 		if f.node == e.Node {
 			until = until.Add(time.Duration(e.Extra))
 		}
-		if f.kind.destructive { // before any other event
+		if f.kind.Destructive { // before any other event
 			f.kind.begin(r, f, n)
 		}
 		wg.Go(func() {
 			defer r.release(f)
-			if f.kind.begin != nil && !f.kind.destructive {
+			if f.kind.begin != nil && !f.kind.Destructive {
 				f.kind.begin(r, f, n)
 			}
 			r.sleep(time.Until(until))
@@ -60,12 +61,15 @@ func (r *run) admit(e event) (admitted []*fault) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	k := kinds[e.Kind]
+	if k.hasPeer() && e.Peer == 0 {
+		e.Peer = e.Node%r.Config.Nodes + 1
+	}
 	for _, node := range r.members {
 		occupied := slices.ContainsFunc(r.active, func(other *fault) bool {
-			secondBridge := k.hasPeer && other.kind.hasPeer // the oracle allows for one
-			return secondBridge || other.node == node && k.uses != nothing && other.kind.uses == k.uses
+			secondBridge := k.hasPeer() && other.kind.hasPeer() // the oracle allows for one
+			return secondBridge || other.node == node && k.Uses != plan.Nothing && other.kind.Uses == k.Uses
 		})
-		if (e.All || node == e.Node) && !occupied && (!k.hasPeer || node != e.Peer) {
+		if (e.All || node == e.Node) && !occupied && (!k.hasPeer() || node != e.Peer) {
 			admitted = append(admitted, &fault{event: e, kind: k, node: node, leaves: k.leaves, began: time.Now()})
 		}
 	}
@@ -77,7 +81,7 @@ func (r *run) admit(e event) (admitted []*fault) {
 		inSharedStall := func(other *fault) bool {
 			return other.node == f.node && other.All && strings.HasPrefix(other.Kind, "hung")
 		}
-		if k.uses == process && slices.ContainsFunc(r.active, inSharedStall) {
+		if k.Uses == plan.Process && slices.ContainsFunc(r.active, inSharedStall) {
 			r.oracle.stopsDuringSharedStall(f.node)
 		}
 	}
@@ -105,26 +109,25 @@ func (r *run) applyLocked() {
 	for _, n := range r.cluster.Nodes {
 		var faults, rejected []string
 		for _, f := range r.active {
-			if f.node == n.ID && f.kind.inject != "" {
-				faults = append(faults, strings.ReplaceAll(f.kind.inject, "DELAY", f.Delay.String()))
+			if f.node == n.ID && f.kind.Inject != "" {
+				faults = append(faults, f.Injection())
 			}
 			if f.node == n.ID && f.Dir > 0 {
 				faults = append(faults, "dir="+r.dirs[n.ID][f.Dir-1])
 			}
 		}
 		for _, peer := range r.cluster.Nodes {
-			var link memnet.Link
+			var link plan.Link
 			for _, f := range r.active {
-				switch {
-				case peer == n:
-				case f.kind.link != nil:
-					f.kind.link(f, n.ID, peer.ID, &link)
-				case f.Kind == "reject" && either(f, n.ID, peer.ID):
-					rejected = append(rejected, r.peerAddrs[peer.ID])
-					r.world.Net.Reset(n.Machine().Host, peer.Machine().Host)
-				}
+				link.Add(f.event, f.node, n.ID, peer.ID)
 			}
-			r.world.Net.Change(n.Machine().Host, peer.Machine().Host, func(l *memnet.Link) { *l = link })
+			if link.Rejected {
+				rejected = append(rejected, r.peerAddrs[peer.ID])
+				r.world.Net.Reset(n.Machine().Host, peer.Machine().Host)
+			}
+			r.world.Net.Change(n.Machine().Host, peer.Machine().Host, func(l *memnet.Link) {
+				*l = memnet.Link{Cut: link.Cut, Delay: link.Delay, MaxPacket: link.MaxPacket}
+			})
 		}
 		n.Strike(strings.Join(append(faults, "reject="+strings.Join(rejected, ",")), "\n"))
 	}
@@ -183,7 +186,9 @@ func (r *run) stop(f *fault, n *harness.Node) {
 	n.Kill()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if err != nil && !r.hadFaultLocked(f.began.Add(-exitWindow), func(other *fault) bool { return other.node == n.ID && other.kind.uses == disks && other.leaves > slow }) {
+	if err != nil && !r.hadFaultLocked(f.began.Add(-exitWindow), func(other *fault) bool {
+		return other.node == n.ID && other.kind.Uses == plan.Disks && other.leaves > slow
+	}) {
 		r.violate("clean stop", "node %d did not shut down cleanly: %v", n.ID, err)
 	}
 	f.leaves = stopped
@@ -211,10 +216,10 @@ func (r *run) supervise() {
 	defer r.mu.Unlock()
 	for _, node := range r.members {
 		n := r.cluster.Node(node)
-		if slices.ContainsFunc(r.active, func(f *fault) bool { return f.node == node && f.kind.uses == process }) || n.Alive() {
+		if slices.ContainsFunc(r.active, func(f *fault) bool { return f.node == node && f.kind.Uses == plan.Process }) || n.Alive() {
 			continue
 		}
-		if !r.hadFaultLocked(time.Now().Add(-exitWindow), func(f *fault) bool { return f.node == node && f.kind.mayExit && f.Dir <= 1 }) {
+		if !r.hadFaultLocked(time.Now().Add(-exitWindow), func(f *fault) bool { return f.node == node && f.kind.MayExit && f.Dir <= 1 }) {
 			r.violate("exit", "node %d exited:%s", node, n.Log(1))
 			return
 		}

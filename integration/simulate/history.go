@@ -3,108 +3,32 @@ package main
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
+
+	"github.com/barnabas-mq/barnabas/integration/internal/plan"
 )
 
-// history is a cluster and what happens to it. As JSON it is a regression test.
+// history is the part of a plan.Plan that the simulator runs. As a file it is a regression test.
 type history struct {
-	Seed   uint64  `json:"seed"` // also drives the clients and the disks
-	Config config  `json:"config"`
-	Events []event `json:"events"`
+	Seed   uint64 // also drives the clients and the disks
+	Config config
+	Events []event // in the order of time, without After and Target
 }
 
-// config describes the cluster. The first shape is that of the workloads' topics.
-type config struct {
-	Nodes      int               `json:"nodes"`
-	Voters     int               `json:"voters"`
-	Racks      int               `json:"racks,omitempty"`
-	Dirs       int               `json:"dirs"`
-	Level      uint32            `json:"level,omitempty"` // 0 is the highest
-	Shapes     []shape           `json:"shapes"`
-	Partitions int32             `json:"partitions,omitempty"` // that are probed of each shape; 0 is 3
-	Settings   map[string]string `json:"settings,omitempty"`
-	Unclean    bool              `json:"unclean,omitempty"` // the probed topics permit unclean elections
-	Drift      bool              `json:"drift,omitempty"`   // the lease clocks of odd nodes run fast by maxDrift
-	Device     string            `json:"device,omitempty"`  // a key of disktime.Devices; without it only syncs take time
-}
+type (
+	config   plan.Cluster
+	shape    = plan.Shape
+	event    = plan.Event
+	duration = plan.Duration
+)
 
-// shape is the redundancy of a topic.
-type shape struct {
-	Replicas int `json:"replicas"`
-	MinISR   int `json:"minISR"`
-}
-
-func (s shape) String() string { return fmt.Sprintf("rf%d-min%d", s.Replicas, s.MinISR) }
-
-// event is a fault or an operation. The events of one episode may overlap, and the cluster must
-// recover before the next episode begins.
-type event struct {
-	Number  int      `json:"number"` // its index in the seed's full history
-	Episode int      `json:"episode"`
-	Kind    string   `json:"kind"`
-	At      duration `json:"at"` // since the start of the episode
-	Lasts   duration `json:"lasts"`
-	Node    int      `json:"node"`            // an ID, raftLeader, or with When firstNode or secondNode
-	When    string   `json:"when,omitempty"`  // a trigger, for which it waits from At on
-	All     bool     `json:"all,omitempty"`   // it affects all nodes, and Node for Extra longer
-	Extra   duration `json:"extra,omitempty"` // only with All
-	Peer    int      `json:"peer,omitempty"`  // for a fault between two nodes
-	Dir     int      `json:"dir,omitempty"`   // for a disk fault, from 1; 0 is every log directory
-	Delay   duration `json:"delay,omitempty"` // for a kind that delays
-}
+func shapeOf(replicas, minISR int) shape { return shape{Replicas: replicas, MinISR: minISR} }
 
 // raftLeader stands for the node that leads the quorum when the event begins.
 const raftLeader = 0
-
-// duration is a time.Duration that JSON shows as text.
-type duration time.Duration
-
-func (d duration) String() string               { return time.Duration(d).String() }
-func (d duration) MarshalText() ([]byte, error) { return []byte(d.String()), nil }
-
-func (d *duration) UnmarshalText(text []byte) error {
-	parsed, err := time.ParseDuration(string(text))
-	*d = duration(parsed)
-	return err
-}
-
-func (e event) String() string {
-	k, who, peer := kinds[e.Kind], fmt.Sprint("node ", e.Node), fmt.Sprint("node ", e.Peer)
-	switch e.Node {
-	case raftLeader:
-		who = "the Raft leader"
-	case firstNode:
-		who, peer = "the first node", "the second"
-	case secondNode:
-		who, peer = "the second node", "the first"
-	}
-	text := fmt.Sprintf("%s: %s", e.Kind, who)
-	switch {
-	case e.All:
-		text = fmt.Sprintf("%s: all nodes", e.Kind)
-	case k.clusterWide:
-		text = e.Kind
-	case k.hasPeer:
-		text += " and " + peer
-	}
-	if e.When != "" {
-		text += ", on " + e.When
-	}
-	if e.Dir > 0 {
-		text += fmt.Sprint(", log directory ", e.Dir)
-	}
-	if e.Delay > 0 {
-		text += fmt.Sprint(", by ", e.Delay)
-	}
-	text += fmt.Sprint(", for ", e.Lasts)
-	if e.Extra > 0 {
-		text += fmt.Sprintf(" (%s for %v more)", who, e.Extra)
-	}
-	return text
-}
 
 func (h history) String() string {
 	c := h.Config
@@ -131,15 +55,7 @@ func (h history) String() string {
 }
 
 // episodes returns the events by episode.
-func (h history) episodes() (all [][]event) {
-	for i, e := range h.Events {
-		if i == 0 || e.Episode != h.Events[i-1].Episode {
-			all = append(all, nil)
-		}
-		all[len(all)-1] = append(all[len(all)-1], e)
-	}
-	return all
-}
+func (h history) episodes() [][]event { return plan.Episodes(h.Events) }
 
 func (h history) has(kind string) bool {
 	return slices.ContainsFunc(h.Events, func(e event) bool { return e.Kind == kind })
@@ -177,28 +93,57 @@ func (h history) encode() string {
 	return fmt.Sprintf("{\"seed\":%d,\n \"config\":%s,\n \"events\":[%s]}\n", h.Seed, line(h.Config), strings.Join(events, ","))
 }
 
-func decode(text string) (h history, err error) {
-	in := json.NewDecoder(strings.NewReader(text))
-	in.DisallowUnknownFields()
-	if err := in.Decode(&h); err != nil {
-		return h, err
+// decode reads a plan. Events without numbers are numbered in the order of time.
+func decode(text string) (history, error) {
+	p, err := plan.Parse(text, adapt)
+	h := history{Seed: p.Seed, Config: config(p.Config)}
+	for _, episode := range plan.Episodes(p.Events) {
+		h.Events = append(h.Events, plan.Timed(episode)...)
 	}
-	if c := h.Config; c.Nodes < c.Voters || c.Voters < 3 || c.Dirs < 1 || c.Partitions < 0 || len(c.Shapes) == 0 {
-		return h, fmt.Errorf("the configuration needs at least 3 voters, as many nodes, a log directory and a shape")
-	}
-	if device := h.Config.Device; device != "" && !slices.Contains(deviceNames, device) {
-		return h, fmt.Errorf("the configuration has the unknown device %q: use one of %v", device, deviceNames)
-	}
-	for _, e := range h.Events {
-		if _, known := kinds[e.Kind]; !known {
-			return h, fmt.Errorf("event %d has the unknown kind %q", e.Number, e.Kind)
-		}
-		if err := e.checkTrigger(); err != nil {
-			return h, err
-		}
-		if e.Node < secondNode || min(e.Peer, e.Dir) < 0 || max(e.Node, e.Peer) > h.Config.Nodes || e.Dir > h.Config.Dirs {
-			return h, fmt.Errorf("event %d names a node or a log directory that the configuration lacks", e.Number)
+	if !slices.ContainsFunc(h.Events, func(e event) bool { return e.Number > 0 }) {
+		for i := range h.Events {
+			h.Events[i].Number = i
 		}
 	}
-	return h, nil
+	return h, err
+}
+
+// adapt validates a plan, rejects what only `make chaos` runs, and replaces targets with node IDs. It accepts
+// a strict plan, because the simulator always checks progress during faults.
+func adapt(p *plan.Plan, m *plan.Mistakes) {
+	if p.Validate(m); m.Err() != nil {
+		return
+	}
+	m.Require(len(p.Apps) == 0, "/apps", "applications need `make chaos`")
+	m.Require(len(p.Topics) == 0, "/topics", "topics need `make chaos`; the simulator has config.shapes")
+	m.Require(p.Limits == plan.Limits{}, "/limits", "limits need `make chaos`")
+	m.Require(p.Workload == plan.Workload{}, "/workload", "workload needs `make chaos`")
+	m.Require(p.Count("join")*max(p.Repeat, 1) <= 1, "/events", "the simulator has only one node that can join")
+	c := &p.Config
+	m.Require(c.Device == "" || slices.Contains(deviceNames, c.Device), "/config/device", "there is no device %q; choose from %v", c.Device, deviceNames)
+	if len(c.Shapes) == 0 {
+		c.Shapes = []shape{c.MainShape()}
+	}
+	for i := range p.Events {
+		e, at := &p.Events[i], fmt.Sprint("/events/", i)
+		_, known := kinds[e.Kind]
+		m.Require(known, at, "%s needs `make chaos`; choose from %v", e.Kind, slices.Sorted(maps.Keys(kinds)))
+		m.Require(e.Kind != "remove" || e.Target == "", at, "the simulator removes the last node, and takes no target")
+		if err := checkTrigger(*e); err != nil {
+			m.Add(at, "%v", err)
+		}
+		switch target, _ := p.Target(*e); target.Role {
+		case plan.Controller:
+		case plan.Node:
+			e.Node = target.Number
+		case plan.All:
+			e.All = true
+		default:
+			m.Add(at, "the target %s needs `make chaos`; choose a node, controller or all", e.Target)
+		}
+		e.Target = ""
+		if e.Kind == "stall" && e.Delay == 0 { // see plan.Event.Injection
+			e.Kind = "hung-syncs"
+		}
+	}
 }

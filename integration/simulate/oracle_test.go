@@ -17,22 +17,22 @@ func TestOracle(t *testing.T) {
 		steps     []string
 		available bool
 	}{
-		"one replica down":                       {shape{3, 2}, false, []string{"X...."}, true},
-		"below the minimum":                      {shape{3, 2}, false, []string{"X?..."}, false},
-		"no quorum":                              {shape{2, 1}, false, []string{"...XX"}, false},
-		"only a stale replica returns":           {shape{2, 1}, false, []string{"X....", "XX...", ".X..."}, false},
-		"the last replica returns":               {shape{2, 1}, false, []string{"X....", "XX...", "X...."}, true},
-		"the first failure was not yet detected": {shape{2, 1}, false, []string{"X....!", "XX...", "X...."}, false},
-		"one returns of two that stop at once":   {shape{2, 1}, false, []string{"XX...", ".X..."}, true},
-		"nothing commits below the minimum":      {shape{3, 2}, false, []string{"X....", "XX...", "XXX..", "..X.."}, true},
-		"no time to catch up":                    {shape{2, 1}, false, []string{"X....", ".....", ".X..."}, false},
-		"time to catch up":                       {shape{2, 1}, false, []string{"X....", ".....", ".....", ".....", ".....", ".....", ".....", ".X..."}, true},
-		"a slow replica is the last but one":     {shape{2, 1}, false, []string{"s....", "sX..."}, true},
-		"a slow replica may be left out":         {shape{3, 1}, false, []string{"s....", "sXX.."}, false},
-		"a bridge costs one node":                {shape{3, 2}, false, []string{"bb..."}, true},
-		"a bridge may cost either node":          {shape{3, 2}, false, []string{"bX.b."}, false},
-		"any node may hold a moved replica":      {shape{2, 1}, true, []string{"....X", "X...."}, false},
-		"one fault during a move":                {shape{2, 1}, true, []string{"X...."}, true},
+		"one replica down":                       {shapeOf(3, 2), false, []string{"X...."}, true},
+		"below the minimum":                      {shapeOf(3, 2), false, []string{"X?..."}, false},
+		"no quorum":                              {shapeOf(2, 1), false, []string{"...XX"}, false},
+		"only a stale replica returns":           {shapeOf(2, 1), false, []string{"X....", "XX...", ".X..."}, false},
+		"the last replica returns":               {shapeOf(2, 1), false, []string{"X....", "XX...", "X...."}, true},
+		"the first failure was not yet detected": {shapeOf(2, 1), false, []string{"X....!", "XX...", "X...."}, false},
+		"one returns of two that stop at once":   {shapeOf(2, 1), false, []string{"XX...", ".X..."}, true},
+		"nothing commits below the minimum":      {shapeOf(3, 2), false, []string{"X....", "XX...", "XXX..", "..X.."}, true},
+		"no time to catch up":                    {shapeOf(2, 1), false, []string{"X....", ".....", ".X..."}, false},
+		"time to catch up":                       {shapeOf(2, 1), false, []string{"X....", ".....", ".....", ".....", ".....", ".....", ".....", ".X..."}, true},
+		"a slow replica is the last but one":     {shapeOf(2, 1), false, []string{"s....", "sX..."}, true},
+		"a slow replica may be left out":         {shapeOf(3, 1), false, []string{"s....", "sXX.."}, false},
+		"a bridge costs one node":                {shapeOf(3, 2), false, []string{"bb..."}, true},
+		"a bridge may cost either node":          {shapeOf(3, 2), false, []string{"bX.b."}, false},
+		"any node may hold a moved replica":      {shapeOf(2, 1), true, []string{"....X", "X...."}, false},
+		"one fault during a move":                {shapeOf(2, 1), true, []string{"X...."}, true},
 	} {
 		p := &partition{minISR: c.MinISR}
 		for node := range c.Replicas {
@@ -55,7 +55,7 @@ func TestOracle(t *testing.T) {
 }
 
 func TestStopDuringASharedStallCostsOnlyAMinimumOfOne(t *testing.T) {
-	for s, want := range map[shape]bool{{2, 1}: true, {3, 1}: true, {3, 2}: false, {1, 1}: false} {
+	for s, want := range map[shape]bool{shapeOf(2, 1): true, shapeOf(3, 1): true, shapeOf(3, 2): false, shapeOf(1, 1): false} {
 		p := &partition{minISR: s.MinISR}
 		for node := range s.Replicas {
 			p.replicas = append(p.replicas, &replica{node: node + 1})

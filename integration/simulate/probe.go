@@ -14,6 +14,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/plan"
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
@@ -24,7 +25,7 @@ const (
 	quickSearch, quickInterval = 6 * time.Second, 100 * time.Millisecond
 	// produceTimeout outlasts a write on disks that need 2 s per sync.
 	produceTimeout = 10 * time.Second
-	// One record in largeEvery exceeds largestPacket.
+	// One record in largeEvery exceeds plan.LargestPacket.
 	largeEvery = 16
 	// staleWindow bounds how long a leader behind a firewall may return stale offsets (docs/design/leases.md).
 	staleWindow = 3 * time.Second
@@ -111,7 +112,7 @@ func (p *probe) write(ctx context.Context, n *harness.Node, c *connection) {
 	id := p.run.synced.newID()
 	value := id.marker()
 	if id%largeEvery == 0 {
-		value = append(value, make([]byte, largestPacket)...)
+		value = append(value, make([]byte, plan.LargestPacket)...)
 	}
 	batch, err := codecs.Build(nil, record.PlainHeader(), []record.Record{{Timestamp: time.Now().UnixMilli(), Value: value}})
 	if err != nil {

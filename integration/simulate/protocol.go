@@ -33,7 +33,7 @@ const protocolEpisodes = 8
 // leaders keep their leases through a single follower.
 func drawProtocol(seed uint64) history {
 	d := &drawer{Rand: rand.New(rand.NewPCG(seed, 3)), history: history{Seed: seed}}
-	d.Config = config{Nodes: pick(d, 3, 3, 4, 5), Voters: 3, Dirs: 1, Shapes: []shape{{3, 2}, {2, 1}}, Partitions: 6, Drift: true}
+	d.Config = config{Nodes: pick(d, 3, 3, 4, 5), Voters: 3, Dirs: 1, Shapes: []shape{shapeOf(3, 2), shapeOf(2, 1)}, Partitions: 6, Drift: true}
 	for ; d.episode < protocolEpisodes; d.episode++ {
 		d.add(event{Episode: d.episode, Kind: "elect", Node: 1}) // so that every node has partitions to lose
 		if at := d.between(3*time.Second, 4*time.Second); d.oneIn(3) {

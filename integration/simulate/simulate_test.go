@@ -52,7 +52,7 @@ func TestKeptHistories(t *testing.T) {
 }
 
 func TestUnsyncedAcksAreFoundLost(t *testing.T) {
-	h := history{Seed: 1, Config: config{Nodes: 3, Voters: 3, Dirs: 1, Shapes: []shape{{3, 2}}},
+	h := history{Seed: 1, Config: config{Nodes: 3, Voters: 3, Dirs: 1, Shapes: []shape{shapeOf(3, 2)}},
 		Events: []event{{Kind: "power", All: true, Node: 1, Lasts: 1e9}, {Number: 1, Kind: "power", All: true, Node: 1, At: 15e9, Lasts: 1e9}}}
 	file := filepath.Join(t.TempDir(), "history.json")
 	if err := os.WriteFile(file, []byte(h.encode()), 0o644); err != nil {
@@ -75,8 +75,8 @@ func TestSeedsDrawEveryKindAndSurviveEncoding(t *testing.T) {
 		}
 	}
 	for name := range kinds {
-		if !drawn[name] {
-			t.Errorf("no seed draws %s", name)
+		if !drawn[name] || kinds[name].What == "" {
+			t.Errorf("no seed draws %s, or plan.Faults lacks it", name)
 		}
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/integration/internal/plan"
 )
 
 // A trigger is a step of a protocol for which an event can wait. These last only milliseconds, so a
@@ -19,7 +21,7 @@ const (
 var triggerNames = []string{raftElection, leaderChange, isrExpansion, isrShrink}
 
 // The values of event.Node that stand for the nodes of its trigger. The other one is then its peer.
-const firstNode, secondNode = -1, -2
+const firstNode, secondNode = plan.FirstNode, plan.SecondNode
 
 // healthyVoter stands for the second node of raftElection until the event begins.
 const healthyVoter = 0
@@ -31,13 +33,11 @@ const triggerWait = 30 * time.Second
 const notTriggered = "not triggered"
 
 // checkTrigger validates the fields of an event that refer to a trigger.
-func (e event) checkTrigger() error {
+func checkTrigger(e event) error {
 	switch {
-	case e.When == "" && e.Node < 0:
-		return fmt.Errorf(`event %d names the node of a trigger, but has no "when"`, e.Number)
 	case e.When != "" && !slices.Contains(triggerNames, e.When):
 		return fmt.Errorf("event %d has the unknown trigger %q: use one of %v", e.Number, e.When, triggerNames)
-	case e.When != "" && kinds[e.Kind].destructive:
+	case e.When != "" && kinds[e.Kind].Destructive:
 		return fmt.Errorf("event %d destroys data, so it must begin in a healthy cluster and cannot have a trigger", e.Number)
 	}
 	return nil

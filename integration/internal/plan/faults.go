@@ -70,8 +70,8 @@ const (
 	Reject
 )
 
-// largestPacket lets heartbeats and TLS handshakes pass.
-const largestPacket = 8950
+// LargestPacket is the limit of DropLarge in bytes. It lets heartbeats and TLS handshakes pass.
+const LargestPacket = 8950
 
 // Faults holds all kinds of events by name.
 var Faults = map[string]Fault{
@@ -187,7 +187,7 @@ func (l *Link) Add(e Event, node, from, to int) {
 	case Lag:
 		l.Delay = max(l.Delay, e.Latency())
 	case DropLarge:
-		l.MaxPacket = largestPacket
+		l.MaxPacket = LargestPacket
 	case Reject:
 		l.Rejected = true
 	}
