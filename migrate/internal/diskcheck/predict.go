@@ -7,7 +7,7 @@ const (
 	// checkpointBytes is what a checkpoint covers on a busy disk with enough free space.
 	checkpointBytes = 400 << 20
 	// usableShare is the part of a disk's time that commits and the metadata log leave for records.
-	usableShare = 0.6
+	usableShare = 0.5
 )
 
 // Prediction is how a node will fare on a disk, if the other nodes have similar ones.
