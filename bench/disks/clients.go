@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
@@ -80,11 +81,14 @@ func (r *round) consume(ctx context.Context, from kadm.ListedOffsets, done func(
 	return nil
 }
 
-// repeat times one request after another. One that the end of the round interrupts counts with its time so far.
+// repeat times one request after another, with its retries. One that the end of the round interrupts counts with its time so far.
 func (r *round) repeat(ctx context.Context, into *samples, c *kgo.Client, request func(context.Context, *kgo.Client, int64) error) error {
 	for n := int64(0); clock.Sleep(ctx, serialPause); n++ {
 		began := time.Since(r.start)
 		err := request(ctx, c, n)
+		for kerr.IsRetriable(err) && clock.Sleep(ctx, serialPause) {
+			err = request(ctx, c, n)
+		}
 		if r.measures(began) {
 			*into = append(*into, sample{began, time.Since(r.start) - began})
 		}

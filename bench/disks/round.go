@@ -46,7 +46,7 @@ func (r *round) expected() int { return int((r.to - r.from) * time.Duration(r.ra
 
 func (r *round) client(opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append(opts, kgo.SeedBrokers(r.cluster.Brokers...), kgo.MetadataMinAge(100*time.Millisecond),
-		kgo.DisableIdempotentWrite(), kgo.ProducerBatchCompression(kgo.NoCompression()))...)
+		kgo.DisableIdempotentWrite(), kgo.UnknownTopicRetries(-1), kgo.ProducerBatchCompression(kgo.NoCompression()))...)
 }
 
 func (r *round) run(parent context.Context) error {
