@@ -90,6 +90,7 @@ const (
 	DeletedTopicBound = 9
 	// SeparateOffsetRecords keeps the record of each of Kafka's stores when the other changes.
 	SeparateOffsetRecords = 9
-	// InferredRecreation infers from an offset of 0 that its topic was recreated.
+	// InferredRecreation is the only level at which an offset 0 without a committer is taken for the
+	// sign of a recreated topic. A tool's write looks the same.
 	InferredRecreation = 9
 )

@@ -127,7 +127,7 @@ func (o *opener) open() (err error) {
 	if err := o.resolveStart(); err != nil {
 		return err
 	}
-	if err := o.clampCleaned(); err != nil {
+	if err := l.compaction.clampCleaned(o.v.end); err != nil {
 		return err
 	}
 	if err := o.loadEpochs(); err != nil {
@@ -643,8 +643,6 @@ func (o *opener) resolveStart() error {
 	o.l.writer.bytesSince = 0
 	return o.create(o.cp.start)
 }
-
-func (o *opener) clampCleaned() error { return o.l.compaction.clampCleaned(o.v.end) }
 
 // loadEpochs takes the file for what was not scanned, and the scan for the rest. Without a good file all headers are read.
 func (o *opener) loadEpochs() error {

@@ -300,15 +300,11 @@ func (s *offsetsOwner) checkLateItems(c *statepb.CommitOffsets) []*statepb.Resul
 	return parts
 }
 
-// inferredRecreationLevel is the only feature level at which an offset 0 without a committer is taken for the
-// sign of a recreated topic. A tool's write looks the same.
-const inferredRecreationLevel = feature.InferredRecreation
-
 // awaitsFirstReader reports whether a consumer's commit must leave a partition's offset as it is, because it
 // stems from a deleted topic of the same name. owner is the partition's owner znode, or nil.
 func (s *offsetsOwner) awaitsFirstReader(group, topic string, partition int32, owner *Znode) bool {
 	o, committed := s.read.offset(group, topic, partition)
-	if s.meta.Level != inferredRecreationLevel {
+	if s.meta.Level != feature.InferredRecreation {
 		return committed && s.read.isRecreated(group, topic, partition, s.holders())
 	}
 	if byCoordinator := committed && o.Offset == 0 && o.By == "" && o.Origin == FromZnode; !byCoordinator {

@@ -17,7 +17,7 @@
 // open, and unapplied.go keeps the entries of a segment that is not at its path.
 //
 // A Journal is safe for concurrent use. The lock order is checkpointing, maintaining, restoring, mu.
-// Appends take only mu, which is never held during I/O.
+// Of these, appends take only mu, which is never held during I/O.
 package journal
 
 import (
