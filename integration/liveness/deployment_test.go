@@ -19,8 +19,10 @@ import (
 )
 
 const (
-	// givingUp outlasts a consumer's four attempts to rebalance.
-	givingUp = 10 * time.Second
+	// givingUp outlasts the attempts of every member on both systems. On barnabas, the trial of the shared view
+	// begins after two attempts, and it and its withdrawal can each cause four more. A member that is still
+	// retrying at the next join rebalances twice and repeats its backlog, on either system.
+	givingUp = 25 * time.Second
 	// stagger separates the starts of applications. Those in one JVM compete for Scala's JSON parser.
 	stagger = 5 * time.Second
 )
