@@ -7,7 +7,6 @@ import (
 	"os"
 	"strings"
 
-	"github.com/jcmturner/gokrb5/v8/client"
 	"github.com/jcmturner/gokrb5/v8/keytab"
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
@@ -65,7 +64,7 @@ func (l loader) kerberos() (sasl.Mechanism, error) {
 			return nil, fmt.Errorf("%s cannot be read, or is not a keytab", file) // the error may have the keys in it
 		}
 		user, realm, _ := strings.Cut(options["principal"], "@")
-		return newGSSAPI(client.NewWithKeytab(user, cmp.Or(realm, conf.LibDefaults.DefaultRealm), keys, conf), service), nil
+		return gssapiWithKeytab(user, cmp.Or(realm, conf.LibDefaults.DefaultRealm), keys, conf, service), nil
 	}
 	if !l.local {
 		return nil, errors.New(`sasl.jaas.config needs keyTab="...": brokers cannot use your ticket cache`)
@@ -75,11 +74,7 @@ func (l loader) kerberos() (sasl.Mechanism, error) {
 	if err != nil {
 		return nil, fmt.Errorf(`sasl.jaas.config names no keyTab="...", and there is no ticket cache (run kinit): %w`, err)
 	}
-	by, err := client.NewFromCCache(cache, conf)
-	if err != nil {
-		return nil, err
-	}
-	return newGSSAPI(by, service), nil
+	return gssapiWithTicketCache(cache, conf, service)
 }
 
 // jaasOptions returns the options of the login module. Their librdkafka equivalents take
