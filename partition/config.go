@@ -78,6 +78,8 @@ type Config struct {
 	// ReplacedAfter is how long a leader without a lease holds writes before it assumes that it was replaced. It follows
 	// from broker.session.timeout.ms and cluster.heartbeat.timeout.ms. Default 1 s.
 	ReplacedAfter time.Duration
+	// IsolatedAfter takes the place of ReplacedAfter while no follower fetches. Default: ReplacedAfter.
+	IsolatedAfter time.Duration
 	// ReplicaFetchBytes is replica.fetch.max.bytes, per partition and reply. Default 1 MiB. The first batch always comes.
 	ReplicaFetchBytes int
 	// ReplicaReplyBytes bounds a reply to a replica over all partitions. Default 10 MiB.
@@ -127,6 +129,7 @@ func (c Config) withDefaults() Config {
 	dur(&c.ReplicaLagMax, 10*time.Second)
 	dur(&c.ReplicaFetchWait, fetchsession.MaxWait)
 	dur(&c.ReplacedAfter, lease.ReplacedAfter(0, 0))
+	dur(&c.IsolatedAfter, c.ReplacedAfter)
 	dur(&c.RetryFailed, 10*time.Second)
 	c.Cleaner = c.Cleaner.withDefaults()
 	dur(&c.RetentionCheck, 5*time.Minute)

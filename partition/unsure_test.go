@@ -12,12 +12,16 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
+func withTimeouts(session, raftHeartbeat time.Duration) Config {
+	return Config{ReplacedAfter: lease.ReplacedAfter(session, raftHeartbeat), IsolatedAfter: lease.IsolatedAfter(session, raftHeartbeat)}
+}
+
 // A node that is both controller and follower ends both kinds of lease when it pauses.
 func TestUnsureLeaderHoldsWritesForTheConfiguredTimeouts(t *testing.T) {
 	for _, timeouts := range [][2]time.Duration{{9 * time.Second, 6 * time.Second}, {9 * time.Second, 0}, {0, 6 * time.Second}} {
 		t.Run(fmt.Sprint(timeouts), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := tenRecords(t, Config{ReplacedAfter: lease.ReplacedAfter(timeouts[0], timeouts[1])})
+				c := tenRecords(t, withTimeouts(timeouts[0], timeouts[1]))
 				leader := c.leader("t", 0)
 				c.noQuorum.Store(true)
 				c.brokers[3].unreachable.Store(leader.id, true)
@@ -46,6 +50,41 @@ func TestUnsureLeaderHoldsWritesForTheConfiguredTimeouts(t *testing.T) {
 					}
 				}
 			})
+		})
+	}
+}
+
+// A leader that is cut off is replaced after the session timeout, however long an election may take.
+func TestOnlyAFollowedLeaderWaitsForAnElection(t *testing.T) {
+	for _, followed := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			c := tenRecords(t, withTimeouts(9*time.Second, 6*time.Second))
+			leader := c.leader("t", 0)
+			c.noQuorum.Store(true)
+			c.brokers[3].unreachable.Store(leader.id, true)
+			if !followed {
+				c.brokers[2].unreachable.Store(leader.id, true)
+			}
+			time.Sleep(3 * time.Second)
+			results := make(chan error, 2)
+			for _, acks := range []int16{1, -1} {
+				go func() { results <- leader.produce("t", 0, acks, time.Minute, batchOf(t, "held")).Err }()
+			}
+			if time.Sleep(5 * time.Second); len(results) > 0 {
+				t.Fatalf("followed: %t: a write ended within the session timeout: %v", followed, <-results)
+			}
+			time.Sleep(5 * time.Second)
+			if replaced := leader.m.Replaced("t", 0); replaced == followed || (len(results) == 0) != followed {
+				t.Errorf("followed: %t: after the session timeout, replaced = %t and %d writes have ended", followed, replaced, len(results))
+			}
+			if err := leader.produce("t", 0, 0, 0, batchOf(t, "new")).Err; (err == nil) != followed {
+				t.Errorf("followed: %t: a write after the session timeout: %v", followed, err)
+			}
+			for range cap(results) {
+				if err := <-results; !errors.Is(err, ErrNotLeader) {
+					t.Errorf("followed: %t: %v, want ErrNotLeader", followed, err)
+				}
+			}
 		})
 	}
 }

@@ -27,7 +27,7 @@ type Env struct {
 
 	UnsyncedAcks, ReadBelowMinISR, ReadNearby     bool
 	ReplicaLagMax, ReplicaFetchWait, RetryFailed  time.Duration
-	ReplacedAfter                                 time.Duration
+	ReplacedAfter, IsolatedAfter                  time.Duration
 	ReplicaFetchBytes, ReplicaReplyBytes, Workers int
 
 	FS          vfs.FS

@@ -14,7 +14,7 @@ import "github.com/barnabas-mq/barnabas/internal/id"
 // admitOne rejects a write with acks=0 or 1 from the time at which the first held write fails. Further
 // retries would only leave duplicates in the log.
 func (ld *leadership) admitOne() error {
-	if now := ld.env.Clock.Boot(); !ld.holdsLease(now) && now-ld.term.leaseLostAt >= max(ld.env.ReplacedAfter, MinAckWait) {
+	if now := ld.env.Clock.Boot(); !ld.holdsLease(now) && now-ld.term.leaseLostAt >= max(ld.replacedAfter(now), MinAckWait) {
 		return ld.errIsolated()
 	}
 	return nil

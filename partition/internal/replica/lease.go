@@ -84,7 +84,15 @@ func (ld *leadership) errIsolated() error {
 }
 
 func (ld *leadership) replaced(now time.Duration) bool {
-	return ld.role == Leading && ld.term.leaseLostAt != 0 && now-ld.term.leaseLostAt >= ld.env.ReplacedAfter
+	return ld.role == Leading && ld.term.leaseLostAt != 0 && now-ld.term.leaseLostAt >= ld.replacedAfter(now)
+}
+
+// replacedAfter returns how long this leader must lack a lease before it assumes that it was replaced.
+func (ld *leadership) replacedAfter(now time.Duration) time.Duration {
+	if ld.followers.lease.Followed(now, ld.leaseMembers()) {
+		return ld.env.ReplacedAfter
+	}
+	return ld.env.IsolatedAfter
 }
 
 // leaseMembers lists the electable followers.
