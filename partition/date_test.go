@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/clock/date"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
@@ -18,7 +17,7 @@ func TestOnlySizeLimitsApplyWithoutADate(t *testing.T) {
 		cfg := fastRetention
 		cfg.RetentionMs, cfg.RetentionBytes, cfg.SegmentBytes = 1000, 2000, 1000
 		c := newCluster(t, 1, cfg)
-		c.clock.date.Update(date.Survey{Voters: 3, SelfVotes: true})
+		c.clock.dispute()
 		c.createTopic("t", 1, []int32{1})
 		for range 10 {
 			must(t, c.leader("t", 0).produce("t", 0, -1, time.Minute, batchAt(t, time.Now(), 400)).Err)
@@ -35,7 +34,7 @@ func TestOnlySizeLimitsApplyWithoutADate(t *testing.T) {
 func TestCompactionKeepsTombstonesWithoutADate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, Config{Cleaner: Cleaner{Every: time.Second}})
-		c.clock.date.Update(date.Survey{Voters: 3, SelfVotes: true})
+		c.clock.dispute()
 		c.createTopic("t", 1, []int32{1})
 		c.setConfig("t", "cleanup.policy", "compact", "segment.bytes", "200", "min.cleanable.dirty.ratio", "0.01", "delete.retention.ms", "60000")
 		b := c.leader("t", 0)

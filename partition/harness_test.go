@@ -105,6 +105,11 @@ func (c *testClock) confirm() {
 	c.date.Update(date.Survey{Voters: 3, SelfVotes: true, Others: []date.Reading{right, right}})
 }
 
+// dispute makes the only other voter that responds report a wrong date.
+func (c *testClock) dispute() {
+	c.date.Update(date.Survey{Voters: 3, SelfVotes: true, Others: []date.Reading{{}}})
+}
+
 func (c *testClock) Now() time.Time {
 	return time.Now().Add(time.Duration(c.jump.Load() + c.wall.Load()))
 }

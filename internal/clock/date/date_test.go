@@ -102,3 +102,28 @@ func TestFilesDoNotAgeByAClockThatWasBehind(t *testing.T) {
 		t.Errorf("a file written after the correction counts from %v", got)
 	}
 }
+
+// Leaders keep taking writes without a quorum, so their retention must continue.
+func TestAgreementOutlastsTheMajority(t *testing.T) {
+	for name, c := range map[string]struct {
+		before, after time.Duration // the errors of all clocks, and later of this node's
+		others        []time.Duration
+		waits         bool
+	}{
+		"steady clock":           {},
+		"clock is set ahead":     {after: year, waits: true},
+		"another voter disputes": {others: []time.Duration{year}, waits: true},
+		"majority had jumped":    {before: year, after: year, waits: true},
+	} {
+		m := new(machine)
+		clock := New(m)
+		clock.Update(m.survey(3, 0, 0))
+		m.offset = c.before
+		clock.Update(m.survey(3, c.before, c.before))
+		m.boot, m.offset = 24*time.Hour, c.after
+		clock.Update(m.survey(3, c.others...))
+		if reached, ok := clock.Confirmed(); ok == c.waits || ok && !reached.Equal(m.actual()) {
+			t.Errorf("%s: %+v", name, clock.Status())
+		}
+	}
+}

@@ -31,7 +31,7 @@ type Survey struct {
 
 // Status is the date at one moment.
 type Status struct {
-	Confirmed bool          // a majority of the voters agrees
+	Confirmed bool          // a majority of the voters agrees, or did before it fell silent
 	Disputed  bool          // a majority has responded, but none agrees
 	Reached   time.Time     // see Clock.Confirmed; zero unless Confirmed
 	Estimate  time.Time     // see Clock.Now
@@ -95,6 +95,8 @@ func (t *tracker) observe(system time.Time, boot time.Duration) Status {
 	if confirmed {
 		steady := t.follow(*t.agreed)
 		s.Reached, s.Jump = earlier(earlier(steady, agreed), s.Estimate), agreed.Sub(steady)
+	} else if !s.Disputed && t.jumped == nil && agree(system, last) { // too few voters respond, and nothing has changed
+		s.Confirmed, s.Reached = true, earlier(last, system)
 	}
 	return s
 }
