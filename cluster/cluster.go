@@ -101,7 +101,7 @@ func New(cfg Config) (*Cluster, error) {
 		cfg: cfg, log: cfg.Logger,
 		self: Identity{ClusterID: cfg.ClusterID, Directory: cfg.Directory, Incarnation: cfg.Incarnation, Broker: id.NoBroker,
 			Version: cfg.Version, MinLevel: cfg.MinLevel, MaxLevel: cfg.MaxLevel, Addr: cfg.Advertise},
-		incarnations: incarnations{confirmed: map[id.DirectoryID]uint64{}, checks: map[incarnation]*incarnationCheck{}},
+		incarnations: incarnations{confirmed: map[id.DirectoryID]uint64{}, witnessed: map[id.DirectoryID]uint64{}, checks: map[incarnation]*incarnationCheck{}},
 		names:        map[string]*hostName{},
 		handlers:     map[string]handler{},
 		addrs:        map[id.DirectoryID]string{},
@@ -113,6 +113,7 @@ func New(cfg Config) (*Cluster, error) {
 		listeners:    map[*streams]struct{}{},
 	}
 	c.keys.Store(cfg.Keys)
+	c.Handle(methodIncarnation, c.incarnations.handleQuery)
 	var err error
 	if c.blank, err = trust.Blank(); err != nil {
 		return nil, err

@@ -29,12 +29,12 @@ type site struct {
 	delay   time.Duration
 }
 
-const ipA, ipB, ipOther = "127.0.0.1", "127.0.0.2", "127.0.0.3"
+const ipA, ipB, ipOther, ipC = "127.0.0.1", "127.0.0.2", "127.0.0.3", "127.0.0.4"
 
 func onSite(t *testing.T, test func(*testing.T, *site)) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &site{t: t, net: memnet.New(), hosts: map[string]*memnet.Host{}, records: map[string]string{"a": ipA, "b": ipB}}
-		for _, ip := range []string{ipA, ipB, ipOther} {
+		s := &site{t: t, net: memnet.New(), hosts: map[string]*memnet.Host{}, records: map[string]string{"a": ipA, "b": ipB, "c": ipC}}
+		for _, ip := range []string{ipA, ipB, ipOther, ipC} {
 			s.hosts[ip] = s.net.AddHost(netip.MustParseAddr(ip))
 		}
 		test(t, s)
@@ -124,6 +124,38 @@ func TestOnlyTheProcessAtTheAddressIsBelieved(t *testing.T) {
 		s.wantCodes("a copy with its own address", moved, CodeDuplicate, CodeDuplicate)
 		original.Stop()
 		s.wantCodes("a node that has moved", moved, 0, 0)
+	})
+}
+
+func TestWitnessConfirmsAMemberThatCannotBeDialed(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		a := s.start("a", ipA, func(c *Config) {
+			c.Lookup = func(ctx context.Context, host string) ([]string, error) {
+				if host == "b" {
+					return []string{"127.0.0.9"}, nil
+				}
+				return s.lookup(ctx, host)
+			}
+		})
+		s.net.AddHost(netip.MustParseAddr("127.0.0.9")).Start()
+		a.SetAddress("c", "c:1")
+		original, duplicate, witness := s.start("b", ipB), s.start("b", ipOther), s.start("c", ipC)
+		wantAfterCheck := func(when string, from *Cluster, raft Code) {
+			t.Helper()
+			time.Sleep(redialAfter)
+			_, _ = from.Call(testCtx(t), ToDirectory("a"), "raft", nil)
+			s.wantCodes(when, from, 0, raft)
+		}
+		wantAfterCheck("before anyone has reached it", original, CodeStranger)
+		s.wantProbe("by the witness", witness, nil)
+		wantAfterCheck("the original", original, 0)
+		wantAfterCheck("a copy", duplicate, CodeStranger)
+
+		witness.Stop()
+		time.Sleep(2 * checkMemory)
+		wantAfterCheck("the original, after the witness has stopped", original, 0)
+		original.Stop()
+		wantAfterCheck("a copy while the original is down", duplicate, CodeStranger)
 	})
 }
 

@@ -13,8 +13,8 @@ import (
 )
 
 // A copy of a data directory has the ID and the certificate of its original. Only the address tells
-// them apart, so an incarnation is confirmed by a handshake on a connection that this node has dialed.
-// See "Copies of nodes" in docs/design/peers.md.
+// them apart, so an incarnation is confirmed by a handshake on a connection that this node has dialed,
+// or else a witness (witness.go). See "Copies of nodes" in docs/design/peers.md.
 
 const (
 	// checkLifetime is how long the result of a check is reused.
@@ -39,14 +39,21 @@ type incarnationCheck struct {
 // incarnations records which process each member is.
 type incarnations struct {
 	mu        sync.Mutex
-	confirmed map[id.DirectoryID]uint64
+	confirmed map[id.DirectoryID]uint64 // the last one that this node has found at the member's address
+	witnessed map[id.DirectoryID]uint64 // one that only a witness has found there since
 	checks    map[incarnation]*incarnationCheck
+}
+
+func (in *incarnations) acceptsLocked(i incarnation) bool {
+	witnessed, ok := in.witnessed[i.directory]
+	return in.confirmed[i.directory] == i.number || ok && witnessed == i.number
 }
 
 // confirm records the process that has responded at a member's address.
 func (in *incarnations) confirm(peer Identity) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
+	delete(in.witnessed, peer.Directory)
 	if in.confirmed[peer.Directory] != peer.Incarnation {
 		in.confirmed[peer.Directory] = peer.Incarnation
 		maps.DeleteFunc(in.checks, func(i incarnation, _ *incarnationCheck) bool { return i.directory == peer.Directory })
@@ -62,12 +69,13 @@ func (in *incarnations) mayHaveMoved(d id.DirectoryID) bool {
 			return true
 		}
 	}
-	return false
+	_, foundOnlyByWitness := in.witnessed[d]
+	return foundOnlyByWitness
 }
 
 // checkIncarnation refuses a caller if another process responds at its address. If nothing responds
 // there, the caller may be a copy of a node that is restarting, or a member behind an outdated DNS
-// record. It is then refused only if strict is set.
+// record. It is then refused only if strict is set, and until a witness confirms it.
 func (c *Cluster) checkIncarnation(ctx context.Context, peer Peer, strict bool) error {
 	if !peer.Member {
 		return nil
@@ -75,7 +83,7 @@ func (c *Cluster) checkIncarnation(ctx context.Context, peer Peer, strict bool) 
 	in, key := &c.incarnations, incarnation{peer.Directory, peer.Incarnation}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if in.confirmed[key.directory] == key.number {
+	if in.acceptsLocked(key) {
 		return nil
 	}
 	check := in.checks[key]
@@ -100,7 +108,7 @@ func (c *Cluster) checkIncarnation(ctx context.Context, peer Peer, strict bool) 
 			return ctx.Err()
 		}
 	}
-	if in.confirmed[key.directory] == key.number || !strict && CodeOf(check.refusal) != CodeDuplicate {
+	if in.acceptsLocked(key) || !strict && CodeOf(check.refusal) != CodeDuplicate {
 		return nil
 	}
 	return check.refusal
@@ -113,9 +121,12 @@ func (c *Cluster) runCheck(check *incarnationCheck, peer Identity) {
 			"cluster: refusing a process that does not respond at its member's address", "directory", peer.Directory, "error", refusal)
 	}
 	c.incarnations.mu.Lock()
-	defer c.incarnations.mu.Unlock()
 	close(check.running)
 	check.running, check.ended, check.refusal = nil, time.Now(), refusal
+	c.incarnations.mu.Unlock()
+	if CodeOf(refusal) == CodeStranger { // after the check has ended, so that no call waits for a silent witness
+		c.askWitness(peer)
+	}
 }
 
 // locate probes the member's known address and then, in case it has moved, the one that the caller
