@@ -36,6 +36,8 @@ func TestChartBrokerKeys(t *testing.T) {
 		{"external: {" + published + "}", "zookeeper.set.acl", ""},
 		{"external: {" + published + ", protocol: SSL}\nconfig: {zookeeper: {set.acl: false}}", "zookeeper.set.acl", "false"},
 		{"initialUser: {existingSecret: first-user}", "barnabas.initial.user", "admin"},
+		{"founded: true", "barnabas.allow.different.settings", "true"},
+		{"founded: true\nperBroker: {0: {log.retention.ms: -1}}", "barnabas.allow.different.settings", ""},
 		{"maintenance: [0, 1]", "barnabas.maintenance", "true"},
 		{"maintenance: [0, 2]", "barnabas.maintenance", ""},
 		{"perBroker: {1: {broker.rack: b}, 2: {broker.rack: c}}\nconfig: {broker.rack: a}", "broker.rack", "b"},

@@ -119,6 +119,8 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "-" | 
 {{- end }}
 {{- if or $top.Values.founded (ge .number 3) }}
   {{- $keys = merge $keys (dict "barnabas.join" (join "," $others) "barnabas.replace" true) }}
+  {{- /* Pods that share all settings differ only during a rolling update, which waits for the new pod. */}}
+  {{- if not $top.Values.perBroker }}{{ $_ := set $keys "barnabas.allow.different.settings" true }}{{ end }}
 {{- else }}
   {{- $keys = merge $keys (dict "barnabas.directory.id" (printf "%s-%d" $name .number) "barnabas.voters" (join "," $founders)) }}
 {{- end }}
