@@ -92,6 +92,8 @@ func (n *node) assembleLeading() {
 		Dial:    func(ctx context.Context, s raftmeta.Server) error { return n.peers.Dial(ctx, s.ID, s.Addr) },
 		Heard:   n.peers.GossipPeers,
 		Unfound: func(ctx context.Context) string { _, why := n.peers.Reachable(ctx); return why },
+
+		YieldPartitions: func(ctx context.Context, v *state.View) { n.parts.YieldIfDemoted(ctx, v) },
 	})
 	n.reporter = cluster.NewReporter(cluster.ReporterConfig{
 		Caller: n.cluster, Clock: n.clock, Directory: n.dir.Directory, Self: n.life.ReportingEpoch, Vote: n.raft.Vote, Leader: leaders{n.raft}.Leader, Log: n.log.With("component", "cluster"),

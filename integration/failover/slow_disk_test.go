@@ -60,6 +60,25 @@ func TestSlowRaftLeaderIsNotFencedByItsSuccessor(t *testing.T) {
 	})
 }
 
+// A node applies no metadata while it stores a new term, so it must know its partitions' new leaders by then.
+func TestSlowRaftLeaderKeepsReplicatingDuringItsHandover(t *testing.T) {
+	for _, replicas := range []int{2, 3} {
+		t.Run(fmt.Sprint("replicas=", replicas), func(t *testing.T) {
+			harness.Run(t, func(t *testing.T) {
+				c := startLoaded(t, replicas)
+				slow := harness.Controller(t, c.Brokers())
+				c.Node(slow).Strike(slowestDisk)
+				fixture.AwaitLog(t, c.Node(slow), "transferring Raft leadership")
+				for range 5 {
+					c.wantWrites(9 * time.Second) // less than replica.lag.time.max.ms
+				}
+				c.awaitDemotion(slow)
+				c.wantNoLoss()
+			})
+		})
+	}
+}
+
 // A broker with a slow disk applies its registration later than the session timeout allows.
 func TestSlowBrokerStaysRegistered(t *testing.T) {
 	harness.Run(t, func(t *testing.T) {

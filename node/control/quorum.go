@@ -51,7 +51,7 @@ type Reached struct {
 	Failed map[id.DirectoryID]string `json:"failed"` // dial errors by node
 }
 
-// QuorumConfig is what a Quorum needs; all fields but Log are required.
+// QuorumConfig is what a Quorum needs; all fields but Log and YieldPartitions are required.
 type QuorumConfig struct {
 	Self  id.DirectoryID
 	Views Views
@@ -67,6 +67,8 @@ type QuorumConfig struct {
 	Entrust func(ctx context.Context, node id.DirectoryID) error
 	// Heard returns the other nodes that gossip considers alive. Call Look when they change.
 	Heard func() []raftmeta.Server
+	// YieldPartitions transfers this node's partitions if the view shows it as demoted.
+	YieldPartitions func(context.Context, *state.View)
 	// ReplaceAfter is how long a voter may be unavailable before it is replaced. 0 means never.
 	ReplaceAfter time.Duration
 	Log          *slog.Logger
@@ -404,8 +406,7 @@ func (q *Quorum) Run(ctx context.Context) {
 			q.cfg.Log.Info("transferring Raft leadership to a broker, where clients can reach the coordinators", "next", relief.ID)
 			err = q.cfg.Raft.TransferTo(ctx, relief.Server)
 		case relief != nil && isSlow(q.cfg.Self, seats):
-			q.cfg.Log.Warn("transferring Raft leadership because this node's disk is slow", "next", relief.ID)
-			err = q.cfg.Raft.TransferTo(ctx, relief.Server)
+			err = q.yieldForSlowDisk(ctx, relief.Server)
 		case relief != nil && time.Since(begun) >= maxStartupWait:
 			q.cfg.Log.Info("transferring Raft leadership to a ready voter because this node is still loading its logs", "next", relief.ID)
 			err = q.cfg.Raft.TransferTo(ctx, relief.Server)
@@ -423,6 +424,17 @@ func (q *Quorum) Run(ctx context.Context) {
 		}
 		pause = q.awaitNextSurvey(ctx, pause, !outvoted && unfound == "" && dismissed && readmitted && settled(q.cfg.Self, seats, most))
 	}
+}
+
+// yieldForSlowDisk transfers this node's partitions, and then Raft leadership. A new term costs the node
+// about six syncs, in which it applies no entry. It would not fetch from partition leaders that were
+// elected meanwhile, and their producers would wait for it.
+func (q *Quorum) yieldForSlowDisk(ctx context.Context, next raftmeta.Server) error {
+	if q.cfg.YieldPartitions != nil {
+		q.cfg.YieldPartitions(ctx, q.view())
+	}
+	q.cfg.Log.Warn("transferring Raft leadership because this node's disk is slow", "next", next.ID)
+	return q.cfg.Raft.TransferTo(ctx, next)
 }
 
 // Stays reports whether this node is the leader and has no connectivity reason to step down.
