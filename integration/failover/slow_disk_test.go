@@ -2,11 +2,13 @@ package failover
 
 import (
 	"fmt"
+	"maps"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/go-zookeeper/zk"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -77,6 +79,28 @@ func TestSlowRaftLeaderKeepsReplicatingDuringItsHandover(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestSlowBrokerKeepsThePartitionsThatNeedIt(t *testing.T) {
+	harness.Run(t, func(t *testing.T) {
+		c := startLoaded(t, 3)
+		setMinISR := func(value string) {
+			if _, err := c.admin.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Name: "min.insync.replicas", Value: &value}}, c.topics...); err != nil {
+				t.Fatal(err)
+			}
+		}
+		setMinISR("3")
+		slow, before := harness.Controller(t, c.Brokers())%3+1, c.layout()
+		c.Node(slow).Strike(slowestDisk)
+		fixture.AwaitLog(t, c.Node(slow), "demoted=true")
+		time.Sleep(30 * time.Second)
+		if after := c.layout(); !maps.Equal(after, before) {
+			t.Errorf("the demotion changed %v to %v", before, after)
+		}
+		setMinISR("2")
+		c.awaitDemotion(slow)
+		c.wantNoLoss()
+	})
 }
 
 // A broker with a slow disk applies its registration later than the session timeout allows.

@@ -65,7 +65,7 @@ type Situation struct {
 	Others Tally
 
 	Voters  int  // for Withdraw: the number of voters, including this node if it is one
-	MinISR  int  // for LeaveISR: min.insync.replicas
+	MinISR  int  // for LeaveISR and Transfer: min.insync.replicas
 	Lasting bool // for Isolate: the stall has outlasted an interruption of shared storage
 }
 
@@ -92,6 +92,12 @@ func Decide(s Situation) Verdict {
 		required = s.Voters/2 + 1
 	case Demote:
 		required = (others.Unknown+others.Working+others.Impaired)/2 + 1
+	case Transfer:
+		// If every commit needs a slow node, a transfer gains nothing. Writes would stop until the node
+		// has stored the election, and could then be rejected for its lag.
+		if s.Fault == SlowDisk {
+			required = max(s.MinISR, 1)
+		}
 	case LeaveISR:
 		required = s.requiredISR()
 	case Isolate:

@@ -36,6 +36,10 @@ func (s *Set) TransferLeadership(ctx context.Context, fault stepaside.Fault, cho
 		r.mu.Lock()
 		row, writers := r.lead.writableSuccessors()
 		r.mu.Unlock()
+		beforeProbes := stepaside.Situation{Fault: fault, Action: stepaside.Transfer, MinISR: r.Meta.minISR(), Others: stepaside.Tally{Unknown: len(writers)}}
+		if stepaside.Decide(beforeProbes) == stepaside.Stay {
+			continue
+		}
 		to, verdict := firstSuccessor(fault, writers, probe)
 		if verdict != stepaside.Go {
 			continue
