@@ -36,6 +36,7 @@ func newColdLog(t *testing.T) *coldLog {
 	c.setConfig("t", "retention.ms", "-1")
 	c.setConfig("t", "segment.ms", "9000000000000") // markers are decades newer than the records
 	c.setConfig("t", "remote.storage.enable", "true")
+	synctest.Wait() // replicas apply settings asynchronously, and the first marker would roll the segment
 	w := c.writer("w")
 	for i := range 6 {
 		if i == 2 || i == 4 {
