@@ -70,6 +70,9 @@ func (c *Consumer) attempt(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := c.showTrigger(ctx, gen); err != nil {
+		return err
+	}
 	if err := c.register(ctx, gen); err != nil {
 		return err
 	}
@@ -80,6 +83,9 @@ func (c *Consumer) attempt(ctx context.Context) error {
 	if len(brokers) == 0 {
 		c.cfg.Log.Warn("no broker is registered; waiting for one", "group", c.cfg.Group)
 		return nil // brokers() armed a watch
+	}
+	if err := c.showAttempt(ctx, gen); err != nil {
+		return err
 	}
 	c.stopReading()
 	if !c.cfg.DisableAutoCommit {
@@ -103,6 +109,9 @@ func (c *Consumer) attempt(ctx context.Context) error {
 		return err
 	}
 	if err := c.claimAll(ctx, gen, claims, offsets); err != nil {
+		return err
+	}
+	if err := c.showFinished(ctx, gen); err != nil {
 		return err
 	}
 	c.cfg.Assigned(claims)
