@@ -90,6 +90,9 @@ func (f *Findings) requireBrokers(in *inspection) {
 
 func (r *CheckReport) readSettings(h *Host) {
 	r.Authorizer, r.KeptDefaults = h.Config.Authorizer != nil, kafkameta.KeptDefaults(r.Release, h.Properties)
+	if h.ZooKeeperOnly { // see planController
+		r.KeptDefaults = slices.DeleteFunc(r.KeptDefaults, func(d kafkameta.Default) bool { return d.Key == setting.UncleanLeaderElectionEnable.Broker })
+	}
 	for _, l := range h.Config.Listeners {
 		text := l.Protocol + " on " + l.Address()
 		if l.SASL != nil {

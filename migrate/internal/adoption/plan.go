@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
@@ -246,6 +247,10 @@ func (h *Host) planController(ctx context.Context, in *inspection, tree *zkclien
 	p.Derived["admin.port"] = "-1" // a zoo.cfg has no users to protect it with
 	p.Derived["zookeeper.chroots"] = p.Chroot
 	p.Derived["barnabas.join"] = strings.Join(slices.Sorted(maps.Values(p.Peers)), ",")
+	// A zoo.cfg does not show the brokers' settings, and a refusal would come after ZooKeeper has stopped.
+	// The node leads the quorum only until a broker can, so unclean elections are left to the brokers.
+	p.Derived["barnabas.allow.different.settings"] = "true"
+	p.Derived[setting.UncleanLeaderElectionEnable.Broker] = "false"
 	if len(tree.Nodes[p.Chroot+"/brokers/topics"].ACL) > 0 {
 		p.Derived["zookeeper.set.acl"] = "true"
 	}
