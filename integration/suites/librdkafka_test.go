@@ -90,9 +90,11 @@ func librdkafka(t *testing.T, c *harness.Cluster, env []string, args ...string) 
 	if err := os.WriteFile(config, []byte("bootstrap.servers="+c.Bootstrap()+"\ntest.timeout.multiplier=3\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	// The release check sets both variables. TESTS would filter out every test, and CI skips or relaxes some.
+	uninherited := []string{"TESTS=", "CI="}
 	env = append(env, "RDKAFKA_TEST_CONF="+config, "BROKERS="+c.Bootstrap(), "KAFKA_PATH="+scripts(t), "TEST_KAFKA_VERSION=4.0.0",
 		"LD_LIBRARY_PATH="+filepath.Join(tree, "src")+":"+filepath.Join(tree, "src-cpp"))
-	out := output(t, filepath.Join(tree, "tests"), env, "stdbuf", append([]string{"-oL", "./test-runner", "-L", "-K"}, args...)...) // an abort would lose buffered output
+	out := output(t, filepath.Join(tree, "tests"), append(uninherited, env...), "stdbuf", append([]string{"-oL", "./test-runner", "-L", "-K"}, args...)...) // an abort would lose buffered output
 	if !regexp.MustCompile(summary).MatchString(out) {
 		t.Errorf("%s: librdkafka's tests ended without a summary; their last lines:\n%s", env[:2], out[max(0, len(out)-2000):])
 	}
