@@ -226,6 +226,10 @@ const defaultSessionTimeout = 6 * time.Second
 // modernHeartbeat is a KafkaConsumer's default interval, after which it learns of a rebalance.
 const modernHeartbeat = 3 * time.Second
 
+// rebalancesAfterExpiry is how many rebalances in a row a JVM consumer queues for itself when it finds its
+// session expired. On either system, a race decides whether it reads between them.
+const rebalancesAfterExpiry = 3
+
 // allowedPause returns the longest pause that barnabas may have in a window. On Kafka the two kinds of
 // member both read every record, so a mixed group never pauses there. With one owner per partition, a
 // handover takes a listener's delay and a heartbeat.
@@ -234,7 +238,7 @@ func (a application) allowedPause(w window, onKafka time.Duration) time.Duration
 		onKafka = max(onKafka, a.Delay+modernHeartbeat)
 	}
 	if w.Event == freeze { // the frozen members may have had no partitions on Kafka
-		onKafka = max(onKafka, a.Delay+defaultSessionTimeout)
+		onKafka = max(onKafka, a.Delay+defaultSessionTimeout, rebalancesAfterExpiry*a.Delay)
 	}
 	return onKafka + extraPause
 }
