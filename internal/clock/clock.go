@@ -7,6 +7,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/faultinject"
 	"github.com/barnabas-mq/barnabas/internal/platform"
 )
 
@@ -24,7 +25,7 @@ type System struct{}
 var _ Clock = System{}
 
 // Now returns time.Now.
-func (System) Now() time.Time { return withSkew(time.Now()) }
+func (System) Now() time.Time { return faultinject.Skew(time.Now()) }
 
 // Boot returns the operating system's time since boot, including suspend.
 func (System) Boot() time.Duration { return platform.Boot() }

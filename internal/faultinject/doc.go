@@ -1,6 +1,6 @@
 // Package faultinject injects disk, clock and network faults into a broker without root privileges. It
-// is active only with the build tag chaos. A goroutine then polls the control file named by
-// BARNABAS_STRIKE and publishes its contents atomically.
+// is active only if cmd/barnabas is built with the tag chaos. A goroutine then polls the control file
+// named by BARNABAS_STRIKE and publishes its contents atomically.
 //
 // The file has one key=value per line, and an empty file clears all faults:
 //   - disk=full fails writes that need more space.

@@ -1,5 +1,3 @@
-//go:build chaos
-
 package faultinject
 
 import (
@@ -12,20 +10,15 @@ import (
 
 const pollInterval = 20 * time.Millisecond
 
-// File is the path of the control file, or "" if there is none.
-var File = os.Getenv("BARNABAS_STRIKE")
-
+// current is nil unless Watch was called.
 var current atomic.Pointer[Faults]
 
-func init() {
-	current.Store(&Faults{})
-	if File == "" {
-		return
-	}
-	current.Store(read(File)) // before anything else runs
+// Watch injects the faults of a control file for the rest of the process's life.
+func Watch(file string) {
+	current.Store(read(file))
 	go func() {
 		for range time.Tick(pollInterval) {
-			current.Store(read(File))
+			current.Store(read(file))
 		}
 	}()
 }
@@ -36,7 +29,20 @@ func read(file string) *Faults {
 }
 
 // Now returns the faults currently in effect.
-func Now() Faults { return *current.Load() }
+func Now() Faults {
+	if faults := current.Load(); faults != nil {
+		return *faults
+	}
+	return Faults{}
+}
+
+// Skew adds the injected clock skew to a reading of the wall clock.
+func Skew(t time.Time) time.Time {
+	if faults := current.Load(); faults != nil {
+		return t.Add(faults.Clock)
+	}
+	return t
+}
 
 // Control is a net.Dialer.Control that refuses connections as a firewall's REJECT rule does.
 func Control(_, address string, _ syscall.RawConn) error {

@@ -21,7 +21,7 @@ var Closed = []string{"cmd", "integration", "bench", "tools"}
 
 // Components is the allowed import graph. Every package must belong to one of its components.
 var Components = []Component{
-	{Dir: "cmd", Imports: []string{"internal/terminal", "mirror/compare", "internal/request", "node", "node/config", "node/configload", "cli", "cli/zkconsumer", "cli/devcluster", "cli/demo", "migrate", "internal/display", "zkcompat/zkclient"}},
+	{Dir: "cmd", Imports: []string{"internal/faultinject", "internal/vfs", "internal/terminal", "mirror/compare", "internal/request", "node", "node/config", "node/configload", "cli", "cli/zkconsumer", "cli/devcluster", "cli/demo", "migrate", "internal/display", "zkcompat/zkclient"}},
 	{Dir: "cli", Imports: []string{"internal/terminal", "internal/archive/api", "internal/recovery", "mirror/compare", "mirror", "internal/clientauth", "internal/mirror/api", "cli/zkconsumer", "cli/devcluster", "cli/demo", "cli/verify", "cli/verify/check", "cli/balance", "cli/zkimport", "partition/log", "partition/record", "internal/javaconf", "internal/vfs", "internal/request", "internal/display", "internal/tlsfiles"}}, // `log` reads a stopped broker's files
 	{Dir: "cli/demo", Imports: []string{"cli/devcluster"}},
 	{Dir: "cli/zkconsumer"}, // a client like any other: independent of our server's code

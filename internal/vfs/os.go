@@ -13,7 +13,10 @@ import (
 
 // OS is the machine's file system. Files are made with mode 0640, directories with 0750. Its
 // Tracker reports the operations that hang.
-func OS() FS { return trackedFS{withInjectedFaults(osFS{}), osTracker} }
+func OS() FS { return trackedFS{osDisk, osTracker} }
+
+// osDisk is what OS tracks. Only InjectIntoOS replaces it.
+var osDisk FS = osFS{}
 
 type osFS struct{}
 

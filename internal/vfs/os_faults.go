@@ -1,5 +1,3 @@
-//go:build chaos
-
 package vfs
 
 import (
@@ -14,14 +12,19 @@ import (
 // rarely hit a torn file.
 const longestSync = 10 * time.Millisecond
 
-// held is process-wide, so that all components see each other's buffered writes.
-var held = WithHeldWrites(below(), rand.New(rand.NewPCG(rand.Uint64(), 0)))
+// InjectIntoOS makes OS inject the faults of package faultinject, and lose unsynced data when the
+// process is killed. Call it before the first call of OS. controlFile may be empty.
+func InjectIntoOS(controlFile string) {
+	// The held writes are process-wide, so that all components see each other's.
+	held := WithHeldWrites(below(controlFile), rand.New(rand.NewPCG(rand.Uint64(), 0)))
+	osDisk = WithFaults(held, func(op Op) error { return Inject(op, held, faultinject.Now) })
+}
 
 // below returns the layer that survives a kill. With disk=broken it rejects buffered writes too.
-func below() FS {
+func below(controlFile string) FS {
 	var disk FS = osFS{}
-	if faultinject.File != "" {
-		disk = WithNameJournal(faultinject.File + JournalSuffix)
+	if controlFile != "" {
+		disk = WithNameJournal(controlFile + JournalSuffix)
 	}
 	return WithFaults(disk, func(op Op) error {
 		switch {
@@ -32,10 +35,4 @@ func below() FS {
 		}
 		return nil
 	})
-}
-
-// withInjectedFaults returns a file system that injects the faults of package faultinject, and may
-// lose unsynced data when the process is killed.
-func withInjectedFaults(FS) FS {
-	return WithFaults(held, func(op Op) error { return Inject(op, held, faultinject.Now) })
 }

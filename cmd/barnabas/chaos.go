@@ -1,0 +1,19 @@
+//go:build chaos
+
+package main
+
+import (
+	"os"
+
+	"github.com/barnabas-mq/barnabas/internal/faultinject"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+)
+
+// Only this file has the build tag, so that both builds share every compiled package.
+func init() {
+	controlFile := os.Getenv("BARNABAS_STRIKE")
+	if controlFile != "" {
+		faultinject.Watch(controlFile)
+	}
+	vfs.InjectIntoOS(controlFile)
+}
