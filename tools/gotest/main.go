@@ -31,14 +31,17 @@ type report struct {
 	out                     io.Writer
 	output                  map[key][]string
 	passed, failed, skipped int
-	skips, faults           []string
+	faults                  []string
+	skips                   skips
 	times                   []event // of top-level tests
 }
 
 // slowest is the number of slow tests in the summary.
 const slowest = 10
 
-func newReport(out io.Writer) *report { return &report{out: out, output: map[key][]string{}} }
+func newReport(out io.Writer) *report {
+	return &report{out: out, output: map[key][]string{}, skips: skips{}}
+}
 
 // read processes events until EOF. Other lines are printed unchanged.
 func (r *report) read(in io.Reader) error {
@@ -86,7 +89,7 @@ func (r *report) take(e event) {
 	case "skip":
 		if e.Test != "" {
 			r.skipped++
-			r.skips = append(r.skips, fmt.Sprintf("%s %s: %s", e.Package, e.Test, reason(r.output[k])))
+			r.skips.add(k, reason(r.output[k]))
 		}
 		delete(r.output, k)
 	case "fail":
@@ -171,9 +174,7 @@ func (r *report) close(strict bool) bool {
 	for _, s := range r.faults {
 		fmt.Fprintf(r.out, "failed: %s\n", s)
 	}
-	for _, s := range r.skips {
-		fmt.Fprintf(r.out, "skipped: %s\n", s)
-	}
+	r.skips.print(r.out, strict)
 	fmt.Fprintf(r.out, "tests: %d passed, %d failed, %d skipped\n", r.passed, r.failed, r.skipped)
 	if strict && r.skipped > 0 {
 		fmt.Fprintln(r.out, "FAIL: with CI=true every test must run")

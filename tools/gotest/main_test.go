@@ -36,7 +36,7 @@ func TestReportOmitsOutputOfPassingTests(t *testing.T) {
 	}
 	got := out.String()
 	for _, want := range []string{"bad.go:1: broken", "ok  \tp\t0.1s", "not an event", "not ended: p TestHung\nwaiting",
-		"skipped: p TestLacking: x.go:1: needs kcat", "   2.5 s p TestGood\nfailed: p TestBad: bad.go:1: broken\n",
+		"skipped 1: needs kcat (p TestLacking)", "   2.5 s p TestGood\nfailed: p TestBad: bad.go:1: broken\n",
 		"failed: p TestHung: interrupted", "tests: 2 passed, 2 failed, 1 skipped"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("output lacks %q:\n%s", want, got)
@@ -106,5 +106,19 @@ func TestSummaryIncludesACrash(t *testing.T) {
 	r.close(false)
 	if want := "timeout\n    panic: broken\n    main.f()\ntests: 0 passed, 1 failed, 0 skipped\n"; !strings.HasSuffix(out.String(), want) {
 		t.Errorf("output does not end with %q:\n%s", want, &out)
+	}
+}
+
+func TestSkipsAreSummarizedByReason(t *testing.T) {
+	s := skips{}
+	s.add(key{"p", "TestA"}, "a_test.go:1: needs java")
+	s.add(key{"p", "TestB"}, "a_test.go:9: needs root")
+	s.add(key{"q", "TestC"}, "c_test.go:5: needs java")
+	for nameAll, java := range map[bool]string{false: "p TestA and 1 more", true: "p TestA, q TestC"} {
+		var out strings.Builder
+		s.print(&out, nameAll)
+		if want := "skipped 2: needs java (" + java + ")\nskipped 1: needs root (p TestB)\n"; out.String() != want {
+			t.Errorf("got %q, want %q", out.String(), want)
+		}
 	}
 }
