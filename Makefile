@@ -11,7 +11,8 @@ PGO_WORKLOADS := fixed-1000,keyed-1000,fixed-6,java-1k,latency,franz-1k,franz-10
 export BARNABAS_TOOLS := $(TOOLS)
 
 # Builds, tests and linters use the same compiler settings, so that they and all clones share one build cache.
-export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
+# Every binary is stripped, so the compiler need not write debug information.
+export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -gcflags=all=-dwarf=false
 export CGO_ENABLED := 0
 
 # Virtual time changes a table of the Go runtime (internal/testtool/synctest), so tests need this minor release of Go.
@@ -19,6 +20,8 @@ export CGO_ENABLED := 0
 TEST_GO ?= go1.26.8
 ANY_GO_TARGETS := help help-all build build-pgo run demo dist clean
 ifneq ($(filter-out $(ANY_GO_TARGETS),$(MAKECMDGOALS)),)
+# For tests, the compiler and linker trade memory for time. This does not change their output.
+export GOFLAGS += '-toolexec=env GOGC=off GOMEMLIMIT=1GiB'
 ifeq ($(filter $(basename $(TEST_GO)).%,$(shell $(GO) env GOVERSION)),)
 export GOTOOLCHAIN := $(TEST_GO)
 endif
@@ -32,8 +35,10 @@ CORE_TOOLS := kafka-0.8.2.2 classes kafka-4.4 kcat
 FULL_PROPERTIES := RAPID_CHECKS=$(or $(RAPID_CHECKS),500) RAPID_STEPS=$(or $(RAPID_STEPS),60)
 # These repeat one sequential workload thousands of times, which takes minutes with the race detector.
 EXHAUSTIVE := ^(TestDiskFaultsAtEachMoment|TestJournaledLogSurvivesAFaultAtEachStep)$$
-# -count=1: Go's test cache does not see changes to a broker that runs as a process. `make lint` runs vet.
-GOTEST = $(GO) run ./tools/gotest -count=1 -vet=off
+# `make lint` runs vet. Go caches the results of the short unit tests, which start no broker process.
+CACHED_GOTEST = $(GO) run ./tools/gotest -vet=off
+# -count=1: Go's test cache does not see changes to a broker that runs as a process.
+GOTEST = $(CACHED_GOTEST) -count=1
 # And with the same seeds each time: property tests by this, others by testtool.Seed.
 ifeq ($(CI),true)
 export RAPID_SEED ?= 1
@@ -102,18 +107,18 @@ tools: ## download the test dependencies (Kafka and ZooKeeper jars, kcat, client
 	@tools/fetch.sh
 
 unit: ## run the unit tests
-	@$(GO) test -short $(UNIT)
+	@$(GO) test -vet=off -short $(UNIT)
 
-# The brokers are compiled before the first cluster starts. GOGC makes the compiler trade memory for time.
+# The brokers are compiled before the first cluster starts.
 test-brokers:
-	GOGC=400 $(GO) build -ldflags '-s -w' -o bin/test/barnabas ./cmd/barnabas
-	GOGC=400 $(GO) build -ldflags '-s -w' -tags chaos -o bin/test/barnabas-chaos ./cmd/barnabas
+	$(GO) build -ldflags '-s -w' -o bin/test/barnabas ./cmd/barnabas
+	$(GO) build -ldflags '-s -w' -tags chaos -o bin/test/barnabas-chaos ./cmd/barnabas
 
 # Most tests wait for timeouts and other processes, so more of them run at once than a small machine has cores.
 # The unit tests that need other programs skip themselves under -short, which CI=true would count as a failure.
 test: test-brokers ## run the unit tests, real old and new clients on three nodes, a short chaos run and a restore
 	@tools/fetch.sh --optional $(CORE_TOOLS)
-	@$(FULL_PROPERTIES) CI= $(GOTEST) -short -timeout 50m -p 4 $(UNIT)
+	@$(FULL_PROPERTIES) CI= $(CACHED_GOTEST) -short -timeout 50m -p 4 $(UNIT)
 	$(GO) test -vet=off -run '^$$' $(CORE_PACKAGES) >/dev/null
 	$(GOTEST) -timeout 15m -p 3 -parallel 1 -run '$(CORE_TESTS)' $(CORE_PACKAGES)
 
