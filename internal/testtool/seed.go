@@ -35,3 +35,12 @@ func replayable(t testing.TB, seed uint64) uint64 {
 	t.Logf("BARNABAS_SEED=%d", seed)
 	return seed
 }
+
+// Sampled returns how many of its seeds an exhaustive test runs: all, or under -short a tenth and at
+// least two. CI does not use -short.
+func Sampled(seeds int) uint64 {
+	if testing.Short() {
+		seeds = min(seeds, max(2, seeds/10))
+	}
+	return uint64(seeds)
+}

@@ -271,14 +271,14 @@ func (l *workload) replaced(at, below id.Offset) bool {
 func TestDiskFaultsAtEachMoment(t *testing.T) {
 	codecs := record.NewCodecs(0)
 	var seeds []uint64
-	for seed := range uint64(20) {
+	for seed := range testtool.Sampled(20) {
 		seeds = append(seeds, seed)
 	}
 	fresh := testtool.FreshSeed(t)
-	for i := range uint64(5) {
+	for i := range testtool.Sampled(5) {
 		seeds = append(seeds, fresh+i)
 	}
-	for seed := range uint64(500) {
+	for seed := range testtool.Sampled(500) {
 		l := runWorkload(t, codecs, seed, func(*vfs.Mem, vfs.Op) error { return nil })
 		if err := l.verifyRecovery(l.fs); err != nil {
 			t.Fatalf("seed %d, no fault: %v", seed, err)
@@ -301,7 +301,7 @@ func TestDiskFaultsAtEachMoment(t *testing.T) {
 func TestCrashDuringRetentionOnFullDisk(t *testing.T) {
 	codecs := record.NewCodecs(0)
 	seeds := []uint64{testtool.FreshSeed(t), 0, 1, 2, 3, 4, 5, 6, 7}
-	for _, seed := range seeds {
+	for _, seed := range seeds[:testtool.Sampled(len(seeds))] {
 		for _, keep := range []float64{0, 0.5, 1} {
 			for moment, over := 1, false; !over; moment++ {
 				var err error

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/internal/journal"
 	"github.com/barnabas-mq/barnabas/partition/record"
@@ -30,7 +31,7 @@ func startJournal(t *testing.T, fsys vfs.FS) *journal.Journal {
 // The workload of TestDiskFaultsAtEachMoment runs as in a broker, with a journal and background rolls.
 func TestJournaledLogSurvivesAFaultAtEachStep(t *testing.T) {
 	codecs := record.NewCodecs(0)
-	for seed := range uint64(8) {
+	for seed := range testtool.Sampled(8) {
 		for _, fault := range []string{powerLoss, oneError, fullDisk} {
 			for moment, over := 1, false; !over; moment++ {
 				var err error
