@@ -89,6 +89,7 @@ func (p *Pages) diagnose(r *http.Request) (*diagnosis, error) {
 		found.stalledMembers(g)
 		return true
 	})
+	found.fallbacks()
 	clients, _ := v.node.Clients(ctx)
 	found.clients(clients)
 	d.Found = found.all

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 func TestCheckupNamesStalledMembers(t *testing.T) {
@@ -21,5 +22,18 @@ func TestCheckupNamesStalledMembers(t *testing.T) {
 	const want = "Group billing 2 members stalled and left partitions unread: a, c."
 	if len(a.all) != 1 || !strings.Contains(fmt.Sprint(a.all), want) {
 		t.Errorf("found %v, want only %q", a.all, want)
+	}
+}
+
+func TestCheckupMentionsAStoredFallback(t *testing.T) {
+	set := func(group, key, value string) *pb.Command {
+		return &pb.Command{Body: &pb.Command_SetConfig{SetConfig: &pb.SetConfig{Type: state.GroupConfigs, Name: group, ZnodeVersion: -1,
+			Entries: []*pb.ConfigEntry{{Name: key, Value: value}}}}}
+	}
+	n := newNode(t, set("billing", "legacy.fallback", "billing_host-1"), set("healthy", "legacy.assignor", "range"))
+	got := serve(t, n, nil)("/v1/checkup", "")
+	assertPage(t, "checkup", got, 200, "legacy.fallback=billing_host-1", "barnabas config unset group billing legacy.fallback")
+	if strings.Contains(got.Body.String(), "Group healthy") {
+		t.Errorf("a group without a fallback is mentioned: %s", got.Body)
 	}
 }
