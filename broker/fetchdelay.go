@@ -83,7 +83,7 @@ func (h *partitionHandlers) delayFetch(ctx context.Context, c *call, items []par
 		if r.Err == nil {
 			tp := id.TopicPartition{Topic: items[i].Topic, Partition: items[i].Partition}
 			g.positions = append(g.positions, fetchgate.Position{TopicPartition: tp, Offset: items[i].Offset, HighWatermark: r.HighWatermark})
-			records = records || len(r.Records) > 0 || r.File != nil
+			records = records || carriesRecords(r)
 		}
 	}
 	now := begun.Sub(g.origin)

@@ -231,6 +231,7 @@ func (n *node) work(ctx context.Context, manager *lifecycle.Systemd) error {
 	do("contact record", n.members.SaveContact)
 	do("conflict detection", n.health.WatchConflicts)
 	do("outage detection", n.health.WatchOutages)
+	do("group stall detection", n.health.WatchGroups)
 	do("certificates", n.certs.Maintain)
 	do("mirror keys", n.mirrorKeys.Maintain)
 	do("readiness", n.health.ReportReadiness)

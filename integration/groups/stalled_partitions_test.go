@@ -1,6 +1,7 @@
 package groups
 
 import (
+	"errors"
 	"regexp"
 	"strings"
 	"testing"
@@ -8,6 +9,8 @@ import (
 
 	"github.com/go-zookeeper/zk"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
@@ -49,18 +52,12 @@ func TestStalledPartitionsAreReported(t *testing.T) {
 		createNode(t, old, "/consumers/old/ids/host:1", []byte("t"), zk.FlagEphemeral)
 		createNode(t, old, "/consumers/old/owners/t/1-0", []byte("host:1"), zk.FlagEphemeral)
 
-		wantStalls := func(want int) {
-			t.Helper()
-			if total := int(fixture.SumMetric(t, c.Nodes, "barnabas_group_partitions_stalled")); total != want {
-				t.Fatalf("the metric counts %d stalls, want %d", total, want)
-			}
-		}
 		produce(2)
-		wantStalls(0)
+		wantStalledPartitions(t, c, 0)
 		produce(3)
-		wantStalls(2) // those without an owner
+		wantStalledPartitions(t, c, 2) // those without an owner
 		produce(4)
-		wantStalls(4)
+		wantStalledPartitions(t, c, 4)
 		for group, finding := range map[string]string{
 			"stuck": `1 partition stalled.*: t-1 \(lag 9,`,
 			"old":   `(?s)3 partitions stalled.*t-0.*owner\s+host:1.*t-2.*no\s+owner.*restart\s+all\s+members`,
@@ -75,6 +72,67 @@ func TestStalledPartitionsAreReported(t *testing.T) {
 		stuck.ResumeFetchPartitions(map[string][]int32{"t": {1}})
 		old.Close()
 		time.Sleep(90 * time.Second) // an idle topic is no stall either
-		wantStalls(0)
+		wantStalledPartitions(t, c, 0)
 	})
+}
+
+// A member that never commits drains the partitions of one broker while those of the others wait. It is
+// reported only once it stops.
+func TestBacklogIsNoStall(t *testing.T) {
+	harness.Run(t, func(t *testing.T) {
+		c := harness.Start(t, harness.Options{Nodes: 3})
+		harness.CreateTopic(t, c.Brokers(), "t", 3, 1, nil)
+		producer := harness.Client(t, c.Brokers(), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		for i := range int32(3 * 20) {
+			err := producer.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Partition: i % 3}).FirstErr()
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		member := harness.Client(t, c.Brokers(), kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.DisableAutoCommit(), kgo.FetchMaxPartitionBytes(1))
+		for member.BufferedFetchRecords() < 3 { // one from each broker
+			time.Sleep(time.Second)
+		}
+		member.PauseFetchPartitions(map[string][]int32{"t": {1, 2}})
+		for range 10 {
+			member.PollFetches(t.Context())
+			time.Sleep(10 * time.Second)
+			wantStalledPartitions(t, c, 0)
+		}
+		time.Sleep(80 * time.Second)
+		wantStalledPartitions(t, c, 3)
+	})
+}
+
+// An old client receives no transaction marker, so its offset stays below the end of the log.
+func TestTrailingMarkerIsNoStall(t *testing.T) {
+	harness.Run(t, func(t *testing.T) {
+		c := harness.Start(t, harness.Options{Nodes: 1})
+		harness.CreateTopic(t, c.Brokers(), "t", 1, 1, nil)
+		producer := harness.Client(t, c.Brokers(), kgo.TransactionalID("x"))
+		transact := func() {
+			err := errors.Join(producer.BeginTransaction(), producer.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr(),
+				producer.EndTransaction(t.Context(), kgo.TryCommit))
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		transact()
+		versions := kversion.Stable()
+		versions.SetMaxKeyVersion(kmsg.Fetch.Int16(), 2)
+		member := harness.Client(t, c.Brokers(), kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.MaxVersions(versions))
+		member.PollFetches(t.Context())
+		time.Sleep(90 * time.Second)
+		wantStalledPartitions(t, c, 0)
+		transact() // the member no longer polls
+		time.Sleep(90 * time.Second)
+		wantStalledPartitions(t, c, 1)
+	})
+}
+
+func wantStalledPartitions(t *testing.T, c *harness.Cluster, want int) {
+	t.Helper()
+	if total := int(fixture.SumMetric(t, c.Nodes, "barnabas_group_partitions_stalled")); total != want {
+		t.Fatalf("the metric counts %d stalls, want %d", total, want)
+	}
 }

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Stall is a partition that has lag, and that a live group neither fetches nor commits.
+// Stall is a partition in which records wait for a live group, and whose owner is missing or does not move.
 type Stall struct {
 	Group     string `json:"group"`
 	Topic     string `json:"topic"`

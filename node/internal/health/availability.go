@@ -28,7 +28,6 @@ const (
 func (hm *Monitor) outages() []partition.Outage { return hm.outagesQuery.get(hm.scanOutages) }
 
 // WatchOutages keeps the scanner's timers running between health checks.
-// It also looks for partitions that a group has stopped reading.
 func (hm *Monitor) WatchOutages(ctx context.Context) error {
 	beat := clock.NewBeat(hm.Clock, outageScanInterval)
 	defer beat.Stop()
@@ -39,7 +38,6 @@ func (hm *Monitor) WatchOutages(ctx context.Context) error {
 		case <-beat.C:
 			beat.Next()
 			hm.outages()
-			hm.scanGroups()
 		}
 	}
 }

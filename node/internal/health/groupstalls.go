@@ -1,21 +1,45 @@
 package health
 
 import (
+	"context"
+	"encoding/json"
+
+	"github.com/barnabas-mq/barnabas/cluster"
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/node/internal/peers"
 	"github.com/barnabas-mq/barnabas/node/internal/stall"
 	"github.com/barnabas-mq/barnabas/partition"
 )
+
+// methodMoves takes a JSON []stall.Owner, and returns a JSON []stall.Move.
+const methodMoves = "group.moves"
 
 // GroupStalls returns the partitions led here that a live group has stopped reading. The result is shared.
 func (hm *Monitor) GroupStalls() []display.Stall {
 	return hm.Ports.Stalls.Found()
 }
 
-// scanGroups takes a sample if one is due.
-func (hm *Monitor) scanGroups() {
+// WatchGroups looks for partitions that a group has stopped reading, until ctx ends.
+func (hm *Monitor) WatchGroups(ctx context.Context) error {
+	beat := clock.NewBeat(hm.Clock, stall.SampleInterval)
+	defer beat.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-beat.C:
+			beat.Next()
+			hm.scanGroups(ctx)
+		}
+	}
+}
+
+// scanGroups takes a sample.
+func (hm *Monitor) scanGroups(ctx context.Context) {
 	kafka, now := hm.Ports.Kafka(), hm.Clock.Boot()
-	if kafka == nil || !hm.Ports.Stalls.Due(now) {
+	if kafka == nil {
 		return
 	}
 	v, self := hm.Raft.View(), hm.Life.BrokerID()
@@ -31,5 +55,25 @@ func (hm *Monitor) scanGroups() {
 		marks, err := hm.Parts.Marks(tp.Topic, tp.Partition)
 		return stall.Log{Start: marks.LogStart, LastStable: stable.Offset, HighWatermark: marks.HighWatermark}, err == nil && stableErr == nil
 	}
+	sample.MovesElsewhere = func(owners []stall.Owner) []stall.Move { return hm.movesElsewhere(ctx, owners) }
 	hm.Ports.Stalls.Check(sample)
+}
+
+// movesElsewhere asks the other brokers about owners. A broker that fails or lacks the method adds no
+// moves, so it cannot hide a stall.
+func (hm *Monitor) movesElsewhere(ctx context.Context, owners []stall.Owner) (moves []stall.Move) {
+	payload, _ := json.Marshal(owners) // strings always encode
+	for _, response := range peers.Query[[]stall.Move](ctx, hm.Peers, peers.Request{Method: methodMoves, Payload: payload, Bulk: true}) {
+		moves = append(moves, response.Value...)
+	}
+	return moves
+}
+
+func (hm *Monitor) handleMoves(_ context.Context, _ cluster.Peer, payload []byte) ([]byte, error) {
+	var owners []stall.Owner
+	err := json.Unmarshal(payload, &owners)
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(hm.Ports.Stalls.Moves(hm.Clock.Boot(), owners))
 }

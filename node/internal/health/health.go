@@ -92,6 +92,7 @@ func New(d Deps) *Monitor {
 	hm := &Monitor{Deps: d, scanOutages: d.Parts.OutageScanner(), volatile: volatileLocations(d.Dir.FS, responding)}
 	hm.Cluster.Handle(methodDisks, hm.handleDisks)
 	hm.Cluster.Handle(methodOffline, hm.handleOffline)
+	hm.Cluster.Handle(methodMoves, hm.handleMoves)
 	return hm
 }
 

@@ -95,7 +95,7 @@ func (src *Sources) registerGauges(reg Registry) {
 		}),
 		newComputedGauge("barnabas_log_dirs_overloaded", "Log directories whose writes waited longer than 100 ms during most of the last 40 seconds.", func() int { return len(src.Health.OverloadedDisks()) }),
 		newComputedGauge("barnabas_partitions_withheld", "Partitions that a rebalance gate on this node is withholding from ZooKeeper-based consumers.", func() int { return src.Health.Withheld().Count() }),
-		newComputedGauge("barnabas_group_partitions_stalled", "Partitions led by this node that have lag, and that a live group neither fetches nor commits. A partition counts once for each such group.", func() int { return len(src.Health.GroupStalls()) }),
+		newComputedGauge("barnabas_group_partitions_stalled", "Partitions led by this node in which records wait for a live group, and that have no owner, or one that neither fetches nor commits. A partition counts once for each such group.", func() int { return len(src.Health.GroupStalls()) }),
 		newComputedGauge("barnabas_failed_reloads", "Key stores, certificates and keytabs whose last reload failed. The previous contents stay in use.", func() int { return len(filecache.Failures()) }),
 		newComputedGauge("barnabas_request_queue_size", "Kafka requests waiting for memory or behind an earlier request on their connection.", func() int {
 			if kafka := src.Ports.Kafka(); kafka != nil {

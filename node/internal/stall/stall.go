@@ -1,11 +1,13 @@
-// Package stall finds the partitions that have lag, belong to a live group, and are neither fetched nor
-// committed, whatever the cause. It only reports. The package does no I/O and reads no clock.
+// Package stall finds the partitions in which records wait for a live group, and that have no owner, or an
+// owner that moves in none of its partitions. It judges owners because a client with a backlog drains one
+// partition at a time. It only reports. The package does no I/O and reads no clock.
 //
-// Each broker checks the partitions that it leads. A fetch names no group, so fetches are matched with
-// members by client ID and address (readers.go). In doubt, a fetch counts as the group's.
+// Each broker checks the partitions that it leads. The cost of a sample is linear in the subscriptions,
+// assignments and fetch positions.
 package stall
 
 import (
+	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -16,15 +18,18 @@ import (
 )
 
 const (
-	sampleInterval = 5 * time.Second
+	// SampleInterval is the time between calls of Detector.Check.
+	SampleInterval = 5 * time.Second
 	// stalledAfter exceeds the 60 s between a JVM consumer's automatic commits. A slow consumer with a full
 	// buffer shows no other sign of life.
 	stalledAfter = 70 * time.Second
 	// abandonedAfter applies if the partition has no owner, or its owner has stopped its fetchers.
 	abandonedAfter = 30 * time.Second
+	// askAfter is when the other brokers are first asked about an owner. It leaves time for failed requests.
+	askAfter = stalledAfter / 2
 )
 
-// Fetch is a connection's last fetch of a partition.
+// Fetch is a connection's position in a partition.
 type Fetch struct {
 	ClientID, Host string
 	Offset         id.Offset // -1: it reads from another replica
@@ -33,92 +38,153 @@ type Fetch struct {
 // Log is the readable range of a partition.
 type Log struct{ Start, LastStable, HighWatermark id.Offset }
 
+// Move says how long ago an owner last fetched or committed a new offset in one broker's partitions.
+type Move struct {
+	Owner
+	Ago time.Duration `json:"agoNs"`
+}
+
 // Sample is what one broker knows at one time.
 type Sample struct {
-	Now     time.Duration // monotonic
+	Now     time.Duration // monotonic, and not negative
 	View    *state.View
-	Fetches map[id.TopicPartition][]Fetch
+	Fetches map[id.TopicPartition][]Fetch // the detector keeps it until the next sample
 	// Log returns false for a partition that this broker does not serve as the leader.
 	Log func(id.TopicPartition) (Log, bool)
+	// MovesElsewhere returns Detector.Moves of the other brokers that respond. It is called at most once.
+	MovesElsewhere func([]Owner) []Move
 }
 
-// Detector compares consecutive samples. The zero value is ready for use. Only Found may be called
-// concurrently.
+// Detector compares consecutive samples. The zero value is ready for use. Only Found and Moves may be
+// called concurrently.
 type Detector struct {
-	lagging map[groupPartition]position // in the previous sample
-	dueAt   time.Duration
-	found   atomic.Pointer[[]display.Stall]
+	positions map[groupPartition]*position  // of the previous sample
+	fetches   map[id.TopicPartition][]Fetch // of the previous sample
+	last      atomic.Pointer[outcome]
 }
 
-// Due reports whether it is time for the next sample.
-func (d *Detector) Due(now time.Duration) bool { return now >= d.dueAt }
+// outcome is the immutable result of a sample.
+type outcome struct {
+	stalls  []display.Stall
+	movedAt map[Owner]time.Duration
+}
 
 // Found returns the stalls as of the last sample, ordered by group, topic and partition. The result is shared.
 func (d *Detector) Found() []display.Stall {
-	if found := d.found.Load(); found != nil {
-		return *found
+	if last := d.last.Load(); last != nil {
+		return last.stalls
 	}
 	return nil
 }
 
-type groupPartition struct {
-	group string
-	id.TopicPartition
-}
-
-// position is a group's progress in a partition.
-type position struct {
-	committed id.Offset // -1: none
-	fetched   []id.Offset
-	since     time.Duration // when either last moved
-}
-
-// movedFrom ignores a repeated commit or fetch of the same offset.
-func (p position) movedFrom(before position) bool {
-	return p.committed != before.committed || slices.ContainsFunc(p.fetched, func(o id.Offset) bool { return !slices.Contains(before.fetched, o) })
+// Moves returns the last move of those owners that have moved in the partitions led here.
+func (d *Detector) Moves(now time.Duration, owners []Owner) (moves []Move) {
+	last := d.last.Load()
+	if last == nil {
+		return nil
+	}
+	for _, o := range owners {
+		if at := last.movedAt[o]; at > 0 {
+			moves = append(moves, Move{o, now - at})
+		}
+	}
+	return moves
 }
 
 // Check compares a sample with the previous one.
 func (d *Detector) Check(s Sample) {
-	var stalls []display.Stall
-	before, clients := d.lagging, clientsOf(s.View)
-	d.lagging = map[groupPartition]position{}
-	for g := range s.View.Groups {
-		for _, tp := range subscribedPartitions(s.View, g) {
-			log, leads := s.Log(tp)
-			now := position{committed: -1, since: s.Now}
-			if o, ok := s.View.Offset(g.Name, tp.Topic, tp.Partition); ok {
-				now.committed = o.Offset
-			}
-			next := max(now.committed, log.Start)
-			if !leads || next >= log.LastStable {
-				continue
-			}
-			r := clients.readerOf(g, tp)
-			for _, f := range s.Fetches[tp] {
-				if r.mayHaveSent(f) {
-					now.fetched = append(now.fetched, f.Offset)
-				}
-			}
-			if slices.ContainsFunc(now.fetched, log.needsNoFetch) {
-				continue
-			}
-			key := groupPartition{g.Name, tp}
-			if was, lagged := before[key]; lagged && !now.movedFrom(was) {
-				now.since = was.since
-			}
-			d.lagging[key] = now
-			if idle := s.Now - now.since; idle >= stalledAfter || idle >= abandonedAfter && (r.unowned || r.stopped) {
-				stalls = append(stalls, display.Stall{Group: g.Name, Topic: tp.Topic, Partition: tp.Partition, Lag: int64(log.HighWatermark - next),
-					Seconds: int64(idle.Seconds()), Owner: state.Clip(r.owner), Unowned: r.unowned})
-			}
+	positions := d.advance(s)
+	result := &outcome{movedAt: map[Owner]time.Duration{}}
+	for _, p := range positions {
+		if p.movedAt > result.movedAt[p.reader.Owner] {
+			result.movedAt[p.reader.Owner] = p.movedAt
 		}
 	}
-	d.dueAt = s.Now + sampleInterval
-	d.found.Store(&stalls)
+	suspects := creditLocalMoves(s.Now, positions)
+	creditMovesElsewhere(s, suspects)
+	for _, p := range positions {
+		if p.isStalled(s.Now) {
+			result.stalls = append(result.stalls, display.Stall{Group: p.group, Topic: p.Topic, Partition: p.Partition, Lag: p.lag,
+				Seconds: int64((s.Now - p.idleSince).Seconds()), Owner: state.Clip(p.reader.Member), Unowned: p.reader.unowned})
+		}
+	}
+	d.last.Store(result)
 }
 
-// needsNoFetch reports whether a client at an offset has read everything, or reads from another replica.
-func (l Log) needsNoFetch(offset id.Offset) bool {
-	return offset < 0 || l.LastStable <= offset && offset <= l.HighWatermark
+// advance returns each live group's position in each subscribed partition that is led here, in order.
+func (d *Detector) advance(s Sample) []*position {
+	fetches := newFetchIndex(s, d.fetches)
+	ordered := make([]*position, 0, len(d.positions))
+	if d.positions == nil {
+		d.positions = map[groupPartition]*position{}
+	}
+	for g := range s.View.Groups {
+		var readers *readers // resolved only if a partition is led here
+		for _, tp := range subscribedPartitions(s.View, g) {
+			led := fetches.partition(tp)
+			if led == nil {
+				continue
+			}
+			if readers == nil {
+				readers = new(readersOf(s.View, g, fetches))
+			}
+			key := groupPartition{g.Name, tp}
+			p := d.positions[key]
+			if p == nil {
+				p = &position{groupPartition: key, fetchedTo: -1}
+				d.positions[key] = p
+			}
+			p.advance(s, led, readers.of(tp))
+			ordered = append(ordered, p)
+		}
+	}
+	maps.DeleteFunc(d.positions, func(_ groupPartition, p *position) bool { return p.sampledAt != s.Now })
+	d.fetches = s.Fetches
+	return ordered
+}
+
+// creditLocalMoves counts a member's move for all of its partitions at this broker. That includes those of
+// its other streams, because they wait for the same fetcher.
+//
+// It returns the positions that remain idle, and that a move at another broker would explain. Nothing
+// explains a member that fetches no partition from this broker: it may be unable to connect.
+func creditLocalMoves(now time.Duration, positions []*position) (suspects []*position) {
+	type member struct{ group, id string }
+	type progress struct {
+		movedAt time.Duration
+		fetched bool
+	}
+	members := map[member]progress{}
+	for _, p := range positions {
+		if p.hasActiveOwner() {
+			key := member{p.group, p.reader.Member}
+			m := members[key]
+			members[key] = progress{max(m.movedAt, p.movedAt), m.fetched || p.fetched}
+		}
+	}
+	for _, p := range positions {
+		m := members[member{p.group, p.reader.Member}]
+		p.idleSince = max(p.idleSince, m.movedAt)
+		if m.fetched && now-p.idleSince >= askAfter {
+			suspects = append(suspects, p)
+		}
+	}
+	return suspects
+}
+
+// creditMovesElsewhere counts an owner's move at another broker for its partitions at this one.
+func creditMovesElsewhere(s Sample, suspects []*position) {
+	if len(suspects) == 0 {
+		return
+	}
+	movedAt := map[Owner]time.Duration{}
+	for _, p := range suspects {
+		movedAt[p.reader.Owner] = 0
+	}
+	for _, m := range s.MovesElsewhere(slices.Collect(maps.Keys(movedAt))) {
+		movedAt[m.Owner] = max(movedAt[m.Owner], s.Now-m.Ago)
+	}
+	for _, p := range suspects {
+		p.idleSince = max(p.idleSince, movedAt[p.reader.Owner])
+	}
 }

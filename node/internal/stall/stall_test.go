@@ -61,7 +61,7 @@ func TestWhatCountsAsProgress(t *testing.T) {
 	} {
 		s, apply := twoGroups(t)
 		var d Detector
-		for now := time.Duration(0); now < 3*time.Minute; now += sampleInterval {
+		for now := time.Duration(0); now < 3*time.Minute; now += SampleInterval {
 			if tc.fetchMoves {
 				tc.fetch.Offset++
 			}
@@ -71,7 +71,7 @@ func TestWhatCountsAsProgress(t *testing.T) {
 			apply(&pb.Command{Body: &pb.Command_CommitOffsets{CommitOffsets: &pb.CommitOffsets{Group: "g", Generation: -1, By: "g@h",
 				Items: []*pb.OffsetItem{{Topic: "t", Offset: tc.committed}}}}})
 			d.Check(Sample{Now: now, View: s.View(), Fetches: map[id.TopicPartition][]Fetch{{Topic: "t"}: {tc.fetch}},
-				Log: func(id.TopicPartition) (Log, bool) { return log, true }})
+				Log: func(id.TopicPartition) (Log, bool) { return log, true }, MovesElsewhere: noMoves})
 			if got := len(d.Found()) > 0 && d.Found()[0].Group == "g"; got != (tc.stalled && now >= stalledAfter) {
 				t.Errorf("%s, after %v: %v", name, now, d.Found())
 				break

@@ -1,0 +1,69 @@
+package stall
+
+import (
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+)
+
+type groupPartition struct {
+	group string
+	id.TopicPartition
+}
+
+// position is a group's progress in a partition. It outlives the partition's owners, so that a member that
+// keeps restarting without progress is reported too.
+type position struct {
+	groupPartition
+	reader    *reader   // nil before the first sample
+	committed id.Offset // -1: none
+	fetchedTo id.Offset // the target of the last move of a fetch; -1: none
+	lag       int64
+	fetched   bool // by an open connection of the reader
+	waiting   bool // it has records that the group has neither fetched nor committed
+
+	sampledAt      time.Duration
+	movedAt        time.Duration // the last change of committed or fetchedTo; 0: none was seen
+	idleSince      time.Duration // since then, records have waited and the owner has not moved
+	abandonedSince time.Duration // since then, the reader has been unowned or stopped
+}
+
+// advance applies a sample. A repeated commit or fetch of the same offset is no move.
+func (p *position) advance(s Sample, led *ledPartition, r *reader) {
+	before := *p
+	fetches := led.activityOf(r.senders)
+	p.sampledAt = s.Now
+	p.reader = r
+	p.fetched = fetches.fetched
+	if fetches.moved {
+		p.fetchedTo = fetches.movedTo
+	}
+	p.committed = -1
+	if o, ok := s.View.Offset(p.group, p.Topic, p.Partition); ok {
+		p.committed = o.Offset
+	}
+	next := max(p.committed, led.log.Start)
+	p.lag = int64(led.log.HighWatermark - next)
+	p.waiting = next < led.log.LastStable && !fetches.atEnd
+
+	moved := before.reader != nil && (p.committed != before.committed || p.fetchedTo != before.fetchedTo)
+	if moved {
+		p.movedAt = s.Now
+	}
+	if moved || !before.waiting || !p.waiting {
+		p.idleSince = s.Now
+	}
+	if !before.isAbandoned() || !p.isAbandoned() {
+		p.abandonedSince = s.Now
+	}
+}
+
+func (p *position) isAbandoned() bool {
+	return p.reader != nil && (p.reader.unowned || p.reader.stopped)
+}
+
+func (p *position) hasActiveOwner() bool { return p.reader.Member != "" && !p.reader.stopped }
+
+func (p *position) isStalled(now time.Duration) bool {
+	return now-p.idleSince >= stalledAfter || now-max(p.idleSince, p.abandonedSince) >= abandonedAfter
+}
