@@ -66,7 +66,11 @@ func (a *app) root() *cobra.Command {
 				return usagef("-o %q: use text or json", a.out.Format)
 			}
 			warnRepeatedFlags(a.out.Stderr, cmd)
-			return connect.Resolve(cmd, a.profile, a.out.Stderr)
+			err := connect.Resolve(cmd, a.profile, a.out.Stderr)
+			if err != nil {
+				return err
+			}
+			return connect.CheckAdminFlag(cmd)
 		},
 	}
 	root.SetIn(a.in)

@@ -54,6 +54,12 @@ func TestCommandsWithoutACluster(t *testing.T) {
 			}
 			asked++
 			args := append(strings.Fields(path), needs[path]...)
+			if cmd.Flag("admin") != nil {
+				r := run(t, "a line\n", append(args, "--admin", "http://"+closedAddr(t)+"/")...)
+				if !connect.IsDialError(r.failure) || !strings.HasSuffix(r.failure.Error(), ": start that broker, or correct --admin") {
+					t.Errorf("%s with a URL: %v", path, r.failure)
+				}
+			}
 			r := run(t, "a line\n", append(args, "--"+e.Flag, closedAddr(t))...)
 			if r.failure == nil || !strings.HasSuffix(r.failure.Error(), ": start that broker, or correct --"+e.Flag) {
 				t.Errorf("%s: %v", path, r.failure)

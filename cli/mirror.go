@@ -88,7 +88,7 @@ func (c *mirrorCall) send() (*api.Response, error) {
 	resp := &api.Response{}
 	err = c.admin.FirstReachable(func(admin string) error {
 		// The source's credentials are in the request body, so they need the same protection as a password.
-		if c.req.Credentials != nil && !who.MaySendSecretsTo((&url.URL{Host: admin}).Hostname()) {
+		if c.req.Credentials != nil && !who.AccountFor(admin).MaySendSecretsTo((&url.URL{Host: admin}).Hostname()) {
 			return usagef("--from-config would be sent to %s in plain text: use TLS in --command-config, or run the command on a node with --admin localhost:PORT", admin)
 		}
 		return who.Call(ctx, method, what, admin, path, c.req, func(ok bool, from io.Reader) error {

@@ -24,6 +24,8 @@ import (
 type AdminPort struct {
 	List, Brokers, Config string
 	ExtraTimeout          time.Duration // added to the timeout of Get, for an endpoint that takes long
+
+	schemes map[string]string // by host:port, for the addresses that List gave as URLs
 }
 
 // AddFlags adds --admin, with the given help, --bootstrap-server and --command-config.
@@ -35,21 +37,28 @@ func (p *AdminPort) AddFlags(cmd *cobra.Command, help string) {
 
 // AddFlagsWithoutBrokers omits --bootstrap-server, for commands that run before the Kafka port opens.
 func (p *AdminPort) AddFlagsWithoutBrokers(cmd *cobra.Command, help string) {
-	cmd.Flags().StringVarP(&p.List, "admin", "a", "localhost:8080", help)
+	cmd.Flags().StringVarP(&p.List, "admin", "a", "localhost:8080", help+"; accepts http:// and https:// URLs")
 	cmd.Flags().StringVar(&p.Config, "command-config", "", "Kafka client properties file: security.protocol, ssl.* and the user name and password in sasl.jaas.config")
 }
 
 // AdminCaller holds the credentials for admin API requests.
 type AdminCaller struct {
 	Account
-	cluster string // expected cluster ID; "" accepts any
+	cluster string            // expected cluster ID; "" accepts any
+	schemes map[string]string // see AdminPort
 }
 
-// Prepare loads the credentials. With -b it also discovers the admin address and sets p.list.
+// Prepare loads the credentials. It reduces the URLs in p.List to host:port or, with -b, discovers the
+// admin address and sets p.List.
 func (p *AdminPort) Prepare(ctx context.Context) (who AdminCaller, err error) {
 	if who.Account, err = ReadAccount(p.Config); err != nil {
 		return who, err
 	}
+	err = p.reduceURLs(who.TLS != nil)
+	if err != nil {
+		return who, err
+	}
+	who.schemes = p.schemes
 	who.cluster, _ = ctx.Value(expectedCluster{}).(string)
 	for _, seed := range cmdline.SplitList(p.Brokers) {
 		if p.List, who.cluster, err = discoverAdminPort(ctx, Brokers{seed, p.Config}); err == nil {
@@ -175,6 +184,7 @@ func AdminErrorMessage(text []byte) string {
 // Call sends a request to one node and passes the response body to read, with ok set if the
 // status is 200.
 func (who AdminCaller) Call(ctx context.Context, method, command, admin, path string, body any, read func(ok bool, from io.Reader) error) error {
+	who.Account = who.AccountFor(admin)
 	scheme := "http://"
 	if who.TLS != nil {
 		scheme = "https://"

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -44,11 +45,19 @@ func connectionAdvice(cmd *cobra.Command, err error) string {
 	if mismatch, ok := errors.AsType[x509.HostnameError](err); ok && mismatch.Host == localhost {
 		return "address the node by a name in its certificate, with -b host:9092 or, for its admin port, --admin host:8080"
 	}
+	_, isAdminRequest := errors.AsType[*url.Error](err)
+	isAdminRequest = isAdminRequest && cmd.Flag("admin") != nil
+	if _, untrusted := errors.AsType[x509.UnknownAuthorityError](err); untrusted && isAdminRequest {
+		return "name the certificate authority in --command-config, with ssl.truststore.location and security.protocol=SSL or SASL_SSL"
+	}
+	if isAdminRequest && errors.Is(err, http.ErrSchemeMismatch) {
+		return "that port has no TLS: use http:// and client properties without TLS"
+	}
 	where := unreachableAddress(err)
 	if where == "" || cmd.Context().Err() != nil {
 		return ""
 	}
-	if web := (*url.Error)(nil); errors.As(err, &web) && cmd.Flag("admin") != nil && cmd.Flags().Changed("bootstrap-server") {
+	if isAdminRequest && cmd.Flags().Changed("bootstrap-server") {
 		return "the broker responds, but its admin port is unreachable: specify a reachable one with --admin host:8080"
 	}
 	named := false
@@ -57,8 +66,7 @@ func connectionAdvice(cmd *cobra.Command, err error) string {
 		if f == nil {
 			continue
 		}
-		list, _, _ := strings.Cut(f.Value.String(), "/") // strip a ZooKeeper chroot
-		if slices.ContainsFunc(cmdline.SplitList(list), func(addr string) bool { return sameAddress(cmd.Context(), addr, e.Port, where) }) {
+		if slices.ContainsFunc(addressesIn(e.Flag, f.Value.String()), func(addr string) bool { return sameAddress(cmd.Context(), addr, e.Port, where) }) {
 			if f.Changed {
 				return "start that broker, or correct " + OriginOf(cmd, e.Flag)
 			}
@@ -70,6 +78,20 @@ func connectionAdvice(cmd *cobra.Command, err error) string {
 		return ""
 	}
 	return fmt.Sprintf("a broker advertises %s, which is unreachable from this host: start that broker, or correct its advertised.listeners", where)
+}
+
+// addressesIn returns the hosts and ports in the value of an address flag.
+func addressesIn(flag, value string) (addresses []string) {
+	if flag != "admin" {
+		list, _, _ := strings.Cut(value, "/") // strip a ZooKeeper chroot
+		return cmdline.SplitList(list)
+	}
+	parsed, _ := parseAdminList("--admin", value) // CheckAdminFlag has accepted it
+	for _, a := range parsed {
+		hostPort, _, _ := strings.Cut(a.hostPort, "/")
+		addresses = append(addresses, hostPort)
+	}
+	return addresses
 }
 
 // unreachableAddress extracts the address or host from a connection error, or returns "".
