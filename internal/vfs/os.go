@@ -114,6 +114,8 @@ type osFile struct{ *os.File }
 
 func (f osFile) Sync() error { return platform.Datasync(f.File) }
 
+func (f osFile) writeBack(at, bytes int64) error { return platform.WriteBack(f.File, at, bytes) }
+
 func (f osFile) Allocate(size int64) error { return platform.Allocate(f.File, size) }
 
 func (f osFile) Size() (int64, error) {

@@ -36,7 +36,11 @@ func (t trackedFS) Open(name string) (File, error) {
 
 func (t trackedFS) OpenRW(name string) (File, error) {
 	defer t.Track("open", name).Done()
-	return t.trackFile(t.inner.OpenRW(name))
+	f, err := t.inner.OpenRW(name)
+	if err != nil {
+		return nil, err
+	}
+	return &reopenedFile{trackedFile: trackedFile{f, t.Tracker}}, nil
 }
 
 func (t trackedFS) Remove(name string) error {

@@ -16,3 +16,13 @@ func writeBulk(f vfs.File, data []byte, at int64) error {
 	}
 	return nil
 }
+
+// bulkFile is writeBulk as an io.WriterAt.
+type bulkFile struct{ file vfs.File }
+
+func (f bulkFile) WriteAt(data []byte, at int64) (int, error) {
+	if err := writeBulk(f.file, data, at); err != nil {
+		return 0, err
+	}
+	return len(data), nil
+}

@@ -609,7 +609,7 @@ func copyTail(fsys vfs.FS, name string, from vfs.File, pos, size int64) error {
 	if err != nil {
 		return err
 	}
-	_, err = io.Copy(vfs.NewWriter(to, 0), io.NewSectionReader(from, pos, size-pos))
+	_, err = io.Copy(io.NewOffsetWriter(bulkFile{to}, 0), io.NewSectionReader(from, pos, size-pos))
 	if err == nil {
 		err = to.Sync()
 	}

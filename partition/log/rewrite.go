@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"errors"
 	"fmt"
+	"io"
 	"path/filepath"
 	"slices"
 
@@ -140,7 +141,7 @@ func (w *Rewrite) write(a *active) (err error) {
 	if a.aborted, err = w.l.files.abortedOf(w.old); err != nil {
 		return err
 	}
-	out := bufio.NewWriterSize(vfs.NewWriter(a.log, 0), scanChunk)
+	out := bufio.NewWriterSize(io.NewOffsetWriter(bulkFile{a.log}, 0), scanChunk)
 	since, interval := int64(0), w.l.indexInterval()
 	keep := func(b record.Batch) error {
 		since = a.add(b, since, interval)

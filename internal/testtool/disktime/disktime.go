@@ -28,6 +28,15 @@ var Devices = map[string]Device{
 	"cloud-3000": {Latency: time.Millisecond, BytesPerSecond: 125e6, IOPS: 3000},
 }
 
+// CachedPartitions returns a number of active partitions from which a log directory on the device uses
+// the broker's write cache (docs/design/journal.md).
+func (d Device) CachedPartitions() int {
+	if d.Seek > 0 {
+		return 60
+	}
+	return 210
+}
+
 // Queue is the state of one Device. Its methods return when a request ends, and do not wait for that.
 // It is safe for concurrent use.
 type Queue struct {

@@ -1,0 +1,114 @@
+package journal
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+)
+
+// errUnreadable marks the errors that concern the whole journal instead of one segment.
+var errUnreadable = errors.New("read the commit journal")
+
+// Replay applies and removes the journal of an earlier process or mount. It must succeed before the
+// directory is used, and then does nothing. It fails if the journal is or becomes unusable, and the
+// next call then starts again. A segment that cannot be written does not fail it: the segment keeps
+// its entries, and cannot be opened until it has them.
+func (j *Journal) Replay() error {
+	j.maintaining.Lock()
+	defer j.maintaining.Unlock()
+	if j.replayed {
+		return nil
+	}
+	dir, err := j.FS.Stat(j.dir)
+	if err == nil {
+		err = j.findUnapplied()
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %w", errUnreadable, err)
+	}
+	j.space.remove() // it was kept for the records that are written now
+	c, err := j.loadDurably()
+	if err != nil {
+		return fmt.Errorf("%w: %w", errUnreadable, err)
+	}
+	if c.corrupt {
+		j.logger.Error("the commit journal is corrupt; any missing records will be fetched from other replicas")
+	}
+	j.adopt(c, dir.ID)
+	err = j.stop()
+	switch {
+	case err != nil && (errors.Is(err, errUnreadable) || !j.canRead(c.files)):
+		j.detach()
+		return fmt.Errorf("the replay of the commit journal was interrupted: %w", err)
+	case err != nil:
+		j.logger.Error("failed to replay the commit journal; the affected logs stay offline until they can be written: repair the disk or, if it is full, free space or delete a topic", slog.Any("error", err))
+	case len(c.runs) > 0:
+		j.logger.Info("replayed the commit journal", slog.Int("segments", len(c.runs)))
+	}
+	return nil
+}
+
+// adopt makes the loaded files and their runs those of the journal.
+func (j *Journal) adopt(c *contents, dir vfs.FileID) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.dirID = dir
+	if j.detached {
+		j.detached = false
+		j.mount++
+	}
+	j.replayed = true
+	j.keep = c.corrupt
+	j.committed = c.lastFrame
+	j.open.reset(c.lastFrame + 1)
+	for _, f := range c.files {
+		j.active, j.spare = f, j.active
+	}
+	for id, stored := range c.runs {
+		r := &run{id: id, path: filepath.Join(j.dir, stored.path), extent: stored.extent, found: stored.entries}
+		j.runs[filepath.Dir(r.path)] = append(j.runs[filepath.Dir(r.path)], r)
+	}
+}
+
+// canRead reports whether a later restore could use the open files. A stall of the disk ends them for good.
+func (j *Journal) canRead(files []*file) bool {
+	for _, f := range files {
+		if readPadded(f, make([]byte, headerSize), 0) != nil {
+			return false
+		}
+	}
+	return j.checkDir() == nil
+}
+
+// loadDurably loads the journal files, and makes them durable as they were read. A kill or a failed sync
+// may have left a header or the last frame only in the page cache, and either can revoke entries.
+func (j *Journal) loadDurably() (*contents, error) {
+	c, err := load(j.dir, fileNames[:], j.FS.OpenRW)
+	if err != nil {
+		return nil, err
+	}
+	unchanged := true
+	for _, f := range c.files {
+		err = errors.Join(err, vfs.Rewrite(f.File, 0, firstFrame), vfs.Rewrite(f.File, f.last, f.end), f.Sync())
+		unchanged = unchanged && f.endsAsLoaded()
+	}
+	if err == nil && unchanged {
+		return c, nil
+	}
+	closeFiles(c.files...)
+	if err != nil {
+		return nil, err
+	}
+	return load(j.dir, fileNames[:], j.FS.OpenRW) // the kernel dropped such a page before it was rewritten
+}
+
+// endsAsLoaded reports whether the file still has the header and the last frame that load found.
+func (f *file) endsAsLoaded() bool {
+	hasLast := f.last == f.end
+	err := f.eachFrame(f.last, f.end, func(int64, []byte) { hasLast = true })
+	recycled, headerErr := f.recycled()
+	return err == nil && headerErr == nil && hasLast && !recycled
+}

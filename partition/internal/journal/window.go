@@ -1,0 +1,176 @@
+package journal
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync/atomic"
+
+	"github.com/barnabas-mq/barnabas/internal/parallel"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+)
+
+// Entries return to their segments in one pass over the journal, in file order. They wait in a window of
+// memory, so that a segment gets few large writes. When the window is full, a step writes and syncs the
+// segments that have the most in it. A step is small enough never to look like a stalled disk.
+const (
+	restoreStepBytes    = 8 << 20
+	restoreStepSegments = 32
+	// windowPerSegment is the size of a window for each segment. Larger writes would save little.
+	windowPerSegment = 1 << 20
+	// entryOverhead is about the memory of an entry without its data.
+	entryOverhead = 96
+)
+
+// windowBytes is the memory of all windows in the process. They share what the write cache leaves of its
+// pool, but each may hold one step.
+var windowBytes atomic.Int64
+
+// target is a segment that receives the entries of a run.
+type target struct {
+	path      string
+	reliedOn  int64            // see extent
+	restarted bool             // see apply
+	obsolete  func() bool      // reports that the run was revoked, so that path may name another segment
+	saved     *unappliedWriter // nil if the entries come from such a file
+
+	seen    int           // entries so far
+	pending []storedEntry // those in the window
+	bytes   int64         // their memory
+	file    vfs.File      // open during a step
+
+	stopped    bool // an entry did not fit, so no later one is applied
+	incomplete bool // those entries may have been acknowledged
+	failure    failure
+}
+
+// failure is a step that could not be written. The zero value means none.
+type failure struct {
+	err     error
+	entries []storedEntry // without their data
+}
+
+type window struct {
+	j       *Journal
+	targets []*target
+	bytes   int64
+}
+
+// copyEntries durably writes the entries of runs to their targets, which record their own failures.
+func (j *Journal) copyEntries(files []*file, byRun map[uint64]*target) error {
+	w := &window{j: j, targets: slices.Collect(maps.Values(byRun))}
+	defer func() { windowBytes.Add(-w.bytes) }()
+	err := eachEntry(files, func(run uint64, _ []byte, e storedEntry) {
+		if t := byRun[run]; t != nil {
+			w.add(t, e)
+		}
+	})
+	if err != nil {
+		return fmt.Errorf("%w: %w", errUnreadable, err)
+	}
+	w.shrinkTo(0)
+	return nil
+}
+
+func (w *window) add(t *target, e storedEntry) {
+	t.seen++
+	if t.failure.err != nil {
+		return
+	}
+	e.data = bytes.Clone(e.data)
+	t.pending = append(t.pending, e)
+	w.account(t, int64(cap(e.data))+entryOverhead)
+	if t.bytes >= restoreStepBytes {
+		w.write([]*target{t})
+	} else if w.full() {
+		w.shrinkTo(w.bytes - restoreStepBytes/2)
+	}
+}
+
+func (w *window) account(t *target, bytes int64) {
+	t.bytes += bytes
+	w.bytes += bytes
+	windowBytes.Add(bytes)
+}
+
+func (w *window) full() bool {
+	pool := MemoryUsage()
+	poolIsFull := pool.Used+windowBytes.Load() > pool.Size
+	return w.bytes > restoreStepBytes && (poolIsFull || w.bytes > int64(len(w.targets))*windowPerSegment)
+}
+
+// shrinkTo writes steps until the window holds no more than limit bytes.
+func (w *window) shrinkTo(limit int64) {
+	slices.SortFunc(w.targets, func(a, b *target) int { return cmp.Or(cmp.Compare(b.bytes, a.bytes), cmp.Compare(a.path, b.path)) })
+	for rest := w.targets; w.bytes > limit; {
+		n := 0
+		for size := int64(0); n < min(len(rest), restoreStepSegments) && size < restoreStepBytes && rest[n].bytes > 0; n++ {
+			size += rest[n].bytes
+		}
+		w.write(rest[:n])
+		rest = rest[n:]
+	}
+}
+
+func (w *window) write(step []*target) {
+	w.j.writeStep(step)
+	for _, t := range step {
+		w.account(t, -t.bytes)
+	}
+}
+
+// writeStep durably writes the pending entries of targets. Syncs that begin together share the commits
+// of the file system's own journal.
+func (j *Journal) writeStep(step []*target) {
+	parallel.Each(step, len(step), func(t *target) { t.failure.err = j.writePending(t) })
+	parallel.Each(step, len(step), (*target).endStep)
+}
+
+// writePending writes entries even if the page cache has them: after a failed sync the kernel considers
+// such pages clean.
+func (j *Journal) writePending(t *target) error {
+	unapplied := t.pending
+	if !t.stopped {
+		f, err := j.FS.OpenRW(t.path)
+		if err == nil {
+			t.file = f
+		}
+		switch {
+		case t.obsolete(): // only a check after the open shows that the file is the run's
+			return nil
+		case errors.Is(err, vfs.ErrNotExist):
+			err = j.checkDir()
+		case err == nil:
+			unapplied, err = apply(f, t.pending, t.restarted)
+		}
+		if err != nil || len(unapplied) == 0 {
+			return err
+		}
+		t.stopped = true
+		t.incomplete = unapplied[0].position < t.reliedOn
+	}
+	if t.incomplete && t.saved != nil {
+		return t.saved.write(unapplied)
+	}
+	return nil
+}
+
+func (t *target) endStep() {
+	if t.file != nil {
+		if t.failure.err == nil {
+			t.failure.err = t.file.Sync()
+		}
+		t.failure.err = errors.Join(t.failure.err, t.file.Close())
+		t.file = nil
+	}
+	if t.failure.err != nil {
+		for i := range t.pending {
+			t.pending[i].data = nil
+		}
+		t.failure.entries = t.pending
+	}
+	t.pending = nil
+}
