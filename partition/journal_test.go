@@ -93,3 +93,35 @@ func TestFollowerFetchesDuringItsSync(t *testing.T) {
 		})
 	}
 }
+
+// Its fetches are small enough for the journal, but no producer waits for their commits.
+func TestCatchUpDoesNotYieldToItself(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const batches, syncTime = 100, 10 * time.Millisecond
+		c := newCluster(t, 2, Config{ReplicaFetchBytes: 128 << 10, MinISR: 1})
+		c.createTopic("t", 1, []int32{1, 2})
+		leader, follower := c.leader("t", 0), c.brokers[2]
+		follower.stop()
+		c.fence(2, true)
+		synctest.Wait()
+		for range batches {
+			must(t, leader.produce("t", 0, -1, time.Minute, batchOf(t, strings.Repeat("x", 120<<10))).Err)
+		}
+		disk := func(op vfs.Op) error {
+			if syncsRecords(op) {
+				time.Sleep(syncTime)
+			}
+			return nil
+		}
+		follower.fault.Store(&disk)
+		follower.start()
+		began := time.Now()
+		eventually(t, "the backlog", func() bool {
+			info, _ := follower.disk.Stat("data/t-0/00000000000000000000.log")
+			return info.Size > batches*120<<10
+		})
+		if took := time.Since(began); took > batches*syncTime*5/4 {
+			t.Errorf("%d syncs of %v took %v", batches, syncTime, took)
+		}
+	})
+}

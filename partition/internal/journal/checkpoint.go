@@ -185,7 +185,8 @@ func (j *Journal) reclaim(full *fullFile, unflushed []*run) error {
 		return err
 	}
 	for _, r := range full.runs {
-		if r.stored = nil; r.frame <= full.lastFrame {
+		r.failure = failure{} // its entries may have been in this file
+		if r.frame <= full.lastFrame {
 			j.forgetLocked(r)
 		}
 	}
@@ -234,6 +235,7 @@ func (j *Journal) stop() error {
 	if err := j.persist(runs); err != nil {
 		return err
 	}
+	j.space.remove()
 	j.restoring.Lock()
 	defer j.restoring.Unlock()
 	for _, f := range []*file{j.spare, j.active} { // active may revoke runs in spare, so it goes last

@@ -35,11 +35,17 @@ func (d *device) observe(took time.Duration) {
 // scale is 1 on a local SSD, and maxScale on a spinning disk.
 func (d device) scale() int { return int(min(max(d.latency/fastLatency, 1), maxScale)) }
 
-// largestAppend is the highest maxAppend of any device.
-const largestAppend = fastAppend * maxScale / 2
+const (
+	// transferBytes is what a slow disk, at 100 MB/s, transfers in fastLatency.
+	transferBytes = 24 << 10
+	// largestAppend is the highest maxAppend of any device. It is well below the 1 MiB that a replica
+	// fetches while it catches up.
+	largestAppend = transferBytes * maxScale
+)
 
-// maxAppend is the largest append in bytes that is cheaper to write twice than to sync.
-func (d device) maxAppend() int { return fastAppend * max(d.scale()/2, 1) }
+// maxAppend is the largest append in bytes that is cheaper to write twice than to sync: its second
+// transfer takes no longer than the latency that it saves.
+func (d device) maxAppend() int { return max(transferBytes*d.scale(), fastAppend) }
 
 // maxFrame bounds the memory of uncommitted entries. A further append commits them first.
 func (d device) maxFrame() int { return fastFrame * max(d.scale()/2, 1) }

@@ -111,3 +111,19 @@ func TestFollowersDoNotOverrunTheJournal(t *testing.T) {
 		}
 	})
 }
+
+func TestBulkAppendsBypassTheJournalOfASlowDisk(t *testing.T) {
+	for _, c := range []struct {
+		latency   time.Duration
+		bytes     int
+		journaled bool
+	}{{2 * time.Millisecond, 100_000, true}, {2 * time.Millisecond, 250_000, false}, {8 * time.Millisecond, 250_000, true}, {8 * time.Millisecond, 1_000_000, false}} {
+		d := newDisk(t)
+		f := d.create(0)
+		d.device.latency = c.latency
+		_, err := f.WriteAt(make([]byte, c.bytes), 0)
+		if err != nil || Covers(f) != c.journaled {
+			t.Errorf("%+v: journaled = %t, %v", c, Covers(f), err)
+		}
+	}
+}

@@ -122,15 +122,6 @@ func newFileHeader(generation uint64) header {
 	return header{magic, generation, binary.BigEndian.Uint64(salt[:])}
 }
 
-// encodeFile returns the content of a journal file with a single frame.
-func encodeFile(fr *frame) []byte {
-	b, h := make([]byte, firstFrame), newFileHeader(1)
-	h.put(b[:headerSize])
-	h.put(b[blockSize:][:headerSize])
-	header{uint32(len(fr.bytes)), fr.number, h.salt}.put(fr.bytes)
-	return append(b, fr.bytes...)
-}
-
 // recycle durably empties the file. The header's copies are written in turn, so one is always valid.
 // observe gets the duration of each write.
 func (f *file) recycle(generation uint64, observe func(time.Duration)) error {

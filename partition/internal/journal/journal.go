@@ -22,6 +22,7 @@ package journal
 
 import (
 	"log/slog"
+	"path/filepath"
 	"runtime"
 	"sync"
 	"time"
@@ -41,6 +42,7 @@ type Journal struct {
 	logger     *slog.Logger
 	syncVolume func() bool
 	unapplied  *unappliedFiles // shared by the journals of a broker
+	space      *cacheSpace
 
 	appended task.Signal // there was a small append
 	due      task.Signal // the active file is full or has failed
@@ -93,6 +95,7 @@ type Journal struct {
 func New(fsys vfs.FS, dir string, logger *slog.Logger, syncVolume func() bool) *Journal {
 	j := &Journal{FS: fsys, dir: dir, logger: logger.With(slog.String("directory", dir)), syncVolume: syncVolume,
 		appended: task.NewSignal(), due: task.NewSignal(), busyAdded: task.NewSignal(), runs: map[string][]*run{}, cached: map[string]*segment{}}
+	j.space = &cacheSpace{fs: fsys, path: filepath.Join(dir, cacheSpaceName)}
 	j.unapplied = &unappliedFiles{}
 	if sibling, ok := fsys.(*Journal); ok {
 		j.unapplied = sibling.unapplied
@@ -126,8 +129,10 @@ func (j *Journal) addLocked(s *segment, position int64, data []byte) bool {
 	} else if r.segment != s || r.closing {
 		return false
 	}
-	r.end, r.frame, j.lastEntry = position+int64(len(data)), j.open.number, j.open.number
-	j.open.bytes = appendEntry(j.open.bytes, r.id, s.relative, position, !s.needsFlushLocked(), data)
+	contiguous := !s.needsFlushLocked()
+	r.extend(position+int64(len(data)), contiguous)
+	r.frame, j.lastEntry = j.open.number, j.open.number
+	j.open.bytes = appendEntry(j.open.bytes, r.id, s.relative, position, contiguous, data)
 	j.countUnflushedLocked(r, len(data))
 	return true
 }

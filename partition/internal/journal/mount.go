@@ -20,6 +20,10 @@ var errDetached = errors.New("the log directory went offline or was mounted agai
 func (j *Journal) Detach() {
 	j.maintaining.Lock()
 	defer j.maintaining.Unlock()
+	j.detach()
+}
+
+func (j *Journal) detach() {
 	j.restoring.Lock()
 	defer j.restoring.Unlock()
 	j.mu.Lock()

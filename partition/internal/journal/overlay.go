@@ -1,9 +1,13 @@
 package journal
 
 import (
+	"bytes"
+	"cmp"
 	"errors"
 	"io"
+	"maps"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 
@@ -11,13 +15,25 @@ import (
 )
 
 // Overlay returns a file system whose Open shows segments as a replay would leave them, without
-// changing anything. It reads each log directory's journal into memory on first use.
-func Overlay(fsys vfs.FS) vfs.FS { return &overlay{FS: fsys, dirs: map[string]map[string][]patch{}} }
+// changing anything. An open segment holds in memory only the journaled bytes that its file lacks.
+func Overlay(fsys vfs.FS) vfs.FS { return &overlay{FS: fsys, dirs: map[string]*overlayDir{}} }
 
 type overlay struct {
 	vfs.FS
 	mu   sync.Mutex
-	dirs map[string]map[string][]patch // by log directory and segment path
+	dirs map[string]*overlayDir // by log directory
+}
+
+// groupEntries bounds the entries that one pass over a journal locates, unless a single run has more.
+const groupEntries = 1 << 18
+
+// overlayDir is the journal of one log directory. Segments are usually opened in the order of their
+// paths, so neighbors form a group whose entries are located together.
+type overlayDir struct {
+	files   []*file                  // closed between calls
+	runs    map[string]uint64        // by segment path
+	groups  map[uint64]int           // by run
+	located map[uint64][]storedEntry // the runs of one group, without data
 }
 
 // patch is a write that a replay would make.
@@ -38,7 +54,7 @@ func (o *overlay) Open(path string) (vfs.File, error) {
 	defer o.mu.Unlock()
 	dir := filepath.Dir(filepath.Dir(path))
 	if o.dirs[dir] == nil {
-		if o.dirs[dir], err = o.replay(dir); err != nil {
+		if o.dirs[dir], err = o.load(dir); err != nil {
 			return nil, err
 		}
 	}
@@ -46,42 +62,114 @@ func (o *overlay) Open(path string) (vfs.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &patchedFile{f, o.dirs[dir][path]}, nil
+	patched := &patchedFile{File: f}
+	if run, found := o.dirs[dir].runs[path]; found {
+		for err = errRecycled; errors.Is(err, errRecycled); {
+			err = o.dirs[dir].patch(o.FS, run, patched)
+		}
+		if err != nil {
+			return nil, errors.Join(err, f.Close())
+		}
+	}
+	return patched, nil
 }
 
-func (o *overlay) replay(dir string) (map[string][]patch, error) {
+func (o *overlay) load(dir string) (*overlayDir, error) {
 	c, err := load(dir, fileNames[:], o.FS.Open)
 	if err != nil {
 		return nil, err
 	}
-	defer closeFiles(c.files...)
-	patches := map[string][]patch{}
-	for _, r := range c.runs {
-		path := filepath.Join(dir, r.path)
-		f, err := o.FS.Open(path)
-		if errors.Is(err, vfs.ErrNotExist) {
-			continue
-		} else if err != nil {
-			return nil, err
+	closeFiles(c.files...)
+	d := &overlayDir{files: c.files, runs: map[string]uint64{}, groups: map[uint64]int{}}
+	byPath := func(a, b uint64) int { return cmp.Compare(c.runs[a].path, c.runs[b].path) }
+	group, entries := 0, 0
+	for _, id := range slices.SortedFunc(maps.Keys(c.runs), byPath) {
+		r := c.runs[id]
+		if entries+r.entries > groupEntries {
+			group++
+			entries = 0
 		}
-		patched := &patchedFile{File: f}
-		_, err = apply(patched, r.entries, true)
-		if err = errors.Join(err, f.Close()); err != nil {
-			return nil, err
-		}
-		patches[path] = patched.patches
+		entries += r.entries
+		d.runs[filepath.Join(dir, r.path)] = id
+		d.groups[id] = group
 	}
-	return patches, nil
+	return d, nil
 }
 
-// patchedFile keeps its writes in memory. They must be in ascending order.
+// patch applies a run to its segment. A running broker may remove or recycle a journal file at any
+// time. The segments then have that file's entries, and what was read from it is void.
+func (d *overlayDir) patch(fsys vfs.FS, run uint64, segment *patchedFile) error {
+	for _, f := range slices.Clone(d.files) {
+		reopened, err := fsys.Open(f.Name())
+		if errors.Is(err, vfs.ErrNotExist) {
+			d.forget(f)
+			continue
+		} else if err != nil {
+			return err
+		}
+		f.File = reopened
+		defer closeFiles(f)
+	}
+	if err := d.locate(run); err != nil {
+		return err
+	}
+	segment.patches = nil
+	if _, err := apply(segment, d.located[run], true); err != nil {
+		return err
+	}
+	for _, f := range d.files {
+		if recycled, err := f.recycled(); err != nil {
+			return err
+		} else if recycled {
+			d.forget(f)
+			return errRecycled
+		}
+	}
+	return nil
+}
+
+// errRecycled means that patch must be repeated. It occurs at most once for each file.
+var errRecycled = errors.New("the journal file was recycled")
+
+func (d *overlayDir) forget(gone *file) {
+	d.files = slices.DeleteFunc(d.files, func(f *file) bool { return f == gone })
+	d.located = nil
+}
+
+// locate ensures that d.located has the group of a run.
+func (d *overlayDir) locate(run uint64) error {
+	if _, found := d.located[run]; found || len(d.files) == 0 {
+		return nil
+	}
+	d.located = map[uint64][]storedEntry{}
+	for id, group := range d.groups {
+		if group == d.groups[run] {
+			d.located[id] = nil
+		}
+	}
+	err := eachEntry(d.files, func(id uint64, _ []byte, e storedEntry) {
+		if entries, wanted := d.located[id]; wanted {
+			e.data = nil
+			d.located[id] = append(entries, e)
+		}
+	})
+	if err != nil {
+		d.located = nil
+	}
+	return err
+}
+
+// patchedFile keeps the writes that change it in memory. They must be in ascending order.
 type patchedFile struct {
 	vfs.File
 	patches []patch
 }
 
 func (f *patchedFile) WriteAt(p []byte, position int64) (int, error) {
-	f.patches = append(f.patches, patch{position, append([]byte(nil), p...)})
+	stored := make([]byte, len(p))
+	if n, _ := f.File.ReadAt(stored, position); !bytes.Equal(stored[:n], p) {
+		f.patches = append(f.patches, patch{position, append(stored[:0], p...)})
+	}
 	return len(p), nil
 }
 

@@ -19,7 +19,7 @@ var (
 	memoryLimit atomic.Int64
 )
 
-// SetMemoryLimit sizes the write cache.
+// SetMemoryLimit sizes the write cache and the windows of replays.
 func SetMemoryLimit(l memory.Limit) { memoryLimit.Store(int64(l)) }
 
 // MemoryUsage returns the state of the write cache.
@@ -27,7 +27,7 @@ func MemoryUsage() memory.Usage {
 	return memory.Usage{Pool: memory.WriteCache, Used: cachePages.used.Load(), Size: memory.Limit(memoryLimit.Load()).Size(memory.WriteCache)}
 }
 
-// pageAllocator keeps the write cache outside Go's heap, where it would allow twice its size in
+// pageAllocator keeps pages outside Go's heap, where they would allow twice their size in
 // garbage. A page must not be accessed after put. It is safe for concurrent use.
 type pageAllocator struct {
 	used atomic.Int64 // bytes that were taken; it changes under mu
@@ -65,4 +65,41 @@ func (a *pageAllocator) put(page *[pageBytes]byte) {
 		}
 		a.free, a.releases = nil, nil
 	}
+}
+
+// bufferPages holds the pages of every pageBuffer.
+var bufferPages pageAllocator
+
+// pageBuffer is a growing sequence of bytes outside Go's heap. Its owner must call free.
+type pageBuffer struct {
+	pages []*[pageBytes]byte
+	size  int
+}
+
+func (b *pageBuffer) add(data []byte) {
+	for len(data) > 0 {
+		if b.size%pageBytes == 0 {
+			b.pages = append(b.pages, bufferPages.take())
+		}
+		n := copy(b.pages[b.size/pageBytes][b.size%pageBytes:], data)
+		data = data[n:]
+		b.size += n
+	}
+}
+
+// join returns a copy of the bytes.
+func (b *pageBuffer) join() []byte {
+	joined := make([]byte, b.size)
+	for i, page := range b.pages {
+		copy(joined[i*pageBytes:], page[:])
+	}
+	return joined
+}
+
+func (b *pageBuffer) free() {
+	for i, page := range b.pages {
+		b.pages[i] = nil
+		bufferPages.put(page)
+	}
+	*b = pageBuffer{}
 }

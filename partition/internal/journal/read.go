@@ -11,7 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
-// contents is an index of the journal files. The data stays on disk.
+// contents is a summary of the journal files. Its size does not depend on the number of entries.
 type contents struct {
 	files     []*file // the one with the newest frames comes last
 	runs      map[uint64]*storedRun
@@ -22,17 +22,42 @@ type contents struct {
 // storedRun is a run that has not been revoked.
 type storedRun struct {
 	path    string // within the log directory
-	entries []storedEntry
+	entries int
+	extent
+}
+
+// extent says how far the entries of a run reach in their segment.
+type extent struct {
+	end int64 // the position after the last entry
+	// reliedOn is the end of the last entry that a commit alone may have made count as durable.
+	reliedOn int64
+}
+
+func (x *extent) extend(end int64, contiguous bool) {
+	x.end = end
+	if contiguous {
+		x.reliedOn = end
+	}
 }
 
 type storedEntry struct {
 	file         *file
 	at, position int64 // of the data in file, and in the segment
 	size         int32
-	contiguous   bool // see kindAppend
+	contiguous   bool   // see kindAppend
+	data         []byte // nil if it must be read from file
 }
 
 func (e storedEntry) end() int64 { return e.position + int64(e.size) }
+
+// appendData appends the entry's data to b.
+func (e storedEntry) appendData(b []byte) ([]byte, error) {
+	if e.data != nil {
+		return append(b, e.data...), nil
+	}
+	b = append(b, make([]byte, e.size)...)
+	return b, readPadded(e.file, b[len(b)-int(e.size):], e.at)
+}
 
 // load opens and indexes those of the named journal files in dir that exist. The caller closes them.
 func load(dir string, names []string, open func(string) (vfs.File, error)) (*contents, error) {
@@ -103,36 +128,96 @@ func (f *file) readHeader() (err error) {
 	return nil
 }
 
+// recycled reports whether the file has another header than when it was loaded.
+func (f *file) recycled() (bool, error) {
+	now := file{File: f.File}
+	err := now.readHeader()
+	return now.salt != f.salt, err
+}
+
 // readFrames searches the whole file. A frame is written only after its predecessor is durable, so
 // a valid frame after an invalid one proves corruption.
 func (c *contents) readFrames(f *file) error {
-	b := make([]byte, headerSize)
-	for at := int64(firstFrame); at < f.size; at = max(at+blockSize, f.end) {
-		if err := readPadded(f, b[:headerSize], at); err != nil {
+	revoke := func(id uint64) { delete(c.runs, id) }
+	return f.eachFrame(firstFrame, f.size, func(at int64, frame []byte) {
+		number := parseHeader(frame).number
+		wellFormed := f.parseFrame(at, frame, c.add, revoke)
+		if !wellFormed || at != f.end || c.lastFrame > 0 && number != c.lastFrame+1 {
+			c.corrupt = true
+		}
+		c.lastFrame = number
+		f.last, f.end = at, at+int64(wholeBlocks(len(frame)))
+	})
+}
+
+func (c *contents) add(id uint64, path []byte, e storedEntry) {
+	r := c.runs[id]
+	if r == nil {
+		if !filepath.IsLocal(string(path)) {
+			c.corrupt = true
+			return
+		}
+		r = &storedRun{path: string(path)}
+		c.runs[id] = r
+	}
+	r.entries++
+	r.extend(e.end(), e.contiguous)
+}
+
+// readAhead is the size of the reads of a journal file.
+const readAhead = 4 << 20
+
+// eachFrame reads a range of the file once, in order, and visits its valid frames. It reuses their memory.
+func (f *file) eachFrame(from, to int64, visit func(at int64, frame []byte)) error {
+	var buffer []byte
+	start := from // the position of buffer
+	read := func(at, n int64) ([]byte, error) {
+		if at+n > start+int64(len(buffer)) {
+			kept := copy(buffer, buffer[min(at-start, int64(len(buffer))):])
+			size := int(max(n, min(readAhead, to-at)))
+			buffer, start = slices.Grow(buffer[:kept], size-kept)[:size], at
+			if err := readPadded(f, buffer[kept:], at+int64(kept)); err != nil {
+				return nil, err
+			}
+		}
+		return buffer[at-start:][:n], nil
+	}
+	for at := from; at < to; at += blockSize {
+		b, err := read(at, headerSize)
+		if err != nil {
 			return err
 		}
 		h := parseHeader(b)
-		if h.salt != f.salt || h.word < headerSize || int64(h.word) > f.size-at {
+		if h.salt != f.salt || h.word < headerSize || int64(h.word) > to-at {
 			continue
 		}
-		b = slices.Grow(b[:0], int(h.word))[:h.word]
-		if err := readPadded(f, b, at); err != nil {
+		if b, err = read(at, int64(h.word)); err != nil {
 			return err
 		}
-		if !checksumMatches(b) {
-			continue
+		if checksumMatches(b) {
+			visit(at, b)
+			at += int64(wholeBlocks(len(b)) - blockSize)
 		}
-		if !c.addEntries(f, at, b) || at != f.end || c.lastFrame > 0 && h.number != c.lastFrame+1 {
-			c.corrupt = true
-		}
-		c.lastFrame = h.number
-		f.last, f.end = at, at+int64(wholeBlocks(len(b)))
 	}
 	return nil
 }
 
-// addEntries indexes the frame at a position of f. It returns false if the frame is malformed.
-func (c *contents) addEntries(f *file, at int64, frame []byte) bool {
+// entryVisitor receives an append. The path and the entry's data are valid only during the call.
+type entryVisitor func(run uint64, path []byte, e storedEntry)
+
+// eachEntry visits the appends below the end of each file in order, including revoked ones.
+func eachEntry(files []*file, visit entryVisitor) error {
+	for _, f := range files {
+		err := f.eachFrame(firstFrame, f.end, func(at int64, frame []byte) { f.parseFrame(at, frame, visit, func(uint64) {}) })
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// parseFrame visits the entries of the frame at a position. It returns false if the frame is malformed.
+func (f *file) parseFrame(at int64, frame []byte, visit entryVisitor, revoke func(run uint64)) bool {
 	rest, ok := frame[headerSize:], true
 	number := func() uint64 {
 		n, size := binary.Uvarint(rest)
@@ -149,18 +234,13 @@ func (c *contents) addEntries(f *file, at int64, frame []byte) bool {
 	for ok && len(rest) > 0 {
 		kind, id := number(), number()
 		if kind == kindRevoke {
-			delete(c.runs, id)
+			revoke(id)
 			continue
 		}
 		path, position, data := bytes(), int64(number()), bytes()
-		r := c.runs[id]
-		if r == nil {
-			r = &storedRun{path: string(path)}
-			ok = ok && filepath.IsLocal(r.path)
-		}
-		if ok = ok && position >= 0; ok {
-			c.runs[id] = r
-			r.entries = append(r.entries, storedEntry{f, at + int64(len(frame)-len(rest)-len(data)), position, int32(len(data)), kind == kindAppend})
+		ok = ok && position >= 0
+		if ok {
+			visit(id, path, storedEntry{f, at + int64(len(frame)-len(rest)-len(data)), position, int32(len(data)), kind == kindAppend, data})
 		}
 	}
 	return ok

@@ -13,16 +13,17 @@ import (
 
 // run is the entries of one segment that a replay would apply. Journal.mu guards it.
 type run struct {
+	extent
 	id       uint64
 	path     string
 	segment  *segment // nil if an earlier process wrote the run
-	end      int64    // segment position after the last entry
+	found    int      // the entries that Replay counted
 	frame    uint64   // that has the last entry
 	closing  bool     // it takes no more entries
 	revoked  uint64   // the frame that has its second revocation, or 0
 	restored bool
 
-	stored *storedRun // its entries, once they were located for a restore; guarded by Journal.restoring
+	failure failure // of its last restore; guarded by Journal.restoring
 }
 
 // needsRestoreLocked reports whether the segment may have lost entries, in a crash or a failed flush.
@@ -165,8 +166,11 @@ func (j *Journal) persist(runs []*run) error {
 	return errors.Join(unwritten, j.restore(runs))
 }
 
+// needingRestore omits the runs that were flushed and dropped meanwhile.
 func (j *Journal) needingRestore(runs []*run) []*run {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(runs), func(r *run) bool { return !r.needsRestoreLocked() })
+	return slices.DeleteFunc(slices.Clone(runs), func(r *run) bool {
+		return !r.needsRestoreLocked() || j.runLocked(filepath.Dir(r.path), r.path) != r
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
@@ -13,11 +14,12 @@ import (
 type segment struct {
 	vfs.File
 	j                   *Journal
-	path, dir, relative string // relative is the path within the log directory
-	size                int64  // -1 if unknown; only the writer uses it
-	appended            bool   // through this handle; only the writer uses it
-	mount               uint64 // Journal.mount when the file was opened
-	tail                tail   // see writecache.go
+	path, dir, relative string       // relative is the path within the log directory
+	size                int64        // -1 if unknown; only the writer uses it
+	appended            bool         // through this handle; only the writer uses it
+	mount               uint64       // Journal.mount when the file was opened
+	tail                tail         // see writecache.go
+	space               atomic.Int64 // the bytes of Journal.space that are held for tail
 
 	// Journal.mu guards the rest. The numbers are values of Journal.tick.
 	changed  uint64      // the last change
@@ -291,6 +293,7 @@ func (s *segment) Close() error {
 	}
 	j.mu.Unlock()
 	s.tail.cut(0)
+	s.releaseSpace()
 	return errors.Join(err, s.File.Close())
 }
 

@@ -73,7 +73,7 @@ func (j *Journal) findUnapplied() error {
 	for _, name := range names {
 		if strings.HasPrefix(name, unappliedPrefix) && strings.HasSuffix(name, setAsideSuffix) {
 			path := filepath.Join(j.dir, name)
-			err = errors.Join(err, j.readUnapplied(path, func(r *storedRun) error {
+			err = errors.Join(err, j.readUnapplied(path, func(_ []*file, _ uint64, r *storedRun) error {
 				j.unapplied.add(path, r.path)
 				return nil
 			}))
@@ -83,37 +83,89 @@ func (j *Journal) findUnapplied() error {
 }
 
 // readUnapplied passes the run of a file to use. It does nothing if an operator has deleted the file.
-func (j *Journal) readUnapplied(path string, use func(*storedRun) error) error {
+func (j *Journal) readUnapplied(path string, use func(files []*file, id uint64, r *storedRun) error) error {
 	c, err := load(filepath.Dir(path), []string{filepath.Base(path)}, j.FS.Open)
 	if err != nil {
 		return err
 	}
 	defer closeFiles(c.files...)
-	for _, r := range c.runs {
-		err = errors.Join(err, use(r))
+	for id, r := range c.runs {
+		err = errors.Join(err, use(c.files, id, r))
 	}
 	return err
 }
 
-// saveUnapplied durably copies entries of a run into a new file, so that the journal can be recycled.
-func (j *Journal) saveUnapplied(r *run, entries []storedEntry) error {
-	var fr frame
-	fr.reset(1)
-	for _, e := range entries {
-		data := make([]byte, e.size)
-		if err := readPadded(e.file, data, e.at); err != nil {
+// unappliedWriter copies entries of a run into a new file, so that the journal can be recycled.
+type unappliedWriter struct {
+	j      *Journal
+	run    *run
+	file   *file // temporary; nil before the first write
+	frames uint64
+}
+
+// segment returns the path of the run's segment within the log directory.
+func (w *unappliedWriter) segment() string {
+	dir, name := filepath.Split(w.run.path)
+	return filepath.Join(filepath.Base(dir), name)
+}
+
+// temporary is the same for each attempt, so that a replay reuses the file of an interrupted one.
+func (w *unappliedWriter) temporary() string {
+	return filepath.Join(w.j.dir, fmt.Sprintf("%s%d.tmp", unappliedPrefix, w.run.id))
+}
+
+// write adds entries to the file as one frame.
+func (w *unappliedWriter) write(entries []storedEntry) (err error) {
+	if w.file == nil {
+		if w.file, err = openFile(w.temporary(), w.j.FS.Create); err != nil {
 			return err
 		}
-		fr.bytes = appendEntry(fr.bytes, r.id, r.stored.path, e.position, e.contiguous, data)
+		if err := w.file.recycle(1, func(time.Duration) {}); err != nil {
+			return err
+		}
 	}
-	path := filepath.Join(j.dir, fmt.Sprintf("%s%d.%d%s", unappliedPrefix, time.Now().UnixNano(), r.id, setAsideSuffix))
-	if err := vfs.WriteFileAtomic(j.FS, path, encodeFile(&fr)); err != nil {
-		return errors.Join(err, vfs.RemoveAll(j.FS, path+".tmp"))
+	var fr frame
+	var data []byte
+	w.frames++
+	fr.reset(w.frames)
+	segment := w.segment()
+	for _, e := range entries {
+		if data, err = e.appendData(data[:0]); err != nil {
+			return err
+		}
+		fr.bytes = appendEntry(fr.bytes, w.run.id, segment, e.position, e.contiguous, data)
 	}
-	j.unapplied.add(path, r.stored.path)
+	w.file.end, err = w.file.write(&fr, 0)
+	return err
+}
+
+// publish durably gives the file its name, if anything was written.
+func (w *unappliedWriter) publish() error {
+	if w.file == nil {
+		return nil
+	}
+	closeFiles(w.file)
+	w.file = nil
+	j := w.j
+	path := filepath.Join(j.dir, fmt.Sprintf("%s%d.%d%s", unappliedPrefix, time.Now().UnixNano(), w.run.id, setAsideSuffix))
+	if err := j.FS.Rename(w.temporary(), path); err != nil {
+		return errors.Join(err, j.FS.Remove(w.temporary()))
+	}
+	if err := j.FS.SyncDir(j.dir); err != nil {
+		return err
+	}
+	j.unapplied.add(path, w.segment())
 	j.logger.Error("saved journaled records whose segment is missing, too short or was replaced; if the partition stays offline, stop the broker, "+
-		"put its directory back in place of any new one, and start the broker", slog.String("segment", r.path), slog.String("file", path))
+		"put its directory back in place of any new one, and start the broker", slog.String("segment", w.run.path), slog.String("file", path))
 	return nil
+}
+
+// discard removes a file that was not published.
+func (w *unappliedWriter) discard() {
+	if w.file != nil {
+		closeFiles(w.file)
+		_ = w.j.FS.Remove(w.temporary()) // the next attempt overwrites it
+	}
 }
 
 // HasUnapplied reports whether any log directory has unapplied entries for the partition directory dir.
@@ -124,14 +176,17 @@ func (j *Journal) HasUnapplied(dir string) bool { return len(j.unapplied.of(dir)
 func (j *Journal) Reapply(dir string) error {
 	for _, saved := range j.unapplied.of(dir) {
 		saved.applied = false
-		err := j.readUnapplied(saved.path, func(r *storedRun) error {
+		err := j.readUnapplied(saved.path, func(files []*file, id uint64, r *storedRun) error {
 			path := filepath.Join(j.dir, r.path)
 			if err := j.release(path); err != nil {
 				return err
 			}
-			rest, err := j.applyTo(path, r.entries, true, false)
-			saved.applied = err == nil && !mayBeAcknowledged(rest)
-			return err
+			t := &target{path: path, reliedOn: r.reliedOn, restarted: true, obsolete: func() bool { return false }}
+			if err := j.copyEntries(files, map[uint64]*target{id: t}); err != nil {
+				return err
+			}
+			saved.applied = t.failure.err == nil && !t.incomplete && t.seen == r.entries
+			return t.failure.err
 		})
 		if err != nil {
 			return fmt.Errorf("apply the journaled records in %s: %w", saved.path, err)

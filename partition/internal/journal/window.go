@@ -1,7 +1,6 @@
 package journal
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -20,14 +19,22 @@ const (
 	restoreStepBytes    = 8 << 20
 	restoreStepSegments = 32
 	// windowPerSegment is the size of a window for each segment. Larger writes would save little.
-	windowPerSegment = 1 << 20
+	windowPerSegment = 512 << 10
 	// entryOverhead is about the memory of an entry without its data.
-	entryOverhead = 96
+	entryOverhead = 160
 )
 
-// windowBytes is the memory of all windows in the process. They share what the write cache leaves of its
-// pool, but each may hold one step.
+// windowBytes is the memory of all windows in the process.
 var windowBytes atomic.Int64
+
+// maxWindowBytes bounds windowBytes, except that each window may hold one step. It exceeds the memory
+// pools, which are empty while a broker starts.
+func maxWindowBytes() int64 {
+	if limit := memoryLimit.Load(); limit > 0 {
+		return min(limit/4, 512<<20)
+	}
+	return 128 << 20
+}
 
 // target is a segment that receives the entries of a run.
 type target struct {
@@ -39,7 +46,8 @@ type target struct {
 
 	seen    int           // entries so far
 	pending []storedEntry // those in the window
-	bytes   int64         // their memory
+	data    pageBuffer    // of pending, until the step
+	bytes   int64         // the memory of both
 	file    vfs.File      // open during a step
 
 	stopped    bool // an entry did not fit, so no later one is applied
@@ -62,7 +70,7 @@ type window struct {
 // copyEntries durably writes the entries of runs to their targets, which record their own failures.
 func (j *Journal) copyEntries(files []*file, byRun map[uint64]*target) error {
 	w := &window{j: j, targets: slices.Collect(maps.Values(byRun))}
-	defer func() { windowBytes.Add(-w.bytes) }()
+	defer w.free(w.targets)
 	err := eachEntry(files, func(run uint64, _ []byte, e storedEntry) {
 		if t := byRun[run]; t != nil {
 			w.add(t, e)
@@ -80,9 +88,10 @@ func (w *window) add(t *target, e storedEntry) {
 	if t.failure.err != nil {
 		return
 	}
-	e.data = bytes.Clone(e.data)
+	t.data.add(e.data)
+	e.data = nil
 	t.pending = append(t.pending, e)
-	w.account(t, int64(cap(e.data))+entryOverhead)
+	w.account(t, int64(e.size)+entryOverhead)
 	if t.bytes >= restoreStepBytes {
 		w.write([]*target{t})
 	} else if w.full() {
@@ -97,9 +106,7 @@ func (w *window) account(t *target, bytes int64) {
 }
 
 func (w *window) full() bool {
-	pool := MemoryUsage()
-	poolIsFull := pool.Used+windowBytes.Load() > pool.Size
-	return w.bytes > restoreStepBytes && (poolIsFull || w.bytes > int64(len(w.targets))*windowPerSegment)
+	return w.bytes > restoreStepBytes && (windowBytes.Load() > maxWindowBytes() || w.bytes > int64(len(w.targets))*windowPerSegment)
 }
 
 // shrinkTo writes steps until the window holds no more than limit bytes.
@@ -116,8 +123,19 @@ func (w *window) shrinkTo(limit int64) {
 }
 
 func (w *window) write(step []*target) {
-	w.j.writeStep(step)
 	for _, t := range step {
+		data := t.data.join()
+		for i, e := range t.pending {
+			t.pending[i].data, data = data[:e.size], data[e.size:]
+		}
+	}
+	w.j.writeStep(step)
+	w.free(step)
+}
+
+func (w *window) free(targets []*target) {
+	for _, t := range targets {
+		t.data.free()
 		w.account(t, -t.bytes)
 	}
 }

@@ -32,12 +32,32 @@ func (s *segment) cache(data []byte, position int64) bool {
 		j.cached[s.path] = s
 	}
 	j.mu.Unlock()
-	return wanted && s.tail.add(data, position)
+	if !wanted {
+		return false
+	}
+	space := int64(len(data))
+	if s.space.Load() == 0 {
+		space += blockSize // files grow by whole blocks
+	}
+	if !j.space.take(space) {
+		return false
+	}
+	defer s.space.Add(space) // afterwards, so that a concurrent writeTail releases it only with the data
+	return s.tail.add(data, position)
 }
 
-// writeTail moves the cached bytes to the file. On a full disk they stay, so that the log can be read
-// and retention can free space. Any other error fails the segment, which is then restored from its run.
+// releaseSpace gives up the disk space that is held for the tail.
+func (s *segment) releaseSpace() {
+	if s.space.Load() > 0 {
+		s.j.space.release(s.space.Swap(0))
+	}
+}
+
+// writeTail moves the cached bytes to the file. If the disk is full although space was held for them, they
+// stay, so that the log can be read and retention can free space. Any other error fails the segment,
+// which is then restored from its run.
 func (s *segment) writeTail() error {
+	s.releaseSpace()
 	if _, _, found := s.tail.bounds(); !found {
 		return nil
 	}
@@ -47,7 +67,12 @@ func (s *segment) writeTail() error {
 	if err != nil {
 		return err
 	}
-	if err = s.tail.moveTo(s.File); err != nil && !isFull(err) {
+	err = s.tail.moveTo(s.File)
+	if isFull(err) {
+		s.j.space.shrink(0)
+		err = s.tail.moveTo(s.File)
+	}
+	if err != nil && !isFull(err) {
 		s.j.mu.Lock()
 		defer s.j.mu.Unlock()
 		s.err = err

@@ -124,3 +124,68 @@ func TestWriteCacheStaysWithinItsPool(t *testing.T) {
 	must(t, f.Close())
 	wantContent(t, d.cutPower().replay(), 0, strings.Repeat(data, appends))
 }
+
+// usedSpace returns the bytes of all files below path, except those of the journal.
+func (d *disk) usedSpace(path string) (bytes int64) {
+	info, err := d.mem.Stat(path)
+	if err != nil || strings.Contains(path, "barnabas.journal.") {
+		return 0
+	} else if !info.IsDir {
+		return info.Size
+	}
+	names, _ := d.mem.ReadDir(path)
+	for _, name := range names {
+		bytes += d.usedSpace(filepath.Join(path, name))
+	}
+	return bytes
+}
+
+// fillDisk keeps the files that usedSpace counts from growing in total.
+func (d *disk) fillDisk() {
+	capacity := d.usedSpace(root)
+	d.setHook(func(op vfs.Op) error {
+		resizes := (op.Kind == vfs.OpWriteAt || op.Kind == vfs.OpTruncate) && !isJournal(op)
+		if growth := op.Off + int64(op.Len) - d.usedSpace(op.Name); resizes && growth > 0 && d.usedSpace(root)+growth > capacity {
+			return syscall.ENOSPC
+		}
+		return nil
+	})
+}
+
+func TestCachedRecordsNeedNoFreeSpace(t *testing.T) {
+	const partitions = 40
+	data := strings.Repeat("x", fastAppend)
+	for name, end := range map[string]func(*disk) error{
+		"stop": (*disk).Stop,
+		"kill": func(d *disk) error { d.Detach(); return d.Replay() },
+	} {
+		d := newDisk(t)
+		must(t, d.Start(1<<30))
+		for p := range partitions {
+			f := d.create(p)
+			defer f.Close()
+			d.useCache()
+			d.commit(f, data)
+			wantContent(t, d.mem, p, "")
+		}
+		d.fillDisk()
+		must(t, end(d))
+		after := d.cutPower()
+		for p := range partitions {
+			wantContent(t, after.mem, p, data)
+		}
+		if used := d.usedSpace(root); used != partitions*fastAppend {
+			t.Errorf("%s: %d bytes stay in use, want %d", name, used, partitions*fastAppend)
+		}
+	}
+}
+
+func TestFullDiskCachesNothing(t *testing.T) {
+	d := newDisk(t)
+	f := d.create(0)
+	d.useCache()
+	d.fillDisk()
+	if err := appendTo(f, "a"); !errors.Is(err, syscall.ENOSPC) {
+		t.Errorf("the append returned %v", err)
+	}
+}

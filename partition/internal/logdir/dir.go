@@ -101,10 +101,11 @@ func (d *Dir) countReplicas() error {
 }
 
 // syncAtStartup syncs the file system once, to persist what a killed process left in the page
-// cache. If it returns false, each log must be synced when opened.
+// cache. If it returns false, each log must be synced when opened. With flush.on.ack=false that may be
+// gigabytes, and a single sync of them would count as a stall.
 func (d *Dir) syncAtStartup() bool {
 	d.startupSync.Do(func() {
-		d.synced.Store(d.SyncVolume())
+		d.synced.Store(!d.env.UnsyncedAcks && d.SyncVolume())
 	})
 	return d.synced.Load()
 }
@@ -154,7 +155,7 @@ func (d *Dir) checkHealth(now time.Duration) {
 	switch {
 	case d.Number == 0 || lost != nil && (lost.final || now-lost.tried < d.env.RetryFailed):
 	case lost != nil:
-		if err := d.probeWrite(); err != nil && !IsFull(err) || d.journal.Replay() != nil || d.countReplicas() != nil {
+		if err := d.probeWrite(); err != nil && !IsFull(err) || !d.reopen() {
 			d.lost.Store(&lostDisk{why: lost.why, tried: now})
 			return
 		}
@@ -165,6 +166,20 @@ func (d *Dir) checkHealth(now time.Duration) {
 			d.takeOffline(err, false)
 		}
 	}
+}
+
+// reopen replays the journal of an offline directory. After a failure it keeps no file open, because a
+// stall may have made the file unusable.
+func (d *Dir) reopen() bool {
+	err := d.journal.Replay()
+	if err == nil {
+		err = d.countReplicas()
+	}
+	if err != nil {
+		d.env.Log.Warn("log directory accepts writes but stays offline; will retry", slog.String("directory", d.Path), slog.Any("error", err))
+		d.journal.Detach()
+	}
+	return err == nil
 }
 
 // probeWrite writes a batch-sized test file, because free space does not reflect every limit.

@@ -106,9 +106,18 @@ func (s *syncer) postponeLocked(r *Replica) bool {
 func (s *syncer) commitJournaled(rs []*Replica) {
 	began := time.Now()
 	rest := syncTogether(rs, (*log.Log).Journaled, s.dir.CommitJournal)
-	if s.env.Pressure.Committed(time.Since(began)); len(rest) > 0 {
+	if slices.ContainsFunc(rs, (*Replica).delaysProducers) { // a replica that catches up must not yield to itself
+		s.env.Pressure.Committed(time.Since(began))
+	}
+	if len(rest) > 0 {
 		s.syncFiles(rest)
 	}
+}
+
+// delaysProducers reports whether a producer may be waiting for the replica's sync.
+func (r *Replica) delaysProducers() bool {
+	self, _ := r.env.Self()
+	return slices.Contains(r.Row().ISR, self)
 }
 
 // syncFiles syncs the replicas' segments, or the whole file system where that is cheaper.
