@@ -27,6 +27,7 @@ func (r *run) audit() {
 		}
 		r.checkLosses(p, final[p.topic])
 	}
+	r.checkWideLosses()
 	if r.saved != nil {
 		for _, f := range check.NoLoss(r.saved, r.readAll(savedTopic)) {
 			r.violate(f.Rule, "%s", f.What)

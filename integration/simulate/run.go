@@ -56,10 +56,11 @@ type run struct {
 	members       []int // the nodes that belong to the cluster
 	active, past  []*fault
 	oracle        *oracle
-	recoveredAt   time.Time // when this episode began
-	recoveredFrom int       // the number of faults in past that belong to earlier episodes
-	operated      bool      // an operation has begun in this episode
-	repairing     int       // the node that lost data in this episode
+	wide          []check.Record // the acknowledged records of wideTopic
+	recoveredAt   time.Time      // when this episode began
+	recoveredFrom int            // the number of faults in past that belong to earlier episodes
+	operated      bool           // an operation has begun in this episode
+	repairing     int            // the node that lost data in this episode
 }
 
 // play runs a history in virtual time. It reports the first violation, and
@@ -73,6 +74,7 @@ func play(t *testing.T, h history, report func(outcome)) (result outcome) {
 		r.startCluster()
 		r.startWorkloads()
 		r.place()
+		stopWideLoad := r.startWideLoad()
 		r.awaitRecovery()
 		stopChecks := r.startChecks()
 		r.sleep(warmUp)
@@ -83,6 +85,7 @@ func play(t *testing.T, h history, report func(outcome)) (result outcome) {
 			}
 		}
 		stopChecks()
+		stopWideLoad()
 		if r.ctx.Err() == nil {
 			r.audit()
 		}

@@ -44,7 +44,9 @@ func TestKeptHistories(t *testing.T) {
 	}
 	for _, file := range files {
 		t.Run(filepath.Base(file), func(t *testing.T) {
-			if out, err := simulate(t, "-replay", file); err != nil || strings.Contains(out, notTriggered) {
+			out, err := simulate(t, "-replay", file)
+			missesCache := strings.Contains(file, "write-cache") && !strings.Contains(out, cacheReached)
+			if err != nil || strings.Contains(out, notTriggered) || missesCache {
 				t.Errorf("%v\n%s", err, out)
 			}
 		})
