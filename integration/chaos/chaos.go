@@ -75,8 +75,9 @@ func (c *chaos) execute(ctx context.Context) {
 	stopWitness := func() {}
 	if c.cluster.disks != nil {
 		c.injector.real = &diskInjector{cluster: &c.cluster, random: rand.New(rand.NewPCG(c.Seed, 2)), screen: c.screen}
-		c.injector.real.witness, stopWitness = startWitness(&c.t, c.cluster.Brokers())
+		c.injector.real.witness, stopWitness = startWitness(&c.t, c.cluster.Brokers(), witnessPartitions(c.Config.Device))
 		defer stopWitness()
+		c.injector.real.awaitWriteCache(c.Config.Device)
 	}
 	stopHealth := c.checkHealth(c.replicas())
 	defer stopHealth()
@@ -91,6 +92,7 @@ func (c *chaos) execute(ctx context.Context) {
 	c.play(ctx)
 	stopWitness()
 	if real := c.injector.real; real != nil && real.cuts > 0 {
+		real.requireCutOfWriteCache()
 		c.ran("C18")
 	}
 	c.screen.Say("fault injection finished; reading all records")

@@ -70,7 +70,7 @@ func (c *cluster) startFor(p plan.Plan, apart bool) {
 	c.Cluster = harness.Prepare(c.t, o)
 	c.Apart = apart
 	if c.fileSystem != "" {
-		c.mountDisks()
+		c.mountDisks(p.Config.Device)
 	}
 	for _, n := range c.Nodes {
 		c.configure(n, p)

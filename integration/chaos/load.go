@@ -229,8 +229,8 @@ func (b backend) fit(p plan.Plan) (*job, error) {
 	if c.Level > 0 {
 		j.skipped = append(j.skipped, fmt.Sprintf("feature level %d: processes start at the highest level", c.Level))
 	}
-	if c.Drift || c.Device != "" {
-		j.skipped = append(j.skipped, "drift and device: they exist only in the simulator")
+	if c.Drift || c.Device != "" && b.fileSystem == "" {
+		j.skipped = append(j.skipped, "drift, and device without DISK: they exist only in the simulator")
 	}
 	if b != (backend{}) && c.Dirs > 1 {
 		c.Dirs, j.skipped = 1, append(j.skipped, "dirs: with KAFKA or DISK, a node has one log directory")

@@ -54,7 +54,7 @@ func TestTheSameSeedDrawsTheSameFaults(t *testing.T) {
 func TestScenariosNameFaultsThatExist(t *testing.T) {
 	histories, _ := filepath.Glob("../simulate/testdata/*.json")
 	for _, name := range append(scenarioNames(), histories...) {
-		if name != "real-disks" { // see TestFaultsOfRealDisks
+		if name != "real-disks" && name != "timed-disks" { // see TestFaultsOfRealDisks
 			mustLoad(t, name)
 		}
 	}

@@ -3,9 +3,11 @@ package main
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -15,6 +17,7 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/integration/internal/realdisk"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/internal/testtool/disktime"
 )
 
 // The faults that work on real disks. Most others need hooks that the ordinary binary lacks, or
@@ -24,9 +27,19 @@ const (
 	realDiskFaults   = realDiskDefaults + ",power,lag-in,lag-out,alone,restart,stop-all,stop-together,freeze,cut,deaf,mute,bridge,delay"
 )
 
-// mountDisks puts each node's data on a disk of its own.
-func (c *cluster) mountDisks() {
-	disks, err := realdisk.Start(filepath.Join(c.Dir, "disks"), c.fileSystem, len(c.Nodes))
+// mountDisks puts each node's data on a disk of its own, with the timing of a device unless that is empty.
+func (c *cluster) mountDisks(device string) {
+	var disks *realdisk.Set
+	var err error
+	dir := filepath.Join(c.Dir, "disks")
+	switch timing, modelled := disktime.Devices[device]; {
+	case device == "":
+		disks, err = realdisk.Start(dir, c.fileSystem, len(c.Nodes))
+	case modelled:
+		disks, err = realdisk.StartTimed(dir, c.fileSystem, len(c.Nodes), timing)
+	default:
+		err = fmt.Errorf("there is no device %q; choose from %v", device, slices.Sorted(maps.Keys(disktime.Devices)))
+	}
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -50,6 +63,9 @@ type diskInjector struct {
 	screen  *verify.Screen
 
 	cuts, writeErrors int // faults so far, however many disks each affected
+
+	timed      bool // the disks have the timing of a device
+	cachedCuts int  // the cuts of a node that had records in its write cache
 }
 
 // onRealDisk adapts an action of a fault that has no simulated form.
@@ -89,6 +105,9 @@ func (x *diskInjector) cutPower(nodes []*harness.Node) {
 	for _, n := range nodes {
 		disks = append(disks, x.disk(n))
 	}
+	if x.timed && slices.ContainsFunc(nodes, usesWriteCache) {
+		x.cachedCuts++
+	}
 	if x.random.IntN(2) == 0 {
 		x.witness.produce(largeMarker, largeRecord)
 	}
@@ -102,7 +121,7 @@ func (x *diskInjector) cutPower(nodes []*harness.Node) {
 	var lost error
 	for _, n := range nodes {
 		n.Kill()
-		lost = errors.Join(lost, x.witness.checkReplica(x.replicaDir(n.ID, witnessTopic, 0)))
+		lost = errors.Join(lost, x.witness.checkReplicas(func(partition int32) string { return x.replicaDir(n.ID, witnessTopic, partition) }))
 	}
 	x.must(lost)
 }

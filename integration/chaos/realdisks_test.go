@@ -49,6 +49,18 @@ func TestRealDisks(t *testing.T) {
 	}
 }
 
+func TestPowerCutsOnTimedDisksReachTheWriteCache(t *testing.T) {
+	p := startOnRealDisks(t, "ext4", "-scenario timed-disks")
+	if err := p.WaitFor(5 * harness.StartLimit); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"PASSED", "power cuts with records in a write cache"} {
+		if !strings.Contains(p.Tail(100), want) {
+			t.Errorf("the output lacks %q", want)
+		}
+	}
+}
+
 func TestRealDisksLoseUnsyncedRecords(t *testing.T) {
 	cut := plan.Event{Kind: "kill-all", After: new(plan.Duration(3 * time.Second)), Lasts: plan.Duration(brief)}
 	file := scenarioFile(t, slices.Repeat([]plan.Event{cut}, 20)...) // the first loss ends the run
@@ -63,7 +75,7 @@ func TestFaultsOfRealDisks(t *testing.T) {
 		}
 	}
 	// The ordinary binary would ignore the faults of S32, and S15 starts its own cluster.
-	for name, supported := range map[string]bool{"real-disks": true, "S06": true, "S30": true, "S32": false, "S15": false} {
+	for name, supported := range map[string]bool{"real-disks": true, "timed-disks": true, "S06": true, "S30": true, "S32": false, "S15": false} {
 		if _, err := xfs.load(name); (err == nil) != supported {
 			t.Errorf("%s: %v", name, err)
 		}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -23,7 +22,7 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// witnessTopic has one partition, whose min.insync.replicas is the number of nodes. So each disk
+// The min.insync.replicas of witnessTopic is the number of nodes. So each disk
 // alone must hold every acknowledged record. Clients cannot check that, because a node repairs its
 // replica from the others.
 const witnessTopic = "witness"
@@ -38,7 +37,7 @@ const (
 // Record sizes in bytes. A large record bypasses the commit journal, as those of no other workload do.
 const (
 	smallRecord = 500
-	largeRecord = 160 << 10
+	largeRecord = 400 << 10
 )
 
 // witness is the additional workload of a run on real disks.
@@ -47,25 +46,38 @@ type witness struct {
 	sent   atomic.Int64
 
 	mu    sync.Mutex
-	acked map[id.Offset][]string // keys; an offset has several only if records were lost
+	acked []map[id.Offset][]string // keys by partition; an offset has several only if records were lost
 }
 
 // startWitness produces small records and commits offsets until stop is called.
-func startWitness(t testing.TB, brokers []string) (w *witness, stop func()) {
-	harness.CreateTopic(t, brokers, witnessTopic, 1, int16(len(brokers)), map[string]*string{"min.insync.replicas": new(fmt.Sprint(len(brokers)))})
-	w = &witness{acked: map[id.Offset][]string{}, client: harness.Client(t, brokers, kgo.DefaultProduceTopic(witnessTopic),
+func startWitness(t testing.TB, brokers []string, partitions int32) (w *witness, stop func()) {
+	configs := map[string]*string{"min.insync.replicas": new(fmt.Sprint(len(brokers)))}
+	if partitions > 1 { // so many frequent rolls would saturate a slow disk
+		configs["segment.ms"], configs["segment.jitter.ms"] = new("300000"), new("280000")
+	}
+	harness.CreateTopic(t, brokers, witnessTopic, partitions, int16(len(brokers)), configs)
+	w = &witness{client: harness.Client(t, brokers, kgo.DefaultProduceTopic(witnessTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(0), kgo.UnknownTopicRetries(-1),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 100 * time.Millisecond }))}
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
-	running.Go(func() {
-		for clock.Sleep(ctx, 50*time.Millisecond) {
-			select {
-			case <-w.produce(smallMarker, smallRecord):
-			case <-ctx.Done():
-			}
+	for range partitions {
+		w.acked = append(w.acked, map[id.Offset][]string{})
+	}
+	for partition := range partitions {
+		interval := time.Second // enough to keep a partition active
+		if partition == 0 {
+			interval = 50 * time.Millisecond
 		}
-	})
+		running.Go(func() {
+			for clock.Sleep(ctx, interval) {
+				select {
+				case <-w.produceTo(partition, smallMarker, smallRecord):
+				case <-ctx.Done():
+				}
+			}
+		})
+	}
 	running.Go(func() {
 		for clock.Sleep(ctx, 500*time.Millisecond) {
 			var offsets kadm.Offsets
@@ -77,13 +89,16 @@ func startWitness(t testing.TB, brokers []string) (w *witness, stop func()) {
 	return w, func() { cancel(); running.Wait() }
 }
 
-// produce sends a record of about size bytes, and returns a channel for the result.
-func (w *witness) produce(marker string, size int) <-chan error {
+// produce sends a record of about size bytes to partition 0, and returns a channel for the result.
+func (w *witness) produce(marker string, size int) <-chan error { return w.produceTo(0, marker, size) }
+
+func (w *witness) produceTo(partition int32, marker string, size int) <-chan error {
 	key, result := fmt.Sprintf("<key %d>", w.sent.Add(1)), make(chan error, 1)
-	w.client.Produce(context.Background(), kgo.KeyStringRecord(key, strings.Repeat(marker, size/len(marker))), func(r *kgo.Record, err error) {
+	sent := &kgo.Record{Partition: partition, Key: []byte(key), Value: bytes.Repeat([]byte(marker), size/len(marker))}
+	w.client.Produce(context.Background(), sent, func(r *kgo.Record, err error) {
 		if err == nil {
 			w.mu.Lock()
-			w.acked[id.Offset(r.Offset)] = append(w.acked[id.Offset(r.Offset)], key)
+			w.acked[partition][id.Offset(r.Offset)] = append(w.acked[partition][id.Offset(r.Offset)], key)
 			w.mu.Unlock()
 		}
 		result <- err
@@ -91,17 +106,27 @@ func (w *witness) produce(marker string, size int) <-chan error {
 	return result
 }
 
-// checkReplica (C18) requires every acknowledged record, intact and at its offset, in the replica
-// directory of a stopped node.
-func (w *witness) checkReplica(dir string) error {
+// checkReplicas (C18) requires every acknowledged record, intact and at its offset, in the replica
+// directories of a stopped node.
+func (w *witness) checkReplicas(dirOf func(partition int32) string) error {
+	fsys := log.WithJournals(vfs.OS())
+	for partition := range int32(len(w.acked)) {
+		if err := w.checkReplica(fsys, partition, dirOf(partition)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (w *witness) checkReplica(fsys vfs.FS, partition int32, dir string) error {
 	w.mu.Lock()
-	missing := maps.Clone(w.acked)
+	missing := maps.Clone(w.acked[partition])
 	w.mu.Unlock()
 	acked := len(missing)
 	if acked == 0 { // not even the directory has to be durable yet
 		return nil
 	}
-	found, err := log.Inspect(log.WithJournals(vfs.OS()), dir, func(_ id.Offset, _ int64, b record.Batch) error {
+	found, err := log.Inspect(fsys, dir, func(_ id.Offset, _ int64, b record.Batch) error {
 		for offset := b.BaseOffset(); offset <= b.LastOffset(); offset++ {
 			if keys := missing[offset]; len(keys) == 1 && bytes.Contains(b, []byte(keys[0])) {
 				delete(missing, offset)

@@ -60,7 +60,7 @@ func run() (err error) {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	set, err := realdisk.StartTimed(filepath.Join(dir, "disks"), *fileSystem, disks, device)
+	set, err := realdisk.StartForBenchmark(filepath.Join(dir, "disks"), *fileSystem, disks, device)
 	if err != nil {
 		return err
 	}

@@ -24,14 +24,17 @@ func newCompressedImage(base io.ReaderAt) *compressedImage {
 	return &compressedImage{base: base, sectors: map[int64][]byte{}}
 }
 
-func (c *compressedImage) write(data []byte, at int64) {
+func (c *compressedImage) write(data []byte, at int64) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for sector := range slices.Chunk(data, sectorSize) {
 		c.sectors[at] = bytes.Clone(s2.Encode(c.scratch[:], sector))
 		at += sectorSize
 	}
+	return nil
 }
+
+func (c *compressedImage) flush() error { return nil }
 
 func (c *compressedImage) read(into []byte, at int64) (err error) {
 	c.mu.Lock()

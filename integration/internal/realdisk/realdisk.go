@@ -1,5 +1,5 @@
 // Package realdisk provides Linux file systems on disks that can lose power, reject writes and fill
-// up, or that are as slow as a modelled device:
+// up, and that can be as slow as a modelled device:
 //
 //	program -> ext4 or XFS -> loop device -> FUSE file -> disk server -> sparse image
 //
@@ -39,7 +39,7 @@ type fileSystem struct {
 	pack         string // the Debian package with its mkfs
 	mkfsOptions  []string
 	mountOptions string
-	timedOptions []string // replace mkfsOptions
+	timedOptions []string // replace mkfsOptions in a benchmark
 }
 
 var fileSystems = map[string]fileSystem{
@@ -88,7 +88,8 @@ type Set struct {
 	Disks []*Disk
 
 	fileSystem string
-	timing     *disktime.Device // nil for disks that inject faults
+	timing     *disktime.Device // nil for disks without delays
+	benchmark  bool             // see StartForBenchmark
 	drives     string           // mount point of the FUSE file system
 
 	mu        sync.Mutex // held throughout each operation, so that nothing is mounted after Close
@@ -126,7 +127,7 @@ func start(dir string, s *Set, n int) (*Set, error) {
 		return nil, fmt.Errorf("cannot start the disk server: %w", err)
 	}
 	for _, d := range s.Disks {
-		_, err := d.call(request{Op: opSetTiming, Timing: s.timing})
+		_, err := d.call(request{Op: opSetTiming, Timing: s.timing, InMemory: s.benchmark})
 		if err == nil {
 			err = d.mount()
 		}
@@ -139,7 +140,7 @@ func start(dir string, s *Set, n int) (*Set, error) {
 
 func (s *Set) format(image string) error {
 	size, options := int64(diskSize), fileSystems[s.fileSystem].mkfsOptions
-	if s.timing != nil {
+	if s.benchmark {
 		size, options = timedDiskSize, fileSystems[s.fileSystem].timedOptions
 	}
 	f, err := os.OpenFile(image, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)

@@ -36,12 +36,13 @@ const (
 
 // request is one JSON value on the server's standard input. Its response is a status.
 type request struct {
-	Op     operation
-	Disk   int
-	Rule   Rule             // for opReject
-	Keep   float64          // for opPowerOff
-	Timing *disktime.Device // for opSetTiming
-	Seed   uint64           // for opPowerOff
+	Op       operation
+	Disk     int
+	Rule     Rule             // for opReject
+	Keep     float64          // for opPowerOff
+	Timing   *disktime.Device // for opSetTiming
+	InMemory bool             // for opSetTiming
+	Seed     uint64           // for opPowerOff
 }
 
 type status struct {
@@ -102,13 +103,17 @@ func Serve() error {
 }
 
 func (r request) apply(f *driveFile) error {
-	if f.timed.Load() != nil && r.Op != opStatus {
-		return errors.New("a timed disk cannot inject faults")
+	if timed := f.timed.Load(); timed != nil && timed.medium != f.drive && r.Op != opStatus {
+		return errors.New("a benchmark's disk cannot inject faults")
 	}
 	switch d := f.drive; r.Op {
 	case opSetTiming:
+		var medium blockDevice = d
+		if r.InMemory {
+			medium = newCompressedImage(d.medium)
+		}
 		if r.Timing != nil {
-			f.timed.Store(&timedDrive{medium: newCompressedImage(d.medium), queue: disktime.Queue{Device: *r.Timing}})
+			f.timed.Store(&timedDrive{medium: medium, queue: disktime.Queue{Device: *r.Timing}})
 		}
 	case opReject:
 		d.reject(r.Rule)
@@ -126,7 +131,7 @@ func (r request) apply(f *driveFile) error {
 type driveFile struct {
 	fs.Inode
 	drive *drive
-	timed atomic.Pointer[timedDrive] // replaces drive, unless it is nil
+	timed atomic.Pointer[timedDrive] // serves the requests, unless it is nil
 	opens atomic.Int32
 }
 
