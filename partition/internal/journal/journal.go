@@ -25,6 +25,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/vfs"
@@ -38,11 +39,12 @@ const evictEvery = 16 << 20
 // Journal is the commit journal of one log directory. It passes everything through until Start.
 type Journal struct {
 	vfs.FS
-	dir        string
-	logger     *slog.Logger
-	syncVolume func() bool
-	unapplied  *unappliedFiles // shared by the journals of a broker
-	space      *cacheSpace
+	dir         string
+	logger      *slog.Logger
+	syncVolume  func() bool
+	unapplied   *unappliedFiles // shared by the journals of a broker
+	pastStartup atomic.Bool     // the first Replay has ended, or Detach was called
+	space       *cacheSpace
 
 	appended task.Signal // there was a small append
 	due      task.Signal // the active file is full or has failed

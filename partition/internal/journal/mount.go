@@ -34,6 +34,7 @@ func (j *Journal) detach() {
 	j.mu.Unlock()
 	closeFiles(files...)
 	j.replayed = false
+	j.pastStartup.Store(true)
 	j.unapplied.forgetDir(j.dir)
 }
 

@@ -22,6 +22,7 @@ func (j *Journal) Replay() error {
 	if j.replayed {
 		return nil
 	}
+	defer j.pastStartup.Store(true)
 	dir, err := j.FS.Stat(j.dir)
 	if err == nil {
 		err = j.findUnapplied()

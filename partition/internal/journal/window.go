@@ -20,6 +20,7 @@ const (
 	restoreStepSegments = 32
 	// windowPerSegment is the size of a window for each segment. Larger writes would save little.
 	windowPerSegment = 512 << 10
+	maxWindow        = 512 << 20
 	// entryOverhead is about the memory of an entry without its data.
 	entryOverhead = 160
 )
@@ -27,13 +28,17 @@ const (
 // windowBytes is the memory of all windows in the process.
 var windowBytes atomic.Int64
 
-// maxWindowBytes bounds windowBytes, except that each window may hold one step. It exceeds the memory
-// pools, which are empty while a broker starts.
-func maxWindowBytes() int64 {
-	if limit := memoryLimit.Load(); limit > 0 {
-		return min(limit/4, 512<<20)
+// windowBudget bounds windowBytes, except that each window may hold one step. A broker that starts has
+// memory to spare. One that serves clients has only what the Go runtime may not use.
+func (j *Journal) windowBudget() int64 {
+	limit := memoryLimit.Load()
+	switch {
+	case limit <= 0:
+		return 128 << 20
+	case j.pastStartup.Load():
+		return limit / 16
 	}
-	return 128 << 20
+	return limit / 4
 }
 
 // target is a segment that receives the entries of a run.
@@ -106,7 +111,7 @@ func (w *window) account(t *target, bytes int64) {
 }
 
 func (w *window) full() bool {
-	return w.bytes > restoreStepBytes && (windowBytes.Load() > maxWindowBytes() || w.bytes > int64(len(w.targets))*windowPerSegment)
+	return w.bytes > restoreStepBytes && (windowBytes.Load() > w.j.windowBudget() || w.bytes > min(int64(len(w.targets))*windowPerSegment, maxWindow))
 }
 
 // shrinkTo writes steps until the window holds no more than limit bytes.
