@@ -106,7 +106,7 @@ func (s *syncer) postponeLocked(r *Replica) bool {
 func (s *syncer) commitJournaled(rs []*Replica) {
 	began := time.Now()
 	rest := syncTogether(rs, (*log.Log).Journaled, s.dir.CommitJournal)
-	if slices.ContainsFunc(rs, (*Replica).delaysProducers) { // a replica that catches up must not yield to itself
+	if slices.ContainsFunc(rs, s.delaysProducers) { // a replica that catches up must not yield to itself
 		s.env.Pressure.Committed(time.Since(began))
 	}
 	if len(rest) > 0 {
@@ -115,8 +115,8 @@ func (s *syncer) commitJournaled(rs []*Replica) {
 }
 
 // delaysProducers reports whether a producer may be waiting for the replica's sync.
-func (r *Replica) delaysProducers() bool {
-	self, _ := r.env.Self()
+func (s *syncer) delaysProducers(r *Replica) bool {
+	self, _ := s.env.Self()
 	return slices.Contains(r.Row().ISR, self)
 }
 
