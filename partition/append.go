@@ -78,6 +78,10 @@ func (m *Manager) Leads(topic string, partition int32) error {
 	return err
 }
 
+// systemNow returns this machine's clock in milliseconds. It may be right although the voters'
+// last readings contradict it, for example when all clocks have just been set.
+func (m *Manager) systemNow() int64 { return m.env.Clock.Now().UnixMilli() }
+
 func (m *Manager) appendItem(a *Appending, i int, item *AppendItem, acks int16) error {
 	r, err := m.replicas.LookupID(item.Topic, item.TopicID, item.Partition)
 	if err != nil {
@@ -89,7 +93,7 @@ func (m *Manager) appendItem(a *Appending, i int, item *AppendItem, acks int16) 
 	if err := log.ToAppend.WithCodecs(func(codecs *record.Codecs) (err error) {
 		prepared, err = codecs.PrepareProduce(item.Records, record.ProduceRules{
 			Version: item.Version, MaxBatchBytes: conf.MaxMessageBytes, TimestampType: conf.TimestampType,
-			Now: now, MaxBefore: conf.Before, MaxAfter: conf.After, NeedKeys: conf.Compacts, Deep: true,
+			Now: now, SystemNow: m.systemNow(), MaxBefore: conf.Before, MaxAfter: conf.After, NeedKeys: conf.Compacts, Deep: true,
 			Compression: conf.Compression, MaxRecordBytes: conf.MaxRecordBytes,
 		})
 		return err

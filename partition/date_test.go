@@ -63,3 +63,22 @@ func TestCompactionKeepsTombstonesWithoutADate(t *testing.T) {
 		}
 	})
 }
+
+func TestTimestampsThatEitherClockAllowsAreAccepted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, Config{})
+		c.createTopic("t", 1, []int32{1})
+		c.setConfig("t", "message.timestamp.before.max.ms", "60000", "message.timestamp.after.max.ms", "60000")
+		b := c.leader("t", 0)
+		b.awaitConfig("t", func(c *replica.TopicConfig) bool { return c.After == 60000 })
+		for _, step := range []time.Duration{8 * time.Hour, -8 * time.Hour} {
+			c.clock.wall.Store(int64(step))
+			for offset, valid := range map[time.Duration]bool{0: true, step: true, step / 2: false, 2 * step: false} {
+				err := b.produce("t", 0, -1, time.Minute, batchAt(t, time.Now().Add(offset), 10)).Err
+				if (err == nil) != valid {
+					t.Errorf("clock set by %v, timestamp at %v: %v", step, offset, err)
+				}
+			}
+		}
+	})
+}

@@ -105,9 +105,10 @@ func (c *testClock) confirm() {
 	c.date.Update(date.Survey{Voters: 3, SelfVotes: true, Others: []date.Reading{right, right}})
 }
 
-// dispute makes the only other voter that responds report a wrong date.
+// dispute makes the only other voter that responds report a date that is a year behind.
 func (c *testClock) dispute() {
-	c.date.Update(date.Survey{Voters: 3, SelfVotes: true, Others: []date.Reading{{}}})
+	behind := date.Reading{Time: c.began.AddDate(-1, 0, 0), Boot: time.Hour}
+	c.date.Update(date.Survey{Voters: 3, SelfVotes: true, Others: []date.Reading{behind}})
 }
 
 func (c *testClock) Now() time.Time {

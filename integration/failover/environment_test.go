@@ -83,7 +83,9 @@ func TestWrongClockOfTheControllerChangesNothing(t *testing.T) {
 				}
 				wrong := c.Node(harness.Controller(t, c.Brokers()))
 				wrong.Strike(fault)
-				awaitAdminText(t, wrong, "/healthz?verbose", reported)
+				fixture.AwaitLog(t, wrong, reported)
+				fixture.AwaitCLI(t, reported, "cluster", "doctor", "-a", wrong.Admin)
+				fixture.AwaitStatus(t, wrong, "/healthz", 200)
 				harness.CreateTopic(t, c.Brokers(), "brief", fixture.Partitions, 3, map[string]*string{"retention.ms": new("20000")})
 				fixture.Fill(t, c.Brokers(), "brief", 0, 1)
 				time.Sleep(5 * time.Second)
@@ -92,7 +94,7 @@ func TestWrongClockOfTheControllerChangesNothing(t *testing.T) {
 				fixture.Fill(t, c.Brokers(), "kept", 1, 2)
 
 				wrong.Strike("")
-				fixture.AwaitStatus(t, wrong, "/healthz", 200)
+				fixture.AwaitLog(t, wrong, "confirms this node's clock again")
 				time.Sleep(10 * time.Second)
 				awaitRetained(t, c, "kept", 2)
 				for _, point := range points {
@@ -105,8 +107,8 @@ func TestWrongClockOfTheControllerChangesNothing(t *testing.T) {
 	}
 }
 
-// Two voters that disagree serve clients and delete nothing, until the third decides between them.
-func TestDeletionWaitsForAMajorityOfClocks(t *testing.T) {
+// Two voters that disagree delete by the earlier of their clocks.
+func TestDeletionFollowsTheTimeThatAMajorityHasReached(t *testing.T) {
 	virtual.Run(t, func(t *testing.T) {
 		c := startNamed(t, nil)
 		harness.CreateTopic(t, c.Brokers(), "brief", fixture.Partitions, 3, map[string]*string{"retention.ms": new("1000")})
@@ -116,15 +118,23 @@ func TestDeletionWaitsForAMajorityOfClocks(t *testing.T) {
 		c.Node(1).Strike(nextYear)
 		c.Node(1).Start()
 		c.Node(2).Start()
-		awaitAdminText(t, c.Node(2), "/healthz?verbose", "broker 1 shows")
+		fixture.AwaitLog(t, c.Node(2), "deletions follow the earlier date")
 		time.Sleep(15 * time.Second)
 		fixture.Fill(t, c.Brokers()[:2], "brief", 0, 1)
-		if out, err := fixture.RunCLI(t, "", "cluster", "cleanup", "groups", "old-", "--yes", "-a", c.Node(2).Admin); err == nil || !strings.Contains(out+err.Error(), "ages cannot be determined") {
-			t.Errorf("a cleanup: %v\n%s", err, out)
+		awaitRetained(t, c, "brief", 0)
+		awaitRetained(t, c, "kept", 1)
+
+		// Znodes age by the controller's clock, so a cleanup needs that to be right.
+		controllerIsAhead := harness.Controller(t, c.Brokers()[:2]) == 1
+		out, err := fixture.RunCLI(t, "", "cluster", "cleanup", "groups", "old-", "--yes", "-a", c.Node(2).Admin)
+		if refused := strings.Contains(fmt.Sprint(out, err), "ages cannot be determined"); refused != controllerIsAhead {
+			t.Errorf("a cleanup, while the controller is ahead (%t): %v\n%s", controllerIsAhead, err, out)
 		}
-		time.Sleep(10 * time.Second)
-		awaitRetained(t, c, "brief", 1)
+
+		c.Node(3).Strike("clock=-70s") // no two clocks agree
 		c.Node(3).Start()
+		c.AwaitServing()
+		fixture.Fill(t, c.Brokers(), "brief", 1, 2)
 		awaitRetained(t, c, "brief", 0)
 		awaitRetained(t, c, "kept", 1)
 	})

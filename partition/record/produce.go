@@ -20,6 +20,8 @@ type ProduceRules struct {
 	TimestampType TimestampType
 	// Now is the wall clock in milliseconds.
 	Now int64
+	// SystemNow, unless it is 0, is the machine's uncorrected clock. A CreateTime is valid if either clock allows it.
+	SystemNow int64
 	// MaxBefore and MaxAfter are how far a CreateTime may be in the past and in the future of Now, in milliseconds
 	// (message.timestamp.before.max.ms and .after.max.ms); 0 and math.MaxInt64 mean any, and NoTolerance means 0 ms.
 	MaxBefore, MaxAfter int64
@@ -228,11 +230,19 @@ func (r *ProduceRules) checkTimestamp(ts int64) error {
 	if r.TimestampType == LogAppendTime || ts == NoTimestamp {
 		return nil
 	}
+	err := r.checkTimestampAt(ts, r.Now)
+	if err != nil && r.SystemNow != 0 && r.checkTimestampAt(ts, r.SystemNow) == nil {
+		return nil
+	}
+	return err
+}
+
+func (r *ProduceRules) checkTimestampAt(ts, now int64) error {
 	switch {
-	case ts < r.Now && exceeds(r.Now-ts, r.MaxBefore):
-		return fmt.Errorf("%w: %d is more than %d ms before the broker's time, %d", ErrInvalidTimestamp, ts, max(r.MaxBefore, 0), r.Now)
-	case ts > r.Now && exceeds(ts-r.Now, r.MaxAfter):
-		return fmt.Errorf("%w: %d is more than %d ms after the broker's time, %d", ErrInvalidTimestamp, ts, max(r.MaxAfter, 0), r.Now)
+	case ts < now && exceeds(now-ts, r.MaxBefore):
+		return fmt.Errorf("%w: %d is more than %d ms before the broker's time, %d", ErrInvalidTimestamp, ts, max(r.MaxBefore, 0), now)
+	case ts > now && exceeds(ts-now, r.MaxAfter):
+		return fmt.Errorf("%w: %d is more than %d ms after the broker's time, %d", ErrInvalidTimestamp, ts, max(r.MaxAfter, 0), now)
 	}
 	return nil
 }

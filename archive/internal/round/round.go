@@ -125,10 +125,10 @@ func (l *Leader) backUp(ctx context.Context) (out outcome, err error) {
 }
 
 // pointTimeMs returns the date of a new point. Its predecessor's age counts from then, so a clock that
-// is not confirmed may not date it back.
+// may be behind must not date it back.
 func (l *Leader) pointTimeMs() int64 {
 	now := l.cfg.Date.Now().UnixMilli()
-	if _, confirmed := l.cfg.Date.Confirmed(); !confirmed && l.previous != nil {
+	if !l.cfg.Date.Status().Exact && l.previous != nil {
 		return max(now, l.previous.TimeMs, l.cfg.View().Backup().CurrentMs)
 	}
 	return now

@@ -1,5 +1,5 @@
-// Package date provides the wall clock by which a node deletes and expires things: the date that a
-// majority of the voters confirms. One machine with a wrong clock therefore changes nothing. See
+// Package date provides the wall clock by which a node deletes and expires things: the latest time
+// that a majority of the voters has reached. One machine with a wrong clock cannot advance it. See
 // docs/design/clocks.md.
 package date
 
@@ -13,10 +13,11 @@ import (
 
 // Clock is one node's view of the cluster's date. It is safe for concurrent use.
 //
-// Now, Confirmed and FileTime accept a nil Clock, which trusts the clock of the process. It serves
+// Now, Status, Confirmed and FileTime accept a nil Clock, which trusts the clock of the process. It serves
 // components that run outside a node.
 type Clock struct {
 	system clock.Clock
+	set    chan struct{}              // see WasSet
 	latest atomic.Pointer[evaluation] // lets Now avoid the lock and the system call for boot time
 
 	mu      sync.Mutex
@@ -31,7 +32,11 @@ type evaluation struct {
 }
 
 // New returns a Clock that is unconfirmed until Update.
-func New(system clock.Clock) *Clock { return &Clock{system: system} }
+func New(system clock.Clock) *Clock { return &Clock{system: system, set: make(chan struct{}, 1)} }
+
+// WasSet signals that Now has found the system clock changed. The other voters may share that clock, so
+// the Survey should be repeated.
+func (c *Clock) WasSet() <-chan struct{} { return c.set }
 
 // Alone returns the Clock of a sole voter.
 func Alone(system clock.Clock) *Clock {
@@ -50,6 +55,10 @@ func (c *Clock) Update(s Survey) {
 
 // Status compares the system clock with the last Survey.
 func (c *Clock) Status() Status {
+	if c == nil {
+		now := time.Now()
+		return Status{Confirmed: true, Exact: true, Reached: now, Estimate: now}
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.evaluateLocked()
@@ -65,9 +74,6 @@ func (c *Clock) evaluateLocked() Status {
 // Confirmed returns a date that has certainly been reached. If ok is false, the caller must delete
 // nothing by age.
 func (c *Clock) Confirmed() (now time.Time, ok bool) {
-	if c == nil {
-		return time.Now(), true
-	}
 	s := c.Status()
 	return s.Reached, s.Confirmed
 }
@@ -80,6 +86,10 @@ func (c *Clock) Now() time.Time {
 	}
 	now, e := c.system.Now(), c.latest.Load()
 	if wasSet := e == nil || (now.Sub(e.system)-time.Since(e.monotonic)).Abs() > time.Second; wasSet {
+		select {
+		case c.set <- struct{}{}:
+		default:
+		}
 		return c.Status().Estimate
 	}
 	if e.Error == 0 {

@@ -30,28 +30,31 @@ func TestMajorityDecidesTheDate(t *testing.T) {
 		nonVoter          bool
 		own               time.Duration
 		others            offsets
-		waits, disputed   bool
+		waits, inexact    bool
 		reached, estimate time.Duration
 	}{
-		"sole voter":             {voters: 1, own: year, reached: year, estimate: year},
-		"this node is ahead":     {voters: 3, own: year, others: offsets{0, 0}},
-		"this node is behind":    {voters: 3, own: -year, others: offsets{0, 0}},
-		"slightly ahead":         {voters: 3, own: Tolerance, others: offsets{0, 0}, estimate: Tolerance},
-		"another is ahead":       {voters: 3, others: offsets{year, 0}},
-		"one is down":            {voters: 3, others: offsets{0}},
-		"two of five are wrong":  {voters: 5, own: year, others: offsets{year, 0, 0, 0}},
-		"one down and one wrong": {voters: 3, others: offsets{year}, waits: true, disputed: true},
-		"all differ":             {voters: 3, others: offsets{year, -year}, waits: true, disputed: true},
-		"isolated":               {voters: 3, waits: true},
-		"no cluster":             {nonVoter: true, waits: true},
-		"a non-voter has no say": {voters: 3, nonVoter: true, own: year, others: offsets{year, 0, 0}},
+		"sole voter":              {voters: 1, own: year, reached: year, estimate: year},
+		"this node is ahead":      {voters: 3, own: year, others: offsets{0, 0}},
+		"this node is behind":     {voters: 3, own: -year, others: offsets{0, 0}},
+		"slightly ahead":          {voters: 3, own: Tolerance, others: offsets{0, 0}, estimate: Tolerance},
+		"another is ahead":        {voters: 3, others: offsets{year, 0}},
+		"one is down":             {voters: 3, others: offsets{0}},
+		"two of five are wrong":   {voters: 5, own: year, others: offsets{year, 0, 0, 0}},
+		"one down and one ahead":  {voters: 3, others: offsets{year}, inexact: true},
+		"one down and one behind": {voters: 3, others: offsets{-year}, reached: -year, inexact: true},
+		"one down and this ahead": {voters: 3, own: year, others: offsets{0}, estimate: year, inexact: true},
+		"all differ":              {voters: 3, others: offsets{year, -year}},
+		"all drift":               {voters: 3, own: 70 * time.Second, others: offsets{0, -70 * time.Second}},
+		"isolated":                {voters: 3, waits: true},
+		"no cluster":              {nonVoter: true, waits: true},
+		"a non-voter has no say":  {voters: 3, nonVoter: true, own: year, others: offsets{year, 0, 0}},
 	} {
 		m := &machine{offset: c.own}
 		clock, survey := New(m), m.survey(c.voters, c.others...)
 		survey.SelfVotes = !c.nonVoter
 		clock.Update(survey)
 		reached, ok := clock.Confirmed()
-		if ok == c.waits || ok && reached.Sub(m.actual()) != c.reached || clock.Now().Sub(m.actual()) != c.estimate || clock.Status().Disputed != c.disputed {
+		if ok == c.waits || ok && reached.Sub(m.actual()) != c.reached || clock.Now().Sub(m.actual()) != c.estimate || ok && clock.Status().Exact == c.inexact {
 			t.Errorf("%s: %+v", name, clock.Status())
 		}
 	}
@@ -78,7 +81,7 @@ func TestPastAgreementNeedsSupport(t *testing.T) {
 	m := new(machine)
 	clock := New(m)
 	clock.Update(m.survey(3, 0))
-	if m.offset = year; !clock.Now().Equal(m.actual()) || clock.Status().Confirmed {
+	if m.offset = year; !clock.Now().Equal(m.actual()) || !clock.Status().Reached.Equal(m.actual()) {
 		t.Errorf("a jump while a voter is down: %+v", clock.Status())
 	}
 	clock.Update(m.survey(3, year, year))
@@ -104,16 +107,15 @@ func TestFilesDoNotAgeByAClockThatWasBehind(t *testing.T) {
 }
 
 // Leaders keep taking writes without a quorum, so their retention must continue.
-func TestAgreementOutlastsTheMajority(t *testing.T) {
+func TestDateOutlastsTheMajority(t *testing.T) {
 	for name, c := range map[string]struct {
 		before, after time.Duration // the errors of all clocks, and later of this node's
 		others        []time.Duration
-		waits         bool
 	}{
 		"steady clock":           {},
-		"clock is set ahead":     {after: year, waits: true},
-		"another voter disputes": {others: []time.Duration{year}, waits: true},
-		"majority had jumped":    {before: year, after: year, waits: true},
+		"clock is set ahead":     {after: year},
+		"another voter is ahead": {others: []time.Duration{year}},
+		"majority had jumped":    {before: year, after: year},
 	} {
 		m := new(machine)
 		clock := New(m)
@@ -122,8 +124,28 @@ func TestAgreementOutlastsTheMajority(t *testing.T) {
 		clock.Update(m.survey(3, c.before, c.before))
 		m.boot, m.offset = 24*time.Hour, c.after
 		clock.Update(m.survey(3, c.others...))
-		if reached, ok := clock.Confirmed(); ok == c.waits || ok && !reached.Equal(m.actual()) {
+		if reached, ok := clock.Confirmed(); !ok || !reached.Equal(m.actual()) {
 			t.Errorf("%s: %+v", name, clock.Status())
 		}
+	}
+}
+
+func TestReturningVoterIsNoJump(t *testing.T) {
+	m := new(machine)
+	clock := New(m)
+	clock.Update(m.survey(3, -year))
+	clock.Update(m.survey(3, -year, 0))
+	if s := clock.Status(); !s.Reached.Equal(m.actual()) || s.Jump != 0 {
+		t.Errorf("%+v", s)
+	}
+}
+
+func TestSettingTheClockAsksForASurvey(t *testing.T) {
+	m := new(machine)
+	clock := Alone(m)
+	m.offset = 8 * time.Hour
+	clock.Now()
+	if len(clock.WasSet()) == 0 {
+		t.Error("there is no signal")
 	}
 }

@@ -31,8 +31,8 @@ type Survey struct {
 
 // Status is the date at one moment.
 type Status struct {
-	Confirmed bool          // a majority of the voters agrees, or did before it fell silent
-	Disputed  bool          // a majority has responded, but none agrees
+	Confirmed bool          // a majority of the voters has responded since the node started
+	Exact     bool          // Reached is the present to within Tolerance, so an age may count from it
 	Reached   time.Time     // see Clock.Confirmed; zero unless Confirmed
 	Estimate  time.Time     // see Clock.Now
 	Error     time.Duration // by which the system clock is ahead of Estimate; 0 within Tolerance
@@ -42,9 +42,10 @@ type Status struct {
 // tracker derives the Status from surveys. It reads no clock itself.
 type tracker struct {
 	survey Survey
-	agreed *Reading // the majority's date when there last was one
-	steady *Reading // follows agreed, but its jumps only after JumpDelay
-	jumped *Reading // agreed at the start of a jump that steady has yet to follow
+	bounds *bounds  // from when a majority last responded
+	known  *Reading // the date when its bounds last agreed
+	steady *Reading // follows known, but its jumps only after JumpDelay
+	jumped *Reading // known at the start of a jump that steady has yet to follow
 	lag    lag
 }
 
@@ -57,15 +58,11 @@ func earlier(a, b time.Time) time.Time {
 	return a
 }
 
-// agreement returns the latest date that quorum clocks have reached and agree on. It sorts clocks.
-func agreement(clocks []time.Time, quorum int) (_ time.Time, ok bool) {
-	slices.SortFunc(clocks, time.Time.Compare)
-	for first := len(clocks) - quorum; first >= 0; first-- {
-		if agree(clocks[first], clocks[first+quorum-1]) {
-			return clocks[first], true
-		}
-	}
-	return time.Time{}, false
+// bounds enclose the true date if the clocks of a majority are right. They are equal, and the median,
+// if an odd number of voters all respond.
+type bounds struct {
+	lower Reading // the latest time that a majority has reached
+	upper Reading // the earliest time that a majority has not passed
 }
 
 // observe returns the Status for a reading of the system clock.
@@ -77,40 +74,43 @@ func (t *tracker) observe(system time.Time, boot time.Duration) Status {
 	if t.survey.SelfVotes {
 		clocks = append(clocks, system)
 	}
-	quorum := t.survey.Voters/2 + 1
-	agreed, confirmed := agreement(clocks, quorum)
-	s := Status{Confirmed: confirmed, Disputed: !confirmed && len(clocks) >= quorum, Estimate: system}
-	if confirmed {
-		t.agreed = &Reading{agreed, boot}
+	if quorum := t.survey.Voters/2 + 1; len(clocks) >= quorum {
+		slices.SortFunc(clocks, time.Time.Compare)
+		t.bounds = &bounds{Reading{clocks[len(clocks)-quorum], boot}, Reading{clocks[quorum-1], boot}}
+		if agree(t.bounds.lower.Time, t.bounds.upper.Time) {
+			t.follow(t.bounds.lower)
+		}
 	}
-	if t.agreed == nil {
-		return s
+	if t.bounds == nil {
+		return Status{Estimate: system}
 	}
-	// A past agreement counts only while a voter's clock supports it, or a wrong one would outlive its correction.
-	last := t.agreed.At(boot)
-	if supported := slices.ContainsFunc(clocks, func(c time.Time) bool { return agree(c, last) }); supported && !agree(system, last) {
-		s.Estimate, s.Error = last, system.Sub(last)
-		t.lag.observe(system, last)
+	s := Status{Confirmed: true, Reached: t.bounds.lower.At(boot), Estimate: system}
+	if t.known != nil {
+		known, steady := t.known.At(boot), t.steady.At(boot)
+		// A known date needs the support of a voter's clock, or a wrong one would outlive its correction.
+		supported := slices.ContainsFunc(clocks, func(c time.Time) bool { return agree(c, known) })
+		if supported && !agree(system, known) {
+			s.Estimate, s.Error = known, system.Sub(known)
+			t.lag.observe(system, known)
+		}
+		s.Reached = earlier(s.Reached, steady)
+		s.Jump = known.Sub(steady)
 	}
-	if confirmed {
-		steady := t.follow(*t.agreed)
-		s.Reached, s.Jump = earlier(earlier(steady, agreed), s.Estimate), agreed.Sub(steady)
-	} else if !s.Disputed && t.jumped == nil && agree(system, last) { // too few voters respond, and nothing has changed
-		s.Confirmed, s.Reached = true, earlier(last, system)
-	}
+	s.Reached = earlier(s.Reached, s.Estimate)
+	s.Exact = agree(s.Reached, t.bounds.upper.At(boot))
 	return s
 }
 
-// follow advances the steady date, and returns it.
-func (t *tracker) follow(agreed Reading) time.Time {
-	continues := func(r *Reading) bool { return r != nil && agree(r.At(agreed.Boot), agreed.Time) }
+// follow records the known date, and advances the steady one.
+func (t *tracker) follow(known Reading) {
+	t.known = &known
+	continues := func(r *Reading) bool { return r != nil && agree(r.At(known.Boot), known.Time) }
 	switch {
-	case t.steady == nil, continues(t.steady), continues(t.jumped) && agreed.Boot-t.jumped.Boot >= JumpDelay:
-		t.steady, t.jumped = &agreed, nil
+	case t.steady == nil, continues(t.steady), continues(t.jumped) && known.Boot-t.jumped.Boot >= JumpDelay:
+		t.steady, t.jumped = &known, nil
 	case !continues(t.jumped):
-		t.jumped = &agreed
+		t.jumped = &known
 	}
-	return t.steady.At(agreed.Boot)
 }
 
 // lag summarizes the periods in which the system clock was behind, and so made files look older.

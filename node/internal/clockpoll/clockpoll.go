@@ -48,13 +48,13 @@ type Deps struct {
 // Poller is the only writer of Date. Its methods are safe for concurrent use.
 type Poller struct {
 	Deps
-	self id.DirectoryID
+	self    id.DirectoryID
+	started time.Duration // boot time
 
-	mu          sync.Mutex
-	voters      []id.DirectoryID
-	readings    map[id.DirectoryID]date.Reading // of the other voters
-	polling     map[id.DirectoryID]bool         // a call is in flight
-	confirmedAt time.Duration                   // the boot time of the last confirmed date, or of the start
+	mu       sync.Mutex
+	voters   []id.DirectoryID
+	readings map[id.DirectoryID]date.Reading // of the other voters
+	polling  map[id.DirectoryID]bool         // a call is in flight
 }
 
 // New registers an RPC handler, so it must be called before the cluster port starts.
@@ -63,7 +63,7 @@ func New(d Deps) *Poller {
 	d.Cluster.HandleLate(methodClock, func(context.Context, cluster.Peer, []byte) ([]byte, error) {
 		return json.Marshal(response{d.System.Now().UnixMilli()})
 	})
-	return &Poller{Deps: d, self: d.Cluster.Self().Directory, confirmedAt: d.System.Boot(),
+	return &Poller{Deps: d, self: d.Cluster.Self().Directory, started: d.System.Boot(),
 		readings: map[id.DirectoryID]date.Reading{}, polling: map[id.DirectoryID]bool{}}
 }
 
@@ -74,16 +74,18 @@ func (p *Poller) Run(ctx context.Context) error {
 	defer polls.Wait()
 	beat := clock.NewBeat(p.System, checkInterval)
 	defer beat.Stop()
-	for logged := healthy; ; {
+	var changes changeLog
+	for {
 		_, leaderChanged := p.Raft.LeaderChange()
 		for _, voter := range p.beginRound(p.Raft.Members()) {
 			polls.Go(func() { p.poll(ctx, voter) })
 		}
-		logged = p.logChange(logged)
+		p.logChange(&changes)
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-leaderChanged:
+		case <-p.Date.WasSet():
 		case <-beat.C:
 			beat.Next()
 		}
@@ -102,10 +104,7 @@ func (p *Poller) beginRound(members []raftmeta.Member) (due []id.DirectoryID) {
 	}
 	p.publishLocked()
 	status, now := p.Date.Status(), p.System.Boot()
-	if status.Confirmed {
-		p.confirmedAt = now
-	}
-	inDoubt := !status.Confirmed || status.Error != 0
+	inDoubt := !status.Exact || status.Error != 0
 	for _, voter := range p.voters {
 		r, known := p.readings[voter]
 		if voter != p.self && !p.polling[voter] && (inDoubt || !known || now-r.Boot > pollInterval-checkInterval/2) {

@@ -13,7 +13,7 @@ type condition int
 
 const (
 	healthy     condition = iota
-	disputed              // the voters disagree
+	undecided             // the voters differ, and too few respond to show which is right
 	wrong                 // the voters contradict this node
 	unconfirmed           // too few voters respond
 	jumped                // the majority's date has jumped
@@ -22,54 +22,49 @@ const (
 // silenceLimit is how long too few voters may respond before that is reported.
 const silenceLimit = time.Minute
 
-const waiting = "nothing is deleted by age"
-
-// Problem describes a wrong clock, or returns "".
-func (p *Poller) Problem() string {
-	if c, text := p.diagnose(); c == disputed || c == wrong {
-		return text
-	}
-	return ""
-}
-
-// Warnings describes why deletions are delayed although no clock is known to be wrong.
+// Warnings describes a clock that differs, or another reason why deletions are delayed.
 func (p *Poller) Warnings() []string {
-	if c, text := p.diagnose(); c == unconfirmed || c == jumped {
+	if c, text := p.diagnose(); c != healthy {
 		return []string{text}
 	}
 	return nil
 }
 
-func (p *Poller) logChange(logged condition) condition {
+// changeLog holds the condition of the previous round, and the last that was logged.
+type changeLog struct{ previous, logged condition }
+
+// logChange logs a condition in its second round, because the first may rest on outdated readings.
+func (p *Poller) logChange(l *changeLog) {
 	c, text := p.diagnose()
-	switch {
-	case c == logged:
-	case c != healthy:
-		p.Log.Warn(text)
-	case p.Date.Status().Confirmed:
-		p.Log.Info("a majority of the voters confirms this node's clock again")
-	default:
-		return logged
+	isNews := c == l.previous && c != l.logged
+	l.previous = c
+	if !isNews {
+		return
 	}
-	return c
+	l.logged = c
+	if c == healthy {
+		p.Log.Info("a majority of the voters confirms this node's clock again")
+	} else {
+		p.Log.Warn(text)
+	}
 }
 
 func (p *Poller) diagnose() (condition, string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch s := p.Date.Status(); {
-	case s.Disputed:
-		return disputed, fmt.Sprintf("no majority of the voters' clocks agrees to within %v, so %s (%s): synchronize them with NTP",
-			date.Tolerance, waiting, p.describeVotersLocked())
 	case s.Error != 0:
 		return wrong, fmt.Sprintf("this node's clock is %s the date that the voters confirm, which it uses instead: synchronize it with NTP",
 			describe(s.Error, "ahead of", "behind"))
-	case !s.Confirmed && len(p.voters) > 0 && p.System.Boot()-p.confirmedAt > silenceLimit:
-		return unconfirmed, fmt.Sprintf("this node cannot read the clocks of a majority of the voters, so %s (%s): start them, or check the network",
-			waiting, p.describeVotersLocked())
+	case !s.Confirmed && len(p.voters) > 0 && p.System.Boot()-p.started > silenceLimit:
+		return unconfirmed, fmt.Sprintf("this node cannot read the clocks of a majority of the voters, so nothing is deleted by age (%s): start them, or check the network",
+			p.describeVotersLocked())
 	case s.Jump != 0:
 		return jumped, fmt.Sprintf("the system clock jumped %s on a majority of the voters: correct it if it is wrong. For %v, deletions use the earlier of the two dates",
 			describe(s.Jump, "ahead", "back"), date.JumpDelay)
+	case s.Confirmed && !s.Exact:
+		return undecided, fmt.Sprintf("the clocks differ by more than %v, so deletions follow the earlier date (%s): synchronize them with NTP",
+			date.Tolerance, p.describeVotersLocked())
 	}
 	return healthy, ""
 }

@@ -286,9 +286,6 @@ func (hm *Monitor) Unhealthy() (why []console.Reason) {
 	for _, certificate := range expired {
 		why = append(why, console.Reason{Name: display.ReasonExpired, Detail: certificate})
 	}
-	if wrong := hm.Clocks.Problem(); wrong != "" {
-		why = append(why, console.Reason{Name: "clock", Detail: wrong})
-	}
 	if unresolved := hm.Life.Unresolved.Text(); unresolved != "" {
 		why = append(why, console.Reason{Name: "dns", Detail: unresolved})
 	}

@@ -170,9 +170,11 @@ func (j *Jobs) compact(ctx context.Context, r *replica.Replica, upTo id.Offset, 
 	if l == nil {
 		return
 	}
-	now, hasRoom := j.confirmedNow(), r.Dir.CompactionGuard()
+	today := j.env.Date.Status()
+	now := reachedMs(today)
+	hasRoom := r.Dir.CompactionGuard()
 	deletesKept := conf.DeletesKeptMs
-	if now == noDate { // a later compaction starts the retention period of the tombstones
+	if !today.Exact { // now may be far behind, so a later compaction starts the retention period of the tombstones
 		deletesKept = math.MaxInt64
 	}
 	throttle := p.wait

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/clock/date"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
@@ -52,9 +53,11 @@ func NewJobs(e *env.Env, replicas *replica.Set, dirs int) *Jobs {
 const noDate int64 = 1
 
 // confirmedNow returns the date by which records expire, in milliseconds, or noDate.
-func (j *Jobs) confirmedNow() int64 {
-	if now, ok := j.env.Date.Confirmed(); ok {
-		return now.UnixMilli()
+func (j *Jobs) confirmedNow() int64 { return reachedMs(j.env.Date.Status()) }
+
+func reachedMs(s date.Status) int64 {
+	if s.Confirmed {
+		return s.Reached.UnixMilli()
 	}
 	return noDate
 }
