@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -29,11 +30,7 @@ func (h *partitionHandlers) produce(ctx context.Context, c *call, req *kmsg.Prod
 		acks = -1 // old clients sent a replica count; treat it as acks=all
 	}
 	if f := refuseProduce(req); f != nil {
-		results := make([]partition.AppendResult, countPartitions(req))
-		for i := range results {
-			results[i] = partition.AppendResult{Err: f, BaseOffset: -1, AppendTime: -1, LogStart: -1}
-		}
-		return turn{run: func(context.Context) kmsg.Response { return h.produced(c, req, results) }, ready: always}
+		return h.failProduce(c, req, f)
 	}
 	if req.Version >= 13 {
 		h.nameTopics(ctx, req.Topics)
@@ -61,6 +58,9 @@ func (h *partitionHandlers) produce(ctx context.Context, c *call, req *kmsg.Prod
 	}
 	timeout := time.Duration(req.TimeoutMillis) * time.Millisecond
 	h.awaitOpen(ctx, items, timeout)
+	if err := h.awaitLeaderLeases(ctx, items, acks); err != nil {
+		return h.failProduce(c, req, err)
+	}
 	if transactionalID != "" && !h.transactions.joinTransaction(ctx, req.Version, transactionalID, items) {
 		for i := range items {
 			items[i].Behind = true
@@ -75,6 +75,21 @@ func (h *partitionHandlers) produce(ctx context.Context, c *call, req *kmsg.Prod
 		}
 		return h.produced(c, req, results)
 	}}
+}
+
+// failProduce returns the same error for every partition.
+func (h *partitionHandlers) failProduce(c *call, req *kmsg.ProduceRequest, err error) turn {
+	results := slices.Repeat([]partition.AppendResult{{Err: err, BaseOffset: -1, AppendTime: -1, LogStart: -1}}, countPartitions(req))
+	return turn{run: func(context.Context) kmsg.Response { return h.produced(c, req, results) }, ready: always}
+}
+
+// awaitLeaderLeases also delays the connection's later requests, which keeps their order.
+func (h *partitionHandlers) awaitLeaderLeases(ctx context.Context, items []partition.AppendItem, acks int16) error {
+	if h.deps.AwaitLease == nil {
+		return nil
+	}
+	defer waiting(ctx)()
+	return h.deps.AwaitLease(ctx, items, acks)
 }
 
 // dropRecords clears a request's references to the frame buffer, even for rejected records, because

@@ -17,6 +17,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clock/date"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/memory"
+	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -215,6 +216,8 @@ type Deps struct {
 	// InTouch waits until this broker holds its lease, and fails if ctx ends first. Tests may leave
 	// it nil to skip the check.
 	InTouch func(ctx context.Context) error
+	// AwaitLease is partition.Manager.AwaitLease. Tests may leave it nil to skip the wait.
+	AwaitLease func(ctx context.Context, items []partition.AppendItem, acks int16) error
 	// CatchUp waits until Views has every change that was committed before the call. It may be nil if
 	// Views never lags.
 	CatchUp func(ctx context.Context) error

@@ -73,14 +73,15 @@ type node struct {
 	migration *migrate.Node    // nil unless the node was adopted from Kafka
 	trace     *nodetrace.Hooks // nil outside simulations
 
-	cluster  *cluster.Cluster
-	raft     *raftmeta.Node
-	peers    *peers.Network
-	clocks   *clockpoll.Poller
-	certs    *certs.Manager
-	members  *membership.Manager
-	reporter *cluster.Reporter
-	deaths   *control.Deaths
+	cluster   *cluster.Cluster
+	raft      *raftmeta.Node
+	peers     *peers.Network
+	isolation *peers.Isolation
+	clocks    *clockpoll.Poller
+	certs     *certs.Manager
+	members   *membership.Manager
+	reporter  *cluster.Reporter
+	deaths    *control.Deaths
 
 	// These are active while this node is the Raft leader.
 	groups     *groupcoord.Driver
@@ -237,6 +238,7 @@ func (n *node) work(ctx context.Context, manager *lifecycle.Systemd) error {
 	do("readiness", n.health.ReportReadiness)
 	do("registration", n.members.Register)
 	do("reports", n.reporter.Run)
+	do("isolation", n.isolation.Run)
 	do("failure detection", n.deaths.Run)
 	do("clients", n.ports.Serve)
 	do("limits", n.pages.Limits.Run)

@@ -10,6 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/internal/clientports"
 	"github.com/barnabas-mq/barnabas/node/internal/diskguard"
+	"github.com/barnabas-mq/barnabas/node/internal/peers"
 	"github.com/barnabas-mq/barnabas/partition"
 )
 
@@ -22,6 +23,7 @@ func (n *node) assemblePartitions(disks []partition.Dir) (err error) {
 	}
 	n.diskGuard = diskguard.New(n.machine.FS, guarded)
 	n.holdHungDisks()
+	n.isolation = peers.NewIsolation(n.peers, n.clock, n.reporter.Lease)
 	n.parts, err = partition.New(partition.Config{
 		Dirs: disks, EndsDir: n.dir.RaftDir(), UnsyncedAcks: !cfg.Log.FlushOnAck, ReadNearby: cfg.Log.ReadNearby, BrokerDefaults: topicDefaults(cfg),
 		ReplicaFetchBytes: cfg.Network.ReplicaFetchMaxBytes, FetchBytes: cfg.Network.FetchMaxBytes, RetentionCheck: cfg.Log.RetentionCheck,
@@ -33,7 +35,7 @@ func (n *node) assemblePartitions(disks []partition.Dir) (err error) {
 		MaxProducerBytes: cmp.Or(cfg.Transactions.MaxProducerBytes, int(memory.Resolve(cfg.MemoryLimit)/8)),
 	}, partition.Deps{
 		Clock: n.clock, Date: n.date, Logger: log.With("component", "partition"), Views: n.raft, Proposer: n.replicaProposer(), Peers: brokerPeers{n.cluster},
-		Lease: n.reporter.Lease, Self: n.life.BrokerEpoch, Synced: n.synced, RolledBack: n.raft.RolledBack, FS: n.diskGuard,
+		Lease: n.reporter.Lease, Isolated: n.isolation.Isolated, Self: n.life.BrokerEpoch, Synced: n.synced, RolledBack: n.raft.RolledBack, FS: n.diskGuard,
 		Disk:    func(path string) (total, usable int64) { return n.diskGuard.DiskUsage(path, n.machine.DiskUsage) },
 		Network: n.machine.Network, OpenCredentials: n.mirrorKeys.OpenCredentials, Remote: n.archive.Remote, Restorer: n.archive.Restorer, RequestPoint: n.archive.RequestPoint,
 	})

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/markers"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
@@ -53,7 +55,36 @@ type Appending struct {
 // committed), ErrOutOfOrderSequence, ErrInvalidProducerEpoch, ErrStorage, record errors and ctx's
 // error.
 func (m *Manager) Append(ctx context.Context, items []AppendItem, acks int16, timeout time.Duration) []AppendResult {
+	if err := m.AwaitLease(ctx, items, acks); err != nil {
+		return slices.Repeat([]AppendResult{{BaseOffset: -1, AppendTime: -1, LogStart: -1, Err: err}}, len(items))
+	}
 	return m.BeginAppend(items, acks).Wait(ctx, timeout)
+}
+
+// AwaitLease precedes BeginAppend. With acks=1, it waits until each item's leader either holds its lease
+// or rejects writes, so that a write that fails for want of a lease is not in the log. It fails only
+// if ctx ends.
+func (m *Manager) AwaitLease(ctx context.Context, items []AppendItem, acks int16) error {
+	if acks != 1 {
+		return nil
+	}
+	arrived := m.env.Clock.Boot()
+	if _, held := m.env.Lease().Held(arrived); held {
+		return nil
+	}
+	for {
+		waits := false
+		for _, item := range items { // all of them, so that their waits run concurrently
+			r, err := m.replicas.LookupID(item.Topic, item.TopicID, item.Partition)
+			waits = err == nil && r.AwaitsLease(arrived) || waits
+		}
+		if !waits {
+			return nil
+		}
+		if !clock.Sleep(ctx, replica.LeasePoll) {
+			return fmt.Errorf("%w: the request ended without a lease: %w", ErrNotLeader, context.Cause(ctx))
+		}
+	}
 }
 
 // BeginAppend is the first half of Append. On return the records' order is fixed, so the caller may

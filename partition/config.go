@@ -78,7 +78,7 @@ type Config struct {
 	// ReplacedAfter is how long a leader without a lease holds writes before it assumes that it was replaced. It follows
 	// from broker.session.timeout.ms and cluster.heartbeat.timeout.ms. Default 1 s.
 	ReplacedAfter time.Duration
-	// IsolatedAfter takes the place of ReplacedAfter while no follower fetches. Default: ReplacedAfter.
+	// IsolatedAfter takes the place of ReplacedAfter while Deps.Isolated reports true. Default: ReplacedAfter.
 	IsolatedAfter time.Duration
 	// ReplicaFetchBytes is replica.fetch.max.bytes, per partition and reply. Default 1 MiB. The first batch always comes.
 	ReplicaFetchBytes int
@@ -206,6 +206,9 @@ type Deps struct {
 	RequestPoint func(ctx context.Context, after id.Index)
 	// Lease returns the broker's lease as it is now.
 	Lease func() lease.Lease
+	// Isolated, if set, reports whether the lack of that lease is this broker's fault and not the
+	// controller's. It must not block.
+	Isolated func() bool
 	// Synced, if set, receives the duration of each log sync (barnabas_log_flush_seconds). It is
 	// called concurrently.
 	Synced func(time.Duration)

@@ -77,6 +77,7 @@ type broker struct {
 	unreachable    sync.Map     // set of broker IDs to which calls fail
 	calls          atomic.Int64
 	leaseChecks    atomic.Int64
+	isolated       atomic.Bool // see Deps.Isolated
 	oldBuild       atomic.Bool // supports only MethodFetch, without sessions
 	lagging        bool        // applied entries are held back, guarded by c.mu
 	held           []state.Applied
@@ -349,6 +350,7 @@ func (b *broker) start() {
 	rolledBack := b.rolledBack
 	b.rolledBack = false
 	m, err := New(cfg, Deps{
+		Isolated:   b.isolated.Load,
 		RolledBack: func() bool { return rolledBack },
 		Disk: func(string) (int64, int64) {
 			if usable := b.usable.Load(); usable > 0 {

@@ -68,7 +68,7 @@ func New(cfg Config, deps Deps) (*Manager, error) {
 	e := &env.Env{
 		UnsyncedAcks: cfg.UnsyncedAcks, ReadBelowMinISR: cfg.ReadBelowMinISR, ReadNearby: cfg.ReadNearby,
 		ReplicaLagMax: cfg.ReplicaLagMax, ReplicaFetchWait: cfg.ReplicaFetchWait, RetryFailed: cfg.RetryFailed,
-		ReplacedAfter: cfg.ReplacedAfter, IsolatedAfter: cfg.IsolatedAfter,
+		ReplacedAfter: cfg.ReplacedAfter, IsolatedAfter: cfg.IsolatedAfter, Isolated: deps.Isolated,
 		ReplicaFetchBytes: cfg.ReplicaFetchBytes, ReplicaReplyBytes: cfg.ReplicaReplyBytes, Workers: cfg.Workers,
 		FS: files, Clock: deps.Clock, Date: deps.Date, Log: deps.Logger, Self: deps.Self, Lease: deps.Lease, Disk: deps.Disk, Synced: deps.Synced,
 		InitialView: deps.Views.View, Propose: deps.Proposer.Propose, Call: deps.Peers.Call, OpenCredentials: deps.OpenCredentials, Network: deps.Network,

@@ -55,34 +55,33 @@ func TestUnsureLeaderHoldsWritesForTheConfiguredTimeouts(t *testing.T) {
 }
 
 // A leader that is cut off is replaced after the session timeout, however long an election may take.
-func TestOnlyAFollowedLeaderWaitsForAnElection(t *testing.T) {
-	for _, followed := range []bool{false, true} {
+func TestIsolatedBrokerDoesNotWaitForAnElection(t *testing.T) {
+	for _, connected := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			c := tenRecords(t, withTimeouts(9*time.Second, 6*time.Second))
 			leader := c.leader("t", 0)
 			c.noQuorum.Store(true)
 			c.brokers[3].unreachable.Store(leader.id, true)
-			if !followed {
-				c.brokers[2].unreachable.Store(leader.id, true)
-			}
+			c.brokers[2].unreachable.Store(leader.id, true)
+			leader.isolated.Store(!connected)
 			time.Sleep(3 * time.Second)
 			results := make(chan error, 2)
 			for _, acks := range []int16{1, -1} {
 				go func() { results <- leader.produce("t", 0, acks, time.Minute, batchOf(t, "held")).Err }()
 			}
 			if time.Sleep(5 * time.Second); len(results) > 0 {
-				t.Fatalf("followed: %t: a write ended within the session timeout: %v", followed, <-results)
+				t.Fatalf("connected: %t: a write ended within the session timeout: %v", connected, <-results)
 			}
 			time.Sleep(5 * time.Second)
-			if replaced := leader.m.Replaced("t", 0); replaced == followed || (len(results) == 0) != followed {
-				t.Errorf("followed: %t: after the session timeout, replaced = %t and %d writes have ended", followed, replaced, len(results))
+			if replaced := leader.m.Replaced("t", 0); replaced == connected || (len(results) == 0) != connected {
+				t.Errorf("connected: %t: after the session timeout, replaced = %t and %d writes have ended", connected, replaced, len(results))
 			}
-			if err := leader.produce("t", 0, 0, 0, batchOf(t, "new")).Err; (err == nil) != followed {
-				t.Errorf("followed: %t: a write after the session timeout: %v", followed, err)
+			if err := leader.produce("t", 0, 0, 0, batchOf(t, "new")).Err; (err == nil) != connected {
+				t.Errorf("connected: %t: a write after the session timeout: %v", connected, err)
 			}
 			for range cap(results) {
 				if err := <-results; !errors.Is(err, ErrNotLeader) {
-					t.Errorf("followed: %t: %v, want ErrNotLeader", followed, err)
+					t.Errorf("connected: %t: %v, want ErrNotLeader", connected, err)
 				}
 			}
 		})
@@ -106,8 +105,12 @@ func TestLeaderAcknowledgesNothingAfterAFreeze(t *testing.T) {
 			if leader.fault.Store(&freeze); !duringAppend {
 				c.clock.jump.Store(int64(time.Minute))
 			}
-			if err := leader.produce("t", 0, 1, time.Minute, batchOf(t, "the successor lacks it")).Err; !errors.Is(err, ErrNotLeader) {
-				t.Errorf("frozen during the append: %t: %v, want ErrNotLeader", duringAppend, err)
+			want := ErrNotLeader
+			if duringAppend {
+				want = ErrRequestTimedOut // the record is in the log
+			}
+			if err := leader.produce("t", 0, 1, time.Minute, batchOf(t, "the successor lacks it")).Err; !errors.Is(err, want) {
+				t.Errorf("frozen during the append: %t: %v, want %v", duringAppend, err, want)
 			}
 		})
 	}

@@ -153,14 +153,6 @@ func (l *Leading) Held(now time.Duration, broker Lease, others []Member) (until 
 	return until, true
 }
 
-// Followed reports whether any of the others has fetched within Duration.
-func (l *Leading) Followed(now time.Duration, others []Member) bool {
-	return slices.ContainsFunc(others, func(m Member) bool {
-		f := l.fetchers[m.Broker]
-		return f != nil && f.stamped && now < f.stamp+Duration
-	})
-}
-
 // ReplacedAfter returns how long a partition leader must have been without a lease before it assumes
 // that it was replaced. By then the controller has fenced an isolated broker. And if the controller
 // itself was silent, its successor grants leases again: Raft's randomized timer starts an election
@@ -169,7 +161,7 @@ func ReplacedAfter(sessionTimeout, raftHeartbeatTimeout time.Duration) time.Dura
 	return max(IsolatedAfter(sessionTimeout, raftHeartbeatTimeout), 3*raftHeartbeatTimeout-Duration)
 }
 
-// IsolatedAfter is ReplacedAfter for a leader from which no follower fetches either. The fault is then
+// IsolatedAfter is ReplacedAfter for a broker that finds no other node without a lease. The fault is then
 // probably its own, so it does not wait for the election of another controller.
 func IsolatedAfter(sessionTimeout, raftHeartbeatTimeout time.Duration) time.Duration {
 	fenced := max(sessionTimeout, FenceAfter) + Settle

@@ -36,6 +36,7 @@ type Env struct {
 	Log         *slog.Logger
 	Self        func() (id.BrokerID, id.BrokerEpoch)
 	Lease       func() lease.Lease
+	Isolated    func() bool // may be nil
 	Disk        func(dir string) (total, usable int64)
 	Synced      func(time.Duration)
 	InitialView func() *state.View

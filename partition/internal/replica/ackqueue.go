@@ -83,10 +83,10 @@ func (q *ackQueue) releaseOnes(limit id.Offset) {
 }
 
 // failOlder fails the writes whose requests have lasted at least age.
-func (q *ackQueue) failOlder(age time.Duration, why error) {
+func (q *ackQueue) failOlder(age time.Duration, why func(*ackWait) error) {
 	fail := func(w *ackWait) bool {
 		if time.Since(w.of.begun) >= age {
-			w.settle(why)
+			w.settle(why(w))
 		}
 		return w.settled
 	}

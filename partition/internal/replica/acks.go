@@ -81,13 +81,13 @@ func (a *Acks) Result(i int, appendErr error) error {
 	return v.error
 }
 
-// leasePoll is how often held acks=1 writes check the broker lease, whose renewal wakes nobody.
-const leasePoll = 50 * time.Millisecond
+// LeasePoll is how often held acks=1 writes check the broker lease, whose renewal wakes nobody.
+const LeasePoll = 50 * time.Millisecond
 
 func (a *Acks) wait(ctx context.Context, timeout time.Duration) {
 	var poll <-chan time.Time
 	if a.one { // Kafka ignores the timeout with acks=1, so a short one must not fail a held write
-		timeout, poll = max(timeout, MinAckWait, a.env.ReplacedAfter), time.Tick(leasePoll)
+		timeout, poll = max(timeout, MinAckWait, a.env.ReplacedAfter), time.Tick(LeasePoll)
 	}
 	timer := time.NewTimer(max(timeout-time.Since(a.begun), 0))
 	defer timer.Stop()
@@ -126,9 +126,6 @@ func (a *Acks) eachWaiting(fn func(*ackWait)) {
 func (a *Acks) timeoutError(r *Replica, timeout time.Duration) error {
 	if !a.one && len(r.lead.isr.members) < r.Meta.minISR() && r.lead.role == Leading {
 		return fmt.Errorf("%w: %s has %d in sync, %d required", errcode.ErrNotEnoughReplicasAfterAppend, r, len(r.lead.isr.members), r.Meta.minISR())
-	}
-	if a.one && r.lead.term.leaseLostAt != 0 { // unlike a timeout, this makes the producer refresh its metadata
-		return r.lead.errIsolated()
 	}
 	return fmt.Errorf("%w: %s was not replicated within %v", errcode.ErrRequestTimedOut, r, timeout)
 }

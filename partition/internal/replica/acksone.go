@@ -1,21 +1,44 @@
 package replica
 
-import "github.com/barnabas-mq/barnabas/internal/id"
+import (
+	"time"
 
-// An acks=1 write is normally acknowledged immediately. It is appended but held in three cases:
-//   - The leader has no lease, so a successor may already lack the write. It waits for the lease or
-//     for the high watermark.
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
+)
+
+// An acks=1 write waits for the lease before it is appended (AwaitsLease), and is then normally
+// acknowledged immediately. It is appended but held in three cases:
+//   - The lease has ended during the append, so a successor may already lack the write. It waits for
+//     the lease or for the high watermark.
 //   - The leader's disk is stalled, so a follower whose disk stalls too may take over without the write.
 //   - During a controlled shutdown or just after an election, it waits for electable followers that
 //     might otherwise never fetch it (replication.Leader.AckLimit).
 //
-// An acks=0 write is admitted by the same rule, and has no response to hold.
+// An acks=0 write has no response and is never resent, so it is appended unless admitOne rejects it.
 
-// admitOne rejects a write with acks=0 or 1 from the time at which the first held write fails. Further
-// retries would only leave duplicates in the log.
+// AwaitsLease reports whether an acks=1 write that arrived at a Boot time should wait before Append.
+// If not, Append either finds the lease held or rejects the write.
+func (r *Replica) AwaitsLease(arrived time.Duration) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	now := r.env.Clock.Boot()
+	if r.lead.writable() != nil || r.lead.holdsLease(now) {
+		return false
+	}
+	from := r.lead.rejectsFrom()
+	return arrived < from && now < max(from, arrived+MinAckWait)
+}
+
+// rejectsFrom returns the Boot time from which a leader without a lease rejects acks=0 and acks=1.
+func (ld *leadership) rejectsFrom() time.Duration {
+	return ld.term.leaseLostAt + max(ld.replacedAfter(), MinAckWait)
+}
+
+// admitOne rejects a write with acks=0 or 1 once the leader must have been replaced.
 func (ld *leadership) admitOne() error {
-	if now := ld.env.Clock.Boot(); !ld.holdsLease(now) && now-ld.term.leaseLostAt >= max(ld.replacedAfter(now), MinAckWait) {
-		return ld.errIsolated()
+	if now := ld.env.Clock.Boot(); !ld.holdsLease(now) && now >= ld.rejectsFrom() {
+		return ld.errIsolated(errcode.ErrNotLeader)
 	}
 	return nil
 }

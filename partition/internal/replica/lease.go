@@ -66,7 +66,7 @@ func (ld *leadership) holdsLease(now time.Duration) bool {
 }
 
 // checkLease releases the writes that were held for a lease that has returned. Once the leader must
-// have been replaced, it fails waiting writes with ErrNotLeader, so that producers find the new one.
+// have been replaced, it fails waiting writes, so that producers find the new one.
 func (ld *leadership) checkLease(now time.Duration) {
 	switch {
 	case ld.role != Leading:
@@ -75,24 +75,34 @@ func (ld *leadership) checkLease(now time.Duration) {
 			ld.advance()
 		}
 	case ld.replaced(now):
-		ld.term.acks.failOlder(MinAckWait, ld.errIsolated())
+		ld.term.acks.failOlder(MinAckWait, ld.errAfterAppend)
 	}
 }
 
-func (ld *leadership) errIsolated() error {
-	return fmt.Errorf("%w: %s cannot reach the controller or its followers", errcode.ErrNotLeader, ld.meta)
+// errAfterAppend fails a write that is in the log. With acks=1, Kafka returns NOT_LEADER only for what
+// it has not appended, and some producers resend that without counting a retry. With acks=all, Kafka
+// also returns it after the append, and producers need it to refresh their metadata.
+func (ld *leadership) errAfterAppend(w *ackWait) error {
+	if w.of.one {
+		return ld.errIsolated(errcode.ErrRequestTimedOut)
+	}
+	return ld.errIsolated(errcode.ErrNotLeader)
+}
+
+func (ld *leadership) errIsolated(code error) error {
+	return fmt.Errorf("%w: %s cannot reach the controller or its followers", code, ld.meta)
 }
 
 func (ld *leadership) replaced(now time.Duration) bool {
-	return ld.role == Leading && ld.term.leaseLostAt != 0 && now-ld.term.leaseLostAt >= ld.replacedAfter(now)
+	return ld.role == Leading && ld.term.leaseLostAt != 0 && now-ld.term.leaseLostAt >= ld.replacedAfter()
 }
 
 // replacedAfter returns how long this leader must lack a lease before it assumes that it was replaced.
-func (ld *leadership) replacedAfter(now time.Duration) time.Duration {
-	if ld.followers.lease.Followed(now, ld.leaseMembers()) {
-		return ld.env.ReplacedAfter
+func (ld *leadership) replacedAfter() time.Duration {
+	if ld.env.Isolated != nil && ld.env.Isolated() {
+		return ld.env.IsolatedAfter
 	}
-	return ld.env.IsolatedAfter
+	return ld.env.ReplacedAfter
 }
 
 // leaseMembers lists the electable followers.
