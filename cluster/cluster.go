@@ -429,7 +429,7 @@ func (c *Cluster) dial(ctx context.Context, kind byte, addr string, want id.Dire
 	if err := c.backoff.paused(key, time.Now()); err != nil {
 		return nil, Peer{}, err
 	}
-	nc, peer, err := c.dialName(ctx, addr, want, func(addr string) (net.Conn, Peer, error) {
+	nc, peer, err := c.dialName(ctx, addr, want, func(ctx context.Context, addr string) (net.Conn, Peer, error) {
 		nc, peer, err := c.dialAs(ctx, keys, kind, addr, want)
 		// Anyone on the path can pretend to have no certificate, so the fallback to plaintext is allowed
 		// only while the cluster is enabling TLS. errPlain implies that keys is not nil.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"net/netip"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -41,7 +42,9 @@ func onSite(t *testing.T, test func(*testing.T, *site)) {
 	})
 }
 
-// resolveB changes the record of b, which "" deletes, and the time that a lookup takes.
+const noSuchHost = "none"
+
+// resolveB changes the addresses of b, and the time that a lookup takes. With "" the lookup fails.
 func (s *site) resolveB(ip string, delay time.Duration) {
 	synctest.Wait()
 	s.mu.Lock()
@@ -54,9 +57,12 @@ func (s *site) lookup(ctx context.Context, host string) ([]string, error) {
 	ip, delay := s.records[host], s.delay
 	s.mu.Unlock()
 	if !clock.Sleep(ctx, delay) || ip == "" {
-		return nil, &net.DNSError{Err: "no such host", Name: host}
+		return nil, &net.DNSError{Err: "server misbehaving", Name: host}
 	}
-	return []string{ip}, nil
+	if ip == noSuchHost {
+		return nil, &net.DNSError{Err: "no such host", Name: host, IsNotFound: true}
+	}
+	return strings.Fields(ip), nil
 }
 
 func (s *site) start(dir, ip string, changes ...func(*Config)) *Cluster {
@@ -186,8 +192,6 @@ func TestOutdatedIPAddressIsNoProofOfDeath(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		a, b := s.start("a", ipA), s.start("b", ipB)
 		s.wantProbe("at first", a, nil)
-		s.resolveB(ipOther, 0)
-		s.wantProbe("with a wrong record", a, nil)
 		b.Stop()
 		s.resolveB("", 0)
 		b = s.start("b", ipOther)
@@ -211,6 +215,43 @@ func TestNameFollowsANodeWhoseIPAddressWasReassigned(t *testing.T) {
 			t.Errorf("reached %q: %v", peer.Directory, err)
 		}
 	})
+}
+
+func TestFreedIPAddressIsNotDialed(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		a, b := s.start("a", ipA), s.start("b", ipB)
+		s.wantProbe("at first", a, nil)
+		b.Stop()
+		s.resolveB(noSuchHost, 0)
+		unrelated := s.start("c", ipB)
+		s.wantProbe("without a record", a, ErrUnreachable)
+		if got := a.Warnings(); got != nil {
+			t.Errorf("DNS is blamed: %q", got)
+		}
+		a.Stop()
+		s.wantProbe("after a restart", s.start("a", ipA, func(c *Config) { c.KnownIPs = a.KnownIPs() }), ErrUnreachable)
+		if unrelated.sought.Load() != nil {
+			t.Error("the node at the freed address was taken for the member")
+		}
+	})
+}
+
+func TestSilentIPAddressDoesNotUseUpADial(t *testing.T) {
+	for records, limit := range map[string]time.Duration{ipOther: lookupGrace, ipB + " " + ipOther: fallbackDelay + lookupGrace} {
+		onSite(t, func(t *testing.T, s *site) {
+			a, b := s.start("a", ipA), s.start("b", ipB)
+			s.wantProbe("at first", a, nil)
+			b.Stop()
+			s.net.Change(s.hosts[ipA], s.hosts[ipB], func(l *memnet.Link) { l.Cut = true })
+			s.start("b", ipOther)
+			s.resolveB(records, 0)
+			began := time.Now()
+			_, err := a.Probe(testCtx(t), ToDirectory("b"))
+			if took := time.Since(began); err != nil || took > limit {
+				t.Errorf("with the records %s: %v after %v", records, err, took)
+			}
+		})
+	}
 }
 
 func TestRefusalForExpiryEndsWithItsCause(t *testing.T) {

@@ -15,14 +15,16 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// Names are resolved in the background, and a member is dialed first at the IP address where it last
-// responded. The handshake proves who is there. See "Host names" in docs/design/peers.md.
+// Names are resolved in the background. While DNS fails to answer, a member is dialed at the IP address
+// where it last responded. The handshake proves who is there. See "Host names" in docs/design/peers.md.
 
 const (
 	// lookupGrace is how long a dial that has addresses to try waits for newer ones, unless the previous
 	// lookup took longer.
 	lookupGrace   = 100 * time.Millisecond
 	lookupTimeout = time.Minute
+	// fallbackDelay is how long an attempt runs alone before the next address is tried too, as in net.Dialer.
+	fallbackDelay = 300 * time.Millisecond
 	// lookupProblemLifetime is how long a failed or slow lookup is reported if no other follows.
 	lookupProblemLifetime = time.Minute
 )
@@ -45,6 +47,12 @@ type lookup struct {
 	err   error
 	took  time.Duration
 	ended time.Time
+}
+
+// answered reports whether DNS gave an answer, which may be that the host does not exist.
+func (l lookup) answered() bool {
+	dns, ok := errors.AsType[*net.DNSError](l.err)
+	return len(l.ips) > 0 || ok && dns.IsNotFound
 }
 
 // refreshName returns the state of a host name, and starts a lookup unless one runs.
@@ -74,16 +82,6 @@ func (c *Cluster) lookUp(n *hostName) {
 	close(n.running)
 	n.running, n.last = nil, lookup{ips, err, time.Since(n.began), time.Now()}
 	maps.DeleteFunc(n.failed, func(ip string, _ time.Time) bool { return ip != n.good && !slices.Contains(ips, ip) })
-}
-
-// working returns the IP at which the member last responded, unless that has failed since.
-func (n *hostName) working() string {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if !n.failed[n.good].IsZero() {
-		return ""
-	}
-	return n.good
 }
 
 // awaitLookup waits briefly for a running lookup, or up to limit if there is no address to try.
@@ -118,11 +116,11 @@ func (n *hostName) candidates() candidates {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	c := candidates{lookup: n.last, current: n.running == nil, good: n.good, all: slices.Clone(n.last.ips)}
-	if n.good != "" && !slices.Contains(c.all, n.good) {
-		c.all = append(c.all, n.good)
+	if remembered := cmp.Or(n.good, n.saved); remembered != "" && !n.last.answered() {
+		c.all = []string{remembered}
 	}
-	if len(c.all) == 0 && n.saved != "" {
-		c.all = []string{n.saved}
+	if i := slices.Index(c.all, n.good); i > 0 {
+		c.all[0], c.all[i] = c.all[i], c.all[0]
 	}
 	slices.SortStableFunc(c.all, func(a, b string) int { return n.failed[a].Compare(n.failed[b]) })
 	return c
@@ -144,7 +142,7 @@ func (n *hostName) record(ip string, isMember bool, err error) {
 }
 
 // connectFunc connects to "ip:port" and performs a handshake. A failure to connect is a connectError.
-type connectFunc func(addr string) (net.Conn, Peer, error)
+type connectFunc func(ctx context.Context, addr string) (net.Conn, Peer, error)
 
 // connectError means that no TCP connection was established.
 type connectError struct{ error }
@@ -156,41 +154,73 @@ func (e connectError) Unwrap() error { return e.error }
 func (c *Cluster) dialName(ctx context.Context, addr string, want id.DirectoryID, connect connectFunc) (net.Conn, Peer, error) {
 	host, port, _ := net.SplitHostPort(addr) // connect reports a malformed address
 	if _, err := netip.ParseAddr(host); err == nil || host == "" || c.cfg.Lookup == nil {
-		return connect(addr)
+		return connect(ctx, addr)
 	}
-	name, failures := c.refreshName(addr, host), map[string]error{}
-	try := func(ip string, inDNS bool) (net.Conn, Peer) {
-		nc, peer, err := connect(net.JoinHostPort(ip, port))
+	name := c.refreshName(addr, host)
+	name.awaitLookup(ctx, c.cfg.DialTimeout)
+	known := name.candidates()
+	won, failures := firstToConnect(ctx, known.all, func(ctx context.Context, ip string) attempt {
+		nc, peer, err := connect(ctx, net.JoinHostPort(ip, port))
 		isMember := want != "" || peer.Addr == addr
 		if !errors.Is(err, context.Canceled) {
 			name.record(ip, isMember, err)
 		}
-		if err != nil {
-			failures[ip] = err
-		} else if !isMember && !inDNS {
+		if err == nil && !isMember && !known.answered() { // another node has the remembered address
 			nc.Close()
-			return nil, Peer{}
+			return attempt{ip: ip}
 		}
-		return nc, peer
-	}
-	if ip := name.working(); ip != "" {
-		if nc, peer := try(ip, false); nc != nil {
-			return nc, peer, nil
-		}
-	}
-	name.awaitLookup(ctx, c.cfg.DialTimeout)
-	known := name.candidates()
-	for _, ip := range known.all {
-		if failures[ip] == nil && ctx.Err() == nil {
-			if nc, peer := try(ip, slices.Contains(known.ips, ip)); nc != nil {
-				return nc, peer, nil
-			}
-		}
+		return attempt{ip, nc, peer, err}
+	})
+	if won.conn != nil {
+		return won.conn, won.peer, nil
 	}
 	if err := known.explain(failures, c.incarnations.mayHaveMoved(want)); err != nil {
 		return nil, Peer{}, err
 	}
 	return nil, Peer{}, &lookupError{host, cmp.Or(ctx.Err(), known.err, context.DeadlineExceeded)}
+}
+
+// attempt is the outcome of dialing one IP address. conn is nil unless it has succeeded.
+type attempt struct {
+	ip   string
+	conn net.Conn
+	peer Peer
+	err  error
+}
+
+// firstToConnect tries ips in order, and starts the next when one fails or takes fallbackDelay. It
+// returns when all its attempts have ended.
+func firstToConnect(ctx context.Context, ips []string, try func(context.Context, string) attempt) (won attempt, failures map[string]error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	failures = map[string]error{}
+	ended := make(chan attempt)
+	for running := 0; ; {
+		var fallback <-chan time.Time
+		if len(ips) > 0 && ctx.Err() == nil {
+			go func(ip string) { ended <- try(ctx, ip) }(ips[0])
+			ips = ips[1:]
+			running++
+			fallback = time.After(fallbackDelay)
+		}
+		if running == 0 {
+			return won, failures
+		}
+		select {
+		case <-fallback:
+		case a := <-ended:
+			running--
+			switch {
+			case a.conn == nil:
+				failures[a.ip] = a.err
+			case won.conn == nil:
+				won = a
+				cancel()
+			default:
+				a.conn.Close()
+			}
+		}
+	}
 }
 
 // lookupError means that no address of a host is known to be current. It hides a refusal by a name
@@ -212,12 +242,10 @@ func (c candidates) explain(failures map[string]error, mayHaveMoved bool) error 
 	var handshake, timeout, refused, other error
 	for _, ip := range c.all {
 		err, inDNS := failures[ip], slices.Contains(c.ips, ip)
-		superseded := !inDNS && len(c.ips) > 0
 		switch {
 		case err == nil:
 		case errors.Is(err, context.DeadlineExceeded):
 			timeout = err
-		case superseded:
 		case !errors.As(err, new(connectError)):
 			if inDNS || ip == c.good {
 				handshake = cmp.Or(handshake, err)

@@ -361,7 +361,7 @@ var errTokenRefused = errors.New("connection closed without a response: the join
 func (c *Cluster) AskToJoin(ctx context.Context, addr, fingerprint string, question []byte) (answer []byte, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*c.cfg.DialTimeout)
 	defer cancel()
-	nc, _, err := c.dialName(ctx, addr, "", func(addr string) (net.Conn, Peer, error) {
+	nc, _, err := c.dialName(ctx, addr, "", func(ctx context.Context, addr string) (net.Conn, Peer, error) {
 		nc, err := c.cfg.Dial(ctx, addr)
 		if err != nil {
 			return nil, Peer{}, connectError{err}
