@@ -208,19 +208,19 @@ groups:
           description: "barnabas cluster doctor names the largest users and the remedy."
 
       - alert: BarnabasCertificateExpiring
-        expr: min by (job, instance, subject) (barnabas_certificate_expiry_timestamp_seconds) - time() < 30 * 86400
+        expr: max by (job, instance, subject) (barnabas_certificate_expiry_urgency) >= 1
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "The certificate {{ $labels.subject }} on {{ $labels.instance }} has less than 30 days left."
+          summary: "The certificate {{ $labels.subject }} on {{ $labels.instance }} is due for renewal."
           description: "Connections that depend on it fail once it expires. barnabas cluster doctor shows where it is used."
 
       - alert: BarnabasCertificateAboutToExpire
-        expr: min by (job, instance, subject) (barnabas_certificate_expiry_timestamp_seconds) - time() < 7 * 86400
+        expr: max by (job, instance, subject) (barnabas_certificate_expiry_urgency) >= 2
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "The certificate {{ $labels.subject }} on {{ $labels.instance }} has less than 7 days left."
+          summary: "The certificate {{ $labels.subject }} on {{ $labels.instance }} is in use and about to expire."
           description: "Connections that depend on it fail once it expires. barnabas cluster doctor shows where it is used."
 
       - alert: BarnabasRetentionPaused

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/ed25519"
 	"crypto/rand"
+	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
@@ -141,5 +142,60 @@ func TestMirrorCredentialsListTheirCertificates(t *testing.T) {
 	check(t, err)
 	if got := bundle.Certificates(); len(got.Own) != 1 || len(got.Trusted) != 1 || got.Trusted[0].Subject.CommonName != "source" {
 		t.Errorf("%+v", got)
+	}
+}
+
+// issue returns a CA certificate and its key. It is self-signed if parent is nil.
+func issue(t *testing.T, name string, age, left time.Duration, parent *tls.Certificate) *tls.Certificate {
+	public, private, errKey := ed25519.GenerateKey(nil)
+	template := &x509.Certificate{Subject: pkix.Name{CommonName: name}, NotBefore: time.Now().Add(-age), NotAfter: time.Now().Add(left), IsCA: true, BasicConstraintsValid: true}
+	if parent == nil {
+		parent = &tls.Certificate{Leaf: template, PrivateKey: private}
+	}
+	signed, errSign := x509.CreateCertificate(rand.Reader, template, parent.Leaf, public, parent.PrivateKey)
+	leaf, errParse := x509.ParseCertificate(signed)
+	check(t, errKey, errSign, errParse)
+	return &tls.Certificate{Leaf: leaf, PrivateKey: private}
+}
+
+func TestUrgencyFollowsLifetimeAndUse(t *testing.T) {
+	const year = 365 * day
+	for _, c := range []struct {
+		use       string
+		age, left time.Duration
+		want      urgency
+	}{
+		{"own", 0, 3 * day, healthy}, {"own", 2 * day, day, healthy}, {"own", 61 * day, 29 * day, healthy},
+		{"own", 60 * time.Hour, 12 * time.Hour, due}, {"own", year, 29 * day, due},
+		{"own", 70 * time.Hour, 2 * time.Hour, critical}, {"own", year, 6 * day, critical}, {"own", 2 * year, -year, critical},
+		{"issuer", year, day, critical}, {"only CA", year, day, critical},
+		{"other CA", year, day, due}, {"other CA", year, -day, due}, {"other CA", 2 * year, -year, healthy},
+	} {
+		subject, lasting := issue(t, "subject", c.age, c.left, nil), issue(t, "lasting", 0, year, nil)
+		var s source
+		switch c.use {
+		case "own":
+			s.Own, s.Trusted = []*x509.Certificate{subject.Leaf}, []*x509.Certificate{lasting.Leaf}
+		case "issuer":
+			s.Own, s.Trusted = []*x509.Certificate{issue(t, "node", 0, year, subject).Leaf}, []*x509.Certificate{subject.Leaf, lasting.Leaf}
+		case "only CA":
+			s.Trusted = []*x509.Certificate{subject.Leaf}
+		case "other CA":
+			s.Trusted = []*x509.Certificate{subject.Leaf, lasting.Leaf}
+		}
+		m := newMonitor(t, nil, nil)
+		m.fixed = []source{s}
+		registry := prometheus.NewPedanticRegistry()
+		registry.MustRegister(m)
+		families, err := registry.Gather()
+		check(t, err)
+		got := healthy
+		for _, series := range families[1].Metric {
+			got = max(got, urgency(series.Gauge.GetValue()))
+		}
+		warnings, outages := m.Findings()
+		if silent := len(warnings)+len(outages) == 0; got != c.want || silent != (c.want == healthy) {
+			t.Errorf("%+v: urgency %d, warnings %q, outages %q", c, got, warnings, outages)
+		}
 	}
 }

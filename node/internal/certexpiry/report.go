@@ -1,6 +1,7 @@
 package certexpiry
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"crypto/x509"
 	"fmt"
@@ -14,9 +15,11 @@ import (
 )
 
 const (
-	// notice is how long before its expiry a certificate is reported. The alert rules use it too.
-	notice = 30 * 24 * time.Hour
-	// managedNotice is the same for a certificate that the cluster renews with a third of its lifetime left.
+	// notice is how long before its expiry a certificate is reported, and urgentNotice when that becomes
+	// critical. Each is capped at a share of the lifetime, since issuers usually renew with a third left.
+	notice, noticeDivisor       = 30 * 24 * time.Hour, 4
+	urgentNotice, urgentDivisor = 7 * 24 * time.Hour, 10
+	// managedNotice replaces notice for a certificate that the cluster renews with a third of its lifetime left.
 	managedNotice = trust.Lifetime/3 - time.Hour
 )
 
@@ -30,11 +33,51 @@ func (s source) all() (out []*x509.Certificate) {
 	return out
 }
 
+// urgency is the value of barnabas_certificate_expiry_urgency.
+type urgency int
+
+const (
+	healthy urgency = iota
+	due
+	critical
+)
+
+func (s source) urgencyOf(c *x509.Certificate, now time.Time) urgency {
+	left, lifetime := c.NotAfter.Sub(now), c.NotAfter.Sub(c.NotBefore)
+	period := min(notice, lifetime/noticeDivisor)
+	if s.managed {
+		period = managedNotice
+	}
+	switch {
+	case left > period:
+		return healthy
+	case left <= min(urgentNotice, lifetime/urgentDivisor) && s.dependsOn(c):
+		return critical
+	case left < -notice: // nobody has been able to use this CA for a month, so it is retired
+		return healthy
+	}
+	return due
+}
+
+// dependsOn reports whether c is certainly in use: the node presents it, or it is the last to expire of
+// all trusted certificates or of those that have signed the node's own.
+func (s source) dependsOn(c *x509.Certificate) bool {
+	later := slices.DeleteFunc(slices.Clone(s.Trusted), func(other *x509.Certificate) bool { return !other.NotAfter.After(c.NotAfter) })
+	return slices.ContainsFunc(s.Own, c.Equal) || len(later) == 0 || s.isIssuer(c) && !slices.ContainsFunc(later, s.isIssuer)
+}
+
+func (s source) isIssuer(ca *x509.Certificate) bool {
+	return slices.ContainsFunc(s.Own, func(own *x509.Certificate) bool {
+		return bytes.Equal(own.RawIssuer, ca.RawSubject) && own.CheckSignatureFrom(ca) == nil
+	})
+}
+
 // expiring is a certificate within its notice period.
 type expiring struct {
 	*x509.Certificate
 	users     []string // names of sources
 	remedy    string
+	needed    bool // see source.dependsOn
 	presented bool // it identifies this node, so connections fail once it has expired
 }
 
@@ -48,6 +91,9 @@ func (m *Monitor) Findings() (warnings, outages []string) {
 			tense = "expired"
 		}
 		text := fmt.Sprintf("certificate %q (%s) %s at %s. %s", e.Subject, strings.Join(e.users, ", "), tense, e.NotAfter.UTC().Format(time.RFC3339), e.remedy)
+		if !e.needed {
+			text += ". If nothing uses it, remove it instead"
+		}
 		if expired && e.presented {
 			outages = append(outages, text)
 		} else {
@@ -59,12 +105,8 @@ func (m *Monitor) Findings() (warnings, outages []string) {
 
 func expiringAt(now time.Time, sources []source) (out []expiring) {
 	for _, s := range sources {
-		horizon := now.Add(notice)
-		if s.managed {
-			horizon = now.Add(managedNotice)
-		}
 		for _, c := range s.all() {
-			if c.NotAfter.After(horizon) {
+			if s.urgencyOf(c, now) == healthy {
 				continue
 			}
 			i := slices.IndexFunc(out, func(e expiring) bool { return e.Equal(c) && e.remedy == s.remedy })
@@ -72,6 +114,7 @@ func expiringAt(now time.Time, sources []source) (out []expiring) {
 				i, out = len(out), append(out, expiring{Certificate: c, remedy: s.remedy})
 			}
 			out[i].users = append(out[i].users, s.name)
+			out[i].needed = out[i].needed || s.dependsOn(c)
 			out[i].presented = out[i].presented || len(s.Own) > 0 && c == s.Own[0]
 		}
 	}
@@ -95,15 +138,24 @@ func (m *Monitor) ClientCAs() (out []string) {
 var descExpiry = prometheus.NewDesc("barnabas_certificate_expiry_timestamp_seconds",
 	"Unix time at which a certificate expires that this node presents or trusts. The fingerprint is the start of its SHA-256 digest.", []string{"source", "subject", "fingerprint"}, nil)
 
+var descUrgency = prometheus.NewDesc("barnabas_certificate_expiry_urgency",
+	"1 if a certificate has less than 30 days and a quarter of its lifetime left, 2 if the node depends on it and it has less than 7 days and a tenth left, and otherwise 0.",
+	[]string{"source", "subject", "fingerprint"}, nil)
+
 // Describe implements prometheus.Collector.
-func (*Monitor) Describe(ch chan<- *prometheus.Desc) { ch <- descExpiry }
+func (*Monitor) Describe(ch chan<- *prometheus.Desc) {
+	ch <- descExpiry
+	ch <- descUrgency
+}
 
 // Collect implements prometheus.Collector.
 func (m *Monitor) Collect(ch chan<- prometheus.Metric) {
+	now := m.Clock.Now()
 	for _, s := range m.sources() {
 		for _, c := range s.all() {
 			subject, fingerprint := strings.ToValidUTF8(c.Subject.String(), "?"), fmt.Sprintf("%.8x", sha256.Sum256(c.Raw))
 			ch <- prometheus.MustNewConstMetric(descExpiry, prometheus.GaugeValue, float64(c.NotAfter.Unix()), s.name, subject, fingerprint)
+			ch <- prometheus.MustNewConstMetric(descUrgency, prometheus.GaugeValue, float64(s.urgencyOf(c, now)), s.name, subject, fingerprint)
 		}
 	}
 }
