@@ -101,7 +101,8 @@ func gssapiWithTicketCache(cache *credentials.CCache, conf *config.Config, servi
 
 func gssapiWithKeytab(user, realm string, keys *keytab.Keytab, conf *config.Config, service string) sasl.Mechanism {
 	return &gssapiMechanism{service: service, logIn: func() (*kerberosLogin, error) {
-		return requestTGT(client.NewWithKeytab(user, realm, keys, conf))
+		// gokrb5 cannot use FAST, yet by default rejects a KDC that does not offer it, such as Active Directory.
+		return requestTGT(client.NewWithKeytab(user, realm, keys, conf, client.DisablePAFXFAST(true)))
 	}}
 }
 

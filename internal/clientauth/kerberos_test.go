@@ -15,6 +15,7 @@ import (
 	"github.com/jcmturner/gokrb5/v8/crypto"
 	"github.com/jcmturner/gokrb5/v8/iana"
 	"github.com/jcmturner/gokrb5/v8/iana/etypeID"
+	"github.com/jcmturner/gokrb5/v8/iana/flags"
 	"github.com/jcmturner/gokrb5/v8/iana/keyusage"
 	"github.com/jcmturner/gokrb5/v8/iana/msgtype"
 	"github.com/jcmturner/gokrb5/v8/keytab"
@@ -99,6 +100,7 @@ type fakeKDC struct {
 	krb5Conf  string
 	now       atomic.Int64 // Unix time of the client, which may be virtual
 	truncates atomic.Bool
+	lacksFAST atomic.Bool // it sets the enc-pa-rep flag without offering FAST, as Active Directory does
 }
 
 func startKDC(t *testing.T) *fakeKDC {
@@ -157,6 +159,9 @@ func (k *fakeKDC) issue(request messages.KDCReqBody, kind int, usage uint32) (me
 	now := time.Unix(k.now.Load(), 0).UTC()
 	part := messages.EncKDCRepPart{Key: k.key, Nonce: request.Nonce, Flags: types.NewKrbFlags(),
 		AuthTime: now, EndTime: now.Add(ticketLifetime), SRealm: "R", SName: request.SName}
+	if k.lacksFAST.Load() {
+		types.SetFlag(&part.Flags, flags.EncPARep)
+	}
 	plain, err := part.Marshal()
 	if err != nil {
 		return messages.KDCRepFields{}, err
@@ -197,4 +202,18 @@ func TestTruncatedKDCResponseIsAnError(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestKeytabLoginNeedsNoFAST(t *testing.T) {
+	kdc := startKDC(t)
+	kdc.lacksFAST.Store(true)
+	kdc.now.Store(time.Now().Unix())
+	mechanism, err := keytabMechanism(t, kdc.krb5Conf)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer mechanism.(sasl.ClosingMechanism).Close()
+	if _, _, err := mechanism.Authenticate(t.Context(), "broker:9092"); err != nil {
+		t.Error(err)
+	}
 }
