@@ -51,6 +51,17 @@ func Switching(dataDirs []string) bool { return adoption.Switching(dataDirs) }
 // DataDir returns the data directory inside an adopted log directory, and any other dir unchanged.
 func DataDir(dir string) string { return adoption.DataDir(dir) }
 
+// KeptDefaults returns Kafka's defaults among the settings that a running node was given, or nil if
+// the node was not adopted.
+func KeptDefaults(settings map[string]string) map[string]string {
+	return adoption.KeptDefaults(settings)
+}
+
+// InheritDefaults returns the part of KeptDefaults that applies to a new node with these settings of its own.
+func InheritDefaults(kept, own map[string]string) map[string]string {
+	return kafkameta.Inherit(kept, own)
+}
+
 // ParseRelease parses a Kafka version for Options.Release.
 func ParseRelease(text string) (kafkameta.Release, error) { return kafkameta.ParseRelease(text) }
 

@@ -57,8 +57,12 @@ func assemble(m machine.Machine, cfg config.Config, log *slog.Logger, trace *nod
 	}()
 	if datadir.Replaces(n.dir.Directory, cfg.DirectoryID) {
 		cfg = membership.AsReplacement(cfg)
-		n.cfg = cfg
 	}
+	n.defaults, cfg, err = drift.LoadDefaults(n.dir, cfg)
+	if err != nil {
+		return nil, err
+	}
+	n.cfg = cfg
 	disks, err := n.dir.OpenDisks(cfg.DataDirs[1:], cfg.Replace, m.MountPoint, health.StallTimeout(cfg))
 	if err != nil {
 		return nil, err
@@ -165,7 +169,7 @@ func (n *node) assembleOperations() (err error) {
 		Config: n.cfg, Log: n.log, Clock: n.date, ClusterKeys: n.cluster.Keys, View: n.raft.View, OpenCredentials: n.mirrorKeys.OpenCredentials,
 	})
 	n.drift = drift.New(drift.Deps{
-		Config: n.cfg, Resolved: resolvedSettings(n.cfg), ClientCAs: n.expiry.ClientCAs, Forward: admin.Forward,
+		Config: n.cfg, Defaults: n.defaults, Resolved: resolvedSettings(n.cfg), ClientCAs: n.expiry.ClientCAs, Forward: admin.Forward,
 		Log: n.log, Cluster: n.cluster, View: n.raft.View, Life: n.life,
 	})
 	n.members = membership.New(membership.Deps{

@@ -105,6 +105,7 @@ type node struct {
 
 	health                      *health.Monitor
 	drift                       *drift.Service
+	defaults                    *drift.Defaults
 	expiry                      *certexpiry.Monitor
 	slowDisk                    *slowdisk.Watcher
 	pages                       *admin.Pages
@@ -133,7 +134,9 @@ func RunOn(ctx context.Context, m machine.Machine, cfg config.Config, log *slog.
 		if err != nil {
 			return err
 		}
-		if err = n.run(ctx); !errors.Is(err, raftmeta.ErrStartAgain) && !errors.Is(err, membership.ErrNewIdentity) || ctx.Err() != nil {
+		err = n.run(ctx)
+		needsRestart := errors.Is(err, raftmeta.ErrStartAgain) || errors.Is(err, membership.ErrNewIdentity) || errors.Is(err, drift.ErrNewDefaults)
+		if !needsRestart || ctx.Err() != nil {
 			return err
 		}
 		log.Warn("restarting the node in-process", "why", err)

@@ -44,6 +44,20 @@ func ParseNameRules(text string) (rules NameRules, err error) {
 	return rules, nil
 }
 
+// SplitNameRules returns the text of each rule, without the spaces and commas between them. An invalid
+// rest is the last item.
+func SplitNameRules(text string) (rules []string) {
+	for rest := strings.TrimSpace(text); rest != ""; {
+		rule := oneRule.FindString(rest)
+		if rule == "" {
+			return append(rules, rest)
+		}
+		rules = append(rules, strings.TrimSpace(strings.TrimSuffix(rule, ",")))
+		rest = strings.TrimSpace(rest[len(rule):])
+	}
+	return rules
+}
+
 // Name maps a distinguished name with the first matching rule. It returns false if none matches.
 func (rules NameRules) Name(distinguished string) (string, bool) {
 	for _, r := range rules {

@@ -165,6 +165,8 @@ type Config struct {
 	Unhonoured []string
 	// Settings are the effective values of all keys, sorted by name.
 	Settings []Setting
+
+	input *input // for WithDefaults
 }
 
 // Failover holds the timeouts that detect a failed node or disk.

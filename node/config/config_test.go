@@ -70,6 +70,7 @@ func TestDefaults(t *testing.T) {
 		Transactions: Transactions{MaxTimeout: 15 * time.Minute, IDExpiry: 7 * 24 * time.Hour, ProducerExpiry: 24 * time.Hour},
 		Delegation:   Delegation{MaxLifetime: 7 * 24 * time.Hour, Expiry: 24 * time.Hour, Delete: time.Hour},
 	}
+	want.input = c.input
 	if !reflect.DeepEqual(c, want) {
 		t.Errorf("got  %+v\nwant %+v", c, want)
 	}

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
+	"maps"
 	"net"
 	"path/filepath"
 	"regexp"
@@ -67,7 +68,7 @@ func ParseWith(values map[string]string, o Options) (Config, error) {
 		p.accept(strings.ToLower(strings.TrimSpace(key)), value)
 	}
 	p.readAll()
-	c := Config{}
+	c := Config{input: &input{maps.Clone(values), o}}
 	p.identity(&c)
 	p.kafkaListeners(&c, o.Hostname)
 	p.otherListeners(&c)

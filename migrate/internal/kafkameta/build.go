@@ -109,7 +109,7 @@ func (b *builder) addBrokers() {
 }
 
 func (b *builder) addConfigs() error {
-	// A broker that joins later lacks the kept defaults, and would delete records early without this one.
+	// A broker that lacks the kept defaults, such as a new one of version 0.6.0, would delete records early without this one.
 	if format := impliedFormat(b.Release, b.Properties); format != "" && b.Cluster.Config("brokers", state.AllBrokers) == nil {
 		if err := b.im.AddConfig("brokers", state.AllBrokers, map[string]string{formatKey: format}); err != nil {
 			return err

@@ -56,3 +56,25 @@ func KeptDefaults(r Release, properties map[string]string) (kept []Default) {
 	}
 	return kept
 }
+
+// KeptAmong returns those of an adopted node's settings that have a value of KeptDefaults, in any release.
+func KeptAmong(settings map[string]string) map[string]string {
+	kept := map[string]string{}
+	for _, d := range sourceDefaults {
+		if value := settings[d.Key]; value == d.Value || value != "" && value == settings[d.inherits] {
+			kept[d.Key] = value
+		}
+	}
+	return kept
+}
+
+// Inherit returns the kept defaults that apply to a node with these settings of its own.
+func Inherit(kept, own map[string]string) map[string]string {
+	inherited := map[string]string{}
+	for _, d := range sourceDefaults {
+		if _, set := own[d.Key]; !set && kept[d.Key] != "" {
+			inherited[d.Key] = cmp.Or(own[d.inherits], kept[d.Key])
+		}
+	}
+	return inherited
+}

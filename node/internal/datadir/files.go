@@ -52,5 +52,8 @@ func (d *Dir) ClientsFile() string { return filepath.Join(d.Path, "clients.json"
 // KnownIPsFile holds the last known IP addresses of the members that advertise host names.
 func (d *Dir) KnownIPsFile() string { return filepath.Join(d.Path, "peer-addresses") }
 
+// DefaultsFile holds the defaults that the node inherited when it joined an adopted cluster.
+func (d *Dir) DefaultsFile() string { return filepath.Join(d.Path, "inherited-defaults") }
+
 // MembershipFile lists the current and former members of the cluster.
 func (d *Dir) MembershipFile() string { return filepath.Join(d.Path, "leavers") }

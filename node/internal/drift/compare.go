@@ -26,7 +26,7 @@ func Objections(own Values, members []Member) (out []string) {
 		if !applies || r.laxer == nil || len(theirs) == 0 {
 			continue
 		}
-		if !slices.ContainsFunc(theirs, func(other string) bool { return !r.laxer(value, other) }) {
+		if !slices.ContainsFunc(theirs, func(other string) bool { return !r.laxer(meaning(r.key, value), meaning(r.key, other)) }) {
 			out = append(out, fmt.Sprintf("%s is %s here, but %s", r.key, shown(value), describe(members, r.key)))
 		}
 	}
@@ -56,7 +56,8 @@ func Differences(members []Member) map[string]string {
 
 func distinctValues(members []Member, key string) (values []string) {
 	for _, m := range members {
-		if value, ok := m.Values[key]; ok && !slices.Contains(values, value) {
+		value, ok := m.Values[key]
+		if ok && !slices.ContainsFunc(values, func(seen string) bool { return equivalent(key, seen, value) }) {
 			values = append(values, value)
 		}
 	}
@@ -68,7 +69,7 @@ func describe(members []Member, key string) string {
 	for _, value := range distinctValues(members, key) {
 		var ids []string
 		for _, m := range members {
-			if own, ok := m.Values[key]; ok && own == value {
+			if own, ok := m.Values[key]; ok && equivalent(key, own, value) {
 				ids = append(ids, fmt.Sprint(m.ID))
 			}
 		}

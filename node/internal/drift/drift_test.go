@@ -153,3 +153,26 @@ func TestDescribeConfigsYieldsTheSameValues(t *testing.T) {
 		}
 	}
 }
+
+func TestValuesAreComparedByMeaning(t *testing.T) {
+	for _, c := range []struct {
+		key, a, b string
+		same      bool
+	}{
+		{keyCertificateRules, "RULE:^CN=(.*),O=a$/$1/L, DEFAULT", "RULE:^CN=(.*),O=a$/$1/L,DEFAULT", true},
+		{keyCertificateRules, "DEFAULT,", "", true},
+		{keyCertificateRules, "RULE:^CN=(.*), O=a$/$1/", "RULE:^CN=(.*),O=a$/$1/", false},
+		{keyCertificateRules, "RULE:a/b/,DEFAULT", "DEFAULT,RULE:a/b/", false},
+		{keyKerberosRules, "RULE:[1:$1] , DEFAULT", "RULE:[1:$1],DEFAULT", true},
+		{"log.retention.ms", "9223372036854775807", "-1", true},
+		{"log.retention.bytes", " 0100", "100", true},
+		{"unclean.leader.election.enable", "true", "TRUE", true},
+		{keyPlainUsers, "007", "7", false},
+	} {
+		a, b := Member{ID: 1, Values: Values{c.key: c.a}}, Member{ID: 2, Values: Values{c.key: c.b}}
+		objections, differences := Objections(a.Values, []Member{b}), Differences([]Member{a, b})
+		if (len(objections) == 0) != c.same || (len(differences) == 0) != c.same {
+			t.Errorf("%+v: objections %q, differences %q", c, objections, differences)
+		}
+	}
+}

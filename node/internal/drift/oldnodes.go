@@ -13,9 +13,10 @@ import (
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/migrate"
 )
 
-// surveyOldNode reads the settings of one node before version 0.6.0 with DescribeConfigs. That node
+// surveyOldNode reads the settings of one node of an older version with DescribeConfigs. That node
 // authorizes the request, so it is made for this node's super users, and then anonymously.
 func (s *Service) surveyOldNode(ctx context.Context, to cluster.Target, broker id.BrokerID) (survey, error) {
 	if broker == id.NoBroker {
@@ -52,6 +53,7 @@ func (s *Service) surveyOldNode(ctx context.Context, to cluster.Target, broker i
 // surveyOf interprets a broker's response to DescribeConfigs.
 func surveyOf(broker id.BrokerID, configs []kmsg.DescribeConfigsResponseResourceConfig) survey {
 	d, dynamic := &description{text: map[string]string{}, hidden: map[string]bool{}}, Values{}
+	static := map[string]string{}
 	for _, c := range configs {
 		given := c.Source != kmsg.ConfigSourceDefaultConfig
 		defaultIsFormula := c.Name == keyReplication || c.Name == setting.MinInSyncReplicas.Broker
@@ -63,6 +65,9 @@ func surveyOf(broker id.BrokerID, configs []kmsg.DescribeConfigsResponseResource
 			d.add(c.Name, *c.Value, given && c.IsSensitive)
 		}
 		for _, synonym := range c.ConfigSynonyms {
+			if synonym.Source == kmsg.ConfigSourceStaticBrokerConfig && synonym.Value != nil {
+				static[synonym.Name] = *synonym.Value
+			}
 			if synonym.Source == kmsg.ConfigSourceDynamicDefaultBrokerConfig && synonym.Value != nil {
 				dynamic[c.Name] = canonical(c.Name, *synonym.Value)
 			}
@@ -74,5 +79,5 @@ func surveyOf(broker id.BrokerID, configs []kmsg.DescribeConfigsResponseResource
 	delete(d.text, keyPlainUsers) // DescribeConfigs shows neither the users nor the CAs
 	delete(d.text, keyTrustStore)
 	d.listeners, d.controllerOnly = d.parseListeners(), d.text["process.roles"] == "controller"
-	return survey{[]Member{{broker, d.controllerOnly, d.values()}}, dynamic}
+	return survey{Members: []Member{{broker, d.controllerOnly, d.values()}}, Dynamic: dynamic, Kept: migrate.KeptDefaults(static)}
 }

@@ -3,7 +3,7 @@
 // others would not. See docs/design/membership.md.
 //
 // Values holds one node's settings, without secrets. Objections and Differences compare them.
-// Service exchanges them with the other nodes.
+// Service exchanges them with the other nodes. Defaults gives a new node those of an adopted cluster.
 package drift
 
 import (
@@ -31,6 +31,9 @@ const (
 	keyReplication   = "default.replication.factor"
 	keyStore         = "object.storage.url"
 	keyTokenSecret   = "delegation.token.secret.key"
+
+	keyCertificateRules = "ssl.principal.mapping.rules"
+	keyKerberosRules    = "sasl.kerberos.principal.to.local.rules"
 )
 
 // rule describes one setting that should be equal on all nodes.
@@ -50,9 +53,9 @@ var rules = []rule{
 	{keyPlainUsers, offers("PLAIN"), hasMore},
 	{keyIssuer, offers("OAUTHBEARER"), acceptsMore},
 	{keyAudience, offers("OAUTHBEARER"), acceptsMore},
-	{"sasl.kerberos.principal.to.local.rules", offers("GSSAPI"), differs},
+	{keyKerberosRules, offers("GSSAPI"), differs},
 	{keyTrustStore, (*description).asksForCertificates, hasMore},
-	{"ssl.principal.mapping.rules", (*description).asksForCertificates, differs},
+	{keyCertificateRules, (*description).asksForCertificates, differs},
 	{keyAuthorizer, nil, only("")},
 	{keySuperUsers, (*description).hasAuthorizer, hasMore},
 	{keyAllowEveryone, (*description).hasAuthorizer, only("true")},

@@ -26,19 +26,23 @@ import (
 const (
 	// methodOwn returns the Values of the callee's configuration file as JSON.
 	methodOwn = "settings.own"
+	// methodKept returns the callee's Defaults as a JSON object.
+	methodKept = "settings.kept"
 	// methodSurvey takes the broker ID that a new node asks for, and returns a survey. Both are JSON.
 	methodSurvey = "settings.survey"
 )
 
 // survey is what a new node compares itself with.
 type survey struct {
-	Members []Member `json:"members"`
-	Dynamic Values   `json:"dynamic"` // the values that will override the new node's file
+	Members []Member          `json:"members"`
+	Dynamic Values            `json:"dynamic"` // the values that will override the new node's file
+	Kept    map[string]string `json:"kept"`    // see Defaults; nil from version 0.6.0
 }
 
 // Deps holds the dependencies of Service.
 type Deps struct {
-	Config config.Config
+	Config   config.Config
+	Defaults *Defaults
 	// Resolved has the file's value of each setting that has synonyms, such as log.retention.hours.
 	Resolved map[string]string
 	// ClientCAs identifies the CAs whose client certificates this node accepts.
@@ -51,14 +55,15 @@ type Deps struct {
 	Life    *lifecycle.State
 }
 
-// Service publishes this node's settings and collects those of the others. It stores nothing, so it
-// works at every feature level. It is safe for concurrent use.
+// Service publishes this node's settings and collects those of the others. It uses no metadata
+// command, so it works at every feature level. It is safe for concurrent use.
 type Service struct{ Deps }
 
 // New registers RPC handlers, so it must be called before the cluster port starts.
 func New(d Deps) *Service {
 	s := &Service{d}
 	s.Cluster.Handle(methodOwn, func(context.Context, cluster.Peer, []byte) ([]byte, error) { return json.Marshal(s.own()) })
+	s.Cluster.Handle(methodKept, func(context.Context, cluster.Peer, []byte) ([]byte, error) { return json.Marshal(s.Defaults.inForce) })
 	s.Cluster.Handle(methodSurvey, s.handleSurvey)
 	return s
 }
@@ -112,24 +117,48 @@ func (s *Service) handleSurvey(ctx context.Context, _ cluster.Peer, payload []by
 	if s.Life.BrokerID() == id.NoBroker { // its view may lack members and dynamic values
 		return nil, errNoMembers
 	}
-	return json.Marshal(survey{s.Members(ctx), dynamicValues(s.View().BrokerSources(wanted, nil))})
+	members := s.Members(ctx)
+	kept, err := s.keptBy(ctx, members)
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(survey{members, dynamicValues(s.View().BrokerSources(wanted, nil)), kept})
+}
+
+func (s *Service) surveyThrough(ctx context.Context, seed cluster.Target, seedID id.BrokerID) (found survey, err error) {
+	response, err := s.Cluster.Call(ctx, seed, methodSurvey, fmt.Appendf(nil, "%d", s.Config.NodeID))
+	if cluster.CodeOf(err) == cluster.CodeNoMethod {
+		return s.surveyOldNode(ctx, seed, seedID)
+	}
+	if err == nil {
+		err = json.Unmarshal(response, &found)
+	}
+	isReference := slices.ContainsFunc(references(found.Members), func(m Member) bool { return m.ID == seedID })
+	if err == nil && found.Kept == nil && isReference {
+		found.Kept = s.keptOnOldNode(ctx, seed, seedID)
+	}
+	return found, err
 }
 
 // CheckJoin compares this node with the cluster of the node at seed, before its first join. If it
-// must not join, the error has control.CodeNotTakenIn. Any other error is retriable.
+// must not join, the error has control.CodeNotTakenIn. If it must restart first, the error is
+// ErrNewDefaults. Any other error is retriable.
 func (s *Service) CheckJoin(ctx context.Context, seed string, seedID id.BrokerID) error {
-	if s.Config.AllowDifferentSettings {
+	if s.Config.AllowDifferentSettings && s.Defaults.adopted {
 		return nil
 	}
-	var found survey
-	response, err := s.Cluster.Call(ctx, cluster.ToAddr(seed), methodSurvey, fmt.Appendf(nil, "%d", s.Config.NodeID))
-	if cluster.CodeOf(err) == cluster.CodeNoMethod {
-		found, err = s.surveyOldNode(ctx, cluster.ToAddr(seed), seedID)
-	} else if err == nil {
-		err = json.Unmarshal(response, &found)
+	found, err := s.surveyThrough(ctx, cluster.ToAddr(seed), seedID)
+	if err != nil && s.Config.AllowDifferentSettings {
+		return nil // the override must work in any case, and LogDifferences follows
 	}
 	if err != nil {
 		return fmt.Errorf("cannot read the cluster's settings: %w", err)
+	}
+	if found.Kept != nil {
+		err = s.Defaults.inherit(found.Kept)
+	}
+	if err != nil || s.Config.AllowDifferentSettings {
+		return err
 	}
 	objections := Objections(s.own().overriddenBy(found.Dynamic), found.Members)
 	if len(objections) == 0 {

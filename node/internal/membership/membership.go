@@ -111,6 +111,8 @@ func (mm *Manager) Join(ctx context.Context) error {
 				mm.Life.JoinProblem.Set("")
 				mm.Log.Info("joined the cluster", "through", seed, "cluster", mm.Cluster.Self().ClusterID)
 				return nil
+			case errors.Is(err, drift.ErrNewDefaults):
+				return err
 			case cluster.CodeOf(err) == control.CodeNotTakenIn:
 				return fmt.Errorf("the cluster rejected this node: %w", err)
 			case ctx.Err() != nil:

@@ -1,0 +1,33 @@
+package config
+
+import (
+	"maps"
+	"strings"
+)
+
+// input holds the arguments of ParseWith.
+type input struct {
+	values  map[string]string
+	options Options
+}
+
+// WithDefaults returns c, which Parse has built, with other defaults for keys that were not given. It
+// supports the keys for topics, logs, groups and transactions, and zookeeper.set.acl. The remaining
+// fields keep what the caller has set since Parse.
+func (c Config) WithDefaults(defaults map[string]string) (Config, error) {
+	if len(defaults) == 0 {
+		return c, nil
+	}
+	values := maps.Clone(defaults)
+	for key, value := range c.input.values {
+		values[strings.ToLower(strings.TrimSpace(key))] = value
+	}
+	next, err := ParseWith(values, c.input.options)
+	if err != nil {
+		return c, err
+	}
+	c.Topics, c.Log, c.Groups, c.Transactions = next.Topics, next.Log, next.Groups, next.Transactions
+	c.ZooKeeperSetACL, c.ZooKeeperUsers, c.ZooKeeperAdmins = next.ZooKeeperSetACL, next.ZooKeeperUsers, next.ZooKeeperAdmins
+	c.Settings = next.Settings
+	return c, nil
+}
