@@ -1,7 +1,12 @@
 package operations
 
 import (
+	"errors"
+	"fmt"
 	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -76,4 +81,60 @@ func TestSettingsAreComparedWithVersion050(t *testing.T) {
 	if out := fixture.AwaitCLI(t, "on nodes 1, 2 and 7 on node 3", "cluster", "doctor", "-a", n.Admin); strings.Count(out, "Settings:") != 1 {
 		t.Errorf("equal settings are reported:\n%s", out)
 	}
+}
+
+// checkInheritance replaces every node of a cluster that has the directories and settings of an adopted
+// one. The replacements have neither. They run binary, unless that is empty.
+func checkInheritance(t *testing.T, c *harness.Cluster, binary string) {
+	kept := map[string]string{"log.segment.delete.delay.ms": "60000", "delete.topic.enable": "false", "replica.lag.time.max.ms": "30000"}
+	dirs := map[*harness.Node]string{}
+	for _, n := range c.Nodes {
+		dirs[n] = n.LogDirs()[0]
+		n.Configure(map[string]string{"log.dirs": filepath.Join(dirs[n], "__barnabas-0", "data")})
+		text, err := os.ReadFile(n.Config)
+		for key, value := range kept { // the next call of Configure drops them
+			text = fmt.Appendf(text, "%s=%s\n", key, value)
+		}
+		if err := errors.Join(err, os.WriteFile(n.Config, text, 0o644)); err != nil {
+			t.Fatal(err)
+		}
+		n.Start()
+	}
+	c.AwaitServing()
+	wantSettings := func(n *harness.Node) {
+		fixture.AwaitStatus(t, n, "/readyz?insync", http.StatusOK)
+		out := fixture.AwaitCLI(t, "", "config", "get", "broker", fmt.Sprint(n.ID), "--all", "-b", n.Kafka)
+		for key, value := range kept {
+			if !regexp.MustCompile(key + `\W+` + value + `\b`).MatchString(out) {
+				t.Errorf("node %d lacks %s=%s:\n%s", n.ID, key, value, out)
+			}
+		}
+	}
+	for _, n := range c.Nodes {
+		n.Kill()
+		n.Configure(map[string]string{"log.dirs": dirs[n], "barnabas.allow.different.settings": fmt.Sprint(n.ID == 2)})
+		n.Replace()
+		if binary != "" {
+			n.Use(binary)
+		}
+		n.Start()
+		wantSettings(n)
+		n.AwaitVoters(3)
+	}
+	n := c.Node(1)
+	n.Stop()
+	kept["delete.topic.enable"] = "true" // the file takes precedence, and the rest survives a restart
+	n.Configure(map[string]string{"delete.topic.enable": "true"})
+	n.Start()
+	wantSettings(n)
+}
+
+func TestNewNodesInheritKeptDefaults(t *testing.T) {
+	harness.Run(t, func(t *testing.T) { checkInheritance(t, harness.Prepare(t, harness.Options{Nodes: 3}), "") })
+}
+
+func TestKeptDefaultsAreInheritedFromVersion060(t *testing.T) {
+	t.Parallel()
+	old, _ := harness.OfCommit(t, releases.Named("0.6.0").Commit)
+	checkInheritance(t, harness.Prepare(t, harness.Options{Nodes: 3, Binary: old}), harness.Binary(t, false))
 }

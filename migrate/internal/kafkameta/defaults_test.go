@@ -3,7 +3,9 @@ package kafkameta
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"os"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -117,4 +119,39 @@ A test compares the numeric and boolean defaults with those in the jars of Kafka
 		fmt.Fprintf(&page, "| `%s` | %s |\n", strings.Join(strings.Fields(notKept[why]), "`, `"), why)
 	}
 	testtool.Generated(t, "docs/reference/migration-defaults.md", page.String())
+}
+
+func TestInheritedDefaultsEqualTheAdoptedOnes(t *testing.T) {
+	parse := func(values map[string]string) (config.Config, map[string]string) {
+		c, err := config.Parse(values, "kafka1")
+		check(t, err)
+		given := map[string]string{}
+		for _, s := range c.Settings {
+			if s.Given {
+				given[s.Name] = s.Value
+			}
+		}
+		return c, given
+	}
+	for _, r := range releases {
+		for _, file := range []map[string]string{
+			{},
+			{"listeners": "SASL_PLAINTEXT://:9092", "sasl.enabled.mechanisms": "SCRAM-SHA-512", "min.insync.replicas": "2"},
+			{"log.message.timestamp.difference.max.ms": "5000", "transactional.id.expiration.ms": "900000"},
+		} {
+			values := maps.Clone(file)
+			for _, d := range KeptDefaults(r, file) {
+				values[d.Key] = d.Value
+			}
+			adopted, published := parse(values)
+			joined, own := parse(file)
+			joined, err := joined.WithDefaults(Inherit(KeptAmong(published), own))
+			check(t, err)
+			for field, got := range reflect.ValueOf(joined).Fields() {
+				if field.IsExported() && field.Name != "Notes" && !reflect.DeepEqual(got.Interface(), reflect.ValueOf(adopted).FieldByIndex(field.Index).Interface()) {
+					t.Errorf("Kafka %s with %v: the nodes differ in %s", r, file, field.Name)
+				}
+			}
+		}
+	}
 }

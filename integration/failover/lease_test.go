@@ -1,0 +1,87 @@
+package failover
+
+import (
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
+	"github.com/barnabas-mq/barnabas/integration/internal/virtual"
+)
+
+// leadWithOneFollower creates the topic "t" on the last node and node 1, and returns a function that
+// writes a record to the former with acks=1.
+func leadWithOneFollower(t *testing.T, c *harness.Cluster) func() kmsg.ProduceResponseTopicPartition {
+	leader := c.Node(len(c.Nodes))
+	create := kmsg.NewPtrCreateTopicsRequest()
+	create.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: "t", NumPartitions: -1, ReplicationFactor: -1,
+		ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{int32(leader.ID), 1}}}}}
+	if _, err := create.RequestWith(t.Context(), harness.Client(t, c.Brokers())); err != nil {
+		t.Fatal(err)
+	}
+	harness.AwaitInSync(t, c.Brokers(), "t")
+	time.Sleep(time.Second) // the follower has fetched
+	conn := fixture.DialRaw(t, leader.Kafka)
+	return func() kmsg.ProduceResponseTopicPartition {
+		request := fixture.ProduceRequest("t", 0, fixture.Batch([][]byte{[]byte("v")}, nil))
+		request.Acks = 1
+		response := request.ResponseKind().(*kmsg.ProduceResponse)
+		if err := conn.RoundTrip(request, response); err != nil {
+			t.Fatal(err)
+		}
+		return response.Topics[0].Partitions[0]
+	}
+}
+
+func TestWritesRefusedWithoutALeaseAreNotInTheLog(t *testing.T) {
+	virtual.Run(t, func(t *testing.T) {
+		c := harness.Start(t, harness.Options{Nodes: 3})
+		write := leadWithOneFollower(t, c)
+		c.Node(1).Kill()
+		c.Node(2).Kill()
+		acknowledged, refused := 0, 0
+		for end := time.Now().Add(6 * time.Second); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+			switch err := kerr.ErrorForCode(write().ErrorCode); err {
+			case nil:
+				acknowledged++
+			case kerr.NotLeaderForPartition:
+				refused++
+			default:
+				t.Fatal(err)
+			}
+		}
+		c.Node(2).Start()
+		time.Sleep(10 * time.Second)
+		if next := write(); refused == 0 || next.ErrorCode != 0 || next.BaseOffset != int64(acknowledged) {
+			t.Errorf("after %d acknowledged and %d refused writes, the next gets offset %d and error %d", acknowledged, refused, next.BaseOffset, next.ErrorCode)
+		}
+	})
+}
+
+// The quorum and the only follower fall silent. Node 4 has no replica, but shows that the leader is not cut off.
+func TestIsolationIsDecidedForTheBroker(t *testing.T) {
+	for name, want := range map[string]struct {
+		silent       int
+		refusesAfter time.Duration
+	}{"connected": {3, 18 * time.Second}, "isolated": {4, 9500 * time.Millisecond}} {
+		t.Run(name, func(t *testing.T) {
+			virtual.Run(t, func(t *testing.T) {
+				c := harness.Start(t, harness.Options{Nodes: 5, Properties: map[string]string{"broker.session.timeout.ms": "9000", "cluster.heartbeat.timeout.ms": "6000"}})
+				write := leadWithOneFollower(t, c)
+				for _, n := range c.Nodes[:want.silent] {
+					n.Pause()
+					defer n.Resume()
+				}
+				began := time.Now()
+				time.Sleep(5 * time.Second)
+				err := kerr.ErrorForCode(write().ErrorCode)
+				if took := time.Since(began); err != kerr.NotLeaderForPartition || (took-want.refusesAfter).Abs() > 2*time.Second {
+					t.Errorf("%v after %v, want a refusal after %v", err, took, want.refusesAfter)
+				}
+			})
+		})
+	}
+}
