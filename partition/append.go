@@ -75,8 +75,7 @@ func (m *Manager) AwaitLease(ctx context.Context, items []AppendItem, acks int16
 	for {
 		waits := false
 		for _, item := range items { // all of them, so that their waits run concurrently
-			r, err := m.replicas.LookupID(item.Topic, item.TopicID, item.Partition)
-			waits = err == nil && r.AwaitsLease(arrived) || waits
+			waits = m.replicas.AwaitsLease(item.Topic, item.TopicID, item.Partition, arrived) || waits
 		}
 		if !waits {
 			return nil

@@ -285,7 +285,7 @@ func TestStoppingFollowerCatchesUp(t *testing.T) {
 		follower.m.HandOver(t.Context())
 		follower.keepsISR = true
 		follower.stop()
-		if err := leader.produce("t", 0, 1, time.Minute, batchOf(t, "v")).Err; !errors.Is(err, ErrNotLeader) {
+		if err := leader.produce("t", 0, 1, time.Minute, batchOf(t, "v")).Err; !errors.Is(err, ErrRequestTimedOut) { // appended while the lease lasted
 			t.Errorf("acks=1 after the follower stopped: %v", err)
 		}
 		leader.m.HandOver(t.Context())

@@ -19,14 +19,21 @@ import (
 
 // AwaitsLease reports whether an acks=1 write that arrived at a Boot time should wait before Append.
 // If not, Append either finds the lease held or rejects the write.
-func (r *Replica) AwaitsLease(arrived time.Duration) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	now := r.env.Clock.Boot()
-	if r.lead.writable() != nil || r.lead.holdsLease(now) {
+func (s *Set) AwaitsLease(topic string, topicID id.TopicID, partition int32, arrived time.Duration) bool {
+	r, err := s.LookupID(topic, topicID, partition)
+	if err != nil {
 		return false
 	}
-	from := r.lead.rejectsFrom()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.lead.awaitsLease(arrived, s.env.Clock.Boot())
+}
+
+func (ld *leadership) awaitsLease(arrived, now time.Duration) bool {
+	if ld.writable() != nil || ld.holdsLease(now) {
+		return false
+	}
+	from := ld.rejectsFrom()
 	return arrived < from && now < max(from, arrived+MinAckWait)
 }
 
