@@ -22,7 +22,7 @@ func decided(a predict.Assignors) bool { return a == onlyRange || a&onlyRange ==
 
 // inferAssignor updates assignors. It returns false if the choice matters and is still open, in which
 // case the claims of a shared generation will show it.
-func (md *mode) inferAssignor() bool {
+func (md *mode) inferAssignor(changed bool) bool {
 	if config, ok := md.View.Config(state.GroupConfigs, md.name); ok {
 		value, _ := config.Get(state.LegacyAssignor)
 		if set, ok := map[string]predict.Assignors{"range": onlyRange, "roundrobin": onlyRoundRobin}[value]; ok {
@@ -34,9 +34,9 @@ func (md *mode) inferAssignor() bool {
 		return true
 	}
 	switch {
-	case !md.live.hasPublishedMember():
+	case !md.gen.hasPublishedMember():
 	case md.gen.row.HasViews():
-		if len(md.batch.why) > 0 || !decided(md.assignors) { // a new coordinator alone must move nothing
+		if changed || !decided(md.assignors) { // a new coordinator alone must move nothing
 			md.inferFromViews()
 		}
 	case md.gen.disputed:
@@ -44,14 +44,14 @@ func (md *mode) inferAssignor() bool {
 	case md.settled:
 		// A generation that was completed early never times out. Otherwise any later evaluation would
 		// change the mode, even one for a topic that the members may not see.
-		timedOut := len(md.gen.missing) > 0 && !md.gen.mayStayUnclaimed && md.Now-md.gen.began >= CompleteWithin && len(md.batch.why) == 0
+		timedOut := len(md.gen.missing) > 0 && !md.gen.mayStayUnclaimed && md.Now-md.gen.began >= CompleteWithin && !changed
 		if shown := predict.Assignors(md.others.Assignors(md.name)); decided(shown) {
 			md.assignors = shown
 		} else if timedOut {
 			md.assignors = onlyRange
 		}
 	}
-	return decided(md.assignors) || md.live.keepsViewMembers() && md.rangeIsTolerable()
+	return decided(md.assignors) || md.gen.keepsViewMembers() && md.rangeIsTolerable()
 }
 
 // rangeIsTolerable reports whether treating the members as range members at most doubles the largest share.

@@ -89,6 +89,9 @@ func (bt *batch) addReason(cause, text string) {
 
 // memberRegistered records a new or changed registration as a reason for the next generation.
 func (bt *batch) memberRegistered(memberID string, p parsed) {
+	if p.key == bt.gen.shownKey(memberID) {
+		return
+	}
 	if memberID == bt.expired { // it keeps fetching its former partitions until its registration returns
 		bt.expired, bt.urgent = "", bt.urgent || bt.gen.row != nil && bt.gen.row.Complete
 	}

@@ -18,7 +18,6 @@ const claimTries = 5
 // claim holds the claims of libraries that back off after a refusal. wvanbergen/kafka retries every
 // second instead, and a hold would block the other partitions that share its session.
 func (rq *requests) claim(h *parked) (isParked bool) {
-	rq.refresh()
 	member, _ := rq.View.MemberOf(h.session, rq.name)
 	h.reg, h.until = rq.live.regs[member], rq.deadline(h, ClaimBound)
 	if !rq.holdsClaim(h) {
@@ -33,7 +32,8 @@ func (rq *requests) holdsClaim(h *parked) bool {
 	return h.partition >= 0 && h.reg.ok && h.reg.reg.Dialect != state.DialectWvanbergen && rq.View.GateOn(rq.name, state.GateClaim)
 }
 
-func (rq *requests) claimSettled(h *parked, res *statepb.Result) {
+// claimSettled parks a claim again, or passes its outcome to observe and answers it.
+func (rq *requests) claimSettled(h *parked, res *statepb.Result, observe func(h *parked, refused bool)) {
 	rq.markPartitionDue(state.OwnersTopic(h.topic), h.partition)
 	if res.Code == statepb.Code_NODE_EXISTS && h.req.Repeat {
 		if path, own := ownClaim(rq.View, h.req.Command); own {
@@ -47,7 +47,7 @@ func (rq *requests) claimSettled(h *parked, res *statepb.Result) {
 			return
 		}
 	}
-	rq.views.checkConformance(h, res.Code == statepb.Code_NODE_EXISTS)
+	observe(h, res.Code == statepb.Code_NODE_EXISTS)
 	switch res.Code {
 	case statepb.Code_OK:
 		rq.failures.claimGranted(h.session)

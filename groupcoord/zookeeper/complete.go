@@ -246,3 +246,14 @@ func (gn *generation) noteDispute(h *parked) {
 	}
 	gn.lostClaims[lost] = true
 }
+
+// hasPublishedMember reports whether a member of the published generation is still registered.
+func (gn *generation) hasPublishedMember() bool {
+	return slices.ContainsFunc(gn.live.want.members, func(memberID string) bool { return gn.row.Shows(memberID) != nil })
+}
+
+// keepsViewMembers reports whether the published members have views, and the next generation has the same.
+func (gn *generation) keepsViewMembers() bool {
+	return gn.row.HasViews() && len(gn.live.want.members) == len(gn.row.Members) &&
+		!slices.ContainsFunc(gn.live.want.members, func(memberID string) bool { return gn.shownKey(memberID) != gn.live.regs[memberID].key })
+}

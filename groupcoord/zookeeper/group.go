@@ -23,21 +23,20 @@ type group struct {
 }
 
 func newGroup(t *term, name string) *group {
-	g := &group{scope{t, name}, new(schedule), new(membership), new(generation), new(batch), new(mode), new(views), new(requests), new(failures), new(newPartitions)}
-	*g.sched = schedule{scope: g.scope, next: core.Never}
-	*g.live = membership{scope: g.scope, gen: g.gen,
-		stale: true, regs: map[string]parsed{}, fresh: map[string]parsed{}}
-	*g.gen = generation{scope: g.scope, sched: g.sched, live: g.live}
-	*g.batch = batch{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen, mode: g.mode, requests: g.requests,
-		since: core.Never, publishAt: core.Never}
-	*g.mode = mode{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen, batch: g.batch}
-	*g.views = views{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen, batch: g.batch, mode: g.mode, requests: g.requests,
-		progress: map[string]*progress{}}
-	*g.requests = requests{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen, mode: g.mode, views: g.views, failures: g.failures,
-		refresh: g.refresh, used: map[state.Gate]gateUse{}}
-	*g.failures = failures{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen, mode: g.mode,
+	g := &group{scope: scope{t, name}}
+	g.sched = &schedule{scope: g.scope, next: core.Never}
+	g.live = &membership{scope: g.scope, stale: true, regs: map[string]parsed{}, fresh: map[string]parsed{}}
+	g.gen = &generation{scope: g.scope, sched: g.sched, live: g.live}
+	g.mode = &mode{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen}
+	g.failures = &failures{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen, mode: g.mode,
 		failed: map[id.SessionID]*failedMember{}, backoffs: map[id.SessionID]*backoff{}}
-	*g.starts = newPartitions{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen, mode: g.mode}
+	g.requests = &requests{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen, mode: g.mode, failures: g.failures,
+		used: map[state.Gate]gateUse{}}
+	g.batch = &batch{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen, mode: g.mode, requests: g.requests,
+		since: core.Never, publishAt: core.Never}
+	g.views = &views{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen, batch: g.batch, mode: g.mode, requests: g.requests,
+		progress: map[string]*progress{}}
+	g.starts = &newPartitions{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen, mode: g.mode}
 	return g
 }
 
@@ -71,7 +70,7 @@ func (g *group) refresh() {
 	before := g.live.want
 	g.live.computeWanted(g.batch.memberRegistered)
 	g.views.invalidateTargets()
-	g.mode.chooseMode()
+	g.mode.chooseMode(len(g.batch.why) > 0)
 	g.live.completeWanted(g.mode.coordinated)
 	if before.hides != nil || g.live.want.hides != nil {
 		g.gen.updateDigest()
@@ -88,7 +87,9 @@ func (g *group) advance() {
 	if !g.mode.coordinated {
 		g.gen.turnCompletion(g.requests.gatesUsed)
 		g.turnPublish()
-		g.mode.turnSharedReason()
+		if g.batch.since == core.Never {
+			g.mode.turnSharedReason()
+		}
 	}
 	if g.mode.coordinated { // turnPublish may have chosen the mode again
 		g.views.turnViews()

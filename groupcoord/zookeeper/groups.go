@@ -30,17 +30,17 @@
 // it with a turn, which re-evaluates that group. Each kind of hold is a gate (state.Gate) that can be
 // disabled per group.
 //
-// A group's state belongs to owners. Only an owner's methods write its fields, each names the owners that
-// it uses, and none refers back to Groups (owners_test.go):
+// A group's state belongs to owners. Only an owner's methods write its fields, each points only to
+// owners above it in this list, and none refers back to Groups (owners_test.go):
 //
 //	schedule       the next turn, and the proposal in flight       schedule.go
 //	membership     the live registrations and their topics         membership.go
 //	generation     the published generation and its claims         complete.go
-//	batch          the changes that await publication              changes.go
 //	mode           who assigns, and with which assignor            mode.go
-//	views          the members' progress toward their targets      views.go
-//	requests       the held requests                               parked.go
 //	failures       the members that may have given up              failed.go
+//	requests       the held requests                               parked.go
+//	batch          the changes that await publication              changes.go
+//	views          the members' progress toward their targets      views.go
 //	newPartitions  the partitions that need a start offset         newpartitions.go
 package zookeeper
 
@@ -193,7 +193,10 @@ func (c *Groups) Request(r core.Request) bool {
 
 // handle passes a request to its group, and runs a turn if it was parked.
 func (c *Groups) handle(h *parked, receive func(*requests, *parked) (isParked bool)) {
-	if g := c.group(h.group); receive(g.requests, h) {
+	g := c.group(h.group)
+	g.refresh()
+	isParked := receive(g.requests, h)
+	if isParked {
 		c.turn(g)
 	}
 }
@@ -213,7 +216,7 @@ func (c *Groups) Settled(r core.RequestID, res *statepb.Result) bool {
 	c.term.inFlight.endProposal(h)
 	g := c.group(h.group)
 	if h.gate == state.GateClaim {
-		g.requests.claimSettled(h, res)
+		g.requests.claimSettled(h, res, g.views.checkConformance)
 	} else {
 		g.requests.joinSettled(h, res)
 	}

@@ -111,7 +111,6 @@ func (rq *requests) rejectionReason(h *parked) string {
 	if !rq.View.GateOn(rq.name, state.GateDialect) {
 		return ""
 	}
-	rq.refresh()
 	mine, others := h.reg.reg.Dialect.Family(), len(rq.live.want.members)
 	others -= rq.live.families[mine]
 	if own := rq.live.regs[h.memberID]; own.ok && own.reg.Dialect.Family() != mine {

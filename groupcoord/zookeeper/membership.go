@@ -17,7 +17,6 @@ import (
 // Invariant: unless stale is set, want, regs and families match the metadata.
 type membership struct {
 	scope
-	gen *generation
 
 	stale    bool // want must be recomputed
 	want     wanted
@@ -60,7 +59,7 @@ func (ms *membership) computeWanted(registered func(memberID string, p parsed)) 
 	ms.View.Members(ms.name, func(memberID string, z *state.Znode) bool {
 		old, ok := ms.regs[memberID]
 		p := ms.registration(memberID, z)
-		if p.ok && old.mzxid != p.mzxid && p.key != ms.gen.shownKey(memberID) && (!ok || p.key != old.key) {
+		if p.ok && old.mzxid != p.mzxid && (!ok || p.key != old.key) {
 			registered(memberID, p)
 		}
 		seen[memberID] = p
@@ -114,15 +113,15 @@ func isLiteralFilter(r state.Registration, topic string) bool {
 
 // topicListNotifies reports whether the change to the topic list is enough to make every wildcard
 // member rebalance. They ignore the event unless their set of matching topics changed.
-func (ms *membership) topicListNotifies() bool {
+func (ms *membership) topicListNotifies(published *state.Legacy) bool {
 	var moved []string
 	for _, name := range ms.want.topics {
-		if _, ok := ms.gen.row.Topic(name); !ok {
+		if _, ok := published.Topic(name); !ok {
 			moved = append(moved, name)
 		}
 	}
-	if ms.gen.row != nil {
-		for _, t := range ms.gen.row.Topics {
+	if published != nil {
+		for _, t := range published.Topics {
 			if _, ok := slices.BinarySearch(ms.want.topics, t.Name); !ok {
 				moved = append(moved, t.Name)
 			}
@@ -184,17 +183,6 @@ func (ms *membership) mayRead(topic string) bool {
 		}
 	}
 	return false
-}
-
-// hasPublishedMember reports whether a member of the published generation is still registered.
-func (ms *membership) hasPublishedMember() bool {
-	return slices.ContainsFunc(ms.want.members, func(memberID string) bool { return ms.gen.row.Shows(memberID) != nil })
-}
-
-// keepsViewMembers reports whether the published members have views, and the next generation has the same.
-func (ms *membership) keepsViewMembers() bool {
-	return ms.gen.row.HasViews() && len(ms.want.members) == len(ms.gen.row.Members) &&
-		!slices.ContainsFunc(ms.want.members, func(memberID string) bool { return ms.gen.shownKey(memberID) != ms.regs[memberID].key })
 }
 
 // hasSilentMember reports whether a member's session is likely to expire soon.

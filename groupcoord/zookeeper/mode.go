@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/groupcoord/predict"
 	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -24,7 +23,6 @@ type mode struct {
 	sched *schedule
 	live  *membership
 	gen   *generation
-	batch *batch
 
 	// chooseMode recomputes these.
 	coordinated   bool                      // the members get views
@@ -58,13 +56,14 @@ var (
 	generatedID     = regexp.MustCompile(`^.+-\d{13}-[0-9a-f]{8}$`)
 )
 
-// chooseMode chooses the mode for the members and topics in want.
-func (md *mode) chooseMode() {
+// chooseMode chooses the mode for the members and topics in want. changed means that the group has
+// changed since its last generation.
+func (md *mode) chooseMode(changed bool) {
 	md.coordinated, md.sharedBecause, md.streams, md.settled = false, "", nil, false
 	if _, registered := md.live.regs[md.nonconforming]; !registered {
 		md.nonconforming = ""
 	}
-	if !md.live.hasPublishedMember() {
+	if !md.gen.hasPublishedMember() {
 		md.assignors = predict.AnyAssignor
 		md.gen.endDispute()
 	}
@@ -72,12 +71,12 @@ func (md *mode) chooseMode() {
 	if setting == state.AssignByClient || len(md.live.want.members) == 0 {
 		return
 	}
-	md.sharedBecause = md.obstacle(setting)
+	md.sharedBecause = md.obstacle(setting, changed)
 	md.coordinated = md.sharedBecause == ""
 }
 
 // obstacle returns why the group cannot use member views now, or "".
-func (md *mode) obstacle(setting string) string {
+func (md *mode) obstacle(setting string, changed bool) string {
 	if why := md.fallbackReason(); why != "" {
 		return why
 	}
@@ -95,11 +94,11 @@ func (md *mode) obstacle(setting string) string {
 		return "the topic filter of member " + state.Clip(memberID) + " matches no topic that it may read"
 	}
 	md.settled = md.gen.claimsSettled()
-	if !md.inferAssignor() {
+	if !md.inferAssignor(changed) {
 		return "the members' claims have not yet shown whether they use range or roundrobin; set " + state.LegacyAssignor + " to skip this"
 	}
 	// A member that reads the topics before the switch and the member list after it claims everything.
-	claiming := md.live.hasPublishedMember() && !md.settled
+	claiming := md.gen.hasPublishedMember() && !md.settled
 	readsLiveTree := (md.gen.row.Generation() == 0 || md.gen.row.Withdrawn) && len(md.View.Claimed(md.name)) > 0
 	if !md.gen.row.HasViews() && !md.gen.disputed && (claiming || readsLiveTree) {
 		return "the members are finishing a rebalance, after which the coordinator takes over"
@@ -187,8 +186,8 @@ func nonconformityOf(row *state.Legacy) string {
 }
 
 // explainMode adds a change of mode to a generation's history entry.
-func (md *mode) explainMode(r *statepb.Rebalance) {
-	if md.coordinated == md.gen.row.HasViews() || !md.live.hasPublishedMember() {
+func (md *mode) explainMode(r *statepb.Rebalance, isOnlyChange bool) {
+	if md.coordinated == md.gen.row.HasViews() || !md.gen.hasPublishedMember() {
 		return
 	}
 	_, source := md.View.LegacyAssignment(md.name)
@@ -198,7 +197,7 @@ func (md *mode) explainMode(r *statepb.Rebalance) {
 	} else if md.sharedBecause != "" {
 		text = "the members assign the partitions: " + md.sharedBecause
 	}
-	if len(md.batch.why) == 0 {
+	if isOnlyChange {
 		r.Cause, r.Text = "mode", text
 	} else {
 		r.Text += "; " + text
@@ -207,7 +206,7 @@ func (md *mode) explainMode(r *statepb.Rebalance) {
 
 // turnSharedReason stores the reason for the shared view, for operators and for the next coordinator.
 func (md *mode) turnSharedReason() {
-	if md.sharedBecause == "" || md.gen.row == nil || md.batch.since != core.Never {
+	if md.sharedBecause == "" || md.gen.row == nil {
 		return
 	}
 	if changed := md.gen.row.SharedBecause != md.sharedBecause || md.gen.row.Nonconforming != md.nonconforming; changed && md.sched.mayPut() {

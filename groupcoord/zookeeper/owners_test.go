@@ -8,6 +8,7 @@ import (
 	"go/types"
 	"maps"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -39,6 +40,24 @@ func TestOnlyOwnersWrite(t *testing.T) {
 			t.Errorf("%s: got %q, want one fault", violation, faults)
 		}
 	}
+}
+
+func TestOwnersFormNoCycle(t *testing.T) {
+	var visit func(owner reflect.Type, path []string)
+	visit = func(owner reflect.Type, path []string) {
+		if slices.Contains(path, owner.Name()) {
+			t.Fatalf("%v points back to %s", path, owner.Name())
+		}
+		for i := range owner.NumField() {
+			switch field := owner.Field(i); {
+			case field.Type.Kind() == reflect.Func:
+				t.Errorf("the callback %s.%s could hide a cycle", owner.Name(), field.Name)
+			case owners[field.Name] != "":
+				visit(field.Type.Elem(), append(path, owner.Name()))
+			}
+		}
+	}
+	visit(reflect.TypeFor[group](), nil)
 }
 
 // ownershipFaults lists a file's writes through a field that holds an owner, and the owners that refer to

@@ -21,9 +21,7 @@ type requests struct {
 	live     *membership
 	gen      *generation
 	mode     *mode
-	views    *views
 	failures *failures
-	refresh  func() // brings live and gen up to date with the metadata
 
 	joins              []*parked              // stored registrations that await their generation
 	claims             []*parked              // wait for a partition's release

@@ -105,7 +105,7 @@ func (bt *batch) publish(withdraw bool) {
 	cmd.Strategy = bt.others.Assignors(bt.name)
 	if !withdraw {
 		cmd.Members, cmd.Placeholders, cmd.Topics, cmd.AllTopics = bt.live.want.members, bt.live.want.placeholders, bt.live.want.topics, bt.live.want.all
-		cmd.ListTells = bt.live.topicListNotifies()
+		cmd.ListTells = bt.live.topicListNotifies(bt.gen.row)
 	}
 	bt.sched.put(&statepb.Command{Body: &statepb.Command_PublishGeneration{PublishGeneration: cmd}})
 }
@@ -135,7 +135,7 @@ func (bt *batch) explanation(withdraw bool) *statepb.Rebalance {
 	if len(bt.why) == maxReasons {
 		r.Text += "; and more"
 	}
-	bt.mode.explainMode(r)
+	bt.mode.explainMode(r, len(bt.why) == 0)
 	if withdraw {
 		r.Cause, r.Text = "gate", "the barrier gate was disabled: members see znode changes immediately"
 	} else if bt.since != core.Never {

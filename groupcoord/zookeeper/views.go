@@ -129,7 +129,7 @@ func (vs *views) groupChanged() bool {
 		t, exists := vs.View.Topic(shown.Name)
 		return exists && t.ID == shown.ID && t.Partitions > shown.Partitions
 	}
-	return !vs.live.keepsViewMembers() || slices.ContainsFunc(vs.gen.row.Topics, grown)
+	return !vs.gen.keepsViewMembers() || slices.ContainsFunc(vs.gen.row.Topics, grown)
 }
 
 // recheckAt schedules a reconciliation no later than at.
