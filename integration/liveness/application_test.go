@@ -47,6 +47,10 @@ var (
 	versions  = []string{"0.8.1.1", "0.8.2.2", "0.9.0.1", "0.10.2.2", "1.1.1"}
 )
 
+// smallTopics is the number of single-partition topics that every third application reads. Range gives
+// all of them to one member, so a wrong guess of the assignor shows in the balance.
+const smallTopics = 12
+
 func oneOf[T any](random *rand.Rand, choices ...T) T { return choices[random.IntN(len(choices))] }
 
 // drawApplication returns an application that its version of Kafka supports. Consecutive seeds take
@@ -76,6 +80,9 @@ func drawApplication(seed uint64) application {
 			streams = 1 + random.IntN(2)
 		}
 		a.Partitions, a.Streams = append(a.Partitions, oneOf[int32](random, 2, 4, 4, 6)), append(a.Streams, streams)
+	}
+	if seed%3 == 0 {
+		a.Partitions, a.Streams = slices.Repeat([]int32{1}, smallTopics), slices.Repeat(a.Streams[:1], smallTopics)
 	}
 	if a.Listener == lookup { // some members get no partition of this topic
 		a.Partitions[len(a.Partitions)-1] = 1
@@ -188,7 +195,7 @@ func (t *trace) allDuplicates() int { return t.duplicates(window{To: math.MaxInt
 // splitNumbers returns the partition numbers that range keeps on one member, and that different members
 // were reading at the end of a window.
 func (a application) splitNumbers(t *trace, w window) (split []int32) {
-	if a.Assignor != "range" || a.Listener == mirrorMaker { // its records do not name their member
+	if a.Assignor != "range" {
 		return nil
 	}
 	readers, sizes := map[partition]int{}, map[string]int{}
@@ -219,6 +226,29 @@ func (a application) splitNumbers(t *trace, w window) (split []int32) {
 		first[b] = member
 	}
 	return split
+}
+
+// largestShare returns the most partitions that one member was reading at the end of a window.
+func (t *trace) largestShare(w window) (largest int) {
+	shares := map[int]map[partition]bool{}
+	for _, d := range t.Deliveries {
+		if d.At <= w.To-time.Second || d.At >= w.To {
+			continue
+		}
+		if shares[d.Member] == nil {
+			shares[d.Member] = map[partition]bool{}
+		}
+		shares[d.Member][d.partition] = true
+		largest = max(largest, len(shares[d.Member]))
+	}
+	return largest
+}
+
+// isSteady reports whether every partition was being read at the end of a window.
+func (t *trace) isSteady(w window) bool {
+	return !slices.ContainsFunc(w.Written, func(p partition) bool {
+		return !slices.ContainsFunc(t.Deliveries, func(d delivery) bool { return d.partition == p && d.At > w.To-time.Second && d.At < w.To })
+	})
 }
 
 const defaultSessionTimeout = 6 * time.Second
@@ -263,6 +293,10 @@ func (a application) compare(traces [2]*trace) (row string, violations []string)
 		if want, got := theirs.duplicates(theirs.Windows[i]), ours.duplicates(w); got > want+uncommitted && w.Event != freeze {
 			violations = append(violations, fmt.Sprintf("repeated %d records after step %d (%s); on Kafka %d", got, i, w.Event, want))
 		}
+		// Shares are comparable only once Kafka's rebalance is over. They may differ by rounding.
+		if want, got := theirs.largestShare(theirs.Windows[i]), ours.largestShare(w); got > want+1 && theirs.isSteady(theirs.Windows[i]) {
+			violations = append(violations, fmt.Sprintf("gave one member %d partitions after step %d (%s); on Kafka at most %d", got, i, w.Event, want))
+		}
 		if split := a.splitNumbers(ours, w); len(split) > 0 {
 			violations = append(violations, fmt.Sprintf("split the partition numbers %v between members after step %d (%s)", split, i, w.Event))
 		}
@@ -293,7 +327,7 @@ func TestFirstApplicationsCoverEveryTrait(t *testing.T) {
 	}
 	for _, trait := range slices.Concat(listeners, versions, []string{"range", "roundrobin", "static", "whitelist", "blacklist", "zookeeper",
 		"kafka", "dual", "auto commit", "timer commit", "listener commit", "smallest", "largest", "hidden", "describable", "waiting member",
-		"unequal listeners", "simultaneous start", string(joinTogether), string(modernJoin), string(modernLeave),
+		"unequal listeners", "simultaneous start", "partitions [1 1 1 1", string(joinTogether), string(modernJoin), string(modernLeave),
 		string(join), string(leave), string(growTopic), string(createTopics), string(recreateTopic), string(listenersFail)}) {
 		if !strings.Contains(all.String(), trait) {
 			t.Errorf("no application has %q:\n%s", trait, &all)
@@ -324,6 +358,13 @@ func TestApplicationsFindEachRegression(t *testing.T) {
 			for _, d := range tr.Deliveries {
 				d.partition, d.Member = twin, 1
 				tr.Deliveries = append(tr.Deliveries, d)
+			}
+		},
+		"gave one member 3 partitions": func(tr *trace) {
+			for _, d := range tr.Deliveries {
+				for d.Number = 1; d.Number < 3; d.Number++ {
+					tr.Deliveries = append(tr.Deliveries, d)
+				}
 			}
 		},
 		"member 2 did not start": func(tr *trace) { tr.Failures[0].Reader = "member 2" },

@@ -17,7 +17,9 @@ public final class PrintingHandler implements MirrorMaker.MirrorMakerMessageHand
 
     @Override
     public List<ProducerRecord<byte[], byte[]>> handle(BaseConsumerRecord record) {
-        System.out.println(group + " record " + record.topic() + " " + record.partition() + " " + record.offset() + " 0");
+        String thread = Thread.currentThread().getName(); // each is a member of the group
+        String member = thread.substring(thread.lastIndexOf('-') + 1);
+        System.out.println(group + " record " + record.topic() + " " + record.partition() + " " + record.offset() + " " + member);
         return List.of();
     }
 }
