@@ -112,11 +112,22 @@ func (c *conn) awaitHandover(path string) bool {
 	held := false
 	c.consumer.with(func(t *jvmconsumer.Tracker) { hold, held = t.Hold(path) })
 	if held {
-		for _, limit := range []time.Duration{jvmconsumer.LongHold, jvmconsumer.BusyHold} {
+		c.awaitGeneration()
+		for _, limit := range []time.Duration{jvmconsumer.LongHold, jvmconsumer.StartHold, jvmconsumer.BusyHold} {
 			c.awaitView(limit, func(v jvmconsumer.View) bool { return hold.Limit(v) < limit })
 		}
 	}
 	return c.ctx.Err() == nil
+}
+
+// awaitGeneration waits while the client is a consumer that its mixed group's generation lacks. It would
+// compute an assignment that conflicts with those of the others.
+func (c *conn) awaitGeneration() {
+	ctx, cancel := context.WithTimeout(c.ctx, jvmconsumer.LongHold)
+	defer cancel()
+	_ = c.s.await(ctx, func(t Tree) bool { // after the limit, the client reads what there is
+		return !ztree.New(t.State()).AwaitsGeneration(c.observer())
+	})
 }
 
 // awaitView waits until the client's member view is ready or gone, or for limit.

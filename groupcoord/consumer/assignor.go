@@ -1,6 +1,8 @@
 package consumer
 
 import (
+	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/groupcoord/assign"
@@ -10,35 +12,137 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// assign returns the group's assignor and the members' targets.
+// Assignor returns the assignor of a group's Kafka-protocol members.
 //
-// Members of the consumer protocol vote, as in Kafka. But if the coordinator has taken over from the
-// members' own assignors, one request for range decides: breaking its promise gives wrong results, and not
-// just uneven load. Partitions then stay where they are, as far as that promise allows.
-func (c *Protocol) assign(g *group.Group, members []assign.Member, partitions map[id.TopicID][]int32) (string, map[string]state.PartitionSet) {
-	assignor, mixed := preferredAssignor(g.Members()), c.Others.Assigns(g.Name)
-	if mixed { // the consumers' share may have changed since a target was set, so only what members read stays
-		for i := range members {
-			members[i].Has = retained(g.Member(members[i].ID).Consumer)
+// Members of the consumer protocol vote, as in Kafka, and classic members do not. But a range group stays
+// one while a member asks for that: breaking its promise gives wrong results, and not just uneven load.
+func Assignor(g *state.Group) string {
+	wanting := 0
+	for _, m := range g.Members {
+		if m.WantsRange() {
+			wanting++
 		}
 	}
-	reliesOnRange := func(m *state.Member) bool { return m.WantsRange() && (mixed || m.Classic()) }
-	promiseHolds := !mixed && assignor == assign.Range || len(partitions) < 2 && assignor == assign.Uniform
+	hasNoVote := func(m *state.Member) bool { return m.Classic() && m.WantsRange() }
+	wasRange := g.Protocol == assign.Range || g.Protocol == "" && 2*wanting >= len(g.Members)
+	if slices.ContainsFunc(g.Members, hasNoVote) && (wasRange || wanting == len(g.Members)) {
+		return assign.Range
+	}
+	return preferredAssignor(g.Members)
+}
+
+// shared returns what a mixed group has decided for the topics that both kinds of member read.
+func (c *Protocol) shared(g *group.Group) sticky.Shared {
+	if others, ok := c.Others.(interface{ Shared(string) sticky.Shared }); ok {
+		return others.Shared(g.Name)
+	}
+	return sticky.Shared{}
+}
+
+// assign returns the group's assignor and the members' targets.
+func (c *Protocol) assign(g *group.Group, members []assign.Member, partitions map[id.TopicID][]int32) (string, map[string]state.PartitionSet) {
+	own, shared := Assignor(g.Current()), c.shared(g)
+	if len(partitions) < 2 { // no promise is at stake
+		own = preferredAssignor(g.Members())
+	}
+	common, rest := maps.Clone(partitions), maps.Clone(partitions)
+	maps.DeleteFunc(common, func(topic id.TopicID, _ []int32) bool { return !shared.Topics[topic] })
+	maps.DeleteFunc(rest, func(topic id.TopicID, _ []int32) bool { return shared.Topics[topic] })
+	assignor := own
+	if len(common) > 1 {
+		assignor = cmp.Or(shared.Assignor, own)
+	}
+	if len(common) == 0 || shared.Targets == nil && assignor == own {
+		return own, c.divide(g, own, members, partitions)
+	}
+	var targets map[string]state.PartitionSet
+	if shared.Targets != nil {
+		targets = plannedTargets(g, shared, members, common)
+	} else {
+		targets = c.divide(g, assignor, subscribersOf(members, common), common)
+	}
+	if len(rest) > 0 {
+		for memberID, more := range c.divide(g, own, subscribersOf(members, rest), rest) {
+			targets[memberID] = slices.Concat(targets[memberID], more).Sorted()
+		}
+	}
+	return assignor, targets
+}
+
+// plannedTargets returns what still applies of shared.Targets. A newcomer gets its share in the next epoch.
+func plannedTargets(g *group.Group, shared sticky.Shared, members []assign.Member, partitions map[id.TopicID][]int32) map[string]state.PartitionSet {
+	targets := map[string]state.PartitionSet{}
+	for _, m := range members {
+		var target state.PartitionSetBuilder
+		shared.Targets[sticky.Key(g.Member(m.ID))].Each(func(p state.TopicIDPartition, _ int32) {
+			_, subscribed := slices.BinarySearchFunc(m.Topics, p.Topic, state.CompareTopicIDs)
+			if _, assignable := slices.BinarySearch(partitions[p.Topic], p.Partition); assignable && subscribed {
+				target.Add(p.Topic, p.Partition)
+			}
+		})
+		targets[m.ID] = target.Set()
+	}
+	return targets
+}
+
+// lagsBehindPlan reports whether a member's target differs from the one that its mixed group has planned.
+func (c *Protocol) lagsBehindPlan(g *group.Group, members []assign.Member, partitions map[id.TopicID][]int32) bool {
+	shared := c.shared(g)
+	if shared.Targets == nil {
+		return false
+	}
+	planned := plannedTargets(g, shared, members, partitions)
+	return slices.ContainsFunc(members, func(m assign.Member) bool { return !inTopics(m.Has, shared.Topics).Equal(planned[m.ID]) })
+}
+
+// subscribersOf returns members without their other topics.
+func subscribersOf(members []assign.Member, partitions map[id.TopicID][]int32) []assign.Member {
+	narrowed := slices.Clone(members)
+	for i, m := range members {
+		narrowed[i].Has = inTopics(m.Has, partitions)
+		if i > 0 && slices.Equal(m.Topics, members[i-1].Topics) {
+			narrowed[i].Topics = narrowed[i-1].Topics
+			continue
+		}
+		narrowed[i].Topics = slices.DeleteFunc(slices.Clone(m.Topics), func(topic id.TopicID) bool {
+			_, included := partitions[topic]
+			return !included
+		})
+	}
+	return narrowed
+}
+
+func inTopics[T any](set state.PartitionSet, topics map[id.TopicID]T) state.PartitionSet {
+	return slices.DeleteFunc(slices.Clone(set), func(t state.TopicPartitions) bool {
+		_, included := topics[t.TopicID]
+		return !included
+	})
+}
+
+// divide runs an assignor. If the coordinator has taken over from the members' own assignors, range leaves
+// partitions where they are, as far as its promise allows.
+func (c *Protocol) divide(g *group.Group, assignor string, members []assign.Member, partitions map[id.TopicID][]int32) map[string]state.PartitionSet {
+	mixed := c.Others.Assigns(g.Name)
+	if mixed { // the consumers' share may have changed since a target was set, so only what members read stays
+		for i := range members {
+			members[i].Has = intersection(members[i].Has, g.Member(members[i].ID).Consumer.Assigned)
+		}
+	}
 	keepAll := mixed && onlyGains(g, members, partitions) // a leave takes nothing from those that stay
-	if !promiseHolds && slices.ContainsFunc(g.Members(), reliesOnRange) {
+	if assignor == assign.Range && (mixed || preferredAssignor(g.Members()) != assign.Range) {
 		sizes := map[id.TopicID]int32{}
 		for topic := range partitions {
 			t, _ := c.View.TopicByID(topic)
 			sizes[topic] = t.Partitions
 		}
-		return assign.Range, byMember(members, sticky.Range(stickyInput(g, members), partitions, sizes, !keepAll))
+		return byMember(members, sticky.Range(stickyInput(g, members), partitions, sizes, !keepAll))
 	}
 	targets := assign.Partitions(assignor, members, partitions)
 	loses := func(m assign.Member) bool { return !intersection(m.Has, targets[m.ID]).Equal(m.Has) }
 	if keepAll && slices.ContainsFunc(members, loses) {
 		targets = byMember(members, sticky.Extend(stickyInput(g, members), partitions, false))
 	}
-	return assignor, targets
+	return targets
 }
 
 // stickyInput gives each member one stream for each of its topics.
@@ -84,7 +188,8 @@ func intersection(a, b state.PartitionSet) state.PartitionSet {
 func onlyGains(g *group.Group, members []assign.Member, partitions map[id.TopicID][]int32) bool {
 	return !slices.ContainsFunc(members, func(m assign.Member) (changed bool) {
 		was, is := g.Row.Member(m.ID), g.Member(m.ID).Consumer
-		changed = was == nil || was.Consumer == nil || is.Regex != "" || !slices.Equal(was.Consumer.Topics, is.Topics)
+		converted := was != nil && was.Consumer == nil && g.Row.State == state.GroupStable
+		changed = !converted && (was == nil || was.Consumer == nil || is.Regex != "" || !slices.Equal(was.Consumer.Topics, is.Topics))
 		m.Has.Each(func(p state.TopicIDPartition, _ int32) {
 			_, assignable := slices.BinarySearch(partitions[p.Topic], p.Partition)
 			changed = changed || !assignable

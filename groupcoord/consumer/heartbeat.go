@@ -352,6 +352,8 @@ func (c *Protocol) Tell(g *group.Group, t group.Reply) {
 	case *kmsg.JoinGroupRequest:
 		resp = joinedConsumer(m, req.Version)
 		if s := g.Sessions[m.ID]; s != nil {
+			legacy, ok := c.View.Legacy(g.Name)
+			s.JoinedAt, s.JoinedInInterim = c.Now, ok && len(legacy.Omitted) > 0
 			s.JoinBy, s.SyncBy = core.Never, c.At(c.Now+group.Milliseconds(m.RebalanceMs))
 		}
 	}

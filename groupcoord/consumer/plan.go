@@ -103,7 +103,7 @@ func (c *Protocol) TopicsMoved(g *group.Group) {
 	if p == nil || !g.IsConsumer() {
 		return
 	}
-	if partitions, _ := c.assignorInput(g); digest(partitions) != g.Current().Subscribed {
+	if partitions, members := c.assignorInput(g); digest(partitions) != g.Current().Subscribed || c.lagsBehindPlan(g, members, partitions) {
 		g.NewEpoch(p.Cause, p.Text)
 	}
 }

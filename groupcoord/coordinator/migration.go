@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -457,11 +458,25 @@ func (c *migration) heartbeat(g *group.Group, req *kmsg.HeartbeatRequest) *kerr.
 	return nil
 }
 
-// waiting reports whether somebody else still holds a partition of a member's target.
-func (c *migration) waiting(g *group.Group, m *state.Member) (waits bool) {
+// maxPartialWait is how long after its JoinGroup a classic member waits for all its new partitions, so that
+// one more rebalance suffices. It ends just before the second heartbeat at the default interval.
+const maxPartialWait = 5500 * time.Millisecond
+
+// waiting reports whether a classic member should not rejoin yet, because somebody else still holds a
+// partition of its target. A slow holder does not keep it from the free ones for long.
+func (c *migration) waiting(g *group.Group, m *state.Member) bool {
+	var someFree, someHeld bool
 	free := c.consumer.Free(g)
+	s := g.Sessions[m.ID]
+	takesPart := s != nil && c.Now >= s.JoinedAt+maxPartialWait
 	m.Consumer.Target.Each(func(p state.TopicIDPartition, _ int32) {
-		waits = waits || !m.Consumer.Assigned.Has(p) && !free(p)
+		switch {
+		case m.Consumer.Assigned.Has(p), someHeld && !takesPart:
+		case free(p):
+			someFree = true
+		default:
+			someHeld = true
+		}
 	})
-	return waits
+	return someHeld && !(someFree && takesPart)
 }

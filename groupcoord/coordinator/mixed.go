@@ -32,9 +32,10 @@ import (
 // mixedGroups connects the two sides by implementing group.Others and zookeeper.Others.
 type mixedGroups struct {
 	*Coordinator
-	groups  map[string]*plan
-	asked   map[string]string // digest of the placeholders last requested, by group
-	counted map[string]*plan  // plan at the last Recount, for each group that is or was mixed
+	groups    map[string]*plan
+	asked     map[string]string    // digest of the placeholders last requested, by group
+	counted   map[string]*plan     // plan at the last Recount, for each group that is or was mixed
+	divisions map[string]*division // of the mixed groups with member views
 
 	due map[string]time.Duration // when a group needs a turn although nothing has changed
 
@@ -42,7 +43,8 @@ type mixedGroups struct {
 }
 
 func newMixedGroups(of *Coordinator) *mixedGroups {
-	return &mixedGroups{Coordinator: of, due: map[string]time.Duration{}, groups: map[string]*plan{}, asked: map[string]string{}, counted: map[string]*plan{}}
+	return &mixedGroups{Coordinator: of, due: map[string]time.Duration{}, groups: map[string]*plan{}, asked: map[string]string{}, counted: map[string]*plan{},
+		divisions: map[string]*division{}}
 }
 
 // hasConsumers reports whether a group has live or still published consumers, or reservations.
@@ -157,6 +159,19 @@ func (c *mixedGroups) GaveUp(group string, until time.Duration) bool {
 	return c.Now >= until || c.consumersGone(group) || c.unrelated(group) // still a classic group, assigned by its leader
 }
 
+// AwaitsRejoin implements sticky.GroupAssignor.
+func (c *mixedGroups) AwaitsRejoin(group string) bool {
+	row, ok := c.View.Group(group)
+	holds := func(m *state.Member) bool { return len(m.Consumer.Assigned) > 0 }
+	isBehind := func(m *state.Member) (gains bool) {
+		if m.Classic() && m.Consumer.Epoch < row.Generation {
+			m.Consumer.Target.Each(func(p state.TopicIDPartition, _ int32) { gains = gains || !m.Consumer.Assigned.Has(p) })
+		}
+		return gains
+	}
+	return ok && row.Consumer && slices.ContainsFunc(row.Members, isBehind) && slices.ContainsFunc(row.Members, holds)
+}
+
 // keeps reports whether a member still holds a partition that l gives to the consumers.
 func (c *mixedGroups) keeps(row *state.Group, l *predict.Layout) bool {
 	for _, m := range row.Members {
@@ -226,7 +241,6 @@ func (c *mixedGroups) Refuse(group, memberID string, reg state.Registration) str
 
 // load evaluates every group at the start of a term.
 func (c *mixedGroups) load() {
-	c.zookeeper.Readers = func(group string) map[string]int { return c.readers(group).ByTopic }
 	c.zookeeper.ReadersDigest = func(group string) string { return c.readers(group).Digest }
 	c.zookeeper.Covering = func(group string) []*statepb.Placeholder { return placeholderMessages(c.plan(group).covering) }
 	c.View.Groups(func(row *state.Group) bool {
@@ -306,6 +320,9 @@ func (c *mixedGroups) turnAt(group string, at time.Duration) {
 // turn re-evaluates a group, and notifies both sides if its plan changed.
 func (c *mixedGroups) turn(group string) {
 	row, ok := c.View.Group(group)
+	if !ok || len(row.Members) == 0 || !c.zookeeper.Coordinates(group) {
+		delete(c.divisions, group)
+	}
 	if !ok || !c.hasConsumers(group) {
 		if _, was := c.groups[group]; !was {
 			return

@@ -306,10 +306,16 @@ func (m *kafkaMember) lead(resp *kmsg.JoinGroupResponse) (out []kmsg.SyncGroupRe
 	for _, o := range resp.Members {
 		of[o.MemberID] = &kmsg.ConsumerMemberAssignment{Version: 1}
 	}
-	for topic, members := range readers {
+	assigned := 0
+	for _, topic := range slices.Sorted(maps.Keys(readers)) {
+		members := readers[topic]
 		t, _ := m.w.s.View().Topic(topic)
 		for n := range t.Partitions {
 			to := members[int(n)%len(members)]
+			if m.assignor != "" && m.assignor != "range" { // it evens out the totals
+				to = members[assigned%len(members)]
+			}
+			assigned++
 			if has := holder[id.TopicPartition{Topic: topic, Partition: n}]; has != "" && has != to {
 				continue // its owner must revoke it first
 			}

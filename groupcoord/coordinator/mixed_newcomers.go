@@ -10,10 +10,12 @@ import (
 
 // ZooKeeper-based consumers release a joining member's partitions at once, but a classic member
 // would learn of that only from its next heartbeat, 3 s later by default. Its first SyncGroup
-// therefore waits for the partitions, and then makes it rejoin.
+// therefore waits for the partitions, and then makes it rejoin. So does that of a busy member whose rejoin ends
+// an interim generation, which would otherwise leave them unread for another of its batches.
 
 const (
-	// maxFirstSyncWait limits that wait while the member has no target, because it may get no partitions at all.
+	// maxFirstSyncWait limits that wait while the member has no target, because it may get no partitions at all,
+	// and if it already has some to read.
 	maxFirstSyncWait = 2 * time.Second
 	// maxHandoverWait applies otherwise. It is below the 30 s after which most clients give up a request.
 	maxHandoverWait = 25 * time.Second
@@ -24,21 +26,27 @@ func (c *migration) isIdleNewcomer(g *group.Group, m *state.Member) bool {
 	return m.Consumer.Previous == 0 && len(m.Consumer.Assigned)+len(m.Consumer.Revoking) == 0 && c.Others.Assigns(g.Name)
 }
 
-// firstPartitionsFree reports whether an idle newcomer would get all its partitions by rejoining.
+// expectsHandover reports whether ZooKeeper-based consumers are about to release partitions for a member.
+func (c *migration) expectsHandover(g *group.Group, m *state.Member) bool {
+	s := g.Sessions[m.ID]
+	return c.isIdleNewcomer(g, m) || s != nil && s.JoinedInInterim && m.Consumer.State == state.MemberUnreleased
+}
+
+// firstPartitionsFree reports whether such a member would get its partitions by rejoining.
 func (c *migration) firstPartitionsFree(g *group.Group, m *state.Member) bool {
-	return c.isIdleNewcomer(g, m) && len(m.Consumer.Target) > 0 && !c.waiting(g, m)
+	return c.expectsHandover(g, m) && len(m.Consumer.Target) > 0 && !c.waiting(g, m)
 }
 
 // awaitsFirstPartitions reports whether a member's SyncGroup should be postponed.
 func (c *migration) awaitsFirstPartitions(g *group.Group, m *state.Member) bool {
 	s := g.Sessions[m.ID]
-	if s == nil || s.SyncBy == core.Never || !c.isIdleNewcomer(g, m) || c.firstPartitionsFree(g, m) {
+	if s == nil || s.SyncBy == core.Never || !c.expectsHandover(g, m) || c.firstPartitionsFree(g, m) {
 		return false
 	}
 	joined := s.SyncBy - group.Milliseconds(m.RebalanceMs)
 	nearRemoval := min(s.Ends, s.SyncBy)-c.Now < maxFirstSyncWait
 	limit := maxFirstSyncWait
-	if len(m.Consumer.Target) > 0 {
+	if len(m.Consumer.Target) > 0 && len(m.Consumer.Assigned) == 0 {
 		limit = maxHandoverWait
 	}
 	return c.Now < joined+limit && !nearRemoval

@@ -1,14 +1,163 @@
 package coordinator
 
 import (
+	"maps"
 	"slices"
+	"strings"
 
+	"github.com/barnabas-mq/barnabas/groupcoord/assign"
+	"github.com/barnabas-mq/barnabas/groupcoord/consumer"
+	"github.com/barnabas-mq/barnabas/groupcoord/internal/sticky"
+	"github.com/barnabas-mq/barnabas/groupcoord/internal/subscription"
+	"github.com/barnabas-mq/barnabas/groupcoord/predict"
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// With member views, one run of one assignor gives the members of both kinds their targets. Package
+// zookeeper stores those of the consumers, and then package consumer stores the others.
+
+var _ sticky.GroupAssignor = (*mixedGroups)(nil)
+
+// division is the Kafka-protocol members' part of a group's latest assignment. A new coordinator rebuilds it
+// from the stored targets.
+type division struct {
+	sticky.Shared
+	computed, stored demand // of the latest assignment, and of the latest whose consumers' targets are stored
+}
+
+// demand is what the Kafka-protocol members ask of an assignment.
+type demand struct {
+	readers *subscription.Readers // nil if not known
+	isRange bool
+}
+
+// Assign implements sticky.GroupAssignor.
+func (c *mixedGroups) Assign(group string, consumers sticky.Consumers) []state.PartitionSet {
+	// A classic group's leader assigns its topics until the coordinator has taken that over.
+	maps.DeleteFunc(consumers.Partitions, func(topic id.TopicID, _ []int32) bool {
+		return c.View.Holding(group, c.TopicName(topic), 0).ByLeader
+	})
+	head, ok := c.View.Group(group)
+	if !ok || !head.Consumer || len(head.Members) == 0 {
+		delete(c.divisions, group)
+		return consumers.Targets()
+	}
+	if c.divisions[group] == nil {
+		c.divisions[group] = &division{}
+	}
+	d, all := c.divisions[group], consumers
+	shared := sticky.Shared{Topics: map[id.TopicID]bool{}, Targets: map[string]state.PartitionSet{}}
+	if c.zookeeper.FollowsKafka(group) {
+		all.MayUseRange = consumer.Assignor(head) == assign.Range
+	} else if sticky.Copartitioned(consumers.Members, consumers.Partitions) {
+		shared.Assignor = assignorName(consumers.MayUseRange)
+	}
+	streams := map[id.TopicID]int{}
+	for topic := range consumers.Partitions {
+		if n := sticky.AverageStreams(consumers.Members, topic); n > 0 {
+			streams[topic] = n
+			shared.Topics[topic] = true
+		}
+	}
+	d.computed = demand{c.readers(group), all.MayUseRange}
+	all.Changed = all.Changed || c.demandsMore(d, head)
+	all.Members = slices.Concat(consumers.Members, c.assignorMembers(head, d.Shared, streams))
+	targets := all.Targets()
+	for i, m := range head.Members {
+		shared.Targets[sticky.Key(m)] = targets[len(consumers.Members)+i]
+	}
+	d.Shared = shared
+	return targets[:len(consumers.Members)]
+}
+
+func assignorName(isRange bool) string {
+	if isRange {
+		return assign.Range
+	}
+	return assign.Uniform
+}
+
+// demandsMore reports whether the Kafka-protocol members may have changed other than by leaving.
+func (c *mixedGroups) demandsMore(d *division, head *state.Group) bool {
+	if d.stored.readers == nil {
+		row, _ := c.View.Legacy(head.Name)
+		awaitsShare := func(m *state.Member) bool { return m.Consumer.Previous == 0 && len(m.Consumer.Target) == 0 }
+		return row == nil || !strings.HasPrefix(row.KafkaSide, d.computed.readers.Digest) || slices.ContainsFunc(head.Members, awaitsShare)
+	}
+	for topic, n := range d.computed.readers.ByTopic {
+		if n > d.stored.readers.ByTopic[topic] {
+			return true
+		}
+	}
+	// Below that level a new coordinator evens out the shares, and must find nothing to move.
+	return d.computed.isRange != d.stored.isRange || c.View.Level() < state.GroupFactsLevel
+}
+
+// assignorMembers returns the assignor's input for the Kafka-protocol members. Each counts as streams.
+func (c *mixedGroups) assignorMembers(head *state.Group, previous sticky.Shared, streams map[id.TopicID]int) []sticky.Member {
+	members := make([]sticky.Member, len(head.Members))
+	bySubscription := map[*subscription.Topics]map[id.TopicID]int{}
+	for i, topics := range c.Subscriptions(c.Get(head.Name), head.Members) {
+		if bySubscription[topics] == nil {
+			bySubscription[topics] = map[id.TopicID]int{}
+			for _, topic := range topics.IDs {
+				bySubscription[topics][topic] = streams[topic]
+			}
+		}
+		m := head.Members[i]
+		unplanned := slices.DeleteFunc(slices.Clone(m.Consumer.Target), func(t state.TopicPartitions) bool { return previous.Topics[t.TopicID] })
+		members[i] = sticky.Member{Streams: bySubscription[topics], Target: slices.Concat(previous.Targets[sticky.Key(m)], unplanned),
+			Holds: slices.Concat(m.Consumer.Assigned, m.Consumer.Revoking)}
+	}
+	return members
+}
+
+// TargetsStored implements sticky.GroupAssignor.
+func (c *mixedGroups) TargetsStored(group string) {
+	if d := c.divisions[group]; d != nil {
+		d.stored = d.computed
+		c.counted[group] = nil // so that the turn passes the targets on
+		c.turnAt(group, c.Now)
+	}
+}
+
+// KafkaMembersRead implements sticky.GroupAssignor.
+func (c *mixedGroups) KafkaMembersRead(group string, topics []string) bool {
+	subscriptions := slices.Compact(c.Subscriptions(c.Get(group), c.storedSubscribers(group)))
+	return !slices.ContainsFunc(topics, func(topic string) bool {
+		_, exists := c.View.Topic(topic)
+		return exists && !slices.ContainsFunc(subscriptions, func(s *subscription.Topics) bool {
+			_, found := slices.BinarySearch(s.Names, topic)
+			return found
+		})
+	})
+}
+
+// Shared returns how package consumer must assign the topics that ZooKeeper-based consumers read too.
+func (c *mixedGroups) Shared(group string) sticky.Shared {
+	if d := c.divisions[group]; d != nil && c.zookeeper.Coordinates(group) {
+		return d.Shared
+	}
+	if !c.View.HasConsumers(group) || c.zookeeper.FollowsKafka(group) {
+		return sticky.Shared{}
+	}
+	m := c.plan(group)
+	isRange, isRoundRobin := m.assignors == predict.Range.Only(), m.assignors&predict.Range.Only() == 0
+	if len(m.placeholders) == 0 || !isRange && !isRoundRobin {
+		return sticky.Shared{}
+	}
+	shared := sticky.Shared{Topics: map[id.TopicID]bool{}, Assignor: assignorName(isRange)}
+	for name := range m.placeholders[0].Streams {
+		if t, ok := c.View.Topic(name); ok {
+			shared.Topics[t.ID] = true
+		}
+	}
+	return shared
+}
+
 // leftByViews returns the partitions of a topic that consumers with member views leave to the
-// Kafka-protocol members. Such a group needs no placeholders: package zookeeper sets the consumers'
-// targets, and the members divide the rest.
+// Kafka-protocol members. Such a group needs no placeholders.
 func (c *mixedGroups) leftByViews(group string, t *state.Topic) []int32 {
 	all := state.AllPartitions(t.Partitions)
 	row, _ := c.View.Legacy(group)

@@ -41,7 +41,8 @@ func (w viewGroup) joinClassic(topics ...string) *kafkaMember {
 	return m
 }
 
-// A classic range member gets equal partition numbers at every step of a move, or else the group says so.
+// A range group keeps equal partition numbers together at every step of a move. A round-robin group does
+// not change for a range member, and says so.
 func TestMixedGroupsKeepRangesPromise(t *testing.T) {
 	for _, mode := range []string{state.AssignAuto, state.AssignByClient} {
 		for _, assignor := range []predict.Assignor{predict.Range, predict.RoundRobin10} {
@@ -60,8 +61,8 @@ func TestMixedGroupsKeepRangesPromise(t *testing.T) {
 						split = split || promised && readers[tp] != reader
 					}
 				}
-				impossible := mode == state.AssignByClient && assignor != predict.Range
-				if warnings := w.s.View().UnhonoredAssignors("g"); len(readers) != 22 || split != impossible || split != (len(warnings) > 0) {
+				overruled := assignor != predict.Range
+				if warnings := w.s.View().UnhonoredAssignors("g"); len(readers) != 22 || split != overruled || split != (len(warnings) > 0) {
 					t.Errorf("%s, %v: %s; warnings %q", mode, assignor, w.assignments(), warnings)
 				}
 			}
@@ -105,14 +106,18 @@ func TestLeaveTakesNothingFromOthers(t *testing.T) {
 	})
 }
 
+// A starting member needs one rebalance if the holders of its share release within StartHold of each other.
 func TestStartingMemberGetsItsWholeShare(t *testing.T) {
 	for name, slowDown := range map[string]func(viewGroup){
 		"unequal listeners": func(w viewGroup) {
 			w.join(2, "t:1", predict.Range)
-			w.members[0].delay[beforeRelease], w.members[1].delay[beforeRelease] = time.Second/2, 35*time.Second
+			w.members[0].delay[beforeRelease], w.members[1].delay[beforeRelease] = time.Second/2, 7*time.Second
+		},
+		"slow listeners": func(w viewGroup) {
+			w.join(2, "t:1", predict.Range)
+			w.members[0].delay[beforeRelease], w.members[1].delay[beforeRelease] = 30*time.Second, 35*time.Second
 		},
 		"a busy KafkaConsumer": func(w viewGroup) {
-			w.join(1, "t:1", predict.Range)
 			w.joinClassic("t").paused = true
 		},
 		"only KafkaConsumers": func(w viewGroup) {
@@ -131,7 +136,7 @@ func TestStartingMemberGetsItsWholeShare(t *testing.T) {
 				t.Errorf("%s: partitions are unread during the wait: %s", name, w.assignments())
 			}
 		}
-		if w.pass(10 * time.Second); len(m.owned) != 4 || m.rebalances != 1 {
+		if w.pass(10 * time.Second); len(m.owned) != 12/(len(w.members)+len(w.kafkaMembers)) || m.rebalances != 1 {
 			t.Errorf("%s: %d partitions after %d rebalances", name, len(m.owned), m.rebalances)
 		}
 	}

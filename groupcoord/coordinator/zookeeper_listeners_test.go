@@ -88,6 +88,9 @@ func (m *zkMember) missesPartition() bool {
 func (m *zkMember) held() bool {
 	view, ok := m.view().MemberView(m.observer())
 	hold, held := m.tracker.Hold("/brokers/topics/t")
+	if held && m.view().AwaitsGeneration(m.observer()) {
+		return true
+	}
 	if !ok || !held {
 		return false
 	}

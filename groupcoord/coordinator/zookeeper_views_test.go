@@ -188,10 +188,10 @@ func TestViewsStalledMember(t *testing.T) {
 
 	stuck.paused = true // now it does not release
 	last := w.join(1, "t:1", predict.Range)
-	w.pass(time.Minute)
-	w.wantShares(0, 3, 4, 5, 0) // the others read the share that the new member waits for
+	w.pass(jvmconsumer.StartHold)
+	w.wantShares(0, 3, 4, 3, 2)
 	w.pass(jvmconsumer.LongHold)
-	w.wantShares(0, 3, 4, 5, 0)
+	w.wantShares(0, 3, 4, 3, 2)
 	if stuck.expired || !last.started {
 		t.Errorf("its session was expired: %v; the new member has started: %v", stuck.expired, last.started)
 	}
@@ -211,6 +211,9 @@ func TestViewsKeepTheAssignorsProperty(t *testing.T) {
 			}
 			w.join(1, topics, assignors[0])
 			w.join(2, topics, assignors[1])
+			if assignors[0] != assignors[1] { // the new majority counts from the next change
+				w.join(1, topics, assignors[1])
+			}
 			w.pass(3 * time.Second)
 			w.wantMode(state.AssignByCoordinator, "")
 			if assignors[1] != predict.Range {
@@ -406,8 +409,8 @@ func testViewsProperty(t *testing.T, level uint32) {
 	})
 }
 
-// While a starting member waits for a hung holder, the others read the rest of its share, and keep equal
-// partition numbers together.
+// A starting member reads the rest of its share while one holder hangs, and equal partition numbers stay
+// together.
 func TestHungHolderDelaysOnlyItsOwnPartitions(t *testing.T) {
 	for then, share := range map[string]int{"resumes": 12, "leaves": 16, "fails": 8} {
 		w := newViewGroup(t)
@@ -416,20 +419,20 @@ func TestHungHolderDelaysOnlyItsOwnPartitions(t *testing.T) {
 		hung := w.join(3, "a:1,b:1", predict.Range)
 		hung.paused = true
 		m := w.join(1, "a:1,b:1", predict.Range)
-		w.pass(13 * time.Second)
+		w.pass(6 * time.Second)
 		readers := w.readers()
 		for n := range int32(24) {
 			if a := readers[id.TopicPartition{Topic: "a", Partition: n}]; a == "" || a != readers[id.TopicPartition{Topic: "b", Partition: n}] {
 				t.Fatal(w.assignments())
 			}
 		}
-		if counts := w.rebalancesDuring(func() { w.failover(); w.pass(time.Minute) }); slices.Max(counts) > 0 || m.started {
+		if counts := w.rebalancesDuring(func() { w.failover(); w.pass(time.Minute) }); slices.Max(counts) > 0 || !m.started {
 			t.Errorf("during the wait: rebalances %v, started %v", counts, m.started)
 		}
 		if hung.paused, hung.throws[beforeRelease] = false, then == "fails"; then == "leaves" {
 			hung.quit(false)
 		}
-		if w.pass(7 * time.Second); len(m.owned) != share || m.rebalances > 0 || len(w.readers()) != 48 {
+		if w.pass(7 * time.Second); len(m.owned) != share || m.rebalances > 1 || len(w.readers()) != 48 {
 			t.Errorf("the holder %s: %d further rebalances: %s", then, m.rebalances, w.assignments())
 		}
 	}

@@ -21,6 +21,9 @@ type Session struct {
 	JoinBy   time.Duration // for a classic member's JoinGroup
 	SyncBy   time.Duration // for a classic member's SyncGroup
 
+	JoinedAt        time.Duration // of a classic member's last JoinGroup under server-side assignment
+	JoinedInInterim bool          // ZooKeeper-based consumers were reading its new partitions at that time
+
 	// The task offsets and end offsets that a streams member last reported.
 	Offsets, EndOffsets []kmsg.TaskOffset
 

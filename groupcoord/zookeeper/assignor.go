@@ -9,8 +9,8 @@ import (
 
 // Range puts equal partition numbers of similar topics on one member, and round-robin evens out the
 // members' totals. Applications rely on either, and a registration does not name its assignor, so it
-// is inferred from claims. If members disagree, range wins: breaking its property gives wrong results,
-// and not just uneven load.
+// is inferred from claims. A group keeps its assignor when a newcomer has another. If members disagree
+// from the start, range wins: breaking its property gives wrong results, and not just uneven load.
 
 var (
 	onlyRange      = predict.Range.Only()
@@ -20,15 +20,26 @@ var (
 // decided reports whether a set of assignors tells range from round-robin.
 func decided(a predict.Assignors) bool { return a == onlyRange || a&onlyRange == 0 }
 
+// configuredAssignor returns the operator's choice, or 0.
+func (md *mode) configuredAssignor() predict.Assignors {
+	config, _ := md.View.Config(state.GroupConfigs, md.name)
+	value, _ := config.Get(state.LegacyAssignor)
+	return map[string]predict.Assignors{"range": onlyRange, "roundrobin": onlyRoundRobin}[value]
+}
+
+// kafkaMembersDecide reports whether the consumers are newcomers to an application of Kafka-protocol members.
+func (md *mode) kafkaMembersDecide(changed bool) bool {
+	cameFirst := md.followsKafka || !md.gen.hasPublishedMember()
+	outnumbered := md.kafkaMembers() == 0 || changed && len(md.live.want.members) > md.kafkaMembers()
+	return cameFirst && !outnumbered && md.configuredAssignor() == 0 && md.assignor.KafkaMembersRead(md.name, md.live.want.topics)
+}
+
 // inferAssignor updates assignors. It returns false if the choice matters and is still open, in which
 // case the claims of a shared generation will show it.
 func (md *mode) inferAssignor(changed bool) bool {
-	if config, ok := md.View.Config(state.GroupConfigs, md.name); ok {
-		value, _ := config.Get(state.LegacyAssignor)
-		if set, ok := map[string]predict.Assignors{"range": onlyRange, "roundrobin": onlyRoundRobin}[value]; ok {
-			md.assignors = set
-			return true
-		}
+	if set := md.configuredAssignor(); set != 0 {
+		md.assignors = set
+		return true
 	}
 	if len(md.live.want.topics) < 2 || !sticky.Copartitioned(md.subscribers(), md.live.partitions()) {
 		return true
@@ -42,16 +53,11 @@ func (md *mode) inferAssignor(changed bool) bool {
 	case md.gen.disputed:
 		md.assignors = onlyRange
 	case md.settled:
-		// A generation that was completed early never times out. Otherwise any later evaluation would
-		// change the mode, even one for a topic that the members may not see.
-		timedOut := len(md.gen.missing) > 0 && !md.gen.mayStayUnclaimed && md.Now-md.gen.began >= CompleteWithin && !changed
 		if shown := predict.Assignors(md.others.Assignors(md.name)); decided(shown) {
 			md.assignors = shown
-		} else if timedOut {
-			md.assignors = onlyRange
 		}
 	}
-	return decided(md.assignors) || md.gen.keepsViewMembers() && md.rangeIsTolerable()
+	return decided(md.assignors) || md.followsKafka || md.gen.keepsViewMembers() && !followedKafka(md.gen.row) && md.rangeIsTolerable()
 }
 
 // rangeIsTolerable reports whether treating the members as range members at most doubles the largest share.
@@ -69,7 +75,7 @@ func (md *mode) rangeIsTolerable() bool {
 
 // inferFromViews examines how members with several streams have spread their partitions over them.
 func (md *mode) inferFromViews() {
-	roundRobin, unknown := false, false
+	var ranges, roundRobins, unknown int
 	for _, memberID := range md.live.want.members {
 		view := md.gen.row.ViewOf(memberID)
 		if view == nil {
@@ -94,14 +100,19 @@ func (md *mode) inferFromViews() {
 		if view.Changed != 0 { // otherwise its claims stem from the shared view
 			shown, _ = shown.Learn([]predict.Member{{ID: memberID, Streams: streams}}, partitions, claims)
 		}
-		if shown == onlyRange {
-			md.assignors = onlyRange
-			return
+		switch {
+		case shown == onlyRange:
+			ranges++
+		case decided(shown):
+			roundRobins++
+		case len(view.Assigned) > 0:
+			unknown++
 		}
-		roundRobin = roundRobin || decided(shown)
-		unknown = unknown || !decided(shown) && len(view.Assigned) > 0
 	}
-	if mayStillUseRange := unknown && md.assignors == onlyRange; roundRobin && !mayStillUseRange {
+	switch {
+	case ranges > 0 && !decided(md.assignors), ranges > roundRobins+unknown:
+		md.assignors = onlyRange
+	case roundRobins > 0 && (md.assignors != onlyRange || ranges+unknown == 0):
 		md.assignors = onlyRoundRobin
 	}
 }

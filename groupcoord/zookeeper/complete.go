@@ -221,11 +221,7 @@ func (gn *generation) claimsSettled() bool {
 	if gn.row == nil || !gn.row.Complete || gn.row.Coordinated {
 		return false
 	}
-	if quietAt := gn.claimedAt + GaveUpAfter; gn.mayBeOutdated && gn.Now < quietAt {
-		gn.sched.wake(quietAt)
-		return false
-	}
-	return true
+	return !gn.mayBeOutdated || gn.sched.reached(gn.claimedAt+GaveUpAfter)
 }
 
 // noteDispute records that a claim in the shared view lost against one of the same generation, which

@@ -33,7 +33,7 @@ func newGroup(t *term, name string) *group {
 	g.requests = &requests{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen, mode: g.mode, failures: g.failures,
 		used: map[state.Gate]gateUse{}}
 	g.batch = &batch{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen, mode: g.mode, requests: g.requests,
-		since: core.Never, publishAt: core.Never}
+		since: core.Never, publishAt: core.Never, rejoinDueSince: core.Never}
 	g.views = &views{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen, batch: g.batch, mode: g.mode, requests: g.requests,
 		progress: map[string]*progress{}}
 	g.starts = &newPartitions{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen, mode: g.mode}
@@ -61,7 +61,7 @@ func (g *group) refresh() {
 		g.batch.generationPublished()
 	}
 	g.gen.update(row)
-	if awaitsViews := g.mode.streams != nil && !row.HasViews(); awaitsViews && g.gen.claimsSettled() != g.mode.settled {
+	if g.mode.isOutdated() {
 		g.live.invalidate()
 	}
 	if !g.live.stale {
@@ -129,18 +129,18 @@ func (g *group) turnPublish() {
 		}
 		return
 	case g.batch.since == core.Never:
+		g.batch.turnBusyReceiver()
 		return
 	}
-	at := g.batch.dueAt(on, shown)
-	if at > g.Now {
-		g.sched.wake(at)
+	if !g.sched.reached(g.batch.dueAt(on, shown)) {
 		return
 	}
-	if until := g.batch.since + JoinBound; !g.others.GaveUp(g.name, until) {
+	keepsInterim := g.gen.isInterim() && g.mode.fallbackFor() == "" && g.assignor.AwaitsRejoin(g.name)
+	if until := g.batch.since + JoinBound; keepsInterim || !g.others.GaveUp(g.name, until) {
 		if until > g.Now {
 			g.sched.wake(until)
 		}
-		g.batch.turnInterim()
+		g.batch.turnInterim(g.batch.since)
 		return
 	}
 	g.live.invalidate() // this same change may have removed Kafka-protocol members
@@ -169,4 +169,7 @@ func (g *group) memberLeft(memberID string, session id.SessionID, expired bool) 
 	g.failures.registrationDeleted(session, memberID)
 	g.batch.recordLeave(memberID, session, expired)
 	g.gen.expectNoClaims(memberID)
+	if expired {
+		g.requests.expectReturn(memberID)
+	}
 }

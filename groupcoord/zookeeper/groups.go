@@ -51,6 +51,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
+	"github.com/barnabas-mq/barnabas/groupcoord/internal/sticky"
 	"github.com/barnabas-mq/barnabas/groupcoord/internal/subscribers"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -79,9 +80,11 @@ type Others interface {
 // Groups tracks all groups with ZooKeeper-based consumers for one Raft term.
 type Groups struct {
 	*core.Turn
-	// Readers counts a group's Kafka-protocol members by subscribed topic. By default there are none.
+	// Readers counts a group's Kafka-protocol members by subscribed topic.
+	//
+	// Deprecated: the assignor sees each member, and needs no count.
 	Readers func(group string) map[string]int
-	// ReadersDigest returns a non-empty text that changes when the result of Readers does.
+	// ReadersDigest returns a non-empty text that changes with the number of each topic's Kafka-protocol readers.
 	ReadersDigest func(group string) string
 	// Covering returns placeholders that get every partition that an interim generation omits, or nil.
 	Covering func(group string) []*statepb.Placeholder
@@ -103,8 +106,7 @@ func New(t *core.Turn, cfg *core.Config, others Others) *Groups {
 	c := &Groups{Turn: t, groups: map[string]*group{}, unsettled: map[string]*group{},
 		Readers: func(string) map[string]int { return nil }, ReadersDigest: func(string) string { return "none" },
 		Covering: func(string) []*statepb.Placeholder { return nil }}
-	c.term = &term{Turn: t, cfg: cfg, others: others, cost: &c.Cost,
-		readers:       func(group string) map[string]int { return c.Readers(group) },
+	c.term = &term{Turn: t, cfg: cfg, others: others, assignor: sticky.AssignorOf(others), cost: &c.Cost,
 		readersDigest: func(group string) string { return c.ReadersDigest(group) },
 		covering:      func(group string) []*statepb.Placeholder { return c.Covering(group) },
 		parser:        parser{cost: &c.Cost}, inFlight: newInFlight(), filters: filters{reserved: map[string]bool{}}, byTopic: subscribers.New()}
@@ -403,6 +405,11 @@ func (c *Groups) Coordinates(group string) bool {
 	}
 	row, _ := c.View.Legacy(group)
 	return row.HasViews()
+}
+
+// FollowsKafka reports whether a group's assignor is that of its Kafka-protocol members.
+func (c *Groups) FollowsKafka(group string) bool {
+	return c.groups[group] != nil && c.groups[group].mode.followsKafka
 }
 
 // viewFailed handles a node's report that a member fails in its own view, or in the shared view as well.

@@ -88,9 +88,18 @@ func (rq *requests) isShown(h *parked) bool {
 	return rq.gen.row != nil && !rq.gen.row.Withdrawn && rq.gen.shownKey(h.memberID) == p.key
 }
 
+// expectReturn remembers a member whose session has expired.
+func (rq *requests) expectReturn(memberID string) {
+	const maxExpired = 100
+	rq.expired = append(rq.expired[max(0, len(rq.expired)+1-maxExpired):], memberID)
+}
+
 func (rq *requests) turnJoins() {
 	rq.joins = slices.DeleteFunc(rq.joins, func(h *parked) bool {
-		if (!rq.takeDue(h) || !rq.isShown(h)) && rq.mayHold(h) {
+		// A returning JVM consumer fetches its former partitions until this response. Its node holds its
+		// read of the partitions instead.
+		mustStopFetching := h.until <= rq.Now && h.reg.jvmFormat && rq.kafkaMembers() > 0 && slices.Contains(rq.expired, h.memberID)
+		if (!rq.takeDue(h) || !rq.isShown(h)) && !mustStopFetching && rq.mayHold(h) {
 			h.waited = !rq.mode.coordinated // a first view takes only one more log entry
 			return false
 		}

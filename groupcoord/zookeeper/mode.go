@@ -29,15 +29,18 @@ type mode struct {
 	sharedBecause string                    // why not, unless the settings are the reason
 	streams       map[string]map[string]int // by member and topic; only for JVM consumers
 	settled       bool                      // generation.claimsSettled when this was chosen
+	granted       int                       // generation.granted at that time
 
 	// These are stored with each generation.
 	assignors     predict.Assignors // that the members may be configured with
+	followsKafka  bool              // the Kafka-protocol members' assignor is the group's
 	nonconforming string            // see state.Legacy
 	nonconformity string            // what that member did, as the predicate of a sentence
 }
 
 // restore continues with the previous coordinator's choice. row may be nil.
 func (md *mode) restore(row *state.Legacy) {
+	md.followsKafka = followedKafka(row)
 	if md.assignors = predict.AssignorsOf(row); row != nil {
 		md.coordinated, md.nonconforming, md.nonconformity = row.Coordinated, row.Nonconforming, nonconformityOf(row)
 	}
@@ -56,6 +59,18 @@ var (
 	generatedID     = regexp.MustCompile(`^.+-\d{13}-[0-9a-f]{8}$`)
 )
 
+// isOutdated reports whether claims or Kafka-protocol members have changed what chooseMode relied on.
+func (md *mode) isOutdated() bool {
+	if md.followsKafka && md.kafkaMembers() == 0 {
+		return true
+	}
+	if awaitsViews := md.streams != nil && !md.gen.row.HasViews(); !awaitsViews {
+		return false
+	}
+	hasLateClaims := md.settled && md.granted != md.gen.granted && len(md.gen.missing) == 0
+	return md.gen.claimsSettled() != md.settled || hasLateClaims && md.sched.reached(md.gen.claimedAt+claimsQuiet)
+}
+
 // chooseMode chooses the mode for the members and topics in want. changed means that the group has
 // changed since its last generation.
 func (md *mode) chooseMode(changed bool) {
@@ -67,6 +82,7 @@ func (md *mode) chooseMode(changed bool) {
 		md.assignors = predict.AnyAssignor
 		md.gen.endDispute()
 	}
+	md.followsKafka = md.kafkaMembersDecide(changed)
 	setting, _ := md.View.LegacyAssignment(md.name)
 	if setting == state.AssignByClient || len(md.live.want.members) == 0 {
 		return
@@ -93,7 +109,7 @@ func (md *mode) obstacle(setting string, changed bool) string {
 		md.streams = nil
 		return "the topic filter of member " + state.Clip(memberID) + " matches no topic that it may read"
 	}
-	md.settled = md.gen.claimsSettled()
+	md.settled, md.granted = md.gen.claimsSettled(), md.gen.granted
 	if !md.inferAssignor(changed) {
 		return "the members' claims have not yet shown whether they use range or roundrobin; set " + state.LegacyAssignor + " to skip this"
 	}

@@ -28,6 +28,7 @@ type requests struct {
 	reads              []*parked              // wait for the previous owner's commit
 	incompatible       []*parked              // registrations that have a rejectionReason
 	pendingJoins       []pendingJoin          // admitted in a multi, which the client's node proposes
+	expired            []string               // the members whose sessions expired last
 	filterPendingUntil time.Duration          // a wildcard registration may be in flight until then
 	used               map[state.Gate]gateUse // for the generation's history entry
 	handoverEnds       time.Duration          // see limitHandover; 0: no request has waited in this generation

@@ -18,8 +18,6 @@ type progress struct {
 	surplusSince time.Duration // start of its claimGrace, or core.Never
 	stalledAt    time.Duration // when it counts as stalled unless it acknowledges its view, or core.Never
 	stray        strayClaim    // its first under the current view
-
-	releasesSlowly bool // it has stalled before a release, so an extra rebalance would interrupt it for long
 }
 
 func newProgress() *progress { return &progress{surplusSince: core.Never, stalledAt: core.Never} }
@@ -69,7 +67,6 @@ func (vs *views) updateStall(m *viewMember) {
 	if m.Stalled = m.Stalled || m.stalledAt <= vs.Now; !m.Stalled {
 		vs.recheckAt(m.stalledAt)
 	}
-	m.releasesSlowly = m.releasesSlowly || m.Stalled && m.unreleased > 0
 }
 
 // strayClaim identifies a refused claim, so that a repetition is recognized.

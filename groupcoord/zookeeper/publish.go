@@ -150,6 +150,7 @@ func (bt *batch) generationPublished() {
 	bt.since, bt.deaths, bt.urgent, bt.reconnecting = core.Never, false, false, nil
 	bt.live.invalidate()
 	bt.publishAt = bt.Now
+	bt.rejoinDueSince = core.Never
 	if bt.gen.number == 0 {
 		return
 	}

@@ -100,14 +100,17 @@ func (gn *generation) readPublished(row *state.Legacy) {
 		}
 		if m.Placeholder {
 			gn.live.forget(m.ID)
-			var topics []string
-			for _, t := range p.reg.Topics {
-				topics = append(topics, t.Topic)
-			}
-			p.line = placeholderLine(m.ID, topics)
+			p.line = placeholderLine(m.ID, topicsOf(p.reg))
 		}
 		gn.published[m.ID] = p
 	}
+}
+
+func topicsOf(reg state.Registration) (topics []string) {
+	for _, t := range reg.Topics {
+		topics = append(topics, t.Topic)
+	}
+	return topics
 }
 
 // placeholderLine returns a placeholder's contribution to the digest. topics must be sorted.

@@ -41,13 +41,16 @@ func (sc *schedule) setAtRest(atRest bool) { sc.atRest = atRest }
 // wake schedules the group's next turn no later than at.
 func (sc *schedule) wake(at time.Duration) { sc.next = min(sc.next, at) }
 
-// mayPut reports whether the group has no proposal in flight and is not backing off after a failed one.
-func (sc *schedule) mayPut() bool {
-	if sc.retryAt > sc.Now {
-		sc.wake(sc.retryAt)
+// reached reports whether a time has come. If not, the group gets a turn then.
+func (sc *schedule) reached(at time.Duration) bool {
+	if at > sc.Now {
+		sc.wake(at)
 	}
-	return sc.putting == 0 && sc.retryAt <= sc.Now
+	return at <= sc.Now
 }
+
+// mayPut reports whether the group has no proposal in flight and is not backing off after a failed one.
+func (sc *schedule) mayPut() bool { return sc.reached(sc.retryAt) && sc.putting == 0 }
 
 // put proposes a command that changes a group: one at a time.
 func (sc *schedule) put(cmd *statepb.Command) {

@@ -10,30 +10,27 @@ import (
 
 	"github.com/barnabas-mq/barnabas/groupcoord/internal/sticky"
 	"github.com/barnabas-mq/barnabas/groupcoord/predict"
-	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // kafkaDigest summarizes what the targets depend on in the group's Kafka-protocol members.
-func (vs *views) kafkaDigest() string {
+func (vs *views) kafkaDigest() (digest string, epoch int32) {
 	head, ok := vs.View.Group(vs.name)
 	switch {
 	case !ok || len(head.Members) == 0:
-		return ""
+		return "", 0
 	case !head.Consumer:
-		return fmt.Sprint("classic generation ", head.Generation)
+		return fmt.Sprint("classic generation ", head.Generation, vs.mode.followsKafka), head.Generation
 	}
-	return fmt.Sprint(vs.readersDigest(vs.name), vs.kafkaWantsRange())
+	return fmt.Sprint(vs.readersDigest(vs.name), vs.mode.followsKafka), head.Generation
 }
 
-// kafkaWantsRange reports whether a Kafka-protocol member needs the same partition numbers of all topics
-// in what the targets leave.
-func (vs *views) kafkaWantsRange() bool {
-	head, ok := vs.View.Group(vs.name)
-	return ok && head.Consumer && slices.ContainsFunc(head.Members, (*state.Member).WantsRange)
+// followedKafka returns mode.followsKafka as kafkaDigest has stored it. row may be nil.
+func followedKafka(row *state.Legacy) bool {
+	return row.HasViews() && strings.HasSuffix(row.KafkaSide, "true")
 }
 
-// retarget sets the members' targets. What they leave belongs to the Kafka-protocol members.
+// retarget sets the members' targets.
 func (vs *views) retarget(members []*viewMember, kafkaSide string) {
 	for _, m := range members {
 		m.Target = filter(m.Target, func(p state.TopicIDPartition) bool { return vs.mode.streams[m.id][vs.topicName(p.Topic)] > 0 })
@@ -42,27 +39,13 @@ func (vs *views) retarget(members []*viewMember, kafkaSide string) {
 	if kafkaSide == "" && sameDemand && untargeted == 0 {
 		return
 	}
-	input, partitions, readers := vs.mode.subscribers(), vs.live.partitions(), vs.readers(vs.name)
-	kafka := vs.kafkaMembers(members, input, readers)
+	input := sticky.Consumers{Members: vs.mode.subscribers(), Partitions: vs.live.partitions(),
+		MayUseRange: vs.mode.assignors&onlyRange != 0, Changed: !sameDemand || !vs.keepsTopics()}
 	for i, m := range members {
-		input[i].Target, input[i].Holds = m.Target, m.owned
+		input.Members[i].Target, input.Members[i].Holds = m.Target, m.owned
 	}
-	// A classic group's leader assigns its topics until the coordinator has taken that over.
-	maps.DeleteFunc(partitions, func(topic id.TopicID, _ []int32) bool {
-		return vs.View.Holding(vs.name, vs.topicName(topic), 0).ByLeader
-	})
-	assign := sticky.Assign
-	if sameDemand && vs.keepsTopics() { // members have left, or nothing has changed
-		switch sideIsStored := vs.View.Level() >= state.GroupFactsLevel; {
-		case kafkaSide == "", sideIsStored && kafkaSide == vs.gen.row.KafkaSide:
-			assign = sticky.Extend
-		case sideIsStored && hasFewer(readers, vs.plannedReaders):
-			assign, kafka.Target = sticky.Extend, kafka.Holds
-		}
-	}
-	targets := assign(append(input, kafka), partitions, vs.mode.assignors&onlyRange != 0 || vs.kafkaWantsRange())
-	for i, m := range members {
-		m.Target = targets[i]
+	for i, target := range vs.assignor.Assign(vs.name, input) {
+		members[i].Target = target
 	}
 }
 
@@ -75,21 +58,12 @@ func (vs *views) keepsTopics() bool {
 	})
 }
 
-// hasFewer reports whether some topic has lost readers, and none has gained any.
-func hasFewer(readers, before map[string]int) bool {
-	for topic, n := range readers {
-		if n > before[topic] {
-			return false
-		}
-	}
-	return !maps.Equal(readers, before)
-}
-
 // surveyTargets reports whether no consumer newly wants a share and, if so, counts the partitions without a
 // target. The targets may be uneven, after the deletion of a topic or as the members' own assignor left them.
 // Evening them out would interrupt members at a time when Kafka does not.
 func (vs *views) surveyTargets(members []*viewMember) (untargeted int, sameDemand bool) {
-	if vs.gen.disputed || vs.gen.row.HasViews() && vs.mode.assignors != predict.AssignorsOf(vs.gen.row) {
+	stopsFollowing := followedKafka(vs.gen.row) && !vs.mode.followsKafka && decided(vs.mode.assignors)
+	if vs.gen.disputed || stopsFollowing || vs.gen.row.HasViews() && vs.mode.assignors != predict.AssignorsOf(vs.gen.row) {
 		return 0, false
 	}
 	type change struct {
@@ -128,37 +102,6 @@ func (vs *views) surveyTargets(members []*viewMember) (untargeted int, sameDeman
 
 // identity is equal for members with equal subscriptions, which share one map.
 func identity(streams map[string]int) uintptr { return reflect.ValueOf(streams).Pointer() }
-
-// kafkaMembers returns one assignor member that stands for all Kafka-protocol members. Each of them
-// counts as the consumers' average number of streams.
-func (vs *views) kafkaMembers(members []*viewMember, consumers []sticky.Member, readers map[string]int) sticky.Member {
-	kafka := sticky.Member{Streams: map[id.TopicID]int{}}
-	if len(readers) == 0 {
-		return kafka
-	}
-	targeted := previousTargets(vs.gen.row, members)
-	var rest state.PartitionSetBuilder
-	for topic, partitions := range vs.live.partitions() {
-		streams, subscribers := 0, 0
-		for _, m := range consumers {
-			streams += m.Streams[topic]
-			subscribers += min(1, m.Streams[topic])
-		}
-		n := readers[vs.topicName(topic)]
-		if n == 0 || subscribers == 0 {
-			continue
-		}
-		kafka.Streams[topic] = (n*streams + subscribers/2) / subscribers
-		rest.Add(topic, slices.DeleteFunc(partitions, func(n int32) bool {
-			return targeted[state.TopicIDPartition{Topic: topic, Partition: n}] != ""
-		})...)
-	}
-	kafka.Target = rest.Set()
-	if head, ok := vs.View.Group(vs.name); ok {
-		kafka.Holds = filter(kafka.Target, func(p state.TopicIDPartition) bool { return head.Holder(p.Topic, p.Partition) != nil })
-	}
-	return kafka
-}
 
 // previousTargets maps partitions to the consumer that was to read them, which may have left.
 func previousTargets(row *state.Legacy, members []*viewMember) map[state.TopicIDPartition]string {

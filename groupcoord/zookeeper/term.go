@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
+	"github.com/barnabas-mq/barnabas/groupcoord/internal/sticky"
 	"github.com/barnabas-mq/barnabas/groupcoord/internal/subscribers"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -15,7 +16,7 @@ type term struct {
 	*core.Turn
 	cfg           *core.Config
 	others        Others
-	readers       func(group string) map[string]int         // Groups.Readers
+	assignor      sticky.GroupAssignor
 	readersDigest func(group string) string                 // Groups.ReadersDigest
 	covering      func(group string) []*statepb.Placeholder // Groups.Covering
 	cost          *Work
@@ -40,9 +41,13 @@ func (sp *scope) showsGenerations() bool {
 
 // waitsForOthers reports whether requests may wait for Kafka-protocol members, whose progress
 // changes none of the group's znodes.
-func (sp *scope) waitsForOthers() bool {
-	head, ok := sp.View.Group(sp.name)
-	return ok && len(head.Members) > 0 || sp.others.Share(sp.name)
+func (sp *scope) waitsForOthers() bool { return sp.kafkaMembers() > 0 || sp.others.Share(sp.name) }
+
+func (sp *scope) kafkaMembers() int {
+	if head, ok := sp.View.Group(sp.name); ok {
+		return len(head.Members)
+	}
+	return 0
 }
 
 // describeMember formats a member's ID, client library and host.

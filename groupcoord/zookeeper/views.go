@@ -46,12 +46,12 @@ type views struct {
 	progress  map[string]*progress // by member ID
 	converged bool                 // every member has claimed its target
 
-	replan         bool                      // the targets must be recomputed
-	kafkaSide      string                    // kafkaDigest when they last were
-	planned        map[string]map[string]int // mode.streams at that time, or nil
-	plannedReaders map[string]int            // term.readers at that time
-	checked        *state.Legacy             // the row that the last reconciliation saw
-	checkAt        time.Duration             // when to reconcile again if that is still current
+	replan     bool                      // the targets must be recomputed
+	kafkaSide  string                    // kafkaDigest when they last were
+	planned    map[string]map[string]int // mode.streams at that time, or nil
+	kafkaEpoch int32                     // of the Kafka-protocol members in the last turn
+	checked    *state.Legacy             // the row that the last reconciliation saw
+	checkAt    time.Duration             // when to reconcile again if that is still current
 }
 
 func (vs *views) invalidateTargets() { vs.replan = true }
@@ -76,8 +76,9 @@ func (vs *views) turnViews() {
 	if !vs.sched.mayPut() || vs.awaitsTakeover() {
 		return
 	}
-	kafkaSide := vs.kafkaDigest()
-	vs.replan = vs.replan || kafkaSide != vs.kafkaSide
+	kafkaSide, epoch := vs.kafkaDigest()
+	vs.replan = vs.replan || kafkaSide != vs.kafkaSide || epoch != vs.kafkaEpoch
+	vs.kafkaEpoch = epoch
 	if due := vs.replan || vs.sched.all || vs.checked != vs.gen.row || vs.checkAt <= vs.Now; !due {
 		vs.sched.wake(vs.checkAt)
 		return
@@ -107,8 +108,10 @@ func (vs *views) turnViews() {
 	}
 	if newGeneration {
 		cmd.Next = vs.nextGeneration(members, kafkaSide)
-	} else if !kafkaSideChanged {
-		vs.replan, vs.kafkaSide, vs.planned, vs.plannedReaders = false, kafkaSide, vs.mode.streams, vs.readers(vs.name)
+	} else if vs.replan && !kafkaSideChanged {
+		vs.replan = false
+		vs.kafkaSide, vs.planned = kafkaSide, vs.mode.streams
+		vs.assignor.TargetsStored(vs.name)
 	}
 	if newGeneration || kafkaSideChanged || len(cmd.Views) > 0 {
 		vs.converged, vs.checkAt = false, vs.Now // Apply may reject it
@@ -181,12 +184,11 @@ func (vs *views) partitionSet(byName map[string][]int32) state.PartitionSet {
 
 // reconcileMembers moves each member's view as far toward its target as the owner znodes allow.
 func (vs *views) reconcileMembers(members []*viewMember) {
-	held, early := map[state.TopicIDPartition]bool{}, vs.notYetNeeded(members)
+	held := map[state.TopicIDPartition]bool{}
 	for _, m := range members {
-		vs.revoke(m, early)
+		vs.revoke(m)
 		union(m.Assigned, m.Revoking).Each(func(p state.TopicIDPartition, _ int32) { held[p] = true })
 	}
-	vs.reassignUnread(members, early)
 	for _, m := range members {
 		m.Assigned = union(m.Assigned, filter(m.Target, func(p state.TopicIDPartition) bool { return !held[p] && vs.unowned(p) }))
 		m.awaitsMore = count(m.Target, func(p state.TopicIDPartition) bool { return held[p] && !m.Assigned.Has(p) && !m.was.Target.Has(p) }) > 0
@@ -205,11 +207,10 @@ func (vs *views) awaitsTakeover() bool {
 }
 
 // revoke takes the partitions out of a member's view that its target lacks, and ends the revocations
-// that it has acknowledged. The member continues to read those in early.
-func (vs *views) revoke(m *viewMember, early map[state.TopicIDPartition]bool) {
-	stays := func(p state.TopicIDPartition) bool { return m.Target.Has(p) || early[p] && m.was.Assigned.Has(p) }
+// that it has acknowledged.
+func (vs *views) revoke(m *viewMember) {
 	unclaimedSurplus := func(p state.TopicIDPartition) bool {
-		return !stays(p) && !m.owned.Has(p) && vs.topicName(p.Topic) != ""
+		return !m.Target.Has(p) && !m.owned.Has(p) && vs.topicName(p.Topic) != ""
 	}
 	mayClaimSurplus := !m.joining && count(m.Assigned, unclaimedSurplus) > 0
 	if mayClaimSurplus {
@@ -226,12 +227,12 @@ func (vs *views) revoke(m *viewMember, early map[state.TopicIDPartition]bool) {
 		m.surplusSince = core.Never
 	}
 	holds := union(m.Assigned, filter(m.Revoking, m.owned.Has))
-	m.Revoking = filter(holds, func(p state.TopicIDPartition) bool { return !stays(p) && m.owned.Has(p) })
+	m.Revoking = filter(holds, func(p state.TopicIDPartition) bool { return !m.Target.Has(p) && m.owned.Has(p) })
 	m.Assigned = filter(holds, func(p state.TopicIDPartition) bool {
 		// A classic member can take a partition while its holder is unregistered. If the holder returns
 		// with its view, it can never claim the partition, and the view would block the group's conversion.
 		lost := !m.owned.Has(p) && vs.View.Holding(vs.name, vs.topicName(p.Topic), p.Partition).ByMember()
-		return !lost && (stays(p) || mayClaimSurplus && unclaimedSurplus(p))
+		return !lost && (m.Target.Has(p) || mayClaimSurplus && unclaimedSurplus(p))
 	})
 }
 

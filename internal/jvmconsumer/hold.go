@@ -4,9 +4,11 @@ import "time"
 
 // Limits of a held read. When one ends, the member reads its view as it is, and gets an event later.
 const (
-	// LongHold applies to a member that is starting or has no partition. A consumer has no timeout for a
+	// LongHold applies to a member whose view has no partition. A consumer has no timeout for a
 	// read, so this is a KafkaConsumer's default max.poll.interval.ms, the longest that it may take to release.
 	LongHold = 5 * time.Minute
+	// StartHold applies once a starting member has part of its share. On Kafka, its default retries last as long.
+	StartHold = 8 * time.Second
 	// BusyHold applies to other members, whose own partitions are unread meanwhile.
 	BusyHold = 1500 * time.Millisecond
 )
@@ -32,11 +34,13 @@ func (t *Tracker) Hold(path string) (h Hold, held bool) {
 	return Hold{t.starting}, t.held
 }
 
-// Limit returns LongHold, BusyHold, or 0 if the read need not wait. A limit counts from when it first applies.
+// Limit returns one of the limits, or 0 if the read need not wait. A limit counts from when it first applies.
 func (h Hold) Limit(v View) time.Duration {
 	switch from := v.Incoming(); {
-	case h.starting && from != 0, v.Empty && from&ActiveConsumer != 0:
+	case v.Empty && (h.starting && from != 0 || from&ActiveConsumer != 0):
 		return LongHold
+	case h.starting && from != 0:
+		return StartHold
 	case from&^KafkaMember != 0:
 		return BusyHold
 	}

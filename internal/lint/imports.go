@@ -47,7 +47,7 @@ var Components = []Component{
 	{Dir: "internal/jvmconsumer"},
 	{Dir: "zkcompat/ztree", Imports: []string{"internal/jvmconsumer", "authorizer/acl", "raftmeta/state"}},
 	{Dir: "groupcoord", Imports: []string{"authorizer/acl", "groupcoord/core", "groupcoord/topicfilter", "cluster", "raftmeta/state", "raftmeta/term"}},
-	{Dir: "groupcoord/coordinator", Imports: []string{"groupcoord/internal/subscription", "groupcoord/internal/subscribers", "groupcoord/classic", "groupcoord/consumer", "groupcoord/share", "groupcoord/streams", "groupcoord/zookeeper", "groupcoord/group", "groupcoord/core", "groupcoord/assign", "groupcoord/predict", "groupcoord/topicfilter", "groupcoord/topology", "raftmeta/state"}},
+	{Dir: "groupcoord/coordinator", Imports: []string{"groupcoord/internal/sticky", "groupcoord/internal/subscription", "groupcoord/internal/subscribers", "groupcoord/classic", "groupcoord/consumer", "groupcoord/share", "groupcoord/streams", "groupcoord/zookeeper", "groupcoord/group", "groupcoord/core", "groupcoord/assign", "groupcoord/predict", "groupcoord/topicfilter", "groupcoord/topology", "raftmeta/state"}},
 	{Dir: "groupcoord/classic", Imports: []string{"groupcoord/group", "groupcoord/core", "raftmeta/state"}},
 	{Dir: "groupcoord/consumer", Imports: []string{"groupcoord/internal/sticky", "groupcoord/internal/subscription", "groupcoord/internal/reconcile", "groupcoord/group", "groupcoord/core", "groupcoord/assign", "groupcoord/topicfilter", "raftmeta/state"}},
 	{Dir: "groupcoord/share", Imports: []string{"groupcoord/internal/subscription", "groupcoord/group", "groupcoord/core", "groupcoord/assign", "raftmeta/state"}},

@@ -25,6 +25,19 @@ func (v View) Gated(path string, o Observer) (since id.ZXID, gated bool) {
 	return g.Zxid, true
 }
 
+// AwaitsGeneration reports whether o is a registered JVM consumer that the published generation of a group
+// with Kafka-protocol members lacks.
+func (v View) AwaitsGeneration(o Observer) (awaits bool) {
+	v.s.GroupsOf(o.Session, func(group string) bool {
+		own, _ := v.s.MemberOf(o.Session, group)
+		head, ok := v.s.Group(group)
+		g := v.s.Generation(o.Session, group)
+		awaits = ok && head.Consumer && g != nil && g.Shows(own) == nil && v.s.MemberDialect(o.Session, group) == state.DialectJVM
+		return !awaits
+	})
+	return awaits
+}
+
 // Unlimited reports whether the load gate does not apply to o: it is not a member of a group, the
 // gate is off, or its client library is unknown.
 func (v View) Unlimited(o Observer) bool {

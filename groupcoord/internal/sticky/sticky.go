@@ -1,5 +1,5 @@
-// Package sticky computes the target assignment of ZooKeeper-based consumers, and of the range members
-// that share a group with other kinds. The package is deterministic: it does no I/O and reads no clock.
+// Package sticky computes the target assignment of ZooKeeper-based consumers, and of the members that
+// share a group with other kinds. The package is deterministic: it does no I/O and reads no clock.
 //
 // Each member gets a share of each topic in proportion to its streams, rounded up or down. The rounding
 // evens out the members' totals. Within those rules partitions stay where they are, so assigning a
@@ -44,42 +44,49 @@ type load struct{ member, partitions, streams int }
 // Assign returns each member's target. With copartition, topics that have the same partitions and
 // subscribers are assigned alike, as by the range assignor.
 func Assign(members []Member, partitions map[id.TopicID][]int32, copartition bool) []state.PartitionSet {
-	return distribute(members, bundlesOf(members, partitions, copartition, nil), true)
+	return distribute(members, bundlesOf(members, partitions, copartition, nil))
 }
 
 // Extend is like Assign, but takes nothing from a member's target for the sake of balance. It only assigns
 // the partitions that have no target.
 func Extend(members []Member, partitions map[id.TopicID][]int32, copartition bool) []state.PartitionSet {
-	return distribute(members, bundlesOf(members, partitions, copartition, nil), false)
+	return problem{members: members, partitions: partitions, copartition: copartition}.solve(false)
 }
 
-// Range is Assign, or without balance Extend, with copartition for some of each topic's partitions. sizes
+// Range is Rebalance, or without balance Extend, with copartition for some of each topic's partitions. sizes
 // has the topics' whole partition counts, which must be equal too for topics to be assigned alike.
 func Range(members []Member, partitions map[id.TopicID][]int32, sizes map[id.TopicID]int32, balance bool) []state.PartitionSet {
-	return distribute(members, bundlesOf(members, partitions, true, sizes), balance)
+	return problem{members, partitions, true, sizes}.solve(balance)
 }
 
-// distribute assigns every partition. With balance, it also moves partitions to even out the shares.
-func distribute(members []Member, bundles []*bundle, balance bool) []state.PartitionSet {
+// distribute assigns every partition, and moves partitions to even out the shares.
+func distribute(members []Member, bundles []*bundle) []state.PartitionSet {
+	keepAll(members, bundles, true)
+	for _, b := range bundles {
+		b.fill()
+		b.topUp()
+	}
+	for moved := true; moved; {
+		moved = false
+		for _, b := range bundles {
+			moved = b.evenOut() || moved
+		}
+	}
+	return targetsOf(members, bundles)
+}
+
+func keepAll(members []Member, bundles []*bundle, balance bool) {
 	targeted, holders := map[state.TopicIDPartition]int{}, map[state.TopicIDPartition]int{}
-	for i, m := range members {
+	for i, m := range slices.Backward(members) { // if targets overlap, the first counts
 		m.Target.Each(func(p state.TopicIDPartition, _ int32) { targeted[p] = i })
 		m.Holds.Each(func(p state.TopicIDPartition, _ int32) { holders[p] = i })
 	}
 	for _, b := range bundles {
 		b.keep(targeted, holders, balance)
 	}
-	for _, b := range bundles {
-		if b.fill(); balance {
-			b.topUp()
-		}
-	}
-	for moved := balance; moved; {
-		moved = false
-		for _, b := range bundles {
-			moved = b.evenOut() || moved
-		}
-	}
+}
+
+func targetsOf(members []Member, bundles []*bundle) []state.PartitionSet {
 	builders := make([]state.PartitionSetBuilder, len(members))
 	for _, b := range bundles {
 		for _, s := range b.shares {
@@ -141,17 +148,40 @@ func bundlesOf(members []Member, partitions map[id.TopicID][]int32, copartition 
 
 // proportions divides the members' streams by their greatest common divisor, which must not be 0.
 func proportions(streams []int) []int {
+	divisor := commonDivisor(streams)
+	reduced := make([]int, len(streams))
+	for i, n := range streams {
+		reduced[i] = n / divisor
+	}
+	return reduced
+}
+
+func commonDivisor(streams []int) int {
 	divisor := 0
 	for _, n := range streams {
 		for n != 0 {
 			divisor, n = n, divisor%n
 		}
 	}
-	reduced := make([]int, len(streams))
-	for i, n := range streams {
-		reduced[i] = n / divisor
+	return divisor
+}
+
+// AverageStreams returns the average streams of a topic's subscribers, or 0 if it has none. The rounding
+// keeps topics alike whose streams are in the same proportion.
+func AverageStreams(members []Member, topic id.TopicID) int {
+	var streams []int
+	total := 0
+	for _, m := range members {
+		if n := m.Streams[topic]; n > 0 {
+			streams = append(streams, n)
+			total += n
+		}
 	}
-	return reduced
+	if total == 0 {
+		return 0
+	}
+	unit := commonDivisor(streams)
+	return (total/unit + len(streams)/2) / len(streams) * unit
 }
 
 // keep leaves each partition with its previous target or, if it has none, with its holder. With balance,
