@@ -37,7 +37,7 @@ const (
 // Record sizes in bytes. A large record bypasses the commit journal, as those of no other workload do.
 const (
 	smallRecord = 500
-	largeRecord = 400 << 10
+	largeRecord = 800 << 10
 )
 
 // witness is the additional workload of a run on real disks.

@@ -106,6 +106,9 @@ func (j *Journal) Start(fileBytes int64) error {
 		err = files[1].recycle(files[1].generation, j.observe)
 	}
 	if err == nil {
+		err = j.measureQuietly(files[1])
+	}
+	if err == nil {
 		err = j.FS.SyncDir(j.dir)
 	}
 	j.mu.Lock()

@@ -38,14 +38,22 @@ func (d device) scale() int { return int(min(max(d.latency/fastLatency, 1), maxS
 const (
 	// transferBytes is what a slow disk, at 100 MB/s, transfers in fastLatency.
 	transferBytes = 24 << 10
-	// largestAppend is the highest maxAppend of any device. It is well below the 1 MiB that a replica
+	// largestAppend is the highest maxAppend of any device. It is below the 1 MiB that a replica
 	// fetches while it catches up.
-	largestAppend = transferBytes * maxScale
+	largestAppend = 768 << 10
 )
 
+// seeks reports whether the latency is that of a spinning disk.
+func (d device) seeks() bool { return d.scale() == maxScale }
+
 // maxAppend is the largest append in bytes that is cheaper to write twice than to sync: its second
-// transfer takes no longer than the latency that it saves.
-func (d device) maxAppend() int { return max(transferBytes*d.scale(), fastAppend) }
+// transfer takes no longer than the latency that it saves. A spinning disk also saves a seek.
+func (d device) maxAppend() int {
+	if d.seeks() {
+		return largestAppend
+	}
+	return max(transferBytes*d.scale(), fastAppend)
+}
 
 // maxFrame bounds the memory of uncommitted entries. A further append commits them first.
 func (d device) maxFrame() int { return fastFrame * max(d.scale()/2, 1) }

@@ -117,7 +117,7 @@ func TestBulkAppendsBypassTheJournalOfASlowDisk(t *testing.T) {
 		latency   time.Duration
 		bytes     int
 		journaled bool
-	}{{2 * time.Millisecond, 100_000, true}, {2 * time.Millisecond, 250_000, false}, {8 * time.Millisecond, 250_000, true}, {8 * time.Millisecond, 1_000_000, false}} {
+	}{{2 * time.Millisecond, 100_000, true}, {2 * time.Millisecond, 250_000, false}, {8 * time.Millisecond, 500_000, true}, {8 * time.Millisecond, 1_000_000, false}} {
 		d := newDisk(t)
 		f := d.create(0)
 		d.device.latency = c.latency
@@ -125,5 +125,36 @@ func TestBulkAppendsBypassTheJournalOfASlowDisk(t *testing.T) {
 		if err != nil || Covers(f) != c.journaled {
 			t.Errorf("%+v: journaled = %t, %v", c, Covers(f), err)
 		}
+	}
+}
+
+func TestBusyVolumeIsNotTakenForASpinningDisk(t *testing.T) {
+	for name, seeks := range map[string]bool{"cloud-3000": false, "spinning": true} {
+		synctest.Test(t, func(t *testing.T) {
+			d, timing := &disk{t: t, mem: vfs.NewMem(nil)}, disktime.NewFiles(disktime.Devices[name])
+			timed := vfs.WithFaults(d.mem, func(op vfs.Op) error { timing.Await(op); return nil })
+			d.Journal = New(timed, root, slog.New(slog.DiscardHandler), func() bool { return false })
+			must(t, errors.Join(vfs.EnsureDir(d, root), d.Replay()))
+			ctx, stop := context.WithCancel(t.Context())
+			var producers sync.WaitGroup
+			for p := range 4 {
+				f, batch := d.create(p), make([]byte, 500_000)
+				producers.Go(func() {
+					for ctx.Err() == nil {
+						_, err := f.WriteAt(batch, 0)
+						if err = errors.Join(err, f.Sync()); err != nil {
+							t.Error(err)
+							return
+						}
+					}
+				})
+			}
+			err := d.Start(1 << 20)
+			stop()
+			producers.Wait()
+			if err != nil || d.device.seeks() != seeks {
+				t.Errorf("%s has a latency of %v, %v", name, d.device.latency, err)
+			}
+		})
 	}
 }

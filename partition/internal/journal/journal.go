@@ -70,6 +70,9 @@ type Journal struct {
 	accepting     bool  // new entries; revocations are written regardless
 	err           error // why the last frame could not be written
 
+	hadLargeAppend bool // above fastAppend
+	quiet          bool // see measureQuietly; flushEnded signals its end
+
 	dirID    vfs.FileID // of dir, as Replay found it
 	detached bool       // see Detach
 	mount    uint64     // changes whenever detached does, which invalidates handles and operations in progress
@@ -109,6 +112,7 @@ func New(fsys vfs.FS, dir string, logger *slog.Logger, syncVolume func() bool) *
 
 // addLocked copies an append into the open frame. It returns false if the append bypasses the journal.
 func (j *Journal) addLocked(s *segment, position int64, data []byte) bool {
+	j.hadLargeAppend = j.hadLargeAppend || len(data) > fastAppend
 	if len(data) <= largestAppend {
 		j.appended.Notify()
 	}
@@ -205,6 +209,7 @@ func (j *Journal) awaitIdleLocked() {
 // It covers only the segments for which OnVolume is true.
 func (j *Journal) SyncVolume() bool {
 	j.mu.Lock()
+	j.awaitMeasurementLocked()
 	began := j.tick
 	j.mu.Unlock()
 	if j.writeAllTails() != nil || !j.syncVolume() || j.checkDir() != nil {

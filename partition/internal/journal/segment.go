@@ -227,6 +227,7 @@ func (s *segment) flush() error {
 	j := s.j
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	j.awaitMeasurementLocked()
 	s.awaitFlushLocked()
 	err := s.failureLocked()
 	if err != nil {
