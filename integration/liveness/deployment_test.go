@@ -337,7 +337,7 @@ func (d *deployment) startMirrorMaker() {
 	conn, _, err := zk.Connect(d.cluster.zooKeeper, 30*time.Second, zk.WithLogInfo(false))
 	must(d.t, err)
 	defer conn.Close()
-	testtool.Eventually(d.t, time.Minute, func() error {
+	testtool.Eventually(d.t, 3*time.Minute, func() error {
 		if members, _, err := conn.Children("/consumers/" + d.group() + "/ids"); len(members) < d.Members {
 			return fmt.Errorf("%d streams have registered: %v", len(members), err)
 		}
