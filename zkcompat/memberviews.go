@@ -114,7 +114,10 @@ func (c *conn) awaitHandover(path string) bool {
 	if held {
 		c.awaitGeneration()
 		for _, limit := range []time.Duration{jvmconsumer.LongHold, jvmconsumer.StartHold, jvmconsumer.BusyHold} {
-			c.awaitView(limit, func(v jvmconsumer.View) bool { return hold.Limit(v) < limit })
+			inTime := c.awaitView(limit, func(v jvmconsumer.View) bool { return hold.Limit(v) < limit })
+			if !inTime { // the client reads what there is
+				break
+			}
 		}
 	}
 	return c.ctx.Err() == nil
@@ -131,13 +134,14 @@ func (c *conn) awaitGeneration() {
 }
 
 // awaitView waits until the client's member view is ready or gone, or for limit.
-func (c *conn) awaitView(limit time.Duration, ready func(jvmconsumer.View) bool) {
+func (c *conn) awaitView(limit time.Duration, ready func(jvmconsumer.View) bool) (inTime bool) {
 	ctx, cancel := context.WithTimeout(c.ctx, limit)
 	defer cancel()
-	_ = c.s.await(ctx, func(t Tree) bool { // after the limit, the client reads what there is
+	err := c.s.await(ctx, func(t Tree) bool {
 		v, ok := c.memberView(t)
 		return !ok || ready(v)
 	})
+	return err == nil
 }
 
 // requestView passes the tracker's request to the coordinator. registration is the path of the client's

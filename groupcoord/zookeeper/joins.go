@@ -103,6 +103,7 @@ func (rq *requests) turnJoins() {
 			h.waited = !rq.mode.coordinated // a first view takes only one more log entry
 			return false
 		}
+		rq.expired = slices.DeleteFunc(rq.expired, func(memberID string) bool { return memberID == h.memberID })
 		rq.answer(h, h.result)
 		return true
 	})

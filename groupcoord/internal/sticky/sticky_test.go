@@ -85,7 +85,7 @@ func TestOnlyNewcomersTakePartitions(t *testing.T) {
 			partitions[id.TopicID{byte(i)}] = state.AllPartitions(n)
 			streams[id.TopicID{byte(i)}] = 1
 		}
-		group := Consumers{Partitions: partitions}
+		group := Consumers{Partitions: partitions, MayUseRange: rapid.Bool().Draw(t, "range")}
 		for range rapid.IntRange(1, 30).Draw(t, "changes") {
 			leaver := rapid.IntRange(0, 8).Draw(t, "leaver")
 			group.Changed = leaver >= len(group.Members)-1
@@ -94,12 +94,14 @@ func TestOnlyNewcomersTakePartitions(t *testing.T) {
 			} else {
 				group.Members = slices.Delete(group.Members, leaver, leaver+1)
 			}
+			// Where topics move together, rounding alone can leave a total wrong by more than one.
+			othersMayGain := group.MayUseRange && Copartitioned(group.Members, partitions)
 			var totals []int
 			for i, target := range group.Targets() {
 				was := group.Members[i].Target
 				both := size(slices.Concat(was, target).Sorted())
-				if group.Changed && len(was) > 0 && both > size(was) || !group.Changed && both > size(target) {
-					t.Fatalf("%v became %v", was, target)
+				if group.Changed && !othersMayGain && len(was) > 0 && both > size(was) || !group.Changed && both > size(target) {
+					t.Fatalf("a share of %d became %d, and both have %d partitions", size(was), size(target), both)
 				}
 				for topic, all := range partitions {
 					if own := len(partitionsOf(target, topic)); own > (len(all)-1)/len(group.Members)+3 {
@@ -109,7 +111,7 @@ func TestOnlyNewcomersTakePartitions(t *testing.T) {
 				group.Members[i].Target, group.Members[i].Holds = target, target
 				totals = append(totals, size(target))
 			}
-			if slices.Max(totals)-slices.Min(totals) > 1 {
+			if !group.MayUseRange && slices.Max(totals)-slices.Min(totals) > 1 {
 				t.Fatalf("uneven totals %v", totals)
 			}
 		}
