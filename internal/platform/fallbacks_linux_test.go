@@ -22,7 +22,7 @@ import (
 var allowedBy = map[string][]string{
 	"@system-service": {"Close", "Fadvise", "Fallocate", "FcntlFlock", "FcntlInt", "Fdatasync", "Flock", "Fsync", "Getrlimit", "IoctlGetWinsize", "Kill", "Poll",
 		"PrctlRetInt", "Rmdir", "SYS_CLOCK_GETTIME", "SYS_PRCTL", "Sendfile", "Setgid", "Setgroups", "Setuid", "Stat", "Statfs", "Syncfs", "Uname", "Write",
-		"Getsockname", "GetsockoptInt", "Listen", "PidfdOpen", "PidfdSendSignal", "Recvmsg", "SYS_CONNECT", "Sendmsg", "Socket", "Mmap", "Munmap"},
+		"Getsockname", "GetsockoptInt", "Listen", "PidfdOpen", "PidfdSendSignal", "Recvmsg", "SYS_CONNECT", "Sendmsg", "Socket", "Mmap", "Munmap", "SyncFileRange"},
 	"mincore":   {"SYS_MINCORE"},
 	"cachestat": {"Cachestat"},
 }
