@@ -429,12 +429,12 @@ func (c *Cluster) dial(ctx context.Context, kind byte, addr string, want id.Dire
 	if err := c.backoff.paused(key, time.Now()); err != nil {
 		return nil, Peer{}, err
 	}
-	nc, peer, err := c.dialName(ctx, addr, want, func(ctx context.Context, addr string) (net.Conn, Peer, error) {
-		nc, peer, err := c.dialAs(ctx, keys, kind, addr, want)
+	nc, peer, err := c.dialName(ctx, addr, want, func(ctx context.Context, addr string, mayBeFreed bool) (net.Conn, Peer, error) {
+		nc, peer, err := c.dialAs(ctx, keys, kind, addr, want, mayBeFreed)
 		// Anyone on the path can pretend to have no certificate, so the fallback to plaintext is allowed
 		// only while the cluster is enabling TLS. errPlain implies that keys is not nil.
 		if peerLacksCertificate := errors.Is(err, errPlain); peerLacksCertificate && keys.Plain == trust.PlainSpoken {
-			return c.dialAs(ctx, nil, kind, addr, want)
+			return c.dialAs(ctx, nil, kind, addr, want, mayBeFreed)
 		}
 		return nc, peer, err
 	})
@@ -451,7 +451,7 @@ func (c *Cluster) dial(ctx context.Context, kind byte, addr string, want id.Dire
 }
 
 // dialAs makes one attempt: over TLS with keys, or in plaintext if they are nil.
-func (c *Cluster) dialAs(ctx context.Context, keys *trust.Keys, kind byte, addr string, want id.DirectoryID) (net.Conn, Peer, error) {
+func (c *Cluster) dialAs(ctx context.Context, keys *trust.Keys, kind byte, addr string, want id.DirectoryID, mayBeFreed bool) (net.Conn, Peer, error) {
 	connect, cancel := context.WithTimeout(ctx, c.cfg.DialTimeout)
 	defer cancel()
 	raw, err := c.cfg.Dial(connect, addr)
@@ -459,7 +459,7 @@ func (c *Cluster) dialAs(ctx context.Context, keys *trust.Keys, kind byte, addr 
 		return nil, Peer{}, connectError{err}
 	}
 	stop := context.AfterFunc(ctx, func() { raw.Close() })
-	nc, peer, err := c.clientHandshake(ctx, raw, keys, kind, want)
+	nc, peer, err := c.clientHandshake(ctx, raw, keys, kind, want, mayBeFreed)
 	if !stop() && err == nil {
 		err = ctx.Err()
 	}
@@ -478,22 +478,26 @@ func (c *Cluster) dialAs(ctx context.Context, keys *trust.Keys, kind byte, addr 
 
 // clientHandshake is the dialer's side of handshake. want is the expected directory, or "" for any.
 // Each round trip gets its own DialTimeout.
-func (c *Cluster) clientHandshake(ctx context.Context, nc net.Conn, keys *trust.Keys, kind byte, want id.DirectoryID) (net.Conn, Peer, error) {
+func (c *Cluster) clientHandshake(ctx context.Context, nc net.Conn, keys *trust.Keys, kind byte, want id.DirectoryID, mayBeFreed bool) (net.Conn, Peer, error) {
+	asked := want
+	if mayBeFreed { // a new node that is asked for a member takes itself for that member (SoughtBy)
+		asked = ""
+	}
 	self := c.Self()
 	nextTrip := func() { _ = nc.SetDeadline(time.Now().Add(c.cfg.DialTimeout)) }
 	var certificate *trust.Card
 	if keys != nil {
 		nextTrip()
 		var err error
-		if nc, certificate, err = c.secure(ctx, nc, keys); err != nil {
+		if nc, certificate, err = c.secure(ctx, nc, keys, mayBeFreed); err != nil {
 			if nc != nil && errors.Is(err, errPlain) { // lets a node with an empty directory record SoughtBy
-				err = errors.Join(err, writeHello(nc, kind, want, self))
+				err = errors.Join(err, writeHello(nc, kind, asked, self))
 			}
 			return nil, Peer{}, err
 		}
 	}
 	nextTrip()
-	if err := writeHello(nc, kind, want, self); err != nil {
+	if err := writeHello(nc, kind, asked, self); err != nil {
 		return nil, Peer{}, err
 	}
 	identity, err := readWelcome(nc)

@@ -169,7 +169,7 @@ func TestDialsDoNotWaitForDNS(t *testing.T) {
 	for name, dns := range map[string]struct {
 		ip    string
 		delay time.Duration
-	}{"slow": {ipB, 5 * time.Second}, "silent": {"", 10 * time.Second}, "failing": {"", 0}} {
+	}{"slow": {ipB, 5 * time.Second}, "silent": {"", 10 * time.Second}, "failing": {"", 0}, "without the record": {noSuchHost, 0}} {
 		onSite(t, func(t *testing.T, s *site) {
 			a, b := s.start("a", ipA), s.start("b", ipB)
 			s.wantProbe("healthy", a, nil)
@@ -217,7 +217,7 @@ func TestNameFollowsANodeWhoseIPAddressWasReassigned(t *testing.T) {
 	})
 }
 
-func TestFreedIPAddressIsNotDialed(t *testing.T) {
+func TestNodeAtAFreedIPAddressIsNotTakenForTheMember(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		a, b := s.start("a", ipA), s.start("b", ipB)
 		s.wantProbe("at first", a, nil)
@@ -232,6 +232,33 @@ func TestFreedIPAddressIsNotDialed(t *testing.T) {
 		s.wantProbe("after a restart", s.start("a", ipA, func(c *Config) { c.KnownIPs = a.KnownIPs() }), ErrUnreachable)
 		if unrelated.sought.Load() != nil {
 			t.Error("the node at the freed address was taken for the member")
+		}
+	})
+}
+
+func TestOtherClusterAtAFreedIPAddressSeesNoConflict(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		otherCA, err := trust.SharedAuthority("other", "other")
+		if err != nil {
+			t.Fatal(err)
+		}
+		a, b := s.start("a", ipA), s.start("b", ipB)
+		s.wantProbe("at first", a, nil)
+		b.Stop()
+		s.resolveB(noSuchHost, 0)
+		for name, change := range map[string]func(*Config){
+			"new":         func(c *Config) { c.ClusterID, c.Keys = "", nil },
+			"initialized": func(c *Config) { c.ClusterID, c.Keys = "other", signed(t, otherCA, "c", time.Now()) },
+		} {
+			member := s.start("a", ipOther, func(c *Config) { c.KnownIPs = a.KnownIPs() })
+			unrelated := s.start("c", ipB, change)
+			s.wantProbe(name, member, ErrUnreachable)
+			synctest.Wait()
+			if m, found := unrelated.LastMisdial(); found {
+				t.Errorf("the %s node has recorded %+v", name, m)
+			}
+			member.Stop()
+			unrelated.Stop()
 		}
 	})
 }

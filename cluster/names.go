@@ -15,7 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// Names are resolved in the background. While DNS fails to answer, a member is dialed at the IP address
+// Names are resolved in the background. While DNS returns no address, a member is dialed at the IP address
 // where it last responded. The handshake proves who is there. See "Host names" in docs/design/peers.md.
 
 const (
@@ -31,15 +31,16 @@ const (
 
 // hostName is what is known about the host in one "host:port".
 type hostName struct {
-	host  string
-	saved string // from Config.KnownIPs; tried only while DNS has no answer
+	host string
 
-	mu      sync.Mutex
-	good    string               // the IP at which the member last completed a handshake, or ""
-	failed  map[string]time.Time // when each IP last failed, unless it has succeeded since
-	running chan struct{}        // closed when the lookup ends; nil unless one runs
-	began   time.Time            // of the latest lookup
-	last    lookup               // the latest that has ended
+	mu       sync.Mutex
+	saved    string               // from Config.KnownIPs; tried only while DNS returns no address
+	unlisted bool                 // the latest dial found the member although DNS denies that its host exists
+	good     string               // the IP at which the member last completed a handshake, or ""
+	failed   map[string]time.Time // when each IP last failed, unless it has succeeded since
+	running  chan struct{}        // closed when the lookup ends; nil unless one runs
+	began    time.Time            // of the latest lookup
+	last     lookup               // the latest that has ended
 }
 
 type lookup struct {
@@ -49,10 +50,11 @@ type lookup struct {
 	ended time.Time
 }
 
-// answered reports whether DNS gave an answer, which may be that the host does not exist.
-func (l lookup) answered() bool {
+// notFound reports whether DNS denies that the host exists. Either the member has given up its address, as a
+// stopped container does, or the name server lacks the record or the zone.
+func (l lookup) notFound() bool {
 	dns, ok := errors.AsType[*net.DNSError](l.err)
-	return len(l.ips) > 0 || ok && dns.IsNotFound
+	return ok && dns.IsNotFound
 }
 
 // refreshName returns the state of a host name, and starts a lookup unless one runs.
@@ -107,16 +109,17 @@ func (n *hostName) awaitLookup(ctx context.Context, limit time.Duration) {
 // candidates is a snapshot of a hostName for one dial.
 type candidates struct {
 	lookup
-	current bool     // no lookup is pending
-	good    string   // see hostName
-	all     []string // to try; the last to have failed comes last, so a silent one cannot use up every dial
+	current  bool     // no lookup is pending
+	good     string   // see hostName
+	unlisted bool     // see hostName
+	all      []string // to try; the last to have failed comes last, so a silent one cannot use up every dial
 }
 
 func (n *hostName) candidates() candidates {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	c := candidates{lookup: n.last, current: n.running == nil, good: n.good, all: slices.Clone(n.last.ips)}
-	if remembered := cmp.Or(n.good, n.saved); remembered != "" && !n.last.answered() {
+	c := candidates{lookup: n.last, current: n.running == nil, good: n.good, unlisted: n.unlisted, all: slices.Clone(n.last.ips)}
+	if remembered := cmp.Or(n.good, n.saved); remembered != "" && len(c.all) == 0 {
 		c.all = []string{remembered}
 	}
 	if i := slices.Index(c.all, n.good); i > 0 {
@@ -139,10 +142,15 @@ func (n *hostName) record(ip string, isMember bool, err error) {
 	} else if reassigned && ip == n.good {
 		n.good = ""
 	}
+	if reassigned && ip == n.saved && n.last.notFound() {
+		n.saved = ""
+	}
+	n.unlisted = err == nil && isMember && n.last.notFound()
 }
 
 // connectFunc connects to "ip:port" and performs a handshake. A failure to connect is a connectError.
-type connectFunc func(ctx context.Context, addr string) (net.Conn, Peer, error)
+// If mayBeFreed is set, an unrelated node may have the address, and must not conclude that it is expected there.
+type connectFunc func(ctx context.Context, addr string, mayBeFreed bool) (net.Conn, Peer, error)
 
 // connectError means that no TCP connection was established.
 type connectError struct{ error }
@@ -154,18 +162,18 @@ func (e connectError) Unwrap() error { return e.error }
 func (c *Cluster) dialName(ctx context.Context, addr string, want id.DirectoryID, connect connectFunc) (net.Conn, Peer, error) {
 	host, port, _ := net.SplitHostPort(addr) // connect reports a malformed address
 	if _, err := netip.ParseAddr(host); err == nil || host == "" || c.cfg.Lookup == nil {
-		return connect(ctx, addr)
+		return connect(ctx, addr, false)
 	}
 	name := c.refreshName(addr, host)
 	name.awaitLookup(ctx, c.cfg.DialTimeout)
 	known := name.candidates()
 	won, failures := firstToConnect(ctx, known.all, func(ctx context.Context, ip string) attempt {
-		nc, peer, err := connect(ctx, net.JoinHostPort(ip, port))
+		nc, peer, err := connect(ctx, net.JoinHostPort(ip, port), known.notFound())
 		isMember := want != "" || peer.Addr == addr
 		if !errors.Is(err, context.Canceled) {
 			name.record(ip, isMember, err)
 		}
-		if err == nil && !isMember && !known.answered() { // another node has the remembered address
+		if err == nil && !isMember && len(known.ips) == 0 { // another node has the remembered address
 			nc.Close()
 			return attempt{ip: ip}
 		}
@@ -247,7 +255,7 @@ func (c candidates) explain(failures map[string]error, mayHaveMoved bool) error 
 		case errors.Is(err, context.DeadlineExceeded):
 			timeout = err
 		case !errors.As(err, new(connectError)):
-			if inDNS || ip == c.good {
+			if inDNS || ip == c.good && !c.notFound() {
 				handshake = cmp.Or(handshake, err)
 			}
 		case !isRefused(err):
@@ -285,6 +293,7 @@ func (c *Cluster) Warnings() []string {
 		n := c.names[addr]
 		switch known := n.candidates(); {
 		case len(known.all) == 0 || time.Since(known.ended) > lookupProblemLifetime:
+		case known.notFound() && !known.unlisted: // a stopped container has no record
 		case known.err != nil:
 			return []string{fmt.Sprintf("this node cannot resolve %s (%v)%s", n.host, known.err, consequence)}
 		case known.took > c.cfg.DialTimeout:

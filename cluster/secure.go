@@ -205,24 +205,39 @@ func isDisconnect(err error) bool {
 var errPlain = errors.New("the remote node has no certificate: its cluster does not use TLS, or it belongs to no cluster yet")
 
 // secure performs the client TLS handshake, and verifies the server's certificate.
-func (c *Cluster) secure(ctx context.Context, nc net.Conn, keys *trust.Keys) (net.Conn, *trust.Card, error) {
+func (c *Cluster) secure(ctx context.Context, nc net.Conn, keys *trust.Keys, mayBeFreed bool) (net.Conn, *trust.Card, error) {
+	conf := keys.Client(c.cfg.Directory)
+	if mayBeFreed { // another cluster that sees this node's certificate reports a conflict (LastMisdial)
+		conf.VerifyConnection = func(state tls.ConnectionState) error {
+			_, err := c.verifyServer(keys, state.PeerCertificates)
+			if errors.Is(err, ErrOtherCluster) {
+				return err
+			}
+			return nil
+		}
+	}
 	w := &wire{Conn: nc}
-	s := secured{tls.Client(w, keys.Client(c.cfg.Directory)), w}
+	s := secured{tls.Client(w, conf), w}
 	if err := s.HandshakeContext(ctx); err != nil {
 		if isDisconnect(err) {
 			err = fmt.Errorf("%w (%w)", errPlain, err) // builds without TLS support just disconnect
 		}
 		return nil, nil, err
 	}
-	shown := s.ConnectionState().PeerCertificates
+	card, err := c.verifyServer(keys, s.ConnectionState().PeerCertificates)
+	return s, card, err
+}
+
+// verifyServer verifies the certificates of a dialed node.
+func (c *Cluster) verifyServer(keys *trust.Keys, shown []*x509.Certificate) (*trust.Card, error) {
 	if trust.IsBlank(shown) {
-		return s, nil, errPlain
+		return nil, errPlain
 	}
 	card, err := c.readCertificate(keys, shown)
 	if errors.Is(err, trust.ErrUntrusted) && !errors.Is(err, trust.ErrOtherAuthority) {
-		return nil, nil, fmt.Errorf("%w: %w", ErrOtherCluster, err)
+		return nil, fmt.Errorf("%w: %w", ErrOtherCluster, err)
 	}
-	return s, &card, err
+	return &card, err
 }
 
 // receive detects TLS, verifies the dialer's certificate and reads the connection kind. The Card is
@@ -361,7 +376,7 @@ var errTokenRefused = errors.New("connection closed without a response: the join
 func (c *Cluster) AskToJoin(ctx context.Context, addr, fingerprint string, question []byte) (answer []byte, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*c.cfg.DialTimeout)
 	defer cancel()
-	nc, _, err := c.dialName(ctx, addr, "", func(ctx context.Context, addr string) (net.Conn, Peer, error) {
+	nc, _, err := c.dialName(ctx, addr, "", func(ctx context.Context, addr string, _ bool) (net.Conn, Peer, error) {
 		nc, err := c.cfg.Dial(ctx, addr)
 		if err != nil {
 			return nil, Peer{}, connectError{err}
