@@ -192,6 +192,8 @@ func TestOutdatedIPAddressIsNoProofOfDeath(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		a, b := s.start("a", ipA), s.start("b", ipB)
 		s.wantProbe("at first", a, nil)
+		s.resolveB(ipOther, 0)
+		s.wantProbe("with a wrong record", a, nil)
 		b.Stop()
 		s.resolveB("", 0)
 		b = s.start("b", ipOther)

@@ -15,7 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// Names are resolved in the background. While DNS returns no address, a member is dialed at the IP address
+// Names are resolved in the background. If DNS does not lead to a member, it is dialed at the IP address
 // where it last responded. The handshake proves who is there. See "Host names" in docs/design/peers.md.
 
 const (
@@ -125,8 +125,16 @@ func (n *hostName) candidates() candidates {
 	if i := slices.Index(c.all, n.good); i > 0 {
 		c.all[0], c.all[i] = c.all[i], c.all[0]
 	}
+	if n.good != "" && !slices.Contains(c.all, n.good) { // the record may be wrong
+		c.all = append(c.all, n.good)
+	}
 	slices.SortStableFunc(c.all, func(a, b string) int { return n.failed[a].Compare(n.failed[b]) })
 	return c
+}
+
+// contradicts reports whether DNS has answered, and not with ip.
+func (l lookup) contradicts(ip string) bool {
+	return l.notFound() || len(l.ips) > 0 && !slices.Contains(l.ips, ip)
 }
 
 // record takes the outcome of a dial. isMember means that the node with this name has responded.
@@ -168,12 +176,12 @@ func (c *Cluster) dialName(ctx context.Context, addr string, want id.DirectoryID
 	name.awaitLookup(ctx, c.cfg.DialTimeout)
 	known := name.candidates()
 	won, failures := firstToConnect(ctx, known.all, func(ctx context.Context, ip string) attempt {
-		nc, peer, err := connect(ctx, net.JoinHostPort(ip, port), known.notFound())
+		nc, peer, err := connect(ctx, net.JoinHostPort(ip, port), known.contradicts(ip))
 		isMember := want != "" || peer.Addr == addr
 		if !errors.Is(err, context.Canceled) {
 			name.record(ip, isMember, err)
 		}
-		if err == nil && !isMember && len(known.ips) == 0 { // another node has the remembered address
+		if err == nil && !isMember && !slices.Contains(known.ips, ip) { // another node has the remembered address
 			nc.Close()
 			return attempt{ip: ip}
 		}
@@ -250,10 +258,12 @@ func (c candidates) explain(failures map[string]error, mayHaveMoved bool) error 
 	var handshake, timeout, refused, other error
 	for _, ip := range c.all {
 		err, inDNS := failures[ip], slices.Contains(c.ips, ip)
+		superseded := !inDNS && len(c.ips) > 0
 		switch {
 		case err == nil:
 		case errors.Is(err, context.DeadlineExceeded):
 			timeout = err
+		case superseded:
 		case !errors.As(err, new(connectError)):
 			if inDNS || ip == c.good && !c.notFound() {
 				handshake = cmp.Or(handshake, err)
