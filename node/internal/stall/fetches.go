@@ -48,10 +48,15 @@ func (a activity) or(b activity) activity {
 // ledPartition is a partition that this broker leads, in one sample.
 type ledPartition struct {
 	log      Log
-	bySender map[sender]activity
+	bySender map[sender]activity // nil until it is needed
 }
 
-func (p *ledPartition) activityOf(senders []sender) (sum activity) {
+// activityOf sums up the senders' fetches of a partition that this broker leads.
+func (x *fetchIndex) activityOf(tp id.TopicPartition, senders []sender) (sum activity) {
+	p := x.partition(tp)
+	if p.bySender == nil {
+		p.bySender = x.summarize(tp, p.log)
+	}
 	for _, s := range senders {
 		sum = sum.or(p.bySender[s])
 	}
@@ -115,7 +120,7 @@ func (x *fetchIndex) partition(tp id.TopicPartition) *ledPartition {
 	}
 	log, leads := x.sample.Log(tp)
 	if leads {
-		p = &ledPartition{log: log, bySender: x.summarize(tp, log)}
+		p = &ledPartition{log: log}
 	}
 	x.partitions[tp] = p
 	return p

@@ -29,22 +29,17 @@ type position struct {
 }
 
 // advance applies a sample. A repeated commit or fetch of the same offset is no move.
-func (p *position) advance(s Sample, led *ledPartition, r *reader) {
+func (p *position) advance(s Sample, log Log, fetches activity, r *reader) {
 	before := *p
-	fetches := led.activityOf(r.senders)
-	p.sampledAt = s.Now
 	p.reader = r
 	p.fetched = fetches.fetched
 	if fetches.moved {
 		p.fetchedTo = fetches.movedTo
 	}
-	p.committed = -1
-	if o, ok := s.View.Offset(p.group, p.Topic, p.Partition); ok {
-		p.committed = o.Offset
-	}
-	next := max(p.committed, led.log.Start)
-	p.lag = int64(led.log.HighWatermark - next)
-	p.waiting = next < led.log.LastStable && !fetches.atEnd
+	p.committed = p.committedIn(s)
+	next := max(p.committed, log.Start)
+	p.lag = int64(log.HighWatermark - next)
+	p.waiting = next < log.LastStable && !fetches.atEnd
 
 	moved := before.reader != nil && (p.committed != before.committed || p.fetchedTo != before.fetchedTo)
 	if moved {
@@ -56,6 +51,20 @@ func (p *position) advance(s Sample, led *ledPartition, r *reader) {
 	if !before.isAbandoned() || !p.isAbandoned() {
 		p.abandonedSince = s.Now
 	}
+}
+
+func (p *position) committedIn(s Sample) id.Offset {
+	if o, ok := s.View.Offset(p.group, p.Topic, p.Partition); ok {
+		return o.Offset
+	}
+	return -1
+}
+
+// isAtRest reports whether the group has committed every record, and has no move here that could still count
+// for another partition.
+func (p *position) isAtRest(s Sample, log Log) bool {
+	wasQuiet := p.reader != nil && !p.waiting && (p.movedAt == 0 || s.Now-p.movedAt > stalledAfter)
+	return wasQuiet && max(p.committed, log.Start) >= log.LastStable && p.committedIn(s) == p.committed
 }
 
 func (p *position) isAbandoned() bool {

@@ -111,7 +111,8 @@ func (d *Detector) Check(s Sample) {
 	d.last.Store(result)
 }
 
-// advance returns each live group's position in each subscribed partition that is led here, in order.
+// advance returns each live group's position in each subscribed partition that is led here, in order. It
+// omits the groups whose positions are all at rest, because finding their readers is most of the cost.
 func (d *Detector) advance(s Sample) []*position {
 	fetches := newFetchIndex(s, d.fetches)
 	ordered := make([]*position, 0, len(d.positions))
@@ -119,14 +120,11 @@ func (d *Detector) advance(s Sample) []*position {
 		d.positions = map[groupPartition]*position{}
 	}
 	for g := range s.View.Groups {
-		var readers *readers // resolved only if a partition is led here
+		first, atRest := len(ordered), true
 		for _, tp := range subscribedPartitions(s.View, g) {
 			led := fetches.partition(tp)
 			if led == nil {
 				continue
-			}
-			if readers == nil {
-				readers = new(readersOf(s.View, g, fetches))
 			}
 			key := groupPartition{g.Name, tp}
 			p := d.positions[key]
@@ -134,8 +132,18 @@ func (d *Detector) advance(s Sample) []*position {
 				p = &position{groupPartition: key, fetchedTo: -1}
 				d.positions[key] = p
 			}
-			p.advance(s, led, readers.of(tp))
+			p.sampledAt = s.Now
+			atRest = atRest && p.isAtRest(s, led.log)
 			ordered = append(ordered, p)
+		}
+		if atRest {
+			ordered = ordered[:first]
+			continue
+		}
+		readers := readersOf(s.View, g, fetches)
+		for _, p := range ordered[first:] {
+			r := readers.of(p.TopicPartition)
+			p.advance(s, fetches.partition(p.TopicPartition).log, fetches.activityOf(p.TopicPartition, r.senders), r)
 		}
 	}
 	maps.DeleteFunc(d.positions, func(_ groupPartition, p *position) bool { return p.sampledAt != s.Now })
