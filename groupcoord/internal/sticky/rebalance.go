@@ -102,12 +102,30 @@ func (p problem) moveTo(receives []bool, byTopic bool) []*bundle {
 		return lighter(to.load, len(o.to.topics), o.from.load, -len(o.to.topics))
 	}
 	if byTopic {
+		refill(bundles)
 		donate(donors, func(o offer, to *share) bool { return o.from.canSpare() && to.short() })
 		donate(donors, func(o offer, to *share) bool { return o.from.canSpare() && to.hasRoom() && evensOut(o, to) })
 	} else {
 		donate(donors, evensOut)
 	}
 	return bundles
+}
+
+// refill assigns each filled bundle's free partitions again. The first fill could not know what the later
+// bundles would add to the members' totals.
+func refill(bundles []*bundle) {
+	for _, b := range bundles {
+		isFree := make(map[int32]bool, len(b.free))
+		for _, n := range b.free {
+			isFree[n] = true
+		}
+		for _, s := range b.shares {
+			for len(s.partitions) > 0 && isFree[s.partitions[len(s.partitions)-1]] {
+				b.take(s)
+			}
+		}
+		b.fill()
+	}
 }
 
 // spread returns the largest difference between two members' partitions per stream.
