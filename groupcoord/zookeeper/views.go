@@ -184,9 +184,9 @@ func (vs *views) partitionSet(byName map[string][]int32) state.PartitionSet {
 
 // reconcileMembers moves each member's view as far toward its target as the owner znodes allow.
 func (vs *views) reconcileMembers(members []*viewMember) {
-	held := map[state.TopicIDPartition]bool{}
+	held, early := map[state.TopicIDPartition]bool{}, vs.notYetNeeded(members)
 	for _, m := range members {
-		vs.revoke(m)
+		vs.revoke(m, early)
 		union(m.Assigned, m.Revoking).Each(func(p state.TopicIDPartition, _ int32) { held[p] = true })
 	}
 	for _, m := range members {
@@ -206,11 +206,24 @@ func (vs *views) awaitsTakeover() bool {
 	return true
 }
 
+// notYetNeeded returns the targets of the members that own nothing and wait for a Kafka-protocol member.
+func (vs *views) notYetNeeded(members []*viewMember) (early state.PartitionSet) {
+	head, ok := vs.View.Group(vs.name)
+	isHeld := func(p state.TopicIDPartition) bool { return ok && head.Holder(p.Topic, p.Partition) != nil }
+	for _, m := range members {
+		if len(m.owned) == 0 && count(m.Target, isHeld) > 0 {
+			early = union(early, m.Target)
+		}
+	}
+	return early
+}
+
 // revoke takes the partitions out of a member's view that its target lacks, and ends the revocations
-// that it has acknowledged.
-func (vs *views) revoke(m *viewMember) {
+// that it has acknowledged. The member continues to read those in early.
+func (vs *views) revoke(m *viewMember, early state.PartitionSet) {
+	stays := func(p state.TopicIDPartition) bool { return m.Target.Has(p) || early.Has(p) && m.was.Assigned.Has(p) }
 	unclaimedSurplus := func(p state.TopicIDPartition) bool {
-		return !m.Target.Has(p) && !m.owned.Has(p) && vs.topicName(p.Topic) != ""
+		return !stays(p) && !m.owned.Has(p) && vs.topicName(p.Topic) != ""
 	}
 	mayClaimSurplus := !m.joining && count(m.Assigned, unclaimedSurplus) > 0
 	if mayClaimSurplus {
@@ -227,12 +240,12 @@ func (vs *views) revoke(m *viewMember) {
 		m.surplusSince = core.Never
 	}
 	holds := union(m.Assigned, filter(m.Revoking, m.owned.Has))
-	m.Revoking = filter(holds, func(p state.TopicIDPartition) bool { return !m.Target.Has(p) && m.owned.Has(p) })
+	m.Revoking = filter(holds, func(p state.TopicIDPartition) bool { return !stays(p) && m.owned.Has(p) })
 	m.Assigned = filter(holds, func(p state.TopicIDPartition) bool {
 		// A classic member can take a partition while its holder is unregistered. If the holder returns
 		// with its view, it can never claim the partition, and the view would block the group's conversion.
 		lost := !m.owned.Has(p) && vs.View.Holding(vs.name, vs.topicName(p.Topic), p.Partition).ByMember()
-		return !lost && (m.Target.Has(p) || mayClaimSurplus && unclaimedSurplus(p))
+		return !lost && (stays(p) || mayClaimSurplus && unclaimedSurplus(p))
 	})
 }
 
