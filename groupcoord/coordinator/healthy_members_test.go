@@ -26,3 +26,21 @@ func TestConsumersKeepReadingWhileANewcomerWaits(t *testing.T) {
 		}
 	}
 }
+
+// A join that leaves no partition unread does not show partial maps to the listeners of running consumers.
+func TestJoinAloneCausesNoInterimGeneration(t *testing.T) {
+	for _, kind := range []string{classicKind, consumerKind} {
+		a := newFleet(t, state.AssignByClient, 12)
+		a.launchInTurn(zooKeeperKind, kind)
+		a.members[0].needsAll = true
+		a.setHung("M0", true)
+		a.launch(zooKeeperKind)
+		a.wantUnreadAtMost(0, 30*time.Second)
+		a.setHung("M0", false)
+		a.pass(5 * time.Second)
+		a.wantShares(4, 4)
+		if a.failures > 0 {
+			t.Errorf("%s: %d attempts failed", kind, a.failures)
+		}
+	}
+}

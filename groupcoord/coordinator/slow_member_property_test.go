@@ -206,7 +206,9 @@ func TestSlowMemberDelaysOnlyItsOwnPartitions(t *testing.T) {
 			}
 			fail("%v was unread for %v while %s hung\n%s", tp, unread[tp], hung, start)
 		}
-		if slices.ContainsFunc(a.members, func(m *zkMember) bool { return m.act == actJoining }) {
+		// With the shared view, a newcomer may wait as long as every partition has a reader.
+		mayWait := !hasViews() && len(a.readers()) == len(a.allPartitions())
+		if !mayWait && slices.ContainsFunc(a.members, func(m *zkMember) bool { return m.act == actJoining }) {
 			fail("a registration waits for %s", hung)
 		}
 

@@ -26,7 +26,7 @@ const busyAfter = 6 * time.Second
 // releasedReason explains the generation that ends the wait.
 const releasedReason = "the Kafka-protocol members have released their partitions"
 
-// needsInterim reports whether a consumer or a partition has waited for busyAfter.
+// needsInterim reports whether a partition may have been unread for busyAfter.
 func (bt *batch) needsInterim(since time.Duration) bool {
 	head, ok := bt.View.Group(bt.name)
 	if !ok || !head.Consumer || bt.View.Level() < state.GroupFactsLevel {
@@ -38,7 +38,8 @@ func (bt *batch) needsInterim(since time.Duration) bool {
 		return false
 	}
 	isNew := func(memberID string) bool { return bt.gen.shownKey(memberID) != bt.live.regs[memberID].key }
-	return slices.ContainsFunc(bt.live.want.members, isNew) ||
+	isIntact := bt.gen.row != nil && bt.gen.row.Complete && bt.gen.row.Placeholders() // a join alone is not worth partial maps
+	return !isIntact && slices.ContainsFunc(bt.live.want.members, isNew) ||
 		bt.gen.row != nil && (slices.ContainsFunc(bt.gen.row.Members, bt.hasLeft) || bt.gen.row.Complete && bt.leavesPartitionUnread())
 }
 
