@@ -74,7 +74,7 @@ describe = echo '$(1)'; for target in $(2); do \
 
 help: ## print the main targets
 	@$(call describe,Try it,build run demo demo-migrate)
-	@$(call describe,Test it,test lint chaos simulate)
+	@$(call describe,Test it,test lint chaos compare simulate)
 	@$(call describe,More,bench dist help-all)
 
 help-all: ## print all targets, with their variables
@@ -190,16 +190,31 @@ lint: ## check formatting, vet, staticcheck, vulnerabilities, API compatibility,
 	@$(GO) run ./tools/largest
 
 # The application's shell expands its variables, so make must not. Both $NAME and $$NAME work.
-unexport APP
+unexport APP RESULTS
 chaos: export CHAOS_APP := $(subst $$$$,$$,$(value APP))
-chaos: ## inject faults into a cluster or your application, and verify the results (APP='command' or WAIT=1, TOPIC=name INPUT=file; SCENARIO=file, S09 or all; SEED=1 TIME=10m FAULTS=kill,freeze RATE=200, KAFKA=1.1.1 or 4.4, DISK=ext4 or xfs, SET=key=value)
+# $(call verbatim,NAME) passes a variable of the command line to the runner, without expanding it.
+verbatim = $(if $(filter command,$(origin $(1))),'$(1)=$(subst ','\'',$(subst $$$$,$$,$(value $(1))))')
+comma := ,
+.PHONY: chaos-runner compare
+chaos-runner:
+	$(GO) build -ldflags '-s -w -X main.version=$(VERSION)' -o bin/chaos ./integration/chaos
+
+chaos: chaos-runner ## inject faults into a cluster or your application, and verify the results (APP='command' or WAIT=1, TOPIC=name INPUT=file PRODUCES=topic RESULTS='command' FILTER=regexp ID=regexp ALLOW=check; AGAINST=kafka-1.1.1,0.6.0 ADOPTED=1.1.1; SCENARIO=file, S09 or all; SEED=1 TIME=10m FAULTS=kill,freeze RATE=200, KAFKA=1.1.1 or 4.4, DISK=ext4 or xfs, SET=key=value)
 	$(if $(filter ext4 xfs,$(DISK)),@[ "$$(id -u)" != 0 ] || tools/fetch.sh mkfs.$(DISK))
 	$(if $(KAFKA),@tools/fetch.sh kafka-$(or $(filter 1.1.1,$(KAFKA)),4.4))
 	$(if $(findstring examples/console-consumer,$(SCENARIO)),@tools/fetch.sh kafka-0.8.2.2)
-	$(if $(findstring examples/commit-first,$(SCENARIO)),@tools/fetch.sh venv)
+	$(if $(findstring chaos/examples/,$(subst examples/console-consumer,,$(SCENARIO))),@tools/fetch.sh venv)
+	$(if $(findstring chaos/comparisons/,$(SCENARIO)),@tools/fetch.sh venv kafka-1.1.1)
+	@$(foreach kafka,$(filter kafka-1.1.1 kafka-4.4,$(subst $(comma), ,$(AGAINST))),tools/fetch.sh $(kafka) &&) true
 	$(if $(findstring backup,$(filter-out %.yaml %.yml %.json,$(SCENARIO))),@tools/fetch.sh kafka-0.8.2.2 classes seaweedfs)
-	$(GO) run -ldflags '-X main.version=$(VERSION)' ./integration/chaos $(if $(SEED),-seed $(SEED)) $(if $(TIME),-time $(TIME)) $(if $(FAULTS),-faults $(FAULTS)) $(if $(SCENARIO),-scenario '$(SCENARIO)') $(if $(RATE),-rate $(RATE)) \
-		$(if $(value APP),-app "$$CHAOS_APP") $(if $(WAIT),-wait) $(if $(TOPIC),-topic '$(TOPIC)') $(if $(INPUT),-input '$(INPUT)') $(if $(KAFKA),-kafka=$(KAFKA)) $(if $(DISK),-disk $(DISK)) $(if $(SET),-set '$(SET)')
+	@bin/chaos $(if $(SEED),-seed $(SEED)) $(if $(TIME),-time $(TIME)) $(if $(FAULTS),-faults $(FAULTS)) $(if $(SCENARIO),-scenario '$(SCENARIO)') $(if $(RATE),-rate $(RATE)) \
+		$(if $(value APP),-app "$$CHAOS_APP") $(if $(WAIT),-wait) $(if $(TOPIC),-topic '$(TOPIC)') $(if $(INPUT),-input '$(INPUT)') $(if $(KAFKA),-kafka=$(KAFKA)) $(if $(DISK),-disk $(DISK)) $(if $(SET),-set '$(SET)') \
+		$(if $(AGAINST),-against '$(AGAINST)') $(foreach name,ADOPTED PRODUCES RESULTS FILTER ID ALLOW,$(call verbatim,$(name)))
+
+LAST_RELEASE = $(shell awk 'END { print $$1 }' internal/testtool/releases/releases.txt)
+COMPARISONS = $(if $(PLANS),$(PLANS:%=integration/chaos/comparisons/%.yaml),$(wildcard integration/chaos/comparisons/*.yaml))
+compare: ## run ordinary events on this build, the last release and Kafka 1.1.1, and fail where this build is clearly worse (PLANS="crash deploy" AGAINST=0.5.0)
+	@$(MAKE) --no-print-directory chaos SCENARIO=$(subst $() ,$(comma),$(COMPARISONS)) AGAINST='$(or $(AGAINST),$(LAST_RELEASE)$(comma)kafka-1.1.1)'
 
 simulate: ## run clusters in virtual time under combined faults until a rule is broken (SEED=1 TIME=10m or VIRTUAL=10h; FAULTS=3,8 selects events of one seed; REPLAY=file, SET=key=value; MODEL=1 aims at leases, elections and ISR changes)
 	$(GO) run ./integration/simulate $(if $(MODEL),-protocol) $(if $(SEED),-seed $(SEED)) $(if $(TIME),-time $(TIME)) $(if $(VIRTUAL),-virtual $(VIRTUAL)) $(if $(FAULTS),-faults $(FAULTS)) $(if $(REPLAY),-replay $(REPLAY)) $(if $(SET),-set '$(SET)')
@@ -290,7 +305,7 @@ bench-migrate: ## compare a switch and a manual adoption with restarts of Kafka 
 	@tools/fetch.sh kafka-1.1.1 kafka-2.8.2 kafka-3.9.1
 	$(GO) test ./bench/migrate $(ONCE) $(BENCH)
 
-dist: ## build archives, deb and rpm packages, container images, the Helm chart, an SBOM and checksums in dist/ (ONLY=linux/amd64)
+dist: ## build archives, deb and rpm packages, container images, the Helm chart, the chaos runner, an SBOM and checksums in dist/ (ONLY=linux/amd64)
 	cd tools/dist && $(GO) run . -pgo $(PGO) $(if $(ONLY),-only $(ONLY))
 
 generate: ## regenerate Protobuf code and the pages in docs/reference; CI fails when they are stale

@@ -46,7 +46,8 @@ type chaos struct {
 
 	verdict   verify.Verdict
 	appResult apps.Result
-	completed []string // the IDs of the checks that ran
+	measures  []audit.Measure // of the cluster, in a comparison
+	completed []string        // the IDs of the checks that ran
 }
 
 func (c *chaos) ran(ids ...string) { c.completed = append(c.completed, ids...) }
@@ -65,7 +66,7 @@ func (c *chaos) run(ctx context.Context) report {
 
 func (c *chaos) execute(ctx context.Context) {
 	c.prepareResults()
-	fmt.Println("building and starting the brokers; the first build takes minutes")
+	fmt.Println("starting the brokers; in a clone, their first build takes minutes")
 	c.cluster.t = &c.t
 	c.cluster.startFor(c.Plan, c.ownProcessGroups)
 	life, end := context.WithCancel(context.Background())
@@ -81,7 +82,11 @@ func (c *chaos) execute(ctx context.Context) {
 	}
 	stopHealth := c.checkHealth(c.replicas())
 	defer stopHealth()
-	c.apps.AwaitReady(ctx)
+	established := c.apps.AwaitBaseline(ctx)
+	if !established {
+		c.Events = nil
+		c.skipped = append(c.skipped, "all faults: no application could be checked without faults")
+	}
 	c.screen.Begin()
 	c.loadStarted.Store(true)
 	defer c.screen.Clear()
@@ -89,7 +94,11 @@ func (c *chaos) execute(ctx context.Context) {
 	var stop func()
 	c.watcher, stop = watch(&c.cluster, c.numbers, c.screen)
 	defer stop()
-	c.play(ctx)
+	if c.cluster.compared {
+		c.playAndMeasure(ctx)
+	} else {
+		c.play(ctx)
+	}
 	stopWitness()
 	if real := c.injector.real; real != nil && real.cuts > 0 {
 		real.requireCutOfWriteCache()
@@ -102,12 +111,19 @@ func (c *chaos) execute(ctx context.Context) {
 	c.inspect()
 }
 
+// removeResults deletes what an earlier run or comparison wrote to a directory, so that no stale verdict remains.
+func removeResults(dir string) {
+	for _, pattern := range []string{apps.LogPattern, "report.json", "junit.xml", "plan.yaml", "history.jsonl", "comparison.json", "run-*.html", "run-*-results"} {
+		stale, _ := filepath.Glob(filepath.Join(dir, pattern))
+		for _, file := range stale {
+			os.RemoveAll(file)
+		}
+	}
+}
+
 // prepareResults replaces the files of an earlier run with the plan and an empty history.
 func (c *chaos) prepareResults() {
-	stale, _ := filepath.Glob(filepath.Join(c.results, apps.LogPattern))
-	for _, file := range append(stale, filepath.Join(c.results, "report.json"), filepath.Join(c.results, "junit.xml")) {
-		os.Remove(file)
-	}
+	removeResults(c.results)
 	err := errors.Join(os.MkdirAll(c.results, 0o755), os.WriteFile(filepath.Join(c.results, "plan.yaml"), c.file, 0o644),
 		c.history.open(filepath.Join(c.results, "history.jsonl")))
 	if err != nil {
@@ -135,7 +151,9 @@ func (c *chaos) replicas() int16 {
 
 // hasHandovers reports whether the workload has a ZooKeeper-based group whose members keep expiring.
 // Up to 0.2.0, blocking a former owner's fetches could stall a live consumer.
-func (c *chaos) hasHandovers() bool { return !c.cluster.kafka && !c.cluster.earlier }
+func (c *chaos) hasHandovers() bool {
+	return !c.cluster.kafka && !c.cluster.earlier && !c.cluster.compared
+}
 
 // startClients starts the workload and the applications. It returns the topics that retain every record.
 func (c *chaos) startClients(life context.Context) (whole []string) {
@@ -159,7 +177,7 @@ func (c *chaos) startClients(life context.Context) (whole []string) {
 	c.apps = apps.Start(&c.t, c.Plan, o)
 	for _, t := range c.Topics {
 		if t.RetainsAll() {
-			whole = append(whole, t.Name)
+			whole = append(whole, t.Names()...)
 		}
 	}
 	return whole
@@ -202,7 +220,8 @@ func (c *chaos) inspect() {
 		return
 	}
 	in.checkNoExits()
-	if c.ran("C13", "C15"); in.kafka {
+	c.ran("C13", "C15")
+	if in.kafka || in.release != "" {
 		return
 	}
 	stillInUse := slices.ContainsFunc(c.Apps, func(a plan.App) bool { return a.External })

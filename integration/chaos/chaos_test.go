@@ -115,7 +115,7 @@ func TestConsoleConsumerSurvivesBrokerFaults(t *testing.T) {
 	testtool.Need(t, testtool.Kafka082)
 	_, r := runJob(t, mustLoad(t, "examples/console-consumer.yaml"))
 	expectVerdict(t, r, audit.Passed, "console/lost", "console/behind", "console/crashes", "C1")
-	if r.Failed || len(r.Events) < 2 { // a busy machine may delay the kill into the freeze, and skip one of them
+	if r.Verdict != audit.Passed || len(r.Events) < 2 { // a busy machine may delay the kill into the freeze, and skip one of them
 		t.Errorf("%d faults were injected; %s", len(r.Events), r.Summary)
 	}
 }

@@ -9,10 +9,11 @@ import (
 
 // Sizes of the drawing, in its own units.
 const (
-	width      = 1000
-	height     = 120 // of one curve
-	laneHeight = 30
-	markHeight = 18
+	width       = 1000
+	height      = 120 // of one curve
+	laneHeight  = 46
+	letterWidth = 6.5 // of a label, at most
+	markHeight  = 18
 )
 
 // Length is the time that the drawing shows.
@@ -73,6 +74,20 @@ func (r report) Bars() (all []bar) {
 		for _, n := range e.Lanes {
 			all = append(all, bar{r.x(e.From), max(2, r.x(e.Until)-r.x(e.From)), n, e.Kind, fmt.Sprintf("%.1f s: %s", e.From.Seconds(), e.What)})
 		}
+	}
+	return all
+}
+
+// Labels name the faults above their bars. One that would cover another moves right, but not beyond its bar.
+func (r report) Labels() (all []bar) {
+	free := map[string]float64{} // by lane, where the last label ends
+	for _, b := range r.Bars() {
+		if free[b.Lane] > b.X+b.Width {
+			continue
+		}
+		b.X = max(b.X, free[b.Lane])
+		free[b.Lane] = b.X + letterWidth*float64(len(b.Kind)+1)
+		all = append(all, b)
 	}
 	return all
 }

@@ -39,15 +39,16 @@ var clusterChecks = []clusterCheck{
 	{"C9", "Znode writes are linearizable", needsZnodes, []string{"no order of writes", "went back", "sequence went back", "torn multi"}},
 	{"C10", "Watches fire before a change is visible", needsZnodes, []string{"event without a change", "change before its event", "event lost"}},
 	{"C11", "Ephemeral znodes last as long as their sessions", needsZnodes, []string{"ephemeral lost", "ephemeral stays", "session ended early"}},
-	{"C12", "Replicas and metadata are identical", "barnabas", nil},
+	{"C12", "Replicas and metadata are identical", "this build of barnabas", nil},
 	{"C13", "Service resumes", "", []string{"stands still", "no reader", "unanswered"}},
 	{"C14", "End offsets never decrease", needsWorkload, []string{"mark fell"}},
 	{"C15", "Brokers do not crash or leak", "", nil},
-	{"C16", "No broker withholds records", needsWorkload + " and this build", []string{"withheld"}},
-	{"C17", "Health checks report outages", "this build of barnabas", nil},
+	{"C16", "No broker withholds records", needsWorkload + " and this build without AGAINST", []string{"withheld"}},
+	{"C17", "Health checks report outages", "this build of barnabas without AGAINST", nil},
 	{"C18", "Each disk keeps what it acknowledged", "DISK and a power cut", nil},
 	{"C19", "Faults have only their expected effects", "a strict plan with limits or such a fault", nil},
 	{"C20", "Topic creations and deletions persist", needsWorkload, []string{"topic lost", "topic came back", "wrong partitions"}},
+	{"C21", "`cluster doctor` accepts the recovered cluster", "AGAINST and barnabas", nil},
 	{runCheck, "The run completes", "", nil},
 }
 
@@ -111,7 +112,8 @@ func (c *chaos) checks() []audit.Check {
 		case len(row.Findings) > 0:
 			row.Verdict = audit.Failed
 		case timedOut[def.id]:
-			row.Note = "the checker exceeded its time limit"
+			row.Verdict = audit.Inconclusive
+			row.Note = "the checker exceeded its time limit. Use a shorter TIME or a less busy machine"
 		case slices.Contains(c.completed, def.id):
 			row.Verdict = audit.Passed
 		case slices.Contains(c.completed, "C13"): // the inspection was reached
@@ -125,23 +127,40 @@ func (c *chaos) checks() []audit.Check {
 		all[i].Count = len(row.Findings)
 		slices.SortStableFunc(row.Findings, func(a, b audit.Finding) int { return a.At.Compare(b.At) })
 	}
-	order := []audit.Verdict{audit.Failed, audit.Noted, audit.Passed, audit.NotRun}
+	order := []audit.Verdict{audit.Failed, audit.Inconclusive, audit.Noted, audit.Passed, audit.NotRun}
 	slices.SortStableFunc(all, func(a, b audit.Check) int { return slices.Index(order, a.Verdict) - slices.Index(order, b.Verdict) })
 	return all
+}
+
+// lostByCluster counts the lost records that were acknowledged with acks=all.
+func lostByCluster(checks []audit.Check) (lost int) {
+	for _, row := range checks {
+		for _, f := range row.Findings {
+			if row.ID == "C1" && !strings.Contains(f.What, "acked to "+acksOneClient) {
+				lost++
+			}
+		}
+	}
+	return lost
+}
+
+// worst returns the verdict of a whole from those of its parts: Failed, Inconclusive or Passed.
+func worst(parts ...audit.Verdict) audit.Verdict {
+	for _, v := range []audit.Verdict{audit.Failed, audit.Inconclusive} {
+		if slices.Contains(parts, v) {
+			return v
+		}
+	}
+	return audit.Passed
 }
 
 // summary says in one sentence what was lost, and which checks failed.
 func (c *chaos) summary(checks []audit.Check) string {
 	var failed []string
-	lost := 0
+	lost := lostByCluster(checks)
 	for _, row := range checks {
 		if hasFailed(row) {
 			failed = append(failed, row.ID)
-		}
-		for _, f := range row.Findings {
-			if row.ID == "C1" && !strings.Contains(f.What, "acked to "+acksOneClient) {
-				lost++
-			}
 		}
 	}
 	cluster := fmt.Sprintf("the cluster lost %s of %s records acknowledged with acks=all", verify.Comma(lost), verify.Comma(c.history.acks))

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -44,21 +45,28 @@ type cluster struct {
 // options returns the cluster that the plan needs.
 func (c *cluster) options(p plan.Plan) harness.Options {
 	o := harness.Options{Nodes: p.Machines(), Proxied: true, Struck: c.fileSystem == "", Kafka44: c.kafka && !c.zooKeeper, Kafka111: c.zooKeeper}
-	o.Properties = map[string]string{"min.insync.replicas": fmt.Sprint(p.Config.MainShape().MinISR),
-		// Roll segments, compact and take snapshots often enough to coincide with faults.
-		"log.roll.ms": "20000", "log.cleaner.backoff.ms": "2000", "metadata.log.max.record.bytes.between.snapshots": "32768"}
+	o.Properties = map[string]string{"min.insync.replicas": fmt.Sprint(p.Config.MainShape().MinISR)}
+	if c.compared {
+		o.Struck, o.Ensemble = false, c.zooKeeper
+		o.Proxied = needs(p, func(k kind) bool { return k.Links != plan.NoLinks })
+		o.Binary = c.binary(c.t)
+	} else { // roll segments, compact and take snapshots often enough to coincide with faults
+		maps.Copy(o.Properties, map[string]string{"log.roll.ms": "20000", "log.cleaner.backoff.ms": "2000", "metadata.log.max.record.bytes.between.snapshots": "32768"})
+	}
 	if !c.kafka && (o.Nodes > 3 || needs(p, func(k kind) bool { return k.joined })) {
 		o.Joined, o.Proxied = true, needs(p, func(k kind) bool { return k.Links != plan.NoLinks })
 	}
 	if p.Count("lose") > 0 || p.Strict && o.Joined {
 		o.Properties["barnabas.voter.replace.after"] = "10s"
 	}
-	if !c.kafka && !c.earlier { // repeated faults must not keep a node demoted for the rest of the run
+	if !c.kafka && !c.earlier && !c.compared { // repeated faults must not keep a node demoted for the rest of the run
 		o.Properties["slow.broker.probation.max.ms"] = "10000"
 	}
 	if p.Count("last-year") > 0 { // otherwise a leader may reject the present as the future, as in Kafka
 		o.Properties["log.message.timestamp.after.max.ms"] = fmt.Sprint(int64(math.MaxInt64))
 	}
+	kept, _ := c.adoptedDefaults(p.Config.Adopted) // the plan is valid
+	maps.Copy(o.Properties, kept)
 	maps.Copy(o.Properties, p.Config.Settings)
 	return o
 }
@@ -72,6 +80,7 @@ func (c *cluster) startFor(p plan.Plan, apart bool) {
 	if c.fileSystem != "" {
 		c.mountDisks(p.Config.Device)
 	}
+	startZooKeeperServers(c.Nodes)
 	for _, n := range c.Nodes {
 		c.configure(n, p)
 		if n.ID > p.Config.Nodes {
@@ -88,15 +97,23 @@ func (c *cluster) startFor(p plan.Plan, apart bool) {
 	}
 	c.AwaitServing()
 	if c.voters != 3 {
-		testtool.Eventually(c.t, harness.StartLimit, func() error {
-			_, err := harness.CLI(context.Background(), "", "cluster", "voters", fmt.Sprint(c.voters), "-b", c.Node(1).Kafka)
-			return err
-		})
+		c.administer("cluster", "voters", fmt.Sprint(c.voters))
+	}
+	if p.Config.Adopted != "" && !c.kafka { // an adoption keeps this default in the metadata
+		c.administer("config", "set", "broker", "all", "barnabas.legacy.assignment=client")
 	}
 	if !c.kafka {
 		c.Node(1).AwaitVoters(c.voters)
 	}
 	c.client = harness.Client(c.t, c.Brokers(), kgo.AlwaysRetryEOF())
+}
+
+// administer retries a subcommand until it succeeds.
+func (c *cluster) administer(args ...string) {
+	testtool.Eventually(c.t, harness.StartLimit, func() error {
+		_, err := harness.CLI(context.Background(), "", append(args, "-b", c.Node(1).Kafka)...)
+		return err
+	})
 }
 
 // configure selects a node's build, rack and log directories.
@@ -115,10 +132,34 @@ func (c *cluster) configure(n *harness.Node, p plan.Plan) {
 	}
 }
 
+// startNodes starts stopped nodes. Their ZooKeeper servers come first, because a broker needs their quorum.
+func (c *cluster) startNodes(nodes ...*harness.Node) {
+	startZooKeeperServers(nodes)
+	for _, n := range nodes {
+		c.startNode(n)
+	}
+}
+
+func startZooKeeperServers(nodes []*harness.Node) {
+	for _, n := range nodes {
+		if n.ZooKeeperServer != nil {
+			n.ZooKeeperServer.Start()
+		}
+	}
+}
+
+// processesOf returns all that runs on a node's host, the broker first.
+func processesOf(n *harness.Node) []*harness.Node {
+	if n.ZooKeeperServer == nil {
+		return []*harness.Node{n}
+	}
+	return []*harness.Node{n, n.ZooKeeperServer}
+}
+
 // startNode starts a stopped node. Kafka 1.1 would exit while ZooKeeper has its former registration.
 func (c *cluster) startNode(n *harness.Node) {
 	if c.zooKeeper {
-		conn, _, err := zk.Connect([]string{n.ZooKeeper}, 30*time.Second, zk.WithLogger(log.New(io.Discard, "", 0)))
+		conn, _, err := zk.Connect(strings.Split(n.ZooKeeper, ","), 30*time.Second, zk.WithLogger(log.New(io.Discard, "", 0)))
 		if err != nil {
 			c.t.Fatal(err)
 		}
@@ -137,7 +178,9 @@ func (c *cluster) startNode(n *harness.Node) {
 // stopNode requires a clean shutdown, unless the node's disk is impaired.
 func (c *cluster) stopNode(n *harness.Node) {
 	if _, impaired := c.impaired.Load(n.ID); !impaired {
-		n.Stop()
+		for _, p := range processesOf(n) {
+			p.Stop()
+		}
 		return
 	}
 	c.impaired.Store(n.ID, true)
@@ -260,6 +303,11 @@ func (c *cluster) metadataAt(n *harness.Node, topics ...string) (*kmsg.MetadataR
 
 // awaitReady waits until the node is ready and all its replicas are in sync.
 func (c *cluster) awaitReady(n *harness.Node) {
+	if c.kafka {
+		c.AwaitServing()
+		harness.AwaitInSync(c.t, []string{n.Kafka})
+		return
+	}
 	testtool.Eventually(c.t, harness.StartLimit, func() error {
 		c.checkNoExits()
 		resp, err := adminClient.Get("http://" + n.Admin + "/readyz?insync")

@@ -41,22 +41,18 @@ func (x *injector) powerOff(nodes []*harness.Node) {
 		return
 	}
 	for _, n := range nodes {
-		n.Kill()
+		for _, p := range processesOf(n) {
+			p.Kill()
+		}
 	}
 }
 
-func (x *injector) start(s step) {
-	for _, n := range x.targets(s) {
-		x.startNode(n)
-	}
-}
+func (x *injector) start(s step) { x.startNodes(x.targets(s)...) }
 
 // allButOne kills all nodes and restarts all but the step's node.
 func (x *injector) allButOne(s step) {
 	x.powerOff(x.members())
-	for _, n := range x.others(s.node) {
-		x.startNode(n)
-	}
+	x.startNodes(x.others(s.node)...)
 }
 
 // killAndStartLate kills an isolated node and restarts it after the others have had time to
@@ -91,8 +87,10 @@ func (x *injector) freeze(s step) { signalNode(x.Node(s.node), syscall.SIGSTOP) 
 func (x *injector) thaw(s step)   { signalNode(x.Node(s.node), syscall.SIGCONT) }
 
 func signalNode(n *harness.Node, s syscall.Signal) {
-	if n.Alive() {
-		_ = syscall.Kill(n.Pid(), s) // fails only if it has just exited
+	for _, p := range processesOf(n) {
+		if p.Alive() {
+			_ = syscall.Kill(p.Pid(), s) // fails only if it has just exited
+		}
 	}
 }
 

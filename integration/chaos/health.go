@@ -44,9 +44,10 @@ func watchHealth(client *kgo.Client, admins, topics []string, limit time.Duratio
 	return func() { cancel(); wg.Wait() }
 }
 
-// checkHealth runs C17 until stop is called. Kafka and earlier versions do not promise it.
+// checkHealth runs C17 until stop is called. Kafka and earlier versions do not promise it, and in a
+// comparison its probes would load only some systems.
 func (c *chaos) checkHealth(replicas int16) (stop func()) {
-	if c.cluster.kafka || c.cluster.earlier {
+	if c.cluster.kafka || c.cluster.earlier || c.cluster.compared {
 		return func() {}
 	}
 	c.ran("C17")

@@ -23,6 +23,7 @@ type kind struct {
 	partitions  int32                 // that it needs in the workload
 	everywhere  bool                  // needs a replica of the workload on every node
 	stopsOthers bool                  // stops more nodes than its target
+	restartsApp bool                  // it would end a hang of the application
 	orderly     bool                  // a strict plan of only such faults must not lose records produced with acks=1
 	expect      expectation           // nil: only the checks of the clients
 	begin, end  func(*injector, step) // by default, impose and heal
@@ -89,13 +90,15 @@ func init() { // avoids an initialization cycle: the actions read kinds
 		"elect":   {begin: (*injector).elect},
 
 		"power":     {begin: (*injector).kill, end: (*injector).start},
+		"wait":      {},
 		"lag-in":    {},
 		"lag-out":   {},
 		"next-year": {},
 		"last-year": {},
 
-		"kill-app":    {least: time.Second, most: 8 * time.Second, begin: onInstance((*apps.Instance).Kill), end: onInstance((*apps.Instance).Start)},
-		"restart-app": {least: time.Second, most: 5 * time.Second, begin: onInstance((*apps.Instance).Stop), end: onInstance((*apps.Instance).Start)},
+		"kill-app":    {least: time.Second, most: 8 * time.Second, restartsApp: true, begin: onInstance((*apps.Instance).Kill), end: onInstance((*apps.Instance).Start)},
+		"restart-app": {least: time.Second, most: 5 * time.Second, restartsApp: true, begin: onInstance((*apps.Instance).Stop), end: onInstance((*apps.Instance).Start)},
+		"start-app":   {begin: onInstance((*apps.Instance).Start)},
 		"freeze-app":  {least: time.Second, most: 20 * time.Second, begin: signalling(syscall.SIGSTOP), end: signalling(syscall.SIGCONT)},
 	}
 	for name, k := range kinds {

@@ -14,51 +14,9 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/internal/apps"
 	"github.com/barnabas-mq/barnabas/integration/internal/plan"
 	"github.com/barnabas-mq/barnabas/internal/setting"
-	"github.com/barnabas-mq/barnabas/internal/textfile"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/node/config"
 )
-
-// backend is what a plan runs on. The zero value is barnabas with simulated disk faults.
-type backend struct {
-	kafka      bool   // it is Apache Kafka
-	zooKeeper  bool   // it is Kafka 1.1.1 with ZooKeeper, not 4.4
-	fileSystem string // of real disks
-}
-
-func (b *backend) setKafka(version string) error {
-	if !slices.Contains([]string{"1.1.1", "4.4", "1", "true", "yes"}, version) {
-		usageError("there is no Kafka version %q; choose from 1.1.1, 4.4", version)
-	}
-	b.kafka, b.zooKeeper = true, version == "1.1.1"
-	return nil
-}
-
-func (b backend) kafkaVersion() string {
-	switch {
-	case b.zooKeeper:
-		return "1.1.1"
-	case b.kafka:
-		return "4.4"
-	}
-	return ""
-}
-
-// supports returns an error unless the fault works on the backend.
-func (b backend) supports(fault string) error {
-	among := func(list string) bool { return slices.Contains(strings.Split(list, ","), fault) }
-	switch k, known := kinds[fault]; {
-	case !known:
-		return fmt.Errorf("%s exists only in the simulator", fault)
-	case k.Scope == plan.Application:
-	case b.kafka && !among(signals+",power"):
-		return fmt.Errorf("%s is not supported with Apache Kafka. Supported: %s", fault, signals)
-	case b.fileSystem == "" && k.realDisk:
-		return fmt.Errorf("%s needs DISK=ext4 or DISK=xfs", fault)
-	case b.fileSystem != "" && !among(realDiskFaults):
-		return fmt.Errorf("%s is not supported on real disks. Supported: %s", fault, realDiskFaults)
-	}
-	return nil
-}
 
 // job is a plan that has been fitted to a backend.
 type job struct {
@@ -85,7 +43,7 @@ func (b backend) draw(list string) (*job, error) {
 	if len(p.Events) == 0 {
 		return nil, fmt.Errorf("no fault of this seed fits into %v: increase TIME", *total)
 	}
-	p.Strict = *app == "" && !*wait
+	p.Strict = *app == "" && !*wait && !b.compared
 	var m plan.Mistakes
 	if b.prepare(&p, &m, "."); m.Err() != nil {
 		return nil, m.Err()
@@ -101,12 +59,14 @@ func (b backend) load(name string) (*job, error) {
 	case isBuiltIn:
 	case scenarioTests[name] == nil:
 		var err error
-		if text, err = textfile.Read(name); err != nil {
+		if text, err = plan.ReadText(name); err != nil {
 			return nil, fmt.Errorf("there is no scenario %q (%w); choose a file, all, %s", name, err, strings.Join(scenarioNames(), ", "))
 		}
 		dir = filepath.Dir(name)
+	case testtool.Download() != "":
+		return nil, fmt.Errorf("%s %w without a clone of the repository: it consists of Go tests", name, errUnsupported)
 	case b != backend{} || *set+*app != "" || *wait:
-		return nil, fmt.Errorf("%s %w with KAFKA, DISK, SET, APP or WAIT: it consists of tests with their own clusters", name, errUnsupported)
+		return nil, fmt.Errorf("%s %w with KAFKA, AGAINST, DISK, SET, APP or WAIT: it consists of tests with their own clusters", name, errUnsupported)
 	default:
 		return nil, nil
 	}
@@ -149,6 +109,8 @@ func (b backend) prepare(p *plan.Plan, m *plan.Mistakes, dir string) {
 		m.Require(e.Kind != "rack" || p.Config.Nodes >= 5 || p.Config.Racks >= 3, fmt.Sprint("/events/", i), "rack needs 3 racks, or at least 5 nodes")
 	}
 	b.checkSettings(p.Config.Settings, m)
+	_, err := b.adoptedDefaults(p.Config.Adopted)
+	m.Require(err == nil, "/config/adopted", "%v", err)
 }
 
 func applyFlags(p *plan.Plan) {
@@ -162,18 +124,23 @@ func applyFlags(p *plan.Plan) {
 		p.Config.Settings = map[string]string{}
 	}
 	maps.Copy(p.Config.Settings, settings())
+	p.Config.Adopted = cmp.Or(*adopted, p.Config.Adopted)
 	if *app == "" && !*wait {
 		return
 	}
-	name := cmp.Or(*topic, "input")
-	i := slices.IndexFunc(p.Topics, func(t plan.Topic) bool { return t.Name == name || *topic == "" })
+	name := cmp.Or(*produces, *topic, "input")
+	i := slices.IndexFunc(p.Topics, func(t plan.Topic) bool { return t.Name == name || *topic+*produces == "" })
 	if i < 0 && name != plan.None {
 		i, p.Topics = len(p.Topics), append(p.Topics, plan.Topic{Name: name})
 	}
 	if *input != "" && i >= 0 {
 		p.Topics[i].Input = absolute(".", *input)
 	}
-	p.Apps = append(p.Apps, plan.App{Command: *app, External: *wait, Topic: *topic, Dir: absolute(".", "")})
+	if *identity != "" && i >= 0 {
+		p.Topics[i].ID = *identity
+	}
+	p.Apps = append(p.Apps, plan.App{Command: *app, External: *wait, Topic: *topic, Dir: absolute(".", ""), Produces: *produces,
+		Results: *results, Filter: *filter, Allow: strings.Fields(strings.ReplaceAll(*allow, ",", " "))})
 }
 
 func absolute(dir, path string) string {
@@ -232,12 +199,16 @@ func (b backend) fit(p plan.Plan) (*job, error) {
 	if c.Drift || c.Device != "" && b.fileSystem == "" {
 		j.skipped = append(j.skipped, "drift, and device without DISK: they exist only in the simulator")
 	}
-	if b != (backend{}) && c.Dirs > 1 {
+	if (b.limitedByKafka() || b.fileSystem != "") && c.Dirs > 1 {
 		c.Dirs, j.skipped = 1, append(j.skipped, "dirs: with KAFKA or DISK, a node has one log directory")
 	}
-	if b.kafka && (c.Racks > 0 || c.Voters != 3) {
+	if b.limitedByKafka() && (c.Racks > 0 || c.Voters != 3) {
 		c.Racks, c.Voters = 0, 3
 		j.skipped = append(j.skipped, "racks and voters: they are not supported with Apache Kafka")
+	}
+	if b.compared && j.Strict {
+		j.Strict, j.Limits = false, plan.Limits{}
+		j.skipped = append(j.skipped, "strict: it would make the faults last longer on some systems")
 	}
 	for i, s := range c.Shapes {
 		j.Workload.NoMoves, j.Workload.Rate = true, cmp.Or(j.Workload.Rate, simulatedRate)

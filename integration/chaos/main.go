@@ -4,7 +4,8 @@
 // A plan (package plan) is drawn from a seed or read from a file, and fitted to the backend (load.go).
 // play.go resolves each event to steps, which the injector begins and ends. A watcher records the
 // timeline, an inspection compares the nodes afterwards, and checks.go sorts all findings into the rows
-// of the report. Labels such as C13 and S01 refer to docs/guide/chaos-testing.md.
+// of the report. comparison.go runs one plan on several backends.
+// Labels such as C13 and S01 refer to docs/guide/chaos-testing.md.
 //
 // Each step has a goroutine, and claims the process, disk or clock that it changes. A seed reproduces
 // the plan, but not the timing of the cluster.
@@ -13,15 +14,12 @@ package main
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"os/signal"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -29,30 +27,10 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cli/verify"
+	"github.com/barnabas-mq/barnabas/integration/internal/audit"
 	"github.com/barnabas-mq/barnabas/integration/internal/realdisk"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
-
-var (
-	seed     = flag.Uint64("seed", rand.Uint64()>>32, "seed for the fault plan and the workload; the same seed injects the same faults")
-	total    = flag.Duration("time", 2*time.Minute, "how long to inject faults, such as 90s or 10m")
-	faults   = flag.String("faults", "", "comma-separated fault types (default: all)")
-	scenario = flag.String("scenario", "", "run fixed scenarios instead of random faults: a YAML or JSON file, all, or any of "+strings.Join(scenarioNames(), ","))
-	rate     = flag.Int("rate", 200, "records per second for each of the two producers")
-	app      = flag.String("app", "", "shell command of an application to test")
-	wait     = flag.Bool("wait", false, "wait for an application that is started elsewhere")
-	topic    = flag.String("topic", "", "the topic that the application consumes (default: input)")
-	input    = flag.String("input", "", "a file with the topic's records, one per line (default: generated)")
-	disk     = flag.String("disk", "", "run the ordinary binary on real file systems, ext4 or xfs; needs root")
-	set      = flag.String("set", "", "space-separated broker settings, such as flush.on.ack=false")
-	pageFile = flag.String("report", "chaos.html", "path of the HTML report; the other results are in a directory beside it")
-
-	selected backend // by -kafka and -disk
-)
-
-func isSet(name string) (set bool) {
-	flag.Visit(func(f *flag.Flag) { set = set || f.Name == name })
-	return set
-}
 
 func main() {
 	if realdisk.IsServer() {
@@ -62,21 +40,7 @@ func main() {
 		}
 		return
 	}
-	flag.BoolFunc("kafka", "test Apache Kafka instead: -kafka=4.4, or -kafka=1.1.1 with ZooKeeper", selected.setKafka)
-	flag.Parse()
-	selected.fileSystem = *disk
-	switch {
-	case flag.NArg() > 0:
-		usageError("unexpected argument %q: separate list items with commas, without spaces", flag.Arg(0))
-	case *rate < 1:
-		usageError("the rate must be at least 1")
-	case *app == "" && !*wait && *topic+*input != "":
-		usageError("TOPIC and INPUT need APP or WAIT")
-	case *app != "" && *wait:
-		usageError("leave out APP or WAIT")
-	case selected.kafka && *disk != "":
-		usageError("real disks are not supported with Apache Kafka: leave out DISK or KAFKA")
-	}
+	parseArguments()
 	if *disk != "" {
 		err := realdisk.Check(*disk)
 		if err == nil {
@@ -91,13 +55,15 @@ func main() {
 	if *scenario != "" {
 		play = playScenarios
 	}
-	switch passed := play(ctx); {
-	case ctx.Err() != nil:
+	verdict := play(ctx)
+	if ctx.Err() != nil {
 		os.Exit(interrupted)
-	case !passed:
-		os.Exit(1)
 	}
+	os.Exit(exitCodes[verdict])
 }
+
+// exitCodes leaves out 2, which is that of a usage error.
+var exitCodes = map[audit.Verdict]int{audit.Passed: 0, audit.Failed: 1, audit.Inconclusive: 3}
 
 // interrupted is the exit code after a signal.
 const interrupted = 130
@@ -135,25 +101,7 @@ func handleSignals() context.Context {
 	return ctx
 }
 
-func usageError(format string, args ...any) {
-	fmt.Fprintf(os.Stderr, "chaos: "+format+"\n", args...)
-	os.Exit(2)
-}
-
-// settings parses the -set flag.
-func settings() map[string]string {
-	all := map[string]string{}
-	for setting := range strings.FieldsSeq(*set) {
-		key, value, ok := strings.Cut(setting, "=")
-		if !ok || key == "" {
-			usageError("invalid setting %q: write key=value, and separate settings with spaces", setting)
-		}
-		all[key] = value
-	}
-	return all
-}
-
-func playRandom(ctx context.Context) (passed bool) {
+func playRandom(ctx context.Context) audit.Verdict {
 	switch {
 	case *faults != "":
 	case *disk != "":
@@ -162,7 +110,7 @@ func playRandom(ctx context.Context) (passed bool) {
 		*faults = appDefaults
 	case *wait:
 		*faults = externalAppDefaults
-	case selected.kafka:
+	case selected.kafka || selected.compared:
 		*faults = signals
 	}
 	j, err := selected.draw(*faults)
@@ -194,40 +142,47 @@ func loadScenarios() (names []string, jobs map[string]*job) {
 	return names, jobs
 }
 
-func playScenarios(ctx context.Context) (passed bool) {
+func playScenarios(ctx context.Context) audit.Verdict {
 	names, jobs := loadScenarios()
 	if name := names[0]; len(names) == 1 {
-		return (jobs[name] == nil || playPlan(ctx, jobs[name], variable("SCENARIO", name), *pageFile)) && playTests(ctx, names)
+		if jobs[name] != nil {
+			verdict := playPlan(ctx, jobs[name], variable("SCENARIO", name), *pageFile)
+			if verdict != audit.Passed {
+				return verdict
+			}
+		}
+		return playTests(ctx, names)
 	}
 	begun := time.Now()
-	var failed []string
+	byVerdict := map[audit.Verdict][]string{}
 	for _, name := range names {
 		if jobs[name] == nil {
 			continue
 		}
 		fmt.Printf("\n== %s\n", name)
-		passed := playPlan(ctx, jobs[name], variable("SCENARIO", name), strings.TrimSuffix(*pageFile, ".html")+"-"+filepath.Base(name)+".html")
+		verdict := playPlan(ctx, jobs[name], variable("SCENARIO", name), strings.TrimSuffix(*pageFile, ".html")+"-"+filepath.Base(name)+".html")
 		if ctx.Err() != nil {
-			fmt.Printf("\nInterrupted during %s. Earlier failures: %v\n", name, failed)
-			return false
+			fmt.Printf("\nInterrupted during %s. Earlier failures: %v\n", name, byVerdict[audit.Failed])
+			return audit.Inconclusive
 		}
-		if !passed {
-			failed = append(failed, name)
+		byVerdict[verdict] = append(byVerdict[verdict], name)
+	}
+	ofTests := playTests(ctx, names)
+	byVerdict[ofTests] = append(byVerdict[ofTests], "the tests above")
+	for _, verdict := range []audit.Verdict{audit.Inconclusive, audit.Failed} {
+		if affected := byVerdict[verdict]; affected != nil {
+			fmt.Printf("\n%s: %s, of %d scenarios.\n", strings.ToUpper(string(verdict)), strings.Join(affected, ", "), len(names))
 		}
 	}
-	if !playTests(ctx, names) {
-		failed = append(failed, "the tests above")
+	verdict := worst(slices.Collect(maps.Keys(byVerdict))...)
+	if verdict == audit.Passed {
+		fmt.Printf("\nPASSED: all %d scenarios, in %v.\n", len(names), time.Since(begun).Round(time.Second))
 	}
-	if len(failed) > 0 {
-		fmt.Printf("\nFAILED: %s, of %d scenarios.\n", strings.Join(failed, ", "), len(names))
-		return false
-	}
-	fmt.Printf("\nPASSED: all %d scenarios, in %v.\n", len(names), time.Since(begun).Round(time.Second))
-	return true
+	return verdict
 }
 
 // playTests runs the tests of some scenarios at full length, side by side.
-func playTests(ctx context.Context, names []string) (passed bool) {
+func playTests(ctx context.Context, names []string) audit.Verdict {
 	folders, tests := map[string]bool{}, map[string]bool{}
 	for _, name := range names {
 		for _, path := range scenarioTests[name] {
@@ -235,8 +190,8 @@ func playTests(ctx context.Context, names []string) (passed bool) {
 			folders["./"+folder], tests[test] = true, true
 		}
 	}
-	if selected.kafka || *disk != "" || len(tests) == 0 {
-		return true
+	if selected != (backend{}) || testtool.Download() != "" || len(tests) == 0 {
+		return audit.Passed
 	}
 	chosen := slices.Sorted(maps.Keys(tests))
 	fmt.Printf("\n== %s\n", strings.Join(chosen, ", "))
@@ -244,46 +199,42 @@ func playTests(ctx context.Context, names []string) (passed bool) {
 	cmd := exec.CommandContext(ctx, "go", append(args, slices.Sorted(maps.Keys(folders))...)...)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	cmd.Env = append(os.Environ(), "BARNABAS_LONG=1", "CI=true") // a test that is skipped fails, and says what it lacks
-	return cmd.Run() == nil
+	err := cmd.Run()
+	if err != nil {
+		return audit.Failed
+	}
+	return audit.Passed
 }
 
-// playPlan runs a plan on a new cluster and prints the verdict. how holds the make variables that
-// select this plan.
-func playPlan(ctx context.Context, j *job, how, file string) (passed bool) {
-	again := fmt.Sprint("make chaos SEED=", j.Seed, how)
-	for _, name := range []string{"rate", "disk", "set", "app", "wait", "topic", "input"} {
-		if isSet(name) {
-			again += variable(strings.ToUpper(name), flag.Lookup(name).Value.String())
-		}
-	}
-	again += variable("KAFKA", selected.kafkaVersion()) + variable("PLANT", os.Getenv("PLANT"))
+// playPlan runs a plan, or compares systems with it, and prints the verdict. how holds the make variables
+// that select this plan.
+func playPlan(ctx context.Context, j *job, how, file string) audit.Verdict {
+	again := reproduction(j, how)
 	fmt.Println(again) // printed first, so that an aborted run can be reproduced
 	for _, what := range j.skipped {
 		fmt.Println("skipped:", what)
 	}
-	c := &chaos{job: *j, cluster: cluster{backend: selected}, ownProcessGroups: true, screen: verify.NewScreen(os.Stdout),
-		results: strings.TrimSuffix(file, ".html") + "-results"}
+	if rivals != nil {
+		return playComparison(ctx, j, again, file)
+	}
+	return playOn(ctx, selected, j, again, file).Verdict
+}
+
+// playOn runs a plan on a new cluster, and prints and saves the report.
+func playOn(ctx context.Context, b backend, j *job, again, file string) report {
+	c := &chaos{job: *j, cluster: cluster{backend: b}, ownProcessGroups: true, screen: verify.NewScreen(os.Stdout), results: resultsOf(file)}
 	activeRun.Store(c)
 	defer activeRun.Store(nil)
 	r := c.run(ctx)
 	r.Again = again
 	fmt.Println(r.text(file))
-	if err := r.write(file); err != nil {
+	err := r.write(file)
+	if err != nil {
 		fmt.Fprintln(os.Stderr, "chaos: cannot save the report:", err)
-		return false
+		r.Verdict = audit.Failed
 	}
-	return !r.Failed
+	return r
 }
 
-var shellWord = regexp.MustCompile(`^[\w,./=-]+$`)
-
-// variable returns an argument for make with a leading space, or "" if the value is empty.
-func variable(name, value string) string {
-	if value == "" {
-		return ""
-	}
-	if !shellWord.MatchString(value) {
-		value = "'" + strings.ReplaceAll(value, "'", `'\''`) + "'"
-	}
-	return " " + name + "=" + value
-}
+// resultsOf returns the directory that belongs to an HTML report.
+func resultsOf(file string) string { return strings.TrimSuffix(file, ".html") + "-results" }

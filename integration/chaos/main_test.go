@@ -59,6 +59,10 @@ func TestInvalidFlagsAreRejected(t *testing.T) {
 		"-set log.dirs=data":           "cannot be set",
 		"-faults kill-app":             "needs APP",
 		"-app true -input missing":     "no such file",
+		"AGAINST=0.5":                  "choose from kafka-1.1.1, kafka-4.4, 0.1.0",
+		"AGAINST=0.5.0 FAULTS=full":    "not supported with AGAINST",
+		"ADOPTED=4.0":                  "not a Kafka release with ZooKeeper",
+		"RESULTS=ls":                   "need APP or WAIT",
 		"-kafka=2":                     "choose from 1.1.1, 4.4",
 	} {
 		expectExit(t, startChaos(t, args), 2, want)

@@ -111,7 +111,7 @@ func (x *injector) roll(s step) {
 		release := x.awaitProcess(n.ID)
 		x.stopNode(n)
 		time.Sleep(s.lasts / 2) // as in the simulator
-		n.Start()
+		x.startNodes(n)
 		release()
 		x.awaitReady(n)
 	}

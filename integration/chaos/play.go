@@ -46,7 +46,7 @@ func (c *chaos) playInTurn(ctx context.Context, episode []plan.Event) {
 			break
 		}
 		c.playEvent(ctx, e)
-		if c.cluster.kafka { // Kafka starts too slowly to recover between faults
+		if c.cluster.limitedByKafka() { // Kafka starts too slowly to recover between faults
 			c.cluster.AwaitServing()
 		}
 	}
@@ -110,6 +110,9 @@ func (c *chaos) restartExited() {
 // playEvent returns when the event has ended on all its targets.
 func (c *chaos) playEvent(ctx context.Context, e plan.Event) {
 	c.cluster.checkNoExits()
+	if kinds[e.Kind].restartsApp {
+		c.requireProgress(ctx, e)
+	}
 	steps, err := c.resolve(ctx, e)
 	if err != nil && c.Strict && ctx.Err() == nil {
 		c.t.Fatalf("%v: %v", e, err)
@@ -125,6 +128,21 @@ func (c *chaos) playEvent(ctx context.Context, e plan.Event) {
 		defer release()
 		c.inject(ctx, s)
 	})
+}
+
+// recentProgress is how old an application's latest progress may be while no fault is active.
+const recentProgress = 10 * time.Second
+
+// requireProgress delays the restart of an application until it has survived the faults that have ended.
+func (c *chaos) requireProgress(ctx context.Context, e plan.Event) {
+	target, _ := c.Target(e) // the plan is valid
+	since, active := c.watcher.lastFault(target.Name)
+	if !active && time.Since(since) > recentProgress {
+		since = time.Now().Add(-recentProgress)
+	}
+	if !since.IsZero() {
+		c.apps.RequireProgress(ctx, target.Name, since)
+	}
 }
 
 // inject runs one fault from beginning to end. In a strict plan, the checks of its kind run just before

@@ -29,16 +29,18 @@ var page = template.Must(template.New("report").Funcs(template.FuncMap{"seconds"
 
 // report is the result of a run: the content of report.json, and the data of the HTML template.
 type report struct {
-	Failed     bool          `json:"failed"`
-	Summary    string        `json:"summary"` // one sentence about what was lost
-	Again      string        `json:"reproduce"`
-	Build      string        `json:"build"`
-	Start      time.Time     `json:"start"` // time 0 of the plan
-	Statistics []string      `json:"statistics"`
-	Skipped    []string      `json:"skipped"` // the parts of the plan that did not run, and why
-	Events     []event       `json:"faults"`
-	Checks     []audit.Check `json:"checks"`
-	Kept       string        `json:"kept,omitempty"` // the folder with all logs and data, after a failure
+	Verdict    audit.Verdict   `json:"verdict"`
+	Failed     bool            `json:"failed"`
+	Summary    string          `json:"summary"` // one sentence about what was lost
+	Again      string          `json:"reproduce"`
+	Build      string          `json:"build"`
+	Start      time.Time       `json:"start"` // time 0 of the plan
+	Statistics []string        `json:"statistics"`
+	Skipped    []string        `json:"skipped"` // the parts of the plan that did not run, and why
+	Events     []event         `json:"faults"`
+	Checks     []audit.Check   `json:"checks"`
+	Measures   []audit.Measure `json:"measures,omitempty"`
+	Kept       string          `json:"kept,omitempty"` // the folder with all logs and data, after a failure
 
 	Results string   `json:"-"` // see chaos.results
 	Lanes   []string `json:"-"` // the nodes and instances
@@ -48,11 +50,10 @@ type report struct {
 
 // report describes a finished run.
 func (c *chaos) report() report {
-	r := report{Checks: c.checks(), Skipped: c.skipped, Results: c.results, Logs: c.t.epilogue, Start: time.Now(),
-		Build: filepath.Base(cmp.Or(os.Getenv("BARNABAS_BIN"), version))}
+	r := report{Checks: c.checks(), Skipped: c.skipped, Results: c.results, Logs: c.t.epilogue, Start: time.Now(), Build: c.cluster.title()}
 	r.Failed, r.Summary = slices.ContainsFunc(r.Checks, hasFailed), c.summary(r.Checks)
-	if c.cluster.kafka {
-		r.Build = "Apache Kafka " + c.cluster.kafkaVersion()
+	for _, check := range r.Checks {
+		r.Verdict = worst(r.Verdict, check.Verdict)
 	}
 	if w := c.watcher; w != nil {
 		r.Start, r.Events, r.Samples = w.begun, w.events, w.samples
@@ -76,6 +77,10 @@ func (c *chaos) report() report {
 	if x := c.injector; x != nil && x.real != nil {
 		r.Statistics = append(r.Statistics, fmt.Sprintf("Power cuts on %s: %d. Write errors: %d.", x.fileSystem, x.real.cuts, x.real.writeErrors))
 	}
+	if names := c.appResult.Unbuffered; names != nil {
+		r.Statistics = append(r.Statistics, strings.Join(names, ", ")+" ran with unbuffered output (PYTHONUNBUFFERED=1, stdbuf -oL). Set `buffered: true` if that output is the product.")
+	}
+	r.Measures = slices.Concat(c.appResult.Measures, c.clientMeasures(r), c.measures)
 	if r.Failed && c.cluster.Cluster != nil {
 		r.Kept = c.cluster.Dir
 	}
@@ -108,24 +113,34 @@ func (r report) Example(c audit.Check) string {
 	return fmt.Sprintf("at %.1f s: %s", r.Since(c.Findings[0].At).Seconds(), audit.Printable(c.Findings[0].What))
 }
 
+// Applicable returns the checks that ran, or had to.
+func (r report) Applicable() []audit.Check {
+	return slices.DeleteFunc(slices.Clone(r.Checks), func(c audit.Check) bool { return c.Verdict == audit.NotRun })
+}
+
+// NotRun returns the other checks.
+func (r report) NotRun() []audit.Check {
+	return slices.DeleteFunc(slices.Clone(r.Checks), func(c audit.Check) bool { return c.Verdict != audit.NotRun })
+}
+
 // text is the verdict for the terminal.
 func (r report) text(file string) string {
 	var b strings.Builder
-	verdict := "PASSED"
-	if r.Failed {
-		verdict = "FAILED"
-	}
+	verdict := strings.ToUpper(string(r.Verdict))
 	fmt.Fprintf(&b, "\n%s: %s\n\n", verdict, r.Summary)
-	for _, c := range r.Checks {
+	for _, c := range r.Applicable() {
 		switch {
 		case c.Count > 0:
 			example := strings.ReplaceAll(r.Example(c), "\n", "\n         | ")
 			fmt.Fprintf(&b, "%-8s %s %s: %s\n%9s%s\n", c.Verdict, c.ID, c.Name, verify.Comma(c.Count), "", example)
 		case c.Note != "":
-			fmt.Fprintf(&b, "%-8s %s %s (%s)\n", c.Verdict, c.ID, c.Name, c.Note)
+			fmt.Fprintf(&b, "%-8s %s %s\n%9s%s\n", c.Verdict, c.ID, c.Name, "", c.Note)
 		default:
 			fmt.Fprintf(&b, "%-8s %s %s\n", c.Verdict, c.ID, c.Name)
 		}
+	}
+	if n := len(r.NotRun()); n > 0 {
+		fmt.Fprintf(&b, "%-8s %d other checks; the report says what each needs\n", audit.NotRun, n)
 	}
 	fmt.Fprintf(&b, "\n%s\n", strings.Join(r.Statistics, "\n"))
 	for _, what := range r.Skipped {
@@ -165,6 +180,7 @@ func (r report) junit() ([]byte, error) {
 		Class   string  `xml:"classname,attr"`
 		Name    string  `xml:"name,attr"`
 		Failure *reason `xml:"failure"`
+		Error   *reason `xml:"error"`
 		Skipped *reason `xml:"skipped"`
 		Output  string  `xml:"system-out,omitempty"`
 	}
@@ -173,6 +189,7 @@ func (r report) junit() ([]byte, error) {
 		Name     string     `xml:"name,attr"`
 		Tests    int        `xml:"tests,attr"`
 		Failures int        `xml:"failures,attr"`
+		Errors   int        `xml:"errors,attr"`
 		Skipped  int        `xml:"skipped,attr"`
 		Seconds  float64    `xml:"time,attr"`
 		Cases    []testCase `xml:"testcase"`
@@ -183,6 +200,9 @@ func (r report) junit() ([]byte, error) {
 		case audit.Failed:
 			tc.Failure = &reason{found}
 			suite.Failures++
+		case audit.Inconclusive:
+			tc.Error = &reason{c.Note}
+			suite.Errors++
 		case audit.NotRun:
 			tc.Skipped = &reason{c.Note}
 			suite.Skipped++

@@ -120,7 +120,7 @@ func (c *chaos) nodeWith(ctx context.Context, target plan.Target) int {
 func (c *chaos) firstTopic() string {
 	switch {
 	case len(c.Topics) > 0:
-		return c.Topics[0].Name
+		return c.Topics[0].Names()[0]
 	case c.load != nil:
 		return c.load.Whole()[0]
 	}

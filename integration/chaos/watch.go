@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/barnabas-mq/barnabas/cli/verify"
+	"github.com/barnabas-mq/barnabas/integration/internal/plan"
 	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
@@ -98,6 +99,23 @@ func (w *watcher) begin(s step) (over func(reason string)) {
 		defer w.mu.Unlock()
 		w.events[i] = e
 	}
+}
+
+// lastFault returns when the latest fault of a node or of the application ended, and whether another is active.
+func (w *watcher) lastFault(app string) (ended time.Time, active bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, e := range w.events {
+		ofOtherApp := kinds[e.Kind].Scope == plan.Application && !strings.HasPrefix(e.Lanes[0], app+"/")
+		switch until := w.begun.Add(e.Until); {
+		case ofOtherApp:
+		case e.Until == 0:
+			active = true
+		case until.After(ended):
+			ended = until
+		}
+	}
+	return ended, active
 }
 
 func (w *watcher) skip(what fmt.Stringer, why string) {

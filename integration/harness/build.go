@@ -70,6 +70,9 @@ func variant(t testing.TB, name string, flags ...string) string {
 	if bin := os.Getenv("BARNABAS_BIN"); bin != "" {
 		return bin
 	}
+	if dir := testtool.Download(); dir != "" {
+		return filepath.Join(dir, "brokers", name)
+	}
 	if os.Getenv("PLANT") != "" { // a run without planted bugs may be using the normal binary
 		name += "-planted"
 	}

@@ -43,6 +43,7 @@ type Options struct {
 	Struck     bool              // enable Node.Strike, and make Kill lose a random part of unsynced changes
 	Kafka44    bool              // run Apache Kafka 4.4 for comparison; no ZooKeeper or admin ports
 	Kafka111   bool              // run Apache Kafka 1.1.1 with ZooKeeper; no admin ports
+	Ensemble   bool              // with Kafka111, give each of the first three nodes a Node.ZooKeeperServer
 	Files      int               // open file limit per node; 0 inherits the test's
 	Joined     bool              // form the cluster with `cluster init` on node 1 and joins
 	Binary     string            // the barnabas binary to run instead of a build of this tree
@@ -66,6 +67,9 @@ type Node struct {
 	ZooKeeper string
 	Admin     string
 	Config    string // its properties file
+
+	// ZooKeeperServer shares the host of a Kafka broker under Options.Ensemble. The caller starts it.
+	ZooKeeperServer *Node
 
 	t       testing.TB
 	host    host

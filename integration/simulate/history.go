@@ -116,6 +116,7 @@ func adapt(p *plan.Plan, m *plan.Mistakes) {
 	}
 	m.Require(len(p.Apps) == 0, "/apps", "applications need `make chaos`")
 	m.Require(len(p.Topics) == 0, "/topics", "topics need `make chaos`; the simulator has config.shapes")
+	m.Require(p.Config.Adopted == "", "/config/adopted", "adopted needs `make chaos`; the simulator has config.settings")
 	m.Require(p.Limits == plan.Limits{}, "/limits", "limits need `make chaos`")
 	m.Require(p.Workload == plan.Workload{}, "/workload", "workload needs `make chaos`")
 	m.Require(p.Count("join")*max(p.Repeat, 1) <= 1, "/events", "the simulator has only one node that can join")

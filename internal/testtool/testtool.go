@@ -49,9 +49,27 @@ const (
 	KazooTests     Tool = "kazoo-tests"       // a Python that can run kazoo's own tests; likewise
 )
 
-// Root returns the repository's root: the nearest folder above the test's with a go.mod.
+// Download returns the folder of the unpacked chaos download to which this program belongs, or "".
+// Its folder brokers holds the builds that a clone would compile.
+func Download() string {
+	program, err := os.Executable()
+	if err != nil {
+		return ""
+	}
+	dir := filepath.Dir(program)
+	if _, err := os.Stat(filepath.Join(dir, "brokers", "barnabas-chaos")); err != nil {
+		return ""
+	}
+	return dir
+}
+
+// Root returns the repository's root: the nearest folder above the test's with a go.mod. The chaos
+// download has the same layout for the files that it needs.
 func Root(t testing.TB) string {
 	t.Helper()
+	if dir := Download(); dir != "" {
+		return dir
+	}
 	dir, err := os.Getwd()
 	if err != nil {
 		t.Fatalf("cannot determine the working directory: %v", err)
@@ -89,6 +107,9 @@ func Need(t testing.TB, tool Tool) string {
 	path, err := find(Dir(t), tool)
 	if err == nil {
 		return path
+	}
+	if dir := Download(); dir != "" && tool != Java {
+		t.Fatalf("%s is missing: run %s/tools/fetch.sh %[1]s", tool, dir)
 	}
 	if os.Getenv("CI") == "true" {
 		t.Fatalf("%s is missing, and with CI=true every test must run: %v", tool, err)

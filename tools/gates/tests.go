@@ -38,12 +38,13 @@ var (
 	// must not compete with clusters in virtual time, and the race detector would see only their clients.
 	onProcesses = regexp.MustCompile(exactly([]string{
 		"TestRealClients", "TestOldGroup", "TestMembersOfAllKinds", "TestShortChaos",
-		"TestUpgradeFromReleaseAndRollback", `TestReleased\w+`,
+		"TestUpgradeFromReleaseAndRollback", `TestReleased\w+`, "TestUncheckedProgramGetsNoFaultsAndItsOwnExitStatus",
 		"TestStrayReplicasAndExitsAreDetected", "TestTooFewFilesForActivePartitionsAreReported",
 	}))
-	// onManyProcesses is like onProcesses, but each starts so many JVMs that it runs alone.
+	// onManyProcesses is like onProcesses, but each starts so many clients that it runs alone.
 	onManyProcesses = regexp.MustCompile(exactly([]string{
 		"TestKafka111", "TestMemberViews", "TestRollingMoveThereAndBack", "TestUpgradeWithEveryClient",
+		"TestVerdictsOfCorrectAndFaultyPrograms",
 	}))
 )
 

@@ -2,147 +2,183 @@ package apps
 
 import (
 	"fmt"
-	"regexp"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 	"github.com/barnabas-mq/barnabas/integration/internal/audit"
 )
 
+// partition identifies a partition among the topics of a feed.
+type partition struct {
+	topic  string
+	number int32
+}
+
+func (p partition) String() string { return fmt.Sprint(p.topic, "-", p.number) }
+
+// MarshalText lets the history use a partition as a key.
+func (p partition) MarshalText() ([]byte, error) { return []byte(p.String()), nil }
+
 // input is a record of an application's topic.
 type input struct {
 	check.Place
-	id string    // several records may have the same identity
-	at time.Time // when the feed read it
+	id         string // several records may have the same identity
+	key, value []byte
+	at         time.Time // when the feed read it
+	sent       time.Time // its timestamp if that lies within the run, or else at
 }
 
-// output is a record that an application printed or copied.
+func (in input) partition() partition { return partition{in.Topic, in.Partition} }
+
+// output is a record that an application printed, copied or listed.
 type output struct {
 	id     string
 	source string // one process or output partition; only there is the order known
 	at     time.Time
+	failed bool // a producer reported that it could not send the record
 }
 
-// account compares an application's input with its output. Each input is early, processed, lost or behind.
+// position is how far a consumer has come in one partition.
+type position struct {
+	reached     int       // records that are not behind
+	newest      time.Time // when the last of those was sent
+	waiting     int       // records that are behind
+	processed   bool      // the output names one of its records
+	longestWait time.Duration
+}
+
+// account compares an application's topic with its output. Each input of a consumer is early, processed,
+// lost or behind.
 type account struct {
-	early      int // records before the position at which it first started
-	processed  int
-	reached    int // records that are not behind
-	partitions int // with a processed record
+	early       int // records before the position at which it first started
+	processed   int
+	reached     int // records that are not behind
+	doubled     int // records that one source names more than once
+	failedSends int
+	positions   map[partition]*position
+
+	gaps    []string // the identities of lost records that a processed one follows
+	skipped []input  // a consumer's lost records
+	last    input    // the record that was processed last
 
 	lost                []audit.Finding // not processed, although a later record was processed or committed
 	behind              []audit.Finding // not reached yet
 	repeated, reordered []audit.Finding
 }
 
-// reconcile accounts for each input. Only a record that was stored before readyAt can be early.
-func reconcile(inputs []input, outputs []output, committed map[int32]int64, readyAt time.Time) (a account) {
+// reconcile accounts for each input of a consumer. Only a record that was stored before readyAt can be early.
+func reconcile(inputs []input, outputs []output, committed map[partition]int64, readyAt time.Time) (a account) {
+	a.positions = map[partition]*position{}
 	byID := map[string][]input{}
 	for _, in := range inputs {
 		byID[in.id] = append(byID[in.id], in)
+		if a.positions[in.partition()] == nil {
+			a.positions[in.partition()] = &position{}
+		}
 	}
 	type stream struct {
-		source    string
-		partition int32
+		source string
+		partition
 	}
-	seen, done := map[string]int{}, map[check.Place]bool{}
-	first, next := map[int32]int64{}, map[int32]int64{} // the range of processed offsets, by partition
+	seen := map[string]int{}
+	done := map[check.Place]output{}
+	first, next := map[partition]int64{}, map[partition]int64{} // the range of processed offsets
 	highest := map[stream]int64{}
 	for _, out := range outputs {
 		same := byID[out.id]
 		if len(same) == 0 {
 			continue
 		}
-		if seen[out.id]++; seen[out.id] > len(same) {
+		seen[out.id]++
+		if seen[out.id] > len(same) {
 			a.repeated = append(a.repeated, finding(out.at, "%.80q (%s) appeared again in %s", out.id, same[0].Place, out.source))
+			if seen[out.id] == len(same)+1 && done[same[0].Place].source == out.source {
+				a.doubled++
+			}
 			continue
 		}
 		in := same[seen[out.id]-1]
-		done[in.Place] = true
-		if _, known := first[in.Partition]; !known {
-			first[in.Partition] = in.Offset
+		p := in.partition()
+		done[in.Place] = out
+		a.last = in
+		if _, known := first[p]; !known {
+			first[p] = in.Offset
 		}
 		if len(same) > 1 { // the output does not say which of them it was
 			continue
 		}
-		s := stream{out.source, in.Partition}
+		s := stream{out.source, p}
 		if in.Offset < highest[s] {
 			a.reordered = append(a.reordered, finding(out.at, "%.80q (%s) followed offset %d in %s", in.id, in.Place, highest[s], out.source))
 		}
 		highest[s] = max(highest[s], in.Offset)
-		first[in.Partition] = min(first[in.Partition], in.Offset)
-		next[in.Partition] = max(next[in.Partition], in.Offset+1)
+		first[p] = min(first[p], in.Offset)
+		next[p] = max(next[p], in.Offset+1)
 	}
 	for _, in := range inputs {
-		switch {
-		case done[in.Place]:
+		p := in.partition()
+		pos := a.positions[p]
+		switch out, processed := done[in.Place]; {
+		case processed:
 			a.processed++
-		case in.Offset < first[in.Partition] && in.at.Before(readyAt):
+			pos.processed = true
+			pos.longestWait = max(pos.longestWait, min(out.at.Sub(in.sent), out.at.Sub(readyAt)))
+		case in.Offset < first[p] && in.at.Before(readyAt):
 			a.early++
-		case in.Offset < max(next[in.Partition], committed[in.Partition]):
-			a.lost = append(a.lost, finding(in.at, "%.80q (%s) was skipped", in.id, in.Place))
+		case in.Offset < max(next[p], committed[p]):
+			a.lose(in, in.Offset < next[p])
 		default:
 			a.behind = append(a.behind, finding(in.at, "%.80q (%s) was neither processed nor committed", in.id, in.Place))
+			pos.waiting++
+			continue
+		}
+		a.reached++
+		pos.reached++
+		pos.newest = in.sent
+	}
+	return a
+}
+
+// lose keeps lost and skipped in the same order.
+func (a *account) lose(in input, isGap bool) {
+	a.lost = append(a.lost, finding(in.at, "%.80q (%s) was skipped", in.id, in.Place))
+	a.skipped = append(a.skipped, in)
+	if isGap {
+		a.gaps = append(a.gaps, in.id)
+	}
+}
+
+// reconcileSent compares what a producer reported with what its topic holds. The topic may hold more: the
+// records of other producers, of failed sends, and those that a killed producer could not report.
+func reconcileSent(stored []input, reports []output) (a account) {
+	copies := map[string][]input{}
+	for _, in := range stored {
+		copies[in.id] = append(copies[in.id], in)
+	}
+	attempts, sent := map[string]int{}, map[string]int{}
+	for _, out := range reports {
+		attempts[out.id]++
+		if out.failed {
+			a.failedSends++
+			continue
+		}
+		sent[out.id]++
+		if sent[out.id] <= len(copies[out.id]) {
+			a.processed++
+			a.last = copies[out.id][sent[out.id]-1]
+			continue
+		}
+		a.gaps = append(a.gaps, out.id)
+		a.lost = append(a.lost, finding(out.at, "%.80q was reported as sent by %s, but is not in the topic", out.id, out.source))
+	}
+	for id, n := range attempts {
+		for _, in := range copies[id][min(n, len(copies[id])):] {
+			a.repeated = append(a.repeated, finding(in.at, "%.80q was stored again at %s", id, in.Place))
 		}
 	}
-	a.reached, a.partitions = len(inputs)-len(a.behind), len(first)
 	return a
 }
 
 func finding(at time.Time, format string, args ...any) audit.Finding {
 	return audit.Finding{At: at, What: fmt.Sprintf(format, args...)}
-}
-
-// matcher finds the identities of records in text. The zero value takes the whole text as one.
-type matcher struct {
-	pattern  *regexp.Regexp // its first group, or else its match, is an identity
-	foldCase bool
-
-	values  map[string]bool // of an input file, if there is no pattern
-	lengths []int           // of the values that may be part of a line, longest first
-}
-
-// minEmbedded is the length from which a value is recognized inside a line. Shorter ones would match
-// log messages, and hide losses.
-const minEmbedded = 8
-
-func matchValues(values []string) *matcher {
-	m := &matcher{values: map[string]bool{}}
-	for _, v := range values {
-		v = strings.TrimSpace(v)
-		if m.values[v] = true; len(v) >= minEmbedded {
-			m.lengths = append(m.lengths, len(v))
-		}
-	}
-	slices.SortFunc(m.lengths, func(a, b int) int { return b - a })
-	m.lengths = slices.Compact(m.lengths)
-	return m
-}
-
-// find returns each identity in the text once.
-func (m *matcher) find(text string) (ids []string) {
-	if m.foldCase {
-		text = strings.ToLower(text)
-	}
-	if m.pattern != nil {
-		for _, match := range m.pattern.FindAllStringSubmatch(text, -1) {
-			if id := match[min(1, len(match)-1)]; !slices.Contains(ids, id) {
-				ids = append(ids, id)
-			}
-		}
-		return ids
-	}
-	if text = strings.TrimSpace(text); m.values == nil || m.values[text] {
-		return []string{text}
-	}
-	for _, n := range m.lengths {
-		for i := 0; i+n <= len(text); i++ {
-			if m.values[text[i:i+n]] {
-				return []string{text[i : i+n]}
-			}
-		}
-	}
-	return nil
 }

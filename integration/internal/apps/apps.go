@@ -1,16 +1,20 @@
 // Package apps runs a user's programs under `make chaos`, and reports how they fared.
 //
-// A feed produces the input of a topic and reads the topic back. An Instance supervises one process. The
-// observer samples consumer groups through the Kafka and ZooKeeper protocols. Each records under its own
-// lock; the functions of account.go and offsets.go then evaluate those records without any I/O.
+// A feed produces the input of a topic and reads the topic back. An Instance supervises one process, and
+// a ledger collects an application's output. The observer samples consumer groups through the Kafka and
+// ZooKeeper protocols. Each records under its own lock; the functions of account.go and offsets.go then
+// evaluate those records without any I/O.
 //
-// One goroutine calls Start, AwaitReady and Finish. Numbers and the instances are safe for concurrent use.
+// A run has three phases: a baseline without faults (baseline.go), the faults (progress.go), and the
+// final accounting (Finish). One goroutine calls Start, AwaitBaseline and Finish. The other methods and
+// the instances are safe for concurrent use.
 package apps
 
 import (
 	"cmp"
 	"context"
-	"fmt"
+	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -19,8 +23,9 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/verify"
 	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/audit"
 	"github.com/barnabas-mq/barnabas/integration/internal/plan"
-	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
 const (
@@ -57,25 +62,47 @@ type Run struct {
 	feeds    []*feed
 	apps     []*app
 	observer *observer
-	readyAt  time.Time // when all applications were consuming
+	runDir   string // an empty directory for the applications' files
+
+	startedAt   time.Time
+	baseline    context.Context // ends at readyAt
+	endBaseline context.CancelFunc
+	readyAt     time.Time
 }
 
 // app is one application.
 type app struct {
 	plan.App
-	feed      *feed // nil if it consumes nothing
+	feed      *feed   // nil if it consumes nothing
+	target    *feed   // nil unless it is a producer
+	ledger    *ledger // nil without feed and target
+	filter    *regexp.Regexp
+	env       []string
 	instances []*Instance
+	initial   int // the number of instances that run before the faults
+
+	stale     bool      // its results named records before it started
+	unchecked string    // why its output cannot be accounted for, and the remedy
+	shares    []int     // of its members, after the faults
 	stoppedAt time.Time // when Finish stopped it
 
-	mu      sync.Mutex
-	outputs []output
-	seen    map[string]int // how often each identity is in outputs
+	mu     sync.Mutex
+	stalls []audit.Finding // found before a fault restarted it
 }
+
+// unbuffered reports whether the run turns off the buffering of standard output. The lines that a killed
+// program had buffered would count as lost, which is wrong for one that only logs there.
+func (a *app) unbuffered() bool {
+	return a.ledger != nil && a.Prints() && a.Output != plan.Stderr && !a.Buffered
+}
+
+func (a *app) showsOutput() bool { return a.Prints() || a.Results+a.OutputTopic() != "" }
 
 // Start creates the topics, and starts the programs and their input.
 func Start(t testing.TB, p plan.Plan, o Options) *Run {
-	r := &Run{Options: o, t: t}
+	r := &Run{Options: o, t: t, startedAt: time.Now(), runDir: testtool.Folder(t)}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
+	r.baseline, r.endBaseline = context.WithCancel(r.ctx)
 	t.Cleanup(r.cancel)
 	feeds := map[string]*feed{}
 	for _, topic := range p.Topics {
@@ -87,28 +114,62 @@ func Start(t testing.TB, p plan.Plan, o Options) *Run {
 		r.observer = r.observe()
 	}
 	for _, spec := range p.Apps {
-		a := &app{App: spec, feed: feeds[spec.Topic], seen: map[string]int{}}
+		a := &app{App: spec, feed: feeds[spec.Topic], target: feeds[spec.Produces], filter: regexp.MustCompile(spec.Filter)}
+		a.env = r.environmentOf(a, feeds[a.OutputTopic()])
 		r.apps = append(r.apps, a)
+		if f := cmp.Or(a.feed, a.target); f != nil {
+			f.matcher = cmp.Or(f.matcher, matchForeign(f.Name))
+		}
 		if out := feeds[a.OutputTopic()]; out != nil {
 			out.copiers = append(out.copiers, a)
-			out.matcher = cmp.Or(out.matcher, a.feed.matcher) // the next stage of a pipeline sees the same identities
+			if out.ID == "" { // the next stage of a pipeline sees the same identities
+				out.matcher = a.feed.matcher
+			}
 		}
-	}
-	for _, f := range r.feeds {
-		f.matcher = cmp.Or(f.matcher, &matcher{})
 	}
 	for _, a := range r.apps {
-		for i := 1; i <= a.Instances && !a.External; i++ {
-			a.instances = append(a.instances, r.startInstance(a, i))
-		}
+		r.launch(a, p)
 	}
 	for _, f := range r.feeds {
+		f.matcher = cmp.Or(f.matcher, matchForeign(f.Name))
 		if f.lines != nil {
 			r.awaitMembers(f)
 		}
 		f.start(p.Length())
 	}
 	return r
+}
+
+func (r *Run) environmentOf(a *app, copiesTo *feed) []string {
+	names := func(f *feed) string {
+		if f == nil {
+			return ""
+		}
+		return strings.Join(f.Names(), ",")
+	}
+	return slices.Concat(os.Environ(), r.Environment(), []string{
+		"KAFKA_TOPIC=" + cmp.Or(names(a.feed), names(a.target), plan.None),
+		"KAFKA_GROUP=" + cmp.Or(a.Group, a.Name),
+		"KAFKA_OUTPUT_TOPIC=" + cmp.Or(names(copiesTo), names(a.target)),
+		"RUN_DIR=" + r.runDir,
+		"BARNABAS_TOOLS=" + testtool.Dir(r.t),
+	})
+}
+
+func (r *Run) launch(a *app, p plan.Plan) {
+	if f := cmp.Or(a.feed, a.target); f != nil {
+		a.ledger = newLedger(a.App, *f.matcher)
+		_ = r.listResults(a) // its database need not exist yet
+		a.stale = a.ledger.distinct() > 0 && !a.ledger.matcher.orWhole
+	}
+	for i := 1; i <= a.Instances && !a.External; i++ {
+		in := r.newInstance(a, i)
+		a.instances = append(a.instances, in)
+		if !p.StartsLate(a.Name, i) {
+			a.initial++
+			in.Start()
+		}
+	}
 }
 
 // awaitMembers delays an input file, which a consumer that starts at the end of the log would miss.
@@ -133,96 +194,51 @@ func (a *app) timeout() time.Duration {
 	return cmp.Or(time.Duration(a.Timeout), harness.StartLimit)
 }
 
-// processed notes the records that a line or a copied record names. source is the process or output partition.
-func (a *app) processed(source, text string) {
-	ids := a.feed.matcher.find(text)
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for _, id := range ids {
-		a.outputs = append(a.outputs, output{id: id, source: source, at: time.Now()})
-		a.seen[id]++
-	}
-}
-
-func (a *app) promisesOutput() bool { return a.Output != "" && a.Output != plan.None }
-
-// groupOf returns the application's group: the one that the plan names, or else the one that was last
-// active on its topic and belongs to no other application.
-func (r *Run) groupOf(a *app) (found group) {
+// groupsOf returns the application's group if the plan names it. Otherwise it returns the groups on its
+// topic that belong to no other application.
+func (r *Run) groupsOf(a *app) (candidates []group, named bool) {
 	for _, g := range r.observer.groupsOn(a.Topic) {
 		owns := func(b *app) bool { return g.name == cmp.Or(b.Group, b.Name) }
 		if owns(a) {
-			return g
+			return []group{g}, true
 		}
-		if a.Group == "" && !slices.ContainsFunc(r.apps, owns) && g.active.After(found.active) {
+		if a.Group == "" && !slices.ContainsFunc(r.apps, owns) {
+			candidates = append(candidates, g)
+		}
+	}
+	return candidates, false
+}
+
+// groupOf returns the candidate that was last active, because a program may use a new group at each start.
+func (r *Run) groupOf(a *app) (found group) {
+	candidates, _ := r.groupsOf(a)
+	for _, g := range candidates {
+		if g.active.After(found.active) {
 			found = g
 		}
 	}
 	return found
 }
 
+// account needs an application with a ledger.
 func (r *Run) account(a *app) account {
-	a.mu.Lock()
-	outputs := a.outputs
-	a.mu.Unlock()
-	return reconcile(a.feed.records(), outputs, r.groupOf(a).committed, r.readyAt)
+	if a.target != nil {
+		return reconcileSent(a.target.records(), a.ledger.outputs())
+	}
+	expected := a.feed.records()
+	if a.Filter != "" {
+		expected = slices.DeleteFunc(slices.Clone(expected), func(in input) bool { return !a.filter.Match(in.value) })
+	}
+	return reconcile(expected, a.ledger.outputs(), r.groupOf(a).committed, cmp.Or(r.readyAt, time.Now()))
 }
 
-// AwaitReady returns when every application consumes, so that the faults hit running programs.
-func (r *Run) AwaitReady(ctx context.Context) {
-	for _, a := range r.apps {
-		if a.feed == nil {
-			continue
-		}
-		r.Say("waiting up to %v for %s to consume the topic %s", a.timeout(), a.Name, a.Topic)
-		begun, lastSilent := time.Now(), time.Now()
-		for clock.Sleep(ctx, pollInterval) {
-			r.requireNoCrash()
-			sum, g := r.account(a), r.groupOf(a)
-			silent := sum.processed == 0 && (a.promisesOutput() || g.name == "")
-			if silent {
-				lastSilent = time.Now()
-			}
-			everywhere := max(sum.partitions, len(g.committed)) >= int(a.feed.Partitions)
-			if !silent && (everywhere || time.Since(lastSilent) > settleTime) {
-				break
-			}
-			if silent && time.Since(begun) > a.timeout() {
-				r.t.Fatalf("%s showed no sign of consuming the topic %s within %v. Check its addresses, `topic`, `group` and `output`, and its log in %s",
-					a.Name, a.Topic, a.timeout(), r.Dir)
-			}
-		}
-	}
-	r.readyAt = time.Now()
-}
-
-func (r *Run) requireNoCrash() {
-	for _, a := range r.apps {
-		if crashes := a.crashes(); len(crashes) > 0 && !slices.Contains(a.Allow, "crashes") {
-			r.t.Fatalf("before the first fault, %s", crashes[0].What)
-		}
-	}
-}
-
-// awaitCatchUp returns when the application has processed its input, or has stopped making progress.
-func (r *Run) awaitCatchUp(a *app) {
-	r.Say("waiting for %s to catch up, or to make no progress for %v", a.Name, a.timeout())
-	var best account
-	for progressed := time.Now(); time.Since(progressed) < a.timeout(); time.Sleep(pollInterval) {
-		now := r.account(a)
-		if now.processed > best.processed || now.reached > best.reached {
-			best.processed, best.reached = now.processed, max(best.reached, now.reached)
-			progressed = time.Now()
-		}
-		if len(now.behind) == 0 && (len(now.lost) == 0 || time.Since(progressed) > settleTime) {
-			return
-		}
-	}
+func (r *Run) app(name string) *app {
+	return r.apps[slices.IndexFunc(r.apps, func(a *app) bool { return a.Name == name })]
 }
 
 // Instances returns the instances that a target selects.
 func (r *Run) Instances(target plan.Target) []*Instance {
-	a := r.apps[slices.IndexFunc(r.apps, func(a *app) bool { return a.Name == target.Name })]
+	a := r.app(target.Name)
 	if target.Number == 0 {
 		return a.instances
 	}
@@ -243,9 +259,7 @@ func (r *Run) Numbers(n verify.Numbers) verify.Numbers {
 		for _, offset := range r.groupOf(a).committed {
 			committed += int(offset)
 		}
-		a.mu.Lock()
-		done := max(committed, len(a.seen))
-		a.mu.Unlock()
+		done := max(committed, a.ledger.distinct())
 		n.Received, n.Unread = n.Received+done, max(n.Unread, len(a.feed.records())-done)
 	}
 	return n
@@ -254,19 +268,25 @@ func (r *Run) Numbers(n verify.Numbers) verify.Numbers {
 // Finish ends the input, lets the applications catch up, stops them and runs their checks. The cluster
 // must be healthy.
 func (r *Run) Finish() (result Result) {
+	for _, a := range r.apps {
+		a.shares = r.groupOf(a).shares()
+		if a.target != nil && a.unchecked == "" {
+			r.requireProgress(r.ctx, a, time.Now(), "the end of the run")
+		}
+	}
 	for _, f := range r.feeds {
 		f.finish()
 	}
 	for _, a := range r.apps { // producers stop first, so that consumers can reach the end
 		if a.feed == nil {
-			a.stop()
+			r.conclude(a)
 		}
 	}
 	for _, a := range r.apps {
 		if a.feed != nil {
 			a.feed.readBack()
 			r.awaitCatchUp(a)
-			a.stop()
+			r.conclude(a)
 		}
 	}
 	for _, f := range r.feeds {
@@ -276,18 +296,30 @@ func (r *Run) Finish() (result Result) {
 			result.Acked += acked
 		}
 	}
+	var sheets []*sheet
+	for _, a := range r.apps {
+		sheets = append(sheets, r.evaluate(a))
+	}
+	for _, s := range sheets { // only now, because this adds records to the topics
+		r.confirmLosses(s)
+		result.add(s)
+	}
 	r.cancel()
 	r.wg.Wait()
-	for _, a := range r.apps {
-		checks, summary := r.evaluate(a)
-		result.Checks = append(result.Checks, checks...)
-		result.Summaries = append(result.Summaries, fmt.Sprint(a.Name, " ", summary))
-	}
 	return result
 }
 
-func (a *app) stop() {
+// conclude stops an application, and collects its final results.
+func (r *Run) conclude(a *app) {
 	a.stoppedAt = time.Now()
+	a.stop()
+	err := r.listResults(a)
+	if err != nil {
+		a.unchecked = cmp.Or(a.unchecked, err.Error())
+	}
+}
+
+func (a *app) stop() {
 	var stopping sync.WaitGroup
 	for _, in := range a.instances {
 		stopping.Go(in.Stop)

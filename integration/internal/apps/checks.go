@@ -3,6 +3,8 @@ package apps
 import (
 	"fmt"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/barnabas-mq/barnabas/cli/verify"
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
@@ -12,19 +14,21 @@ import (
 
 // Result is the outcome of a Run.
 type Result struct {
-	Acked     int           // input records of the topics that retain all
-	Lost      []check.Fault // those that the cluster lost
-	Checks    []audit.Check
-	Summaries []string // a clause for each application, such as "billing lost 3 of 90 records"
+	Acked      int           // input records of the topics that retain all
+	Lost       []check.Fault // those that the cluster lost
+	Checks     []audit.Check
+	Summaries  []string // a clause for each application, such as "billing lost 3 of 90 records"
+	Unbuffered []string // the applications whose output buffering the run turned off
+	Measures   []audit.Measure
 }
 
 // checkNames has an entry for each of plan.AppChecks.
 var checkNames = map[string]string{
-	"lost":       "Processes every record",
-	"repeated":   "Processes no record twice",
+	"lost":       "Loses no record",
+	"repeated":   "Repeats no record",
 	"reordered":  "Processes each partition in order",
 	"behind":     "Catches up after the faults",
-	"crashes":    "Does not crash",
+	"crashes":    "Does not exit by itself",
 	"pauses":     "Commits without pauses",
 	"rebalances": "Keeps its assignment",
 	"rewinds":    "Committed offsets never go back",
@@ -42,73 +46,168 @@ func NotRun(a plan.App, why string) (checks []audit.Check) {
 	return checks
 }
 
+// requires reports whether a check must pass for the run to pass.
+func (a *app) requires(id string) bool {
+	inapplicable := id == "crashes" && a.External || id == "behind" && a.feed == nil && a.unchecked != ""
+	byDefault := slices.Contains(forbidden, id) && !inapplicable && !slices.Contains(a.Allow, id)
+	return byDefault || slices.Contains(a.Forbid, id)
+}
+
 // sheet holds the checks of one application, in the order of plan.AppChecks.
 type sheet struct {
-	plan.App
+	*app
+	sum    account
 	checks []audit.Check
 }
 
-func (s sheet) set(id string, findings []audit.Finding) {
-	c := &s.checks[slices.Index(plan.AppChecks, id)]
+func (s *sheet) check(id string) *audit.Check { return &s.checks[slices.Index(plan.AppChecks, id)] }
+
+func (s *sheet) ran(id string) bool { return s.check(id).Note == "" }
+
+func (s *sheet) count(id string) int { return len(s.check(id).Findings) }
+
+func (s *sheet) set(id string, findings []audit.Finding) {
+	c := s.check(id)
 	c.Findings, c.Note = findings, ""
 	switch {
 	case len(findings) == 0:
 		c.Verdict = audit.Passed
-	case slices.Contains(s.Forbid, id) || slices.Contains(forbidden, id) && !slices.Contains(s.Allow, id):
+	case s.requires(id):
 		c.Verdict = audit.Failed
 	default:
 		c.Verdict = audit.Noted
 	}
 }
 
-func (s sheet) skip(why string, ids ...string) {
+func (s *sheet) skip(why string, ids ...string) {
 	for _, id := range ids {
-		s.checks[slices.Index(plan.AppChecks, id)].Note = why
+		c := s.check(id)
+		c.Findings, c.Note = nil, why
+		c.Verdict = audit.NotRun
+		if s.requires(id) {
+			c.Verdict = audit.Inconclusive
+		}
+		if slices.Contains(s.Forbid, id) && id != "lost" {
+			c.Note += ". Correct that, or remove the check from `forbid`"
+		}
 	}
 }
 
-func (r *Run) evaluate(a *app) (_ []audit.Check, summary string) {
-	s := sheet{a.App, NotRun(a.App, "it consumes no topic")}
+func (r *Run) evaluate(a *app) *sheet {
+	s := &sheet{app: a, checks: NotRun(a.App, "")}
+	s.skip("it consumes no topic", plan.AppChecks...)
 	if a.External {
 		s.skip("it was started elsewhere", "crashes")
 	} else {
 		s.set("crashes", a.crashes())
 	}
-	if a.feed == nil {
-		return s.checks, "consumed no topic"
+	if a.ledger != nil {
+		s.sum = r.account(a)
 	}
-	sum, g := r.account(a), r.groupOf(a)
-	s.set("behind", sum.behind)
+	if r.isObservable(a) {
+		s.set("behind", slices.Concat(a.stalls, s.sum.behind))
+	} else {
+		s.skip("neither its output nor its commits show its progress; see the check `lost`", "behind")
+	}
+	if a.feed != nil {
+		r.evaluateGroup(s)
+	}
+	if a.unchecked != "" {
+		s.skip(a.unchecked, "lost")
+		s.skip("its records cannot be accounted for", "repeated", "reordered")
+		return s
+	}
+	s.set("lost", s.sum.lost)
+	s.set("repeated", s.sum.repeated)
+	switch {
+	case a.target != nil && !a.target.RetainsAll():
+		s.skip("its topic may delete records. Remove the topic's settings for compaction and retention", "lost")
+	case a.target != nil:
+	case a.Results != "":
+		s.skip("a list of results has no order", "reordered")
+	default:
+		s.set("reordered", s.sum.reordered)
+	}
+	return s
+}
+
+func (r *Run) evaluateGroup(s *sheet) {
+	g := r.groupOf(s.app)
 	if len(g.commits) == 0 {
 		s.skip("no offset commit was seen", "pauses", "rewinds", "jumps")
 	} else {
-		rewinds, jumps := irregularCommits(g.commits, a.feed.ends)
+		rewinds, jumps := irregularCommits(g.commits, s.feed.ends)
 		s.set("rewinds", rewinds)
 		s.set("jumps", jumps)
-		s.set("pauses", pauses(g.commits, a.feed.records(), a.stoppedAt))
+		s.set("pauses", pauses(g.commits, s.feed.records(), s.stoppedAt))
 	}
 	if len(g.assignments) == 0 {
 		s.skip("no group member was seen", "rebalances")
 	} else {
 		s.set("rebalances", slices.DeleteFunc(slices.Clone(g.assignments[1:]), func(f audit.Finding) bool {
-			return f.At.Before(r.readyAt) || f.At.After(a.stoppedAt)
+			return f.At.Before(r.readyAt) || f.At.After(s.stoppedAt)
 		}))
 	}
-	if sum.processed == 0 && !a.promisesOutput() {
-		s.skip("its output names no input record", "lost", "repeated", "reordered")
-		summary = "showed no records, so its losses are unknown"
-	} else {
-		s.set("lost", sum.lost)
-		s.set("repeated", sum.repeated)
-		s.set("reordered", sum.reordered)
-		summary = fmt.Sprintf("lost %s of %s records, repeated %s and reordered %s", verify.Comma(len(sum.lost)),
-			verify.Comma(len(a.feed.records())-sum.early), verify.Comma(len(sum.repeated)), verify.Comma(len(sum.reordered)))
-		if sum.early > 0 {
-			summary += fmt.Sprintf(" (it began after %s earlier records)", verify.Comma(sum.early))
+}
+
+func (r *Result) add(s *sheet) {
+	r.Checks = append(r.Checks, s.checks...)
+	r.Summaries = append(r.Summaries, s.Name+" "+s.summary())
+	r.Measures = append(r.Measures, s.measures()...)
+	if s.unbuffered() {
+		r.Unbuffered = append(r.Unbuffered, s.Name)
+	}
+}
+
+func (s *sheet) summary() (text string) {
+	lost, repeated := verify.Comma(s.count("lost")), verify.Comma(s.count("repeated"))
+	total := verify.Comma(s.sum.processed + s.count("lost") + len(s.sum.behind))
+	switch {
+	case !s.ran("lost"):
+		text = "could not be checked for losses"
+	case s.target != nil:
+		text = fmt.Sprintf("lost %s of %s records that it reported as sent, repeated %s and reported %s failed sends", lost, total, repeated, verify.Comma(s.sum.failedSends))
+	case s.ran("reordered"):
+		text = fmt.Sprintf("lost %s of %s records, repeated %s and reordered %s", lost, total, repeated, verify.Comma(s.count("reordered")))
+	default:
+		text = fmt.Sprintf("lost %s of %s records and repeated %s", lost, total, repeated)
+	}
+	if s.ran("lost") && s.sum.early > 0 {
+		text += fmt.Sprintf(" (it began after %s earlier records)", verify.Comma(s.sum.early))
+	}
+	if len(s.stalls) > 0 {
+		text += ", and stalled"
+	}
+	if s.ran("behind") && len(s.sum.behind) > 0 {
+		text += fmt.Sprintf(", and never reached the last %s records", verify.Comma(len(s.sum.behind)))
+	}
+	return text
+}
+
+// measures returns the figures by which systems are compared.
+func (s *sheet) measures() (all []audit.Measure) {
+	if s.target != nil && s.unchecked == "" {
+		all = append(all, audit.FailedSends.Of(s.Name, s.sum.failedSends))
+	}
+	if s.ran("lost") {
+		all = append(all, audit.LostRecords.Of(s.Name, s.count("lost")), audit.RepeatedRecords.Of(s.Name, s.count("repeated")))
+	}
+	if s.ran("reordered") { // the time of each output is known
+		var longest time.Duration
+		delayed := 0
+		for _, pos := range s.sum.positions {
+			longest = max(longest, pos.longestWait)
+			if pos.longestWait > audit.LongWait || pos.waiting > 0 {
+				delayed++
+			}
 		}
+		all = append(all, audit.LongestWait.OfTime(s.Name, longest), audit.DelayedPartitions.Of(s.Name, delayed))
 	}
-	if len(sum.behind) > 0 {
-		summary += fmt.Sprintf(", and never reached the last %s records", verify.Comma(len(sum.behind)))
+	if s.ran("rebalances") && len(s.shares) > 0 {
+		shares := audit.Shares.Of(s.Name, s.shares[0])
+		idle := make([]int, max(0, len(s.instances)-len(s.shares)))
+		shares.Text = strings.Trim(fmt.Sprint(slices.Concat(s.shares, idle)), "[]")
+		all = append(all, audit.Rebalances.Of(s.Name, s.count("rebalances")), shares)
 	}
-	return s.checks, summary
+	return all
 }

@@ -18,20 +18,20 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/internal/plan"
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
-	"github.com/barnabas-mq/barnabas/internal/textfile"
 )
 
 // defaultRate is the number of generated records per second.
 const defaultRate = 50
 
-// feed produces the input of one topic with acks=all, and follows what the topic holds.
+// feed produces the input of one plan.Topic with acks=all, and follows what the topic holds.
 type feed struct {
 	plan.Topic
-	run     *Run
-	lines   []*kgo.Record // of the input file; nil without one
-	matcher *matcher
-	copiers []*app          // the applications whose output this topic is
-	ends    map[int32]int64 // as of the last readBack
+	run        *Run
+	lines      []*kgo.Record // of the input file; nil without one
+	partitions []partition
+	matcher    *matcher
+	copiers    []*app              // the applications whose output this topic is
+	ends       map[partition]int64 // as of the last readBack
 
 	stopPacing context.CancelFunc
 	produced   chan struct{} // closed when every record has a response
@@ -47,7 +47,7 @@ type feed struct {
 
 // ReadInput returns the records of a topic's input file. It ignores blank lines.
 func ReadInput(t plan.Topic) (records []*kgo.Record, err error) {
-	text, err := textfile.Read(t.Input)
+	text, err := plan.ReadText(t.Input)
 	if err != nil {
 		return nil, err
 	}
@@ -80,7 +80,7 @@ func (r *Run) newFeed(t plan.Topic) *feed {
 	switch t.Input {
 	case plan.None:
 	case "":
-		f.matcher = &matcher{pattern: regexp.MustCompile(regexp.QuoteMeta(strings.ToLower(t.Name)) + `-\d{8}`), foldCase: true}
+		f.matcher = matchNumbered(t.Name)
 	default:
 		var err error
 		if f.lines, err = ReadInput(t); err != nil {
@@ -102,7 +102,12 @@ func (r *Run) newFeed(t plan.Topic) *feed {
 	for key, value := range t.Settings {
 		configs[key] = &value
 	}
-	harness.CreateTopic(r.t, r.Brokers, t.Name, t.Partitions, int16(t.Replicas), configs)
+	for _, name := range t.Names() {
+		harness.CreateTopic(r.t, r.Brokers, name, t.Partitions, int16(t.Replicas), configs)
+		for number := range t.Partitions {
+			f.partitions = append(f.partitions, partition{name, number})
+		}
+	}
 	return f
 }
 
@@ -121,15 +126,11 @@ func (f *feed) start(length time.Duration) {
 	if f.Separator != "" {
 		partitioner = kgo.StickyKeyPartitioner(nil)
 	}
-	client := f.run.client(kgo.DefaultProduceTopic(f.Name), kgo.RecordPartitioner(partitioner), kgo.ProducerLinger(0), kgo.UnknownTopicRetries(-1),
-		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ConsumeTopics(f.Name), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
-	interval := time.Second / time.Duration(cmp.Or(f.Rate, defaultRate))
-	if f.lines != nil && f.Rate == 0 {
-		interval = (length + settleTime) / time.Duration(len(f.lines))
-	}
+	client := f.run.client(kgo.RecordPartitioner(partitioner), kgo.ProducerLinger(0), kgo.UnknownTopicRetries(-1),
+		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ConsumeTopics(f.Names()...), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	var pacing context.Context
 	pacing, f.stopPacing = context.WithCancel(f.run.ctx)
-	f.run.wg.Go(func() { f.produce(pacing, client, interval) })
+	f.run.wg.Go(func() { f.produce(pacing, client, length) })
 	f.run.wg.Go(func() {
 		for f.run.ctx.Err() == nil {
 			fetches := client.PollFetches(f.run.ctx)
@@ -144,17 +145,38 @@ func (f *feed) start(length time.Duration) {
 	})
 }
 
+// interval returns the time between two records, if the remaining lines of a file are to last for a period.
+func (f *feed) interval(period time.Duration, lines int) time.Duration {
+	if f.lines != nil && f.Rate == 0 {
+		return period / time.Duration(lines)
+	}
+	return time.Second / time.Duration(cmp.Or(f.Rate, defaultRate))
+}
+
 // produce generates records until pacing ends. The rest of a file is then sent at once.
-func (f *feed) produce(pacing context.Context, client *kgo.Client, interval time.Duration) {
+func (f *feed) produce(pacing context.Context, client *kgo.Client, length time.Duration) {
 	defer close(f.produced)
-	begun := time.Now()
+	topics := f.Names()
+	interval := f.interval(length+settleTime, len(f.lines))
+	due := time.Now()
+	inBaseline := true
 	for i := 0; i < len(f.lines) || f.Input == "" && pacing.Err() == nil; i++ {
-		clock.Sleep(pacing, time.Until(begun.Add(time.Duration(i)*interval)))
+		if f.lines != nil && i > len(f.lines)/2 { // however long the baseline takes, records remain for the faults
+			<-f.run.baseline.Done()
+		}
+		if inBaseline && f.run.baseline.Err() != nil {
+			inBaseline = false
+			interval = f.interval(length+observedTime, len(f.lines)-i)
+			due = time.Now()
+		}
+		clock.Sleep(pacing, time.Until(due))
+		due = due.Add(interval)
 		id := fmt.Sprintf("%s-%08d", f.Name, i+1)
 		rec := kgo.KeyStringRecord(id, id)
 		if f.lines != nil {
 			rec = f.lines[i]
 		}
+		rec.Topic = topics[i%len(topics)]
 		f.mu.Lock()
 		f.pending[rec] = time.Now()
 		f.mu.Unlock()
@@ -185,10 +207,14 @@ func (f *feed) readLocked(rec *kgo.Record) (_ input, fresh bool) {
 		f.readAt[summary] = time.Now()
 		for _, a := range f.copiers {
 			f.run.Trace("copy", map[string]any{"app": a.Name, "place": summary.Place().String(), "value": value})
-			a.processed(fmt.Sprint(f.Name, "-", rec.Partition), value)
+			a.ledger.add(a.Output, partition{rec.Topic, rec.Partition}.String(), value)
 		}
 	}
-	return input{Place: summary.Place(), id: append(f.matcher.find(value), value)[0], at: f.readAt[summary]}, fresh
+	in := input{Place: summary.Place(), id: f.matcher.identity(value), key: rec.Key, value: rec.Value, at: f.readAt[summary], sent: rec.Timestamp}
+	if in.sent.Before(f.run.startedAt) || in.sent.After(in.at) {
+		in.sent = in.at
+	}
+	return in, fresh
 }
 
 func (f *feed) records() []input {
@@ -232,14 +258,18 @@ func (f *feed) readBack() []check.Fault {
 	r := f.run
 	admin := kadm.NewClient(r.client())
 	testtool.Eventually(r.t, harness.StartLimit, func() error {
-		ends, err := admin.ListEndOffsets(r.ctx, f.Name)
-		f.ends = map[int32]int64{}
-		ends.Each(func(end kadm.ListedOffset) { f.ends[end.Partition] = end.Offset })
+		ends, err := admin.ListEndOffsets(r.ctx, f.Names()...)
+		f.ends = map[partition]int64{}
+		ends.Each(func(end kadm.ListedOffset) { f.ends[partition{end.Topic, end.Partition}] = end.Offset })
 		return cmp.Or(err, ends.Error())
 	})
-	all, err := verify.Read(r.ctx, f.Name, harness.StartLimit, append(harness.ClientOptions(r.Brokers), kgo.FetchIsolationLevel(kgo.ReadCommitted()))...)
-	if err != nil {
-		r.t.Fatal(err)
+	var all []*kgo.Record
+	for _, topic := range f.Names() {
+		records, err := verify.Read(r.ctx, topic, harness.StartLimit, append(harness.ClientOptions(r.Brokers), kgo.FetchIsolationLevel(kgo.ReadCommitted()))...)
+		if err != nil {
+			r.t.Fatal(err)
+		}
+		all = append(all, records...)
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()

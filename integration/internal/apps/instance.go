@@ -2,7 +2,6 @@ package apps
 
 import (
 	"bytes"
-	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
@@ -13,6 +12,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/integration/internal/audit"
+	"github.com/barnabas-mq/barnabas/integration/internal/plan"
 	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
@@ -44,21 +44,22 @@ type Instance struct {
 // LogPattern matches the names of the instances' logs.
 const LogPattern = "app-*.log"
 
-func (r *Run) startInstance(a *app, number int) *Instance {
+func (r *Run) newInstance(a *app, number int) *Instance {
 	log, err := os.OpenFile(filepath.Join(r.Dir, fmt.Sprintf("app-%s-%d.log", a.Name, number)), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
 	if err != nil {
 		r.t.Fatal(err)
 	}
 	in := &Instance{Name: fmt.Sprint(a.Name, "/", number), run: r, app: a, log: log, exited: make(chan struct{})}
 	close(in.exited)
-	in.env = slices.Concat(os.Environ(), r.Environment(), []string{"KAFKA_TOPIC=" + a.Topic, "KAFKA_GROUP=" + cmp.Or(a.Group, a.Name),
-		"KAFKA_OUTPUT_TOPIC=" + a.OutputTopic(), fmt.Sprint("INSTANCE=", number), "BARNABAS_TOOLS=" + testtool.Dir(r.t), "PYTHONUNBUFFERED=1"})
+	in.env = append(slices.Clone(a.env), fmt.Sprint("INSTANCE=", number))
+	if a.unbuffered() {
+		in.env = append(in.env, "PYTHONUNBUFFERED=1")
+	}
 	r.t.Cleanup(func() {
 		r.cancel() // prevents further starts
 		in.Kill()
 		log.Close()
 	})
-	in.Start()
 	return in
 }
 
@@ -76,12 +77,14 @@ func (in *Instance) startLocked() {
 	}
 	in.starts++
 	cmd := exec.Command("sh", "-c", "trap 'exit 143' TERM; "+in.app.Command) // the shell must outlive a child that shuts down
-	if stdbuf, err := exec.LookPath("stdbuf"); err == nil {                  // lines that a killed program had buffered would count as lost
+	if stdbuf, err := exec.LookPath("stdbuf"); err == nil && in.app.unbuffered() {
 		cmd = exec.Command(stdbuf, append([]string{"-oL"}, cmd.Args...)...)
 	}
-	stdout := &lineWriter{in: in, source: fmt.Sprintf("run %d of %s", in.starts, in.Name)}
+	source := fmt.Sprintf("run %d of %s", in.starts, in.Name)
+	stdout := &lineWriter{in: in, source: source, stream: plan.Stdout}
+	stderr := &lineWriter{in: in, source: source, stream: plan.Stderr}
 	cmd.Dir, cmd.Env = in.app.Dir, in.env
-	cmd.Stdout, cmd.Stderr = stdout, in.log
+	cmd.Stdout, cmd.Stderr = stdout, stderr
 	platform.OwnGroup(cmd)
 	platform.EndWithThread(cmd, syscall.SIGKILL)
 	if err := cmd.Start(); err != nil {
@@ -91,14 +94,15 @@ func (in *Instance) startLocked() {
 	in.run.Trace("start", stdout.source)
 	in.group, in.exited = cmd.Process.Pid, make(chan struct{})
 	go func() {
-		err := cmd.Wait() // also waits for the children that share its output
+		_ = cmd.Wait() // also waits for the children that share its output; ProcessState has the result
 		stdout.flush()
+		stderr.flush()
 		in.run.Trace("exit", fmt.Sprint(stdout.source, ": ", cmd.ProcessState))
-		in.handleExit(err)
+		in.handleExit(cmd.ProcessState)
 	}()
 }
 
-func (in *Instance) handleExit(err error) {
+func (in *Instance) handleExit(state *os.ProcessState) {
 	in.Signal(syscall.SIGKILL) // for any remaining child
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -107,10 +111,8 @@ func (in *Instance) handleExit(err error) {
 	if !in.wanted {
 		return
 	}
-	if err != nil {
-		tail := (&testtool.Process{Log: in.log.Name()}).Tail(5)
-		in.crashes = append(in.crashes, finding(time.Now(), "%s ended with %v; its last output:\n%.1000s", in.Name, err, tail))
-	}
+	tail := (&testtool.Process{Log: in.log.Name()}).Tail(5)
+	in.crashes = append(in.crashes, finding(time.Now(), "%s ended by itself with %v; its last output:\n%.1000s", in.Name, state, tail))
 	in.run.Say("%s has exited, and is started again", in.Name)
 	time.AfterFunc(restartDelay, func() {
 		in.mu.Lock()
@@ -166,10 +168,11 @@ func (a *app) crashes() (all []audit.Finding) {
 	return all
 }
 
-// lineWriter receives the standard output of one process.
+// lineWriter receives one output stream of one process.
 type lineWriter struct {
 	in     *Instance
 	source string
+	stream string
 	line   []byte // not yet terminated
 }
 
@@ -185,8 +188,8 @@ func (w *lineWriter) Write(p []byte) (int, error) {
 func (w *lineWriter) flush() {
 	line, a := string(bytes.TrimRight(w.line, "\r\n")), w.in.app
 	w.line = w.line[:0]
-	if line != "" && a.feed != nil && (a.Output == "" || a.Output == "stdout") {
-		w.in.run.Trace("print", map[string]string{"source": w.source, "line": line})
-		a.processed(w.source, line)
+	if line != "" && a.ledger != nil && a.Prints() {
+		w.in.run.Trace("print", map[string]string{"source": w.source, "stream": w.stream, "line": line})
+		a.ledger.add(w.stream, w.source, line)
 	}
 }

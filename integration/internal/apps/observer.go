@@ -27,10 +27,19 @@ const sampleTimeout = 3 * time.Second
 type group struct {
 	name        string
 	active      time.Time // of the last change
-	committed   map[int32]int64
-	commits     map[int32][]commit
-	owners      map[int32]string // the last complete assignment
+	committed   map[partition]int64
+	commits     map[partition][]commit
+	owners      map[partition]string // the last complete assignment
 	assignments []audit.Finding
+}
+
+// shares returns the number of partitions of each member that has any, largest first.
+func (g group) shares() []int {
+	counts := map[string]int{}
+	for _, member := range g.owners {
+		counts[member]++
+	}
+	return slices.SortedFunc(maps.Values(counts), func(a, b int) int { return b - a })
 }
 
 // observer samples all consumer groups, so it needs nothing from the applications.
@@ -87,15 +96,15 @@ func (o *observer) sample(ctx context.Context, name string) {
 	}
 	members := o.members(ctx, name)
 	for _, f := range o.run.feeds {
-		offsets, owners := map[int32]int64{}, map[int32]string{}
-		for p, offset := range fetched[f.Name] {
-			if offset.At >= 0 {
+		offsets, owners := map[partition]int64{}, map[partition]string{}
+		for _, p := range f.partitions {
+			if offset, ok := fetched.Lookup(p.topic, p.number); ok && offset.At >= 0 {
 				offsets[p] = offset.At
 			}
-		}
-		for member, assigned := range members {
-			for p := range assigned[f.Name] {
-				owners[p] = member
+			for member, assigned := range members {
+				if assigned.Lookup(p.topic, p.number) {
+					owners[p] = member
+				}
 			}
 		}
 		if o.zk == nil || o.readZnodes(name, f, offsets, owners) == nil {
@@ -127,10 +136,10 @@ func (o *observer) members(ctx context.Context, name string) map[string]kadm.Top
 }
 
 // readZnodes adds the offsets and owners of a ZooKeeper-based group.
-func (o *observer) readZnodes(name string, f *feed, offsets map[int32]int64, owners map[int32]string) (failure error) {
-	for p := range f.Partitions {
+func (o *observer) readZnodes(name string, f *feed, offsets map[partition]int64, owners map[partition]string) (failure error) {
+	for _, p := range f.partitions {
 		get := func(kind string) string {
-			data, _, err := o.zk.Get(fmt.Sprintf("/consumers/%s/%s/%s/%d", name, kind, f.Name, p))
+			data, _, err := o.zk.Get(fmt.Sprintf("/consumers/%s/%s/%s/%d", name, kind, p.topic, p.number))
 			if !errors.Is(err, zk.ErrNoNode) {
 				failure = errors.Join(failure, err)
 			}
@@ -147,7 +156,7 @@ func (o *observer) readZnodes(name string, f *feed, offsets map[int32]int64, own
 }
 
 // record notes what has changed. An assignment counts once every partition has an owner.
-func (o *observer) record(name string, f *feed, offsets map[int32]int64, owners map[int32]string) {
+func (o *observer) record(name string, f *feed, offsets map[partition]int64, owners map[partition]string) {
 	if len(offsets)+len(owners) == 0 {
 		return
 	}
@@ -155,19 +164,19 @@ func (o *observer) record(name string, f *feed, offsets map[int32]int64, owners 
 	defer o.mu.Unlock()
 	key, now := [2]string{f.Name, name}, time.Now()
 	if o.groups[key] == nil {
-		o.groups[key] = &group{name: name, active: now, committed: map[int32]int64{}, commits: map[int32][]commit{}}
+		o.groups[key] = &group{name: name, active: now, committed: map[partition]int64{}, commits: map[partition][]commit{}}
 	}
 	g := o.groups[key]
 	for p, offset := range offsets {
 		if before, known := g.committed[p]; !known || before != offset {
 			g.committed[p], g.active = offset, now
 			g.commits[p] = append(g.commits[p], commit{offset, now})
-			o.run.Trace("commit", map[string]any{"group": name, "topic": f.Name, "partition": p, "offset": offset})
+			o.run.Trace("commit", map[string]any{"group": name, "topic": p.topic, "partition": p.number, "offset": offset})
 		}
 	}
-	if len(owners) >= int(f.Partitions) && !maps.Equal(owners, g.owners) {
+	if len(owners) >= len(f.partitions) && !maps.Equal(owners, g.owners) {
 		g.owners, g.active = owners, now
-		count := len(slices.Compact(slices.Sorted(maps.Values(owners))))
+		count := len(g.shares())
 		g.assignments = append(g.assignments, finding(now, "group %s rebalanced; members with partitions: %d", name, count))
 		o.run.Trace("assignment", map[string]any{"group": name, "topic": f.Name, "owners": owners})
 	}

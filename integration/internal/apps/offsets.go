@@ -36,17 +36,17 @@ func medianStep(commits []commit, value func(commit) int64) int64 {
 }
 
 // irregularCommits finds offsets that went back, passed the end of the log, or advanced unusually far.
-func irregularCommits(commits map[int32][]commit, ends map[int32]int64) (rewinds, jumps []audit.Finding) {
+func irregularCommits(commits map[partition][]commit, ends map[partition]int64) (rewinds, jumps []audit.Finding) {
 	for p, all := range commits {
 		usual := medianStep(all, func(c commit) int64 { return c.offset })
 		for i, c := range all {
 			switch before := all[max(i-1, 0)].offset; {
 			case c.offset < before:
-				rewinds = append(rewinds, finding(c.at, "partition %d went back from offset %d to %d", p, before, c.offset))
+				rewinds = append(rewinds, finding(c.at, "%v went back from offset %d to %d", p, before, c.offset))
 			case c.offset > ends[p]:
-				jumps = append(jumps, finding(c.at, "partition %d jumped to offset %d, beyond its end at %d", p, c.offset, ends[p]))
+				jumps = append(jumps, finding(c.at, "%v jumped to offset %d, beyond its end at %d", p, c.offset, ends[p]))
 			case c.offset-before > max(minJump, jumpFactor*usual):
-				jumps = append(jumps, finding(c.at, "partition %d jumped from offset %d to %d (usual step: %d), by catching up or by skipping", p, before, c.offset, usual))
+				jumps = append(jumps, finding(c.at, "%v jumped from offset %d to %d (usual step: %d), by catching up or by skipping", p, before, c.offset, usual))
 			}
 		}
 	}
@@ -54,10 +54,10 @@ func irregularCommits(commits map[int32][]commit, ends map[int32]int64) (rewinds
 }
 
 // pauses finds the periods before end in which a partition had records waiting and no commit.
-func pauses(commits map[int32][]commit, inputs []input, end time.Time) (found []audit.Finding) {
-	stored := map[int32][]input{}
+func pauses(commits map[partition][]commit, inputs []input, end time.Time) (found []audit.Finding) {
+	stored := map[partition][]input{}
 	for _, in := range inputs {
-		stored[in.Partition] = append(stored[in.Partition], in)
+		stored[in.partition()] = append(stored[in.partition()], in)
 	}
 	for p, all := range commits {
 		usual := time.Duration(medianStep(all, func(c commit) int64 { return c.at.UnixNano() }))
@@ -71,7 +71,7 @@ func pauses(commits map[int32][]commit, inputs []input, end time.Time) (found []
 				until = all[i+1].at
 			}
 			if pause := min(until.Sub(c.at), until.Sub(stored[p][waiting].at)); pause > max(minPause, pauseFactor*usual) {
-				found = append(found, finding(until.Add(-pause), "partition %d stayed at offset %d for %.1f s while records waited", p, c.offset, pause.Seconds()))
+				found = append(found, finding(until.Add(-pause), "%v stayed at offset %d for %.1f s while records waited", p, c.offset, pause.Seconds()))
 			}
 		}
 	}

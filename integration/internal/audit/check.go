@@ -15,6 +15,8 @@ const (
 	Failed Verdict = "failed"
 	Noted  Verdict = "noted" // it has findings, which are allowed
 	NotRun Verdict = "not run"
+	// Inconclusive is NotRun for a check without which the run cannot pass.
+	Inconclusive Verdict = "inconclusive"
 )
 
 // Check is one row of a report.

@@ -90,6 +90,7 @@ var Faults = map[string]Fault{
 
 	"kill-app":    {What: "killed (SIGKILL)", Scope: Application, Uses: Process},
 	"restart-app": {What: "shut down (SIGTERM)", Scope: Application, Uses: Process},
+	"start-app":   {What: "started", Scope: Application, Uses: Process, Operation: true},
 	"freeze-app":  {What: "frozen (SIGSTOP)", Scope: Application, Uses: Process},
 
 	"cut":     {What: "partitioned from the other nodes, but not from clients", Links: Both},
@@ -141,6 +142,7 @@ var Faults = map[string]Fault{
 	"roll":     {What: "in a rolling restart", Scope: AllNodes, Operation: true},
 	"elect":    {What: "in a preferred leader election", Scope: AllNodes, Operation: true},
 	"move":     {What: "reassigning all their replicas", Scope: AllNodes, Operation: true},
+	"wait":     {What: "running without a new fault", Scope: AllNodes},
 	"level":    {What: "raising the feature level", Scope: AllNodes, Operation: true},
 	"undelete": {What: "deleting and restoring a topic", Scope: AllNodes, Operation: true},
 }

@@ -52,7 +52,7 @@ func Parse(text string, prepare func(*Plan, *Mistakes)) (Plan, error) {
 	if err := in.Decode(&root); errors.Is(err, io.EOF) {
 		return Plan{}, errors.New("the plan is empty")
 	} else if err != nil {
-		return Plan{}, err
+		return Plan{}, locateSyntaxError(text, err)
 	}
 	if err := in.Decode(&second); !errors.Is(err, io.EOF) {
 		return Plan{}, cmp.Or(err, fmt.Errorf("line %d: a file holds only one plan", second.Line))

@@ -38,6 +38,9 @@ type Cluster struct {
 	Settings   map[string]string `json:"settings,omitempty"`
 	Unclean    bool              `json:"unclean,omitempty"` // the probed topics permit unclean elections
 
+	// Adopted is a release of Kafka. Only `make chaos` has it, and uses the defaults that an adoption keeps.
+	Adopted string `json:"adopted,omitempty"`
+
 	// Only the simulator has these.
 	Drift  bool   `json:"drift,omitempty"`  // the lease clocks of odd nodes run fast
 	Device string `json:"device,omitempty"` // a key of disktime.Devices; without it only syncs take time
@@ -88,41 +91,27 @@ type Topic struct {
 	Partitions int32             `json:"partitions,omitempty"`
 	Replicas   int               `json:"replicas,omitempty"`
 	Settings   map[string]string `json:"settings,omitempty"`
+	Count      int               `json:"count,omitempty"`     // makes it this many topics, which share the input; see Names
 	Input      string            `json:"input,omitempty"`     // a file with one record per line, or None; empty generates records
 	Separator  string            `json:"separator,omitempty"` // ends the key in a line of Input
 	ID         string            `json:"id,omitempty"`        // a regular expression that finds a record's identity in Input and in output
 	Rate       int               `json:"rate,omitempty"`      // records per second
 }
 
+// Names returns the topic's name, or with a Count NAME-1, NAME-2 and so on.
+func (t Topic) Names() (names []string) {
+	if t.Count == 0 {
+		return []string{t.Name}
+	}
+	for i := range t.Count {
+		names = append(names, fmt.Sprint(t.Name, "-", i+1))
+	}
+	return names
+}
+
 // RetainsAll reports whether the topic has no setting that may delete records during a run.
 func (t Topic) RetainsAll() bool {
 	return !strings.Contains(t.Settings["cleanup.policy"], "compact") && t.Settings["retention.ms"] == "" && t.Settings["retention.bytes"] == ""
-}
-
-// App is a user's program.
-type App struct {
-	Name      string   `json:"name"`
-	Command   string   `json:"command,omitempty"`  // for sh
-	External  bool     `json:"external,omitempty"` // the user starts it, so it has no Command
-	Dir       string   `json:"dir,omitempty"`      // its working directory
-	Instances int      `json:"instances,omitempty"`
-	Topic     string   `json:"topic,omitempty"`   // that it consumes, or None
-	Group     string   `json:"group,omitempty"`   // empty detects it
-	Output    string   `json:"output,omitempty"`  // stdout, topic:NAME or None; empty is stdout if any record appears there
-	Timeout   Duration `json:"timeout,omitempty"` // without progress, while it starts or catches up
-	Allow     []string `json:"allow,omitempty"`   // AppChecks that do not fail the run
-	Forbid    []string `json:"forbid,omitempty"`  // AppChecks that do
-}
-
-// AppChecks names the checks of an application.
-var AppChecks = []string{"lost", "repeated", "reordered", "behind", "crashes", "pauses", "rebalances", "rewinds", "jumps"}
-
-// OutputTopic returns the topic to which the application copies records, or "".
-func (a App) OutputTopic() string {
-	if name, ok := strings.CutPrefix(a.Output, "topic:"); ok {
-		return name
-	}
-	return ""
 }
 
 // Event is a fault or an operation. The events of an episode either all use At, and may overlap, or all

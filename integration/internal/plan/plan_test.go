@@ -1,6 +1,8 @@
 package plan
 
 import (
+	"os"
+	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
@@ -42,6 +44,14 @@ func TestMistakesHaveLinesAndChoices(t *testing.T) {
 		{", lasts: 5s", "", "line 8: kill needs a duration"},
 		{"billing/2", "billing/3", "choose from billing, billing/1, billing/2"},
 		{"at: 2s", "after: 2s", "line 9: the events of an episode"},
+		{`'echo "a: $B" # <c>'`, "kcat -b ${KAFKA_BROKERS}", "line 5: did not find expected ',' or '}'; put a value"},
+		{"lasts: 5s}", "lasts: 5s", "line 8: did not find"},
+		{"  - {at: 2s", " - {at: 2s", "line 9: did not find"},
+		{"  - {at: 2s", "\t- {at: 2s", "line 9: found"},
+		{"instances: 2", "instances: 2, filter: '('", "line 5: error parsing regexp"},
+		{"instances: 2", "instances: 2, results: ls", "line 5: use either output or results"},
+		{"instances: 2", "instances: 2, failures: x", "line 5: failures needs"},
+		{"instances: 2", "instances: 2, allow: [lost], forbid: [lost]", "line 5: lost is both allowed and forbidden"},
 		{example, "", "empty"},
 	} {
 		if _, err := Parse(strings.Replace(example, c[0], c[1], 1), (*Plan).Validate); err == nil || !strings.Contains(err.Error(), c[2]) {
@@ -57,6 +67,18 @@ func TestOverlappingFaultsCombineOnALink(t *testing.T) {
 		l.Add(Event{Kind: "delay"}, 2, ends[0], ends[1])
 		if l != want {
 			t.Errorf("%v: %+v", ends, l)
+		}
+	}
+}
+
+func TestTextKeepsItsCharactersInEachEncoding(t *testing.T) {
+	for saved, want := range map[string]string{"5 \x80 \x96 Z\xfcrich\r\n": "5 € – Zürich\n", "5 € \u0080": "5 € \u0080", "\xff\xfe\xac\x20": "€"} {
+		file := filepath.Join(t.TempDir(), "input")
+		if err := os.WriteFile(file, []byte(saved), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := ReadText(file); got != want || err != nil {
+			t.Errorf("%q was read as %q, %v", saved, got, err)
 		}
 	}
 }

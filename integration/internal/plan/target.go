@@ -49,17 +49,20 @@ func (p Plan) Target(e Event) (Target, error) {
 		return p.partition(role, name)
 	}
 	return Target{}, fmt.Errorf("there is no target %q; choose from 1 to %d, all, controller, leader:TOPIC-0, follower:TOPIC-0, coordinator:GROUP, previous. "+
-		"The faults of applications are kill-app, freeze-app and restart-app", e.Target, p.Machines())
+		"The faults of applications are kill-app, freeze-app, restart-app and start-app", e.Target, p.Machines())
 }
 
 func (p Plan) partition(role Role, name string) (Target, error) {
 	var choices []string
 	for _, t := range p.Topics {
-		suffix, ok := strings.CutPrefix(name, t.Name+"-")
-		if n, err := strconv.Atoi(suffix); ok && err == nil && n >= 0 && n < int(t.Partitions) {
-			return Target{Role: role, Name: t.Name, Number: n}, nil
+		topics := t.Names()
+		for _, topic := range topics {
+			suffix, ok := strings.CutPrefix(name, topic+"-")
+			if n, err := strconv.Atoi(suffix); ok && err == nil && n >= 0 && n < int(t.Partitions) {
+				return Target{Role: role, Name: topic, Number: n}, nil
+			}
 		}
-		choices = append(choices, fmt.Sprintf("%s-0 to %[1]s-%d", t.Name, t.Partitions-1))
+		choices = append(choices, fmt.Sprintf("%s-0 to %s-%d", topics[0], topics[len(topics)-1], t.Partitions-1))
 	}
 	return Target{}, unknown("partition", name, choices)
 }

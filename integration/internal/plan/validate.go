@@ -13,6 +13,7 @@ const (
 	maxNodes     = 9
 	maxDirs      = 8
 	maxInstances = 100
+	maxTopics    = 1000
 	maxRepeat    = 10_000
 )
 
@@ -48,49 +49,15 @@ func (p *Plan) topicNames() (names []string) {
 	return names
 }
 
-// validateApp also adds the application's output topic, and its input topic if the plan declares none.
-func (p *Plan) validateApp(m *Mistakes, i int, declared []string) {
-	a, at := &p.Apps[i], fmt.Sprint("/apps/", i)
-	a.Name = cmp.Or(a.Name, "app")
-	m.Require(validName.MatchString(a.Name), at+"/name", "a name consists of letters, digits, '.', '_' and '-'")
-	m.Require(!slices.ContainsFunc(p.Apps[:i], func(b App) bool { return b.Name == a.Name }), at+"/name", "two applications are named %s", a.Name)
-	m.Require(a.External == (a.Command == ""), at, "an application needs either a command or `external: true`")
-	m.Require(a.Instances <= maxInstances, at+"/instances", "instances must be 1 to %d", maxInstances)
-	a.Instances = min(max(a.Instances, 1), maxInstances)
-	if len(declared) > 0 {
-		a.Topic = cmp.Or(a.Topic, declared[0])
-		m.Require(a.Topic == None || slices.Contains(declared, a.Topic), at+"/topic", "%v, none", unknown("topic", a.Topic, declared))
-	}
-	a.Topic = cmp.Or(a.Topic, "input")
-	for _, name := range []string{a.Topic, a.OutputTopic()} {
-		if name != "" && name != None && !slices.Contains(p.topicNames(), name) {
-			p.Topics = append(p.Topics, Topic{Name: name})
-		}
-	}
-	switch {
-	case a.Output == "" || a.Output == None:
-	case a.Topic == None:
-		m.Add(at+"/output", "output needs a topic to compare it with")
-	case a.Output == "stdout":
-		m.Require(!a.External, at+"/output", "the run cannot see what an external application prints; choose from topic:NAME, none")
-	default:
-		m.Require(validName.MatchString(a.OutputTopic()), at+"/output", "%v", unknown("output", a.Output, []string{"stdout", "topic:NAME", None}))
-		m.Require(a.OutputTopic() != a.Topic, at+"/output", "the output topic must differ from the input topic")
-	}
-	for key, names := range map[string][]string{"/allow": a.Allow, "/forbid": a.Forbid} {
-		for _, name := range names {
-			m.Require(slices.Contains(AppChecks, name), at+key, "%v", unknown("check", name, AppChecks))
-		}
-	}
-}
-
 func (p *Plan) validateTopic(m *Mistakes, i int) {
 	t, at := &p.Topics[i], fmt.Sprint("/topics/", i)
 	t.Partitions, t.Replicas = cmp.Or(t.Partitions, 3), cmp.Or(t.Replicas, 3)
 	m.Require(validName.MatchString(t.Name), at+"/name", "a topic needs a name of letters, digits, '.', '_' and '-', not %q", t.Name)
 	m.Require(slices.Index(p.topicNames(), t.Name) == i, at+"/name", "two topics are named %s", t.Name)
 	m.Require(t.Replicas <= p.Config.Nodes, at+"/replicas", "replicas must be 1 to %d", p.Config.Nodes)
-	if slices.ContainsFunc(p.Apps, func(a App) bool { return a.OutputTopic() == t.Name }) {
+	m.Require(t.Count <= maxTopics, at+"/count", "count must be 1 to %d", maxTopics)
+	t.Count = min(t.Count, maxTopics)
+	if slices.ContainsFunc(p.Apps, func(a App) bool { return a.OutputTopic() == t.Name || a.Produces == t.Name }) {
 		t.Input = cmp.Or(t.Input, None)
 		m.Require(t.Input == None, at+"/input", "an output topic takes no input")
 	}

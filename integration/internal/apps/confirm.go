@@ -1,0 +1,78 @@
+package apps
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/barnabas-mq/barnabas/integration/internal/audit"
+)
+
+// confirmLosses distinguishes lost records from those that a consumer never shows. The baseline sees only
+// a part of the input, so it misses a filter that seldom applies. A record that the consumer skips again
+// without any fault was not lost through one. In doubt, a loss stands.
+func (r *Run) confirmLosses(s *sheet) {
+	if s.feed == nil || s.check("lost").Verdict != audit.Failed || s.External {
+		return
+	}
+	r.Say("starting %s again and resending the %d records that it skipped, to see whether it always skips them", s.Name, len(s.sum.skipped))
+	shown, readAll := r.resend(s.app, s.sum.skipped, s.sum.last)
+	if !readAll {
+		return
+	}
+	var confirmed []audit.Finding
+	for i, in := range s.sum.skipped {
+		if shown[in.id] > 0 {
+			confirmed = append(confirmed, s.sum.lost[i])
+		}
+	}
+	if confirmed == nil {
+		s.skip(fmt.Sprintf("its output lacks %d records, such as %.80q, also when they are sent again without faults. %s",
+			len(s.sum.skipped), s.sum.skipped[0].id, explainGaps), "lost")
+		return
+	}
+	s.set("lost", confirmed)
+}
+
+// resend writes the records to one partition, between two copies of a record that the consumer is known to
+// process, and runs the consumer. It returns how often the new output names each identity, and whether
+// the consumer has certainly dealt with all.
+func (r *Run) resend(a *app, records []input, known input) (shown map[string]int, readAll bool) {
+	ctx, cancel := context.WithTimeout(r.ctx, a.timeout())
+	defer cancel()
+	var batch []*kgo.Record
+	for _, in := range append(append([]input{known}, records...), known) {
+		batch = append(batch, &kgo.Record{Topic: known.Topic, Partition: known.Partition, Key: in.key, Value: in.value})
+	}
+	client := r.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	err := client.ProduceSync(ctx, batch...).FirstErr()
+	if err != nil {
+		return nil, false
+	}
+	before := a.ledger.outputs()
+	count := func() {
+		shown = map[string]int{}
+		for _, out := range a.ledger.outputs() {
+			shown[out.id]++
+		}
+		for _, out := range before {
+			shown[out.id]--
+		}
+	}
+	committed := func() bool { return r.groupOf(a).committed[known.partition()] > batch[len(batch)-1].Offset }
+	for _, in := range a.instances {
+		in.Start()
+	}
+	r.await(ctx, a, func(account) bool {
+		count()
+		return shown[known.id] >= 2 || committed()
+	})
+	time.Sleep(observedTime)
+	a.stop()
+	err = r.listResults(a)
+	count()
+	// A table with a unique key does not show the known record again.
+	return shown, err == nil && (shown[known.id] >= 2 || a.Results != "" && committed())
+}

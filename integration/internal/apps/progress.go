@@ -1,0 +1,82 @@
+package apps
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+)
+
+// RequireProgress waits until an application has made progress since a time, and otherwise records a
+// stall. It precedes each fault that restarts the application, because a restart would hide a hang.
+func (r *Run) RequireProgress(ctx context.Context, name string, since time.Time) {
+	if a := r.app(name); a.ledger != nil && r.isObservable(a) {
+		r.requireProgress(ctx, a, since, "a fault restarted it")
+	}
+}
+
+// isObservable reports whether the run can see an application's progress, in its output or its commits.
+func (r *Run) isObservable(a *app) bool {
+	return a.unchecked == "" || a.feed != nil && r.isActive(a) && r.groupProblem(a) == ""
+}
+
+func (r *Run) requireProgress(ctx context.Context, a *app, since time.Time, until string) {
+	before := r.await(ctx, a, func(account) bool { return true })
+	var stalled []string
+	deadline := time.Now().Add(a.timeout())
+	r.await(ctx, a, func(now account) bool {
+		previous := len(stalled)
+		stalled = nil
+		if a.feed != nil {
+			stalled = stalledPartitions(before, now, since, time.Since(since) > min(settleTime, a.timeout()/2))
+		} else if now.processed == before.processed && !now.last.sent.After(since) {
+			stalled = []string{a.Produces}
+		}
+		if len(stalled) < previous { // a consumer may work through one partition's backlog at a time
+			deadline = time.Now().Add(a.timeout())
+		}
+		return stalled == nil || time.Now().After(deadline)
+	})
+	if stalled == nil || ctx.Err() != nil {
+		return
+	}
+	stall := finding(since, "%s made no progress in %.200s for %v, until %s", a.Name, strings.Join(stalled, ", "), a.timeout(), until)
+	r.Say("%s", stall.What)
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.stalls = append(a.stalls, stall)
+}
+
+// stalledPartitions returns those in which a consumer has neither advanced since the account before, nor
+// reached a record that was sent after since. One without waiting records counts only until the input has
+// settled, because just after a fault the feed itself has not resumed.
+func stalledPartitions(before, now account, since time.Time, settled bool) (stalled []string) {
+	for p, pos := range now.positions {
+		earlier := before.positions[p]
+		advanced := earlier == nil || pos.reached > earlier.reached || pos.newest.After(since)
+		idle := settled && pos.waiting == 0
+		if !advanced && !idle {
+			stalled = append(stalled, p.String())
+		}
+	}
+	slices.Sort(stalled)
+	return stalled
+}
+
+// awaitCatchUp returns when a consumer has processed its input, or has stopped making progress.
+func (r *Run) awaitCatchUp(a *app) {
+	if !r.isObservable(a) {
+		return
+	}
+	r.Say("waiting for %s to catch up, or to make no progress for %v", a.Name, a.timeout())
+	var processed, reached int
+	progressed := time.Now()
+	r.await(r.ctx, a, func(now account) bool {
+		if now.processed > processed || now.reached > reached {
+			processed, reached = now.processed, max(reached, now.reached)
+			progressed = time.Now()
+		}
+		complete := len(now.lost) == 0 || a.unchecked != "" || time.Since(progressed) > settleTime
+		return len(now.behind) == 0 && complete || time.Since(progressed) > a.timeout()
+	})
+}
