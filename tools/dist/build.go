@@ -27,7 +27,15 @@ func (r *release) build(t target, binary string) error {
 		}
 		return os.WriteFile(binary, content, 0o755)
 	}
-	cmd := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-pgo="+r.pgo, "-ldflags", "-s -w -X main.version="+r.version, "-o", binary, "./cmd/barnabas")
+	return r.compile(t, binary, brokerPackage)
+}
+
+const brokerPackage = "./cmd/barnabas"
+
+// compile runs go build with further arguments, the last of which is the package.
+func (r *release) compile(t target, binary string, args ...string) error {
+	build := []string{"build", "-trimpath", "-gcflags=all=-dwarf=false", "-buildvcs=false", "-pgo=" + r.pgo, "-ldflags", "-s -w -X main.version=" + r.version, "-o", binary}
+	cmd := exec.Command("go", append(build, args...)...)
 	cmd.Dir, cmd.Env = r.root, environment(t)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("go build for %s/%s: %w\n%s", t.os, t.arch, err, out)

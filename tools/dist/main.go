@@ -1,6 +1,6 @@
 // Command dist builds the release artifacts: binary archives, deb and rpm packages, a container
-// image, a Helm chart, an SBOM and checksums. The output is reproducible for a given commit and Go
-// version, and is validated by check.go.
+// image, a Helm chart, the chaos runner, an SBOM and checksums. The output is reproducible for a given
+// commit and Go version, and is validated by check.go.
 package main
 
 import (
@@ -49,7 +49,7 @@ func main() {
 	flag.StringVar(&r.root, "root", "../..", "the repository")
 	flag.StringVar(&r.out, "out", "../../dist", "output directory; its contents are deleted")
 	flag.StringVar(&r.pgo, "pgo", "off", "CPU profile for profile-guided optimization, relative to the repository")
-	flag.StringVar(&r.prebuilt, "binary", "", "package this binary instead of compiling one; -only must name this machine's platform")
+	flag.StringVar(&r.prebuilt, "binary", "", "package this binary instead of compiling one, and leave out the chaos runner; -only must name this machine's platform")
 	helm := flag.String("helm", "", "helm executable used to validate the chart (default: the one on PATH, if any)")
 	flag.Func("only", "build only this platform, for example linux/amd64", selectTarget)
 	flag.Parse()
@@ -88,7 +88,7 @@ func (r *release) run(helm string) (err error) {
 		return err
 	}
 	defer os.RemoveAll(work)
-	if r.modules, r.notices, err = linkedModules(r.root); err != nil {
+	if r.modules, r.notices, err = linkedModules(r.root, brokerPackage); err != nil {
 		return err
 	}
 	native := filepath.Join(work, "native")
@@ -106,6 +106,9 @@ func (r *release) run(helm string) (err error) {
 		makes := []func(target, string) error{r.archive}
 		if t.os == "linux" {
 			makes = append(makes, r.packages, r.image)
+		}
+		if t.os == "linux" && r.prebuilt == "" {
+			makes = append(makes, r.chaos)
 		}
 		for _, make := range makes {
 			if err := make(t, binary); err != nil {

@@ -28,7 +28,7 @@ type module struct {
 var legal = regexp.MustCompile(`(?i)^(licen[cs]e|copying|notice|patents|copyright)([.-].*)?$`)
 
 // linkedModules lists the binaries' modules with their licences, starting with the standard library.
-func linkedModules(root string) ([]module, []byte, error) {
+func linkedModules(root string, programs ...string) ([]module, []byte, error) {
 	ask := exec.Command("go", "env", "GOROOT", "GOVERSION")
 	ask.Dir = root
 	found, err := ask.Output()
@@ -39,7 +39,7 @@ func linkedModules(root string) ([]module, []byte, error) {
 	standard := [2]string{"std", strings.TrimPrefix(release, "go")}
 	folders := map[[2]string]map[string]bool{} // of packages, by module and version
 	for _, t := range targets {
-		cmd := exec.Command("go", "list", "-deps", "-json=Dir,Module", "./cmd/barnabas")
+		cmd := exec.Command("go", append([]string{"list", "-deps", "-json=Dir,Module"}, programs...)...)
 		cmd.Dir, cmd.Env, cmd.Stderr = root, environment(t), os.Stderr
 		out, err := cmd.Output()
 		if err != nil {
