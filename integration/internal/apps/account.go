@@ -139,7 +139,6 @@ func reconcile(inputs []input, outputs []output, committed map[partition]int64, 
 	return a
 }
 
-// lose keeps lost and skipped in the same order.
 func (a *account) lose(in input, isGap bool) {
 	a.lost = append(a.lost, finding(in.at, "%.80q (%s) was skipped", in.id, in.Place))
 	a.skipped = append(a.skipped, in)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/display"
 )
 
 // The baseline is the phase without faults. Whatever is missing here is a matter of setup, so it makes a
@@ -184,9 +185,9 @@ func (r *Run) groupProblem(a *app) string {
 func (a *app) outputProblem(sum account, gaps []string) string {
 	switch {
 	case len(gaps) > 0 && a.target != nil:
-		return fmt.Sprintf("without any fault, its output names %d records more often than its topic holds them, such as %.80q. %s", len(gaps), gaps[0], showSends)
+		return fmt.Sprintf("without any fault, its output names %s more often than its topic holds them, such as %.80q. %s", display.Count(len(gaps), "record"), gaps[0], showSends)
 	case len(gaps) > 0:
-		return fmt.Sprintf("without any fault, its output lacks %d records, such as %.80q. %s", len(gaps), gaps[0], explainGaps)
+		return fmt.Sprintf("without any fault, its output lacks %s, such as %.80q. %s", display.Count(len(gaps), "record"), gaps[0], explainGaps)
 	case a.Prints() && a.Lines == "" && 2*sum.doubled > sum.processed:
 		return "it prints most records more than once, which would hide losses. Set `lines` to select the lines that it prints after the processing"
 	}

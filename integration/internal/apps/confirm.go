@@ -3,12 +3,17 @@ package apps
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/barnabas-mq/barnabas/integration/internal/audit"
+	"github.com/barnabas-mq/barnabas/internal/display"
 )
+
+// maxResent keeps the sample small, so that the consumer's log and database still show the loss.
+const maxResent = 10
 
 // confirmLosses distinguishes lost records from those that a consumer never shows. The baseline sees only
 // a part of the input, so it misses a filter that seldom applies. A record that the consumer skips again
@@ -17,23 +22,17 @@ func (r *Run) confirmLosses(s *sheet) {
 	if s.feed == nil || s.check("lost").Verdict != audit.Failed || s.External {
 		return
 	}
-	r.Say("starting %s again and resending the %d records that it skipped, to see whether it always skips them", s.Name, len(s.sum.skipped))
-	shown, readAll := r.resend(s.app, s.sum.skipped, s.sum.last)
-	if !readAll {
-		return
+	skipped := s.sum.skipped
+	var sample []input
+	for i := 0; i < len(skipped); i += 2 + len(skipped)/maxResent {
+		sample = append(sample, skipped[i])
 	}
-	var confirmed []audit.Finding
-	for i, in := range s.sum.skipped {
-		if shown[in.id] > 0 {
-			confirmed = append(confirmed, s.sum.lost[i])
-		}
+	r.Say("starting %s again and resending %d of the records that it skipped, to see whether it always skips them", s.Name, len(sample))
+	shown, readAll := r.resend(s.app, sample, s.sum.last)
+	if readAll && !slices.ContainsFunc(sample, func(in input) bool { return shown[in.id] > 0 }) {
+		s.skip(fmt.Sprintf("its output lacks %s, and it skipped %.80q again without any fault. %s",
+			display.Count(len(skipped), "record"), sample[0].id, explainGaps), "lost")
 	}
-	if confirmed == nil {
-		s.skip(fmt.Sprintf("its output lacks %d records, such as %.80q, also when they are sent again without faults. %s",
-			len(s.sum.skipped), s.sum.skipped[0].id, explainGaps), "lost")
-		return
-	}
-	s.set("lost", confirmed)
 }
 
 // resend writes the records to one partition, between two copies of a record that the consumer is known to
