@@ -20,14 +20,14 @@ func (vs *views) kafkaDigest() (digest string, epoch int32) {
 	case !ok || len(head.Members) == 0:
 		return "", 0
 	case !head.Consumer:
-		return fmt.Sprint("classic generation ", head.Generation, vs.mode.followsKafka), head.Generation
+		return fmt.Sprint("classic generation ", head.Generation, " follows=", vs.mode.followsKafka), head.Generation
 	}
-	return fmt.Sprint(vs.readersDigest(vs.name), vs.mode.followsKafka), head.Generation
+	return fmt.Sprint(vs.readersDigest(vs.name), " follows=", vs.mode.followsKafka), head.Generation
 }
 
 // followedKafka returns mode.followsKafka as kafkaDigest has stored it. row may be nil.
 func followedKafka(row *state.Legacy) bool {
-	return row.HasViews() && strings.HasSuffix(row.KafkaSide, "true")
+	return row.HasViews() && strings.HasSuffix(row.KafkaSide, " follows=true") // 0.6.0 ends it with another flag
 }
 
 // retarget sets the members' targets.
