@@ -57,8 +57,8 @@ func (c *chaos) run(ctx context.Context) report {
 	if c.t.try("", func() { c.execute(ctx) }) {
 		c.ran(runCheck)
 	}
-	if slices.ContainsFunc(c.checks(), hasFailed) {
-		c.t.fail("")
+	if slices.ContainsFunc(c.checks(), func(row audit.Check) bool { return worst(row.Verdict) != audit.Passed }) {
+		c.t.fail("") // keeps the nodes' logs
 	}
 	c.t.end()
 	return c.report()

@@ -172,7 +172,10 @@ func (c *chaos) summary(checks []audit.Check) string {
 	case c.verdict.AckedOne > 0:
 		cluster += fmt.Sprintf(", and %s of %s with acks=1", verify.Comma(c.verdict.LostOne), verify.Comma(c.verdict.AckedOne))
 	}
-	clauses := append(slices.Clone(c.appResult.Summaries), cluster)
+	clauses := slices.Clone(c.appResult.Summaries)
+	if onlyAppsProduced := clauses != nil && c.history.acks == 0; !onlyAppsProduced {
+		clauses = append(clauses, cluster)
+	}
 	if failed != nil {
 		clauses = append(clauses, "failed checks: "+strings.Join(failed, ", "))
 	}

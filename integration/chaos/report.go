@@ -81,7 +81,7 @@ func (c *chaos) report() report {
 		r.Statistics = append(r.Statistics, strings.Join(names, ", ")+" ran with unbuffered output (PYTHONUNBUFFERED=1, stdbuf -oL). Set `buffered: true` if that output is the product.")
 	}
 	r.Measures = slices.Concat(c.appResult.Measures, c.clientMeasures(r), c.measures)
-	if r.Failed && c.cluster.Cluster != nil {
+	if r.Verdict != audit.Passed && c.cluster.Cluster != nil {
 		r.Kept = c.cluster.Dir
 	}
 	return r

@@ -28,7 +28,7 @@ func TestUncheckedProgramGetsNoFaultsAndItsOwnExitStatus(t *testing.T) {
 	if err := os.WriteFile(file, []byte("apps: [{command: sleep 3600, timeout: 1s}]\nevents: [{kind: kill, lasts: 1s}]"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	expectExit(t, startChaos(t, "SCENARIO="+file), 3, "INCONCLUSIVE. Faults injected: 0.")
+	expectExit(t, startChaos(t, "SCENARIO="+file, "BARNABAS_LOGS="+t.TempDir()), 3, "INCONCLUSIVE. Faults injected: 0.")
 }
 
 func TestGuideShowsTheExamples(t *testing.T) {
