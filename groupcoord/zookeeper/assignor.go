@@ -1,6 +1,8 @@
 package zookeeper
 
 import (
+	"slices"
+
 	"github.com/barnabas-mq/barnabas/groupcoord/internal/sticky"
 	"github.com/barnabas-mq/barnabas/groupcoord/predict"
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -31,7 +33,8 @@ func (md *mode) configuredAssignor() predict.Assignors {
 func (md *mode) kafkaMembersDecide(changed bool) bool {
 	cameFirst := md.followsKafka || !md.gen.hasPublishedMember()
 	outnumbered := md.kafkaMembers() == 0 || changed && len(md.live.want.members) > md.kafkaMembers()
-	return cameFirst && !outnumbered && md.configuredAssignor() == 0 && md.assignor.KafkaMembersRead(md.name, md.live.want.topics)
+	return cameFirst && !outnumbered && md.configuredAssignor() == 0 &&
+		md.assignor.KafkaMembersRead(md.name, slices.DeleteFunc(slices.Clone(md.live.want.topics), md.live.want.isHidden))
 }
 
 // inferAssignor updates assignors. It returns false if the choice matters and is still open, in which
