@@ -136,7 +136,8 @@ func TestStartingMemberGetsItsWholeShare(t *testing.T) {
 				t.Errorf("%s: partitions are unread during the wait: %s", name, w.assignments())
 			}
 		}
-		if w.pass(10 * time.Second); len(m.owned) != 12/(len(w.members)+len(w.kafkaMembers)) || m.rebalances != 1 {
+		w.pass(10 * time.Second)
+		if len(m.owned) != 12/(len(w.members)+len(w.kafkaMembers)) || m.rebalances != 1 {
 			t.Errorf("%s: %d partitions after %d rebalances", name, len(m.owned), m.rebalances)
 		}
 	}

@@ -432,7 +432,8 @@ func TestHungHolderDelaysOnlyItsOwnPartitions(t *testing.T) {
 		if hung.paused, hung.throws[beforeRelease] = false, then == "fails"; then == "leaves" {
 			hung.quit(false)
 		}
-		if w.pass(7 * time.Second); len(m.owned) != share || m.rebalances > 1 || len(w.readers()) != 48 {
+		w.pass(7 * time.Second)
+		if len(m.owned) != share || m.rebalances > 1 || len(w.readers()) != 48 {
 			t.Errorf("the holder %s: %d further rebalances: %s", then, m.rebalances, w.assignments())
 		}
 	}

@@ -81,7 +81,8 @@ func TestPastAgreementNeedsSupport(t *testing.T) {
 	m := new(machine)
 	clock := New(m)
 	clock.Update(m.survey(3, 0))
-	if m.offset = year; !clock.Now().Equal(m.actual()) || !clock.Status().Reached.Equal(m.actual()) {
+	m.offset = year
+	if !clock.Now().Equal(m.actual()) || !clock.Status().Reached.Equal(m.actual()) {
 		t.Errorf("a jump while a voter is down: %+v", clock.Status())
 	}
 	clock.Update(m.survey(3, year, year))

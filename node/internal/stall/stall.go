@@ -1,5 +1,5 @@
 // Package stall finds the partitions in which records wait for a live group, and that have no owner, or an
-// owner that moves in none of its partitions. It judges owners because a client with a backlog drains one
+// owner that moves in none of its partitions. It checks owners because a client with a backlog drains one
 // partition at a time. It only reports. The package does no I/O and reads no clock.
 //
 // Each broker checks the partitions that it leads. The cost of a sample is linear in the subscriptions,
