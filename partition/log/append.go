@@ -225,6 +225,7 @@ func (l *Log) write(v *view, batches []byte, now int64, wanted bool) error {
 		l.producers.note(a, b, now)
 		next.end = b.LastOffset() + 1
 	}
+	a.boundIndexes()
 	l.writer.bytesSince = since
 	next.epochs = epochs
 	l.publish(&next)
@@ -303,7 +304,7 @@ func (l *Log) mustRoll(v *view, b record.Batch, size int64, last id.Offset, now 
 	}
 	remaining := l.writer.cfg.SegmentMs - max(age, 0)
 	expired := remaining < max(l.writer.cfg.JitterMs, 0) && remaining < l.jitter(a.base) // most appends need no hash
-	indexFull := l.writer.cfg.IndexBytes > 0 && int64(len(a.index)+1)*indexEntrySize > l.writer.cfg.IndexBytes
+	indexFull := l.writer.cfg.IndexBytes > 0 && int64(a.indexEntries()+1)*indexEntrySize > l.writer.cfg.IndexBytes
 	return expired || indexFull || a.size+size > l.writer.cfg.SegmentBytes
 }
 

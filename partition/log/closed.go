@@ -312,6 +312,7 @@ func (l *Log) resume(encoded []byte, now int64) bool {
 		return false
 	}
 	v.active.verified = verifiedFrom(v.active.size) // of what was appended since, only the headers were read
+	v.active.boundIndexes()
 	l.learnTail(v)
 	l.view.Store(v)
 	l.countSmall(v.sealed)
@@ -430,10 +431,11 @@ func (c *coder) description(d *description) {
 	optional(c, &d.replacedBy)
 	optional(c, &a.tail.End)
 	optional(c, &a.tail.Sum)
+	optional(c, &a.thinned)
 }
 
 // optional codes a trailing number that earlier builds do not write.
-func optional[T ~int64 | ~uint32](c *coder, n *T) {
+func optional[T ~int | ~int64 | ~uint32](c *coder, n *T) {
 	if !c.reads || len(c.b) > 0 {
 		number(c, n)
 	}

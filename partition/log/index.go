@@ -171,10 +171,14 @@ func lastEntryInFile(fsys vfs.FS, dir string, s *segment, bound indexBound) inde
 	return e
 }
 
-// headerWindow is how much seek reads at once: a few batches' headers when they are small.
-const headerWindow = 4096
+const (
+	// headerWindow is how much seek reads at once: a few batches' headers when they are small.
+	headerWindow = 4096
+	// wideWindow replaces it on a long walk over small batches, where system calls cost more than copying.
+	wideWindow = 32 << 10
+)
 
-var headerBuffers = sync.Pool{New: func() any { return new([headerWindow]byte) }}
+var headerBuffers = sync.Pool{New: func() any { return new([wideWindow]byte) }}
 
 // checkFullRead converts a short read of bytes that the file should have into record.ErrCorrupt.
 func checkFullRead(n int, want int64, err error) error {
@@ -190,12 +194,14 @@ func checkFullRead(n int, want int64, err error) error {
 // seek walks batch headers from pos to size, without checking CRCs, until match returns true. match
 // receives at least the header, and small control batches in full. It must not retain them.
 func seek(f vfs.File, pos, size int64, match func(b record.Batch) bool) (at int64, total int64, found bool, err error) {
-	buf := headerBuffers.Get().(*[headerWindow]byte)
+	buf := headerBuffers.Get().(*[wideWindow]byte)
 	defer headerBuffers.Put(buf)
 	var have []byte
+	start := pos
+	window := int64(headerWindow)
 	for pos < size {
 		if len(have) < record.HeaderSize {
-			want := min(headerWindow, size-pos)
+			want := min(window, size-pos)
 			if want < record.HeaderSize {
 				return pos, 0, false, fmt.Errorf("%w: incomplete batch header of %d bytes", record.ErrCorrupt, want)
 			}
@@ -218,6 +224,10 @@ func seek(f vfs.File, pos, size int64, match func(b record.Batch) bool) (at int6
 		}
 		if match(record.Batch(have[:min(total, int64(len(have)))])) {
 			return pos, total, true, nil
+		}
+		window = headerWindow
+		if pos-start > 2*headerWindow && total < 2*headerWindow {
+			window = wideWindow
 		}
 		pos += total
 		have = have[min(total, int64(len(have))):]

@@ -136,6 +136,7 @@ func (o *opener) open() (err error) {
 	for _, s := range o.v.sealed {
 		s.verified = verifiedFrom(s.size)
 	}
+	o.v.active.boundIndexes()
 	o.v.active.verified = verifiedFrom(o.v.active.size)
 	l.learnTail(&o.v)
 	l.view.Store(&o.v)

@@ -64,6 +64,8 @@ type active struct {
 	size  int64
 	index []indexEntry
 	times []timeEntry
+	// thinned counts the entries that were removed from index; see thinning.go.
+	thinned int
 	// aborted lists the transactions aborted in this segment, ordered by marker offset.
 	aborted []aborted
 	// recent is what was appended last, the older chunk first; only a leader's.
@@ -133,7 +135,7 @@ func (a *active) add(b record.Batch, bytesSince, interval int64) int64 {
 	if ts > a.maxTS {
 		a.maxTimestamp = maxTimestamp{ts, b.LastOffset()}
 	}
-	if len(a.index) >= denseEntries {
+	if a.indexEntries() >= denseEntries {
 		interval = max(interval, defaultIndexInterval)
 	}
 	if bytesSince > interval {

@@ -70,6 +70,7 @@ func (l *Log) cut(v *view, offset id.Offset, dispose func(id.Offset, vfs.File) e
 		}
 	}
 	next.active.recent = [2]recent{}
+	next.active.boundIndexes()
 	next.epochs = cutEpochs(v.epochs, next.end)
 	next.start = min(v.start, next.end) // lower only if the log start lay within a batch that goes
 	l.learnTail(&next)
@@ -135,10 +136,19 @@ func (l *Log) reopenAt(v *view, i int, offset id.Offset, resume bool) (a active,
 		at = a.index[n-1]
 		m = sort.Search(len(a.times), func(i int) bool { return a.times[i].offset > at.offset })
 	}
-	a.index, a.times, a.tail = a.index[:n:n], a.times[:m:m], Tail{}
+	mayLackMax := m > 0 && m < len(a.times) // thinning keeps the first and the last entry
+	a.index, a.times = slices.Clone(a.index[:n]), slices.Clone(a.times[:m])
+	a.thinned = int(int64(a.thinned) * int64(at.position) / max(size, 1)) // an estimate
+	a.tail = Tail{}
 	a.maxTimestamp = maxTimestamp{record.NoTimestamp, a.base}
 	if m > 0 {
 		a.maxTimestamp = maxTimestamp{a.times[m-1].timestamp, a.base + id.Offset(a.times[m-1].offset)}
+	}
+	if mayLackMax {
+		err = a.recoverMaxTimestamp(at, size)
+		if err != nil {
+			return a, 0, 0, err
+		}
 	}
 	a.size = int64(at.position)
 	holes := true // the first batch at an index entry begins at an offset that is not known here
