@@ -84,6 +84,11 @@ func (c *Cluster) CallBulk(ctx context.Context, t Target, method string, payload
 	return c.call(ctx, t, classBulk, method, payload)
 }
 
+// CallBacklog is CallBulk over a further connection, for transfers that can fill the link and that no client waits for.
+func (c *Cluster) CallBacklog(ctx context.Context, t Target, method string, payload []byte) ([]byte, error) {
+	return c.call(ctx, t, classBacklog, method, payload)
+}
+
 // CallProbe is Call over a connection that carries only such calls. If requests and replies fit in one packet, they get
 // through a link that drops large packets, where one of those blocks every later call on its connection.
 func (c *Cluster) CallProbe(ctx context.Context, t Target, method string, payload []byte) ([]byte, error) {
@@ -104,6 +109,7 @@ type class uint64
 const (
 	classControl class = iota
 	classBulk
+	classBacklog
 	classProbe
 )
 
@@ -333,7 +339,7 @@ func (c *Cluster) remove(k peerKey, p *peerConn) {
 func (p *peerConn) readReplies(nc net.Conn, cl class) error {
 	replies := newReplyReader(nc, p.progress)
 	for {
-		f, err := replies.next(cl == classBulk)
+		f, err := replies.next(cl == classBulk || cl == classBacklog)
 		if err != nil {
 			return err
 		}

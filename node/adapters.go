@@ -41,6 +41,10 @@ func (p brokerPeers) Call(ctx context.Context, to id.BrokerID, method string, pa
 	return reply, err
 }
 
+func (p brokerPeers) CallBacklog(ctx context.Context, to id.BrokerID, method string, payload []byte) ([]byte, error) {
+	return p.c.CallBacklog(ctx, cluster.ToBroker(to), method, payload)
+}
+
 // leaders adapts the Raft node to groupcoord.Leaders.
 type leaders struct{ n *raftmeta.Node }
 

@@ -72,7 +72,7 @@ func New(cfg Config, deps Deps) (*Manager, error) {
 		ReplicaFetchBytes: cfg.ReplicaFetchBytes, ReplicaReplyBytes: cfg.ReplicaReplyBytes, Workers: cfg.Workers,
 		FS: files, Clock: deps.Clock, Date: deps.Date, Log: deps.Logger, Self: deps.Self, Lease: deps.Lease, Disk: deps.Disk, Synced: deps.Synced,
 		InitialView: deps.Views.View, Propose: deps.Proposer.Propose, Call: deps.Peers.Call, OpenCredentials: deps.OpenCredentials, Network: deps.Network,
-		Remote: deps.Remote, Restorer: deps.Restorer, BackupInterval: cfg.BackupInterval, RequestPoint: deps.RequestPoint,
+		Remote: deps.Remote, Restorer: deps.Restorer, BackupInterval: cfg.BackupInterval, RequestPoint: deps.RequestPoint, CallBacklog: backlogCaller(deps.Peers),
 	}
 	var paths []string
 	for _, d := range cfg.Dirs {
@@ -93,6 +93,9 @@ func New(cfg Config, deps Deps) (*Manager, error) {
 	m.fetchers = fetcher.NewPool(e, fetcher.Config[*replica.Replica]{
 		Source: func(leader id.BrokerID, dir int) fetcher.Source {
 			return fetcher.NewPeerSource(e, leader, dir, responseBytes)
+		},
+		BacklogSource: func(leader id.BrokerID, dir int) fetcher.Source {
+			return fetcher.NewBacklogSource(e, leader, dir, responseBytes)
 		},
 		ResponseBytes: responseBytes,
 		Sync:          replica.Sync, AwaitChanges: m.work.awaitRoles, Throttle: e.Throttle(setting.FollowerReplicationThrottledRate.Name),

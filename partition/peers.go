@@ -9,6 +9,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/replication"
@@ -17,6 +18,18 @@ import (
 
 // MethodFetch is the name of the replica fetch on the cluster port.
 const MethodFetch = peerwire.MethodFetch
+
+// backlogPeers are Peers with a second connection for the fetches of replicas that catch up.
+type backlogPeers interface {
+	CallBacklog(ctx context.Context, to id.BrokerID, method string, payload []byte) ([]byte, error)
+}
+
+func backlogCaller(p Peers) env.Caller {
+	if second, ok := p.(backlogPeers); ok {
+		return second.CallBacklog
+	}
+	return p.Call
+}
 
 // HandleReplicaFetch serves MethodFetch, waiting until there is news for the follower. It returns
 // ErrStaleBrokerEpoch if the sender has since re-registered, ErrInvalidRequest for a malformed

@@ -21,6 +21,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// Caller calls a method of another broker.
+type Caller = func(ctx context.Context, to id.BrokerID, method string, payload []byte) ([]byte, error)
+
 // Env holds no replica state. Its exported fields other than Pressure are constant, and documented at partition.Config and partition.Deps.
 type Env struct {
 	task.Group
@@ -41,7 +44,8 @@ type Env struct {
 	Synced      func(time.Duration)
 	InitialView func() *state.View
 	Propose     func(context.Context, *statepb.Command) (*statepb.Result, error)
-	Call        func(ctx context.Context, to id.BrokerID, method string, payload []byte) ([]byte, error)
+	Call        Caller
+	CallBacklog Caller // its responses do not delay those of Call
 
 	OpenCredentials func(context.Context, state.Secret) (state.Secret, error)
 	// Network connects to the sources of mirrors.

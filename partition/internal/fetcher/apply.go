@@ -82,7 +82,9 @@ func (f *fetcher[S]) settle(a *application[S]) {
 		f.env.Log.Debug("replica fetch rejected", slog.Any("replica", p.sink), slog.Int("leader", int(f.leader)), slog.Int("epoch", int(a.pos.Epoch)), slog.Any("error", a.err))
 		return
 	}
-	if p.backoff, p.notBefore = 0, (time.Time{}); a.wrote {
+	p.lag.observe(a.pos, a.res)
+	p.backoff, p.notBefore = 0, time.Time{}
+	if a.wrote {
 		f.noteProgress(p, a.res)
 	}
 }

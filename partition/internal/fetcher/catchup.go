@@ -8,8 +8,8 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/replication"
 )
 
-// A replica that catches up shares its fetches with in-sync replicas, whose producers wait for each
-// fetch. Under env.Pressure it therefore skips some, but only while it still gains on its leader.
+// A replica that catches up shares the disk and the CPU with in-sync replicas, whose producers wait.
+// Under env.Pressure it therefore skips some fetches, but only while it still gains on its leader.
 
 // progress is a replica's fetch offset and its leader's high watermark at one response.
 type progress struct{ offset, highWatermark id.Offset }

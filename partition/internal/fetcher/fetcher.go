@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
-	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/memory"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
@@ -42,9 +41,10 @@ const (
 // fetcher replicates from one leader to one directory: fetch, append, sync, fetch. Each fetch
 // acknowledges what is synced.
 type fetcher[S Sink] struct {
+	route
 	env    *env.Env
 	cfg    Config[S]
-	leader id.BrokerID
+	move   func(from *fetcher[S], parts []*partition[S])
 	source Source
 	wake   task.Signal
 	dirty  task.Pending[*partition[S]] // the source may not know their position, or that they were removed
@@ -74,6 +74,7 @@ type partition[S Sink] struct {
 	syncLater bool                 // its last append is synced during the next fetch
 	progress  progress             // at the last response with records
 	busySince time.Time            // since when it has waited for its own append or sync; zero if it does not
+	lag       lag
 	notBefore time.Time
 	backoff   time.Duration
 }
@@ -98,7 +99,8 @@ type round[S Sink] struct {
 	changes                 uint64
 	current, unfollowed     []*partition[S] // the dirty partitions
 	named, removed, delayed []*partition[S]
-	nextDue                 time.Duration // until the first delayed partition is due; 0: none
+	leaving                 []*partition[S] // for the other fetcher
+	nextDue                 time.Duration   // until the first delayed partition is due; 0: none
 }
 
 // interruptLocked makes the goroutine build a new request now.
@@ -120,6 +122,9 @@ func (f *fetcher[S]) run(ctx context.Context) {
 		}
 		f.env.Log.Debug("replica fetch failed", slog.Int("leader", int(f.leader)), slog.Any("error", err))
 		f.inSession, backoff = false, nextBackoff(backoff)
+		if f.backlog {
+			f.giveUpBacklog()
+		}
 		clock.Sleep(ctx, time.Duration(extraBackoffs(len(f.members)))*MaxBackoff)
 		f.sleep(ctx, backoff)
 	}
@@ -153,6 +158,7 @@ func (f *fetcher[S]) fetch(ctx context.Context) error {
 	f.sync(now)
 	f.pauses.start(&f.env.Pressure)
 	f.build(r)
+	f.move(f, r.leaving)
 	if len(later) > 0 {
 		defer f.syncDuring(r, later)()
 	}
@@ -253,11 +259,15 @@ func (f *fetcher[S]) build(r *round[S]) {
 	r.named = make([]*partition[S], 0, len(r.current))
 	r.Changed = make([]replication.Position, 0, len(r.current))
 	for _, p := range r.current {
-		if pos, ok := f.position(p, now, r.Sent); !ok {
+		pos, ok := f.position(p, now, r.Sent)
+		if !ok {
 			r.delayed = append(r.delayed, p)
 			if wait := p.notBefore.Sub(now); r.nextDue == 0 || wait < r.nextDue {
 				r.nextDue = wait
 			}
+			f.remove(r, p)
+		} else if f.belongsElsewhere(p, pos) {
+			r.leaving = append(r.leaving, p)
 			f.remove(r, p)
 		} else if f.members[pos.Key] != p || !p.confirmed || p.pos != pos {
 			p.pos, p.confirmed, f.members[pos.Key] = pos, false, p

@@ -4,7 +4,8 @@
 // A Pool is safe for concurrent use and runs one fetcher per leader and log directory, so that no
 // fetcher waits for two disks. Nor does it wait for one partition: a sink whose append or sync is
 // overdue finishes in the background, and is left out of the fetches until then. A fetch acknowledges
-// everything below its offset, so that offset covers only synced records.
+// everything below its offset, so that offset covers only synced records. Replicas that catch up have a
+// second fetcher (backlog.go).
 package fetcher
 
 import (
@@ -38,6 +39,8 @@ type Sink interface {
 // Config connects a Pool.
 type Config[S Sink] struct {
 	Source func(leader id.BrokerID, directory int) Source
+	// BacklogSource is for sinks that catch up, and must not delay the responses of Source. nil keeps them with the others.
+	BacklogSource func(leader id.BrokerID, directory int) Source
 	// Sync receives sinks of one directory. It may leave some to finish in the background.
 	Sync func([]S)
 	// ResponseBytes is the size of a full response.
@@ -56,6 +59,7 @@ type Config[S Sink] struct {
 type route struct {
 	leader    id.BrokerID
 	directory int
+	backlog   bool
 }
 
 // Pool runs one fetcher per leader and log directory.
@@ -76,19 +80,29 @@ func NewPool[S Sink](e *env.Env, cfg Config[S]) *Pool[S] {
 func (p *Pool[S]) Follow(sink S, leader id.BrokerID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	to := route{leader, sink.Directory()}
-	f := p.fetchers[to]
-	if f == nil {
-		f = &fetcher[S]{env: p.env, cfg: p.cfg, leader: leader, source: p.cfg.Source(leader, to.directory),
-			parts: map[S]*partition[S]{}, overdue: map[S]*application[S]{}, wake: task.NewSignal()}
-		p.fetchers[to] = f
-		p.env.Go(f.run)
-	}
+	f := p.fetcherLocked(route{leader: leader, directory: sink.Directory()})
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.parts[sink] = &partition[S]{sink: sink}
 	f.dirty.Add(f.parts[sink])
 	f.interruptLocked()
+}
+
+// fetcherLocked returns the fetcher of a route, and starts it if necessary.
+func (p *Pool[S]) fetcherLocked(to route) *fetcher[S] {
+	f := p.fetchers[to]
+	if f != nil {
+		return f
+	}
+	source := p.cfg.Source
+	if to.backlog {
+		source = p.cfg.BacklogSource
+	}
+	f = &fetcher[S]{route: to, env: p.env, cfg: p.cfg, source: source(to.leader, to.directory), move: p.move,
+		parts: map[S]*partition[S]{}, overdue: map[S]*application[S]{}, wake: task.NewSignal()}
+	p.fetchers[to] = f
+	p.env.Go(f.run)
+	return f
 }
 
 // Unfollow stops fetching a partition. It returns, by leader, the Boot time of the last fetch that covered it, whether or not that fetch named it.

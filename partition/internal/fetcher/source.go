@@ -39,6 +39,7 @@ type Response struct {
 // PeerSource fetches from another broker of this cluster.
 type PeerSource struct {
 	env       *env.Env
+	send      env.Caller
 	leader    id.BrokerID
 	directory int
 	maxBytes  int             // of a response
@@ -49,7 +50,15 @@ type PeerSource struct {
 
 // NewPeerSource does not connect.
 func NewPeerSource(e *env.Env, leader id.BrokerID, directory, maxBytes int) *PeerSource {
-	return &PeerSource{env: e, leader: leader, directory: directory, maxBytes: maxBytes}
+	return &PeerSource{env: e, send: e.Call, leader: leader, directory: directory, maxBytes: maxBytes}
+}
+
+// firstBacklogDirectory is above the number of any log directory. A leader keeps one session for each number.
+const firstBacklogDirectory = 1 << 20
+
+// NewBacklogSource is NewPeerSource with a second session and connection.
+func NewBacklogSource(e *env.Env, leader id.BrokerID, directory, maxBytes int) *PeerSource {
+	return &PeerSource{env: e, send: e.CallBacklog, leader: leader, directory: firstBacklogDirectory + directory, maxBytes: maxBytes}
 }
 
 // Fetch implements Source.
@@ -93,7 +102,7 @@ func (s *PeerSource) call(ctx context.Context, req *Request) (*peerwire.Response
 	if s.stamp == nil { // no fetch renews the leader's lease before its first response
 		wire.MaxWait = 0
 	}
-	reply, err := s.env.Call(ctx, s.leader, peerwire.MethodFetch, wire.AppendTo(peerwire.Header()))
+	reply, err := s.send(ctx, s.leader, peerwire.MethodFetch, wire.AppendTo(peerwire.Header()))
 	if err == nil {
 		reply, err = peerwire.Body(reply)
 	}
