@@ -215,16 +215,13 @@ func (c *conn) receive(body []byte) error {
 	c.s.stats.received.Add(1)
 	c.mu.Lock()
 	c.traffic.received++
-	lasts := c.readOnly || c.s.cfg.UngatedPings || c.lease.Lasts(now)
 	c.mu.Unlock()
 	h, rest, err := jute.DecodeRequest(body)
 	if err != nil {
 		return fmt.Errorf("request of %d bytes has an incomplete header: %w", len(body), err)
 	}
 	if h.Op == jute.OpPing {
-		if !c.readOnly && !c.s.leaderAcked(c, c.timeout/3) {
-			return errors.New("cannot respond to a ping: this node has no contact with the Raft leader")
-		}
+		lasts := c.readOnly || c.s.cfg.UngatedPings || c.awaitLease()
 		if !lasts {
 			return errors.New("ping arrived too late to guarantee the session; the client must reconnect")
 		}

@@ -47,6 +47,9 @@ type Config struct {
 	ReadRate         int           // reads per second per group member, against busy loops (5,000)
 	ReadBurst        int           // reads allowed before ReadRate applies (20,000)
 
+	// BrokerSessionTimeout is how long this node may be silent before the controller fences it. See outageLimit.
+	BrokerSessionTimeout time.Duration
+
 	// MemoryLimit is the node's memory in bytes. It scales down the defaults of the bounds on all connections. 0: unlimited.
 	MemoryLimit int64
 
@@ -522,8 +525,8 @@ func (s *Server) sweep(ctx context.Context) {
 		}
 		s.gate.RLock()
 		for _, c := range s.bySession {
-			if !s.leaderAcked(c, c.timeout/3) {
-				c.kill("the Raft leader has not acknowledged session heartbeats for a third of the session timeout")
+			if !s.leaderAcked(c, c.outageLimit()) {
+				c.kill("the Raft leader does not acknowledge session heartbeats, and the client needs time to reach another node")
 			}
 		}
 		s.gate.RUnlock()

@@ -21,10 +21,13 @@ func NewSession(timeout, asked time.Duration) Session {
 // Reported records the response to a heartbeat that named the session. A late response is ignored,
 // since the expiry may already be proposed.
 func (s *Session) Reported(sent, now time.Duration) {
-	if now < s.until {
+	if !s.MayHaveExpired(now) {
 		s.until = max(s.until, sent+s.timeout)
 	}
 }
+
+// MayHaveExpired reports whether it is too late to renew the session.
+func (s *Session) MayHaveExpired(now time.Duration) bool { return now >= s.until }
 
 // Lasts says whether the session is sure to live until its client's next ping, which comes after a
 // third of the timeout.

@@ -23,7 +23,7 @@ func (sv *Servers) zooKeeperConfig() (zkcompat.Config, error) {
 	}
 	return zkcompat.Config{Backend: sv.Znodes, Clock: sv.Clock, Chroots: cfg.ZooKeeperChroots, Self: sv.Life.BrokerID, Words: cfg.ZooKeeperWords,
 		Authorizer: sv.Authorizer, Users: cfg.ZooKeeperUsers, Kerberos: tickets, Names: PrincipalRule(cfg.ZooKeeperTLS),
-		SetACL: cfg.ZooKeeperSetACL, Admins: cfg.ZooKeeperAdmins, RequireSASL: cfg.ZooKeeperRequireSASL,
+		SetACL: cfg.ZooKeeperSetACL, Admins: cfg.ZooKeeperAdmins, RequireSASL: cfg.ZooKeeperRequireSASL, BrokerSessionTimeout: cfg.Failover.SessionTimeout,
 		MinTimeout: cfg.ZooKeeperMinSession, MaxTimeout: cfg.ZooKeeperMaxSession, MemoryLimit: int64(memory.Resolve(cfg.MemoryLimit)),
 		DataDir: cfg.DataDirs[0], MaxOpenFiles: OpenFiles(), CurrentClientConnections: func() int { return sv.zooKeeperPerAddress(sv.Raft.View()) },
 		SkipACL: cfg.ZooKeeperSkipACL, SuperDigest: cfg.ZooKeeperSuperDigest, ReadOnly: cfg.ZooKeeperReadOnly, AwaitReceived: sv.Raft.AwaitReceived, Log: log}, nil
