@@ -28,6 +28,7 @@ func (c Config) WithDefaults(defaults map[string]string) (Config, error) {
 	}
 	c.Topics, c.Log, c.Groups, c.Transactions = next.Topics, next.Log, next.Groups, next.Transactions
 	c.ZooKeeperSetACL, c.ZooKeeperUsers, c.ZooKeeperAdmins = next.ZooKeeperSetACL, next.ZooKeeperUsers, next.ZooKeeperAdmins
+	c.Failover.SessionTimeout = next.Failover.SessionTimeout
 	c.Settings = next.Settings
 	return c, nil
 }

@@ -56,6 +56,7 @@ var families = []struct{ prefix, why string }{
 	{"sasl.", whyLater},
 	{"security.", whyLater},
 	{"principal.builder.", whyLater},
+	{"zookeeper.session.timeout.ms", "broker.session.timeout.ms takes its place, and only `barnabas migrate` carries the value over"},
 	{"zookeeper.", whyNoZK},
 	{"controller.quorum.", whyRaft},
 	{"offsets.topic.", whyInLog},

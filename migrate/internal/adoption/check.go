@@ -38,6 +38,7 @@ func (h *Host) Check(ctx context.Context) (*CheckReport, error) {
 	r.Findings.requireBrokers(in)
 	if !h.ZooKeeperOnly {
 		r.readSettings(h)
+		r.keepSessionTimeout(h, p)
 		r.readCoordinators(ctx, h, in)
 	}
 	var surveys []kafkalog.DirSurvey

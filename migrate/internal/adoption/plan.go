@@ -15,6 +15,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
@@ -49,6 +50,7 @@ func (h *Host) planNode(ctx context.Context, in *inspection, tree *zkclient.Tree
 		h.planZooKeeperPort(ctx, in)
 	}
 	p.Derived["node.id"] = fmt.Sprint(p.Node)
+	p.Derived[kafkameta.SessionTimeoutKey] = h.sessionTimeout(ctx, in)
 	return nil
 }
 

@@ -57,9 +57,13 @@ func KeptDefaults(r Release, properties map[string]string) (kept []Default) {
 	return kept
 }
 
-// KeptAmong returns those of an adopted node's settings that have a value of KeptDefaults, in any release.
+// KeptAmong returns those of an adopted node's settings that have a value of KeptDefaults, in any release,
+// and its session timeout.
 func KeptAmong(settings map[string]string) map[string]string {
 	kept := map[string]string{}
+	if settings[SessionTimeoutKey] != "" {
+		kept[SessionTimeoutKey] = settings[SessionTimeoutKey]
+	}
 	for _, d := range sourceDefaults {
 		if value := settings[d.Key]; value == d.Value || value != "" && value == settings[d.inherits] {
 			kept[d.Key] = value
@@ -71,6 +75,9 @@ func KeptAmong(settings map[string]string) map[string]string {
 // Inherit returns the kept defaults that apply to a node with these settings of its own.
 func Inherit(kept, own map[string]string) map[string]string {
 	inherited := map[string]string{}
+	if own[SessionTimeoutKey] == "" && kept[SessionTimeoutKey] != "" {
+		inherited[SessionTimeoutKey] = kept[SessionTimeoutKey]
+	}
 	for _, d := range sourceDefaults {
 		if _, set := own[d.Key]; !set && kept[d.Key] != "" {
 			inherited[d.Key] = cmp.Or(own[d.inherits], kept[d.Key])

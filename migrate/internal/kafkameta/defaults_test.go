@@ -22,7 +22,7 @@ var releases = []Release{"0.8.2.2", "0.9.0.1", "0.10.2.2", "1.1.1", "2.8.2", "3.
 var notKept = map[string]string{
 	"Kafka's is lower in old releases; barnabas's deletes or rejects nothing more": "offsets.retention.minutes group.max.session.timeout.ms",
 	"Sizes a buffer, which clients do not notice":                                  "socket.send.buffer.bytes socket.receive.buffer.bytes log.cleaner.dedupe.buffer.size",
-	"Has no effect in Kafka with ZooKeeper": `broker.session.timeout.ms metadata.log.max.record.bytes.between.snapshots group.consumer.heartbeat.interval.ms
+	"Has no effect in Kafka with ZooKeeper": `metadata.log.max.record.bytes.between.snapshots group.consumer.heartbeat.interval.ms
 		group.share.heartbeat.interval.ms group.share.partition.max.record.locks`,
 }
 
@@ -56,10 +56,10 @@ func TestDefaultsMatchKafka(t *testing.T) {
 	}
 	for _, r := range releases {
 		kafka, topic := recorded(t, r)
-		kept := map[string]string{}
-		for _, d := range KeptDefaults(r, nil) {
-			kept[d.Key] = d.Value
+		if timeout, ok := kafka["zookeeper.session.timeout.ms"]; ok {
+			kafka[SessionTimeoutKey] = timeout
 		}
+		kept := r.Defaults()
 		c, err := config.Parse(kept, "host")
 		check(t, err)
 		equal(t, "warnings", len(c.Notes), 0)
@@ -114,6 +114,8 @@ A test compares the numeric and boolean defaults with those in the jars of Kafka
 		}
 		fmt.Fprintf(&page, "| `%s` | %s | %s | %s | %s |\n", d.Key, value, cmp.Or(d.from, oldestRelease), d.before, d.Reason)
 	}
+	fmt.Fprintf(&page, "\n`%s` becomes the session timeout that ZooKeeper granted to the brokers. That is `zookeeper.session.timeout.ms`, "+
+		"within ZooKeeper's bounds. Its default is %d, or %d from Kafka 2.5.\n", SessionTimeoutKey, oldestRelease.SessionTimeoutMs(), Release("2.5").SessionTimeoutMs())
 	page.WriteString("\n## Differences that are not kept\n\n| Keys | Reason |\n|---|---|\n")
 	for _, why := range sortedKeys(notKept) {
 		fmt.Fprintf(&page, "| `%s` | %s |\n", strings.Join(strings.Fields(notKept[why]), "`, `"), why)
@@ -140,6 +142,7 @@ func TestInheritedDefaultsEqualTheAdoptedOnes(t *testing.T) {
 			{"log.message.timestamp.difference.max.ms": "5000", "transactional.id.expiration.ms": "900000"},
 		} {
 			values := maps.Clone(file)
+			values[SessionTimeoutKey] = "30000"
 			for _, d := range KeptDefaults(r, file) {
 				values[d.Key] = d.Value
 			}

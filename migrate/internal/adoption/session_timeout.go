@@ -1,0 +1,92 @@
+package adoption
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"strconv"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
+	"github.com/barnabas-mq/barnabas/zkcompat/jute"
+	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
+)
+
+const kafkaSessionKey = "zookeeper.session.timeout.ms"
+
+// ZooKeeper's default bounds on a session timeout, in milliseconds.
+const (
+	defaultMinSession = 4000
+	defaultMaxSession = 40_000
+)
+
+// sessionTimeout returns for how many milliseconds a broker of Kafka could be silent. That is the
+// timeout that ZooKeeper granted, which can differ from the configured one.
+func (h *Host) sessionTimeout(ctx context.Context, in *inspection) string {
+	var granted int32
+	for _, b := range in.cluster.Brokers { // only ZooKeeper's files list the sessions
+		registration := in.tree.Nodes[fmt.Sprintf("%s/brokers/ids/%d", in.plan.Chroot, b.ID)]
+		granted = max(granted, in.tree.Sessions[registration.Session])
+	}
+	wanted := in.plan.Release.SessionTimeoutMs()
+	configured, err := strconv.ParseInt(h.Properties[kafkaSessionKey], 10, 32)
+	if err == nil {
+		wanted = int32(configured)
+	}
+	if in.tree.Live {
+		for i := 0; granted <= 0 && i < len(h.ZooKeeper.Addrs); i++ {
+			granted = negotiateSession(ctx, h.ZooKeeper, h.ZooKeeper.Addrs[i], wanted)
+		}
+	}
+	remembered := h.record.Derived[kafkameta.SessionTimeoutKey]
+	switch {
+	case granted > 0:
+		return fmt.Sprint(granted)
+	case remembered != "":
+		return remembered
+	}
+	return fmt.Sprint(min(max(wanted, defaultMinSession), defaultMaxSession))
+}
+
+// negotiateSession opens and closes a session, and returns its timeout, or 0 if the server does not respond.
+func negotiateSession(ctx context.Context, servers zkclient.Servers, addr string, wantedMs int32) int32 {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	conn, err := servers.Dial(ctx, addr)
+	if err != nil {
+		return 0
+	}
+	defer conn.Close()
+	_ = conn.SetDeadline(time.Now().Add(probeTimeout))
+	request := jute.ConnectRequest{TimeoutMs: wantedMs, Password: make([]byte, 16), HasReadOnly: true}
+	var response jute.ConnectResponse
+	err = response.Decode(roundTrip(conn, request.Append))
+	if err != nil {
+		return 0
+	}
+	roundTrip(conn, jute.RequestHeader{Xid: 1, Op: jute.OpClose}.Append)
+	return response.TimeoutMs
+}
+
+// roundTrip sends a ZooKeeper request that has a short response. After an error the response is incomplete.
+func roundTrip(conn io.ReadWriter, request func([]byte) []byte) []byte {
+	const maxResponse = 1024
+	frame, start := jute.BeginFrame(nil)
+	_, _ = conn.Write(jute.EndFrame(request(frame), start))
+	var size uint32
+	_ = binary.Read(conn, binary.BigEndian, &size)
+	response, _ := io.ReadAll(io.LimitReader(conn, int64(min(size, maxResponse))))
+	return response
+}
+
+// keepSessionTimeout lists the timeout as kept instead of ignored.
+func (r *CheckReport) keepSessionTimeout(h *Host, p plan) {
+	const key = kafkameta.SessionTimeoutKey
+	if h.Properties[key] != "" || p.Derived[key] == "" {
+		return
+	}
+	delete(r.Ignored, kafkaSessionKey)
+	r.KeptDefaults = append(r.KeptDefaults, kafkameta.Default{Key: key, Value: p.Derived[key],
+		Reason: "a broker may be silent for as long as its ZooKeeper session lasted"})
+}
