@@ -150,6 +150,8 @@ type Config struct {
 	MemoryLimit int64
 	// MetricsMaxPartitions is barnabas.metrics.max.partitions.
 	MetricsMaxPartitions int
+	// JMXExporter is barnabas.jmx.exporter.*.
+	JMXExporter JMXExporter
 
 	Failover     Failover
 	Transactions Transactions

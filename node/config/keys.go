@@ -252,6 +252,12 @@ var fileOnlySpecs = []spec{
 	{name: "barnabas.memory.limit.bytes", kind: kInt, def: "0", max: maxInt64, help: "Memory limit of the node, at least 128 MiB. Buffer pools and the Go memory limit are derived from it. 0 uses the cgroup limit, or the machine's memory if that is lower."},
 	{name: "barnabas.metrics.max.partitions", kind: kInt, def: "5000", max: maxInt32, help: "Largest cluster partition count at which /metrics includes per-partition series by default. ?partitions=true or false overrides it for one scrape."},
 
+	// The replacement for jmx_exporter.
+	{name: "barnabas.jmx.exporter.listener", kind: kHostPort, help: "Address (host:port or :port) at which the node serves Kafka's metrics as the jmx_exporter agent does. If it is unset, the port is closed."},
+	{name: "barnabas.jmx.exporter.rules", kind: kText, help: "Path of jmx_exporter's YAML file. If it is unset, metrics have the agent's default names."},
+	{name: "barnabas.jmx.exporter.version", kind: kText, help: "Version of jmx_exporter whose metric names the node reproduces. Defaults to 0.20.0."},
+	{name: "barnabas.jmx.exporter.request.versions", kind: kBool, def: "false", help: "Give the RequestsPerSec MBeans a version property, as Kafka 2.0 and later do."},
+
 	// Replication and failover.
 	{name: "replica.lag.time.max.ms", kind: kMillis, def: "10000", min: 100, max: maxInt64, added: true, clamp: true, help: "A follower that has not caught up with the leader's log end for this long is removed from the ISR."},
 	{name: "strict.min.isr.enable", kind: kBool, def: "true", help: "Hold the high watermark while the ISR is smaller than min.insync.replicas (KIP-966). Set to false to let consumers read acks=1 records in that state, as Kafka 1.1 and 2.8 do; partitions then keep no eligible leader replicas."},

@@ -267,6 +267,7 @@ func (p *parser) otherListeners(c *Config) {
 	c.ClusterListen = at("cluster.listener", "cluster.port")
 	c.ZooKeeperListen = at("zookeeper.listener", "zookeeper.port")
 	c.AdminListen = at("admin.listener", "admin.port")
+	c.JMXExporter = p.jmxExporter()
 	c.Console = p.ints["barnabas.console"] == 1
 	c.ConsoleHosts = p.lists["barnabas.console.hosts"]
 	for _, name := range c.ConsoleHosts {
