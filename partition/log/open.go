@@ -78,6 +78,11 @@ type opener struct {
 	// scanned holds the epochs found by scanning from offset scannedFrom.
 	scanned     epochScan
 	scannedFrom id.Offset
+	// producers follows the same scan, and is nil without one. rollSnapshots has its snapshots if they are valid.
+	producers     *producerScan
+	rollSnapshots map[id.Offset][]byte
+	// sawDurableEnd means that the last scan found a batch that ends at Config.DurableTo.
+	sawDurableEnd bool
 	// epochsOnDisk is what the file says; nil if there is none that can be read.
 	epochsOnDisk  []EpochStart
 	epochsCorrupt bool
@@ -98,7 +103,7 @@ func (o *opener) open() (err error) {
 	}
 	o.cp.start = max(o.cp.start, l.writer.cfg.StartsAt)
 	o.known = known || durable > 0
-	if !o.known { // Kafka may have written this directory
+	if !o.known && !o.isOwnFirstSegment() { // Kafka may have written this directory
 		if err := rejectLegacySegments(l.files.fs, l.files.dir); err != nil {
 			return err
 		}
@@ -142,7 +147,7 @@ func (o *opener) open() (err error) {
 	l.view.Store(&o.v)
 	l.durability.setEnd(o.v.end)
 	l.recovery.setPoint(o.v.end)
-	asOf, found, err := l.rebuildProducers(&o.v, func(int64) int64 { return o.now })
+	asOf, found, err := o.recoverProducers()
 	if err != nil {
 		return err
 	}
@@ -423,6 +428,10 @@ func (o *opener) scan(a *active, size int64, epochs bool) (scanEnd, error) {
 	since := int64(0)
 	if epochs {
 		o.scannedFrom = min(o.scannedFrom, a.base)
+		err := o.scanProducersFrom(a.base)
+		if err != nil {
+			return scanEnd{}, err
+		}
 	}
 	add := func(b record.Batch) {
 		if cause := badMarker(b); cause != nil {
@@ -431,15 +440,16 @@ func (o *opener) scan(a *active, size int64, epochs bool) (scanEnd, error) {
 		since = a.add(b, since, l.writer.cfg.IndexIntervalBytes)
 		if epochs {
 			o.scanned.add(b)
+			o.producers.add(b, o.now)
 		}
 	}
 	before := o.scanned.clone()
 	from, next, err := l.walkDurable(a.log, 0, size, a.base, add)
+	o.sawDurableEnd = err == nil && next == l.writer.cfg.DurableTo
+	file := a.log
 	if o.mustRewrite && (err == nil || errors.Is(err, record.ErrCorrupt)) {
 		o.mustRewrite, o.rewritten = false, from < size
-		if err := vfs.Rewrite(a.log, from, size); err != nil {
-			return scanEnd{}, err
-		}
+		file = &rewritingFile{File: a.log, done: from, size: size} // what the scan does not reach is truncated
 	}
 	if errors.Is(err, record.ErrCorrupt) {
 		*a, o.scanned, since = newActive(a.base, a.log, o.now), before, 0
@@ -448,7 +458,7 @@ func (o *opener) scan(a *active, size int64, epochs bool) (scanEnd, error) {
 	if err != nil {
 		return scanEnd{}, err
 	}
-	end, err := scan(a.log, from, size, next, l.compaction.holes.Load(), func(b record.Batch, _ int64) error { add(b); return nil })
+	end, err := scan(file, from, size, next, l.compaction.holes.Load(), func(b record.Batch, _ int64) error { add(b); return nil })
 	l.writer.bytesSince = since
 	o.report.ScannedBytes += end.position - from
 	if err == nil && end.cause != nil {
@@ -553,7 +563,7 @@ func (o *opener) openNewest(base id.Offset) error {
 // holes nothing else exposes a corrupt offset in the last batch.
 func (o *opener) checkDurableBoundary(a *active, end scanEnd) (scanEnd, error) {
 	durable, next := o.l.writer.cfg.DurableTo, a.base
-	if durable <= a.base || durable >= end.next {
+	if durable <= a.base || durable >= end.next || o.sawDurableEnd {
 		return end, nil
 	}
 	at, _, _, err := seek(a.log, 0, a.size, func(b record.Batch) bool {
@@ -655,10 +665,13 @@ func (o *opener) loadEpochs() error {
 	switch {
 	case errors.Is(err, errBadEpochs) || errors.Is(err, vfs.ErrNotExist):
 		epochs, o.epochsCorrupt = nil, errors.Is(err, errBadEpochs)
-		v := o.v
-		var all epochScan
-		if err := l.headers(&v, 0, all.add); err != nil {
-			return err
+		all := o.scanned
+		if !o.scanCovers(0) {
+			all = epochScan{}
+			err := l.headers(&o.v, 0, all.add)
+			if err != nil {
+				return err
+			}
 		}
 		epochs = all.below(l.writer.cfg.EpochsBelow)
 	case err != nil:

@@ -157,23 +157,35 @@ func (o *opener) snapshotRolls() error {
 		if sealed.next <= o.cp.recovery {
 			continue
 		}
-		s, from, err := loadProducers(l.files.fs, l.files.dir, sealed.next)
-		if err != nil {
-			return err
-		}
-		if from == sealed.next || from < l.DeletesFrom() && sealed.next <= l.compaction.cleaned() {
-			continue
-		}
-		u := restoreUnstable(s.producers, s.ended)
-		_, err = l.replay(&o.v, from, sealed.next, s.producers, u, func(int64) int64 { return o.now })
-		if err == nil {
-			err = vfs.WriteFileAtomic(l.files.fs, segmentPath(l.files.dir, sealed.next, producersSuffix), snapshot{s.producers, l.producers.transactional, u.unsettled()}.encode())
+		data, err := o.missingSnapshot(sealed.next)
+		if err == nil && data != nil {
+			err = vfs.WriteFileAtomic(l.files.fs, segmentPath(l.files.dir, sealed.next, producersSuffix), data)
 		}
 		if err != nil {
 			return ignoreDiskFull(err)
 		}
 	}
 	return nil
+}
+
+// missingSnapshot encodes the producer state at the base of a segment. It returns nil if that is on
+// disk already, or if compaction may have removed the markers that it depends on.
+func (o *opener) missingSnapshot(base id.Offset) ([]byte, error) {
+	l := o.l
+	stored, _ := vfs.ReadFile(l.files.fs, segmentPath(l.files.dir, base, producersSuffix)) // loadProducers reports an error
+	if _, valid := decodeSnapshot(stored); valid {
+		return nil, nil
+	}
+	s, from, err := loadProducers(l.files.fs, l.files.dir, base)
+	if err != nil || from < l.DeletesFrom() && base <= l.compaction.cleaned() {
+		return nil, err
+	}
+	if scanned := o.rollSnapshots[base]; scanned != nil {
+		return scanned, nil
+	}
+	u := restoreUnstable(s.producers, s.ended)
+	_, err = l.replay(&o.v, from, base, s.producers, u, func(int64) int64 { return o.now })
+	return snapshot{s.producers, l.producers.transactional, u.unsettled()}.encode(), err
 }
 
 // persistTxnIndex makes the transaction index of an unfinished roll durable, if there is one. Recovery

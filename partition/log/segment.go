@@ -195,8 +195,10 @@ func scan(f vfs.File, from, size int64, next id.Offset, holes bool, fn func(b re
 			if int64(cap(buf)) < want {
 				buf = make([]byte, want)
 			}
-			n, err := f.ReadAt(buf[:want], end.position)
-			if err = checkFullRead(n, want, err); errors.Is(err, record.ErrCorrupt) {
+			kept := copy(buf[:want], have)
+			n, err := f.ReadAt(buf[kept:want], end.position+int64(kept))
+			err = checkFullRead(kept+n, want, err)
+			if errors.Is(err, record.ErrCorrupt) {
 				end.cause = err
 				return end, nil
 			} else if err != nil {
