@@ -143,6 +143,19 @@ func (im *Importer) Add(b record.Batch) {
 	s.End = b.LastOffset() + 1
 }
 
+// ExpireProducers drops the producers without an open transaction that expired selects, so that
+// they are not stored beside this and every later segment. timestamp is that of the producer's last
+// batch, or the segment's largest if only its markers are known. end is the segment's end offset.
+func (im *Importer) ExpireProducers(expired func(producer, timestamp int64, end id.Offset) bool) {
+	im.log.producers.forget(func(pid int64, p *producer) bool {
+		timestamp := im.active.maxTS
+		if n := len(p.batches); n > 0 {
+			timestamp = p.batches[n-1].timestamp
+		}
+		return expired(pid, timestamp, im.segment.End)
+	})
+}
+
 // Close writes the segment's indexes and then the producer state. The caller syncs the directory.
 func (im *Importer) Close() (ImportedSegment, error) {
 	l, a, s := im.log, &im.active, im.segment

@@ -56,6 +56,11 @@ func (ps *producerState) expire(before int64) (removed int) {
 	return had - len(ps.byID)
 }
 
+// forget drops the selected producers, unless they have an open transaction.
+func (ps *producerState) forget(selected func(pid int64, p *producer) bool) {
+	maps.DeleteFunc(ps.byID, func(pid int64, p *producer) bool { return p.open == nil && selected(pid, p) })
+}
+
 // trim is Log.TrimProducers.
 func (ps *producerState) trim(keep int, activeSince int64) (evicted int) {
 	had := len(ps.byID)

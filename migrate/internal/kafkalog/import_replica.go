@@ -26,6 +26,7 @@ type replicaImport struct {
 	source, dir string      // the replica's directories in the source and in the target
 	checkpoints checkpoints // Kafka's offset checkpoint files
 	tornBytes   int64       // dropped from the end of the source, where a crash of Kafka left them
+	expired     expiryRule  // nil in a rehearsal, which imports no batches
 }
 
 // do imports the replica. During Prepare the source is live, so do starts over if Kafka changes it
@@ -69,6 +70,7 @@ func (r *replicaImport) update() error {
 	if err != nil {
 		return err
 	}
+	r.expired = newExpiryRule(r.source, sources)
 	for _, dir := range []string{r.target.digestDir(r.tp), r.dir} {
 		if err := vfs.EnsureDir(r.target.fs, dir); err != nil {
 			return err

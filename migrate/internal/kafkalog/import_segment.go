@@ -220,6 +220,9 @@ func (s *segmentImport) endPart() error {
 	if err != nil {
 		return err
 	}
+	if !s.state.Synthetic {
+		s.importer.ExpireProducers(s.expired)
+	}
 	imported, err := s.importer.Close()
 	s.state.Parts = append(s.state.Parts, part{imported, digest})
 	return errors.Join(err, s.target.fs.SyncDir(s.dir), s.target.fs.SyncDir(digestDir))
