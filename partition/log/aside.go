@@ -105,12 +105,15 @@ func (l *Log) copyAside(v *view, offset id.Offset, dir string, admit func(int64)
 		_ = l.files.fs.Remove(path + ".tmp") // the next attempt overwrites it otherwise
 		return err
 	}
-	return l.files.fs.SyncDir(dir)
+	return errors.Join(l.files.keepCorruptOriginal(kept.log, dir), l.files.fs.SyncDir(dir))
 }
 
 // moveSegment is removeSegment, but moves the records into dir.
 func (d logFiles) moveSegment(base id.Offset, f vfs.File, dir string) error {
 	size, err := f.Size()
+	if err == nil && isMapped(f) {
+		err = d.copyMapAside(base, dir)
+	}
 	if err == nil && size > 0 { // an empty active segment would replace the one set aside before
 		if err = d.fs.Rename(segmentPath(d.dir, base, logSuffix), segmentPath(dir, base, logSuffix)); err == nil {
 			err = d.fs.SyncDir(dir)

@@ -236,7 +236,7 @@ func (l *Log) describe(v *view) ([]byte, error) {
 	}
 	d := description{topic: l.writer.cfg.TopicID, view: *v, since: l.writer.bytesSince, gaps: l.compaction.gaps(), cleaned: l.compaction.cleaned(),
 		deletesFrom: l.DeletesFrom(), replacedBy: l.ReplacedBy(), txnIndexed: l.producers.txnIndexed}
-	d.producers = l.producers.encode()
+	d.producers = append(encodeLayouts(v.sealed), l.producers.encode()...)
 	var err error
 	if d.names, d.newest, err = l.files.stamps(v.active.base); err != nil {
 		return nil, err
@@ -277,7 +277,8 @@ func (l *Log) resume(encoded []byte, now int64) bool {
 	if c.description(&d); c.bad {
 		return false
 	}
-	s, ok := decodeSnapshot(d.producers)
+	mapped, producers := cutLayouts(d.producers)
+	s, ok := decodeSnapshot(producers)
 	cfg, v := &l.writer.cfg, &d.view
 	if !ok || d.topic != cfg.TopicID || cfg.StartsAt > v.start {
 		return false
@@ -287,7 +288,7 @@ func (l *Log) resume(encoded []byte, now int64) bool {
 		return false
 	}
 	for i, sealed := range v.sealed {
-		if info, err := l.files.fs.Stat(segmentPath(l.files.dir, sealed.base, logSuffix)); d.gaps != anywhere && (err != nil || info.Size != sealed.size) {
+		if info, err := l.files.fs.Stat(segmentPath(l.files.dir, sealed.base, logSuffix)); d.gaps != anywhere && (err != nil || info.Size != mapped.fileSize(sealed)) {
 			return false // Open finds what is lost; in a loose log it would take that for a hole
 		}
 		sealed.next = v.active.base
@@ -297,7 +298,7 @@ func (l *Log) resume(encoded []byte, now int64) bool {
 		if list, err := l.files.abortedOf(sealed); err != nil || len(list) != sealed.aborted {
 			return false
 		}
-		sealed.log, sealed.verified = vfs.OpenLater(l.files.fs, segmentPath(l.files.dir, sealed.base, logSuffix)), verifiedFrom(sealed.size)
+		sealed.log, sealed.verified = mapped.openLater(l.files, sealed.base), verifiedFrom(sealed.size)
 	}
 	v.active.log, v.active.verified = vfs.OpenLater(l.files.fs, segmentPath(l.files.dir, v.active.base, logSuffix)), nil
 	v.active.created = now
@@ -370,7 +371,7 @@ type description struct {
 	deletesFrom   id.Offset
 	replacedBy    id.Offset
 	txnIndexed    bool
-	producers     []byte // a snapshot
+	producers     []byte // a snapshot, after the layouts of mapped segments
 }
 
 // gaps says where a log may lack offsets.

@@ -93,12 +93,12 @@ func (l *Log) Dirty(upTo id.Offset, before int64) (clean, dirty, since int64) {
 	for _, s := range l.compactable(v, upTo, before) {
 		switch {
 		case s.next <= l.compaction.cleaned():
-			clean += s.size
+			clean += s.storedSize()
 		default:
 			if dirty == 0 {
 				since = s.firstTS
 			}
-			dirty += s.size
+			dirty += s.storedSize()
 		}
 	}
 	return clean, dirty, since
@@ -321,7 +321,7 @@ func (c *compactor) compactGroup(ctx context.Context) error {
 		return err
 	}
 	for _, s := range old {
-		c.done.Before += s.size
+		c.done.Before += s.storedSize()
 	}
 	c.done.After += a.size
 	c.segments = c.segments[n:]
@@ -567,6 +567,12 @@ func (d logFiles) finishSwap(ready string, base, next id.Offset) error {
 	for _, n := range names {
 		if at, ok := parseSegmentName(n, logSuffix); ok && at >= base && at < next {
 			if err := removeFiles(d.fs, d.dir, at, logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix); err != nil {
+				return err
+			}
+		}
+		if at, ok := parseSegmentName(n, positionMapSuffix); ok && at >= base && at < next { // a crash may have left it without its segment
+			err := removeFiles(d.fs, d.dir, at, positionMapSuffix)
+			if err != nil {
 				return err
 			}
 		}

@@ -19,5 +19,11 @@ func (d logFiles) removeSegment(base id.Offset, f vfs.File) error {
 	if err := d.fs.SyncDir(d.dir); err != nil {
 		return err
 	}
+	if isMapped(f) {
+		err := d.removeMap(base)
+		if err != nil {
+			return err
+		}
+	}
 	return f.Close()
 }

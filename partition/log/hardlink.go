@@ -9,24 +9,38 @@ import (
 )
 
 // After a migration, a sealed segment may be a hard link to one of Kafka's files, which must never change. Such a segment is replaced
-// by a private copy before it is truncated, patched or appended to.
+// by a private copy before it is truncated, patched or appended to. So is a mapped segment, whose copy holds the converted batches.
 
-// unshare durably replaces a hard-linked segment by a copy and opens the copy. It returns nil if the segment has no other name.
-// The content stays the same, so readers may use either file meanwhile.
-func (l *Log) unshare(base id.Offset, f vfs.File) (vfs.File, error) {
+// copySuffix differs from ".log.tmp", which compaction may be writing.
+const copySuffix = ".log.copy.tmp"
+
+// copyIfShared writes a private copy of a segment, unless f may be modified as it is.
+func (d logFiles) copyIfShared(base id.Offset, f vfs.File) (copied bool, err error) {
+	path, temp := segmentPath(d.dir, base, logSuffix), segmentPath(d.dir, base, copySuffix)
+	info, err := d.fs.Stat(path)
+	if err != nil || !info.HardLinked && !isMapped(f) {
+		return false, err
+	}
+	size, err := f.Size()
+	if err == nil {
+		err = copyTail(d.fs, temp, f, 0, size)
+	}
+	if err != nil {
+		_ = d.fs.Remove(temp) // Open removes it otherwise
+		return false, fmt.Errorf("copy hard-linked segment %s: %w", path, err)
+	}
+	return true, nil
+}
+
+// unshare durably replaces a segment, which is open as f, by the result of copyIfShared, and opens that.
+func (l *Log) unshare(base id.Offset, f vfs.File) (private vfs.File, err error) {
 	path := segmentPath(l.files.dir, base, logSuffix)
-	info, err := l.files.fs.Stat(path)
-	if err != nil || !info.HardLinked {
-		return nil, err
-	}
-	temp := path + ".copy.tmp" // compaction may be writing path + ".tmp"
-	if err := copyTail(l.files.fs, temp, f, 0, info.Size); err != nil {
-		_ = l.files.fs.Remove(temp) // Open removes it otherwise
-		return nil, fmt.Errorf("copy hard-linked segment %s: %w", path, err)
-	}
-	var private vfs.File
-	if err = l.files.fs.Rename(temp, path); err == nil {
+	err = l.files.fs.Rename(segmentPath(l.files.dir, base, copySuffix), path)
+	if err == nil {
 		err = l.files.fs.SyncDir(l.files.dir)
+	}
+	if err == nil && isMapped(f) {
+		err = l.files.removeMap(base)
 	}
 	if err == nil {
 		private, err = l.files.fs.OpenRW(path)
@@ -43,8 +57,15 @@ func (l *Log) unshareSealed(v *view, i int) (*view, error) {
 		return v, nil
 	}
 	shared := v.sealed[i]
+	copied, err := l.files.copyIfShared(shared.base, shared.log)
+	if !copied {
+		return v, err
+	}
+	// Readers open files by name, and must not apply a position map to the copy.
+	l.replacing.Lock()
+	defer l.replacing.Unlock()
 	f, err := l.unshare(shared.base, shared.log)
-	if f == nil {
+	if err != nil {
 		return v, err
 	}
 	private, next := *shared, *v
@@ -58,8 +79,12 @@ func (l *Log) unshareSealed(v *view, i int) (*view, error) {
 
 // unshare returns the file to use in place of f, the segment opened last.
 func (o *opener) unshare(base id.Offset, f vfs.File) (vfs.File, error) {
+	copied, err := o.l.files.copyIfShared(base, f)
+	if !copied {
+		return f, err
+	}
 	private, err := o.l.unshare(base, f)
-	if private == nil {
+	if err != nil {
 		return f, err
 	}
 	o.files[len(o.files)-1] = private

@@ -10,6 +10,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/upconvert"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
@@ -36,6 +37,8 @@ type ImportedSegment struct {
 	Aborted       int
 	// OpenBefore and OpenAfter list the producers with an open transaction at Base and at End, in ascending order.
 	OpenBefore, OpenAfter []int64
+	// MapHeader is the header of the segment's position map, or empty if it has none.
+	MapHeader []byte
 }
 
 // Files returns the names of the segment's files, the .log file first.
@@ -44,6 +47,9 @@ func (s *ImportedSegment) Files() []string {
 		segmentPath("", s.End, producersSuffix)}
 	if s.Transactional {
 		names = append(names, segmentPath("", s.Base, txnIndexSuffix))
+	}
+	if len(s.MapHeader) > 0 {
+		names = append(names, segmentPath("", s.Base, positionMapSuffix))
 	}
 	return names
 }
@@ -58,11 +64,16 @@ type Importer struct {
 	log     *Log // holds the producer state; it is not open
 	segment ImportedSegment
 	active  active // index has only new entries; times has the last stored entry and the new ones
+	// positions is nil unless the batches come from AddMapped.
+	positions *upconvert.Builder
 }
 
 // BeginImport starts a segment at base. previous is the segment before it, or nil.
 func BeginImport(fsys vfs.FS, dir string, base id.Offset, previous *ImportedSegment) (*Importer, error) {
 	l, err := importedLog(fsys, dir, previous)
+	if err == nil {
+		err = removeFiles(fsys, dir, base, positionMapSuffix) // of an abandoned import
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -143,6 +154,17 @@ func (im *Importer) Add(b record.Batch) {
 	s.End = b.LastOffset() + 1
 }
 
+// AddMapped replaces Add for a sealed segment whose .log file, of fileSize bytes, stays in an old
+// message format. b is what record.Codecs.UpConvert makes of its bytes [from, to), or the v2 batch
+// there, with the highest leader epoch so far. Such a segment cannot be resumed.
+func (im *Importer) AddMapped(b record.Batch, from, to, fileSize int64) {
+	if im.positions == nil {
+		im.positions = upconvert.NewBuilder(im.segment.Base, fileSize)
+	}
+	im.positions.Add(b, from, to)
+	im.Add(b)
+}
+
 // ExpireProducers drops the producers without an open transaction that expired selects, so that
 // they are not stored beside this and every later segment. timestamp is that of the producer's last
 // batch, or the segment's largest if only its markers are known. end is the segment's end offset.
@@ -167,6 +189,14 @@ func (im *Importer) Close() (ImportedSegment, error) {
 	times := appendTime(slices.Clip(a.times), a.base, a.maxTimestamp)[1:]
 	if err := l.files.writeImported(segmentPath(l.files.dir, s.Base, timeIndexSuffix), s.TimeEntries*timeEntrySize, encodeTimes(times)); err != nil {
 		return s, err
+	}
+	if im.positions != nil {
+		layout, data := im.positions.Finish()
+		s.MapHeader = layout.Encode()
+		err := l.files.writeImported(segmentPath(l.files.dir, s.Base, positionMapSuffix), 0, data)
+		if err != nil {
+			return s, err
+		}
 	}
 	s.IndexEntries += int64(len(a.index))
 	s.TimeEntries += int64(len(a.times) - 1)
@@ -280,6 +310,13 @@ func (c *Closing) CompleteImport(dir string, il ImportedLog) ([]OpenTransaction,
 			a := s.active()
 			v.sealed = append(v.sealed, a.seal(il.Segments[i+1].Base))
 			v.sealed[i].aborted = s.Aborted
+		}
+		if s != last && len(s.MapHeader) > 0 {
+			layout, err := upconvert.DecodeLayout(s.MapHeader)
+			if err != nil { // another build prepared it
+				return nil, fmt.Errorf("%w: %s: %w", ErrImportState, dir, err)
+			}
+			v.sealed[i].log = l.files.mapped(nil, layout) // only described, never read
 		}
 	}
 	if to, betweenSegments := il.compaction(); to > 0 {

@@ -94,7 +94,7 @@ func segmentFiles(names []string) map[id.Offset]string {
 
 // segment scans one segment. torn means that it stopped at a bad batch with no valid successor.
 func (out *Inspection) segment(l *Log, base id.Offset, name string, fn func(id.Offset, int64, record.Batch) error) (end scanEnd, torn bool, err error) {
-	f, err := l.files.fs.Open(filepath.Join(l.files.dir, name))
+	f, err := OpenSegment(l.files.fs, filepath.Join(l.files.dir, name))
 	if err != nil {
 		return end, false, err
 	}

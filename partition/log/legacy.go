@@ -7,13 +7,15 @@ import (
 	"hash/crc32"
 	"io"
 	"path/filepath"
+	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
 // ErrLegacyFormat is returned by Open and Inspect for a segment with valid messages of format v0 or v1, as Kafka wrote them before 0.11
-// or with an older log.message.format.version. Such a segment is not corrupt, so recovery must not truncate it.
+// or with an older log.message.format.version. Such a segment is not corrupt, so recovery must not truncate it. Only a
+// migration makes it readable, by giving it a position map.
 var ErrLegacyFormat = errors.New("unsupported on-disk message format")
 
 // A legacy message begins with its offset, length, CRC-32 and magic byte. The CRC covers everything from the magic byte on.
@@ -46,14 +48,16 @@ func rejectLegacyAt(f vfs.File, position, size int64) error {
 		"Use `barnabas migrate` to adopt Kafka's log directories", ErrLegacyFormat, f.Name(), magic, position)
 }
 
-// rejectLegacySegments walks the batch headers of all segments in a directory, without writing to it.
+// rejectLegacySegments walks the batch headers of a directory's segments that have no position map, without writing to it.
 func rejectLegacySegments(fsys vfs.FS, dir string) error {
 	names, err := fsys.ReadDir(dir)
 	if err != nil {
 		return err
 	}
 	for _, name := range names {
-		if _, ok := parseSegmentName(name, logSuffix); !ok {
+		base, ok := parseSegmentName(name, logSuffix)
+		_, mapped := slices.BinarySearch(names, segmentPath("", base, positionMapSuffix))
+		if !ok || mapped {
 			continue
 		}
 		if err := rejectLegacySegment(fsys, filepath.Join(dir, name)); err != nil {

@@ -7,7 +7,8 @@
 // NNN.log, NNN.index, NNN.timeindex, NNN.txnindex, leader-epoch-checkpoint and partition.metadata
 // are byte-compatible with Apache Kafka 1.1 to 4.x. barnabas.checkpoint holds the log start offset,
 // recovery point and clean-close flag. NNN.producers holds producer state and open transactions at
-// offset NNN, with five batches per producer where Kafka's .snapshot has one.
+// offset NNN, with five batches per producer where Kafka's .snapshot has one. NNN.posmap marks a
+// segment in an old message format, which is converted when it is read (mapped.go).
 //
 // A segment is sealed once it has been rolled. The active segment's indexes are in memory, written
 // on roll or Close, and rebuilt after a crash. Broker shutdown writes barnabas.closed instead; see
@@ -182,7 +183,7 @@ func (l *Log) Size() int64 {
 	v := l.view.Load()
 	total := v.active.size
 	for _, s := range v.sealed {
-		total += s.size
+		total += s.storedSize()
 	}
 	return total
 }
@@ -369,7 +370,7 @@ func (l *Log) Segments() ([]SegmentInfo, error) {
 	}
 	out := make([]SegmentInfo, 0, len(v.sealed)+1)
 	for _, s := range v.sealed {
-		out = append(out, SegmentInfo{Base: s.base, Size: s.size, MaxTimestamp: s.maxTS})
+		out = append(out, SegmentInfo{Base: s.base, Size: s.storedSize(), MaxTimestamp: s.maxTS})
 	}
 	out = append(out, SegmentInfo{Base: v.active.base, Size: v.active.size, MaxTimestamp: v.active.maxTS})
 	for i := range out {

@@ -117,7 +117,9 @@ func (o *opener) open() (err error) {
 	}
 	o.scannedFrom = All
 	for i, base := range bases[:max(0, len(bases)-1)] {
-		if err := o.openSealed(base, bases[i+1]); err != nil {
+		err := o.openSealed(base, bases[i+1])
+		err = o.restoreLostMap(base, bases[i+1], err)
+		if err != nil {
 			return err
 		}
 	}
@@ -269,7 +271,7 @@ func (o *opener) segments() ([]id.Offset, error) {
 		bases = slices.Insert(bases, 0, o.cp.start)
 	}
 	for _, name := range names {
-		for _, suffix := range []string{indexSuffix, timeIndexSuffix, txnIndexSuffix} {
+		for _, suffix := range []string{indexSuffix, timeIndexSuffix, txnIndexSuffix, positionMapSuffix} {
 			base, ok := parseSegmentName(name, suffix)
 			switch {
 			case !ok:
@@ -296,7 +298,7 @@ func isLeftover(name string) bool {
 }
 
 func (o *opener) openFile(base id.Offset) (vfs.File, int64, error) {
-	f, err := o.l.files.fs.OpenRW(segmentPath(o.l.files.dir, base, logSuffix))
+	f, err := o.l.files.openSegment(base)
 	if err != nil {
 		return nil, 0, err
 	}

@@ -189,5 +189,5 @@ func (w *Rewrite) setAside(unique string) (string, error) {
 	if err != nil && !errors.Is(err, vfs.ErrNotExist) {
 		return "", err
 	}
-	return dir, fsys.SyncDir(dir)
+	return dir, errors.Join(w.l.files.keepCorruptOriginal(w.old.log, dir), fsys.SyncDir(dir))
 }

@@ -32,7 +32,7 @@ func (l *Log) freeSpace(v *view, n int, start id.Offset) (*view, error) {
 		return v, err
 	}
 	for _, s := range gone {
-		err = errors.Join(err, removeFiles(l.files.fs, l.files.dir, s.base, logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix), s.log.Close())
+		err = errors.Join(err, removeFiles(l.files.fs, l.files.dir, s.base, logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix, positionMapSuffix), s.log.Close())
 	}
 	return next, errors.Join(err, l.recovery.tidyMarks(start))
 }

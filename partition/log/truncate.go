@@ -398,7 +398,7 @@ func (l *Log) SetLogStart(offset id.Offset, now int64) error {
 		if l.writer.cfg.KeepsDeleted {
 			_ = l.files.fs.Rename(segmentPath(l.files.dir, s.base, logSuffix), segmentPath(l.files.dir, s.base, deletedSuffix)) // on failure it is removed below
 		}
-		err = errors.Join(err, removeFiles(l.files.fs, l.files.dir, s.base, logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix), s.log.Close())
+		err = errors.Join(err, removeFiles(l.files.fs, l.files.dir, s.base, logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix, positionMapSuffix), s.log.Close())
 	}
 	return errors.Join(err, l.files.pruneProducers(next))
 }

@@ -1,0 +1,257 @@
+package log
+
+import (
+	"bytes"
+	"errors"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/upconvert"
+)
+
+// A mapped segment is a sealed segment that a migration has linked although it holds messages of
+// format v0 or v1. It has a position map, NNN.posmap, and is read through an upconvert.File.
+// Invariants:
+//   - The segment's size, its indexes and all positions refer to the converted bytes.
+//   - Its .log file never changes. unshare replaces it by the converted bytes first.
+//   - The map outlives a .log file that is part of the log, and is durably gone before other
+//     records are written under that name.
+const positionMapSuffix = ".posmap"
+
+// toUpConvert is separate from ToRead, so that reading mapped segments cannot stall old clients.
+var toUpConvert = newUnpacking()
+
+// storedSize is the number of bytes that the segment's records take on disk.
+func (s *segment) storedSize() int64 {
+	if f, ok := s.log.(*upconvert.File); ok {
+		return f.Layout().To - f.Layout().From
+	}
+	return s.size
+}
+
+func isMapped(f vfs.File) bool {
+	_, mapped := f.(*upconvert.File)
+	return mapped
+}
+
+// HasPositionMap reports whether the segment file at path may hold messages of format v0 or v1.
+func HasPositionMap(fsys vfs.FS, path string) (bool, error) {
+	_, err := fsys.Stat(strings.TrimSuffix(path, logSuffix) + positionMapSuffix)
+	if errors.Is(err, vfs.ErrNotExist) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// OpenSegment opens a segment file of a closed log for reading, as v2 batches. It changes nothing.
+func OpenSegment(fsys vfs.FS, path string) (vfs.File, error) {
+	stored, err := fsys.Open(path)
+	base, isLog := parseSegmentName(filepath.Base(path), logSuffix)
+	if err != nil || !isLog {
+		return stored, err
+	}
+	d := logFiles{fsys, filepath.Dir(path)}
+	layout, err := d.layoutOf(base, stored)
+	if errors.Is(err, vfs.ErrNotExist) || errors.Is(err, errObsoleteMap) {
+		return stored, nil
+	}
+	if errors.Is(err, upconvert.ErrBadMap) {
+		layout, _, err = d.buildMap(base, stored)
+	}
+	if err != nil {
+		return nil, errors.Join(err, stored.Close())
+	}
+	return d.mapped(stored, layout), nil
+}
+
+// openSegment opens a segment for Open, and rebuilds or removes a map that does not match it.
+func (d logFiles) openSegment(base id.Offset) (vfs.File, error) {
+	stored, err := d.fs.OpenRW(segmentPath(d.dir, base, logSuffix))
+	if err != nil {
+		return nil, err
+	}
+	layout, err := d.layoutOf(base, stored)
+	switch {
+	case errors.Is(err, vfs.ErrNotExist):
+		return stored, nil
+	case errors.Is(err, errObsoleteMap):
+		err = d.removeMap(base)
+		if err == nil {
+			return stored, nil
+		}
+	case errors.Is(err, upconvert.ErrBadMap):
+		layout, err = d.replaceMap(base, stored)
+	}
+	if err != nil {
+		return nil, errors.Join(err, stored.Close())
+	}
+	return d.mapped(stored, layout), nil
+}
+
+func (d logFiles) mapped(stored vfs.File, layout upconvert.Layout) vfs.File {
+	return upconvert.Open(d.mapSource(layout.Base, stored), layout)
+}
+
+func (d logFiles) mapSource(base id.Offset, stored vfs.File) upconvert.Source {
+	return upconvert.Source{Stored: stored, FS: d.fs, MapPath: segmentPath(d.dir, base, positionMapSuffix), WithCodecs: toUpConvert.WithCodecs}
+}
+
+// errObsoleteMap means that the .log file is the placeholder for a lost one, or the converted copy
+// that an interrupted unshare has left.
+var errObsoleteMap = errors.New("the position map belongs to a replaced segment")
+
+// layoutOf returns vfs.ErrNotExist for a segment without a map.
+func (d logFiles) layoutOf(base id.Offset, stored vfs.File) (upconvert.Layout, error) {
+	layout, err := upconvert.ReadLayout(d.fs, segmentPath(d.dir, base, positionMapSuffix))
+	if err != nil {
+		return layout, err
+	}
+	if layout.Base != base {
+		return layout, upconvert.ErrBadMap
+	}
+	size, err := stored.Size()
+	if err != nil || size != 0 && size != layout.Size {
+		return layout, err
+	}
+	err = rejectLegacySegment(d.fs, stored.Name())
+	switch {
+	case err == nil:
+		return layout, errObsoleteMap
+	case errors.Is(err, ErrLegacyFormat): // conversion happens to preserve the size
+		return layout, nil
+	}
+	return layout, err
+}
+
+// buildMap derives a segment's map from its .log file.
+func (d logFiles) buildMap(base id.Offset, stored vfs.File) (upconvert.Layout, []byte, error) {
+	bases, err := offsetsOf(d.fs, d.dir, logSuffix)
+	if err != nil {
+		return upconvert.Layout{}, nil, err
+	}
+	end := All
+	next, _ := slices.BinarySearch(bases, base+1)
+	if next < len(bases) {
+		end = bases[next]
+	}
+	epochs, _ := readEpochs(d.fs, d.dir) // old messages have epoch 0 unless v2 batches precede them
+	return upconvert.Rebuild(d.mapSource(base, stored), base, end, max(epochAt(epochs, base), 0))
+}
+
+// replaceMap durably rebuilds a map. It removes the indexes first, because positions may change.
+func (d logFiles) replaceMap(base id.Offset, stored vfs.File) (upconvert.Layout, error) {
+	layout, data, err := d.buildMap(base, stored)
+	if err == nil {
+		err = removeFiles(d.fs, d.dir, base, indexSuffix, timeIndexSuffix)
+	}
+	if err == nil {
+		err = d.fs.SyncDir(d.dir)
+	}
+	if err == nil {
+		err = vfs.WriteFileAtomic(d.fs, segmentPath(d.dir, base, positionMapSuffix), data)
+	}
+	return layout, err
+}
+
+// restoreLostMap handles an error of openSealed. If the segment has lost its map, it rebuilds that
+// and opens the segment again. The checkpoint shows that the directory is not Kafka's own.
+func (o *opener) restoreLostMap(base, next id.Offset, cause error) error {
+	if !errors.Is(cause, ErrLegacyFormat) || next > o.cp.recovery {
+		return cause
+	}
+	stored := o.files[len(o.files)-1]
+	if isMapped(stored) {
+		return cause
+	}
+	o.files = o.files[:len(o.files)-1]
+	_, err := o.l.files.replaceMap(base, stored)
+	err = errors.Join(err, stored.Close())
+	if err != nil {
+		return err
+	}
+	return o.openSealed(base, next)
+}
+
+func (d logFiles) removeMap(base id.Offset) error {
+	err := removeFiles(d.fs, d.dir, base, positionMapSuffix)
+	if err != nil {
+		return err
+	}
+	return d.fs.SyncDir(d.dir)
+}
+
+// copyMapAside durably copies the map of a segment that is about to be moved into dir. A lost map
+// becomes an empty one, which readers rebuild.
+func (d logFiles) copyMapAside(base id.Offset, dir string) error {
+	data, err := vfs.ReadFile(d.fs, segmentPath(d.dir, base, positionMapSuffix))
+	if err != nil && !errors.Is(err, vfs.ErrNotExist) {
+		return err
+	}
+	return vfs.WriteFileAtomic(d.fs, segmentPath(dir, base, positionMapSuffix), data)
+}
+
+// keepCorruptOriginal links a corrupt mapped segment into dir, because a copy of f has zeros in
+// place of the corrupt bytes. The caller syncs dir.
+func (d logFiles) keepCorruptOriginal(f vfs.File, dir string) error {
+	mapped, ok := f.(*upconvert.File)
+	if !ok || !mapped.SawCorruption() {
+		return nil
+	}
+	err := d.fs.Link(f.Name(), filepath.Join(dir, filepath.Base(f.Name())+".original.damaged"))
+	if errors.Is(err, vfs.ErrExist) { // from an interrupted attempt
+		return nil
+	}
+	return err
+}
+
+// In barnabas.closed, the layouts of a log's mapped segments precede its producer snapshot, each
+// after layoutTag. Releases without mapped segments cannot decode such a snapshot. They fall back
+// to Open, which returns ErrLegacyFormat, instead of taking the segments for corrupt.
+const layoutTag = "MAP1"
+
+func encodeLayouts(sealed []*segment) (data []byte) {
+	for _, s := range sealed {
+		if f, ok := s.log.(*upconvert.File); ok {
+			data = append(append(data, layoutTag...), f.Layout().Encode()...)
+		}
+	}
+	return data
+}
+
+// layouts are those of a log's mapped segments, by base offset.
+type layouts map[id.Offset]upconvert.Layout
+
+// cutLayouts returns no snapshot if a layout is not valid for this build.
+func cutLayouts(data []byte) (_ layouts, snapshot []byte) {
+	all := layouts{}
+	size := len(layoutTag) + upconvert.LayoutSize
+	for len(data) >= size && bytes.HasPrefix(data, []byte(layoutTag)) {
+		layout, err := upconvert.DecodeLayout(data[len(layoutTag):size])
+		if err != nil {
+			return nil, nil
+		}
+		all[layout.Base] = layout
+		data = data[size:]
+	}
+	return all, data
+}
+
+// fileSize is the size that a segment's .log file should have.
+func (all layouts) fileSize(s *segment) int64 {
+	if layout, ok := all[s.base]; ok {
+		return layout.FileSize
+	}
+	return s.size
+}
+
+// openLater opens a sealed segment without accessing the disk.
+func (all layouts) openLater(d logFiles, base id.Offset) vfs.File {
+	stored := vfs.OpenLater(d.fs, segmentPath(d.dir, base, logSuffix))
+	if layout, ok := all[base]; ok {
+		return d.mapped(stored, layout)
+	}
+	return stored
+}

@@ -1,0 +1,251 @@
+package log
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/recovery"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+const mappedDir = "disk/t-0"
+
+// mappedLog is an imported log with the mapped segments 0, 10 and 20, and an empty active one. Each
+// entry has one record, with one of five keys.
+type mappedLog struct {
+	*testing.T
+	fs               *vfs.Mem
+	entries, batches [][]byte // by offset
+}
+
+func newMappedLog(t *testing.T, magic int8, codec record.Codec) *mappedLog {
+	m := &mappedLog{T: t, fs: vfs.NewMem(nil)}
+	codecs := record.NewCodecs(0)
+	header := record.PlainHeader()
+	header.Codec = codec
+	for offset := range id.Offset(30) {
+		b, err := codecs.Build(nil, header, []record.Record{{Offset: offset, Key: []byte{byte(offset % 5)}, Value: fmt.Appendf(nil, "%2000d", offset)}})
+		must(t, err)
+		down, err := codecs.DownConvert(nil, b, record.DownRules{Magic: magic, MaxBytes: math.MaxInt32})
+		must(t, err)
+		b, err = codecs.UpConvert(nil, down.Set, 0)
+		must(t, err)
+		m.entries = append(m.entries, down.Set)
+		m.batches = append(m.batches, b)
+	}
+	must(t, vfs.EnsureDir(m.fs, mappedDir))
+	var imported ImportedLog
+	for base := 0; base <= 30; base += 10 {
+		entries := m.entries[base:min(base+10, 30)]
+		stored := slices.Concat(entries...)
+		must(t, vfs.WriteFileAtomic(m.fs, segmentPath(mappedDir, id.Offset(base), logSuffix), stored))
+		im, err := BeginImport(m.fs, mappedDir, id.Offset(base), nil)
+		must(t, err)
+		position := int64(0)
+		for i, entry := range entries {
+			im.AddMapped(m.batches[base+i], position, position+int64(len(entry)), int64(len(stored)))
+			position += int64(len(entry))
+		}
+		s, err := im.Close()
+		must(t, err)
+		imported.Segments = append(imported.Segments, s)
+	}
+	closing := CloseAll(m.fs, "disk")
+	_, err := closing.CompleteImport(mappedDir, imported)
+	must(t, errors.Join(err, closing.End()))
+	return m
+}
+
+func (m *mappedLog) open(fsys vfs.FS, dir string) *Log {
+	m.Helper()
+	l, _, err := Open(vfs.Bounded(fsys, 2), dir, Config{}, 0)
+	must(m.T, err)
+	m.Cleanup(func() { _ = l.Abandon() })
+	return l
+}
+
+// expect requires that the log has the converted batches [from, to).
+func (m *mappedLog) expect(l *Log, from, to id.Offset) {
+	m.Helper()
+	for offset := from; offset < to; offset++ {
+		data, err := l.Read(Fetch{Offset: offset, UpTo: All, MinOneBatch: true})
+		if !bytes.Equal(data, m.batches[offset]) {
+			m.Fatalf("offset %d differs: %v", offset, err)
+		}
+	}
+}
+
+func (m *mappedLog) expectMaps(want ...id.Offset) {
+	m.Helper()
+	got, err := offsetsOf(m.fs, mappedDir, positionMapSuffix)
+	if err != nil || !slices.Equal(got, want) {
+		m.Errorf("segments %v have maps, want %v: %v", got, want, err)
+	}
+}
+
+// openCorrupt corrupts offset 13, and also returns the content of its file.
+func (m *mappedLog) openCorrupt() (*Log, []byte) {
+	m.entries[13][40]++
+	stored := slices.Concat(m.entries[10:20]...)
+	must(m.T, vfs.WriteFileAtomic(m.fs, segmentPath(mappedDir, 10, logSuffix), stored))
+	l := m.open(m.fs, mappedDir)
+	_, err := l.Read(Fetch{Offset: 13, UpTo: All, MinOneBatch: true})
+	if _, corrupt := errors.AsType[*CorruptError](err); !corrupt {
+		m.Fatalf("reading a corrupt message: %v", err)
+	}
+	return l, stored
+}
+
+func (m *mappedLog) expectOriginalIn(dir string, want []byte) {
+	kept, err := vfs.ReadFile(m.fs, segmentPath(dir, 10, ".log.original.damaged"))
+	if !bytes.Equal(kept, want) {
+		m.Errorf("the corrupt bytes were not kept: %v", err)
+	}
+}
+
+func (m *mappedLog) compact(l *Log) error {
+	_, err := l.Compact(m.Context(), CompactRules{UpTo: 30, MemoryBytes: 1 << 16})
+	return err
+}
+
+var mappedScenarios = map[string]func(m *mappedLog){
+	"new replica": func(m *mappedLog) {
+		leader, follower := m.open(m.fs, mappedDir), m.open(m.fs, "other/t-0")
+		for follower.LogEnd() < 30 {
+			data, err := leader.Read(Fetch{Offset: follower.LogEnd(), UpTo: All, MaxBytes: 7000})
+			must(m.T, err)
+			_, err = follower.AppendAsFollower(data, 0)
+			must(m.T, err)
+		}
+		m.expect(follower, 0, 30)
+		if leader.Tail() != follower.Tail() {
+			m.Error("the replicas appear to have diverged")
+		}
+	},
+	"retention": func(m *mappedLog) {
+		l := m.open(m.fs, mappedDir)
+		must(m.T, l.SetLogStart(20, 0))
+		segments, err := l.Segments()
+		if want := int64(len(slices.Concat(m.entries[20:]...))); err != nil || segments[0].Size != want || l.Size() != want {
+			m.Errorf("sizes %+v and %d, want %d as in Kafka: %v", segments, l.Size(), want, err)
+		}
+		m.expectMaps(20)
+		m.expect(l, 20, 30)
+	},
+	"compaction": func(m *mappedLog) {
+		l := m.open(m.fs, mappedDir)
+		must(m.T, m.compact(l))
+		m.expectMaps()
+		m.expect(l, 25, 30)
+	},
+	"move": func(m *mappedLog) {
+		move, err := BeginMove(m.fs, mappedDir, "other", "id")
+		must(m.T, err)
+		must(m.T, move.End(func(int) error { return nil }))
+		m.expect(m.open(m.fs, "other/t-0"), 0, 30)
+	},
+	"lost and corrupt maps": func(m *mappedLog) {
+		must(m.T, vfs.WriteFileAtomic(m.fs, segmentPath(mappedDir, 0, positionMapSuffix), []byte("corrupt")))
+		found, err := Inspect(m.fs, mappedDir, nil)
+		if err != nil || found.Batches != 30 {
+			m.Errorf("inspected %+v, %v", found, err)
+		}
+		must(m.T, removeFiles(m.fs, mappedDir, 10, positionMapSuffix))
+		m.expect(m.open(m.fs, mappedDir), 0, 30)
+		m.expectMaps(0, 10, 20)
+	},
+	"lost checkpoint and active segment": func(m *mappedLog) {
+		must(m.T, errors.Join(m.fs.Remove(mappedDir+"/"+checkpointFile), removeFiles(m.fs, mappedDir, 30, logSuffix)))
+		m.expect(m.open(m.fs, mappedDir), 0, 30)
+		m.expectMaps(0, 10)
+	},
+	"patch": func(m *mappedLog) {
+		l, _ := m.openCorrupt()
+		_, err := l.Patch(13, slices.Concat(m.batches[13:]...))
+		must(m.T, err)
+		m.expect(l, 0, 30)
+		m.expectMaps(0, 20)
+	},
+	"rewrite": func(m *mappedLog) {
+		l, stored := m.openCorrupt()
+		plan, err := l.PlanRewrite(13, func(_, _ id.Offset) [][]byte { return nil })
+		must(m.T, err)
+		aside, err := plan.Apply("id", func(int64) error { return nil })
+		if err != nil || !slices.Equal(plan.Drop, []recovery.Range{{First: 13, Last: 13}}) {
+			m.Fatalf("dropped %v: %v", plan.Drop, err)
+		}
+		m.expect(l, 14, 30)
+		m.expectOriginalIn(aside, stored)
+	},
+	"set aside": func(m *mappedLog) {
+		l, stored := m.openCorrupt()
+		aside, err := l.TruncateAside(13, "id", nil)
+		must(m.T, err)
+		m.expect(l, 0, 13)
+		m.expectMaps(0)
+		m.expectOriginalIn(aside.Dir, stored)
+		found, err := Inspect(m.fs, aside.Dir, nil)
+		if err != nil || found.Batches != 10 {
+			m.Errorf("set aside %+v, %v", found, err)
+		}
+	},
+}
+
+func TestMappedSegments(t *testing.T) {
+	for name, scenario := range mappedScenarios {
+		for i := range 8 {
+			magic, codec := int8(i/4), record.Codec(i%4)
+			t.Run(fmt.Sprint(name, "/v", magic, "-", codec), func(t *testing.T) { scenario(newMappedLog(t, magic, codec)) })
+		}
+	}
+}
+
+// The power fails before each sync of a change that replaces mapped segments.
+func TestMappedSegmentsSurvivePowerLoss(t *testing.T) {
+	for _, change := range []string{"truncate", "compact", "expire"} {
+		m := newMappedLog(t, 0, record.None)
+		rng := rand.New(rand.NewPCG(1, 1))
+		var clones []*vfs.Mem
+		l := m.open(vfs.WithFaults(m.fs, func(op vfs.Op) error {
+			for i := 0; i < 6 && (op.Kind == vfs.OpSync || op.Kind == vfs.OpSyncDir); i++ {
+				clones = append(clones, m.fs.CrashClone(rng, vfs.Crash{Keep: 0.5}))
+			}
+			return nil
+		}), mappedDir)
+		from, to := id.Offset(25), id.Offset(30)
+		switch change {
+		case "truncate":
+			from, to = 0, 15
+			_, err := l.TruncateTo(to)
+			must(t, err)
+		case "compact":
+			must(t, m.compact(l))
+		case "expire":
+			must(t, l.SetLogStart(from, 0))
+		}
+		must(t, l.Close())
+		for _, clone := range clones {
+			recovered := m.open(clone, mappedDir)
+			m.expect(recovered, from, max(to, recovered.LogEnd()))
+		}
+	}
+}
+
+func TestEarlierReleasesCannotResumeMappedSegments(t *testing.T) {
+	closed := ReadClosed(newMappedLog(t, 0, record.None).fs, "disk")
+	defer closed.Close()
+	var d description
+	c := coder{b: closed.lookup(mappedDir), reads: true}
+	c.description(&d)
+	_, usable := decodeSnapshot(d.producers)
+	if c.bad || usable {
+		t.Errorf("malformed: %t; usable without its layouts: %t", c.bad, usable)
+	}
+}
