@@ -133,6 +133,7 @@ func (m *Manager) Run(ctx context.Context) error {
 	reporter := maintenance.NewDirReporter(m.env, m.replicas, m.dirs)
 	for _, d := range m.dirs.All { // each has its own loops, because any of them can hang
 		m.env.Go(d.MaintainJournal)
+		m.env.Go(func(ctx context.Context) { m.jobs.Checkpoint(ctx, d) })
 		m.env.Go(func(ctx context.Context) { m.watchDisk(ctx, d, reporter) })
 		m.env.Go(func(ctx context.Context) { m.jobs.Retain(ctx, d, m.cfg.RetentionCheck) })
 		m.env.Go(func(ctx context.Context) { m.expireProducers(ctx, d) })

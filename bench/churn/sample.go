@@ -106,7 +106,7 @@ func diskUse(dir string) (map[string]float64, error) {
 			use[raftSnapshots] += size
 		case strings.HasPrefix(name, "raft/"):
 			use[raftLog] += size
-		case strings.Contains(name, "barnabas.journal."):
+		case strings.Contains(name, "barnabas.journal."), strings.Contains(name, "barnabas.recovery"): // both grow to a limit
 			use[journal] += size
 		case strings.Contains(name, compactedTopic), strings.Contains(name, offsetsTopic):
 			use[compactedLogs] += size

@@ -11,7 +11,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
-	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
 // On shutdown a broker writes a description of each log to one file, barnabas.closed, next to the
@@ -174,8 +173,12 @@ func (c *Closed) Close() {
 // Open opens a log from its description. It returns nil if there is none, or if the log has changed
 // other than by appends. Such appends are durable only after a Sync.
 func (c *Closed) Open(fsys vfs.FS, dir string, cfg Config, now int64) *Log {
-	description := c.lookup(dir)
-	if description == nil {
+	return decodeDescription(c.lookup(dir)).open(fsys, dir, cfg, now)
+}
+
+// open is Closed.Open for a description, which may be nil.
+func (d *description) open(fsys vfs.FS, dir string, cfg Config, now int64) *Log {
+	if d == nil {
 		return nil
 	}
 	cfg = cfg.withDefaults()
@@ -184,7 +187,9 @@ func (c *Closed) Open(fsys vfs.FS, dir string, cfg Config, now int64) *Log {
 	}
 	l := unopened(fsys, dir)
 	l.writer.cfg = cfg
-	if !l.resume(description, now) {
+	l.described = d.summary(0, 0)
+	resumed := l.resume(d, now)
+	if !resumed {
 		return nil
 	}
 	return l
@@ -196,11 +201,20 @@ func (c *Closed) lookup(dir string) []byte {
 		return nil
 	}
 	p, ok := c.list[filepath.Base(dir)]
-	if !ok || p.size > maxDescription {
+	if !ok {
+		return nil
+	}
+	return p.read(c.file)
+}
+
+// read returns the encoded description, or nil if it is corrupt.
+func (p closedEntry) read(f vfs.File) []byte {
+	if p.size > maxDescription {
 		return nil
 	}
 	description := make([]byte, p.size)
-	if n, _ := c.file.ReadAt(description, p.at); n < len(description) || crc32.Checksum(description, castagnoli) != p.sum {
+	n, _ := f.ReadAt(description, p.at)
+	if n < len(description) || crc32.Checksum(description, castagnoli) != p.sum {
 		return nil
 	}
 	return description
@@ -210,9 +224,8 @@ func (c *Closed) lookup(dir string) []byte {
 func endWhenClosed(fsys vfs.FS, dir string) id.Offset {
 	closed := ReadClosed(fsys, filepath.Dir(dir))
 	defer closed.Close()
-	var d description
-	c := coder{b: closed.lookup(dir), reads: true}
-	if c.description(&d); c.bad {
+	d := decodeDescription(closed.lookup(dir))
+	if d == nil {
 		return 0
 	}
 	l := unopened(fsys, dir)
@@ -228,6 +241,15 @@ const maxDescription = 1 << 30
 
 // describe encodes the state that Open would recover. It returns nil if the log needs a full Open.
 func (l *Log) describe(v *view) ([]byte, error) {
+	d, err := newDescription(l, v)
+	if d == nil {
+		return nil, err
+	}
+	return d.encode(), nil
+}
+
+// newDescription is describe without the encoding. The writer lock is held.
+func newDescription(l *Log, v *view) (*description, error) {
 	if slices.ContainsFunc(v.sealed, func(s *segment) bool { return s.kept != nil }) {
 		return nil, nil // a .txnindex file is unwritten because the disk was full
 	}
@@ -241,9 +263,24 @@ func (l *Log) describe(v *view) ([]byte, error) {
 	if d.names, d.newest, err = l.files.stamps(v.active.base); err != nil {
 		return nil, err
 	}
+	return &d, nil
+}
+
+func (d *description) encode() []byte {
 	c := coder{}
+	c.description(d)
+	return c.b
+}
+
+// decodeDescription returns nil for missing or malformed input.
+func decodeDescription(encoded []byte) *description {
+	var d description
+	c := coder{b: encoded, reads: true}
 	c.description(&d)
-	return c.b, nil
+	if c.bad {
+		return nil
+	}
+	return &d
 }
 
 // stamps returns the stamps of the log's directory and of the segment at base.
@@ -271,12 +308,7 @@ func stampOf(i vfs.Info) stamp {
 
 // resume restores the log from a description. It returns false if that contradicts the files or the
 // Config.
-func (l *Log) resume(encoded []byte, now int64) bool {
-	var d description
-	c := coder{b: encoded, reads: true}
-	if c.description(&d); c.bad {
-		return false
-	}
+func (l *Log) resume(d *description, now int64) bool {
 	mapped, producers := cutLayouts(d.producers)
 	s, ok := decodeSnapshot(producers)
 	cfg, v := &l.writer.cfg, &d.view
@@ -302,67 +334,30 @@ func (l *Log) resume(encoded []byte, now int64) bool {
 	}
 	v.active.log, v.active.verified = vfs.OpenLater(l.files.fs, segmentPath(l.files.dir, v.active.base, logSuffix)), nil
 	v.active.created = now
-	l.compaction.resume(&d)
+	l.compaction.resume(d)
 	l.producers.restore(s)
 	l.producers.setIndexed(d.txnIndexed)
 	l.writer.bytesSince = d.since
 	l.recovery.setPoint(v.end)
 	l.durability.setEnd(v.end)
-	if newest != d.newest && !l.catchUp(v, newest.size, now) || cfg.DurableTo > v.end || v.latestEpoch() >= cfg.EpochsBelow {
+	unchanged := newest == d.newest && newest != stamp{}
+	current := unchanged || newest != stamp{} && l.catchUp(d, newest.size, now)
+	if !current || cfg.DurableTo > v.end || v.latestEpoch() >= cfg.EpochsBelow {
 		_ = l.closeFiles(v) // they were only read
 		return false
 	}
 	v.active.verified = verifiedFrom(v.active.size) // of what was appended since, only the headers were read
 	v.active.boundIndexes()
 	l.learnTail(v)
-	l.view.Store(v)
+	l.view.Store(new(*v)) // a copy, so that the rest of the description can be freed
 	l.countSmall(v.sealed)
 	return true
 }
 
-// catchUp applies the batches appended since the description was written. It returns false unless
-// they continue the described log and are valid to the end of the file.
-func (l *Log) catchUp(v *view, size, now int64) bool {
-	a := &v.active
-	var err error
-	if a.size > 0 && (size == a.size || l.compaction.holes.Load()) { // else the next batch tells where the last one ends
-		from, next := int64(0), a.base
-		if n := len(a.index); n > 0 {
-			from = int64(a.index[n-1].position)
-		}
-		if _, _, _, err = seek(a.log, from, a.size, func(b record.Batch) bool { next = b.LastOffset() + 1; return false }); err != nil || next != v.end {
-			return false
-		}
-	}
-	add := func(b record.Batch) {
-		if n := len(v.epochs); n == 0 || v.epochs[n-1].Epoch != b.LeaderEpoch() {
-			var stale error
-			if v.epochs, stale = addEpoch(v.epochs, EpochStart{b.LeaderEpoch(), b.BaseOffset()}); stale != nil {
-				err = stale
-			}
-		}
-		if bad := badMarker(b); bad != nil {
-			err = bad
-		}
-		l.writer.bytesSince = a.add(b, l.writer.bytesSince, l.writer.cfg.IndexIntervalBytes)
-		l.producers.note(a, b, now)
-		v.end = b.LastOffset() + 1
-	}
-	from, next, bad := l.walkDurable(a.log, a.size, size, v.end, add)
-	if bad != nil {
-		return false
-	}
-	if vfs.Persist(a.log, from, size) != nil { // the previous process may have failed to sync these bytes
-		return false
-	}
-	end, bad := scan(a.log, from, size, next, l.compaction.holes.Load(), func(b record.Batch, _ int64) error { add(b); return nil })
-	return err == nil && bad == nil && end.cause == nil
-}
-
-// description is a log as it was when it was closed.
+// description is a log as it was when it was closed or checkpointed.
 type description struct {
 	topic id.TopicID
-	// names is the stamp of the directory, newest that of the active segment.
+	// names is the stamp of the directory, newest that of the active segment if the log was closed.
 	names, newest stamp
 	view          view
 	since         int64 // bytes since the last index entry

@@ -203,11 +203,14 @@ func testCrashWhileClosing(t *testing.T, rng *rand.Rand) {
 	}
 }
 
-// openAgain opens a log as a starting broker does, from the clean shutdown record if possible.
+// openAgain opens a log as a starting broker does, from the clean shutdown record or a checkpoint if possible.
 func openAgain(fsys vfs.FS, dir string, cfg Config) (*Log, Recovery, error) {
 	c := ReadClosed(fsys, filepath.Dir(dir))
 	defer c.Close()
-	if l := c.Open(fsys, dir, cfg, now); l != nil {
+	checkpoints := NewCheckpointer(fsys, filepath.Dir(dir))
+	checkpoints.Load()
+	l := checkpoints.Open(c, dir, cfg, now)
+	if l != nil {
 		return l, Recovery{Clean: true}, nil
 	}
 	return Open(fsys, dir, cfg, now)

@@ -80,7 +80,10 @@ func testOneCorruptFile(t *testing.T, seed uint64) {
 	want, err := visibleState(k.l, complete)
 	must(t, err)
 	disk, how := k.fs.CrashClone(k.rng, vfs.Crash{Keep: 1}), "killed"
-	switch k.rng.IntN(3) {
+	switch k.rng.IntN(4) {
+	case 2:
+		must(t, checkpointNow(k.l))
+		disk, how = k.fs, "killed after a checkpoint"
 	case 0:
 		c := CloseAll(k.fs, "data")
 		must(t, c.Close(k.l))

@@ -12,7 +12,7 @@
 //
 // A segment is sealed once it has been rolled. The active segment's indexes are in memory, written
 // on roll or Close, and rebuilt after a crash. Broker shutdown writes barnabas.closed instead; see
-// Closing. A hole is a range of offsets removed by compaction.
+// Closing. A Checkpointer does the same for open logs. A hole is a range of offsets removed by compaction.
 //
 // # Durability
 //
@@ -126,6 +126,7 @@ type Log struct {
 	rolls      unfinishedRolls
 	producers  producerState
 	compaction compactionState
+	described  described
 
 	forgetAt  atomic.Int64 // the log end when Forget was called last
 	evictedTo atomic.Int64 // position in the active segment; see TrimPageCache

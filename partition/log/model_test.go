@@ -121,7 +121,7 @@ func (x *machine) reopen() Recovery {
 		}
 		return nil
 	})
-	l, r, err := Open(fsys, "data/t-0", x.cfg, now)
+	l, r, err := openAgain(fsys, "data/t-0", x.cfg)
 	x.must(err)
 	x.l = l
 	return r
@@ -197,6 +197,10 @@ func (x *machine) actions() map[string]func(*rapid.T) {
 			x.epoch++
 			x.must(x.l.BeginEpoch(x.epoch))
 			x.m.begun = append(x.m.begun, EpochStart{x.epoch, x.m.end()})
+		},
+		"describe": func(*rapid.T) {
+			_, err := x.l.Sync()
+			x.must(errors.Join(err, checkpointNow(x.l)))
 		},
 		"roll":       func(*rapid.T) { x.must(x.l.Roll(now)) },
 		"checkpoint": func(*rapid.T) { x.must(x.l.Checkpoint()) },
@@ -415,7 +419,7 @@ func (x *machine) examine(fsys *vfs.Mem, before *model, synced id.Offset) {
 	if x.m.base == before.base && x.rng.IntN(2) == 0 {
 		cfg.DurableTo = min(synced, x.m.end())
 	}
-	l, r, err := Open(fsys, "data/t-0", cfg, now)
+	l, r, err := openAgain(fsys, "data/t-0", cfg)
 	x.must(err)
 	if r.LostBelow != 0 || len(r.Damaged) != 0 { // Rot is allowed: unsynced pages may be lost in any order
 		x.t.Fatalf("power loss: %+v", r)

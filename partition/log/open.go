@@ -490,15 +490,24 @@ func (l *Log) walkDurable(f vfs.File, at, size int64, next id.Offset, add func(r
 		return at, next, nil
 	}
 	var wrong error
+	var lastSize int64
+	var lastBase id.Offset
 	at, _, _, err := seek(f, at, size, func(b record.Batch) bool {
 		if wrong = follows(b, next, l.compaction.holes.Load()); wrong != nil || b.LastOffset() >= l.writer.cfg.DurableTo {
 			return true
 		}
 		add(b)
+		lastSize, _, _ = record.Peek(b)
+		lastBase = b.BaseOffset()
 		next = b.LastOffset() + 1
 		return false
 	})
-	return at, next, errors.Join(err, wrong)
+	if next != l.writer.cfg.DurableTo || !errors.Is(err, record.ErrCorrupt) {
+		return at, next, errors.Join(err, wrong)
+	}
+	// The remainder is torn from its first batch on, unless a corrupt header has led here.
+	last, err := scan(f, at-lastSize, at, lastBase, false, func(record.Batch, int64) error { return nil })
+	return at, next, errors.Join(err, last.cause)
 }
 
 // openNewest opens the active segment. After a clean Close it loads the indexes; otherwise it scans
@@ -693,7 +702,7 @@ func (o *opener) loadEpochs() error {
 
 // log logs any corruption, loss or truncation that recovery found.
 func (o *opener) log() {
-	r, logger := &o.report, o.l.writer.cfg.Logger.With("dir", o.l.files.dir, "log_end", o.l.LogEnd())
+	r, logger := &o.report, o.l.writer.cfg.Logger.With("dir", o.l.files.dir, "log_end", o.v.end)
 	for _, d := range r.Damaged {
 		logger.Error("log segment is corrupt and must be restored from another replica", "offset", d.Offset, "error", d.Error())
 	}

@@ -22,6 +22,13 @@ func (u *unfinishedRolls) full() bool {
 	return len(u.queue) >= maxUnfinishedRolls
 }
 
+// idle reports whether all rolls have ended.
+func (u *unfinishedRolls) idle() bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return len(u.queue) == 0
+}
+
 // add finishes a roll in the background. slots is Config.RollSlots.
 func (u *unfinishedRolls) add(r stagedRoll, slots chan struct{}) {
 	u.mu.Lock()

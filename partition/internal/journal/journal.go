@@ -44,6 +44,7 @@ type Journal struct {
 	syncVolume  func() bool
 	unapplied   *unappliedFiles // shared by the journals of a broker
 	pastStartup atomic.Bool     // the first Replay has ended, or Detach was called
+	corrupt     atomic.Bool     // see FoundCorruption
 	space       *cacheSpace
 
 	appended task.Signal // there was a small append

@@ -36,6 +36,7 @@ func (j *Journal) Replay() error {
 		return fmt.Errorf("%w: %w", errUnreadable, err)
 	}
 	if c.corrupt {
+		j.corrupt.Store(true)
 		j.logger.Error("the commit journal is corrupt; any missing records will be fetched from other replicas")
 	}
 	j.adopt(c, dir.ID)
@@ -51,6 +52,9 @@ func (j *Journal) Replay() error {
 	}
 	return nil
 }
+
+// FoundCorruption reports whether a Replay may have missed committed entries.
+func (j *Journal) FoundCorruption() bool { return j.corrupt.Load() }
 
 // adopt makes the loaded files and their runs those of the journal.
 func (j *Journal) adopt(c *contents, dir vfs.FileID) {

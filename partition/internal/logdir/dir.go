@@ -35,6 +35,11 @@ type Dir struct {
 	syncing      sync.Mutex  // serializes volume syncs, which report an error only once
 	noVolumeSync atomic.Bool // volume is unusable: a sync failed, or the disk may have been remounted
 
+	// Checkpointer has the recovery checkpoints. They are used only until started is set: a log that is
+	// reopened after a disk error is scanned.
+	Checkpointer *log.Checkpointer
+	started      atomic.Bool
+
 	journal *journal.Journal
 	ends    *Checkpoint // Set.Ends
 
@@ -85,7 +90,19 @@ func (d *Dir) open() error {
 		return err
 	}
 	d.closed = log.ReadClosed(d.env.FS, d.Path)
+	d.Checkpointer.Load()
+	if d.journal.FoundCorruption() { // the segments may lack records that the checkpoints describe
+		d.removeCheckpoints()
+	}
 	return d.countReplicas()
+}
+
+// removeCheckpoints removes the recovery checkpoints. No goroutine may be writing them.
+func (d *Dir) removeCheckpoints() {
+	err := d.Checkpointer.Remove()
+	if err != nil {
+		d.env.Log.Warn("failed to remove recovery checkpoints", slog.String("directory", d.Path), slog.Any("error", err))
+	}
 }
 
 func (d *Dir) countReplicas() error {
@@ -112,6 +129,7 @@ func (d *Dir) syncAtStartup() bool {
 
 // Started is called when all logs were opened for the first time.
 func (d *Dir) Started() {
+	d.started.Store(true)
 	d.closed.Close()
 	d.closed = nil
 	d.startupSync.Do(func() {}) // from now on others sync the volume
@@ -257,15 +275,15 @@ func (d *Dir) LogConfig(c log.Config) log.Config {
 	return c
 }
 
-// OpenClean opens a log from the record of a clean shutdown. It returns nil if the log needs recovery.
+// OpenClean opens a log from the record of a clean shutdown or a recovery checkpoint. It returns nil if the log needs a scan.
 func (d *Dir) OpenClean(path string, c log.Config) (*log.Log, error) {
 	if err := d.usable(); err != nil {
 		return nil, err
 	}
-	if d.journal.HasUnapplied(path) {
+	if d.started.Load() || d.journal.HasUnapplied(path) {
 		return nil, nil
 	}
-	l := d.closed.Open(d.env.FS, path, c, d.env.LogNow())
+	l := d.Checkpointer.Open(d.closed, path, c, d.env.LogNow())
 	if l == nil || l.SyncedEnd() == l.LogEnd() {
 		return l, nil
 	}
@@ -286,6 +304,15 @@ func (d *Dir) Recover(path string, c log.Config) (*log.Log, log.Recovery, error)
 	}
 	c.Synced = d.syncAtStartup()
 	return log.Open(d.env.FS, path, c, d.env.LogNow())
+}
+
+// EndShutdown completes the record of a clean shutdown. That supersedes the checkpoints, unless some logs were never opened.
+func (d *Dir) EndShutdown(c *log.Closing) error {
+	err := c.End()
+	if err == nil && d.started.Load() {
+		d.removeCheckpoints()
+	}
+	return err
 }
 
 // BeginShutdown starts the record of a clean shutdown. It returns nil if the directory is offline, or startup is incomplete and the previous record still applies.

@@ -56,6 +56,9 @@ func NewSet(e *env.Env, paths []string) *Set {
 		d.journal = journal.New(e.FS, filepath.Clean(path), e.Log, d.syncVolume)
 		s.All, e.FS = append(s.All, d), d.journal
 	}
+	for _, d := range s.All {
+		d.Checkpointer = log.NewCheckpointer(e.FS, d.Path)
+	}
 	return s
 }
 

@@ -183,6 +183,7 @@ func (j *Jobs) compact(ctx context.Context, r *replica.Replica, upTo id.Offset, 
 	}
 	done, err := l.Compact(ctx, log.CompactRules{UpTo: upTo, WrittenBefore: compactsBefore(conf, now), Now: now, DeletesKept: deletesKept, DeletesTo: deletesTo, MemoryBytes: memory,
 		Work: func(n int) error { return cmp.Or(hasRoom(n), throttle(ctx, n)) }})
+	j.toCheckpoint[r.Dir.Number].Add(r)
 	switch {
 	case ctx.Err() != nil, errors.Is(err, log.ErrClosed): // the replica was deleted, or has moved
 	case err != nil:

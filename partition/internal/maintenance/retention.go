@@ -38,13 +38,14 @@ type Jobs struct {
 
 	// The replicas that each job has to look at in its next round.
 	toRetain, toExpire      []task.Pending[*replica.Replica] // by Dir.Number
+	toCheckpoint            []task.Pending[*replica.Replica] // likewise
 	toRetainRemote, toClean task.Pending[*replica.Replica]
 	cleaning                atomic.Bool // Clean runs
 }
 
 // NewJobs starts nothing.
 func NewJobs(e *env.Env, replicas *replica.Set, dirs int) *Jobs {
-	return &Jobs{env: e, replicas: replicas, damaged: task.NewSignal(),
+	return &Jobs{env: e, replicas: replicas, damaged: task.NewSignal(), toCheckpoint: make([]task.Pending[*replica.Replica], dirs),
 		toRetain: make([]task.Pending[*replica.Replica], dirs), toExpire: make([]task.Pending[*replica.Replica], dirs)}
 }
 
@@ -77,6 +78,7 @@ func (j *Jobs) FoundCorruption() { j.damaged.Notify() }
 // Changed queues replicas whose log, role or configuration may have changed. Others are not visited until something in them is due.
 func (j *Jobs) Changed(replicas []*replica.Replica) {
 	for _, r := range replicas {
+		j.toCheckpoint[r.Dir.Number].Add(r)
 		j.toRetain[r.Dir.Number].Add(r)
 		j.toExpire[r.Dir.Number].Add(r)
 	}

@@ -244,7 +244,8 @@ func (s *Set) CloseLogs() (synced bool) {
 		}
 	})
 	for d, c := range closing {
-		if err := c.End(); err != nil {
+		err := d.EndShutdown(c)
+		if err != nil {
 			s.env.Log.Warn("failed to record a clean shutdown; the logs will be scanned at the next start", slog.String("directory", d.Path), slog.Any("error", err))
 		}
 	}

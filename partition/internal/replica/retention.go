@@ -106,6 +106,9 @@ func (st *storage) removeDeleted(l *log.Log, below id.Offset) {
 		if err := l.RemoveDeleted(below); err != nil {
 			st.meta.logger().Error("failed to remove the files of deleted segments; will retry", slog.Any("error", err))
 		}
+		st.mu.Lock()
+		defer st.mu.Unlock()
+		st.watch.touch() // the removal has invalidated the log's recovery checkpoint
 	})
 }
 

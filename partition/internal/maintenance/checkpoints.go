@@ -1,0 +1,136 @@
+package maintenance
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
+	"github.com/barnabas-mq/barnabas/partition/log"
+)
+
+// This file decides when a log gets a recovery checkpoint. Its backlog is what a start would have to read
+// without a new one. These numbers affect only the duration of that start.
+const (
+	checkpointRound = time.Second
+	// syncGrace is the time in which the records of a captured log are usually synced.
+	syncGrace = 100 * time.Millisecond
+
+	// A backlog of urgentBacklog is due at once, and one of minBacklog after patientRounds.
+	urgentBacklog = 1 << 20
+	minBacklog    = 16 << 10
+	patientRounds = 10
+	// largeLog is the size from which a changed log is checked for an invalid checkpoint without delay.
+	largeLog = 32 << 20
+
+	// A round may write roundBudget bytes, and one for every backlogPerByte that it saves.
+	roundBudget    = 256 << 10
+	backlogPerByte = 1000
+)
+
+// checkpointSchedule holds the replicas of a directory that have changed since their last checkpoint.
+type checkpointSchedule struct {
+	checkpointer *log.Checkpointer
+	waited       map[*replica.Replica]int // rounds
+	budget       int64                    // negative after a large description
+}
+
+// Checkpoint writes the recovery checkpoints of a directory's logs until ctx ends. It does not visit idle replicas.
+func (j *Jobs) Checkpoint(ctx context.Context, d *logdir.Dir) {
+	s := checkpointSchedule{checkpointer: d.Checkpointer, waited: map[*replica.Replica]int{}}
+	changed := &j.toCheckpoint[d.Number]
+	failing := false
+	for clock.Sleep(ctx, checkpointRound) { // ticks could follow each other too closely for Capture
+		s.add(changed.Take())
+		if d.Offline() != nil || d.Full() != nil {
+			continue
+		}
+		captured := s.capture(ctx)
+		if captured {
+			clock.Sleep(ctx, syncGrace)
+		}
+		err := d.Checkpointer.Flush()
+		if err == nil {
+			failing = failing && !captured
+			continue
+		}
+		if !failing {
+			j.env.Log.Warn("failed to write recovery checkpoints; a start after a crash takes longer until a retry succeeds",
+				slog.String("directory", d.Path), slog.Any("error", err))
+		}
+		failing = true
+		s.add(slices.DeleteFunc(j.replicas.All(), func(r *replica.Replica) bool { return r.Dir != d }))
+		clock.Sleep(ctx, j.env.RetryFailed)
+	}
+}
+
+func (s *checkpointSchedule) add(replicas []*replica.Replica) {
+	for _, r := range replicas {
+		if _, waits := s.waited[r]; !waits {
+			s.waited[r] = 0
+		}
+	}
+}
+
+// dueLog is a log that a round examines.
+type dueLog struct {
+	replica       *replica.Replica
+	log           *log.Log
+	backlog, cost int64
+	overdue       bool
+}
+
+// due begins a round. It returns the largest backlogs first.
+func (s *checkpointSchedule) due() (logs []dueLog) {
+	for r := range s.waited {
+		l := r.HealthyLog()
+		if l == nil || l.Size() < minBacklog {
+			delete(s.waited, r)
+			continue
+		}
+		s.waited[r]++
+		backlog, cost := s.checkpointer.Backlog(l)
+		overdue := s.waited[r] >= patientRounds
+		if overdue || backlog >= urgentBacklog || l.Size() >= largeLog {
+			logs = append(logs, dueLog{r, l, backlog, cost, overdue})
+		}
+	}
+	slices.SortFunc(logs, func(a, b dueLog) int { return cmp.Compare(b.backlog, a.backlog) })
+	return logs
+}
+
+// capture runs one round, and reports whether it has described any log.
+func (s *checkpointSchedule) capture(ctx context.Context) (captured bool) {
+	s.budget = min(s.budget+roundBudget, roundBudget)
+	for _, d := range s.due() {
+		if ctx.Err() != nil {
+			break
+		}
+		final := d.overdue && s.budget > 0 // a log that is not worth a checkpoint now must change first
+		var worthwhile int64
+		switch {
+		case final:
+			worthwhile = max(minBacklog, 2*d.cost)
+		case s.budget > 0:
+			worthwhile = max(urgentBacklog, 2*d.cost)
+		case d.backlog >= urgentBacklog:
+			worthwhile = backlogPerByte * d.cost
+		default:
+			continue
+		}
+		bytes, again := s.checkpointer.Capture(d.log, worthwhile)
+		s.budget -= max(bytes-d.backlog/backlogPerByte, 0)
+		captured = captured || bytes > 0
+		if bytes > 0 || final && !again {
+			delete(s.waited, d.replica)
+		}
+	}
+	if len(s.waited) == 0 {
+		s.waited = map[*replica.Replica]int{} // an emptied map would keep its size
+	}
+	return captured
+}

@@ -1,0 +1,225 @@
+package log
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+const recoveryPath = "data/" + recoveryFile
+
+// capture returns a Checkpointer that has captured l, if that is ready.
+func capture(l *Log) *Checkpointer {
+	c := NewCheckpointer(l.files.fs, "data")
+	c.Load()
+	c.Capture(l, 0)
+	c.Capture(l, 0)
+	return c
+}
+
+// checkpointNow writes a checkpoint, and syncs it as the kernel's writeback would.
+func checkpointNow(l *Log) error {
+	c := capture(l)
+	err := c.Flush()
+	if err != nil || c.file.size == 0 {
+		return err
+	}
+	return errors.Join(syncFile(l.files.fs, recoveryPath), l.files.fs.SyncDir("data"))
+}
+
+func writeAt(t *testing.T, fsys vfs.FS, path string, at int64, data []byte) {
+	t.Helper()
+	f, err := fsys.OpenRW(path)
+	must(t, err)
+	_, err = f.WriteAt(data, at)
+	must(t, errors.Join(err, f.Sync(), f.Close()))
+}
+
+func TestRecoveryReadsOnlyAppendsSinceTheCheckpoint(t *testing.T) {
+	for _, torn := range []bool{false, true} {
+		disk := vfs.NewMem(nil)
+		cfg := Config{SegmentBytes: 500_000}
+		l, _ := open(t, disk, cfg)
+		appendTransactions(t, l, 350, 4000, 1)
+		_, err := l.AppendAsLeader(txnBatch(t, 9, 0, 0, 1), 1, now)
+		must(t, err)
+		appendTransactions(t, l, 1, 10, 1)
+		must(t, checkpointNow(l))
+		for crash := range 2 {
+			appendTransactions(t, l, 2, 4000, 2)
+			cfg.DurableTo = l.LogEnd()
+			scanned, _ := open(t, disk.CrashClone(newRand(1), vfs.Crash{}), cfg)
+			want := derivedState(t, scanned) + contents(t, l)
+			if a := &l.view.Load().active; torn {
+				writeAt(t, disk, a.log.Name(), a.size, batch(t, 1, 100, "torn", nil)[:90])
+			}
+			disk = disk.CrashClone(newRand(1), vfs.Crash{})
+			var read int64
+			l, _, err = openAgain(countReads(disk, logSuffix, &read), "data/t-0", cfg)
+			must(t, err)
+			if read > l.Size()/20 {
+				t.Errorf("torn %t, crash %d: read %d bytes of %d", torn, crash, read, l.Size())
+			}
+			if got := derivedState(t, l) + contents(t, l); got != want {
+				t.Errorf("torn %t, crash %d: recovered %s, want %s", torn, crash, got, want)
+			}
+		}
+	}
+}
+
+func TestCheckpointWaitsUntilTheLogIsDurable(t *testing.T) {
+	disk := vfs.NewMem(nil)
+	l, _ := open(t, disk, Config{SegmentBytes: 1000, BackgroundRolls: true})
+	l.rolls.manual = true
+	wantWritten := func(c *Checkpointer, when string, want bool) {
+		t.Helper()
+		must(t, c.Flush())
+		if got := c.file.lookup("t-0") != nil; got != want {
+			t.Fatalf("%s: written is %t", when, got)
+		}
+	}
+	commitBatches(t, l, 15, "v")
+	wantWritten(capture(l), "during a roll", false)
+	must(t, l.rolls.finish())
+	c := NewCheckpointer(disk, "data")
+	c.Capture(l, 0)
+	wantWritten(c, "just after a change of the directory", false)
+	appendN(t, l, 1, 0)
+	c = capture(l)
+	_, err := l.TruncateTo(15)
+	must(t, err)
+	commitBatches(t, l, 1, "other")
+	wantWritten(c, "after a truncation", false)
+	appendN(t, l, 1, 0)
+	c = capture(l)
+	wantWritten(c, "before the sync", false)
+	_, err = l.Sync()
+	must(t, err)
+	wantWritten(c, "after the sync", true)
+}
+
+// Nothing here revokes the checkpoint, and neither would an earlier release.
+func TestOutdatedCheckpointIsNotUsed(t *testing.T) {
+	for name, change := range map[string]func(*Log){
+		"truncated and refilled with the same last batch": func(l *Log) {
+			_, err := l.TruncateTo(1)
+			must(t, err)
+			commitBatches(t, l, 1, "b")
+			commitBatches(t, l, 1, "a")
+		},
+		"records deleted": func(l *Log) { must(t, l.SetLogStart(1, now)) },
+		"rolled":          func(l *Log) { must(t, l.Roll(now)) },
+		"shortened":       func(l *Log) { must(t, l.view.Load().active.log.Truncate(l.Size()/3)) },
+		"overwritten in place": func(l *Log) {
+			other := record.Batch(batch(t, 1, 10, "b", nil))
+			other.Assign(2, 0)
+			writeAt(t, l.files.fs, segmentPath(l.Dir(), 0, logSuffix), l.Size()/3*2, other)
+			commitBatches(t, l, 1, "a")
+		},
+		"corrupt among later synced records": func(l *Log) {
+			at := l.Size()
+			commitBatches(t, l, 2, "a")
+			flipBits(t, l.files.fs, segmentPath(l.Dir(), 0, logSuffix), at+7, 8)
+		},
+	} {
+		disk := vfs.NewMem(nil)
+		l, _ := open(t, disk, Config{})
+		commitBatches(t, l, 3, "a")
+		c := capture(l)
+		must(t, c.Flush())
+		if c.Open(nil, l.Dir(), Config{}, now) == nil {
+			t.Fatal("a current checkpoint was not used")
+		}
+		change(l)
+		if c.Open(nil, l.Dir(), Config{DurableTo: l.LogEnd()}, now) != nil {
+			t.Errorf("%s: the checkpoint was used", name)
+		}
+	}
+}
+
+func TestCorruptionBelowACheckpointIsNotServed(t *testing.T) {
+	for _, at := range []int64{7, 11, 16, 70} { // offset, length, magic, record
+		disk := vfs.NewMem(nil)
+		l, _ := open(t, disk, Config{})
+		appendTransactions(t, l, 20, 4000, 0)
+		must(t, checkpointNow(l))
+		flipBits(t, disk, segmentPath(l.Dir(), 0, logSuffix), at, 4)
+		l, r, err := openAgain(disk, l.Dir(), Config{})
+		must(t, err)
+		fetch := Fetch{UpTo: All, MaxBytes: 1 << 20}
+		_, err = l.Read(fetch)
+		if !r.Clean || !errors.Is(err, record.ErrCorrupt) || l.view.Load().active.verified.holds(0, 1) {
+			t.Errorf("byte %d: resumed is %t, and a read returns %v", at, r.Clean, err)
+		}
+	}
+}
+
+func TestCorruptCheckpointsChangeNoState(t *testing.T) {
+	disk := vfs.NewMem(nil)
+	l, _ := open(t, disk, Config{})
+	for range 2 {
+		appendTransactions(t, l, 1, 10, 0)
+		must(t, checkpointNow(l))
+	}
+	want := derivedState(t, l)
+	info, err := disk.Stat(recoveryPath)
+	must(t, err)
+	for at := range info.Size {
+		left := disk.CrashClone(newRand(1), vfs.Crash{})
+		flipBits(t, left, recoveryPath, at, 1<<(at%8))
+		for start := range 2 {
+			after, r, err := openAgain(left, l.Dir(), Config{})
+			must(t, err)
+			_, err = after.Sync()
+			must(t, errors.Join(err, checkpointNow(after)))
+			hasIntactEntry := start > 0 || at > info.Size/2
+			if got := derivedState(t, after); got != want || hasIntactEntry && !r.Clean {
+				t.Fatalf("byte %d, start %d: resumed is %t, with %s, want %s", at, start, r.Clean, got, want)
+			}
+		}
+	}
+}
+
+func TestStartFromACheckpointRemovesOnlyLeftovers(t *testing.T) {
+	disk := vfs.NewMem(nil)
+	l, _ := open(t, disk, Config{})
+	commitBatches(t, l, 3, "a")
+	stays := map[string]bool{"0.log.tmp": false, "0" + deletedSuffix: false, "0.log.7.damaged": true}
+	for name := range stays {
+		must(t, vfs.WriteFileAtomic(disk, filepath.Join(l.Dir(), name), nil))
+	}
+	must(t, checkpointNow(l))
+	_, r, err := openAgain(disk, l.Dir(), Config{})
+	must(t, err)
+	for name, want := range stays {
+		_, err := disk.Stat(filepath.Join(l.Dir(), name))
+		if !r.Clean || (err == nil) != want {
+			t.Errorf("%s: %v; resumed is %t", name, err, r.Clean)
+		}
+	}
+}
+
+func TestRecoveryFileKeepsTheNewestEntries(t *testing.T) {
+	disk := vfs.NewMem(nil)
+	must(t, errors.Join(vfs.EnsureDir(disk, "data/idle-0"), vfs.EnsureDir(disk, "data/busy-0")))
+	f := &NewCheckpointer(disk, "data").file
+	must(t, f.add([]namedDescription{{"idle-0", []byte("idle")}, {"deleted-0", []byte("deleted")}}))
+	for i := range 30 {
+		busy := fmt.Append(make([]byte, 200_000), i)
+		must(t, f.add([]namedDescription{{"busy-0", busy}}))
+		if i%2 == 0 {
+			f.load()
+		}
+		if !bytes.Equal(f.lookup("busy-0"), busy) || string(f.lookup("idle-0")) != "idle" || f.size > recoverySlack+500_000 {
+			t.Fatalf("round %d: an entry is wrong, or %d bytes are too many", i, f.size)
+		}
+	}
+	if f.lookup("deleted-0") != nil {
+		t.Error("the entry of a deleted log was kept")
+	}
+}
