@@ -135,7 +135,7 @@ func (f *file) recycled() (bool, error) {
 	return now.salt != f.salt, err
 }
 
-// readFrames searches the whole file. A frame is written only after its predecessor is durable, so
+// readFrames searches all that this generation may have written. A frame is written only after its predecessor is durable, so
 // a valid frame after an invalid one proves corruption.
 func (c *contents) readFrames(f *file) error {
 	revoke := func(id uint64) { delete(c.runs, id) }
@@ -167,6 +167,13 @@ func (c *contents) add(id uint64, path []byte, e storedEntry) {
 // readAhead is the size of the reads of a journal file.
 const readAhead = 4 << 20
 
+// A file keeps the size of its busiest generation. An intact frame of an earlier one shows that the present
+// one has not come that far. Within staleDistance of the last valid frame, a lost write could explain it too.
+const staleDistance = 2 << 20
+
+// maxStaleFrame is the largest frame of any device.
+const maxStaleFrame = fastFrame * maxScale / 2
+
 // eachFrame reads a range of the file once, in order, and visits its valid frames. It reuses their memory.
 func (f *file) eachFrame(from, to int64, visit func(at int64, frame []byte)) error {
 	var buffer []byte
@@ -182,22 +189,33 @@ func (f *file) eachFrame(from, to int64, visit func(at int64, frame []byte)) err
 		}
 		return buffer[at-start:][:n], nil
 	}
+	validTo := from
+	probed := 0 // bytes; records can look like headers, and must not make the search quadratic
 	for at := from; at < to; at += blockSize {
 		b, err := read(at, headerSize)
 		if err != nil {
 			return err
 		}
 		h := parseHeader(b)
-		if h.salt != f.salt || h.word < headerSize || int64(h.word) > to-at {
+		current := h.salt == f.salt
+		plausible := h.word <= maxStaleFrame && h.number < 1<<40 && probed < 4*maxStaleFrame
+		mayEndSearch := plausible && at >= max(validTo, f.end)+staleDistance
+		if !current && !mayEndSearch || h.word < headerSize || int64(h.word) > to-at {
 			continue
 		}
 		if b, err = read(at, int64(h.word)); err != nil {
 			return err
 		}
-		if checksumMatches(b) {
-			visit(at, b)
-			at += int64(wholeBlocks(len(b)) - blockSize)
+		if !checksumMatches(b) {
+			probed += len(b)
+			continue
 		}
+		if !current {
+			return nil
+		}
+		visit(at, b)
+		validTo = at + int64(wholeBlocks(len(b)))
+		at = validTo - blockSize
 	}
 	return nil
 }
