@@ -16,16 +16,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// allowedBy maps the functions of packages unix and syscall that we use to the entry of
-// SystemCallFilter that allows their system call. Check a new one with `systemd-analyze
-// syscall-filter @system-service`, and against the default seccomp profiles of container runtimes.
-var allowedBy = map[string][]string{
-	"@system-service": {"Close", "Fadvise", "Fallocate", "FcntlFlock", "FcntlInt", "Fdatasync", "Flock", "Fsync", "Getrlimit", "IoctlGetWinsize", "Kill", "Poll",
-		"PrctlRetInt", "Rmdir", "SYS_CLOCK_GETTIME", "SYS_PRCTL", "Sendfile", "Setgid", "Setgroups", "Setuid", "Stat", "Statfs", "Syncfs", "Uname", "Write",
-		"Getsockname", "GetsockoptInt", "Listen", "PidfdOpen", "PidfdSendSignal", "Recvmsg", "SYS_CONNECT", "Sendmsg", "Socket", "Mmap", "Munmap", "SyncFileRange"},
-	"mincore":   {"SYS_MINCORE"},
-	"cachestat": {"Cachestat"},
-}
+// inTheUnit lists the functions of packages unix and syscall that we use. Check a new one against
+// `systemd-analyze syscall-filter` for each of mayBeDenied, and against the default seccomp profiles of
+// container runtimes.
+var inTheUnit = []string{"Close", "Fadvise", "Fallocate", "FcntlFlock", "FcntlInt", "Fdatasync", "Flock", "Fsync", "Getrlimit", "IoctlGetWinsize", "Kill", "Poll",
+	"PrctlRetInt", "Rmdir", "SYS_CLOCK_GETTIME", "SYS_PRCTL", "Sendfile", "Setgid", "Setgroups", "Setuid", "Stat", "Statfs", "Syncfs", "Uname", "Write",
+	"Getsockname", "GetsockoptInt", "Listen", "PidfdOpen", "Recvmsg", "SYS_CONNECT", "Sendmsg", "Socket", "Mmap", "Munmap", "SyncFileRange",
+	"SYS_MINCORE", "Cachestat", "Access", "CloseOnExec", "Exec", "Setrlimit", "Umask"}
+
+// mayBeDenied lists entries of SystemCallFilter that cover none of those calls.
+var mayBeDenied = strings.Fields(`@clock @cpu-emulation @debug @module @mount @obsolete @raw-io @reboot @swap
+	acct bpf fanotify_init fanotify_mark open_by_handle_at perf_event_open ptrace quotactl setdomainname sethostname syslog vhangup`)
 
 // noCallOfTheirOwn are conversions, and functions that take a SYS_ constant.
 var noCallOfTheirOwn = []string{"AllThreadsSyscall", "ByteSliceToString", "ParseSocketControlMessage", "ParseUnixRights", "RawSyscall", "Syscall", "UnixRights"}
@@ -39,10 +40,16 @@ func TestSystemdUnitAllowsOurSystemCalls(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	allowed := slices.Concat(noCallOfTheirOwn, outsideTheUnit)
-	for _, filter := range regexp.MustCompile(`(?m)^SystemCallFilter=(.*)$`).FindAllSubmatch(unit, -1) {
-		for entry := range strings.FieldsSeq(string(filter[1])) {
-			allowed = append(allowed, allowedBy[entry]...)
+	allowed := slices.Concat(inTheUnit, noCallOfTheirOwn, outsideTheUnit)
+	for _, filter := range regexp.MustCompile(`(?m)^SystemCallFilter=(.*)$`).FindAllStringSubmatch(string(unit), -1) {
+		entries, denies := strings.CutPrefix(filter[1], "~")
+		if !denies {
+			t.Errorf("%s is an allow list, which stops the broker on a systemd that does not know an entry", filter[0])
+		}
+		for entry := range strings.FieldsSeq(entries) {
+			if !slices.Contains(mayBeDenied, entry) {
+				t.Errorf("the unit denies %s, which the broker may need", entry)
+			}
 		}
 	}
 	call := regexp.MustCompile(`\b(?:unix|syscall)\.(?:(SYS_\w+)|([A-Z][a-z]\w*)\()`)

@@ -4,7 +4,8 @@ set -e
 case "$1" in
 remove | 0) # the deb, the rpm
 	if [ -d /run/systemd/system ]; then
-		systemctl --no-reload disable --now barnabas.service
+		systemctl --no-reload disable barnabas.service
+		systemctl stop barnabas.service
 	fi
 	;;
 esac
