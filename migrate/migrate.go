@@ -12,6 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/migrate/internal/adoption"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
+	"github.com/barnabas-mq/barnabas/migrate/internal/switchover"
 )
 
 type (
@@ -33,6 +34,10 @@ type (
 
 // DefaultUnit is the systemd unit that the packages install.
 const DefaultUnit = adoption.DefaultUnit
+
+// TrialVariable is set in the environment of a server that must exit once it has read the configuration
+// that it will have after the adoption. Host.Switch uses it to prove that the node can be launched.
+const TrialVariable = switchover.TrialVariable
 
 // Locate finds the directories of a server.properties or zoo.cfg, whose values get returns.
 func Locate(get func(key string) string) (*Site, error) { return adoption.Locate(get) }

@@ -50,10 +50,11 @@ not adopted, and the command names the applications that this affects.`
 
 const rollbackHelp = `Return to Kafka with the records, topics and offsets written since the adoption.
 
-Stop barnabas on all hosts and start ZooKeeper. Run this on all brokers at the same time: they wait for each other. Start Kafka when
+Stop and disable barnabas on all hosts, and start ZooKeeper. Run this on all brokers at the same time: they wait for each other. Start Kafka when
 it has succeeded everywhere. On a host where barnabas has never started, it only deletes the import.
 
-Nothing is changed until every broker has exported its logs. It refuses if Kafka has run since the adoption.
+Nothing is changed until every broker has exported its logs. Only this command removes the fence that keeps Kafka from starting. It refuses
+if Kafka has run without that fence since the adoption.
 
 --dry-run also works while barnabas serves. It lists what the old release cannot hold and which clients need a restart.`
 
@@ -75,8 +76,14 @@ func migrateCheck() *cobra.Command {
 	s.Long = "Read the running cluster and report what a migration needs. Nothing is changed. The exit status is 1 if there are blockers."
 	s.importFlags()
 	s.unitFlag()
+	var o migrate.SwitchOptions
+	s.supervisorFlags(&o)
 	return s.runs(func(h *migrate.Host) error {
-		report, err := h.Check(s.Context())
+		err := s.applySupervisor(h, o)
+		if err != nil {
+			return cli.Usage(err)
+		}
+		report, err := h.CheckFor(s.Context(), o)
 		if err = s.print(report, err); err == nil && report.Blockers() > 0 {
 			err = fmt.Errorf("found %s", display.Count(report.Blockers(), "blocker"))
 		}

@@ -17,6 +17,8 @@ It imports what is new, rehearses, predicts the pause, shows what it will do and
 stops ZooKeeper, holds their ports and starts its node. If all nodes are ready within --max-pause, the broker with the lowest ID stores the
 decision, and the nodes take over. Any earlier failure returns to Kafka. Finally, the command verifies the result.
 
+Where an init script or a supervisor other than systemd runs a server, pass the shell commands that stop and start it.
+
 A supervised process does the work, so closing the terminal changes nothing: run the command again to follow it.
 
 If the deciding broker is lost during the pause, the hosts that were ready wait for its return. To end that wait, keep that broker's host
@@ -24,7 +26,8 @@ off, and pass --resolve on each waiting host: commit if any host has printed "DE
 start the lost host without a network first. If it has committed, stop its node and run "migrate rollback --discard" there.`
 
 func migrateSwitch() *cobra.Command {
-	s := newMigrateStep("switch", "Replace the running Kafka and ZooKeeper with a short pause", "", " --command-config admin.properties --yes")
+	s := newMigrateStep("switch", "Replace the running Kafka and ZooKeeper with a short pause", "", " --command-config admin.properties --yes",
+		" --unit= --kafka-stop 'service kafka stop' --kafka-start 'service kafka start'")
 	s.Long = switchHelp
 	s.zooKeeperFlags()
 	s.unitFlag()
@@ -34,8 +37,8 @@ func migrateSwitch() *cobra.Command {
 	f.DurationVar(&o.Wait, "wait", 30*time.Minute, "how long to wait for the other hosts before the pause")
 	f.IntVar(&o.Port, "port", 7945, "port that the broker with the lowest ID opens for the other hosts")
 	f.StringVar(&o.StateDir, "state-dir", "/var/lib/barnabas-switch", "directory for the state of the switch, which must survive a reboot")
-	f.BoolVar(&o.NoSupervisor, "no-supervisor", false, "confirm that nothing restarts a Kafka or ZooKeeper that has no systemd service")
-	f.BoolVar(&o.SkipRehearsal, "skip-rehearsal", false, "do not read the import back, for example after \"migrate rehearse\"")
+	s.supervisorFlags(&o)
+	f.BoolVar(&o.SkipRehearsal, "skip-rehearsal", false, "do not read the import back or try the unit, for example after \"migrate rehearse\"")
 	f.StringVar(&o.Resolve, "resolve", "", "decide in place of a lost broker: commit or abort")
 	f.BoolVar(&s.yes, "yes", false, "do not ask for confirmation")
 	rate := f.String("rate", "100MiB", "maximum bytes to read per second while Kafka serves; 0 is unlimited")
@@ -44,7 +47,8 @@ func migrateSwitch() *cobra.Command {
 	f.Lookup("step").Hidden, f.Lookup("agent").Hidden = true, true
 	withHost := s.runs(func(h *migrate.Host) error {
 		bytesPerSecond, err := parseByteRate(*rate)
-		if err = errors.Join(err, validateSwitch(o)); err != nil {
+		err = errors.Join(err, validateSwitch(o), s.applySupervisor(h, o))
+		if err != nil {
 			return cli.Usage(err)
 		}
 		if *step != "" {
@@ -64,6 +68,35 @@ func migrateSwitch() *cobra.Command {
 		return withHost(cmd, args)
 	}
 	return s.Command
+}
+
+// supervisorFlags describe what runs the servers of a host, other than systemd.
+func (s *migrateStep) supervisorFlags(o *migrate.SwitchOptions) {
+	f := s.Flags()
+	f.BoolVar(&o.NoSupervisor, "no-supervisor", false, "confirm that nothing restarts a Kafka or ZooKeeper that has no systemd service")
+	f.StringVar(&o.Kafka.Stop, "kafka-stop", "", "shell command that keeps Kafka stopped; it runs after the commit")
+	f.StringVar(&o.Kafka.Start, "kafka-start", "", "shell command that starts Kafka, if it has died before an abort")
+	f.StringVar(&o.ZooKeeper.Stop, "zookeeper-stop", "", "shell command that stops ZooKeeper; it runs during the pause")
+	f.StringVar(&o.ZooKeeper.Start, "zookeeper-start", "", "shell command that starts ZooKeeper after an abort")
+	f.StringVar(&o.Node.Stop, "node-stop", "", "shell command that stops barnabas after an abort")
+	f.StringVar(&o.Node.Start, "node-start", "", "shell command that starts barnabas during the pause, in place of --unit")
+}
+
+// applySupervisor validates supervisorFlags, and lets --node-start replace the default unit.
+func (s *migrateStep) applySupervisor(h *migrate.Host, o migrate.SwitchOptions) error {
+	for name, commands := range map[string]struct{ Stop, Start string }{"kafka": o.Kafka, "zookeeper": o.ZooKeeper, "node": o.Node} {
+		if (commands.Stop == "") != (commands.Start == "") {
+			return fmt.Errorf("pass both --%s-stop and --%[1]s-start, because a switch must be able to abort", name)
+		}
+	}
+	if o.Node.Start == "" {
+		return nil
+	}
+	if h.Unit != "" && s.Flags().Changed("unit") {
+		return errors.New("both --unit and --node-start would start the node: pass only one")
+	}
+	h.Unit = ""
+	return nil
 }
 
 func validateSwitch(o migrate.SwitchOptions) error {

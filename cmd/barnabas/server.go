@@ -18,6 +18,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/devcluster"
 	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/internal/platform/timerslack"
+	"github.com/barnabas-mq/barnabas/migrate"
 	"github.com/barnabas-mq/barnabas/node"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/configload"
@@ -102,6 +103,10 @@ func runServer(cmd *cobra.Command, o serverOptions) error {
 	}
 	defer ignoreHangups(log)()
 	from := configload.Sources{File: o.file, Environ: os.Environ(), Flags: cmd.Flags(), Overrides: o.overrides, DefaultLogDir: o.defaultLogDir, Init: o.init || o.health}
+	if os.Getenv(migrate.TrialVariable) != "" {
+		_, err := from.LoadAdopted()
+		return err
+	}
 	c, err := from.Load()
 	if err != nil {
 		return cli.Usage(err)

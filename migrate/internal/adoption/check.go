@@ -25,6 +25,11 @@ const (
 
 // Check reports what a migration of this host needs. It writes nothing.
 func (h *Host) Check(ctx context.Context) (*CheckReport, error) {
+	return h.CheckFor(ctx, SwitchOptions{})
+}
+
+// CheckFor is Check for a switch with these options.
+func (h *Host) CheckFor(ctx context.Context, o SwitchOptions) (*CheckReport, error) {
 	began := time.Now()
 	defer h.reportWhile("reading ZooKeeper, the internal topics and the segment headers")()
 	in, err := h.inspect(ctx)
@@ -57,7 +62,8 @@ func (h *Host) Check(ctx context.Context) (*CheckReport, error) {
 	h.checkUnit(unitDirs, &r.Findings, r.Findings.warn)
 	r.DowntimeSeconds = int(downtime.Seconds())
 	r.DowntimeNowSeconds = r.DowntimeSeconds + int(pending/importBytesPerSecond)
-	r.Steps = h.remainingSteps(ctx, p)
+	canSwitch := h.checkSwitch(ctx, in, o, &r.Findings)
+	r.Steps = h.remainingSteps(ctx, p, canSwitch)
 	return r, ctx.Err()
 }
 
@@ -169,7 +175,7 @@ func (r *CheckReport) addSurveys(surveys []kafkalog.DirSurvey, budget *spaceBudg
 }
 
 // remainingSteps assumes that the other hosts are as far as this one.
-func (h *Host) remainingSteps(ctx context.Context, p plan) (steps []Step) {
+func (h *Host) remainingSteps(ctx context.Context, p plan, canSwitch bool) (steps []Step) {
 	var brokers, hosts, ensemble, separate []string
 	for _, b := range slices.Sorted(maps.Keys(p.Peers)) {
 		brokers, hosts = append(brokers, fmt.Sprintf("%s (broker %d)", p.Hosts[b], b)), append(hosts, p.Hosts[b])
@@ -201,7 +207,7 @@ func (h *Host) remainingSteps(ctx context.Context, p plan) (steps []Step) {
 			add([]string{"one host"}, "openssl rand -hex 16 > secret, and copy the file to the others")
 		}
 		run("migrate prepare", secret+withoutFlags(p.Without)+strings.Join(append([]string{""}, p.ExcludedTopics...), " --exclude-topic "))
-		if !p.SharedEnsemble && len(p.Without) == 0 {
+		if canSwitch {
 			run("migrate switch", ", on all hosts at the same time")
 			run("migrate finish", ", once you no longer need a rollback")
 			return steps

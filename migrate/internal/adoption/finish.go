@@ -81,6 +81,8 @@ func (h *Host) Finish(ctx context.Context, confirm func(question string) error) 
 	})
 	if err == nil && h.record.Phase == rolledBack {
 		err = h.removeHomes(&held)
+	} else if err == nil {
+		err = h.fenceKafka() // a node of release 0.6.0 has not, and Kafka would serve empty logs
 	}
 	r.Deleted = true
 	return r, err
@@ -116,7 +118,7 @@ func (h *Host) mayFinish(ctx context.Context, held *locks) error {
 	if h.ZooKeeperOnly && listening(ctx, h.Config.ZooKeeperListen) {
 		return fmt.Errorf("ZooKeeper is running at %s: stop it first", h.Config.ZooKeeperListen)
 	}
-	return h.lockKafka(held)
+	return h.awaitKafkaLocks(ctx, held)
 }
 
 // removeHomes leaves the empty directories if Kafka is running, because it may have opened them as logs.
@@ -170,11 +172,16 @@ func (s *Site) oldFiles() (superseded, kept []string, err error) {
 // CanRollBack reports whether Finish has yet to run on this host.
 func (n *Node) CanRollBack() bool { return exists(n.site.file(stampFile)) }
 
-// WatchOldFiles reports the disk space that Finish would free, and "" once it has run.
+// WatchOldFiles reports the disk space that Finish would free, and "" once it has run. Before that,
+// it retries a fence that the start could not raise.
 func (n *Node) WatchOldFiles(ctx context.Context, report func(notice string)) {
 	const measureInterval = 5 * time.Minute
 	defer report("")
 	_ = n.site.removeExport() // of an abandoned rollback; Finish tries again
+	for err := n.site.fenceKafka(); err != nil && ctx.Err() == nil; err = n.site.fenceKafka() {
+		report(fmt.Sprintf("Kafka could start with outdated files when this node stops, because its fence cannot be created (%v). Free space on that disk or correct its permissions.", err))
+		clock.Sleep(ctx, time.Minute)
+	}
 	for measured := (time.Time{}); n.CanRollBack(); {
 		if time.Since(measured) > measureInterval {
 			paths, _, _ := n.site.oldFiles() // a failed disk is reported elsewhere

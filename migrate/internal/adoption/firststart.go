@@ -48,7 +48,7 @@ type Node struct {
 	exchange *exchange[adoptionOffer, adoption]
 }
 
-// OpenNode returns nil unless dataDirs were adopted. It keeps Kafka from starting until Close. The
+// OpenNode returns nil unless dataDirs were adopted. It holds Kafka's lock until Close. The
 // caller has locked dataDirs.
 func OpenNode(dataDirs []string, port *cluster.Cluster) (*Node, error) {
 	var dirs []string
@@ -81,15 +81,30 @@ func OpenNode(dataDirs []string, port *cluster.Cluster) (*Node, error) {
 	return n, nil
 }
 
-// guard refuses to run beside Kafka, or on data that Kafka has superseded.
+// guard refuses to run beside Kafka, or on data that Kafka has superseded. It fences Kafka once the
+// cluster has formed.
 func (n *Node) guard() error {
 	s := n.site
 	if err := s.mayStart(); err != nil || s.ZooKeeperOnly || s.record.Provisional { // AwaitSwitch calls it again
 		return err
 	}
 	// One lock stops Kafka, and the node must be able to start after another disk has failed.
-	if err := n.held.takeKafka(s.disks[0].source); err != nil || s.record.Phase == finished {
+	err := n.held.takeKafka(s.disks[0].source)
+	startIsFailing := errors.Is(err, errKafkaRunning) && s.kafkaFenced()
+	if err != nil && !startIsFailing {
 		return err
+	}
+	err = s.requireCurrentData()
+	if err == nil && s.formed() {
+		// A full disk must not stop the node. WatchOldFiles reports a missing fence, and Discard repeats the repair.
+		_ = errors.Join(s.undoFailedStarts(), s.fenceKafka())
+	}
+	return err
+}
+
+func (s *Site) requireCurrentData() error {
+	if s.record.Phase == finished {
+		return nil
 	}
 	switch ran, written, err := s.kafkaActivity(); {
 	case err != nil && !s.formed():
@@ -103,7 +118,7 @@ func (n *Node) guard() error {
 	return nil
 }
 
-// Close lets Kafka start.
+// Close releases Kafka's lock. The fence stays.
 func (n *Node) Close() { n.held.release() }
 
 // FirstStart waits for all brokers, then installs the metadata and the logs. It must precede Raft,
@@ -125,6 +140,12 @@ func (n *Node) FirstStart(ctx context.Context, self state.Broker, waiting func(r
 		return fmt.Errorf("%w: to add it, move the contents of log.dirs aside and keep them, then start it with --replace and the flags that `barnabas cluster token` prints", err)
 	} else if err != nil {
 		return err
+	}
+	if !s.record.Provisional { // a switch can still return to Kafka
+		err = s.fenceKafka()
+	}
+	if err != nil {
+		return fmt.Errorf("cannot keep Kafka from starting: %w", err)
 	}
 	for _, f := range a.Findings {
 		log.Warn("migration warning", "reason", describeFinding(f))

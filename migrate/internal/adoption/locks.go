@@ -12,7 +12,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
-var errNodeRunning = errors.New("barnabas is running on this host: stop it first")
+var (
+	errNodeRunning  = errors.New("barnabas is running on this host: stop it first")
+	errKafkaRunning = errors.New("Kafka is running")
+)
 
 // locks are held until release, or until the process ends.
 type locks []io.Closer
@@ -80,15 +83,17 @@ func (l *locks) takeKafka(dir string) error {
 	if err != nil {
 		return err
 	}
-	*l = append(*l, f)
 	if owner, ok := ownerOf(dir); ok && created && os.Geteuid() == 0 {
-		if err := f.Chown(owner.UID, owner.GID); err != nil {
-			return err
-		}
+		err = f.Chown(owner.UID, owner.GID)
 	}
-	if err = platform.LockRecord(f); errors.Is(err, platform.ErrLocked) {
-		return fmt.Errorf("Kafka is running and holds %s: stop it, and wait until its process has exited", file)
+	if err == nil {
+		err = platform.LockRecord(f)
 	}
+	if errors.Is(err, platform.ErrLocked) {
+		f.Close()
+		return fmt.Errorf("%w and holds %s: stop it, and wait until its process has exited", errKafkaRunning, file)
+	}
+	*l = append(*l, f)
 	return err
 }
 

@@ -91,7 +91,8 @@ func (h *Host) Rollback(ctx context.Context) (*RollbackReport, error) {
 		return report, h.retire()
 	}
 	if h.record.Phase != rolledBack {
-		if err := errors.Join(h.requireAdoptedDirs(), h.lockKafka(&held)); err != nil {
+		err := errors.Join(h.requireAdoptedDirs(), h.awaitKafkaLocks(ctx, &held))
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -146,15 +147,19 @@ func (h *Host) Discard(confirm func(question string) error) (*RollbackReport, er
 		}
 		report.Restart = append(report.Restart, "all clients, because offsets, epochs and zxids go back")
 	}
+	err := h.undoFailedStarts()
+	if err != nil {
+		return nil, err
+	}
 	return report, h.retire()
 }
 
 func (h *Host) retired(d disk) string { return d.work(retiredDir, strconv.Itoa(h.record.Rollbacks)) }
 
-// retire sets the node's data aside until Finish, and deletes an import that no node has used.
+// retire sets the node's data aside until Finish, deletes an import that no node has used, and lets Kafka start.
 func (h *Host) retire() error {
 	if h.record.Phase == rolledBack {
-		return nil
+		return h.removeFences() // the rollback of release 0.6.0 leaves them
 	}
 	if err := h.enter(restored); err != nil {
 		return err
@@ -168,6 +173,10 @@ func (h *Host) retire() error {
 				return err
 			}
 		}
+	}
+	err := h.removeFences()
+	if err != nil {
+		return err
 	}
 	h.record.Rollbacks++
 	return h.enter(rolledBack)

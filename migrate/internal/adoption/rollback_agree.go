@@ -253,7 +253,7 @@ func (r *rollbackRun) openPort() error {
 
 // readStoppedSource reads the ensemble that was adopted, and verifies that no Kafka broker uses it.
 func (h *Host) readStoppedSource(ctx context.Context) (*kafkameta.Cluster, error) {
-	tree, err := h.readLive(ctx, "stop barnabas on all hosts and start ZooKeeper with its old files")
+	tree, err := h.readLive(ctx, "stop and disable barnabas on all hosts, and start ZooKeeper with its old files")
 	if err != nil {
 		return nil, err
 	}

@@ -33,7 +33,7 @@ func (h *Host) PreviewRollback(ctx context.Context) (*RollbackReport, error) {
 	if h.record.Phase != started || h.ZooKeeperOnly {
 		return report, nil
 	}
-	report.Next = "stop barnabas on all hosts, start ZooKeeper, and run " + h.command("migrate rollback") + " on all brokers at the same time"
+	report.Next = "stop and disable barnabas on all hosts, start ZooKeeper, and run " + h.command("migrate rollback") + " on all brokers at the same time"
 	if err := h.requireAdoptedDirs(); err != nil {
 		return nil, err
 	}

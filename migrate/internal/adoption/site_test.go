@@ -179,7 +179,7 @@ func TestFinishDeletesOnlyKafkasFiles(t *testing.T) {
 		_, err = h.Finish(t.Context(), confirmed)
 		noError(t, err)
 	}
-	expectEqual(t, listDir(t, d.source), []string{lockFile, "__barnabas-0", "lost+found", "notes-1"})
+	expectEqual(t, listDir(t, d.source), []string{lockFile, "__barnabas-0", "barnabas_has_replaced_kafka", "lost+found", "notes-1"})
 	expectEqual(t, listDir(t, d.data(partitionsDir)), []string{"a-0"})
 	noError(t, guardError(h))
 	_, err = h.Discard(confirmed)

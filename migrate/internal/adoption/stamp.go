@@ -22,6 +22,10 @@ type stamp struct {
 	Tails       map[string]string // name and size of each replica's last non-empty segment
 	Checkpoints []int64           // modification times in seconds
 	Kept        []string          `json:",omitempty"` // replicas and segments that were not adopted in full
+	// Shutdowns is keyed by the name of each disk's home. Releases up to 0.6.0 did not store it.
+	Shutdowns map[string]shutdownState `json:",omitempty"`
+	// RanUnfenced means that Kafka ran between the adoption and the fence, and so may have served.
+	RanUnfenced bool `json:",omitempty"`
 }
 
 func tailOf(entries []fs.DirEntry) string {
@@ -37,8 +41,9 @@ func tailOf(entries []fs.DirEntry) string {
 }
 
 func (s *Site) stamp() (stamp, error) {
-	st := stamp{Tails: map[string]string{}}
-	for _, d := range s.dirs() {
+	st := stamp{Tails: map[string]string{}, Shutdowns: map[string]shutdownState{}}
+	for i, d := range s.dirs() {
+		st.Shutdowns[filepath.Base(s.disks[i].home)] = s.disks[i].shutdownState()
 		replicas, err := kafkalog.ListReplicas(d.Source)
 		if err != nil {
 			return st, err
@@ -52,7 +57,7 @@ func (s *Site) stamp() (stamp, error) {
 				st.Tails[partitionName(tp)] = tail
 			}
 		}
-		for _, name := range []string{recoveryPointFile, highWatermarkFile, ".kafka_cleanshutdown"} {
+		for _, name := range []string{recoveryPointFile, highWatermarkFile, cleanShutdownFile} {
 			if info, err := os.Stat(filepath.Join(d.Source, name)); err == nil {
 				st.Checkpoints = append(st.Checkpoints, info.ModTime().Unix())
 			}
@@ -78,29 +83,69 @@ func (s *Site) stampOf(c *kafkameta.Cluster) (stamp, error) {
 	return st, err
 }
 
-func (s *Site) storedStamp() (st stamp, err error) {
-	err = readJSON(s.file(stampFile), &st)
+// storedStamp returns the stamp of the adoption, updated for Kafka's failed starts.
+func (s *Site) storedStamp() (stamp, error) {
+	st, _, err := s.stamps()
+	if st.Tails != nil { // whoever uses a failed disk reports it
+		return st, nil
+	}
 	return st, err
 }
 
+// stamps returns storedStamp and the present stamp.
+func (s *Site) stamps() (stored, now stamp, err error) {
+	err = readJSON(s.file(stampFile), &stored)
+	if err != nil {
+		return stamp{}, now, err
+	}
+	now, err = s.stamp()
+	if err == nil && s.kafkaFenced() && !stored.RanUnfenced {
+		stored.acceptRecovery(now)
+	}
+	return stored, now, err
+}
+
+// acceptRecovery takes over what Kafka can change without serving: it writes checkpoints, and truncates
+// a log that ends with a torn batch or with preallocated space.
+func (st *stamp) acceptRecovery(now stamp) {
+	st.Checkpoints = now.Checkpoints
+	for name, tail := range now.Tails {
+		if endsBefore(tail, st.Tails[name]) {
+			st.Tails[name] = tail
+		}
+	}
+}
+
+// endsBefore compares two results of tailOf. Segment names have one length, and sizes no leading zeros.
+func endsBefore(a, b string) bool {
+	fileA, sizeA, _ := strings.Cut(a, " ")
+	fileB, sizeB, _ := strings.Cut(b, " ")
+	return cmp.Or(cmp.Compare(fileA, fileB), cmp.Compare(len(sizeA), len(sizeB)), cmp.Compare(sizeA, sizeB)) < 0
+}
+
 // kafkaActivity reports whether Kafka has run since the adoption, and to which replicas it has written.
+// A start that failed at the fence does not count.
 func (s *Site) kafkaActivity() (ran bool, written []string, err error) {
-	before, readErr := s.storedStamp()
-	now, err := s.stamp()
-	if err = errors.Join(err, readErr); err != nil {
+	stored, now, err := s.stamps()
+	if err != nil {
 		return false, nil, err
 	}
-	ran = !slices.Equal(now.Checkpoints, before.Checkpoints)
+	ran, written = stored.activity(now)
+	return ran, written, nil
+}
+
+func (st *stamp) activity(now stamp) (ran bool, written []string) {
+	ran = !slices.Equal(now.Checkpoints, st.Checkpoints)
 	for _, name := range slices.Sorted(maps.Keys(now.Tails)) {
 		// Without a new checkpoint, a new directory is a copy that someone made. A corrupt segment may
 		// have been moved away.
-		old, known := before.Tails[name]
+		old, known := st.Tails[name]
 		file, _, _ := strings.Cut(old, " ")
-		if now.Tails[name] != old && (ran || known && !slices.Contains(before.Kept, name+"/"+file)) {
+		if now.Tails[name] != old && (ran || known && !slices.Contains(st.Kept, name+"/"+file)) {
 			written = append(written, name)
 		}
 	}
-	return ran || len(written) > 0, written, nil
+	return ran || len(written) > 0, written
 }
 
 // requireKafkaIdle fails if a rollback could overwrite records or metadata that only Kafka has.

@@ -4,23 +4,17 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"net"
 	"net/url"
-	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/migrate/internal/process"
 	"github.com/barnabas-mq/barnabas/migrate/internal/switchover"
 	"github.com/barnabas-mq/barnabas/mirror/compare"
 	"github.com/barnabas-mq/barnabas/node/config"
@@ -34,6 +28,8 @@ type SwitchOptions struct {
 	NoSupervisor   bool
 	SkipRehearsal  bool
 	Resolve        string // "commit", "abort" or ""
+	// The operator's shell commands for the servers that systemd does not run.
+	Kafka, ZooKeeper, Node struct{ Stop, Start string }
 
 	Flags   []string // with which other migrate commands reach the same configuration and ensemble
 	Confirm func(question string) error
@@ -101,6 +97,10 @@ func (h *Host) beginSwitch(ctx context.Context, o SwitchOptions, journal switcho
 		return err
 	}
 	job, err := h.planSwitch(ctx, o)
+	// The trial of a unit is optional, because it leaves out the unit's other commands.
+	if err == nil && (h.Unit == "" || !o.SkipRehearsal) {
+		err = job.TryNode(ctx)
+	}
 	if err != nil {
 		return fmt.Errorf("%w. Nothing was changed; `barnabas migrate --help` lists the manual steps", err)
 	}
@@ -120,94 +120,6 @@ func (h *Host) beginSwitch(ctx context.Context, o SwitchOptions, journal switcho
 		return err
 	}
 	return journal.Begin(ctx, job)
-}
-
-// planSwitch identifies the processes that own this configuration's files and ports.
-func (h *Host) planSwitch(ctx context.Context, o SwitchOptions) (*switchover.Job, error) {
-	p := h.record.plan
-	c, err := h.AdoptedConfig()
-	binary, binaryErr := os.Executable()
-	switch err = errors.Join(err, binaryErr); {
-	case err != nil:
-		return nil, err
-	case p.SharedEnsemble:
-		return nil, errors.New("other Kafka clusters use this ZooKeeper ensemble, so it cannot be stopped")
-	case len(p.Without) > 0:
-		return nil, fmt.Errorf("a switch needs every broker, but this host was prepared without %v", p.Without)
-	}
-	job := &switchover.Job{Member: switchover.Member{Node: p.Node, Attempt: rand.Text()}, Brokers: slices.Sorted(maps.Keys(p.Peers)),
-		ClusterID: p.ClusterID, Secret: c.Secret, Wait: o.Wait, MaxPause: o.MaxPause, Gate: h.gate(),
-		Self: process.Command{Path: binary, Args: o.Flags, Env: os.Environ(), Dir: absolute("."), UID: uint32(os.Geteuid())}}
-	if c.Certificate != "" {
-		job.Certificate = absolute(c.Certificate)
-	}
-	bound, _ := splitAddress(c.ClusterListen)
-	coordinator, _ := splitAddress(p.Peers[job.Brokers[0]])
-	job.Listen, job.Coordinator, job.Barnabas = joinAddress(bound, o.Port), joinAddress(coordinator, o.Port), h.nodeService(job.Self)
-	if p.Node != job.Brokers[0] {
-		job.Listen = "localhost:0"
-	}
-	if !h.ZooKeeperOnly {
-		if job.Kafka, err = h.findKafka(c); err != nil {
-			return nil, err
-		}
-	}
-	if h.ZooKeeperOnly || p.Derived["zookeeper.listener"] != "" {
-		found, server, err := runningServer(ctx, c.ZooKeeperListen)
-		if err != nil {
-			return nil, fmt.Errorf("cannot identify ZooKeeper at the node's ZooKeeper port: %w", err)
-		}
-		if p.Server != nil && !slices.Equal(server.Dirs, p.Server.Dirs) {
-			return nil, fmt.Errorf("the ZooKeeper server at %s uses %v, but this host was prepared for %v", c.ZooKeeperListen, server.Dirs, p.Server.Dirs)
-		}
-		job.ZooKeeper = &switchover.Service{Name: "ZooKeeper", Process: *found, Addrs: []string{c.ZooKeeperListen}}
-		job.Server, job.Ensemble = server.ID, slices.Concat(server.Voters, server.Observers)
-	}
-	return job, job.Inspect(ctx, o.NoSupervisor)
-}
-
-func (h *Host) findKafka(c config.Config) (*switchover.Service, error) {
-	s := &switchover.Service{Name: "Kafka"}
-	for _, dir := range h.logDirs() {
-		s.Lock = absolute(filepath.Join(dir, lockFile))
-		p, err := process.Locking(s.Lock)
-		if err != nil {
-			return nil, fmt.Errorf("cannot identify the running Kafka: %w", err)
-		} else if s.Process.PID != 0 && p.PID != s.Process.PID {
-			return nil, fmt.Errorf("both process %d and process %d use directories of log.dirs", s.Process.PID, p.PID)
-		}
-		s.Process = *p
-	}
-	for _, l := range c.BoundListeners() {
-		s.Addrs = append(s.Addrs, l.Address())
-	}
-	return s, nil
-}
-
-func (h *Host) nodeService(self process.Command) switchover.Service {
-	owner, _ := ownerOf(h.disks[0].source) // the directory exists
-	self.UID, self.GID, self.Args = uint32(owner.UID), uint32(owner.GID), []string{self.Path, "server", "--config", absolute(h.File)}
-	for key, value := range h.Overrides {
-		self.Args = append(self.Args, "--override", key+"="+value)
-	}
-	return switchover.Service{Name: "barnabas", Process: process.Process{Command: self}, Unit: h.Unit, Lock: absolute(h.disks[0].data(lockFile))}
-}
-
-func describeSwitch(job *switchover.Job, journal switchover.Journal) string {
-	var steps []string
-	last := "serve the waiting clients"
-	if job.Kafka != nil {
-		steps, last = append(steps, fmt.Sprintf("freeze %v and reset its connections", job.Kafka)), "kill Kafka and "+last
-	}
-	if job.ZooKeeper != nil {
-		steps = append(steps, fmt.Sprintf("kill %v and hold its port", job.ZooKeeper))
-	}
-	if job.Barnabas.Unit != "" {
-		last += ", then enable the new unit and disable the old ones"
-	}
-	steps = append(steps, "start "+cmp.Or(job.Barnabas.Unit, "barnabas without a supervisor, with its log in "+journal.LogOf(&job.Barnabas)),
-		fmt.Sprintf("if all nodes are ready within %v, %s", job.MaxPause, last), "otherwise, return to Kafka and ZooKeeper")
-	return "\nWhen all hosts have confirmed, this one will:\n  - " + strings.Join(steps, "\n  - ") + "\n"
 }
 
 // awaitServing gives a node that had to be started again the time to open its ports.

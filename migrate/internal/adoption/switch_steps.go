@@ -13,6 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 	"github.com/barnabas-mq/barnabas/migrate/internal/switchover"
 )
 
@@ -30,13 +31,23 @@ const maxCatchUps = 4
 func (h *Host) SwitchStep(ctx context.Context, step string, bytesPerSecond int64, maxPause time.Duration, out io.Writer) error {
 	switch step {
 	case switchover.StepCatchUp:
-		if err := h.testConnections(ctx); err != nil {
+		err := h.testConnections(ctx)
+		if err == nil {
+			err = h.awaitLogStarts(ctx, bytesPerSecond, out)
+		}
+		if err != nil {
 			return err
 		}
-		h.awaitLogStarts(ctx, out)
 		fallthrough
 	case switchover.StepEstimate:
 		return h.catchUp(ctx, bytesPerSecond, maxPause, out)
+	case switchover.StepKeepUp:
+		ctx, agentDied := context.WithCancel(ctx)
+		go func() {
+			defer agentDied()
+			_, _ = io.Copy(io.Discard, os.Stdin) // it ends either way
+		}()
+		return h.keepUp(ctx, bytesPerSecond, ctx.Done())
 	case switchover.StepRehearse:
 		report, err := h.Rehearse(ctx, Rehearsal{BytesPerSecond: bytesPerSecond, NodeConfig: h.AdoptedConfig, peersLater: true})
 		if err != nil {
@@ -68,15 +79,65 @@ func (h *Host) testConnections(ctx context.Context) error {
 const logStartWait = 70 * time.Second
 
 // awaitLogStarts keeps the switch from undoing a DeleteRecords, because a frozen Kafka writes no checkpoint.
-func (h *Host) awaitLogStarts(ctx context.Context, out io.Writer) {
+func (h *Host) awaitLogStarts(ctx context.Context, bytesPerSecond int64, out io.Writer) error {
 	if h.ZooKeeperOnly {
-		return
+		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, logStartWait)
+	limited, cancel := context.WithTimeout(ctx, logStartWait)
 	defer cancel()
-	fmt.Fprintln(out, "Waiting up to a minute for Kafka to checkpoint its log start offsets.")
-	for _, dir := range kafkalog.AwaitLogStarts(ctx, h.logDirs()) {
+	left := h.logDirs()
+	waited := make(chan struct{})
+	go func() {
+		defer close(waited)
+		left = kafkalog.AwaitLogStarts(limited, left)
+	}()
+	select {
+	case <-waited:
+	case <-time.After(2 * keepUpInterval):
+		fmt.Fprintln(out, "Waiting up to a minute for Kafka to checkpoint its log start offsets.")
+		err := h.keepUp(ctx, bytesPerSecond, waited)
+		if err != nil {
+			return err
+		}
+	}
+	for _, dir := range left {
 		fmt.Fprintf(out, "Warning: Kafka wrote no checkpoint in %s. Repeat any recent DeleteRecords after the switch.\n", dir)
+	}
+	return nil
+}
+
+// keepUpInterval is the time between two imports while a host waits.
+const keepUpInterval = time.Second
+
+// keepUp imports new records until done is closed. It reads ZooKeeper only once, because a large tree
+// takes longer than the records, and so leaves new topics to the next step.
+func (h *Host) keepUp(ctx context.Context, bytesPerSecond int64, done <-chan struct{}) error {
+	var held locks
+	defer held.release()
+	in, err := h.beginImport(ctx, &held, false)
+	if err != nil {
+		return err
+	}
+	options := h.importOptions(in)
+	options.BytesPerSecond = bytesPerSecond
+	options.Progress = nil
+	for {
+		err := kafkameta.ShareCache(h.file(sharesDir)).Prepare(ctx, h.logDirs(), bytesPerSecond, in.plan.CorruptSegments...)
+		if err == nil {
+			_, err = kafkalog.Prepare(ctx, h.dirs(), options)
+		}
+		if err == nil && !h.record.Imported {
+			h.record.Imported = true
+			err = h.enter(prepared)
+		}
+		if err != nil {
+			return h.releaseIfFull(err)
+		}
+		select {
+		case <-done:
+			return nil
+		case <-time.After(keepUpInterval):
+		}
 	}
 }
 

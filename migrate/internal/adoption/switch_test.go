@@ -4,7 +4,11 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/migrate/internal/process"
 )
 
 func TestOnlyAnAbortedSwitchLosesItsNode(t *testing.T) {
@@ -27,4 +31,35 @@ func TestOnlyAnAbortedSwitchLosesItsNode(t *testing.T) {
 	expectEqual(t, listDir(t, imported), []string{"00000000000000000009.log"})
 	expectEqual(t, listDir(t, h.disks[0].data()), []string{lockFile})
 	expectEqual(t, listDir(t, h.disks[0].source, "a-0"), []string{segment})
+}
+
+func TestCheckReportsWhatTheSwitchRefuses(t *testing.T) {
+	h := hostIn(t, prepared)
+	var withZooKeeper SwitchOptions
+	withZooKeeper.ZooKeeper.Start = "true"
+	for _, tc := range []struct {
+		plan    plan
+		options SwitchOptions
+		want    string
+	}{
+		{plan: plan{SharedEnsemble: true}, want: "other Kafka clusters"},
+		{plan: plan{Without: []id.BrokerID{2}}, want: "needs every broker"},
+		{options: withZooKeeper, want: "no ZooKeeper server"},
+		{want: "cannot identify the running Kafka"},
+	} {
+		var findings Findings
+		recommended := h.checkSwitch(t.Context(), &inspection{plan: tc.plan}, tc.options, &findings)
+		if recommended || findings.Blockers() > 0 || !strings.Contains(findings.String(), tc.want) {
+			t.Errorf("recommended: %v, with %q; want a warning with %q", recommended, findings, tc.want)
+		}
+	}
+}
+
+func TestNodeReplacesKafkasProcess(t *testing.T) {
+	operator := process.Command{Dir: "/root", Env: []string{"HOME=/root", "BARNABAS_LOG_LEVEL=debug"}}
+	kafka := process.Command{Dir: "/opt/kafka", Env: []string{"TZ=UTC", "KAFKA_LOG_DIR=/var/log"}, Rlimits: []process.Rlimit{{Soft: 1, Hard: 2}}}
+	node := hostIn(t, prepared).nodeService(operator, kafka).Process
+	expectEqual(t, node.Dir, kafka.Dir)
+	expectEqual(t, node.Rlimits, kafka.Rlimits)
+	expectEqual(t, node.Env, []string{"TZ=UTC", "BARNABAS_LOG_LEVEL=debug"})
 }

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 
 	"github.com/prometheus/procfs"
 
@@ -63,30 +65,33 @@ func listeningSockets(ctx context.Context, addr string) (map[string]bool, error)
 	return sockets, err
 }
 
-// describe refuses a process in a container, whose paths mean other files.
-func describe(proc procfs.Proc) (*Process, error) {
-	p := &Process{PID: proc.PID, Boot: bootID()}
-	var errs [6]error
-	var stat procfs.ProcStat
-	var status procfs.ProcStatus
-	stat, errs[0] = proc.Stat()
-	status, errs[1] = proc.NewStatus()
-	p.Path, errs[2] = proc.Executable()
-	p.Args, errs[3] = proc.CmdLine()
-	p.Env, errs[4] = proc.Environ()
-	p.Dir, errs[5] = proc.Cwd()
-	if err := errors.Join(errs[:]...); err != nil {
-		return nil, fmt.Errorf("cannot inspect process %d: %w", p.PID, err)
+// Locking returns the process that holds a lock on a file.
+func Locking(file string) (*Process, error) {
+	want, err := os.Stat(file)
+	if os.IsNotExist(err) {
+		return nil, fmt.Errorf("%w has created %s", ErrNone, file)
 	}
-	if len(status.NSpids) > 1 {
-		return nil, fmt.Errorf("process %d runs in a container", p.PID)
+	locks, readErr := textfile.Read("/proc/locks")
+	if err := errors.Join(err, readErr); err != nil {
+		return nil, err
 	}
-	p.Path = strings.TrimSuffix(p.Path, " (deleted)") // upgraded while it ran
-	p.Started, p.UID, p.GID = stat.Starttime, uint32(status.UIDs[1]), uint32(status.GIDs[1])
-	return p, nil
-}
-
-func bootID() string {
-	text, _ := textfile.Read("/proc/sys/kernel/random/boot_id") // the start time must then suffice
-	return strings.TrimSpace(text)
+	for line := range strings.Lines(locks) {
+		// Such as "1: POSIX ADVISORY WRITE 407 fe:00:52311 0 EOF". Its device may differ from the one that stat reports.
+		fields := strings.Fields(line)
+		if len(fields) < 6 || !strings.HasSuffix(fields[5], fmt.Sprint(":", want.Sys().(*syscall.Stat_t).Ino)) {
+			continue
+		}
+		pid, _ := strconv.Atoi(fields[4]) // 0 names no process
+		proc, err := procfs.NewProc(pid)
+		if err != nil {
+			continue
+		}
+		fds, _ := proc.FileDescriptors() // it has ended, or belongs to another user
+		for _, fd := range fds {
+			if open, err := os.Stat(fmt.Sprintf("/proc/%d/fd/%d", pid, fd)); err == nil && os.SameFile(open, want) {
+				return describe(proc)
+			}
+		}
+	}
+	return nil, fmt.Errorf("%w that this user can see has locked %s", ErrNone, file)
 }

@@ -20,7 +20,12 @@ func (*Process) Kill(context.Context) error                { return errNotLinux 
 func (*Process) Unit() string                              { return "" }
 func (*Process) Listeners([]int) (Sockets, error)          { return nil, errNotLinux }
 func (*Process) ResetConnections([]int) error              { return errNotLinux }
-func (Command) Start(string, func()) error                 { return errNotLinux }
+func (Command) Start(string, func(error)) error            { return errNotLinux }
+func (Command) Run(context.Context) error                  { return errNotLinux }
+func (Command) Check(context.Context) error                { return errNotLinux }
+func (*Process) CheckRunning() error                       { return errNotLinux }
+func (*Process) CheckRestart(context.Context) error        { return errNotLinux }
+func (*Sockets) Listen(string) error                       { return errNotLinux }
 func (Sockets) RaiseBacklog() error                        { return errNotLinux }
 func (Sockets) Send(string) error                          { return errNotLinux }
 func (*Sockets) Close()                                    {}

@@ -1,8 +1,10 @@
 package process
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"math"
 	"net"
 	"os"
@@ -15,9 +17,28 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// withPidfd calls f with a pidfd, which cannot refer to another process. It returns ErrNone if p has ended.
+func (p *Process) withPidfd(f func(pidfd int) error) error {
+	pidfd, err := unix.PidfdOpen(p.PID, 0)
+	if err == nil {
+		defer unix.Close(pidfd)
+	}
+	err = cmp.Or(p.identify(), err)
+	if err == nil {
+		err = f(pidfd)
+	}
+	switch {
+	case isGone(err):
+		return p.ended()
+	case errors.Is(err, unix.ENOSYS), errors.Is(err, fs.ErrPermission):
+		return fmt.Errorf("%w: %w", ErrNoHandover, err)
+	}
+	return err
+}
+
 // eachSocket calls f with a duplicate of each TCP socket that the process has on one of the local ports.
 func (p *Process) eachSocket(ports []int, f func(fd int, listens bool) error) error {
-	return p.with(func(pidfd int) error {
+	return p.withPidfd(func(pidfd int) error {
 		dir := fmt.Sprintf("/proc/%d/fd/", p.PID)
 		entries, err := os.ReadDir(dir)
 		for _, e := range entries {
@@ -82,6 +103,25 @@ func (p *Process) ResetConnections(ports []int) error {
 		}
 		return nil
 	})
+}
+
+// Listen adds a new listening socket.
+func (s *Sockets) Listen(addr string) error {
+	listener, err := net.Listen("tcp", addr)
+	if err != nil {
+		return err
+	}
+	defer listener.Close()
+	file, err := listener.(*net.TCPListener).File()
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	fd, err := unix.FcntlInt(file.Fd(), unix.F_DUPFD_CLOEXEC, 0)
+	if err == nil {
+		*s = append(*s, fd)
+	}
+	return err
 }
 
 // RaiseBacklog lets as many connections wait as net.core.somaxconn allows. Java's default is 50.

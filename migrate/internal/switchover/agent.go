@@ -13,7 +13,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/internal/clock"
-	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
 const (
@@ -58,11 +57,14 @@ func (j Journal) Run(ctx context.Context, newPort func(*Job) (*cluster.Cluster, 
 	if !exists(j.path(jobFile)) {
 		return nil
 	}
-	lock, err := vfs.OS().Lock(j.path(lockFile))
+	lock, err := j.awaitLock(ctx)
 	if err != nil {
 		return err
 	}
 	defer lock.Close()
+	if !exists(j.path(jobFile)) { // another agent has completed it
+		return nil
+	}
 	progress, err := os.OpenFile(j.path(progressFile), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		progress = os.Stderr // a full disk must not keep Kafka frozen
@@ -156,7 +158,8 @@ func (a *agent) enter(ctx context.Context) error {
 // follows the decision is repeated until it succeeds.
 func (a *agent) startWork(life context.Context) {
 	s, previous, done := a.m.State, a.workDone, make(chan struct{})
-	if afterWork[s.Phase] == "" {
+	importsWhileWaiting := s.Phase == Ready && a.Kafka != nil
+	if afterWork[s.Phase] == "" && !importsWhileWaiting {
 		return
 	}
 	a.stopWork()

@@ -14,7 +14,7 @@ import (
 
 // Gate is the files through which an agent controls a node that was adopted beside a frozen Kafka.
 //
-// The fence exists from the pause until the outcome is complete. Kafka refuses to start with it, because
+// Its fence exists from the pause until the outcome is complete. Kafka refuses to start with it, because
 // it is not named like a partition. The commit marker lets the node serve, and is created behind the fence.
 type Gate struct {
 	Source string // the first of log.dirs, or ZooKeeper's dataDir

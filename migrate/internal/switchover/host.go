@@ -1,30 +1,15 @@
 package switchover
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log"
-	"os/exec"
-	"strings"
+	"sync"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/migrate/internal/process"
 )
-
-// The steps that run as `migrate switch --step`, in processes of their own because they give up root.
-const (
-	StepEstimate = "estimate" // import what is new, and predict the pause
-	StepCatchUp  = "catch-up" // the same, after testing the connections between the brokers
-	StepRehearse = "rehearse" // read the import back
-	StepAdopt    = "adopt"    // adopt beside the frozen Kafka
-	StepRelease  = "release"  // delete what an aborted attempt has left
-)
-
-// startWait is how long a restarted server may take to open its port or lock before it is started again.
-const startWait = time.Minute
 
 // host does the work of each phase. Its methods run one at a time, and those that follow the decision
 // can be repeated.
@@ -33,17 +18,17 @@ type host struct {
 	journal Journal
 	log     *log.Logger
 
-	held    process.Sockets // the client ports, during the pause
-	resumed time.Time       // when the pause ended
+	held        process.Sockets // the client ports, during the pause
+	resumed     time.Time       // when the pause ended
+	stepRunning sync.Mutex      // held until the process of a step has exited
 }
 
 func (h *host) work(ctx context.Context, s State) error {
 	switch {
 	case s.Phase == CatchingUp:
-		if err := h.step(ctx, StepCatchUp); err != nil {
-			return err
-		}
-		return h.restrainUnits(ctx)
+		return h.catchUp(ctx)
+	case s.Phase == Ready:
+		return h.keepImporting(ctx)
 	case s.Phase == Pausing:
 		return h.pause(ctx)
 	case s.Phase == Committing:
@@ -64,25 +49,28 @@ func (j *Job) old() (services []*Service) {
 	return services
 }
 
-// pause leaves Kafka frozen, ZooKeeper dead, their clients waiting at the ports, and the node ready to serve.
-func (h *host) pause(ctx context.Context) error {
-	if err := errors.Join(h.Gate.raiseFence(), h.holdPorts(), ctx.Err()); err != nil {
+func (h *host) catchUp(ctx context.Context) error {
+	err := h.checkStarts(ctx) // again, because the other hosts may have joined much later
+	if err == nil {
+		err = h.step(ctx, StepCatchUp)
+	}
+	if err != nil {
 		return err
 	}
-	if k := h.Kafka; k != nil {
-		if err := k.Process.Freeze(ctx); err != nil {
-			return err
-		}
-		// After an orderly close, a producer with acks=0 would write one more batch into the void.
-		if err := k.Process.ResetConnections(k.ports()); err != nil {
-			return err
-		}
+	return h.restrainUnits(ctx)
+}
+
+// pause leaves Kafka frozen, ZooKeeper dead, their clients waiting at the ports, and the node ready to serve.
+func (h *host) pause(ctx context.Context) error {
+	err := errors.Join(h.Gate.raiseFence(), h.holdPorts(), ctx.Err())
+	if err == nil && h.Kafka != nil {
+		err = h.freezeKafka(ctx)
 	}
-	// If it were frozen too, it would expire the sessions after an abort. A restart renews them.
-	if z := h.ZooKeeper; z != nil {
-		if err := z.Process.Kill(ctx); err != nil {
-			return err
-		}
+	if err == nil && h.ZooKeeper != nil {
+		err = h.stopZooKeeper(ctx)
+	}
+	if err != nil {
+		return err
 	}
 	h.log.Print("adopting the last records and znodes")
 	if err := h.step(ctx, StepAdopt); err != nil {
@@ -104,36 +92,105 @@ func (h *host) pause(ctx context.Context) error {
 	return nil
 }
 
+func (h *host) freezeKafka(ctx context.Context) error {
+	k := h.Kafka
+	err := k.Process.Freeze(ctx)
+	if err != nil || k.NoHandover {
+		return err
+	}
+	// After an orderly close, a producer with acks=0 would write one more batch into the void.
+	return k.Process.ResetConnections(k.ports())
+}
+
+// stopZooKeeper does not freeze it, because it would expire the sessions after an abort. A restart renews them.
+func (h *host) stopZooKeeper(ctx context.Context) (err error) {
+	z := h.ZooKeeper
+	if z.Commands != nil {
+		err = z.Commands.stop(ctx)
+	}
+	// Also after a failed command, so that an abort never takes a server that is stopping for one that serves.
+	limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), h.MaxPause)
+	defer cancel()
+	err = errors.Join(err, z.Process.Kill(limited))
+	if err != nil || !z.NoHandover {
+		return err
+	}
+	return h.bindPorts(z)
+}
+
+// holdPorts fails if a server is no longer the process that was inspected.
 func (h *host) holdPorts() (err error) {
 	for _, s := range h.old() {
-		sockets, listErr := s.Process.Listeners(s.ports())
-		if h.held = append(h.held, sockets...); listErr != nil {
-			err = fmt.Errorf("cannot hold the ports of %s: %w", s.Name, listErr)
+		var sockets process.Sockets
+		holdErr := s.Process.CheckRunning()
+		if holdErr == nil && !s.NoHandover {
+			sockets, holdErr = s.Process.Listeners(s.ports())
+		}
+		h.held = append(h.held, sockets...)
+		if holdErr != nil {
+			err = fmt.Errorf("cannot hold the ports of %s: %w", s.Name, holdErr)
 		}
 	}
 	return errors.Join(err, h.held.RaiseBacklog())
 }
 
-func (h *host) commit(ctx context.Context) error {
-	// The node binds the ports that it does not receive, so these two may fail after a crash.
-	if h.held == nil {
-		_ = h.holdPorts()
+// bindPorts reopens the ports of a server that has just ended, so that its clients wait instead of being
+// refused, and so that it cannot return.
+func (h *host) bindPorts(s *Service) error {
+	for _, addr := range s.Addrs {
+		err := h.held.Listen(addr)
+		if err != nil {
+			return fmt.Errorf("cannot hold the ports of %s: %w", s.Name, err)
+		}
 	}
-	_ = h.held.Send(h.Gate.socket())
-	h.held.Close()
-	for _, s := range h.old() {
-		if err := s.Process.Kill(ctx); err != nil {
+	return nil
+}
+
+func (h *host) commit(ctx context.Context) error {
+	if !h.Gate.Committed() {
+		err := h.handOver(ctx)
+		if err != nil {
 			return err
 		}
 	}
-	if err := h.Gate.open(); err != nil {
-		return err
-	}
 	h.endPause()
-	if err := errors.Join(h.Barnabas.ensureRunning(ctx, h.journal), h.replaceUnits(ctx)); err != nil {
+	// Earlier, the command would wait for the frozen Kafka or resume it. A restart in between meets the fence.
+	if h.Kafka != nil && h.Kafka.Commands != nil {
+		err := h.Kafka.Commands.stop(ctx)
+		if err != nil {
+			h.log.Printf("warning: Kafka has ended, but make sure that nothing keeps restarting it, because %v", err)
+		}
+	}
+	_, err := h.Barnabas.ensureRunning(ctx, h.journal)
+	err = errors.Join(err, h.replaceUnits(ctx))
+	if err != nil {
 		return err
 	}
 	return errors.Join(h.Gate.removeFence(), h.releaseUnits(ctx))
+}
+
+// handOver ends the old servers for good, and lets the node serve. The node binds the ports that it does
+// not receive, so holding and sending them may fail.
+func (h *host) handOver(ctx context.Context) error {
+	if h.held == nil { // after a crash
+		_ = h.holdPorts()
+	}
+	for _, s := range h.old() {
+		err := s.Process.Kill(ctx)
+		if err != nil {
+			return err
+		}
+	}
+	if h.Kafka != nil && h.Kafka.NoHandover {
+		_ = h.bindPorts(h.Kafka)
+	}
+	_ = h.held.Send(h.Gate.socket())
+	h.held.Close()
+	err := RaiseFence(h.Gate.Source)
+	if err != nil {
+		return err
+	}
+	return h.Gate.open()
 }
 
 // resume returns to Kafka. No failure keeps it from trying the later steps.
@@ -142,11 +199,18 @@ func (h *host) resume(ctx context.Context) (err error) {
 		err = h.Kafka.Process.Thaw()
 	}
 	h.held.Close()
-	h.endPause()
 	// Without the fence no node starts. The running one may have the port of ZooKeeper's AdminServer.
 	err = errors.Join(err, h.Gate.removeFence(), h.Barnabas.kill(ctx))
 	for _, s := range h.old() {
-		err = errors.Join(err, s.ensureRunning(ctx, h.journal))
+		startErr := s.ensureServing(ctx, h.journal)
+		if errors.Is(startErr, errIsolated) {
+			h.log.Print("warning: ", startErr)
+		} else {
+			err = errors.Join(err, startErr)
+		}
+	}
+	if err == nil {
+		h.endPause()
 	}
 	if err = errors.Join(err, h.releaseUnits(ctx)); err != nil {
 		return err
@@ -161,27 +225,4 @@ func (h *host) endPause() {
 	if h.resumed.IsZero() {
 		h.resumed = time.Now()
 	}
-}
-
-// step returns the last line of a failed step's output as its error.
-func (h *host) step(ctx context.Context, name string) error {
-	var out bytes.Buffer
-	done := make(chan error, 1)
-	go func() { done <- h.Migrate(ctx, nil, io.MultiWriter(&out, h.log.Writer()), "switch", "--step", name) }()
-	select {
-	case <-ctx.Done(): // the killed process may wait long for its disk
-		return ctx.Err()
-	case err := <-done:
-		if text := strings.TrimSpace(out.String()); err != nil {
-			return fmt.Errorf("%s failed (%w): %s", name, err, strings.TrimPrefix(text[strings.LastIndexByte(text, '\n')+1:], "barnabas: migrate switch: "))
-		}
-		return nil
-	}
-}
-
-// Migrate runs a subcommand of `barnabas migrate` with this host's flags.
-func (j *Job) Migrate(ctx context.Context, stdout, stderr io.Writer, args ...string) error {
-	cmd := exec.CommandContext(ctx, j.Self.Path, append(append([]string{"migrate"}, args...), j.Self.Args...)...)
-	cmd.Env, cmd.Dir, cmd.Stdout, cmd.Stderr = append([]string{}, j.Self.Env...), j.Self.Dir, stdout, stderr
-	return cmd.Run()
 }

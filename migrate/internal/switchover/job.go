@@ -122,13 +122,7 @@ func (j Journal) Begin(ctx context.Context, job *Job) error {
 	if err := j.Ask(dismiss); err != nil {
 		return err
 	}
-	var lock io.Closer
-	err := until(ctx, idleInterval, func() (done bool, err error) {
-		if lock, err = vfs.OS().Lock(j.path(lockFile)); errors.Is(err, vfs.ErrLocked) {
-			return false, nil
-		}
-		return true, err
-	})
+	lock, err := j.awaitLock(ctx)
 	if err != nil {
 		return err
 	}
@@ -145,6 +139,15 @@ func (j Journal) Begin(ctx context.Context, job *Job) error {
 	return nil
 }
 
+// awaitLock returns when no agent runs, and keeps any from starting.
+func (j Journal) awaitLock(ctx context.Context) (lock io.Closer, err error) {
+	err = until(ctx, idleInterval, func() (_ bool, err error) {
+		lock, err = vfs.OS().Lock(j.path(lockFile))
+		return err == nil, ignore(err, vfs.ErrLocked)
+	})
+	return lock, err
+}
+
 // Resume starts the agent if it has work and is not running.
 func (j Journal) Resume(ctx context.Context) error {
 	var job Job
@@ -158,7 +161,8 @@ func (j Journal) Resume(ctx context.Context) error {
 	return errors.Join(lock.Close(), job.installAgent(ctx, j))
 }
 
-// Follow copies the agent's progress to out until it has finished. The end of ctx cancels the switch.
+// Follow copies the agent's progress to out until it has finished, and restarts an agent that has lost its
+// supervisor. The end of ctx cancels the switch.
 func (j Journal) Follow(ctx context.Context, out io.Writer) (Status, error) {
 	progress, err := os.OpenFile(j.path(progressFile), os.O_CREATE|os.O_RDONLY, 0o600)
 	if err != nil {
@@ -166,7 +170,7 @@ func (j Journal) Follow(ctx context.Context, out io.Writer) (Status, error) {
 	}
 	defer progress.Close()
 	defer context.AfterFunc(ctx, func() { _ = j.Ask(Cancel) })() // the deadlines apply anyway
-	for ; ; time.Sleep(idleInterval) {
+	for checked := time.Now(); ; time.Sleep(idleInterval) {
 		s, err := j.Status()
 		_, _ = io.Copy(out, progress) // the terminal may be gone
 		if err == nil && s.Phase == "" {
@@ -174,6 +178,13 @@ func (j Journal) Follow(ctx context.Context, out io.Writer) (Status, error) {
 		}
 		if err != nil || s.Phase.Final() {
 			return s, err
+		}
+		if time.Since(checked) > callTimeout {
+			err = j.Resume(context.WithoutCancel(ctx))
+			checked = time.Now()
+		}
+		if err != nil {
+			fmt.Fprintln(out, "the agent is not running, and cannot be started:", err)
 		}
 	}
 }

@@ -80,7 +80,7 @@ func (m *machine) inDoubt() bool { return m.Phase == Voted && !m.coordinates() }
 
 // done records that the work of a phase has succeeded.
 func (m *machine) done(p Phase) {
-	if m.Phase == p {
+	if m.Phase == p && afterWork[p] != "" {
 		m.Phase = afterWork[p]
 		m.advance()
 	}

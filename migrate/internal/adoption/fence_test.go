@@ -1,0 +1,68 @@
+package adoption
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/migrate/internal/switchover"
+)
+
+func expectFences(t *testing.T, h *Host, want bool) {
+	t.Helper()
+	for _, dir := range h.logDirs() {
+		expectEqual(t, exists(switchover.Fence(dir)), want)
+	}
+}
+
+func TestKafkaIsFencedFromTheFirstStartUntilARollback(t *testing.T) {
+	h := hostIn(t, adopted)
+	noError(t, guardError(h))
+	expectFences(t, h, false)
+	noError(t, errors.Join(h.enter(started), guardError(h)))
+	expectFences(t, h, true)
+	_, err := h.Discard(func(string) error { return errors.New("declined") })
+	expectError(t, err, "declined")
+	expectFences(t, h, true)
+	_, err = h.Discard(confirmed)
+	noError(t, err)
+	expectFences(t, h, false)
+
+	h = hostIn(t, finished)
+	noError(t, guardError(h))
+	expectFences(t, h, true)
+}
+
+func TestFailedStartOfKafkaHarmsNothing(t *testing.T) {
+	h := hostIn(t, started)
+	d := h.disks[0]
+	putFile(t, "0\n1\na 0 7\n", d.source, logStartFile)
+	before := d.shutdownState()
+	st, err := h.stamp()
+	st.Shutdowns = nil // as release 0.6.0 stored it
+	noError(t, errors.Join(err, writeJSON(h.file(stampFile), st), guardError(h)))
+	failStart := func() {
+		putFile(t, "kaf", d.source, "a-0", segment)
+		putFile(t, "0\n0\n", d.source, logStartFile)
+		putFile(t, "", d.source, cleanShutdownFile)
+	}
+
+	failStart()
+	st, err = h.storedStamp()
+	noError(t, errors.Join(err, h.requireKafkaIdle()))
+	_, err = h.staying(st, map[string]disk{"a-0": d})
+	noError(t, errors.Join(err, guardError(h)))
+	expectEqual(t, d.shutdownState(), before)
+
+	failStart()
+	_, err = h.Discard(confirmed)
+	noError(t, err)
+	expectEqual(t, d.shutdownState(), before)
+}
+
+func TestFenceDoesNotHideAnEarlierRunOfKafka(t *testing.T) {
+	h := hostIn(t, started)
+	putFile(t, "0\n0\n", h.disks[0].source, highWatermarkFile)
+	noError(t, guardError(h))
+	expectFences(t, h, true)
+	expectError(t, h.requireKafkaIdle(), "may have changed topics")
+}

@@ -1,0 +1,206 @@
+package adoption
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/migrate/internal/process"
+	"github.com/barnabas-mq/barnabas/migrate/internal/switchover"
+	"github.com/barnabas-mq/barnabas/node/config"
+)
+
+// planSwitch describes the switch of a prepared host.
+func (h *Host) planSwitch(ctx context.Context, o SwitchOptions) (*switchover.Job, error) {
+	p := h.record.plan
+	c, err := h.AdoptedConfig()
+	if err != nil {
+		return nil, err
+	}
+	job, err := h.inspectServers(ctx, p, c, o)
+	if err != nil {
+		return nil, err
+	}
+	job.Brokers = slices.Sorted(maps.Keys(p.Peers))
+	if c.Certificate != "" {
+		job.Certificate = absolute(c.Certificate)
+	}
+	coordinator, _ := splitAddress(p.Peers[job.Brokers[0]])
+	job.Coordinator = joinAddress(coordinator, o.Port)
+	job.Listen = "localhost:0"
+	if p.Node == job.Brokers[0] {
+		bound, _ := splitAddress(c.ClusterListen)
+		job.Listen = joinAddress(bound, o.Port)
+	}
+	return job, nil
+}
+
+// checkSwitch runs the preconditions of a switch before the host is prepared, and reports whether to
+// recommend one. It only warns, because the manual steps remain.
+func (h *Host) checkSwitch(ctx context.Context, in *inspection, o SwitchOptions, findings *Findings) bool {
+	if h.ConfigError != nil || h.record.Phase == adopted {
+		return false
+	}
+	c := h.Config
+	if !h.ZooKeeperOnly && h.Properties["zookeeper.port"]+h.Properties["zookeeper.listener"] == "" {
+		c.ZooKeeperListen = in.plan.Derived["zookeeper.listener"]
+	}
+	job, err := h.inspectServers(ctx, in.plan, c, o)
+	switch {
+	case errors.Is(err, switchover.ErrUnknownSupervisor):
+		findings.warn("", "%v", err)
+	case err != nil:
+		findings.warn("", "`migrate switch` would refuse, so the steps below are the manual ones: %v", err)
+		return false
+	}
+	if n := in.cluster.Counts().UnderReplicated; n > 0 {
+		findings.warn("let them catch up", "`migrate switch` refuses while replicas are out of sync, as now in %s", display.Count(n, "partition"))
+	}
+	if job.Kafka != nil && job.Kafka.NoHandover {
+		findings.warn("", noHandoverWarning)
+	}
+	return true
+}
+
+const noHandoverWarning = "Kafka's sockets cannot be handed over, which needs root and Linux 5.6. Requests that are sent during the pause " +
+	"fail at its end unless their clients retry, and those with acks=0 are lost"
+
+// inspectServers identifies the processes that own this configuration's files and ports, and verifies
+// that a switch can control them. It also returns the job with switchover.ErrUnknownSupervisor.
+func (h *Host) inspectServers(ctx context.Context, p plan, c config.Config, o SwitchOptions) (*switchover.Job, error) {
+	program, err := os.Executable()
+	hasZooKeeper := h.ZooKeeperOnly || p.Derived["zookeeper.listener"] != ""
+	switch {
+	case err != nil:
+		return nil, err
+	case p.SharedEnsemble:
+		return nil, errors.New("other Kafka clusters use this ZooKeeper ensemble, so it cannot be stopped")
+	case len(p.Without) > 0:
+		return nil, fmt.Errorf("a switch needs every broker, but this host was prepared without %v", p.Without)
+	case o.Kafka.Start != "" && h.ZooKeeperOnly:
+		return nil, errors.New("this host has no broker: leave out --kafka-stop and --kafka-start")
+	case o.ZooKeeper.Start != "" && !hasZooKeeper:
+		return nil, errors.New("this host has no ZooKeeper server: leave out --zookeeper-stop and --zookeeper-start")
+	}
+	job := &switchover.Job{Member: switchover.Member{Node: p.Node, Attempt: rand.Text()},
+		ClusterID: p.ClusterID, Secret: c.Secret, Wait: o.Wait, MaxPause: o.MaxPause, Gate: h.gate(),
+		Self: process.Command{Path: program, Args: o.Flags, Env: os.Environ(), Dir: absolute("."), UID: uint32(os.Geteuid())}}
+	if !h.ZooKeeperOnly {
+		job.Kafka, err = h.findKafka(c)
+		if err != nil {
+			return nil, err
+		}
+		job.Kafka.UseCommands(o.Kafka.Stop, o.Kafka.Start, job.Self)
+	}
+	if hasZooKeeper {
+		found, server, err := runningServer(ctx, c.ZooKeeperListen)
+		if err != nil {
+			return nil, fmt.Errorf("cannot identify ZooKeeper at the node's ZooKeeper port: %w", err)
+		}
+		if p.Server != nil && !slices.Equal(server.Dirs, p.Server.Dirs) {
+			return nil, fmt.Errorf("the ZooKeeper server at %s uses %v, but this host was prepared for %v", c.ZooKeeperListen, server.Dirs, p.Server.Dirs)
+		}
+		job.ZooKeeper = &switchover.Service{Name: "ZooKeeper", Process: *found, Addrs: []string{c.ZooKeeperListen}}
+		job.ZooKeeper.UseCommands(o.ZooKeeper.Stop, o.ZooKeeper.Start, job.Self)
+		job.Server, job.Ensemble = server.ID, slices.Concat(server.Voters, server.Observers)
+	}
+	job.Barnabas = h.nodeService(job.Self, cmp.Or(job.Kafka, job.ZooKeeper).Process.Command)
+	job.Barnabas.UseCommands(o.Node.Stop, o.Node.Start, job.Self)
+	return job, job.Inspect(ctx, o.NoSupervisor)
+}
+
+func (h *Host) findKafka(c config.Config) (*switchover.Service, error) {
+	s := &switchover.Service{Name: "Kafka"}
+	for _, dir := range h.logDirs() {
+		s.Lock = absolute(filepath.Join(dir, lockFile))
+		p, err := process.Locking(s.Lock)
+		if err != nil {
+			return nil, fmt.Errorf("cannot identify the running Kafka: %w", err)
+		} else if s.Process.PID != 0 && p.PID != s.Process.PID {
+			return nil, fmt.Errorf("both process %d and process %d use directories of log.dirs", s.Process.PID, p.PID)
+		}
+		s.Process = *p
+	}
+	for _, l := range c.BoundListeners() {
+		s.Addrs = append(s.Addrs, l.Address())
+	}
+	return s, nil
+}
+
+// nodeService gives the node the user, environment, directory and limits of the server that it replaces.
+func (h *Host) nodeService(self, replaced process.Command) switchover.Service {
+	node := replaced
+	node.Path = self.Path
+	node.Args = []string{self.Path, "server", "--config", absolute(h.File)}
+	for key, value := range h.Overrides {
+		node.Args = append(node.Args, "--override", key+"="+value)
+	}
+	node.Env = nodeEnvironment(self.Env, replaced.Env)
+	if owner, _ := ownerOf(h.disks[0].source); uint32(owner.UID) != node.UID { // the owner has written the import
+		node.UID, node.GID, node.Groups = uint32(owner.UID), uint32(owner.GID), nil
+	}
+	return switchover.Service{Name: "barnabas", Process: process.Process{Command: node}, Unit: h.Unit, Lock: absolute(h.disks[0].data(lockFile))}
+}
+
+// nodeVariable matches the variables that configure barnabas but not a JVM.
+var nodeVariable = regexp.MustCompile(`^(KAFKA_\w+|BARNABAS_\w+|CLUSTER_ID|NOTIFY_SOCKET|GO(GC|MEMLIMIT|MAXPROCS|DEBUG|TRACEBACK))=`)
+
+// nodeEnvironment takes each nodeVariable from the operator, so that the node has the settings that were
+// rehearsed. A start script's KAFKA_LOG_DIR, for example, does not mean log.dir.
+func nodeEnvironment(operator, replaced []string) []string {
+	env := slices.DeleteFunc(slices.Clone(replaced), nodeVariable.MatchString)
+	for _, pair := range operator {
+		if nodeVariable.MatchString(pair) {
+			env = append(env, pair)
+		}
+	}
+	return env
+}
+
+func describeSwitch(job *switchover.Job, journal switchover.Journal) string {
+	var steps []string
+	commit := "serve the waiting clients"
+	notes := ""
+	if k := job.Kafka; k != nil {
+		commit = "kill Kafka and " + commit
+		if k.Commands != nil {
+			commit += fmt.Sprintf(", then run `%s`", k.Commands.Stop)
+		}
+		if k.NoHandover {
+			steps = append(steps, fmt.Sprintf("freeze %v", k))
+			notes = noHandoverWarning + ".\n"
+		} else {
+			steps = append(steps, fmt.Sprintf("freeze %v and reset its connections", k))
+		}
+	}
+	if z := job.ZooKeeper; z != nil {
+		if z.Commands != nil {
+			steps = append(steps, fmt.Sprintf("stop %v with `%s` and hold its port", z, z.Commands.Stop))
+		} else {
+			steps = append(steps, fmt.Sprintf("kill %v and hold its port", z))
+		}
+		if z.Unit == "" {
+			notes += "After the switch, make sure that a reboot starts barnabas and not ZooKeeper, which would take its port.\n"
+		}
+	}
+	switch node := &job.Barnabas; {
+	case node.Commands != nil:
+		steps = append(steps, fmt.Sprintf("start barnabas with `%s`", node.Commands.Start))
+	case node.Unit != "":
+		steps = append(steps, "start "+node.Unit)
+		commit += ", then enable the new unit and disable the old ones"
+	default:
+		steps = append(steps, "start barnabas without a supervisor, with its log in "+journal.LogOf(node))
+	}
+	steps = append(steps, fmt.Sprintf("if all nodes are ready within %v, %s", job.MaxPause, commit), "otherwise, return to Kafka and ZooKeeper")
+	return "\nWhen all hosts have confirmed, this one will:\n  - " + strings.Join(steps, "\n  - ") + "\n" + notes
+}

@@ -1,0 +1,15 @@
+package switchover
+
+import "path/filepath"
+
+// Fence returns the directory that keeps Kafka from using a log directory from barnabas's first request
+// until a rollback. Kafka refuses to start with it, because it is not named like a partition.
+func Fence(logDir string) string { return filepath.Join(logDir, "barnabas_has_replaced_kafka") }
+
+// RaiseFence durably creates the Fence. No Kafka may be serving from the directory.
+func RaiseFence(logDir string) error {
+	if exists(Fence(logDir)) {
+		return nil
+	}
+	return createMarker(Fence(logDir))
+}

@@ -1,0 +1,130 @@
+package switchover
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/migrate/internal/process"
+)
+
+// TrialVariable is the environment variable that makes `barnabas server` exit once it has read the
+// configuration that it will have after the adoption.
+const TrialVariable = "TRY_BARNABAS_LAUNCH"
+
+// ErrUnknownSupervisor is the refusal that the operator resolves with flags alone.
+var ErrUnknownSupervisor = errors.New("an unknown supervisor may restart it")
+
+// Inspect determines how each server is controlled. It fails unless the agent can stop the old servers,
+// start them again and execute the node. unsupervised is the operator's word that nothing restarts a
+// server that has neither a unit nor commands. ErrUnknownSupervisor implies that nothing else is wrong.
+func (j *Job) Inspect(ctx context.Context, unsupervised bool) error {
+	for _, s := range j.old() {
+		err := s.inspect(ctx)
+		if err != nil {
+			return err
+		}
+		if s.Unit != "" && j.Barnabas.Unit == "" {
+			return fmt.Errorf("systemd runs %v, so it must run barnabas too: install its unit, and leave out --unit= and --node-start", s)
+		}
+	}
+	err := j.checkStarts(ctx)
+	if err != nil {
+		return err
+	}
+	for _, s := range j.old() {
+		if s.Unit == "" && s.Commands == nil && !unsupervised {
+			return fmt.Errorf("%v has no systemd service of its own, so %w: pass %s to `migrate switch`, or --no-supervisor if there is none", s, ErrUnknownSupervisor, s.commandFlags())
+		}
+	}
+	return nil
+}
+
+func (s *Service) commandFlags() string {
+	return fmt.Sprintf("--%s-stop and --%[1]s-start", strings.ToLower(s.Name))
+}
+
+func (s *Service) inspect(ctx context.Context) error {
+	for _, addr := range s.Addrs {
+		owner, err := process.Listening(ctx, addr)
+		if err != nil {
+			return err
+		}
+		if owner.PID != s.Process.PID {
+			return fmt.Errorf("%s belongs to process %d, not to %v", addr, owner.PID, s)
+		}
+	}
+	err := s.Process.CheckRunning()
+	if err != nil {
+		return fmt.Errorf("cannot signal %v (%w): run this as root", s, err)
+	}
+	sockets, err := s.Process.Listeners(s.ports())
+	sockets.Close()
+	s.NoHandover = errors.Is(err, process.ErrNoHandover)
+	if err != nil && !s.NoHandover {
+		return fmt.Errorf("cannot take over the ports of %s: %w", s.Name, err)
+	}
+	s.Responds = s.probe(ctx) != silent
+	if s.Commands == nil {
+		s.Unit = s.Process.Unit()
+	}
+	if s.Unit == "" {
+		return nil
+	}
+	return requireNoReaction(ctx, s)
+}
+
+// checkStarts verifies, without starting a server, that each could be started.
+func (j *Job) checkStarts(ctx context.Context) error {
+	for _, s := range j.old() {
+		var err error
+		switch {
+		case s.Commands != nil:
+			err = s.Commands.check(ctx)
+		case s.Unit != "":
+			err = checkUnit(ctx, s.Unit)
+		default:
+			err = s.Process.CheckRestart(ctx)
+		}
+		if err != nil {
+			return fmt.Errorf("an abort could not start %v again (%w): repair and restart it, or pass working commands as %s", s, err, s.commandFlags())
+		}
+	}
+	var err error
+	var remedy string
+	switch node := &j.Barnabas; {
+	case node.Commands != nil:
+		err = node.Commands.check(ctx)
+		remedy = "correct --node-stop and --node-start"
+	case node.Unit != "":
+		err = checkUnit(ctx, node.Unit)
+		remedy = "install it, or pass --unit= to start the node without systemd"
+	default:
+		err = node.Process.Check(ctx)
+		remedy = "install barnabas where that user can run it"
+	}
+	if err != nil {
+		return fmt.Errorf("the node cannot be launched (%w): %s", err, remedy)
+	}
+	return nil
+}
+
+// TryNode launches the node as the pause will, up to the point where it has read its configuration. The
+// operator's own start command cannot be tried, because its supervisor would keep restarting the node.
+func (j *Job) TryNode(ctx context.Context) error {
+	if j.Barnabas.Commands != nil {
+		return nil
+	}
+	if j.Barnabas.Unit != "" {
+		return tryUnit(ctx, j.Barnabas.Unit)
+	}
+	trial := j.Barnabas.Process.Command
+	trial.Env = append(slices.Clone(trial.Env), TrialVariable+"=1")
+	err := trial.Run(ctx)
+	if err != nil {
+		return fmt.Errorf("the node cannot be launched as user %d in %s (%w): let that user read the configuration and every file that it names", trial.UID, trial.Dir, err)
+	}
+	return nil
+}

@@ -1,0 +1,156 @@
+package switchover
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+)
+
+// Every unit, drop-in and invocation of systemctl must suit systemd 219, as in RHEL 7. That excludes
+// --now, --value, the prefix ":" of a command, and start limits in the [Unit] section.
+
+const unitDir = "/etc/systemd/system"
+
+func serviceName(unit string) string { return strings.TrimSuffix(unit, ".service") + ".service" }
+
+// enablingLink returns the link that exists while a unit is enabled.
+func enablingLink(unit string) string {
+	return filepath.Join(unitDir, "multi-user.target.wants", serviceName(unit))
+}
+
+func systemctl(ctx context.Context, args ...string) (string, error) {
+	out, err := exec.CommandContext(ctx, "systemctl", args...).Output()
+	if failed, ok := errors.AsType[*exec.ExitError](err); ok {
+		err = fmt.Errorf("systemctl %s: %w: %s", strings.Join(args, " "), err, strings.TrimSpace(string(failed.Stderr)))
+	}
+	return strings.TrimSpace(string(out)), err
+}
+
+// systemd runs systemctl, unless this host does without it.
+func (j *Job) systemd(ctx context.Context, args ...string) (err error) {
+	if j.Barnabas.Unit != "" {
+		_, err = systemctl(ctx, args...)
+	}
+	return err
+}
+
+func (j *Job) oldUnits() (units []string) {
+	for _, s := range j.old() {
+		if s.Unit != "" {
+			units = append(units, s.Unit)
+		}
+	}
+	return units
+}
+
+// dropInOf sorts after the operator's drop-ins, so that it overrides them.
+func dropInOf(unit string) string {
+	return filepath.Join(unitDir, unit+".d", "zz-barnabas-switch.conf")
+}
+
+func writeUnit(file, text string) error {
+	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
+		return err
+	}
+	return errors.Join(vfs.WriteFileAtomic(vfs.OS(), file, []byte(strings.ReplaceAll(text, "%", "%%"))), os.Chmod(file, 0o644), vfs.OS().SyncDir(unitDir))
+}
+
+// restrainUnits keeps systemd from starting the old servers behind the fence, also at a boot, and from
+// resuming a frozen Kafka in order to stop it.
+func (j *Job) restrainUnits(ctx context.Context) error {
+	text := fmt.Sprintf("[Unit]\nConditionPathExists=!%s\n[Service]\nRestart=no\nExecStop=\nKillSignal=SIGKILL\n", j.Gate.fence())
+	for _, unit := range j.oldUnits() {
+		if err := writeUnit(dropInOf(unit), text); err != nil {
+			return err
+		}
+	}
+	return j.systemd(ctx, "daemon-reload")
+}
+
+func (j *Job) releaseUnits(ctx context.Context) (err error) {
+	for _, unit := range j.oldUnits() {
+		err = errors.Join(err, remove(dropInOf(unit)))
+	}
+	return errors.Join(err, j.systemd(ctx, "daemon-reload"))
+}
+
+// fenceUnits keeps the old units from starting until a rollback, because other units and configuration
+// management start disabled ones too. A rollback needs ZooKeeper first, so disabling the node releases that.
+func (j *Job) fenceUnits() (err error) {
+	for _, s := range j.old() {
+		text := fmt.Sprintf("[Unit]\nConditionPathExists=!%s\n", Fence(j.Gate.Source))
+		if s.isZooKeeper() {
+			text = fmt.Sprintf("[Unit]\nConditionPathExists=|!%s\nConditionPathExists=|!%s\n", Fence(j.Gate.Source), enablingLink(j.Barnabas.Unit))
+		}
+		if s.Unit != "" {
+			err = errors.Join(err, writeUnit(filepath.Join(unitDir, s.Unit+".d", "zz-barnabas-fence.conf"), text))
+		}
+	}
+	return err
+}
+
+// replaceUnits leaves the node's unit enabled, and the old ones disabled and fenced.
+func (j *Job) replaceUnits(ctx context.Context) error {
+	err := j.fenceUnits()
+	for _, unit := range j.oldUnits() {
+		err = errors.Join(err, j.systemd(ctx, "disable", unit), j.systemd(ctx, "stop", "--job-mode=ignore-dependencies", unit))
+		_ = j.systemd(ctx, "reset-failed", unit) // systemd may have unloaded it
+	}
+	return errors.Join(err, j.systemd(ctx, "enable", j.Barnabas.Unit))
+}
+
+func (j *Job) agentUnit() string { return fmt.Sprintf("barnabas-switch-%d.service", j.Node) }
+
+const agentUnitFormat = `[Unit]
+Description=Switch from Kafka to barnabas
+RequiresMountsFor=%s %s
+[Service]
+ExecStart=%s migrate switch --agent %s
+StartLimitInterval=0
+Restart=on-failure
+KillMode=process
+OOMScoreAdjust=-500
+[Install]
+WantedBy=multi-user.target
+`
+
+func (j *Job) agentUnitText(journal Journal) string {
+	quote := func(path string) string {
+		if strings.ContainsAny(path, " \t\n\"'\\") {
+			return strconv.Quote(path)
+		}
+		return path
+	}
+	dir := quote(string(journal))
+	return fmt.Sprintf(agentUnitFormat, quote(j.Gate.Source), dir, quote(j.Self.Path), strings.ReplaceAll(dir, "$", "$$"))
+}
+
+// installAgent runs the agent apart from the operator's session, under a supervisor that restarts it.
+func (j *Job) installAgent(ctx context.Context, journal Journal) error {
+	if j.Barnabas.Unit == "" {
+		loop := shell(j.Self, "-c", `until "$0" migrate switch --agent "$1"; do sleep 0.1; done`, j.Self.Path, string(journal))
+		return loop.Start(journal.path(progressFile), func(error) {})
+	}
+	err := writeUnit(filepath.Join(unitDir, j.agentUnit()), j.agentUnitText(journal))
+	if err == nil {
+		err = j.systemd(ctx, "enable", j.agentUnit())
+	}
+	if err != nil {
+		return err
+	}
+	return j.systemd(ctx, "start", j.agentUnit())
+}
+
+func (j *Job) uninstallAgent(ctx context.Context) error {
+	if j.Barnabas.Unit == "" {
+		return nil
+	}
+	return errors.Join(remove(enablingLink(j.agentUnit()), filepath.Join(unitDir, j.agentUnit())), j.systemd(ctx, "daemon-reload"))
+}
