@@ -37,7 +37,7 @@ func (s *scenario) command(h *reference.Host, step string, extra ...string) *exe
 	case "check":
 		args = append(args, "--override", fmt.Sprint("cluster.port=", h.Ports.Cluster), "--override", fmt.Sprint("admin.port=", h.Ports.Admin))
 	case "switch":
-		args = append(args, "--no-supervisor", "--state-dir", filepath.Join(h.Dir, "switch"))
+		args = append(args, "--no-supervisor", "--state-dir", filepath.Join(h.Dir, "switch"), fmt.Sprint("--port=", s.switchPort))
 		fallthrough
 	case "rehearse":
 		args = append(args, "--unit=") // the machine may have the package installed
@@ -48,6 +48,9 @@ func (s *scenario) command(h *reference.Host, step string, extra ...string) *exe
 	}
 	cmd := exec.Command(s.binary, append(args, extra...)...)
 	cmd.Env = []string{} // barnabas would read the tests' variables as settings
+	if s.adapt != nil {
+		s.adapt(h, cmd)
+	}
 	return cmd
 }
 
@@ -182,8 +185,28 @@ func (s *scenario) stopBarnabas() {
 	}
 }
 
+// fence is the directory that keeps Kafka from starting until a rollback.
+const fence = "barnabas_has_replaced_kafka"
+
+// startFencedKafka does what a watchdog or a reboot would.
+func (s *scenario) startFencedKafka(h *reference.Host) {
+	s.t.Helper()
+	cmd := reference.ServerJVM(s.t, s.Release.Command(s.t, "kafka.Kafka", h.Config))
+	if s.security != nil {
+		cmd.Args = slices.Insert(cmd.Args, 1, s.security.jvm()...)
+	}
+	p := s.Start(h.Dir, "fenced-kafka", cmd)
+	err := p.WaitFor(timeout)
+	if out := p.Tail(2000); err == nil || p.Alive() || !strings.Contains(out, "parseTopicPartitionName") {
+		s.t.Fatalf("Kafka should fail at %s: %v\n%s", fence, err, p.Tail(30))
+	}
+}
+
 func (s *scenario) rollBack() {
 	s.StartZooKeeper()
+	if !*demo {
+		s.startFencedKafka(s.Brokers[0])
+	}
 	s.interrupt("rollback")
 	s.run(s.Hosts, "rollback")
 	s.StartKafka(s.Brokers...)

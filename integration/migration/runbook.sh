@@ -131,7 +131,7 @@ account
 follow 4
 await_agents
 boot kafka3
-each 'until systemctl -q is-active barnabas; do sleep 1; done; ! systemctl -q is-active kafka zookeeper'
+each 'until systemctl -q is-active barnabas; do sleep 1; done; systemctl start kafka; ! systemctl -q is-active kafka zookeeper'
 account
 follow 'Roll back'
 await_brokers

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"os/exec"
 	"syscall"
 	"testing"
 	"time"
@@ -31,7 +32,8 @@ type scenario struct {
 	records map[position]record // expected of history
 	facts   map[string]string   // expected of metadata
 
-	copiedFiles bool // adopt gets --zookeeper-files
+	copiedFiles bool                             // adopt gets --zookeeper-files
+	adapt       func(*reference.Host, *exec.Cmd) // unless nil, changes each barnabas command
 }
 
 func migrate(t *testing.T, layout reference.Layout, secure bool, properties ...string) {

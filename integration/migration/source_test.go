@@ -35,14 +35,15 @@ type object = map[string]any
 // cluster is a set of hosts and addresses, served by Kafka and ZooKeeper or by barnabas.
 type cluster struct {
 	*reference.Cluster
-	t        *testing.T
-	security *security // nil without TLS and SASL
-	topics   map[string][][]int
+	t          *testing.T
+	security   *security // nil without TLS and SASL
+	topics     map[string][][]int
+	switchPort int
 }
 
 // newCluster starts ZooKeeper. Topics that are declared before startKafka get high leader epochs.
 func newCluster(t *testing.T, layout reference.Layout, secure bool, properties ...string) *cluster {
-	c := &cluster{t: t, topics: map[string][][]int{}}
+	c := &cluster{t: t, topics: map[string][][]int{}, switchPort: testtool.FreePort(t)}
 	if layout.Dir == "" {
 		layout.Dir = testtool.Folder(t)
 	}

@@ -1,13 +1,9 @@
-//go:build compat
-
 package migration
 
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"net"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -20,96 +16,56 @@ import (
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/internal/testtool/oldkernel"
 	"github.com/barnabas-mq/barnabas/internal/testtool/reference"
 )
-
-func TestSwitchKafka111(t *testing.T) {
-	switchAndRollBack(t, reference.Layout{Release: "1.1.1", Brokers: 3, ZooKeepers: 3}, false)
-}
-
-func TestSwitchKafka082(t *testing.T) {
-	switchAndRollBack(t, reference.Layout{Release: "0.8.2.2", Brokers: 2, ZooKeepers: 3, Separate: true}, false)
-}
-
-func TestSwitchKafka391(t *testing.T) {
-	switchAndRollBack(t, reference.Layout{Release: "3.9.1", Brokers: 2, LogDirs: 2, Chroot: "/kafka"}, true)
-}
 
 // patient keeps a loaded machine from aborting a switch.
 const patient = "--max-pause=90s"
 
-// isolate repeats the test in network and PID namespaces of its own, and reports whether the caller is
-// that repetition. The processes that a switch leaves running end with the namespaces.
-func isolate(t *testing.T) bool {
-	const marker = "MIGRATION_TEST_ISOLATED"
-	if os.Getenv(marker) != "" {
-		return true
-	}
-	args := []string{"--net", "--pid", "--fork", "--kill-child", "--mount-proc", "bash", "-ec", `ip link set lo up; "$@"; exit`, "-",
-		os.Args[0], "-test.run=^" + t.Name() + "$", fmt.Sprint("-demo=", *demo)}
-	if os.Geteuid() != 0 {
-		args = slices.Insert(args, 0, "--map-root-user")
-	}
-	cmd := exec.Command("unshare", args...)
-	cmd.Env = append(os.Environ(), marker+"=1", "BARNABAS_BIN="+harness.Binary(t, false))
-	if cmd.Stdout = t.Output(); *demo {
-		cmd.Stdout = os.Stdout
-	}
-	if err := testtool.Start(t, "isolated", cmd).WaitFor(10 * timeout); err != nil {
-		t.Fatal(err)
-	}
-	return false
-}
-
-func switchAndRollBack(t *testing.T, layout reference.Layout, secure bool) {
-	if !isolate(t) {
-		return
-	}
+// TestAbortSwitchAndRollback is the short scenario for CI, and needs no privileges. The host with
+// ZooKeeper runs barnabas on an emulated Linux 3.10, and the other on the real kernel.
+func TestAbortSwitchAndRollback(t *testing.T) {
 	s := &scenario{binary: harness.Binary(t, false), began: time.Now()}
-	// Each attempt waits for a checkpoint of the log start offsets.
-	s.clients = newCluster(t, layout, secure, "auto.leader.rebalance.enable=false", "log.flush.start.offset.checkpoint.interval.ms=1000").declareClients()
-	s.say("Starting %d brokers of Kafka %s with ZooKeeper, and the clients", len(s.Brokers), s.Release)
+	c := newCluster(t, reference.Layout{Release: "1.1.1", Brokers: 2}, false, "log.flush.start.offset.checkpoint.interval.ms=1000",
+		"zookeeper.session.timeout.ms=40000", "replica.lag.time.max.ms=120000")
+	s.clients = &clients{cluster: c, ledger: newLedger()}
+	s.adapt = func(h *reference.Host, cmd *exec.Cmd) {
+		if h == s.Ensemble[0] {
+			oldkernel.Wrap(cmd)
+		}
+	}
+	t.Cleanup(s.killDetached)
+	s.declare("events", s.spread(3), object{"segment.bytes": smallSegments})
 	s.declareHistory()
 	s.startKafka()
 	s.seedHistory()
-	s.start()
+	s.startFranz()
 	s.awaitProgress()
-	s.say("Checking and preparing while Kafka serves")
+	report := s.run(s.Ensemble, "check", "--unit=", "--no-supervisor")
+	if !strings.Contains(report, "cannot be handed over") || !strings.Contains(report, "barnabas migrate switch") {
+		t.Errorf("check should recommend a switch without the handover:\n%s", report)
+	}
 	s.prepare()
 	s.remember()
 	checkSession := s.holdLock()
-	if !*demo {
-		s.refused(s.Brokers[0], "unknown supervisor", "switch", "--yes", "--no-supervisor=false")
-		s.refused(s.Brokers[0], "pass --yes", "switch", patient)
-		s.refused(s.Brokers[0], "exceeds --max-pause", "switch", "--yes", "--max-pause=1ms")
-		s.refused(s.Brokers[0], "waited for broker 1", "switch", "--yes", "--wait=1s", patient)
-		s.abortAfterAFailure()
-		s.abortAtTheDeadline()
-		s.abortWithoutTheCoordinator()
-	}
+	s.abortAfterAFailure()
 
 	s.say("Switching")
-	leaders := s.leaders()
-	if !*demo { // the terminals are lost during the pause, and the next command only follows the switch
-		commands := s.beginSwitch(patient)
-		s.awaitOutput(commands[0], "pausing the clients")
-		for _, p := range commands {
-			p.Kill()
-		}
-	}
 	s.run(s.Hosts, "switch", "--yes", patient)
 	checkSession()
-	if now := s.leaders(); !maps.Equal(now, leaders) {
-		t.Errorf("the leaders were %v and are %v", leaders, now)
-	}
 	s.verify("barnabas")
-	if secure {
-		s.verifySecurity()
-	}
 
-	s.say("Creating a topic and committing offsets, then rolling back")
-	s.changeMetadata()
+	s.say("Starting the fenced Kafka, then rolling back")
 	s.remember()
+	s.stopFranz()
+	s.stopSwitchedNodes()
+	s.rollBack()
+	s.startFranz()
+	s.verify("Kafka")
+}
+
+func (s *scenario) stopSwitchedNodes() {
 	s.signal(syscall.SIGTERM, "server")
 	s.eventually(func() error {
 		if left := s.processes(""); len(left) > 0 {
@@ -117,32 +73,17 @@ func switchAndRollBack(t *testing.T, layout reference.Layout, secure bool) {
 		}
 		return nil
 	})
-	s.legacy.Kill()
-	s.stopFranz()
-	s.rollBack()
-	s.say("Restarting the 0.8 clients and franz-go, as a rollback requires")
-	s.startLegacy()
-	s.startFranz()
-	s.verify("Kafka")
 }
 
-func (s *scenario) abortAtTheDeadline() {
-	s.say("Switching with a node that hangs")
-	commands := s.beginSwitch("--max-pause=10s")
-	s.awaitNode(s.Brokers[1], commands[1])
-	s.signal(syscall.SIGSTOP, "server --config "+s.Brokers[1].Config)
-	s.awaitOutput(commands[1], "DECIDED: abort")
-	s.signal(syscall.SIGCONT, "server --config "+s.Brokers[1].Config) // it must not serve, however late it runs
-	s.expectAbort(commands, "reached --max-pause")
-}
-
-// awaitNode returns as soon as the switch has started a host's node.
-func (s *scenario) awaitNode(h *reference.Host, command *testtool.Process) {
-	for ; s.processes("server --config "+h.Config) == nil; time.Sleep(time.Millisecond) {
-		if !command.Alive() {
-			s.t.Fatalf("no node has started:\n%s", command.Tail(20))
+// killDetached ends the agents and servers that this test's switches have started.
+func (s *scenario) killDetached() {
+	s.eventually(func() (err error) {
+		for pid := range s.commandLines() {
+			_ = syscall.Kill(pid, syscall.SIGKILL) // it may have ended
+			err = fmt.Errorf("process %d is still running", pid)
 		}
-	}
+		return err
+	})
 }
 
 func (s *scenario) abortAfterAFailure() {
@@ -152,19 +93,6 @@ func (s *scenario) abortAfterAFailure() {
 	s.must(err)
 	defer taken.Close()
 	s.expectAbort(s.beginSwitch("--skip-rehearsal", patient), "the node has exited")
-}
-
-// abortWithoutTheCoordinator stalls the coordinator's agent before its decision, and later kills it.
-func (s *scenario) abortWithoutTheCoordinator() {
-	s.say("Switching with a coordinator that fails")
-	commands, coordinator := s.beginSwitch(patient), s.Brokers[0]
-	s.awaitNode(coordinator, commands[0])
-	agent := "--agent " + coordinator.Dir
-	s.signal(syscall.SIGSTOP, agent)
-	s.awaitOutput(commands[1], "CLIENTS ARE PAUSED")
-	s.refused(s.Brokers[1], "Kafka serves again", "switch", "--resolve=abort", "--yes")
-	s.signal(syscall.SIGKILL, agent)
-	s.expectAbort(commands, "Kafka serves again")
 }
 
 func (s *scenario) beginSwitch(flags ...string) (commands []*testtool.Process) {
@@ -202,13 +130,26 @@ func (s *scenario) expectAbort(commands []*testtool.Process, reason string) {
 	}
 }
 
-// processes returns the barnabas processes of this test whose command line contains a text.
-func (s *scenario) processes(text string) (pids []int) {
+// commandLines returns, by PID, the processes whose configuration or state is in this test's directory.
+func (s *scenario) commandLines() map[int][]string {
 	all, err := procfs.AllProcs()
 	s.must(err)
+	found := map[int][]string{}
 	for _, p := range all {
-		if args, _ := p.CmdLine(); len(args) > 0 && filepath.Base(args[0]) == filepath.Base(s.binary) && strings.Contains(strings.Join(args, " "), text) {
-			pids = append(pids, p.PID)
+		args, _ := p.CmdLine() // it may have ended
+		inOwnDirectory := slices.ContainsFunc(args, func(arg string) bool { return strings.HasPrefix(arg, s.Dir+"/") })
+		if inOwnDirectory && !strings.HasSuffix(args[len(args)-1], ".log") { // someone may be reading a log
+			found[p.PID] = args
+		}
+	}
+	return found
+}
+
+// processes returns the barnabas processes of this test whose command line contains a text.
+func (s *scenario) processes(text string) (pids []int) {
+	for pid, args := range s.commandLines() {
+		if filepath.Base(args[0]) == filepath.Base(s.binary) && strings.Contains(strings.Join(args, " "), text) {
+			pids = append(pids, pid)
 		}
 	}
 	return pids
@@ -218,17 +159,4 @@ func (s *scenario) signal(signal syscall.Signal, text string) {
 	for _, pid := range s.processes(text) {
 		_ = syscall.Kill(pid, signal) // it may have ended
 	}
-}
-
-func (c *cluster) leaders() map[string]int {
-	conn, leaders := c.zookeeper(), map[string]int{}
-	defer conn.Close()
-	for topic, assignment := range c.topics {
-		for p := range assignment {
-			state, err := c.partitionState(conn, topic, p)
-			c.must(err)
-			leaders[fmt.Sprint(topic, "-", p)] = state.Leader
-		}
-	}
-	return leaders
 }

@@ -44,7 +44,7 @@ var (
 	// onManyProcesses is like onProcesses, but each starts so many clients that it runs alone.
 	onManyProcesses = regexp.MustCompile(exactly([]string{
 		"TestKafka111", "TestMemberViews", "TestRollingMoveThereAndBack", "TestUpgradeWithEveryClient",
-		"TestVerdictsOfCorrectAndFaultyPrograms",
+		"TestVerdictsOfCorrectAndFaultyPrograms", "TestAbortSwitchAndRollback",
 	}))
 )
 
