@@ -16,6 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/broker/quota"
 	"github.com/barnabas-mq/barnabas/internal/clock/date"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/jmxexporter/activity"
 	"github.com/barnabas-mq/barnabas/internal/memory"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -104,6 +105,8 @@ type Config struct {
 	Logger *slog.Logger
 	// Metrics is optional.
 	Metrics Metrics
+	// Activity, if set, receives the measurements for Kafka's MBeans.
+	Activity *activity.Recorder
 	// Left, if set, is called when a client's connection ends. It must not block.
 	Left func(Client)
 }

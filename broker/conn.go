@@ -56,6 +56,7 @@ type conn struct {
 	begun      time.Time
 	mutedUntil atomic.Int64 // end of throttling, in nanoseconds since begun
 	unparked   time.Time    // when the last long poll completed; writer only
+	phases     phaseTimer
 
 	fetchCursor  id.TopicPartition // only the writer uses it
 	fetchGate    connGate
@@ -77,7 +78,7 @@ type slot struct {
 func newConn(s *Server, nc net.Conn, as Listener) *conn {
 	c := &conn{
 		srv: s, sock: transport.NewSocket(nc, as.TLS, s.cfg.StallTimeout), id: s.nextID.Add(1), listener: as.Name, names: as.Names, addr: nc.RemoteAddr().String(),
-		slots: make(chan slot, s.cfg.MaxInFlight), begun: time.Now(),
+		slots: make(chan slot, s.cfg.MaxInFlight), begun: time.Now(), phases: phaseTimer{recorder: s.cfg.Activity},
 	}
 	if as.SASL != nil {
 		c.login = &auth.Session{Config: (*auth.Config)(as.SASL), TokenKey: s.cfg.Delegation.Key, Secret: s.cfg.Secret, Date: s.deps.Date, Addr: c.addr}
@@ -392,6 +393,7 @@ func (c *conn) enqueue(ctx context.Context, sl slot) error {
 // are ready together are written together.
 func (c *conn) write(ctx context.Context) {
 	defer c.out.Drop()
+	defer c.phases.drop()
 	watch := loginWatch{c: c}
 	watch.await(1)
 	for {

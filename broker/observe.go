@@ -26,7 +26,8 @@ type QueueMetrics interface {
 func (c *conn) observe(cl *call, resp kmsg.Response, took time.Duration) {
 	cfg := &c.srv.cfg
 	cfg.Metrics.Request(cl.api.name, cl.version, cl.clientID, took)
-	if code := cl.api.firstError(resp); code != 0 {
+	code := cl.api.firstError(resp)
+	if code != 0 {
 		cfg.Metrics.Failed(cl.api.name, code)
 	}
 	switch kmsg.Key(cl.api.key) {
@@ -40,6 +41,7 @@ func (c *conn) observe(cl *call, resp kmsg.Response, took time.Duration) {
 	if m, ok := cfg.Metrics.(QueueMetrics); ok {
 		m.Queued(cl.api.name, max(cl.queueTime(took)-behind, 0))
 	}
+	c.phases.queued(cl, resp != nil, code, took, behind)
 	if cfg.SlowRequest > 0 && took-cl.spent.parked-behind >= cfg.SlowRequest {
 		c.logSlow(cl, took)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -59,6 +60,9 @@ func (c *conn) respond(cl *call, resp kmsg.Response) {
 
 // flush writes the queued responses and reports whether the connection is still usable.
 func (c *conn) flush() bool {
+	if len(c.phases.unsent) > 0 {
+		defer c.phases.sent(time.Now())
+	}
 	err := c.out.Flush()
 	if r, ok := errors.AsType[*transport.Refusal](err); ok {
 		c.logClosed(r.Reason, r.Message, c.last.clientID, c.last.api.key, c.last.version)

@@ -129,6 +129,7 @@ func (s *Server) admit(nc net.Conn, as Listener) {
 	s.running.Add(1)
 	s.mu.Unlock()
 	s.cfg.Metrics.Connections(1)
+	s.cfg.Activity.Connected(as.Name)
 	go func() {
 		defer s.running.Done()
 		c.serve(s.ctx)
@@ -139,6 +140,7 @@ func (s *Server) admit(nc net.Conn, as Listener) {
 		delete(s.conns, c)
 		s.mu.Unlock()
 		s.cfg.Metrics.Connections(-1)
+		s.cfg.Activity.Disconnected(c.listener)
 	}()
 }
 

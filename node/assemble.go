@@ -17,6 +17,7 @@ import (
 	"github.com/barnabas-mq/barnabas/groupcoord/export"
 	"github.com/barnabas-mq/barnabas/internal/clock/date"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/jmxexporter/activity"
 	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/internal/nodetrace"
 	"github.com/barnabas-mq/barnabas/node/config"
@@ -131,6 +132,9 @@ func (n *node) assembleServing(disks []partition.Dir) (err error) {
 	cfg, log := n.cfg, n.log
 	n.registry, n.partitionRegistry = metrics.NewRegistry(), metrics.NewRegistry()
 	n.metrics = metrics.NewRecorder(n.registry.Registry)
+	if cfg.JMXExporter.Listen != "" {
+		n.activity = activity.New()
+	}
 	n.mirrorKeys = mirroring.NewKeys(mirroring.KeysDeps{Config: n.cfg, Log: n.log, Dir: n.dir, Cluster: n.cluster, Raft: n.raft, Life: n.life})
 	n.slowDisk = n.newSlowDiskWatcher()
 	if err := n.assemblePartitions(disks); err != nil {
@@ -188,13 +192,15 @@ func (n *node) assembleOperations() (err error) {
 	sources := &metrics.Sources{
 		Config: n.cfg, Raft: n.raft, Parts: n.parts, Groups: n.groups, Znodes: n.zkState, Peers: n.peers,
 		Ends: n.ends, Ports: n.ports, Health: n.health, Mirrors: n.mirrors, Archive: n.archive,
+		Activity: n.activity, Coordinator: n.client, Life: n.life,
 	}
 	sources.Register(n.registry, n.partitionRegistry)
+	n.jmxExporter = sources.NewJMXExporter(n.machine.Network, n.log.With("component", "node"))
 	shared := &limits.Monitor{Config: n.cfg, Log: n.log.With("component", "node"), View: n.raft.View, Parts: n.parts, Ports: n.ports}
 	n.registry.MustRegister(shared, n.expiry)
 	// Peers query these two even if this node has no admin port.
 	n.pages = admin.NewPages(admin.PagesDeps{
-		Limits: shared, Drift: n.drift,
+		Limits: shared, Drift: n.drift, JMXExporter: n.jmxExporter,
 		Config: n.cfg, Log: n.log, Clock: n.clock, Dir: n.dir, Cluster: n.cluster, Raft: n.raft,
 		Parts: n.parts, Life: n.life, Peers: n.peers, Certs: n.certs, Ports: n.ports, Health: n.health, Mirrors: n.mirrors, Archive: n.archive,
 	})

@@ -29,8 +29,8 @@ func (n *node) newKafka() (*broker.Server, error) {
 			Replication: c.Groups.OffsetsTopicReplication, SegmentBytes: c.Groups.OffsetsTopicSegmentBytes},
 		MaxMetadataBytes: c.Topics.MaxMetadataBytes, TransactionMaxTimeout: c.Transactions.MaxTimeout, Authorizer: n.authorizer, Quotas: quotas(c.Quotas),
 		Delegation:  broker.Delegation{Key: c.Delegation.Key, MaxLifetime: c.Delegation.MaxLifetime, Expiry: c.Delegation.Expiry},
-		MemoryLimit: int64(memory.Resolve(c.MemoryLimit)),
-		Secret:      func() []byte { return n.cluster.Keys().Secret() },
+		MemoryLimit: int64(memory.Resolve(c.MemoryLimit)), Activity: n.activity,
+		Secret: func() []byte { return n.cluster.Keys().Secret() },
 	}, broker.Deps{Date: n.date, Views: n.raft, Proposer: n.proposer, Partitions: broker.FromManager(n.parts), Groups: n.client, Loggers: n.logLevels, ProveLeading: func(ctx context.Context) error {
 		_, err := n.raft.Prove(ctx)
 		return err

@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/barnabas-mq/barnabas/internal/jmxexporter"
 	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/internal/memory"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
@@ -30,62 +31,30 @@ var metricTypes = map[string]string{
 	"barnabas_client_metric":         "untyped",
 }
 
-const (
-	jmxController = "kafka.controller:type=KafkaController,name="
-	jmxElections  = "kafka.controller:type=ControllerStats,name="
-	jmxReplicas   = "kafka.server:type=ReplicaManager,name="
-	jmxTopics     = "kafka.server:type=BrokerTopicMetrics,name="
-	jmxRequests   = "kafka.network:type=RequestMetrics,name="
-	jmxPartition  = "kafka.cluster:type=Partition,name="
-	jmxLog        = "kafka.log:type=Log,name="
-)
+// otherEquivalents has the MBeans that the jmx_exporter port does not serve, and the keys of mntr.
+var otherEquivalents = map[string]string{
+	"barnabas_group_rebalances_total":    "kafka.server:type=group-coordinator-metrics group-completed-rebalance-count",
+	"barnabas_legacy_requests_total":     "kafka.network:type=RequestMetrics,name=DeprecatedRequestsPerSec",
+	"barnabas_memory_pool_used_bytes":    "kafka.network:type=SocketServer,name=MemoryPoolUsed",
+	"barnabas_raft_applied_index":        "kafka.controller:type=KafkaController,name=LastAppliedRecordOffset",
+	"barnabas_raft_term":                 "kafka.server:type=raft-metrics current-epoch",
+	"barnabas_zk_connections":            "mntr zk_num_alive_connections",
+	"barnabas_zk_data_bytes":             "mntr zk_approximate_data_size",
+	"barnabas_zk_ephemerals":             "mntr zk_ephemerals_count",
+	"barnabas_zk_latency_seconds":        "mntr zk_avg_latency",
+	"barnabas_zk_outstanding_requests":   "mntr zk_outstanding_requests",
+	"barnabas_zk_packets_received_total": "mntr zk_packets_received",
+	"barnabas_zk_packets_sent_total":     "mntr zk_packets_sent",
+	"barnabas_zk_sessions":               "mntr zk_global_sessions",
+	"barnabas_zk_watches":                "mntr zk_watch_count",
+	"barnabas_zk_znodes":                 "mntr zk_znode_count",
+	"kafka_brokers":                      "kafka.controller:type=KafkaController,name=ActiveBrokerCount",
+}
 
-var jmxEquivalents = map[string]string{
-	"barnabas_active_controller":                       jmxController + "ActiveControllerCount",
-	"barnabas_follower_max_lag_records":                "kafka.server:type=ReplicaFetcherManager,name=MaxLag",
-	"barnabas_group_rebalances_total":                  "kafka.server:type=group-coordinator-metrics group-completed-rebalance-count",
-	"barnabas_isr_expands_total":                       jmxReplicas + "IsrExpandsPerSec",
-	"barnabas_isr_shrinks_total":                       jmxReplicas + "IsrShrinksPerSec",
-	"barnabas_kafka_connections":                       "kafka.server:type=socket-server-metrics connection-count",
-	"barnabas_leader_elections_total":                  jmxElections + "LeaderElectionRateAndTimeMs",
-	"barnabas_leaders":                                 jmxReplicas + "LeaderCount",
-	"barnabas_legacy_requests_total":                   jmxRequests + "DeprecatedRequestsPerSec",
-	"barnabas_log_dirs_offline":                        "kafka.log:type=LogManager,name=OfflineLogDirectoryCount",
-	"barnabas_log_flush_seconds":                       "kafka.log:type=LogFlushStats,name=LogFlushRateAndTimeMs",
-	"barnabas_memory_pool_used_bytes":                  "kafka.network:type=SocketServer,name=MemoryPoolUsed",
-	"barnabas_partitions_not_preferred_leader":         jmxController + "PreferredReplicaImbalanceCount",
-	"barnabas_partitions_offline":                      jmxController + "OfflinePartitionsCount",
-	"barnabas_partitions_under_min_isr":                jmxReplicas + "UnderMinIsrPartitionCount",
-	"barnabas_partitions_under_replicated":             jmxReplicas + "UnderReplicatedPartitions",
-	"barnabas_raft_applied_index":                      jmxController + "LastAppliedRecordOffset",
-	"barnabas_raft_term":                               "kafka.server:type=raft-metrics current-epoch",
-	"barnabas_replicas":                                jmxReplicas + "PartitionCount",
-	"barnabas_request_errors_total":                    jmxRequests + "ErrorsPerSec",
-	"barnabas_request_queue_seconds":                   jmxRequests + "RequestQueueTimeMs",
-	"barnabas_request_queue_size":                      "kafka.network:type=RequestChannel,name=RequestQueueSize",
-	"barnabas_request_seconds":                         jmxRequests + "TotalTimeMs",
-	"barnabas_throttled_seconds_total":                 jmxRequests + "ThrottleTimeMs",
-	"barnabas_topic_read_bytes_total":                  jmxTopics + "BytesOutPerSec",
-	"barnabas_topic_rejected_bytes_total":              jmxTopics + "BytesRejectedPerSec",
-	"barnabas_topic_stored_bytes":                      jmxLog + "Size",
-	"barnabas_topic_written_bytes_total":               jmxTopics + "BytesInPerSec",
-	"barnabas_topic_written_records_total":             jmxTopics + "MessagesInPerSec",
-	"barnabas_unclean_leader_elections_total":          jmxElections + "UncleanLeaderElectionsPerSec",
-	"barnabas_zk_connections":                          "mntr zk_num_alive_connections",
-	"barnabas_zk_data_bytes":                           "mntr zk_approximate_data_size",
-	"barnabas_zk_ephemerals":                           "mntr zk_ephemerals_count",
-	"barnabas_zk_latency_seconds":                      "mntr zk_avg_latency",
-	"barnabas_zk_outstanding_requests":                 "mntr zk_outstanding_requests",
-	"barnabas_zk_packets_received_total":               "mntr zk_packets_received",
-	"barnabas_zk_packets_sent_total":                   "mntr zk_packets_sent",
-	"barnabas_zk_sessions":                             "mntr zk_global_sessions",
-	"barnabas_zk_watches":                              "mntr zk_watch_count",
-	"barnabas_zk_znodes":                               "mntr zk_znode_count",
-	"kafka_brokers":                                    jmxController + "ActiveBrokerCount",
-	"kafka_topic_partition_in_sync_replica":            jmxPartition + "InSyncReplicasCount",
-	"kafka_topic_partition_oldest_offset":              jmxLog + "LogStartOffset",
-	"kafka_topic_partition_replicas":                   jmxPartition + "ReplicasCount",
-	"kafka_topic_partition_under_replicated_partition": jmxPartition + "UnderReplicated",
+func jmxEquivalents() map[string]string {
+	all := jmxexporter.Equivalents()
+	maps.Copy(all, otherEquivalents)
+	return all
 }
 
 // metricsPage has ~ in place of backticks.
@@ -97,7 +66,8 @@ Each node serves Prometheus metrics at ~/metrics~ on its admin port. Scrape all 
 so sums across nodes are correct. There are [alert rules](../monitoring/alarms.yml) and a Grafana [dashboard](../monitoring/board.json).
 
 - Metrics that start with ~kafka_~ have kafka_exporter's names and labels. The standard ~go_~ and ~process_~ metrics are exported too.
-- The last column is the closest Kafka JMX MBean or ZooKeeper ~mntr~ key. Apply ~rate()~ to a counter to get a ~PerSec~ value.
+- The last column is the closest Kafka JMX MBean or ZooKeeper ~mntr~ key, if there is one. Apply ~rate()~ to a counter to get a ~PerSec~ value.
+- A node can also serve [Kafka's MBeans](mbeans.md) under the names that jmx_exporter gave them.
 - The ~barnabas_backup_~, ~barnabas_object_storage_~ and ~barnabas_tiered_~ metrics exist only with ~object.storage.url~.
 - While a disk hangs, series that depend on it are omitted and the rest is still served.
 
@@ -135,7 +105,7 @@ func TestGeneratedReferenceMetrics(t *testing.T) {
 		fmt.Fprintf(&pools, "| `%v` | %d | %d | %d | %s |\n", p, size(512<<20), size(2<<30), size(0), p.Description())
 	}
 	page := fmt.Sprintf(strings.ReplaceAll(metricsPage, "~", "`"), metricsTable(t, n.registry), cfg.MetricsMaxPartitions, metricsTable(t, n.partitionRegistry), &pools)
-	for _, name := range slices.AppendSeq(slices.Collect(maps.Keys(jmxEquivalents)), maps.Keys(metricTypes)) {
+	for _, name := range slices.AppendSeq(slices.Collect(maps.Keys(jmxEquivalents())), maps.Keys(metricTypes)) {
 		if !strings.Contains(page, "| `"+name+"` |") {
 			t.Errorf("%s is not registered", name)
 		}
@@ -175,7 +145,7 @@ func metricsTable(t *testing.T, reg metrics.Registry) string {
 		if err != nil || help == "" {
 			t.Errorf("%s has no description: %v", name, err)
 		}
-		rows = append(rows, fmt.Sprintf("| `%s` | %s | %s | %s | %s |\n", name, cmp.Or(metricTypes[name], kind), code(strings.ReplaceAll(m[3], ",", " ")), help, code(jmxEquivalents[name])))
+		rows = append(rows, fmt.Sprintf("| `%s` | %s | %s | %s | %s |\n", name, cmp.Or(metricTypes[name], kind), code(strings.ReplaceAll(m[3], ",", " ")), help, code(jmxEquivalents()[name])))
 	}
 	slices.Sort(rows)
 	rows = slices.Compact(rows) // DescribeByCollect repeats a descriptor for each of its series

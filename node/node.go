@@ -27,6 +27,8 @@ import (
 	"github.com/barnabas-mq/barnabas/groupcoord/export"
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/clock/date"
+	"github.com/barnabas-mq/barnabas/internal/jmxexporter"
+	"github.com/barnabas-mq/barnabas/internal/jmxexporter/activity"
 	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/internal/memory"
 	"github.com/barnabas-mq/barnabas/internal/nodetrace"
@@ -112,6 +114,10 @@ type node struct {
 	console                     *console.Console // nil if the admin port is disabled
 	metrics                     *metrics.Recorder
 	registry, partitionRegistry metrics.Registry
+
+	// These are nil unless the node replaces jmx_exporter.
+	activity    *activity.Recorder
+	jmxExporter *jmxexporter.Exporter
 }
 
 // Run runs one broker until ctx ends and shutdown is complete, or until a fatal error. It restarts
@@ -244,6 +250,7 @@ func (n *node) work(ctx context.Context, manager *lifecycle.Systemd) error {
 	do("isolation", n.isolation.Run)
 	do("failure detection", n.deaths.Run)
 	do("clients", n.ports.Serve)
+	do("jmx_exporter port", n.jmxExporter.Run)
 	do("limits", n.pages.Limits.Run)
 	do("history", n.pages.RecordHistory)
 	do("migration", n.watchOldFiles)

@@ -35,7 +35,7 @@ func (n *node) assemblePartitions(disks []partition.Dir) (err error) {
 		MaxProducerBytes: cmp.Or(cfg.Transactions.MaxProducerBytes, int(memory.Resolve(cfg.MemoryLimit)/8)),
 	}, partition.Deps{
 		Clock: n.clock, Date: n.date, Logger: log.With("component", "partition"), Views: n.raft, Proposer: n.replicaProposer(), Peers: brokerPeers{n.cluster},
-		Lease: n.reporter.Lease, Isolated: n.isolation.Isolated, Self: n.life.BrokerEpoch, Synced: n.synced, RolledBack: n.raft.RolledBack, FS: n.diskGuard,
+		Lease: n.reporter.Lease, Isolated: n.isolation.Isolated, Self: n.life.BrokerEpoch, Synced: n.synced, Activity: n.activity, RolledBack: n.raft.RolledBack, FS: n.diskGuard,
 		Disk:    func(path string) (total, usable int64) { return n.diskGuard.DiskUsage(path, n.machine.DiskUsage) },
 		Network: n.machine.Network, OpenCredentials: n.mirrorKeys.OpenCredentials, Remote: n.archive.Remote, Restorer: n.archive.Restorer, RequestPoint: n.archive.RequestPoint,
 	})

@@ -9,6 +9,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/jmxexporter/activity"
 	"github.com/barnabas-mq/barnabas/partition/internal/markers"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/log"
@@ -117,6 +118,7 @@ func (m *Manager) appendItem(a *Appending, i int, item *AppendItem, acks int16) 
 	if err != nil {
 		return err
 	}
+	m.env.Activity.CountTopic(r.ID.Topic, activity.Produces, 1)
 	conf := r.Config()
 	now := m.env.Date.Now().UnixMilli()
 	var prepared record.Prepared
@@ -140,7 +142,13 @@ func (m *Manager) appendItem(a *Appending, i int, item *AppendItem, acks int16) 
 	overtakes := func(b record.Batch) bool { return m.first.isMissing(item, b, m.env.Clock.Boot()) }
 	out, err := r.Append(prepared.Batches, item.TransactionalID, item.Behind, overtakes, a.acks, i)
 	if err != nil {
+		if !errors.Is(err, ErrNotLeader) {
+			m.env.Activity.CountTopic(r.ID.Topic, activity.FailedProduces, 1)
+		}
 		return err
+	}
+	if prepared.Converted {
+		m.env.Activity.CountTopic(r.ID.Topic, activity.ProduceConversions, prepared.Records)
 	}
 	if !out.Duplicate {
 		r.Traffic.Written.Add(int64(len(prepared.Batches)))

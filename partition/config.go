@@ -11,6 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/clock/date"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/jmxexporter/activity"
 	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/internal/setting"
@@ -212,6 +213,8 @@ type Deps struct {
 	// Synced, if set, receives the duration of each log sync (barnabas_log_flush_seconds). It is
 	// called concurrently.
 	Synced func(time.Duration)
+	// Activity, if set, receives the measurements for Kafka's MBeans.
+	Activity *activity.Recorder
 	// RolledBack reports whether the data directory was restored from an older copy, so that every
 	// log may be stale. Default: false.
 	RolledBack func() bool

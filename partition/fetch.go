@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/jmxexporter/activity"
 	"github.com/barnabas-mq/barnabas/internal/memory"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/log"
@@ -359,6 +360,9 @@ func (m *Manager) fetchOnce(ctx context.Context, req *FetchRequest, previous []F
 			return fetchPass{err: context.Cause(ctx)}
 		}
 		res, wait := m.fetchItem(ctx, req, item, w, left, share, total == 0)
+		if res.Err != nil && errors.Is(res.Err, ErrStorage) {
+			m.env.Activity.CountTopic(item.Topic, activity.FailedFetches, 1)
+		}
 		w.settled = res.settles(item)
 		if cursor != nil && total > 0 && left < item.MaxBytes && res.size() == 0 && item.Offset < res.HighWatermark {
 			*cursor = item.topicPartition()
@@ -402,6 +406,7 @@ func (m *Manager) fetchItem(ctx context.Context, req *FetchRequest, item *FetchI
 	if err != nil {
 		return failedResult(err), 0
 	}
+	m.env.Activity.CountTopic(r.ID.Topic, activity.Fetches, 1)
 	w.sub.WatchReads(r)
 	s, err := r.BeginFetch(item.LeaderEpoch, req.AnyReplica || req.allowsFollower(), req.now)
 	if err != nil {
@@ -600,6 +605,7 @@ func (r reader) readDown(req *FetchRequest, item *FetchItem, hw id.Offset, limit
 			return nil, nil // only a partial message fit
 		}
 		if len(down.Set) > 0 || down.Next <= rules.From {
+			r.local.r.CountConverted(int(max(down.Next-rules.From, 0)))
 			return append(req.Memory.Buffer(len(down.Set))[:0], down.Set...), nil // the response holds no more memory than it accounts for
 		}
 		rules.From = down.Next

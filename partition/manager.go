@@ -69,7 +69,7 @@ func New(cfg Config, deps Deps) (*Manager, error) {
 		UnsyncedAcks: cfg.UnsyncedAcks, ReadBelowMinISR: cfg.ReadBelowMinISR, ReadNearby: cfg.ReadNearby,
 		ReplicaLagMax: cfg.ReplicaLagMax, ReplicaFetchWait: cfg.ReplicaFetchWait, RetryFailed: cfg.RetryFailed,
 		ReplacedAfter: cfg.ReplacedAfter, IsolatedAfter: cfg.IsolatedAfter, Isolated: deps.Isolated,
-		ReplicaFetchBytes: cfg.ReplicaFetchBytes, ReplicaReplyBytes: cfg.ReplicaReplyBytes, Workers: cfg.Workers,
+		ReplicaFetchBytes: cfg.ReplicaFetchBytes, ReplicaReplyBytes: cfg.ReplicaReplyBytes, Workers: cfg.Workers, Activity: deps.Activity,
 		FS: files, Clock: deps.Clock, Date: deps.Date, Log: deps.Logger, Self: deps.Self, Lease: deps.Lease, Disk: deps.Disk, Synced: deps.Synced,
 		InitialView: deps.Views.View, Propose: deps.Proposer.Propose, Call: deps.Peers.Call, OpenCredentials: deps.OpenCredentials, Network: deps.Network,
 		Remote: deps.Remote, Restorer: deps.Restorer, BackupInterval: cfg.BackupInterval, RequestPoint: deps.RequestPoint, CallBacklog: backlogCaller(deps.Peers),

@@ -19,6 +19,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/filecache"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/jmxexporter"
 	"github.com/barnabas-mq/barnabas/internal/mirror/api"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/internal/archiving"
@@ -70,6 +71,8 @@ type PagesDeps struct {
 	Health  *health.Monitor
 	Archive *archiving.Service
 	Mirrors *mirroring.Router
+
+	JMXExporter *jmxexporter.Exporter // may be nil
 }
 
 // Pages collects the web console's data from the cluster. A user's query is forwarded as a Kafka
@@ -268,7 +271,7 @@ func (pg *Pages) report() pages.Report {
 	unready := pg.Health.Unready()
 	r := pages.Report{Broker: pg.Life.BrokerID(), Serves: !slices.ContainsFunc(unready, func(r console.Reason) bool { return !r.Serves }),
 		Reasons: append(unready, pg.Health.Unhealthy()...), Free: -1, History: pg.history.Samples(pages.Subject{}), Clock: pg.Clock.Now().UnixMilli(), Files: clientports.OpenFiles(), Removed: pg.Health.Removed(),
-		OldFiles: pg.OldFiles.Text(), MaxMetadata: pg.Config.Topics.MaxMetadataBytes, MaxZnodes: pg.Config.ZooKeeperMaxBytes, Warnings: slices.Concat(pg.Config.Unhonoured, filecache.Failures(), pg.Certs.Warnings(), pg.Health.Risks(), pg.Health.Clocks.Warnings(), pg.Cluster.Warnings())}
+		OldFiles: pg.OldFiles.Text(), MaxMetadata: pg.Config.Topics.MaxMetadataBytes, MaxZnodes: pg.Config.ZooKeeperMaxBytes, Warnings: slices.Concat(pg.Config.Unhonoured, filecache.Failures(), pg.Certs.Warnings(), pg.Health.Risks(), pg.Health.Clocks.Warnings(), pg.Cluster.Warnings(), pg.JMXExporter.Problems())}
 	expiring, _ := pg.Health.Expiry.Findings()
 	r.Warnings = append(r.Warnings, expiring...)
 	r.Limits = pg.Limits.All()

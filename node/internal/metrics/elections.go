@@ -6,6 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/jmxexporter/activity"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -37,9 +38,11 @@ func (src *Sources) countElections(reg Registry) {
 			seen[p] = true
 			if p.Leader != old.Leader {
 				all.Inc()
+				src.Activity.Count(activity.Elections, 1)
 			}
 			if p.Unclean && (!old.Unclean || !old.HasCommitted(p.Leader)) {
 				unclean.Inc()
+				src.Activity.Count(activity.UncleanElections, 1)
 			}
 		}
 	})

@@ -15,10 +15,12 @@ import (
 	"github.com/barnabas-mq/barnabas/groupcoord"
 	"github.com/barnabas-mq/barnabas/internal/filecache"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/jmxexporter/activity"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/internal/archiving"
 	"github.com/barnabas-mq/barnabas/node/internal/clientports"
 	"github.com/barnabas-mq/barnabas/node/internal/health"
+	"github.com/barnabas-mq/barnabas/node/internal/lifecycle"
 	"github.com/barnabas-mq/barnabas/node/internal/mirroring"
 	"github.com/barnabas-mq/barnabas/node/internal/peers"
 	"github.com/barnabas-mq/barnabas/partition"
@@ -40,6 +42,11 @@ type Sources struct {
 	Health  *health.Monitor
 	Archive *archiving.Service
 	Mirrors *mirroring.Router
+
+	// These serve the jmx_exporter port. Activity is nil without it.
+	Activity    *activity.Recorder
+	Coordinator *groupcoord.Client
+	Life        *lifecycle.State
 
 	GroupStream console.GroupStream // for the admin port; set up by Register
 }

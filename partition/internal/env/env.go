@@ -13,6 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/clock/date"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/jmxexporter/activity"
 	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
@@ -42,6 +43,7 @@ type Env struct {
 	Isolated    func() bool // may be nil
 	Disk        func(dir string) (total, usable int64)
 	Synced      func(time.Duration)
+	Activity    *activity.Recorder // may be nil
 	InitialView func() *state.View
 	Propose     func(context.Context, *statepb.Command) (*statepb.Result, error)
 	Call        Caller

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/jmxexporter/activity"
 	"github.com/barnabas-mq/barnabas/internal/memory"
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
@@ -140,6 +141,7 @@ func (f *fetch) readItem(it *item, left int, first bool) (_ readResult, ok bool)
 
 // readAt uses only constant fields of the fetch and the item, because it may outlast both.
 func (f *fetch) readAt(it *item, pos *replication.Position, arena *memory.Arena, left int, first bool) readResult {
+	f.env.Activity.CountTopic(it.r.ID.Topic, activity.Fetches, 1)
 	from := f.FollowerFetch
 	from.Arena = arena
 	res := readResult{part: replication.NewResponse(it.key)}

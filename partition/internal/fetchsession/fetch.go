@@ -23,6 +23,7 @@ func (ss *Cache) Fetch(ctx context.Context, from lease.Member, req *peerwire.Req
 	if _, self := ss.env.Self(); req.Stamp != nil && req.Stamp.Epoch == self {
 		f.Stamp, f.Stamped = req.Stamp.At, true
 	}
+	began := f.activityTime()
 	res, err := f.serve(ctx)
 	if errors.Is(err, errNoSession) {
 		res = &peerwire.Response{Code: kerr.FetchSessionIDNotFound.Code}
@@ -31,6 +32,7 @@ func (ss *Cache) Fetch(ctx context.Context, from lease.Member, req *peerwire.Req
 	}
 	_, self := ss.env.Self()
 	res.Stamp = &peerwire.Stamp{Epoch: self, At: ss.env.Clock.Boot()}
+	f.recordActivity(res, began)
 	return res, nil
 }
 
@@ -62,6 +64,7 @@ type fetch struct {
 	named    []*item       // the partitions that the request lists
 	hasSwept bool          // it has been recorded for all active partitions
 	delay    time.Duration // until throttled partitions may resume; 0 if none
+	parked   time.Duration // total wait for news, by activityTime
 }
 
 // serve waits until there is something to send. It holds session.turn except while waiting.
@@ -105,7 +108,9 @@ func (f *fetch) serve(ctx context.Context) (_ *peerwire.Response, err error) {
 		}
 		wakeup := f.nextWakeup()
 		s.turn.Unlock()
+		parkedAt := f.activityTime()
 		alive := p.Sleep(ctx, wakeup)
+		f.parked += f.activityTime() - parkedAt
 		s.turn.Lock()
 		if err := f.checkCurrent(); err != nil {
 			return nil, err

@@ -111,6 +111,7 @@ func (r *Replica) ApplyFetch(pos replication.Position, part *replication.Respons
 	case replication.Append, replication.ResetAndAppend:
 		wrote, err = r.appendFetched(l, d, part) // if it fails, the leader's deletions are still applied
 	}
+	r.countFetched(l, part)
 	return wrote, errors.Join(err, r.followWatermarks(l, part, err == nil), r.learnHistory(l, part))
 }
 

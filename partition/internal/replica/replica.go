@@ -42,6 +42,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
@@ -87,7 +88,8 @@ type Replica struct {
 
 	flush flushTimer
 
-	countedBytes int64 // its share of Traffic.Stored; only Tick uses it
+	countedBytes int64        // its share of Traffic.Stored; only Tick uses it
+	fetchLag     atomic.Int64 // see FetchLag
 
 	mu        sync.Mutex // guards the owners below
 	lead      leadership
