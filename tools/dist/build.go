@@ -3,8 +3,10 @@ package main
 import (
 	"archive/tar"
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path"
@@ -59,19 +61,44 @@ func (r *release) read(binary string) (text, licence []byte, err error) {
 	return text, licence, err
 }
 
-// archive packs the binary with its licences.
+// archive packs the binary with its licences and the manual, which includes the alert rules and
+// the dashboard. For Linux it adds the files that the packages install for systemd.
 func (r *release) archive(t target, binary string) error {
-	text, licence, err := r.read(binary)
+	text, err := os.ReadFile(binary)
 	if err != nil {
 		return err
 	}
+	pages, err := manualFiles(os.DirFS(r.root))
+	if err != nil {
+		return err
+	}
+	sources := map[string]string{"LICENSE": "LICENSE"} // paths in the repository, by name in the archive
+	for _, page := range pages {
+		sources[page] = page
+	}
+	if t.os == "linux" {
+		for _, name := range []string{"barnabas.service", "sysusers.conf", "server.properties"} {
+			sources["systemd/"+name] = "tools/dist/files/" + name
+		}
+	}
+	names := slices.Sorted(maps.Keys(sources))
 	folder := fmt.Sprintf("barnabas-%s/", r.version)
-	packed, err := pack(r.commitTime, []entry{
-		{name: folder, mode: 0o755},
+	entries := []entry{
 		{name: folder + "barnabas", mode: 0o755, text: text},
-		{name: folder + "LICENSE", mode: 0o644, text: licence},
 		{name: folder + "NOTICES", mode: 0o644, text: r.notices},
-	})
+	}
+	for _, dir := range directoriesOf(names) {
+		entries = append(entries, entry{name: path.Join(folder, dir) + "/", mode: 0o755})
+	}
+	for _, name := range names {
+		content, err := os.ReadFile(filepath.Join(r.root, sources[name]))
+		if err != nil {
+			return err
+		}
+		entries = append(entries, entry{name: folder + name, mode: 0o644, text: content})
+	}
+	slices.SortFunc(entries, func(a, b entry) int { return cmp.Compare(a.name, b.name) }) // directories precede their files
+	packed, err := pack(r.commitTime, entries)
 	if err != nil {
 		return err
 	}
