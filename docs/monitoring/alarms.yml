@@ -1,9 +1,19 @@
-# Prometheus alert rules. They assume one scrape job per cluster. Only the first rule depends on the job name.
+# Prometheus alert rules. They assume one scrape job per cluster.
+# The first two rules recognize a job with another name than barnabas for a day after its last successful scrape.
 groups:
   - name: barnabas
     rules:
+      - alert: BarnabasClusterDown
+        # This also fires if service discovery has removed every target.
+        expr: count by (job) (up{job="barnabas"} or max_over_time(barnabas_raft_term[1d])) unless count by (job) (barnabas_raft_term)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No node of {{ $labels.job }} can be scraped."
+          description: "Start the nodes, or restore Prometheus's access to them. Until then, the alerts on partitions and disks cannot fire."
+
       - alert: BarnabasNodeDown
-        expr: up{job="barnabas"} == 0
+        expr: up{job="barnabas"} == 0 or (up == 0 and on (job, instance) max_over_time(barnabas_raft_term[1d]))
         for: 2m
         labels: {severity: warning}
         annotations:
