@@ -16,6 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/internal/connect"
 	"github.com/barnabas-mq/barnabas/cli/internal/datafiles"
 	"github.com/barnabas-mq/barnabas/cli/internal/output"
+	"github.com/barnabas-mq/barnabas/internal/livedata"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
@@ -24,13 +25,26 @@ func (a *app) dataCommand() *cobra.Command {
 		a.dataList(), a.dataSetAside(), a.dataPutBack(), a.dataExport(), a.dataImport(), a.dataDelete(), a.dataAcceptLoss())
 }
 
+// livePath returns the node's counterpart of a path in a migrated log directory, and says so.
+func livePath(out *output.Printer, path string) (string, error) {
+	live, err := livedata.Resolve(path)
+	if live != path {
+		fmt.Fprintf(out.Stderr, "%s was migrated from Kafka: using %s\n", path, live)
+	}
+	return live, err
+}
+
 // withDataPath returns a RunE function that opens the command's argument and closes it afterwards.
 func withDataPath(out *output.Printer, run func(*cobra.Command, *datafiles.Path) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		if args[0] == "" { // an unset variable must not select the image's working directory, the data
 			return usagef("the path is empty")
 		}
-		p, err := datafiles.Open(args[0], slog.New(slog.NewTextHandler(out.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})))
+		path, err := livePath(out, args[0])
+		if err != nil {
+			return err
+		}
+		p, err := datafiles.Open(path, slog.New(slog.NewTextHandler(out.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})))
 		if err != nil {
 			return err
 		}
@@ -46,13 +60,17 @@ func (a *app) dataList() *cobra.Command {
 	return &cobra.Command{Use: "list DIRECTORY", Aliases: []string{"ls"}, Short: "List a directory, with the total size of each entry", Args: cobra.ExactArgs(1),
 		Example: "  barnabas data list /var/lib/barnabas/partitions",
 		RunE: func(_ *cobra.Command, args []string) error {
-			found, err := os.ReadDir(args[0])
+			dir, err := livePath(a.out, args[0])
+			if err != nil {
+				return err
+			}
+			found, err := os.ReadDir(dir)
 			if err != nil {
 				return err
 			}
 			entries, rows := []entry{}, [][]string{{"NAME", "SIZE"}}
 			for _, f := range found {
-				e := entry{f.Name(), treeSize(filepath.Join(args[0], f.Name()))}
+				e := entry{f.Name(), treeSize(filepath.Join(dir, f.Name()))}
 				entries, rows = append(entries, e), append(rows, []string{e.Name, size(e.Bytes)})
 			}
 			if a.out.IsJSON() {

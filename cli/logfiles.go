@@ -13,6 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/internal/output"
 	"github.com/barnabas-mq/barnabas/cli/internal/records"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/livedata"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/record"
@@ -20,6 +21,26 @@ import (
 
 func (a *app) logCommand() *cobra.Command {
 	return group("log", "Inspect the log segments of a stopped broker", a.logVerify(), a.logDump())
+}
+
+// logSelector holds the flag that chooses between the two sets of logs in a migrated log directory.
+type logSelector struct{ kafkaFiles bool }
+
+func (s *logSelector) addFlag(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&s.kafkaFiles, "kafka-files", false, "in a migrated log directory, read the files that Kafka left instead of the node's")
+}
+
+func (s *logSelector) dirs(out *output.Printer, path string) ([]string, error) {
+	if s.kafkaFiles {
+		return logDirs(path)
+	}
+	live, err := livePath(out, path)
+	if errors.Is(err, livedata.ErrStale) {
+		return nil, fmt.Errorf("%w; --kafka-files reads the old files", err)
+	} else if err != nil {
+		return nil, err
+	}
+	return logDirs(live)
 }
 
 // logDirs returns path if it is a partition directory, or all partition directories if it is a data
@@ -74,7 +95,8 @@ type logCheck struct {
 }
 
 func (a *app) logVerify() *cobra.Command {
-	return &cobra.Command{Use: "verify DIRECTORY...", Short: "Check every record batch for corruption", Args: cobra.MinimumNArgs(1),
+	var logs logSelector
+	cmd := &cobra.Command{Use: "verify DIRECTORY...", Short: "Check every record batch for corruption", Args: cobra.MinimumNArgs(1),
 		Long: "Check every batch of every segment, without modifying anything. DIRECTORY is a partition directory or a broker's data directory.\n" +
 			"A torn tail is an incomplete write left by a crash, not corruption: the broker truncates it at the next start.",
 		Example: "  barnabas log verify /var/lib/barnabas",
@@ -82,7 +104,7 @@ func (a *app) logVerify() *cobra.Command {
 			var all []logCheck
 			bad, fsys := 0, log.WithJournals(vfs.OS())
 			for _, p := range paths {
-				dirs, err := logDirs(p)
+				dirs, err := logs.dirs(a.out, p)
 				if err != nil {
 					return err
 				}
@@ -112,6 +134,8 @@ func (a *app) logVerify() *cobra.Command {
 			}
 			return nil
 		}}
+	logs.addFlag(cmd)
+	return cmd
 }
 
 func printChecks(out *output.Printer, all []logCheck) error {
@@ -138,11 +162,12 @@ func (a *app) logDump() *cobra.Command {
 	var from int64
 	var count int
 	var showRecords bool
+	var logs logSelector
 	cmd := &cobra.Command{Use: "dump DIRECTORY", Short: "Print the batches of a partition, or its records", Args: cobra.ExactArgs(1),
 		Long:    "Print the batches or records of a partition, one per line. With -o json each line is a JSON object.",
 		Example: "  barnabas log dump /var/lib/barnabas/partitions/orders-3 --records --offset 1200 --count 10",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			dirs, err := logDirs(args[0])
+			dirs, err := logs.dirs(a.out, args[0])
 			if err != nil {
 				return err
 			}
@@ -174,6 +199,7 @@ func (a *app) logDump() *cobra.Command {
 			}
 			return nil
 		}}
+	logs.addFlag(cmd)
 	f := cmd.Flags()
 	f.Int64Var(&from, "offset", 0, "first offset to print")
 	f.IntVarP(&count, "count", "n", 0, "maximum number of entries to print; 0: all")

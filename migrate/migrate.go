@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cluster"
+	"github.com/barnabas-mq/barnabas/internal/livedata"
 	"github.com/barnabas-mq/barnabas/migrate/internal/adoption"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 	"github.com/barnabas-mq/barnabas/migrate/internal/switchover"
@@ -54,7 +55,10 @@ func RunSwitchAgent(ctx context.Context, dir string) error { return adoption.Run
 func Switching(dataDirs []string) bool { return adoption.Switching(dataDirs) }
 
 // DataDir returns the data directory inside an adopted log directory, and any other dir unchanged.
-func DataDir(dir string) string { return adoption.DataDir(dir) }
+func DataDir(dir string) string {
+	dir, _ = livedata.Resolve(dir) // unchanged after an error
+	return dir
+}
 
 // KeptDefaults returns Kafka's defaults among the settings that a running node was given, or nil if
 // the node was not adopted.

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/barnabas-mq/barnabas/internal/display"
-	"github.com/barnabas-mq/barnabas/migrate"
+	"github.com/barnabas-mq/barnabas/internal/livedata"
 	"github.com/barnabas-mq/barnabas/node"
 )
 
@@ -39,7 +39,11 @@ func recoverCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "recover DIRECTORY", Short: "Recover a cluster from one node after a permanent loss of quorum", Long: recoverHelp, Args: cobra.ExactArgs(1),
 		Example: "  barnabas cluster recover /var/lib/barnabas\n  barnabas cluster recover /var/lib/barnabas --yes",
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			r, err := openRemains(cmd, migrate.DataDir(args[0]), backup)
+			dir, err := livedata.Resolve(args[0])
+			if err != nil {
+				return fmt.Errorf("cluster recover: %w", err)
+			}
+			r, err := openRemains(cmd, dir, backup)
 			if err != nil {
 				return fmt.Errorf("cluster recover: %w", err)
 			}

@@ -21,8 +21,8 @@ var Closed = []string{"cmd", "integration", "bench", "tools"}
 
 // Components is the allowed import graph. Every package must belong to one of its components.
 var Components = []Component{
-	{Dir: "cmd", Imports: []string{"internal/faultinject", "internal/vfs", "internal/terminal", "mirror/compare", "internal/request", "node", "node/config", "node/configload", "cli", "cli/zkconsumer", "cli/devcluster", "cli/demo", "migrate", "internal/display", "zkcompat/zkclient"}},
-	{Dir: "cli", Imports: []string{"internal/terminal", "internal/archive/api", "internal/recovery", "mirror/compare", "mirror", "internal/clientauth", "internal/mirror/api", "cli/zkconsumer", "cli/devcluster", "cli/demo", "cli/verify", "cli/verify/check", "cli/balance", "cli/zkimport", "partition/log", "partition/record", "internal/javaconf", "internal/vfs", "internal/request", "internal/display", "internal/tlsfiles"}}, // `log` reads a stopped broker's files
+	{Dir: "cmd", Imports: []string{"internal/livedata", "internal/faultinject", "internal/vfs", "internal/terminal", "mirror/compare", "internal/request", "node", "node/config", "node/configload", "cli", "cli/zkconsumer", "cli/devcluster", "cli/demo", "migrate", "internal/display", "zkcompat/zkclient"}},
+	{Dir: "cli", Imports: []string{"internal/livedata", "internal/terminal", "internal/archive/api", "internal/recovery", "mirror/compare", "mirror", "internal/clientauth", "internal/mirror/api", "cli/zkconsumer", "cli/devcluster", "cli/demo", "cli/verify", "cli/verify/check", "cli/balance", "cli/zkimport", "partition/log", "partition/record", "internal/javaconf", "internal/vfs", "internal/request", "internal/display", "internal/tlsfiles"}}, // `log` reads a stopped broker's files
 	{Dir: "cli/demo", Imports: []string{"cli/devcluster"}},
 	{Dir: "cli/zkconsumer"}, // a client like any other: independent of our server's code
 	{Dir: "cli/balance"},
@@ -32,7 +32,7 @@ var Components = []Component{
 	{Dir: "cli/devcluster", Imports: []string{"internal/archive/settings", "node/config"}}, // writes the configuration files that node reads
 	{Dir: "node", Any: true}, // wires all components together
 	{Dir: "node/config", Imports: []string{"internal/archive/settings", "internal/connlimit", "internal/javaconf", "internal/kerberos", "internal/tlsfiles"}},
-	{Dir: "node/configload", Imports: []string{"node", "node/config", "migrate", "internal/javaconf"}},
+	{Dir: "node/configload", Imports: []string{"node", "node/config", "migrate", "internal/javaconf", "internal/takeover"}},
 	{Dir: "barnabastest", Imports: []string{"node", "node/config"}},
 	{Dir: "authorizer", Imports: []string{"authorizer/acl", "raftmeta/state", "internal/loglimit"}},
 	{Dir: "authorizer/acl", Imports: []string{"raftmeta/state"}},
@@ -87,7 +87,7 @@ var Components = []Component{
 	{Dir: "console", Imports: []string{"internal/archive/api", "internal/recovery", "internal/mirror/api", "authorizer", "authorizer/acl", "groupcoord", "raftmeta/state", "internal/connlimit", "internal/loglimit", "internal/display", "internal/tlsfiles"}},
 	{Dir: "console/schemas", Imports: []string{"internal/vfs"}},
 	{Dir: "console/pages", Imports: []string{"internal/archive/api", "internal/mirror/api", "authorizer/acl", "console", "partition/record", "raftmeta/state", "zkcompat/ztree", "internal/request", "internal/display", "internal/vfs"}},
-	{Dir: "migrate", Imports: []string{"internal/jmxexporter/rules", "mirror/compare", "migrate/internal/original", "cluster", "cluster/trust", "node/config", "partition/log", "raftmeta", "raftmeta/state", "internal/javaconf", "migrate/internal/kafkalog", "migrate/internal/kafkameta", "internal/display", "internal/vfs", "zkcompat/zkclient"}},
+	{Dir: "migrate", Imports: []string{"internal/livedata", "internal/takeover", "internal/jmxexporter/rules", "mirror/compare", "migrate/internal/original", "cluster", "cluster/trust", "node/config", "partition/log", "raftmeta", "raftmeta/state", "internal/javaconf", "migrate/internal/kafkalog", "migrate/internal/kafkameta", "internal/display", "internal/vfs", "zkcompat/zkclient"}},
 	{Dir: "migrate/internal/kafkalog", Imports: []string{"partition/log", "partition/record", "internal/vfs"}},
 	{Dir: "migrate/internal/kafkameta", Imports: []string{"authorizer/acl", "groupcoord/export", "migrate/internal/kafkalog", "zkcompat/zkclient", "partition/record", "raftmeta/state", "zkcompat/jute", "zkcompat/ztree"}},
 	{Dir: "migrate/zkmeta", Imports: []string{"migrate/internal/kafkameta", "zkcompat/zkclient"}},
@@ -134,6 +134,8 @@ var Components = []Component{
 	{Dir: "internal/filecache"},
 	{Dir: "internal/javaconf"},
 	{Dir: "internal/javaregexp"},
+	{Dir: "internal/livedata"},
+	{Dir: "internal/takeover", Imports: []string{"internal/javaconf", "internal/vfs"}},
 	{Dir: "internal/jmxexporter", Imports: []string{"internal/jmxexporter/activity", "internal/jmxexporter/rules", "internal/connlimit"}},
 	{Dir: "internal/jmxexporter/activity"},
 	{Dir: "internal/jmxexporter/rules", Imports: []string{"internal/tlsfiles"}},

@@ -66,7 +66,7 @@ func Open(name string, logger *slog.Logger) (*Path, error) {
 	}
 	identity := filepath.Join(root, identityFile)
 	if text, _ := os.ReadFile(identity); kafkaIdentity.Match(text) { // it may be missing or corrupt
-		return nil, fmt.Errorf("%s is a directory of Apache Kafka: if it was adopted, name the data directory that the broker logs at startup", root)
+		return nil, fmt.Errorf("%s is a directory of Apache Kafka, and these are Kafka's files: name a path that a barnabas node uses", root)
 	}
 	if owner := max(platform.Owner(root), platform.Owner(identity)); os.Geteuid() == 0 && owner > 0 {
 		return nil, fmt.Errorf("%s belongs to the user %d, whose node could not read what root writes there: run this with sudo -u '#%[2]d'", root, owner)

@@ -68,15 +68,6 @@ func KeptDefaults(settings map[string]string) map[string]string {
 	return kafkameta.KeptAmong(settings)
 }
 
-// DataDir returns the node's data directory inside an adopted log directory, and any other
-// directory unchanged.
-func DataDir(dir string) string {
-	if s, err := openSite([]string{dir}); err == nil && s.formed() {
-		return s.disks[0].data()
-	}
-	return dir
-}
-
 func (s *Site) mayStart() error {
 	switch dir := s.disks[0].source; {
 	case s.record.Phase == prepared:

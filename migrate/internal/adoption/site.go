@@ -7,22 +7,22 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/livedata"
 	"github.com/barnabas-mq/barnabas/internal/platform"
 )
 
 // homeTopic names the one directory that a migration adds to each log directory. Kafka refuses to
 // start if a directory there is not named like a partition, or if two have the same name. It loads
 // this one as an empty log and ignores its subdirectories.
-const homeTopic = "__barnabas"
+const homeTopic = livedata.HomeTopic
 
 // kafkaDefaultDir is trusted only if it belongs to this user, because anyone can create it.
 const kafkaDefaultDir = "/tmp/kafka-logs"
 
-var homeName = regexp.MustCompile(`^` + homeTopic + `-\d+$`)
+var homeName = livedata.HomeName
 
 // Entries of a disk's work directory. The files exist only on the first disk.
 const (
@@ -32,7 +32,8 @@ const (
 	rehearsalDir = "rehearsal"    // disposable copies
 	retiredDir   = "retired"      // what rollbacks have replaced
 
-	recordFile    = "state.json"
+	recordFile    = livedata.RecordFile
+	overridesFile = "overrides.properties"
 	offerFile     = "offer.json.gz"
 	znodesFile    = "znodes.json.gz"
 	finalCopyFile = "zookeeper.json.gz" // on a host without a broker
@@ -56,11 +57,11 @@ type disk struct {
 }
 
 func (d disk) data(name ...string) string {
-	return filepath.Join(d.home, "data", filepath.Join(name...))
+	return filepath.Join(d.home, livedata.DataDir, filepath.Join(name...))
 }
 
 func (d disk) work(name ...string) string {
-	return filepath.Join(d.home, "migration", filepath.Join(name...))
+	return filepath.Join(d.home, livedata.WorkDir, filepath.Join(name...))
 }
 
 // Site is a host's directories and the state of its migration.
