@@ -27,7 +27,8 @@ const prepareHelp = `Verify and import the logs while Kafka serves, to keep the 
 Sealed segments are indexed, and active segments and old message formats are copied, into a directory __barnabas-N inside each log
 directory. A reserve of disk space is left to Kafka. Before a manual switch, repeat the command.
 
-The brokers' addresses, the secret, --source-version, --nodes, --override and the exclusions are remembered for the later steps.`
+The brokers' addresses, the secret, --source-version, --nodes, --override and the exclusions are remembered for the later steps. So are the
+arguments, working directories and JAAS files of the running Kafka and ZooKeeper, and the settings of zoo.cfg.`
 
 const rehearseHelp = `Try the adoption on disposable copies while Kafka serves. The exit status is 1 if there are blockers.
 
@@ -36,7 +37,7 @@ cluster's metadata. It also checks the installed systemd unit. With --peers, run
 
 It writes 34 MB to each disk, and compares the speed with Kafka's recent writes. Run it at the time of your highest load.`
 
-const dropInHelp = `Print a systemd drop-in that runs the packaged service as Kafka's user, with its configuration and KAFKA_OPTS.
+const dropInHelp = `Print a systemd drop-in that runs the packaged service as Kafka's user, with its configuration. Run it while Kafka serves.
 
 The unit's sandbox hides /tmp and /home and makes /usr read-only. The drop-in lifts that where this host's files need it.`
 
@@ -124,7 +125,7 @@ func migrateRehearse() *cobra.Command {
 		if err != nil {
 			return cli.Usage(err)
 		}
-		report, err := h.Rehearse(s.Context(), migrate.Rehearsal{BytesPerSecond: bytesPerSecond, Peers: *peers, NodeConfig: s.sources().LoadAdopted})
+		report, err := h.Rehearse(s.Context(), migrate.Rehearsal{BytesPerSecond: bytesPerSecond, Peers: *peers, NodeConfig: h.AdoptedConfig})
 		if err = s.print(report, err); err == nil && report.Findings.Blockers() > 0 {
 			err = fmt.Errorf("found %s", display.Count(report.Findings.Blockers(), "blocker"))
 		}

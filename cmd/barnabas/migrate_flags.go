@@ -196,6 +196,6 @@ func (s *migrateStep) host() (*migrate.Host, error) {
 		settings = nil
 	}
 	servers, err := cli.ZooKeeperServers(h.Properties["zookeeper.connect"], s.zooKeeperConfig, s.zooKeeperAuth, settings)
-	h.ZooKeeper, h.AdoptedConfig = zkclient.Servers(servers), s.sources().LoadAdopted
+	h.ZooKeeper = zkclient.Servers(servers)
 	return h, err
 }

@@ -11,6 +11,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -21,6 +22,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/javaconf"
 	"github.com/barnabas-mq/barnabas/internal/memory"
 	"github.com/barnabas-mq/barnabas/internal/platform"
+	"github.com/barnabas-mq/barnabas/internal/takeover"
 	"github.com/barnabas-mq/barnabas/migrate"
 	"github.com/barnabas-mq/barnabas/node"
 	"github.com/barnabas-mq/barnabas/node/config"
@@ -66,6 +68,8 @@ type gathered struct {
 	fromZooCfg []string          // the translations of zoo.cfg keys, to explain errors
 	init       bool              // --init
 	site       *migrate.Site     // nil for the parser of version 0.1.0
+	siteErr    error             // from reading site
+	takeover   takeover.State    // from the process that a migration replaces
 	adopted    bool              // from Kafka, by `barnabas migrate`
 	dir        node.DataDirInfo
 }
@@ -101,6 +105,7 @@ func (s Sources) gather() (*gathered, error) {
 	if g.adopted, err = g.site.Configure(g.values); err != nil {
 		return nil, err
 	}
+	g.noteOpenFiles()
 	s.applyDefaults(g)
 	g.dir = node.DescribeDataDir(g.dataDir())
 	g.deriveListeners(s.Environ)
@@ -108,26 +113,43 @@ func (s Sources) gather() (*gathered, error) {
 	return g, nil
 }
 
-// merge reads the sources. In rising precedence: overrides that a migration remembers, the file,
-// KAFKA_, KAFKA_CFG_ and BARNABAS_ variables, flags.
+// merge reads the sources and the state of a migration.
 func (s Sources) merge() (*gathered, error) {
-	g := &gathered{values: map[string]string{}, init: s.Init}
-	if s.File != "" {
-		if err := g.readFile(s.File); err != nil {
-			return nil, err
-		}
-	}
-	explicit, err := s.explicit()
+	file, plain, err := s.read()
 	if err != nil {
 		return nil, err
 	}
-	if err := g.readEnvironment(s.Environ, explicit); err != nil {
+	return s.mergeStored(file, plain)
+}
+
+// read returns the file alone, and all sources without what a migration has taken over.
+func (s Sources) read() (file, plain *gathered, err error) {
+	file = &gathered{values: map[string]string{}}
+	if s.File != "" {
+		err = file.readFile(s.File)
+	}
+	if err == nil {
+		plain, err = s.mergeWith(file, takeover.State{})
+	}
+	return file, plain, err
+}
+
+// mergeWith combines, in rising precedence: overrides that a migration remembers, the file, the
+// overrides of t, KAFKA_, KAFKA_CFG_ and BARNABAS_ variables, flags. The caller checks siteErr, which
+// matters only once the directories are final.
+func (s Sources) mergeWith(file *gathered, t takeover.State) (*gathered, error) {
+	g := &gathered{values: maps.Clone(file.values), notes: slices.Clone(file.notes), init: s.Init, takeover: t}
+	g.applyArguments()
+	explicit, err := s.explicit()
+	if err == nil {
+		err = g.readEnvironment(s.Environ, explicit)
+	}
+	if err != nil {
 		return nil, err
 	}
-	if g.site, err = migrate.Locate(g.get); err != nil {
-		return nil, err
-	}
+	g.site, g.siteErr = migrate.Locate(g.get)
 	g.site.ApplyOverrides(g.values)
+	g.applySystemProperties()
 	return g, nil
 }
 
@@ -184,9 +206,12 @@ func (g *gathered) note(key, why string) { g.notes = append(g.notes, config.Note
 // get returns a value before validation. It ignores unresolvable references; validation reports
 // them.
 func (g *gathered) get(key string) string {
-	value, _ := javaconf.Providers(g.values).Resolve(g.values[key])
+	value, _ := g.resolve(g.values[key])
 	return strings.TrimSpace(value)
 }
+
+// resolve replaces the references to config providers in a value.
+func (g *gathered) resolve(value string) (string, error) { return g.takeover.Resolve(g.values, value) }
 
 func (g *gathered) strict() bool { return strings.EqualFold(g.get(strictKey), "true") }
 
@@ -197,15 +222,14 @@ func (g *gathered) dataDir() string {
 }
 
 func (g *gathered) parse(upgraded bool) (c config.Config, err error) {
-	o := config.Options{Upgraded: upgraded, Resolve: javaconf.Providers(g.values).Resolve, CleanerMemory: func(limit int64) int64 { return memory.Resolve(limit).Size(memory.Compaction) }}
+	o := config.Options{Upgraded: upgraded, Resolve: g.resolve, CleanerMemory: func(limit int64) int64 { return memory.Resolve(limit).Size(memory.Compaction) }}
 	if o.Hostname, err = os.Hostname(); err != nil {
 		o.Hostname = "localhost"
 	}
 	o.Hostname = g.defaultHost(o.Hostname, upgraded)
-	if file := g.get(javaconf.JAASProperty); file != "" {
-		if o.JAAS, err = javaconf.ReadJAAS(file, g.system); err != nil {
-			return c, fmt.Errorf("%s: %w", javaconf.JAASProperty, err)
-		}
+	o.JAAS, err = g.readJAAS()
+	if err != nil {
+		return c, fmt.Errorf("%s: %w", javaconf.JAASProperty, err)
 	}
 	if c, err = config.ParseWith(g.values, o); err != nil {
 		if g.fromZooCfg != nil {

@@ -1,11 +1,12 @@
 package configload
 
 import (
-	"fmt"
+	"cmp"
 	"io"
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/javaconf"
+	"github.com/barnabas-mq/barnabas/internal/takeover"
 	"github.com/barnabas-mq/barnabas/migrate"
 	"github.com/barnabas-mq/barnabas/node/config"
 )
@@ -13,9 +14,14 @@ import (
 // LoadAdopted returns the configuration that the node will have once it is adopted.
 func (s Sources) LoadAdopted() (config.Config, error) {
 	g, err := s.merge()
-	if err == nil {
-		err = g.readZooCfg()
+	if err != nil {
+		return config.Config{}, err
 	}
+	return g.parseAdopted()
+}
+
+func (g *gathered) parseAdopted() (config.Config, error) {
+	err := cmp.Or(g.siteErr, g.readZooCfg())
 	if err != nil {
 		return config.Config{}, err
 	}
@@ -24,23 +30,43 @@ func (s Sources) LoadAdopted() (config.Config, error) {
 	return g.parse(false)
 }
 
+// loadAdoptedWith is LoadAdopted with a state that may not be stored yet. It reads the files again,
+// because the command may have become the node's user.
+func (s Sources) loadAdoptedWith(t takeover.State) (config.Config, error) {
+	file, _, err := s.read()
+	if err != nil {
+		return config.Config{}, err
+	}
+	g, err := s.mergeWith(file, t)
+	if err != nil {
+		return config.Config{}, err
+	}
+	return g.parseAdopted()
+}
+
 // MigrationHost describes the Kafka broker to migrate, and returns the client properties with which
-// the caller fills in Host.ZooKeeper. asNode also applies the settings saved by the migration.
-func (s Sources) MigrationHost(options migrate.Options, asNode bool, warnings io.Writer) (*migrate.Host, map[string]string, error) {
-	g, err := s.merge()
+// the caller fills in Host.ZooKeeper. asNode applies the settings saved by the migration instead of
+// inspecting the running server. Warnings are among the Host's findings, so the writer is unused.
+func (s Sources) MigrationHost(options migrate.Options, asNode bool, _ io.Writer) (*migrate.Host, map[string]string, error) {
+	file, plain, err := s.read()
 	if err != nil {
 		return nil, nil, err
 	}
-	file := &gathered{values: map[string]string{}}
-	if err := file.readFile(s.File); err != nil {
+	h := &migrate.Host{Options: options, File: s.File, Properties: map[string]string{}}
+	var g *gathered
+	if asNode {
+		g, err = s.mergeStored(file, plain)
+	} else {
+		g, h.Origin.Sighting, err = s.mergeRunning(file, plain, options.Overrides)
+	}
+	if err != nil {
 		return nil, nil, err
 	}
-	for key, value := range options.Overrides {
-		if inFile, ok := file.values[key]; ok && inFile != value {
-			fmt.Fprintf(warnings, "warning: %s also sets %s: repeat this --override with every later command, including the server\n", s.File, key)
-		}
-	}
-	h := &migrate.Host{Site: g.site, Options: options, File: s.File, Properties: map[string]string{}}
+	h.Site = g.site
+	h.Origin.FileValues = file.values
+	h.Origin.Takeover = g.takeover
+	h.Origin.TranslateZooCfg = translateZooEntries
+	h.AdoptedConfig = func() (config.Config, error) { return s.loadAdoptedWith(g.takeover) }
 	for key := range g.values {
 		h.Properties[key] = g.get(key)
 	}
@@ -64,12 +90,12 @@ func (g *gathered) zooKeeperClient() map[string]string {
 			}
 		}
 	}
-	if file := g.get(javaconf.JAASProperty); file != "" {
-		jaas, _ := javaconf.ReadJAAS(file, g.system) // an error is reported with the configuration
-		if options, _ := javaconf.Options(strings.Join(jaas["Client"], " ")); options["username"] != "" {
-			settings["security.protocol"] = "SASL_" + settings["security.protocol"]
-			settings["sasl.mechanism"], settings["sasl.username"], settings["sasl.password"] = "PLAIN", options["username"], options["password"]
-		}
+	jaas, _ := g.readJAAS() // an error is reported with the configuration
+	section := cmp.Or(g.system["zookeeper.sasl.clientconfig"], "Client")
+	options, _ := javaconf.Options(strings.Join(jaas[section], " "))
+	if options["username"] != "" && !strings.EqualFold(g.system["zookeeper.sasl.client"], "false") {
+		settings["security.protocol"] = "SASL_" + settings["security.protocol"]
+		settings["sasl.mechanism"], settings["sasl.username"], settings["sasl.password"] = "PLAIN", options["username"], options["password"]
 	}
 	return settings
 }

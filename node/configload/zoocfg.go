@@ -65,10 +65,14 @@ func (g *gathered) readZooCfg() error {
 		return fmt.Errorf("%s: %w", file, err)
 	}
 	g.notes = append(g.notes, zoo.notes...)
-	for _, key := range slices.Sorted(maps.Keys(zoo.values)) {
+	g.noteUntranslated(zoo.values)
+	return nil
+}
+
+func (g *gathered) noteUntranslated(z zooCfg) {
+	for _, key := range slices.Sorted(maps.Keys(z)) {
 		g.note(key, "this key of zoo.cfg has no equivalent and is ignored")
 	}
-	return nil
 }
 
 func (g *gathered) translateZooCfg(z zooCfg) error {

@@ -158,6 +158,7 @@ func (h *Host) beginImport(ctx context.Context, held *locks, stopped bool) (*ins
 	if err := h.requireImportSpace(ctx, in, stopped); err != nil {
 		return nil, err
 	}
+	h.storePointer(in)
 	if err := h.lockMigration(held); err != nil {
 		return nil, err
 	}
@@ -167,6 +168,13 @@ func (h *Host) beginImport(ctx context.Context, held *locks, stopped bool) (*ins
 		}
 	}
 	if err := h.mayImport(); err != nil {
+		return nil, err
+	}
+	err = h.requireZooKeeperKeytab(in.plan)
+	if err == nil {
+		err = h.storeOverrides(in.plan)
+	}
+	if err != nil {
 		return nil, err
 	}
 	return in, h.storePlan(in.plan)
@@ -220,6 +228,12 @@ func (h *Host) importReport(in *inspection, stats kafkalog.Stats, next string) *
 		setDefault(settings, d.Key, d.Value)
 	}
 	maps.DeleteFunc(settings, func(key, value string) bool { return key == secretKey || value == "" || h.Properties[key] != "" })
+	for key, value := range hideSecrets(p.ZooKeeperPort.Settings) {
+		if hasKey(settings, key) {
+			settings[key] = value
+		}
+	}
+	maps.Copy(settings, hideSecrets(p.Takeover.Overrides))
 	if stats.ExcludedOffsets > 0 {
 		in.findings.warn("", "the records at %d offsets of %s are missing from the import", stats.ExcludedOffsets, abbreviate(p.CorruptSegments))
 	}

@@ -59,6 +59,8 @@ func (h *Host) CheckFor(ctx context.Context, o SwitchOptions) (*CheckReport, err
 	if len(surveys) == len(h.disks) { // otherwise the cause has been reported
 		r.Expired = h.previewRetention(ctx, in, &r.Findings)
 	}
+	r.Takeover = h.takeoverReport(p)
+	h.checkMonitoring(in, &r.Findings)
 	h.checkUnit(unitDirs, &r.Findings, r.Findings.warn)
 	r.DowntimeSeconds = int(downtime.Seconds())
 	r.DowntimeNowSeconds = r.DowntimeSeconds + int(pending/importBytesPerSecond)

@@ -45,6 +45,8 @@ type CheckReport struct {
 	Findings           Findings `json:"findings"`
 	Steps              []Step   `json:"steps,omitempty"`
 
+	Takeover TakeoverReport `json:"takeover,omitempty"`
+
 	zooKeeperOnly bool
 }
 
@@ -84,6 +86,7 @@ func (r *CheckReport) String() string {
 		r.printBroker(w)
 	}
 	w.Flush()
+	fmt.Fprint(&b, r.Takeover)
 	if len(r.Findings) > 0 {
 		fmt.Fprint(&b, "\n", r.Findings)
 	}

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/javaconf"
+	"github.com/barnabas-mq/barnabas/internal/takeover"
 	"github.com/barnabas-mq/barnabas/internal/textfile"
 	"github.com/barnabas-mq/barnabas/node/config"
 )
@@ -40,15 +41,19 @@ func (h *Host) DropIn() (*DropIn, error) {
 	if g, err := user.LookupGroupId(group); err == nil {
 		group = g.Name
 	}
-	command := quoteWord(binary) + " server --config " + quoteWord(absolute(h.File))
-	for _, key := range slices.Sorted(maps.Keys(h.Overrides)) {
-		command += " --override " + quoteWord(key+"="+h.Overrides[key])
+	command := quoteWord(binary)
+	for _, arg := range h.serverArguments() {
+		command += " " + quoteWord(arg)
 	}
 	// A failed disk other than the first must not stop the node.
 	lines := []string{"[Unit]", "RequiresMountsFor=" + quoteWord(absolute(h.disks[0].source)), "",
 		"[Service]", "User=" + name, "Group=" + group, "ExecStart=", "ExecStart=" + strings.ReplaceAll(command, "$", "$$")}
-	if options := os.Getenv("KAFKA_OPTS"); options != "" {
+	options := h.unitOptions()
+	if options != "" {
 		lines = append(lines, "Environment="+quoteWord("KAFKA_OPTS="+options))
+	}
+	if h.Origin.Takeover.JVM.OpenFiles > packagedOpenFiles {
+		lines = append(lines, fmt.Sprint("LimitNOFILE=", h.Origin.Takeover.JVM.OpenFiles))
 	}
 	paths := h.servicePaths()
 	if slices.ContainsFunc(slices.Collect(maps.Keys(paths)), func(path string) bool { return !filepath.IsAbs(path) }) {
@@ -56,14 +61,48 @@ func (h *Host) DropIn() (*DropIn, error) {
 		if _, listed := paths[cwd]; !listed {
 			paths[cwd] = false
 		}
+	} else {
+		lines = append(lines, "WorkingDirectory=/") // before systemd 235, the state directory is not given to this user
 	}
 	if slices.ContainsFunc(h.Config.Listeners, func(l config.Listener) bool { return l.Port > 0 && l.Port < 1024 }) {
 		lines = append(lines, "CapabilityBoundingSet=CAP_NET_BIND_SERVICE", "AmbientCapabilities=CAP_NET_BIND_SERVICE")
 	}
 	paths[binary] = false
 	_, directives := unreachable(packagedUnit, paths)
-	return &DropIn{strings.Join(append(lines, directives...), "\n") + "\n"}, nil
+	for _, directive := range directives {
+		lines = append(lines, directive)
+		path, writable := strings.CutPrefix(directive, "ReadWritePaths=")
+		if writable {
+			lines = append(lines, "ReadWriteDirectories="+path) // its name before systemd 231
+		}
+	}
+	return &DropIn{strings.Join(lines, "\n") + "\n"}, nil
 }
+
+// packagedOpenFiles is LimitNOFILE of the packaged unit.
+const packagedOpenFiles = 1 << 20
+
+// propertyOption matches a -D option and its name.
+var propertyOption = regexp.MustCompile(`(?:^|\s)["']?-D([^=\s]+)(?:"[^"]*"|\S)*`)
+
+// unitOptions returns the system properties in this command's KAFKA_OPTS that the node would otherwise
+// lack. Every user can read a unit, so a password is included only if the JAAS file refers to it.
+func (h *Host) unitOptions() string {
+	jaas, _ := textfile.Read(h.Properties[javaconf.JAASProperty]) // an error is reported with the configuration
+	var options []string
+	for _, m := range propertyOption.FindAllStringSubmatch(os.Getenv("KAFKA_OPTS"), -1) {
+		option, name := strings.TrimSpace(m[0]), m[1]
+		stored, isStored := h.Origin.Takeover.JVM.System[name]
+		takenOver := isStored && stored == javaconf.SystemProperties(option)[name]
+		unusedSecret := secretProperty.MatchString(name) && !strings.Contains(jaas, "${"+name+"}")
+		if !takenOver && !unusedSecret {
+			options = append(options, option)
+		}
+	}
+	return strings.Join(options, " ")
+}
+
+var secretProperty = regexp.MustCompile(`(?i)pass|secret|token|key$|digest`)
 
 func absolute(path string) string {
 	if abs, err := filepath.Abs(path); err == nil {
@@ -81,7 +120,16 @@ var (
 // file that its settings, config providers or JAAS file name.
 func (h *Host) servicePaths() map[string]bool {
 	mentions := slices.Collect(maps.Values(h.Properties))
-	text := strings.Join(mentions, "\n") + "\n" + os.Getenv("KAFKA_OPTS")
+	_, exporter := h.exporter()
+	mentions = append(mentions, exporter[exporterRulesKey], h.record.ZooKeeperPort.keytab())
+	jaas, _ := javaconf.ReadJAAS(h.Properties[javaconf.JAASProperty], h.Origin.Takeover.JVM.System) // an error is reported with the configuration
+	written := lowerKeys(h.Origin.FileValues)                                                       // unlike Properties, it has the paths of config providers
+	maps.Copy(written, h.Origin.Takeover.Overrides)
+	h.Origin.Takeover.JVM.MakeAbsolute(written)
+	text := strings.Join(slices.AppendSeq(slices.Clone(mentions), maps.Values(written)), "\n") + "\n" + h.unitOptions()
+	for _, modules := range jaas {
+		text += "\n" + h.Origin.Takeover.JVM.AbsoluteLogin(strings.Join(modules, " "))
+	}
 	for _, file := range []string{h.File, h.Properties[javaconf.JAASProperty]} {
 		content, _ := textfile.Read(file) // an error is reported with the configuration
 		text += "\n" + commentLine.ReplaceAllString(content, "")
@@ -156,7 +204,12 @@ func (h *Host) unitProblems(u unit) (problems []string) {
 	if !strings.Contains(strings.ReplaceAll(arguments, "$$", "$"), absolute(h.File)) {
 		problems = append(problems, "does not start the node with "+absolute(h.File))
 	}
-	if os.Getenv("KAFKA_OPTS") != "" && !strings.Contains(arguments, "KAFKA_OPTS=") {
+	p, needed := h.pointer()
+	followsPointer := !strings.Contains(arguments, p.Key+"=") && slices.Contains(takeover.Pointers(h.File), p)
+	if needed && !followsPointer && !slices.Contains(u.words("ExecStart"), strings.ReplaceAll(p.String(), "$", "$$")) {
+		problems = append(problems, "does not start the node with --override "+p.String())
+	}
+	if h.unitOptions() != "" && !strings.Contains(arguments, "KAFKA_OPTS=") {
 		problems = append(problems, "lacks the KAFKA_OPTS of this command")
 	}
 	return problems

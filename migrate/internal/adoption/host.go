@@ -11,6 +11,7 @@
 //   - Home: the directory that a migration adds to each of Kafka's log directories (a disk). It
 //     holds the node's data directory and the migration's work directory.
 //   - Record: a host's stored phase and plan. The plan has the node's derived settings and peers.
+//   - Takeover: the configuration that only the running Kafka and ZooKeeper reveal, such as arguments.
 //   - Finding: a blocker or a warning for the operator, with its remedy.
 //   - Stamp: a fingerprint of a stopped Kafka's files, which reveals whether it has run since.
 //   - Exchange: how brokers agree while Raft is not running. Each submits its state (an offer) over
@@ -46,6 +47,7 @@ type Host struct {
 	File string // server.properties or zoo.cfg
 	// Properties holds the content of File, with variables and overrides, by lower-case key.
 	Properties map[string]string
+	Origin     Origin
 	// Config is Properties as barnabas reads them, unless there is a ConfigError.
 	Config      config.Config
 	ConfigError error

@@ -13,6 +13,7 @@ import (
 	"os"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/takeover"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 )
@@ -32,7 +33,12 @@ const (
 	rolledBack phase = "rolled-back" // Kafka may start
 )
 
-const recordVersion = 1
+const (
+	recordVersion = 1
+	// overridesVersion marks a record with HasOverridesFile. Release 0.6.0 must refuse it, because it
+	// would start without those settings and might delete records.
+	overridesVersion = 2
+)
 
 // record is the persistent state of a host's migration.
 type record struct {
@@ -73,6 +79,11 @@ type plan struct {
 	Secret    string            `json:"secret,omitempty"`
 	Overrides map[string]string `json:"overrides,omitempty"`
 	Derived   map[string]string `json:"derived"`
+	// Takeover comes from the server that the configuration file belongs to. Its overrides are in
+	// overridesFile, which must exist if HasOverridesFile is set.
+	Takeover         takeover.State `json:"takeover,omitzero"`
+	HasOverridesFile bool           `json:"hasOverridesFile,omitempty"`
+	ZooKeeperPort    zooKeeperPort  `json:"zooKeeperPort,omitzero"`
 	// ZooKeeperDirs are the version-2 directories of a ZooKeeper host.
 	ZooKeeperDirs []string `json:"zooKeeperDirs,omitempty"`
 	// Server is the ZooKeeper server on this host, if there is one and its configuration was found.
@@ -91,7 +102,7 @@ func (s *Site) load() error {
 		return fmt.Errorf("%w: run barnabas as the user that ran Kafka, or change the owner of %s recursively", err, s.disks[0].source)
 	case err != nil:
 		return fmt.Errorf("cannot read the state of the migration: %w", err)
-	case r.Version != recordVersion:
+	case r.Version != recordVersion && r.Version != overridesVersion:
 		return fmt.Errorf("%s has version %d: use the barnabas release that wrote it", s.file(recordFile), r.Version)
 	}
 	if r.Provisional && (r.Phase == adopted || r.Phase == started) && s.gate().Aborted() {
@@ -104,6 +115,9 @@ func (s *Site) load() error {
 // enter stores the record with a new phase.
 func (s *Site) enter(p phase) error {
 	s.record.Version, s.record.Phase = recordVersion, p
+	if s.record.HasOverridesFile {
+		s.record.Version = overridesVersion
+	}
 	return writeJSON(s.file(recordFile), s.record)
 }
 

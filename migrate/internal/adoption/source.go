@@ -70,13 +70,15 @@ func (h *Host) inspectWith(ctx context.Context, readTree func(context.Context) (
 		}
 	}
 	h.planRelease(ctx, in)
+	h.planTakeover(in)
 	if h.ConfigError != nil {
-		in.findings.block("correct "+h.File, "%v", h.ConfigError)
+		in.findings.block("correct "+h.File+", or pass --override", "%v", h.ConfigError)
 		return in, nil
 	}
 	if err := h.planNode(ctx, in, tree); err != nil {
 		return nil, err
 	}
+	h.planExporter(in)
 	return in, h.planServer(ctx, in)
 }
 
@@ -143,7 +145,7 @@ func (h *Host) readLive(ctx context.Context, remedy string) (*zkclient.Tree, err
 	}
 	tree, err := zkclient.ReadLive(ctx, h.ZooKeeper)
 	if errors.Is(err, zkclient.ErrLogin) {
-		remedy = "pass the broker's credentials with --zookeeper-config, or its JAAS file in KAFKA_OPTS"
+		remedy = "pass the broker's credentials with --zookeeper-config, or run this as root while Kafka serves"
 	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot read ZooKeeper at %s (%w): %s", strings.Join(h.ZooKeeper.Addrs, ","), err, remedy)

@@ -99,11 +99,12 @@ func (u unit) lacks(path string, write bool) (directives []string) {
 	}
 	home := u.enabled("ProtectHome") && under(path, "/home", "/root", "/run/user")
 	system := u.enabled("ProtectSystem") && under(path, "/usr", "/boot", "/efi") || u.last("ProtectSystem") == "full" && under(path, "/etc") || u.last("ProtectSystem") == "strict"
+	writable := under(path, append(u.words("ReadWritePaths"), u.words("ReadWriteDirectories")...)...)
 	for directive, needed := range map[string]bool{
 		"PrivateTmp=no":                     u.enabled("PrivateTmp") && under(path, "/tmp", "/var/tmp"),
 		"RemoveIPC=no":                      u.enabled("RemoveIPC") && under(path, "/dev/shm"),
 		"ProtectHome=read-only":             home && u.last("ProtectHome") != "read-only",
-		"ReadWritePaths=" + quoteWord(path): write && (home || system) && !under(path, u.words("ReadWritePaths")...),
+		"ReadWritePaths=" + quoteWord(path): write && (home || system) && !writable,
 	} {
 		if needed {
 			directives = append(directives, directive)

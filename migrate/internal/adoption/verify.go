@@ -31,12 +31,13 @@ type VerifyOptions struct {
 // verification compares what Kafka left on this host with what barnabas serves.
 type verification struct {
 	*Host
-	report *compare.Report
-	znodes *zkclient.Tree
-	kafka  *original.Metadata
-	files  original.Dirs
-	served *compare.Cluster
-	topics []string // present in both clusters
+	report  *compare.Report
+	znodes  *zkclient.Tree
+	kafka   *original.Metadata
+	files   original.Dirs
+	served  *compare.Cluster
+	ranWith map[string]string // Kafka's settings at the adoption
+	topics  []string          // present in both clusters
 
 	// The state and the log ends with which barnabas started. Expected values come from Kafka;
 	// these distinguish a later change from a wrong import.
@@ -56,7 +57,8 @@ func (h *Host) Verify(ctx context.Context, o VerifyOptions) (*compare.Report, er
 		v.report.Note("this host has no broker: the brokers' hosts verify everything")
 		return v.report, nil
 	}
-	if err := errors.Join(v.readKafka(ctx), v.readInitial()); err != nil {
+	err := errors.Join(v.readKafka(ctx), v.readInitial(), v.readAdoptedProperties())
+	if err != nil {
 		return nil, err
 	}
 	if err := v.connect(ctx, o); err != nil {

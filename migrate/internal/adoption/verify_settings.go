@@ -34,7 +34,7 @@ func (v *verification) initialSetting(typ, entity, name string) string {
 // compareTopicSettings compares all overrides, and the effective retention.
 func (v *verification) compareTopicSettings(ctx context.Context) {
 	for topic, served := range v.served.TopicSettings(ctx, v.report, v.topics) {
-		want := v.kafka.Retention(topic, v.record.Node, v.Properties)
+		want := v.kafka.Retention(topic, v.record.Node, v.ranWith)
 		maps.Copy(want, v.kafka.Configs["topics/"+topic])
 		maps.DeleteFunc(served.Values, func(name, _ string) bool {
 			_, wanted := want[name]
@@ -66,8 +66,8 @@ func (v *verification) skipIgnored(typ, name string, want, served map[string]str
 func (v *verification) compareACLs(ctx context.Context) {
 	switch served, err := v.served.Metadata().ACLs(ctx); {
 	case errors.Is(err, kerr.SecurityDisabled):
-		if len(v.kafka.ACLs) > 0 && v.Properties["authorizer.class.name"] == "" {
-			v.report.Note("ZooKeeper had ACLs, which are neither enforced nor compared because %s sets no authorizer", v.File)
+		if len(v.kafka.ACLs) > 0 && v.ranWith["authorizer.class.name"] == "" {
+			v.report.Note("ZooKeeper had ACLs, which are neither enforced nor compared because the adopted settings have no authorizer")
 		} else {
 			v.report.ACLs(v.kafka.ACLs, nil)
 		}
@@ -129,6 +129,9 @@ func (v *verification) compareBrokerSettings(ctx context.Context, broker kmsg.Re
 	for _, r := range resp.Resources {
 		if err := kerr.ErrorForCode(r.ErrorCode); err != nil {
 			return err
+		}
+		if r.ResourceName != "" {
+			v.compareTakeover(r.Configs)
 		}
 		name := cmp.Or(r.ResourceName, state.AllBrokers)
 		want, served := maps.Clone(v.kafka.Configs["brokers/"+name]), map[string]string{}

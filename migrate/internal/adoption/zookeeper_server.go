@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/takeover"
 	"github.com/barnabas-mq/barnabas/internal/textfile"
 	"github.com/barnabas-mq/barnabas/migrate/internal/process"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
@@ -26,26 +27,41 @@ type zooKeeperServer struct {
 	Quorum int `json:"quorum"`
 }
 
-// planServer remembers where the ZooKeeper server of this host keeps its files, because only its
-// running process reveals that.
+// planServer remembers the files and the settings of the ZooKeeper server on this host, because only its
+// running process reveals them.
 func (h *Host) planServer(ctx context.Context, in *inspection) (err error) {
 	p := &in.plan
-	switch addr := p.Derived["zookeeper.listener"]; {
-	case h.ZooKeeperOnly && h.ZooConfig != "":
-		return errors.New("--zoo-cfg applies only to a broker's host: --config already names a zoo.cfg")
-	case h.ZooKeeperOnly:
-		p.Server, err = readServer(h.File, absolute("."))
-	case h.ZooConfig != "":
-		p.Server, err = readServer(h.ZooConfig, absolute("."))
-	case addr == "" || !in.tree.Live:
-		p.Server = h.record.Server
-	default:
-		_, found, err := runningServer(ctx, addr)
-		if p.Server = cmp.Or(found, h.record.Server); p.Server == nil && !p.SharedEnsemble {
-			in.findings.warn("run this as root, or pass --zoo-cfg to `migrate prepare`", "the files of the ZooKeeper server on this host were not found (%v)", err)
+	var running takeover.JVM
+	var found *zooKeeperServer
+	var searchErr error
+	addr := p.Derived[zooKeeperListenerKey]
+	if h.ZooKeeperOnly {
+		running = h.Origin.Sighting.JVM
+	} else if addr != "" && in.tree.Live {
+		var owner *process.Process
+		owner, found, searchErr = runningServer(ctx, addr)
+		if owner != nil {
+			running, _ = jvmOf(owner) // it has ZooKeeper's main class
 		}
 	}
-	return err
+	workDir := cmp.Or(running.Dir, h.record.ZooKeeperPort.JVM.Dir, absolute("."))
+	switch {
+	case h.ZooKeeperOnly && h.ZooConfig != "":
+		return errors.New("--zoo-cfg applies only to a broker's host: --config already names a zoo.cfg")
+	case h.ZooKeeperOnly || h.ZooConfig != "":
+		p.Server, err = readServer(absolute(cmp.Or(h.ZooConfig, h.File)), workDir)
+	default:
+		p.Server = cmp.Or(found, h.record.Server)
+	}
+	if err != nil {
+		return err
+	}
+	if searchErr != nil && p.Server == nil && !p.SharedEnsemble {
+		in.findings.warn("run this as root, or pass --zoo-cfg to `migrate prepare`",
+			"the files of the ZooKeeper server on this host were not found (%v), so its session limits, SASL users and other settings are not taken over", searchErr)
+	}
+	h.planZooKeeperSettings(in, running)
+	return nil
 }
 
 // runningServer identifies the ZooKeeper server that listens at an address of this host.

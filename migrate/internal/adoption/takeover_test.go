@@ -1,0 +1,173 @@
+package adoption
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/internal/takeover"
+	"github.com/barnabas-mq/barnabas/migrate/internal/process"
+	"github.com/barnabas-mq/barnabas/mirror/compare"
+	"github.com/barnabas-mq/barnabas/node/config"
+	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
+)
+
+func jvmIn(dir, arguments string) takeover.JVM {
+	j, _ := takeover.ParseJVM(strings.Fields("java "+arguments), nil, dir)
+	j.Started = time.Now().Add(time.Hour) // after every file of the test
+	return j
+}
+
+// hostRunning returns a prepared broker whose Kafka runs with these arguments, in the directory of
+// its configuration file, server.properties. Keys of zoo.cfg translate to themselves.
+func hostRunning(t *testing.T, arguments string) (*Host, *inspection) {
+	h := hostIn(t, prepared)
+	h.File = filepath.Join(t.TempDir(), "server.properties")
+	putFile(t, "log.retention.hours=168", h.File)
+	j := jvmIn(filepath.Dir(h.File), arguments)
+	h.Origin = Origin{FileValues: settingsOf("log.retention.hours=168"), Sighting: Sighting{JVM: j}, Takeover: takeover.Of(j, nil),
+		TranslateZooCfg: func(entries map[string]string) (map[string]string, []config.Note, error) {
+			if hasKey(entries, "authprovider.custom") {
+				return nil, nil, errors.New("not supported")
+			}
+			return entries, nil, nil
+		}}
+	h.Properties = j.Overrides
+	var err error
+	h.Config, err = config.Parse(h.Properties, "localhost")
+	noError(t, err)
+	return h, newInspection()
+}
+
+func newInspection() *inspection {
+	return &inspection{tree: &zkclient.Tree{}, plan: plan{Node: 1, Release: "1.1", Derived: settingsOf("zookeeper.listener=:2181")}}
+}
+
+func expectMentions(t *testing.T, report fmt.Stringer, wants ...string) {
+	t.Helper()
+	for _, want := range wants {
+		if !strings.Contains(report.String(), want) {
+			t.Errorf("%q is missing from:\n%s", want, report)
+		}
+	}
+	if strings.Contains(report.String(), "hunter2") {
+		t.Errorf("a password is revealed in:\n%s", report)
+	}
+}
+
+func TestTakeoverFollowsKafkaAndOutlivesIt(t *testing.T) {
+	h, _ := hostRunning(t, "kafka.Kafka server.properties")
+	prepare := func(running takeover.JVM, overrides, want string) Findings {
+		t.Helper()
+		var err error
+		h.Origin.Takeover, err = h.PlanTakeover(running, h.Origin.FileValues, settingsOf(overrides))
+		noError(t, err)
+		in := newInspection()
+		in.plan.Overrides = settingsOf("log.retention.hours=1 b=mine cluster.port=1")
+		h.planTakeover(in)
+		noError(t, errors.Join(h.storeOverrides(in.plan), h.storePlan(in.plan)))
+		stored, err := reopenHost(t, h.logDirs()...).StoredTakeover()
+		noError(t, err)
+		expectEqual(t, stored.Overrides, settingsOf(want))
+		return in.findings
+	}
+	kafka := func(overrides string) takeover.JVM { return jvmIn("/", "kafka.Kafka "+h.File+overrides) }
+	expectMentions(t, prepare(kafka(" --override a=1 --override b=1"), "log.retention.hours=1 b=mine cluster.port=1", "a=1 b=mine log.retention.hours=1"), "replaces Kafka's own for b")
+	expectMentions(t, prepare(kafka(" --override b=1 --override c=1"), "", "b=mine c=1 log.retention.hours=1"), "other arguments for a, c")
+	prepare(takeover.JVM{}, "", "b=mine c=1 log.retention.hours=1")
+	expectEqual(t, h.record.Version, overridesVersion)
+
+	info, err := os.Stat(h.file(overridesFile))
+	noError(t, err)
+	expectEqual(t, info.Mode().Perm(), 0o600)
+	noError(t, os.Remove(h.file(overridesFile)))
+	_, err = h.StoredTakeover()
+	expectError(t, err, "restore it")
+}
+
+func TestTakeoverFromAnotherFile(t *testing.T) {
+	h, in := hostRunning(t, "kafka.Kafka other.properties")
+	putFile(t, "log.retention.hours=720\nnum.partitions=2", h.Origin.Takeover.JVM.File)
+	h.planTakeover(in)
+	expectError(t, in.findings.Err(), "log.retention.hours")
+
+	h.Overrides = settingsOf("log.retention.hours=168")
+	h.Origin.Takeover.JVM.Started = time.Unix(0, 0)
+	in = newInspection()
+	h.planTakeover(in)
+	noError(t, in.findings.Err())
+	expectMentions(t, in.findings, "in num.partitions", "has changed since process")
+}
+
+func TestTakeoverWithoutAProcessWarns(t *testing.T) {
+	h, in := hostRunning(t, "-jar wrapper.jar")
+	h.planTakeover(in)
+	h.Origin = Origin{Sighting: Sighting{Failure: process.ErrNone}}
+	h.planTakeover(in)
+	in.tree.Nodes = map[string]zkclient.Node{"/brokers/ids/1": {Data: []byte(`{"jmx_port":9999}`)}}
+	h.checkMonitoring(in, &in.findings)
+	noError(t, in.findings.Err())
+	expectMentions(t, in.findings, "unknown main class", "cannot be inspected", "JMX on port 9999")
+}
+
+func TestTakeoverOfZooKeeper(t *testing.T) {
+	h, in := hostRunning(t, "kafka.Kafka server.properties")
+	dir := t.TempDir()
+	putFile(t, "clientPort=2181\nclientPortAddress=127.0.0.1\nmaxSessionTimeout=90000\nenforceQuota=true\nskipACL=true", dir, "zoo.cfg")
+	putFile(t, `Zoo { a.DigestLoginModule required user_app="${password}"; };`, dir, "jaas")
+	j := jvmIn(dir, "-Djava.security.auth.login.config=jaas -Dpassword=hunter2 -Dzookeeper.sasl.serverconfig=Zoo -Dzookeeper.enforceQuota=false "+
+		"-Dreadonlymode.enabled=true org.apache.zookeeper.server.ZooKeeperServerMain zoo.cfg")
+	want := settingsOf("zookeeper.listener=127.0.0.1:2181 maxsessiontimeout=90000 enforcequota=true ticktime=3000 readonlymode.enabled=true")
+	want[zooKeeperLoginKey] = `a.DigestLoginModule required user_app = "hunter2" ;`
+	for _, running := range []takeover.JVM{j, {}} {
+		h.planZooKeeperSettings(in, running)
+		expectEqual(t, in.findings, nil)
+		expectEqual(t, in.plan.Derived, want)
+		expectMentions(t, h.takeoverReport(in.plan), zooKeeperLoginKey+"=(hidden)", "-Dpassword")
+		h.record.plan = in.plan
+		in = newInspection()
+	}
+
+	h.record.plan = plan{}
+	putFile(t, "secureClientPort=2281\nauthProvider.custom=a.Ldap", dir, "zoo.cfg")
+	noError(t, os.Remove(j.JAAS()))
+	h.planZooKeeperSettings(in, j)
+	for _, blocker := range []string{"secureClientPort=2281", "a.Ldap", "SASL users"} {
+		expectError(t, in.findings.Err(), blocker)
+	}
+	in.plan.ZooKeeperPort.Settings[zooKeeperLoginKey] = `a.Krb5LoginModule required keyTab="` + j.Path("missing") + `";`
+	expectError(t, h.requireZooKeeperKeytab(in.plan), "keytab")
+}
+
+func TestTakeoverOfMonitoring(t *testing.T) {
+	const options = "-javaagent:jmx.jar=127.0.0.1:7071:missing.yml -javaagent:jolokia.jar=password=hunter2 -Dcom.sun.management.jmxremote.port=9999 -Dkafka.logs.dir=/log"
+	h, in := hostRunning(t, options+" kafka.Kafka server.properties --override metric.reporters=a.Graphite --override graphite.login=hunter2 --override ssl.key.password=hunter2")
+	h.planExporter(in)
+	h.checkMonitoring(in, &in.findings)
+	noError(t, in.findings.Err())
+	expectEqual(t, in.plan.Derived[exporterListenerKey], "127.0.0.1:7071")
+	expectEqual(t, in.plan.Derived[exporterRulesKey], filepath.Join(filepath.Dir(h.File), "missing.yml"))
+	expectMentions(t, in.findings, "will stay closed", "Jolokia", "JMX on port 9999", "a.Graphite", "log files in /log")
+	expectMentions(t, h.takeoverReport(in.plan), "graphite.login=(hidden)")
+
+	t.Setenv("KAFKA_OPTS", options+" -Djavax.net.ssl.keyStorePassword=hunter2 -Da=b")
+	h.Origin.Takeover.JVM.OpenFiles = 2_000_000
+	dropIn, err := h.DropIn()
+	noError(t, err)
+	expectMentions(t, dropIn, "Environment=KAFKA_OPTS=-Da=b\n", "--override log.dirs="+strings.Join(h.logDirs(), ","), "LimitNOFILE=2000000", "WorkingDirectory=/\n")
+}
+
+func TestTakeoverIsVerified(t *testing.T) {
+	h, _ := hostRunning(t, "kafka.Kafka server.properties --override num.partitions=3 --override broker.rack=new")
+	h.record.Takeover = h.Origin.Takeover
+	v := &verification{Host: h, report: &compare.Report{}, ranWith: settingsOf("num.partitions=3 broker.rack=old")}
+	v.compareTakeover([]kmsg.DescribeConfigsResponseResourceConfig{{Name: "num.partitions", Value: new("1"), Source: kmsg.ConfigSourceDefaultConfig}})
+	expectEqual(t, len(v.report.Differences), 1)
+	expectMentions(t, v.report, "num.partitions: 3 at the source and 1", "broker.rack: was changed")
+}

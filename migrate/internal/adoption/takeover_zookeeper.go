@@ -1,0 +1,196 @@
+package adoption
+
+import (
+	"cmp"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/javaconf"
+	"github.com/barnabas-mq/barnabas/internal/takeover"
+)
+
+const (
+	zooKeeperLoginKey    = "zookeeper.sasl.jaas.config"
+	zooKeeperListenerKey = "zookeeper.listener"
+	// defaultTickTime is ZooKeeper's, in milliseconds. The zookeeper.properties that Kafka ships sets none.
+	defaultTickTime = "3000"
+)
+
+// zooKeeperPort is what the node's ZooKeeper port takes over from the server on this host. The settings
+// are copied, because on a broker's host that server's files belong to another user and package.
+type zooKeeperPort struct {
+	JVM      takeover.JVM      `json:"jvm,omitzero"`
+	Chosen   string            `json:"chosen,omitempty"` // --zoo-cfg
+	Settings map[string]string `json:"settings,omitempty"`
+	LeftOut  map[string]string `json:"leftOut,omitempty"` // the reasons, by key of zoo.cfg
+}
+
+func (z zooKeeperPort) keytab() string {
+	options, _ := javaconf.Options(z.Settings[zooKeeperLoginKey])
+	return options["keyTab"]
+}
+
+// planZooKeeperSettings derives settings from ZooKeeper's zoo.cfg, system properties and JAAS file. If
+// its process is unknown, those of the last step remain.
+func (h *Host) planZooKeeperSettings(in *inspection, running takeover.JVM) {
+	p := &in.plan
+	replacesServer := h.ZooKeeperOnly || p.Derived[zooKeeperListenerKey] != "" || h.ZooConfig != ""
+	if h.Config.ZooKeeperListen == "" || !replacesServer && h.record.ZooKeeperPort.Chosen == "" {
+		return
+	}
+	z := h.record.ZooKeeperPort
+	if running.Known() {
+		z.JVM = running
+	}
+	if h.ZooConfig != "" {
+		z.Chosen = absolute(h.ZooConfig)
+	}
+	if running.Known() || h.ZooConfig != "" || h.ZooKeeperOnly {
+		z = h.readZooKeeperPort(in, z)
+	}
+	if running.Known() && !h.ZooKeeperOnly {
+		in.findings.warnIfEdited(running)
+	}
+	if z.Chosen != "" && !z.JVM.Known() {
+		in.findings.warn("run this as root while it serves, or pass its users as --override "+zooKeeperLoginKey+"=MODULES",
+			"ZooKeeper's process cannot be inspected, so its JAAS file and system properties are not taken over")
+	}
+	p.ZooKeeperPort = z
+	maps.Copy(p.Derived, z.Settings)
+	_, err := h.Config.WithDefaults(z.Settings)
+	if err != nil {
+		in.findings.block("pass other values with --override", "the node cannot use ZooKeeper's settings (%v)", err)
+	}
+}
+
+// readZooKeeperPort returns earlier with its settings read again.
+func (h *Host) readZooKeeperPort(in *inspection, earlier zooKeeperPort) zooKeeperPort {
+	z := zooKeeperPort{JVM: earlier.JVM, Chosen: earlier.Chosen, LeftOut: map[string]string{}}
+	file := cmp.Or(z.Chosen, z.JVM.File)
+	entries := map[string]string{} // the node reads its own zoo.cfg at every start
+	if !h.ZooKeeperOnly {
+		values, err := readProperties(file)
+		if err != nil || len(values) == 0 {
+			in.findings.warn("run this as root, or pass --zoo-cfg", "%s cannot be read, so changes to ZooKeeper's settings are not taken over", file)
+			return earlier
+		}
+		entries = lowerKeys(values)
+	}
+	listener := clientAddress(entries, in.plan.Derived[zooKeeperListenerKey])
+	h.removeUnsupported(in, file, entries)
+	addSystemProperties(entries, z.JVM.System)
+	setDefault(entries, "ticktime", cmp.Or(h.Properties["ticktime"], defaultTickTime))
+	section := cmp.Or(entries["sasl.serverconfig"], h.Properties["sasl.serverconfig"], "Server")
+	for key, value := range entries {
+		switch {
+		case handledElsewhere.MatchString(key), key == "skipacl" && value != "yes": // ZooKeeper accepts no other value
+			delete(entries, key)
+		case h.isCustomProvider(key, value):
+			delete(entries, key)
+			in.findings.warn(providerRemedy, "ZooKeeper's authentication provider %s ends with its JVM", value)
+		}
+	}
+	settings, notes, err := h.Origin.TranslateZooCfg(entries)
+	if err != nil {
+		in.findings.block("", "ZooKeeper's settings cannot be taken over: %v", err)
+		return earlier
+	}
+	z.Settings = settings
+	for _, note := range notes {
+		z.LeftOut[note.Key] = note.Why
+	}
+	if listener != "" {
+		z.Settings[zooKeeperListenerKey] = listener
+	}
+	login, err := h.zooKeeperLogin(z.JVM, section)
+	if err != nil {
+		login = earlier.Settings[zooKeeperLoginKey]
+	}
+	if login != "" {
+		z.Settings[zooKeeperLoginKey] = login
+	} else if err != nil && !hasKey(h.Properties, zooKeeperLoginKey) {
+		in.findings.block("run this as root, or pass --override "+zooKeeperLoginKey+"=MODULES, which may be empty", "ZooKeeper's SASL users cannot be taken over (%v)", err)
+	}
+	return z
+}
+
+var (
+	// handledElsewhere matches the entries that describe ports, the ensemble, logging or the JAAS section.
+	handledElsewhere = regexp.MustCompile(`^(clientport(address)?|secureclientport|data(log)?dir|server\.\d+|sasl\.serverconfig|log\.(dir|file)|root\.logger|jmx\..*)$`)
+	// fileOnlyKey matches the keys for which ZooKeeper has no system property.
+	fileOnlyKey = regexp.MustCompile(`^(ticktime|m(in|ax)sessiontimeout|maxclientcnxns)$`)
+)
+
+// zooCfgKey returns the key of zoo.cfg that is equivalent to one of ZooKeeper's system properties.
+func zooCfgKey(property string) (key string, ok bool) {
+	key, prefixed := strings.CutPrefix(strings.ToLower(property), "zookeeper.")
+	return key, prefixed && !fileOnlyKey.MatchString(key) || property == "readonlymode.enabled"
+}
+
+// addSystemProperties lets zoo.cfg win, as ZooKeeper does.
+func addSystemProperties(entries, system map[string]string) {
+	for name, value := range system {
+		key, ok := zooCfgKey(name)
+		if ok {
+			setDefault(entries, key, value)
+		}
+	}
+}
+
+// clientAddress returns the address at which ZooKeeper binds the port of planned, or "" if it is unknown.
+func clientAddress(entries map[string]string, planned string) string {
+	_, port := splitAddress(planned)
+	inMemberList := slices.ContainsFunc(slices.Collect(maps.Values(entries)), func(value string) bool { return strings.Contains(value, ";") })
+	if entries["clientport"] != strconv.Itoa(port) || inMemberList || hasKey(entries, "dynamicconfigfile") {
+		return ""
+	}
+	return joinAddress(strings.Trim(entries["clientportaddress"], "[]"), port)
+}
+
+const providerRemedy = "move its clients to the sasl, x509, digest or ip scheme"
+
+func (h *Host) isCustomProvider(key, class string) bool {
+	if !strings.HasPrefix(key, "authprovider.") {
+		return false
+	}
+	_, _, err := h.Origin.TranslateZooCfg(map[string]string{key: class})
+	return err != nil
+}
+
+// removeUnsupported reports and removes the entries of a zoo.cfg whose clients would be locked out.
+func (h *Host) removeUnsupported(in *inspection, file string, entries map[string]string) {
+	const confirm = ", then pass a copy of the file without this key as --zoo-cfg"
+	report := in.findings.block
+	if in.plan.SharedEnsemble { // ZooKeeper keeps serving them
+		report = in.findings.warn
+	}
+	_, port := splitAddress(in.plan.Derived[zooKeeperListenerKey])
+	switch secure := entries["secureclientport"]; secure {
+	case "":
+	case strconv.Itoa(port):
+		in.findings.warn("give the broker ssl.keystore.location, and restrict the port with zookeeper.set.acl or zookeeper.sasl.required",
+			"the node serves only ZooKeeper's secureClientPort %s, with the broker's certificate, and accepts plaintext clients there too", secure)
+	default:
+		report("point its clients at the node's ZooKeeper port, which also serves TLS with the broker's ssl.* keys"+confirm,
+			"%s has secureClientPort=%s, which the node will not open", file, secure)
+	}
+	for _, key := range slices.Sorted(maps.Keys(entries)) {
+		if h.isCustomProvider(key, entries[key]) {
+			report(providerRemedy+confirm, "%s has the authentication provider %s, which the node cannot load", file, entries[key])
+			delete(entries, key)
+		}
+	}
+}
+
+// zooKeeperLogin returns the login modules of ZooKeeper's JAAS file, or "" if the node reads them itself.
+func (h *Host) zooKeeperLogin(j takeover.JVM, section string) (string, error) {
+	readByNode := h.ZooKeeperOnly || sameFile(j.JAAS(), h.Origin.Takeover.JAAS)
+	if j.JAAS() == "" || section == "Server" && readByNode {
+		return "", nil
+	}
+	jaas, err := javaconf.ReadJAAS(j.JAAS(), j.System)
+	return j.AbsoluteLogin(strings.Join(jaas[section], " ")), err
+}
