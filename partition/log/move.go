@@ -93,7 +93,7 @@ func (m *Move) End(work func(bytes int) error) error {
 		return err
 	}
 	for _, name := range copied {
-		if !slices.Contains(names, name) {
+		if _, inSource := slices.BinarySearch(names, name); !inSource {
 			if err := m.fs.Remove(filepath.Join(m.copy, name)); err != nil {
 				return err
 			}

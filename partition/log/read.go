@@ -333,6 +333,9 @@ type TimedOffset struct {
 func (l *Log) OffsetForTime(ts int64) (t TimedOffset, found bool, err error) {
 	return l.byTime(func(v *view) (TimedOffset, bool, error) {
 		for i := v.find(v.start); i <= len(v.sealed); i++ {
+			if i < len(v.sealed) && v.sealed[i].maxTS < ts {
+				continue // without reading its indexes
+			}
 			m, times, err := l.segmentTimes(v, i)
 			if err != nil {
 				return t, false, err
