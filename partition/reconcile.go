@@ -70,6 +70,15 @@ func (m *Manager) scan(v *state.View) {
 	close(m.ready)
 }
 
+// StartProgress says how far the logs have been opened before Ready, or returns "" if that is not under way.
+// It never blocks.
+func (m *Manager) StartProgress() string {
+	if task.Closed(m.ready) {
+		return ""
+	}
+	return m.dirs.DescribeProgress()
+}
+
 // affected lists the partitions that a batch of work concerns.
 func (m *Manager) affected(v *state.View, b *batch) []id.TopicPartition {
 	set := b.partitions

@@ -80,6 +80,7 @@ func (round *updateRound) run(ctx context.Context) {
 		}
 	}
 	round.end(round.idle...)
+	round.m.dirs.Progress.Plan(len(round.added))
 	for _, u := range round.added {
 		if ctx.Err() != nil {
 			return
@@ -123,6 +124,9 @@ func (round *updateRound) openAndClose(ctx context.Context, updates []*update) {
 		groups.Go(func() {
 			parallel.Each(updates, round.m.cfg.Workers, func(u *update) {
 				defer dir.TakeWorker()()
+				if isAdded := u.replica == nil; isAdded {
+					defer round.m.dirs.Progress.Opened()
+				}
 				round.apply(ctx, u)
 			})
 		})

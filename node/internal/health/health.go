@@ -170,6 +170,9 @@ func (hm *Monitor) notServingReasons() (why []console.Reason) {
 		say("raft", "the Raft leader is not acknowledging this broker's heartbeats%s", hm.unreachableVoters.Text())
 	}
 	if epoch == 0 {
+		if progress := hm.Parts.StartProgress(); progress != "" {
+			say("startup", "%s", progress)
+		}
 		say("registration", "this broker is not registered yet")
 	}
 	if !hm.Life.Serving.Load() {

@@ -45,6 +45,7 @@ type Journal struct {
 	unapplied   *unappliedFiles // shared by the journals of a broker
 	pastStartup atomic.Bool     // the first Replay has ended, or Detach was called
 	corrupt     atomic.Bool     // see FoundCorruption
+	progress    replayProgress
 	space       *cacheSpace
 
 	appended task.Signal // there was a small append

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
+	"sync/atomic"
 
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
@@ -23,6 +24,10 @@ func (j *Journal) Replay() error {
 		return nil
 	}
 	defer j.pastStartup.Store(true)
+	j.progress.done.Store(0)
+	j.progress.total.Store(0)
+	j.progress.running.Store(true)
+	defer j.progress.running.Store(false)
 	dir, err := j.FS.Stat(j.dir)
 	if err == nil {
 		err = j.findUnapplied()
@@ -53,6 +58,17 @@ func (j *Journal) Replay() error {
 	return nil
 }
 
+// replayProgress counts the entries of a Replay.
+type replayProgress struct {
+	running     atomic.Bool
+	done, total atomic.Int64
+}
+
+// ReplayProgress returns how many entries a running Replay has applied. total is 0 during its first pass.
+func (j *Journal) ReplayProgress() (done, total int64, running bool) {
+	return j.progress.done.Load(), j.progress.total.Load(), j.progress.running.Load()
+}
+
 // FoundCorruption reports whether a Replay may have missed committed entries.
 func (j *Journal) FoundCorruption() bool { return j.corrupt.Load() }
 
@@ -73,6 +89,7 @@ func (j *Journal) adopt(c *contents, dir vfs.FileID) {
 		j.active, j.spare = f, j.active
 	}
 	for id, stored := range c.runs {
+		j.progress.total.Add(int64(stored.entries))
 		r := &run{id: id, path: filepath.Join(j.dir, stored.path), extent: stored.extent, found: stored.entries}
 		j.runs[filepath.Dir(r.path)] = append(j.runs[filepath.Dir(r.path)], r)
 	}

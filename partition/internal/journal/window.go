@@ -128,13 +128,16 @@ func (w *window) shrinkTo(limit int64) {
 }
 
 func (w *window) write(step []*target) {
+	entries := 0
 	for _, t := range step {
+		entries += len(t.pending)
 		data := t.data.join()
 		for i, e := range t.pending {
 			t.pending[i].data, data = data[:e.size], data[e.size:]
 		}
 	}
 	w.j.writeStep(step)
+	w.j.progress.done.Add(int64(entries))
 	w.free(step)
 }
 

@@ -44,6 +44,8 @@ type Set struct {
 	Ends   *Checkpoint // set by Open
 	Events Events      // set before Open
 
+	Progress Progress
+
 	env     *env.Env
 	placing sync.Mutex
 }
