@@ -11,7 +11,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/log"
-	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
 // DirSurvey describes one of Kafka's log directories.
@@ -25,6 +24,7 @@ type DirSurvey struct {
 	NeededBytes  int64    `json:"neededBytes"`
 	PendingBytes int64    `json:"pendingBytes"`
 	NeededFiles  int64    `json:"neededFiles"`
+	LinkingSaves int64    `json:"linkingSaves,omitempty"`
 }
 
 // ReplicaSurvey describes one of Kafka's replicas.
@@ -41,6 +41,8 @@ type ReplicaSurvey struct {
 	PendingBytes int64 `json:"pendingBytes"`
 	NeededBytes  int64 `json:"neededBytes"`
 	NeededFiles  int64 `json:"neededFiles"`
+	// LinkingSaves is the part of NeededBytes that an import with Dir.LinkOld does not need.
+	LinkingSaves int64 `json:"linkingSaves,omitempty"`
 	// Elsewhere reports that the replica is on another file system than the target.
 	Elsewhere bool `json:"elsewhere,omitempty"`
 }
@@ -55,8 +57,8 @@ const (
 
 var errSampled = errors.New("sample complete")
 
-// Survey estimates the work of importing a log directory from the first entries of each segment. It
-// writes nothing. include is as in Options.
+// Survey estimates the work of importing a log directory from samples of each segment. It writes
+// nothing, and its result does not depend on Dir.LinkOld. include is as in Options.
 func Survey(ctx context.Context, dir Dir, include func(id.TopicPartition) bool) (DirSurvey, error) {
 	survey := DirSurvey{Source: dir.Source}
 	replicas, ignored, err := dir.listSource()
@@ -89,6 +91,7 @@ func Survey(ctx context.Context, dir Dir, include func(id.TopicPartition) bool) 
 		survey.Replicas = append(survey.Replicas, replica)
 		survey.Bytes += replica.Bytes
 		survey.NeededBytes += replica.NeededBytes
+		survey.LinkingSaves += replica.LinkingSaves
 		survey.NeededFiles += replica.NeededFiles
 		survey.PendingBytes += replica.PendingBytes
 	}
@@ -117,52 +120,42 @@ func (s *surveyor) replica(tp id.TopicPartition, path string) (ReplicaSurvey, er
 	result.TopicID, _ = log.ReadMetadata(vfs.OS(), path) // Kafka writes it since 2.8
 	imported := s.imported[tp].byBase()
 	for _, segment := range segments {
-		size, growth, formats, err := s.sample(segment, s.checkpoints.intactTo(tp))
+		sample, err := s.sample(segment, s.checkpoints.intactTo(tp))
 		if err != nil {
 			return result, err
 		}
-		result.Bytes += size
-		result.Formats = append(result.Formats, formats...)
+		result.Bytes += sample.size
+		result.Formats = append(result.Formats, sample.formats...)
 		if isInternal(tp.Topic) {
 			continue
 		}
-		copied := result.Elsewhere || !segment.linkable() || !slices.Equal(formats, []int{2})
-		if earlier, ok := imported[segment.base]; ok && earlier.isPrefixOf(segment) {
-			size, copied = max(0, size-earlier.Cursor.Position), true
-		} else {
-			result.NeededBytes += segmentOverhead
-			result.NeededFiles += segmentFiles
+		earlier, ok := imported[segment.base]
+		if ok && earlier.isPrefixOf(segment) {
+			sample.size = max(0, sample.size-earlier.Cursor.Position)
+			result.PendingBytes += sample.size
+			result.NeededBytes += sample.convertedBytes() + sample.convertedBytes()/indexRatio
+			continue
 		}
-		converted := int64(float64(size) * growth)
-		result.PendingBytes += size
-		result.NeededBytes += converted / indexRatio
-		if copied {
-			result.NeededBytes += converted
+		if sample.hasOld() {
+			s.refine(&sample, segment, len(segments))
 		}
+		result.PendingBytes += sample.size
+		result.NeededFiles += segmentFiles
+		result.NeededBytes += sample.indexBytes(segment)
+		linkable := !result.Elsewhere && segment.linkable()
+		if !linkable || sample.hasOld() {
+			result.NeededBytes += wholeBlocks(sample.convertedBytes())
+		}
+		if linkable && sample.hasOld() {
+			result.LinkingSaves += wholeBlocks(sample.convertedBytes()) - sample.positionMapBytes()
+		}
+	}
+	if len(imported) == 0 && !isInternal(tp.Topic) {
+		result.NeededBytes += replicaOverhead
 	}
 	slices.Sort(result.Formats)
 	result.Formats = slices.Compact(result.Formats)
 	return result, nil
-}
-
-// sample returns the size of a segment without preallocated space, the factor by which conversion
-// changes it, and the formats seen.
-func (s *surveyor) sample(segment sourceSegment, intactTo id.Offset) (size int64, growth float64, formats []int, err error) {
-	var stored, converted int64
-	err = s.reader.each(segment, intactTo, func(b record.Batch) error {
-		if magic := int(s.reader.magic); !slices.Contains(formats, magic) {
-			formats = append(formats, magic)
-		}
-		if stored, converted = s.reader.Position, converted+int64(len(b)); stored >= surveySampleBytes {
-			return errSampled
-		}
-		return nil
-	})
-	size, growth = stored, float64(max(converted, 1))/float64(max(stored, 1))
-	if errors.Is(err, errSampled) || errors.Is(err, errChanged) {
-		size, err = usedBytes(segment), nil
-	}
-	return size, growth, formats, err
 }
 
 // usedBytes estimates where the zeros begin with which log.preallocate fills the active segment.
