@@ -127,14 +127,14 @@ func (d *digests) from(offset id.Offset) (uint64, error) {
 		return sum, err
 	}
 	segment := sourceSegment{path: filepath.Join(d.dir, segmentName(p.Base, ".log")), base: p.Base, next: p.End}
-	f, info, err := openSegment(segment)
+	f, size, err := openImported(segment.path)
 	if err != nil {
 		return 0, err
 	}
 	defer func() { _ = f.Close() }()
 	r := newReader()
 	r.readAhead = sampleInterval
-	r.reset(segment, f, info.Size(), cursor{Position: s.position, Offset: s.offset}, 0)
+	r.reset(segment, f, size, cursor{Position: s.position, Offset: s.offset}, 0)
 	for {
 		b, err := r.next()
 		if b == nil || b.LastOffset() >= offset {

@@ -9,7 +9,8 @@
 //
 // An import reads a source (Kafka's log directory) and writes a target, whose manifest records the
 // progress. A sealed segment, meaning any but the active one, is hard-linked if it needs no
-// conversion. Otherwise it is copied into one or more target segments, called parts. A digest is a
+// conversion, or if Dir.LinkOld leaves the conversion to the broker. Otherwise it is copied. It
+// becomes one target segment, or several if it exceeds their limits, called parts. A digest is a
 // sum of batch hashes, by which replicas on different hosts are compared. Salvaging skips the
 // invalid batches of a segment that the operator has named.
 //

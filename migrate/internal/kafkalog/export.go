@@ -47,6 +47,9 @@ type ExportReplica struct {
 	TopicID   id.TopicID
 	Path      string // empty if the broker has no log of it yet
 	Format    Format
+	// Adopted, unless empty, is where Kafka had the replica. Segments there that still have the same
+	// records are linked instead of converted back.
+	Adopted string
 	// Leader, unless nil, limits the export to the records that the leader has too.
 	Leader *Position
 	// Fetch, unless nil, reads the Leader's log. The export then has all of the leader's records.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -71,7 +72,11 @@ func (l *StoppedLog) Chunk(from Place) (c Chunk, err error) {
 }
 
 func (l *StoppedLog) chunkOf(s sourceSegment, from Place) (c Chunk, err error) {
-	f, info, err := openSegment(s)
+	info, err := os.Stat(s.path)
+	if err != nil {
+		return c, err
+	}
+	f, size, err := openImported(s.path)
 	if err != nil {
 		return c, err
 	}
@@ -80,7 +85,7 @@ func (l *StoppedLog) chunkOf(s sourceSegment, from Place) (c Chunk, err error) {
 	if from.Segment == s.base && from.Position > 0 {
 		at = cursor{Offset: from.Offset, Position: from.Position}
 	}
-	r.reset(s, f, info.Size(), at, l.End)
+	r.reset(s, f, size, at, l.End)
 	for len(c.Batches) < chunkBytes && r.Offset < l.End {
 		b, err := r.next()
 		if b == nil {

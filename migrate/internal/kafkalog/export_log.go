@@ -24,6 +24,8 @@ type logExport struct {
 	buffer  []byte
 	result  Exported
 	ownEnd  id.Offset // where the replica's own batches end, and those of the leader begin
+	// original, unless nil, has the current segment's remaining batches as Kafka stored them.
+	original *originalSegment
 
 	// For formats without transactions: the transactions whose records are left out, by producer ID.
 	aborted   map[int64][]abortedTransaction
@@ -67,12 +69,14 @@ func (e *logExport) replica(ctx context.Context, r ExportReplica, progress *mete
 		progress.advance(int64(len(b)))
 		if segment != current {
 			current = segment
-			if err := e.writer.roll(e.segmentBase(segment), filepath.Join(r.Path, own.files[segment]), e.format.Magic == 2 && segment != active); err != nil {
+			err := e.beginSegment(r, segment, own.files[segment], segment == active, b)
+			if err != nil {
 				return err
 			}
 		}
-		return e.add(b)
+		return e.addOwn(b)
 	})
+	e.closeOriginal()
 	if err == nil {
 		err = e.catchUp(ctx, r)
 	}

@@ -120,9 +120,12 @@ func (w *kafkaWriter) appendBatch(b record.Batch) error {
 // and timestamp the largest of all.
 func (w *kafkaWriter) append(entries []byte, first, indexed id.Offset, timestamp int64) error {
 	if w.segment.size+int64(len(entries)) > math.MaxInt32 {
-		if err := w.roll(first, w.segment.source, false); err != nil {
+		modTime := w.segment.modTime
+		err := w.roll(first, "", false)
+		if err != nil {
 			return err
 		}
+		w.segment.modTime = modTime
 	}
 	s := w.segment
 	if timestamp > s.maxTimestamp {

@@ -21,6 +21,9 @@ type Dir struct {
 	Source, Target string
 	// Corrupt names the segments whose invalid batches are left out, as SegmentKey does.
 	Corrupt []string
+	// LinkOld links sealed segments in message format v0 or v1 instead of copying them. The broker
+	// then converts them whenever it reads them.
+	LinkOld bool
 }
 
 // listSource is listLogDir without the directory that contains the target, which may be named like

@@ -123,7 +123,7 @@ func (r *replicaImport) keepReusable(sources []sourceSegment) (kept []segmentSta
 	}
 	imported, needed := r.target.state(r.tp).byBase(), map[string]bool{}
 	for _, source := range sources {
-		if s, ok := imported[source.base]; ok && !s.Synthetic && r.filesIntact(&s, source, names) && s.isPrefixOf(source) {
+		if s, ok := imported[source.base]; ok && !s.Synthetic && !r.replacesCopy(&s, source) && r.filesIntact(&s, source, names) && s.isPrefixOf(source) {
 			kept = append(kept, s)
 			for _, p := range s.Parts {
 				for _, name := range s.ownFiles(p) {
@@ -161,24 +161,40 @@ func (r *replicaImport) filesIntact(s *segmentState, source sourceSegment, names
 			}
 		}
 		if s.Linked {
-			return s.sameFile(source)
+			continue
 		}
 		if info, err := os.Stat(r.logPath(p.Base)); err != nil || info.Size() < p.Size || platform.HardLinked(info) {
+			return false
+		}
+	}
+	return !s.Linked || s.sameFile(source)
+}
+
+// relink reports whether it has linked a segment that an earlier run indexed.
+func (r *replicaImport) relink(source sourceSegment, indexed *segmentState) bool {
+	if !r.linkParts(source, indexed) {
+		return false
+	}
+	r.stats.LinkedBytes += source.info.Size()
+	f, err := r.target.fs.Open(r.logPath(source.base))
+	return err == nil && errors.Join(f.Sync(), f.Close(), r.target.fs.SyncDir(r.dir)) == nil
+}
+
+// linkParts reports whether it has made the .log file of each part a link to the source.
+func (r *replicaImport) linkParts(source sourceSegment, s *segmentState) bool {
+	for _, p := range s.Parts {
+		linked := source.linkAs(r.logPath(p.Base))
+		if !linked {
 			return false
 		}
 	}
 	return true
 }
 
-// relink reports whether it has linked a segment that an earlier run indexed.
-func (r *replicaImport) relink(source sourceSegment) bool {
-	path := r.logPath(source.base)
-	if !source.linkAs(path) {
-		return false
-	}
-	r.stats.LinkedBytes += source.info.Size()
-	f, err := r.target.fs.Open(path)
-	return err == nil && errors.Join(f.Sync(), f.Close(), r.target.fs.SyncDir(r.dir)) == nil
+// replacesCopy reports whether Prepare frees the space of a converted copy that was made before
+// Dir.LinkOld was set. Finish keeps it, because indexing the segment again would add to the downtime.
+func (r *replicaImport) replacesCopy(s *segmentState, source sourceSegment) bool {
+	return r.target.LinkOld && !r.run.final && !s.LinkOld && s.EpochlessTo > 0 && source.linkable()
 }
 
 func (r *replicaImport) logPath(base id.Offset) string {
@@ -192,8 +208,11 @@ func (r *replicaImport) updateSegment(source sourceSegment, predecessor, reusabl
 	if reusable != nil && predecessor != nil && !slices.Equal(reusable.Parts[0].OpenBefore, predecessor.lastPart().OpenAfter) {
 		reusable = nil // compaction has changed which transactions are open where this segment begins
 	}
-	if reusable != nil && reusable.Linked && r.run.final && !r.relink(source) {
-		reusable = nil // Prepare only indexed the segment, and Finish cannot link it
+	if reusable != nil && reusable.Linked && r.run.final { // Prepare only indexed the segment
+		linked := r.relink(source, reusable)
+		if !linked {
+			reusable = nil
+		}
 	}
 	if reusable != nil {
 		r.run.meter.advance(reusable.Cursor.Position)
@@ -213,7 +232,7 @@ func (r *replicaImport) updateSegment(source sourceSegment, predecessor, reusabl
 	if reusable != nil {
 		err = s.resume(*reusable)
 	} else if err = s.link(predecessor); errors.Is(err, errMustCopy) {
-		err = s.importAll(predecessor, false)
+		err = s.importAll(predecessor, asCopy)
 	}
 	return s.state, true, err
 }

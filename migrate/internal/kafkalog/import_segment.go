@@ -24,6 +24,8 @@ type segmentImport struct {
 	segment sourceSegment
 	input   *os.File
 	state   segmentState
+	// mapped means that the segment is linked with a position map, and sawOld that it needs one.
+	mapped, sawOld bool
 
 	// The part being written.
 	base     id.Offset
@@ -40,16 +42,34 @@ func (s *segmentImport) link(previous *segmentState) error {
 	}
 	var prefix [entryPrefixSize]byte
 	n, _ := s.input.ReadAt(prefix[:], 0) // copying reports read errors
-	if _, magic, err := record.Peek(prefix[:n]); err != nil || magic != 2 {
+	_, magic, err := record.Peek(prefix[:n])
+	if err != nil {
 		return errMustCopy
 	}
-	return s.importAll(previous, true)
+	err = errMustCopy
+	if magic == 2 {
+		err = s.importAll(previous, asLink)
+	}
+	if errors.Is(err, errMustCopy) && s.target.LinkOld {
+		err = s.importAll(previous, asMappedLink)
+	}
+	return err
 }
 
-func (s *segmentImport) importAll(previous *segmentState, linked bool) error {
+// importMethod says how a segment's records get into the target.
+type importMethod int
+
+const (
+	asCopy importMethod = iota
+	asLink
+	asMappedLink
+)
+
+func (s *segmentImport) importAll(previous *segmentState, method importMethod) error {
 	s.abandon()
+	s.mapped = method == asMappedLink
 	base := s.segment.base
-	s.state = segmentState{Base: base, Cursor: cursor{Offset: base}, Linked: linked, Inode: platform.InodeOf(s.segment.info).Number,
+	s.state = segmentState{Base: base, Cursor: cursor{Offset: base}, Linked: method != asCopy, LinkOld: s.target.LinkOld, Inode: platform.InodeOf(s.segment.info).Number,
 		Salvaged: s.segment.salvage, MaxProducerID: record.NoProducer, MaxCoordinatorEpoch: -1}
 	var before *log.ImportedSegment
 	if previous != nil {
@@ -155,7 +175,7 @@ func (s *segmentImport) importRest() error {
 		}
 	}
 	if s.state.Linked {
-		if r.Position < size {
+		if r.Position < size || s.mapped && !s.sawOld {
 			return errMustCopy
 		}
 		s.stats.LinkedBytes += size
@@ -167,7 +187,9 @@ func (s *segmentImport) importRest() error {
 
 func (s *segmentImport) add(b record.Batch, hasEpoch bool) error {
 	fits := s.importer.Fits(b)
-	if s.state.Linked && (!fits || !hasEpoch) {
+	usableAsStored := fits && hasEpoch
+	usableWithMap := s.mapped && (fits || s.state.Covered > 0) // an empty part has no map
+	if s.state.Linked && !usableAsStored && !usableWithMap {
 		return errMustCopy
 	}
 	if !fits {
@@ -178,7 +200,12 @@ func (s *segmentImport) add(b record.Batch, hasEpoch bool) error {
 			return err
 		}
 	}
-	s.importer.Add(b)
+	if s.mapped {
+		s.sawOld = s.sawOld || s.reader.magic < 2
+		s.importer.AddMapped(b, s.reader.LastPosition, s.reader.Position, s.reader.size)
+	} else {
+		s.importer.Add(b)
+	}
 	s.digest.add(b)
 	s.state.Covered += b.LastOffset() + 1 - b.BaseOffset()
 	s.state.MaxProducerID = max(s.state.MaxProducerID, b.ProducerID())

@@ -41,12 +41,13 @@ func (k *fakeBroker) killedPrepare(reports int) {
 // Random appends, rolls, truncations and compactions of a fake Kafka's log are interleaved with
 // complete and killed imports. The final import must match that log.
 func TestImportFollowsAChangingLog(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range uint64(28) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			rng, k := rand.New(rand.NewPCG(seed, 1)), newBroker(t, int8(seed%3))
 			killed := false
 			for step := range 60 {
+				k.LinkOld = seed >= 20 && step >= 20*int(seed%2)
 				sealed := len(k.segments) - 1
 				switch op := rng.IntN(16); {
 				case op < 3:

@@ -43,6 +43,7 @@ type segmentState struct {
 	Cursor    cursor    // how far the source has been imported
 	ModTime   int64     // of the source, in nanoseconds
 	Linked    bool      // the .log file is the source's; Finish links it
+	LinkOld   bool      // Dir.LinkOld when the segment was first imported
 	Inode     uint64    // of the source
 	Salvaged  bool      // invalid batches were skipped
 	Covered   id.Offset // number of offsets that the imported batches span

@@ -10,6 +10,8 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
@@ -140,6 +142,19 @@ func openSegment(s sourceSegment) (*os.File, fs.FileInfo, error) {
 		return nil, nil, errors.Join(err, f.Close())
 	}
 	return f, info, nil
+}
+
+// openImported opens a segment of a barnabas log as the broker reads it, and returns that size.
+func openImported(path string) (vfs.File, int64, error) {
+	f, err := log.OpenSegment(vfs.OS(), path)
+	if err != nil {
+		return nil, 0, err
+	}
+	size, err := f.Size()
+	if err != nil {
+		return nil, 0, errors.Join(err, f.Close())
+	}
+	return f, size, nil
 }
 
 // next returns the next batch, valid until the following call, or nil at the end of the segment. A

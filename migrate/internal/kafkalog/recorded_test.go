@@ -16,7 +16,11 @@ import (
 // testdata/kafka-logs.zip holds log directories that four Kafka releases wrote for
 // integration/migration. For each replica, testdata/consumed.txt has the number and the hash of the
 // records that franz-go consumed from that release.
-func TestLogsWrittenByKafka(t *testing.T) {
+func TestLogsWrittenByKafka(t *testing.T) { importRecordedLogs(t, false) }
+
+func TestLogsWrittenByKafkaWithLinks(t *testing.T) { importRecordedLogs(t, true) }
+
+func importRecordedLogs(t *testing.T, linkOld bool) {
 	archive, err := zip.OpenReader("testdata/kafka-logs.zip")
 	check(t, err)
 	root := t.TempDir()
@@ -28,11 +32,14 @@ func TestLogsWrittenByKafka(t *testing.T) {
 	for line := range strings.Lines(string(consumed)) {
 		fields := strings.SplitN(strings.TrimSpace(line), " ", 3)
 		release, name, want := fields[0], fields[1], fields[2]
+		if linkOld && !strings.HasPrefix(release, "0.") {
+			continue
+		}
 		t.Run(release+"/"+name, func(t *testing.T) {
 			sources, err := filepath.Glob(filepath.Join(root, release, "*", name))
 			check(t, err)
 			tp, _ := parseReplicaName(name)
-			dir, back := Dir{Source: filepath.Dir(sources[0]), Target: t.TempDir()}, t.TempDir()
+			dir, back := Dir{Source: filepath.Dir(sources[0]), Target: t.TempDir(), LinkOld: linkOld}, t.TempDir()
 			_, _, err = Finish(t.Context(), []Dir{dir}, map[string]id.TopicID{tp.Topic: eventsID}, Options{})
 			check(t, err)
 			imported := filepath.Join(dir.Target, name)

@@ -53,7 +53,7 @@ func (result *Rehearsal) Rehearse(ctx context.Context, dir Dir, scratch string, 
 	}
 	worker := &importWorker{reader: newReader(), output: bufio.NewWriter(nil)}
 	for _, tp := range partitions {
-		disposable := &target{Dir: Dir{t.Source, scratch, t.Corrupt}, fs: t.fs, manifest: manifest{}}
+		disposable := &target{Dir: Dir{Source: t.Source, Target: scratch, Corrupt: t.Corrupt}, fs: t.fs, manifest: manifest{}}
 		r := &replicaImport{importWorker: worker, run: run, target: disposable, tp: tp, source: sources[tp], dir: disposable.replicaDir(tp), checkpoints: checkpoints}
 		err := r.rehearse(ctx, t, result)
 		if ctx.Err() != nil {
@@ -121,7 +121,8 @@ func (r *replicaImport) copyFrom(prepared *target) (state replicaState, err erro
 	active := segments[len(segments)-1].lastPart().Files()[0]
 	for _, s := range segments {
 		i, found := slices.BinarySearchFunc(sources, s.Base, func(s sourceSegment, base id.Offset) int { return cmp.Compare(s.base, base) })
-		if s.Linked && !(found && s.sameFile(sources[i]) && sources[i].linkAs(r.logPath(s.Base))) {
+		available := !s.Linked || found && s.sameFile(sources[i]) && r.linkParts(sources[i], &s)
+		if !available {
 			continue
 		}
 		state.Segments = append(state.Segments, s)
