@@ -39,6 +39,8 @@ type ImportedSegment struct {
 	OpenBefore, OpenAfter []int64
 	// MapHeader is the header of the segment's position map, or empty if it has none.
 	MapHeader []byte
+	// Growth is the number of bytes that conversion has added to a copy. The caller sets it for CompleteImport.
+	Growth int64
 }
 
 // Files returns the names of the segment's files, the .log file first.
@@ -255,7 +257,7 @@ func (il *ImportedLog) compaction() (to id.Offset, betweenSegments bool) {
 // CompletesImport reports whether a file of this name may remain from an earlier CompleteImport, which
 // saves the next one from creating it.
 func CompletesImport(name string) bool {
-	return name == metadataFile || name == epochsFile || name == checkpointFile
+	return name == metadataFile || name == epochsFile || name == checkpointFile || name == growthFile
 }
 
 // updateImported gives a file this content, unless it has it already.
@@ -327,6 +329,10 @@ func (c *Closing) CompleteImport(dir string, il ImportedLog) ([]OpenTransaction,
 	}
 	clean := checkpoint{start: v.start, recovery: v.end, clean: true, activeBase: last.Base, activeSize: last.Size, epochs: sumOfEpochs(v.epochs)}
 	if err := errors.Join(l.files.updateImported(epochsFile, encodeEpochs(v.epochs)), l.files.updateImported(checkpointFile, clean.encode())); err != nil {
+		return nil, err
+	}
+	err = l.files.writeGrowth(il.Segments)
+	if err != nil {
 		return nil, err
 	}
 	if stored, err := ReadMetadata(c.fs, dir); err != nil || stored != il.TopicID {

@@ -64,9 +64,24 @@ type part struct {
 
 func (s *segmentState) lastPart() *part { return &s.Parts[len(s.Parts)-1] }
 
+// growthOf returns a part's share of the bytes that conversion has added to a copy.
+func (s *segmentState) growthOf(p part) int64 {
+	var size int64
+	for i := range s.Parts {
+		size += s.Parts[i].Size
+	}
+	if s.Linked || s.Synthetic || size <= s.Cursor.Position {
+		return 0
+	}
+	return int64(float64(p.Size) / float64(size) * float64(size-s.Cursor.Position))
+}
+
 func (r replicaState) parts() (parts []part) {
 	for _, s := range r.Segments {
-		parts = append(parts, s.Parts...)
+		for _, p := range s.Parts {
+			p.Growth = s.growthOf(p)
+			parts = append(parts, p)
+		}
 	}
 	return parts
 }

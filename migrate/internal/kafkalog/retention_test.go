@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
 func TestPreviewRetention(t *testing.T) {
@@ -39,6 +41,25 @@ func TestPreviewRetention(t *testing.T) {
 		check(t, PreviewRetention(t.Context(), k.Dir, map[id.TopicPartition]Retention{events: c.limit}, now, expired))
 		if want := (Expired{c.segments, int64(c.segments * len(k.active().bytes())), c.early}); expired["events"] != want {
 			t.Errorf("%s: got %+v, want %+v", name, expired, want)
+		}
+	}
+}
+
+func TestRetentionCountsKafkasSizes(t *testing.T) {
+	for _, linkOld := range []bool{false, true} {
+		k := newOldBroker(t, 0, record.None)
+		k.LinkOld = linkOld
+		k.prepare()
+		k.produce(10)
+		k.finish()
+		l := openLog(t, k.imported())
+		segments, err := l.Segments()
+		check(t, err)
+		check(t, log.DiscountConversion(l, segments))
+		for i, s := range k.segments {
+			if want := int64(len(s.bytes())); segments[i].Size != want {
+				t.Errorf("LinkOld %t: segment %d counts as %d bytes, want %d", linkOld, s.base, segments[i].Size, want)
+			}
 		}
 	}
 }

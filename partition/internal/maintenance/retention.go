@@ -257,6 +257,9 @@ func (j *Jobs) expired(snapshot replica.Snapshot, conf *replica.TopicConfig, now
 	}
 	//plant:deleted-above hw++
 	segments, err := j.segments(l)
+	if err == nil && conf.RetentionBytes >= 0 {
+		err = log.DiscountConversion(l, segments)
+	}
 	if err != nil {
 		return Expired{}, now, r.CheckError("list segments", l, err)
 	}
