@@ -55,7 +55,11 @@ func (h *Host) CheckFor(ctx context.Context, o SwitchOptions) (*CheckReport, err
 		}
 		surveys = append(surveys, survey)
 	}
-	pending := r.addSurveys(surveys, newSpaceBudget(kafkalog.WhileServing))
+	budget := newSpaceBudget(kafkalog.WhileServing)
+	r.LinksOldSegments = budget.planLinks(surveys, h.mustLink())
+	pending := r.addSurveys(surveys, budget)
+	r.forecastSpace(measureWrites(ctx, r.Dirs))
+	r.warnOfCompaction(surveys, budget, h.compactedTopics(in))
 	if len(surveys) == len(h.disks) { // otherwise the cause has been reported
 		r.Expired = h.previewRetention(ctx, in, &r.Findings)
 	}
@@ -155,7 +159,7 @@ func (r *CheckReport) addSurveys(surveys []kafkalog.DirSurvey, budget *spaceBudg
 	for _, s := range surveys {
 		pending += s.PendingBytes
 		free, _ := budget.available(s.Source)
-		r.Dirs = append(r.Dirs, DirSpace{s.Source, s.Bytes, s.NeededBytes, free})
+		r.Dirs = append(r.Dirs, DirSpace{Path: s.Source, Bytes: s.Bytes, NeededBytes: s.NeededBytes, FreeBytes: free, LinkingSavesBytes: s.LinkingSaves})
 		if err := budget.take(s.Source, s.NeededBytes, s.NeededFiles); err != nil {
 			r.Findings.block("", "%v", err)
 		}
@@ -208,7 +212,11 @@ func (h *Host) remainingSteps(ctx context.Context, p plan, canSwitch bool) (step
 			secret = " --secret-file secret"
 			add([]string{"one host"}, "openssl rand -hex 16 > secret, and copy the file to the others")
 		}
-		run("migrate prepare", secret+withoutFlags(p.Without)+strings.Join(append([]string{""}, p.ExcludedTopics...), " --exclude-topic "))
+		link := ""
+		if h.LinkOldSegments {
+			link = " --link-old-segments"
+		}
+		run("migrate prepare", secret+link+withoutFlags(p.Without)+strings.Join(append([]string{""}, p.ExcludedTopics...), " --exclude-topic "))
 		if canSwitch {
 			run("migrate switch", ", on all hosts at the same time")
 			run("migrate finish", ", once you no longer need a rollback")

@@ -32,6 +32,8 @@ type CheckReport struct {
 	KeptDefaults     []kafkameta.Default  `json:"keptDefaults,omitempty"`
 	Logs             map[string]TopicLogs `json:"logs"`
 	Dirs             []DirSpace           `json:"logDirs,omitempty"`
+	// LinksOldSegments means that sealed segments in message formats 0 and 1 are linked instead of copied.
+	LinksOldSegments bool `json:"linksOldSegments,omitempty"`
 	// MetadataBytes and ZnodeBytes count towards max.metadata.bytes and zookeeper.max.bytes. IdleGroups
 	// have been unused for a year. All three cover ZooKeeper and what this broker coordinates.
 	MetadataBytes int64 `json:"metadataBytes"`
@@ -63,6 +65,12 @@ type DirSpace struct {
 	Bytes       int64  `json:"bytes"`
 	NeededBytes int64  `json:"neededBytes"`
 	FreeBytes   int64  `json:"freeBytes"`
+	// LinkingSavesBytes is how much less links to old-format segments need than copies.
+	LinkingSavesBytes int64 `json:"linkingSavesBytes,omitempty"`
+	// WriteBytesPerSecond is Kafka's present rate on the whole file system, and LastsSeconds the time in
+	// which that uses the free space that the import leaves. Each is 0 if it is unknown.
+	WriteBytesPerSecond int64 `json:"writeBytesPerSecond,omitempty"`
+	LastsSeconds        int64 `json:"lastsSeconds,omitempty"`
 }
 
 // Step is an action to complete on all its hosts before the next.
@@ -114,6 +122,7 @@ func (r *CheckReport) printBroker(w io.Writer) {
 			free = ", " + FormatBytes(d.FreeBytes) + " free"
 		}
 		fmt.Fprintf(w, "disk\t%s: %s of logs, %s more needed%s\n", d.Path, FormatBytes(d.Bytes), FormatBytes(d.NeededBytes), free)
+		r.printForecast(w, d)
 	}
 	if r.Expired != nil {
 		fmt.Fprintf(w, "retention\tthe first pass deletes %s\n", describeExpired(r.Expired))

@@ -72,6 +72,8 @@ type Options struct {
 	Overrides map[string]string
 	// ExcludedTopics and CorruptSegments replace the remembered lists unless they are nil.
 	ExcludedTopics, CorruptSegments []string
+	// LinkOldSegments links sealed segments in message formats 0 and 1 even if copies would fit.
+	LinkOldSegments bool
 
 	ZooKeeperFiles []string
 	Without        []id.BrokerID // permanently lost brokers, sorted
@@ -88,7 +90,7 @@ func (s *Site) dirsOf(p plan) (dirs []kafkalog.Dir) {
 		return nil
 	}
 	for _, d := range s.disks {
-		dirs = append(dirs, kafkalog.Dir{Source: d.source, Target: d.work(importDir), Corrupt: p.CorruptSegments})
+		dirs = append(dirs, kafkalog.Dir{Source: d.source, Target: d.work(importDir), Corrupt: p.CorruptSegments, LinkOld: p.LinksOldSegments})
 	}
 	return dirs
 }

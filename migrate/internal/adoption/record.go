@@ -38,6 +38,8 @@ const (
 	// overridesVersion marks a record with HasOverridesFile. Release 0.6.0 must refuse it, because it
 	// would start without those settings and might delete records.
 	overridesVersion = 2
+	// linkedVersion marks a record with LinksOldSegments. Release 0.6.0 cannot read such segments.
+	linkedVersion = 3
 )
 
 // record is the persistent state of a host's migration.
@@ -75,6 +77,8 @@ type plan struct {
 	ExcludedTopics []string `json:"excludedTopics,omitempty"`
 	// CorruptSegments are imported without their invalid batches. Each is TOPIC-PARTITION/FILE.
 	CorruptSegments []string `json:"corruptSegments,omitempty"`
+	// LinksOldSegments is kafkalog.Dir.LinkOld.
+	LinksOldSegments bool `json:"linksOldSegments,omitempty"`
 
 	Secret    string            `json:"secret,omitempty"`
 	Overrides map[string]string `json:"overrides,omitempty"`
@@ -102,7 +106,7 @@ func (s *Site) load() error {
 		return fmt.Errorf("%w: run barnabas as the user that ran Kafka, or change the owner of %s recursively", err, s.disks[0].source)
 	case err != nil:
 		return fmt.Errorf("cannot read the state of the migration: %w", err)
-	case r.Version != recordVersion && r.Version != overridesVersion:
+	case r.Version != recordVersion && r.Version != overridesVersion && r.Version != linkedVersion:
 		return fmt.Errorf("%s has version %d: use the barnabas release that wrote it", s.file(recordFile), r.Version)
 	}
 	if r.Provisional && (r.Phase == adopted || r.Phase == started) && s.gate().Aborted() {
@@ -117,6 +121,9 @@ func (s *Site) enter(p phase) error {
 	s.record.Version, s.record.Phase = recordVersion, p
 	if s.record.HasOverridesFile {
 		s.record.Version = overridesVersion
+	}
+	if s.record.LinksOldSegments {
+		s.record.Version = linkedVersion
 	}
 	return writeJSON(s.file(recordFile), s.record)
 }

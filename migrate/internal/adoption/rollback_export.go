@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 	"syscall"
 
@@ -129,7 +130,8 @@ func (h *Host) localReplicas(view *state.View) ([][]kafkalog.ExportReplica, erro
 				return nil, fmt.Errorf("both %s and %s exist: start barnabas and let the move between disks complete", other, path)
 			}
 			seen[partitionName(tp)] = path
-			replicas[i] = append(replicas[i], kafkalog.ExportReplica{Topic: tp.Topic, Partition: tp.Partition, TopicID: topic.ID, Path: path})
+			replicas[i] = append(replicas[i], kafkalog.ExportReplica{Topic: tp.Topic, Partition: tp.Partition, TopicID: topic.ID, Path: path,
+				Adopted: filepath.Join(d.source, filepath.Base(path))})
 		}
 	}
 	return replicas, nil

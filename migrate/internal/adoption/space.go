@@ -35,11 +35,38 @@ func (b *spaceBudget) take(dir string, bytes, files int64) error {
 	return nil
 }
 
+// planLinks reports whether sealed segments in old message formats are linked, and if so deducts the
+// savings from the surveys. Unless links are required, copies that fit are preferred: they are cheaper to read.
+func (b *spaceBudget) planLinks(surveys []kafkalog.DirSurvey, required bool) (link bool) {
+	needed, saved := map[uint64]int64{}, map[uint64]int64{}
+	link = required
+	for _, s := range surveys {
+		device := kafkalog.Device(s.Source)
+		needed[device] += s.NeededBytes
+		saved[device] += s.LinkingSaves
+		free, _ := b.available(s.Source)
+		copiesFit := free < 0 || needed[device] <= free
+		link = link || !copiesFit && saved[device] > 0
+	}
+	for i := 0; link && i < len(surveys); i++ {
+		surveys[i].NeededBytes -= surveys[i].LinkingSaves
+	}
+	return link
+}
+
+// mustLink reports whether the operator, or an earlier step of this migration, has chosen links.
+func (h *Host) mustLink() bool {
+	remembered := h.record.LinksOldSegments && h.record.Phase != rolledBack
+	return !h.ZooKeeperOnly && (h.LinkOldSegments || remembered)
+}
+
+// requireImportSpace also decides plan.LinksOldSegments.
 func (h *Host) requireImportSpace(ctx context.Context, in *inspection, stopped bool) error {
 	budget := newSpaceBudget(kafkalog.WhileServing)
 	if stopped {
 		budget = newSpaceBudget(kafkalog.WhileStopped)
 	}
+	var surveys []kafkalog.DirSurvey
 	for _, d := range h.dirsOf(in.plan) {
 		// Surveying reads every segment's first block, which would make the downtime depend on the
 		// amount of data. The import still stops at the reserve.
@@ -47,9 +74,14 @@ func (h *Host) requireImportSpace(ctx context.Context, in *inspection, stopped b
 			continue
 		}
 		survey, err := kafkalog.Survey(ctx, d, in.includes())
-		if err == nil {
-			err = budget.take(d.Source, survey.NeededBytes, survey.NeededFiles)
+		if err != nil {
+			return err
 		}
+		surveys = append(surveys, survey)
+	}
+	in.plan.LinksOldSegments = budget.planLinks(surveys, h.mustLink())
+	for _, s := range surveys {
+		err := budget.take(s.Source, s.NeededBytes, s.NeededFiles)
 		if err != nil {
 			return err
 		}
@@ -64,6 +96,9 @@ func (h *Host) releaseIfFull(err error) error {
 	}
 	if removeErr := removeAll(h.onAllDisks(importDir, sharesDir)); removeErr != nil {
 		return errors.Join(err, removeErr)
+	}
+	if !h.mustLink() {
+		err = fmt.Errorf("%w (with --link-old-segments, message formats 0 and 1 need less)", err)
 	}
 	return fmt.Errorf("%w; the import was deleted to leave the space to Kafka", err)
 }

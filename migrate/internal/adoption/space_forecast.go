@@ -1,0 +1,128 @@
+package adoption
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/migrate/internal/diskcheck"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
+)
+
+// From the switch until Finish, retention frees none of Kafka's files, so every write uses up space.
+const (
+	// writeSample is how long Check watches segments that were written recently.
+	writeSample = 2 * time.Second
+	// shortForecast is the time to a full disk below which Check warns.
+	shortForecast = 24 * time.Hour
+)
+
+// measureWrites returns the bytes per second that Kafka writes to each file system, by device.
+func measureWrites(ctx context.Context, dirs []DirSpace) map[uint64]float64 {
+	scan := func(d DirSpace) diskcheck.Segments {
+		segments, _ := diskcheck.Scan(vfs.OS(), []string{d.Path}) // the survey has just listed the directory
+		return segments
+	}
+	before := make([]diskcheck.Segments, len(dirs))
+	active := false
+	for i, d := range dirs {
+		before[i] = scan(d)
+		active = active || before[i].Since(before[i]).Partitions > 0
+	}
+	if active {
+		clock.Sleep(ctx, writeSample)
+	}
+	rates := map[uint64]float64{}
+	for i, d := range dirs {
+		rates[kafkalog.Device(d.Path)] += scan(d).Since(before[i]).BytesPerSecond
+	}
+	return rates
+}
+
+// forecastSpace works out how long the space lasts that the import leaves. rates is by device.
+func (r *CheckReport) forecastSpace(rates map[uint64]float64) {
+	needed := map[uint64]int64{}
+	for _, d := range r.Dirs {
+		needed[kafkalog.Device(d.Path)] += d.NeededBytes
+	}
+	for i := range r.Dirs {
+		d := &r.Dirs[i]
+		device := kafkalog.Device(d.Path)
+		left := d.FreeBytes - needed[device]
+		d.WriteBytesPerSecond = int64(rates[device])
+		if left < 0 || d.WriteBytesPerSecond == 0 {
+			continue
+		}
+		d.LastsSeconds = max(1, left/d.WriteBytesPerSecond)
+		if float64(d.LastsSeconds) >= shortForecast.Seconds() {
+			continue
+		}
+		remedy := "run `barnabas migrate finish` before then, or free some space first"
+		if d.LinkingSavesBytes > 0 && !r.LinksOldSegments {
+			remedy += ", or pass --link-old-segments"
+		}
+		r.Findings.warn(remedy, "the free space of %s lasts about %s after the switch, because retention frees none of Kafka's files", d.Path, describeSeconds(d.LastsSeconds))
+	}
+}
+
+// compactedTopics returns a function that reports whether a topic's own policy, or else the broker's, compacts it.
+func (h *Host) compactedTopics(in *inspection) func(topic string) bool {
+	return func(topic string) bool {
+		policy := cmp.Or(in.cluster.Config("topics", topic)[setting.CleanupPolicy.Name], h.Properties[setting.CleanupPolicy.Broker])
+		return strings.Contains(policy, "compact")
+	}
+}
+
+// warnOfCompaction reports linked old-format segments whose compacted copies may not fit beside them.
+// budget has what the import takes.
+func (r *CheckReport) warnOfCompaction(surveys []kafkalog.DirSurvey, budget *spaceBudget, compacted func(topic string) bool) {
+	for _, s := range surveys {
+		var copies int64
+		for _, replica := range s.Replicas {
+			if r.LinksOldSegments && compacted(replica.Topic) {
+				copies += replica.LinkingSaves
+			}
+		}
+		err := budget.take(s.Source, copies, 0)
+		if copies > 0 && err != nil {
+			r.Findings.warn("run barnabas with log.cleaner.enable=false until `barnabas migrate finish`",
+				"compaction may fill %s: it writes up to %s, and frees none of Kafka's files", s.Source, FormatBytes(copies))
+		}
+	}
+}
+
+// printForecast continues the report's line about a disk.
+func (r *CheckReport) printForecast(w io.Writer, d DirSpace) {
+	switch {
+	case r.LinksOldSegments:
+		fmt.Fprintln(w, "\tsealed segments in formats 0 and 1 are linked, and converted when they are read")
+	case d.LinkingSavesBytes > 0:
+		fmt.Fprintf(w, "\tsealed segments in formats 0 and 1 are copied; --link-old-segments would save %s\n", FormatBytes(d.LinkingSavesBytes))
+	}
+	switch {
+	case d.LastsSeconds > 0:
+		fmt.Fprintf(w, "\tat the present %s/s, the rest lasts about %s without `migrate finish`\n", FormatBytes(d.WriteBytesPerSecond), describeSeconds(d.LastsSeconds))
+	case d.WriteBytesPerSecond == 0:
+		fmt.Fprintln(w, "\tKafka is writing nothing now, so how long the rest lasts is unknown")
+	}
+}
+
+// describeSeconds rounds down to a unit of which there are at least three.
+func describeSeconds(seconds int64) string {
+	for _, unit := range []struct {
+		name    string
+		seconds int64
+	}{{"year", 365 * 86400}, {"day", 86400}, {"hour", 3600}, {"minute", 60}} {
+		if seconds >= 3*unit.seconds {
+			return display.Count(int(seconds/unit.seconds), unit.name)
+		}
+	}
+	return display.Count(int(seconds), "second")
+}

@@ -1,0 +1,64 @@
+package adoption
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
+)
+
+func TestOldSegmentsAreLinkedOnlyIfNeeded(t *testing.T) {
+	for _, c := range []struct {
+		free, saves     int64
+		requested, want bool
+	}{
+		{1200, 500, false, false},
+		{1199, 500, false, true},
+		{1199, 0, false, false},
+		{-1, 500, false, false},
+		{1200, 500, true, true},
+	} {
+		budget := newSpaceBudget(nil)
+		budget.available = func(string) (bytes, files int64) { return c.free, -1 }
+		survey := kafkalog.DirSurvey{Source: t.TempDir(), NeededBytes: 600, LinkingSaves: c.saves}
+		surveys := []kafkalog.DirSurvey{survey, survey}
+		linked := budget.planLinks(surveys, c.requested)
+		if linked != c.want || (surveys[1].NeededBytes == 100) != c.want {
+			t.Errorf("%+v: linked %t, %d bytes needed", c, linked, surveys[1].NeededBytes)
+		}
+	}
+}
+
+func TestLinkingIsRememberedAndExcludesEarlierReleases(t *testing.T) {
+	h := hostIn(t, prepared)
+	expectEqual(t, h.record.Version, 1)
+	h.record.LinksOldSegments = true
+	noError(t, h.enter(prepared))
+	h = reopenHost(t, h.logDirs()...)
+	expectEqual(t, h.record.Version, 3)
+	expectEqual(t, h.mustLink() && h.dirs()[0].LinkOld, true)
+	noError(t, h.enter(rolledBack))
+	expectEqual(t, h.mustLink(), false)
+}
+
+func TestCheckWarnsIfCompactionMayNotFit(t *testing.T) {
+	surveys := []kafkalog.DirSurvey{{Source: t.TempDir(), Replicas: []kafkalog.ReplicaSurvey{{Topic: "small", LinkingSaves: 10}, {Topic: "large", LinkingSaves: 500}}}}
+	for compacted, warnings := range map[string]int{"small": 0, "large": 1} {
+		budget := newSpaceBudget(nil)
+		budget.available = func(string) (bytes, files int64) { return 100, -1 }
+		r := CheckReport{LinksOldSegments: true}
+		r.warnOfCompaction(surveys, budget, func(topic string) bool { return topic == compacted })
+		expectEqual(t, len(r.Findings), warnings)
+	}
+}
+
+func TestForecastCoversTheWholeFileSystem(t *testing.T) {
+	d := DirSpace{Path: t.TempDir(), NeededBytes: 1e9, FreeBytes: 38e9}
+	for rate, want := range map[float64]string{1e6: "lasts about 10 hours", 1e5: "lasts about 4 days", 0: "is unknown"} {
+		r := CheckReport{Dirs: []DirSpace{d, d}}
+		r.forecastSpace(map[uint64]float64{kafkalog.Device(d.Path): rate})
+		if warned := len(r.Findings) > 0; !strings.Contains(r.String(), want) || warned != (rate == 1e6) || r.Blockers() > 0 {
+			t.Errorf("at %v bytes per second:\n%s", rate, &r)
+		}
+	}
+}
