@@ -37,6 +37,20 @@ func isMapped(f vfs.File) bool {
 	return mapped
 }
 
+// retryFrom returns where to repeat a search that the index entry near may have misled: normally the
+// start of the segment. In a mapped segment that would convert all of it for every fetch that begins
+// in a hole, so the search repeats from the closest entry that its batch confirms.
+func (r *segmentReader) retryFrom(near indexEntry) indexEntry {
+	for isMapped(r.log) && near.position > 0 {
+		header := headerAt(r.log, int64(near.position), r.size, nil)
+		if header != nil && header.LastOffset() == r.base+id.Offset(near.offset) {
+			return near
+		}
+		near = r.lastEntry(indexBound{offset: int64(near.offset), position: int64(near.position) - 1})
+	}
+	return indexEntry{}
+}
+
 // HasPositionMap reports whether the segment file at path may hold messages of format v0 or v1.
 func HasPositionMap(fsys vfs.FS, path string) (bool, error) {
 	_, err := fsys.Stat(strings.TrimSuffix(path, logSuffix) + positionMapSuffix)

@@ -238,6 +238,18 @@ func TestMappedSegmentsSurvivePowerLoss(t *testing.T) {
 	}
 }
 
+func TestMappedSearchRepeatsFromAConfirmedEntry(t *testing.T) {
+	m := newMappedLog(t, 0, record.None)
+	l := m.open(m.fs, mappedDir)
+	r := l.reader(l.view.Load(), 1)
+	last := r.floor(9)
+	previous := r.floor(int64(last.offset) - 1)
+	wrong := indexEntry{last.offset - 1, last.position}
+	if previous.position == 0 || r.retryFrom(last) != last || r.retryFrom(wrong) != previous {
+		t.Errorf("repeats from %v and %v, want %v and %v", r.retryFrom(last), r.retryFrom(wrong), last, previous)
+	}
+}
+
 func TestEarlierReleasesCannotResumeMappedSegments(t *testing.T) {
 	closed := ReadClosed(newMappedLog(t, 0, record.None).fs, "disk")
 	defer closed.Close()

@@ -192,13 +192,13 @@ type batchLocation struct {
 }
 
 // locate finds the batch that holds offset, or the first after it. What the index says is only a hint: if it leads nowhere, or
-// past the offset, the segment is walked from its start.
+// past the offset, the segment is walked again (see retryFrom).
 func (r *segmentReader) locate(offset id.Offset) (batchLocation, bool, error) {
 	reach := func(b record.Batch) bool { return b.LastOffset() >= offset }
 	near := r.floor(int64(offset - r.base))
 	at, found, err := r.walk(near, reach)
 	if near.position > 0 && (errors.Is(err, record.ErrCorrupt) || err == nil && (!found || at.base > offset)) {
-		at, found, err = r.walk(indexEntry{}, reach)
+		at, found, err = r.walk(r.retryFrom(near), reach)
 	}
 	if errors.Is(err, record.ErrCorrupt) {
 		err = r.corrupt(at.pos, offset, err)
@@ -470,7 +470,7 @@ func (r *segmentReader) firstWith(from, start id.Offset, match func(batch, rec i
 		near := r.floor(int64(from - r.base))
 		at, found, err := r.walk(near, wanted)
 		if errors.Is(err, record.ErrCorrupt) || err == nil && !found && near.position > 0 { // the index may be what is damaged
-			at, found, err = r.walk(indexEntry{}, wanted)
+			at, found, err = r.walk(r.retryFrom(near), wanted)
 		}
 		if errors.Is(err, record.ErrCorrupt) {
 			err = r.corrupt(at.pos, from, err)
