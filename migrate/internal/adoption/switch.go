@@ -97,10 +97,6 @@ func (h *Host) beginSwitch(ctx context.Context, o SwitchOptions, journal switcho
 		return err
 	}
 	job, err := h.planSwitch(ctx, o)
-	// The trial of a unit is optional, because it leaves out the unit's other commands.
-	if err == nil && (h.Unit == "" || !o.SkipRehearsal) {
-		err = job.TryNode(ctx)
-	}
 	if err != nil {
 		return fmt.Errorf("%w. Nothing was changed; `barnabas migrate --help` lists the manual steps", err)
 	}
@@ -114,8 +110,16 @@ func (h *Host) beginSwitch(ctx context.Context, o SwitchOptions, journal switcho
 	if err != nil {
 		return cmp.Or(ctx.Err(), errors.New("this host is not ready to switch, and Kafka keeps serving"))
 	}
+	err = h.load() // the import has stored what the servers run with now
+	// The trial of a unit is optional, because it leaves out the unit's other commands.
+	if err == nil && (h.Unit == "" || !o.SkipRehearsal) {
+		err = job.TryNode(ctx)
+	}
+	if err != nil {
+		return fmt.Errorf("%w. Kafka keeps serving", err)
+	}
 	job.Self.Args = append(job.Self.Args, limit)
-	fmt.Fprint(o.Out, describeSwitch(job, journal), prediction.String())
+	fmt.Fprint(o.Out, h.takeoverReport(h.record.plan).String(), describeSwitch(job, journal), prediction.String())
 	if err := o.Confirm("The switch continues if this terminal is closed. Ctrl-C aborts it until the decision."); err != nil {
 		return err
 	}

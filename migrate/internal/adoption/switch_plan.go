@@ -140,10 +140,7 @@ func (h *Host) findKafka(c config.Config) (*switchover.Service, error) {
 func (h *Host) nodeService(self, replaced process.Command) switchover.Service {
 	node := replaced
 	node.Path = self.Path
-	node.Args = []string{self.Path, "server", "--config", absolute(h.File)}
-	for key, value := range h.Overrides {
-		node.Args = append(node.Args, "--override", key+"="+value)
-	}
+	node.Args = append([]string{self.Path}, h.serverArguments()...)
 	node.Env = nodeEnvironment(self.Env, replaced.Env)
 	if owner, _ := ownerOf(h.disks[0].source); uint32(owner.UID) != node.UID { // the owner has written the import
 		node.UID, node.GID, node.Groups = uint32(owner.UID), uint32(owner.GID), nil
