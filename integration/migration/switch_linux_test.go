@@ -28,7 +28,7 @@ const patient = "--max-pause=90s"
 func TestAbortSwitchAndRollback(t *testing.T) {
 	s := &scenario{binary: harness.Binary(t, false), began: time.Now()}
 	c := newCluster(t, reference.Layout{Release: "1.1.1", Brokers: 2}, false, "log.flush.start.offset.checkpoint.interval.ms=1000",
-		"zookeeper.session.timeout.ms=40000", "replica.lag.time.max.ms=120000")
+		"zookeeper.session.timeout.ms=18000", "replica.lag.time.max.ms=120000")
 	s.clients = &clients{cluster: c, ledger: newLedger()}
 	s.adapt = func(h *reference.Host, cmd *exec.Cmd) {
 		if h == s.Ensemble[0] {
