@@ -13,6 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/livedata"
 	"github.com/barnabas-mq/barnabas/migrate/internal/adoption"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
+	"github.com/barnabas-mq/barnabas/migrate/internal/process"
 	"github.com/barnabas-mq/barnabas/migrate/internal/switchover"
 )
 
@@ -50,6 +51,10 @@ func OpenNode(dataDirs []string, port *cluster.Cluster) (*Node, error) {
 
 // RunSwitchAgent runs the background process that Host.Switch starts with this directory.
 func RunSwitchAgent(ctx context.Context, dir string) error { return adoption.RunSwitchAgent(ctx, dir) }
+
+// RunLauncher must be the first call of a program that runs Host.Switch, which starts servers through a
+// copy of that program. If this process is such a copy, the caller must exit with the status.
+func RunLauncher() (status int, isLauncher bool) { return process.RunLauncher() }
 
 // Switching reports whether a switch in progress holds the client ports of the node in dataDirs.
 func Switching(dataDirs []string) bool { return adoption.Switching(dataDirs) }

@@ -21,12 +21,19 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/barnabas-mq/barnabas/cli"
+	"github.com/barnabas-mq/barnabas/migrate"
 )
 
 // version is set by the linker; cli falls back to what the Go tool recorded.
 var version string
 
-func main() { os.Exit(run(os.Args[1:])) }
+func main() {
+	status, isLauncher := migrate.RunLauncher()
+	if !isLauncher {
+		status = run(os.Args[1:])
+	}
+	os.Exit(status)
+}
 
 // commands builds the command tree.
 func commands() *cobra.Command {

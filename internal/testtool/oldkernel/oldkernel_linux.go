@@ -15,8 +15,7 @@ const wrapperName = "on-linux-3.10"
 
 func init() {
 	if os.Args[0] == wrapperName {
-		fmt.Fprintln(os.Stderr, Exec(os.Args[1:]))
-		os.Exit(2)
+		panic(Exec(os.Args[1:]))
 	}
 }
 

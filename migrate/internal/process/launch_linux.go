@@ -36,9 +36,15 @@ type launchRequest struct {
 	CheckOnly bool
 }
 
-func init() {
+// hasLauncher means that a copy of this program would act as the launcher. It is set once, at the start.
+var hasLauncher bool
+
+// RunLauncher must be the first call of a program that starts a Command. If this process is a launcher,
+// the caller must exit with the status.
+func RunLauncher() (status int, isLauncher bool) {
 	if len(os.Args) != 1 || os.Args[0] != launcherName {
-		return
+		hasLauncher = true
+		return 0, false
 	}
 	syscall.CloseOnExec(requestFD)
 	syscall.CloseOnExec(failureFD)
@@ -49,9 +55,9 @@ func init() {
 	}
 	if err != nil {
 		fmt.Fprint(os.NewFile(failureFD, "failure"), err)
-		os.Exit(1)
+		return 1, true
 	}
-	os.Exit(0)
+	return 0, true
 }
 
 // execute replaces the launcher with the command.
@@ -140,6 +146,9 @@ func (c Command) variable(name string) string {
 
 // launch returns once the command runs in a session of its own. The end of ctx kills its process group.
 func (r launchRequest) launch(ctx context.Context, out io.Writer) (*exec.Cmd, error) {
+	if !hasLauncher {
+		return nil, errors.New("this program cannot launch servers: use the barnabas command")
+	}
 	requestReader, requestWriter, requestErr := os.Pipe()
 	failureReader, failureWriter, failureErr := os.Pipe()
 	defer requestWriter.Close()

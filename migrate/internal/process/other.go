@@ -10,6 +10,7 @@ import (
 
 var errNotLinux = errors.New("processes can be inspected only on Linux")
 
+func RunLauncher() (int, bool)                             { return 0, false }
 func Listening(context.Context, string) (*Process, error)  { return nil, errNotLinux }
 func Locking(string) (*Process, error)                     { return nil, errNotLinux }
 func Receive(string, func() error) ([]net.Listener, error) { return nil, errNotLinux }

@@ -14,6 +14,14 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool/oldkernel"
 )
 
+func TestMain(m *testing.M) {
+	status, isLauncher := RunLauncher()
+	if isLauncher {
+		os.Exit(status)
+	}
+	os.Exit(m.Run())
+}
+
 func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {

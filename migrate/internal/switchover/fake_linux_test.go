@@ -22,6 +22,10 @@ import (
 const roleVariable = "TEST_SERVER_ROLE"
 
 func TestMain(m *testing.M) {
+	status, isLauncher := process.RunLauncher()
+	if isLauncher {
+		os.Exit(status)
+	}
 	if role := os.Getenv(roleVariable); role != "" {
 		log.Fatal(runFakeServer(role, os.Args[1], os.Args[2]))
 	}
