@@ -36,6 +36,9 @@ type Config struct {
 
 	// DialTimeout bounds each round trip of a new connection: to connect, for TLS, and for the hello. Default 1 s.
 	DialTimeout time.Duration
+	// ReplaceSilentAfter is how long Call uses a connection on which nothing responds. Later calls use a
+	// new one, while the earlier ones keep waiting. 0 means forever.
+	ReplaceSilentAfter time.Duration
 	// WriteTimeout is how long a write may make no progress before the connection is closed.
 	// Default 10 s.
 	WriteTimeout time.Duration

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -227,6 +228,7 @@ func (c *Cluster) peer(addr string, dir id.DirectoryID, cl class) (*peerConn, er
 	if !c.started || c.stopped {
 		return nil, ErrStopped
 	}
+	c.replaceIfSilentLocked(k)
 	if p := c.peers[k]; p != nil {
 		return p, nil
 	}
@@ -271,6 +273,8 @@ type peerConn struct {
 	next    uint64
 	pending map[uint64]pendingCall
 	retired bool // ends with its last call
+
+	silentSince atomic.Pointer[time.Time] // the first call after the last reply; nil if there is none
 }
 
 // pendingCall waits for its reply.
@@ -345,6 +349,7 @@ func (p *peerConn) readReplies(nc net.Conn, cl class) error {
 		}
 		switch f.typ {
 		case frameReply, frameError:
+			p.silentSince.Store(nil)
 			p.mu.Lock()
 			if ch := p.pending[f.call].reply; ch != nil { // else the caller has gone
 				ch <- f // buffered, so it never blocks

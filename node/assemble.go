@@ -18,6 +18,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clock/date"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/jmxexporter/activity"
+	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/internal/nodetrace"
 	"github.com/barnabas-mq/barnabas/node/config"
@@ -86,8 +87,9 @@ func assemble(m machine.Machine, cfg config.Config, log *slog.Logger, trace *nod
 	n.cluster, err = cluster.New(cluster.Config{
 		Keys: keys, Closed: cfg.Token != "", Dial: peerNetwork.Dial, NewListener: peerNetwork.Listen,
 		Lookup: machine.ResolverOf(peerNetwork).LookupHost, KnownIPs: peers.LoadKnownIPs(n.dir), Date: n.date,
-		Standing: func(d id.DirectoryID, since id.Index) cluster.Standing { return n.certs.Standing(d, since) }, // certs is set below
-		Listen:   cfg.ClusterListen, Advertise: cfg.ClusterAdvertise, Directory: n.dir.Directory, ClusterID: cmp.Or(n.dir.ClusterID(), cfg.ClusterID),
+		ReplaceSilentAfter: lease.ReconnectAfter(cfg.Failover.SessionTimeout),
+		Standing:           func(d id.DirectoryID, since id.Index) cluster.Standing { return n.certs.Standing(d, since) }, // certs is set below
+		Listen:             cfg.ClusterListen, Advertise: cfg.ClusterAdvertise, Directory: n.dir.Directory, ClusterID: cmp.Or(n.dir.ClusterID(), cfg.ClusterID),
 		Incarnation: incarnation(), Version: cfg.Version, MinLevel: state.MinLevel, MaxLevel: state.MaxLevel, Logger: log.With("component", "cluster"),
 	})
 	if err != nil {

@@ -167,3 +167,13 @@ func IsolatedAfter(sessionTimeout, raftHeartbeatTimeout time.Duration) time.Dura
 	fenced := max(sessionTimeout, FenceAfter) + Settle
 	return max(fenced, raftHeartbeatTimeout) - Duration
 }
+
+// ReconnectAfter returns how long heartbeats may go without a response before they use a new connection:
+// two thirds of the session timeout, as in ZooKeeper's client. It is 0, meaning never, for the
+// default timeout, which leaves no time for that.
+func ReconnectAfter(sessionTimeout time.Duration) time.Duration {
+	if sessionTimeout <= FenceAfter {
+		return 0
+	}
+	return sessionTimeout * 2 / 3
+}
