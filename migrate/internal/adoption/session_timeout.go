@@ -2,15 +2,10 @@ package adoption
 
 import (
 	"context"
-	"encoding/binary"
 	"fmt"
-	"io"
 	"strconv"
-	"time"
 
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
-	"github.com/barnabas-mq/barnabas/zkcompat/jute"
-	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
 
 const kafkaSessionKey = "zookeeper.session.timeout.ms"
@@ -36,7 +31,7 @@ func (h *Host) sessionTimeout(ctx context.Context, in *inspection) string {
 	}
 	if in.tree.Live {
 		for i := 0; granted <= 0 && i < len(h.ZooKeeper.Addrs); i++ {
-			granted = negotiateSession(ctx, h.ZooKeeper, h.ZooKeeper.Addrs[i], wanted)
+			granted = kafkameta.NegotiateSession(ctx, h.ZooKeeper, h.ZooKeeper.Addrs[i], wanted)
 		}
 	}
 	remembered := h.record.Derived[kafkameta.SessionTimeoutKey]
@@ -47,37 +42,6 @@ func (h *Host) sessionTimeout(ctx context.Context, in *inspection) string {
 		return remembered
 	}
 	return fmt.Sprint(min(max(wanted, defaultMinSession), defaultMaxSession))
-}
-
-// negotiateSession opens and closes a session, and returns its timeout, or 0 if the server does not respond.
-func negotiateSession(ctx context.Context, servers zkclient.Servers, addr string, wantedMs int32) int32 {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
-	conn, err := servers.Dial(ctx, addr)
-	if err != nil {
-		return 0
-	}
-	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(probeTimeout))
-	request := jute.ConnectRequest{TimeoutMs: wantedMs, Password: make([]byte, 16), HasReadOnly: true}
-	var response jute.ConnectResponse
-	err = response.Decode(roundTrip(conn, request.Append))
-	if err != nil {
-		return 0
-	}
-	roundTrip(conn, jute.RequestHeader{Xid: 1, Op: jute.OpClose}.Append)
-	return response.TimeoutMs
-}
-
-// roundTrip sends a ZooKeeper request that has a short response. After an error the response is incomplete.
-func roundTrip(conn io.ReadWriter, request func([]byte) []byte) []byte {
-	const maxResponse = 1024
-	frame, start := jute.BeginFrame(nil)
-	_, _ = conn.Write(jute.EndFrame(request(frame), start))
-	var size uint32
-	_ = binary.Read(conn, binary.BigEndian, &size)
-	response, _ := io.ReadAll(io.LimitReader(conn, int64(min(size, maxResponse))))
-	return response
 }
 
 // keepSessionTimeout lists the timeout as kept instead of ignored.

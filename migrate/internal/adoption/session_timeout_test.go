@@ -24,7 +24,8 @@ func dialGranting(_ context.Context, addr string) (net.Conn, error) {
 		var request jute.ConnectRequest
 		_ = request.Decode(frame[4:max(n, 4)])
 		response := jute.ConnectResponse{TimeoutMs: min(request.TimeoutMs, 90_000), SessionID: 1, Password: make([]byte, 16)}
-		roundTrip(server, response.Append)
+		reply, start := jute.BeginFrame(nil)
+		_, _ = server.Write(jute.EndFrame(response.Append(reply), start))
 	}()
 	return client, nil
 }
