@@ -17,8 +17,8 @@ const matchTimeout = 5 * time.Second
 // pattern is a Java regular expression, anchored as the agent anchors it.
 type pattern struct {
 	expression *regexp2.Regexp
-	// literals occur in this order in every matching text. Checking them first avoids most matches.
-	literals []string
+	// outline rules out most subjects cheaply. It is nil for syntax that Go lacks, such as lookaround.
+	outline *syntax.Regexp
 	// seesDigits is false if replacing one digit of a value by another cannot change the match.
 	seesDigits bool
 }
@@ -42,7 +42,8 @@ func compilePattern(java string) (*pattern, error) {
 	}
 	expression.MatchTimeout = matchTimeout
 	seesDigits := strings.ContainsAny(neutralDigits.ReplaceAllString(text, ""), "0123456789") || strings.Contains(text, `\k`)
-	return &pattern{expression, requiredLiterals(text), seesDigits}, nil
+	outline, _ := syntax.Parse(text, syntax.Perl)
+	return &pattern{expression, outline, seesDigits}, nil
 }
 
 // convertClasses rewrites the character classes that the library would read differently from Java.
@@ -71,31 +72,38 @@ func convertClasses(java string) (string, error) {
 	return out.String(), nil
 }
 
-// requiredLiterals returns none for syntax that Go does not have, such as lookaround.
-func requiredLiterals(text string) (literals []string) {
-	parsed, err := syntax.Parse(text, syntax.Perl)
-	if err != nil || parsed.Op != syntax.OpConcat {
-		return nil
-	}
-	for _, part := range parsed.Sub {
-		if part.Op == syntax.OpLiteral && part.Flags&syntax.FoldCase == 0 {
-			literals = append(literals, string(part.Rune))
-		}
-	}
-	return literals
-}
-
 // match returns nil if subject does not match.
 func (p *pattern) match(subject string) (*regexp2.Match, error) {
-	rest := subject
-	for _, literal := range p.literals {
-		var found bool
-		_, rest, found = strings.Cut(rest, literal)
-		if !found {
-			return nil, nil
-		}
+	if p.outline != nil && earliestEnd(p.outline, subject, 0) > len(subject) {
+		return nil, nil
 	}
 	return p.expression.FindStringMatch(subject)
+}
+
+// earliestEnd returns a lower bound for the end of a match that starts at or after from. It looks
+// only for literals, without backtracking. A result above len(text) means that there is no match.
+func earliestEnd(re *syntax.Regexp, text string, from int) int {
+	none := len(text) + 1
+	switch {
+	case from == none:
+	case re.Op == syntax.OpLiteral && re.Flags&syntax.FoldCase == 0:
+		_, rest, found := strings.Cut(text[from:], string(re.Rune))
+		if !found {
+			return none
+		}
+		return len(text) - len(rest)
+	case re.Op == syntax.OpConcat || re.Op == syntax.OpCapture:
+		for _, part := range re.Sub {
+			from = earliestEnd(part, text, from)
+		}
+	case re.Op == syntax.OpAlternate:
+		end := none
+		for _, choice := range re.Sub {
+			end = min(end, earliestEnd(choice, text, from))
+		}
+		return end
+	}
+	return from
 }
 
 // expansion fills in the templates of a rule that has matched.

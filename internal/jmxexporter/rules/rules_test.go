@@ -63,6 +63,7 @@ func TestRulesFollowTheAgent(t *testing.T) {
 		{"empty list of rules", "", "rules: []", ""},
 		{"snake case", "", `rules: [{pattern: one_minute, attrNameSnakeCase: yes}]`, `kafka_server_BrokerTopicMetrics_one_minute_rate{name="BytesInPerSec"} 0.5`},
 		{"lowercase", "", `{lowercaseOutputName: true, lowercaseOutputLabelNames: true, rules: [{pattern: (Size), name: 1.-$1, labels: {A-$1: $1, e: ""}}]}`, `_1_size{a_size="Size"} 2000`},
+		{"alternatives", "", `rules: [{pattern: '(Count|Bytes|Sec)In(Out)?(?i:PERSEC)><>(Value|Count)|none', name: $1}]`, "Bytes 7"},
 		{"greedy prefix", "", `rules: [{pattern: '(\w+)PerSec><>Count', name: x_$1}]`, "x_n 7"},
 		{"empty name drops", "", `rules: [{pattern: Bytes, name: ""}, {pattern: ., name: x}]`, "x 2000"},
 		{"Java syntax", "", `rules: [{pattern: '\Qname=\E(?!Bytes)(?<n>\p{Alpha}++),\h(?<=, )(t)(x)?', name: '${n}_$20$3', labels: {l: '\$"'}}]`, `Size_t0{l="$\""} 2000`},
