@@ -154,6 +154,9 @@ func TestDocumentedMetricsExist(t *testing.T) {
 				if name == "kafka_exporter" || name == "barnabas_client_metric" { // that one has a test of its own
 					continue
 				}
+				if filepath.Ext(file) == ".md" && strings.HasPrefix(name, "kafka_server_") { // named by the guide's rules for the jmx_exporter port
+					continue
+				}
 				if strings.HasPrefix(name, "barnabas_mirror_") { // checked with a mirror, in package mirroring
 					continue
 				}
