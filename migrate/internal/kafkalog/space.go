@@ -14,7 +14,7 @@ import (
 type Reserve func(size int64) int64
 
 // WhileServing is the Reserve beside a running Kafka, which shuts down when its disk is full.
-func WhileServing(size int64) int64 { return min(max(size/10, 64<<20), size/4, 4<<30) }
+func WhileServing(size int64) int64 { return min(size/10, 4<<30) }
 
 // WhileStopped is the Reserve that lets either broker start.
 func WhileStopped(size int64) int64 { return min(size/50, 1<<30) }
