@@ -142,3 +142,28 @@ func TestLogFiles(t *testing.T) {
 		t.Errorf("verify of an empty directory: %+v", r)
 	}
 }
+
+func TestOfflineCommandsUseAMigratedNodesData(t *testing.T) {
+	const segment = "00000000000000000000.log"
+	logs := t.TempDir()
+	data := filepath.Join(logs, "__barnabas-0", "data")
+	stale, live := filepath.Join(logs, "t-0"), filepath.Join(data, "partitions", "t-0")
+	for _, file := range []string{filepath.Join(stale, segment), filepath.Join(live, segment), filepath.Join(data, ".lock")} {
+		err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, nil, 0o644))
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	expect := func(want string, args ...string) {
+		t.Helper()
+		r := run(t, "", args...)
+		if r.failure != nil || !strings.Contains(r.out, want) {
+			t.Errorf("%v: got %+v, want %s", args, r, want)
+		}
+	}
+	expect(live, "log", "verify", logs)
+	expect(live, "log", "verify", stale)
+	expect(stale, "log", "verify", stale, "--kafka-files")
+	expect("partitions", "data", "list", logs)
+	expect(filepath.Join(data, "set-aside"), "data", "set-aside", logs)
+}
