@@ -30,7 +30,7 @@ func (h *Host) planNode(ctx context.Context, in *inspection, tree *zkclient.Tree
 	p := &in.plan
 	p.Overrides = map[string]string{}
 	maps.Copy(p.Overrides, h.record.Overrides)
-	maps.Copy(p.Overrides, h.Overrides)
+	maps.Copy(p.Overrides, h.absoluteOverrides())
 	p.Secret = cmp.Or(h.Secret, h.Config.Secret, h.record.Secret)
 	p.Derived = map[string]string{"barnabas.cluster.id": p.ClusterID}
 	if h.Config.Certificate == "" {

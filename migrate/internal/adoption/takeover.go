@@ -109,10 +109,17 @@ func (h *Host) storePointer(in *inspection) {
 	}
 }
 
+// absoluteOverrides returns the operator's overrides for use in another working directory.
+func (h *Host) absoluteOverrides() map[string]string {
+	overrides := lowerKeys(h.Overrides)
+	takeover.JVM{Dir: absolute(".")}.MakeAbsolute(overrides)
+	return overrides
+}
+
 // serverArguments returns the arguments that start this host's node. They repeat the pointer, because
 // configuration management may delete unknown files.
 func (h *Host) serverArguments() []string {
-	overrides := lowerKeys(h.Overrides)
+	overrides := h.absoluteOverrides()
 	p, needed := h.pointer()
 	if needed {
 		overrides[p.Key] = p.Dirs

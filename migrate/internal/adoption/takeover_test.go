@@ -163,6 +163,13 @@ func TestTakeoverOfMonitoring(t *testing.T) {
 	expectMentions(t, dropIn, "Environment=KAFKA_OPTS=-Da=b\n", "--override log.dirs="+strings.Join(h.logDirs(), ","), "LimitNOFILE=2000000", "WorkingDirectory=/\n")
 }
 
+func TestOverriddenPathsAreAbsolute(t *testing.T) {
+	h := hostIn(t, prepared)
+	h.File = "/server.properties"
+	h.Overrides = settingsOf("ssl.keystore.location=k.jks")
+	expectEqual(t, h.serverArguments(), []string{"server", "--config", h.File, "--override", "ssl.keystore.location=" + absolute("k.jks")})
+}
+
 func TestTakeoverIsVerified(t *testing.T) {
 	h, _ := hostRunning(t, "kafka.Kafka server.properties --override num.partitions=3 --override broker.rack=new")
 	h.record.Takeover = h.Origin.Takeover
