@@ -54,6 +54,23 @@ func isThisMachine(ctx context.Context, host, own string) bool {
 	return overlap(ips, local) || slices.ContainsFunc(ips, net.IP.IsLoopback)
 }
 
+// onlyLocal reports whether a host name with these addresses is unknown, or an alias of localhost. The
+// address 127.0.1.1 does not count, because Debian also gives it to names that other hosts can resolve.
+func onlyLocal(ips []net.IP) bool {
+	return !slices.ContainsFunc(ips, func(ip net.IP) bool { return !ip.Equal(net.IPv4(127, 0, 0, 1)) && !ip.Equal(net.IPv6loopback) })
+}
+
+// sourceAddress returns the IP address from which this host reaches a peer, or "". It sends nothing.
+func sourceAddress(ctx context.Context, peer string) string {
+	conn, err := (&net.Dialer{Timeout: probeTimeout}).DialContext(ctx, "udp", peer)
+	if err != nil {
+		return ""
+	}
+	defer conn.Close()
+	host, _ := splitAddress(conn.LocalAddr().String())
+	return host
+}
+
 // endpointsOf parses a registration's LISTENER://host:port entries.
 func endpointsOf(b kafkameta.Broker) (listeners []config.Listener) {
 	for _, endpoint := range b.Endpoints {

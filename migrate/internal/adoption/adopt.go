@@ -228,6 +228,11 @@ func (h *Host) importReport(in *inspection, stats kafkalog.Stats, next string) *
 		setDefault(settings, d.Key, d.Value)
 	}
 	maps.DeleteFunc(settings, func(key, value string) bool { return key == secretKey || value == "" || h.Properties[key] != "" })
+	for _, s := range h.Config.Settings {
+		if s.Given { // possibly by a key of zoo.cfg
+			delete(settings, s.Name)
+		}
+	}
 	for key, value := range hideSecrets(p.ZooKeeperPort.Settings) {
 		if hasKey(settings, key) {
 			settings[key] = value

@@ -242,8 +242,15 @@ func (h *Host) planController(ctx context.Context, in *inspection, tree *zkclien
 	}
 	// The listeners are never opened; they give the other ports their host.
 	p.Derived["listeners"] = "PLAINTEXT://" + joinAddress(bind, 9092)
-	if !isWildcard(host) {
-		p.Derived["advertised.listeners"] = "PLAINTEXT://" + joinAddress(host, 9092)
+	advertised := host
+	if isWildcard(host) && h.Config.Certificate == "" && len(p.Peers) > 0 { // a standalone server's file does not name its host
+		name, _ := os.Hostname()
+		if onlyLocal(resolve(ctx, name)) {
+			advertised = sourceAddress(ctx, slices.Min(slices.Collect(maps.Values(p.Peers))))
+		}
+	}
+	if !isWildcard(advertised) {
+		p.Derived["advertised.listeners"] = "PLAINTEXT://" + joinAddress(advertised, 9092)
 	}
 	p.Derived["process.roles"] = "controller"
 	p.Derived["admin.port"] = "-1" // a zoo.cfg has no users to protect it with

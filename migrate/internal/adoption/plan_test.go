@@ -1,6 +1,7 @@
 package adoption
 
 import (
+	"net"
 	"strings"
 	"testing"
 
@@ -82,6 +83,14 @@ func TestDerivedAddresses(t *testing.T) {
 // inspectionOf is broker 1's view of a cluster with the partition a-0.
 func inspectionOf(p kafkameta.Partition) *inspection {
 	return &inspection{tree: &zkclient.Tree{}, plan: plan{Node: 1}, cluster: &kafkameta.Cluster{Topics: []kafkameta.Topic{{Name: "a", Partitions: []kafkameta.Partition{p}}}}}
+}
+
+func TestHostNameThatOthersCannotResolve(t *testing.T) {
+	expectEqual(t, onlyLocal(nil), true)
+	for ip, want := range map[string]bool{"127.0.0.1": true, "127.0.1.1": false, "192.0.2.1": false} {
+		expectEqual(t, onlyLocal([]net.IP{net.IPv6loopback, net.ParseIP(ip)}), want)
+	}
+	expectEqual(t, sourceAddress(t.Context(), "127.0.0.1:7946"), "127.0.0.1")
 }
 
 func TestLostLeader(t *testing.T) {
