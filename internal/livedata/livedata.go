@@ -13,6 +13,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/textfile"
 )
 
 // Names in a migrated log directory. docs/design/migration.md shows the layout.
@@ -89,8 +91,8 @@ func findHome(path string) (home, rel string) {
 // phase. The others get their partitions at the first start, and lose them in a rollback.
 func inUse(home string) (bool, error) {
 	var record struct{ Phase string }
-	text, _ := os.ReadFile(filepath.Join(home, WorkDir, RecordFile))
-	_ = json.Unmarshal(text, &record) // a corrupt file must not prevent a repair
+	text, _ := textfile.Read(filepath.Join(home, WorkDir, RecordFile))
+	_ = json.Unmarshal([]byte(text), &record) // a corrupt file must not prevent a repair
 	switch record.Phase {
 	case "started", "finished":
 		return true, nil
