@@ -1,5 +1,6 @@
 // Command idle measures the binary size, the time from starting a three-node cluster to its first
 // topic, and idle CPU and memory with and without topics. With -restart it also measures restarts.
+// With -stored it instead measures the memory and recovery of nodes that hold records, beside Kafka 1.1.1.
 // It reads /proc, so it needs Linux. Run `make bench-idle` on an otherwise idle machine.
 package main
 
@@ -48,9 +49,20 @@ func run() (err error) {
 	data := flag.Int64("data", 0, "MB of records to write before -restart")
 	commits := flag.Int("commits", 0, "measure restarts while this many offsets are committed, -partitions of them per request")
 	groups := flag.Int("groups", 32, "groups that commit concurrently")
+	var stored storedRun
+	flag.IntVar(&stored.megabytes, "stored", 0, "measure only memory and recovery, with this many MB of records on each node")
+	flag.IntVar(&stored.recentMegabytes, "recent", 1, "with -stored: MB to write just before the kill")
+	flag.IntVar(&stored.batchBytes, "batch", 4300, "with -stored: bytes per batch")
+	segment := flag.Int("segment", 1<<30, "with -stored: log.segment.bytes")
+	kafka := flag.Bool("kafka", true, "with -stored: also measure Kafka 1.1.1, which needs jmap")
 	flag.Parse()
 	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer cancel()
+	if stored.megabytes > 0 {
+		stored.settle, stored.length = *settle, *length
+		settings := launch.Settings{"log.segment.bytes": fmt.Sprint(*segment)}
+		return stored.compare(ctx, launch.Barnabas{Binary: *bin, FirstPort: *base, Settings: settings}, *kafka)
+	}
 	st, err := os.Stat(*bin)
 	if err != nil {
 		return err

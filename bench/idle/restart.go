@@ -17,7 +17,8 @@ import (
 func restarts(ctx context.Context, c *launch.Cluster, megabytes int64) error {
 	began := time.Now()
 	const size = 100_000
-	if err := fill(ctx, c, int((megabytes<<20)/size), size); err != nil {
+	err := fill(ctx, c, int((megabytes<<20)/size), size, 1<<20)
+	if err != nil {
 		return err
 	}
 	fmt.Printf("%-34s %d MB in %v\n", "written", megabytes, time.Since(began).Round(time.Second))
@@ -25,7 +26,8 @@ func restarts(ctx context.Context, c *launch.Cluster, megabytes int64) error {
 		stop := c.Stop
 		if how == syscall.SIGKILL {
 			stop = c.Kill
-			if err := fill(ctx, c, topics*partitions, 100); err != nil { // unmodified logs would recover faster
+			err := fill(ctx, c, topics*partitions, 100, 1<<20) // unmodified logs would recover faster
+			if err != nil {
 				return err
 			}
 		}
@@ -51,8 +53,8 @@ func restarts(ctx context.Context, c *launch.Cluster, megabytes int64) error {
 }
 
 // fill spreads records of some size over all partitions.
-func fill(ctx context.Context, c *launch.Cluster, records, size int) error {
-	producer, err := kgo.NewClient(kgo.SeedBrokers(c.Brokers...), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchMaxBytes(1<<20),
+func fill(ctx context.Context, c *launch.Cluster, records, size, batchBytes int) error {
+	producer, err := kgo.NewClient(kgo.SeedBrokers(c.Brokers...), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchMaxBytes(int32(batchBytes)),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.MaxBufferedRecords(2000))
 	if err != nil {
 		return err

@@ -53,3 +53,32 @@ func memory(pids []int, field string) (total int64, err error) {
 	}
 	return total, nil
 }
+
+// BytesRead returns what the processes have read from files and sockets, including the page cache. It
+// omits mapped files.
+func BytesRead(pids []int) (total int64, err error) {
+	for _, pid := range pids {
+		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))
+		var bytes int64
+		if err == nil {
+			_, err = fmt.Sscanf(string(b), "rchar: %d", &bytes)
+		}
+		if err != nil {
+			return 0, fmt.Errorf("I/O counters of process %d: %w", pid, err)
+		}
+		total += bytes
+	}
+	return total, nil
+}
+
+// OpenFiles returns the total number of the processes' descriptors.
+func OpenFiles(pids []int) (total int64, err error) {
+	for _, pid := range pids {
+		descriptors, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))
+		if err != nil {
+			return 0, fmt.Errorf("process %d has ended: %w", pid, err)
+		}
+		total += int64(len(descriptors))
+	}
+	return total, nil
+}

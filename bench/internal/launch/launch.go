@@ -45,7 +45,8 @@ type Cluster struct {
 
 	scope    *scope
 	measured []process
-	nodes    []*harness.Node // nil for OldKafka and ZooKeeper, which cannot be restarted
+	nodes    []*harness.Node // nil for OldKafka and ZooKeeper
+	old      *oldBrokers     // nil unless the system is OldKafka
 }
 
 type process interface {
@@ -79,13 +80,29 @@ func (c *Cluster) PIDs() (pids []int) {
 func (c *Cluster) Close() error { return c.scope.close() }
 
 // Stop shuts all nodes down cleanly, and keeps their data for Restart.
-func (c *Cluster) Stop() error { return c.eachNode((*harness.Node).Stop) }
+func (c *Cluster) Stop() error {
+	if c.old != nil {
+		return c.scope.run(c.old.stop)
+	}
+	return c.eachNode((*harness.Node).Stop)
+}
 
 // Kill sends SIGKILL to all nodes, and keeps their data for Restart.
-func (c *Cluster) Kill() error { return c.eachNode((*harness.Node).Kill) }
+func (c *Cluster) Kill() error {
+	if c.old != nil {
+		return c.scope.run(c.old.kill)
+	}
+	return c.eachNode((*harness.Node).Kill)
+}
 
 // Restart starts the nodes after Stop or Kill, and returns when all serve.
 func (c *Cluster) Restart(ctx context.Context) error {
+	if c.old != nil {
+		return c.scope.run(func() {
+			c.measured = c.old.start()
+			c.awaitBrokers(ctx)
+		})
+	}
 	if err := c.eachNode((*harness.Node).Start); err != nil {
 		return err
 	}
@@ -103,7 +120,7 @@ func (c *Cluster) RestartNode(i int) error {
 	})
 }
 
-var errNoRestart = errors.New("only barnabas and Kafka 4.4 can be stopped and restarted")
+var errNoRestart = errors.New("ZooKeeper and single brokers of Kafka 1.1.1 cannot be restarted")
 
 // eachNode calls do for all nodes concurrently.
 func (c *Cluster) eachNode(do func(*harness.Node)) error {

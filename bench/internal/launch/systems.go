@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"maps"
 	"path/filepath"
+	"syscall"
+	"time"
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
@@ -101,11 +103,31 @@ func (k OldKafka) start(c *Cluster) {
 		return lines(settings)
 	}
 	r := ZooKeeper{}.startEnsemble(c, reference.Layout{Release: "1.1.1", Brokers: Nodes, ZooKeepers: 1, Properties: properties})
-	r.StartKafka(r.Brokers...)
+	c.old = &oldBrokers{r}
+	c.measured = c.old.start()
 	c.Brokers = r.Bootstrap()
-	for _, h := range r.Brokers {
-		c.measured = append(c.measured, h.Kafka)
+}
+
+// oldBrokers starts and stops the brokers of an OldKafka. Its ZooKeeper keeps running.
+type oldBrokers struct{ *reference.Cluster }
+
+func (b *oldBrokers) start() (started []process) {
+	b.StartKafka(b.Brokers...)
+	for _, h := range b.Brokers {
+		started = append(started, h.Kafka)
 	}
+	return started
+}
+
+func (b *oldBrokers) stop() { b.StopKafka(syscall.SIGTERM, b.Brokers...) }
+
+// sessionExpiry is when ZooKeeper has removed the registration of a killed broker, which exits if it starts earlier.
+// Package reference sets a session timeout of 40 s.
+const sessionExpiry = 43 * time.Second
+
+func (b *oldBrokers) kill() {
+	b.StopKafka(syscall.SIGKILL, b.Brokers...)
+	time.Sleep(sessionExpiry)
 }
 
 // ZooKeeper is an ensemble of Apache ZooKeeper.
