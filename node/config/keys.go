@@ -231,7 +231,7 @@ var fileOnlySpecs = []spec{
 		kafka: "All users together may have up to twice as many."},
 	{name: "offsets.retention.minutes", kind: kMinutes, def: "10080", min: 1, max: maxInt32, help: "Time that committed offsets are retained after a group becomes empty."},
 	{name: "offsets.retention.check.interval.ms", kind: kMillis, def: "600000", min: 1, max: maxInt64, help: "Interval between checks for expired committed offsets."},
-	{name: "barnabas.scrub.bytes.per.second", kind: kInt, def: "8388608", min: 0, max: maxInt64, help: "Read rate of the scrub that detects and repairs corrupt records every three days. 0 disables it."},
+	{name: "barnabas.scrub.bytes.per.second", kind: kInt, def: "8388608", min: 0, max: maxInt64, help: "Read rate of the scrub that detects and repairs corrupt records. A pass begins every three days, which the default allows up to about 2 TB. 0 disables it."},
 	{name: "barnabas.offsets.topic", kind: kBool, def: "true", help: "Export committed offsets to the topic __consumer_offsets, for tools that read it."},
 	{name: "barnabas.offsets.topic.format", kind: kInt, def: "3", min: 1, max: 3, help: "Value schema version in __consumer_offsets: 3 as in Kafka 2.1 and later, or 1 for tools written for older versions."},
 	{name: "offsets.topic.num.partitions", kind: kInt, def: "50", min: 1, max: 10000, clamp: true, help: "Number of partitions of __consumer_offsets."},
