@@ -121,6 +121,7 @@ func (j *Job) TryNode(ctx context.Context) error {
 		return tryUnit(ctx, j.Barnabas.Unit)
 	}
 	trial := j.Barnabas.Process.Command
+	trial.Args = append([]string{"barnabas-trial"}, trial.Args[1:]...) // so that nobody takes it for a running node
 	trial.Env = append(slices.Clone(trial.Env), TrialVariable+"=1")
 	err := trial.Run(ctx)
 	if err != nil {
