@@ -113,7 +113,7 @@ await_agents() { each 'while find /etc/systemd/system -name "*barnabas-switch*" 
 each 'systemctl enable --now zookeeper; systemctl enable --now kafka'
 await_brokers
 account
-follow 1 2 3
+follow 1 2 4
 
 echo "== a host reboots during the pause"
 kafka_pid() { on kafka1 'systemctl show -p MainPID kafka'; }
@@ -128,7 +128,7 @@ each 'grep -q "returned to Kafka" /var/lib/barnabas-switch/*/progress.log'
 await_brokers
 account
 
-follow 4
+follow 5
 await_agents
 boot kafka3
 each 'until systemctl -q is-active barnabas; do sleep 1; done; systemctl start kafka; ! systemctl -q is-active kafka zookeeper'
@@ -136,7 +136,7 @@ account
 follow 'Roll back'
 await_brokers
 account
-follow 2 3 'Switch manually' 5
+follow 2 4 'Switch manually' 6
 account
 each 'systemctl disable --now barnabas'
 rm -rf "$work"
