@@ -56,7 +56,7 @@ func (h *Host) DropIn() (*DropIn, error) {
 		lines = append(lines, fmt.Sprint("LimitNOFILE=", h.Origin.Takeover.JVM.OpenFiles))
 	}
 	paths := h.servicePaths()
-	if slices.ContainsFunc(slices.Collect(maps.Keys(paths)), func(path string) bool { return !filepath.IsAbs(path) }) {
+	if hasRelativePath(paths) {
 		lines = append(lines, "WorkingDirectory="+strings.ReplaceAll(cwd, "%", "%%"))
 		if _, listed := paths[cwd]; !listed {
 			paths[cwd] = false
@@ -77,6 +77,10 @@ func (h *Host) DropIn() (*DropIn, error) {
 		}
 	}
 	return &DropIn{strings.Join(lines, "\n") + "\n"}, nil
+}
+
+func hasRelativePath(paths map[string]bool) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Keys(paths)), func(path string) bool { return !filepath.IsAbs(path) })
 }
 
 // packagedOpenFiles is LimitNOFILE of the packaged unit.

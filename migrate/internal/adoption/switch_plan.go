@@ -141,7 +141,10 @@ func (h *Host) nodeService(self, replaced process.Command) switchover.Service {
 	node := replaced
 	node.Path = self.Path
 	node.Args = append([]string{self.Path}, h.serverArguments()...)
-	node.Env = nodeEnvironment(self.Env, replaced.Env)
+	node.Env = h.nodeEnvironment(self.Env, replaced.Env)
+	if hasRelativePath(h.servicePaths()) { // the operator's, because those of the old server were made absolute
+		node.Dir = self.Dir
+	}
 	if owner, _ := ownerOf(h.disks[0].source); uint32(owner.UID) != node.UID { // the owner has written the import
 		node.UID, node.GID, node.Groups = uint32(owner.UID), uint32(owner.GID), nil
 	}
@@ -149,18 +152,34 @@ func (h *Host) nodeService(self, replaced process.Command) switchover.Service {
 }
 
 // nodeVariable matches the variables that configure barnabas but not a JVM.
-var nodeVariable = regexp.MustCompile(`^(KAFKA_\w+|BARNABAS_\w+|CLUSTER_ID|NOTIFY_SOCKET|GO(GC|MEMLIMIT|MAXPROCS|DEBUG|TRACEBACK))=`)
+var nodeVariable = regexp.MustCompile(`^(KAFKA_\w+|BARNABAS_\w+|CLUSTER_ID|NOTIFY_SOCKET|GO(GC|MEMLIMIT|MAXPROCS|DEBUG|TRACEBACK)|` +
+	`AWS_\w+|(?i:(https?|no)_proxy)|SSL_CERT_(FILE|DIR)|KRB5_CONFIG)=`)
 
 // nodeEnvironment takes each nodeVariable from the operator, so that the node has the settings that were
-// rehearsed. A start script's KAFKA_LOG_DIR, for example, does not mean log.dir.
-func nodeEnvironment(operator, replaced []string) []string {
+// rehearsed. A start script's KAFKA_LOG_DIR, for example, does not mean log.dir. The operator's value also
+// wins for a variable that a config provider reads.
+func (h *Host) nodeEnvironment(operator, replaced []string) []string {
 	env := slices.DeleteFunc(slices.Clone(replaced), nodeVariable.MatchString)
 	for _, pair := range operator {
-		if nodeVariable.MatchString(pair) {
+		name, _, _ := strings.Cut(pair, "=")
+		if nodeVariable.MatchString(pair) || h.refersToVariable(name) {
+			env = slices.DeleteFunc(env, func(other string) bool { return strings.HasPrefix(other, name+"=") })
 			env = append(env, pair)
 		}
 	}
 	return env
+}
+
+// refersToVariable reports whether a setting contains a reference such as ${env:name}.
+func (h *Host) refersToVariable(name string) bool {
+	for _, settings := range []map[string]string{h.Origin.FileValues, h.Origin.Takeover.Overrides, h.record.Overrides, h.Overrides} {
+		for _, value := range settings {
+			if strings.Contains(value, ":"+name+"}") {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 func describeSwitch(job *switchover.Job, journal switchover.Journal) string {

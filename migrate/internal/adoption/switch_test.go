@@ -63,3 +63,23 @@ func TestNodeReplacesKafkasProcess(t *testing.T) {
 	expectEqual(t, node.Rlimits, kafka.Rlimits)
 	expectEqual(t, node.Env, []string{"TZ=UTC", "BARNABAS_LOG_LEVEL=debug"})
 }
+
+func TestNodeKeepsTheOperatorsVariablesThatItReads(t *testing.T) {
+	h := hostIn(t, prepared)
+	h.Origin.FileValues = settingsOf("a=${env:IN_FILE} b=${env:ONLY_KAFKA}")
+	h.record.Overrides = settingsOf("c=${env:PREPARED}")
+	h.Overrides = settingsOf("d=x${env:FLAG}")
+	read := strings.Fields("AWS_REGION=1 https_proxy=1 NO_PROXY=1 SSL_CERT_FILE=1 KRB5_CONFIG=1 IN_FILE=1 PREPARED=1 FLAG=1")
+	operator := process.Command{Env: append([]string{"FILE=unrelated"}, read...)}
+	kafka := process.Command{Env: strings.Fields("ONLY_KAFKA=2 IN_FILE=2 HTTP_PROXY=2")}
+	expectEqual(t, h.nodeService(operator, kafka).Process.Env, append([]string{"ONLY_KAFKA=2"}, read...))
+}
+
+func TestNodeFindsTheOperatorsRelativePaths(t *testing.T) {
+	h := hostIn(t, prepared)
+	operator := process.Command{Dir: t.TempDir()}
+	t.Chdir(operator.Dir)
+	putFile(t, "", operator.Dir, "node.pem")
+	h.Properties = settingsOf("cluster.certificate=node.pem")
+	expectEqual(t, h.nodeService(operator, process.Command{Dir: "/opt/kafka"}).Process.Dir, operator.Dir)
+}
