@@ -53,12 +53,25 @@ func (h *Host) planExporter(in *inspection) {
 		in.findings.warn("correct that with --override, or its alerts go silent", "the node cannot replace jmx_exporter (%v)", err)
 		return
 	}
-	maps.Copy(in.plan.Derived, settings)
 	inForce := func(key string) string { return cmp.Or(h.Properties[key], settings[key]) }
+	if h.overlapsAdminPort(in.plan, inForce(exporterListenerKey)) {
+		in.findings.warn("to keep its metrics, pass --override admin.port=PORT on every host",
+			"the node cannot replace jmx_exporter, because %s becomes the admin port", inForce(exporterListenerKey))
+		return
+	}
+	maps.Copy(in.plan.Derived, settings)
 	err = rules.Check(inForce(exporterRulesKey), inForce(exporterVersionKey))
 	if err != nil {
 		in.findings.warn("", "the port of jmx_exporter (%s) will stay closed, so its alerts go silent: %v", inForce(exporterListenerKey), err)
 	}
+}
+
+// overlapsAdminPort reports whether the node's admin port would keep it from listening on addr.
+func (h *Host) overlapsAdminPort(p plan, addr string) bool {
+	host, port := splitAddress(addr)
+	adminHost, adminPort := splitAddress(h.Config.AdminListen)
+	samePort := strconv.Itoa(port) == cmp.Or(p.Derived["admin.port"], strconv.Itoa(adminPort))
+	return samePort && (host == adminHost || isWildcard(host) || isWildcard(adminHost))
 }
 
 // checkMonitoring names what ends with the JVMs of this host, and what replaces it.

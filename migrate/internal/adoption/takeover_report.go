@@ -62,8 +62,10 @@ func (h *Host) takeoverReport(p plan) (r TakeoverReport) {
 	if h.ZooKeeperOnly {
 		maps.Copy(zooKeeper, own)
 	} else if !t.Empty() {
-		_, exporter := h.exporter()
-		maps.Copy(own, exporter)
+		if hasKey(p.Derived, exporterListenerKey) {
+			_, exporter := h.exporter()
+			maps.Copy(own, exporter)
+		}
 		kafka := h.serverReport("Kafka", t.JVM, own)
 		kafka.Variables = slices.Sorted(maps.Keys(t.Variables))
 		r = append(r, kafka)
