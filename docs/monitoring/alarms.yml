@@ -4,8 +4,13 @@ groups:
   - name: barnabas
     rules:
       - alert: BarnabasClusterDown
-        # This also fires if service discovery has removed every target.
-        expr: count by (job) (up{job="barnabas"} or max_over_time(barnabas_raft_term[1d])) unless count by (job) (barnabas_raft_term)
+        # This also fires if service discovery has removed every target, unless they have moved to another job.
+        expr: |
+          count by (job) (
+            up{job="barnabas"}
+            or (max_over_time(barnabas_raft_term[1d]) and on (job) up)
+            or (max_over_time(barnabas_raft_term[1d]) unless on (instance) barnabas_raft_term)
+          ) unless count by (job) (barnabas_raft_term or up{job="barnabas"} == 1)
         for: 1m
         labels: {severity: critical}
         annotations:
