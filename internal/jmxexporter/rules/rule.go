@@ -103,9 +103,6 @@ func (t *translation) validFor(value []byte) bool {
 // translate applies the first rule that matches.
 func (f *File) translate(bean objectName, attribute, value string) (translation, error) {
 	t := translation{value: value}
-	if !f.filter.selects(bean, attribute) {
-		return t, nil
-	}
 	prefix := bean.subject()
 	for i := range f.rules {
 		r := &f.rules[i]

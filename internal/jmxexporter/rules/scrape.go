@@ -99,7 +99,7 @@ func (t *Translator) Translate(attributes iter.Seq[Attribute]) (_ Scrape, failur
 			failure = err
 			continue
 		}
-		if r.series == nil {
+		if r == nil || r.series == nil {
 			continue
 		}
 		value, isNumber := r.series.valueOf(a)
@@ -112,10 +112,15 @@ func (t *Translator) Translate(attributes iter.Seq[Attribute]) (_ Scrape, failur
 	return out, failure
 }
 
+// lookUp returns nil for an attribute that the file excludes, which therefore takes no memory.
 func (t *Translator) lookUp(key attributeKey, value []byte) (*remembered, error) {
 	r := t.known[key]
 	if r == nil || !r.validFor(value) {
-		translated, err := t.file.translate(parseObjectName(key.bean), key.name, string(value))
+		bean := parseObjectName(key.bean)
+		if !t.file.filter.selects(bean, key.name) {
+			return nil, nil
+		}
+		translated, err := t.file.translate(bean, key.name, string(value))
 		if err != nil {
 			return nil, err
 		}
