@@ -157,7 +157,7 @@ func duplicate(from, to, name string, mayLink bool) error {
 	} else if err != nil {
 		return err
 	}
-	_, err = io.Copy(spaceGuard{out, to, WhileServing}, in)
+	_, err = io.Copy(spaceGuard{out, to, whileRehearsing}, in)
 	return errors.Join(err, out.Close())
 }
 

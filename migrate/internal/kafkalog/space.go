@@ -16,6 +16,10 @@ type Reserve func(size int64) int64
 // WhileServing is the Reserve beside a running Kafka, which shuts down when its disk is full.
 func WhileServing(size int64) int64 { return min(size/10, 4<<30) }
 
+// whileRehearsing is the Reserve for the short-lived copy of one replica, so that an import that only
+// just fits can be rehearsed.
+func whileRehearsing(size int64) int64 { return WhileServing(size) / 2 }
+
 // WhileStopped is the Reserve that lets either broker start.
 func WhileStopped(size int64) int64 { return min(size/50, 1<<30) }
 
