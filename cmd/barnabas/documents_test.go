@@ -46,6 +46,9 @@ func forEachSnippet(t *testing.T, fn func(where, code string, line bool)) {
 	}
 }
 
+// shellWord matches one argument, which may have spaces between single quotes.
+var shellWord = regexp.MustCompile(`(?:'[^']*'|\S)+`)
+
 // Every command and flag in the docs and help examples exists. A command on its own line must also
 // have valid arguments.
 func TestCommandsOfTheDocuments(t *testing.T) {
@@ -57,8 +60,8 @@ func TestCommandsOfTheDocuments(t *testing.T) {
 		}
 		found++
 		var args []string
-		for _, word := range strings.Fields(code[len(begin):]) {
-			if word == "<" || word == ">" || word == "|" {
+		for _, word := range shellWord.FindAllString(code[len(begin):], -1) {
+			if word == "<" || word == ">" || word == "|" || word == `\` {
 				break
 			}
 			args = append(args, strings.Trim(word, `'"`))
