@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/display"
@@ -96,9 +97,10 @@ func (h *Host) awaitLogStarts(ctx context.Context, bytesPerSecond int64, out io.
 	case <-time.After(2 * keepUpInterval):
 		fmt.Fprintln(out, "Waiting up to a minute for Kafka to checkpoint its log start offsets.")
 		err := h.keepUp(ctx, bytesPerSecond, waited)
-		if err != nil {
+		if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 			return err
 		}
+		<-waited // another error may pass, as a topic's deletion does; if not, the next import reports it
 	}
 	for _, dir := range left {
 		fmt.Fprintf(out, "Warning: Kafka wrote no checkpoint in %s. Repeat any recent DeleteRecords after the switch.\n", dir)

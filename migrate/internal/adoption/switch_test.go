@@ -1,6 +1,7 @@
 package adoption
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -53,6 +54,18 @@ func TestCheckReportsWhatTheSwitchRefuses(t *testing.T) {
 			t.Errorf("recommended: %v, with %q; want a warning with %q", recommended, findings, tc.want)
 		}
 	}
+}
+
+func TestFailedImportDoesNotEndTheWaitForACheckpoint(t *testing.T) {
+	h := hostIn(t, prepared) // without ZooKeeper, so every import fails
+	putFile(t, "", h.disks[0].source, "events-0", "00000000000000000000.log")
+	putFile(t, "0\n0\n", h.disks[0].source, logStartFile)
+	ctx, cancel := context.WithTimeout(t.Context(), 4*keepUpInterval)
+	defer cancel()
+	var out strings.Builder
+	noError(t, h.awaitLogStarts(ctx, 0, &out))
+	expectMentions(t, &out, "wrote no checkpoint")
+	expectError(t, ctx.Err(), "deadline")
 }
 
 func TestNodeReplacesKafkasProcess(t *testing.T) {
