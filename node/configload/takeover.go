@@ -154,6 +154,9 @@ func (g *gathered) readJAAS() (javaconf.JAAS, error) {
 		return nil, nil
 	}
 	jaas, err := javaconf.ReadJAAS(file, g.system)
+	if err != nil && file == g.takeover.JAAS {
+		return nil, fmt.Errorf("%w. The migration took this file over from the JVM: repair it, or set this key in the configuration to another file or to an empty value", err)
+	}
 	for _, modules := range jaas {
 		for i, module := range modules {
 			modules[i] = g.takeover.JVM.AbsoluteLogin(module)

@@ -91,6 +91,19 @@ func TestNodeKeepsKafkasArguments(t *testing.T) {
 	expectLoadError(t, s, "lacks the migrated data")
 }
 
+func TestRemovedJAASFileOfKafkaHasARemedy(t *testing.T) {
+	s := sourcesOf(t, "server.properties", "log.dirs="+t.TempDir(), nil)
+	startKafka(t, s.File, "7")
+	h, _, err := s.MigrationHost(migrate.Options{}, false, io.Discard)
+	must(t, err)
+	storeMigration(t, h)
+	must(t, os.Remove(h.Origin.Takeover.JAAS))
+	expectLoadError(t, s, "empty value")
+	must(t, os.WriteFile(s.File, []byte("java.security.auth.login.config="), 0o600))
+	_, err = s.Load()
+	must(t, err)
+}
+
 func TestBrokersThatShareAFileMustBeChosen(t *testing.T) {
 	s := sourcesOf(t, "server.properties", "log.dirs="+t.TempDir(), nil)
 	dirs := []string{startKafka(t, s.File, "0"), startKafka(t, s.File, "1")}
