@@ -198,5 +198,6 @@ func (s *migrateStep) host() (*migrate.Host, error) {
 	}
 	servers, err := cli.ZooKeeperServers(h.Properties["zookeeper.connect"], s.zooKeeperConfig, s.zooKeeperAuth, settings)
 	h.ZooKeeper = zkclient.Servers(servers)
+	h.ZooKeeperWithoutSASL = s.zooKeeperConfig == "" && settings["sasl.mechanism"] == ""
 	return h, err
 }

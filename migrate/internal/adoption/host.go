@@ -55,6 +55,8 @@ type Host struct {
 	AdoptedConfig func() (config.Config, error)
 	// ZooKeeper reaches the ensemble of zookeeper.connect.
 	ZooKeeper zkclient.Servers
+	// ZooKeeperWithoutSASL means that those connections are known not to use SASL.
+	ZooKeeperWithoutSASL bool
 	// Progress and Waiting report on long operations. Neither may be nil.
 	Progress func(step string, done, total int64)
 	Waiting  func(reason string)

@@ -145,6 +145,31 @@ func TestTakeoverOfZooKeeper(t *testing.T) {
 	expectError(t, h.requireZooKeeperKeytab(in.plan), "keytab")
 }
 
+func TestSettingsThatZooKeeperIgnoredAreLeftOut(t *testing.T) {
+	h, in := hostRunning(t, "kafka.Kafka server.properties")
+	dir := t.TempDir()
+	ignored := "zookeeper.sasl.required=true\nreadonlymode.enabled=yes\nzookeeper.digestauthenticationprovider.superdigest=super:hunter2"
+	putFile(t, ignored, dir, "zoo.cfg")
+	putFile(t, `Server { a.DigestLoginModule required username="a" password="hunter2"; };`, dir, "jaas")
+	j := jvmIn(dir, "-Djava.security.auth.login.config=jaas org.apache.zookeeper.server.ZooKeeperServerMain zoo.cfg")
+	h.ZooKeeperWithoutSASL = true
+	for _, live := range []bool{true, false} {
+		in.tree.Live = live
+		h.planZooKeeperSettings(in, j)
+		noError(t, in.findings.Err())
+		expectEqual(t, in.plan.ZooKeeperPort.Settings, settingsOf("ticktime=3000"))
+		expectMentions(t, in.findings, "sasl.required", "readonlymode", "superdigest", zooKeeperLoginKey)
+		h.record.plan = in.plan
+		in = newInspection()
+	}
+
+	putFile(t, `Server { a.DigestLoginModule required user_a="hunter2"; };`, dir, "jaas")
+	h.ZooKeeperWithoutSASL = false
+	in.tree.Live = true
+	h.planZooKeeperSettings(in, j)
+	expectEqual(t, in.plan.Derived["zookeeper.sasl.required"], "true")
+}
+
 func TestTakeoverOfMonitoring(t *testing.T) {
 	const options = "-javaagent:jmx.jar=127.0.0.1:7071:missing.yml -javaagent:jolokia.jar=password=hunter2 -Dcom.sun.management.jmxremote.port=9999 -Dkafka.logs.dir=/log"
 	h, in := hostRunning(t, options+" kafka.Kafka server.properties --override metric.reporters=a.Graphite --override graphite.login=hunter2 --override ssl.key.password=hunter2")

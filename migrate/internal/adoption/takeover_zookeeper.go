@@ -114,8 +114,48 @@ func (h *Host) readZooKeeperPort(in *inspection, earlier zooKeeperPort) zooKeepe
 	} else if err != nil && !hasKey(h.Properties, zooKeeperLoginKey) {
 		in.findings.block("run this as root, or pass --override "+zooKeeperLoginKey+"=MODULES, which may be empty", "ZooKeeper's SASL users cannot be taken over (%v)", err)
 	}
+	h.removeIneffective(in, z, earlier)
 	return z
 }
+
+// removeIneffective removes the settings of z that ZooKeeper accepted but that had no effect there. The
+// node would reject or enforce them.
+func (h *Host) removeIneffective(in *inspection, z, earlier zooKeeperPort) {
+	const (
+		requiredKey = "zookeeper.sasl.required"
+		digestKey   = "zookeeper.digestauthenticationprovider.superdigest"
+	)
+	leaveOut := func(key, reason string) {
+		delete(z.Settings, key)
+		z.LeftOut[key] = reason
+		in.findings.warn("to use it, pass it with --override", "%s is not taken over, because %s", key, reason)
+	}
+	for _, key := range []string{requiredKey, "readonlymode.enabled", "zookeeper.enforcequota"} {
+		if !slices.Contains([]string{"", "true", "false"}, strings.ToLower(z.Settings[key])) {
+			leaveOut(key, "ZooKeeper reads its value as false")
+		}
+	}
+	admitsAnonymous := hasKey(earlier.LeftOut, requiredKey)
+	if in.tree.Live {
+		admitsAnonymous = h.ZooKeeperWithoutSASL
+	}
+	if admitsAnonymous && strings.EqualFold(z.Settings[requiredKey], "true") { // releases before 3.6 lack the setting
+		leaveOut(requiredKey, "ZooKeeper serves clients without SASL in spite of it")
+	}
+	if hasKey(z.Settings, digestKey) {
+		_, err := h.Config.WithDefaults(map[string]string{digestKey: z.Settings[digestKey]})
+		if err != nil {
+			leaveOut(digestKey, "it is not a digest, so no password matches it")
+		}
+	}
+	login := z.Settings[zooKeeperLoginKey]
+	if login != "" && !strings.Contains(login, "user_") && passwordModule.MatchString(login) {
+		leaveOut(zooKeeperLoginKey, "ZooKeeper's JAAS file names no user")
+	}
+}
+
+// passwordModule matches a JAAS section whose only login module takes its users from its options.
+var passwordModule = regexp.MustCompile(`^\S+\.(Digest|Plain)LoginModule\s[^;]*;\s*$`)
 
 var (
 	// handledElsewhere matches the entries that describe ports, the ensemble, logging or the JAAS section.
