@@ -143,7 +143,7 @@ func (c *Checkpointer) Backlog(l *Log) (saved, cost int64) {
 // Calls for one log must be further apart than the resolution of modification times. A directory's time
 // counts only when it is seen for the second time, because a further change could otherwise get the same.
 func (c *Checkpointer) Capture(l *Log, minBacklog int64) (bytes int64, again bool) {
-	if _, waits := c.pending[l]; waits {
+	if _, waits := c.pending[l]; waits || !c.isBeingSynced(l) {
 		return 0, true
 	}
 	before := l.described.seen
@@ -152,14 +152,7 @@ func (c *Checkpointer) Capture(l *Log, minBacklog int64) (bytes int64, again boo
 	if backlog < minBacklog || l.described.seen == (stamp{}) {
 		return 0, false
 	}
-	v, synced := l.view.Load(), l.SyncedEnd()
-	covered := v.active.base
-	if c.onlyAppendedTo(l, v) {
-		covered = l.described.end
-	}
-	// The description of a log that nobody syncs would wait in memory for ever.
-	isBeingSynced := synced >= v.end || synced > covered
-	if l.described.seen != before || !isBeingSynced {
+	if l.described.seen != before {
 		return 0, true
 	}
 	d := describeRunning(l)
@@ -170,6 +163,17 @@ func (c *Checkpointer) Capture(l *Log, minBacklog int64) (bytes int64, again boo
 	l.described = d.summary(len(encoded), c.resets)
 	c.pending[l] = namedDescription{filepath.Base(l.files.dir), encoded}
 	return int64(len(encoded)), false
+}
+
+// isBeingSynced is false for a log that nobody syncs, whose description would wait in memory for ever.
+// It does not access the disk, because an idle log can stay in that state.
+func (c *Checkpointer) isBeingSynced(l *Log) bool {
+	v, synced := l.view.Load(), l.SyncedEnd()
+	covered := v.active.base
+	if c.onlyAppendedTo(l, v) {
+		covered = l.described.end
+	}
+	return synced >= v.end || synced > covered
 }
 
 // describeRunning returns nil if the log would now need a full Open.

@@ -223,3 +223,27 @@ func TestRecoveryFileKeepsTheNewestEntries(t *testing.T) {
 		t.Error("the entry of a deleted log was kept")
 	}
 }
+
+// With flush.on.ack=false, an idle log stays in this state and is offered in every round.
+func TestUnsyncedLogIsNotPolledOnDisk(t *testing.T) {
+	operations := 0
+	disk := vfs.WithFaults(vfs.NewMem(nil), func(vfs.Op) error { operations++; return nil })
+	l, _ := open(t, disk, Config{})
+	c := NewCheckpointer(disk, "data")
+	for _, when := range []string{"without a checkpoint", "after a checkpoint"} {
+		appendN(t, l, 1, 0)
+		operations = 0
+		_, again := c.Capture(l, 1)
+		if !again || operations > 0 {
+			t.Errorf("%s: again is %t after %d file operations", when, again, operations)
+		}
+		_, err := l.Sync()
+		must(t, err)
+		first, _ := c.Capture(l, 1)
+		second, _ := c.Capture(l, 1)
+		must(t, c.Flush())
+		if first+second == 0 {
+			t.Errorf("%s: the synced log was not captured", when)
+		}
+	}
+}
