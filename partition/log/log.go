@@ -130,6 +130,8 @@ type Log struct {
 
 	forgetAt  atomic.Int64 // the log end when Forget was called last
 	evictedTo atomic.Int64 // position in the active segment; see TrimPageCache
+	// hints is nil until a read finds an index sparse.
+	hints atomic.Pointer[readHints]
 	// replacing is read-locked by readers, and write-locked to rename or replace segment files.
 	replacing sync.RWMutex
 	// committingCompaction is set while a compaction holds the writer lock for its syncs.

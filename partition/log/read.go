@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"sort"
+	"sync/atomic"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
@@ -156,10 +157,15 @@ type segmentReader struct {
 	lastEntry func(indexBound) indexEntry
 	verified  *verifiedRanges
 	more      bool // the batch exists, but the fetch's limits exclude it
+
+	hints  *atomic.Pointer[readHints] // of the log
+	gen    uint64                     // of the view
+	passed indexEntry                 // the hint or index entry that this reader has reached
 }
 
 func (l *Log) reader(v *view, i int) *segmentReader {
 	r := &segmentReader{fs: l.files.fs, dir: l.files.dir, holes: l.compaction.holes.Load(), loose: l.compaction.loose.Load(), epochs: v.epochs}
+	r.hints, r.gen = &l.hints, v.gen
 	if i < len(v.sealed) {
 		s := v.sealed[i]
 		r.base, r.next, r.log, r.size, r.verified = s.base, s.next, s.log, s.size, s.verified
@@ -194,9 +200,19 @@ type batchLocation struct {
 // locate finds the batch that holds offset, or the first after it. What the index says is only a hint: if it leads nowhere, or
 // past the offset, the segment is walked again (see retryFrom).
 func (r *segmentReader) locate(offset id.Offset) (batchLocation, bool, error) {
-	reach := func(b record.Batch) bool { return b.LastOffset() >= offset }
-	near := r.floor(int64(offset - r.base))
+	var previousSize int64
+	reach := func(b record.Batch) bool {
+		if b.LastOffset() >= offset {
+			return true
+		}
+		previousSize, _, _ = record.Peek(b) // seek has checked it
+		return false
+	}
+	near := r.nearestEntry(int64(offset - r.base))
 	at, found, err := r.walk(near, reach)
+	if found && err == nil && at.base <= offset {
+		r.noteWalk(near, r.entryOf(at.pos-previousSize, at.expected-1))
+	}
 	if near.position > 0 && (errors.Is(err, record.ErrCorrupt) || err == nil && (!found || at.base > offset)) {
 		at, found, err = r.walk(r.retryFrom(near), reach)
 	}
@@ -276,6 +292,8 @@ func (r *segmentReader) read(f Fetch, limit id.Offset) ([]byte, error) {
 // check returns how many bytes of buf, read at pos, are complete, valid batches in the offset range
 // [next, limit), and the corruption that ended them, if any.
 func (r *segmentReader) check(buf []byte, pos int64, next, limit id.Offset) (n int, err error) {
+	var last indexEntry
+	defer func() { r.advanceHint(last) }()
 	for n < len(buf) {
 		size, _, err := record.Peek(buf[n:])
 		if len(buf)-n < record.HeaderSize || err == nil && size > int64(len(buf)-n) {
@@ -305,6 +323,7 @@ func (r *segmentReader) check(buf []byte, pos int64, next, limit id.Offset) (n i
 			r.verified = nil // the file has the wrong epoch, so the range stays unverified
 		}
 		next = b.LastOffset() + 1
+		last = r.entryOf(pos+int64(n), b.LastOffset())
 		n += len(b)
 	}
 	return n, nil

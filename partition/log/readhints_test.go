@@ -1,0 +1,69 @@
+package log
+
+import (
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+// sparseLog has a sealed and an active segment of about 200 batches each, indexed as after thinning.
+func sparseLog(t *testing.T, read *int64) *Log {
+	l, _ := open(t, countReads(vfs.NewMem(nil), logSuffix, read), Config{IndexIntervalBytes: 171 << 10, SegmentBytes: 1 << 20})
+	appendUncached(t, l, 400, 5000)
+	return l
+}
+
+func appendUncached(t *testing.T, l *Log, batches, size int) {
+	for range batches {
+		_, err := l.AppendAsLeader(batch(t, 1, size, "v", nil), 0, now)
+		must(t, err)
+	}
+	l.Forget()
+	l.Forget()
+}
+
+func TestReadersDoNotRepeatWalksOfASparseIndex(t *testing.T) {
+	for name, c := range map[string]struct {
+		maxBytes int
+		step     id.Offset
+	}{
+		"small fetches":   {16_000, 3},
+		"a full response": {100, 0},
+	} {
+		var read int64
+		l := sparseLog(t, &read)
+		for round := range id.Offset(30) {
+			for _, start := range []id.Offset{20, 100, 230} {
+				read = 0
+				offset := start + round*c.step
+				data, err := l.Read(Fetch{Offset: offset, MaxBytes: c.maxBytes, UpTo: All})
+				must(t, err)
+				if c.step > 0 && record.Batch(data).BaseOffset() != offset {
+					t.Fatalf("%s: wrong batch at offset %d", name, offset)
+				}
+				if round > 0 && read > int64(c.maxBytes)+2*headerWindow {
+					t.Fatalf("%s: the fetch of offset %d read %d bytes", name, offset, read)
+				}
+			}
+		}
+	}
+}
+
+func TestTruncationInvalidatesReadHints(t *testing.T) {
+	var read int64
+	l := sparseLog(t, &read)
+	f := Fetch{Offset: 390, UpTo: All, MinOneBatch: true}
+	_, err := l.Read(f)
+	must(t, err)
+	_, err = l.TruncateTo(380)
+	must(t, err)
+	appendUncached(t, l, 20, 4500)
+	read = 0
+	data, err := l.Read(f)
+	must(t, err)
+	if got := record.Batch(data).BaseOffset(); got != f.Offset || read > 250_000 {
+		t.Errorf("found offset %d after reading %d bytes", got, read)
+	}
+}
