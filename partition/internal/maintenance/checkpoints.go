@@ -24,6 +24,8 @@ const (
 	urgentBacklog = 1 << 20
 	minBacklog    = 16 << 10
 	patientRounds = 10
+	// urgentRatio is how many times its checkpoint an urgent backlog must be. Many producers make checkpoints large.
+	urgentRatio = 20
 	// largeLog is the size from which a changed log is checked for an invalid checkpoint without delay.
 	largeLog = 32 << 20
 
@@ -116,7 +118,7 @@ func (s *checkpointSchedule) capture(ctx context.Context) (captured bool) {
 		case final:
 			worthwhile = max(minBacklog, 2*d.cost)
 		case s.budget > 0:
-			worthwhile = max(urgentBacklog, 2*d.cost)
+			worthwhile = max(urgentBacklog, urgentRatio*d.cost)
 		case d.backlog >= urgentBacklog:
 			worthwhile = backlogPerByte * d.cost
 		default:
