@@ -373,7 +373,11 @@ func TestReportAfterAPauseHasAges(t *testing.T) {
 		s.AckTouches(s.Touches())
 	}
 	c.sendXid(jute.XidPing, jute.OpPing, nil)
-	if closed, got := c.closed(20 * time.Second); !closed || len(got) > 0 {
-		t.Fatalf("a ping after more than two thirds of the timeout: closed %v, answered %v", closed, got)
+	awaitReceived(t, s, 1)
+	clk.add(timeout - 3*pause)
+	s.AckTouches(s.Touches())
+	closed, got := c.closed(20 * time.Second)
+	if !closed || len(got) > 0 {
+		t.Fatalf("a late ping that was not reported within the timeout: closed %v, answered %v", closed, got)
 	}
 }
