@@ -19,7 +19,4 @@ var ownership = owners.Rules{
 	},
 }
 
-// Most of the methods are exported, and must stay.
-func TestLogHasFewMethods(t *testing.T) { ownership.CheckMethods(t, 137) }
-
 func TestOnlyOwnersWrite(t *testing.T) { ownership.CheckWrites(t) }

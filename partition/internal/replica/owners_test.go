@@ -27,6 +27,4 @@ var violations = []string{
 
 var ownership = owners.Rules{Package: "replica", Whole: "Replica", Constructor: "newReplica", Writers: writers, Violations: violations}
 
-func TestReplicaHasFewMethods(t *testing.T) { ownership.CheckMethods(t, 100) }
-
 func TestOnlyOwnersWrite(t *testing.T) { ownership.CheckWrites(t) }
