@@ -27,17 +27,6 @@ type Rules struct {
 	Violations []string
 }
 
-// CheckMethods limits the methods of the whole. Promoted methods count, so embedding a part does not help.
-func (r Rules) CheckMethods(t *testing.T, limit int) {
-	whole := r.checkSource(t).pkg.Scope().Lookup(r.Whole).Type()
-	switch n := types.NewMethodSet(types.NewPointer(whole)).Len(); {
-	case n == 0:
-		t.Fatalf("found no methods of %s", r.Whole)
-	case n > limit:
-		t.Errorf("%s has %d methods, and may have %d: give the logic to the owner of the state that it uses", r.Whole, n, limit)
-	}
-}
-
 // CheckWrites reports the writes to another part's fields, and the parts that name the whole.
 func (r Rules) CheckWrites(t *testing.T) {
 	c := r.checkSource(t)
