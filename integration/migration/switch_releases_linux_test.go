@@ -53,7 +53,8 @@ func isolate(t *testing.T, adaptations ...func(*exec.Cmd)) bool {
 	for _, adapt := range adaptations {
 		adapt(cmd)
 	}
-	if cmd.Stdout = t.Output(); *demo {
+	cmd.Stdout = t.Output()
+	if *demo {
 		cmd.Stdout = os.Stdout
 	}
 	if err := testtool.Start(t, "isolated", cmd).WaitFor(10 * timeout); err != nil {
