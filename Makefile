@@ -2,6 +2,7 @@
 
 GO      ?= go
 BIN     := bin/barnabas
+MODULE  := github.com/barnabas-mq/barnabas
 TOOLS   := $(or $(BARNABAS_TOOLS),$(CURDIR)/.tools)
 VERSION := $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
 FUZZ    ?= 20s
@@ -35,25 +36,27 @@ CORE_TOOLS := kafka-0.8.2.2 classes kafka-4.4 kcat
 FULL_PROPERTIES := RAPID_CHECKS=$(or $(RAPID_CHECKS),500) RAPID_STEPS=$(or $(RAPID_STEPS),60)
 # These repeat one sequential workload thousands of times, which takes minutes with the race detector.
 EXHAUSTIVE := ^(TestDiskFaultsAtEachMoment|TestJournaledLogSurvivesAFaultAtEachStep)$$
-# `make lint` runs vet. Go caches the results of the short unit tests, which start no broker process.
-CACHED_GOTEST = $(GO) run ./tools/gotest -vet=off
 # -count=1: Go's test cache does not see changes to a broker that runs as a process.
-GOTEST = $(CACHED_GOTEST) -count=1
+GOTEST := tools/gotest.sh -count=1
 # And with the same seeds each time: property tests by this, others by testtool.Seed.
 ifeq ($(CI),true)
 export RAPID_SEED ?= 1
 endif
 # Everything but the tests of whole clusters, which follow it. The slowest packages start first, so that none runs alone at the end.
-UNIT = $(shell $(GO) list ./broker ./zkcompat ./cli ./raftmeta ./partition/... ./... | grep -v /integration)
-# .ci/release-only.txt divides the tests between CI and the release check.
-GATES = $(GO) run ./tools/gates
+UNIT = $(shell $(GO) list ./broker ./zkcompat ./cli ./raftmeta ./partition/... ./... | grep -v /integration | sed 's|^$(MODULE)|.|')
+# A build tag adds tests to a package. $(call tagged,TAG,PATHS) gives the arguments that run only those, in some Git pathspecs.
+tagged = -tags $(1) -run '^($(subst $() ,|,$(call tagged_tests,$(1),$(2))))$$' $(call tagged_packages,$(1),$(2))
+tagged_files = $(or $(shell git grep --untracked -lw '^//go:build $(1)' -- $(2) | grep '_test\.go$$'),$(error no test in $(2) has the build tag $(1)))
+tagged_packages = $(sort $(patsubst %/,./%,$(dir $(call tagged_files,$(1),$(2)))))
+tagged_tests = $(sort $(shell grep -hoE '^func (Test|Fuzz|Example)\w*' $(call tagged_files,$(1),$(2)) | cut -c6-))
+except = $(patsubst %,':!%',$(1))
 # The tools that the tests of CI need.
-CI_TOOLS := $(CORE_TOOLS) kafka-0.8.1.1 kafka-0.9.0.1 kafka-0.10.2.2 kafka-1.1.1 venv node sarama kafka-go
+CI_TOOLS := $(CORE_TOOLS) kafka-0.8.1.1 kafka-0.9.0.1 kafka-0.10.2.2 kafka-1.1.1 zookeeper-3.9.5 venv node sarama kafka-go
 # Packages with tests that run third-party programs or compare with a live Kafka.
-COMPAT = $(or $(shell $(GATES) tagged compat),$(error cannot list the packages of make compat))
+COMPAT = $(call tagged_packages,compat,.)
 COMPAT_TOOLS := kafka-streams-3.9.1 kafka-connect-4.3.1 storm-1.2.2 spark-3.5.10 flink-2.2 librdkafka kazoo-tests curator-2.12 curator-4.2 curator-5.9 kafka-2.8.2 kafka-3.9.1 \
 	java-8 flink-1.7.2 spark-1.6.3 flume-1.6.0 burrow kafka-go-tests kafka-tests-4.4 kafka-utils helm
-COMPAT_TEST = $(GO) test -tags compat -count=1 -timeout 180m -v -p 1
+COMPAT_TEST = $(GO) test -tags compat,release -count=1 -timeout 180m -v -p 1
 # For builds that only have to succeed.
 UNOPTIMIZED := -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w'
 # Benchmarks of whole clusters run once, and print their own tables.
@@ -66,7 +69,7 @@ export GOFLAGS += -count=1 -overlay=$(OVERLAY)
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help help-all build build-pgo pgo run demo demo-migrate tools unit test-brokers test test-ci test-listed test-releases test-deploy test-all race race-all planted-faults cross-compile release-check release-report lint chaos simulate scenarios compat fuzz bench bench-sustained bench-disks bench-active bench-go bench-znodes bench-idle bench-churn bench-failover bench-size bench-scale bench-groups bench-mirror bench-search bench-tiered bench-backup bench-migrate dist generate clean
+.PHONY: help help-all build build-pgo pgo run demo demo-migrate tools unit test-brokers test test-ci test-listed test-alerts test-releases test-deploy test-all race race-all planted-faults cross-compile lint chaos simulate scenarios compat fuzz bench bench-sustained bench-disks bench-active bench-go bench-znodes bench-idle bench-churn bench-failover bench-size bench-scale bench-groups bench-mirror bench-search bench-tiered bench-backup bench-migrate dist generate clean
 
 # $(call describe,HEADING,TARGETS) prints the descriptions of targets, without their variables.
 describe = echo '$(1)'; for target in $(2); do \
@@ -115,37 +118,36 @@ test-brokers:
 	$(GO) build -ldflags '-s -w' -tags chaos -o bin/test/barnabas-chaos ./cmd/barnabas
 
 # Most tests wait for timeouts and other processes, so more of them run at once than a small machine has cores.
+# Go caches the results of the short unit tests, which start no broker process.
 # The unit tests that need other programs skip themselves under -short, which CI=true would count as a failure.
 test: test-brokers ## run the unit tests, real old and new clients on three nodes, a short chaos run and a restore
 	@tools/fetch.sh --optional $(CORE_TOOLS)
-	@$(FULL_PROPERTIES) CI= $(CACHED_GOTEST) -short -timeout 50m -p 4 $(UNIT)
+	@$(FULL_PROPERTIES) CI= tools/gotest.sh -short -timeout 50m -p 4 $(UNIT)
 	$(GO) test -vet=off -run '^$$' $(CORE_PACKAGES) >/dev/null
-	$(GOTEST) -timeout 15m -p 3 -parallel 1 -run '$(CORE_TESTS)' $(CORE_PACKAGES)
+	@$(GOTEST) -timeout 15m -p 3 -parallel 1 -run '$(CORE_TESTS)' $(CORE_PACKAGES)
 
-test-ci: test-brokers ## run the tests of CI: all without a build tag that .ci/release-only.txt does not list (PACKAGE=broker selects some)
+test-ci: test-brokers ## run the tests of CI: all without a build tag (PACKAGE=broker selects some)
 	@tools/fetch.sh --optional $(CI_TOOLS)
-	$(GATES) ci $(PACKAGE)
+	@tools/test-ci.sh $(PACKAGE)
 
-# A tool that cannot be fetched fails only the tests that need it.
-test-listed: test-brokers ## run the tests of one package that .ci/release-only.txt lists (PACKAGE=integration/groups)
-	@CI= tools/fetch.sh
-	$(GATES) listed $(PACKAGE)
+include tools/release.mk
 
-release-check: ## run all that CI leaves out, except for parts that passed with the same inputs (hours; PARTS="cross-compile integration/groups" selects some)
-	@$(GATES) release-check $(PARTS)
+test-listed: test-brokers optional-tools ## run the tests of one package that have the build tag release (PACKAGE=integration/groups)
+	@$(RELEASE_TEST) $(call tagged,release,':(glob)$(or $(PACKAGE),$(error name a package: PACKAGE=integration/groups))/*')
 
-release-report: ## print which parts of the release check have passed, failed and not run on this tree
-	@$(GATES) release-report
+test-alerts: ## evaluate the alert rules with promtool
+	@tools/fetch.sh prometheus
+	$(TOOLS)/prometheus/bin/promtool test rules integration/operations/testdata/alarms_test.yml
 
 test-releases: ## compare the interfaces with the last release, and upgrade from and roll back to each release under load
 	@tools/fetch.sh --optional $(CORE_TOOLS)
-	$(GOTEST) -timeout 40m -parallel 2 -run '^(TestReleased|TestUpgrade)' ./integration/operations
+	$(GOTEST) -tags release -timeout 40m -parallel 2 -run '^(TestReleased|TestUpgrade)' ./integration/operations
 
 test-deploy: ## run the deb, the images, Compose and the chart in an emulated machine (root on Debian amd64; RUN=TestDocker/Compose selects a part)
 	@tools/fetch.sh modules helm kubernetes guest testcontainers
-	$(GO) test -tags deploy -count=1 -timeout 3h -v $(if $(RUN),-run '$(RUN)') $(or $(shell $(GATES) tagged deploy),$(error cannot list the packages of make test-deploy))
+	GOTESTSUM_FORMAT=standard-verbose $(GOTEST) -tags deploy -timeout 3h $(if $(RUN),-run '$(RUN)') $(call tagged_packages,deploy,.)
 
-test-all: test-brokers tools ## run every test without a build tag, the unit tests with the race detector
+test-all: test-brokers tools ## run the tests of CI and those with the build tag release, the unit tests with the race detector
 	@status=0; \
 	$(MAKE) --no-print-directory race-all || status=1; \
 	$(GOTEST) -run '$(EXHAUSTIVE)' ./partition/log || status=1; \
@@ -154,22 +156,22 @@ test-all: test-brokers tools ## run every test without a build tag, the unit tes
 
 # The subject packages run one at a time, because each starts four clusters at once and some tests need a quiet machine.
 SUBJECTS := groups failover operations security zookeeper clients webconsole
-INTEGRATION = $(GOTEST) -timeout 50m -p 1 -parallel 4
+INTEGRATION = $(GOTEST) -tags release -timeout 50m -p 1 -parallel 4
 .PHONY: integration-subjects integration-rest
 integration-subjects:
 	$(INTEGRATION) $(addprefix ./integration/,$(SUBJECTS))
 integration-rest:
-	$(INTEGRATION) $(filter-out $(addprefix %/integration/,$(SUBJECTS)),$(shell $(GO) list ./integration/...))
+	$(INTEGRATION) $(filter-out $(addprefix ./integration/,$(SUBJECTS)),$(subst $(MODULE),.,$(shell $(GO) list -tags release ./integration/...)))
 
 race: ## run the unit tests with the race detector
 	@CGO_ENABLED=1 $(GO) test -race -short $(UNIT)
 
-# Plain go test accepts the skips of tests that cannot run with cgo. With CI=true a missing tool still fails.
+# Some tests skip themselves with cgo. With CI=true a missing tool still fails.
 race-all: tools ## run the unit tests with the race detector, including those that need other programs
-	@CGO_ENABLED=1 $(GO) test -race -count=1 -vet=off -timeout 60m -p 4 -skip '$(EXHAUSTIVE)' $(UNIT)
+	@CGO_ENABLED=1 $(GOTEST) --allow-skips -tags release -race '-exec=env CGO_ENABLED=0' -timeout 60m -p 4 -skip '$(EXHAUSTIVE)' $(UNIT)
 
 planted-faults: ## check that the unit tests and the simulator find the planted faults
-	$(GOTEST) -timeout 3h ./integration/plants
+	$(GOTEST) -tags release -timeout 3h ./integration/plants
 
 cross-compile: ## check that the broker compiles for macOS and Windows
 	GOOS=darwin $(GO) build $(UNOPTIMIZED) -o /dev/null ./cmd/barnabas
@@ -178,10 +180,9 @@ cross-compile: ## check that the broker compiles for macOS and Windows
 lint: ## check formatting, vet, staticcheck, vulnerabilities, API compatibility, package layering, and that a gate runs every test
 	@tools/fetch.sh modules staticcheck govulncheck
 	@out=$$(gofmt -l $$(git ls-files -co --exclude-standard '*.go')); if [ -n "$$out" ]; then echo "gofmt needed:"; echo "$$out"; exit 1; fi
-	$(GO) vet ./...
+	$(GO) vet -tags release,compat,deploy ./...
 	$(GO) vet -tags chaos ./cmd/barnabas
-	$(GO) vet -tags deploy ./integration/deploy
-	$(TOOLS)/bin/staticcheck ./...
+	$(TOOLS)/bin/staticcheck -tags release,compat,deploy ./...
 	cd tools/dist && $(GO) vet ./... && $(TOOLS)/bin/staticcheck ./... && $(GO) test ./...
 	tools/vulnerabilities.sh
 	tools/apidiff.sh
@@ -220,23 +221,18 @@ simulate: ## run clusters in virtual time under combined faults until a rule is 
 	$(GO) run ./integration/simulate $(if $(MODEL),-protocol) $(if $(SEED),-seed $(SEED)) $(if $(TIME),-time $(TIME)) $(if $(VIRTUAL),-virtual $(VIRTUAL)) $(if $(FAULTS),-faults $(FAULTS)) $(if $(REPLAY),-replay $(REPLAY)) $(if $(SET),-set '$(SET)')
 
 scenarios: tools ## run the full-length fault scenarios for groups, transactions and retention
-	BARNABAS_LONG=1 $(GO) run ./tools/gotest -timeout 60m -p 1 -run 'TestCoordinatorLost|TestClassicGroupLosesItsCoordinator|TestConsumerGroupLosesItsCoordinator|TestRollingMove|TestSessionsOverFailOvers|TestZombieCommit|TestThawedCoordinator|TestOldMember|TestCopiersUnderFaults|TestJavaCopierUnderFaults|TestOutcomesOverKilledLeaders|TestRetentionKeepsItsBounds|TestHistories' ./integration/groups ./integration/failover ./integration/zookeeper ./integration/simulate
+	BARNABAS_LONG=1 $(GOTEST) -tags release -timeout 60m -p 1 -run 'TestCoordinatorLost|TestClassicGroupLosesItsCoordinator|TestConsumerGroupLosesItsCoordinator|TestRollingMove|TestSessionsOverFailOvers|TestZombieCommit|TestThawedCoordinator|TestOldMember|TestCopiersUnderFaults|TestJavaCopierUnderFaults|TestOutcomesOverKilledLeaders|TestRetentionKeepsItsBounds|TestHistories' ./integration/groups ./integration/failover ./integration/zookeeper ./integration/simulate
 
 compat: tools ## run third-party programs, client test suites and live comparisons with Kafka (over an hour; RUN=TestFranzGo selects one)
 	@tools/fetch.sh $(COMPAT_TOOLS)
-	$(GO) vet -tags compat $(COMPAT)
 	$(if $(RUN),,$(MAKE) --no-print-directory compat-upgrade)
 	$(COMPAT_TEST) $(if $(RUN),-run '$(RUN)') $(COMPAT)
 
-# The release check runs compat in these parts. A tool that cannot be fetched fails only the tests that need it.
 .PHONY: compat-upgrade compat-part
-compat-upgrade:
-	@CI= tools/fetch.sh
-	BARNABAS_LONG=1 $(GOTEST) -timeout 60m -run TestUpgradeNodeByNodeAndBack ./integration/operations
-compat-part:
-	@CI= tools/fetch.sh
+compat-upgrade: optional-tools
+	BARNABAS_LONG=1 $(GOTEST) -tags release -timeout 60m -run TestUpgradeNodeByNodeAndBack ./integration/operations
+compat-part: optional-tools
 	@CI= tools/fetch.sh --optional $(COMPAT_TOOLS)
-	$(GO) vet -tags compat ./$(PACKAGE)
 	$(COMPAT_TEST) -run '^($(TESTS))$$' ./$(PACKAGE)
 
 fuzz: ## run each fuzz target (FUZZ=20s)
@@ -299,7 +295,7 @@ bench-tiered: ## compare tiered topics with Kafka 4.4, and time a restore (Linux
 	$(GO) test ./bench/tiered $(ONCE) $(BENCH)
 
 bench-backup: ## count the bytes that a backup uploads and retains, on a simulated clock (BENCH="-cost 168h")
-	$(GO) test ./archive/internal/round -count 1 -timeout 1h -v -run TestCostBenchmark -cost 24h $(BENCH)
+	$(GO) test -tags release ./archive/internal/round -count 1 -timeout 1h -v -run TestCostBenchmark -cost 24h $(BENCH)
 
 bench-migrate: ## compare a switch and a manual adoption with restarts of Kafka (Linux, root, 35 GB of disk; BENCH="-bench Switch")
 	@tools/fetch.sh kafka-1.1.1 kafka-2.8.2 kafka-3.9.1
@@ -310,7 +306,7 @@ dist: ## build archives, deb and rpm packages, container images, the Helm chart,
 
 generate: ## regenerate Protobuf code and the pages in docs/reference; CI fails when they are stale
 	$(GO) generate ./...
-	$(GATES) promises
+	$(GO) run ./tools/gates promises
 	BARNABAS_UPDATE=1 $(GO) test -count=1 -run '^TestGeneratedReference' $$(git grep -l '^func TestGeneratedReference' | sed 's|^|./|; s|/[^/]*$$||' | sort -u)
 
 clean: ## remove build output (keeps the test dependencies)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -141,4 +142,11 @@ func TestBrokerSettingScope(t *testing.T) {
 			t.Errorf("%+v: %s", c, *message)
 		}
 	}
+}
+
+// leads reports whether the broker serves a partition as its leader.
+func leads(c *client, topic string, n int32) bool {
+	req := offsetByTime(7, partition.TimestampLatest)
+	req.Topics[0].Topic, req.Topics[0].Partitions[0].Partition = topic, n
+	return roundTrip[*kmsg.ListOffsetsResponse](c, req).Topics[0].Partitions[0].ErrorCode == 0
 }

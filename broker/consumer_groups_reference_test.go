@@ -1,3 +1,7 @@
+//go:build release
+
+// CI leaves out tests that run Kafka, ZooKeeper or their clients in real time.
+
 package broker
 
 import (
@@ -50,12 +54,6 @@ func (s *consumerScenario) request(name string, modify func(*kmsg.ConsumerGroupH
 		modify(req)
 	}
 	return req
-}
-
-// joining sets the fields of a member's first heartbeat.
-func joining(req *kmsg.ConsumerGroupHeartbeatRequest) {
-	req.MemberEpoch, req.RebalanceTimeoutMillis = 0, 60_000
-	req.SubscribedTopicNames, req.Topics = []string{"t"}, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 }
 
 // owning makes a heartbeat report the member's last assignment as owned.

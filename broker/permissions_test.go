@@ -434,3 +434,9 @@ func TestACLsOnAnyResourceName(t *testing.T) {
 		t.Errorf("deleted the ACLs of %q", removed)
 	}
 }
+
+// joining sets the fields of a member's first heartbeat.
+func joining(req *kmsg.ConsumerGroupHeartbeatRequest) {
+	req.MemberEpoch, req.RebalanceTimeoutMillis = 0, 60_000
+	req.SubscribedTopicNames, req.Topics = []string{"t"}, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+}

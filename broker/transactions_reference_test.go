@@ -1,3 +1,7 @@
+//go:build release
+
+// CI leaves out tests that run Kafka, ZooKeeper or their clients in real time.
+
 package broker
 
 import (
@@ -13,7 +17,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/testtool/reference"
-	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
@@ -349,11 +352,4 @@ func TestTransactionsLikeKafka44(t *testing.T) {
 			}
 		})
 	}
-}
-
-// leads reports whether the broker serves a partition as its leader.
-func leads(c *client, topic string, n int32) bool {
-	req := offsetByTime(7, partition.TimestampLatest)
-	req.Topics[0].Topic, req.Topics[0].Partitions[0].Partition = topic, n
-	return roundTrip[*kmsg.ListOffsetsResponse](c, req).Topics[0].Partitions[0].ErrorCode == 0
 }

@@ -7,9 +7,11 @@ set -euo pipefail
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 dir=${BARNABAS_TOOLS:-$root/.tools}
-ALL=(staticcheck govulncheck kafka-0.8.1.1 kafka-0.8.2.2 kafka-0.9.0.1 kafka-0.10.2.2 kafka-1.1.1 kafka-4.4 kafka-streams-4.4 zookeeper-3.9.5 kerby-2.1.1 classes kcat cli_mt gssapi mkfs.ext4 mkfs.xfs chromium venv pykafka node sarama kafka-go seaweedfs kafka-tiered-4.4)
+ALL=(gotestsum staticcheck govulncheck kafka-0.8.1.1 kafka-0.8.2.2 kafka-0.9.0.1 kafka-0.10.2.2 kafka-1.1.1 kafka-4.4 kafka-streams-4.4 zookeeper-3.9.5 kerby-2.1.1 classes kcat cli_mt gssapi mkfs.ext4 mkfs.xfs chromium venv pykafka node sarama kafka-go seaweedfs kafka-tiered-4.4)
 staticcheck_version=v0.8.2 # release 2026.2.2
 govulncheck_version=v1.11.0
+gotestsum_version=v1.13.0
+prometheus_package=prometheus=2
 helm_version=v4.3.3
 helm_package=kubernetes-helm=4
 kubernetes_packages=(kubernetes-server=1.34 kubernetes-node=1.34 kubernetes-client=1.34 etcd)
@@ -132,6 +134,11 @@ get_govulncheck() {
 	GOBIN="$dir/bin" again go install "golang.org/x/vuln/cmd/govulncheck@$govulncheck_version"
 }
 
+get_gotestsum() {
+	has go Go
+	GOBIN="$dir/bin" again go install "gotest.tools/gotestsum@$gotestsum_version"
+}
+
 # Helm, for the chart tests. A prebuilt one is preferred, because building it takes minutes.
 get_helm() {
 	local found
@@ -232,6 +239,8 @@ for step in "$@"; do
 	librdkafka) once librdkafka <(printf '%s' "$librdkafka_package") -- get_librdkafka ;;
 	staticcheck) once staticcheck <(echo "$staticcheck_version"; go version) -- get_staticcheck ;;
 	govulncheck) once govulncheck <(printf '%s' "$govulncheck_version") -- get_govulncheck ;;
+	gotestsum) once gotestsum <(printf '%s' "$gotestsum_version") -- get_gotestsum ;;
+	prometheus) once prometheus <(printf '%s' "$prometheus_package") -- get_conda prometheus "$prometheus_package" ;;
 	guest) get_guest ;;
 	kubernetes) once kubernetes <(echo "${kubernetes_packages[*]}") -- get_conda kubernetes "${kubernetes_packages[@]}" ;;
 	testcontainers) once testcontainers "$root"/tools/testcontainers/* -- get_testcontainers ;;

@@ -1,3 +1,7 @@
+//go:build release
+
+// CI leaves out tests that run Kafka, ZooKeeper or their clients in real time.
+
 package predict
 
 import (

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"regexp"
 	"testing"
 
@@ -47,4 +48,11 @@ func TestBackupIsMonitored(t *testing.T) {
 		}
 		fixture.WantContains(t, document(t, "docs/monitoring/alarms.yml"), "barnabas_backup_age_seconds")
 	})
+}
+
+func document(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(testtool.Root(t), path))
+	must(t, err)
+	return string(text)
 }

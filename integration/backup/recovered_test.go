@@ -1,3 +1,7 @@
+//go:build release
+
+// CI leaves out tests that need real data directories, and so broker processes in real time.
+
 package backup
 
 import (

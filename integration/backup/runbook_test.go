@@ -1,9 +1,9 @@
+//go:build release
+
 package backup
 
 import (
 	"net/http"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -13,7 +13,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
-	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/testtool/s3test"
 )
 
@@ -22,13 +21,6 @@ type runbook struct {
 	t            *testing.T
 	sections     map[string]string // by heading
 	replacements []string          // pairs of placeholder and value
-}
-
-func document(t *testing.T, path string) string {
-	t.Helper()
-	text, err := os.ReadFile(filepath.Join(testtool.Root(t), path))
-	must(t, err)
-	return string(text)
 }
 
 func readRunbook(t *testing.T) *runbook {

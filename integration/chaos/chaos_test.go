@@ -2,10 +2,7 @@ package main
 
 import (
 	"io"
-	"os"
-	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -15,11 +12,6 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/internal/plan"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
-
-// inTurn returns an event that begins a second after the previous one. Node 0 is the controller.
-func inTurn(kind string, node int, lasts time.Duration) plan.Event {
-	return plan.Event{Kind: kind, Node: node, After: new(plan.Duration(time.Second)), Lasts: plan.Duration(lasts)}
-}
 
 func strictJob(events ...plan.Event) *job {
 	j := &job{Plan: plan.New(events...)}
@@ -60,36 +52,6 @@ func expectVerdict(t *testing.T, r report, want audit.Verdict, ids ...string) {
 			t.Errorf("the verdict of %s is not %q", id, want)
 		}
 	}
-}
-
-// Injects each kind of fault once in a fixed order, then a long outage of the Raft leader.
-func TestChaos(t *testing.T) {
-	t.Parallel()
-	var events []plan.Event
-	names, _ := choose("")
-	for i, name := range names {
-		events = append(events, inTurn(name, i%4, kinds[name].least))
-	}
-	c, r := mustPass(t, strictJob(append(events, inTurn("kill", 0, longFault))...))
-	if c.verdict.Acked < 1000 || c.verdict.Groups != 4 {
-		t.Errorf("%d records reached %d groups", c.verdict.Acked, c.verdict.Groups)
-	}
-	file := filepath.Join(t.TempDir(), "page.html")
-	if err := r.write(file); err != nil {
-		t.Fatal(err)
-	}
-	if page, err := os.ReadFile(file); err != nil || !strings.Contains(string(page), "Raft leader") || strings.Contains(string(page), "ZgotmplZ") {
-		t.Errorf("HTML report: %v\n%.2000s", err, page)
-	}
-}
-
-// A new node joins and receives replicas, then the Raft leader is removed from the cluster.
-func TestNodesJoinAndLeave(t *testing.T) {
-	t.Parallel()
-	j := strictJob(inTurn("join", 0, 0), inTurn("remove", 0, 0))
-	j.Events[1].Target = "controller"
-	j.Config.Nodes, j.Workload.Rate = 4, 50
-	mustPass(t, j)
 }
 
 // TestShortChaos is the chaos run of `make test`. TestChaos covers every kind of fault.

@@ -195,8 +195,8 @@ func playTests(ctx context.Context, names []string) audit.Verdict {
 	}
 	chosen := slices.Sorted(maps.Keys(tests))
 	fmt.Printf("\n== %s\n", strings.Join(chosen, ", "))
-	args := []string{"run", "./tools/gotest", "-count=1", "-timeout=30m", "-parallel=3", "-run=^(" + strings.Join(chosen, "|") + ")$"}
-	cmd := exec.CommandContext(ctx, "go", append(args, slices.Sorted(maps.Keys(folders))...)...)
+	args := []string{"-tags=release", "-count=1", "-timeout=30m", "-parallel=3", "-run=^(" + strings.Join(chosen, "|") + ")$"}
+	cmd := exec.CommandContext(ctx, "tools/gotest.sh", append(args, slices.Sorted(maps.Keys(folders))...)...)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	cmd.Env = append(os.Environ(), "BARNABAS_LONG=1", "CI=true") // a test that is skipped fails, and says what it lacks
 	err := cmd.Run()

@@ -14,9 +14,6 @@ import (
 
 func TestFetchSettings(t *testing.T) { harness.Run(t, checkFetchSettings) }
 
-// Only a process serves large responses with sendfile.
-func TestFetchSettingsWithSendfile(t *testing.T) { checkFetchSettings(t) }
-
 func checkFetchSettings(t *testing.T) {
 	const records, size, limit = 5, 300_000, 700_000
 	c := harness.Start(t, harness.Options{Properties: map[string]string{"fetch.max.bytes": fmt.Sprint(limit)}})

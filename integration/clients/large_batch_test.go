@@ -1,3 +1,7 @@
+//go:build release
+
+// CI leaves out tests that replicate batches of 100 MB.
+
 package clients
 
 import (

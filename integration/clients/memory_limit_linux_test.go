@@ -1,3 +1,7 @@
+//go:build release
+
+// CI leaves out tests that check what only a broker process has, such as its memory or its files.
+
 package clients
 
 import (

@@ -5,8 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -57,12 +55,6 @@ func goCopier(kind string, shape func(*member.Options)) consumers.Client {
 		}
 	})
 }
-
-// javaCopier is a copier that uses the clients of Apache Kafka 4.4.
-var javaCopier = consumers.Client{Name: "Java copier", Command: func(t *testing.T, j consumers.JoinConfig) *exec.Cmd {
-	return testtool.JavaCommand(context.Background(), t, testtool.Kafka44, filepath.Join("..", "java44", "Copier.java"), j.Bootstrap, j.Group, j.Topic, j.Topic+copySuffix,
-		j.Name, fmt.Sprint(j.Session.Milliseconds()), fmt.Sprint(copierTimeout.Milliseconds()))
-}}
 
 // start starts a copier. One that is given the name of another fences it.
 func (c *copying) start(d consumers.Client, name string) *consumers.Member {
@@ -148,11 +140,6 @@ func (c *copying) verify(source []check.Record) {
 // sees what a transaction has not committed.
 func TestCopiersUnderFaults(t *testing.T) {
 	harness.Run(t, func(t *testing.T) { copyUnderFaults(t, goCopier("copier", nil)) })
-}
-
-func TestJavaCopierUnderFaults(t *testing.T) {
-	t.Parallel()
-	copyUnderFaults(t, javaCopier)
 }
 
 // copyUnderFaults runs the given copier beside two of franz-go.

@@ -1,3 +1,7 @@
+//go:build release
+
+// CI leaves out tests that run external clients against broker processes in real time.
+
 package groups
 
 import (

@@ -1,3 +1,7 @@
+//go:build release
+
+// CI leaves out tests that need root, a time namespace or loop devices.
+
 package guides
 
 import (

@@ -1,3 +1,7 @@
+//go:build release
+
+// CI leaves out tests that run broker processes in real time.
+
 package install
 
 import (

@@ -1,3 +1,7 @@
+//go:build release || compat
+
+// CI leaves out tests that run broker processes in real time.
+
 // Package javaclient compares barnabas with Apache Kafka 4.4 through Kafka's Java client.
 //
 // The program in java/ prints one outcome per step. testdata/kafka44.txt records Kafka's outcomes, and testdata/differences.txt

@@ -2,7 +2,6 @@ package mirroring
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -12,7 +11,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
-	"github.com/barnabas-mq/barnabas/internal/testtool/releases"
 )
 
 // passwordSource is a cluster with the topic orders and a SASL listener for the user mirror.
@@ -110,43 +108,4 @@ func TestCredentialsStayOffTheDisk(t *testing.T) {
 		}
 		must(t, filepath.WalkDir(to.Dir, requireNoPassword))
 	})
-}
-
-func TestUpgradeEncryptsCredentials(t *testing.T) {
-	t.Parallel()
-	released, _ := harness.OfCommit(t, releases.Named("0.2.0").Commit)
-	from, c := startPasswordSource(t, "hunter2"), harness.Prepare(t, harness.Options{})
-	n := c.Nodes[0]
-	n.Use(released)
-	n.Start()
-	c.AwaitServing()
-	to := connect(t, c.Bootstrap())
-	to.Cluster = c
-	to.run("mirror create m --from " + from.secure + from.config("hunter2"))
-
-	n.Exchange(harness.Binary(t, false))
-	from.reaches(to)
-	if out := to.run("mirror alter m" + from.config("hunter2")); !strings.Contains(out, "stored unencrypted") {
-		t.Error("no warning below the feature level")
-	}
-	n.Exchange(released)
-	from.reaches(to)
-	n.Exchange(harness.Binary(t, false))
-	to.run("cluster level")
-	testtool.Eventually(t, waitTimeout, func() error {
-		if n.Logged("encrypted a mirror's credentials") == 0 {
-			return errors.New("the credentials are not encrypted")
-		}
-		return nil
-	})
-	from.reaches(to)
-
-	// The metadata alone is no longer enough.
-	n.Stop()
-	must(t, os.RemoveAll(keyDir(n)))
-	n.Start()
-	to.await("mirror describe m", `orders +0 +authentication`)
-	to.await("mirror describe m", "no running node has the key")
-	to.run("mirror alter m" + from.config("hunter2"))
-	from.reaches(to)
 }

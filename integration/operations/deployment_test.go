@@ -11,7 +11,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -34,35 +33,6 @@ func TestInSyncProbeNeedsEveryLivePeer(t *testing.T) {
 		peer.Kill() // a node that is down must not keep the others from starting
 		fixture.AwaitStatus(t, restarted, "/readyz?insync", 200)
 	})
-}
-
-func TestBrokerSurvivesSIGHUP(t *testing.T) {
-	t.Parallel()
-	n := harness.Start(t, harness.Options{}).Node(1)
-	process, err := os.FindProcess(n.Pid())
-	if err == nil {
-		err = process.Signal(syscall.SIGHUP)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	fixture.AwaitLog(t, n, "ignoring SIGHUP")
-	fixture.AwaitStatus(t, n, "/readyz", 200)
-}
-
-func TestRisksReachTheLogAndTheDoctor(t *testing.T) {
-	t.Parallel()
-	dir, err := os.MkdirTemp("/tmp", "kafka-logs")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { os.RemoveAll(dir) })
-	n := harness.Start(t, harness.Options{Properties: map[string]string{"log.dirs": dir}}).Node(1)
-	runOnce(t, "secret\n", "user", "set", "alice", "-b", n.Kafka)
-	for _, risk := range []string{"data will not last: " + dir, "zookeeper.set.acl=true"} {
-		fixture.WantContains(t, runOnce(t, "", "cluster", "doctor", "-a", n.Admin), risk)
-		fixture.AwaitLog(t, n, "WARN", risk)
-	}
 }
 
 func writeSecret(t *testing.T, dir, name, text string) string {

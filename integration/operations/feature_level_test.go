@@ -1,3 +1,7 @@
+//go:build release
+
+// CI leaves out tests that build the broker once more.
+
 package operations
 
 import (

@@ -62,27 +62,6 @@ func TestDynamicSettingsOverrideDifferentFiles(t *testing.T) {
 	})
 }
 
-func TestSettingsAreComparedWithVersion050(t *testing.T) {
-	t.Parallel()
-	old, _ := harness.OfCommit(t, releases.Named("0.5.0").Commit)
-	c := harness.Start(t, harness.Options{Nodes: 3, Binary: old, Properties: map[string]string{"log.retention.hours": "-1", "min.insync.replicas": "2"}})
-	n := c.Node(3)
-	n.Kill()
-	n.Replace()
-	n.Use(harness.Binary(t, false))
-	n.Configure(map[string]string{"log.retention.hours": "1"})
-	n.Start()
-	fixture.AwaitLog(t, n, "log.retention.ms is 3600000 here, but -1 on node")
-	n.Kill()
-
-	n.Configure(map[string]string{"log.retention.hours": "-1", "num.partitions": "7"})
-	n.Start()
-	fixture.AwaitStatus(t, n, "/readyz?insync", http.StatusOK)
-	if out := fixture.AwaitCLI(t, "on nodes 1, 2 and 7 on node 3", "cluster", "doctor", "-a", n.Admin); strings.Count(out, "Settings:") != 1 {
-		t.Errorf("equal settings are reported:\n%s", out)
-	}
-}
-
 // checkInheritance replaces every node of a cluster that has the directories and settings of an adopted
 // one. The replacements have neither. They run binary, unless that is empty.
 func checkInheritance(t *testing.T, c *harness.Cluster, binary string) {

@@ -1,3 +1,7 @@
+//go:build release
+
+// CI leaves out tests that check the binary in real time.
+
 package operations
 
 import (

@@ -1,3 +1,7 @@
+//go:build release
+
+// CI leaves out tests that need SeaweedFS, Chromium or a Kerberos KDC.
+
 package security
 
 import (

@@ -1,7 +1,15 @@
 package security
 
 import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
 	"fmt"
+	"math/big"
 	"net"
 	"os"
 	"path/filepath"
@@ -12,6 +20,7 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"software.sslmate.com/src/go-pkcs12"
 )
 
 // The CLI alone can bootstrap, administer and use a cluster that requires authentication on all
@@ -104,4 +113,40 @@ func TestBootstrapWithAuthenticationOnAllPorts(t *testing.T) {
 			}
 		}
 	})
+}
+
+// issue writes a certificate for 127.0.0.1 and further addresses to name.pem and name.p12. If by is
+// nil, it creates a self-signed CA.
+func issue(t *testing.T, dir, name string, until time.Time, by *tls.Certificate, also ...net.IP) *tls.Certificate {
+	t.Helper()
+	must := func(b []byte, err error) []byte {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return b
+	}
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	cert := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, NotBefore: time.Now().Add(-48 * time.Hour), NotAfter: until,
+		IPAddresses: append(also, net.IPv4(127, 0, 0, 1))}
+	if by == nil { // all CAs share a name, since clients only present certificates of CAs that the broker lists
+		cert.Subject.CommonName, cert.IsCA, cert.BasicConstraintsValid, cert.KeyUsage = "authority", true, true, x509.KeyUsageCertSign
+		by = &tls.Certificate{Leaf: cert, PrivateKey: key}
+	}
+	der := must(x509.CreateCertificate(rand.Reader, cert, by.Leaf, key.Public(), by.PrivateKey))
+	if cert, err = x509.ParseCertificate(der); err != nil {
+		t.Fatal(err)
+	}
+	text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
+	store := must(pkcs12.Modern.EncodeTrustStore([]*x509.Certificate{cert}, "secret1"))
+	if !cert.IsCA {
+		text = append(text, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: must(x509.MarshalPKCS8PrivateKey(key))})...)
+		store = must(pkcs12.Modern.Encode(key, cert, nil, "secret1"))
+	}
+	must(nil, os.WriteFile(filepath.Join(dir, name+".pem"), text, 0o600))
+	must(nil, os.WriteFile(filepath.Join(dir, name+".p12"), store, 0o600))
+	return &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: cert}
 }

@@ -27,6 +27,7 @@ func simulate(t *testing.T, args ...string) (string, error) {
 
 // TestHistories uses fixed seeds. `make simulate` tries new ones.
 func TestHistories(t *testing.T) {
+	t.Parallel()
 	histories := "2"
 	if os.Getenv("BARNABAS_LONG") != "" {
 		histories = strconv.Itoa(fixedSeeds)
@@ -38,12 +39,14 @@ func TestHistories(t *testing.T) {
 
 // Each file in testdata is a history that once broke a rule, or that breaks one with a planted fault.
 func TestKeptHistories(t *testing.T) {
+	t.Parallel()
 	files, _ := filepath.Glob("testdata/*.json")
 	if len(files) == 0 {
 		t.Fatal("there are no histories in testdata")
 	}
 	for _, file := range files {
 		t.Run(filepath.Base(file), func(t *testing.T) {
+			t.Parallel()
 			out, err := simulate(t, "-replay", file)
 			missesCache := strings.Contains(file, "write-cache") && !strings.Contains(out, cacheReached)
 			if err != nil || strings.Contains(out, notTriggered) || missesCache {
@@ -54,6 +57,7 @@ func TestKeptHistories(t *testing.T) {
 }
 
 func TestUnsyncedAcksAreFoundLost(t *testing.T) {
+	t.Parallel()
 	h := history{Seed: 1, Config: config{Nodes: 3, Voters: 3, Dirs: 1, Shapes: []shape{shapeOf(3, 2)}},
 		Events: []event{{Kind: "power", All: true, Node: 1, Lasts: 1e9}, {Number: 1, Kind: "power", All: true, Node: 1, At: 15e9, Lasts: 1e9}}}
 	file := filepath.Join(t.TempDir(), "history.json")

@@ -90,7 +90,7 @@ func librdkafka(t *testing.T, c *harness.Cluster, env []string, args ...string) 
 	if err := os.WriteFile(config, []byte("bootstrap.servers="+c.Bootstrap()+"\ntest.timeout.multiplier=3\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	// The release check sets both variables. TESTS would filter out every test, and CI skips or relaxes some.
+	// An inherited TESTS would filter out every test, and CI skips or relaxes some.
 	uninherited := []string{"TESTS=", "CI="}
 	env = append(env, "RDKAFKA_TEST_CONF="+config, "BROKERS="+c.Bootstrap(), "KAFKA_PATH="+scripts(t), "TEST_KAFKA_VERSION=4.0.0",
 		"LD_LIBRARY_PATH="+filepath.Join(tree, "src")+":"+filepath.Join(tree, "src-cpp"))

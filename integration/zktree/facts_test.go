@@ -1,40 +1,20 @@
+//go:build release || compat
+
 package zktree
 
 import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"maps"
 	"net"
 	"path"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/go-zookeeper/zk"
 )
-
-// facts are observations by name. Whatever varies between runs is replaced by a placeholder.
-type facts map[string]string
-
-func (f facts) String() string {
-	var b strings.Builder
-	for _, name := range slices.Sorted(maps.Keys(f)) {
-		fmt.Fprintf(&b, "%s\t%s\n", name, f[name])
-	}
-	return b.String()
-}
-
-func parseFacts(text string) facts {
-	f := facts{}
-	for line := range strings.Lines(text) {
-		name, value, _ := strings.Cut(strings.TrimSuffix(line, "\n"), "\t")
-		f[name] = value
-	}
-	return f
-}
 
 // addTree adds a znode and its descendants.
 func (d deployment) addTree(t *testing.T, f facts, conn *zk.Conn, name string) {

@@ -2,7 +2,9 @@ package zktree
 
 import (
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -160,4 +162,31 @@ func TestReadsAreHeldBrieflyAndOnlyForTheirZnode(t *testing.T) {
 		readsWhile("no quorum stores the write", "2")
 		must(t, <-committed)
 	})
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// facts are observations by name. Whatever varies between runs is replaced by a placeholder.
+type facts map[string]string
+
+func (f facts) String() string {
+	var b strings.Builder
+	for _, name := range slices.Sorted(maps.Keys(f)) {
+		fmt.Fprintf(&b, "%s\t%s\n", name, f[name])
+	}
+	return b.String()
+}
+
+func parseFacts(text string) facts {
+	f := facts{}
+	for line := range strings.Lines(text) {
+		name, value, _ := strings.Cut(strings.TrimSuffix(line, "\n"), "\t")
+		f[name] = value
+	}
+	return f
 }

@@ -1,3 +1,5 @@
+//go:build release || compat
+
 package zktree
 
 import (
@@ -97,13 +99,6 @@ func connect(t *testing.T, addr string) *zk.Conn {
 	must(t, err)
 	t.Cleanup(conn.Close)
 	return conn
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 // run uses a broker that is starting, and returns what a ZooKeeper client sees afterwards.

@@ -219,3 +219,14 @@ func TestWritesHaveKafkasEffectOrFail(t *testing.T) {
 		}
 	}
 }
+
+func differences(kafka, ours facts) (lines []string) {
+	both := maps.Clone(kafka)
+	maps.Copy(both, ours)
+	for _, name := range slices.Sorted(maps.Keys(both)) {
+		if kafka[name] != ours[name] {
+			lines = append(lines, fmt.Sprintf("%s: %s => %s", name, cmp.Or(kafka[name], "-"), cmp.Or(ours[name], "-")))
+		}
+	}
+	return lines
+}

@@ -1,9 +1,10 @@
+//go:build release
+
+// CI leaves out tests that run broker processes in real time.
+
 package zktree
 
 import (
-	"cmp"
-	"fmt"
-	"maps"
 	"os"
 	"regexp"
 	"slices"
@@ -66,15 +67,4 @@ func TestTreeMatchesKafka(t *testing.T) {
 			t.Errorf("no longer a difference: %s", pattern)
 		}
 	}
-}
-
-func differences(kafka, ours facts) (lines []string) {
-	both := maps.Clone(kafka)
-	maps.Copy(both, ours)
-	for _, name := range slices.Sorted(maps.Keys(both)) {
-		if kafka[name] != ours[name] {
-			lines = append(lines, fmt.Sprintf("%s: %s => %s", name, cmp.Or(kafka[name], "-"), cmp.Or(ours[name], "-")))
-		}
-	}
-	return lines
 }

@@ -1,15 +1,13 @@
-// Package gates decides whether CI or the release check runs each Go test.
+// Package gates checks that CI or the release check runs each Go test.
 //
-// CI runs every test without a build tag, unless ListFile names it. The release check runs
-// everything in ListFile. A test with a build tag that the list lacks is in neither gate, which
-// Check reports.
+// CI runs every test without a build constraint. The release check runs those with the build tag
+// release, compat or deploy.
 package gates
 
 import (
 	"fmt"
 	"io/fs"
 	"regexp"
-	"slices"
 )
 
 // Gate is a set of checks that must pass before a step.
@@ -21,70 +19,41 @@ const (
 	Release      // before a release
 )
 
-// Gates holds the tests of a repository and its list.
+// releaseConstraint matches the build constraints by which the Makefile selects the tests of the release check.
+var releaseConstraint = regexp.MustCompile(`(?m)^//go:build (release|compat|deploy)\b`)
+
+// Gates holds the tests of a repository.
 type Gates struct {
-	root    fs.FS
-	Tests   []Test
-	Entries []Entry
+	root  fs.FS
+	Tests []Test
 }
 
 // Load reads the repository at root.
 func Load(root fs.FS) (*Gates, error) {
-	list, err := fs.ReadFile(root, ListFile)
+	tests, err := findTests(root)
 	if err != nil {
-		return nil, fmt.Errorf("cannot read the list of the release check: %w", err)
-	}
-	g := &Gates{root: root}
-	if g.Entries, err = parseList(string(list)); err != nil {
-		return nil, err
-	}
-	if g.Tests, err = findTests(root); err != nil {
 		return nil, fmt.Errorf("cannot list the tests: %w", err)
 	}
-	return g, nil
+	return &Gates{root: root, Tests: tests}, nil
 }
 
-// EntryOf returns the first entry that takes the test out of CI.
-func (g *Gates) EntryOf(t Test) (e Entry, listed bool) {
-	i := slices.IndexFunc(g.Entries, func(e Entry) bool { return e.covers(t) })
-	if i < 0 {
-		return Entry{}, false
-	}
-	return g.Entries[i], true
-}
-
-// Of returns the gate that runs the test.
-func (g *Gates) Of(t Test) Gate {
-	if _, listed := g.EntryOf(t); listed {
-		return Release
-	}
-	if t.Module == distModule || t.Module == mainModule && t.builds("") {
+// Gate returns the gate that runs the test.
+func (t Test) Gate() Gate {
+	constraint := releaseConstraint.FindSubmatch(t.header)
+	switch {
+	case (t.Module == mainModule || t.Module == distModule) && t.builds(""):
 		return CI
+	case t.Module == mainModule && constraint != nil && t.builds(string(constraint[1])):
+		return Release
 	}
 	return None
 }
 
-// Check reports the tests that no gate runs, the entries that have no effect, and a PromisesFile
-// that names the wrong gate.
+// Check reports the tests that no gate runs, and a PromisesFile that names the wrong gate.
 func (g *Gates) Check() (faults []string, err error) {
-	makefile, err := fs.ReadFile(g.root, "Makefile")
-	if err != nil {
-		return nil, err
-	}
-	used := map[Entry]bool{}
 	for _, t := range g.Tests {
-		if e, listed := g.EntryOf(t); listed {
-			used[e] = true
-		} else if g.Of(t) == None {
-			faults = append(faults, fmt.Sprintf("%s: no gate runs %s: move it to the main module without a build constraint, or add its tag to %s", t.File, t.Name, ListFile))
-		}
-	}
-	for _, e := range g.Entries {
-		if e.selectsTests() && !used[e] {
-			faults = append(faults, fmt.Sprintf("%s:%d: %q matches no test, or only those of an earlier entry: remove or correct it", ListFile, e.Line, e.text))
-		}
-		if e.Target != "" && !regexp.MustCompile(`(?m)^`+regexp.QuoteMeta(e.Target)+`:`).Match(makefile) {
-			faults = append(faults, fmt.Sprintf("%s:%d: the Makefile has no target %s", ListFile, e.Line, e.Target))
+		if t.Gate() == None {
+			faults = append(faults, fmt.Sprintf("%s: no gate runs %s: put it in the main module, with no build constraint or with release, compat or deploy", t.File, t.Name))
 		}
 	}
 	page, err := fs.ReadFile(g.root, PromisesFile)

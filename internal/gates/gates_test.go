@@ -10,9 +10,7 @@ import (
 func repository(files ...string) fstest.MapFS {
 	root := fstest.MapFS{}
 	files = append([]string{
-		ListFile, "",
 		PromisesFile, "",
-		"Makefile", "compat: tools ## help\n",
 		"a/a_test.go", "package a\nfunc TestMain(m *testing.M) {}\nfunc TestOne(t *testing.T) {}\nfunc FuzzTwo(f *testing.F) {}\n",
 		"b/b_linux_test.go", "package b\nfunc TestOne(t *testing.T) {}\nfunc TestThree(t *testing.T) {}\n",
 		"b/testdata/c_test.go", "//go:build never\n\npackage c\nfunc TestIgnored(t *testing.T) {}\n",
@@ -25,25 +23,22 @@ func repository(files ...string) fstest.MapFS {
 	return root
 }
 
-const taggedTest = "//go:build compat\n\npackage b\nfunc TestTagged(t *testing.T) {}\n"
+func tagged(constraint string) string {
+	return "//go:build " + constraint + "\n\npackage b\nfunc TestTagged(t *testing.T) {}\n"
+}
 
-func TestListDecidesTheGate(t *testing.T) {
-	for list, want := range map[string]string{
-		"":                       "a.TestOne a.FuzzTwo b.TestOne b.TestThree tools/dist.TestDist | ",
-		"Too slow.\n\ta TestOne": "a.FuzzTwo b.TestOne b.TestThree tools/dist.TestDist | a.TestOne",
-		"Too slow.\n\tb":         "a.TestOne a.FuzzTwo tools/dist.TestDist | b.TestOne b.TestThree",
-		"Too slow.\n\ttag compat: make compat\n\ta FuzzTwo: make compat": "a.TestOne b.TestOne b.TestThree tools/dist.TestDist | a.FuzzTwo b.TestTagged",
+func TestBuildConstraintDecidesTheGate(t *testing.T) {
+	for constraint, want := range map[string]Gate{
+		"linux": CI, "release": Release, "compat": Release, "deploy": Release, "release || compat": Release,
+		"other": None, "release && compat": None, "release && windows": None,
+		"linux && release": None, // the Makefile selects by the first tag
 	} {
-		g, err := Load(repository(ListFile, list, "b/tagged_test.go", taggedTest))
+		g, err := Load(fstest.MapFS{"b/b_test.go": {Data: []byte(tagged(constraint))}})
 		if err != nil {
 			t.Fatal(err)
 		}
-		names := map[Gate][]string{}
-		for _, test := range g.Tests {
-			names[g.Of(test)] = append(names[g.Of(test)], test.Package+"."+test.Name)
-		}
-		if got := strings.Join(names[CI], " ") + " | " + strings.Join(names[Release], " "); got != want {
-			t.Errorf("with %q, CI | release check run %q, want %q", list, got, want)
+		if got := g.Tests[0].Gate(); got != want {
+			t.Errorf("%s: the gate is %d, want %d", constraint, got, want)
 		}
 	}
 }
@@ -54,25 +49,14 @@ func TestCheckReportsEachFault(t *testing.T) {
 		files []string
 	}{
 		{"", nil},
-		{"", []string{"b/tagged_test.go", taggedTest, ListFile, "# Header\n\nToo slow.\n\ttag compat: make compat\n"}},
-		{"no gate runs TestTagged", []string{"b/tagged_test.go", taggedTest}},
-		{"no gate runs TestTagged", []string{"b/tagged_test.go", taggedTest, ListFile, "Too slow.\n\tb\n"}},
+		{"no gate runs TestTagged", []string{"b/tagged_test.go", tagged("other")}},
 		{"no gate runs TestMac", []string{"a/a_darwin_test.go", "package a\nfunc TestMac(t *testing.T) {}\n"}},
 		{"no gate runs TestAlone", []string{"m/go.mod", "module m\n", "m/x/x_test.go", "package x\nfunc TestAlone(t *testing.T) {}\n"}},
-		{`:2: "a TestGone" matches no test`, []string{ListFile, "Too slow.\n\ta TestGone\n"}},
-		{`:2: "gone" matches no test`, []string{ListFile, "Too slow.\n\tgone\n"}},
-		{`:3: "a TestOne" matches no test`, []string{ListFile, "Too slow.\n\ta\n\ta TestOne\n"}},
-		{"matches no test", []string{ListFile, "Too slow.\n\ttag compat: make compat\n"}},
-		{"has no target gone", []string{ListFile, "Too slow.\n\tmake gone\n"}},
-		{":4: \"b\" has no reason", []string{ListFile, "Too slow.\n\ta\n\n\tb\n"}},
-		{"indent it", []string{ListFile, "Too slow.\na TestOne\n"}},
-		{"none of the forms", []string{ListFile, "Too slow.\n\ta TestOne FuzzTwo\n"}},
 		{"wrong gate", []string{PromisesFile, "`TestThree` (release)"}},
-		{"wrong gate", []string{PromisesFile, "`TestThree`", ListFile, "Too slow.\n\tb\n"}},
+		{"wrong gate", []string{PromisesFile, "`b TestTagged`", "b/tagged_test.go", tagged("release")}},
+		{"", []string{PromisesFile, "`TestTagged` (release), `a TestOne`, `FuzzTwo`, `TestDist`", "b/tagged_test.go", tagged("compat")}},
 		{"several packages have `TestOne`", []string{PromisesFile, "`TestOne`"}},
 		{"there is no test `a TestThree`", []string{PromisesFile, "`a TestThree`"}},
-		{"wrong gate", []string{PromisesFile, "`b TestOne`", ListFile, "Too slow.\n\tb\n"}},
-		{"", []string{PromisesFile, "`TestThree` (release), `a TestOne`, `b TestOne` (release), `FuzzTwo`", ListFile, "Too slow.\n\tb\n"}},
 	} {
 		var faults []string
 		g, err := Load(repository(c.files...))

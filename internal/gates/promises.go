@@ -26,7 +26,7 @@ func (g *Gates) resolve(citation string) (unmarked string, tests []Test) {
 func (g *Gates) MarkPromises(page string) string {
 	return citedTest.ReplaceAllStringFunc(page, func(citation string) string {
 		unmarked, tests := g.resolve(citation)
-		if len(tests) == 1 && g.Of(tests[0]) == Release {
+		if len(tests) == 1 && tests[0].Gate() == Release {
 			return unmarked + " (release)"
 		}
 		return unmarked

@@ -80,11 +80,3 @@ func (t Test) builds(tag string) bool {
 	match, err := c.MatchFile(t.Package, path.Base(t.File))
 	return match && err == nil
 }
-
-// NeedsTag reports whether the test is compiled only with the build tag.
-func (t Test) NeedsTag(tag string) bool {
-	return bytes.Contains(t.header, []byte(tag)) && t.builds(tag) && !t.builds("")
-}
-
-// Separate reports whether the test is outside the main module, so that `go test ./...` omits it.
-func (t Test) Separate() bool { return t.Module != mainModule }

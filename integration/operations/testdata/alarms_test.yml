@@ -1,4 +1,4 @@
-# Run with: promtool test rules alarms_test.yml
+# `make test-alerts` runs this with promtool.
 rule_files: [../../../docs/monitoring/alarms.yml]
 tests:
 - interval: 1m

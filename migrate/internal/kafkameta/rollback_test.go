@@ -1,19 +1,12 @@
 package kafkameta
 
 import (
-	"context"
-	"errors"
-	"fmt"
-	"maps"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/testtool/reference"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
-	"github.com/barnabas-mq/barnabas/zkcompat/jute"
-	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
 
 // These tests adopt the Kafka cluster of fixture_test.go, change it with metadata commands in
@@ -79,107 +72,6 @@ func TestTieredTopicBlocksRollback(t *testing.T) {
 	fails(t, blockers(s.plan(in.Cluster, "2.8.2").Findings), "tiered topics: events")
 }
 
-// zooKeeper is a real server with sourceTree, secured as by zookeeper.set.acl.
-type zooKeeper struct {
-	*zkclient.Ensemble
-	t *testing.T
-}
-
-func startZooKeeper(t *testing.T, more znodes) zooKeeper {
-	servers := zkclient.Servers{Addrs: []string{reference.ZooKeeper(t).Addr}, Dial: zkclient.Dial, Auth: []jute.AuthRequest{{Scheme: "digest", Auth: []byte("kafka:secret")}}}
-	z := zooKeeper{zkclient.NewEnsemble(servers, 0, nil), t}
-	t.Cleanup(z.Close)
-	nodes := sourceTree(more).Nodes
-	for _, at := range sortedKeys(nodes)[1:] {
-		list := jute.OpenACL
-		if within(at, "/kafka/brokers") {
-			list = []jute.ACL{{Perms: 31, Scheme: "auth"}, {Perms: 1, Scheme: "world", ID: "anyone"}}
-		}
-		z.do(jute.OpCreate, &jute.CreateRequest{Path: at, Data: nodes[at].Data, ACL: list})
-	}
-	return z
-}
-
-func (z zooKeeper) do(op jute.Op, r zkclient.Request) {
-	z.t.Helper()
-	if reply, err := z.Call(z.t.Context(), op, r); err != nil || reply.Code != jute.OK {
-		z.t.Fatalf("%+v: %v, %v", r, reply.Code, err)
-	}
-}
-
-func (z zooKeeper) tree() *zkclient.Tree {
-	tree, err := z.Tree(z.t.Context())
-	check(z.t, err)
-	return tree
-}
-
-func TestWriteToZooKeeper(t *testing.T) {
-	z := startZooKeeper(t, znodes{"/kafka/brokers/ids/0": "", "/kafka/brokers/topics/gone": `{"partitions":{"0":[0]}}`, "/app/deleted": "", "/stays/changed": "1", "/stays/deleted": ""})
-	in := sourceInput(t, z.tree())
-	s := adopt(t, in)
-	s.apply(`delete_topic{name:"gone"}`, `create_topic{name:"new" topic_id:"0123456789abcdef" assignments{replicas:[2,1]}}`, `allocate_producer_ids{count:500}`,
-		`set_config{type:"users" name:"bob" entries{name:"SCRAM-SHA-256" value:"hash"}}`, `set_znode{path:"/consumers/old/offsets/events/0" data:"29" version:-1}`,
-		`set_znode{path:"/manager/settings" data:"new inside" version:-1}`, `set_znode{path:"/app/settings" data:"new outside" version:-1}`,
-		`set_acl{path:"/app/settings" version:-1 acl{perms:3 scheme:"world" id:"anyone"}}`, `create_znode{path:"/app/ttl" data:"t" ttl_ms:999999}`,
-		`delete_znode{path:"/app/deleted" version:-1}`, `raise_counter{path:"/app" creates:2000}`)
-	// One application has kept using ZooKeeper.
-	z.do(jute.OpSetData, &jute.SetDataRequest{Path: "/stays/changed", Data: []byte("2"), Version: -1})
-	z.do(jute.OpDelete, &jute.PathVersion{Path: "/stays/deleted", Version: -1})
-	z.do(jute.OpCreate, &jute.CreateRequest{Path: "/stays/new", Data: []byte("3"), ACL: jute.OpenACL})
-
-	r := s.plan(in.Cluster, "1.1.1")
-	brief, cancel := context.WithTimeout(t.Context(), time.Second)
-	defer cancel()
-	if changes, err := r.Write(brief, z.Servers); changes > 0 || !errors.Is(err, context.DeadlineExceeded) {
-		t.Fatalf("with a registered broker: %d changes, %v", changes, err)
-	}
-	z.do(jute.OpDelete, &jute.PathVersion{Path: "/kafka/brokers/ids/0", Version: -1})
-	_, err := r.Write(t.Context(), zkclient.Servers{Addrs: z.Addrs, Dial: z.Dial})
-	fails(t, err, "supply credentials")
-	_, err = r.Write(t.Context(), z.Servers)
-	check(t, err)
-
-	tree := z.tree()
-	for at, want := range (znodes{"/kafka/consumers/old/offsets/events/0": "29", "/kafka/manager/settings": "new inside", "/app/settings": "new outside", "/app/ttl": "t",
-		"/stays/changed": "2", "/stays/new": "3", "/kafka/brokers/topics/new": `{"version":1,"partitions":{"0":[2,1]}}`}) {
-		equal(t, at, string(tree.Nodes[at].Data), want)
-	}
-	for at := range strings.FieldsSeq("/app/deleted /stays/deleted /kafka/brokers/topics/gone /kafka/consumers/live /kafka/log_dir_event_notification /brokers") {
-		_, exists := tree.Nodes[at]
-		equal(t, at+" exists", exists, false)
-	}
-	secured := tree.Nodes[eventsPath].ACL
-	equal(t, "ACL of a new topic", tree.Nodes["/kafka/brokers/topics/new"].ACL, secured)
-	equal(t, "ACL of credentials", tree.Nodes["/kafka/config/users/bob"].ACL, secured[:1])
-	equal(t, "changed ACL", fmt.Sprint(tree.Nodes["/app/settings"].ACL), "[{3 world anyone}]")
-	equal(t, "sequence counter", tree.Nodes["/app"].Creates, 2000)
-
-	again := sourceInput(t, tree)
-	z.do(jute.OpDelete, &jute.PathVersion{Path: "/kafka" + rollbackPath, Version: -1}) // as if interrupted before the last step
-	for _, want := range []int{1, 0} {
-		changes, err := s.plan(again.Cluster, "1.1.1").Write(t.Context(), z.Servers)
-		check(t, err)
-		equal(t, "changes of a repeat", changes, want)
-	}
-	checkSecondAdoption(t, s, again)
-}
-
-func checkSecondAdoption(t *testing.T, first running, in Input) {
-	old, _ := first.View().Partition("events", 0)
-	events, _ := in.Cluster.Topic("events")
-	transactions, _ := in.Cluster.Topic(TransactionsTopic)
-	if _, epoch := first.View().Controller(); events.Partitions[0].LeaderEpoch <= old.LeaderEpoch || int32(transactions.Partitions[0].LeaderEpoch) <= epoch {
-		t.Errorf("Kafka continues with %v and %v after leader epoch %d and controller epoch %d", events, transactions, old.LeaderEpoch, epoch)
-	}
-	in.Logs[2] = append(in.Logs[2], kafkalog.Summary{Topic: "new"})
-	v := adopt(t, in).View()
-	created, _ := v.Topic("new")
-	equal(t, "topic id", created.ID, id.TopicID([]byte("0123456789abcdef")))
-	equal(t, "cluster id", v.ClusterID(), first.View().ClusterID())
-	equal(t, "next producer id", v.NextProducerID(), 3500)
-	equal(t, "the zxid has risen", v.ZXID() > first.View().ZXID(), true)
-}
-
 func TestRollbackToleratesAnyStartOrder(t *testing.T) {
 	for _, present := range [][]id.BrokerID{{0, 1, 2}, {1, 2}} {
 		in := sourceInput(t, sourceTree(nil))
@@ -206,20 +98,4 @@ func TestRollbackToAnOldFormatHasNoLeaderEpochs(t *testing.T) {
 	share, err := ReadShare(t.Context(), in.Cluster, 0, []string{dir})
 	check(t, err)
 	equal(t, "committed epoch", share.Groups[0].Offsets[0].LeaderEpoch, -1)
-}
-
-func TestRollbackKeepsZnodesThatWereNotAdopted(t *testing.T) {
-	kept := znodes{"/kafka/brokers/topics/junk": "{", "/kafka/admin/delete_topics/junk": "x"}
-	maps.Copy(kept, otherClusters)
-	z := startZooKeeper(t, kept)
-	in := sourceInput(t, z.tree())
-	var err error
-	in.Cluster, err = Parse(z.tree(), "/kafka", "junk")
-	check(t, err)
-	_, err = adopt(t, in).plan(in.Cluster, "1.1.1").Write(t.Context(), z.Servers)
-	check(t, err)
-	tree := z.tree()
-	for at, want := range kept {
-		equal(t, at, string(tree.Nodes[at].Data), want)
-	}
 }
