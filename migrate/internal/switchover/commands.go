@@ -1,9 +1,11 @@
 package switchover
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"regexp"
+	"time"
 
 	"github.com/barnabas-mq/barnabas/migrate/internal/process"
 )
@@ -29,12 +31,13 @@ func shell(c process.Command, args ...string) process.Command {
 	return c
 }
 
-func (c *Commands) stop(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, startWait)
+// stop kills a command that exceeds the limit, because it could otherwise stop a server that starts later.
+func (c *Commands) stop(ctx context.Context, limit time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	err := shell(c.Operator, "-c", c.Stop).Run(ctx)
 	if err != nil {
-		return fmt.Errorf("`%s` failed: %w", c.Stop, err)
+		return fmt.Errorf("`%s` failed: %w", c.Stop, cmp.Or(context.Cause(ctx), err))
 	}
 	return nil
 }

@@ -106,7 +106,7 @@ func (h *host) freezeKafka(ctx context.Context) error {
 func (h *host) stopZooKeeper(ctx context.Context) (err error) {
 	z := h.ZooKeeper
 	if z.Commands != nil {
-		err = z.Commands.stop(ctx)
+		err = z.Commands.stop(ctx, h.MaxPause)
 	}
 	// Also after a failed command, so that an abort never takes a server that is stopping for one that serves.
 	limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), h.MaxPause)
@@ -156,7 +156,7 @@ func (h *host) commit(ctx context.Context) error {
 	h.endPause()
 	// Earlier, the command would wait for the frozen Kafka or resume it. A restart in between meets the fence.
 	if h.Kafka != nil && h.Kafka.Commands != nil {
-		err := h.Kafka.Commands.stop(ctx)
+		err := h.Kafka.Commands.stop(ctx, startWait)
 		if err != nil {
 			h.log.Printf("warning: Kafka has ended, but make sure that nothing keeps restarting it, because %v", err)
 		}

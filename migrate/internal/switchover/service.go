@@ -1,6 +1,7 @@
 package switchover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,8 +15,11 @@ import (
 )
 
 const (
-	// startWait is how long one attempt to start or stop a server may take.
+	// startWait is how long one attempt to start or stop a server may take. A start ends with the
+	// lock or port, which Kafka takes before it recovers its logs.
 	startWait = time.Minute
+	// firstGrace is how much longer a start may take before it first counts as stuck and is stopped.
+	firstGrace = 4 * time.Minute
 	// quorumWait is how long a server that responds may wait for other hosts before an abort ends without them.
 	quorumWait = 30 * time.Second
 	// settleWait is how long a restarted Kafka must survive its first response. Some releases respond
@@ -36,6 +40,11 @@ type Service struct {
 
 	NoHandover bool // its sockets cannot be duplicated, so they close when it ends
 	Responds   bool // probe got a response before the switch, and so can tell when it is back
+
+	// These limits grow whenever they expire, so that a stop or start of any duration eventually completes.
+	stopWait time.Duration // of the stop command that precedes a start
+	grace    time.Duration // of a start that has exceeded startWait
+	graceEnd time.Time     // zero unless such a start may be in progress
 }
 
 func (s *Service) isZooKeeper() bool { return s.Lock == "" }
@@ -65,8 +74,12 @@ func (s *Service) start(ctx context.Context, j Journal, failed func()) error {
 	if s.Unit == "" {
 		return s.Process.Start(j.LogOf(s), func(error) { failed() })
 	}
+	verb := "restart"
+	if s.mayBeStarting() {
+		verb = "start"
+	}
 	// Kafka's unit often requires ZooKeeper's, and would be restarted with it.
-	_, err := systemctl(ctx, "restart", "--job-mode=ignore-dependencies", s.Unit)
+	_, err := systemctl(ctx, verb, "--job-mode=ignore-dependencies", s.Unit)
 	return err
 }
 
@@ -81,18 +94,34 @@ func (s *Service) find(ctx context.Context) (*process.Process, error) {
 	return process.Locking(s.Lock)
 }
 
+func (s *Service) mayBeStarting() bool { return !s.graceEnd.IsZero() }
+
+// prepareStart clears a stale PID file or an exhausted start limit. Usually there is neither.
+func (s *Service) prepareStart(ctx context.Context) {
+	if s.Unit != "" {
+		_, _ = systemctl(ctx, "reset-failed", s.Unit)
+	}
+	if s.Commands == nil || s.mayBeStarting() {
+		return
+	}
+	s.stopWait = cmp.Or(s.stopWait, startWait)
+	err := s.Commands.stop(ctx, s.stopWait)
+	if errors.Is(err, context.DeadlineExceeded) {
+		s.stopWait *= 2
+	}
+}
+
 // ensureRunning starts the service unless a process has its lock or port, and returns that process.
+// A slow start looks like a daemon that has died, so during its grace period it is repeated without a stop.
 func (s *Service) ensureRunning(ctx context.Context, j Journal) (*process.Process, error) {
 	p, err := s.find(ctx)
+	if err == nil || time.Now().After(s.graceEnd) {
+		s.graceEnd = time.Time{}
+	}
 	if !errors.Is(err, process.ErrNone) {
 		return p, err
 	}
-	// A stale PID file or an exhausted start limit would prevent the start. Usually there is neither.
-	if s.Commands != nil {
-		_ = s.Commands.stop(ctx)
-	} else if s.Unit != "" {
-		_, _ = systemctl(ctx, "reset-failed", s.Unit)
-	}
+	s.prepareStart(ctx)
 	ctx, cancel := context.WithTimeout(ctx, startWait)
 	defer cancel()
 	ctx, fail := context.WithCancelCause(ctx)
@@ -104,10 +133,16 @@ func (s *Service) ensureRunning(ctx context.Context, j Journal) (*process.Proces
 			return err == nil, ignore(err, process.ErrNone)
 		})
 	}
-	if err != nil {
-		return nil, fmt.Errorf("%s has not started: %w", s.Name, err)
+	if err == nil {
+		s.graceEnd = time.Time{}
+		return p, nil
 	}
-	return p, nil
+	timedOut := errors.Is(context.Cause(ctx), context.DeadlineExceeded)
+	if timedOut && !s.mayBeStarting() {
+		s.grace = max(firstGrace, 2*s.grace)
+		s.graceEnd = time.Now().Add(s.grace)
+	}
+	return nil, fmt.Errorf("%s has not started: %w", s.Name, err)
 }
 
 // ensureServing starts an old server if necessary, and waits until it responds. It returns errIsolated
@@ -150,7 +185,7 @@ func (s *Service) kill(ctx context.Context) error {
 	}
 	err = ignore(err, process.ErrNone)
 	if s.Commands != nil {
-		_ = s.Commands.stop(ctx) // many fail if nothing runs
+		_ = s.Commands.stop(ctx, startWait) // many fail if nothing runs
 	} else if err == nil && s.Unit != "" {
 		_, err = systemctl(limited, "stop", s.Unit)
 	}
