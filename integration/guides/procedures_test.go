@@ -164,7 +164,9 @@ func (s *site) secure(nodes ...*host) {
 		if h != first {
 			first.run("cp ca.* admin.* alice.* " + h.home)
 		}
-		h.run(strings.NewReplacer(createCA, "", "-days 365", "-days 20", "localhost", h.name+domain, ",IP:127.0.0.1", "").Replace(certificates.fenced[0]))
+		h.run(strings.NewReplacer(createCA, "", "localhost", h.name+domain, ",IP:127.0.0.1", "").Replace(certificates.fenced[0]))
+		s.ageCertificate(h)
+		h.run(certificates.find("> broker.pem"))
 		h.configure(s.section("security", "2. Start the broker").properties()...)
 		address := "SASL_SSL://" + h.name + domain + ":9092"
 		h.configure("log.dirs="+dataDir, "listeners="+address, "advertised.listeners="+address)
