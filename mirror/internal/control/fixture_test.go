@@ -71,7 +71,7 @@ func withMirror(t *testing.T, name string, test func(*fixture)) {
 	})
 }
 
-func (f *fixture) startSource() {
+func (f *fixture) startSource() *kfake.Cluster {
 	c, err := kfake.NewCluster(kfake.Ports(9092), kfake.ListenFn(f.network.pipes.Listen), kfake.SeedTopics(1, "t"))
 	if err != nil {
 		f.t.Fatal(err)
@@ -99,6 +99,7 @@ func (f *fixture) startSource() {
 		}
 		return resp, nil, true
 	})
+	return c
 }
 
 func (f *fixture) do(c *pb.Command) {
