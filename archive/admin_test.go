@@ -1,0 +1,24 @@
+package archive
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/archive/internal/store/storetest"
+	"github.com/barnabas-mq/barnabas/internal/archive/api"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// withoutBackup is the metadata of a cluster that owns no backup. A proposal panics.
+type withoutBackup struct{ Raft }
+
+func (withoutBackup) View() *state.View { return state.New().View() }
+
+func TestOnlyTheOwnerRepairsABackup(t *testing.T) {
+	objects := storetest.New()
+	l := &leader{raft: withoutBackup{}, store: objects}
+	_, err := l.handle(t.Context(), api.Verify, api.Request{Repair: true})
+	if err == nil || !strings.Contains(err.Error(), "omit --repair") || len(objects.Keys("")) > 0 {
+		t.Errorf("got the error %v and the objects %v", err, objects.Keys(""))
+	}
+}
