@@ -27,6 +27,8 @@ func TestMain(m *testing.M) {
 	switch {
 	case isLauncher:
 		unix.Exit(status)
+	case len(os.Args) == 3 && (os.Args[1] == kafkaStandIn || os.Args[1] == zooKeeperStandIn):
+		runStandIn(os.Args[1], os.Args[2])
 	case len(os.Args) < 2 || os.Args[1] != "migrate" && os.Args[1] != "server":
 		os.Exit(m.Run())
 	case slices.Contains(os.Args, os.Getenv(failingArgument)):
