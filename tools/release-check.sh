@@ -64,7 +64,7 @@ report_target() {
 	[ -n "$last" ] || { echo "$1: not run"; return; }
 	files=("$last"/*/junit.xml)
 	# The verdict is that of the target, which also covers its builds.
-	[ ${#files[@]} = 0 ] || go run ./tools/testsummary "${files[@]}" | sed 's/^/    /' || true
+	[ ${#files[@]} = 0 ] || go run ./tools/testsummary "${files[@]}" 2>&1 | sed 's/^/    /' || true
 	has_passed "$1" || echo "    see $last/log"
 }
 

@@ -83,7 +83,8 @@ func (s *summary) add(file string) error {
 		return err
 	}
 	for _, c := range report.Cases {
-		isPassedRerun := func(other testCase) bool { return other.passed() && other.String() == c.String() }
+		isSameTest := func(other testCase) bool { return other.String() == c.String() }
+		isPassedRerun := func(other testCase) bool { return other.passed() && isSameTest(other) }
 		switch {
 		case c.passed():
 			s.passed = append(s.passed, c)
@@ -92,7 +93,7 @@ func (s *summary) add(file string) error {
 			s.skipped[reason] = append(s.skipped[reason], c.String())
 		case slices.ContainsFunc(report.Cases, isPassedRerun):
 			s.flaky = append(s.flaky, c)
-		default:
+		case !slices.ContainsFunc(s.failed, isSameTest):
 			s.failed = append(s.failed, c)
 		}
 	}

@@ -23,6 +23,7 @@ func TestVerdictsAndSummaries(t *testing.T) {
 		{[]string{passed}, true, "2.5 s p TestA\ntests: 1 passed, 0 failed, 0 skipped\n<nil>"},
 		{[]string{failed}, false, "failed: p TestA\n    a_test.go:7: wrong\ntests: 0 passed, 1 failed, 0 skipped\ntests failed"},
 		{[]string{failed + passed}, false, "passed only in a rerun: p TestA\ntests: 1 passed, 0 failed, 0 skipped\n<nil>"},
+		{[]string{failed + failed}, false, "0 passed, 1 failed"},
 		{[]string{failed, passed}, false, "tests failed"},
 		{[]string{crashed + passed}, false, "tests failed"},
 		{[]string{skipped + skipped}, false, "not run: p TestS and 1 more: needs root\ntests: 0 passed, 0 failed, 2 skipped\n<nil>"},
