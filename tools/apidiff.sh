@@ -24,8 +24,8 @@ fi
 
 report=$("$dir/bin/apidiff" -m -incompatible "$api" "$module" 2> >(grep -v '^Ignoring internal package' >&2))
 # These constants name the newest feature level and version, so they change by design.
-# integration/model was a command, which no program can import.
-if grep -Ev -e '^$' -e '/integration/model: removed$' -e '/(raftmeta/state\.MaxLevel|cli\.Version): value changed' <<<"$report"; then
+# integration/model and tools/gotest were commands, which no program can import.
+if grep -Ev -e '^$' -e '/(integration/model|tools/gotest): removed$' -e '/(raftmeta/state\.MaxLevel|cli\.Version): value changed' <<<"$report"; then
 	echo "apidiff: these changes break programs written against commit $release; keep the old identifiers as aliases or wrappers" >&2
 	exit 1
 fi

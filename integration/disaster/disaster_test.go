@@ -2,7 +2,6 @@
 
 // CI leaves out tests that run external clients against broker processes in real time.
 
-// Package disaster tests disaster recovery between two mirrored clusters: `make chaos SCENARIO=mirror`.
 package disaster
 
 import (

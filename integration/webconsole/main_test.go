@@ -1,6 +1,5 @@
 //go:build release
 
-// Package webconsole tests the web console of a running cluster, mostly in headless Chromium.
 package webconsole
 
 import (
