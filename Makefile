@@ -136,8 +136,8 @@ test-listed: test-brokers optional-tools ## run the tests of one package that ha
 	@$(RELEASE_TEST) $(call tagged,release,':(glob)$(or $(PACKAGE),$(error name a package: PACKAGE=integration/groups))/*')
 
 test-alerts: ## evaluate the alert rules with promtool
-	@tools/fetch.sh prometheus
-	$(TOOLS)/prometheus/bin/promtool test rules integration/operations/testdata/alarms_test.yml
+	@tools/fetch.sh promtool
+	$(TOOLS)/promtool/usr/bin/promtool test rules integration/operations/testdata/alarms_test.yml
 
 test-releases: ## compare the interfaces with the last release, and upgrade from and roll back to each release under load
 	@tools/fetch.sh --optional $(CORE_TOOLS)

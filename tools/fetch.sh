@@ -11,7 +11,6 @@ ALL=(gotestsum staticcheck govulncheck kafka-0.8.1.1 kafka-0.8.2.2 kafka-0.9.0.1
 staticcheck_version=v0.8.2 # release 2026.2.2
 govulncheck_version=v1.11.0
 gotestsum_version=v1.13.0
-prometheus_package=prometheus=2
 helm_version=v4.3.3
 helm_package=kubernetes-helm=4
 kubernetes_packages=(kubernetes-server=1.34 kubernetes-node=1.34 kubernetes-client=1.34 etcd)
@@ -96,12 +95,19 @@ get_conda() {
 	again micromamba create -q -y -p "$dir/$1" --override-channels -c conda-forge "${@:2}"
 }
 
-# Debian's Burrow. The package is only unpacked, because installing it would start a service.
-get_burrow() {
+# unpack_package NAME PACKAGE: a Debian package that would start a service if it were installed.
+unpack_package() {
 	has apt-get "Debian or Ubuntu"
-	rm -rf "$dir/burrow"
-	mkdir -p "$dir/burrow"
-	(cd "$dir/burrow" && again apt-get download -qq burrow && dpkg-deb -x burrow_*.deb . && rm burrow_*.deb)
+	rm -rf "${dir:?}/$1"
+	mkdir -p "$dir/$1"
+	(cd "$dir/$1" && again apt-get download -qq "$2" && dpkg-deb -x "$2"_*.deb . && rm "$2"_*.deb)
+}
+
+# Debian 12 has no separate package for promtool.
+get_promtool() {
+	local package=promtool
+	apt-cache show promtool >/dev/null 2>&1 || package=prometheus
+	unpack_package promtool "$package"
 }
 
 get_node() {
@@ -226,7 +232,8 @@ for step in "$@"; do
 	modules) again go -C "$root" mod download; again go -C "$root/tools/dist" mod download ;; # those of go.mod
 	java-8) once java-8 <(printf '%s' "$java8_package") -- get_conda java-8 "$java8_package" ;; # for programs that run on no later version
 	seaweedfs) once seaweedfs <(printf '%s' "$seaweedfs_package") -- get_conda seaweedfs "$seaweedfs_package" ;;
-	burrow) [ -x "$dir/burrow/usr/bin/Burrow" ] || get_burrow ;;
+	burrow) [ -x "$dir/burrow/usr/bin/Burrow" ] || unpack_package burrow burrow ;;
+	promtool) [ -x "$dir/promtool/usr/bin/promtool" ] || get_promtool ;;
 	kcat | chromium) get_program "$step" ;;
 	mkfs.ext4) command -v "$step" >/dev/null || install_package e2fsprogs ;;
 	mkfs.xfs) command -v "$step" >/dev/null || install_package xfsprogs ;;
@@ -240,7 +247,6 @@ for step in "$@"; do
 	staticcheck) once staticcheck <(echo "$staticcheck_version"; go version) -- get_staticcheck ;;
 	govulncheck) once govulncheck <(printf '%s' "$govulncheck_version") -- get_govulncheck ;;
 	gotestsum) once gotestsum <(printf '%s' "$gotestsum_version") -- get_gotestsum ;;
-	prometheus) once prometheus <(printf '%s' "$prometheus_package") -- get_conda prometheus "$prometheus_package" ;;
 	guest) get_guest ;;
 	kubernetes) once kubernetes <(echo "${kubernetes_packages[*]}") -- get_conda kubernetes "${kubernetes_packages[@]}" ;;
 	testcontainers) once testcontainers "$root"/tools/testcontainers/* -- get_testcontainers ;;
