@@ -23,7 +23,8 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
-	if flag.Parse(); !testing.Short() && Check("ext4") == nil {
+	flag.Parse()
+	if !testing.Short() && Check("ext4") == nil {
 		if err := Isolate(); err != nil {
 			log.Fatal(err)
 		}

@@ -74,12 +74,12 @@ func (s *Service) start(ctx context.Context, j Journal, failed func()) error {
 	if s.Unit == "" {
 		return s.Process.Start(j.LogOf(s), func(error) { failed() })
 	}
-	verb := "restart"
+	subcommand := "restart"
 	if s.mayBeStarting() {
-		verb = "start"
+		subcommand = "start"
 	}
 	// Kafka's unit often requires ZooKeeper's, and would be restarted with it.
-	_, err := systemctl(ctx, verb, "--job-mode=ignore-dependencies", s.Unit)
+	_, err := systemctl(ctx, subcommand, "--job-mode=ignore-dependencies", s.Unit)
 	return err
 }
 
