@@ -18,7 +18,9 @@ const (
 	// startWait is how long one attempt to start or stop a server may take. A start ends with the
 	// lock or port, which Kafka takes before it recovers its logs.
 	startWait = time.Minute
-	// firstGrace is how much longer a start may take before it first counts as stuck and is stopped.
+	// promptRestarts is how many starts are stopped after startWait. A server that needs more is probably slow.
+	promptRestarts = 2
+	// firstGrace is how much longer the next start may take before it is stopped.
 	firstGrace = 4 * time.Minute
 	// quorumWait is how long a server that responds may wait for other hosts before an abort ends without them.
 	quorumWait = 30 * time.Second
@@ -45,6 +47,8 @@ type Service struct {
 	stopWait time.Duration // of the stop command that precedes a start
 	grace    time.Duration // of a start that has exceeded startWait
 	graceEnd time.Time     // zero unless such a start may be in progress
+
+	timeouts int // how many starts have exceeded startWait, outside grace periods
 }
 
 func (s *Service) isZooKeeper() bool { return s.Lock == "" }
@@ -75,7 +79,7 @@ func (s *Service) start(ctx context.Context, j Journal, failed func()) error {
 		return s.Process.Start(j.LogOf(s), func(error) { failed() })
 	}
 	subcommand := "restart"
-	if s.mayBeStarting() {
+	if s.mayBeStarting() && !s.unitHasExited(ctx) {
 		subcommand = "start"
 	}
 	// Kafka's unit often requires ZooKeeper's, and would be restarted with it.
@@ -95,6 +99,22 @@ func (s *Service) find(ctx context.Context) (*process.Process, error) {
 }
 
 func (s *Service) mayBeStarting() bool { return !s.graceEnd.IsZero() }
+
+// unitHasExited reports that the unit is active without a process, as that of an init script is after its
+// daemon has died. systemd ignores a start of such a unit.
+func (s *Service) unitHasExited(ctx context.Context) bool {
+	properties, err := unitProperties(ctx, s.Unit, "SubState")
+	return err == nil && properties["SubState"] == "exited"
+}
+
+// noteTimeout begins a grace period once prompt restarts have not helped.
+func (s *Service) noteTimeout() {
+	s.timeouts++
+	if s.timeouts > promptRestarts {
+		s.grace = max(firstGrace, 2*s.grace)
+		s.graceEnd = time.Now().Add(s.grace)
+	}
+}
 
 // prepareStart clears a stale PID file or an exhausted start limit. Usually there is neither.
 func (s *Service) prepareStart(ctx context.Context) {
@@ -139,8 +159,7 @@ func (s *Service) ensureRunning(ctx context.Context, j Journal) (*process.Proces
 	}
 	timedOut := errors.Is(context.Cause(ctx), context.DeadlineExceeded)
 	if timedOut && !s.mayBeStarting() {
-		s.grace = max(firstGrace, 2*s.grace)
-		s.graceEnd = time.Now().Add(s.grace)
+		s.noteTimeout()
 	}
 	return nil, fmt.Errorf("%s has not started: %w", s.Name, err)
 }

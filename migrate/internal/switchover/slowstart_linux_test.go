@@ -17,6 +17,13 @@ func scriptedKafka(j Journal, stop, start string) *Service {
 	return s
 }
 
+// scriptedUnit returns a service that never takes its lock, and whose unit stays in one state.
+func scriptedUnit(t *testing.T, j Journal, subState string) *Service {
+	writeScript(t, j.path("systemctl"), `if [ "$1" = show ]; then echo SubState=`+subState+`; else echo "$1" >>"${0%/*}/calls"; fi`)
+	t.Setenv("PATH", string(j))
+	return &Service{Unit: "fake.service", Lock: j.path("lock")}
+}
+
 // expectTimedOutStart lets one attempt expire once it has requested the start, and checks the file "calls".
 func expectTimedOutStart(t *testing.T, s *Service, j Journal, want string) {
 	t.Helper()
@@ -43,15 +50,17 @@ func expectTimedOutStart(t *testing.T, s *Service, j Journal, want string) {
 
 func TestSlowStartIsNotStoppedDuringItsGracePeriod(t *testing.T) {
 	j := Journal(t.TempDir())
-	writeScript(t, j.path("systemctl"), `echo "$1" >>"${0%/*}/calls"`)
-	t.Setenv("PATH", string(j))
+	unit := scriptedUnit(t, j, "running")
 	for _, c := range []struct {
 		service         *Service
 		first, repeated string
 	}{
 		{scriptedKafka(j, "echo stop >>calls", "echo start >>calls"), "stop\nstart\n", "start\n"},
-		{&Service{Unit: "fake.service", Lock: j.path("lock")}, "reset-failed\nrestart\n", "reset-failed\nstart\n"},
+		{unit, "reset-failed\nrestart\n", "reset-failed\nstart\n"},
 	} {
+		for range 2 { // a start that hangs once or twice is restarted without a grace period
+			expectTimedOutStart(t, c.service, j, c.first)
+		}
 		for _, grace := range []time.Duration{firstGrace, 2 * firstGrace} {
 			expectTimedOutStart(t, c.service, j, c.first)
 			expectTimedOutStart(t, c.service, j, c.repeated)
@@ -60,6 +69,14 @@ func TestSlowStartIsNotStoppedDuringItsGracePeriod(t *testing.T) {
 			}
 			c.service.graceEnd = c.service.graceEnd.Add(-grace)
 		}
+	}
+}
+
+func TestUnitWhoseDaemonHasDiedGetsNoGracePeriod(t *testing.T) {
+	j := Journal(t.TempDir())
+	unit := scriptedUnit(t, j, "exited")
+	for range 6 {
+		expectTimedOutStart(t, unit, j, "reset-failed\nrestart\n")
 	}
 }
 
