@@ -43,6 +43,19 @@ func TestAdminAcceptsURLs(t *testing.T) {
 		}
 	}
 	mustRun(t, "", "cluster", "doctor", "-a", "https://"+closedAddr(t)+"/,"+plain.URL)
+	r := run(t, "", "cluster", "doctor", "-a", hostPort+",127.0.0.1:x")
+	if r.failure != nil || !strings.Contains(r.err, `warning: --admin "127.0.0.1:x"`) {
+		t.Errorf("with a malformed fallback: %+v", r)
+	}
+}
+
+func TestSetAsideIgnoresAnAdminAddressThatItDoesNotNeed(t *testing.T) {
+	path := t.TempDir()
+	want := run(t, "", "data", "set-aside", path)
+	got := run(t, "", "data", "set-aside", path, "--admin", "")
+	if fmt.Sprint(got.failure) != fmt.Sprint(want.failure) {
+		t.Errorf("got %v, want %v", got.failure, want.failure)
+	}
 }
 
 func TestUnusableAdminIsRejectedAtOnce(t *testing.T) {
@@ -55,8 +68,8 @@ func TestUnusableAdminIsRejectedAtOnce(t *testing.T) {
 		"http://" + closed + "/ui":  "has a path",
 		"http://u:secret@" + closed: "put credentials in --command-config",
 		"127.0.0.1:99999":           "between 1 and 65535",
-		"127.0.0.1:":                "between 1 and 65535",
-		closed + ",127.0.0.1:x":     "invalid port",
+		"http://127.0.0.1:":         "between 1 and 65535",
+		"127.0.0.1:x,8080":          "invalid port",
 		"8080":                      "a port without a host",
 	} {
 		r := run(t, "", "cluster", "init", "--admin", value)

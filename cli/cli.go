@@ -70,7 +70,7 @@ func (a *app) root() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return connect.CheckAdminFlag(cmd)
+			return connect.CheckAdminFlag(cmd, a.out.Stderr)
 		},
 	}
 	root.SetIn(a.in)

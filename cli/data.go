@@ -111,6 +111,7 @@ func (a *app) dataSetAside() *cobra.Command {
 			return a.reportMove(p.SetAside())
 		})}
 	admin.AddFlags(cmd, "admin address of the broker on localhost, if it is running")
+	connect.MarkAdminOptional(cmd)
 	return cmd
 }
 

@@ -4,8 +4,10 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -20,18 +22,34 @@ const adminForms = "use host:port, http://host:port or https://host:port, such a
 type adminAddress struct {
 	scheme   string // "http", "https", or "" to follow the client properties
 	hostPort string // without a scheme, it is kept as given, and so may lack the port or have a proxy's path
+	problem  error  // why it is malformed, or nil
+}
+
+const optionalAnnotation = "optional"
+
+// MarkAdminOptional exempts a command that may not need the admin port from CheckAdminFlag.
+func MarkAdminOptional(cmd *cobra.Command) {
+	_ = cmd.Flags().SetAnnotation("admin", optionalAnnotation, []string{"true"}) // fails only without the flag
 }
 
 // CheckAdminFlag rejects an unusable --admin before the command prompts, waits or connects.
-func CheckAdminFlag(cmd *cobra.Command) error {
-	if cmd.Flag("admin") == nil {
+// It warns of malformed addresses beside a usable one.
+func CheckAdminFlag(cmd *cobra.Command, stderr io.Writer) error {
+	flag := cmd.Flag("admin")
+	if flag == nil || flag.Annotations[optionalAnnotation] != nil {
 		return nil
 	}
-	_, err := parseAdminList(OriginOf(cmd, "admin"), cmdline.FlagValue(cmd, "admin"))
+	addresses, err := parseAdminList(OriginOf(cmd, "admin"), cmdline.FlagValue(cmd, "admin"))
+	for _, a := range addresses {
+		if a.problem != nil {
+			fmt.Fprintf(stderr, "warning: %v\n", a.problem)
+		}
+	}
 	return err
 }
 
-// parseAdminList parses a list of admin addresses. origin names its source in errors.
+// parseAdminList parses a list of admin addresses, of which one must be usable. The others stay in the
+// list, and fail if they are needed. origin names its source in errors.
 func parseAdminList(origin, list string) (addresses []adminAddress, err error) {
 	for _, text := range cmdline.SplitList(list) {
 		a, err := parseAdminAddress(text)
@@ -39,12 +57,15 @@ func parseAdminList(origin, list string) (addresses []adminAddress, err error) {
 			return nil, cmdline.Usagef("%s contains a user name or password: put credentials in --command-config, and %s", origin, adminForms)
 		}
 		if err != nil {
-			return nil, cmdline.Usagef("%s %q %v: %s", origin, text, err, adminForms)
+			a = adminAddress{hostPort: text, problem: cmdline.Usagef("%s %q %v: %s", origin, text, err, adminForms)}
 		}
 		addresses = append(addresses, a)
 	}
 	if len(addresses) == 0 {
 		return nil, cmdline.Usagef("%s is empty: %s", origin, adminForms)
+	}
+	if !slices.ContainsFunc(addresses, func(a adminAddress) bool { return a.problem == nil }) {
+		return nil, addresses[0].problem
 	}
 	return addresses, nil
 }
@@ -61,7 +82,7 @@ func parseAdminAddress(text string) (a adminAddress, err error) {
 	}
 	defaultPort, supported := map[string]string{"": "", "http": "80", "https": "443"}[u.Scheme]
 	port, portErr := strconv.ParseUint(u.Port(), 10, 16)
-	hasPort := u.Port() != "" || strings.HasSuffix(u.Host, ":")
+	hasPort := u.Port() != "" || isURL && strings.HasSuffix(u.Host, ":")
 	switch {
 	case !supported:
 		return a, fmt.Errorf("has the unsupported scheme %s", u.Scheme)
@@ -86,7 +107,7 @@ func parseAdminAddress(text string) (a adminAddress, err error) {
 	if !hasPort {
 		u.Host = net.JoinHostPort(u.Hostname(), defaultPort)
 	}
-	return adminAddress{u.Scheme, strings.ReplaceAll(u.Host, "%", "%25")}, nil // an IPv6 zone stays escaped
+	return adminAddress{scheme: u.Scheme, hostPort: strings.ReplaceAll(u.Host, "%", "%25")}, nil // an IPv6 zone stays escaped
 }
 
 // reduceURLs replaces each URL in p.List with its host and port, and remembers its scheme. It may be
