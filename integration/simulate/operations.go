@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -13,7 +12,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
-	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
 // An operator's routine, with the commands of docs/guide/operations.md. An operation may fail while
@@ -170,30 +168,6 @@ func (r *run) remove(event) {
 		r.members = slices.DeleteFunc(r.members, func(id int) bool { return id == n.ID })
 		r.mu.Unlock()
 		r.release(f)
-	}
-}
-
-// removeStrays deletes the records that replicas have set aside after an unclean election. Health
-// checks fail until an operator has dealt with them (docs/guide/disks.md).
-func (r *run) removeStrays() {
-	var prefixes []string
-	r.mu.Lock()
-	for _, p := range r.probes {
-		if r.oracle != nil && r.oracle.partitions[p.partitionID].mayHaveLost {
-			prefixes = append(prefixes, p.partitionID.String()+".")
-		}
-	}
-	r.mu.Unlock()
-	for _, n := range r.memberNodes() {
-		for _, dir := range r.dirs[n.ID] {
-			for _, stray := range list(n, filepath.Join(dir, "partitions"), "-stray") {
-				name := filepath.Base(stray)
-				if slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) }) {
-					r.must(vfs.RemoveAll(n.FS(), stray))
-					r.must(n.FS().SyncDir(filepath.Dir(stray)))
-				}
-			}
-		}
 	}
 }
 

@@ -41,6 +41,7 @@ type run struct {
 	// Constant once the events begin.
 	world     *virtual.World
 	cluster   *harness.Cluster
+	monitor   *monitor
 	dirs      map[int][]string // log directories by node
 	peerAddrs map[int]string
 	admin     *kadm.Client

@@ -55,7 +55,7 @@ func (r *run) startCluster() {
 	maps.Copy(settings, c.Settings)
 	r.cluster = harness.Prepare(r.t, harness.Options{Nodes: nodes, Joined: true, Properties: settings})
 	r.dirs, r.peerAddrs, r.synced = map[int][]string{}, map[int]string{}, newSyncTracker()
-	monitor := newMonitor(r)
+	r.monitor = newMonitor(r)
 	for _, n := range r.cluster.Nodes {
 		for dir := range c.Dirs {
 			r.dirs[n.ID] = append(r.dirs[n.ID], filepath.Join(r.cluster.Dir, n.Name, fmt.Sprint("disk-", dir+1)))
@@ -74,7 +74,7 @@ func (r *run) startCluster() {
 		if c.Drift && n.ID%2 == 1 {
 			m.Drift = maxDrift
 		}
-		monitor.attach(n)
+		r.monitor.attach(n)
 	}
 	r.prepareEnvironment()
 	for _, n := range r.cluster.Nodes[:c.Nodes] {
