@@ -43,4 +43,16 @@ release-deploy: test-deploy
 # Without CI=true, a suite that is not installed is skipped, and the report shows it as not run.
 release-suites: test-brokers optional-tools
 	@CI= tools/fetch.sh --optional $(COMPAT_TOOLS)
-	@CI= $(RELEASE_COMPAT_TEST) $(call tagged,compat,integration/suites)
+	@$(MAKE) --no-print-directory -k -j2 $(SUITE_GROUPS)
+
+# The suites spend much of their time waiting, so two groups of them run at once.
+SUITE_GROUPS := suites-apache suites-applications suites-libraries
+APACHE_SUITE := integration/suites/apache_test.go
+LIBRARY_SUITES := $(patsubst %,integration/suites/%_test.go,curator kafkago kazoo librdkafka suites)
+.PHONY: $(SUITE_GROUPS)
+suites-apache:
+	@CI= $(RELEASE_COMPAT_TEST) $(call tagged,compat,$(APACHE_SUITE))
+suites-libraries:
+	@CI= $(RELEASE_COMPAT_TEST) $(call tagged,compat,$(LIBRARY_SUITES))
+suites-applications:
+	@CI= $(RELEASE_COMPAT_TEST) $(call tagged,compat,integration/suites $(call except,$(APACHE_SUITE) $(LIBRARY_SUITES)))
