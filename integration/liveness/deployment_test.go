@@ -197,6 +197,7 @@ func (d *deployment) perform(e event) {
 			d.fed.Delete(first)
 			delete(d.topics, first)
 			d.cluster.deleteTopic(first)
+			d.awaitDeletion(first)
 		})
 		d.observe(e, d.settle(), func() {
 			d.fed.Store(first, first+", created again")
@@ -214,6 +215,22 @@ func (d *deployment) perform(e event) {
 func (d *deployment) createTopic(name string, partitions int32) {
 	d.cluster.createTopic(name, partitions)
 	d.topics[name] = partitions
+}
+
+// awaitDeletion returns when a topic's znode is gone, which on Kafka can be a second after the response.
+// The topic must be absent equally long on both systems: a consumer with a filter rebalances three times
+// if it notices the absence, and otherwise once.
+func (d *deployment) awaitDeletion(topic string) {
+	conn, _, err := zk.Connect(d.cluster.zooKeeper, 30*time.Second, zk.WithLogInfo(false))
+	must(d.t, err)
+	defer conn.Close()
+	testtool.Eventually(d.t, time.Minute, func() error {
+		exists, _, err := conn.Exists("/brokers/topics/" + topic)
+		if err == nil && exists {
+			return fmt.Errorf("the deleted topic %s still has its znode", topic)
+		}
+		return err
+	})
 }
 
 func (d *deployment) await() string {
