@@ -314,3 +314,33 @@ func TestRecreationOutlivesTheCoordinator(t *testing.T) {
 		}
 	}
 }
+
+// A 0.8.1 consumer reads its view before it releases. If the view lacked the recreated partition until
+// then, the consumer would rebalance twice, and repeat its uncommitted records twice.
+func TestRecreatedPartitionReturnsToItsOwnerAtOnce(t *testing.T) {
+	for level, want := range map[uint32]bool{state.Release05Level: false, state.GroupFactsLevel: true} {
+		w := newViewGroupAt(t, level)
+		w.unreadTopic("t", 1)
+		m := w.join(1, "t:1", predict.Range)
+		commit := w.committer(m, pb.OffsetOrigin_ORIGIN_KAFKA)
+		commit(46)
+		m.paused = true
+		w.deleteTopic("t")
+		w.pass(time.Second)
+		w.unreadTopic("t", 1)
+		w.pass(time.Second)
+
+		row, _ := w.s.View().Legacy("g")
+		topic, _ := w.s.View().Topic("t")
+		if got := row.ViewOf(m.name).Assigned.Has(state.TopicIDPartition{Topic: topic.ID}); got != want {
+			t.Errorf("level %d: the partition is in the view before its release: %v, want %v", level, got, want)
+		}
+		commit(47)
+		m.paused = false
+		w.pass(time.Second)
+		start, _ := w.s.View().Offset("g", "t", 0)
+		if start.Offset != 0 || w.unread() > 0 {
+			t.Errorf("level %d: the new topic starts at %d, and %d partitions are unread", level, start.Offset, w.unread())
+		}
+	}
+}

@@ -190,7 +190,8 @@ func (vs *views) reconcileMembers(members []*viewMember) {
 		union(m.Assigned, m.Revoking).Each(func(p state.TopicIDPartition, _ int32) { held[p] = true })
 	}
 	for _, m := range members {
-		m.Assigned = union(m.Assigned, filter(m.Target, func(p state.TopicIDPartition) bool { return !held[p] && vs.unowned(p) }))
+		available := func(p state.TopicIDPartition) bool { return !held[p] && (vs.unowned(p) || vs.returnsToOwner(m, p)) }
+		m.Assigned = union(m.Assigned, filter(m.Target, available))
 		m.awaitsMore = count(m.Target, func(p state.TopicIDPartition) bool { return held[p] && !m.Assigned.Has(p) && !m.was.Target.Has(p) }) > 0
 	}
 }
@@ -254,6 +255,17 @@ func (vs *views) unowned(p state.TopicIDPartition) bool {
 	topic := vs.topicName(p.Topic)
 	has := vs.View.Holding(vs.name, topic, p.Partition)
 	return topic != "" && has.Owner == nil && !has.ByMember()
+}
+
+// returnsToOwner reports whether the next generation reveals a recreated partition whose owner znode the
+// member has kept from the deleted topic. The member need not release that first, which a 0.8.1 consumer
+// does only after it has read its view. Below state.GroupFactsLevel, the start offset waits for the release.
+func (vs *views) returnsToOwner(m *viewMember, p state.TopicIDPartition) bool {
+	topic := vs.topicName(p.Topic)
+	shown, _ := vs.gen.row.Topic(topic)
+	wasAbsent := shown.Partitions == 0
+	return wasAbsent && vs.View.Level() >= state.GroupFactsLevel &&
+		vs.View.ClaimOf(vs.name, m.id, p) != nil && !vs.View.Holding(vs.name, topic, p.Partition).ByMember()
 }
 
 // changedViews returns the views that differ from the published ones.
