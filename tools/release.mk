@@ -45,8 +45,8 @@ release-suites: test-brokers optional-tools
 	@CI= tools/fetch.sh --optional $(COMPAT_TOOLS)
 	@$(MAKE) --no-print-directory -k -j2 $(SUITE_GROUPS)
 
-# The suites spend much of their time waiting, so two groups of them run at once.
-SUITE_GROUPS := suites-apache suites-applications suites-libraries
+# The suites spend much of their time waiting, so two groups of them run at once. The longest is first.
+SUITE_GROUPS := suites-libraries suites-apache suites-applications
 APACHE_SUITE := integration/suites/apache_test.go
 LIBRARY_SUITES := $(patsubst %,integration/suites/%_test.go,curator kafkago kazoo librdkafka suites)
 .PHONY: $(SUITE_GROUPS)
