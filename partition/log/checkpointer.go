@@ -190,6 +190,9 @@ func describeRunning(l *Log) *description {
 	}
 	d.newest = stamp{}                         // the journal may have records that the file lacks
 	d.view.epochs = cutEpochs(v.epochs, v.end) // dropping an epoch without records changes no file
+	if len(d.view.epochs) < len(v.epochs) {
+		l.writer.settled = false // Close keeps that epoch, and so must invalidate this description
+	}
 	// With the indexes of a full segment, a description has less than 0.01% of the size of the records.
 	a := &d.view.active
 	size := max(a.size, 1<<30)

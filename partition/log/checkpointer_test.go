@@ -247,3 +247,19 @@ func TestUnsyncedLogIsNotPolledOnDisk(t *testing.T) {
 		}
 	}
 }
+
+// A checkpoint omits an epoch without records, so it must not replace the state of a later Close.
+func TestCloseAfterACheckpointKeepsAnEmptyEpoch(t *testing.T) {
+	disk := vfs.NewMem(nil)
+	l, _ := open(t, disk, Config{})
+	appendTransactions(t, l, 3, 10, 1)
+	must(t, errors.Join(l.BeginEpoch(7), l.Close()))
+	l, _ = open(t, disk, Config{})
+	must(t, errors.Join(checkpointNow(l), l.Close()))
+
+	l, _, err := openAgain(disk, l.files.dir, Config{})
+	must(t, err)
+	if got := l.EpochAt(l.LogEnd()); got != 7 {
+		t.Errorf("the last epoch is %d, want 7", got)
+	}
+}
