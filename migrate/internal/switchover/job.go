@@ -127,7 +127,8 @@ func (j Journal) Begin(ctx context.Context, job *Job) error {
 		return err
 	}
 	_ = job.systemd(ctx, "stop", job.agentUnit()) // the last agent may still be exiting; usually there is no such unit
-	if err = remove(j.path(jobFile), j.path(statusFile), j.path(requestFile), j.path(progressFile)); err == nil {
+	err = j.clear(job)
+	if err == nil {
 		err = j.write(jobFile, job)
 	}
 	if err = errors.Join(err, lock.Close()); err != nil {
@@ -137,6 +138,15 @@ func (j Journal) Begin(ctx context.Context, job *Job) error {
 		return errors.Join(err, j.Ask(Cancel)) // in case the agent starts later
 	}
 	return nil
+}
+
+// clear removes the files of the previous attempt.
+func (j Journal) clear(job *Job) error {
+	files := []string{j.path(jobFile), j.path(statusFile), j.path(requestFile), j.path(progressFile)}
+	for _, s := range append(job.old(), &job.Barnabas) {
+		files = append(files, j.noRestartFile(s))
+	}
+	return remove(files...)
 }
 
 // awaitLock returns when no agent runs, and keeps any from starting.

@@ -18,7 +18,8 @@ const (
 	// startWait is how long one attempt to start or stop a server may take. A start ends with the
 	// lock or port, which Kafka takes before it recovers its logs.
 	startWait = time.Minute
-	// promptRestarts is how many starts are stopped after startWait. A server that needs more is probably slow.
+	// promptRestarts is how many start commands are followed by a stop after startWait. A server
+	// that needs more is probably slow.
 	promptRestarts = 2
 	// firstGrace is how much longer the next start may take before it is stopped.
 	firstGrace = 4 * time.Minute
@@ -43,7 +44,7 @@ type Service struct {
 	NoHandover bool // its sockets cannot be duplicated, so they close when it ends
 	Responds   bool // probe got a response before the switch, and so can tell when it is back
 
-	// These limits grow whenever they expire, so that a stop or start of any duration eventually completes.
+	// The limits of Commands grow whenever they expire, so that a stop or start of any duration eventually completes.
 	stopWait time.Duration // of the stop command that precedes a start
 	grace    time.Duration // of a start that has exceeded startWait
 	graceEnd time.Time     // zero unless such a start may be in progress
@@ -79,7 +80,7 @@ func (s *Service) start(ctx context.Context, j Journal, failed func()) error {
 		return s.Process.Start(j.LogOf(s), func(error) { failed() })
 	}
 	subcommand := "restart"
-	if s.mayBeStarting() && !s.unitHasExited(ctx) {
+	if exists(j.noRestartFile(s)) {
 		subcommand = "start"
 	}
 	// Kafka's unit often requires ZooKeeper's, and would be restarted with it.
@@ -90,6 +91,12 @@ func (s *Service) start(ctx context.Context, j Journal, failed func()) error {
 // LogOf returns the file that gets the output of a service that the agent starts without systemd.
 func (j Journal) LogOf(s *Service) string { return j.path(strings.ToLower(s.Name) + ".log") }
 
+// noRestartFile returns the file that the operator creates to let a unit take longer than startWait. The
+// agent cannot tell a slow start from one that hangs.
+func (j Journal) noRestartFile(s *Service) string {
+	return j.path(strings.ToLower(s.Name) + ".no-restart")
+}
+
 // find returns the service's current process.
 func (s *Service) find(ctx context.Context) (*process.Process, error) {
 	if s.isZooKeeper() {
@@ -99,13 +106,6 @@ func (s *Service) find(ctx context.Context) (*process.Process, error) {
 }
 
 func (s *Service) mayBeStarting() bool { return !s.graceEnd.IsZero() }
-
-// unitHasExited reports that the unit is active without a process, as that of an init script is after its
-// daemon has died. systemd ignores a start of such a unit.
-func (s *Service) unitHasExited(ctx context.Context) bool {
-	properties, err := unitProperties(ctx, s.Unit, "SubState")
-	return err == nil && properties["SubState"] == "exited"
-}
 
 // noteTimeout begins a grace period once prompt restarts have not helped.
 func (s *Service) noteTimeout() {
@@ -132,7 +132,7 @@ func (s *Service) prepareStart(ctx context.Context) {
 }
 
 // ensureRunning starts the service unless a process has its lock or port, and returns that process.
-// A slow start looks like a daemon that has died, so during its grace period it is repeated without a stop.
+// A slow start looks like a daemon that has died, so in a grace period the start command is repeated without a stop.
 func (s *Service) ensureRunning(ctx context.Context, j Journal) (*process.Process, error) {
 	p, err := s.find(ctx)
 	if err == nil || time.Now().After(s.graceEnd) {
@@ -158,10 +158,21 @@ func (s *Service) ensureRunning(ctx context.Context, j Journal) (*process.Proces
 		return p, nil
 	}
 	timedOut := errors.Is(context.Cause(ctx), context.DeadlineExceeded)
-	if timedOut && !s.mayBeStarting() {
+	if timedOut && s.Commands != nil && !s.mayBeStarting() {
 		s.noteTimeout()
 	}
+	if timedOut && s.Unit != "" {
+		err = fmt.Errorf("%w; %s", err, s.slowUnitRemedy(j))
+	}
 	return nil, fmt.Errorf("%s has not started: %w", s.Name, err)
+}
+
+func (s *Service) slowUnitRemedy(j Journal) string {
+	file := j.noRestartFile(s)
+	if exists(file) {
+		return fmt.Sprintf("%s is not restarted until you remove %s", s.Unit, file)
+	}
+	return fmt.Sprintf("%s is restarted every minute; if it needs longer to start, create the file %s", s.Unit, file)
 }
 
 // ensureServing starts an old server if necessary, and waits until it responds. It returns errIsolated

@@ -17,15 +17,15 @@ func scriptedKafka(j Journal, stop, start string) *Service {
 	return s
 }
 
-// scriptedUnit returns a service that never takes its lock, and whose unit stays in one state.
-func scriptedUnit(t *testing.T, j Journal, subState string) *Service {
-	writeScript(t, j.path("systemctl"), `if [ "$1" = show ]; then echo SubState=`+subState+`; else echo "$1" >>"${0%/*}/calls"; fi`)
+// scriptedUnit returns a service whose unit never takes its lock.
+func scriptedUnit(t *testing.T, j Journal) *Service {
+	writeScript(t, j.path("systemctl"), `[ "$1" = show ] || echo "$1" >>"${0%/*}/calls"`)
 	t.Setenv("PATH", string(j))
-	return &Service{Unit: "fake.service", Lock: j.path("lock")}
+	return &Service{Name: "Kafka", Unit: "fake.service", Lock: j.path("lock")}
 }
 
 // expectTimedOutStart lets one attempt expire once it has requested the start, and checks the file "calls".
-func expectTimedOutStart(t *testing.T, s *Service, j Journal, want string) {
+func expectTimedOutStart(t *testing.T, s *Service, j Journal, want string) error {
 	t.Helper()
 	ctx, expire := context.WithCancelCause(t.Context())
 	calls := make(chan string, 1)
@@ -46,38 +46,46 @@ func expectTimedOutStart(t *testing.T, s *Service, j Journal, want string) {
 		t.Fatalf("got the calls %q, want %q", got, want)
 	}
 	must(t, os.Remove(j.path("calls")))
+	return err
 }
 
 func TestSlowStartIsNotStoppedDuringItsGracePeriod(t *testing.T) {
 	j := Journal(t.TempDir())
-	unit := scriptedUnit(t, j, "running")
-	for _, c := range []struct {
-		service         *Service
-		first, repeated string
-	}{
-		{scriptedKafka(j, "echo stop >>calls", "echo start >>calls"), "stop\nstart\n", "start\n"},
-		{unit, "reset-failed\nrestart\n", "reset-failed\nstart\n"},
-	} {
-		for range 2 { // a start that hangs once or twice is restarted without a grace period
-			expectTimedOutStart(t, c.service, j, c.first)
+	s := scriptedKafka(j, "echo stop >>calls", "echo start >>calls")
+	for range 2 { // a start that hangs once or twice is restarted without a grace period
+		expectTimedOutStart(t, s, j, "stop\nstart\n")
+	}
+	for _, grace := range []time.Duration{firstGrace, 2 * firstGrace} {
+		expectTimedOutStart(t, s, j, "stop\nstart\n")
+		expectTimedOutStart(t, s, j, "start\n")
+		if s.grace != grace {
+			t.Fatalf("the grace period is %v, want %v", s.grace, grace)
 		}
-		for _, grace := range []time.Duration{firstGrace, 2 * firstGrace} {
-			expectTimedOutStart(t, c.service, j, c.first)
-			expectTimedOutStart(t, c.service, j, c.repeated)
-			if c.service.grace != grace {
-				t.Fatalf("the grace period is %v, want %v", c.service.grace, grace)
-			}
-			c.service.graceEnd = c.service.graceEnd.Add(-grace)
-		}
+		s.graceEnd = s.graceEnd.Add(-grace)
 	}
 }
 
-func TestUnitWhoseDaemonHasDiedGetsNoGracePeriod(t *testing.T) {
+func TestUnitIsRestartedAfterEveryTimeout(t *testing.T) {
 	j := Journal(t.TempDir())
-	unit := scriptedUnit(t, j, "exited")
+	unit := scriptedUnit(t, j)
 	for range 6 {
 		expectTimedOutStart(t, unit, j, "reset-failed\nrestart\n")
 	}
+}
+
+func TestOperatorSuspendsRestartsForOneAttempt(t *testing.T) {
+	j := Journal(t.TempDir())
+	unit := scriptedUnit(t, j)
+	file := j.path("kafka.no-restart")
+	err := expectTimedOutStart(t, unit, j, "reset-failed\nrestart\n")
+	expectError(t, err, "create the file "+file)
+
+	must(t, os.WriteFile(file, nil, 0o600))
+	err = expectTimedOutStart(t, unit, j, "reset-failed\nstart\n")
+	expectError(t, err, "until you remove "+file)
+
+	must(t, j.clear(&Job{Kafka: unit}))
+	expectTimedOutStart(t, unit, j, "reset-failed\nrestart\n")
 }
 
 func TestSlowStopCommandEventuallyCompletes(t *testing.T) {
