@@ -44,10 +44,27 @@ func evict(dirs []string, topic string) (err error) {
 			return fmt.Errorf("%s has no segments of %s", dir, topic)
 		}
 		for _, name := range segments {
-			err = errors.Join(err, withFile(name, func(fd int) error { return unix.Fadvise(fd, 0, 0, unix.FADV_DONTNEED) }))
+			err = errors.Join(err, evictFile(name))
 		}
 	}
 	return err
+}
+
+// evictAll drops the clean pages of every file from the page cache.
+func evictAll(dirs []string) (err error) {
+	for _, dir := range dirs {
+		err = errors.Join(err, filepath.WalkDir(dir, func(name string, entry os.DirEntry, err error) error {
+			if err != nil || !entry.Type().IsRegular() {
+				return err
+			}
+			return evictFile(name)
+		}))
+	}
+	return err
+}
+
+func evictFile(name string) error {
+	return withFile(name, func(fd int) error { return unix.Fadvise(fd, 0, 0, unix.FADV_DONTNEED) })
 }
 
 func withFile(name string, use func(fd int) error) error {

@@ -28,6 +28,7 @@ type options struct {
 	loads        []load
 	length, warm time.Duration
 	verbose      bool
+	crash        bool
 }
 
 func main() {
@@ -47,6 +48,7 @@ func run() (err error) {
 	flag.DurationVar(&o.length, "time", time.Minute, "length of each load; a multiple of 30s includes whole periods of writeback")
 	flag.DurationVar(&o.warm, "warm", 30*time.Second, "unmeasured time under the first load")
 	flag.BoolVar(&o.verbose, "v", false, "print the highest latencies of every second, and the findings of cluster doctor")
+	flag.BoolVar(&o.crash, "crash", false, "kill all brokers after each load, and time their restart")
 	flag.Parse()
 	if o.disks = strings.Split(*disks, ","); len(o.disks) != launch.Nodes {
 		return errors.New("-disks needs three directories; make bench-disks provides modelled disks")
@@ -121,7 +123,14 @@ func (o options) measure(ctx context.Context, name string) (err error) {
 		if r.print(filepath.Base(name)); o.verbose {
 			r.explain(ctx, o.bin)
 		}
-		warm = rampUp
+		if !o.crash {
+			warm = rampUp
+			continue
+		}
+		err = r.crashAndRestart(ctx)
+		if err != nil {
+			return fmt.Errorf("restart after %s: %w", l.name, err)
+		}
 	}
 	return nil
 }
