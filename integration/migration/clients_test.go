@@ -19,9 +19,10 @@ import (
 // clients are the applications that run during a migration. Each consumer's group has its name.
 type clients struct {
 	*cluster
-	ledger    *ledger
-	stopFranz func()
-	legacy    *testtool.Process
+	ledger     *ledger
+	stopFranz  func()
+	legacy     *testtool.Process
+	librdkafka *testtool.Process
 }
 
 // declareClients declares the clients' topics and compiles the Java program.
@@ -53,7 +54,7 @@ func (c *clients) start() {
 	}
 	cmd := exec.Command(testtool.Need(c.t, testtool.Python), "testdata/clients.py", strings.Join(c.Bootstrap(), ","), string(c.Release))
 	cmd.Stdout = &lineWriter{ledger: c.ledger}
-	c.Start(c.Dir, "librdkafka", cmd)
+	c.librdkafka = c.Start(c.Dir, "librdkafka", cmd)
 }
 
 // startLegacy starts a producer and two high-level consumers of Kafka 0.8, with offsets in ZooKeeper and in Kafka.

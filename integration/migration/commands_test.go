@@ -209,7 +209,22 @@ func (s *scenario) rollBack() {
 	}
 	s.interrupt("rollback")
 	s.run(s.Hosts, "rollback")
+	// librdkafka can disconnect permanently if a starting Kafka lists no brokers. Unlike the restart that
+	// the rollback asks for, a pause still shows that Kafka accepts the producer's ID and sequence numbers.
+	s.signalLibrdkafka(syscall.SIGSTOP)
 	s.StartKafka(s.Brokers...)
+	s.AwaitMetadata()
+	s.signalLibrdkafka(syscall.SIGCONT)
+}
+
+func (s *scenario) signalLibrdkafka(signal syscall.Signal) {
+	if s.librdkafka == nil { // the scenario runs without it
+		return
+	}
+	err := s.librdkafka.Signal(signal)
+	if err != nil {
+		s.t.Fatal(err)
+	}
 }
 
 func (s *scenario) finish() {

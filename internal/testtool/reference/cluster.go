@@ -253,6 +253,21 @@ func (c *Cluster) StartKafka(hosts ...*Host) {
 	}
 }
 
+// AwaitMetadata waits until every broker lists a broker. A starting one lists none before its controller
+// has sent it metadata. Kafka 0.8.2 also needs a topic.
+func (c *Cluster) AwaitMetadata() {
+	c.t.Helper()
+	for _, h := range c.Brokers {
+		(&Server{Process: h.Kafka, Addr: h.Addr(h.Ports.Kafka)}).await(c.t, func(conn net.Conn) error {
+			brokers, err := metadata(conn)
+			if err == nil && brokers == 0 {
+				return fmt.Errorf("broker %d lists no broker yet", h.ID)
+			}
+			return err
+		})
+	}
+}
+
 // StopKafka sends a signal to the brokers at once and waits until they have exited.
 func (c *Cluster) StopKafka(signal syscall.Signal, hosts ...*Host) {
 	c.t.Helper()

@@ -309,6 +309,7 @@ func (p *planner) listRestarts() {
 	add(fmt.Sprintf("the members of these groups, with a group protocol that Kafka %s supports", p.Release), coordinated)
 	add("the producers with these transactional ids, if they use transaction protocol 2 (KIP-890)", transactional)
 	p.Restart = append(p.Restart, "clients that keep the API versions or topic ids they learned from barnabas, such as franz-go")
+	p.Restart = append(p.Restart, "clients of librdkafka 2.10 and later, once Kafka serves: they can disconnect permanently when a starting Kafka lists no brokers")
 	if p.Release.Before("2.1") {
 		p.Restart = append(p.Restart, fmt.Sprintf("clients that need a newer broker than %s, such as Java 4.0 and later, with an older library", p.Release))
 	}
