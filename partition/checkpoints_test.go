@@ -2,7 +2,9 @@ package partition
 
 import (
 	"math/rand/v2"
+	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -57,6 +59,60 @@ func TestStartAfterACrashSkipsOlderRecords(t *testing.T) {
 		records, err := b.read("t", 0, 80)
 		if err != nil || len(records) != 60 {
 			t.Errorf("%d records, %v; want 60", len(records), err)
+		}
+	})
+}
+
+func TestLateSyncOfAnIdleLogGetsACheckpoint(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, Config{UnsyncedAcks: true})
+		c.createTopic("t", 1, []int32{1})
+		c.setConfig("t", "flush.ms", "60000")
+		b := c.leader("t", 0)
+		for range 10 {
+			mustProduce(t, b, "t", 0, strings.Repeat("v", 4000))
+		}
+		for _, want := range []bool{false, true} {
+			time.Sleep(45 * time.Second)
+			_, err := b.disk.Stat("data/barnabas.recovery")
+			if (err == nil) != want {
+				t.Fatalf("looking for the checkpoints: %v; want them to exist: %t", err, want)
+			}
+		}
+	})
+}
+
+func TestLogsThatAreDueTogetherAreCheckpointedGradually(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const partitions = 40
+		c := newCluster(t, 1, Config{})
+		c.createTopic("t", 1, slices.Repeat([][]int32{{1}}, partitions)...)
+		for p := range int32(partitions) {
+			mustProduce(t, c.leader("t", p), "t", p, strings.Repeat("v", 20_000))
+		}
+		time.Sleep(5 * time.Second)
+		var mu sync.Mutex
+		described := map[time.Time]int{}
+		c.leader("t", 0).fault.Store(new(func(op vfs.Op) error {
+			if op.Kind == vfs.OpStat && strings.HasSuffix(op.Name, ".log") {
+				mu.Lock()
+				defer mu.Unlock()
+				described[time.Now()]++
+			}
+			return nil
+		}))
+		time.Sleep(15 * time.Second)
+		mu.Lock()
+		defer mu.Unlock()
+		total := 0
+		for _, logs := range described {
+			total += logs
+			if logs > partitions/4 {
+				t.Errorf("%d logs were described without a pause", logs)
+			}
+		}
+		if total != partitions {
+			t.Errorf("%d logs were described, want %d", total, partitions)
 		}
 	})
 }

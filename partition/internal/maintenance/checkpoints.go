@@ -20,6 +20,12 @@ const (
 	// syncGrace is the time in which the records of a captured log are usually synced.
 	syncGrace = 100 * time.Millisecond
 
+	// Logs under an even load become due together. So that requests do not queue behind them for the CPU, a
+	// round pauses after every logsPerStep, for at most maxStepPause each time and maxRoundPause in total.
+	logsPerStep   = 8
+	maxStepPause  = 10 * time.Millisecond
+	maxRoundPause = checkpointRound * 3 / 4
+
 	// A backlog of urgentBacklog is due at once, and one of minBacklog after patientRounds.
 	urgentBacklog = 1 << 20
 	minBacklog    = 16 << 10
@@ -39,6 +45,7 @@ type checkpointSchedule struct {
 	checkpointer *log.Checkpointer
 	waited       map[*replica.Replica]int // rounds
 	budget       int64                    // negative after a large description
+	paused       time.Duration            // in the latest round
 }
 
 // Checkpoint writes the recovery checkpoints of a directory's logs until ctx ends. It does not visit idle replicas.
@@ -46,7 +53,8 @@ func (j *Jobs) Checkpoint(ctx context.Context, d *logdir.Dir) {
 	s := checkpointSchedule{checkpointer: d.Checkpointer, waited: map[*replica.Replica]int{}}
 	changed := &j.toCheckpoint[d.Number]
 	failing := false
-	for clock.Sleep(ctx, checkpointRound) { // ticks could follow each other too closely for Capture
+	for clock.Sleep(ctx, checkpointRound-s.paused) { // ticks could follow each other too closely for Capture
+		s.paused = 0
 		s.add(changed.Take())
 		if d.Offline() != nil || d.Full() != nil {
 			continue
@@ -108,7 +116,11 @@ func (s *checkpointSchedule) due() (logs []dueLog) {
 // capture runs one round, and reports whether it has described any log.
 func (s *checkpointSchedule) capture(ctx context.Context) (captured bool) {
 	s.budget = min(s.budget+roundBudget, roundBudget)
-	for _, d := range s.due() {
+	due := s.due()
+	for i, d := range due {
+		if i > 0 && i%logsPerStep == 0 {
+			s.pause(ctx, len(due)/logsPerStep)
+		}
 		if ctx.Err() != nil {
 			break
 		}
@@ -135,4 +147,11 @@ func (s *checkpointSchedule) capture(ctx context.Context) (captured bool) {
 		s.waited = map[*replica.Replica]int{} // an emptied map would keep its size
 	}
 	return captured
+}
+
+// pause separates two of a round's steps.
+func (s *checkpointSchedule) pause(ctx context.Context, steps int) {
+	length := min(maxStepPause, maxRoundPause/time.Duration(steps))
+	clock.Sleep(ctx, length)
+	s.paused += length
 }
