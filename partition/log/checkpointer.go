@@ -138,12 +138,15 @@ func (c *Checkpointer) Backlog(l *Log) (saved, cost int64) {
 }
 
 // Capture describes a log for the next Flush if its backlog is at least minBacklog, and returns the size of the
-// description. again means that the log is not ready for that.
+// description. again means that a later call may succeed even if the log is neither changed nor synced.
 //
 // Calls for one log must be further apart than the resolution of modification times. A directory's time
 // counts only when it is seen for the second time, because a further change could otherwise get the same.
 func (c *Checkpointer) Capture(l *Log, minBacklog int64) (bytes int64, again bool) {
-	if _, waits := c.pending[l]; waits || !c.isBeingSynced(l) {
+	if !c.isBeingSynced(l) {
+		return 0, false
+	}
+	if _, waits := c.pending[l]; waits {
 		return 0, true
 	}
 	before := l.described.seen
@@ -166,7 +169,6 @@ func (c *Checkpointer) Capture(l *Log, minBacklog int64) (bytes int64, again boo
 }
 
 // isBeingSynced is false for a log that nobody syncs, whose description would wait in memory for ever.
-// It does not access the disk, because an idle log can stay in that state.
 func (c *Checkpointer) isBeingSynced(l *Log) bool {
 	v, synced := l.view.Load(), l.SyncedEnd()
 	covered := v.active.base

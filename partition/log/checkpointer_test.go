@@ -224,7 +224,7 @@ func TestRecoveryFileKeepsTheNewestEntries(t *testing.T) {
 	}
 }
 
-// With flush.on.ack=false, an idle log stays in this state and is offered in every round.
+// With flush.on.ack=false, an idle log stays in this state.
 func TestUnsyncedLogIsNotPolledOnDisk(t *testing.T) {
 	operations := 0
 	disk := vfs.WithFaults(vfs.NewMem(nil), func(vfs.Op) error { operations++; return nil })
@@ -234,7 +234,7 @@ func TestUnsyncedLogIsNotPolledOnDisk(t *testing.T) {
 		appendN(t, l, 1, 0)
 		operations = 0
 		_, again := c.Capture(l, 1)
-		if !again || operations > 0 {
+		if again || operations > 0 {
 			t.Errorf("%s: again is %t after %d file operations", when, again, operations)
 		}
 		_, err := l.Sync()
