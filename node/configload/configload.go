@@ -72,6 +72,8 @@ type gathered struct {
 	takeover   takeover.State    // from the process that a migration replaces
 	adopted    bool              // from Kafka, by `barnabas migrate`
 	dir        node.DataDirInfo
+
+	inheritedJAAS bool // only the migration names the JAAS file
 }
 
 // Load reads and validates the configuration and the files that it names.
@@ -227,7 +229,7 @@ func (g *gathered) parse(upgraded bool) (c config.Config, err error) {
 		o.Hostname = "localhost"
 	}
 	o.Hostname = g.defaultHost(o.Hostname, upgraded)
-	o.JAAS, err = g.readJAAS()
+	o.JAAS, err = g.loadJAAS(o)
 	if err != nil {
 		return c, fmt.Errorf("%s: %w", javaconf.JAASProperty, err)
 	}

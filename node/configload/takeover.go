@@ -3,9 +3,11 @@ package configload
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net"
+	"os"
 	"slices"
 	"strings"
 
@@ -135,6 +137,7 @@ func (g *gathered) applySystemProperties() {
 	repeatsServer := file == t.JVM.System[javaconf.JAASProperty] // and may be relative to its directory
 	if t.JAAS != "" && (!given || repeatsServer) {
 		g.values[javaconf.JAASProperty] = t.JAAS
+		g.inheritedJAAS = !given
 	}
 }
 
@@ -163,6 +166,27 @@ func (g *gathered) readJAAS() (javaconf.JAAS, error) {
 		}
 	}
 	return jaas, err
+}
+
+// requiresJAAS reports whether a JAAS file could restrict access to a node. Otherwise it can only add
+// users of the ZooKeeper port.
+func requiresJAAS(c config.Config) bool {
+	hasSASLListener := slices.ContainsFunc(c.Listeners, func(l config.Listener) bool { return l.SASL != nil })
+	return hasSASLListener || c.ZooKeeperSetACL || c.ZooKeeperRequireSASL
+}
+
+// loadJAAS is readJAAS, except that a node that can do without an inherited file outlives its removal.
+func (g *gathered) loadJAAS(o config.Options) (javaconf.JAAS, error) {
+	jaas, readErr := g.readJAAS()
+	if !g.inheritedJAAS || !errors.Is(readErr, os.ErrNotExist) {
+		return jaas, readErr
+	}
+	without, err := config.ParseWith(g.values, o)
+	if err != nil || requiresJAAS(without) {
+		return nil, readErr
+	}
+	g.note(javaconf.JAASProperty, "any ZooKeeper users in the file cannot authenticate: "+readErr.Error())
+	return nil, nil
 }
 
 // translateZooEntries returns the node's settings for entries of a zoo.cfg, and notes on the rest.

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/internal/takeover"
 	"github.com/barnabas-mq/barnabas/migrate"
+	"github.com/barnabas-mq/barnabas/node/config"
 )
 
 // TestMain also plays Kafka: it locks a log directory until its standard input closes.
@@ -98,10 +100,27 @@ func TestRemovedJAASFileOfKafkaHasARemedy(t *testing.T) {
 	must(t, err)
 	storeMigration(t, h)
 	must(t, os.Remove(h.Origin.Takeover.JAAS))
-	expectLoadError(t, s, "empty value")
-	must(t, os.WriteFile(s.File, []byte("java.security.auth.login.config="), 0o600))
-	_, err = s.Load()
+	c, err := s.Load()
 	must(t, err)
+	warns := slices.ContainsFunc(c.Notes, func(n config.Note) bool { return strings.Contains(n.Why, h.Origin.Takeover.JAAS) })
+	expectEqual(t, "warning of a node without authentication", warns, true)
+
+	const user = "\nzookeeper.sasl.jaas.config=a.DigestLoginModule required user_a=\"b\";"
+	for _, settings := range []string{
+		"zookeeper.set.acl=true" + user,
+		"zookeeper.sasl.required=true" + user,
+		"listeners=PLAINTEXT://127.0.0.1:9092,SASL_PLAINTEXT://127.0.0.1:9192\nsasl.enabled.mechanisms=SCRAM-SHA-256",
+		"java.security.auth.login.config=" + h.Origin.Takeover.JAAS,
+	} {
+		must(t, os.WriteFile(s.File, []byte(settings), 0o600))
+		expectLoadError(t, s, "empty value")
+		must(t, os.WriteFile(s.File, []byte(settings+"\njava.security.auth.login.config="), 0o600))
+		_, err = s.Load()
+		must(t, err)
+	}
+
+	must(t, os.WriteFile(s.File, nil, 0o600), os.WriteFile(h.Origin.Takeover.JAAS, []byte("Client {"), 0o600))
+	expectLoadError(t, s, "empty value")
 }
 
 func TestBrokersThatShareAFileMustBeChosen(t *testing.T) {
