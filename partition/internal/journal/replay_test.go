@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -88,6 +89,39 @@ func TestReplayReadsInOrderAndSyncsInSteps(t *testing.T) {
 		}
 		if mostBytes > 16<<20 || mostSegments > 32 {
 			t.Errorf("%d partitions: up to %d bytes and %d segments awaited a sync", partitions, mostBytes, mostSegments)
+		}
+	}
+}
+
+func TestEmptySegmentsShareVolumeSyncsAfterAllOthers(t *testing.T) {
+	const partitions, nonEmpty = 300, 40
+	crashed, contents := withBacklog(t, partitions, 2, 100)
+	for _, hasVolumeSync := range []bool{true, false} {
+		d := crashed.cutPower()
+		unsynced := map[string]bool{}
+		for p := range nonEmpty { // as a kill leaves them in the page cache
+			f, err := d.mem.OpenRW(pathOf(p))
+			must(t, err)
+			must(t, errors.Join(appendTo(f, contents[p]), f.Close()))
+			unsynced[pathOf(p)] = true
+		}
+		d.hook = func(op vfs.Op) error {
+			if op.Kind == vfs.OpWriteAt && !isJournal(op) {
+				unsynced[op.Name] = true
+			} else if op.Kind == vfs.OpSync {
+				delete(unsynced, op.Name)
+			}
+			return nil
+		}
+		var covered []int
+		syncVolume := d.syncVolume
+		d.syncVolume = func() bool {
+			covered = append(covered, len(unsynced))
+			return hasVolumeSync && syncVolume()
+		}
+		wantContents(t, d.replay().cutPower().mem, contents)
+		if want := []int{128, 128, 4}; !slices.Equal(covered, want) {
+			t.Errorf("the volume syncs covered %v segments, want %v", covered, want)
 		}
 	}
 }

@@ -84,7 +84,7 @@ func (j *Journal) copyEntries(files []*file, byRun map[uint64]*target) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", errUnreadable, err)
 	}
-	w.shrinkTo(0)
+	w.drain()
 	return nil
 }
 
@@ -98,7 +98,7 @@ func (w *window) add(t *target, e storedEntry) {
 	t.pending = append(t.pending, e)
 	w.account(t, int64(e.size)+entryOverhead)
 	if t.bytes >= restoreStepBytes {
-		w.write([]*target{t})
+		w.write([]*target{t}, w.j.writeStep)
 	} else if w.full() {
 		w.shrinkTo(w.bytes - restoreStepBytes/2)
 	}
@@ -122,12 +122,12 @@ func (w *window) shrinkTo(limit int64) {
 		for size := int64(0); n < min(len(rest), restoreStepSegments) && size < restoreStepBytes && rest[n].bytes > 0; n++ {
 			size += rest[n].bytes
 		}
-		w.write(rest[:n])
+		w.write(rest[:n], w.j.writeStep)
 		rest = rest[n:]
 	}
 }
 
-func (w *window) write(step []*target) {
+func (w *window) write(step []*target, writeStep func([]*target)) {
 	entries := 0
 	for _, t := range step {
 		entries += len(t.pending)
@@ -136,7 +136,7 @@ func (w *window) write(step []*target) {
 			t.pending[i].data, data = data[:e.size], data[e.size:]
 		}
 	}
-	w.j.writeStep(step)
+	writeStep(step)
 	w.j.progress.done.Add(int64(entries))
 	w.free(step)
 }
