@@ -5,7 +5,7 @@
 // A Run starts and stops the workloads and produces a Verdict. Each workload runs its own
 // goroutines and checks its own history; shared state is in load. Writers stop first, then the
 // topics are read in full, and readers stop once they have caught up. A fault is a detected
-// violation. Labels such as C1 name the checks in docs/guide/chaos-testing.md.
+// violation. Labels such as C1 name the checks in docs/guide/chaos-reference.md.
 package verify
 
 import (

@@ -1,6 +1,6 @@
 // Package plan defines the file format and the fault table that `make chaos` and `make simulate` share.
 // A plan describes a cluster, its topics and applications, and timed events. The package runs nothing.
-// docs/guide/chaos-testing.md documents the format.
+// docs/guide/chaos-reference.md documents the format.
 package plan
 
 import (
