@@ -1,7 +1,15 @@
 #!/usr/bin/env bash
 # Runs every test without a build tag exactly once, in stages that suit a small machine. `make test-ci` calls it.
-# Usage: tools/test-ci.sh [PACKAGE...]
+# Usage: tools/test-ci.sh [--after-test SHORT_PACKAGES CLUSTER_TESTS] [PACKAGE...]
+# --after-test names what `make test` has run: a list of packages with -short, and a pattern of cluster tests.
 set -euo pipefail
+
+ran_short= ran_clusters='^$'
+if [ "${1:-}" = --after-test ]; then
+	ran_short=$2
+	ran_clusters=$3
+	shift 3
+fi
 
 # The unit tests of these packages run with the race detector. The others are pure or mostly sequential.
 concurrent='^\./((broker|cluster|groupcoord|partition|sharepartition|zkcompat)(/internal/.*)?|raftmeta(/internal/transport)?|node/(control|internal/diskguard))$'
@@ -31,6 +39,21 @@ racing=$(matching "$concurrent" <<<"$packages")
 exploring=$(matching "$explorers" <<<"$packages")
 clusters=$(matching "$integration" <<<"$packages" | matching -v "$explorers")
 
+# Prints the unit packages whose tests, or a package that they import, may skip a test or do less under -short.
+may_be_shortened() {
+	local module pattern='testing\.Short\(\)|\.Skip(f|Now)?\(' helpers
+	module=$(go list -m)
+	git grep --untracked -lE "$pattern" -- '*_test.go' | sed 's|^|./|; s|/[^/]*$||'
+	helpers=$(git grep --untracked -lE "$pattern" -- '*.go' ':!*_test.go' | sed "s|^| $module/|; s|/[^/]*\$| |")
+	go list -test -f '{{.ImportPath}} {{join .Deps " "}} ' $unit | matching "$helpers" | sed -n "s|^$module\([^ ]*\)\.test .*|.\1|p"
+}
+
+if [ -n "$ran_short" ] && [ -n "$unit" ]; then
+	shortened=$(may_be_shortened)
+	complete=$(tr ' ' '\n' <<<"$ran_short" | matching -vx "$shortened")
+	unit=$(matching -vx "$complete" <<<"$unit")
+fi
+
 failed=()
 # stage NAME PACKAGES FLAG... continues after a failure, so that one run reports every failed test.
 stage() {
@@ -57,7 +80,7 @@ stage "unit tests" "$unit" -p=4
 race_stage "concurrent unit tests" "$racing" -p=3 -skip="^($repetitive)\$"
 stage_of_tests "repetitive unit tests" "$racing" "$repetitive" -p=3
 stage_of_tests "clusters with many clients" "$clusters" "$on_many_processes" -p=1 -parallel=1
-stage_of_tests "clusters of processes" "$clusters" "$on_processes" -p=3 -parallel=1
+stage_of_tests "clusters of processes" "$clusters" "$on_processes" -p=3 -parallel=1 -skip="$ran_clusters"
 # Each cluster in virtual time keeps a core busy, so only two run at once.
 stage "simulations" "$exploring" -parallel=2
 race_stage "clusters in virtual time" "$clusters" -p=2 -parallel=1 -skip="^($on_processes|$on_many_processes)\$"
