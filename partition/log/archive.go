@@ -140,7 +140,7 @@ func (l *Log) scanProducers(v *view, s snapshot, from, to id.Offset) (_ snapshot
 	}
 	last := v.find(to)
 	if s.producers == nil || from > to || from < l.reader(v, last).base {
-		if s, from, err = loadProducers(l.files.fs, l.files.dir, to); err != nil {
+		if s, from, err = l.loadProducers(to); err != nil {
 			return s, err
 		}
 		s.ended = nil

@@ -77,7 +77,8 @@ func (d logFiles) asideDir(unique string, end id.Offset) (string, error) {
 // copyAside durably copies into dir what cut removes from the segment that holds offset.
 func (l *Log) copyAside(v *view, offset id.Offset, dir string, admit func(int64) error) error {
 	i := v.find(offset)
-	kept, base, _, err := l.reopenAt(v, i, offset, true)
+	leaveToCut := func(*CorruptError) error { return nil } // it reads the same batches, and records the skips
+	kept, base, _, err := l.reopenAt(v, i, offset, true, leaveToCut)
 	size := l.reader(v, i).size
 	if err == nil && admit != nil {
 		err = admit(size - kept.size)

@@ -187,6 +187,7 @@ func (d *description) open(fsys vfs.FS, dir string, cfg Config, now int64) *Log 
 	}
 	l := unopened(fsys, dir)
 	l.writer.cfg = cfg
+	l.logger = cfg.Logger
 	l.described = d.summary(0, 0)
 	resumed := l.resume(d, now)
 	if !resumed {
@@ -252,6 +253,9 @@ func (l *Log) describe(v *view) ([]byte, error) {
 func newDescription(l *Log, v *view) (*description, error) {
 	if slices.ContainsFunc(v.sealed, func(s *segment) bool { return s.kept != nil }) {
 		return nil, nil // a .txnindex file is unwritten because the disk was full
+	}
+	if len(v.skipped) > 0 {
+		return nil, nil // only Open reports skipped corruption
 	}
 	if len(l.recovery.marks) > 0 {
 		return nil, nil // only Open handles start marks (earlier builds remove them)

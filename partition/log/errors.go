@@ -42,12 +42,18 @@ var (
 type CorruptError struct {
 	Dir      string
 	Segment  id.Offset // base offset of the segment
-	Position int64     // byte position in its .log file
+	Position int64     // byte position in its .log file, or -1
 	Offset   id.Offset // first offset that cannot be read
 	Cause    error
 }
 
+// unknownPosition is the Position of corruption that is known only by its offset.
+const unknownPosition = -1
+
 func (e *CorruptError) Error() string {
+	if e.Position == unknownPosition {
+		return fmt.Sprintf("%s: segment %d is corrupt at offset %d: %v", e.Dir, e.Segment, e.Offset, e.Cause)
+	}
 	return fmt.Sprintf("%s: segment %d is corrupt at byte %d (offset %d): %v", e.Dir, e.Segment, e.Position, e.Offset, e.Cause)
 }
 

@@ -111,8 +111,13 @@ func (out *Inspection) segment(l *Log, base id.Offset, name string, fn func(id.O
 		}
 		return fn(base, at, b)
 	})
-	if err == nil && end.cause != nil {
-		err = rejectLegacyAt(f, end.position, size)
+	if err != nil || end.cause == nil {
+		return end, false, err
 	}
-	return end, end.cause != nil && !validBatchFollows(f, size, end), err
+	err = rejectLegacyAt(f, end.position, size)
+	if err != nil {
+		return end, false, err
+	}
+	followed, err := validBatchFollows(f, size, end)
+	return end, !followed, err
 }

@@ -117,7 +117,8 @@ func (c Config) validate() error {
 // A Log holds the segments, and orders the steps of each change. The other state belongs to parts
 // that alone change their fields, and that do not know the Log.
 type Log struct {
-	files logFiles
+	files  logFiles
+	logger *slog.Logger // Config.Logger, for those who do not hold the writer lock
 	// view is the current state of the segments. Only the holder of the writer lock replaces it.
 	view atomic.Pointer[view]
 
@@ -152,6 +153,7 @@ func unopened(fsys vfs.FS, dir string) *Log {
 	files := logFiles{fsys, dir}
 	l := &Log{
 		files:      files,
+		logger:     slog.New(slog.DiscardHandler),
 		durability: durability{logFiles: files},
 		recovery:   recoveryState{logFiles: files},
 		producers:  producerState{logFiles: files},
@@ -170,6 +172,8 @@ type view struct {
 	sealed []*segment
 	active active
 	epochs []EpochStart
+	// skipped is the corruption that the derived state does not account for (skipped.go).
+	skipped []skippedBatches
 }
 
 // LogStart is the first offset that may be read. It falls only by truncation below it.

@@ -63,7 +63,7 @@ func (o *opener) scanProducersFrom(base id.Offset) error {
 		}
 		return nil
 	}
-	s, from, err := loadProducers(o.l.files.fs, o.l.files.dir, All)
+	s, from, err := o.l.loadProducers(All)
 	if err != nil {
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -33,7 +34,8 @@ type Recovery struct {
 	Rot bool
 	// LostBelow, unless 0, means that synced records between the log end and this offset are lost.
 	LostBelow id.Offset
-	// Damaged lists corruption in sealed segments and markers. It is left for the caller to repair.
+	// Damaged lists corruption in sealed segments and markers, and any that this or an earlier run skipped
+	// while it rebuilt the log's state. It is left for the caller to repair.
 	Damaged []*CorruptError
 }
 
@@ -50,6 +52,7 @@ func Open(fsys vfs.FS, dir string, cfg Config, now int64) (*Log, Recovery, error
 	}
 	o := opener{l: unopened(fsys, dir), now: now, lost: -1}
 	o.l.writer.cfg = cfg
+	o.l.logger = cfg.Logger
 	if err := o.open(); err != nil {
 		o.l.countSmall(nil)
 		for _, f := range o.files {
@@ -61,6 +64,7 @@ func Open(fsys vfs.FS, dir string, cfg Config, now int64) (*Log, Recovery, error
 		return nil, Recovery{}, fmt.Errorf("open log %s: %w", dir, err)
 	}
 	o.l.countSmall(o.l.view.Load().sealed)
+	o.reportSkipped()
 	o.log()
 	return o.l, o.report, nil
 }
@@ -81,6 +85,8 @@ type opener struct {
 	// producers follows the same scan, and is nil without one. rollSnapshots has its snapshots if they are valid.
 	producers     *producerScan
 	rollSnapshots map[id.Offset][]byte
+	// skippedFiles are the skips that earlier runs have recorded.
+	skippedFiles []skippedBatches
 	// sawDurableEnd means that the last scan found a batch that ends at Config.DurableTo.
 	sawDurableEnd bool
 	// epochsOnDisk is what the file says; nil if there is none that can be read.
@@ -135,6 +141,9 @@ func (o *opener) open() (err error) {
 		return err
 	}
 	if err := l.compaction.clampCleaned(o.v.end); err != nil {
+		return err
+	}
+	if err := o.loadSkipped(); err != nil {
 		return err
 	}
 	if err := o.loadEpochs(); err != nil {
@@ -249,6 +258,9 @@ func (o *opener) segments() ([]id.Offset, error) {
 			bases = append(bases, base)
 			have[base] = true
 		}
+		if s, ok := parseSkippedName(name); ok {
+			o.skippedFiles = append(o.skippedFiles, s)
+		}
 	}
 	for len(bases) > 1 && bases[1] <= o.cp.start {
 		if err := removeFiles(l.files.fs, l.files.dir, bases[0], logSuffix); err != nil {
@@ -339,6 +351,12 @@ func (o *opener) openSealed(base, next id.Offset) error {
 		if end.next > next || end.cause == nil && end.next < next && (!l.compaction.loose.Load() || base == o.lost) {
 			end.cause = endsEarly(end.next, next)
 		}
+		if end.cause != nil && end.next < next {
+			err = o.indexPastCorruption(&a, size, end, next)
+			if err != nil {
+				return err
+			}
+		}
 		if end.next > next { // which of its batches are wrong is not known
 			end.position, end.next = 0, base
 		}
@@ -366,6 +384,27 @@ func (o *opener) openSealed(base, next id.Offset) error {
 	a.size = size
 	o.v.sealed = append(o.v.sealed, a.seal(next))
 	return nil
+}
+
+// indexPastCorruption continues the scan of a sealed segment that has stopped at bad. Otherwise its valid batches
+// behind bad would be unreadable, and retention and the epochs would not account for them.
+func (o *opener) indexPastCorruption(a *active, size int64, bad scanEnd, next id.Offset) error {
+	l := o.l
+	r := l.reader(&view{active: active{base: a.base, log: a.log, size: size}, end: next}, 0)
+	interval := l.writer.cfg.IndexIntervalBytes
+	var since int64
+	add := func(b record.Batch, position int64) {
+		if position != a.size {
+			since = math.MaxInt32 + 1 // exceeds every interval: reads pass corruption only by an index entry
+		}
+		a.size = position
+		since = a.add(b, since, interval)
+		if next > o.cp.recovery {
+			o.scanned.add(b)
+		}
+	}
+	callerReportsFirst := func(scanEnd, id.Offset) error { return nil }
+	return r.walkPastCorruption(bad, All, add, callerReportsFirst)
 }
 
 // loadIndexed fills a from the index files and walks the headers behind the last entry. ok is false if the files cannot be used.
@@ -598,7 +637,11 @@ func (o *opener) checkDurableBoundary(a *active, end scanEnd) (scanEnd, error) {
 func (o *opener) cutTail(a *active, size int64, end scanEnd, durable id.Offset) error {
 	o.report.CutBytes, o.report.CutAt, o.report.CutCause = size-end.position, end.next, end.cause
 	o.report.Damaged = slices.DeleteFunc(o.report.Damaged, func(d *CorruptError) bool { return d.Segment == a.base && d.Position >= end.position })
-	if end.next < max(durable, o.cp.recovery) || validBatchFollows(a.log, size, end) {
+	followed, err := validBatchFollows(a.log, size, end)
+	if err != nil {
+		return err
+	}
+	if end.next < max(durable, o.cp.recovery) || followed {
 		o.report.Rot = true
 		name := segmentPath(o.l.files.dir, a.base, logSuffix) + fmt.Sprintf(".%d.damaged", end.position)
 		if err := copyTail(o.l.files.fs, name, a.log, end.position, size); err != nil {
@@ -609,21 +652,21 @@ func (o *opener) cutTail(a *active, size int64, end scanEnd, durable id.Offset) 
 }
 
 // validBatchFollows reports whether a valid, later batch follows the bad one at end.
-func validBatchFollows(f vfs.File, size int64, end scanEnd) bool {
+func validBatchFollows(f vfs.File, size int64, end scanEnd) (bool, error) {
 	var prefix [record.HeaderSize]byte
-	if n, _ := f.ReadAt(prefix[:], end.position); n < len(prefix) {
-		return false
+	n, err := f.ReadAt(prefix[:], end.position)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return false, err
 	}
-	total, _, err := record.Peek(prefix[:])
-	if err != nil || total > size-end.position {
-		return false
+	total, _, malformed := record.Peek(prefix[:n])
+	if malformed != nil {
+		return false, nil
 	}
-	good := false
-	_, err = scan(f, end.position+total, size, end.next, true, func(record.Batch, int64) error {
-		good = true
-		return errStop
-	})
-	return good && errors.Is(err, errStop)
+	_, err = scan(f, end.position+total, size, end.next, true, func(record.Batch, int64) error { return errStop })
+	if errors.Is(err, errStop) {
+		return true, nil
+	}
+	return false, err
 }
 
 func copyTail(fsys vfs.FS, name string, from vfs.File, pos, size int64) error {
@@ -679,7 +722,7 @@ func (o *opener) loadEpochs() error {
 		all := o.scanned
 		if !o.scanCovers(0) {
 			all = epochScan{}
-			err := l.headers(&o.v, 0, all.add)
+			err := l.headers(&o.v, 0, All, all.add, l.files.recordSkips(&o.v, nil))
 			if err != nil {
 				return err
 			}

@@ -139,6 +139,14 @@ func (ps producers) update(b record.Batch, now int64) (began, ended *openTransac
 	return began, nil
 }
 
+// lastSeen is 0 for an unknown producer.
+func (ps producers) lastSeen(pid int64) int64 {
+	if p := ps[pid]; p != nil {
+		return p.lastSeen
+	}
+	return 0
+}
+
 // forgetIdlest evicts the least recently seen quarter of the producers without an open transaction.
 // They can continue as unknown producers.
 func (ps producers) forgetIdlest() {
@@ -336,7 +344,9 @@ func offsetsOf(fsys vfs.FS, dir, suffix string) ([]id.Offset, error) {
 }
 
 // loadProducers reads the newest good producers file at or below offset; state as of from. Without one: empty, as of 0.
-func loadProducers(fsys vfs.FS, dir string, offset id.Offset) (s snapshot, from id.Offset, err error) {
+// It logs the corrupt files that it passes, because no batch can restore a producer whose records are deleted.
+func (l *Log) loadProducers(offset id.Offset) (s snapshot, from id.Offset, err error) {
+	fsys, dir := l.files.fs, l.files.dir
 	offsets, err := offsetsOf(fsys, dir, producersSuffix)
 	if err != nil {
 		return s, 0, err
@@ -352,8 +362,28 @@ func loadProducers(fsys vfs.FS, dir string, offset id.Offset) (s snapshot, from 
 		if s, ok := decodeSnapshot(data); ok {
 			return s, o, nil
 		}
+		l.logger.Warn("a producer snapshot is corrupt; rebuilding the state from the retained records", "file", segmentPath(dir, o, producersSuffix))
 	}
 	return snapshot{producers: producers{}}, 0, nil
+}
+
+// removeSnapshotsAbove durably removes the producers files that describe batches from an offset on.
+func (d logFiles) removeSnapshotsAbove(end id.Offset) error {
+	offsets, err := offsetsOf(d.fs, d.dir, producersSuffix)
+	if err != nil {
+		return err
+	}
+	offsets = slices.DeleteFunc(offsets, func(o id.Offset) bool { return o <= end })
+	if len(offsets) == 0 {
+		return nil
+	}
+	for _, o := range offsets {
+		err := removeFiles(d.fs, d.dir, o, producersSuffix)
+		if err != nil {
+			return err
+		}
+	}
+	return d.fs.SyncDir(d.dir)
 }
 
 // pruneProducers removes files that no truncation will need: those that are not at the base of a segment or at the end.

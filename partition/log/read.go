@@ -427,7 +427,7 @@ func (l *Log) retainedMax(v *view, i int, all maxTimestamp) (maxTimestamp, error
 		return err
 	})
 	if err == nil {
-		err = l.headersOf(v, i, first.LastOffset()+1, func(b record.Batch) { observe(b.MaxTimestamp(), b.LastOffset()) })
+		err = l.headersOf(v, i, first.LastOffset()+1, All, func(b record.Batch) { observe(b.MaxTimestamp(), b.LastOffset()) }, failOnCorruption)
 	}
 	return m, err
 }

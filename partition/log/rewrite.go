@@ -57,8 +57,9 @@ func (l *Log) PlanRewrite(offset id.Offset, copies func(from, to id.Offset) [][]
 		w.damage = append(w.damage, d)
 		return w.fill(d, copied, drop)
 	})
+	leaveToNextRepair := func(*CorruptError) error { return nil } // a marker that is lost there gets a stand-in here, or there
 	for i++; err == nil && i <= len(v.sealed) && len(w.standIns.unmarked) > 0; i++ {
-		err = l.headersOf(v, i, 0, w.standIns.observe)
+		err = l.headersOf(v, i, 0, All, w.standIns.observe, leaveToNextRepair)
 	}
 	if err != nil {
 		return nil, err
@@ -130,10 +131,14 @@ func (w *Rewrite) Apply(unique string, admit func(bytes int64) error) (aside str
 	if err != nil {
 		return "", errors.Join(err, l.files.fs.Remove(name))
 	}
-	if _, err = l.swap(name, []*segment{w.old}, &a, 0, notCompacted); errors.Is(err, errTruncated) {
-		err = errLogChanged
+	_, err = l.swap(name, []*segment{w.old}, &a, 0, notCompacted)
+	if errors.Is(err, errTruncated) {
+		return aside, errLogChanged
 	}
-	return aside, err
+	if err != nil {
+		return aside, err
+	}
+	return aside, l.deriveAfterRepair(w.old.base, w.old.next)
 }
 
 // write durably writes the new segment. It fails rather than drop anything that was not planned.

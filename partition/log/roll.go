@@ -176,7 +176,7 @@ func (o *opener) missingSnapshot(base id.Offset) ([]byte, error) {
 	if _, valid := decodeSnapshot(stored); valid {
 		return nil, nil
 	}
-	s, from, err := loadProducers(l.files.fs, l.files.dir, base)
+	s, from, err := l.loadProducers(base)
 	if err != nil || from < l.DeletesFrom() && base <= l.compaction.cleaned() {
 		return nil, err
 	}
@@ -184,7 +184,7 @@ func (o *opener) missingSnapshot(base id.Offset) ([]byte, error) {
 		return scanned, nil
 	}
 	u := restoreUnstable(s.producers, s.ended)
-	_, err = l.replay(&o.v, from, base, s.producers, u, func(int64) int64 { return o.now })
+	_, err = l.replay(&o.v, from, base, s.producers, u, func(int64) int64 { return o.now }, l.files.recordSkips(&o.v, u))
 	return snapshot{s.producers, l.producers.transactional, u.unsettled()}.encode(), err
 }
 

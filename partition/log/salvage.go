@@ -30,7 +30,7 @@ func (r *segmentReader) salvage(intact func(record.Batch) error, damaged func(da
 		if err != nil && !errors.Is(err, errBeyondSegment) {
 			return err
 		}
-		if complete := end.position == r.size && (end.next == r.next || r.loose); complete {
+		if r.endsAt(end) {
 			return nil
 		}
 		if position, next, err = r.nextIntact(end); err != nil {

@@ -41,23 +41,7 @@ func (o *opener) splitAfterCorruption(a *active, size int64, bad scanEnd, durabl
 	if len(found) == 0 {
 		return nil
 	}
-	// The corrupt batch could be an abort marker, and the producer's next commit would then expose
-	// the aborted records.
-	if open, err := o.inTransaction(a, found[0].from); open || err != nil {
-		return err
-	}
 	return o.split(a, size, found[0])
-}
-
-// inTransaction reports whether any transaction is open at an offset of the newest segment.
-func (o *opener) inTransaction(a *active, at id.Offset) (bool, error) {
-	s, from, err := loadProducers(o.l.files.fs, o.l.files.dir, at)
-	if err != nil {
-		return false, err
-	}
-	v, u := view{sealed: o.v.sealed, active: *a, end: at}, restoreUnstable(s.producers, nil)
-	_, err = o.l.replay(&v, from, at, s.producers, u, func(int64) int64 { return 0 })
-	return len(u.open) > 0, err
 }
 
 // split moves what follows d into a new segment. The copy is durable before the original is

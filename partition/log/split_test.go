@@ -1,6 +1,7 @@
 package log
 
 import (
+	"errors"
 	"log/slog"
 	"math/rand/v2"
 	"slices"
@@ -13,7 +14,8 @@ import (
 )
 
 // The fourth of eight synced batches has a corrupt length, and the power fails again at each step of
-// the recovery. The later batches survive, unless the corrupt one could have ended a transaction.
+// the recovery. The later batches survive. If the corrupt one could have ended a transaction, its
+// earlier records are not served to read_committed consumers.
 func TestRecoveryKeepsSyncedBatchesAfterCorruptHeader(t *testing.T) {
 	for _, transactional := range []bool{false, true} {
 		c, disk := rewriteCase{t, rand.New(rand.NewPCG(1, 0))}, vfs.NewMem(nil)
@@ -38,16 +40,14 @@ func TestRecoveryKeepsSyncedBatchesAfterCorruptHeader(t *testing.T) {
 			return nil
 		}), "data/t-0", cfg, 0)
 		c.ok(err)
-		if c.ok(l.Close()); transactional {
-			if l.LogEnd() != 3 {
-				t.Errorf("the log ends at %d, after a transaction whose outcome is unknown", l.LogEnd())
-			}
-			continue
-		}
+		c.ok(l.Close())
 		for step, disk := range crashed {
 			l, found, err := Open(disk, "data/t-0", cfg, 0)
 			if c.ok(err); l.LogEnd() != 8 || len(found.Damaged) != 1 || !slices.Equal(l.view.Load().epochs, epochs) {
 				t.Fatalf("step %d: end %d, epochs %v, %+v", step, l.LogEnd(), l.view.Load().epochs, found)
+			}
+			if _, err := l.Aborted(0, 3); errors.Is(err, record.ErrCorrupt) != transactional {
+				t.Fatalf("step %d, transactional %t: the outcome of the first records: %v", step, transactional, err)
 			}
 			plan, err := l.PlanRewrite(3, func(id.Offset, id.Offset) [][]byte { return nil })
 			if c.ok(err); !slices.Equal(plan.Drop, []recovery.Range{{First: 3, Last: 3}}) {

@@ -54,15 +54,17 @@ func (l *Log) newStandIns(v *view, seg *segment) (*standIns, error) {
 	}
 	l.writer.Unlock()
 	var err error
-	if s.aborted, err = l.abortedBetween(seg.base, All); err != nil {
+	// An outcome that is unknown is taken as the index has it: the operator has accepted the loss of those offsets.
+	s.aborted, err = consistently(l, func(v *view) ([]aborted, error) { return l.files.indexedAborts(v, seg.base, All) })
+	if err != nil {
 		return nil, err
 	}
 	for _, a := range s.aborted {
 		s.uncommitted[a.ProducerID] = append(s.uncommitted[a.ProducerID], recovery.Range{First: a.First, Last: a.marker})
 	}
-	before, from, err := loadProducers(l.files.fs, l.files.dir, seg.base)
+	before, from, err := l.loadProducers(seg.base)
 	if err == nil && from < seg.base {
-		_, err = l.replay(v, from, seg.base, before.producers, restoreUnstable(before.producers, nil), func(int64) int64 { return 0 })
+		_, err = l.replay(v, from, seg.base, before.producers, restoreUnstable(before.producers, nil), neverSeen, failOnCorruption)
 	}
 	for pid, p := range before.producers {
 		if p.open != nil {

@@ -1,7 +1,6 @@
 package log
 
 import (
-	"errors"
 	"math/bits"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -78,20 +77,15 @@ func (a *active) thinTimes(limit indexLimit, size int64) {
 // indexEntries is the length that the offset index would have without thinning.
 func (a *active) indexEntries() int { return len(a.index) + a.thinned }
 
-// recoverMaxTimestamp completes a time index that was truncated to the batch of the index entry last.
-// Thinning may have removed the entry with the largest timestamp up to there.
-func (a *active) recoverMaxTimestamp(last indexEntry, size int64) error {
-	from := floorEntry(a.index, int64(a.maxTSOffset-a.base))
-	lastOffset := a.base + id.Offset(last.offset)
-	_, _, _, err := seek(a.log, int64(from.position), size, func(b record.Batch) bool {
-		if b.LastOffset() <= lastOffset && b.MaxTimestamp() > a.maxTS {
+// recoverMaxTimestamp completes the time index of a, which is segment i truncated to the batch of the index
+// entry last. Thinning may have removed the entry with the largest timestamp up to there.
+func (l *Log) recoverMaxTimestamp(v *view, i int, a *active, last indexEntry, skip skipFunc) error {
+	observe := func(b record.Batch) {
+		if b.MaxTimestamp() > a.maxTS {
 			a.maxTimestamp = maxTimestamp{b.MaxTimestamp(), b.LastOffset()}
 		}
-		return b.LastOffset() >= lastOffset
-	})
-	a.times = appendTime(a.times, a.base, a.maxTimestamp)
-	if errors.Is(err, record.ErrCorrupt) {
-		return nil // reads report it
 	}
+	err := l.headersOf(v, i, a.maxTSOffset, a.base+id.Offset(last.offset)+1, observe, skip)
+	a.times = appendTime(a.times, a.base, a.maxTimestamp)
 	return err
 }

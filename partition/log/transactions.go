@@ -161,6 +161,16 @@ func (u *unstable) first(hw id.Offset) id.Offset {
 	return first
 }
 
+// oldestOpen is the first offset of the oldest open transaction, or All.
+func (u *unstable) oldestOpen() id.Offset {
+	u.Lock()
+	defer u.Unlock()
+	if len(u.open) == 0 {
+		return All
+	}
+	return u.open[0].first
+}
+
 // restoreUnstable builds the transaction state of a producer snapshot.
 func restoreUnstable(ps producers, ended []endedTransaction) *unstable {
 	var open []*openTransaction

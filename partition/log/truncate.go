@@ -18,7 +18,8 @@ var errStop = errors.New("stop")
 // TruncateTo durably removes every batch that holds offset or a later one, with its epochs and
 // producer state. It returns the new log end, which is below offset if that is inside a batch or
 // corruption is found before it. At or above the log end it only drops empty epochs from offset on.
-// Below the log start it acts as TruncateFullyAndStartAt. An I/O error fails the log.
+// Below the log start it acts as TruncateFullyAndStartAt. An I/O error fails the log. Corruption among the
+// remaining batches is no error, so the caller must ask Skipped afterwards.
 func (l *Log) TruncateTo(offset id.Offset) (id.Offset, error) {
 	l.writer.Lock()
 	defer l.writer.Unlock()
@@ -60,7 +61,7 @@ func (l *Log) cut(v *view, offset id.Offset, dispose func(id.Offset, vfs.File) e
 	next.gen++
 	next.sealed = v.sealed[:i:i]
 	var since int64
-	next.active, next.end, since, err = l.reopenAt(v, i, offset, true)
+	next.active, next.end, since, err = l.reopenAt(v, i, offset, true, l.files.recordSkips(&next, nil))
 	if err != nil {
 		return 0, err
 	}
@@ -69,6 +70,7 @@ func (l *Log) cut(v *view, offset id.Offset, dispose func(id.Offset, vfs.File) e
 			return 0, err
 		}
 	}
+	truncatedSkips := next.takeSkipped(next.end, All)
 	next.active.recent = [2]recent{}
 	next.active.boundIndexes()
 	next.epochs = cutEpochs(v.epochs, next.end)
@@ -101,19 +103,18 @@ func (l *Log) cut(v *view, offset id.Offset, dispose func(id.Offset, vfs.File) e
 	if err := l.compaction.lowerDeletesFrom(next.end); err != nil {
 		return 0, err
 	}
-	old := l.producers.byID
-	_, _, err = l.rebuildProducers(&next, func(pid int64) int64 {
-		if p := old[pid]; p != nil {
-			return p.lastSeen
-		}
-		return 0
-	})
-	return next.end, err
+	rebuilt := next // readers have next
+	_, _, err = l.rebuildProducers(&rebuilt, l.producers.byID.lastSeen)
+	if err != nil {
+		return 0, err
+	}
+	l.publish(&rebuilt)
+	return next.end, l.files.removeSkipped(truncatedSkips)
 }
 
 // reopenAt is the state of segment i as the active one, cut before the batch that holds offset. It resumes at the last index entry
 // before the cut, and reads from there. Without resume it reads all.
-func (l *Log) reopenAt(v *view, i int, offset id.Offset, resume bool) (a active, end id.Offset, since int64, err error) {
+func (l *Log) reopenAt(v *view, i int, offset id.Offset, resume bool, skip skipFunc) (a active, end id.Offset, since int64, err error) {
 	if i == len(v.sealed) {
 		a = v.active
 	} else {
@@ -145,7 +146,7 @@ func (l *Log) reopenAt(v *view, i int, offset id.Offset, resume bool) (a active,
 		a.maxTimestamp = maxTimestamp{a.times[m-1].timestamp, a.base + id.Offset(a.times[m-1].offset)}
 	}
 	if mayLackMax {
-		err = a.recoverMaxTimestamp(at, size)
+		err = l.recoverMaxTimestamp(v, i, &a, at, skip)
 		if err != nil {
 			return a, 0, 0, err
 		}
@@ -167,7 +168,7 @@ func (l *Log) reopenAt(v *view, i int, offset id.Offset, resume bool) (a active,
 		return a, 0, 0, err
 	}
 	if n > 0 && found.position == int64(at.position) { // the entry or its batch is corrupt, so earlier batches determine the log end
-		return l.reopenAt(v, i, offset, false)
+		return l.reopenAt(v, i, offset, false, skip)
 	}
 	end = min(found.next, offset)
 	kept := sort.Search(len(a.aborted), func(i int) bool { return a.aborted[i].marker >= end })
@@ -201,82 +202,6 @@ func removeFiles(fsys vfs.FS, dir string, base id.Offset, suffixes ...string) er
 		}
 	}
 	return nil
-}
-
-// rebuildProducers loads the newest usable snapshot and replays later batches. It durably removes
-// snapshots beyond the log end, which would look valid once the log regrows. from is the snapshot's
-// offset, and found lists the transactions aborted since.
-func (l *Log) rebuildProducers(v *view, lastSeen func(pid int64) int64) (from id.Offset, found []aborted, err error) {
-	offsets, err := offsetsOf(l.files.fs, l.files.dir, producersSuffix)
-	if err != nil {
-		return 0, nil, err
-	}
-	if n := len(offsets); n > 0 && offsets[n-1] > v.end {
-		for _, o := range offsets {
-			if o > v.end {
-				if err := removeFiles(l.files.fs, l.files.dir, o, producersSuffix); err != nil {
-					return 0, nil, err
-				}
-			}
-		}
-		if err := l.files.fs.SyncDir(l.files.dir); err != nil {
-			return 0, nil, err
-		}
-	}
-	s, from, err := loadProducers(l.files.fs, l.files.dir, v.end)
-	if err != nil {
-		return 0, nil, err
-	}
-	l.producers.noteTransactional(s.transactional)
-	u := restoreUnstable(s.producers, s.ended)
-	if len(u.open) > 0 && from < min(v.end, l.DeletesFrom()) { // markers may be compacted away, so derive open transactions from the records
-		s.producers, u, from = producers{}, &unstable{}, 0
-	}
-	if from < v.end {
-		found, err = l.replay(v, from, v.end, s.producers, u, lastSeen)
-	}
-	l.producers.replace(s.producers, u)
-	return from, found, err
-}
-
-// replay lets ps and u take note of the batches in [from, to), and returns what was aborted there.
-func (l *Log) replay(v *view, from, to id.Offset, ps producers, u *unstable, lastSeen func(pid int64) int64) (found []aborted, err error) {
-	err = l.headers(v, from, func(b record.Batch) {
-		if b.BaseOffset() < from || b.LastOffset() >= to {
-			return
-		}
-		l.producers.noteTransactional(b.IsTransactional())
-		began, ended := ps.update(b, lastSeen(b.ProducerID()))
-		if a := u.note(b, began, ended); a != nil {
-			found = append(found, *a)
-		}
-	})
-	return found, err
-}
-
-// headers calls fn with the header of each batch that reaches from or more. Damage in a sealed segment ends that segment.
-func (l *Log) headers(v *view, from id.Offset, fn func(record.Batch)) error {
-	for i := v.find(from); i <= len(v.sealed); i++ {
-		if err := l.headersOf(v, i, from, fn); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// headersOf is headers for one segment.
-func (l *Log) headersOf(v *view, i int, from id.Offset, fn func(record.Batch)) error {
-	r := l.reader(v, i)
-	_, _, _, err := seek(r.log, int64(r.floor(max(0, int64(from-r.base))).position), r.size, func(b record.Batch) bool {
-		if b.LastOffset() >= from {
-			fn(b)
-		}
-		return false
-	})
-	if errors.Is(err, record.ErrCorrupt) {
-		return nil
-	}
-	return err
 }
 
 // TruncateFullyAndStartAt empties the log and lets it begin and end at offset: a follower whose leader has nothing older. now is as
@@ -400,7 +325,8 @@ func (l *Log) SetLogStart(offset id.Offset, now int64) error {
 		}
 		err = errors.Join(err, removeFiles(l.files.fs, l.files.dir, s.base, logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix, positionMapSuffix), s.log.Close())
 	}
-	return errors.Join(err, l.files.pruneProducers(next))
+	deletedSkips := v.skipped[:len(v.skipped)-len(next.skipped)]
+	return errors.Join(err, l.files.pruneProducers(next), l.files.removeSkipped(deletedSkips))
 }
 
 // RemoveDeleted removes the files that Config.KeepsDeleted has left of segments that began below an offset. The log may be closed, or gone.
@@ -422,6 +348,7 @@ func (v *view) from(n int, start id.Offset) *view {
 	next := *v
 	next.start, next.sealed = start, v.sealed[n:]
 	next.epochs = cutEpochsBelow(v.epochs, start)
+	next.takeSkipped(0, start)
 	next.gen++
 	return &next
 }

@@ -102,21 +102,19 @@ func (l *Log) Aborted(from, upTo id.Offset) (out []AbortedTransaction, err error
 }
 
 func (l *Log) abortedBetween(from, upTo id.Offset) ([]aborted, error) {
-	l.replacing.RLock()
-	defer l.replacing.RUnlock()
-	for {
-		v := l.view.Load()
-		if v.closed {
-			return nil, fmt.Errorf("%s: %w", l.files.dir, ErrClosed)
-		}
-		out, err := l.files.abortedIn(v, from, upTo)
-		if l.view.Load().gen == v.gen {
-			return out, err
-		}
-	}
+	return consistently(l, func(v *view) ([]aborted, error) { return l.files.abortedIn(v, from, upTo) })
 }
 
-func (d logFiles) abortedIn(v *view, from, upTo id.Offset) (out []aborted, err error) {
+func (d logFiles) abortedIn(v *view, from, upTo id.Offset) ([]aborted, error) {
+	err := d.checkOutcomesKnown(v, from, upTo)
+	if err != nil {
+		return nil, err
+	}
+	return d.indexedAborts(v, from, upTo)
+}
+
+// indexedAborts is abortedIn, but also for transactions whose outcome is unknown.
+func (d logFiles) indexedAborts(v *view, from, upTo id.Offset) (out []aborted, err error) {
 	// add is false when nothing later concerns what is below upTo.
 	add := func(a aborted) bool {
 		if a.marker >= from && a.First < upTo {
@@ -193,45 +191,23 @@ func (d logFiles) abortedOf(s *segment) ([]aborted, error) {
 }
 
 // loadAborted assigns aborted transactions to segments, using the index files for markers below
-// from and found for the rest. If a file is missing or corrupt, it replays the whole log.
+// from and found for the rest. It rebuilds the files that are missing or corrupt, and records corruption
+// in v, which no reader may have yet.
 func (l *Log) loadAborted(v *view, from id.Offset, found []aborted) error {
 	if !l.producers.transactional {
 		return nil
 	}
-	bases := make([]id.Offset, 0, len(v.sealed)+1)
-	for _, s := range v.sealed {
-		bases = append(bases, s.base)
+	files, good, err := l.readTxnIndexes(v, from)
+	if err != nil {
+		return err
 	}
-	if v.active.base < from {
-		bases = append(bases, v.active.base)
-	}
-	files, good := make([][]aborted, len(v.sealed)+1), make([]bool, len(v.sealed)+1)
-	for i, base := range bases {
-		var err error
-		files[i], err = readAborted(l.files.fs, l.files.dir, base)
-		if good[i] = err == nil; good[i] {
-			continue
-		}
-		if !errors.Is(err, errBadIndex) && !errors.Is(err, vfs.ErrNotExist) {
-			return err
-		}
-		if from > 0 {
-			if found, err = l.replay(v, 0, v.end, producers{}, &unstable{}, func(int64) int64 { return 0 }); err != nil {
-				return err
-			}
-			from = 0
-		}
-	}
-	part := func(i int, end id.Offset) []aborted {
-		n := sort.Search(len(files[i]), func(j int) bool { return files[i][j].marker >= from })
-		m := sort.Search(len(found), func(j int) bool { return found[j].marker >= end })
-		out := slices.Concat(files[i][:n], found[:m])
-		found = found[m:]
-		return out
+	part := func(i int, base, end id.Offset) []aborted {
+		return slices.Concat(withMarkerIn(files[i], base, min(from, end)), withMarkerIn(found, base, end))
 	}
 	for i, s := range v.sealed {
-		list := part(i, s.next)
+		list := part(i, s.base, s.next)
 		s.aborted = len(list)
+		s.kept = nil
 		if good[i] && slices.Equal(list, files[i]) {
 			continue
 		}
@@ -241,15 +217,56 @@ func (l *Log) loadAborted(v *view, from id.Offset, found []aborted) error {
 			s.kept = list
 		}
 	}
-	v.active.aborted = part(len(v.sealed), All)
+	v.active.aborted = part(len(v.sealed), v.active.base, All)
 	l.producers.setIndexed(true)
 	return nil
+}
+
+// readTxnIndexes returns the entries of each segment of v, at least those with a marker below an offset. good says
+// that they come from the segment's file. The others come from a replay, which never replaces a good file: it may
+// lack batches that were readable when the file was written.
+func (l *Log) readTxnIndexes(v *view, below id.Offset) (entries [][]aborted, good []bool, err error) {
+	entries = make([][]aborted, len(v.sealed)+1)
+	good = make([]bool, len(entries))
+	var replayTo id.Offset
+	for i := range entries {
+		r := l.reader(v, i)
+		if i == len(v.sealed) && r.base >= below {
+			break // the active segment need not have a file
+		}
+		entries[i], err = readAborted(l.files.fs, l.files.dir, r.base)
+		switch {
+		case err == nil:
+			good[i] = true
+		case !errors.Is(err, errBadIndex) && !errors.Is(err, vfs.ErrNotExist):
+			return nil, nil, err
+		case r.base < below:
+			replayTo = min(r.next, below)
+		}
+	}
+	if replayTo == 0 {
+		return entries, good, nil
+	}
+	u := &unstable{}
+	replayed, err := l.replay(v, 0, replayTo, producers{}, u, neverSeen, l.files.recordSkips(v, u))
+	for i := range entries {
+		if !good[i] {
+			entries[i] = replayed // the caller selects the segment's markers
+		}
+	}
+	return entries, good, err
+}
+
+// withMarkerIn returns the entries whose marker is in [from, to).
+func withMarkerIn(entries []aborted, from, to id.Offset) []aborted {
+	entries = entries[sort.Search(len(entries), func(i int) bool { return entries[i].marker >= from }):]
+	return entries[:sort.Search(len(entries), func(i int) bool { return entries[i].marker >= to })]
 }
 
 // MendAborted rebuilds the sealed segments' transaction indexes that lack an entry, and returns
 // their number. A stale file restored from a backup would pass its checksum. It reads only headers
 // and may run concurrently with other calls. rest is called after each segment; its error stops the
-// scan.
+// scan. So does a *CorruptError, because an index must not be rebuilt from part of the log.
 func (l *Log) MendAborted(rest func() error) (rebuilt int, err error) {
 	l.writer.Lock()
 	v, indexed := l.view.Load(), l.producers.txnIndexed
@@ -260,12 +277,15 @@ func (l *Log) MendAborted(rest func() error) (rebuilt int, err error) {
 	ps, u := producers{}, &unstable{}
 	for i, s := range v.sealed {
 		var found []aborted
-		err := l.headersOf(v, i, 0, func(b record.Batch) {
+		err := l.headersOf(v, i, 0, All, func(b record.Batch) {
 			began, ended := ps.update(b, 0)
 			if a := u.note(b, began, ended); a != nil {
 				found = append(found, *a)
 			}
-		})
+		}, failOnCorruption)
+		if err != nil && !slices.Contains(l.viewAfterRenames().sealed, s) {
+			return rebuilt, nil // the segment was truncated, compacted or deleted during the walk
+		}
 		wrote := false
 		if err == nil {
 			wrote, err = l.repairTxnIndex(s, found)

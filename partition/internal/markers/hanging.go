@@ -21,7 +21,10 @@ import (
 
 // hasOpen says whether a replica has open transactions.
 func hasOpen(r *replica.Replica) bool {
-	l := r.HealthyLog() // in a damaged one it may be the marker that cannot be read
+	l := r.HealthyLog() // in a corrupt one it may be the marker that cannot be read, and another replica has it
+	if len(r.Row().Replicas) == 1 {
+		l = r.Status().Log // consumers get an error for the records whose outcome is unknown, and can read on behind them
+	}
 	return l != nil && r.Meta.Mirror() == "" && len(l.OpenTransactions()) > 0
 }
 

@@ -212,9 +212,14 @@ func (r *Replica) AppendMarkers(due func(*state.View, *log.Log) []log.Marker) (*
 	r.mu.Lock()
 	err := r.lead.writable()
 	l, epoch := r.store.log, r.lead.epoch
+	alone := r.lead.leadsAlone()
 	r.mu.Unlock()
 	if err != nil {
 		return nil, err
+	}
+	if skipped := l.Skipped(); skipped != nil && !alone {
+		// This log may not know every open transaction. The replica that is about to take over does.
+		return nil, fmt.Errorf("%w: %s leaves its markers to the next leader: %w", errcode.ErrNotLeader, r, skipped)
 	}
 	v := r.env.View()
 	if err := r.writeMarkers(v, l, epoch, r.Meta.restoredAborts(l)); err != nil {

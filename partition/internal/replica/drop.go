@@ -59,7 +59,8 @@ func (r *Replica) DropCorrupt(ctx context.Context, req recovery.RepairRequest) (
 	peers := salvage{meta: &r.Meta}
 	plan, err := l.PlanRewrite(at, func(from, to id.Offset) [][]byte { return peers.copies(ctx, from, to) })
 	res.Unasked = peers.unasked
-	if err = errors.Join(err, ctx.Err()); err != nil { // a cancelled call must not count as a replica that is down
+	err = r.CheckError("examine a corrupt segment", l, err) // the next attempt begins with any earlier corruption
+	if err = errors.Join(err, ctx.Err()); err != nil {      // a cancelled call must not count as a replica that is down
 		return res, err
 	}
 	res.Drop, res.Copied = plan.Drop, plan.Copied
@@ -77,6 +78,8 @@ func (r *Replica) DropCorrupt(ctx context.Context, req recovery.RepairRequest) (
 	}
 	r.lead.followers.wake()
 	r.mu.Unlock()
+	r.checkSkipped(l)
+	r.host.AbortHanging(r.ID)                             // a dropped batch may have been a marker
 	res.Scanning, err = r.findCorruption(l, l.BaseOf(at)) // only the first corrupt offset was remembered
 	res.More = r.Status().CorruptFrom >= 0
 	return res, err

@@ -128,6 +128,14 @@ func (r *Replica) recordCorruption(what string, l *log.Log, corrupt *log.Corrupt
 	}
 }
 
+// checkSkipped follows each truncation. If that has rebuilt the producer state without some corrupt batches, the
+// replica must be repaired before it leads.
+func (r *Replica) checkSkipped(l *log.Log) {
+	if corrupt := l.Skipped(); corrupt != nil {
+		r.recordCorruption("rebuild the producer state", l, corrupt)
+	}
+}
+
 // HealthyLog returns the log, or nil if it is closed, failed or known to be corrupt.
 func (r *Replica) HealthyLog() *log.Log {
 	r.mu.Lock()

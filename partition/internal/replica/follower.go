@@ -223,11 +223,13 @@ func (r *Replica) truncate(l *log.Log, d replication.Decision) error {
 	}
 	got := l.LogEnd()
 	r.mu.Lock()
-	if got < r.store.hw {
+	stoppedAtCorruption := got < min(to, oldEnd) // or in a compaction gap; the high watermark may lag behind either
+	if got < r.store.hw || stoppedAtCorruption {
 		r.repair.distrust()
 	}
 	r.store.truncatedTo(got)
 	r.mu.Unlock()
+	r.checkSkipped(l)
 	return nil
 }
 

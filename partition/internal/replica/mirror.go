@@ -115,9 +115,10 @@ func (r *Replica) RewindMirrored(epoch id.LeaderEpoch, to id.Offset) error {
 		err = r.CheckError("truncate", l, r.store.cut(to, func() error { _, err := l.TruncateTo(to); return err }))
 	}
 	r.mu.Lock()
-	defer r.mu.Unlock()
 	r.store.truncatedTo(l.LogEnd())
 	r.retention.rewind(l.LogStart())
 	r.lead.followers.wake()
+	r.mu.Unlock()
+	r.checkSkipped(l)
 	return err
 }

@@ -174,5 +174,6 @@ func (r *Replica) truncateCorruption(due truncation) {
 	r.store.truncatedTo(end)
 	r.mu.Unlock()
 	r.Logger().Warn("truncated corrupt batches; fetching them from the leader", slog.Int64("from", int64(end)))
+	r.checkSkipped(due.log)
 	r.host.Fetchers.RefreshAll()
 }

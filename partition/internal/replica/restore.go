@@ -121,9 +121,13 @@ func (s restoreSink) trim(end id.Offset) error {
 		return err
 	}
 	r.mu.Lock()
-	defer r.mu.Unlock()
 	r.repair.clearCorruption()
 	r.store.truncatedTo(l.LogEnd())
+	r.mu.Unlock()
+	r.checkSkipped(l)
+	if r.Status().CorruptFrom >= 0 {
+		return s.trim(end) // this ends, because the corruption lies before the truncated range
+	}
 	return nil
 }
 

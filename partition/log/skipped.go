@@ -1,0 +1,220 @@
+package log
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+// A recovery or truncation may have to derive state from a log with corrupt batches. It skips them, so that
+// the log stays available, and records each skip in the empty file <open since>-<offset>.skipped.
+//
+// Invariants:
+//   - The file is durable before any snapshot, index or epoch file that lacks the skipped batches.
+//   - Open and Skipped report the corruption until it is truncated or deleted, or the state is derived again.
+//   - A skipped batch may have been a marker. The transactions that were open there have an unknown outcome,
+//     so whoever asks about their earlier records gets an error. Their later records belong to the next marker.
+//
+// Earlier releases ignore the file.
+const skippedSuffix = ".skipped"
+
+// skippedBatches is corruption that the derived state of a log does not account for.
+type skippedBatches struct {
+	openSince id.Offset // the first offset of the oldest transaction that was open, or else offset
+	offset    id.Offset // the first offset that was skipped
+}
+
+var errSkipped = fmt.Errorf("%w: the state of producers and transactions was rebuilt without the batches there", record.ErrCorrupt)
+
+func (d logFiles) skippedPath(s skippedBatches) string {
+	return filepath.Join(d.dir, fmt.Sprintf("%020d-%020d%s", int64(s.openSince), int64(s.offset), skippedSuffix))
+}
+
+func parseSkippedName(name string) (s skippedBatches, ok bool) {
+	first, second, _ := strings.Cut(name, "-")
+	openSince, firstOK := parseSegmentName(first, "")
+	offset, secondOK := parseSegmentName(second, skippedSuffix)
+	return skippedBatches{openSince, offset}, firstOK && secondOK
+}
+
+// skippedError describes a skip in v.
+func (d logFiles) skippedError(v *view, s skippedBatches) *CorruptError {
+	base := v.active.base
+	if i := v.find(s.offset); i < len(v.sealed) {
+		base = v.sealed[i].base
+	}
+	return &CorruptError{Dir: d.dir, Segment: base, Position: unknownPosition, Offset: s.offset, Cause: errSkipped}
+}
+
+// Skipped returns the first corruption that a recovery or truncation had to skip while it rebuilt the log's
+// state, or nil. Such a log must be repaired like one that has failed a read. It does not access the disk.
+func (l *Log) Skipped() *CorruptError {
+	v := l.view.Load()
+	if len(v.skipped) == 0 {
+		return nil
+	}
+	return l.files.skippedError(v, v.skipped[0])
+}
+
+// checkOutcomesKnown fails if a record in [from, upTo) may belong to a transaction whose marker was skipped.
+func (d logFiles) checkOutcomesKnown(v *view, from, upTo id.Offset) error {
+	for _, s := range v.skipped {
+		if max(from, s.openSince) < min(upTo, s.offset) {
+			return d.skippedError(v, s)
+		}
+	}
+	return nil
+}
+
+// recordSkips returns the skipFunc of a walk whose result becomes the state of v, which no reader may have yet.
+// u has the transactions of that walk, and is nil if it derives none.
+func (d logFiles) recordSkips(v *view, u *unstable) skipFunc {
+	return func(c *CorruptError) error {
+		s := skippedBatches{openSince: c.Offset, offset: c.Offset}
+		if u != nil {
+			s.openSince = min(u.oldestOpen(), c.Offset)
+		}
+		if slices.Contains(v.skipped, s) {
+			return nil
+		}
+		v.addSkipped(s)
+		f, err := d.fs.Create(d.skippedPath(s))
+		if err != nil {
+			return ignoreDiskFull(err) // the log must open, so that retention can free space
+		}
+		return errors.Join(f.Close(), d.fs.SyncDir(d.dir))
+	}
+}
+
+// addSkipped keeps v.skipped ordered by offset, and does not change the slice that other views share.
+func (v *view) addSkipped(s skippedBatches) {
+	v.skipped = append(slices.Clone(v.skipped), s)
+	slices.SortFunc(v.skipped, compareSkipped)
+}
+
+func compareSkipped(a, b skippedBatches) int { return cmp.Compare(a.offset, b.offset) }
+
+// takeSkipped removes the skips at offsets in [from, to) from v, and returns them.
+func (v *view) takeSkipped(from, to id.Offset) (taken []skippedBatches) {
+	var kept []skippedBatches
+	for _, s := range v.skipped {
+		if from <= s.offset && s.offset < to {
+			taken = append(taken, s)
+		} else {
+			kept = append(kept, s)
+		}
+	}
+	v.skipped = kept
+	return taken
+}
+
+// removeSkipped removes the files of skips. That need not be durable: Open examines a file that returns.
+func (d logFiles) removeSkipped(skips []skippedBatches) error {
+	for _, s := range skips {
+		err := d.fs.Remove(d.skippedPath(s))
+		if err != nil && !errors.Is(err, vfs.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
+}
+
+// forgetRepaired durably removes the producer snapshots that lack batches which can be read again, and then
+// the files of those skips.
+func (d logFiles) forgetRepaired(repaired []skippedBatches) error {
+	err := d.removeSnapshotsAbove(slices.MinFunc(repaired, compareSkipped).offset)
+	if err != nil {
+		return err
+	}
+	return d.removeSkipped(repaired)
+}
+
+// loadSkipped adopts the skips of earlier runs whose corruption is still there. If some was repaired, for
+// example with a copy of the segment, the recovery derives the state behind it again.
+func (o *opener) loadSkipped() error {
+	l := o.l
+	var gone, repaired []skippedBatches
+	for _, s := range o.skippedFiles {
+		if s.offset < o.v.start || s.offset >= o.v.end {
+			gone = append(gone, s)
+			continue
+		}
+		_, err := l.readView(&o.v, Fetch{Offset: s.offset, UpTo: All, MinOneBatch: true})
+		switch {
+		case errors.Is(err, record.ErrCorrupt):
+			o.v.addSkipped(s)
+		case err != nil:
+			return err
+		default:
+			repaired = append(repaired, s)
+		}
+	}
+	err := l.files.removeSkipped(gone)
+	if err != nil || len(repaired) == 0 {
+		return err
+	}
+	o.producers = nil // the scan may have begun with one of the snapshots
+	return l.files.forgetRepaired(repaired)
+}
+
+// reportSkipped adds the skips to the report, unless it has the corruption already.
+func (o *opener) reportSkipped() {
+	for _, s := range o.v.skipped {
+		reported := slices.ContainsFunc(o.report.Damaged, func(d *CorruptError) bool { return d.Offset == s.offset })
+		if !reported {
+			o.report.Damaged = append(o.report.Damaged, o.l.files.skippedError(&o.v, s))
+		}
+	}
+}
+
+// deriveAfterRepair derives producers and transactions again if they lack batches in [from, to), which was rewritten.
+func (l *Log) deriveAfterRepair(from, to id.Offset) error {
+	l.writer.Lock()
+	defer l.writer.Unlock()
+	v, err := l.writable()
+	if err != nil {
+		return err
+	}
+	next := *v
+	repaired := next.takeSkipped(from, to)
+	if len(repaired) == 0 {
+		return nil
+	}
+	err = l.deriveAgain(&next, repaired)
+	if err != nil {
+		return l.durability.fail("rebuild the producer state after a repair", err)
+	}
+	return nil
+}
+
+// deriveAgain completes and publishes next. The writer lock is held.
+func (l *Log) deriveAgain(next *view, repaired []skippedBatches) error {
+	err := l.files.forgetRepaired(repaired)
+	if err != nil {
+		return err
+	}
+	asOf, found, err := l.rebuildProducers(next, l.producers.byID.lastSeen)
+	if err != nil {
+		return err
+	}
+	next.gen++
+	next.sealed = slices.Clone(next.sealed)
+	for i, s := range next.sealed {
+		next.sealed[i] = new(*s) // loadAborted changes it
+	}
+	l.replacing.Lock() // readers open the transaction indexes by name
+	defer l.replacing.Unlock()
+	err = l.loadAborted(next, asOf, found)
+	if err != nil {
+		return err
+	}
+	l.publish(next)
+	return nil
+}
