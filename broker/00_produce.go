@@ -58,9 +58,6 @@ func (h *partitionHandlers) produce(ctx context.Context, c *call, req *kmsg.Prod
 	}
 	timeout := time.Duration(req.TimeoutMillis) * time.Millisecond
 	h.awaitOpen(ctx, items, timeout)
-	if err := h.awaitLeaderLeases(ctx, items, acks); err != nil {
-		return h.failProduce(c, req, err)
-	}
 	if transactionalID != "" && !h.transactions.joinTransaction(ctx, req.Version, transactionalID, items) {
 		for i := range items {
 			items[i].Behind = true
@@ -81,15 +78,6 @@ func (h *partitionHandlers) produce(ctx context.Context, c *call, req *kmsg.Prod
 func (h *partitionHandlers) failProduce(c *call, req *kmsg.ProduceRequest, err error) turn {
 	results := slices.Repeat([]partition.AppendResult{{Err: err, BaseOffset: -1, AppendTime: -1, LogStart: -1}}, countPartitions(req))
 	return turn{run: func(context.Context) kmsg.Response { return h.produced(c, req, results) }, ready: always}
-}
-
-// awaitLeaderLeases also delays the connection's later requests, which keeps their order.
-func (h *partitionHandlers) awaitLeaderLeases(ctx context.Context, items []partition.AppendItem, acks int16) error {
-	if h.deps.AwaitLease == nil {
-		return nil
-	}
-	defer waiting(ctx)()
-	return h.deps.AwaitLease(ctx, items, acks)
 }
 
 // dropRecords clears a request's references to the frame buffer, even for rejected records, because

@@ -219,7 +219,9 @@ type Deps struct {
 	// InTouch waits until this broker holds its lease, and fails if ctx ends first. Tests may leave
 	// it nil to skip the check.
 	InTouch func(ctx context.Context) error
-	// AwaitLease is partition.Manager.AwaitLease. Tests may leave it nil to skip the wait.
+	// AwaitLease is never called.
+	//
+	// Deprecated: No write waits before its append.
 	AwaitLease func(ctx context.Context, items []partition.AppendItem, acks int16) error
 	// CatchUp waits until Views has every change that was committed before the call. It may be nil if
 	// Views never lags.

@@ -34,7 +34,7 @@ func (n *node) newKafka() (*broker.Server, error) {
 	}, broker.Deps{Date: n.date, Views: n.raft, Proposer: n.proposer, Partitions: broker.FromManager(n.parts), Groups: n.client, Loggers: n.logLevels, ProveLeading: func(ctx context.Context) error {
 		_, err := n.raft.Prove(ctx)
 		return err
-	}, CatchUp: n.proposer.CatchUp, Batch: n.proposer.Batch, InTouch: n.reporter.AwaitLease, AwaitLease: n.parts.AwaitLease,
+	}, CatchUp: n.proposer.CatchUp, Batch: n.proposer.Batch, InTouch: n.reporter.AwaitLease,
 		Quorum: n.peers.DescribeQuorum, LogEnds: n.ends.Lookup, CheckTiering: checkTiering})
 }
 

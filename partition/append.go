@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/jmxexporter/activity"
 	"github.com/barnabas-mq/barnabas/partition/internal/markers"
@@ -56,36 +54,14 @@ type Appending struct {
 // committed), ErrOutOfOrderSequence, ErrInvalidProducerEpoch, ErrStorage, record errors and ctx's
 // error.
 func (m *Manager) Append(ctx context.Context, items []AppendItem, acks int16, timeout time.Duration) []AppendResult {
-	if err := m.AwaitLease(ctx, items, acks); err != nil {
-		return slices.Repeat([]AppendResult{{BaseOffset: -1, AppendTime: -1, LogStart: -1, Err: err}}, len(items))
-	}
 	return m.BeginAppend(items, acks).Wait(ctx, timeout)
 }
 
-// AwaitLease precedes BeginAppend. With acks=1, it waits until each item's leader either holds its lease
-// or rejects writes, so that a write that fails for want of a lease is not in the log. It fails only
-// if ctx ends.
-func (m *Manager) AwaitLease(ctx context.Context, items []AppendItem, acks int16) error {
-	if acks != 1 {
-		return nil
-	}
-	arrived := m.env.Clock.Boot()
-	if _, held := m.env.Lease().Held(arrived); held {
-		return nil
-	}
-	for {
-		waits := false
-		for _, item := range items { // all of them, so that their waits run concurrently
-			waits = m.replicas.AwaitsLease(item.Topic, item.TopicID, item.Partition, arrived) || waits
-		}
-		if !waits {
-			return nil
-		}
-		if !clock.Sleep(ctx, replica.LeasePoll) {
-			return fmt.Errorf("%w: the request ended without a lease: %w", ErrNotLeader, context.Cause(ctx))
-		}
-	}
-}
+// AwaitLease returns nil at once.
+//
+// Deprecated: No write waits before its append, because a retry could overtake it. Wait holds the
+// response of an acks=1 write while the leader has no lease.
+func (m *Manager) AwaitLease(context.Context, []AppendItem, int16) error { return nil }
 
 // BeginAppend is the first half of Append. On return the records' order is fixed, so the caller may
 // pipeline further appends. It must call Wait exactly once.

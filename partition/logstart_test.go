@@ -205,7 +205,7 @@ func TestDeposedLeaderOmitsLogStartFromProduce(t *testing.T) {
 		c.fence(1, false)
 		must(t, c.deleteBelow(5))
 		c.wantStart(5)
-		if res := old.produce("t", 0, 1, time.Second, batchOf(t, "v")); !errors.Is(res.Err, ErrNotLeader) || res.LogStart != -1 {
+		if res := old.produce("t", 0, 1, time.Second, batchOf(t, "v")); !errors.Is(res.Err, ErrRequestTimedOut) || res.LogStart != -1 {
 			t.Errorf("with acks=1: %+v", res)
 		}
 		if res := old.produce("t", 0, -1, time.Second, repeated()); res.Err != nil || res.LogStart != -1 {

@@ -1028,7 +1028,7 @@ func testFetchesReplaceTheLease(t *testing.T) {
 	eventually(t, "the lease to expire when one follower stops fetching", func() bool {
 		return errors.Is(b.fetch("t", 0, 0).Err, ErrNotLeader)
 	})
-	if res := b.produce("t", 0, 1, 0, batchOf(t, "y")); !errors.Is(res.Err, ErrNotLeader) {
+	if res := b.produce("t", 0, 1, 0, batchOf(t, "y")); !errors.Is(res.Err, ErrRequestTimedOut) {
 		t.Errorf("acks=1 without a lease: %v", res.Err)
 	}
 	c.brokers[3].unreachable.Delete(id.BrokerID(1))

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -66,8 +67,14 @@ func TestIsolatedBrokerDoesNotWaitForAnElection(t *testing.T) {
 			leader.isolated.Store(!connected)
 			time.Sleep(3 * time.Second)
 			results := make(chan error, 2)
-			for _, acks := range []int16{1, -1} {
-				go func() { results <- leader.produce("t", 0, acks, time.Minute, batchOf(t, "held")).Err }()
+			for acks, want := range map[int16]error{1: ErrRequestTimedOut, -1: ErrNotLeader} { // both are in the log
+				go func() {
+					err := leader.produce("t", 0, acks, time.Minute, batchOf(t, "held")).Err
+					if !errors.Is(err, want) {
+						t.Errorf("connected: %t: acks=%d: %v, want %v", connected, acks, err, want)
+					}
+					results <- err
+				}()
 			}
 			if time.Sleep(5 * time.Second); len(results) > 0 {
 				t.Fatalf("connected: %t: a write ended within the session timeout: %v", connected, <-results)
@@ -80,8 +87,40 @@ func TestIsolatedBrokerDoesNotWaitForAnElection(t *testing.T) {
 				t.Errorf("connected: %t: a write after the session timeout: %v", connected, err)
 			}
 			for range cap(results) {
-				if err := <-results; !errors.Is(err, ErrNotLeader) {
-					t.Errorf("connected: %t: %v, want ErrNotLeader", connected, err)
+				<-results
+			}
+		})
+	}
+}
+
+// A producer gives up on a held write and sends a later one, which must not overtake it.
+func TestHeldWritesAreAppendedOnArrival(t *testing.T) {
+	for _, replaced := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			c := tenRecords(t, withTimeouts(18*time.Second, 0))
+			leader := c.leader("t", 0)
+			c.noQuorum.Store(true)
+			c.brokers[2].unreachable.Store(leader.id, true)
+			c.brokers[3].unreachable.Store(leader.id, true)
+			time.Sleep(3 * time.Second)
+			results := make([]AppendResult, 4)
+			var writes sync.WaitGroup
+			for i := range results {
+				writes.Go(func() { results[i] = leader.produce("t", 0, 1, time.Minute, batchOf(t, "v")) })
+				time.Sleep(37 * time.Millisecond)
+			}
+			if replaced {
+				c.fence(leader.id, false)
+			} else {
+				c.noQuorum.Store(false)
+			}
+			writes.Wait()
+			for i, res := range results {
+				if replaced && !errors.Is(res.Err, ErrRequestTimedOut) {
+					t.Errorf("write %d is in the log of a replaced leader, and got %v", i, res.Err)
+				}
+				if !replaced && int(res.BaseOffset) != 10+i {
+					t.Errorf("write %d got offset %d (%v)", i, res.BaseOffset, res.Err)
 				}
 			}
 		})
@@ -105,10 +144,7 @@ func TestLeaderAcknowledgesNothingAfterAFreeze(t *testing.T) {
 			if leader.fault.Store(&freeze); !duringAppend {
 				c.clock.jump.Store(int64(time.Minute))
 			}
-			want := ErrNotLeader
-			if duringAppend {
-				want = ErrRequestTimedOut // the record is in the log
-			}
+			want := ErrRequestTimedOut // the record is in the log
 			if err := leader.produce("t", 0, 1, time.Minute, batchOf(t, "the successor lacks it")).Err; !errors.Is(err, want) {
 				t.Errorf("frozen during the append: %t: %v, want %v", duringAppend, err, want)
 			}

@@ -42,11 +42,11 @@ func TestWritesRefusedWithoutALeaseAreNotInTheLog(t *testing.T) {
 		write := leadWithOneFollower(t, c)
 		c.Node(1).Kill()
 		c.Node(2).Kill()
-		acknowledged, refused := 0, 0
+		appended, refused := 0, 0
 		for end := time.Now().Add(6 * time.Second); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
 			switch err := kerr.ErrorForCode(write().ErrorCode); err {
-			case nil:
-				acknowledged++
+			case nil, kerr.RequestTimedOut:
+				appended++
 			case kerr.NotLeaderForPartition:
 				refused++
 			default:
@@ -55,8 +55,8 @@ func TestWritesRefusedWithoutALeaseAreNotInTheLog(t *testing.T) {
 		}
 		c.Node(2).Start()
 		time.Sleep(10 * time.Second)
-		if next := write(); refused == 0 || next.ErrorCode != 0 || next.BaseOffset != int64(acknowledged) {
-			t.Errorf("after %d acknowledged and %d refused writes, the next gets offset %d and error %d", acknowledged, refused, next.BaseOffset, next.ErrorCode)
+		if next := write(); refused == 0 || next.ErrorCode != 0 || next.BaseOffset != int64(appended) {
+			t.Errorf("after %d appended and %d refused writes, the next gets offset %d and error %d", appended, refused, next.BaseOffset, next.ErrorCode)
 		}
 	})
 }
@@ -78,8 +78,11 @@ func TestIsolationIsDecidedForTheBroker(t *testing.T) {
 				began := time.Now()
 				time.Sleep(5 * time.Second)
 				err := kerr.ErrorForCode(write().ErrorCode)
-				if took := time.Since(began); err != kerr.NotLeaderForPartition || (took-want.refusesAfter).Abs() > 2*time.Second {
-					t.Errorf("%v after %v, want a refusal after %v", err, took, want.refusesAfter)
+				if took := time.Since(began); err != kerr.RequestTimedOut || (took-want.refusesAfter).Abs() > 2*time.Second {
+					t.Errorf("%v after %v, want REQUEST_TIMED_OUT after %v", err, took, want.refusesAfter)
+				}
+				if err := kerr.ErrorForCode(write().ErrorCode); err != kerr.NotLeaderForPartition {
+					t.Errorf("the next write: %v, want a refusal", err)
 				}
 			})
 		})

@@ -93,9 +93,9 @@ func (q *ackQueue) failOlder(age time.Duration, why func(*ackWait) error) {
 	q.waits, q.flushes = slices.DeleteFunc(q.waits, fail), slices.DeleteFunc(q.flushes, fail)
 }
 
-func (q *ackQueue) failAll(why error) {
+func (q *ackQueue) failAll(why func(*ackWait) error) {
 	for _, w := range slices.Concat(q.waits, q.flushes) {
-		w.settle(why)
+		w.settle(why(w))
 	}
 	q.waits, q.flushes = nil, nil
 }

@@ -81,13 +81,13 @@ func (a *Acks) Result(i int, appendErr error) error {
 	return v.error
 }
 
-// LeasePoll is how often held acks=1 writes check the broker lease, whose renewal wakes nobody.
-const LeasePoll = 50 * time.Millisecond
+// leasePoll is how often held acks=1 writes check the broker lease, whose renewal wakes nobody.
+const leasePoll = 50 * time.Millisecond
 
 func (a *Acks) wait(ctx context.Context, timeout time.Duration) {
 	var poll <-chan time.Time
 	if a.one { // Kafka ignores the timeout with acks=1, so a short one must not fail a held write
-		timeout, poll = max(timeout, MinAckWait, a.env.ReplacedAfter), time.Tick(LeasePoll)
+		timeout, poll = max(timeout, MinAckWait, a.env.ReplacedAfter), time.Tick(leasePoll)
 	}
 	timer := time.NewTimer(max(timeout-time.Since(a.begun), 0))
 	defer timer.Stop()

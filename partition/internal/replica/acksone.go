@@ -1,53 +1,27 @@
 package replica
 
 import (
-	"time"
-
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 )
 
-// An acks=1 write waits for the lease before it is appended (AwaitsLease), and is then normally
-// acknowledged immediately. It is appended but held in three cases:
-//   - The lease has ended during the append, so a successor may already lack the write. It waits for
-//     the lease or for the high watermark.
+// An acks=1 write is appended when it arrives, so that no later write overtakes it, and is normally
+// acknowledged immediately. Its response is held in three cases:
+//   - The leader has no lease, so a successor may already lack the write. It waits for the lease or
+//     for the high watermark.
 //   - The leader's disk is stalled, so a follower whose disk stalls too may take over without the write.
 //   - During a controlled shutdown or just after an election, it waits for electable followers that
 //     might otherwise never fetch it (replication.Leader.AckLimit).
 //
 // An acks=0 write has no response and is never resent, so it is appended unless admitOne rejects it.
 
-// AwaitsLease reports whether an acks=1 write that arrived at a Boot time should wait before Append.
-// If not, Append either finds the lease held or rejects the write.
-func (s *Set) AwaitsLease(topic string, topicID id.TopicID, partition int32, arrived time.Duration) bool {
-	r, err := s.LookupID(topic, topicID, partition)
-	if err != nil {
-		return false
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.lead.awaitsLease(arrived, s.env.Clock.Boot())
-}
-
-func (ld *leadership) awaitsLease(arrived, now time.Duration) bool {
-	if ld.writable() != nil || ld.holdsLease(now) {
-		return false
-	}
-	from := ld.rejectsFrom()
-	return arrived < from && now < max(from, arrived+MinAckWait)
-}
-
-// rejectsFrom returns the Boot time from which a leader without a lease rejects acks=0 and acks=1.
-func (ld *leadership) rejectsFrom() time.Duration {
-	return ld.term.leaseLostAt + max(ld.replacedAfter(), MinAckWait)
-}
-
 // admitOne rejects a write with acks=0 or 1 once the leader must have been replaced.
 func (ld *leadership) admitOne() error {
-	if now := ld.env.Clock.Boot(); !ld.holdsLease(now) && now >= ld.rejectsFrom() {
-		return ld.errIsolated(errcode.ErrNotLeader)
+	now := ld.env.Clock.Boot()
+	if ld.holdsLease(now) || now-ld.term.leaseLostAt < max(ld.replacedAfter(), MinAckWait) {
+		return nil
 	}
-	return nil
+	return ld.errIsolated(errcode.ErrNotLeader)
 }
 
 // acknowledgeOne reports whether an appended acks=1 write is acknowledged at once. Otherwise it must wait.

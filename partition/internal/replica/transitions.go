@@ -53,7 +53,12 @@ func (ld *leadership) leave(next Role, why error) {
 	if ld.role == Leading {
 		ld.finishedEpoch = max(ld.finishedEpoch, ld.epoch)
 	}
-	ld.term.acks.failAll(why)
+	ld.term.acks.failAll(func(w *ackWait) error {
+		if heldForLease := w.of.one && ld.term.leaseLostAt != 0; heldForLease {
+			return ld.errAfterAppend(w) // the next leader may have the record
+		}
+		return why
+	})
 	ld.role, ld.term, ld.caughtUp = next, term{}, false
 	ld.isr.endTerm()
 	ld.followers.endTerm()
