@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 	"github.com/barnabas-mq/barnabas/partition/replication"
 )
 
@@ -76,6 +77,63 @@ func TestUnfollowReportsTheLastFetchOfAMovedPartition(t *testing.T) {
 		last := pool.Unfollow(b)
 		if last[1] < covering {
 			t.Errorf("last fetch %v, but the one at %v covered the partition", last, covering)
+		}
+	})
+}
+
+// On a full link, the live fetcher's responses grow. The backlog then gets one fetch for each.
+func TestBacklogTakesTurnsWithLargeLiveResponses(t *testing.T) {
+	withBacklog(t, func(t *testing.T, _ *Pool[*fakeSink], inSync, backlog *fakeSource, a, b *fakeSink) {
+		liveResponse := func(bytes int) *Request {
+			inSync.responses <- records(b, bytes, 0)
+			return <-inSync.requests
+		}
+		backlogFetchesAgain := func() bool {
+			backlog.responses <- records(a, 1, 99)
+			synctest.Wait()
+			return len(backlog.requests) > 0
+		}
+		if next := liveResponse(overlapBytes); next.MaxWait != 0 {
+			t.Errorf("the backlog may wait for a live fetch that waits %v for new records", next.MaxWait)
+		}
+		if !backlogFetchesAgain() {
+			t.Fatal("the backlog did not get its turn")
+		}
+		backlog.expect("0@4")
+		if backlogFetchesAgain() {
+			t.Fatal("the backlog fetched twice for one large live response")
+		}
+		liveResponse(overlapBytes)
+		backlog.expect("0@5")
+		if next := liveResponse(overlapBytes - 1); next.MaxWait == 0 {
+			t.Error("the live fetcher polls after a small response")
+		}
+		for range 3 {
+			if !backlogFetchesAgain() {
+				t.Fatal("the backlog is limited after a small live response")
+			}
+			<-backlog.requests
+		}
+	})
+}
+
+func TestBacklogDoesNotWaitForALiveFetcherThatFails(t *testing.T) {
+	withBacklog(t, func(t *testing.T, _ *Pool[*fakeSink], inSync, backlog *fakeSource, a, b *fakeSink) {
+		inSync.responses <- records(b, overlapBytes, 0)
+		<-inSync.requests
+		backlog.responses <- records(a, 1, 99)
+		backlog.expect("0@4")
+		backlog.responses <- records(a, 1, 99)
+		inSync.failures <- errors.New("connection reset")
+		backlog.expect("0@5")
+	})
+}
+
+func TestLiveFetcherWithoutABacklogWaitsForNewRecords(t *testing.T) {
+	withSession(t, func(t *testing.T, _ *Pool[*fakeSink], src *fakeSource, a, _ *fakeSink) {
+		src.responses <- records(a, overlapBytes, 0)
+		if next := <-src.requests; next.MaxWait == 0 {
+			t.Error("it polls after a large response")
 		}
 	})
 }

@@ -46,6 +46,7 @@ type fetcher[S Sink] struct {
 	cfg    Config[S]
 	move   func(from *fetcher[S], parts []*partition[S])
 	source Source
+	turns  *turns // shared with the other fetcher of this leader and directory
 	wake   task.Signal
 	dirty  task.Pending[*partition[S]] // the source may not know their position, or that they were removed
 
@@ -162,8 +163,14 @@ func (f *fetcher[S]) fetch(ctx context.Context) error {
 	if len(later) > 0 {
 		defer f.syncDuring(r, later)()
 	}
+	if f.backlog {
+		f.turns.setBacklog(len(f.members) > 0)
+	} else if f.turns.limitsBacklog() {
+		r.MaxWait = 0 // an empty response ends the limit
+	}
 	if len(f.members) == 0 {
 		again = r.current
+		f.endRound(0)
 		f.sleep(ctx, r.nextDue)
 		return nil
 	}
@@ -181,9 +188,13 @@ func (f *fetcher[S]) fetch(ctx context.Context) error {
 		}
 		return nil
 	}
+	if f.backlog && !f.turns.await(ctx) {
+		return nil
+	}
 	var arena memory.Arena
 	f.pauses.began = time.Now()
 	res, err := f.source.Fetch(memory.WithArena(ctx, &arena), &r.Request)
+	f.endRound(res.bytes())
 	if err != nil { // an abandoned call may still use the arena
 		if ctx.Err() != nil {
 			return nil
@@ -201,6 +212,13 @@ func (f *fetcher[S]) fetch(ctx context.Context) error {
 	}
 	again = append(r.delayed, f.apply(res.Partitions, &arena)...)
 	return nil
+}
+
+// endRound gives the backlog fetcher its turn, if this is the live one.
+func (f *fetcher[S]) endRound(received int) {
+	if !f.backlog {
+		f.turns.liveRoundEnded(received)
+	}
 }
 
 // collect takes the dirty partitions in no order, so that none is always behind those that fill the response.

@@ -94,11 +94,12 @@ func (p *Pool[S]) fetcherLocked(to route) *fetcher[S] {
 	if f != nil {
 		return f
 	}
-	source := p.cfg.Source
+	source, turns := p.cfg.Source, newTurns()
 	if to.backlog {
 		source = p.cfg.BacklogSource
+		turns = p.fetchers[route{leader: to.leader, directory: to.directory}].turns // its partitions come from that fetcher
 	}
-	f = &fetcher[S]{route: to, env: p.env, cfg: p.cfg, source: source(to.leader, to.directory), move: p.move,
+	f = &fetcher[S]{route: to, env: p.env, cfg: p.cfg, source: source(to.leader, to.directory), turns: turns, move: p.move,
 		parts: map[S]*partition[S]{}, overdue: map[S]*application[S]{}, wake: task.NewSignal()}
 	p.fetchers[to] = f
 	p.env.Go(f.run)

@@ -36,6 +36,14 @@ type Response struct {
 	Session    bool // the source remembers the positions; otherwise the next request is Full
 }
 
+// bytes is the size of the records.
+func (r Response) bytes() (n int) {
+	for i := range r.Partitions {
+		n += len(r.Partitions[i].Records)
+	}
+	return n
+}
+
 // PeerSource fetches from another broker of this cluster.
 type PeerSource struct {
 	env       *env.Env
