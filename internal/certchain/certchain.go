@@ -38,9 +38,14 @@ func pool(certs []*x509.Certificate) *x509.CertPool {
 // Verify verifies the leaf shown[0]. The other certificates are candidate intermediates, in any
 // order. Errors come from crypto/x509.
 func (r Roots) Verify(shown []*x509.Certificate, at time.Time, usage x509.ExtKeyUsage) error {
-	between := r.trustedIntermediates(shown[1:min(len(shown), maxChainLength)])
-	_, err := shown[0].Verify(x509.VerifyOptions{Roots: r.Pool, Intermediates: pool(between), CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{usage}})
+	_, err := r.Chains(shown, at, usage)
 	return err
+}
+
+// Chains is Verify, and returns the valid chains. Each leads from the leaf to one of the roots.
+func (r Roots) Chains(shown []*x509.Certificate, at time.Time, usage x509.ExtKeyUsage) ([][]*x509.Certificate, error) {
+	between := r.trustedIntermediates(shown[1:min(len(shown), maxChainLength)])
+	return shown[0].Verify(x509.VerifyOptions{Roots: r.Pool, Intermediates: pool(between), CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{usage}})
 }
 
 // trustedIntermediates returns the certificates signed by a root, directly or transitively.

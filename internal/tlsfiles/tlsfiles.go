@@ -81,7 +81,9 @@ func checkClients(c *tls.Config, roots certchain.Roots) {
 		if c.Time != nil {
 			now = c.Time
 		}
-		return roots.Verify(s.PeerCertificates, now(), x509.ExtKeyUsageClientAuth)
+		chains, err := roots.Chains(s.PeerCertificates, now(), x509.ExtKeyUsageClientAuth)
+		noteUsed(chains)
+		return err
 	}
 	// A reload invalidates session tickets. Otherwise a client with a new certificate could be
 	// rejected for the old one in its ticket.

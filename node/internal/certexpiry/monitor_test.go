@@ -22,6 +22,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clientauth"
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
+	"github.com/barnabas-mq/barnabas/internal/tlsfiles"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -198,4 +199,57 @@ func TestUrgencyFollowsLifetimeAndUse(t *testing.T) {
 			t.Errorf("%+v: urgency %d, warnings %q, outages %q", c, got, warnings, outages)
 		}
 	}
+}
+
+func pemOf(t *testing.T, key any, certificates ...*x509.Certificate) string {
+	var text []byte
+	if key != nil {
+		encoded, err := x509.MarshalPKCS8PrivateKey(key)
+		check(t, err)
+		text = pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: encoded})
+	}
+	for _, c := range certificates {
+		text = append(text, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Raw})...)
+	}
+	file := filepath.Join(t.TempDir(), "store.pem")
+	check(t, os.WriteFile(file, text, 0o600))
+	return file
+}
+
+// The trust store also has a CA that lasts, so only its use shows that the expiring one is needed.
+func TestCAThatHasVerifiedAClientIsCritical(t *testing.T) {
+	const year = 365 * day
+	expiring, lasting := issue(t, "clients", year, 2*day, nil), issue(t, "brokers", time.Hour, year, nil)
+	server, err := tlsfiles.Server(tlsfiles.Config{
+		ClientAuth: "required", KeyStore: tlsfiles.Store{Location: pemOf(t, lasting.PrivateKey, lasting.Leaf)},
+		TrustStore: tlsfiles.Store{Location: pemOf(t, nil, expiring.Leaf, lasting.Leaf)},
+	}, slog.New(slog.DiscardHandler))
+	check(t, err)
+	server, err = server.GetConfigForClient(nil)
+	check(t, err)
+	connect := func(ca *tls.Certificate) error {
+		return server.VerifyConnection(tls.ConnectionState{PeerCertificates: []*x509.Certificate{issue(t, "client", time.Hour, day, ca).Leaf}})
+	}
+	want := func(when string, want urgency, successors ...*x509.Certificate) {
+		var s source
+		s.Trusted = append(successors, expiring.Leaf, lasting.Leaf)
+		if got := s.urgencyOf(expiring.Leaf, time.Now()); got != want {
+			t.Errorf("%s: urgency %d, want %d", when, got, want)
+		}
+	}
+	sameName := issue(t, "clients", time.Hour, year, nil)
+	if connect(sameName) == nil {
+		t.Fatal("a client of an unknown CA was accepted")
+	}
+	check(t, connect(lasting))
+	want("after other clients", due)
+	check(t, connect(expiring))
+	want("after its client", critical)
+
+	renewed, renamed := *expiring.Leaf, *lasting.Leaf
+	renewed.Raw, renewed.NotAfter = []byte("renewed"), lasting.Leaf.NotAfter
+	renamed.RawSubjectPublicKeyInfo = expiring.Leaf.RawSubjectPublicKeyInfo
+	want("renewed with the same key", due, &renewed)
+	want("followed by another key", critical, sameName.Leaf)
+	want("followed by another name", critical, &renamed)
 }

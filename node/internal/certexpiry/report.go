@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/barnabas-mq/barnabas/cluster/trust"
+	"github.com/barnabas-mq/barnabas/internal/tlsfiles"
 )
 
 const (
@@ -59,11 +60,21 @@ func (s source) urgencyOf(c *x509.Certificate, now time.Time) urgency {
 	return due
 }
 
-// dependsOn reports whether c is certainly in use: the node presents it, or it is the last to expire of
-// all trusted certificates or of those that have signed the node's own.
+// dependsOn reports whether c is certainly in use, and no trusted certificate will take its place.
 func (s source) dependsOn(c *x509.Certificate) bool {
 	later := slices.DeleteFunc(slices.Clone(s.Trusted), func(other *x509.Certificate) bool { return !other.NotAfter.After(c.NotAfter) })
-	return slices.ContainsFunc(s.Own, c.Equal) || len(later) == 0 || s.isIssuer(c) && !slices.ContainsFunc(later, s.isIssuer)
+	renews := func(other *x509.Certificate) bool {
+		return bytes.Equal(other.RawSubject, c.RawSubject) && bytes.Equal(other.RawSubjectPublicKeyInfo, c.RawSubjectPublicKeyInfo)
+	}
+	switch {
+	case slices.ContainsFunc(s.Own, c.Equal):
+		return true // the node presents it
+	case len(later) == 0:
+		return true // after it, the node trusts nobody
+	case tlsfiles.HasVerifiedClient(c) && !slices.ContainsFunc(later, renews):
+		return true // those clients will be locked out
+	}
+	return s.isIssuer(c) && !slices.ContainsFunc(later, s.isIssuer)
 }
 
 func (s source) isIssuer(ca *x509.Certificate) bool {
