@@ -181,7 +181,7 @@ func (m *Manager) loadLocked(p *sharePartition) error {
 		}
 		return errUninitialized
 	}
-	if p.records == nil || row.Began != p.began || part.LeaderEpoch != p.epoch { // discard changes whose write failed in an earlier epoch
+	if !p.isCurrentLocked(row, part) {
 		records, err := inflight.Load(inflight.Saved{Start: row.Start, Records: row.Records, Done: row.Done})
 		if err != nil {
 			return fmt.Errorf("group %s in %s-%d: %w", p.Group, t.Name, p.Partition, err)
@@ -190,6 +190,22 @@ func (m *Manager) loadLocked(p *sharePartition) error {
 	}
 	p.name, p.epoch = t.Name, part.LeaderEpoch
 	return nil
+}
+
+// isCurrentLocked reports whether the state in memory still continues the row. A new leader epoch alone
+// does not end it, because a reassignment begins one without changing the leader.
+func (p *sharePartition) isCurrentLocked(row *state.SharePartition, part *state.Partition) bool {
+	switch {
+	case p.records == nil:
+		return false
+	case row.Began != p.began:
+		return false // the group's offsets were reset
+	case row.LeaderEpoch > p.epoch:
+		return false // another broker has led meanwhile, and has written the row
+	case part.UncleanEpoch > p.epoch:
+		return false // the offsets in memory may have other records now
+	}
+	return true
 }
 
 // initialize creates a share partition's row. The start offset is persisted before any read, or
@@ -261,29 +277,48 @@ func (m *Manager) save(ctx context.Context, p *sharePartition, records *inflight
 		return err
 	}
 	defer p.unlockWrites()
+	for {
+		epoch, err := m.writeRow(ctx, p, records, changes)
+		if err == nil || !m.leadsInLaterEpoch(p, epoch) {
+			return err
+		}
+	}
+}
+
+// leadsInLaterEpoch reports whether a write may have failed only because its leader epoch had just ended.
+func (m *Manager) leadsInLaterEpoch(p *sharePartition, than id.LeaderEpoch) bool {
 	p.mu.Lock()
+	defer p.mu.Unlock()
+	err := m.loadLocked(p)
+	return err == nil && p.epoch > than
+}
+
+// writeRow is one attempt of save, in the leader epoch that it returns.
+func (m *Manager) writeRow(ctx context.Context, p *sharePartition, records *inflight.Records, changes uint64) (id.LeaderEpoch, error) {
+	p.mu.Lock()
+	epoch := p.epoch
 	if p.records != records {
 		p.mu.Unlock()
-		return fmt.Errorf("%w: leadership changed during the request", partition.ErrNotLeader)
+		return epoch, fmt.Errorf("%w: leadership changed during the request", partition.ErrNotLeader)
 	}
 	if p.saved >= changes {
 		p.mu.Unlock()
-		return nil
+		return epoch, nil
 	}
 	changes = records.Changes()
 	s := records.Save()
-	row := &statepb.WriteSharePartition{Group: p.Group, TopicId: p.Topic[:], Partition: p.Partition, LeaderEpoch: int32(p.epoch), Began: p.began,
+	row := &statepb.WriteSharePartition{Group: p.Group, TopicId: p.Topic[:], Partition: p.Partition, LeaderEpoch: int32(epoch), Began: p.began,
 		Start: int64(s.Start), Records: s.Records, Done: s.Done}
 	p.mu.Unlock()
 	if err := m.propose(ctx, row); err != nil {
-		return err
+		return epoch, err
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.records == records {
 		p.saved = changes
 	}
-	return nil
+	return epoch, nil
 }
 
 // proposeTimeout limits a state write. After it, clients get a retriable error.
