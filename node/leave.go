@@ -12,24 +12,38 @@ import (
 const (
 	leaveLimit     = 2 * time.Second        // per step that needs peers, which may be stopping too
 	handOverLinger = 200 * time.Millisecond // lets clients learn the new leaders from this node
+	// coordinatorLinger lets clients get NOT_COORDINATOR from a former controller. Some, such as
+	// kafka-python, lose a transactional request if its coordinator refuses the connection.
+	coordinatorLinger = 2 * time.Second
 )
 
 // handOver transfers partition leadership and then Raft leadership while this node still serves.
 func (n *node) handOver(ctx context.Context) {
 	transferred := 0
 	n.ports.Drain(ctx, func() { transferred = n.parts.HandOver(ctx) }) // both have their own timeouts
-	ctx, cancel := context.WithTimeout(ctx, leaveLimit)
-	defer cancel()
 	if transferred > 0 {
 		clock.Sleep(ctx, handOverLinger)
 	}
-	n.handOverRaft(ctx) // last: an election would delay the notification of new partition leaders
+	wasController := n.handOverRaft(ctx) // last: an election would delay the notification of new partition leaders
+	if !wasController {
+		return
+	}
+	clock.Sleep(ctx, coordinatorLinger)
+	ctx, cancel := context.WithTimeout(ctx, leaveLimit)
+	defer cancel()
+	n.parts.HandOver(ctx) // a new topic or a preferred election may have made this broker a leader again
 }
 
-func (n *node) handOverRaft(ctx context.Context) {
-	if err := n.raft.TransferLeadership(ctx); err != nil && !errors.Is(err, raftmeta.ErrNotLeader) {
+// handOverRaft reports whether this node was the Raft leader and has transferred that role.
+func (n *node) handOverRaft(ctx context.Context) (transferred bool) {
+	ctx, cancel := context.WithTimeout(ctx, leaveLimit)
+	defer cancel()
+	led := n.peers.IsController()
+	err := n.raft.TransferLeadership(ctx)
+	if err != nil && !errors.Is(err, raftmeta.ErrNotLeader) {
 		n.log.Info("failed to transfer Raft leadership", "error", err)
 	}
+	return led && err == nil
 }
 
 // leave reports the shutdown to the controller, so that remaining leaderships move without waiting
