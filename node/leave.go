@@ -7,6 +7,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/raftmeta"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 const (
@@ -25,13 +26,29 @@ func (n *node) handOver(ctx context.Context) {
 		clock.Sleep(ctx, handOverLinger)
 	}
 	wasController := n.handOverRaft(ctx) // last: an election would delay the notification of new partition leaders
-	if !wasController {
-		return
+	if wasController && hasTransactionalIDs(n.raft.View()) {
+		n.redirectTransactions(ctx)
 	}
+}
+
+func hasTransactionalIDs(v *state.View) (found bool) {
+	v.Transactions(func(*state.Transaction) bool {
+		found = true
+		return false
+	})
+	return found
+}
+
+// redirectTransactions keeps a former controller serving for a moment. Until it has left, a new topic or a
+// preferred election may make it a partition leader again.
+func (n *node) redirectTransactions(ctx context.Context) {
 	clock.Sleep(ctx, coordinatorLinger)
 	ctx, cancel := context.WithTimeout(ctx, leaveLimit)
 	defer cancel()
-	n.parts.HandOver(ctx) // a new topic or a preferred election may have made this broker a leader again
+	transferred := n.parts.HandOver(ctx)
+	if transferred > 0 {
+		clock.Sleep(ctx, handOverLinger)
+	}
 }
 
 // handOverRaft reports whether this node was the Raft leader and has transferred that role.

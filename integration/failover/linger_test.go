@@ -12,16 +12,22 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/internal/virtual"
 )
 
-// Some clients lose a request if their coordinator refuses the connection, so they must be redirected first.
+// Some clients lose a transactional request if their coordinator refuses the connection, so they must be redirected first.
 func TestStoppingControllerRedirectsItsClients(t *testing.T) {
 	virtual.Run(t, func(t *testing.T) {
 		c := harness.Start(t, harness.Options{Nodes: 3})
-		metadata, err := kmsg.NewPtrMetadataRequest().RequestWith(t.Context(), harness.Client(t, c.Brokers()))
-		if err != nil {
-			t.Fatal(err)
-		}
-		controller := c.Node(int(metadata.ControllerID))
+		controller := c.Node(harness.Controller(t, c.Brokers()))
 		conn := fixture.DialRaw(t, controller.Kafka)
+		initProducer := func() (code int16, err error) {
+			request := kmsg.NewPtrInitProducerIDRequest()
+			request.TransactionalID, request.TransactionTimeoutMillis = new("a"), 10_000
+			response := request.ResponseKind().(*kmsg.InitProducerIDResponse)
+			err = conn.RoundTrip(request, response)
+			return response.ErrorCode, err
+		}
+		if code, err := initProducer(); code != 0 || err != nil {
+			t.Fatal(code, err)
+		}
 		stopped := make(chan struct{})
 		go func() {
 			defer close(stopped)
@@ -29,14 +35,8 @@ func TestStoppingControllerRedirectsItsClients(t *testing.T) {
 		}()
 		const interval = 100 * time.Millisecond
 		var redirected time.Duration
-		for {
-			request := kmsg.NewPtrInitProducerIDRequest()
-			request.TransactionalID, request.TransactionTimeoutMillis = new("a"), 10_000
-			response := request.ResponseKind().(*kmsg.InitProducerIDResponse)
-			if conn.RoundTrip(request, response) != nil {
-				break
-			}
-			if response.ErrorCode == kerr.NotCoordinator.Code {
+		for code, err := initProducer(); err == nil; code, err = initProducer() {
+			if code == kerr.NotCoordinator.Code {
 				redirected += interval
 			}
 			time.Sleep(interval)
@@ -45,5 +45,25 @@ func TestStoppingControllerRedirectsItsClients(t *testing.T) {
 		if redirected < 1500*time.Millisecond {
 			t.Errorf("clients got NOT_COORDINATOR for %v", redirected)
 		}
+
+		controller.Start()
+		c.AwaitServing()
+		wantPromptStop(t, c.Node(harness.Controller(t, c.Brokers())%3+1))
 	})
+}
+
+func TestControllerWithoutTransactionsStopsPromptly(t *testing.T) {
+	virtual.Run(t, func(t *testing.T) {
+		c := harness.Start(t, harness.Options{Nodes: 3})
+		wantPromptStop(t, c.Node(harness.Controller(t, c.Brokers())))
+	})
+}
+
+func wantPromptStop(t *testing.T, n *harness.Node) {
+	t.Helper()
+	began := time.Now()
+	n.Stop()
+	if took := time.Since(began); took >= 2*time.Second {
+		t.Errorf("node %d took %v of virtual time to stop", n.ID, took)
+	}
 }

@@ -195,10 +195,11 @@ func describeRunning(l *Log) *description {
 	if len(d.view.epochs) < len(v.epochs) {
 		l.writer.settled = false // Close keeps that epoch, and so must invalidate this description
 	}
-	// The cells are those of a running log. Wider ones would let a corrupt header hide more batches.
+	// With the indexes of a full segment, a description has less than 0.01% of the size of the records.
 	a := &d.view.active
-	a.thinTimes(indexLimit{cells: timeIndexLimit.cells, newest: 1}, a.size)
-	a.thinOffsets(indexLimit{cells: offsetIndexLimit.cells, newest: 1}, a.size)
+	size := max(a.size, 1<<30)
+	a.thinTimes(indexLimit{cells: timeIndexLimit.cells, newest: 1}, size)
+	a.thinOffsets(indexLimit{cells: offsetIndexLimit.cells, newest: 1}, size)
 	return d
 }
 
