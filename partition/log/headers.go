@@ -65,7 +65,7 @@ func (r *segmentReader) batchNotAfter(offset id.Offset) scanEnd {
 }
 
 // walkPastCorruption visits batches and their positions from at on, at least up to offset to.
-// skip gets each corrupt range, and the offset of the first valid batch behind it.
+// skip gets each corrupt range, and the offset of the first valid batch behind it, which is visited too.
 func (r *segmentReader) walkPastCorruption(at scanEnd, to id.Offset, visit func(record.Batch, int64), skip func(bad scanEnd, resumesAt id.Offset) error) error {
 	for {
 		suspect, done, err := r.walkIntact(at, to, visit)
@@ -97,6 +97,7 @@ func (r *segmentReader) walkPastCorruption(at scanEnd, to id.Offset, visit func(
 		if err != nil {
 			return err
 		}
+		to = max(to, at.next+1)
 	}
 }
 

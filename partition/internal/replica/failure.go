@@ -111,6 +111,10 @@ func (r *Replica) recordCorruption(what string, l *log.Log, corrupt *log.Corrupt
 		}
 	}
 	if led && further { // scan before resigning, because a follower truncates the corrupt range
+		err := l.IndexBehindCorruption(corrupt.Offset)
+		if err != nil {
+			r.Logger().Warn("failed to index the valid batches behind corruption", slog.Any("error", err))
+		}
 		from := l.SoundFrom(corrupt.Offset)
 		r.mu.Lock()
 		r.repair.readableFrom(from)
