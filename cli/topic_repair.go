@@ -91,6 +91,9 @@ func repairSummary(res recovery.Repair) string {
 	if len(parts) == 0 {
 		parts = append(parts, "nothing dropped")
 	}
+	for _, r := range res.Undecided {
+		parts = append(parts, fmt.Sprintf("unfinished transactions at offsets %v aborted because their outcome is unknown", r))
+	}
 	if res.Copied > 0 {
 		parts = append(parts, fmt.Sprintf("%d of its batches copied from other replicas", res.Copied))
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/recovery"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 	"github.com/barnabas-mq/barnabas/partition/log"
@@ -249,6 +250,35 @@ func TestSoleReplicaStaysAvailableWithoutAMarker(t *testing.T) {
 				t.Errorf("failure: %s", failure)
 			}
 			r.restart(only, func() {})
+		}
+		request := recovery.RepairRequest{Topic: "t", DryRun: true}
+		plan, err := r.leader("t", 0).m.DropCorrupt(t.Context(), request)
+		if must(t, err); !slices.Equal(plan.Undecided, []recovery.Range{{First: 2, Last: 2}}) {
+			t.Errorf("the repair names %v", plan.Undecided)
+		}
+		request.DryRun, request.Drop = false, plan.Drop
+		_, err = only.m.DropCorrupt(t.Context(), request)
+		must(t, err)
+		r.committed[2] = false
+		if failed, failure := r.check(), only.m.DescribeLogs()[0].Failure; len(failed) > 0 || failure != nil {
+			t.Errorf("after the repair, offsets %v are not served; failure: %v", failed, failure)
+		}
+	})
+}
+
+// A start from a recovery checkpoint leaves few index entries, and does not find the corruption.
+func TestSoleReplicaServesTheBatchesBehindABadBlock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newBadBlockRun(t, rand.New(rand.NewPCG(1, 1)), 1, 1<<20)
+		only := r.brokers[1]
+		r.cluster.write(400)
+		time.Sleep(30 * time.Second)
+		r.restart(only, func() { r.zero(only, storedBatches(t, only)[100], 20) })
+		if err := r.leader("t", 0).fetch("t", 0, 150).Err; !errors.Is(err, ErrStorage) {
+			t.Fatalf("the read that finds the corruption: %v", err)
+		}
+		if got, err := only.read("t", 0, 101); len(got) != 299 {
+			t.Errorf("%d records behind the corruption: %v", len(got), err)
 		}
 	})
 }

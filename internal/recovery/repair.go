@@ -47,4 +47,6 @@ type Repair struct {
 	More     bool          `json:"more,omitempty"`     // another segment is corrupt
 	Scanning bool          `json:"scanning,omitempty"` // the leader is still verifying the rest of the log
 	Lost     *Range        `json:"lost,omitempty"`     // a reported loss, whose report ends
+	// Undecided has the offsets of the transactions whose marker may be among the dropped batches, so that they are aborted.
+	Undecided []Range `json:"undecided,omitempty"`
 }

@@ -20,7 +20,7 @@ import (
 //   - The corrupt bytes are durable in another directory before the segment is replaced.
 //   - Empty batches, as compaction leaves them, stand for the dropped offsets. The log gets no hole,
 //     and each leader epoch keeps its first offset.
-//   - Every transaction keeps its outcome (standins.go).
+//   - Every transaction keeps its outcome, unless the plan names it as undecided (standins.go).
 
 var errLogChanged = errors.New("the log or its copies changed during the repair; try again")
 
@@ -28,6 +28,8 @@ var errLogChanged = errors.New("the log or its copies changed during the repair;
 type Rewrite struct {
 	Drop   []recovery.Range
 	Copied int // batches taken from other replicas
+	// Undecided has the offsets of the transactions whose marker may be among the dropped batches.
+	Undecided []recovery.Range
 
 	l        *Log
 	old      *segment
@@ -52,7 +54,14 @@ func (l *Log) PlanRewrite(offset id.Offset, copies func(from, to id.Offset) [][]
 	}
 	keep := func(b record.Batch) error { w.standIns.observe(b); return nil }
 	copied := func(b record.Batch) error { w.Copied++; return keep(b) }
-	drop := func(r recovery.Range) error { w.Drop = append(w.Drop, r); return nil }
+	drop := func(r recovery.Range) error {
+		w.Drop = append(w.Drop, r)
+		undecided, found := w.standIns.observeDrop(r)
+		if found {
+			w.Undecided = append(w.Undecided, undecided)
+		}
+		return nil
+	}
 	err = w.reader.salvage(keep, func(d damage) error {
 		w.damage = append(w.damage, d)
 		return w.fill(d, copied, drop)

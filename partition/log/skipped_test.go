@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/recovery"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/record"
@@ -239,11 +240,15 @@ func (m *lostMarker) want(want string) {
 
 func TestSkippedCorruptionIsReportedUntilItIsGone(t *testing.T) {
 	const incomplete = "skipped 2, open 5, unknown 1"
-	rewrite := func(m *lostMarker, copies ...[]byte) {
+	rewrite := func(m *lostMarker, copies ...[]byte) *Rewrite {
 		plan, err := m.PlanRewrite(2, func(id.Offset, id.Offset) [][]byte { return copies })
 		must(t, err)
 		_, err = plan.Apply("repair", func(int64) error { return nil })
 		must(t, err)
+		if len(copies) > 0 && len(plan.Undecided) > 0 {
+			t.Errorf("a repair that drops nothing names %v", plan.Undecided)
+		}
+		return plan
 	}
 	for name, c := range map[string]struct {
 		change func(*lostMarker)
@@ -259,6 +264,12 @@ func TestSkippedCorruptionIsReportedUntilItIsGone(t *testing.T) {
 		"repair from a copy, without the index": {func(m *lostMarker) {
 			m.restart(segmentPath("", 0, txnIndexSuffix))
 			rewrite(m, m.intact[m.markerAt:])
+		}, "complete, open 5, aborted 1"},
+		"repair without the index or a copy": {func(m *lostMarker) {
+			m.restart(segmentPath("", 0, txnIndexSuffix))
+			if plan := rewrite(m); fmt.Sprint(plan.Undecided) != fmt.Sprint([]recovery.Range{{First: 1, Last: 1}}) {
+				t.Errorf("the repair names %v", plan.Undecided)
+			}
 		}, "complete, open 5, aborted 1"},
 		"a restored file": {func(m *lostMarker) {
 			writeAt(t, m.disk, m.segment(), 0, m.intact[:m.markerAt+100])
@@ -342,17 +353,30 @@ func TestPartlyOverwrittenHeaderIsNotApplied(t *testing.T) {
 	m.want("skipped 1, open 5, aborted 1")
 }
 
-// A checkpoint keeps the index entries that let reads pass a corrupt header.
-func TestCheckpointOfASmallSegmentKeepsItsIndex(t *testing.T) {
-	disk := vfs.NewMem(nil)
-	l, _ := open(t, disk, Config{})
-	appendTransactions(t, l, 300, 400, 0)
-	must(t, checkpointNow(l))
-	want := l.view.Load().active.index
-	l, found, err := openAgain(disk, l.Dir(), Config{})
-	must(t, err)
-	if got := l.view.Load().active.index; !found.Clean || !slices.Equal(got, want) {
-		t.Errorf("resumed %t with %d of %d index entries", found.Clean, len(got), len(want))
+// A checkpoint has few index entries, so a corrupt header hides many batches until an entry is added behind it.
+func TestBatchesBehindCorruptionBecomeReadable(t *testing.T) {
+	for _, failedRead := range []id.Offset{100, 150} {
+		disk := vfs.NewMem(nil)
+		l, _ := open(t, disk, Config{})
+		appendTransactions(t, l, 300, 400, 0)
+		must(t, checkpointNow(l))
+		behind, err := l.SizeFrom(100)
+		must(t, err)
+		writeAt(t, disk, segmentPath(l.Dir(), 0, logSuffix), l.Size()-behind, make([]byte, 600))
+		l, _, err = openAgain(disk, l.Dir(), Config{})
+		must(t, err)
+		must(t, l.IndexBehindCorruption(failedRead)) // nothing happens in the active segment
+		must(t, l.Roll(now))
+		if hidden := l.SoundFrom(100); hidden < 150 {
+			t.Fatalf("offset %d is readable without a new entry", hidden)
+		}
+		for range 2 {
+			must(t, l.IndexBehindCorruption(failedRead))
+		}
+		_, _, err = loadIndexes(disk, l.Dir(), 0, l.Size())
+		if readable := l.SoundFrom(100); readable != 103 || err != nil {
+			t.Errorf("after a read of %d, the log is readable from %d, want 103; index: %v", failedRead, readable, err)
+		}
 	}
 }
 

@@ -17,6 +17,10 @@ import (
 //     committed if it is neither open nor in that index.
 //   - A producer's latest batch, whose sequence the next leader needs.
 //
+// If the index and the producer state lack the dropped batches (skipped.go), any of those may have been
+// a marker. The transactions that were open there are then aborted, as far as the dropped offsets suffice,
+// because their producer's next commit would otherwise expose records that may have been aborted.
+//
 // It does no I/O once created.
 type standIns struct {
 	segment     *segment
@@ -27,6 +31,23 @@ type standIns struct {
 	unmarked    map[int64]missingCommit    // producers with committed records and no marker since
 	missing     []missingCommit
 	placed      map[id.Offset]record.Batch // each takes one offset
+
+	skipped   []skippedBatches      // in this segment
+	open      map[int64]lastRecords // producers with transactional records and no marker since
+	undecided []undecidedTransaction
+}
+
+// lastRecords is the end of the last batch that was seen of a transaction.
+type lastRecords struct {
+	epoch  int16
+	offset id.Offset
+}
+
+// undecidedTransaction was open where offsets are dropped that nothing is known about.
+type undecidedTransaction struct {
+	producer int64
+	epoch    int16
+	dropped  recovery.Range
 }
 
 // missingCommit is a commit marker that belongs anywhere between committed records and their
@@ -41,6 +62,7 @@ func (l *Log) newStandIns(v *view, seg *segment) (*standIns, error) {
 	s := &standIns{
 		segment: seg, uncommitted: map[int64][]recovery.Range{}, latest: map[int64]producer{},
 		abortEpochs: map[id.Offset]int16{}, unmarked: map[int64]missingCommit{}, placed: map[id.Offset]record.Batch{},
+		open: map[int64]lastRecords{}, skipped: new(*v).takeSkipped(seg.base, seg.next),
 	}
 	// Open transactions are read first, so that one which aborts meanwhile is not taken for committed.
 	l.writer.Lock()
@@ -54,7 +76,6 @@ func (l *Log) newStandIns(v *view, seg *segment) (*standIns, error) {
 	}
 	l.writer.Unlock()
 	var err error
-	// An outcome that is unknown is taken as the index has it: the operator has accepted the loss of those offsets.
 	s.aborted, err = consistently(l, func(v *view) ([]aborted, error) { return l.files.indexedAborts(v, seg.base, All) })
 	if err != nil {
 		return nil, err
@@ -84,12 +105,14 @@ func (s *standIns) observe(b record.Batch) {
 	}
 	if b.IsControl() {
 		delete(s.unmarked, pid)
+		delete(s.open, pid)
 	} else if b.IsTransactional() && b.LastOffset() < s.segment.next {
 		s.observeRecords(pid, b.ProducerEpoch(), b.LastOffset())
 	}
 }
 
 func (s *standIns) observeRecords(pid int64, epoch int16, offset id.Offset) {
+	s.open[pid] = lastRecords{epoch, offset}
 	c := missingCommit{producer: pid, epoch: epoch, after: offset, before: All}
 	for _, transaction := range s.uncommitted[pid] {
 		if transaction.First > offset {
@@ -100,6 +123,28 @@ func (s *standIns) observeRecords(pid int64, epoch int16, offset id.Offset) {
 		}
 	}
 	s.unmarked[pid] = c
+}
+
+// observeDrop takes a dropped range, in order with the batches. It returns the offsets before it at which
+// transactions have an unknown outcome, if there are any.
+func (s *standIns) observeDrop(dropped recovery.Range) (undecided recovery.Range, found bool) {
+	if len(s.skipped) == 0 || s.skipped[0].offset > dropped.Last || len(s.open) == 0 {
+		return undecided, false
+	}
+	undecided = recovery.Range{First: All, Last: dropped.First - 1}
+	for _, skip := range s.skipped {
+		undecided.First = min(undecided.First, skip.openSince)
+	}
+	for _, pid := range slices.Sorted(maps.Keys(s.open)) {
+		last := s.open[pid]
+		isAborted := func(a aborted) bool { return a.ProducerID == pid && a.First <= last.offset && last.offset < a.marker }
+		if !slices.ContainsFunc(s.aborted, isAborted) {
+			s.undecided = append(s.undecided, undecidedTransaction{pid, last.epoch, dropped})
+			delete(s.unmarked, pid)
+		}
+	}
+	clear(s.open)
+	return undecided, true
 }
 
 // place assigns dropped offsets to the stand-ins. It follows the last call of observe.
@@ -118,6 +163,13 @@ func (s *standIns) place(dropped []recovery.Range) error {
 			h.ProducerID, h.ProducerEpoch, h.BaseSequence = pid, p.epoch, last.lastSeq
 			var err error
 			if s.placed[at], err = emptyBatch(h, at, at, 0); err != nil {
+				return err
+			}
+		}
+	}
+	for _, t := range s.undecided {
+		if at, ok := s.firstFree(dropped, t.dropped.First, t.dropped.Last+1); ok {
+			if err := s.placeMarker(at, Marker{ProducerID: t.producer, ProducerEpoch: t.epoch}); err != nil {
 				return err
 			}
 		}

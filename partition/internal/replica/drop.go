@@ -63,14 +63,14 @@ func (r *Replica) DropCorrupt(ctx context.Context, req recovery.RepairRequest) (
 	if err = errors.Join(err, ctx.Err()); err != nil {      // a cancelled call must not count as a replica that is down
 		return res, err
 	}
-	res.Drop, res.Copied = plan.Drop, plan.Copied
+	res.Drop, res.Copied, res.Undecided = plan.Drop, plan.Copied, plan.Undecided
 	if err := checkDrop(req, res); err != nil || req.DryRun {
 		return res, err
 	}
 	if res.SetAside, err = plan.Apply(fmt.Sprint(corruptLabel, at, "-", r.env.LogNow()), r.Dir.Fits); err != nil {
 		return res, r.CheckError("rewrite a corrupt segment", l, err)
 	}
-	r.Logger().Warn("rewrote a corrupt segment at an operator's request", slog.Any("dropped", res.Drop),
+	r.Logger().Warn("rewrote a corrupt segment at an operator's request", slog.Any("dropped", res.Drop), slog.Any("undecided", res.Undecided),
 		slog.Int("copiedBatches", res.Copied), slog.String("setAside", res.SetAside))
 	r.mu.Lock()
 	if r.store.log == l {
