@@ -4,8 +4,9 @@ import "time"
 
 // Limits of a held read. When one ends, the member reads its view as it is, and gets an event later.
 const (
-	// LongHold applies to a member whose view has no partition. A consumer has no timeout for a
-	// read, so this is a KafkaConsumer's default max.poll.interval.ms, the longest that it may take to release.
+	// LongHold applies to a member whose view has no partition, or that could otherwise skip records. A consumer
+	// has no timeout for a read, so this is a KafkaConsumer's default max.poll.interval.ms, the longest that it
+	// may take to release.
 	LongHold = 5 * time.Minute
 	// StartHold applies once a starting member has part of its share. On Kafka, its default retries last as long.
 	StartHold = 8 * time.Second
@@ -38,6 +39,8 @@ func (t *Tracker) Hold(path string) (h Hold, held bool) {
 func (h Hold) Limit(v View) time.Duration {
 	switch from := v.Incoming(); {
 	case v.Empty && (h.starting && from != 0 || from&ActiveConsumer != 0):
+		return LongHold
+	case h.starting && from != 0 && v.LacksOffset(): // with auto.offset.reset=largest, a late partition skips records
 		return LongHold
 	case h.starting && from != 0:
 		return StartHold

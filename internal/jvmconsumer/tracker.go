@@ -32,6 +32,8 @@ type View struct {
 
 	// Incoming returns who holds the partitions that handovers will add.
 	Incoming func() Holders
+	// LacksOffset reports whether one of those partitions has no committed offset.
+	LacksOffset func() bool
 	// GroupChangedSince reports whether a member has joined or left, or a topic has grown.
 	GroupChangedSince func(id.ZXID) bool
 }

@@ -33,6 +33,7 @@ func (v View) MemberView(o Observer) (view jvmconsumer.View, ok bool) {
 		if m := v.viewer(g, o); m != nil {
 			view, ok = jvmconsumer.View{Group: group, Member: m.ID, Generation: g.Zxid, Empty: len(m.View.Assigned)+len(m.View.Revoking) == 0,
 				Incoming:          func() jvmconsumer.Holders { return v.incoming(g, o, m.View) },
+				LacksOffset:       func() bool { return v.incomingLacksOffset(group, m.View) },
 				Progress:          jvmconsumer.Progress(m.View.Progress),
 				GroupChangedSince: func(since id.ZXID) bool { return v.groupChangedSince(g, since) }}, true
 		}
@@ -80,6 +81,20 @@ func (v View) incoming(g *state.Legacy, o Observer, view *state.MemberView) (fro
 		return 0
 	}
 	return from
+}
+
+// incomingLacksOffset reports whether a partition of a member's target is not in its view yet, and has no
+// committed offset.
+func (v View) incomingLacksOffset(group string, view *state.MemberView) (lacks bool) {
+	view.Target.Each(func(p state.TopicIDPartition, _ int32) {
+		t, exists := v.s.TopicByID(p.Topic)
+		if !exists || view.Assigned.Has(p) {
+			return
+		}
+		offset, committed := v.s.Offset(group, t.Name, p.Partition)
+		lacks = lacks || !committed || offset.Offset < 0
+	})
+	return lacks
 }
 
 // mustRelease reports whether a member has owner znodes outside its view. Others wait for those, so it
