@@ -128,21 +128,15 @@ func (c *Protocol) divide(g *group.Group, assignor string, members []assign.Memb
 			members[i].Has = intersection(members[i].Has, g.Member(members[i].ID).Consumer.Assigned)
 		}
 	}
-	keepAll := mixed && onlyGains(g, members, partitions) // a leave takes nothing from those that stay
 	if assignor == assign.Range && (mixed || preferredAssignor(g.Members()) != assign.Range) {
 		sizes := map[id.TopicID]int32{}
 		for topic := range partitions {
 			t, _ := c.View.TopicByID(topic)
 			sizes[topic] = t.Partitions
 		}
-		return byMember(members, sticky.Range(stickyInput(g, members), partitions, sizes, !keepAll))
+		return byMember(members, sticky.Range(stickyInput(g, members), partitions, sizes))
 	}
-	targets := assign.Partitions(assignor, members, partitions)
-	loses := func(m assign.Member) bool { return !intersection(m.Has, targets[m.ID]).Equal(m.Has) }
-	if keepAll && slices.ContainsFunc(members, loses) {
-		targets = byMember(members, sticky.Extend(stickyInput(g, members), partitions, false))
-	}
-	return targets
+	return assign.Partitions(assignor, members, partitions)
 }
 
 // stickyInput gives each member one stream for each of its topics.
@@ -181,21 +175,6 @@ func intersection(a, b state.PartitionSet) state.PartitionSet {
 		}
 	})
 	return both.Set()
-}
-
-// onlyGains reports whether nobody has joined, subscribed or lost a partition since the last assignment.
-// What a regex matched then is not known.
-func onlyGains(g *group.Group, members []assign.Member, partitions map[id.TopicID][]int32) bool {
-	return !slices.ContainsFunc(members, func(m assign.Member) (changed bool) {
-		was, is := g.Row.Member(m.ID), g.Member(m.ID).Consumer
-		converted := was != nil && was.Consumer == nil && g.Row.State == state.GroupStable
-		changed = !converted && (was == nil || was.Consumer == nil || is.Regex != "" || !slices.Equal(was.Consumer.Topics, is.Topics))
-		m.Has.Each(func(p state.TopicIDPartition, _ int32) {
-			_, assignable := slices.BinarySearch(partitions[p.Topic], p.Partition)
-			changed = changed || !assignable
-		})
-		return changed
-	})
 }
 
 // preferredAssignor is the one that most members ask for (ConsumerGroup.computePreferredServerAssignor).

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
+	"github.com/barnabas-mq/barnabas/groupcoord/internal/sticky"
 	"github.com/barnabas-mq/barnabas/groupcoord/predict"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -32,10 +33,13 @@ import (
 // mixedGroups connects the two sides by implementing group.Others and zookeeper.Others.
 type mixedGroups struct {
 	*Coordinator
-	groups    map[string]*plan
-	asked     map[string]string    // digest of the placeholders last requested, by group
-	counted   map[string]*plan     // plan at the last Recount, for each group that is or was mixed
-	divisions map[string]*division // of the mixed groups with member views
+	groups  map[string]*plan
+	asked   map[string]string // digest of the placeholders last requested, by group
+	counted map[string]*plan  // plan at the last Recount, for each group that is or was mixed
+
+	// divisions has the Kafka-protocol members' part of the latest assignment, for each mixed group with
+	// member views. A new coordinator rebuilds it from the stored targets.
+	divisions map[string]sticky.Shared
 
 	due map[string]time.Duration // when a group needs a turn although nothing has changed
 
@@ -44,7 +48,7 @@ type mixedGroups struct {
 
 func newMixedGroups(of *Coordinator) *mixedGroups {
 	return &mixedGroups{Coordinator: of, due: map[string]time.Duration{}, groups: map[string]*plan{}, asked: map[string]string{}, counted: map[string]*plan{},
-		divisions: map[string]*division{}}
+		divisions: map[string]sticky.Shared{}}
 }
 
 // hasConsumers reports whether a group has live or still published consumers, or reservations.

@@ -3,7 +3,6 @@ package coordinator
 import (
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/barnabas-mq/barnabas/groupcoord/assign"
 	"github.com/barnabas-mq/barnabas/groupcoord/consumer"
@@ -19,19 +18,6 @@ import (
 
 var _ sticky.GroupAssignor = (*mixedGroups)(nil)
 
-// division is the Kafka-protocol members' part of a group's latest assignment. A new coordinator rebuilds it
-// from the stored targets.
-type division struct {
-	sticky.Shared
-	computed, stored demand // of the latest assignment, and of the latest whose consumers' targets are stored
-}
-
-// demand is what the Kafka-protocol members ask of an assignment.
-type demand struct {
-	readers *subscription.Readers // nil if not known
-	isRange bool
-}
-
 // Assign implements sticky.GroupAssignor.
 func (c *mixedGroups) Assign(group string, consumers sticky.Consumers) []state.PartitionSet {
 	// A classic group's leader assigns its topics until the coordinator has taken that over.
@@ -43,10 +29,7 @@ func (c *mixedGroups) Assign(group string, consumers sticky.Consumers) []state.P
 		delete(c.divisions, group)
 		return consumers.Targets()
 	}
-	if c.divisions[group] == nil {
-		c.divisions[group] = &division{}
-	}
-	d, all := c.divisions[group], consumers
+	all := consumers
 	shared := sticky.Shared{Topics: map[id.TopicID]bool{}, Targets: map[string]state.PartitionSet{}}
 	if c.zookeeper.FollowsKafka(group) {
 		all.MayUseRange = consumer.Assignor(head) == assign.Range
@@ -60,14 +43,12 @@ func (c *mixedGroups) Assign(group string, consumers sticky.Consumers) []state.P
 			shared.Topics[topic] = true
 		}
 	}
-	d.computed = demand{c.readers(group), all.MayUseRange}
-	all.Changed = all.Changed || c.demandsMore(d, head)
-	all.Members = slices.Concat(consumers.Members, c.assignorMembers(head, d.Shared, streams))
+	all.Members = slices.Concat(consumers.Members, c.assignorMembers(head, c.divisions[group], streams))
 	targets := all.Targets()
 	for i, m := range head.Members {
 		shared.Targets[sticky.Key(m)] = targets[len(consumers.Members)+i]
 	}
-	d.Shared = shared
+	c.divisions[group] = shared
 	return targets[:len(consumers.Members)]
 }
 
@@ -76,22 +57,6 @@ func assignorName(isRange bool) string {
 		return assign.Range
 	}
 	return assign.Uniform
-}
-
-// demandsMore reports whether the Kafka-protocol members may have changed other than by leaving.
-func (c *mixedGroups) demandsMore(d *division, head *state.Group) bool {
-	if d.stored.readers == nil {
-		row, _ := c.View.Legacy(head.Name)
-		awaitsShare := func(m *state.Member) bool { return m.Consumer.Previous == 0 && len(m.Consumer.Target) == 0 }
-		return row == nil || !strings.HasPrefix(row.KafkaSide, d.computed.readers.Digest) || slices.ContainsFunc(head.Members, awaitsShare)
-	}
-	for topic, n := range d.computed.readers.ByTopic {
-		if n > d.stored.readers.ByTopic[topic] {
-			return true
-		}
-	}
-	// Below that level a new coordinator evens out the shares, and must find nothing to move.
-	return d.computed.isRange != d.stored.isRange || c.View.Level() < state.GroupFactsLevel
 }
 
 // assignorMembers returns the assignor's input for the Kafka-protocol members. Each counts as streams.
@@ -115,8 +80,7 @@ func (c *mixedGroups) assignorMembers(head *state.Group, previous sticky.Shared,
 
 // TargetsStored implements sticky.GroupAssignor.
 func (c *mixedGroups) TargetsStored(group string) {
-	if d := c.divisions[group]; d != nil {
-		d.stored = d.computed
+	if _, isDivided := c.divisions[group]; isDivided {
 		c.counted[group] = nil // so that the turn passes the targets on
 		c.turnAt(group, c.Now)
 	}
@@ -136,8 +100,8 @@ func (c *mixedGroups) KafkaMembersRead(group string, topics []string) bool {
 
 // Shared returns how package consumer must assign the topics that ZooKeeper-based consumers read too.
 func (c *mixedGroups) Shared(group string) sticky.Shared {
-	if d := c.divisions[group]; d != nil && c.zookeeper.Coordinates(group) {
-		return d.Shared
+	if division, ok := c.divisions[group]; ok && c.zookeeper.Coordinates(group) {
+		return division
 	}
 	if !c.View.HasConsumers(group) || c.zookeeper.FollowsKafka(group) {
 		return sticky.Shared{}

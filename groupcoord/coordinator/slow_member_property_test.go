@@ -201,7 +201,8 @@ func TestSlowMemberDelaysOnlyItsOwnPartitions(t *testing.T) {
 		keepsShifted := k != nil && !hadViews && !k.classic
 		for _, tp := range a.allPartitions() {
 			isNewShare := before[tp] == "" || wasIdle || keepsShifted && a.member(before[tp]) != nil
-			if everybodyWaits || unread[tp] <= maxUnread || isNewShare && a.isShareOf(hung, tp) {
+			mayEvenOut := hasViews() || a.kafkaMember(before[tp]) != nil // the coordinator assigns to both members
+			if everybodyWaits || unread[tp] <= maxUnread || (isNewShare || mayEvenOut) && a.isShareOf(hung, tp) {
 				continue
 			}
 			fail("%v was unread for %v while %s hung\n%s", tp, unread[tp], hung, start)

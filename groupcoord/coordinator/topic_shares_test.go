@@ -1,6 +1,8 @@
 package coordinator
 
 import (
+	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -24,6 +26,47 @@ func TestRoundRobinDeployKeepsEachTopicEven(t *testing.T) {
 		for key, n := range shares {
 			if n > (a.sizes[key[0]]+2)/3 {
 				t.Fatalf("%s reads %d partitions of %s", key[1], n, key[0])
+			}
+		}
+	}
+}
+
+// The members' first topic does not show their assignor, and range would give all later ones to the same members.
+func TestLaterTopicsOfAFilterAreSpread(t *testing.T) {
+	for _, tc := range []struct{ members, partitions int }{{2, 1}, {4, 2}} {
+		w := newViewGroup(t)
+		w.topic("t0", tc.partitions)
+		w.join(tc.members, "~t.*", predict.RoundRobin10)
+		for i := 1; i < 12; i++ {
+			w.unreadTopic(fmt.Sprint("t", i), tc.partitions)
+			w.pass(1500 * time.Millisecond)
+		}
+		w.pass(5 * time.Second)
+		w.wantMode(state.AssignByCoordinator, "")
+		w.wantShares(slices.Repeat([]int{6}, tc.members)...)
+	}
+}
+
+// A new release of an application reads a further topic, and replaces the members one at a time.
+func TestDeployThatAddsATopicEndsEven(t *testing.T) {
+	for _, size := range []int{3, 4, 6} {
+		for _, added := range []int{12, 24} {
+			for _, stopsFirst := range []bool{true, false} {
+				w := newViewGroup(t)
+				w.topic("a", 24)
+				w.topic("b", added)
+				w.join(size, "a:1", predict.Range)
+				for _, old := range w.members[:size] {
+					if !stopsFirst {
+						w.join(1, "a:1,b:1", predict.Range)
+					}
+					old.quit(false)
+					w.pass(3 * time.Second)
+					if stopsFirst {
+						w.join(1, "a:1,b:1", predict.Range)
+					}
+				}
+				w.wantShares(append(make([]int, size), slices.Repeat([]int{(24 + added) / size}, size)...)...)
 			}
 		}
 	}

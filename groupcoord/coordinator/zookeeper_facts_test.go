@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -70,8 +71,9 @@ func TestMixedGroupsKeepRangesPromise(t *testing.T) {
 	}
 }
 
-// With member views, those that stay keep every partition, whichever kind of member leaves.
-func TestLeaveTakesNothingFromOthers(t *testing.T) {
+// With member views, each topic's shares follow the streams, whichever kind of member leaves. A new coordinator
+// moves nothing.
+func TestLeaveKeepsSharesEven(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := newViewGroup(t)
 		w.check = nil
@@ -80,8 +82,11 @@ func TestLeaveTakesNothingFromOthers(t *testing.T) {
 		}
 		w.configure(state.GroupConfigs, "g", state.LegacyAssignor, rapid.SampledFrom([]string{"range", "roundrobin"}).Draw(rt, "assignor"))
 		var leaves []func()
+		streams := map[string]string{} // by member
 		for range rapid.IntRange(2, 5).Draw(rt, "old members") {
-			m := w.join(1, rapid.SampledFrom([]string{"a:1,b:1,c:1", "a:2,b:2,c:2"}).Draw(rt, "streams"), predict.Range)
+			topics := rapid.SampledFrom([]string{"a:1,b:1,c:1", "a:2,b:2,c:2"}).Draw(rt, "streams")
+			m := w.join(1, topics, predict.Range)
+			streams[m.name] = topics
 			leaves = append(leaves, func() { m.quit(false) })
 		}
 		for range rapid.IntRange(0, 3).Draw(rt, "modern members") {
@@ -93,14 +98,25 @@ func TestLeaveTakesNothingFromOthers(t *testing.T) {
 		}
 		all := len(w.readers())
 		leaves[rapid.IntRange(0, len(leaves)-1).Draw(rt, "leaver")]()
+		w.pass(10 * time.Second)
 		before := w.readers()
-		w.pass(5 * time.Second)
 		w.failover()
 		w.pass(5 * time.Second)
-		after := w.readers()
+		if len(before) != all || !maps.Equal(w.readers(), before) {
+			rt.Fatalf("%d partitions had the readers %v before the failover: %s", all, before, w.assignments())
+		}
+		shares := map[[2]string]int{}
 		for tp, reader := range before {
-			if after[tp] != reader || len(after) != all {
-				rt.Fatalf("%v was with %s: %s", tp, reader, w.assignments())
+			shares[[2]string{reader, tp.Topic}]++
+		}
+		for a := range streams {
+			for b := range streams {
+				isComparable := streams[a] == streams[b] && w.member(b).act != actGone
+				for _, topic := range []string{"a", "b", "c"} {
+					if isComparable && shares[[2]string{a, topic}] > shares[[2]string{b, topic}]+1 {
+						rt.Fatalf("the shares of topic %s are uneven: %s", topic, w.assignments())
+					}
+				}
 			}
 		}
 	})
@@ -140,6 +156,42 @@ func TestStartingMemberGetsItsWholeShare(t *testing.T) {
 		if len(m.owned) != 12/(len(w.members)+len(w.kafkaMembers)) || m.rebalances != 1 {
 			t.Errorf("%s: %d partitions after %d rebalances", name, len(m.owned), m.rebalances)
 		}
+	}
+}
+
+// A partition without a committed offset starts at the log end, so it must not arrive after the member has started.
+func TestStartingMemberWaitsForPartitionsWithoutOffsets(t *testing.T) {
+	const none = -2
+	for name, tc := range map[string]struct {
+		fast, slow int64 // the offsets of each holder's partitions
+		waits      bool
+	}{
+		"nobody has committed":          {fast: none, slow: none, waits: true},
+		"only the fast holder":          {fast: 5, slow: none, waits: true},
+		"the slow holder's were erased": {fast: 5, slow: -1, waits: true},
+		"only the slow holder":          {fast: none, slow: 0},
+		"both":                          {fast: 5, slow: 5},
+	} {
+		w := newViewGroup(t)
+		w.unreadTopic("t", 12)
+		slow := w.join(2, "t:1", predict.Range)
+		for i, offset := range []int64{tc.fast, tc.slow} {
+			commit := &pb.CommitOffsets{Group: "g", Generation: -1, From: pb.OffsetOrigin_ORIGIN_ZNODE}
+			for _, tp := range w.members[i].owned {
+				commit.Items = append(commit.Items, &pb.OffsetItem{Topic: tp.Topic, Partition: tp.Partition, Offset: offset})
+			}
+			if offset != none {
+				w.must(&pb.Command{Body: &pb.Command_CommitOffsets{CommitOffsets: commit}})
+			}
+		}
+		slow.delay[beforeRelease] = time.Minute
+		m := w.join(1, "t:1", predict.Range)
+		w.pass(50 * time.Second)
+		if m.started == tc.waits {
+			t.Errorf("%s: started %v: %s", name, m.started, w.assignments())
+		}
+		w.pass(10 * time.Second)
+		w.wantShares(4, 4, 4)
 	}
 }
 

@@ -39,23 +39,13 @@ func (vs *views) retarget(members []*viewMember, kafkaSide string) {
 	if kafkaSide == "" && sameDemand && untargeted == 0 {
 		return
 	}
-	input := sticky.Consumers{Members: vs.mode.subscribers(), Partitions: vs.live.partitions(),
-		MayUseRange: vs.mode.assignors&onlyRange != 0, Changed: !sameDemand || !vs.keepsTopics()}
+	input := sticky.Consumers{Members: vs.mode.subscribers(), Partitions: vs.live.partitions(), MayUseRange: vs.mode.assignors&onlyRange != 0}
 	for i, m := range members {
 		input.Members[i].Target, input.Members[i].Holds = m.Target, m.owned
 	}
 	for i, target := range vs.assignor.Assign(vs.name, input) {
 		members[i].Target = target
 	}
-}
-
-// keepsTopics reports whether the published views were made for all wanted topics, as they are now.
-func (vs *views) keepsTopics() bool {
-	return vs.gen.row.HasViews() && !slices.ContainsFunc(vs.live.want.topics, func(name string) bool {
-		shown, _ := vs.gen.row.Topic(name)
-		t, exists := vs.View.Topic(name)
-		return exists && !vs.live.want.isHidden(name) && (t.ID != shown.ID || t.Partitions != shown.Partitions)
-	})
 }
 
 // surveyTargets reports whether no consumer newly wants a share and, if so, counts the partitions without a

@@ -47,21 +47,15 @@ func Assign(members []Member, partitions map[id.TopicID][]int32, copartition boo
 	return distribute(members, bundlesOf(members, partitions, copartition, nil))
 }
 
-// Extend is like Assign, but takes nothing from a member's target for the sake of balance. It only assigns
-// the partitions that have no target.
-func Extend(members []Member, partitions map[id.TopicID][]int32, copartition bool) []state.PartitionSet {
-	return problem{members: members, partitions: partitions, copartition: copartition}.solve(false)
-}
-
-// Range is Rebalance, or without balance Extend, with copartition for some of each topic's partitions. sizes
-// has the topics' whole partition counts, which must be equal too for topics to be assigned alike.
-func Range(members []Member, partitions map[id.TopicID][]int32, sizes map[id.TopicID]int32, balance bool) []state.PartitionSet {
-	return problem{members, partitions, true, sizes}.solve(balance)
+// Range is Assign with copartition for some of each topic's partitions. sizes has the topics' whole
+// partition counts, which must be equal too for topics to be assigned alike.
+func Range(members []Member, partitions map[id.TopicID][]int32, sizes map[id.TopicID]int32) []state.PartitionSet {
+	return distribute(members, bundlesOf(members, partitions, true, sizes))
 }
 
 // distribute assigns every partition, and moves partitions to even out the shares.
 func distribute(members []Member, bundles []*bundle) []state.PartitionSet {
-	keepAll(members, bundles, true)
+	keepAll(members, bundles)
 	for _, b := range bundles {
 		b.fill()
 		b.topUp()
@@ -75,14 +69,14 @@ func distribute(members []Member, bundles []*bundle) []state.PartitionSet {
 	return targetsOf(members, bundles)
 }
 
-func keepAll(members []Member, bundles []*bundle, balance bool) {
+func keepAll(members []Member, bundles []*bundle) {
 	targeted, holders := map[state.TopicIDPartition]int{}, map[state.TopicIDPartition]int{}
 	for i, m := range slices.Backward(members) { // if targets overlap, the first counts
 		m.Target.Each(func(p state.TopicIDPartition, _ int32) { targeted[p] = i })
 		m.Holds.Each(func(p state.TopicIDPartition, _ int32) { holders[p] = i })
 	}
 	for _, b := range bundles {
-		b.keep(targeted, holders, balance)
+		b.keep(targeted, holders)
 	}
 }
 
@@ -184,9 +178,9 @@ func AverageStreams(members []Member, topic id.TopicID) int {
 	return (total/unit + len(streams)/2) / len(streams) * unit
 }
 
-// keep leaves each partition with its previous target or, if it has none, with its holder. With balance,
-// it does so only as far as their shares allow.
-func (b *bundle) keep(targeted, holders map[state.TopicIDPartition]int, balance bool) {
+// keep leaves each partition with its previous target or, if it has none, with its holder, as far as
+// their shares allow.
+func (b *bundle) keep(targeted, holders map[state.TopicIDPartition]int) {
 	shares := map[int]*share{}
 	for _, s := range b.shares {
 		shares[s.member] = s
@@ -207,7 +201,7 @@ func (b *bundle) keep(targeted, holders map[state.TopicIDPartition]int, balance 
 			}
 			switch {
 			case held != (s == holder):
-			case s != nil && (s.hasRoom() || !balance):
+			case s != nil && s.hasRoom():
 				b.give(s, n)
 			default:
 				b.free = append(b.free, n)
