@@ -166,6 +166,78 @@ func TestConsumersOutlastTheAssignorOfOthers(t *testing.T) {
 	}
 }
 
+// Consumers that all restart find the assignor that they left, whether that was theirs or the other members'.
+func TestAssignorOutlastsARestartOfAllConsumers(t *testing.T) {
+	for _, tc := range []struct {
+		founders, newcomers string
+		old                 predict.Assignor
+		isRange             bool
+	}{
+		{zooKeeperKind, consumerKind, predict.Range, true},
+		{zooKeeperKind, classicKind, predict.RoundRobin10, false},
+		{consumerKind, zooKeeperKind, predict.Range, false},
+		{classicKind, zooKeeperKind, predict.RoundRobin10, true},
+	} {
+		for _, pause := range []time.Duration{0, time.Minute} {
+			a := newFleet(t, state.AssignAuto, slices.Repeat([]int{2}, 6)...)
+			a.oldAssignor = tc.old
+			a.launchInTurn(tc.founders, tc.founders, tc.newcomers, tc.newcomers)
+			for _, m := range a.members {
+				a.stop(m.name)
+			}
+			if pause > 0 {
+				a.pass(pause)
+				a.failover()
+			}
+			a.launchInTurn(zooKeeperKind, zooKeeperKind)
+			if len(a.readers()) != 12 || tc.isRange && a.splitsNumbers() || !tc.isRange && a.spread() > 0 {
+				t.Errorf("%+v, pause of %v: %s", tc, pause, a.assignments())
+			}
+		}
+	}
+}
+
+// Consumers with several streams show their assignor even while they follow another.
+func TestRestartedFollowersDoNotImposeTheirAssignor(t *testing.T) {
+	const topics = "t0:2,t1:2,t2:2"
+	a := newFleet(t, state.AssignAuto, 9, 9, 9)
+	a.launchInTurn(classicKind, classicKind)
+	for range 2 {
+		m := a.join(1, topics, predict.RoundRobin10)
+		a.pass(12 * time.Second)
+		a.launchInTurn(classicKind)
+		a.join(1, topics, predict.RoundRobin10)
+		a.pass(12 * time.Second)
+		if len(a.readers()) != 27 || a.splitsNumbers() {
+			t.Error(a.assignments())
+		}
+		m.quit(false)
+		a.members[len(a.members)-1].quit(false)
+		a.pass(12 * time.Second)
+		a.failover()
+	}
+}
+
+// Another application may use the group's ID later.
+func TestEmptyGroupForgetsItsAssignor(t *testing.T) {
+	for _, consumersLeaveFirst := range []bool{true, false} {
+		a := newFleet(t, state.AssignAuto, slices.Repeat([]int{1}, 12)...)
+		a.launchInTurn(zooKeeperKind, zooKeeperKind, consumerKind)
+		leavers := slices.Clone(a.running)
+		if !consumersLeaveFirst {
+			slices.Reverse(leavers)
+		}
+		for _, name := range leavers {
+			a.stop(name)
+			a.pass(12 * time.Second)
+		}
+		a.launchInTurn(consumerKind, consumerKind, zooKeeperKind)
+		if len(a.readers()) != 12 || a.spread() > 0 {
+			t.Errorf("consumers leave first: %v: %s", consumersLeaveFirst, a.assignments())
+		}
+	}
+}
+
 func TestOneRangeConsumerDoesNotOverruleRoundRobin(t *testing.T) {
 	const topics = "t0:2,t1:2,t2:2,t3:2"
 	a := newFleet(t, state.AssignAuto, 5, 5, 5, 5)

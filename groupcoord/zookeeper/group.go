@@ -128,6 +128,10 @@ func (g *group) turnPublish() {
 			g.batch.publish(true)
 		}
 		return
+	case g.batch.since == core.Never && g.gen.holdsAssignor() && g.kafkaMembers() == 0:
+		g.batch.addReason("members", "the group has no members left, and forgets its assignor")
+		g.batch.publish(false)
+		return
 	case g.batch.since == core.Never:
 		g.batch.turnBusyReceiver()
 		return

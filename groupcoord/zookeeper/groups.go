@@ -360,7 +360,8 @@ func (c *Groups) Expire() {
 func (c *Groups) turn(g *group) {
 	g.advance()
 	idle := g.isIdle()
-	if idle && len(g.live.want.members) == 0 && (g.gen.row == nil || len(g.gen.row.Members)+len(g.gen.row.Reserved) == 0) && !c.term.inFlight.isProposing(g.name) && !c.term.filters.reserved[g.name] {
+	isVacant := g.gen.row == nil || len(g.gen.row.Members)+len(g.gen.row.Reserved) == 0 && !g.gen.holdsAssignor()
+	if idle && len(g.live.want.members) == 0 && isVacant && !c.term.inFlight.isProposing(g.name) && !c.term.filters.reserved[g.name] {
 		delete(c.groups, g.name)
 		c.term.byTopic.Remove(g.name)
 	}

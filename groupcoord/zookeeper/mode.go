@@ -61,7 +61,7 @@ var (
 
 // isOutdated reports whether claims or Kafka-protocol members have changed what chooseMode relied on.
 func (md *mode) isOutdated() bool {
-	if md.followsKafka && md.kafkaMembers() == 0 {
+	if reliesOnKafkaMembers := md.followsKafka || md.gen.holdsAssignor(); reliesOnKafkaMembers && md.kafkaMembers() == 0 {
 		return true
 	}
 	if awaitsViews := md.streams != nil && !md.gen.row.HasViews(); !awaitsViews {
@@ -79,7 +79,7 @@ func (md *mode) chooseMode(changed bool) {
 		md.nonconforming = ""
 	}
 	if !md.gen.hasPublishedMember() {
-		md.assignors = predict.AnyAssignor
+		md.assignors = md.inheritedAssignors()
 		md.gen.endDispute()
 	}
 	md.followsKafka = md.kafkaMembersDecide(changed)

@@ -103,6 +103,9 @@ func (bt *batch) publish(withdraw bool) {
 		cmd.GroupVersion = head.Version // fail if assignments changed since Others.GaveUp
 	}
 	cmd.Strategy = bt.others.Assignors(bt.name)
+	if len(bt.live.want.members) == 0 {
+		cmd.Strategy = int32(bt.mode.assignors) // see inheritedAssignors
+	}
 	if !withdraw {
 		cmd.Members, cmd.Placeholders, cmd.Topics, cmd.AllTopics = bt.live.want.members, bt.live.want.placeholders, bt.live.want.topics, bt.live.want.all
 		cmd.ListTells = bt.live.topicListNotifies(bt.gen.row)
