@@ -1,6 +1,7 @@
 package raftmeta
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -64,6 +65,10 @@ type Config struct {
 	// HeartbeatTimeout is how long a follower waits for the leader, and a rejected candidate before
 	// it retries. Default 800 ms; Lease 500 ms (hashicorp/raft's leader lease).
 	HeartbeatTimeout, Lease time.Duration
+	// RetryTimeout is optional, and makes a long HeartbeatTimeout apply only to a silent leader, which is
+	// then replaced without a random delay of that length. RetryTimeout paces heartbeats, the first
+	// election and repeated pre-votes instead, and Lease defaults to HeartbeatTimeout.
+	RetryTimeout time.Duration
 	// ElectionTimeout is how long a candidate that has not been rejected waits for votes. Default 30 s.
 	ElectionTimeout time.Duration
 	// ResendAfter is how long forwarded commands wait for a result before a resend. Default 1 s.
@@ -92,6 +97,9 @@ func (c Config) withDefaults() Config {
 		}
 	}
 	def(&c.HeartbeatTimeout, 800*time.Millisecond)
+	if c.RetryTimeout > 0 { // a leader that stepped down sooner would cause the election that its followers avoid
+		def(&c.Lease, c.HeartbeatTimeout)
+	}
 	def(&c.Lease, c.HeartbeatTimeout*5/8)
 	def(&c.ElectionTimeout, 30*time.Second)
 	def(&c.ResendAfter, time.Second)
@@ -130,6 +138,12 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
+// retryTimeout returns the timeout that paces heartbeats and the retries of an election.
+func (c Config) retryTimeout() time.Duration { return cmp.Or(c.RetryTimeout, c.HeartbeatTimeout) }
+
+// addedSilence returns how much longer a follower waits for a silent leader than retryTimeout implies.
+func (c Config) addedSilence() time.Duration { return c.HeartbeatTimeout - c.retryTimeout() }
+
 func (c Config) validate() error {
 	var errs []error
 	bad := func(cond bool, format string, args ...any) {
@@ -143,6 +157,7 @@ func (c Config) validate() error {
 	bad(c.Peers == nil, "Peers is missing")
 	bad(c.HeartbeatTimeout < 5*time.Millisecond, "HeartbeatTimeout %v is below 5 ms", c.HeartbeatTimeout)
 	bad(c.Lease > c.HeartbeatTimeout, "Lease %v is above HeartbeatTimeout %v", c.Lease, c.HeartbeatTimeout)
+	bad(c.RetryTimeout < 0 || c.RetryTimeout > c.HeartbeatTimeout, "RetryTimeout %v is not between 0 and HeartbeatTimeout %v", c.RetryTimeout, c.HeartbeatTimeout)
 	bad(c.TickEvery > 10*time.Second, "TickEvery %v is above 10 s", c.TickEvery)
 	bad(c.SnapshotBytes < 0 || c.TrailingBytes < 0 || c.SegmentBytes < 0, "a size is negative")
 	for i, s := range c.Bootstrap {

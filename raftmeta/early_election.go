@@ -110,6 +110,11 @@ func (n *Node) handlePromise(_ context.Context, from id.DirectoryID, p []byte) (
 // quorum has promised not to, since a split vote or a candidate with a stale log would cost
 // seconds. The call does not block, and has no effect if another node leads.
 func (n *Node) LeaderIsDead(dead id.DirectoryID) {
+	n.startEarlyElection(dead, "the Raft leader refuses connections")
+}
+
+// startEarlyElection replaces a node that is known to lead no longer. reason is for the log.
+func (n *Node) startEarlyElection(dead id.DirectoryID, reason string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if !n.started || n.ended || n.electing {
@@ -117,16 +122,16 @@ func (n *Node) LeaderIsDead(dead id.DirectoryID) {
 	}
 	n.electing = true
 	n.wg.Go(func() {
-		n.runEarlyElection(dead)
+		n.runEarlyElection(dead, reason)
 		n.mu.Lock()
 		n.electing = false
 		n.mu.Unlock()
 	})
 }
 
-// runEarlyElection requests promises until an election starts or earlyElectionTimeout passes.
-func (n *Node) runEarlyElection(dead id.DirectoryID) {
-	ctx, cancel := context.WithTimeout(n.ctx, earlyElectionTimeout)
+// runEarlyElection requests promises until an election starts, or Raft's timers are due.
+func (n *Node) runEarlyElection(dead id.DirectoryID, reason string) {
+	ctx, cancel := context.WithTimeout(n.ctx, earlyElectionTimeout+n.cfg.addedSilence())
 	defer cancel()
 	f := n.raftStatus()
 	c := candidacy{term: f.term, dead: dead}
@@ -145,7 +150,7 @@ func (n *Node) runEarlyElection(dead id.DirectoryID) {
 		c.lastTerm, c.lastIndex = f.lastTerm, f.lastIndex
 		if time.Since(fired) >= promiseTTL && n.collectPromises(ctx, c) {
 			if n.inst.Load().transport.TimeoutNowIf(func() bool { return n.raftStatus().lacksLeader(c) }) {
-				n.cfg.Logger.Info("starting an early election: the Raft leader refuses connections", "dead", dead, "term", c.term)
+				n.cfg.Logger.Info("starting an early election: "+reason, "dead", dead, "term", c.term)
 				fired = time.Now()
 			}
 		}

@@ -52,7 +52,7 @@ func (n *Node) handleProgress(context.Context, id.DirectoryID, []byte) ([]byte, 
 	}
 	r := n.inst.Load().r
 	// The transport responds to heartbeats, but only Raft's main loop records them.
-	mainLoopBusy := time.Since(r.LastContact()) > n.cfg.HeartbeatTimeout
+	mainLoopBusy := time.Since(r.LastContact()) > n.cfg.retryTimeout()
 	return json.Marshal(followerProgress{LastIndex: r.LastIndex(), Applied: uint64(n.View().Index()), Received: n.network.Received(), Blocked: mainLoopBusy || n.stores.Full()})
 }
 
@@ -186,7 +186,7 @@ func (n *Node) stepDown(term, commit uint64, replaceable func() bool) {
 	defer n.steppedDown.Store(false)
 	n.cfg.Logger.Error("stepping down as Raft leader: the voters receive its heartbeats but not its entries; check this node's network for packet loss or an MTU mismatch",
 		"term", term, "commit_index", commit)
-	ctx, cancel := context.WithTimeout(n.ctx, stepDownTimeouts*n.cfg.HeartbeatTimeout)
+	ctx, cancel := context.WithTimeout(n.ctx, stepDownTimeouts*n.cfg.retryTimeout()+n.cfg.addedSilence())
 	defer cancel()
 	for clock.Sleep(ctx, progressInterval) {
 		if !replaceable() {

@@ -180,6 +180,10 @@ type Failover struct {
 	WaitForLease     bool          // cluster.failover.wait.for.lease
 	NoDemotion       bool          // slow.broker.demotion.enable=false
 	MaxProbation     time.Duration // slow.broker.probation.max.ms
+
+	// RetryTimeout is 0 unless HeartbeatTimeout is derived from SessionTimeout. HeartbeatTimeout then only
+	// says when a silent controller is replaced, and this shorter timeout paces elections otherwise.
+	RetryTimeout time.Duration
 }
 
 // Voter is one member of the first Raft configuration.

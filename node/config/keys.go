@@ -261,7 +261,7 @@ var fileOnlySpecs = []spec{
 	// Replication and failover.
 	{name: "replica.lag.time.max.ms", kind: kMillis, def: "10000", min: 100, max: maxInt64, added: true, clamp: true, help: "A follower that has not caught up with the leader's log end for this long is removed from the ISR."},
 	{name: "strict.min.isr.enable", kind: kBool, def: "true", help: "Hold the high watermark while the ISR is smaller than min.insync.replicas (KIP-966). Set to false to let consumers read acks=1 records in that state, as Kafka 1.1 and 2.8 do; partitions then keep no eligible leader replicas."},
-	{name: "cluster.heartbeat.timeout.ms", kind: kMillis, def: "800", min: 100, max: 60_000, help: "Time without a heartbeat from the Raft leader after which a voter starts an election. Use the same value on all nodes."},
+	{name: heartbeatTimeoutKey, kind: kMillis, def: "800", min: 100, max: 60_000, help: "Time without a heartbeat from the Raft leader after which a voter starts an election. The default grows with broker.session.timeout.ms: it is 80% of that timeout, minus 800. Use the same value on all nodes."},
 	{name: "cluster.election.timeout.ms", kind: kMillis, def: "30000", min: 1000, max: 600_000, help: "Maximum time a Raft candidate waits for votes to be written to disk. A rejected candidate retries sooner."},
 	{name: "broker.session.timeout.ms", kind: kMillis, def: "2000", min: 2000, max: 600_000, added: true, clamp: true, help: "Time without a broker heartbeat after which the controller fences the broker."},
 	{name: "disk.stall.timeout.ms", kind: kMillis, def: "7000", min: 1000, max: 3_600_000, help: "Time a disk operation may be pending before its log directory goes offline. For the first directory, the node lets the other nodes take over."},

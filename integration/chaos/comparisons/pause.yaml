@@ -1,4 +1,4 @@
-# A host of an adopted cluster pauses for 3 s. The old producer uses acks=1, so it may lose records.
+# A host of a migrated cluster pauses for 3 s. The old producer uses acks=1, so it may lose records.
 config: {adopted: 1.1.1}
 topics:
   - {name: orders, partitions: 6}

@@ -1,12 +1,14 @@
 package transport
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
 )
 
@@ -38,7 +40,7 @@ func (t *Transport) mayCampaign() error {
 // own.
 func (t *Transport) startTimersWhenPermitted() {
 	e := t.election
-	for t.sleep(e.short + rand.N(e.short)) {
+	for t.sleep(randomized(cmp.Or(t.opts.RetryTimeout, e.short))) {
 		if t.opts.Permissions().MayCampaign() {
 			e.mu.Lock()
 			if !e.running {
@@ -47,6 +49,25 @@ func (t *Transport) startTimersWhenPermitted() {
 			}
 			e.mu.Unlock()
 			return
+		}
+	}
+}
+
+// randomized returns one to two times timeout, as Raft's own timers wait.
+func randomized(timeout time.Duration) time.Duration { return timeout + rand.N(timeout) }
+
+// keepPace separates two intervals from a long heartbeat timeout. By itself, Raft sends heartbeats after up
+// to a fifth of the timeout, which a follower with a shorter one takes for a failure. And it notices a silent
+// leader only after up to three timeouts.
+func (t *Transport) keepPace() {
+	for t.sleep(clock.UntilBeat(t.opts.Clock, t.opts.HeartbeatInterval)) {
+		switch state := t.raft.State(); {
+		case state == raft.Leader:
+			t.election.wake()
+		case state == raft.Follower && time.Since(t.raft.LastContact()) >= t.opts.HeartbeatTimeout:
+			if t.sleep(rand.N(t.opts.RetryTimeout/2 + 1)) { // so that the followers seldom split the vote
+				t.election.wake()
+			}
 		}
 	}
 }
@@ -173,27 +194,62 @@ func (e *electionTimer) extendLocked(extend bool) {
 		return
 	}
 	k.HeartbeatTimeout, k.ElectionTimeout = e.short, timeout
-	if candidate { // Raft restarts a running election timer only when the heartbeat timeout decreases
-		raised := k
-		raised.HeartbeatTimeout++
-		raised.ElectionTimeout++
-		_ = e.r.ReloadConfig(raised)
+	if candidate { // restart its running election timer
+		e.reloadAndNotifyLocked(k)
+		return
 	}
 	_ = e.r.ReloadConfig(k)
 }
 
-// RequestPreVote implements raft.WithPreVote.
+// wake makes a leader send heartbeats now, and a follower check whether its heartbeat timeout has passed.
+func (e *electionTimer) wake() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.reloadAndNotifyLocked(e.r.ReloadableConfig())
+}
+
+// reloadAndNotifyLocked sets a valid configuration. Raft notifies its main loop only when the heartbeat
+// timeout decreases, so that is raised first.
+func (e *electionTimer) reloadAndNotifyLocked(k raft.ReloadableConfig) {
+	raised := k
+	raised.HeartbeatTimeout++
+	raised.ElectionTimeout++
+	_ = e.r.ReloadConfig(raised)
+	_ = e.r.ReloadConfig(k)
+}
+
+// awaitsPreVotes reports whether Raft still counts the responses to q.
+func (e *electionTimer) awaitsPreVotes(q *raft.RequestPreVoteRequest) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.round == q && e.campaigning(q.Term-1)
+}
+
+// RequestPreVote implements raft.WithPreVote. With a RetryTimeout it repeats a request that was not granted,
+// because Raft would begin its next round only after the long heartbeat timeout.
 func (t *Transport) RequestPreVote(to raft.ServerID, a raft.ServerAddress, q *raft.RequestPreVoteRequest, r *raft.RequestPreVoteResponse) error {
 	timer := t.election
 	timer.preVoteRequested(q)
-	if err := t.mayCampaign(); err != nil {
-		return err
+	for {
+		*r = raft.RequestPreVoteResponse{}
+		err := t.mayCampaign()
+		if err == nil {
+			err = t.NetworkTransport.RequestPreVote(to, a, q, r)
+		}
+		switch {
+		case err == nil && r.Granted:
+			timer.preVoteGranted(q, to)
+			return nil
+		case t.opts.RetryTimeout == 0: // Raft's own next round is soon enough
+			return err
+		case r.Term > q.Term: // Raft must adopt that term
+			return err
+		}
+		isRunning := t.sleep(randomized(t.opts.RetryTimeout))
+		if !isRunning || !timer.awaitsPreVotes(q) {
+			return err
+		}
 	}
-	err := t.NetworkTransport.RequestPreVote(to, a, q, r)
-	if err == nil && r.Granted {
-		timer.preVoteGranted(q, to)
-	}
-	return err
 }
 
 // RequestVote implements raft.Transport. It repeats the request while the election lasts, because

@@ -1,0 +1,144 @@
+package failover
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
+	"github.com/barnabas-mq/barnabas/integration/internal/virtual"
+	"github.com/barnabas-mq/barnabas/internal/request"
+)
+
+// startWithSession returns a settled cluster whose heartbeat timeout follows from its session timeout.
+func startWithSession(t *testing.T, session time.Duration) *harness.Cluster {
+	c := harness.Start(t, harness.Options{Nodes: 3, Properties: map[string]string{"broker.session.timeout.ms": fmt.Sprint(session.Milliseconds())}})
+	c.Node(1).AwaitVoters(3)
+	time.Sleep(5 * time.Second)
+	return c
+}
+
+// controllerOf returns the controller and its Raft term, as soon as a node names one.
+func controllerOf(t *testing.T, c *harness.Cluster, asked *harness.Node) (controller *harness.Node, term int32) {
+	t.Helper()
+	conn, query := fixture.DialRaw(t, asked.Kafka), request.Quorum()
+	for ; ; time.Sleep(50 * time.Millisecond) { // until the connection's deadline
+		response := query.ResponseKind().(*kmsg.DescribeQuorumResponse)
+		if err := conn.RoundTrip(query, response); err != nil {
+			t.Fatal(err)
+		}
+		if len(response.Topics) > 0 && response.Topics[0].Partitions[0].LeaderID > 0 {
+			p := response.Topics[0].Partitions[0]
+			return c.Node(int(p.LeaderID)), p.LeaderEpoch
+		}
+	}
+}
+
+func after(c *harness.Cluster, n *harness.Node) *harness.Node { return c.Node(n.ID%3 + 1) }
+
+// wantElection checks that a node logs the start of a controller's term within limit of the end of fault.
+func wantElection(t *testing.T, c *harness.Cluster, limit time.Duration, fault func()) {
+	t.Helper()
+	elections := func() (n int) {
+		for _, node := range c.Nodes {
+			n += node.Logged("election won")
+		}
+		return n
+	}
+	before := elections()
+	fault()
+	for began := time.Now(); elections() == before; time.Sleep(100 * time.Millisecond) {
+		if time.Since(began) > limit {
+			t.Fatalf("no controller was elected within %v", limit)
+		}
+	}
+}
+
+// Each move of the controller restarts the sessions of all group members.
+func TestControllerRidesThroughStalls(t *testing.T) {
+	for session, stall := range map[time.Duration]time.Duration{6 * time.Second: 3500 * time.Millisecond, 18 * time.Second: 13 * time.Second} {
+		t.Run(session.String(), func(t *testing.T) {
+			virtual.Run(t, func(t *testing.T) {
+				c := startWithSession(t, session)
+				_, term := controllerOf(t, c, c.Node(1))
+				for i := range 9 {
+					c.Nodes[i%3].Pause()
+					time.Sleep(stall)
+					c.Nodes[i%3].Resume()
+					time.Sleep(2070 * time.Millisecond) // no multiple of the heartbeat interval
+				}
+				if _, now := controllerOf(t, c, c.Node(1)); now != term {
+					t.Errorf("the term rose from %d to %d", term, now)
+				}
+			})
+		})
+	}
+}
+
+func TestLongSessionTimeoutDelaysOnlyTheElectionAfterASilence(t *testing.T) {
+	const session = 18 * time.Second
+	for name, test := range map[string]func(t *testing.T, c *harness.Cluster, controller *harness.Node){
+		"silent controller": func(t *testing.T, c *harness.Cluster, controller *harness.Node) {
+			defer controller.Resume()
+			wantElection(t, c, session-time.Second, controller.Pause)
+		},
+		"killed controller": func(t *testing.T, c *harness.Cluster, controller *harness.Node) {
+			wantElection(t, c, time.Second, controller.Kill)
+		},
+		"quorum returns": func(t *testing.T, c *harness.Cluster, controller *harness.Node) {
+			followers := []*harness.Node{after(c, controller), after(c, after(c, controller))}
+			wantElection(t, c, 3*time.Second, func() {
+				followers[0].Pause()
+				followers[1].Pause()
+				time.Sleep(session) // the controller steps down
+				followers[0].Resume()
+				followers[1].Resume()
+			})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			virtual.Run(t, func(t *testing.T) {
+				c := startWithSession(t, session)
+				controller, _ := controllerOf(t, c, c.Node(1))
+				test(t, c, controller)
+			})
+		})
+	}
+}
+
+// The node with the longer log starts first, so its first request for a pre-vote finds nobody.
+func TestLongSessionTimeoutDoesNotDelayAStart(t *testing.T) {
+	virtual.Run(t, func(t *testing.T) {
+		c := startWithSession(t, time.Minute)
+		controller, _ := controllerOf(t, c, c.Node(1))
+		behind := after(c, controller)
+		behind.Kill()
+		time.Sleep(10 * time.Second) // the others commit that it was fenced
+		controller.Kill()
+		after(c, behind).Kill()
+		controller.Start()
+		time.Sleep(3 * time.Second)
+		wantElection(t, c, 3*time.Second, behind.Start)
+	})
+}
+
+// During a rolling upgrade, some nodes still expect a heartbeat within 800 ms.
+func TestControllerKeepsFollowersWithAShorterTimeout(t *testing.T) {
+	virtual.Run(t, func(t *testing.T) {
+		c := startWithSession(t, 18*time.Second)
+		controller, term := controllerOf(t, c, c.Node(1))
+		for follower := after(c, controller); follower != controller; follower = after(c, follower) {
+			follower.Stop()
+			follower.Configure(map[string]string{"cluster.heartbeat.timeout.ms": "800"})
+			follower.Start()
+			c.AwaitServing()
+		}
+		time.Sleep(time.Minute)
+		if _, now := controllerOf(t, c, controller); now != term {
+			t.Errorf("the term rose from %d to %d", term, now)
+		}
+	})
+}
