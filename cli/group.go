@@ -299,8 +299,12 @@ func (a *app) groupExplain() *cobra.Command {
 			if a.out.IsJSON() {
 				return a.out.JSON(got)
 			}
-			for _, r := range got.Rebalances {
-				a.out.Printf("%s  %sgeneration %d  %s: %s\n", r.Time.Local().Format(time.DateTime), strings.TrimPrefix(r.Kind+" ", " "), r.Generation, r.Cause, r.Why)
+			events := got.Events
+			if len(events) == 0 { // nodes up to version 0.7.0 send none
+				events = got.Rebalances
+			}
+			for _, r := range events {
+				a.out.Printf("%s  %s  %s: %s\n", r.Time.Local().Format(time.DateTime), generationLabel(r), r.Cause, r.Why)
 				a.out.Printf("    members %d -> %d, waited %s", r.Before, r.After, time.Duration(r.WaitedMs)*time.Millisecond)
 				if r.WaitedFor != "" {
 					a.out.Printf(", longest for %s", r.WaitedFor)
@@ -317,6 +321,9 @@ func (a *app) groupExplain() *cobra.Command {
 				for _, moved := range r.Moved {
 					a.out.Printf("    moved: %s\n", moved)
 				}
+				for _, note := range r.Notes {
+					a.out.Printf("    note: %s\n", note)
+				}
 			}
 			printAssignment(a.out, got.Assignment)
 			for _, warning := range got.Warnings {
@@ -329,6 +336,14 @@ func (a *app) groupExplain() *cobra.Command {
 		}}
 	admin.AddFlags(cmd, "admin addresses of nodes, host:port,...; uses the first that responds")
 	return cmd
+}
+
+// generationLabel says which generation an entry of a group's history began.
+func generationLabel(r display.Rebalance) string {
+	if r.Kind == display.KindMixed {
+		return "mixed group"
+	}
+	return strings.TrimSpace(fmt.Sprintf("%s generation %d", r.Kind, r.Generation))
 }
 
 func (a *app) groupDelete() *cobra.Command {

@@ -138,6 +138,18 @@ func TestGroupExplain(t *testing.T) {
 	}
 }
 
+func TestGroupExplainShowsTheEventsOfAMixedGroup(t *testing.T) {
+	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = w.Write([]byte(`{"rebalances":[{"generation":2,"cause":"join"},{"generation":7,"cause":"members","kind":"legacy"}],
+			"events":[{"cause":"join","why":"a joined","membersBefore":1,"membersAfter":2,"kind":"mixed","notes":["b is busy"]}]}`))
+	}))
+	defer srv.Close()
+	got := mustRun(t, "", "group", "explain", "g", "-a", strings.TrimPrefix(srv.URL, "http://"))
+	if !strings.HasSuffix(got, "  mixed group  join: a joined\n    members 1 -> 2, waited 0s\n    note: b is busy\n") || strings.Contains(got, "generation") {
+		t.Errorf("%q", got)
+	}
+}
+
 func TestMoveOfAGroup(t *testing.T) {
 	at := func(n int64) *int64 { return &n }
 	old := groupView{State: "Stable", Members: []memberView{{ID: "z", Kind: display.ZooKeeper}}, Offsets: []offsetView{

@@ -6,9 +6,9 @@ import (
 	"maps"
 	"net/http"
 	"slices"
-	"time"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/console/internal/history"
 	"github.com/barnabas-mq/barnabas/internal/display"
 )
 
@@ -20,12 +20,7 @@ func (c *Console) rebalances(w http.ResponseWriter, r *http.Request) {
 		reply(w, http.StatusNotFound, map[string]string{"error": "unknown group " + name})
 		return
 	}
-	out := display.RebalanceHistory{Group: name, Generation: row.Generation, Rebalances: []display.Rebalance{}}
-	for _, r := range row.Rebalances {
-		out.Rebalances = append(out.Rebalances, display.Rebalance{Time: time.UnixMilli(r.WallMs).UTC(), Generation: r.Generation,
-			Cause: r.Cause, Why: r.Text, Before: r.Before, After: r.After, Joined: r.Joined, Left: r.Left,
-			WaitedMs: r.WaitedMs, WaitedFor: r.WaitedFor, Kind: r.Kind, Holds: r.Holds, Moved: r.Moved})
-	}
+	out := display.RebalanceHistory{Group: name, Generation: row.Generation, Rebalances: history.Records(row), Events: history.Events(c.cfg.View(), row)}
 	if mode, reason := c.cfg.View().AssignedBy(name); mode != "" {
 		out.Assignment = &display.Assignment{Mode: mode, Reason: reason}
 	}

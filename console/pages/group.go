@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/console/internal/history"
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -48,12 +49,11 @@ type reads struct {
 	Partitions []int32
 }
 
-// rebalance explains one generation change.
+// rebalance explains one change of a group.
 type rebalance struct {
-	*state.Rebalance
+	display.Rebalance
 	Ago          string
-	At           time.Time
-	Why          string // Text, formatted for display
+	Why          string // formatted for display
 	WaitedFor    string
 	Joined, Left []string // those that Why does not name
 	Waited       time.Duration
@@ -274,15 +274,16 @@ func (b *groupBody) findReaders(all []position) {
 	}
 }
 
-// recentRebalances returns a group's recorded rebalances, newest first.
+// recentRebalances returns a group's recorded changes, newest first.
 func recentRebalances(v *visit, g *state.Group) (out []rebalance) {
+	events := history.Events(v.view, g)
 	longest := int64(1)
-	for _, r := range g.Rebalances {
+	for _, r := range events {
 		longest = max(longest, r.WaitedMs)
 	}
-	for _, r := range slices.Backward(g.Rebalances) {
-		out = append(out, rebalance{Rebalance: r, Ago: v.since(r.WallMs), At: time.UnixMilli(r.WallMs).UTC(), Why: sentence(brief(r.Text)),
-			WaitedFor: brief(r.WaitedFor), Joined: unnamed(r.Joined, r.Text), Left: unnamed(r.Left, r.Text), Waited: time.Duration(r.WaitedMs) * time.Millisecond, Share: int(100 * r.WaitedMs / longest)})
+	for _, r := range slices.Backward(events) {
+		out = append(out, rebalance{Rebalance: r, Ago: v.since(r.Time.UnixMilli()), Why: sentence(brief(r.Why)),
+			WaitedFor: brief(r.WaitedFor), Joined: unnamed(r.Joined, r.Why), Left: unnamed(r.Left, r.Why), Waited: time.Duration(r.WaitedMs) * time.Millisecond, Share: int(100 * r.WaitedMs / longest)})
 	}
 	return out
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/console/internal/history"
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/request"
@@ -48,9 +49,10 @@ func showGroups(v *visit) (string, any, error) {
 			r.Kind = display.Share
 		}
 		r.Mood, r.State = groupState(st)
-		if n := len(g.Rebalances); n > 0 {
-			last := g.Rebalances[n-1]
-			r.Rebalanced, r.Cause, r.rebalancedAt = v.since(last.WallMs), last.Cause, last.WallMs
+		if events := history.Events(v.view, g); len(events) > 0 {
+			last := events[len(events)-1]
+			r.rebalancedAt = last.Time.UnixMilli()
+			r.Rebalanced, r.Cause = v.since(r.rebalancedAt), last.Cause
 		}
 		rows = append(rows, r)
 		return true

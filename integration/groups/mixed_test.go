@@ -84,5 +84,7 @@ func TestRollingMoveThereAndBack(t *testing.T) {
 	if again := g.Duplicates(); again != "" {
 		t.Errorf("records were received again although nobody had crashed: %s", again)
 	}
-	t.Log(g.Explain())
+	history := g.Explain()
+	t.Log(history)
+	fixture.WantContains(t, history, "mixed group  join: ", "members 6 -> 7", "members 7 -> 6") // neither kind has seven
 }

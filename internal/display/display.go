@@ -112,11 +112,16 @@ func ZooKeeperHost(clientHost string) (host string, ok bool) {
 type RebalanceHistory struct {
 	Group      string      `json:"group"`
 	Generation int32       `json:"generation"`
-	Rebalances []Rebalance `json:"rebalances"` // oldest first
+	Rebalances []Rebalance `json:"rebalances"`       // oldest first; in a mixed group, each concerns one kind of member
+	Events     []Rebalance `json:"events,omitempty"` // the same history for the whole group, with one entry for each change
 	Assignment *Assignment `json:"assignment,omitempty"`
 	Stalls     []Stall     `json:"stalls,omitempty"`
 	Warnings   []string    `json:"warnings,omitempty"` // whole sentences about the group's present state
 }
+
+// KindMixed is the Kind of an event in a group with both kinds of member. Each kind counts its own generations,
+// so the event's Generation is 0.
+const KindMixed = "mixed"
 
 // Rebalance describes one rebalance and its cause.
 type Rebalance struct {
@@ -130,9 +135,10 @@ type Rebalance struct {
 	Left       []string  `json:"left,omitempty"`
 	WaitedMs   int64     `json:"waitedMs"`
 	WaitedFor  string    `json:"waitedFor,omitempty"`
-	Kind       string    `json:"kind,omitempty"`  // "legacy" for ZooKeeper-based consumers
+	Kind       string    `json:"kind,omitempty"`  // "legacy" for ZooKeeper-based consumers, or KindMixed
 	Holds      []string  `json:"holds,omitempty"` // requests delayed by this rebalance
 	Moved      []string  `json:"moved,omitempty"` // partitions that the coordinator reassigned
+	Notes      []string  `json:"notes,omitempty"` // what else happened in an event of a mixed group
 }
 
 // Count formats a number with a pluralized noun, such as "3 voters".
