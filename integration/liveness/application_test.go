@@ -270,6 +270,11 @@ func (a application) allowedPause(w window, onKafka time.Duration) time.Duration
 	if w.Event == freeze { // the frozen members may have had no partitions on Kafka
 		onKafka = max(onKafka, a.Delay+defaultSessionTimeout, rebalancesAfterExpiry*a.Delay)
 	}
+	// The first two topics of equal size cost a second rebalance, in which the members show their assignor.
+	sizesDiffer := len(slices.Compact(slices.Sorted(slices.Values(a.Partitions)))) == len(a.Partitions)
+	if sizesDiffer && (w.Event == createTopics || w.Event == growTopic) {
+		onKafka += a.Delay
+	}
 	return onKafka + extraPause
 }
 
