@@ -49,25 +49,25 @@ func TestLaterTopicsOfAFilterAreSpread(t *testing.T) {
 
 // A new release of an application reads a further topic, and replaces the members one at a time.
 func TestDeployThatAddsATopicEndsEven(t *testing.T) {
-	for _, size := range []int{3, 4, 6} {
-		for _, added := range []int{12, 24} {
-			for _, stopsFirst := range []bool{true, false} {
-				w := newViewGroup(t)
-				w.topic("a", 24)
-				w.topic("b", added)
-				w.join(size, "a:1", predict.Range)
-				for _, old := range w.members[:size] {
-					if !stopsFirst {
-						w.join(1, "a:1,b:1", predict.Range)
-					}
-					old.quit(false)
-					w.pass(3 * time.Second)
-					if stopsFirst {
-						w.join(1, "a:1,b:1", predict.Range)
-					}
-				}
-				w.wantShares(append(make([]int, size), slices.Repeat([]int{(24 + added) / size}, size)...)...)
+	const size = 4
+	for _, before := range []string{"a:1", "a:1,b:1", "b:1,c:1"} {
+		for _, stopsFirst := range []bool{true, false} {
+			w := newViewGroup(t)
+			for _, topic := range []string{"a", "b", "c"} {
+				w.topic(topic, 12)
 			}
+			w.join(size, before, predict.Range)
+			for _, old := range w.members[:size] {
+				if !stopsFirst {
+					w.join(1, "a:1,b:1,c:1", predict.Range)
+				}
+				old.quit(false)
+				w.pass(3 * time.Second)
+				if stopsFirst {
+					w.join(1, "a:1,b:1,c:1", predict.Range)
+				}
+			}
+			w.wantShares(0, 0, 0, 0, 9, 9, 9, 9)
 		}
 	}
 }

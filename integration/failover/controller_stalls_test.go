@@ -39,11 +39,12 @@ func controllerOf(t *testing.T, c *harness.Cluster, asked *harness.Node) (contro
 
 func after(c *harness.Cluster, n *harness.Node) *harness.Node { return c.Node(n.ID%3 + 1) }
 
-// wantElection checks that a node logs the start of a controller's term within limit of the end of fault.
-func wantElection(t *testing.T, c *harness.Cluster, limit time.Duration, fault func()) {
+// wantElection checks that one of candidates wins an election within limit of the end of fault, which must
+// restart none of them.
+func wantElection(t *testing.T, candidates []*harness.Node, limit time.Duration, fault func()) {
 	t.Helper()
 	elections := func() (n int) {
-		for _, node := range c.Nodes {
+		for _, node := range candidates {
 			n += node.Logged("election won")
 		}
 		return n
@@ -83,14 +84,14 @@ func TestLongSessionTimeoutDelaysOnlyTheElectionAfterASilence(t *testing.T) {
 	for name, test := range map[string]func(t *testing.T, c *harness.Cluster, controller *harness.Node){
 		"silent controller": func(t *testing.T, c *harness.Cluster, controller *harness.Node) {
 			defer controller.Resume()
-			wantElection(t, c, session-time.Second, controller.Pause)
+			wantElection(t, c.Nodes, session-time.Second, controller.Pause)
 		},
 		"killed controller": func(t *testing.T, c *harness.Cluster, controller *harness.Node) {
-			wantElection(t, c, time.Second, controller.Kill)
+			wantElection(t, c.Nodes, time.Second, controller.Kill)
 		},
 		"quorum returns": func(t *testing.T, c *harness.Cluster, controller *harness.Node) {
 			followers := []*harness.Node{after(c, controller), after(c, after(c, controller))}
-			wantElection(t, c, 3*time.Second, func() {
+			wantElection(t, c.Nodes, 3*time.Second, func() {
 				followers[0].Pause()
 				followers[1].Pause()
 				time.Sleep(session) // the controller steps down
@@ -109,10 +110,14 @@ func TestLongSessionTimeoutDelaysOnlyTheElectionAfterASilence(t *testing.T) {
 	}
 }
 
-// The node with the longer log starts first, so its first request for a pre-vote finds nobody.
+// In the second start, the node with the longer log comes first, so its first request for a pre-vote finds nobody.
 func TestLongSessionTimeoutDoesNotDelayAStart(t *testing.T) {
 	virtual.Run(t, func(t *testing.T) {
+		began := time.Now()
 		c := startWithSession(t, time.Minute)
+		if took := time.Since(began); took > 20*time.Second {
+			t.Errorf("the first start took %v", took)
+		}
 		controller, _ := controllerOf(t, c, c.Node(1))
 		behind := after(c, controller)
 		behind.Kill()
@@ -121,7 +126,7 @@ func TestLongSessionTimeoutDoesNotDelayAStart(t *testing.T) {
 		after(c, behind).Kill()
 		controller.Start()
 		time.Sleep(3 * time.Second)
-		wantElection(t, c, 3*time.Second, behind.Start)
+		wantElection(t, []*harness.Node{controller}, 3*time.Second, behind.Start)
 	})
 }
 

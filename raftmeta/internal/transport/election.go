@@ -65,11 +65,22 @@ func (t *Transport) keepPace() {
 		case state == raft.Leader:
 			t.election.wake()
 		case state == raft.Follower && time.Since(t.raft.LastContact()) >= t.opts.HeartbeatTimeout:
-			if t.sleep(rand.N(t.opts.RetryTimeout/2 + 1)) { // so that the followers seldom split the vote
+			if t.sleep(t.campaignDelay()) {
 				t.election.wake()
 			}
 		}
 	}
+}
+
+// campaignDelay lets the voters campaign in turn, because a split vote would cost another long timeout. They
+// notice a silent leader up to a heartbeat interval apart, so their turns are further apart than that.
+func (t *Transport) campaignDelay() (delay time.Duration) {
+	for _, s := range servers(t.raft) {
+		if s.Suffrage == raft.Voter && s.ID < t.opts.ID {
+			delay += t.opts.HeartbeatInterval * 3 / 2
+		}
+	}
+	return delay
 }
 
 // TimeoutNowIf starts an election if Raft's main loop becomes free soon, while cond holds. An order
