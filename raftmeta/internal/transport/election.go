@@ -216,7 +216,9 @@ func (e *electionTimer) extendLocked(extend bool) {
 func (e *electionTimer) wake() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.reloadAndNotifyLocked(e.r.ReloadableConfig())
+	if e.running { // a follower that has never had a leader would campaign, even with a timeout of Never
+		e.reloadAndNotifyLocked(e.r.ReloadableConfig())
+	}
 }
 
 // reloadAndNotifyLocked sets a valid configuration. Raft notifies its main loop only when the heartbeat
