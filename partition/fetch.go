@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/jmxexporter/activity"
 	"github.com/barnabas-mq/barnabas/internal/memory"
@@ -195,7 +196,8 @@ func failedResult(err error) FetchResult {
 // diverging epoch.
 //
 // A fetch whose only records are in object storage waits for them regardless of MaxWait, because
-// some clients take an empty response for the end of the log. After 8 s it gets ErrStorage.
+// some clients take an empty response for the end of the log. After 8 s it gets ErrStorage. A fetch
+// without records can also outlast MaxWait while the broker awaits a controller.
 //
 // Item errors: ErrUnknownTopicOrPartition, ErrUnknownTopicID, ErrNotLeader, ErrOffsetOutOfRange
 // (outside the log; between high watermark and log end the result is empty), ErrFencedLeaderEpoch,
@@ -238,6 +240,15 @@ func (m *Manager) Fetch(ctx context.Context, req *FetchRequest) []FetchResult {
 			}
 			if read.err != nil {
 				return failedResults(req, read.err)
+			}
+			if read.bytes == 0 && m.awaitsController(req, out) {
+				counted = nil
+				req.Memory.Drop()
+				req.Waited += controllerPoll
+				if !clock.Sleep(ctx, controllerPoll) {
+					return failedResults(req, context.Cause(ctx))
+				}
+				continue
 			}
 			if read.atOnce || done {
 				req.cold.finish(out, stalled)

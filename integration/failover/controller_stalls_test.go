@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
@@ -146,4 +147,50 @@ func TestControllerKeepsFollowersWithAShorterTimeout(t *testing.T) {
 			t.Errorf("the term rose from %d to %d", term, now)
 		}
 	})
+}
+
+// A consumer that is told to find another leader may ask the silent host, and hang there.
+func TestFetchesWaitForTheNextController(t *testing.T) {
+	for name, tc := range map[string]struct {
+		silent int
+		want   error
+	}{"a successor is elected": {1, nil}, "the quorum is lost": {2, kerr.NotLeaderForPartition}} {
+		t.Run(name, func(t *testing.T) {
+			virtual.Run(t, func(t *testing.T) {
+				const session = 6 * time.Second
+				c := startWithSession(t, session)
+				harness.CreateTopic(t, c.Brokers(), "t", 3, 3, nil)
+				harness.AwaitInSync(t, c.Brokers(), "t")
+				controller, _ := controllerOf(t, c, c.Node(1))
+				leader := after(c, controller)
+				fetch := kmsg.NewPtrFetchRequest()
+				fetch.Version, fetch.MaxWaitMillis, fetch.MinBytes = 3, 100, 1
+				fetch.Topics = []kmsg.FetchRequestTopic{{Topic: "t"}}
+				for partition, broker := range harness.Leaders(t, c.Brokers(), "t") {
+					if int(broker) == leader.ID {
+						fetch.Topics[0].Partitions = []kmsg.FetchRequestTopicPartition{{Partition: partition, PartitionMaxBytes: 1024}}
+					}
+				}
+				conn := fixture.DialRaw(t, leader.Kafka)
+				for _, n := range []*harness.Node{controller, after(c, leader)}[:tc.silent] {
+					n.Pause()
+					defer n.Resume()
+				}
+				var got error
+				for began := time.Now(); got == nil && time.Since(began) < session; {
+					response := fetch.ResponseKind().(*kmsg.FetchResponse)
+					if err := conn.RoundTrip(fetch, response); err != nil {
+						t.Fatal(err)
+					}
+					got = kerr.ErrorForCode(response.Topics[0].Partitions[0].ErrorCode)
+					if took := time.Since(began); took > session+time.Second {
+						t.Errorf("a fetch returned %v after the hosts fell silent", took)
+					}
+				}
+				if got != tc.want {
+					t.Errorf("got %v, want %v", got, tc.want)
+				}
+			})
+		})
+	}
 }

@@ -10,4 +10,4 @@ apps:
   - {name: old-producer, command: ./client old-producer, produces: events, allow: [lost]}
   - {name: new-producer, command: ./client new-producer, produces: events}
 events:
-  - {at: 1s, kind: freeze, target: controller, lasts: 20s}
+  - {at: 1s, kind: freeze, target: controller, lasts: 25s}
