@@ -53,26 +53,58 @@ func LastMessage(set []byte) (last id.Offset) {
 	return last
 }
 
+// strictness selects how much of a message or of compressed data must be well-formed.
+type strictness bool
+
+const (
+	// asProduced is for what a client sends.
+	asProduced strictness = true
+	// asStored accepts whatever Kafka's own reader does, which includes the faults that its older
+	// releases have written or let through. It relies on the checksum of the outer message or batch.
+	asStored strictness = false
+)
+
 // nextMessage splits the first message off a set and verifies it.
-func nextMessage(set []byte) (m message, rest []byte, err error) {
+func nextMessage(set []byte, how strictness) (m message, rest []byte, err error) {
+	p, rest, err := splitMessage(set)
+	if err == nil {
+		err = checkMessageCRC(p)
+	}
+	if err == nil {
+		m, err = decodeMessage(p, how)
+	}
+	return m, rest, err
+}
+
+// splitMessage returns the bytes of the first message, which has at least a whole header.
+func splitMessage(set []byte) (p, rest []byte, err error) {
 	size, magic, err := Peek(set)
 	if err != nil {
-		return m, nil, err
+		return nil, nil, err
 	}
 	if magic < 0 || magic > 1 {
-		return m, nil, fmt.Errorf("%w: magic %d where magic 0 or 1 was expected", ErrUnsupportedFormat, magic)
+		return nil, nil, fmt.Errorf("%w: magic %d where magic 0 or 1 was expected", ErrUnsupportedFormat, magic)
 	}
 	if size > int64(len(set)) {
-		return m, nil, corruptf("message of %d bytes is truncated after %d", size, len(set))
+		return nil, nil, corruptf("message of %d bytes is truncated after %d", size, len(set))
 	}
 	if size < int64(msgOverhead(magic)) {
-		return m, nil, corruptf("message of %d bytes is shorter than its header", size)
+		return nil, nil, corruptf("message of %d bytes is shorter than its header", size)
 	}
-	p := set[:size:size]
+	return set[:size:size], set[size:], nil
+}
+
+func checkMessageCRC(p []byte) error {
 	if got, want := crc32.ChecksumIEEE(p[atMsgMagic:]), binary.BigEndian.Uint32(p[atMsgCRC:]); got != want {
-		return m, nil, corruptf("message: crc %08x, stored %08x", got, want)
+		return corruptf("message: crc %08x, stored %08x", got, want)
 	}
-	m = message{offset: int64(binary.BigEndian.Uint64(p)), magic: magic, codec: Codec(p[atMsgAttrs] & attrCodec), timestamp: NoTimestamp}
+	return nil
+}
+
+// decodeMessage decodes a result of splitMessage.
+func decodeMessage(p []byte, how strictness) (message, error) {
+	magic := int8(p[atMsgMagic])
+	m := message{offset: int64(binary.BigEndian.Uint64(p)), magic: magic, codec: Codec(p[atMsgAttrs] & attrCodec), timestamp: NoTimestamp}
 	body := p[atMsgTimestamp:]
 	if magic == 1 {
 		m.timestamp = int64(binary.BigEndian.Uint64(body))
@@ -82,23 +114,24 @@ func nextMessage(set []byte) (m message, rest []byte, err error) {
 		}
 	}
 	var ok bool
-	if m.key, body, ok = takeBytes32(body); ok {
-		m.value, body, ok = takeBytes32(body)
+	m.key, body, ok = takeBytes32(body, how)
+	if ok {
+		m.value, body, ok = takeBytes32(body, how)
 	}
-	if !ok || len(body) != 0 {
-		return m, nil, corruptf("key and value lengths do not match the message size of %d bytes", size)
+	if !ok || how == asProduced && len(body) != 0 {
+		return m, corruptf("key and value lengths do not match the message size of %d bytes", len(p))
 	}
-	return m, set[size:], nil
+	return m, nil
 }
 
-// takeBytes32 reads an int32 length, -1 for null, and the bytes.
-func takeBytes32(p []byte) (out, rest []byte, ok bool) {
+// takeBytes32 reads an int32 length and the bytes. Null has the length -1, or any negative one if it is stored.
+func takeBytes32(p []byte, how strictness) (out, rest []byte, ok bool) {
 	if len(p) < 4 {
 		return nil, nil, false
 	}
 	n := int64(int32(binary.BigEndian.Uint32(p)))
 	p = p[4:]
-	if n == -1 {
+	if n == -1 || n < 0 && how == asStored {
 		return nil, p, true
 	}
 	if n < 0 || n > int64(len(p)) {
@@ -167,7 +200,7 @@ func (c *Codecs) MessageSet(set []byte, fn func(*Record) error) error {
 // walkSet is MessageSet with the outer message beside each record.
 func (c *Codecs) walkSet(set []byte, fn func(outer *message, rec *Record) error) error {
 	for len(set) > 0 {
-		m, rest, err := nextMessage(set)
+		m, rest, err := nextMessage(set, asProduced)
 		if err != nil {
 			return err
 		}
@@ -207,7 +240,7 @@ func (c *Codecs) walkWrapper(outer *message, fn func(*message, *Record) error) e
 		return invalidf("compressed message contains no messages")
 	}
 	for len(inner) > 0 {
-		m, rest, err := nextMessage(inner)
+		m, rest, err := nextMessage(inner, asProduced)
 		if err != nil {
 			return err
 		}

@@ -130,7 +130,7 @@ func (c *Codecs) prepareRecords(b Batch, r ProduceRules) (Batch, error) {
 	if compressed && !recompress && !r.Deep && !r.NeedKeys && r.MaxRecordBytes == 0 {
 		return b, nil
 	}
-	records, err := c.Records(b)
+	records, err := c.records(b, asProduced)
 	if err != nil {
 		return nil, err
 	}

@@ -267,7 +267,7 @@ func TestLogAppendTime(t *testing.T) {
 		}
 		down, err := c.DownConvert(nil, p.Batches, DownRules{Magic: 1, MaxBytes: 1000})
 		must(t, err)
-		if m, _, err := nextMessage(down.Set); err != nil || m.tsType != LogAppendTime || m.timestamp != testNow {
+		if m, _, err := nextMessage(down.Set, asProduced); err != nil || m.tsType != LogAppendTime || m.timestamp != testNow {
 			t.Fatal(m, err)
 		}
 	}

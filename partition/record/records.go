@@ -66,11 +66,18 @@ type Records struct {
 
 // Records unpacks a batch, which must have passed Check. The iterator, and each Record, live until the next use of c.
 // Errors: ErrCorrupt, ErrTooLarge (unpacked size over the cap), ErrUnsupportedCompression.
-func (c *Codecs) Records(b Batch) (Records, error) {
+func (c *Codecs) Records(b Batch) (Records, error) { return c.records(b, asStored) }
+
+func (c *Codecs) records(b Batch, how strictness) (Records, error) {
 	body := []byte(b[HeaderSize:])
 	if codec := b.Codec(); codec != None {
 		var err error
-		if body, err = c.decompress(codec, 2, body); err != nil {
+		if how == asStored {
+			body, err = c.decompressStored(codec, 2, body)
+		} else {
+			body, err = c.decompress(codec, 2, body)
+		}
+		if err != nil {
 			return Records{}, fmt.Errorf("batch at offset %d: %w", b.BaseOffset(), err)
 		}
 	}

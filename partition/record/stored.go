@@ -1,6 +1,7 @@
 package record
 
 import (
+	"encoding/binary"
 	"math"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -8,10 +9,10 @@ import (
 
 // UpConvert appends one magic 2 batch to dst for each message of a stored or fetched set of magic 0 or 1. A compressed wrapper counts
 // as one message. Offsets, gaps, timestamps and codecs are preserved. A batch depends only on its message and on epoch, so replicas
-// that convert independently get identical batches. Errors: as MessageSet.
+// that convert independently get identical batches. Unlike MessageSet, it accepts whatever Kafka reads from its own log. Errors: as MessageSet.
 func (c *Codecs) UpConvert(dst, set []byte, epoch id.LeaderEpoch) ([]byte, error) {
 	for len(set) > 0 {
-		m, rest, err := nextMessage(set)
+		m, rest, err := nextMessage(set, asStored)
 		if err != nil {
 			return nil, err
 		}
@@ -31,13 +32,54 @@ func (c *Codecs) UpConvert(dst, set []byte, epoch id.LeaderEpoch) ([]byte, error
 	return dst, nil
 }
 
-// innerRecords returns the records of a wrapper. They are valid until c decompresses again.
+// innerRecords returns the records of a stored wrapper whose checksum has been verified. They are valid
+// until c decompresses again. As in Kafka's log:
+//   - An inner message may have another magic than its wrapper, whose magic decides how offsets
+//     are read. The cleaner of Kafka 0.10.0 wrote such wrappers (KAFKA-4298).
+//   - Inner checksums are not verified. Kafka before 0.10 stored them unchecked.
+//   - An incomplete message at the end is ignored.
 func (c *Codecs) innerRecords(wrapper message) (records []Record, err error) {
-	err = c.walkWrapper(&wrapper, func(_ *message, rec *Record) error {
-		records = append(records, *rec)
-		return nil
-	})
-	return records, err
+	if wrapper.value == nil {
+		return nil, invalidf("compressed message has a null value")
+	}
+	inner, err := c.decompressStored(wrapper.codec, wrapper.magic, wrapper.value)
+	if err != nil {
+		return nil, err
+	}
+	for !isIncomplete(inner) {
+		var p []byte
+		p, inner, err = splitMessage(inner)
+		if err != nil {
+			return nil, err
+		}
+		m, err := decodeMessage(p, asStored)
+		if err != nil {
+			return nil, err
+		}
+		if m.codec != None {
+			return nil, invalidf("%v inside a compressed message", m.codec)
+		}
+		if wrapper.tsType == LogAppendTime {
+			m.timestamp = wrapper.timestamp
+		}
+		records = append(records, Record{Offset: id.Offset(m.offset), Timestamp: m.timestamp, Key: m.key, Value: m.value})
+	}
+	if len(records) == 0 {
+		return nil, invalidf("compressed message contains no messages")
+	}
+	// In magic 1 the wrapper has the last record's absolute offset, unless librdkafka has left it at 0.
+	if wrapper.magic == 1 && wrapper.offset != 0 {
+		shift := id.Offset(wrapper.offset) - records[len(records)-1].Offset
+		for i := range records {
+			records[i].Offset += shift
+		}
+	}
+	return records, nil
+}
+
+// isIncomplete reports whether a set ends before its first message does.
+func isIncomplete(set []byte) bool {
+	return len(set) < PrefixSize || int(int32(binary.BigEndian.Uint32(set[atLength:]))) > len(set)-PrefixSize
 }
 
 // Recompress returns a copy of b with another codec. Everything else is preserved. Errors: as Records.
