@@ -32,6 +32,34 @@ func (s *segment) storedSize() int64 {
 	return s.size
 }
 
+// GrowthOf returns by how many bytes a new replica of l is larger than l.Size, because it stores the
+// mapped segments in format v2. The result is negative if they are smaller in that format.
+func GrowthOf(l *Log) (bytes int64) {
+	for _, s := range l.view.Load().sealed {
+		bytes += s.size - s.storedSize()
+	}
+	return bytes
+}
+
+// CheckMapped verifies about maxBytes of a mapped segment from an offset on, by the checksums of its
+// stored messages. It converts nothing. It returns the offset at which to continue, and the bytes read.
+// next is from if the segment is not mapped, or something in it looks wrong. Read must then decide.
+func CheckMapped(l *Log, from id.Offset, maxBytes int) (next id.Offset, read int, err error) {
+	l.replacing.RLock()
+	defer l.replacing.RUnlock()
+	v := l.view.Load()
+	r := l.reader(v, v.find(from))
+	f, mapped := r.log.(*upconvert.File)
+	if !mapped {
+		return from, 0, nil
+	}
+	next, read, err = f.Check(from, int64(r.floor(int64(from-r.base)).position), maxBytes, r.holes)
+	if l.view.Load().gen != v.gen || v.closed { // the file may have been closed
+		return from, 0, nil
+	}
+	return next, read, err
+}
+
 func isMapped(f vfs.File) bool {
 	_, mapped := f.(*upconvert.File)
 	return mapped

@@ -139,6 +139,15 @@ var mappedScenarios = map[string]func(m *mappedLog){
 		m.expectMaps(20)
 		m.expect(l, 20, 30)
 	},
+	"scrubbing": func(m *mappedLog) {
+		l, _ := m.openCorrupt()
+		for from, want := range map[id.Offset]id.Offset{0: 10, 10: 10, 25: 30, 30: 30} {
+			next, _, err := CheckMapped(l, from, 1<<20)
+			if next != want || err != nil {
+				m.Errorf("verified from %d to %d, want %d: %v", from, next, want, err)
+			}
+		}
+	},
 	"compaction": func(m *mappedLog) {
 		l := m.open(m.fs, mappedDir)
 		must(m.T, m.compact(l))

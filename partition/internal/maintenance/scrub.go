@@ -167,7 +167,7 @@ func (s *scrubber) read(ctx context.Context, r *replica.Replica) {
 		}
 		s.offset = max(s.offset, l.LogStart())
 		began := s.env.Clock.Boot()
-		data, err := l.Read(log.Fetch{Offset: s.offset, MaxBytes: scrubChunk, UpTo: log.All, MinOneBatch: true, Buffer: s.buffer})
+		next, read, err := s.verifyChunk(l)
 		if errors.Is(err, log.ErrOffsetOutOfRange) && s.offset < l.LogStart() {
 			continue // deleted meanwhile
 		}
@@ -175,14 +175,27 @@ func (s *scrubber) read(ctx context.Context, r *replica.Replica) {
 			_ = r.CheckError("scrub the log", l, err) // which logs corruption
 			return
 		}
-		if len(data) == 0 {
+		if read == 0 {
 			return
 		}
-		s.offset = log.LastOffset(data) + 1
+		s.offset = next
 		if s.env.Clock.Boot()-s.noted > scrubSaveInterval {
 			s.saveProgress()
 		}
-		clock.Sleep(ctx, s.env.Pressure.Pause(len(data), s.env.Clock.Boot()-began)) // commits go first
-		_ = s.pace.wait(ctx, len(data))
+		clock.Sleep(ctx, s.env.Pressure.Pause(read, s.env.Clock.Boot()-began)) // commits go first
+		_ = s.pace.wait(ctx, read)
 	}
+}
+
+// verifyChunk verifies some records from s.offset on. read is 0 at the log end.
+func (s *scrubber) verifyChunk(l *log.Log) (next id.Offset, read int, err error) {
+	next, read, err = log.CheckMapped(l, s.offset, scrubChunk)
+	if err != nil || next > s.offset {
+		return next, read, err
+	}
+	data, err := l.Read(log.Fetch{Offset: s.offset, MaxBytes: scrubChunk, UpTo: log.All, MinOneBatch: true, Buffer: s.buffer})
+	if err != nil || len(data) == 0 {
+		return s.offset, 0, err
+	}
+	return log.LastOffset(data) + 1, len(data), nil
 }

@@ -1,0 +1,109 @@
+package upconvert
+
+import (
+	"encoding/binary"
+	"errors"
+	"hash/crc32"
+	"io"
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+// Positions in a message of format v0 or v1, which begins with its offset. The CRC-32 covers
+// everything from the magic byte on.
+const (
+	crcAt        = record.PrefixSize
+	magicAt      = crcAt + 4
+	attributesAt = magicAt + 1
+	codecMask    = 0x07
+	offsetSize   = 8
+)
+
+// Check verifies stored entries without converting or decompressing them. It begins with the block
+// at the converted position hint, which should be that of a batch at or before the offset from, and
+// ends after about maxBytes. holes says that offsets may be missing. It returns the offset after the last
+// verified entry and the bytes read, or from and 0 if anything looks wrong. Only ReadAt reports corruption.
+func (f *File) Check(from id.Offset, hint int64, maxBytes int, holes bool) (next id.Offset, read int, err error) {
+	if hint < 0 || hint >= f.layout.Size {
+		return from, 0, nil
+	}
+	bounds, err := f.boundaries(hint, hint+int64(maxBytes))
+	if err != nil {
+		return from, 0, err
+	}
+	c := checker{next: f.layout.Base, holes: holes}
+	var stored []byte
+	for i := 1; i < len(bounds) && (read < maxBytes || c.next <= from); i++ {
+		// No checksum covers an offset, so the one that follows the block must confirm the block's last.
+		size := int(bounds[i].stored - bounds[i-1].stored)
+		withOffset := size + int(min(offsetSize, f.layout.To-bounds[i].stored))
+		stored = slices.Grow(stored[:0], withOffset)[:withOffset]
+		n, err := f.source.Stored.ReadAt(stored, bounds[i-1].stored)
+		if err != nil && !errors.Is(err, io.EOF) {
+			return from, 0, err
+		}
+		if n < withOffset {
+			return from, 0, nil
+		}
+		if i == 1 && bounds[0].converted > 0 {
+			c.next = offsetOf(stored)
+			if c.next > from { // the hint has skipped entries
+				return from, 0, nil
+			}
+		}
+		intact := c.checkAll(stored[:size]) && f.mayFollow(c.next, stored[size:])
+		if !intact {
+			return from, 0, nil
+		}
+		read += size
+	}
+	if c.next <= from {
+		return from, 0, nil
+	}
+	return c.next, read, nil
+}
+
+// mayFollow reports whether an entry's offset field, or else the end of the file, can come after
+// entries that end at the offset next.
+func (f *File) mayFollow(next id.Offset, offsetField []byte) bool {
+	if len(offsetField) == 0 {
+		return next == f.layout.End
+	}
+	return next <= offsetOf(offsetField) && next < f.layout.End
+}
+
+func offsetOf(entry []byte) id.Offset { return id.Offset(binary.BigEndian.Uint64(entry)) }
+
+// checker verifies consecutive entries.
+type checker struct {
+	next  id.Offset // after the previous entry
+	holes bool
+}
+
+func (c *checker) checkAll(entries []byte) bool {
+	for len(entries) > 0 {
+		size, magic, err := record.Peek(entries)
+		if err != nil || size <= attributesAt || size > int64(len(entries)) {
+			return false
+		}
+		entry := entries[:size]
+		offset := offsetOf(entry)
+		isWrapper := magic < 2 && entry[attributesAt]&codecMask != 0 // which has its last offset
+		switch {
+		case offset < c.next:
+			return false
+		case offset > c.next && !isWrapper && !c.holes:
+			return false
+		case magic == 2 && record.Batch(entry).Check() == nil:
+			c.next = record.Batch(entry).LastOffset() + 1
+		case magic < 2 && crc32.ChecksumIEEE(entry[magicAt:]) == binary.BigEndian.Uint32(entry[crcAt:]):
+			c.next = offset + 1
+		default:
+			return false
+		}
+		entries = entries[size:]
+	}
+	return true
+}

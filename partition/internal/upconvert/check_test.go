@@ -1,0 +1,75 @@
+package upconvert
+
+import (
+	"encoding/binary"
+	"errors"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+// checkedTo checks the fixture in steps, as the scrubber does, and returns the offset at which it stopped.
+func (x *fixture) checkedTo(t *testing.T, holes bool) id.Offset {
+	source := x.Source
+	source.WithCodecs = func(func(*record.Codecs) error) error { return errors.New("a check has converted messages") }
+	f := Open(source, x.layout)
+	var from id.Offset
+	for hint := 0; from < x.layout.End; {
+		for hint+2 < len(x.entries) && record.Batch(x.want[x.entries[hint+1].converted:]).LastOffset() < from {
+			hint++
+		}
+		next, _, err := f.Check(from, x.entries[hint].converted, 1, holes)
+		check(t, err)
+		if next == from {
+			break
+		}
+		from = next
+	}
+	return from
+}
+
+func TestCheckFindsCorruptionWithoutConverting(t *testing.T) {
+	x := newFixture(t)
+	if end := x.checkedTo(t, false); end != x.layout.End {
+		t.Fatalf("an intact file is verified up to offset %d of %d", end, x.layout.End)
+	}
+	for i, e := range x.entries[:len(x.entries)-1] {
+		base := record.Batch(x.want[e.converted:]).BaseOffset()
+		for part, at := range map[string]int64{"offset": 5, "length": 11, "magic": magicAt, "content": x.entries[i+1].stored - e.stored - 1} {
+			at += e.stored
+			_, err := x.Stored.WriteAt([]byte{x.stored[at] ^ 0x40}, at)
+			check(t, err)
+			if end := x.checkedTo(t, i%2 == 0); end > base {
+				t.Errorf("a corrupt %s at offset %d is verified up to %d", part, base, end)
+			}
+			_, err = x.Stored.WriteAt(x.stored[at:at+1], at)
+			check(t, err)
+		}
+	}
+	check(t, x.Stored.Truncate(int64(len(x.stored)-1)))
+	if x.checkedTo(t, false) == x.layout.End {
+		t.Error("a truncated file is verified")
+	}
+}
+
+func TestCheckTrustsNoHint(t *testing.T) {
+	x := newFixture(t)
+	for _, hint := range []int64{-1, x.layout.Size - 1, x.layout.Size} {
+		next, _, err := Open(x.Source, x.layout).Check(0, hint, 1, false)
+		if next != 0 || err != nil {
+			t.Errorf("hint %d skips to offset %d, %v", hint, next, err)
+		}
+	}
+}
+
+func TestCheckAcceptsAGapOnlyAfterCompaction(t *testing.T) {
+	x := newFixture(t)
+	message := x.stored[:x.entries[1].stored] // uncompressed
+	binary.BigEndian.PutUint64(message, 1)
+	for _, holes := range []bool{false, true} {
+		if c := (checker{holes: holes}); c.checkAll(message) != holes {
+			t.Errorf("holes %t: the opposite was decided", holes)
+		}
+	}
+}
