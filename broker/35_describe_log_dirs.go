@@ -3,6 +3,7 @@ package broker
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
@@ -20,7 +22,7 @@ var describeLogDirsAPI = deduplicated(register(35, 5, (*handlers).describeLogDir
 })
 
 // describeLogDirs reports replica sizes and free space per log directory (KIP-113, KIP-827).
-func (h *partitionHandlers) describeLogDirs(_ context.Context, _ *call, req *kmsg.DescribeLogDirsRequest) kmsg.Response {
+func (h *partitionHandlers) describeLogDirs(_ context.Context, c *call, req *kmsg.DescribeLogDirsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DescribeLogDirsResponse)
 	asked := map[string][]int32{}
 	for _, t := range req.Topics {
@@ -42,7 +44,11 @@ func (h *partitionHandlers) describeLogDirs(_ context.Context, _ *call, req *kms
 		sizes[dir][topic] = append(sizes[dir][topic], p)
 	}
 	for l := range h.deps.Partitions.Logs(wanted) {
-		add(l.Dir, l.Topic, size{Partition: l.Partition, Size: l.Size, OffsetLag: l.Lag})
+		current := size{Partition: l.Partition, Size: l.Size, OffsetLag: l.Lag}
+		if l.Growth != 0 && c.clientID == display.CLIClient {
+			current.UnknownTags.Set(display.GrowthTag, binary.AppendVarint(nil, l.Growth))
+		}
+		add(l.Dir, l.Topic, current)
 		if l.Future != "" && l.Future != l.Dir { // it is being copied there
 			add(l.Future, l.Topic, size{Partition: l.Partition, Size: l.Copied, OffsetLag: int64(l.LogEnd - l.LogStart), IsFuture: true})
 		}

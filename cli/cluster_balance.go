@@ -170,7 +170,7 @@ func (a *app) reassign(ctx context.Context, cl *kgo.Client, leaving kadm.BrokerD
 	if len(moves) == 0 && len(leaving) == 0 {
 		within = now.dirs.plan()
 	}
-	if err := showPlan(a.out, parts, all, moves, within); err != nil {
+	if err := showPlan(a.out, parts, all, now.dirs, moves, within); err != nil {
 		return err
 	}
 	if !yes {
@@ -194,7 +194,7 @@ func (a *app) reassign(ctx context.Context, cl *kgo.Client, leaving kadm.BrokerD
 
 // layout holds replica sizes and the placement that results from the reassignments in progress.
 type layout struct {
-	parts   []balance.Partition
+	parts   []balance.Partition // each with the size of a new replica
 	brokers []balance.Broker
 	dirs    brokerDirs
 	moving  kadm.TopicsSet
@@ -223,7 +223,7 @@ func fetchLayout(ctx context.Context, cl *kgo.Client) (l layout, err error) {
 		for _, dir := range l.dirs[b.NodeID] {
 			one.Disk += dir.TotalBytes
 			for tp, p := range replicasIn(dir) {
-				sizes[tp] = max(sizes[tp], p.Size)
+				sizes[tp] = max(sizes[tp], p.Size+growthOf(p))
 			}
 		}
 		l.brokers = append(l.brokers, one)
@@ -328,7 +328,7 @@ func addReassignmentTargets(ctx context.Context, cl *kgo.Client, targets map[id.
 	return nil
 }
 
-func showPlan(out *output.Printer, parts []balance.Partition, all []balance.Broker, moves []balance.Move, within []dirMove) error {
+func showPlan(out *output.Printer, parts []balance.Partition, all []balance.Broker, dirs brokerDirs, moves []balance.Move, within []dirMove) error {
 	then := slices.Clone(parts)
 	var bytes int64
 	copies := 0
@@ -362,6 +362,8 @@ func showPlan(out *output.Printer, parts []balance.Partition, all []balance.Brok
 	rows = [][]string{{"BROKER", "REPLICAS", "SIZE", "PREFERRED LEADER OF"}}
 	now, later := balance.Loads(parts, all), balance.Loads(then, all)
 	for i := range now {
+		now[i].Bytes -= dirs.growthOn(now[i].Broker, parts) // replicas that stay in place are not converted
+		later[i].Bytes -= dirs.growthOn(now[i].Broker, then)
 		rows = append(rows, []string{strconv.Itoa(int(now[i].Broker)), fmt.Sprintf("%d -> %d", now[i].Replicas, later[i].Replicas),
 			fmt.Sprintf("%s -> %s", size(now[i].Bytes), size(later[i].Bytes)), fmt.Sprintf("%d -> %d", now[i].Leaders, later[i].Leaders)})
 	}

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"iter"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/balance"
 	"github.com/barnabas-mq/barnabas/cli/internal/output"
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
@@ -51,6 +53,32 @@ func replicasIn(dir kmsg.DescribeLogDirsResponseDir) iter.Seq2[id.TopicPartition
 			}
 		}
 	}
+}
+
+// growthOf returns by how many bytes a new replica is larger than the described one.
+func growthOf(p kmsg.DescribeLogDirsResponseDirTopicPartition) (bytes int64) {
+	p.UnknownTags.Each(func(tag uint32, value []byte) {
+		if tag == display.GrowthTag {
+			bytes, _ = binary.Varint(value) // 0 if it is malformed
+		}
+	})
+	return bytes
+}
+
+// growthOn sums growthOf over the replicas that a broker has now and that parts assigns to it.
+func (l brokerDirs) growthOn(broker int32, parts []balance.Partition) (bytes int64) {
+	growth := map[id.TopicPartition]int64{}
+	for _, dir := range l[broker] {
+		for tp, p := range replicasIn(dir) {
+			growth[tp] += growthOf(p)
+		}
+	}
+	for _, p := range parts {
+		if slices.Contains(p.Replicas, broker) {
+			bytes += growth[id.TopicPartition{Topic: p.Topic, Partition: p.Number}]
+		}
+	}
+	return bytes
 }
 
 // dirMove is the move of a replica between two log directories of one broker.

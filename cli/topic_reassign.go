@@ -55,7 +55,7 @@ func (a *app) topicReassign() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := showPlan(a.out, now.parts, now.brokers, moves, nil); err != nil {
+			if err := showPlan(a.out, now.parts, now.brokers, now.dirs, moves, nil); err != nil {
 				return err
 			}
 			if !yes {

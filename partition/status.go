@@ -124,6 +124,7 @@ type LogInfo struct {
 	Copied  int64  // bytes copied to Future
 	Role    string // leading, following, idle, failed
 	Size    int64  // bytes of its segments
+	Growth  int64  // bytes by which a new replica is larger, because it converts segments in old message formats
 	Lag     int64  // offsets by which the log end trails the high watermark
 	TooFew  bool   // this replica leads, and the ISR is below min.insync.replicas
 	// FollowerLag is, on the leader, how many records its slowest live follower is behind the log end.
@@ -159,6 +160,7 @@ func (m *Manager) describe(r *replica.Replica) LogInfo {
 	info.Future, info.Copied = m.moves.Progress(r.ID)
 	if l := st.Log; l != nil {
 		info.Size, info.LogStart, info.HighWatermark, info.LogEnd = l.Size(), r.Meta.ClientStart(l.LogStart()), st.HighWatermark, l.LogEnd()
+		info.Growth = log.GrowthOf(l)
 		info.Lag = max(int64(st.HighWatermark-info.LogEnd), 0)
 	}
 	if st.Problem != nil {
