@@ -85,22 +85,27 @@ const concurrentSyncs = 32
 
 // Flush performs the syncs requested so far, with one system call where the file system allows it.
 // After a failure every Flush fails, because the lost syncs may have been another caller's.
-func (d *Deferred) Flush() error {
+func (d *Deferred) Flush() error { return d.flushWith(d.volume) }
+
+// FlushEach is Flush with a system call for each file and directory. It writes nothing else on the volume.
+func (d *Deferred) FlushEach() error { return d.flushWith(nil) }
+
+func (d *Deferred) flushWith(volume Volume) error {
 	d.flushing.Lock()
 	defer d.flushing.Unlock()
 	if d.failed == nil {
-		d.failed = d.flush()
+		d.failed = d.flush(volume)
 	}
 	return d.failed
 }
 
-func (d *Deferred) flush() error {
+func (d *Deferred) flush(volume Volume) error {
 	d.mu.Lock()
 	pending := maps.Clone(d.pending)
 	clear(d.pending)
 	d.mu.Unlock()
-	if d.volume != nil && len(pending) > 0 {
-		return d.volume.Sync()
+	if volume != nil && len(pending) > 0 {
+		return volume.Sync()
 	}
 	names, errs := make(chan string), make([]error, concurrentSyncs)
 	var workers sync.WaitGroup

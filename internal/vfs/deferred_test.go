@@ -7,10 +7,10 @@ import (
 )
 
 func TestDeferredSyncsTakeEffectAtFlush(t *testing.T) {
-	for _, wholeVolume := range []bool{true, false} {
+	for _, c := range []struct{ wholeVolume, each bool }{{true, false}, {true, true}, {false, false}} {
 		mem := NewMem(nil)
 		var fsys FS = mem
-		if !wholeVolume {
+		if !c.wholeVolume {
 			fsys = struct{ FS }{mem}
 		}
 		d, err := DeferSyncs(fsys, "/")
@@ -28,8 +28,12 @@ func TestDeferredSyncsTakeEffectAtFlush(t *testing.T) {
 		if got := afterCrash(); err != nil || got != "" {
 			t.Fatalf("before Flush: %q, %v", got, err)
 		}
-		if err := errors.Join(d.Flush(), d.Close()); err != nil || afterCrash() != "123" {
-			t.Errorf("whole volume %v: %q, %v", wholeVolume, afterCrash(), err)
+		flush := d.Flush
+		if c.each {
+			flush = d.FlushEach
+		}
+		if err := errors.Join(flush(), d.Close()); err != nil || afterCrash() != "123" {
+			t.Errorf("%+v: %q, %v", c, afterCrash(), err)
 		}
 	}
 }

@@ -58,6 +58,8 @@ type Stats struct {
 	WrittenBytes int64 `json:"writtenBytes"`
 	// ExcludedOffsets are missing from the segments of Dir.Corrupt.
 	ExcludedOffsets int64 `json:"excludedOffsets,omitempty"`
+	// Links is the number of hard links that Finish makes.
+	Links int `json:"-"`
 }
 
 // Prepare imports the current content of Kafka's logs while Kafka runs. A later call imports only
@@ -123,6 +125,7 @@ func (run *importRun) run(ctx context.Context, dirs []Dir) (summaries []Summary,
 		stats.ReadBytes += w.stats.ReadBytes
 		stats.ExcludedOffsets += w.stats.ExcludedOffsets
 		stats.LinkedBytes += w.stats.LinkedBytes
+		stats.Links += w.stats.Links
 		stats.WrittenBytes += w.stats.WrittenBytes
 	}
 	if err != nil {

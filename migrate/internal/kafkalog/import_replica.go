@@ -81,6 +81,7 @@ func (r *replicaImport) update() error {
 		return err
 	}
 	var done []segmentState
+	written := false
 	for _, source := range sources {
 		var predecessor, reusable *segmentState
 		if n := len(done); n > 0 {
@@ -93,7 +94,9 @@ func (r *replicaImport) update() error {
 		if err != nil {
 			return err
 		}
-		if done = append(done, state); changed {
+		done = append(done, state)
+		if changed {
+			written = true
 			r.target.setState(r.tp, replicaState{Segments: slices.Concat(done, kept)})
 			if err := r.target.commitIfDue(); err != nil {
 				return err
@@ -105,13 +108,31 @@ func (r *replicaImport) update() error {
 			if sources[i].active() {
 				end = max(s.Cursor.Offset, r.checkpoints.intactTo(r.tp))
 			}
-			r.stats.ExcludedOffsets += int64(end - s.Base - s.Covered)
+			r.stats.ExcludedOffsets += int64(end - s.Parts[0].Base - s.Covered)
 		}
 	}
+	r.countWork(done, written)
 	if !r.run.final {
 		return r.completeEarly(replicaState{Segments: done})
 	}
 	return r.complete(replicaState{Segments: done})
+}
+
+// countWork records what a pass over a replica has written, and what Finish links.
+func (r *replicaImport) countWork(segments []segmentState, written bool) {
+	links := 0
+	for i := range segments {
+		if segments[i].Linked {
+			links += len(segments[i].Parts)
+		}
+	}
+	r.stats.Links += links
+	switch {
+	case written:
+		r.target.writtenReplicas.Add(1)
+	case r.run.final && links > 0:
+		r.target.onlyLinkedReplicas.Add(1)
+	}
 }
 
 // keepReusable returns the imported segments that are still valid, and deletes all other files of
@@ -176,7 +197,7 @@ func (r *replicaImport) relink(source sourceSegment, indexed *segmentState) bool
 		return false
 	}
 	r.stats.LinkedBytes += source.info.Size()
-	f, err := r.target.fs.Open(r.logPath(source.base))
+	f, err := r.target.fs.Open(r.logPath(indexed.Parts[0].Base))
 	return err == nil && errors.Join(f.Sync(), f.Close(), r.target.fs.SyncDir(r.dir)) == nil
 }
 
@@ -228,6 +249,10 @@ func (r *replicaImport) updateSegment(source sourceSegment, predecessor, reusabl
 	defer func() { _ = f.Close() }()
 	source.info = info
 	s := &segmentImport{replicaImport: r, segment: source, input: f}
+	if predecessor != nil {
+		s.before = &predecessor.lastPart().ImportedSegment
+		s.segment.floor = max(s.before.End, s.before.Base+1) // an empty part has taken its base as a name
+	}
 	defer s.abandon()
 	if reusable != nil {
 		err = s.resume(*reusable)
@@ -243,9 +268,10 @@ func (p *part) intact(dir string) bool {
 	return err == nil && info.Size() == p.Size
 }
 
-func (r *replicaImport) describe(parts []part) log.ImportedLog {
+func (r *replicaImport) describe(state replicaState) log.ImportedLog {
+	parts := state.parts()
 	last := parts[len(parts)-1]
-	imported := log.ImportedLog{TopicID: r.run.topicIDs[r.tp.Topic], Start: min(max(r.checkpoints.logStart[r.tp], parts[0].Base), last.End)}
+	imported := log.ImportedLog{TopicID: r.run.topicIDs[r.tp.Topic], Start: min(max(r.checkpoints.logStart[r.tp], state.Segments[0].Base), last.End)}
 	if cleaned := r.checkpoints.cleaner[r.tp]; cleaned <= last.Base { // a higher one is left from a deleted topic
 		imported.CleanedTo = cleaned
 	}
@@ -258,7 +284,7 @@ func (r *replicaImport) describe(parts []part) log.ImportedLog {
 // completeEarly creates the files of complete while Kafka runs. complete corrects those that are outdated.
 func (r *replicaImport) completeEarly(state replicaState) (err error) {
 	if _, known := r.run.topicIDs[r.tp.Topic]; known && len(state.Segments) > 0 {
-		_, err = r.closing.CompleteImport(r.dir, r.describe(state.parts()))
+		_, err = r.closing.CompleteImport(r.dir, r.describe(state))
 	}
 	return err
 }
@@ -273,7 +299,7 @@ func (r *replicaImport) complete(state replicaState) (err error) {
 		return err
 	}
 	parts := state.parts()
-	imported := r.describe(parts)
+	imported := r.describe(state)
 	open, err := r.closing.CompleteImport(r.dir, imported)
 	if err != nil {
 		return err

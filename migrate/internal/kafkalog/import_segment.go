@@ -24,6 +24,8 @@ type segmentImport struct {
 	segment sourceSegment
 	input   *os.File
 	state   segmentState
+	// before is the last part of the previous segment, or nil for the first.
+	before *log.ImportedSegment
 	// mapped means that the segment is linked with a position map, and sawOld that it needs one.
 	mapped, sawOld bool
 
@@ -71,11 +73,10 @@ func (s *segmentImport) importAll(previous *segmentState, method importMethod) e
 	base := s.segment.base
 	s.state = segmentState{Base: base, Cursor: cursor{Offset: base}, Linked: method != asCopy, LinkOld: s.target.LinkOld, Inode: platform.InodeOf(s.segment.info).Number,
 		Salvaged: s.segment.salvage, MaxProducerID: record.NoProducer, MaxCoordinatorEpoch: -1}
-	var before *log.ImportedSegment
 	if previous != nil {
-		before, s.state.Cursor.Epoch = &previous.lastPart().ImportedSegment, previous.Cursor.Epoch
+		s.state.Cursor.Epoch = previous.Cursor.Epoch
 	}
-	if err := s.beginPart(base, before); err != nil {
+	if err := s.beginPart(base, s.before); err != nil {
 		return err
 	}
 	return s.importRest()
@@ -145,6 +146,20 @@ func (s *segmentImport) beginPart(base id.Offset, previous *log.ImportedSegment)
 	return err
 }
 
+// lowerBase replaces the first part, which is still empty, by one that begins at base. The entry that
+// begins there stays whole, so that it has the same digest as on the other replicas.
+func (s *segmentImport) lowerBase(base id.Offset) error {
+	s.abandon()
+	empty := log.ImportedSegment{Base: s.base, End: s.base, Transactional: true}
+	for _, name := range empty.Files() {
+		err := os.Remove(filepath.Join(s.dir, name))
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return s.beginPart(base, s.before)
+}
+
 // linkAs reports whether it has made path a hard link to the segment.
 func (s sourceSegment) linkAs(path string) bool {
 	if os.Link(s.path, path) != nil {
@@ -186,9 +201,16 @@ func (s *segmentImport) importRest() error {
 }
 
 func (s *segmentImport) add(b record.Batch, hasEpoch bool) error {
+	if b.BaseOffset() < s.base {
+		err := s.lowerBase(b.BaseOffset())
+		if err != nil {
+			return err
+		}
+	}
 	fits := s.importer.Fits(b)
 	usableAsStored := fits && hasEpoch
-	usableWithMap := s.mapped && (fits || s.state.Covered > 0) // an empty part has no map
+	hasPart := fits || s.state.Covered > 0 // an empty part has no map
+	usableWithMap := s.mapped && hasPart && !s.reader.trimmed
 	if s.state.Linked && !usableAsStored && !usableWithMap {
 		return errMustCopy
 	}

@@ -237,3 +237,26 @@ func TestLinkedReplicaIsAlignedWithCopiedLeader(t *testing.T) {
 	}
 	sameRecords(t, readLog(t, openLog(t, k.imported())), leader.records())
 }
+
+func TestSurveyPredictsTheSizeOfANewReplica(t *testing.T) {
+	for _, magic := range []int8{0, 2} {
+		k := newOldBroker(t, magic, record.None)
+		before, err := Survey(t.Context(), k.Dir, nil)
+		check(t, err)
+		k.prepare()
+		after, err := Survey(t.Context(), k.Dir, nil)
+		check(t, err)
+		k.finish()
+		l := openLog(t, k.imported())
+		fetched := int64(len(excerpts(t, l)))
+		growth := fetched - l.Size()
+		if log.GrowthOf(l) != growth || (growth > 0) != (magic == 0) {
+			t.Errorf("format v%d: the log reports a growth of %d, want %d", magic, log.GrowthOf(l), growth)
+		}
+		for _, r := range slices.Concat(before.Replicas, after.Replicas) {
+			if r.RebuiltBytes < fetched || r.RebuiltBytes > fetched*102/100 || r.GrowthBytes < growth*98/100 || r.GrowthBytes > growth*102/100 {
+				t.Errorf("format v%d: predicted %+v for %d bytes, of which %d are growth", magic, r, fetched, growth)
+			}
+		}
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -64,12 +65,17 @@ type part struct {
 
 func (s *segmentState) lastPart() *part { return &s.Parts[len(s.Parts)-1] }
 
-// growthOf returns a part's share of the bytes that conversion has added to a copy.
-func (s *segmentState) growthOf(p part) int64 {
-	var size int64
+// convertedBytes is the size of the imported batches in format v2.
+func (s *segmentState) convertedBytes() (size int64) {
 	for i := range s.Parts {
 		size += s.Parts[i].Size
 	}
+	return size
+}
+
+// growthOf returns a part's share of the bytes that conversion has added to a copy.
+func (s *segmentState) growthOf(p part) int64 {
+	size := s.convertedBytes()
 	if s.Linked || s.Synthetic || size <= s.Cursor.Position {
 		return 0
 	}
@@ -140,6 +146,9 @@ type target struct {
 	Dir
 	fs *vfs.Deferred
 
+	// The replicas for which this run has written files, and those for which it has only made links.
+	writtenReplicas, onlyLinkedReplicas atomic.Int64
+
 	committing sync.Mutex
 	committed  time.Time
 
@@ -201,13 +210,26 @@ func (t *target) commitIfDue() error {
 	return t.commit()
 }
 
+// filesPerWrittenReplica is about how many files an import changes for a replica with new records.
+const filesPerWrittenReplica = 4
+
+// flush chooses the way to sync that needs fewer seeks. A sync of the whole file system writes each
+// changed directory in place, whereas one journal commit serves the syncs of all of them.
+func (t *target) flush() error {
+	mostlyLinks := t.onlyLinkedReplicas.Load() > filesPerWrittenReplica*t.writtenReplicas.Load()
+	if mostlyLinks {
+		return t.fs.FlushEach()
+	}
+	return t.fs.Flush()
+}
+
 // commit makes the imported files durable, and then the manifest that describes them.
 func (t *target) commit() error {
 	var encoded bytes.Buffer
 	t.mu.Lock()
 	err := gob.NewEncoder(&encoded).Encode(t.manifest)
 	t.mu.Unlock()
-	if err = errors.Join(err, t.fs.Flush()); err != nil {
+	if err = errors.Join(err, t.flush()); err != nil {
 		// Files that the previous manifest describes may have been written again since, and now exist
 		// only in the page cache. Without a manifest, the next run reuses nothing.
 		return errors.Join(err, os.RemoveAll(filepath.Join(t.Target, ProgressDir, manifestFile)))

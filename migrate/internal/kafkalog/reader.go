@@ -48,7 +48,7 @@ func (e *CorruptError) Unwrap() error { return e.Cause }
 // compressed wrapper.
 type cursor struct {
 	Position int64
-	Offset   id.Offset      // the lowest that the next entry may have
+	Offset   id.Offset      // the lowest at which the next entry may end
 	Epoch    id.LeaderEpoch // the highest so far
 	// LastHeader is the beginning of the previous entry, at LastPosition. In every format it includes
 	// the offset and the checksum.
@@ -77,6 +77,8 @@ type reader struct {
 	// its leader epoch.
 	magic    int8
 	hasEpoch bool
+	// trimmed means that the last batch lacks some records of its entry.
+	trimmed bool
 	// onRead, unless nil, is called with the size of each read.
 	onRead func(bytes int64) error
 
@@ -179,8 +181,9 @@ func (r *reader) nextEntry() (record.Batch, error) {
 		}
 		return nil, err
 	}
-	if b.BaseOffset() < r.Offset || !r.segment.active() && b.LastOffset() >= r.segment.next {
-		return nil, r.corrupt(fmt.Errorf("offsets %d to %d are out of order", b.BaseOffset(), b.LastOffset()))
+	b, err = r.inOrder(b)
+	if err != nil {
+		return nil, r.corrupt(err)
 	}
 	r.hasEpoch = b.LeaderEpoch() >= r.Epoch
 	r.cursor = cursor{Position: r.Position + size, Offset: b.LastOffset() + 1, Epoch: max(r.Epoch, b.LeaderEpoch()), LastPosition: r.Position}
@@ -188,6 +191,46 @@ func (r *reader) nextEntry() (record.Batch, error) {
 	r.unread = r.unread[size:]
 	b.Assign(b.BaseOffset(), r.Epoch)
 	return b, nil
+}
+
+// inOrder returns the part of the entry at the cursor that continues the log. In formats v0 and v1
+// Kafka checks only a wrapper's last offset, so a follower may have appended one that repeats offsets.
+// Consumers skip those records.
+func (r *reader) inOrder(b record.Batch) (record.Batch, error) {
+	lowest := r.Offset
+	if r.Position == 0 {
+		lowest = r.segment.floor
+	}
+	r.trimmed = b.BaseOffset() < lowest
+	switch {
+	case b.LastOffset() < r.Offset: // it adds no offset
+	case !r.segment.active() && b.LastOffset() >= r.segment.next: // it reaches into the next segment
+	case r.trimmed && r.magic == 2: // Kafka checks the first offset too
+	case r.trimmed:
+		return recordsFrom(r.codecs, b, lowest)
+	default:
+		return b, nil
+	}
+	return nil, fmt.Errorf("offsets %d to %d are out of order", b.BaseOffset(), b.LastOffset())
+}
+
+// recordsFrom rebuilds a converted wrapper without its records below an offset.
+func recordsFrom(codecs *record.Codecs, b record.Batch, from id.Offset) (record.Batch, error) {
+	var kept []record.Record
+	err := eachRecord(codecs, b, func(rec *record.Record) error {
+		if rec.Offset >= from {
+			kept = append(kept, *rec)
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	h := record.PlainHeader()
+	h.Codec = b.Codec()
+	h.TimestampType = b.TimestampType()
+	h.AppendTime = b.MaxTimestamp()
+	return codecs.Build(nil, h, kept)
 }
 
 func (r *reader) decode() (b record.Batch, size int64, err error) {

@@ -155,6 +155,9 @@ type sourceSegment struct {
 	base    id.Offset
 	next    id.Offset // base of the following segment, or -1 for the active segment
 	salvage bool      // skip invalid batches
+	// floor is the lowest offset that the first entry may contribute. It can be below base, because a
+	// follower names a segment after the offset that it fetches, which may be inside a compressed message.
+	floor id.Offset
 }
 
 func (s sourceSegment) active() bool { return s.next < 0 }

@@ -43,6 +43,10 @@ type ReplicaSurvey struct {
 	NeededFiles  int64 `json:"neededFiles"`
 	// LinkingSaves is the part of NeededBytes that an import with Dir.LinkOld does not need.
 	LinkingSaves int64 `json:"linkingSaves,omitempty"`
+	// RebuiltBytes estimates the disk space of a new replica that fetches these records, all in format v2.
+	// GrowthBytes is the part of it that conversion adds.
+	RebuiltBytes int64 `json:"rebuiltBytes"`
+	GrowthBytes  int64 `json:"growthBytes,omitempty"`
 	// Elsewhere reports that the replica is on another file system than the target.
 	Elsewhere bool `json:"elsewhere,omitempty"`
 }
@@ -132,6 +136,7 @@ func (s *surveyor) replica(tp id.TopicPartition, path string) (ReplicaSurvey, er
 		earlier, ok := imported[segment.base]
 		if ok && earlier.isPrefixOf(segment) {
 			sample.size = max(0, sample.size-earlier.Cursor.Position)
+			result.addRebuilt(earlier.Cursor.Position+sample.size, earlier.convertedBytes()+sample.convertedBytes())
 			result.PendingBytes += sample.size
 			result.NeededBytes += sample.convertedBytes() + sample.convertedBytes()/indexRatio
 			continue
@@ -140,6 +145,7 @@ func (s *surveyor) replica(tp id.TopicPartition, path string) (ReplicaSurvey, er
 			s.refine(&sample, segment, len(segments))
 		}
 		result.PendingBytes += sample.size
+		result.addRebuilt(sample.size, sample.convertedBytes())
 		result.NeededFiles += segmentFiles
 		result.NeededBytes += sample.indexBytes(segment)
 		linkable := !result.Elsewhere && segment.linkable()
@@ -156,6 +162,12 @@ func (s *surveyor) replica(tp id.TopicPartition, path string) (ReplicaSurvey, er
 	slices.Sort(result.Formats)
 	result.Formats = slices.Compact(result.Formats)
 	return result, nil
+}
+
+// addRebuilt counts a segment, given its sizes before and after conversion.
+func (r *ReplicaSurvey) addRebuilt(stored, converted int64) {
+	r.RebuiltBytes += converted + converted/indexRatio
+	r.GrowthBytes += max(0, converted-stored)
 }
 
 // usedBytes estimates where the zeros begin with which log.preallocate fills the active segment.

@@ -55,6 +55,9 @@ func (s *segmentSample) extrapolate(estimate func(bytes, batchSize int64) int64)
 }
 
 func (s *segmentSample) convertedBytes() int64 {
+	if !s.hasOld() {
+		return s.size
+	}
 	return s.extrapolate(func(bytes, _ int64) int64 { return bytes })
 }
 
