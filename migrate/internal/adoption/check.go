@@ -59,6 +59,8 @@ func (h *Host) CheckFor(ctx context.Context, o SwitchOptions) (*CheckReport, err
 	r.LinksOldSegments = budget.planLinks(surveys, h.mustLink())
 	pending := r.addSurveys(surveys, budget)
 	r.forecastSpace(measureWrites(ctx, r.Dirs))
+	r.forecastRebuild(surveys, emptyDiskSpace)
+	r.warnOfEarlyDeletion(surveys, h.retentionLimits(in))
 	r.warnOfCompaction(surveys, budget, h.compactedTopics(in))
 	if len(surveys) == len(h.disks) { // otherwise the cause has been reported
 		r.Expired = h.previewRetention(ctx, in, &r.Findings)

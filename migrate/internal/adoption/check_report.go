@@ -67,6 +67,8 @@ type DirSpace struct {
 	FreeBytes   int64  `json:"freeBytes"`
 	// LinkingSavesBytes is how much less links to old-format segments need than copies.
 	LinkingSavesBytes int64 `json:"linkingSavesBytes,omitempty"`
+	// RebuiltBytes is the space that the directory's replicas need on a broker that fetches them again.
+	RebuiltBytes int64 `json:"rebuiltBytes"`
 	// WriteBytesPerSecond is Kafka's present rate on the whole file system, and LastsSeconds the time in
 	// which that uses the free space that the import leaves. Each is 0 if it is unknown.
 	WriteBytesPerSecond int64 `json:"writeBytesPerSecond,omitempty"`
@@ -125,7 +127,7 @@ func (r *CheckReport) printBroker(w io.Writer) {
 		r.printForecast(w, d)
 	}
 	if r.Expired != nil {
-		fmt.Fprintf(w, "retention\tthe first pass deletes %s\n", describeExpired(r.Expired))
+		fmt.Fprintf(w, "retention\tthe first pass deletes %s; the migration changes no retention limit\n", describeExpired(r.Expired))
 	}
 	fmt.Fprintf(w, "downtime\tin a manual switch, about %d s from Kafka's exit after a fresh prepare, %d s without\n", r.DowntimeSeconds, r.DowntimeNowSeconds)
 

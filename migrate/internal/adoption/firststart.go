@@ -195,7 +195,6 @@ func (n *Node) decide(_ context.Context, offerOf func(id.BrokerID) (*adoptionOff
 		if i == 0 {
 			in.Properties = offer.Properties
 		}
-		in.Properties = kafkameta.LargerSizeLimit(in.Properties, offer.Properties)
 		fingerprints[b], in.Logs[b] = offer.Cluster.Fingerprint(), offer.Logs
 		in.Shares, in.Nodes = append(in.Shares, offer.Share), append(in.Nodes, offer.Node)
 		addr := joinAddress(offer.Node.Cluster.Host, int(offer.Node.Cluster.Port))

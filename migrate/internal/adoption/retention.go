@@ -14,9 +14,8 @@ import (
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
-// previewRetention returns what barnabas would delete on this host if it started now, or nil if
-// that is unknown.
-func (h *Host) previewRetention(ctx context.Context, in *inspection, findings *Findings) map[string]kafkalog.Expired {
+// retentionLimits returns the limits of this host's replicas, or nil if they are unknown.
+func (h *Host) retentionLimits(in *inspection) map[id.TopicPartition]kafkalog.Retention {
 	if h.ConfigError != nil {
 		return nil
 	}
@@ -24,10 +23,21 @@ func (h *Host) previewRetention(ctx context.Context, in *inspection, findings *F
 	if h.Config.Log.RetentionTime == config.Unlimited {
 		static.Ms = -1
 	}
-	limits, expired := map[id.TopicPartition]kafkalog.Retention{}, map[string]kafkalog.Expired{}
+	limits := map[id.TopicPartition]kafkalog.Retention{}
 	for tp := range in.assigned() {
 		limits[tp] = in.cluster.Retention(tp.Topic, in.plan.Node, in.plan.Release, h.Properties, static)
 	}
+	return limits
+}
+
+// previewRetention returns what barnabas would delete on this host if it started now, or nil if
+// that is unknown.
+func (h *Host) previewRetention(ctx context.Context, in *inspection, findings *Findings) map[string]kafkalog.Expired {
+	if h.ConfigError != nil {
+		return nil
+	}
+	limits := h.retentionLimits(in)
+	expired := map[string]kafkalog.Expired{}
 	for _, d := range h.dirsOf(in.plan) {
 		if err := kafkalog.PreviewRetention(ctx, d, limits, time.Now(), expired); err != nil {
 			findings.block("", "%v", err)

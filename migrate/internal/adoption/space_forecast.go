@@ -5,11 +5,15 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/migrate/internal/diskcheck"
@@ -98,6 +102,60 @@ func (r *CheckReport) warnOfCompaction(surveys []kafkalog.DirSurvey, budget *spa
 	}
 }
 
+// emptyDiskSpace returns how many bytes of logs an empty file system like that of dir holds, or -1 if
+// that is unknown.
+func emptyDiskSpace(dir string) int64 {
+	total, _ := platform.DiskUsage(dir)
+	if total <= 0 {
+		return -1
+	}
+	return total - total/20 // ext4 reserves that much by default, and so does a broker on a small disk
+}
+
+// forecastRebuild works out the space that this broker needs after the loss of its disks, when it
+// fetches every record in format v2. r.Dirs corresponds to surveys.
+func (r *CheckReport) forecastRebuild(surveys []kafkalog.DirSurvey, capacity func(dir string) int64) {
+	needed := map[uint64]int64{} // by device
+	for i, s := range surveys {
+		for _, replica := range s.Replicas {
+			r.Dirs[i].RebuiltBytes += replica.RebuiltBytes
+		}
+		needed[kafkalog.Device(s.Source)] += r.Dirs[i].RebuiltBytes
+	}
+	for _, s := range surveys {
+		device, space := kafkalog.Device(s.Source), capacity(s.Source)
+		if space >= 0 && needed[device] > space {
+			r.Findings.warn("until retention has deleted the old records, replace this disk only with a larger one",
+				"a rebuilt broker needs about %s for the disk of %s, which holds %s, because new replicas store message format 2",
+				FormatBytes(needed[device]), s.Source, FormatBytes(space))
+		}
+		delete(needed, device) // one warning for each disk
+	}
+}
+
+// warnOfEarlyDeletion names the topics with a size limit whose records are larger on a new replica.
+// Raising the limit could fill the disks, so that is the operator's decision.
+func (r *CheckReport) warnOfEarlyDeletion(surveys []kafkalog.DirSurvey, limits map[id.TopicPartition]kafkalog.Retention) {
+	growth := map[string]int64{} // of each topic's partition that grows most
+	for _, s := range surveys {
+		for _, replica := range s.Replicas {
+			limit, known := limits[id.TopicPartition{Topic: replica.Topic, Partition: replica.Partition}]
+			if known && limit.Bytes >= 0 && replica.GrowthBytes > 0 {
+				growth[replica.Topic] = max(growth[replica.Topic], replica.GrowthBytes)
+			}
+		}
+	}
+	var topics []string
+	for _, topic := range slices.Sorted(maps.Keys(growth)) {
+		topics = append(topics, fmt.Sprintf("%s (%s)", topic, FormatBytes(growth[topic])))
+	}
+	if len(topics) > 0 {
+		r.Findings.warn("if the disks have the space, raise retention.bytes by that much before you replace a broker or reassign these topics",
+			"retention.bytes stays as it is, so a new replica that leads deletes old records earlier than Kafka would: in message format 2, "+
+				"a partition is larger by up to this much: %s", strings.Join(topics, ", "))
+	}
+}
+
 // printForecast continues the report's line about a disk.
 func (r *CheckReport) printForecast(w io.Writer, d DirSpace) {
 	switch {
@@ -112,6 +170,7 @@ func (r *CheckReport) printForecast(w io.Writer, d DirSpace) {
 	case d.WriteBytesPerSecond == 0:
 		fmt.Fprintln(w, "\tKafka is writing nothing now, so how long the rest lasts is unknown")
 	}
+	fmt.Fprintf(w, "\ta rebuilt broker needs about %s for these replicas\n", FormatBytes(d.RebuiltBytes))
 }
 
 // describeSeconds rounds down to a unit of which there are at least three.

@@ -3,8 +3,11 @@ package adoption
 import (
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
+	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
 
 func TestOldSegmentsAreLinkedOnlyIfNeeded(t *testing.T) {
@@ -61,4 +64,34 @@ func TestForecastCoversTheWholeFileSystem(t *testing.T) {
 			t.Errorf("at %v bytes per second:\n%s", rate, &r)
 		}
 	}
+}
+
+func TestCheckGivesTheSpaceOfARebuiltBroker(t *testing.T) {
+	survey := kafkalog.DirSurvey{Source: t.TempDir(), Replicas: []kafkalog.ReplicaSurvey{{RebuiltBytes: 1e9}, {RebuiltBytes: 2e9}}}
+	for capacity, warnings := range map[int64]int{6e9: 0, 6e9 - 1: 1, -1: 0} {
+		r := CheckReport{Dirs: make([]DirSpace, 2)}
+		r.forecastRebuild([]kafkalog.DirSurvey{survey, survey}, func(string) int64 { return capacity })
+		if len(r.Findings) != warnings || r.Blockers() > 0 || !strings.Contains(r.String(), "a rebuilt broker needs about 3.0 GB") {
+			t.Errorf("with a disk of %d bytes:\n%s", capacity, &r)
+		}
+	}
+}
+
+func TestCheckNamesSizeLimitsThatANewReplicaReachesEarlier(t *testing.T) {
+	surveys := []kafkalog.DirSurvey{{Replicas: []kafkalog.ReplicaSurvey{{Topic: "limited", GrowthBytes: 2e6}, {Topic: "limited", Partition: 1, GrowthBytes: 1e6},
+		{Topic: "unlimited", GrowthBytes: 1}, {Topic: "unassigned", GrowthBytes: 1}, {Topic: "new"}}}}
+	limits := map[id.TopicPartition]kafkalog.Retention{{Topic: "limited"}: {Bytes: 9}, {Topic: "limited", Partition: 1}: {Bytes: 9}, {Topic: "unlimited"}: {Bytes: -1}, {Topic: "new"}: {Bytes: 9}}
+	var r CheckReport
+	r.warnOfEarlyDeletion(surveys, nil)
+	r.warnOfEarlyDeletion(surveys, limits)
+	if len(r.Findings) != 1 || !strings.HasSuffix(r.Findings[0].Message, ": limited (2.0 MB)") {
+		t.Error(r.Findings)
+	}
+}
+
+func TestPredictedPauseIncludesTheLinks(t *testing.T) {
+	r := ImportReport{source: &inspection{tree: &zkclient.Tree{}}}
+	without := r.predictedPause()
+	r.Links = 10_000
+	expectEqual(t, r.predictedPause()-without, time.Second)
 }

@@ -22,8 +22,14 @@ import (
 const (
 	pauseBase       = time.Second
 	pausePerReplica = 400 * time.Microsecond
+	pausePerLink    = 100 * time.Microsecond // only the last import links and syncs the sealed segments
 	pausePerZnode   = 30 * time.Microsecond
 )
+
+func (r *ImportReport) predictedPause() time.Duration {
+	return pauseBase + r.took + time.Duration(r.Replicas)*pausePerReplica + time.Duration(r.Links)*pausePerLink +
+		time.Duration(len(r.source.tree.Nodes))*pausePerZnode
+}
 
 // maxCatchUps is how many imports may pass before the predicted pause must fit.
 const maxCatchUps = 4
@@ -159,7 +165,7 @@ func (h *Host) catchUp(ctx context.Context, bytesPerSecond int64, maxPause time.
 		if r.Agreement != agreed || h.record.SharedEnsemble {
 			findings.block("repeat `barnabas migrate prepare` and this command on every host", "the brokers that use this ensemble have changed")
 		}
-		pause := pauseBase + r.took + time.Duration(r.Replicas)*pausePerReplica + time.Duration(len(r.source.tree.Nodes))*pausePerZnode
+		pause := r.predictedPause()
 		if pause > maxPause && pass == maxCatchUps {
 			findings.block("raise it or --rate, or wait for less traffic", "the predicted pause of %.1f s exceeds --max-pause (%v)", pause.Seconds(), maxPause)
 		}

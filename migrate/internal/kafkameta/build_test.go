@@ -118,7 +118,7 @@ func TestRetentionIsNotShortened(t *testing.T) {
 	in.Shares[0].Groups[0].Offsets[0].ExpireMs = in.Now.UnixMilli() + month
 	s := adopt(t, in)
 	c, _ := s.View().Config("topics", "events")
-	equal(t, "settings", c.Entries, []state.KV{{Name: "retention.bytes", Value: "1500"}, {Name: "retention.ms", Value: "-1"}})
+	equal(t, "settings, although conversion has grown the log", c.Entries, []state.KV{{Name: "retention.ms", Value: "-1"}})
 	equal(t, "offset retention", s.offset("live").RetentionMs, month)
 }
 

@@ -3,13 +3,10 @@ package kafkameta
 import (
 	"cmp"
 	"fmt"
-	"maps"
-	"math"
 	"slices"
 	"strconv"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -47,7 +44,7 @@ func (b *builder) addTopics() error {
 		if stat, ok := b.Cluster.TopicStats[t.Name]; ok {
 			b.im.SetTopicStat(t.Name, importedStat(stat))
 		}
-		if err := b.im.AddConfig("topics", t.Name, b.topicConfig(t)); err != nil {
+		if err := b.im.AddConfig("topics", t.Name, b.Cluster.Config("topics", t.Name)); err != nil {
 			return err
 		}
 	}
@@ -139,30 +136,4 @@ func (b *builder) missing(broker id.BrokerID, partition string) {
 	}
 	b.block(fmt.Sprintf("broker %d was the last leader of partitions whose logs are missing", broker),
 		"adopt that broker with all its log.dirs and check that this is the right ensemble; if the broker is lost, start Kafka and let it elect other leaders", partition)
-}
-
-// topicConfig raises retention.bytes by as much as the conversion has grown the logs, so that the
-// same records fit.
-func (b *builder) topicConfig(t Topic) map[string]string {
-	values := map[string]string{}
-	maps.Copy(values, b.Cluster.Config("topics", t.Name))
-	key, brokerKey := setting.RetentionBytes.Name, setting.RetentionBytes.Broker
-	common := number(b.Cluster.Config("brokers", state.AllBrokers), brokerKey, number(b.Properties, brokerKey, -1))
-	limit, growth := int64(0), 1.0
-	for n, p := range t.Partitions {
-		own := number(values, key, number(b.Cluster.Config("brokers", brokerName(p.LastLeader())), brokerKey, common))
-		if own < 0 {
-			return values
-		}
-		limit = max(limit, own)
-		if l := b.leaders[id.TopicPartition{Topic: t.Name, Partition: int32(n)}]; l.SourceBytes > 0 {
-			growth = max(growth, float64(l.Bytes)/float64(l.SourceBytes))
-		}
-	}
-	if raised := math.Ceil(float64(limit) * growth); raised > float64(limit) && raised < math.MaxInt64 {
-		values[key] = strconv.FormatInt(int64(raised), 10)
-		b.warn("retention.bytes is raised, because the same records take more space in message format 2", "lower it again if disk space matters more",
-			fmt.Sprintf("%s (%d to %s)", t.Name, limit, values[key]))
-	}
-	return values
 }

@@ -27,6 +27,18 @@ func ParseRelease(text string) (Release, error) {
 	return r, nil
 }
 
+var leadingRelease = regexp.MustCompile(`^\d{1,3}(\.\d{1,3}){1,3}`)
+
+// configuredRelease reads a version in a setting, or returns "" if no Kafka accepts it. Kafka ignores what
+// follows the numbers that it needs, as in 0.10.2.x.
+func configuredRelease(text string) Release {
+	r := Release(leadingRelease.FindString(strings.TrimSpace(text)))
+	if r.Before("0.8") {
+		return ""
+	}
+	return r
+}
+
 // Before reports whether r is older than other.
 func (r Release) Before(other Release) bool { return slices.Compare(r.numbers(), other.numbers()) < 0 }
 

@@ -44,12 +44,3 @@ func (c *Cluster) Retention(topic string, broker id.BrokerID, r Release, propert
 	return kafkalog.Retention{Ms: number(values, setting.RetentionMs.Name, static.Ms), Bytes: number(values, setting.RetentionBytes.Name, static.Bytes),
 		ByFile: format != "" && Release(format).Before(timeIndexRelease)}
 }
-
-// LargerSizeLimit returns the properties whose log.retention.bytes keeps more records.
-func LargerSizeLimit(a, b map[string]string) map[string]string {
-	key := setting.RetentionBytes.Broker
-	if x, y := number(a, key, -1), number(b, key, -1); x >= 0 && (y < 0 || y > x) {
-		return b
-	}
-	return a
-}

@@ -32,9 +32,10 @@ type Rollback struct {
 	Restart  []string  // the clients that need a restart
 
 	ClusterID, Chroot string
-	FirstZxid         int64    // znodes with lower zxids have not changed since the adoption
-	Topics            []Topic  // by name, including the internal ones
-	Excluded          []string // topics that were not adopted, and stay as they are
+	FirstZxid         int64         // znodes with lower zxids have not changed since the adoption
+	Topics            []Topic       // by name, including the internal ones
+	Excluded          []string      // topics that were not adopted
+	WithLogs          []id.BrokerID // RollbackInput.Present
 	Formats           map[string]kafkalog.Format
 	Batches           map[string]map[int32][]kafkalog.GeneratedBatch // of the internal topics
 	Znodes            map[string]zkclient.Node                       // by absolute path
@@ -61,12 +62,12 @@ func PlanRollback(view *state.View, in RollbackInput) (*Rollback, error) {
 	p := &planner{RollbackInput: in, findings: findings{}, cleanOnly: map[string]bool{}, view: view, protocol: in.Release, controllerEpoch: max(epoch+1, in.Source.ControllerEpoch),
 		Rollback: &Rollback{ClusterID: view.ClusterID(), Chroot: in.Source.Chroot, FirstZxid: int64(view.FirstZXID()), Formats: map[string]kafkalog.Format{},
 			Batches: map[string]map[int32][]kafkalog.GeneratedBatch{}, Znodes: map[string]zkclient.Node{}}}
-	if given, err := ParseRelease(in.Properties["inter.broker.protocol.version"]); err == nil && given.Before(in.Release) {
+	if given := configuredRelease(in.Properties["inter.broker.protocol.version"]); given != "" && given.Before(in.Release) {
 		p.protocol = given
 	}
 	p.topicIDs = in.Source.HasTopicIDs || len(in.Source.Topics) == 0 && !p.protocol.Before("2.8")
 	p.planTopics()
-	p.Excluded = slices.DeleteFunc(slices.Clone(in.Source.Excluded), func(name string) bool { _, created := view.Topic(name); return created })
+	p.planExcluded()
 	p.planCoordinators()
 	p.planConfigs()
 	for _, t := range p.Topics {
@@ -162,6 +163,18 @@ func (p *planner) planTopics() {
 	})
 }
 
+const cleanOnlyRemedy = "you can remove the setting once all replicas are in sync"
+
+// planExcluded keeps the topics that were not adopted. Write protects them from absent brokers.
+func (p *planner) planExcluded() {
+	p.Excluded = slices.DeleteFunc(slices.Clone(p.Source.Excluded), func(name string) bool { _, created := p.view.Topic(name); return created })
+	p.WithLogs = p.Present
+	someAbsent := slices.ContainsFunc(state.WithBrokerRole(p.view.RegisteredBrokers()), func(b *state.Broker) bool { return p.absent(b.ID) })
+	if someAbsent {
+		p.warn("brokers that are not rolled back leave the ISRs of these excluded topics, which then get unclean.leader.election.enable=false", cleanOnlyRemedy, p.Excluded...)
+	}
+}
+
 func (p *planner) planPartition(topic string, n int32, row *state.Partition) Partition {
 	name := partitionName(topic, n)
 	out := Partition{Replicas: row.Replicas, ISR: row.ISR, Leader: row.Leader, LeaderEpoch: row.LeaderEpoch + 1}
@@ -171,23 +184,18 @@ func (p *planner) planPartition(topic string, n int32, row *state.Partition) Par
 			out.Leader = inSync[0]
 		}
 	}
-	unclean := p.Release.Before("0.11")
-	if given, ok := p.Properties[setting.UncleanLeaderElectionEnable.Broker]; ok {
-		unclean = strings.EqualFold(strings.TrimSpace(given), "true")
-	}
 	switch {
 	case row.Reassigned():
 		p.block("a partition reassignment is in progress", "let barnabas finish it, or cancel it", name)
 	case len(row.ISR) == 0 || row.Unsure:
 		p.block("no replica is known to have all records of these partitions", "run barnabas on all brokers until they have leaders", name)
-	case !underReplicated(out) || !p.view.UncleanElection(topic, unclean):
+	case !underReplicated(out):
 	case p.Present == nil: // ZooKeeper is already written
 		p.warn("Kafka may elect an out-of-sync replica of these partitions when it starts, and lose records",
 			"start Kafka with unclean.leader.election.enable=false until the replicas have caught up", name)
-	default:
+	default: // whatever the default is here, Kafka's controller may run another release or have another file
 		p.cleanOnly[topic] = true
-		p.warn("topics get unclean.leader.election.enable=false, so that Kafka elects no replica that was not rolled back",
-			"you can remove the setting once all replicas are in sync", topic)
+		p.warn("topics get unclean.leader.election.enable=false, so that Kafka elects no replica that was not rolled back", cleanOnlyRemedy, topic)
 	}
 	return out
 }
@@ -240,7 +248,7 @@ func (p *planner) putTopic(t Topic) error {
 	p.putJSON(configPath("topics", t.Name), configDoc{1, values})
 
 	effective := maps.Clone(values)
-	for _, key := range []string{setting.MessageFormatVersion.Name, setting.CleanupPolicy.Name, setting.MaxMessageBytes.Name} {
+	for _, key := range []string{setting.CleanupPolicy.Name, setting.MaxMessageBytes.Name} {
 		dynamic, _ := p.view.BrokerSettings(id.NoBroker).Get(state.BrokerSetting(key))
 		effective[key] = cmp.Or(values[key], dynamic, p.Properties[state.BrokerSetting(key)])
 	}
@@ -248,7 +256,8 @@ func (p *planner) putTopic(t Topic) error {
 	if !release.Before("3.0") && p.protocol.Before("3.0") { // message.format.version still applies (KIP-724)
 		release = "2.8"
 	}
-	f, err := kafkalog.FormatFor(string(release), effective[setting.MessageFormatVersion.Name], strings.Contains(effective[setting.CleanupPolicy.Name], "compact"))
+	compacted := strings.Contains(strings.ToLower(effective[setting.CleanupPolicy.Name]), "compact")
+	f, err := kafkalog.FormatFor(string(release), string(p.messageFormat(values)), compacted)
 	if err != nil {
 		return fmt.Errorf("topic %s: %w", t.Name, err)
 	}
@@ -259,6 +268,13 @@ func (p *planner) putTopic(t Topic) error {
 	f.MaxMessageBytes, f.TopicIDs, f.Zstd = int(number(effective, setting.MaxMessageBytes.Name, limit)), p.topicIDs, f.Zstd && !p.protocol.Before("2.1")
 	p.Formats[t.Name] = f
 	return nil
+}
+
+// messageFormat returns the message.format.version of a topic with these settings, or "" for the
+// release's default. barnabas accepts any value, and so do releases that lack the setting.
+func (p *planner) messageFormat(values map[string]string) Release {
+	dynamic, _ := p.view.BrokerSettings(id.NoBroker).Get(formatKey)
+	return cmp.Or(configuredRelease(values[setting.MessageFormatVersion.Name]), configuredRelease(dynamic), configuredRelease(p.Properties[formatKey]))
 }
 
 // putCounters makes Kafka, and a later adoption, continue above barnabas's counters.

@@ -27,6 +27,8 @@ func firstRelease(typ, name, key, value string) Release {
 	switch {
 	case key == setting.CompressionType.Name && value == "zstd":
 		return "2.1"
+	case (key == setting.MessageFormatVersion.Name || key == formatKey) && configuredRelease(value) == "": // Kafka would not start
+		return never
 	case typ == "topics":
 		return cmp.Or(topicKeys[key], never)
 	case typ != "brokers":

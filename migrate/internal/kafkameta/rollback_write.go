@@ -36,7 +36,7 @@ func (r *Rollback) Write(ctx context.Context, servers zkclient.Servers) (changes
 	if n, _, err := w.zk.Node(ctx, marker); err != nil || bytes.Equal(n.Data, r.Znodes[marker].Data) {
 		return 0, err
 	}
-	for _, step := range []func(context.Context) error{w.awaitBrokers, w.read, w.deleteObsolete, w.putAll} {
+	for _, step := range []func(context.Context) error{w.awaitBrokers, w.read, w.deleteObsolete, w.putAll, w.protectExcluded} {
 		if err := step(ctx); err != nil {
 			return int(w.changes.Load()), err
 		}

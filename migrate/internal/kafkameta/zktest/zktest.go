@@ -21,6 +21,7 @@ type Server struct {
 
 	mu     sync.Mutex
 	writes map[string]bool
+	data   map[string]string
 }
 
 // Servers returns the means to connect to s in memory.
@@ -37,6 +38,13 @@ func (s *Server) Written() map[string]bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return maps.Clone(s.writes)
+}
+
+// Data returns what clients have last written to a znode, or "".
+func (s *Server) Data(at string) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.data[at]
 }
 
 func (s *Server) serve(conn net.Conn) {
@@ -67,19 +75,23 @@ func (s *Server) respond(request []byte) []byte {
 	case jute.OpPing, jute.OpSync, jute.OpClose:
 	case jute.OpGetData, jute.OpGetACL, jute.OpGetChildren2:
 		result, reply.Err = s.read(header.Op, at)
+	case jute.OpCreate, jute.OpSetData:
+		s.record(at, decoder.String())
 	default:
-		s.record(at)
+		s.record(at, "")
 	}
 	return append(reply.Append(nil), result...)
 }
 
-func (s *Server) record(at string) {
+func (s *Server) record(at, data string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.writes == nil {
 		s.writes = map[string]bool{}
+		s.data = map[string]string{}
 	}
 	s.writes[at] = true
+	s.data[at] = data
 }
 
 func (s *Server) read(op jute.Op, at string) ([]byte, jute.Code) {
