@@ -3,6 +3,7 @@ package javaconf
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -17,10 +18,9 @@ const jaasComment = `(?s:/\*.*?(?:\*/|$))|//.*`
 var (
 	// jaasOption matches a comment, or an option of a login module such as user_alice="secret".
 	jaasOption = regexp.MustCompile(jaasComment + `|("[^"=]+"|[^=\s;"']+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|'([^']*)'|([^\s;"']+))`)
-	jaasToken  = regexp.MustCompile(jaasComment + `|"(?:[^"\\\n]|\\.)*"|'[^'\n]*'|[^\s{};="'/]+|\S`)
+	jaasToken  = regexp.MustCompile(jaasComment + `|"(?:[^"\\\n]|\\.)*("?)|'[^'\n]*('?)|[^\s{};="'/]+|\S`) // the groups are closing quotes
 	jaasEscape = regexp.MustCompile(`\\(?:[0-3][0-7]{2}|[0-7]{1,2}|.)`)
-	// jaasModule matches the tokens of one login module, each followed by a line break.
-	jaasModule = regexp.MustCompile(`^.+\n(?i:required|requisite|sufficient|optional)\n(?:.+\n=\n.+\n)*$`)
+	jaasFlag   = regexp.MustCompile(`^(?i:required|requisite|sufficient|optional)$`)
 	variable   = regexp.MustCompile(`\$\{[^}]*\}`)
 )
 
@@ -58,61 +58,215 @@ var loginModules = map[string]string{
 
 // Module returns the login modules that a section has for a SASL mechanism, or "". They are in
 // reverse order, so that for Options the first wins, as in Kafka.
-func (j JAAS) Module(section, mechanism string) (modules string) {
-	for _, module := range j[section] {
-		if class, _, _ := strings.Cut(module, " "); strings.HasSuffix("."+class, "."+loginModules[mechanism]) {
-			modules = module + modules
+func (j JAAS) Module(section, mechanism string) string {
+	var modules strings.Builder
+	for _, module := range slices.Backward(j[section]) {
+		class, _, _ := strings.Cut(module, " ")
+		if serves(class, mechanism) {
+			modules.WriteString(module)
 		}
 	}
-	return modules
+	return modules.String()
 }
+
+func serves(class, mechanism string) bool {
+	return strings.HasSuffix("."+class, "."+loginModules[mechanism])
+}
+
+// JAASFault is a part of a JAAS file that cannot be read. One file often serves several programs, so
+// it is an error only for those that use the part.
+type JAASFault struct {
+	// Section is empty if any section may be affected. Class and Option are set if only that option of
+	// a login module is.
+	Section, Class, Option string
+	Err                    error
+}
+
+// MayConcern reports whether the fault may be in the login module of a SASL mechanism.
+func (f JAASFault) MayConcern(mechanism string) bool {
+	return f.Class == "" || serves(f.Class, mechanism)
+}
+
+// maxJAASMiB is enough for 100,000 users.
+const maxJAASMiB = 8
 
 // ReadJAAS reads a JAAS file from a path or file: URL, and replaces ${name} with system properties.
-func ReadJAAS(location string, system map[string]string) (JAAS, error) {
+// The result lacks the parts that have faults.
+func ReadJAAS(location string, system map[string]string) (JAAS, []JAASFault) {
 	path := strings.TrimPrefix(strings.TrimPrefix(location, "="), "file:")
-	text, err := textfile.Read(path)
+	text, err := textfile.ReadLimited(path, maxJAASMiB)
 	if err != nil {
-		return nil, fmt.Errorf("cannot read the JAAS file: %w", err)
+		return nil, []JAASFault{{Err: fmt.Errorf("cannot read the JAAS file: %w", err)}}
 	}
-	j, err := parseJAAS(text, system)
-	if err != nil {
-		return nil, fmt.Errorf("JAAS file %s: %w", path, err)
+	j, faults := parseJAAS(text, system)
+	for i := range faults {
+		faults[i].Err = fmt.Errorf("JAAS file %s: %w", path, faults[i].Err)
+	}
+	return j, faults
+}
+
+// ReadJAASFor is ReadJAAS for a caller that uses one section.
+func ReadJAASFor(section, location string, system map[string]string) (JAAS, error) {
+	j, faults := ReadJAAS(location, system)
+	for _, f := range faults {
+		if f.Section == "" || f.Section == section {
+			return nil, f.Err
+		}
 	}
 	return j, nil
 }
 
-func parseJAAS(text string, system map[string]string) (JAAS, error) {
-	j := JAAS{}
-	section, pending := "", ""
-	for _, at := range jaasToken.FindAllStringIndex(text, -1) {
-		problem := ""
-		switch token := text[at[0]:at[1]]; {
-		case strings.HasPrefix(token, "//") || strings.HasPrefix(token, "/*") || token == ";" && pending == "":
-		case token == "{" && section == "" && strings.Count(pending, "\n") == 1:
-			if section, pending = strings.Trim(pending, "\"\n"), ""; j[section] != nil {
-				problem = "section " + section + " is defined twice"
+// jaasWord is a token other than a comment.
+type jaasWord struct {
+	text     string
+	line     int
+	unclosed bool // it lacks its closing quote
+}
+
+func (w jaasWord) isPunctuation() bool { return len(w.text) == 1 && strings.Contains("{};=", w.text) }
+
+func (w jaasWord) isValue() bool { return !w.unclosed && !w.isPunctuation() }
+
+// unexpected never quotes a value, which may be a password.
+func (w jaasWord) unexpected() error {
+	what := "text"
+	if !w.isValue() {
+		what = w.text[:1]
+	}
+	return fmt.Errorf(`line %d: unexpected %s: the syntax is Section { LoginModule required name="value"; };`, w.line, what)
+}
+
+func jaasWords(text string) (words []jaasWord) {
+	line, counted := 1, 0
+	for _, at := range jaasToken.FindAllStringSubmatchIndex(text, -1) {
+		line += strings.Count(text[counted:at[0]], "\n")
+		counted = at[0]
+		token := text[at[0]:at[1]]
+		if strings.HasPrefix(token, "//") || strings.HasPrefix(token, "/*") {
+			continue
+		}
+		quoted := token[0] == '"' || token[0] == '\''
+		closed := at[3] > at[2] || at[5] > at[4]
+		words = append(words, jaasWord{token, line, quoted && !closed})
+	}
+	return words
+}
+
+// jaasParser collects the sections of a file.
+type jaasParser struct {
+	system map[string]string
+	jaas   JAAS
+	faults []JAASFault
+}
+
+func parseJAAS(text string, system map[string]string) (JAAS, []JAASFault) {
+	p := &jaasParser{system: system, jaas: JAAS{}}
+	for words := jaasWords(text); len(words) > 0; {
+		if words[0].text == ";" {
+			words = words[1:]
+			continue
+		}
+		body, err := sectionBody(words)
+		if err != nil {
+			return p.jaas, append(p.faults, JAASFault{Err: err})
+		}
+		name := strings.Trim(words[0].text, `"`)
+		err = p.addSection(name, words[0].line, body)
+		if err != nil {
+			delete(p.jaas, name)
+			p.faults = append(p.faults, JAASFault{Section: name, Err: err})
+		}
+		words = words[len(body)+2:]
+	}
+	return p.jaas, p.faults
+}
+
+// sectionBody returns what follows the first section's name and opening brace, up to and including its closing brace.
+func sectionBody(words []jaasWord) ([]jaasWord, error) {
+	if !words[0].isValue() {
+		return nil, words[0].unexpected()
+	}
+	if len(words) > 1 && words[1].text != "{" {
+		return nil, words[1].unexpected()
+	}
+	depth := 0
+	for i, w := range words {
+		switch w.text {
+		case "{":
+			depth++
+		case "}":
+			depth--
+			if depth == 0 {
+				return words[2 : i+1], nil
 			}
-		case token == ";" && section != "" && jaasModule.MatchString(pending):
-			j[section], pending = append(j[section], strings.ReplaceAll(pending, "\n", " ")+";"), ""
-		case token == "}" && section != "" && pending == "":
-			section = ""
-		case len(token) == 1 && strings.Contains(`{};"'`, token):
-			problem = "unexpected " + token + `: the syntax is Section { LoginModule required name="value"; };`
-		default:
-			pending += variable.ReplaceAllStringFunc(token, func(v string) string {
-				value, ok := system[v[2:len(v)-1]]
-				if !ok {
-					problem = "${...} names a system property that KAFKA_OPTS does not set"
-				}
-				return strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(value)
-			}) + "\n"
-		}
-		if problem != "" {
-			return nil, fmt.Errorf("line %d: %s", 1+strings.Count(text[:at[0]], "\n"), problem)
 		}
 	}
-	if section != "" || pending != "" {
-		return nil, fmt.Errorf("line %d: the file ends inside a section", 1+strings.Count(text, "\n"))
+	unclosed := slices.IndexFunc(words, func(w jaasWord) bool { return w.unclosed })
+	if unclosed >= 0 { // it has taken in the brace
+		return nil, words[unclosed].unexpected()
 	}
-	return j, nil
+	return nil, fmt.Errorf("line %d: the file ends inside a section", words[len(words)-1].line)
+}
+
+func (p *jaasParser) addSection(name string, line int, body []jaasWord) error {
+	if p.jaas[name] != nil {
+		return fmt.Errorf("line %d: section %s is defined twice", line, name)
+	}
+	for len(body) > 1 {
+		var err error
+		if body[0].text != ";" {
+			body, err = p.addModule(name, body)
+		}
+		if err != nil {
+			return err
+		}
+		body = body[1:]
+	}
+	return nil
+}
+
+// addModule adds the first login module of a section's body, and returns the rest from its semicolon on.
+// Each word is checked before the next is read, so the closing brace ends the reading.
+func (p *jaasParser) addModule(section string, body []jaasWord) ([]jaasWord, error) {
+	switch {
+	case !body[0].isValue():
+		return nil, body[0].unexpected()
+	case !jaasFlag.MatchString(body[1].text):
+		return nil, body[1].unexpected()
+	}
+	class := body[0].text
+	module := []string{class, body[1].text}
+	for body = body[2:]; body[0].text != ";"; body = body[3:] {
+		switch {
+		case !body[0].isValue():
+			return nil, body[0].unexpected()
+		case body[1].text != "=":
+			return nil, body[1].unexpected()
+		case !body[2].isValue():
+			return nil, body[2].unexpected()
+		}
+		name, nameOK := p.expand(body[0].text)
+		value, valueOK := p.expand(body[2].text)
+		if nameOK && valueOK {
+			module = append(module, name, "=", value)
+			continue
+		}
+		p.faults = append(p.faults, JAASFault{section, class, strings.Trim(body[0].text, `"`),
+			fmt.Errorf("line %d: ${...} names a system property that KAFKA_OPTS does not set", body[2].line)})
+	}
+	p.jaas[section] = append(p.jaas[section], strings.Join(module, " ")+" ;")
+	return body, nil
+}
+
+var jaasQuoter = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
+
+// expand replaces each ${name} with a system property. ok is false if one is not set.
+func (p *jaasParser) expand(text string) (expanded string, ok bool) {
+	ok = true
+	expanded = variable.ReplaceAllStringFunc(text, func(reference string) string {
+		value, set := p.system[reference[2:len(reference)-1]]
+		ok = ok && set
+		return jaasQuoter.Replace(value)
+	})
+	return expanded, ok
 }

@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -52,14 +55,14 @@ func TestEncodings(t *testing.T) {
 }
 
 func TestJAAS(t *testing.T) {
-	j, err := parseJAAS(`/* Old { */ KafkaServer {
+	j, faults := parseJAAS(`/* Old { */ KafkaServer {
 		a.PlainLoginModule REQUIRED // it's a comment
 			user_ann = "p;}//\"\\\101" "user_b@c"=word;
 		a.PlainLoginModule optional user_ann="second";
 		a.Krb5LoginModule required keyTab="${dir}/k";
 	};`, SystemProperties(`-Xmx1g "-Ddir=/etc"`))
-	if err != nil {
-		t.Fatal(err)
+	if faults != nil {
+		t.Fatal(faults)
 	}
 	for mechanism, want := range map[string]map[string]string{"PLAIN": {"user_ann": `p;}//"\A`, "user_b@c": "word"}, "GSSAPI": {"keyTab": "/etc/k"}, "SCRAM-SHA-256": nil} {
 		if got, balanced := Options(j.Module("KafkaServer", mechanism)); !balanced || !maps.Equal(got, want) {
@@ -67,9 +70,49 @@ func TestJAAS(t *testing.T) {
 		}
 	}
 	for _, bad := range []string{`A { M required a="secret" };`, `A { M a="secret"; };`, `A { M required a="secret; };`, `A { M required a= b="secret"; };`,
-		`A { M required;`, `M required a="secret";`, `A { M required; }; A { M required; };`, `A { M required a="${secret}"; };`} {
-		if _, err := parseJAAS("\n"+bad, nil); err == nil || !strings.HasPrefix(err.Error(), "line 2: ") || strings.Contains(err.Error(), "secret") {
-			t.Errorf("%s: %v", bad, err)
+		`A { M required;`, `M required a="secret";`, `A { M required; }; A { M required; };`, `A { M required a="${secret}"; };`,
+		`A { M required "${secret}"=a; };`, `A { = required; };`, `A { M };`, `A { M required a };`, `A { M required a='secret; };`, `{ };`, `A`} {
+		_, faults := parseJAAS("\n"+bad, nil)
+		if len(faults) != 1 || !strings.HasPrefix(faults[0].Err.Error(), "line 2: ") || strings.Contains(faults[0].Err.Error(), "secret") {
+			t.Errorf("%s: %v", bad, faults)
+		}
+	}
+}
+
+func TestJAASFaultStaysInItsSection(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "jaas")
+	for _, other := range []string{`M required a="${user.home}";`, `M required a=${b};`, "M required a=\"b\n;", "/ comment\nM required;"} {
+		err := os.WriteFile(file, []byte("Other { "+other+" };\nUsed { M required a=b; };"), 0o600)
+		j, usedErr := ReadJAASFor("Used", file, nil)
+		_, otherErr := ReadJAASFor("Other", file, nil)
+		if err != nil || usedErr != nil || otherErr == nil || !slices.Equal(j["Used"], []string{"M required a = b ;"}) {
+			t.Errorf("%s: %q, %v, %v, %v", other, j, err, usedErr, otherErr)
+		}
+	}
+	err := os.Truncate(file, maxJAASMiB<<20+1)
+	_, readErr := ReadJAASFor("Used", file, nil)
+	if err != nil || readErr == nil || !strings.Contains(readErr.Error(), "limit of 8 MiB") {
+		t.Errorf("a file above the limit: %v, %v", err, readErr)
+	}
+}
+
+// Allocated bytes stand for the work, because they do not depend on the machine's load.
+func TestJAASParsingIsLinear(t *testing.T) {
+	for _, user := range []string{`user_a="password" `, `user_a="password"; PlainLoginModule required `} {
+		allocated := func(users int) uint64 {
+			text := "A { PlainLoginModule required " + strings.Repeat(user, users) + "; };"
+			var before, after runtime.MemStats
+			runtime.ReadMemStats(&before)
+			j, faults := parseJAAS(text, nil)
+			read := strings.Count(j.Module("A", "PLAIN"), "user_a")
+			runtime.ReadMemStats(&after)
+			if read != users {
+				t.Fatalf("%d of %d users, %v", read, users, faults)
+			}
+			return after.TotalAlloc - before.TotalAlloc
+		}
+		if few, many := allocated(500), allocated(5000); many > 25*few {
+			t.Errorf("%s: %d bytes for 500 users, and %d for 5,000", user, few, many)
 		}
 	}
 }

@@ -18,11 +18,35 @@ import (
 // Read returns the decoded text of a file. It rejects binary files and mixed or truncated encodings.
 func Read(name string) (string, error) {
 	data, err := os.ReadFile(name)
+	if err != nil {
+		return "", err
+	}
+	return decodeFile(name, data)
+}
+
+// ReadLimited is Read for a file of at most maxMiB mebibytes. It reads no more than that.
+func ReadLimited(name string, maxMiB int) (string, error) {
+	f, err := os.Open(name)
+	if err != nil {
+		return "", err
+	}
+	defer func() { _ = f.Close() }()
+	data, err := io.ReadAll(io.LimitReader(f, int64(maxMiB)<<20+1))
+	if err != nil {
+		return "", err
+	}
+	if len(data) > maxMiB<<20 {
+		return "", fmt.Errorf("%s exceeds the limit of %d MiB: check that it is the right file, or shorten it", name, maxMiB)
+	}
+	return decodeFile(name, data)
+}
+
+func decodeFile(name string, data []byte) (string, error) {
 	text := Decode(data)
 	if before, _, found := strings.Cut(text, "\x00"); found {
 		return "", fmt.Errorf("%s: line %d contains a NUL byte: save the file as UTF-8 text", name, strings.Count(before, "\n")+1)
 	}
-	return text, err
+	return text, nil
 }
 
 // ReadSecret is Read for a file that may hold random bytes instead of text. Those are returned unchanged.

@@ -3,11 +3,9 @@ package configload
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"net"
-	"os"
 	"slices"
 	"strings"
 
@@ -148,45 +146,6 @@ func (g *gathered) noteOpenFiles() {
 	if own > 0 && own+1 < min(before, ample) { // the Go runtime stays one below the hard limit
 		g.note("open files", fmt.Sprintf("the limit is %d, but was %d before the migration: raise it with LimitNOFILE or ulimit -n", own, before))
 	}
-}
-
-// readJAAS returns nil if no JAAS file is configured.
-func (g *gathered) readJAAS() (javaconf.JAAS, error) {
-	file := g.get(javaconf.JAASProperty)
-	if file == "" {
-		return nil, nil
-	}
-	jaas, err := javaconf.ReadJAAS(file, g.system)
-	if err != nil && file == g.takeover.JAAS {
-		return nil, fmt.Errorf("%w. The migration took this file over from the JVM: repair it, or set this key in the configuration to another file or to an empty value", err)
-	}
-	for _, modules := range jaas {
-		for i, module := range modules {
-			modules[i] = g.takeover.JVM.AbsoluteLogin(module)
-		}
-	}
-	return jaas, err
-}
-
-// requiresJAAS reports whether a JAAS file could restrict access to a node. Otherwise it can only add
-// users of the ZooKeeper port.
-func requiresJAAS(c config.Config) bool {
-	hasSASLListener := slices.ContainsFunc(c.Listeners, func(l config.Listener) bool { return l.SASL != nil })
-	return hasSASLListener || c.ZooKeeperSetACL || c.ZooKeeperRequireSASL
-}
-
-// loadJAAS is readJAAS, except that a node that can do without an inherited file outlives its removal.
-func (g *gathered) loadJAAS(o config.Options) (javaconf.JAAS, error) {
-	jaas, readErr := g.readJAAS()
-	if !g.inheritedJAAS || !errors.Is(readErr, os.ErrNotExist) {
-		return jaas, readErr
-	}
-	without, err := config.ParseWith(g.values, o)
-	if err != nil || requiresJAAS(without) {
-		return nil, readErr
-	}
-	g.note(javaconf.JAASProperty, "any ZooKeeper users in the file cannot authenticate: "+readErr.Error())
-	return nil, nil
 }
 
 // translateZooEntries returns the node's settings for entries of a zoo.cfg, and notes on the rest.

@@ -120,6 +120,9 @@ func TestRemovedJAASFileOfKafkaHasARemedy(t *testing.T) {
 	}
 
 	must(t, os.WriteFile(s.File, nil, 0o600), os.WriteFile(h.Origin.Takeover.JAAS, []byte("Client {"), 0o600))
+	_, err = s.Load()
+	must(t, err)
+	must(t, os.WriteFile(h.Origin.Takeover.JAAS, []byte("Server { a.DigestLoginModule user_a=b; };"), 0o600))
 	expectLoadError(t, s, "empty value")
 }
 

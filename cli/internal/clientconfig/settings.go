@@ -40,7 +40,7 @@ func Read(name string, environ []string) (map[string]string, error) {
 	set["sasl.mechanism"] = cmp.Or(set["sasl.mechanism"], set["sasl.mechanisms"], "GSSAPI")
 	system := javaconf.SystemProperties(os.Getenv("KAFKA_OPTS"))
 	if file := system[javaconf.JAASProperty]; file != "" && set["sasl.jaas.config"] == "" && set["sasl.username"] == "" {
-		jaas, err := javaconf.ReadJAAS(file, system)
+		jaas, err := javaconf.ReadJAASFor("KafkaClient", file, system)
 		if err != nil {
 			return nil, fmt.Errorf("KAFKA_OPTS: %w", err)
 		}

@@ -231,6 +231,6 @@ func (h *Host) zooKeeperLogin(j takeover.JVM, section string) (string, error) {
 	if j.JAAS() == "" || section == "Server" && readByNode {
 		return "", nil
 	}
-	jaas, err := javaconf.ReadJAAS(j.JAAS(), j.System)
+	jaas, err := javaconf.ReadJAASFor(section, j.JAAS(), j.System)
 	return j.AbsoluteLogin(strings.Join(jaas[section], " ")), err
 }

@@ -1,0 +1,88 @@
+package configload
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/javaconf"
+	"github.com/barnabas-mq/barnabas/node/config"
+)
+
+// readJAAS returns nil if no JAAS file is configured.
+func (g *gathered) readJAAS() (javaconf.JAAS, []javaconf.JAASFault) {
+	file := g.get(javaconf.JAASProperty)
+	if file == "" {
+		return nil, nil
+	}
+	jaas, faults := javaconf.ReadJAAS(file, g.system)
+	for _, modules := range jaas {
+		for i, module := range modules {
+			modules[i] = g.takeover.JVM.AbsoluteLogin(module)
+		}
+	}
+	return jaas, faults
+}
+
+// nodeSection matches the sections that a node may read, and the empty name of a fault that may be in any.
+var nodeSection = regexp.MustCompile(`^((.+\.)?KafkaServer|Server|Client|)$`)
+
+// loadJAAS is readJAAS, except that a fault is an error if the node uses that part of the file.
+func (g *gathered) loadJAAS(o config.Options) (javaconf.JAAS, error) {
+	jaas, faults := g.readJAAS()
+	faults = slices.DeleteFunc(faults, func(f javaconf.JAASFault) bool { return !nodeSection.MatchString(f.Section) })
+	if len(faults) == 0 {
+		return jaas, nil
+	}
+	o.JAAS = jaas
+	without, err := config.ParseWith(g.values, o)
+	if err != nil { // the missing part is the likely cause
+		return nil, g.jaasError(faults[0])
+	}
+	for _, f := range faults {
+		if g.needs(without, f) {
+			return nil, g.jaasError(f)
+		}
+	}
+	last := faults[len(faults)-1]
+	if last.Section == "" {
+		g.note(javaconf.JAASProperty, "any ZooKeeper users in the file cannot authenticate: "+last.Err.Error())
+	} else {
+		g.note(javaconf.JAASProperty, "a part that this node does not use is left out: "+last.Err.Error())
+	}
+	return jaas, nil
+}
+
+func (g *gathered) jaasError(f javaconf.JAASFault) error {
+	if g.get(javaconf.JAASProperty) == g.takeover.JAAS {
+		return fmt.Errorf("%w. The migration took this file over from the JVM: repair it, or set this key in the configuration to another file or to an empty value", f.Err)
+	}
+	return f.Err
+}
+
+// serverOption matches the options with which a node authenticates its clients.
+var serverOption = regexp.MustCompile(`^(user_.*|principal|keyTab|ssl\.truststore\..*)$`)
+
+// needs reports whether the part of the JAAS file that has a fault could change the configuration c.
+func (g *gathered) needs(c config.Config, f javaconf.JAASFault) bool {
+	hasSASLListener := slices.ContainsFunc(c.Listeners, func(l config.Listener) bool { return l.SASL != nil })
+	guardsZnodes := c.ZooKeeperSetACL || c.ZooKeeperRequireSASL
+	switch {
+	case f.Section == "": // a node that restricts no access outlives an inherited file
+		return !g.inheritedJAAS || hasSASLListener || guardsZnodes
+	case f.Section == "Client" && (f.Option == "username" || f.Option == "password"): // a migration authenticates with them
+		return true
+	case f.Section == "Client": // it names the owner of Kafka's znodes
+		return guardsZnodes && (f.Option == "" || f.Option == "principal")
+	case f.Option != "" && !serverOption.MatchString(f.Option):
+		return false
+	case f.Section == "Server":
+		_, overridden := g.values["zookeeper.sasl.jaas.config"]
+		return c.ZooKeeperListen != "" && !overridden
+	}
+	return slices.ContainsFunc(c.Listeners, func(l config.Listener) bool {
+		ofListener := f.Section == "KafkaServer" || f.Section == strings.ToLower(l.Name)+".KafkaServer"
+		return ofListener && l.SASL != nil && slices.ContainsFunc(l.SASL.Mechanisms, f.MayConcern)
+	})
+}
