@@ -68,7 +68,10 @@ func (s *Service) inspect(ctx context.Context) error {
 	}
 	s.Responds = s.probe(ctx) != silent
 	if s.Commands == nil {
-		s.Unit = s.Process.Unit()
+		s.Unit, err = ownUnit(ctx, s.Process.Unit())
+		if err != nil {
+			return err
+		}
 	}
 	if s.Unit == "" {
 		return nil

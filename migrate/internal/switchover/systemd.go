@@ -96,11 +96,41 @@ func (j *Job) fenceUnits() (err error) {
 	return err
 }
 
+// disable keeps a unit from starting at boot. If its file is a symbolic link, `systemctl disable` would
+// delete that too, and a rollback could not enable the unit again.
+func (j *Job) disable(ctx context.Context, unit string) error {
+	if !isLinkedUnit(unitDir, unit) {
+		return j.systemd(ctx, "disable", unit)
+	}
+	return errors.Join(removeEnablingLinks(unitDir, unit), j.systemd(ctx, "daemon-reload"))
+}
+
+// isLinkedUnit reports whether dir has a symbolic link in place of a unit's file, or of its template.
+func isLinkedUnit(dir, unit string) bool {
+	isLink := func(name string) bool {
+		info, err := os.Lstat(filepath.Join(dir, name))
+		return err == nil && info.Mode()&os.ModeSymlink != 0
+	}
+	template, _, isInstance := strings.Cut(unit, "@")
+	return isLink(unit) || isInstance && isLink(template+"@.service")
+}
+
+// removeEnablingLinks deletes the links by which other units in dir pull in a unit.
+func removeEnablingLinks(dir, unit string) error {
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries {
+		if kind := filepath.Ext(e.Name()); kind == ".wants" || kind == ".requires" {
+			err = errors.Join(err, remove(filepath.Join(dir, e.Name(), unit)))
+		}
+	}
+	return err
+}
+
 // replaceUnits leaves the node's unit enabled, and the old ones disabled and fenced.
 func (j *Job) replaceUnits(ctx context.Context) error {
 	err := j.fenceUnits()
 	for _, unit := range j.oldUnits() {
-		err = errors.Join(err, j.systemd(ctx, "disable", unit), j.systemd(ctx, "stop", "--job-mode=ignore-dependencies", unit))
+		err = errors.Join(err, j.disable(ctx, unit), j.systemd(ctx, "stop", "--job-mode=ignore-dependencies", unit))
 		_ = j.systemd(ctx, "reset-failed", unit) // systemd may have unloaded it
 	}
 	return errors.Join(err, j.systemd(ctx, "enable", j.Barnabas.Unit))

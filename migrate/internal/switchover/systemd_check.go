@@ -23,6 +23,33 @@ func unitProperties(ctx context.Context, unit, names string) (map[string]string,
 	return values, err
 }
 
+var (
+	// bootUnit matches the units that run an administrator's or a cloud's scripts at boot.
+	bootUnit = regexp.MustCompile(`^((rc|boot|after)[-.]local|local|cloud-(init.*|config|final)|google-(startup-scripts|guest-agent)|` +
+		`waagent|walinuxagent|amazon-ssm-agent|crond?|atd)\.service$`)
+	// serverUnit matches the units that are named after a server.
+	serverUnit = regexp.MustCompile(`(?i)kafka|zookeeper|zk`)
+)
+
+// ownUnit returns the unit in which a server runs, or "" if that may have other work. A switch
+// disables the unit for good, and an abort relies on it to start the server again.
+func ownUnit(ctx context.Context, unit string) (string, error) {
+	if unit == "" || bootUnit.MatchString(unit) {
+		return "", nil
+	}
+	p, err := unitProperties(ctx, unit, "MainPID,SourcePath")
+	switch {
+	case err != nil:
+		return "", err
+	case p["MainPID"] != "0": // systemd supervises the server or its start script
+	case strings.Contains(p["SourcePath"], "/init.d/"): // it stands for the server's init script
+	case serverUnit.MatchString(unit): // it runs a script that puts the server in the background
+	default:
+		return "", nil
+	}
+	return unit, nil
+}
+
 func requireNoReaction(ctx context.Context, s *Service) error {
 	p, err := unitProperties(ctx, s.Unit, "BoundBy,OnFailure,FailureAction")
 	if p["BoundBy"] != "" || p["OnFailure"] != "" || cmp.Or(p["FailureAction"], "none") != "none" {
