@@ -40,7 +40,7 @@ const truncatedLength = 4096
 
 // IsKafkaClass reports whether an argument is the main class of a Kafka broker.
 func IsKafkaClass(arg string) bool {
-	return arg == "kafka.Kafka" || arg == "io.confluent.support.metrics.SupportedKafka"
+	return slices.Contains([]string{"kafka.Kafka", "io.confluent.support.metrics.SupportedKafka", "com.cloudera.kafka.wrap.Kafka"}, arg)
 }
 
 func isServerClass(arg string) bool {

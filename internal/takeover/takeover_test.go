@@ -94,3 +94,10 @@ func TestOnlyReferencedVariablesAreKept(t *testing.T) {
 	got, _ = s.Resolve(file, file["p"])
 	expectEqual(t, got, "new")
 }
+
+func TestArgumentsOfADistributionsMainClass(t *testing.T) {
+	for _, class := range []string{"io.confluent.support.metrics.SupportedKafka", "com.cloudera.kafka.wrap.Kafka"} {
+		j, _ := ParseJVM([]string{"java", class, "/etc/kafka.properties", "--override", "a=1"}, nil, "/")
+		expectEqual(t, j.Overrides, map[string]string{"a": "1"})
+	}
+}
