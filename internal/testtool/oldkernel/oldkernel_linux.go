@@ -38,7 +38,11 @@ func Exec(args []string) error {
 		{Code: unix.BPF_RET, K: unix.SECCOMP_RET_ERRNO | uint32(unix.ENOSYS)},
 		{Code: unix.BPF_RET, K: unix.SECCOMP_RET_ALLOW},
 	}
-	runtime.LockOSThread() // the filter applies to this thread
+	runtime.LockOSThread() // the filter and the personality apply to this thread
+	err = reportOldRelease()
+	if err != nil {
+		return err
+	}
 	err = unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
 	if err != nil {
 		return err
@@ -49,4 +53,17 @@ func Exec(args []string) error {
 		return fmt.Errorf("cannot install a seccomp filter: %w", errno)
 	}
 	return unix.Exec(program, args, os.Environ())
+}
+
+// reportOldRelease makes uname report a release 2.6, the only old one that Linux can pretend to be.
+func reportOldRelease() error {
+	const query, uname26 = 0xffffffff, 0x0020000
+	current, _, errno := unix.RawSyscall(unix.SYS_PERSONALITY, query, 0, 0)
+	if errno == 0 {
+		_, _, errno = unix.RawSyscall(unix.SYS_PERSONALITY, current|uname26, 0, 0)
+	}
+	if errno != 0 {
+		return fmt.Errorf("cannot set the personality UNAME26: %w", errno)
+	}
+	return nil
 }

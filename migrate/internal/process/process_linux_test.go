@@ -77,6 +77,10 @@ func TestOldKernelHasSignalsButNoHandover(t *testing.T) {
 		if !errors.Is(err, ErrNoHandover) {
 			t.Errorf("got %v, want ErrNoHandover", err)
 		}
+		release, err := exec.Command("uname", "-r").Output()
+		if !strings.HasPrefix(string(release), "2.6.") {
+			t.Errorf("the emulated kernel reports the release %q, %v", release, err)
+		}
 		return
 	}
 	cmd := exec.Command(os.Args[0], "-test.run=OldKernel|Signals|Launch")
