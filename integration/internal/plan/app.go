@@ -51,8 +51,11 @@ func (a App) Prints() bool {
 // StartsLate reports whether an instance, numbered from 1, waits for a start-app event.
 func (p Plan) StartsLate(app string, instance int) bool {
 	return slices.ContainsFunc(p.Events, func(e Event) bool {
-		target, _ := p.Target(e)
-		return e.Kind == "start-app" && target.Name == app && (target.Number == 0 || target.Number == instance)
+		if e.Kind != "start-app" {
+			return false
+		}
+		target, _ := p.instance(e.Target)
+		return target.Name == app && (target.Number == 0 || target.Number == instance)
 	})
 }
 

@@ -15,8 +15,9 @@ import (
 
 // Mistakes collects the errors in a plan. The zero value serves a plan that has no file.
 type Mistakes struct {
-	lines map[string]int // by path, such as /events/0/kind
-	all   []error
+	lines  map[string]int // by path, such as /events/0/kind
+	all    []error
+	values int // decoded so far
 }
 
 // Add records a mistake, with the line of the path or of its nearest ancestor in the file.
@@ -44,6 +45,9 @@ func (m *Mistakes) Err() error { return errors.Join(m.all...) }
 // Parse reads YAML or JSON. prepare must call Plan.Validate; it may also amend the plan, and check what
 // its program supports.
 func Parse(text string, prepare func(*Plan, *Mistakes)) (Plan, error) {
+	if len(text) > maxFileMiB<<20 {
+		return Plan{}, fmt.Errorf("the plan exceeds the limit of %d MiB: use `repeat` and `count`, or split it", maxFileMiB)
+	}
 	if json.Valid([]byte(text)) { // YAML forbids indentation by tabs
 		text = strings.ReplaceAll(text, "\t", " ")
 	}
@@ -84,6 +88,11 @@ func (p *Plan) expand() {
 
 // decode fills v by its JSON field names. Unlike the library, it records lines and lists the valid keys.
 func (m *Mistakes) decode(n *yaml.Node, v reflect.Value, path, name string) {
+	m.values++
+	if m.values > maxValues {
+		m.Require(m.values > maxValues+1, "", "the plan has more than %d values with its aliases expanded: shorten it", maxValues)
+		return
+	}
 	n = cmp.Or(n.Alias, n)
 	m.lines[path] = cmp.Or(m.lines[path], n.Line)
 	switch kind := v.Kind(); {

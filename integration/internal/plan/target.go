@@ -30,11 +30,14 @@ type Target struct {
 }
 
 // Target returns the target of an event. It cannot fail for a validated plan.
-func (p Plan) Target(e Event) (Target, error) {
+func (p Plan) Target(e Event) (Target, error) { return p.target(e, p.Machines()) }
+
+// target is Target for a caller that has counted the machines, which takes a pass over all events.
+func (p Plan) target(e Event, machines int) (Target, error) {
 	if Faults[e.Kind].Scope == Application {
 		return p.instance(e.Target)
 	}
-	if id, err := strconv.Atoi(e.Target); err == nil && id >= 1 && id <= p.Machines() {
+	if id, err := strconv.Atoi(e.Target); err == nil && id >= 1 && id <= machines {
 		return Target{Role: Node, Number: id}, nil
 	}
 	prefix, name, _ := strings.Cut(e.Target, ":")
@@ -49,7 +52,7 @@ func (p Plan) Target(e Event) (Target, error) {
 		return p.partition(role, name)
 	}
 	return Target{}, fmt.Errorf("there is no target %q; choose from 1 to %d, all, controller, leader:TOPIC-0, follower:TOPIC-0, coordinator:GROUP, previous. "+
-		"The faults of applications are kill-app, freeze-app, restart-app and start-app", e.Target, p.Machines())
+		"The faults of applications are kill-app, freeze-app, restart-app and start-app", e.Target, machines)
 }
 
 func (p Plan) partition(role Role, name string) (Target, error) {

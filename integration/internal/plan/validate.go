@@ -10,36 +10,59 @@ import (
 
 // Bounds that keep a typing error from exhausting the machine.
 const (
-	maxNodes     = 9
-	maxDirs      = 8
-	maxInstances = 100
-	maxTopics    = 1000
-	maxRepeat    = 10_000
+	maxNodes      = 9
+	maxDirs       = 8
+	maxInstances  = 100
+	maxTopics     = 1000
+	maxRepeat     = 10_000
+	maxApps       = 100
+	maxPartitions = 50_000  // of all topics; the default of max.partitions
+	maxEvents     = 100_000 // with repetitions
+	maxFileMiB    = 16
+	maxValues     = 1_000_000 // in a file, with aliases expanded
 )
 
 var validName = regexp.MustCompile(`^\w[\w.-]{0,199}$`)
 
 // Validate fills in the defaults of topics and applications, and records every mistake.
 func (p *Plan) Validate(m *Mistakes) {
+	if !p.validateSize(m) {
+		return
+	}
 	c := p.Config
-	m.Require(c.Nodes >= 3 && p.Machines() <= maxNodes, "/config/nodes", "a cluster has 3 to %d nodes, including those that join", maxNodes)
+	machines := p.Machines()
+	m.Require(c.Nodes >= 3 && machines <= maxNodes, "/config/nodes", "a cluster has 3 to %d nodes, including those that join", maxNodes)
 	m.Require(c.Voters == 3 || c.Voters == 5 && c.Nodes >= 5, "/config/voters", "voters must be 3, or 5 with at least 5 nodes")
 	m.Require(c.Dirs >= 1 && c.Dirs <= maxDirs, "/config/dirs", "dirs must be 1 to %d", maxDirs)
 	for i, s := range c.Shapes {
 		m.Require(1 <= s.MinISR && s.MinISR <= s.Replicas && s.Replicas <= c.Nodes, fmt.Sprint("/config/shapes/", i), "a shape needs 1 <= minISR <= replicas <= nodes")
 	}
-	m.Require(p.Repeat <= maxRepeat, "/repeat", "repeat must be at most %d", maxRepeat)
+	m.Require(c.Partitions <= maxPartitions, "/config/partitions", "partitions must be at most %d", maxPartitions)
 	m.Require(p.Strict || p.Limits == Limits{}, "/limits", "limits need `strict: true`")
 	declared := p.topicNames()
 	for i := range p.Apps {
 		p.validateApp(m, i, declared)
 	}
+	var partitions int64
 	for i := range p.Topics {
 		p.validateTopic(m, i)
+		partitions += int64(p.Topics[i].Partitions) * int64(max(p.Topics[i].Count, 1))
 	}
+	m.Require(partitions <= maxPartitions, "/topics", "the topics have %d partitions, and the limit is %d", partitions, maxPartitions)
 	for i := range p.Events {
-		p.validateEvent(m, i)
+		p.validateEvent(m, i, machines)
 	}
+}
+
+// validateSize reports whether the plan is small enough for the other checks.
+func (p *Plan) validateSize(m *Mistakes) bool {
+	before := len(m.all)
+	m.Require(p.Repeat <= maxRepeat, "/repeat", "repeat must be at most %d", maxRepeat)
+	events := len(p.Events) * min(max(p.Repeat, 1), maxRepeat)
+	m.Require(events <= maxEvents, "/events", "the plan has %d events with its repetitions, and the limit is %d", events, maxEvents)
+	m.Require(len(p.Topics) <= maxTopics, "/topics", "a plan lists at most %d topics; `count` makes several of one", maxTopics)
+	m.Require(len(p.Apps) <= maxApps, "/apps", "a plan has at most %d applications", maxApps)
+	return len(m.all) == before
 }
 
 func (p *Plan) topicNames() (names []string) {
@@ -53,7 +76,7 @@ func (p *Plan) validateTopic(m *Mistakes, i int) {
 	t, at := &p.Topics[i], fmt.Sprint("/topics/", i)
 	t.Partitions, t.Replicas = cmp.Or(t.Partitions, 3), cmp.Or(t.Replicas, 3)
 	m.Require(validName.MatchString(t.Name), at+"/name", "a topic needs a name of letters, digits, '.', '_' and '-', not %q", t.Name)
-	m.Require(slices.Index(p.topicNames(), t.Name) == i, at+"/name", "two topics are named %s", t.Name)
+	m.Require(!slices.ContainsFunc(p.Topics[:i], func(other Topic) bool { return other.Name == t.Name }), at+"/name", "two topics are named %s", t.Name)
 	m.Require(t.Replicas <= p.Config.Nodes, at+"/replicas", "replicas must be 1 to %d", p.Config.Nodes)
 	m.Require(t.Count <= maxTopics, at+"/count", "count must be 1 to %d", maxTopics)
 	t.Count = min(t.Count, maxTopics)
@@ -67,21 +90,21 @@ func (p *Plan) validateTopic(m *Mistakes, i int) {
 	m.Require(err == nil, at+"/id", "%v", err)
 }
 
-func (p *Plan) validateEvent(m *Mistakes, i int) {
+func (p *Plan) validateEvent(m *Mistakes, i, machines int) {
 	e, at := p.Events[i], fmt.Sprint("/events/", i)
 	f, known := Faults[e.Kind]
 	if !known {
 		m.Add(at+"/kind", "%v", unknown("kind", e.Kind, slices.Sorted(maps.Keys(Faults))))
 		return
 	}
-	target, err := p.Target(e)
+	target, err := p.target(e, machines)
 	all, sequential := e.All || target.Role == All, e.After != nil
 	m.Require(err == nil, at+"/target", "%v", err)
 	m.Require(e.Target == "" && f.Scope != Application || e.Node == 0 && !e.All, at, "use target without node and all")
 	m.Require(target.Role != Previous || sequential && i > 0, at+"/target", "previous needs `after` and an earlier event")
 	m.Require(e.Kind != "join" || e.Target == "", at+"/target", "join adds the next node, and takes no target")
 	m.Require(!all || f.Scope == OneNode && !f.Operation && !f.Destructive && !f.Alone, at, "%s cannot have all nodes as its target", e.Kind)
-	m.Require(max(e.Node, e.Peer) <= p.Machines(), at, "the nodes are 1 to %d", p.Machines())
+	m.Require(max(e.Node, e.Peer) <= machines, at, "the nodes are 1 to %d", machines)
 	m.Require(e.Node >= 0 || e.When != "" && e.Node >= SecondNode, at+"/node", "only an event with `when` can name the nodes -1 and -2")
 	m.Require(e.Peer == 0 || f.Links == WithPeer, at+"/peer", "%s takes no peer", e.Kind)
 	m.Require(e.Dir == 0 || f.Uses == Disks, at+"/dir", "%s takes no dir", e.Kind)

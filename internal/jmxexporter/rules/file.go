@@ -12,6 +12,12 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/textfile"
 )
 
+// Limits of a rules file. The first scrape tries every rule on every attribute.
+const (
+	maxFileMiB = 2
+	maxRules   = 5000
+)
+
 // File is a parsed rules file. It is immutable.
 type File struct {
 	Access Access
@@ -63,7 +69,7 @@ func Read(path string) (string, error) {
 	if path == "" {
 		return "", nil
 	}
-	text, err := textfile.Read(path)
+	text, err := textfile.ReadLimited(path, maxFileMiB)
 	if err != nil {
 		return "", fmt.Errorf("%w: make the file readable, or correct barnabas.jmx.exporter.rules", err)
 	}
@@ -89,6 +95,9 @@ func Parse(text, version string) (*File, error) {
 	f.filter, err = newFilter(doc, f.version)
 	if err != nil {
 		return nil, err
+	}
+	if len(doc.Rules) > maxRules {
+		return nil, fmt.Errorf("it has %d rules, and the limit is %d: combine or remove some", len(doc.Rules), maxRules)
 	}
 	if doc.Rules == nil { // unlike an empty list, this selects the default format
 		doc.Rules = []ruleDocument{{}}
