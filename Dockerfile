@@ -12,6 +12,7 @@ RUN install -D -m 644 /etc/ssl/certs/ca-certificates.crt /image/etc/ssl/certs/ca
  && install -d /image/var/lib \
  && echo 'barnabas:x:7946:7946:barnabas:/var/lib/barnabas:/sbin/nologin' > /image/etc/passwd \
  && echo 'barnabas:x:7946:' > /image/etc/group
+RUN go -C tools/dist run . -notices /image/usr/share/doc/barnabas/NOTICES
 # A new volume inherits the owner of its mount point. All but the first are those of Kafka's images.
 # Group 0 may write, because container engines give it to an arbitrary UID.
 RUN cd /image && install -d -o 7946 -g 0 -m 770 var/lib/barnabas \

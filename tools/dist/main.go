@@ -52,16 +52,25 @@ func main() {
 	flag.StringVar(&r.prebuilt, "binary", "", "package this binary instead of compiling one, and leave out the chaos runner; -only must name this machine's platform")
 	helm := flag.String("helm", "", "helm executable used to validate the chart (default: the one on PATH, if any)")
 	flag.Func("only", "build only this platform, for example linux/amd64", selectTarget)
+	noticesFile := flag.String("notices", "", "write the third-party notices to this file, and build nothing")
 	flag.Parse()
-	if err := r.run(*helm); err != nil {
-		fmt.Fprintf(os.Stderr, "dist: %v\n", err)
-		os.Exit(1)
+	if *noticesFile != "" {
+		exitOn(writeNotices(r.root, *noticesFile))
+		return
 	}
+	exitOn(r.run(*helm))
 	fmt.Printf("built and verified version %s in %s:\n", r.version, r.out)
 	for _, name := range r.files {
 		if info, err := os.Stat(filepath.Join(r.out, name)); err == nil {
 			fmt.Printf("%9d kB  %s\n", (info.Size()+999)/1000, name)
 		}
+	}
+}
+
+func exitOn(err error) {
+	if err != nil {
+		fmt.Fprintf(os.Stderr, "dist: %v\n", err)
+		os.Exit(1)
 	}
 }
 

@@ -25,7 +25,10 @@ type module struct {
 }
 
 // legal matches the licence and notice files that must be redistributed.
-var legal = regexp.MustCompile(`(?i)^(licen[cs]e|copying|notice|patents|copyright)([.-].*)?$`)
+var legal = regexp.MustCompile(`(?i)^(licen[cs]e|copying|notice|patents|copyright|attrib|unicode-license)([.-].*)?$`)
+
+// generatorDirs names, by module, a directory whose licence covers generated tables in the linked packages.
+var generatorDirs = map[string]string{"github.com/dlclark/regexp2/v2": "internal/unicodegen"}
 
 // linkedModules lists the binaries' modules with their licences, starting with the standard library.
 func linkedModules(root string, programs ...string) ([]module, []byte, error) {
@@ -66,7 +69,7 @@ func linkedModules(root string, programs ...string) ([]module, []byte, error) {
 				of, top = [2]string{m.Path, m.Version}, m.Dir
 			}
 			if folders[of] == nil {
-				folders[of] = map[string]bool{}
+				folders[of] = map[string]bool{filepath.Join(top, generatorDirs[of[0]]): true}
 			}
 			for dir := p.Dir; len(dir) >= len(top); dir = filepath.Dir(dir) { // a package may have a licence of its own
 				folders[of][dir] = true
@@ -126,6 +129,18 @@ func (m *module) read(dirs map[string]bool) error {
 	return nil
 }
 
+// majorVersion matches the suffix by which a module's path differs from its repository's.
+var majorVersion = regexp.MustCompile(`/v\d+$`)
+
+// writeNotices writes the notices of the broker's binary to a file.
+func writeNotices(root, file string) error {
+	_, text, err := linkedModules(root, brokerPackage)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(file, text, 0o644)
+}
+
 // notices returns the third-party notices that ship with the binary.
 func notices(all []module) []byte {
 	var out bytes.Buffer
@@ -136,6 +151,9 @@ func notices(all []module) []byte {
 			name = "Go and its standard library"
 		}
 		fmt.Fprintf(&out, "\n%s\n%s %s\n\n", strings.Repeat("=", 100), name, m.version)
+		if slices.Contains(m.licences, "MPL-2.0") { // its section 3.2 requires this
+			fmt.Fprintf(&out, "The source code is available at https://%s, and through `go mod download %s@%s`.\n\n", majorVersion.ReplaceAllString(m.path, ""), m.path, m.version)
+		}
 		for i, text := range m.texts {
 			if i > 0 {
 				out.WriteString("\n" + strings.Repeat("-", 100) + "\n\n")
