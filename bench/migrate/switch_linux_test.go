@@ -14,13 +14,14 @@ import (
 
 	"github.com/prometheus/procfs"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/testtool/reference"
 )
 
-var idle = flag.Int("idle", 0, "additional empty partitions in BenchmarkSwitch, each with three replicas")
+var idle = flag.Int("idle", 0, "additional idle partitions in BenchmarkSwitch, each with three replicas and four sealed segments")
 
 // settleTime lets the last sends of an interruption complete.
 const settleTime = 10 * time.Second
@@ -33,9 +34,10 @@ func BenchmarkSwitch(b *testing.B) {
 	b.Cleanup(r.killDetached)
 	r.StartZooKeeper()
 	r.StartKafka(r.Brokers...)
-	r.createReplicated("events", 12)
+	r.createReplicated("events", 12, 1<<30)
 	if *idle > 0 {
-		r.createReplicated(topic, *idle)
+		r.createReplicated(topic, *idle, idleSegmentBytes)
+		r.sealSegments()
 	}
 	producers := r.Start(r.Dir, "producers", testtool.JavaCommand(b.Context(), b, "kafka-3.9.1", "testdata/Producers.java", strings.Join(r.Bootstrap(), ","), "events"))
 	testtool.Eventually(b, timeout, func() error {
@@ -67,14 +69,31 @@ func BenchmarkSwitch(b *testing.B) {
 	r.reportSends("switch", producers, restarted, switched)
 }
 
-func (r *run) createReplicated(name string, partitions int) {
+func (r *run) createReplicated(name string, partitions, segmentBytes int) {
 	r.awaitInSync()
 	admin := kadm.NewClient(r.client())
 	defer admin.Close()
 	admin.SetTimeoutMillis(int32(timeout.Milliseconds()))
-	_, err := admin.CreateTopic(r.b.Context(), int32(partitions), 3, map[string]*string{"min.insync.replicas": new("2")}, name)
+	settings := map[string]*string{"min.insync.replicas": new("2"), "segment.bytes": new(fmt.Sprint(segmentBytes))}
+	_, err := admin.CreateTopic(r.b.Context(), int32(partitions), 3, settings, name)
 	r.must(err)
 	r.awaitInSync()
+}
+
+// idleSegmentBytes has space for one record of sealSegments.
+const idleSegmentBytes = 1000
+
+// sealSegments gives each idle partition four sealed segments, which only the pause can link.
+func (r *run) sealSegments() {
+	client := r.client()
+	defer client.Close()
+	for range 5 { // each round is one batch in each partition
+		var records []*kgo.Record
+		for p := range int32(*idle) {
+			records = append(records, &kgo.Record{Topic: topic, Partition: p, Value: make([]byte, idleSegmentBytes*6/10)})
+		}
+		r.must(client.ProduceSync(r.b.Context(), records...).FirstErr())
+	}
 }
 
 func (r *run) awaitInSync() {
