@@ -28,7 +28,13 @@ func (d logFiles) writeGrowth(segments []ImportedSegment) error {
 	if len(data) > 0 {
 		return d.updateImported(growthFile, data)
 	}
-	return vfs.RemoveAll(d.fs, filepath.Join(d.dir, growthFile))
+	return ForgetConversion(d.fs, d.dir)
+}
+
+// ForgetConversion ends the discount for the closed log in dir. It is for a topic whose retention.bytes
+// has been raised by the same growth, which must be allowed for only once.
+func ForgetConversion(fsys vfs.FS, dir string) error {
+	return vfs.RemoveAll(fsys, filepath.Join(dir, growthFile))
 }
 
 // DiscountConversion reduces the sizes in a result of l.Segments by what an import's conversion has

@@ -83,6 +83,10 @@ func (h *Host) Adopt(ctx context.Context) (*ImportReport, error) {
 		if offer.Logs, stats, err = kafkalog.Finish(ctx, h.dirs(), in.cluster.TopicIDs(), h.importOptions(in)); err != nil {
 			return nil, err
 		}
+		offer.SizeLimits, err = h.importedSizeLimits(in, offer.Logs)
+		if err != nil {
+			return nil, err
+		}
 		if offer.Share, err = kafkameta.ShareCache(h.file(sharesDir)).Read(ctx, in.cluster, in.plan.Node, h.logDirs(), in.plan.CorruptSegments...); err != nil {
 			return nil, err
 		}

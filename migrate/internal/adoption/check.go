@@ -60,7 +60,7 @@ func (h *Host) CheckFor(ctx context.Context, o SwitchOptions) (*CheckReport, err
 	pending := r.addSurveys(surveys, budget)
 	r.forecastSpace(measureWrites(ctx, r.Dirs))
 	r.forecastRebuild(surveys, emptyDiskSpace)
-	r.warnOfEarlyDeletion(surveys, h.retentionLimits(in))
+	r.reportSizeLimits(planSizeLimits(surveyedSizes(surveys), h.retentionLimits(in), r.LinksOldSegments, emptyDiskSpace))
 	r.warnOfCompaction(surveys, budget, h.compactedTopics(in))
 	if len(surveys) == len(h.disks) { // otherwise the cause has been reported
 		r.Expired = h.previewRetention(ctx, in, &r.Findings)

@@ -127,7 +127,7 @@ func (r *CheckReport) printBroker(w io.Writer) {
 		r.printForecast(w, d)
 	}
 	if r.Expired != nil {
-		fmt.Fprintf(w, "retention\tthe first pass deletes %s; the migration changes no retention limit\n", describeExpired(r.Expired))
+		fmt.Fprintf(w, "retention\tthe first pass deletes %s\n", describeExpired(r.Expired))
 	}
 	fmt.Fprintf(w, "downtime\tin a manual switch, about %d s from Kafka's exit after a fresh prepare, %d s without\n", r.DowntimeSeconds, r.DowntimeNowSeconds)
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"path/filepath"
 	"slices"
 	"time"
@@ -24,6 +25,7 @@ type adoptionOffer struct {
 	Share      *kafkameta.Share
 	Logs       []kafkalog.Summary
 	Properties map[string]string
+	SizeLimits sizeLimits
 	Node       state.Broker // set at the first start
 }
 
@@ -33,7 +35,8 @@ type adoption struct {
 	Members  []raftmeta.Member
 	Leaders  []leaderLog
 	Findings Findings
-	Zxid     int64 // of the copy of ZooKeeper that was adopted; 0 before release 0.6.0
+	Raised   []string `json:",omitempty"` // the topics whose retention.bytes allows for the growth of their logs
+	Zxid     int64    // of the copy of ZooKeeper that was adopted; 0 before release 0.6.0
 }
 
 type leaderLog struct {
@@ -184,6 +187,7 @@ func (n *Node) agree(ctx context.Context, self state.Broker) (*adoption, error) 
 func (n *Node) decide(_ context.Context, offerOf func(id.BrokerID) (*adoptionOffer, error)) (*adoption, error) {
 	in := kafkameta.Input{Release: n.site.record.Release, Logs: map[id.BrokerID][]kafkalog.Summary{}, Now: time.Now()}
 	a, brokers, fingerprints := &adoption{}, n.exchange.participants(), map[id.BrokerID]string{}
+	var limits []sizeLimits
 	for i, b := range brokers {
 		offer, err := offerOf(b)
 		if err != nil {
@@ -195,12 +199,15 @@ func (n *Node) decide(_ context.Context, offerOf func(id.BrokerID) (*adoptionOff
 		if i == 0 {
 			in.Properties = offer.Properties
 		}
+		limits = append(limits, offer.SizeLimits)
 		fingerprints[b], in.Logs[b] = offer.Cluster.Fingerprint(), offer.Logs
 		in.Shares, in.Nodes = append(in.Shares, offer.Share), append(in.Nodes, offer.Node)
 		addr := joinAddress(offer.Node.Cluster.Host, int(offer.Node.Cluster.Port))
 		a.Members = append(a.Members, raftmeta.Member{Server: raftmeta.Server{ID: offer.Node.Directory, Addr: addr}, Voter: i == 0 || i < 3 && len(brokers) >= 3})
 	}
 	a.Zxid = in.Cluster.Zxid
+	in.RaisedLimits = raisedLimits(limits)
+	a.Raised = slices.Sorted(maps.Keys(in.RaisedLimits))
 	newest := in.Cluster.Fingerprint()
 	if outdated := slices.DeleteFunc(brokers, func(b id.BrokerID) bool { return fingerprints[b] == newest }); len(outdated) > 0 {
 		return nil, fmt.Errorf("topics or leaders changed in ZooKeeper after brokers %v were adopted, or their --exclude-topic differs: stop barnabas there, "+
@@ -236,6 +243,9 @@ func (n *Node) installLogs(ctx context.Context, a *adoption, log *slog.Logger) e
 				return fmt.Errorf("the imported logs in %s are missing: run `barnabas migrate rollback --discard` on every host and adopt again", dir.Target)
 			}
 			results, err := kafkalog.Align(ctx, []kafkalog.Dir{dir}, leaders)
+			if err == nil {
+				err = kafkalog.ForgetGrowth(dir, a.Raised)
+			}
 			if err != nil {
 				return err
 			}

@@ -5,14 +5,11 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"maps"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/display"
-	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
@@ -130,29 +127,6 @@ func (r *CheckReport) forecastRebuild(surveys []kafkalog.DirSurvey, capacity fun
 				FormatBytes(needed[device]), s.Source, FormatBytes(space))
 		}
 		delete(needed, device) // one warning for each disk
-	}
-}
-
-// warnOfEarlyDeletion names the topics with a size limit whose records are larger on a new replica.
-// Raising the limit could fill the disks, so that is the operator's decision.
-func (r *CheckReport) warnOfEarlyDeletion(surveys []kafkalog.DirSurvey, limits map[id.TopicPartition]kafkalog.Retention) {
-	growth := map[string]int64{} // of each topic's partition that grows most
-	for _, s := range surveys {
-		for _, replica := range s.Replicas {
-			limit, known := limits[id.TopicPartition{Topic: replica.Topic, Partition: replica.Partition}]
-			if known && limit.Bytes >= 0 && replica.GrowthBytes > 0 {
-				growth[replica.Topic] = max(growth[replica.Topic], replica.GrowthBytes)
-			}
-		}
-	}
-	var topics []string
-	for _, topic := range slices.Sorted(maps.Keys(growth)) {
-		topics = append(topics, fmt.Sprintf("%s (%s)", topic, FormatBytes(growth[topic])))
-	}
-	if len(topics) > 0 {
-		r.Findings.warn("if the disks have the space, raise retention.bytes by that much before you replace a broker or reassign these topics",
-			"retention.bytes stays as it is, so a new replica that leads deletes old records earlier than Kafka would: in message format 2, "+
-				"a partition is larger by up to this much: %s", strings.Join(topics, ", "))
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
@@ -74,18 +73,6 @@ func TestCheckGivesTheSpaceOfARebuiltBroker(t *testing.T) {
 		if len(r.Findings) != warnings || r.Blockers() > 0 || !strings.Contains(r.String(), "a rebuilt broker needs about 3.0 GB") {
 			t.Errorf("with a disk of %d bytes:\n%s", capacity, &r)
 		}
-	}
-}
-
-func TestCheckNamesSizeLimitsThatANewReplicaReachesEarlier(t *testing.T) {
-	surveys := []kafkalog.DirSurvey{{Replicas: []kafkalog.ReplicaSurvey{{Topic: "limited", GrowthBytes: 2e6}, {Topic: "limited", Partition: 1, GrowthBytes: 1e6},
-		{Topic: "unlimited", GrowthBytes: 1}, {Topic: "unassigned", GrowthBytes: 1}, {Topic: "new"}}}}
-	limits := map[id.TopicPartition]kafkalog.Retention{{Topic: "limited"}: {Bytes: 9}, {Topic: "limited", Partition: 1}: {Bytes: 9}, {Topic: "unlimited"}: {Bytes: -1}, {Topic: "new"}: {Bytes: 9}}
-	var r CheckReport
-	r.warnOfEarlyDeletion(surveys, nil)
-	r.warnOfEarlyDeletion(surveys, limits)
-	if len(r.Findings) != 1 || !strings.HasSuffix(r.Findings[0].Message, ": limited (2.0 MB)") {
-		t.Error(r.Findings)
 	}
 }
 

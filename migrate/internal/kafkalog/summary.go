@@ -30,6 +30,8 @@ type Summary struct {
 	SourceBytes int64 `json:"sourceBytes"`
 	Bytes       int64 `json:"bytes"`
 	TornBytes   int64 `json:"tornBytes,omitempty"`
+	// GrowthBytes is what conversion has added on disk. Linked segments add nothing.
+	GrowthBytes int64 `json:"growthBytes,omitempty"`
 
 	// CompactedTo is the offset below which replicas may differ because they compact independently.
 	CompactedTo id.Offset `json:"compactedTo,omitempty"`
@@ -59,6 +61,7 @@ func summarize(tp id.TopicPartition, state replicaState, imported *log.ImportedL
 		s.MaxCoordinatorEpoch = max(s.MaxCoordinatorEpoch, segment.MaxCoordinatorEpoch)
 		for _, p := range segment.Parts {
 			s.Bytes, s.End, s.Digest = s.Bytes+p.Size, p.End, s.Digest+p.Digest.Sum
+			s.GrowthBytes += segment.growthOf(p)
 		}
 	}
 	epochs := imported.Epochs()

@@ -3,10 +3,12 @@ package kafkameta
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -44,7 +46,7 @@ func (b *builder) addTopics() error {
 		if stat, ok := b.Cluster.TopicStats[t.Name]; ok {
 			b.im.SetTopicStat(t.Name, importedStat(stat))
 		}
-		if err := b.im.AddConfig("topics", t.Name, b.Cluster.Config("topics", t.Name)); err != nil {
+		if err := b.im.AddConfig("topics", t.Name, b.topicConfig(t)); err != nil {
 			return err
 		}
 	}
@@ -136,4 +138,15 @@ func (b *builder) missing(broker id.BrokerID, partition string) {
 	}
 	b.block(fmt.Sprintf("broker %d was the last leader of partitions whose logs are missing", broker),
 		"adopt that broker with all its log.dirs and check that this is the right ensemble; if the broker is lost, start Kafka and let it elect other leaders", partition)
+}
+
+func (b *builder) topicConfig(t Topic) map[string]string {
+	values := map[string]string{}
+	maps.Copy(values, b.Cluster.Config("topics", t.Name))
+	if limit, raised := b.RaisedLimits[t.Name]; raised {
+		values[setting.RetentionBytes.Name] = strconv.FormatInt(limit, 10)
+		b.warn("retention.bytes is raised, because the same records take more space in message format 2", "lower it again once they have expired",
+			fmt.Sprintf("%s (to %d)", t.Name, limit))
+	}
+	return values
 }
