@@ -67,6 +67,8 @@ type DirSpace struct {
 	FreeBytes   int64  `json:"freeBytes"`
 	// LinkingSavesBytes is how much less links to old-format segments need than copies.
 	LinkingSavesBytes int64 `json:"linkingSavesBytes,omitempty"`
+	// RebuiltBytes is the space that the directory's replicas need on a broker that fetches them again.
+	RebuiltBytes int64 `json:"rebuiltBytes"`
 	// WriteBytesPerSecond is Kafka's present rate on the whole file system, and LastsSeconds the time in
 	// which that uses the free space that the import leaves. Each is 0 if it is unknown.
 	WriteBytesPerSecond int64 `json:"writeBytesPerSecond,omitempty"`

@@ -3,8 +3,10 @@ package adoption
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
+	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
 
 func TestOldSegmentsAreLinkedOnlyIfNeeded(t *testing.T) {
@@ -61,4 +63,22 @@ func TestForecastCoversTheWholeFileSystem(t *testing.T) {
 			t.Errorf("at %v bytes per second:\n%s", rate, &r)
 		}
 	}
+}
+
+func TestCheckGivesTheSpaceOfARebuiltBroker(t *testing.T) {
+	survey := kafkalog.DirSurvey{Source: t.TempDir(), Replicas: []kafkalog.ReplicaSurvey{{RebuiltBytes: 1e9}, {RebuiltBytes: 2e9}}}
+	for capacity, warnings := range map[int64]int{6e9: 0, 6e9 - 1: 1, -1: 0} {
+		r := CheckReport{Dirs: make([]DirSpace, 2)}
+		r.forecastRebuild([]kafkalog.DirSurvey{survey, survey}, func(string) int64 { return capacity })
+		if len(r.Findings) != warnings || r.Blockers() > 0 || !strings.Contains(r.String(), "a rebuilt broker needs about 3.0 GB") {
+			t.Errorf("with a disk of %d bytes:\n%s", capacity, &r)
+		}
+	}
+}
+
+func TestPredictedPauseIncludesTheLinks(t *testing.T) {
+	r := ImportReport{source: &inspection{tree: &zkclient.Tree{}}}
+	without := r.predictedPause()
+	r.Links = 10_000
+	expectEqual(t, r.predictedPause()-without, time.Second)
 }

@@ -237,3 +237,47 @@ func TestLinkedReplicaIsAlignedWithCopiedLeader(t *testing.T) {
 	}
 	sameRecords(t, readLog(t, openLog(t, k.imported())), leader.records())
 }
+
+func TestSurveyPredictsTheSizeOfANewReplica(t *testing.T) {
+	for _, magic := range []int8{0, 2} {
+		k := newOldBroker(t, magic, record.None)
+		before, err := Survey(t.Context(), k.Dir, nil)
+		check(t, err)
+		k.prepare()
+		after, err := Survey(t.Context(), k.Dir, nil)
+		check(t, err)
+		k.finish()
+		l := openLog(t, k.imported())
+		fetched := int64(len(excerpts(t, l)))
+		growth := fetched - l.Size()
+		if log.GrowthOf(l) != growth || (growth > 0) != (magic == 0) {
+			t.Errorf("format v%d: the log reports a growth of %d, want %d", magic, log.GrowthOf(l), growth)
+		}
+		for _, r := range slices.Concat(before.Replicas, after.Replicas) {
+			if r.RebuiltBytes < fetched || r.RebuiltBytes > fetched*102/100 || r.GrowthBytes < growth*98/100 || r.GrowthBytes > growth*102/100 {
+				t.Errorf("format v%d: predicted %+v for %d bytes, of which %d are growth", magic, r, fetched, growth)
+			}
+		}
+	}
+}
+
+func TestGrowthIsAllowedForOnce(t *testing.T) {
+	for _, c := range []struct {
+		link       bool
+		raised     string
+		discounted bool
+	}{{false, "other", true}, {false, "events", false}, {true, "other", false}} {
+		k := newOldBroker(t, 0, record.None)
+		k.LinkOld = c.link
+		summary, _ := k.finish()
+		check(t, ForgetGrowth(k.Dir, []string{c.raised}))
+		l := openLog(t, k.imported())
+		segments, err := l.Segments()
+		check(t, err)
+		onDisk := segments[0].Size
+		check(t, log.DiscountConversion(l, segments))
+		if (segments[0].Size < onDisk) != c.discounted || summary.GrowthBytes != l.Size()-summary.SourceBytes {
+			t.Errorf("%+v: %d bytes count as %d; %+v", c, onDisk, segments[0].Size, summary)
+		}
+	}
+}
