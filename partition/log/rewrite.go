@@ -56,10 +56,7 @@ func (l *Log) PlanRewrite(offset id.Offset, copies func(from, to id.Offset) [][]
 	copied := func(b record.Batch) error { w.Copied++; return keep(b) }
 	drop := func(r recovery.Range) error {
 		w.Drop = append(w.Drop, r)
-		undecided, found := w.standIns.observeDrop(r)
-		if found {
-			w.Undecided = append(w.Undecided, undecided)
-		}
+		w.standIns.undecided.observeDrop(r)
 		return nil
 	}
 	err = w.reader.salvage(keep, func(d damage) error {
@@ -67,13 +64,15 @@ func (l *Log) PlanRewrite(offset id.Offset, copies func(from, to id.Offset) [][]
 		return w.fill(d, copied, drop)
 	})
 	leaveToNextRepair := func(*CorruptError) error { return nil } // a marker that is lost there gets a stand-in here, or there
-	for i++; err == nil && i <= len(v.sealed) && len(w.standIns.unmarked) > 0; i++ {
+	for i++; err == nil && i <= len(v.sealed) && w.standIns.needsLaterBatches(); i++ {
 		err = l.headersOf(v, i, 0, All, w.standIns.observe, leaveToNextRepair)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return w, w.standIns.place(w.Drop)
+	err = w.standIns.place(w.Drop)
+	w.Undecided = w.standIns.undecided.offsets
+	return w, err
 }
 
 // fill visits the offsets of d in order, as other replicas' batches and as ranges that none has.

@@ -17,9 +17,9 @@ import (
 //     committed if it is neither open nor in that index.
 //   - A producer's latest batch, whose sequence the next leader needs.
 //
-// If the index and the producer state lack the dropped batches (skipped.go), any of those may have been
-// a marker. The transactions that were open there are then aborted, as far as the dropped offsets suffice,
-// because their producer's next commit would otherwise expose records that may have been aborted.
+// If the index and the producer state lack the dropped batches (skipped.go), one of those may have been
+// a marker (undecided.go). The transactions that were open there are then aborted, as far as the dropped
+// offsets suffice. Their producer's next commit would otherwise expose records that may have been aborted.
 //
 // It does no I/O once created.
 type standIns struct {
@@ -32,19 +32,12 @@ type standIns struct {
 	missing     []missingCommit
 	placed      map[id.Offset]record.Batch // each takes one offset
 
-	skipped   []skippedBatches      // in this segment
-	open      map[int64]lastRecords // producers with transactional records and no marker since
-	undecided []undecidedTransaction
+	undecided undecidedTransactions
+	aborts    []missingAbort
 }
 
-// lastRecords is the end of the last batch that was seen of a transaction.
-type lastRecords struct {
-	epoch  int16
-	offset id.Offset
-}
-
-// undecidedTransaction was open where offsets are dropped that nothing is known about.
-type undecidedTransaction struct {
+// missingAbort ends an undecided transaction at any of the dropped offsets.
+type missingAbort struct {
 	producer int64
 	epoch    int16
 	dropped  recovery.Range
@@ -62,7 +55,7 @@ func (l *Log) newStandIns(v *view, seg *segment) (*standIns, error) {
 	s := &standIns{
 		segment: seg, uncommitted: map[int64][]recovery.Range{}, latest: map[int64]producer{},
 		abortEpochs: map[id.Offset]int16{}, unmarked: map[int64]missingCommit{}, placed: map[id.Offset]record.Batch{},
-		open: map[int64]lastRecords{}, skipped: new(*v).takeSkipped(seg.base, seg.next),
+		undecided: newUndecidedTransactions(new(*v).takeSkipped(seg.base, seg.next)),
 	}
 	// Open transactions are read first, so that one which aborts meanwhile is not taken for committed.
 	l.writer.Lock()
@@ -90,14 +83,18 @@ func (l *Log) newStandIns(v *view, seg *segment) (*standIns, error) {
 	for pid, p := range before.producers {
 		if p.open != nil {
 			s.observeRecords(pid, p.epoch, seg.base-1)
+			s.undecided.open[pid] = lastRecords{p.epoch, seg.base - 1}
 		}
 	}
 	return s, err
 }
 
-// observe takes the kept batches of the segment in order, and then later ones while unmarked has
-// entries.
+// needsLaterBatches reports whether batches behind the segment can still change the stand-ins.
+func (s *standIns) needsLaterBatches() bool { return len(s.unmarked) > 0 || s.undecided.pending != nil }
+
+// observe takes the kept batches of the segment in order, and then later ones while it needs them.
 func (s *standIns) observe(b record.Batch) {
+	s.abortUndecided(s.undecided.observe(b))
 	pid := b.ProducerID()
 	if c, ok := s.unmarked[pid]; ok && b.LastOffset() >= c.before {
 		s.missing = append(s.missing, c)
@@ -105,14 +102,12 @@ func (s *standIns) observe(b record.Batch) {
 	}
 	if b.IsControl() {
 		delete(s.unmarked, pid)
-		delete(s.open, pid)
 	} else if b.IsTransactional() && b.LastOffset() < s.segment.next {
 		s.observeRecords(pid, b.ProducerEpoch(), b.LastOffset())
 	}
 }
 
 func (s *standIns) observeRecords(pid int64, epoch int16, offset id.Offset) {
-	s.open[pid] = lastRecords{epoch, offset}
 	c := missingCommit{producer: pid, epoch: epoch, after: offset, before: All}
 	for _, transaction := range s.uncommitted[pid] {
 		if transaction.First > offset {
@@ -125,30 +120,24 @@ func (s *standIns) observeRecords(pid int64, epoch int16, offset id.Offset) {
 	s.unmarked[pid] = c
 }
 
-// observeDrop takes a dropped range, in order with the batches. It returns the offsets before it at which
-// transactions have an unknown outcome, if there are any.
-func (s *standIns) observeDrop(dropped recovery.Range) (undecided recovery.Range, found bool) {
-	if len(s.skipped) == 0 || s.skipped[0].offset > dropped.Last || len(s.open) == 0 {
-		return undecided, false
+// abortUndecided plans a marker for each transaction of a gap, which may be nil, unless the index has it as aborted.
+func (s *standIns) abortUndecided(gap *undecidedGap) {
+	if gap == nil {
+		return
 	}
-	undecided = recovery.Range{First: All, Last: dropped.First - 1}
-	for _, skip := range s.skipped {
-		undecided.First = min(undecided.First, skip.openSince)
-	}
-	for _, pid := range slices.Sorted(maps.Keys(s.open)) {
-		last := s.open[pid]
+	for _, pid := range slices.Sorted(maps.Keys(gap.open)) {
+		last := gap.open[pid]
 		isAborted := func(a aborted) bool { return a.ProducerID == pid && a.First <= last.offset && last.offset < a.marker }
 		if !slices.ContainsFunc(s.aborted, isAborted) {
-			s.undecided = append(s.undecided, undecidedTransaction{pid, last.epoch, dropped})
+			s.aborts = append(s.aborts, missingAbort{pid, last.epoch, gap.dropped})
 			delete(s.unmarked, pid)
 		}
 	}
-	clear(s.open)
-	return undecided, true
 }
 
 // place assigns dropped offsets to the stand-ins. It follows the last call of observe.
 func (s *standIns) place(dropped []recovery.Range) error {
+	s.abortUndecided(s.undecided.confirm()) // no batch follows the last gap
 	for _, a := range s.aborted {
 		if at, ok := s.firstFree(dropped, a.marker, a.marker+1); ok {
 			if err := s.placeMarker(at, Marker{ProducerID: a.ProducerID, ProducerEpoch: s.abortEpochs[at]}); err != nil {
@@ -167,7 +156,7 @@ func (s *standIns) place(dropped []recovery.Range) error {
 			}
 		}
 	}
-	for _, t := range s.undecided {
+	for _, t := range s.aborts {
 		if at, ok := s.firstFree(dropped, t.dropped.First, t.dropped.Last+1); ok {
 			if err := s.placeMarker(at, Marker{ProducerID: t.producer, ProducerEpoch: t.epoch}); err != nil {
 				return err

@@ -1,0 +1,59 @@
+package log
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/recovery"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+// Offsets 2 and 3 are dropped. Producer 7 has a transaction with sequence 0 at offset 0.
+func TestUndecidedTransactionsAtAGap(t *testing.T) {
+	commit, err := record.AppendMarker(nil, marker(7, 0, true))
+	must(t, err)
+	otherCommit, err := record.AppendMarker(nil, marker(8, 0, true))
+	must(t, err)
+	next, plain := txnBatch(t, 7, 0, 1, 1), batch(t, 1, 10, "v", nil)
+	skippedAt := func(offset id.Offset) []skippedBatches { return []skippedBatches{{0, offset}} }
+	for name, c := range map[string]struct {
+		skipped       []skippedBatches
+		before, after []byte // at offsets 1 and 4
+		undecided     bool
+	}{
+		"the sequences account for the gap":  {skippedAt(2), next, txnBatch(t, 7, 0, 4, 1), false},
+		"one offset has no sequence":         {skippedAt(2), next, txnBatch(t, 7, 0, 3, 1), true},
+		"another producer follows":           {skippedAt(2), next, txnBatch(t, 8, 0, 4, 1), true},
+		"another epoch follows":              {skippedAt(2), next, txnBatch(t, 7, 1, 4, 1), true},
+		"plain records surround it":          {skippedAt(2), plain, plain, true},
+		"a marker has no sequence":           {skippedAt(2), otherCommit, txnBatch(t, 8, 0, 2, 1), true},
+		"the segment begins with it":         {skippedAt(2), nil, txnBatch(t, 7, 0, 4, 1), true},
+		"nothing follows":                    {skippedAt(2), next, nil, true},
+		"the transaction has ended":          {skippedAt(2), commit, plain, false},
+		"the state is complete":              {nil, next, plain, false},
+		"the state lacks only later batches": {skippedAt(9), next, plain, false},
+	} {
+		u := newUndecidedTransactions(c.skipped)
+		observe := func(b record.Batch, at id.Offset) {
+			b.Assign(at, 0)
+			u.observe(b)
+		}
+		u.open[7] = lastRecords{}
+		if c.before != nil {
+			observe(c.before, 1)
+		}
+		u.observeDrop(recovery.Range{First: 2, Last: 3})
+		if c.after != nil {
+			observe(c.after, 4)
+		}
+		u.confirm()
+		var want []recovery.Range
+		if c.undecided {
+			want = []recovery.Range{{First: 0, Last: 1}}
+		}
+		if fmt.Sprint(u.offsets) != fmt.Sprint(want) {
+			t.Errorf("%s: %v, want %v", name, u.offsets, want)
+		}
+	}
+}
