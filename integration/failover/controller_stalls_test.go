@@ -61,7 +61,8 @@ func wantElection(t *testing.T, candidates []*harness.Node, limit time.Duration,
 
 // Each move of the controller restarts the sessions of all group members.
 func TestControllerRidesThroughStalls(t *testing.T) {
-	for session, stall := range map[time.Duration]time.Duration{6 * time.Second: 3500 * time.Millisecond, 18 * time.Second: 13 * time.Second} {
+	const stall = 3500 * time.Millisecond
+	for _, session := range []time.Duration{6 * time.Second, 18 * time.Second} {
 		t.Run(session.String(), func(t *testing.T) {
 			virtual.Run(t, func(t *testing.T) {
 				c := startWithSession(t, session)
@@ -85,7 +86,7 @@ func TestLongSessionTimeoutDelaysOnlyTheElectionAfterASilence(t *testing.T) {
 	for name, test := range map[string]func(t *testing.T, c *harness.Cluster, controller *harness.Node){
 		"silent controller": func(t *testing.T, c *harness.Cluster, controller *harness.Node) {
 			defer controller.Resume()
-			wantElection(t, c.Nodes, session-time.Second, controller.Pause)
+			wantElection(t, c.Nodes, 5500*time.Millisecond, controller.Pause) // before a ZooKeeper session of 6 s ends
 		},
 		"killed controller": func(t *testing.T, c *harness.Cluster, controller *harness.Node) {
 			wantElection(t, c.Nodes, time.Second, controller.Kill)

@@ -7,12 +7,15 @@ import (
 
 const heartbeatTimeoutKey = "cluster.heartbeat.timeout.ms"
 
+// maxDerivedHeartbeatTimeout bounds the time without a controller. Healthy leaders lose their leases in it, and
+// no ZooKeeper session is served, so it must stay below the usual session timeout of 6 s.
+const maxDerivedHeartbeatTimeout = 4 * time.Second
+
 // deriveHeartbeatTimeout raises the default heartbeat timeout with the session timeout, so that the controller
-// outlasts the stalls that the brokers outlast. The rest of the session timeout is left for the election: the
+// outlasts short stalls as the brokers do. The rest of the session timeout is left for the election: the
 // successor must be able to fence the silent broker when its session ends.
 func (p *parser) deriveHeartbeatTimeout(f *Failover) {
-	longest := time.Duration(known[heartbeatTimeoutKey].max) * time.Millisecond
-	derived := min((f.SessionTimeout-time.Second)*4/5, longest).Truncate(time.Millisecond)
+	derived := min((f.SessionTimeout-time.Second)*4/5, maxDerivedHeartbeatTimeout).Truncate(time.Millisecond)
 	if p.has(heartbeatTimeoutKey) || derived <= f.HeartbeatTimeout {
 		return
 	}
