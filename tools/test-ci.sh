@@ -14,19 +14,12 @@ fi
 # The unit tests of these packages run with the race detector. The others are pure or mostly sequential.
 concurrent='^\./((broker|cluster|groupcoord|partition|sharepartition|zkcompat)(/internal/.*)?|raftmeta(/internal/transport)?|node/(control|internal/diskguard))$'
 integration='^\./integration(/|$)'
-# These start other programs, so the race detector would see nothing.
-explorers='^\./integration/(simulate|plants)$'
 
 # These repeat one workload many times, or idle for virtual hours. Only `make race-all` runs them with the race detector.
 repetitive='TestBackupFromBeforeAMove|TestOldBackupLosesNoRecords|TestOneDiskFaultLosesNoRecords|TestOperatorAcceptsLostDisk'
 repetitive+='|TestRetentionAfterAClockThatWasBehind|TestRetentionByTime|TestRetentionOfOddTimestamps'
 repetitive+='|TestResponsesLikeKafka111|TestLockStep|TestZnodeACLsMatchZooKeeper'
-# These start broker processes. They run in real time, so they must not compete with clusters in virtual time.
-on_processes='TestRealClients|TestOldGroup|TestMembersOfAllKinds|TestShortChaos|TestUpgradeFromReleaseAndRollback|TestReleased[A-Za-z0-9]+'
-on_processes+='|TestUncheckedProgramGetsNoFaultsAndItsOwnExitStatus|TestStrayReplicasAndExitsAreDetected|TestTooFewFilesForActivePartitionsAreReported'
-# Each of these also starts so many clients that it runs alone.
-on_many_processes='TestKafka111|TestMemberViews|TestRollingMoveThereAndBack|TestUpgradeWithEveryClient'
-on_many_processes+='|TestVerdictsOfCorrectAndFaultyPrograms|TestAbortSwitchAndRollback'
+source tools/process-tests.sh
 
 # The slowest packages start first, so that none runs alone at the end.
 [ $# != 0 ] || set -- broker zkcompat cli raftmeta partition partition/log integration/failover integration/groups ...
