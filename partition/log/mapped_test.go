@@ -270,3 +270,12 @@ func TestEarlierReleasesCannotResumeMappedSegments(t *testing.T) {
 		t.Errorf("malformed: %t; usable without its layouts: %t", c.bad, usable)
 	}
 }
+
+// Other records may be written under the segment's name afterwards, and a map that returned would misread them.
+func TestRemovalOfAMapIsDurable(t *testing.T) {
+	m := newMappedLog(t, 0, record.None)
+	must(t, m.fs.SyncDir(mappedDir))
+	must(t, logFiles{m.fs, mappedDir}.removeMap(10))
+	m.fs = m.fs.CrashClone(newRand(1), vfs.Crash{})
+	m.expectMaps(0, 20)
+}

@@ -2,6 +2,7 @@ package adoption
 
 import (
 	"errors"
+	"path/filepath"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/migrate/internal/switchover"
@@ -65,4 +66,15 @@ func TestFenceDoesNotHideAnEarlierRunOfKafka(t *testing.T) {
 	noError(t, guardError(h))
 	expectFences(t, h, true)
 	expectError(t, h.requireKafkaIdle(), "may have changed topics")
+}
+
+// One fence stops Kafka, so the node needs that of the first disk and can do without the others.
+func TestNodeDoesNotStartUnlessKafkaIsFenced(t *testing.T) {
+	for disk, mustFail := range []bool{true, false} {
+		h := hostIn(t, finished)
+		h.disks[disk].source = filepath.Join(h.disks[disk].source, "unmounted", "disk")
+		if err := h.fenceKafka(); (err != nil) != mustFail {
+			t.Errorf("without the fence of disk %d: %v", disk, err)
+		}
+	}
 }

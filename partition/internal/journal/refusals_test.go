@@ -59,3 +59,29 @@ func TestSavedEntriesAreKeptAfterAFailedReapply(t *testing.T) {
 		t.Errorf("got %v and %d kept files, want the disk's error and one file", err, d.count(retiredPrefix))
 	}
 }
+
+// The run of a failed segment is revoked while its entries are being read, and the path then names a new segment.
+func TestRestoreWritesNothingOfARevokedRun(t *testing.T) {
+	for revoked, want := range map[bool]string{false: "old", true: "new"} {
+		d := newDisk(t)
+		f := d.create(0)
+		d.commit(f, "old")
+		d.fail(pathOf(0), syscall.EIO, vfs.OpSync)
+		if f.Close() == nil {
+			t.Fatal("the segment did not fail")
+		}
+		d.hook = nil
+		r := d.runs[filepath.Dir(pathOf(0))][0]
+		restoring := d.targetOf(r)
+		restoring.pending = []storedEntry{{size: 3, data: []byte("old")}}
+		if revoked {
+			d.mu.Lock()
+			d.revokeLocked(r)
+			d.mu.Unlock()
+		}
+		d.overwrite(pathOf(0), 0, "new")
+		d.writeStep([]*target{restoring})
+		must(t, restoring.failure.err)
+		wantContent(t, d.FS, 0, want)
+	}
+}
