@@ -33,16 +33,23 @@ func (s *syncRecorder) SyncDir(name string) error         { return s.record(name
 func (s *syncRecorder) Close() error                      { return nil }
 
 func TestLinksAloneDoNotSyncTheWholeVolume(t *testing.T) {
-	for name, c := range map[string]struct{ sealed, final, newRecords, wantVolume bool }{
-		"links":            {sealed: true, final: true},
-		"new records":      {sealed: true, final: true, newRecords: true, wantVolume: true},
+	for name, c := range map[string]struct {
+		sealed                        int
+		final, newRecords, wantVolume bool
+	}{
+		"links":            {sealed: 1, final: true},
+		"many links":       {sealed: linkSyncsPerSeek, final: true, wantVolume: true},
+		"new records":      {sealed: 1, final: true, newRecords: true, wantVolume: true},
 		"no link":          {final: true, wantVolume: true},
-		"while Kafka runs": {sealed: true, wantVolume: true},
+		"while Kafka runs": {sealed: 1, wantVolume: true},
 	} {
 		k := newBroker(t, 2)
-		k.produce(1)
-		if c.sealed {
+		for range c.sealed {
+			k.produce(1)
 			k.roll()
+		}
+		if c.sealed == 0 {
+			k.produce(1)
 		}
 		if links := k.prepare().Links; links != len(k.segments)-1 {
 			t.Errorf("%s: %d links are predicted", name, links)

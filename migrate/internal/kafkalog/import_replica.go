@@ -127,6 +127,7 @@ func (r *replicaImport) countWork(segments []segmentState, written bool) {
 		}
 	}
 	r.stats.Links += links
+	r.target.links.Add(int64(links))
 	switch {
 	case written:
 		r.target.writtenReplicas.Add(1)

@@ -148,6 +148,7 @@ type target struct {
 
 	// The replicas for which this run has written files, and those for which it has only made links.
 	writtenReplicas, onlyLinkedReplicas atomic.Int64
+	links                               atomic.Int64 // of all replicas
 
 	committing sync.Mutex
 	committed  time.Time
@@ -213,11 +214,14 @@ func (t *target) commitIfDue() error {
 // filesPerWrittenReplica is about how many files an import changes for a replica with new records.
 const filesPerWrittenReplica = 4
 
+// linkSyncsPerSeek is about how many syncs of a new link take as long as one seek.
+const linkSyncsPerSeek = 8
+
 // flush chooses the way to sync that needs fewer seeks. A sync of the whole file system writes each
 // changed directory in place, whereas one journal commit serves the syncs of all of them.
 func (t *target) flush() error {
-	mostlyLinks := t.onlyLinkedReplicas.Load() > filesPerWrittenReplica*t.writtenReplicas.Load()
-	if mostlyLinks {
+	seeksOfEach := filesPerWrittenReplica*t.writtenReplicas.Load() + t.links.Load()/linkSyncsPerSeek
+	if seeksOfEach < t.onlyLinkedReplicas.Load() {
 		return t.fs.FlushEach()
 	}
 	return t.fs.Flush()

@@ -97,6 +97,29 @@ func TestRepeatedOffsetsOfAWrapperAreSkipped(t *testing.T) {
 	}
 }
 
+// No checksum covers a wrapper's offset, and a lower one leaves a gap behind the wrapper.
+func TestWrapperWithALoweredOffsetIsCorrupt(t *testing.T) {
+	for next, continueLog := range map[string]func(*fakeBroker){
+		"entry":          func(k *fakeBroker) { k.produce(1) },
+		"segment":        func(k *fakeBroker) { k.roll() },
+		"high watermark": func(k *fakeBroker) { k.checkpoint(highWatermarkFile, k.end) },
+	} {
+		for gap, corrupt := range []bool{false, true} {
+			k := newBroker(t, 1)
+			k.header.Codec = record.Gzip
+			k.produce(2)
+			k.end--
+			k.produce(1)
+			k.end += id.Offset(gap)
+			continueLog(k)
+			_, _, err := k.tryFinish()
+			if isCorrupt(err) != corrupt || !corrupt && err != nil {
+				t.Errorf("%d offsets are missing before the next %s: %v", gap, next, err)
+			}
+		}
+	}
+}
+
 func TestOverlapThatKafkaCannotWriteIsCorrupt(t *testing.T) {
 	for magic, back := range map[int8]id.Offset{1: 2, 2: 1} {
 		k := newBroker(t, magic)

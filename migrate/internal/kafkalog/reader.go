@@ -185,6 +185,12 @@ func (r *reader) nextEntry() (record.Batch, error) {
 	if err != nil {
 		return nil, r.corrupt(err)
 	}
+	if r.trimmed {
+		err = r.requireNoGap(r.Position+size, b.LastOffset()+1)
+		if err != nil {
+			return nil, err
+		}
+	}
 	r.hasEpoch = b.LeaderEpoch() >= r.Epoch
 	r.cursor = cursor{Position: r.Position + size, Offset: b.LastOffset() + 1, Epoch: max(r.Epoch, b.LeaderEpoch()), LastPosition: r.Position}
 	copy(r.LastHeader[:], r.unread)
@@ -212,6 +218,31 @@ func (r *reader) inOrder(b record.Batch) (record.Batch, error) {
 		return b, nil
 	}
 	return nil, fmt.Errorf("offsets %d to %d are out of order", b.BaseOffset(), b.LastOffset())
+}
+
+// requireNoGap checks that the log continues at offset want after the trimmed wrapper that ends at a
+// position. No checksum covers a wrapper's offset. If corruption has lowered it, the wrapper only seems
+// to repeat offsets, and as many are missing after it.
+func (r *reader) requireNoGap(position int64, want id.Offset) error {
+	ahead := &reader{codecs: record.NewCodecs(0)}
+	ahead.reset(r.segment, r.file, r.size, cursor{Position: position}, r.intactTo)
+	following, _, err := ahead.decode()
+	_, noEntry := record.Code(err)
+	var continuesAt id.Offset
+	switch {
+	case err == nil:
+		continuesAt = following.BaseOffset()
+	case !noEntry:
+		return err
+	case r.segment.active():
+		continuesAt = r.intactTo
+	default:
+		continuesAt = r.segment.next
+	}
+	if continuesAt > want {
+		return r.corrupt(fmt.Errorf("an entry repeats offsets, and offsets %d to %d are missing after it", want, continuesAt-1))
+	}
+	return nil
 }
 
 // recordsFrom rebuilds a converted wrapper without its records below an offset.
