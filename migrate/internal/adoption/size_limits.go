@@ -47,23 +47,50 @@ func planSizeLimits(replicas []replicaSize, limits map[id.TopicPartition]kafkalo
 			plan.Topics[r.Topic] = sizeLimit{limit.Bytes, max(plan.Topics[r.Topic].Growth, r.growth)}
 		}
 	}
-	byDir := map[string]float64{} // a sum of limits may overflow an integer
+	deviceOf, space := map[string]uint64{}, map[uint64]float64{}
+	use := map[uint64]diskUse{}
 	for _, r := range replicas {
-		size := r.bytes
-		if limit := plan.Topics[r.Topic]; limit.Bytes >= 0 {
-			size = max(size, limit.raised())
+		device, known := deviceOf[r.dir]
+		if !known {
+			device = kafkalog.Device(r.dir)
+			deviceOf[r.dir] = device
+			space[device] = float64(capacity(r.dir)) // negative if it is unknown
 		}
-		byDir[r.dir] += float64(size)
+		limit, assigned := plan.Topics[r.Topic]
+		if !assigned {
+			limit.Bytes = -1
+		}
+		use[device] = use[device].with(r, limit)
 	}
-	byDevice := map[uint64]float64{}
-	for dir, bytes := range byDir {
-		device, space := kafkalog.Device(dir), capacity(dir)
-		byDevice[device] += bytes
-		if byDevice[device] > float64(space) { // also if that is unknown
+	for device, u := range use {
+		if !u.fitsAfterRaise(space[device]) {
 			plan.MayRaise = false
 		}
 	}
 	return plan
+}
+
+// diskUse sums the replicas on one disk. A sum of limits may overflow an integer.
+type diskUse struct {
+	now, atLimits float64 // in Kafka's format
+	growth        float64 // that conversion and the raised limits add
+}
+
+func (u diskUse) with(r replicaSize, limit sizeLimit) diskUse {
+	size, growth := r.bytes-r.growth, r.growth
+	if limit.Bytes >= 0 {
+		growth = limit.Growth
+	}
+	return diskUse{u.now + float64(size), u.atLimits + float64(max(size, limit.Bytes)), u.growth + float64(growth)}
+}
+
+// fitsAfterRaise reports whether the raise leaves the disk as safe as it is. Limits that exceed the disk
+// anyway do not protect it, so then only the present sizes count.
+func (u diskUse) fitsAfterRaise(space float64) bool {
+	if u.atLimits > space {
+		return u.now+u.growth <= space
+	}
+	return u.atLimits+u.growth <= space
 }
 
 // raisedLimits combines the plans of all brokers, and returns each new retention.bytes by topic.

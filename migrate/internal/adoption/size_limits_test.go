@@ -35,6 +35,18 @@ func TestSizeLimitIsRaisedOnlyForCopiesThatTheDiskHolds(t *testing.T) {
 	}
 }
 
+func TestLimitsThatExceedTheDiskAnywayDoNotPreventARaise(t *testing.T) {
+	old, archive := id.TopicPartition{Topic: "old"}, id.TopicPartition{Topic: "archive"}
+	limits := map[id.TopicPartition]kafkalog.Retention{old: {Bytes: 400}, archive: {Bytes: 1 << 40}}
+	dir := t.TempDir()
+	replicas := []replicaSize{{old, dir, 540, 140}, {archive, dir, 10, 0}}
+	for capacity, want := range map[int64]bool{550: true, 549: false} {
+		if got := planSizeLimits(replicas, limits, false, func(string) int64 { return capacity }).MayRaise; got != want {
+			t.Errorf("with a disk of %d bytes, MayRaise is %t", capacity, got)
+		}
+	}
+}
+
 func TestAnyBrokerOfATopicCanKeepItsSizeLimit(t *testing.T) {
 	first := sizeLimits{true, map[string]sizeLimit{"a": {400, 100}, "unlimited elsewhere": {400, 100}, "not grown": {400, 0}, "huge": {math.MaxInt64 - 1, 5}}}
 	second := sizeLimits{true, map[string]sizeLimit{"a": {300, 140}, "unlimited elsewhere": {-1, 100}}}
