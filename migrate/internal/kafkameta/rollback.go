@@ -171,7 +171,9 @@ func (p *planner) planExcluded() {
 	p.WithLogs = p.Present
 	someAbsent := slices.ContainsFunc(state.WithBrokerRole(p.view.RegisteredBrokers()), func(b *state.Broker) bool { return p.absent(b.ID) })
 	if someAbsent {
-		p.warn("brokers that are not rolled back leave the ISRs of these excluded topics, which then get unclean.leader.election.enable=false", cleanOnlyRemedy, p.Excluded...)
+		p.warn("brokers that are not rolled back leave the ISRs of these excluded topics, which then get unclean.leader.election.enable=false",
+			cleanOnlyRemedy+". A partition that was in sync only on those brokers stays offline; to recover it, stop all its brokers "+
+				"except the one whose log you want to keep, and set the value to true", p.Excluded...)
 	}
 }
 

@@ -28,7 +28,7 @@ var (
 	bootUnit = regexp.MustCompile(`^((rc|boot|after)[-.]local|local|cloud-(init.*|config|final)|google-(startup-scripts|guest-agent)|` +
 		`waagent|walinuxagent|amazon-ssm-agent|crond?|atd)\.service$`)
 	// serverUnit matches the units that are named after a server.
-	serverUnit = regexp.MustCompile(`(?i)kafka|zookeeper|zk`)
+	serverUnit = regexp.MustCompile(`(?i)kafka|confluent|broker|zookeeper|zk`)
 )
 
 // ownUnit returns the unit in which a server runs, or "" if that may have other work. A switch

@@ -55,6 +55,8 @@ func TestSharedBootUnitIsNotTheServersOwn(t *testing.T) {
 		{"broker.service", "MainPID=0 SourcePath=/etc/rc.d/init.d/broker", true},
 		{"cp-kafka.service", "MainPID=0", true},
 		{"cloud-kafka.service", "MainPID=7", true},
+		{"confluent-server.service", "MainPID=0", true},
+		{"broker@1.service", "MainPID=0", true},
 		{"provision.service", "MainPID=0", false},
 		{"rc-local.service", "MainPID=7", false},
 		{"rc.local.service", "MainPID=0 SourcePath=/etc/init.d/rc.local", false},
