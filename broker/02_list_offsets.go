@@ -61,6 +61,8 @@ type followerOffsets interface {
 	ListReplicaOffset(topic string, n int32, ts int64, epoch id.LeaderEpoch, level partition.Isolation) (partition.TimedOffset, error)
 }
 
+var _ followerOffsets = (*partition.Manager)(nil)
+
 // followerOffsetsOf returns p's implementation, if it has one. The server wraps p in timedPartitions,
 // which hides every method that Partitions does not declare.
 func followerOffsetsOf(p Partitions) (followerOffsets, bool) {

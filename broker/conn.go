@@ -19,6 +19,7 @@ import (
 	"github.com/barnabas-mq/barnabas/broker/internal/transport"
 	"github.com/barnabas-mq/barnabas/broker/quota"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/optional"
 )
 
 const (
@@ -91,16 +92,10 @@ func newConn(s *Server, nc net.Conn, as Listener) *conn {
 	return c
 }
 
-// buffered is a connection with adjustable socket buffers.
-type buffered interface {
-	SetReadBuffer(int) error
-	SetWriteBuffer(int) error
-}
-
 // serve runs the connection to its end.
 func (c *conn) serve(ctx context.Context) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	if tcp, ok := c.sock.Wire.(buffered); ok {
+	if tcp, ok := c.sock.Wire.(optional.BufferedConn); ok {
 		if n := c.srv.cfg.SendBuffer; n > 0 {
 			_ = tcp.SetWriteBuffer(n)
 		}
@@ -163,7 +158,7 @@ func (c *conn) read(ctx context.Context) error {
 		f, err := fr.Next(ctx)
 		var sl slot
 		if err == nil {
-			if place, ok := c.sock.Wire.(interface{ Asked() }); ok && (c.login == nil || c.login.User != "") { // unauthenticated clients cannot reserve a connection slot
+			if place, ok := c.sock.Wire.(optional.ReservingConn); ok && (c.login == nil || c.login.User != "") { // unauthenticated clients cannot reserve a connection slot
 				place.Asked()
 			}
 			sl, err = c.accept(ctx, &f)

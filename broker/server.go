@@ -14,6 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer"
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/memory"
+	"github.com/barnabas-mq/barnabas/internal/optional"
 )
 
 // Server answers Kafka clients on any number of listeners. New starts nothing; Serve runs one
@@ -168,7 +169,7 @@ func (s *Server) Stop() {
 // reset closes a connection with a TCP RST. Clients treat an orderly close before the first
 // responses as a TLS or SASL mismatch, and stop retrying.
 func reset(nc net.Conn) {
-	if tcp, ok := nc.(interface{ SetLinger(int) error }); ok {
+	if tcp, ok := nc.(optional.LingeringConn); ok {
 		_ = tcp.SetLinger(0)
 	}
 	_ = nc.Close()

@@ -173,7 +173,7 @@ func (c *conn) charge(cl *call, resp kmsg.Response) {
 		return
 	}
 	t := c.srv.throttle
-	if f, ok := resp.(interface{ size() int }); ok { // it has records
+	if f, ok := resp.(recordsResponse); ok { // it has records
 		cl.throttleFor(t.take(quota.Consumed, cl, float64(f.size())))
 	}
 	// As in Kafka, request time throttling is capped at one window.
@@ -227,6 +227,11 @@ func (c *conn) checkConnectionRate(ctx context.Context) error {
 	clock.Sleep(ctx, delay) // so that the client does not retry immediately
 	return refused
 }
+
+// recordsResponse is a response that knows the size of its records.
+type recordsResponse interface{ size() int }
+
+var _ = []recordsResponse{(*fetchResponse)(nil), (*shareFetchResponse)(nil)}
 
 // size returns the number of record bytes in the response.
 func (f *fetchResponse) size() (n int) {

@@ -4,12 +4,13 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/barnabas-mq/barnabas/internal/optional"
 	"github.com/barnabas-mq/barnabas/internal/usage"
 )
 
 // identify tells the connection limit which application holds this connection.
 func (c *conn) identify(clientID string) {
-	if slot, ok := c.sock.Wire.(interface{ Identify(string) }); ok {
+	if slot, ok := c.sock.Wire.(optional.IdentifiedConn); ok {
 		slot.Identify(applicationName(clientID))
 	}
 }

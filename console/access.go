@@ -2,7 +2,6 @@ package console
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"log/slog"
 	"net"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/authorizer"
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/internal/optional"
 )
 
 // Health checks and metrics are public. Other endpoints require ACLs, as on the Kafka port. Without
@@ -80,7 +80,7 @@ func (c *Console) client(r *http.Request) (acl.Client, error) {
 		who.Principal = "User:" + user
 		return who, nil
 	}
-	if nc, ok := r.Context().Value(connKey{}).(interface{ ConnectionState() tls.ConnectionState }); ok {
+	if nc, ok := r.Context().Value(connKey{}).(optional.TLSConn); ok {
 		if shown := nc.ConnectionState().PeerCertificates; len(shown) > 0 {
 			name, err := authorizer.Certified(shown[0], c.cfg.Access.Names)
 			if err != nil {

@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"slices"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/optional"
 )
 
 // Connection slots are limited, so deadlines keep slow clients from holding them indefinitely.
@@ -67,7 +69,7 @@ func readBody(w http.ResponseWriter, r *http.Request, limit int64) bool {
 
 // markRequestComplete protects a connection from eviction now that it has sent a complete request.
 func markRequestComplete(nc any) {
-	if place, ok := nc.(interface{ Asked() }); ok {
+	if place, ok := nc.(optional.ReservingConn); ok {
 		place.Asked()
 	}
 }
@@ -84,6 +86,8 @@ func (l deadlineListener) Accept() (net.Conn, error) {
 }
 
 type deadlineConn struct{ net.Conn }
+
+var _ optional.ReservingConn = deadlineConn{}
 
 func (c deadlineConn) Asked() { markRequestComplete(c.Conn) }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/groupcoord"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/optional"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 )
@@ -14,7 +15,10 @@ import (
 // raftPeers adapts the cluster port to raftmeta.Peers.
 type raftPeers struct{ c *cluster.Cluster }
 
-var _ raftmeta.Peers = raftPeers{}
+var (
+	_ raftmeta.Peers        = raftPeers{}
+	_ optional.ProbingPeers = raftPeers{}
+)
 
 func (p raftPeers) Call(ctx context.Context, to id.DirectoryID, method string, payload []byte) ([]byte, error) {
 	return p.c.Call(ctx, cluster.ToDirectory(to), method, payload)
@@ -31,7 +35,10 @@ func (p raftPeers) CallOnce(ctx context.Context, to id.DirectoryID, method strin
 // brokerPeers adapts the cluster port to partition.Peers. Replica fetches use bulk connections.
 type brokerPeers struct{ c *cluster.Cluster }
 
-var _ partition.Peers = brokerPeers{}
+var (
+	_ partition.Peers       = brokerPeers{}
+	_ optional.BacklogPeers = brokerPeers{}
+)
 
 func (p brokerPeers) Call(ctx context.Context, to id.BrokerID, method string, payload []byte) ([]byte, error) {
 	reply, err := p.c.CallBulk(ctx, cluster.ToBroker(to), method, payload)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/internal/optional"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
@@ -19,13 +20,8 @@ import (
 // MethodFetch is the name of the replica fetch on the cluster port.
 const MethodFetch = peerwire.MethodFetch
 
-// backlogPeers are Peers with a second connection for the fetches of replicas that catch up.
-type backlogPeers interface {
-	CallBacklog(ctx context.Context, to id.BrokerID, method string, payload []byte) ([]byte, error)
-}
-
 func backlogCaller(p Peers) env.Caller {
-	if second, ok := p.(backlogPeers); ok {
+	if second, ok := p.(optional.BacklogPeers); ok {
 		return second.CallBacklog
 	}
 	return p.Call

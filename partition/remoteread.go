@@ -8,6 +8,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/archive/tier"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/optional"
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/record"
@@ -196,16 +197,10 @@ func (s *tieredSource) consumed(next id.Offset) {
 	}
 }
 
-// borrower is a Memory whose response can refer to buffers that it does not own.
-type borrower interface {
-	// Borrow calls release after the response is sent, or on Drop.
-	Borrow(release func())
-}
-
 // detach makes the result of the latest read valid for the life of the response. A small part of a
 // block is copied, because the response would otherwise pin far more memory than it accounts for.
 func (s *tieredSource) detach(records []byte, mem Memory) []byte {
-	if b, ok := mem.(borrower); ok && 2*len(records) >= len(s.last.Batches) {
+	if b, ok := mem.(optional.Borrower); ok && 2*len(records) >= len(s.last.Batches) {
 		b.Borrow(s.last.Release)
 		s.held = s.held[:len(s.held)-1]
 		return records

@@ -8,6 +8,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/optional"
 	"github.com/barnabas-mq/barnabas/internal/stepaside"
 )
 
@@ -97,13 +98,6 @@ func (n *Node) watchProgress() {
 	}
 }
 
-// prober is implemented by Peers that can keep calls apart, because a large one on a bad link blocks
-// its connection. CallProbe shares a connection with small calls only, and CallOnce with none.
-type prober interface {
-	CallProbe(ctx context.Context, to id.DirectoryID, method string, payload []byte) ([]byte, error)
-	CallOnce(ctx context.Context, to id.DirectoryID, method string, payload []byte) ([]byte, error)
-}
-
 // plainProber adapts Peers that have only Call.
 type plainProber struct{ Peers }
 
@@ -115,8 +109,8 @@ func (p plainProber) CallOnce(ctx context.Context, to id.DirectoryID, method str
 	return p.Call(ctx, to, method, payload)
 }
 
-func (n *Node) prober() prober {
-	if p, ok := n.cfg.Peers.(prober); ok {
+func (n *Node) prober() optional.ProbingPeers {
+	if p, ok := n.cfg.Peers.(optional.ProbingPeers); ok {
 		return p
 	}
 	return plainProber{n.cfg.Peers}

@@ -17,6 +17,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/kerberos"
 	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/internal/optional"
 	"github.com/barnabas-mq/barnabas/internal/ratelimit"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
@@ -202,7 +203,7 @@ func (c *conn) serve() error {
 // markActive reports a complete frame to the connection limiter, which evicts connections that have
 // not sent one first.
 func (c *conn) markActive() {
-	if place, ok := c.nc.(interface{ Asked() }); ok {
+	if place, ok := c.nc.(optional.ReservingConn); ok {
 		place.Asked()
 	}
 }

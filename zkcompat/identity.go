@@ -4,7 +4,6 @@ import (
 	"crypto/rand"
 	"crypto/sha1"
 	"crypto/subtle"
-	"crypto/tls"
 	"encoding/base64"
 	"fmt"
 	"log/slog"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/authorizer"
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/internal/optional"
 	"github.com/barnabas-mq/barnabas/zkcompat/digestmd5"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
@@ -35,7 +35,7 @@ const (
 // identify sets the initial identity from the client's TLS certificate, or to anonymous.
 func (c *conn) identify() error {
 	who := &identity{Client: acl.Client{Principal: authorizer.Anonymous, Host: hostOf(c.nc)}}
-	if s, ok := c.nc.(interface{ ConnectionState() tls.ConnectionState }); ok {
+	if s, ok := c.nc.(optional.TLSConn); ok {
 		tls := s.ConnectionState()
 		who.secure = tls.HandshakeComplete
 		if shown := tls.PeerCertificates; len(shown) > 0 {

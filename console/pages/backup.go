@@ -1,7 +1,6 @@
 package pages
 
 import (
-	"context"
 	"slices"
 	"strings"
 	"time"
@@ -17,17 +16,9 @@ var backupPage = page{"GET /backup", "backup", limitConcurrency(showBackup)}
 // backupPause is the page's refresh interval in seconds. Each refresh is a request to the store.
 const backupPause = 10
 
-// backupReporter is implemented by a Node that supports object storage.
-type backupReporter interface{ BackupStatus() api.Status }
-
-// pointLister is implemented by a Node that can list the recovery points.
-type pointLister interface {
-	RecoveryPoints(context.Context) (*api.Response, error)
-}
-
 // examineBackup adds the status of the backup, if one is configured, and its findings.
 func (b *clusterBody) examineBackup(v *visit) {
-	node, ok := v.node.(backupReporter)
+	node, ok := v.node.(api.Reporter)
 	if !ok {
 		return
 	}
@@ -66,7 +57,7 @@ func showBackup(v *visit) (string, any, error) {
 	}
 	v.minPause = backupPause
 	b := &backupBody{Status: api.Status{State: api.Off}}
-	if node, ok := v.node.(backupReporter); ok {
+	if node, ok := v.node.(api.Reporter); ok {
 		b.Status = node.BackupStatus()
 	}
 	b.Off = b.Status.State == api.Off
@@ -102,7 +93,7 @@ func (b *backupBody) listTopics(v *visit) {
 
 func (b *backupBody) listPoints(v *visit) {
 	var points []api.Point
-	if node, ok := v.node.(pointLister); ok && !b.Off {
+	if node, ok := v.node.(api.PointLister); ok && !b.Off {
 		resp, err := node.RecoveryPoints(v.Context())
 		if b.ListError = err; err == nil {
 			points, b.Warnings = slices.Clone(resp.Points), resp.Warnings

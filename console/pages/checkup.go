@@ -81,7 +81,7 @@ func (p *Pages) diagnose(r *http.Request) (*diagnosis, error) {
 	found.racks()
 	found.voterRacks(b.brokers)
 	found.legacyEndpoints()
-	if finder, ok := p.node.(stallFinder); ok {
+	if finder, ok := p.node.(display.StallFinder); ok {
 		stalls, _ := finder.GroupStalls(ctx, "") // silent brokers are reported above
 		found.stalledPartitions(stalls)
 	}

@@ -1,12 +1,10 @@
 package pages
 
 import (
-	"context"
 	"maps"
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/display"
-	"github.com/barnabas-mq/barnabas/internal/id"
 	keys "github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -38,11 +36,6 @@ func (a *advice) fallbacks() {
 		}
 		return true
 	})
-}
-
-// stallFinder is implemented by a Node that can collect the stalled partitions of the cluster.
-type stallFinder interface {
-	GroupStalls(ctx context.Context, group string) ([]display.Stall, []id.BrokerID)
 }
 
 // stalledPartitions reports each group that has stopped reading a partition.

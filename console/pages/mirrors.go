@@ -1,7 +1,6 @@
 package pages
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 
@@ -17,17 +16,12 @@ var (
 // mirrorLagWarning is the lag, in seconds, that the cluster page and doctor report.
 const mirrorLagWarning = 60
 
-// mirrorDescriber is implemented by a Node that runs mirrors.
-type mirrorDescriber interface {
-	DescribeMirrors(ctx context.Context, name string) (*api.Response, error)
-}
-
 // describeMirrors returns one mirror, or all for "".
 func describeMirrors(v *visit, name string) ([]api.Mirror, error) {
 	if !v.mayDescribeCluster() {
 		return nil, forbidden(v, acl.OnCluster(acl.Describe))
 	}
-	node, ok := v.node.(mirrorDescriber)
+	node, ok := v.node.(api.Describer)
 	if _, exists := v.view.Mirror(name); !ok || len(v.view.Mirrors()) == 0 || name != "" && !exists {
 		return nil, nil
 	}

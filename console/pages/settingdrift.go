@@ -1,24 +1,18 @@
 package pages
 
 import (
-	"context"
 	"maps"
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/internal/optional"
 )
-
-// settingComparer is implemented by a Node that can compare the settings of all running nodes.
-type settingComparer interface {
-	// SettingDifferences maps each key on which they disagree to a description of the values.
-	SettingDifferences(ctx context.Context) map[string]string
-}
 
 // compareSettings starts a comparison, and returns a function that waits for its findings. It runs
 // in the background so that a silent node does not delay the page once more.
 func compareSettings(v *visit) (await func() []finding) {
 	result := make(chan map[string]string, 1)
-	if comparer, ok := v.node.(settingComparer); ok {
+	if comparer, ok := v.node.(optional.SettingComparer); ok {
 		go func() { result <- comparer.SettingDifferences(v.Context()) }()
 	} else {
 		close(result)

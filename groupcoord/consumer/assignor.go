@@ -33,7 +33,7 @@ func Assignor(g *state.Group) string {
 
 // shared returns what a mixed group has decided for the topics that both kinds of member read.
 func (c *Protocol) shared(g *group.Group) sticky.Shared {
-	if others, ok := c.Others.(interface{ Shared(string) sticky.Shared }); ok {
+	if others, ok := c.Others.(sticky.Sharer); ok {
 		return others.Shared(g.Name)
 	}
 	return sticky.Shared{}

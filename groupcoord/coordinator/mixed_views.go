@@ -16,7 +16,10 @@ import (
 // With member views, one run of one assignor gives the members of both kinds their targets. Package
 // zookeeper stores those of the consumers, and then package consumer stores the others.
 
-var _ sticky.GroupAssignor = (*mixedGroups)(nil)
+var (
+	_ sticky.GroupAssignor = (*mixedGroups)(nil)
+	_ sticky.Sharer        = (*mixedGroups)(nil)
+)
 
 // Assign implements sticky.GroupAssignor.
 func (c *mixedGroups) Assign(group string, consumers sticky.Consumers) []state.PartitionSet {

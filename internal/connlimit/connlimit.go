@@ -29,6 +29,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/loglimit"
 	"github.com/barnabas-mq/barnabas/internal/machine"
+	"github.com/barnabas-mq/barnabas/internal/optional"
 )
 
 const (
@@ -369,6 +370,15 @@ func (c *conn) Read(b []byte) (int, error) {
 	return n, err
 }
 
+var (
+	_ optional.ReservingConn  = (*conn)(nil)
+	_ optional.IdentifiedConn = (*conn)(nil)
+	_ optional.LingeringConn  = (*conn)(nil)
+	_ optional.BufferedConn   = (*conn)(nil)
+	_ optional.VectoredConn   = (*conn)(nil)
+	_ syscall.Conn            = (*conn)(nil)
+)
+
 // Asked records a request from the client.
 func (c *conn) Asked() {
 	c.lastRequest.Store(time.Now().UnixNano())
@@ -436,7 +446,7 @@ func addressOf(nc net.Conn) netip.Addr {
 }
 
 func (c *conn) SetLinger(seconds int) error {
-	if t, ok := c.Conn.(interface{ SetLinger(int) error }); ok {
+	if t, ok := c.Conn.(optional.LingeringConn); ok {
 		return t.SetLinger(seconds)
 	}
 	return nil

@@ -14,7 +14,7 @@ type Component struct {
 }
 
 // Common lists the components that any package may import.
-var Common = []string{"internal/feature", "internal/setting", "internal/usage", "internal/id", "internal/idle", "internal/clock", "internal/deadline", "internal/lease", "internal/machine", "internal/memory", "internal/parallel", "internal/platform", "internal/ratelimit", "internal/redact", "internal/stepaside", "internal/textfile"}
+var Common = []string{"internal/feature", "internal/setting", "internal/usage", "internal/id", "internal/idle", "internal/clock", "internal/deadline", "internal/lease", "internal/machine", "internal/memory", "internal/optional", "internal/parallel", "internal/platform", "internal/ratelimit", "internal/redact", "internal/stepaside", "internal/textfile"}
 
 // Closed lists the components whose packages may be imported only if named in Component.Imports.
 var Closed = []string{"cmd", "integration", "bench", "tools"}
@@ -115,6 +115,7 @@ var Components = []Component{
 	{Dir: "internal/usage"},
 	{Dir: "internal/idle"},
 	{Dir: "internal/feature"},
+	{Dir: "internal/optional"},
 	{Dir: "internal/parallel"},
 	{Dir: "internal/ratelimit"},
 	{Dir: "internal/platform"},

@@ -4,6 +4,8 @@ import (
 	"crypto/tls"
 	"net"
 	"sync"
+
+	"github.com/barnabas-mq/barnabas/internal/optional"
 )
 
 // Either wraps ln to accept both TLS and plaintext, like ZooKeeper's portUnification. The client
@@ -70,9 +72,14 @@ func (c *eitherConn) Write(b []byte) (int, error) {
 	return c.stream.Write(b)
 }
 
+var (
+	_ optional.ReservingConn = (*eitherConn)(nil)
+	_ optional.TLSConn       = (*eitherConn)(nil)
+)
+
 // Asked forwards to the underlying connlimit connection, if there is one.
 func (c *eitherConn) Asked() {
-	if place, ok := c.Conn.(interface{ Asked() }); ok {
+	if place, ok := c.Conn.(optional.ReservingConn); ok {
 		place.Asked()
 	}
 }

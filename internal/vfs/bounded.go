@@ -156,7 +156,7 @@ func (b *bounded) CreateNew(name string, perm fs.FileMode) (File, error) {
 
 // OpenLater is a lazy OpenRW: the file is opened, and any error returned, on first use.
 func OpenLater(fsys FS, name string) File {
-	if wrapper, ok := fsys.(interface{ OpenLater(string) File }); ok {
+	if wrapper, ok := fsys.(LateOpener); ok {
 		return wrapper.OpenLater(name)
 	}
 	b, ok := fsys.(*bounded)

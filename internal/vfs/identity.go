@@ -10,7 +10,7 @@ type FileID struct{ Device, Inode uint64 }
 
 // Identify returns the ID of an open file.
 func Identify(f File) (FileID, error) {
-	if i, ok := f.(interface{ Identify() (FileID, error) }); ok {
+	if i, ok := f.(Identifier); ok {
 		return i.Identify()
 	}
 	return FileID{}, nil

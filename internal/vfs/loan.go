@@ -27,7 +27,7 @@ func Lend(fsys FS, name string, header int) *Loan {
 
 // IsReal reports whether the operating system knows a file under the same name.
 func IsReal(fsys FS, name string) bool {
-	r, ok := fsys.(interface{ IsReal(string) bool })
+	r, ok := fsys.(realPaths)
 	return ok && r.IsReal(name)
 }
 

@@ -139,7 +139,7 @@ func (f osFile) Evict() { platform.Evict(int(f.Fd()), 0) } // a length of 0 mean
 // Duplicate returns a descriptor for f that stays valid until platform.CloseDuplicate, even if f is
 // closed or removed. It fails if f has no descriptor or none is available.
 func Duplicate(f File) (int, error) {
-	if d, ok := f.(interface{ Duplicate() (int, error) }); ok {
+	if d, ok := f.(Duplicator); ok {
 		return d.Duplicate()
 	}
 	return -1, errors.ErrUnsupported
@@ -147,7 +147,7 @@ func Duplicate(f File) (int, error) {
 
 // Modified returns an open file's modification time in Unix nanoseconds, or 0 if unknown.
 func Modified(f File) int64 {
-	if m, ok := f.(interface{ Modified() int64 }); ok {
+	if m, ok := f.(Dated); ok {
 		return m.Modified()
 	}
 	return 0
@@ -166,9 +166,7 @@ func (f osFile) Duplicate() (int, error) { return platform.Duplicate(f.File) }
 // SyncExternal runs a synced write by a library that opens the named file itself. Stall detection
 // and injected faults treat it as one sync.
 func SyncExternal(fsys FS, name string, sync func() error) error {
-	if e, ok := fsys.(interface {
-		SyncExternal(string, func() error) error
-	}); ok {
+	if e, ok := fsys.(externalSyncer); ok {
 		return e.SyncExternal(name, sync)
 	}
 	return sync()

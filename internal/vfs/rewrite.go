@@ -71,7 +71,7 @@ func Reload(f File) error {
 
 // Evict asks the kernel to drop a file's clean pages from its cache.
 func Evict(f File) {
-	if e, ok := f.(interface{ Evict() }); ok {
+	if e, ok := f.(Evicter); ok {
 		e.Evict()
 	}
 }

@@ -20,7 +20,7 @@ var ErrNoVolume = errors.New("syncfs is not supported on this file system")
 
 // OpenVolume opens the volume that contains dir. Its Sync does not report errors of earlier writes.
 func OpenVolume(fsys FS, dir string) (Volume, error) {
-	if v, ok := fsys.(interface{ Volume(string) (Volume, error) }); ok {
+	if v, ok := fsys.(VolumeOpener); ok {
 		return v.Volume(dir)
 	}
 	return nil, ErrNoVolume

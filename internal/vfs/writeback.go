@@ -11,7 +11,7 @@ import (
 
 // failSync applies a failed sync to a simulated File or Volume. It does not affect real ones.
 func failSync(target any) {
-	if t, ok := target.(interface{ failSync() }); ok {
+	if t, ok := target.(syncFailer); ok {
 		t.failSync()
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/barnabas-mq/barnabas/internal/memory"
+	"github.com/barnabas-mq/barnabas/internal/optional"
 	"github.com/barnabas-mq/barnabas/partition"
 )
 
@@ -118,6 +119,8 @@ type Loan struct {
 
 // Hold takes ownership of a file range.
 func (l *Loan) Hold(s *partition.Stretch) { l.Borrow(s.Close) }
+
+var _ optional.Borrower = (*Loan)(nil)
 
 // Borrow registers a function that releases something that the response refers to.
 func (l *Loan) Borrow(release func()) { l.borrowed = append(l.borrowed, release) }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/memory"
+	"github.com/barnabas-mq/barnabas/internal/optional"
 	"github.com/barnabas-mq/barnabas/internal/tlsfiles"
 )
 
@@ -38,17 +39,12 @@ func NewSocket(nc net.Conn, secure *tls.Config, stall time.Duration) *Socket {
 // SendsFiles reports whether responses may contain file ranges.
 func (c *Socket) SendsFiles() bool { return c.raw != nil }
 
-// vectoredWriter is a connection that can write several buffers in one call.
-type vectoredWriter interface {
-	WriteBuffers(b *net.Buffers) (int64, error)
-}
-
 func (c *Socket) sendBuffers(b net.Buffers) error {
 	if c.Conn != c.Wire {
 		return c.sendRecords(b)
 	}
 	return c.send(func() (int, error) {
-		if g, ok := c.Conn.(vectoredWriter); ok {
+		if g, ok := c.Conn.(optional.VectoredConn); ok {
 			n, err := g.WriteBuffers(&b)
 			return int(n), err
 		}

@@ -21,6 +21,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/jmxexporter"
 	"github.com/barnabas-mq/barnabas/internal/mirror/api"
+	"github.com/barnabas-mq/barnabas/internal/optional"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/internal/archiving"
 	"github.com/barnabas-mq/barnabas/node/internal/certs"
@@ -109,8 +110,10 @@ type forwardedRequest struct {
 }
 
 var (
-	_ pages.Node           = (*Pages)(nil)
-	_ pages.MetadataProber = (*Pages)(nil)
+	_ pages.Node               = (*Pages)(nil)
+	_ pages.MetadataProber     = (*Pages)(nil)
+	_ optional.SettingComparer = (*Pages)(nil)
+	_ api.Describer            = (*Pages)(nil)
 )
 
 func (pg *Pages) View() *state.View { return pg.Raft.View() }

@@ -114,6 +114,8 @@ func (g *FS) DiskUsage(path string, measure func(string) (total, usable int64)) 
 	return u.total, u.usable
 }
 
+var _ vfs.VolumeOpener = (*FS)(nil)
+
 // Volume supports vfs.OpenVolume.
 func (g *FS) Volume(dir string) (vfs.Volume, error) {
 	d := g.Dir(dir)
@@ -177,6 +179,13 @@ func (f *file) Truncate(size int64) error {
 func (f *file) Allocate(size int64) error {
 	return f.do(func() error { return f.inner.Allocate(size) })
 }
+
+var (
+	_ vfs.Identifier = (*file)(nil)
+	_ vfs.Dated      = (*file)(nil)
+	_ vfs.Evicter    = (*file)(nil)
+	_ vfs.Duplicator = (*file)(nil)
+)
 
 func (f *file) Identify() (vfs.FileID, error) {
 	return run(f.access, func() (vfs.FileID, error) { return vfs.Identify(f.inner) }, nil)

@@ -24,6 +24,11 @@ func (j *Journal) openWritable(path string, open func(string) (vfs.File, error))
 	return j.wrap(f, path), nil
 }
 
+var (
+	_ vfs.LateOpener   = (*Journal)(nil)
+	_ vfs.VolumeOpener = (*Journal)(nil)
+)
+
 // OpenLater supports vfs.OpenLater. Call Stat first, which reveals a segment that is incomplete.
 func (j *Journal) OpenLater(path string) vfs.File { return j.wrap(vfs.OpenLater(j.FS, path), path) }
 

@@ -298,6 +298,12 @@ func (s *segment) Close() error {
 	return errors.Join(err, s.File.Close())
 }
 
+var (
+	_ vfs.Duplicator = (*segment)(nil)
+	_ vfs.Dated      = (*segment)(nil)
+	_ vfs.Evicter    = (*segment)(nil)
+)
+
 // Duplicate supports vfs.Duplicate.
 func (s *segment) Duplicate() (int, error) { return vfs.Duplicate(s.File) }
 
