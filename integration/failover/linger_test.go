@@ -12,6 +12,9 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/internal/virtual"
 )
 
+// discoveryTime lets the gossip broadcasts of a start end. A node that stops during one waits for it first.
+const discoveryTime = 5 * time.Second
+
 // Some clients lose a transactional request if their coordinator refuses the connection, so they must be redirected first.
 func TestStoppingControllerRedirectsItsClients(t *testing.T) {
 	virtual.Run(t, func(t *testing.T) {
@@ -48,6 +51,7 @@ func TestStoppingControllerRedirectsItsClients(t *testing.T) {
 
 		controller.Start()
 		c.AwaitServing()
+		time.Sleep(discoveryTime)
 		wantPromptStop(t, c.Node(harness.Controller(t, c.Brokers())%3+1))
 	})
 }
@@ -55,6 +59,7 @@ func TestStoppingControllerRedirectsItsClients(t *testing.T) {
 func TestControllerWithoutTransactionsStopsPromptly(t *testing.T) {
 	virtual.Run(t, func(t *testing.T) {
 		c := harness.Start(t, harness.Options{Nodes: 3})
+		time.Sleep(discoveryTime)
 		wantPromptStop(t, c.Node(harness.Controller(t, c.Brokers())))
 	})
 }
