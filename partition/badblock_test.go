@@ -253,7 +253,8 @@ func TestSoleReplicaStaysAvailableWithoutAMarker(t *testing.T) {
 		}
 		request := recovery.RepairRequest{Topic: "t", DryRun: true}
 		plan, err := r.leader("t", 0).m.DropCorrupt(t.Context(), request)
-		if must(t, err); !slices.Equal(plan.Undecided, []recovery.Range{{First: 2, Last: 2}}) {
+		must(t, err)
+		if !slices.Equal(plan.Undecided, []recovery.Range{{First: 2, Last: 2}}) {
 			t.Errorf("the repair names %v", plan.Undecided)
 		}
 		request.DryRun, request.Drop = false, plan.Drop

@@ -150,7 +150,7 @@ func TestControllerKeepsFollowersWithAShorterTimeout(t *testing.T) {
 	})
 }
 
-// A consumer that is told to find another leader may ask the silent host, and hang there.
+// After NOT_LEADER_OR_FOLLOWER, a consumer may request metadata from the unresponsive broker and block until its timeout.
 func TestFetchesWaitForTheNextController(t *testing.T) {
 	for name, tc := range map[string]struct {
 		silent int

@@ -156,7 +156,8 @@ func (k *keyedLog) checkReadCommitted() (decided int, err error) {
 		if slices.ContainsFunc(aborted, func(a AbortedTransaction) bool { return a.ProducerID == b.ProducerID() && a.First <= b.LastOffset() }) {
 			got = rolledBack
 		}
-		if decided++; got != outcomes[at] {
+		decided++
+		if got != outcomes[at] {
 			return 0, fmt.Errorf("offset %d is served with outcome %d, want %d; skipped: %v", at, got, outcomes[at], l.Skipped())
 		}
 	}
@@ -229,7 +230,10 @@ func (m *lostMarker) want(want string) {
 		aborted, err := m.Aborted(at, at+1)
 		if errors.Is(err, record.ErrCorrupt) {
 			got += fmt.Sprint(", unknown ", at)
-		} else if must(m.t, err); len(aborted) > 0 {
+			continue
+		}
+		must(m.t, err)
+		if len(aborted) > 0 {
 			got += fmt.Sprint(", aborted ", at)
 		}
 	}
