@@ -158,7 +158,8 @@ func (c *conn) read(ctx context.Context) error {
 		f, err := fr.Next(ctx)
 		var sl slot
 		if err == nil {
-			if place, ok := c.sock.Wire.(optional.ReservingConn); ok && (c.login == nil || c.login.User != "") { // unauthenticated clients cannot reserve a connection slot
+			place, canReserve := c.sock.Wire.(optional.ReservingConn)
+			if canReserve && !c.awaitsLogin() { // unauthenticated clients cannot reserve a connection slot
 				place.Asked()
 			}
 			sl, err = c.accept(ctx, &f)
@@ -263,7 +264,7 @@ func (c *conn) accept(ctx context.Context, f *transport.Frame) (slot, error) {
 	a := c.srv.apis[f.Key]
 	cl := &call{
 		api: a, version: f.Version, corr: f.CorrelationID, listener: c.listener, login: c.login, addr: c.addr, host: c.host, conn: c.id, files: c.sock.SendsFiles(), arrived: time.Now(),
-		lent: transport.Loan{Pool: c.srv.unsent, Host: c.host}, limited: c.srv.throttle.quotas().Any() && (c.login == nil || c.login.User != ""), // quotas apply only after authentication
+		lent: transport.Loan{Pool: c.srv.unsent, Host: c.host}, limited: c.srv.throttle.quotas().Any() && !c.awaitsLogin(), // quotas apply only after authentication
 	}
 	cl.fetchCursor, cl.fetchGate, cl.fetchListing = &c.fetchCursor, &c.fetchGate, &c.fetchListing
 	sl := slot{call: cl, bytes: int64(len(f.Body))}

@@ -40,6 +40,9 @@ func (c *call) lateForLogin() bool {
 	return true
 }
 
+// awaitsLogin reports whether the listener requires SASL and the client has not yet authenticated.
+func (c *conn) awaitsLogin() bool { return c.login != nil && c.login.User == "" }
+
 // loginWatch enforces Config.LoginTimeout on each authentication. The writer owns it, because the
 // timeout starts with the handshake response, which may be queued behind others.
 type loginWatch struct {

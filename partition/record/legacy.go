@@ -118,7 +118,8 @@ func decodeMessage(p []byte, how strictness) (message, error) {
 	if ok {
 		m.value, body, ok = takeBytes32(body, how)
 	}
-	if !ok || how == asProduced && len(body) != 0 {
+	hasRefusedTrailer := how == asProduced && len(body) != 0 // a stored message may have bytes after its value
+	if !ok || hasRefusedTrailer {
 		return m, corruptf("key and value lengths do not match the message size of %d bytes", len(p))
 	}
 	return m, nil
@@ -131,7 +132,8 @@ func takeBytes32(p []byte, how strictness) (out, rest []byte, ok bool) {
 	}
 	n := int64(int32(binary.BigEndian.Uint32(p)))
 	p = p[4:]
-	if n == -1 || n < 0 && how == asStored {
+	isStoredNull := n < 0 && how == asStored
+	if n == -1 || isStoredNull {
 		return nil, p, true
 	}
 	if n < 0 || n > int64(len(p)) {

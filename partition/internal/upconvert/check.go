@@ -35,7 +35,9 @@ func (f *File) Check(from id.Offset, hint int64, maxBytes int, holes bool) (next
 	}
 	c := checker{next: f.layout.Base, holes: holes}
 	var stored []byte
-	for i := 1; i < len(bounds) && (read < maxBytes || c.next <= from); i++ {
+	// A check goes past maxBytes if it has not yet verified the offset from, so that the caller makes progress.
+	wantsMore := func() bool { return read < maxBytes || c.next <= from }
+	for i := 1; i < len(bounds) && wantsMore(); i++ {
 		// No checksum covers an offset, so the one that follows the block must confirm the block's last.
 		size := int(bounds[i].stored - bounds[i-1].stored)
 		withOffset := size + int(min(offsetSize, f.layout.To-bounds[i].stored))
