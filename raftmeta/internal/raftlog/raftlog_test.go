@@ -8,6 +8,10 @@ import (
 	"net"
 	"strings"
 	"testing"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
 )
 
 // Messages of normal operation are logged at Debug, faults at Warn, and nothing at Error.
@@ -23,6 +27,8 @@ func TestHclogLevels(t *testing.T) {
 		{"failed to accept connection", []any{"error", fmt.Errorf("stopped: %w", net.ErrClosed)}, slog.LevelDebug},
 		{"failed to decode incoming command", []any{"error", &net.OpError{Op: "read", Err: net.ErrClosed}}, slog.LevelDebug},
 		{"failed to decode incoming command", []any{"error", errors.New("connection reset by peer")}, slog.LevelWarn},
+		{"failed to heartbeat", []any{"error", recovery.ErrNotActive}, slog.LevelDebug},
+		{"failed to contact", []any{"time", hclog.Format{}}, slog.LevelWarn},
 		{"failed to commit logs", []any{"error", errors.New("disk full")}, slog.LevelWarn},
 	} {
 		var out bytes.Buffer

@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -33,6 +34,8 @@ func TestNext(t *testing.T) {
 	same := func(voters string) PeerReport { return report(5, voters, 20, 1) }
 	accepted := local("ab", State{})
 	accepted.LossAccepted = true
+	empty := Local{ID: "a", Known: ids("bc")}
+	rolledBack := State{Lost: "test", RolledBack: true}
 	type reports = []PeerReport // of b, c, ...
 	for name, c := range map[string]struct {
 		local   Local
@@ -59,6 +62,18 @@ func TestNext(t *testing.T) {
 		"lost, sole voter":             {local("a", lost), reports{same("a"), same("a")}, Refuse},
 		"lost, had become sole voter":  {local("ab", recorded("a")), reports{same("ab"), same("ab")}, Refuse},
 		"lost, second voter is behind": {local("a", recorded("ab")), reports{same("a"), same("a")}, Refuse},
+		"sole voter, log is longest":   {local("a", State{}), reports{report(8, "ab", 10, 1), same("a")}, Activate},
+		"recovered, member untried":    {local("abc", State{Recovered: 1}), reports{same("abc")}, Wait},
+		"recovered, no quorum":         {local("abc", State{Recovered: 1}), reports{{}, {}}, Activate},
+		"new, no intact peer":          {empty, reports{{}}, Wait},
+		"new, intact peer":             {empty, reports{{Intact: true}}, Activate},
+		"accepted loss, same voters":   {accepted, reports{same("ab"), same("ab")}, Activate},
+		"lost, nobody is known":        {Local{State: lost, ID: "a"}, nil, Refuse},
+		"lost, second voter is empty":  {Local{State: recorded("ab"), ID: "a"}, reports{{Intact: true}}, Refuse},
+		"lost, second voter has lost":  {local("a", recorded("ab")), reports{{}, same("a")}, Wait},
+		"rolled back, sole voter":      {local("a", rolledBack), reports{same("a"), same("a")}, Refuse},
+		"lost, non-voter, half":        {local("bcde", lost), reports{same("bcde"), same("bcde")}, Wait},
+		"intact, half of the voters":   {local("abcd", State{}), reports{same("abcd")}, Wait},
 		"vote lost, sole voter":        {local("a", State{Lost: "test"}), reports{same("a"), same("a")}, RestoreTerm},
 		"vote lost, member is silent":  {local("a", State{Lost: "test"}), reports{same("a")}, Wait},
 	} {
@@ -96,6 +111,62 @@ func TestCatchUp(t *testing.T) {
 	}
 }
 
+// A step takes effect only when the driver has made it durable.
+func TestNoVoteBeforeTheAbstentionIsDurable(t *testing.T) {
+	m := NewMachine()
+	m.Reported("b", report(5, "ab", 20, 1))
+	action := m.Next(local("ab", State{Lost: "test"}))
+	if action != BeginCatchUp || m.Permissions().MayVote("b", EntryID{20, 1}) {
+		t.Errorf("action %d, permissions %+v", action, m.Permissions())
+	}
+}
+
+func TestHighestTermIncludesThePeersRecordOfThisNode(t *testing.T) {
+	m := NewMachine()
+	r := report(5, "ab", 20, 1)
+	r.Receiver.Term = 7
+	m.Reported("b", r)
+	m.Next(local("ab", State{Lost: "test"}))
+	if got := m.HighestTerm(); got != 7 {
+		t.Errorf("highest term %d, want 7", got)
+	}
+}
+
+func TestActiveNodeHasNoFurtherAction(t *testing.T) {
+	m := NewMachine()
+	m.Done(Activate)
+	m.Reported("b", report(5, "ab", 20, 1))
+	if got := m.Next(local("ab", State{Lost: "test"})); got != Wait {
+		t.Errorf("action %d", got)
+	}
+}
+
+// If this node turns out to be the sole voter, no report bounds what it has committed.
+func TestSoleVoterKeepsItsCatchUpTarget(t *testing.T) {
+	m := NewMachine()
+	l := Local{State: State{Lost: "test"}, ID: "a"}
+	m.Reported("b", report(5, "ab", 20, 1))
+	m.Done(m.Next(l))
+	m.Reported("b", report(21, "a", 21, 1))
+	action := m.Next(l)
+	if action != Wait || m.Permissions().CatchUpTarget != (EntryID{20, 1}) {
+		t.Errorf("action %d, permissions %+v", action, m.Permissions())
+	}
+}
+
+func TestAwaitedNamesThePeersWithoutAnIntactReport(t *testing.T) {
+	m := NewMachine()
+	m.Reported("b", PeerReport{Intact: true})
+	m.Reported("c", PeerReport{})
+	m.Unreachable("d", "refused")
+	want := []string{"c (has also lost Raft state)", "d (refused)", "e (not contacted yet)"}
+	for _, l := range []Local{local("abcde", State{}), {ID: "a", Known: ids("bcde")}} {
+		if got := m.Awaited(l); !slices.Equal(got, want) {
+			t.Errorf("with voters %v: %q", l.Config.Voters, got)
+		}
+	}
+}
+
 // Forgotten detects a rolled-back directory by naming what a peer has recorded and the node lacks.
 // The keys are {Generation, Starts, Run, Term, Index, EntryTerm}.
 func TestForgotten(t *testing.T) {
@@ -113,6 +184,95 @@ func TestForgotten(t *testing.T) {
 	} {
 		if got := l.Forgotten(recorded, 3); got != want {
 			t.Errorf("%+v: got %q, want %q", recorded, got, want)
+		}
+	}
+}
+
+func TestRecoveredNodeNeedsNoQuorum(t *testing.T) {
+	m := NewMachine()
+	m.Unreachable("b", "refused")
+	m.Unreachable("c", "refused")
+	if got := m.Next(local("abc", State{Recovered: 1})); got != Activate {
+		t.Errorf("action %d", got)
+	}
+}
+
+// The local log ends at entry 10 of term 3, and has its configuration at index 5.
+func TestPossibleVotersIncludeEachConfigurationThatMayBeInForce(t *testing.T) {
+	demoted := func(index uint64) State {
+		return State{Voters: ids("ab"), VotersIndex: index, PreviousVoters: ids("abc")}
+	}
+	type reports = []PeerReport // of b and c
+	for name, c := range map[string]struct {
+		voters  string
+		state   State
+		reports reports
+		want    string
+	}{
+		"a shorter log is outdated": {
+			"abc", State{}, reports{report(15, "abcd", 20, 3), report(30, "abc", 30, 4)}, "abc"},
+		"the longest log lacks the local configuration": {
+			"abc", State{}, reports{report(3, "abcd", 20, 4)}, "abcd"},
+		"the local log is the longest": {
+			"abc", State{}, reports{report(3, "abcd", 7, 2)}, "abc"},
+		"the local log is the longest, but lacks the latest": {
+			"abc", State{}, reports{report(8, "abc", 8, 1), report(3, "abcd", 7, 2)}, "abcd"},
+		"the latest is of a deposed leader": {
+			"abcd", State{}, reports{report(8, "abc", 8, 1)}, "abcd"},
+		"no voter has the demotion": {
+			"ab", demoted(15), reports{report(5, "ab", 20, 3)}, "abc"},
+		"a peer has the demotion": {
+			"ab", demoted(15), reports{report(15, "ab", 20, 3)}, "ab"},
+		"the local log has the demotion": {
+			"ab", demoted(5), reports{report(3, "ab", 4, 1)}, "ab"},
+	} {
+		m := NewMachine()
+		for i, r := range c.reports {
+			m.Reported(ids("bc")[i], r)
+		}
+		l := local(c.voters, c.state)
+		l.LogEnd.Term = 3
+		if got := m.possibleVoters(l); !slices.Equal(got, ids(c.want)) {
+			t.Errorf("%s: got %v, want %s", name, got, c.want)
+		}
+	}
+}
+
+func TestLongestLogIsIntactAndOfTheHighestTerm(t *testing.T) {
+	m := NewMachine()
+	m.Reported("b", report(5, "abcd", 20, 2))
+	m.Reported("c", report(5, "abcd", 30, 1))
+	m.Reported("d", PeerReport{EndIndex: 40, EndTerm: 3})
+	if got := m.longestLog(ids("bcd")); got != (EntryID{20, 2}) {
+		t.Errorf("got %v", got)
+	}
+}
+
+// The catch-up target is entry 20, which demotes node c.
+func TestDemotedNodeCampaignsOnlyIfNoVoterIsElectable(t *testing.T) {
+	behind, current := report(5, "abc", 10, 1), report(20, "ab", 20, 1)
+	corrupt := current
+	corrupt.Intact = false
+	for name, c := range map[string]struct {
+		phase Phase
+		b, c  PeerReport
+		want  bool
+	}{
+		"only the demoted node": {CatchingUp, behind, current, true},
+		"a voter too":           {CatchingUp, current, current, false},
+		"nobody":                {CatchingUp, behind, behind, false},
+		"it has lost state":     {CatchingUp, behind, corrupt, false},
+		"this node is active":   {Active, behind, current, false},
+	} {
+		m := NewMachine()
+		m.permissions.Phase = c.phase
+		if c.phase == CatchingUp {
+			m.permissions = Permissions{CatchingUp, EntryID{20, 1}, ids("abc")}
+		}
+		m.Reported("b", c.b)
+		m.Reported("c", c.c)
+		if got := m.NeedsCampaignBy("c"); got != c.want {
+			t.Errorf("%s: got %t", name, got)
 		}
 	}
 }
