@@ -111,3 +111,59 @@ func TestSegmentsOutliveAPowerCutAndAByte(t *testing.T) {
 		}
 	}
 }
+
+func TestOversizedValueDoesNotReachTheOtherCopy(t *testing.T) {
+	file, _, err := openDualCopy(vfs.NewMem(nil), "/twin", nil)
+	rafttest.Must(t, err)
+	rafttest.Must(t, file.write(make([]byte, copyCapacity-copyHeaderSize), true))
+	err = file.write(make([]byte, copyCapacity-copyHeaderSize+1), true)
+	if err == nil {
+		t.Error("the write succeeded")
+	}
+}
+
+// A kill between the two writes leaves copies that differ. Opening the file must replace the older one.
+func TestOlderCopyIsReplacedAtOpen(t *testing.T) {
+	for _, at := range []int64{0, copyCapacity} {
+		mem := vfs.NewMem(nil)
+		file, _, err := openDualCopy(mem, "/twin", []byte("old"))
+		rafttest.Must(t, err)
+		_, err = file.f.WriteAt(encodeCopy(1, []byte("new")), at)
+		rafttest.Must(t, err)
+		file, _, err = openDualCopy(mem, "/twin", nil)
+		rafttest.Must(t, err)
+		rafttest.Must(t, file.flush())
+		durable, err := vfs.ReadFile(afterPowerCut(mem), "/twin")
+		if n := bytes.Count(durable, []byte("new")); err != nil || n != 2 {
+			t.Errorf("written at %d: %d copies on disk, %v", at, n, err)
+		}
+	}
+}
+
+// An unsynced write may tear the only durable copy, so the other must be durable first.
+func TestUnsyncedWriteFlushesTheSyncedOne(t *testing.T) {
+	mem := vfs.NewMem(nil)
+	file, _, err := openDualCopy(mem, "/twin", nil)
+	rafttest.Must(t, err)
+	rafttest.Must(t, errors.Join(file.write([]byte("durable"), true), file.write([]byte("pending"), false)))
+	durable, err := vfs.ReadFile(afterPowerCut(mem), "/twin")
+	if n := bytes.Count(durable, []byte("durable")); err != nil || n != 2 {
+		t.Errorf("%d copies on disk, %v", n, err)
+	}
+}
+
+func TestCorruptCopyIsReplacedAtOpen(t *testing.T) {
+	for _, at := range []int64{0, copyCapacity} {
+		mem := vfs.NewMem(nil)
+		file, _, err := openDualCopy(mem, "/twin", []byte("value"))
+		rafttest.Must(t, err)
+		_, err = file.f.WriteAt([]byte("V"), at+copyHeaderSize)
+		rafttest.Must(t, err)
+		_, _, err = openDualCopy(mem, "/twin", nil)
+		rafttest.Must(t, err)
+		content, err := vfs.ReadFile(mem, "/twin")
+		if n := bytes.Count(content, []byte("value")); err != nil || n != 2 {
+			t.Errorf("corrupt at %d: %d copies, %v", at, n, err)
+		}
+	}
+}

@@ -287,3 +287,185 @@ func TestAbandonedLogIsSetAside(t *testing.T) {
 		}
 	}
 }
+
+// markStale makes a received snapshot overlap the log of entries 11 to 20.
+func (d *disk) markStale(s *Stores) {
+	rafttest.Must(d.t, d.receive(s, 10, 1))
+	rafttest.Must(d.t, s.Log.StoreLogs(cmds(11, 20)))
+	rafttest.Must(d.t, d.receive(s, 15, 1))
+}
+
+func TestStaleLogDeletesNothing(t *testing.T) {
+	d := newDisk(t)
+	s := d.open()
+	d.markStale(s)
+	for _, c := range []struct {
+		lo, hi uint64
+		want   error
+	}{{1, 10, nil}, {21, 30, nil}, {1, 11, errStale}, {20, 30, errStale}} {
+		err := s.Log.DeleteRange(c.lo, c.hi)
+		if !errors.Is(err, c.want) {
+			t.Errorf("deleting %d..%d: %v, want %v", c.lo, c.hi, err, c.want)
+		}
+	}
+	rafttest.Must(t, readable(s.Log, 11, 20))
+}
+
+// The end checkpoint names the last entry, so that entry stays even if the snapshot covers it.
+func TestCompactionKeepsTheLastEntry(t *testing.T) {
+	d := newDisk(t)
+	s := d.open()
+	d.applied = 5
+	rafttest.Must(t, s.Log.StoreLogs(cmds(1, 5)))
+	rafttest.Must(t, writeSnap(s.Snapshots, 5, 1, nil))
+	rafttest.Must(t, s.Log.DeleteRange(1, 5))
+	first, last, err := bounds(s.Log)
+	if err != nil || first != 5 || last != 5 {
+		t.Errorf("the log is %d..%d, %v", first, last, err)
+	}
+}
+
+// A checkpoint that outlived a truncation would look like a loss.
+func TestTruncationIsNoLossAfterAPowerCut(t *testing.T) {
+	d := newDisk(t)
+	s := d.open()
+	rafttest.Must(t, s.Log.StoreLogs(cmds(1, 5)))
+	s = d.restart(s)
+	rafttest.Must(t, s.wal.end.f.Sync())
+	rafttest.Must(t, s.Log.DeleteRange(4, 5))
+	wantEnd(t, d.powerCut(), 3)
+}
+
+func TestTruncatedConfigurationIsForgotten(t *testing.T) {
+	s := newDisk(t).open()
+	rafttest.Must(t, s.Log.StoreLogs(entries(servers("a"))))
+	rafttest.Must(t, s.Log.StoreLog(configurationEntry(2, "a", "b")))
+	rafttest.Must(t, s.Log.StoreLogs(nil))
+	if got := s.Log.Configuration(); got.Index != 2 {
+		t.Errorf("before the truncation: %+v", got)
+	}
+	rafttest.Must(t, s.Log.DeleteRange(2, 2))
+	if got := s.Log.Configuration(); got.Index != 1 {
+		t.Errorf("after the truncation: %+v", got)
+	}
+}
+
+func configurationEntry(index uint64, voters ...string) *raft.Log {
+	data := raft.EncodeConfiguration(servers(voters...))
+	return &raft.Log{Index: index, Term: 1, Type: raft.LogConfiguration, Data: data}
+}
+
+func TestConfigurationIsStoredOnlyAfterItsVoters(t *testing.T) {
+	for _, leaderTerm := range []uint64{0, 1} {
+		d := newDisk(t)
+		s := d.open()
+		s.Log.opts.LeaderTerm = func() uint64 { return leaderTerm }
+		d.failing(vfs.OpSync, stateFile, func() error { return s.Log.StoreLog(configurationEntry(1, "a")) })
+		wantEnd(t, s, 0)
+		if d.stale != (leaderTerm > 0) { // only a leader adopts a configuration that it could not store
+			t.Errorf("leader term %d: reopen requested: %t", leaderTerm, d.stale)
+		}
+	}
+}
+
+// edit changes the only log segment in place.
+func (d *disk) edit(change func(segment []byte)) {
+	names, err := d.mem.ReadDir("/raft/wal")
+	rafttest.Must(d.t, err)
+	name := filepath.Join("/raft/wal", segmentFiles(names)[0])
+	segment, err := vfs.ReadFile(d.mem, name)
+	rafttest.Must(d.t, err)
+	change(segment)
+	f, err := d.mem.OpenRW(name)
+	rafttest.Must(d.t, err)
+	_, err = f.WriteAt(segment, 0)
+	rafttest.Must(d.t, errors.Join(err, f.Sync(), f.Close()))
+}
+
+// storeWords appends each word as an entry, from index 1 on.
+func storeWords(t *testing.T, s *Stores, words ...string) {
+	for i, word := range words {
+		rafttest.Must(t, s.Log.StoreLog(&raft.Log{Index: uint64(i + 1), Term: 1, Data: []byte(word)}))
+	}
+}
+
+// A misdirected write leaves an entry with a valid checksum in the place of another.
+func TestMisplacedEntryStopsTheNode(t *testing.T) {
+	d := newDisk(t)
+	s := d.open()
+	storeWords(t, s, "one", "two", "three")
+	s = d.restart(s) // empties the cache
+	d.edit(func(segment []byte) {
+		encoded := func(word string) []byte { // index, term, type and length, then data and checksum
+			at := bytes.Index(segment, []byte(word))
+			return segment[at-4 : at+len(word)+5]
+		}
+		copy(encoded("one"), encoded("two"))
+	})
+	err := readable(s.Log, 1, 1)
+	if !errors.Is(err, errEntryCorrupt) || d.fatal == nil || !s.State.Load().EntriesLost {
+		t.Errorf("the read returned %v, and stopped the node with %v", err, d.fatal)
+	}
+}
+
+func TestCorruptLogAcceptsNoEntriesUntilItIsTruncated(t *testing.T) {
+	d := newDisk(t)
+	s := d.open()
+	storeWords(t, s, "one", "two", "three")
+	d.edit(func(segment []byte) { segment[bytes.Index(segment, []byte("two"))]++ })
+	s = d.restart(s)
+	err := s.Log.StoreLogs(cmds(2, 2))
+	if err == nil || !strings.Contains(err.Error(), errEntryCorrupt.Error()) { // Raft's cache does not wrap it
+		t.Errorf("the append returned %v", err)
+	}
+	rafttest.Must(t, s.TruncateCorrupt())
+	rafttest.Must(t, s.Log.StoreLogs(cmds(2, 2)))
+}
+
+// Peers compare these terms to detect a rollback.
+func TestTermIsKnownFromTheEndOfTheSnapshotOn(t *testing.T) {
+	d := newDisk(t)
+	s := d.open()
+	rafttest.Must(t, s.Log.StoreLogs(entries(servers("a"), span{2, 3, 2}, span{4, 4, 3})))
+	rafttest.Must(t, writeSnap(s.Snapshots, 3, 2, nil))
+	for index, want := range map[uint64]uint64{2: 0, 3: 2, 4: 3, 5: 0} {
+		if got := s.Log.Term(index); got != want {
+			t.Errorf("entry %d has term %d, want %d", index, got, want)
+		}
+	}
+	rafttest.Must(t, d.receive(s, 10, 4))
+	if got := s.Log.Term(10); got != 4 {
+		t.Errorf("the received snapshot has term %d", got)
+	}
+	if got := s.Log.Configuration(); len(got.Servers) != 2 {
+		t.Errorf("the deleted log still supplies the configuration %+v", got)
+	}
+}
+
+func TestLogThatDirectlyFollowsTheSnapshotIsKept(t *testing.T) {
+	d := newDisk(t)
+	s := d.open()
+	rafttest.Must(t, errors.Join(d.receive(s, 10, 1), s.Log.StoreLogs(cmds(11, 12))))
+	wantEnd(t, d.restart(s), 12)
+}
+
+func TestDeletionWithinTheSnapshotIsNoCompaction(t *testing.T) {
+	d := newDisk(t)
+	s := d.open()
+	d.applied = 5
+	rafttest.Must(t, errors.Join(s.Log.StoreLogs(cmds(1, 5)), writeSnap(s.Snapshots, 5, 1, nil)))
+	err := s.Log.DeleteRange(3, 5)
+	if err == nil || d.fatal == nil {
+		t.Errorf("the truncation returned %v, and stopped the node with %v", err, d.fatal)
+	}
+}
+
+func TestLeaderSurvivesAFailedAppendOfCommands(t *testing.T) {
+	d := newDisk(t)
+	s := d.open()
+	s.Log.opts.LeaderTerm = func() uint64 { return 1 }
+	d.failing(vfs.OpWriteAt, ".wal", func() error { return s.Log.StoreLogs(cmds(1, 1)) })
+	if d.stale || !s.Full() {
+		t.Errorf("reopen requested: %t; the disk is full: %t", d.stale, s.Full())
+	}
+}

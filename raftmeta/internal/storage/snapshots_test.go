@@ -2,6 +2,7 @@ package storage
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"io"
 	"math/rand/v2"
@@ -215,4 +216,106 @@ func TestDescribeState(t *testing.T) {
 			t.Errorf("a header truncated to %d bytes was accepted", n)
 		}
 	}
+}
+
+func TestDescribeStateRejectsMalformedHeaders(t *testing.T) {
+	const levelAsBytes, clusterAsNumber, otherField = 2<<3 | 2, 3 << 3, 9 << 3
+	for name, c := range map[string]struct {
+		header []byte
+		fails  bool
+	}{
+		"a level of another type is ignored":      {[]byte{levelAsBytes, 1, 0}, false},
+		"a cluster ID of another type is ignored": {[]byte{clusterAsNumber, 1, otherField, 0}, false},
+		"truncated field":                         {[]byte{levelAsBytes, 5}, true},
+		"oversized":                               {bytes.Repeat([]byte{otherField, 0}, snapBlock), true},
+	} {
+		body := append(binary.AppendUvarint([]byte("magic\n"), uint64(len(c.header))), c.header...)
+		level, cluster, err := DescribeState(bytes.NewReader(body))
+		if (err != nil) != c.fails || level != 0 || cluster != "" {
+			t.Errorf("%s: level %d, cluster %q, %v", name, level, cluster, err)
+		}
+	}
+}
+
+// Setting such a snapshot aside would lose state that a newer build can read.
+func TestSnapshotOfANewerFormatIsNotCorrupt(t *testing.T) {
+	for _, header := range []string{`{"format":2}`, `{"format":1,"compression":"zstd"}`} {
+		fs := vfs.NewMem(nil)
+		s := memSnaps(t, fs)
+		rafttest.Must(t, writeSnap(s, 10, 1, nil))
+		rafttest.Must(t, vfs.WriteFileAtomic(fs, s.Path(EntryID{Index: 20, Term: 1}), frameSnapHeader([]byte(header))))
+		_, corrupt, err := s.newest()
+		if err == nil || errors.Is(err, ErrSnapshotCorrupt) {
+			t.Errorf("%s: corrupt %v, %v", header, corrupt, err)
+		}
+	}
+}
+
+func TestListSkipsASnapshotThatWasJustPruned(t *testing.T) {
+	fs := vfs.NewMem(nil)
+	s := memSnaps(t, fs)
+	rafttest.Must(t, errors.Join(writeSnap(s, 10, 1, nil), writeSnap(s, 20, 1, nil)))
+	s.fs = vfs.WithFaults(fs, func(op vfs.Op) error {
+		if op.Kind == vfs.OpOpen && filepath.Base(op.Name) == snapName(10, 1) {
+			return fs.Remove(op.Name)
+		}
+		return nil
+	})
+	metas, err := s.List()
+	if err != nil || len(metas) != 1 {
+		t.Errorf("List returned %v, %v", metas, err)
+	}
+}
+
+func TestCancelAfterCloseKeepsTheSnapshot(t *testing.T) {
+	s := memSnaps(t, vfs.NewMem(nil))
+	k, err := s.Create(1, 10, 1, servers("a"), 1, nil)
+	rafttest.Must(t, err)
+	rafttest.Must(t, errors.Join(k.Close(), k.Cancel(), k.Close()))
+	_, err = OpenSnapshotFile(s.fs, s.Path(EntryID{Index: 10, Term: 1}))
+	rafttest.Must(t, err)
+}
+
+func TestSnapshotHeaderDoesNotOverwriteTheBody(t *testing.T) {
+	s := memSnaps(t, vfs.NewMem(nil))
+	s.opts.Describe = func(io.Reader) (uint32, string, error) { return 1, strings.Repeat("c", snapBlock), nil }
+	err := writeSnap(s, 10, 1, []byte("state"))
+	if err == nil {
+		t.Error("a header larger than its space was written")
+	}
+}
+
+func TestSnapshotWithUnsyncedNameStopsTheNode(t *testing.T) {
+	d := newDisk(t)
+	s := d.open()
+	d.failing(vfs.OpSyncDir, "snapshots", func() error { return writeSnap(s.Snapshots, 9, 1, nil) })
+	if d.fatal == nil || s.Log.Snapshot().Index != 0 {
+		t.Errorf("fatal error %v, latest snapshot %v", d.fatal, s.Log.Snapshot())
+	}
+}
+
+func TestReceivedSnapshotMustEndBeyondTheAppliedIndex(t *testing.T) {
+	d := newDisk(t)
+	s := d.open()
+	d.applied = 9
+	err := d.receive(s, 9, 1)
+	if !errors.Is(err, errSnapshotStale) {
+		t.Errorf("a snapshot at the applied index: %v", err)
+	}
+	rafttest.Must(t, d.receive(s, 10, 1))
+}
+
+func TestCorruptSnapshotIsSetAsideAndReplaced(t *testing.T) {
+	fs := vfs.NewMem(nil)
+	s := memSnaps(t, fs)
+	replaced := false
+	s.opts.OnCorruptSnapshot = func() { replaced = true }
+	path := s.Path(EntryID{Index: 10, Term: 1})
+	rafttest.Must(t, vfs.WriteFileAtomic(fs, path, []byte("corrupt")))
+	_, _, err := s.Open(filepath.Base(path))
+	if !errors.Is(err, ErrSnapshotCorrupt) || !replaced {
+		t.Errorf("Open returned %v; a new snapshot was requested: %t", err, replaced)
+	}
+	_, err = afterPowerCut(fs).Stat(path + setAsideSuffix)
+	rafttest.Must(t, err)
 }

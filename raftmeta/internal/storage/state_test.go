@@ -3,12 +3,16 @@ package storage
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
+
+	boltdb "github.com/hashicorp/raft-boltdb/v2"
 
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
@@ -168,5 +172,187 @@ func TestCorruptOrRolledBackStableStoreIsDetected(t *testing.T) {
 	rafttest.Must(t, os.Remove(name))
 	if p := storedVote(t, dir); p.Lost == "" {
 		t.Errorf("a deleted store is not detected: %+v", p)
+	}
+}
+
+// A vote for another candidate changes neither the term nor the term of the vote.
+func TestAbstentionReplacesTheVoteInBolt(t *testing.T) {
+	dir := t.TempDir()
+	b, err := openStateStore(vfs.OS(), dir)
+	rafttest.Must(t, err)
+	rafttest.Must(t, b.openStable())
+	castVote(t, b, 6, "A")
+	rafttest.Must(t, b.Update(func(p *Record) { p.Abstain(5) }))
+	rafttest.Must(t, b.close())
+	if p := storedVote(t, dir); !isVote(p, 6, "unknown") {
+		t.Errorf("%+v", p)
+	}
+}
+
+// The revision in the vote file is what exposes a rollback of the stable store.
+func TestFailedRevisionUpdateIsRetried(t *testing.T) {
+	fs, broken := failingSyncs(vfs.OS(), stateFile)
+	b, err := openStateStore(fs, t.TempDir())
+	rafttest.Must(t, err)
+	defer b.close()
+	rafttest.Must(t, b.Maintain(true))
+	castVote(t, b, 6, "A")
+	for _, fails := range []bool{true, false} {
+		broken.Store(fails)
+		rafttest.Must(t, b.Maintain(true))
+	}
+	var filed Record
+	_, value, _ := b.file.read(0)
+	rafttest.Must(t, json.Unmarshal(value, &filed))
+	if want := b.Load().Revision; filed.Revision != want {
+		t.Errorf("the vote file has revision %d, want %d", filed.Revision, want)
+	}
+}
+
+func TestFailedMigrationIsReportedOnce(t *testing.T) {
+	d := newDisk(t)
+	s := d.open()
+	d.failing(vfs.OpRename, ".tmp", func() error {
+		first := s.State.Maintain(true)
+		rafttest.Must(t, s.State.Maintain(true))
+		return first
+	})
+}
+
+func TestValueShorterThanItsChecksumIsCorrupt(t *testing.T) {
+	name := filepath.Join(t.TempDir(), stableFile)
+	s, err := createStable(vfs.OS(), name, voteRecord{})
+	rafttest.Must(t, err)
+	rafttest.Must(t, errors.Join(s.db.Set(keyVote, []byte{1}), s.db.Close()))
+	_, err = readStable(vfs.OS(), name)
+	if err == nil || err.Error() != "checksum mismatch" {
+		t.Errorf("the read returned %v", err)
+	}
+}
+
+func TestUnknownKeysAreRejected(t *testing.T) {
+	d := newDisk(t)
+	s := d.open()
+	castVote(t, s.State, 6, "A")
+	key := []byte("LastVoteReason")
+	value, err := s.Stable().Get(key)
+	if !errors.Is(err, errNoKey) {
+		t.Errorf("Get returned %q, %v", value, err)
+	}
+	var errs [2]error
+	var call sync.WaitGroup
+	call.Go(func() { // a fatal error would end this goroutine
+		errs[0] = s.Stable().Set(key, []byte("B"))
+		errs[1] = s.Stable().SetUint64(key, 7)
+	})
+	call.Wait()
+	if errs[0] == nil || errs[1] == nil || d.fatal != nil || !isVote(s.State.Load(), 6, "A") {
+		t.Errorf("errors %v, fatal error %v, record %+v", errs, d.fatal, s.State.Load())
+	}
+}
+
+func TestVoteIsDurableOnReturn(t *testing.T) {
+	d := newDisk(t)
+	s := d.open()
+	castVote(t, s.State, 6, "A")
+	rafttest.Must(t, s.State.SetUint64([]byte(keyTerm), 5))
+	d.failing(vfs.OpWriteAt, stateFile, func() error { return s.State.SetUint64([]byte(keyTerm), 7) })
+	for _, p := range []Record{s.State.Load(), d.powerCut().State.Load()} {
+		if !isVote(p, 6, "A") {
+			t.Errorf("%+v", p)
+		}
+	}
+}
+
+func TestLegacyStoreWithoutAVoteIsNoLoss(t *testing.T) {
+	dir := t.TempDir()
+	legacy, err := boltdb.NewBoltStore(filepath.Join(dir, legacyBoltFile))
+	rafttest.Must(t, err)
+	rafttest.Must(t, errors.Join(legacy.SetUint64([]byte(keyTerm), 7), legacy.Close()))
+	if p := storedVote(t, dir); p.Lost != "" || p.Term != 7 {
+		t.Errorf("%+v", p)
+	}
+}
+
+func TestCorruptLegacyStoreIsALossOnlyBeforeItsMigration(t *testing.T) {
+	for _, migrated := range []bool{false, true} {
+		dir := t.TempDir()
+		if migrated {
+			seedState(t, dir)
+		}
+		rafttest.Must(t, os.WriteFile(filepath.Join(dir, legacyBoltFile), []byte("corrupt"), 0o600))
+		if p := storedVote(t, dir); (p.Lost == "") != migrated {
+			t.Errorf("migrated %t: %+v", migrated, p)
+		}
+	}
+}
+
+func TestRecordedVotersFollowTheLog(t *testing.T) {
+	s := newDisk(t).open()
+	for _, step := range []struct {
+		name             string
+		lost             bool
+		index            uint64
+		voters           []string
+		wantIndex        uint64
+		wantPreviousSize int
+	}{
+		{"first", false, 1, []string{"a"}, 1, 0},
+		{"second", false, 7, []string{"a", "b"}, 7, 1},
+		{"the same voters", false, 8, []string{"a", "b"}, 7, 1},
+		{"after a truncation", false, 6, []string{"a", "b", "c"}, 6, 2},
+		{"refetched, earlier", true, 5, []string{"a"}, 6, 2},
+		{"refetched, at the same index", true, 6, []string{"a"}, 6, 3},
+	} {
+		if step.lost {
+			rafttest.Must(t, s.State.recordLoss("test", true))
+		}
+		rafttest.Must(t, s.State.recordVoters(Configuration{servers(step.voters...), step.index}.IDs()))
+		if r := s.State.Load(); r.VotersIndex != step.wantIndex || len(r.PreviousVoters) != step.wantPreviousSize {
+			t.Errorf("%s: %+v", step.name, r)
+		}
+	}
+}
+
+func TestLaterLossDoesNotHideAnEarlierOne(t *testing.T) {
+	s := newDisk(t).open()
+	rafttest.Must(t, errors.Join(s.State.recordLoss("entries", true), s.State.recordLoss("vote", false)))
+	if r := s.State.Load(); r.Lost != "entries" || !r.EntriesLost {
+		t.Errorf("%+v", r)
+	}
+}
+
+// A second bootstrap would found another cluster.
+func TestNodeThatHasLostItsStateIsNotBootstrapped(t *testing.T) {
+	s := newDisk(t).open()
+	rafttest.Must(t, errors.Join(s.State.recordLoss("test", true), s.Bootstrap(servers("a"))))
+	if end := s.Log.End(); end.Index != 0 {
+		t.Errorf("the log ends at %v", end)
+	}
+}
+
+func TestRepeatedVoteInBoltHasTheNewTerm(t *testing.T) {
+	dir := t.TempDir()
+	b, err := openStateStore(vfs.OS(), dir)
+	rafttest.Must(t, err)
+	rafttest.Must(t, b.openStable())
+	castVote(t, b, 6, "A")
+	castVote(t, b, 7, "A")
+	rafttest.Must(t, b.close())
+	if p := storedVote(t, dir); !isVote(p, 7, "A") {
+		t.Errorf("%+v", p)
+	}
+}
+
+// The feature level is unknown until the log is replayed.
+func TestStableStoreIsUsedAgainAfterARestart(t *testing.T) {
+	d := newDisk(t)
+	s := d.open()
+	rafttest.Must(t, s.State.Maintain(true))
+	s = d.restart(s)
+	castVote(t, s.State, 6, "A")
+	rafttest.Must(t, s.State.Maintain(false))
+	if r := s.State.Load(); !r.InStable || !isVote(r, 6, "A") {
+		t.Errorf("%+v", r)
 	}
 }

@@ -2,17 +2,22 @@ package storage
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io/fs"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
+	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 )
 
@@ -164,4 +169,147 @@ func corruptFile(t testing.TB, rng *rand.Rand, name string) string {
 	}
 	rafttest.Must(t, os.WriteFile(name, b, 0o600))
 	return what
+}
+
+// Corruption makes the node give up state, so errors that say nothing about the data must not count.
+func TestOnlyBadOrMissingDataIsCorruption(t *testing.T) {
+	for err, want := range map[error]bool{
+		errBothCopiesCorrupt:                     true,
+		syscall.EIO:                              true,
+		syscall.ENOENT:                           true,
+		syscall.EMFILE:                           false,
+		syscall.EACCES:                           false,
+		vfs.ErrLocked:                            false,
+		errors.Join(errWrite, syscall.EIO):       false,
+		errors.Join(vfs.ErrRewrite, syscall.EIO): false,
+	} {
+		if got := isCorruption(err); got != want {
+			t.Errorf("%q: got %t", err, got)
+		}
+	}
+}
+
+func TestScanDetectsEntriesOfTheWrongTerm(t *testing.T) {
+	for name, c := range map[string]struct {
+		log        []*raft.Log
+		checkpoint EntryID
+	}{
+		"the term decreases":     {entries(servers("a"), span{2, 3, 3}, span{4, 4, 2}), EntryID{Index: 4, Term: 2}},
+		"the checkpoint differs": {entries(servers("a"), span{2, 4, 2}), EntryID{Index: 4, Term: 3}},
+	} {
+		d := newDisk(t)
+		s := d.open()
+		rafttest.Must(t, errors.Join(s.Log.StoreLogs(c.log), s.wal.checkpointEnd(c.checkpoint, true)))
+		s = d.restart(s)
+		if !s.State.Load().EntriesLost || s.Log.End().Index != 3 {
+			t.Errorf("%s: the log ends at %v; loss: %q", name, s.Log.End(), s.State.Load().Lost)
+		}
+	}
+}
+
+// The snapshot ends at index 10.
+func TestLogMustContinueItsSnapshot(t *testing.T) {
+	for first, lost := range map[uint64]bool{11: false, 12: true} {
+		d := newDisk(t)
+		s := d.open()
+		rafttest.Must(t, errors.Join(d.receive(s, 10, 1), s.wal.StoreLogs(cmds(first, 15))))
+		if r := d.restart(s).State.Load(); r.EntriesLost != lost {
+			t.Errorf("the log begins at %d; loss: %q", first, r.Lost)
+		}
+	}
+}
+
+func TestCorruptEntryIsALossOnlyBeyondTheSnapshot(t *testing.T) {
+	for word, lost := range map[string]bool{"two": false, "three": true} {
+		d := newDisk(t)
+		s := d.open()
+		storeWords(t, s, "one", "two", "three", "four")
+		rafttest.Must(t, writeSnap(s.Snapshots, 2, 1, nil))
+		d.edit(func(segment []byte) { segment[bytes.Index(segment, []byte(word))]++ })
+		s = d.restart(s)
+		if r := s.State.Load(); r.EntriesLost != lost || d.fatal != nil {
+			t.Errorf("entry %s is corrupt; loss: %q; fatal error: %v", word, r.Lost, d.fatal)
+		}
+	}
+}
+
+// Without the checkpoint, the node cannot tell whether it has lost its last entries.
+func TestCorruptEndCheckpointIsALoss(t *testing.T) {
+	d := newDisk(t)
+	rafttest.Must(t, d.open().Close())
+	rafttest.Must(t, vfs.WriteFileAtomic(d.mem, "/raft/wal/"+walEndFile, []byte("corrupt")))
+	if r := d.open().State.Load(); r.Lost == "" || r.EntriesLost {
+		t.Errorf("%+v", r)
+	}
+}
+
+func TestReadLogReturnsEachEntryOnce(t *testing.T) {
+	dir := t.TempDir()
+	seedWAL(t, dir, cmds(3, 5))
+	var indexes []uint64
+	rafttest.Must(t, ReadLog(dir, func(e *raft.Log) error {
+		indexes = append(indexes, e.Index)
+		return nil
+	}))
+	if !slices.Equal(indexes, []uint64{3, 4, 5}) {
+		t.Errorf("read %v", indexes)
+	}
+}
+
+// The checkpoint is the evidence of the loss, and must outlast any number of restarts.
+func TestLostTailIsDetectedUntilItIsRepaired(t *testing.T) {
+	d := newDisk(t)
+	s := d.open()
+	storeWords(t, s, "one", "two", "three")
+	d.edit(func(segment []byte) { segment[bytes.Index(segment, []byte("three"))]++ })
+	for range 2 {
+		s = d.restart(s)
+		if r := s.State.Load(); !r.EntriesLost || s.wal.stored.Index != 3 {
+			t.Errorf("checkpoint %v; loss: %q", s.wal.stored, r.Lost)
+		}
+	}
+}
+
+// raft-wal would delete the segments that its list does not name.
+func TestLogWithoutItsSegmentListIsSetAside(t *testing.T) {
+	d := newDisk(t)
+	s := d.open()
+	storeWords(t, s, "only copy")
+	rafttest.Must(t, d.mem.Remove("/raft/wal/"+walSegmentsFile))
+	d.restart(s)
+	if r := d.powerCut().State.Load(); !r.EntriesLost || !d.keeps("only copy") {
+		t.Errorf("loss: %q; the entry was kept: %t", r.Lost, d.keeps("only copy"))
+	}
+}
+
+// Any write or sync of a start may fail. That must not count as a loss, or leave the directory locked.
+func TestFailedStartIsNoLoss(t *testing.T) {
+	for step := int32(1); ; step++ {
+		d := newDisk(t)
+		s := d.open()
+		storeWords(t, s, "one")
+		rafttest.Must(t, s.Close())
+		var writes atomic.Int32
+		fs := vfs.WithFaults(d.mem, func(op vfs.Op) error {
+			switch op.Kind {
+			case vfs.OpWriteAt, vfs.OpSync, vfs.OpSyncDir:
+				if writes.Add(1) == step {
+					return syscall.EIO
+				}
+			}
+			return nil
+		})
+		s, err := Open(Options{Dir: "/raft", FS: fs, SegmentBytes: 64 << 10})
+		injected := writes.Load() >= step
+		if injected != (err != nil) {
+			t.Errorf("step %d: Open returned %v", step, err)
+		}
+		if err == nil {
+			rafttest.Must(t, s.Close())
+		}
+		wantEnd(t, d.open(), 1)
+		if !injected {
+			return
+		}
+	}
 }

@@ -2,6 +2,7 @@ package storage
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -48,4 +49,27 @@ func TestWALFileHoldsWhatWasAppended(t *testing.T) {
 			r.Fatalf("file size %d, want %d; or the %d appended bytes differ", len(got), size, at)
 		}
 	})
+}
+
+func TestWALDeletionIsDurable(t *testing.T) {
+	mem := vfs.NewMem(nil)
+	rafttest.Must(t, vfs.WriteFileAtomic(mem, "0.wal", nil))
+	rafttest.Must(t, walFS{mem}.Delete(".", "0.wal"))
+	_, err := afterPowerCut(mem).Stat("0.wal")
+	if !errors.Is(err, vfs.ErrNotExist) {
+		t.Errorf("after a power cut: %v", err)
+	}
+}
+
+// A restart makes only the used part of the last segment durable, so that must cover every entry.
+func TestUsedBytesCoverTheLastWrite(t *testing.T) {
+	f, err := vfs.NewMem(nil).Create("0.wal")
+	rafttest.Must(t, err)
+	rafttest.Must(t, f.Truncate(5*zeroAhead))
+	_, err = f.WriteAt([]byte{1}, 3*zeroAhead-1)
+	rafttest.Must(t, err)
+	used, err := usedBytes(f)
+	if err != nil || used != 4*zeroAhead {
+		t.Errorf("%d bytes are used, %v", used, err)
+	}
 }

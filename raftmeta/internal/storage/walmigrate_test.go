@@ -1,9 +1,12 @@
 package storage
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
@@ -87,4 +90,43 @@ func TestOlderBuildsDirectory(t *testing.T) {
 		kill(d, filepath.Join(d, "wal"))
 		check("killed "+what, d)
 	}
+}
+
+// emptyOlderLog creates a log of the old format without entries, and returns its Raft directory.
+func emptyOlderLog(t *testing.T) string {
+	dir := t.TempDir()
+	seedState(t, dir)
+	rafttest.Must(t, os.Mkdir(filepath.Join(dir, "wal"), 0o755))
+	meta := &metadb.BoltMetaDB{}
+	w := openBareWAL(t, filepath.Join(dir, "wal"), meta)
+	rafttest.Must(t, errors.Join(w.Close(), meta.Close()))
+	return dir
+}
+
+func TestEmptyOlderLogIsMigrated(t *testing.T) {
+	s, err := Open(Options{Dir: emptyOlderLog(t), SegmentBytes: smallSegment})
+	rafttest.Must(t, err)
+	defer s.Close()
+	wantEnd(t, s, 0)
+}
+
+// The old log is removed only when the new one has durably taken its place.
+func TestFailedMigrationKeepsTheOlderLog(t *testing.T) {
+	dir := emptyOlderLog(t)
+	var renamed atomic.Bool
+	fs := vfs.WithFaults(vfs.OS(), func(op vfs.Op) error {
+		if op.Kind == vfs.OpRename && strings.HasSuffix(op.Name, walNewSuffix) {
+			renamed.Store(true)
+		}
+		if op.Kind == vfs.OpSyncDir && renamed.CompareAndSwap(true, false) {
+			return syscall.ENOSPC
+		}
+		return nil
+	})
+	_, err := Open(Options{Dir: dir, FS: fs, SegmentBytes: smallSegment})
+	if !errors.Is(err, syscall.ENOSPC) {
+		t.Errorf("Open returned %v", err)
+	}
+	_, err = os.Stat(filepath.Join(dir, "wal"+walOldSuffix, metadb.FileName))
+	rafttest.Must(t, err)
 }
