@@ -2,6 +2,7 @@ package raftmeta
 
 import (
 	"context"
+	"errors"
 	"math"
 	"os"
 	"path/filepath"
@@ -9,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
@@ -279,4 +282,34 @@ type mutePeers struct{ Peers }
 
 func (mutePeers) Call(context.Context, id.DirectoryID, string, []byte) ([]byte, error) {
 	return nil, os.ErrDeadlineExceeded
+}
+
+// A heartbeat does not show the leader's log end, so the rejection is remembered for that leader's term.
+func TestLeaderFromBeforeARecoveryIsRejectedForItsTerm(t *testing.T) {
+	for voter, votes := range map[id.DirectoryID]bool{"a": true, "z": false} {
+		n := unstarted(t)
+		openStores(t, n)
+		rafttest.Must(t, n.stores.State.Update(func(r *storage.Record) { r.Term = 5 }))
+		end := storage.EntryID{Index: state.IndexLeap, Term: 5}
+		rafttest.Must(t, n.stores.Replace(end, configuration([]Server{{voter, "x"}}), strings.NewReader("state")))
+		for _, step := range []struct {
+			name, leader string
+			term, logEnd uint64
+			rejected     bool // by a voter; a non-voter follows any leader
+		}{
+			{"a heartbeat", "b", 6, 0, false},
+			{"a deposed leader", "b", 4, 10, false},
+			{"a log of the recovery", "b", 6, end.Index, false},
+			{"an older log", "b", 6, 10, true},
+			{"its next heartbeat", "b", 6, 0, true},
+			{"the recovered leader of that term", "c", 6, 0, false},
+			{"its heartbeat in a later term", "b", 7, 0, false},
+		} {
+			header := raft.RPCHeader{ID: []byte(step.leader)}
+			err := n.recovery.admit(&raft.AppendEntriesRequest{RPCHeader: header, Term: step.term, PrevLogEntry: step.logEnd})
+			if errors.Is(err, errPredatesRecovery) != (step.rejected && votes) {
+				t.Errorf("voter %t, %s: %v", votes, step.name, err)
+			}
+		}
+	}
 }

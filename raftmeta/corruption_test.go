@@ -466,3 +466,18 @@ func (c *damagedCluster) damage(x string) {
 	f := files[c.rng.IntN(len(files))]
 	c.note("%s of %s", corruptFile(c.t, c.rng, f), f[len(c.dirs[x])+1:])
 }
+
+// Raft must be reopened with the term of the log, or it would begin a term for the second time.
+func TestSoleVoterThatLostItsVoteContinuesInALaterTerm(t *testing.T) {
+	withLeader(t, "a", func(c *virtualCluster) {
+		before := c.node("a").leaderTerm()
+		c.stop("a")
+		rafttest.Must(c.t, c.hosts["a"].disk.Remove("/raft/vote"))
+		n := c.start("a")
+		time.Sleep(settleTime)
+		if term := c.raft("a").CurrentTerm(); term != before || n.Hole() != "" {
+			c.t.Errorf("term %d, want %d; loss: %q", term, before, n.Hole())
+		}
+		c.commit(createZnode("/after", false))
+	})
+}

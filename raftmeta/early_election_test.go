@@ -21,16 +21,17 @@ func TestPromiseRules(t *testing.T) {
 		status raftStatus
 		want   bool
 	}{
-		"knows the dead leader": {follower, true},
-		"knows no leader":       {with(func(f *raftStatus) { f.leader = "" }), true},
-		"knows another leader":  {with(func(f *raftStatus) { f.leader = "X" }), false},
-		"leads":                 {with(func(f *raftStatus) { f.state = raft.Leader }), false},
-		"is a candidate":        {with(func(f *raftStatus) { f.state = raft.Candidate }), false},
-		"is in a later term":    {with(func(f *raftStatus) { f.term = 6 }), false},
-		"is in an earlier term": {with(func(f *raftStatus) { f.term = 4 }), false},
-		"has a longer log":      {with(func(f *raftStatus) { f.lastIndex = 101 }), false},
-		"has a later log":       {with(func(f *raftStatus) { f.lastTerm, f.lastIndex = 6, 1 }), false},
-		"has a shorter log":     {with(func(f *raftStatus) { f.lastIndex = 99 }), true},
+		"knows the dead leader":   {follower, true},
+		"knows no leader":         {with(func(f *raftStatus) { f.leader = "" }), true},
+		"knows another leader":    {with(func(f *raftStatus) { f.leader = "X" }), false},
+		"leads":                   {with(func(f *raftStatus) { f.state = raft.Leader }), false},
+		"is a candidate":          {with(func(f *raftStatus) { f.state = raft.Candidate }), false},
+		"is in a later term":      {with(func(f *raftStatus) { f.term = 6 }), false},
+		"is in an earlier term":   {with(func(f *raftStatus) { f.term = 4 }), false},
+		"has a longer log":        {with(func(f *raftStatus) { f.lastIndex = 101 }), false},
+		"has a later log":         {with(func(f *raftStatus) { f.lastTerm, f.lastIndex = 6, 1 }), false},
+		"has a longer, older log": {with(func(f *raftStatus) { *f = raftStatus{raft.Follower, 5, "L", 4, 200} }), true},
+		"has a shorter log":       {with(func(f *raftStatus) { f.lastIndex = 99 }), true},
 	} {
 		if got := new(promises).promise("A", request, c.status, now); got != c.want {
 			t.Errorf("a voter that %s promises: %v", name, got)
@@ -72,6 +73,9 @@ func TestCandidacyCodec(t *testing.T) {
 	}
 	if _, err := decodeCandidacy(c.encode()[:24]); err == nil {
 		t.Error("a candidacy that names no dead leader was accepted")
+	}
+	if _, err := decodeCandidacy(make([]byte, 1025)); err == nil {
+		t.Error("an oversized candidacy was accepted")
 	}
 }
 
@@ -130,3 +134,96 @@ func TestFailoverByPromises(t *testing.T) {
 }
 
 func (n *testNode) id2() id.DirectoryID { return id.DirectoryID(n.id) }
+
+// candidacyOf returns the request with which a node would replace leader a.
+func candidacyOf(n *Node) candidacy {
+	f := n.raftStatus()
+	return candidacy{term: f.term, lastTerm: f.lastTerm, lastIndex: f.lastIndex, dead: "a"}
+}
+
+// The voters are a, b, c, d and e. Node f has no vote.
+func TestEarlyElectionNeedsPromisesOfAQuorum(t *testing.T) {
+	yes, no := []byte{1}, []byte{0}
+	type responses = map[id.DirectoryID][]byte
+	withLeader(t, "abcdef", func(c *virtualCluster) {
+		rafttest.Must(c.t, c.node("a").DemoteVoter(c.t.Context(), "f"))
+		time.Sleep(settleTime)
+		b := c.node("b")
+		for name, test := range map[string]struct {
+			responses responses
+			late      bool
+			want      bool
+		}{
+			"quorum":             {responses{"c": yes, "d": yes, "e": no}, false, true},
+			"minority":           {responses{"c": yes, "d": no, "e": no}, false, false},
+			"malformed response": {responses{"c": yes, "d": {1, 1}}, false, false},
+			"non-voter":          {responses{"c": yes, "f": yes}, false, false},
+			"too late":           {responses{"c": yes, "d": yes}, true, false},
+		} {
+			c.intercept(MethodPromise, func(call rpc) ([]byte, error) {
+				if test.late {
+					time.Sleep(promiseRound)
+				}
+				return test.responses[call.to], nil
+			})
+			got := b.collectPromises(c.t.Context(), candidacyOf(b))
+			if got != test.want {
+				c.t.Errorf("%s: got %t", name, got)
+			}
+		}
+	})
+}
+
+func TestVoterPromisesOneCandidate(t *testing.T) {
+	withLeader(t, "abcd", func(c *virtualCluster) {
+		d := c.node("d")
+		for i, candidate := range []id.DirectoryID{"b", "c"} {
+			response, err := d.handlePromise(c.t.Context(), candidate, candidacyOf(d).encode())
+			if err != nil || (response[0] == 1) != (i == 0) {
+				c.t.Errorf("to %s: %v, %v", candidate, response, err)
+			}
+		}
+	})
+}
+
+func TestUnverifiedNodeTakesNoPartInElectionsOrProofs(t *testing.T) {
+	withHosts(t, "abc", func(c *virtualCluster) {
+		b := c.start("b")
+		time.Sleep(settleTime)
+		c.respond(MethodPromise, []byte{1}, nil)
+		collected := b.collectPromises(c.t.Context(), candidacyOf(b))
+		time.Sleep(promiseTTL)
+		response, err := b.handlePromise(c.t.Context(), "c", candidacyOf(b).encode())
+		rafttest.Must(c.t, err)
+		confirmed := b.Vote()
+		if collected || response[0] != 0 || confirmed != 0 {
+			c.t.Errorf("collected promises: %t; promised: %v; confirmed term %d", collected, response, confirmed)
+		}
+	})
+}
+
+// With RetryTimeout, the followers would otherwise wait for their long timers.
+func TestFormerLeaderStartsAnElectionOnlyWithoutASuccessor(t *testing.T) {
+	withHosts(t, "abc", func(c *virtualCluster) {
+		c.tune = func(k *Config) {
+			k.HeartbeatTimeout = 4 * time.Second
+			k.RetryTimeout = 800 * time.Millisecond
+		}
+		c.startAll()
+		c.transfer("a", "b")
+		requests := c.count(MethodPromise)
+		b := c.node("b")
+		b.mu.Lock()
+		b.electing = true // so that only node a could send requests
+		b.mu.Unlock()
+		c.transfer("b", "c")
+		if requests.Load() > 0 {
+			c.t.Error("the leader of an earlier term requested promises")
+		}
+		c.isolate("c")
+		time.Sleep(15 * time.Second)
+		if requests.Load() == 0 {
+			c.t.Error("a leader whose lease has expired requested no promises")
+		}
+	})
+}

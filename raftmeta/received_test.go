@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -44,5 +45,35 @@ func TestReadsDoNotAwaitOffsetCommits(t *testing.T) {
 	entry := mustMarshal(&statepb.Entry{WallMs: 1, Commands: []*statepb.Command{commit, createZnode("/a", false), commit}})
 	if got := decodeAwaited(entry); len(got) != 1 || got[0].GetCreateZnode().GetPath() != "/a" {
 		t.Errorf("awaited commands: %v", got)
+	}
+}
+
+func TestMalformedEntryDelaysNoRead(t *testing.T) {
+	for _, entry := range [][]byte{appendUint(nil, fieldCommands, 0), tickChunk[:len(tickChunk)-1]} {
+		if got := decodeAwaited(entry); len(got) > 0 {
+			t.Errorf("%v has the commands %v", entry, got)
+		}
+	}
+}
+
+func TestReadWaitsForAReceivedEntryThatAffectsIt(t *testing.T) {
+	for name, test := range map[string]struct {
+		affects   bool
+		age, want time.Duration
+	}{
+		"affected":   {true, time.Millisecond, maxReadHold - time.Millisecond},
+		"unaffected": {false, 0, 0},
+		"expired":    {true, maxReadHold, 0},
+	} {
+		withHosts(t, "a", func(c *virtualCluster) {
+			n := c.create("a")
+			n.noteReceived([]*raft.Log{{Index: 1, Term: 1, Data: tickChunk}})
+			time.Sleep(test.age)
+			start := time.Now()
+			n.AwaitReceived(c.t.Context(), c.clock.Boot(), func(*state.View, *statepb.Command) bool { return test.affects })
+			if waited := time.Since(start); waited != test.want {
+				c.t.Errorf("%s: waited %v, want %v", name, waited, test.want)
+			}
+		})
 	}
 }

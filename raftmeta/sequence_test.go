@@ -143,3 +143,28 @@ func TestSequenceGapAndRepeat(t *testing.T) {
 		t.Errorf("commands %d..%d were resent after their results arrived", b.first, b.last)
 	}
 }
+
+func TestIdleSequenceIsFencedByASnapshot(t *testing.T) {
+	st, l := sequenceState(t)
+	l.restored(st)
+	if l.end != nil {
+		t.Errorf("a snapshot with the sequence ended it: %v", l.end)
+	}
+	l.restored(state.New())
+	if !errors.Is(l.end, ErrFenced) {
+		t.Errorf("after a snapshot without the sequence: %v", l.end)
+	}
+}
+
+func TestRepeatedResultDoesNotCompleteTheNextCommand(t *testing.T) {
+	_, l := sequenceState(t)
+	first, second := l.start(t, "/x-"), l.start(t, "/x-")
+	l.result(1, &statepb.Result{Path: "first"})
+	l.result(1, &statepb.Result{Path: "first"})
+	l.result(2, &statepb.Result{Path: "second"})
+	for want, ch := range map[string]chan proposed{"first": first, "second": second} {
+		if got := <-ch; got.r.Path != want {
+			t.Errorf("the %s command has the result %v", want, got.r)
+		}
+	}
+}

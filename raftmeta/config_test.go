@@ -1,0 +1,61 @@
+package raftmeta
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/storage"
+)
+
+func TestInvalidConfigIsRejected(t *testing.T) {
+	for _, c := range []struct {
+		change func(*Config)
+		want   string
+	}{
+		{func(k *Config) { k.RetryTimeout = -1 }, "RetryTimeout"},
+		{func(k *Config) { k.RetryTimeout = time.Hour }, "RetryTimeout"},
+		{func(k *Config) { k.SnapshotBytes = -1 }, "a size is negative"},
+		{func(k *Config) { k.TrailingBytes = -1 }, "a size is negative"},
+		{func(k *Config) { k.SegmentBytes = -1 }, "a size is negative"},
+		{func(k *Config) { k.Bootstrap = []Server{{ID: "a"}} }, "Bootstrap[0]"},
+		{func(k *Config) { k.Bootstrap = []Server{{Addr: "a:1"}} }, "Bootstrap[0]"},
+	} {
+		cfg := unstartedConfig()
+		c.change(&cfg)
+		_, err := New(cfg)
+		if err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("got %v, want an error about %q", err, c.want)
+		}
+	}
+}
+
+// A leader that stepped down sooner than its followers give up would cause an election.
+func TestLeaseLastsAsLongAsALongHeartbeatTimeout(t *testing.T) {
+	k := Config{HeartbeatTimeout: 4 * time.Second, RetryTimeout: time.Second}.withDefaults()
+	if k.Lease != k.HeartbeatTimeout {
+		t.Errorf("lease %v", k.Lease)
+	}
+}
+
+func unstartedConfig() Config {
+	return Config{Dir: "/raft", ID: "a", Stream: rafttest.TCPLayer{}, Peers: mutePeers{}, FS: vfs.NewMem(nil)}
+}
+
+// unstarted returns a node without stores, a Raft instance or goroutines.
+func unstarted(t *testing.T) *Node {
+	n, err := New(unstartedConfig())
+	rafttest.Must(t, err)
+	return n
+}
+
+// openStores opens the stores of an unstarted node.
+func openStores(t *testing.T, n *Node) {
+	var err error
+	n.stores, err = storage.Open(storage.Options{Dir: n.cfg.Dir, FS: n.cfg.FS, SegmentBytes: 64 << 10, Stopped: n.stopped})
+	rafttest.Must(t, err)
+	stores := n.stores
+	t.Cleanup(func() { _ = stores.Close() }) // the test may have closed them
+}
