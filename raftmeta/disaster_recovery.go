@@ -174,15 +174,17 @@ func (n *Node) Backup(ctx context.Context, w io.Writer) error {
 	hadMirrors := len(n.View().Mirrors()) > 0
 	once, cancel := context.WithTimeout(ctx, backupWait)
 	defer cancel()
-	if _, err := n.ProposeRaw(once, &statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}}); err != nil {
+	tick, err := n.ProposeRaw(once, &statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}})
+	if err != nil {
 		return fmt.Errorf("a backup needs a Raft leader; if a majority of voters is lost, run `barnabas cluster recover` on a stopped node: %w", err)
 	}
 	if err := n.inst.Load().r.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 		return fmt.Errorf("raftmeta: snapshot: %w", err)
 	}
 	latest := n.stores.Log.Snapshot()
-	if latest.Index == 0 {
-		return errors.New("raftmeta: there is nothing to back up yet")
+	if latest.Index < tick.Index {
+		// A reopened Raft instance has nothing to snapshot, although its latest snapshot may be old.
+		return errors.New("raftmeta: Raft was reopened during the backup: retry shortly")
 	}
 	f, err := storage.OpenSnapshotFile(n.cfg.FS, n.stores.Snapshots.Path(latest))
 	if err != nil {

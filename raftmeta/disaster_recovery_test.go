@@ -160,6 +160,19 @@ func TestBackupUsesASnapshotThatIsCurrent(t *testing.T) {
 	})
 }
 
+func TestBackupRejectsASnapshotThatIsOutdated(t *testing.T) {
+	withLeader(t, "abc", func(c *virtualCluster) {
+		rafttest.Must(c.t, c.node("b").snapshot())
+		c.commit(createZnode("/acknowledged", false))
+		c.reopenDuringBackup(func() {})
+		v, err := c.restoreBackup("b")
+		if err == nil {
+			_, ok := v.Znode("/acknowledged")
+			c.t.Errorf("the backup succeeded; it has the acknowledged write: %t", ok)
+		}
+	})
+}
+
 // seeded returns a directory whose log begins with the state of a new cluster.
 func seeded(t *testing.T, cluster string) string {
 	command, err := encodeCommand(bootstrapCommand(cluster), entryMax)
