@@ -99,7 +99,7 @@ func (n *Node) handlePromise(_ context.Context, from id.DirectoryID, p []byte) (
 	if err != nil {
 		return nil, err
 	}
-	if i := n.inst.Load(); i == nil || !n.recovery.active() || !n.promises.promise(from, c, n.raftStatus(), time.Now()) {
+	if !n.recovery.active() || !n.promises.promise(from, c, n.raftStatus(), time.Now()) {
 		return []byte{0}, nil
 	}
 	return []byte{1}, nil

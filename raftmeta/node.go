@@ -177,11 +177,11 @@ func (n *Node) Err() error {
 // fast failover, call TransferLeadership first.
 func (n *Node) Stop() error {
 	n.mu.Lock()
-	started, again := n.started, n.ended
+	again := n.ended
 	n.ended = true
 	n.mu.Unlock()
 	n.cancel()
-	if !started || again || !n.opened.Load() {
+	if again || !n.opened.Load() {
 		return nil
 	}
 	err := n.network.Disconnect()

@@ -436,8 +436,8 @@ func (n *Node) applyEntry(data []byte) (outcome, error) {
 	if err := n.await(i, f); err != nil {
 		return outcome{}, err
 	}
-	o, ok := f.Response().(outcome)
-	if !ok || o.settled == nil {
+	o, _ := f.Response().(outcome)
+	if o.settled == nil {
 		return outcome{}, errors.New("raftmeta: this node has stopped applying")
 	}
 	return o, nil

@@ -271,7 +271,7 @@ type batch struct {
 func (l *sequence) batch() (b batch) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.end != nil || len(l.pending) == 0 {
+	if len(l.pending) == 0 {
 		return b
 	}
 	base := l.pending[0].seq
