@@ -54,7 +54,8 @@ func (l *limiter) pass(msg string, now time.Time) (suppressed int, ok bool) {
 		s.suppressed++
 		return 0, false
 	}
-	suppressed, s.suppressed, s.at = s.suppressed, 0, now
+	suppressed = s.suppressed
+	*s = repeats{at: now}
 	return suppressed, true
 }
 
@@ -79,13 +80,15 @@ func slogLevel(l hclog.Level) slog.Level {
 }
 
 func (a *adapter) Log(l hclog.Level, msg string, args ...any) {
-	ctx, level := context.Background(), slogLevel(l)
+	ctx := context.Background()
+	level := slogLevel(l)
 	if !a.log.Enabled(ctx, level) {
 		return
 	}
 	args = plain(args)
 	if level == slog.LevelWarn && harmless(msg, args) {
-		if level = slog.LevelDebug; !a.log.Enabled(ctx, level) {
+		level = slog.LevelDebug
+		if !a.log.Enabled(ctx, level) {
 			return
 		}
 	}

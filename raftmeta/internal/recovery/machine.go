@@ -4,12 +4,31 @@
 // assumption, so a starting node verifies its state against its peers' reports, and a node that has
 // lost state catches up before it counts again. The argument is in docs/design/damaged-disks.md.
 //
-// A Machine advances from Verifying, through CatchingUp if state was lost, to Active. It is not safe
-// for concurrent use. Peers record each other's Progress, which exposes a directory that was
-// replaced by an older copy (a rollback). If no peer can supply the lost state, an operator may
-// accept the loss. conflict.go resolves logs that diverged through `cluster recover`.
-//
+// A Machine advances from Verifying, through CatchingUp if state was lost, to Active. Its driver, in
+// package raftmeta, passes it reports, asks Next for an Action, makes that durable and calls Done.
 // The package is pure: local state and peer reports go in, permissions and actions come out.
+//
+// Terms:
+//   - A loss is a term, vote or entry that a node may have acted on and no longer has (Local.Lost).
+//     A node that knows of no loss is intact. If no peer can supply the state, an operator may accept
+//     the loss, and the node continues with what remains.
+//   - A report (PeerReport) is a peer's term, log end and latest configuration. Only responses to
+//     requests of this process count, so a report is later than everything that was forgotten.
+//   - A rollback is the replacement of a directory by an older copy. Peers record each other's Progress
+//     to expose it.
+//   - One log is longer than another if it is more up to date (Raft paper, section 5.4.1).
+//   - The recorded voters (Local.Voters, as of entry Local.VotersIndex) are a copy of the node's last
+//     voter set, kept outside the log. Local.Config is the last configuration in the readable log, and
+//     is older if the log has lost its end.
+//   - A node is recovered (Local.Recovered) from `cluster recover`, which makes it the sole voter without
+//     consensus, until it becomes active. conflict.go resolves logs that diverged through that command.
+//
+// Invariants:
+//   - A voter with a loss neither votes nor acknowledges entries until every other possible voter has
+//     reported intact state.
+//   - It then votes only for logs that reach the longest reported one, and does not campaign until its
+//     own does.
+//   - A sole voter that has lost entries does not continue by itself.
 package recovery
 
 import (
@@ -52,8 +71,15 @@ func (p Permissions) MayFollow() bool { return p.Phase != Verifying }
 
 // MayVote reports whether the node may consider a candidate with the given log end.
 func (p Permissions) MayVote(candidate id.DirectoryID, logEnd EntryID) bool {
-	return p.Phase == Active ||
-		p.Phase == CatchingUp && !logEnd.Before(p.CatchUpTarget) && slices.Contains(p.Voters, candidate)
+	switch p.Phase {
+	case Active:
+		return true // Raft's own rules suffice
+	case CatchingUp:
+		// Raft would compare the candidate's log with the local one, which lacks acknowledged entries.
+		reachesTarget := !logEnd.Before(p.CatchUpTarget)
+		return reachesTarget && slices.Contains(p.Voters, candidate)
+	}
+	return false
 }
 
 // MayCampaign reports whether the node may become a candidate.
@@ -82,7 +108,7 @@ type Machine struct {
 	permissions Permissions
 	reports     map[id.DirectoryID]PeerReport // the latest response of each peer
 	failures    map[id.DirectoryID]string     // the latest error of each peer
-	callers     []id.DirectoryID
+	callers     []id.DirectoryID              // the senders of Raft requests
 }
 
 // NewMachine returns a machine in phase Verifying.
@@ -111,6 +137,7 @@ func (m *Machine) Contacted(peer id.DirectoryID) {
 func (m *Machine) Peers(l Local) []id.DirectoryID {
 	peers := union(l.Config.Members, m.latestConfig(l).Voters)
 	if m.permissions.Phase != Active {
+		// The log may have lost the entries that name a peer.
 		peers = union(peers, m.possibleVoters(l), l.Known, m.callers)
 	}
 	return without(peers, l.ID)
@@ -119,8 +146,10 @@ func (m *Machine) Peers(l Local) []id.DirectoryID {
 // Next returns the action that is due.
 func (m *Machine) Next(l Local) Action {
 	switch {
-	case m.permissions.Phase == Active || l.Discard:
-		return Wait
+	case m.permissions.Phase == Active:
+		return Wait // recovery is complete
+	case l.Discard:
+		return Wait // the node is stopping, and its next start sets the log aside
 	case m.permissions.Phase == CatchingUp:
 		return m.nextCatchingUp(l)
 	case l.Lost != "":
@@ -139,70 +168,104 @@ func (m *Machine) Done(a Action) {
 	}
 }
 
-// nextIntact checks with a quorum that the directory was not rolled back.
+// nextIntact decides for a node that knows of no loss. It waits until a quorum has had the chance to
+// expose a rollback, which the driver would record as a loss.
 func (m *Machine) nextIntact(l Local) Action {
 	latest := m.latestConfig(l)
+
 	// A sole voter is its own quorum, and a log with an accepted loss may name outdated voters.
 	// Electing by such a configuration would overwrite intact logs, so all peers are tried first.
-	if l.alone(l.Config.Voters) || l.LossAccepted || l.Recovered > 0 {
+	quorumProvesNothing := l.alone(l.Config.Voters) || l.LossAccepted || l.Recovered > 0
+	if quorumProvesNothing {
 		untried := func(p id.DirectoryID) bool { return !m.HasReport(p) && m.failures[p] == "" }
+		configIsOutdated := latest.Index > l.Config.Index
 		switch {
 		case slices.ContainsFunc(m.Peers(l), untried):
 			return Wait
 		case l.Recovered > 0:
-			return Activate
-		case latest.Index > l.Config.Index && l.LogEnd.Before(m.longestLog(latest.Voters)):
-			return m.beginCatchUp(latest.Voters)
+			return Activate // the operator has chosen this log, and no peer has overruled it
+		case configIsOutdated && l.LogEnd.Before(m.longestLog(latest.Voters)):
+			return m.beginCatchUp(latest.Voters) // the cluster has continued without this node
 		}
 	}
-	if len(latest.Voters) == 0 { // a new node
+
+	if len(latest.Voters) == 0 {
+		// A new node has no quorum to ask. One intact peer would know if its directory had been emptied.
 		if m.countIntact(m.Peers(l)) > 0 {
 			return Activate
 		}
 		return Wait
 	}
+
 	others := without(latest.Voters, l.ID)
-	confirmed := m.countIntact(others) + len(latest.Voters) - len(others)
-	// Of two voters, the one that has lost state can recover only after the other is active.
-	if confirmed > len(latest.Voters)/2 || m.allReported(others) {
-		return Activate
+	self := len(latest.Voters) - len(others) // 1 if this node is a voter
+	switch {
+	case m.countIntact(others)+self > len(latest.Voters)/2:
+		return Activate // a quorum knows of no rollback
+	case m.allReported(others):
+		return Activate // of two voters, the one with a loss can recover only after the other is active
 	}
 	return Wait
 }
 
+// nextAfterLoss decides for a node that has a loss and does not follow yet.
 func (m *Machine) nextAfterLoss(l Local) Action {
-	voters, latest := m.possibleVoters(l), m.latestConfig(l)
-	// A sole voter commits alone, up to and including the entry that adds the second voter.
-	onlyCopy := l.alone(latest.Voters)
-	if l.VotersIndex > latest.Index { // no readable log has this node's last configuration
-		onlyCopy = l.alone(l.Voters) || (onlyCopy || latest.Index == 0) && m.coversLoss(l, voters)
-	}
-	switch peers := m.Peers(l); {
-	case len(peers) > 0 && !onlyCopy:
+	voters := m.possibleVoters(l)
+	peers := m.Peers(l)
+	if len(peers) > 0 && !m.mayHaveCommittedAlone(l, voters) {
+		// Every committed entry is on another voter too.
 		if m.coversLoss(l, voters) {
 			return m.beginCatchUp(voters)
 		}
 		return Wait
-	case !m.allReported(peers): // one of them may know of more voters
-		return Wait
-	case l.EntriesLost || l.RolledBack:
-		return Refuse
 	}
-	return RestoreTerm
+
+	// As far as is known, this node had the only copy of its log.
+	switch {
+	case !m.allReported(peers):
+		return Wait // one of them may know of more voters
+	case l.EntriesLost:
+		return Refuse
+	case l.RolledBack:
+		return Refuse // the older copy may lack entries, although its log is readable
+	}
+	return RestoreTerm // only the term or the vote is lost
 }
 
+// mayHaveCommittedAlone reports whether this node's last entries may be on no other voter. A sole voter
+// commits alone, up to and including the entry that adds the second voter.
+func (m *Machine) mayHaveCommittedAlone(l Local, voters []id.DirectoryID) bool {
+	latest := m.latestConfig(l)
+	if l.VotersIndex <= latest.Index {
+		return l.alone(latest.Voters)
+	}
+
+	// No readable log has the entry of the recorded voters.
+	if l.alone(l.Voters) {
+		return true
+	}
+	// That entry may have added the second voter. Once all other voters have reported, it is certain
+	// that none of them received it.
+	mayHaveBeenAlone := l.alone(latest.Voters) || latest.Index == 0
+	return mayHaveBeenAlone && m.coversLoss(l, voters)
+}
+
+// beginCatchUp sets the target. The phase, and with it the permissions, change only in Done.
 func (m *Machine) beginCatchUp(voters []id.DirectoryID) Action {
-	m.permissions.CatchUpTarget, m.permissions.Voters = m.longestLog(voters), voters
+	m.permissions.CatchUpTarget = m.longestLog(voters)
+	m.permissions.Voters = voters
 	return BeginCatchUp
 }
 
+// nextCatchingUp activates the node once its log has reached the target.
 func (m *Machine) nextCatchingUp(l Local) Action {
 	p := &m.permissions
 	p.Voters = m.possibleVoters(l)
-	// Any complete set of reports gives a valid target. The first may be unreachable, if it names an
-	// entry that a leader then failed to store.
-	if end := m.longestLog(p.Voters); m.coversLoss(l, p.Voters) && end.Before(p.CatchUpTarget) {
-		p.CatchUpTarget = end
+	// Any complete set of reports gives a valid target, so the lowest one is used. The first may be
+	// unreachable, if it names an entry that a leader then failed to store.
+	longest := m.longestLog(p.Voters)
+	if m.coversLoss(l, p.Voters) && longest.Before(p.CatchUpTarget) {
+		p.CatchUpTarget = longest
 	}
 	if l.LogEnd.Before(p.CatchUpTarget) {
 		return Wait
@@ -216,17 +279,25 @@ func (m *Machine) NeedsCampaignBy(peer id.DirectoryID) bool {
 	electable := func(v id.DirectoryID) bool {
 		return m.reports[v].Intact && m.permissions.MayVote(v, m.reports[v].logEnd())
 	}
-	campaigns := func(v id.DirectoryID) bool { return electable(v) && slices.Contains(m.reports[v].Voters, v) }
-	return m.permissions.Phase == CatchingUp && electable(peer) && !slices.ContainsFunc(m.permissions.Voters, campaigns)
+	// Raft's timers start an election only on a node whose own log names it as a voter.
+	campaignsUnasked := func(v id.DirectoryID) bool {
+		return electable(v) && slices.Contains(m.reports[v].Voters, v)
+	}
+	if m.permissions.Phase != CatchingUp {
+		return false
+	}
+	return electable(peer) && !slices.ContainsFunc(m.permissions.Voters, campaignsUnasked)
 }
 
-// coversLoss reports whether the reports account for all that this node may have forgotten. A voter
-// needs every other voter: its vote or acknowledgement may be in flight to any of them.
+// coversLoss reports whether the reports account for all that this node may have forgotten.
 func (m *Machine) coversLoss(l Local, voters []id.DirectoryID) bool {
-	if slices.Contains(voters, l.ID) {
-		return len(voters) > 1 && m.countIntact(voters) == len(voters)-1
+	intact := m.countIntact(voters)
+	if !slices.Contains(voters, l.ID) {
+		return intact > len(voters)/2 // a quorum has every committed entry
 	}
-	return m.countIntact(voters) > len(voters)/2
+	// A voter needs every other voter: its vote or acknowledgement may be in flight to any of them.
+	others := len(voters) - 1
+	return others > 0 && intact == others
 }
 
 // HighestTerm bounds the terms in which this node can have voted, because a candidate stores its
@@ -265,31 +336,44 @@ func (m *Machine) latestConfig(l Local) Config {
 	return latest
 }
 
-// possibleVoters returns the voters of each configuration that may be in force: the latest; that of
-// the longest log among its voters, as the latest may belong to a deposed leader; and a later one
-// that the local log has lost. Until a change of voters has reached one of the new voters, entries
-// that precede it may survive only on a demoted node, so the previous voters count too.
+// possibleVoters returns the voters of each configuration that may be in force. A voter too many only
+// makes the node wait, but one too few could be the only holder of a committed entry.
 func (m *Machine) possibleVoters(l Local) []id.DirectoryID {
 	latest := m.latestConfig(l)
-	voters, longest := latest.Voters, m.longestLog(latest.Voters)
-	for _, v := range latest.Voters {
-		if r := m.reports[v]; r.logEnd() == longest && (!longest.Before(l.LogEnd) || l.Config.Index < latest.Index) {
-			voters = union(voters, r.Voters)
+	voters := latest.Voters
+
+	// The latest configuration may be an uncommitted one of a deposed leader. The longest log among its
+	// voters then has the valid one, unless the local log is longer still and has the latest itself.
+	longest := m.longestLog(latest.Voters)
+	localLogIsLonger := longest.Before(l.LogEnd)
+	localConfigIsOlder := l.Config.Index < latest.Index
+	if !localLogIsLonger || localConfigIsOlder {
+		for _, v := range latest.Voters {
+			if r := m.reports[v]; r.logEnd() == longest {
+				voters = union(voters, r.Voters)
+			}
 		}
 	}
-	if longest.Before(l.LogEnd) {
+	if localLogIsLonger {
 		voters = union(voters, l.Config.Voters)
 	}
+
+	// The local log has lost a later configuration, which no report shows.
 	if l.VotersIndex > latest.Index {
 		voters = union(voters, l.Voters)
 	}
+
+	// Until a change of voters has reached one of the new voters, entries that precede it may survive
+	// only on a demoted node.
+	localLogLacksChange := l.Config.Index < l.VotersIndex
 	hasChange := func(v id.DirectoryID) bool { return m.reports[v].ConfigIndex >= l.VotersIndex }
-	if l.Config.Index < l.VotersIndex && !slices.ContainsFunc(union(l.Voters, latest.Voters), hasChange) {
+	if localLogLacksChange && !slices.ContainsFunc(union(l.Voters, latest.Voters), hasChange) {
 		voters = union(voters, l.PreviousVoters)
 	}
 	return voters
 }
 
+// longestLog returns the end of the longest log among the intact peers, or zero if there is none.
 func (m *Machine) longestLog(peers []id.DirectoryID) (end EntryID) {
 	for _, p := range peers {
 		if r := m.reports[p]; r.Intact && end.Before(r.logEnd()) {

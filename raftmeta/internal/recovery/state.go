@@ -13,7 +13,10 @@ type EntryID struct{ Index, Term uint64 }
 // Before reports whether a log that ends at e is less up to date than one that ends at o (Raft
 // paper, section 5.4.1).
 func (e EntryID) Before(o EntryID) bool {
-	return e.Term < o.Term || e.Term == o.Term && e.Index < o.Index
+	if e.Term != o.Term {
+		return e.Term < o.Term
+	}
+	return e.Index < o.Index
 }
 
 // State is the durable recovery state of a node. The JSON names are a stored format.
@@ -61,10 +64,12 @@ func (p Progress) Merge(o Progress) Progress {
 		return p
 	}
 	if o.Starts >= p.Starts {
-		p.Starts, p.Run = o.Starts, o.Run
+		p.Starts = o.Starts
+		p.Run = o.Run
 	}
 	if o.Index > p.Index {
-		p.Index, p.EntryTerm = o.Index, o.EntryTerm
+		p.Index = o.Index
+		p.EntryTerm = o.EntryTerm
 	}
 	p.Term = max(p.Term, o.Term)
 	return p
@@ -121,28 +126,47 @@ func (l Local) Report(applied EntryID) PeerReport {
 		Intact:   l.Lost == "",
 		EndIndex: l.LogEnd.Index, EndTerm: l.LogEnd.Term,
 		ConfigIndex: l.Config.Index, Voters: l.Config.Voters,
-		Available: l.Recovered == 0 && !l.Discard && (l.HasLeader || l.Lost == "" && l.alone(l.Config.Voters)),
+		Available: l.available(),
 		Recovered: l.Recovered, Recoveries: l.Recoveries, Established: l.established(),
 	}
 }
 
+// available reports whether this node's cluster can commit, so that a recovered peer must yield to it.
+func (l Local) available() bool {
+	switch {
+	case l.Recovered > 0:
+		return false // this node may have to yield itself
+	case l.Discard:
+		return false
+	case l.HasLeader:
+		return true
+	}
+	return l.Lost == "" && l.alone(l.Config.Voters) // it is about to elect itself
+}
+
+// alone reports whether this node is the only one of voters.
 func (l Local) alone(voters []id.DirectoryID) bool { return len(voters) == 1 && voters[0] == l.ID }
 
 // Forgotten names the part of a peer's record of this node that the directory lacks, or returns "".
 // storedTerm is the term of the local entry at recorded.Index, or 0 if there is none.
 func (l Local) Forgotten(recorded Progress, storedTerm uint64) string {
+	// A restored directory counts a start for the second time, but with another random Run.
+	startWasRepeated := recorded.Starts == l.Starts && recorded.Run != l.Run
+	entryTermsAreKnown := storedTerm > 0 && recorded.EntryTerm > 0
 	switch {
 	case recorded.Generation < l.Generation:
+		return "" // the record precedes a loss that was accepted
 	case recorded.Generation > l.Generation:
 		return "an accepted data loss"
-	case recorded.Starts > l.Starts || recorded.Starts == l.Starts && recorded.Run != l.Run:
+	case recorded.Starts > l.Starts || startWasRepeated:
 		return fmt.Sprintf("start number %d", recorded.Starts)
 	case recorded.Term > l.Term:
 		return fmt.Sprintf("term %d", recorded.Term)
-	case l.Lost != "": // entries lost to corruption do not imply a rollback
+	case l.Lost != "":
+		return "" // entries lost to corruption do not imply a rollback
 	case recorded.Index > l.LogEnd.Index:
 		return fmt.Sprintf("entry %d", recorded.Index)
-	case storedTerm > 0 && recorded.EntryTerm > 0 && storedTerm != recorded.EntryTerm:
+	case entryTermsAreKnown && storedTerm != recorded.EntryTerm:
 		return fmt.Sprintf("entry %d of term %d", recorded.Index, recorded.EntryTerm)
 	}
 	return ""
