@@ -19,11 +19,18 @@ const (
 )
 
 // DualCopyFile stores one small value as two checksummed copies, so it survives corruption of
-// either. Writes alternate which copy they replace first, so a power cut leaves the old or the new
-// value. It is not safe for concurrent use.
+// either. It is not safe for concurrent use.
+//
+// The copies are at offsets 0 and copyCapacity. Each has a sequence number, and the valid one with the
+// higher number is the value. A synced write replaces one copy, syncs, and replaces the other without a
+// sync, which is left to flush or to the next write. Successive writes begin with alternate copies.
+//
+// A write therefore begins with the copy that the previous one left unsynced, and a power cut leaves the
+// old or the new value. A failed sync may drop the written pages although they stay readable, so after
+// a failure the value is written again, and not merely synced.
 type DualCopyFile struct {
 	f     vfs.File
-	seq   uint64
+	seq   uint64 // of the newest copy
 	value []byte // of the last successful write
 
 	unsynced bool // only one copy may be durable
@@ -37,8 +44,10 @@ func openDualCopy(fs vfs.FS, name string, initial []byte) (d *DualCopyFile, valu
 	if errors.Is(err, vfs.ErrNotExist) {
 		// Create the file at its full length, or a power cut could truncate the second copy.
 		b := make([]byte, copyCapacity+copyInitialSize)
-		copy(b[copyCapacity:], b[:copy(b, encodeCopy(0, initial))])
-		if err := vfs.WriteFileAtomic(fs, name, b); err != nil {
+		n := copy(b, encodeCopy(0, initial))
+		copy(b[copyCapacity:], b[:n])
+		err = vfs.WriteFileAtomic(fs, name, b)
+		if err != nil {
 			return nil, nil, fmt.Errorf("%w %s: %w", errWrite, name, err)
 		}
 		f, err = fs.OpenRW(name)
@@ -47,21 +56,31 @@ func openDualCopy(fs vfs.FS, name string, initial []byte) (d *DualCopyFile, valu
 		return nil, nil, fmt.Errorf("raftmeta: open %s: %w", name, err)
 	}
 	d = &DualCopyFile{f: f, unsynced: true}
-	found, differ := false, false
-	for copy := range int64(2) {
-		if err := d.rewrite(copy * copyCapacity); err != nil {
+	found := false       // a valid copy
+	needsRepair := false // a copy is corrupt, or older than the other
+	for _, at := range [...]int64{0, copyCapacity} {
+		err := d.rewrite(at)
+		if err != nil {
 			return nil, nil, errors.Join(err, f.Close())
 		}
-		seq, v, ok := d.read(copy * copyCapacity)
-		differ = differ || !ok || found && seq != d.seq
-		if ok && (!found || seq > d.seq) {
-			d.seq, value, found = seq, v, true
+		seq, v, ok := d.read(at)
+		if !ok {
+			needsRepair = true
+			continue
 		}
+		if found && seq != d.seq {
+			needsRepair = true // a write was interrupted between the copies
+		}
+		if !found || seq > d.seq {
+			d.seq = seq
+			value = v
+		}
+		found = true
 	}
 	switch {
 	case !found:
 		return d, nil, fmt.Errorf("raftmeta: %s: %w", name, errBothCopiesCorrupt)
-	case differ:
+	case needsRepair:
 		err := d.flush() // the good copy must be durable before the other is replaced
 		if err == nil {
 			err = d.write(value, true)
@@ -82,6 +101,7 @@ func (d *DualCopyFile) rewrite(at int64) error {
 	return nil
 }
 
+// read returns the copy at an offset, and whether it is valid.
 func (d *DualCopyFile) read(at int64) (seq uint64, value []byte, ok bool) {
 	var head [copyHeaderSize]byte
 	if _, err := d.f.ReadAt(head[:], at); err != nil && err != io.EOF {
@@ -92,10 +112,13 @@ func (d *DualCopyFile) read(at int64) (seq uint64, value []byte, ok bool) {
 		return 0, nil, false
 	}
 	b := make([]byte, copyHeaderSize+int(n))
-	if k, err := d.f.ReadAt(b, at); err != nil && (err != io.EOF || k < len(b)) {
+	k, err := d.f.ReadAt(b, at)
+	endsTheFile := err == io.EOF && k == len(b)
+	if err != nil && !endsTheFile {
 		return 0, nil, false
 	}
-	return binary.BigEndian.Uint64(b[8:]), b[copyHeaderSize:], crc32.Checksum(b[4:], castagnoli) == binary.BigEndian.Uint32(b)
+	ok = crc32.Checksum(b[4:], castagnoli) == binary.BigEndian.Uint32(b)
+	return binary.BigEndian.Uint64(b[8:]), b[copyHeaderSize:], ok
 }
 
 func encodeCopy(seq uint64, value []byte) []byte {
@@ -112,28 +135,35 @@ func (d *DualCopyFile) write(value []byte, sync bool) error {
 	if len(value) > copyCapacity-copyHeaderSize {
 		return fmt.Errorf("raftmeta: %s: a value of %d bytes is too large", d.f.Name(), len(value))
 	}
-	if !sync { // this write may tear the durable copy, and would leave the older value
-		if err := d.flush(); err != nil {
+	if !sync {
+		// This write may tear the only durable copy, which would bring back the older value.
+		err := d.flush()
+		if err != nil {
 			return err
 		}
 	}
-	d.failed = true
+	d.failed = true // until both copies are written
 	b := encodeCopy(d.seq+1, value)
 	first := int64(d.seq+1) % 2
-	if _, err := d.f.WriteAt(b, first*copyCapacity); err != nil {
+	_, err := d.f.WriteAt(b, first*copyCapacity)
+	if err != nil {
 		return fmt.Errorf("%w: %w", errWrite, err)
 	}
 	if sync {
-		if err := d.f.Sync(); err != nil {
+		err = d.f.Sync()
+		if err != nil {
 			return fmt.Errorf("%w: %w", errWrite, err)
 		}
 		d.unsynced = true
 	}
+	// Only now does the next write begin with the other copy. A retry must not touch the good one first.
 	d.seq++
-	if _, err := d.f.WriteAt(b, (1-first)*copyCapacity); err != nil {
+	_, err = d.f.WriteAt(b, (1-first)*copyCapacity)
+	if err != nil {
 		return fmt.Errorf("%w: %w", errWrite, err)
 	}
-	d.value, d.failed = value, false
+	d.value = value
+	d.failed = false
 	return nil
 }
 
@@ -141,14 +171,16 @@ func (d *DualCopyFile) write(value []byte, sync bool) error {
 // power cut combined with corruption can bring back the previous value.
 func (d *DualCopyFile) flush() error {
 	if d.failed {
-		if err := d.write(d.value, true); err != nil {
+		err := d.write(d.value, true)
+		if err != nil {
 			return err
 		}
 	}
 	if !d.unsynced {
 		return nil
 	}
-	if err := d.f.Sync(); err != nil {
+	err := d.f.Sync()
+	if err != nil {
 		d.failed = true // another sync alone would not write the second copy
 		return fmt.Errorf("%w: %w", errWrite, err)
 	}

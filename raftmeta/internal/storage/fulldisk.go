@@ -27,7 +27,8 @@ func (s *Stores) RetryWhileFull(write func() error) error {
 			return err
 		case <-time.After(spaceRetry):
 		}
-		if err = write(); err == nil {
+		err = write()
+		if err == nil {
 			s.wal.full.Store(false)
 		}
 	}

@@ -54,7 +54,19 @@ func configurations(entries ...*raft.Log) (configs []Configuration) {
 }
 
 // LogStore is the log as Raft sees it. It keeps the log consistent with the latest snapshot, and
-// detects when Raft's cached log end or configuration has become wrong.
+// detects when Raft's cached log end or configuration has become wrong. The log is then stale: it
+// rejects all changes until the node has shut that Raft instance down and called reconcile.
+//
+// Raft deletes entries in two ways. A compaction removes a prefix that the snapshot covers. A truncation
+// removes a suffix that conflicts with the leader's log. Below this type, walLog stores the entries and
+// an end checkpoint, which names the last one so that its loss is noticed at the next start.
+//
+// Invariants:
+//   - The log has no gap, and contains or directly follows the snapshot's last entry.
+//   - The voters of a configuration are durable in the StateStore before its entry is written, so that
+//     corruption of the log cannot hide a voter.
+//   - An entry that was applied is never truncated. The node stops instead.
+//   - The latest snapshot never moves backwards.
 //
 // It must not implement raft.MonotonicLogStore. Raft would then delete the whole log after every
 // InstallSnapshot, including later entries that this node has acknowledged.
@@ -112,10 +124,15 @@ func (l *LogStore) Configuration() Configuration {
 
 // Term returns the term of an entry, or 0 if it is unreadable or precedes the end of the snapshot.
 func (l *LogStore) Term(index uint64) uint64 {
-	var e raft.Log
-	if s := l.Snapshot(); index == s.Index {
+	switch s := l.Snapshot(); {
+	case index == s.Index:
 		return s.Term
-	} else if index < s.Index || l.GetLog(index, &e) != nil {
+	case index < s.Index:
+		return 0
+	}
+	var e raft.Log
+	err := l.GetLog(index, &e)
+	if err != nil {
 		return 0
 	}
 	return e.Term
@@ -134,8 +151,9 @@ func (l *LogStore) LastIndex() (uint64, error) { return l.wal.LastIndex() }
 func (l *LogStore) GetLog(index uint64, e *raft.Log) error {
 	err := l.cache.GetLog(index, e)
 	if errors.Is(err, errEntryCorrupt) {
-		l.opts.OnFatal(errors.Join(fmt.Errorf("%w: restart this node to recover the lost entries from the other nodes", err),
-			l.state.recordLoss(err.Error(), true)))
+		recordErr := l.state.recordLoss(err.Error(), true)
+		advice := fmt.Errorf("%w: restart this node to recover the lost entries from the other nodes", err)
+		l.opts.OnFatal(errors.Join(advice, recordErr))
 	}
 	return err
 }
@@ -155,27 +173,33 @@ func (l *LogStore) StoreLogs(entries []*raft.Log) error {
 	}
 	configs := configurations(entries...)
 	err := l.append(entries, configs)
-	// After a failed append, a follower still counts the entries that it has just truncated, and a
-	// leader adopts the configuration that it could not store.
-	if err != nil && (l.truncated || len(configs) > 0 && l.opts.LeaderTerm() != 0) {
-		l.invalidate()
+	switch {
+	case err == nil:
+	case l.truncated:
+		l.invalidate() // a follower still counts the entries that it has just truncated
+	case len(configs) > 0 && l.opts.LeaderTerm() != 0:
+		l.invalidate() // a leader adopts the configuration that it could not store
 	}
 	l.truncated = false
 	return err
 }
 
 func (l *LogStore) append(entries []*raft.Log, configs []Configuration) error {
-	prev, last := l.End(), entries[len(entries)-1]
+	prev := l.End()
 	if entries[0].Index != prev.Index+1 {
 		return fmt.Errorf("%w: entry %d after %d", errGap, entries[0].Index, prev.Index)
 	}
 	for _, c := range configs {
-		if err := l.state.recordVoters(c.IDs()); err != nil {
+		err := l.state.recordVoters(c.IDs())
+		if err != nil {
 			return l.wal.report(err)
 		}
 	}
+	// BeforeAppend lets a leader send the entries, so End must include them from here on.
+	last := entries[len(entries)-1]
 	l.mu.Lock()
-	l.last, l.configs = EntryID{Index: last.Index, Term: last.Term}, append(l.configs, configs...)
+	l.last = EntryID{Index: last.Index, Term: last.Term}
+	l.configs = append(l.configs, configs...)
 	l.mu.Unlock()
 	if l.opts.BeforeAppend != nil {
 		l.opts.BeforeAppend(prev, entries)
@@ -184,7 +208,7 @@ func (l *LogStore) append(entries []*raft.Log, configs []Configuration) error {
 	err := l.cache.StoreLogs(entries)
 	l.slow.Store(time.Since(start) > slowAppend)
 	if err != nil {
-		return errors.Join(err, l.refresh())
+		return errors.Join(err, l.refresh()) // takes back the end and the configurations
 	}
 	return nil
 }
@@ -194,32 +218,47 @@ func (l *LogStore) DeleteRange(lo, hi uint64) error {
 	l.writeMu.Lock()
 	defer l.writeMu.Unlock()
 	first, last, err := bounds(l.wal)
-	switch {
-	case err != nil || last == 0 || hi < first || lo > last:
+	if err != nil {
 		return err
+	}
+	outsideLog := hi < first || lo > last
+	switch {
+	case last == 0 || outsideLog:
+		return nil
 	case l.stale:
 		return errStale
 	case lo <= first && hi <= l.Snapshot().Index:
-		return l.cache.DeleteRange(first, min(hi, last-1)) // the end checkpoint names the last entry
+		// A compaction keeps the last entry, because the end checkpoint names it.
+		return l.cache.DeleteRange(first, min(hi, last-1))
 	case lo <= l.opts.Applied():
-		err := fmt.Errorf("raftmeta: the leader does not have entry %d, which was committed: the disks of other nodes were rolled back and later "+
-			"metadata changes are lost: restart this node to adopt the cluster's metadata", lo)
-		l.opts.OnFatal(errors.Join(err, l.state.Update(func(r *Record) { r.Diverged = true })))
-		return err
+		return l.refuseTruncation(lo)
 	}
-	if err := l.cache.DeleteRange(lo, hi); err != nil {
+	err = l.cache.DeleteRange(lo, hi)
+	if err != nil {
 		return err
 	}
 	l.truncated = true
 	return l.refresh()
 }
 
+// refuseTruncation stops the node, whose state includes an entry that the leader lacks. The state cannot
+// be undone in memory, so the truncation has to wait for a restart.
+func (l *LogStore) refuseTruncation(index uint64) error {
+	err := fmt.Errorf("raftmeta: the leader does not have entry %d, which was committed: "+
+		"the disks of other nodes were rolled back and later metadata changes are lost: "+
+		"restart this node to adopt the cluster's metadata", index)
+	recordErr := l.state.Update(func(r *Record) { r.Diverged = true })
+	l.opts.OnFatal(errors.Join(err, recordErr))
+	return err
+}
+
+// invalidate marks the log as stale, and asks the node to reopen Raft. The caller holds writeMu.
 func (l *LogStore) invalidate() {
 	l.stale = true
 	l.opts.OnStale()
 }
 
-// snapshotStored is called when a snapshot has become durable.
+// snapshotStored is called when a snapshot has become durable. received means that it is the leader's.
 func (l *LogStore) snapshotStored(s snapshotInfo, received bool) error {
 	l.writeMu.Lock()
 	defer l.writeMu.Unlock()
@@ -227,7 +266,7 @@ func (l *LogStore) snapshotStored(s snapshotInfo, received bool) error {
 		// On success Raft would cache this one as the latest, and vote as if it lacked the other.
 		return fmt.Errorf("%w: it ends at %d, another at %d", errSnapshotStale, s.end.Index, latest.Index)
 	}
-	overlaps := l.End().Index >= s.end.Index
+	logReachedSnapshot := l.End().Index >= s.end.Index
 	l.mu.Lock()
 	l.snapshot = s
 	l.mu.Unlock()
@@ -237,7 +276,7 @@ func (l *LogStore) snapshotStored(s snapshotInfo, received bool) error {
 	// Raft keeps its cached log end and adopts the snapshot's configuration. If the log reached the
 	// snapshot, the former is wrong when the log is deleted, and the latter may be when it is kept.
 	err := l.reconcileLocked()
-	if err != nil || overlaps {
+	if err != nil || logReachedSnapshot {
 		l.invalidate()
 	}
 	return err
@@ -248,7 +287,8 @@ func (l *LogStore) reconcile() error {
 	l.writeMu.Lock()
 	defer l.writeMu.Unlock()
 	err := l.reconcileLocked()
-	l.stale, l.truncated = err != nil, false
+	l.stale = err != nil
+	l.truncated = false
 	return err
 }
 
@@ -259,21 +299,29 @@ func (l *LogStore) reconcileLocked() error {
 	if err != nil {
 		return err
 	}
-	if s := l.Snapshot(); last > 0 && first <= s.Index {
-		var e raft.Log
-		if err := l.GetLog(s.Index, &e); err != nil && !errors.Is(err, raft.ErrLogNotFound) {
+	snapshot := l.Snapshot()
+	beginsWithinSnapshot := last > 0 && first <= snapshot.Index
+	if beginsWithinSnapshot {
+		var e raft.Log // its term stays 0 if the log ends before the snapshot does
+		err = l.GetLog(snapshot.Index, &e)
+		if err != nil && !errors.Is(err, raft.ErrLogNotFound) {
 			return err
 		}
-		if e.Term != s.Term {
-			if err := l.cache.DeleteRange(first, last); err != nil {
-				return fmt.Errorf("raftmeta: delete log %d..%d that conflicts with snapshot %d: %w", first, last, s.Index, err)
+		if e.Term != snapshot.Term {
+			err = l.cache.DeleteRange(first, last)
+			if err != nil {
+				return fmt.Errorf("raftmeta: delete log %d..%d that conflicts with snapshot %d: %w",
+					first, last, snapshot.Index, err)
 			}
 		}
 	}
-	if err := l.refresh(); err != nil {
+	err = l.refresh()
+	if err != nil {
 		return err
 	}
-	return l.wal.report(errors.Join(l.wal.checkpointEnd(l.End(), false), l.state.recordVoters(l.Configuration().IDs())))
+	checkpointErr := l.wal.checkpointEnd(l.End(), false)
+	votersErr := l.state.recordVoters(l.Configuration().IDs())
+	return l.wal.report(errors.Join(checkpointErr, votersErr))
 }
 
 // refresh rereads the last entry, and forgets configurations that are no longer in the log.
@@ -289,6 +337,9 @@ func (l *LogStore) refresh() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.last = EntryID{Index: e.Index, Term: e.Term}
-	l.configs = slices.DeleteFunc(l.configs, func(c Configuration) bool { return c.Index <= l.snapshot.end.Index || c.Index > last })
+	l.configs = slices.DeleteFunc(l.configs, func(c Configuration) bool {
+		inSnapshot := c.Index <= l.snapshot.end.Index
+		return inSnapshot || c.Index > last
+	})
 	return nil
 }

@@ -26,11 +26,12 @@ type PeerStore struct {
 // openPeerStore treats a corrupt file as empty, since it holds none of this node's own state.
 func openPeerStore(fs vfs.FS, dir string) (*PeerStore, error) {
 	s := &PeerStore{progress: map[id.DirectoryID]recovery.Progress{}}
-	var value []byte
-	var err error
-	if s.file, value, err = openDualCopy(fs, filepath.Join(dir, peersFile), mustJSON(s.progress)); errors.Is(err, errBothCopiesCorrupt) {
+	file, value, err := openDualCopy(fs, filepath.Join(dir, peersFile), mustJSON(s.progress))
+	s.file = file
+	if errors.Is(err, errBothCopiesCorrupt) {
 		return s, nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return nil, err
 	}
 	if err := json.Unmarshal(value, &s.progress); err != nil {
@@ -49,7 +50,11 @@ func (s *PeerStore) Record(peer id.DirectoryID, now recovery.Progress) error {
 		return nil
 	}
 	s.progress[peer] = next
-	return s.file.write(mustJSON(s.progress), s.file.failed || next.Starts != before.Starts || next.Run != before.Run || next.Term != before.Term)
+	// The index changes with every report, and is not worth a sync. A failed write may have held a new
+	// start or term, which s.progress no longer shows as new.
+	newStart := next.Starts != before.Starts || next.Run != before.Run
+	newTerm := next.Term != before.Term
+	return s.file.write(mustJSON(s.progress), s.file.failed || newStart || newTerm)
 }
 
 // Reset deletes all records.

@@ -28,70 +28,97 @@ func (s *Stores) TruncateCorrupt() error {
 // AcceptLoss consumes AcceptLossFile, and reports whether it existed. A node that has lost a conflict
 // between recoveries is marked for Discard. Any other continues with what remains of its log.
 func (s *Stores) AcceptLoss() (accepted bool, err error) {
-	fs, name := s.opts.FS, s.path(AcceptLossFile)
-	if err := fs.Remove(name); errors.Is(err, vfs.ErrNotExist) {
+	// The file is removed durably first, so that it cannot accept a later loss as well.
+	err = s.opts.FS.Remove(s.path(AcceptLossFile))
+	if errors.Is(err, vfs.ErrNotExist) {
 		return false, nil
-	} else if err = errors.Join(err, fs.SyncDir(s.opts.Dir)); err != nil {
+	}
+	err = errors.Join(err, s.opts.FS.SyncDir(s.opts.Dir))
+	if err != nil {
 		return false, fmt.Errorf("raftmeta: %w", err)
 	}
-	if r := s.State.Load(); r.Overtaken != "" || r.Discard {
-		return true, s.State.Update(func(r *Record) { r.Overtaken, r.Discard = "", true })
+	record := s.State.Load()
+	lostConflict := record.Overtaken != "" || record.Discard
+	if lostConflict {
+		return true, s.State.Update(func(r *Record) {
+			r.Overtaken = ""
+			r.Discard = true
+		})
 	}
-	if err := s.preserveLog(); err != nil {
+	err = s.preserveLog()
+	if err != nil {
 		return false, err
 	}
-	if err := s.TruncateCorrupt(); err != nil {
+	err = s.TruncateCorrupt()
+	if err != nil {
 		return false, err
 	}
 	end := s.Log.End()
-	s.opts.Logger.Warn("an operator has accepted that a part of the metadata log is lost", "what", s.State.Load().Lost, "last_index", end.Index)
+	s.opts.Logger.Warn("an operator has accepted that a part of the metadata log is lost",
+		"what", s.State.Load().Lost, "last_index", end.Index)
 	return true, errors.Join(s.Peers.Reset(), s.State.Update(func(r *Record) {
-		r.Lost, r.EntriesLost, r.Generation, r.Term = "", false, r.Generation+1, max(r.Term, end.Term)
+		r.Lost = ""
+		r.EntriesLost = false
+		r.Generation++                 // so that the peers' records of this node do not look like a rollback
+		r.Term = max(r.Term, end.Term) // the term may be what was lost
 	}))
 }
 
-// Discard sets the log and all snapshots aside, so that the node can follow another recovery.
+// Discard sets the log and all snapshots aside, so that the node can follow another recovery. Record.Discard
+// is cleared last, so the next start repeats an interrupted call.
 func (s *Stores) Discard() error {
-	if err := s.State.recordLoss("the log was discarded after `cluster recover`", true); err != nil {
+	err := s.State.recordLoss("the log was discarded after `cluster recover`", true)
+	if err != nil {
 		return err
 	}
-	if err := s.preserveLog(); err != nil {
+	err = s.preserveLog()
+	if err != nil {
 		return err
 	}
 	names, err := s.Snapshots.names()
 	if err != nil {
 		return err
 	}
-	if err := s.Snapshots.setAside(names...); err != nil {
+	err = s.Snapshots.setAside(names...)
+	if err != nil {
 		return err
 	}
 	s.Log.snapshot = snapshotInfo{}
-	s.wal.hidden.Store(1)
-	if err := s.TruncateCorrupt(); err != nil {
+	s.wal.hidden.Store(1) // treats every entry as corrupt
+	err = s.TruncateCorrupt()
+	if err != nil {
 		return err
 	}
 	return s.State.Update(func(r *Record) {
-		r.Generation, r.Recovered, r.Discard = r.Generation+1, 0, false
-		r.PreviousVoters, r.Voters, r.VotersIndex = nil, nil, 0
+		r.Generation++
+		r.Recovered = 0
+		r.Discard = false
+		// The recorded voters are those of the discarded log.
+		r.PreviousVoters = nil
+		r.Voters = nil
+		r.VotersIndex = 0
 	})
 }
 
 // Replace sets the log aside, and continues from a snapshot that ends beyond it.
 func (s *Stores) Replace(end EntryID, c raft.Configuration, body io.WriterTo) error {
-	if err := s.preserveLog(); err != nil {
+	err := s.preserveLog()
+	if err != nil {
 		return err
 	}
 	sink, err := s.Snapshots.Create(raft.SnapshotVersionMax, end.Index, end.Term, c, end.Index, nil)
 	if err != nil {
 		return err
 	}
-	if _, err := body.WriteTo(sink); err != nil {
+	_, err = body.WriteTo(sink)
+	if err != nil {
 		return errors.Join(err, sink.Cancel())
 	}
-	if err := sink.Close(); err != nil {
+	err = sink.Close()
+	if err != nil {
 		return err
 	}
-	return s.TruncateCorrupt()
+	return s.TruncateCorrupt() // also deletes a log that ends before the snapshot
 }
 
 // setAsideDir returns an unused name for a copy of the log.
@@ -107,9 +134,10 @@ func (s *Stores) setAsideDir() string {
 // preserveLog copies the log and the snapshot that it continues, since no other node may have them.
 func (s *Stores) preserveLog() error {
 	if s.Log.End().Index == 0 && s.wal.hidden.Load() == 0 {
-		return nil
+		return nil // there is no entry, not even a corrupt one
 	}
-	fs, aside := s.opts.FS, s.setAsideDir()
+	fs := s.opts.FS
+	aside := s.setAsideDir()
 	files, err := fs.ReadDir(s.path("wal"))
 	for i, name := range files {
 		files[i] = filepath.Join(s.path("wal"), name)
@@ -120,12 +148,14 @@ func (s *Stores) preserveLog() error {
 	err = errors.Join(err, vfs.EnsureDir(fs, aside))
 	for i := 0; err == nil && i < len(files); i++ {
 		var data []byte
-		if data, err = vfs.ReadFile(fs, files[i]); err == nil || isCorruption(err) { // keep what is readable
+		data, err = vfs.ReadFile(fs, files[i])
+		if err == nil || isCorruption(err) { // keep what is readable
 			err = vfs.WriteFileAtomic(fs, filepath.Join(aside, filepath.Base(files[i])), data)
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("raftmeta: keep a copy of the metadata log in %s: %w", aside, errors.Join(err, vfs.RemoveAll(fs, aside)))
+		err = errors.Join(err, vfs.RemoveAll(fs, aside))
+		return fmt.Errorf("raftmeta: keep a copy of the metadata log in %s: %w", aside, err)
 	}
 	s.opts.Logger.Info("kept a copy of the metadata log", "directory", aside)
 	return nil

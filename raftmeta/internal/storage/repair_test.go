@@ -136,7 +136,8 @@ func TestRepairsSurviveAFailureAtAnyStep(t *testing.T) {
 			d.fail = func(op vfs.Op) error {
 				switch op.Kind {
 				case vfs.OpCreate, vfs.OpWriteAt, vfs.OpSync, vfs.OpSyncDir, vfs.OpRename:
-					if writes.Add(1) == step {
+					count := writes.Add(1)
+					if count == step {
 						return syscall.EIO
 					}
 				}

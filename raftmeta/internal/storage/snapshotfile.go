@@ -39,7 +39,8 @@ func readSnapHeader(f vfs.File) (h snapHeader, body int64, err error) {
 		return h, 0, err
 	}
 	n := binary.BigEndian.Uint32(fixed[8:])
-	if string(fixed[:8]) != snapMagic || n == 0 || n > snapMaxHead { // zeros would pass the checksum
+	plausibleLength := n > 0 && n <= snapMaxHead // a length and a checksum of zero would match
+	if string(fixed[:8]) != snapMagic || !plausibleLength {
 		return h, 0, fmt.Errorf("%w: %s: no header", ErrSnapshotCorrupt, f.Name())
 	}
 	js := make([]byte, n)
@@ -128,8 +129,10 @@ func OpenSnapshotFile(fs vfs.FS, name string) (*SnapshotFile, error) {
 	}
 	h, body, err := readSnapHeader(f)
 	if err == nil {
-		sum, buffer := crc32.New(castagnoli), make([]byte, min(h.BodySize+1, 256<<10))
-		if _, err = io.CopyBuffer(sum, io.NewSectionReader(f, body, h.BodySize), buffer); err == nil && sum.Sum32() != h.BodyCRC {
+		sum := crc32.New(castagnoli)
+		buffer := make([]byte, min(h.BodySize+1, 256<<10))
+		_, err = io.CopyBuffer(sum, io.NewSectionReader(f, body, h.BodySize), buffer)
+		if err == nil && sum.Sum32() != h.BodyCRC {
 			err = fmt.Errorf("%w: %s: body checksum", ErrSnapshotCorrupt, f.Name())
 		}
 	}

@@ -173,10 +173,12 @@ func (s *SnapshotStore) List() ([]*raft.SnapshotMeta, error) {
 			return nil, fmt.Errorf("raftmeta: open snapshot: %w", err)
 		}
 		h, _, err := readSnapHeader(f)
-		if err = errors.Join(err, f.Close()); errors.Is(err, ErrSnapshotCorrupt) {
+		err = errors.Join(err, f.Close())
+		if errors.Is(err, ErrSnapshotCorrupt) {
 			s.replaceCorrupt(n, err)
 			continue
-		} else if err != nil {
+		}
+		if err != nil {
 			return nil, err
 		}
 		metas = append(metas, h.meta(n))
@@ -246,10 +248,13 @@ func (k *snapSink) Write(p []byte) (int, error) {
 	n, err := k.w.Write(p)
 	_, _ = k.sum.Write(p[:n]) // a hash never fails
 	k.head.BodySize += int64(n)
-	if err != nil || k.received || k.s.opts.Stopped == nil {
+	// The leader waits for a received snapshot. Without a running node, there are no proposals to delay.
+	unthrottled := k.received || k.s.opts.Stopped == nil
+	if err != nil || unthrottled {
 		return n, err
 	}
-	if k.unsynced += n; k.unsynced >= snapSyncEvery {
+	k.unsynced += n
+	if k.unsynced >= snapSyncEvery {
 		k.unsynced = 0
 		err = k.f.Sync()
 	}
@@ -287,18 +292,21 @@ func (k *snapSink) Close() error {
 	if k.done {
 		return nil
 	}
-	if err := k.finish(); err != nil {
+	err := k.finish()
+	if err != nil {
 		return errors.Join(fmt.Errorf("raftmeta: finish snapshot %s: %w", k.name, err), k.Cancel())
 	}
 	k.done = true
-	err := k.f.Close()
+	err = k.f.Close()
 	if err == nil {
 		err = k.s.fs.Rename(k.tmp, k.path)
 	}
 	if err != nil {
 		return fmt.Errorf("raftmeta: finish snapshot %s: %w", k.name, errors.Join(err, k.s.fs.Remove(k.tmp)))
 	}
-	if err := k.s.fs.SyncDir(k.s.dir); err != nil { // Raft could now list a snapshot that is not durable
+	err = k.s.fs.SyncDir(k.s.dir)
+	if err != nil {
+		// Raft could now list a snapshot that is not durable, so the node must stop.
 		err = fmt.Errorf("raftmeta: finish snapshot %s: %w", k.name, err)
 		k.s.opts.OnFatal(err)
 		return err

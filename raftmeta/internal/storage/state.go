@@ -45,7 +45,8 @@ type HardState struct {
 // may have cast a vote in that term and forgotten it.
 func (h *HardState) Abstain(term uint64) {
 	h.Term = max(h.Term, term)
-	h.VotedIn, h.VotedFor = h.Term, []byte("unknown")
+	h.VotedIn = h.Term
+	h.VotedFor = []byte("unknown")
 }
 
 // RecoveryState is stored with HardState, so that one write can change both.
@@ -63,8 +64,14 @@ type Record struct {
 func (p Record) vote() voteRecord { return voteRecord{p.Revision, p.Term, p.VotedIn, p.VotedFor} }
 
 func (p Record) withVote(r voteRecord) Record {
-	p.Revision, p.Term, p.VotedIn, p.VotedFor = r.Revision, r.Term, r.VotedIn, r.VotedFor
+	p.Revision = r.Revision
+	p.HardState = HardState{r.Term, r.VotedIn, r.VotedFor}
 	return p
+}
+
+// hasVote reports whether term and vote equal those of r, whatever the revision.
+func (p Record) hasVote(r voteRecord) bool {
+	return p.Term == r.Term && p.VotedIn == r.VotedIn && bytes.Equal(p.VotedFor, r.VotedFor)
 }
 
 // StateStore is Raft's StableStore, and holds the node's recovery state.
@@ -73,6 +80,9 @@ func (p Record) withVote(r voteRecord) Record {
 // rest, and follows the store's revision in the background. That exposes a store that was rolled
 // back, as bolt does silently when its newest meta page is corrupt. While the store is not open,
 // stateFile holds everything in the format of version 0.1.0.
+//
+// Record.InStable, in stateFile, says which of the two files has the valid term and vote. A change is
+// durable before Load returns it, except for the first half of a vote (see SetUint64).
 type StateStore struct {
 	fs      vfs.FS
 	dir     string
@@ -92,16 +102,24 @@ var _ raft.StableStore = (*StateStore)(nil)
 // openStateStore reads term and vote in any released format. If they are corrupt or rolled back,
 // Lost says so.
 func openStateStore(fs vfs.FS, dir string) (*StateStore, error) {
-	b, p := &StateStore{fs: fs, dir: dir}, &Record{}
-	name, old := filepath.Join(dir, stateFile), filepath.Join(dir, legacyBoltFile)
+	b := &StateStore{fs: fs, dir: dir}
+	name := filepath.Join(dir, stateFile)
+	legacy := filepath.Join(dir, legacyBoltFile)
 	_, err := fs.Stat(name)
 	missing := errors.Is(err, vfs.ErrNotExist)
-	if _, err := fs.Stat(old); err == nil && missing {
-		if err := withoutPanic(func() error { return p.readFirstFormat(old) }); err != nil {
+	_, err = fs.Stat(legacy)
+	hasLegacy := err == nil
+
+	p := &Record{} // the initial content of a missing stateFile
+	switch {
+	case !missing:
+	case hasLegacy:
+		err := withoutPanic(func() error { return p.readFirstFormat(legacy) })
+		if err != nil {
 			p.Lost = fmt.Sprintf("the file of term and vote cannot be read: %v", err)
 		}
-	} else if missing && Exists(fs, dir) {
-		p.Lost = "the file of term and vote is missing"
+	case Exists(fs, dir):
+		p.Lost = "the file of term and vote is missing" // it is created before the log
 	}
 	var value []byte
 	b.file, value, err = openDualCopy(fs, name, mustJSON(p))
@@ -115,11 +133,13 @@ func openStateStore(fs vfs.FS, dir string) (*StateStore, error) {
 	}
 	b.fileRevision = p.Revision
 	if p.InStable {
-		if err := p.readStable(fs, filepath.Join(dir, stableFile)); err != nil {
+		err = p.readStable(fs, filepath.Join(dir, stableFile))
+		if err != nil {
 			return nil, errors.Join(err, b.close())
 		}
 	}
-	if err := fs.Remove(old); err != nil && !errors.Is(err, vfs.ErrNotExist) {
+	err = fs.Remove(legacy) // its content is durable in stateFile by now
+	if err != nil && !errors.Is(err, vfs.ErrNotExist) {
 		return nil, fmt.Errorf("raftmeta: remove the older build's term store: %w", err)
 	}
 	b.current.Store(p)
@@ -134,7 +154,8 @@ func (p *Record) readStable(fs vfs.FS, name string) error {
 	case err != nil:
 		p.Lost = cmp.Or(p.Lost, fmt.Sprintf("term and vote cannot be read from %s: %v", stableFile, err))
 	case r.Revision < p.Revision:
-		p.Lost = cmp.Or(p.Lost, fmt.Sprintf("term and vote in %s were rolled back from revision %d to %d", stableFile, p.Revision, r.Revision))
+		p.Lost = cmp.Or(p.Lost, fmt.Sprintf("term and vote in %s were rolled back from revision %d to %d",
+			stableFile, p.Revision, r.Revision))
 	default:
 		*p = p.withVote(r)
 	}
@@ -149,11 +170,13 @@ func (p *Record) readFirstFormat(name string) (err error) {
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
 	for key, to := range map[string]*uint64{keyTerm: &p.Term, keyVotedIn: &p.VotedIn} {
-		if *to, err = s.GetUint64([]byte(key)); err != nil && !errors.Is(err, boltdb.ErrKeyNotFound) {
+		*to, err = s.GetUint64([]byte(key))
+		if err != nil && !errors.Is(err, boltdb.ErrKeyNotFound) {
 			return err
 		}
 	}
-	if p.VotedFor, err = s.Get([]byte(keyVotedFor)); err != nil && !errors.Is(err, boltdb.ErrKeyNotFound) {
+	p.VotedFor, err = s.Get([]byte(keyVotedFor))
+	if err != nil && !errors.Is(err, boltdb.ErrKeyNotFound) {
 		return err
 	}
 	return nil
@@ -174,12 +197,15 @@ func (b *StateStore) Update(fn func(*Record)) error {
 	was := b.Load()
 	next := was
 	fn(&next)
-	if next.InStable = b.stable != nil; !next.InStable {
+	next.InStable = b.stable != nil
+	if !next.InStable {
 		return b.writeFile(next)
 	}
-	if saved := b.stable.saved; next.Term != saved.Term || next.VotedIn != saved.VotedIn || !bytes.Equal(next.VotedFor, saved.VotedFor) {
+	// stableFile is written first. A higher revision in stateFile would look like its rollback.
+	if !next.hasVote(b.stable.saved) {
 		next.Revision++
-		if err := b.stable.save(next.vote()); err != nil {
+		err := b.stable.save(next.vote())
+		if err != nil {
 			// bolt now reads a transaction from the page cache that may not be on disk, and would reuse
 			// the pages of the one that is. The next Update goes to stateFile, and Maintain then
 			// creates a new store.
@@ -191,7 +217,7 @@ func (b *StateStore) Update(fn func(*Record)) error {
 		b.current.Store(&was)
 	}
 	if reflect.DeepEqual(next, was) {
-		return nil
+		return nil // an election does not wait for stateFile; flush updates its revision later
 	}
 	return b.writeFile(next)
 }
@@ -200,7 +226,8 @@ func (b *StateStore) Update(fn func(*Record)) error {
 func (b *StateStore) writeFile(p Record) error {
 	b.fileMu.Lock()
 	defer b.fileMu.Unlock()
-	if err := b.file.write(mustJSON(p), true); err != nil {
+	err := b.file.write(mustJSON(p), true)
+	if err != nil {
 		return err
 	}
 	b.fileRevision = p.Revision
@@ -218,10 +245,12 @@ func (b *StateStore) openStable() (err error) {
 		return nil
 	}
 	p := b.Load()
-	p.InStable, p.Revision = true, p.Revision+1
+	p.InStable = true
+	p.Revision++
 	s, err := createStable(b.fs, filepath.Join(b.dir, stableFile), p.vote())
 	if err == nil {
-		if err = b.writeFile(p); err == nil {
+		err = b.writeFile(p)
+		if err == nil {
 			b.stable = s
 			return nil
 		}
@@ -238,8 +267,11 @@ func (b *StateStore) openStable() (err error) {
 func (b *StateStore) flush() {
 	b.fileMu.Lock()
 	defer b.fileMu.Unlock()
-	if p := b.Load(); p.Revision != b.fileRevision && b.file.write(mustJSON(p), true) == nil {
-		b.fileRevision = p.Revision
+	if p := b.Load(); p.Revision != b.fileRevision {
+		err := b.file.write(mustJSON(p), true)
+		if err == nil {
+			b.fileRevision = p.Revision
+		}
 	}
 	_ = b.file.flush()
 }
@@ -260,7 +292,8 @@ func (b *StateStore) SetUint64(key []byte, v uint64) error {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		if p := b.Load(); p.VotedIn != v {
-			p.VotedIn, p.VotedFor = v, nil
+			p.VotedIn = v
+			p.VotedFor = nil
 			b.current.Store(&p)
 		}
 		return nil
@@ -307,7 +340,9 @@ func (b *StateStore) close() (err error) {
 // Maintain does the disk work that elections need not wait for. useBolt states that the cluster's
 // feature level permits stableFile.
 func (b *StateStore) Maintain(useBolt bool) (err error) {
-	if p := b.Load(); !p.InStable && (p.Revision > 0 || useBolt) {
+	p := b.Load()
+	usedBoltBefore := p.Revision > 0 // the feature level is unknown until the log is replayed
+	if !p.InStable && (usedBoltBefore || useBolt) {
 		err = b.openStable()
 	}
 	b.flush()
@@ -316,13 +351,23 @@ func (b *StateStore) Maintain(useBolt bool) (err error) {
 
 // recordLoss marks the node's state as incomplete. The first reason is kept.
 func (b *StateStore) recordLoss(reason string, entries bool) error {
-	return b.Update(func(p *Record) { p.Lost, p.EntriesLost = cmp.Or(p.Lost, reason), p.EntriesLost || entries })
+	return b.Update(func(p *Record) {
+		p.Lost = cmp.Or(p.Lost, reason)
+		p.EntriesLost = p.EntriesLost || entries
+	})
 }
 
-// recordVoters updates Record.Voters. A node that refetches lost entries skips outdated voter sets.
+// recordVoters makes the voters of a configuration durable in Record.Voters.
 func (b *StateStore) recordVoters(c recovery.Config) error {
-	if p := b.Load(); slices.Equal(p.Voters, c.Voters) || p.Lost != "" && c.Index < p.VotersIndex {
-		return nil
+	switch p := b.Load(); {
+	case slices.Equal(p.Voters, c.Voters):
+		return nil // PreviousVoters must remain the set before the last change
+	case p.Lost != "" && c.Index < p.VotersIndex:
+		return nil // a node that refetches lost entries passes through outdated voter sets
 	}
-	return b.Update(func(p *Record) { p.PreviousVoters, p.Voters, p.VotersIndex = p.Voters, c.Voters, c.Index })
+	return b.Update(func(p *Record) {
+		p.PreviousVoters = p.Voters
+		p.Voters = c.Voters
+		p.VotersIndex = c.Index
+	})
 }

@@ -1,9 +1,18 @@
 // Package storage implements the stores of hashicorp/raft: log, term and vote, and snapshots.
 //
 // Open returns a node's Stores, which Raft's goroutines use concurrently. The log is a raft-wal with
-// per-entry checksums and a checkpoint of its end, which exposes a lost tail. Small records are kept
-// in dual-copy files, which survive a torn write or the corruption of one copy. A loss is missing
-// state that the node may have acknowledged. Files that are "set aside" are renamed, not deleted.
+// per-entry checksums. Small records are kept in dual-copy files, which survive a torn write or the
+// corruption of one copy.
+//
+// Terms:
+//   - A loss is missing state that the node may have acknowledged (Record.Lost). Package recovery
+//     decides how the node continues after one.
+//   - The end checkpoint names the last stored entry, outside the log. It exposes a lost tail.
+//   - Hidden entries are those from the first corrupt one on. They stay on disk, unreadable, until
+//     TruncateCorrupt deletes them.
+//   - A snapshot is received from the leader, or else local.
+//   - The log is stale while it differs from what the running Raft instance has cached of it.
+//   - Files that are set aside are renamed or copied, and never deleted.
 //
 // Invariants:
 //   - Everything that Raft reads is durable and has passed a checksum.
@@ -135,16 +144,21 @@ func (s *Stores) path(name string) string { return filepath.Join(s.opts.Dir, nam
 
 // openLog opens the log, or sets an unreadable one aside and starts an empty one.
 func (s *Stores) openLog() (err error) {
-	o, dir := s.opts, s.path("wal")
+	o := s.opts
+	dir := s.path("wal")
 	if err := vfs.EnsureDir(o.FS, dir); err != nil {
 		return fmt.Errorf("raftmeta: log directory: %w", err)
 	}
-	if s.wal, err = openWAL(o.FS, dir, o.SegmentBytes, o.Logger); err != nil && isCorruption(err) {
+	s.wal, err = openWAL(o.FS, dir, o.SegmentBytes, o.Logger)
+	if err != nil && isCorruption(err) {
+		// The loss is recorded first. After a crash, the empty log would otherwise look like a new one.
 		aside := s.setAsideDir()
-		if err := s.State.recordLoss(fmt.Sprintf("the log cannot be read (%v) and is kept as %s", err, aside), true); err != nil {
+		err = s.State.recordLoss(fmt.Sprintf("the log cannot be read (%v) and is kept as %s", err, aside), true)
+		if err != nil {
 			return err
 		}
-		if err := errors.Join(o.FS.Rename(dir, aside), vfs.EnsureDir(o.FS, dir)); err != nil {
+		err = errors.Join(o.FS.Rename(dir, aside), vfs.EnsureDir(o.FS, dir))
+		if err != nil {
 			return fmt.Errorf("raftmeta: rename the corrupt log: %w", err)
 		}
 		s.wal, err = openWAL(o.FS, dir, o.SegmentBytes, o.Logger)
@@ -176,11 +190,16 @@ func (s *Stores) Bootstrap(c raft.Configuration) error {
 	return s.Log.StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(c)})
 }
 
-// wasMember reports whether the node has ever belonged to a cluster. Term 1 alone does not count: only
-// a bootstrap sets it, and the first election is for term 2.
+// wasMember reports whether the node has ever belonged to a cluster.
 func (s *Stores) wasMember() bool {
 	r := s.State.Load()
-	return r.Term > 1 || r.Lost != "" || s.Log.End().Index > 0
+	switch {
+	case r.Term > 1:
+		return true // only a bootstrap sets term 1, and the first election is for term 2
+	case r.Lost != "":
+		return true // the evidence may be what is lost
+	}
+	return s.Log.End().Index > 0
 }
 
 // Reload prepares the stores for another Raft instance. None may be running.

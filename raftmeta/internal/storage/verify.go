@@ -18,90 +18,129 @@ var errWrite = errors.New("raftmeta: write")
 // isCorruption distinguishes bad or missing data from failed writes and from a lack of resources or
 // permissions.
 func isCorruption(err error) bool {
-	if errors.Is(err, errWrite) || errors.Is(err, vfs.ErrRewrite) {
-		return false
-	}
 	var errno syscall.Errno
-	return !errors.Is(err, vfs.ErrLocked) && (!errors.As(err, &errno) || errno == syscall.EIO || errors.Is(err, vfs.ErrNotExist))
+	switch {
+	case errors.Is(err, errWrite), errors.Is(err, vfs.ErrRewrite):
+		return false // even with EIO, the stored data may be intact
+	case errors.Is(err, vfs.ErrLocked):
+		return false
+	case !errors.As(err, &errno):
+		return true // a checksum or a decoder has failed
+	}
+	return errno == syscall.EIO || errors.Is(err, vfs.ErrNotExist)
 }
 
-// verify reads the latest snapshot and the whole log, and records any loss.
+// verify reads the latest snapshot and the whole log, and records any loss. It changes files only after
+// that, because a repaired directory would no longer show the loss at the next start.
 func (s *Stores) verify() error {
-	snapshot, corrupt, err := s.Snapshots.newest()
+	snapshot, corruptSnapshots, err := s.Snapshots.newest()
 	if err != nil {
 		return err
 	}
 	s.Log.snapshot = snapshot
-	end, covered, loss, err := s.scanLog(snapshot.end.Index)
+	scan, err := s.scanLog(snapshot.end.Index)
 	if err != nil {
 		return err
 	}
-	if len(corrupt) > 0 {
+
+	loss := scan.loss
+	if len(corruptSnapshots) > 0 {
+		// A corrupt snapshot is no loss if an older one and the log reach as far. Its name has its index.
 		var index uint64
-		if _, err := fmt.Sscanf(corrupt[0], "%d-", &index); err != nil || end < index {
-			loss = fmt.Sprintf("snapshot %s is corrupt", corrupt[0])
+		_, err := fmt.Sscanf(corruptSnapshots[0], "%d-", &index)
+		if err != nil || scan.intactTo < index {
+			loss = fmt.Sprintf("snapshot %s is corrupt", corruptSnapshots[0])
 		}
 	}
-	if stored := s.wal.stored.Index; loss == "" && end < stored {
-		loss = fmt.Sprintf("the log ends at %d, but %d was stored", end, stored)
+	// raft-wal takes a corrupt last batch for a torn write. Only the end checkpoint shows the difference.
+	if stored := s.wal.stored.Index; loss == "" && scan.intactTo < stored {
+		loss = fmt.Sprintf("the log ends at %d, but %d was stored", scan.intactTo, stored)
 	}
 	if s.wal.endCorrupt {
-		if err := s.State.recordLoss("the log end checkpoint is corrupt", false); err != nil {
+		err = s.State.recordLoss("the log end checkpoint is corrupt", false)
+		if err != nil {
 			return err
 		}
 	}
 	if loss != "" {
-		if err := s.State.recordLoss(loss, true); err != nil {
+		err = s.State.recordLoss(loss, true)
+		if err != nil {
 			return err
 		}
-		s.wal.hidden.Store(end + 1)
+		s.wal.hidden.Store(scan.intactTo + 1)
 	}
-	if covered > 0 {
-		s.opts.Logger.Warn("deleting corrupt log entries that a snapshot covers", "up to", covered)
-		if err := s.wal.DeleteRange(1, covered); err != nil {
+
+	if scan.lastCovered > 0 {
+		s.opts.Logger.Warn("deleting corrupt log entries that a snapshot covers", "up to", scan.lastCovered)
+		err = s.wal.DeleteRange(1, scan.lastCovered)
+		if err != nil {
 			return err
 		}
 	}
-	if err := s.Snapshots.setAside(corrupt...); err != nil {
+	err = s.Snapshots.setAside(corruptSnapshots...)
+	if err != nil {
 		return err
 	}
 	if s.State.Load().Lost != "" {
+		// reconcile would overwrite the end checkpoint, and may delete entries that no peer has.
 		return s.Log.refresh()
 	}
 	return s.Log.reconcile()
 }
 
-// scanLog returns the index up to which snapshot and log are intact, the last corrupt entry that the
-// snapshot covers, and what is wrong after end, if anything.
-func (s *Stores) scanLog(snapshot uint64) (end, covered uint64, loss string, err error) {
+// logScan is the result of reading every entry.
+type logScan struct {
+	intactTo    uint64 // the index up to which snapshot and log are intact
+	loss        string // what is wrong after intactTo, or empty
+	lastCovered uint64 // the last corrupt entry that the snapshot makes unnecessary, or 0
+}
+
+// scanLog verifies the log against a snapshot that ends at the given index. It also collects the log's
+// configurations.
+func (s *Stores) scanLog(snapshot uint64) (logScan, error) {
+	scan := logScan{intactTo: snapshot}
 	first, last, err := bounds(s.wal)
 	if err != nil || last == 0 {
-		return snapshot, 0, "", err
+		return scan, err
 	}
 	if first > snapshot+1 {
-		return snapshot, 0, fmt.Sprintf("the log begins at %d, and no intact snapshot reaches that far", first), nil
+		scan.loss = fmt.Sprintf("the log begins at %d, and no intact snapshot reaches that far", first)
+		return scan, nil
 	}
-	var term uint64
+	var term uint64 // of the last intact entry
 	for i := first; i <= last; i++ {
 		var e raft.Log
-		err := s.wal.GetLog(i, &e)
-		if err == nil && e.Term < term {
-			err = fmt.Errorf("%w: %d: its term is %d after %d", errEntryCorrupt, i, e.Term, term)
-		}
-		if stored := s.wal.stored; err == nil && i == stored.Index && e.Term != stored.Term {
-			err = fmt.Errorf("%w: %d: its term is %d, one of term %d was stored", errEntryCorrupt, i, e.Term, stored.Term)
-		}
+		err := s.readInOrder(i, term, &e)
 		switch {
 		case err == nil:
 			term = e.Term
 			s.Log.configs = append(s.Log.configs, configurations(&e)...)
 		case i <= snapshot:
-			covered = i
+			scan.lastCovered = i
 		default:
-			return i - 1, covered, err.Error(), nil
+			scan.intactTo = i - 1
+			scan.loss = err.Error()
+			return scan, nil
 		}
 	}
-	return max(last, snapshot), covered, "", nil
+	scan.intactTo = max(last, snapshot)
+	return scan, nil
+}
+
+// readInOrder reads an entry and checks its term. An entry that was truncated and has reappeared passes
+// its checksum.
+func (s *Stores) readInOrder(index, previousTerm uint64, e *raft.Log) error {
+	err := s.wal.GetLog(index, e)
+	switch stored := s.wal.stored; {
+	case err != nil:
+		return err
+	case e.Term < previousTerm:
+		return fmt.Errorf("%w: %d: its term is %d after %d", errEntryCorrupt, index, e.Term, previousTerm)
+	case index == stored.Index && e.Term != stored.Term:
+		return fmt.Errorf("%w: %d: its term is %d, one of term %d was stored",
+			errEntryCorrupt, index, e.Term, stored.Term)
+	}
+	return nil
 }
 
 // ReadLog calls fn for each log entry in the directory of a stopped node, up to the first error.
@@ -118,7 +157,8 @@ func ReadLog(dir string, fn func(*raft.Log) error) (err error) {
 	first, last, err := bounds(l)
 	for i := max(first, 1); err == nil && i <= last; i++ {
 		var e raft.Log
-		if err = l.GetLog(i, &e); err == nil {
+		err = l.GetLog(i, &e)
+		if err == nil {
 			err = fn(&e)
 		}
 	}

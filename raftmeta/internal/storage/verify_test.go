@@ -293,7 +293,8 @@ func TestFailedStartIsNoLoss(t *testing.T) {
 		fs := vfs.WithFaults(d.mem, func(op vfs.Op) error {
 			switch op.Kind {
 			case vfs.OpWriteAt, vfs.OpSync, vfs.OpSyncDir:
-				if writes.Add(1) == step {
+				count := writes.Add(1)
+				if count == step {
 					return syscall.EIO
 				}
 			}

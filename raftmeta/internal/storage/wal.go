@@ -45,7 +45,8 @@ func openWALWith(fs vfs.FS, dir string, meta types.MetaStore, segmentBytes int, 
 		return nil, errors.Join(fmt.Errorf("raftmeta: open log %s: %w", dir, err), meta.Close())
 	}
 	first, last, err := bounds(w)
-	if err == nil && last > 0 && first > last { // the tail has lost all entries that were not compacted
+	endsBeforeItBegins := last > 0 && first > last // the tail has lost all entries that were not compacted
+	if err == nil && endsBeforeItBegins {
 		err = w.DeleteRange(last, first)
 	}
 	if err != nil {
@@ -111,7 +112,8 @@ func (l *walLog) StoreLogs(es []*raft.Log) error {
 			return l.report(err)
 		}
 	}
-	summed, copies := make([]*raft.Log, len(es)), make([]raft.Log, len(es))
+	summed := make([]*raft.Log, len(es))
+	copies := make([]raft.Log, len(es))
 	for i, e := range es { // Raft may be sending the originals
 		copies[i] = *e
 		copies[i].Extensions = entryChecksum(e)
@@ -155,7 +157,9 @@ func (l *walLog) DeleteRange(lo, hi uint64) error {
 	if err := l.GetLog(lo-1, &before); err != nil && !errors.Is(err, raft.ErrLogNotFound) {
 		return err
 	}
-	if err := l.checkpointEnd(EntryID{Index: before.Index, Term: before.Term}, true); err != nil {
+	// A checkpoint beyond the log would look like a loss, so this one must be durable.
+	err = l.checkpointEnd(EntryID{Index: before.Index, Term: before.Term}, true)
+	if err != nil {
 		return l.report(err)
 	}
 	return l.report(l.WAL.DeleteRange(lo, hi))
@@ -189,10 +193,14 @@ func (l *walLog) GetLog(index uint64, e *raft.Log) error {
 	if err != nil {
 		return err
 	}
-	if from := l.hidden.Load(); index < first || from != 0 && index >= from {
+	compacted := index < first // raft-wal still returns such entries of its last segment
+	hiddenFrom := l.hidden.Load()
+	isHidden := hiddenFrom != 0 && index >= hiddenFrom
+	if compacted || isHidden {
 		return raft.ErrLogNotFound
 	}
-	if err = l.read(index, e); errors.Is(err, errEntryCorrupt) {
+	err = l.read(index, e)
+	if errors.Is(err, errEntryCorrupt) {
 		return l.read(index, e) // a concurrent deletion may have closed the segment
 	}
 	return err

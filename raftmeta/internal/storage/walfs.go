@@ -146,7 +146,8 @@ func (w *walFile) Sync() error {
 		w.written = max(w.written, w.zeroed)
 	}
 	if err == nil && w.syncName != nil {
-		if err = w.syncName(); err == nil {
+		err = w.syncName()
+		if err == nil {
 			w.syncName = nil
 		}
 	}

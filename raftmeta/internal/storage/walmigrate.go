@@ -74,7 +74,8 @@ func copyWAL(from, to string, segmentBytes int, log *slog.Logger) (err error) {
 		if err := src.WAL.GetLog(i, e); err != nil {
 			return fmt.Errorf("entry %d: %w", i, err)
 		}
-		if batch = append(batch, e); len(batch) == walCopyBatch || i == last {
+		batch = append(batch, e)
+		if len(batch) == walCopyBatch || i == last {
 			if err := dst.StoreLogs(batch); err != nil {
 				return err
 			}

@@ -118,7 +118,8 @@ func TestFailedMigrationKeepsTheOlderLog(t *testing.T) {
 		if op.Kind == vfs.OpRename && strings.HasSuffix(op.Name, walNewSuffix) {
 			renamed.Store(true)
 		}
-		if op.Kind == vfs.OpSyncDir && renamed.CompareAndSwap(true, false) {
+		if op.Kind == vfs.OpSyncDir && renamed.Load() {
+			renamed.Store(false)
 			return syscall.ENOSPC
 		}
 		return nil

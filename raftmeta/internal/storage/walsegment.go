@@ -117,7 +117,8 @@ func finishRotation(st types.PersistentState, meta types.MetaStore, filer types.
 	}
 	sealed, _, err := w.Sealed()
 	last := w.LastIndex()
-	if err = errors.Join(err, w.Close()); err != nil || !sealed {
+	err = errors.Join(err, w.Close())
+	if err != nil || !sealed {
 		return err
 	}
 	log.Info("completing an interrupted log segment rotation", "base", tail.BaseIndex, "last", last)
@@ -129,7 +130,8 @@ func finishRotation(st types.PersistentState, meta types.MetaStore, filer types.
 		st.Segments = st.Segments[:len(st.Segments)-1]
 	} else {
 		// IndexStart stays 0, because the index block may be torn.
-		tail.SealTime, tail.MaxIndex = time.Now(), last
+		tail.SealTime = time.Now()
+		tail.MaxIndex = last
 		next.BaseIndex, next.MinIndex = last+1, last+1
 	}
 	st.NextSegmentID++
