@@ -24,6 +24,7 @@ type burst struct {
 func (b *burst) observe(ks []chunk, changes []state.Change, proposed time.Time) bool {
 	origin := ks[0].origin
 	oneOrigin := origin != "" && !slices.ContainsFunc(ks, func(k chunk) bool { return k.origin != origin })
+	// An entry without reported changes may concern any node.
 	if !oneOrigin || len(changes) == 0 || slices.ContainsFunc(changes, concernsAllNodes) {
 		*b = burst{}
 		return false
@@ -31,7 +32,8 @@ func (b *burst) observe(ks []chunk, changes []state.Change, proposed time.Time) 
 	if origin != b.origin || proposed.Sub(b.ended) > maxLinger {
 		*b = burst{origin: origin}
 	}
-	b.entries, b.ended = min(b.entries+1, burstMinEntries), time.Now()
+	b.entries = min(b.entries+1, burstMinEntries)
+	b.ended = time.Now()
 	return b.entries == burstMinEntries
 }
 

@@ -120,7 +120,11 @@ func (c *combiner) take() (ks []chunk, size int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	n := 0
-	for n < len(c.queue) && (n == 0 || size+len(c.queue[n].data) <= entryTarget) {
+	for n < len(c.queue) {
+		fits := size+len(c.queue[n].data) <= entryTarget
+		if n > 0 && !fits {
+			break // the first chunk is taken whatever its size
+		}
 		size += len(c.queue[n].data)
 		c.count -= c.queue[n].count
 		n++
@@ -150,7 +154,8 @@ func (c *combiner) run(stop <-chan struct{}, tick time.Duration) {
 			return
 		}
 		begun := time.Now()
-		if count := c.propose(ks, size); count >= lingerMinCommands || c.unannounced.index > 0 {
+		count := c.propose(ks, size)
+		if count >= lingerMinCommands || c.unannounced.index > 0 {
 			c.linger(stop, count, time.Since(begun))
 		}
 	}
@@ -285,7 +290,8 @@ func (c *combiner) step(term uint64, boot time.Duration) time.Duration {
 	owed := c.owed
 	c.owed = 0
 	if c.stampTerm != term {
-		c.stampTerm, c.stampBoot = term, boot
+		c.stampTerm = term
+		c.stampBoot = boot
 		return 0
 	}
 	passed := max(boot-c.stampBoot, 0) + owed

@@ -54,7 +54,8 @@ func unstarted(t *testing.T) *Node {
 // openStores opens the stores of an unstarted node.
 func openStores(t *testing.T, n *Node) {
 	var err error
-	n.stores, err = storage.Open(storage.Options{Dir: n.cfg.Dir, FS: n.cfg.FS, SegmentBytes: 64 << 10, Stopped: n.stopped})
+	options := storage.Options{Dir: n.cfg.Dir, FS: n.cfg.FS, SegmentBytes: 64 << 10, Stopped: n.stopped}
+	n.stores, err = storage.Open(options)
 	rafttest.Must(t, err)
 	stores := n.stores
 	t.Cleanup(func() { _ = stores.Close() }) // the test may have closed them

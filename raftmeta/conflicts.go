@@ -11,6 +11,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/storage"
 )
 
+// `cluster recover` makes one node the sole voter without consensus, and advances its log index by a
+// large leap. Raft cannot tell that log from the one of the lost voters, or of a second recovery, and
+// would let either overwrite the other. This file filters such requests before Raft sees them, and stops
+// the node if package recovery decides that its log must be given up. Nothing is deleted while it runs.
+
 var (
 	errConflictingRecovery = errors.New("raftmeta: rejected a snapshot from a different `cluster recover` history")
 	errPredatesRecovery    = errors.New("raftmeta: rejected a leader whose metadata predates `cluster recover`")
@@ -23,6 +28,7 @@ func (d *recoveryDriver) admit(request any) error {
 		return errPredatesRecovery
 	}
 	if q, ok := request.(raft.WithRPCHeader); ok && !d.permissions().MayFollow() {
+		// The sender may be the only peer that a node with an empty log can ask for a report.
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		d.machine.Contacted(id.DirectoryID(q.GetRPCHeader().ID))
@@ -41,16 +47,25 @@ func (d *recoveryDriver) predatesRecovery(q *raft.AppendEntriesRequest) bool {
 	if q.Term < d.n.stores.State.Load().Term {
 		return false
 	}
-	if known := d.rejected.Load(); known != nil && string(known.ID) == string(q.ID) && uint64(known.Term) == q.Term {
-		return true
+	// A heartbeat does not show the end of the leader's log, so an earlier verdict must be remembered.
+	if known := d.rejected.Load(); known != nil {
+		sameLeader := string(known.ID) == string(q.ID)
+		if sameLeader && uint64(known.Term) == q.Term {
+			return true
+		}
 	}
-	end := q.PrevLogEntry + uint64(len(q.Entries)) // 0 in a heartbeat
-	if end == 0 || !recovery.LeapsOver(d.n.stores.Log.Snapshot(), end) || !d.local().PredatesRecovery(end) {
-		return false
+	end := q.PrevLogEntry + uint64(len(q.Entries))
+	switch {
+	case end == 0:
+		return false // a heartbeat
+	case !recovery.LeapsOver(d.n.stores.Log.Snapshot(), end):
+		return false // the usual case, decided without the cost of d.local
+	case !d.local().PredatesRecovery(end):
+		return false // this node is no voter of an established recovery
 	}
 	d.rejected.Store(&Leader{ID: id.DirectoryID(q.ID), Term: id.Term(q.Term)})
-	d.n.cfg.Logger.Warn("ignoring a Raft leader whose metadata predates `cluster recover`; its voters will rejoin once the recovered cluster has a leader",
-		"leader", string(q.ID), "term", q.Term)
+	d.n.cfg.Logger.Warn("ignoring a Raft leader whose metadata predates `cluster recover`; "+
+		"its voters will rejoin once the recovered cluster has a leader", "leader", string(q.ID), "term", q.Term)
 	return true
 }
 
@@ -88,7 +103,9 @@ func (d *recoveryDriver) resolveConflict(peer id.DirectoryID, r recovery.PeerRep
 func (d *recoveryDriver) discardAtRestart(peer id.DirectoryID, r recovery.PeerReport, why string) {
 	err := fmt.Errorf("raftmeta: %s: restart this node to set its metadata aside and rejoin. To keep its metadata instead, "+
 		"first stop all nodes and repeat `cluster recover` here", why)
-	d.n.fail(errors.Join(err, d.n.stores.Peers.Record(peer, r.Sender), d.n.stores.State.Update(func(r *storage.Record) { r.Discard = true })))
+	peerErr := d.n.stores.Peers.Record(peer, r.Sender)
+	stateErr := d.n.stores.State.Update(func(r *storage.Record) { r.Discard = true })
+	d.n.fail(errors.Join(err, peerErr, stateErr))
 }
 
 func (d *recoveryDriver) errOvertaken(by string) error {

@@ -306,7 +306,8 @@ func TestLeaderFromBeforeARecoveryIsRejectedForItsTerm(t *testing.T) {
 			{"its heartbeat in a later term", "b", 7, 0, false},
 		} {
 			header := raft.RPCHeader{ID: []byte(step.leader)}
-			err := n.recovery.admit(&raft.AppendEntriesRequest{RPCHeader: header, Term: step.term, PrevLogEntry: step.logEnd})
+			request := &raft.AppendEntriesRequest{RPCHeader: header, Term: step.term, PrevLogEntry: step.logEnd}
+			err := n.recovery.admit(request)
 			if errors.Is(err, errPredatesRecovery) != (step.rejected && votes) {
 				t.Errorf("voter %t, %s: %v", votes, step.name, err)
 			}

@@ -82,7 +82,8 @@ func replayLog(fs vfs.FS, s *storage.Stores, hashed func(id.Index, id.Term, uint
 	last, err := s.Log.LastIndex()
 	for i := snap.Index + 1; err == nil && i <= last; i++ {
 		var e raft.Log
-		if err = s.Log.GetLog(i, &e); err == nil && e.Type == raft.LogCommand {
+		err = s.Log.GetLog(i, &e)
+		if err == nil && e.Type == raft.LogCommand {
 			st.Apply(id.Index(e.Index), id.Term(e.Term), e.Data)
 			if hashed != nil {
 				hashed(id.Index(e.Index), id.Term(e.Term), st.Hash())
@@ -112,7 +113,8 @@ func (r *Remains) TakeBackup(file string) error {
 		return fmt.Errorf("%s belongs to cluster %s, but this node belongs to %s", file, theirs, ours)
 	}
 	st.Outdated()
-	r.state, r.members = st, members
+	r.state = st
+	r.members = members
 	return nil
 }
 
@@ -139,7 +141,8 @@ func (r *Remains) Recover(self Server) error { return r.recoverAt(self, time.Now
 func (r *Remains) recoverAt(self Server, now time.Time) error {
 	alone := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(self.ID), Address: raft.ServerAddress(self.Addr)}}}
 	for _, m := range r.members {
-		if m.Suffrage = raft.Nonvoter; m.ID != raft.ServerID(self.ID) {
+		if m.ID != raft.ServerID(self.ID) {
+			m.Suffrage = raft.Nonvoter
 			alone.Servers = append(alone.Servers, m)
 		}
 	}
@@ -150,8 +153,14 @@ func (r *Remains) recoverAt(self Server, now time.Time) error {
 	// A new generation invalidates the peers' records of this node. This has no effect until the
 	// snapshot below is written.
 	err := errors.Join(r.stores.Peers.Reset(), r.stores.State.Update(func(p *storage.Record) {
-		p.Lost, p.EntriesLost, p.Generation, p.Term = "", false, p.Generation+1, term
-		p.Recovered, p.Discard, p.Overtaken = had+1, false, ""
+		p.Generation++
+		p.Term = term
+		p.Recovered = had + 1
+		// The operator's choice of this log settles any loss or conflict.
+		p.Lost = ""
+		p.EntriesLost = false
+		p.Discard = false
+		p.Overtaken = ""
 	}))
 	if err != nil {
 		return err
@@ -178,7 +187,8 @@ func (n *Node) Backup(ctx context.Context, w io.Writer) error {
 	if err != nil {
 		return fmt.Errorf("a backup needs a Raft leader; if a majority of voters is lost, run `barnabas cluster recover` on a stopped node: %w", err)
 	}
-	if err := n.inst.Load().r.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
+	err = n.inst.Load().r.Snapshot().Error()
+	if err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 		return fmt.Errorf("raftmeta: snapshot: %w", err)
 	}
 	latest := n.stores.Log.Snapshot()
@@ -190,6 +200,7 @@ func (n *Node) Backup(ctx context.Context, w io.Writer) error {
 	if err != nil {
 		return err
 	}
+	// The snapshot lies between the two views, and a mirror may have been created or deleted meanwhile.
 	if !hadMirrors && len(n.View().Mirrors()) == 0 {
 		return errors.Join(f.Export(w), f.Close())
 	}

@@ -29,6 +29,11 @@
 //   - A push notifies followers of a commit at once. An entry is sent "ahead" if it goes to
 //     followers while the leader is still storing it.
 //   - A withdrawn node votes and follows, but may not lead, for example because its disk hangs.
+//   - A member starves if the leader's entries do not reach it. A leader hands over its leadership by a
+//     transfer to a chosen voter, or steps down by withdrawing for a while.
+//   - A report is a node's term and log end, which nodes exchange to detect and repair lost state. A node
+//     is active once it has verified its state that way.
+//   - To reopen Raft is to replace the library's instance by another on the same stores.
 //   - A hole is Raft state lost to corruption or a rolled-back directory, and refetched from peers.
 //   - Disaster recovery (`cluster recover`) makes one node the sole voter without consensus. Two such
 //     recoveries conflict, and one side must discard its log.

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -12,7 +13,13 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
 )
+
+// An early election replaces a leader that is known to be dead, without waiting for Raft's timers. All
+// survivors learn of the death at about the same time, and a split vote would cost seconds. A voter
+// therefore first collects promises from a quorum. A promise says that its sender backs no other
+// candidate for promiseTTL. The election itself is Raft's, so safety depends on none of this.
 
 const (
 	promiseRound         = 100 * time.Millisecond // timeout of one round of promise requests
@@ -77,12 +84,24 @@ type promises struct {
 func (p *promises) promise(from id.DirectoryID, c candidacy, f raftStatus, now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	longer := f.lastTerm > c.lastTerm || f.lastTerm == c.lastTerm && f.lastIndex > c.lastIndex
-	if !f.lacksLeader(c) || longer || p.to != from && now.Before(p.until) {
-		return false
+	candidateEnd := recovery.EntryID{Index: c.lastIndex, Term: c.lastTerm}
+	switch {
+	case !f.lacksLeader(c):
+		return false // no election is needed, or one has begun
+	case candidateEnd.Before(recovery.EntryID{Index: f.lastIndex, Term: f.lastTerm}):
+		return false // this voter would refuse its vote
+	case p.to != from && now.Before(p.until):
+		return false // another candidate holds the promise
 	}
-	p.to, p.until = from, now.Add(promiseTTL)
+	p.to = from
+	p.until = now.Add(promiseTTL)
 	return true
+}
+
+// promiseTo is promises.promise with this node's status. A node that has not verified its Raft state,
+// or has not started, promises nothing.
+func (n *Node) promiseTo(candidate id.DirectoryID, c candidacy) bool {
+	return n.recovery.active() && n.promises.promise(candidate, c, n.raftStatus(), time.Now())
 }
 
 // release withdraws a node's promise to itself after a failed round, so that another can succeed.
@@ -99,7 +118,8 @@ func (n *Node) handlePromise(_ context.Context, from id.DirectoryID, p []byte) (
 	if err != nil {
 		return nil, err
 	}
-	if !n.recovery.active() || !n.promises.promise(from, c, n.raftStatus(), time.Now()) {
+	promised := n.promiseTo(from, c)
+	if !promised {
 		return []byte{0}, nil
 	}
 	return []byte{1}, nil
@@ -117,7 +137,8 @@ func (n *Node) LeaderIsDead(dead id.DirectoryID) {
 func (n *Node) startEarlyElection(dead id.DirectoryID, reason string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if !n.started || n.ended || n.electing {
+	running := n.started && !n.ended
+	if !running || n.electing {
 		return
 	}
 	n.electing = true
@@ -135,7 +156,7 @@ func (n *Node) runEarlyElection(dead id.DirectoryID, reason string) {
 	defer cancel()
 	f := n.raftStatus()
 	c := candidacy{term: f.term, dead: dead}
-	var fired time.Time
+	var campaigned time.Time               // when this call last started an election
 	pause := n.rank(dead) * promiseStagger // so that they seldom ask at the same time
 	for ctx.Err() == nil {
 		select {
@@ -144,15 +165,20 @@ func (n *Node) runEarlyElection(dead id.DirectoryID, reason string) {
 		case <-time.After(pause):
 		}
 		pause = promiseRetry + rand.N(promiseRetry)
-		if f = n.raftStatus(); !f.lacksLeader(c) {
+		f = n.raftStatus()
+		if !f.lacksLeader(c) {
 			return
 		}
 		c.lastTerm, c.lastIndex = f.lastTerm, f.lastIndex
-		if time.Since(fired) >= promiseTTL && n.collectPromises(ctx, c) {
-			if n.inst.Load().transport.TimeoutNowIf(func() bool { return n.raftStatus().lacksLeader(c) }) {
-				n.cfg.Logger.Info("starting an early election: "+reason, "dead", dead, "term", c.term)
-				fired = time.Now()
-			}
+		// Raft may not yet have acted on the previous order, whose promises are still valid.
+		hasQuorum := time.Since(campaigned) >= promiseTTL && n.collectPromises(ctx, c)
+		if !hasQuorum {
+			continue
+		}
+		started := n.inst.Load().transport.TimeoutNowIf(func() bool { return n.raftStatus().lacksLeader(c) })
+		if started {
+			n.cfg.Logger.Info("starting an early election: "+reason, "dead", dead, "term", c.term)
+			campaigned = time.Now()
 		}
 	}
 }
@@ -171,39 +197,40 @@ func (n *Node) rank(dead id.DirectoryID) (k time.Duration) {
 func (n *Node) collectPromises(ctx context.Context, c candidacy) bool {
 	ctx, cancel := context.WithTimeout(ctx, promiseRound)
 	defer cancel()
-	members := n.Members()
-	answers := make(chan bool, len(members))
-	voters, mine := 0, false
-	for _, m := range members {
-		if !m.Voter {
-			continue
+	var voters []id.DirectoryID
+	for _, m := range n.Members() {
+		if m.Voter {
+			voters = append(voters, m.ID)
 		}
-		voters++
-		mine = mine || m.ID == n.cfg.ID
 	}
-	if !mine || !n.recovery.active() || !n.promises.promise(n.cfg.ID, c, n.raftStatus(), time.Now()) {
+	if !slices.Contains(voters, n.cfg.ID) {
 		return false
 	}
-	asked := 0
-	for _, m := range members {
-		if m.Voter && m.ID != n.cfg.ID && m.ID != c.dead {
-			asked++
-			n.wg.Go(func() {
-				b, err := n.cfg.Peers.Call(ctx, m.ID, MethodPromise, c.encode())
-				answers <- err == nil && len(b) == 1 && b[0] == 1
-			})
-		}
+	promised := n.promiseTo(n.cfg.ID, c)
+	if !promised {
+		return false
 	}
-	yes := 1
+
+	asked := without(voters, []id.DirectoryID{n.cfg.ID, c.dead})
+	responses := make(chan bool, len(asked))
+	for _, voter := range asked {
+		n.wg.Go(func() {
+			b, err := n.cfg.Peers.Call(ctx, voter, MethodPromise, c.encode())
+			responses <- err == nil && len(b) == 1 && b[0] == 1
+		})
+	}
+	quorum := len(voters)/2 + 1
+	count := 1 // this node's own promise
 	for range asked {
-		if yes > voters/2 {
+		if count >= quorum {
 			break
 		}
-		if <-answers {
-			yes++
+		granted := <-responses
+		if granted {
+			count++
 		}
 	}
-	if yes > voters/2 && ctx.Err() == nil {
+	if count >= quorum && ctx.Err() == nil {
 		return true
 	}
 	n.promises.release(n.cfg.ID)

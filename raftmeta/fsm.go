@@ -79,7 +79,9 @@ type outcome struct {
 // Apply implements raft.FSM. It notifies subscribers, then publishes the view, then releases
 // waiters. zkcompat relies on this order to send watch events before replies.
 func (f *fsm) Apply(l *raft.Log) any {
-	if f.position = id.Index(l.Index); f.newer || f.position <= f.view.Load().Index() {
+	f.position = id.Index(l.Index)
+	isReplay := f.position <= f.view.Load().Index()
+	if f.newer || isReplay {
 		return outcome{index: l.Index, term: l.Term}
 	}
 	defer func() {
@@ -159,8 +161,9 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 		f.onBroken()
 		return f.broken
 	}
-	if f.position = st.View().Index(); f.position < f.view.Load().Index() {
-		return nil
+	f.position = st.View().Index()
+	if f.position < f.view.Load().Index() {
+		return nil // a reopened instance begins its replay, and the state is already further
 	}
 	f.st = st
 	f.restores.Add(1)

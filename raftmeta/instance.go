@@ -81,8 +81,11 @@ func (n *Node) applied() uint64 {
 // open starts a Raft instance on the stores.
 func (n *Node) open() (err error) {
 	i := &instance{transport: n.network.Open(), quit: make(chan struct{})}
-	notify, events := make(chan bool, 16), make(chan raft.Observation, 64)
-	n.fsm.broken, n.fsm.position = nil, 0 // no FSM goroutine is running
+	notify := make(chan bool, 16)
+	events := make(chan raft.Observation, 64)
+	// No FSM goroutine is running, so its fields may be reset here.
+	n.fsm.broken = nil
+	n.fsm.position = 0
 	i.r, err = raft.NewRaft(n.raftConfig(notify), n.fsm, n.stores.Log, n.stores.Stable(), n.stores.Snapshots, i.transport)
 	if err != nil {
 		return fmt.Errorf("raftmeta: open raft in %s: %w", n.cfg.Dir, errors.Join(n.fsm.broken, err))
@@ -116,11 +119,14 @@ func (n *Node) open() (err error) {
 			}
 			i.transport.StateChanged()
 			n.refreshLeader()
-			switch term := i.r.CurrentTerm(); {
+			term := i.r.CurrentTerm()
+			ledThisTerm := ledTerm != 0 && ledTerm == term
+			switch {
 			case i.r.State() == raft.Leader:
 				ledTerm = term
-			case n.cfg.RetryTimeout > 0 && ledTerm != 0 && ledTerm == term:
-				// Its lease has expired, and nobody has campaigned. Its last heartbeats may have restarted the followers' long timers.
+			case n.cfg.RetryTimeout > 0 && ledThisTerm:
+				// Its lease has expired, and nobody has campaigned. Its last heartbeats may have restarted the
+				// followers' long timers.
 				n.startEarlyElection(n.cfg.ID, "this node has stepped down, and has no successor")
 			}
 		}
@@ -170,7 +176,8 @@ func (n *Node) reopen(prepare func() error) error {
 func (n *Node) supervise() {
 	var err error
 	for err == nil && n.ctx.Err() == nil {
-		if err = n.stores.RetryWhileFull(n.recovery.step); err != nil {
+		err = n.stores.RetryWhileFull(n.recovery.step)
+		if err != nil {
 			break
 		}
 		n.campaignIfNewAndAlone()
@@ -214,7 +221,13 @@ func (n *Node) campaignWhileDemoted() {
 		return
 	}
 	i.transport.TimeoutNowIf(func() bool {
-		return i.r.State() == raft.Follower && time.Since(i.r.LastContact()) > n.cfg.HeartbeatTimeout &&
-			max(i.r.CommitIndex(), n.applied()) < n.stores.Log.Configuration().IDs().Index
+		switch {
+		case i.r.State() != raft.Follower:
+			return false // it leads, or already campaigns
+		case time.Since(i.r.LastContact()) <= n.cfg.HeartbeatTimeout:
+			return false // it has a leader
+		}
+		committed := max(i.r.CommitIndex(), n.applied())
+		return committed < n.stores.Log.Configuration().IDs().Index // after a committed demotion it has no say
 	})
 }

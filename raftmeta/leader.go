@@ -58,14 +58,20 @@ func (n *Node) refreshLeader() {
 	defer n.mu.Unlock()
 	r := n.inst.Load().r
 	_, rid := r.LeaderWithID()
-	term, role := id.Term(r.CurrentTerm()), r.State()
+	term := id.Term(r.CurrentTerm())
+	role := r.State()
 	lead := Leader{ID: id.DirectoryID(rid), Term: term}
-	if lead.ID == "" || lead.ID == n.cfg.ID && role != raft.Leader {
+	hasJustSteppedDown := lead.ID == n.cfg.ID && role != raft.Leader
+	if lead.ID == "" || hasJustSteppedDown {
 		lead = Leader{}
 	}
 	n.namedTerm = max(n.namedTerm, lead.Term)
+
+	// A heartbeat has announced the leader of a term that is not over, and Raft has yet to name it.
+	raftIsBehind := n.announced.Term > n.namedTerm && n.announced.Term >= term
 	// A deposed leader names itself until Raft steps down, because runTerms relies on that change.
-	if raftIsBehind := n.announced.Term > n.namedTerm && n.announced.Term >= term; raftIsBehind && role != raft.Leader && role != raft.Shutdown {
+	canFollow := role != raft.Leader && role != raft.Shutdown
+	if raftIsBehind && canFollow {
 		lead = n.announced
 	}
 	if lead != n.lead {
@@ -83,6 +89,7 @@ func (n *Node) leaderTerm() uint64 {
 		return 0
 	}
 	term := i.r.CurrentTerm()
+	// The term is read again, because the node may have been elected in a later one meanwhile.
 	if i.r.State() != raft.Leader || i.r.CurrentTerm() != term {
 		return 0
 	}
@@ -112,7 +119,8 @@ func (n *Node) runTerms() {
 		if now := n.leaderTerm(); now != term {
 			cancel()
 			<-done
-			if term = now; term != 0 {
+			term = now
+			if term != 0 {
 				ctx, c := context.WithCancel(n.ctx)
 				d := make(chan struct{})
 				cancel, done = c, d

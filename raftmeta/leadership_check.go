@@ -135,22 +135,24 @@ func (n *Node) proveOnce() (Proof, error) {
 		n.wg.Go(func() { votes <- n.askVoter(ctx, id.DirectoryID(s.ID), req) })
 	}
 	p := Proof{Term: id.Term(term), SinceOlder: 1<<63 - 1}
-	yes, lost := 0, error(nil)
+	confirmed := 0
+	var failures error
 	for range voters {
 		v := <-votes
 		if v.err != nil {
-			lost = errors.Join(lost, v.err)
+			failures = errors.Join(failures, v.err)
 			continue
 		}
 		p.SinceOlder = min(p.SinceOlder, v.since)
-		if yes++; yes > voters/2 {
+		confirmed++
+		if confirmed > voters/2 {
 			if n.leaderTerm() != term {
-				return Proof{}, ErrNotLeader
+				return Proof{}, ErrNotLeader // it was deposed during the round
 			}
 			return p, nil
 		}
 	}
-	return Proof{}, fmt.Errorf("%w: %d of %d voters: %w", ErrNoProof, yes, voters, lost)
+	return Proof{}, fmt.Errorf("%w: %d of %d voters: %w", ErrNoProof, confirmed, voters, failures)
 }
 
 func (n *Node) askVoter(ctx context.Context, to id.DirectoryID, req []byte) vote {
@@ -178,7 +180,8 @@ func (n *Node) Vote() id.Term {
 		return 0
 	}
 	term := i.r.CurrentTerm()
-	if _, ok := n.confirm(i, term); !ok {
+	_, ok := n.confirm(i, term)
+	if !ok {
 		return 0
 	}
 	return id.Term(term)
@@ -190,8 +193,11 @@ func (n *Node) ProveWith(ctx context.Context, voter id.DirectoryID, voted id.Ter
 	if n.isWithdrawn() {
 		return 0, ErrNotLeader
 	}
-	if i := n.inst.Load(); i != nil && lease.Carried(voted, id.Term(n.leaderTerm()), voter, n.cfg.ID, votersOf(i.r)) {
-		if _, ok := n.confirm(i, uint64(voted)); ok && uint64(voted) == n.leaderTerm() {
+	i := n.inst.Load()
+	if i != nil && lease.Carried(voted, id.Term(n.leaderTerm()), voter, n.cfg.ID, votersOf(i.r)) {
+		// The leader's own confirmation completes the quorum, if it still leads once that is recorded.
+		_, ok := n.confirm(i, uint64(voted))
+		if ok && uint64(voted) == n.leaderTerm() {
 			return voted, nil
 		}
 	}
@@ -216,7 +222,9 @@ func votersOf(r *raft.Raft) (ds []id.DirectoryID) {
 // confirm records that the instance is in term, and returns the time since it confirmed an earlier
 // one. It rechecks the term after recording, so any confirmation of a later term sees the record.
 func (n *Node) confirm(i *instance, term uint64) (sinceOlder time.Duration, ok bool) {
-	if term == 0 || i.r.CurrentTerm() != term || !n.recovery.active() {
+	isCurrent := term != 0 && i.r.CurrentTerm() == term
+	// A node that has not verified its state may have forgotten a later term.
+	if !isCurrent || !n.recovery.active() {
 		return 0, false
 	}
 	since := n.voter.confirm(term, n.cfg.Clock.Boot())

@@ -79,8 +79,13 @@ func New(cfg Config) (*Node, error) {
 	n.stopped = n.ctx.Done()
 	n.recovery = newRecoveryDriver(n)
 	n.snapshotThreshold.Store(cfg.SnapshotBytes)
-	n.fsm.onSettled, n.fsm.onRestore, n.fsm.onBroken, n.fsm.onNewer = n.onSettled, n.onRestore, n.requestReopen, n.fail
-	n.comb.apply, n.comb.notifyCommit, n.comb.term = n.applyEntry, n.pushCommit, n.leaderTerm
+	n.fsm.onSettled = n.onSettled
+	n.fsm.onRestore = n.onRestore
+	n.fsm.onBroken = n.requestReopen
+	n.fsm.onNewer = n.fail
+	n.comb.apply = n.applyEntry
+	n.comb.term = n.leaderTerm
+	n.comb.notifyCommit = n.pushCommit
 	n.comb.notifyOrigin = n.pushCommitTo
 	n.comb.clock = func() (time.Duration, time.Time) { return cfg.Clock.Boot(), cfg.Clock.Now() }
 	n.voter.proofs = lease.NewProofs(cfg.Clock.Boot())
@@ -137,12 +142,15 @@ var ErrStartAgain = errors.New("the metadata log must be reopened after its disk
 // a segment rotation fail, raft-wal must be reopened once there is space.
 func (n *Node) onWriteError(err error) {
 	var disk syscall.Errno
-	switch _, free := n.cfg.Disk(n.cfg.Dir); {
+	_, free := n.cfg.Disk(n.cfg.Dir)
+	wasFull := n.opened.Load() && n.stores.Full()
+	mayHaveSpace := free < 0 || free >= n.needsFree() // negative means unknown
+	switch {
 	case storage.IsNoSpace(err):
-		return
+		return // Raft retries the write
 	case errors.As(err, &disk):
 		err = fmt.Errorf("the disk of the metadata log has failed: %w", err)
-	case n.opened.Load() && n.stores.Full() && (free < 0 || free >= n.needsFree()):
+	case wasFull && mayHaveSpace:
 		err = ErrStartAgain
 	default:
 		return
@@ -255,7 +263,8 @@ func (n *Node) onSettled(st *state.State, settled []state.Settled) {
 	if l == nil {
 		return
 	}
-	if l.settle(settled) {
+	hasGap := l.settle(settled)
+	if hasGap {
 		l.gap()
 	}
 	if _, ok := st.SequenceLast(l.id); !ok {

@@ -89,7 +89,9 @@ func (n *Node) watchProgress() {
 			case stepaside.Stay:
 				stall.starved = 0
 			case stepaside.Go:
-				if stall.starved++; stall.starved >= starvedChecks && r.CommitIndex() == commit {
+				stall.starved++
+				// The queries took time, in which the entries may have been committed.
+				if stall.starved >= starvedChecks && r.CommitIndex() == commit {
 					n.stepDown(term, commit, n.majorityResponds)
 					stall = commitStall{}
 				}
@@ -125,7 +127,8 @@ func (n *Node) askProgress(members []id.DirectoryID) []*followerProgress {
 	for i, member := range members {
 		calls.Go(func() {
 			var progress followerProgress
-			if response, err := n.prober().CallProbe(ctx, member, methodProgress, nil); err == nil && json.Unmarshal(response, &progress) == nil {
+			response, err := n.prober().CallProbe(ctx, member, methodProgress, nil)
+			if err == nil && json.Unmarshal(response, &progress) == nil {
 				all[i] = &progress
 			}
 		})
@@ -164,7 +167,8 @@ func (n *Node) findIdleVoters(latest map[id.DirectoryID]followerProgress) stepas
 		if !known {
 			before = now
 		}
-		if latest[voter] = now; now.idleSince(before) && n.inst.Load().transport.AcknowledgesHeartbeats(voter) {
+		latest[voter] = now
+		if now.idleSince(before) && n.inst.Load().transport.AcknowledgesHeartbeats(voter) {
 			return stepaside.Working
 		}
 		return stepaside.Impaired

@@ -129,7 +129,8 @@ func (n *Node) ProposeAllInTerm(term id.Term, cs []*statepb.Command, done func(f
 				done(first, to, nil, err)
 			}
 		}
-		from, data = to, nil
+		from = to
+		data = nil
 	}
 	for i, c := range cs {
 		limit := commandMax
@@ -167,23 +168,25 @@ func awaitedRemotely(c *statepb.Command) bool {
 // proposePieces proposes the output of state.Divide and merges the results.
 func (n *Node) proposePieces(term id.Term, pieces []*statepb.Command, done func([]state.Settled, error)) {
 	var mu sync.Mutex
-	var lost error
-	came, left := make([]state.Settled, len(pieces)), len(pieces)
+	var failure error
+	results := make([]state.Settled, len(pieces))
+	left := len(pieces)
 	n.ProposeAllInTerm(term, pieces, func(from, to int, rs []state.Settled, err error) {
 		mu.Lock()
-		copy(came[from:to], rs)
+		copy(results[from:to], rs)
 		left -= to - from
 		if err != nil {
-			lost = fmt.Errorf("%w: a part of the offsets: %v", ErrUnknown, err) // others may be written
+			failure = fmt.Errorf("%w: a part of the offsets: %v", ErrUnknown, err) // others may be written
 		}
-		ended, err := left == 0, lost
+		ended := left == 0
+		err = failure
 		mu.Unlock()
 		switch {
 		case !ended:
 		case err != nil:
 			done(nil, err)
 		default:
-			done([]state.Settled{{Result: state.Joined(pieces, came)}}, nil)
+			done([]state.Settled{{Result: state.Joined(pieces, results)}}, nil)
 		}
 	})
 }
@@ -346,15 +349,15 @@ func (n *Node) handleRaw(ctx context.Context, _ id.DirectoryID, p []byte) ([]byt
 func (n *Node) runSequence(l *sequence) {
 	resendTimer := time.NewTimer(n.cfg.ResendAfter) // runs while commands wait for results
 	defer resendTimer.Stop()
-	running := true
-	var last Leader
-	var before uint64
-	stuck := false
+	timerRuns := true
+	var last Leader       // the last known leader
+	var seenBefore uint64 // the last result when the timer last fired
+	wasWaiting := false   // commands were pending then
 	for {
 		lead, change := n.leaderChange()
 		if lead.ID != "" && lead != last {
 			if last.ID != "" {
-				l.rewind()
+				l.rewind() // the previous leader may have lost what it had accepted
 			}
 			last = lead
 		}
@@ -370,24 +373,27 @@ func (n *Node) runSequence(l *sequence) {
 			}
 			n.cfg.Logger.Debug("failed to forward commands to the Raft leader", "leader", lead.ID, "sequence", l.id, "first", b.first, "error", err)
 			l.rewind()
-			wake, pause = nil, time.After(forwardPause)
+			wake = nil // rewind has signalled it, which would end the pause
+			pause = time.After(forwardPause)
 		}
-		if !running && !l.idle() {
+		if !timerRuns && !l.idle() {
 			// Resending a large command that is still being replicated would congest a slow link.
 			resendTimer.Reset(n.cfg.ResendAfter + transport.DrainTime(l.oldestSize()))
-			running = true
+			timerRuns = true
 		}
 		select {
 		case <-wake:
 		case <-pause:
 		case <-change:
 		case <-resendTimer.C:
-			running = false
+			timerRuns = false
 			seen := l.progress()
-			if stuck && seen == before && !l.idle() {
+			stalled := wasWaiting && seen == seenBefore // for a whole period of the timer
+			if stalled && !l.idle() {
 				l.rewind()
 			}
-			stuck, before = !l.idle(), seen
+			wasWaiting = !l.idle()
+			seenBefore = seen
 		case <-l.ended:
 			return
 		case <-n.stopped:
@@ -436,7 +442,7 @@ func (n *Node) applyEntry(data []byte) (outcome, error) {
 	if err := n.await(i, f); err != nil {
 		return outcome{}, err
 	}
-	o, _ := f.Response().(outcome)
+	o, _ := f.Response().(outcome) // the response is nil for an entry that needs a newer build
 	if o.settled == nil {
 		return outcome{}, errors.New("raftmeta: this node has stopped applying")
 	}

@@ -47,7 +47,8 @@ func TestInvalidCommandsDoNotReachTheLog(t *testing.T) {
 		_, oversized := a.handleRaw(c.t.Context(), "b", make([]byte, entryMax+1))
 		_, raw := a.handleRaw(c.t.Context(), "b", []byte{0xff})
 		_, forwarded := a.handleForward(c.t.Context(), "b", encodeBatch(batch{1, 1, 1, newerEntry()}))
-		if !errors.Is(oversized, ErrTooLarge) || !errors.Is(raw, errBadRequest) || !errors.Is(forwarded, errBadRequest) {
+		if !errors.Is(oversized, ErrTooLarge) || !errors.Is(raw, errBadRequest) ||
+			!errors.Is(forwarded, errBadRequest) {
 			c.t.Errorf("oversized: %v; raw: %v; forwarded: %v", oversized, raw, forwarded)
 		}
 	})

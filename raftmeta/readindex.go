@@ -46,7 +46,8 @@ func (n *Node) handleReadIndex(ctx context.Context, _ id.DirectoryID, _ []byte) 
 	// The view may have reached this term since the commit index was read.
 	committed := n.inst.Load().r.CommitIndex()
 	v := n.View()
-	if committed = max(committed, uint64(v.Index())); !n.isCommandOf(v, term, committed) {
+	committed = max(committed, uint64(v.Index()))
+	if !n.isCommandOf(v, term, committed) {
 		return nil, errors.New("raftmeta: no read index until the next command is committed")
 	}
 	proof, err := n.Prove(ctx)
@@ -66,5 +67,6 @@ func (n *Node) isCommandOf(v *state.View, term id.Term, index uint64) bool {
 		return v.Term() == term
 	}
 	var entry raft.Log
-	return n.stores.Log.GetLog(index, &entry) == nil && entry.Type == raft.LogCommand && id.Term(entry.Term) == term
+	err := n.stores.Log.GetLog(index, &entry)
+	return err == nil && entry.Type == raft.LogCommand && id.Term(entry.Term) == term
 }

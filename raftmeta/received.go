@@ -41,11 +41,14 @@ func (r *received) add(entries []*raft.Log, applied id.Index, now time.Duration)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	kept := r.load()
-	for len(kept) > 0 && (kept[0].index <= applied || now-kept[0].arrived >= maxReadHold) {
+	obsolete := func(e *receivedEntry) bool { return e.index <= applied || now-e.arrived >= maxReadHold }
+	for len(kept) > 0 && obsolete(kept[0]) {
 		kept = kept[1:]
 	}
 	for _, e := range entries {
-		if e.Term < r.term || e.Term == r.term && e.Index <= r.index {
+		superseded := e.Term < r.term
+		repeated := e.Term == r.term && e.Index <= r.index
+		if superseded || repeated {
 			continue
 		}
 		r.term, r.index = e.Term, e.Index

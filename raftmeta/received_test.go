@@ -70,7 +70,8 @@ func TestReadWaitsForAReceivedEntryThatAffectsIt(t *testing.T) {
 			n.noteReceived([]*raft.Log{{Index: 1, Term: 1, Data: tickChunk}})
 			time.Sleep(test.age)
 			start := time.Now()
-			n.AwaitReceived(c.t.Context(), c.clock.Boot(), func(*state.View, *statepb.Command) bool { return test.affects })
+			affects := func(*state.View, *statepb.Command) bool { return test.affects }
+			n.AwaitReceived(c.t.Context(), c.clock.Boot(), affects)
 			if waited := time.Since(start); waited != test.want {
 				c.t.Errorf("%s: waited %v, want %v", name, waited, test.want)
 			}

@@ -20,6 +20,11 @@ const (
 )
 
 // recoveryDriver feeds recovery.Machine with local state and peer reports, and executes its actions.
+// The machine decides when this node may follow, vote and campaign; package recovery defines the terms.
+//
+// Node.supervise calls step until the node is active. Each step makes its action durable, reopens Raft if
+// that changed the term or the log, and only then publishes the new permissions, which the transport
+// enforces. Permissions are never revoked: a loss that is found later stops the node.
 type recoveryDriver struct {
 	n            *Node
 	run          uint64 // see recovery.Progress
@@ -76,14 +81,18 @@ func (d *recoveryDriver) local() recovery.Local {
 func (d *recoveryDriver) prepare() error {
 	n, stores := d.n, d.n.stores
 	err := stores.State.Update(func(r *storage.Record) {
-		if r.Starts++; r.Diverged {
-			r.Generation, r.Diverged = r.Generation+1, false
+		r.Starts++
+		if r.Diverged {
+			// The node is about to give up applied entries. That must not look like a rollback to its peers.
+			r.Generation++
+			r.Diverged = false
 		}
 	})
 	if err != nil {
 		return err
 	}
-	if d.lossAccepted, err = stores.AcceptLoss(); err != nil {
+	d.lossAccepted, err = stores.AcceptLoss()
+	if err != nil {
 		return err
 	}
 	switch r := stores.State.Load(); {
@@ -118,7 +127,8 @@ func (d *recoveryDriver) step() error {
 		return nil
 	}
 	action, permissions, err := d.decide()
-	if err == nil && (action == recovery.BeginCatchUp || action == recovery.RestoreTerm) {
+	changesRaftState := action == recovery.BeginCatchUp || action == recovery.RestoreTerm
+	if err == nil && changesRaftState {
 		err = d.n.reopen(d.n.stores.TruncateCorrupt)
 	}
 	if err != nil {
@@ -138,18 +148,28 @@ func (d *recoveryDriver) step() error {
 func (d *recoveryDriver) decide() (action recovery.Action, _ recovery.Permissions, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	l, store, logger := d.local(), d.n.stores.State, d.n.cfg.Logger
-	switch action = d.machine.Next(l); action {
+	store := d.n.stores.State
+	logger := d.n.cfg.Logger
+	l := d.local()
+	action = d.machine.Next(l)
+	switch action {
 	case recovery.Refuse:
 		err = d.errOnlyCopyLost(l)
 	case recovery.BeginCatchUp:
 		err = store.Update(func(r *storage.Record) { r.Abstain(d.machine.HighestTerm()) })
 	case recovery.RestoreTerm:
 		logger.Warn("a Raft state file was corrupt; the metadata log is intact", "why", l.Lost)
-		err = store.Update(func(r *storage.Record) { r.Lost, r.Term = "", max(r.Term, l.LogEnd.Term) })
+		err = store.Update(func(r *storage.Record) {
+			r.Lost = ""
+			r.Term = max(r.Term, l.LogEnd.Term)
+		})
 	case recovery.Activate:
 		if l.Lost != "" || l.Recovered > 0 {
-			err = store.Update(func(r *storage.Record) { r.Lost, r.EntriesLost, r.Recovered = "", false, 0 })
+			err = store.Update(func(r *storage.Record) {
+				r.Lost = ""
+				r.EntriesLost = false
+				r.Recovered = 0
+			})
 		}
 		if err == nil && l.Lost != "" {
 			logger.Info("recovered the lost Raft state; voting again", "entry", l.LogEnd.Index, "term", l.LogEnd.Term)
@@ -175,7 +195,8 @@ func (n *Node) acceptLossCommand() string {
 // if nothing is lost.
 func (n *Node) Hole() string {
 	d := n.recovery
-	if !n.opened.Load() || d.active() || n.stores.State.Load().Lost == "" {
+	recovering := n.opened.Load() && !d.active()
+	if !recovering || n.stores.State.Load().Lost == "" {
 		return ""
 	}
 	l := d.local()

@@ -14,6 +14,13 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/storage"
 )
 
+// Nodes exchange reports (recovery.PeerReport) for two purposes. A starting node learns from the responses
+// whether it may take part in Raft. And each node durably records its peers' progress, which exposes a
+// rollback: a node whose directory was replaced by an older copy is behind its peers' record of it.
+//
+// Request and response have the same form. Each carries the sender's own progress, and its record of the
+// receiver.
+
 const (
 	recoveryPollInterval = 20 * time.Millisecond // per peer, until this node is active
 	reportInterval       = time.Second           // afterwards, if it has made progress
@@ -38,8 +45,9 @@ func (d *recoveryDriver) pause() time.Duration {
 // report describes this node, without its record of the receiver.
 func (d *recoveryDriver) report() recovery.PeerReport {
 	applied := recovery.EntryID{Index: d.n.applied()}
-	if applied.Term = d.n.stores.Log.Term(applied.Index); applied.Term == 0 {
-		applied.Index = 0
+	applied.Term = d.n.stores.Log.Term(applied.Index)
+	if applied.Term == 0 {
+		applied.Index = 0 // a peer could not compare an entry without its term
 	}
 	term := d.n.leaderTerm()
 	r := d.local().Report(applied)
@@ -51,15 +59,22 @@ func (d *recoveryDriver) report() recovery.PeerReport {
 
 // pollPeers starts the exchanges that are due.
 func (d *recoveryDriver) pollPeers() {
-	l, progress := d.local(), d.report().Sender
+	l := d.local()
+	progress := d.report().Sender
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, peer := range d.machine.Peers(l) {
 		p := d.polls[peer]
-		if p.running || time.Since(p.started) < recoveryPollInterval || d.active() && p.recorded == progress {
+		switch {
+		case p.running:
 			continue
+		case time.Since(p.started) < recoveryPollInterval:
+			continue // each response wakes the caller, which would otherwise spin
+		case d.active() && p.recorded == progress:
+			continue // this node needs no report, and the peer's record of it is current
 		}
-		p.running, p.started = true, time.Now()
+		p.running = true
+		p.started = time.Now()
 		d.polls[peer] = p
 		first := !d.machine.HasReport(peer)
 		d.n.wg.Go(func() {
@@ -80,21 +95,25 @@ func (d *recoveryDriver) pollPeers() {
 // pollPeer exchanges and checks reports. The first request to a peer only reads its record of this
 // node: overwriting it would destroy the evidence of a rollback if the response were lost.
 func (d *recoveryDriver) pollPeer(peer id.DirectoryID, first bool) (sent recovery.Progress, r recovery.PeerReport, err error) {
+	// The snapshot is read first. A later one may rightly end beyond the log that the response describes.
 	snapshot := d.n.stores.Log.Snapshot()
-	if sent, r, err = d.exchange(peer, !first); err != nil {
+	sent, r, err = d.exchange(peer, !first)
+	if err != nil {
 		return recovery.Progress{}, r, err
 	}
 	d.resolveConflict(peer, r)
 	if d.local().DivergesFromLeader(snapshot, r) {
 		d.discardAtRestart(peer, r, fmt.Sprintf("the metadata of leader %s diverged from this node's at a `cluster recover`", peer))
 	}
-	if err := d.checkRollback(peer, r.Receiver); err != nil {
+	err = d.checkRollback(peer, r.Receiver)
+	if err != nil {
 		return recovery.Progress{}, r, err
 	}
 	if first {
 		return d.pollPeer(peer, false)
 	}
-	if err := d.n.stores.Peers.Record(peer, r.Sender); err != nil {
+	err = d.n.stores.Peers.Record(peer, r.Sender)
+	if err != nil {
 		d.n.cfg.Logger.Warn("failed to record another node's Raft progress", "node", peer, "error", err)
 	}
 	return sent, r, nil
@@ -102,7 +121,8 @@ func (d *recoveryDriver) pollPeer(peer id.DirectoryID, first bool) (sent recover
 
 func (d *recoveryDriver) exchange(peer id.DirectoryID, record bool) (sent recovery.Progress, response recovery.PeerReport, err error) {
 	request := d.report()
-	request.Receiver, request.Record = d.n.stores.Peers.Progress(peer), record
+	request.Receiver = d.n.stores.Peers.Progress(peer)
+	request.Record = record
 	d.mu.Lock()
 	request.Campaign = d.machine.NeedsCampaignBy(peer)
 	d.mu.Unlock()
@@ -133,16 +153,18 @@ func (d *recoveryDriver) handleReport(_ context.Context, peer id.DirectoryID, pa
 		d.polls[peer] = poll{running: d.polls[peer].running}
 		d.mu.Unlock()
 	}
-	if err := d.checkRollback(peer, request.Receiver); err != nil {
+	err := d.checkRollback(peer, request.Receiver)
+	if err != nil {
 		return nil, err
 	}
 	if request.Campaign {
 		d.n.campaignWhileDemoted()
 	}
 	response := d.report()
-	response.Receiver = d.n.stores.Peers.Progress(peer)
+	response.Receiver = d.n.stores.Peers.Progress(peer) // as it was before this request
 	if request.Record {
-		if err := d.n.stores.Peers.Record(peer, request.Sender); err != nil {
+		err = d.n.stores.Peers.Record(peer, request.Sender)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -153,7 +175,8 @@ func (d *recoveryDriver) handleReport(_ context.Context, peer id.DirectoryID, pa
 func (d *recoveryDriver) checkRollback(peer id.DirectoryID, recorded recovery.Progress) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	n, l := d.n, d.local()
+	n := d.n
+	l := d.local()
 	forgotten := l.Forgotten(recorded, n.stores.Log.Term(recorded.Index))
 	if forgotten == "" {
 		return nil
@@ -161,12 +184,18 @@ func (d *recoveryDriver) checkRollback(peer id.DirectoryID, recorded recovery.Pr
 	why := fmt.Sprintf("the data directory was rolled back: node %s has a record of %s", peer, forgotten)
 	n.cfg.Logger.Error("this node's data directory was rolled back", "why", why)
 	err := n.stores.State.Update(func(r *storage.Record) {
-		r.Lost, r.RolledBack, r.Term = cmp.Or(r.Lost, why), true, max(r.Term, recorded.Term)
-		r.Generation, r.Starts = recorded.Generation, max(r.Starts, recorded.Starts+1)
+		r.Lost = cmp.Or(r.Lost, why)
+		r.RolledBack = true
+		// The node continues from beyond the peer's record, so that this rollback is detected only once.
+		r.Term = max(r.Term, recorded.Term)
+		r.Generation = recorded.Generation
+		r.Starts = max(r.Starts, recorded.Starts+1)
 	})
+	// Permissions cannot be revoked, so a node that got them as an intact one must restart.
+	followsAsIntact := l.Lost == "" && d.machine.Permissions().MayFollow()
 	if err != nil {
 		n.fail(err)
-	} else if l.Lost == "" && d.machine.Permissions().MayFollow() { // permissions cannot be revoked
+	} else if followsAsIntact {
 		n.fail(fmt.Errorf("raftmeta: %s: restart this node to recover the lost state from the other nodes", why))
 	}
 	return err

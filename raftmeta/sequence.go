@@ -283,7 +283,8 @@ func (l *sequence) batch() (b batch) {
 		}
 		seen := uint64(0)
 		if p.seq == b.first && l.seen > l.seenSent { // once a batch is enough
-			seen, l.seenSent = l.seen, l.seen
+			seen = l.seen
+			l.seenSent = l.seen
 		}
 		b.chunk = appendCommand(b.chunk, p.raw, seen)
 		b.last = p.seq

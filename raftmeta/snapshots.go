@@ -63,8 +63,10 @@ func (n *Node) snapshot() error {
 	if err := i.transport.SetTrailingLogs(trailingEntries(n.cfg.TrailingBytes, bytes, entries)); err != nil {
 		return fmt.Errorf("raftmeta: trailing logs: %w", err)
 	}
-	missing := n.snapshotThreshold.Load() == 0 // see replaceSnapshot
-	if err := i.r.Snapshot().Error(); err != nil && (missing || !errors.Is(err, raft.ErrNothingNewToSnapshot)) {
+	replacesCorrupt := n.snapshotThreshold.Load() == 0 // see replaceSnapshot
+	err := i.r.Snapshot().Error()
+	latestSuffices := !replacesCorrupt && errors.Is(err, raft.ErrNothingNewToSnapshot)
+	if err != nil && !latestSuffices {
 		return fmt.Errorf("raftmeta: snapshot: %w", err)
 	}
 	metas, err := n.stores.Snapshots.List()

@@ -17,6 +17,10 @@ import (
 // which then starves. The member's progress does not show whose link is at fault, so the voters test
 // their links to it. The leader hands over only to one that passes a test which the leader fails.
 // Safety depends on none of this.
+//
+// A check is the leader's query of a member's progress, once per progressInterval. A link test is a large
+// request on a new connection, and a node reaches the members that respond to one. A member is live if the
+// metadata has it as a registered broker that is not fenced.
 
 const (
 	// methodTestLinks takes a JSON list of members, and returns those to which the callee can deliver a
@@ -27,8 +31,8 @@ const (
 	// linkTestTimeout applies to a successor. The leader gets twice as long, so that the difference
 	// between two slow links decides nothing.
 	linkTestTimeout = 2 * time.Second
-	// giveWayPause is the least time before a node that gave way does so again.
-	giveWayPause = 30 * time.Second
+	// handOverPause is the least time between two attempts of a node to hand over its leadership.
+	handOverPause = 30 * time.Second
 )
 
 // memberWatch follows a member through one term.
@@ -41,13 +45,18 @@ type memberWatch struct {
 // observe takes a member's progress, or nil if it did not respond, and the leader's commit index
 // from before the query. The heartbeats of a live broker show that its silence is only a delay.
 func (w *memberWatch) observe(now *followerProgress, commit uint64, live bool) {
+	w.current = now != nil && now.LastIndex >= commit
 	starving := !live
-	if w.current = now != nil && now.LastIndex >= commit; now != nil {
+	if now != nil {
 		// A member that is not live may have a long log that diverges.
-		starving = (!w.current || !live && now.Applied < commit) && now.unchangedSince(w.latest)
+		mayDiverge := !live && now.Applied < commit
+		lacksEntries := !w.current || mayDiverge
+		starving = lacksEntries && now.unchangedSince(w.latest)
 		w.latest = *now
 	}
-	if w.starved++; !starving {
+	if starving {
+		w.starved++
+	} else {
 		w.starved = 0
 	}
 }
@@ -57,7 +66,7 @@ func (w *memberWatch) observe(now *followerProgress, commit uint64, live bool) {
 // not be opened once a link drops those.
 func (n *Node) watchMembers() {
 	var term uint64
-	var gaveWay time.Time
+	var lastAttempt time.Time
 	watches := map[id.DirectoryID]*memberWatch{}
 	beat := clock.NewBeat(n.cfg.Clock, progressInterval)
 	defer beat.Stop()
@@ -75,8 +84,13 @@ func (n *Node) watchMembers() {
 			continue
 		}
 		starved := n.findStarved(watches)
-		if len(starved) > 0 && time.Since(gaveWay) >= giveWayPause && n.giveWay(term, starved, watches) {
-			gaveWay = time.Now()
+		due := len(starved) > 0 && time.Since(lastAttempt) >= handOverPause
+		if !due {
+			continue
+		}
+		tried := n.seekSuccessor(term, starved, watches)
+		if tried {
+			lastAttempt = time.Now()
 		}
 	}
 }
@@ -99,7 +113,8 @@ func (n *Node) findStarved(watches map[id.DirectoryID]*memberWatch) (starved []i
 			watches[member] = &memberWatch{}
 		}
 		w := watches[member]
-		if w.observe(progress, uint64(v.Index()), isLive(v, member)); w.starved > 0 && w.starved%starvedChecks == 0 {
+		w.observe(progress, uint64(v.Index()), isLive(v, member))
+		if w.starved > 0 && w.starved%starvedChecks == 0 {
 			starved = append(starved, member)
 		}
 	}
@@ -114,11 +129,18 @@ func isLive(v *state.View, member id.DirectoryID) bool {
 // wouldKeepLeading excludes the nodes that pass leadership on as soon as they get it.
 func wouldKeepLeading(v *state.View, member id.DirectoryID) bool {
 	b, ok := v.BrokerByDirectory(member)
-	return !ok || b.Liveness == state.Live && !b.ControllerOnly && !v.Demoted(b.ID)
+	switch {
+	case !ok:
+		return true // it has not registered, so nothing speaks against it
+	case b.Liveness != state.Live:
+		return false
+	}
+	return !b.ControllerOnly && !v.Demoted(b.ID)
 }
 
-// giveWay looks for a voter with better links than this node's, and reports whether it tried to hand over to one.
-func (n *Node) giveWay(term uint64, starved []id.DirectoryID, watches map[id.DirectoryID]*memberWatch) bool {
+// seekSuccessor looks for a voter with better links than this node's, and reports whether it tried to hand
+// over to one.
+func (n *Node) seekSuccessor(term uint64, starved []id.DirectoryID, watches map[id.DirectoryID]*memberWatch) bool {
 	members := slices.DeleteFunc(n.Members(), func(m Member) bool { return m.ID == n.cfg.ID })
 	var others []id.DirectoryID
 	for _, m := range members {
@@ -126,20 +148,37 @@ func (n *Node) giveWay(term uint64, starved []id.DirectoryID, watches map[id.Dir
 	}
 	for _, next := range members {
 		w := watches[next.ID]
-		if !next.Voter || w == nil || !w.current || slices.Contains(starved, next.ID) || !wouldKeepLeading(n.View(), next.ID) {
+		switch {
+		case !next.Voter:
+			continue
+		case w == nil || !w.current:
+			continue // it could not win the election
+		case slices.Contains(starved, next.ID):
+			continue // its log is long enough, but may diverge
+		case !wouldKeepLeading(n.View(), next.ID):
 			continue
 		}
-		// The starved members come first, because most of them are simply down.
+
+		// gained are the starved members that next reaches and this node does not. They are tested first,
+		// because most of them are simply down.
 		gained := n.askToTestLinks(next.ID, starved)
-		if gained = without(gained, n.testLinks(n.ctx, gained, 2*linkTestTimeout)); len(gained) == 0 {
+		gained = without(gained, n.testLinks(n.ctx, gained, 2*linkTestTimeout))
+		if len(gained) == 0 {
 			continue
 		}
+		// abandoned are the members that this node reaches and next does not.
 		reached := n.askToTestLinks(next.ID, others)
-		lost := n.testLinks(n.ctx, without(others, reached), linkTestTimeout)
-		if len(lost) > 0 || len(without(gained, reached)) > 0 || n.leaderTerm() != term {
-			continue
+		abandoned := n.testLinks(n.ctx, without(others, reached), linkTestTimeout)
+		switch {
+		case len(abandoned) > 0:
+			continue // another member would starve instead
+		case len(without(gained, reached)) > 0:
+			continue // the second test did not confirm the first
+		case n.leaderTerm() != term:
+			continue // the tests take seconds
 		}
-		n.cfg.Logger.Warn("transferring Raft leadership: this node's entries do not reach members that another voter can reach; check the network between them for a firewall, packet loss or an MTU mismatch",
+		n.cfg.Logger.Warn("transferring Raft leadership: this node's entries do not reach members that another "+
+			"voter can reach; check the network between them for a firewall, packet loss or an MTU mismatch",
 			"members", gained, "next", next.ID)
 		n.handOver(term, next.Server)
 		return true
@@ -161,10 +200,18 @@ func (n *Node) handOver(term uint64, next Server) {
 	replaceable := func() bool {
 		return len(n.askToTestLinks(next.ID, without(voters, []id.DirectoryID{n.cfg.ID}))) > len(voters)/2
 	}
-	cutOff := len(n.testLinks(n.ctx, voters, 2*linkTestTimeout)) <= len(voters)/2
-	if cutOff && r.CommitIndex() == commit && replaceable() && n.leaderTerm() == term {
-		n.stepDown(term, commit, replaceable)
+	reached := n.testLinks(n.ctx, voters, 2*linkTestTimeout)
+	switch {
+	case len(reached) > len(voters)/2:
+		return // this node can still commit
+	case r.CommitIndex() != commit:
+		return // it has, whatever the test says
+	case !replaceable():
+		return // the cluster would have no leader at all
+	case n.leaderTerm() != term:
+		return // it was deposed during the tests
 	}
+	n.stepDown(term, commit, replaceable)
 }
 
 func without(all, excluded []id.DirectoryID) []id.DirectoryID {
@@ -202,7 +249,8 @@ func (n *Node) handleTestLinks(ctx context.Context, _ id.DirectoryID, request []
 func (n *Node) testLinks(ctx context.Context, members []id.DirectoryID, timeout time.Duration) (reached []id.DirectoryID) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	padding, errs := make([]byte, linkTestBytes), make([]error, len(members))
+	padding := make([]byte, linkTestBytes)
+	errs := make([]error, len(members))
 	var calls sync.WaitGroup
 	for i, member := range members {
 		if member != n.cfg.ID {

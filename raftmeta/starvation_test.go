@@ -96,7 +96,7 @@ func TestLeaderHandsOverOnlyToAFitVoter(t *testing.T) {
 			if test.prepare != nil {
 				test.prepare(c)
 			}
-			tried := a.giveWay(a.leaderTerm(), test.starved, test.watches)
+			tried := a.seekSuccessor(a.leaderTerm(), test.starved, test.watches)
 			time.Sleep(settleTime)
 			if leads := c.node("b").leaderTerm() != 0; tried != test.want || leads != test.want {
 				c.t.Errorf("%s: tried to hand over: %t; b leads: %t", name, tried, leads)
@@ -110,11 +110,11 @@ func TestLeaderPausesBetweenHandovers(t *testing.T) {
 		c.failProbes("c")
 		time.Sleep(2 * starvedChecks * progressInterval)
 		c.transfer("b", "a")
-		time.Sleep(giveWayPause / 2)
+		time.Sleep(handOverPause / 2)
 		if c.node("a").leaderTerm() == 0 {
 			c.t.Error("the leader handed over twice within the pause")
 		}
-		time.Sleep(giveWayPause)
+		time.Sleep(handOverPause)
 		if c.node("b").leaderTerm() == 0 {
 			c.t.Error("the leader did not hand over after the pause")
 		}

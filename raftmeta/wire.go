@@ -29,6 +29,8 @@ func mustMarshal(m proto.Message) []byte {
 	return b
 }
 
+// encodeBatch returns a MethodForward request: the broker epoch and the first and last command number, of 8
+// bytes each, followed by the commands as they will appear in the entry.
 func encodeBatch(b batch) []byte {
 	out := make([]byte, 0, 24+len(b.chunk))
 	out = binary.BigEndian.AppendUint64(out, b.sequence)
@@ -47,7 +49,8 @@ func decodeBatch(p []byte) (b batch, err error) {
 	seq := b.first
 	for rest := b.chunk; len(rest) > 0; seq++ {
 		num, typ, n := protowire.ConsumeTag(rest)
-		if n < 0 || num != fieldCommands || typ != protowire.BytesType {
+		isCommand := num == fieldCommands && typ == protowire.BytesType
+		if n < 0 || !isCommand {
 			return b, fmt.Errorf("%w: command %d of sequence %d", errBadRequest, seq, b.sequence)
 		}
 		cmd, m := protowire.ConsumeBytes(rest[n:])
@@ -59,13 +62,20 @@ func decodeBatch(p []byte) (b batch, err error) {
 		}
 		rest = rest[n+m:]
 	}
-	if b.sequence == 0 || b.first == 0 || seq != b.last+1 {
-		return b, fmt.Errorf("%w: batch says %d..%d of sequence %d, holds up to %d", errBadRequest, b.first, b.last, b.sequence, seq-1)
+	// Epoch 0 marks an unsequenced command, which Apply would not deduplicate. Numbers begin at 1.
+	isSequenced := b.sequence != 0 && b.first != 0
+	if !isSequenced || seq != b.last+1 {
+		return b, fmt.Errorf("%w: batch says %d..%d of sequence %d, holds up to %d",
+			errBadRequest, b.first, b.last, b.sequence, seq-1)
 	}
 	return b, nil
 }
 
-var knownBodies = func() map[protowire.Number]bool {
+// fieldFirstBody is the lowest field number of a Command's body. Lower messages belong to its envelope.
+const fieldFirstBody protowire.Number = 16
+
+// knownMessages has the numbers of the fields of Command that are messages.
+var knownMessages = func() map[protowire.Number]bool {
 	m := map[protowire.Number]bool{}
 	fields := (&statepb.Command{}).ProtoReflect().Descriptor().Fields()
 	for i := range fields.Len() {
@@ -79,7 +89,7 @@ var knownBodies = func() map[protowire.Number]bool {
 // checkCommand validates the envelope of an encoded Command.
 func checkCommand(b []byte, sequence, seq uint64) error {
 	var version, gotEpoch, gotSeq uint64
-	body := false
+	hasBody := false
 	for len(b) > 0 {
 		num, typ, n := protowire.ConsumeTag(b)
 		if n < 0 {
@@ -103,14 +113,19 @@ func checkCommand(b []byte, sequence, seq uint64) error {
 			continue
 		}
 		m := protowire.ConsumeFieldValue(num, typ, b)
-		if m < 0 || typ != protowire.BytesType || !knownBodies[num] {
-			return fmt.Errorf("%w: command %d of sequence %d has field %d that this build does not know", errBadRequest, seq, sequence, num)
+		isKnownMessage := typ == protowire.BytesType && knownMessages[num]
+		if m < 0 || !isKnownMessage {
+			return fmt.Errorf("%w: command %d of sequence %d has field %d that this build does not know",
+				errBadRequest, seq, sequence, num)
 		}
-		body = body || num >= 16 // 7 is the origin
+		hasBody = hasBody || num >= fieldFirstBody
 		b = b[m:]
 	}
-	if version != state.CommandVersion || gotEpoch != sequence || gotSeq != seq || !body {
-		return fmt.Errorf("%w: command %d of sequence %d: version %d, sequence %d, number %d", errBadRequest, seq, sequence, version, gotEpoch, gotSeq)
+	canApply := version == state.CommandVersion && hasBody
+	isInPlace := gotEpoch == sequence && gotSeq == seq
+	if !canApply || !isInPlace {
+		return fmt.Errorf("%w: command %d of sequence %d: version %d, sequence %d, number %d",
+			errBadRequest, seq, sequence, version, gotEpoch, gotSeq)
 	}
 	return nil
 }
