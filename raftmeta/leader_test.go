@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
@@ -47,6 +48,20 @@ func TestMembershipChangeOnAFollowerIsErrNotLeader(t *testing.T) {
 		err := c.node("b").RemoveServer(c.t.Context(), "a")
 		if !errors.Is(err, ErrNotLeader) {
 			c.t.Errorf("got %v", err)
+		}
+	})
+}
+
+func TestDeposedLeaderStopsRetryingItsBarrier(t *testing.T) {
+	withLeader(t, "ab", func(c *virtualCluster) {
+		a := c.node("a")
+		term := a.leaderTerm()
+		c.transfer("a", "b")
+		ctx, cancel := context.WithTimeout(c.t.Context(), time.Second)
+		defer cancel()
+		a.runTerm(ctx, term)
+		if ctx.Err() != nil {
+			c.t.Error("the barrier was retried until the context ended")
 		}
 	})
 }

@@ -73,3 +73,12 @@ func TestCallerCannotAcknowledgeResults(t *testing.T) {
 		t.Errorf("encoded as %v", got)
 	}
 }
+
+func TestRefusedRawCommandHasNoResult(t *testing.T) {
+	withLeader(t, "abc", func(c *virtualCluster) {
+		_, err := c.node("b").rawTo(c.t.Context(), Leader{ID: "c"}, nil, nil)
+		if !errors.Is(err, ErrNotLeader) {
+			c.t.Errorf("a follower's response gave %v", err)
+		}
+	})
+}

@@ -1,12 +1,15 @@
 package raftmeta
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
@@ -65,4 +68,18 @@ func TestTrailingEntries(t *testing.T) {
 			t.Errorf("%s: got %d, want %d", c.name, got, c.want)
 		}
 	}
+}
+
+// A new Raft instance has nothing to snapshot until it applies an entry.
+func TestNothingToSnapshotIsAFailureOnlyIfOneIsCorrupt(t *testing.T) {
+	withHosts(t, "abc", func(c *virtualCluster) {
+		n := c.start("a")
+		time.Sleep(settleTime)
+		rafttest.Must(c.t, n.snapshot())
+		n.snapshotThreshold.Store(0) // as replaceSnapshot does
+		err := n.snapshot()
+		if !errors.Is(err, raft.ErrNothingNewToSnapshot) {
+			c.t.Errorf("the replacement returned %v", err)
+		}
+	})
 }

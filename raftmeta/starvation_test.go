@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/stepaside"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -181,6 +182,23 @@ func TestMalformedProgressCountsAsNoResponse(t *testing.T) {
 		c.respond(methodProgress, []byte("{"), nil)
 		if got := c.node("a").askProgress([]id.DirectoryID{"b"}); got[0] != nil {
 			c.t.Errorf("got %+v", got[0])
+		}
+	})
+}
+
+// A voter that gets no heartbeats elects another leader by itself, so it is no reason to step down.
+func TestOnlyVotersThatAcknowledgeHeartbeatsAreIdle(t *testing.T) {
+	withLeader(t, "abc", func(c *virtualCluster) {
+		c.respond(methodProgress, []byte("{}"), nil)
+		allIdle := func() bool {
+			time.Sleep(3 * progressInterval)
+			return c.node("a").findIdleVoters(map[id.DirectoryID]followerProgress{}) == stepaside.Go
+		}
+		connected := allIdle()
+		c.isolate("b")
+		isolated := allIdle()
+		if !connected || isolated {
+			c.t.Errorf("idle while connected: %t; while b is isolated: %t", connected, isolated)
 		}
 	})
 }
