@@ -31,6 +31,8 @@ func TestDemotedBrokerIsInTheISROnlyWhileNeeded(t *testing.T) {
 		{"its own log is unknown", func(l *Leader) { delete(l.Followers, 3); l.Track() }, in, out},
 		{"the leader is stopping", func(l *Leader) { l.Stopping = true }, in, in},
 		{"the leader cannot write", func(l *Leader) { l.CannotWrite = true }, in, in},
+		{"the leader is stalled", func(l *Leader) { l.Stalled = true }, in, in},
+		{"the other follower lacks a committed record", func(l *Leader) { l.Followers[2].End = 9 }, in, out},
 		{"a reassignment needs it", func(l *Leader) { l.Target = l.Replicas[1:] }, in, in},
 	} {
 		for members, want := range map[int]string{3: c.fromIn, 2: c.fromOut} {
@@ -62,6 +64,7 @@ func TestShutdownAwaitsADemotedBrokerOnlyIfThatHelps(t *testing.T) {
 		want   bool
 	}{
 		{"it is needed for min.insync.replicas", func(*Leader) {}, true},
+		{"it is not demoted", func(l *Leader) { row, _ := l.View.Broker(3); row.Demoted = false }, false},
 		{"it has joined", func(l *Leader) { l.ISR = l.Replicas }, false},
 		{"the leader suffices", func(l *Leader) { l.MinISR = 1 }, false},
 		{"it is the only successor", func(l *Leader) { l.MinISR, l.Stopping = 3, true }, true},

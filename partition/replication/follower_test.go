@@ -18,6 +18,10 @@ func TestDecideFetch(t *testing.T) {
 		return func(r *Response) { r.Code, r.LogStart = CodeOffsetOutOfRange, start }
 	}
 	diverges := func(r *Response) { r.Diverging = EpochEnd{1, 6} }
+	divergesAtStart := func(r *Response) { diverges(r); r.LogStart = 6 }
+	compacted := func(start id.Offset) func(*Response) {
+		return func(r *Response) { records(r); r.LogStart = start; r.DeletesFrom = 20 }
+	}
 	own := EpochEnd{1, 9}
 	for name, tt := range map[string]struct {
 		log      FollowerLog
@@ -40,12 +44,62 @@ func TestDecideFetch(t *testing.T) {
 		"only copy diverged":            {FollowerLog{End: 9, EpochEnd: own, OnlyCopy: true}, diverges, SetAside, 6},
 		"diverged after compaction":     {FollowerLog{End: 9, EpochEnd: own, ReplacedBy: 8}, diverges, Discard, 6},
 		"electable keeps its directory": {FollowerLog{End: 9, EpochEnd: own, ReplacedBy: 8, Electable: true}, diverges, Truncate, 6},
+
+		"batch below an empty log":            {FollowerLog{Start: 3, End: 3, FetchOffset: 3}, records, Append, 0},
+		"compacted, no open transaction":      {FollowerLog{End: 9, FetchOffset: 9}, compacted(9), Append, 0},
+		"compacted, the logs overlap":         {FollowerLog{End: 9, FetchOffset: 9, OpenTransactions: true}, compacted(8), Append, 0},
+		"only copy with nothing to truncate":  {FollowerLog{End: 6, EpochEnd: own, OnlyCopy: true}, diverges, Truncate, 6},
+		"diverged at the leader's log start":  {FollowerLog{End: 9, EpochEnd: own, ReplacedBy: 8}, divergesAtStart, Truncate, 6},
+		"diverged above what compaction used": {FollowerLog{End: 9, EpochEnd: own, ReplacedBy: 6}, diverges, Truncate, 6},
 	} {
 		res := NewResponse(state.TopicIDPartition{})
 		res.LogStart = 0
 		tt.response(&res)
 		if got := DecideFetch(tt.log, &res); got.Action != tt.action || got.Offset != tt.offset {
 			t.Errorf("%s: got %+v, want action %d at offset %d", name, got, tt.action, tt.offset)
+		}
+	}
+}
+
+func TestTruncationIsReportedOnlyIfTombstonesForceARebuild(t *testing.T) {
+	for _, c := range []struct {
+		logStart, deletesFrom id.Offset
+		want                  bool
+	}{{6, 10, true}, {6, 9, false}, {5, 10, false}} {
+		res := &Response{Diverging: EpochEnd{1, 6}, LogStart: c.logStart, DeletesFrom: c.deletesFrom}
+		got := DecideFetch(FollowerLog{End: 9, EpochEnd: EpochEnd{1, 9}}, res)
+		if got.Action != Truncate || (got.Reason != "") != c.want {
+			t.Errorf("%+v: got %+v", c, got)
+		}
+	}
+}
+
+func TestFollowerWithAStorageProblemAsksToLeave(t *testing.T) {
+	for health, want := range map[Health]Position{
+		{}:                                   {MaxBytes: 100},
+		{DeleteFailed: true}:                 {MaxBytes: 100},
+		{DiskFull: true}:                     {Leave: true, Fit: true},
+		{WriteFailed: true}:                  {MaxBytes: 100, Leave: true, Fit: true},
+		{Incomplete: true}:                   {MaxBytes: 100, Leave: true},
+		{DiskFull: true, DeleteFailed: true}: {Leave: true},
+	} {
+		var got Position
+		got.Limit(100, health)
+		if got != want {
+			t.Errorf("%+v: got %+v, want %+v", health, got, want)
+		}
+	}
+}
+
+// The follower's high watermark is 5, and its log ends at 9.
+func TestFollowersHighWatermarkStaysWithinItsLogAndNeverFalls(t *testing.T) {
+	for _, c := range []struct {
+		leaders, want id.Offset
+		caughtUp      bool
+	}{{-1, 5, false}, {0, 5, true}, {7, 7, true}, {9, 9, true}, {10, 9, false}} {
+		got, caughtUp := (&Response{HighWatermark: c.leaders}).Committed(5, 9)
+		if got != c.want || caughtUp != c.caughtUp {
+			t.Errorf("%+v: got %d, %t", c, got, caughtUp)
 		}
 	}
 }

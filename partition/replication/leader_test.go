@@ -13,21 +13,28 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// apply changes the metadata with a command that must succeed.
+func apply(t *testing.T, s *state.State, c *pb.Command) *pb.Result {
+	t.Helper()
+	c.Version = state.CommandVersion
+	data, err := proto.Marshal(&pb.Entry{Commands: []*pb.Command{c}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	result := s.Apply(s.View().Index()+1, 1, data).Settled[0].Result
+	if result.Code != 0 {
+		t.Fatal(result)
+	}
+	return result
+}
+
 // leader is broker 1 of three, all live and in sync, with ten records.
 func leader(t *testing.T) *Leader {
 	s := state.New()
 	var epochs [4]id.BrokerEpoch
-	do := func(c *pb.Command) *pb.Result {
-		c.Version = state.CommandVersion
-		data, err := proto.Marshal(&pb.Entry{Commands: []*pb.Command{c}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		return s.Apply(s.View().Index()+1, 1, data).Settled[0].Result
-	}
-	do(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: 1}}})
+	apply(t, s, &pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: 1}}})
 	for b := int32(1); b <= 3; b++ {
-		r := do(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: string('a' + b), Nonce: "n", WantedId: b, MinLevel: 1, MaxLevel: 1,
+		r := apply(t, s, &pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: string('a' + b), Nonce: "n", WantedId: b, MinLevel: 1, MaxLevel: 1,
 			Rack: []string{"", "a", "b", "b"}[b], Endpoints: []*pb.Endpoint{{Listener: "L", Host: "h", Port: b}}}}})
 		epochs[b] = id.BrokerEpoch(r.Epoch)
 	}
@@ -47,9 +54,37 @@ func fail(l *Leader, b id.BrokerID) {
 	l.Fetched(lease.Member{Broker: b, Epoch: f.Epoch}, -1)
 }
 
+// forget makes a follower one that has not fetched in this leader epoch.
+func forget(l *Leader, b id.BrokerID) {
+	delete(l.Followers, b)
+	l.Track()
+}
+
+func fence(l *Leader, b id.BrokerID) {
+	row, _ := l.View.Broker(b)
+	row.Liveness = state.Fenced // no one else has this view
+}
+
+// unregister removes all brokers from the leader's metadata.
+func unregister(l *Leader) { l.View = state.New().View() }
+
+// dropBroker3 removes broker 3 from the ISR.
+func dropBroker3(l *Leader) { l.ISR = []id.BrokerID{1, 2} }
+
+// makeEligible moves broker 3 from the ISR to the eligible leader replicas.
+func makeEligible(l *Leader) {
+	dropBroker3(l)
+	l.Eligible = []id.BrokerID{3}
+}
+
 func leaseHeld() bool { return true }
 
 func TestHighWatermark(t *testing.T) {
+	behind := func(l *Leader) *Follower { // broker 3, outside the ISR
+		dropBroker3(l)
+		l.Followers[3].End = 7
+		return l.Followers[3]
+	}
 	for _, c := range []struct {
 		name   string
 		change func(*Leader)
@@ -64,6 +99,17 @@ func TestHighWatermark(t *testing.T) {
 			l.ISR, l.Asked, l.Followers[3].End, l.Followers[3].caughtUp = []id.BrokerID{1, 2}, l.Replicas, 7, 0
 		}, 7},
 		{"below min ISR, capped at the inherited log end", func(l *Leader) { l.ISR, l.Took, l.Followers = []id.BrokerID{1}, 4, nil }, 4},
+		{"below min ISR, with reads allowed there", func(l *Leader) { l.ISR = l.ISR[:1]; l.ReadBelowMinISR = true }, 10},
+		{"an eligible replica is behind", func(l *Leader) { makeEligible(l); behind(l).caughtUp = 0 }, 7},
+		{"a follower that asks to stay out is ignored", func(l *Leader) { behind(l).Leaving = true }, 10},
+		{"a fenced follower outside the ISR is ignored", func(l *Leader) { behind(l); fence(l, 3) }, 10},
+		{"an unregistered follower outside the ISR is ignored", func(l *Leader) { behind(l); unregister(l) }, 10},
+		{"a new follower is ignored just after the leader's boot", func(l *Leader) {
+			dropBroker3(l)
+			forget(l, 3)
+			l.Lag = time.Second
+			l.Fetched(lease.Member{Broker: 3, Epoch: 100}, 7)
+		}, 10},
 	} {
 		l := leader(t)
 		c.change(l)
@@ -74,7 +120,14 @@ func TestHighWatermark(t *testing.T) {
 }
 
 func TestNextISR(t *testing.T) {
-	withoutBroker3 := func(l *Leader) { l.ISR = []id.BrokerID{1, 2} }
+	unfitAtMinISR := func(l *Leader) {
+		l.MinISR = 3
+		l.Followers[3].Describe(&Position{Offset: 10, Leave: true})
+	}
+	bothLeave := func(l *Leader) {
+		l.Followers[2].Leaving = true
+		l.Followers[3].Leaving = true
+	}
 	neverFetched := func(l *Leader) { l.Followers[3].End, l.Followers[3].fetched = -1, 0 }
 	for _, c := range []struct {
 		name     string
@@ -104,15 +157,50 @@ func TestNextISR(t *testing.T) {
 		{"broker 2 asks to leave, broker 3 has not fetched", func(l *Leader) { neverFetched(l); l.Followers[2].Leaving = true }, true, []id.BrokerID{1, 2, 3}},
 		{"broker 2 is unfit, broker 3 has not fetched", func(l *Leader) { neverFetched(l); l.Followers[2].Leaving, l.Followers[2].Unfit = true, true }, true, []id.BrokerID{1, 3}},
 		{"broker 2 asks to leave with min ISR 1", func(l *Leader) { neverFetched(l); l.Followers[2].Leaving, l.MinISR = true, 1 }, true, []id.BrokerID{1, 3}},
-		{"broker 3 has caught up", withoutBroker3, true, []id.BrokerID{1, 2, 3}},
-		{"broker 3 has caught up, but the leader has no lease", withoutBroker3, false, []id.BrokerID{1, 2}},
-		{"broker 3 is past the high watermark, but below the epoch start", func(l *Leader) { withoutBroker3(l); l.Took, l.Followers[3].End = 10, 9 }, true, []id.BrokerID{1, 2}},
-		{"broker 3 is below the leader's log start offset", func(l *Leader) { withoutBroker3(l); l.Start = 5 }, true, []id.BrokerID{1, 2}},
+		{"broker 3 has caught up", dropBroker3, true, []id.BrokerID{1, 2, 3}},
+		{"broker 3 has caught up, but the leader has no lease", dropBroker3, false, []id.BrokerID{1, 2}},
+		{"broker 3 is past the high watermark, but below the epoch start", func(l *Leader) { dropBroker3(l); l.Took, l.Followers[3].End = 10, 9 }, true, []id.BrokerID{1, 2}},
+		{"broker 3 is below the leader's log start offset", func(l *Leader) { dropBroker3(l); l.Start = 5 }, true, []id.BrokerID{1, 2}},
 		{"broker 3 missed tombstones", func(l *Leader) {
-			withoutBroker3(l)
+			dropBroker3(l)
 			l.DeletesFrom, l.Followers[3].End, l.Followers[3].filled = 10, 9, false
 		}, true, []id.BrokerID{1, 2}},
-		{"broker 3 caught up under an earlier broker epoch", func(l *Leader) { withoutBroker3(l); l.Followers[3].Epoch-- }, true, []id.BrokerID{1, 2}},
+		{"broker 3 caught up under an earlier broker epoch", func(l *Leader) { dropBroker3(l); l.Followers[3].Epoch-- }, true, []id.BrokerID{1, 2}},
+		{"broker 3 is at the high watermark", func(l *Leader) { dropBroker3(l); l.Followers[3].End = 8 }, true, []id.BrokerID{1, 2, 3}},
+		{"broker 3 is below the high watermark", func(l *Leader) { dropBroker3(l); l.Followers[3].End = 7 }, true, []id.BrokerID{1, 2}},
+		{"broker 3 is below the announced log start offset", func(l *Leader) { dropBroker3(l); l.Named = 1 }, true, []id.BrokerID{1, 2}},
+		{"broker 3 is past the high watermark, but lags", func(l *Leader) {
+			dropBroker3(l)
+			l.End = 11
+			l.Followers[3].caughtUp = 0
+		}, true, []id.BrokerID{1, 2}},
+		{"broker 3 is stopping, and lacks acks=1 records", func(l *Leader) {
+			dropBroker3(l)
+			l.AcksOneEnd = 10
+			l.Followers[3].End = 9
+			l.Followers[3].Stopping = true
+		}, true, []id.BrokerID{1, 2}},
+		{"member 3 is fenced", func(l *Leader) { fence(l, 3) }, true, []id.BrokerID{1, 2}},
+		{"both members are unregistered", unregister, true, []id.BrokerID{1}},
+		{"member 3 missed tombstones", func(l *Leader) { l.DeletesFrom = 10; l.Followers[3].End = 9 }, true, []id.BrokerID{1, 2}},
+		{"both ask to leave, and lack as many acks=1 records as they may", func(l *Leader) {
+			bothLeave(l)
+			l.AcksOneEnd = 10 + maxUnwritten
+		}, true, []id.BrokerID{1, 2, 3}},
+		{"both ask to leave, and lack too many acks=1 records", func(l *Leader) {
+			bothLeave(l)
+			l.AcksOneEnd = 10 + maxUnwritten + 1
+		}, true, []id.BrokerID{1}},
+		{"both ask to leave, broker 3 has yet to show the inherited records", func(l *Leader) {
+			neverFetched(l)
+			bothLeave(l)
+			l.Took = 10
+		}, true, []id.BrokerID{1, 2, 3}},
+		{"broker 3 is unfit, but needed for min ISR", unfitAtMinISR, true, []id.BrokerID{1, 2, 3}},
+		{"broker 3 is unfit and needed, but blocks reads by its log start offset", func(l *Leader) {
+			unfitAtMinISR(l)
+			l.Unagreed = 5
+		}, true, []id.BrokerID{1, 2}},
 	} {
 		l := leader(t)
 		c.change(l)
@@ -143,6 +231,23 @@ func TestGoesAlone(t *testing.T) {
 		{"lacks inherited records", func(l *Leader, _ *Follower) { l.Took = 9 }, 0, true},
 		{"is below the new log start offset, still fetching", func(*Leader, *Follower) {}, 5, false},
 		{"is below the new log start offset, not fetching", func(_ *Leader, f *Follower) { f.fetched = 1 }, 5, true},
+		{"is below the new log start offset, and fenced", func(l *Leader, _ *Follower) { fence(l, 2) }, 5, true},
+		{"is below the new log start offset, can write and lags", func(_ *Leader, f *Follower) { f.Leaving = false }, 5, true},
+		{"is below the new log start offset, can write and keeps up", func(l *Leader, f *Follower) {
+			f.Leaving = false
+			f.caughtUp = l.Lag
+		}, 5, false},
+		{"is not needed for min ISR", func(l *Leader, _ *Follower) { l.MinISR = 1 }, 0, true},
+		{"would miss what is read below min ISR", func(l *Leader, _ *Follower) { l.ReadBelowMinISR = true }, 0, true},
+		{"is no longer a replica", func(l *Leader, _ *Follower) { delete(l.Followers, 2) }, 0, true},
+		{"has the inherited records, which are not exposed yet", func(l *Leader, f *Follower) { l.Took = 9; f.End = 9 }, 0, false},
+		{"has not fetched", func(l *Leader, _ *Follower) { forget(l, 2) }, 0, false},
+		{"has not fetched, and misses an acks=1 record", func(l *Leader, _ *Follower) { forget(l, 2); l.AcksOneEnd = 9 }, 0, true},
+		{"has lacked an acks=1 record for too long", func(l *Leader, _ *Follower) { l.AcksOneEnd = 9 }, 0, true},
+		{"has lacked an acks=1 record for as long as it may", func(l *Leader, f *Follower) {
+			l.AcksOneEnd = 9
+			f.caughtUp = l.Lag - unwrittenLagFactor*l.LagMax
+		}, 0, false},
 	} {
 		l := leader(t)
 		f := l.Followers[2]
@@ -212,6 +317,8 @@ func TestNearby(t *testing.T) {
 		{"prefers the longer log", "b", "L", 5, func(l *Leader) { l.Followers[2].End = 9 }, 3},
 		{"skips a replica outside the ISR", "b", "L", 5, func(l *Leader) { l.ISR = []id.BrokerID{1, 3} }, 3},
 		{"skips a leaving replica", "b", "L", 5, func(l *Leader) { l.Followers[2].Leaving = true }, 3},
+		{"skips a fenced replica", "b", "L", 5, func(l *Leader) { fence(l, 2) }, 3},
+		{"the leader is unregistered", "b", "L", 5, unregister, id.NoBroker},
 		{"offset at the log end", "b", "L", 10, func(*Leader) {}, 2},
 		{"offset above both followers' log ends", "b", "L", 10, func(l *Leader) { l.Followers[2].End, l.Followers[3].End = 9, 9 }, id.NoBroker},
 		{"offset below broker 2's log start", "b", "L", 5, func(l *Leader) { l.Followers[2].Start, l.Followers[3].Start = 6, 5 }, 3},
@@ -279,6 +386,83 @@ func TestUnsyncedRecordsMayLackTombstones(t *testing.T) {
 		l.DeletesFrom = max(l.DeletesTo(), 6)
 		if fetch(4); l.Lacks(3) != paused {
 			t.Errorf("paused = %t, but Lacks = %t", paused, l.Lacks(3))
+		}
+	}
+}
+
+func TestWritesAreAcknowledgedOnceEveryElectableLogIsMatched(t *testing.T) {
+	for _, c := range []struct {
+		name   string
+		change func(*Leader)
+		want   bool
+	}{
+		{"all have fetched", func(*Leader) {}, true},
+		{"the ISR is at its minimum", dropBroker3, true},
+		{"the ISR is too small", func(l *Leader) { l.ISR = l.ISR[:1] }, false},
+		{"a member has an empty log", func(l *Leader) { l.Followers[3].End = 0 }, true},
+		{"a member has not fetched", func(l *Leader) { forget(l, 3) }, false},
+		{"another follower has not fetched", func(l *Leader) { dropBroker3(l); forget(l, 3) }, true},
+	} {
+		l := leader(t)
+		c.change(l)
+		if got := l.Acknowledges(); got != c.want {
+			t.Errorf("%s: Acknowledges is %t", c.name, got)
+		}
+	}
+}
+
+// The logs of brokers 1, 2 and 3 start at 7, 5 and 3.
+func TestLogStartWaitsForLiveOrElectableFollowers(t *testing.T) {
+	for _, c := range []struct {
+		name                string
+		change              func(*Leader)
+		wantLow, wantCommon id.Offset
+	}{
+		{"all are live members", func(*Leader) {}, 3, 3},
+		{"broker 3 is not electable", dropBroker3, 3, 5},
+		{"broker 3 is fenced", func(l *Leader) { fence(l, 3) }, 5, 3},
+		{"broker 3 has lost its directory", func(l *Leader) {
+			row, _ := l.View.Broker(3)
+			row.Dirs = []state.LogDir{{Lost: true}}
+		}, 5, 3},
+	} {
+		l := leader(t)
+		l.Start = 7
+		l.Followers[2].Start = 5
+		l.Followers[3].Start = 3
+		c.change(l)
+		low, common := l.LowWatermark(id.TopicID{}, 0), l.CommonStart(l.Start)
+		if low != c.wantLow || common != c.wantCommon {
+			t.Errorf("%s: the low watermark is %d, and the common start %d", c.name, low, common)
+		}
+	}
+}
+
+// Broker 2 has registered again since its last fetch. The lease needs its new epoch, but an ISR proposal must
+// name the one whose log the leader has seen.
+func TestLeaseAndProposalsNameBrokerEpochs(t *testing.T) {
+	l := leader(t)
+	dropBroker3(l)
+	registered := l.Followers[2].Epoch
+	l.Followers[2].Epoch--
+	if got := l.Members(); !slices.Equal(got, []lease.Member{{Broker: 2, Epoch: registered}}) {
+		t.Errorf("the members are %v", got)
+	}
+	if got := l.Epochs(l.ISR); !slices.Equal(got, []id.BrokerEpoch{l.Self.Epoch, registered - 1}) {
+		t.Errorf("the epochs are %v", got)
+	}
+}
+
+func TestLogsAreOrderedByEpochIfBothKnowIt(t *testing.T) {
+	for _, c := range []struct{ earlier, later EpochEnd }{
+		{EpochEnd{2, 5}, EpochEnd{2, 6}},
+		{EpochEnd{1, 9}, EpochEnd{2, 6}},
+		{EpochEnd{0, 9}, EpochEnd{1, 6}},
+		{EpochEnd{2, 5}, EpochEnd{-1, 6}},
+		{EpochEnd{-1, 5}, EpochEnd{2, 6}},
+	} {
+		if !c.earlier.Before(c.later) || c.later.Before(c.earlier) || c.later.Before(c.later) {
+			t.Errorf("%v is not strictly before %v", c.earlier, c.later)
 		}
 	}
 }

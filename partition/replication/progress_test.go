@@ -1,0 +1,94 @@
+package replication
+
+import (
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/lease"
+)
+
+func TestOvertakenFetchIsNotNewer(t *testing.T) {
+	for _, c := range []struct {
+		epoch id.BrokerEpoch
+		sent  time.Duration
+		want  bool
+	}{{5, 10, true}, {5, 11, true}, {5, 9, false}, {4, 11, false}, {6, 9, true}} {
+		f := Follower{Epoch: 5, sent: 10}
+		wantSent := f.sent
+		if c.want {
+			wantSent = c.sent
+		}
+		got := f.Newer(c.epoch, c.sent)
+		if got != c.want || f.sent != wantSent {
+			t.Errorf("%+v: Newer is %t, and recorded the time %d", c, got, f.sent)
+		}
+	}
+}
+
+func TestFetchOfANonReplicaOrAnEarlierBrokerEpochIsIgnored(t *testing.T) {
+	l := leader(t)
+	l.End = 12
+	before := *l.Followers[3]
+	l.Fetched(lease.Member{Broker: 3, Epoch: before.Epoch - 1}, 12)
+	l.Fetched(lease.Member{Broker: 4, Epoch: before.Epoch}, 12)
+	if *l.Followers[3] != before || len(l.Followers) != 2 || l.Lacks(4) {
+		t.Errorf("%d followers, and broker 3 is %+v", len(l.Followers), l.Followers[3])
+	}
+}
+
+// The leader's log grows between any two fetches, so the follower never reaches its end.
+func TestFollowerIsCaughtUpAsOfItsPreviousFetch(t *testing.T) {
+	for offset, want := range map[id.Offset]time.Duration{11: time.Minute, 12: time.Minute + time.Second} {
+		l := leader(t)
+		from := lease.Member{Broker: 3, Epoch: l.Followers[3].Epoch}
+		for _, fetched := range []id.Offset{10, offset} {
+			l.End += 2
+			l.Lag += time.Second
+			l.Fetched(from, fetched)
+		}
+		if got := l.Followers[3].caughtUp; got != want {
+			t.Errorf("at offset %d: caught up at %v, want %v", offset, got, want)
+		}
+	}
+}
+
+func TestWaitOfTheLatestFetchIsNoLag(t *testing.T) {
+	for _, c := range []struct {
+		name   string
+		change func(*Leader, *Follower)
+		want   bool
+	}{
+		{"the latest fetch", func(*Leader, *Follower) {}, true},
+		{"the follower has restarted", func(_ *Leader, f *Follower) { f.Epoch++ }, false},
+		{"another fetch has arrived", func(_ *Leader, f *Follower) { f.sent++ }, false},
+		{"the follower has truncated", func(l *Leader, f *Follower) {
+			l.Fetched(lease.Member{Broker: 3, Epoch: f.Epoch}, 5)
+		}, false},
+		{"its log has failed", func(l *Leader, _ *Follower) { fail(l, 3) }, false},
+		{"it was reassigned", func(l *Leader, _ *Follower) { l.Replicas = l.Replicas[:2]; l.Track() }, false},
+	} {
+		l := leader(t)
+		f := l.Followers[3]
+		from := lease.Member{Broker: 3, Epoch: f.Epoch}
+		c.change(l, f)
+		l.Lag += time.Hour
+		l.Parked(from, 0)
+		if got := f.caughtUp == l.Lag; got != c.want {
+			t.Errorf("%s: caught up: %t", c.name, got)
+		}
+	}
+}
+
+// Only a closed log that is intact still has what it reported before.
+func TestFollowerWithoutALogKeepsItsOffsetsOnlyIfItIsFit(t *testing.T) {
+	for fit, want := range map[bool][2]id.Offset{true: {0, 10}, false: {-1, -1}} {
+		l := leader(t)
+		f := l.Followers[3]
+		f.Describe(&Position{Offset: -1, LogStart: -1, Leave: true, Fit: fit})
+		l.Fetched(lease.Member{Broker: 3, Epoch: f.Epoch}, -1)
+		if got := [2]id.Offset{f.Start, f.End}; got != want {
+			t.Errorf("fit %t: its log is %v, want %v", fit, got, want)
+		}
+	}
+}
