@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -157,4 +158,69 @@ func TestBusyVolumeIsNotTakenForASpinningDisk(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestMeasurementDelaysSyncsOnlyBriefly(t *testing.T) {
+	const usualSyncs = 6 // of three pairs of headers
+	for latency, wantRounds := range map[time.Duration]int{5 * time.Millisecond: quietRounds, maxQuiet / 2: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			d := newDisk(t)
+			must(t, errors.Join(d.Stop(), appendTo(d.create(0), string(make([]byte, fastAppend+1)))))
+			syncs := 0
+			d.setHook(func(op vfs.Op) error {
+				if op.Kind == vfs.OpSync {
+					syncs++
+					time.Sleep(latency)
+				}
+				return nil
+			})
+			must(t, d.Start(1<<20))
+			if rounds := (syncs - usualSyncs) / 2; rounds != wantRounds {
+				t.Errorf("latency %v: measured %d more times, want %d", latency, rounds, wantRounds)
+			}
+		})
+	}
+}
+
+func TestProducersWaitOnlyForAFrameThatWouldTakeTheirAppend(t *testing.T) {
+	for _, c := range []struct {
+		name        string
+		bytes       int
+		failed      bool
+		wantCommits int
+	}{
+		{name: "a small append", bytes: 1, wantCommits: 1},
+		{name: "a large append", bytes: fastAppend + 1},
+		{name: "after a failed checkpoint", bytes: 1, failed: true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			d := newDisk(t)
+			d.commit(d.create(0), "a")
+			for range fastFrame / fastAppend {
+				d.Pace(fastAppend)
+			}
+			if c.failed {
+				d.fail(fileNames[0], syscall.EIO, vfs.OpWriteAt)
+				_ = d.Checkpoint()
+			}
+			commits := d.operationsOf(vfs.OpSync, func() { d.Pace(c.bytes) })
+			if commits != c.wantCommits {
+				t.Errorf("%s: waited for %d commits, want %d", c.name, commits, c.wantCommits)
+			}
+		})
+	}
+}
+
+func TestRationIsRenewedWithoutAStep(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newDisk(t)
+		d.device.latency = slowLatency
+		d.noteStep(rationedLag, 0.001)
+		d.Pace(1000)
+		began := time.Now()
+		d.Pace(1000)
+		if waited := time.Since(began); waited != rationLasts {
+			t.Errorf("the producer waited for %v, want %v", waited, rationLasts)
+		}
+	})
 }

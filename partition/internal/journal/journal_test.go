@@ -120,6 +120,54 @@ func (d *disk) fail(part string, err error, kinds ...vfs.OpKind) {
 	}
 }
 
+// once runs event just before the next operation of a kind on a path that contains part. The event may use
+// the disk.
+func (d *disk) once(kind vfs.OpKind, part string, event func()) {
+	d.setHook(func(op vfs.Op) error {
+		if op.Kind == kind && strings.Contains(op.Name, part) {
+			d.hook = nil
+			d.hookMu.Unlock()
+			defer d.hookMu.Lock()
+			event()
+		}
+		return nil
+	})
+}
+
+// failSegment makes a flush of f fail, which loses its dirty pages.
+func (d *disk) failSegment(f vfs.File) {
+	d.fail(f.Name(), syscall.EIO, vfs.OpSync)
+	err := f.(*segment).flush()
+	d.setHook(nil)
+	if !errors.Is(err, syscall.EIO) {
+		d.t.Fatalf("the flush returned %v", err)
+	}
+}
+
+// cutPowerAtEachOperation passes check several disks that a power cut before each operation could leave.
+func (d *disk) cutPowerAtEachOperation(check func(after *disk)) {
+	cuts := rand.New(rand.NewPCG(1, 2))
+	d.setHook(func(vfs.Op) error {
+		for range 8 {
+			check(attach(d.t, d.mem.CrashClone(cuts, vfs.Crash{Keep: 0.5, Torn: true})))
+		}
+		return nil
+	})
+}
+
+// operationsOf returns how many disk operations of a kind an action causes.
+func (d *disk) operationsOf(kind vfs.OpKind, action func()) (n int) {
+	d.setHook(func(op vfs.Op) error {
+		if op.Kind == kind {
+			n++
+		}
+		return nil
+	})
+	action()
+	d.setHook(nil)
+	return n
+}
+
 // overwrite changes a file behind the journal's back.
 func (d *disk) overwrite(path string, at int64, data string) {
 	f, err := d.mem.OpenRW(path)

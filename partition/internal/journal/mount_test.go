@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
@@ -146,4 +147,111 @@ func TestRevocationIsDurableAfterFailedSync(t *testing.T) {
 	d.fail(pathOf(1), syscall.EIO, vfs.OpSync)
 	d.replay().create(0)
 	wantContent(t, d.cutPower().replay(), 0, "")
+}
+
+// replaceDir puts another log directory in the place of the present one. Its journal awaits a replay, and
+// has the only copy of partition 0.
+func (d *disk) replaceDir() {
+	must(d.t, errors.Join(d.mem.Rename(root, "/unmounted"), vfs.EnsureDir(d.mem, filepath.Dir(pathOf(0)))))
+	other := withOnlyCopy(d.t)
+	for _, path := range []string{journalPath(0), journalPath(1), pathOf(0)} {
+		data, err := vfs.ReadFile(other.mem, path)
+		must(d.t, errors.Join(err, vfs.WriteFileAtomic(d.mem, path, data)))
+	}
+}
+
+func TestRemountedNeedsADirectoryThatWasNotReplayed(t *testing.T) {
+	for _, c := range []struct {
+		name   string
+		change func(*disk)
+		want   bool
+	}{
+		{"unchanged", func(*disk) {}, false},
+		{"replaced", (*disk).replaceDir, true},
+		{"detached", (*disk).Detach, true},
+		{"missing", func(d *disk) { must(t, d.mem.Rename(root, "/unmounted")) }, false},
+	} {
+		d := newDisk(t)
+		c.change(d)
+		if got := d.Remounted(); got != c.want {
+			t.Errorf("%s: Remounted is %t", c.name, got)
+		}
+	}
+}
+
+func TestDirectoryThatTookTheJournalsPlaceIsLeftAlone(t *testing.T) {
+	for name, succeeds := range map[string]func(*disk) bool{
+		"syncfs": (*disk).SyncVolume,
+		"stop":   func(d *disk) bool { return d.Stop() == nil },
+		"start":  func(d *disk) bool { return d.Start(1<<20) == nil },
+	} {
+		for _, state := range []string{"stopped", "empty", "in use"} {
+			d := newDisk(t)
+			switch {
+			case state == "in use":
+				d.commit(d.create(0), "of the directory that is gone")
+			case state == "stopped" && name != "stop":
+				must(t, d.Stop())
+			}
+			d.replaceDir()
+			succeeded := succeeds(d)
+			if succeeded {
+				t.Errorf("%s, %s: it succeeded", name, state)
+			}
+			wantContent(t, d.cutPower().replay(), 0, "only copy")
+		}
+	}
+}
+
+func TestAppendThatOverlapsARemountIsNotJournaled(t *testing.T) {
+	d := newDisk(t)
+	f := d.create(0)
+	d.commit(f, "a")
+	d.once(vfs.OpWriteAt, pathOf(0), func() {
+		d.Detach()
+		must(t, d.replay().Start(1<<20))
+	})
+	must(t, appendTo(f, "b"))
+	d.commit(d.create(1), "of the new mount")
+	wantContent(t, d.cutPower().replay(), 0, "a")
+}
+
+// A revocation takes two frames.
+func TestDetachEndsACommitAfterItsPresentFrame(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newDisk(t)
+		f := d.create(0)
+		d.commit(f, "a")
+		active, before := d.active, d.active.end
+		d.once(vfs.OpWriteAt, fileNames[0], func() {
+			go d.Detach()
+			synctest.Wait()
+		})
+		err := f.Truncate(0)
+		synctest.Wait()
+		if frames := (active.end - before) / blockSize; !errors.Is(err, errDetached) || frames != 1 {
+			t.Errorf("Truncate returned %v after %d frames", err, frames)
+		}
+	})
+}
+
+func TestCheckFilesLooksOnlyAtAJournalThatRecordsDependOn(t *testing.T) {
+	d := newDisk(t)
+	wantChecks := func(when string, want int) {
+		t.Helper()
+		got := d.operationsOf(vfs.OpStat, d.CheckFiles)
+		if got != want {
+			t.Errorf("%s: %d checks, want %d", when, got, want)
+		}
+	}
+	wantChecks("without runs", 0)
+	f := d.create(0)
+	d.commit(f, "a")
+	wantChecks("with a run", 1)
+	d.maintaining.Lock()
+	wantChecks("during a checkpoint", 0)
+	d.maintaining.Unlock()
+	d.fail("journal", syscall.EIO, vfs.OpSync)
+	d.commit(f, "b")
+	wantChecks("after a failure, which Maintain handles", 0)
 }

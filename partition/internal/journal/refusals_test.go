@@ -60,28 +60,38 @@ func TestSavedEntriesAreKeptAfterAFailedReapply(t *testing.T) {
 	}
 }
 
-// The run of a failed segment is revoked while its entries are being read, and the path then names a new segment.
+// The run of a failed segment ends while its entries are being read, and the path then names a new segment.
 func TestRestoreWritesNothingOfARevokedRun(t *testing.T) {
-	for revoked, want := range map[bool]string{false: "old", true: "new"} {
-		d := newDisk(t)
-		f := d.create(0)
-		d.commit(f, "old")
-		d.fail(pathOf(0), syscall.EIO, vfs.OpSync)
-		if f.Close() == nil {
-			t.Fatal("the segment did not fail")
-		}
-		d.hook = nil
-		r := d.runs[filepath.Dir(pathOf(0))][0]
-		restoring := d.targetOf(r)
-		restoring.pending = []storedEntry{{size: 3, data: []byte("old")}}
-		if revoked {
+	for _, c := range []struct {
+		name  string
+		event func(*disk, *run)
+		want  string
+	}{
+		{"in force", func(*disk, *run) {}, "old"},
+		{"revoked", func(d *disk, r *run) {
 			d.mu.Lock()
+			defer d.mu.Unlock()
 			d.revokeLocked(r)
-			d.mu.Unlock()
-		}
-		d.overwrite(pathOf(0), 0, "new")
-		d.writeStep([]*target{restoring})
-		must(t, restoring.failure.err)
-		wantContent(t, d.FS, 0, want)
+		}, "new"},
+		{"dropped by a remount", func(d *disk, _ *run) { d.Detach(); d.replay() }, "new"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			d := newDisk(t)
+			f := d.create(0)
+			d.commit(f, "old")
+			d.fail(pathOf(0), syscall.EIO, vfs.OpSync)
+			if f.Close() == nil {
+				t.Fatal("the segment did not fail")
+			}
+			d.hook = nil
+			r := d.runOf(0)
+			restoring := d.targetOf(r)
+			restoring.pending = []storedEntry{{size: 3, data: []byte("old")}}
+			c.event(d, r)
+			d.overwrite(pathOf(0), 0, "new")
+			d.writeStep([]*target{restoring})
+			must(t, restoring.failure.err)
+			wantContent(t, d.FS, 0, c.want)
+		})
 	}
 }

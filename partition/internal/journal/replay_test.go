@@ -3,6 +3,7 @@ package journal
 import (
 	"errors"
 	"fmt"
+	"io"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -228,4 +229,22 @@ func TestOverlayIgnoresAJournalThatARunningBrokerReuses(t *testing.T) {
 	wantContent(t, fsys, 1, contents[1])
 	must(t, d.Stop())
 	wantContent(t, fsys, 2, contents[2])
+}
+
+func TestOverlayIgnoresAJournalThatARunningBrokerRemoves(t *testing.T) {
+	d, contents := withBacklog(t, 2, 1, 100)
+	fsys := Overlay(d.mem)
+	wantContent(t, fsys, 0, contents[0])
+	must(t, d.Stop())
+	wantContent(t, fsys, 1, contents[1])
+}
+
+func TestOverlayEndsWithTheLastEntry(t *testing.T) {
+	f, err := Overlay(withOnlyCopy(t).mem).Open(pathOf(0))
+	must(t, err)
+	got := make([]byte, 100)
+	n, err := f.ReadAt(got, 5)
+	if err != io.EOF || string(got[:n]) != "copy" {
+		t.Errorf("read %q, %v", got[:n], err)
+	}
 }

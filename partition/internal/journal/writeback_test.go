@@ -121,3 +121,32 @@ func TestEventsDuringAGradualCheckpoint(t *testing.T) {
 		})
 	}
 }
+
+// The segment was queued with a whole step, and each event happens before its turn.
+func TestBusySegmentIsFlushedOnlyIfItStillNeedsIt(t *testing.T) {
+	for _, c := range []struct {
+		name      string
+		event     func(*disk, vfs.File)
+		wantSyncs int
+	}{
+		{"nothing", func(*disk, vfs.File) {}, 1},
+		{"abandoned", func(_ *disk, f vfs.File) { Abandon(f) }, 0},
+		{"flushed", func(d *disk, f vfs.File) { must(d.t, errors.Join(d.Checkpoint(), appendTo(f, "a"))) }, 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			d := newDisk(t)
+			f := d.create(0)
+			for range fastStep / fastAppend {
+				d.commit(f, strings.Repeat("x", fastAppend))
+			}
+			c.event(d, f)
+			syncs := d.operationsOf(vfs.OpSync, func() {
+				go d.flushBusy(t.Context())
+				synctest.Wait()
+			})
+			if syncs != c.wantSyncs {
+				t.Errorf("%s: %d syncs, want %d", c.name, syncs, c.wantSyncs)
+			}
+		})
+	}
+}

@@ -189,3 +189,29 @@ func TestFullDiskCachesNothing(t *testing.T) {
 		t.Errorf("the append returned %v", err)
 	}
 }
+
+func TestTruncationBeyondTheCachedBytesExtendsTheSegment(t *testing.T) {
+	d, f := cachedFile(t)
+	must(t, errors.Join(f.Truncate(7), f.Sync()))
+	wantContent(t, d.cutPower().replay(), 0, "oldnew\x00")
+}
+
+func TestCacheOfAnEarlierMountIsIgnored(t *testing.T) {
+	d, f := cachedFile(t)
+	defer f.Close()
+	d.useCache()
+	must(t, appendTo(f, "uncommitted"))
+	d.Detach()
+	wantContent(t, d.replay(), 0, "oldnew")
+}
+
+func TestCutTailFreesThePagesBehindItsEnd(t *testing.T) {
+	var cached tail
+	before := MemoryUsage().Used
+	cached.add(make([]byte, 3*pageBytes), 0)
+	defer cached.cut(0)
+	cached.cut(pageBytes + 1)
+	if used := MemoryUsage().Used - before; used != 2*pageBytes {
+		t.Errorf("the tail holds %d bytes, want two pages", used)
+	}
+}

@@ -1,0 +1,183 @@
+package journal
+
+import (
+	"encoding/binary"
+	"errors"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+)
+
+func journalPath(i int) string { return filepath.Join(root, fileNames[i]) }
+
+// The frames have valid checksums. Run 1 is that of partition 0, and ends at position 4.
+func TestMalformedEntriesAreReportedAndNotApplied(t *testing.T) {
+	const segment = "t-0/0.log"
+	whole := appendEntry(nil, 1, segment, 4, true, []byte("more"))
+	for name, entries := range map[string][]byte{
+		"a number is cut off":            {0x80},
+		"the data is cut off":            whole[:len(whole)-1],
+		"the data is missing":            whole[:len(whole)-len("more")],
+		"the path is longer than all":    {kindAppend, 1, 100, 4, 1, 'x'},
+		"the position is negative":       appendEntry(nil, 1, segment, -1, true, []byte("more")),
+		"the path leaves the directory":  appendEntry(nil, 2, "../data/"+segment, 4, true, []byte("more")),
+		"an entry follows a corrupt one": append(appendEntry(nil, 1, segment, -1, true, nil), whole...),
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := newDisk(t)
+			d.commit(d.create(0), "good")
+			d.mu.Lock()
+			d.open.bytes = append(d.open.bytes, entries...)
+			err := d.commitLocked(d.open.number)
+			d.mu.Unlock()
+			must(t, err)
+			d = d.cutPower().replay()
+			wantContent(t, d, 0, "good")
+			if !d.FoundCorruption() || d.count(setAsideSuffix) == 0 {
+				t.Errorf("reported: %t, with %d files set aside", d.FoundCorruption(), d.count(setAsideSuffix))
+			}
+		})
+	}
+}
+
+func TestFrameWithAnImpossibleLengthIsSkipped(t *testing.T) {
+	for _, length := range []uint32{0, headerSize - 1, 1 << 31} {
+		d := newDisk(t)
+		d.commit(d.create(0), "lost")
+		d.commit(d.create(1), "kept")
+		d = d.cutPower()
+		d.overwrite(journalPath(0), firstFrame+4, string(binary.BigEndian.AppendUint32(nil, length)))
+		wantContent(t, d.replay(), 1, "kept")
+		if !d.FoundCorruption() {
+			t.Errorf("a length of %d was not reported", length)
+		}
+	}
+}
+
+// A frame without entries has the size and the checksum of a file header.
+func TestMisplacedFrameIsNotTakenForAHeader(t *testing.T) {
+	d := withOnlyCopy(t)
+	empty := make([]byte, headerSize)
+	header{word: headerSize, number: 99, salt: 7}.put(empty)
+	d.overwrite(journalPath(0), 0, string(empty))
+	wantContent(t, d.replay(), 0, "only copy")
+}
+
+func TestFileWithoutAHeaderIsCorruptOnlyIfItHadFrames(t *testing.T) {
+	for _, c := range []struct {
+		files []int // only file 0 has frames
+		want  bool
+	}{{[]int{0}, true}, {[]int{1}, false}, {[]int{0, 1}, true}} {
+		d := withOnlyCopy(t)
+		for _, i := range c.files {
+			d.overwrite(journalPath(i), 0, string(make([]byte, firstFrame)))
+		}
+		if got := d.replay().FoundCorruption(); got != c.want {
+			t.Errorf("files %v have no header: corrupt is %t", c.files, got)
+		}
+	}
+}
+
+func TestNewerRunReplacesOneWhoseRevocationsAreCorrupt(t *testing.T) {
+	d := newDisk(t)
+	f := d.create(0)
+	d.commit(f, "truncated") // block 2; its revocations are 3 and 4
+	must(t, errors.Join(f.Truncate(0), f.Sync()))
+	d.commit(f, "new")
+	d = d.cutPower()
+	d.overwrite(journalPath(0), 3*blockSize, string(make([]byte, 2*blockSize)))
+	wantContent(t, d.replay(), 0, "new")
+}
+
+// The file has lookalikes, an intact frame of an earlier generation, and then a current one. The search reaches
+// the last only after it has given up verifying the headers of other generations.
+func TestRecordsThatLookLikeHeadersCostBoundedWork(t *testing.T) {
+	const claimed, salt = 4 << 20, 1
+	for lookalikes, wantVisited := range map[int]bool{1: false, 4 * maxStaleFrame / claimed: true} {
+		data := make([]byte, staleDistance+claimed+1<<20)
+		at := firstFrame + staleDistance
+		for range lookalikes {
+			header{word: claimed, number: 1, salt: salt + 1}.put(data[at:][:headerSize])
+			at += blockSize
+		}
+		header{word: headerSize, number: 1, salt: salt + 1}.put(data[at:][:headerSize])
+		header{word: headerSize, number: 2, salt: salt}.put(data[at+blockSize:][:headerSize])
+		mem := vfs.NewMem(nil)
+		must(t, vfs.WriteTail(mem, "/file", 0, data))
+		f, err := openFile("/file", mem.Open)
+		must(t, err)
+		f.salt = salt
+		visited := false
+		must(t, f.eachFrame(firstFrame, int64(len(data)), func(int64, []byte) { visited = true }))
+		if visited != wantVisited {
+			t.Errorf("%d lookalikes: the search went on: %t", lookalikes, visited)
+		}
+	}
+}
+
+// A failed sync leaves a page in the cache that is not on the disk. The next process reads it, and the kernel
+// may drop it before it is rewritten. Either way, what was loaded must be what the disk has.
+func TestLoadedJournalIsTheOneOnDisk(t *testing.T) {
+	for name, failingWrite := range map[string]func(*disk, vfs.File) bool{
+		"frame":  func(d *disk, f vfs.File) bool { return appendTo(f, "b") == nil && !d.Commit() },
+		"header": func(d *disk, _ vfs.File) bool { return d.Checkpoint() != nil },
+	} {
+		for _, dropped := range []bool{false, true} {
+			d := newDisk(t)
+			f := d.create(0)
+			d.commit(f, "a")
+			d.fail(fileNames[0], syscall.EIO, vfs.OpSync)
+			if !failingWrite(d, f) {
+				t.Fatalf("%s: the write did not fail", name)
+			}
+			d = attach(t, d.mem)
+			cached, err := d.mem.Open(journalPath(0))
+			must(t, err)
+			d.setHook(func(op vfs.Op) error {
+				rewriteBegins := op.Kind == vfs.OpReadAt && op.Name == journalPath(0) && op.Len == firstFrame
+				if dropped && rewriteBegins {
+					vfs.Evict(cached)
+				}
+				return nil
+			})
+			loaded, err := d.loadDurably()
+			must(t, err)
+			stored, err := load(root, fileNames[:], d.cutPower().mem.Open)
+			must(t, err)
+			if loaded.lastFrame != stored.lastFrame {
+				t.Errorf("%s, dropped %t: loaded %d frames, but the disk has %d",
+					name, dropped, loaded.lastFrame, stored.lastFrame)
+			}
+		}
+	}
+}
+
+func TestJournalThatBecomesCorruptAfterItWasLoadedIsSetAside(t *testing.T) {
+	d := withOnlyCopy(t)
+	d.fail(pathOf(0), syscall.ENOSPC, vfs.OpWriteAt)
+	d.replay().setHook(nil)
+	d.overwrite(journalPath(0), firstFrame+9, "\xff")
+	must(t, d.Stop())
+	if d.count(setAsideSuffix) == 0 {
+		t.Error("the journal was deleted")
+	}
+}
+
+// A frame is missing at the end of the older file, where it leaves no hole.
+func TestGapBetweenTheFilesIsCorruption(t *testing.T) {
+	d := newDisk(t)
+	f := d.create(0)
+	d.commit(f, "a")
+	d.commit(d.create(1), "lost")
+	_, err := d.switchFiles()
+	must(t, err)
+	d.commit(f, "b")
+	d = d.cutPower()
+	d.overwrite(journalPath(0), firstFrame+blockSize, string(make([]byte, blockSize)))
+	wantContent(t, d.replay(), 0, "ab")
+	if !d.FoundCorruption() {
+		t.Error("the gap was not reported")
+	}
+}

@@ -1,0 +1,124 @@
+package journal
+
+import (
+	"errors"
+	"log/slog"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+)
+
+// withSavedEntries returns a disk that was replayed while the directory of partition 0 was at /away, and the
+// path of the file with its entries.
+func withSavedEntries(t *testing.T) (d *disk, saved string) {
+	dir := filepath.Dir(pathOf(0))
+	d = withOnlyCopy(t)
+	d.move(dir, "/away")
+	return d, d.replay().unapplied.of(dir)[0].path
+}
+
+func TestPowerCutWhileEntriesAreSavedLosesNothing(t *testing.T) {
+	dir := filepath.Dir(pathOf(0))
+	d := withOnlyCopy(t)
+	d.move(dir, "/away")
+	d.cutPowerAtEachOperation(func(after *disk) {
+		after.move("/away", dir)
+		must(t, after.replay().Reapply(dir))
+		wantContent(t, after, 0, "only copy")
+	})
+	d.replay()
+}
+
+func TestUnpublishedFileIsIgnored(t *testing.T) {
+	d, saved := withSavedEntries(t)
+	d.move(saved, filepath.Join(root, unappliedPrefix+"1.tmp"))
+	if d.cutPower().replay().HasUnapplied(filepath.Dir(pathOf(0))) {
+		t.Error("a temporary file counts as saved entries")
+	}
+}
+
+// They would be applied to the next replica of that name.
+func TestEntriesOfAReplicaThatIsDeletedMeanwhileAreNotSaved(t *testing.T) {
+	dir := filepath.Dir(pathOf(0))
+	d := withOnlyCopy(t)
+	must(t, d.mem.Remove(pathOf(0)))
+	d.once(vfs.OpSync, unappliedPrefix, func() {
+		err := RenameDeleted(d.Journal, dir, root+"/gone")
+		if err != nil {
+			t.Error(err)
+		}
+	})
+	if d.replay().HasUnapplied(dir) || d.count(unappliedPrefix) > 0 {
+		t.Error("the entries were saved")
+	}
+}
+
+func TestSavedFileIsRemovedOnlyIfAllItsEntriesWereApplied(t *testing.T) {
+	dir := filepath.Dir(pathOf(0))
+	for _, c := range []struct {
+		name     string
+		prepare  func(d *disk, saved string)
+		wantKept int
+	}{
+		{"the directory is back", func(d *disk, _ string) { d.move("/away", dir) }, 0},
+		{"the directory is still missing", func(*disk, string) {}, 1},
+		{"the file becomes corrupt between its two passes", func(d *disk, saved string) {
+			d.move("/away", dir)
+			passes := 0
+			d.setHook(func(op vfs.Op) error {
+				if op.Kind == vfs.OpReadAt && op.Name == saved && op.Off == firstFrame {
+					passes++
+				}
+				if passes == 2 {
+					d.overwrite(saved, firstFrame+9, "\xff")
+					d.hook = nil
+				}
+				return nil
+			})
+		}, 1},
+	} {
+		d, saved := withSavedEntries(t)
+		c.prepare(d, saved)
+		must(t, d.Reapply(dir))
+		d.RetireUnapplied(dir)
+		after := d.cutPower()
+		if after.count(retiredPrefix) != c.wantKept || after.count(unappliedPrefix) != 0 {
+			t.Errorf("%s: %d files are retired, and %d in force",
+				c.name, after.count(retiredPrefix), after.count(unappliedPrefix))
+		}
+	}
+}
+
+func TestTruncationKeepsEntriesThatDidNotFit(t *testing.T) {
+	d, _ := withSavedEntries(t)
+	must(t, d.create(0).Truncate(0))
+	if !d.HasUnapplied(filepath.Dir(pathOf(0))) {
+		t.Error("the entries were retired before the partition had continued")
+	}
+}
+
+func TestFailureToRetireAFileIsReportedUnlessItIsGone(t *testing.T) {
+	for fault, wantReported := range map[error]bool{vfs.ErrNotExist: false, syscall.EIO: true} {
+		d, saved := withSavedEntries(t)
+		logged := d.captureLog()
+		d.fail(saved, fault, vfs.OpRename)
+		d.RetireUnapplied(filepath.Dir(pathOf(0)))
+		if reported := strings.Contains(logged.String(), "level=ERROR"); reported != wantReported {
+			t.Errorf("%v: logged %q", fault, logged)
+		}
+	}
+}
+
+func TestSavedEntriesFollowTheirPartitionToAnotherLogDirectory(t *testing.T) {
+	d, _ := withSavedEntries(t)
+	other := New(d.Journal, "/other", slog.New(slog.DiscardHandler), func() bool { return false })
+	must(t, errors.Join(vfs.EnsureDir(other, "/other"), other.Replay(), d.mem.Rename("/away", "/other/t-0")))
+	must(t, other.Reapply("/other/t-0"))
+	got, err := vfs.ReadFile(d.mem, "/other/t-0/0.log")
+	if err != nil || string(got) != "only copy" {
+		t.Errorf("the segment has %q, %v", got, err)
+	}
+}
