@@ -97,11 +97,12 @@ func RenameDeleted(fsys vfs.FS, from, to string) error {
 		return err
 	}
 	j.mu.Lock()
+	mount := j.mount
 	runs := j.runsAtLocked(from)
 	j.mu.Unlock()
 	// If the revocations cannot be written, they stay queued. Whatever reuses the path commits them
 	// first, and until then a replay finds no segment there.
-	_ = j.revoke(runs)
+	_ = j.revoke(runs, mount)
 	return j.FS.Rename(from, to)
 }
 

@@ -255,3 +255,32 @@ func TestCheckFilesLooksOnlyAtAJournalThatRecordsDependOn(t *testing.T) {
 	d.commit(f, "b")
 	wantChecks("after a failure, which Maintain handles", 0)
 }
+
+// The directory has a closed segment, whose revocation is queued, and an open one. Another log directory is
+// mounted and replayed while the open one is being flushed. Its frames have other numbers.
+func TestReleaseThatOverlapsARemountCommitsNothing(t *testing.T) {
+	dir := filepath.Dir(pathOf(0))
+	d := newDisk(t)
+	closed := d.create(0)
+	for range 10 {
+		d.commit(closed, "a")
+	}
+	open, err := d.Create(dir + "/1.log")
+	must(t, err)
+	d.commit(open, "b")
+	d.commit(open, "c")
+	must(t, closed.Close())
+	d.once(vfs.OpSync, open.Name(), func() {
+		d.Detach()
+		d.replaceDir()
+		err := d.Replay()
+		if err != nil {
+			t.Error(err)
+		}
+	})
+	err = d.Rename(dir, root+"/moved")
+	if !errors.Is(err, errDetached) {
+		t.Errorf("Rename returned %v", err)
+	}
+	wantContent(t, d, 0, "only copy")
+}

@@ -83,7 +83,7 @@ func (j *Journal) release(path string) error {
 		r.closing = true
 	}
 	j.mu.Unlock()
-	if err := j.releaseRuns(path, runs); err != nil {
+	if err := j.releaseRuns(path, runs, mount); err != nil {
 		return err
 	}
 	j.mu.Lock()
@@ -95,14 +95,14 @@ func (j *Journal) contains(path string) bool {
 	return j.dir == "." || strings.HasPrefix(path, j.dir+string(filepath.Separator))
 }
 
-func (j *Journal) releaseRuns(path string, runs []*run) error {
+func (j *Journal) releaseRuns(path string, runs []*run, mount uint64) error {
 	if len(runs) == 0 {
 		return nil
 	}
 	if err := j.persist(runs); err != nil {
 		return fmt.Errorf("write journaled records to %s: %w", path, err)
 	}
-	if err := j.revoke(runs); err != nil {
+	if err := j.revoke(runs, mount); err != nil {
 		// Removing the journal revokes everything, and needs no free space.
 		if stopErr := j.Stop(); stopErr != nil {
 			return errors.Join(err, stopErr)
@@ -111,9 +111,13 @@ func (j *Journal) releaseRuns(path string, runs []*run) error {
 	return nil
 }
 
-func (j *Journal) revoke(runs []*run) error {
+// revoke durably revokes runs that were looked up while Journal.mount had the given value.
+func (j *Journal) revoke(runs []*run, mount uint64) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	if mount != j.mount {
+		return nil // Detach has dropped the runs, and their frame numbers mean nothing in the present journal
+	}
 	for _, r := range runs {
 		j.revokeLocked(r)
 	}
