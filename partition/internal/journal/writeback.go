@@ -54,7 +54,7 @@ func (j *Journal) flushBusy(ctx context.Context) {
 func (j *Journal) isBusy(r *run) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return r.segment != nil && r.revoked == 0 && r.segment.unflushed >= j.device.stepBytes()
+	return r.revoked == 0 && r.segment.unflushed >= j.device.stepBytes()
 }
 
 // flushGradually flushes the segments of a full file in steps, over at least a period. It returns the
@@ -88,7 +88,7 @@ func (j *Journal) flushGradually(ctx context.Context, full *fullFile, period tim
 
 // isFlushedLocked reports whether a run's segment has had a successful flush that began after the switch.
 func (f *fullFile) isFlushedLocked(r *run) bool {
-	return r.segment != nil && r.segment.failureLocked() == nil && r.segment.flushed >= f.switched
+	return r.segment.failureLocked() == nil && r.segment.flushed >= f.switched
 }
 
 // plan returns the runs to flush in steps, those with the most unflushed bytes first.
