@@ -51,11 +51,11 @@ func (j *Journal) Maintain(ctx context.Context, sizes func() Sizes) {
 			}
 			filledIn := min(time.Since(switched), checkpointEvery)
 			switched = time.Now()
-			j.resize(sizes())
+			j.tuner.resize(sizes())
 			err = j.checkpoint(ctx, filledIn*2/3) // if the disk allows, it ends before the next is due
 		} else if allowed := sizes(); allowed.Due > 0 {
 			err = j.Start(allowed.Due)
-			j.resize(allowed)
+			j.tuner.resize(allowed)
 		} else {
 			clock.Sleep(ctx, retryAfter)
 		}
@@ -67,22 +67,6 @@ func (j *Journal) Maintain(ctx context.Context, sizes func() Sizes) {
 			clock.Sleep(ctx, retryAfter)
 		}
 	}
-}
-
-func (j *Journal) resize(sizes Sizes) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if sizes.Due > 0 {
-		j.sizes = sizes
-		j.sizes.Limit = min(sizes.Limit, j.device.maxFile())
-	}
-}
-
-// observe records the duration of a synced write to a journal file.
-func (j *Journal) observe(took time.Duration) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.device.observe(took)
 }
 
 // Start creates the journal files, each of which will grow to about fileBytes. It must follow Replay.
@@ -99,14 +83,16 @@ func (j *Journal) Start(fileBytes int64) error {
 	var files [2]*file
 	for i := 0; i < len(files) && err == nil; i++ {
 		if files[i], err = openFile(filepath.Join(j.dir, fileNames[i]), j.FS.Create); err == nil {
-			err = files[i].recycle(uint64(i+1), j.observe)
+			err = files[i].recycle(uint64(i+1), j.tuner.noteHeaderWrite)
 		}
 	}
-	if err == nil { // unlike the first, these writes allocate no blocks, and so show the latency of the device
-		err = files[1].recycle(files[1].generation, j.observe)
+	// Unlike the first writes, these allocate no blocks, and so show the latency of the device.
+	rewriteSpare := func() error { return files[1].recycle(files[1].generation, j.tuner.noteHeaderWrite) }
+	if err == nil {
+		err = rewriteSpare()
 	}
 	if err == nil {
-		err = j.measureQuietly(files[1])
+		err = j.tuner.measureQuietly(rewriteSpare)
 	}
 	if err == nil {
 		err = j.FS.SyncDir(j.dir)
@@ -114,7 +100,8 @@ func (j *Journal) Start(fileBytes int64) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.active, j.spare = files[0], files[1]
-	j.sizes, j.accepting = Sizes{Due: fileBytes, Limit: fileBytes}, err == nil
+	j.accepting = err == nil
+	j.tuner.startLocked(fileBytes)
 	return err
 }
 
@@ -179,7 +166,7 @@ func (j *Journal) reclaim(full *fullFile, unflushed []*run) error {
 	j.restoring.Lock()
 	defer j.restoring.Unlock()
 	if err == nil {
-		err = full.recycle(j.active.generation+1, j.observe)
+		err = full.recycle(j.active.generation+1, j.tuner.noteHeaderWrite)
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -208,10 +195,8 @@ func (j *Journal) Stop() error {
 func (j *Journal) Enlarged() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.accepting && j.enlargedLocked()
+	return j.accepting && j.tuner.enlargedLocked()
 }
-
-func (j *Journal) enlargedLocked() bool { return j.longest > j.sizes.Due*3/2 }
 
 // stopIfFull empties the journal if a log's file has run out of space. A replay could need space,
 // and retention cannot free any in a log that does not open.
@@ -257,8 +242,8 @@ func (j *Journal) stop() error {
 func (j *Journal) resetLocked() []*file {
 	j.awaitIdleLocked()
 	files := []*file{j.active, j.spare}
-	j.lastEntry, j.produced = 0, 0
-	j.device, j.longest = device{}, 0
+	j.tuner.resetLocked()
+	j.lastEntry = 0
 	j.committed = j.open.number + 1 // no frame that anybody waits for is needed now
 	j.open, j.sealed, j.revoked = frame{}, frame{}, nil
 	j.open.reset(j.committed + 1)

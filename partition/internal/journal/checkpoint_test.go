@@ -111,7 +111,7 @@ func TestEnlargedJournalDefersWritebackWhileItIsGradual(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) { // the device is fast, because no time passes
 			d := newDisk(t)
-			d.resize(Sizes{Due: due, Limit: c.limit})
+			d.tuner.resize(Sizes{Due: due, Limit: c.limit})
 			f := d.create(0)
 			for range c.frames {
 				d.commit(f, "a")

@@ -83,14 +83,9 @@ func (d device) maxFile() int64 {
 	return 256 << 20
 }
 
-// zerosAhead is the step in which a journal file grows. It bounds the delay that growth adds to a commit.
-func (d device) zerosAhead(sizes Sizes) int {
-	return max(min(d.stepBytes(), int(sizes.Due/8)), len(zeros))
-}
-
 // LargeWrite returns the bytes that take the disk about as long to write as to sync, or longer.
 func (j *Journal) LargeWrite() int {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.device.stepBytes()
+	return j.tuner.device.stepBytes()
 }

@@ -28,7 +28,7 @@ func onSpinningDisk(t *testing.T, partitions, bytesPerSecond int, producer bool,
 		d.Journal = New(timed, root, slog.New(slog.DiscardHandler), func() bool { return volume.Sync() == nil })
 		sizes := Sizes{Due: 32 << 20 / scale, Limit: 256 << 20 / scale, Ample: true}
 		must(t, errors.Join(err, vfs.EnsureDir(d, root), d.Replay(), d.Start(sizes.Due)))
-		d.resize(sizes)
+		d.tuner.resize(sizes)
 		var files []vfs.File
 		for p := range partitions {
 			files = append(files, d.create(p))
@@ -94,7 +94,7 @@ func TestReadsYieldOnlyToACheckpointThatIsBehind(t *testing.T) {
 			d := newDisk(t)
 			f := d.create(0)
 			d.commit(f, "a")
-			d.device.latency, d.lag = c.latency, c.lag
+			d.tuner.device.latency, d.tuner.lag = c.latency, c.lag
 			d.setHook(func(vfs.Op) error { time.Sleep(read); return nil })
 			began := time.Now()
 			if _, err := f.ReadAt(make([]byte, 1), 0); err != nil || time.Since(began) != c.want {
@@ -121,7 +121,7 @@ func TestBulkAppendsBypassTheJournalOfASlowDisk(t *testing.T) {
 	}{{2 * time.Millisecond, 100_000, true}, {2 * time.Millisecond, 250_000, false}, {8 * time.Millisecond, 500_000, true}, {8 * time.Millisecond, 1_000_000, false}} {
 		d := newDisk(t)
 		f := d.create(0)
-		d.device.latency = c.latency
+		d.tuner.device.latency = c.latency
 		_, err := f.WriteAt(make([]byte, c.bytes), 0)
 		if err != nil || Covers(f) != c.journaled {
 			t.Errorf("%+v: journaled = %t, %v", c, Covers(f), err)
@@ -153,8 +153,8 @@ func TestBusyVolumeIsNotTakenForASpinningDisk(t *testing.T) {
 			err := d.Start(1 << 20)
 			stop()
 			producers.Wait()
-			if err != nil || d.device.seeks() != seeks {
-				t.Errorf("%s has a latency of %v, %v", name, d.device.latency, err)
+			if err != nil || d.tuner.device.seeks() != seeks {
+				t.Errorf("%s has a latency of %v, %v", name, d.tuner.device.latency, err)
 			}
 		})
 	}
@@ -214,8 +214,8 @@ func TestProducersWaitOnlyForAFrameThatWouldTakeTheirAppend(t *testing.T) {
 func TestRationIsRenewedWithoutAStep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDisk(t)
-		d.device.latency = slowLatency
-		d.noteStep(rationedLag, 0.001)
+		d.tuner.device.latency = slowLatency
+		d.tuner.noteStep(rationedLag, 0.001)
 		d.Pace(1000)
 		began := time.Now()
 		d.Pace(1000)

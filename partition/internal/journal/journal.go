@@ -4,17 +4,40 @@
 // A Journal is a vfs.FS that wraps the directory's file system. An append goes to its segment as
 // usual, and a copy goes into the next frame. Syncing the segment then only commits that frame.
 // A checkpoint syncs the segments themselves, which frees the frames. After a crash, Replay writes
-// the copies back. On a slow disk, writecache.go delays the appends to the segments too.
+// the copies back.
 //
-// The entries of one segment form a run. The invariant is that a segment with a run has only been
-// appended to. Anything else (truncating, overwriting, reopening, renaming or removing it or its
-// directory) first releases the run: the segment is synced, and the run is durably revoked.
+// # Terms
+//
+//   - An entry is the copy of one append. An append that gets none bypasses the journal.
+//   - A frame is a numbered group of entries. To commit it is to write it to a journal file and sync that.
+//   - To flush a segment is to sync the segment's own file.
+//   - A run is the entries of one segment that a replay would apply. A revocation in a later frame cancels it.
+//   - To release a run is to flush its segment, and then to commit its revocation.
+//   - To restore a segment is to write its run's entries to it again, after a crash or a failed flush.
+//   - A segment's tail is its latest appends, while they are in the write cache instead of its file.
+//   - A checkpoint switches to the spare journal file, flushes the segments, and recycles (empties) the full file.
+//   - A mount is the time from a Replay to the next Detach. Handles and frame numbers are valid only within one.
+//
+// # Why a crash loses nothing that was synced
+//
+//  1. A segment records each change that has no entry. Its Sync is a commit only if all of those have been
+//     flushed, and is a flush otherwise (segment.go).
+//  2. Whatever flushes a segment writes its tail first (writecache.go).
+//  3. A journal file is recycled or removed only after the segment of each run has been flushed or
+//     restored (checkpoint.go).
+//  4. A segment with a run has only been appended to. Anything else that could change the run's bytes
+//     (truncating, overwriting, reopening, renaming or removing the segment or its directory) first
+//     releases the run, so a replay undoes nothing (run.go).
+//
+// These rules depend only on what happened to an append, and not on why. They hold whichever appends are
+// journaled or cached, and however long any of them waits.
 //
 // Entries name segments by path. A caller that replaces a segment must therefore sync its directory
 // before it appends, and must not write through a handle whose file was renamed or removed.
-//
 // Operators are not bound by that rule. mount.go detects files and mounts that change while they are
 // open, and unapplied.go keeps the entries of a segment that is not at its path.
+//
+// # Locks
 //
 // A Journal is safe for concurrent use. The lock order is checkpointing, maintaining, restoring, mu.
 // Of these, appends take only mu, which is never held during I/O.
@@ -64,16 +87,11 @@ type Journal struct {
 	mu            sync.Mutex
 	idle          sync.Cond // signaled when writing ends
 	active, spare *file     // frames go to active; spare is empty except during a checkpoint
-	sizes         Sizes     // of active
-	device        device
-	lag           lag // of the running checkpoint, or 0
-	ration        ration
-	longest       int64 // the highest end of a file since Start
-	accepting     bool  // new entries; revocations are written regardless
-	err           error // why the last frame could not be written
+	accepting     bool      // new entries; revocations are written regardless
+	err           error     // why the last frame could not be written
 
-	hadLargeAppend bool // above fastAppend
-	quiet          bool // see measureQuietly; flushEnded signals its end
+	tuner   tuner   // see tuner.go
+	advisor advisor // the tuner, except in tests
 
 	dirID    vfs.FileID // of dir, as Replay found it
 	detached bool       // see Detach
@@ -85,8 +103,6 @@ type Journal struct {
 
 	open, sealed frame  // open collects entries, while sealed is written or awaits a retry
 	revoked      []byte // the revocations in open
-	produced     int    // the bytes that Pace has admitted to open
-	sealedBytes  int    // the size of sealed, whose bytes belong to their writer
 	lastEntry    uint64 // number of the frame with the last append
 	committed    uint64 // number of the last durable frame
 	writing      bool
@@ -107,26 +123,32 @@ func New(fsys vfs.FS, dir string, logger *slog.Logger, syncVolume func() bool) *
 	if sibling, ok := fsys.(*Journal); ok {
 		j.unapplied = sibling.unapplied
 	}
-	j.idle.L, j.flushEnded.L = &j.mu, &j.mu
+	j.idle.L = &j.mu
+	j.flushEnded.L = &j.mu
+	j.tuner.mu = &j.mu
+	j.tuner.quietEnded.L = &j.mu
+	j.advisor = &j.tuner
 	j.open.reset(1)
 	return j
 }
 
 // addLocked copies an append into the open frame. It returns false if the append bypasses the journal.
 func (j *Journal) addLocked(s *segment, position int64, data []byte) bool {
-	j.hadLargeAppend = j.hadLargeAppend || len(data) > fastAppend
+	j.tuner.noteAppendLocked(len(data))
 	if len(data) <= largestAppend {
 		j.appended.Notify()
 	}
-	if len(data) > j.device.maxAppend() {
+	if !j.advisor.journalsLocked(len(data)) {
 		return false
 	}
-	j.awaitRationLocked(&j.ration.appended, len(data), j.atLimitLocked)
-	for j.accepting && len(j.open.bytes)+len(data) > j.device.maxFrame() {
+	for j.accepting && j.advisor.awaitsRationLocked(j.active.end+int64(len(j.open.bytes)), j.writing) {
+		j.tuner.pauseForRationLocked()
+	}
+	j.tuner.noteAdmittedLocked(len(data))
+	for j.accepting && j.advisor.awaitsNextFrameLocked(len(j.open.bytes)+len(data)) {
 		_ = j.commitLocked(j.open.number) // an error clears accepting
 	}
-	// The extra quarter is for the time until the checkpoint has switched files.
-	if !j.accepting || s.failureLocked() != nil || j.active.end > j.sizes.Limit+j.sizes.Limit/4 {
+	if !j.accepting || s.failureLocked() != nil || j.advisor.isFullLocked(j.active.end) {
 		return false
 	}
 	r := j.runLocked(s.dir, s.path)
@@ -166,12 +188,13 @@ func (j *Journal) commitLocked(number uint64) error {
 		if j.sealed.number <= j.committed {
 			j.open, j.sealed = j.sealed, j.open
 			j.open.reset(j.sealed.number + 1)
-			j.produced, j.sealedBytes = 0, len(j.sealed.bytes)
+			j.tuner.noteSealLocked(len(j.sealed.bytes))
 			// Revocations are written twice, so that one corrupt frame cannot revive a run.
 			j.open.bytes, j.revoked = append(j.open.bytes, j.revoked...), j.revoked[:0]
 		}
-		f, ahead := j.active, j.device.zerosAhead(j.sizes)
-		evicts := j.device.slow() && j.enlargedLocked()
+		f := j.active
+		ahead := j.tuner.zerosAheadLocked()
+		evicts := j.tuner.hasBacklogLocked()
 		j.writing = true
 		j.mu.Unlock()
 		began := time.Now()
@@ -191,9 +214,11 @@ func (j *Journal) commitLocked(number uint64) error {
 			j.due.Notify()
 			return err
 		}
-		j.device.observe(took)
-		j.longest = max(j.longest, end)
-		if j.committed, f.end = j.sealed.number, end; end >= j.sizes.Due {
+		j.tuner.noteCommitLocked(took, end)
+		// The frame is durable, so its appends may be acknowledged.
+		j.committed = j.sealed.number
+		f.end = end
+		if j.tuner.checkpointIsDueLocked(end) {
 			j.due.Notify()
 		}
 	}
@@ -211,7 +236,7 @@ func (j *Journal) awaitIdleLocked() {
 // It covers only the segments for which OnVolume is true.
 func (j *Journal) SyncVolume() bool {
 	j.mu.Lock()
-	j.awaitMeasurementLocked()
+	j.tuner.awaitMeasurementLocked()
 	began := j.tick
 	j.mu.Unlock()
 	if j.writeAllTails() != nil || !j.syncVolume() || j.checkDir() != nil {

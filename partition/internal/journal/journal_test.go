@@ -271,10 +271,10 @@ func TestMaintainStartsAndRecyclesTheJournal(t *testing.T) {
 
 // Power is cut before every disk operation of a random workload, and again during each replay.
 // Each segment then has what was synced, and nothing that was truncated or deleted.
-func TestPowerCutAtEveryStep(t *testing.T) { cutPowerAtEveryStep(t, func(*disk) {}) }
+func TestPowerCutAtEveryStep(t *testing.T) { cutPowerAtEveryStep(t, 8, func(*disk) {}) }
 
-func cutPowerAtEveryStep(t *testing.T, beforeStep func(*disk)) {
-	for seed := range uint64(8) {
+func cutPowerAtEveryStep(t *testing.T, seeds uint64, beforeStep func(*disk)) {
+	for seed := range seeds {
 		steps, cuts, d := rand.New(rand.NewPCG(seed, 0)), rand.New(rand.NewPCG(seed, 1)), newDisk(t)
 		files := []vfs.File{d.create(0), d.create(1), d.create(2)}
 		written, synced := make([]string, len(files)), make([]int, len(files))
@@ -313,7 +313,7 @@ func cutPowerAtEveryStep(t *testing.T, beforeStep func(*disk)) {
 			case step < 9:
 				data := strings.Repeat(string(rune('A'+i)), 1+steps.IntN(5000))
 				if i == 40 {
-					data = strings.Repeat("!", d.device.maxAppend()+1)
+					data = strings.Repeat("!", d.tuner.device.maxAppend()+1)
 				}
 				written[p] += data
 				must(t, appendTo(f, data))

@@ -147,7 +147,7 @@ func (j *Journal) persist(runs []*run) error {
 			dirty++
 		}
 	}
-	backlog := j.device.slow() && j.enlargedLocked()
+	backlog := j.tuner.hasBacklogLocked()
 	j.mu.Unlock()
 	each, workers := task.OnDisk[*run], flushWorkers
 	if backlog { // a single sync of everything would take long enough to count as a stall

@@ -9,7 +9,7 @@ import (
 
 // fillFile commits megabytes of small appends to one journal file.
 func fillFile(d *disk, f vfs.File, megabytes int) {
-	d.resize(Sizes{Due: 64 << 20, Limit: 64 << 20})
+	d.tuner.resize(Sizes{Due: 64 << 20, Limit: 64 << 20})
 	for range 8 * megabytes {
 		d.commit(f, strings.Repeat("v", fastAppend))
 	}

@@ -227,7 +227,7 @@ func (s *segment) flush() error {
 	j := s.j
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.awaitMeasurementLocked()
+	j.tuner.awaitMeasurementLocked()
 	s.awaitFlushLocked()
 	err := s.failureLocked()
 	if err != nil {

@@ -33,7 +33,8 @@ const (
 
 // countUnflushedLocked notes bytes that were added to a run.
 func (j *Journal) countUnflushedLocked(r *run, bytes int) {
-	if r.segment.unflushed += bytes; r.segment.unflushed >= j.device.stepBytes() {
+	r.segment.unflushed += bytes
+	if j.tuner.fillsStepLocked(r.segment.unflushed) {
 		j.busy.Add(r)
 		j.busyAdded.Notify()
 	}
@@ -54,7 +55,7 @@ func (j *Journal) flushBusy(ctx context.Context) {
 func (j *Journal) isBusy(r *run) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return r.revoked == 0 && r.segment.unflushed >= j.device.stepBytes()
+	return r.revoked == 0 && j.tuner.fillsStepLocked(r.segment.unflushed)
 }
 
 // flushGradually flushes the segments of a full file in steps, over at least a period. It returns the
@@ -62,7 +63,7 @@ func (j *Journal) isBusy(r *run) bool {
 func (j *Journal) flushGradually(ctx context.Context, full *fullFile, period time.Duration) []*run {
 	waiting, began := j.plan(full.runs), time.Now()
 	planned := len(waiting)
-	defer j.endLag()
+	defer j.tuner.noteLastStep()
 	for len(waiting) > 0 && j.staysGradual() && ctx.Err() == nil {
 		var step []*run
 		step, waiting = j.nextStep(full, waiting)
@@ -74,7 +75,7 @@ func (j *Journal) flushGradually(ctx context.Context, full *fullFile, period tim
 		parallel.Each(step, len(step), func(r *run) { _ = r.segment.flush() }) // a failure leaves the run unflushed
 		done := planned - len(waiting)
 		behind := lag(j.fill() - targetFill*float64(done)/float64(planned))
-		if j.noteStep(behind, float64(len(step))/float64(planned)); len(waiting) > 0 {
+		if j.tuner.noteStep(behind, float64(len(step))/float64(planned)); len(waiting) > 0 {
 			evenly := time.Duration(done)*min(period/time.Duration(planned), maxStepPause) - time.Since(began)
 			rest := min(max(evenly, restFactor*time.Since(stepBegan)), maxRest)
 			// The rests shorten gradually, because a commit could wait for two steps that have none between them.
@@ -97,23 +98,21 @@ func (j *Journal) plan(runs []*run) []*run {
 	defer j.mu.Unlock()
 	runs = slices.DeleteFunc(slices.Clone(runs), func(r *run) bool { return r.segment == nil })
 	slices.SortFunc(runs, func(a, b *run) int { return b.segment.unflushed - a.segment.unflushed })
-	if j.device.slow() {
-		return runs
-	}
-	return runs[:min(len(runs), maxSteps*j.device.stepSegments())]
+	return runs[:j.tuner.plannedLocked(len(runs))]
 }
 
 // nextStep takes one step's runs from the start of waiting, and skips those that need no flush.
 func (j *Journal) nextStep(full *fullFile, waiting []*run) (step, rest []*run) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	maxSegments, maxBytes := j.tuner.stepLimitsLocked()
 	bytes := 0
 	for i, r := range waiting {
 		if r.revoked > 0 || full.isFlushedLocked(r) {
 			continue
 		}
 		bytes += r.segment.unflushed
-		if len(step) == j.lag.urgency()*j.device.stepSegments() || len(step) > 0 && bytes > j.lag.urgency()*j.device.stepBytes() {
+		if len(step) == maxSegments || len(step) > 0 && bytes > maxBytes {
 			return step, waiting[i:]
 		}
 		step = append(step, r)
@@ -128,7 +127,7 @@ func (j *Journal) fill() float64 {
 	if !j.accepting {
 		return 1
 	}
-	return float64(j.active.end) / float64(j.sizes.Limit)
+	return float64(j.active.end) / float64(j.tuner.sizes.Limit)
 }
 
 // DefersWriteback reports whether a sync of the whole file system would have to write a backlog
@@ -136,11 +135,10 @@ func (j *Journal) fill() float64 {
 func (j *Journal) DefersWriteback() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.enlargedLocked() && j.staysGradualLocked()
+	return j.tuner.enlargedLocked() && j.staysGradualLocked()
 }
 
-// staysGradual is false once the remaining segments should share a syncfs. On a slow disk that would
-// take long enough to count as a stall.
+// staysGradual reports whether a checkpoint should continue in steps.
 func (j *Journal) staysGradual() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -148,5 +146,5 @@ func (j *Journal) staysGradual() bool {
 }
 
 func (j *Journal) staysGradualLocked() bool {
-	return j.accepting && (j.device.slow() || j.active.end < j.sizes.Limit)
+	return j.accepting && j.tuner.staysGradualLocked(j.active.end)
 }

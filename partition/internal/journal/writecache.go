@@ -18,16 +18,11 @@ import (
 // Invariant: cached bytes are in a run, or else the append that cached them has not succeeded. Whatever
 // reads a segment through the Journal sees them, and whatever syncs its file writes them first.
 
-// cachesLocked reports whether an append of that size should go to the write cache.
-func (j *Journal) cachesLocked(bytes int) bool {
-	return j.accepting && j.sizes.Ample && bytes <= j.device.maxAppend() && j.device.suffersFromWriteback(len(j.runs), j.longest >= j.sizes.Due)
-}
-
 // cache takes an append at the end of the segment, or returns false.
 func (s *segment) cache(data []byte, position int64) bool {
 	j := s.j
 	j.mu.Lock()
-	wanted := j.cachesLocked(len(data))
+	wanted := j.accepting && j.advisor.cachesLocked(len(data), len(j.runs))
 	if wanted {
 		j.cached[s.path] = s
 	}
@@ -149,7 +144,7 @@ func (s *segment) ReadAt(p []byte, position int64) (int, error) {
 	if inFile > 0 {
 		began := time.Now()
 		n, err := s.File.ReadAt(p[:inFile], position)
-		if s.j.yieldAfterRead(time.Since(began)); n < inFile || cached == 0 {
+		if s.j.tuner.yieldAfterRead(time.Since(began)); n < inFile || cached == 0 {
 			return n, err
 		}
 	}

@@ -18,8 +18,8 @@ import (
 func (d *disk) useCache() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.sizes.Ample, d.device.latency = true, time.Millisecond
-	for !d.device.suffersFromWriteback(len(d.runs), false) {
+	d.tuner.sizes.Ample, d.tuner.device.latency = true, time.Millisecond
+	for !d.tuner.device.suffersFromWriteback(len(d.runs), false) {
 		d.runs[fmt.Sprint(time.Now(), len(d.runs))] = nil
 	}
 }
@@ -49,7 +49,7 @@ func wantReadable(t *testing.T, d *disk, f vfs.File, want string) {
 }
 
 func TestPowerCutWithTheWriteCache(t *testing.T) {
-	cutPowerAtEveryStep(t, (*disk).useCache)
+	cutPowerAtEveryStep(t, 8, (*disk).useCache)
 	commitConcurrently(t, (*disk).useCache)
 }
 
