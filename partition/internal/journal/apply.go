@@ -9,42 +9,80 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
+// This file writes entries, the journal's copies of appends, back to a segment. The segment may have them
+// already, may lack them or have torn parts of them after a crash, or may have been replaced while the broker
+// was down. An entry must neither leave a hole nor destroy a batch with a valid checksum.
+
 // applyBytes is the size from which apply does not join further entries into one write.
 const applyBytes = 1 << 20
 
-// apply writes entries to a segment. It stops at a gap, and before it would destroy an intact batch.
-// After a restart, a full disk may refuse to overwrite entries that the segment already has.
+// apply writes entries to a segment, in order and without a sync. It stops at a gap, and before it would
+// destroy an intact batch. restarted says that an earlier process or mount wrote the entries.
 func apply(segment vfs.File, entries []storedEntry, restarted bool) (unapplied []storedEntry, err error) {
 	size, err := segment.Size()
 	var data []byte
-	for err == nil && len(entries) > 0 && entries[0].position <= size {
-		position, n := entries[0].position, 0
-		for data = data[:0]; n < len(entries) && entries[n].position == position+int64(len(data)) && len(data) < applyBytes; n++ {
-			if data, err = entries[n].appendData(data); err != nil {
-				return entries, err
-			}
+	for err == nil && len(entries) > 0 {
+		position := entries[0].position
+		if position > size {
+			break // the bytes before this entry are missing
+		}
+		var joined int
+		data, joined, err = joinAdjacent(data[:0], entries)
+		if err != nil {
+			return entries, err
 		}
 		old := make([]byte, min(int64(len(data)), size-position))
-		if err := readPadded(segment, old, position); err != nil {
+		err = readPadded(segment, old, position)
+		if err != nil {
 			return entries, err
 		}
-		if conflict, err := conflicts(segment, size, position, old, data); conflict || err != nil {
+		var conflict bool
+		conflict, err = conflicts(segment, size, position, old, data)
+		if conflict || err != nil {
 			return entries, err
 		}
-		if _, err = segment.WriteAt(data, position); restarted && errors.Is(err, syscall.ENOSPC) && bytes.Equal(old, data) {
-			if onDisk(segment, position, data) {
-				err = nil
-			}
-		}
-		entries, size = entries[n:], max(size, position+int64(len(data)))
+		err = overwrite(segment, position, old, data, restarted)
+		entries = entries[joined:]
+		size = max(size, position+int64(len(data)))
 	}
 	return entries, err
 }
 
+// joinAdjacent fills an empty buffer with the data of the first n entries, which follow one another in the segment.
+func joinAdjacent(buffer []byte, entries []storedEntry) (data []byte, n int, err error) {
+	data = buffer
+	for ; n < len(entries) && len(data) < applyBytes; n++ {
+		if entries[n].position != entries[0].position+int64(len(data)) {
+			break
+		}
+		data, err = entries[n].appendData(data)
+		if err != nil {
+			break
+		}
+	}
+	return data, n, err
+}
+
+// overwrite writes data over old, even if they are equal: old may be only in the page cache.
+func overwrite(segment vfs.File, position int64, old, data []byte, restarted bool) error {
+	_, err := segment.WriteAt(data, position)
+	// A full copy-on-write file system refuses even that. The log must still open, so that retention frees space.
+	mayBeNeedless := restarted && errors.Is(err, syscall.ENOSPC) && bytes.Equal(old, data)
+	if mayBeNeedless && onDisk(segment, position, data) {
+		return nil
+	}
+	return err
+}
+
 // onDisk reports whether the disk, and not only the page cache, has data at a position of a segment.
 func onDisk(segment vfs.File, position int64, data []byte) bool {
+	err := vfs.Reload(segment)
+	if err != nil {
+		return false
+	}
 	stored := make([]byte, len(data))
-	return vfs.Reload(segment) == nil && readPadded(segment, stored, position) == nil && bytes.Equal(stored, data)
+	err = readPadded(segment, stored, position)
+	return err == nil && bytes.Equal(stored, data)
 }
 
 // conflicts reports whether writing data over old would change an intact batch, as in a segment that was
@@ -62,17 +100,21 @@ func conflicts(segment vfs.File, size, position int64, old, data []byte) (bool, 
 func inIntactBatch(segment vfs.File, size, position int64) (bool, error) {
 	head := make([]byte, record.HeaderSize)
 	for at := int64(0); ; {
-		if err := readPadded(segment, head, at); err != nil {
+		err := readPadded(segment, head, at)
+		if err != nil {
 			return false, err
 		}
 		length, _, err := record.Peek(head)
-		if err != nil || length < record.HeaderSize || length > size-at {
-			return false, nil
-		}
-		if at += length; at > position {
+		switch {
+		case err != nil || length < record.HeaderSize:
+			return false, nil // this is no batch, so later ones cannot be located
+		case length > size-at:
+			return false, nil // the batch is torn
+		case position < at+length:
 			batch := make(record.Batch, length)
-			err := readPadded(segment, batch, at-length)
+			err := readPadded(segment, batch, at)
 			return err == nil && batch.Check() == nil, err
 		}
+		at += length
 	}
 }

@@ -37,11 +37,14 @@ func (c *cacheSpace) add(bytes int64) (taken, size int64) {
 // take holds space for further bytes, or returns false.
 func (c *cacheSpace) take(bytes int64) bool {
 	taken, size := c.add(bytes)
-	if taken <= size || c.grow() == nil {
+	if taken <= size {
 		return true
 	}
-	c.add(-bytes)
-	return false
+	err := c.grow()
+	if err != nil {
+		c.add(-bytes)
+	}
+	return err == nil
 }
 
 // release gives up the space of bytes that are about to be written, or were dropped.
@@ -67,7 +70,8 @@ func (c *cacheSpace) grow() error {
 		return err
 	}
 	wanted := taken + slackFor(taken)
-	if err := f.Allocate(wanted); err != nil {
+	err = f.Allocate(wanted)
+	if err != nil {
 		return errors.Join(err, f.Truncate(size), f.Close()) // a part may have been allocated
 	}
 	c.setSize(wanted)
@@ -82,7 +86,8 @@ func (c *cacheSpace) shrink(slack int64) {
 	c.size = min(c.size, c.taken+slack)
 	size := c.size
 	c.mu.Unlock()
-	if f, err := c.fs.OpenRW(c.path); err == nil {
+	f, err := c.fs.OpenRW(c.path)
+	if err == nil {
 		_ = errors.Join(f.Truncate(size), f.Close()) // the file stays larger until its next change
 	}
 }

@@ -13,10 +13,18 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
+// This file starts, checkpoints and stops the journal. It has two files: commits go to the active one, and a
+// checkpoint empties the other. A run is the entries of one segment, and to persist it is to make the segment
+// durable without them.
+//
+// Invariant: a file is recycled or removed only after every run with entries in it has been persisted.
+// After any error the journal stops accepting entries and keeps its files.
+
 const (
 	// checkpointEvery matches the age at which Linux writes dirty pages back anyway.
 	checkpointEvery = 30 * time.Second
-	retryAfter      = 10 * time.Second
+	// retryAfter is the pause before another attempt to start the journal.
+	retryAfter = 10 * time.Second
 )
 
 // Sizes are those of a journal file, in bytes.
@@ -37,7 +45,8 @@ func (j *Journal) Maintain(ctx context.Context, sizes func() Sizes) {
 	defer flusher.Wait()
 	flusher.Go(func() { j.flushBusy(ctx) })
 	switched := time.Now()
-	for failing := false; j.appended.Wait(ctx); {
+	failing := false
+	for j.appended.Wait(ctx) {
 		j.mu.Lock()
 		accepting := j.accepting
 		j.mu.Unlock()
@@ -60,9 +69,11 @@ func (j *Journal) Maintain(ctx context.Context, sizes func() Sizes) {
 			clock.Sleep(ctx, retryAfter)
 		}
 		if err != nil && !failing {
-			j.logger.Warn("the commit journal failed; syncing each log separately until it works again", slog.Any("error", err))
+			j.logger.Warn("the commit journal failed; syncing each log separately until it works again",
+				slog.Any("error", err))
 		}
-		if failing = err != nil; failing {
+		failing = err != nil
+		if failing {
 			_ = j.Stop() // Start tries again
 			clock.Sleep(ctx, retryAfter)
 		}
@@ -82,7 +93,8 @@ func (j *Journal) Start(fileBytes int64) error {
 	}
 	var files [2]*file
 	for i := 0; i < len(files) && err == nil; i++ {
-		if files[i], err = openFile(filepath.Join(j.dir, fileNames[i]), j.FS.Create); err == nil {
+		files[i], err = openFile(filepath.Join(j.dir, fileNames[i]), j.FS.Create)
+		if err == nil {
 			err = files[i].recycle(uint64(i+1), j.tuner.noteHeaderWrite)
 		}
 	}
@@ -94,12 +106,14 @@ func (j *Journal) Start(fileBytes int64) error {
 	if err == nil {
 		err = j.tuner.measureQuietly(rewriteSpare)
 	}
-	if err == nil {
+	if err == nil { // a replay must find the files before any commit relies on them
 		err = j.FS.SyncDir(j.dir)
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.active, j.spare = files[0], files[1]
+	// Even after an error the journal owns the files, so that Stop removes them.
+	j.active = files[0]
+	j.spare = files[1]
 	j.accepting = err == nil
 	j.tuner.startLocked(fileBytes)
 	return err
@@ -128,7 +142,7 @@ func (j *Journal) checkpoint(ctx context.Context, period time.Duration) error {
 // run has had a flush that began after the switch.
 type fullFile struct {
 	*file
-	lastFrame uint64
+	lastFrame uint64 // number of its last frame
 	switched  uint64 // Journal.tick at the switch
 	runs      []*run
 }
@@ -140,7 +154,7 @@ func (j *Journal) switchFiles() (*fullFile, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.awaitIdleLocked()
-	if !j.accepting || j.active.end == firstFrame {
+	if !j.accepting || j.active.end == firstFrame { // stopped, failed or empty
 		return nil, j.err
 	}
 	j.active, j.spare = j.spare, j.active
@@ -149,7 +163,7 @@ func (j *Journal) switchFiles() (*fullFile, error) {
 	default:
 	}
 	j.tick++
-	return &fullFile{j.spare, j.committed, j.tick, j.allRunsLocked()}, nil
+	return &fullFile{file: j.spare, lastFrame: j.committed, switched: j.tick, runs: j.allRunsLocked()}, nil
 }
 
 // reclaim persists the runs of a full file that are still unflushed, and recycles the file.
@@ -157,7 +171,9 @@ func (j *Journal) reclaim(full *fullFile, unflushed []*run) error {
 	j.maintaining.Lock()
 	defer j.maintaining.Unlock()
 	j.mu.Lock()
-	stopped, err := !j.accepting || j.spare != full.file, j.err
+	restarted := j.spare != full.file
+	stopped := !j.accepting || restarted
+	err := j.err
 	j.mu.Unlock()
 	if stopped { // both files are left to Stop or Replay
 		return err
@@ -175,8 +191,8 @@ func (j *Journal) reclaim(full *fullFile, unflushed []*run) error {
 		return err
 	}
 	for _, r := range full.runs {
-		r.failure = failure{} // its entries may have been in this file
-		if r.frame <= full.lastFrame {
+		r.failure = failure{}          // its entries may have been in this file
+		if r.frame <= full.lastFrame { // otherwise it has entries in the active file too
 			j.forgetLocked(r)
 		}
 	}
@@ -201,7 +217,7 @@ func (j *Journal) Enlarged() bool {
 // stopIfFull empties the journal if a log's file has run out of space. A replay could need space,
 // and retention cannot free any in a log that does not open.
 func (j *Journal) stopIfFull(path string, err error) {
-	if !isFull(err) || filepath.Dir(filepath.Dir(path)) != j.dir {
+	if !isDiskFull(err) || !j.isInPartitionDir(path) {
 		return
 	}
 	j.mu.Lock()
@@ -212,22 +228,27 @@ func (j *Journal) stopIfFull(path string, err error) {
 	}
 }
 
+// stop is Stop for a caller that holds maintaining.
 func (j *Journal) stop() error {
 	j.mu.Lock()
 	j.accepting = false
-	runs, err := j.allRunsLocked(), j.checkMountLocked(j.mount)
+	runs := j.allRunsLocked()
+	err := j.checkMountLocked(j.mount)
 	j.mu.Unlock()
 	if err != nil {
 		return err
 	}
-	if err := j.persist(runs); err != nil {
+	err = j.persist(runs)
+	if err != nil {
 		return err
 	}
+	// The segments no longer need the journal or the write cache.
 	j.space.remove()
 	j.restoring.Lock()
 	defer j.restoring.Unlock()
 	for _, f := range []*file{j.spare, j.active} { // active may revoke runs in spare, so it goes last
-		if err := j.discard(f); err != nil {
+		err := j.discard(f)
+		if err != nil {
 			return err
 		}
 	}
@@ -244,10 +265,16 @@ func (j *Journal) resetLocked() []*file {
 	files := []*file{j.active, j.spare}
 	j.tuner.resetLocked()
 	j.lastEntry = 0
-	j.committed = j.open.number + 1 // no frame that anybody waits for is needed now
-	j.open, j.sealed, j.revoked = frame{}, frame{}, nil
+	// Whoever waits for a frame no longer needs it. The highest such frame repeats the open one's revocations.
+	j.committed = j.open.number + 1
+	j.open = frame{}
 	j.open.reset(j.committed + 1)
-	j.active, j.spare, j.err, j.keep = nil, nil, nil, false
+	j.sealed = frame{}
+	j.revocations = nil
+	j.active = nil
+	j.spare = nil
+	j.err = nil
+	j.setAside = false
 	clear(j.runs)
 	return files
 }
@@ -260,10 +287,12 @@ func (j *Journal) discard(f *file) (err error) {
 	if err := j.checkDir(); err != nil { // the name may now be that of a journal that awaits its replay
 		return err
 	}
-	if j.keep {
+	if j.setAside {
 		aside := fmt.Sprintf("%s.%d%s", f.Name(), time.Now().UnixNano(), setAsideSuffix)
-		if err = j.FS.Rename(f.Name(), aside); err == nil {
-			j.logger.Error("set aside a commit journal that could not be applied completely; delete it once all replicas are in sync", slog.String("file", aside))
+		err = j.FS.Rename(f.Name(), aside)
+		if err == nil {
+			j.logger.Error("set aside a commit journal that could not be applied completely; "+
+				"delete it once all replicas are in sync", slog.String("file", aside))
 		}
 	} else {
 		err = j.FS.Remove(f.Name())

@@ -59,7 +59,11 @@ func (h header) put(b []byte) {
 }
 
 func parseHeader(b []byte) header {
-	return header{binary.BigEndian.Uint32(b[4:]), binary.BigEndian.Uint64(b[8:]), binary.BigEndian.Uint64(b[16:])}
+	return header{
+		word:   binary.BigEndian.Uint32(b[4:]),
+		number: binary.BigEndian.Uint64(b[8:]),
+		salt:   binary.BigEndian.Uint64(b[16:]),
+	}
 }
 
 func checksumMatches(b []byte) bool {
@@ -75,7 +79,8 @@ type frame struct {
 }
 
 func (f *frame) reset(number uint64) {
-	f.number, f.bytes = number, append(f.bytes[:0], make([]byte, headerSize)...)
+	f.number = number
+	f.bytes = append(f.bytes[:0], make([]byte, headerSize)...)
 }
 
 func appendEntry(b []byte, run uint64, path string, position int64, contiguous bool, data []byte) []byte {
@@ -130,15 +135,20 @@ func (f *file) recycle(generation uint64, observe func(time.Duration)) error {
 	h.put(block[:headerSize])
 	for _, at := range []int64{0, blockSize} {
 		began := time.Now()
-		if _, err := f.WriteAt(block, at); err != nil {
+		_, err := f.WriteAt(block, at)
+		if err != nil {
 			return err
 		}
-		if err := f.Sync(); err != nil {
+		err = f.Sync()
+		if err != nil {
 			return err
 		}
 		observe(time.Since(began))
 	}
-	f.generation, f.salt, f.end, f.size = generation, h.salt, firstFrame, max(f.size, firstFrame)
+	f.generation = generation
+	f.salt = h.salt
+	f.end = firstFrame
+	f.size = max(f.size, firstFrame)
 	return nil
 }
 
@@ -153,12 +163,15 @@ func (f *file) write(fr *frame, ahead int) (end int64, err error) {
 	clear(padded[n:])
 	fr.bytes = padded[:n]
 	header{uint32(n), fr.number, f.salt}.put(fr.bytes)
-	if _, err := f.WriteAt(padded, f.end); err != nil {
+	_, err = f.WriteAt(padded, f.end)
+	if err != nil {
 		return 0, err
 	}
 	end = f.end + int64(len(padded))
 	size := max(f.size, end)
-	if nextFramesFit := n < ahead/2; end > f.size && nextFramesFit {
+	grows := end > f.size
+	nextFramesFit := n < ahead/2 // otherwise the zeros would save nothing
+	if grows && nextFramesFit {
 		for size < end+min(end, int64(ahead)) {
 			written, err := f.WriteAt(zeros[:min(end, int64(len(zeros)))], size)
 			if err != nil {

@@ -13,7 +13,8 @@ func (j *Journal) Create(path string) (vfs.File, error) { return j.openWritable(
 func (j *Journal) OpenRW(path string) (vfs.File, error) { return j.openWritable(path, j.FS.OpenRW) }
 
 func (j *Journal) openWritable(path string, open func(string) (vfs.File, error)) (vfs.File, error) {
-	if err := j.release(path); err != nil {
+	err := j.release(path)
+	if err != nil {
 		return nil, err
 	}
 	f, err := open(path)
@@ -34,10 +35,12 @@ func (j *Journal) OpenLater(path string) vfs.File { return j.wrap(vfs.OpenLater(
 
 // Open implements vfs.FS.
 func (j *Journal) Open(path string) (vfs.File, error) {
-	if err := j.complete(path); err != nil {
+	err := j.complete(path)
+	if err != nil {
 		return nil, err
 	}
-	if err := j.writeTailAt(path); err != nil {
+	err = j.writeTailAt(path)
+	if err != nil {
 		return nil, err
 	}
 	return j.FS.Open(path)
@@ -45,7 +48,8 @@ func (j *Journal) Open(path string) (vfs.File, error) {
 
 // Stat implements vfs.FS.
 func (j *Journal) Stat(path string) (vfs.Info, error) {
-	if err := j.complete(path); err != nil {
+	err := j.complete(path)
+	if err != nil {
 		return vfs.Info{}, err
 	}
 	if s := j.cachedSegment(path); s != nil {
@@ -67,7 +71,8 @@ func (j *Journal) complete(path string) error {
 
 // Remove implements vfs.FS.
 func (j *Journal) Remove(path string) error {
-	if err := j.release(path); err != nil {
+	err := j.release(path)
+	if err != nil {
 		return err
 	}
 	return j.FS.Remove(path)
@@ -76,7 +81,8 @@ func (j *Journal) Remove(path string) error {
 // Rename implements vfs.FS.
 func (j *Journal) Rename(from, to string) error {
 	for _, path := range []string{from, to} {
-		if err := j.release(path); err != nil {
+		err := j.release(path)
+		if err != nil {
 			return err
 		}
 	}
@@ -93,7 +99,8 @@ func RenameDeleted(fsys vfs.FS, from, to string) error {
 	if !j.contains(from) {
 		return RenameDeleted(j.FS, from, to)
 	}
-	if err := j.release(to); err != nil {
+	err := j.release(to)
+	if err != nil {
 		return err
 	}
 	j.mu.Lock()

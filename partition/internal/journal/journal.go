@@ -71,9 +71,9 @@ type Journal struct {
 	progress    replayProgress
 	space       *cacheSpace
 
-	appended task.Signal // there was a small append
-	due      task.Signal // the active file is full or has failed
-
+	// These wake the goroutines of Maintain.
+	appended  task.Signal        // there was a small append
+	due       task.Signal        // the active file is full or has failed
 	busy      task.Pending[*run] // runs whose segment has a whole step to flush
 	busyAdded task.Signal
 
@@ -81,14 +81,15 @@ type Journal struct {
 
 	maintaining sync.Mutex // serializes Replay, Start, Stop, Detach, and each end of a checkpoint
 	replayed    bool
-	restoring   sync.Mutex // keeps the files from being recycled while entries are read back
-	keep        bool       // the files are corrupt, and are set aside instead of removed; guarded by restoring
 
+	restoring sync.Mutex // keeps the files from being recycled while entries are read back
+	setAside  bool       // the files are corrupt, and are renamed instead of removed
+
+	// mu guards the rest.
 	mu            sync.Mutex
-	idle          sync.Cond // signaled when writing ends
-	active, spare *file     // frames go to active; spare is empty except during a checkpoint
-	accepting     bool      // new entries; revocations are written regardless
-	err           error     // why the last frame could not be written
+	active, spare *file // frames go to active; spare is empty except during a checkpoint
+	accepting     bool  // appends may get entries; revocations are written regardless
+	err           error // why the last frame could not be written
 
 	tuner   tuner   // see tuner.go
 	advisor advisor // the tuner, except in tests
@@ -97,29 +98,40 @@ type Journal struct {
 	detached bool       // see Detach
 	mount    uint64     // changes whenever detached does, which invalidates handles and operations in progress
 
-	runs    map[string][]*run // by partition directory
-	lastRun uint64
+	runs    map[string][]*run   // by partition directory
+	lastRun uint64              // the highest ID of a run
 	cached  map[string]*segment // the open segments that have used the write cache, by path
 
-	open, sealed frame  // open collects entries, while sealed is written or awaits a retry
-	revoked      []byte // the revocations in open
-	lastEntry    uint64 // number of the frame with the last append
-	committed    uint64 // number of the last durable frame
-	writing      bool
+	open        frame     // collects entries
+	sealed      frame     // is being written, awaits a retry, or is committed
+	revocations []byte    // those in open, which the next frame repeats
+	lastEntry   uint64    // number of the frame with the last entry
+	committed   uint64    // number of the last durable frame
+	writing     bool      // a goroutine is writing sealed, and owns its bytes
+	idle        sync.Cond // signaled when writing ends
 
-	flushEnded    sync.Cond
-	tick          uint64 // orders writes and syncs of segments
-	volumeFlushed uint64 // tick at which the last successful sync of the volume began
+	tick          uint64    // a counter that orders the changes and flushes of segments
+	volumeFlushed uint64    // tick at which the last successful sync of the volume began
+	flushEnded    sync.Cond // signaled when the flush of any segment ends
 }
 
 // New wraps fsys without accessing it. syncVolume syncs dir's whole file system, or returns false.
 // Once it has hit an I/O error it must always return false. The journals of a broker's log
 // directories wrap one another.
 func New(fsys vfs.FS, dir string, logger *slog.Logger, syncVolume func() bool) *Journal {
-	j := &Journal{FS: fsys, dir: dir, logger: logger.With(slog.String("directory", dir)), syncVolume: syncVolume,
-		appended: task.NewSignal(), due: task.NewSignal(), busyAdded: task.NewSignal(), runs: map[string][]*run{}, cached: map[string]*segment{}}
-	j.space = &cacheSpace{fs: fsys, path: filepath.Join(dir, cacheSpaceName)}
-	j.unapplied = &unappliedFiles{}
+	j := &Journal{
+		FS:         fsys,
+		dir:        dir,
+		logger:     logger.With(slog.String("directory", dir)),
+		syncVolume: syncVolume,
+		unapplied:  &unappliedFiles{},
+		space:      &cacheSpace{fs: fsys, path: filepath.Join(dir, cacheSpaceName)},
+		appended:   task.NewSignal(),
+		due:        task.NewSignal(),
+		busyAdded:  task.NewSignal(),
+		runs:       map[string][]*run{},
+		cached:     map[string]*segment{},
+	}
 	if sibling, ok := fsys.(*Journal); ok {
 		j.unapplied = sibling.unapplied
 	}
@@ -132,36 +144,55 @@ func New(fsys vfs.FS, dir string, logger *slog.Logger, syncVolume func() bool) *
 	return j
 }
 
-// addLocked copies an append into the open frame. It returns false if the append bypasses the journal.
-func (j *Journal) addLocked(s *segment, position int64, data []byte) bool {
-	j.tuner.noteAppendLocked(len(data))
-	if len(data) <= largestAppend {
-		j.appended.Notify()
+// admitLocked asks whether an append should get an entry, and waits for as long as it is told to. It may
+// release the lock. No result can lose records.
+func (j *Journal) admitLocked(bytes int) bool {
+	j.tuner.noteAppendLocked(bytes)
+	if bytes <= largestAppend {
+		j.appended.Notify() // Maintain starts a journal only for appends that could use it
 	}
-	if !j.advisor.journalsLocked(len(data)) {
+	if !j.advisor.journalsLocked(bytes) {
 		return false
 	}
 	for j.accepting && j.advisor.awaitsRationLocked(j.active.end+int64(len(j.open.bytes)), j.writing) {
 		j.tuner.pauseForRationLocked()
 	}
-	j.tuner.noteAdmittedLocked(len(data))
-	for j.accepting && j.advisor.awaitsNextFrameLocked(len(j.open.bytes)+len(data)) {
+	j.tuner.noteAdmittedLocked(bytes)
+	for j.accepting && j.advisor.awaitsNextFrameLocked(len(j.open.bytes)+bytes) {
 		_ = j.commitLocked(j.open.number) // an error clears accepting
 	}
-	if !j.accepting || s.failureLocked() != nil || j.advisor.isFullLocked(j.active.end) {
+	return true
+}
+
+// addLocked copies an append into the open frame. It returns false if the append bypasses the journal.
+func (j *Journal) addLocked(s *segment, position int64, data []byte) bool {
+	admitted := j.admitLocked(len(data))
+	// From here on the lock is held throughout.
+	switch {
+	case !admitted:
+		return false
+	case !j.accepting:
+		return false // the journal has stopped or failed
+	case s.failureLocked() != nil:
+		return false // a restore or a replay may already have passed this position
+	case j.advisor.isFullLocked(j.active.end):
 		return false
 	}
 	r := j.runLocked(s.dir, s.path)
-	if r == nil {
+	switch {
+	case r == nil:
 		j.lastRun++
 		r = &run{id: j.lastRun, path: s.path, segment: s}
 		j.runs[s.dir] = append(j.runs[s.dir], r)
-	} else if r.segment != s || r.closing {
-		return false
+	case r.segment != s:
+		return false // a checkpoint flushes only the handle that began the run
+	case r.closing:
+		return false // the run's revocation would cancel this entry, which its flush may have missed
 	}
-	contiguous := !s.needsFlushLocked()
+	contiguous := !s.needsFlushLocked() // no crash can leave a gap before this entry
 	r.extend(position+int64(len(data)), contiguous)
-	r.frame, j.lastEntry = j.open.number, j.open.number
+	r.frame = j.open.number
+	j.lastEntry = j.open.number
 	j.open.bytes = appendEntry(j.open.bytes, r.id, s.relative, position, contiguous, data)
 	j.countUnflushedLocked(r, len(data))
 	return true
@@ -173,11 +204,15 @@ func (j *Journal) Commit() bool {
 	runtime.Gosched() // appends that are ready to run join this frame
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.err == nil && j.commitLocked(j.lastEntry) == nil
+	if j.err != nil {
+		return false // only a revocation or a restore is worth retrying a failed journal
+	}
+	return j.commitLocked(j.lastEntry) == nil
 }
 
 // commitLocked returns once the frame with that number is durable. One caller writes at a time, and
 // the entries added meanwhile share the next frame. A frame that failed is retried in place.
+// It releases the lock while it writes or waits.
 func (j *Journal) commitLocked(number uint64) error {
 	mount := j.mount
 	for j.committed < number && j.checkMountLocked(mount) == nil {
@@ -185,44 +220,66 @@ func (j *Journal) commitLocked(number uint64) error {
 			j.idle.Wait()
 			continue
 		}
-		if j.sealed.number <= j.committed {
-			j.open, j.sealed = j.sealed, j.open
-			j.open.reset(j.sealed.number + 1)
-			j.tuner.noteSealLocked(len(j.sealed.bytes))
-			// Revocations are written twice, so that one corrupt frame cannot revive a run.
-			j.open.bytes, j.revoked = append(j.open.bytes, j.revoked...), j.revoked[:0]
+		awaitsRetry := j.sealed.number > j.committed
+		if !awaitsRetry {
+			j.sealLocked()
 		}
-		f := j.active
-		ahead := j.tuner.zerosAheadLocked()
-		evicts := j.tuner.hasBacklogLocked()
-		j.writing = true
-		j.mu.Unlock()
-		began := time.Now()
-		end, err := f.write(&j.sealed, ahead)
-		took := time.Since(began)
-		if err == nil { // a frame in a file that was removed is not durable
-			err = f.checkPath(j.FS, f.size)
-		}
-		if err == nil && evicts && end/evictEvery > f.end/evictEvery {
-			vfs.Evict(f.File)
-		}
-		j.mu.Lock()
-		j.writing, j.err = false, err
-		j.idle.Broadcast()
+		err := j.writeSealedLocked()
 		if err != nil {
-			j.accepting = false
-			j.due.Notify()
 			return err
 		}
-		j.tuner.noteCommitLocked(took, end)
-		// The frame is durable, so its appends may be acknowledged.
-		j.committed = j.sealed.number
-		f.end = end
-		if j.tuner.checkpointIsDueLocked(end) {
-			j.due.Notify()
-		}
 	}
+	// Detach advances committed without writing, so a waiter of an earlier mount must not succeed.
 	return j.checkMountLocked(mount)
+}
+
+// sealLocked makes the open frame the sealed one, and opens the next in the memory of the last.
+func (j *Journal) sealLocked() {
+	j.open, j.sealed = j.sealed, j.open
+	j.open.reset(j.sealed.number + 1)
+	j.tuner.noteSealLocked(len(j.sealed.bytes))
+	// Revocations are written twice, so that one corrupt frame cannot revive a run.
+	j.open.bytes = append(j.open.bytes, j.revocations...)
+	j.revocations = j.revocations[:0]
+}
+
+// writeSealedLocked commits the sealed frame. It releases the lock for the I/O.
+func (j *Journal) writeSealedLocked() error {
+	f := j.active // it is not switched or closed while writing is set
+	zerosAhead := j.tuner.zerosAheadLocked()
+	evicts := j.tuner.hasBacklogLocked()
+	j.writing = true
+	j.mu.Unlock()
+
+	began := time.Now()
+	end, err := f.write(&j.sealed, zerosAhead)
+	took := time.Since(began)
+	if err == nil { // a frame in a file that was removed is not durable
+		err = f.checkPath(j.FS, f.size)
+	}
+	evictionIsDue := evicts && end/evictEvery > f.end/evictEvery
+	if err == nil && evictionIsDue {
+		vfs.Evict(f.File)
+	}
+
+	j.mu.Lock()
+	j.writing = false
+	j.err = err
+	j.idle.Broadcast()
+	if err != nil {
+		// Segments are flushed instead, until Maintain has replaced the journal.
+		j.accepting = false
+		j.due.Notify()
+		return err
+	}
+	j.tuner.noteCommitLocked(took, end)
+	// The frame is durable, so its appends may be acknowledged.
+	j.committed = j.sealed.number
+	f.end = end
+	if j.tuner.checkpointIsDueLocked(end) {
+		j.due.Notify()
+	}
+	return nil
 }
 
 // awaitIdleLocked waits until no frame is being written.
@@ -237,9 +294,14 @@ func (j *Journal) awaitIdleLocked() {
 func (j *Journal) SyncVolume() bool {
 	j.mu.Lock()
 	j.tuner.awaitMeasurementLocked()
-	began := j.tick
+	began := j.tick // later changes may miss the sync
 	j.mu.Unlock()
-	if j.writeAllTails() != nil || !j.syncVolume() || j.checkDir() != nil {
+	err := j.writeAllTails()
+	if err != nil {
+		return false
+	}
+	synced := j.syncVolume()
+	if !synced || j.checkDir() != nil { // after a remount, the next start would not find what was synced
 		return false
 	}
 	j.mu.Lock()

@@ -60,18 +60,23 @@ func (j *Journal) Remounted() bool {
 	info, err := j.FS.Stat(j.dir)
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return err == nil && (j.detached || info.ID != j.dirID)
+	if err != nil {
+		return false // the directory is offline, and nothing has taken its place
+	}
+	return j.detached || info.ID != j.dirID
 }
 
 // CheckFiles stops a journal whose files were removed or replaced, which flushes the segments.
 // Every commit checks that too; this is for a journal that is idle.
 func (j *Journal) CheckFiles() {
-	if !j.maintaining.TryLock() { // the segments are being flushed
-		return
+	locked := j.maintaining.TryLock()
+	if !locked {
+		return // the segments are being flushed
 	}
 	defer j.maintaining.Unlock()
 	j.mu.Lock()
-	active, needed := j.active, j.accepting && len(j.runs) > 0
+	active := j.active
+	needed := j.accepting && len(j.runs) > 0
 	j.mu.Unlock()
 	if !needed {
 		return

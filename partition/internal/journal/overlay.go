@@ -54,7 +54,8 @@ func (o *overlay) Open(path string) (vfs.File, error) {
 	defer o.mu.Unlock()
 	dir := filepath.Dir(filepath.Dir(path))
 	if o.dirs[dir] == nil {
-		if o.dirs[dir], err = o.load(dir); err != nil {
+		o.dirs[dir], err = o.load(dir)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -110,11 +111,13 @@ func (d *overlayDir) patch(fsys vfs.FS, run uint64, segment *patchedFile) error 
 		f.File = reopened
 		defer closeFiles(f)
 	}
-	if err := d.locate(run); err != nil {
+	err := d.locate(run)
+	if err != nil {
 		return err
 	}
 	segment.patches = nil
-	if _, err := apply(segment, d.located[run], true); err != nil {
+	_, err = apply(segment, d.located[run], true)
+	if err != nil {
 		return err
 	}
 	for _, f := range d.files {
@@ -183,11 +186,14 @@ func (f *patchedFile) Size() (int64, error) {
 
 func (f *patchedFile) ReadAt(p []byte, at int64) (int, error) {
 	size, err := f.Size()
-	if err = errors.Join(err, readPadded(f.File, p, at)); err != nil {
+	err = errors.Join(err, readPadded(f.File, p, at))
+	if err != nil {
 		return 0, err
 	}
 	for _, w := range f.patches {
-		if from, to := max(w.position, at), min(w.position+int64(len(w.data)), at+int64(len(p))); from < to {
+		from := max(w.position, at)
+		to := min(w.position+int64(len(w.data)), at+int64(len(p)))
+		if from < to {
 			copy(p[from-at:to-at], w.data[from-w.position:])
 		}
 	}

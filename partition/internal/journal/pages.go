@@ -24,7 +24,8 @@ func SetMemoryLimit(l memory.Limit) { memoryLimit.Store(int64(l)) }
 
 // MemoryUsage returns the state of the write cache.
 func MemoryUsage() memory.Usage {
-	return memory.Usage{Pool: memory.WriteCache, Used: cachePages.used.Load(), Size: memory.Limit(memoryLimit.Load()).Size(memory.WriteCache)}
+	size := memory.Limit(memoryLimit.Load()).Size(memory.WriteCache)
+	return memory.Usage{Pool: memory.WriteCache, Used: cachePages.used.Load(), Size: size}
 }
 
 // pageAllocator keeps pages outside Go's heap, where they would allow twice their size in
@@ -58,12 +59,14 @@ func (a *pageAllocator) put(page *[pageBytes]byte) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.free = append(a.free, page)
-	if a.used.Add(-pageBytes) == 0 && len(a.releases) > 1 {
+	used := a.used.Add(-pageBytes)
+	if used == 0 && len(a.releases) > 1 {
 		clear(a.free[:cap(a.free)]) // the heap may grow into these addresses
 		for _, release := range a.releases {
 			release()
 		}
-		a.free, a.releases = nil, nil
+		a.free = nil
+		a.releases = nil
 	}
 }
 

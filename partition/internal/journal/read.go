@@ -11,12 +11,23 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
+// This file reads journal files, whose layout is in format.go. A file has a header and then frames, each at the
+// start of a block. A frame has a checksum and a number, and holds entries: appends, which belong to a run (the
+// appends of one segment), and revocations, which cancel a run.
+//
+// Files are reused without being erased. Each use is a generation with a random salt, which its frames repeat.
+// A frame is valid if its checksum matches and it has the header's salt, and stale if it has another salt.
+//
+// A frame is written only after its predecessor is durable. So a crash can tear only the last frame, which
+// was never acknowledged, and a valid frame after an invalid one proves corruption. Readers therefore search
+// beyond the first invalid frame, and use all valid ones.
+
 // contents is a summary of the journal files. Its size does not depend on the number of entries.
 type contents struct {
 	files     []*file // the one with the newest frames comes last
 	runs      map[uint64]*storedRun
-	lastFrame uint64
-	corrupt   bool // a frame or header is invalid, and a torn write cannot explain that
+	lastFrame uint64 // number of the last valid frame
+	corrupt   bool   // a frame or header is invalid, and a torn write cannot explain that
 }
 
 // storedRun is a run that has not been revoked.
@@ -82,18 +93,24 @@ func load(dir string, names []string, open func(string) (vfs.File, error)) (*con
 func index(files []*file) (*contents, error) {
 	c := &contents{files: files, runs: map[uint64]*storedRun{}}
 	for _, f := range files {
-		if err := f.readHeader(); err != nil {
+		err := f.readHeader()
+		if err != nil {
 			return nil, err
 		}
 	}
 	slices.SortFunc(files, func(a, b *file) int { return cmp.Compare(a.generation, b.generation) })
 	for _, f := range files {
-		if f.generation == 0 {
-			c.corrupt = c.corrupt || f.size > firstFrame // a smaller one was still being created
-		} else if err := c.readFrames(f); err != nil {
+		if f.generation == 0 { // neither copy of the header is valid
+			hadFrames := f.size > firstFrame // otherwise it was still being created
+			c.corrupt = c.corrupt || hadFrames
+			continue
+		}
+		err := c.readFrames(f)
+		if err != nil {
 			return nil, err
 		}
 	}
+	// A checkpoint gives the spare file the next generation before it is needed. Until then the other is active.
 	if len(files) == 2 && files[1].end == firstFrame {
 		slices.Reverse(files)
 	}
@@ -112,17 +129,23 @@ func index(files []*file) (*contents, error) {
 
 // readHeader adopts the newer of the valid copies. Without one, the generation stays 0.
 func (f *file) readHeader() (err error) {
-	if f.size, err = f.Size(); err != nil {
+	f.size, err = f.Size()
+	if err != nil {
 		return err
 	}
-	f.last, f.end = firstFrame, firstFrame
+	f.last = firstFrame
+	f.end = firstFrame
 	for _, at := range []int64{0, blockSize} {
 		b := make([]byte, headerSize)
-		if err := readPadded(f, b, at); err != nil {
+		err := readPadded(f, b, at)
+		if err != nil {
 			return err
 		}
-		if h := parseHeader(b); checksumMatches(b) && h.word == magic && h.number > f.generation {
-			f.generation, f.salt = h.number, h.salt
+		h := parseHeader(b)
+		valid := checksumMatches(b) && h.word == magic
+		if valid && h.number > f.generation {
+			f.generation = h.number
+			f.salt = h.salt
 		}
 	}
 	return nil
@@ -135,25 +158,28 @@ func (f *file) recycled() (bool, error) {
 	return now.salt != f.salt, err
 }
 
-// readFrames searches all that this generation may have written. A frame is written only after its predecessor is durable, so
-// a valid frame after an invalid one proves corruption.
+// readFrames adds the valid frames of a file to the summary, and finds the file's end.
 func (c *contents) readFrames(f *file) error {
 	revoke := func(id uint64) { delete(c.runs, id) }
 	return f.eachFrame(firstFrame, f.size, func(at int64, frame []byte) {
 		number := parseHeader(frame).number
 		wellFormed := f.parseFrame(at, frame, c.add, revoke)
-		if !wellFormed || at != f.end || c.lastFrame > 0 && number != c.lastFrame+1 {
+		followsHole := at != f.end
+		skipsNumber := c.lastFrame > 0 && number != c.lastFrame+1 // as when the older file has lost its last frame
+		if !wellFormed || followsHole || skipsNumber {
 			c.corrupt = true
 		}
 		c.lastFrame = number
-		f.last, f.end = at, at+int64(wholeBlocks(len(frame)))
+		f.last = at
+		f.end = at + int64(wholeBlocks(len(frame)))
 	})
 }
 
+// add counts an append.
 func (c *contents) add(id uint64, path []byte, e storedEntry) {
 	r := c.runs[id]
 	if r == nil {
-		if !filepath.IsLocal(string(path)) {
+		if !filepath.IsLocal(string(path)) { // a replay must write nothing outside the log directory
 			c.corrupt = true
 			return
 		}
@@ -167,57 +193,78 @@ func (c *contents) add(id uint64, path []byte, e storedEntry) {
 // readAhead is the size of the reads of a journal file.
 const readAhead = 4 << 20
 
-// A file keeps the size of its busiest generation. An intact frame of an earlier one shows that the present
-// one has not come that far. Within staleDistance of the last valid frame, a lost write could explain it too.
+// A file keeps the size of its busiest generation. An intact stale frame shows that the present generation
+// has not come that far. Within staleDistance of the last valid frame, a lost write could explain it too.
 const staleDistance = 2 << 20
 
-// maxStaleFrame is the largest frame of any device.
-const maxStaleFrame = fastFrame * maxScale / 2
+// Records can look like the header of a stale frame. These bounds keep them from making the search quadratic.
+const (
+	maxStaleFrame  = fastFrame * maxScale / 2 // the largest frame of any device
+	maxStaleNumber = 1 << 40
+	maxProbed      = 4 * maxStaleFrame // bytes of candidates whose checksum did not match
+)
 
 // eachFrame reads a range of the file once, in order, and visits its valid frames. It reuses their memory.
 func (f *file) eachFrame(from, to int64, visit func(at int64, frame []byte)) error {
-	var buffer []byte
-	start := from // the position of buffer
-	read := func(at, n int64) ([]byte, error) {
-		if at+n > start+int64(len(buffer)) {
-			kept := copy(buffer, buffer[min(at-start, int64(len(buffer))):])
-			size := int(max(n, min(readAhead, to-at)))
-			buffer, start = slices.Grow(buffer[:kept], size-kept)[:size], at
-			if err := readPadded(f, buffer[kept:], at+int64(kept)); err != nil {
-				return nil, err
-			}
-		}
-		return buffer[at-start:][:n], nil
-	}
+	in := forwardReader{file: f, start: from, limit: to}
 	validTo := from
-	probed := 0 // bytes; records can look like headers, and must not make the search quadratic
+	probed := 0
 	for at := from; at < to; at += blockSize {
-		b, err := read(at, headerSize)
+		b, err := in.read(at, headerSize)
 		if err != nil {
 			return err
 		}
 		h := parseHeader(b)
-		current := h.salt == f.salt
-		plausible := h.word <= maxStaleFrame && h.number < 1<<40 && probed < 4*maxStaleFrame
-		mayEndSearch := plausible && at >= max(validTo, f.end)+staleDistance
-		if !current && !mayEndSearch || h.word < headerSize || int64(h.word) > to-at {
-			continue
+		if h.word < headerSize || int64(h.word) > to-at {
+			continue // no frame here can have that length
 		}
-		if b, err = read(at, int64(h.word)); err != nil {
+		stale := h.salt != f.salt
+		if stale {
+			plausible := h.word <= maxStaleFrame && h.number < maxStaleNumber
+			wouldEndSearch := at >= max(validTo, f.end)+staleDistance
+			if !plausible || !wouldEndSearch || probed >= maxProbed {
+				continue // it is not worth a checksum
+			}
+		}
+		b, err = in.read(at, int64(h.word))
+		if err != nil {
 			return err
 		}
-		if !checksumMatches(b) {
-			probed += len(b)
-			continue
+		switch {
+		case !checksumMatches(b):
+			probed += len(b) // it is torn, corrupt, or no frame at all
+		case stale:
+			return nil // see staleDistance
+		default:
+			visit(at, b)
+			validTo = at + int64(wholeBlocks(len(b)))
+			at = validTo - blockSize // the loop adds that block
 		}
-		if !current {
-			return nil
-		}
-		visit(at, b)
-		validTo = at + int64(wholeBlocks(len(b)))
-		at = validTo - blockSize
 	}
 	return nil
+}
+
+// forwardReader serves reads at positions that never decrease from few large ones.
+type forwardReader struct {
+	file   *file
+	buffer []byte
+	start  int64 // the position of buffer
+	limit  int64 // nothing from here on is read ahead
+}
+
+// read returns n bytes, which are valid until the next call.
+func (r *forwardReader) read(at, n int64) ([]byte, error) {
+	if at+n > r.start+int64(len(r.buffer)) {
+		kept := copy(r.buffer, r.buffer[min(at-r.start, int64(len(r.buffer))):])
+		size := int(max(n, min(readAhead, r.limit-at)))
+		r.buffer = slices.Grow(r.buffer[:kept], size-kept)[:size]
+		r.start = at
+		err := readPadded(r.file, r.buffer[kept:], at+int64(kept))
+		if err != nil {
+			return nil, err
+		}
+	}
+	return r.buffer[at-r.start:][:n], nil
 }
 
 // entryVisitor receives an append. The path and the entry's data are valid only during the call.
@@ -226,7 +273,9 @@ type entryVisitor func(run uint64, path []byte, e storedEntry)
 // eachEntry visits the appends below the end of each file in order, including revoked ones.
 func eachEntry(files []*file, visit entryVisitor) error {
 	for _, f := range files {
-		err := f.eachFrame(firstFrame, f.end, func(at int64, frame []byte) { f.parseFrame(at, frame, visit, func(uint64) {}) })
+		err := f.eachFrame(firstFrame, f.end, func(at int64, frame []byte) {
+			f.parseFrame(at, frame, visit, func(uint64) {})
+		})
 		if err != nil {
 			return err
 		}
@@ -236,38 +285,61 @@ func eachEntry(files []*file, visit entryVisitor) error {
 
 // parseFrame visits the entries of the frame at a position. It returns false if the frame is malformed.
 func (f *file) parseFrame(at int64, frame []byte, visit entryVisitor, revoke func(run uint64)) bool {
-	rest, ok := frame[headerSize:], true
-	number := func() uint64 {
-		n, size := binary.Uvarint(rest)
-		rest, ok = rest[max(size, 0):], ok && size > 0
-		return n
-	}
-	bytes := func() (b []byte) {
-		n := number()
-		if ok = ok && n <= uint64(len(rest)); ok {
-			b, rest = rest[:n], rest[n:]
-		}
-		return b
-	}
-	for ok && len(rest) > 0 {
-		kind, id := number(), number()
+	in := fieldReader{rest: frame[headerSize:], ok: true}
+	for in.ok && len(in.rest) > 0 {
+		kind := in.number()
+		id := in.number()
 		if kind == kindRevoke {
 			revoke(id)
 			continue
 		}
-		path, position, data := bytes(), int64(number()), bytes()
-		ok = ok && position >= 0
-		if ok {
-			visit(id, path, storedEntry{f, at + int64(len(frame)-len(rest)-len(data)), position, int32(len(data)), kind == kindAppend, data})
+		path := in.bytes()
+		position := int64(in.number())
+		data := in.bytes()
+		if !in.ok || position < 0 {
+			return false
 		}
+		visit(id, path, storedEntry{
+			file:       f,
+			at:         at + int64(len(frame)-len(in.rest)-len(data)),
+			position:   position,
+			size:       int32(len(data)),
+			contiguous: kind == kindAppend,
+			data:       data,
+		})
 	}
-	return ok
+	return in.ok
+}
+
+// fieldReader reads the fields of entries. Once one is malformed, ok stays false.
+type fieldReader struct {
+	rest []byte
+	ok   bool
+}
+
+func (r *fieldReader) number() uint64 {
+	n, size := binary.Uvarint(r.rest)
+	r.ok = r.ok && size > 0
+	r.rest = r.rest[max(size, 0):]
+	return n
+}
+
+// bytes reads a length, and that many bytes.
+func (r *fieldReader) bytes() (b []byte) {
+	n := r.number()
+	r.ok = r.ok && n <= uint64(len(r.rest))
+	if r.ok {
+		b = r.rest[:n]
+		r.rest = r.rest[n:]
+	}
+	return b
 }
 
 // readPadded fills b from a position of f, with zeros beyond the end of the file.
 func readPadded(f io.ReaderAt, b []byte, at int64) error {
 	n, err := f.ReadAt(b, at)
-	if clear(b[n:]); errors.Is(err, io.EOF) {
+	clear(b[n:])
+	if errors.Is(err, io.EOF) {
 		return nil
 	}
 	return err

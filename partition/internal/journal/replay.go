@@ -10,6 +10,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
+// A replay loads the journal files that a crash or a Detach has left, adopts their runs (the entries of each
+// segment) as its own, and then stops the journal. Stopping restores every run to its segment, and removes
+// the files only if all succeeded.
+
 // errUnreadable marks the errors that concern the whole journal instead of one segment.
 var errUnreadable = errors.New("read the commit journal")
 
@@ -47,11 +51,13 @@ func (j *Journal) Replay() error {
 	j.adopt(c, dir.ID)
 	err = j.stop()
 	switch {
-	case err != nil && (errors.Is(err, errUnreadable) || !j.canRead(c.files)):
-		j.detach()
+	case err != nil && j.lostFiles(err, c.files):
+		j.detach() // the next Replay opens them again
 		return fmt.Errorf("the replay of the commit journal was interrupted: %w", err)
 	case err != nil:
-		j.logger.Error("failed to replay the commit journal; the affected logs stay offline until they can be written: repair the disk or, if it is full, free space or delete a topic", slog.Any("error", err))
+		j.logger.Error("failed to replay the commit journal; "+
+			"the affected logs stay offline until they can be written: "+
+			"repair the disk or, if it is full, free space or delete a topic", slog.Any("error", err))
 	case len(c.runs) > 0:
 		j.logger.Info("replayed the commit journal", slog.Int("segments", len(c.runs)))
 	}
@@ -82,11 +88,12 @@ func (j *Journal) adopt(c *contents, dir vfs.FileID) {
 		j.mount++
 	}
 	j.replayed = true
-	j.keep = c.corrupt
+	j.setAside = c.corrupt
 	j.committed = c.lastFrame
 	j.open.reset(c.lastFrame + 1)
 	for _, f := range c.files {
-		j.active, j.spare = f, j.active
+		j.spare = j.active
+		j.active = f // the last has the newest frames
 	}
 	for id, stored := range c.runs {
 		j.progress.total.Add(int64(stored.entries))
@@ -95,14 +102,19 @@ func (j *Journal) adopt(c *contents, dir vfs.FileID) {
 	}
 }
 
-// canRead reports whether a later restore could use the open files. A stall of the disk ends them for good.
-func (j *Journal) canRead(files []*file) bool {
+// lostFiles reports whether, after a replay failed with err, no later restore could use the open files.
+// A stall of the disk ends them for good.
+func (j *Journal) lostFiles(err error, files []*file) bool {
+	if errors.Is(err, errUnreadable) {
+		return true
+	}
 	for _, f := range files {
-		if readPadded(f, make([]byte, headerSize), 0) != nil {
-			return false
+		err := readPadded(f, make([]byte, headerSize), 0)
+		if err != nil {
+			return true
 		}
 	}
-	return j.checkDir() == nil
+	return j.checkDir() != nil
 }
 
 // loadDurably loads the journal files, and makes them durable as they were read. A kill or a failed sync
@@ -129,8 +141,11 @@ func (j *Journal) loadDurably() (*contents, error) {
 
 // endsAsLoaded reports whether the file still has the header and the last frame that load found.
 func (f *file) endsAsLoaded() bool {
-	hasLast := f.last == f.end
+	hasLast := f.last == f.end // a file without frames has none to lose
 	err := f.eachFrame(f.last, f.end, func(int64, []byte) { hasLast = true })
 	recycled, headerErr := f.recycled()
-	return err == nil && headerErr == nil && hasLast && !recycled
+	if err != nil || headerErr != nil {
+		return false // the next load reports it
+	}
+	return hasLast && !recycled
 }

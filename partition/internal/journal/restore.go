@@ -5,6 +5,10 @@ import (
 	"slices"
 )
 
+// A restore writes the entries of a run back to a segment that may have lost them, in a crash or a failed
+// flush. window.go does the writing. This file chooses the runs and records the outcome: a run is either
+// restored, or keeps its failure and its entries for the next attempt.
+
 // restore durably rewrites the entries of those runs that need it, and returns the first error.
 func (j *Journal) restore(runs []*run) error {
 	j.restoring.Lock()
@@ -13,8 +17,10 @@ func (j *Journal) restore(runs []*run) error {
 		return err
 	}
 	runs = j.needingRestore(runs) // a concurrent call may have restored some
-	if slices.ContainsFunc(runs, j.mayBeWritable) {
-		if err := j.restoreAll(); err != nil {
+	worthAPass := slices.ContainsFunc(runs, j.mayBeWritable)
+	if worthAPass {
+		err := j.restoreAll()
+		if err != nil {
 			return err
 		}
 	}
@@ -68,13 +74,15 @@ func (j *Journal) restoreAll() error {
 	return err
 }
 
+// finishRestore records the outcome of a complete pass.
 func (j *Journal) finishRestore(r *run, t *target) {
+	// Entries that did not fit are saved, unless their replica was deleted meanwhile.
 	if t.failure.err == nil && !t.obsolete() {
 		t.failure.err = t.saved.publish()
 	}
 	r.failure = t.failure
 	if t.seen < r.found { // a frame has become corrupt since Replay loaded it
-		j.keep = true
+		j.setAside = true
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -84,6 +92,11 @@ func (j *Journal) finishRestore(r *run, t *target) {
 func (j *Journal) targetOf(r *run) *target {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return &target{path: r.path, reliedOn: r.reliedOn, restarted: r.segment == nil, saved: &unappliedWriter{j: j, run: r},
-		obsolete: func() bool { return len(j.needingRestore([]*run{r})) == 0 }}
+	return &target{
+		path:      r.path,
+		reliedOn:  r.reliedOn,
+		restarted: r.segment == nil,
+		obsolete:  func() bool { return len(j.needingRestore([]*run{r})) == 0 },
+		saved:     &unappliedWriter{j: j, run: r},
+	}
 }

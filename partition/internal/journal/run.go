@@ -11,26 +11,51 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
 )
 
+// This file keeps a replay from undoing later changes to a segment. The journal's copies of a segment's appends
+// (entries) form a run, and a replay writes every run to the path that it names. Before anything but an append
+// changes that path, the run is released in three steps:
+//
+//  1. It is closed, so that it takes no more entries.
+//  2. It is persisted: the segment is flushed (synced itself), or if that fails, restored from the entries.
+//  3. It is revoked: two successive frames record that a replay must skip it, and both are committed.
+//
+// Only the run of a segment that is being deleted skips step 2. The journal forgets a run when its revocation
+// is durable, when a checkpoint has recycled all its entries, and when the journal stops or is detached.
+// Any of that can happen while a release does not hold the lock.
+
 // run is the entries of one segment that a replay would apply. Journal.mu guards it.
 type run struct {
 	extent
-	id       uint64
-	path     string
-	segment  *segment // nil if an earlier process wrote the run
-	found    int      // the entries that Replay counted
-	frame    uint64   // that has the last entry
-	closing  bool     // it takes no more entries
-	revoked  uint64   // the frame that has its second revocation, or 0
-	restored bool
+	id        uint64
+	path      string
+	segment   *segment // the handle that appended; nil if an earlier process or mount wrote the run
+	found     int      // the entries that Replay counted
+	frame     uint64   // number of the frame that has the last entry
+	closing   bool     // it takes no more entries
+	revokedIn uint64   // number of the frame that has its second revocation, or 0
+	restored  bool
 
 	failure failure // of its last restore; guarded by Journal.restoring
 }
 
+// isRevoked reports whether the run's revocation is queued or durable.
+func (r *run) isRevoked() bool { return r.revokedIn > 0 }
+
 // needsRestoreLocked reports whether the segment may have lost entries, in a crash or a failed flush.
 func (r *run) needsRestoreLocked() bool {
-	return !r.restored && r.revoked == 0 && (r.segment == nil || r.segment.err != nil)
+	if r.restored || r.isRevoked() {
+		return false
+	}
+	foundByReplay := r.segment == nil
+	return foundByReplay || r.segment.err != nil
 }
 
+// isForgottenLocked reports whether the journal has dropped a run since the caller looked it up.
+func (j *Journal) isForgottenLocked(r *run) bool {
+	return j.runLocked(filepath.Dir(r.path), r.path) != r
+}
+
+// runLocked returns the run of the segment at a path in the partition directory dir, or nil.
 func (j *Journal) runLocked(dir, path string) *run {
 	for _, r := range j.runs[dir] {
 		if r.path == path {
@@ -57,7 +82,8 @@ func (j *Journal) allRunsLocked() (all []*run) {
 
 func (j *Journal) forgetLocked(r *run) {
 	dir := filepath.Dir(r.path)
-	if j.runs[dir] = slices.DeleteFunc(j.runs[dir], func(o *run) bool { return o == r }); len(j.runs[dir]) == 0 {
+	j.runs[dir] = slices.DeleteFunc(j.runs[dir], func(o *run) bool { return o == r })
+	if len(j.runs[dir]) == 0 {
 		delete(j.runs, dir)
 	}
 }
@@ -65,10 +91,13 @@ func (j *Journal) forgetLocked(r *run) {
 // revokeLocked queues the revocation of a run whose segment is flushed or abandoned. It does nothing if a
 // checkpoint has dropped the run meanwhile.
 func (j *Journal) revokeLocked(r *run) {
-	if r.revoked == 0 && j.runLocked(filepath.Dir(r.path), r.path) == r {
-		r.closing, r.revoked = true, j.open.number+1
-		j.open.bytes, j.revoked = appendRevocation(j.open.bytes, r.id), appendRevocation(j.revoked, r.id)
+	if r.isRevoked() || j.isForgottenLocked(r) {
+		return
 	}
+	r.closing = true
+	r.revokedIn = j.open.number + 1 // the frame after the open one repeats its revocations
+	j.open.bytes = appendRevocation(j.open.bytes, r.id)
+	j.revocations = appendRevocation(j.revocations, r.id)
 }
 
 // release ensures that no replay will write to the segments at or below path.
@@ -83,7 +112,8 @@ func (j *Journal) release(path string) error {
 		r.closing = true
 	}
 	j.mu.Unlock()
-	if err := j.releaseRuns(path, runs, mount); err != nil {
+	err := j.releaseRuns(path, runs, mount)
+	if err != nil {
 		return err
 	}
 	j.mu.Lock()
@@ -91,22 +121,28 @@ func (j *Journal) release(path string) error {
 	return j.checkMountLocked(mount) // Detach forgets runs without revoking them
 }
 
+// contains reports whether a path is below the log directory.
 func (j *Journal) contains(path string) bool {
 	return j.dir == "." || strings.HasPrefix(path, j.dir+string(filepath.Separator))
 }
 
+// releaseRuns persists and revokes the closed runs at or below path.
 func (j *Journal) releaseRuns(path string, runs []*run, mount uint64) error {
 	if len(runs) == 0 {
 		return nil
 	}
-	if err := j.persist(runs); err != nil {
+	err := j.persist(runs)
+	if err != nil {
 		return fmt.Errorf("write journaled records to %s: %w", path, err)
 	}
-	if err := j.revoke(runs, mount); err != nil {
-		// Removing the journal revokes everything, and needs no free space.
-		if stopErr := j.Stop(); stopErr != nil {
-			return errors.Join(err, stopErr)
-		}
+	err = j.revoke(runs, mount)
+	if err == nil {
+		return nil
+	}
+	// Removing the journal revokes everything, and needs no free space.
+	stopErr := j.Stop()
+	if stopErr != nil {
+		return errors.Join(err, stopErr)
 	}
 	return nil
 }
@@ -118,11 +154,12 @@ func (j *Journal) revoke(runs []*run, mount uint64) error {
 	if mount != j.mount {
 		return nil // Detach has dropped the runs, and their frame numbers mean nothing in the present journal
 	}
-	for _, r := range runs {
+	for _, r := range runs { // all are queued first, so that they share their frames
 		j.revokeLocked(r)
 	}
 	for _, r := range runs {
-		if err := j.commitLocked(r.revoked); err != nil {
+		err := j.commitLocked(r.revokedIn)
+		if err != nil {
 			return err
 		}
 		j.forgetLocked(r)
@@ -140,7 +177,8 @@ const (
 // persist makes the segments of runs durable without the journal.
 func (j *Journal) persist(runs []*run) error {
 	j.mu.Lock()
-	open := slices.DeleteFunc(slices.Clone(runs), func(r *run) bool { return r.segment == nil || r.revoked > 0 })
+	// A run without a handle can only be restored, and a revoked one needs nothing.
+	open := slices.DeleteFunc(slices.Clone(runs), func(r *run) bool { return r.segment == nil || r.isRevoked() })
 	dirty := 0
 	for _, r := range open {
 		if r.segment.dirtyLocked() {
@@ -149,9 +187,11 @@ func (j *Journal) persist(runs []*run) error {
 	}
 	backlog := j.tuner.hasBacklogLocked()
 	j.mu.Unlock()
-	each, workers := task.OnDisk[*run], flushWorkers
+	each := task.OnDisk[*run]
+	workers := flushWorkers
 	if backlog { // a single sync of everything would take long enough to count as a stall
-		each, workers = parallel.Each[*run], VolumeSyncThreshold
+		each = parallel.Each[*run]
+		workers = VolumeSyncThreshold
 	} else if dirty >= VolumeSyncThreshold {
 		j.SyncVolume() // flush syncs only the segments that this did not cover
 	}
@@ -160,7 +200,7 @@ func (j *Journal) persist(runs []*run) error {
 		err := r.segment.flush()
 		j.mu.Lock()
 		defer j.mu.Unlock()
-		if isFull(err) && r.segment.err == nil { // any other failure calls for a restore
+		if isDiskFull(err) && r.segment.err == nil { // any other failure calls for a restore
 			unwritten = err
 		}
 	})
@@ -170,11 +210,11 @@ func (j *Journal) persist(runs []*run) error {
 	return errors.Join(unwritten, j.restore(runs))
 }
 
-// needingRestore omits the runs that were flushed and dropped meanwhile.
+// needingRestore returns those of the runs that need a restore and have not been forgotten.
 func (j *Journal) needingRestore(runs []*run) []*run {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(runs), func(r *run) bool {
-		return !r.needsRestoreLocked() || j.runLocked(filepath.Dir(r.path), r.path) != r
+		return !r.needsRestoreLocked() || j.isForgottenLocked(r)
 	})
 }

@@ -94,8 +94,8 @@ func TestDroppedRunNeedsNoRevocation(t *testing.T) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.revokeLocked(r)
-	if r.revoked != 0 {
-		t.Errorf("the release would wait for frame %d of a journal without files", r.revoked)
+	if r.isRevoked() {
+		t.Errorf("the release would wait for frame %d of a journal without files", r.revokedIn)
 	}
 }
 

@@ -10,7 +10,20 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
-// segment is a segment file that is open for writing. To flush it means to sync the file itself.
+// This file decides how a segment becomes durable. There are two ways: to commit the journal, which covers the
+// appends that have an entry there, or to flush, which syncs the file itself and covers everything. A segment's
+// entries form its run. Its tail is the appends that are still in the write cache instead of the file.
+//
+// Each change and each flush takes a value of the counter Journal.tick. A flush covers the changes up to the
+// tick at which it began.
+//
+// Invariants:
+//   - Sync only commits if every change without an entry is covered by a flush: bypassed <= flushed.
+//   - Bytes below the end of the run change only after the run was released (flushed and revoked).
+//   - A failed flush fails the handle for good, because the kernel may have dropped the pages. The run
+//     stays, and the segment is restored from it.
+
+// segment is a segment file that is open for writing. One goroutine at a time, the writer, changes it.
 type segment struct {
 	vfs.File
 	j                   *Journal
@@ -32,12 +45,17 @@ type segment struct {
 	unflushed int // bytes journaled since the last flush began
 }
 
+// isInPartitionDir reports whether a path names a file in one of the log directory's subdirectories.
+func (j *Journal) isInPartitionDir(path string) bool {
+	return filepath.Dir(filepath.Dir(path)) == j.dir
+}
+
 // wrap returns f unchanged unless it is a segment in one of the journal's partition directories.
 func (j *Journal) wrap(f vfs.File, path string) vfs.File {
-	dir := filepath.Dir(path)
-	if !strings.HasSuffix(path, ".log") || filepath.Dir(dir) != j.dir {
+	if !strings.HasSuffix(path, ".log") || !j.isInPartitionDir(path) {
 		return f
 	}
+	dir := filepath.Dir(path)
 	s := &segment{File: f, j: j, path: path, dir: dir, relative: path[len(dir)-len(filepath.Base(dir)):]}
 	j.mu.Lock()
 	s.mount = j.mount
@@ -51,7 +69,9 @@ func (s *segment) bypass() {
 	s.j.mu.Lock()
 	defer s.j.mu.Unlock()
 	s.j.tick++
-	s.size, s.changed, s.bypassed = -1, s.j.tick, s.j.tick
+	s.changed = s.j.tick
+	s.bypassed = s.j.tick
+	s.size = -1
 }
 
 // identify records which file the handle refers to. That waits for the first write, because most
@@ -90,7 +110,8 @@ func OnVolume(f vfs.File) bool {
 	if !ok {
 		return true
 	}
-	if s.identify() != nil {
+	err := s.identify()
+	if err != nil {
 		return false
 	}
 	s.j.mu.Lock()
@@ -106,15 +127,18 @@ func (s *segment) flushedLocked() uint64 {
 	return s.flushed
 }
 
+// dirtyLocked reports whether the file has any change that no flush has covered.
 func (s *segment) dirtyLocked() bool { return s.changed > s.flushedLocked() }
 
+// needsFlushLocked reports whether such a change has no entry, so that a commit would not cover it either.
 func (s *segment) needsFlushLocked() bool { return s.bypassed > s.flushedLocked() }
 
 // prepare makes it safe to change the bytes from a position on.
 func (s *segment) prepare(position int64) error {
 	s.j.mu.Lock()
-	r, err := s.j.runLocked(s.dir, s.path), s.failureLocked()
-	overlaps := r != nil && position < r.end
+	r := s.j.runLocked(s.dir, s.path)
+	err := s.failureLocked()
+	overlaps := r != nil && position < r.end // a replay would undo the change
 	s.j.mu.Unlock()
 	if err == nil && overlaps {
 		return s.j.release(s.path)
@@ -122,8 +146,10 @@ func (s *segment) prepare(position int64) error {
 	return err
 }
 
+// WriteAt writes to the file or the write cache, and offers an append to the journal.
 func (s *segment) WriteAt(p []byte, position int64) (int, error) {
-	err, size := s.prepare(position), s.size
+	err := s.prepare(position)
+	size := s.size
 	if err == nil && size < 0 {
 		size, err = s.Size()
 		err = errors.Join(err, s.identify())
@@ -131,23 +157,28 @@ func (s *segment) WriteAt(p []byte, position int64) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	if position == size && !s.appended {
+	isAppend := position == size
+	if isAppend && !s.appended {
+		// The log continues from here, so entries that an earlier replay could not apply must never be.
 		s.appended = true
 		s.j.RetireUnapplied(s.dir)
 	}
-	cached := position == size && s.cache(p, position)
+	cached := isAppend && s.cache(p, position)
 	if !cached {
-		if err := s.writeTail(); err != nil {
+		err := s.writeTail() // the file must have all earlier bytes first
+		if err != nil {
 			return 0, err
 		}
-		if n, err := s.File.WriteAt(p, position); err != nil || position != size {
+		n, err := s.File.WriteAt(p, position)
+		if err != nil || !isAppend { // only a complete append can have an entry
 			s.bypass()
 			s.j.stopIfFull(s.path, err)
 			return n, err
 		}
 	}
-	if journaled := s.journal(p, position); cached && !journaled {
-		return len(p), s.writeTail()
+	journaled := s.journal(p, position)
+	if cached && !journaled {
+		return len(p), s.writeTail() // no checkpoint would write bytes that are in no run
 	}
 	return len(p), nil
 }
@@ -159,23 +190,27 @@ func (s *segment) journal(p []byte, position int64) bool {
 	defer j.mu.Unlock()
 	journaled := j.addLocked(s, position, p) // may unlock
 	j.tick++
-	if s.size, s.changed = position+int64(len(p)), j.tick; !journaled {
+	s.size = position + int64(len(p))
+	s.changed = j.tick
+	if !journaled {
 		s.bypassed = j.tick
 	}
 	return journaled
 }
 
 func (s *segment) Truncate(size int64) error {
-	if err := s.prepare(size); err != nil {
+	err := s.prepare(size)
+	if err != nil {
 		return err
 	}
-	if _, end, found := s.tail.bounds(); found && end == size { // as after an append that a full disk refused
-		return nil
+	if _, end, found := s.tail.bounds(); found && end == size {
+		return nil // the log undoes an append that a full disk refused, and writing the tail would fail too
 	}
 	s.j.retireApplied(s.dir)
 	defer s.bypass()
 	s.tail.cut(size)
-	if err := s.writeTail(); err != nil {
+	err = s.writeTail()
+	if err != nil {
 		return err
 	}
 	return s.File.Truncate(size)
@@ -183,7 +218,8 @@ func (s *segment) Truncate(size int64) error {
 
 func (s *segment) Allocate(size int64) error {
 	defer s.bypass()
-	if err := s.writeTail(); err != nil {
+	err := s.writeTail()
+	if err != nil {
 		return err
 	}
 	return s.File.Allocate(size)
@@ -193,8 +229,12 @@ func (s *segment) Allocate(size int64) error {
 func (s *segment) Sync() error {
 	j := s.j
 	j.mu.Lock()
-	r := s.coveringRunLocked()
-	committed := r != nil && j.commitLocked(r.frame) == nil && s.failureLocked() == nil
+	committed := false
+	if r := s.coveringRunLocked(); r != nil {
+		err := j.commitLocked(r.frame)
+		// If the segment failed while the lock was released, its restore may have missed this frame.
+		committed = err == nil && s.failureLocked() == nil
+	}
 	j.mu.Unlock()
 	if committed {
 		return nil
@@ -204,8 +244,13 @@ func (s *segment) Sync() error {
 
 // coveringRunLocked returns the segment's run if committing it makes the segment durable.
 func (s *segment) coveringRunLocked() *run {
-	if s.needsFlushLocked() || s.failureLocked() != nil || s.j.err != nil {
-		return nil
+	switch {
+	case s.needsFlushLocked():
+		return nil // a change has no entry
+	case s.failureLocked() != nil:
+		return nil // flush reports the error
+	case s.j.err != nil:
+		return nil // the journal cannot be written
 	}
 	return s.j.runLocked(s.dir, s.path)
 }
@@ -233,21 +278,28 @@ func (s *segment) flush() error {
 	if err != nil {
 		return err
 	}
-	began, id := j.tick, s.id
+	began := j.tick // later changes may miss the sync
+	id := s.id
 	dirty := s.dirtyLocked()
-	s.flushing, s.unflushed = true, 0
+	s.flushing = true
+	s.unflushed = 0
 	j.mu.Unlock()
-	unwritten := s.writeTail() // it decides whether its error fails the segment
-	if dirty && unwritten == nil {
+
+	// writeTail decides whether its error fails the segment. A full disk does not.
+	tailErr := s.writeTail()
+	if dirty && tailErr == nil {
 		err = s.File.Sync()
 	}
 	if err == nil && id != nil {
 		_, err = vfs.StatSame(j.FS, s.path, *id)
 	}
+
 	j.mu.Lock()
 	j.flushEnded.Broadcast()
-	s.flushing, s.err = false, cmp.Or(s.err, err)
-	if err = cmp.Or(s.err, unwritten); err == nil {
+	s.flushing = false
+	s.err = cmp.Or(s.err, err)
+	err = cmp.Or(s.err, tailErr)
+	if err == nil {
 		s.flushed = began
 	}
 	return err
@@ -275,7 +327,8 @@ func (s *segment) Close() error {
 	j := s.j
 	j.mu.Lock()
 	r := j.runLocked(s.dir, s.path)
-	owns := r != nil && r.segment == s && r.revoked == 0
+	// A run of another handle, or one that was revoked, is not this handle's to persist.
+	owns := r != nil && r.segment == s && !r.isRevoked()
 	j.mu.Unlock()
 	var err error
 	if owns {
@@ -286,7 +339,7 @@ func (s *segment) Close() error {
 	j.mu.Lock()
 	s.awaitFlushLocked() // of a checkpoint
 	if owns && err == nil {
-		j.revokeLocked(r) // so that deleting many logs takes one commit
+		j.revokeLocked(r) // queued now, so that deleting many logs takes one commit
 	}
 	s.err = cmp.Or(s.err, err) // only the run has a tail that could not be written
 	if j.cached[s.path] == s {

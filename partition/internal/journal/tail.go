@@ -44,7 +44,8 @@ func (t *tail) add(data []byte, position int64) bool {
 			t.pages = append(t.pages, cachePages.take())
 		}
 		n := copy(t.pages[page][within:], data)
-		data, t.end = data[n:], t.end+int64(n)
+		data = data[n:]
+		t.end += int64(n)
 	}
 	t.appendedAt = time.Now()
 	return true
@@ -95,7 +96,8 @@ func (t *tail) moveTo(f vfs.File) error {
 	for at := start; at < end; at += gatherBytes {
 		part := buffer[:min(end-at, gatherBytes)]
 		t.read(part, at)
-		if _, err := f.WriteAt(part, at); err != nil {
+		_, err := f.WriteAt(part, at)
+		if err != nil {
 			return err
 		}
 	}
@@ -121,11 +123,14 @@ func (t *tail) modifiedTime(f vfs.File) int64 {
 // stat completes the description of the file.
 func (t *tail) stat(describe func() (vfs.Info, error)) (vfs.Info, error) {
 	t.mu.RLock() // first, because the tail may move to the file just after describe
-	found, end, appendedAt := t.start < t.end, t.end, t.appendedAt
+	found := t.start < t.end
+	end := t.end
+	appendedAt := t.appendedAt
 	t.mu.RUnlock()
 	info, err := describe()
 	if err == nil && found {
-		info.Size, info.ModTime = end, appendedAt
+		info.Size = end
+		info.ModTime = appendedAt
 	}
 	return info, err
 }
@@ -145,7 +150,8 @@ func (t *tail) keepLocked(start, end int64) {
 	last, _ := t.locate(end - 1)
 	var kept []*[pageBytes]byte
 	for i, page := range t.pages {
-		if start < end && first <= i && i <= last {
+		inRange := first <= i && i <= last
+		if start < end && inRange {
 			kept = append(kept, page)
 		} else {
 			t.pages[i] = nil

@@ -117,10 +117,12 @@ func (w *unappliedWriter) temporary() string {
 // write adds entries to the file as one frame.
 func (w *unappliedWriter) write(entries []storedEntry) (err error) {
 	if w.file == nil {
-		if w.file, err = openFile(w.temporary(), w.j.FS.Create); err != nil {
+		w.file, err = openFile(w.temporary(), w.j.FS.Create)
+		if err != nil {
 			return err
 		}
-		if err := w.file.recycle(1, func(time.Duration) {}); err != nil {
+		err = w.file.recycle(1, func(time.Duration) {})
+		if err != nil {
 			return err
 		}
 	}
@@ -130,7 +132,8 @@ func (w *unappliedWriter) write(entries []storedEntry) (err error) {
 	fr.reset(w.frames)
 	segment := w.segment()
 	for _, e := range entries {
-		if data, err = e.appendData(data[:0]); err != nil {
+		data, err = e.appendData(data[:0])
+		if err != nil {
 			return err
 		}
 		fr.bytes = appendEntry(fr.bytes, w.run.id, segment, e.position, e.contiguous, data)
@@ -147,16 +150,21 @@ func (w *unappliedWriter) publish() error {
 	closeFiles(w.file)
 	w.file = nil
 	j := w.j
-	path := filepath.Join(j.dir, fmt.Sprintf("%s%d.%d%s", unappliedPrefix, time.Now().UnixNano(), w.run.id, setAsideSuffix))
-	if err := j.FS.Rename(w.temporary(), path); err != nil {
+	name := fmt.Sprintf("%s%d.%d%s", unappliedPrefix, time.Now().UnixNano(), w.run.id, setAsideSuffix)
+	path := filepath.Join(j.dir, name)
+	err := j.FS.Rename(w.temporary(), path)
+	if err != nil {
 		return errors.Join(err, j.FS.Remove(w.temporary()))
 	}
-	if err := j.FS.SyncDir(j.dir); err != nil {
+	err = j.FS.SyncDir(j.dir)
+	if err != nil {
 		return err
 	}
 	j.unapplied.add(path, w.segment())
-	j.logger.Error("saved journaled records whose segment is missing, too short or was replaced; if the partition stays offline, stop the broker, "+
-		"put its directory back in place of any new one, and start the broker", slog.String("segment", w.run.path), slog.String("file", path))
+	j.logger.Error("saved journaled records whose segment is missing, too short or was replaced; "+
+		"if the partition stays offline, stop the broker, "+
+		"put its directory back in place of any new one, and start the broker",
+		slog.String("segment", w.run.path), slog.String("file", path))
 	return nil
 }
 
@@ -178,21 +186,25 @@ func (j *Journal) Reapply(dir string) error {
 		saved.applied = false
 		err := j.readUnapplied(saved.path, func(files []*file, id uint64, r *storedRun) error {
 			path := filepath.Join(j.dir, r.path)
-			if err := j.release(path); err != nil {
+			err := j.release(path)
+			if err != nil {
 				return err
 			}
 			t := &target{path: path, reliedOn: r.reliedOn, restarted: true, obsolete: func() bool { return false }}
-			if err := j.copyEntries(files, map[uint64]*target{id: t}); err != nil {
+			err = j.copyEntries(files, map[uint64]*target{id: t})
+			if err != nil {
 				return err
 			}
-			saved.applied = t.failure.err == nil && !t.incomplete && t.seen == r.entries
+			readAll := t.seen == r.entries // otherwise a frame has become corrupt since it was counted
+			saved.applied = t.failure.err == nil && !t.incomplete && readAll
 			return t.failure.err
 		})
 		if err != nil {
 			return fmt.Errorf("apply the journaled records in %s: %w", saved.path, err)
 		}
 		if saved.applied {
-			j.logger.Info("applied saved journal records", slog.String("partition", saved.partition), slog.String("file", saved.path))
+			j.logger.Info("applied saved journal records",
+				slog.String("partition", saved.partition), slog.String("file", saved.path))
 		}
 	}
 	return nil
@@ -224,15 +236,20 @@ func (j *Journal) retire(saved *unappliedFile) {
 	var err error
 	if saved.applied {
 		err = j.FS.Remove(saved.path)
-	} else if err = j.FS.Rename(saved.path, retired); err == nil {
-		j.logger.Warn("a partition continues without its saved journal records; delete the file once all replicas are in sync",
-			slog.String("partition", saved.partition), slog.String("file", retired))
+	} else {
+		err = j.FS.Rename(saved.path, retired)
+		if err == nil {
+			j.logger.Warn("a partition continues without its saved journal records; "+
+				"delete the file once all replicas are in sync",
+				slog.String("partition", saved.partition), slog.String("file", retired))
+		}
 	}
 	if err == nil {
 		err = j.FS.SyncDir(dir)
 	}
 	if err != nil && !errors.Is(err, vfs.ErrNotExist) {
-		j.logger.Error("failed to retire outdated journal records; move the file with `barnabas data set-aside` before the next start",
+		j.logger.Error("failed to retire outdated journal records; "+
+			"move the file with `barnabas data set-aside` before the next start",
 			slog.String("file", saved.path), slog.Any("error", err))
 	}
 }

@@ -12,10 +12,19 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
-// Entries return to their segments in one pass over the journal, in file order. They wait in a window of
-// memory, so that a segment gets few large writes. When the window is full, a step writes and syncs the
-// segments that have the most in it. A step is small enough never to look like a stalled disk.
+// This file writes entries, the journal's copies of appends, back to their segments. It takes one pass over the
+// journal, in file order. Each segment is a target, whose entries wait in a window of memory so that it gets few
+// large writes. When the window is full, a step writes and syncs the targets that have the most in it. A step
+// is small enough never to look like a stalled disk.
+//
+// A target ends in one of three states:
+//   - complete: it has all its entries;
+//   - stopped: an entry did not fit, because the segment is missing, too short or has other batches. If that
+//     entry may have been acknowledged, it and all later ones are saved in a file of their own (unapplied.go);
+//   - failed: a step had an I/O error. It gets no further step, which would replace the error.
+
 const (
+	// restoreStepBytes and restoreStepSegments bound a step.
 	restoreStepBytes    = 8 << 20
 	restoreStepSegments = 32
 	// windowPerSegment is the size of a window for each segment. Larger writes would save little.
@@ -44,8 +53,8 @@ func (j *Journal) windowBudget() int64 {
 // target is a segment that receives the entries of a run.
 type target struct {
 	path      string
-	reliedOn  int64            // see extent
-	restarted bool             // see apply
+	reliedOn  int64            // entries below this position may have been acknowledged
+	restarted bool             // an earlier process or mount wrote the entries
 	obsolete  func() bool      // reports that the run was revoked, so that path may name another segment
 	saved     *unappliedWriter // nil if the entries come from such a file
 
@@ -91,10 +100,10 @@ func (j *Journal) copyEntries(files []*file, byRun map[uint64]*target) error {
 func (w *window) add(t *target, e storedEntry) {
 	t.seen++
 	if t.failure.err != nil {
-		return
+		return // the next restore starts again from the first entry
 	}
 	t.data.add(e.data)
-	e.data = nil
+	e.data = nil // the reader reuses that memory
 	t.pending = append(t.pending, e)
 	w.account(t, int64(e.size)+entryOverhead)
 	if t.bytes >= restoreStepBytes {
@@ -111,29 +120,49 @@ func (w *window) account(t *target, bytes int64) {
 }
 
 func (w *window) full() bool {
-	return w.bytes > restoreStepBytes && (windowBytes.Load() > w.j.windowBudget() || w.bytes > min(int64(len(w.targets))*windowPerSegment, maxWindow))
+	if w.bytes <= restoreStepBytes {
+		return false // every window may hold one step
+	}
+	overBudget := windowBytes.Load() > w.j.windowBudget()
+	ownSize := min(int64(len(w.targets))*windowPerSegment, maxWindow)
+	return overBudget || w.bytes > ownSize
 }
 
 // shrinkTo writes steps until the window holds no more than limit bytes.
 func (w *window) shrinkTo(limit int64) {
-	slices.SortFunc(w.targets, func(a, b *target) int { return cmp.Or(cmp.Compare(b.bytes, a.bytes), cmp.Compare(a.path, b.path)) })
+	slices.SortFunc(w.targets, func(a, b *target) int {
+		return cmp.Or(cmp.Compare(b.bytes, a.bytes), cmp.Compare(a.path, b.path))
+	})
 	for rest := w.targets; w.bytes > limit; {
-		n := 0
-		for size := int64(0); n < min(len(rest), restoreStepSegments) && size < restoreStepBytes && rest[n].bytes > 0; n++ {
-			size += rest[n].bytes
-		}
-		w.write(rest[:n], w.j.writeStep)
-		rest = rest[n:]
+		step := firstStep(rest)
+		w.write(step, w.j.writeStep)
+		rest = rest[len(step):]
 	}
 }
 
+// firstStep returns the first targets that make up a step. They must be sorted by descending size.
+func firstStep(targets []*target) []*target {
+	targets = targets[:min(len(targets), restoreStepSegments)]
+	var size int64
+	for i, t := range targets {
+		nothingPending := t.bytes == 0 // as after a failure, which another step would replace
+		if size >= restoreStepBytes || nothingPending {
+			return targets[:i]
+		}
+		size += t.bytes
+	}
+	return targets
+}
+
+// write passes a step to writeStep with the data of its entries, and then frees that.
 func (w *window) write(step []*target, writeStep func([]*target)) {
 	entries := 0
 	for _, t := range step {
 		entries += len(t.pending)
 		data := t.data.join()
 		for i, e := range t.pending {
-			t.pending[i].data, data = data[:e.size], data[e.size:]
+			t.pending[i].data = data[:e.size]
+			data = data[e.size:]
 		}
 	}
 	writeStep(step)
@@ -165,10 +194,10 @@ func (j *Journal) writePending(t *target) error {
 			t.file = f
 		}
 		switch {
-		case t.obsolete(): // only a check after the open shows that the file is the run's
-			return nil
+		case t.obsolete():
+			return nil // only a check after the open shows that the file is the run's
 		case errors.Is(err, vfs.ErrNotExist):
-			err = j.checkDir()
+			err = j.checkDir() // the segment counts as missing only if the log directory is still there
 		case err == nil:
 			unapplied, err = apply(f, t.pending, t.restarted)
 		}
@@ -176,6 +205,7 @@ func (j *Journal) writePending(t *target) error {
 			return err
 		}
 		t.stopped = true
+		// Entries beyond reliedOn follow bytes that needed a flush, so no commit has acknowledged them.
 		t.incomplete = unapplied[0].position < t.reliedOn
 	}
 	if t.incomplete && t.saved != nil {
@@ -184,6 +214,7 @@ func (j *Journal) writePending(t *target) error {
 	return nil
 }
 
+// endStep syncs and closes the segment. After an error it keeps the step's entries, so that it can be repeated.
 func (t *target) endStep() {
 	if t.file != nil {
 		if t.failure.err == nil {

@@ -20,7 +20,7 @@ import (
 // Durability does not depend on this file: a checkpoint flushes whatever these steps have left.
 
 const (
-	// maxSteps is how many steps a checkpoint plans on a fast disk. The segments that do not fit share a syncfs.
+	// maxSteps is how many steps a checkpoint plans on a fast disk.
 	maxSteps = 1024
 	// maxStepPause keeps a checkpoint of few segments short.
 	maxStepPause = 100 * time.Millisecond
@@ -44,7 +44,11 @@ func (j *Journal) countUnflushedLocked(r *run, bytes int) {
 func (j *Journal) flushBusy(ctx context.Context) {
 	for j.busyAdded.Wait(ctx) {
 		for _, r := range j.busy.Take() {
-			if j.isBusy(r) && r.segment.flush() != nil {
+			if !j.isBusy(r) {
+				continue
+			}
+			err := r.segment.flush()
+			if err != nil {
 				j.due.Notify() // a checkpoint restores the segment
 			}
 		}
@@ -55,13 +59,14 @@ func (j *Journal) flushBusy(ctx context.Context) {
 func (j *Journal) isBusy(r *run) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return r.revoked == 0 && j.tuner.fillsStepLocked(r.segment.unflushed)
+	return !r.isRevoked() && j.tuner.fillsStepLocked(r.segment.unflushed)
 }
 
 // flushGradually flushes the segments of a full file in steps, over at least a period. It returns the
 // runs that it did not flush.
 func (j *Journal) flushGradually(ctx context.Context, full *fullFile, period time.Duration) []*run {
-	waiting, began := j.plan(full.runs), time.Now()
+	waiting := j.plan(full.runs)
+	began := time.Now()
 	planned := len(waiting)
 	defer j.tuner.noteLastStep()
 	for len(waiting) > 0 && j.staysGradual() && ctx.Err() == nil {
@@ -75,7 +80,8 @@ func (j *Journal) flushGradually(ctx context.Context, full *fullFile, period tim
 		parallel.Each(step, len(step), func(r *run) { _ = r.segment.flush() }) // a failure leaves the run unflushed
 		done := planned - len(waiting)
 		behind := lag(j.fill() - targetFill*float64(done)/float64(planned))
-		if j.tuner.noteStep(behind, float64(len(step))/float64(planned)); len(waiting) > 0 {
+		j.tuner.noteStep(behind, float64(len(step))/float64(planned))
+		if len(waiting) > 0 {
 			evenly := time.Duration(done)*min(period/time.Duration(planned), maxStepPause) - time.Since(began)
 			rest := min(max(evenly, restFactor*time.Since(stepBegan)), maxRest)
 			// The rests shorten gradually, because a commit could wait for two steps that have none between them.
@@ -108,11 +114,12 @@ func (j *Journal) nextStep(full *fullFile, waiting []*run) (step, rest []*run) {
 	maxSegments, maxBytes := j.tuner.stepLimitsLocked()
 	bytes := 0
 	for i, r := range waiting {
-		if r.revoked > 0 || full.isFlushedLocked(r) {
+		if r.isRevoked() || full.isFlushedLocked(r) {
 			continue
 		}
 		bytes += r.segment.unflushed
-		if len(step) == maxSegments || len(step) > 0 && bytes > maxBytes {
+		tooLarge := len(step) > 0 && bytes > maxBytes // a step has at least one segment
+		if len(step) == maxSegments || tooLarge {
 			return step, waiting[i:]
 		}
 		step = append(step, r)

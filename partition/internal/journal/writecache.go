@@ -34,7 +34,8 @@ func (s *segment) cache(data []byte, position int64) bool {
 	if s.space.Load() == 0 {
 		space += blockSize // files grow by whole blocks
 	}
-	if !j.space.take(space) {
+	reserved := j.space.take(space)
+	if !reserved {
 		return false
 	}
 	defer s.space.Add(space) // afterwards, so that a concurrent writeTail releases it only with the data
@@ -63,11 +64,11 @@ func (s *segment) writeTail() error {
 		return err
 	}
 	err = s.tail.moveTo(s.File)
-	if isFull(err) {
+	if isDiskFull(err) {
 		s.j.space.shrink(0)
 		err = s.tail.moveTo(s.File)
 	}
-	if err != nil && !isFull(err) {
+	if err != nil && !isDiskFull(err) {
 		s.j.mu.Lock()
 		defer s.j.mu.Unlock()
 		s.err = err
@@ -75,7 +76,9 @@ func (s *segment) writeTail() error {
 	return err
 }
 
-func isFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
+func isDiskFull(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+}
 
 // cachedSegment returns the segment at a path if it may have cached bytes, and otherwise nil.
 func (j *Journal) cachedSegment(path string) *segment {
@@ -99,7 +102,8 @@ func (j *Journal) writeAllTails() error {
 	paths := slices.Collect(maps.Keys(j.cached))
 	j.mu.Unlock()
 	for _, path := range paths {
-		if err := j.writeTailAt(path); err != nil {
+		err := j.writeTailAt(path)
+		if err != nil {
 			return err
 		}
 	}
@@ -133,7 +137,8 @@ func InFile(f vfs.File, size int64) int64 {
 
 // SetModTime implements vfs.FS.
 func (j *Journal) SetModTime(path string, at time.Time) error {
-	if err := j.writeTailAt(path); err != nil {
+	err := j.writeTailAt(path) // a later write of the tail would change the time again
+	if err != nil {
 		return err
 	}
 	return j.FS.SetModTime(path, at)
@@ -144,7 +149,8 @@ func (s *segment) ReadAt(p []byte, position int64) (int, error) {
 	if inFile > 0 {
 		began := time.Now()
 		n, err := s.File.ReadAt(p[:inFile], position)
-		if s.j.tuner.yieldAfterRead(time.Since(began)); n < inFile || cached == 0 {
+		s.j.tuner.yieldAfterRead(time.Since(began))
+		if n < inFile || cached == 0 {
 			return n, err
 		}
 	}
