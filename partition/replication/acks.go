@@ -7,11 +7,15 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// A leader normally acknowledges acks=1 before any follower has the record, and relies on the followers to fetch it next. Around a planned stop
-// they may not. The rules here ensure that a replica which can be elected after such a stop has every acknowledged record.
+// A leader normally acknowledges acks=1 before any follower has the record, and relies on the followers to fetch
+// it next. Around a planned stop they may not. The rules here ensure that a replica which can be elected after
+// such a stop has every acknowledged record.
+//
+// An electable follower has everything below the high watermark hw, even if it has not fetched from this leader.
+// Its log is therefore known to reach max(f.End, hw).
 
-// mayNotFetch reports whether replication to a follower may have ended without any failure: one of the two brokers is shutting down, or the follower
-// has not been seen in this leader epoch and may have shut down earlier.
+// mayNotFetch reports whether replication to a follower may have ended without any failure: one of the two brokers
+// is shutting down, or the follower has not been seen in this leader epoch and may have shut down earlier.
 func (l *Leader) mayNotFetch(f *Follower) bool {
 	return l.Stopping || f.Stopping || !f.HasFetched()
 }
@@ -31,17 +35,19 @@ func (f *Follower) cannotWrite() bool { return f.Leaving && !f.Unfit }
 func (l *Leader) wouldLoseTooMuch(f *Follower, hw id.Offset) bool {
 	lacking := l.AcksOneEnd - max(f.End, hw)
 	tooLong := lacking > 0 && l.Lag-f.caughtUp > unwrittenLagFactor*l.LagMax
-	return f.cannotWrite() && (lacking > maxUnwritten || tooLong)
+	tooMany := lacking > maxUnwritten
+	return f.cannotWrite() && (tooMany || tooLong)
 }
 
 // AckLimit is the offset below which acks=1 writes may be acknowledged.
 func (l *Leader) AckLimit(hw id.Offset) id.Offset {
 	limit := l.End
 	for b, f := range l.Followers {
-		if l.mayNotFetch(f) && l.Counts(b) {
-			limit = min(limit, max(f.End, hw))
-		} else if f.cannotWrite() && l.Counts(b) {
-			limit = min(limit, max(f.End, hw)+maxUnwritten)
+		switch {
+		case l.mayNotFetch(f) && l.Counts(b):
+			limit = min(limit, max(f.End, hw)) // it could be elected with only what it has now
+		case f.cannotWrite() && l.Counts(b):
+			limit = min(limit, max(f.End, hw)+maxUnwritten) // its election may discard no more than that
 		}
 	}
 	return limit
@@ -53,20 +59,36 @@ func (l *Leader) Behind(b id.BrokerID, offset, hw id.Offset) bool {
 	return f != nil && l.Counts(b) && max(f.End, hw) < offset
 }
 
-// missesAcks reports whether a follower lacks acks=1 records and may never fetch them. It must neither join the ISR nor remain eligible.
+// missesAcks reports whether a follower lacks acks=1 records and may never fetch them. It must
+// neither join the ISR nor remain eligible.
 func (l *Leader) missesAcks(f *Follower, hw id.Offset) bool {
 	return l.mayNotFetch(f) && max(f.End, hw) < l.AcksOneEnd
 }
 
-// Successors lists the live ISR members that can write and have the log up to an offset: longest log first, then in assignment order.
+// Successors lists the live ISR members that can write and have the log up to an offset: longest log first, then
+// in assignment order.
 func (l *Leader) Successors(offset id.Offset) (brokers []id.BrokerID) {
 	for _, b := range l.Replicas {
-		if f := l.Followers[b]; f != nil && f.HasFetched() && f.End >= offset && !f.Leaving && slices.Contains(l.ISR, b) {
-			if _, live := l.live(b); live {
-				brokers = append(brokers, b)
-			}
+		if l.canSucceed(b, offset) {
+			brokers = append(brokers, b)
 		}
 	}
-	slices.SortStableFunc(brokers, func(a, b id.BrokerID) int { return cmp.Compare(l.Followers[b].End, l.Followers[a].End) })
+	slices.SortStableFunc(brokers, func(a, b id.BrokerID) int {
+		return cmp.Compare(l.Followers[b].End, l.Followers[a].End)
+	})
 	return brokers
+}
+
+func (l *Leader) canSucceed(b id.BrokerID, offset id.Offset) bool {
+	f := l.Followers[b]
+	switch {
+	case f == nil:
+		return false // it is the leader
+	case !f.HasFetched() || f.End < offset:
+		return false // it is not known to have the records
+	case f.Leaving || !slices.Contains(l.ISR, b):
+		return false // it is not in sync, or soon will not be
+	}
+	_, live := l.live(b)
+	return live
 }

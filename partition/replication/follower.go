@@ -8,6 +8,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// This file has the follower's side: what it sends in a fetch (Position), and what it does with the response
+// (DecideFetch). A follower normally appends, or truncates to where its log diverges from the leader's. The
+// other actions are for logs that cannot be compared or repaired that way, because retention or compaction
+// has removed records. A log that may be the only copy of acknowledged records is then set aside, not deleted.
+
 // Position is one partition of a follower's fetch request.
 type Position struct {
 	Key        state.TopicIDPartition
@@ -41,7 +46,8 @@ type Health struct {
 func (p *Position) Limit(maxBytes int32, h Health) {
 	p.Leave = h.DiskFull || h.WriteFailed || h.Incomplete
 	p.Fit = p.Leave && !h.Incomplete && !h.DeleteFailed
-	if p.MaxBytes = maxBytes; h.DiskFull {
+	p.MaxBytes = maxBytes
+	if h.DiskFull {
 		p.MaxBytes = 0
 	}
 }
@@ -66,10 +72,12 @@ type Response struct {
 
 // NewResponse returns a response with all fields absent.
 func NewResponse(key state.TopicIDPartition) Response {
-	return Response{Key: key, HighWatermark: -1, LogStart: -1, Diverging: EpochEnd{-1, -1}, DeletesFrom: -1, ReplacedBy: -1, EpochBefore: -1}
+	return Response{Key: key, HighWatermark: -1, LogStart: -1, Diverging: EpochEnd{-1, -1},
+		DeletesFrom: -1, ReplacedBy: -1, EpochBefore: -1}
 }
 
-// Committed returns a follower's new high watermark, given the old one and its log end after the append, and whether it has all committed records.
+// Committed returns a follower's new high watermark, given the old one and its log end after the append, and
+// whether it has all committed records.
 func (r *Response) Committed(hw, end id.Offset) (_ id.Offset, caughtUp bool) {
 	return max(hw, min(r.HighWatermark, end)), r.HighWatermark >= 0 && r.HighWatermark <= end
 }
@@ -96,7 +104,7 @@ const (
 	Retry                        // change nothing, and back off
 	Reset                        // empty the log and start it at Offset
 	Truncate                     // remove the records from Offset on
-	Discard                      // delete the directory and replicate from the start; the leader lacks the records from Offset on
+	Discard                      // delete the directory and replicate again; the leader lacks Offset and above
 	SetAside                     // as Discard, but keep the directory under another name
 )
 
@@ -112,42 +120,62 @@ const reasonOnlyCopy = "the log predates a metadata recovery and may hold the on
 // DecideFetch decides how a follower applies a fetch response.
 func DecideFetch(l FollowerLog, res *Response) Decision {
 	empty := l.Start == l.End
+	outOfRange := res.Code == CodeOffsetOutOfRange
 	switch {
-	case res.LogStart >= l.End && l.OnlyCopy: // the leader has no record left to compare with
+	case res.LogStart >= l.End && l.OnlyCopy:
+		// The leader has no record left to compare with.
 		return Decision{SetAside, l.End, reasonOnlyCopy}
-	case res.Code == CodeOffsetOutOfRange && (res.LogStart > l.End || empty): // below the leader's log, or above it without a record to compare
-		return Decision{Reset, res.LogStart, "fetch offset is out of range; resetting the replica to the leader's log start offset"}
+	case outOfRange && (res.LogStart > l.End || empty):
+		// The log is below the leader's, or above it without a record to compare.
+		return Decision{Reset, res.LogStart,
+			"fetch offset is out of range; resetting the replica to the leader's log start offset"}
 	case res.Code != 0:
 		return Decision{Action: Retry, Reason: fmt.Sprintf("kafka error %d from the leader", res.Code)}
 	case res.Diverging.Epoch >= 0:
 		return decideTruncation(l, res)
 	case len(res.Records) == 0:
 		return Decision{Action: NoRecords}
-	case l.End != l.FetchOffset: // appending would leave a gap
-		return Decision{Action: Retry, Reason: fmt.Sprintf("log end offset is %d, but the fetch offset was %d", l.End, l.FetchOffset)}
+	case l.End != l.FetchOffset:
+		// Appending would leave a gap.
+		reason := fmt.Sprintf("log end offset is %d, but the fetch offset was %d", l.End, l.FetchOffset)
+		return Decision{Action: Retry, Reason: reason}
 	}
-	if empty { // the leader's log start offset may lie inside its first batch
-		if b, _, err := record.Next(res.Records); err == nil && b.BaseOffset() < l.End && l.End <= b.LastOffset() {
+	if empty {
+		// The leader's log start offset may lie inside its first batch, which can only be appended whole.
+		b, _, err := record.Next(res.Records)
+		if err == nil && b.BaseOffset() < l.End && l.End <= b.LastOffset() {
 			return Decision{Action: ResetAndAppend, Offset: b.BaseOffset()}
 		}
 	}
-	if l.End < res.DeletesFrom && l.End <= res.LogStart && l.OpenTransactions { // their markers may have been compacted away
+	mayMissMarkers := l.OpenTransactions && l.End < res.DeletesFrom // compaction may have removed them
+	allDeletedByLeader := l.End <= res.LogStart                     // so a reset loses no record
+	if mayMissMarkers && allDeletedByLeader {
 		return Decision{Action: ResetAndAppend, Offset: l.End}
 	}
 	return Decision{Action: Append}
 }
 
+// decideTruncation handles a response that names a diverging epoch. An electable replica always keeps its
+// directory, because it may have to lead with the committed records.
 func decideTruncation(l FollowerLog, res *Response) Decision {
 	to := CutAt(res.Diverging, l.EpochEnd, l.End)
+	dropsRecords := to < l.End
+	keepsLeadersRecords := res.LogStart < to
+	// Compaction has removed records here in favour of others that the truncation would drop.
+	dropsReplacements := to < l.ReplacedBy
 	switch {
-	case to == l.End && to == l.Start: // the logs differ only in the epoch of a deleted record, which truncation cannot change
+	case to == l.End && to == l.Start:
+		// The logs differ only in the epoch of a deleted record, which truncation cannot change.
 		return Decision{Action: Reset, Offset: to}
-	case !l.Electable && to < l.End && l.OnlyCopy:
+	case !l.Electable && dropsRecords && l.OnlyCopy:
 		return Decision{SetAside, to, reasonOnlyCopy}
-	case !l.Electable && res.LogStart < to && to < l.ReplacedBy:
-		return Decision{Discard, to, "compaction removed records that were superseded by records the leader does not have"}
-	case to <= res.LogStart && l.End < res.DeletesFrom:
-		return Decision{Truncate, to, "rebuilding the replica from the leader: compaction removed tombstones that it had not replicated"}
+	case !l.Electable && keepsLeadersRecords && dropsReplacements:
+		return Decision{Discard, to,
+			"compaction removed records that were superseded by records the leader does not have"}
+	case !keepsLeadersRecords && l.End < res.DeletesFrom:
+		// The action is the usual one, but the operator learns why the whole log is fetched again.
+		return Decision{Truncate, to,
+			"rebuilding the replica from the leader: compaction removed tombstones that it had not replicated"}
 	}
 	return Decision{Action: Truncate, Offset: to}
 }

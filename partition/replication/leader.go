@@ -6,10 +6,16 @@
 // The package has no I/O, goroutines, locks or clock: callers supply time and locking. Package
 // partition runs it in the broker.
 //
-// A replica is electable if it is in the ISR or an eligible leader replica (KIP-966). A leader's
-// inherited records are those it had when elected; they end at Leader.Took. A follower with a
-// storage problem asks to leave the ISR, and is unfit if it must lose its eligibility too. Boot
-// time is monotonic time since the machine booted.
+// # Terms
+//
+//   - A replica is electable if it is in the ISR, is proposed for it, or is an eligible leader replica
+//     (KIP-966). "Eligible" always has that meaning: outside the ISR, but known to have all committed records.
+//   - Committed records are those below the high watermark, which parameters call hw.
+//   - A leader's inherited records are those it had when elected; they end at Leader.Took.
+//   - A follower with a storage problem is leaving: it asks to leave the ISR. It is unfit if it must lose its
+//     eligibility too, and otherwise only cannot write. It has failed if, besides, its log is closed.
+//   - A broker is stopping during its controlled shutdown, and demoted while it is known to be slow.
+//   - Boot time is monotonic time since the machine booted.
 package replication
 
 import (
@@ -47,91 +53,20 @@ type Leader struct {
 	Stopping        bool      // this broker is in a controlled shutdown
 	CannotWrite     bool      // this broker's disk is full or rejects writes
 	Stalled         bool      // this broker's disk is not responding
-	ReadBelowMinISR bool      // the high watermark advances with fewer than MinISR in sync, so no replica remains eligible
-}
-
-// Follower is the leader's view of a follower (kafka.cluster.Replica).
-type Follower struct {
-	Epoch    id.BrokerEpoch // of its last fetch; 0 before the first
-	End      id.Offset      // synced log end offset, or -1 if unknown
-	Start    id.Offset      // of its log
-	Leaving  bool           // it asked to be taken out of the ISR
-	Unfit    bool           // it is Leaving, and has not said that it may stay eligible (Position.Fit)
-	Stopping bool           // it has announced a controlled shutdown
-	failed   bool           // its log is closed, but has kept what it reported before: End and Start remain valid
-	filled   bool           // replicated from this leader's log start, with tombstones kept for it since
-	received id.Offset      // Position.Received of its last fetch
-
-	caughtUp     time.Duration // when it was last caught up; valid if everCaughtUp
-	everCaughtUp bool
-	fetched      time.Duration // when its last fetch arrived or stopped waiting; 0 if none
-	fetchedEnd   id.Offset     // the leader's log end then
-	sent         time.Duration // its own Boot time at its last fetch
-}
-
-// Newer reports whether a fetch is at least as recent as the last one, and if so records its time.
-func (f *Follower) Newer(epoch id.BrokerEpoch, sent time.Duration) bool {
-	if epoch < f.Epoch || epoch == f.Epoch && sent < f.sent {
-		return false
-	}
-	f.sent = sent
-	return true
-}
-
-// HasFetched reports whether the follower has fetched in this leader epoch.
-func (f *Follower) HasFetched() bool { return f.fetched != 0 }
-
-// Track makes Followers match Replicas. ISR members start as caught up.
-func (l *Leader) Track() {
-	for _, b := range l.Replicas {
-		if b != l.Self.Broker && l.Followers[b] == nil {
-			f := &Follower{End: -1}
-			if slices.Contains(l.ISR, b) {
-				f.caughtUp, f.everCaughtUp = l.Lag, true
-			}
-			l.Followers[b] = f
-		}
-	}
-	for b := range l.Followers {
-		if !slices.Contains(l.Replicas, b) {
-			delete(l.Followers, b)
-		}
-	}
-}
-
-// Fetched records the arrival of a fetch: the follower has synced everything below offset and has
-// not diverged.
-func (l *Leader) Fetched(from lease.Member, offset id.Offset) {
-	f := l.Followers[from.Broker]
-	if f == nil || from.Epoch < f.Epoch {
-		return // not a replica, or a stale broker epoch
-	}
-	if from.Epoch > f.Epoch && f.Epoch != 0 {
-		*f = Follower{End: -1, sent: f.sent, received: f.received, Start: f.Start, Stopping: f.Stopping, // restarted, and may have lost data
-			Leaving: f.Leaving, Unfit: f.Unfit, failed: f.failed}
-	}
-	if f.failed {
-		f.Epoch, f.fetched, f.filled = from.Epoch, l.Lag, false
-		return
-	}
-	switch {
-	case offset < f.End: // it truncated, so earlier progress is void
-		f.caughtUp, f.everCaughtUp = 0, false
-	case offset >= l.End:
-		f.caughtUp, f.everCaughtUp = l.Lag, true
-	case f.fetched != 0 && offset >= f.fetchedEnd:
-		f.caughtUp, f.everCaughtUp = max(f.caughtUp, f.fetched), true
-	}
-	held := max(offset, f.received) // unsynced records need their tombstones too
-	f.filled = offset >= 0 && (held <= l.Start || f.filled && held >= f.End)
-	f.Epoch, f.End, f.fetched, f.fetchedEnd = from.Epoch, offset, l.Lag, l.End
+	ReadBelowMinISR bool      // the high watermark advances below MinISR too, so no replica remains eligible
 }
 
 // Lacks reports whether a follower may have missed tombstones or markers that compaction has
 // removed here. It would expose deleted or aborted records, so it must refetch the whole log.
 func (l *Leader) Lacks(b id.BrokerID) bool {
 	f := l.Followers[b]
-	return f != nil && f.HasFetched() && f.End < l.DeletesFrom && !f.filled
+	switch {
+	case f == nil || !f.HasFetched():
+		return false // nothing is known about its log
+	case f.fromLogStart:
+		return false // it has no record whose tombstone it could have missed
+	}
+	return f.End < l.DeletesFrom
 }
 
 // DeletesTo returns the offset below which compaction may remove tombstones and markers, because
@@ -142,7 +77,7 @@ func (l *Leader) DeletesTo() id.Offset {
 		if _, ok := l.live(b); ok {
 			to = min(to, f.End)
 		} else {
-			f.filled = false
+			f.fromLogStart = false // compaction no longer waits for it
 		}
 	}
 	return to
@@ -172,18 +107,12 @@ func (l *Leader) CommonStart(limit id.Offset) id.Offset {
 // live returns a follower's broker, unless that is dead or has said that it cannot open the log.
 func (l *Leader) live(b id.BrokerID) (*state.Broker, bool) {
 	row, ok := l.View.Broker(b)
-	f := l.Followers[b]
-	return row, ok && row.Liveness == state.Live && !f.failed && !(f.HasFetched() && f.End < 0)
-}
-
-// Parked records that the follower's last fetch, sent at its Boot time sent, waited at the leader
-// until now. It was caught up throughout, so the wait does not count as lag.
-func (l *Leader) Parked(from lease.Member, sent time.Duration) {
-	f := l.Followers[from.Broker]
-	if f == nil || f.Epoch != from.Epoch || f.sent != sent || !f.everCaughtUp || f.failed {
-		return
+	if !ok || row.Liveness != state.Live {
+		return row, false
 	}
-	f.caughtUp, f.fetched, f.fetchedEnd = l.Lag, l.Lag, l.End
+	f := l.Followers[b]
+	hasNoLog := f.HasFetched() && f.End < 0
+	return row, !f.failed && !hasNoLog
 }
 
 // Counts reports whether a broker may be elected, so that the leader must wait for it. That covers
@@ -204,27 +133,46 @@ func (l *Leader) Counts(b id.BrokerID) bool {
 // A replica whose log has failed counts like one that is down. A leader whose own disk is stalled takes
 // nobody's eligibility.
 func (l *Leader) GoesAlone(isr []id.BrokerID, hw, start id.Offset) bool {
-	return !l.Stalled && slices.ContainsFunc(slices.Concat(l.ISR, l.Eligible), func(b id.BrokerID) bool {
-		f := l.Followers[b]
-		if slices.Contains(isr, b) {
-			return false
-		}
-		if commitsWithout := len(isr) >= l.MinISR || l.ReadBelowMinISR; commitsWithout || f == nil {
-			return true
-		}
-		blocksReads := hw < l.Took && f.End < l.Took
-		blocksDeletion := f.Start < start && !l.willDelete(b, f)
-		incomplete := f.Unfit || f.HasFetched() && !f.failed && f.End < hw
-		losesAcks := l.missesAcks(f, hw) || l.wouldLoseTooMuch(f, hw)
-		return blocksReads || blocksDeletion || incomplete || losesAcks
+	if l.Stalled {
+		return false
+	}
+	return slices.ContainsFunc(slices.Concat(l.ISR, l.Eligible), func(b id.BrokerID) bool {
+		return !slices.Contains(isr, b) && l.losesEligibility(b, len(isr), hw, start)
 	})
+}
+
+// losesEligibility is GoesAlone for one replica outside an ISR of that size.
+func (l *Leader) losesEligibility(b id.BrokerID, isrSize int, hw, start id.Offset) bool {
+	f := l.Followers[b]
+	switch {
+	case isrSize >= l.MinISR || l.ReadBelowMinISR:
+		return true // records will be committed without it
+	case f == nil:
+		return true // it is not a follower, so nothing is known about its log
+	case hw < l.Took && f.End < l.Took:
+		return true // it keeps inherited records from being read
+	case f.Start < start && !l.willDelete(b, f):
+		return true // it keeps the log start offset from advancing
+	case f.Unfit:
+		return true // it has said so itself
+	case f.HasFetched() && !f.failed && f.End < hw:
+		return true // it has shown a log that lacks committed records
+	}
+	return l.missesAcks(f, hw) || l.wouldLoseTooMuch(f, hw) // its election would discard acks=1 records
 }
 
 // willDelete reports whether a follower is expected to adopt a new log start offset soon. One that
 // cannot append lags, but still deletes as long as it fetches.
 func (l *Leader) willDelete(b id.BrokerID, f *Follower) bool {
+	switch {
+	case f.failed:
+		return false // its log is closed
+	case !l.lagging(b, f):
+		return true
+	}
 	_, live := l.live(b)
-	return !f.failed && (!l.lagging(b, f) || f.Leaving && live && l.Lag-f.fetched <= l.LagMax)
+	isFetching := l.Lag-f.fetched <= l.LagMax
+	return f.Leaving && live && isFetching
 }
 
 // Members returns the electable followers with their newest known broker epochs.
@@ -242,7 +190,7 @@ func (l *Leader) Members() []lease.Member {
 	return members
 }
 
-// Enough says that the ISR has min.insync.replicas.
+// Enough reports whether the ISR has min.insync.replicas.
 func (l *Leader) Enough() bool {
 	//plant:too-few return true
 	return len(l.ISR) >= l.MinISR
@@ -280,12 +228,21 @@ func (l *Leader) HighWatermark() id.Offset {
 // joining reports whether a follower outside the ISR caught up recently, so that the high watermark
 // waits for it (Partition.maybeIncrementLeaderHW).
 func (l *Leader) joining(b id.BrokerID, f *Follower) bool {
-	return f.everCaughtUp && !f.Leaving && l.eligible(b, f.Epoch) && l.Lag-f.caughtUp <= l.LagMax && !l.keepsOut(b, l.ISR)
+	caughtUpRecently := f.everCaughtUp && l.Lag-f.caughtUp <= l.LagMax
+	switch {
+	case !caughtUpRecently:
+		return false
+	case f.Leaving:
+		return false // it asks to stay out
+	case !l.isLiveAt(b, f.Epoch):
+		return false // the controller would refuse it
+	}
+	return !l.keepsOut(b, l.ISR)
 }
 
-// eligible reports whether a broker may join the ISR: it is live, and fetches with its current
-// broker epoch (KIP-903). This is unrelated to Leader.Eligible.
-func (l *Leader) eligible(b id.BrokerID, epoch id.BrokerEpoch) bool {
+// isLiveAt reports whether a broker is live, and has not registered again since that broker epoch. Only then may
+// it join the ISR (KIP-903).
+func (l *Leader) isLiveAt(b id.BrokerID, epoch id.BrokerEpoch) bool {
 	row, ok := l.View.Broker(b)
 	return ok && row.Liveness == state.Live && row.Epoch <= epoch
 }
@@ -298,12 +255,8 @@ func (l *Leader) Nearby(rack, listener string, offset id.Offset) id.BrokerID {
 		return best
 	}
 	for _, b := range l.Replicas {
-		f, row := l.Followers[b], (*state.Broker)(nil)
-		if f != nil && !f.Leaving && slices.Contains(l.ISR, b) && f.Start <= offset && offset <= f.End {
-			row, _ = l.View.Broker(b)
-		}
-		if row == nil || row.Rack != rack || row.Liveness != state.Live ||
-			!slices.ContainsFunc(row.Endpoints, func(e state.Endpoint) bool { return e.Listener == listener }) {
+		f := l.Followers[b]
+		if f == nil || !l.canServe(b, f, offset) || !l.isReachable(b, rack, listener) {
 			continue
 		}
 		if best == id.NoBroker || f.End > l.Followers[best].End {
@@ -311,6 +264,23 @@ func (l *Leader) Nearby(rack, listener string, offset id.Offset) id.BrokerID {
 		}
 	}
 	return best
+}
+
+// canServe reports whether a follower is a healthy member of the ISR, and can serve a read at an offset.
+func (l *Leader) canServe(b id.BrokerID, f *Follower, offset id.Offset) bool {
+	inSync := !f.Leaving && slices.Contains(l.ISR, b)
+	hasOffset := f.Start <= offset && offset <= f.End
+	return inSync && hasOffset
+}
+
+// isReachable reports whether a broker is live, is in a rack, and has a listener.
+func (l *Leader) isReachable(b id.BrokerID, rack, listener string) bool {
+	row, ok := l.View.Broker(b)
+	if !ok || row.Liveness != state.Live {
+		return false
+	}
+	hasListener := func(e state.Endpoint) bool { return e.Listener == listener }
+	return row.Rack == rack && slices.ContainsFunc(row.Endpoints, hasListener)
 }
 
 // NextISR returns the desired ISR: the members that remain (see remaining), and the followers that join.
@@ -321,9 +291,7 @@ func (l *Leader) Nearby(rack, listener string, offset id.Offset) id.BrokerID {
 func (l *Leader) NextISR(hw id.Offset, mayServe func() bool) []id.BrokerID {
 	isr := l.remaining(hw)
 	for _, b := range l.Replicas {
-		f := l.Followers[b]
-		if f == nil || f.Leaving || slices.Contains(l.ISR, b) || f.End < max(hw, l.Took) || f.Start < max(l.Start, l.Named) ||
-			l.missesAcks(f, hw) || l.Lacks(b) || !l.eligible(b, f.Epoch) || l.lagging(b, f) || l.keepsOut(b, isr) {
+		if !l.mayJoin(b, isr, hw) {
 			continue
 		}
 		if !mayServe() {
@@ -334,14 +302,28 @@ func (l *Leader) NextISR(hw id.Offset, mayServe func() bool) []id.BrokerID {
 	return isr
 }
 
-func (l *Leader) lagging(b id.BrokerID, f *Follower) bool {
-	if row, ok := l.View.Broker(b); !ok || row.Liveness != state.Live {
-		return true
+// mayJoin reports whether a replica outside the present ISR qualifies for the next one, which so far is isr.
+func (l *Leader) mayJoin(b id.BrokerID, isr []id.BrokerID, hw id.Offset) bool {
+	f := l.Followers[b]
+	switch {
+	case f == nil || slices.Contains(l.ISR, b):
+		return false // remaining has decided about the leader and the members
+	case f.Leaving:
+		return false // it asks to stay out
+	case f.End < max(hw, l.Took):
+		return false // it lacks records that consumers may have read, from this leader or the previous one
+	case f.Start < max(l.Start, l.Named):
+		return false // as leader, it would expose deleted records
+	case l.missesAcks(f, hw):
+		return false // it may never fetch acknowledged records
+	case l.Lacks(b):
+		return false // it may have missed tombstones or markers
+	case !l.isLiveAt(b, f.Epoch):
+		return false // it may have lost records since its last fetch
+	case l.lagging(b, f):
+		return false // it would have to leave again
 	}
-	if f.End >= l.End && f.fetched != 0 && l.Lag-f.fetched <= l.LagMax {
-		return false
-	}
-	return !f.everCaughtUp || l.Lag-f.caughtUp > l.LagMax
+	return !l.keepsOut(b, isr)
 }
 
 // Epochs returns the broker epochs of isr's members, as known to this leader.
@@ -354,50 +336,4 @@ func (l *Leader) Epochs(isr []id.BrokerID) (epochs []id.BrokerEpoch) {
 		epochs = append(epochs, e)
 	}
 	return epochs
-}
-
-// LagClock measures follower lag. It follows Boot time, but advances at most maxStep between
-// checks: a paused leader cannot serve fetches, so its pause must not count against followers.
-type LagClock struct {
-	maxStep time.Duration
-	checked time.Duration // Boot time of the last check
-	lag     time.Duration // reading at the last check
-}
-
-// NewLagClock returns a clock that starts at boot and advances by up to most between checks.
-func NewLagClock(boot, most time.Duration) LagClock { return LagClock{most, boot, boot} }
-
-// At converts a current Boot time. Readings go back by no more than the caller's own delay.
-func (c *LagClock) At(boot time.Duration) time.Duration {
-	return c.lag + min(boot-c.checked, c.maxStep)
-}
-
-// Check records that the broker was running at boot.
-func (c *LagClock) Check(boot time.Duration) { c.lag, c.checked = c.At(boot), boot }
-
-const (
-	// syncsToCatchUp bounds the consecutive syncs that a follower needs to catch up: two fetches, each with a segment roll.
-	syncsToCatchUp = 24
-	// maxLagFactor bounds how far slow syncs extend replica.lag.time.max.ms.
-	maxLagFactor = 5
-)
-
-// LagLimit extends replica.lag.time.max.ms while the leader's own syncs are slow: removing a follower that is no slower than its leader would cost
-// redundancy and gain nothing.
-func LagLimit(configured, lastSync time.Duration) time.Duration {
-	return max(configured, min(syncsToCatchUp*lastSync, maxLagFactor*configured))
-}
-
-// Describe records what a follower's fetch says about its storage.
-func (f *Follower) Describe(pos *Position) {
-	f.Leaving, f.Unfit = pos.Leave, pos.Leave && !pos.Fit
-	if f.failed = pos.Offset < 0 && f.cannotWrite(); !f.failed {
-		f.Start = pos.LogStart
-	}
-	f.received = pos.Received
-}
-
-// Idle records a fetch, at that time of the lag clock, which found the follower caught up at the offset that it last reported.
-func (f *Follower) Idle(at time.Duration) {
-	f.caughtUp, f.everCaughtUp, f.fetched, f.fetchedEnd = max(f.caughtUp, at), true, max(f.fetched, at), f.End
 }

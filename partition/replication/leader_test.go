@@ -163,7 +163,7 @@ func TestNextISR(t *testing.T) {
 		{"broker 3 is below the leader's log start offset", func(l *Leader) { dropBroker3(l); l.Start = 5 }, true, []id.BrokerID{1, 2}},
 		{"broker 3 missed tombstones", func(l *Leader) {
 			dropBroker3(l)
-			l.DeletesFrom, l.Followers[3].End, l.Followers[3].filled = 10, 9, false
+			l.DeletesFrom, l.Followers[3].End, l.Followers[3].fromLogStart = 10, 9, false
 		}, true, []id.BrokerID{1, 2}},
 		{"broker 3 caught up under an earlier broker epoch", func(l *Leader) { dropBroker3(l); l.Followers[3].Epoch-- }, true, []id.BrokerID{1, 2}},
 		{"broker 3 is at the high watermark", func(l *Leader) { dropBroker3(l); l.Followers[3].End = 8 }, true, []id.BrokerID{1, 2, 3}},
@@ -318,6 +318,11 @@ func TestNearby(t *testing.T) {
 		{"skips a replica outside the ISR", "b", "L", 5, func(l *Leader) { l.ISR = []id.BrokerID{1, 3} }, 3},
 		{"skips a leaving replica", "b", "L", 5, func(l *Leader) { l.Followers[2].Leaving = true }, 3},
 		{"skips a fenced replica", "b", "L", 5, func(l *Leader) { fence(l, 2) }, 3},
+		{"skips an unregistered replica", "b", "L", 5, func(l *Leader) {
+			l.Replicas = []id.BrokerID{1, 4, 3}
+			l.ISR = l.Replicas
+			l.Followers[4] = l.Followers[2]
+		}, 3},
 		{"the leader is unregistered", "b", "L", 5, unregister, id.NoBroker},
 		{"offset at the log end", "b", "L", 10, func(*Leader) {}, 2},
 		{"offset above both followers' log ends", "b", "L", 10, func(l *Leader) { l.Followers[2].End, l.Followers[3].End = 9, 9 }, id.NoBroker},

@@ -23,20 +23,30 @@ func (l *Leader) remaining(hw id.Offset) []id.BrokerID {
 	if l.Stalled {
 		return isr
 	}
+	// The three passes go from the strongest reason to the weakest. Each decision sees the ISR that the
+	// earlier ones have left.
 	remove := func(leaves func(id.BrokerID, *Follower) bool) {
 		for _, b := range l.Replicas {
-			if f, i := l.Followers[b], slices.Index(isr, b); f != nil && i >= 0 && leaves(b, f) {
+			f := l.Followers[b]
+			i := slices.Index(isr, b)
+			isMember := f != nil && i >= 0
+			if isMember && leaves(b, f) {
 				isr = slices.Delete(isr, i, i+1)
 			}
 		}
 	}
+	// These leave even if the ISR falls below its minimum.
 	remove(func(b id.BrokerID, f *Follower) bool { return l.lagging(b, f) || l.wouldLoseTooMuch(f, hw) })
 	remove(func(b id.BrokerID, f *Follower) bool {
+		if f.Unfit && max(f.Start, 0) < l.Unagreed {
+			return true // reads wait for it to reach the inherited log start offset
+		}
+		// A member with an incomplete log leaves only if the ISR can spare it.
 		lacksInherited := f.Leaving && f.HasFetched() && f.End < l.Took
 		incomplete := f.Unfit || l.Lacks(b) || lacksInherited
-		blocksLogStart := f.Unfit && max(f.Start, 0) < l.Unagreed
-		return incomplete && len(isr) > l.MinISR || blocksLogStart
+		return incomplete && len(isr) > l.MinISR
 	})
+	// These have all committed records, and leave only if the others can do their work.
 	remove(func(b id.BrokerID, f *Follower) bool {
 		fault, found := l.faultOf(b, f)
 		return found && l.mayLeave(b, fault, isr, hw) == stepaside.Go
@@ -66,21 +76,27 @@ func (l *Leader) keepsOut(b id.BrokerID, isr []id.BrokerID) bool {
 	return l.demoted(b) && l.mayLeave(b, stepaside.SlowDisk, isr, l.Took) != stepaside.Stay
 }
 
+// mayLeave decides whether the other members of isr can do without b.
 func (l *Leader) mayLeave(b id.BrokerID, fault stepaside.Fault, isr []id.BrokerID, hw id.Offset) stepaside.Verdict {
-	return stepaside.Decide(stepaside.Situation{Fault: fault, Action: stepaside.LeaveISR, MinISR: l.MinISR, Others: l.othersThan(b, fault, isr, hw)})
+	others := l.othersThan(b, fault, isr, hw)
+	return stepaside.Decide(stepaside.Situation{
+		Fault: fault, Action: stepaside.LeaveISR, MinISR: l.MinISR, Others: others})
 }
 
 // othersThan counts the members of isr that would remain without b. A follower works if it can write,
 // is not shutting down, and is known to have all committed and inherited records.
-func (l *Leader) othersThan(b id.BrokerID, fault stepaside.Fault, isr []id.BrokerID, hw id.Offset) (others stepaside.Tally) {
+func (l *Leader) othersThan(b id.BrokerID, fault stepaside.Fault, isr []id.BrokerID, hw id.Offset) stepaside.Tally {
+	takesWrites := !l.Stopping && !l.CannotWrite
 	// The reads and deletions that a failed replica would block need no free space.
-	leaderWorks := !l.Stalled && (fault == stepaside.FailedDisk || !l.Stopping && !l.CannotWrite)
+	readsSuffice := fault == stepaside.FailedDisk
+	leaderWorks := !l.Stalled && (readsSuffice || takesWrites)
+	var others stepaside.Tally
 	for _, member := range isr {
 		switch f := l.Followers[member]; {
-		case member == b:
+		case member == b: // not counted
 		case member == l.Self.Broker && leaderWorks:
 			others.Add(stepaside.Working)
-		case f == nil || f.Leaving || f.Stopping:
+		case f == nil || f.Leaving || f.Stopping: // nil is a leader that does not work
 			others.Add(stepaside.Impaired)
 		case f.HasFetched() && f.End >= max(hw, l.Took):
 			others.Add(stepaside.Working)
@@ -96,16 +112,19 @@ func (l *Leader) othersThan(b id.BrokerID, fault stepaside.Fault, isr []id.Broke
 func (l *Leader) AwaitsDemoted(b id.BrokerID) bool {
 	canJoin := func(replica id.BrokerID) bool {
 		f := l.Followers[replica]
-		return f != nil && !f.Leaving && !f.Stopping && l.View.Demoted(replica) && !slices.Contains(l.ISR, replica)
+		works := f != nil && !f.Leaving && !f.Stopping
+		keptOut := l.View.Demoted(replica) && !slices.Contains(l.ISR, replica)
+		return works && keptOut
 	}
 	if !slices.Contains(l.ISR, b) || !slices.ContainsFunc(l.Replicas, canJoin) {
 		return false
 	}
 	members := l.othersThan(b, stepaside.Shutdown, l.ISR, 0)
 	// Members that the leader has not seen yet will work soon, or be fenced. Only the follower is awaited.
-	s := stepaside.Situation{Fault: stepaside.Shutdown, MinISR: l.MinISR, Others: stepaside.Tally{Working: members.Working + members.Unknown, Unknown: 1}}
-	return slices.ContainsFunc([]stepaside.Action{stepaside.Transfer, stepaside.LeaveISR}, func(a stepaside.Action) bool {
-		s.Action = a
+	others := stepaside.Tally{Working: members.Working + members.Unknown, Unknown: 1}
+	dependsOnFollower := func(action stepaside.Action) bool {
+		s := stepaside.Situation{Fault: stepaside.Shutdown, Action: action, MinISR: l.MinISR, Others: others}
 		return stepaside.Decide(s) == stepaside.Wait
-	})
+	}
+	return dependsOnFollower(stepaside.Transfer) || dependsOnFollower(stepaside.LeaveISR)
 }

@@ -38,10 +38,11 @@ func EndOf(l interface {
 	return EpochEnd{l.EpochAt(end - 1), end}
 }
 
-// Before orders the ends of two logs. A log that ends in a newer epoch has everything committed before that epoch. A log that was rebuilt after all
-// records had been deleted may not know its last epoch; then only the offsets count.
+// Before orders the ends of two logs. A log that ends in a newer epoch has everything committed before that epoch.
+// A log that was rebuilt after all records had been deleted may not know its last epoch; then only the offsets count.
 func (a EpochEnd) Before(b EpochEnd) bool {
-	if a.Epoch == b.Epoch || a.Epoch < 0 || b.Epoch < 0 {
+	epochUnknown := a.Epoch < 0 || b.Epoch < 0
+	if a.Epoch == b.Epoch || epochUnknown {
 		return a.End < b.End
 	}
 	return a.Epoch < b.Epoch
