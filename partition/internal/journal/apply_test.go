@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"syscall"
@@ -16,9 +17,10 @@ func batchOf(t *testing.T, value string) string {
 	return string(batch)
 }
 
-// Each segment has changed while the broker was down, and differs from the journal in its last batch.
+// The journal has one batch, and the replay finds something in its place.
 func TestReplayOverwritesAnythingButAnIntactBatch(t *testing.T) {
 	first, journaled, other := batchOf(t, "first"), batchOf(t, "journaled"), batchOf(t, "different")
+	journaled = journaled[:12] + "\x00\x00\x00\x07" + journaled[16:] // the leader epoch
 	corrupt := other[:len(other)-2] + "??"
 	tooShort := make([]byte, record.HeaderSize-1)
 	binary.BigEndian.PutUint32(tooShort[8:], uint32(len(tooShort)-record.PrefixSize))
@@ -29,6 +31,8 @@ func TestReplayOverwritesAnythingButAnIntactBatch(t *testing.T) {
 	}{
 		{"an intact batch", "", other, false},
 		{"an intact batch after another", first, other, false},
+		{"the same batch", first, journaled, true},
+		{"the same batch, torn outside its checksum", first, journaled[:12] + "\x00\x00\x00\x00" + journaled[16:], true},
 		{"a batch with a wrong checksum", first, corrupt, true},
 		{"a torn batch", first, other[:len(other)-1], true},
 		{"zeros", first, string(make([]byte, len(other))), true},
@@ -60,12 +64,14 @@ func TestReplaySkipsARefusedWriteOnlyIfTheDiskHasTheEntry(t *testing.T) {
 	for _, c := range []struct {
 		name         string
 		data         string
-		lostPage     bool // an earlier sync failed, and left the page clean
+		writeErr     error // if not ENOSPC
+		lostPage     bool  // an earlier sync failed, and left the page clean
 		failingSyncs int
 		failingRead  int // counted from 1
 		wantApplied  bool
 	}{
 		{name: "the page can be synced", data: "entry", wantApplied: true},
+		{name: "the disk is not full, but broken", data: "entry", writeErr: syscall.EIO},
 		{name: "an earlier sync lost the page", data: "entry", lostPage: true},
 		{name: "the sync fails", data: "entry", failingSyncs: 1},
 		{name: "the page cannot be read back", data: "\x00\x00", failingRead: 2},
@@ -85,7 +91,7 @@ func TestReplaySkipsARefusedWriteOnlyIfTheDiskHasTheEntry(t *testing.T) {
 				}
 				switch op.Kind {
 				case vfs.OpWriteAt:
-					return syscall.ENOSPC
+					return cmp.Or(c.writeErr, error(syscall.ENOSPC))
 				case vfs.OpSync:
 					syncs++
 					if syncs <= c.failingSyncs {
@@ -112,9 +118,10 @@ func TestReplayKeepsTheJournalAfterAnyErrorOfASegment(t *testing.T) {
 		d := withOnlyCopy(t)
 		d.overwrite(pathOf(0), 0, "only")
 		d.fail(pathOf(0), syscall.EIO, kind)
-		_, err := d.replay().Stat(pathOf(0))
-		if !errors.Is(err, syscall.EIO) {
-			t.Errorf("%v: Stat returned %v, want the disk's error", kind, err)
+		_, statErr := d.replay().Stat(pathOf(0))
+		_, openErr := d.Open(pathOf(0))
+		if !errors.Is(statErr, syscall.EIO) || !errors.Is(openErr, syscall.EIO) {
+			t.Errorf("%v: Stat returned %v and Open %v, want the disk's error", kind, statErr, openErr)
 		}
 		wantContent(t, d.cutPower().replay(), 0, "only copy")
 	}

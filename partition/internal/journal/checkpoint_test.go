@@ -126,3 +126,44 @@ func TestEnlargedJournalDefersWritebackWhileItIsGradual(t *testing.T) {
 		})
 	}
 }
+
+func TestCheckpointLeavesTheFilesOfAJournalThatFailsMeanwhile(t *testing.T) {
+	d := newDisk(t)
+	f := d.create(0)
+	d.commit(f, "a")
+	full, err := d.switchFiles()
+	must(t, err)
+	d.fail(fileNames[1], syscall.EIO, vfs.OpSync)
+	d.commit(f, "b")
+	err = d.reclaim(full, full.runs)
+	if !errors.Is(err, syscall.EIO) {
+		t.Errorf("the checkpoint returned %v, want the journal's error", err)
+	}
+}
+
+func TestCheckpointForgetsTheRunsThatItHasFlushed(t *testing.T) {
+	d := newDisk(t)
+	d.commit(d.create(0), "a")
+	must(t, d.Checkpoint())
+	if len(d.runs) > 0 {
+		t.Errorf("the journal still has %v", d.runs)
+	}
+}
+
+func TestStopFailsUnlessTheFilesAreDurablyGone(t *testing.T) {
+	for _, c := range []struct {
+		kind        vfs.OpKind
+		fault, want error
+	}{
+		{vfs.OpRemove, vfs.ErrNotExist, nil},
+		{vfs.OpRemove, syscall.EIO, syscall.EIO},
+		{vfs.OpSyncDir, syscall.EIO, syscall.EIO},
+	} {
+		d := newDisk(t)
+		d.fail(root, c.fault, c.kind)
+		err := d.Stop()
+		if !errors.Is(err, c.want) {
+			t.Errorf("%+v: Stop returned %v", c, err)
+		}
+	}
+}

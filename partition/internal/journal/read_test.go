@@ -91,19 +91,29 @@ func TestNewerRunReplacesOneWhoseRevocationsAreCorrupt(t *testing.T) {
 	wantContent(t, d.replay(), 0, "new")
 }
 
-// The file has lookalikes, an intact frame of an earlier generation, and then a current one. The search reaches
-// the last only after it has given up verifying the headers of other generations.
-func TestRecordsThatLookLikeHeadersCostBoundedWork(t *testing.T) {
+// The file has records that look like frame headers, an intact stale frame, and then a valid one. The search
+// reaches the last only if it has not spent a checksum on the stale one.
+func TestSearchSpendsBoundedWorkOnStaleFrames(t *testing.T) {
 	const claimed, salt = 4 << 20, 1
-	for lookalikes, wantVisited := range map[int]bool{1: false, 4 * maxStaleFrame / claimed: true} {
-		data := make([]byte, staleDistance+claimed+1<<20)
+	for _, c := range []struct {
+		name        string
+		lookalikes  int
+		stale       header
+		wantVisited bool
+	}{
+		{"one lookalike", 1, header{word: blockSize}, false},
+		{"too many lookalikes", maxProbed / claimed, header{word: blockSize}, true},
+		{"an implausible number", 0, header{word: blockSize, number: maxStaleNumber}, true},
+		{"an implausible length", 0, header{word: maxStaleFrame + blockSize}, true},
+	} {
+		data := make([]byte, staleDistance+max(claimed, c.stale.word)+1<<20)
 		at := firstFrame + staleDistance
-		for range lookalikes {
-			header{word: claimed, number: 1, salt: salt + 1}.put(data[at:][:headerSize])
+		for range c.lookalikes {
+			header{word: claimed}.put(data[at:][:headerSize])
 			at += blockSize
 		}
-		header{word: headerSize, number: 1, salt: salt + 1}.put(data[at:][:headerSize])
-		header{word: headerSize, number: 2, salt: salt}.put(data[at+blockSize:][:headerSize])
+		c.stale.put(data[at:][:c.stale.word])
+		header{word: headerSize, salt: salt}.put(data[at+int(c.stale.word):][:headerSize])
 		mem := vfs.NewMem(nil)
 		must(t, vfs.WriteTail(mem, "/file", 0, data))
 		f, err := openFile("/file", mem.Open)
@@ -111,8 +121,8 @@ func TestRecordsThatLookLikeHeadersCostBoundedWork(t *testing.T) {
 		f.salt = salt
 		visited := false
 		must(t, f.eachFrame(firstFrame, int64(len(data)), func(int64, []byte) { visited = true }))
-		if visited != wantVisited {
-			t.Errorf("%d lookalikes: the search went on: %t", lookalikes, visited)
+		if visited != c.wantVisited {
+			t.Errorf("%s: the search continued: %t", c.name, visited)
 		}
 	}
 }
@@ -179,5 +189,26 @@ func TestGapBetweenTheFilesIsCorruption(t *testing.T) {
 	wantContent(t, d.replay(), 0, "ab")
 	if !d.FoundCorruption() {
 		t.Error("the gap was not reported")
+	}
+}
+
+func TestReplayFailsUnlessWhatItLoadedIsDurable(t *testing.T) {
+	for name, fails := range map[string]func(vfs.Op) bool{
+		"list the directory": func(op vfs.Op) bool { return op.Kind == vfs.OpReadDir },
+		"rewrite the header": func(op vfs.Op) bool { return op.Kind == vfs.OpWriteAt && isJournal(op) && op.Off == 0 },
+		"rewrite the frame":  func(op vfs.Op) bool { return op.Kind == vfs.OpWriteAt && op.Off == firstFrame },
+		"sync":               func(op vfs.Op) bool { return op.Kind == vfs.OpSync && isJournal(op) },
+	} {
+		d := withOnlyCopy(t)
+		d.setHook(func(op vfs.Op) error {
+			if fails(op) {
+				return syscall.EIO
+			}
+			return nil
+		})
+		err := d.Replay()
+		if !errors.Is(err, syscall.EIO) {
+			t.Errorf("%s: Replay returned %v, want the disk's error", name, err)
+		}
 	}
 }

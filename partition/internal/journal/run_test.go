@@ -161,3 +161,42 @@ func TestRenameDeletedWorksWithoutAJournal(t *testing.T) {
 	_, err := mem.Stat("/gone")
 	must(t, err)
 }
+
+// Neither the revocation nor the removal of the journal can be written.
+func TestSegmentIsNotChangedWhileItsRunIsInForce(t *testing.T) {
+	d := newDisk(t)
+	f := d.create(0)
+	d.commit(f, "acknowledged")
+	d.fail("journal", syscall.EIO, vfs.OpWriteAt, vfs.OpRemove)
+	err := f.Truncate(3)
+	if !errors.Is(err, syscall.EIO) {
+		t.Errorf("Truncate returned %v, want the journal's error", err)
+	}
+	wantContent(t, d.mem, 0, "acknowledged")
+}
+
+// A checkpoint has restored the segment, whose run stays because it has grown meanwhile.
+func TestSegmentIsRestoredOnce(t *testing.T) {
+	d := newDisk(t)
+	f := d.create(0)
+	d.commit(f, "a")
+	full, err := d.switchFiles()
+	must(t, err)
+	d.commit(f, "b")
+	d.failSegment(f)
+	must(t, d.reclaim(full, full.runs))
+	wantContent(t, d.cutPower().mem, 0, "ab")
+	writes := d.operationsOf(vfs.OpWriteAt, func() { must(t, d.Stop()) })
+	if writes != 0 {
+		t.Errorf("Stop made %d writes", writes)
+	}
+}
+
+func TestRestoreIncludesTheOpenFrame(t *testing.T) {
+	d := newDisk(t)
+	f := d.create(0)
+	must(t, appendTo(f, "uncommitted"))
+	d.failSegment(f)
+	must(t, d.Stop())
+	wantContent(t, d.cutPower().mem, 0, "uncommitted")
+}

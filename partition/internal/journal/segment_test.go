@@ -141,3 +141,33 @@ func TestOnlyAFullLogStopsTheJournal(t *testing.T) {
 		}
 	}
 }
+
+func TestWriteThatLeavesAHoleIsFlushed(t *testing.T) {
+	d := newDisk(t)
+	f := d.create(0)
+	d.commit(f, "a")
+	_, err := f.WriteAt([]byte("b"), 2)
+	must(t, errors.Join(err, f.Sync()))
+	wantContent(t, d.cutPower().replay(), 0, "a\x00b")
+}
+
+func TestFailedSegmentIsNotCovered(t *testing.T) {
+	d := newDisk(t)
+	f := d.create(0)
+	must(t, appendTo(f, "a"))
+	d.failSegment(f)
+	if Covers(f) {
+		t.Error("a commit would acknowledge an append to a failed segment")
+	}
+}
+
+func TestAbandonedSegmentIsClosedWithoutAFlush(t *testing.T) {
+	d := newDisk(t)
+	f := d.create(0)
+	d.commit(f, "a")
+	Abandon(f)
+	syncs := d.operationsOf(vfs.OpSync, func() { must(t, f.Close()) })
+	if syncs != 0 {
+		t.Errorf("%d syncs", syncs)
+	}
+}

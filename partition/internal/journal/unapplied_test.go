@@ -101,13 +101,15 @@ func TestTruncationKeepsEntriesThatDidNotFit(t *testing.T) {
 }
 
 func TestFailureToRetireAFileIsReportedUnlessItIsGone(t *testing.T) {
-	for fault, wantReported := range map[error]bool{vfs.ErrNotExist: false, syscall.EIO: true} {
-		d, saved := withSavedEntries(t)
-		logged := d.captureLog()
-		d.fail(saved, fault, vfs.OpRename)
-		d.RetireUnapplied(filepath.Dir(pathOf(0)))
-		if reported := strings.Contains(logged.String(), "level=ERROR"); reported != wantReported {
-			t.Errorf("%v: logged %q", fault, logged)
+	for _, kind := range []vfs.OpKind{vfs.OpRename, vfs.OpSyncDir} {
+		for fault, wantReported := range map[error]bool{vfs.ErrNotExist: false, syscall.EIO: true} {
+			d, _ := withSavedEntries(t)
+			logged := d.captureLog()
+			d.fail(root, fault, kind)
+			d.RetireUnapplied(filepath.Dir(pathOf(0)))
+			if reported := strings.Contains(logged.String(), "level=ERROR"); reported != wantReported {
+				t.Errorf("%v, %v: logged %q", kind, fault, logged)
+			}
 		}
 	}
 }
@@ -120,5 +122,29 @@ func TestSavedEntriesFollowTheirPartitionToAnotherLogDirectory(t *testing.T) {
 	got, err := vfs.ReadFile(d.mem, "/other/t-0/0.log")
 	if err != nil || string(got) != "only copy" {
 		t.Errorf("the segment has %q, %v", got, err)
+	}
+}
+
+func TestJournalIsKeptUntilTheSavedFileHasADurableName(t *testing.T) {
+	d := withOnlyCopy(t)
+	d.move(filepath.Dir(pathOf(0)), "/away")
+	d.fail(root, syscall.EIO, vfs.OpSyncDir)
+	d.replay()
+	if d.count(fileNames[0]) != 1 || d.count(fileNames[1]) != 1 {
+		t.Error("a journal file was removed")
+	}
+}
+
+func TestSegmentOfAnUnmountedDirectoryDoesNotCountAsMissing(t *testing.T) {
+	d := withOnlyCopy(t)
+	d.once(vfs.OpOpenRW, pathOf(0), func() {
+		err := errors.Join(d.mem.Rename(root, "/unmounted"), vfs.EnsureDir(d.mem, root))
+		if err != nil {
+			t.Error(err)
+		}
+	})
+	err := d.Replay()
+	if !errors.Is(err, vfs.ErrDisplaced) || d.count(unappliedPrefix) > 0 {
+		t.Errorf("Replay returned %v, and saved %d files in the mount point", err, d.count(unappliedPrefix))
 	}
 }

@@ -150,3 +150,21 @@ func TestBusySegmentIsFlushedOnlyIfItStillNeedsIt(t *testing.T) {
 		})
 	}
 }
+
+// At this latency a step has up to 4 segments and 1 MiB.
+func TestStepOfACheckpointEndsAtItsSegmentsOrBytes(t *testing.T) {
+	for unflushed, want := range map[int]int{1: 4, 400_000: 2, 2 << 20: 1} {
+		d := newDisk(t)
+		for p := range 5 {
+			f := d.create(p)
+			d.commit(f, "a")
+			f.(*segment).unflushed = unflushed
+		}
+		d.tuner.device.latency = slowLatency
+		full, err := d.switchFiles()
+		must(t, err)
+		if step, _ := d.nextStep(full, full.runs); len(step) != want {
+			t.Errorf("with %d bytes each, the step has %d segments, want %d", unflushed, len(step), want)
+		}
+	}
+}

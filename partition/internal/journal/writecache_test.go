@@ -190,10 +190,23 @@ func TestFullDiskCachesNothing(t *testing.T) {
 	}
 }
 
-func TestTruncationBeyondTheCachedBytesExtendsTheSegment(t *testing.T) {
+func TestSegmentCanBeExtendedBeyondItsCachedBytes(t *testing.T) {
+	for _, extend := range []func(vfs.File, int64) error{vfs.File.Truncate, vfs.File.Allocate} {
+		d, f := cachedFile(t)
+		must(t, extend(f, 7))
+		wantReadable(t, d, f, "oldnew\x00")
+		must(t, f.Sync())
+		wantContent(t, d.cutPower().replay(), 0, "oldnew\x00")
+	}
+}
+
+// The append is cached, and only then finds the journal full.
+func TestCacheKeepsNothingThatHasNoEntry(t *testing.T) {
 	d, f := cachedFile(t)
-	must(t, errors.Join(f.Truncate(7), f.Sync()))
-	wantContent(t, d.cutPower().replay(), 0, "oldnew\x00")
+	d.useCache()
+	d.tuner.sizes.Limit = 0
+	must(t, appendTo(f, "+"))
+	wantContent(t, d.mem, 0, "oldnew+")
 }
 
 func TestCacheOfAnEarlierMountIsIgnored(t *testing.T) {
