@@ -66,6 +66,7 @@ func TestShutdownAwaitsADemotedBrokerOnlyIfThatHelps(t *testing.T) {
 		{"it is needed for min.insync.replicas", func(*Leader) {}, true},
 		{"it is not demoted", func(l *Leader) { row, _ := l.View.Broker(3); row.Demoted = false }, false},
 		{"it has joined", func(l *Leader) { l.ISR = l.Replicas }, false},
+		{"it has joined, and min.insync.replicas is 3", func(l *Leader) { l.ISR = l.Replicas; l.MinISR = 3 }, false},
 		{"the leader suffices", func(l *Leader) { l.MinISR = 1 }, false},
 		{"it is the only successor", func(l *Leader) { l.MinISR, l.Stopping = 3, true }, true},
 		{"min.insync.replicas is out of reach", func(l *Leader) { l.MinISR = 3 }, false},

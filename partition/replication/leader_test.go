@@ -180,6 +180,23 @@ func TestNextISR(t *testing.T) {
 			l.Followers[3].End = 9
 			l.Followers[3].Stopping = true
 		}, true, []id.BrokerID{1, 2}},
+		{"broker 3 has caught up, but asks to stay out", func(l *Leader) { dropBroker3(l); l.Followers[3].Leaving = true }, true, []id.BrokerID{1, 2}},
+		{"broker 3 is not tracked", func(l *Leader) { dropBroker3(l); delete(l.Followers, 3) }, true, []id.BrokerID{1, 2}},
+		{"members that can write lack many acks=1 records", func(l *Leader) { l.AcksOneEnd = 500 }, true, []id.BrokerID{1, 2, 3}},
+		{"member 3 can still fetch the inherited records", func(l *Leader) { l.Took = 10; l.Followers[3].End = 9 }, true, []id.BrokerID{1, 2, 3}},
+		{"member 3 is behind at its first fetch", func(l *Leader) {
+			forget(l, 3)
+			l.Fetched(lease.Member{Broker: 3, Epoch: 100}, 9)
+		}, true, []id.BrokerID{1, 2, 3}},
+		{"member 3 truncates just after the leader's boot", func(l *Leader) {
+			l.Lag = time.Second
+			l.Fetched(lease.Member{Broker: 3, Epoch: l.Followers[3].Epoch}, 9)
+		}, true, []id.BrokerID{1, 2}},
+		{"both followers' logs have failed, and the leader's disk is full", func(l *Leader) {
+			fail(l, 2)
+			fail(l, 3)
+			l.CannotWrite = true
+		}, true, []id.BrokerID{1}},
 		{"member 3 is fenced", func(l *Leader) { fence(l, 3) }, true, []id.BrokerID{1, 2}},
 		{"both members are unregistered", unregister, true, []id.BrokerID{1}},
 		{"member 3 missed tombstones", func(l *Leader) { l.DeletesFrom = 10; l.Followers[3].End = 9 }, true, []id.BrokerID{1, 2}},
@@ -237,6 +254,7 @@ func TestGoesAlone(t *testing.T) {
 			f.Leaving = false
 			f.caughtUp = l.Lag
 		}, 5, false},
+		{"has a log that has just failed, and cannot delete", func(l *Leader, f *Follower) { f.caughtUp = l.Lag; fail(l, 2) }, 5, true},
 		{"is not needed for min ISR", func(l *Leader, _ *Follower) { l.MinISR = 1 }, 0, true},
 		{"would miss what is read below min ISR", func(l *Leader, _ *Follower) { l.ReadBelowMinISR = true }, 0, true},
 		{"is no longer a replica", func(l *Leader, _ *Follower) { delete(l.Followers, 2) }, 0, true},
@@ -288,6 +306,8 @@ func TestCut(t *testing.T) {
 		{"the epoch ends earlier on the leader", 2, 10, EpochEnd{2, 8}, EpochEnd{2, 10}, true, 8},
 		{"the leader never had the epoch", 2, 10, EpochEnd{1, 7}, EpochEnd{1, 5}, true, 5},
 		{"each log has an epoch that the other lacks", 3, 10, EpochEnd{2, 9}, EpochEnd{1, 4}, true, 4},
+		{"the leader's earlier epoch is longer than the log", 2, 10, EpochEnd{1, 12}, EpochEnd{1, 5}, true, 5},
+		{"the follower lacks the leader's epoch, and asks again", 3, 10, EpochEnd{2, 3}, EpochEnd{1, 4}, true, 4},
 		{"no common epoch", 3, 10, EpochEnd{1, 6}, EpochEnd{-1, -1}, true, 6},
 		{"the log is empty", -1, 0, EpochEnd{-1, -1}, EpochEnd{-1, -1}, false, 0},
 	} {
@@ -317,6 +337,7 @@ func TestNearby(t *testing.T) {
 		{"prefers the longer log", "b", "L", 5, func(l *Leader) { l.Followers[2].End = 9 }, 3},
 		{"skips a replica outside the ISR", "b", "L", 5, func(l *Leader) { l.ISR = []id.BrokerID{1, 3} }, 3},
 		{"skips a leaving replica", "b", "L", 5, func(l *Leader) { l.Followers[2].Leaving = true }, 3},
+		{"the leader shares the rack", "b", "L", 5, func(l *Leader) { row, _ := l.View.Broker(1); row.Rack = "b" }, id.NoBroker},
 		{"skips a fenced replica", "b", "L", 5, func(l *Leader) { fence(l, 2) }, 3},
 		{"skips an unregistered replica", "b", "L", 5, func(l *Leader) {
 			l.Replicas = []id.BrokerID{1, 4, 3}
@@ -371,6 +392,8 @@ func TestLacksDeletes(t *testing.T) {
 	fetches(-1)
 	fetches(5)
 	expect("follower's disk returns with its old log", 5, true)
+	fetches(6)
+	expect("follower advances, but has not started again", 6, true)
 	l.Followers[3] = &Follower{End: -1}
 	expect("follower is live, but has not fetched", -1, false)
 }
@@ -426,6 +449,7 @@ func TestLogStartWaitsForLiveOrElectableFollowers(t *testing.T) {
 		{"all are live members", func(*Leader) {}, 3, 3},
 		{"broker 3 is not electable", dropBroker3, 3, 5},
 		{"broker 3 is fenced", func(l *Leader) { fence(l, 3) }, 5, 3},
+		{"broker 3's log has failed", func(l *Leader) { fail(l, 3) }, 5, 3},
 		{"broker 3 has lost its directory", func(l *Leader) {
 			row, _ := l.View.Broker(3)
 			row.Dirs = []state.LogDir{{Lost: true}}
@@ -443,17 +467,17 @@ func TestLogStartWaitsForLiveOrElectableFollowers(t *testing.T) {
 	}
 }
 
-// Broker 2 has registered again since its last fetch. The lease needs its new epoch, but an ISR proposal must
-// name the one whose log the leader has seen.
+// Broker 2 has registered, but not fetched. The lease needs its registered epoch, but an ISR proposal may name
+// only one whose log the leader has seen.
 func TestLeaseAndProposalsNameBrokerEpochs(t *testing.T) {
 	l := leader(t)
 	dropBroker3(l)
 	registered := l.Followers[2].Epoch
-	l.Followers[2].Epoch--
+	l.Followers[2].Epoch = 0
 	if got := l.Members(); !slices.Equal(got, []lease.Member{{Broker: 2, Epoch: registered}}) {
 		t.Errorf("the members are %v", got)
 	}
-	if got := l.Epochs(l.ISR); !slices.Equal(got, []id.BrokerEpoch{l.Self.Epoch, registered - 1}) {
+	if got := l.Epochs(l.ISR); !slices.Equal(got, []id.BrokerEpoch{l.Self.Epoch, 0}) {
 		t.Errorf("the epochs are %v", got)
 	}
 }

@@ -37,9 +37,9 @@ func TestFetchOfANonReplicaOrAnEarlierBrokerEpochIsIgnored(t *testing.T) {
 	}
 }
 
-// The leader's log grows between any two fetches, so the follower never reaches its end.
-func TestFollowerIsCaughtUpAsOfItsPreviousFetch(t *testing.T) {
-	for offset, want := range map[id.Offset]time.Duration{11: time.Minute, 12: time.Minute + time.Second} {
+// The leader's log ends at 10, 12 and 14 at three fetches, one second apart.
+func TestFollowerIsCaughtUpAsOfTheLatestLogEndThatItHasReached(t *testing.T) {
+	for offset, want := range map[id.Offset]time.Duration{11: 0, 12: time.Second, 14: 2 * time.Second} {
 		l := leader(t)
 		from := lease.Member{Broker: 3, Epoch: l.Followers[3].Epoch}
 		for _, fetched := range []id.Offset{10, offset} {
@@ -47,8 +47,8 @@ func TestFollowerIsCaughtUpAsOfItsPreviousFetch(t *testing.T) {
 			l.Lag += time.Second
 			l.Fetched(from, fetched)
 		}
-		if got := l.Followers[3].caughtUp; got != want {
-			t.Errorf("at offset %d: caught up at %v, want %v", offset, got, want)
+		if got := l.Followers[3].caughtUp - time.Minute; got != want {
+			t.Errorf("at offset %d: caught up after %v, want %v", offset, got, want)
 		}
 	}
 }
@@ -89,6 +89,20 @@ func TestFollowerWithoutALogKeepsItsOffsetsOnlyIfItIsFit(t *testing.T) {
 		l.Fetched(lease.Member{Broker: 3, Epoch: f.Epoch}, -1)
 		if got := [2]id.Offset{f.Start, f.End}; got != want {
 			t.Errorf("fit %t: its log is %v, want %v", fit, got, want)
+		}
+	}
+}
+
+func TestFollowerWithAnOpenLogHasNotFailed(t *testing.T) {
+	for pos, want := range map[Position]Follower{
+		{LogStart: 3}:                         {Start: 3},
+		{LogStart: 3, Leave: true, Fit: true}: {Start: 3, Leaving: true},
+		{LogStart: 3, Leave: true}:            {Start: 3, Leaving: true, Unfit: true},
+	} {
+		var got Follower
+		got.Describe(&pos)
+		if got != want {
+			t.Errorf("%+v: got %+v, want %+v", pos, got, want)
 		}
 	}
 }
