@@ -191,8 +191,9 @@ func (j *Journal) reclaim(full *fullFile, unflushed []*run) error {
 		return err
 	}
 	for _, r := range full.runs {
-		r.failure = failure{}          // its entries may have been in this file
-		if r.frame <= full.lastFrame { // otherwise it has entries in the active file too
+		r.failure = failure{} // its entries may have been in this file
+		// Any other run has entries in the active file too.
+		if r.frame <= full.lastFrame {
 			j.forgetLocked(r)
 		}
 	}

@@ -16,7 +16,7 @@ import (
 
 // advisor is the part of the tuner that routes an append. Tests replace it with arbitrary answers.
 type advisor interface {
-	// cachesLocked reports whether an append should go to the write cache, while partitions have runs.
+	// cachesLocked reports whether an append should go to the write cache. partitions counts those with entries.
 	cachesLocked(bytes, partitions int) bool
 	// journalsLocked reports whether an append is small enough to be copied into a frame.
 	journalsLocked(bytes int) bool
