@@ -42,6 +42,9 @@ func TestVerdict(t *testing.T) {
 		{"unsure", comparedLogs{unsure: true}, []peerLog{outsider(7), down}, verdict{yield, 2, 7, false}},
 		{"unsure and damaged", comparedLogs{unsure: true, lostBelow: 9}, []peerLog{outsider(7), down}, waits},
 		{"no loss is known", comparedLogs{lostBelow: lostAll}, []peerLog{outsider(5)}, begins},
+		{"an unsure leader does not trust one member", comparedLogs{unsure: true}, []peerLog{member(5), silent}, waits},
+		{"a reopened leader waits for a member that is down", comparedLogs{}, []peerLog{outsider(5), down}, waits},
+		{"what an intact member lacks is no loss", comparedLogs{lostBelow: 9, unsure: true}, []peerLog{member(5)}, begins},
 	} {
 		c.logs.own.End, c.logs.peers = 5, c.peers
 		for i := range c.peers {

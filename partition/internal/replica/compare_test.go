@@ -1,0 +1,205 @@
+package replica
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/internal/feature"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/recovery"
+	"github.com/barnabas-mq/barnabas/partition/replication"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// compareIn elects the replica with a log that may lack the records below lostBelow.
+func (x *fixture) compareIn(epoch id.LeaderEpoch, lostBelow id.Offset) {
+	x.repair.opened(lostBelow)
+	x.update(ledBy(1, epoch, 1, 2, 3))
+}
+
+// reportDamaged records a fetch of a follower that has lost records too.
+func (x *fixture) reportDamaged(b id.BrokerID, end id.Offset) {
+	pos := x.positionAt(end)
+	pos.Leave = true
+	x.fetchedBy(b, pos)
+}
+
+func (x *fixture) electUncleanly() {
+	x.fenceWith(func(p *state.Partition) { p.Unclean = true })
+	x.update(ledBy(1, 1, 1))
+}
+
+func TestComparisonEndsOnlyAfterItsPrerequisites(t *testing.T) {
+	type result struct {
+		serves bool
+		asked  string
+	}
+	allDamaged := func(x *fixture) {
+		x.compareIn(1, 9)
+		x.reportDamaged(2, 0)
+		x.reportDamaged(3, 0)
+	}
+	finish := func(x *fixture, step *prerequisite, succeeded bool) {
+		step.finish(succeeded)
+		x.lead.compare()
+	}
+	uncleanAndAlone := func(x *fixture) {
+		x.fenceBroker(2, false)
+		x.fenceBroker(3, false)
+		x.electUncleanly()
+	}
+	observe := func(x *fixture) result {
+		prerequisites := slices.DeleteFunc(x.asked, func(s string) bool { return strings.HasPrefix(s, "propose") })
+		return result{x.lead.leads(-1) == nil, strings.Join(prerequisites, ", ")}
+	}
+	runScenarios(t, observe, []scenario[result]{
+		{"a loss is recorded first", allDamaged, result{false, "record loss to 8"}},
+		{"a failed attempt is repeated", func(x *fixture) {
+			allDamaged(x)
+			finish(x, &x.lead.term.compare.recordLoss, false)
+		}, result{false, "record loss to 8, record loss to 8"}},
+		{"offsets are lowered next", func(x *fixture) {
+			allDamaged(x)
+			finish(x, &x.lead.term.compare.recordLoss, true)
+		}, result{false, "record loss to 8, lower offsets to 0"}},
+		{"then the leader serves", func(x *fixture) {
+			allDamaged(x)
+			finish(x, &x.lead.term.compare.recordLoss, true)
+			finish(x, &x.lead.term.compare.lowerOffsets, true)
+		}, result{true, "record loss to 8, lower offsets to 0"}},
+		{"a mirror fetches lost records again", func(x *fixture) {
+			x.mirror()
+			allDamaged(x)
+		}, result{true, ""}},
+		{"an unclean leader lowers offsets", uncleanAndAlone, result{false, "lower offsets to 0"}},
+		{"but not those of a mirror", func(x *fixture) {
+			x.mirror()
+			uncleanAndAlone(x)
+		}, result{true, ""}},
+		{"an unclean leader waits for live replicas", (*fixture).electUncleanly, result{false, ""}},
+		{"until the timeout", func(x *fixture) {
+			x.electUncleanly()
+			x.clock.boot += testLagMax + 1
+			x.lead.compare()
+		}, result{false, "lower offsets to 0"}},
+		{"and no longer once they have reported", func(x *fixture) {
+			x.electUncleanly()
+			x.fetchedBy(2, x.positionAt(0))
+			x.fetchedBy(3, x.positionAt(0))
+		}, result{false, "lower offsets to 0"}},
+	})
+}
+
+func TestOperatorsElectionEndsTheSearchForTheLongestLog(t *testing.T) {
+	v := newFixtureAt(t, state.UnsureLevel-1).state.View()
+	leapt := newFixture(t).recoverMetadata()
+	for _, unclean := range []bool{false, true} {
+		if got := longestLogUnknown(v, &state.Partition{LeaderEpoch: leapt, Unclean: unclean}, 3); got == unclean {
+			t.Errorf("with Unclean = %v, got %v", unclean, got)
+		}
+	}
+}
+
+func TestDeathOfAnHeirResumesOnlyItsOwnComparison(t *testing.T) {
+	yieldIn := func(x *fixture, epoch id.LeaderEpoch) {
+		x.compareIn(epoch, 0)
+		x.fetchedBy(2, &replication.Position{Epoch: epoch, Offset: 5})
+	}
+	observe := func(x *fixture) (resigning bool) {
+		x.lead.compareWithout(1, 2)
+		return x.lead.term.resigning
+	}
+	runScenarios(t, observe, []scenario[bool]{
+		{"the same comparison", func(x *fixture) { yieldIn(x, 1) }, false},
+		{"a later one", func(x *fixture) { yieldIn(x, 2) }, true},
+		{"a resignation without one", func(x *fixture) {
+			x.leadIn(1)
+			x.lead.successorChosen(1, 3)
+		}, true},
+	})
+}
+
+func TestUncleanFlagIsClearedOnlyWhereTheLevelAllowsIt(t *testing.T) {
+	for level, want := range map[uint32]bool{state.BegunLevel - 1: false, state.BegunLevel: true} {
+		x := newFixtureAt(t, level)
+		x.leadIn(1)
+		x.update(func(p *state.Partition) { p.Unclean = true })
+		if got := x.lead.isr.pending != nil; got != want {
+			t.Errorf("level %d: proposed = %v, want %v", level, got, want)
+		}
+	}
+}
+
+func TestOnlyOffsetsBeyondTheLogEndAreLowered(t *testing.T) {
+	commit := func(partition int32, offset int64) func(*fixture) {
+		return func(x *fixture) {
+			x.apply(&statepb.Command_CommitOffsets{CommitOffsets: &statepb.CommitOffsets{
+				Group: "g", Generation: -1, From: statepb.OffsetOrigin_ORIGIN_KAFKA,
+				Items: []*statepb.OffsetItem{{Topic: "t", Partition: partition, Offset: offset, RetentionMs: -1}},
+			}})
+		}
+	}
+	share := func(partition int32, offset int64) func(*fixture) {
+		return func(x *fixture) {
+			x.apply(&statepb.Command_SetShareOffsets{SetShareOffsets: &statepb.SetShareOffsets{
+				Group: "s", Offsets: []*statepb.ShareOffset{{Topic: "t", Partition: partition, Offset: offset}},
+			}})
+		}
+	}
+	answer := func(code statepb.Code, err error) func(*fixture) {
+		return func(x *fixture) {
+			commit(0, 6)(x)
+			x.answerProposals(&statepb.Result{Code: code}, err)
+		}
+	}
+	type result struct{ proposed, reported, failed bool }
+	observe := func(x *fixture) result {
+		err := x.proposer.commitLowerOffsets(x.t.Context(), 0, 5)
+		return result{len(x.proposed) > 0, x.hasLogged("lowered a committed offset"), err != nil}
+	}
+	lowered, failed := result{proposed: true, reported: true}, result{proposed: true, failed: true}
+	runScenarios(t, observe, []scenario[result]{
+		{"beyond the end", commit(0, 6), lowered},
+		{"at the end", commit(0, 5), result{}},
+		{"another partition", commit(1, 6), result{}},
+		{"a share group beyond the end", share(0, 6), lowered},
+		{"a share group at the end", share(0, 5), result{}},
+		{"a share group of another partition", share(1, 6), result{}},
+		{"the proposal is rejected", answer(statepb.Code_STALE, nil), failed},
+		{"its outcome is unknown", answer(statepb.Code_OK, errPeer), failed},
+		{"it can never succeed", answer(statepb.Code_INVALID, nil), lowered},
+	})
+	older := func(t *testing.T) *fixture { return newFixtureAt(t, feature.LowerOffsets-1) }
+	runScenariosFrom(t, older, observe, []scenario[result]{
+		{"an older level", commit(0, 6), lowered},
+		{"an older level cannot lower share groups", share(0, 6), result{}},
+	})
+}
+
+func TestLossCountsAsRecordedOnlyOnceItIsCommitted(t *testing.T) {
+	type result struct{ done, warned bool }
+	observe := func(x *fixture) result {
+		var step prerequisite
+		x.proposer.recordLoss(&step, 0, recovery.Range{First: 3, Last: 8})
+		x.env.Wait()
+		return result{step.done, x.hasLogged("will retry")}
+	}
+	answer := func(code statepb.Code, err error) func(*fixture) {
+		return func(x *fixture) {
+			x.answerProposals(&statepb.Result{Code: code}, err)
+			x.startBackground()
+		}
+	}
+	runScenarios(t, observe, []scenario[result]{
+		{"committed", answer(statepb.Code_OK, nil), result{done: true}},
+		{"rejected", answer(statepb.Code_STALE, nil), result{warned: true}},
+		{"unknown", answer(statepb.Code_OK, errPeer), result{warned: true}},
+		{"the broker is stopping", func(x *fixture) {
+			x.answerProposals(nil, context.Canceled)
+			x.startCanceledBackground()
+		}, result{}},
+	})
+}

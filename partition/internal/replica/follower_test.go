@@ -1,0 +1,250 @@
+package replica
+
+import (
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
+	"github.com/barnabas-mq/barnabas/partition/record"
+	"github.com/barnabas-mq/barnabas/partition/replication"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// receive applies a response to a fetch from the follower's log end.
+func (x *fixture) receive(fill func(*replication.Response)) error {
+	pos, _ := x.Position(2, 1<<20)
+	res := replication.NewResponse(x.Key())
+	fill(&res)
+	_, err := x.ApplyFetch(pos, &res)
+	return err
+}
+
+func TestFollowerAcknowledgesOnlySyncedRecords(t *testing.T) {
+	type result struct {
+		fetches, needsSync bool
+		offset             id.Offset
+	}
+	observe := func(x *fixture) result {
+		pos, ok := x.Position(2, 1<<20)
+		return result{ok, x.NeedsSync(), pos.Offset}
+	}
+	runScenariosFrom(t, newFollower, observe, []scenario[result]{
+		{"all are synced", nothing, result{true, false, 4}},
+		{"some are not", func(x *fixture) { x.writeUnsynced(3, 6) }, result{true, true, 4}},
+		{"it follows another leader", func(x *fixture) { x.update(ledBy(3, 6, 1, 2, 3)) }, result{}},
+		{"it leads", func(x *fixture) {
+			x.leadIn(6)
+			x.writeUnsynced(6, 6)
+		}, result{}},
+		{"it has no log", (*fixture).loseLog, result{true, false, -1}},
+		{"it has no log, and another leader", func(x *fixture) {
+			x.loseLog()
+			x.fenceWith(ledBy(3, 6, 1, 2, 3))
+		}, result{}},
+	})
+}
+
+func TestResponseToAnEarlierPositionIsIgnored(t *testing.T) {
+	var pos replication.Position
+	setup := func(t *testing.T) *fixture {
+		x := newFollower(t)
+		pos, _ = x.Position(2, 1<<20)
+		return x
+	}
+	observe := func(x *fixture) id.Offset {
+		res := replication.NewResponse(x.Key())
+		res.Diverging = replication.EpochEnd{Epoch: 3, End: 1}
+		_, err := x.ApplyFetch(pos, &res)
+		x.must(err)
+		return x.store.log.LogEnd()
+	}
+	runScenariosFrom(t, setup, observe, []scenario[id.Offset]{
+		{"nothing has changed", nothing, 1},
+		{"the leader epoch has", func(x *fixture) { x.followIn(6) }, 4},
+		{"the role has", func(x *fixture) { x.set.StopServing() }, 4},
+		{"the log was reopened", func(x *fixture) {
+			x.fail("write", errDisk)
+			x.clock.boot += x.env.RetryFailed
+			x.followIn(5)
+		}, 4},
+	})
+}
+
+func TestFailedAppendIsBlamedOnItsCause(t *testing.T) {
+	type result struct{ ownLog, leader, disk bool }
+	var records []byte
+	observe := func(x *fixture) result {
+		err := x.receive(func(res *replication.Response) { res.Records = records })
+		if err == nil {
+			x.t.Error("the append has succeeded")
+		}
+		return result{x.repair.corrupt(), x.hasLogged("rejected an invalid batch"), x.faults.writeErr != nil}
+	}
+	runScenariosFrom(t, newFollower, observe, []scenario[result]{
+		{"an epoch below that of the last local batch", func(x *fixture) {
+			records = x.batches(2, 4, 5)
+		}, result{ownLog: true}},
+		{"epochs that decrease within the response", func(x *fixture) {
+			records = append(x.batches(4, 4, 5), x.batches(3, 5, 6)...)
+		}, result{leader: true}},
+		{"a lower epoch, and no local batch", func(x *fixture) {
+			x.must(x.store.log.SetLogStart(4, 0))
+			records = x.batches(2, 4, 5)
+		}, result{leader: true}},
+		{"a wrong checksum", func(x *fixture) {
+			records = x.batches(3, 4, 5)
+			records[len(records)-2] ^= 1
+		}, result{leader: true}},
+		{"offsets that the log has", func(x *fixture) { records = x.batches(3, 2, 3) }, result{leader: true}},
+		{"a rejected write", func(x *fixture) {
+			records = x.batches(3, 4, 5)
+			x.failOn(vfs.OpWriteAt, ".log")
+		}, result{disk: true}},
+		{"a closed log", func(x *fixture) {
+			records = x.batches(3, 4, 5)
+			x.must(x.store.log.Close())
+		}, result{}},
+	})
+}
+
+func TestFollowerAdoptsTheLeadersLogStart(t *testing.T) {
+	type result struct {
+		start               id.Offset
+		failed, cannotWrite bool
+	}
+	var start id.Offset
+	var records []byte
+	setup := func(t *testing.T) *fixture {
+		start = 2
+		records = nil
+		return newFollower(t)
+	}
+	observe := func(x *fixture) result {
+		err := x.receive(func(res *replication.Response) {
+			res.LogStart = start
+			res.Records = records
+		})
+		return result{x.store.log.LogStart(), err != nil, x.CannotWrite()}
+	}
+	runScenariosFrom(t, setup, observe, []scenario[result]{
+		{"within its log", nothing, result{start: 2}},
+		{"at its log end", func(*fixture) { start = 4 }, result{start: 4}},
+		{"not before it has fetched that far", func(*fixture) { start = 5 }, result{}},
+		{"a deletion ends an earlier write error", func(x *fixture) { x.recordWriteError(errDisk) }, result{start: 2}},
+		{"a response that deletes nothing does not", func(x *fixture) {
+			start = 0
+			x.recordWriteError(errDisk)
+		}, result{cannotWrite: true}},
+		{"nor does one whose records cannot be written", func(x *fixture) {
+			records = x.batches(3, 4, 5)
+			x.failOn(vfs.OpWriteAt, "0.log")
+		}, result{2, true, true}},
+		{"a failed deletion is a write error", func(x *fixture) {
+			x.failOn(vfs.OpCreate, "barnabas.checkpoint")
+		}, result{0, true, true}},
+		{"unless the whole log has failed", (*fixture).failSync, result{failed: true}},
+		{"or is closed", func(x *fixture) { x.must(x.store.log.Close()) }, result{failed: true}},
+	})
+}
+
+func TestTruncationKeepsWhatMayBeCommitted(t *testing.T) {
+	type result struct {
+		extent
+		complete bool
+		counted  int64
+	}
+	var to id.Offset
+	setup := func(t *testing.T) *fixture {
+		to = 2
+		return newFollower(t)
+	}
+	observe := func(x *fixture) result {
+		x.must(x.receive(func(res *replication.Response) { res.Diverging = replication.EpochEnd{Epoch: 3, End: to} }))
+		if end := x.store.log.LogEnd(); x.store.hw > end || x.checkpointed().End > to {
+			x.t.Errorf("the log ends at %d, with high watermark %d and checkpoint %v", end, x.store.hw, x.checkpointed())
+		}
+		return result{x.extent(), x.repair.complete, x.set.TruncatedRecords()}
+	}
+	runScenariosFrom(t, setup, observe, []scenario[result]{
+		{"at the high watermark", func(x *fixture) { x.store.raiseHighWatermark(2) }, result{extent{end: 2}, true, 2}},
+		{"below it", func(x *fixture) { x.store.raiseHighWatermark(3) }, result{extent{0, 2, true}, false, 2}},
+		{"after an unclean election", (*fixture).afterUncleanElection, result{extent{0, 2, true}, true, 2}},
+		{"a mirror loses nothing", (*fixture).mirror, result{extent{end: 2}, true, 0}},
+		{"it removes more than the leader asked for", func(x *fixture) {
+			_, err := x.store.log.AppendAsLeader(x.batch(record.PlainHeader(), 0, 2), 3, 0)
+			x.must(err)
+			x.must(x.sync())
+			to = 5
+		}, result{extent{end: 4}, false, 3}},
+	})
+}
+
+func TestResetKeepsRecordsThatTheLeaderMayHaveLost(t *testing.T) {
+	observe := func(x *fixture) extent {
+		x.must(x.receive(func(res *replication.Response) {
+			res.Code = replication.CodeOffsetOutOfRange
+			res.LogStart = 9
+		}))
+		return x.extent()
+	}
+	runScenariosFrom(t, newFollower, observe, []scenario[extent]{
+		{"clean elections", nothing, extent{9, 9, false}},
+		{"an unclean election", (*fixture).afterUncleanElection, extent{9, 9, true}},
+	})
+}
+
+func TestFollowerSyncsAtFlushMessages(t *testing.T) {
+	for messages, want := range map[int64]id.Offset{2: 6, 3: 4} {
+		x := newFollower(t)
+		x.env.UnsyncedAcks = true
+		x.configure(func(conf *TopicConfig) { conf.FlushMessages = messages })
+		x.must(x.receive(func(res *replication.Response) { res.Records = x.batches(3, 4, 6) }))
+		if got := x.store.log.SyncedEnd(); got != want {
+			t.Errorf("flush.messages=%d: synced up to %d, want %d", messages, got, want)
+		}
+	}
+}
+
+func TestOnlyAnUnneededFollowerPausesItsCatchUp(t *testing.T) {
+	runScenariosFrom(t, newFollower, func(x *fixture) bool { return x.Meta.MayPauseCatchUp() }, []scenario[bool]{
+		{"outside the ISR", (*fixture).leaveISR, true},
+		{"in the ISR", nothing, false},
+		{"the ISR is too small", func(x *fixture) { x.update(ledBy(2, 5, 2)) }, false},
+		{"a throttle sets its rate", func(x *fixture) {
+			x.leaveISR()
+			x.configure(func(conf *TopicConfig) { conf.ThrottledIn = "*" })
+		}, false},
+	})
+}
+
+func TestAddedReplicaMayBeTheOnlyCopy(t *testing.T) {
+	setup := func(t *testing.T) *fixture {
+		x := newFollower(t)
+		x.fenceWith(ledBy(2, x.recoverMetadata(), 2, 3))
+		x.fenceWith(func(p *state.Partition) { p.Adding = []id.BrokerID{1} })
+		return x
+	}
+	change := func(f func(*state.Partition)) func(*fixture) { return func(x *fixture) { x.fenceWith(f) } }
+	runScenariosFrom(t, setup, func(x *fixture) bool { return x.Meta.mayBeOnlyCopy(x.store.log) }, []scenario[bool]{
+		{"its records predate a recovery", nothing, true},
+		{"it is not being added", change(func(p *state.Partition) { p.Adding = nil }), false},
+		{"it is electable", change(func(p *state.Partition) { p.Eligible = []id.BrokerID{1} }), false},
+		{"it is empty", func(x *fixture) { x.must(x.store.log.SetLogStart(4, 0)) }, false},
+		{"it has followed the present leader", func(x *fixture) { x.write(x.Row().LeaderEpoch, 5) }, false},
+	})
+}
+
+func TestRebuildDeletesOnlyAnExpendableLog(t *testing.T) {
+	for _, keep := range []bool{false, true} {
+		x := newFollower(t)
+		x.leaveISR()
+		_ = x.requestRebuild(&rebuild{keep: keep}) // it always returns errRebuild
+		closed := x.set.RebuildIfRequested(x.Replica, x.Row(), func(id.TopicPartition) {})
+		_, err := x.disk.Stat(x.Path)
+		if !closed || err == nil || (len(x.setAside) > 0) != keep || x.checkpointed() != (logdir.Span{}) {
+			t.Errorf("keep = %v: closed = %v, directory error %v, set aside %v, checkpoint %v",
+				keep, closed, err, x.setAside, x.checkpointed())
+		}
+	}
+}

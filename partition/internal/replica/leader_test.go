@@ -1,0 +1,310 @@
+package replica
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/replication"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// newLeaderWithRecords returns a leader in epoch 5, whose ISR has the offsets up to 4 of leader epoch 3.
+func newLeaderWithRecords(t *testing.T) *fixture {
+	x := newFixture(t)
+	x.write(3, 4)
+	x.leadIn(5)
+	return x
+}
+
+// emptyLogAt is the position of a follower that has no record to compare.
+func (x *fixture) emptyLogAt(offset id.Offset) *replication.Position {
+	return &replication.Position{Epoch: x.lead.epoch, Offset: offset, LogStart: offset, LastEpoch: -1, MaxBytes: 1 << 20}
+}
+
+func TestOnlyAMatchingPositionCountsAsProgress(t *testing.T) {
+	setup := func(t *testing.T) *fixture {
+		x := newLeaderWithRecords(t)
+		x.write(5, 6)
+		return x
+	}
+	fetchWith := func(change func(*replication.Position)) func(*fixture) {
+		return func(x *fixture) {
+			pos := x.positionAt(6)
+			change(pos)
+			x.fetchedBy(2, pos)
+		}
+	}
+	progress := func(x *fixture) id.Offset { return x.lead.followers.progress[2].End }
+	runScenariosFrom(t, setup, progress, []scenario[id.Offset]{
+		{"it matches", fetchWith(func(*replication.Position) {}), 6},
+		{"it has more of an earlier epoch", fetchWith(func(p *replication.Position) { p.LastEpoch = 3 }), 4},
+		{"its last batch differs", fetchWith(func(p *replication.Position) { p.Tail.End = 6 }), 4},
+		{"its empty log starts above the leader's end", func(x *fixture) { x.fetchedBy(2, x.emptyLogAt(7)) }, 4},
+		{"its empty log skips records", func(x *fixture) {
+			x.leased = false // so that the follower does not rejoin the ISR at once
+			x.update(ledBy(1, 5, 1, 3))
+			x.fetchedBy(2, x.emptyLogAt(6))
+		}, 4},
+		{"the fetch was overtaken", func(x *fixture) {
+			late := x.fetchFrom(2)
+			late.Sent--
+			x.must(x.RecordFetch(new(Subscription), late, x.positionAt(6), x.clock.boot))
+		}, 4},
+	})
+}
+
+func TestResponseToAFollower(t *testing.T) {
+	type result struct {
+		records       bool
+		highWatermark id.Offset
+		err           error
+	}
+	var pos *replication.Position
+	var left int
+	var first bool
+	setup := func(t *testing.T) *fixture {
+		x := newLeaderWithRecords(t)
+		pos = x.positionAt(2)
+		left = 1 << 20
+		first = false
+		return x
+	}
+	observe := func(x *fixture) result {
+		out := replication.NewResponse(x.Key())
+		_, err := x.ReadForFollower(x.fetchFrom(2), pos, &out, left, first, new(time.Duration))
+		return result{len(out.Records) > 0, out.HighWatermark, sentinel(err)}
+	}
+	runScenariosFrom(t, setup, observe, []scenario[result]{
+		{"records", nothing, result{true, 4, nil}},
+		{"the response is full", func(*fixture) { left = 0 }, result{false, 4, nil}},
+		{"its first batch is sent whatever the limit", func(*fixture) {
+			left = 0
+			first = true
+		}, result{true, 4, nil}},
+		{"an empty log above the leader's end", func(x *fixture) {
+			pos = x.emptyLogAt(5)
+		}, result{false, -1, errcode.ErrOffsetOutOfRange}},
+		{"a high watermark below the inherited records is withheld", func(x *fixture) {
+			x.write(5, 6)
+			x.update(ledBy(1, 6, 1, 2, 3))
+			pos.Epoch = 6
+		}, result{true, -1, nil}},
+		{"the leader is deposed during the read", func(x *fixture) {
+			x.dropCache()
+			x.fault = func(vfs.Op) error {
+				x.fenceWith(ledBy(2, 6, 1, 2, 3))
+				return nil
+			}
+		}, result{false, -1, errcode.ErrFencedLeaderEpoch}},
+	})
+}
+
+func TestNeedsDisk(t *testing.T) {
+	var hasSpace bool
+	var pos *replication.Position
+	setup := func(t *testing.T) *fixture {
+		x := newLeaderWithRecords(t)
+		x.dropCache()
+		hasSpace = true
+		pos = x.positionAt(2)
+		return x
+	}
+	runScenariosFrom(t, setup, func(x *fixture) bool { return NeedsDisk(x.Replica, pos, hasSpace) }, []scenario[bool]{
+		{"old records", nothing, true},
+		{"a full response", func(*fixture) { hasSpace = false }, false},
+		{"no records", func(x *fixture) { pos = x.positionAt(4) }, false},
+		{"no log", (*fixture).loseLog, false},
+	})
+}
+
+// subscribe adds the replica to a follower's session, whose latest fetch is now.
+func (x *fixture) subscribe(b id.BrokerID) *Subscription {
+	sub := &Subscription{Changes: new(Changes), Heartbeat: new(Heartbeat)}
+	x.Subscribe(sub)
+	x.set.Beat(sub.Heartbeat, x.fetchFrom(b), x.clock.boot)
+	return sub
+}
+
+// idle lets a follower's heartbeat stand in for its fetches.
+func (x *fixture) idle(b id.BrokerID) *Subscription {
+	sub := x.subscribe(b)
+	if !x.TryIdle(sub, x.positionAt(x.store.log.LogEnd())) {
+		x.t.Fatalf("broker %d is not idle", b)
+	}
+	return sub
+}
+
+func TestOnlyACaughtUpFollowerBecomesIdle(t *testing.T) {
+	var from id.BrokerID
+	var offset id.Offset
+	setup := func(t *testing.T) *fixture {
+		from = 2
+		offset = 4
+		return newLeaderWithRecords(t)
+	}
+	observe := func(x *fixture) bool { return x.TryIdle(x.subscribe(from), x.positionAt(offset)) }
+	runScenariosFrom(t, setup, observe, []scenario[bool]{
+		{"it has the whole log", nothing, true},
+		{"it is no replica", func(*fixture) { from = 4 }, false},
+		{"the leader is deposed", func(x *fixture) { x.fenceWith(ledBy(2, 6, 1, 2, 3)) }, false},
+		{"it has restarted", func(x *fixture) { x.register(2, "second") }, false},
+		{"it now reports less", func(*fixture) { offset = 3 }, false},
+		{"the log has grown", func(x *fixture) { x.writeUnsynced(5, 5) }, false},
+	})
+}
+
+func TestHeartbeatRenewsTheLeaseOnlyForAnIdleFollower(t *testing.T) {
+	var sub *Subscription
+	setup := func(t *testing.T) *fixture {
+		x := newFixture(t)
+		x.update(ledBy(1, 1, 1, 2))
+		x.fetchedBy(2, x.positionAt(0))
+		sub = x.idle(2)
+		x.leased = false
+		return x
+	}
+	observe := func(x *fixture) bool {
+		f := x.fetchFrom(2)
+		f.Stamp = x.clock.boot
+		f.Stamped = true
+		x.set.Beat(sub.Heartbeat, f, x.clock.boot)
+		return x.lead.holdsLease(x.clock.boot)
+	}
+	runScenariosFrom(t, setup, observe, []scenario[bool]{
+		{"it is idle", nothing, true},
+		{"it was woken", func(x *fixture) { x.lead.followers.wake() }, false},
+		{"it has restarted since it stated its position", func(x *fixture) { x.register(2, "second") }, false},
+	})
+}
+
+func TestHeartbeatWithoutAStampIsOverdueWithoutTheBrokerLease(t *testing.T) {
+	x := newLeader(t)
+	sub := x.idle(2)
+	x.leased = false
+	const justBooted = lease.Duration / 2 // the zero Stamp would not have expired yet
+	for _, stamped := range []bool{false, true} {
+		f := x.fetchFrom(2)
+		f.Stamped = stamped
+		x.set.Beat(sub.Heartbeat, f, justBooted)
+		if got := x.set.overdue(sub.Heartbeat, justBooted); got == stamped {
+			t.Errorf("with Stamped = %v, overdue = %v", stamped, got)
+		}
+	}
+}
+
+func TestLeaderWithPendingWorkIsStillChecked(t *testing.T) {
+	setup := func(t *testing.T) *fixture {
+		x := newLeaderWithRecords(t)
+		x.idle(2)
+		x.idle(3)
+		return x
+	}
+	change := func(f func(*state.Partition)) func(*fixture) { return func(x *fixture) { x.fenceWith(f) } }
+	runScenariosFrom(t, setup, func(x *fixture) bool { return x.quiescentLocked(x.clock.boot) }, []scenario[bool]{
+		{"nothing is pending", nothing, true},
+		{"the row is unclean", change(func(p *state.Partition) { p.Unclean = true }), false},
+		{"the row is unsure", change(func(p *state.Partition) { p.Unsure = true }), false},
+		{"the row needs grace", change(func(p *state.Partition) { p.GraceNeeded = true }), false},
+		{"an earlier leader's lease lasts", func(x *fixture) {
+			x.update(func(p *state.Partition) {
+				p.LeaderEpoch++
+				p.GraceNeeded = true
+				p.ISR = []id.BrokerID{1}
+			})
+			x.update(func(p *state.Partition) { p.GraceNeeded = false })
+		}, false},
+		{"a member is not idle", func(x *fixture) { x.lead.followers.wake() }, false},
+		{"an idle follower has yet to join the ISR", func(x *fixture) {
+			x.leased = false
+			x.update(ledBy(1, 5, 1, 2))
+		}, false},
+		{"a deletion is not agreed", func(x *fixture) { x.retention.raise(2, "test") }, false},
+		{"records are not committed", func(x *fixture) { x.writeUnsynced(5, 5) }, false},
+	})
+}
+
+func TestNewLeaderWaitsOnlyForLeasesThatMayLast(t *testing.T) {
+	setup := func(t *testing.T) *fixture {
+		x := newFixture(t)
+		x.update(func(p *state.Partition) {
+			p.Replicas = []id.BrokerID{1, 2, 9} // broker 9 has never registered
+			p.ISR = []id.BrokerID{1, 2}
+			p.LeaderEpoch = 1
+			p.GraceNeeded = true
+		})
+		return x
+	}
+	observe := func(x *fixture) string {
+		x.set.BrokersChanged(x.state.View())
+		return fmt.Sprint(x.set.WaitsFor())
+	}
+	runScenariosFrom(t, setup, observe, []scenario[string]{
+		{"broker 2 is live", nothing, "[2 9]"},
+		{"it is fenced", func(x *fixture) { x.fenceBroker(2, false) }, "[2 9]"},
+		{"it has shut down", func(x *fixture) { x.fenceBroker(2, true) }, "[9]"},
+		{"it has restarted", func(x *fixture) { x.register(2, "second") }, "[9]"},
+		{"its process has exited", func(x *fixture) { x.set.ProvenDead(2, x.env.BrokerEpoch(2)) }, "[9]"},
+		{"an earlier process of it has", func(x *fixture) { x.set.ProvenDead(2, x.env.BrokerEpoch(2)-1) }, "[2 9]"},
+		{"this replica follows by now", func(x *fixture) { x.update(ledBy(2, 2, 1, 2)) }, "[]"},
+	})
+}
+
+func TestSyncSkipsAReplicaWithoutALog(t *testing.T) {
+	x := newLeader(t)
+	x.loseLog()
+	x.env.UnsyncedAcks = true
+	x.requestSync()
+	Sync([]*Replica{x.Replica})
+	err := x.sync()
+	if err != errcode.ErrNotLeader {
+		t.Errorf("got %v, want %v", err, errcode.ErrNotLeader)
+	}
+}
+
+func TestSharedSyncCountsOnlyForTheRecordsThatItCovers(t *testing.T) {
+	for _, c := range []struct {
+		name             string
+		covers, succeeds bool
+		synced           id.Offset
+	}{
+		{"it covers the log", true, true, 5},
+		{"it does not", false, true, 4},
+		{"it fails", true, false, 4},
+	} {
+		x := newLeaderWithRecords(t)
+		x.writeUnsynced(5, 5)
+		rest := syncTogether([]*Replica{x.Replica}, func(*log.Log) bool { return c.covers }, func() bool {
+			x.writeUnsynced(5, 6) // too late for this sync
+			return c.succeeds
+		})
+		needsOwnSync := len(rest) > 0
+		if got := x.store.log.SyncedEnd(); got != c.synced || needsOwnSync != (c.synced == 4) {
+			t.Errorf("%s: synced up to %d, want %d; needs its own sync: %v", c.name, got, c.synced, needsOwnSync)
+		}
+	}
+}
+
+func TestSyncThatIsRequestedDuringAnotherFollowsIt(t *testing.T) {
+	x := newLeaderWithRecords(t)
+	s := x.store.syncer
+	x.writeUnsynced(5, 5)
+	x.fault = func(op vfs.Op) error {
+		if op.Kind == vfs.OpSync {
+			x.fault = nil
+			s.round([]*Replica{x.Replica})
+		}
+		return nil
+	}
+	s.round([]*Replica{x.Replica})
+	s.running.Wait()
+	queued := s.queued.Take()
+	if len(queued) != 1 {
+		t.Errorf("got the queue %v, want the replica in it", queued)
+	}
+}

@@ -1,0 +1,191 @@
+package replica
+
+import (
+	"maps"
+	"path/filepath"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+func (x *fixture) metadataFile() string { return filepath.Join(x.Path, "partition.metadata") }
+
+func TestReopenedLogKnowsWhatItHasLost(t *testing.T) {
+	type result struct {
+		extent
+		lostBelow    id.Offset
+		checkpointed logdir.Span
+	}
+	observe := func(x *fixture) result { return result{x.extent(), x.repair.lostBelow, x.checkpointed()} }
+	offline := func(change func(*fixture) error) func(*fixture) {
+		return func(x *fixture) { x.restart(func() { x.must(change(x)) }) }
+	}
+	ownedBy := func(topic id.TopicID) func(*fixture) {
+		return offline(func(x *fixture) error { return log.WriteMetadata(x.disk, x.Path, topic) })
+	}
+	intact := result{extent{end: 4}, 0, logdir.Span{End: 4}}
+	other := id.TopicID{2}
+	runScenariosFrom(t, newFollower, observe, []scenario[result]{
+		{"nothing", (*fixture).losePower, intact},
+		{"only unsynced records", func(x *fixture) {
+			x.writeUnsynced(3, 6)
+			x.losePower()
+		}, intact},
+		{"its directory", offline(func(x *fixture) error {
+			return vfs.RemoveAll(x.disk, x.Path)
+		}), result{extent{}, 4, logdir.Span{End: 4, Lost: true}}},
+		{"only its topic ID", offline(func(x *fixture) error { return x.disk.Remove(x.metadataFile()) }), intact},
+		{"a bit of its topic ID", ownedBy(other), intact},
+		{"its directory, to that of another topic", func(x *fixture) {
+			x.createTopic("u", other, 1)
+			x.must(x.dirs.Ends.Put(maps.All(map[state.TopicIDPartition]logdir.Span{{Topic: other}: {End: 4}})))
+			ownedBy(other)(x)
+		}, result{extent{setAside: true}, 4, logdir.Span{End: 4, Lost: true}}},
+	})
+}
+
+func TestDirectoryOfAnotherTopicIsKept(t *testing.T) {
+	type result struct{ refused, setAside, keptForUndelete bool }
+	other := id.TopicID{2}
+	var claimant id.TopicID
+	setup := func(t *testing.T) *fixture {
+		claimant = other
+		return newFollower(t)
+	}
+	observe := func(x *fixture) result {
+		x.set.Close(x.Replica, (*log.Log).Close)
+		r := newReplica(x.shared, x.ID, claimant, x.Row(), x.Config(), x.Dir)
+		_, err := r.store.claimDir()
+		_, keptErr := x.disk.Stat(log.KeptPath(x.Path, logdir.EncodeID(testTopic)))
+		return result{err != nil, len(x.setAside) > 0, keptErr == nil}
+	}
+	runScenariosFrom(t, setup, observe, []scenario[result]{
+		{"it has the same name, and another ID", nothing, result{setAside: true}},
+		{"it was deleted, and may be undeleted", func(x *fixture) {
+			x.setTopicConfig("file.delete.delay.ms", "60000")
+			x.deleteTopic()
+		}, result{keptForUndelete: true}},
+		{"its name differs only in case", func(x *fixture) {
+			x.createTopic("T", id.TopicID{3}, 1)
+			x.must(log.WriteMetadata(x.disk, x.Path, id.TopicID{3}))
+		}, result{refused: true}},
+		{"its ID cannot be read", func(x *fixture) { x.failOn(vfs.OpOpen, "partition.metadata") }, result{refused: true}},
+	})
+}
+
+func TestLogStaysClosedUntilItsLossIsCheckpointed(t *testing.T) {
+	x := newFollower(t)
+	x.loseLog()
+	x.must(vfs.RemoveAll(x.disk, x.Path))
+	x.failOn(vfs.OpSync, logdir.CheckpointFile)
+	x.clock.boot += x.env.RetryFailed
+	x.followIn(5)
+	if x.lead.role != Failed {
+		t.Errorf("the replica is %v, want it failed", x.lead.role)
+	}
+}
+
+func TestUpdateNeverRevivesOrRewindsAReplica(t *testing.T) {
+	runScenariosFrom(t, newFollower, func(x *fixture) Role { return x.lead.role }, []scenario[Role]{
+		{"a row of an earlier leader epoch", func(x *fixture) {
+			stale := x.fenceWith(ledBy(id.NoBroker, 6, 1))
+			x.followIn(7)
+			x.Update(x.state.View(), stale, x.Config(), false)
+		}, Following},
+		{"a closed replica", func(x *fixture) {
+			x.set.StopServing()
+			x.followIn(6)
+		}, Closed},
+		{"a failed replica before its backoff has passed", func(x *fixture) {
+			x.fail("write", errDisk)
+			x.clock.boot += x.env.RetryFailed - 1
+			x.followIn(6)
+		}, Failed},
+		{"a failed replica after it", func(x *fixture) {
+			x.fail("write", errDisk)
+			x.clock.boot += x.env.RetryFailed
+			x.followIn(6)
+		}, Following},
+	})
+}
+
+func TestOnlyTheRegisteredProcessLeadsAnUnusedEpoch(t *testing.T) {
+	observe := func(x *fixture) Role {
+		x.update(ledBy(1, 6, 1, 2, 3))
+		return x.lead.role
+	}
+	runAs := func(b id.BrokerID, epoch id.BrokerEpoch) func() (id.BrokerID, id.BrokerEpoch) {
+		return func() (id.BrokerID, id.BrokerEpoch) { return b, epoch }
+	}
+	runScenariosFrom(t, newFollower, observe, []scenario[Role]{
+		{"it is live", nothing, Leading},
+		{"it is fenced", func(x *fixture) { x.fenceBroker(1, false) }, Idle},
+		{"it has not registered yet", func(x *fixture) { x.env.Self = runAs(1, 0) }, Idle},
+		{"another process has registered", func(x *fixture) {
+			x.env.Self = runAs(x.env.Self())
+			x.register(1, "second")
+		}, Idle},
+		{"its metadata does not have the registration yet", func(x *fixture) {
+			x.env.Self = runAs(x.env.Self())
+			x.state = state.New()
+		}, Idle},
+		{"its log has records of the epoch", func(x *fixture) { x.write(6, 5) }, Idle},
+		{"it declined the epoch", func(x *fixture) { x.lead.decline() }, Idle},
+		{"it declined an earlier one", func(x *fixture) {
+			x.lead.declined = &declinedElection{epoch: 5, predecessor: 2}
+		}, Leading},
+	})
+}
+
+func TestMovedReplicaAsksForANewEpochOnlyIfItLedThePresentOne(t *testing.T) {
+	for _, c := range []struct {
+		name     string
+		leader   id.BrokerID
+		finished id.LeaderEpoch
+		want     bool
+	}{
+		{"it led this epoch", 1, 5, true},
+		{"it was elected during the move", 1, 4, false},
+		{"another broker leads", 2, 5, false},
+	} {
+		x := newFixture(t)
+		x.lead.inherit(&leadership{finishedEpoch: c.finished}, x.fenceWith(ledBy(c.leader, 5, 1, 2, 3)))
+		if got := len(x.asked) > 0; got != c.want {
+			t.Errorf("%s: asked for %q", c.name, x.asked)
+		}
+	}
+}
+
+func TestShutdownIsCleanOnlyIfEveryLogIsSynced(t *testing.T) {
+	unsynced := func(t *testing.T) *fixture {
+		x := newFollower(t)
+		x.writeUnsynced(3, 6)
+		return x
+	}
+	observe := func(x *fixture) bool {
+		x.set.StopServing()
+		synced := x.set.CloseLogs()
+		x.set.Close(x.Replica, (*log.Log).Close)
+		if synced && x.hasLogged("not closed cleanly") {
+			x.t.Errorf("a clean shutdown logged %s", &x.logged)
+		}
+		x.losePower()
+		if end := x.store.log.LogEnd(); synced && end != 6 {
+			x.t.Errorf("the log ends at %d after a clean shutdown, want 6", end)
+		}
+		return synced
+	}
+	runScenariosFrom(t, unsynced, observe, []scenario[bool]{
+		{"the sync succeeds", nothing, true},
+		{"it fails", func(x *fixture) { x.failOn(vfs.OpSync, ".log") }, false},
+		{"the log is not open", (*fixture).loseLog, false},
+		{"the start after the previous shutdown has not finished", func(x *fixture) {
+			x.set.CloseLogs()
+			x.restart(func() {})
+		}, true},
+	})
+}

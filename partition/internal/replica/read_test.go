@@ -1,0 +1,116 @@
+package replica
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
+	"github.com/barnabas-mq/barnabas/partition/replication"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// newNearbyFollower returns a follower that may serve consumers.
+func newNearbyFollower(t *testing.T) *fixture {
+	x := newFollower(t)
+	x.must(x.receive(func(res *replication.Response) { res.HighWatermark = 4 }))
+	return x
+}
+
+func TestFollowerServesConsumersOnlyWhileItIsInSync(t *testing.T) {
+	observe := func(x *fixture) error {
+		_, err := x.BeginFetch(-1, true, x.clock.boot)
+		return sentinel(err)
+	}
+	runScenariosFrom(t, newNearbyFollower, observe, []scenario[error]{
+		{"it is in sync", nothing, nil},
+		{"the leader has changed", func(x *fixture) { x.fenceWith(ledBy(3, 6, 1, 2, 3)) }, errcode.ErrNotLeader},
+		{"it has not heard from the new leader", func(x *fixture) { x.followIn(6) }, errcode.ErrNotLeader},
+		{"it has left the ISR", (*fixture).leaveISR, errcode.ErrNotLeader},
+		{"its broker has no lease", func(x *fixture) { x.leased = false }, errcode.ErrNotLeader},
+		{"it is below the high watermark", func(x *fixture) {
+			x.must(x.receive(func(res *replication.Response) { res.HighWatermark = 5 }))
+		}, errcode.ErrNotLeader},
+		{"its log is corrupt", func(x *fixture) { x.repair.found(1) }, errcode.ErrNotLeader},
+	})
+}
+
+func TestReadIsConfirmedOnlyInItsOwnTerm(t *testing.T) {
+	var s Snapshot
+	setup := func(t *testing.T) *fixture {
+		x := newLeaderWithRecords(t)
+		var err error
+		s, err = x.BeginRead(5)
+		x.must(err)
+		return x
+	}
+	observe := func(x *fixture) error {
+		_, err := s.Confirm(x.clock.boot)
+		return sentinel(err)
+	}
+	runScenariosFrom(t, setup, observe, []scenario[error]{
+		{"nothing has changed", nothing, nil},
+		{"the lease has expired", func(x *fixture) { x.leased = false }, errcode.ErrNotLeader},
+		{"the leader is deposed", func(x *fixture) { x.fenceWith(ledBy(2, 6, 1, 2, 3)) }, errcode.ErrNotLeader},
+		{"it has followed, and leads again", func(x *fixture) {
+			x.followIn(6)
+			x.leadIn(7)
+		}, errcode.ErrNotLeader},
+	})
+}
+
+func TestConsumerIsRedirectedOnlyIfFollowersServe(t *testing.T) {
+	for _, c := range []struct {
+		level         uint32
+		enabled, want bool
+	}{{state.NearbyLevel, true, true}, {state.NearbyLevel, false, false}, {state.NearbyLevel - 1, true, false}} {
+		x := newFixtureAt(t, c.level)
+		x.env.ReadNearby = c.enabled
+		x.leadIn(1)
+		s := Snapshot{Replica: x.Replica}
+		if got := s.PreferredReplica("rack2", "L", 0, x.clock.boot) != nil; got != c.want {
+			t.Errorf("%+v: redirected = %v", c, got)
+		}
+	}
+}
+
+func TestObstacle(t *testing.T) {
+	type result struct {
+		cause            string // its first three words
+		offline, logLost bool
+	}
+	observe := func(x *fixture) result {
+		o, _ := x.Obstacle()
+		words := strings.Fields(o.Cause)
+		return result{strings.Join(words[:min(len(words), 3)], " "), o.Offline, o.LogLost}
+	}
+	asksToLeave := func(fit bool) func(*fixture) {
+		return func(x *fixture) {
+			pos := x.positionAt(4)
+			pos.Leave = true
+			pos.Fit = fit
+			x.fetchedBy(2, pos)
+		}
+	}
+	runScenariosFrom(t, newLeaderWithRecords, observe, []scenario[result]{
+		{"a healthy leader", nothing, result{}},
+		{"a follower", func(x *fixture) { x.followIn(6) }, result{}},
+		{"a closed replica", func(x *fixture) { x.set.StopServing() }, result{}},
+		{"a metadata recovery is reported elsewhere", func(x *fixture) {
+			x.fenceWith(func(p *state.Partition) {
+				p.LeaderEpoch++
+				p.MetadataLost = true
+			})
+		}, result{}},
+		{"a failed log", func(x *fixture) { x.fail("write", errDisk) }, result{"its log cannot", true, true}},
+		{"lost records", func(x *fixture) { x.compareIn(6, 9) }, result{"acknowledged records are", true, true}},
+		{"a write error", func(x *fixture) { x.recordWriteError(errDisk) }, result{cause: "writes fail: injected"}},
+		{"corruption", func(x *fixture) { x.repair.found(1) }, result{cause: "corrupt from offset"}},
+		{"a member that cannot write", asksToLeave(true), result{cause: "writes cannot be"}},
+		{"a member that is about to be removed", asksToLeave(false), result{}},
+		{"uncommitted records", func(x *fixture) { x.write(5, 5) }, result{cause: "writes are not"}},
+		{"uncommitted records below min.insync.replicas", func(x *fixture) {
+			x.update(ledBy(1, 5, 1))
+			x.write(5, 5)
+		}, result{}},
+	})
+}

@@ -1,0 +1,110 @@
+package replica
+
+import (
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
+	"github.com/barnabas-mq/barnabas/partition/replication"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// upload commits a tier row that ends at end, with a record of lastEpoch.
+func (x *fixture) upload(start, end id.Offset, lastEpoch id.LeaderEpoch) {
+	x.setTopicConfig("remote.storage.enable", "true")
+	row := &statepb.Tier{Start: int64(start), End: int64(end), LastEpoch: int32(lastEpoch), Manifest: "m"}
+	commits := []*statepb.TierCommit{{TopicId: testTopic[:], Tier: row}}
+	x.apply(&statepb.Command_CommitTiers{CommitTiers: &statepb.CommitTiers{Partitions: commits}})
+}
+
+func TestElectedLogNeverReusesTieredOffsets(t *testing.T) {
+	clean := func(start, end id.Offset, epoch id.LeaderEpoch) func(*fixture) {
+		return func(x *fixture) { x.upload(start, end, epoch) }
+	}
+	unclean := func(start, end id.Offset, epoch id.LeaderEpoch) func(*fixture) {
+		return func(x *fixture) {
+			x.upload(start, end, epoch)
+			x.fenceWith(func(p *state.Partition) { p.Unclean = true })
+		}
+	}
+	observe := func(x *fixture) extent {
+		x.must(x.continueTier(x.state.View(), x.store.log))
+		return x.extent()
+	}
+	unchanged := extent{end: 4}
+	runScenariosFrom(t, newFollower, observe, []scenario[extent]{
+		{"it has the last tiered record", clean(0, 4, 3), unchanged},
+		{"it has that after an unclean election", unclean(0, 3, 3), unchanged},
+		{"it is a prefix of the tiered records", clean(0, 6, 3), extent{6, 6, false}},
+		{"it is shorter, and may diverge", clean(0, 6, 4), extent{6, 6, true}},
+		{"it has another record there", unclean(0, 3, 4), extent{3, 3, true}},
+		{"the tiered records are deleted", unclean(3, 3, 4), unchanged},
+		{"their epoch is unknown", unclean(0, 3, -1), unchanged},
+		{"it has evicted the record", func(x *fixture) {
+			x.must(x.store.log.SetLogStart(3, 0))
+			unclean(0, 3, 4)(x)
+		}, extent{start: 3, end: 4}},
+		{"it begins with a compaction gap that includes the record", func(x *fixture) {
+			x.must(x.reset(x.store.log, 0))
+			_, err := x.store.log.AppendAsFollower(x.batches(4, 3, 4), 0)
+			x.must(err)
+			unclean(0, 3, 3)(x)
+		}, unchanged},
+		{"a mirror fetches the rest from its source", func(x *fixture) {
+			x.upload(0, 6, 3)
+			x.mirror()
+		}, unchanged},
+	})
+}
+
+func TestCompactedTopicIsNotOffloaded(t *testing.T) {
+	x := newFixture(t)
+	x.setTopicConfig("remote.storage.enable", "true")
+	before := x.Meta.Offloads()
+	x.configure(func(conf *TopicConfig) { conf.Compacts = true }) // by the broker's default
+	if after := x.Meta.Offloads(); !before || after {
+		t.Errorf("offloads = %v before compaction is enabled and %v after", before, after)
+	}
+}
+
+func TestLocalDeletionFollowsThatOfTheTierRow(t *testing.T) {
+	type result struct {
+		proposals int
+		target    id.Offset
+		err       error
+	}
+	var epoch id.LeaderEpoch
+	setup := func(t *testing.T) *fixture {
+		epoch = 0 // the tier row's commands see the state machine's epoch
+		return newLeaderWithRecords(t)
+	}
+	observe := func(x *fixture) result {
+		err := x.Delete(x.t.Context(), epoch, Deletion{To: 2})
+		return result{len(x.proposed), x.LogStartTarget(), sentinel(err)}
+	}
+	runScenariosFrom(t, setup, observe, []scenario[result]{
+		{"the row is advanced", func(x *fixture) { x.upload(0, 3, 3) }, result{1, 2, nil}},
+		{"it starts there already", func(x *fixture) { x.upload(2, 3, 3) }, result{0, 2, nil}},
+		{"the leader is deposed", func(x *fixture) {
+			x.upload(0, 3, 3)
+			epoch = 1
+		}, result{1, 0, errcode.ErrNotLeader}},
+		{"the outcome is unknown", func(x *fixture) {
+			x.upload(0, 3, 3)
+			x.answerProposals(nil, errPeer)
+		}, result{1, 0, errcode.ErrRequestTimedOut}},
+		{"the log has been closed", (*fixture).loseLog, result{}},
+	})
+}
+
+func TestEmptyFollowerOfATieredPartitionWaitsForTheProducerState(t *testing.T) {
+	x := newLeaderWithRecords(t)
+	x.upload(0, 3, 3)
+	for offset, want := range map[id.Offset]error{0: errcode.ErrOffsetNotAvailable, -1: nil} { // -1: it has no log
+		err := x.attachProducers(x.store.log, x.emptyLogAt(offset), new(replication.Response), false)
+		if sentinel(err) != want {
+			t.Errorf("a full response at offset %d: got %v, want %v", offset, err, want)
+		}
+	}
+}
