@@ -368,3 +368,84 @@ func TestClientsCannotWriteMarkers(t *testing.T) {
 		t.Errorf("got %v, want %v", err, record.ErrInvalidRecord)
 	}
 }
+
+func (x *fixture) idempotentBatch(sequence int32) []byte {
+	return x.batch(record.BatchHeader{ProducerID: 7, BaseSequence: sequence}, 0, 0)
+}
+
+func TestRetryIsAcknowledgedOnlyLikeItsOriginal(t *testing.T) {
+	setup := func(t *testing.T) *fixture {
+		x := newLeader(t)
+		_, err := x.produce(-1, x.idempotentBatch(0))
+		x.must(err)
+		return x
+	}
+	commit := func(x *fixture) {
+		x.must(x.sync())
+		x.fetchedBy(2, x.positionAt(1))
+		x.fetchedBy(3, x.positionAt(1))
+	}
+	observe := func(x *fixture) error { return outcome(x.produce(-1, x.idempotentBatch(0))) }
+	runScenariosFrom(t, setup, observe, []scenario[error]{
+		{"the original is committed", commit, nil},
+		{"it is not", nothing, errHeld},
+		{"the followers have yet to match a new leader's log", func(x *fixture) {
+			commit(x)
+			x.update(ledBy(1, 2, 1, 2, 3))
+		}, errHeld},
+		{"the original is corrupt", func(x *fixture) {
+			commit(x)
+			x.flipBit(0)
+		}, errcode.ErrStorage},
+	})
+}
+
+func TestFatalProducerErrorIsReturnedOnlyByAConfirmedLeader(t *testing.T) {
+	var a *Acks
+	var appendErr error
+	setup := func(t *testing.T) *fixture {
+		x := newLeader(t)
+		_, err := x.produce(1, x.idempotentBatch(0))
+		x.must(err)
+		a, appendErr = x.produce(1, x.idempotentBatch(5))
+		return x
+	}
+	observe := func(x *fixture) error {
+		if a.Settled() {
+			x.t.Error("the result needs no confirmation")
+		}
+		a.Wait(x.t.Context(), 0)
+		return sentinel(a.Result(0, appendErr))
+	}
+	runScenariosFrom(t, setup, observe, []scenario[error]{
+		{"it still leads", nothing, errcode.ErrOutOfOrderSequence},
+		{"the metadata is unreachable", func(x *fixture) { x.answerProposals(nil, errPeer) }, errcode.ErrNotLeader},
+		{"it is deposed", func(x *fixture) { x.fenceWith(ledBy(2, 2, 1, 2, 3)) }, errcode.ErrNotLeader},
+		{"it leads in a later epoch", func(x *fixture) { x.leadIn(3) }, errcode.ErrNotLeader},
+	})
+}
+
+func TestWriteThatIsHeldForTheLeaseEndsWithIt(t *testing.T) {
+	var a *Acks
+	setup := func(t *testing.T) *fixture {
+		x := newLeader(t)
+		x.leased = false
+		var err error
+		a, err = x.produce(1, x.batches(0, 0, 1))
+		x.must(err)
+		a.begun = a.begun.Add(-MinAckWait)
+		return x
+	}
+	checkAfter := func(d time.Duration) func(*fixture) {
+		return func(x *fixture) { x.lead.checkLease(x.clock.boot + d) }
+	}
+	runScenariosFrom(t, setup, func(*fixture) error { return outcome(a, nil) }, []scenario[error]{
+		{"the lease returns", func(x *fixture) {
+			x.leased = true
+			checkAfter(0)(x)
+		}, nil},
+		{"it may still return", checkAfter(time.Second), errHeld},
+		{"the leader must have been replaced", checkAfter(time.Minute), errcode.ErrRequestTimedOut},
+		{"the leader learns of its successor", func(x *fixture) { x.followIn(2) }, errcode.ErrRequestTimedOut},
+	})
+}

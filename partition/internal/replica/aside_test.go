@@ -53,7 +53,9 @@ func newFollowerAt(t *testing.T, level uint32) *fixture {
 
 func newFollower(t *testing.T) *fixture { return newFollowerAt(t, state.MaxLevel) }
 
-func (x *fixture) afterUncleanElection() { x.fenceWith(func(p *state.Partition) { p.UncleanEpoch = 4 }) }
+func (x *fixture) afterUncleanElection() {
+	x.fenceWith(func(p *state.Partition) { p.UncleanEpoch = 4 })
+}
 
 func (x *fixture) leaveISR() { x.update(func(p *state.Partition) { p.ISR = []id.BrokerID{2, 3} }) }
 
@@ -102,4 +104,14 @@ func TestTailIsExpendableOnlyIfItWasNeverCommitted(t *testing.T) {
 		{"an older level, outside the ISR", (*fixture).leaveISR, unverified},
 		{"an older level, written before mirroring ended", promoteIn(4), committed},
 	})
+}
+
+func TestOnlyCommittedRecordsThatWereSetAsideNeedAttention(t *testing.T) {
+	for tail, want := range map[tailKind]bool{committed: true, unverified: false} {
+		x := newFollower(t)
+		x.must(x.store.truncateAside(x.store.log, 2, tail, 5))
+		if len(x.setAside) != 1 || NeedsAttention(x.setAside[0]) != want {
+			t.Errorf("tail kind %d: set aside %v, want one directory with NeedsAttention = %v", tail, x.setAside, want)
+		}
+	}
 }

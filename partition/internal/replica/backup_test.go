@@ -2,11 +2,13 @@ package replica
 
 import (
 	"errors"
+	"slices"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/archive/tier"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
+	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
 func TestCutEndsAtTheCommitsOfItsBarrier(t *testing.T) {
@@ -106,7 +108,8 @@ func TestMirrorChangesOnlyALogThatIsMirroredInItsEpoch(t *testing.T) {
 		appendErr := sentinel(x.AppendMirrored(c.epoch, x.batches(3, 4, 5)))
 		rewindErr := sentinel(x.RewindMirrored(c.epoch, 3))
 		if end := x.store.log.LogEnd(); appendErr != c.want || rewindErr != c.want || end != c.end {
-			t.Errorf("%s: got %v, %v and the log end %d; want %v and %d", c.name, appendErr, rewindErr, end, c.want, c.end)
+			t.Errorf("%s: got %v, %v and the log end %d; want %v and %d",
+				c.name, appendErr, rewindErr, end, c.want, c.end)
 		}
 	}
 }
@@ -117,4 +120,29 @@ func TestMirrorOfARecreatedTopicIsNotThisReplicas(t *testing.T) {
 	if got := earlier.Meta.Mirror(); got != "" {
 		t.Errorf("got the mirror %q, want none", got)
 	}
+}
+
+func TestCommitHistoryCoversOnlyWhatItRemembers(t *testing.T) {
+	var h commitHistory
+	h.record([]commitMarker{{decided: 10, first: 1}}, 0)
+	h.record([]commitMarker{{decided: 20, first: 2}}, commitsKept)
+	got := []id.Offset{h.firstDecidedAfter(9), h.firstDecidedAfter(10), h.firstDecidedAfter(20)}
+	if h.since != 0 || !slices.Equal(got, []id.Offset{1, 2, log.All}) {
+		t.Errorf("got the first offsets %v since index %d", got, h.since)
+	}
+	h.record(nil, commitsKept+1)
+	if h.since != 10 || len(h.markers) != 1 {
+		t.Errorf("got %+v, want the second marker, since index 10", h)
+	}
+}
+
+func TestMirrorBeginsOnceItsFollowersHaveMatchedTheLog(t *testing.T) {
+	observe := func(x *fixture) error {
+		_, err := x.BeginMirror()
+		return sentinel(err)
+	}
+	runScenariosFrom(t, newMirrorLeader, observe, []scenario[error]{
+		{"they have", nothing, nil},
+		{"not in this epoch", func(x *fixture) { x.update(ledBy(1, 6, 1, 2, 3)) }, errcode.ErrNotEnoughReplicas},
+	})
 }

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -201,5 +202,103 @@ func TestLossCountsAsRecordedOnlyOnceItIsCommitted(t *testing.T) {
 			x.answerProposals(nil, context.Canceled)
 			x.startCanceledBackground()
 		}, result{}},
+	})
+}
+
+func TestComparisonAfterARecoveryWaitsForBrokersThatAreDown(t *testing.T) {
+	setup := func(t *testing.T) *fixture {
+		x := newFixture(t)
+		x.write(0, 4)
+		epoch := x.recoverMetadata()
+		x.register(1, "second")
+		x.register(2, "second")
+		x.fenceWith(func(p *state.Partition) {
+			p.MetadataLost = true
+			p.Unsure = true
+		})
+		x.update(ledBy(1, epoch, 1, 2, 3))
+		x.fetchedBy(2, x.positionAt(4))
+		return x
+	}
+	type result struct{ awaited, asked string }
+	observe := func(x *fixture) result {
+		x.lead.compare()
+		return result{fmt.Sprint(x.Status().Awaited), strings.Join(x.asked, ", ")}
+	}
+	waitLong := func(x *fixture) {
+		x.clock.boot += 10 * testLagMax
+		x.lead.compare()
+	}
+	runScenariosFrom(t, setup, observe, []scenario[result]{
+		{"without a timeout", waitLong, result{"[3]", ""}},
+		{"and then for their reports", func(x *fixture) {
+			waitLong(x)
+			x.register(3, "second")
+		}, result{"[]", ""}},
+		{"the last report ends the wait", func(x *fixture) {
+			x.register(3, "second")
+			x.fetchedBy(3, x.positionAt(4))
+			x.fenceBroker(2, false) // it has reported
+		}, result{"[]", "lower offsets to 4"}},
+	})
+}
+
+func TestLeaderComparesLogsUnlessItsOwnIsKnownToBeComplete(t *testing.T) {
+	respond := func(hw id.Offset) func(*fixture) {
+		return func(x *fixture) {
+			x.repair.distrust()
+			x.must(x.receive(func(res *replication.Response) { res.HighWatermark = hw }))
+		}
+	}
+	observe := func(x *fixture) bool {
+		x.update(ledBy(1, 6, 1, 2, 3))
+		return x.lead.term.compare != nil
+	}
+	runScenariosFrom(t, newFollower, observe, []scenario[bool]{
+		{"it is complete", nothing, false},
+		{"it was reopened", (*fixture).losePower, true},
+		{"it has reached the high watermark since", respond(4), false},
+		{"it has not", respond(5), true},
+		{"its leader withheld the high watermark", respond(-1), true},
+		{"the election is unclean", func(x *fixture) {
+			x.fenceWith(func(p *state.Partition) { p.Unclean = true })
+		}, true},
+		{"the longest log is unknown", func(x *fixture) {
+			x.fenceWith(func(p *state.Partition) { p.Unsure = true })
+		}, true},
+	})
+}
+
+func TestOnlyAnElectableReplicaWithoutLossesVouchesForALog(t *testing.T) {
+	report := func(change func(*replication.Position)) func(*fixture) {
+		return func(x *fixture) {
+			pos := x.positionAt(0)
+			change(pos)
+			x.fetchedBy(2, pos)
+		}
+	}
+	setup := func(t *testing.T) *fixture {
+		x := newFixture(t)
+		x.compareIn(1, 9)
+		return x
+	}
+	healthy := report(func(*replication.Position) {})
+	reportOutsideISR := func(eligible ...id.BrokerID) func(*fixture) {
+		return func(x *fixture) {
+			x.update(func(p *state.Partition) {
+				p.ISR = []id.BrokerID{1}
+				p.Eligible = eligible
+			})
+			healthy(x)
+		}
+	}
+	runScenariosFrom(t, setup, func(x *fixture) bool { return x.lead.leads(-1) == nil }, []scenario[bool]{
+		{"a member", healthy, true},
+		{"a member with a full disk", report(func(p *replication.Position) {
+			p.Limit(0, replication.Health{DiskFull: true})
+		}), true},
+		{"a member that has lost records", func(x *fixture) { x.reportDamaged(2, 0) }, false},
+		{"an eligible replica", reportOutsideISR(2), true},
+		{"any other replica", reportOutsideISR(), false},
 	})
 }

@@ -162,7 +162,8 @@ func TestTruncationKeepsWhatMayBeCommitted(t *testing.T) {
 	observe := func(x *fixture) result {
 		x.must(x.receive(func(res *replication.Response) { res.Diverging = replication.EpochEnd{Epoch: 3, End: to} }))
 		if end := x.store.log.LogEnd(); x.store.hw > end || x.checkpointed().End > to {
-			x.t.Errorf("the log ends at %d, with high watermark %d and checkpoint %v", end, x.store.hw, x.checkpointed())
+			x.t.Errorf("the log ends at %d, with high watermark %d and checkpoint %v",
+				end, x.store.hw, x.checkpointed())
 		}
 		return result{x.extent(), x.repair.complete, x.set.TruncatedRecords()}
 	}
@@ -247,4 +248,44 @@ func TestRebuildDeletesOnlyAnExpendableLog(t *testing.T) {
 				keep, closed, err, x.setAside, x.checkpointed())
 		}
 	}
+}
+
+func TestFollowerSendsItsTailUntilItsLeaderHasVerifiedIt(t *testing.T) {
+	verify := func(x *fixture) { x.must(x.receive(func(*replication.Response) {})) }
+	observe := func(x *fixture) id.Offset {
+		pos, _ := x.Position(2, 1<<20)
+		return pos.Tail.End
+	}
+	runScenariosFrom(t, newFollower, observe, []scenario[id.Offset]{
+		{"the first fetch", nothing, 4},
+		{"the tail is not synced", func(x *fixture) { x.writeUnsynced(3, 5) }, 0},
+		{"after a response", verify, 0},
+		{"in the next leader epoch", func(x *fixture) {
+			verify(x)
+			x.followIn(6)
+		}, 4},
+	})
+}
+
+func TestDivergentCompactedLogIsDiscardedOnlyByAMirror(t *testing.T) {
+	observe := func(x *fixture) (keep bool) {
+		x.leaveISR()
+		x.must(x.store.log.FilledFrom(0, 4))
+		err := x.receive(func(res *replication.Response) { res.Diverging = replication.EpochEnd{Epoch: 3, End: 2} })
+		if err != errRebuild {
+			x.t.Fatalf("got %v, want %v", err, errRebuild)
+		}
+		return x.repair.rebuild.keep
+	}
+	runScenariosFrom(t, newFollower, observe, []scenario[bool]{
+		{"an ordinary topic", nothing, true},
+		{"a mirrored topic", (*fixture).mirror, false},
+		{"a mirrored topic's only copy", func(x *fixture) {
+			x.mirror()
+			x.fenceWith(func(p *state.Partition) {
+				p.Adding = []id.BrokerID{1}
+				p.LeaderEpoch = x.recoverMetadata()
+			})
+		}, true},
+	})
 }

@@ -24,7 +24,9 @@ func newLeaderWithRecords(t *testing.T) *fixture {
 
 // emptyLogAt is the position of a follower that has no record to compare.
 func (x *fixture) emptyLogAt(offset id.Offset) *replication.Position {
-	return &replication.Position{Epoch: x.lead.epoch, Offset: offset, LogStart: offset, LastEpoch: -1, MaxBytes: 1 << 20}
+	return &replication.Position{
+		Epoch: x.lead.epoch, Offset: offset, LogStart: offset, LastEpoch: -1, MaxBytes: 1 << 20,
+	}
 }
 
 func TestOnlyAMatchingPositionCountsAsProgress(t *testing.T) {
@@ -306,5 +308,91 @@ func TestSyncThatIsRequestedDuringAnotherFollowsIt(t *testing.T) {
 	queued := s.queued.Take()
 	if len(queued) != 1 {
 		t.Errorf("got the queue %v, want the replica in it", queued)
+	}
+}
+
+func TestFollowerThatMissedTombstonesIsRebuiltOnceItIsNotElectable(t *testing.T) {
+	type result struct {
+		records, truncates      bool
+		deletesFrom, replacedBy id.Offset
+	}
+	var offset id.Offset
+	setup := func(t *testing.T) *fixture {
+		x := newFixture(t)
+		x.write(3, 4)
+		x.must(x.store.log.FilledFrom(3, 3))
+		x.update(ledBy(1, 5, 1, 2, 3))
+		offset = 2
+		return x
+	}
+	observe := func(x *fixture) result {
+		out := replication.NewResponse(x.Key())
+		pos := x.positionAt(offset)
+		x.fetchedBy(2, pos)
+		_, err := x.ReadForFollower(x.fetchFrom(2), pos, &out, 1<<20, true, new(time.Duration))
+		x.must(err)
+		return result{len(out.Records) > 0, out.Diverging.Epoch >= 0, out.DeletesFrom, out.ReplacedBy}
+	}
+	runScenariosFrom(t, setup, observe, []scenario[result]{
+		{"it is electable", nothing, result{false, false, -1, -1}},
+		{"it is not", func(x *fixture) { x.update(ledBy(1, 5, 1, 3)) }, result{false, true, 3, -1}},
+		{"it copies the log from its start", func(*fixture) { offset = 0 }, result{true, false, 3, 3}},
+		{"it has missed none", func(*fixture) { offset = 3 }, result{true, false, -1, -1}},
+	})
+}
+
+func TestLeaderReportsWhereAFollowerDiverges(t *testing.T) {
+	x := newLeaderWithRecords(t)
+	x.write(5, 6)
+	end := func(epoch id.LeaderEpoch, at id.Offset) replication.EpochEnd {
+		return replication.EpochEnd{Epoch: epoch, End: at}
+	}
+	for _, c := range []struct {
+		name      string
+		own, want replication.EpochEnd
+		wrongTail bool
+	}{
+		{"it matches", end(3, 4), end(-1, -1), false},
+		{"it has more of an epoch", end(3, 5), end(3, 4), false},
+		{"it has a later epoch", end(7, 9), end(5, 6), false},
+		{"its last batch differs", end(5, 6), end(5, 5), true},
+	} {
+		pos := x.positionAt(c.own.End)
+		pos.LastEpoch = c.own.Epoch
+		if c.wrongTail {
+			pos.Tail = replication.Tail{End: c.own.End, Sum: x.store.log.Tail().Sum + 1}
+		}
+		out := replication.NewResponse(x.Key())
+		_, err := x.ReadForFollower(x.fetchFrom(2), pos, &out, 1<<20, true, new(time.Duration))
+		matches, _ := MatchesTail(x.Replica, pos)
+		if out.Diverging != c.want || err != nil || matches == c.wrongTail {
+			t.Errorf("%s: got %v, %v and a matching tail: %v; want %v", c.name, out.Diverging, err, matches, c.want)
+		}
+	}
+}
+
+func TestNewLeaderSyncsWhatItInherits(t *testing.T) {
+	x := newFollower(t)
+	x.writeUnsynced(5, 6)
+	x.leadIn(6)
+	before := x.store.hw
+	Sync(x.store.syncer.queued.Take())
+	x.store.syncer.running.Wait()
+	if before != 4 || x.store.hw != 6 {
+		t.Errorf("got the high watermark %d before the sync and %d after it, want 4 and 6", before, x.store.hw)
+	}
+}
+
+func TestSharedSyncDoesNotCountForATruncatedLog(t *testing.T) {
+	x := newFollower(t)
+	x.writeUnsynced(3, 6)
+	rest := syncTogether([]*Replica{x.Replica}, func(*log.Log) bool { return true }, func() bool {
+		_, err := x.store.log.TruncateTo(4)
+		x.must(err)
+		x.writeUnsynced(5, 6)
+		return true
+	})
+	if len(rest) != 1 {
+		t.Error("the replica is not synced again")
 	}
 }

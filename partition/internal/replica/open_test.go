@@ -1,12 +1,14 @@
 package replica
 
 import (
+	"errors"
 	"maps"
 	"path/filepath"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -73,7 +75,9 @@ func TestDirectoryOfAnotherTopicIsKept(t *testing.T) {
 			x.createTopic("T", id.TopicID{3}, 1)
 			x.must(log.WriteMetadata(x.disk, x.Path, id.TopicID{3}))
 		}, result{refused: true}},
-		{"its ID cannot be read", func(x *fixture) { x.failOn(vfs.OpOpen, "partition.metadata") }, result{refused: true}},
+		{"its ID cannot be read", func(x *fixture) {
+			x.failOn(vfs.OpOpen, "partition.metadata")
+		}, result{refused: true}},
 	})
 }
 
@@ -188,4 +192,76 @@ func TestShutdownIsCleanOnlyIfEveryLogIsSynced(t *testing.T) {
 			x.restart(func() {})
 		}, true},
 	})
+}
+
+func TestLogWithUnknownLossesIsNotTrusted(t *testing.T) {
+	reopen := func(x *fixture, rolledBack bool) {
+		x.clock.boot += x.env.RetryFailed
+		x.reopenIfDue(x.Config(), rolledBack)
+	}
+	setup := func(t *testing.T) *fixture {
+		x := newFixture(t)
+		x.writeUnsynced(0, 4) // so that the log end checkpoint knows nothing of it
+		x.loseLog()
+		return x
+	}
+	runScenariosFrom(t, setup, func(x *fixture) id.Offset { return x.repair.lostBelow }, []scenario[id.Offset]{
+		{"an ordinary start", func(x *fixture) { reopen(x, false) }, 0},
+		{"the disk was restored from a backup", func(x *fixture) { reopen(x, true) }, lostAll},
+		{"a directory of unknown origin was set aside", func(x *fixture) {
+			x.must(vfs.WriteFileAtomic(x.disk, x.metadataFile(), []byte("garbage")))
+			reopen(x, false)
+		}, lostAll},
+		{"the directory is missing after a metadata recovery", func(x *fixture) {
+			x.must(vfs.RemoveAll(x.disk, x.Path))
+			x.fenceWith(func(p *state.Partition) { p.MetadataLost = true })
+			reopen(x, false)
+		}, lostAll},
+		{"the replica is new", func(x *fixture) {
+			x.must(vfs.RemoveAll(x.disk, x.Path))
+			reopen(x, false)
+		}, 0},
+	})
+}
+
+func TestRecoveryKeepsCorruptRecordsThatWereDurable(t *testing.T) {
+	x := newFollower(t)
+	x.flipBit(2)
+	x.losePower()
+	if end := x.store.log.LogEnd(); end != 4 {
+		t.Errorf("the log ends at %d, want 4", end)
+	}
+}
+
+func TestReplicaIsFencedOnlyByItsOwnTopic(t *testing.T) {
+	other := id.TopicID{2}
+	runScenarios(t, func(x *fixture) bool { return x.Meta.Deleted() }, []scenario[bool]{
+		{"it is deleted", func(x *fixture) {
+			x.set.FenceTopic(&state.Change{Topic: "t", TopicID: testTopic, Partition: 2})
+		}, true},
+		{"an earlier topic of its name is", func(x *fixture) {
+			x.set.FenceTopic(&state.Change{Topic: "t", TopicID: other, Partition: 2})
+			x.set.Fence(x.state.View(), x.ID, other)
+		}, false},
+		{"a later topic has its name", func(x *fixture) {
+			x.deleteTopic()
+			x.createTopic("t", other, 1)
+			x.set.Fence(x.state.View(), x.ID, testTopic)
+		}, true},
+	})
+}
+
+func TestLookupRejectsAnotherTopicID(t *testing.T) {
+	if _, err := newFixture(t).set.LookupID("t", id.TopicID{2}, 0); !errors.Is(err, errcode.ErrUnknownTopicID) {
+		t.Errorf("got %v, want %v", err, errcode.ErrUnknownTopicID)
+	}
+}
+
+func TestTickFailsAReplicaWhoseLogHasFailed(t *testing.T) {
+	x := newLeader(t)
+	x.failSync()
+	x.set.Tick(x.clock.boot, nil)
+	if x.lead.role != Failed {
+		t.Errorf("the replica is %v, want it failed", x.lead.role)
+	}
 }

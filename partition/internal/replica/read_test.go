@@ -1,9 +1,12 @@
 package replica
 
 import (
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 	"github.com/barnabas-mq/barnabas/partition/replication"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -24,7 +27,7 @@ func TestFollowerServesConsumersOnlyWhileItIsInSync(t *testing.T) {
 	runScenariosFrom(t, newNearbyFollower, observe, []scenario[error]{
 		{"it is in sync", nothing, nil},
 		{"the leader has changed", func(x *fixture) { x.fenceWith(ledBy(3, 6, 1, 2, 3)) }, errcode.ErrNotLeader},
-		{"it has not heard from the new leader", func(x *fixture) { x.followIn(6) }, errcode.ErrNotLeader},
+		{"it has not fetched from the new leader", func(x *fixture) { x.followIn(6) }, errcode.ErrNotLeader},
 		{"it has left the ISR", (*fixture).leaveISR, errcode.ErrNotLeader},
 		{"its broker has no lease", func(x *fixture) { x.leased = false }, errcode.ErrNotLeader},
 		{"it is below the high watermark", func(x *fixture) {
@@ -112,5 +115,37 @@ func TestObstacle(t *testing.T) {
 			x.update(ledBy(1, 5, 1))
 			x.write(5, 5)
 		}, result{}},
+	})
+}
+
+func TestNewLeaderServesNothingOlderThanItsPredecessorDid(t *testing.T) {
+	observe := func(x *fixture) error {
+		s, err := x.BeginRead(-1)
+		x.must(err)
+		_, err = s.Confirm(x.clock.boot)
+		return sentinel(err)
+	}
+	startAt2 := func(x *fixture, deletedBy ...id.BrokerID) {
+		x.must(x.store.log.SetLogStart(2, 0))
+		x.update(ledBy(1, 6, 1, 2, 3))
+		for _, b := range []id.BrokerID{2, 3} {
+			pos := x.positionAt(4)
+			if !slices.Contains(deletedBy, b) {
+				pos.LogStart = 0
+			}
+			x.fetchedBy(b, pos)
+		}
+	}
+	runScenariosFrom(t, newFollower, observe, []scenario[error]{
+		{"the ISR has the inherited records", func(x *fixture) { x.leadIn(6) }, nil},
+		{"that is not known yet", func(x *fixture) { x.update(ledBy(1, 6, 1, 2, 3)) }, errcode.ErrOffsetNotAvailable},
+		{"the ISR has the inherited log start", func(x *fixture) { startAt2(x, 2, 3) }, nil},
+		{"a member starts below it", func(x *fixture) { startAt2(x, 2) }, errcode.ErrOffsetNotAvailable},
+		{"a live predecessor's broker lease may last", func(x *fixture) {
+			x.store.raiseHighWatermark(4)
+			x.clock.boot += time.Minute
+			x.fenceWith(func(p *state.Partition) { p.GraceNeeded = true })
+			x.update(ledBy(1, 6, 1, 2, 3))
+		}, errcode.ErrOffsetNotAvailable},
 	})
 }

@@ -90,7 +90,7 @@ func TestCorruptFollowerTruncatesOnlyWhatNothingReliesOn(t *testing.T) {
 	loss := logdir.Span{End: 4, Lost: true}
 	runScenariosFrom(t, newCorruptFollower, observe, []scenario[result]{
 		{"the leader has verified the range", after(nothing), result{extent{end: 2}, loss}},
-		{"the leader may have other records there", after((*fixture).afterUncleanElection), result{extent{0, 2, true}, loss}},
+		{"after an unclean election", after((*fixture).afterUncleanElection), result{extent{0, 2, true}, loss}},
 		{"the follower is electable", after(becomeEligible), unchanged},
 		{"the leader has changed", after(func(x *fixture) { x.fenceWith(ledBy(3, 6, 2, 3)) }), unchanged},
 		{"it becomes electable during the check", after(func(x *fixture) {
@@ -198,4 +198,27 @@ func TestSalvageAsksEachUnreachableReplicaOnce(t *testing.T) {
 	if !slices.Equal(called, []id.BrokerID{2}) || !slices.Equal(s.unasked, []id.BrokerID{2, 3}) {
 		t.Errorf("called %v and gave up on %v, want [2] and [2 3]", called, s.unasked)
 	}
+}
+
+func TestDryRunOfARepairChangesNoRecord(t *testing.T) {
+	x := newFixture(t)
+	x.write(3, 4)
+	x.update(ledBy(1, 5, 1))
+	x.flipBit(2)
+	x.findCorruptionAt(2)
+	x.startBackground()
+	res, err := x.DropCorrupt(t.Context(), recovery.RepairRequest{DryRun: true, Force: true})
+	x.env.Wait()
+	if err != nil || !slices.Equal(res.Drop, []recovery.Range{{First: 2, Last: 2}}) || !x.repair.corrupt() {
+		t.Errorf("got %+v, %v with corrupt = %v; want a plan for offset 2", res, err, x.repair.corrupt())
+	}
+}
+
+func TestRepairIsDueOnlyForACorruptFollower(t *testing.T) {
+	observe := func(x *fixture) bool { return x.dueRepair() != truncation{} }
+	runScenariosFrom(t, newCorruptFollower, observe, []scenario[bool]{
+		{"it is corrupt", nothing, true},
+		{"it is not", func(x *fixture) { x.repair.clearCorruption() }, false},
+		{"it has failed", func(x *fixture) { x.fail("write", errDisk) }, false},
+	})
 }

@@ -219,8 +219,81 @@ func TestTransfersBeyondOneCommandAreRepeated(t *testing.T) {
 		x.must(r.RecordFetch(new(Subscription), x.fetchFrom(2), &replication.Position{LastEpoch: -1}, x.clock.boot))
 	}
 	x.canLead(2)
-	transferred, again := x.set.TransferLeadership(t.Context(), stepaside.FailedDisk, func(*Replica) bool { return true })
+	all := func(*Replica) bool { return true }
+	transferred, again := x.set.TransferLeadership(t.Context(), stepaside.FailedDisk, all)
 	if transferred != maxElections || !again {
 		t.Errorf("got %d transfers and again = %v, want %d and true", transferred, again, maxElections)
+	}
+}
+
+func TestLeaderResignsWhenItsLogBecomesUnfit(t *testing.T) {
+	observe := func(x *fixture) (elections int) {
+		x.env.Wait()
+		return len(x.proposed)
+	}
+	setup := func(t *testing.T) *fixture {
+		x := newFollower(t)
+		x.canLead(2)
+		x.answerProposals(&statepb.Result{Parts: []*statepb.Result{{}}}, nil)
+		return x
+	}
+	runScenariosFrom(t, setup, observe, []scenario[int]{
+		{"its log fails", func(x *fixture) {
+			x.leadIn(6)
+			x.startBackground()
+			x.fail("write", errDisk)
+		}, 1},
+		{"it finds corruption", func(x *fixture) {
+			x.leadIn(6)
+			x.startBackground()
+			x.findCorruptionAt(1)
+		}, 1},
+		{"it was elected with corruption", func(x *fixture) {
+			x.repair.found(1)
+			x.startBackground()
+			x.update(ledBy(1, 6, 1, 2, 3))
+		}, 1},
+	})
+}
+
+func TestResignationEndsWithItsReason(t *testing.T) {
+	var heir id.BrokerID
+	setup := func(t *testing.T) *fixture {
+		heir = id.NoBroker
+		x := newLeader(t)
+		x.repair.found(0)
+		return x
+	}
+	repaired := func(x *fixture) { x.repair.clearCorruption() }
+	needed := func(x *fixture) bool { return x.lead.reviewResignation(x.Row(), 1, heir) }
+	runScenariosFrom(t, setup, needed, []scenario[bool]{
+		{"the log is corrupt", nothing, true},
+		{"it is repaired", repaired, false},
+		{"it has failed", func(x *fixture) {
+			repaired(x)
+			x.fail("write", errDisk)
+		}, true},
+		{"a later epoch has begun", func(x *fixture) { x.fenceWith(ledBy(1, 2, 1, 2, 3)) }, false},
+		{"the replica is closed", func(x *fixture) { x.set.StopServing() }, false},
+		{"an heir has a longer log", func(x *fixture) {
+			repaired(x)
+			heir = 2
+		}, true},
+		{"that heir has died", func(x *fixture) {
+			heir = 2
+			x.fenceBroker(2, false)
+		}, false},
+	})
+}
+
+func TestShutdownWaitsForFollowersThatLackAcknowledgedRecords(t *testing.T) {
+	x := newLeader(t)
+	x.must(x.produceOne(1))
+	x.fetchedBy(3, x.positionAt(1))
+	behind := x.set.FollowersBehind()
+	waits2 := x.set.PeerStopping(2, x.env.BrokerEpoch(2))
+	waits3 := x.set.PeerStopping(3, x.env.BrokerEpoch(3))
+	if !slices.Equal(behind, []id.BrokerID{2}) || !waits2 || waits3 {
+		t.Errorf("%v are behind; broker 2 must wait: %v, and broker 3: %v", behind, waits2, waits3)
 	}
 }

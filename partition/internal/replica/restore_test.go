@@ -32,7 +32,8 @@ func newRestoring(t *testing.T) *fixture {
 func (x *fixture) sink() restoreSink { return restoreSink{x.Replica, x.store.log} }
 
 func (x *fixture) allowGaps() {
-	x.apply(&statepb.Command_AllowRestoreGaps{AllowRestoreGaps: &statepb.AllowRestoreGaps{TopicIds: [][]byte{x.TopicID[:]}}})
+	allow := &statepb.AllowRestoreGaps{TopicIds: [][]byte{x.TopicID[:]}}
+	x.apply(&statepb.Command_AllowRestoreGaps{AllowRestoreGaps: allow})
 }
 
 // commitGap records that another replica has skipped the offsets in [from, to).
@@ -144,6 +145,9 @@ func TestDownloadResumesAfterItsLastUsableRecord(t *testing.T) {
 		from, err := x.sink().Begin(tier.RestoreBase{EpochBefore: -1})
 		if err != nil || from != x.store.log.LogEnd() {
 			x.t.Errorf("got %d, %v; want the log end", from, err)
+		}
+		if gap := x.Meta.firstUnskipped(x.store.log); gap >= 0 {
+			x.t.Errorf("the log still conflicts with the gap at offset %d", gap)
 		}
 		return x.extent()
 	}
@@ -285,4 +289,14 @@ func TestRestoredTransactionIsAbortedBeforeItsProducerContinues(t *testing.T) {
 			x.openTransaction(p, x.Row().WritableEpoch)
 		}, result{}},
 	})
+}
+
+func TestRestoringReplicaTakesNoRole(t *testing.T) {
+	for _, leader := range []id.BrokerID{1, 2} {
+		x := newRestoring(t)
+		x.update(ledBy(leader, x.Row().LeaderEpoch, 1, 2, 3))
+		if x.lead.role != Idle {
+			t.Errorf("under leader %d the replica is %v, want it idle", leader, x.lead.role)
+		}
+	}
 }

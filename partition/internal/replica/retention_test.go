@@ -10,6 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
+	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -110,8 +111,37 @@ func TestCompactionWaitsOnlyForABackupOfItsTopic(t *testing.T) {
 		{"the backup is not active", func(x *fixture) { setMode(x, 0) }, 4},
 		{"the topic is excluded", func(x *fixture) { x.setTopicConfig(setting.BackupEnable.Name, "false") }, 4},
 		{"the topic is internal", func(x *fixture) {
-			x.Replica = x.set.Open(id.TopicPartition{Topic: state.OffsetsTopic}, testTopic, x.Row(), x.Config(), x.Dir, false)
+			internal := id.TopicPartition{Topic: state.OffsetsTopic}
+			x.Replica = x.set.Open(internal, testTopic, x.Row(), x.Config(), x.Dir, false)
 			x.write(3, 4)
 		}, 4},
 	})
+}
+
+func TestDeleteRecordsRespectsTheTopicsPolicy(t *testing.T) {
+	policy := func(deletes bool) func(*fixture) {
+		return func(x *fixture) {
+			x.configure(func(conf *TopicConfig) {
+				conf.Compacts = true
+				conf.Deletes = deletes
+			})
+		}
+	}
+	observe := func(x *fixture) error {
+		_, err := x.DeleteBelow(x.t.Context(), 2)
+		return sentinel(err)
+	}
+	runScenariosFrom(t, newLeaderWithRecords, observe, []scenario[error]{
+		{"compact", policy(false), errcode.ErrPolicyViolation},
+		{"compact and delete", policy(true), nil},
+		{"mirrored", (*fixture).mirror, errcode.ErrPolicyViolation},
+	})
+}
+
+func TestLeaderKeepsTombstonesForItsFollowers(t *testing.T) {
+	x := newLeaderWithRecords(t)
+	x.write(5, 6)
+	if _, deletesTo := x.BeginCompaction(); deletesTo != 4 {
+		t.Errorf("tombstones may be removed up to %d, want 4", deletesTo)
+	}
 }

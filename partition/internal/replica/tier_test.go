@@ -35,7 +35,8 @@ func TestElectedLogNeverReusesTieredOffsets(t *testing.T) {
 	unchanged := extent{end: 4}
 	runScenariosFrom(t, newFollower, observe, []scenario[extent]{
 		{"it has the last tiered record", clean(0, 4, 3), unchanged},
-		{"it has that after an unclean election", unclean(0, 3, 3), unchanged},
+		{"a cleanly elected log is trusted", clean(0, 3, 4), unchanged},
+		{"it has the last tiered record after an unclean election", unclean(0, 3, 3), unchanged},
 		{"it is a prefix of the tiered records", clean(0, 6, 3), extent{6, 6, false}},
 		{"it is shorter, and may diverge", clean(0, 6, 4), extent{6, 6, true}},
 		{"it has another record there", unclean(0, 3, 4), extent{3, 3, true}},

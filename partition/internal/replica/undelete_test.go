@@ -41,7 +41,8 @@ func TestKeptMarkerEndsOnlyItsOwnTransaction(t *testing.T) {
 	} {
 		x := newFixture(t)
 		p, epoch := x.keepMarker()
-		x.openTransaction(state.ProducerEpoch{ID: p.ID + c.producer, Epoch: p.Epoch + c.producerEpoch}, epoch+c.leaderEpoch)
+		writer := state.ProducerEpoch{ID: p.ID + c.producer, Epoch: p.Epoch + c.producerEpoch}
+		x.openTransaction(writer, epoch+c.leaderEpoch)
 		var want []log.Marker
 		if c.want {
 			want = []log.Marker{{ProducerID: p.ID, ProducerEpoch: p.Epoch, Commit: true}}

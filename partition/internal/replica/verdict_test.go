@@ -41,10 +41,20 @@ func TestVerdict(t *testing.T) {
 		{"the setting does not elect the damaged", comparedLogs{lostBelow: 9, uncleanAllowed: true}, []peerLog{outsider(2), down}, waits},
 		{"unsure", comparedLogs{unsure: true}, []peerLog{outsider(7), down}, verdict{yield, 2, 7, false}},
 		{"unsure and damaged", comparedLogs{unsure: true, lostBelow: 9}, []peerLog{outsider(7), down}, waits},
+		{"a damaged member vouches for a log without a loss", comparedLogs{}, []peerLog{damaged(5), down}, begins},
+		{"one intact member is enough", lost, []peerLog{member(5), damaged(5), down}, begins},
+		{"one live replica is enough to wait for", comparedLogs{unclean: true}, []peerLog{silent, down}, waits},
+		{"outsiders do not vouch", comparedLogs{}, []peerLog{outsider(5)}, waits},
+		{"the setting needs a loss", comparedLogs{uncleanAllowed: true}, []peerLog{outsider(7), down}, waits},
+		{"the setting waits for live replicas", comparedLogs{lostBelow: 9, uncleanAllowed: true},
+			[]peerLog{outsider(7), silent}, waits},
+		{"records survive a recovery", comparedLogs{lostBelow: lostAll, metadataLost: true},
+			[]peerLog{outsider(5)}, begins},
 		{"no loss is known", comparedLogs{lostBelow: lostAll}, []peerLog{outsider(5)}, begins},
 		{"an unsure leader does not trust one member", comparedLogs{unsure: true}, []peerLog{member(5), silent}, waits},
 		{"a reopened leader waits for a member that is down", comparedLogs{}, []peerLog{outsider(5), down}, waits},
-		{"what an intact member lacks is no loss", comparedLogs{lostBelow: 9, unsure: true}, []peerLog{member(5)}, begins},
+		{"what an intact member lacks is no loss", comparedLogs{lostBelow: 9, unsure: true},
+			[]peerLog{member(5)}, begins},
 	} {
 		c.logs.own.End, c.logs.peers = 5, c.peers
 		for i := range c.peers {
@@ -57,5 +67,14 @@ func TestVerdict(t *testing.T) {
 	empty := comparedLogs{lostBelow: lostAll, metadataLost: true, unsure: true, peers: []peerLog{damaged(0)}}
 	if got := empty.decide(); got.action != awaitOperator {
 		t.Errorf("no records after a metadata recovery: got %+v", got)
+	}
+	empty.peers = []peerLog{silent}
+	if got := empty.decide(); got.action != awaitReports {
+		t.Errorf("a live replica may have the records: got %+v", got)
+	}
+	empty.peers = []peerLog{member(0)}
+	empty.lostBelow = 0
+	if got := empty.decide(); got.action != begin {
+		t.Errorf("the partition never had records: got %+v", got)
 	}
 }
