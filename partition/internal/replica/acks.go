@@ -122,9 +122,10 @@ func (a *Acks) eachWaiting(fn func(*ackWait)) {
 	}
 }
 
-// timeoutError explains why an append was not acknowledged in time. r.mu is held.
+// timeoutError explains why an append was not acknowledged in time. r.mu is held. The append
+// still waits, so r still leads.
 func (a *Acks) timeoutError(r *Replica, timeout time.Duration) error {
-	if !a.one && len(r.lead.isr.members) < r.Meta.minISR() && r.lead.role == Leading {
+	if !a.one && len(r.lead.isr.members) < r.Meta.minISR() {
 		return fmt.Errorf("%w: %s has %d in sync, %d required", errcode.ErrNotEnoughReplicasAfterAppend, r, len(r.lead.isr.members), r.Meta.minISR())
 	}
 	return fmt.Errorf("%w: %s was not replicated within %v", errcode.ErrRequestTimedOut, r, timeout)

@@ -64,8 +64,7 @@ func ParseThrottled(text string, self id.BrokerID) ThrottledPartitions {
 func (r *Replica) Throttled() bool { return r.Meta.throttled() }
 
 func (m *Metadata) throttled() bool {
-	conf := m.Config()
-	if conf == nil || !conf.ThrottledIn.has(m.tp.Partition) {
+	if !m.Config().ThrottledIn.has(m.tp.Partition) {
 		return false
 	}
 	self, _ := m.env.Self()

@@ -15,12 +15,9 @@ import (
 )
 
 // noteFetch records that a follower has synced everything below offset. The caller has
-// checked the leader epoch.
+// checked the leader epoch, that the follower is a replica, and that its broker epoch is not stale.
 func (ld *leadership) noteFetch(from lease.Member, offset id.Offset, stamp time.Duration, stamped bool, now time.Duration) {
 	f := ld.followers.progress[from.Broker]
-	if f == nil || from.Epoch < f.Epoch {
-		return // not a replica, or a stale broker epoch
-	}
 	ld.followers.lease.Fetched(from, stamp, stamped, now)
 	leader := ld.input(now)
 	// Took is the log end at election. While this follower was below it, another that asked to

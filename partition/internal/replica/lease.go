@@ -94,7 +94,7 @@ func (ld *leadership) errIsolated(code error) error {
 }
 
 func (ld *leadership) replaced(now time.Duration) bool {
-	return ld.role == Leading && ld.term.leaseLostAt != 0 && now-ld.term.leaseLostAt >= ld.replacedAfter()
+	return ld.term.leaseLostAt != 0 && now-ld.term.leaseLostAt >= ld.replacedAfter()
 }
 
 // replacedAfter returns how long this leader must lack a lease before it assumes that it was replaced.
