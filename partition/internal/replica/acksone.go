@@ -31,7 +31,7 @@ func (ld *leadership) acknowledgeOne(end id.Offset) bool {
 	}
 	acks, leader := &ld.term.acks, ld.input(0)
 	acks.appendedOne(end)
-	acks.releaseOnes(min(leader.AckLimit(ld.store.hw), ld.sureBelow())) // after the append, which may have taken any time
+	acks.releaseOnes(min(leader.AckLimit(ld.store.hw), ld.safeBelow())) // after the append, which may have taken any time
 	if end <= acks.acked {
 		return true
 	}
@@ -39,8 +39,8 @@ func (ld *leadership) acknowledgeOne(end id.Offset) bool {
 	return false
 }
 
-// sureBelow returns the offset below which no record is lost to a present or imminent successor.
-func (ld *leadership) sureBelow() id.Offset {
+// safeBelow returns the offset below which no record is lost to a present or imminent successor.
+func (ld *leadership) safeBelow() id.Offset {
 	mayResign := ld.store.dir.Stalled() && len(ld.isr.members)+len(ld.isr.eligible) > 1
 	if ld.holdsLease(ld.env.Clock.Boot()) && !mayResign {
 		return ld.store.log.LogEnd()

@@ -102,7 +102,7 @@ func (r *Replica) checkFirstSequence(l *log.Log, batches []byte, overtakes Overt
 func (r *Replica) LogStartForProducer(alone bool) id.Offset {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.lead.role != Leading || r.retention.pending() > 0 {
+	if r.lead.role != Leading || r.retention.unagreed() > 0 {
 		return -1
 	}
 	start := r.store.log.LogStart()

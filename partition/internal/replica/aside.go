@@ -14,13 +14,13 @@ import (
 // A cleanly elected leader has every committed record, so its followers may erase what it lacks.
 // After an unclean election or a metadata recovery, they set such records aside instead.
 
-// tailKind is what is known about records that a follower has to give up.
-type tailKind uint8
+// suffixKind is what is known about records that a follower has to give up.
+type suffixKind uint8
 
 const (
-	expendable tailKind = iota // never committed, or available elsewhere
-	unverified                 // below feature.ElectionRecords, an unclean election leaves no trace
-	committed                  // possibly the only copy of committed records
+	expendable suffixKind = iota // never committed, or available elsewhere
+	unverified                   // below feature.ElectionRecords, an unclean election leaves no trace
+	committed                    // possibly the only copy of committed records
 )
 
 const (
@@ -69,8 +69,8 @@ func (r *Replica) MayHoldLostRecords() bool {
 	return r.Meta.Mirror() == "" && MayHaveLost(r.env.View(), r.ID.Topic, row, epoch)
 }
 
-// classifyTail classifies the log suffix that the leader does not have.
-func (m *Metadata) classifyTail(l *log.Log, from, hw id.Offset) tailKind {
+// classifySuffix classifies the log suffix that the leader does not have.
+func (m *Metadata) classifySuffix(l *log.Log, from, hw id.Offset) suffixKind {
 	self, _ := m.env.Self()
 	v, row := m.env.View(), m.Row()
 	from = max(from, l.LogStart())
@@ -86,15 +86,15 @@ func (m *Metadata) classifyTail(l *log.Log, from, hw id.Offset) tailKind {
 	return expendable
 }
 
-// truncateAside truncates the log, and keeps the tail unless it is expendable. epoch is that of the
+// truncateAside truncates the log, and keeps the suffix unless it is expendable. epoch is that of the
 // replica's role. appendMu is held.
-func (st *storage) truncateAside(l *log.Log, to id.Offset, tail tailKind, epoch id.LeaderEpoch) error {
-	if tail == expendable {
+func (st *storage) truncateAside(l *log.Log, to id.Offset, suffix suffixKind, epoch id.LeaderEpoch) error {
+	if suffix == expendable {
 		_, err := l.TruncateTo(to)
 		return err
 	}
 	label := "epoch-"
-	if tail == unverified {
+	if suffix == unverified {
 		label = unverifiedLabel
 	}
 	aside, err := l.TruncateAside(to, fmt.Sprint(label, epoch), st.dir.Fits)

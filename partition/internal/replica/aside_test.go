@@ -78,15 +78,15 @@ func TestLogMayHoldLostRecords(t *testing.T) {
 	})
 }
 
-func TestTailIsExpendableOnlyIfItWasNeverCommitted(t *testing.T) {
-	classify := func(x *fixture) tailKind { return x.Meta.classifyTail(x.store.log, 2, x.store.hw) }
+func TestSuffixIsExpendableOnlyIfItWasNeverCommitted(t *testing.T) {
+	classify := func(x *fixture) suffixKind { return x.Meta.classifySuffix(x.store.log, 2, x.store.hw) }
 	promoteIn := func(writable id.LeaderEpoch) func(*fixture) {
 		return func(x *fixture) {
 			x.store.raiseHighWatermark(4)
 			x.update(func(p *state.Partition) { p.WritableEpoch = writable })
 		}
 	}
-	runScenariosFrom(t, newFollower, classify, []scenario[tailKind]{
+	runScenariosFrom(t, newFollower, classify, []scenario[suffixKind]{
 		{"at the high watermark", func(x *fixture) { x.store.raiseHighWatermark(2) }, expendable},
 		{"below it", func(x *fixture) { x.store.raiseHighWatermark(3) }, committed},
 		{"after an unclean election", (*fixture).afterUncleanElection, committed},
@@ -99,7 +99,7 @@ func TestTailIsExpendableOnlyIfItWasNeverCommitted(t *testing.T) {
 		{"written after it ended", promoteIn(3), committed},
 	})
 	withoutElectionRecords := func(t *testing.T) *fixture { return newFollowerAt(t, feature.ElectionRecords-1) }
-	runScenariosFrom(t, withoutElectionRecords, classify, []scenario[tailKind]{
+	runScenariosFrom(t, withoutElectionRecords, classify, []scenario[suffixKind]{
 		{"an older level, in the ISR", nothing, expendable},
 		{"an older level, outside the ISR", (*fixture).leaveISR, unverified},
 		{"an older level, written before mirroring ended", promoteIn(4), committed},
@@ -107,11 +107,11 @@ func TestTailIsExpendableOnlyIfItWasNeverCommitted(t *testing.T) {
 }
 
 func TestOnlyCommittedRecordsThatWereSetAsideNeedAttention(t *testing.T) {
-	for tail, want := range map[tailKind]bool{committed: true, unverified: false} {
+	for kind, want := range map[suffixKind]bool{committed: true, unverified: false} {
 		x := newFollower(t)
-		x.must(x.store.truncateAside(x.store.log, 2, tail, 5))
+		x.must(x.store.truncateAside(x.store.log, 2, kind, 5))
 		if len(x.setAside) != 1 || NeedsAttention(x.setAside[0]) != want {
-			t.Errorf("tail kind %d: set aside %v, want one directory with NeedsAttention = %v", tail, x.setAside, want)
+			t.Errorf("suffix kind %d: set aside %v, want one directory with NeedsAttention = %v", kind, x.setAside, want)
 		}
 	}
 }

@@ -51,9 +51,9 @@ func (st *storage) suspendCheckpoint() (done func()) {
 	return func() { set(false) }
 }
 
-// cut lowers the checkpointed log end and then runs the truncation, which would otherwise look like
+// lowerCheckpointAnd lowers the checkpointed log end and then runs the truncation, which would otherwise look like
 // data loss. A log already marked as having lost records keeps its checkpoint.
-func (st *storage) cut(to id.Offset, truncate func() error) error {
+func (st *storage) lowerCheckpointAnd(to id.Offset, truncate func() error) error {
 	defer st.suspendCheckpoint()()
 	st.mu.Lock()
 	lost := st.repair.lostBelow > 0

@@ -16,7 +16,7 @@ func TestCheckpointIsLoweredBeforeATruncation(t *testing.T) {
 	}
 	var to id.Offset
 	observe := func(x *fixture) (r result) {
-		err := x.store.cut(to, func() error {
+		err := x.store.lowerCheckpointAnd(to, func() error {
 			x.must(x.set.Checkpoint([]*Replica{x.Replica})) // the periodic one must not undo it
 			r = result{true, x.checkpointed()}
 			return nil

@@ -28,8 +28,8 @@ func (r *Replica) Position(leader id.BrokerID, maxBytes int32) (replication.Posi
 	if end := r.store.log.LogEnd(); end > pos.Offset {
 		pos.Received = end
 	}
-	pos.Limit(maxBytes, replication.Health{DiskFull: r.Dir.Full() != nil, WriteFailed: r.faults.writeFailed(r.env.Clock), DeleteFailed: r.retention.refused,
-		Incomplete: r.repair.damaged()})
+	pos.Limit(maxBytes, replication.Health{DiskFull: r.Dir.Full() != nil, WriteFailed: r.faults.writeFailed(r.env.Clock), DeleteFailed: r.retention.deleteFailed,
+		Incomplete: r.repair.corruptOrLost()})
 	return pos, true
 }
 
@@ -98,7 +98,7 @@ func (r *Replica) ApplyFetch(pos replication.Position, part *replication.Respons
 			r.Logger().Warn(d.Reason, slog.Int64("end", int64(own.End)), slog.Int64("leaderStart", int64(d.Offset)))
 		}
 		if r.MayHoldLostRecords() {
-			if err := r.store.cut(own.Start, func() error { return r.store.truncateAside(l, own.Start, committed, r.Status().Epoch) }); err != nil {
+			if err := r.store.lowerCheckpointAnd(own.Start, func() error { return r.store.truncateAside(l, own.Start, committed, r.Status().Epoch) }); err != nil {
 				return false, r.CheckError("set records aside", l, err)
 			}
 		}
@@ -170,7 +170,7 @@ func (r *Replica) learnHistory(l *log.Log, part *replication.Response) error {
 
 // reset empties a log, and lets it begin at an offset. appendMu is held.
 func (r *Replica) reset(l *log.Log, at id.Offset) error {
-	return r.CheckError("reset the log", l, r.store.cut(at, func() error { return l.TruncateFullyAndStartAt(at, r.env.LogNow()) }))
+	return r.CheckError("reset the log", l, r.store.lowerCheckpointAnd(at, func() error { return l.TruncateFullyAndStartAt(at, r.env.LogNow()) }))
 }
 
 // followWatermarks adopts the leader's high watermark and log start offset, up to the local log
@@ -209,11 +209,11 @@ func (r *Replica) followWatermarks(l *log.Log, part *replication.Response, match
 // truncate removes the records that the leader does not have. appendMu is held.
 func (r *Replica) truncate(l *log.Log, d replication.Decision) error {
 	to, oldEnd := d.Offset, l.LogEnd()
-	tail := expendable // with a reason, the logs match and the replica is only rebuilt
+	suffix := expendable // with a reason, the logs match and the replica is only rebuilt
 	if d.Reason == "" {
-		tail = r.Meta.classifyTail(l, to, r.Status().HighWatermark)
+		suffix = r.Meta.classifySuffix(l, to, r.Status().HighWatermark)
 	}
-	if err := r.store.cut(to, func() error { return r.store.truncateAside(l, to, tail, r.Status().Epoch) }); err != nil {
+	if err := r.store.lowerCheckpointAnd(to, func() error { return r.store.truncateAside(l, to, suffix, r.Status().Epoch) }); err != nil {
 		return r.CheckError("truncate", l, err)
 	}
 	if d.Reason != "" {

@@ -68,7 +68,7 @@ func (ld *leadership) writableSuccessors() (row *state.Partition, successors []i
 		return row, nil
 	}
 	var need id.Offset // after a disk fault, any successor is better than none
-	if ld.leaving.Load() {
+	if ld.shuttingDown.Load() {
 		need = ld.term.acks.acked
 	}
 	return row, new(ld.input(0)).Successors(need)
@@ -120,10 +120,10 @@ func (s *shared) isStopping(peer lease.Member) bool {
 }
 
 // BeginShutdown makes acks=1 writes wait for the followers from now on.
-func (s *Set) BeginShutdown() { s.leaving.Store(true) }
+func (s *Set) BeginShutdown() { s.shuttingDown.Store(true) }
 
 // ShuttingDown reports whether BeginShutdown was called.
-func (s *Set) ShuttingDown() bool { return s.leaving.Load() }
+func (s *Set) ShuttingDown() bool { return s.shuttingDown.Load() }
 
 // PeerStopping records another broker's controlled shutdown, and reports whether it must keep replicating for now.
 func (s *Set) PeerStopping(from id.BrokerID, epoch id.BrokerEpoch) (wait bool) {

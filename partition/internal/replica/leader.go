@@ -78,7 +78,7 @@ func (ld *leadership) recordFetch(f *FollowerFetch, pos *replication.Position, n
 	}
 	follower.Stopping = ld.isStopping(from)
 	diverged := pos.Tail.End != 0 || replication.Parts(pos.LastEpoch, pos.Offset, replication.EpochEnd(ld.store.log.EndOffsetForEpoch(pos.LastEpoch)))
-	if !diverged && pos.Offset <= ld.store.log.LogEnd() && !ld.skips(from.Broker, pos) {
+	if !diverged && pos.Offset <= ld.store.log.LogEnd() && !ld.startsTooLate(from.Broker, pos) {
 		ld.noteFetch(from, pos.Offset, f.Stamp, f.Stamped, now)
 	} else {
 		ld.followers.lease.Fetched(from, f.Stamp, f.Stamped, now)
@@ -87,10 +87,10 @@ func (ld *leadership) recordFetch(f *FollowerFetch, pos *replication.Position, n
 	return nil
 }
 
-// skips reports whether a non-electable follower has an empty log that starts above the
+// startsTooLate reports whether a non-electable follower has an empty log that starts above the
 // leader's, and must be reset. It has no record to detect divergence by. After an unclean election
 // it would never fetch the lower offsets, and as leader would make the others delete them.
-func (ld *leadership) skips(b id.BrokerID, pos *replication.Position) bool {
+func (ld *leadership) startsTooLate(b id.BrokerID, pos *replication.Position) bool {
 	if pos.LastEpoch >= 0 || pos.LogStart != pos.Offset || pos.Offset <= ld.retention.announced(ld.store.log.LogStart()) {
 		return false
 	}
@@ -118,7 +118,7 @@ func (r *Replica) ReadForFollower(f *FollowerFetch, pos *replication.Position, o
 	r.mu.Lock()
 	start := r.retention.announced(l.LogStart())
 	out.LogStart, out.StartPending = start, start > r.retention.agreed
-	skips := r.lead.leads(pos.Epoch) == nil && r.lead.skips(follower, pos)
+	skips := r.lead.leads(pos.Epoch) == nil && r.lead.startsTooLate(follower, pos)
 	r.mu.Unlock()
 	if end, diverged := divergence(l, pos); diverged {
 		if end.Epoch < 0 { // the follower must truncate epochs newer than the leader's

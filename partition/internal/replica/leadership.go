@@ -30,7 +30,7 @@ type leadership struct {
 	epoch         id.LeaderEpoch // of the role
 	leader        id.BrokerID
 	finishedEpoch id.LeaderEpoch    // may not lead at or below this epoch: followers may have more of it
-	refused       id.LeaderEpoch    // the last leadership refused, so that it is logged once
+	refusedEpoch  id.LeaderEpoch    // the last leadership refused, so that it is logged once
 	declined      *declinedElection // the last one, or nil
 	followed      lease.Following
 	caughtUp      bool // this follower has reached the last high watermark that the current leader sent
@@ -81,7 +81,7 @@ type term struct {
 
 func newLeadership(s *shared, deps leadershipDeps) leadership {
 	return leadership{
-		shared: s, leadershipDeps: deps, epoch: -1, leader: id.NoBroker, finishedEpoch: -1, refused: -1,
+		shared: s, leadershipDeps: deps, epoch: -1, leader: id.NoBroker, finishedEpoch: -1, refusedEpoch: -1,
 		followed: lease.NewFollowing(s.began), isr: isrState{rowEpoch: -1}, followers: followers{watch: deps.watch},
 	}
 }
@@ -102,9 +102,9 @@ func (ld *leadership) input(now time.Duration) replication.Leader {
 	l := replication.Leader{
 		Self: lease.Member{Broker: self, Epoch: epoch}, Replicas: ld.isr.replicas, ISR: ld.isr.members, Eligible: ld.isr.eligible, Asked: ld.isr.proposed(), Followers: ld.followers.progress,
 		Start: ld.store.log.LogStart(), DeletesFrom: ld.store.log.DeletesFrom(), End: ld.store.log.LogEnd(), Synced: ld.syncedEnd(ld.store.log), Took: ld.term.epochStart,
-		Named: ld.retention.target, Unagreed: ld.retention.pending(),
+		Named: ld.retention.target, Unagreed: ld.retention.unagreed(),
 		MinISR: ld.meta.minISR(), Lag: ld.lag.at(now), LagMax: ld.store.syncer.lagLimit(), View: ld.env.View(),
-		AcksOneEnd: ld.term.acks.acksOneEnd, Stopping: ld.leaving.Load(), Stalled: ld.store.dir.Stalled(), ReadBelowMinISR: ld.env.ReadBelowMinISR,
+		AcksOneEnd: ld.term.acks.acksOneEnd, Stopping: ld.shuttingDown.Load(), Stalled: ld.store.dir.Stalled(), ReadBelowMinISR: ld.env.ReadBelowMinISR,
 	}
 	if row := ld.meta.Row(); row.Reassigned() {
 		l.Target = row.Target()
@@ -181,7 +181,7 @@ func (ld *leadership) advance() {
 	}
 	ld.term.acks.noteSynced(leader.Synced)
 	if ld.term.acks.needsLease() {
-		sure := ld.sureBelow()
+		sure := ld.safeBelow()
 		ld.term.acks.releaseFlushes(min(ld.store.log.SyncedEnd(), sure))
 		ld.term.acks.releaseOnes(min(leader.AckLimit(ld.store.hw), sure))
 	}

@@ -21,7 +21,7 @@ func (ld *leadership) visible(hw id.Offset, now time.Duration) (wait time.Durati
 	if hw < ld.term.epochStart {
 		return UntilWoken, fmt.Errorf("%w: the high watermark of %s is %d, and leader epoch %d starts at offset %d", errcode.ErrOffsetNotAvailable, ld.meta, hw, ld.epoch, ld.term.epochStart)
 	}
-	if ld.retention.pending() > 0 {
+	if ld.retention.unagreed() > 0 {
 		return UntilWoken, fmt.Errorf("%w: %s is waiting for all electable replicas to reach log start offset %d", errcode.ErrOffsetNotAvailable, ld.meta, ld.retention.inherited)
 	}
 	return 0, nil

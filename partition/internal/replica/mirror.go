@@ -112,7 +112,7 @@ func (r *Replica) RewindMirrored(epoch id.LeaderEpoch, to id.Offset) error {
 	if to <= l.LogStart() {
 		err = r.reset(l, to)
 	} else {
-		err = r.CheckError("truncate", l, r.store.cut(to, func() error { _, err := l.TruncateTo(to); return err }))
+		err = r.CheckError("truncate", l, r.store.lowerCheckpointAnd(to, func() error { _, err := l.TruncateTo(to); return err }))
 	}
 	r.mu.Lock()
 	r.store.truncatedTo(l.LogEnd())

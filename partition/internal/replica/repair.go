@@ -156,13 +156,13 @@ func (due truncation) askLeader(ctx context.Context, m *Metadata, at id.Offset, 
 
 // truncateCorruption truncates the log at its first corrupt offset. appendMu is held.
 func (r *Replica) truncateCorruption(due truncation) {
-	lost, tail := due.log.LogEnd(), expendable
+	lost, suffix := due.log.LogEnd(), expendable
 	if r.MayHoldLostRecords() { // the leader may have verified other records at these offsets
-		tail = committed
+		suffix = committed
 	}
 	err := r.store.checkpointLoss(due.log.LogStart(), lost)
 	if err == nil {
-		err = r.store.truncateAside(due.log, due.from, tail, r.Status().Epoch)
+		err = r.store.truncateAside(due.log, due.from, suffix, r.Status().Epoch)
 	}
 	if err != nil {
 		r.fail("truncate corrupt batches", err)

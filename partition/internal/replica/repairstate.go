@@ -35,8 +35,8 @@ func newRepair() repair { return repair{corruptFrom: -1} }
 
 func (s *repair) corrupt() bool { return s.corruptFrom >= 0 }
 
-// damaged reports whether records are known to be corrupt or lost.
-func (s *repair) damaged() bool { return s.corrupt() || s.lostBelow > 0 }
+// corruptOrLost reports whether records are known to be corrupt or lost.
+func (s *repair) corruptOrLost() bool { return s.corrupt() || s.lostBelow > 0 }
 
 // opened starts over with a log that was just opened.
 func (s *repair) opened(lostBelow id.Offset) {

@@ -120,7 +120,9 @@ func (p *proposer) chooseSuccessor(ctx context.Context, row *state.Partition, se
 
 // keepsAcknowledged reports whether the log, even if it is closed, has every record that this replica
 // acknowledged, as far as is known. A failure can lose those that were acknowledged without a sync.
-func (ld *leadership) keepsAcknowledged() bool { return !ld.env.UnsyncedAcks && !ld.repair.damaged() }
+func (ld *leadership) keepsAcknowledged() bool {
+	return !ld.env.UnsyncedAcks && !ld.repair.corruptOrLost()
+}
 
 // stoppedAt reports whether this replica has permanently stopped serving in epoch.
 func (ld *leadership) stoppedAt(epoch id.LeaderEpoch) bool {

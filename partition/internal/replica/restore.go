@@ -21,7 +21,7 @@ func (r *Replica) RestoreTarget() *state.RestoreTarget {
 // Restored reports whether the log is healthy and synced up to its restore target.
 func (r *Replica) Restored() bool {
 	l, target := r.HealthyLog(), r.RestoreTarget()
-	return l != nil && target != nil && l.SyncedEnd() == target.End && r.Meta.firstUnskipped(l) < 0
+	return l != nil && target != nil && l.SyncedEnd() == target.End && r.Meta.firstGapConflict(l) < 0
 }
 
 // Restore lets download fill the log, then checks that it is complete and syncs it.
@@ -107,17 +107,17 @@ func (s restoreSink) Begin(base tier.RestoreBase) (from id.Offset, err error) {
 // is no earlier download, and is set aside.
 func (s restoreSink) trim(end id.Offset) error {
 	r, l := s.r, s.log
-	to, tail := r.Status().CorruptFrom, expendable
-	if gap := r.Meta.firstUnskipped(l); gap >= 0 && (to < 0 || gap < to) {
-		to, tail = gap, committed // the store may no longer have these records
+	to, suffix := r.Status().CorruptFrom, expendable
+	if gap := r.Meta.firstGapConflict(l); gap >= 0 && (to < 0 || gap < to) {
+		to, suffix = gap, committed // the store may no longer have these records
 	}
 	if l.LogEnd() > end {
-		to, tail = 0, committed
+		to, suffix = 0, committed
 	}
 	if to < 0 {
 		return nil
 	}
-	if err := r.store.cut(to, func() error { return r.store.truncateAside(l, to, tail, r.Status().Epoch) }); err != nil {
+	if err := r.store.lowerCheckpointAnd(to, func() error { return r.store.truncateAside(l, to, suffix, r.Status().Epoch) }); err != nil {
 		return err
 	}
 	r.mu.Lock()

@@ -146,7 +146,7 @@ func TestDownloadResumesAfterItsLastUsableRecord(t *testing.T) {
 		if err != nil || from != x.store.log.LogEnd() {
 			x.t.Errorf("got %d, %v; want the log end", from, err)
 		}
-		if gap := x.Meta.firstUnskipped(x.store.log); gap >= 0 {
+		if gap := x.Meta.firstGapConflict(x.store.log); gap >= 0 {
 			x.t.Errorf("the log still conflicts with the gap at offset %d", gap)
 		}
 		return x.extent()

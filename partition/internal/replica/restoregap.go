@@ -62,9 +62,9 @@ func gapMarkers(open []log.OpenTransaction, gap tier.RestoreGap) (markers []log.
 	return markers, unknown
 }
 
-// firstUnskipped returns the start of the first committed gap that the log ends in or has records
+// firstGapConflict returns the start of the first committed gap that the log ends in or has records
 // in, or -1. The latter happens if only another replica found the block unreadable.
-func (m *Metadata) firstUnskipped(l *log.Log) id.Offset {
+func (m *Metadata) firstGapConflict(l *log.Log) id.Offset {
 	for _, gap := range m.env.View().RestoreGaps(m.topicID, m.tp.Partition) {
 		if end := l.LogEnd(); gap.From < end && (end < gap.To || mayHaveRecords(l, max(gap.From, l.LogStart()), gap.To)) {
 			return gap.From

@@ -12,23 +12,23 @@ import (
 //   - target and inherited belong to one term, and are 0 outside it. Only a mirror's rewind lowers target.
 //   - A new leader finishes its predecessor's deletion: while inherited is not agreed, it is a target.
 type retention struct {
-	agreed    id.Offset
-	inherited id.Offset // the leader's log start at its election; reads wait until it is agreed
-	target    id.Offset // the leader's next log start offset, applied after the followers
-	why       string    // reason for target, for logging
-	refused   bool      // this follower failed to persist the leader's log start offset
-	hold      compactionHold
+	agreed       id.Offset
+	inherited    id.Offset // the leader's log start at its election; reads wait until it is agreed
+	target       id.Offset // the leader's next log start offset, applied after the followers
+	why          string    // reason for target, for logging
+	deleteFailed bool      // this follower failed to persist the leader's log start offset
+	hold         compactionHold
 }
 
 func (t *retention) beginTerm(logStart id.Offset) {
 	t.inherited = logStart
-	t.target = t.pending()
+	t.target = t.unagreed()
 }
 
 func (t *retention) endTerm() { t.inherited, t.target, t.why = 0, 0, "" }
 
-// pending returns the inherited log start offset until it is agreed, and then 0.
-func (t *retention) pending() id.Offset {
+// unagreed returns the inherited log start offset until it is agreed, and then 0.
+func (t *retention) unagreed() id.Offset {
 	if t.agreed < t.inherited {
 		return t.inherited
 	}
@@ -53,16 +53,16 @@ func (t *retention) agree(start id.Offset) { t.agreed = start }
 
 // follow applies the log start offset of a fetch response. own is the follower's.
 func (t *retention) follow(announced id.Offset, pending bool, own id.Offset) {
-	t.refused = t.refused && announced > own
+	t.deleteFailed = t.deleteFailed && announced > own
 	if !pending {
 		t.agreed = announced
 	}
 }
 
 // triedToDelete records where a follower's log starts after it tried to adopt the announced offset.
-func (t *retention) triedToDelete(announced, own id.Offset) (refused bool) {
-	t.refused = own < announced
-	return t.refused
+func (t *retention) triedToDelete(announced, own id.Offset) (failed bool) {
+	t.deleteFailed = own < announced
+	return t.deleteFailed
 }
 
 // rewind follows a mirror that has restarted the log at a lower offset.

@@ -33,7 +33,7 @@ func TestRetentionAgreement(t *testing.T) {
 	} {
 		s := retention{agreed: 10}
 		c.steps(&s)
-		if got := (result{s.agreed, s.pending(), s.announced(10), s.deleting(), s.refused}); got != c.want {
+		if got := (result{s.agreed, s.unagreed(), s.announced(10), s.deleting(), s.deleteFailed}); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", c.name, got, c.want)
 		}
 	}

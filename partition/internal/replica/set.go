@@ -48,7 +48,7 @@ type shared struct {
 	elector   elector
 	syncers   []*syncer // by Dir.Number
 
-	leaving       atomic.Bool // a controlled shutdown has begun
+	shuttingDown  atomic.Bool // a controlled shutdown has begun
 	stoppingPeers sync.Map    // id.BrokerID -> the id.BrokerEpoch that announced its shutdown
 }
 

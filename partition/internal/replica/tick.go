@@ -69,7 +69,7 @@ func (r *Replica) tick(now time.Duration) (active bool) {
 	if r.quiescentLocked(now) {
 		r.watch.quietTick()
 	}
-	unhealthy := r.faults.writeErr != nil || r.repair.damaged()
+	unhealthy := r.faults.writeErr != nil || r.repair.corruptOrLost()
 	l, role, due, active := r.store.log, r.lead.role, now >= r.faults.retryAt, r.watch.ticksLeft > 0
 	r.mu.Unlock()
 	var size int64
@@ -95,7 +95,7 @@ func (r *Replica) quiescentLocked(now time.Duration) bool {
 	switch {
 	case r.lead.role == Closed:
 		return true
-	case r.lead.role == Failed || r.repair.damaged() || r.faults.writeFailed(r.env.Clock) || r.Row().MetadataLost:
+	case r.lead.role == Failed || r.repair.corruptOrLost() || r.faults.writeFailed(r.env.Clock) || r.Row().MetadataLost:
 		return false
 	}
 	return r.lead.role != Leading || r.lead.quiescent(now)

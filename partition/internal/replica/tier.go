@@ -111,7 +111,7 @@ func (r *Replica) continueTier(v *state.View, l *log.Log) error {
 		return nil
 	}
 	if start := l.LogStart(); own != epoch { // it may have records that were never uploaded
-		if err := r.store.cut(start, func() error { return r.store.truncateAside(l, start, committed, r.Status().Epoch) }); err != nil {
+		if err := r.store.lowerCheckpointAnd(start, func() error { return r.store.truncateAside(l, start, committed, r.Status().Epoch) }); err != nil {
 			return err
 		}
 	}

@@ -40,8 +40,8 @@ func (ld *leadership) mayLead(v *state.View, row *state.Partition, self id.Broke
 	default:
 		return true
 	}
-	if ld.refused != row.LeaderEpoch {
-		ld.refused, ld.finishedEpoch = row.LeaderEpoch, max(ld.finishedEpoch, row.LeaderEpoch)
+	if ld.refusedEpoch != row.LeaderEpoch {
+		ld.refusedEpoch, ld.finishedEpoch = row.LeaderEpoch, max(ld.finishedEpoch, row.LeaderEpoch)
 		ld.meta.logger().Error("cannot become leader", slog.Int("epoch", int(row.LeaderEpoch)), slog.String("reason", why))
 		ld.tasks.resign(row.LeaderEpoch, id.NoBroker)
 	}
@@ -163,7 +163,7 @@ func (ld *leadership) inherit(moved *leadership, row *state.Partition) {
 	self, _ := ld.env.Self()
 	ld.followed, ld.finishedEpoch = moved.followed, moved.finishedEpoch
 	if ld.role == Idle && row.Leader == self && row.LeaderEpoch == ld.finishedEpoch {
-		ld.refused = row.LeaderEpoch
+		ld.refusedEpoch = row.LeaderEpoch
 		ld.tasks.resign(row.LeaderEpoch, self)
 	}
 }
