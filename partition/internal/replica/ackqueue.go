@@ -16,12 +16,15 @@ type ackQueue struct {
 	waits []*ackWait
 	// flushes wait for the local sync, whatever their acks (flush.messages).
 	flushes []*ackWait
-	// acked is the end of what this leader or an earlier one may have acknowledged with acks=1. acksOneEnd includes the writes that still wait.
-	acked, acksOneEnd id.Offset
+	// acked is the end of what this leader or an earlier one may have acknowledged with acks=1.
+	acked id.Offset
+	// acksOneEnd is the end of this leader's acks=1 writes, including those that still wait.
+	acksOneEnd id.Offset
 }
 
 func (q *ackQueue) insert(w *ackWait) {
-	at, _ := slices.BinarySearchFunc(q.waits, w.need, func(w *ackWait, n id.Offset) int { return cmp.Compare(w.need, n) })
+	byOffset := func(w *ackWait, n id.Offset) int { return cmp.Compare(w.need, n) }
+	at, _ := slices.BinarySearchFunc(q.waits, w.need, byOffset)
 	if at == len(q.waits) {
 		q.waits = append(q.waits, w)
 	} else { // a retried batch has an earlier offset
@@ -51,8 +54,12 @@ func (q *ackQueue) releaseFlushes(synced id.Offset) {
 
 // release acknowledges the writes below the high watermark, if enough replicas are in sync.
 func (q *ackQueue) release(leader *replication.Leader, hw id.Offset) {
+	anyCommitted := len(q.waits) > 0 && q.waits[0].need <= hw
+	if !anyCommitted || !leader.Acknowledges() {
+		return
+	}
 	n := 0
-	for n < len(q.waits) && q.waits[n].need <= hw && (n > 0 || leader.Acknowledges()) {
+	for n < len(q.waits) && q.waits[n].need <= hw {
 		q.waits[n].settle(nil)
 		n++
 	}
@@ -90,14 +97,16 @@ func (q *ackQueue) failOlder(age time.Duration, why func(*ackWait) error) {
 		}
 		return w.settled
 	}
-	q.waits, q.flushes = slices.DeleteFunc(q.waits, fail), slices.DeleteFunc(q.flushes, fail)
+	q.waits = slices.DeleteFunc(q.waits, fail)
+	q.flushes = slices.DeleteFunc(q.flushes, fail)
 }
 
 func (q *ackQueue) failAll(why func(*ackWait) error) {
 	for _, w := range slices.Concat(q.waits, q.flushes) {
 		w.settle(why(w))
 	}
-	q.waits, q.flushes = nil, nil
+	q.waits = nil
+	q.flushes = nil
 }
 
 // noteSynced records the local sync time of the writes up to end, for Acks.Took.

@@ -18,7 +18,7 @@ import (
 type Acks struct {
 	env          *env.Env
 	waits        []*ackWait // by request item; nil if the item does not wait
-	flushes      []*ackWait // like waits, for the local sync that flush.messages requires; nil if no item waits
+	flushes      []*ackWait // like waits, for the sync that flush.messages requires; nil if no item waits
 	left         atomic.Int32
 	done         chan struct{}
 	begun        time.Time
@@ -32,7 +32,10 @@ type Acks struct {
 
 // NewAcks prepares for a number of appends. The caller calls Seal after the last one.
 func NewAcks(e *env.Env, items int, acks int16) *Acks {
-	a := &Acks{env: e, waits: make([]*ackWait, items), done: make(chan struct{}), begun: time.Now(), one: acks == 1, all: acks != 0 && acks != 1}
+	a := &Acks{
+		env: e, waits: make([]*ackWait, items), done: make(chan struct{}), begun: time.Now(),
+		one: acks == 1, all: acks != 0 && acks != 1,
+	}
 	a.left.Store(1) // so that done cannot close before Seal
 	return a
 }
@@ -65,20 +68,22 @@ func (a *Acks) Result(i int, appendErr error) error {
 		}
 		return a.waits[i].result()
 	}
-	v, ok := appendErr.(*tentativeError)
+	tentative, ok := appendErr.(*tentativeError)
 	if !ok {
 		return appendErr
 	}
-	v.r.mu.Lock()
-	defer v.r.mu.Unlock()
-	why := cmp.Or(a.stale, v.r.lead.leads(-1))
-	if why == nil && v.r.lead.epoch != v.epoch {
+	// The error stands only if the replica has led throughout, by the metadata that Wait has applied.
+	r := tentative.r
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	why := cmp.Or(a.stale, r.lead.leads(-1))
+	if why == nil && r.lead.epoch != tentative.epoch {
 		why = errors.New("leader epoch changed")
 	}
 	if why != nil {
-		return v.unconfirmed(why)
+		return tentative.unconfirmed(why)
 	}
-	return v.error
+	return tentative.error
 }
 
 // leasePoll is how often held acks=1 writes check the broker lease, whose renewal wakes nobody.
@@ -87,7 +92,8 @@ const leasePoll = 50 * time.Millisecond
 func (a *Acks) wait(ctx context.Context, timeout time.Duration) {
 	var poll <-chan time.Time
 	if a.one { // Kafka ignores the timeout with acks=1, so a short one must not fail a held write
-		timeout, poll = max(timeout, MinAckWait, a.env.ReplacedAfter), time.Tick(leasePoll)
+		timeout = max(timeout, MinAckWait, a.env.ReplacedAfter)
+		poll = time.Tick(leasePoll)
 	}
 	timer := time.NewTimer(max(timeout-time.Since(a.begun), 0))
 	defer timer.Stop()
@@ -126,7 +132,8 @@ func (a *Acks) eachWaiting(fn func(*ackWait)) {
 // still waits, so r still leads.
 func (a *Acks) timeoutError(r *Replica, timeout time.Duration) error {
 	if !a.one && len(r.lead.isr.members) < r.Meta.minISR() {
-		return fmt.Errorf("%w: %s has %d in sync, %d required", errcode.ErrNotEnoughReplicasAfterAppend, r, len(r.lead.isr.members), r.Meta.minISR())
+		return fmt.Errorf("%w: %s has %d in sync, %d required",
+			errcode.ErrNotEnoughReplicasAfterAppend, r, len(r.lead.isr.members), r.Meta.minISR())
 	}
 	return fmt.Errorf("%w: %s was not replicated within %v", errcode.ErrRequestTimedOut, r, timeout)
 }
@@ -146,7 +153,8 @@ func (a *ackWait) settle(err error) {
 	if a.settled {
 		return
 	}
-	a.settled, a.err = true, err
+	a.settled = true
+	a.err = err
 	a.of.countDown()
 }
 
@@ -197,7 +205,7 @@ func (ld *leadership) await(epoch id.LeaderEpoch, w *ackWait) {
 	switch {
 	case !ld.leadsIn(epoch): // failed since the append
 		w.settle(fmt.Errorf("%w: %s lost its leadership after the append", errcode.ErrNotLeader, ld.meta))
-	case ld.store.hw >= w.need && new(ld.input(0)).Acknowledges():
+	case ld.store.hw >= w.need && new(ld.input(0)).Acknowledges(): // it is committed already, as a retry may be
 		w.settle(nil)
 	default:
 		ld.term.acks.insert(w)

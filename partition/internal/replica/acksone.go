@@ -18,20 +18,28 @@ import (
 // admitOne rejects a write with acks=0 or 1 once the leader must have been replaced.
 func (ld *leadership) admitOne() error {
 	now := ld.env.Clock.Boot()
-	if ld.holdsLease(now) || now-ld.term.leaseLostAt < max(ld.replacedAfter(), MinAckWait) {
+	switch {
+	case ld.holdsLease(now):
 		return nil
+	case now-ld.term.leaseLostAt < max(ld.replacedAfter(), MinAckWait):
+		return nil // the lease may yet return
 	}
 	return ld.errIsolated(errcode.ErrNotLeader)
 }
 
 // acknowledgeOne reports whether an appended acks=1 write is acknowledged at once. Otherwise it must wait.
 func (ld *leadership) acknowledgeOne(end id.Offset) bool {
-	if ld.role != Leading || ld.term.superseded {
-		return false
+	switch {
+	case ld.role != Leading:
+		return false // the replica has failed during the append
+	case ld.term.superseded:
+		return false // the next leader's final fetch may have missed the write
 	}
-	acks, leader := &ld.term.acks, ld.input(0)
+	acks := &ld.term.acks
+	leader := ld.input(0)
 	acks.appendedOne(end)
-	acks.releaseOnes(min(leader.AckLimit(ld.store.hw), ld.safeBelow())) // after the append, which may have taken any time
+	// The lease is checked after the append, which may have taken any time.
+	acks.releaseOnes(min(leader.AckLimit(ld.store.hw), ld.safeBelow()))
 	if end <= acks.acked {
 		return true
 	}
@@ -41,7 +49,8 @@ func (ld *leadership) acknowledgeOne(end id.Offset) bool {
 
 // safeBelow returns the offset below which no record is lost to a present or imminent successor.
 func (ld *leadership) safeBelow() id.Offset {
-	mayResign := ld.store.dir.Stalled() && len(ld.isr.members)+len(ld.isr.eligible) > 1
+	othersElectable := len(ld.isr.members)+len(ld.isr.eligible) > 1
+	mayResign := ld.store.dir.Stalled() && othersElectable
 	if ld.holdsLease(ld.env.Clock.Boot()) && !mayResign {
 		return ld.store.log.LogEnd()
 	}

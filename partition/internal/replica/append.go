@@ -12,70 +12,120 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// This file is the leader's write path, for producers' batches and for transaction markers.
+//
+// A write is admitted under Replica.mu, validated and appended under appendMu alone, and then queued
+// under Replica.mu until it may be acknowledged (acks.go). appendMu keeps the role from changing
+// meanwhile, except that a disk error can fail the replica at any time. Queueing therefore checks the
+// leader epoch again.
+//
+// Invariants:
+//   - An error that is fatal to a producer is tentative until the leadership has been confirmed.
+//   - No record is appended to a transaction that has ended, or while its producer's previous
+//     transaction lacks its marker.
+
 // Append writes batches as the leader, wakes the followers, and registers the wait as item i of a.
-func (r *Replica) Append(batches []byte, transactionalID string, staleMetadata bool, overtakes Overtakes, a *Acks, i int) (log.Appended, error) {
+// staleMetadata means that this broker may not know of the producer's transaction yet.
+func (r *Replica) Append(
+	batches []byte, transactionalID string, staleMetadata bool, overtakes Overtakes, a *Acks, i int,
+) (log.Appended, error) {
 	defer r.Dir.Waited(time.Now())
 	r.Dir.Pace(len(batches))
 	r.appendMu.Lock()
 	defer r.appendMu.Unlock()
 	r.mu.Lock()
-	err := r.lead.writable()
-	all := a.all
-	if err == nil && all && len(r.lead.isr.members) < r.Meta.minISR() {
-		err = fmt.Errorf("%w: %s has %d in sync, %d required", errcode.ErrNotEnoughReplicas, r, len(r.lead.isr.members), r.Meta.minISR())
-	}
-	if err == nil && !all {
-		err = r.lead.admitOne()
-	}
-	l, epoch := r.store.log, r.lead.epoch
-	onlyCopy := len(r.lead.isr.members) == 1
+	err := r.lead.admit(a.all)
+	l := r.store.log
+	epoch := r.lead.epoch
+	aloneInISR := len(r.lead.isr.members) == 1
 	r.mu.Unlock()
 	if err == nil {
 		err = r.Dir.Admit(len(batches))
 	}
-	if err == nil {
-		if err = r.checkTransaction(l, batches, transactionalID); err != nil {
-			err = a.tentative(r, epoch, err, staleMetadata)
-		}
-	}
 	if err != nil {
 		return log.Appended{}, err
 	}
-	if err := r.checkFirstSequence(l, batches, overtakes); err != nil {
+	err = r.checkTransaction(l, batches, transactionalID)
+	if err != nil {
+		return log.Appended{}, a.tentative(r, epoch, err, staleMetadata)
+	}
+	err = r.checkFirstSequence(l, batches, overtakes)
+	if err != nil {
 		return log.Appended{}, a.tentative(r, epoch, err, false)
 	}
+
 	out, err := l.AppendAsLeader(batches, epoch, r.env.LogNow())
-	if err == nil && onlyCopy && !all { // as in Kafka, such a write must survive a kill before its sync
-		_ = r.Dir.WriteThrough(r.Path) // the sync follows all the same, and the next append reports the error
-	}
 	if err != nil {
-		if err = r.checkAppendError(l, err); errors.Is(err, errcode.ErrOutOfOrderSequence) || errors.Is(err, errcode.ErrInvalidProducerEpoch) {
+		err = r.checkAppendError(l, err)
+		fatalToProducer := errors.Is(err, errcode.ErrOutOfOrderSequence) ||
+			errors.Is(err, errcode.ErrInvalidProducerEpoch)
+		if fatalToProducer {
 			err = a.tentative(r, epoch, err, false)
 		}
 		return out, err
 	}
+	if aloneInISR && !a.all { // as in Kafka, such a write must survive a kill before its sync
+		_ = r.Dir.WriteThrough(r.Path) // the sync follows all the same, and the next append reports the error
+	}
 	if out.Duplicate {
-		if err := r.verifyDuplicate(l, out.Base); err != nil {
+		err = r.verifyDuplicate(l, out.Base)
+		if err != nil {
 			return log.Appended{}, err
 		}
 	}
+
+	// A duplicate adds nothing to the log, but waits for its original like a new batch.
+	hasRecords := len(batches) > 0
+	logGrew := hasRecords && !out.Duplicate
 	r.mu.Lock()
-	if !out.Duplicate && len(batches) > 0 {
-		r.lead.followers.wake()
-		if r.env.UnsyncedAcks {
-			r.lead.advance()
-		}
+	if logGrew {
+		r.lead.appended()
 	}
-	if len(batches) > 0 && (all || a.one && !r.lead.acknowledgeOne(out.Last+1)) {
-		r.lead.await(epoch, a.add(i, r, out.Last+1))
+	if hasRecords {
+		r.awaitReplication(epoch, a, i, out.Last+1)
 	}
 	r.awaitFlush(epoch, a, i)
 	r.faults.wrote()
 	r.mu.Unlock()
-	if !out.Duplicate && len(batches) > 0 {
+	if logGrew {
 		r.requestSync()
 	}
 	return out, nil
+}
+
+// admit checks that the leader accepts a producer's write now.
+func (ld *leadership) admit(acksAll bool) error {
+	err := ld.writable()
+	switch {
+	case err != nil:
+		return err
+	case !acksAll:
+		return ld.admitOne() // no follower will confirm that this broker still leads
+	case len(ld.isr.members) < ld.meta.minISR():
+		return fmt.Errorf("%w: %s has %d in sync, %d required",
+			errcode.ErrNotEnoughReplicas, ld.meta, len(ld.isr.members), ld.meta.minISR())
+	}
+	return nil
+}
+
+// appended announces that the leader's log has grown.
+func (ld *leadership) appended() {
+	ld.followers.wake()
+	if ld.env.UnsyncedAcks { // the records count at once; otherwise their sync advances the high watermark
+		ld.advance()
+	}
+}
+
+// awaitReplication makes item i of a wait until the records below end may be acknowledged. With acks=0
+// it never waits. r.mu is held.
+func (r *Replica) awaitReplication(epoch id.LeaderEpoch, a *Acks, i int, end id.Offset) {
+	waits := a.all
+	if a.one {
+		waits = !r.lead.acknowledgeOne(end)
+	}
+	if waits {
+		r.lead.await(epoch, a.add(i, r, end))
+	}
 }
 
 // Overtakes reports whether a batch with a sequence above 0, from a producer that the log does not
@@ -85,14 +135,21 @@ type Overtakes func(b record.Batch) bool
 // checkFirstSequence rejects a batch that overtakes its producer's first one. appendMu is held.
 func (r *Replica) checkFirstSequence(l *log.Log, batches []byte, overtakes Overtakes) error {
 	b, _, err := record.Next(batches)
-	if err != nil || b.ProducerID() < 0 || b.BaseSequence() <= 0 {
+	switch {
+	case err != nil:
 		return nil // the log rejects malformed batches
+	case b.ProducerID() < 0:
+		return nil // the producer is not idempotent
+	case b.BaseSequence() <= 0:
+		return nil // this is the first batch
 	}
 	epoch, _, _ := l.OpenTransaction(b.ProducerID())
-	if known := epoch >= 0; known || !overtakes(b) {
+	logChecksSequence := epoch >= 0 // it knows the producer
+	if logChecksSequence || !overtakes(b) {
 		return nil
 	}
-	return fmt.Errorf("%w: %s: producer %d begins with sequence %d, expected 0", errcode.ErrOutOfOrderSequence, r, b.ProducerID(), b.BaseSequence())
+	return fmt.Errorf("%w: %s: producer %d begins with sequence %d, expected 0",
+		errcode.ErrOutOfOrderSequence, r, b.ProducerID(), b.BaseSequence())
 }
 
 // LogStartForProducer returns the log start offset for a Produce response, or -1 while the next
@@ -110,7 +167,8 @@ func (r *Replica) LogStartForProducer(alone bool) id.Offset {
 		start = r.Meta.ClientStart(start)
 	}
 	if alone {
-		if _, err := r.lead.mayServe(r.env.Clock.Boot()); err != nil {
+		_, err := r.lead.mayServe(r.env.Clock.Boot())
+		if err != nil {
 			return -1
 		}
 	}
@@ -155,9 +213,9 @@ type tentativeError struct {
 const confirmTimeout = time.Second // for the metadata to confirm the leadership
 
 // tentative wraps err for later confirmation. With stale metadata it returns ErrNotLeader instead.
-func (a *Acks) tentative(r *Replica, epoch id.LeaderEpoch, err error, behind bool) error {
+func (a *Acks) tentative(r *Replica, epoch id.LeaderEpoch, err error, staleMetadata bool) error {
 	tentative := &tentativeError{err, r, epoch}
-	if behind {
+	if staleMetadata {
 		return tentative.unconfirmed(errors.New("this broker's metadata may be stale"))
 	}
 	//plant:replaced-judges return err
@@ -188,20 +246,42 @@ func (r *Replica) checkTransaction(l *log.Log, batches []byte, transactionalID s
 	p := state.ProducerEpoch{ID: b.ProducerID(), Epoch: b.ProducerEpoch()}
 	t, ok := r.env.View().Transaction(transactionalID)
 	switch {
-	case !ok || t.Producer.ID != p.ID && t.Former != p:
-		return fmt.Errorf("%w: %s: transactional id %q does not belong to producer %d", errcode.ErrUnknownProducer, r, transactionalID, p.ID)
+	case !ok || !belongsTo(t, p):
+		return fmt.Errorf("%w: %s: transactional id %q does not belong to producer %d",
+			errcode.ErrUnknownProducer, r, transactionalID, p.ID)
 	case t.Producer != p:
-		return fmt.Errorf("%w: %s: transactional id %q has epoch %d now, not %d", errcode.ErrInvalidProducerEpoch, r, transactionalID, t.Producer.Epoch, p.Epoch)
+		return fmt.Errorf("%w: %s: transactional id %q has epoch %d now, not %d",
+			errcode.ErrInvalidProducerEpoch, r, transactionalID, t.Producer.Epoch, p.Epoch)
 	case !t.Takes(p, r.Key()):
 		return fmt.Errorf("%w: %s is not in an open transaction of %q", errcode.ErrTransactionState, r, transactionalID)
 	}
-	epoch, first, open := l.OpenTransaction(p.ID)
-	earlierLacksMarker := open && (epoch < p.Epoch || first < r.Meta.RestoredBelow(l) || len(r.Meta.keptMarkers(r.env.View(), l)) > 0)
-	if earlierLacksMarker { // it would share this transaction's outcome
+	if r.awaitsEarlierMarker(l, p) { // the earlier transaction would share this one's outcome
 		r.host.AbortHanging(r.ID)
-		return fmt.Errorf("%w: %s is still ending an earlier transaction of %q", errcode.ErrNotLeader, r, transactionalID)
+		return fmt.Errorf("%w: %s is still ending an earlier transaction of %q",
+			errcode.ErrNotLeader, r, transactionalID)
 	}
 	return nil
+}
+
+// belongsTo reports whether a producer has or had the transactional ID of t. The ID gets a new producer
+// ID when the epochs run out, and its previous holder is then fenced, not unknown.
+func belongsTo(t *state.Transaction, p state.ProducerEpoch) bool {
+	return t.Producer.ID == p.ID || t.Former == p
+}
+
+// awaitsEarlierMarker reports whether the transaction that a producer has open in the log may be an
+// earlier one than its current.
+func (r *Replica) awaitsEarlierMarker(l *log.Log, p state.ProducerEpoch) bool {
+	epoch, first, open := l.OpenTransaction(p.ID)
+	switch {
+	case !open:
+		return false
+	case epoch < p.Epoch:
+		return true // it has an earlier producer epoch
+	case first < r.Meta.RestoredBelow(l):
+		return true // it came from a backup, and must be aborted (restore.go)
+	}
+	return len(r.Meta.keptMarkers(r.env.View(), l)) > 0 // it may have ended while the topic was deleted
 }
 
 // AppendMarkers appends the markers returned by due, which runs under appendMu. The result waits
@@ -211,7 +291,8 @@ func (r *Replica) AppendMarkers(due func(*state.View, *log.Log) []log.Marker) (*
 	defer r.appendMu.Unlock()
 	r.mu.Lock()
 	err := r.lead.writable()
-	l, epoch := r.store.log, r.lead.epoch
+	l := r.store.log
+	epoch := r.lead.epoch
 	alone := r.lead.leadsAlone()
 	r.mu.Unlock()
 	if err != nil {
@@ -222,21 +303,20 @@ func (r *Replica) AppendMarkers(due func(*state.View, *log.Log) []log.Marker) (*
 		return nil, fmt.Errorf("%w: %s leaves its markers to the next leader: %w", errcode.ErrNotLeader, r, skipped)
 	}
 	v := r.env.View()
-	if err := r.writeMarkers(v, l, epoch, r.Meta.restoredAborts(l)); err != nil {
-		return nil, err
+	// Each list is computed after the previous one is written, which may have ended its transactions.
+	err = r.writeMarkers(v, l, epoch, r.Meta.restoredAborts(l))
+	if err == nil {
+		err = r.writeMarkers(v, l, epoch, r.Meta.keptMarkers(v, l))
 	}
-	if err := r.writeMarkers(v, l, epoch, r.Meta.keptMarkers(v, l)); err != nil {
-		return nil, err
+	if err == nil {
+		err = r.writeMarkers(v, l, epoch, due(v, l))
 	}
-	if err := r.writeMarkers(v, l, epoch, due(v, l)); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	a := NewAcks(r.env, 1, -1)
 	r.mu.Lock()
-	r.lead.followers.wake()
-	if r.env.UnsyncedAcks {
-		r.lead.advance()
-	}
+	r.lead.appended()
 	r.lead.await(epoch, a.add(0, r, l.LogEnd()))
 	r.awaitFlush(epoch, a, 0)
 	r.mu.Unlock()
@@ -256,8 +336,10 @@ func (r *Replica) writeMarkers(v *state.View, l *log.Log, epoch id.LeaderEpoch, 
 	r.lead.term.commits.record(commits, r.env.Clock.Boot())
 	r.mu.Unlock()
 	for _, marker := range markers {
-		marker.CoordinatorEpoch, marker.Timestamp = coordinator, r.env.Date.Now().UnixMilli()
-		if _, err := l.AppendMarker(marker, epoch, r.env.LogNow()); err != nil {
+		marker.CoordinatorEpoch = coordinator
+		marker.Timestamp = r.env.Date.Now().UnixMilli()
+		_, err := l.AppendMarker(marker, epoch, r.env.LogNow())
+		if err != nil {
 			return r.checkAppendError(l, err)
 		}
 	}

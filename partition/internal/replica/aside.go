@@ -11,8 +11,14 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// A cleanly elected leader has every committed record, so its followers may erase what it lacks.
-// After an unclean election or a metadata recovery, they set such records aside instead.
+// This file decides what happens to the suffix of a log that a replica has to remove.
+//
+// A cleanly elected leader has every committed record, so its followers may erase what it lacks. After
+// an unclean election or a metadata recovery it may not have them. Its followers then set such records
+// aside: they move them to a sibling directory, which is left to the operator.
+//
+// A metadata recovery makes leader epochs jump, which state.Leapt detects. From feature.ElectionRecords
+// on, the row (the partition's metadata) also remembers the latest unclean election.
 
 // suffixKind is what is known about records that a follower has to give up.
 type suffixKind uint8
@@ -39,51 +45,75 @@ func NeedsAttention(name string) bool {
 // MayHaveLost reports whether the leader of a partition may lack records that were committed in a
 // leader epoch.
 func MayHaveLost(v *state.View, topic string, row *state.Partition, epoch id.LeaderEpoch) bool {
-	if epoch < row.UncleanEpoch || epoch > row.LeaderEpoch || (row.Unclean || row.Unsure) && epoch < row.LeaderEpoch {
-		return true
+	leaderMayBeShort := row.Unclean || row.Unsure
+	recoveriesAreListed := v.Level() >= state.RecoveriesLevel
+	switch {
+	case epoch < row.UncleanEpoch:
+		return true // an unclean election has followed
+	case epoch > row.LeaderEpoch:
+		return true // the metadata has forgotten the epoch
+	case leaderMayBeShort && epoch < row.LeaderEpoch:
+		return true // such an election is under way, even if the level does not record it
+	case recoveriesAreListed && len(v.Recoveries()) == 0:
+		return false // epochs also jump for other reasons, such as mirroring
+	case state.Leapt(epoch, row.LeaderEpoch):
+		return true // a metadata recovery has followed
 	}
-	if len(v.Recoveries()) == 0 && v.Level() >= state.RecoveriesLevel {
-		return false
-	}
-	return state.Leapt(epoch, row.LeaderEpoch) || addedAfterRecovery(v, topic, row)
+	return addedAfterRecovery(v, topic, row)
 }
 
 // addedAfterRecovery reports whether a partition was added to a recovered topic below
 // feature.ElectionRecords. It then reuses the epochs of any partition that the metadata has forgotten.
 func addedAfterRecovery(v *state.View, topic string, row *state.Partition) bool {
 	first, ok := v.Partition(topic, 0)
-	return ok && state.Leapt(0, first.LeaderEpoch) && !state.Leapt(0, row.LeaderEpoch)
+	topicWasRecovered := ok && state.Leapt(0, first.LeaderEpoch)
+	return topicWasRecovered && !state.Leapt(0, row.LeaderEpoch)
 }
 
 // MayHoldLostRecords reports whether the log may have committed records that the leader lacks.
 func (r *Replica) MayHoldLostRecords() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	row, epoch := r.Row(), r.repair.matchedIn
+	row := r.Row()
+	epoch := r.repair.matchedIn // that epoch's leader had the whole log, whatever happened before
 	if l := r.store.log; l != nil {
 		if l.LogStart() == l.LogEnd() {
 			return false
 		}
 		epoch = max(epoch, l.EpochAt(l.LogEnd()-1))
 	}
+	// A mirror's source has the records.
 	return r.Meta.Mirror() == "" && MayHaveLost(r.env.View(), r.ID.Topic, row, epoch)
 }
 
 // classifySuffix classifies the log suffix that the leader does not have.
 func (m *Metadata) classifySuffix(l *log.Log, from, hw id.Offset) suffixKind {
 	self, _ := m.env.Self()
-	v, row := m.env.View(), m.Row()
+	v := m.env.View()
+	row := m.Row()
 	from = max(from, l.LogStart())
-	wasMirrored := v.Level() >= feature.ElectionRecords && max(l.EpochAt(l.LogEnd()-1), row.UncleanEpoch) < row.WritableEpoch
+	electionsAreRecorded := v.Level() >= feature.ElectionRecords
+	// The last record, and any unclean election, date from before mirroring ended.
+	wasMirrored := electionsAreRecorded && max(l.EpochAt(l.LogEnd()-1), row.UncleanEpoch) < row.WritableEpoch
 	switch {
 	case m.Mirror() != "" || wasMirrored:
-		return expendable // mirrored: the source has them, or the leader has set them aside
-	case from < hw || MayHaveLost(v, m.tp.Topic, row, max(l.EpochAt(from), 0)):
-		return committed
-	case v.Level() < feature.ElectionRecords && !row.HasCommitted(self):
-		return unverified
+		return expendable // the source has the records, or the leader has set them aside
+	case from < hw:
+		return committed // this replica has seen them committed
+	case MayHaveLost(v, m.tp.Topic, row, max(l.EpochAt(from), 0)):
+		return committed // its high watermark may lag
+	case !electionsAreRecorded && !row.HasCommitted(self):
+		return unverified // it may have missed an unclean election while it was not electable
 	}
 	return expendable
+}
+
+// truncateLog removes the records from an offset on, and keeps them unless they are expendable.
+// appendMu is held.
+func (r *Replica) truncateLog(l *log.Log, to id.Offset, suffix suffixKind) error {
+	return r.store.lowerCheckpointAnd(to, func() error {
+		return r.store.truncateAside(l, to, suffix, r.Status().Epoch)
+	})
 }
 
 // truncateAside truncates the log, and keeps the suffix unless it is expendable. epoch is that of the
@@ -100,7 +130,8 @@ func (st *storage) truncateAside(l *log.Log, to id.Offset, suffix suffixKind, ep
 	aside, err := l.TruncateAside(to, fmt.Sprint(label, epoch), st.dir.Fits)
 	if aside.Dir != "" {
 		st.meta.logger().Warn("set aside records that may have been committed; inspect them with barnabas log dump",
-			slog.Int64("firstOffset", int64(aside.From)), slog.Int64("lastOffset", int64(aside.To-1)), slog.String("directory", aside.Dir))
+			slog.Int64("firstOffset", int64(aside.From)), slog.Int64("lastOffset", int64(aside.To-1)),
+			slog.String("directory", aside.Dir))
 		st.host.SetAside(aside.Dir)
 	}
 	return err

@@ -12,7 +12,8 @@ import (
 
 // Cut implements tier.Source.Cut for one replica. The barrier must have been applied.
 func (r *Replica) Cut(barrier id.Index) (*tier.Cut, error) {
-	v, tiered := r.env.View(), r.Meta.Offloads()
+	v := r.env.View()
+	tiered := r.Meta.Offloads()
 	if err := r.checkKeptMarkers(v); err != nil {
 		return nil, fmt.Errorf("%w: %w", tier.ErrNotReady, err)
 	}
@@ -22,8 +23,9 @@ func (r *Replica) Cut(barrier id.Index) (*tier.Cut, error) {
 	if err == nil {
 		_, err = r.lead.visible(r.store.hw, r.env.Clock.Boot())
 	}
-	l, lead, end := r.store.log, &r.lead.term, r.store.hw
-	if err == nil && !lead.mirrored {
+	l := r.store.log
+	end := r.store.hw
+	if err == nil && !r.lead.term.mirrored { // a mirror's transactions are decided in another cluster
 		end, err = r.lead.endAt(v, barrier)
 	}
 	if errors.Is(err, errcode.ErrOffsetOutOfRange) {
@@ -35,11 +37,18 @@ func (r *Replica) Cut(barrier id.Index) (*tier.Cut, error) {
 	if start > end {
 		return nil, fmt.Errorf("%w: %s has since deleted its records up to offset %d", tier.ErrNewBarrier, r, start)
 	}
-	stable := max(start, min(end, l.FirstUnstable(r.store.hw), lead.commits.firstDecidedAfter(barrier)))
+	// A transaction that was committed after the barrier counts as open.
+	stable := max(start, min(end, l.FirstUnstable(r.store.hw), r.lead.term.commits.firstDecidedAfter(barrier)))
 	return &tier.Cut{
-		LeaderEpoch: r.lead.epoch, Start: start, Sealed: max(start, min(l.BaseOf(stable), stable)), Stable: stable, End: end,
-		Cleaned: max(l.CleanedTo(), l.DeletesFrom()), Tiered: tiered, Log: &cutLog{r, l, r.lead.epoch, r.lead.producerScan()},
-		Pressure: &r.env.Pressure,
+		LeaderEpoch: r.lead.epoch,
+		Start:       start,
+		Sealed:      max(start, min(l.BaseOf(stable), stable)),
+		Stable:      stable,
+		End:         end,
+		Cleaned:     max(l.CleanedTo(), l.DeletesFrom()),
+		Tiered:      tiered,
+		Log:         &cutLog{r, l, r.lead.epoch, r.lead.producerScan()},
+		Pressure:    &r.env.Pressure,
 	}, nil
 }
 
@@ -60,13 +69,16 @@ type cutLog struct {
 }
 
 func (c *cutLog) Read(from, upTo id.Offset, maxBytes int, buf []byte) (tier.Batches, error) {
-	e, err := c.log.ReadExcerpt(log.Fetch{Offset: from, UpTo: upTo, MaxBytes: maxBytes, MinOneBatch: true, Buffer: func(size int) []byte {
+	buffer := func(size int) []byte {
 		if size > cap(buf) {
 			return make([]byte, size)
 		}
 		return buf[:size]
-	}})
-	if err := c.confirm(upTo, err); err != nil {
+	}
+	fetch := log.Fetch{Offset: from, UpTo: upTo, MaxBytes: maxBytes, MinOneBatch: true, Buffer: buffer}
+	e, err := c.log.ReadExcerpt(fetch)
+	err = c.confirm(upTo, err)
+	if err != nil {
 		return tier.Batches{}, err
 	}
 	out := tier.Batches{Data: e.Batches, End: upTo, ModTime: e.ModTime}

@@ -103,8 +103,12 @@ func (ws *watchers) remove(sub *Subscription) {
 	}
 	n := len(ws.subs) - 1
 	last := ws.subs[n]
-	ws.subs[sub.slot-1], last.slot = last, sub.slot
-	ws.subs[n], ws.subs, sub.slot = nil, ws.subs[:n], 0
+	// The last subscription takes the slot. It may be sub itself, so sub's slot is cleared afterwards.
+	ws.subs[sub.slot-1] = last
+	last.slot = sub.slot
+	sub.slot = 0
+	ws.subs[n] = nil
+	ws.subs = ws.subs[:n]
 }
 
 // wake must follow the change that it announces.

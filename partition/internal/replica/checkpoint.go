@@ -10,6 +10,15 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// The log end checkpoint (dirs.Ends) stores each log's durable range, its span, outside the log
+// directory. A log that is opened with less than its span has lost records.
+//
+// Invariants:
+//   - A span never exceeds the synced log, unless it is marked Lost. It is then the range that the log
+//     should have.
+//   - A span is lowered before a truncation, and marked before a loss.
+//   - The periodic checkpoint skips a log during such a change, because it could undo the first step.
+
 // advanceStart raises the log start offset. It first tries to checkpoint the offset, so that
 // restoring an older copy of the log does not bring deleted records back.
 func (st *storage) advanceStart(l *log.Log, at id.Offset) error {
@@ -17,14 +26,16 @@ func (st *storage) advanceStart(l *log.Log, at id.Offset) error {
 		return l.SetLogStart(at, st.env.LogNow()) // returns the out-of-range error
 	}
 	if at > l.SyncedEnd() {
-		if _, err := l.Sync(); err != nil {
+		_, err := l.Sync()
+		if err != nil {
 			return err
 		}
 	}
 	defer st.suspendCheckpoint()()
 	if span := st.dirs.Ends.Get(st.meta.key()); span.Start < at {
-		span.Start, span.End = at, max(span.End, l.SyncedEnd()) // End must be a batch boundary
-		_ = st.checkpointSpan(span)                             // Manager.checkpointEnds retries and logs
+		span.Start = at
+		span.End = max(span.End, l.SyncedEnd()) // it must be a batch boundary
+		_ = st.checkpointSpan(span)             // Manager.checkpointEnds retries and logs
 	}
 	first := l.FirstBase()
 	err := l.SetLogStart(at, st.env.LogNow())
@@ -59,8 +70,10 @@ func (st *storage) lowerCheckpointAnd(to id.Offset, truncate func() error) error
 	lost := st.repair.lostBelow > 0
 	st.mu.Unlock()
 	if span := st.dirs.Ends.Get(st.meta.key()); !lost && span.End > to {
-		span.Start, span.End = min(span.Start, to), to
-		if err := st.checkpointSpan(span); err != nil {
+		span.Start = min(span.Start, to)
+		span.End = to
+		err := st.checkpointSpan(span)
+		if err != nil {
 			return fmt.Errorf("%w: checkpoint the log end offset of %s: %w", errcode.ErrStorage, st.meta, err)
 		}
 	}
@@ -71,11 +84,15 @@ func (st *storage) lowerCheckpointAnd(to id.Offset, truncate func() error) error
 // recovery would otherwise assume durable up to the checkpointed end.
 func (st *storage) checkpointLoss(start, end id.Offset) error {
 	span := st.dirs.Ends.Get(st.meta.key())
-	if span.End == 0 || span.Lost {
-		return nil
+	switch {
+	case span.End == 0:
+		return nil // recovery assumes nothing about this log
+	case span.Lost:
+		return nil // it is marked already
 	}
 	span = logdir.Span{Start: start, End: max(span.End, end), Lost: true}
-	if err := st.checkpointSpan(span); err != nil {
+	err := st.checkpointSpan(span)
+	if err != nil {
 		return fmt.Errorf("%w: checkpoint the data loss of %s: %w", errcode.ErrStorage, st.meta, err)
 	}
 	return nil
@@ -86,10 +103,17 @@ func (s *Set) Checkpoint(replicas []*Replica) error {
 	return s.dirs.Ends.Put(func(yield func(state.TopicIDPartition, logdir.Span) bool) {
 		for _, r := range replicas {
 			r.mu.Lock()
-			l, end, suspended := r.store.log, r.repair.lostBelow, r.store.checkpointSuspended
+			l := r.store.log
+			end := r.repair.lostBelow
+			suspended := r.store.checkpointSuspended
 			r.mu.Unlock()
-			if l == nil || suspended || s.Find(r.ID) != r { // a deleted replica must not get its slot back
+			switch {
+			case l == nil:
+				continue // the span must outlast a failure, to show what the reopened log lacks
+			case suspended:
 				continue
+			case s.Find(r.ID) != r:
+				continue // a deleted replica must not get its slot back
 			}
 			lost := end > 0
 			if !lost {

@@ -44,7 +44,8 @@ func (h *commitHistory) firstDecidedAfter(index id.Index) id.Offset {
 // record adds markers that are about to be appended, and forgets those that are too old.
 func (h *commitHistory) record(markers []commitMarker, now time.Duration) {
 	for len(h.markers) > 0 && now-h.markers[0].written > commitsKept {
-		h.since, h.markers = max(h.since, h.markers[0].decided), h.markers[1:]
+		h.since = max(h.since, h.markers[0].decided)
+		h.markers = h.markers[1:]
 	}
 	for _, m := range markers {
 		m.written = now
@@ -53,7 +54,8 @@ func (h *commitHistory) record(markers []commitMarker, now time.Duration) {
 }
 
 // locateCommits describes the commits among markers that are about to be appended to l. appendMu is held.
-func locateCommits(v *state.View, key state.TopicIDPartition, markers []log.Marker, l *log.Log) (commits []commitMarker) {
+func locateCommits(v *state.View, key state.TopicIDPartition, markers []log.Marker, l *log.Log) []commitMarker {
+	var commits []commitMarker
 	decided := map[int64]id.Index{}
 	v.MarkersDue(key, func(t *state.Transaction) bool {
 		decided[t.Marker.ID] = t.Decided
@@ -63,7 +65,8 @@ func locateCommits(v *state.View, key state.TopicIDPartition, markers []log.Mark
 	for i, m := range markers {
 		if m.Commit {
 			_, first, _ := l.OpenTransaction(m.ProducerID)
-			commits = append(commits, commitMarker{decided: decided[m.ProducerID], offset: at + id.Offset(i), first: first})
+			offset := at + id.Offset(i)
+			commits = append(commits, commitMarker{decided: decided[m.ProducerID], offset: offset, first: first})
 		}
 	}
 	return commits
@@ -85,6 +88,7 @@ func (r *Replica) EndAt(epoch id.LeaderEpoch, index id.Index) (id.Offset, error)
 }
 
 func (ld *leadership) endAt(v *state.View, index id.Index) (id.Offset, error) {
+	// The log is ready once every transaction that was decided up to index has its marker.
 	ready := v.Index() >= index
 	v.MarkersDue(ld.meta.key(), func(t *state.Transaction) bool {
 		ready = ready && t.Decided > index
@@ -94,7 +98,8 @@ func (ld *leadership) endAt(v *state.View, index id.Index) (id.Offset, error) {
 	case ld.term.mirrored:
 		return 0, fmt.Errorf("%w: another cluster decides the transactions of %s", errcode.ErrPolicyViolation, ld.meta)
 	case index < ld.term.commits.since:
-		return 0, fmt.Errorf("%w: the leader of %s knows no commits before index %d", errcode.ErrOffsetOutOfRange, ld.meta, ld.term.commits.since)
+		return 0, fmt.Errorf("%w: the leader of %s knows no commits before index %d",
+			errcode.ErrOffsetOutOfRange, ld.meta, ld.term.commits.since)
 	case !ready:
 		return 0, fmt.Errorf("%w: %s lacks markers up to index %d", errcode.ErrOffsetNotAvailable, ld.meta, index)
 	}
@@ -103,7 +108,8 @@ func (ld *leadership) endAt(v *state.View, index id.Index) (id.Offset, error) {
 		if m.decided > index {
 			end = min(end, m.offset)
 		} else if m.offset >= end { // an append failed and was repeated
-			return 0, fmt.Errorf("%w: the markers of %s around index %d cannot be located", errcode.ErrOffsetOutOfRange, ld.meta, index)
+			return 0, fmt.Errorf("%w: the markers of %s around index %d cannot be located",
+				errcode.ErrOffsetOutOfRange, ld.meta, index)
 		}
 	}
 	return end, nil

@@ -12,23 +12,32 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// An ISR member should have every committed record, but its directory may have been lost or
-// restored from an older copy while the broker was down. A reopened log is therefore untrusted
-// until it has caught up with a leader. If elected earlier, the replica first learns its followers'
-// log ends from their fetches, and hands over to one with a longer log. Until then nothing is
-// appended, served or truncated.
+// An ISR member should have every committed record, but its directory may have been lost or restored
+// from an older copy while the broker was down. A reopened log is therefore untrusted until it has
+// caught up with a leader. If it is elected earlier, or uncleanly, its term begins with a comparison:
+//
+//  1. The leader collects reports, which are the log ends in its followers' fetches.
+//  2. comparedLogs.decide gives a verdict on them (verdict.go): wait, begin to serve, or yield the
+//     leadership to an heir, which is a replica with a longer log.
+//  3. Before it acts on the verdict, the leader commits its prerequisites: a record of any loss
+//     (loss.go), and before it begins, lower offsets for the groups that are ahead of its log (offsets.go).
+//
+// compare is called again after every event that could change the verdict, and by the periodic checks.
+// Replica.mu is held throughout.
+//
+// Invariant: until the comparison ends, nothing is appended, served or truncated.
 
 // comparison collects the other replicas' log ends for a leader whose log may be incomplete.
 type comparison struct {
 	logEnds        map[id.BrokerID]logReport
-	unclean        bool // elected uncleanly; the longest surviving log leads
-	unsure         bool // the replica with the longest log is unknown
-	lossLogged     bool // the data loss has been logged
-	waitLogged     bool // the awaited brokers have been logged
-	recordsMissing bool // metadata was lost, and no replica that it knows has records
-	since          time.Duration
-	recordLoss     prerequisite // loss.go
-	lowerOffsets   prerequisite // offsets.go
+	unclean        bool          // elected uncleanly; the longest surviving log leads
+	unsure         bool          // the replica with the longest log is unknown
+	lossLogged     bool          // the data loss has been logged
+	waitLogged     bool          // the awaited brokers have been logged
+	recordsMissing bool          // metadata was lost, and no replica that it knows has records
+	since          time.Duration // Boot time from which the wait for live replicas is limited
+	recordLoss     prerequisite  // loss.go
+	lowerOffsets   prerequisite  // offsets.go
 }
 
 // prerequisite is a metadata change that must be committed before a comparison ends.
@@ -44,7 +53,8 @@ func (p *prerequisite) start() bool {
 }
 
 func (p *prerequisite) finish(succeeded bool) (done bool) {
-	p.running, p.done = false, succeeded
+	p.running = false
+	p.done = succeeded
 	return p.done
 }
 
@@ -60,22 +70,28 @@ func longestLogUnknown(v *state.View, row *state.Partition, latest id.LeaderEpoc
 // awaited lists the replicas that the partition waits for indefinitely: after a metadata
 // loss, an offline one may have the longest log.
 func (ld *leadership) awaited(v *state.View) (brokers []id.BrokerID) {
-	row, c := ld.meta.Row(), ld.term.compare
-	var reported map[id.BrokerID]logReport
-	if c != nil {
-		reported = c.logEnds
+	row := ld.meta.Row()
+	c := ld.term.compare
+	comparing := c != nil
+	var reports map[id.BrokerID]logReport
+	if comparing {
+		reports = c.logEnds
 	}
-	var awaited func(id.BrokerID) bool
+	notServing := comparing || row.Leader == id.NoBroker
+	comparingUnsure := comparing && c.unsure
+	var isAwaited func(id.BrokerID) bool
 	switch {
-	case row.MetadataLost && (c != nil || row.Leader == id.NoBroker):
-		awaited = v.Away
-	case c != nil && c.unsure && v.Level() < state.UnsureLevel: // whether a leader has begun since is not known
-		awaited = v.Awaited
+	case row.MetadataLost && notServing:
+		isAwaited = v.Away // any broker that is down
+	case comparingUnsure && v.Level() < state.UnsureLevel:
+		// The row does not show whether a leader has begun since the recovery, so only the brokers
+		// that have not returned since then are awaited.
+		isAwaited = v.Awaited
 	default:
 		return nil
 	}
 	for _, b := range row.Replicas {
-		if _, ok := reported[b]; !ok && awaited(b) {
+		if _, reported := reports[b]; !reported && isAwaited(b) {
 			brokers = append(brokers, b)
 		}
 	}
@@ -93,16 +109,22 @@ func (ld *leadership) recordLogEnd(from id.BrokerID, theirs logReport) {
 // compare carries out the verdict on the log ends reported so far (verdict.go).
 func (ld *leadership) compare() {
 	c := ld.term.compare
-	if ld.role != Leading || c == nil || ld.term.resigning {
-		return
+	switch {
+	case ld.role != Leading || c == nil:
+		return // no comparison is running
+	case ld.term.resigning:
+		return // it has yielded; compareWithout resumes it if the heir dies
 	}
 	awaited := ld.awaited(ld.env.View())
 	if len(awaited) > 0 {
 		c.since = ld.env.Clock.Boot() // the timeout starts when they return
 	}
 	v := ld.comparedLogs(awaited).decide()
-	if v.loss && !ld.term.mirrored && !ld.lossRecorded(v.end) { // a mirror fetches the records again
-		return
+	if v.loss && !ld.term.mirrored { // a mirror fetches the records again
+		recorded := ld.lossRecorded(v.end)
+		if !recorded {
+			return
+		}
 	}
 	switch v.action {
 	case yield:
@@ -113,19 +135,28 @@ func (ld *leadership) compare() {
 		ld.logWait(awaited)
 	case awaitOperator:
 		if !c.recordsMissing {
-			ld.meta.logger().Error("partition is offline after metadata recovery: no replica has the records. If it was reassigned, reassign it to the brokers that have them. " +
-				"If the topic was deleted, delete it again. To continue with an empty log, run `barnabas topic elect TOPIC:PARTITION --unclean`")
+			ld.meta.logger().Error("partition is offline after metadata recovery: no replica has the records. " +
+				"If it was reassigned, reassign it to the brokers that have them. " +
+				"If the topic was deleted, delete it again. " +
+				"To continue with an empty log, run `barnabas topic elect TOPIC:PARTITION --unclean`")
 		}
 	}
 	c.recordsMissing = v.action == awaitOperator
 }
 
+// comparedLogs returns the input of the verdict.
 func (ld *leadership) comparedLogs(awaited []id.BrokerID) comparedLogs {
 	self, _ := ld.env.Self()
-	c, v := ld.term.compare, ld.env.View()
+	c := ld.term.compare
+	v := ld.env.View()
 	logs := comparedLogs{
-		own: replication.EndOf(ld.store.log), lostBelow: ld.repair.lostBelow, soleISR: len(ld.isr.members) == 1,
-		unclean: c.unclean, unsure: c.unsure, uncleanAllowed: ld.meta.Config().Unclean, metadataLost: ld.meta.Row().MetadataLost,
+		own:            replication.EndOf(ld.store.log),
+		lostBelow:      ld.repair.lostBelow,
+		soleISR:        len(ld.isr.members) == 1,
+		unclean:        c.unclean,
+		unsure:         c.unsure,
+		uncleanAllowed: ld.meta.Config().Unclean,
+		metadataLost:   ld.meta.Row().MetadataLost,
 	}
 	withinTimeout := ld.env.Clock.Boot()-c.since <= ld.env.ReplicaLagMax
 	for _, b := range ld.isr.replicas {
@@ -134,7 +165,12 @@ func (ld *leadership) comparedLogs(awaited []id.BrokerID) comparedLogs {
 		}
 		p := peerLog{broker: b, electable: ld.isr.electable(b)}
 		p.logReport, p.reported = c.logEnds[b]
-		p.expected = slices.Contains(awaited, b) || withinTimeout && (ld.env.IsLive(b) || v.Awaited(b))
+		switch {
+		case slices.Contains(awaited, b):
+			p.expected = true
+		case withinTimeout: // it runs, or has yet to register after a metadata recovery
+			p.expected = ld.env.IsLive(b) || v.Awaited(b)
+		}
 		logs.peers = append(logs.peers, p)
 	}
 	return logs
@@ -142,16 +178,22 @@ func (ld *leadership) comparedLogs(awaited []id.BrokerID) comparedLogs {
 
 // logWait explains, once, a wait that may need an operator.
 func (ld *leadership) logWait(awaited []id.BrokerID) {
+	c := ld.term.compare
+	waitsAfterRecovery := len(awaited) > 0
+	waitsAfterLoss := ld.repair.lostBelow > 0 && !waitsAfterRecovery
 	switch {
-	case ld.repair.lostBelow > 0 && len(awaited) == 0 && !ld.term.compare.lossLogged:
-		ld.term.compare.lossLogged = true
-		ld.meta.logger().Error("partition is offline: the last in-sync replica has lost records and is waiting for all other replicas to report their log ends. "+
-			"Restore its directory, start the other brokers, or accept the data loss with `barnabas topic elect TOPIC:PARTITION --unclean`",
-			slog.Int64("end", int64(ld.store.log.LogEnd())), slog.String("lostBelow", lostText(ld.repair.lostBelow)), slog.Any("replicas", ld.isr.replicas))
-	case len(awaited) > 0 && !ld.term.compare.waitLogged:
-		ld.term.compare.waitLogged = true
-		ld.meta.logger().Warn("partition is offline after metadata recovery: brokers that may have a longer log are down. Start them, or accept possible data loss with "+
-			"`barnabas topic elect TOPIC:PARTITION --unclean`", slog.Any("brokers", awaited))
+	case waitsAfterLoss && !c.lossLogged:
+		c.lossLogged = true
+		ld.meta.logger().Error("partition is offline: the last in-sync replica has lost records and is waiting "+
+			"for all other replicas to report their log ends. Restore its directory, start the other brokers, "+
+			"or accept the data loss with `barnabas topic elect TOPIC:PARTITION --unclean`",
+			slog.Int64("end", int64(ld.store.log.LogEnd())), slog.String("lostBelow", lostText(ld.repair.lostBelow)),
+			slog.Any("replicas", ld.isr.replicas))
+	case waitsAfterRecovery && !c.waitLogged:
+		c.waitLogged = true
+		ld.meta.logger().Warn("partition is offline after metadata recovery: brokers that may have a longer log "+
+			"are down. Start them, or accept possible data loss with `barnabas topic elect TOPIC:PARTITION --unclean`",
+			slog.Any("brokers", awaited))
 	}
 }
 
@@ -165,12 +207,14 @@ func (ld *leadership) yield(to id.BrokerID, longest id.Offset) {
 
 // endComparison ends the comparison and starts serving as leader.
 func (ld *leadership) endComparison() {
-	if !ld.offsetsLowered() {
+	lowered := ld.offsetsLowered()
+	if !lowered {
 		return
 	}
 	ld.repair.matched(ld.epoch)
 	if ld.repair.lostBelow > 0 {
-		ld.meta.logger().Warn("becoming leader with an incomplete log", slog.Int64("end", int64(ld.store.log.LogEnd())), slog.String("lostBelow", lostText(ld.repair.lostBelow)))
+		ld.meta.logger().Warn("becoming leader with an incomplete log",
+			slog.Int64("end", int64(ld.store.log.LogEnd())), slog.String("lostBelow", lostText(ld.repair.lostBelow)))
 	}
 	ld.term.compare = nil
 	ld.repair.markComplete()
@@ -181,7 +225,7 @@ func (ld *leadership) endComparison() {
 	ld.considerISR(ld.env.Clock.Boot())
 }
 
-// compareWithout resumes the comparison after the chosen successor has died.
+// compareWithout resumes the comparison after the heir has died.
 func (ld *leadership) compareWithout(epoch id.LeaderEpoch, dead id.BrokerID) {
 	if ld.leadsIn(epoch) && ld.term.compare != nil {
 		delete(ld.term.compare.logEnds, dead)

@@ -41,7 +41,13 @@ type TopicConfig struct {
 type ThrottledPartitions string
 
 func (t ThrottledPartitions) has(partition int32) bool {
-	return t == "*" || t != "" && strings.Contains(string(t), fmt.Sprintf(",%d,", partition))
+	switch t {
+	case "*":
+		return true
+	case "":
+		return false // without the allocation below
+	}
+	return strings.Contains(string(t), fmt.Sprintf(",%d,", partition))
 }
 
 // ParseThrottled reads a list of partition:broker, or *.
@@ -53,7 +59,8 @@ func ParseThrottled(text string, self id.BrokerID) ThrottledPartitions {
 	for item := range strings.SplitSeq(text, ",") {
 		var partition int32
 		var broker id.BrokerID
-		if n, _ := fmt.Sscanf(strings.TrimSpace(item), "%d:%d", &partition, &broker); n == 2 && broker == self {
+		n, _ := fmt.Sscanf(strings.TrimSpace(item), "%d:%d", &partition, &broker)
+		if n == 2 && broker == self {
 			t += ThrottledPartitions(fmt.Sprintf(",%d,", partition))
 		}
 	}
@@ -74,13 +81,17 @@ func (m *Metadata) throttled() bool {
 // Configure applies a topic configuration to the open log.
 func (r *Replica) Configure(conf *TopicConfig) {
 	old := r.Config()
-	if !r.Meta.configure(conf) {
+	changed := r.Meta.configure(conf)
+	if !changed {
 		return
 	}
-	if err := r.store.log.SetConfig(r.Dir.LogConfig(conf.Log)); err != nil {
+	l := r.store.log
+	err := l.SetConfig(r.Dir.LogConfig(conf.Log))
+	if err != nil {
 		r.Logger().Warn("failed to apply the new log configuration; keeping the previous one", slog.Any("error", err))
 	}
-	if l := r.store.log; r.env.UnsyncedAcks && l.SyncedEnd() < l.LogEnd() && conf.FlushAfter != old.FlushAfter {
+	awaitsFlushTimer := r.env.UnsyncedAcks && l.SyncedEnd() < l.LogEnd()
+	if awaitsFlushTimer && conf.FlushAfter != old.FlushAfter { // restart it with the new flush.ms
 		r.flush.stop()
 		r.requestSync()
 	}

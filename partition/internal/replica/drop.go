@@ -41,18 +41,22 @@ func (r *Replica) DropCorrupt(ctx context.Context, req recovery.RepairRequest) (
 	if err != nil {
 		return res, fmt.Errorf("%w; if this persists, see `barnabas cluster doctor`", err)
 	}
-	if res.Scanning, err = r.findCorruption(l, l.LogStart()); err != nil {
+	res.Scanning, err = r.findCorruption(l, l.LogStart())
+	if err != nil {
 		return res, err
 	}
 	at := r.Status().CorruptFrom
-	if res.Corrupt = at >= 0; !res.Corrupt {
+	res.Corrupt = at >= 0
+	if !res.Corrupt {
 		return res, nil
 	}
 	if row := r.Row(); !slices.Equal(row.ISR, []id.BrokerID{res.Broker}) {
-		return res, fmt.Errorf("%s is being repaired from another in-sync replica; try again if /healthz still reports it in a minute", r)
+		return res, fmt.Errorf("%s is being repaired from another in-sync replica; "+
+			"try again if /healthz still reports it in a minute", r)
 	}
-	if l.BaseOf(at) == l.BaseOf(l.LogEnd()) {
-		if err := l.Roll(r.env.LogNow()); err != nil {
+	if l.BaseOf(at) == l.BaseOf(l.LogEnd()) { // only a sealed segment can be rewritten
+		err = l.Roll(r.env.LogNow())
+		if err != nil {
 			return res, r.CheckError("roll a corrupt segment", l, err)
 		}
 	}
@@ -60,17 +64,22 @@ func (r *Replica) DropCorrupt(ctx context.Context, req recovery.RepairRequest) (
 	plan, err := l.PlanRewrite(at, func(from, to id.Offset) [][]byte { return peers.copies(ctx, from, to) })
 	res.Unasked = peers.unasked
 	err = r.CheckError("examine a corrupt segment", l, err) // the next attempt begins with any earlier corruption
-	if err = errors.Join(err, ctx.Err()); err != nil {      // a cancelled call must not count as a replica that is down
+	err = errors.Join(err, ctx.Err())                       // a cancelled call must not count as a replica that is down
+	if err != nil {
 		return res, err
 	}
-	res.Drop, res.Copied, res.Undecided = plan.Drop, plan.Copied, plan.Undecided
+	res.Drop = plan.Drop
+	res.Copied = plan.Copied
+	res.Undecided = plan.Undecided
 	if err := checkDrop(req, res); err != nil || req.DryRun {
 		return res, err
 	}
-	if res.SetAside, err = plan.Apply(fmt.Sprint(corruptLabel, at, "-", r.env.LogNow()), r.Dir.Fits); err != nil {
+	res.SetAside, err = plan.Apply(fmt.Sprint(corruptLabel, at, "-", r.env.LogNow()), r.Dir.Fits)
+	if err != nil {
 		return res, r.CheckError("rewrite a corrupt segment", l, err)
 	}
-	r.Logger().Warn("rewrote a corrupt segment at an operator's request", slog.Any("dropped", res.Drop), slog.Any("undecided", res.Undecided),
+	r.Logger().Warn("rewrote a corrupt segment at an operator's request",
+		slog.Any("dropped", res.Drop), slog.Any("undecided", res.Undecided),
 		slog.Int("copiedBatches", res.Copied), slog.String("setAside", res.SetAside))
 	r.mu.Lock()
 	if r.store.log == l {
@@ -95,7 +104,8 @@ func checkDrop(req recovery.RepairRequest, plan recovery.Repair) error {
 		return fmt.Errorf("brokers %v may have the corrupt offsets %v, but could not be asked: start or upgrade them, "+
 			"or add --force if their copies are permanently lost", plan.Unasked, plan.Drop)
 	case !req.DryRun && !slices.Equal(req.Drop, plan.Drop):
-		return fmt.Errorf("the repair would drop offsets %v, and the request names %v: repeat the dry run", plan.Drop, req.Drop)
+		return fmt.Errorf("the repair would drop offsets %v, and the request names %v: repeat the dry run",
+			plan.Drop, req.Drop)
 	}
 	return nil
 }
@@ -109,33 +119,47 @@ type salvage struct {
 // copies returns the other replicas' valid batches in [from, to).
 func (s *salvage) copies(ctx context.Context, from, to id.Offset) (copies [][]byte) {
 	self, _ := s.meta.env.Self()
-	req, _ := binary.Append(nil, binary.BigEndian, peerwire.SalvageRequest{Key: s.meta.key(), From: from, To: to}) // all fields have a fixed size
+	request := peerwire.SalvageRequest{Key: s.meta.key(), From: from, To: to}
+	payload, _ := binary.Append(nil, binary.BigEndian, request) // all fields have a fixed size
 	for _, b := range s.meta.Row().Replicas {
 		if b == self || slices.Contains(s.unasked, b) {
 			continue
 		}
-		ctx, cancel := idle.WithTimeout(ctx, time.Minute)
-		if !s.meta.env.IsLive(b) {
-			s.unasked = append(s.unasked, b)
-		} else if batches, err := s.meta.env.Call(ctx, b, peerwire.MethodSalvage, req); err != nil {
-			s.unasked = append(s.unasked, b)
-		} else {
+		batches, ok := s.ask(ctx, b, payload)
+		if ok {
 			copies = append(copies, batches)
+		} else {
+			s.unasked = append(s.unasked, b)
 		}
-		cancel()
 	}
 	return copies
+}
+
+// ask returns a broker's response, or false if it is down or the call fails.
+func (s *salvage) ask(ctx context.Context, b id.BrokerID, payload []byte) (batches []byte, ok bool) {
+	ctx, cancel := idle.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	if !s.meta.env.IsLive(b) {
+		return nil, false
+	}
+	batches, err := s.meta.env.Call(ctx, b, peerwire.MethodSalvage, payload)
+	return batches, err == nil
 }
 
 // findCorruption reads the log from an offset until corruption is known. It reports whether it is
 // still reading after verifyWait.
 func (r *Replica) findCorruption(l *log.Log, at id.Offset) (scanning bool, err error) {
-	failure, end := make(chan error, 1), l.LogEnd()
+	failure := make(chan error, 1)
+	end := l.LogEnd()
 	r.env.Go(func(ctx context.Context) {
 		defer close(failure)
-		for at < end && ctx.Err() == nil && r.HealthyLog() == l {
+		for at < end && ctx.Err() == nil {
+			if r.HealthyLog() != l {
+				return // corruption is known by now, or the log has failed
+			}
 			data, err := readToCheck(l, max(at, l.LogStart()))
-			if r.CheckError("verify the log", l, err) != nil && !errors.Is(err, record.ErrCorrupt) {
+			checkErr := r.CheckError("verify the log", l, err) // this records corruption
+			if checkErr != nil && !errors.Is(err, record.ErrCorrupt) {
 				failure <- fmt.Errorf("verify %s from offset %d: %w", r, at, err)
 			}
 			if len(data) == 0 {

@@ -51,7 +51,7 @@ func (e elector) reachable(ctx context.Context, b id.BrokerID) bool {
 	return err == nil
 }
 
-// condition asks a broker whether its replica could lead. An older release is judged by what it does
+// condition asks a broker whether its replica could lead. An older release is assessed by what it does
 // report: that it is running, and which of its directories are offline.
 func (e elector) condition(ctx context.Context, b id.BrokerID, key state.TopicIDPartition) stepaside.Condition {
 	v := e.env.View()
@@ -67,19 +67,24 @@ func (e elector) condition(ctx context.Context, b id.BrokerID, key state.TopicID
 	request, _ := binary.Append(nil, binary.BigEndian, key) // it has a fixed size
 	reply, err := e.env.Call(ctx, b, peerwire.MethodCanLead, request)
 	switch {
-	case err == nil && slices.Equal(reply, []byte{1}), errors.Is(err, errcode.ErrNoMethod) && e.reachable(ctx, b):
+	case err == nil && slices.Equal(reply, []byte{1}):
 		return stepaside.Working
 	case err == nil:
-		return stepaside.Impaired
+		return stepaside.Impaired // its log has failed
+	case errors.Is(err, errcode.ErrNoMethod) && e.reachable(ctx, b):
+		return stepaside.Working // an older release
 	}
 	return stepaside.Unknown
 }
 
 // firstSuccessor probes the candidates in order, until one can take over. Without one it returns NoBroker.
-func firstSuccessor(fault stepaside.Fault, candidates []id.BrokerID, probe func(id.BrokerID) stepaside.Condition) (id.BrokerID, stepaside.Verdict) {
+func firstSuccessor(
+	fault stepaside.Fault, candidates []id.BrokerID, probe func(id.BrokerID) stepaside.Condition,
+) (id.BrokerID, stepaside.Verdict) {
 	s := stepaside.Situation{Fault: fault, Action: stepaside.Transfer}
 	for _, b := range candidates {
-		if s.Others.Add(probe(b)); stepaside.Decide(s) == stepaside.Go {
+		s.Others.Add(probe(b))
+		if stepaside.Decide(s) == stepaside.Go {
 			return b, stepaside.Go
 		}
 	}

@@ -11,6 +11,11 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
+// This file sorts disk errors by what they leave behind:
+//   - A failed log, whose contents on disk are unknown, takes its replica offline until it is reopened.
+//   - A rejected write leaves the log intact. The replica serves reads, and lets another one lead.
+//   - Corruption affects some batches. The replica serves the others until it is repaired (repair.go).
+
 // fail takes the replica offline after a disk error. Until it is reopened it returns ErrNotLeader
 // and does not replicate. Only the first error is logged.
 func (r *Replica) fail(what string, cause error) {
@@ -20,10 +25,12 @@ func (r *Replica) fail(what string, cause error) {
 		return
 	}
 	if !errors.Is(cause, logdir.ErrOffline) { // logged once for the whole directory
-		r.Logger().Error("replica is offline after a disk error", slog.String("operation", what), slog.Any("error", cause),
+		r.Logger().Error("replica is offline after a disk error",
+			slog.String("operation", what), slog.Any("error", cause),
 			slog.String("role", r.lead.role.String()), slog.Duration("retry", r.env.RetryFailed))
 	}
-	led, epoch := r.lead.role == Leading, r.lead.epoch
+	led := r.lead.role == Leading
+	epoch := r.lead.epoch
 	r.failLocked(cause)
 	r.mu.Unlock()
 	r.requestISRRemoval()
@@ -49,7 +56,8 @@ func (r *Replica) recordWriteError(err error) {
 	role := r.lead.role
 	r.mu.Unlock()
 	if !logged {
-		r.Logger().Error("disk write failed; existing records are intact", slog.String("role", role.String()), slog.Any("error", err))
+		r.Logger().Error("disk write failed; existing records are intact",
+			slog.String("role", role.String()), slog.Any("error", err))
 	}
 	r.Dir.WriteRejected(!known)
 }
@@ -97,20 +105,26 @@ func (r *Replica) CheckError(what string, l *log.Log, err error) error {
 	return errcode.FromLog(err)
 }
 
+// recordCorruption notes corruption in l, protects the valid batches behind it, and starts the repair.
 func (r *Replica) recordCorruption(what string, l *log.Log, corrupt *log.CorruptError) {
 	r.mu.Lock()
-	first := r.repair.found(corrupt.Offset)
-	if first {
+	isLowest := r.repair.found(corrupt.Offset)
+	if isLowest {
 		r.watch.touch()
 	}
-	led, epoch, further := r.lead.role == Leading, r.lead.epoch, corrupt.Offset >= r.repair.intactFrom
+	leads := r.lead.role == Leading
+	epoch := r.lead.epoch
+	// A follower will truncate at the lowest corruption, but a leader serves what lies behind each.
+	newToLeader := leads && corrupt.Offset >= r.repair.intactFrom
 	r.mu.Unlock()
-	if first || led && further {
-		if err := l.Roll(r.env.LogNow()); l.Failed() != nil { // crash recovery could truncate the active segment at the corruption, and this may be the only copy
+	if isLowest || newToLeader {
+		// Crash recovery could truncate the active segment at the corruption, and this may be the only copy.
+		err := l.Roll(r.env.LogNow())
+		if l.Failed() != nil {
 			r.fail("roll a corrupt segment", err)
 		}
 	}
-	if led && further { // scan before resigning, because a follower truncates the corrupt range
+	if newToLeader { // scan before resigning, because a follower truncates the corrupt range
 		err := l.IndexBehindCorruption(corrupt.Offset)
 		if err != nil {
 			r.Logger().Warn("failed to index the valid batches behind corruption", slog.Any("error", err))
@@ -120,16 +134,18 @@ func (r *Replica) recordCorruption(what string, l *log.Log, corrupt *log.Corrupt
 		r.repair.readableFrom(from)
 		r.mu.Unlock()
 	}
-	if first {
-		if led {
-			r.proposer.resign(epoch, id.NoBroker)
-		} else { // it may be out of the ISR already
-			r.host.Reconcile(r.ID)
-			r.host.Fetchers.Refresh(r)
-		}
-		r.host.FoundCorruption()
-		r.Logger().Error("log corruption detected; the affected records are not served", slog.String("operation", what), slog.Any("error", corrupt))
+	if !isLowest {
+		return // the repair of the lower corruption covers this too
 	}
+	if leads {
+		r.proposer.resign(epoch, id.NoBroker)
+	} else { // it may be out of the ISR already
+		r.host.Reconcile(r.ID)
+		r.host.Fetchers.Refresh(r)
+	}
+	r.host.FoundCorruption()
+	r.Logger().Error("log corruption detected; the affected records are not served",
+		slog.String("operation", what), slog.Any("error", corrupt))
 }
 
 // checkSkipped follows each truncation. If that has rebuilt the producer state without some corrupt batches, the
@@ -144,7 +160,8 @@ func (r *Replica) checkSkipped(l *log.Log) {
 func (r *Replica) HealthyLog() *log.Log {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.repair.corrupt() || r.lead.role == Failed || r.lead.role == Closed {
+	offline := r.lead.role == Failed || r.lead.role == Closed
+	if offline || r.repair.corrupt() {
 		return nil
 	}
 	return r.store.log

@@ -16,7 +16,10 @@ type faults struct {
 	retryAt  time.Duration // Boot time to reopen a failed log, or to log a write error again
 }
 
-func (f *faults) failed(cause error, retryAt time.Duration) { f.failure, f.retryAt = cause, retryAt }
+func (f *faults) failed(cause error, retryAt time.Duration) {
+	f.failure = cause
+	f.retryAt = retryAt
+}
 
 func (f *faults) reopened() { f.failure = nil }
 

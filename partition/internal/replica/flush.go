@@ -66,8 +66,9 @@ func (r *Replica) flushFetched(l *log.Log) error {
 // flush.messages. r.mu is held.
 func (r *Replica) awaitFlush(epoch id.LeaderEpoch, a *Acks, i int) {
 	l := r.store.log
-	needsWait := a.one || a.all && r.env.UnsyncedAcks // acks=0 has no response
-	if !needsWait || !r.flushDue(l) {
+	// With flush.on.ack, acks=all waits for the sync anyway. acks=0 has no response.
+	mayPrecedeSync := a.one || (a.all && r.env.UnsyncedAcks)
+	if !mayPrecedeSync || !r.flushDue(l) {
 		return
 	}
 	w := a.addFlush(i, r, l.LogEnd())

@@ -30,10 +30,14 @@ type followers struct {
 func (sub *Subscription) isIdle() bool { return sub.appliedBeat != nil }
 
 func (fs *followers) beginTerm(l *lease.Leading) {
-	fs.progress, fs.lease = map[id.BrokerID]*replication.Follower{}, l
+	fs.progress = map[id.BrokerID]*replication.Follower{}
+	fs.lease = l
 }
 
-func (fs *followers) endTerm() { fs.progress, fs.lease = nil, nil }
+func (fs *followers) endTerm() {
+	fs.progress = nil
+	fs.lease = nil
+}
 
 func (fs *followers) subscribe(sub *Subscription) { fs.subscriptions = append(fs.subscriptions, sub) }
 
@@ -62,7 +66,9 @@ func (fs *followers) endIdle(sub *Subscription) {
 }
 
 func (fs *followers) isIdle(b id.BrokerID) bool {
-	return slices.ContainsFunc(fs.subscriptions, func(sub *Subscription) bool { return sub.isIdle() && sub.appliedBeat.From.Broker == b })
+	return slices.ContainsFunc(fs.subscriptions, func(sub *Subscription) bool {
+		return sub.isIdle() && sub.appliedBeat.From.Broker == b
+	})
 }
 
 // readHeartbeats brings the idle followers up to date.
@@ -78,7 +84,12 @@ func (fs *followers) readHeartbeats() {
 // another broker epoch.
 func (fs *followers) applyBeat(sub *Subscription, b *beat) {
 	sub.appliedBeat = b
-	if f := fs.progress[b.From.Broker]; f != nil && f.Epoch == b.From.Epoch && f.Newer(b.From.Epoch, b.Sent) {
+	f := fs.progress[b.From.Broker]
+	if f == nil || f.Epoch != b.From.Epoch {
+		return // a restarted follower may have less, and must state its position again
+	}
+	isLatest := f.Newer(b.From.Epoch, b.Sent)
+	if isLatest {
 		f.Idle(b.lag)
 		fs.lease.Fetched(b.From, b.Stamp, b.Stamped, b.boot)
 	}

@@ -18,12 +18,17 @@ const maxElections = 1024
 
 // TransferLeadership elects another ISR member for each chosen replica that leads. It returns the
 // number of transfers, and whether some remain to be retried.
-func (s *Set) TransferLeadership(ctx context.Context, fault stepaside.Fault, chosen func(*Replica) bool) (transferred int, again bool) {
+func (s *Set) TransferLeadership(
+	ctx context.Context, fault stepaside.Fault, chosen func(*Replica) bool,
+) (transferred int, again bool) {
 	var elections []*statepb.Election
-	probed := map[id.BrokerID]stepaside.Condition{} // their fetches have told the rest
+	// The candidates' fetches have reported their disks, so one probe of each broker is enough.
+	probed := map[id.BrokerID]stepaside.Condition{}
 	probe := func(b id.BrokerID) stepaside.Condition {
 		if _, known := probed[b]; !known {
-			if probed[b] = stepaside.Unknown; s.elector.reachable(ctx, b) {
+			probed[b] = stepaside.Unknown
+			reachable := s.elector.reachable(ctx, b)
+			if reachable {
 				probed[b] = stepaside.Working
 			}
 		}
@@ -36,7 +41,10 @@ func (s *Set) TransferLeadership(ctx context.Context, fault stepaside.Fault, cho
 		r.mu.Lock()
 		row, writers := r.lead.writableSuccessors()
 		r.mu.Unlock()
-		beforeProbes := stepaside.Situation{Fault: fault, Action: stepaside.Transfer, MinISR: r.Meta.minISR(), Others: stepaside.Tally{Unknown: len(writers)}}
+		beforeProbes := stepaside.Situation{
+			Fault: fault, Action: stepaside.Transfer, MinISR: r.Meta.minISR(),
+			Others: stepaside.Tally{Unknown: len(writers)},
+		}
 		if stepaside.Decide(beforeProbes) == stepaside.Stay {
 			continue
 		}
@@ -44,17 +52,21 @@ func (s *Set) TransferLeadership(ctx context.Context, fault stepaside.Fault, cho
 		if verdict != stepaside.Go {
 			continue
 		}
-		if again = len(elections) == maxElections; again {
+		if len(elections) == maxElections {
+			again = true
 			break
 		}
-		elections = append(elections, &statepb.Election{TopicId: r.TopicID[:], Partition: r.ID.Partition, PartitionEpoch: int32(row.Epoch), Leader: int32(to)})
+		elections = append(elections, &statepb.Election{
+			TopicId: r.TopicID[:], Partition: r.ID.Partition, PartitionEpoch: int32(row.Epoch), Leader: int32(to),
+		})
 	}
 	if len(elections) == 0 {
 		return 0, false
 	}
 	transferred = s.elector.elect(ctx, elections...)
 	if transferred > 0 {
-		s.env.Log.Info("transferred partition leadership", slog.Int("partitions", transferred), slog.Int("remaining", len(elections)-transferred), slog.String("reason", fault.String()))
+		s.env.Log.Info("transferred partition leadership", slog.Int("partitions", transferred),
+			slog.Int("remaining", len(elections)-transferred), slog.String("reason", fault.String()))
 	}
 	return transferred, again || transferred < len(elections)
 }
@@ -74,8 +86,8 @@ func (ld *leadership) writableSuccessors() (row *state.Partition, successors []i
 	return row, new(ld.input(0)).Successors(need)
 }
 
-// FollowersBehind lists the brokers that could be elected for a partition led here although they lack acknowledged records.
-// Those outside the ISR lose their eligibility.
+// FollowersBehind lists the brokers that could be elected for a partition led here although they lack
+// acknowledged records. Those outside the ISR lose their eligibility.
 func (s *Set) FollowersBehind() []id.BrokerID {
 	behind, now := map[id.BrokerID]bool{}, s.env.Clock.Boot()
 	for _, r := range s.All() {
@@ -139,7 +151,9 @@ func (s *Set) PeerStopping(from id.BrokerID, epoch id.BrokerEpoch) (wait bool) {
 				r.lead.considerISR(now)
 			}
 		}
-		wait = wait || r.lead.role == Following && r.Row().Leader == self // elected, and may still need the sender's last records
+		// A replica that is elected but does not lead yet may still need the sender's last records.
+		takingOver := r.lead.role == Following && r.Row().Leader == self
+		wait = wait || takingOver
 		r.mu.Unlock()
 	}
 	return wait

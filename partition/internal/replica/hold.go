@@ -36,7 +36,9 @@ func (r *Replica) BackedUp(l *log.Log, upTo id.Offset) (_ id.Offset, held bool) 
 	if r.env.Remote == nil || state.InternalTopic(r.ID.Topic) {
 		return upTo, false
 	}
-	v, stable, now := r.env.View(), l.FirstUnstable(upTo), r.env.Clock.Boot()
+	v := r.env.View()
+	stable := l.FirstUnstable(upTo)
+	now := r.env.Clock.Boot()
 	if v.BackupMode() != statepb.BackupMode_BACKUP_ACTIVE || v.ExcludedFromBackup(r.ID.Topic) {
 		return upTo, false
 	}
@@ -44,7 +46,8 @@ func (r *Replica) BackedUp(l *log.Log, upTo id.Offset) (_ id.Offset, held bool) 
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.retention.hold.advance(holdInput{
-		stable: stableSample{stable, v.Index()}, backedUp: v.BackupIndex(), now: now, limit: r.env.BackupInterval + maxCompactionHold, diskShort: short,
+		stable: stableSample{stable, v.Index()}, backedUp: v.BackupIndex(), now: now,
+		limit: r.env.BackupInterval + maxCompactionHold, diskShort: short,
 	})
 }
 
@@ -58,17 +61,20 @@ type holdInput struct {
 
 func (h *compactionHold) advance(in holdInput) (upTo id.Offset, held bool) {
 	stable := in.stable.offset
-	if in.backedUp > h.newest.index {
+	if in.backedUp > h.newest.index { // the recovery point covers both samples
 		h.oldest = h.newest
 	}
-	if in.backedUp > h.oldest.index || in.now >= h.deadline || in.diskShort {
+	oldestIsBackedUp := in.backedUp > h.oldest.index
+	cannotWait := in.now >= h.deadline || in.diskShort
+	if oldestIsBackedUp || cannotWait {
 		h.released = h.oldest.offset
 	}
 	if stable != h.newest.offset {
 		h.newest = in.stable
 	}
-	if h.released == h.oldest.offset && stable != h.oldest.offset {
-		h.released, h.oldest = min(h.released, stable), h.newest
+	if h.released == h.oldest.offset && stable != h.oldest.offset { // begin to wait for the next sample
+		h.released = min(h.released, stable) // a truncation may have lowered it
+		h.oldest = h.newest
 		h.deadline = in.now + in.limit
 	}
 	return min(h.released, stable), h.released < stable

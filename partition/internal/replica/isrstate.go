@@ -38,7 +38,10 @@ type isrChange struct {
 
 // assign takes the lists from a row. That voids a change based on an earlier one.
 func (s *isrState) assign(row *state.Partition) {
-	s.rowEpoch, s.replicas, s.members, s.eligible = row.Epoch, row.Replicas, row.ISR, row.Eligible
+	s.rowEpoch = row.Epoch
+	s.replicas = row.Replicas
+	s.members = row.ISR
+	s.eligible = row.Eligible
 	if s.pending != nil && s.pending.base < row.Epoch {
 		s.pending = nil
 	}
@@ -46,7 +49,10 @@ func (s *isrState) assign(row *state.Partition) {
 
 func (s *isrState) forgetRow() { s.rowEpoch = -1 }
 
-func (s *isrState) endTerm() { s.pending, s.proposeAfter = nil, 0 }
+func (s *isrState) endTerm() {
+	s.pending = nil
+	s.proposeAfter = 0
+}
 
 // busy reports whether a change is pending or was just rejected.
 func (s *isrState) busy(now time.Duration) bool { return s.pending != nil || now < s.proposeAfter }
@@ -61,7 +67,8 @@ func (s *isrState) begin(c isrChange) *isrChange {
 // settle ends a change that has a result, unless it is void. The next one waits until notBefore.
 func (s *isrState) settle(c *isrChange, notBefore time.Duration) {
 	if s.pending == c {
-		s.pending, s.proposeAfter = nil, max(s.proposeAfter, notBefore)
+		s.pending = nil
+		s.proposeAfter = max(s.proposeAfter, notBefore)
 	}
 }
 

@@ -14,6 +14,18 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/replication"
 )
 
+// This file is the leader's side of a follower's fetch. For each partition, the fetch session first
+// calls RecordFetch, which takes the follower's position as its acknowledgement, and then ReadForFollower,
+// which fills in the response.
+//
+// A position is the follower's synced log end, with the leader epoch of its last record. A follower is
+// electable if it is in the ISR, is being added to it, or is an eligible leader replica (Leader.Counts).
+//
+// Invariants:
+//   - A position counts as progress only if the follower's log is a prefix of the leader's.
+//   - Records are returned only if the replica still leads in the same epoch after it has read them.
+//   - A follower that has missed a tombstone gets no records that follow it.
+
 // FollowerFetch is what a follower's fetch states for all partitions of its session.
 type FollowerFetch struct {
 	Arena   *memory.Arena // for the records of the response
@@ -35,24 +47,35 @@ func (r *Replica) RecordWait(f *FollowerFetch, epoch id.LeaderEpoch, now time.Du
 // MatchesTail reports whether a replica leads, and has no other batch at a follower's Tail. It may read from the disk.
 func MatchesTail(r *Replica, pos *replication.Position) (bool, error) {
 	r.mu.Lock()
-	l, err := r.store.log, r.lead.elected(pos.Epoch)
+	l := r.store.log
+	err := r.lead.elected(pos.Epoch)
 	r.mu.Unlock()
 	return err == nil && !l.Contradicts(log.Tail(pos.Tail)), err
 }
 
 // NeedsDisk reports whether ReadForFollower may have to wait for the disk. hasSpace is false for a full response.
 func NeedsDisk(r *Replica, pos *replication.Position, hasSpace bool) bool {
-	l, next := r.store.currentLog(), max(pos.Offset, pos.Received)
-	if l == nil {
+	l := r.store.currentLog()
+	switch {
+	case l == nil:
 		return false
+	case pos.Tail.End != 0:
+		return true // to compare the follower's last batch
+	case !hasSpace:
+		return false
+	case pos.LastEpoch < 0 && l.LogStart() > 0:
+		return true // for the producer state of an empty follower
 	}
-	needsProducers := pos.LastEpoch < 0 && l.LogStart() > 0
-	needsFile := pos.MaxBytes > 0 && next != l.LogEnd() && !l.Cached(next)
-	return pos.Tail.End != 0 || hasSpace && (needsProducers || needsFile)
+	next := max(pos.Offset, pos.Received)
+	getsRecords := pos.MaxBytes > 0 && next != l.LogEnd()
+	return getsRecords && !l.Cached(next)
 }
 
-// RecordFetch updates a follower's progress and the leader's lease. A position with a Tail counts as divergent.
-func (r *Replica) RecordFetch(sub *Subscription, f *FollowerFetch, pos *replication.Position, now time.Duration) error {
+// RecordFetch updates a follower's progress and the leader's lease. A position with a Tail counts as
+// divergent: the caller removes it once MatchesTail has verified it.
+func (r *Replica) RecordFetch(
+	sub *Subscription, f *FollowerFetch, pos *replication.Position, now time.Duration,
+) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	//plant:older-epoch pos.Epoch = max(pos.Epoch, r.lead.epoch)
@@ -67,31 +90,51 @@ func (ld *leadership) recordFetch(f *FollowerFetch, pos *replication.Position, n
 	}
 	follower := ld.followers.progress[from.Broker]
 	if follower == nil {
-		return fmt.Errorf("%w: broker %d is not a replica of the partition %s", errcode.ErrUnknownTopicOrPartition, from.Broker, ld.meta)
+		return fmt.Errorf("%w: broker %d is not a replica of the partition %s",
+			errcode.ErrUnknownTopicOrPartition, from.Broker, ld.meta)
 	}
-	if !follower.Newer(from.Epoch, f.Sent) {
-		return nil
+	isLatest := follower.Newer(from.Epoch, f.Sent)
+	if !isLatest {
+		return nil // a later fetch has overtaken it
 	}
 	oldStart := follower.Start
-	if follower.Describe(pos); follower.Start != oldStart {
+	follower.Describe(pos)
+	if follower.Start != oldStart {
 		ld.startsChanged()
 	}
 	follower.Stopping = ld.isStopping(from)
-	diverged := pos.Tail.End != 0 || replication.Parts(pos.LastEpoch, pos.Offset, replication.EpochEnd(ld.store.log.EndOffsetForEpoch(pos.LastEpoch)))
-	if !diverged && pos.Offset <= ld.store.log.LogEnd() && !ld.startsTooLate(from.Broker, pos) {
-		ld.noteFetch(from, pos.Offset, f.Stamp, f.Stamped, now)
-	} else {
+	if ld.isPrefix(from.Broker, pos) {
+		ld.noteFetch(f, pos.Offset, now)
+	} else { // the fetch still shows that the follower accepts this leader
 		ld.followers.lease.Fetched(from, f.Stamp, f.Stamped, now)
 	}
-	ld.recordLogEnd(from.Broker, logReport{end: replication.EpochEnd{Epoch: pos.LastEpoch, End: pos.Offset}, intact: !pos.Leave || pos.Fit})
+	ld.recordLogEnd(from.Broker, logReport{
+		end:    replication.EpochEnd{Epoch: pos.LastEpoch, End: pos.Offset},
+		intact: !pos.Leave || pos.Fit,
+	})
 	return nil
+}
+
+// isPrefix reports whether a follower's log is known to be a prefix of the leader's.
+func (ld *leadership) isPrefix(b id.BrokerID, pos *replication.Position) bool {
+	l := ld.store.log
+	switch {
+	case pos.Tail.End != 0:
+		return false // its last batch is not verified
+	case replication.Parts(pos.LastEpoch, pos.Offset, replication.EpochEnd(l.EndOffsetForEpoch(pos.LastEpoch))):
+		return false // its last leader epoch ends earlier here, or is unknown
+	case pos.Offset > l.LogEnd():
+		return false // an empty log has no epoch that would show this
+	}
+	return !ld.startsTooLate(b, pos)
 }
 
 // startsTooLate reports whether a non-electable follower has an empty log that starts above the
 // leader's, and must be reset. It has no record to detect divergence by. After an unclean election
 // it would never fetch the lower offsets, and as leader would make the others delete them.
 func (ld *leadership) startsTooLate(b id.BrokerID, pos *replication.Position) bool {
-	if pos.LastEpoch >= 0 || pos.LogStart != pos.Offset || pos.Offset <= ld.retention.announced(ld.store.log.LogStart()) {
+	nothingToCompare := pos.LastEpoch < 0 && pos.LogStart == pos.Offset
+	if !nothingToCompare || pos.Offset <= ld.retention.announced(ld.store.log.LogStart()) {
 		return false
 	}
 	leader := ld.input(0)
@@ -101,24 +144,28 @@ func (ld *leadership) startsTooLate(b id.BrokerID, pos *replication.Position) bo
 // divergence returns where a follower's log diverges, and whether it does (KIP-595). If only the
 // last batch's checksum differs, the follower drops that batch and the next fetch checks the rest.
 func divergence(l *log.Log, pos *replication.Position) (log.EpochEnd, bool) {
-	if end := l.EndOffsetForEpoch(pos.LastEpoch); replication.Parts(pos.LastEpoch, pos.Offset, replication.EpochEnd(end)) {
+	end := l.EndOffsetForEpoch(pos.LastEpoch)
+	if replication.Parts(pos.LastEpoch, pos.Offset, replication.EpochEnd(end)) {
 		return end, true
 	}
 	return log.EpochEnd{Epoch: max(pos.LastEpoch, 0), End: pos.Offset - 1}, l.Contradicts(log.Tail(pos.Tail))
 }
 
-// ReadForFollower fills in a response with up to left bytes, or one larger batch if it is the first. settled means that there is nothing more to send
-// until the replica wakes its subscribers. If the follower is throttled, delay is set to the remaining time.
-func (r *Replica) ReadForFollower(f *FollowerFetch, pos *replication.Position, out *replication.Response, left int, first bool, delay *time.Duration) (settled bool, err error) {
-	follower := f.From.Broker
+// ReadForFollower fills in a response with up to left bytes, or one larger batch if it is the first.
+// settled means that there is nothing more to send until the replica wakes its subscribers. If the
+// follower is throttled, delay is set to the remaining time.
+func (r *Replica) ReadForFollower(
+	f *FollowerFetch, pos *replication.Position, out *replication.Response, left int, first bool, delay *time.Duration,
+) (settled bool, err error) {
 	l, err := r.LeaderLog(pos.Epoch)
 	if err != nil {
 		return false, err
 	}
 	r.mu.Lock()
 	start := r.retention.announced(l.LogStart())
-	out.LogStart, out.StartPending = start, start > r.retention.agreed
-	skips := r.lead.leads(pos.Epoch) == nil && r.lead.startsTooLate(follower, pos)
+	out.LogStart = start
+	out.StartPending = start > r.retention.agreed
+	startsTooLate := r.lead.leads(pos.Epoch) == nil && r.lead.startsTooLate(f.From.Broker, pos)
 	r.mu.Unlock()
 	if end, diverged := divergence(l, pos); diverged {
 		if end.Epoch < 0 { // the follower must truncate epochs newer than the leader's
@@ -127,46 +174,83 @@ func (r *Replica) ReadForFollower(f *FollowerFetch, pos *replication.Position, o
 		out.Diverging = replication.EpochEnd(end)
 		return false, nil
 	}
-	outside := pos.Offset < l.LogStart() || pos.Offset > l.LogEnd() || skips
-	if start > 0 && (outside || pos.LastEpoch < 0) {
+	outsideLog := pos.Offset < l.LogStart() || pos.Offset > l.LogEnd()
+	mustReset := outsideLog || startsTooLate
+	beginsEmpty := mustReset || pos.LastEpoch < 0
+	if start > 0 && beginsEmpty { // it cannot learn from records what precedes the log start
 		out.EpochBefore = l.EpochAt(start - 1)
-		if err := r.attachProducers(l, pos, out, left > 0); err != nil {
+		err = r.attachProducers(l, pos, out, left > 0)
+		if err != nil {
 			return false, err
 		}
 	}
-	if outside {
-		return false, fmt.Errorf("%w: %s has offsets %d to %d, requested %d", errcode.ErrOffsetOutOfRange, r, l.LogStart(), l.LogEnd(), pos.Offset)
+	if mustReset {
+		return false, fmt.Errorf("%w: %s has offsets %d to %d, requested %d",
+			errcode.ErrOffsetOutOfRange, r, l.LogStart(), l.LogEnd(), pos.Offset)
 	}
-	throttled := r.Config().ThrottledOut.has(r.ID.Partition) && !r.Row().HasCommitted(follower)
-	if throttled {
-		*delay = r.copyOut.Delay(r.env.Clock.Boot())
-	}
-	if next := max(pos.Offset, pos.Received); next < l.LogEnd() && pos.MaxBytes > 0 && (left > 0 || first) && !(throttled && *delay > 0) {
-		limit := min(left, int(pos.MaxBytes))
-		if throttled {
-			limit = r.copyOut.Limit(limit)
-		}
-		if out.Records, err = l.Read(log.Fetch{Offset: next, MaxBytes: limit, UpTo: log.All, MinOneBatch: first, Buffer: f.Arena.Buffer}); err != nil {
-			return false, r.CheckError("replica fetch", l, err)
-		}
-		if size := len(out.Records); size > max(peerwire.MaxBatchBytes, limit) { // written by an earlier build; it would fail the whole response
-			out.Records = nil
-			return false, fmt.Errorf("%w: %s has a batch of %d bytes at offset %d", record.ErrTooLarge, r, size, pos.Offset)
-		}
-		if throttled {
-			r.copyOut.Record(len(out.Records))
-		}
+	err = r.attachRecords(l, f, pos, out, left, first, delay)
+	if err != nil {
+		return false, err
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if err := r.lead.leads(pos.Epoch); err != nil {
+	return r.lead.confirmResponse(l, f.From.Broker, pos, out)
+}
+
+// attachRecords reads the records that a follower gets now, if any. The arguments are ReadForFollower's.
+func (r *Replica) attachRecords(
+	l *log.Log, f *FollowerFetch, pos *replication.Position, out *replication.Response,
+	left int, first bool, delay *time.Duration,
+) (err error) {
+	// An electable follower is never throttled, because writes wait for it.
+	throttled := r.Config().ThrottledOut.has(r.ID.Partition) && !r.Row().HasCommitted(f.From.Broker)
+	if throttled {
+		*delay = r.copyOut.Delay(r.env.Clock.Boot())
+	}
+	next := max(pos.Offset, pos.Received)
+	switch {
+	case next >= l.LogEnd():
+		return nil // the follower has everything
+	case pos.MaxBytes <= 0:
+		return nil // its disk is full
+	case left <= 0 && !first:
+		return nil // the response is full
+	case throttled && *delay > 0:
+		return nil
+	}
+	limit := min(left, int(pos.MaxBytes))
+	if throttled {
+		limit = r.copyOut.Limit(limit)
+	}
+	fetch := log.Fetch{Offset: next, MaxBytes: limit, UpTo: log.All, MinOneBatch: first, Buffer: f.Arena.Buffer}
+	out.Records, err = l.Read(fetch)
+	if err != nil {
+		return r.CheckError("replica fetch", l, err)
+	}
+	size := len(out.Records)
+	if size > max(peerwire.MaxBatchBytes, limit) { // written by an earlier build; it would fail the whole response
+		out.Records = nil
+		return fmt.Errorf("%w: %s has a batch of %d bytes at offset %d", record.ErrTooLarge, r, size, pos.Offset)
+	}
+	if throttled {
+		r.copyOut.Record(size)
+	}
+	return nil
+}
+
+// confirmResponse checks what may have changed during the read of l: the leadership, and how far
+// compaction has gone. It then adds the watermarks. The results are ReadForFollower's.
+func (ld *leadership) confirmResponse(
+	l *log.Log, follower id.BrokerID, pos *replication.Position, out *replication.Response,
+) (settled bool, err error) {
+	if err := ld.leads(pos.Epoch); err != nil {
 		out.Records = nil
 		return false, err
 	}
-	if from := l.DeletesFrom(); pos.Offset < from { // checked after the read, since compaction runs concurrently
-		// The follower missed tombstones or markers that compaction removed, and must refetch the
-		// log.
-		if leader := r.lead.input(0); leader.Lacks(follower) {
+	if from := l.DeletesFrom(); pos.Offset < from {
+		leader := ld.input(0)
+		if leader.Lacks(follower) {
+			// The follower missed tombstones or markers that compaction removed, and must refetch the log.
 			out.Records = nil
 			if !leader.Counts(follower) { // an electable follower keeps its log until it has left the ISR
 				out.Diverging = replication.EpochEnd{Epoch: max(pos.LastEpoch, 0), End: l.LogStart()}
@@ -179,8 +263,10 @@ func (r *Replica) ReadForFollower(f *FollowerFetch, pos *replication.Position, o
 	if by := l.ReplacedBy(); pos.Offset < by {
 		out.ReplacedBy = by
 	}
-	if r.store.hw >= r.lead.term.epochStart { // a lower one may be below committed records, and must not mark a follower complete
-		out.HighWatermark = r.store.hw
+	// A high watermark below the inherited records may be below committed ones. A follower that reached
+	// it would take its log for complete.
+	if ld.store.hw >= ld.term.epochStart {
+		out.HighWatermark = ld.store.hw
 	}
 	return pos.Offset == l.LogEnd() && out.HighWatermark == pos.Offset, nil
 }

@@ -100,11 +100,30 @@ func (ld *leadership) input(now time.Duration) replication.Leader {
 	ld.followers.readHeartbeats()
 	self, epoch := ld.env.Self()
 	l := replication.Leader{
-		Self: lease.Member{Broker: self, Epoch: epoch}, Replicas: ld.isr.replicas, ISR: ld.isr.members, Eligible: ld.isr.eligible, Asked: ld.isr.proposed(), Followers: ld.followers.progress,
-		Start: ld.store.log.LogStart(), DeletesFrom: ld.store.log.DeletesFrom(), End: ld.store.log.LogEnd(), Synced: ld.syncedEnd(ld.store.log), Took: ld.term.epochStart,
-		Named: ld.retention.target, Unagreed: ld.retention.unagreed(),
-		MinISR: ld.meta.minISR(), Lag: ld.lag.at(now), LagMax: ld.store.syncer.lagLimit(), View: ld.env.View(),
-		AcksOneEnd: ld.term.acks.acksOneEnd, Stopping: ld.shuttingDown.Load(), Stalled: ld.store.dir.Stalled(), ReadBelowMinISR: ld.env.ReadBelowMinISR,
+		Self:      lease.Member{Broker: self, Epoch: epoch},
+		Replicas:  ld.isr.replicas,
+		ISR:       ld.isr.members,
+		Eligible:  ld.isr.eligible,
+		Asked:     ld.isr.proposed(),
+		Followers: ld.followers.progress,
+
+		Start:       ld.store.log.LogStart(),
+		DeletesFrom: ld.store.log.DeletesFrom(),
+		End:         ld.store.log.LogEnd(),
+		Synced:      ld.syncedEnd(ld.store.log),
+		Took:        ld.term.epochStart,
+		Named:       ld.retention.target,
+		Unagreed:    ld.retention.unagreed(),
+
+		MinISR: ld.meta.minISR(),
+		Lag:    ld.lag.at(now),
+		LagMax: ld.store.syncer.lagLimit(),
+		View:   ld.env.View(),
+
+		AcksOneEnd:      ld.term.acks.acksOneEnd,
+		Stopping:        ld.shuttingDown.Load(),
+		Stalled:         ld.store.dir.Stalled(),
+		ReadBelowMinISR: ld.env.ReadBelowMinISR,
 	}
 	if row := ld.meta.Row(); row.Reassigned() {
 		l.Target = row.Target()
@@ -129,7 +148,8 @@ func (ld *leadership) elected(epoch id.LeaderEpoch) error {
 		return err
 	}
 	if row := ld.meta.Row(); ld.role != Leading || row.LeaderEpoch != ld.epoch {
-		return fmt.Errorf("%w: %s (%v at epoch %d, leader %d)", errcode.ErrNotLeader, ld.meta, ld.role, row.LeaderEpoch, row.Leader)
+		return fmt.Errorf("%w: %s (%v at epoch %d, leader %d)",
+			errcode.ErrNotLeader, ld.meta, ld.role, row.LeaderEpoch, row.Leader)
 	}
 	return nil
 }
@@ -143,9 +163,11 @@ func (ld *leadership) checkEpoch(epoch id.LeaderEpoch) error {
 	case row == deletedRow || ld.role == Closed:
 		return fmt.Errorf("%w: %s is deleted or closed", ld.meta.goneError(), ld.meta)
 	case epoch >= 0 && epoch > known:
-		return fmt.Errorf("%w: %s is at leader epoch %d, the request has %d", errcode.ErrUnknownLeaderEpoch, ld.meta, known, epoch)
+		return fmt.Errorf("%w: %s is at leader epoch %d, the request has %d",
+			errcode.ErrUnknownLeaderEpoch, ld.meta, known, epoch)
 	case epoch >= 0 && epoch < known:
-		return fmt.Errorf("%w: %s is at leader epoch %d, the request has %d", errcode.ErrFencedLeaderEpoch, ld.meta, known, epoch)
+		return fmt.Errorf("%w: %s is at leader epoch %d, the request has %d",
+			errcode.ErrFencedLeaderEpoch, ld.meta, known, epoch)
 	}
 	return nil
 }
@@ -163,27 +185,34 @@ func (ld *leadership) syncedEnd(l *log.Log) id.Offset {
 // writes below the high watermark if enough replicas are in sync.
 func (ld *leadership) advance() {
 	ld.watch.touch()
-	if ld.role != Leading || ld.term.compare != nil || ld.meta.Row().LeaderEpoch != ld.epoch { // the next leader may have another ISR
+	switch {
+	case ld.role != Leading:
 		return
+	case ld.term.compare != nil:
+		return // this log may not be the one that will lead
+	case ld.meta.Row().LeaderEpoch != ld.epoch:
+		return // the next leader may have another ISR
 	}
 	var now time.Duration
-	if len(ld.isr.members) < len(ld.isr.replicas) {
+	if len(ld.isr.members) < len(ld.isr.replicas) { // only followers that may join the ISR need the clock
 		now = ld.env.Clock.Boot()
 	}
 	leader := ld.input(now)
-	if ld.store.raiseHighWatermark(leader.HighWatermark()) && ld.env.ReadNearby {
+	raised := ld.store.raiseHighWatermark(leader.HighWatermark())
+	if raised && ld.env.ReadNearby {
 		ld.followers.wake() // followers have readers who wait for this
 	}
 	if ld.retention.agreed < leader.Start && leader.CommonStart(leader.Start) == leader.Start {
+		// Every electable follower has reached the leader's log start offset, so clients may see it.
 		ld.retention.agree(leader.Start)
 		ld.watch.hw.wake()
 		ld.followers.wake()
 	}
 	ld.term.acks.noteSynced(leader.Synced)
 	if ld.term.acks.needsLease() {
-		sure := ld.safeBelow()
-		ld.term.acks.releaseFlushes(min(ld.store.log.SyncedEnd(), sure))
-		ld.term.acks.releaseOnes(min(leader.AckLimit(ld.store.hw), sure))
+		safe := ld.safeBelow()
+		ld.term.acks.releaseFlushes(min(ld.store.log.SyncedEnd(), safe))
+		ld.term.acks.releaseOnes(min(leader.AckLimit(ld.store.hw), safe))
 	}
 	ld.term.acks.release(&leader, ld.store.hw)
 }

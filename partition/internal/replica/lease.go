@@ -19,10 +19,12 @@ func (ld *leadership) visible(hw id.Offset, now time.Duration) (wait time.Durati
 		return wait, err
 	}
 	if hw < ld.term.epochStart {
-		return UntilWoken, fmt.Errorf("%w: the high watermark of %s is %d, and leader epoch %d starts at offset %d", errcode.ErrOffsetNotAvailable, ld.meta, hw, ld.epoch, ld.term.epochStart)
+		return UntilWoken, fmt.Errorf("%w: the high watermark of %s is %d, and leader epoch %d starts at offset %d",
+			errcode.ErrOffsetNotAvailable, ld.meta, hw, ld.epoch, ld.term.epochStart)
 	}
 	if ld.retention.unagreed() > 0 {
-		return UntilWoken, fmt.Errorf("%w: %s is waiting for all electable replicas to reach log start offset %d", errcode.ErrOffsetNotAvailable, ld.meta, ld.retention.inherited)
+		return UntilWoken, fmt.Errorf("%w: %s is waiting for all electable replicas to reach log start offset %d",
+			errcode.ErrOffsetNotAvailable, ld.meta, ld.retention.inherited)
 	}
 	return 0, nil
 }
@@ -33,14 +35,16 @@ func (ld *leadership) mayServe(now time.Duration) (wait time.Duration, err error
 		return 0, fmt.Errorf("%w: a leader change is in progress for %s", errcode.ErrNotLeader, ld.meta)
 	}
 	if from := ld.followers.lease.ServesFrom(); now < from {
-		return from - now, fmt.Errorf("%w: %s is waiting for the previous leader's lease to expire", errcode.ErrOffsetNotAvailable, ld.meta)
+		return from - now, fmt.Errorf("%w: %s is waiting for the previous leader's lease to expire",
+			errcode.ErrOffsetNotAvailable, ld.meta)
 	}
 	broker := ld.env.Lease()
 	if _, held := broker.Held(now); held { // saves listing the followers for each partition of each fetch
 		return 0, nil
 	}
 	if _, may := ld.followers.lease.MayServe(now, broker, ld.leaseMembers()); !may {
-		return 0, fmt.Errorf("%w: %s: the broker lease has expired and followers have not fetched recently", errcode.ErrNotLeader, ld.meta)
+		return 0, fmt.Errorf("%w: %s: the broker lease has expired and followers have not fetched recently",
+			errcode.ErrNotLeader, ld.meta)
 	}
 	return 0, nil
 }
@@ -68,13 +72,14 @@ func (ld *leadership) holdsLease(now time.Duration) bool {
 // checkLease releases the writes that were held for a lease that has returned. Once the leader must
 // have been replaced, it fails waiting writes, so that producers find the new one.
 func (ld *leadership) checkLease(now time.Duration) {
+	if ld.role != Leading {
+		return
+	}
+	held := ld.holdsLease(now)
 	switch {
-	case ld.role != Leading:
-	case ld.holdsLease(now):
-		if ld.term.acks.needsLease() {
-			ld.advance()
-		}
-	case ld.replaced(now):
+	case held && ld.term.acks.needsLease():
+		ld.advance()
+	case !held && ld.replaced(now):
 		ld.term.acks.failOlder(MinAckWait, ld.errAfterAppend)
 	}
 }
@@ -93,6 +98,7 @@ func (ld *leadership) errIsolated(code error) error {
 	return fmt.Errorf("%w: %s cannot reach the controller or its followers", code, ld.meta)
 }
 
+// replaced reports whether the lease has been lost for so long that another broker must be leading.
 func (ld *leadership) replaced(now time.Duration) bool {
 	return ld.term.leaseLostAt != 0 && now-ld.term.leaseLostAt >= ld.replacedAfter()
 }
@@ -158,7 +164,12 @@ func (s *Set) WaitsFor() []id.BrokerID {
 // forgetExited stops waiting for the leases of brokers that have re-registered or shut down.
 func (ld *leadership) forgetExited(v *state.View) {
 	for _, b := range ld.followers.lease.Waits() {
-		if row, ok := v.Broker(b); ok && (row.Liveness == state.Left || row.Epoch > ld.term.newest) {
+		broker, ok := v.Broker(b)
+		if !ok {
+			continue
+		}
+		restartedSinceElection := broker.Epoch > ld.term.newest
+		if broker.Liveness == state.Left || restartedSinceElection {
 			ld.followers.lease.Gone(b)
 			ld.watch.hw.wake()
 		}

@@ -20,7 +20,8 @@ import (
 // otherwise starts to record it.
 func (ld *leadership) lossRecorded(from id.Offset) bool {
 	step := &ld.term.compare.recordLoss
-	if step.start() {
+	started := step.start()
+	if started {
 		ld.tasks.recordLoss(step, ld.epoch, recovery.Range{First: from, Last: ld.repair.lostBelow - 1})
 	}
 	return step.done
@@ -28,7 +29,8 @@ func (ld *leadership) lossRecorded(from id.Offset) bool {
 
 func (p *proposer) recordLoss(step *prerequisite, epoch id.LeaderEpoch, lost recovery.Range) {
 	p.complete(step, "record a data loss", func(ctx context.Context) error {
-		if err := p.commitLoss(ctx, epoch, lost); err != nil {
+		err := p.commitLoss(ctx, epoch, lost)
+		if err != nil {
 			return err
 		}
 		p.meta.logger().Error("acknowledged records are missing from every replica; continuing without them",

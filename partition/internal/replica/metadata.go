@@ -25,7 +25,9 @@ type Metadata struct {
 }
 
 func (m *Metadata) init(e *env.Env, tp id.TopicPartition, topic id.TopicID, row *state.Partition, conf *TopicConfig) {
-	m.env, m.tp, m.topicID = e, tp, topic
+	m.env = e
+	m.tp = tp
+	m.topicID = topic
 	m.row.Store(row)
 	m.conf.Store(conf)
 }
@@ -66,7 +68,11 @@ func (m *Metadata) goneError() error {
 func (m *Metadata) fence(row *state.Partition) {
 	for {
 		old := m.row.Load()
-		if old.Epoch >= row.Epoch || m.row.CompareAndSwap(old, row) {
+		if old.Epoch >= row.Epoch {
+			return
+		}
+		stored := m.row.CompareAndSwap(old, row)
+		if stored {
 			return
 		}
 	}

@@ -9,8 +9,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// The leader of a mirrored partition writes only what it fetched from the source cluster (docs/design/mirroring.md). Mirroring starts and ends
-// with a new leader epoch, so a write that names its epoch cannot cross either boundary.
+// The leader of a mirrored partition writes only what it fetched from the source cluster
+// (docs/design/mirroring.md). Mirroring starts and ends with a new leader epoch, so a write that names
+// its epoch cannot cross either boundary.
 
 // Mirror returns the name of the mirror that writes this partition, or "".
 func (m *Metadata) Mirror() string {
@@ -38,13 +39,16 @@ func (ld *leadership) writable() error {
 		return err
 	case ld.term.superseded: // the write would have to be truncated
 		return fmt.Errorf("%w: %s has a new leader", errcode.ErrNotLeader, ld.meta)
-	case ld.term.mirrored: // retriable, because it only happens while mirroring starts or ends; otherwise package broker has rejected the request
+	case ld.term.mirrored:
+		// The error is retriable, because it occurs only while mirroring starts or ends. At other times
+		// package broker has rejected the request.
 		return fmt.Errorf("%w: %s is mirrored", errcode.ErrNotLeader, ld.meta)
 	}
 	return nil
 }
 
-// BeginMirror returns the log once mirrored records can be committed: enough replicas are in sync, and each has matched its log with this one.
+// BeginMirror returns the log once mirrored records can be committed: enough replicas are in sync, and
+// each has matched its log with this one.
 func (r *Replica) BeginMirror() (Snapshot, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -67,7 +71,8 @@ func (r *Replica) mirroredLog(epoch id.LeaderEpoch) (*log.Log, error) {
 	return r.store.log, r.lead.leads(epoch)
 }
 
-// AppendMirrored writes batches with their offsets and leader epochs, which must be below epoch. Batches before an invalid one are kept.
+// AppendMirrored writes batches with their offsets and leader epochs, which must be below epoch.
+// Batches before an invalid one are kept.
 func (r *Replica) AppendMirrored(epoch id.LeaderEpoch, batches []byte) error {
 	r.appendMu.Lock()
 	defer r.appendMu.Unlock()
@@ -85,10 +90,7 @@ func (r *Replica) AppendMirrored(epoch id.LeaderEpoch, batches []byte) error {
 		_, err = l.AppendMirrored(batches, r.env.LogNow())
 	}
 	r.mu.Lock()
-	r.lead.followers.wake()
-	if r.env.UnsyncedAcks {
-		r.lead.advance()
-	}
+	r.lead.appended()
 	if err == nil {
 		r.faults.wrote()
 	}
@@ -100,8 +102,8 @@ func (r *Replica) AppendMirrored(epoch id.LeaderEpoch, batches []byte) error {
 	return nil
 }
 
-// RewindMirrored removes the records from an offset on, committed ones included. The caller appends nothing before the next leader epoch, in
-// which the followers truncate too.
+// RewindMirrored removes the records from an offset on, committed ones included. The caller appends
+// nothing before the next leader epoch, in which the followers truncate too.
 func (r *Replica) RewindMirrored(epoch id.LeaderEpoch, to id.Offset) error {
 	r.appendMu.Lock()
 	defer r.appendMu.Unlock()
@@ -112,7 +114,11 @@ func (r *Replica) RewindMirrored(epoch id.LeaderEpoch, to id.Offset) error {
 	if to <= l.LogStart() {
 		err = r.reset(l, to)
 	} else {
-		err = r.CheckError("truncate", l, r.store.lowerCheckpointAnd(to, func() error { _, err := l.TruncateTo(to); return err }))
+		err = r.store.lowerCheckpointAnd(to, func() error {
+			_, err := l.TruncateTo(to)
+			return err
+		})
+		err = r.CheckError("truncate", l, err)
 	}
 	r.mu.Lock()
 	r.store.truncatedTo(l.LogEnd())

@@ -19,13 +19,18 @@ import (
 // offsetsLowered reports whether the leader may begin, and otherwise starts to lower the
 // offsets. Tick repeats a failed attempt.
 func (ld *leadership) offsetsLowered() bool {
-	c, epoch, end := ld.term.compare, ld.epoch, ld.store.log.LogEnd()
+	c := ld.term.compare
+	end := ld.store.log.LogEnd()
 	mayBeShort := c.unclean || c.recordLoss.done || ld.meta.Row().MetadataLost
-	if !mayBeShort || ld.term.mirrored {
+	switch {
+	case !mayBeShort:
 		return true
+	case ld.term.mirrored:
+		return true // the same records will be fetched again, at the same offsets
 	}
-	if c.lowerOffsets.start() {
-		ld.tasks.lowerOffsets(&c.lowerOffsets, epoch, end)
+	started := c.lowerOffsets.start()
+	if started {
+		ld.tasks.lowerOffsets(&c.lowerOffsets, ld.epoch, end)
 	}
 	return c.lowerOffsets.done
 }
@@ -36,46 +41,64 @@ func (p *proposer) lowerOffsets(step *prerequisite, epoch id.LeaderEpoch, end id
 	})
 }
 
+// commitLowerOffsets lowers every group's offset that exceeds end.
 func (p *proposer) commitLowerOffsets(ctx context.Context, epoch id.LeaderEpoch, end id.Offset) error {
 	p.proposals <- struct{}{}
 	defer func() { <-p.proposals }()
-	v := p.env.View()
-	beyond := map[string]id.Offset{}
-	var commands []*statepb.Command
-	v.TopicGroups(p.meta.tp.Topic, p.meta.topicID, func(g *state.Group) bool {
-		if o, ok := v.Offset(g.Name, p.meta.tp.Topic, p.meta.tp.Partition); ok && o.Offset > end {
-			// Below feature.LowerOffsets, only a write of its znode changes the offset of an active group.
-			beyond[g.Name] = o.Offset
-			commands = append(commands, &statepb.Command{Level: state.MinLevel, Body: &statepb.Command_SetZnode{SetZnode: &statepb.SetZnode{
-				Path: fmt.Sprintf("%s/offsets/%s/%d", state.GroupDir(g.Name), p.meta.tp.Topic, p.meta.tp.Partition), Data: fmt.Append(nil, int64(end)), Version: o.Version}}})
-		} else if g.Share && v.Level() >= feature.LowerOffsets {
-			if p, ok := v.SharePartition(g.Name, p.meta.topicID, p.meta.tp.Partition); ok && p.Exceeds(end) {
-				beyond[g.Name] = p.Start
-			}
-		}
-		return true
-	})
-	if len(beyond) > 0 && v.Level() >= feature.LowerOffsets {
-		commands = []*statepb.Command{{Level: feature.LowerOffsets, Body: &statepb.Command_LowerOffsets{LowerOffsets: &statepb.LowerOffsets{
-			TopicId: p.meta.topicID[:], Partition: p.meta.tp.Partition, LeaderEpoch: int32(epoch), LogEnd: int64(end)}}}}
-	}
+	beyond, commands := p.meta.planLowerOffsets(p.env.View(), epoch, end)
 	ctx, cancel := context.WithTimeout(ctx, env.ProposeTimeout)
 	defer cancel()
 	for _, cmd := range commands {
 		cmd.Version = state.CommandVersion
-		switch res, err := p.env.Propose(ctx, cmd); {
+		res, err := p.env.Propose(ctx, cmd)
+		switch {
 		case err != nil:
 			return err
 		case res.Code == statepb.Code_INVALID: // permanent, so the partition must not wait for it
-			p.meta.logger().Error("a committed offset exceeds the log end; correct it with barnabas group reset", slog.String("path", cmd.GetSetZnode().GetPath()), slog.String("reason", res.Text))
+			p.meta.logger().Error("a committed offset exceeds the log end; correct it with barnabas group reset",
+				slog.String("path", cmd.GetSetZnode().GetPath()), slog.String("reason", res.Text))
 		case res.Code != statepb.Code_OK:
 			return errors.New(res.Text)
 		}
 	}
 	for group, from := range beyond {
-		if from > end {
-			p.meta.logger().Warn("lowered a committed offset to the log end, because records were lost", slog.String("group", group), slog.Int64("from", int64(from)), slog.Int64("to", int64(end)))
+		if from > end { // a share group may only have had state for single records beyond end
+			p.meta.logger().Warn("lowered a committed offset to the log end, because records were lost",
+				slog.String("group", group), slog.Int64("from", int64(from)), slog.Int64("to", int64(end)))
 		}
 	}
 	return nil
+}
+
+// planLowerOffsets returns the present offsets of the groups that are beyond end, and the commands that
+// lower them.
+func (m *Metadata) planLowerOffsets(
+	v *state.View, epoch id.LeaderEpoch, end id.Offset,
+) (beyond map[string]id.Offset, commands []*statepb.Command) {
+	hasCommand := v.Level() >= feature.LowerOffsets
+	beyond = map[string]id.Offset{}
+	v.TopicGroups(m.tp.Topic, m.topicID, func(g *state.Group) bool {
+		if o, ok := v.Offset(g.Name, m.tp.Topic, m.tp.Partition); ok && o.Offset > end {
+			// Without the command, only a write of its znode changes the offset of an active group.
+			beyond[g.Name] = o.Offset
+			write := &statepb.SetZnode{
+				Path: fmt.Sprintf("%s/offsets/%s/%d", state.GroupDir(g.Name), m.tp.Topic, m.tp.Partition),
+				Data: fmt.Append(nil, int64(end)), Version: o.Version,
+			}
+			body := &statepb.Command_SetZnode{SetZnode: write}
+			commands = append(commands, &statepb.Command{Level: state.MinLevel, Body: body})
+		} else if g.Share && hasCommand { // a share group has no znode
+			if share, ok := v.SharePartition(g.Name, m.topicID, m.tp.Partition); ok && share.Exceeds(end) {
+				beyond[g.Name] = share.Start
+			}
+		}
+		return true
+	})
+	if len(beyond) > 0 && hasCommand { // it covers all groups
+		body := &statepb.Command_LowerOffsets{LowerOffsets: &statepb.LowerOffsets{
+			TopicId: m.topicID[:], Partition: m.tp.Partition, LeaderEpoch: int32(epoch), LogEnd: int64(end),
+		}}
+		commands = []*statepb.Command{{Level: feature.LowerOffsets, Body: body}}
+	}
+	return beyond, commands
 }

@@ -17,8 +17,24 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// This file opens and closes replicas. Opening answers two questions.
+//
+// Whose is the directory? Its name is <topic>-<partition>, which a deleted topic may have used too. The
+// topic ID in its partition.metadata decides. A directory of another or an unknown topic is set aside:
+// it is renamed and left to the operator.
+//
+// Has the log lost records? The log end checkpoint (dirs.Ends) is stored outside the log directory, and
+// has the range that was durable. A loss is described by the offset below which the log should have
+// records, or by lostAll if that is unknown. Such a replica leads only after a comparison (compare.go).
+//
+// Invariants:
+//   - Opening deletes no directory that has records.
+//   - A loss is checkpointed before the log is used.
+
 // Open opens or creates a replica. rolledBack says that its directory was restored from an older copy.
-func (s *Set) Open(tp id.TopicPartition, topic id.TopicID, row *state.Partition, conf *TopicConfig, dir *logdir.Dir, rolledBack bool) *Replica {
+func (s *Set) Open(
+	tp id.TopicPartition, topic id.TopicID, row *state.Partition, conf *TopicConfig, dir *logdir.Dir, rolledBack bool,
+) *Replica {
 	r := newReplica(s.shared, tp, topic, row, conf, dir)
 	r.appendMu.Lock()
 	r.open(conf, rolledBack)
@@ -33,61 +49,102 @@ func (s *Set) Open(tp id.TopicPartition, topic id.TopicID, row *state.Partition,
 
 // open opens the log; appendMu is held. On an error the replica has failed and is tried again.
 func (r *Replica) open(conf *TopicConfig, rolledBack bool) {
-	var found log.Recovery
-	checkpointed := r.dirs.Ends.Get(r.Key())
-	c := r.Dir.LogConfig(conf.Log)
-	c.EpochsBelow, c.StartsAt = r.Row().LeaderEpoch+1, checkpointed.Start
-	if !checkpointed.Lost {
-		c.DurableTo = checkpointed.End
-	}
-	var unsure, missing bool
-	l, err := r.Dir.OpenClean(r.Path, c)
-	if err == nil && l == nil {
-		err = r.Dir.Undelete(r.ID, r.TopicID, r.host.SetAside)
-	}
-	if err == nil && l == nil {
-		if unsure, err = r.store.claimDir(); err == nil {
-			missing = r.store.missing()
-			l, found, err = r.Dir.Recover(r.Path, c)
-		}
-	}
-	var lost id.Offset
-	if err == nil {
-		lost = found.LostBelow
-		if checkpointed.End > l.LogEnd() {
-			lost = max(lost, checkpointed.End)
-		}
-		if unsure || missing || rolledBack {
-			lost = lostAll
-		}
-		if lost > 0 {
-			if err = r.store.checkpointLoss(l.LogStart(), lost); err != nil {
-				_ = l.Close()
-			}
-		}
-	}
+	found, err := r.openLog(conf, rolledBack)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err != nil {
-		if !errors.Is(err, logdir.ErrOffline) && (r.lead.role != Failed || r.faults.failure == nil || r.faults.failure.Error() != err.Error()) {
+		// An offline directory is logged once for all its replicas.
+		if !errors.Is(err, logdir.ErrOffline) && !r.hasFailedWith(err) {
 			r.Logger().Error("failed to open log", slog.Any("error", err), slog.Duration("retry", r.env.RetryFailed))
 		}
 		r.failLocked(err)
 		return
 	}
-	r.store.opened(l)
+	r.store.opened(found.log)
 	r.lead.logOpened()
 	r.faults.reopened()
-	r.repair.opened(lost)
-	for _, d := range found.Damaged {
-		r.repair.found(d.Offset)
+	r.repair.opened(found.lostBelow)
+	for _, c := range found.corruption {
+		r.repair.found(c.Offset)
 	}
-	if missing {
-		r.Logger().Warn("the log of an assigned replica is missing after metadata recovery; fetching it from the other replicas")
-	} else if lost > 0 {
-		r.Logger().Error("acknowledged records are missing from this replica's disk; fetching them from the other replicas", slog.Int64("end", int64(l.LogEnd())),
-			slog.String("below", lostText(r.repair.lostBelow)))
+	if found.missing {
+		r.Logger().Warn("the log of an assigned replica is missing after metadata recovery; " +
+			"fetching it from the other replicas")
+	} else if found.lostBelow > 0 {
+		r.Logger().Error("acknowledged records are missing from this replica's disk; "+
+			"fetching them from the other replicas",
+			slog.Int64("end", int64(found.log.LogEnd())), slog.String("below", lostText(r.repair.lostBelow)))
 	}
+}
+
+// hasFailedWith reports whether the replica is offline with the same error, which is then logged
+// already. r.mu is held.
+func (r *Replica) hasFailedWith(err error) bool {
+	hasFailed := r.lead.role == Failed && r.faults.failure != nil
+	return hasFailed && r.faults.failure.Error() == err.Error()
+}
+
+// openedLog is a log with what its opening has found.
+type openedLog struct {
+	log        *log.Log
+	lostBelow  id.Offset // 0: no loss is known
+	corruption []*log.CorruptError
+	missing    bool // see storage.missing
+}
+
+// openLog opens or creates the log, and checkpoints any loss. appendMu is held.
+func (r *Replica) openLog(conf *TopicConfig, rolledBack bool) (openedLog, error) {
+	checkpointed := r.dirs.Ends.Get(r.Key())
+	c := r.Dir.LogConfig(conf.Log)
+	c.EpochsBelow = r.Row().LeaderEpoch + 1
+	c.StartsAt = checkpointed.Start
+	if !checkpointed.Lost { // after a loss, the offsets below its end may hold new, unsynced records
+		c.DurableTo = checkpointed.End
+	}
+	l, err := r.Dir.OpenClean(r.Path, c)
+	found := openedLog{log: l}
+	if err == nil && l == nil {
+		found, err = r.recoverLog(c)
+	}
+	if err != nil {
+		return openedLog{}, err
+	}
+	if checkpointed.End > found.log.LogEnd() {
+		found.lostBelow = max(found.lostBelow, checkpointed.End)
+	}
+	if rolledBack { // the checkpoint is as old as the log
+		found.lostBelow = lostAll
+	}
+	if found.lostBelow > 0 {
+		err = r.store.checkpointLoss(found.log.LogStart(), found.lostBelow)
+		if err != nil {
+			_ = found.log.Close()
+			return openedLog{}, err
+		}
+	}
+	return found, nil
+}
+
+// recoverLog opens a log that needs a scan, or creates one. appendMu is held.
+func (r *Replica) recoverLog(c log.Config) (openedLog, error) {
+	err := r.Dir.Undelete(r.ID, r.TopicID, r.host.SetAside)
+	if err != nil {
+		return openedLog{}, err
+	}
+	ownMayBeAside, err := r.store.claimDir()
+	if err != nil {
+		return openedLog{}, err
+	}
+	missing := r.store.missing() // before Recover creates the directory
+	l, scan, err := r.Dir.Recover(r.Path, c)
+	if err != nil {
+		return openedLog{}, err
+	}
+	found := openedLog{log: l, lostBelow: scan.LostBelow, corruption: scan.Damaged, missing: missing}
+	if ownMayBeAside || missing {
+		found.lostBelow = lostAll
+	}
+	return found, nil
 }
 
 // missing reports whether recovered metadata assigns this replica here although it has no
@@ -100,47 +157,69 @@ func (st *storage) missing() bool {
 	return errors.Is(err, vfs.ErrNotExist)
 }
 
-// claimDir ensures that the directory at r.Path belongs to this topic ID, setting aside that of an
-// earlier topic of the same name. It treats partition.metadata as corrupt and rewrites it if this
-// replica had records and the file names no topic known here, or if the file is unreadable and the
-// log unused. unsure means that the owner could not be determined, so the directory set aside may
-// have been this replica's.
-func (st *storage) claimDir() (unsure bool, err error) {
-	got, err := log.ReadMetadata(st.env.FS, st.path)
-	if err == nil && got == st.meta.topicID {
+// claimDir ensures that the directory at st.path, if there is one, belongs to this topic ID.
+// ownMayBeAside means that it has set aside a directory whose owner could not be determined, and which
+// may have been this replica's.
+func (st *storage) claimDir() (ownMayBeAside bool, err error) {
+	owner, err := log.ReadMetadata(st.env.FS, st.path)
+	noFile := errors.Is(err, vfs.ErrNotExist)
+	ownerUnknown := noFile || errors.Is(err, log.ErrNoTopicID)
+	neverUsed := false // determined only if the owner is unknown
+	switch {
+	case ownerUnknown:
+		neverUsed, err = log.IsNew(st.env.FS, st.path)
+	case err != nil: // an I/O error says nothing about the owner
+	case owner == st.meta.topicID:
 		return false, nil
+	default:
+		err = st.checkCaseCollision(owner)
 	}
-	if other, ok := st.env.View().TopicByID(got); err == nil && ok && other.Name != st.meta.tp.Topic && strings.EqualFold(other.Name, st.meta.tp.Topic) {
-		return false, fmt.Errorf("%w: %s belongs to topic %s, because the file system is case-insensitive; use a case-sensitive file system or another topic name", errcode.ErrStorage, st.path, other.Name)
-	}
-	gone := errors.Is(err, vfs.ErrNotExist)
-	unsure = gone || errors.Is(err, log.ErrNoTopicID)
-	if err != nil && !unsure {
-		return false, err
-	}
-	unused := false
-	if unsure {
-		if unused, err = log.IsNew(st.env.FS, st.path); err != nil || unused && gone {
-			return false, err
-		}
-	}
-	if st.env.View().RestorableUntil(got) > 0 {
-		return false, st.env.FS.Rename(st.path, log.KeptPath(st.path, logdir.EncodeID(got))) // the reconciler has yet to see the deletion
-	}
-	if unused || st.dirs.Ends.Get(st.meta.key()).End > 0 && (unsure || !st.dirs.Ends.HasTopic(got)) {
-		st.meta.logger().Warn("rewriting corrupt partition.metadata")
-		return false, log.WriteMetadata(st.env.FS, st.path, st.meta.topicID)
-	}
-	if unsure {
-		got = st.meta.topicID // only to tell the directory from others that are set aside
-	}
-	to, err := log.SetAside(st.env.FS, st.path, logdir.EncodeID(got))
 	if err != nil {
 		return false, err
 	}
-	st.meta.logger().Warn("renamed a partition directory whose topic ID does not match", slog.String("to", to), slog.Bool("topicIdUnreadable", unsure))
+	switch {
+	case neverUsed && noFile:
+		return false, nil // the replica is new, and opening the log creates the file
+	case st.env.View().RestorableUntil(owner) > 0:
+		// The owner may be undeleted, and the reconciler has yet to see its deletion.
+		return false, st.env.FS.Rename(st.path, log.KeptPath(st.path, logdir.EncodeID(owner)))
+	case neverUsed || st.isOwnDespite(owner, ownerUnknown):
+		st.meta.logger().Warn("rewriting corrupt partition.metadata")
+		return false, log.WriteMetadata(st.env.FS, st.path, st.meta.topicID)
+	}
+	if ownerUnknown {
+		owner = st.meta.topicID // only to tell the directory from others that are set aside
+	}
+	to, err := log.SetAside(st.env.FS, st.path, logdir.EncodeID(owner))
+	if err != nil {
+		return false, err
+	}
+	st.meta.logger().Warn("renamed a partition directory whose topic ID does not match",
+		slog.String("to", to), slog.Bool("topicIdUnreadable", ownerUnknown))
 	st.host.SetAside(to)
-	return unsure, nil
+	return ownerUnknown, nil
+}
+
+// checkCaseCollision returns an error if the directory's owner is a topic whose name differs only in
+// case. That log is in use, and must not be set aside.
+func (st *storage) checkCaseCollision(owner id.TopicID) error {
+	other, exists := st.env.View().TopicByID(owner)
+	if !exists {
+		return nil
+	}
+	if other.Name != st.meta.tp.Topic && strings.EqualFold(other.Name, st.meta.tp.Topic) {
+		return fmt.Errorf("%w: %s belongs to topic %s, because the file system is case-insensitive; "+
+			"use a case-sensitive file system or another topic name", errcode.ErrStorage, st.path, other.Name)
+	}
+	return nil
+}
+
+// isOwnDespite reports whether the directory is this replica's although partition.metadata names
+// another owner or none. The file counts as corrupt if this replica had records, and no topic of that
+// ID had any here.
+func (st *storage) isOwnDespite(owner id.TopicID, ownerUnknown bool) bool {
+	hadRecords := st.dirs.Ends.Get(st.meta.key()).End > 0
+	return hadRecords && (ownerUnknown || !st.dirs.Ends.HasTopic(owner))
 }
 
 // reopenIfDue opens a failed replica again.
@@ -193,7 +272,8 @@ func (s *Set) Close(r *Replica, closing func(*log.Log) error) {
 	r.mu.Unlock()
 	r.flush.stop()
 	if l != nil {
-		if err := closing(l); err != nil && !errors.Is(err, log.ErrClosed) {
+		err := closing(l)
+		if err != nil && !errors.Is(err, log.ErrClosed) {
 			r.Logger().Error("log not closed cleanly", slog.Any("error", err))
 		}
 	}
@@ -214,8 +294,10 @@ func (s *Set) StopServing() {
 func (s *Set) CloseLogs() (synced bool) {
 	var unsynced atomic.Bool
 	parallel.Each(s.syncers, len(s.syncers), func(dir *syncer) {
+		// One round syncs all dirty logs of a directory, which is cheaper than a sync in each Close.
 		dir.round(slices.DeleteFunc(s.All(), func(r *Replica) bool {
-			return r.Dir != dir.dir || r.store.log == nil || r.store.log.SyncedEnd() == r.store.log.LogEnd()
+			openHere := r.Dir == dir.dir && r.store.log != nil
+			return !openHere || r.store.log.SyncedEnd() == r.store.log.LogEnd()
 		}))
 		dir.running.Wait()
 	})
@@ -223,7 +305,10 @@ func (s *Set) CloseLogs() (synced bool) {
 	for _, d := range s.dirs.All {
 		if d.Offline() != nil {
 			unsynced.Store(true)
-		} else if c := d.BeginShutdown(); c != nil {
+			continue
+		}
+		c := d.BeginShutdown()
+		if c != nil {
 			closing[d] = c
 		}
 	}
@@ -235,10 +320,11 @@ func (s *Set) CloseLogs() (synced bool) {
 			return
 		}
 		closeLog := r.store.log.Close
-		if c := closing[r.Dir]; c != nil && !r.repair.corrupt() {
+		if c := closing[r.Dir]; c != nil && !r.repair.corrupt() { // the next start must scan a corrupt log
 			closeLog = func() error { return c.Close(r.store.log) }
 		}
-		if err := errors.Join(closeLog(), r.store.log.Failed()); err != nil {
+		err := errors.Join(closeLog(), r.store.log.Failed())
+		if err != nil {
 			r.Logger().Error("log not closed cleanly", slog.Any("error", err))
 			unsynced.Store(true)
 		}
@@ -246,7 +332,8 @@ func (s *Set) CloseLogs() (synced bool) {
 	for d, c := range closing {
 		err := d.EndShutdown(c)
 		if err != nil {
-			s.env.Log.Warn("failed to record a clean shutdown; the logs will be scanned at the next start", slog.String("directory", d.Path), slog.Any("error", err))
+			s.env.Log.Warn("failed to record a clean shutdown; the logs will be scanned at the next start",
+				slog.String("directory", d.Path), slog.Any("error", err))
 		}
 	}
 	return !unsynced.Load()

@@ -30,8 +30,11 @@ func (r *Replica) Obstacle() (Obstacle, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	row := r.Row()
-	if row.Leader != self || r.lead.role == Closed || row.MetadataLost { // a recovery is reported through Status
+	switch {
+	case row.Leader != self || r.lead.role == Closed:
 		return Obstacle{}, false
+	case row.MetadataLost:
+		return Obstacle{}, false // a recovery is reported through Status
 	}
 	o := Obstacle{HighWatermark: r.store.hw, LogLost: r.lead.role == Failed || r.repair.lostBelow > 0}
 	err := r.lead.leads(-1)
@@ -40,27 +43,42 @@ func (r *Replica) Obstacle() (Obstacle, bool) {
 	}
 	switch unwritable := r.lead.unwritableMember(); {
 	case r.lead.role == Failed:
-		o.Offline, o.Cause = true, fmt.Sprintf("its log cannot be used, and no other replica with all committed records can take over yet; it resumes when one of their disks works: %v", r.faults.failure)
+		o.Offline = true
+		o.Cause = fmt.Sprintf("its log cannot be used, and no other replica with all committed records can take "+
+			"over yet; it resumes when one of their disks works: %v", r.faults.failure)
 	case restoring:
-		o.Offline, o.Grace, o.Cause = true, electionGrace, "it is being restored from object storage; repeat the restore command to see its progress"
+		o.Offline = true
+		o.Grace = electionGrace
+		o.Cause = "it is being restored from object storage; repeat the restore command to see its progress"
 	case err != nil && r.repair.lostBelow > 0:
-		o.Offline, o.Cause = true, "acknowledged records are missing from its log. If a disk of log.dirs is not mounted, mount it and "+
-			"restart this node. Otherwise restore the partition's directory or start its other brokers. "+
+		o.Offline = true
+		o.Cause = "acknowledged records are missing from its log. If a disk of log.dirs is not mounted, mount it and " +
+			"restart this node. Otherwise restore the partition's directory or start its other brokers. " +
 			"Only if the records are permanently lost, run `barnabas topic elect TOPIC:PARTITION --unclean`"
 	case err != nil:
-		o.Offline, o.Grace, o.Cause = true, electionGrace, err.Error()
+		o.Offline = true
+		o.Grace = electionGrace
+		o.Cause = err.Error()
 	case r.Dir.Full() != nil:
-		o.Grace, o.Cause = electionGrace, "writes fail: its disk is full, and no other in-sync replica can write. Free space, or lower the retention"
+		o.Grace = electionGrace
+		o.Cause = "writes fail: its disk is full, and no other in-sync replica can write. " +
+			"Free space, or lower the retention"
 	case r.Dir.Stalled():
-		o.Grace, o.Cause = electionGrace, "writes wait until a stalled disk of this node responds, or another replica can take over"
+		o.Grace = electionGrace
+		o.Cause = "writes wait until a stalled disk of this node responds, or another replica can take over"
 	case r.faults.writeFailed(r.env.Clock):
-		o.Grace, o.Cause = electionGrace, fmt.Sprintf("writes fail: %v", r.faults.writeErr)
+		o.Grace = electionGrace
+		o.Cause = fmt.Sprintf("writes fail: %v", r.faults.writeErr)
 	case r.repair.corrupt():
 		o.Cause = r.repair.describe(r.ID, r.store.log, r.lead.leadsAlone())
 	case unwritable != id.NoBroker:
-		o.Grace, o.Cause = electionGrace, fmt.Sprintf("writes cannot be committed until its in-sync replica on broker %d can write: free or repair that disk", unwritable)
-	case r.store.hw < r.store.log.LogEnd() && len(r.lead.isr.members) >= r.Meta.minISR(): // a small ISR shows in the metadata
-		o.Grace, o.Cause = commitGrace, "writes are not being committed: check the disks and network of its in-sync replicas"
+		o.Grace = electionGrace
+		o.Cause = fmt.Sprintf("writes cannot be committed until its in-sync replica on broker %d can write: "+
+			"free or repair that disk", unwritable)
+	case r.store.hw < r.store.log.LogEnd() && len(r.lead.isr.members) >= r.Meta.minISR():
+		// A smaller ISR explains the same symptom, and shows in the metadata.
+		o.Grace = commitGrace
+		o.Cause = "writes are not being committed: check the disks and network of its in-sync replicas"
 	}
 	return o, o.Cause != ""
 }
@@ -68,7 +86,9 @@ func (r *Replica) Obstacle() (Obstacle, bool) {
 // unwritableMember returns a follower that stays in the ISR although it cannot write, or NoBroker.
 func (ld *leadership) unwritableMember() id.BrokerID {
 	for _, b := range ld.isr.members {
-		if f := ld.followers.progress[b]; f != nil && f.Leaving && !f.Unfit {
+		f := ld.followers.progress[b]
+		asksToLeave := f != nil && f.Leaving
+		if asksToLeave && !f.Unfit { // an unfit follower has corrupt or lost records instead
 			return b
 		}
 	}

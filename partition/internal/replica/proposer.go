@@ -17,7 +17,8 @@ type proposer struct {
 	repair *repair
 }
 
-// maxProposals bounds the ISR changes in flight. A returning broker causes one per partition, and they must not delay other metadata writes or time out.
+// maxProposals bounds the ISR changes in flight. A returning broker causes one per partition, and they
+// must not delay other metadata writes or time out.
 const maxProposals = 1024
 
 // complete makes one attempt at a prerequisite. Tick repeats a failed one.
@@ -29,7 +30,8 @@ func (p *proposer) complete(step *prerequisite, what string, run func(context.Co
 		}
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if step.finish(err == nil) {
+		done := step.finish(err == nil)
+		if done {
 			p.lead.compare()
 		}
 	})

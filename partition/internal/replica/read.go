@@ -11,7 +11,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Snapshot is a log and its high watermark in one leader epoch. Whatever is read from it may be returned only after Confirm.
+// Snapshot is a log and its high watermark in one leader epoch. Whatever is read from it may be
+// returned only after Confirm.
 type Snapshot struct {
 	Replica       *Replica
 	Log           *log.Log
@@ -26,15 +27,20 @@ func (r *Replica) BeginRead(epoch id.LeaderEpoch) (Snapshot, error) {
 	return r.BeginFetch(epoch, false, 0)
 }
 
-// BeginFetch is BeginRead for a client. allowFollower also admits a follower that is in sync at the Boot time now (KIP-392).
+// BeginFetch is BeginRead for a client. allowFollower also admits a follower that is in sync at the
+// Boot time now (KIP-392).
 func (r *Replica) BeginFetch(epoch id.LeaderEpoch, allowFollower bool, now time.Duration) (Snapshot, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return Snapshot{Replica: r, Log: r.store.log, HighWatermark: r.store.hw, Epoch: r.lead.epoch, Follower: r.lead.role == Following}, r.lead.readable(allowFollower, epoch, now)
+	return Snapshot{
+		Replica: r, Log: r.store.log, HighWatermark: r.store.hw, Epoch: r.lead.epoch,
+		Follower: r.lead.role == Following,
+	}, r.lead.readable(allowFollower, epoch, now)
 }
 
-// Confirm checks, after the read, that the epoch is unchanged and that a leader holds its lease at the Boot time now. With an error, retry is when another
-// attempt may succeed; 0: the client should get the error now.
+// Confirm checks, after the read, that the epoch is unchanged and that a leader holds its lease at the
+// Boot time now. With an error, retry is when another attempt may succeed; 0: the client should get the
+// error now.
 func (s *Snapshot) Confirm(now time.Duration) (retry time.Duration, err error) {
 	r := s.Replica
 	r.mu.Lock()
@@ -42,15 +48,14 @@ func (s *Snapshot) Confirm(now time.Duration) (retry time.Duration, err error) {
 	if r.lead.readable(s.Follower, -1, now) != nil || r.lead.epoch != s.Epoch {
 		return 0, fmt.Errorf("%w: the leader of %s changed", errcode.ErrNotLeader, r)
 	}
-	if s.AgreedStart = r.retention.agreed; r.lead.role != Leading {
+	s.AgreedStart = r.retention.agreed
+	if r.lead.role != Leading {
 		return 0, nil
 	}
 	return r.lead.visible(s.HighWatermark, now)
 }
 
-// readable checks that a consumer may read from this replica. A follower must be in sync and
-// hold the broker lease, or it could stall its consumers unnoticed. It must also have reached the
-// current leader's high watermark, or it could expose a lower one.
+// readable checks that a consumer may read from this replica.
 func (ld *leadership) readable(allowFollower bool, epoch id.LeaderEpoch, now time.Duration) error {
 	if ld.role != Following || !allowFollower {
 		return ld.leads(epoch)
@@ -58,12 +63,29 @@ func (ld *leadership) readable(allowFollower bool, epoch id.LeaderEpoch, now tim
 	if err := ld.checkEpoch(epoch); err != nil {
 		return err
 	}
-	self, _ := ld.env.Self()
 	_, leased := ld.env.Lease().Held(now)
-	if row := ld.meta.Row(); row.LeaderEpoch != ld.epoch || !slices.Contains(row.ISR, self) || !leased || !ld.caughtUp || ld.repair.corrupt() {
-		return fmt.Errorf("%w: %s is a follower of broker %d and may be out of sync", errcode.ErrNotLeader, ld.meta, row.Leader)
+	if row := ld.meta.Row(); !ld.followerMayServe(row, leased) {
+		return fmt.Errorf("%w: %s is a follower of broker %d and may be out of sync",
+			errcode.ErrNotLeader, ld.meta, row.Leader)
 	}
 	return nil
+}
+
+// followerMayServe reports whether a follower may serve consumers (KIP-392). leased means that
+// it held the broker lease before row was read.
+func (ld *leadership) followerMayServe(row *state.Partition, leased bool) bool {
+	self, _ := ld.env.Self()
+	switch {
+	case row.LeaderEpoch != ld.epoch:
+		return false // it may have records that the new leader lacks
+	case !slices.Contains(row.ISR, self):
+		return false // it could stall its consumers
+	case !leased:
+		return false // it might not notice that it has left the ISR
+	case !ld.caughtUp:
+		return false // it could expose a lower high watermark than the current leader has
+	}
+	return !ld.repair.corrupt()
 }
 
 // PreferredReplica returns the preferred read replica (KIP-392), or nil. It requires NearbyLevel:
@@ -72,7 +94,8 @@ func (s *Snapshot) PreferredReplica(rack, listener string, offset id.Offset, now
 	r := s.Replica
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.lead.role != Leading || !r.env.ReadNearby || r.env.View().Level() < state.NearbyLevel {
+	followersServe := r.env.ReadNearby && r.env.View().Level() >= state.NearbyLevel
+	if r.lead.role != Leading || !followersServe {
 		return nil
 	}
 	leader := r.lead.input(now)

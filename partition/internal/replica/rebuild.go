@@ -31,7 +31,12 @@ var errRebuild = errors.New("the replica is waiting to be rebuilt")
 func (m *Metadata) mayBeOnlyCopy(l *log.Log) bool {
 	self, _ := m.env.Self()
 	row := m.Row()
-	return slices.Contains(row.Adding, self) && !row.HasCommitted(self) && l.LogStart() < l.LogEnd() && state.Leapt(l.LatestEpoch(), row.LeaderEpoch)
+	beingAdded := slices.Contains(row.Adding, self) && !row.HasCommitted(self)
+	if !beingAdded {
+		return false
+	}
+	hasRecords := l.LogStart() < l.LogEnd()
+	return hasRecords && state.Leapt(l.LatestEpoch(), row.LeaderEpoch)
 }
 
 // requestRebuild hands the rebuild to the reconciler, which alone opens and closes logs. appendMu
@@ -51,18 +56,26 @@ func (s *Set) RebuildIfRequested(r *Replica, row *state.Partition, cancelMove fu
 	r.mu.Lock()
 	w := r.repair.takeRebuild()
 	r.mu.Unlock()
-	if self, _ := s.env.Self(); w == nil || w.epoch != row.LeaderEpoch || row.HasCommitted(self) {
+	self, _ := s.env.Self()
+	switch {
+	case w == nil:
 		return false
+	case w.epoch != row.LeaderEpoch:
+		return false // the log may match the new leader's
+	case row.HasCommitted(self):
+		return false // it has become electable, so the partition relies on its log
 	}
 	cancelMove(r.ID)
 	s.Close(r, (*log.Log).Close)
-	if err := r.store.removeDir(w); err != nil {
+	err := r.store.removeDir(w)
+	if err != nil {
 		r.Logger().Error("failed to remove a divergent log; will retry", slog.Any("error", err))
 		return true
 	}
 	r.reportTruncation(w.from, w.to)
 	r.Dir.AddReplicas(-1)
-	if err := s.dirs.Ends.Remove(func(k state.TopicIDPartition) bool { return k == r.Key() }); err != nil { // the new log will be treated as having lost records
+	err = s.dirs.Ends.Remove(func(k state.TopicIDPartition) bool { return k == r.Key() })
+	if err != nil { // the new log will be treated as having lost records
 		r.Logger().Warn("failed to remove a discarded log from the log end checkpoint", slog.Any("error", err))
 	}
 	return true
@@ -71,7 +84,8 @@ func (s *Set) RebuildIfRequested(r *Replica, row *state.Partition, cancelMove fu
 func (st *storage) removeDir(w *rebuild) error {
 	unique := fmt.Sprint(logdir.EncodeID(st.meta.topicID), "-", st.env.LogNow())
 	if !w.keep {
-		if err := log.Discard(st.env.FS, st.path, unique); err != nil {
+		err := log.Discard(st.env.FS, st.path, unique)
+		if err != nil {
 			return err
 		}
 		st.meta.logger().Warn("discarded the log; rebuilding the replica from the leader", slog.String("reason", w.why))
@@ -82,7 +96,8 @@ func (st *storage) removeDir(w *rebuild) error {
 	if err != nil {
 		return err
 	}
-	st.meta.logger().Warn("renamed a log that diverges from the leader's; inspect it with barnabas log dump", slog.String("to", to), slog.String("reason", w.why))
+	st.meta.logger().Warn("renamed a log that diverges from the leader's; inspect it with barnabas log dump",
+		slog.String("to", to), slog.String("reason", w.why))
 	st.host.SetAside(to)
 	return nil
 }

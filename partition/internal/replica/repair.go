@@ -15,9 +15,16 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// A corrupt follower truncates at the corruption and refetches. The leader may be corrupt too,
-// though, and the truncated range may hold the only valid copy. So the follower first has the
-// leader verify that range, and sends its own batches to patch whatever the leader cannot read.
+// A corrupt follower repairs its log by truncating it at the corruption and fetching the rest again. The
+// leader may be corrupt too, though, and the truncated range may hold the only valid copy. So a repair has
+// three steps:
+//
+//  1. It becomes due when the follower is neither in the ISR nor an eligible leader replica.
+//  2. The follower has the leader read the whole range (Verify), and sends its own batches to patch
+//     whatever the leader cannot read. rangeCheck tracks the progress (repairstep.go).
+//  3. If the same repair is still due, the follower checkpoints the loss and truncates.
+//
+// Invariant: no lock is held during step 2, so step 3 checks the conditions of step 1 again under appendMu.
 
 // checkBytes limits the bytes that a leader verifies per call, and the size of a patch.
 const checkBytes = 4 << 20
@@ -40,11 +47,13 @@ func (r *Replica) Verify(epoch id.LeaderEpoch, at id.Offset, patch []byte) (id.O
 			return at, r.CheckError("repair corrupt batches", l, err)
 		}
 		if n > 0 {
-			r.Logger().Warn("repaired corrupt batches with data from a follower", slog.Int64("offset", int64(at)), slog.Int("bytes", n))
+			r.Logger().Warn("repaired corrupt batches with data from a follower",
+				slog.Int64("offset", int64(at)), slog.Int("bytes", n))
 		}
 	}
 	data, err := readToCheck(l, at)
-	switch checkErr := r.CheckError("verify records for a corrupt follower", l, err); {
+	checkErr := r.CheckError("verify records for a corrupt follower", l, err)
+	switch {
 	case errors.Is(err, record.ErrCorrupt):
 		return at, nil
 	case err != nil:
@@ -73,8 +82,14 @@ func (r *Replica) dueRepair() truncation {
 	self, _ := r.env.Self()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if row := r.Row(); !r.repair.corrupt() || r.lead.role != Following || row.LeaderEpoch != r.lead.epoch || row.HasCommitted(self) {
+	row := r.Row()
+	switch {
+	case !r.repair.corrupt():
 		return truncation{}
+	case r.lead.role != Following || row.LeaderEpoch != r.lead.epoch:
+		return truncation{} // it has no current leader to fetch from
+	case row.HasCommitted(self):
+		return truncation{} // it could still be elected
 	}
 	return truncation{r.store.log, r.repair.corruptFrom, r.lead.leader, r.lead.epoch}
 }
@@ -82,7 +97,8 @@ func (r *Replica) dueRepair() truncation {
 // beginRepair starts the repair that is due, unless it runs. appendMu is held.
 func (r *Replica) beginRepair() {
 	due := r.dueRepair()
-	if !r.repair.startTruncation(due) {
+	started := r.repair.startTruncation(due)
+	if !started {
 		return
 	}
 	r.env.Go(func(ctx context.Context) {
@@ -92,7 +108,11 @@ func (r *Replica) beginRepair() {
 		if checked && r.dueRepair() == due {
 			r.truncateCorruption(due)
 		}
-		if ctx.Err() == nil && r.repair.endTruncation(due) {
+		if ctx.Err() != nil {
+			return
+		}
+		wasLatest := r.repair.endTruncation(due)
+		if wasLatest { // another may be due by now, for example at a lower offset
 			r.beginRepair()
 		}
 	})
@@ -104,15 +124,10 @@ func (r *Replica) beginRepair() {
 // It starts at the segment's base: undetected corruption there would extend the truncation, and a
 // corrupt header on the leader hides the batches after it.
 func (r *Replica) awaitCheck(ctx context.Context, due truncation) bool {
-	pause, loggedAt := env.RetryBackoff, id.Offset(-1)
 	first := max(due.log.BaseOf(due.from), due.log.LogStart())
-	for at := first; at < due.from && ctx.Err() == nil; {
-		own, err := readToCheck(due.log, at)
-		if r.CheckError("verify records before the corruption", due.log, err) != nil || len(own) == 0 {
-			break
-		}
-		at = log.LastOffset(own) + 1
-	}
+	r.scanBefore(ctx, due, first)
+	pause := env.RetryBackoff
+	loggedAt := id.Offset(-1)
 	for check := (rangeCheck{at: first, corruptFrom: due.from, end: due.log.LogEnd()}); !check.done(); {
 		if r.dueRepair() != due {
 			return false
@@ -125,12 +140,14 @@ func (r *Replica) awaitCheck(ctx context.Context, due truncation) bool {
 		if next.at > check.at {
 			pause = env.RetryBackoff
 		}
-		if check = next; step == askNow {
+		check = next
+		if step == askNow {
 			continue
 		}
 		if step == bothCorrupt && loggedAt != check.at {
 			loggedAt = check.at
-			r.Logger().Error("postponing the repair of this corrupt log because the leader's log is also corrupt; see /healthz?verbose on the leader",
+			r.Logger().Error("postponing the repair of this corrupt log because the leader's log is also corrupt; "+
+				"see /healthz?verbose on the leader",
 				slog.Int("leader", int(due.leader)), slog.Int64("offset", int64(check.at)))
 		}
 		select {
@@ -143,10 +160,27 @@ func (r *Replica) awaitCheck(ctx context.Context, due truncation) bool {
 	return true
 }
 
-func (due truncation) askLeader(ctx context.Context, m *Metadata, at id.Offset, patch []byte) (next id.Offset, err error) {
+// scanBefore reads the follower's own log from an offset up to the known corruption. If it finds more,
+// another repair becomes due.
+func (r *Replica) scanBefore(ctx context.Context, due truncation, at id.Offset) {
+	for at < due.from && ctx.Err() == nil {
+		own, err := readToCheck(due.log, at)
+		err = r.CheckError("verify records before the corruption", due.log, err)
+		if err != nil || len(own) == 0 {
+			return
+		}
+		at = log.LastOffset(own) + 1
+	}
+}
+
+// askLeader calls Verify on the leader.
+func (due truncation) askLeader(
+	ctx context.Context, m *Metadata, at id.Offset, patch []byte,
+) (next id.Offset, err error) {
 	ctx, cancel := idle.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	req, _ := binary.Append(nil, binary.BigEndian, peerwire.CheckRequest{Topic: m.topicID, Partition: m.tp.Partition, Epoch: due.epoch, Offset: at}) // all fields have a fixed size
+	check := peerwire.CheckRequest{Topic: m.topicID, Partition: m.tp.Partition, Epoch: due.epoch, Offset: at}
+	req, _ := binary.Append(nil, binary.BigEndian, check) // all fields have a fixed size
 	reply, err := m.env.Call(ctx, due.leader, peerwire.MethodCheck, append(req, patch...))
 	if err == nil {
 		_, err = binary.Decode(reply, binary.BigEndian, &next)
@@ -156,7 +190,8 @@ func (due truncation) askLeader(ctx context.Context, m *Metadata, at id.Offset, 
 
 // truncateCorruption truncates the log at its first corrupt offset. appendMu is held.
 func (r *Replica) truncateCorruption(due truncation) {
-	lost, suffix := due.log.LogEnd(), expendable
+	lost := due.log.LogEnd()
+	suffix := expendable
 	if r.MayHoldLostRecords() { // the leader may have verified other records at these offsets
 		suffix = committed
 	}

@@ -41,15 +41,17 @@ func (s *repair) corruptOrLost() bool { return s.corrupt() || s.lostBelow > 0 }
 // opened starts over with a log that was just opened.
 func (s *repair) opened(lostBelow id.Offset) {
 	s.clearCorruption()
-	s.complete, s.lostBelow = false, lostBelow
+	s.complete = false
+	s.lostBelow = lostBelow
 }
 
 // found records corruption at an offset, and reports whether it is the lowest known.
-func (s *repair) found(at id.Offset) (first bool) {
-	if first = !s.corrupt() || at < s.corruptFrom; first {
+func (s *repair) found(at id.Offset) (isLowest bool) {
+	isLowest = !s.corrupt() || at < s.corruptFrom
+	if isLowest {
 		s.corruptFrom = at
 	}
-	return first
+	return isLowest
 }
 
 // readableFrom records where a leader's log can be read again, unless it was repaired meanwhile.
@@ -59,7 +61,10 @@ func (s *repair) readableFrom(at id.Offset) {
 	}
 }
 
-func (s *repair) clearCorruption() { s.corruptFrom, s.intactFrom = -1, 0 }
+func (s *repair) clearCorruption() {
+	s.corruptFrom = -1
+	s.intactFrom = 0
+}
 
 // deletedBelow forgets corruption that retention has removed entirely.
 func (s *repair) deletedBelow(start id.Offset) {
@@ -78,11 +83,15 @@ func (s *repair) rewritten(base id.Offset) {
 // truncatedCorruption records that a log that ended at oldEnd was truncated at its corruption.
 func (s *repair) truncatedCorruption(oldEnd id.Offset) {
 	s.clearCorruption()
-	s.complete, s.lostBelow = false, max(s.lostBelow, oldEnd)
+	s.complete = false
+	s.lostBelow = max(s.lostBelow, oldEnd)
 }
 
 // markComplete records that the log has every surviving committed record.
-func (s *repair) markComplete() { s.complete, s.lostBelow = true, 0 }
+func (s *repair) markComplete() {
+	s.complete = true
+	s.lostBelow = 0
+}
 
 // distrust records that the log may lack committed records.
 func (s *repair) distrust() { s.complete = false }
@@ -91,7 +100,10 @@ func (s *repair) distrust() { s.complete = false }
 func (s *repair) matched(epoch id.LeaderEpoch) { s.matchedIn = epoch }
 
 // verifiedBy records that the leader of an epoch has accepted a follower's position.
-func (s *repair) verifiedBy(epoch id.LeaderEpoch) { s.tailVerified, s.matchedIn = true, epoch }
+func (s *repair) verifiedBy(epoch id.LeaderEpoch) {
+	s.tailVerified = true
+	s.matchedIn = epoch
+}
 
 func (s *repair) leaderChanged() { s.tailVerified = false }
 
@@ -100,11 +112,14 @@ func (s *repair) leaderChanged() { s.tailVerified = false }
 func (s *repair) describe(tp id.TopicPartition, l *log.Log, leadsAlone bool) string {
 	text := fmt.Sprintf("corrupt from offset %d", s.corruptFrom)
 	if leadsAlone && s.intactFrom > max(s.corruptFrom, l.LogStart()) {
-		text += fmt.Sprintf("; consumers and followers cannot read past it. Start the other brokers that have these records. If there are none, drop only the corrupt batches: "+
-			"barnabas topic repair %[1]s:%[2]d (try --dry-run first). If the disk has no space for that, delete them and ALL OLDER records: "+
+		text += fmt.Sprintf("; consumers and followers cannot read past it. "+
+			"Start the other brokers that have these records. If there are none, drop only the corrupt batches: "+
+			"barnabas topic repair %[1]s:%[2]d (try --dry-run first). "+
+			"If the disk has no space for that, delete them and ALL OLDER records: "+
 			"barnabas topic trim %[1]s:%[2]d --to %[3]d", tp.Topic, tp.Partition, s.intactFrom)
 	} else {
-		text += fmt.Sprintf("; unless another replica repairs it, run barnabas topic repair %s:%d --dry-run", tp.Topic, tp.Partition)
+		text += fmt.Sprintf("; unless another replica repairs it, run barnabas topic repair %s:%d --dry-run",
+			tp.Topic, tp.Partition)
 	}
 	return text
 }
@@ -131,7 +146,8 @@ func (s *repair) startTruncation(due truncation) bool {
 
 // endTruncation reports whether t was still the latest one.
 func (s *repair) endTruncation(t truncation) (latest bool) {
-	if latest = s.running == t; latest {
+	latest = s.running == t
+	if latest {
 		s.running = truncation{}
 	}
 	return latest
@@ -140,7 +156,8 @@ func (s *repair) endTruncation(t truncation) (latest bool) {
 func (s *repair) requestRebuild(w *rebuild) { s.rebuild = w }
 
 func (s *repair) takeRebuild() (w *rebuild) {
-	w, s.rebuild = s.rebuild, nil
+	w = s.rebuild
+	s.rebuild = nil
 	return w
 }
 

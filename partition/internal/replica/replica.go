@@ -19,9 +19,16 @@
 //
 // Terms:
 //   - Electable: in the ISR or an eligible leader replica (KIP-966). row.HasCommitted tests this.
+//   - Term: the time for which a replica leads in one leader epoch. It is unrelated to Raft's terms.
+//   - Fence: give a replica a newer row. That stops requests of older epochs before its role changes.
 //   - Inherited records: those in a leader's log when it was elected.
+//   - Complete: known to have every committed record. A log that was just opened is not.
+//   - Failed, corrupt, lost: a failed log cannot be used until it is reopened. A corrupt one has batches
+//     that cannot be read. One that has lost records is shorter than it durably was.
 //   - Comparison: a new leader whose log may be incomplete collects the other replicas' log ends
-//     before it serves, and hands over if one is longer (compare.go).
+//     before it serves, and hands over if one is longer (compare.go). That replica is the heir.
+//   - Tail, suffix: a log's tail is its last batch, whose checksum a follower sends to a new leader. A
+//     suffix is what a truncation removes.
 //   - Lease: the time-limited permission to serve reads, renewed by the controller or by followers'
 //     fetches. If a row has GraceNeeded, the new leader first waits for earlier leases to expire.
 //   - Metadata recovery: an operator restored the Raft state after losing it, so it may be older
@@ -31,7 +38,12 @@
 //   - Log end checkpoint (dirs.Ends): each log's durable range, stored with the metadata log so
 //     that data loss in a log directory is detected.
 //   - Agreed log start offset: one that every electable replica has reached.
-//   - Touch: schedule a replica for the periodic checks of Set.Tick, which skips idle replicas.
+//   - Cut: the range of a log that a backup uploads (backup.go).
+//   - Gap: a range of offsets that a restore skips (restoregap.go).
+//   - Kept marker: the outcome of a transaction that ended while its topic was deleted (undelete.go).
+//   - Idle: of a role, neither leading nor following. Of a follower's subscription, caught up, so that
+//     the session's Heartbeat stands in for its fetches (followers.go).
+//   - Touch: schedule a replica for the periodic checks of Set.Tick, which skips quiescent replicas.
 //   - Reconciler: the part of package partition that opens, updates and closes replicas.
 //   - Boot time: monotonic time since the machine booted, including suspension.
 //   - Level: the cluster's feature level, like Kafka's metadata.version.
@@ -103,12 +115,20 @@ type Replica struct {
 }
 
 // newReplica connects the owners of a replica whose log is not open yet.
-func newReplica(s *shared, tp id.TopicPartition, topic id.TopicID, row *state.Partition, conf *TopicConfig, dir *logdir.Dir) *Replica {
-	r := &Replica{shared: s, ID: tp, TopicID: topic, Dir: dir, Path: filepath.Join(dir.Path, logdir.Name(tp)), Traffic: s.counts.of(topic)}
+func newReplica(
+	s *shared, tp id.TopicPartition, topic id.TopicID, row *state.Partition, conf *TopicConfig, dir *logdir.Dir,
+) *Replica {
+	r := &Replica{
+		shared: s, ID: tp, TopicID: topic, Dir: dir,
+		Path: filepath.Join(dir.Path, logdir.Name(tp)), Traffic: s.counts.of(topic),
+	}
 	r.Meta.init(s.env, tp, topic, row, conf)
 	r.repair = newRepair()
 	r.watch = wakeups{activate: func() { s.active.add(r) }}
-	r.store = storage{shared: s, mu: &r.mu, meta: &r.Meta, repair: &r.repair, watch: &r.watch, dir: dir, syncer: s.syncers[dir.Number], path: r.Path}
+	r.store = storage{
+		shared: s, mu: &r.mu, meta: &r.Meta, repair: &r.repair, watch: &r.watch,
+		dir: dir, syncer: s.syncers[dir.Number], path: r.Path,
+	}
 	r.proposer = proposer{shared: s, mu: &r.mu, meta: &r.Meta, lead: &r.lead, repair: &r.repair}
 	r.lead = newLeadership(s, leadershipDeps{
 		meta: &r.Meta, store: &r.store, retention: &r.retention, repair: &r.repair, watch: &r.watch, tasks: &r.proposer,

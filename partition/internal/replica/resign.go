@@ -13,12 +13,24 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// resign transfers leadership, because this log has failed, is corrupt or has lost records. heir,
-// unless NoBroker, has the longest log; if it is this broker, only the epoch changes.
+// A leader resigns when its log has failed, is corrupt or has lost records, or when it may not lead in
+// the epoch for which it was elected. It chooses a successor and asks the controller to elect it. A
+// successor that a log comparison has chosen for its longer log is called the heir (compare.go).
+//
+// The row is the partition's metadata. A replica is electable if the row has it in the ISR or as an
+// eligible leader replica (row.HasCommitted). The methods of proposer run in the background, and those
+// of leadership under Replica.mu.
+//
+// Invariants:
+//   - The replica does not serve while its proposal to elect another may be in flight (term.resigning).
+//   - It stays electable only if it still has every record that it acknowledged.
+//   - A replica that is not electable succeeds it only as the heir, or if unclean elections are allowed.
+
+// resign transfers the leadership of an epoch. heir may be NoBroker. If it is this broker, only the
+// epoch changes.
 //
 // Without a successor it keeps trying. A corrupt leader meanwhile serves its intact records. A
-// failed one starts a new epoch once its log, which has all synced records, is reopened. The replica
-// must not serve in this epoch while a proposal may be in flight; term.resigning ensures that.
+// failed one starts a new epoch once its log, which has all synced records, is reopened.
 func (p *proposer) resign(epoch id.LeaderEpoch, heir id.BrokerID) {
 	p.env.Go(func(ctx context.Context) {
 		for p.resignOnce(ctx, epoch, heir) {
@@ -46,15 +58,20 @@ func (p *proposer) resignOnce(ctx context.Context, epoch id.LeaderEpoch, heir id
 	p.mu.Lock()
 	stopped := p.lead.stoppedAt(epoch)
 	p.mu.Unlock()
-	e := &statepb.Election{TopicId: p.meta.topicID[:], Partition: p.meta.tp.Partition, PartitionEpoch: int32(row.Epoch), Leader: int32(to),
-		Unclean: !row.HasCommitted(to), Resigned: stopped}
+	e := &statepb.Election{
+		TopicId: p.meta.topicID[:], Partition: p.meta.tp.Partition, PartitionEpoch: int32(row.Epoch), Leader: int32(to),
+		Unclean:  !row.HasCommitted(to),
+		Resigned: stopped, // the successor then need not wait for this leader's lease
+	}
 	for _, b := range isr {
 		e.Isr = append(e.Isr, int32(b))
 	}
-	if p.elector.elect(ctx, e) == 0 {
+	accepted := p.elector.elect(ctx, e)
+	if accepted == 0 {
 		return true
 	}
-	p.meta.logger().Info("resigned as leader", slog.Int("epoch", int(epoch)), slog.Int("to", int(to)), slog.Bool("staysElectable", isr == nil))
+	p.meta.logger().Info("resigned as leader",
+		slog.Int("epoch", int(epoch)), slog.Int("to", int(to)), slog.Bool("staysElectable", isr == nil))
 	return false
 }
 
@@ -62,30 +79,36 @@ func (p *proposer) resignOnce(ctx context.Context, epoch id.LeaderEpoch, heir id
 //
 // A replica that still has what it acknowledged leaves the ISR as it is, and so remains electable
 // until the next leader does without it. Any other can be repaired only outside the ISR.
-func (p *proposer) successor(ctx context.Context, row *state.Partition, self, heir id.BrokerID) (to id.BrokerID, isr []id.BrokerID) {
+func (p *proposer) successor(
+	ctx context.Context, row *state.Partition, self, heir id.BrokerID,
+) (to id.BrokerID, isr []id.BrokerID) {
 	p.mu.Lock()
-	role, intact := p.lead.role, p.lead.keepsAcknowledged()
-	reopened := role == Idle && intact && p.lead.store.log.LatestEpoch() <= row.LeaderEpoch
+	role := p.lead.role
+	intact := p.lead.keepsAcknowledged()
+	openAndIntact := role == Idle && intact
+	// A log with a later epoch than the row's could not begin the next epoch either.
+	canLeadAgain := openAndIntact && p.lead.store.log.LatestEpoch() <= row.LeaderEpoch
 	declined := p.lead.declined
 	p.mu.Unlock()
-	to = heir
-	if declined.is(row.LeaderEpoch) && slices.Contains(row.ISR, declined.predecessor) &&
-		p.elector.condition(ctx, declined.predecessor, p.meta.key()) == stepaside.Working {
-		to = declined.predecessor
-	}
-	if to == id.NoBroker && reopened {
+	switch {
+	case declined.is(row.LeaderEpoch) && p.canTakeBack(ctx, row, declined.predecessor):
+		to = declined.predecessor // it has records that this replica could not store (takeover.go)
+	case heir != id.NoBroker:
+		to = heir
+	case canLeadAgain:
 		to = self // it may have acks=1 records that the others lack
-	}
-	if to == id.NoBroker {
+	default:
 		to = p.chooseSuccessor(ctx, row, self, role)
 	}
+	hasAllCommitted := intact && heir == id.NoBroker // an heir has records that this log lacks
 	switch {
 	case to == self:
 		return self, nil
-	case to == id.NoBroker, heir == id.NoBroker && intact && row.HasCommitted(to):
+	case to == id.NoBroker:
+	case hasAllCommitted && row.HasCommitted(to): // a clean election, after which this replica is still electable
 	case slices.Contains(row.ISR, to):
 		isr = slices.DeleteFunc(slices.Clone(row.ISR), func(b id.BrokerID) bool { return b == self })
-	default:
+	default: // the successor is outside the ISR, and becomes its only member
 		isr = []id.BrokerID{to}
 	}
 	p.mu.Lock()
@@ -94,25 +117,37 @@ func (p *proposer) successor(ctx context.Context, row *state.Partition, self, he
 	return to, isr
 }
 
+// canTakeBack reports whether the previous leader is still in sync, and able to lead.
+func (p *proposer) canTakeBack(ctx context.Context, row *state.Partition, predecessor id.BrokerID) bool {
+	return slices.Contains(row.ISR, predecessor) &&
+		p.elector.condition(ctx, predecessor, p.meta.key()) == stepaside.Working
+}
+
 // chooseSuccessor prefers an ISR member that can take over. If it is known that none can, it chooses:
 //   - this replica, if its log is open;
 //   - an eligible replica, if this one can no longer lead;
 //   - any replica, if this log has failed and an unclean election is allowed. That replica compares
 //     logs with all live ones before it leads.
 func (p *proposer) chooseSuccessor(ctx context.Context, row *state.Partition, self id.BrokerID, role Role) id.BrokerID {
+	probe := func(b id.BrokerID) stepaside.Condition { return p.elector.condition(ctx, b, p.meta.key()) }
 	search := func(among []id.BrokerID) (id.BrokerID, stepaside.Verdict) {
-		candidates := slices.DeleteFunc(slices.Clone(row.Replicas), func(b id.BrokerID) bool { return b == self || !slices.Contains(among, b) })
-		return firstSuccessor(stepaside.FailedDisk, candidates, func(b id.BrokerID) stepaside.Condition { return p.elector.condition(ctx, b, p.meta.key()) })
+		excluded := func(b id.BrokerID) bool { return b == self || !slices.Contains(among, b) }
+		candidates := slices.DeleteFunc(slices.Clone(row.Replicas), excluded) // in order of preference
+		return firstSuccessor(stepaside.FailedDisk, candidates, probe)
 	}
 	to, verdict := search(row.ISR)
 	switch {
-	case verdict != stepaside.Stay, role == Leading: // a corrupt leader may still have more than those outside the ISR
-		return to
+	case verdict != stepaside.Stay:
+		return to // a member can take over, or one that has not responded may
+	case role == Leading:
+		return id.NoBroker // a corrupt leader may still have more than those outside the ISR
 	case role == Idle:
 		return self
 	}
 	to, _ = search(row.Eligible)
-	if to == id.NoBroker && role == Failed && (row.Unclean || p.meta.Config().Unclean) {
+	uncleanAllowed := row.Unclean || p.meta.Config().Unclean
+	mayElectAny := role == Failed && uncleanAllowed
+	if to == id.NoBroker && mayElectAny {
 		to, _ = search(row.Replicas)
 	}
 	return to
@@ -132,10 +167,13 @@ func (ld *leadership) stoppedAt(epoch id.LeaderEpoch) bool {
 // reviewResignation reports whether a resignation from epoch is still needed, and otherwise undoes it.
 func (ld *leadership) reviewResignation(row *state.Partition, epoch id.LeaderEpoch, heir id.BrokerID) (needed bool) {
 	self, _ := ld.env.Self()
+	servesWithSoundLog := ld.leadsIn(epoch) && !ld.repair.corrupt()
 	switch {
-	case row.Leader != self || row.LeaderEpoch != epoch || ld.role == Closed: // a closed replica gets no metadata updates
-		return false
-	case heir == id.NoBroker && ld.leadsIn(epoch) && !ld.repair.corrupt():
+	case row.Leader != self || row.LeaderEpoch != epoch:
+		return false // the epoch is over
+	case ld.role == Closed:
+		return false // it gets no metadata updates, and would retry for ever
+	case heir == id.NoBroker && servesWithSoundLog:
 		// The corruption disappeared before a successor took over. If an earlier proposal still
 		// commits, the next leader waits for this one's lease to expire.
 		ld.term.resigning = false

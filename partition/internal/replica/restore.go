@@ -10,39 +10,61 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// While the metadata has a restore target for its partition, a replica takes no role. It downloads the
+// records up to the target's end from object storage, through a restoreSink. A download may be
+// interrupted at any point, and the next one continues at the log end.
+//
+// A gap is a range of offsets that some replica could not read from the backup. It is committed to the
+// metadata, and all replicas then skip it (restoregap.go).
+//
+// Invariant: a replica counts as restored only if its log is synced up to the target's end, has no known
+// corruption, and has no record in a gap.
+
 // RestoreTarget returns what an open replica must download before it takes a role, or nil.
 func (r *Replica) RestoreTarget() *state.RestoreTarget {
-	if target, ok := r.env.View().RestoreTarget(r.TopicID, r.ID.Partition); ok && !r.Meta.Deleted() && r.Status().Role != Closed {
-		return target
+	target, ok := r.env.View().RestoreTarget(r.TopicID, r.ID.Partition)
+	switch {
+	case !ok:
+		return nil
+	case r.Meta.Deleted() || r.Status().Role == Closed:
+		return nil // nothing may be written to its log any more
 	}
-	return nil
+	return target
 }
 
 // Restored reports whether the log is healthy and synced up to its restore target.
 func (r *Replica) Restored() bool {
-	l, target := r.HealthyLog(), r.RestoreTarget()
-	return l != nil && target != nil && l.SyncedEnd() == target.End && r.Meta.firstGapConflict(l) < 0
+	l := r.HealthyLog()
+	target := r.RestoreTarget()
+	if l == nil || target == nil {
+		return false
+	}
+	return l.SyncedEnd() == target.End && r.Meta.firstGapConflict(l) < 0
 }
 
 // Restore lets download fill the log, then checks that it is complete and syncs it.
 func (r *Replica) Restore(download func(tier.RestoreSink) error) error {
 	sink := restoreSink{r, r.store.currentLog()}
-	if err := download(sink); err != nil {
+	err := download(sink)
+	if err != nil {
 		return err
 	}
 	return sink.write(func(l *log.Log, target *state.RestoreTarget) error {
 		if l.LogEnd() < target.End && l.ReplacedBy() > 0 { // compaction removed the last records
-			if err := l.PadTo(target.End, r.env.LogNow()); err != nil {
+			err := l.PadTo(target.End, r.env.LogNow())
+			if err != nil {
 				return err
 			}
 		}
 		if l.LogEnd() != target.End {
-			return fmt.Errorf("the backup of %s ends at offset %d instead of %d; run barnabas backup verify, and restore an earlier point", r, l.LogEnd(), target.End)
+			return fmt.Errorf("the backup of %s ends at offset %d instead of %d; "+
+				"run barnabas backup verify, and restore an earlier point", r, l.LogEnd(), target.End)
 		}
-		if err := l.RollRestored(r.env.Clock.Now().UnixMilli(), r.env.LogNow()); err != nil {
+		err := l.RollRestored(r.env.Clock.Now().UnixMilli(), r.env.LogNow())
+		if err != nil {
 			return err
 		}
-		_, err := l.Sync()
+		_, err = l.Sync()
 		if err == nil && l.LogStart() < target.LocalStart {
 			err = r.store.advanceStart(l, target.LocalStart)
 		}
@@ -66,11 +88,14 @@ func (s restoreSink) write(change func(*log.Log, *state.RestoreTarget) error) er
 	r := s.r
 	r.appendMu.Lock()
 	defer r.appendMu.Unlock()
-	st, target := r.Status(), r.RestoreTarget()
+	st := r.Status()
+	target := r.RestoreTarget()
+	restoreIsOver := target == nil || st.Role != Idle
+	logWasReopened := st.Log != s.log
 	switch {
 	case st.Role == Failed:
 		return fmt.Errorf("the log of %s is offline: %w", r, st.Problem)
-	case st.Role != Idle || st.Log != s.log || target == nil:
+	case restoreIsOver || logWasReopened:
 		return fmt.Errorf("the download of %s was interrupted", r)
 	}
 	defer r.Touch()
@@ -81,20 +106,20 @@ func (s restoreSink) write(change func(*log.Log, *state.RestoreTarget) error) er
 	return err
 }
 
+// Begin prepares the log for a download, and returns the offset at which that continues.
 func (s restoreSink) Begin(base tier.RestoreBase) (from id.Offset, err error) {
 	err = s.write(func(l *log.Log, target *state.RestoreTarget) error {
-		if err := s.trim(target.End); err != nil {
-			return err
+		err := s.trim(target.End)
+		if err == nil && l.LogEnd() < base.Start {
+			err = s.r.reset(l, base.Start)
 		}
-		if l.LogEnd() < base.Start {
-			if err := s.r.reset(l, base.Start); err != nil {
-				return err
-			}
+		if err == nil {
+			err = l.SeedProducers(base.Start, base.Producers, s.r.env.LogNow())
 		}
-		if err := l.SeedProducers(base.Start, base.Producers, s.r.env.LogNow()); err != nil {
-			return err
+		if err == nil {
+			err = l.SetEpochBefore(base.Start, base.EpochBefore)
 		}
-		if err := l.SetEpochBefore(base.Start, base.EpochBefore); err != nil {
+		if err != nil {
 			return err
 		}
 		from = l.LogEnd()
@@ -103,21 +128,25 @@ func (s restoreSink) Begin(base tier.RestoreBase) (from id.Offset, err error) {
 	return from, err
 }
 
-// trim removes corrupt records, which are downloaded again. A log that exceeds the target
-// is no earlier download, and is set aside.
+// trim removes what an earlier download has left that cannot stay. end is that of the target.
 func (s restoreSink) trim(end id.Offset) error {
-	r, l := s.r, s.log
-	to, suffix := r.Status().CorruptFrom, expendable
-	if gap := r.Meta.firstGapConflict(l); gap >= 0 && (to < 0 || gap < to) {
-		to, suffix = gap, committed // the store may no longer have these records
-	}
-	if l.LogEnd() > end {
-		to, suffix = 0, committed
-	}
-	if to < 0 {
+	r := s.r
+	l := s.log
+	corruptFrom := r.Status().CorruptFrom
+	gap := r.Meta.firstGapConflict(l)
+	gapComesFirst := gap >= 0 && (corruptFrom < 0 || gap < corruptFrom)
+	var err error
+	switch {
+	case l.LogEnd() > end: // this log is no earlier download, so all of it is set aside
+		err = r.truncateLog(l, 0, committed)
+	case gapComesFirst: // the store may no longer have these records
+		err = r.truncateLog(l, gap, committed)
+	case corruptFrom >= 0: // they are downloaded again
+		err = r.truncateLog(l, corruptFrom, expendable)
+	default:
 		return nil
 	}
-	if err := r.store.lowerCheckpointAnd(to, func() error { return r.store.truncateAside(l, to, suffix, r.Status().Epoch) }); err != nil {
+	if err != nil {
 		return err
 	}
 	r.mu.Lock()
@@ -131,21 +160,27 @@ func (s restoreSink) trim(end id.Offset) error {
 	return nil
 }
 
+// Append writes the batches that the log lacks, up to the target's end.
 func (s restoreSink) Append(batches []byte, modTime int64) error {
 	return s.write(func(l *log.Log, target *state.RestoreTarget) error {
 		wanted, err := batchesWithin(batches, l.LogEnd(), target.End)
 		if err != nil || len(wanted) == 0 {
 			return err
 		}
-		if err := s.r.Dir.Admit(len(wanted)); err != nil {
+		err = s.r.Dir.Admit(len(wanted))
+		if err != nil {
 			return err
 		}
-		if base := record.Batch(wanted).BaseOffset(); base < l.LogEnd() && l.Size() == 0 { // the log starts inside this batch
-			deletesFrom, replacedBy := l.DeletesFrom(), l.ReplacedBy()
-			if err := s.r.reset(l, base); err != nil {
-				return err
+		base := record.Batch(wanted).BaseOffset()
+		if startsInsideBatch := base < l.LogEnd() && l.Size() == 0; startsInsideBatch {
+			// The empty log restarts at the batch, and keeps what Begin has recorded about compaction.
+			deletesFrom := l.DeletesFrom()
+			replacedBy := l.ReplacedBy()
+			err = s.r.reset(l, base)
+			if err == nil {
+				err = l.FilledFrom(deletesFrom, replacedBy)
 			}
-			if err := l.FilledFrom(deletesFrom, replacedBy); err != nil {
+			if err != nil {
 				return err
 			}
 		}
@@ -176,12 +211,12 @@ func batchesWithin(batches []byte, from, to id.Offset) ([]byte, error) {
 
 // RestoredBelow returns the end of the restored records that a leader's log still has, or 0.
 func (m *Metadata) RestoredBelow(l *log.Log) id.Offset {
-	writable := m.Row().WritableEpoch
+	writable := m.Row().WritableEpoch // the first leader epoch after the restore
 	if epochs := l.Epochs(); len(epochs) == 0 || epochs[0].Epoch >= writable {
 		return 0
 	}
 	if _, ok := m.env.View().TopicRestore(m.topicID); !ok {
-		return 0
+		return 0 // the earlier records were mirrored, not restored
 	}
 	return l.EndOffsetForEpoch(writable - 1).End
 }

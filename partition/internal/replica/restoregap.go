@@ -16,6 +16,13 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// With an operator's permission, a restore skips records that are corrupt or missing in the backup. Such
+// a range of offsets is a gap. In the log it is filled with markers for the transactions that were open
+// before it, and a batch without records.
+//
+// Invariant: a gap is committed to the metadata before any log skips it, and then binds every replica.
+// Their logs would otherwise differ at the same offsets and leader epoch, which replication cannot detect.
+
 // Skip commits the gap before it writes anything, so that no skipped offset goes unreported.
 func (s restoreSink) Skip(ctx context.Context, gap tier.RestoreGap) error {
 	markers, unknown := gapMarkers(s.log.OpenTransactions(), gap)
@@ -23,21 +30,25 @@ func (s restoreSink) Skip(ctx context.Context, gap tier.RestoreGap) error {
 		if !gap.Last {
 			return tier.ErrGapTooSmall
 		}
-		markers, unknown = markers[:size], max(unknown, len(markers)-size) // the first leader aborts the others
+		// The first leader aborts the transactions whose markers do not fit.
+		unknown = max(unknown, len(markers)-size)
+		markers = markers[:size]
 	}
 	r := s.r
 	ctx, cancel := context.WithTimeout(ctx, env.ProposeTimeout)
 	defer cancel()
 	res, err := r.env.Propose(ctx, &statepb.Command{Version: state.CommandVersion, Level: feature.RestoreGaps,
 		Body: &statepb.Command_RecordRestoreGap{RecordRestoreGap: &statepb.RecordRestoreGap{
-			TopicId: r.TopicID[:], Partition: r.ID.Partition, From: int64(gap.From), To: int64(gap.To), Aborted: int32(unknown)}}})
+			TopicId: r.TopicID[:], Partition: r.ID.Partition,
+			From: int64(gap.From), To: int64(gap.To), Aborted: int32(unknown)}}})
 	if err != nil {
 		return fmt.Errorf("commit the skipped offsets of %s: %w", r, err)
 	}
 	if res.Code != statepb.Code_OK {
 		return fmt.Errorf("the skipped offsets of %s were rejected: %s", r, res.Text)
 	}
-	r.Logger().Warn("the restore skips corrupt or missing records", slog.Int64("first", int64(gap.From)), slog.Int64("last", int64(gap.To-1)),
+	r.Logger().Warn("the restore skips corrupt or missing records",
+		slog.Int64("first", int64(gap.From)), slog.Int64("last", int64(gap.To-1)),
 		slog.Int("abortedTransactions", unknown))
 	return s.write(func(l *log.Log, _ *state.RestoreTarget) error {
 		return l.AppendGap(gap.From, gap.To, markers, gap.ModTime, r.env.LogNow())
@@ -49,15 +60,21 @@ func (s restoreSink) Skip(ctx context.Context, gap tier.RestoreGap) error {
 // continues after the gap is split in two. An unknown outcome becomes an abort.
 func gapMarkers(open []log.OpenTransaction, gap tier.RestoreGap) (markers []log.Marker, unknown int) {
 	for _, t := range open {
-		i := slices.IndexFunc(gap.Aborted, func(a tier.RemoteAbort) bool { return a.ProducerID == t.ProducerID && a.Marker >= gap.From })
+		i := slices.IndexFunc(gap.Aborted, func(a tier.RemoteAbort) bool {
+			return a.ProducerID == t.ProducerID && a.Marker >= gap.From // an earlier marker ended another one
+		})
 		aborted := i >= 0
-		if markerSurvives := aborted && gap.Aborted[i].Marker >= gap.To; markerSurvives {
-			continue
-		}
-		if !aborted && !gap.AbortedComplete {
+		marker := log.Marker{ProducerID: t.ProducerID, ProducerEpoch: t.Epoch}
+		switch {
+		case aborted && gap.Aborted[i].Marker >= gap.To:
+			continue // its own marker follows the gap
+		case aborted:
+		case gap.AbortedComplete:
+			marker.Commit = true // it would be listed otherwise
+		default:
 			unknown++
 		}
-		markers = append(markers, log.Marker{ProducerID: t.ProducerID, ProducerEpoch: t.Epoch, Commit: !aborted && gap.AbortedComplete})
+		markers = append(markers, marker)
 	}
 	return markers, unknown
 }
@@ -66,7 +83,12 @@ func gapMarkers(open []log.OpenTransaction, gap tier.RestoreGap) (markers []log.
 // in, or -1. The latter happens if only another replica found the block unreadable.
 func (m *Metadata) firstGapConflict(l *log.Log) id.Offset {
 	for _, gap := range m.env.View().RestoreGaps(m.topicID, m.tp.Partition) {
-		if end := l.LogEnd(); gap.From < end && (end < gap.To || mayHaveRecords(l, max(gap.From, l.LogStart()), gap.To)) {
+		end := l.LogEnd()
+		switch {
+		case end <= gap.From: // the download has yet to reach it
+		case end < gap.To:
+			return gap.From // a gap is written as a whole
+		case mayHaveRecords(l, max(gap.From, l.LogStart()), gap.To):
 			return gap.From
 		}
 	}
@@ -81,7 +103,10 @@ func mayHaveRecords(l *log.Log, from, to id.Offset) bool {
 			return err != nil
 		}
 		b, _, err := record.Next(data)
-		if err != nil || b.Count() > 0 && !b.IsControl() {
+		if err != nil {
+			return true
+		}
+		if hasData := b.Count() > 0 && !b.IsControl(); hasData {
 			return true
 		}
 		from = b.LastOffset() + 1

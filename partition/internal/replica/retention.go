@@ -38,7 +38,9 @@ func (r *Replica) LogStartTarget() id.Offset {
 func (r *Replica) deleteAgreed() error {
 	r.appendMu.Lock()
 	r.mu.Lock()
-	l, to, why := r.store.log, r.lead.agreedStart(), r.retention.why
+	l := r.store.log
+	to := r.lead.agreedStart()
+	why := r.retention.why
 	r.mu.Unlock()
 	var err error
 	if to >= 0 {
@@ -76,10 +78,12 @@ func (ld *leadership) startsChanged() {
 
 // setLogStart raises the log start offset in the log and the checkpoint. appendMu is held.
 func (r *Replica) setLogStart(l *log.Log, to id.Offset, why string) error {
-	from, size := l.LogStart(), l.Size()
+	from := l.LogStart()
+	size := l.Size()
 	err := r.store.advanceStart(l, to)
 	if err == nil {
-		r.Logger().Info("old records deleted", slog.Int64("from", int64(from)), slog.Int64("to", int64(to)), slog.Int64("bytes", size-l.Size()), slog.String("reason", why))
+		r.Logger().Info("old records deleted", slog.Int64("from", int64(from)), slog.Int64("to", int64(to)),
+			slog.Int64("bytes", size-l.Size()), slog.String("reason", why))
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -88,13 +92,15 @@ func (r *Replica) setLogStart(l *log.Log, to id.Offset, why string) error {
 	return err
 }
 
-// removeDeleted removes the files of deleted segments after file.delete.delay.ms; sooner if the disk is full, or the broker stops.
+// removeDeleted removes the files of deleted segments after file.delete.delay.ms; sooner if the disk is
+// full, or the broker stops.
 func (st *storage) removeDeleted(l *log.Log, below id.Offset) {
 	delay := st.meta.Config().DeleteDelay
 	st.env.Go(func(ctx context.Context) {
 		due := time.NewTimer(delay)
 		defer due.Stop()
-		for waits := true; waits && st.dir.Full() == nil && !st.dir.Short(); {
+		needsSpace := func() bool { return st.dir.Full() != nil || st.dir.Short() }
+		for waits := true; waits && !needsSpace(); {
 			select {
 			case <-ctx.Done():
 				waits = false
@@ -103,7 +109,8 @@ func (st *storage) removeDeleted(l *log.Log, below id.Offset) {
 			case <-time.After(st.env.RetryFailed):
 			}
 		}
-		if err := l.RemoveDeleted(below); err != nil {
+		err := l.RemoveDeleted(below)
+		if err != nil {
 			st.meta.logger().Error("failed to remove the files of deleted segments; will retry", slog.Any("error", err))
 		}
 		st.mu.Lock()
@@ -117,7 +124,8 @@ func (st *storage) removeDeleted(l *log.Log, below id.Offset) {
 func (r *Replica) DeleteBelow(ctx context.Context, offset id.Offset) (id.Offset, error) {
 	r.mu.Lock()
 	err := r.lead.leads(-1)
-	epoch, hw := r.lead.epoch, r.store.hw
+	epoch := r.lead.epoch
+	hw := r.store.hw
 	if err == nil {
 		_, err = r.lead.visible(hw, r.env.Clock.Boot())
 	}
@@ -132,7 +140,8 @@ func (r *Replica) DeleteBelow(ctx context.Context, offset id.Offset) (id.Offset,
 	case offset == -1:
 		offset = hw
 	case offset < 0 || offset > hw:
-		return 0, fmt.Errorf("%w: the high watermark of %s is %d, cannot delete up to offset %d", errcode.ErrOffsetOutOfRange, r, hw, offset)
+		return 0, fmt.Errorf("%w: the high watermark of %s is %d, cannot delete up to offset %d",
+			errcode.ErrOffsetOutOfRange, r, hw, offset)
 	}
 	return offset, r.Delete(ctx, epoch, Deletion{To: offset, Reason: "DeleteRecords request"})
 }
@@ -154,8 +163,11 @@ func (r *Replica) LowWatermark() (id.Offset, error) {
 func (r *Replica) Compactable() (*log.Log, id.Offset) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.repair.corrupt() || r.lead.role != Following && r.lead.leads(-1) != nil {
-		return nil, 0
+	switch {
+	case r.repair.corrupt():
+		return nil, 0 // it must be repaired first
+	case r.lead.role != Following && r.lead.leads(-1) != nil:
+		return nil, 0 // it is offline, has no leader, or is still comparing logs
 	}
 	if p := r.Meta.MirrorCheckpoint(); p != nil { // a failover may remove the later records
 		return r.store.log, min(r.store.hw, id.Offset(p.Stable))

@@ -25,7 +25,11 @@ func (t *retention) beginTerm(logStart id.Offset) {
 	t.target = t.unagreed()
 }
 
-func (t *retention) endTerm() { t.inherited, t.target, t.why = 0, 0, "" }
+func (t *retention) endTerm() {
+	t.inherited = 0
+	t.target = 0
+	t.why = ""
+}
 
 // unagreed returns the inherited log start offset until it is agreed, and then 0.
 func (t *retention) unagreed() id.Offset {
@@ -38,7 +42,8 @@ func (t *retention) unagreed() id.Offset {
 // raise sets a leader's target, unless that would lower it.
 func (t *retention) raise(to id.Offset, why string) {
 	if to > t.target {
-		t.target, t.why = to, why
+		t.target = to
+		t.why = why
 	}
 }
 
@@ -67,5 +72,6 @@ func (t *retention) triedToDelete(announced, own id.Offset) (failed bool) {
 
 // rewind follows a mirror that has restarted the log at a lower offset.
 func (t *retention) rewind(logStart id.Offset) {
-	t.agreed, t.target = min(t.agreed, logStart), min(t.target, logStart)
+	t.agreed = min(t.agreed, logStart)
+	t.target = min(t.target, logStart)
 }

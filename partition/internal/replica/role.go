@@ -11,7 +11,8 @@ import (
 
 // Update applies new metadata and configuration, and reopens a failed replica once its backoff has passed.
 func (r *Replica) Update(v *state.View, row *state.Partition, conf *TopicConfig, rolledBack bool) {
-	r.Meta.fence(row) // Fence may not have reached it yet, and a leader does nothing while its row is of another epoch
+	// Set.Fence may not have reached the replica yet, and a leader does nothing while its row is of another epoch.
+	r.Meta.fence(row)
 	r.reopenIfDue(conf, rolledBack)
 	if r.store.log != nil {
 		r.Configure(conf)
@@ -27,9 +28,10 @@ func (r *Replica) setRole(v *state.View, row *state.Partition) {
 	defer r.appendMu.Unlock()
 	self, selfEpoch := r.env.Self()
 	r.mu.Lock()
-	role, epoch := r.lead.role, r.lead.epoch
+	role := r.lead.role
+	epoch := r.lead.epoch
 	r.mu.Unlock()
-	if role == Closed || row.LeaderEpoch < epoch {
+	if role == Closed || row.LeaderEpoch < epoch { // a stale row must not bring an earlier role back
 		return
 	}
 	_, restoring := v.RestoreTarget(r.TopicID, r.ID.Partition)
@@ -40,15 +42,19 @@ func (r *Replica) setRole(v *state.View, row *state.Partition) {
 		r.requestISRRemoval()
 		return
 	}
+	elected := row.Leader == self
+	activeInEpoch := role != Idle && row.LeaderEpoch == epoch
 	switch {
-	case restoring, row.Leader == self && !mayLead:
+	case restoring:
+		r.becomeIdle(row) // until its log is downloaded (restore.go)
+	case elected && !mayLead:
 		r.becomeIdle(row)
-	case row.LeaderEpoch == epoch && (role == Leading) == (row.Leader == self) && role != Idle:
+	case activeInEpoch && elected == (role == Leading): // only the ISR or the replicas have changed
 		r.mu.Lock()
 		r.lead.adopt(row)
 		r.mu.Unlock()
 		r.beginRepair()
-	case row.Leader == self:
+	case elected:
 		r.becomeLeader(v, row)
 	case row.Leader == id.NoBroker:
 		r.becomeIdle(row)
@@ -67,12 +73,14 @@ func (r *Replica) becomeIdle(row *state.Partition) {
 func (r *Replica) becomeLeader(v *state.View, row *state.Partition) {
 	r.unfollow()
 	unsure := longestLogUnknown(v, row, r.store.log.LatestEpoch())
-	if err := r.continueTier(v, r.store.log); err != nil {
+	err := r.continueTier(v, r.store.log)
+	if err != nil {
 		r.fail("continue after the tiered records", err)
 		r.host.Reconcile(r.ID) // to resign
 		return
 	}
-	if err := r.store.log.BeginEpoch(row.LeaderEpoch); err != nil {
+	err = r.store.log.BeginEpoch(row.LeaderEpoch)
+	if err != nil {
 		r.mu.Lock()
 		r.lead.leave(Idle, fmt.Errorf("%w: %s", errcode.ErrNotLeader, r))
 		r.mu.Unlock()
@@ -86,10 +94,11 @@ func (r *Replica) becomeLeader(v *state.View, row *state.Partition) {
 	r.mu.Lock()
 	r.lead.beginLeading(v, row, unsure, now)
 	end := r.lead.term.epochStart
-	dirty, damaged := r.lead.syncedEnd(r.store.log) < r.store.log.LogEnd(), r.repair.corrupt()
+	dirty := r.lead.syncedEnd(r.store.log) < r.store.log.LogEnd()
+	corrupt := r.repair.corrupt()
 	r.mu.Unlock()
 	r.host.WriteMarkers(r) // transactions decided before this election may still lack markers
-	if damaged {
+	if corrupt {
 		r.proposer.resign(row.LeaderEpoch, id.NoBroker)
 	}
 	if dirty {

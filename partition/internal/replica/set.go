@@ -52,7 +52,8 @@ type shared struct {
 	stoppingPeers sync.Map    // id.BrokerID -> the id.BrokerEpoch that announced its shutdown
 }
 
-// Set is the open replicas of a broker. Only one goroutine at a time may open, update or close the replica of a partition.
+// Set is the open replicas of a broker. Only one goroutine at a time may open, update or close the
+// replica of a partition.
 type Set struct {
 	*shared
 	mu       sync.RWMutex
@@ -65,13 +66,17 @@ func NewSet(e *env.Env, dirs *logdir.Set) *Set {
 	for _, d := range dirs.All {
 		syncers = append(syncers, newSyncer(e, d))
 	}
-	return &Set{replicas: map[id.TopicPartition]*Replica{}, shared: &shared{env: e, elector: elector{e}, dirs: dirs, syncers: syncers, proposals: make(chan struct{}, maxProposals),
-		lag: newLagClock(e.Clock.Boot(), 2*e.CheckEvery()), copyOut: e.Throttle(setting.LeaderReplicationThrottledRate.Name)}}
+	return &Set{replicas: map[id.TopicPartition]*Replica{}, shared: &shared{
+		env: e, elector: elector{e}, dirs: dirs, syncers: syncers, proposals: make(chan struct{}, maxProposals),
+		lag:     newLagClock(e.Clock.Boot(), 2*e.CheckEvery()),
+		copyOut: e.Throttle(setting.LeaderReplicationThrottledRate.Name),
+	}}
 }
 
 // Start must be called before the first replica is opened.
 func (s *Set) Start(host Host) {
-	s.host, s.began = host, s.env.Clock.Boot()
+	s.host = host
+	s.began = s.env.Clock.Boot()
 	for _, dir := range s.syncers {
 		s.env.Go(dir.run)
 	}

@@ -35,9 +35,20 @@ type Status struct {
 func (r *Replica) Status() Status {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	st := Status{Role: r.lead.role, Epoch: r.lead.epoch, Log: r.store.log, HighWatermark: r.store.hw, CorruptFrom: r.repair.corruptFrom, CaughtUp: r.lead.caughtUp, LostRecords: r.repair.lostBelow > 0,
-		Problem: cmp.Or(r.faults.failure, r.faults.writeErr, r.repair.lossProblem()), Awaited: r.lead.awaited(r.env.View()), Waiters: r.watch.hw.count(),
-		UnderMinISR: r.lead.role == Leading && len(r.lead.isr.members) < r.Meta.minISR(), NoRecords: r.lead.term.compare != nil && r.lead.term.compare.recordsMissing}
+	st := Status{
+		Role:          r.lead.role,
+		Epoch:         r.lead.epoch,
+		Log:           r.store.log,
+		HighWatermark: r.store.hw,
+		CorruptFrom:   r.repair.corruptFrom,
+		CaughtUp:      r.lead.caughtUp,
+		LostRecords:   r.repair.lostBelow > 0,
+		Problem:       cmp.Or(r.faults.failure, r.faults.writeErr, r.repair.lossProblem()),
+		Awaited:       r.lead.awaited(r.env.View()),
+		Waiters:       r.watch.hw.count(),
+		UnderMinISR:   r.lead.role == Leading && len(r.lead.isr.members) < r.Meta.minISR(),
+		NoRecords:     r.lead.term.compare != nil && r.lead.term.compare.recordsMissing,
+	}
 	if r.faults.failure == nil && r.repair.corrupt() {
 		st.Problem = errors.New(r.repair.describe(r.ID, r.store.log, r.lead.leadsAlone()))
 	}

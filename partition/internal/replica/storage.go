@@ -39,7 +39,8 @@ func (st *storage) currentLog() *log.Log {
 }
 
 func (st *storage) opened(l *log.Log) {
-	st.log, st.hw = l, max(min(st.hw, l.LogEnd()), l.LogStart())
+	st.log = l
+	st.hw = max(min(st.hw, l.LogEnd()), l.LogStart())
 	st.generation++
 }
 
@@ -47,7 +48,8 @@ func (st *storage) closed() { st.log = nil }
 
 // raiseHighWatermark wakes the consumers and reports true if hw is higher than before.
 func (st *storage) raiseHighWatermark(hw id.Offset) (raised bool) {
-	if raised = hw > st.hw; raised {
+	raised = hw > st.hw
+	if raised {
 		st.hw = hw
 		st.watch.hw.wake()
 	}

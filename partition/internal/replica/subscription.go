@@ -8,8 +8,9 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/replication"
 )
 
-// A fetch restates the position of every partition in its session. For a follower that is caught up, the leader records this once per session,
-// in a Heartbeat. The replica reads the heartbeat when it next needs the follower's lag or its own lease.
+// A fetch restates the position of every partition in its session. For a follower that is caught up,
+// the leader records this once per session, in a Heartbeat. The replica reads the heartbeat when it
+// next needs the follower's lag or its own lease.
 
 // Heartbeat is the latest fetch of a session.
 type Heartbeat struct {
@@ -22,8 +23,9 @@ type beat struct {
 	boot, lag time.Duration // when it arrived or stopped waiting
 }
 
-// Beat records a fetch for the idle subscriptions of its session. Partitions that it removes or names must have been passed to Unsubscribe or
-// RecordFetch before, because it says nothing about their previous positions.
+// Beat records a fetch for the idle subscriptions of its session. Partitions that it removes or names
+// must have been passed to Unsubscribe or RecordFetch before, because it says nothing about their
+// previous positions.
 func (s *Set) Beat(h *Heartbeat, f *FollowerFetch, now time.Duration) {
 	h.last.Store(&beat{*f, now, s.lag.at(now)})
 }
@@ -35,7 +37,10 @@ func (s *Set) overdue(h *Heartbeat, now time.Duration) bool {
 	}
 	last := h.last.Load()
 	_, leased := s.env.Lease().Held(now)
-	return s.lag.at(now)-last.lag > s.env.ReplicaLagMax || !leased && (!last.Stamped || now >= last.Stamp+lease.Duration)
+	followerLags := s.lag.at(now)-last.lag > s.env.ReplicaLagMax
+	extendsLease := last.Stamped && now < last.Stamp+lease.Duration
+	leaseLost := !leased && !extendsLease
+	return followerLags || leaseLost
 }
 
 func (s *Set) wakeIdle(h *Heartbeat) {
@@ -51,8 +56,9 @@ func (s *Set) wakeIdle(h *Heartbeat) {
 	}
 }
 
-// Subscribe adds the replica to a follower's session. Whenever there may be something new for the follower, it wakes the
-// subscription. The session must then call RecordFetch regularly until TryIdle succeeds.
+// Subscribe adds the replica to a follower's session. Whenever there may be something new for the
+// follower, it wakes the subscription. The session must then call RecordFetch regularly until TryIdle
+// succeeds.
 func (r *Replica) Subscribe(sub *Subscription) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -72,8 +78,15 @@ func (r *Replica) TryIdle(sub *Subscription, pos *replication.Position) bool {
 	defer r.mu.Unlock()
 	last := sub.Heartbeat.last.Load()
 	f := r.lead.followers.progress[last.From.Broker]
-	if f == nil || r.lead.leads(pos.Epoch) != nil || f.Epoch != last.From.Epoch || f.End != pos.Offset || f.End != r.store.log.LogEnd() {
-		return false
+	switch {
+	case f == nil || r.lead.leads(pos.Epoch) != nil:
+		return false // the session has an error to return
+	case f.Epoch != last.From.Epoch:
+		return false // the recorded progress is that of another process
+	case f.End != pos.Offset:
+		return false // this position has not been accepted
+	case f.End != r.store.log.LogEnd():
+		return false // there are records to send
 	}
 	r.lead.followers.beginIdle(sub, last)
 	return true

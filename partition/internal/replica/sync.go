@@ -155,21 +155,26 @@ func (s *syncer) syncFile(r *Replica) {
 // syncTogether calls sync once for all logs that it covers, and returns the replicas that still need
 // their own. After an error that is all of them, so that the error reaches the affected log.
 func syncTogether(rs []*Replica, covers func(*log.Log) bool, sync func() bool) (rest []*Replica) {
-	logs, marks := make([]*log.Log, len(rs)), make([]log.Mark, len(rs))
+	logs := make([]*log.Log, len(rs)) // nil: not covered
+	marks := make([]log.Mark, len(rs))
 	for i, r := range rs {
 		if l := r.store.currentLog(); l != nil {
-			if marks[i] = l.Mark(); covers(l) { // in this order: an append may intervene
+			marks[i] = l.Mark() // first, because an append may end the coverage
+			if covers(l) {
 				logs[i] = l
 			}
 		}
 	}
 	start := time.Now()
-	if !sync() {
+	succeeded := sync()
+	if !succeeded {
 		return rs
 	}
 	rs[0].ObserveSync(time.Since(start))
 	for i, r := range rs {
-		if logs[i] == nil || !logs[i].SyncedTo(marks[i]) {
+		// SyncedTo refuses the mark of a log that was truncated or closed meanwhile.
+		synced := logs[i] != nil && logs[i].SyncedTo(marks[i])
+		if !synced {
 			rest = append(rest, r)
 			continue
 		}
@@ -186,8 +191,10 @@ func (r *Replica) sync() error {
 	if l == nil {
 		return errcode.ErrNotLeader
 	}
-	start, dirty := time.Now(), l.SyncedEnd() < l.LogEnd()
-	if _, err := l.Sync(); err != nil {
+	start := time.Now()
+	dirty := l.SyncedEnd() < l.LogEnd()
+	_, err := l.Sync()
+	if err != nil {
 		return r.CheckError("sync", l, err)
 	}
 	if dirty {

@@ -13,29 +13,42 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// A preferred leader election or a reassignment replaces a leader that is still acknowledging acks=1 writes. So before the new leader begins its
-// epoch, it fetches the rest of the previous leader's log. That request also stops further appends there. For replication this is the same as one
-// more fetch in the previous epoch. If it fails, the new leader begins with what it has, as after a crash. If the new leader receives
-// records that it cannot store, it hands the partition back.
+// A preferred leader election or a reassignment replaces a leader, the predecessor, that is still
+// acknowledging acks=1 writes. So before its successor begins its epoch, it makes a final fetch for the
+// rest of the predecessor's log. That request also stops further appends there. For replication this is
+// the same as one more fetch in the previous epoch.
+//
+// If the fetch fails, the successor begins with what it has, as after a crash. If it receives records
+// that it cannot store, it declines the epoch and hands the partition back (resign.go).
+//
+// Invariant: both logs are complete, which means known to have every committed record. The successor
+// then only gains uncommitted records of the epoch that it has just followed.
 
 // Predecessor returns the broker to which a replica owes a final fetch before it leads in row's epoch, or NoBroker.
 func (s *Set) Predecessor(r *Replica, row *state.Partition) id.BrokerID {
 	self, _ := s.env.Self()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	succeeds := row.Leader == self && r.lead.role == Following && r.lead.epoch+1 == row.LeaderEpoch
-	if succeeds && r.repair.complete && slices.Contains(row.ISR, r.lead.leader) {
-		return r.lead.leader
+	followedPreviousEpoch := r.lead.role == Following && r.lead.epoch+1 == row.LeaderEpoch
+	switch {
+	case row.Leader != self || !followedPreviousEpoch:
+		return id.NoBroker
+	case !r.repair.complete:
+		return id.NoBroker // it will compare logs with all replicas instead
+	case !slices.Contains(row.ISR, r.lead.leader):
+		return id.NoBroker // the predecessor is down, or its log is unfit
 	}
-	return id.NoBroker
+	return r.lead.leader
 }
 
 // FetchFromPredecessor makes the final fetches of replicas that have the same Predecessor.
 func (s *Set) FetchFromPredecessor(ctx context.Context, leader id.BrokerID, replicas []*Replica) {
 	for more := true; more; {
 		var err error
-		if more, err = s.finalFetch(ctx, leader, replicas); err != nil {
-			s.env.Log.Info("taking over without a final fetch from the previous leader", slog.Int("broker", int(leader)), slog.Any("error", err))
+		more, err = s.finalFetch(ctx, leader, replicas)
+		if err != nil {
+			s.env.Log.Info("taking over without a final fetch from the previous leader",
+				slog.Int("broker", int(leader)), slog.Any("error", err))
 		}
 	}
 }
@@ -47,12 +60,14 @@ func (s *Set) finalFetch(ctx context.Context, leader id.BrokerID, replicas []*Re
 		log *log.Log
 		end replication.EpochEnd
 	}
-	req, sent := peerwire.Request{Replica: id.NoBroker, SessionEpoch: peerwire.NoSession}, map[state.TopicIDPartition]pending{}
+	req := peerwire.Request{Replica: id.NoBroker, SessionEpoch: peerwire.NoSession}
+	sent := map[state.TopicIDPartition]pending{}
 	for _, r := range replicas {
 		r.mu.Lock()
 		if r.lead.role == Following {
 			pos := r.lead.position(r.store.log.LogEnd(), true)
-			req.Positions, sent[pos.Key] = append(req.Positions, pos), pending{r, r.store.log, replication.EpochEnd{Epoch: pos.LastEpoch, End: pos.Offset}}
+			req.Positions = append(req.Positions, pos)
+			sent[pos.Key] = pending{r, r.store.log, replication.EpochEnd{Epoch: pos.LastEpoch, End: pos.Offset}}
 		}
 		r.mu.Unlock()
 	}
@@ -88,7 +103,8 @@ func (r *Replica) appendFinal(l *log.Log, end replication.EpochEnd, batches []by
 		err = r.CheckError("append fetched records", l, err)
 	}
 	if err != nil {
-		r.Logger().Warn("failed to append the previous leader's last records; handing the partition back", slog.Any("error", err))
+		r.Logger().Warn("failed to append the previous leader's last records; handing the partition back",
+			slog.Any("error", err))
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.lead.decline()
@@ -107,21 +123,34 @@ func (ld *leadership) decline() { ld.declined = &declinedElection{ld.epoch + 1, 
 // is accepts a nil receiver.
 func (d *declinedElection) is(epoch id.LeaderEpoch) bool { return d != nil && d.epoch == epoch }
 
-// ReadFinal stops appends in the requested epoch and returns the records that the successor lacks. It returns none unless this process led that
-// epoch, and the successor's log is a prefix of this one with all committed records.
+// ReadFinal stops appends in the requested epoch and returns the records that the successor lacks. It
+// returns none unless this process led that epoch, and the successor's log is a prefix of this one with
+// all committed records.
 func (r *Replica) ReadFinal(pos replication.Position, maxBytes int) []byte {
 	r.mu.Lock()
-	leads := r.lead.supersede(pos.Epoch)
-	l, usable := r.store.log, (leads || r.lead.role == Following && r.lead.finishedEpoch == pos.Epoch) && r.repair.complete && pos.Offset >= r.store.hw
+	stillLeads := r.lead.supersede(pos.Epoch)
+	hasHandedOver := r.lead.role == Following && r.lead.finishedEpoch == pos.Epoch
+	complete := r.repair.complete
+	hw := r.store.hw
+	l := r.store.log
 	r.mu.Unlock()
-	if !usable || pos.Offset >= l.LogEnd() {
+	switch {
+	case !stillLeads && !hasHandedOver:
 		return nil
+	case !complete:
+		return nil // this log may have lost records
+	case pos.Offset < hw:
+		return nil // the successor lacks committed records, so its log is not complete
+	case pos.Offset >= l.LogEnd():
+		return nil // it has everything
 	}
 	if _, diverged := divergence(l, &pos); diverged {
 		return nil
 	}
 	batches, err := l.Read(log.Fetch{Offset: pos.Offset, MaxBytes: maxBytes, UpTo: log.All, MinOneBatch: true})
-	if r.CheckError("replica fetch", l, err) != nil || r.Row().LeaderEpoch > pos.Epoch+1 { // the log may be following a later leader by now
+	err = r.CheckError("replica fetch", l, err)
+	hasLaterLeader := r.Row().LeaderEpoch > pos.Epoch+1 // the batches may be that leader's
+	if err != nil || hasLaterLeader {
 		return nil
 	}
 	return batches
@@ -129,7 +158,8 @@ func (r *Replica) ReadFinal(pos replication.Position, maxBytes int) []byte {
 
 // supersede stops writes in an epoch, and reports whether this replica leads in it.
 func (ld *leadership) supersede(epoch id.LeaderEpoch) (leads bool) {
-	if leads = ld.leadsIn(epoch); leads {
+	leads = ld.leadsIn(epoch)
+	if leads {
 		ld.term.superseded = true
 	}
 	return leads

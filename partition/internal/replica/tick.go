@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Only active replicas are visited periodically. Every change activates a replica, and it stays active for as long as time alone could require
-// something of it, or it has a problem to report.
+// Only active replicas are visited periodically. Every change activates a replica, and it stays active
+// for as long as time alone could require something of it, or it has a problem to report.
 
 // ticksAfterChange is how long a replica stays active at least: log.Forget frees the append cache on its second call.
 const ticksAfterChange = 2
@@ -32,15 +32,17 @@ func (r *Replica) Touch() {
 	r.watch.touch()
 }
 
-// Active includes every replica that is failed, corrupt, incomplete or waiting for other brokers. The caller must not modify the result.
+// Active includes every replica that is failed, corrupt, incomplete or waiting for other brokers. The
+// caller must not modify the result.
 func (s *Set) Active() []*Replica {
 	s.active.mu.Lock()
 	defer s.active.mu.Unlock()
 	return s.active.replicas
 }
 
-// Tick runs the time-based checks: follower lag, lease expiry and the reopening of failed logs. It returns the replicas that it visited, which
-// include all that changed since the last call. One goroutine calls it.
+// Tick runs the time-based checks: follower lag, lease expiry and the reopening of failed logs. It
+// returns the replicas that it visited, which include all that changed since the last call. One
+// goroutine calls it.
 func (s *Set) Tick(now time.Duration, sessions []*Heartbeat) []*Replica {
 	s.lag.check(now)
 	for _, h := range sessions {
@@ -51,7 +53,8 @@ func (s *Set) Tick(now time.Duration, sessions []*Heartbeat) []*Replica {
 	visited := s.Active()
 	var kept []*Replica
 	for _, r := range visited {
-		if r.tick(now) {
+		stillActive := r.tick(now)
+		if stillActive {
 			kept = append(kept, r)
 		}
 	}
@@ -70,7 +73,10 @@ func (r *Replica) tick(now time.Duration) (active bool) {
 		r.watch.quietTick()
 	}
 	unhealthy := r.faults.writeErr != nil || r.repair.corruptOrLost()
-	l, role, due, active := r.store.log, r.lead.role, now >= r.faults.retryAt, r.watch.ticksLeft > 0
+	l := r.store.log
+	role := r.lead.role
+	reopenDue := now >= r.faults.retryAt
+	active = r.watch.ticksLeft > 0
 	r.mu.Unlock()
 	var size int64
 	if l != nil && role != Closed {
@@ -84,7 +90,7 @@ func (r *Replica) tick(now time.Duration) (active bool) {
 	r.countedBytes = size
 	if role == Following && unhealthy {
 		r.host.Fetchers.Refresh(r) // a write error expires
-	} else if role == Failed && due {
+	} else if role == Failed && reopenDue {
 		r.host.Reconcile(r.ID)
 	}
 	return active
@@ -95,26 +101,42 @@ func (r *Replica) quiescentLocked(now time.Duration) bool {
 	switch {
 	case r.lead.role == Closed:
 		return true
-	case r.lead.role == Failed || r.repair.corruptOrLost() || r.faults.writeFailed(r.env.Clock) || r.Row().MetadataLost:
-		return false
+	case r.lead.role == Failed || r.faults.writeFailed(r.env.Clock):
+		return false // a timeout ends the fault
+	case r.repair.corruptOrLost() || r.Row().MetadataLost:
+		return false // health reports look only at active replicas
 	}
 	return r.lead.role != Leading || r.lead.quiescent(now)
 }
 
 // quiescent reports whether a leader waits for nothing, and its followers are idle or out of the ISR.
 func (ld *leadership) quiescent(now time.Duration) bool {
-	row, lead := ld.meta.Row(), &ld.term
+	row := ld.meta.Row()
 	switch {
-	case lead.compare != nil || ld.isr.busy(now) || row.GraceNeeded || row.Unclean || row.Unsure,
-		lead.leaseLostAt != 0 || now < ld.followers.lease.ServesFrom(),
-		len(lead.acks.waits) > 0 || ld.store.hw < ld.store.log.LogEnd() || ld.retention.deleting():
-		return false
+	case ld.term.compare != nil:
+		return false // a comparison has a timeout, and repeats failed proposals
+	case ld.isr.busy(now):
+		return false // a rejected ISR change is repeated
+	case row.GraceNeeded || row.Unclean || row.Unsure:
+		return false // considerISR has yet to clear the flag
+	case ld.term.leaseLostAt != 0:
+		return false // the lease returns, or held writes fail, without an event
+	case now < ld.followers.lease.ServesFrom():
+		return false // an earlier leader's lease has yet to expire
+	case len(ld.term.acks.waits) > 0 || ld.store.hw < ld.store.log.LogEnd():
+		return false // writes wait for followers that may have to leave the ISR
+	case ld.retention.deleting():
+		return false // and so does a deletion
 	}
 	leader := ld.input(now)
 	for b, f := range ld.followers.progress {
 		idle := ld.followers.isIdle(b)
-		if inSync := idle && !f.Leaving && slices.Contains(ld.isr.members, b); !inSync && (idle || leader.Counts(b)) {
-			return false
+		staysInISR := !f.Leaving && slices.Contains(ld.isr.members, b)
+		switch {
+		case idle && !staysInISR:
+			return false // it has to join or leave the ISR, and no fetch of its own will cause that
+		case !idle && leader.Counts(b):
+			return false // it is electable, and no heartbeat would reveal that it lags
 		}
 	}
 	return true

@@ -35,7 +35,8 @@ func (m *Metadata) Tier() *state.Tier {
 // Offloads reports whether the topic's settings ask for its records to be moved to object storage.
 func (m *Metadata) Offloads() bool {
 	v := m.env.View()
-	return v.Tiered(m.tp.Topic) && !v.TierCopyDisabled(m.tp.Topic) && !m.Config().Compacts
+	enabled := v.Tiered(m.tp.Topic) && !v.TierCopyDisabled(m.tp.Topic)
+	return enabled && !m.Config().Compacts // that may be set only in this broker's configuration file
 }
 
 // ClientStart returns the log start offset that clients see, given the local one.
@@ -62,11 +63,13 @@ type Deletion struct {
 // Delete carries out a deletion that was decided in a leader epoch.
 func (r *Replica) Delete(ctx context.Context, epoch id.LeaderEpoch, d Deletion) error {
 	if row := r.Meta.Tier(); row != nil && row.Start < d.To {
-		if err := r.Meta.advanceTierStart(ctx, epoch, d); err != nil {
+		err := r.Meta.advanceTierStart(ctx, epoch, d)
+		if err != nil {
 			return err
 		}
 		if row.Start < row.End {
-			r.Logger().Info("old tiered records deleted", slog.Int64("from", int64(row.Start)), slog.Int64("to", int64(d.To)), slog.String("reason", d.Reason))
+			r.Logger().Info("old tiered records deleted",
+				slog.Int64("from", int64(row.Start)), slog.Int64("to", int64(d.To)), slog.String("reason", d.Reason))
 		}
 	}
 	if l := r.store.currentLog(); l == nil || d.To <= l.LogStart() {
@@ -78,10 +81,14 @@ func (r *Replica) Delete(ctx context.Context, epoch id.LeaderEpoch, d Deletion) 
 func (m *Metadata) advanceTierStart(ctx context.Context, epoch id.LeaderEpoch, d Deletion) error {
 	ctx, cancel := context.WithTimeout(ctx, env.ProposeTimeout)
 	defer cancel()
-	start := &statepb.TierStart{TopicId: m.topicID[:], Partition: m.tp.Partition, LeaderEpoch: int32(epoch), Start: int64(d.To),
-		PreviousStart: int64(d.From), RemovedBytes: d.RemoteBytes}
-	res, err := m.env.Propose(ctx, &statepb.Command{Version: state.CommandVersion, Level: feature.ObjectStorage,
-		Body: &statepb.Command_AdvanceTierStarts{AdvanceTierStarts: &statepb.AdvanceTierStarts{Partitions: []*statepb.TierStart{start}}}})
+	starts := &statepb.AdvanceTierStarts{Partitions: []*statepb.TierStart{{
+		TopicId: m.topicID[:], Partition: m.tp.Partition, LeaderEpoch: int32(epoch),
+		Start: int64(d.To), PreviousStart: int64(d.From), RemovedBytes: d.RemoteBytes,
+	}}}
+	res, err := m.env.Propose(ctx, &statepb.Command{
+		Version: state.CommandVersion, Level: feature.ObjectStorage,
+		Body: &statepb.Command_AdvanceTierStarts{AdvanceTierStarts: starts},
+	})
 	if err != nil {
 		return fmt.Errorf("%w: commit the log start offset of %s: %w", errcode.ErrRequestTimedOut, m, err)
 	}
@@ -102,20 +109,31 @@ func (r *Replica) continueTier(v *state.View, l *log.Log) error {
 	if !ok || r.Meta.Mirror() != "" { // a mirror fetches what is missing from its source
 		return nil
 	}
-	end, oldEnd, epoch := max(row.Start, row.End), l.LogEnd(), row.LastEpoch
-	own := l.EpochAt(min(end, oldEnd) - 1)
-	if row.Start >= row.End || epoch < 0 { // there is no record to compare with
-		epoch = own
+	end := max(row.Start, row.End)
+	oldEnd := l.LogEnd()
+	// The logs are compared by the leader epoch of the row's last record, or of this log's if it is shorter.
+	ownEpoch := l.EpochAt(min(end, oldEnd) - 1)
+	tierEpoch := row.LastEpoch
+	if row.Start >= row.End || tierEpoch < 0 { // there is no record to compare with
+		tierEpoch = ownEpoch
 	}
-	if oldEnd >= end && (!r.Row().Unclean || own == epoch || own < 0 || l.LogStart() >= end) {
-		return nil
+	switch {
+	case oldEnd < end: // the log is too short, however it was elected
+	case !r.Row().Unclean:
+		return nil // a cleanly elected log has every committed record, and only those are uploaded
+	case ownEpoch == tierEpoch:
+		return nil // it has the same record
+	case ownEpoch < 0 || l.LogStart() >= end:
+		return nil // it has no record there that could differ
 	}
-	if start := l.LogStart(); own != epoch { // it may have records that were never uploaded
-		if err := r.store.lowerCheckpointAnd(start, func() error { return r.store.truncateAside(l, start, committed, r.Status().Epoch) }); err != nil {
+	if ownEpoch != tierEpoch { // it may have records that were never uploaded
+		err := r.truncateLog(l, l.LogStart(), committed)
+		if err != nil {
 			return err
 		}
 	}
-	if err := r.reset(l, end); err != nil {
+	err := r.reset(l, end)
+	if err != nil {
 		return err
 	}
 	r.mu.Lock()
@@ -123,25 +141,30 @@ func (r *Replica) continueTier(v *state.View, l *log.Log) error {
 	r.repair.clearCorruption()
 	r.repair.distrust()
 	r.mu.Unlock()
-	r.Logger().Warn("the elected replica lacks records that are in object storage; continuing after them", slog.Int64("end", int64(oldEnd)), slog.Int64("tieredEnd", int64(end)))
-	return l.SetEpochBefore(end, epoch)
+	r.Logger().Warn("the elected replica lacks records that are in object storage; continuing after them",
+		slog.Int64("end", int64(oldEnd)), slog.Int64("tieredEnd", int64(end)))
+	return l.SetEpochBefore(end, tierEpoch)
 }
 
 // attachProducers adds the producer state to the response for a follower that starts at the local
 // log start offset. It will never see the evicted batches, but must detect their duplicates as a
 // leader. fits says that the response has space left.
 func (r *Replica) attachProducers(l *log.Log, pos *replication.Position, out *replication.Response, fits bool) error {
-	if _, tiered := r.env.View().Tier(r.TopicID, r.ID.Partition); !tiered || pos.Offset < 0 {
+	if _, tiered := r.env.View().Tier(r.TopicID, r.ID.Partition); !tiered || pos.Offset < 0 { // below 0, it has no log
 		return nil
 	}
 	if !fits {
-		return fmt.Errorf("%w: the response has no space for the producer state of %s", errcode.ErrOffsetNotAvailable, r)
+		return fmt.Errorf("%w: the response has no space for the producer state of %s",
+			errcode.ErrOffsetNotAvailable, r)
 	}
 	var err error
 	out.Producers, err = l.ProducersAt(out.LogStart, new(log.ProducerScan))
-	switch err = r.CheckError("read the producer state", l, err); {
-	case err == nil, r.Status().CorruptFrom >= 0: // corruption below the log start must not block replication
+	err = r.CheckError("read the producer state", l, err)
+	switch {
+	case err == nil:
 		return nil
+	case r.Status().CorruptFrom >= 0:
+		return nil // corruption below the log start must not block replication
 	default:
 		return fmt.Errorf("%w: %v", errcode.ErrOffsetNotAvailable, err) // no other code, or the follower might reset
 	}

@@ -21,10 +21,14 @@ func (ld *leadership) mayLead(v *state.View, row *state.Partition, self id.Broke
 		return false
 	}
 	b, ok := v.Broker(self)
-	if !ok || selfEpoch == 0 || b.Epoch != selfEpoch || b.Liveness != state.Live {
-		return false
-	}
-	if ld.leadsIn(row.LeaderEpoch) {
+	switch {
+	case !ok || selfEpoch == 0:
+		return false // this process has not registered yet
+	case b.Epoch != selfEpoch:
+		return false // the election was meant for another process of this broker
+	case b.Liveness != state.Live:
+		return false // it is fenced
+	case ld.leadsIn(row.LeaderEpoch):
 		return true
 	}
 	why := ""
@@ -40,9 +44,11 @@ func (ld *leadership) mayLead(v *state.View, row *state.Partition, self id.Broke
 	default:
 		return true
 	}
-	if ld.refusedEpoch != row.LeaderEpoch {
-		ld.refusedEpoch, ld.finishedEpoch = row.LeaderEpoch, max(ld.finishedEpoch, row.LeaderEpoch)
-		ld.meta.logger().Error("cannot become leader", slog.Int("epoch", int(row.LeaderEpoch)), slog.String("reason", why))
+	if ld.refusedEpoch != row.LeaderEpoch { // the partition needs another leader or epoch; ask once
+		ld.refusedEpoch = row.LeaderEpoch
+		ld.finishedEpoch = max(ld.finishedEpoch, row.LeaderEpoch)
+		ld.meta.logger().Error("cannot become leader",
+			slog.Int("epoch", int(row.LeaderEpoch)), slog.String("reason", why))
 		ld.tasks.resign(row.LeaderEpoch, id.NoBroker)
 	}
 	return false
@@ -59,7 +65,9 @@ func (ld *leadership) leave(next Role, why error) {
 		}
 		return why
 	})
-	ld.role, ld.term, ld.caughtUp = next, term{}, false
+	ld.role = next
+	ld.term = term{}
+	ld.caughtUp = false
 	ld.isr.endTerm()
 	ld.followers.endTerm()
 	ld.retention.endTerm()
@@ -70,13 +78,15 @@ func (ld *leadership) leave(next Role, why error) {
 
 func (ld *leadership) beginIdle(row *state.Partition) {
 	ld.leave(Idle, fmt.Errorf("%w: %s has no leader", errcode.ErrNotLeader, ld.meta))
-	ld.epoch, ld.leader = row.LeaderEpoch, id.NoBroker
+	ld.epoch = row.LeaderEpoch
+	ld.leader = id.NoBroker
 	ld.isr.assign(row)
 }
 
 func (ld *leadership) beginFollowing(row *state.Partition) {
 	ld.leave(Following, fmt.Errorf("%w: %s is led by broker %d", errcode.ErrNotLeader, ld.meta, row.Leader))
-	ld.epoch, ld.leader = row.LeaderEpoch, row.Leader
+	ld.epoch = row.LeaderEpoch
+	ld.leader = row.Leader
 	ld.isr.assign(row)
 	ld.repair.leaderChanged()
 }
@@ -85,12 +95,18 @@ func (ld *leadership) beginFollowing(row *state.Partition) {
 // the longest log is unknown.
 func (ld *leadership) beginLeading(v *state.View, row *state.Partition, unsure bool, now time.Duration) {
 	ld.leave(Leading, fmt.Errorf("%w: %s is starting leader epoch %d", errcode.ErrNotLeader, ld.meta, row.LeaderEpoch))
-	ld.epoch, ld.leader = row.LeaderEpoch, row.Leader
+	ld.epoch = row.LeaderEpoch
+	ld.leader = row.Leader
 	ld.counts.isrChanged(ld.isr.members, row.ISR)
 	ld.isr.assign(row)
 	from, newest := predecessors(v, row)
 	end := ld.store.log.LogEnd()
-	ld.term = term{epochStart: end, newest: newest, acks: ackQueue{acked: end}, commits: commitHistory{since: ld.env.View().Index()}}
+	ld.term = term{
+		epochStart: end,
+		newest:     newest,
+		acks:       ackQueue{acked: end}, // an earlier leader may have acknowledged any inherited record
+		commits:    commitHistory{since: ld.env.View().Index()},
+	}
 	if t, ok := v.Topic(ld.meta.tp.Topic); ok {
 		ld.term.mirrored = t.Mirror != ""
 	}
@@ -107,7 +123,9 @@ func (ld *leadership) beginLeading(v *state.View, row *state.Partition, unsure b
 	if ld.repair.complete {
 		ld.host.AbortHanging(ld.meta.tp)
 	} else {
-		ld.term.compare = &comparison{logEnds: map[id.BrokerID]logReport{}, since: now, unclean: row.Unclean, unsure: unsure}
+		ld.term.compare = &comparison{
+			logEnds: map[id.BrokerID]logReport{}, since: now, unclean: row.Unclean, unsure: unsure,
+		}
 		ld.compare()
 	}
 	ld.advance()
@@ -144,7 +162,8 @@ func (ld *leadership) fetched(caughtUp bool) {
 	if ld.caughtUp && !caughtUp { // its consumers have to move
 		ld.watch.hw.wake()
 	}
-	if ld.caughtUp = caughtUp; caughtUp && !ld.repair.complete {
+	ld.caughtUp = caughtUp
+	if caughtUp && !ld.repair.complete {
 		ld.repair.markComplete()
 	}
 }
@@ -161,8 +180,10 @@ func (ld *leadership) logOpened() { ld.role = Idle }
 // inherit continues the history of the replica as it was before a directory move. A leader requests a new epoch.
 func (ld *leadership) inherit(moved *leadership, row *state.Partition) {
 	self, _ := ld.env.Self()
-	ld.followed, ld.finishedEpoch = moved.followed, moved.finishedEpoch
-	if ld.role == Idle && row.Leader == self && row.LeaderEpoch == ld.finishedEpoch {
+	ld.followed = moved.followed
+	ld.finishedEpoch = moved.finishedEpoch
+	ledPresentEpoch := row.Leader == self && row.LeaderEpoch == ld.finishedEpoch
+	if ld.role == Idle && ledPresentEpoch { // if its log has failed instead, mayLead asks for another leader
 		ld.refusedEpoch = row.LeaderEpoch
 		ld.tasks.resign(row.LeaderEpoch, self)
 	}

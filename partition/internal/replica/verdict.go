@@ -5,7 +5,17 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/replication"
 )
 
-// This file holds the decision of a log comparison, as a pure function. compare.go carries it out.
+// A new leader whose log may be incomplete compares it with the other replicas' before it serves. This
+// file holds the decision, the verdict, as a pure function. compare.go carries it out.
+//
+// Terms:
+//   - Report: a follower's log end, taken from its fetch. A log that ends in a later leader epoch counts
+//     as the longer one (EpochEnd.Before).
+//   - Electable: in the ISR or an eligible leader replica. Such a replica has every committed record,
+//     unless its disk has lost some.
+//   - Vouch: an electable replica's report shows that no committed record lies beyond its log end.
+//   - Heir: the replica to which the leader yields.
+//
 // Invariants:
 //   - A leader never begins while an electable replica has reported a longer log.
 //   - A leader that lost records begins only if an intact electable replica has no more, or every
@@ -31,23 +41,23 @@ type peerLog struct {
 // comparedLogs is the input of the decision.
 type comparedLogs struct {
 	own       replication.EpochEnd
-	lostBelow id.Offset // as in repair
+	lostBelow id.Offset // the leader had records up to here, and has lost some; 0: none; lostAll: unknown
 	peers     []peerLog
 
-	soleISR        bool
+	soleISR        bool // the leader is the only member of the ISR
 	unclean        bool // elected uncleanly
 	unsure         bool // the replica with the longest log is unknown
 	uncleanAllowed bool // unclean.leader.election.enable
-	metadataLost   bool
+	metadataLost   bool // no leader has begun since a metadata recovery
 }
 
 type verdictAction uint8
 
 const (
-	awaitReports  verdictAction = iota
-	awaitOperator               // recovered metadata names only replicas without records
-	yield                       // hand over to verdict.heir
-	begin
+	awaitReports  verdictAction = iota // an unreported log may be longer
+	awaitOperator                      // recovered metadata names only replicas without records
+	yield                              // hand over to verdict.heir
+	begin                              // serve with the leader's own log
 )
 
 type verdict struct {
@@ -57,50 +67,99 @@ type verdict struct {
 	loss   bool      // the records from end to lostBelow are given up
 }
 
-func (c comparedLogs) decide() verdict {
-	self := peerLog{logReport: logReport{end: c.own}, broker: id.NoBroker}
-	longest, longestElectable := self, self
-	lost := c.lostBelow > 0
-	allReported, expectedReported := len(c.peers) > 0, true
-	vouched := false // an electable replica's report bounds the committed records
+// reportSummary is what the reports so far add up to.
+type reportSummary struct {
+	// Each of these is the leader's own log, with NoBroker, unless a strictly longer one was reported.
+	longest, longestElectable peerLog
+
+	all         bool // there are other replicas, and each has reported
+	allExpected bool // no report that is worth waiting for is missing
+	vouched     bool
+}
+
+func (c comparedLogs) summarize() reportSummary {
+	own := peerLog{logReport: logReport{end: c.own}, broker: id.NoBroker}
+	s := reportSummary{longest: own, longestElectable: own, all: len(c.peers) > 0, allExpected: true}
 	for _, p := range c.peers {
 		if !p.reported {
-			allReported = false
-			expectedReported = expectedReported && !p.expected
+			s.all = false
+			s.allExpected = s.allExpected && !p.expected
 			continue
 		}
-		if longest.end.Before(p.end) {
-			longest = p
+		if s.longest.end.Before(p.end) {
+			s.longest = p
 		}
-		if p.electable && p.end.End >= 0 {
-			vouched = vouched || p.intact || !lost // two damaged logs prove nothing about a third
-			if longestElectable.end.Before(p.end) {
-				longestElectable = p
-			}
+		hasLog := p.end.End >= 0
+		if !p.electable || !hasLog {
+			continue
+		}
+		if p.intact || c.lostBelow <= 0 { // two logs that have both lost records prove nothing about a third
+			s.vouched = true
+		}
+		if s.longestElectable.end.Before(p.end) {
+			s.longestElectable = p
 		}
 	}
+	return s
+}
 
-	ordinary := !c.unclean && !c.unsure
-	trusted := ordinary && (vouched || c.soleISR && !lost)
-	liveSuffice := c.unclean || c.unsure && !lost
-	heardEnough := liveSuffice && expectedReported || lost && allReported
-	// The setting never lets the incomplete replica itself lead: its disk may still be restored.
-	mayYieldEarly := lost && expectedReported && c.uncleanAllowed
-	nothingLeft := lost && expectedReported && longest.end.End <= 0
+func (c comparedLogs) decide() verdict {
+	reports := c.summarize()
+	longest := reports.longest
+	anotherIsLonger := longest.broker != id.NoBroker
+	lost := c.lostBelow > 0
+	liveReportedAfterLoss := lost && reports.allExpected
+	nothingLeft := liveReportedAfterLoss && longest.end.End <= 0
+
+	// Records that a vouching replica lacks were never committed, so they are no loss.
 	provablyShort := c.lostBelow != lostAll && longest.end.End < c.lostBelow
-	loss := provablyShort && !vouched && !c.unclean
+	committedAreGone := provablyShort && !reports.vouched
+	loss := committedAreGone && !c.unclean
 
 	switch {
 	case nothingLeft && c.metadataLost:
-		return verdict{action: awaitOperator}
-	case longestElectable != self: // it compares again, unless its log is known to be complete
-		return verdict{action: yield, heir: longestElectable.broker, end: longestElectable.end.End}
-	case trusted:
-		return verdict{action: begin, end: c.own.End}
-	case longest != self && (heardEnough || mayYieldEarly):
+		return verdict{action: awaitOperator} // the records may be on brokers that the metadata has forgotten
+	case reports.longestElectable.broker != id.NoBroker:
+		heir := reports.longestElectable // it compares again, unless its log is known to be complete
+		return verdict{action: yield, heir: heir.broker, end: heir.end.End}
+	case c.hasAllCommitted(reports):
+		return verdict{action: begin, end: c.own.End} // whatever the others have beyond this is uncommitted
+	}
+	// No log is known to be complete, so the longest one leads once enough have reported. With
+	// unclean.leader.election.enable that happens earlier, but never for the incomplete replica itself: its
+	// disk may still be restored.
+	enough := c.enoughHaveReported(reports)
+	mayYieldEarly := liveReportedAfterLoss && c.uncleanAllowed
+	switch {
+	case anotherIsLonger && (enough || mayYieldEarly):
 		return verdict{action: yield, heir: longest.broker, end: longest.end.End, loss: loss}
-	case heardEnough:
+	case enough:
 		return verdict{action: begin, end: c.own.End, loss: loss}
 	}
 	return verdict{action: awaitReports}
+}
+
+// hasAllCommitted reports whether the leader's log can be trusted, given that no electable replica has
+// reported a longer one.
+func (c comparedLogs) hasAllCommitted(reports reportSummary) bool {
+	switch {
+	case c.unclean || c.unsure:
+		return false // the ISR does not show who has the committed records
+	case reports.vouched:
+		return true
+	}
+	return c.soleISR && c.lostBelow <= 0 // no member could vouch, and nothing suggests a loss
+}
+
+// enoughHaveReported reports whether the longest reported log may lead, although it may be incomplete.
+func (c comparedLogs) enoughHaveReported(reports reportSummary) bool {
+	switch {
+	case c.unclean:
+		return reports.allExpected // the election has given up on the replicas that are down
+	case c.lostBelow > 0:
+		return reports.all // any replica, however long it is down, may have the lost records
+	case c.unsure:
+		return reports.allExpected
+	}
+	return false // an electable replica will vouch, or leave the ISR
 }
