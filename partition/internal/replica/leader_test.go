@@ -53,6 +53,11 @@ func TestOnlyAMatchingPositionCountsAsProgress(t *testing.T) {
 			x.update(ledBy(1, 5, 1, 3))
 			x.fetchedBy(2, x.emptyLogAt(6))
 		}, 4},
+		{"its empty log starts where the leader's does", func(x *fixture) {
+			x.must(x.store.log.SetLogStart(6, 0))
+			x.update(ledBy(1, 5, 1, 3))
+			x.fetchedBy(2, x.emptyLogAt(6))
+		}, 6},
 		{"the fetch was overtaken", func(x *fixture) {
 			late := x.fetchFrom(2)
 			late.Sent--

@@ -79,7 +79,7 @@ func (ld *leadership) checkLease(now time.Duration) {
 	switch {
 	case held && ld.term.acks.needsLease():
 		ld.advance()
-	case !held && ld.replaced(now):
+	case ld.replaced(now): // never while the lease is held
 		ld.term.acks.failOlder(MinAckWait, ld.errAfterAppend)
 	}
 }
