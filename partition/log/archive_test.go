@@ -1,6 +1,8 @@
 package log
 
 import (
+	"errors"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -59,4 +61,81 @@ func TestSeededProducersMatchTheOriginal(t *testing.T) {
 			t.Errorf("SizeFrom(%d) = %d, %v; want %d", at, got, err, original.Size()-sizes[at])
 		}
 	}
+}
+
+func TestExcerptAtTheLogEndIsEmpty(t *testing.T) {
+	f := newFixture(t, 2)
+	e, err := f.ReadExcerpt(Fetch{Offset: 2, UpTo: All, MinOneBatch: true})
+	must(t, err)
+	wantEqual(t, "bytes", len(e.Batches), 0)
+}
+
+func TestProducersAtKeepsTheOpenTransactionOfAnExpiredProducer(t *testing.T) {
+	f := newFixture(t, 2)
+	f.abortedTransaction(7)
+	must(t, f.SetLogStart(1, now))
+	wantEqual(t, "expired", f.ExpireProducers(now+1), 1)
+	for at, want := range map[id.Offset]int{3: 1, 4: 0} {
+		state, err := f.ProducersAt(at, &ProducerScan{})
+		must(t, err)
+		s, _ := decodeSnapshot(state)
+		wantEqual(t, fmt.Sprint("producers at ", at), len(s.producers), want)
+	}
+	for _, at := range []id.Offset{0, 5} {
+		_, err := f.ProducersAt(at, &ProducerScan{})
+		wantError(t, err, ErrOffsetOutOfRange)
+	}
+}
+
+func TestProducersAtReportsCorruptionAndDistrustsCompactedMarkers(t *testing.T) {
+	f := newFixture(t)
+	f.lead(txnBatch(t, 7, 0, 0, 1))
+	f.roll()
+	must(t, f.SetLogStart(1, now))
+	f.follow(numbered(t, 2, 0)) // the leader has compacted the marker at offset 1 away
+	must(t, f.FilledFrom(2, 0))
+	state, err := f.ProducersAt(3, &ProducerScan{})
+	must(t, err)
+	s, _ := decodeSnapshot(state)
+	wantEqual(t, "producers", len(s.producers), 0)
+
+	f.overwrite(pathOf(1, logSuffix), make([]byte, f.position(1)))
+	_, err = f.ProducersAt(3, &ProducerScan{})
+	_, located := errors.AsType[*CorruptError](err)
+	wantEqual(t, "a CorruptError", located, true)
+}
+
+func seedOf(pid int64) []byte { return snapshot{producers: producers{pid: {coordinator: -1}}}.encode() }
+
+func TestOnlyAnEmptyLogIsSeeded(t *testing.T) {
+	for name, c := range map[string]struct {
+		segments []int
+		start    id.Offset
+		seeded   bool // by an earlier call
+		want     int
+	}{
+		"empty":             {want: 1},
+		"seeded before":     {seeded: true},
+		"records behind it": {segments: []int{1}},
+		"records before it": {segments: []int{1}, start: 1},
+		"a sealed segment":  {segments: []int{1, 0}, start: 1},
+	} {
+		f := newFixture(t, c.segments...)
+		if c.seeded {
+			must(t, f.SeedProducers(c.start, seedOf(8), now))
+		}
+		must(t, f.SeedProducers(c.start, seedOf(7), now))
+		epoch, _, _ := f.OpenTransaction(7)
+		wantEqual(t, name, int(epoch)+1, c.want)
+	}
+}
+
+func TestSeedingKeepsALogTransactional(t *testing.T) {
+	f := newFixture(t)
+	f.abortedTransaction(7)
+	f.truncateTo(0)
+	wantError(t, f.SeedProducers(0, nil, now), nil)
+	wantError(t, f.SeedProducers(0, []byte("not a snapshot"), now), record.ErrCorrupt)
+	must(t, f.SeedProducers(0, seedOf(8), now))
+	wantEqual(t, "transactional", f.Transactional(), true)
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"syscall"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/vfs"
@@ -262,4 +263,112 @@ func TestCloseAfterACheckpointKeepsAnEmptyEpoch(t *testing.T) {
 	if got := l.EpochAt(l.LogEnd()); got != 7 {
 		t.Errorf("the last epoch is %d, want 7", got)
 	}
+}
+
+// Each file exists before the checkpoint, so the directory's time does not reveal it.
+func TestCheckpointIsNotUsedBesideFilesThatNeedOpen(t *testing.T) {
+	for path, want := range map[string]bool{
+		logDir + "/other":      true,
+		swapPath(logDir, 0, 2): false,
+		pathOf(2, startSuffix): false,
+		pathOf(9, logSuffix):   false,
+	} {
+		f := newFixture(t, 2, 2)
+		f.overwrite(path, nil)
+		must(t, checkpointNow(f.Log))
+		wantEqual(t, path, f.resumes(Config{}), want)
+	}
+}
+
+func TestCheckpointIsNotUsedForAHardLinkedActiveSegment(t *testing.T) {
+	f := newFixture(t, 2)
+	must(t, checkpointNow(f.Log))
+	f.disk.editStat = func(info *vfs.Info) { info.HardLinked = !info.IsDir }
+	wantEqual(t, "resumes", f.resumes(Config{}), false)
+}
+
+func TestCheckpointIsUsedWithoutAKnownChecksumOrEpoch(t *testing.T) {
+	compacted := newFixture(t)
+	compacted.follow(record.Emptied(nil, numbered(t, 0, 0)))
+	compacted.sync()
+	must(t, checkpointNow(compacted.Log))
+	wantEqual(t, "the last batch is compacted", compacted.resumes(Config{}), true)
+
+	f := newFixture(t)
+	f.follow(numbered(t, 0, -1))
+	f.sync()
+	must(t, checkpointNow(f.Log))
+	f.overwrite(pathOf(0, logSuffix), numbered(t, 0, 3))
+	wantEqual(t, "the description has no epoch", f.resumes(Config{}), true)
+}
+
+func TestCaptureNeedsABacklogAndAStableDirectory(t *testing.T) {
+	for name, c := range map[string]struct {
+		aboveBacklog    int64
+		prepare         func(*fixture)
+		captured, again bool
+	}{
+		"the backlog is just enough": {captured: true},
+		"the backlog is too small":   {aboveBacklog: 1},
+		"times are in whole seconds": {prepare: func(f *fixture) { f.disk.editStat = inWholeSeconds }},
+		"the directory changes meanwhile": {again: true, prepare: func(f *fixture) {
+			change := func() { f.overwrite(logDir+"/other", nil) }
+			f.disk.once(vfs.OpStat, logDir, func() { f.disk.once(vfs.OpStat, logDir, change) })
+		}},
+	} {
+		f := newFixture(t, 2)
+		checkpoints := NewCheckpointer(f.disk, "data")
+		checkpoints.Capture(f.Log, 0)
+		if c.prepare != nil {
+			c.prepare(f)
+		}
+		size, again := checkpoints.Capture(f.Log, f.Size()+c.aboveBacklog)
+		wantEqual(t, name+": captured", size > 0, c.captured)
+		wantEqual(t, name+": again", again, c.again)
+	}
+}
+
+func TestFailedFlushRestoresTheBacklog(t *testing.T) {
+	f := newFixture(t, 2)
+	c := capture(f.Log)
+	f.disk.fail(vfs.OpWriteAt, recoveryFile, syscall.EIO)
+	wantError(t, c.Flush(), syscall.EIO)
+	saved, _ := c.Backlog(f.Log)
+	wantEqual(t, "backlog", saved, f.Size())
+}
+
+func TestFailedLogGetsNoCheckpoint(t *testing.T) {
+	f := newFixture(t, 2)
+	c := capture(f.Log)
+	f.failSync()
+	must(t, c.Flush())
+	wantEqual(t, "written", f.has(recoveryPath), false)
+}
+
+func TestRecoveryFileIgnoresEntriesThatCannotBeRead(t *testing.T) {
+	f := newFixture(t)
+	file := &NewCheckpointer(f.disk, "data").file
+	must(t, file.add([]namedDescription{{"t-0", []byte("first")}}))
+	firstEnd := file.size
+	must(t, file.add([]namedDescription{{"t-0", []byte("later")}}))
+
+	f.disk.before = func(op vfs.Op) error {
+		if op.Kind == vfs.OpReadAt && op.Off > 0 {
+			return syscall.EIO
+		}
+		return nil
+	}
+	file.load()
+	wantEqual(t, "valid bytes after a read error", file.valid, firstEnd)
+	f.disk.before = nil
+
+	must(t, truncateFile(f.disk.mem, recoveryPath, file.size-1))
+	file.load()
+	wantEqual(t, "valid bytes after a torn write", file.valid, firstEnd)
+
+	flip(t, f.disk, recoveryPath, firstEnd-1)
+	file.mu.Lock()
+	defer file.mu.Unlock()
+	must(t, file.rewriteLocked())
+	wantEqual(t, "bytes after rewriting a corrupt entry", len(f.content(recoveryPath)), 0)
 }

@@ -2,11 +2,13 @@ package log
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"math/rand/v2"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -309,4 +311,92 @@ func asBytes(batches []record.Batch) (out [][]byte) {
 		out = append(out, b)
 	}
 	return out
+}
+
+func TestCorruptIndexOfDescriptionsIsRefused(t *testing.T) {
+	f := newFixture(t, 2)
+	f.shutDown()
+	const path = "data/" + closedFile
+	intact := f.content(path)
+	index := int(binary.BigEndian.Uint64(intact[len(intact)-closedEnd:]))
+	for at := index; at < len(intact); at++ {
+		for _, bit := range []byte{1, 0x80} {
+			changed := slices.Clone(intact)
+			changed[at] ^= bit
+			f.overwrite(path, changed)
+			wantEqual(t, fmt.Sprint("with byte ", at, " changed"), ReadClosed(f.disk, "data"), nil)
+		}
+	}
+	for size := range intact {
+		f.overwrite(path, intact[:size])
+		wantEqual(t, fmt.Sprint("truncated to ", size), ReadClosed(f.disk, "data"), nil)
+	}
+}
+
+func TestDescriptionMustAgreeWithTheConfig(t *testing.T) {
+	f := newFixture(t, 2)
+	must(t, f.BeginEpoch(3))
+	f.shutDown()
+	for name, c := range map[string]struct {
+		cfg  Config
+		want bool
+	}{
+		"all bounds are met":   {Config{DurableTo: 2, EpochsBelow: 4}, true},
+		"another topic":        {Config{TopicID: id.TopicID{1}}, false},
+		"a later log start":    {Config{StartsAt: 1}, false},
+		"more was synced":      {Config{DurableTo: 3}, false},
+		"an unassigned epoch":  {Config{EpochsBelow: 3}, false},
+		"an invalid parameter": {Config{SegmentBytes: 1}, false},
+	} {
+		wantEqual(t, name, f.resumes(c.cfg), c.want)
+	}
+}
+
+func TestDescriptionIsNotUsedIfTimesAreCoarse(t *testing.T) {
+	f := newFixture(t, 2)
+	f.disk.editStat = inWholeSeconds
+	f.shutDown()
+	wantEqual(t, "resumes", f.resumes(Config{}), false)
+}
+
+func TestDescriptionIsNotUsedWithAStaleTransactionIndex(t *testing.T) {
+	f := newFixture(t)
+	f.abortedTransaction(7)
+	f.roll()
+	f.shutDown()
+	wantEqual(t, "with the current index", f.resumes(Config{}), true)
+	f.overwrite(pathOf(0, txnIndexSuffix), encodeAborted(nil))
+	wantEqual(t, "with an empty index", f.resumes(Config{}), false)
+}
+
+func TestDescriptionWithAnUnknownSnapshotIsNotUsed(t *testing.T) {
+	f := newFixture(t, 2)
+	f.shutDown()
+	closed := ReadClosed(f.disk, "data")
+	defer closed.Close()
+	d := decodeDescription(closed.lookup(logDir))
+	d.producers[0]++
+	wantEqual(t, "log", d.open(f.disk, logDir, Config{}, now), nil)
+}
+
+// Open would take the lost records for a hole. The description knows the size, so a read reports them.
+func TestLooseLogResumesWithAShortenedSegment(t *testing.T) {
+	f := newLooseFixture(t)
+	f.shutDown()
+	f.overwrite(pathOf(0, logSuffix), nil)
+	l, _, err := openAgain(f.disk, logDir, Config{})
+	must(t, err)
+	_, err = l.Read(Fetch{UpTo: All, MinOneBatch: true})
+	wantError(t, err, record.ErrCorrupt)
+}
+
+func TestCoderRefusesImpossibleLengths(t *testing.T) {
+	for _, length := range []int64{-1, 1 << 62} {
+		text := coder{b: binary.AppendVarint(nil, length), reads: true}
+		list := text
+		text.string(new([]byte))
+		repeated(&list, new([]int), func(n *int) { number(&list, n) })
+		wantEqual(t, fmt.Sprint("a string of length ", length, " is malformed"), text.bad, true)
+		wantEqual(t, fmt.Sprint("a list of length ", length, " is malformed"), list.bad, true)
+	}
 }

@@ -92,3 +92,10 @@ func TestWrapperCacheEvictsOldestEntries(t *testing.T) {
 		}
 	}
 }
+
+func TestWrapperIsCachedOnce(t *testing.T) {
+	resetWrappers(t, 0)
+	wrappers.put(wrapperKey{}, []byte("first"))
+	wrappers.put(wrapperKey{}, []byte("again"))
+	wantEqual(t, "wrapper", string(wrappers.append(nil, wrapperKey{})), "first")
+}

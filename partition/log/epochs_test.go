@@ -38,3 +38,28 @@ func TestRecoveryDefersEpochsOfTheActiveSegment(t *testing.T) {
 		t.Errorf("epoch file after Close: %v, %v, want %v", stored, err, want)
 	}
 }
+
+func TestEpochBeforeTheStartIsSetOnlyInAnEmptyLog(t *testing.T) {
+	withoutEpoch := func(f *fixture) { f.follow(numbered(t, 5, -1)) }
+	for name, c := range map[string]struct {
+		resetTo, start id.Offset
+		epoch          id.LeaderEpoch
+		prepare        func(*fixture)
+		want           string
+	}{
+		"an empty log":      {5, 5, 2, nil, "[{2 4}]"},
+		"an unknown epoch":  {5, 5, -1, nil, "[]"},
+		"no earlier record": {0, 0, 2, nil, "[]"},
+		"records before it": {5, 6, 2, withoutEpoch, "[]"},
+		"records behind it": {5, 5, 2, withoutEpoch, "[]"},
+		"a leader":          {5, 5, 2, func(f *fixture) { must(t, f.BeginEpoch(3)) }, "[{3 5}]"},
+	} {
+		f := newFixture(t)
+		must(t, f.TruncateFullyAndStartAt(c.resetTo, now))
+		if c.prepare != nil {
+			c.prepare(f)
+		}
+		must(t, f.SetEpochBefore(c.start, c.epoch))
+		wantPrinted(t, name, f.Epochs(), c.want)
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"testing"
@@ -469,5 +470,30 @@ func TestOffsetOfMaxTimestampSkipsDeletedRecords(t *testing.T) {
 		if got, found, err := l.OffsetOfMaxTimestamp(); found || err != nil {
 			t.Errorf("empty log: got %v, %t, %v", got, found, err)
 		}
+	}
+}
+
+func TestSizesBeyondAnInt32AreInvalid(t *testing.T) {
+	f := newFixture(t)
+	must(t, f.SetConfig(Config{SegmentBytes: math.MaxInt32, IndexIntervalBytes: math.MaxInt32}))
+	for _, cfg := range []Config{{SegmentBytes: math.MaxInt32 + 1}, {IndexIntervalBytes: math.MaxInt32 + 1}} {
+		err := f.SetConfig(cfg)
+		if err == nil {
+			t.Errorf("%+v was accepted", cfg)
+		}
+	}
+}
+
+func TestClosedLogRefusesEveryQuery(t *testing.T) {
+	f := newFixture(t, 1)
+	must(t, f.Close())
+	_, errSync := f.Sync()
+	_, errSegments := f.Segments()
+	_, errSize := f.SizeAt(0)
+	_, errAborted := f.Aborted(0, All)
+	_, errSalvage := f.Salvage(0, All)
+	_, _, errTime := f.OffsetForTime(0)
+	for _, err := range []error{errSync, errSegments, errSize, errAborted, errSalvage, errTime} {
+		wantError(t, err, ErrClosed)
 	}
 }

@@ -279,3 +279,72 @@ func TestRemovalOfAMapIsDurable(t *testing.T) {
 	m.fs = m.fs.CrashClone(newRand(1), vfs.Crash{})
 	m.expectMaps(0, 20)
 }
+
+func TestScrubbingLeavesAChangedLogToRead(t *testing.T) {
+	for name, change := range map[string]func(*testDisk, *Log){
+		"closed": func(_ *testDisk, l *Log) { must(t, l.Close()) },
+		"deleted meanwhile": func(disk *testDisk, l *Log) {
+			disk.once(vfs.OpReadAt, logSuffix, func() { must(t, l.SetLogStart(1, 0)) })
+		},
+	} {
+		disk := intercept(newMappedLog(t, 0, record.None).fs)
+		l, _, err := Open(disk, mappedDir, Config{}, 0)
+		must(t, err)
+		change(disk, l)
+		next, read, err := CheckMapped(l, 10, 1<<20)
+		wantPrinted(t, name, fmt.Sprint(next, read, err), "10 0 <nil>")
+	}
+}
+
+func TestMappedSearchWithoutAConfirmedEntryRepeatsFromTheStart(t *testing.T) {
+	m := newMappedLog(t, 0, record.None)
+	flip(t, m.fs, segmentPath(mappedDir, 10, logSuffix), 40)
+	l := m.open(m.fs, mappedDir)
+	r := l.reader(l.view.Load(), 1)
+	wantEqual(t, "entry", r.retryFrom(indexEntry{0, 100}), indexEntry{})
+}
+
+func TestMapOfAReplacedSegmentIsIgnored(t *testing.T) {
+	for name, batches := range map[string]int{"converted": 10, "a placeholder": 0} {
+		m := newMappedLog(t, 0, record.None)
+		path := segmentPath(mappedDir, 0, logSuffix)
+		must(t, vfs.WriteFileAtomic(m.fs, path, slices.Concat(m.batches[:batches]...)))
+		file, err := OpenSegment(m.fs, path)
+		must(t, err)
+		wantEqual(t, name+" is read through the map", isMapped(file), false)
+		m.open(m.fs, mappedDir)
+		m.expectMaps(10, 20)
+	}
+}
+
+func TestMapOfAnotherSegmentIsRebuilt(t *testing.T) {
+	m := newMappedLog(t, 0, record.None)
+	other, err := vfs.ReadFile(m.fs, segmentPath(mappedDir, 0, positionMapSuffix))
+	must(t, err)
+	must(t, vfs.WriteFileAtomic(m.fs, segmentPath(mappedDir, 10, positionMapSuffix), other))
+	m.expect(m.open(m.fs, mappedDir), 0, 30)
+}
+
+func TestMappedSegmentsResumeFromADescription(t *testing.T) {
+	m := newMappedLog(t, 0, record.None)
+	closed := ReadClosed(m.fs, "disk")
+	defer closed.Close()
+	l := closed.Open(m.fs, mappedDir, Config{}, 0)
+	if l == nil {
+		t.Fatal("the description was not used")
+	}
+	m.expect(l, 0, 30)
+}
+
+func TestIntactMappedSegmentsAreSetAsideEvenWithoutAMap(t *testing.T) {
+	m := newMappedLog(t, 0, record.None)
+	l := m.open(m.fs, mappedDir)
+	must(t, removeFiles(m.fs, mappedDir, 20, positionMapSuffix))
+	aside, err := l.TruncateAside(13, "id", nil)
+	must(t, err)
+	found, err := Inspect(m.fs, aside.Dir, nil)
+	must(t, err)
+	wantEqual(t, "batches", found.Batches, 17)
+	_, err = m.fs.Stat(segmentPath(aside.Dir, 10, ".log.original.damaged"))
+	wantError(t, err, vfs.ErrNotExist)
+}

@@ -45,3 +45,17 @@ func TestMark(t *testing.T) {
 		}
 	}
 }
+
+func TestVolumeSyncDoesNotCountForAFailedOrBusyLog(t *testing.T) {
+	f := newFixture(t, 1)
+	f.durability.mu.Lock()
+	wantEqual(t, "during another sync", f.SyncedTo(f.Mark()), false)
+	f.durability.mu.Unlock()
+	f.failSync()
+	wantEqual(t, "after a failed sync", f.SyncedTo(f.Mark()), false)
+	wantEqual(t, "synced end", f.SyncedEnd(), 1)
+}
+
+func TestLogWithoutAJournalNeedsItsOwnSync(t *testing.T) {
+	wantEqual(t, "journaled", newFixture(t, 1).Journaled(), false)
+}

@@ -1,6 +1,7 @@
 package log
 
 import (
+	"errors"
 	"slices"
 	"sync"
 	"testing"
@@ -48,4 +49,24 @@ func TestMoveEndsACompaction(t *testing.T) {
 	must(t, k.l.Close())
 	remove := sync.OnceValue(func() error { return k.fs.Remove(begun) })
 	must(t, m.End(func(int) error { return remove() }))
+}
+
+func TestMoveContinuesAfterATruncation(t *testing.T) {
+	f := newFixture(t, 2, 1)
+	m, err := BeginMove(f.disk, logDir, "other", "id")
+	must(t, err)
+	unthrottled := func(int) error { return nil }
+	f.disk.once(vfs.OpCreate, logSuffix, func() { f.truncateTo(1) })
+	must(t, m.Ahead(f.Log, unthrottled))
+	must(t, errors.Join(f.Close(), m.End(unthrottled)))
+	wantEqual(t, "bytes of the copy", int64(len(f.content(segmentPath("other/t-0", 0, logSuffix)))), f.position(1))
+}
+
+func TestOnlyPartialCopiesAreForgotten(t *testing.T) {
+	f := newFixture(t, 1)
+	_, err := BeginMove(f.disk, "other/t-1", "data", "id")
+	must(t, errors.Join(err, ForgetMoves(f.disk, "data")))
+	names, err := f.disk.ReadDir("data")
+	must(t, err)
+	wantPrinted(t, "directories", names, "[t-0]")
 }

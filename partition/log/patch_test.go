@@ -81,3 +81,37 @@ func recordsIn(t *testing.T, data []byte) (out []string) {
 	}
 	return out
 }
+
+// The sealed segment has the offsets 3 to 5.
+func TestPatchRefusesBatchesThatDoNotBelongThere(t *testing.T) {
+	corruptCopy := numbered(t, 3, 0)
+	corruptCopy[len(corruptCopy)-1]++
+	for name, c := range map[string]struct {
+		corrupt int
+		theirs  []byte
+		patched int
+	}{
+		"the true copy":          {0, numbered(t, 3, 0), 1},
+		"a corrupt copy":         {0, corruptCopy, 0},
+		"of an earlier segment":  {0, slices.Concat(numbered(t, 2, 0), numbered(t, 4, 0)), 0},
+		"ending before the next": {2, numbered(t, 4, 0), 0},
+	} {
+		f := newFixture(t, 3, 3, 0)
+		f.corruptRecord(3, c.corrupt)
+		n, err := f.Patch(3+id.Offset(c.corrupt), c.theirs)
+		must(t, err)
+		wantEqual(t, name, int64(n), f.position(c.patched))
+	}
+}
+
+func TestPatchRefillsAnEmptiedFileOnce(t *testing.T) {
+	f := newFixture(t, 2, 0)
+	intact := f.content(pathOf(0, logSuffix))
+	f.overwrite(pathOf(0, logSuffix), nil)
+	for _, want := range []int{len(intact), 0} {
+		n, err := f.Patch(0, intact)
+		must(t, err)
+		wantEqual(t, "bytes written", n, want)
+	}
+	wantEqual(t, "batches", len(readAll(t, f.Log)), 2)
+}

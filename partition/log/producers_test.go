@@ -1,8 +1,12 @@
 package log
 
 import (
+	"encoding/binary"
 	"errors"
+	"fmt"
+	"hash/crc32"
 	"math"
+	"slices"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -167,4 +171,67 @@ func TestTooManyProducers(t *testing.T) {
 	if ps[1] != nil {
 		t.Error("the least recently used producer was not evicted")
 	}
+}
+
+func producerIDs(l *Log) (ids []int64) {
+	for _, p := range l.Producers() {
+		ids = append(ids, p.ID)
+	}
+	return ids
+}
+
+func TestMalformedSnapshotWithAValidChecksumIsRefused(t *testing.T) {
+	encode := func(batches int) []byte {
+		p := &producer{batches: make([]producerBatch, batches)}
+		return snapshot{producers{7: p}, true, []endedTransaction{{1, 2}}}.encode()
+	}
+	intact := encode(rememberedBatches)
+	for size := producersHeader; size <= len(intact); size++ {
+		data := slices.Clone(intact[:size])
+		binary.BigEndian.PutUint32(data[producersCRCOffset:], crc32.Checksum(data[producersCRCOffset+4:], castagnoli))
+		_, ok := decodeSnapshot(data)
+		wantEqual(t, fmt.Sprint(size, " bytes are valid"), ok, size == len(intact))
+	}
+	_, ok := decodeSnapshot(encode(rememberedBatches + 1))
+	wantEqual(t, "too many batches are valid", ok, false)
+}
+
+func TestForgettingEarlierEpochsKeepsWhatIsStillNeeded(t *testing.T) {
+	f := newFixture(t)
+	f.lead(idempotentBatch(t, 1, 0, 0, 1), idempotentBatch(t, 2, 0, 0, 1), txnBatch(t, 3, 0, 0, 1))
+	f.endTransaction(4, true)
+	_, err := f.AppendAsLeader(idempotentBatch(t, 2, 0, 1, 1), 1, now)
+	must(t, err)
+	f.ForgetProducersBefore(1)
+	// Producer 2 has a later batch, 3 has an open transaction, and 4 never had a batch.
+	wantPrinted(t, "producers", producerIDs(f.Log), "[2 3 4]")
+}
+
+func TestForgottenProducersStayForgottenAfterClose(t *testing.T) {
+	const others = 100
+	for name, forget := range map[string]func(*Log){
+		"of an earlier epoch": func(l *Log) { l.ForgetProducersBefore(1) },
+		"trimmed":             func(l *Log) { l.TrimProducers(others, now) },
+	} {
+		f := newFixture(t)
+		for pid := range int64(others + 1) {
+			_, err := f.AppendAsLeader(idempotentBatch(t, pid, 0, 0, 1), id.LeaderEpoch(min(pid, 1)), now)
+			must(t, err)
+		}
+		must(t, f.Close())
+		f.reopen(Config{})
+		forget(f.Log)
+		must(t, f.Close())
+		f.reopen(Config{})
+		wantEqual(t, name, f.ProducerCount(), others)
+	}
+}
+
+func TestRemovalOfSnapshotsIsDurableWithoutAnEpochFile(t *testing.T) {
+	f := newFixture(t)
+	must(t, f.SeedProducers(0, seedOf(7), now))
+	must(t, f.producers.clearHistory())
+	left, err := offsetsOf(f.disk.afterPowerLoss(), logDir, producersSuffix)
+	must(t, err)
+	wantPrinted(t, "snapshots", left, "[]")
 }

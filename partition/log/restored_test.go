@@ -36,3 +36,19 @@ func TestRestoredRecordsKeepTheirAge(t *testing.T) {
 		}
 	}
 }
+
+func TestUnknownFileTimeDoesNotAgeRestoredRecords(t *testing.T) {
+	f := newFixture(t)
+	must(t, f.AppendRestored(numbered(t, 0, 0), 0, now))
+	segments, err := f.Segments()
+	must(t, err)
+	if segments[0].ModTime <= 0 {
+		t.Errorf("the segment has the time %d", segments[0].ModTime)
+	}
+}
+
+func TestGapIsFilledToItsEnd(t *testing.T) {
+	f := newFixture(t, 1)
+	must(t, f.AppendGap(1, 5, []Marker{marker(7, 0, false)}, now, now))
+	wantEqual(t, "log end", f.LogEnd(), 5)
+}

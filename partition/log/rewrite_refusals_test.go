@@ -102,3 +102,43 @@ func TestRefusedRewriteKeepsTheSegment(t *testing.T) {
 		})
 	}
 }
+
+// Offsets 1 and 2 are corrupt. Offset 0 has leader epoch 1, and each later one the next.
+func TestRewriteTakesEachCopyThatFits(t *testing.T) {
+	copyOf := func(offset id.Offset) []byte { return numbered(t, offset, id.LeaderEpoch(offset+1)) }
+	for name, c := range map[string]struct {
+		start   id.Offset
+		copies  [][]byte
+		dropped string
+	}{
+		"the earliest copy comes first": {0, [][]byte{copyOf(1), copyOf(2)}, "[]"},
+		"a copy begins too early":       {0, [][]byte{copyOf(0)}, "[1 2]"},
+		"the epochs are deleted":        {4, [][]byte{copyOf(1), copyOf(2)}, "[]"},
+	} {
+		f := newFixture(t)
+		f.follow(copyOf(0), copyOf(1), copyOf(2), copyOf(3), copyOf(4))
+		f.roll()
+		must(t, f.SetLogStart(c.start, now))
+		writeAt(t, f.disk, pathOf(0, logSuffix), f.position(1), make([]byte, f.position(2)))
+		plan, err := f.PlanRewrite(0, func(id.Offset, id.Offset) [][]byte { return c.copies })
+		must(t, err)
+		var dropped []id.Offset
+		for _, r := range plan.Drop {
+			dropped = append(dropped, r.First, r.Last)
+		}
+		wantPrinted(t, name, dropped, c.dropped)
+	}
+}
+
+func TestRewriteNeedsASegmentThatIsStillSealed(t *testing.T) {
+	noCopies := func(id.Offset, id.Offset) [][]byte { return nil }
+	f := newFixture(t, 3, 1)
+	f.corruptRecord(0, 1)
+	_, err := f.PlanRewrite(3, noCopies)
+	wantEqual(t, "the active segment is refused", err != nil, true)
+	plan, err := f.PlanRewrite(1, noCopies)
+	must(t, err)
+	f.disk.once(vfs.OpSync, ".damaged", func() { f.truncateTo(1) })
+	_, err = plan.Apply("id", func(int64) error { return nil })
+	wantError(t, err, errLogChanged)
+}

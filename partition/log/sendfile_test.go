@@ -148,3 +148,86 @@ func TestNoSendfileAfterExternalModification(t *testing.T) {
 		}
 	}
 }
+
+// The follower has four batches in a sealed segment, and each is large enough for a Stretch.
+func TestStretchCoversOnlyVerifiedBatchesOfTheFetch(t *testing.T) {
+	large := func(offset id.Offset) []byte { return assigned(batch(t, 1, minStretch, "v", nil), offset, 0) }
+	size := len(large(0))
+	all := Fetch{UpTo: All, MaxBytes: 1 << 20}
+	from := func(offset id.Offset) Fetch { return Fetch{Offset: offset, UpTo: All, MaxBytes: 1 << 20} }
+	follow := func(l *Log, offset id.Offset) {
+		_, err := l.AppendAsFollower(large(offset), now)
+		must(t, err)
+	}
+	reopenAndRead := func(l *Log, f Fetch) *Log {
+		must(t, l.Close())
+		l, _, err := Open(vfs.OS(), l.Dir(), Config{}, now)
+		must(t, err)
+		_, err = l.Read(f)
+		must(t, err)
+		return l
+	}
+	leadWith := func(batches int) func(*Log) *Log {
+		return func(l *Log) *Log {
+			for range batches {
+				_, err := l.AppendAsLeader(large(0), 0, now)
+				must(t, err)
+			}
+			return l
+		}
+	}
+	for name, c := range map[string]struct {
+		change  func(*Log) *Log
+		fetch   Fetch
+		batches int
+	}{
+		"large appends of a follower": {nil, all, 4},
+		"one batch above the limit":   {nil, Fetch{UpTo: All, MaxBytes: size - 1, MinOneBatch: true}, 1},
+		"in the newer cached chunk":   {leadWith(1), from(4), 0},
+		"in the older cached chunk":   {leadWith(4), from(4), 0},
+		"only the first is verified": {func(l *Log) *Log {
+			return reopenAndRead(l, Fetch{UpTo: All, MinOneBatch: true})
+		}, all, 0},
+		"one was read and one written": {func(l *Log) *Log {
+			follow(l, 4)
+			l = reopenAndRead(l, from(4))
+			follow(l, 5)
+			return l
+		}, from(4), 2},
+		"below the log start": {func(l *Log) *Log {
+			must(t, l.SetLogStart(1, now))
+			return l
+		}, all, 0},
+		"in a hole at the segment's end": {func(l *Log) *Log {
+			follow(l, farOffset)
+			return reopenAndRead(l, all)
+		}, from(9), 0},
+		"the index leads beyond the limit": {func(l *Log) *Log {
+			index := encodeIndex([]indexEntry{{1, uint32(3 * size)}})
+			must(t, writeUnsynced(vfs.OS(), segmentPath(l.Dir(), 0, indexSuffix), index))
+			return l
+		}, Fetch{UpTo: 2, MaxBytes: 1 << 20}, 0},
+		"a compacted segment": {func(l *Log) *Log {
+			_, err := l.Compact(t.Context(), CompactRules{UpTo: All, MemoryBytes: 1 << 16})
+			must(t, err)
+			return l
+		}, all, 0},
+	} {
+		l, _, err := Open(vfs.OS(), t.TempDir(), Config{}, now)
+		must(t, err)
+		for offset := range id.Offset(4) {
+			follow(l, offset)
+		}
+		must(t, l.Roll(now))
+		if c.change != nil {
+			l = c.change(l)
+		}
+		got := 0
+		if s := l.Stretch(c.fetch); s != nil {
+			got = s.Size
+			s.Close()
+		}
+		wantEqual(t, name, got, c.batches*size)
+		must(t, l.Abandon())
+	}
+}

@@ -121,3 +121,13 @@ func TestCorruptTailCausesNoFalseDivergence(t *testing.T) {
 		t.Errorf("its tail is %+v, the good one %+v; it contradicts: %v", own, good, l.Contradicts(good))
 	}
 }
+
+func TestTailIsUnknownInAHoleOrAfterAConcurrentCompaction(t *testing.T) {
+	loose := newLooseFixture(t)
+	loose.truncateTo(farOffset)
+	wantEqual(t, "a hole contradicts a tail", loose.Contradicts(Tail{End: 5}), false)
+
+	f := newFixture(t, 2, 1)
+	f.disk.once(vfs.OpReadAt, logSuffix, func() { must(t, f.FilledFrom(0, 2)) })
+	wantEqual(t, "a compacted batch contradicts a tail", f.Contradicts(Tail{End: 2}), false)
+}

@@ -359,3 +359,36 @@ func TestReusedSequencesMustBeInOrder(t *testing.T) {
 		t.Errorf("%+v %v", a, err)
 	}
 }
+
+func TestNewProducerEpochCannotReuseAnAbortedSequence(t *testing.T) {
+	f := newFixture(t)
+	f.lead(txnBatch(t, 7, 0, 0, 1), txnBatch(t, 7, 0, 1, 1))
+	f.endTransaction(7, false)
+	_, err := f.AppendAsLeader(txnBatch(t, 7, 1, 1, 1), 0, now)
+	wantError(t, err, ErrOutOfOrderSequence)
+}
+
+func TestRetryInsideAnotherProducersAbortIsADuplicate(t *testing.T) {
+	f := newFixture(t)
+	f.lead(txnBatch(t, 8, 0, 0, 1), txnBatch(t, 7, 0, 0, 1))
+	f.endTransaction(8, false)
+	a, err := f.AppendAsLeader(txnBatch(t, 7, 0, 0, 1), 0, now)
+	must(t, err)
+	wantEqual(t, "duplicate", a.Duplicate, true)
+}
+
+// A replica that never asks for the last stable offset merges old transactions.
+func TestMergedTransactionsNeverAdvanceTheLastStableOffset(t *testing.T) {
+	var u unstable
+	const transactions = maxEnded + 1
+	for i := range id.Offset(transactions) {
+		u.addEnded(endedTransaction{2 * i, 2*i + 1})
+	}
+	wantEqual(t, "entries", len(u.ended), maxEnded/2+1)
+	for i := range id.Offset(transactions) {
+		first := u.first(2*i + 1)
+		if first > 2*i {
+			t.Fatalf("offset %d is stable before the marker at %d is replicated", first, 2*i+1)
+		}
+	}
+}

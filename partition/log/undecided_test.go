@@ -57,3 +57,20 @@ func TestUndecidedTransactionsAtAGap(t *testing.T) {
 		}
 	}
 }
+
+// Producer 7 has its last record before the gap at offset 5.
+func TestUndecidedTransactionIsAbortedUnlessTheIndexHasIt(t *testing.T) {
+	for name, c := range map[string]struct {
+		indexed aborted
+		markers int
+	}{
+		"this transaction": {aborted{AbortedTransaction{7, 5}, 6, 7}, 0},
+		"another producer": {aborted{AbortedTransaction{8, 4}, 6, 7}, 1},
+		"an earlier one":   {aborted{AbortedTransaction{7, 1}, 2, 3}, 1},
+		"a later one":      {aborted{AbortedTransaction{7, 8}, 9, 10}, 1},
+	} {
+		s := standIns{aborted: []aborted{c.indexed}}
+		s.abortUndecided(&undecidedGap{recovery.Range{First: 6, Last: 6}, map[int64]lastRecords{7: {offset: 5}}})
+		wantEqual(t, name, len(s.aborts), c.markers)
+	}
+}

@@ -1,0 +1,86 @@
+package log
+
+import (
+	"slices"
+	"syscall"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+func TestIdempotentBatchMustBeAloneInItsAppend(t *testing.T) {
+	for name, sequence := range map[string]int32{"a retry": 0, "a new batch": 1} {
+		f := newFixture(t)
+		f.lead(idempotentBatch(t, 7, 0, 0, 1))
+		_, err := f.AppendAsLeader(slices.Concat(idempotentBatch(t, 7, 0, sequence, 1), numbered(t, 0, 0)), 0, now)
+		wantError(t, err, record.ErrInvalidRecord)
+		wantEqual(t, "log end after "+name, f.LogEnd(), 1)
+	}
+}
+
+func TestEmptyAppendChangesNothing(t *testing.T) {
+	f := newFixture(t, 2)
+	a, err := f.AppendAsLeader(nil, 0, now)
+	must(t, err)
+	wantEqual(t, "result", a, Appended{Base: 2, Last: 1, Timestamp: record.NoTimestamp})
+}
+
+func TestEpochThatBeginsInAHoleRaisesDeletesFrom(t *testing.T) {
+	f := newFixture(t, 1)
+	f.follow(numbered(t, 3, 0))
+	wantEqual(t, "after a hole within an epoch", f.DeletesFrom(), 0)
+	f.follow(numbered(t, 6, 1))
+	wantEqual(t, "after a hole between epochs", f.DeletesFrom(), 7)
+}
+
+func TestRollOlderNeedsAnOldTimestamp(t *testing.T) {
+	for name, c := range map[string]struct {
+		timestamp int64
+		segments  int
+	}{
+		"older":        {now - 1, 2},
+		"at the limit": {now, 1},
+		"no timestamp": {record.NoTimestamp, 1},
+	} {
+		f := newFixture(t)
+		f.lead(batchAt(t, 1, 10, "v", c.timestamp, nil))
+		must(t, f.RollOlder(now, now))
+		wantEqual(t, name, len(f.SegmentRanges()), c.segments)
+	}
+}
+
+// The segment still has the timestamp of its former first batch.
+func TestRollOlderIgnoresATruncatedSegmentOfAClosedLog(t *testing.T) {
+	f := newFixture(t, 1)
+	f.truncateTo(0)
+	must(t, f.Close())
+	wantError(t, f.RollOlder(now+1, now), nil)
+}
+
+func TestUnfinishedRollsAreBounded(t *testing.T) {
+	f := newFixture(t)
+	f.reopen(Config{SegmentBytes: 14, BackgroundRolls: true})
+	f.rolls.manual = true
+	for range maxUnfinishedRolls + 1 {
+		f.lead(numbered(t, 0, 0))
+	}
+	wantEqual(t, "unfinished rolls at the limit", len(f.rolls.queue), maxUnfinishedRolls)
+	f.lead(numbered(t, 0, 0))
+	wantEqual(t, "unfinished rolls after one more", len(f.rolls.queue), 0)
+}
+
+// A background roll would write a checkpoint without removing the mark.
+func TestRollRemovesAStartMark(t *testing.T) {
+	f := newFixture(t, 1, 1)
+	f.reopen(Config{SegmentBytes: 14, BackgroundRolls: true})
+	f.rolls.manual = true
+	f.lead(numbered(t, 0, 0))
+	must(t, f.rolls.finish())
+	f.disk.fail(vfs.OpCreate, "", syscall.ENOSPC)
+	must(t, f.SetLogStart(1, now))
+	wantEqual(t, "mark on the full disk", f.has(pathOf(1, startSuffix)), true)
+	f.disk.before = nil
+	f.lead(numbered(t, 0, 0))
+	wantEqual(t, "mark after the roll", f.has(pathOf(1, startSuffix)), false)
+}

@@ -1,0 +1,32 @@
+package log
+
+import (
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+)
+
+func TestShortTopicIDIsNoTopicID(t *testing.T) {
+	f := newFixture(t)
+	f.overwrite(logDir+"/"+metadataFile, []byte("version: 0\ntopic_id: AAAA\n"))
+	_, err := ReadMetadata(f.disk, logDir)
+	wantError(t, err, ErrNoTopicID)
+}
+
+func TestOnlyALogThatNeverHadARecordIsNew(t *testing.T) {
+	emptied := newFixture(t, 1)
+	must(t, emptied.SetLogStart(1, now))
+	for name, c := range map[string]struct {
+		disk vfs.FS
+		want bool
+	}{
+		"no directory":    {newTestDisk(), true},
+		"never written":   {newFixture(t).disk, true},
+		"one record":      {newFixture(t, 1).disk, false},
+		"records deleted": {emptied.disk, false},
+	} {
+		got, err := IsNew(c.disk, logDir)
+		must(t, err)
+		wantEqual(t, name, got, c.want)
+	}
+}

@@ -1,0 +1,138 @@
+package log
+
+import (
+	"bytes"
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+func TestCompactionLagGoesByTimestampOrFileTime(t *testing.T) {
+	const limit, none = now, record.NoTimestamp
+	for name, c := range map[string]struct {
+		timestamp, fileTime int64
+		cleaned             bool
+		want                string
+	}{
+		"old records in a new file":    {limit, limit + 1, false, "dirty"},
+		"new records in an old file":   {limit + 1, limit, false, "too young"},
+		"no timestamps, an old file":   {none, limit, false, "dirty"},
+		"no timestamps, a new file":    {none, limit + 1, false, "too young"},
+		"a file that compaction wrote": {none, limit + 1, true, "clean"},
+	} {
+		f := newFixture(t)
+		f.lead(batchAt(t, 1, 10, "v", c.timestamp, nil))
+		f.roll()
+		if c.cleaned {
+			must(t, f.compaction.noteCompacted(1, 0))
+		}
+		must(t, f.disk.SetModTime(pathOf(0, logSuffix), time.UnixMilli(c.fileTime)))
+		clean, dirty, since := f.Dirty(All, limit)
+		got := "too young"
+		switch {
+		case clean > 0:
+			got = "clean"
+		case dirty > 0:
+			got = "dirty"
+			wantEqual(t, name+": dirty since", since, c.timestamp)
+		}
+		wantEqual(t, name, got, c.want)
+	}
+}
+
+func TestCompactionRemovesRecordsWithoutAKey(t *testing.T) {
+	f := newFixture(t, 2, 0)
+	must(t, f.compactAll(nil))
+	wantEqual(t, "records", len(valuesOf(t, f.Log, "")), 0)
+}
+
+func TestCompactionEndsWithItsLog(t *testing.T) {
+	f := newFixture(t, 1, 1, 0)
+	wantError(t, f.compactAll(func(int) error { return f.Close() }), ErrClosed)
+	f.disk.before = func(op vfs.Op) error {
+		t.Errorf("the compaction of a closed log accesses %s", op.Name)
+		return nil
+	}
+	wantError(t, f.compactAll(nil), nil)
+}
+
+func TestRetentionAfterASwapDoesNotUndoTheProgress(t *testing.T) {
+	f := newFixture(t, 2, 1)
+	f.disk.once(vfs.OpClose, logSuffix, func() { must(t, f.SetLogStart(2, now)) })
+	must(t, f.compactAll(nil))
+	wantEqual(t, "log start", f.LogStart(), 2)
+	wantEqual(t, "cleaned", f.CleanedTo(), 2)
+}
+
+func TestSwapIsAbandonedIfALaterInputWasTruncated(t *testing.T) {
+	for _, refilled := range []bool{false, true} {
+		f := newFixture(t, 2, 2, 0)
+		f.disk.once(vfs.OpSync, ".log.tmp", func() {
+			f.truncateTo(3)
+			if refilled {
+				f.follow(numbered(t, 3, 1))
+				f.roll()
+			}
+		})
+		must(t, f.compactAll(nil))
+		wantEqual(t, "records", id.Offset(len(valuesOf(t, f.Log, ""))), f.LogEnd())
+		wantEqual(t, "cleaned", f.CleanedTo(), 0)
+	}
+}
+
+func TestSegmentsAreNotMergedAcrossAWideHole(t *testing.T) {
+	f := newLooseFixture(t)
+	f.roll()
+	must(t, f.compactAll(nil))
+	wantEqual(t, "segment of the last record", f.BaseOf(farOffset), farOffset)
+}
+
+func TestCompactionKeepsEpochsBelowTheLogStart(t *testing.T) {
+	f := newFixture(t)
+	for epoch := range id.LeaderEpoch(3) {
+		_, err := f.AppendAsLeader(idempotentBatch(t, int64(epoch), 0, 0, 1), epoch+1, now)
+		must(t, err)
+	}
+	f.roll()
+	must(t, f.SetLogStart(2, now))
+	must(t, f.compactAll(nil))
+	wantEqual(t, "epoch of the first batch", record.Batch(f.content(pathOf(0, logSuffix))).LeaderEpoch(), 1)
+}
+
+func TestCompactionRefusesABatchThatReachesIntoTheNextSegment(t *testing.T) {
+	f := newFixture(t, 2, 1)
+	f.corruptOffset(0, f.position(1), 2)
+	wantError(t, f.compactAll(nil), record.ErrCorrupt)
+}
+
+func TestOnlyExactNamesAreParsed(t *testing.T) {
+	for name, want := range map[string]bool{"0-9.swap": true, "9.swap": false, "x-9.swap": false, "0-x.swap": false} {
+		_, _, ok := parseSwapName(name)
+		wantEqual(t, name, ok, want)
+	}
+	_, ok := parseSegmentName("-0000000000000000001.log", logSuffix)
+	wantEqual(t, "a negative base offset", ok, false)
+	_, ok = parseSkippedName("00000000000000000001-00000000000000000002.swap")
+	wantEqual(t, "a swap file as a skip", ok, false)
+}
+
+func TestReplacedByFollowsTheLeaderUntilAReset(t *testing.T) {
+	f := newFixture(t)
+	must(t, f.FilledFrom(0, 9))
+	wantEqual(t, "after a fetch", f.ReplacedBy(), 9)
+	must(t, f.TruncateFullyAndStartAt(5, now))
+	wantEqual(t, "after a reset", f.ReplacedBy(), 5)
+}
+
+func TestCorruptCompactionStateClaimsNoProgress(t *testing.T) {
+	f := newFixture(t, 3, 0)
+	must(t, f.compaction.noteCompacted(1, 0))
+	const path = logDir + "/" + compactedFile
+	f.overwrite(path, bytes.Replace(f.content(path), []byte("to 1"), []byte("to 3"), 1))
+	f.reopen(Config{})
+	wantEqual(t, "cleaned", f.CleanedTo(), 0)
+	wantEqual(t, "gaps", f.compaction.gaps(), anywhere)
+}

@@ -1,0 +1,191 @@
+package log
+
+import (
+	"errors"
+	"fmt"
+	"syscall"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+)
+
+const checkpointPath = logDir + "/" + checkpointFile
+
+func TestLogOpensWhenItsQuotaIsExceeded(t *testing.T) {
+	f := newFixture(t, 2)
+	f.disk.fail(vfs.OpWriteAt, logSuffix, syscall.EDQUOT)
+	f.reopen(Config{})
+	wantEqual(t, "log end", f.LogEnd(), 2)
+}
+
+func TestRecoveryHoldsABoundedNumberOfSnapshots(t *testing.T) {
+	f := newFixture(t)
+	for base := range id.Offset(maxUnfinishedRolls + 3) {
+		f.overwrite(pathOf(base, logSuffix), numbered(t, base, 0))
+	}
+	o := opener{l: unopened(f.disk, logDir), lost: -1}
+	o.l.writer.cfg = Config{}.withDefaults()
+	must(t, o.open())
+	wantEqual(t, "snapshots", len(o.rollSnapshots), maxUnfinishedRolls)
+}
+
+func TestRecoveryDistrustsATransactionWhoseMarkerMayBeCompacted(t *testing.T) {
+	f := newFixture(t)
+	f.lead(txnBatch(t, 7, 0, 0, 1))
+	f.roll()
+	must(t, f.SetLogStart(1, now))
+	f.follow(numbered(t, 2, 0)) // the marker was at offset 1
+	must(t, f.FilledFrom(2, 0))
+	f.reopen(Config{})
+	wantPrinted(t, "open transactions", f.OpenTransactions(), "[]")
+}
+
+// A log of this broker that begins above 0 has a checkpoint.
+func TestKafkaSegmentAboveZeroIsRefusedBeforeAnyWrite(t *testing.T) {
+	f := newFixture(t)
+	var legacy describedFile
+	legacy.appendLegacyMessage()
+	f.remove(pathOf(0, logSuffix))
+	f.overwrite(pathOf(6, logSuffix), legacy.data)
+	must(t, WriteMetadata(f.disk, logDir, id.TopicID{1}))
+	f.disk.fail(vfs.OpWriteAt, "", errors.New("Kafka's directory was written"))
+	_, _, err := Open(f.disk, logDir, Config{TopicID: id.TopicID{1}}, now)
+	wantError(t, err, ErrLegacyFormat)
+}
+
+func TestSeededLogDoesNotCountAsUnused(t *testing.T) {
+	f := newFixture(t)
+	must(t, f.SeedProducers(0, seedOf(7), now))
+	f.reopen(Config{})
+	must(t, f.Close())
+	wantEqual(t, "Close wrote a checkpoint", f.has(checkpointPath), true)
+}
+
+func TestRecoveryStoresALogStartThatItHasDerived(t *testing.T) {
+	f := newFixture(t, 1, 1)
+	must(t, f.SetLogStart(1, now))
+	f.remove(checkpointPath)
+	f.reopen(Config{})
+	stored, _, err := readCheckpoint(f.disk, logDir)
+	must(t, err)
+	wantEqual(t, "stored log start", stored.start, 1)
+}
+
+func TestRecoveryReplacesAnEpochFileThatTheBatchesContradict(t *testing.T) {
+	f := newFixture(t)
+	f.follow(numbered(t, 0, 2), numbered(t, 1, 3))
+	must(t, f.files.writeEpochs([]EpochStart{{1, 0}}))
+	f.reopen(Config{})
+	stored, err := readEpochs(f.disk, logDir)
+	must(t, err)
+	wantPrinted(t, "stored epochs", stored, "[{2 0} {3 1}]")
+}
+
+// RemoveDeleted may run at any time.
+func TestLeftoverMayDisappearDuringRecovery(t *testing.T) {
+	f := newFixture(t, 1)
+	f.overwrite(pathOf(0, deletedSuffix), nil)
+	f.disk.once(vfs.OpRemove, deletedSuffix, func() { must(t, f.RemoveDeleted(All)) })
+	f.reopen(Config{})
+	wantEqual(t, "log end", f.LogEnd(), 1)
+}
+
+func TestHoleBetweenSegmentsIsNoCorruptionInALooseLog(t *testing.T) {
+	f := newLooseFixture(t)
+	found, err := Inspect(f.disk, logDir, nil)
+	must(t, err)
+	wantPrinted(t, "found by Inspect", found.Damaged, "[]")
+	f.remove(logDir + "/" + epochsFile) // so that all headers are read
+	wantPrinted(t, "found by Open", f.reopen(Config{}).Damaged, "[]")
+}
+
+func TestRecoveryOfALooseLogReportsWhatNoHoleExplains(t *testing.T) {
+	for name, change := range map[string]func(*fixture){
+		"the first segment is lost":          func(f *fixture) { f.remove(pathOf(0, logSuffix)) },
+		"a batch lies in the second segment": func(f *fixture) { f.corruptOffset(0, 0, farOffset) },
+	} {
+		f := newLooseFixture(t)
+		change(f)
+		wantEqual(t, name, len(f.reopen(Config{}).Damaged), 1)
+	}
+}
+
+func TestLooseLogTakesItsEndFromTheCleanCheckpoint(t *testing.T) {
+	f := newLooseFixture(t)
+	f.corruptOffset(farOffset, 0, farOffset+5)
+	f.reopen(Config{})
+	wantEqual(t, "log end", f.LogEnd(), farOffset+1)
+}
+
+func TestOnlyAFullDiskExcusesAnUnwrittenIndex(t *testing.T) {
+	for _, c := range []struct {
+		suffix      string
+		fault, want error
+	}{
+		{indexSuffix, syscall.ENOSPC, nil},
+		{indexSuffix, syscall.EIO, syscall.EIO},
+		{txnIndexSuffix, syscall.EIO, syscall.EIO},
+	} {
+		f := newFixture(t)
+		f.abortedTransaction(7)
+		f.roll()
+		f.remove(pathOf(0, c.suffix))
+		f.disk.fail(vfs.OpCreate, c.suffix+".tmp", c.fault)
+		_, _, err := Open(f.disk, logDir, Config{}, now)
+		wantError(t, err, c.want)
+	}
+}
+
+func TestTornTailDoesNotHideAnEarlierCorruptMarker(t *testing.T) {
+	f := newFixture(t)
+	f.abortedTransaction(7)
+	markerEnd := f.Size()
+	f.lead(numbered(t, 0, 0), numbered(t, 0, 0))
+	flip(t, f.disk, pathOf(0, logSuffix), markerEnd-1)
+	must(t, truncateFile(f.disk.mem, pathOf(0, logSuffix), f.Size()-1))
+	r := f.reopen(Config{DurableTo: 3})
+	if len(r.Damaged) != 1 || r.Damaged[0].Position == unknownPosition || r.CutAt != 3 {
+		t.Errorf("recovered %+v, want the marker's position and a truncation at 3", r)
+	}
+}
+
+func TestBadBatchBeforeAValidOneIsSaved(t *testing.T) {
+	for corrupt, want := range map[int]bool{1: true, 2: false} {
+		f := newFixture(t, 3)
+		f.corruptRecord(0, corrupt)
+		r := f.reopen(Config{})
+		wantEqual(t, "bit rot", r.Rot, want)
+		wantEqual(t, "saved", f.has(pathOf(0, fmt.Sprintf(".log.%d.damaged", f.position(corrupt)))), want)
+	}
+}
+
+func TestTornTailBesideOtherCorruptionIsNotHarmless(t *testing.T) {
+	f := newFixture(t, 2, 2)
+	f.corruptRecord(0, 0)
+	f.corruptRecord(2, 1)
+	found, err := Inspect(f.disk, logDir, nil)
+	must(t, err)
+	wantEqual(t, "corrupt segments", len(found.Damaged), 2)
+	wantEqual(t, "only torn", found.Torn, false)
+}
+
+func TestRecoveryWritesAMissingSnapshotAboveTheCompactedRange(t *testing.T) {
+	f := newFixture(t)
+	f.lead(idempotentBatch(t, 7, 0, 0, 1))
+	f.roll()
+	must(t, f.FilledFrom(1, 0))
+	f.remove(checkpointPath, pathOf(1, producersSuffix))
+	f.reopen(Config{})
+	wantEqual(t, "written", f.has(pathOf(1, producersSuffix)), true)
+}
+
+func TestSkipsOfDeletedRecordsAreForgotten(t *testing.T) {
+	f := newFixture(t, 3)
+	must(t, f.SetLogStart(2, now))
+	skip := skippedBatches{1, 1}
+	f.overwrite(f.files.skippedPath(skip), nil)
+	f.reopen(Config{})
+	wantEqual(t, "the file stays", f.has(f.files.skippedPath(skip)), false)
+	wantError(t, f.files.removeSkipped([]skippedBatches{skip}), nil) // a full disk leaves a skip without a file
+}

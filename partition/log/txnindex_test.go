@@ -1,0 +1,82 @@
+package log
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"syscall"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+func TestImpossibleTransactionIndexEntriesAreRefused(t *testing.T) {
+	entry := func(producer int64, first, marker id.Offset) []byte {
+		return appendAborted(nil, aborted{AbortedTransaction{producer, first}, marker, marker + 1})
+	}
+	laterVersion := entry(7, 3, 5)
+	laterVersion[1] = 1
+	const base = 5
+	_, err := decodeAllAborted(entry(0, 0, base), base)
+	must(t, err)
+	for name, data := range map[string][]byte{
+		"an unknown version":          laterVersion,
+		"no producer":                 entry(-1, 3, 5),
+		"a negative offset":           entry(7, -1, 5),
+		"no record before the marker": entry(7, 5, 5),
+		"of an earlier segment":       entry(7, 3, 4),
+	} {
+		_, err := decodeAllAborted(data, base)
+		wantEqual(t, name+" is refused", errors.Is(err, errBadIndex), true)
+	}
+}
+
+func TestUnreadableTransactionIndexIsReportedAndRebuilt(t *testing.T) {
+	path := pathOf(0, txnIndexSuffix)
+	for name, c := range map[string]struct {
+		change func(*fixture)
+		want   error
+	}{
+		"corrupt":   {func(f *fixture) { flip(t, f.disk, path, 0) }, record.ErrCorrupt},
+		"truncated": {func(f *fixture) { f.overwrite(path, nil) }, io.EOF},
+		"lost":      {func(f *fixture) { f.remove(path) }, vfs.ErrNotExist},
+	} {
+		f := newFixture(t)
+		f.abortedTransaction(7)
+		f.roll()
+		c.change(f)
+		_, err := f.Aborted(0, All)
+		wantError(t, err, c.want)
+		wantEqual(t, name+" is corruption", errors.Is(err, record.ErrCorrupt), name != "lost")
+		_, err = f.MendAborted(func() error { return nil })
+		must(t, err)
+		found, err := f.Aborted(0, All)
+		must(t, err)
+		wantPrinted(t, name+", then rebuilt", found, "[{7 0}]")
+	}
+}
+
+func TestTransactionIndexStaysInMemoryOnAFullDisk(t *testing.T) {
+	f := newFixture(t)
+	f.abortedTransaction(7)
+	f.abortedTransaction(8)
+	f.roll()
+	f.remove(checkpointPath, pathOf(0, txnIndexSuffix), pathOf(4, producersSuffix))
+	f.disk.fail(vfs.OpCreate, txnIndexSuffix+".tmp", syscall.ENOSPC)
+	f.reopen(Config{})
+	wantAborted := func(from, upTo id.Offset, want string) {
+		t.Helper()
+		found, err := f.Aborted(from, upTo)
+		must(t, err)
+		wantPrinted(t, fmt.Sprint("aborted from ", from, " to ", upTo), found, want)
+	}
+	wantAborted(0, 2, "[{7 0}]")
+	wantAborted(2, 4, "[{8 2}]")
+	// Either of these would let the next start trust a file that does not exist.
+	wantEqual(t, "a snapshot was written", f.has(pathOf(4, producersSuffix)), false)
+	wantEqual(t, "descriptions captured", len(capture(f.Log).pending), 0)
+	f.truncateTo(2)
+	wantAborted(0, 2, "[{7 0}]")
+}
