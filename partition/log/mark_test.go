@@ -1,8 +1,10 @@
 package log
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -58,4 +60,49 @@ func TestVolumeSyncDoesNotCountForAFailedOrBusyLog(t *testing.T) {
 
 func TestLogWithoutAJournalNeedsItsOwnSync(t *testing.T) {
 	wantEqual(t, "journaled", newFixture(t, 1).Journaled(), false)
+}
+
+func TestVolumeSyncDoesNotCountForASegmentOnAnotherFileSystem(t *testing.T) {
+	disk := newTestDisk()
+	j := startJournal(t, segmentsElsewhere{disk})
+	defer j.Close()
+	l, _ := open(t, j, Config{})
+	appendN(t, l, 1, 0)
+	wantEqual(t, "synced by the volume", l.SyncedTo(l.Mark()), false)
+	must(t, errors.Join(l.Close(), disk.Remove(checkpointPath)))
+
+	synced := false
+	disk.once(vfs.OpSync, logSuffix, func() { synced = true })
+	open(t, j, Config{Synced: true, DurableTo: 1})
+	wantEqual(t, "Open syncs the segment itself", synced, true)
+}
+
+// segmentsElsewhere reports another device for segments, as a symbolic link to a log's directory would.
+type segmentsElsewhere struct{ vfs.FS }
+
+func (s segmentsElsewhere) Create(name string) (vfs.File, error) { return elsewhere(s.FS.Create(name)) }
+
+func (s segmentsElsewhere) OpenRW(name string) (vfs.File, error) { return elsewhere(s.FS.OpenRW(name)) }
+
+func (s segmentsElsewhere) Stat(name string) (vfs.Info, error) {
+	info, err := s.FS.Stat(name)
+	if strings.HasSuffix(name, logSuffix) {
+		info.ID.Device++
+	}
+	return info, err
+}
+
+func elsewhere(f vfs.File, err error) (vfs.File, error) {
+	if err != nil || !strings.HasSuffix(f.Name(), logSuffix) {
+		return f, err
+	}
+	return fileElsewhere{f}, nil
+}
+
+type fileElsewhere struct{ vfs.File }
+
+func (f fileElsewhere) Identify() (vfs.FileID, error) {
+	file, err := vfs.Identify(f.File)
+	file.Device++
+	return file, err
 }

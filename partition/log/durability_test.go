@@ -1,0 +1,360 @@
+package log
+
+import (
+	"errors"
+	"maps"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+// durableChange is an operation that promises a durable result.
+type durableChange struct {
+	// prepare returns the disk and the operation.
+	prepare func(t *testing.T) (*testDisk, func() error)
+	// order has steps of the operation, as stepOf names them, that crash safety needs in this order.
+	order string
+}
+
+// onFixture prepares a change of a log with the given segments, whose last record is not synced.
+func onFixture(change func(*fixture) error, segments ...int) func(*testing.T) (*testDisk, func() error) {
+	return func(t *testing.T) (*testDisk, func() error) {
+		f := newFixture(t, segments...)
+		f.follow(numbered(t, f.LogEnd(), 1))
+		return f.disk, func() error { return change(f) }
+	}
+}
+
+// onRecovery prepares an Open of a log that has the given segments and then the damage.
+func onRecovery(cfg Config, damage func(*fixture), segments ...int) func(*testing.T) (*testDisk, func() error) {
+	return func(t *testing.T) (*testDisk, func() error) {
+		f := newFixture(t, segments...)
+		damage(f)
+		return f.disk, func() error {
+			_, _, err := Open(f.disk, logDir, cfg, now)
+			return err
+		}
+	}
+}
+
+// onMapped prepares a change of the log of newMappedLog, with a disk of its own.
+func onMapped(change func(*Log) error) func(*testing.T) (*testDisk, func() error) {
+	return func(t *testing.T) (*testDisk, func() error) {
+		disk := intercept(newMappedLog(t, 0, record.None).fs)
+		l, _, err := Open(disk, mappedDir, Config{}, 0)
+		must(t, err)
+		return disk, func() error { return change(l) }
+	}
+}
+
+func errorOf[T any](_ T, err error) error { return err }
+
+var durableChanges = map[string]durableChange{
+	"roll": {
+		onFixture(func(f *fixture) error { return f.Roll(now) }, 1),
+		"sync 0.log, rename 0.index.tmp, rename 2.producers.tmp, create 2.log, syncdir t-0, " +
+			"rename barnabas.checkpoint.tmp",
+	},
+	"background roll": {
+		func(t *testing.T) (*testDisk, func() error) {
+			f := newFixture(t)
+			f.reopen(Config{SegmentBytes: 14, BackgroundRolls: true})
+			f.rolls.manual = true
+			f.lead(txnBatch(t, 7, 0, 0, 1))
+			return f.disk, func() error {
+				_, err := f.AppendAsLeader(numbered(t, 0, 0), 0, now)
+				return errors.Join(err, f.rolls.finish(), errorOf(f.Sync()))
+			}
+		},
+		"sync 0.log, create 1.log, sync 0.txnindex, sync 0.index, rename 1.producers.1.tmp, syncdir t-0, " +
+			"rename barnabas.checkpoint.1.tmp",
+	},
+	"checkpoint": {
+		onFixture(func(f *fixture) error { return f.Checkpoint() }, 1),
+		"sync 0.log, rename leader-epoch-checkpoint.tmp, syncdir t-0, rename barnabas.checkpoint.tmp",
+	},
+	"close": {
+		onFixture(func(f *fixture) error { return f.Close() }, 1),
+		"sync 0.log, rename 0.timeindex.tmp, syncdir t-0, rename barnabas.checkpoint.tmp",
+	},
+	"shutdown": {
+		onFixture(func(f *fixture) error {
+			closing := CloseAll(f.disk, "data")
+			return errors.Join(closing.Close(f.Log), closing.End())
+		}, 1),
+		"sync 0.log, rename barnabas.closed.tmp",
+	},
+	"truncation": {
+		onFixture(func(f *fixture) error { return errorOf(f.TruncateTo(1)) }, 2, 1, 1),
+		"rename barnabas.checkpoint.tmp, syncdir t-0, remove 3.log, syncdir t-0, remove 2.log, syncdir t-0, " +
+			"truncate 0.log, sync 0.log, rename leader-epoch-checkpoint.tmp",
+	},
+	"truncation aside": {
+		onFixture(func(f *fixture) error { return errorOf(f.TruncateAside(1, "id", nil)) }, 2, 1),
+		"sync 2.log, rename 1.log.tmp, syncdir t-0.id-stray, rename 2.log, syncdir t-0.id-stray, syncdir t-0, " +
+			"truncate 0.log",
+	},
+	"reset": {
+		onFixture(func(f *fixture) error { return f.TruncateFullyAndStartAt(9, now) }, 1, 1),
+		"rename barnabas.checkpoint.tmp, syncdir t-0, remove 1.log, syncdir t-0, remove 0.log, syncdir t-0, " +
+			"create 9.log",
+	},
+	"deletion of records": {
+		func(t *testing.T) (*testDisk, func() error) {
+			f := newFixture(t, 1, 0)
+			f.follow(numbered(t, 1, 0), numbered(t, 2, 0))
+			return f.disk, func() error { return f.SetLogStart(2, now) }
+		},
+		"sync 1.log, rename barnabas.checkpoint.tmp, syncdir t-0, remove 0.log",
+	},
+	"compaction": {
+		func(t *testing.T) (*testDisk, func() error) {
+			f := newFixture(t, 1)
+			f.roll()
+			f.abortedTransaction(7)
+			f.roll()
+			return f.disk, func() error { return f.compactAll(nil) }
+		},
+		"rename compacted.tmp, syncdir t-0, rename 0.log.tmp, syncdir t-0, remove 0.log, remove 1.log, syncdir t-0, " +
+			"rename 0-3.swap",
+	},
+	"patch": {
+		func(t *testing.T) (*testDisk, func() error) {
+			f := newFixture(t, 2, 0)
+			f.corruptRecord(0, 1)
+			return f.disk, func() error { return errorOf(f.Patch(1, numbered(t, 1, 0))) }
+		},
+		"sync 0.log",
+	},
+	"rewrite": {
+		func(t *testing.T) (*testDisk, func() error) {
+			f := newFixture(t, 3, 0)
+			f.corruptRecord(0, 1)
+			plan, err := f.PlanRewrite(1, func(id.Offset, id.Offset) [][]byte { return nil })
+			must(t, err)
+			return f.disk, func() error { return errorOf(plan.Apply("id", func(int64) error { return nil })) }
+		},
+		"sync 1.log.damaged, syncdir t-0.id-stray, rename 0.log.repair.tmp",
+	},
+	"move": {
+		onFixture(func(f *fixture) error {
+			m, err := BeginMove(f.disk, logDir, "data/other", "id")
+			if err != nil {
+				return err
+			}
+			return errors.Join(f.Close(), m.End(func(int) error { return nil }))
+		}, 1),
+		"syncdir t-0.id-future, rename t-0.id-future",
+	},
+	"setting a log aside": {
+		onFixture(func(f *fixture) error { return errors.Join(f.Close(), errorOf(SetAside(f.disk, logDir, "id"))) }),
+		"rename t-0, syncdir data",
+	},
+	"deletion of a log": {
+		onFixture(func(f *fixture) error {
+			return errors.Join(f.Abandon(), Discard(f.disk, logDir, "id"), errorOf(FinishDeletes(f.disk, "data")))
+		}),
+		"rename t-0, syncdir data, remove 0.log",
+	},
+	"import": {
+		func(t *testing.T) (*testDisk, func() error) {
+			disk := newTestDisk()
+			imported := ImportedLog{Segments: []ImportedSegment{importSegment(t, disk, nil, numbered(t, 0, 1))}}
+			must(t, WriteMetadata(disk, logDir, id.TopicID{}))
+			// An interrupted attempt has left this file.
+			must(t, writeUnsynced(disk, logDir+"/"+epochsFile, encodeEpochs(imported.Epochs())))
+			return disk, func() error {
+				closing := CloseAll(disk, "data")
+				return errors.Join(errorOf(closing.CompleteImport(logDir, imported)), closing.End())
+			}
+		},
+		"syncdir t-0, rename barnabas.closed.tmp",
+	},
+	"truncation of a mapped segment": {
+		onMapped(func(l *Log) error { return errorOf(l.TruncateTo(25)) }),
+		"rename 20.log.copy.tmp, syncdir t-0, remove 20.posmap, syncdir t-0, truncate 20.log",
+	},
+	"recovery of a torn write": {
+		onRecovery(Config{Synced: true}, func(f *fixture) { f.corruptRecord(0, 1) }, 2),
+		"truncate 0.log, sync 0.log",
+	},
+	"recovery of trailing garbage": {
+		onRecovery(Config{}, func(f *fixture) {
+			writeAt(f.t, f.disk, pathOf(0, logSuffix), f.position(1), []byte("garbage"))
+		}, 1, 1),
+		"truncate 0.log, sync 0.log",
+	},
+	"recovery of a corrupt synced header": {
+		onRecovery(Config{DurableTo: 3}, func(f *fixture) { f.corruptOffset(0, f.position(1), 9) }, 3),
+		"rename barnabas.checkpoint.tmp, rename 2.log.tmp, syncdir t-0, truncate 0.log, sync 0.log, create 1-1.skipped, " +
+			"syncdir t-0",
+	},
+	"recovery of a start mark": {
+		onRecovery(Config{}, func(f *fixture) {
+			must(f.t, f.disk.Rename(pathOf(0, logSuffix), pathOf(2, startSuffix)))
+		}, 1, 1, 1),
+		"syncdir t-0, truncate 2.start.tmp, remove 1.log",
+	},
+	"recovery of a corrupt map": {
+		func(t *testing.T) (*testDisk, func() error) {
+			disk := intercept(newMappedLog(t, 0, record.None).fs)
+			must(t, vfs.WriteFileAtomic(disk, segmentPath(mappedDir, 0, positionMapSuffix), nil))
+			return disk, func() error {
+				_, _, err := Open(disk, mappedDir, Config{}, 0)
+				return err
+			}
+		},
+		"remove 0.timeindex, syncdir t-0, rename 0.posmap.tmp",
+	},
+	"checkpoint after a start mark": {
+		func(t *testing.T) (*testDisk, func() error) {
+			f := newFixture(t, 1, 2)
+			f.disk.fail(vfs.OpCreate, "", syscall.ENOSPC)
+			must(t, f.SetLogStart(2, now))
+			f.disk.before = nil
+			return f.disk, f.Checkpoint
+		},
+		"rename barnabas.checkpoint.tmp, syncdir t-0, remove 2.start.tmp, syncdir t-0",
+	},
+}
+
+var paddedOffset = regexp.MustCompile(`\b0+(\d)`)
+
+// stepOf names an operation by its kind and its file, without the directory and leading zeros.
+func stepOf(op vfs.Op) string {
+	return op.Kind.String() + " " + paddedOffset.ReplaceAllString(filepath.Base(op.Name), "$1")
+}
+
+func TestChangesTakeTheirStepsInACrashSafeOrder(t *testing.T) {
+	for name, c := range durableChanges {
+		t.Run(name, func(t *testing.T) {
+			disk, change := c.prepare(t)
+			awaited := strings.Split(c.order, ", ")
+			unsynced := map[string]bool{}
+			var mu sync.Mutex // a new segment and its name are synced concurrently
+			disk.before = func(op vfs.Op) error {
+				mu.Lock()
+				defer mu.Unlock()
+				if len(awaited) > 0 && awaited[0] == stepOf(op) {
+					awaited = awaited[1:]
+				}
+				switch op.Kind {
+				case vfs.OpWriteAt, vfs.OpSync:
+					unsynced[op.Name] = op.Kind == vfs.OpWriteAt
+				case vfs.OpRename:
+					wantEqual(t, op.Name+" is renamed before its sync", unsynced[op.Name], false)
+				}
+				return nil
+			}
+			must(t, change())
+			wantPrinted(t, "missing steps", awaited, "[]")
+		})
+	}
+}
+
+// filesOf returns the content of each file below a directory.
+func filesOf(t *testing.T, disk vfs.FS, dir string) map[string]string {
+	files := map[string]string{}
+	names, err := disk.ReadDir(dir)
+	must(t, err)
+	for _, name := range names {
+		path := filepath.Join(dir, name)
+		info, err := disk.Stat(path)
+		must(t, err)
+		if info.IsDir {
+			maps.Copy(files, filesOf(t, disk, path))
+			continue
+		}
+		data, err := vfs.ReadFile(disk, path)
+		must(t, err)
+		files[path] = string(data)
+	}
+	return files
+}
+
+// A removed file may return, because recovery removes it again.
+func TestChangesSurviveAPowerLossAfterTheyReturn(t *testing.T) {
+	for name, c := range durableChanges {
+		disk, change := c.prepare(t)
+		must(t, change())
+		durable := filesOf(t, disk.afterPowerLoss(), "/")
+		for path, content := range filesOf(t, disk.mem, "/") {
+			kept, exists := durable[path]
+			isEmptiedMark := strings.HasSuffix(path, startSuffix) // only its name counts
+			if !exists || (kept != content && !isEmptiedMark) {
+				t.Errorf("%s: %s is not durable", name, path)
+			}
+		}
+	}
+}
+
+func TestChangesReportEachFailedWrite(t *testing.T) {
+	kinds := []vfs.OpKind{vfs.OpCreate, vfs.OpWriteAt, vfs.OpTruncate, vfs.OpSync, vfs.OpSyncDir, vfs.OpRename}
+	for name, c := range durableChanges {
+		for moment := int64(1); ; moment++ {
+			disk, change := c.prepare(t)
+			var writes atomic.Int64
+			var failed string
+			disk.before = func(op vfs.Op) error {
+				if !slices.Contains(kinds, op.Kind) {
+					return nil
+				}
+				n := writes.Add(1)
+				if n != moment {
+					return nil
+				}
+				failed = stepOf(op)
+				return syscall.EIO
+			}
+			err := change()
+			if failed == "" {
+				break
+			}
+			if !errors.Is(err, syscall.EIO) {
+				t.Errorf("%s: write %d, %s, failed, but the result is %v", name, moment, failed, err)
+			}
+		}
+	}
+}
+
+// An error that passed for a missing or corrupt file would make recovery discard or rebuild valid state.
+func TestRecoveryReportsEachFailedRead(t *testing.T) {
+	f := newFixture(t, 2)
+	f.abortedTransaction(7)
+	f.roll()
+	must(t, f.FilledFrom(1, 1))
+	f.abortedTransaction(8)
+	f.sync()
+	kinds := []vfs.OpKind{vfs.OpOpen, vfs.OpOpenRW, vfs.OpReadAt, vfs.OpReadDir, vfs.OpSize}
+	for moment := 1; ; moment++ {
+		disk := intercept(f.disk.afterPowerLoss())
+		reads, failed := 0, ""
+		disk.before = func(op vfs.Op) error {
+			if !slices.Contains(kinds, op.Kind) {
+				return nil
+			}
+			reads++
+			if reads != moment {
+				return nil
+			}
+			failed = stepOf(op)
+			return syscall.EIO
+		}
+		_, _, err := Open(disk, logDir, Config{DurableTo: 5}, now)
+		if failed == "" {
+			break
+		}
+		if !errors.Is(err, syscall.EIO) {
+			t.Errorf("read %d, %s, failed, but the result is %v", moment, failed, err)
+		}
+	}
+}
