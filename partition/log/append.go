@@ -56,7 +56,7 @@ func (l *Log) AppendAsLeader(batches []byte, epoch id.LeaderEpoch, now int64) (A
 			if old != nil && len(b) == len(batches) {
 				return Appended{Base: old.base, Last: old.last, Duplicate: true, Timestamp: old.timestamp}, nil
 			}
-			if old != nil || len(b) != len(batches) {
+			if len(b) != len(batches) {
 				return Appended{}, fmt.Errorf("%w: several batches of producer %d in one append", record.ErrInvalidRecord, b.ProducerID())
 			}
 		}

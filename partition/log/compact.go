@@ -546,10 +546,10 @@ func swapPath(dir string, base, next id.Offset) string {
 
 func parseSwapName(name string) (base, next id.Offset, ok bool) {
 	rest, ok := strings.CutSuffix(name, swapSuffix)
-	from, to, ok2 := strings.Cut(rest, "-")
+	from, to, _ := strings.Cut(rest, "-")
 	b, err1 := strconv.ParseInt(from, 10, 64)
 	n, err2 := strconv.ParseInt(to, 10, 64)
-	return id.Offset(b), id.Offset(n), ok && ok2 && err1 == nil && err2 == nil
+	return id.Offset(b), id.Offset(n), ok && err1 == nil && err2 == nil
 }
 
 // finishSwap removes the segments that the .swap file ready replaces, and renames it to .log. Each
