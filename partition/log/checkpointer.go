@@ -7,37 +7,61 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
-// Checkpointer describes the open logs of a log directory as Closing describes closed ones, so that a start
-// after a crash reads only what was appended since. See docs/design/log-recovery.md.
+// Checkpointer writes recovery checkpoints for the open logs of a log directory, so that a start after a
+// crash reads only what was appended since. See docs/design/log-recovery.md.
+//
+// A recovery checkpoint is a description of a log: its segments, indexes, epochs and producer state. Closing
+// writes the same at a shutdown. A log's backlog is what a start would have to read of it now.
+//
+// A checkpoint takes two steps. Capture encodes the description, which then waits in memory. Flush appends it
+// to barnabas.recovery once something else has synced its records. A Checkpointer never syncs a log.
 //
 // Invariants:
 //   - A description is written only once all its records are durable.
-//   - Nothing has to revoke one. Every change other than an append changes the modification time of the log's
-//     directory, in earlier releases too.
+//   - Nothing has to revoke one. It includes the stamp (modification time) of the log's directory, and is
+//     valid only while that is unchanged. Every change other than an append changes it, in earlier releases too.
+//   - That stamp was seen by two calls of Capture. The clock of the file system has thus advanced, and a
+//     later change cannot get the same stamp.
 //
 // Open may be called concurrently. The other methods belong to one goroutine.
 type Checkpointer struct {
-	file    descriptionFile
-	pending map[*Log]namedDescription // captured, but their records may not be synced yet
-	resets  int                       // counts the errors, each of which may have cost any entry
+	file        descriptionFile
+	pending     map[*Log]namedDescription // captured, but their records may not be synced yet
+	flushErrors int                       // each of them may have cost any entry of the file
 }
 
-// described is what a Checkpointer remembers about a log. Only it uses the fields once the log is open.
-type described struct {
-	seen stamp // of the directory, at the last Capture
-
-	// The rest concerns the last description.
-	names     stamp
-	gen       uint64
-	resets    int
-	base, end id.Offset // of the active segment
-	size      int64     // of the active segment
-	bytes     int64     // of the encoding
+// checkpointerState is what a Checkpointer remembers about one log.
+type checkpointerState struct {
+	dirStampAtLastCapture stamp
+	// last is the description that was captured last, or else the one from which the log was opened.
+	last descriptionSummary
 }
 
-func (d *description) summary(bytes, resets int) described {
-	v := &d.view
-	return described{seen: d.names, names: d.names, gen: v.gen, resets: resets, base: v.active.base, end: v.end, size: v.active.size, bytes: int64(bytes)}
+// descriptionSummary has enough of a description to decide whether it is still valid, and how far the log is ahead.
+type descriptionSummary struct {
+	dirStampWhenDescribed stamp  // zero if there is no valid description
+	gen                   uint64 // of the view
+	flushErrors           int    // of the Checkpointer at that time
+	logEnd                id.Offset
+	activeBase            id.Offset
+	activeSize            int64
+	encodedSize           int64
+}
+
+// newCheckpointerState returns the state of a log whose last description is d.
+func newCheckpointerState(d *description, encodedSize, flushErrors int) checkpointerState {
+	return checkpointerState{
+		dirStampAtLastCapture: d.dirStampWhenDescribed,
+		last: descriptionSummary{
+			dirStampWhenDescribed: d.dirStampWhenDescribed,
+			gen:                   d.view.gen,
+			flushErrors:           flushErrors,
+			logEnd:                d.view.end,
+			activeBase:            d.view.active.base,
+			activeSize:            d.view.active.size,
+			encodedSize:           int64(encodedSize),
+		},
+	}
 }
 
 // sealedBacklog is about what Open reads of a sealed segment and its indexes at most.
@@ -63,49 +87,63 @@ func (c *Checkpointer) Remove() error {
 func (c *Checkpointer) Open(closed *Closed, dir string, cfg Config, now int64) *Log {
 	fsys := c.file.fs
 	atShutdown := decodeDescription(closed.lookup(dir))
-	running := decodeDescription(c.file.lookup(filepath.Base(dir)))
-	if running == nil {
+	whileRunning := decodeDescription(c.file.lookup(filepath.Base(dir)))
+	if whileRunning == nil {
 		return atShutdown.open(fsys, dir, cfg, now)
 	}
-	superseded := atShutdown != nil && atShutdown.names == running.names && atShutdown.view.end >= running.view.end
-	leftovers, matches := running.matchFiles(logFiles{fsys, dir})
-	if superseded || !matches {
+	leftovers, matches := whileRunning.matchFiles(logFiles{fsys, dir})
+	if atShutdown.supersedes(whileRunning) || !matches {
 		return atShutdown.open(fsys, dir, cfg, now)
 	}
-	l := running.open(fsys, dir, cfg, now)
+	l := whileRunning.open(fsys, dir, cfg, now)
 	if l == nil {
 		return nil
 	}
 	for _, path := range leftovers {
-		_ = fsys.Remove(path)       // the next start after a crash tries again
-		l.described.names = stamp{} // the directory has changed
+		_ = fsys.Remove(path) // the next start after a crash tries again
+		// The removal changes the directory, so the log needs a new checkpoint.
+		l.checkpointer.last.dirStampWhenDescribed = stamp{}
 	}
 	return l
 }
 
-// matchFiles reports whether a directory is unchanged and has no other segments. It returns the files of
-// the compactions and deletions that were under way.
+// supersedes reports whether d, which may be nil, describes the same files as other, and at least as many records.
+func (d *description) supersedes(other *description) bool {
+	if d == nil {
+		return false
+	}
+	return d.dirStampWhenDescribed == other.dirStampWhenDescribed && d.view.end >= other.view.end
+}
+
+// matchFiles reports whether a log's directory is unchanged and has nothing that needs a full Open. It returns
+// the temporary files of the compactions and deletions that were under way, which the caller may remove.
 func (d *description) matchFiles(files logFiles) (leftovers []string, matches bool) {
 	active, err := files.fs.Stat(segmentPath(files.dir, d.view.active.base, logSuffix))
-	if err != nil || active.HardLinked || files.dirStamp() != d.names {
+	switch {
+	case err != nil:
 		return nil, false
+	case active.HardLinked:
+		return nil, false // an append would change the other name too; Open makes a private copy
+	case files.dirStamp() != d.dirStampWhenDescribed:
+		return nil, false // something other than an append has happened
 	}
 	names, err := files.fs.ReadDir(files.dir)
 	segments := 0
 	for _, name := range names {
 		_, isSegment := parseSegmentName(name, logSuffix)
 		_, _, isSwap := parseSwapName(name)
-		_, isMark := parseSegmentName(name, startSuffix)
+		_, isStartMark := parseSegmentName(name, startSuffix)
 		switch {
-		case isSwap || isMark:
-			return nil, false
+		case isSwap || isStartMark:
+			return nil, false // only Open completes a committed compaction or deletion
 		case isSegment:
 			segments++
 		case isLeftover(name):
 			leftovers = append(leftovers, filepath.Join(files.dir, name))
 		}
 	}
-	return leftovers, err == nil && segments == len(d.view.sealed)+1
+	describedSegments := len(d.view.sealed) + 1
+	return leftovers, err == nil && segments == describedSegments
 }
 
 // dirStamp is zero after an error.
@@ -117,10 +155,23 @@ func (d logFiles) dirStamp() stamp {
 	return stampOf(info)
 }
 
-// onlyAppendedTo reports whether nothing is known to have invalidated the last description of a log.
+// onlyAppendedTo reports whether nothing is known to have invalidated the last description of a log, whose
+// current view is v. It does not access the disk.
 func (c *Checkpointer) onlyAppendedTo(l *Log, v *view) bool {
-	d := &l.described
-	return d.names != stamp{} && d.names == d.seen && d.resets == c.resets && d.gen == v.gen && d.base == v.active.base
+	last := &l.checkpointer.last
+	switch {
+	case last.dirStampWhenDescribed == stamp{}:
+		return false // there is none
+	case last.dirStampWhenDescribed != l.checkpointer.dirStampAtLastCapture:
+		return false // a file was created, renamed or removed
+	case last.flushErrors != c.flushErrors:
+		return false // a failed Flush may have lost it
+	case last.gen != v.gen:
+		return false // records were removed or replaced, or the log was closed
+	case last.activeBase != v.active.base:
+		return false // the log has rolled
+	}
+	return true
 }
 
 // Backlog estimates the bytes that a new checkpoint would save a start, and returns the size of the last one.
@@ -128,8 +179,10 @@ func (c *Checkpointer) onlyAppendedTo(l *Log, v *view) bool {
 func (c *Checkpointer) Backlog(l *Log) (saved, cost int64) {
 	v := l.view.Load()
 	if c.onlyAppendedTo(l, v) {
-		return v.active.size - l.described.size, l.described.bytes
+		last := &l.checkpointer.last
+		return v.active.size - last.activeSize, last.encodedSize
 	}
+	// Without a valid description, a start scans the active segment and examines each sealed one.
 	saved = v.active.size
 	for _, s := range v.sealed {
 		saved += min(s.size, sealedBacklog)
@@ -146,52 +199,63 @@ func (c *Checkpointer) Capture(l *Log, minBacklog int64) (bytes int64, again boo
 	if !c.isBeingSynced(l) {
 		return 0, false
 	}
-	if _, waits := c.pending[l]; waits {
+	if _, isPending := c.pending[l]; isPending {
 		return 0, true
 	}
-	before := l.described.seen
-	l.described.seen = l.files.dirStamp()
+	previousStamp := l.checkpointer.dirStampAtLastCapture
+	currentStamp := l.files.dirStamp()
+	l.checkpointer.dirStampAtLastCapture = currentStamp // before Backlog, which compares it
 	backlog, _ := c.Backlog(l)
-	if backlog < minBacklog || l.described.seen == (stamp{}) {
+	switch {
+	case backlog < minBacklog:
 		return 0, false
-	}
-	if l.described.seen != before {
-		return 0, true
+	case currentStamp == stamp{}:
+		return 0, false // without a usable stamp, no start could validate the description
+	case currentStamp != previousStamp:
+		return 0, true // this stamp is seen for the first time
 	}
 	d := describeRunning(l)
-	if d == nil || d.names != before {
-		return 0, true
+	switch {
+	case d == nil:
+		return 0, true // for example, a roll has yet to end
+	case d.dirStampWhenDescribed != previousStamp:
+		return 0, true // the directory changed before describeRunning had locked the log
 	}
 	encoded := d.encode()
-	l.described = d.summary(len(encoded), c.resets)
+	l.checkpointer = newCheckpointerState(d, len(encoded), c.flushErrors)
 	c.pending[l] = namedDescription{filepath.Base(l.files.dir), encoded}
 	return int64(len(encoded)), false
 }
 
 // isBeingSynced is false for a log that nobody syncs, whose description would wait in memory for ever.
 func (c *Checkpointer) isBeingSynced(l *Log) bool {
-	v, synced := l.view.Load(), l.SyncedEnd()
-	covered := v.active.base
+	v := l.view.Load()
+	synced := l.SyncedEnd()
+	// A roll syncs in any case, so only a sync within the active segment, and since the last description, counts.
+	syncedAnyway := v.active.base
 	if c.onlyAppendedTo(l, v) {
-		covered = l.described.end
+		syncedAnyway = l.checkpointer.last.logEnd
 	}
-	return synced >= v.end || synced > covered
+	fullySynced := synced >= v.end
+	return fullySynced || synced > syncedAnyway
 }
 
-// describeRunning returns nil if the log would now need a full Open.
+// describeRunning describes an open log. It returns nil if the log would now need a full Open.
 func describeRunning(l *Log) *description {
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	v, err := l.appendable()
-	if err != nil || !l.rolls.idle() {
+	if err != nil || !l.rolls.idle() { // the files of an unfinished roll are not durable
 		return nil
 	}
 	d, err := newDescription(l, v)
 	if d == nil || err != nil {
 		return nil
 	}
-	d.newest = stamp{}                         // the journal may have records that the file lacks
-	d.view.epochs = cutEpochs(v.epochs, v.end) // dropping an epoch without records changes no file
+	// The journal may have records that the file lacks, so the file's stamp proves nothing.
+	d.activeStampAtClose = stamp{}
+	// An epoch without records is left out, because dropping one changes no file.
+	d.view.epochs = cutEpochs(v.epochs, v.end)
 	if len(d.view.epochs) < len(v.epochs) {
 		l.writer.settled = false // Close keeps that epoch, and so must invalidate this description
 	}
@@ -208,11 +272,15 @@ func describeRunning(l *Log) *description {
 func (c *Checkpointer) Flush() error {
 	var durable []namedDescription
 	for l, d := range c.pending {
-		synced := l.SyncedEnd() // before the view, which reveals a truncation since the capture
+		// The synced end is read before the view. If it belongs to records that have replaced the described
+		// ones, the view then reveals the truncation.
+		synced := l.SyncedEnd()
 		switch {
-		case !c.onlyAppendedTo(l, l.view.Load()) || l.Failed() != nil:
-			delete(c.pending, l)
-		case synced >= l.described.end:
+		case !c.onlyAppendedTo(l, l.view.Load()):
+			delete(c.pending, l) // it is outdated
+		case l.Failed() != nil:
+			delete(c.pending, l) // the files may differ from it
+		case synced >= l.checkpointer.last.logEnd:
 			durable = append(durable, d)
 			delete(c.pending, l)
 		}
@@ -222,7 +290,7 @@ func (c *Checkpointer) Flush() error {
 	}
 	err := c.file.add(durable)
 	if err != nil {
-		c.resets++
+		c.flushErrors++ // invalidates the last description of every log
 		c.file.load()
 	}
 	return err

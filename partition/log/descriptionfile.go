@@ -75,10 +75,18 @@ func (d *descriptionFile) load() {
 	for d.valid < d.size {
 		n, _ := f.ReadAt(buf, d.valid)
 		header := buf[:recoveryHeaderBytes+int(buf[recoveryHeaderBytes-1])]
-		e := closedEntry{d.valid + int64(len(header)), int64(binary.BigEndian.Uint32(header[4:])), binary.BigEndian.Uint32(header[8:])}
-		intact := n >= len(header) && binary.BigEndian.Uint32(header) == crc32.Update(recoveryVersion, castagnoli, header[4:])
-		if !intact || e.at+e.size > d.size {
-			return
+		e := closedEntry{
+			at:   d.valid + int64(len(header)),
+			size: int64(binary.BigEndian.Uint32(header[4:])),
+			sum:  binary.BigEndian.Uint32(header[8:]),
+		}
+		switch {
+		case n < len(header):
+			return // buf may still hold the previous header
+		case binary.BigEndian.Uint32(header) != crc32.Update(recoveryVersion, castagnoli, header[4:]):
+			return // the position of the next entry is unknown
+		case e.at+e.size > d.size:
+			return // a crash has torn the last entry
 		}
 		name := string(header[recoveryHeaderBytes:])
 		d.entries[name] = append(d.entries[name], e)

@@ -10,9 +10,25 @@
 // offset NNN, with five batches per producer where Kafka's .snapshot has one. NNN.posmap marks a
 // segment in an old message format, which is converted when it is read (mapped.go).
 //
-// A segment is sealed once it has been rolled. The active segment's indexes are in memory, written
-// on roll or Close, and rebuilt after a crash. Broker shutdown writes barnabas.closed instead; see
-// Closing. A Checkpointer does the same for open logs. A hole is a range of offsets removed by compaction.
+// # Terms
+//
+//   - The active segment takes the appends. Its indexes are in memory, written on roll or Close, and
+//     rebuilt after a crash. A segment is sealed once it has been rolled.
+//   - A view is one immutable state of a log. Its generation rises when records are removed or replaced.
+//   - The checkpoint file is barnabas.checkpoint. Its recovery point is the offset below which Open
+//     need not scan sealed segments.
+//   - A description is all that is needed to serve a log without a scan (description.go). Closing writes
+//     one at shutdown. A Checkpointer writes one for an open log, which is called a recovery checkpoint.
+//   - A stamp is the size and modification time of a file or directory, and identifies its version.
+//   - A hole is a range of offsets removed by compaction. A loose log may have holes between its
+//     segments too, so the loss of a segment's end cannot be detected there.
+//   - A torn write is an invalid, unsynced end of the active segment, which is normal after a crash.
+//     Any other invalid bytes are corruption.
+//   - A marker is the control batch that ends a transaction. A start mark is a file that holds the log
+//     start offset on a full disk (startmark.go).
+//   - A snapshot is the producer state at an offset.
+//   - A skip is corruption that was passed while state was derived from the batches (skipped.go).
+//   - A placeholder is an empty segment that Open creates in place of lost ones.
 //
 // # Durability
 //
@@ -127,7 +143,8 @@ type Log struct {
 	rolls      unfinishedRolls
 	producers  producerState
 	compaction compactionState
-	described  described
+	// checkpointer belongs to the Checkpointer of the log's directory, once the log is open.
+	checkpointer checkpointerState
 
 	forgetAt  atomic.Int64 // the log end when Forget was called last
 	evictedTo atomic.Int64 // position in the active segment; see TrimPageCache
@@ -209,7 +226,9 @@ func (l *Log) SetConfig(cfg Config) error {
 	}
 	l.writer.Lock()
 	defer l.writer.Unlock()
-	cfg.TopicID, cfg.Logger, cfg.Small = l.writer.cfg.TopicID, l.writer.cfg.Logger, l.writer.cfg.Small
+	cfg.TopicID = l.writer.cfg.TopicID
+	cfg.Logger = l.writer.cfg.Logger
+	cfg.Small = l.writer.cfg.Small
 	l.writer.cfg = cfg
 	return nil
 }
@@ -243,8 +262,14 @@ func (l *Log) SyncedTo(m Mark) bool {
 		return false
 	}
 	defer l.durability.mu.Unlock()
-	if v := l.view.Load(); v.gen != m.gen || l.Failed() != nil || !journal.OnVolume(v.active.log) {
-		return false
+	v := l.view.Load()
+	switch {
+	case v.gen != m.gen:
+		return false // other records may now have the marked offsets
+	case l.Failed() != nil:
+		return false // the kernel may have dropped pages, which no later sync writes
+	case !journal.OnVolume(v.active.log):
+		return false // the sync did not cover this file
 	}
 	l.durability.advance(m.end)
 	return true
@@ -341,7 +366,8 @@ func (l *Log) writeCleanState(v *view) error {
 	if err := l.files.writeEpochs(v.epochs); err != nil {
 		return err
 	}
-	return l.recovery.writeCheckpoint(checkpoint{start: v.start, recovery: v.end, clean: true, activeBase: v.active.base, activeSize: v.active.size, epochs: sumOfEpochs(v.epochs)})
+	// The checkpoint file vouches for all the others, so it is written last.
+	return l.recovery.writeCheckpoint(cleanCheckpointAt(v))
 }
 
 // closeFiles publishes the closed state and closes every file.
@@ -404,7 +430,8 @@ func (l *Log) viewAfterRenames() *view {
 // publish lets readers see v; the writer lock is held.
 func (l *Log) publish(v *view) {
 	l.writer.settled = false
-	if old := l.view.Swap(v); old.gen != v.gen || len(old.sealed) != len(v.sealed) {
+	old := l.view.Swap(v)
+	if old.gen != v.gen || len(old.sealed) != len(v.sealed) {
 		l.countSmall(v.sealed)
 	}
 }

@@ -62,6 +62,15 @@ func checkpointAt(v *view) checkpoint {
 	return checkpoint{start: v.start, recovery: v.end, epochs: sumOfEpochs(v.epochs)}
 }
 
+// cleanCheckpointAt is checkpointAt for a log whose active segment has current index files too.
+func cleanCheckpointAt(v *view) checkpoint {
+	c := checkpointAt(v)
+	c.clean = true
+	c.activeBase = v.active.base
+	c.activeSize = v.active.size
+	return c
+}
+
 func (l *Log) publishRoll(v *view, a active) *view {
 	next := *v
 	next.sealed = append(v.sealed[:len(v.sealed):len(v.sealed)], v.active.seal(v.end))
