@@ -223,4 +223,3 @@ func endWhenClosed(fsys vfs.FS, dir string) id.Offset {
 // maxDescription bounds the size in bytes of a description, whose bulk is the active segment's
 // index.
 const maxDescription = 1 << 30
-

@@ -47,7 +47,6 @@ const (
 	within        // only inside segments
 )
 
-
 // stamp identifies a version of a file. It is zero if modification times are too coarse.
 type stamp struct{ size, time int64 }
 

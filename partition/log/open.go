@@ -3,8 +3,6 @@ package log
 import (
 	"errors"
 	"fmt"
-	"io"
-	"math"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -12,9 +10,22 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
-	"github.com/barnabas-mq/barnabas/partition/internal/journal"
-	"github.com/barnabas-mq/barnabas/partition/record"
 )
+
+// Open recovers a log from its files alone. It takes these steps:
+//
+//  1. Read the checkpoint file, which has the log start offset and the recovery point.
+//  2. Complete what a crash interrupted: a compaction, a deletion of records, a truncation.
+//  3. Open the segments (opensegments.go). Those above the recovery point are scanned, and a torn write at
+//     the end of the newest is truncated.
+//  4. Derive the epochs, the producer state and the transaction indexes from their files and the scan.
+//  5. Write the epoch file and the checkpoint file, if the next Open needs them.
+//
+// Invariants:
+//   - Every record of the opened log is durable.
+//   - Lost segments never raise a log start offset that is known, because followers would delete their copies.
+//   - A log opens on a full disk, so that retention can free space. Writes that only save time may fail.
+//   - A crash during Open leaves files that the next Open can recover.
 
 // Recovery is what Open found.
 type Recovery struct {
@@ -50,10 +61,11 @@ func Open(fsys vfs.FS, dir string, cfg Config, now int64) (*Log, Recovery, error
 	if err := cfg.validate(); err != nil {
 		return nil, Recovery{}, fmt.Errorf("open log %s: %w", dir, err)
 	}
-	o := opener{l: unopened(fsys, dir), now: now, lost: -1}
+	o := opener{l: unopened(fsys, dir), now: now, placeholder: noPlaceholder}
 	o.l.writer.cfg = cfg
 	o.l.logger = cfg.Logger
-	if err := o.open(); err != nil {
+	err := o.open()
+	if err != nil {
 		o.l.countSmall(nil)
 		for _, f := range o.files {
 			err = errors.Join(err, f.Close())
@@ -73,12 +85,16 @@ func Open(fsys vfs.FS, dir string, cfg Config, now int64) (*Log, Recovery, error
 type opener struct {
 	l      *Log
 	now    int64
-	files  []vfs.File
-	cp     checkpoint
-	known  bool      // the log start is known from the checkpoint or the caller
-	lost   id.Offset // base of the empty placeholder for lost segments, or -1
+	files  []vfs.File // the segments opened so far, which an error closes
 	report Recovery
-	v      view
+	v      view // it is published once the segments and epochs are known
+	// cp is the checkpoint file, or zero if there is no valid one. Its log start offset is raised to
+	// Config.StartsAt and to any start mark.
+	cp checkpoint
+	// startKnown means that this broker has used the directory before, so that cp.start can be trusted.
+	startKnown bool
+	// placeholder is the base of the empty segment that this Open created in place of lost ones.
+	placeholder id.Offset
 	// scanned holds the epochs found by scanning from offset scannedFrom.
 	scanned     epochScan
 	scannedFrom id.Offset
@@ -97,46 +113,83 @@ type opener struct {
 	mustRewrite, rewritten bool
 }
 
-func (o *opener) open() (err error) {
-	l := o.l
-	durable := l.writer.cfg.DurableTo
-	if err := vfs.EnsureDir(l.files.fs, l.files.dir); err != nil {
-		return err
-	}
-	var known bool
-	if o.cp, known, err = readCheckpoint(l.files.fs, l.files.dir); err != nil {
-		return err
-	}
-	o.cp.start = max(o.cp.start, l.writer.cfg.StartsAt)
-	o.known = known || durable > 0
-	if !o.known && !o.isOwnFirstSegment() { // Kafka may have written this directory
-		if err := rejectLegacySegments(l.files.fs, l.files.dir); err != nil {
-			return err
-		}
-	}
-	if err := checkTopic(l.files.fs, l.files.dir, l.writer.cfg.TopicID); err != nil {
-		return err
-	}
-	bases, err := o.segments()
+// noPlaceholder is opener.placeholder if no segments were lost.
+const noPlaceholder id.Offset = -1
+
+func (o *opener) open() error {
+	durableTo := o.l.writer.cfg.DurableTo // openNewest clears the field if the files contradict it
+	hasCheckpoint, err := o.checkDirectory()
 	if err != nil {
 		return err
 	}
+	bases, err := o.listSegments()
+	if err != nil {
+		return err
+	}
+	err = o.openSegments(bases)
+	if err != nil {
+		return err
+	}
+	err = o.completeView()
+	if err != nil {
+		return err
+	}
+	snapshotAt, err := o.recoverTransactions()
+	if err != nil {
+		return err
+	}
+	return o.prepareNextOpen(priorState{
+		hasCheckpoint:     hasCheckpoint,
+		hasSegments:       len(bases) > 0,
+		hasFinalSnapshot:  snapshotAt == o.v.end,
+		lostSyncedRecords: durableTo > o.v.end,
+	})
+}
+
+// checkDirectory reads the checkpoint file, and refuses a directory of another topic or with an old message format.
+func (o *opener) checkDirectory() (hasCheckpoint bool, err error) {
+	files := o.l.files
+	cfg := &o.l.writer.cfg
+	err = vfs.EnsureDir(files.fs, files.dir)
+	if err != nil {
+		return false, err
+	}
+	o.cp, hasCheckpoint, err = readCheckpoint(files.fs, files.dir)
+	if err != nil {
+		return false, err
+	}
+	o.cp.start = max(o.cp.start, cfg.StartsAt)
+	o.startKnown = hasCheckpoint || cfg.DurableTo > 0
+	mayBeKafkas := !o.startKnown && !o.isOwnFirstSegment()
+	if mayBeKafkas { // recovery must not change it before it knows the format
+		err = rejectLegacySegments(files.fs, files.dir)
+		if err != nil {
+			return false, err
+		}
+	}
+	return hasCheckpoint, checkTopic(files.fs, files.dir, cfg.TopicID)
+}
+
+// openSegments adds the segments with these base offsets to the view, or else a new one.
+func (o *opener) openSegments(bases []id.Offset) error {
 	o.scannedFrom = All
-	for i, base := range bases[:max(0, len(bases)-1)] {
+	if len(bases) == 0 {
+		return o.create(o.cp.start)
+	}
+	newest := len(bases) - 1
+	for i, base := range bases[:newest] {
 		err := o.openSealed(base, bases[i+1])
 		err = o.restoreLostMap(base, bases[i+1], err)
 		if err != nil {
 			return err
 		}
 	}
-	if len(bases) > 0 {
-		err = o.openNewest(bases[len(bases)-1])
-	} else {
-		err = o.create(o.cp.start)
-	}
-	if err != nil {
-		return err
-	}
+	return o.openNewest(bases[newest])
+}
+
+// completeView adds the log start offset, the skips and the epochs to the view, and publishes it.
+func (o *opener) completeView() error {
+	l := o.l
 	if err := o.resolveStart(); err != nil {
 		return err
 	}
@@ -149,6 +202,7 @@ func (o *opener) open() (err error) {
 	if err := o.loadEpochs(); err != nil {
 		return err
 	}
+	// No bytes may be sent without a check of their CRC until this process has read them.
 	for _, s := range o.v.sealed {
 		s.verified = verifiedFrom(s.size)
 	}
@@ -158,50 +212,93 @@ func (o *opener) open() (err error) {
 	l.view.Store(&o.v)
 	l.durability.setEnd(o.v.end)
 	l.recovery.setPoint(o.v.end)
-	asOf, found, err := o.recoverProducers()
+	return nil
+}
+
+// recoverTransactions restores the producer state and the transaction indexes. It returns the offset of the
+// snapshot from which it began.
+func (o *opener) recoverTransactions() (snapshotAt id.Offset, err error) {
+	snapshotAt, abortedSince, err := o.recoverProducers()
 	if err != nil {
-		return err
+		return 0, err
 	}
-	if err := l.loadAborted(&o.v, asOf, found); err != nil {
-		return err
+	err = o.l.loadAborted(&o.v, snapshotAt, abortedSince)
+	if err != nil {
+		return 0, err
 	}
-	if err := o.snapshotRolls(); err != nil {
-		return err
-	}
-	shorter := durable > o.v.end // records were lost: invalidate barnabas.closed before the log regrows
-	if !shorter && o.report.Clean && asOf == o.v.end {
+	return snapshotAt, o.snapshotRolls()
+}
+
+// priorState is what Open found in the directory.
+type priorState struct {
+	hasCheckpoint     bool
+	hasSegments       bool
+	hasFinalSnapshot  bool // no batch follows the producer snapshot
+	lostSyncedRecords bool // the log ends below Config.DurableTo
+}
+
+// prepareNextOpen writes the epoch file and the checkpoint file where they are needed. Each write costs two
+// syncs, which matters when thousands of logs are opened at once.
+func (o *opener) prepareNextOpen(prior priorState) error {
+	l := o.l
+	isAsClosed := !prior.lostSyncedRecords && o.report.Clean && prior.hasFinalSnapshot
+	if isAsClosed {
 		l.writer.settled = true
 		return nil
 	}
-	sum := o.cp.epochs
-	stale := false // the checkpoint has the checksum of another file of epochs
+	epochsSum := o.cp.epochs
+	hasStaleEpochsSum := false
 	if o.epochFileOutdated() {
-		stale, sum = o.cp.epochs != 0, o.v.rebuildableEpochsSum()
-		if err := ignoreDiskFull(l.files.writeEpochs(o.v.epochs)); err != nil {
+		hasStaleEpochsSum = o.cp.epochs != 0
+		epochsSum = o.v.rebuildableEpochsSum()
+		err := ignoreDiskFull(l.files.writeEpochs(o.v.epochs))
+		if err != nil {
 			return err
 		}
 	}
-	if !shorter && !known && o.v.end == 0 && len(o.v.epochs) == 0 && len(l.producers.byID) == 0 {
-		// A never-used log needs no checkpoint, since a missing one reads as zeros. This matters
-		// when thousands of partitions are created at once.
-		l.writer.settled, o.report.Clean = true, len(bases) > 0
+	hasNoState := o.v.end == 0 && len(o.v.epochs) == 0 && len(l.producers.byID) == 0
+	neverUsed := !prior.lostSyncedRecords && !prior.hasCheckpoint && hasNoState
+	if neverUsed { // a missing checkpoint file reads as zeros
+		l.writer.settled = true
+		o.report.Clean = prior.hasSegments
 		return nil
 	}
-	lessThanClosed := o.report.CutBytes > 0 && l.writer.cfg.DurableTo == 0 // barnabas.closed may be stale
-	if !shorter && !stale && !lessThanClosed && o.report.ScannedBytes < cheapScan && o.v.start == o.cp.start && o.v.end >= o.cp.recovery {
-		return nil // rescanning is cheaper than a checkpoint
+	if !o.needsCheckpoint(prior, hasStaleEpochsSum) {
+		return nil
 	}
-	return ignoreDiskFull(l.recovery.writeCheckpoint(checkpoint{start: o.v.start, recovery: o.v.end, epochs: sum}))
+	next := checkpoint{start: o.v.start, recovery: o.v.end, epochs: epochsSum}
+	return ignoreDiskFull(l.recovery.writeCheckpoint(next))
 }
 
-// epochFileOutdated reports whether Open must rewrite the epoch file. As in a running log, the file may lack the epochs that begin in the
-// active segment: every recovery scans that segment, and a roll or Close writes them.
+// needsCheckpoint reports whether Open must replace the checkpoint file. That also changes the log's
+// directory, and so invalidates every description of the log, such as the one in barnabas.closed.
+func (o *opener) needsCheckpoint(prior priorState, hasStaleEpochsSum bool) bool {
+	switch {
+	case prior.lostSyncedRecords:
+		return true // once the log has regrown, a description of the lost records would look valid
+	case hasStaleEpochsSum:
+		return true // the next Open would take the new epoch file for corrupt
+	case o.report.CutBytes > 0 && o.l.writer.cfg.DurableTo == 0:
+		return true // nothing shows that the truncated bytes were not described
+	case o.v.start != o.cp.start:
+		return true // the log start offset must not depend on which segments remain
+	case o.v.end < o.cp.recovery:
+		return true // the recovery point would vouch for records that are yet to be written
+	}
+	return o.report.ScannedBytes >= cheapScan // otherwise another scan is cheaper
+}
+
+// epochFileOutdated reports whether Open must rewrite the epoch file. As in a running log, the file may lack the
+// epochs that begin in the active segment: every recovery scans that segment, and a roll or Close writes them.
 func (o *opener) epochFileOutdated() bool {
-	epochs, stored := o.v.epochs, len(o.epochsOnDisk)
+	epochs := o.v.epochs
+	stored := len(o.epochsOnDisk)
 	if o.epochsCorrupt || stored >= len(epochs) {
 		return !slices.Equal(epochs, o.epochsOnDisk)
 	}
-	return !slices.Equal(epochs[:stored], o.epochsOnDisk) || epochs[stored].Start < o.v.active.base
+	isPrefix := slices.Equal(epochs[:stored], o.epochsOnDisk)
+	lacksSealedEpoch := epochs[stored].Start < o.v.active.base
+	return !isPrefix || lacksSealedEpoch
 }
 
 // cheapScan is how many bytes are scanned in the time that a checkpoint takes to be written.
@@ -226,459 +323,126 @@ func (o *opener) create(base id.Offset) error {
 		return err
 	}
 	o.files = append(o.files, a.log)
-	o.v.active, o.v.end = a, base
+	o.v.active = a
+	o.v.end = base
 	return nil
 }
 
-// segments returns the base offsets of the live segments in order. It removes segments below the
-// log start and orphaned indexes, left by an interrupted SetLogStart or truncation.
-func (o *opener) segments() ([]id.Offset, error) {
-	l := o.l
-	if err := l.compaction.load(); err != nil {
+// listSegments returns the base offsets of the log's segments in order. It first completes an interrupted
+// compaction, SetLogStart or truncation.
+func (o *opener) listSegments() ([]id.Offset, error) {
+	files := o.l.files
+	err := o.l.compaction.load()
+	if err != nil {
 		return nil, err
 	}
-	names, err := l.files.fs.ReadDir(l.files.dir)
-	for _, name := range names {
-		if base, next, ok := parseSwapName(name); ok && err == nil { // a compaction was interrupted
-			if err = l.files.finishSwap(filepath.Join(l.files.dir, name), base, next); err == nil {
-				names, err = l.files.fs.ReadDir(l.files.dir)
-			}
-		}
+	names, err := files.finishSwaps()
+	if err != nil {
+		return nil, err
 	}
-	if err == nil {
-		err = o.recoverMarks(names)
-	}
+	err = o.recoverMarks(names)
 	if err != nil {
 		return nil, err
 	}
 	var bases []id.Offset
-	have := map[id.Offset]bool{}
 	for _, name := range names {
 		if base, ok := parseSegmentName(name, logSuffix); ok {
 			bases = append(bases, base)
-			have[base] = true
 		}
 		if s, ok := parseSkippedName(name); ok {
 			o.skippedFiles = append(o.skippedFiles, s)
 		}
 	}
+	// A segment is deleted if the next one begins at or below the log start offset.
 	for len(bases) > 1 && bases[1] <= o.cp.start {
-		if err := removeFiles(l.files.fs, l.files.dir, bases[0], logSuffix); err != nil {
-			return nil, err
-		}
-		delete(have, bases[0])
-		bases = bases[1:]
-	}
-	if o.known && len(bases) > 0 && bases[0] > o.cp.start {
-		// The oldest segments are lost. Add a placeholder: advancing the log start would make
-		// followers delete their copies.
-		f, err := l.files.fs.Create(segmentPath(l.files.dir, o.cp.start, logSuffix))
-		if err == nil {
-			err = f.Close()
-		}
+		err := removeFiles(files.fs, files.dir, bases[0], logSuffix)
 		if err != nil {
 			return nil, err
 		}
-		o.lost, have[o.cp.start] = o.cp.start, true
-		bases = slices.Insert(bases, 0, o.cp.start)
+		bases = bases[1:]
+	}
+	lostOldest := o.startKnown && len(bases) > 0 && bases[0] > o.cp.start
+	if lostOldest {
+		err := o.createPlaceholder()
+		if err != nil {
+			return nil, err
+		}
+		bases = slices.Insert(bases, 0, o.placeholder)
+	}
+	return bases, o.removeOrphans(names, bases)
+}
+
+// finishSwaps completes the compactions that were committed, and returns the names in the directory afterwards.
+func (d logFiles) finishSwaps() ([]string, error) {
+	before, err := d.fs.ReadDir(d.dir)
+	if err != nil {
+		return nil, err
+	}
+	after := before
+	for _, name := range before {
+		base, next, isSwap := parseSwapName(name)
+		if !isSwap {
+			continue
+		}
+		err = d.finishSwap(filepath.Join(d.dir, name), base, next)
+		if err != nil {
+			return nil, err
+		}
+		after, err = d.fs.ReadDir(d.dir)
+		if err != nil {
+			return nil, err
+		}
+	}
+	return after, nil
+}
+
+// createPlaceholder creates an empty segment at the log start offset, in place of lost ones. It is then reported
+// as corrupt. Advancing the log start offset instead would make followers delete their copies.
+func (o *opener) createPlaceholder() error {
+	f, err := o.l.files.fs.Create(segmentPath(o.l.files.dir, o.cp.start, logSuffix))
+	if err != nil {
+		return err
+	}
+	o.placeholder = o.cp.start
+	return f.Close()
+}
+
+// removeOrphans removes the leftovers among names, and the indexes and maps of segments that are not in bases.
+func (o *opener) removeOrphans(names []string, bases []id.Offset) error {
+	files := o.l.files
+	hasSegment := map[id.Offset]bool{}
+	for _, base := range bases {
+		hasSegment[base] = true
 	}
 	for _, name := range names {
 		for _, suffix := range []string{indexSuffix, timeIndexSuffix, txnIndexSuffix, positionMapSuffix} {
 			base, ok := parseSegmentName(name, suffix)
 			switch {
 			case !ok:
-			case have[base]:
-				l.producers.noteTransactional(suffix == txnIndexSuffix) // even if the transactions were cut off: the file is still there
+			case hasSegment[base]:
+				// A transaction index must be maintained even if its transactions were truncated.
+				o.l.producers.noteTransactional(suffix == txnIndexSuffix)
 			default:
-				if err := removeFiles(l.files.fs, l.files.dir, base, suffix); err != nil {
-					return nil, err
+				err := removeFiles(files.fs, files.dir, base, suffix)
+				if err != nil {
+					return err
 				}
 			}
 		}
 		if isLeftover(name) {
-			if err := l.files.fs.Remove(filepath.Join(l.files.dir, name)); err != nil && !errors.Is(err, vfs.ErrNotExist) {
-				return nil, err
+			err := files.fs.Remove(filepath.Join(files.dir, name))
+			if err != nil && !errors.Is(err, vfs.ErrNotExist) {
+				return err
 			}
 		}
 	}
-	return bases, nil
+	return nil
 }
 
 // isLeftover says that a file is no part of the log, and may be removed at any time.
 func isLeftover(name string) bool {
-	return strings.HasSuffix(name, ".tmp") && !strings.HasSuffix(name, startSuffix) || strings.HasSuffix(name, deletedSuffix)
-}
-
-func (o *opener) openFile(base id.Offset) (vfs.File, int64, error) {
-	f, err := o.l.files.openSegment(base)
-	if err != nil {
-		return nil, 0, err
-	}
-	o.files = append(o.files, f)
-	size, err := f.Size()
-	return f, size, err
-}
-
-func (o *opener) damaged(base id.Offset, end scanEnd) {
-	o.report.Damaged = append(o.report.Damaged,
-		&CorruptError{Dir: o.l.files.dir, Segment: base, Position: end.position, Offset: end.next, Cause: end.cause})
-}
-
-// openSealed opens a sealed segment. It was durable before its successor existed, so any defect is
-// corruption, not a torn write. Trailing garbage is truncated; other defects are only reported.
-func (o *opener) openSealed(base, next id.Offset) error {
-	l := o.l
-	f, size, err := o.openFile(base)
-	if err != nil {
-		return err
-	}
-	a := newActive(base, f, o.now)
-	trusted := false
-	if next <= o.cp.recovery {
-		var end scanEnd
-		if end, trusted, err = o.loadIndexed(&a, size); err != nil {
-			return err
-		}
-		trusted = trusted && end.cause == nil && (end.next == next || l.compaction.loose.Load() && end.next <= next && base != o.lost)
-	} else if err := l.files.persistTxnIndex(base); err != nil {
-		return err
-	}
-	if !trusted {
-		end, err := o.scan(&a, size, next > o.cp.recovery)
-		if err != nil {
-			return err
-		}
-		if end.next > next || end.cause == nil && end.next < next && (!l.compaction.loose.Load() || base == o.lost) {
-			end.cause = endsEarly(end.next, next)
-		}
-		if end.cause != nil && end.next < next {
-			err = o.indexPastCorruption(&a, size, end, next)
-			if err != nil {
-				return err
-			}
-		}
-		if end.next > next { // which of its batches are wrong is not known
-			end.position, end.next = 0, base
-		}
-		switch {
-		case end.cause != nil && end.next == next: // complete, but with trailing garbage
-			if a.log, err = o.unshare(base, f); err != nil {
-				return err
-			}
-			if err := errors.Join(a.log.Truncate(end.position), a.log.Sync()); err != nil {
-				return err
-			}
-			size = end.position
-		case end.cause != nil:
-			o.damaged(base, end)
-		}
-		err = a.writeIndexes(l.files.fs, l.files.dir)
-		if err != nil && ignoreDiskFull(err) == nil { // partial indexes would mislead
-			err = removeFiles(l.files.fs, l.files.dir, base, indexSuffix, timeIndexSuffix)
-		}
-		if err != nil {
-			return err
-		}
-		o.report.RebuiltIndexes++
-	}
-	a.size = size
-	o.v.sealed = append(o.v.sealed, a.seal(next))
-	return nil
-}
-
-// indexPastCorruption continues the scan of a sealed segment that has stopped at bad. Otherwise its valid batches
-// behind bad would be unreadable, and retention and the epochs would not account for them.
-func (o *opener) indexPastCorruption(a *active, size int64, bad scanEnd, next id.Offset) error {
-	l := o.l
-	r := l.reader(&view{active: active{base: a.base, log: a.log, size: size}, end: next}, 0)
-	interval := l.writer.cfg.IndexIntervalBytes
-	var since int64
-	add := func(b record.Batch, position int64) {
-		if position != a.size {
-			since = math.MaxInt32 + 1 // exceeds every interval: reads pass corruption only by an index entry
-		}
-		a.size = position
-		since = a.add(b, since, interval)
-		if next > o.cp.recovery {
-			o.scanned.add(b)
-		}
-	}
-	callerReportsFirst := func(scanEnd, id.Offset) error { return nil }
-	return r.walkPastCorruption(bad, All, add, callerReportsFirst)
-}
-
-// loadIndexed fills a from the index files and walks the headers behind the last entry. ok is false if the files cannot be used.
-func (o *opener) loadIndexed(a *active, size int64) (end scanEnd, ok bool, err error) {
-	l := o.l
-	end.next = a.base
-	a.index, a.times, err = loadIndexes(l.files.fs, l.files.dir, a.base, size)
-	if errors.Is(err, errBadIndex) || errors.Is(err, vfs.ErrNotExist) {
-		return end, false, nil
-	}
-	if err != nil {
-		return end, false, err
-	}
-	if n := len(a.times); n > 0 {
-		a.maxTimestamp = maxTimestamp{a.times[n-1].timestamp, a.base + id.Offset(a.times[n-1].offset)}
-	}
-	first := true
-	// Retention relies on the largest timestamp, and the time index has no checksum. Verify that
-	// the indexed batch has it and that no batch visited has a later one.
-	proven, later := len(a.times) == 0, false
-	checkTime := func(b record.Batch) {
-		later = later || b.MaxTimestamp() > a.maxTS
-		proven = proven || b.MaxTimestamp() == a.maxTS && b.BaseOffset() <= a.maxTSOffset && b.LastOffset() >= a.maxTSOffset
-	}
-	_, _, _, err = seek(a.log, 0, size, func(b record.Batch) bool {
-		checkTime(b)
-		a.firstTS = b.MaxTimestamp()
-		first = false
-		return true
-	})
-	if err == nil && !first {
-		from := int64(0)
-		if n := len(a.index); n > 0 {
-			from = int64(a.index[n-1].position)
-		}
-		l.writer.bytesSince = 0
-		end.position, _, _, err = seek(a.log, from, size, func(b record.Batch) bool {
-			checkTime(b)
-			end.next = b.LastOffset() + 1
-			return false
-		})
-		l.writer.bytesSince = end.position - from
-	}
-	if err == nil && !proven {
-		_, _, _, err = seek(a.log, int64(floorEntry(a.index, int64(a.maxTSOffset-a.base)).position), size, func(b record.Batch) bool {
-			checkTime(b)
-			return b.LastOffset() >= a.maxTSOffset
-		})
-	}
-	if errors.Is(err, record.ErrCorrupt) {
-		end.cause, err = err, nil
-	}
-	a.size = size
-	return end, proven && !later, err
-}
-
-// scan validates a segment and rebuilds its indexes in memory. Set epochs if all later segments are
-// scanned too; the epochs found then override the epoch file.
-func (o *opener) scan(a *active, size int64, epochs bool) (scanEnd, error) {
-	l := o.l
-	*a = newActive(a.base, a.log, o.now)
-	since := int64(0)
-	if epochs {
-		o.scannedFrom = min(o.scannedFrom, a.base)
-		err := o.scanProducersFrom(a.base)
-		if err != nil {
-			return scanEnd{}, err
-		}
-	}
-	add := func(b record.Batch) {
-		if cause := badMarker(b); cause != nil {
-			o.damaged(a.base, scanEnd{a.size, b.BaseOffset(), cause})
-		}
-		since = a.add(b, since, l.writer.cfg.IndexIntervalBytes)
-		if epochs {
-			o.scanned.add(b)
-			o.producers.add(b, o.now)
-		}
-	}
-	before := o.scanned.clone()
-	from, next, err := l.walkDurable(a.log, 0, size, a.base, add)
-	o.sawDurableEnd = err == nil && next == l.writer.cfg.DurableTo
-	file := a.log
-	if o.mustRewrite && (err == nil || errors.Is(err, record.ErrCorrupt)) {
-		o.mustRewrite, o.rewritten = false, from < size
-		file = &rewritingFile{File: a.log, done: from, size: size} // what the scan does not reach is truncated
-	}
-	if errors.Is(err, record.ErrCorrupt) {
-		*a, o.scanned, since = newActive(a.base, a.log, o.now), before, 0
-		from, next, err = 0, a.base, nil
-	}
-	if err != nil {
-		return scanEnd{}, err
-	}
-	end, err := scan(file, from, size, next, l.compaction.holes.Load(), func(b record.Batch, _ int64) error { add(b); return nil })
-	l.writer.bytesSince = since
-	o.report.ScannedBytes += end.position - from
-	if err == nil && end.cause != nil {
-		err = rejectLegacyAt(a.log, end.position, size)
-	}
-	return end, err
-}
-
-// badMarker checks the CRC of a control batch during a header walk. This cannot be deferred to a
-// read, because the marker decides the outcome of earlier records.
-func badMarker(header record.Batch) error {
-	if !header.IsControl() {
-		return nil
-	}
-	b, _, err := record.Next(header) // seek gives all of a marker
-	if err != nil {
-		return err
-	}
-	return b.Check()
-}
-
-// walkDurable passes add the headers below Config.DurableTo, starting at position at and offset
-// next. It returns where the possibly torn remainder begins. As in sealed segments, CRCs are
-// checked on read.
-func (l *Log) walkDurable(f vfs.File, at, size int64, next id.Offset, add func(record.Batch)) (int64, id.Offset, error) {
-	if l.writer.cfg.DurableTo <= next {
-		return at, next, nil
-	}
-	var wrong error
-	var lastSize int64
-	var lastBase id.Offset
-	at, _, _, err := seek(f, at, size, func(b record.Batch) bool {
-		if wrong = follows(b, next, l.compaction.holes.Load()); wrong != nil || b.LastOffset() >= l.writer.cfg.DurableTo {
-			return true
-		}
-		add(b)
-		lastSize, _, _ = record.Peek(b)
-		lastBase = b.BaseOffset()
-		next = b.LastOffset() + 1
-		return false
-	})
-	if next != l.writer.cfg.DurableTo || !errors.Is(err, record.ErrCorrupt) {
-		return at, next, errors.Join(err, wrong)
-	}
-	// The remainder is torn from its first batch on, unless a corrupt header has led here.
-	last, err := scan(f, at-lastSize, at, lastBase, false, func(record.Batch, int64) error { return nil })
-	return at, next, errors.Join(err, last.cause)
-}
-
-// openNewest opens the active segment. After a clean Close it loads the indexes; otherwise it scans
-// the segment and truncates a bad tail.
-func (o *opener) openNewest(base id.Offset) error {
-	l := o.l
-	f, size, err := o.openFile(base)
-	if err != nil {
-		return err
-	}
-	if f, err = o.unshare(base, f); err != nil {
-		return err
-	}
-	a := newActive(base, f, o.now)
-	if o.cp.clean && o.cp.activeBase == base && o.cp.activeSize == size {
-		end, ok, err := o.loadIndexed(&a, size)
-		if err != nil {
-			return err
-		}
-		if ok && end.cause == nil && (end.next == o.cp.recovery || l.compaction.loose.Load()) {
-			o.report.Clean = o.report.ScannedBytes == 0
-			o.v.active, o.v.end = a, o.cp.recovery
-			return nil
-		}
-	}
-	before, durable := o.scanned.clone(), l.writer.cfg.DurableTo
-	o.mustRewrite = true
-	end, err := o.scan(&a, size, true)
-	if err == nil && end.next < durable { // DurableTo does not hold; this may be an older copy
-		l.writer.cfg.DurableTo, o.scanned = 0, before
-		end, err = o.scan(&a, size, true)
-	}
-	if err != nil {
-		return err
-	}
-	if l.compaction.holes.Load() {
-		if end, err = o.checkDurableBoundary(&a, end); err != nil {
-			return err
-		}
-	}
-	if end.cause != nil {
-		if err := o.splitAfterCorruption(&a, size, end, durable); err != nil {
-			return err
-		}
-		if err := o.cutTail(&a, size, end, durable); err != nil {
-			return err
-		}
-	}
-	modified := o.rewritten || end.cause != nil
-	if modified || !l.writer.cfg.Synced || !journal.OnVolume(f) { // what survived a kill may be in the page cache only
-		if err := f.Sync(); err != nil {
-			return err
-		}
-	}
-	o.v.active, o.v.end = a, end.next
-	if o.v.end < o.cp.recovery {
-		o.report.LostBelow = o.cp.recovery
-	}
-	return nil
-}
-
-// checkDurableBoundary verifies that a batch ends exactly at Config.DurableTo, and otherwise ends
-// the scan before the batch that crosses it. The CRC does not cover offsets, and in a log with
-// holes nothing else exposes a corrupt offset in the last batch.
-func (o *opener) checkDurableBoundary(a *active, end scanEnd) (scanEnd, error) {
-	durable, next := o.l.writer.cfg.DurableTo, a.base
-	if durable <= a.base || durable >= end.next || o.sawDurableEnd {
-		return end, nil
-	}
-	at, _, _, err := seek(a.log, 0, a.size, func(b record.Batch) bool {
-		if b.LastOffset() >= durable {
-			return true
-		}
-		next = b.LastOffset() + 1
-		return false
-	})
-	if err != nil || next == durable {
-		return end, err
-	}
-	if end, err = o.scan(a, at, true); err == nil && end.cause == nil {
-		end.cause = fmt.Errorf("%w: no batch ends at the checkpointed log end offset %d", record.ErrCorrupt, durable)
-	}
-	return end, err
-}
-
-// cutTail truncates the active segment after its last valid batch. If a torn write cannot explain
-// the bad bytes, it first saves them in a .damaged file.
-func (o *opener) cutTail(a *active, size int64, end scanEnd, durable id.Offset) error {
-	o.report.CutBytes, o.report.CutAt, o.report.CutCause = size-end.position, end.next, end.cause
-	o.report.Damaged = slices.DeleteFunc(o.report.Damaged, func(d *CorruptError) bool { return d.Segment == a.base && d.Position >= end.position })
-	followed, err := validBatchFollows(a.log, size, end)
-	if err != nil {
-		return err
-	}
-	if end.next < max(durable, o.cp.recovery) || followed {
-		o.report.Rot = true
-		name := segmentPath(o.l.files.dir, a.base, logSuffix) + fmt.Sprintf(".%d.damaged", end.position)
-		if err := copyTail(o.l.files.fs, name, a.log, end.position, size); err != nil {
-			return fmt.Errorf("save the truncated bytes: %w", err)
-		}
-	}
-	return a.log.Truncate(end.position)
-}
-
-// validBatchFollows reports whether a valid, later batch follows the bad one at end.
-func validBatchFollows(f vfs.File, size int64, end scanEnd) (bool, error) {
-	var prefix [record.HeaderSize]byte
-	n, err := f.ReadAt(prefix[:], end.position)
-	if err != nil && !errors.Is(err, io.EOF) {
-		return false, err
-	}
-	total, _, malformed := record.Peek(prefix[:n])
-	if malformed != nil {
-		return false, nil
-	}
-	_, err = scan(f, end.position+total, size, end.next, true, func(record.Batch, int64) error { return errStop })
-	if errors.Is(err, errStop) {
-		return true, nil
-	}
-	return false, err
-}
-
-func copyTail(fsys vfs.FS, name string, from vfs.File, pos, size int64) error {
-	to, err := fsys.Create(name)
-	if err != nil {
-		return err
-	}
-	_, err = io.Copy(io.NewOffsetWriter(bulkFile{to}, 0), io.NewSectionReader(from, pos, size-pos))
-	if err == nil {
-		err = to.Sync()
-	}
-	return errors.Join(err, to.Close())
+	isTemporary := strings.HasSuffix(name, ".tmp") && !strings.HasSuffix(name, startSuffix)
+	return isTemporary || strings.HasSuffix(name, deletedSuffix)
 }
 
 // resolveStart sets the log start offset. If that is above the log end, it completes the
@@ -692,6 +456,7 @@ func (o *opener) resolveStart() error {
 	if o.v.start <= o.v.end {
 		return nil
 	}
+	// The segments are removed from the newest on, so that a crash leaves no gap between them.
 	l := o.l
 	err := l.files.removeSegment(o.v.active.base, o.v.active.log)
 	for _, s := range slices.Backward(o.v.sealed) {
@@ -702,40 +467,39 @@ func (o *opener) resolveStart() error {
 	if err != nil {
 		return err
 	}
-	o.files, o.v = nil, view{start: o.cp.start}
-	o.scanned, o.scannedFrom = epochScan{}, o.cp.start
+	o.files = nil
+	o.v = view{start: o.cp.start}
+	o.scanned = epochScan{}
+	o.scannedFrom = o.cp.start
 	o.report.Clean = false
 	o.l.writer.bytesSince = 0
 	return o.create(o.cp.start)
 }
 
-// loadEpochs takes the file for what was not scanned, and the scan for the rest. Without a good file all headers are read.
+// loadEpochs takes the epochs from their file for what was not scanned, and from the scan for the rest.
 func (o *opener) loadEpochs() error {
 	l := o.l
 	epochs, err := readEpochs(l.files.fs, l.files.dir)
-	if n := len(epochs); n > 0 && epochs[n-1].Epoch >= l.writer.cfg.EpochsBelow || err == nil && o.cp.epochs != 0 && o.cp.epochs != sumOfEpochs(epochs) {
+	if err == nil && o.contradicts(epochs) {
 		err = errBadEpochs
 	}
 	switch {
 	case errors.Is(err, errBadEpochs) || errors.Is(err, vfs.ErrNotExist):
-		epochs, o.epochsCorrupt = nil, errors.Is(err, errBadEpochs)
-		all := o.scanned
-		if !o.scanCovers(0) {
-			all = epochScan{}
-			err := l.headers(&o.v, 0, All, all.add, l.files.recordSkips(&o.v, nil))
-			if err != nil {
-				return err
-			}
+		o.epochsCorrupt = errors.Is(err, errBadEpochs)
+		epochs, err = o.epochsFromHeaders()
+		if err != nil {
+			return err
 		}
-		epochs = all.below(l.writer.cfg.EpochsBelow)
 	case err != nil:
 		return err
 	default:
 		o.epochsOnDisk = epochs
+		// An epoch may begin at the log end, where it has no records yet.
 		epochs = cutEpochs(epochs, min(o.scannedFrom, o.v.end+1))
 		for _, e := range o.scanned.below(l.writer.cfg.EpochsBelow) {
-			if next, err := addEpoch(epochs, e); err == nil {
-				epochs = next
+			extended, err := addEpoch(epochs, e)
+			if err == nil { // no checksum covers a batch's epoch, so one that goes back is ignored
+				epochs = extended
 			}
 		}
 	}
@@ -743,16 +507,43 @@ func (o *opener) loadEpochs() error {
 	return nil
 }
 
+// contradicts reports whether the content of a well-formed epoch file is known to be wrong.
+func (o *opener) contradicts(stored []EpochStart) bool {
+	n := len(stored)
+	if n > 0 && stored[n-1].Epoch >= o.l.writer.cfg.EpochsBelow {
+		return true // no leader has had that epoch
+	}
+	knowsChecksum := o.cp.epochs != 0
+	return knowsChecksum && o.cp.epochs != sumOfEpochs(stored)
+}
+
+// epochsFromHeaders derives the epochs from all batch headers, which it reads unless the scan has seen them.
+func (o *opener) epochsFromHeaders() ([]EpochStart, error) {
+	l := o.l
+	all := o.scanned
+	if !o.scanCovers(0) {
+		all = epochScan{}
+		err := l.headers(&o.v, 0, All, all.add, l.files.recordSkips(&o.v, nil))
+		if err != nil {
+			return nil, err
+		}
+	}
+	return all.below(l.writer.cfg.EpochsBelow), nil
+}
+
 // log logs any corruption, loss or truncation that recovery found.
 func (o *opener) log() {
-	r, logger := &o.report, o.l.writer.cfg.Logger.With("dir", o.l.files.dir, "log_end", o.v.end)
+	r := &o.report
+	logger := o.l.writer.cfg.Logger.With("dir", o.l.files.dir, "log_end", o.v.end)
 	for _, d := range r.Damaged {
-		logger.Error("log segment is corrupt and must be restored from another replica", "offset", d.Offset, "error", d.Error())
+		logger.Error("log segment is corrupt and must be restored from another replica",
+			"offset", d.Offset, "error", d.Error())
 	}
 	if r.LostBelow > 0 {
 		logger.Error("synced records are missing from the log", "lost_below", r.LostBelow)
 	}
 	if r.CutBytes > 0 {
-		logger.Warn("truncated an incomplete or corrupt batch at the end of the log", "bytes", r.CutBytes, "offset", r.CutAt, "bit_rot", r.Rot, "cause", r.CutCause.Error())
+		logger.Warn("truncated an incomplete or corrupt batch at the end of the log",
+			"bytes", r.CutBytes, "offset", r.CutAt, "bit_rot", r.Rot, "cause", r.CutCause.Error())
 	}
 }

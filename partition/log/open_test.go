@@ -24,7 +24,7 @@ func TestRecoveryHoldsABoundedNumberOfSnapshots(t *testing.T) {
 	for base := range id.Offset(maxUnfinishedRolls + 3) {
 		f.overwrite(pathOf(base, logSuffix), numbered(t, base, 0))
 	}
-	o := opener{l: unopened(f.disk, logDir), lost: -1}
+	o := opener{l: unopened(f.disk, logDir), placeholder: noPlaceholder}
 	o.l.writer.cfg = Config{}.withDefaults()
 	must(t, o.open())
 	wantEqual(t, "snapshots", len(o.rollSnapshots), maxUnfinishedRolls)

@@ -72,7 +72,8 @@ func (o *opener) recoverMarks(names []string) error {
 		return nil
 	}
 	l.recovery.addMarks(marks...)
-	o.cp.start, o.known = max(o.cp.start, start), true
+	o.cp.start = max(o.cp.start, start)
+	o.startKnown = true
 	if err := l.files.fs.SyncDir(l.files.dir); err != nil { // after a kill the name may be in memory only
 		return err
 	}
