@@ -3,13 +3,9 @@ package log
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math"
-	"path/filepath"
 	"slices"
 	"sort"
-	"strconv"
-	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/record"
@@ -30,14 +26,12 @@ import (
 // next begins, and a lost or truncated one is detected.
 //
 // Whether holes are legal depends on the log, not on cleanup.policy: the file "compacted" is
-// written before the first hole, and also records the cleaner's progress. A new segment is written
-// as a .tmp file and committed by renaming it to <first offset>-<next offset>.swap. The old files
-// are then removed and it gets its final name. Open completes an interrupted swap.
-
-const (
-	compactedFile = "compacted"
-	swapSuffix    = ".swap"
-)
+// written before the first hole, and also records the cleaner's progress.
+//
+// The offsets that earlier compactions have covered are clean, and later ones are dirty. A compaction has
+// two passes. The first builds the key map, which has the newest offset of each key in as much of the dirty
+// range as fits in memory. The second rewrites the segments from the log start up to there, and swaps each
+// new segment in (swap.go). Neither holds a lock while it reads or writes records.
 
 // CompactRules says how a log is compacted.
 type CompactRules struct {
@@ -68,20 +62,30 @@ type Compacted struct {
 	Before, After int64     // size of the rewritten segments in bytes
 }
 
-// compactable lists the sealed segments below an offset up to the first with a timestamp after before; records without one are as old as their file.
-func (l *Log) compactable(v *view, upTo id.Offset, before int64) []*segment {
-	young := func(s *segment) bool {
-		if s.maxTS != record.NoTimestamp || s.next <= l.compaction.cleaned() {
-			return s.maxTS > before
+// compactable lists the oldest sealed segments that end at or below upTo. Unless writtenBefore is 0, it stops
+// at the first that is newer.
+func (l *Log) compactable(v *view, upTo id.Offset, writtenBefore int64) []*segment {
+	n := slices.IndexFunc(v.sealed, func(s *segment) bool {
+		if s.next > upTo {
+			return true
 		}
-		info, err := l.files.fs.Stat(segmentPath(l.files.dir, s.base, logSuffix))
-		return err != nil || info.ModTime.UnixMilli() > before
-	}
-	n := slices.IndexFunc(v.sealed, func(s *segment) bool { return s.next > upTo || before != 0 && young(s) })
+		return writtenBefore != 0 && l.isNewerThan(s, writtenBefore)
+	})
 	if n < 0 {
 		n = len(v.sealed)
 	}
 	return v.sealed[:n:n]
+}
+
+// isNewerThan reports whether a segment may have a record that was written after a time.
+func (l *Log) isNewerThan(s *segment, ms int64) bool {
+	hasTimestamps := s.maxTS != record.NoTimestamp
+	// Records without a timestamp are as old as their file, unless compaction has written that.
+	if hasTimestamps || s.next <= l.compaction.cleaned() {
+		return s.maxTS > ms
+	}
+	info, err := l.files.fs.Stat(segmentPath(l.files.dir, s.base, logSuffix))
+	return err != nil || info.ModTime.UnixMilli() > ms
 }
 
 // Dirty returns the clean and dirty bytes of the compactable segments, and the timestamp of the
@@ -116,15 +120,21 @@ func (l *Log) Compact(ctx context.Context, r CompactRules) (done Compacted, err 
 	v := l.view.Load()
 	codecs := compactionCodecs.Get().(*record.Codecs)
 	defer compactionCodecs.Put(codecs)
-	c := compactor{l: l, v: v, rules: r, codecs: codecs, segments: l.compactable(v, r.UpTo, r.WrittenBefore),
-		aborted: map[int64][]aborted{}, begun: map[int64]bool{}}
+	c := compactor{
+		l: l, v: v, rules: r, codecs: codecs,
+		segments: l.compactable(v, r.UpTo, r.WrittenBefore),
+		aborted:  map[int64][]aborted{},
+		begun:    map[int64]bool{},
+	}
 	c.done.From = max(l.compaction.cleaned(), v.start)
 	c.done.To = c.done.From
 	c.deletesTo = min(r.DeletesTo, c.done.From)
-	if n := len(c.segments); v.closed || n == 0 || c.segments[n-1].next <= c.done.From {
+	n := len(c.segments)
+	hasDirtySegment := n > 0 && c.segments[n-1].next > c.done.From
+	if v.closed || !hasDirtySegment {
 		return c.done, nil
 	}
-	entries, err := l.abortedBetween(c.segments[0].base, c.segments[len(c.segments)-1].next)
+	entries, err := l.abortedBetween(c.segments[0].base, c.segments[n-1].next)
 	if err != nil {
 		return c.done, err
 	}
@@ -135,52 +145,71 @@ func (l *Log) Compact(ctx context.Context, r CompactRules) (done Compacted, err 
 	for err == nil && len(c.segments) > 0 {
 		err = c.compactGroup(ctx)
 	}
-	if err != nil && !errors.Is(err, errTruncated) {
+	truncated := errors.Is(err, errTruncated)
+	if err != nil && !truncated {
 		return c.done, err
 	}
 	defer l.lockToCommitCompaction()()
-	now, closed := l.writable()
-	if closed != nil {
-		return c.done, closed
+	current, err := l.writable()
+	if err != nil {
+		return c.done, err
 	}
-	if err != nil || c.last != nil && c.last.next > now.start && !slices.Contains(now.sealed, c.last) {
+	if truncated || c.truncatedSinceLastSwap(current) {
+		// Other records may now have the compacted offsets, and those are dirty.
 		c.done.To = c.done.From
 		return c.done, nil
 	}
 	return c.done, l.compaction.noteCompacted(c.done.To, l.DeletesFrom())
 }
 
+// truncatedSinceLastSwap reports whether the segment that was swapped in last has left v, other than by retention.
+func (c *compactor) truncatedSinceLastSwap(v *view) bool {
+	switch {
+	case c.lastSwapped == nil:
+		return false
+	case c.lastSwapped.next <= v.start:
+		return false // the log start offset has passed it
+	}
+	return !slices.Contains(v.sealed, c.lastSwapped)
+}
+
 // errTruncated means that input segments disappeared although the log start has not passed them.
 var errTruncated = errors.New("log was truncated during compaction")
 
+// compactor is the state of one Compact.
 type compactor struct {
 	l        *Log
-	v        *view
+	v        *view // at the beginning
 	rules    CompactRules
 	codecs   *record.Codecs
 	keys     *keyMap
 	segments []*segment          // still to be rewritten
 	aborted  map[int64][]aborted // transactions, by producer and marker
 	begun    map[int64]bool      // producers with a transactional batch whose marker is still ahead
-	end      []byte              // the last batch of the new segment without its records, if it was left out
-	last     *segment            // most recently swapped in
+	// emptiedLast is the latest batch without its records, if it was left out. It ends the new segment.
+	emptiedLast []byte
+	lastSwapped *segment
 	// deletesTo is the offset below which tombstones and markers may be removed. An earlier
 	// compaction removed the records they refer to, so a consumer that starts now does not need
 	// them.
 	deletesTo id.Offset
-	dropped   id.Offset // offset after the last tombstone or marker removed
-	done      Compacted
+	// deletesRemovedTo is the offset after the last tombstone or marker that was removed.
+	deletesRemovedTo id.Offset
+	done             Compacted // its To is also where the key map ends
 }
 
 // classifyError interprets an error on segments that may have been removed concurrently: nil if the
 // log start has passed the first, errTruncated if any is otherwise gone, and else err.
 func (c *compactor) classifyError(of []*segment, err error) error {
 	v := c.l.viewAfterRenames()
+	isGone := func(s *segment) bool { return !slices.Contains(v.sealed, s) }
 	switch {
-	case err == nil || !v.closed && !slices.ContainsFunc(of, func(s *segment) bool { return !slices.Contains(v.sealed, s) }):
-		return err
-	case of[0].next <= v.start:
+	case err == nil:
 		return nil
+	case !v.closed && !slices.ContainsFunc(of, isGone):
+		return err // nothing else explains it
+	case of[0].next <= v.start:
+		return nil // retention has deleted it
 	}
 	return errTruncated
 }
@@ -198,37 +227,13 @@ func (c *compactor) buildKeyMap(ctx context.Context) error {
 		if s.next <= c.done.From {
 			continue
 		}
-		err := c.batches(ctx, s, func(b record.Batch) error {
-			if _, aborted := c.abortedWith(b); aborted || b.LastOffset() < c.done.From || b.IsControl() {
-				return nil
-			}
-			if !c.keys.fits(b.Count()) {
-				if c.done.To > c.done.From {
-					return errStop
-				}
-				c.keys = newKeyMap(b.Count(), math.MaxInt64) // exceed the limit for one batch, to make progress
-			}
-			records, err := c.codecs.Records(b)
-			if err != nil {
-				return err
-			}
-			var rec record.Record
-			for {
-				more, err := records.Next(&rec)
-				if !more {
-					c.done.To = b.LastOffset() + 1
-					return err
-				}
-				if rec.Key != nil {
-					c.keys.put(rec.Key, rec.Offset)
-				}
-			}
-		})
-		if errors.Is(err, errStop) {
+		err := c.batches(ctx, s, c.addKeys)
+		if errors.Is(err, errStop) { // the map is full, so later segments wait for the next compaction
 			c.segments = c.segments[:i+1]
 			return nil
 		}
-		if err := c.classifyError(c.segments[i:i+1], err); err != nil {
+		err = c.classifyError(c.segments[i:i+1], err)
+		if err != nil {
 			return err
 		}
 		c.done.To = s.next
@@ -236,7 +241,42 @@ func (c *compactor) buildKeyMap(ctx context.Context) error {
 	return nil
 }
 
-// batches calls fn for each batch of a segment.
+// addKeys adds a batch to the key map, or returns errStop if that is full.
+func (c *compactor) addKeys(b record.Batch) error {
+	_, isAborted := c.abortedWith(b)
+	switch {
+	case isAborted:
+		return nil // its records supersede no others
+	case b.LastOffset() < c.done.From:
+		return nil // it is clean, so no earlier record has one of its keys
+	case b.IsControl():
+		return nil // the key of a marker is its type
+	}
+	if !c.keys.fits(b.Count()) {
+		madeProgress := c.done.To > c.done.From
+		if madeProgress {
+			return errStop
+		}
+		c.keys = newKeyMap(b.Count(), math.MaxInt64) // exceed the limit for one batch
+	}
+	records, err := c.codecs.Records(b)
+	if err != nil {
+		return err
+	}
+	var rec record.Record
+	for {
+		more, err := records.Next(&rec)
+		if !more {
+			c.done.To = b.LastOffset() + 1
+			return err
+		}
+		if rec.Key != nil {
+			c.keys.put(rec.Key, rec.Offset)
+		}
+	}
+}
+
+// batches calls fn for each batch of a segment. It fails on any corruption, which a rewrite would turn into a hole.
 func (c *compactor) batches(ctx context.Context, s *segment, fn func(record.Batch) error) error {
 	expected := s.base
 	end, err := scan(s.log, 0, s.size, s.base, true, func(b record.Batch, pos int64) error {
@@ -244,7 +284,7 @@ func (c *compactor) batches(ctx context.Context, s *segment, fn func(record.Batc
 			return err
 		}
 		if b.LastOffset() >= s.next {
-			return &CorruptError{Dir: c.l.files.dir, Segment: s.base, Position: pos, Offset: expected, Cause: overlapsNext(b, s.next)}
+			return c.corrupt(s, scanEnd{pos, expected, overlapsNext(b, s.next)})
 		}
 		expected = b.LastOffset() + 1
 		if err := c.worked(len(b)); err != nil {
@@ -252,13 +292,20 @@ func (c *compactor) batches(ctx context.Context, s *segment, fn func(record.Batc
 		}
 		return fn(b)
 	})
-	if err == nil && end.cause == nil && end.next < s.next && !c.l.compaction.loose.Load() {
+	switch {
+	case err != nil:
+		return err
+	case end.cause != nil:
+		return c.corrupt(s, end)
+	case end.next < s.next && !c.l.compaction.loose.Load(): // only a loose log may have a hole between segments
 		end.cause = endsEarly(end.next, s.next)
+		return c.corrupt(s, end)
 	}
-	if err == nil && end.cause != nil {
-		err = &CorruptError{Dir: c.l.files.dir, Segment: s.base, Position: end.position, Offset: end.next, Cause: end.cause}
-	}
-	return err
+	return nil
+}
+
+func (c *compactor) corrupt(s *segment, at scanEnd) error {
+	return &CorruptError{Dir: c.l.files.dir, Segment: s.base, Position: at.position, Offset: at.next, Cause: at.cause}
 }
 
 func (c *compactor) worked(bytes int) error {
@@ -288,36 +335,41 @@ func (c *compactor) compactGroup(ctx context.Context) error {
 		clear(c.begun)
 		return nil
 	}
-	first, limit := c.segments[0], c.l.segmentBytes()
+	first := c.segments[0]
+	segmentBytes := c.l.segmentBytes()
 	name := segmentPath(c.l.files.dir, first.base, logSuffix) + ".tmp"
 	f, err := c.l.files.fs.Create(name)
 	if err != nil {
 		return err
 	}
 	a := newActive(first.base, f, 0)
-	c.end = c.end[:0]
-	n, since := 0, int64(0)
+	c.emptiedLast = c.emptiedLast[:0]
+	n := 0 // the segments in a
+	var since int64
 	for err == nil && n < len(c.segments) {
 		s := c.segments[n]
-		if n > 0 && (a.size > limit/2 || a.size+s.size > math.MaxInt32 || s.next-first.base > math.MaxInt32) {
+		if n > 0 && !mayMerge(&a, s, segmentBytes) {
 			break
 		}
 		n++
 		since, err = c.rewrite(ctx, &a, s, since)
 	}
-	if err == nil && len(c.end) > 0 {
-		_, err = c.write(&a, c.end, since)
+	if err == nil && len(c.emptiedLast) > 0 {
+		_, err = c.write(&a, c.emptiedLast, since)
 	}
 	old := c.segments[:n]
 	if err == nil {
 		err = f.Sync()
 	}
-	if err = errors.Join(err, f.Close()); err != nil {
+	err = errors.Join(err, f.Close())
+	if err != nil {
 		return c.classifyError(old, errors.Join(err, c.l.files.fs.Remove(name)))
 	}
-	if c.last, err = c.l.swap(name, old, &a, c.dropped, c.done.To); errors.Is(err, errTruncated) {
+	c.lastSwapped, err = c.l.swap(name, old, &a, c.deletesRemovedTo, c.done.To)
+	if errors.Is(err, errTruncated) {
 		return c.classifyError(old, err)
-	} else if err != nil {
+	}
+	if err != nil {
 		return err
 	}
 	for _, s := range old {
@@ -326,6 +378,19 @@ func (c *compactor) compactGroup(ctx context.Context) error {
 	c.done.After += a.size
 	c.segments = c.segments[n:]
 	return nil
+}
+
+// mayMerge reports whether the new segment a may take what is kept of s too.
+func mayMerge(a *active, s *segment, segmentBytes int64) bool {
+	switch {
+	case a.size > segmentBytes/2:
+		return false // it is no longer small
+	case a.size+s.size > math.MaxInt32:
+		return false // its index could not hold the positions
+	case s.next-a.base > math.MaxInt32:
+		return false // its index could not hold the relative offsets
+	}
+	return true
 }
 
 // write appends a batch to a, and returns the distance from the last index entry.
@@ -350,8 +415,9 @@ func (c *compactor) rewrite(ctx context.Context, a *active, s *segment, since in
 		if err != nil {
 			return err
 		}
-		if c.end = c.end[:0]; len(out) == 0 {
-			c.end = record.Emptied(c.end, b)
+		c.emptiedLast = c.emptiedLast[:0]
+		if len(out) == 0 {
+			c.emptiedLast = record.Emptied(c.emptiedLast, b)
 			return nil
 		}
 		since, err = c.write(a, out, since)
@@ -367,22 +433,29 @@ func (c *compactor) keep(out []byte, b record.Batch) ([]byte, error) {
 	if b.IsTransactional() {
 		c.begun[b.ProducerID()] = true
 	}
-	_, aborted := c.abortedWith(b)
-	horizon, set := b.DeleteHorizon()
-	// The key map ends at done.To. Removing a later tombstone would expose older values.
-	gathered := b.LastOffset() < c.done.To
-	kept, deletes := 0, false
-	expired := set && c.rules.Now >= horizon && b.LastOffset() < c.deletesTo
+	_, isAborted := c.abortedWith(b)
+	// A tombstone gets a delete horizon in one compaction, and is removed by a later one.
+	horizon, hasHorizon := b.DeleteHorizon()
+	tombstonesExpired := hasHorizon && c.rules.Now >= horizon && b.LastOffset() < c.deletesTo
+	// Behind the key map, older values of a key stay. Removing their tombstone would expose them.
+	inKeyMap := b.LastOffset() < c.done.To
+	kept := 0
+	keptTombstone := false
 	wanted := func(rec *record.Record) bool {
-		if aborted || gathered && (rec.Key == nil || c.keys.newer(rec.Key, rec.Offset)) {
+		isTombstone := rec.Value == nil
+		switch {
+		case isAborted:
 			return false
-		}
-		if rec.Value == nil && expired {
-			c.dropped = max(c.dropped, rec.Offset+1)
+		case inKeyMap && rec.Key == nil:
+			return false // as in Kafka, a compacted log keeps no record without a key
+		case inKeyMap && c.keys.newer(rec.Key, rec.Offset):
+			return false
+		case isTombstone && tombstonesExpired:
+			c.deletesRemovedTo = max(c.deletesRemovedTo, rec.Offset+1)
 			return false
 		}
 		kept++
-		deletes = deletes || gathered && rec.Value == nil
+		keptTombstone = keptTombstone || (inKeyMap && isTombstone)
 		return true
 	}
 	start := len(out)
@@ -392,9 +465,9 @@ func (c *compactor) keep(out []byte, b record.Batch) ([]byte, error) {
 		return out[:start], err
 	case kept == 0 && !c.l.newestOfProducer(b):
 		return out[:start], nil
-	case deletes && !set: // start the tombstones' retention period
-		kept = 0
-		if out, err = c.codecs.Filter(out[:start], b, c.rules.horizon(), wanted); err != nil {
+	case keptTombstone && !hasHorizon: // start the tombstones' retention period
+		out, err = c.codecs.Filter(out[:start], b, c.rules.horizon(), wanted)
+		if err != nil {
 			return out[:start], err
 		}
 	case kept == b.Count() && kept > 0:
@@ -407,22 +480,24 @@ func (c *compactor) keep(out []byte, b record.Batch) ([]byte, error) {
 // of its batches was seen.
 func (c *compactor) keepMarker(out []byte, b record.Batch, a *active) ([]byte, error) {
 	c.restoreEpoch(b)
-	if c.begun[b.ProducerID()] {
+	if c.begun[b.ProducerID()] { // a consumer may still read a batch of its transaction
 		delete(c.begun, b.ProducerID())
 		if entry, ok := c.abortedWith(b); ok {
 			a.aborted = append(a.aborted, entry)
 		}
 		return append(out, b...), nil
 	}
-	horizon, set := b.DeleteHorizon()
+	horizon, hasHorizon := b.DeleteHorizon()
 	switch {
-	case b.Count() > 0 && !set: // start the marker's retention period
+	case b.Count() == 0: // an earlier compaction has emptied it
+	case !hasHorizon: // start the marker's retention period
 		return c.codecs.Filter(out, b, c.rules.horizon(), func(*record.Record) bool { return true })
-	case b.Count() > 0 && (c.rules.Now < horizon || b.LastOffset() >= c.deletesTo):
-		return append(out, b...), nil
-	}
-	if b.Count() > 0 {
-		c.dropped = max(c.dropped, b.LastOffset()+1)
+	case c.rules.Now < horizon:
+		return append(out, b...), nil // a consumer may have read its transaction's records
+	case b.LastOffset() >= c.deletesTo:
+		return append(out, b...), nil // so may a follower, or this compaction has only just removed them
+	default:
+		c.deletesRemovedTo = max(c.deletesRemovedTo, b.LastOffset()+1)
 	}
 	if c.l.newestOfProducer(b) {
 		return record.Emptied(out, b), nil
@@ -466,123 +541,6 @@ func (l *Log) indexInterval() int64 {
 	return l.writer.cfg.IndexIntervalBytes
 }
 
-// notCompacted, as replacedBy, says that a new segment has no holes that the old one lacked.
-const notCompacted id.Offset = -1
-
-// swap replaces the old segments with the compacted file called name, first raising DeletesFrom to
-// dropped and ReplacedBy to replacedBy. It returns errTruncated if they are no longer in the log.
-func (l *Log) swap(name string, old []*segment, a *active, dropped, replacedBy id.Offset) (*segment, error) {
-	compacted, err := l.publishSwap(name, old, a, dropped, replacedBy)
-	if err != nil {
-		return nil, err
-	}
-	for _, s := range old { // closing a removed file frees its blocks, which appends must not wait for
-		err = errors.Join(err, s.log.Close())
-	}
-	return compacted, err
-}
-
-// CommitsCompaction reports whether an append would wait for a compaction, which may take a dozen syncs.
-func (l *Log) CommitsCompaction() bool { return l.committingCompaction.Load() }
-
-func (l *Log) lockToCommitCompaction() (unlock func()) {
-	l.writer.Lock()
-	l.committingCompaction.Store(true)
-	return func() {
-		l.committingCompaction.Store(false)
-		l.writer.Unlock()
-	}
-}
-
-// publishSwap is swap, but leaves the files of the old segments open.
-func (l *Log) publishSwap(name string, old []*segment, a *active, dropped, replacedBy id.Offset) (*segment, error) {
-	defer l.lockToCommitCompaction()()
-	v, err := l.writable()
-	if err != nil {
-		return nil, errors.Join(err, l.files.fs.Remove(name))
-	}
-	i := slices.Index(v.sealed, old[0])
-	if i < 0 || len(v.sealed) < i+len(old) || !slices.Equal(v.sealed[i:i+len(old)], old) {
-		return nil, errors.Join(errTruncated, l.files.fs.Remove(name))
-	}
-	if firstHole := !l.compaction.holes.Load() && replacedBy != notCompacted; firstHole || dropped > l.DeletesFrom() || replacedBy > l.ReplacedBy() {
-		if err := l.compaction.noteReplaced(l.compaction.cleaned(), max(dropped, l.DeletesFrom()), max(replacedBy, l.ReplacedBy())); err != nil {
-			return nil, errors.Join(err, l.files.fs.Remove(name))
-		}
-	}
-	next := old[len(old)-1].next
-	ready := swapPath(l.files.dir, a.base, next)
-	//plant:swap-order for _, s := range old { _ = removeFiles(l.files.fs, l.files.dir, s.base, logSuffix) }
-	if err := l.files.fs.Rename(name, ready); err != nil {
-		return nil, err
-	}
-	// Readers open files by name and must not see the new content through the old view.
-	l.replacing.Lock()
-	defer l.replacing.Unlock()
-	if err := l.files.finishSwap(ready, a.base, next); err != nil {
-		return nil, l.durability.fail("swap in a compacted segment", err)
-	}
-	f, err := l.files.fs.OpenRW(segmentPath(l.files.dir, a.base, logSuffix))
-	if err == nil {
-		a.log = f
-		err = a.writeIndexes(l.files.fs, l.files.dir)
-	}
-	if err == nil && l.producers.txnIndexed {
-		err = writeAborted(l.files.fs, l.files.dir, a.base, a.aborted)
-	}
-	if err != nil {
-		return nil, l.durability.fail("swap in a compacted segment", err)
-	}
-	changed, compacted := *v, a.seal(next)
-	changed.gen++
-	changed.sealed = slices.Concat(v.sealed[:i], []*segment{compacted}, v.sealed[i+len(old):])
-	l.publish(&changed)
-	return compacted, nil
-}
-
-func swapPath(dir string, base, next id.Offset) string {
-	return filepath.Join(dir, fmt.Sprintf("%020d-%020d%s", int64(base), int64(next), swapSuffix))
-}
-
-func parseSwapName(name string) (base, next id.Offset, ok bool) {
-	rest, ok := strings.CutSuffix(name, swapSuffix)
-	from, to, _ := strings.Cut(rest, "-")
-	b, err1 := strconv.ParseInt(from, 10, 64)
-	n, err2 := strconv.ParseInt(to, 10, 64)
-	return id.Offset(b), id.Offset(n), ok && err1 == nil && err2 == nil
-}
-
-// finishSwap removes the segments that the .swap file ready replaces, and renames it to .log. Each
-// step is idempotent and durable before the next. The rename becomes durable with the next
-// directory sync; until then Open may have to repeat it.
-func (d logFiles) finishSwap(ready string, base, next id.Offset) error {
-	//plant:swap-unsynced skip
-	if err := d.fs.SyncDir(d.dir); err != nil {
-		return err
-	}
-	names, err := d.fs.ReadDir(d.dir)
-	if err != nil {
-		return err
-	}
-	for _, n := range names {
-		if at, ok := parseSegmentName(n, logSuffix); ok && at >= base && at < next {
-			if err := removeFiles(d.fs, d.dir, at, logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix); err != nil {
-				return err
-			}
-		}
-		if at, ok := parseSegmentName(n, positionMapSuffix); ok && at >= base && at < next { // a crash may have left it without its segment
-			err := removeFiles(d.fs, d.dir, at, positionMapSuffix)
-			if err != nil {
-				return err
-			}
-		}
-	}
-	if err := d.fs.SyncDir(d.dir); err != nil {
-		return err
-	}
-	return d.fs.Rename(ready, segmentPath(d.dir, base, logSuffix))
-}
-
 // DeletesFrom returns the offset from which the log has every tombstone and marker, and the exact
 // start of each leader epoch, which followers need for truncation. Below it, compaction may have
 // removed them, here or on the leader that the log was copied from.
@@ -602,5 +560,5 @@ func (l *Log) FilledFrom(deletesFrom, replacedBy id.Offset) error {
 	if _, err := l.writable(); err != nil {
 		return err
 	}
-	return l.compaction.noteReplaced(l.compaction.cleaned(), max(deletesFrom, l.DeletesFrom()), max(replacedBy, l.ReplacedBy()))
+	return l.compaction.raiseBounds(deletesFrom, replacedBy)
 }

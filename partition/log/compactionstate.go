@@ -32,6 +32,7 @@ type compactionState struct {
 }
 
 const (
+	compactedFile   = "compacted"
 	compactedFormat = "barnabas compacted 1\nto %d\n"
 	// Earlier builds neither read nor write these.
 	compactedDeletes  = "deletes from %d\n"
@@ -86,6 +87,11 @@ func (c *compactionState) noteReplaced(to, deletesFrom, replacedBy id.Offset) er
 	return nil
 }
 
+// raiseBounds durably records that the log may have holes, and raises DeletesFrom and ReplacedBy to at least these.
+func (c *compactionState) raiseBounds(deletesFrom, replacedBy id.Offset) error {
+	return c.noteReplaced(c.cleaned(), max(deletesFrom, c.deletes()), max(replacedBy, c.replaced()))
+}
+
 // load loads the file "compacted". If it is corrupt, holes are allowed anywhere.
 func (c *compactionState) load() error {
 	data, err := vfs.ReadFile(c.fs, filepath.Join(c.dir, compactedFile))
@@ -97,23 +103,34 @@ func (c *compactionState) load() error {
 	}
 	c.holes.Store(true)
 	c.loose.Store(true)
-	var to, deletesFrom, replacedBy int64
 	text := string(data)
-	if i := strings.LastIndex(text, "crc "); i >= 0 && text[i:] == fmt.Sprintf("crc %08x\n", crc32.ChecksumIEEE(data[:i])) {
-		if _, err := fmt.Sscanf(text[:i], compactedFormat, &to); err == nil {
-			c.cleanedTo.Store(to)
-			c.loose.Store(!strings.HasSuffix(text[:i], compactedTight))
-			if _, err := fmt.Sscanf(text[:i], compactedFormat+compactedDeletes, &to, &deletesFrom); err == nil {
-				c.deletesFrom.Store(deletesFrom)
-			}
-			for line := range strings.Lines(text[:i]) {
-				if _, err := fmt.Sscanf(line, compactedReplaced, &replacedBy); err == nil {
-					c.replacedBy.Store(replacedBy)
-				}
-			}
-		}
+	crcAt := strings.LastIndex(text, "crc ")
+	intact := crcAt >= 0 && text[crcAt:] == fmt.Sprintf("crc %08x\n", crc32.ChecksumIEEE(data[:crcAt]))
+	if intact {
+		c.parse(text[:crcAt])
 	}
 	return nil
+}
+
+// parse adopts the lines of an intact file. Only the first two are required.
+func (c *compactionState) parse(body string) {
+	var to, deletesFrom, replacedBy int64
+	_, err := fmt.Sscanf(body, compactedFormat, &to)
+	if err != nil {
+		return
+	}
+	c.cleanedTo.Store(to)
+	c.loose.Store(!strings.HasSuffix(body, compactedTight))
+	_, err = fmt.Sscanf(body, compactedFormat+compactedDeletes, &to, &deletesFrom)
+	if err == nil {
+		c.deletesFrom.Store(deletesFrom)
+	}
+	for line := range strings.Lines(body) {
+		_, err = fmt.Sscanf(line, compactedReplaced, &replacedBy)
+		if err == nil {
+			c.replacedBy.Store(replacedBy)
+		}
+	}
 }
 
 // lowerDeletesFrom caps DeletesFrom after a durable truncation, since the offsets will be reused.

@@ -8,19 +8,28 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
-// After a migration, a sealed segment may be a hard link to one of Kafka's files, which must never change. Such a segment is replaced
-// by a private copy before it is truncated, patched or appended to. So is a mapped segment, whose copy holds the converted batches.
+// After a migration, a sealed segment may be a hard link to one of Kafka's files, which must never change.
+// Such a shared segment is replaced by a private copy before it is truncated, patched or appended to. So is a
+// mapped segment (mapped.go), whose copy holds the converted batches.
+//
+// Invariant: the copy is durable under the segment's name before a position map is removed, and both happen
+// before the first write.
 
 // copySuffix differs from ".log.tmp", which compaction may be writing.
 const copySuffix = ".log.copy.tmp"
 
 // copyIfShared writes a private copy of a segment, unless f may be modified as it is.
 func (d logFiles) copyIfShared(base id.Offset, f vfs.File) (copied bool, err error) {
-	path, temp := segmentPath(d.dir, base, logSuffix), segmentPath(d.dir, base, copySuffix)
+	path := segmentPath(d.dir, base, logSuffix)
 	info, err := d.fs.Stat(path)
-	if err != nil || !info.HardLinked && !isMapped(f) {
+	if err != nil {
 		return false, err
 	}
+	shared := info.HardLinked || isMapped(f)
+	if !shared {
+		return false, nil
+	}
+	temp := segmentPath(d.dir, base, copySuffix)
 	size, err := f.Size()
 	if err == nil {
 		err = copyTail(d.fs, temp, f, 0, size)
@@ -68,8 +77,10 @@ func (l *Log) unshareSealed(v *view, i int) (*view, error) {
 	if err != nil {
 		return v, err
 	}
-	private, next := *shared, *v
-	private.log, private.verified = f, verifiedFrom(shared.size)
+	private := *shared
+	private.log = f
+	private.verified = verifiedFrom(shared.size)
+	next := *v
 	next.gen++
 	next.sealed = slices.Clone(v.sealed)
 	next.sealed[i] = &private

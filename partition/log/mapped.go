@@ -13,10 +13,14 @@ import (
 )
 
 // A mapped segment is a sealed segment that a migration has linked although it holds messages of
-// format v0 or v1. It has a position map, NNN.posmap, and is read through an upconvert.File.
+// format v0 or v1. It is read through an upconvert.File, which converts the stored bytes to v2 batches.
+// Its position map, NNN.posmap, relates positions in the converted bytes to those in the stored ones.
+// The layout is the map's header, which has the base offset and both sizes. A map can be rebuilt from
+// the .log file, so one that is lost or corrupt costs only time.
+//
 // Invariants:
 //   - The segment's size, its indexes and all positions refer to the converted bytes.
-//   - Its .log file never changes. unshare replaces it by the converted bytes first.
+//   - Its .log file never changes. unshare (hardlink.go) replaces it by the converted bytes first.
 //   - The map outlives a .log file that is part of the log, and is durably gone before other
 //     records are written under that name.
 const positionMapSuffix = ".posmap"
@@ -117,7 +121,7 @@ func (d logFiles) openSegment(base id.Offset) (vfs.File, error) {
 	}
 	layout, err := d.layoutOf(base, stored)
 	switch {
-	case errors.Is(err, vfs.ErrNotExist):
+	case errors.Is(err, vfs.ErrNotExist): // an ordinary segment
 		return stored, nil
 	case errors.Is(err, errObsoleteMap):
 		err = d.removeMap(base)
@@ -138,7 +142,8 @@ func (d logFiles) mapped(stored vfs.File, layout upconvert.Layout) vfs.File {
 }
 
 func (d logFiles) mapSource(base id.Offset, stored vfs.File) upconvert.Source {
-	return upconvert.Source{Stored: stored, FS: d.fs, MapPath: segmentPath(d.dir, base, positionMapSuffix), WithCodecs: toUpConvert.WithCodecs}
+	path := segmentPath(d.dir, base, positionMapSuffix)
+	return upconvert.Source{Stored: stored, FS: d.fs, MapPath: path, WithCodecs: toUpConvert.WithCodecs}
 }
 
 // errObsoleteMap means that the .log file is the placeholder for a lost one, or the converted copy
@@ -155,12 +160,17 @@ func (d logFiles) layoutOf(base id.Offset, stored vfs.File) (upconvert.Layout, e
 		return layout, upconvert.ErrBadMap
 	}
 	size, err := stored.Size()
-	if err != nil || size != 0 && size != layout.Size {
+	if err != nil {
 		return layout, err
+	}
+	// A replaced file is empty, or has exactly the converted size. Only then is its format examined.
+	mayBeReplaced := size == 0 || size == layout.Size
+	if !mayBeReplaced {
+		return layout, nil
 	}
 	err = rejectLegacySegment(d.fs, stored.Name())
 	switch {
-	case err == nil:
+	case err == nil: // it has no message of an old format
 		return layout, errObsoleteMap
 	case errors.Is(err, ErrLegacyFormat): // conversion happens to preserve the size
 		return layout, nil
@@ -201,12 +211,13 @@ func (d logFiles) replaceMap(base id.Offset, stored vfs.File) (upconvert.Layout,
 // restoreLostMap handles an error of openSealed. If the segment has lost its map, it rebuilds that
 // and opens the segment again. The checkpoint shows that the directory is not Kafka's own.
 func (o *opener) restoreLostMap(base, next id.Offset, cause error) error {
-	if !errors.Is(cause, ErrLegacyFormat) || next > o.cp.recovery {
+	belowRecoveryPoint := next <= o.cp.recovery
+	if !errors.Is(cause, ErrLegacyFormat) || !belowRecoveryPoint {
 		return cause
 	}
-	stored := o.files[len(o.files)-1]
+	stored := o.files[len(o.files)-1] // openSealed has opened it
 	if isMapped(stored) {
-		return cause
+		return cause // it has a map, so another would not help
 	}
 	o.files = o.files[:len(o.files)-1]
 	_, err := o.l.files.replaceMap(base, stored)
@@ -217,6 +228,7 @@ func (o *opener) restoreLostMap(base, next id.Offset, cause error) error {
 	return o.openSealed(base, next)
 }
 
+// removeMap durably removes a map. One that returned after a crash would misread later records.
 func (d logFiles) removeMap(base id.Offset) error {
 	err := removeFiles(d.fs, d.dir, base, positionMapSuffix)
 	if err != nil {

@@ -32,7 +32,7 @@ func (l *Log) freeSpace(v *view, n int, start id.Offset) (*view, error) {
 		return v, err
 	}
 	for _, s := range gone {
-		err = errors.Join(err, removeFiles(l.files.fs, l.files.dir, s.base, logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix, positionMapSuffix), s.log.Close())
+		err = errors.Join(err, l.files.removeExpired(s))
 	}
 	return next, errors.Join(err, l.recovery.tidyMarks(start))
 }
@@ -41,7 +41,9 @@ func (l *Log) freeSpace(v *view, n int, start id.Offset) (*view, error) {
 func (l *Log) markStart(v *view, n int, start id.Offset) (*view, error) {
 	l.replacing.Lock() // readers hold files by name
 	defer l.replacing.Unlock()
-	if err := l.files.fs.Rename(segmentPath(l.files.dir, v.sealed[0].base, logSuffix), segmentPath(l.files.dir, start, startSuffix)); err != nil {
+	oldest := segmentPath(l.files.dir, v.sealed[0].base, logSuffix)
+	err := l.files.fs.Rename(oldest, segmentPath(l.files.dir, start, startSuffix))
+	if err != nil {
 		return nil, err
 	}
 	l.recovery.addMarks(start)
@@ -58,7 +60,8 @@ func (l *Log) markStart(v *view, n int, start id.Offset) (*view, error) {
 func markedStart(names []string) (start id.Offset, marks []id.Offset) {
 	for _, name := range names {
 		if at, ok := parseSegmentName(name, startSuffix); ok {
-			start, marks = max(start, at), append(marks, at)
+			start = max(start, at)
+			marks = append(marks, at)
 		}
 	}
 	return start, marks

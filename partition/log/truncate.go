@@ -12,6 +12,15 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
+// Truncation removes records from the end of a log, and a reset removes all. A follower does either to
+// match its leader, and then appends other records at the same offsets. Invariants:
+//   - The checkpoint file is lowered first. After a crash, Open thus scans whatever remains of the segments.
+//   - Readers get the new view before any file shrinks.
+//   - Segments are removed from the newest on, each durably, so that a crash leaves a prefix of the log.
+//   - Nothing derived from the removed records outlives the call: epochs, producer snapshots, aborted
+//     transactions, or the offset up to which the log counts as compacted.
+//   - An I/O error fails the log, because its files may then differ from the view.
+
 // errStop ends a scan that has seen enough.
 var errStop = errors.New("stop")
 
@@ -35,13 +44,13 @@ func (l *Log) TruncateTo(offset id.Offset) (id.Offset, error) {
 // truncate is TruncateTo with the writer lock and durability.mu held.
 func (l *Log) truncate(v *view, offset id.Offset) (id.Offset, error) {
 	switch {
-	case offset >= v.end:
+	case offset >= v.end: // no record goes, but an epoch without records may
 		next := *v
 		next.epochs = cutEpochs(v.epochs, offset)
 		l.publish(&next)
 		return v.end, nil
 	case offset < v.start:
-		return offset, l.restartAt(v, offset, 0)
+		return offset, l.resetTo(v, offset, 0)
 	}
 	end, err := l.cut(v, offset, l.files.removeSegment)
 	if err != nil {
@@ -57,15 +66,17 @@ func (l *Log) cut(v *view, offset id.Offset, dispose func(id.Offset, vfs.File) e
 	if err != nil {
 		return 0, err
 	}
+
+	// Build the new view, in which segment i is the active one.
 	next := *v
 	next.gen++
 	next.sealed = v.sealed[:i:i]
-	var since int64
-	next.active, next.end, since, err = l.reopenAt(v, i, offset, true, l.files.recordSkips(&next, nil))
+	var sinceIndexEntry int64
+	next.active, next.end, sinceIndexEntry, err = l.reopenAt(v, i, offset, true, l.files.recordSkips(&next, nil))
 	if err != nil {
 		return 0, err
 	}
-	if l.compaction.cleaned() > next.end {
+	if l.compaction.cleaned() > next.end { // the records that will get these offsets have yet to be compacted
 		if err := l.compaction.noteCompacted(next.end, l.DeletesFrom()); err != nil {
 			return 0, err
 		}
@@ -76,14 +87,19 @@ func (l *Log) cut(v *view, offset id.Offset, dispose func(id.Offset, vfs.File) e
 	next.epochs = cutEpochs(v.epochs, next.end)
 	next.start = min(v.start, next.end) // lower only if the log start lay within a batch that goes
 	l.learnTail(&next)
+
+	// The index files of segment i are about to become outdated, so Open must not trust them.
 	recovery := min(l.recovery.point, next.active.base)
-	if err := l.recovery.writeCheckpoint(checkpoint{start: next.start, recovery: recovery, epochs: next.rebuildableEpochsSum()}); err != nil {
+	lowered := checkpoint{start: next.start, recovery: recovery, epochs: next.rebuildableEpochsSum()}
+	err = l.recovery.writeCheckpoint(lowered)
+	if err != nil {
 		return 0, err
 	}
+
 	// Publish first, so that readers stop using the data before it is removed.
 	l.publish(&next)
 	l.recovery.setPoint(recovery)
-	l.writer.bytesSince = since
+	l.writer.bytesSince = sinceIndexEntry
 	l.durability.setEnd(min(l.SyncedEnd(), next.end))
 	if i < len(v.sealed) {
 		if err := v.removeFrom(i+1, dispose); err != nil {
@@ -97,6 +113,8 @@ func (l *Log) cut(v *view, offset id.Offset, dispose func(id.Offset, vfs.File) e
 		return 0, err
 	}
 	l.durability.setEnd(next.end)
+
+	// Remove what was derived from the truncated records.
 	if err := l.files.writeEpochs(next.epochs); err != nil {
 		return 0, err
 	}
@@ -112,72 +130,101 @@ func (l *Log) cut(v *view, offset id.Offset, dispose func(id.Offset, vfs.File) e
 	return next.end, l.files.removeSkipped(truncatedSkips)
 }
 
-// reopenAt is the state of segment i as the active one, cut before the batch that holds offset. It resumes at the last index entry
-// before the cut, and reads from there. Without resume it reads all.
-func (l *Log) reopenAt(v *view, i int, offset id.Offset, resume bool, skip skipFunc) (a active, end id.Offset, since int64, err error) {
-	if i == len(v.sealed) {
-		a = v.active
-	} else {
-		s := v.sealed[i]
-		a = active{base: s.base, log: s.log, size: s.size, firstTS: s.firstTS}
-		if a.index, a.times, err = loadIndexes(l.files.fs, l.files.dir, s.base, s.size); err != nil {
-			a.index, a.times = nil, nil
-		}
+// reopenAt returns the state of segment i as the active one, truncated before the batch that holds offset, and the
+// resulting log end. It changes no segment. With useIndex it reads from the last index entry before that batch
+// on, and otherwise all of the segment.
+func (l *Log) reopenAt(
+	v *view, i int, offset id.Offset, useIndex bool, skip skipFunc,
+) (a active, end id.Offset, sinceIndexEntry int64, err error) {
+	a, err = l.asActive(v, i)
+	if err != nil {
+		return a, 0, 0, err
 	}
-	size, rel := a.size, int64(offset-a.base)
-	if i < len(v.sealed) {
-		if a.aborted, err = l.files.abortedOf(v.sealed[i]); err != nil {
-			return a, 0, 0, err
-		}
+	size := a.size
+	keptEntries := 0
+	if useIndex {
+		relative := int64(offset - a.base)
+		keptEntries = sort.Search(len(a.index), func(i int) bool { return int64(a.index[i].offset) >= relative })
 	}
-	n := sort.Search(len(a.index), func(i int) bool { return !resume || int64(a.index[i].offset) >= rel })
-	at, next := indexEntry{}, a.base
-	m := 0
-	if n > 0 {
-		at = a.index[n-1]
-		m = sort.Search(len(a.times), func(i int) bool { return a.times[i].offset > at.offset })
+	entry, err := l.rewindToEntry(v, i, &a, keptEntries, skip)
+	if err != nil {
+		return a, 0, 0, err
 	}
-	mayLackMax := m > 0 && m < len(a.times) // thinning keeps the first and the last entry
-	a.index, a.times = slices.Clone(a.index[:n]), slices.Clone(a.times[:m])
-	a.thinned = int(int64(a.thinned) * int64(at.position) / max(size, 1)) // an estimate
-	a.tail = Tail{}
-	a.maxTimestamp = maxTimestamp{record.NoTimestamp, a.base}
-	if m > 0 {
-		a.maxTimestamp = maxTimestamp{a.times[m-1].timestamp, a.base + id.Offset(a.times[m-1].offset)}
-	}
-	if mayLackMax {
-		err = l.recoverMaxTimestamp(v, i, &a, at, skip)
-		if err != nil {
-			return a, 0, 0, err
-		}
-	}
-	a.size = int64(at.position)
-	holes := true // the first batch at an index entry begins at an offset that is not known here
-	if n == 0 {
-		holes = l.compaction.holes.Load()
-	}
-	indexed := a.base + id.Offset(at.offset)
-	found, err := scan(a.log, a.size, size, next, holes, func(b record.Batch, pos int64) error {
-		if b.LastOffset() >= offset || n > 0 && pos == int64(at.position) && b.LastOffset() != indexed {
+
+	// Add the batches from there up to offset again.
+	fromEntry := keptEntries > 0
+	// The batch of an index entry begins at an offset that is not known here, so it must pass as a hole.
+	allowHoles := fromEntry || l.compaction.holes.Load()
+	stop, err := scan(a.log, a.size, size, a.base, allowHoles, func(b record.Batch, position int64) error {
+		isIndexedBatch := fromEntry && position == int64(entry.position)
+		contradictsEntry := isIndexedBatch && b.LastOffset() != a.base+id.Offset(entry.offset)
+		if b.LastOffset() >= offset || contradictsEntry {
 			return errStop
 		}
-		since = a.add(b, since, l.writer.cfg.IndexIntervalBytes)
+		sinceIndexEntry = a.add(b, sinceIndexEntry, l.writer.cfg.IndexIntervalBytes)
 		return nil
 	})
 	if err != nil && !errors.Is(err, errStop) {
 		return a, 0, 0, err
 	}
-	if n > 0 && found.position == int64(at.position) { // the entry or its batch is corrupt, so earlier batches determine the log end
+	if fromEntry && stop.position == int64(entry.position) {
+		// The entry or its batch is corrupt, so earlier batches determine the log end.
 		return l.reopenAt(v, i, offset, false, skip)
 	}
-	end = min(found.next, offset)
-	kept := sort.Search(len(a.aborted), func(i int) bool { return a.aborted[i].marker >= end })
-	a.aborted = a.aborted[:kept:kept]
-	return a, end, since, nil
+	end = min(stop.next, offset)
+	keptAborts := sort.Search(len(a.aborted), func(i int) bool { return a.aborted[i].marker >= end })
+	a.aborted = a.aborted[:keptAborts:keptAborts]
+	return a, end, sinceIndexEntry, nil
 }
 
-// removeFrom removes segment i of a former view, and all later ones. Newest first, each durable before the next: whatever a crash leaves has no hole.
-// After an error their files are closed all the same, for no view has them any more.
+// asActive returns segment i with its indexes in memory.
+func (l *Log) asActive(v *view, i int) (a active, err error) {
+	if i == len(v.sealed) {
+		return v.active, nil
+	}
+	s := v.sealed[i]
+	a = active{base: s.base, log: s.log, size: s.size, firstTS: s.firstTS}
+	index, times, err := loadIndexes(l.files.fs, l.files.dir, s.base, s.size)
+	if err == nil { // otherwise the caller reads the whole segment, which rebuilds them
+		a.index = index
+		a.times = times
+	}
+	a.aborted, err = l.files.abortedOf(s)
+	return a, err
+}
+
+// rewindToEntry keeps the first n entries of the offset index of a, which is segment i, and makes a end just
+// before the batch of the last of them. It returns that entry, which is zero if n is.
+func (l *Log) rewindToEntry(v *view, i int, a *active, n int, skip skipFunc) (last indexEntry, err error) {
+	keptTimes := 0
+	if n > 0 {
+		last = a.index[n-1]
+		keptTimes = sort.Search(len(a.times), func(i int) bool { return a.times[i].offset > last.offset })
+	}
+	// Thinning may have removed the entry with the largest remaining timestamp, but never the first or the last.
+	mayLackMax := keptTimes > 0 && keptTimes < len(a.times)
+	// Readers share the entries, so later appends need a copy.
+	a.index = slices.Clone(a.index[:n])
+	a.times = slices.Clone(a.times[:keptTimes])
+	a.thinned = int(int64(a.thinned) * int64(last.position) / max(a.size, 1)) // an estimate
+	a.tail = Tail{}
+	a.maxTimestamp = maxTimestamp{record.NoTimestamp, a.base}
+	if keptTimes > 0 {
+		newest := a.times[keptTimes-1]
+		a.maxTimestamp = maxTimestamp{newest.timestamp, a.base + id.Offset(newest.offset)}
+	}
+	if mayLackMax {
+		err = l.recoverMaxTimestamp(v, i, a, last, skip)
+		if err != nil {
+			return last, err
+		}
+	}
+	a.size = int64(last.position)
+	return last, nil
+}
+
+// removeFrom removes segment i of a former view, and all later ones. Each removal is durable before that of the
+// previous segment begins. After an error their files are closed all the same, because no view has them any more.
 func (v *view) removeFrom(i int, dispose func(id.Offset, vfs.File) error) error {
 	var err error
 	remove := func(base id.Offset, f vfs.File) {
@@ -204,8 +251,8 @@ func removeFiles(fsys vfs.FS, dir string, base id.Offset, suffixes ...string) er
 	return nil
 }
 
-// TruncateFullyAndStartAt empties the log and lets it begin and end at offset: a follower whose leader has nothing older. now is as
-// for appends. After an error the log has failed.
+// TruncateFullyAndStartAt empties the log and lets it begin and end at offset. It is for a follower whose leader
+// has nothing older. now is as for appends. After an error the log has failed.
 func (l *Log) TruncateFullyAndStartAt(offset id.Offset, now int64) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
@@ -215,35 +262,41 @@ func (l *Log) TruncateFullyAndStartAt(offset id.Offset, now int64) error {
 	}
 	l.durability.mu.Lock()
 	defer l.durability.mu.Unlock()
-	return l.restartAt(v, offset, now)
+	return l.resetTo(v, offset, now)
 }
 
-func (l *Log) restartAt(v *view, offset id.Offset, now int64) error {
+// resetTo is TruncateFullyAndStartAt with the writer lock and durability.mu held.
+func (l *Log) resetTo(v *view, offset id.Offset, now int64) error {
 	if offset < 0 {
 		return fmt.Errorf("%w: a log cannot start at %d", ErrOffsetOutOfRange, offset)
 	}
-	if err := l.restart(v, offset, now); err != nil {
+	err := l.reset(v, offset, now)
+	if err != nil {
 		return l.durability.fail(fmt.Sprintf("reset the log to offset %d", offset), err)
 	}
 	return nil
 }
 
-func (l *Log) restart(v *view, offset id.Offset, now int64) error {
-	if l.compaction.cleaned() > offset {
+// reset does the work of resetTo.
+func (l *Log) reset(v *view, offset id.Offset, now int64) error {
+	if l.compaction.cleaned() > offset { // the records that will get these offsets have yet to be compacted
 		if err := l.compaction.noteCompacted(offset, l.DeletesFrom()); err != nil {
 			return err
 		}
 	}
+	// If the new log start offset is above the old log end, this write commits the reset: Open completes it.
 	c := checkpoint{start: offset, recovery: min(l.recovery.point, v.start, offset)}
 	err := l.recovery.writeCheckpoint(c)
 	if errors.Is(err, syscall.ENOSPC) && len(v.sealed) > 0 { // free space by deleting segments first
-		if v, err = l.freeSpace(v, len(v.sealed), max(v.start, v.active.base)); err == nil {
+		v, err = l.freeSpace(v, len(v.sealed), max(v.start, v.active.base))
+		if err == nil {
 			err = l.recovery.writeCheckpoint(c)
 		}
 	}
 	if err != nil {
 		return err
 	}
+	// The new segment may have the name of an old one, so readers get an empty view without a file meanwhile.
 	next := view{gen: v.gen + 1, start: offset, end: offset, active: newActive(offset, nil, now)}
 	l.durability.setEnd(offset)
 	l.publish(&next)
@@ -264,91 +317,11 @@ func (l *Log) restart(v *view, offset id.Offset, now int64) error {
 	l.recovery.setPoint(offset)
 	l.writer.bytesSince = 0
 	l.publish(&ready)
-	if l.DeletesFrom() > offset || l.ReplacedBy() > offset { // other records will stand there
-		if err := l.compaction.noteReplaced(l.compaction.cleaned(), min(l.DeletesFrom(), offset), offset); err != nil {
+	if l.DeletesFrom() > offset || l.ReplacedBy() > offset { // these bounds refer to the removed records
+		err := l.compaction.noteReplaced(l.compaction.cleaned(), min(l.DeletesFrom(), offset), offset)
+		if err != nil {
 			return err
 		}
 	}
 	return l.recovery.writeCheckpoint(checkpoint{start: offset, recovery: offset})
-}
-
-// SetLogStart durably raises the log start offset and removes the segments entirely below it
-// (DeleteRecords, retention). It ignores a lower offset and keeps producer state. now is as for
-// appends. It works on a full disk if at least one segment is removed.
-//
-// Errors: ErrOffsetOutOfRange above the log end, ErrClosed, ErrFailed, I/O errors.
-func (l *Log) SetLogStart(offset id.Offset, now int64) error {
-	l.writer.Lock()
-	defer l.writer.Unlock()
-	v, err := l.writable()
-	if err != nil || offset <= v.start {
-		return err
-	}
-	if offset > v.end {
-		return fmt.Errorf("%w: log start %d above the log end %d", ErrOffsetOutOfRange, offset, v.end)
-	}
-	if offset > l.SyncedEnd() { // a durable log start above a log end that a crash could take back would empty the log
-		if _, err := l.Sync(); err != nil {
-			return err
-		}
-	}
-	if offset == v.end && v.active.size > 0 { // roll so that the active segment can be deleted too
-		if _, err := l.roll(v, now); l.Failed() != nil {
-			return err
-		}
-		v = l.view.Load()
-	}
-	n := 0
-	for n < len(v.sealed) && v.sealed[n].next <= offset {
-		n++
-	}
-	stored, _, err := readCheckpoint(l.files.fs, l.files.dir) // the epoch file stays as it is
-	if err != nil {
-		return err
-	}
-	c := checkpoint{start: offset, recovery: l.recovery.point, epochs: stored.epochs}
-	err = l.recovery.writeCheckpoint(c)
-	if errors.Is(err, syscall.ENOSPC) && n > 0 {
-		if v, err = l.freeSpace(v, n, offset); err != nil {
-			return err
-		}
-		return errors.Join(l.files.pruneProducers(v), ignoreDiskFull(l.recovery.writeCheckpoint(c)))
-	}
-	if err != nil {
-		return err
-	}
-	next := v.from(n, offset)
-	l.publish(next)
-	for _, s := range v.sealed[:n] {
-		if l.writer.cfg.KeepsDeleted {
-			_ = l.files.fs.Rename(segmentPath(l.files.dir, s.base, logSuffix), segmentPath(l.files.dir, s.base, deletedSuffix)) // on failure it is removed below
-		}
-		err = errors.Join(err, removeFiles(l.files.fs, l.files.dir, s.base, logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix, positionMapSuffix), s.log.Close())
-	}
-	deletedSkips := v.skipped[:len(v.skipped)-len(next.skipped)]
-	return errors.Join(err, l.files.pruneProducers(next), l.files.removeSkipped(deletedSkips))
-}
-
-// RemoveDeleted removes the files that Config.KeepsDeleted has left of segments that began below an offset. The log may be closed, or gone.
-func (l *Log) RemoveDeleted(below id.Offset) error {
-	bases, err := offsetsOf(l.files.fs, l.files.dir, deletedSuffix)
-	if errors.Is(err, vfs.ErrNotExist) {
-		return nil
-	}
-	for _, base := range bases {
-		if base < below {
-			err = errors.Join(err, removeFiles(l.files.fs, l.files.dir, base, deletedSuffix))
-		}
-	}
-	return err
-}
-
-// from is the view without its oldest n segments, and with a later start.
-func (v *view) from(n int, start id.Offset) *view {
-	next := *v
-	next.start, next.sealed = start, v.sealed[n:]
-	next.epochs = cutEpochsBelow(v.epochs, start)
-	next.takeSkipped(0, start)
-	next.gen++
-	return &next
 }

@@ -1,0 +1,111 @@
+package log
+
+import (
+	"errors"
+	"fmt"
+	"syscall"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+)
+
+// Retention and DeleteRecords remove records from the start of a log. Invariants:
+//   - The new log start offset is durable before any segment below it is removed. Open removes what a
+//     crash has left of them.
+//   - It never exceeds the synced end, because a crash could then empty the log.
+//   - Deleting records keeps the state of their producers, and the epoch of the last deleted record.
+
+// SetLogStart durably raises the log start offset and removes the segments entirely below it
+// (DeleteRecords, retention). It ignores a lower offset and keeps producer state. now is as for
+// appends. It works on a full disk if at least one segment is removed.
+//
+// Errors: ErrOffsetOutOfRange above the log end, ErrClosed, ErrFailed, I/O errors.
+func (l *Log) SetLogStart(offset id.Offset, now int64) error {
+	l.writer.Lock()
+	defer l.writer.Unlock()
+	v, err := l.writable()
+	if err != nil || offset <= v.start {
+		return err
+	}
+	if offset > v.end {
+		return fmt.Errorf("%w: log start %d above the log end %d", ErrOffsetOutOfRange, offset, v.end)
+	}
+	if offset > l.SyncedEnd() { // a crash must not take the log end back below the log start offset
+		_, err := l.Sync()
+		if err != nil {
+			return err
+		}
+	}
+	if offset == v.end && v.active.size > 0 {
+		// A roll lets the active segment be deleted too. It is optional, and fails on a full disk.
+		_, err := l.roll(v, now)
+		if l.Failed() != nil {
+			return err
+		}
+		v = l.view.Load()
+	}
+	expired := 0 // the number of segments that are entirely below offset
+	for expired < len(v.sealed) && v.sealed[expired].next <= offset {
+		expired++
+	}
+	stored, _, err := readCheckpoint(l.files.fs, l.files.dir) // the epoch file stays as it is
+	if err != nil {
+		return err
+	}
+	// This write commits the deletion. On a full disk a start mark does (startmark.go).
+	c := checkpoint{start: offset, recovery: l.recovery.point, epochs: stored.epochs}
+	err = l.recovery.writeCheckpoint(c)
+	if errors.Is(err, syscall.ENOSPC) && expired > 0 {
+		v, err = l.freeSpace(v, expired, offset)
+		if err != nil {
+			return err
+		}
+		return errors.Join(l.files.pruneProducers(v), ignoreDiskFull(l.recovery.writeCheckpoint(c)))
+	}
+	if err != nil {
+		return err
+	}
+	next := v.from(expired, offset)
+	l.publish(next)
+	for _, s := range v.sealed[:expired] {
+		if l.writer.cfg.KeepsDeleted {
+			path := segmentPath(l.files.dir, s.base, logSuffix)
+			_ = l.files.fs.Rename(path, segmentPath(l.files.dir, s.base, deletedSuffix)) // or else it is removed below
+		}
+		err = errors.Join(err, l.files.removeExpired(s))
+	}
+	deletedSkips := v.skipped[:len(v.skipped)-len(next.skipped)]
+	return errors.Join(err, l.files.pruneProducers(next), l.files.removeSkipped(deletedSkips))
+}
+
+// removeExpired removes and closes a segment below the durable log start offset. That needs no sync.
+func (d logFiles) removeExpired(s *segment) error {
+	err := removeFiles(d.fs, d.dir, s.base, logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix, positionMapSuffix)
+	return errors.Join(err, s.log.Close())
+}
+
+// RemoveDeleted removes the files that Config.KeepsDeleted has left of segments that began below an offset.
+// The log may be closed, or gone.
+func (l *Log) RemoveDeleted(below id.Offset) error {
+	bases, err := offsetsOf(l.files.fs, l.files.dir, deletedSuffix)
+	if errors.Is(err, vfs.ErrNotExist) {
+		return nil
+	}
+	for _, base := range bases {
+		if base < below {
+			err = errors.Join(err, removeFiles(l.files.fs, l.files.dir, base, deletedSuffix))
+		}
+	}
+	return err
+}
+
+// from is the view without its oldest n segments, and with a later start.
+func (v *view) from(n int, start id.Offset) *view {
+	next := *v
+	next.start = start
+	next.sealed = v.sealed[n:]
+	next.epochs = cutEpochsBelow(v.epochs, start)
+	next.takeSkipped(0, start)
+	next.gen++
+	return &next
+}
