@@ -41,7 +41,8 @@ func (l *Log) AppendAsLeader(batches []byte, epoch id.LeaderEpoch, now int64) (A
 	out := Appended{Base: v.end, Last: v.end - 1, Timestamp: record.NoTimestamp}
 	for rest := batches; len(rest) > 0; {
 		var b record.Batch
-		if b, rest, err = record.Next(rest); err != nil {
+		b, rest, err = record.Next(rest)
+		if err != nil {
 			return Appended{}, err
 		}
 		//plant:written-twice condition false
@@ -53,11 +54,13 @@ func (l *Log) AppendAsLeader(batches []byte, epoch id.LeaderEpoch, now int64) (A
 			if err != nil {
 				return Appended{}, err
 			}
-			if old != nil && len(b) == len(batches) {
+			isAlone := len(b) == len(batches) // the producer state is not updated between batches
+			if old != nil && isAlone {
 				return Appended{Base: old.base, Last: old.last, Duplicate: true, Timestamp: old.timestamp}, nil
 			}
-			if len(b) != len(batches) {
-				return Appended{}, fmt.Errorf("%w: several batches of producer %d in one append", record.ErrInvalidRecord, b.ProducerID())
+			if !isAlone {
+				return Appended{}, fmt.Errorf("%w: several batches of producer %d in one append",
+					record.ErrInvalidRecord, b.ProducerID())
 			}
 		}
 		b.Assign(out.Last+1, epoch)
@@ -67,7 +70,8 @@ func (l *Log) AppendAsLeader(batches []byte, epoch id.LeaderEpoch, now int64) (A
 	if len(batches) == 0 {
 		return out, nil
 	}
-	if v, err = l.rollIfNeeded(v, batches, int64(len(batches)), out.Last, now); err != nil {
+	v, err = l.rollIfNeeded(v, batches, int64(len(batches)), out.Last, now)
+	if err != nil {
 		return Appended{}, err
 	}
 	return out, l.write(v, batches, now, true)
@@ -93,19 +97,20 @@ func (l *Log) appendNumbered(batches []byte, now int64, leader bool) (Appended, 
 	for len(batches) > 0 {
 		run, bad := l.validRun(v, batches)
 		if leader {
-			run.epochsFrom = 0
+			run.epochsFrom = 0 // see AppendMirrored
 		}
 		if len(run.bytes) > 0 {
-			if run.holes && !l.compaction.holes.Load() || run.epochsFrom > l.DeletesFrom() {
-				if err := l.compaction.noteCompacted(l.compaction.cleaned(), max(run.epochsFrom, l.DeletesFrom())); err != nil {
-					return out, err
-				}
-			}
-			if v, err = l.rollIfNeeded(v, batches, run.first, run.firstLast, now); err != nil {
+			err = l.allowHolesOf(run)
+			if err != nil {
 				return out, err
 			}
-			if run.firstLast-v.active.base > math.MaxInt32 {
-				if v, err = l.skipTo(v, record.Batch(run.bytes).BaseOffset(), now); err != nil {
+			v, err = l.rollIfNeeded(v, batches, run.first, run.firstLast, now)
+			if err != nil {
+				return out, err
+			}
+			if run.firstLast-v.active.base > math.MaxInt32 { // even the new segment could not index it
+				v, err = l.skipTo(v, record.Batch(run.bytes).BaseOffset(), now)
+				if err != nil {
 					return out, err
 				}
 			}
@@ -113,7 +118,8 @@ func (l *Log) appendNumbered(batches []byte, now int64, leader bool) (Appended, 
 				return out, err
 			}
 			v = l.view.Load()
-			out.Last, out.Timestamp = v.end-1, max(out.Timestamp, run.timestamp)
+			out.Last = v.end - 1
+			out.Timestamp = max(out.Timestamp, run.timestamp)
 			batches = batches[len(run.bytes):]
 		}
 		if bad != nil {
@@ -121,6 +127,17 @@ func (l *Log) appendNumbered(batches []byte, now int64, leader bool) (Appended, 
 		}
 	}
 	return out, nil
+}
+
+// allowHolesOf durably records what the leader's compaction has removed from r. That must precede the write,
+// or a recovery would take the holes for corruption.
+func (l *Log) allowHolesOf(r run) error {
+	hasFirstHole := r.holes && !l.compaction.holes.Load()
+	raisesDeletesFrom := r.epochsFrom > l.DeletesFrom()
+	if !hasFirstHole && !raisesDeletesFrom {
+		return nil
+	}
+	return l.compaction.noteCompacted(l.compaction.cleaned(), max(r.epochsFrom, l.DeletesFrom()))
 }
 
 // run is the batches that go into one segment with one write.
@@ -139,7 +156,9 @@ type run struct {
 // batch is always included, and may cause a roll.
 func (l *Log) validRun(v *view, batches []byte) (r run, bad error) {
 	r.timestamp = record.NoTimestamp
-	next, epoch, size := v.end, epochAt(v.epochs, v.end-1), v.active.size
+	next := v.end
+	epoch := epochAt(v.epochs, v.end-1)
+	size := v.active.size
 	n := 0
 	for rest := batches; len(rest) > 0; {
 		b, after, err := record.Next(rest)
@@ -151,7 +170,8 @@ func (l *Log) validRun(v *view, batches []byte) (r run, bad error) {
 			break
 		}
 		if err := follows(b, next, true); err != nil {
-			bad = fmt.Errorf("%w: batch begins at offset %d, the log ends at %d", ErrNotContiguous, b.BaseOffset(), next)
+			bad = fmt.Errorf("%w: batch begins at offset %d, the log ends at %d",
+				ErrNotContiguous, b.BaseOffset(), next)
 			break
 		}
 		if b.LeaderEpoch() < epoch {
@@ -159,21 +179,26 @@ func (l *Log) validRun(v *view, batches []byte) (r run, bad error) {
 			break
 		}
 		if n == 0 {
-			r.first, r.firstLast = int64(len(b)), b.LastOffset()
+			r.first = int64(len(b))
+			r.firstLast = b.LastOffset()
 			if l.mustRoll(v, b, r.first, r.firstLast, math.MinInt64) {
 				size = 0
 			}
 		} else if size+int64(len(b)) > l.writer.cfg.SegmentBytes || b.LastOffset()-v.active.base > math.MaxInt32 {
 			break
 		}
-		r.holes = r.holes || b.BaseOffset() > next || b.Count() <= int(b.LastOffsetDelta())
-		if b.BaseOffset() > next && b.LeaderEpoch() > max(epoch, 0) {
+		followsHole := b.BaseOffset() > next
+		lacksRecords := b.Count() <= int(b.LastOffsetDelta())
+		r.holes = r.holes || followsHole || lacksRecords
+		if followsHole && b.LeaderEpoch() > max(epoch, 0) {
 			r.epochsFrom = b.LastOffset() + 1
 		}
 		size += int64(len(b))
 		n += len(b)
 		r.timestamp = max(r.timestamp, b.MaxTimestamp())
-		next, epoch, rest = b.LastOffset()+1, b.LeaderEpoch(), after
+		next = b.LastOffset() + 1
+		epoch = b.LeaderEpoch()
+		rest = after
 	}
 	r.bytes = batches[:n]
 	return r, bad
@@ -212,12 +237,14 @@ func (l *Log) write(v *view, batches []byte, now int64, wanted bool) error {
 	var err error
 	for rest := batches; len(rest) > 0; {
 		var b record.Batch
-		if b, rest, err = record.Next(rest); err != nil {
+		b, rest, err = record.Next(rest)
+		if err != nil {
 			return l.durability.fail("append", err) // both callers checked: a broken invariant
 		}
 		if n := len(epochs); n == 0 || epochs[n-1].Epoch != b.LeaderEpoch() {
 			epochs = cutEpochs(epochs, next.end) // drop an epoch without records, even across a hole
-			if epochs, err = addEpoch(epochs, EpochStart{b.LeaderEpoch(), b.BaseOffset()}); err != nil {
+			epochs, err = addEpoch(epochs, EpochStart{b.LeaderEpoch(), b.BaseOffset()})
+			if err != nil {
 				return l.durability.fail("append", err)
 			}
 		}
@@ -239,7 +266,8 @@ func LastOffset(batches []byte) (last id.Offset) {
 		if err != nil {
 			return last
 		}
-		last, batches = b.LastOffset(), rest
+		last = b.LastOffset()
+		batches = rest
 	}
 	return last
 }
@@ -262,7 +290,8 @@ func (l *Log) skipTo(v *view, base id.Offset, now int64) (*view, error) {
 	}
 	next := *v
 	next.gen++
-	next.active, next.end = a, base
+	next.active = a
+	next.end = base
 	if len(v.sealed) == 0 {
 		next.start = base
 		if err := l.recovery.writeCheckpoint(checkpoint{start: base, recovery: base}); err != nil {
@@ -286,8 +315,8 @@ func (l *Log) rollIfNeeded(v *view, batches []byte, size int64, last id.Offset, 
 	return l.rollForAppend(v, now)
 }
 
-// mustRoll is LogSegment.shouldRoll. The age is measured between the first batch's timestamp and the new one's; by the clock
-// if there are none. An empty segment is rolled only if its base is too far away for the index.
+// mustRoll is LogSegment.shouldRoll. The age is measured between the first batch's timestamp and the new one's; by
+// the clock if there are none. An empty segment is rolled only if its base is too far away for the index.
 func (l *Log) mustRoll(v *view, b record.Batch, size int64, last id.Offset, now int64) bool {
 	a := &v.active
 	if last-a.base > math.MaxInt32 {
@@ -305,7 +334,8 @@ func (l *Log) mustRoll(v *view, b record.Batch, size int64, last id.Offset, now 
 	remaining := l.writer.cfg.SegmentMs - max(age, 0)
 	expired := remaining < max(l.writer.cfg.JitterMs, 0) && remaining < l.jitter(a.base) // most appends need no hash
 	indexFull := l.writer.cfg.IndexBytes > 0 && int64(a.indexEntries()+1)*indexEntrySize > l.writer.cfg.IndexBytes
-	return expired || indexFull || a.size+size > l.writer.cfg.SegmentBytes
+	segmentFull := a.size+size > l.writer.cfg.SegmentBytes
+	return expired || indexFull || segmentFull
 }
 
 // jitter returns a segment's roll jitter in milliseconds, a stable hash of directory and base.
@@ -334,7 +364,9 @@ func (l *Log) Roll(now int64) error {
 // RollOlder rolls the active segment if its first batch is older than the timestamp before and
 // Config.Small allows it.
 func (l *Log) RollOlder(before, now int64) error {
-	if a := l.view.Load().active; a.size == 0 || a.firstTS < 0 || a.firstTS >= before {
+	a := &l.view.Load().active
+	hasAge := a.size > 0 && a.firstTS >= 0
+	if !hasAge || a.firstTS >= before {
 		return nil
 	}
 	l.writer.Lock()
@@ -349,7 +381,9 @@ func (l *Log) RollOlder(before, now int64) error {
 
 // beginSegment creates the next segment. On failure it removes the partial one: appends may
 // continue in the current segment, which Open would truncate at the newer one's base.
-func (l *Log) beginSegment(create func(vfs.FS, string, id.Offset, int64) (active, error), base id.Offset, now int64) (active, error) {
+func (l *Log) beginSegment(
+	create func(vfs.FS, string, id.Offset, int64) (active, error), base id.Offset, now int64,
+) (active, error) {
 	a, err := create(l.files.fs, l.files.dir, base, now)
 	if err == nil {
 		return a, nil

@@ -22,7 +22,8 @@ func consistently[T any](l *Log, read func(*view) (T, error)) (result T, err err
 		if v.closed {
 			return result, fmt.Errorf("%s: %w", l.files.dir, ErrClosed)
 		}
-		if result, err = read(v); l.view.Load().gen == v.gen {
+		result, err = read(v)
+		if l.view.Load().gen == v.gen {
 			return result, err
 		}
 	}
@@ -44,7 +45,8 @@ type AbortedRange struct {
 // ReadExcerpt is Read, and atomically describes the result.
 func (l *Log) ReadExcerpt(f Fetch) (Excerpt, error) {
 	return consistently(l, func(v *view) (e Excerpt, err error) {
-		if e.Batches, err = l.readView(v, f); err != nil || len(e.Batches) == 0 {
+		e.Batches, err = l.readView(v, f)
+		if err != nil || len(e.Batches) == 0 {
 			return e, err
 		}
 		first := record.Batch(e.Batches).BaseOffset()
@@ -129,7 +131,8 @@ func (l *Log) ProducersAt(at id.Offset, scan *ProducerScan) ([]byte, error) {
 		return nil, err
 	}
 	maps.DeleteFunc(s.producers, func(pid int64, p *producer) bool { return !live[pid] && p.open == nil })
-	scan.at, scan.state = at, s
+	scan.at = at
+	scan.state = s
 	return s.encode(), nil
 }
 
@@ -139,14 +142,18 @@ func (l *Log) scanProducers(v *view, s snapshot, from, to id.Offset) (_ snapshot
 		return s, fmt.Errorf("%w: %d is not in [%d, %d]", ErrOffsetOutOfRange, to, v.start, v.end)
 	}
 	last := v.find(to)
-	if s.producers == nil || from > to || from < l.reader(v, last).base {
-		if s, from, err = l.loadProducers(to); err != nil {
+	// A state from an earlier segment is usable, but the snapshot at the base of this one saves the walk.
+	canResume := s.producers != nil && from <= to
+	if !canResume || from < l.reader(v, last).base {
+		s, from, err = l.loadProducers(to)
+		if err != nil {
 			return s, err
 		}
 		s.ended = nil
 	}
 	if from < min(to, l.DeletesFrom()) { // markers of its open transactions may be compacted away
-		s, from = snapshot{producers: producers{}}, 0
+		s = snapshot{producers: producers{}}
+		from = 0
 	}
 	for i := v.find(from); i <= last && from < to; i++ {
 		r := l.reader(v, i)
@@ -176,8 +183,15 @@ func (l *Log) SeedProducers(start id.Offset, state []byte, now int64) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	v, err := l.writable()
-	if err != nil || len(v.sealed) > 0 || v.active.base != start || v.end != start || len(l.producers.byID) > 0 {
+	switch {
+	case err != nil:
 		return err
+	case len(v.sealed) > 0 || v.active.base != start:
+		return nil // it was not reset to start, so it has a state of its own
+	case v.end != start:
+		return nil // the state would lack the batches since
+	case len(l.producers.byID) > 0:
+		return nil // it was seeded before
 	}
 	s, ok := decodeSnapshot(state)
 	if !ok {
@@ -187,7 +201,8 @@ func (l *Log) SeedProducers(start id.Offset, state []byte, now int64) error {
 		p.lastSeen = now // the source may have had another cluster's clock
 	}
 	s.transactional = s.transactional || l.producers.transactional
-	if err := vfs.WriteFileAtomic(l.files.fs, segmentPath(l.files.dir, start, producersSuffix), s.encode()); err != nil {
+	err = vfs.WriteFileAtomic(l.files.fs, segmentPath(l.files.dir, start, producersSuffix), s.encode())
+	if err != nil {
 		return err
 	}
 	l.producers.restore(snapshot{producers: s.producers, transactional: s.transactional})

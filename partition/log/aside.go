@@ -99,7 +99,8 @@ func (l *Log) copyAside(v *view, offset id.Offset, dir string, admit func(int64)
 		}
 	}
 	path := segmentPath(dir, base, logSuffix)
-	if err = copyTail(l.files.fs, path+".tmp", kept.log, kept.size, size); err == nil {
+	err = copyTail(l.files.fs, path+".tmp", kept.log, kept.size, size)
+	if err == nil {
 		err = l.files.fs.Rename(path+".tmp", path)
 	}
 	if err != nil {
@@ -116,7 +117,8 @@ func (d logFiles) moveSegment(base id.Offset, f vfs.File, dir string) error {
 		err = d.copyMapAside(base, dir)
 	}
 	if err == nil && size > 0 { // an empty active segment would replace the one set aside before
-		if err = d.fs.Rename(segmentPath(d.dir, base, logSuffix), segmentPath(dir, base, logSuffix)); err == nil {
+		err = d.fs.Rename(segmentPath(d.dir, base, logSuffix), segmentPath(dir, base, logSuffix))
+		if err == nil {
 			err = d.fs.SyncDir(dir)
 		}
 	}

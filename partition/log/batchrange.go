@@ -20,7 +20,8 @@ func (r *segmentReader) rangeFrom(first batchLocation, maxBytes int64, limit id.
 	}
 	near := r.lastEntry(indexBound{offset: int64(limit - 1 - r.base), position: maxEnd})
 	start := max(int64(near.position), first.pos)
-	batchEnd, next := start, r.next
+	batchEnd := start
+	next := r.next
 	end, _, _, err := seek(r.log, start, r.size, func(b record.Batch) bool {
 		size, _, _ := record.Peek(b) // seek has checked it
 		batchEnd += size
@@ -41,7 +42,8 @@ const maxWastedRead = 32 << 10
 // trimRead shortens a read of want bytes if much of it may be discarded: records at or above limit,
 // such as those of open transactions, or the beginning of a large batch. It always keeps the first batch.
 func (r *segmentReader) trimRead(first batchLocation, want int64, limit id.Offset) int64 {
-	mayPassLimit, largeBatches := limit < r.next, first.size > maxWastedRead
+	mayPassLimit := limit < r.next
+	largeBatches := first.size > maxWastedRead
 	if want-first.size > maxWastedRead && (mayPassLimit || largeBatches) {
 		if batches, ok := r.rangeFrom(first, want, limit); ok {
 			return max(batches.size, first.size)

@@ -21,8 +21,8 @@ const (
 type checkpoint struct {
 	start    id.Offset // log start
 	recovery id.Offset // segments that end at or below it are durable, with their indexes
-	// clean says that Close wrote all indexes when the active segment was activeBase with activeSize bytes. If the file is longer
-	// now, it was written to since.
+	// clean says that Close wrote all indexes when the active segment was activeBase with activeSize bytes. If the
+	// file is longer now, it was written to since.
 	clean      bool
 	activeBase id.Offset
 	activeSize int64
@@ -57,7 +57,8 @@ func readCheckpoint(fsys vfs.FS, dir string) (c checkpoint, ok bool, err error) 
 	if i < 0 || text[i:] != fmt.Sprintf("crc %08x\n", crc32.ChecksumIEEE(data[:i])) {
 		return c, false, nil
 	}
-	if _, err = fmt.Sscanf(text[:i], checkpointFormat, &c.start, &c.recovery, &c.clean, &c.activeBase, &c.activeSize); err != nil {
+	_, err = fmt.Sscanf(text[:i], checkpointFormat, &c.start, &c.recovery, &c.clean, &c.activeBase, &c.activeSize)
+	if err != nil {
 		return c, false, nil
 	}
 	if at := strings.Index(text[:i], "epochs "); at >= 0 {
@@ -103,7 +104,8 @@ func IsNew(fsys vfs.FS, dir string) (bool, error) {
 			continue
 		}
 		info, err := fsys.Stat(filepath.Join(dir, name))
-		if err != nil || base > 0 || info.Size > 0 {
+		hadRecords := base > 0 || info.Size > 0 // a base above 0 shows that some were deleted
+		if err != nil || hadRecords {
 			return false, err
 		}
 	}

@@ -70,7 +70,8 @@ const sealedBacklog = 64 << 10
 // NewCheckpointer returns the Checkpointer of the logs below root. It does not access the disk.
 func NewCheckpointer(fsys vfs.FS, root string) *Checkpointer {
 	return &Checkpointer{
-		file:    descriptionFile{fs: fsys, path: filepath.Join(root, recoveryFile), entries: map[string][]closedEntry{}},
+		file: descriptionFile{fs: fsys, path: filepath.Join(root, recoveryFile),
+			entries: map[string][]closedEntry{}},
 		pending: map[*Log]namedDescription{},
 	}
 }

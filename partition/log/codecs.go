@@ -23,8 +23,9 @@ type Unpacking struct {
 
 // ToAppend and ToRead are separate so that down-conversion for old clients cannot stall producers.
 var (
-	ToAppend, ToRead = newUnpacking(), newUnpacking()
-	large            sync.Mutex
+	ToAppend = newUnpacking()
+	ToRead   = newUnpacking()
+	large    sync.Mutex
 )
 
 // compactionCodecs lets compactions reuse encoders, each of which takes megabytes to create.

@@ -78,7 +78,8 @@ func (c *wrapperCache) put(key wrapperKey, wrapper []byte) {
 		c.index = map[wrapperKey][]byte{}
 	}
 	at := len(chunk.bytes)
-	chunk.bytes, chunk.keys = append(chunk.bytes, wrapper...), append(chunk.keys, key)
+	chunk.bytes = append(chunk.bytes, wrapper...)
+	chunk.keys = append(chunk.keys, key)
 	c.index[key] = chunk.bytes[at:]
 }
 
@@ -111,5 +112,6 @@ func (c *wrapperCache) chunkFor(size int) *wrapperChunk {
 func (c *wrapperCache) clear() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.index, c.chunks = nil, nil
+	c.index = nil
+	c.chunks = nil
 }

@@ -42,11 +42,12 @@ func suffixedPath(dir, unique, suffix string) string {
 	return filepath.Join(filepath.Dir(dir), name+mark)
 }
 
-// SetAside renames the directory of a log that is not open, durably, so that its name is free and its records stay. It returns the new
-// path.
+// SetAside renames the directory of a log that is not open, durably, so that its name is free and its records
+// stay. It returns the new path.
 func SetAside(fsys vfs.FS, dir, unique string) (to string, err error) {
 	to = suffixedPath(dir, unique, straySuffix)
-	if err = fsys.Rename(dir, to); err == nil {
+	err = fsys.Rename(dir, to)
+	if err == nil {
 		err = fsys.SyncDir(filepath.Dir(dir))
 	}
 	if err != nil {
@@ -61,13 +62,17 @@ func IsSetAside(name string) bool { return strings.HasSuffix(name, straySuffix) 
 // IsUnfinished reports whether a directory is being deleted or copied from another disk. The next
 // startup removes it.
 func IsUnfinished(name string) bool {
-	return strings.HasSuffix(name, deleteSuffix) && !IsKept(name) || strings.HasSuffix(name, movingSuffix)
+	isDiscarded := strings.HasSuffix(name, deleteSuffix) && !IsKept(name)
+	return isDiscarded || strings.HasSuffix(name, movingSuffix)
 }
 
 // IsBlank reports whether a directory lacks even its topic ID, as after a crash during creation.
 func IsBlank(fsys vfs.FS, dir string) bool {
 	names, err := fsys.ReadDir(dir)
-	return err == nil && (len(names) == 0 || slices.Equal(names, []string{metadataFile + ".tmp"}))
+	if err != nil {
+		return false
+	}
+	return len(names) == 0 || slices.Equal(names, []string{metadataFile + ".tmp"})
 }
 
 // Discard renames the directory of a closed or stray log so that FinishDeletes removes it.

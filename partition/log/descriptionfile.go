@@ -64,7 +64,8 @@ func (d *descriptionFile) load() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	clear(d.entries)
-	d.valid, d.size = 0, 0
+	d.valid = 0
+	d.size = 0
 	f, err := d.fs.Open(d.path)
 	if err != nil {
 		return
@@ -195,7 +196,8 @@ func (d *descriptionFile) rewriteLocked() error {
 func (d *descriptionFile) copyNewestLocked(to, from vfs.File) error {
 	old := d.entries
 	d.entries = map[string][]closedEntry{}
-	d.valid, d.size = 0, 0
+	d.valid = 0
+	d.size = 0
 	out := bufio.NewWriterSize(io.NewOffsetWriter(bulkFile{to}, 0), 256<<10)
 	inFileOrder := func(a, b string) int { return cmp.Compare(old[a][0].at, old[b][0].at) }
 	for _, name := range slices.SortedFunc(maps.Keys(old), inFileOrder) {
@@ -221,6 +223,7 @@ func (d *descriptionFile) remove() error {
 		return nil
 	}
 	clear(d.entries)
-	d.valid, d.size = 0, 0
+	d.valid = 0
+	d.size = 0
 	return errors.Join(vfs.RemoveAll(d.fs, d.path), vfs.RemoveAll(d.fs, d.path+".tmp"))
 }

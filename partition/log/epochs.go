@@ -25,7 +25,12 @@ type EpochStart struct {
 	Start id.Offset
 }
 
-// EpochEnd answers OffsetForLeaderEpoch: the largest epoch at most the asked one, and where it ends. (-1, -1) if that is unknown.
+func (e EpochStart) precedes(next EpochStart) bool {
+	return e.Epoch < next.Epoch && e.Start < next.Start
+}
+
+// EpochEnd answers OffsetForLeaderEpoch: the largest epoch at most the asked one, and where it ends. (-1, -1) if
+// that is unknown.
 type EpochEnd struct {
 	Epoch id.LeaderEpoch
 	End   id.Offset
@@ -34,7 +39,8 @@ type EpochEnd struct {
 // LatestEpoch is the newest leader epoch known to the log, or -1.
 func (l *Log) LatestEpoch() id.LeaderEpoch { return l.view.Load().latestEpoch() }
 
-// Epochs lists the leader epochs known, oldest first; the first may begin below the log start. The slice must not be changed.
+// Epochs lists the leader epochs known, oldest first; the first may begin below the log start. The slice must not
+// be changed.
 func (l *Log) Epochs() []EpochStart { return l.view.Load().epochs }
 
 // EndOffsetForEpoch returns where an epoch ends in this log (KIP-101, KIP-279,
@@ -68,8 +74,9 @@ func epochAt(epochs []EpochStart, offset id.Offset) id.LeaderEpoch {
 	return epochs[i-1].Epoch
 }
 
-// BeginEpoch notes that this replica leads at epoch from the log end on; call it when leadership begins, before the first append.
-// It needs no disk: an epoch without records may be forgotten by a crash. Errors: ErrStaleEpoch, ErrClosed, ErrFailed.
+// BeginEpoch notes that this replica leads at epoch from the log end on; call it when leadership begins, before
+// the first append. It needs no disk: an epoch without records may be forgotten by a crash. Errors: ErrStaleEpoch,
+// ErrClosed, ErrFailed.
 func (l *Log) BeginEpoch(epoch id.LeaderEpoch) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
@@ -97,8 +104,15 @@ func (l *Log) SetEpochBefore(start id.Offset, epoch id.LeaderEpoch) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	v, err := l.writable()
-	if err != nil || epoch < 0 || start <= 0 || v.start != start || v.end != start || len(v.epochs) > 0 {
+	switch {
+	case err != nil:
 		return err
+	case epoch < 0 || start <= 0:
+		return nil // the epoch is unknown, or no record precedes start
+	case v.start != start || v.end != start:
+		return nil // the log has records, whose own epochs count
+	case len(v.epochs) > 0:
+		return nil // it has an epoch already, which must not be replaced
 	}
 	next := *v
 	next.epochs = []EpochStart{{epoch, start - 1}}
@@ -144,16 +158,20 @@ func (s *epochScan) add(b record.Batch) {
 	e := EpochStart{b.LeaderEpoch(), b.BaseOffset()}
 	n := len(s.found)
 	if n == 0 && s.run > 0 { // the first batch had none
-		e.Start, s.run = s.first, 0
+		e.Start = s.first
+		s.run = 0
 	}
 	if e.Epoch < 0 {
 		if n == 0 {
-			s.first, s.run = e.Start, 1
+			s.first = e.Start
+			s.run = 1
 		}
 		return
 	}
 	if n > 0 && e.Epoch < s.found[n-1].Epoch {
-		if s.run > 1 || n > 1 && e.Epoch < s.found[n-2].Epoch {
+		newestConfirmed := s.run > 1
+		belowPreviousToo := n > 1 && e.Epoch < s.found[n-2].Epoch
+		if newestConfirmed || belowPreviousToo {
 			return // this one is wrong
 		}
 		e.Start = s.found[n-1].Start // the previous batch was the outlier
@@ -171,11 +189,13 @@ func (s *epochScan) add(b record.Batch) {
 // below returns the epochs found, without a final one that has a single batch and reaches limit.
 func (s *epochScan) below(limit id.LeaderEpoch) []EpochStart {
 	n := len(s.found)
-	if n == 0 || s.run > 1 || s.found[n-1].Epoch < limit {
+	switch {
+	case n == 0 || s.found[n-1].Epoch < limit:
 		return s.found
-	}
-	if n == 1 {
-		return []EpochStart{{0, s.found[0].Start}}
+	case s.run > 1:
+		return s.found // corruption would not give several batches the same epoch
+	case n == 1:
+		return []EpochStart{{0, s.found[0].Start}} // no earlier epoch can take the batch
 	}
 	return s.found[:n-1]
 }
@@ -221,7 +241,8 @@ func readEpochs(fsys vfs.FS, dir string) ([]EpochStart, error) {
 		return nil, err
 	}
 	lines := strings.Split(strings.TrimSuffix(string(data), "\n"), "\n")
-	if len(lines) < 2 || lines[0] != "0" || lines[1] != strconv.Itoa(len(lines)-2) {
+	hasHeader := len(lines) >= 2 && lines[0] == "0" // the version
+	if !hasHeader || lines[1] != strconv.Itoa(len(lines)-2) {
 		return nil, errBadEpochs
 	}
 	var out []EpochStart
@@ -233,7 +254,7 @@ func readEpochs(fsys vfs.FS, dir string) ([]EpochStart, error) {
 			return nil, errBadEpochs
 		}
 		next := EpochStart{id.LeaderEpoch(e), id.Offset(s)}
-		if n := len(out); n > 0 && (out[n-1].Epoch >= next.Epoch || out[n-1].Start >= next.Start) {
+		if n := len(out); n > 0 && !out[n-1].precedes(next) {
 			return nil, errBadEpochs
 		}
 		out = append(out, next)

@@ -23,7 +23,8 @@ var (
 	ErrOutOfOrderSequence = errors.New("out of order sequence number")
 	// ErrProducerFenced: a newer instance of the producer has written (Kafka error 47, INVALID_PRODUCER_EPOCH).
 	ErrProducerFenced = errors.New("producer epoch is fenced")
-	// ErrTransactionState: a producer with an open transaction sent records outside of it (Kafka error 48, INVALID_TXN_STATE).
+	// ErrTransactionState: a producer with an open transaction sent records outside of it (Kafka error 48,
+	// INVALID_TXN_STATE).
 	ErrTransactionState = errors.New("invalid transaction state")
 	// ErrCoordinatorFenced: a marker of an older transaction coordinator (Kafka error 52).
 	ErrCoordinatorFenced = errors.New("transaction coordinator is fenced")
@@ -54,7 +55,8 @@ func (e *CorruptError) Error() string {
 	if e.Position == unknownPosition {
 		return fmt.Sprintf("%s: segment %d is corrupt at offset %d: %v", e.Dir, e.Segment, e.Offset, e.Cause)
 	}
-	return fmt.Sprintf("%s: segment %d is corrupt at byte %d (offset %d): %v", e.Dir, e.Segment, e.Position, e.Offset, e.Cause)
+	return fmt.Sprintf("%s: segment %d is corrupt at byte %d (offset %d): %v", e.Dir, e.Segment, e.Position, e.Offset,
+		e.Cause)
 }
 
 // Unwrap returns the cause.

@@ -18,7 +18,8 @@ type Extent struct {
 	Files      map[id.Offset]string // names, by base offset
 }
 
-// ReadExtent describes a log that is not open, and changes nothing. It reads only the newest segment, unless the epochs file is unusable.
+// ReadExtent describes a log that is not open, and changes nothing. It reads only the newest segment, unless the
+// epochs file is unusable.
 func ReadExtent(fsys vfs.FS, dir string) (Extent, error) {
 	l := unopened(fsys, dir)
 	names, err := fsys.ReadDir(dir)
@@ -26,7 +27,8 @@ func ReadExtent(fsys vfs.FS, dir string) (Extent, error) {
 		return Extent{}, err
 	}
 	cp, _, err := readCheckpoint(fsys, dir)
-	if err = errors.Join(err, l.compaction.load()); err != nil {
+	err = errors.Join(err, l.compaction.load())
+	if err != nil {
 		return Extent{}, err
 	}
 	e := Extent{Files: segmentFiles(names)}
@@ -41,12 +43,13 @@ func ReadExtent(fsys vfs.FS, dir string) (Extent, error) {
 		e.Epochs = cutEpochs(stored, bases[0])
 	}
 	for _, base := range bases {
-		end, _, err := new(Inspection).segment(l, base, e.Files[base], func(_ id.Offset, _ int64, b record.Batch) error {
+		noteEpoch := func(_ id.Offset, _ int64, b record.Batch) error {
 			if epochs, err := addEpoch(e.Epochs, EpochStart{b.LeaderEpoch(), b.BaseOffset()}); err == nil {
 				e.Epochs = epochs
 			}
 			return nil
-		})
+		}
+		end, _, err := new(Inspection).segment(l, base, e.Files[base], noteEpoch)
 		if err != nil {
 			return e, err
 		}

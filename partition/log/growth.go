@@ -53,7 +53,8 @@ func DiscountConversion(l *Log, segments []SegmentInfo) error {
 		var base id.Offset
 		var c converted
 		_, err := fmt.Sscanf(line, growthFormat, &base, &c.size, &c.growth)
-		if err == nil && 0 < c.growth && c.growth < c.size {
+		plausible := 0 < c.growth && c.growth < c.size // the file has no checksum
+		if err == nil && plausible {
 			imported[base] = c
 		}
 	}

@@ -66,20 +66,23 @@ func (r *segmentReader) batchNotAfter(offset id.Offset) scanEnd {
 
 // walkPastCorruption visits batches and their positions from at on, at least up to offset to.
 // skip gets each corrupt range, and the offset of the first valid batch behind it, which is visited too.
-func (r *segmentReader) walkPastCorruption(at scanEnd, to id.Offset, visit func(record.Batch, int64), skip func(bad scanEnd, resumesAt id.Offset) error) error {
+func (r *segmentReader) walkPastCorruption(
+	at scanEnd, to id.Offset, visit func(record.Batch, int64), skip func(bad scanEnd, resumesAt id.Offset) error,
+) error {
 	for {
 		suspect, done, err := r.walkIntact(at, to, visit)
 		if done || err != nil {
 			return err
 		}
 		// Only checksums show which batch is the first corrupt one.
-		bad, err := scan(r.log, suspect.position, r.size, suspect.next, r.holes, func(b record.Batch, position int64) error {
+		visitInSegment := func(b record.Batch, position int64) error {
 			if b.LastOffset() >= r.next {
 				return errBeyondSegment
 			}
 			visit(b, position)
 			return nil
-		})
+		}
+		bad, err := scan(r.log, suspect.position, r.size, suspect.next, r.holes, visitInSegment)
 		if errors.Is(err, errBeyondSegment) {
 			bad.cause = err
 		} else if err != nil {
@@ -105,7 +108,9 @@ func (r *segmentReader) walkPastCorruption(at scanEnd, to id.Offset, visit func(
 // Otherwise a header was invalid, and suspect is the first batch that it has not visited.
 //
 // A batch is visited only once the next header is valid, because a bad block may begin inside its own header.
-func (r *segmentReader) walkIntact(at scanEnd, to id.Offset, visit func(record.Batch, int64)) (suspect scanEnd, done bool, err error) {
+func (r *segmentReader) walkIntact(
+	at scanEnd, to id.Offset, visit func(record.Batch, int64),
+) (suspect scanEnd, done bool, err error) {
 	suspect = at
 	var held record.Batch // the batch at suspect
 	release := func() {
@@ -115,7 +120,8 @@ func (r *segmentReader) walkIntact(at scanEnd, to id.Offset, visit func(record.B
 	}
 	reachedTo := false
 	_, _, stopped, err := seek(r.log, at.position, r.size, func(b record.Batch) bool {
-		if follows(b, at.next, r.holes) != nil || b.LastOffset() >= r.next || badMarker(b) != nil {
+		inPlace := follows(b, at.next, r.holes) == nil && b.LastOffset() < r.next
+		if !inPlace || badMarker(b) != nil {
 			return true
 		}
 		release()
@@ -145,5 +151,7 @@ func (r *segmentReader) walkIntact(at scanEnd, to id.Offset, visit func(record.B
 
 // endsAt reports whether a scan that stopped at end has seen the whole segment.
 func (r *segmentReader) endsAt(end scanEnd) bool {
-	return end.position == r.size && (end.next == r.next || r.loose)
+	atEndOfFile := end.position == r.size
+	hasAllOffsets := end.next == r.next || r.loose // in a loose log, a hole may follow the last batch
+	return atEndOfFile && hasAllOffsets
 }

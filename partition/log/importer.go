@@ -17,7 +17,8 @@ import (
 // ErrImportState is returned when the files of an earlier import are missing or corrupt. The import must start again.
 var ErrImportState = errors.New("files of an earlier import are missing or corrupt")
 
-// ImportedSegment describes a segment that an Importer has indexed. The caller stores it to resume or complete the import.
+// ImportedSegment describes a segment that an Importer has indexed. The caller stores it to resume or complete the
+// import.
 type ImportedSegment struct {
 	Base, End id.Offset
 	Size      int64
@@ -45,8 +46,8 @@ type ImportedSegment struct {
 
 // Files returns the names of the segment's files, the .log file first.
 func (s *ImportedSegment) Files() []string {
-	names := []string{segmentPath("", s.Base, logSuffix), segmentPath("", s.Base, indexSuffix), segmentPath("", s.Base, timeIndexSuffix),
-		segmentPath("", s.End, producersSuffix)}
+	names := []string{segmentPath("", s.Base, logSuffix), segmentPath("", s.Base, indexSuffix),
+		segmentPath("", s.Base, timeIndexSuffix), segmentPath("", s.End, producersSuffix)}
 	if s.Transactional {
 		names = append(names, segmentPath("", s.Base, txnIndexSuffix))
 	}
@@ -57,11 +58,12 @@ func (s *ImportedSegment) Files() []string {
 }
 
 func (s *ImportedSegment) active() active {
-	return active{base: s.Base, size: s.Size, firstTS: s.FirstTimestamp, maxTimestamp: maxTimestamp{s.MaxTimestamp, s.MaxTimestampOffset}, tail: s.Tail}
+	newest := maxTimestamp{s.MaxTimestamp, s.MaxTimestampOffset}
+	return active{base: s.Base, size: s.Size, firstTS: s.FirstTimestamp, maxTimestamp: newest, tail: s.Tail}
 }
 
-// Importer writes the indexes and the producer state of one segment whose .log file the caller writes or links. Resuming a segment
-// costs only the new batches. Imported producers count as last seen at time 0.
+// Importer writes the indexes and the producer state of one segment whose .log file the caller writes or links.
+// Resuming a segment costs only the new batches. Imported producers count as last seen at time 0.
 type Importer struct {
 	log     *Log // holds the producer state; it is not open
 	segment ImportedSegment
@@ -142,7 +144,8 @@ func (im *Importer) Fits(b record.Batch) bool {
 	return im.active.size+int64(len(b)) <= math.MaxInt32 && b.LastOffset()-im.active.base <= math.MaxInt32
 }
 
-// Add indexes the next batch. It must have passed Check and Fits, and neither its offset nor its leader epoch may go back.
+// Add indexes the next batch. It must have passed Check and Fits, and neither its offset nor its leader epoch may
+// go back.
 func (im *Importer) Add(b record.Batch) {
 	s := &im.segment
 	if b.BaseOffset() > s.End || tailOf(b) == (Tail{}) {
@@ -182,14 +185,20 @@ func (im *Importer) ExpireProducers(expired func(producer, timestamp int64, end 
 
 // Close writes the segment's indexes and then the producer state. The caller syncs the directory.
 func (im *Importer) Close() (ImportedSegment, error) {
-	l, a, s := im.log, &im.active, im.segment
-	err := l.files.writeImported(segmentPath(l.files.dir, s.Base, indexSuffix), s.IndexEntries*indexEntrySize, encodeIndex(a.index))
+	l := im.log
+	a := &im.active
+	s := im.segment
+	err := l.files.writeImported(segmentPath(l.files.dir, s.Base, indexSuffix), s.IndexEntries*indexEntrySize,
+		encodeIndex(a.index))
 	if err != nil {
 		return s, err
 	}
-	// The file ends with an entry for the largest timestamp. TimeEntries does not count it, so a resumed import overwrites it.
+	// The file ends with an entry for the largest timestamp. TimeEntries does not count it, so a resumed import
+	// overwrites it.
 	times := appendTime(slices.Clip(a.times), a.base, a.maxTimestamp)[1:]
-	if err := l.files.writeImported(segmentPath(l.files.dir, s.Base, timeIndexSuffix), s.TimeEntries*timeEntrySize, encodeTimes(times)); err != nil {
+	timeIndex := segmentPath(l.files.dir, s.Base, timeIndexSuffix)
+	err = l.files.writeImported(timeIndex, s.TimeEntries*timeEntrySize, encodeTimes(times))
+	if err != nil {
 		return s, err
 	}
 	if im.positions != nil {
@@ -203,8 +212,14 @@ func (im *Importer) Close() (ImportedSegment, error) {
 	s.IndexEntries += int64(len(a.index))
 	s.TimeEntries += int64(len(a.times) - 1)
 	s.IndexedTimestamp = a.times[len(a.times)-1].timestamp
-	s.Size, s.Tail, s.FirstTimestamp, s.MaxTimestamp, s.MaxTimestampOffset = a.size, a.tail, a.firstTS, a.maxTS, a.maxTSOffset
-	s.Transactional, s.Aborted, s.OpenAfter = l.producers.transactional, len(a.aborted), im.openProducers()
+	s.Size = a.size
+	s.Tail = a.tail
+	s.FirstTimestamp = a.firstTS
+	s.MaxTimestamp = a.maxTS
+	s.MaxTimestampOffset = a.maxTSOffset
+	s.Transactional = l.producers.transactional
+	s.Aborted = len(a.aborted)
+	s.OpenAfter = im.openProducers()
 	if s.Transactional {
 		if err := writeAborted(l.files.fs, l.files.dir, s.Base, a.aborted); err != nil {
 			return s, err
@@ -248,7 +263,8 @@ func (il *ImportedLog) compaction() (to id.Offset, betweenSegments bool) {
 		s := &il.Segments[i]
 		to = max(to, s.CompactedTo)
 		if i > 0 && il.Segments[i-1].End < s.Base {
-			to, betweenSegments = max(to, s.Base), true
+			to = max(to, s.Base)
+			betweenSegments = true
 		}
 	}
 	return to, betweenSegments
@@ -285,7 +301,8 @@ func (d logFiles) writeImported(path string, position int64, data []byte) error 
 	return vfs.WriteTail(d.fs, path, position, data)
 }
 
-// CompleteImport leaves an imported log as a clean shutdown would, so that it opens without a scan. It returns the open transactions.
+// CompleteImport leaves an imported log as a clean shutdown would, so that it opens without a scan. It returns the
+// open transactions.
 func (c *Closing) CompleteImport(dir string, il ImportedLog) ([]OpenTransaction, error) {
 	last := &il.Segments[len(il.Segments)-1]
 	l, err := importedLog(c.fs, dir, last)
@@ -293,14 +310,17 @@ func (c *Closing) CompleteImport(dir string, il ImportedLog) ([]OpenTransaction,
 		return nil, err
 	}
 	v := &view{start: il.Start, end: last.End, active: last.active(), epochs: il.Epochs()}
-	if v.active.index, v.active.times, err = loadIndexes(c.fs, dir, last.Base, last.Size); err != nil {
+	v.active.index, v.active.times, err = loadIndexes(c.fs, dir, last.Base, last.Size)
+	if err != nil {
 		return nil, fmt.Errorf("%w: %s: %w", ErrImportState, dir, err)
 	}
-	if v.active.aborted, err = importedAborted(c.fs, dir, last); err != nil {
+	v.active.aborted, err = importedAborted(c.fs, dir, last)
+	if err != nil {
 		return nil, err
 	}
 	l.producers.setImported(slices.ContainsFunc(il.Segments, func(s ImportedSegment) bool { return s.Transactional }))
-	l.writer.bytesSince, l.writer.cfg.TopicID = last.UnindexedBytes, il.TopicID
+	l.writer.bytesSince = last.UnindexedBytes
+	l.writer.cfg.TopicID = il.TopicID
 	for i := range il.Segments {
 		s := &il.Segments[i]
 		if l.producers.transactional && !s.Transactional {
@@ -327,8 +347,10 @@ func (c *Closing) CompleteImport(dir string, il ImportedLog) ([]OpenTransaction,
 			return nil, err
 		}
 	}
-	clean := checkpoint{start: v.start, recovery: v.end, clean: true, activeBase: last.Base, activeSize: last.Size, epochs: sumOfEpochs(v.epochs)}
-	if err := errors.Join(l.files.updateImported(epochsFile, encodeEpochs(v.epochs)), l.files.updateImported(checkpointFile, clean.encode())); err != nil {
+	errEpochs := l.files.updateImported(epochsFile, encodeEpochs(v.epochs))
+	errCheckpoint := l.files.updateImported(checkpointFile, cleanCheckpointAt(v).encode())
+	err = errors.Join(errEpochs, errCheckpoint)
+	if err != nil {
 		return nil, err
 	}
 	err = l.files.writeGrowth(il.Segments)

@@ -20,10 +20,19 @@ type indexEntry struct {
 	position uint32
 }
 
-// timeEntry says that the largest timestamp so far was first seen in the batch that ends at offset. On disk: int64, int32.
+// timeEntry says that the largest timestamp so far was first seen in the batch that ends at offset. On disk:
+// int64, int32.
 type timeEntry struct {
 	timestamp int64
 	offset    uint32
+}
+
+func (e indexEntry) precedes(next indexEntry) bool {
+	return e.offset < next.offset && e.position < next.position
+}
+
+func (e timeEntry) precedes(next timeEntry) bool {
+	return e.timestamp < next.timestamp && e.offset <= next.offset
 }
 
 const (
@@ -33,7 +42,8 @@ const (
 
 // appendTime adds an entry if it is newer than the last (TimeIndex.maybeAppend).
 func appendTime(times []timeEntry, base id.Offset, m maxTimestamp) []timeEntry {
-	if m.maxTS < 0 || len(times) > 0 && m.maxTS <= times[len(times)-1].timestamp {
+	isIndexed := len(times) > 0 && m.maxTS <= times[len(times)-1].timestamp
+	if m.maxTS < 0 || isIndexed {
 		return times
 	}
 	return append(times, timeEntry{m.maxTS, uint32(m.maxTSOffset - base)})
@@ -60,7 +70,8 @@ func encodeTimes(entries []timeEntry) []byte {
 func decodeIndex(p []byte) []indexEntry {
 	out := make([]indexEntry, len(p)/indexEntrySize)
 	for i := range out {
-		out[i] = indexEntry{binary.BigEndian.Uint32(p[i*indexEntrySize:]), binary.BigEndian.Uint32(p[i*indexEntrySize+4:])}
+		out[i] = indexEntry{binary.BigEndian.Uint32(p[i*indexEntrySize:]),
+			binary.BigEndian.Uint32(p[i*indexEntrySize+4:])}
 	}
 	return out
 }
@@ -68,14 +79,16 @@ func decodeIndex(p []byte) []indexEntry {
 func decodeTimes(p []byte) []timeEntry {
 	out := make([]timeEntry, len(p)/timeEntrySize)
 	for i := range out {
-		out[i] = timeEntry{int64(binary.BigEndian.Uint64(p[i*timeEntrySize:])), binary.BigEndian.Uint32(p[i*timeEntrySize+8:])}
+		out[i] = timeEntry{int64(binary.BigEndian.Uint64(p[i*timeEntrySize:])),
+			binary.BigEndian.Uint32(p[i*timeEntrySize+8:])}
 	}
 	return out
 }
 
 var errBadIndex = errors.New("index file is corrupt")
 
-// loadIndexes reads and checks both index files of a segment with size bytes of log. errBadIndex (or not found) asks for a rebuild.
+// loadIndexes reads and checks both index files of a segment with size bytes of log. errBadIndex (or not found)
+// asks for a rebuild.
 func loadIndexes(fsys vfs.FS, dir string, base id.Offset, size int64) ([]indexEntry, []timeEntry, error) {
 	raw, err := vfs.ReadFile(fsys, segmentPath(dir, base, indexSuffix))
 	if err != nil {
@@ -86,16 +99,20 @@ func loadIndexes(fsys vfs.FS, dir string, base id.Offset, size int64) ([]indexEn
 		return nil, nil, err
 	}
 	if len(raw)%indexEntrySize != 0 || len(rawTimes)%timeEntrySize != 0 {
-		return nil, nil, fmt.Errorf("%w: sizes of %d and %d bytes are not multiples of the entry sizes", errBadIndex, len(raw), len(rawTimes))
+		return nil, nil, fmt.Errorf("%w: sizes of %d and %d bytes are not multiples of the entry sizes",
+			errBadIndex, len(raw), len(rawTimes))
 	}
-	index, times := decodeIndex(raw), decodeTimes(rawTimes)
+	index := decodeIndex(raw)
+	times := decodeTimes(rawTimes)
 	for i, e := range index {
-		if int64(e.position) >= size || i > 0 && (e.offset <= index[i-1].offset || e.position <= index[i-1].position) {
-			return nil, nil, fmt.Errorf("%w: entry %d is out of order or points past the end of the segment", errBadIndex, i)
+		outOfOrder := i > 0 && !index[i-1].precedes(e)
+		if int64(e.position) >= size || outOfOrder {
+			return nil, nil, fmt.Errorf("%w: entry %d is out of order or points past the end of the segment",
+				errBadIndex, i)
 		}
 	}
 	for i, e := range times {
-		if i > 0 && (e.timestamp <= times[i-1].timestamp || e.offset < times[i-1].offset) {
+		if i > 0 && !times[i-1].precedes(e) {
 			return nil, nil, fmt.Errorf("%w: time index entry %d is out of order", errBadIndex, i)
 		}
 	}
@@ -135,8 +152,8 @@ func floorTime(times []timeEntry, ts int64) timeEntry {
 // indexWindow is the number of entries that a search of an index file reads at once, to save its last steps.
 const indexWindow = 128
 
-// lastEntryInFile is lastEntry on the index file of a sealed segment, by binary search with small reads. An index that cannot be
-// used costs a scan from the start, never an error.
+// lastEntryInFile is lastEntry on the index file of a sealed segment, by binary search with small reads. An index
+// that cannot be used costs a scan from the start, never an error.
 func lastEntryInFile(fsys vfs.FS, dir string, s *segment, bound indexBound) indexEntry {
 	f, err := fsys.Open(segmentPath(dir, s.base, indexSuffix))
 	if err != nil {
@@ -206,19 +223,23 @@ func seek(f vfs.File, pos, size int64, match func(b record.Batch) bool) (at int6
 				return pos, 0, false, fmt.Errorf("%w: incomplete batch header of %d bytes", record.ErrCorrupt, want)
 			}
 			n, err := f.ReadAt(buf[:want], pos)
-			if err = checkFullRead(n, want, err); err != nil {
+			err = checkFullRead(n, want, err)
+			if err != nil {
 				return pos, 0, false, err
 			}
 			have = buf[:want]
 		}
 		total, magic, err := record.Peek(have)
-		if err == nil && (magic != 2 || total < record.HeaderSize || total > size-pos) {
-			err = fmt.Errorf("%w: invalid batch header: magic %d, length %d, %d bytes remaining", record.ErrCorrupt, magic, total, size-pos)
-		}
 		if err != nil {
 			return pos, 0, false, err
 		}
-		if int64(len(have)) < total && total <= headerWindow && record.Batch(have).IsControl() {
+		possibleSize := record.HeaderSize <= total && total <= size-pos
+		if magic != 2 || !possibleSize {
+			return pos, 0, false, fmt.Errorf("%w: invalid batch header: magic %d, length %d, %d bytes remaining",
+				record.ErrCorrupt, magic, total, size-pos)
+		}
+		fitsNextRead := int64(len(have)) < total && total <= headerWindow
+		if fitsNextRead && record.Batch(have).IsControl() { // read it again, in full
 			have = nil
 			continue
 		}

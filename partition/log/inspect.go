@@ -23,7 +23,9 @@ type Inspection struct {
 
 // Inspect reads and checks a closed log without modifying it. fn, unless nil, receives each
 // valid batch with its segment and position.
-func Inspect(fsys vfs.FS, dir string, fn func(segment id.Offset, position int64, b record.Batch) error) (Inspection, error) {
+func Inspect(
+	fsys vfs.FS, dir string, fn func(segment id.Offset, position int64, b record.Batch) error,
+) (Inspection, error) {
 	var out Inspection
 	l := unopened(fsys, dir)
 	if err := l.compaction.load(); err != nil {
@@ -44,11 +46,13 @@ func Inspect(fsys vfs.FS, dir string, fn func(segment id.Offset, position int64,
 	if len(bases) == 0 {
 		return out, fmt.Errorf("%s contains no log segment", dir)
 	}
-	out.Start, out.End = max(cp.start, bases[0]), bases[0]
+	out.Start = max(cp.start, bases[0])
+	out.End = bases[0]
 	if known && bases[0] > cp.start {
 		out.Start = cp.start
 		out.Damaged = append(out.Damaged, &CorruptError{Dir: dir, Segment: cp.start, Offset: cp.start,
-			Cause: fmt.Errorf("%w: the log start offset is %d, but the first segment starts at %d", record.ErrCorrupt, cp.start, bases[0])})
+			Cause: fmt.Errorf("%w: the log start offset is %d, but the first segment starts at %d",
+				record.ErrCorrupt, cp.start, bases[0])})
 	}
 	durable := max(cp.recovery, endWhenClosed(fsys, dir))
 	for i, base := range bases {
@@ -58,24 +62,30 @@ func Inspect(fsys vfs.FS, dir string, fn func(segment id.Offset, position int64,
 		}
 		newest := i == len(bases)-1
 		switch {
-		case end.cause != nil || l.compaction.loose.Load():
+		case end.cause != nil:
+		case l.compaction.loose.Load(): // a hole may follow any segment
 		case newest && end.next < durable:
-			end.cause = fmt.Errorf("%w: the log ends at offset %d, but was synced up to %d", record.ErrCorrupt, end.next, durable)
+			end.cause = fmt.Errorf("%w: the log ends at offset %d, but was synced up to %d",
+				record.ErrCorrupt, end.next, durable)
 		case !newest && end.next != bases[i+1]:
 			end.cause = endsEarly(end.next, bases[i+1])
 		}
 		if end.cause != nil {
-			out.Damaged = append(out.Damaged, &CorruptError{Dir: dir, Segment: base, Position: end.position, Offset: end.next, Cause: end.cause})
-			out.Torn = newest && torn && end.next >= durable && len(out.Damaged) == 1
+			out.Damaged = append(out.Damaged,
+				&CorruptError{Dir: dir, Segment: base, Position: end.position, Offset: end.next, Cause: end.cause})
+			isUnsyncedTail := newest && torn && end.next >= durable
+			out.Torn = isUnsyncedTail && len(out.Damaged) == 1
 		}
-		if out.End = end.next; !newest {
+		out.End = end.next
+		if !newest {
 			out.End = bases[i+1]
 		}
 	}
 	return out, nil
 }
 
-// segmentFiles picks the segments among the names in a directory, by their bases. A .swap file counts in place of the segments that it replaces.
+// segmentFiles picks the segments among the names in a directory, by their bases. A .swap file counts in place of
+// the segments that it replaces.
 func segmentFiles(names []string) map[id.Offset]string {
 	files := map[id.Offset]string{}
 	for _, n := range names {
@@ -93,7 +103,9 @@ func segmentFiles(names []string) map[id.Offset]string {
 }
 
 // segment scans one segment. torn means that it stopped at a bad batch with no valid successor.
-func (out *Inspection) segment(l *Log, base id.Offset, name string, fn func(id.Offset, int64, record.Batch) error) (end scanEnd, torn bool, err error) {
+func (out *Inspection) segment(
+	l *Log, base id.Offset, name string, fn func(id.Offset, int64, record.Batch) error,
+) (end scanEnd, torn bool, err error) {
 	f, err := OpenSegment(l.files.fs, filepath.Join(l.files.dir, name))
 	if err != nil {
 		return end, false, err

@@ -24,7 +24,8 @@ const keyEntrySize = 24
 // newKeyMap sizes a map for the given number of keys, limited to bytes of memory.
 func newKeyMap(keys int, bytes int64) *keyMap {
 	most := max(bytes/keyEntrySize, 16)
-	return &keyMap{seeds: [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}, entries: make([]keyEntry, min(int64(keys)*4/3+16, most))}
+	return &keyMap{seeds: [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()},
+		entries: make([]keyEntry, min(int64(keys)*4/3+16, most))}
 }
 
 // fits reports whether n more keys keep the load factor low enough for short probes.

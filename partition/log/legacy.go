@@ -13,12 +13,13 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// ErrLegacyFormat is returned by Open and Inspect for a segment with valid messages of format v0 or v1, as Kafka wrote them before 0.11
-// or with an older log.message.format.version. Such a segment is not corrupt, so recovery must not truncate it. Only a
-// migration makes it readable, by giving it a position map.
+// ErrLegacyFormat is returned by Open and Inspect for a segment with valid messages of format v0 or v1, as Kafka
+// wrote them before 0.11 or with an older log.message.format.version. Such a segment is not corrupt, so recovery
+// must not truncate it. Only a migration makes it readable, by giving it a position map.
 var ErrLegacyFormat = errors.New("unsupported on-disk message format")
 
-// A legacy message begins with its offset, length, CRC-32 and magic byte. The CRC covers everything from the magic byte on.
+// A legacy message begins with its offset, length, CRC-32 and magic byte. The CRC covers everything from the magic
+// byte on.
 const (
 	legacyMagicAt = record.PrefixSize + 4
 	legacyMinSize = 26
@@ -34,7 +35,9 @@ func rejectLegacyAt(f vfs.File, position, size int64) error {
 		return err
 	}
 	total, magic, malformed := record.Peek(header[:])
-	if malformed != nil || magic < 0 || magic > 1 || total < legacyMinSize || total > size-position {
+	hasLegacyMagic := magic == 0 || magic == 1
+	isComplete := legacyMinSize <= total && total <= size-position
+	if malformed != nil || !hasLegacyMagic || !isComplete {
 		return nil
 	}
 	sum := crc32.NewIEEE()
@@ -44,11 +47,13 @@ func rejectLegacyAt(f vfs.File, position, size int64) error {
 	if sum.Sum32() != binary.BigEndian.Uint32(header[record.PrefixSize:]) {
 		return nil
 	}
-	return fmt.Errorf("%w: %s contains message format v%d at byte %d, and only v2 is supported; the file is unchanged. "+
-		"Use `barnabas migrate` to adopt Kafka's log directories", ErrLegacyFormat, f.Name(), magic, position)
+	return fmt.Errorf("%w: %s contains message format v%d at byte %d, and only v2 is supported; "+
+		"the file is unchanged. Use `barnabas migrate` to adopt Kafka's log directories",
+		ErrLegacyFormat, f.Name(), magic, position)
 }
 
-// rejectLegacySegments walks the batch headers of a directory's segments that have no position map, without writing to it.
+// rejectLegacySegments walks the batch headers of a directory's segments that have no position map, without
+// writing to it.
 func rejectLegacySegments(fsys vfs.FS, dir string) error {
 	names, err := fsys.ReadDir(dir)
 	if err != nil {

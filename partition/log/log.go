@@ -68,7 +68,8 @@ type Config struct {
 	JitterMs int64
 	// IndexIntervalBytes is index.interval.bytes, the distance of index entries. Default 4096.
 	IndexIntervalBytes int64
-	// IndexBytes is segment.index.bytes: a segment whose offset index has no space for another entry is sealed. Default: no bound.
+	// IndexBytes is segment.index.bytes: a segment whose offset index has no space for another entry is sealed.
+	// Default: no bound.
 	IndexBytes int64
 	// Small bounds the small segments of this log and of others. Default: no bound.
 	Small *SmallSegments
@@ -123,7 +124,8 @@ func (c Config) validate() error {
 		errs = append(errs, fmt.Errorf("segment.ms is %d, must be at least 1", c.SegmentMs))
 	}
 	if c.IndexIntervalBytes < 0 || c.IndexIntervalBytes > math.MaxInt32 {
-		errs = append(errs, fmt.Errorf("index.interval.bytes is %d, must be between 1 and %d", c.IndexIntervalBytes, math.MaxInt32))
+		errs = append(errs, fmt.Errorf("index.interval.bytes is %d, must be between 1 and %d",
+			c.IndexIntervalBytes, math.MaxInt32))
 	}
 	return errors.Join(errs...)
 }
@@ -180,7 +182,8 @@ func unopened(fsys vfs.FS, dir string) *Log {
 	return l
 }
 
-// view is what readers see: one immutable state of the log. The backing arrays of its slices are append-only while gen stays.
+// view is what readers see: one immutable state of the log. The backing arrays of its slices are append-only while
+// gen stays.
 type view struct {
 	gen    uint64 // incremented when existing data is removed or replaced, or the log is closed
 	closed bool
@@ -199,7 +202,8 @@ func (l *Log) LogStart() id.Offset { return l.view.Load().start }
 // LogEnd is the offset that the next record gets.
 func (l *Log) LogEnd() id.Offset { return l.view.Load().end }
 
-// SyncedEnd is the offset below which everything is durable. It may be read without a Sync, and falls only by truncation.
+// SyncedEnd is the offset below which everything is durable. It may be read without a Sync, and falls only by
+// truncation.
 func (l *Log) SyncedEnd() id.Offset { return l.durability.end() }
 
 // Size is how many bytes the .log files hold.
@@ -233,8 +237,8 @@ func (l *Log) SetConfig(cfg Config) error {
 	return nil
 }
 
-// Sync makes all that was appended before the call durable and returns the offset below which everything now is. It may run
-// beside appends and reads; one fdatasync, none if nothing is dirty. After an error the log has failed.
+// Sync makes all that was appended before the call durable and returns the offset below which everything now is.
+// It may run beside appends and reads; one fdatasync, none if nothing is dirty. After an error the log has failed.
 func (l *Log) Sync() (id.Offset, error) {
 	l.durability.mu.Lock()
 	defer l.durability.mu.Unlock()
@@ -293,8 +297,8 @@ func (l *Log) appendable() (*view, error) {
 	return v, nil
 }
 
-// Checkpoint makes the log durable and writes what shortens the next recovery: recovery point, epochs, producer state. Rolls and
-// Close do it by themselves.
+// Checkpoint makes the log durable and writes what shortens the next recovery: recovery point, epochs, producer
+// state. Rolls and Close do it by themselves.
 func (l *Log) Checkpoint() error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
@@ -441,7 +445,7 @@ func (v *view) find(offset id.Offset) int {
 	if offset >= v.active.base {
 		return len(v.sealed)
 	}
-	i, found := slices.BinarySearchFunc(v.sealed, offset, func(s *segment, o id.Offset) int { return int(max(-1, min(1, s.base-o))) })
+	i, found := slices.BinarySearchFunc(v.sealed, offset, compareBase)
 	if !found && i > 0 {
 		i--
 	}

@@ -65,11 +65,13 @@ func (m *Move) Ahead(l *Log, work func(bytes int) error) error {
 	}
 	newest := filepath.Base(segmentPath("", segments[len(segments)-1].Base, ""))
 	for _, name := range names {
-		if len(name) <= len(newest) || name[len(newest)] != '.' || name >= newest {
+		isSegmentFile := len(name) > len(newest) && name[len(newest)] == '.'
+		if !isSegmentFile || name >= newest { // the names have equally many digits
 			continue
 		}
 		err := m.file(name, work)
-		if err != nil && !errors.Is(err, vfs.ErrNotExist) && !errors.Is(err, io.ErrUnexpectedEOF) { // End handles files deleted or truncated meanwhile
+		changedMeanwhile := errors.Is(err, vfs.ErrNotExist) || errors.Is(err, io.ErrUnexpectedEOF)
+		if err != nil && !changedMeanwhile { // End handles deleted and truncated files
 			return err
 		}
 	}
@@ -133,7 +135,8 @@ func (m *Move) file(name string, work func(int) error) (err error) {
 			return err
 		}
 		n, err := from.ReadAt(piece[:min(int64(len(piece)), info.Size-at)], at)
-		if err != nil && !errors.Is(err, io.EOF) || n == 0 {
+		failed := err != nil && !errors.Is(err, io.EOF)
+		if failed || n == 0 {
 			return fmt.Errorf("copy %s: %w", from.Name(), errors.Join(err, io.ErrUnexpectedEOF))
 		}
 		if err := writeBulk(to, piece[:n], at); err != nil {

@@ -22,7 +22,8 @@ type rewritingFile struct {
 
 func (f *rewritingFile) ReadAt(p []byte, at int64) (int, error) {
 	n, readErr := f.File.ReadAt(p, at)
-	from, to := max(at, f.done), at+int64(n)
+	from := max(at, f.done)
+	to := at + int64(n)
 	if from >= to {
 		return n, readErr
 	}
@@ -69,7 +70,8 @@ func (o *opener) scanProducersFrom(base id.Offset) error {
 	}
 	s.transactional = s.transactional || o.l.producers.transactional
 	u := restoreUnstable(s.producers, s.ended)
-	o.producers = &producerScan{snapshot: s, from: from, hadOpen: len(u.open) > 0, unstable: u, atRolls: map[id.Offset][]byte{}, next: base}
+	o.producers = &producerScan{snapshot: s, from: from, hadOpen: len(u.open) > 0, unstable: u,
+		atRolls: map[id.Offset][]byte{}, next: base}
 	return nil
 }
 
@@ -90,22 +92,46 @@ func (p *producerScan) add(b record.Batch, now int64) {
 // scanCovers reports whether the scan saw each batch of the recovered log from an offset on, once, and no other.
 func (o *opener) scanCovers(from id.Offset) bool {
 	p := o.producers
-	intact := p != nil && !p.repeated && p.next == o.v.end && len(o.report.Damaged) == 0
-	return intact && o.scannedFrom <= max(from, o.l.reader(&o.v, 0).base)
+	switch {
+	case p == nil:
+		return false // nothing was scanned, or the result was discarded
+	case p.repeated:
+		return false // it saw some batches twice
+	case p.next != o.v.end:
+		return false // batches that it saw were truncated afterwards
+	case len(o.report.Damaged) > 0:
+		return false // it has missed batches, or applied a corrupt marker
+	}
+	return o.scannedFrom <= max(from, o.l.reader(&o.v, 0).base)
 }
 
 // recoverProducers is Log.rebuildProducers, but uses the result of the scan if it can.
 func (o *opener) recoverProducers() (from id.Offset, found []aborted, err error) {
-	l, p := o.l, o.producers
-	complete := p != nil && p.from <= o.v.end && o.scanCovers(p.from)
-	mayLackMarkers := complete && p.hadOpen && p.from < l.DeletesFrom()
-	if !complete || mayLackMarkers {
+	l := o.l
+	p := o.producers
+	if !o.scanGivesProducers() {
 		return l.rebuildProducers(&o.v, func(int64) int64 { return o.now })
 	}
 	l.producers.noteTransactional(p.transactional)
 	l.producers.replace(p.producers, p.unstable)
 	o.rollSnapshots = p.atRolls
 	return p.from, p.aborted, nil
+}
+
+// scanGivesProducers reports whether the scan has derived the producer state of the recovered log.
+func (o *opener) scanGivesProducers() bool {
+	p := o.producers
+	switch {
+	case p == nil:
+		return false
+	case p.from > o.v.end:
+		return false // its snapshot includes records that are lost
+	case !o.scanCovers(p.from):
+		return false
+	case p.hadOpen && p.from < o.l.DeletesFrom():
+		return false // compaction may have removed the marker of a transaction that is open in the snapshot
+	}
+	return true
 }
 
 // isOwnFirstSegment reports whether the directory has this topic's ID and has never rolled, which explains
@@ -117,5 +143,6 @@ func (o *opener) isOwnFirstSegment() bool {
 		return false
 	}
 	bases, err := offsetsOf(files.fs, files.dir, logSuffix)
-	return err == nil && len(bases) == 1 && bases[0] == 0
+	neverRolled := len(bases) == 1 && bases[0] == 0
+	return err == nil && neverRolled
 }

@@ -10,8 +10,8 @@ const (
 	evictionStep = 2 << 20 // the largest folio on common systems; the kernel evicts only whole ones
 )
 
-// TrimPageCache advises the kernel to evict all but the tail of the active segment. It is for synced logs that have no readers: appends then
-// reuse the same few pages and do not displace those of other logs.
+// TrimPageCache advises the kernel to evict all but the tail of the active segment. It is for synced logs that
+// have no readers: appends then reuse the same few pages and do not displace those of other logs.
 func (l *Log) TrimPageCache() {
 	a := &l.view.Load().active
 	to := (a.size - cachedTail) / evictionStep * evictionStep

@@ -31,7 +31,8 @@ func (l *Log) Patch(offset id.Offset, theirs []byte) (int, error) {
 	if n == 0 {
 		return 0, nil
 	}
-	if v, err = l.unshareSealed(v, i); err != nil {
+	v, err = l.unshareSealed(v, i)
+	if err != nil {
 		return 0, err
 	}
 	r := l.reader(v, i)
@@ -65,15 +66,23 @@ func (l *Log) undoPatch(damage *CorruptError, corrupt []byte) error {
 func (r *segmentReader) fitting(pos int64, batches []byte) (n int) {
 	for rest := batches; len(rest) > 0; {
 		b, behind, err := record.Next(rest)
-		if err != nil || b.Check() != nil || b.BaseOffset() < r.base || b.LastOffset() >= r.next || b.LeaderEpoch() != epochAt(r.epochs, b.BaseOffset()) {
-			return 0
+		switch {
+		case err != nil || b.Check() != nil:
+			return 0 // the copy is corrupt too
+		case b.BaseOffset() < r.base || b.LastOffset() >= r.next:
+			return 0 // it belongs in another segment
+		case b.LeaderEpoch() != epochAt(r.epochs, b.BaseOffset()):
+			return 0 // the other replica has diverged
 		}
-		n, rest = n+len(b), behind
+		n = n + len(b)
+		rest = behind
 		next := b.LastOffset() + 1
 		if following, _, err := record.Next(rest); err == nil {
 			next = following.BaseOffset()
 		}
-		if end := pos + int64(n); end == r.size && b.LastOffset()+1 == r.next || r.beginsAt(end, next) {
+		end := pos + int64(n)
+		endsSegment := end == r.size && b.LastOffset()+1 == r.next
+		if endsSegment || r.beginsAt(end, next) {
 			return n
 		}
 	}

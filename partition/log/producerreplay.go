@@ -19,8 +19,11 @@ func (l *Log) rebuildProducers(v *view, lastSeen func(pid int64) int64) (from id
 	}
 	l.producers.noteTransactional(s.transactional)
 	u := restoreUnstable(s.producers, s.ended)
-	if len(u.open) > 0 && from < min(v.end, l.DeletesFrom()) { // markers may be compacted away, so derive open transactions from the records
-		s.producers, u, from = producers{}, &unstable{}, 0
+	mayLackMarkers := len(u.open) > 0 && from < min(v.end, l.DeletesFrom())
+	if mayLackMarkers { // they would stay open for ever, so derive all state from the records
+		s.producers = producers{}
+		u = &unstable{}
+		from = 0
 	}
 	if from < v.end {
 		found, err = l.replay(v, from, v.end, s.producers, u, lastSeen, l.files.recordSkips(v, u))
@@ -30,7 +33,9 @@ func (l *Log) rebuildProducers(v *view, lastSeen func(pid int64) int64) (from id
 }
 
 // replay applies the batches in [from, to) to ps and u, and returns what was aborted there.
-func (l *Log) replay(v *view, from, to id.Offset, ps producers, u *unstable, lastSeen func(pid int64) int64, skip skipFunc) (found []aborted, err error) {
+func (l *Log) replay(
+	v *view, from, to id.Offset, ps producers, u *unstable, lastSeen func(pid int64) int64, skip skipFunc,
+) (found []aborted, err error) {
 	apply := func(b record.Batch) {
 		if b.BaseOffset() < from {
 			return

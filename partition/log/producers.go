@@ -13,7 +13,8 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// rememberedBatches is how many batches of a producer are known by offset (KIP-98; as many as a client may have in flight).
+// rememberedBatches is how many batches of a producer are known by offset (KIP-98; as many as a client may have in
+// flight).
 const rememberedBatches = 5
 
 // maxProducers bounds a log's producer state to about 20 MB, since clients can invent producer IDs.
@@ -47,13 +48,17 @@ func (ps producers) validate(b record.Batch) (*producerBatch, error) {
 	p := ps[b.ProducerID()]
 	old, err := p.validateSequence(b)
 	switch {
-	case p == nil || old != nil || err != nil:
+	case err != nil || old != nil:
 		return old, err
+	case p == nil:
+		return nil, nil // an unknown producer has no transaction and no coordinator epoch
 	case p.open != nil && !b.IsTransactional():
-		return nil, fmt.Errorf("%w: producer %d has an open transaction since offset %d and sent non-transactional records", ErrTransactionState, b.ProducerID(), p.open.first)
+		return nil, fmt.Errorf("%w: producer %d has an open transaction since offset %d "+
+			"and sent non-transactional records", ErrTransactionState, b.ProducerID(), p.open.first)
 	}
 	if m, ok := b.Marker(); ok && m.CoordinatorEpoch < p.coordinator {
-		return nil, fmt.Errorf("%w: producer %d is at coordinator epoch %d, received %d", ErrCoordinatorFenced, b.ProducerID(), p.coordinator,
+		return nil, fmt.Errorf("%w: producer %d is at coordinator epoch %d, received %d",
+			ErrCoordinatorFenced, b.ProducerID(), p.coordinator,
 			m.CoordinatorEpoch)
 	}
 	return nil, nil
@@ -70,7 +75,8 @@ func (p *producer) validateSequence(b record.Batch) (*producerBatch, error) {
 	}
 	if b.ProducerEpoch() > p.epoch {
 		if b.BaseSequence() != 0 {
-			return nil, fmt.Errorf("%w: producer %d begins epoch %d with sequence %d", ErrOutOfOrderSequence, b.ProducerID(), b.ProducerEpoch(),
+			return nil, fmt.Errorf("%w: producer %d begins epoch %d with sequence %d",
+				ErrOutOfOrderSequence, b.ProducerID(), b.ProducerEpoch(),
 				b.BaseSequence())
 		}
 		return nil, nil
@@ -87,13 +93,15 @@ func (p *producer) validateSequence(b record.Batch) (*producerBatch, error) {
 	if b.BaseSequence() == expected {
 		return nil, nil
 	}
-	return nil, fmt.Errorf("%w: producer %d epoch %d sent sequences %d to %d, expected %d", ErrOutOfOrderSequence, b.ProducerID(), b.ProducerEpoch(),
+	return nil, fmt.Errorf("%w: producer %d epoch %d sent sequences %d to %d, expected %d",
+		ErrOutOfOrderSequence, b.ProducerID(), b.ProducerEpoch(),
 		b.BaseSequence(), b.LastSequence(), expected)
 }
 
 func (p *producer) fenced(b record.Batch) error {
 	if p != nil && b.ProducerEpoch() < p.epoch {
-		return fmt.Errorf("%w: producer %d is at epoch %d, received %d", ErrProducerFenced, b.ProducerID(), p.epoch, b.ProducerEpoch())
+		return fmt.Errorf("%w: producer %d is at epoch %d, received %d",
+			ErrProducerFenced, b.ProducerID(), p.epoch, b.ProducerEpoch())
 	}
 	return nil
 }
@@ -114,11 +122,14 @@ func (ps producers) update(b record.Batch, now int64) (began, ended *openTransac
 		ps[pid] = p
 	}
 	if p.epoch != b.ProducerEpoch() {
-		p.epoch, p.batches = b.ProducerEpoch(), nil
+		p.epoch = b.ProducerEpoch()
+		p.batches = nil
 	}
 	p.lastSeen = max(p.lastSeen, now)
 	if m, ok := b.Marker(); ok {
-		ended, p.open, p.coordinator = p.open, nil, m.CoordinatorEpoch
+		ended = p.open
+		p.open = nil
+		p.coordinator = m.CoordinatorEpoch
 		return nil, ended
 	}
 	if b.IsControl() {
@@ -156,7 +167,8 @@ func (ps producers) forgetIdlest() {
 			idle = append(idle, pid)
 		}
 	}
-	slices.SortFunc(idle, func(a, b int64) int { return cmp.Or(cmp.Compare(ps[a].lastSeen, ps[b].lastSeen), cmp.Compare(a, b)) })
+	slices.SortFunc(idle,
+		func(a, b int64) int { return cmp.Or(cmp.Compare(ps[a].lastSeen, ps[b].lastSeen), cmp.Compare(a, b)) })
 	for _, pid := range idle[:(len(idle)+3)/4] {
 		delete(ps, pid)
 	}
@@ -170,7 +182,8 @@ type ProducerInfo struct {
 	LastSeen     int64 // as given to the append, milliseconds
 	// LastTimestamp is the largest of its last batch; -1 if none is known.
 	LastTimestamp int64
-	// TransactionStart is the first offset of its open transaction, CoordinatorEpoch that of its last marker; -1 if there is none.
+	// TransactionStart is the first offset of its open transaction, CoordinatorEpoch that of its last marker; -1
+	// if there is none.
 	TransactionStart id.Offset
 	CoordinatorEpoch int32
 }
@@ -182,9 +195,11 @@ func (l *Log) Producers() []ProducerInfo {
 	out := make([]ProducerInfo, 0, len(l.producers.byID))
 	for _, pid := range slices.Sorted(maps.Keys(l.producers.byID)) {
 		p := l.producers.byID[pid]
-		info := ProducerInfo{ID: pid, Epoch: p.epoch, LastSequence: -1, LastSeen: p.lastSeen, LastTimestamp: -1, TransactionStart: -1, CoordinatorEpoch: p.coordinator}
+		info := ProducerInfo{ID: pid, Epoch: p.epoch, LastSequence: -1, LastSeen: p.lastSeen, LastTimestamp: -1,
+			TransactionStart: -1, CoordinatorEpoch: p.coordinator}
 		if n := len(p.batches); n > 0 {
-			info.LastSequence, info.LastTimestamp = p.batches[n-1].lastSeq, p.batches[n-1].timestamp
+			info.LastSequence = p.batches[n-1].lastSeq
+			info.LastTimestamp = p.batches[n-1].timestamp
 		}
 		if p.open != nil {
 			info.TransactionStart = p.open.first
@@ -206,12 +221,13 @@ func (l *Log) ExpireProducers(before int64) int {
 	return removed
 }
 
-// A producers file: "BPS1", CRC-32C of the rest, count; per producer, ids ascending: id 8, epoch 2, lastSeen 8, batches 1; per batch:
-// firstSeq 4, lastSeq 4, base 8, last 8, timestamp 8. Big-endian.
+// A producers file: "BPS1", CRC-32C of the rest, count; per producer, ids ascending: id 8, epoch 2, lastSeen 8,
+// batches 1; per batch: firstSeq 4, lastSeq 4, base 8, last 8, timestamp 8. Big-endian.
 //
-// A log that has had a transaction writes "BPS2", which has more: per producer, before its batches, the coordinator epoch 4 of its last marker and the
-// first offset 8 of its open transaction (-1: none); and at the end a count of ended transactions, with first offset 8 and marker 8 of each. Builds
-// that read only BPS1 serve no cluster with transactions.
+// A log that has had a transaction writes "BPS2", which has more: per producer, before its batches, the
+// coordinator epoch 4 of its last marker and the first offset 8 of its open transaction (-1: none); and at the end
+// a count of ended transactions, with first offset 8 and marker 8 of each. Builds that read only BPS1 serve no
+// cluster with transactions.
 const (
 	producersMagic         = "BPS1"
 	producersMagicWithTxns = "BPS2"
@@ -274,7 +290,8 @@ func (s snapshot) encode() []byte {
 
 // decodeSnapshot is false for anything encode did not write.
 func decodeSnapshot(p []byte) (s snapshot, ok bool) {
-	if len(p) < producersHeader || binary.BigEndian.Uint32(p[producersCRCOffset:]) != crc32.Checksum(p[producersCRCOffset+4:], castagnoli) {
+	if len(p) < producersHeader ||
+		binary.BigEndian.Uint32(p[producersCRCOffset:]) != crc32.Checksum(p[producersCRCOffset+4:], castagnoli) {
 		return s, false
 	}
 	switch string(p[:producersCRCOffset]) {
@@ -291,7 +308,8 @@ func decodeSnapshot(p []byte) (s snapshot, ok bool) {
 		if len(p) < producerSize {
 			return s, false
 		}
-		pr := &producer{epoch: int16(binary.BigEndian.Uint16(p[8:])), lastSeen: int64(binary.BigEndian.Uint64(p[10:])), coordinator: -1}
+		pr := &producer{epoch: int16(binary.BigEndian.Uint16(p[8:])), lastSeen: int64(binary.BigEndian.Uint64(p[10:])),
+			coordinator: -1}
 		s.producers[int64(binary.BigEndian.Uint64(p))] = pr
 		batches := int(p[18])
 		p = p[producerSize:]
@@ -322,7 +340,8 @@ func decodeSnapshot(p []byte) (s snapshot, ok bool) {
 			return s, false
 		}
 		for p = p[4:]; len(p) > 0; p = p[endedTransactionSize:] {
-			s.ended = append(s.ended, endedTransaction{id.Offset(binary.BigEndian.Uint64(p)), id.Offset(binary.BigEndian.Uint64(p[8:]))})
+			s.ended = append(s.ended,
+				endedTransaction{id.Offset(binary.BigEndian.Uint64(p)), id.Offset(binary.BigEndian.Uint64(p[8:]))})
 		}
 	}
 	return s, len(p) == 0
@@ -346,7 +365,8 @@ func offsetsOf(fsys vfs.FS, dir, suffix string) ([]id.Offset, error) {
 // loadProducers reads the newest good producers file at or below offset; state as of from. Without one: empty, as of 0.
 // It logs the corrupt files that it passes, because no batch can restore a producer whose records are deleted.
 func (l *Log) loadProducers(offset id.Offset) (s snapshot, from id.Offset, err error) {
-	fsys, dir := l.files.fs, l.files.dir
+	fsys := l.files.fs
+	dir := l.files.dir
 	offsets, err := offsetsOf(fsys, dir, producersSuffix)
 	if err != nil {
 		return s, 0, err
@@ -362,7 +382,8 @@ func (l *Log) loadProducers(offset id.Offset) (s snapshot, from id.Offset, err e
 		if s, ok := decodeSnapshot(data); ok {
 			return s, o, nil
 		}
-		l.logger.Warn("a producer snapshot is corrupt; rebuilding the state from the retained records", "file", segmentPath(dir, o, producersSuffix))
+		l.logger.Warn("a producer snapshot is corrupt; rebuilding the state from the retained records", "file",
+			segmentPath(dir, o, producersSuffix))
 	}
 	return snapshot{producers: producers{}}, 0, nil
 }
@@ -393,7 +414,7 @@ func (d logFiles) pruneProducers(v *view) error {
 		return err
 	}
 	for _, o := range offsets {
-		_, sealed := slices.BinarySearchFunc(v.sealed, o, func(s *segment, o id.Offset) int { return int(max(-1, min(1, s.base-o))) })
+		_, sealed := slices.BinarySearchFunc(v.sealed, o, compareBase)
 		if !sealed && o != v.active.base {
 			if err := d.fs.Remove(segmentPath(d.dir, o, producersSuffix)); err != nil {
 				return err

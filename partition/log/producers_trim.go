@@ -37,7 +37,8 @@ func (ps producers) trim(keep int, activeSince int64) producers {
 	}
 	var idle []candidate
 	for pid, p := range ps {
-		if running := len(p.batches) > 1 && p.lastSeen >= activeSince; running || p.open != nil {
+		running := len(p.batches) > 1 && p.lastSeen >= activeSince
+		if running || p.open != nil {
 			continue
 		}
 		c := candidate{pid: pid, lastSeen: p.lastSeen}

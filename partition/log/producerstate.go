@@ -46,7 +46,8 @@ func (ps *producerState) setIndexed(indexed bool) { ps.txnIndexed = indexed }
 
 // setImported records whether an import found transactions, in which case it indexes all segments.
 func (ps *producerState) setImported(transactional bool) {
-	ps.transactional, ps.txnIndexed = transactional, transactional
+	ps.transactional = transactional
+	ps.txnIndexed = transactional
 }
 
 // expire is Log.ExpireProducers.
@@ -74,7 +75,8 @@ func (ps *producerState) forgetBatches(selected func(producerBatch) bool) (chang
 		known := len(p.batches)
 		p.batches = slices.DeleteFunc(p.batches, selected)
 		changed = changed || len(p.batches) < known
-		return known > 0 && len(p.batches) == 0 && p.open == nil
+		lostAllBatches := known > 0 && len(p.batches) == 0 // a producer that had only markers keeps its epoch
+		return lostAllBatches && p.open == nil
 	})
 	return changed
 }
@@ -92,7 +94,9 @@ func (ps *producerState) note(a *active, b record.Batch, now int64) {
 // producer continues from the last sequence it knows was written, and librdkafka assumes that
 // batches unacknowledged at a leader change were not. The next transaction may thus reuse aborted
 // sequences. Treating them as duplicates would acknowledge records without storing them.
-func (ps *producerState) validateAfterAbort(v *view, b record.Batch, old *producerBatch, wrong error) (*producerBatch, error) {
+func (ps *producerState) validateAfterAbort(
+	v *view, b record.Batch, old *producerBatch, wrong error,
+) (*producerBatch, error) {
 	p := ps.byID[b.ProducerID()]
 	if !b.IsTransactional() || b.ProducerEpoch() != p.epoch {
 		return old, wrong
@@ -102,13 +106,16 @@ func (ps *producerState) validateAfterAbort(v *view, b record.Batch, old *produc
 			continue
 		}
 		gone, err := ps.abortedIn(v, had.base, had.last+1)
-		switch next := record.AddSequence(p.batches[len(p.batches)-1].lastSeq, 1); {
+		abortsHad := func(a aborted) bool { return a.ProducerID == b.ProducerID() && a.First <= had.base }
+		next := record.AddSequence(p.batches[len(p.batches)-1].lastSeq, 1)
+		switch {
 		case err != nil:
 			return nil, err
-		case !slices.ContainsFunc(gone, func(a aborted) bool { return a.ProducerID == b.ProducerID() && a.First <= had.base }):
-			return old, wrong
+		case !slices.ContainsFunc(gone, abortsHad):
+			return old, wrong // the earlier batch with this sequence still counts
 		case p.open != nil && b.BaseSequence() != next:
-			return nil, fmt.Errorf("%w: producer %d sent sequences %d to %d after later ones in the same transaction", ErrOutOfOrderSequence, b.ProducerID(),
+			return nil, fmt.Errorf("%w: producer %d sent sequences %d to %d after later ones in the same transaction",
+				ErrOutOfOrderSequence, b.ProducerID(),
 				b.BaseSequence(), b.LastSequence())
 		}
 		return nil, nil

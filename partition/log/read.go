@@ -85,7 +85,8 @@ func (l *Log) HasUntimed(base id.Offset) bool {
 	if r.next <= l.compaction.cleaned() {
 		return false
 	}
-	_, _, found, err := seek(r.log, 0, r.size, func(b record.Batch) bool { return b.MaxTimestamp() == record.NoTimestamp })
+	isUntimed := func(b record.Batch) bool { return b.MaxTimestamp() == record.NoTimestamp }
+	_, _, found, err := seek(r.log, 0, r.size, isUntimed)
 	return found || err != nil
 }
 
@@ -133,7 +134,8 @@ func (l *Log) readView(v *view, f Fetch) ([]byte, error) {
 		}
 		r := l.reader(v, i)
 		data, err := r.read(f, limit)
-		if err != nil || len(data) > 0 || i == len(v.sealed) || r.more {
+		hasBatch := len(data) > 0 || r.more
+		if err != nil || hasBatch || i == len(v.sealed) {
 			return data, err
 		}
 		// Compaction took the rest of the segment.
@@ -164,16 +166,26 @@ type segmentReader struct {
 }
 
 func (l *Log) reader(v *view, i int) *segmentReader {
-	r := &segmentReader{fs: l.files.fs, dir: l.files.dir, holes: l.compaction.holes.Load(), loose: l.compaction.loose.Load(), epochs: v.epochs}
-	r.hints, r.gen = &l.hints, v.gen
+	r := &segmentReader{
+		fs: l.files.fs, dir: l.files.dir, epochs: v.epochs, hints: &l.hints, gen: v.gen,
+		holes: l.compaction.holes.Load(), loose: l.compaction.loose.Load(),
+	}
 	if i < len(v.sealed) {
 		s := v.sealed[i]
-		r.base, r.next, r.log, r.size, r.verified = s.base, s.next, s.log, s.size, s.verified
+		r.base = s.base
+		r.next = s.next
+		r.log = s.log
+		r.size = s.size
+		r.verified = s.verified
 		r.lastEntry = func(bound indexBound) indexEntry { return lastEntryInFile(l.files.fs, l.files.dir, s, bound) }
 		return r
 	}
 	a := &v.active
-	r.base, r.next, r.log, r.size, r.verified = a.base, v.end, a.log, a.size, a.verified
+	r.base = a.base
+	r.next = v.end
+	r.log = a.log
+	r.size = a.size
+	r.verified = a.verified
 	r.lastEntry = func(bound indexBound) indexEntry { return lastEntry(a.index, bound) }
 	return r
 }
@@ -197,8 +209,8 @@ type batchLocation struct {
 	expected  id.Offset // below base if a hole is in front of it
 }
 
-// locate finds the batch that holds offset, or the first after it. What the index says is only a hint: if it leads nowhere, or
-// past the offset, the segment is walked again (see retryFrom).
+// locate finds the batch that holds offset, or the first after it. What the index says is only a hint: if it leads
+// nowhere, or past the offset, the segment is walked again (see retryFrom).
 func (r *segmentReader) locate(offset id.Offset) (batchLocation, bool, error) {
 	var previousSize int64
 	reach := func(b record.Batch) bool {
@@ -210,10 +222,13 @@ func (r *segmentReader) locate(offset id.Offset) (batchLocation, bool, error) {
 	}
 	near := r.nearestEntry(int64(offset - r.base))
 	at, found, err := r.walk(near, reach)
-	if found && err == nil && at.base <= offset {
+	holdsOffset := found && at.base <= offset
+	if err == nil && holdsOffset {
 		r.noteWalk(near, r.entryOf(at.pos-previousSize, at.expected-1))
 	}
-	if near.position > 0 && (errors.Is(err, record.ErrCorrupt) || err == nil && (!found || at.base > offset)) {
+	missed := err == nil && !holdsOffset // as it does in a hole, too
+	mayBeMisled := errors.Is(err, record.ErrCorrupt) || missed
+	if near.position > 0 && mayBeMisled {
 		at, found, err = r.walk(r.retryFrom(near), reach)
 	}
 	if errors.Is(err, record.ErrCorrupt) {
@@ -226,23 +241,33 @@ func (r *segmentReader) locate(offset id.Offset) (batchLocation, bool, error) {
 // not cover offsets. Without holes, match sees the offset implied by the preceding batches, and a
 // match that stores another is corrupt. With holes, only a backward offset is detected.
 func (r *segmentReader) walk(from indexEntry, match func(record.Batch) bool) (at batchLocation, found bool, err error) {
-	next, first, claimed, back := r.base, from.position > 0, id.Offset(0), false
+	next := r.base
+	atEntry := from.position > 0
+	var storedBase id.Offset
+	wentBack := false
 	at.pos, at.size, found, err = seek(r.log, int64(from.position), r.size, func(b record.Batch) bool {
-		if first {
-			next, first = r.base+id.Offset(from.offset)-id.Offset(b.LastOffsetDelta()), false
+		if atEntry { // the entry has the last offset of this batch
+			next = r.base + id.Offset(from.offset) - id.Offset(b.LastOffsetDelta())
+			atEntry = false
 		}
-		claimed = b.BaseOffset()
-		if !r.holes {
+		storedBase = b.BaseOffset()
+		switch {
+		case !r.holes:
 			b.Assign(next, b.LeaderEpoch())
-		} else if back = claimed < next; back {
+		case storedBase < next:
+			wentBack = true
 			return true
 		}
-		at.base, at.expected, next = b.BaseOffset(), next, b.LastOffset()+1
+		at.base = b.BaseOffset()
+		at.expected = next
+		next = b.LastOffset() + 1
 		return match(b)
 	})
-	if back || found && claimed != at.base {
+	matchIsMisplaced := found && storedBase != at.base
+	if wentBack || matchIsMisplaced {
 		at.base = next
-		return at, false, fmt.Errorf("%w: batch begins at offset %d, expected %d", record.ErrCorrupt, claimed, at.base)
+		return at, false, fmt.Errorf("%w: batch begins at offset %d, expected %d",
+			record.ErrCorrupt, storedBase, at.base)
 	}
 	return at, found, err
 }
@@ -275,7 +300,8 @@ func (r *segmentReader) read(f Fetch, limit id.Offset) ([]byte, error) {
 	}
 	r.verified.beforeCheck(r.log)
 	n, err := r.log.ReadAt(buf, at.pos)
-	if err = checkFullRead(n, want, err); errors.Is(err, record.ErrCorrupt) {
+	err = checkFullRead(n, want, err)
+	if errors.Is(err, record.ErrCorrupt) {
 		return nil, r.corrupt(at.pos, f.Offset, err)
 	} else if err != nil {
 		return nil, err
@@ -296,7 +322,8 @@ func (r *segmentReader) check(buf []byte, pos int64, next, limit id.Offset) (n i
 	defer func() { r.advanceHint(last) }()
 	for n < len(buf) {
 		size, _, err := record.Peek(buf[n:])
-		if len(buf)-n < record.HeaderSize || err == nil && size > int64(len(buf)-n) {
+		endsBeyondBuf := err == nil && size > int64(len(buf)-n)
+		if len(buf)-n < record.HeaderSize || endsBeyondBuf {
 			return n, nil // the rest of buf is a part of a batch
 		}
 		b, rest, err := record.Next(buf[n:])
@@ -332,7 +359,8 @@ func (r *segmentReader) check(buf []byte, pos int64, next, limit id.Offset) (n i
 // overlapsNext returns the error for a batch that reaches into the next segment. In a log with
 // holes this may be the only sign of a corrupt offset.
 func overlapsNext(b record.Batch, next id.Offset) error {
-	return fmt.Errorf("%w: offsets %d to %d, and the next segment begins at %d", record.ErrCorrupt, b.BaseOffset(), b.LastOffset(), next)
+	return fmt.Errorf("%w: offsets %d to %d, and the next segment begins at %d",
+		record.ErrCorrupt, b.BaseOffset(), b.LastOffset(), next)
 }
 
 // endsEarly returns the error for offsets missing between two segments.
@@ -347,8 +375,8 @@ type TimedOffset struct {
 	LeaderEpoch id.LeaderEpoch
 }
 
-// OffsetForTime finds the first record, at or after the log start, whose timestamp is at least ts (ListOffsets v1, KIP-79). Records
-// are unpacked up to record.DefaultMaxUnpacked. found is false if all are older.
+// OffsetForTime finds the first record, at or after the log start, whose timestamp is at least ts (ListOffsets v1,
+// KIP-79). Records are unpacked up to record.DefaultMaxUnpacked. found is false if all are older.
 func (l *Log) OffsetForTime(ts int64) (t TimedOffset, found bool, err error) {
 	return l.byTime(func(v *view) (TimedOffset, bool, error) {
 		for i := v.find(v.start); i <= len(v.sealed); i++ {
@@ -363,7 +391,9 @@ func (l *Log) OffsetForTime(ts int64) (t TimedOffset, found bool, err error) {
 				continue
 			}
 			r := l.reader(v, i)
-			if t, found, err := r.firstWith(r.confirmed(floorTime(times, ts)), v.start, func(batch, rec int64) bool { return batch >= ts && rec >= ts }); found || err != nil {
+			isLateEnough := func(batch, rec int64) bool { return batch >= ts && rec >= ts }
+			from := r.confirmed(floorTime(times, ts))
+			if t, found, err := r.firstWith(from, v.start, isLateEnough); found || err != nil {
 				return t, found, err
 			}
 		}
@@ -375,19 +405,24 @@ func (l *Log) OffsetForTime(ts int64) (t TimedOffset, found bool, err error) {
 // Records below the log start offset do not count.
 func (l *Log) OffsetOfMaxTimestamp() (t TimedOffset, found bool, err error) {
 	return l.byTime(func(v *view) (TimedOffset, bool, error) {
-		best, at := maxTimestamp{maxTS: record.NoTimestamp}, -1
+		best := maxTimestamp{maxTS: record.NoTimestamp}
+		at := -1
 		for i := v.find(v.start); v.start < v.end && i <= len(v.sealed); i++ {
-			base, m := v.active.base, v.active.maxTimestamp
+			base := v.active.base
+			m := v.active.maxTimestamp
 			if i < len(v.sealed) {
-				base, m = v.sealed[i].base, v.sealed[i].maxTimestamp
+				base = v.sealed[i].base
+				m = v.sealed[i].maxTimestamp
 			}
 			if base < v.start {
-				if m, err = l.retainedMax(v, i, m); err != nil {
+				m, err = l.retainedMax(v, i, m)
+				if err != nil {
 					return t, false, err
 				}
 			}
 			if m.maxTS > best.maxTS {
-				best, at = m, i
+				best = m
+				at = i
 			}
 		}
 		if at < 0 {
@@ -420,14 +455,16 @@ func (l *Log) retainedMax(v *view, i int, all maxTimestamp) (maxTimestamp, error
 		records, err := codecs.Records(first)
 		var rec record.Record
 		for more := err == nil; more; {
-			if more, err = records.Next(&rec); more {
+			more, err = records.Next(&rec)
+			if more {
 				observe(rec.Timestamp, rec.Offset)
 			}
 		}
 		return err
 	})
 	if err == nil {
-		err = l.headersOf(v, i, first.LastOffset()+1, All, func(b record.Batch) { observe(b.MaxTimestamp(), b.LastOffset()) }, failOnCorruption)
+		observeBatch := func(b record.Batch) { observe(b.MaxTimestamp(), b.LastOffset()) }
+		err = l.headersOf(v, i, first.LastOffset()+1, All, observeBatch, failOnCorruption)
 	}
 	return m, err
 }
@@ -453,7 +490,8 @@ func (l *Log) byTime(find func(*view) (TimedOffset, bool, error)) (TimedOffset, 
 // confirmed returns the offset of a time index entry if the batch there matches it, and otherwise
 // the segment's base. The index has no checksum.
 func (r *segmentReader) confirmed(e timeEntry) id.Offset {
-	offset, same := r.base+id.Offset(e.offset), false
+	offset := r.base + id.Offset(e.offset)
+	same := false
 	_, _, err := r.walk(r.floor(int64(e.offset)), func(b record.Batch) bool {
 		same = b.LastOffset() == offset && b.MaxTimestamp() == e.timestamp
 		return b.LastOffset() >= offset
@@ -470,8 +508,8 @@ func (l *Log) segmentTimes(v *view, i int) (maxTimestamp, []timeEntry, error) {
 	}
 	s := v.sealed[i]
 	_, times, err := loadIndexes(l.files.fs, l.files.dir, s.base, s.size)
-	if err != nil && (errors.Is(err, errBadIndex) || errors.Is(err, vfs.ErrNotExist)) {
-		times, err = nil, nil // the search begins at the segment's start
+	if errors.Is(err, errBadIndex) || errors.Is(err, vfs.ErrNotExist) {
+		return s.maxTimestamp, nil, nil // the search begins at the segment's start
 	}
 	return s.maxTimestamp, times, err
 }
@@ -488,7 +526,8 @@ func (r *segmentReader) firstWith(from, start id.Offset, match func(batch, rec i
 		}
 		near := r.floor(int64(from - r.base))
 		at, found, err := r.walk(near, wanted)
-		if errors.Is(err, record.ErrCorrupt) || err == nil && !found && near.position > 0 { // the index may be what is damaged
+		mayHaveSkippedIt := err == nil && !found && near.position > 0
+		if errors.Is(err, record.ErrCorrupt) || mayHaveSkippedIt { // the index may be what is damaged
 			at, found, err = r.walk(r.retryFrom(near), wanted)
 		}
 		if errors.Is(err, record.ErrCorrupt) {
@@ -505,7 +544,9 @@ func (r *segmentReader) firstWith(from, start id.Offset, match func(batch, rec i
 		if err := b.Check(); err != nil {
 			return TimedOffset{}, false, r.corrupt(at.pos, from, err)
 		}
-		first, found, err := firstIn(b, func(rec *record.Record) bool { return rec.Offset >= start && match(largest, rec.Timestamp) })
+		first, found, err := firstIn(b, func(rec *record.Record) bool {
+			return rec.Offset >= start && match(largest, rec.Timestamp)
+		})
 		if found || err != nil {
 			return first, found, err
 		}

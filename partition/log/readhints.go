@@ -40,7 +40,9 @@ func (r *segmentReader) nearestEntry(rel int64) indexEntry {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, e := range &h.entries {
-		if e.gen == r.gen && e.base == r.base && int64(e.offset) <= rel && e.position > near.position {
+		applies := e.gen == r.gen && e.base == r.base
+		isCloser := int64(e.offset) <= rel && e.position > near.position
+		if applies && isCloser {
 			near = e.indexEntry
 		}
 	}
@@ -58,7 +60,8 @@ func (r *segmentReader) advanceHint(e indexEntry) {
 	if h == nil || e.position <= r.passed.position {
 		return
 	}
-	previous, next := readHint{r.passed, r.base, r.gen}, readHint{e, r.base, r.gen}
+	previous := readHint{r.passed, r.base, r.gen}
+	next := readHint{e, r.base, r.gen}
 	r.passed = e
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -31,7 +31,8 @@ func WriteCacheUsage() memory.Usage { return journal.MemoryUsage() }
 
 // MemoryUsage returns the state of the cache of recent batches.
 func MemoryUsage() memory.Usage {
-	return memory.Usage{Pool: memory.LogTail, Used: recentBytes.Load(), Size: memory.Limit(memoryLimit.Load()).Size(memory.LogTail)}
+	return memory.Usage{Pool: memory.LogTail, Used: recentBytes.Load(),
+		Size: memory.Limit(memoryLimit.Load()).Size(memory.LogTail)}
 }
 
 // recent is a run of batches at the end of a segment. Bytes once written do not change: readers keep slices of them.
@@ -75,12 +76,17 @@ func newRecent(first int) []byte {
 func (l *Log) Cached(offset id.Offset) bool { return l.view.Load().caches(offset) }
 
 func (v *view) caches(offset id.Offset) bool {
-	return !v.closed && (v.active.recent[0].holds(offset) || v.active.recent[1].holds(offset))
+	return !v.closed && v.active.caches(offset)
+}
+
+func (a *active) caches(offset id.Offset) bool {
+	return a.recent[0].holds(offset) || a.recent[1].holds(offset)
 }
 
 // readRecent is Read from memory; ok is false if the offset is not there.
 func (a *active) readRecent(f Fetch, limit id.Offset) (data []byte, ok bool) {
-	older, newer := &a.recent[0], &a.recent[1]
+	older := &a.recent[0]
+	newer := &a.recent[1]
 	near := int64(floorEntry(a.index, int64(f.Offset-a.base)).position)
 	if newer.holds(f.Offset) {
 		data, _ = newer.read(f, limit, near)
@@ -102,7 +108,8 @@ func (r *recent) holds(offset id.Offset) bool { return len(r.bytes) > 0 && offse
 // read serves f from the chunk, searching from segment position near. all means that it reached the
 // chunk's end.
 func (r *recent) read(f Fetch, limit id.Offset, near int64) (data []byte, all bool) {
-	from, to := -1, int(max(0, near-r.at))
+	from := -1
+	to := int(max(0, near-r.at))
 	for to < len(r.bytes) {
 		b, _, _ := record.Next(r.bytes[to:]) // checked when it came
 		if from < 0 && b.LastOffset() < f.Offset {
@@ -112,7 +119,9 @@ func (r *recent) read(f Fetch, limit id.Offset, near int64) (data []byte, all bo
 		if from < 0 {
 			from = to
 		}
-		if b.LastOffset() >= limit || to+len(b)-from > f.MaxBytes && !(to == from && f.MinOneBatch) {
+		mayExceedMax := to == from && f.MinOneBatch
+		tooLarge := to+len(b)-from > f.MaxBytes && !mayExceedMax
+		if b.LastOffset() >= limit || tooLarge {
 			return r.bytes[from:to:to], false
 		}
 		to += len(b)

@@ -32,7 +32,9 @@ func (l *Log) AppendRestored(batches []byte, modTime, now int64) error {
 	}
 	v := l.view.Load()
 	for i := v.find(from); i <= len(v.sealed); i++ { // the append may have rolled; the last index is the active segment
-		if err := l.files.fs.SetModTime(segmentPath(l.files.dir, l.reader(v, i).base, logSuffix), time.UnixMilli(modTime)); err != nil {
+		path := segmentPath(l.files.dir, l.reader(v, i).base, logSuffix)
+		err := l.files.fs.SetModTime(path, time.UnixMilli(modTime))
+		if err != nil {
 			return err
 		}
 	}
@@ -72,7 +74,8 @@ func (l *Log) AppendGap(from, to id.Offset, markers []Marker, modTime, now int64
 			return err
 		}
 		record.Batch(b).Assign(from, epoch)
-		batches, from = append(batches, b...), from+1
+		batches = append(batches, b...)
+		from = from + 1
 	}
 	// The batch must move the log end to the end of the gap. If it cannot span the whole gap, the
 	// offsets before it stay unused, as after compaction.

@@ -49,7 +49,8 @@ func (l *Log) PlanRewrite(offset id.Offset, copies func(from, to id.Offset) [][]
 	}
 	w := &Rewrite{l: l, old: v.sealed[i], reader: l.reader(v, i), copies: copies}
 	var err error
-	if w.standIns, err = l.newStandIns(v, w.old); err != nil {
+	w.standIns, err = l.newStandIns(v, w.old)
+	if err != nil {
 		return nil, err
 	}
 	keep := func(b record.Batch) error { w.standIns.observe(b); return nil }
@@ -63,7 +64,8 @@ func (l *Log) PlanRewrite(offset id.Offset, copies func(from, to id.Offset) [][]
 		w.damage = append(w.damage, d)
 		return w.fill(d, copied, drop)
 	})
-	leaveToNextRepair := func(*CorruptError) error { return nil } // a marker that is lost there gets a stand-in here, or there
+	// A marker that is lost in a later segment gets a stand-in here, or in the repair of that segment.
+	leaveToNextRepair := func(*CorruptError) error { return nil }
 	for i++; err == nil && i <= len(v.sealed) && w.standIns.needsLaterBatches(); i++ {
 		err = l.headersOf(v, i, 0, All, w.standIns.observe, leaveToNextRepair)
 	}
@@ -82,7 +84,8 @@ func (w *Rewrite) fill(d damage, copied func(record.Batch) error, drop func(reco
 		found := d.to
 		for _, data := range w.copies(next, d.to) {
 			if run := w.usable(data, next, d.to); len(run) > 0 && run[0].BaseOffset() < found {
-				best, found = run, run[0].BaseOffset()
+				best = run
+				found = run[0].BaseOffset()
 			}
 		}
 		if found > next {
@@ -111,10 +114,13 @@ func (w *Rewrite) usable(data []byte, from, to id.Offset) (run []record.Batch) {
 		}
 		inPlace := follows(b, from, len(run) == 0) == nil && b.LastOffset() < to
 		epoch := epochAt(w.reader.epochs, b.LastOffset()) // unknown below the log start offset
-		if diverged := epoch >= 0 && b.LeaderEpoch() != epoch; !inPlace || diverged {
+		diverged := epoch >= 0 && b.LeaderEpoch() != epoch
+		if !inPlace || diverged {
 			break
 		}
-		run, data, from = append(run, b), rest, b.LastOffset()+1
+		run = append(run, b)
+		data = rest
+		from = b.LastOffset() + 1
 	}
 	return run
 }
@@ -133,7 +139,8 @@ func (w *Rewrite) Apply(unique string, admit func(bytes int64) error) (aside str
 		return "", err
 	}
 	a := newActive(w.old.base, f, 0)
-	if err = errors.Join(w.write(&a), f.Close()); err == nil {
+	err = errors.Join(w.write(&a), f.Close())
+	if err == nil {
 		aside, err = w.setAside(unique)
 	}
 	if err != nil {
@@ -151,11 +158,13 @@ func (w *Rewrite) Apply(unique string, admit func(bytes int64) error) (aside str
 
 // write durably writes the new segment. It fails rather than drop anything that was not planned.
 func (w *Rewrite) write(a *active) (err error) {
-	if a.aborted, err = w.l.files.abortedOf(w.old); err != nil {
+	a.aborted, err = w.l.files.abortedOf(w.old)
+	if err != nil {
 		return err
 	}
 	out := bufio.NewWriterSize(io.NewOffsetWriter(bulkFile{a.log}, 0), scanChunk)
-	since, interval := int64(0), w.l.indexInterval()
+	since := int64(0)
+	interval := w.l.indexInterval()
 	keep := func(b record.Batch) error {
 		since = a.add(b, since, interval)
 		_, err := out.Write(b)
@@ -173,7 +182,8 @@ func (w *Rewrite) write(a *active) (err error) {
 		}
 		return w.fill(d, keep, drop)
 	})
-	if err = errors.Join(err, out.Flush()); err != nil {
+	err = errors.Join(err, out.Flush())
+	if err != nil {
 		return err
 	}
 	return a.log.Sync()
@@ -182,7 +192,8 @@ func (w *Rewrite) write(a *active) (err error) {
 // setAside durably copies each corrupt byte range into a file named after its first offset.
 // The files are not segments, which `barnabas log verify` would report forever.
 func (w *Rewrite) setAside(unique string) (string, error) {
-	fsys, dir := w.l.files.fs, suffixedPath(w.l.files.dir, unique, straySuffix)
+	fsys := w.l.files.fs
+	dir := suffixedPath(w.l.files.dir, unique, straySuffix)
 	ranges := slices.DeleteFunc(slices.Clone(w.damage), func(d damage) bool { return d.position == d.end })
 	if len(ranges) == 0 {
 		return "", nil
@@ -191,7 +202,8 @@ func (w *Rewrite) setAside(unique string) (string, error) {
 		return "", err
 	}
 	for _, d := range ranges {
-		if err := copyTail(fsys, segmentPath(dir, d.from, logSuffix+".damaged"), w.old.log, d.position, d.end); err != nil {
+		err := copyTail(fsys, segmentPath(dir, d.from, logSuffix+".damaged"), w.old.log, d.position, d.end)
+		if err != nil {
 			return "", err
 		}
 	}

@@ -84,8 +84,7 @@ func (l *Log) publishRoll(v *view, a active) *view {
 
 // rollForAppend is roll, but syncs only the segment's unsynced records if it can.
 func (l *Log) rollForAppend(v *view, now int64) (*view, error) {
-	// Recovery trusts the files of a segment that ends at the recovery point.
-	if !l.writer.cfg.BackgroundRolls || v.end <= l.recovery.point || len(l.recovery.marks) > 0 || l.rolls.full() {
+	if !l.mayRollInBackground(v) {
 		return l.roll(v, now)
 	}
 	l.durability.mu.Lock()
@@ -111,16 +110,32 @@ func (l *Log) rollForAppend(v *view, now int64) (*view, error) {
 	return staged.after, nil
 }
 
+func (l *Log) mayRollInBackground(v *view) bool {
+	switch {
+	case !l.writer.cfg.BackgroundRolls:
+		return false
+	case v.end <= l.recovery.point:
+		return false // recovery would trust the segment's files before they are durable
+	case len(l.recovery.marks) > 0:
+		return false // only a checkpoint that is written at once removes start marks
+	case l.rolls.full():
+		return false // this bounds what a recovery must scan
+	}
+	return true
+}
+
 // stageRoll writes a roll's files without syncing them. A full disk thus fails the append, not the log.
 func (l *Log) stageRoll(v *view) (r stagedRoll, err error) {
 	a := &v.active
 	index := func(suffix string, data []byte) {
 		path := segmentPath(l.files.dir, a.base, suffix)
-		r.indexes, err = append(r.indexes, path), errors.Join(err, writeUnsynced(l.files.fs, path, data))
+		r.indexes = append(r.indexes, path)
+		err = errors.Join(err, writeUnsynced(l.files.fs, path, data))
 	}
 	replace := func(path string, data []byte) {
 		temp := fmt.Sprintf("%s.%d.tmp", path, v.end)
-		r.replaces, err = append(r.replaces, stagedFile{temp, path}), errors.Join(err, writeUnsynced(l.files.fs, temp, data))
+		r.replaces = append(r.replaces, stagedFile{temp, path})
+		err = errors.Join(err, writeUnsynced(l.files.fs, temp, data))
 	}
 	if l.producers.transactional {
 		err = l.producers.backfillTxnIndexes(v)
@@ -181,19 +196,25 @@ func (o *opener) snapshotRolls() error {
 // disk already, or if compaction may have removed the markers that it depends on.
 func (o *opener) missingSnapshot(base id.Offset) ([]byte, error) {
 	l := o.l
-	stored, _ := vfs.ReadFile(l.files.fs, segmentPath(l.files.dir, base, producersSuffix)) // loadProducers reports an error
+	path := segmentPath(l.files.dir, base, producersSuffix)
+	stored, _ := vfs.ReadFile(l.files.fs, path) // loadProducers reports an error
 	if _, valid := decodeSnapshot(stored); valid {
 		return nil, nil
 	}
 	s, from, err := l.loadProducers(base)
-	if err != nil || from < l.DeletesFrom() && base <= l.compaction.cleaned() {
+	if err != nil {
 		return nil, err
+	}
+	mayLackMarkers := from < l.DeletesFrom() && base <= l.compaction.cleaned()
+	if mayLackMarkers {
+		return nil, nil
 	}
 	if scanned := o.rollSnapshots[base]; scanned != nil {
 		return scanned, nil
 	}
 	u := restoreUnstable(s.producers, s.ended)
-	_, err = l.replay(&o.v, from, base, s.producers, u, func(int64) int64 { return o.now }, l.files.recordSkips(&o.v, u))
+	seenNow := func(int64) int64 { return o.now }
+	_, err = l.replay(&o.v, from, base, s.producers, u, seenNow, l.files.recordSkips(&o.v, u))
 	return snapshot{s.producers, l.producers.transactional, u.unsettled()}.encode(), err
 }
 

@@ -16,7 +16,8 @@ type damage struct {
 
 // salvage visits a whole segment in order. Unlike scan, it continues after corruption.
 func (r *segmentReader) salvage(intact func(record.Batch) error, damaged func(damage) error) error {
-	position, next := int64(0), r.base
+	position := int64(0)
+	next := r.base
 	for {
 		end, err := scan(r.log, position, r.size, next, r.holes, func(b record.Batch, _ int64) error {
 			if b.LastOffset() >= r.next {
@@ -33,7 +34,8 @@ func (r *segmentReader) salvage(intact func(record.Batch) error, damaged func(da
 		if r.endsAt(end) {
 			return nil
 		}
-		if position, next, err = r.nextIntact(end); err != nil {
+		position, next, err = r.nextIntact(end)
+		if err != nil {
 			return err
 		}
 		if err := damaged(damage{end.position, position, end.next, next}); err != nil {
@@ -50,26 +52,35 @@ var errBeyondSegment = errors.New("the batch reaches into the next segment")
 func (r *segmentReader) nextIntact(bad scanEnd) (int64, id.Offset, error) {
 	resumes := func(position int64, header record.Batch) bool {
 		base := header.BaseOffset()
-		if base <= bad.next || base >= r.next || header.LastOffset() >= r.next {
+		beginsInSegment := bad.next < base && base < r.next
+		if !beginsInSegment || header.LastOffset() >= r.next {
 			return false
 		}
 		epoch := epochAt(r.epochs, base)
-		return (epoch < 0 || epoch == header.LeaderEpoch()) && r.offsetConfirmed(position, header) && r.beginsAt(position, base)
+		if epoch >= 0 && epoch != header.LeaderEpoch() {
+			return false
+		}
+		return r.offsetConfirmed(position, header) && r.beginsAt(position, base) // these read the disk
 	}
 	if header := headerAt(r.log, bad.position, r.size, nil); header != nil {
 		size, _, _ := record.Peek(header) // headerAt has checked it
-		position, offset := bad.position+size, bad.next+id.Offset(header.LastOffsetDelta())+1
+		position := bad.position + size
+		offset := bad.next + id.Offset(header.LastOffsetDelta()) + 1
 		// A corrupt length can lead to a later batch, so the offsets must agree with it.
-		wasLast, inSegment := position == r.size && offset == r.next, bad.next < offset && offset < r.next
-		if wasLast || inSegment && r.beginsAt(position, offset) {
+		wasLast := position == r.size && offset == r.next
+		inSegment := bad.next < offset && offset < r.next
+		leadsToValidBatch := inSegment && r.beginsAt(position, offset)
+		if wasLast || leadsToValidBatch {
 			return position, offset, nil
 		}
 	}
+	// Otherwise try every position. The chunks overlap by a header.
 	buf := make([]byte, scanChunk+record.HeaderSize)
 	for start := bad.position + 1; start < r.size; start += scanChunk {
 		want := min(int64(len(buf)), r.size-start)
 		n, err := r.log.ReadAt(buf[:want], start)
-		if err = checkFullRead(n, want, err); err != nil && !errors.Is(err, record.ErrCorrupt) {
+		err = checkFullRead(n, want, err)
+		if err != nil && !errors.Is(err, record.ErrCorrupt) {
 			return 0, 0, err
 		}
 		for i := 0; i < scanChunk && i+record.HeaderSize <= n; i++ {
@@ -96,14 +107,16 @@ func (r *segmentReader) offsetConfirmed(position int64, header record.Batch) boo
 		}
 		next = following.BaseOffset()
 	}
-	return next == header.LastOffset()+1 || r.holes && next > header.LastOffset()
+	mayPrecedeHole := r.holes && next > header.LastOffset()
+	return next == header.LastOffset()+1 || mayPrecedeHole
 }
 
 // Salvage returns the first valid batches that lie within [from, to), even if corruption precedes
 // or separates them. It stops after about a megabyte, and returns nothing only if there are none.
 func (l *Log) Salvage(from, to id.Offset) (batches []byte, err error) {
 	data, err := l.Read(Fetch{Offset: from, UpTo: to, MaxBytes: scanChunk, MinOneBatch: true})
-	if err == nil && (len(data) == 0 || record.Batch(data).BaseOffset() >= from) {
+	withinRange := len(data) == 0 || record.Batch(data).BaseOffset() >= from // Read may begin below from
+	if err == nil && withinRange {
 		return data, nil
 	}
 	l.replacing.RLock()

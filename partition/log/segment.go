@@ -51,6 +51,8 @@ type segment struct {
 	kept     []aborted       // the entries, if a full disk prevented writing that file
 }
 
+func compareBase(s *segment, offset id.Offset) int { return int(max(-1, min(1, s.base-offset))) }
+
 // maxTimestamp is the largest timestamp of a segment and the last offset of the first batch that has it.
 type maxTimestamp struct {
 	maxTS       int64
@@ -80,7 +82,8 @@ type active struct {
 
 // newActive describes an empty segment.
 func newActive(base id.Offset, f vfs.File, now int64) active {
-	return active{base: base, log: f, maxTimestamp: maxTimestamp{record.NoTimestamp, base}, firstTS: record.NoTimestamp, created: now}
+	return active{base: base, log: f, maxTimestamp: maxTimestamp{record.NoTimestamp, base}, firstTS: record.NoTimestamp,
+		created: now}
 }
 
 // createSegment makes the three files of a new segment, durably named.
@@ -124,8 +127,8 @@ const (
 	denseEntries         = 4096
 )
 
-// add takes note of a batch that lies at position a.size; bytesSince counts bytes since the last index entry. As in Kafka's
-// LogSegment: an index entry is a batch's last offset and its position.
+// add takes note of a batch that lies at position a.size; bytesSince counts bytes since the last index entry. As
+// in Kafka's LogSegment: an index entry is a batch's last offset and its position.
 func (a *active) add(b record.Batch, bytesSince, interval int64) int64 {
 	ts := b.MaxTimestamp()
 	size, _, _ := record.Peek(b) // b may be the header alone
@@ -143,16 +146,21 @@ func (a *active) add(b record.Batch, bytesSince, interval int64) int64 {
 		a.times = appendTime(a.times, a.base, a.maxTimestamp)
 		bytesSince = 0
 	}
-	a.size, a.tail = a.size+size, tailOf(b)
+	a.size = a.size + size
+	a.tail = tailOf(b)
 	return bytesSince + size
 }
 
 // seal turns the active segment's state into a sealed one that ends where next begins.
 func (a *active) seal(next id.Offset) *segment {
-	return &segment{base: a.base, next: next, log: a.log, size: a.size, maxTimestamp: a.maxTimestamp, firstTS: a.firstTS, verified: a.verified, aborted: len(a.aborted)}
+	return &segment{
+		base: a.base, next: next, log: a.log, size: a.size,
+		maxTimestamp: a.maxTimestamp, firstTS: a.firstTS, verified: a.verified, aborted: len(a.aborted),
+	}
 }
 
-// writeIndexes replaces both index files. The checkpoint may say that the old ones are good, and a crash must leave them so.
+// writeIndexes replaces both index files. The checkpoint may say that the old ones are good, and a crash must
+// leave them so.
 func (a *active) writeIndexes(fsys vfs.FS, dir string) error {
 	if err := vfs.ReplaceFile(fsys, segmentPath(dir, a.base, indexSuffix), encodeIndex(a.index)); err != nil {
 		return err
@@ -175,9 +183,11 @@ type scanEnd struct {
 	cause    error     // nil at the end of the file
 }
 
-// scan reads batches from position from, where offset next is expected, to position size, checks them, and calls fn with each and
-// its position. Errors of the disk and of fn are returned; bad bytes only end the scan.
-func scan(f vfs.File, from, size int64, next id.Offset, holes bool, fn func(b record.Batch, pos int64) error) (scanEnd, error) {
+// scan reads batches from position from, where offset next is expected, to position size, checks them, and calls
+// fn with each and its position. Errors of the disk and of fn are returned; bad bytes only end the scan.
+func scan(
+	f vfs.File, from, size int64, next id.Offset, holes bool, fn func(b record.Batch, pos int64) error,
+) (scanEnd, error) {
 	end := scanEnd{position: from, next: next}
 	var buf []byte
 	var have []byte // unread part of buf
@@ -233,7 +243,8 @@ func scan(f vfs.File, from, size int64, next id.Offset, holes bool, fn func(b re
 
 // follows says whether b may stand where offset next is expected.
 func follows(b record.Batch, next id.Offset, holes bool) error {
-	if b.BaseOffset() == next || holes && b.BaseOffset() > next {
+	afterHole := holes && b.BaseOffset() > next
+	if b.BaseOffset() == next || afterHole {
 		return nil
 	}
 	return fmt.Errorf("%w: batch begins at offset %d, expected %d", record.ErrCorrupt, b.BaseOffset(), next)
@@ -242,10 +253,16 @@ func follows(b record.Batch, next id.Offset, holes bool) error {
 // checkShifted detects a corrupt base offset that looks like a hole: b overlaps the following
 // batch, but would fit before it if it began at next.
 func checkShifted(b record.Batch, next id.Offset, following record.Batch) error {
-	if following == nil || following.BaseOffset() > b.LastOffset() || following.BaseOffset() <= next+id.Offset(b.LastOffsetDelta()) {
+	switch {
+	case following == nil:
 		return nil
+	case following.BaseOffset() > b.LastOffset():
+		return nil // they do not overlap
+	case following.BaseOffset() <= next+id.Offset(b.LastOffsetDelta()):
+		return nil // b would not fit at next either, so the following batch is the corrupt one
 	}
-	return fmt.Errorf("%w: offsets %d to %d, and the next batch begins at %d", record.ErrCorrupt, b.BaseOffset(), b.LastOffset(), following.BaseOffset())
+	return fmt.Errorf("%w: offsets %d to %d, and the next batch begins at %d",
+		record.ErrCorrupt, b.BaseOffset(), b.LastOffset(), following.BaseOffset())
 }
 
 // headerAt returns the batch header at pos, or nil. have holds any bytes already read from pos.

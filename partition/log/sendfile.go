@@ -35,7 +35,8 @@ var stretches atomic.Int32
 // SendTo sends the remaining bytes to c and advances by the number sent, which it returns.
 func (s *Stretch) SendTo(c syscall.RawConn) (int, error) {
 	n, err := platform.SendFile(c, s.FD, s.At, s.Size)
-	s.At, s.Size = s.At+int64(n), s.Size-n
+	s.At = s.At + int64(n)
+	s.Size = s.Size - n
 	return n, err
 }
 
@@ -100,12 +101,30 @@ func (p *verifiedRanges) checked(from, to int64) {
 	if p == nil {
 		return
 	}
-	for was := p.to.Load(); from <= was && to > was && !p.to.CompareAndSwap(was, to); was = p.to.Load() {
+	for {
+		was := p.to.Load()
+		extendsPrefix := from <= was && was < to
+		if !extendsPrefix {
+			return
+		}
+		stored := p.to.CompareAndSwap(was, to)
+		if stored {
+			return
+		}
 	}
 }
 
+// holds reports whether all bytes in [from, to) are verified.
 func (p *verifiedRanges) holds(from, to int64) bool {
-	return p != nil && !p.bad.Load() && (from >= p.from.Load() || to <= p.to.Load() || p.to.Load() >= p.from.Load())
+	switch {
+	case p == nil || p.bad.Load():
+		return false
+	case from >= p.from.Load():
+		return true // this process wrote them
+	case to <= p.to.Load():
+		return true // it has validated them
+	}
+	return p.to.Load() >= p.from.Load() // the two ranges meet, and so cover the file
 }
 
 // Stretch is the zero-copy form of Read. It returns nil if there is no large verified range or no OS
@@ -115,11 +134,12 @@ func (l *Log) Stretch(f Fetch) *Stretch {
 	defer l.replacing.RUnlock()
 	v := l.view.Load()
 	limit := min(f.UpTo, v.end)
-	if v.closed || f.MaxBytes < minStretch || f.Offset < v.start || f.Offset >= limit {
+	inRange := v.start <= f.Offset && f.Offset < limit
+	if v.closed || !inRange || f.MaxBytes < minStretch {
 		return nil
 	}
 	i := v.find(f.Offset)
-	if a := &v.active; i == len(v.sealed) && (a.recent[0].holds(f.Offset) || a.recent[1].holds(f.Offset)) {
+	if i == len(v.sealed) && v.active.caches(f.Offset) {
 		return nil // it is in memory
 	}
 	r := l.reader(v, i)
@@ -127,25 +147,40 @@ func (l *Log) Stretch(f Fetch) *Stretch {
 		return nil // too close to the log end, which the index shows without a read
 	}
 	at, found, err := r.locate(f.Offset)
-	if err != nil || !found || at.size > int64(f.MaxBytes) && !f.MinOneBatch || !r.verified.holds(at.pos, at.pos+at.size) {
+	switch {
+	case err != nil || !found:
 		return nil
+	case at.size > int64(f.MaxBytes) && !f.MinOneBatch:
+		return nil // not even the first batch fits
+	case !r.verified.holds(at.pos, at.pos+at.size):
+		return nil // this saves the search for the end
 	}
 	batches, ok := r.rangeFrom(at, max(int64(f.MaxBytes), at.size), limit)
 	to := at.pos + batches.size
 	inFile := journal.InFile(r.log, r.size)
-	if !ok || batches.size < minStretch || to > inFile || !r.verified.holds(at.pos, to) || vfs.Modified(r.log) != r.verified.modified.Load() {
+	switch {
+	case !ok || batches.size < minStretch:
 		return nil
+	case to > inFile:
+		return nil // the last bytes are only in the journal's write cache
+	case !r.verified.holds(at.pos, to):
+		return nil // sendfile checks no CRC
+	case vfs.Modified(r.log) != r.verified.modified.Load():
+		return nil // another process has changed the file
 	}
-	if stretches.Add(1) > maxStretches {
+	inUse := stretches.Add(1)
+	if inUse > maxStretches {
 		stretches.Add(-1)
 		return nil
 	}
 	s := &Stretch{At: at.pos, Size: int(batches.size), UpTo: batches.upTo}
-	if s.FD, err = vfs.Duplicate(r.log); err != nil {
+	s.FD, err = vfs.Duplicate(r.log)
+	if err != nil {
 		stretches.Add(-1)
 		return nil
 	}
-	if !r.verified.inMemory(s.FD, at.pos, min(to+readAhead, inFile), r.size) || l.view.Load().gen != v.gen { // evicted or rewritten meanwhile
+	cached := r.verified.inMemory(s.FD, at.pos, min(to+readAhead, inFile), r.size)
+	if !cached || l.view.Load().gen != v.gen { // evicted or rewritten meanwhile
 		s.Close()
 		return nil
 	}

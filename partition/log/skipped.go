@@ -31,7 +31,8 @@ type skippedBatches struct {
 	offset    id.Offset // the first offset that was skipped
 }
 
-var errSkipped = fmt.Errorf("%w: the state of producers and transactions was rebuilt without the batches there", record.ErrCorrupt)
+var errSkipped = fmt.Errorf("%w: the state of producers and transactions was rebuilt without the batches there",
+	record.ErrCorrupt)
 
 func (d logFiles) skippedPath(s skippedBatches) string {
 	return filepath.Join(d.dir, fmt.Sprintf("%020d-%020d%s", int64(s.openSince), int64(s.offset), skippedSuffix))

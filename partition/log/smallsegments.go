@@ -21,8 +21,14 @@ func (l *Log) maySeal(a *active) bool {
 	if a.size == 0 {
 		return false
 	}
-	s, has := l.writer.cfg.Small, l.writer.small
-	return s == nil || a.size >= smallSegment || has < s.Own || has < s.Each && s.count.Load() < int64(s.All)
+	limits := l.writer.cfg.Small
+	switch {
+	case limits == nil || a.size >= smallSegment:
+		return true // no limit applies
+	case l.writer.small < limits.Own:
+		return true // whatever the other logs have
+	}
+	return l.writer.small < limits.Each && limits.count.Load() < int64(limits.All)
 }
 
 // countSmall notes which sealed segments the log has now. The writer lock is held.

@@ -49,7 +49,9 @@ func (o *opener) splitAfterCorruption(a *active, size int64, bad scanEnd, durabl
 func (o *opener) split(a *active, size int64, d damage) error {
 	l := o.l
 	// Both segments must be scanned: the epoch file may lack the epochs that begin in them.
-	if err := l.recovery.writeCheckpoint(checkpoint{start: o.cp.start, recovery: min(o.cp.recovery, a.base), epochs: o.cp.epochs}); err != nil {
+	lowered := checkpoint{start: o.cp.start, recovery: min(o.cp.recovery, a.base), epochs: o.cp.epochs}
+	err := l.recovery.writeCheckpoint(lowered)
+	if err != nil {
 		return err
 	}
 	name := segmentPath(l.files.dir, d.to, logSuffix)

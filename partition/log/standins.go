@@ -69,16 +69,20 @@ func (l *Log) newStandIns(v *view, seg *segment) (*standIns, error) {
 	}
 	l.writer.Unlock()
 	var err error
-	s.aborted, err = consistently(l, func(v *view) ([]aborted, error) { return l.files.indexedAborts(v, seg.base, All) })
+	s.aborted, err = consistently(l, func(v *view) ([]aborted, error) {
+		return l.files.indexedAborts(v, seg.base, All)
+	})
 	if err != nil {
 		return nil, err
 	}
 	for _, a := range s.aborted {
-		s.uncommitted[a.ProducerID] = append(s.uncommitted[a.ProducerID], recovery.Range{First: a.First, Last: a.marker})
+		s.uncommitted[a.ProducerID] = append(s.uncommitted[a.ProducerID],
+			recovery.Range{First: a.First, Last: a.marker})
 	}
 	before, from, err := l.loadProducers(seg.base)
 	if err == nil && from < seg.base {
-		_, err = l.replay(v, from, seg.base, before.producers, restoreUnstable(before.producers, nil), neverSeen, failOnCorruption)
+		_, err = l.replay(v, from, seg.base, before.producers, restoreUnstable(before.producers, nil), neverSeen,
+			failOnCorruption)
 	}
 	for pid, p := range before.producers {
 		if p.open != nil {
@@ -127,7 +131,10 @@ func (s *standIns) abortUndecided(gap *undecidedGap) {
 	}
 	for _, pid := range slices.Sorted(maps.Keys(gap.open)) {
 		last := gap.open[pid]
-		isAborted := func(a aborted) bool { return a.ProducerID == pid && a.First <= last.offset && last.offset < a.marker }
+		isAborted := func(a aborted) bool {
+			spansLast := a.First <= last.offset && last.offset < a.marker
+			return a.ProducerID == pid && spansLast
+		}
 		if !slices.ContainsFunc(s.aborted, isAborted) {
 			s.aborts = append(s.aborts, missingAbort{pid, last.epoch, gap.dropped})
 			delete(s.unmarked, pid)
@@ -140,7 +147,8 @@ func (s *standIns) place(dropped []recovery.Range) error {
 	s.abortUndecided(s.undecided.confirm()) // no batch follows the last gap
 	for _, a := range s.aborted {
 		if at, ok := s.firstFree(dropped, a.marker, a.marker+1); ok {
-			if err := s.placeMarker(at, Marker{ProducerID: a.ProducerID, ProducerEpoch: s.abortEpochs[at]}); err != nil {
+			err := s.placeMarker(at, Marker{ProducerID: a.ProducerID, ProducerEpoch: s.abortEpochs[at]})
+			if err != nil {
 				return err
 			}
 		}
@@ -149,9 +157,12 @@ func (s *standIns) place(dropped []recovery.Range) error {
 		last := p.batches[0]
 		if at, ok := s.firstFree(dropped, last.base, last.base+1); ok {
 			h := record.PlainHeader()
-			h.ProducerID, h.ProducerEpoch, h.BaseSequence = pid, p.epoch, last.lastSeq
+			h.ProducerID = pid
+			h.ProducerEpoch = p.epoch
+			h.BaseSequence = last.lastSeq
 			var err error
-			if s.placed[at], err = emptyBatch(h, at, at, 0); err != nil {
+			s.placed[at], err = emptyBatch(h, at, at, 0)
+			if err != nil {
 				return err
 			}
 		}
@@ -170,7 +181,8 @@ func (s *standIns) place(dropped []recovery.Range) error {
 	slices.SortStableFunc(s.missing, func(a, b missingCommit) int { return cmp.Compare(a.before, b.before) })
 	for _, c := range s.missing {
 		if at, ok := s.firstFree(dropped, c.after+1, c.before); ok { // otherwise it is in a later corrupt segment
-			if err := s.placeMarker(at, Marker{ProducerID: c.producer, ProducerEpoch: c.epoch, Commit: true}); err != nil {
+			err := s.placeMarker(at, Marker{ProducerID: c.producer, ProducerEpoch: c.epoch, Commit: true})
+			if err != nil {
 				return err
 			}
 		}
@@ -196,7 +208,9 @@ func (s *standIns) placeMarker(at id.Offset, m Marker) (err error) {
 }
 
 // cover emits contiguous batches for a dropped range. None spans two leader epochs.
-func (s *standIns) cover(r recovery.Range, epochs []EpochStart, timestamp int64, emit func(record.Batch) error) (err error) {
+func (s *standIns) cover(
+	r recovery.Range, epochs []EpochStart, timestamp int64, emit func(record.Batch) error,
+) (err error) {
 	bounds := []id.Offset{r.First, r.Last + 1}
 	for at := range s.placed {
 		bounds = append(bounds, at, at+1)
@@ -210,7 +224,8 @@ func (s *standIns) cover(r recovery.Range, epochs []EpochStart, timestamp int64,
 	for i, at := range bounds[:len(bounds)-1] {
 		b := s.placed[at]
 		if b == nil {
-			if b, err = emptyBatch(record.PlainHeader(), at, bounds[i+1]-1, timestamp); err != nil {
+			b, err = emptyBatch(record.PlainHeader(), at, bounds[i+1]-1, timestamp)
+			if err != nil {
 				return err
 			}
 		}

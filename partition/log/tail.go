@@ -52,8 +52,13 @@ func (l *Log) readTail(end id.Offset, read func(Fetch) ([]byte, error)) Tail {
 		return Tail{}
 	}
 	data, err := read(Fetch{Offset: end - 1, UpTo: All, MinOneBatch: true})
-	if err != nil || len(data) == 0 || record.Batch(data).BaseOffset() >= end || end <= l.ReplacedBy() { // asked again: a compaction may run
+	switch {
+	case err != nil:
 		return Tail{}
+	case len(data) == 0 || record.Batch(data).BaseOffset() >= end:
+		return Tail{} // a hole is there
+	case end <= l.ReplacedBy():
+		return Tail{} // a compaction has run during the read
 	}
 	return tailOf(data)
 }

@@ -57,7 +57,8 @@ func (a *active) boundIndexes() {
 }
 
 func (a *active) thinOffsets(limit indexLimit, size int64) {
-	kept := thin(make([]indexEntry, 0, limit.capacity), a.index, limit, size, func(e indexEntry) uint32 { return e.position })
+	position := func(e indexEntry) uint32 { return e.position }
+	kept := thin(make([]indexEntry, 0, limit.capacity), a.index, limit, size, position)
 	a.thinned += len(a.index) - len(kept)
 	a.index = kept
 }

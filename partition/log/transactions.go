@@ -13,7 +13,8 @@ import (
 // Marker ends a producer's transaction.
 type Marker = record.Marker
 
-// AppendMarker ends the producer's open transaction, if it has one, and sets its epoch, which may have risen (KIP-890). now is as for appends.
+// AppendMarker ends the producer's open transaction, if it has one, and sets its epoch, which may have risen
+// (KIP-890). now is as for appends.
 // Errors: ErrProducerFenced, ErrCoordinatorFenced, and those of AppendAsLeader.
 func (l *Log) AppendMarker(m Marker, epoch id.LeaderEpoch, now int64) (Appended, error) {
 	b, err := record.AppendMarker(nil, m)
@@ -31,7 +32,8 @@ type OpenTransaction struct {
 	LastSeen   int64     // as given to the append, milliseconds
 }
 
-// OpenTransaction says whether a producer has an open transaction, and where it begins. epoch is the producer's, or -1 if the log does not know it.
+// OpenTransaction says whether a producer has an open transaction, and where it begins. epoch is the producer's,
+// or -1 if the log does not know it.
 func (l *Log) OpenTransaction(producerID int64) (epoch int16, first id.Offset, open bool) {
 	l.writer.Lock()
 	defer l.writer.Unlock()
@@ -117,10 +119,12 @@ func (u *unstable) end(t *openTransaction, marker id.Offset) id.Offset {
 	u.gone++
 	u.addEnded(endedTransaction{t.first, marker})
 	for len(u.open) > 0 && u.open[0].ended {
-		u.open, u.gone = u.open[1:], u.gone-1
+		u.open = u.open[1:]
+		u.gone = u.gone - 1
 	}
 	if u.gone > len(u.open)/2 {
-		u.open, u.gone = slices.DeleteFunc(u.open, func(t *openTransaction) bool { return t.ended }), 0
+		u.open = slices.DeleteFunc(u.open, func(t *openTransaction) bool { return t.ended })
+		u.gone = 0
 	}
 	if len(u.open) > 0 {
 		return u.open[0].first
@@ -132,7 +136,8 @@ func (u *unstable) addEnded(e endedTransaction) {
 	for n := len(u.ended); n > 0 && u.ended[n-1].first >= e.first; n-- {
 		u.ended = u.ended[:n-1]
 	}
-	if u.ended = append(u.ended, e); len(u.ended) > maxEnded { // merge pairs, which only delays the last stable offset
+	u.ended = append(u.ended, e)
+	if len(u.ended) > maxEnded { // merge pairs, which only delays the last stable offset
 		half := u.ended[:0]
 		for i := 0; i+1 < len(u.ended); i += 2 {
 			half = append(half, endedTransaction{u.ended[i].first, u.ended[i+1].marker})
@@ -194,5 +199,7 @@ func (u *unstable) unsettled() []endedTransaction {
 func (u *unstable) become(other *unstable) {
 	u.Lock()
 	defer u.Unlock()
-	u.open, u.gone, u.ended = other.open, other.gone, other.ended
+	u.open = other.open
+	u.gone = other.gone
+	u.ended = other.ended
 }

@@ -35,7 +35,8 @@ type AbortedTransaction struct {
 type aborted struct {
 	AbortedTransaction
 	marker id.Offset
-	stable id.Offset // the first offset of the oldest transaction that was open after the marker, or what follows the marker
+	// stable is the first offset of the oldest transaction that was open after the marker, or what follows the marker.
+	stable id.Offset
 }
 
 func appendAborted(dst []byte, a aborted) []byte {
@@ -52,7 +53,9 @@ func decodeAborted(p []byte) (a aborted, ok bool) {
 	a.First = id.Offset(binary.BigEndian.Uint64(p[10:]))
 	a.marker = id.Offset(binary.BigEndian.Uint64(p[18:]))
 	a.stable = id.Offset(binary.BigEndian.Uint64(p[26:]))
-	return a, binary.BigEndian.Uint16(p) == 0 && a.ProducerID >= 0 && a.First >= 0 && a.First < a.marker
+	knownVersion := binary.BigEndian.Uint16(p) == 0
+	hasRecordBeforeMarker := 0 <= a.First && a.First < a.marker
+	return a, knownVersion && a.ProducerID >= 0 && hasRecordBeforeMarker
 }
 
 // readAborted reads a segment's transaction index. It returns errBadIndex if that is corrupt.
@@ -71,10 +74,13 @@ func readAborted(fsys vfs.FS, dir string, base id.Offset) ([]aborted, error) {
 func decodeAllAborted(data []byte, base id.Offset) ([]aborted, error) {
 	out := make([]aborted, len(data)/abortedSize)
 	for i := range out {
-		var ok bool
-		if out[i], ok = decodeAborted(data[i*abortedSize:]); !ok || out[i].marker < base || i > 0 && out[i].marker <= out[i-1].marker {
+		a, valid := decodeAborted(data[i*abortedSize:])
+		beforeSegment := a.marker < base
+		outOfOrder := i > 0 && a.marker <= out[i-1].marker
+		if !valid || beforeSegment || outOfOrder {
 			return nil, fmt.Errorf("%w: transaction index entry %d", errBadIndex, i)
 		}
+		out[i] = a
 	}
 	return out, nil
 }
@@ -158,7 +164,8 @@ func (d logFiles) abortedInFile(s *segment, from id.Offset, add func(aborted) bo
 	at, have := 0, 0 // entries in the window
 	get := func(i, most int) (a aborted) {
 		if i < at || i >= at+have {
-			at, have = i, min(most, s.aborted-i)
+			at = i
+			have = min(most, s.aborted-i)
 			if n, rerr := f.ReadAt(window[:have*abortedSize], int64(i)*abortedSize); n < have*abortedSize {
 				err = errors.Join(err, rerr)
 				return a
@@ -177,7 +184,8 @@ func (d logFiles) abortedInFile(s *segment, from id.Offset, add func(aborted) bo
 		}
 	}
 	if errors.Is(err, errBadIndex) || errors.Is(err, io.EOF) {
-		err = &CorruptError{Dir: d.dir, Segment: s.base, Offset: s.base, Cause: fmt.Errorf("%w: transaction index: %w", record.ErrCorrupt, err)}
+		err = &CorruptError{Dir: d.dir, Segment: s.base, Offset: s.base, Cause: fmt.Errorf("%w: transaction index: %w",
+			record.ErrCorrupt, err)}
 	}
 	return more, err
 }
@@ -269,12 +277,14 @@ func withMarkerIn(entries []aborted, from, to id.Offset) []aborted {
 // scan. So does a *CorruptError, because an index must not be rebuilt from part of the log.
 func (l *Log) MendAborted(rest func() error) (rebuilt int, err error) {
 	l.writer.Lock()
-	v, indexed := l.view.Load(), l.producers.txnIndexed
+	v := l.view.Load()
+	indexed := l.producers.txnIndexed
 	l.writer.Unlock()
 	if !indexed {
 		return 0, nil
 	}
-	ps, u := producers{}, &unstable{}
+	ps := producers{}
+	u := &unstable{}
 	for i, s := range v.sealed {
 		var found []aborted
 		err := l.headersOf(v, i, 0, All, func(b record.Batch) {
@@ -293,7 +303,8 @@ func (l *Log) MendAborted(rest func() error) (rebuilt int, err error) {
 		if wrote {
 			rebuilt++
 		}
-		if err = errors.Join(err, rest()); err != nil {
+		err = errors.Join(err, rest())
+		if err != nil {
 			return rebuilt, err
 		}
 	}
@@ -314,11 +325,13 @@ func (l *Log) repairTxnIndex(s *segment, found []aborted) (wrote bool, err error
 	}
 	listed, err := l.files.abortedOf(s)
 	if errors.Is(err, errBadIndex) || errors.Is(err, vfs.ErrNotExist) {
-		listed, err = nil, nil
+		listed = nil
+		err = nil
 	}
-	if err != nil || !slices.ContainsFunc(found, func(a aborted) bool {
+	isUnlisted := func(a aborted) bool {
 		return !slices.ContainsFunc(listed, func(b aborted) bool { return a.marker == b.marker })
-	}) {
+	}
+	if err != nil || !slices.ContainsFunc(found, isUnlisted) {
 		return false, err
 	}
 	l.replacing.Lock()
@@ -326,8 +339,10 @@ func (l *Log) repairTxnIndex(s *segment, found []aborted) (wrote bool, err error
 	if err := writeAborted(l.files.fs, l.files.dir, s.base, found); err != nil {
 		return false, err
 	}
-	rebuilt, changed := *s, *v
-	rebuilt.aborted, rebuilt.kept = len(found), nil
+	rebuilt := *s
+	changed := *v
+	rebuilt.aborted = len(found)
+	rebuilt.kept = nil
 	changed.gen++
 	changed.sealed = slices.Clone(v.sealed)
 	changed.sealed[i] = &rebuilt

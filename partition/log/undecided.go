@@ -83,5 +83,6 @@ func isOneProducersRun(before, after record.Batch) bool {
 	case before.ProducerID() != after.ProducerID() || before.ProducerEpoch() != after.ProducerEpoch():
 		return false
 	}
-	return after.BaseSequence() == record.AddSequence(before.LastSequence(), int32(after.BaseOffset()-before.LastOffset()))
+	distance := int32(after.BaseOffset() - before.LastOffset())
+	return after.BaseSequence() == record.AddSequence(before.LastSequence(), distance)
 }

@@ -33,7 +33,8 @@ func (u *unfinishedRolls) idle() bool {
 func (u *unfinishedRolls) add(r stagedRoll, slots chan struct{}) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if u.queue = append(u.queue, r); !u.manual {
+	u.queue = append(u.queue, r)
+	if !u.manual {
 		go u.finishInTurn(slots)
 	}
 }
@@ -57,15 +58,19 @@ func (u *unfinishedRolls) finish() error {
 		return u.durability.failure()
 	}
 	defer u.mu.Unlock()
-	for u.finished = make(chan struct{}); len(u.queue) > 0 && u.durability.failure() == nil; u.queue = u.queue[1:] {
+	u.finished = make(chan struct{})
+	for len(u.queue) > 0 && u.durability.failure() == nil {
 		r := u.queue[0]
-		u.mu.Unlock()
-		if err := u.finishRoll(r); err != nil {
+		u.mu.Unlock() // appends may add rolls during the syncs
+		err := u.finishRoll(r)
+		if err != nil {
 			_ = u.durability.fail("finish a segment roll", err)
 		}
 		u.mu.Lock()
+		u.queue = u.queue[1:] // only now, so that idle and full count a roll in progress
 	}
 	close(u.finished)
-	u.queue, u.finished = nil, nil
+	u.queue = nil
+	u.finished = nil
 	return u.durability.failure()
 }
