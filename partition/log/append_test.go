@@ -1,10 +1,12 @@
 package log
 
 import (
+	"math"
 	"slices"
 	"syscall"
 	"testing"
 
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
@@ -83,4 +85,56 @@ func TestRollRemovesAStartMark(t *testing.T) {
 	f.disk.before = nil
 	f.lead(numbered(t, 0, 0))
 	wantEqual(t, "mark after the roll", f.has(pathOf(1, startSuffix)), false)
+}
+
+func TestSegmentIsFilledToItsLimits(t *testing.T) {
+	for name, c := range map[string]struct {
+		offsets []id.Offset
+		want    string
+	}{
+		"segment.bytes":               {[]id.Offset{0, 1, 2}, "[0 2]"},
+		"the largest relative offset": {[]id.Offset{0, math.MaxInt32}, "[0]"},
+		"one more":                    {[]id.Offset{0, math.MaxInt32 + 1}, "[0 1]"},
+	} {
+		for _, perAppend := range []int{1, 3} {
+			f := newFixture(t)
+			must(t, f.SetConfig(Config{SegmentBytes: f.position(2)}))
+			for offsets := range slices.Chunk(c.offsets, perAppend) {
+				var batches [][]byte
+				for _, offset := range offsets {
+					batches = append(batches, numbered(t, offset, 0))
+				}
+				f.follow(batches...)
+			}
+			bases, err := offsetsOf(f.disk, logDir, logSuffix)
+			must(t, err)
+			wantPrinted(t, name, bases, c.want)
+		}
+	}
+}
+
+// The roll's checkpoint would otherwise be written after the segment that it refers to is gone.
+func TestWideHoleWaitsForUnfinishedRolls(t *testing.T) {
+	f := newFixture(t)
+	f.reopen(Config{BackgroundRolls: true})
+	f.rolls.manual = true
+	f.follow(numbered(t, 0, 0), numbered(t, farOffset, 0))
+	wantEqual(t, "all rolls have ended", f.rolls.idle(), true)
+}
+
+func TestBatchThatLacksOneRecordAllowsHoles(t *testing.T) {
+	f := newFixture(t, 1)
+	wantEqual(t, "before", f.compaction.gaps(), none)
+	f.follow(record.Emptied(nil, numbered(t, 1, 0)))
+	wantEqual(t, "after", f.compaction.gaps(), within)
+}
+
+// Recovery would trust the indexes of such a segment.
+func TestSegmentThatEndsAtTheRecoveryPointIsNotRolledInTheBackground(t *testing.T) {
+	f := newFixture(t, 1)
+	f.reopen(Config{SegmentBytes: 14, BackgroundRolls: true})
+	f.rolls.manual = true
+	must(t, f.Checkpoint())
+	f.lead(numbered(t, 0, 0))
+	wantEqual(t, "all rolls have ended", f.rolls.idle(), true)
 }

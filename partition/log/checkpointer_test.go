@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
@@ -294,12 +295,18 @@ func TestCheckpointIsUsedWithoutAKnownChecksumOrEpoch(t *testing.T) {
 	must(t, checkpointNow(compacted.Log))
 	wantEqual(t, "the last batch is compacted", compacted.resumes(Config{}), true)
 
-	f := newFixture(t)
-	f.follow(numbered(t, 0, -1))
-	f.sync()
-	must(t, checkpointNow(f.Log))
-	f.overwrite(pathOf(0, logSuffix), numbered(t, 0, 3))
-	wantEqual(t, "the description has no epoch", f.resumes(Config{}), true)
+	for _, c := range []struct {
+		described, stored id.LeaderEpoch
+		want              bool
+	}{{-1, 3, true}, {0, 3, false}, {3, 0, false}} {
+		f := newFixture(t)
+		f.follow(numbered(t, 0, c.described))
+		f.sync()
+		must(t, checkpointNow(f.Log))
+		f.overwrite(pathOf(0, logSuffix), numbered(t, 0, c.stored))
+		wantEqual(t, fmt.Sprint("epoch ", c.described, " is described, and ", c.stored, " stored"),
+			f.resumes(Config{}), c.want)
+	}
 }
 
 func TestCaptureNeedsABacklogAndAStableDirectory(t *testing.T) {
@@ -369,6 +376,9 @@ func TestRecoveryFileIgnoresEntriesThatCannotBeRead(t *testing.T) {
 	flip(t, f.disk, recoveryPath, firstEnd-1)
 	file.mu.Lock()
 	defer file.mu.Unlock()
+	synced := false
+	f.disk.once(vfs.OpSync, ".tmp", func() { synced = true })
 	must(t, file.rewriteLocked())
+	wantEqual(t, "the new file is synced", synced, true)
 	wantEqual(t, "bytes after rewriting a corrupt entry", len(f.content(recoveryPath)), 0)
 }

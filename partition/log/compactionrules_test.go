@@ -2,6 +2,8 @@ package log
 
 import (
 	"bytes"
+	"errors"
+	"fmt"
 	"testing"
 	"time"
 
@@ -135,4 +137,87 @@ func TestCorruptCompactionStateClaimsNoProgress(t *testing.T) {
 	f.reopen(Config{})
 	wantEqual(t, "cleaned", f.CleanedTo(), 0)
 	wantEqual(t, "gaps", f.compaction.gaps(), anywhere)
+}
+
+// keyed returns a batch with one record of key "k", or a tombstone if value is nil.
+func keyed(t *testing.T, offset id.Offset, value []byte) record.Batch {
+	b, err := record.NewCodecs(0).Build(nil, record.PlainHeader(), []record.Record{{Key: []byte("k"), Value: value}})
+	must(t, err)
+	return assigned(b, offset, 0)
+}
+
+// The tombstone or marker is at offset 5, and its delete horizon is now.
+func TestDeletesAreRemovedOnlyPastBothLimits(t *testing.T) {
+	codecs := record.NewCodecs(0)
+	for name, c := range map[string]struct {
+		now       int64
+		deletesTo id.Offset
+		removed   bool
+	}{
+		"at both limits":            {now, 6, true},
+		"before the horizon":        {now - 1, 6, false},
+		"a follower still lacks it": {now, 5, false},
+	} {
+		for _, original := range []record.Batch{keyed(t, 5, nil), abortMarker(t, 7, 5)} {
+			b, err := codecs.Filter(nil, original, now, func(*record.Record) bool { return true })
+			must(t, err)
+			f := newFixture(t)
+			cleaner := compactor{
+				l: f.Log, v: f.view.Load(), codecs: codecs, keys: newKeyMap(1, 1<<10),
+				rules: CompactRules{Now: c.now}, deletesTo: c.deletesTo, done: Compacted{To: 6},
+			}
+			var kept []byte
+			if original.IsControl() {
+				kept, err = cleaner.keepMarker(nil, b, &active{})
+			} else {
+				kept, err = cleaner.keep(nil, b)
+			}
+			must(t, err)
+			what := fmt.Sprint(name, ", marker ", original.IsControl())
+			wantEqual(t, what+": removed", len(kept) == 0, c.removed)
+			wantEqual(t, what+": raises DeletesFrom", cleaner.deletesRemovedTo == 6, c.removed)
+		}
+	}
+}
+
+// Older values of the key stay as long as the tombstone is not in the key map.
+func TestTombstoneGetsItsHorizonOnlyInsideTheKeyMap(t *testing.T) {
+	for keyMapEnd, want := range map[id.Offset]bool{5: false, 6: true} {
+		f := newFixture(t)
+		cleaner := compactor{
+			l: f.Log, v: f.view.Load(), codecs: record.NewCodecs(0), keys: newKeyMap(1, 1<<10),
+			rules: CompactRules{Now: now}, done: Compacted{To: keyMapEnd},
+		}
+		kept, err := cleaner.keep(nil, keyed(t, 5, nil))
+		must(t, err)
+		_, hasHorizon := record.Batch(kept).DeleteHorizon()
+		wantEqual(t, fmt.Sprint("the key map ends at ", keyMapEnd), hasHorizon, want)
+	}
+}
+
+func TestFirstDirtyRecordSupersedesACleanOne(t *testing.T) {
+	f := newFixture(t)
+	for _, value := range []string{"old", "new"} {
+		f.lead(keyed(t, 0, []byte(value)))
+		f.roll()
+		must(t, f.compactAll(nil))
+	}
+	wantPrinted(t, "values", valuesOf(t, f.Log, "k"), "[new]")
+	wantError(t, f.compactAll(func(int) error { return errors.New("a clean log was read") }), nil)
+}
+
+func TestCompactionContinuesBehindASegmentThatRetentionDeletes(t *testing.T) {
+	f := newFixture(t, 1, 1, 0)
+	f.disk.once(vfs.OpReadAt, logSuffix, func() { must(t, f.SetLogStart(1, now)) })
+	must(t, f.compactAll(nil))
+	wantEqual(t, "cleaned", f.CleanedTo(), 2)
+}
+
+func TestBatchLargerThanTheKeyMapIsCompacted(t *testing.T) {
+	f := newFixture(t)
+	f.lead(batch(t, 500, 1, "v", nil))
+	f.roll()
+	done, err := f.Compact(t.Context(), CompactRules{UpTo: All, MemoryBytes: 1})
+	must(t, err)
+	wantEqual(t, "cleaned", done.To, 500)
 }

@@ -95,3 +95,10 @@ func TestLogStartStaysIfItsRollFailsTheLog(t *testing.T) {
 	wantError(t, f.SetLogStart(2, now), ErrFailed)
 	wantEqual(t, "log start", f.LogStart(), 0)
 }
+
+func TestLogStartInsideTheFirstSegmentFailsOnAFullDisk(t *testing.T) {
+	f := newFixture(t, 2, 1)
+	f.disk.fail(vfs.OpCreate, "", syscall.ENOSPC)
+	wantError(t, f.SetLogStart(1, now), syscall.ENOSPC)
+	wantEqual(t, "batches", len(readAll(t, f.Log)), 3)
+}

@@ -61,8 +61,8 @@ func errorOf[T any](_ T, err error) error { return err }
 var durableChanges = map[string]durableChange{
 	"roll": {
 		onFixture(func(f *fixture) error { return f.Roll(now) }, 1),
-		"sync 0.log, rename 0.index.tmp, rename 2.producers.tmp, create 2.log, syncdir t-0, " +
-			"rename barnabas.checkpoint.tmp",
+		"sync 0.log, rename 0.index.tmp, rename 2.producers.tmp, syncdir t-0, create 2.log, " +
+			"syncdir t-0, rename barnabas.checkpoint.tmp",
 	},
 	"background roll": {
 		func(t *testing.T) (*testDisk, func() error) {
@@ -183,6 +183,56 @@ var durableChanges = map[string]durableChange{
 		onMapped(func(l *Log) error { return errorOf(l.TruncateTo(25)) }),
 		"rename 20.log.copy.tmp, syncdir t-0, remove 20.posmap, syncdir t-0, truncate 20.log",
 	},
+	"setting a mapped segment aside": {
+		onMapped(func(l *Log) error { return errorOf(l.TruncateAside(15, "id", nil)) }),
+		"rename 20.posmap.tmp, syncdir t-0.id-stray, rename 20.log",
+	},
+	"seeding producers": {
+		func(t *testing.T) (*testDisk, func() error) {
+			f := newFixture(t)
+			return f.disk, func() error { return f.SeedProducers(0, seedOf(7), now) }
+		},
+		"rename 0.producers.tmp, syncdir t-0",
+	},
+	"truncation during a background roll": {
+		func(t *testing.T) (*testDisk, func() error) {
+			f := newFixture(t)
+			f.reopen(Config{SegmentBytes: 14, BackgroundRolls: true})
+			f.rolls.manual = true
+			f.lead(numbered(t, 0, 0), numbered(t, 0, 0))
+			return f.disk, func() error { return errorOf(f.TruncateTo(0)) }
+		},
+		"rename barnabas.checkpoint.1.tmp, rename barnabas.checkpoint.tmp, truncate 0.log",
+	},
+	"topic ID": {
+		func(t *testing.T) (*testDisk, func() error) {
+			disk := newFixture(t).disk
+			return disk, func() error { return WriteMetadata(disk, logDir, id.TopicID{1}) }
+		},
+		"rename partition.metadata.tmp, syncdir t-0",
+	},
+	"index entry behind corruption": {
+		func(t *testing.T) (*testDisk, func() error) {
+			f := newFixture(t, 3, 0)
+			f.corruptOffset(0, f.position(1), 9)
+			return f.disk, func() error { return f.IndexBehindCorruption(1) }
+		},
+		"rename 0.index.tmp, syncdir t-0",
+	},
+	"repair of a transaction index": {
+		func(t *testing.T) (*testDisk, func() error) {
+			f := newFixture(t)
+			f.abortedTransaction(7)
+			f.roll()
+			f.overwrite(pathOf(0, txnIndexSuffix), nil)
+			return f.disk, func() error { return errorOf(f.MendAborted(func() error { return nil })) }
+		},
+		"rename 0.txnindex.tmp, syncdir t-0",
+	},
+	"recovery of an unfinished roll": {
+		onRecovery(Config{}, func(f *fixture) { f.remove(checkpointPath, pathOf(1, producersSuffix)) }, 1, 1),
+		"rename 1.producers.tmp, syncdir t-0",
+	},
 	"recovery of a torn write": {
 		onRecovery(Config{Synced: true}, func(f *fixture) { f.corruptRecord(0, 1) }, 2),
 		"truncate 0.log, sync 0.log",
@@ -195,8 +245,8 @@ var durableChanges = map[string]durableChange{
 	},
 	"recovery of a corrupt synced header": {
 		onRecovery(Config{DurableTo: 3}, func(f *fixture) { f.corruptOffset(0, f.position(1), 9) }, 3),
-		"rename barnabas.checkpoint.tmp, rename 2.log.tmp, syncdir t-0, truncate 0.log, sync 0.log, create 1-1.skipped, " +
-			"syncdir t-0",
+		"rename barnabas.checkpoint.tmp, rename 2.log.tmp, syncdir t-0, truncate 0.log, sync 0.log, " +
+			"create 1-1.skipped, syncdir t-0",
 	},
 	"recovery of a start mark": {
 		onRecovery(Config{}, func(f *fixture) {
@@ -213,7 +263,7 @@ var durableChanges = map[string]durableChange{
 				return err
 			}
 		},
-		"remove 0.timeindex, syncdir t-0, rename 0.posmap.tmp",
+		"remove 0.timeindex, syncdir t-0, rename 0.posmap.tmp, syncdir t-0, rename 0.index.tmp",
 	},
 	"checkpoint after a start mark": {
 		func(t *testing.T) (*testDisk, func() error) {
@@ -357,4 +407,49 @@ func TestRecoveryReportsEachFailedRead(t *testing.T) {
 			t.Errorf("read %d, %s, failed, but the result is %v", moment, failed, err)
 		}
 	}
+}
+
+func TestStartFromADescriptionSyncsLaterAppends(t *testing.T) {
+	f := newFixture(t, 1)
+	must(t, checkpointNow(f.Log))
+	f.follow(numbered(t, 1, 0))
+	wantEqual(t, "resumes", f.resumes(Config{DurableTo: 1}), true)
+	l, _ := open(t, f.disk.afterPowerLoss(), Config{})
+	wantEqual(t, "log end after a power loss", l.LogEnd(), 2)
+}
+
+// Appends continue in the old segment, which Open would end at the base of the new one.
+func TestFailedRollDurablyRemovesItsSegment(t *testing.T) {
+	f := newFixture(t, 1)
+	f.disk.once(vfs.OpCreate, logSuffix, func() {
+		f.disk.before = func(op vfs.Op) error {
+			f.disk.before = nil
+			must(t, f.disk.SyncDir(logDir)) // the name reaches the disk although the call fails
+			return syscall.EIO
+		}
+	})
+	wantError(t, f.Roll(now), syscall.EIO)
+	_, err := f.disk.afterPowerLoss().Stat(pathOf(1, logSuffix))
+	wantError(t, err, vfs.ErrNotExist)
+}
+
+func TestSkipIsDurableOnceRecorded(t *testing.T) {
+	f := newFixture(t, 2)
+	must(t, f.files.recordSkips(&view{}, nil)(&CorruptError{Offset: 1}))
+	_, err := f.disk.afterPowerLoss().Stat(f.files.skippedPath(skippedBatches{1, 1}))
+	wantError(t, err, nil)
+}
+
+func TestVolumeSyncBeforeARollDoesNotCoverTheNewName(t *testing.T) {
+	f := newFixture(t, 1)
+	f.reopen(Config{SegmentBytes: 14, BackgroundRolls: true})
+	f.rolls.manual = true
+	f.lead(numbered(t, 0, 0))
+	must(t, f.rolls.finish())
+	mark := f.Mark()
+	f.lead(numbered(t, 0, 0))
+	f.SyncedTo(mark)
+	f.sync()
+	l, _ := open(t, f.disk.afterPowerLoss(), Config{})
+	wantEqual(t, "log end after a power loss", l.LogEnd(), 3)
 }

@@ -1,6 +1,8 @@
 package log
 
 import (
+	"errors"
+	"fmt"
 	"slices"
 	"testing"
 
@@ -48,6 +50,7 @@ func TestEpochBeforeTheStartIsSetOnlyInAnEmptyLog(t *testing.T) {
 		want           string
 	}{
 		"an empty log":      {5, 5, 2, nil, "[{2 4}]"},
+		"the first epoch":   {5, 5, 0, nil, "[{0 4}]"},
 		"an unknown epoch":  {5, 5, -1, nil, "[]"},
 		"no earlier record": {0, 0, 2, nil, "[]"},
 		"records before it": {5, 6, 2, withoutEpoch, "[]"},
@@ -61,5 +64,31 @@ func TestEpochBeforeTheStartIsSetOnlyInAnEmptyLog(t *testing.T) {
 		}
 		must(t, f.SetEpochBefore(c.start, c.epoch))
 		wantPrinted(t, name, f.Epochs(), c.want)
+	}
+}
+
+func TestLeaderMayBeginItsEpochAgain(t *testing.T) {
+	f := newFixture(t)
+	must(t, errors.Join(f.BeginEpoch(3), f.BeginEpoch(3)))
+	wantPrinted(t, "epochs", f.Epochs(), "[{3 0}]")
+}
+
+func TestEpochFileMustRiseInBothColumns(t *testing.T) {
+	f := newFixture(t)
+	for _, epochs := range [][]EpochStart{{{1, 0}, {1, 5}}, {{1, 5}, {2, 5}}} {
+		must(t, f.files.writeEpochs(epochs))
+		_, err := readEpochs(f.disk, logDir)
+		wantError(t, err, errBadEpochs)
+	}
+}
+
+// No checksum covers the epoch of the last batch, nor the epoch file of a log that has never rolled.
+func TestRecoveryDropsAnEpochThatNoLeaderHasHad(t *testing.T) {
+	for limit, want := range map[id.LeaderEpoch]string{4: "[{1 0} {3 1}]", 3: "[{1 0}]"} {
+		f := newFixture(t)
+		f.follow(numbered(t, 0, 1), numbered(t, 1, 3))
+		f.roll()
+		f.reopen(Config{EpochsBelow: limit})
+		wantPrinted(t, fmt.Sprint("epochs below ", limit), f.Epochs(), want)
 	}
 }

@@ -75,3 +75,17 @@ func TestHeaderWalkVisitsOrSkipsEachBatch(t *testing.T) {
 		}
 	}
 }
+
+func TestHeaderWalkSkipsABatchAtTheBaseOfTheNextSegment(t *testing.T) {
+	f := newFixture(t, 3, 1)
+	must(t, f.compaction.noteCompacted(0, 0))
+	f.corruptOffset(0, f.position(2), 3)
+	var visited, skipped []id.Offset
+	visit := func(b record.Batch) { visited = append(visited, b.BaseOffset()) }
+	must(t, f.headers(f.view.Load(), 0, All, visit, func(c *CorruptError) error {
+		skipped = append(skipped, c.Offset)
+		return nil
+	}))
+	wantPrinted(t, "visited", visited, "[0 1 3]")
+	wantPrinted(t, "skipped", skipped, "[2]")
+}

@@ -120,7 +120,12 @@ func TestRepeatedImportReplacesWhatTheFirstHasLeft(t *testing.T) {
 
 func TestOnlyPlausibleGrowthIsDiscounted(t *testing.T) {
 	f := newFixture(t)
-	for line, want := range map[string]int64{"0 100 30\n": 70, "0 200 60\n": 70, "0 100 100\n": 100, "0 100 -5\n": 100} {
+	for line, want := range map[string]int64{
+		"0 100 30\n":  70,
+		"0 200 60\n":  70, // the segment has shrunk since
+		"0 100 100\n": 100,
+		"0 100 -5\n":  100,
+	} {
 		f.overwrite(logDir+"/"+growthFile, []byte(line))
 		segments := []SegmentInfo{{Size: 100}}
 		must(t, DiscountConversion(f.Log, segments))

@@ -100,3 +100,13 @@ func TestTimeEntriesBehindTheOffsetIndexAreThinned(t *testing.T) {
 	a.thinTimes(indexLimit{cells: 4, newest: 1}, 1024)
 	wantPrinted(t, "entries", a.times, "[{10 1} {30 3}]")
 }
+
+func TestRangeOfBatchesEndsExactlyAtItsLimits(t *testing.T) {
+	f := newFixture(t, 5)
+	r := f.reader(f.view.Load(), 0)
+	first := batchLocation{size: f.position(1)}
+	byOffset, _ := r.rangeFrom(first, 1<<20, 3)
+	bySize, _ := r.rangeFrom(first, f.position(3), All)
+	wantEqual(t, "up to an offset", byOffset, batchRange{f.position(3), 3})
+	wantEqual(t, "up to a size", bySize, batchRange{f.position(3), 3})
+}

@@ -497,3 +497,22 @@ func TestClosedLogRefusesEveryQuery(t *testing.T) {
 		wantError(t, err, ErrClosed)
 	}
 }
+
+func TestCachedReadStopsExactlyAtItsLimits(t *testing.T) {
+	f := newFixture(t)
+	f.lead(numbered(t, 0, 0), numbered(t, 0, 0), numbered(t, 0, 0))
+	wantEqual(t, "cached", f.Cached(0), true)
+	for _, fetch := range []Fetch{{UpTo: 2, MaxBytes: 1 << 20}, {UpTo: All, MaxBytes: int(f.position(2))}} {
+		data, err := f.Read(fetch)
+		must(t, err)
+		wantPrinted(t, fmt.Sprintf("%+v", fetch), baseOffsets(t, data), "[0 1]")
+	}
+}
+
+func TestBatchAtTheBaseOfTheNextSegmentIsNotServed(t *testing.T) {
+	f := newFixture(t, 2, 1)
+	must(t, f.compaction.noteCompacted(0, 0))
+	f.corruptOffset(0, f.position(1), 2)
+	_, err := f.Read(Fetch{Offset: 1, UpTo: All, MinOneBatch: true})
+	wantError(t, err, record.ErrCorrupt)
+}

@@ -348,3 +348,9 @@ func TestIntactMappedSegmentsAreSetAsideEvenWithoutAMap(t *testing.T) {
 	_, err = m.fs.Stat(segmentPath(aside.Dir, 10, ".log.original.damaged"))
 	wantError(t, err, vfs.ErrNotExist)
 }
+
+func TestMapIsRestoredUpToTheRecoveryPoint(t *testing.T) {
+	m := newMappedLog(t, 0, record.None)
+	must(t, removeFiles(m.fs, mappedDir, 20, positionMapSuffix))
+	m.expect(m.open(m.fs, mappedDir), 0, 30)
+}

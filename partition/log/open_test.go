@@ -170,14 +170,16 @@ func TestTornTailBesideOtherCorruptionIsNotHarmless(t *testing.T) {
 	wantEqual(t, "only torn", found.Torn, false)
 }
 
-func TestRecoveryWritesAMissingSnapshotAboveTheCompactedRange(t *testing.T) {
-	f := newFixture(t)
-	f.lead(idempotentBatch(t, 7, 0, 0, 1))
-	f.roll()
-	must(t, f.FilledFrom(1, 0))
-	f.remove(checkpointPath, pathOf(1, producersSuffix))
-	f.reopen(Config{})
-	wantEqual(t, "written", f.has(pathOf(1, producersSuffix)), true)
+func TestRecoveryWritesAMissingSnapshotOnlyAboveTheCompactedRange(t *testing.T) {
+	for cleaned, want := range map[id.Offset]bool{0: true, 1: false} {
+		f := newFixture(t)
+		f.lead(idempotentBatch(t, 7, 0, 0, 1))
+		f.roll()
+		must(t, f.compaction.noteCompacted(cleaned, 1))
+		f.remove(checkpointPath, pathOf(1, producersSuffix))
+		f.reopen(Config{})
+		wantEqual(t, fmt.Sprint("written if cleaned up to ", cleaned), f.has(pathOf(1, producersSuffix)), want)
+	}
 }
 
 func TestSkipsOfDeletedRecordsAreForgotten(t *testing.T) {
@@ -188,4 +190,17 @@ func TestSkipsOfDeletedRecordsAreForgotten(t *testing.T) {
 	f.reopen(Config{})
 	wantEqual(t, "the file stays", f.has(f.files.skippedPath(skip)), false)
 	wantError(t, f.files.removeSkipped([]skippedBatches{skip}), nil) // a full disk leaves a skip without a file
+}
+
+func TestInspectTakesOnlyAnUnsyncedBatchForTorn(t *testing.T) {
+	for _, synced := range []bool{false, true} {
+		f := newFixture(t, 1, 1)
+		if synced {
+			must(t, f.Checkpoint())
+		}
+		f.corruptRecord(1, 0)
+		found, err := Inspect(f.disk, logDir, nil)
+		must(t, err)
+		wantEqual(t, "torn", found.Torn, !synced)
+	}
 }

@@ -94,6 +94,7 @@ func TestPatchRefusesBatchesThatDoNotBelongThere(t *testing.T) {
 		"the true copy":          {0, numbered(t, 3, 0), 1},
 		"a corrupt copy":         {0, corruptCopy, 0},
 		"of an earlier segment":  {0, slices.Concat(numbered(t, 2, 0), numbered(t, 4, 0)), 0},
+		"of the next segment":    {1, slices.Concat(numbered(t, 6, 0), numbered(t, 5, 0)), 0},
 		"ending before the next": {2, numbered(t, 4, 0), 0},
 	} {
 		f := newFixture(t, 3, 3, 0)

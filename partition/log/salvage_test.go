@@ -20,7 +20,7 @@ func TestSalvageReturnsTheValidBatchesOfARange(t *testing.T) {
 		"a shortened file":  {func(f *fixture) { f.overwrite(pathOf(0, logSuffix), nil) }, 0, All, "[5]"},
 		"a batch has moved into the next segment": {func(f *fixture) {
 			must(t, f.compaction.noteCompacted(0, 0))
-			f.corruptOffset(0, f.position(4), 9)
+			f.corruptOffset(0, f.position(4), 5)
 		}, 4, All, "[5]"},
 	} {
 		f := newFixture(t, 5, 1)

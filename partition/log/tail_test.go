@@ -1,6 +1,7 @@
 package log
 
 import (
+	"errors"
 	"path/filepath"
 	"testing"
 
@@ -130,4 +131,12 @@ func TestTailIsUnknownInAHoleOrAfterAConcurrentCompaction(t *testing.T) {
 	f := newFixture(t, 2, 1)
 	f.disk.once(vfs.OpReadAt, logSuffix, func() { must(t, f.FilledFrom(0, 2)) })
 	wantEqual(t, "a compacted batch contradicts a tail", f.Contradicts(Tail{End: 2}), false)
+}
+
+func TestTailIsUnknownOnceTheLastBatchIsDeletedOrMayBeCompacted(t *testing.T) {
+	deleted, compacted := newFixture(t, 2), newFixture(t, 2)
+	wantEqual(t, "end of the tail", deleted.Tail().End, 2)
+	must(t, errors.Join(deleted.SetLogStart(2, now), compacted.FilledFrom(0, 2)))
+	wantEqual(t, "deleted", deleted.Tail(), Tail{})
+	wantEqual(t, "compacted", compacted.Tail(), Tail{})
 }

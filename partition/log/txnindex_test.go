@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"syscall"
 	"testing"
 
@@ -26,6 +27,7 @@ func TestImpossibleTransactionIndexEntriesAreRefused(t *testing.T) {
 		"no producer":                 entry(-1, 3, 5),
 		"a negative offset":           entry(7, -1, 5),
 		"no record before the marker": entry(7, 5, 5),
+		"a repeated marker":           slices.Concat(entry(7, 3, 5), entry(8, 4, 5)),
 		"of an earlier segment":       entry(7, 3, 4),
 	} {
 		_, err := decodeAllAborted(data, base)

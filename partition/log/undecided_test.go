@@ -23,6 +23,7 @@ func TestUndecidedTransactionsAtAGap(t *testing.T) {
 		undecided     bool
 	}{
 		"the sequences account for the gap":  {skippedAt(2), next, txnBatch(t, 7, 0, 4, 1), false},
+		"so they do from sequence 0":         {skippedAt(2), txnBatch(t, 8, 0, 0, 1), txnBatch(t, 8, 0, 3, 1), false},
 		"one offset has no sequence":         {skippedAt(2), next, txnBatch(t, 7, 0, 3, 1), true},
 		"another producer follows":           {skippedAt(2), next, txnBatch(t, 8, 0, 4, 1), true},
 		"another epoch follows":              {skippedAt(2), next, txnBatch(t, 7, 1, 4, 1), true},
@@ -72,5 +73,16 @@ func TestUndecidedTransactionIsAbortedUnlessTheIndexHasIt(t *testing.T) {
 		s := standIns{aborted: []aborted{c.indexed}}
 		s.abortUndecided(&undecidedGap{recovery.Range{First: 6, Last: 6}, map[int64]lastRecords{7: {offset: 5}}})
 		wantEqual(t, name, len(s.aborts), c.markers)
+	}
+}
+
+func TestStandInTakesOnlyADroppedOffsetOfItsRange(t *testing.T) {
+	dropped := []recovery.Range{{First: 3, Last: 4}}
+	s := standIns{placed: map[id.Offset]record.Batch{3: numbered(t, 3, 0)}}
+	for _, c := range []struct {
+		from, to id.Offset
+		want     string
+	}{{0, 9, "4 true"}, {0, 4, "0 false"}, {5, 9, "0 false"}} {
+		wantEqual(t, fmt.Sprint("from ", c.from, " to ", c.to), fmt.Sprint(s.firstFree(dropped, c.from, c.to)), c.want)
 	}
 }
