@@ -55,8 +55,8 @@ func (e *CorruptError) Error() string {
 	if e.Position == unknownPosition {
 		return fmt.Sprintf("%s: segment %d is corrupt at offset %d: %v", e.Dir, e.Segment, e.Offset, e.Cause)
 	}
-	return fmt.Sprintf("%s: segment %d is corrupt at byte %d (offset %d): %v", e.Dir, e.Segment, e.Position, e.Offset,
-		e.Cause)
+	return fmt.Sprintf("%s: segment %d is corrupt at byte %d (offset %d): %v",
+		e.Dir, e.Segment, e.Position, e.Offset, e.Cause)
 }
 
 // Unwrap returns the cause.

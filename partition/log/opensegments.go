@@ -16,8 +16,8 @@ import (
 
 // This file is the part of Open that reads the segments. How much it reads depends on what is known of each:
 //
-//   - A sealed segment below the recovery point has durable index files. It loads them, and checks them
-//     against a few batch headers. So it does for the newest segment after a clean Close.
+//   - A sealed segment below the recovery point (opener.cp.recovery) has durable index files. They
+//     are loaded, and checked against a few batch headers. So are those of the newest segment after a clean Close.
 //   - Any other segment is scanned, as is one whose indexes fail that check. Below Config.DurableTo, the
 //     offset known to have been synced, a scan reads only headers. From there on it verifies checksums.
 //

@@ -58,8 +58,7 @@ func (ps producers) validate(b record.Batch) (*producerBatch, error) {
 	}
 	if m, ok := b.Marker(); ok && m.CoordinatorEpoch < p.coordinator {
 		return nil, fmt.Errorf("%w: producer %d is at coordinator epoch %d, received %d",
-			ErrCoordinatorFenced, b.ProducerID(), p.coordinator,
-			m.CoordinatorEpoch)
+			ErrCoordinatorFenced, b.ProducerID(), p.coordinator, m.CoordinatorEpoch)
 	}
 	return nil, nil
 }
@@ -76,8 +75,7 @@ func (p *producer) validateSequence(b record.Batch) (*producerBatch, error) {
 	if b.ProducerEpoch() > p.epoch {
 		if b.BaseSequence() != 0 {
 			return nil, fmt.Errorf("%w: producer %d begins epoch %d with sequence %d",
-				ErrOutOfOrderSequence, b.ProducerID(), b.ProducerEpoch(),
-				b.BaseSequence())
+				ErrOutOfOrderSequence, b.ProducerID(), b.ProducerEpoch(), b.BaseSequence())
 		}
 		return nil, nil
 	}
@@ -94,8 +92,7 @@ func (p *producer) validateSequence(b record.Batch) (*producerBatch, error) {
 		return nil, nil
 	}
 	return nil, fmt.Errorf("%w: producer %d epoch %d sent sequences %d to %d, expected %d",
-		ErrOutOfOrderSequence, b.ProducerID(), b.ProducerEpoch(),
-		b.BaseSequence(), b.LastSequence(), expected)
+		ErrOutOfOrderSequence, b.ProducerID(), b.ProducerEpoch(), b.BaseSequence(), b.LastSequence(), expected)
 }
 
 func (p *producer) fenced(b record.Batch) error {
@@ -167,8 +164,9 @@ func (ps producers) forgetIdlest() {
 			idle = append(idle, pid)
 		}
 	}
-	slices.SortFunc(idle,
-		func(a, b int64) int { return cmp.Or(cmp.Compare(ps[a].lastSeen, ps[b].lastSeen), cmp.Compare(a, b)) })
+	slices.SortFunc(idle, func(a, b int64) int {
+		return cmp.Or(cmp.Compare(ps[a].lastSeen, ps[b].lastSeen), cmp.Compare(a, b))
+	})
 	for _, pid := range idle[:(len(idle)+3)/4] {
 		delete(ps, pid)
 	}
@@ -382,8 +380,8 @@ func (l *Log) loadProducers(offset id.Offset) (s snapshot, from id.Offset, err e
 		if s, ok := decodeSnapshot(data); ok {
 			return s, o, nil
 		}
-		l.logger.Warn("a producer snapshot is corrupt; rebuilding the state from the retained records", "file",
-			segmentPath(dir, o, producersSuffix))
+		l.logger.Warn("a producer snapshot is corrupt; rebuilding the state from the retained records",
+			"file", segmentPath(dir, o, producersSuffix))
 	}
 	return snapshot{producers: producers{}}, 0, nil
 }

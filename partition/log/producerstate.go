@@ -115,8 +115,7 @@ func (ps *producerState) validateAfterAbort(
 			return old, wrong // the earlier batch with this sequence still counts
 		case p.open != nil && b.BaseSequence() != next:
 			return nil, fmt.Errorf("%w: producer %d sent sequences %d to %d after later ones in the same transaction",
-				ErrOutOfOrderSequence, b.ProducerID(),
-				b.BaseSequence(), b.LastSequence())
+				ErrOutOfOrderSequence, b.ProducerID(), b.BaseSequence(), b.LastSequence())
 		}
 		return nil, nil
 	}

@@ -184,8 +184,8 @@ func (d logFiles) abortedInFile(s *segment, from id.Offset, add func(aborted) bo
 		}
 	}
 	if errors.Is(err, errBadIndex) || errors.Is(err, io.EOF) {
-		err = &CorruptError{Dir: d.dir, Segment: s.base, Offset: s.base, Cause: fmt.Errorf("%w: transaction index: %w",
-			record.ErrCorrupt, err)}
+		cause := fmt.Errorf("%w: transaction index: %w", record.ErrCorrupt, err)
+		err = &CorruptError{Dir: d.dir, Segment: s.base, Offset: s.base, Cause: cause}
 	}
 	return more, err
 }
