@@ -138,3 +138,32 @@ func TestSegmentThatEndsAtTheRecoveryPointIsNotRolledInTheBackground(t *testing.
 	f.lead(numbered(t, 0, 0))
 	wantEqual(t, "all rolls have ended", f.rolls.idle(), true)
 }
+
+func TestHoleInTheMiddleOfAFetchIsRecorded(t *testing.T) {
+	f := newFixture(t)
+	_, err := f.AppendMirrored(slices.Concat(numbered(t, 0, 0), numbered(t, 2, 1), numbered(t, 3, 1)), now)
+	must(t, err)
+	f.reopen(Config{})
+	wantEqual(t, "log end", f.LogEnd(), 4)
+	wantEqual(t, "gaps", f.compaction.gaps(), within)
+	wantEqual(t, "DeletesFrom of a mirror's leader", f.DeletesFrom(), 0)
+}
+
+func TestFollowerRefusesAnEarlierEpochBeforeItWrites(t *testing.T) {
+	f := newFixture(t)
+	_, err := f.AppendAsFollower(slices.Concat(numbered(t, 0, 2), numbered(t, 1, 1)), now)
+	wantError(t, err, ErrStaleEpoch)
+	wantError(t, f.Failed(), nil)
+	wantEqual(t, "log end", f.LogEnd(), 1)
+}
+
+// Its checkpoint would vouch for the files of the failed roll.
+func TestNoRollEndsAfterAFailedOne(t *testing.T) {
+	f := newFixture(t)
+	f.reopen(Config{SegmentBytes: 14, BackgroundRolls: true})
+	f.rolls.manual = true
+	f.lead(numbered(t, 0, 0), numbered(t, 0, 0), numbered(t, 0, 0))
+	f.disk.fail(vfs.OpSync, pathOf(0, indexSuffix), syscall.EIO)
+	wantError(t, f.rolls.finish(), ErrFailed)
+	wantEqual(t, "has a checkpoint", f.has(checkpointPath), false)
+}

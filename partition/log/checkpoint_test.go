@@ -1,6 +1,7 @@
 package log
 
 import (
+	"bytes"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/vfs"
@@ -29,4 +30,11 @@ func TestOnlyALogThatNeverHadARecordIsNew(t *testing.T) {
 		must(t, err)
 		wantEqual(t, name, got, c.want)
 	}
+}
+
+func TestChangedCheckpointFileIsIgnored(t *testing.T) {
+	f := newFixture(t, 3, 0)
+	f.overwrite(checkpointPath, bytes.Replace(f.content(checkpointPath), []byte("start 0"), []byte("start 2"), 1))
+	f.reopen(Config{})
+	wantEqual(t, "log start", f.LogStart(), 0)
 }

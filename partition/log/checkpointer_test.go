@@ -382,3 +382,56 @@ func TestRecoveryFileIgnoresEntriesThatCannotBeRead(t *testing.T) {
 	wantEqual(t, "the new file is synced", synced, true)
 	wantEqual(t, "bytes after rewriting a corrupt entry", len(f.content(recoveryPath)), 0)
 }
+
+func TestBacklogIsWhatTheLastCheckpointDoesNotCover(t *testing.T) {
+	for name, c := range map[string]struct {
+		change  func(*fixture, *Checkpointer)
+		batches int
+	}{
+		"an append": {func(f *fixture, _ *Checkpointer) { f.lead(numbered(t, 0, 0)) }, 1},
+		"a roll":    {func(f *fixture, _ *Checkpointer) { f.roll() }, 3},
+		"a new file": {func(f *fixture, c *Checkpointer) {
+			f.overwrite(logDir+"/other", nil)
+			c.Capture(f.Log, 0)
+		}, 3},
+	} {
+		f := newFixture(t, 3)
+		checkpoints := NewCheckpointer(f.disk, "data")
+		saved, _ := checkpoints.Backlog(f.Log)
+		wantEqual(t, "without a checkpoint", saved, f.position(3))
+		checkpoints = capture(f.Log)
+		must(t, checkpoints.Flush())
+		c.change(f, checkpoints)
+		saved, _ = checkpoints.Backlog(f.Log)
+		wantEqual(t, "after "+name, saved, f.position(c.batches))
+	}
+}
+
+// Replacing it would postpone the checkpoint of a busy log for ever.
+func TestPendingDescriptionIsNotReplaced(t *testing.T) {
+	f := newFixture(t, 1)
+	c := capture(f.Log)
+	commitBatches(t, f.Log, 1, "v")
+	size, again := c.Capture(f.Log, 0)
+	wantPrinted(t, "size and again", fmt.Sprint(size, again), "0 true")
+}
+
+func TestShutdownSupersedesOnlyACheckpointOfTheSameFilesAndNoMoreRecords(t *testing.T) {
+	of := func(dirTime int64, end id.Offset) *description {
+		return &description{dirStampWhenDescribed: stamp{time: dirTime}, view: view{end: end}}
+	}
+	wantEqual(t, "as many records", of(1, 5).supersedes(of(1, 5)), true)
+	wantEqual(t, "fewer records", of(1, 4).supersedes(of(1, 5)), false)
+	wantEqual(t, "other files", of(1, 5).supersedes(of(2, 5)), false)
+
+	f := newFixture(t, 1)
+	must(t, errors.Join(checkpointNow(f.Log), f.BeginEpoch(7))) // only a shutdown describes an empty epoch
+	f.shutDown()
+	l, _, err := openAgain(f.disk, logDir, Config{})
+	must(t, err)
+	wantEqual(t, "latest epoch", l.LatestEpoch(), 7)
+}
+
+func TestIdleLogIsCapturedAfterARoll(t *testing.T) {
+	wantEqual(t, "descriptions", len(capture(newFixture(t, 3, 0).Log).pending), 1)
+}

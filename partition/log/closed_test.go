@@ -400,3 +400,23 @@ func TestCoderRefusesImpossibleLengths(t *testing.T) {
 		wantEqual(t, fmt.Sprint("a list of length ", length, " is malformed"), list.bad, true)
 	}
 }
+
+func TestDescriptionMustAgreeWithTheSealedSegments(t *testing.T) {
+	f := newFixture(t, 1, 2, 1)
+	f.shutDown()
+	l, _, err := openAgain(f.disk, logDir, Config{})
+	must(t, err)
+	wantEqual(t, "end of the first segment", l.SegmentRanges()[0].End, 1)
+	must(t, truncateFile(f.disk.mem, pathOf(1, logSuffix), f.position(1)))
+	wantEqual(t, "resumes with a shortened segment", f.resumes(Config{}), false)
+}
+
+func TestInspectIgnoresADescriptionFromBeforeATruncation(t *testing.T) {
+	f := newFixture(t, 3)
+	f.shutDown()
+	f.reopen(Config{})
+	f.truncateTo(1)
+	found, err := Inspect(f.disk, logDir, nil)
+	must(t, err)
+	wantPrinted(t, "corruption", found.Damaged, "[]")
+}

@@ -111,7 +111,9 @@ func TestCompactionRefusesABatchThatReachesIntoTheNextSegment(t *testing.T) {
 }
 
 func TestOnlyExactNamesAreParsed(t *testing.T) {
-	for name, want := range map[string]bool{"0-9.swap": true, "9.swap": false, "x-9.swap": false, "0-x.swap": false} {
+	for name, want := range map[string]bool{
+		"0-9.swap": true, "9.swap": false, "x-9.swap": false, "0-x.swap": false, "0-9": false,
+	} {
 		_, _, ok := parseSwapName(name)
 		wantEqual(t, name, ok, want)
 	}
@@ -220,4 +222,124 @@ func TestBatchLargerThanTheKeyMapIsCompacted(t *testing.T) {
 	done, err := f.Compact(t.Context(), CompactRules{UpTo: All, MemoryBytes: 1})
 	must(t, err)
 	wantEqual(t, "cleaned", done.To, 500)
+}
+
+func TestRecordAboveTheHighWatermarkSupersedesNothing(t *testing.T) {
+	f := newFixture(t)
+	f.lead(keyed(t, 0, []byte("committed")), keyed(t, 0, []byte("uncommitted")))
+	f.roll()
+	_, err := f.Compact(t.Context(), CompactRules{UpTo: 1, MemoryBytes: 1 << 16})
+	must(t, err)
+	wantPrinted(t, "values", valuesOf(t, f.Log, "k"), "[committed uncommitted]")
+}
+
+func TestAbortedRecordsAndMarkersSupersedeNothing(t *testing.T) {
+	const keyOfAbortMarkers = "\x00\x00\x00\x00"
+	f := newFixture(t)
+	transactional := record.BatchHeader{ProducerID: 7, Transactional: true}
+	putKey(t, f.Log, record.PlainHeader(), "k", "committed")
+	putKey(t, f.Log, record.PlainHeader(), keyOfAbortMarkers, "committed")
+	putKey(t, f.Log, transactional, "k", "aborted")
+	f.endTransaction(7, false)
+	f.endTransaction(8, false) // it ends no transaction
+	f.roll()
+	must(t, f.compactAll(nil))
+	wantPrinted(t, "values", valuesOf(t, f.Log, "k"), "[committed]")
+	wantEqual(t, "first value of the markers' key", valuesOf(t, f.Log, keyOfAbortMarkers)[0], "committed")
+}
+
+func TestTruncationAfterASwapUndoesTheProgress(t *testing.T) {
+	f := newFixture(t, 2, 1)
+	f.disk.once(vfs.OpClose, logSuffix, func() { f.truncateTo(1) })
+	must(t, f.compactAll(nil))
+	wantEqual(t, "cleaned", f.CleanedTo(), 0)
+}
+
+func TestCompactionLeavesACorruptSegmentUnchanged(t *testing.T) {
+	f := newLooseFixture(t) // where a segment may end early
+	flip(t, f.disk, pathOf(0, logSuffix), record.HeaderSize)
+	before := string(f.content(pathOf(0, logSuffix)))
+	wantError(t, f.compactAll(nil), record.ErrCorrupt)
+	wantEqual(t, "segment", string(f.content(pathOf(0, logSuffix))), before)
+}
+
+func TestOnlyANewTombstoneGetsAHorizon(t *testing.T) {
+	codecs := record.NewCodecs(0)
+	all := func(*record.Record) bool { return true }
+	both, err := codecs.Build(nil, record.PlainHeader(),
+		[]record.Record{{Key: []byte("deleted")}, {Offset: 1, Key: []byte("k"), Value: []byte("v")}})
+	must(t, err)
+	withHorizon, err := codecs.Filter(nil, both, now+1, all)
+	must(t, err)
+	for name, c := range map[string]struct {
+		batch record.Batch
+		want  int64
+	}{
+		"no tombstone":              {keyed(t, 0, []byte("v")), 0},
+		"a tombstone, then a value": {both, now + 9},
+		"an earlier horizon":        {withHorizon, now + 1},
+	} {
+		f := newFixture(t)
+		cleaner := compactor{
+			l: f.Log, v: f.view.Load(), codecs: codecs, keys: newKeyMap(1, 1<<10),
+			rules: CompactRules{Now: now, DeletesKept: 9}, done: Compacted{To: 2},
+		}
+		kept, err := cleaner.keep(nil, c.batch)
+		must(t, err)
+		horizon, hasHorizon := record.Batch(kept).DeleteHorizon()
+		if !hasHorizon {
+			horizon = 0
+		}
+		wantEqual(t, name, horizon, c.want)
+	}
+}
+
+// A new replica would otherwise not learn the epoch that fences earlier instances of the producer.
+func TestExpiredMarkerStaysWhileItHasTheProducersEpoch(t *testing.T) {
+	f := newFixture(t)
+	for epoch := range int16(2) {
+		_, err := f.AppendMarker(marker(7, epoch, true), 0, now)
+		must(t, err)
+	}
+	compactOften(t, f.Log, 0)
+	first := readAll(t, f.Log)[0]
+	wantPrinted(t, "offset and records of the first batch", fmt.Sprint(first.BaseOffset(), first.Count()), "1 0")
+}
+
+func TestBoundsOfCompactionAreDurableBeforeItsSwap(t *testing.T) {
+	f := newFixture(t)
+	for range 2 {
+		f.lead(keyed(t, 0, []byte("v")))
+		f.roll()
+		checked := false
+		f.disk.once(vfs.OpRename, swapSuffix, func() {
+			l, _ := open(t, f.disk.afterPowerLoss(), Config{})
+			wantEqual(t, "ReplacedBy", l.ReplacedBy(), f.LogEnd())
+			checked = true
+		})
+		must(t, f.compactAll(nil))
+		wantEqual(t, "swapped", checked, true)
+	}
+}
+
+func TestSwapKeepsTheMapsOfOtherSegments(t *testing.T) {
+	m := newMappedLog(t, 0, record.None)
+	_, err := m.open(m.fs, mappedDir).Compact(t.Context(), CompactRules{UpTo: 10, MemoryBytes: 1 << 16})
+	must(t, err)
+	m.expectMaps(10, 20)
+}
+
+func TestRemovedOffsetsNoLongerCountAsCompacted(t *testing.T) {
+	for name, remove := range map[string]func(*fixture){
+		"truncated": func(f *fixture) { f.truncateTo(2) },
+		"reset":     func(f *fixture) { must(t, f.TruncateFullyAndStartAt(2, now)) },
+	} {
+		for _, cleaned := range []id.Offset{1, 4} {
+			f := newFixture(t, 4, 0)
+			must(t, f.compaction.noteCompacted(cleaned, 4))
+			remove(f)
+			wantEqual(t, name+": cleaned", f.CleanedTo(), min(cleaned, 2))
+			wantEqual(t, name+": DeletesFrom", f.DeletesFrom(), 2)
+		}
+	}
 }

@@ -102,3 +102,23 @@ func TestLogStartInsideTheFirstSegmentFailsOnAFullDisk(t *testing.T) {
 	wantError(t, f.SetLogStart(1, now), syscall.ENOSPC)
 	wantEqual(t, "batches", len(readAll(t, f.Log)), 3)
 }
+
+func TestLogStartFallsOnlyByTruncation(t *testing.T) {
+	f := newFixture(t, 2, 2)
+	must(t, errors.Join(f.SetLogStart(3, now), f.SetLogStart(2, now)))
+	wantEqual(t, "log start", f.LogStart(), 3)
+	wantEqual(t, "segments", len(f.SegmentRanges()), 1)
+	f.truncateTo(1)
+	f.follow(numbered(t, 1, 0))
+	f.reopen(Config{})
+	wantPrinted(t, "start and end", fmt.Sprint(f.LogStart(), f.LogEnd()), "1 2")
+}
+
+func TestOnlyTheLatestStartMarkStays(t *testing.T) {
+	f := newFixture(t, 1, 1, 1)
+	f.disk.fail(vfs.OpCreate, "", syscall.ENOSPC)
+	must(t, errors.Join(f.SetLogStart(1, now), f.SetLogStart(2, now)))
+	marks, err := offsetsOf(f.disk, logDir, startSuffix)
+	must(t, err)
+	wantPrinted(t, "marks", marks, "[2]")
+}

@@ -204,3 +204,152 @@ func TestInspectTakesOnlyAnUnsyncedBatchForTorn(t *testing.T) {
 		wantEqual(t, "torn", found.Torn, !synced)
 	}
 }
+
+func TestRecoveryWritesACheckpointOnlyIfTheOldOneWouldMislead(t *testing.T) {
+	loseLast := func(f *fixture) { must(t, truncateFile(f.disk.mem, pathOf(1, logSuffix), f.position(1))) }
+	tearLast := func(f *fixture) { f.corruptRecord(1, 1) }
+	for name, c := range map[string]struct {
+		change    func(*fixture)
+		durableTo id.Offset
+		want      bool
+	}{
+		"a kill":                             {func(*fixture) {}, 0, false},
+		"a torn write behind synced records": {tearLast, 2, false},
+		"a torn write of unknown position":   {tearLast, 0, true},
+		"synced records are lost":            {loseLast, 3, true},
+		"they were lost before a Close":      {func(f *fixture) { must(t, f.Close()) }, 4, true},
+		"the recovery point is too high": {func(f *fixture) {
+			must(t, f.Checkpoint())
+			loseLast(f)
+		}, 0, true},
+		"the epoch file is rebuilt": {func(f *fixture) { f.remove(logDir + "/" + epochsFile) }, 0, true},
+	} {
+		f := newFixture(t, 1, 2)
+		c.change(f)
+		written := false
+		f.disk.once(vfs.OpRename, checkpointFile+".tmp", func() { written = true })
+		f.reopen(Config{DurableTo: c.durableTo})
+		wantEqual(t, name, written, c.want)
+	}
+}
+
+func TestLogThatHasLostAllRecordsDoesNotCountAsUnused(t *testing.T) {
+	f := newFixture(t)
+	f.reopen(Config{DurableTo: 3})
+	wantEqual(t, "has a checkpoint", f.has(checkpointPath), true)
+}
+
+func TestRecoveryRemovesLeftovers(t *testing.T) {
+	f := newFixture(t, 1)
+	f.overwrite(pathOf(0, copySuffix), nil)
+	f.reopen(Config{})
+	wantEqual(t, "the file stays", f.has(pathOf(0, copySuffix)), false)
+}
+
+// Later starts trust the file for sealed segments.
+func TestRecoveryStoresTheEpochsOfSealedSegments(t *testing.T) {
+	f := newFixture(t)
+	f.follow(numbered(t, 0, 2))
+	f.overwrite(pathOf(1, logSuffix), nil) // a roll that did not end
+	f.reopen(Config{})
+	stored, err := readEpochs(f.disk, logDir)
+	must(t, err)
+	wantPrinted(t, "stored epochs", stored, "[{2 0}]")
+}
+
+func TestSealedSegmentThatEndsEarlyIsReportedUnlessTheLogIsLoose(t *testing.T) {
+	for _, hasIndex := range []bool{true, false} {
+		f, loose := newFixture(t, 2, 0), newLooseFixture(t)
+		must(t, truncateFile(f.disk.mem, pathOf(0, logSuffix), f.position(1)))
+		if !hasIndex {
+			f.remove(pathOf(0, indexSuffix))
+			loose.remove(pathOf(0, indexSuffix))
+		}
+		wantEqual(t, "corrupt segments", len(f.reopen(Config{}).Damaged), 1)
+		wantEqual(t, "corrupt segments of a loose log", len(loose.reopen(Config{}).Damaged), 0)
+	}
+}
+
+// Retention would otherwise delete the segment too early or too late.
+func TestTimeIndexThatTheBatchesContradictIsRebuilt(t *testing.T) {
+	for name, c := range map[string]struct {
+		last    timeEntry
+		rebuilt bool
+	}{
+		"correct":            {timeEntry{30, 1}, false},
+		"a later time":       {timeEntry{40, 1}, true},
+		"an earlier maximum": {timeEntry{10, 0}, true},
+		"an earlier batch":   {timeEntry{30, 0}, true},
+		"a later batch":      {timeEntry{30, 2}, true},
+	} {
+		for _, sealed := range []bool{true, false} {
+			f := newFixture(t)
+			for _, timestamp := range []int64{10, 30, 20} {
+				f.lead(batchAt(t, 1, 10, "v", timestamp, nil))
+			}
+			if sealed {
+				f.roll()
+			}
+			must(t, f.Close())
+			f.overwrite(pathOf(0, timeIndexSuffix), encodeTimes([]timeEntry{c.last}))
+			wantEqual(t, fmt.Sprint(name, ", sealed ", sealed), f.reopen(Config{}).ScannedBytes > 0, c.rebuilt)
+		}
+	}
+}
+
+func TestCleanCloseDoesNotHideACorruptLastHeader(t *testing.T) {
+	f := newFixture(t, 3)
+	must(t, f.Close())
+	f.corruptOffset(0, f.position(2), 7)
+	r := f.reopen(Config{})
+	wantEqual(t, "log end", f.LogEnd(), 2)
+	wantEqual(t, "the synced batch is saved", r.Rot, true)
+	wantEqual(t, "lost below", r.LostBelow, 3)
+}
+
+func TestRecoverySyncsTheNewestSegmentUnlessItIsKnownToBeDurable(t *testing.T) {
+	for name, c := range map[string]struct {
+		cfg  Config
+		want bool
+	}{
+		"the file system was synced": {Config{Synced: true, DurableTo: 2}, false},
+		"it was not":                 {Config{DurableTo: 2}, true},
+		"a batch was written again":  {Config{Synced: true, DurableTo: 1}, true},
+	} {
+		f := newFixture(t, 2)
+		synced := false
+		f.disk.once(vfs.OpSync, logSuffix, func() { synced = true })
+		f.reopen(c.cfg)
+		wantEqual(t, name, synced, c.want)
+	}
+}
+
+// A retry of the lost batch would be acknowledged as a duplicate, once the log has regrown.
+func TestSnapshotBeyondTheRecoveredEndIsDiscarded(t *testing.T) {
+	f := newFixture(t, 1)
+	f.lead(idempotentBatch(t, 7, 0, 0, 1))
+	must(t, f.Close())
+	must(t, truncateFile(f.disk.mem, pathOf(0, logSuffix), f.position(1)))
+	f.reopen(Config{})
+	wantEqual(t, "producers", f.ProducerCount(), 0)
+	wantEqual(t, "the snapshot stays", f.has(pathOf(2, producersSuffix)), false)
+}
+
+func TestRecoveryWritesNoSnapshotBehindCorruption(t *testing.T) {
+	f := newFixture(t, 2, 1)
+	f.corruptRecord(0, 0)
+	f.remove(checkpointPath, pathOf(2, producersSuffix))
+	f.reopen(Config{})
+	wantEqual(t, "written", f.has(pathOf(2, producersSuffix)), false)
+}
+
+func TestProducersBehindCorruptionAreRecovered(t *testing.T) {
+	f := newFixture(t, 1)
+	f.lead(idempotentBatch(t, 7, 0, 0, 1))
+	f.roll()
+	f.lead(numbered(t, 0, 0))
+	f.corruptRecord(0, 0)
+	f.remove(checkpointPath, pathOf(2, producersSuffix))
+	f.reopen(Config{})
+	wantPrinted(t, "producers", producerIDs(f.Log), "[7]")
+}

@@ -82,3 +82,15 @@ func TestTransactionIndexStaysInMemoryOnAFullDisk(t *testing.T) {
 	f.truncateTo(2)
 	wantAborted(0, 2, "[{7 0}]")
 }
+
+func TestTransactionIndexWithAnotherProducerIsRebuilt(t *testing.T) {
+	f := newFixture(t)
+	f.abortedTransaction(7)
+	f.roll()
+	must(t, f.Close())
+	flip(t, f.disk, pathOf(0, txnIndexSuffix), 9) // only the checksum reveals this
+	f.reopen(Config{})
+	found, err := f.Aborted(0, All)
+	must(t, err)
+	wantPrinted(t, "aborted", found, "[{7 0}]")
+}
