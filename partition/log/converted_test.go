@@ -94,6 +94,7 @@ func TestWrapperCacheEvictsOldestEntries(t *testing.T) {
 }
 
 func TestWrapperIsCachedOnce(t *testing.T) {
+	ensureFreeCache(t)
 	resetWrappers(t, 0)
 	wrappers.put(wrapperKey{}, []byte("first"))
 	wrappers.put(wrapperKey{}, []byte("again"))

@@ -249,6 +249,13 @@ func (f *fixture) corruptOffset(base id.Offset, position int64, offset id.Offset
 	writeAt(f.t, f.disk.mem, pathOf(base, logSuffix), position, binary.BigEndian.AppendUint64(nil, uint64(offset)))
 }
 
+// ensureFreeCache keeps the uncollected chunks of earlier tests from filling the cache of recent batches.
+func ensureFreeCache(t *testing.T) {
+	const space = 1 << 40
+	recentBytes.Add(-space)
+	t.Cleanup(func() { recentBytes.Add(space) })
+}
+
 // baseOffsets lists the first offset of each batch.
 func baseOffsets(t *testing.T, batches []byte) (offsets []id.Offset) {
 	t.Helper()

@@ -499,6 +499,7 @@ func TestClosedLogRefusesEveryQuery(t *testing.T) {
 }
 
 func TestCachedReadStopsExactlyAtItsLimits(t *testing.T) {
+	ensureFreeCache(t)
 	f := newFixture(t)
 	f.lead(numbered(t, 0, 0), numbered(t, 0, 0), numbered(t, 0, 0))
 	wantEqual(t, "cached", f.Cached(0), true)

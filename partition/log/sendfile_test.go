@@ -151,6 +151,7 @@ func TestNoSendfileAfterExternalModification(t *testing.T) {
 
 // The follower has four batches in a sealed segment, and each is large enough for a Stretch.
 func TestStretchCoversOnlyVerifiedBatchesOfTheFetch(t *testing.T) {
+	ensureFreeCache(t)
 	large := func(offset id.Offset) []byte { return assigned(batch(t, 1, minStretch, "v", nil), offset, 0) }
 	size := len(large(0))
 	all := Fetch{UpTo: All, MaxBytes: 1 << 20}
