@@ -73,7 +73,7 @@ func serverCommand() *cobra.Command {
 	f.StringVarP(&o.file, "config", "c", os.Getenv("BARNABAS_CONFIG"), "configuration file (.properties or .yaml); an alternative to FILE")
 	f.StringArrayVar(&o.overrides, "override", nil, "set key=value, as with kafka-server-start; may be repeated")
 	f.Var(f.Lookup("override").Value, "set", "alias of --override")
-	f.BoolVar(&o.check, "check", false, "check the configuration and exit")
+	f.BoolVar(&o.check, "check", false, "check the configuration, print its values without secrets, and exit")
 	f.BoolVar(&o.init, "init", false, "initialize a single-node cluster, or the configured KRaft quorum, if this node belongs to no cluster")
 	f.BoolVar(&o.health, "health", false, "check that the running broker with this configuration is ready, and exit")
 	f.StringVar(&o.defaultLogDir, "default-log-dir", "", "data directory to use if no file, variable or flag sets log.dirs")
@@ -134,8 +134,7 @@ func runServer(cmd *cobra.Command, o serverOptions) error {
 		log.Warn("SETTING NOT IN FORCE: tolerated only because the data directory is from version 0.1.0", "problem", problem)
 	}
 	if o.check {
-		fmt.Fprintln(cmd.OutOrStdout(), "the configuration is valid")
-		return nil
+		return printCheck(cmd.OutOrStdout(), c)
 	}
 	if !platform.Brokers {
 		return devcluster.ErrNoBrokers

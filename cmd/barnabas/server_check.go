@@ -1,0 +1,120 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"maps"
+	"math"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/barnabas-mq/barnabas/node/config"
+)
+
+// hiddenValue stands for a secret in the output of `server --check`.
+const hiddenValue = "(hidden)"
+
+// printCheck reports a valid configuration, with its values as key=value lines.
+func printCheck(out io.Writer, c config.Config) error {
+	values := understoodValues(c)
+	var text strings.Builder
+	text.WriteString("the configuration is valid\n\n")
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		value := hideEmbeddedSecrets(values[key])
+		if strings.ContainsFunc(value, unicode.IsControl) { // such as the tab in C:\temp
+			value = strconv.Quote(value)
+		}
+		fmt.Fprintf(&text, "%s=%s\n", key, value)
+	}
+	_, err := io.WriteString(out, text.String())
+	return err
+}
+
+// understoodValues returns the value in force of each supported key that was given. The node's addresses and
+// directories are always included, because several keys and the host name contribute to them.
+func understoodValues(c config.Config) map[string]string {
+	values := map[string]string{}
+	for _, s := range c.Settings {
+		if s.Given {
+			values[s.Name] = valueInForce(c, s)
+		}
+	}
+	for key, value := range map[string]string{
+		"log.dirs":                    strings.Join(c.DataDirs, ","),
+		"listeners":                   joinListeners(c.Listeners),
+		"advertised.listeners":        joinListeners(c.Advertised),
+		"cluster.listener":            c.ClusterListen,
+		"cluster.advertised.listener": c.ClusterAdvertise,
+		"zookeeper.listener":          c.ZooKeeperListen,
+		"zookeeper.chroots":           strings.Join(c.ZooKeeperChroots, ","),
+		"admin.listener":              c.AdminListen,
+	} {
+		if value != "" {
+			values[key] = value
+		}
+	}
+	return values
+}
+
+// valueInForce returns the value of a key in the key's own unit. Setting.Value is not enough for minutes and
+// hours: it rounds 30m down to 0 hours, and does not show that a key in a finer unit takes precedence.
+func valueInForce(c config.Config, s config.Setting) string {
+	inUnit := func(d, unit time.Duration) string {
+		switch d {
+		case config.Unlimited:
+			return "-1"
+		case math.MaxInt64: // too long for a time.Duration
+			return s.Value
+		}
+		return strconv.FormatFloat(float64(d)/float64(unit), 'f', -1, 64)
+	}
+	if s.Sensitive {
+		return hiddenValue
+	}
+	switch s.Name {
+	case "object.storage.access.key.id": // half of a credential
+		return hiddenValue
+	case "log.retention.hours":
+		return inUnit(c.Log.RetentionTime, time.Hour)
+	case "log.retention.minutes":
+		return inUnit(c.Log.RetentionTime, time.Minute)
+	case "log.roll.hours":
+		return inUnit(c.Log.RollAfter, time.Hour)
+	case "log.roll.jitter.hours":
+		return inUnit(c.Log.RollJitter, time.Hour)
+	case "offsets.retention.minutes":
+		return inUnit(c.Groups.OffsetsRetention, time.Minute)
+	}
+	return s.Value
+}
+
+func joinListeners(listeners []config.Listener) string {
+	names := make([]string, len(listeners))
+	for i, l := range listeners {
+		names[i] = l.String()
+	}
+	return strings.Join(names, ",")
+}
+
+// embeddedSecrets match a secret in the value of a key that is not secret itself. Their two groups are the
+// text before and after it.
+var embeddedSecrets = []*regexp.Regexp{
+	// Another setting, which a stray backslash or a missing line break has joined to this value.
+	regexp.MustCompile(`(?is)([a-z]\.[a-z]+\s*=|(?:password|secret|token)\s*(?:=|:\s)).*()`),
+	// A login module or a key, in place of the name of its file.
+	regexp.MustCompile(`(?s)(LoginModule\s|-----BEGIN ).*()`),
+	// The user, password, query and fragment of a URL.
+	regexp.MustCompile(`(://)\S*(@)`),
+	regexp.MustCompile(`(https?://[^?#\s]*[?#])\S*()`),
+}
+
+func hideEmbeddedSecrets(value string) string {
+	for _, secret := range embeddedSecrets {
+		value = secret.ReplaceAllString(value, "${1}"+hiddenValue+"${2}")
+	}
+	return value
+}
