@@ -229,15 +229,18 @@ func (g *gathered) parse(upgraded bool) (c config.Config, err error) {
 		o.Hostname = "localhost"
 	}
 	o.Hostname = g.defaultHost(o.Hostname, upgraded)
-	o.JAAS, err = g.loadJAAS(o)
+	jaas, jaasFaults := g.loadJAAS()
+	o.JAAS = jaas
+	c, err = config.ParseWith(g.values, o)
 	if err != nil {
-		return c, fmt.Errorf("%s: %w", javaconf.JAASProperty, err)
-	}
-	if c, err = config.ParseWith(g.values, o); err != nil {
 		if g.fromZooCfg != nil {
 			err = fmt.Errorf("%w\nkeys of zoo.cfg were read as follows: %s", err, strings.Join(g.fromZooCfg, ", "))
 		}
-		return c, err
+		return c, g.withJAASFaults(err, jaasFaults)
+	}
+	err = g.checkJAASFaults(c, jaasFaults)
+	if err != nil {
+		return config.Config{}, err
 	}
 	// Kafka does not open a key store that no listener uses, so a leftover one must not stop the start.
 	if files := cmp.Or(c.AdminTLS, c.ZooKeeperTLS); files != nil && !slices.ContainsFunc(c.Listeners, func(l config.Listener) bool { return l.TLS != nil }) {

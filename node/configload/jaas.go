@@ -28,21 +28,21 @@ func (g *gathered) readJAAS() (javaconf.JAAS, []javaconf.JAASFault) {
 // nodeSection matches the sections that a node may read, and the empty name of a fault that may be in any.
 var nodeSection = regexp.MustCompile(`^((.+\.)?KafkaServer|Server|Client|)$`)
 
-// loadJAAS is readJAAS, except that a fault is an error if the node uses that part of the file.
-func (g *gathered) loadJAAS(o config.Options) (javaconf.JAAS, error) {
+// loadJAAS is readJAAS without the faults in the sections of other programs.
+func (g *gathered) loadJAAS() (javaconf.JAAS, []javaconf.JAASFault) {
 	jaas, faults := g.readJAAS()
-	faults = slices.DeleteFunc(faults, func(f javaconf.JAASFault) bool { return !nodeSection.MatchString(f.Section) })
+	return jaas, slices.DeleteFunc(faults, func(f javaconf.JAASFault) bool { return !nodeSection.MatchString(f.Section) })
+}
+
+// checkJAASFaults returns the first fault in a part of the file that the node uses. If there is none, the
+// faults are only a warning. c is the configuration without the faulty parts.
+func (g *gathered) checkJAASFaults(c config.Config, faults []javaconf.JAASFault) error {
 	if len(faults) == 0 {
-		return jaas, nil
-	}
-	o.JAAS = jaas
-	without, err := config.ParseWith(g.values, o)
-	if err != nil { // the missing part is the likely cause
-		return nil, g.jaasError(faults[0])
+		return nil
 	}
 	for _, f := range faults {
-		if g.needs(without, f) {
-			return nil, g.jaasError(f)
+		if g.needs(c, f) {
+			return fmt.Errorf("%s: %w", javaconf.JAASProperty, g.jaasError(f))
 		}
 	}
 	last := faults[len(faults)-1]
@@ -51,7 +51,20 @@ func (g *gathered) loadJAAS(o config.Options) (javaconf.JAAS, error) {
 	} else {
 		g.note(javaconf.JAASProperty, "a part that this node does not use is left out: "+last.Err.Error())
 	}
-	return jaas, nil
+	return nil
+}
+
+// withJAASFaults adds the first fault of each section to the error of an invalid configuration. Only a valid
+// configuration shows which parts of the file the node uses, so any of them may be the cause, or none.
+func (g *gathered) withJAASFaults(err error, faults []javaconf.JAASFault) error {
+	reported := map[string]bool{}
+	for _, f := range faults {
+		if !reported[f.Section] {
+			reported[f.Section] = true
+			err = fmt.Errorf("%w\n%s also has a part that was left out: %w", err, javaconf.JAASProperty, g.jaasError(f))
+		}
+	}
+	return err
 }
 
 func (g *gathered) jaasError(f javaconf.JAASFault) error {
@@ -68,13 +81,15 @@ var serverOption = regexp.MustCompile(`^(user_.*|principal|keyTab|ssl\.truststor
 func (g *gathered) needs(c config.Config, f javaconf.JAASFault) bool {
 	hasSASLListener := slices.ContainsFunc(c.Listeners, func(l config.Listener) bool { return l.SASL != nil })
 	guardsZnodes := c.ZooKeeperSetACL || c.ZooKeeperRequireSASL
+	inCredentials := f.Option == "username" || f.Option == "password"
+	mayBeInPrincipal := f.Option == "" || f.Option == "principal"
 	switch {
 	case f.Section == "": // a node that restricts no access outlives an inherited file
 		return !g.inheritedJAAS || hasSASLListener || guardsZnodes
-	case f.Section == "Client" && (f.Option == "username" || f.Option == "password"): // a migration authenticates with them
+	case f.Section == "Client" && inCredentials: // a migration authenticates with them
 		return true
 	case f.Section == "Client": // it names the owner of Kafka's znodes
-		return guardsZnodes && (f.Option == "" || f.Option == "principal")
+		return guardsZnodes && mayBeInPrincipal
 	case f.Option != "" && !serverOption.MatchString(f.Option):
 		return false
 	case f.Section == "Server":

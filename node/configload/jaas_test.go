@@ -43,3 +43,31 @@ func TestOnlyAUsedPartOfTheJAASFileCanBlock(t *testing.T) {
 		}
 	}
 }
+
+func TestFaultInTheJAASFileHidesNoOtherError(t *testing.T) {
+	const (
+		plain   = "listeners=SASL_PLAINTEXT://:9092\nsasl.enabled.mechanisms=PLAIN\n"
+		unused  = `Client { M required principal="${user.home}"; };` + "\n"
+		noUsers = `KafkaServer { a.PlainLoginModule required user_a="${user.home}"` + "\n" + `user_b="${user.home}"; };`
+	)
+	load := func(settings, jaas string) string {
+		file := writeFile(t, "jaas.conf", jaas)
+		_, err := sourcesOf(t, "server.properties", settings+"java.security.auth.login.config="+file, nil).Load()
+		if err == nil {
+			t.Fatalf("%s with %q was accepted", jaas, settings)
+		}
+		return err.Error()
+	}
+	unrelated := load("num.partitions=many\n", unused)
+	if !strings.HasPrefix(unrelated, "configuration: num.partitions") {
+		t.Errorf("the error does not begin with the invalid key: %s", unrelated)
+	}
+	// The cause is the second fault. The third is in the same section.
+	caused := load(plain, unused+noUsers)
+	if !strings.Contains(caused, "names no user") || strings.Count(caused, "was left out") != 2 {
+		t.Errorf("want the missing users and one fault of each section: %s", caused)
+	}
+	if !strings.Contains(caused, "line 2") {
+		t.Errorf("the error lacks the fault that caused it: %s", caused)
+	}
+}
