@@ -18,8 +18,8 @@ const devHelp = `Run a local cluster of one or three brokers until Ctrl-C.
 
 All data is kept in one directory and reused at the next start. Node n listens on 127.0.0.1, on each base port plus n-1:
 Kafka 9092, ZooKeeper 2181, admin (console, health and metrics) 8080, cluster 7946. A node that exits is not restarted;
-restart it with "barnabas server --config DIR/<n>/barnabas.properties". Once all nodes are ready, and until they stop,
-DIR/cluster.json lists their addresses for scripts.
+restart it with "barnabas server --config DIR/<n>/barnabas.properties", and stop it yourself at the end. Once all nodes are
+ready, and until they stop, DIR/cluster.json lists their addresses for scripts.
 
 A new cluster uses DIR/objects for tiered topics and for a backup of the last hour, which takes the space of one more replica.
 

@@ -167,7 +167,8 @@ func (d *directory) portsFree() error {
 	if taken == nil {
 		return nil
 	}
-	return fmt.Errorf("cannot listen on\n  %s\nStop the process that uses the port, or choose other ports with --kafka-port, --zk-port, --admin-port, --cluster-port and a new --dir",
+	return fmt.Errorf("cannot listen on\n  %s\nStop the process that uses the port, such as a node that you restarted "+
+		"yourself, or choose other ports with --kafka-port, --zk-port, --admin-port, --cluster-port and a new --dir",
 		strings.Join(taken, "\n  "))
 }
 

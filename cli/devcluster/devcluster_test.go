@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"syscall"
@@ -194,6 +195,55 @@ func TestThreeNodes(t *testing.T) {
 	}
 	if _, err := os.Stat(filepath.Join(c.Dir, "cluster.json")); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("cluster.json after the end: %v", err)
+	}
+}
+
+func TestRestartCommandCanBePasted(t *testing.T) {
+	for name, settings := range map[string][]string{"plain": nil, "with --set": {"ssl.key.password=sesame"}} {
+		t.Run(name, func(t *testing.T) {
+			c := testConfig(t, 1)
+			c.Set = settings
+			c.Dir = filepath.Join(t.TempDir(), "Bob's $cluster (1)")
+			link := filepath.Join(t.TempDir(), "my barnabas")
+			err := os.Symlink(c.Executable, link)
+			if err != nil {
+				t.Fatal(err)
+			}
+			c.Executable = link
+			r, err := run(t, c)
+			if err != nil {
+				t.Fatal(err)
+			}
+			err = syscall.Kill(r.cluster.Nodes[0].PID, syscall.SIGKILL)
+			if err != nil {
+				t.Fatal(err)
+			}
+			// No attribute may follow the message, because dev prints them on the same line.
+			logged := regexp.MustCompile(`msg="(node 1 exited [^"]*)restart it with: ([^"]*)"\n`)
+			var match []string
+			testtool.Eventually(t, time.Minute, func() error {
+				match = logged.FindStringSubmatch(r.log.String())
+				if match == nil {
+					return fmt.Errorf("log: %s", r.log.String())
+				}
+				return nil
+			})
+			if strings.Contains(match[1], "ssl.key.password") != (settings != nil) || strings.Contains(match[0], "sesame") {
+				t.Errorf("want the keys of --set without their values: %s", match[0])
+			}
+			command, err := strconv.Unquote(`"` + match[2] + `"`)
+			if err != nil {
+				t.Fatal(err)
+			}
+			pasted := testtool.Start(t, "pasted", exec.Command("sh", "-c", "exec "+command))
+			testtool.Eventually(t, time.Minute, func() error {
+				now, err := Read(c.Dir)
+				if err != nil || now.Nodes[0].PID != pasted.Pid() {
+					return fmt.Errorf("%s did not start the node: %+v, %v", command, now.Nodes, err)
+				}
+				return nil
+			})
+		})
 	}
 }
 

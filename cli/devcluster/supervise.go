@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -190,26 +191,38 @@ func (s *supervisor) reportDeaths() {
 				select {
 				case <-s.stopping: // it ended because it was stopped
 				default:
-					s.cfg.Log.Warn(fmt.Sprintf("node %d exited (%s); restart it with: %s server --config %s%s",
-						ch.ID, ch.exitStatus(), s.cfg.Executable, s.dir.node(ch.ID, configName), s.settingsHint()), "pid", ch.cmd.Process.Pid)
+					s.cfg.Log.Warn(fmt.Sprintf("node %d exited (%s); %s", ch.ID, ch.exitStatus(), s.restartAdvice(ch.ID)))
 				}
 			}
 		})
 	}
 }
 
-// settingsHint reminds the user of the --set keys that a manual restart needs. It omits the values,
-// which may be passwords.
-func (s *supervisor) settingsHint() string {
+// restartAdvice says how to restart a node. It ends with the command, so that the rest of the line can be
+// pasted into a shell. It names the keys of --set, but not their values, which may be passwords.
+func (s *supervisor) restartAdvice(node int) string {
+	advice := fmt.Sprintf("restart it with: %s server --config %s",
+		shellQuote(s.cfg.Executable), shellQuote(s.dir.node(node, configName)))
 	if len(s.cfg.Set) == 0 {
-		return ""
+		return advice
 	}
 	var keys []string
 	for _, setting := range s.cfg.Set {
 		key, _, _ := strings.Cut(setting, "=")
 		keys = append(keys, key)
 	}
-	return " (first add " + strings.Join(keys, " and ") + " to that file, with the values given to --set)"
+	return fmt.Sprintf("add %s to its %s with the values given to --set, then %s",
+		strings.Join(keys, " and "), configName, advice)
+}
+
+// plainWord matches a word that needs no quotes in a shell.
+var plainWord = regexp.MustCompile(`^[\w@%+:,./-]+$`)
+
+func shellQuote(word string) string {
+	if plainWord.MatchString(word) {
+		return word
+	}
+	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }
 
 // stop sends SIGTERM to all children, kills those still running after StopTimeout, and waits for the
