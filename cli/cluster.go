@@ -153,17 +153,16 @@ Level 3 enables rejection of stale transactional offset commits and broker regis
   from the Raft configuration.
 Level 4 enables hashed ZooKeeper session passwords, joining without sending the token, detection of conflicting recoveries,
   atomic version checks on topic znodes, and accurate session expiry after a network partition.
-Level 5 enables strictly increasing broker epochs. It is the highest level of version 0.1.0.
-Level 6 enables mirrors, controller-only nodes, pipelined ZooKeeper writes and named listeners in the ZooKeeper tree. It is the
-  highest level of version 0.2.0.
+Level 5 enables strictly increasing broker epochs.
+Level 6 enables mirrors, controller-only nodes, pipelined ZooKeeper writes and named listeners in the ZooKeeper tree.
 Level 7 enables object storage, topic undelete, consistent mirror failover, encrypted mirror credentials, and
-  ZooKeeper's rules for owner znodes. It is the highest level of version 0.3.0.
+  ZooKeeper's rules for owner znodes.
 Level 8 enables server-side assignment for ZooKeeper-based consumers, separate deletion of ZooKeeper and Kafka offsets,
   demotion of slow brokers, a record of lost records, changing shared limits without a restart, and further
-  backup and undelete features. It is the highest level of version 0.4.0.
+  backup and undelete features.
 Level 9 enables deleting the znode of an offset that has a Kafka commit, any resource name in ACLs, a limit on deleted
   topics by name prefix, a cleanup that notices concurrent writes, and share acknowledgements that survive a loss of
-  later records. It is the highest level of version 0.5.0.
+  later records.
 Level 10 enables stored facts about ZooKeeper-based groups: recreated topics, unfinished rebalances and the fallback
   to the shared view.`
 

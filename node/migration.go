@@ -31,7 +31,7 @@ func (n *node) firstStart(ctx context.Context, manager *lifecycle.Systemd) error
 	log := n.log.With("component", "migration")
 	defer n.life.JoinProblem.Set("")
 	report := migrate.Throttle(awaitLogInterval, func(reason string) {
-		log.Warn("the adopted cluster cannot start yet", "reason", reason)
+		log.Warn("the migrated cluster cannot start yet", "reason", reason)
 		manager.Notify("STATUS=" + reason)
 		if err := n.certs.RenewBootstrapCertificate(); err != nil {
 			log.Warn("failed to renew the cluster certificate", "error", err)

@@ -10,7 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/migrate"
 )
 
-const migrateHelp = `Adopt a cluster of Kafka and ZooKeeper in place, or return it to Kafka.
+const migrateHelp = `Migrate a cluster of Kafka and ZooKeeper in place, or return it to Kafka.
 
 Run each step on every host, with the broker's unchanged server.properties. On a host that runs only ZooKeeper, use its zoo.cfg.
 
@@ -30,7 +30,7 @@ directory. A reserve of disk space is left to Kafka. Before a manual switch, rep
 The brokers' addresses, the secret, --source-version, --nodes, --override and the exclusions are remembered for the later steps. So are the
 arguments, working directories and JAAS files of the running Kafka and ZooKeeper, and the settings of zoo.cfg.`
 
-const rehearseHelp = `Try the adoption on disposable copies while Kafka serves. The exit status is 1 if there are blockers.
+const rehearseHelp = `Try the migration on disposable copies while Kafka serves. The exit status is 1 if there are blockers.
 
 As the service's user, it reads the configuration, opens the new ports, opens and reads back every prepared replica, and builds the
 cluster's metadata. It also checks the installed systemd unit. With --peers, run it on all brokers at the same time.
@@ -47,25 +47,25 @@ Run it on all brokers at the same time: they choose the newest of ZooKeeper's fi
 that run only ZooKeeper, run it and start the node first. The client ports open when all brokers have started.
 
 With --zookeeper-files, or if ZooKeeper is still running, the command works alone. A running ZooKeeper's sessions and later writes are
-not adopted, and the command names the applications that this affects.`
+not migrated, and the command names the applications that this affects.`
 
-const rollbackHelp = `Return to Kafka with the records, topics and offsets written since the adoption.
+const rollbackHelp = `Return to Kafka with the records, topics and offsets written since the switch.
 
 Stop and disable barnabas on all hosts, and start ZooKeeper. Run this on all brokers at the same time: they wait for each other. Start Kafka when
 it has succeeded everywhere. On a host where barnabas has never started, it only deletes the import.
 
 Nothing is changed until every broker has exported its logs. Only this command removes the fence that keeps Kafka from starting. It refuses
-if Kafka has run without that fence since the adoption.
+if Kafka has run without that fence since the switch.
 
 --dry-run also works while barnabas serves. It lists what the old release cannot hold and which clients need a restart.`
 
 const finishHelp = `Delete Kafka's files on this host, after which no rollback is possible. The node can keep running, and starts with the same command.
-Files that were not adopted are kept and listed.
+Files that were not migrated are kept and listed.
 
 With a zoo.cfg it deletes ZooKeeper's snapshots and transaction logs. After a rollback it deletes barnabas's files instead.`
 
 func migrateCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "migrate", Short: "Adopt a Kafka and ZooKeeper cluster in place, or roll it back", Long: migrateHelp, Args: cobra.NoArgs,
+	cmd := &cobra.Command{Use: "migrate", Short: "Migrate a Kafka and ZooKeeper cluster in place, or roll it back", Long: migrateHelp, Args: cobra.NoArgs,
 		Example: "  barnabas migrate check --config /etc/kafka/server.properties",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
 	cmd.AddCommand(migrateDropIn(), migrateCheck(), migratePrepare(), migrateSwitch(), migrateRehearse(), migrateAdopt(), migrateVerify(), migrateRollback(), migrateFinish())
@@ -141,13 +141,13 @@ func migrateAdopt() *cobra.Command {
 }
 
 func migrateRollback() *cobra.Command {
-	s := newMigrateStep("rollback", "Return to Kafka with everything written since the adoption", " --dry-run", "")
+	s := newMigrateStep("rollback", "Return to Kafka with everything written since the switch", " --dry-run", "")
 	s.Long, s.asNode = rollbackHelp, true
 	s.sourceFlags()
 	dryRun := s.Flags().Bool("dry-run", false, "report what would be lost, and change nothing")
 	discard := s.Flags().Bool("discard", false, "keep Kafka's own files, without what was written to barnabas")
 	s.Flags().BoolVar(&s.yes, "yes", false, "do not ask before --discard or --overwrite-kafka")
-	s.Flags().BoolVar(&s.options.OverwriteKafka, "overwrite-kafka", false, "keep barnabas's state although Kafka has run since the adoption")
+	s.Flags().BoolVar(&s.options.OverwriteKafka, "overwrite-kafka", false, "keep barnabas's state although Kafka has run since the switch")
 	s.MarkFlagsMutuallyExclusive("overwrite-kafka", "discard")
 	s.MarkFlagsMutuallyExclusive("dry-run", "discard")
 	return s.runs(func(h *migrate.Host) error {
@@ -161,7 +161,7 @@ func migrateRollback() *cobra.Command {
 			}
 			return report.Findings.Err()
 		case h.OverwriteKafka:
-			if err := s.confirm("The records, offsets and topics that were written to Kafka since the adoption will be replaced by barnabas's."); err != nil {
+			if err := s.confirm("The records, offsets and topics that were written to Kafka since the switch will be replaced by barnabas's."); err != nil {
 				return err
 			}
 		}

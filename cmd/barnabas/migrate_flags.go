@@ -34,7 +34,7 @@ const (
 // migrateStep is a subcommand of migrate with its flags.
 type migrateStep struct {
 	*cobra.Command
-	asNode bool // read the configuration as the adopted node does
+	asNode bool // read the configuration as the migrated node does
 
 	file, secretFile, release      string
 	zooKeeperConfig, zooKeeperAuth string

@@ -27,7 +27,7 @@ count as differences only with --exact.`
 const defaultVerifyWait = 10 * time.Second
 
 func migrateVerify() *cobra.Command {
-	s := newMigrateStep("verify", "Compare the adopted cluster with Kafka's files", "", " --command-config admin.properties --exact")
+	s := newMigrateStep("verify", "Compare the migrated cluster with Kafka's files", "", " --command-config admin.properties --exact")
 	s.Long, s.asNode = migrateVerifyHelp, true
 	var o migrate.VerifyOptions
 	var ignore compare.Ignore

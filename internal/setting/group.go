@@ -4,7 +4,7 @@ import "math"
 
 const (
 	noAssignmentInterval = NoEffect + "There is no configurable interval between assignments."
-	legacyAssignmentHelp = "The value auto means the coordinator, unless a member has a fixed consumer.id. Upgraded and adopted clusters default to client."
+	legacyAssignmentHelp = "The value auto means the coordinator, unless a member has a fixed consumer.id. Upgraded and migrated clusters default to client."
 	noKafkaBounds        = "Kafka's broker-wide minimum and maximum do not apply."
 	kafkaHeartbeat       = "Kafka's default is 5000. " + noKafkaBounds
 )

@@ -82,7 +82,7 @@ var fileOnlySpecs = []spec{
 
 	// Directories and listeners.
 	{name: "log.dirs", kind: kList, def: DefaultDataDir, help: "Data directories. The first also holds the metadata log.",
-		kafka: "Kafka's data directories must first be adopted with barnabas migrate."},
+		kafka: "Kafka's data directories must first be imported with barnabas migrate."},
 	{name: "log.dir", kind: kList, help: "Data directories, if log.dirs is unset."},
 	{name: "listeners", kind: kList, def: "PLAINTEXT://:9092", help: "Addresses to bind for Kafka clients, each as NAME://host:port."},
 	{name: "advertised.listeners", kind: kList, help: "Addresses published to clients, each as NAME://host:port. Defaults to listeners. An empty host means the machine's host name."},
@@ -246,7 +246,7 @@ var fileOnlySpecs = []spec{
 		kafka: "A reference that cannot be resolved stops the start."},
 	{name: "java.security.auth.login.config", kind: kText, help: "JAAS file with the sections KafkaServer or LISTENER.KafkaServer, and Server or Client for the ZooKeeper port. Defaults to the system property of this name in KAFKA_OPTS."},
 	{name: "zookeeper.config.file", kind: kText, help: "A zoo.cfg with settings for the ZooKeeper port. Broker keys override it."},
-	{name: "barnabas.config.strict", kind: kBool, def: "false", help: "Treat a data directory from version 0.1.0 like a new one: read KAFKA_ variables, apply the default of zookeeper.set.acl, and refuse unsupported security and retention settings."},
+	{name: "barnabas.config.strict", kind: kBool, def: "false", help: "End the exceptions that the upgrade guide lists for a data directory of the first release: read KAFKA_ variables, apply the default of zookeeper.set.acl, and refuse unsupported security and retention settings."},
 
 	// Resources.
 	{name: "barnabas.memory.limit.bytes", kind: kInt, def: "0", max: maxInt64, help: "Memory limit of the node, at least 128 MiB. Buffer pools and the Go memory limit are derived from it. 0 uses the cgroup limit, or the machine's memory if that is lower."},

@@ -11,7 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
-// LoadAdopted returns the configuration that the node will have once it is adopted.
+// LoadAdopted returns the configuration that the node will have once it is migrated.
 func (s Sources) LoadAdopted() (config.Config, error) {
 	g, err := s.merge()
 	if err != nil {
