@@ -7,6 +7,7 @@ explorers='^\./integration/(simulate|plants)$'
 # These start broker processes. They run in real time, so they must not compete with clusters in virtual time.
 on_processes='TestRealClients|TestOldGroup|TestMembersOfAllKinds|TestShortChaos|TestUpgradeFromReleaseAndRollback|TestReleased[A-Za-z0-9]+'
 on_processes+='|TestUncheckedProgramGetsNoFaultsAndItsOwnExitStatus|TestStrayReplicasAndExitsAreDetected|TestTooFewFilesForActivePartitionsAreReported'
+on_processes+='|TestGettingStarted'
 # Each of these also starts so many clients that it runs alone.
 on_many_processes='TestKafka111|TestMemberViews|TestRollingMoveThereAndBack|TestUpgradeWithEveryClient'
 on_many_processes+='|TestVerdictsOfCorrectAndFaultyPrograms|TestAbortSwitchAndRollback'
