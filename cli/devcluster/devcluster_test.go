@@ -228,7 +228,8 @@ func TestRestartCommandCanBePasted(t *testing.T) {
 				}
 				return nil
 			})
-			if strings.Contains(match[1], "ssl.key.password") != (settings != nil) || strings.Contains(match[0], "sesame") {
+			namesKey := strings.Contains(match[1], "ssl.key.password")
+			if namesKey != (settings != nil) || strings.Contains(match[0], "sesame") {
 				t.Errorf("want the keys of --set without their values: %s", match[0])
 			}
 			command, err := strconv.Unquote(`"` + match[2] + `"`)

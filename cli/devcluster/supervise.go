@@ -191,7 +191,8 @@ func (s *supervisor) reportDeaths() {
 				select {
 				case <-s.stopping: // it ended because it was stopped
 				default:
-					s.cfg.Log.Warn(fmt.Sprintf("node %d exited (%s); %s", ch.ID, ch.exitStatus(), s.restartAdvice(ch.ID)))
+					advice := s.restartAdvice(ch.ID)
+					s.cfg.Log.Warn(fmt.Sprintf("node %d exited (%s); %s", ch.ID, ch.exitStatus(), advice))
 				}
 			}
 		})

@@ -12,6 +12,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
@@ -60,36 +61,39 @@ func understoodValues(c config.Config) map[string]string {
 	return values
 }
 
-// valueInForce returns the value of a key in the key's own unit. Setting.Value is not enough for minutes and
-// hours: it rounds 30m down to 0 hours, and does not show that a key in a finer unit takes precedence.
+// valueInForce returns the value of a key in the key's own unit, unless it is secret.
 func valueInForce(c config.Config, s config.Setting) string {
-	inUnit := func(d, unit time.Duration) string {
-		switch d {
-		case config.Unlimited:
-			return "-1"
-		case math.MaxInt64: // too long for a time.Duration
-			return s.Value
+	const accessKeyID = "object.storage.access.key.id" // DescribeConfigs shows it, but it is half of a credential
+	if s.Sensitive || s.Name == accessKeyID {
+		return hiddenValue
+	}
+	d, isCoarse := coarseDurations(c)[s.Name]
+	overflows := d == math.MaxInt64
+	switch {
+	case !isCoarse, overflows:
+		return s.Value
+	case d == config.Unlimited:
+		return "-1"
+	case strings.HasSuffix(s.Name, ".hours"):
+		return strconv.FormatFloat(d.Hours(), 'f', -1, 64)
+	}
+	return strconv.FormatFloat(d.Minutes(), 'f', -1, 64)
+}
+
+// coarseDurations returns the durations in force for the keys in minutes or hours. Setting.Value is not enough
+// for those: it rounds 30m down to 0 hours, and does not show that a key in a finer unit takes precedence.
+func coarseDurations(c config.Config) map[string]time.Duration {
+	byKey := map[string]time.Duration{"offsets.retention.minutes": c.Groups.OffsetsRetention}
+	for definition, d := range map[*setting.Definition]time.Duration{
+		setting.RetentionMs:     c.Log.RetentionTime,
+		setting.SegmentMs:       c.Log.RollAfter,
+		setting.SegmentJitterMs: c.Log.RollJitter,
+	} {
+		for _, synonym := range definition.File.Coarser {
+			byKey[synonym.Name] = d
 		}
-		return strconv.FormatFloat(float64(d)/float64(unit), 'f', -1, 64)
 	}
-	if s.Sensitive {
-		return hiddenValue
-	}
-	switch s.Name {
-	case "object.storage.access.key.id": // half of a credential
-		return hiddenValue
-	case "log.retention.hours":
-		return inUnit(c.Log.RetentionTime, time.Hour)
-	case "log.retention.minutes":
-		return inUnit(c.Log.RetentionTime, time.Minute)
-	case "log.roll.hours":
-		return inUnit(c.Log.RollAfter, time.Hour)
-	case "log.roll.jitter.hours":
-		return inUnit(c.Log.RollJitter, time.Hour)
-	case "offsets.retention.minutes":
-		return inUnit(c.Groups.OffsetsRetention, time.Minute)
-	}
-	return s.Value
+	return byKey
 }
 
 func joinListeners(listeners []config.Listener) string {

@@ -118,7 +118,8 @@ func TestCheckShowsNoSecrets(t *testing.T) {
 		{"broker.rack=a ssl.key.password: sesame", "broker.rack=a ssl.key.password: (hidden)"},
 		{"broker.rack=" + login, "broker.rack=a.PlainLoginModule (hidden)"},
 		{`cluster.certificate=-----BEGIN PRIVATE KEY-----\nsesame`, "cluster.certificate=-----BEGIN (hidden)"},
-		{"sasl.jaas.config=" + login + "\nzookeeper.ssl.keystore.password=sesame\nunknown=sesame", "admin.listener=:8080"},
+		{"sasl.jaas.config=" + login + "\nzookeeper.ssl.keystore.password=sesame\nunknown=sesame",
+			"admin.listener=:8080"},
 	} {
 		out, log := checkProperties(t, c.properties)
 		expectLines(t, out, c.want)

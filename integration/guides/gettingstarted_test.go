@@ -25,7 +25,7 @@ import (
 func TestGettingStarted(t *testing.T) {
 	testtool.Need(t, testtool.Kcat)
 	testtool.Need(t, testtool.Java)
-	page, err := os.ReadFile(filepath.Join(testtool.Root(t), "docs", "guide", "getting-started.md"))
+	page, err := os.ReadFile(filepath.Join(testtool.Root(t), "docs/guide/getting-started.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -31,7 +31,8 @@ var nodeSection = regexp.MustCompile(`^((.+\.)?KafkaServer|Server|Client|)$`)
 // loadJAAS is readJAAS without the faults in the sections of other programs.
 func (g *gathered) loadJAAS() (javaconf.JAAS, []javaconf.JAASFault) {
 	jaas, faults := g.readJAAS()
-	return jaas, slices.DeleteFunc(faults, func(f javaconf.JAASFault) bool { return !nodeSection.MatchString(f.Section) })
+	ofOtherProgram := func(f javaconf.JAASFault) bool { return !nodeSection.MatchString(f.Section) }
+	return jaas, slices.DeleteFunc(faults, ofOtherProgram)
 }
 
 // checkJAASFaults returns the first fault in a part of the file that the node uses. If there is none, the
