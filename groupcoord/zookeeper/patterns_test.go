@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -35,4 +36,47 @@ func TestCostlyTopicDoesNotAffectOthers(t *testing.T) {
 	if costly, other := selected("secret-topic"), selected("open"); !costly || other {
 		t.Errorf("costly topic selected: %t, other topic: %t", costly, other)
 	}
+}
+
+func TestFilterWithoutExactlyOneExpression(t *testing.T) {
+	none := state.Registration{Pattern: "white_list"}
+	expect(t, "no expression selects", selects(none)("t"), false)
+	expect(t, "no expression is supported", patternSupported(none), true)
+	two := state.Registration{Pattern: "white_list", Topics: []state.Subscription{{Topic: "a"}, {Topic: "b"}}}
+	expect(t, "two expressions select", selects(two)("t"), true)
+	expect(t, "two expressions are supported", patternSupported(two), false)
+}
+
+func TestInternalTopicMatchesOnlyItsLiteralName(t *testing.T) {
+	withSecondExpression := strings.Replace(jvmFilter(state.OffsetsTopic), `":1}`, `":1,"x":1}`, 1)
+	for _, tc := range []struct {
+		level        uint32
+		registration string
+		covered      bool
+	}{
+		{state.GroupFactsLevel, jvmFilter(state.OffsetsTopic), true},
+		{state.GroupFactsLevel, jvmFilter(".*"), false},
+		{state.GroupFactsLevel, withSecondExpression, false},
+		{feature.InternalTopicZnodes - 1, jvmFilter(state.OffsetsTopic), false},
+	} {
+		f := newFixtureAt(t, tc.level)
+		f.createTopic(state.OffsetsTopic, 1)
+		f.startPair(tc.registration)
+		_, covered := f.row().Topic(state.OffsetsTopic)
+		expect(t, tc.registration, covered, tc.covered)
+	}
+}
+
+func TestTopicThatAMemberNamesIsNotHidden(t *testing.T) {
+	f := newFixture(t)
+	f.cfg.Sees = allExcept("t", "u")
+	f.createReadTopic("t", 1)
+	f.createReadTopic("u", 1)
+	f.register("a", jvmFilter(".*"))
+	f.register("b", jvmReader)
+	f.pass(SettleAfter)
+	f.addPartition("u")
+	expect(t, "generation after the hidden topic has grown", f.row().Number, 1)
+	f.addPartition("t")
+	expect(t, "generation after the named one has", f.row().Number, 2)
 }

@@ -13,8 +13,8 @@ func play(t *Tracker, requests string) (asked string) {
 	const self, owner = "/consumers/g/ids/g_a", "/consumers/g/owners/t/0"
 	for _, r := range requests {
 		switch r {
-		case 'J':
-			t.Wrote(self, true)
+		case 'J', 'j':
+			t.Wrote(self, r == 'J')
 		case 'E':
 			t.Exists("/consumers/g/ids")
 		case 'N':
@@ -84,5 +84,38 @@ func TestTrackerFollowsEachVersion(t *testing.T) {
 				t.Errorf("%s, %s: event %v, asked %q", version, name, chance, asked)
 			}
 		}
+	}
+}
+
+func TestPathsAreClassified(t *testing.T) {
+	for path, want := range map[string]kind{
+		"/brokers/ids":                 brokers,
+		"/brokers/ids/1":               other,
+		"/brokers/topics/t":            topic,
+		"/brokers/topics/t/partitions": other,
+		"/consumers/g/ids":             memberList,
+		"/consumers/g/ids/a":           registration,
+		"/consumers/g/ids/a/b":         other,
+		"/consumers/g/owners":          other,
+		"/consumers/g/owners/t":        other,
+		"/consumers/g/owners/t/0":      owner,
+		"/consumers/g/offsets/t/0":     other,
+		"app/ids":                      other,
+	} {
+		if got := kindOf(path); got != want {
+			t.Errorf("%s: got %d, want %d", path, got, want)
+		}
+	}
+}
+
+// Notify drops one surplus trigger of a consumer that fetches. It must keep that of an event that the
+// consumer has yet to act on, or that rebalance would look like a retry.
+func TestEventKeepsTheTriggerOfAPendingRebalance(t *testing.T) {
+	var tracker Tracker
+	play(&tracker, "JEL BRLRTCB EL BRLRTC BRLRTCB NEL")
+	tracker.Notify(View{Generation: 1, GroupChangedSince: func(id.ZXID) bool { return true }}, true)
+	play(&tracker, "EL BRLRTCB BRLRTCB")
+	if progress, _ := tracker.Progress(); progress != Finished {
+		t.Errorf("progress %d after both rebalances", progress)
 	}
 }

@@ -1,0 +1,114 @@
+package zookeeper
+
+import (
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/groupcoord/predict"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// twoTopics is a subscription for which the assignor matters, if t and u have equal sizes.
+var twoTopics = jvmReaderOf(`"t":2,"u":2`)
+
+func TestConsumersFollowTheAssignorOfEarlierKafkaMembers(t *testing.T) {
+	nothing := func(*fixture) {}
+	for name, tc := range map[string]struct {
+		before, after func(*fixture) // the first consumer's join
+		follows       bool
+	}{
+		"a newcomer":           {nothing, nothing, true},
+		"after a failover":     {nothing, (*fixture).failover, true},
+		"configured before":    {func(f *fixture) { f.configure(state.LegacyAssignor, "range") }, nothing, false},
+		"configured afterward": {nothing, func(f *fixture) { f.configure(state.LegacyAssignor, "roundrobin") }, false},
+		"other topics":         {func(f *fixture) { f.others.readAllTopics = false }, nothing, false},
+		"outnumbered":          {nothing, func(f *fixture) { f.register("b", jvmReader) }, false},
+		"they have left":       {nothing, func(f *fixture) { f.putGroup(&pb.PutGroup{Consumer: true}) }, false},
+		"they came second": {
+			before: func(f *fixture) { f.putGroup(&pb.PutGroup{Consumer: true}) },
+			after:  func(f *fixture) { f.kafkaMemberHolds(); f.rebalance() },
+		},
+		"earlier consumers chose": {
+			before: func(f *fixture) { f.publish(&pb.PublishGeneration{Strategy: int32(onlyRange)}) },
+			after:  nothing,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newViewFixture(t)
+			f.createTopic("t", 4)
+			f.kafkaMemberHolds()
+			f.others.readAllTopics = true
+			tc.before(f)
+			f.register("a", jvmReader)
+			tc.after(f)
+			expect(t, "follows", f.groups.FollowsKafka("g"), tc.follows)
+		})
+	}
+}
+
+func TestConfiguredAssignorIsStoredEvenIfNothingMoves(t *testing.T) {
+	f := newViewFixture(t)
+	f.createTopic("t", 2)
+	f.register("a", jvmReader)
+	f.configure(state.LegacyAssignor, "range")
+	expect(t, "stored assignor", predict.AssignorsOf(f.row()), onlyRange)
+	expect(t, "history", f.history().Text, "the members, their assignor or their ACLs changed")
+}
+
+// Range takes over once most members show it, and round-robin only once all do.
+func TestClaimsInViewsChangeTheAssignorAtTheNextJoin(t *testing.T) {
+	const byRange, roundRobin, noClaims = predict.Range, predict.RoundRobin10, predict.Assignor(-1)
+	for name, tc := range map[string]struct {
+		was     string
+		members []predict.Assignor
+		want    predict.Assignors
+	}{
+		"all round-robin":        {"range", []predict.Assignor{roundRobin, roundRobin}, onlyRoundRobin},
+		"most round-robin":       {"range", []predict.Assignor{roundRobin, roundRobin, byRange}, onlyRange},
+		"round-robin or unknown": {"range", []predict.Assignor{roundRobin, noClaims}, onlyRange},
+		"all unknown":            {"range", []predict.Assignor{noClaims, noClaims}, onlyRange},
+		"most range":             {"roundrobin", []predict.Assignor{byRange, byRange, roundRobin}, onlyRange},
+		"half range":             {"roundrobin", []predict.Assignor{byRange, roundRobin}, onlyRoundRobin},
+		"range or unknown":       {"roundrobin", []predict.Assignor{byRange, noClaims}, onlyRoundRobin},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newViewFixture(t)
+			f.configure(state.LegacyAssignor, tc.was)
+			f.createTopic("t", 3*len(tc.members))
+			f.createTopic("u", 3*len(tc.members))
+			var members []*consumer
+			f.together(func() {
+				for i := range tc.members {
+					members = append(members, f.register(string(rune('a'+i)), twoTopics))
+				}
+			})
+			f.configure(state.LegacyAssignor, "auto")
+			for i, assignor := range tc.members {
+				if assignor != noClaims {
+					members[i].follow(assignor)
+				}
+			}
+			f.pass(time.Second)
+			expect(t, "generation before the join", f.row().Number, 1)
+			f.register("z", twoTopics)
+			expect(t, "assignor", predict.AssignorsOf(f.row()), tc.want)
+		})
+	}
+}
+
+func TestDeletedTopicIsNoEvidenceOfTheAssignor(t *testing.T) {
+	f := newViewFixture(t)
+	f.configure(state.LegacyAssignor, "range")
+	for _, topic := range []string{"t", "u", "v"} {
+		f.createTopic(topic, 3)
+	}
+	threeTopics := jvmReaderOf(`"t":2,"u":2,"v":2`)
+	f.register("a", threeTopics).follow(predict.Range)
+	f.configure(state.LegacyAssignor, "auto")
+	f.together(func() {
+		f.deleteTopic("v")
+		f.register("b", threeTopics)
+	})
+	expect(t, "assignor", predict.AssignorsOf(f.row()), onlyRange)
+}

@@ -1,0 +1,127 @@
+package zookeeper
+
+import (
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/groupcoord/core"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+func TestJoinWaitsOnlyForOtherMembersOfAnotherLibrary(t *testing.T) {
+	for name, tc := range map[string]struct {
+		prepare  func(f *fixture)
+		admitted bool
+	}{
+		"registered":                 {func(f *fixture) { f.register("a", jvmReader) }, false},
+		"registered, same library":   {func(f *fixture) { f.register("a", pykafkaReader) }, true},
+		"registered, same member":    {func(f *fixture) { f.register("b", jvmReader) }, true},
+		"in a multi":                 {func(f *fixture) { f.connect("a").joinInMulti(jvmReader) }, false},
+		"in a multi, same library":   {func(f *fixture) { f.connect("a").joinInMulti(pykafkaReader) }, true},
+		"in a multi, same member":    {func(f *fixture) { f.connect("b").joinInMulti(jvmReader) }, true},
+		"in a multi, but unparsable": {func(f *fixture) { f.connect("a").joinInMulti(unparsable) }, true},
+		"in flight":                  {joinInFlight("a", jvmReader), false},
+		"in flight, same library":    {joinInFlight("a", pykafkaReader), true},
+		"in flight, same member":     {joinInFlight("b", jvmReader), true},
+		"in flight, but unparsable":  {joinInFlight("a", unparsable), true},
+		"a former member's claim in flight": {func(f *fixture) {
+			a := f.register("a", jvmReader)
+			f.holdRequests = true
+			a.claim("t", 0)
+			a.leave()
+		}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			f.createReadTopic("t", 1)
+			tc.prepare(f)
+			expect(t, "admitted", f.connect("b").join(pykafkaReader).proposed, tc.admitted)
+		})
+	}
+}
+
+func joinInFlight(name, registration string) func(*fixture) {
+	return func(f *fixture) {
+		f.holdRequests = true
+		f.connect(name).join(registration)
+	}
+}
+
+func TestRepeatedJoinSucceedsOnlyForItsOwnZnode(t *testing.T) {
+	for name, tc := range map[string]struct {
+		prepare func(f *fixture, join *pb.Command)
+		want    string
+	}{
+		"applied earlier": {func(f *fixture, join *pb.Command) { f.must(join) }, "OK"},
+		"another session": {func(f *fixture, _ *pb.Command) { f.register("a", jvmReader) }, "NODE_EXISTS"},
+		"other data": {func(f *fixture, join *pb.Command) {
+			f.must(join)
+			join.GetCreateZnode().Data = []byte(twoTopics)
+		}, "NODE_EXISTS"},
+		"no session": {func(f *fixture, join *pb.Command) {
+			join.Origin = nil
+			join.GetCreateZnode().Ephemeral = false
+			f.must(join)
+		}, "NODE_EXISTS"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			f.createTopic("t", 1)
+			join := f.connect("a").joinCommand(jvmReader)
+			tc.prepare(f, join)
+			expect(t, "join", f.request(core.Request{Command: join, Repeat: true}).outcome(), tc.want)
+		})
+	}
+}
+
+func TestJoinFailsEvenIfTheConflictingZnodeHasGone(t *testing.T) {
+	f := newFixture(t)
+	earlier := f.register("a", jvmReader)
+	f.holdRequests = true
+	join := f.connect("a").join(jvmReader)
+	refusal := f.apply(f.held[0].Propose)
+	earlier.expire()
+	f.settle(join.id, refusal)
+	expect(t, "join", join.outcome(), "NODE_EXISTS")
+}
+
+func TestJoinIsHeldPastItsDeadlineOnlyWhileTheClientPings(t *testing.T) {
+	for silence, want := range map[time.Duration]string{3 * time.Second: "held", 3001 * time.Millisecond: "OK"} {
+		f := newFixture(t)
+		f.cfg.Silence = func(id.SessionID) time.Duration { return silence }
+		f.others.busy = true
+		join := f.connect("a").join(jvmReader)
+		f.pass(holdLimit - time.Millisecond)
+		expect(t, "before the deadline", join.outcome(), "held")
+		f.pass(2 * SilenceBeat)
+		expect(t, "silent for "+silence.String(), join.outcome(), want)
+	}
+}
+
+func TestHeldJoinEndsWithItsRegistration(t *testing.T) {
+	f := newFixture(t)
+	a := f.connect("a")
+	join := a.join(jvmReader)
+	expect(t, "join", join.outcome(), "held")
+	f.together(func() {
+		f.deleteZnode(a.path())
+		f.register("b", jvmReader)
+	})
+	expect(t, "join after the deletion", join.outcome(), "OK")
+}
+
+func TestJoinAwaitsTheFirstGenerationAfterAWithdrawal(t *testing.T) {
+	f := newFixture(t)
+	f.startPair(jvmReader)
+	f.disable(state.GateGenerations)
+	expect(t, "withdrawn", f.row().Withdrawn, true)
+	f.others.busy = true
+	f.disable("")
+	join := f.connect("c").join(jvmReader)
+	expect(t, "join", join.outcome(), "held")
+	f.others.busy = false
+	f.pass(maxDelay)
+	expect(t, "join after publication", join.outcome(), "OK")
+}

@@ -1,0 +1,135 @@
+package zookeeper
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/groupcoord/core"
+	"github.com/barnabas-mq/barnabas/groupcoord/predict"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// committer is how OffsetCommit identifies a client.
+const committer = "client@10.0.0.1"
+
+func TestNewPartitionStartsAtZeroOnlyForAMemberThatReadsAndCommits(t *testing.T) {
+	for name, tc := range map[string]struct {
+		registration string
+		sees         core.Sight
+		anonymous    bool
+		byTool       bool // the only commit
+		gateOff      state.Gate
+		want         string
+	}{
+		"named topic":           {registration: jvmReader, want: "0"},
+		"filter":                {registration: jvmFilter("t.*"), want: "0"},
+		"filter with ACLs":      {registration: jvmFilter("t.*"), sees: allExcept(), want: "0"},
+		"hidden topic":          {registration: jvmFilter("t.*"), sees: allExcept("t"), want: "none"},
+		"unknown principal":     {registration: jvmFilter("t.*"), sees: allExcept(), anonymous: true, want: "none"},
+		"unsupported filter":    {registration: jvmFilter("(?!x).*"), want: "none"},
+		"no commit of a member": {registration: jvmReader, byTool: true, want: "none"},
+		"the gate is off":       {registration: jvmReader, gateOff: state.GateOffset, want: "none"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			f.cfg.Sees = tc.sees
+			f.disable(tc.gateOff)
+			f.createTopic("t", 1)
+			a := f.connect("a")
+			if tc.anonymous {
+				a.principal = ""
+			}
+			a.registerIn("g", tc.registration)
+			f.pass(SettleAfter)
+			f.commit(map[bool]string{false: committer}[tc.byTool], "t", 0, 5)
+			f.addPartition("t")
+			expect(t, "old partition", f.offset("t", 0), "5")
+			expect(t, "new partition", f.offset("t", 1), tc.want)
+		})
+	}
+}
+
+func TestNewPartitionKeepsAnOffsetThatWasCommittedFirst(t *testing.T) {
+	f := newFixture(t)
+	f.createTopic("t", 1)
+	f.register("a", jvmReader)
+	f.commit(committer, "t", 0, 5)
+	f.together(func() {
+		f.addPartition("t")
+		f.commit("", "t", 1, 9)
+	})
+	expect(t, "offset", f.offset("t", 1), "9")
+}
+
+// The mirror copies the group's offsets from its source.
+func TestPartitionOfAMirroredTopicGetsNoStartOffset(t *testing.T) {
+	f := newFixture(t)
+	f.createTopic("t", 1)
+	f.register("a", jvmFilter(".*"))
+	f.commit(committer, "t", 0, 5)
+	f.must(&pb.Command{Body: &pb.Command_PutMirror{PutMirror: &pb.PutMirror{Name: "m", Servers: []string{"source:1"}}}})
+	f.must(&pb.Command{Body: &pb.Command_MirrorTopic{MirrorTopic: &pb.MirrorTopic{Mirror: "m", Topic: f.newTopic("u", 1)}}})
+	f.addPartition("u")
+	expect(t, "first partition", f.offset("u", 0), "none")
+	expect(t, "added partition", f.offset("u", 1), "none")
+}
+
+func TestPositionInADeletedTopicIsReplaced(t *testing.T) {
+	for name, tc := range map[string]struct {
+		claimsAgain bool
+		want        string
+	}{
+		"claim of the deleted topic": {false, "0"},
+		"claim of the new topic":     {true, "77"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			f.disable(state.GateCommit) // or Apply would drop such a commit
+			f.createTopic("t", 1)
+			a := f.register("a", jvmReader)
+			a.own("t", 0)
+			f.commit(committer, "t", 0, 5)
+			f.together(func() {
+				f.deleteTopic("t")
+				f.createTopic("t", 1)
+				if tc.claimsAgain {
+					a.release("t", 0)
+					a.own("t", 0)
+				}
+				f.commit(committer, "t", 0, 77)
+			})
+			expect(t, "offset", f.offset("t", 0), tc.want)
+		})
+	}
+}
+
+// In the shared view the next owner does not wait for the coordinator, so a late offset 0 could undo its commits.
+func TestStartOffsetAwaitsAReleaseOnlyWithViews(t *testing.T) {
+	for assignment, want := range map[string]string{state.AssignByCoordinator: "0", state.AssignByClient: "77"} {
+		f := newFixtureAt(t, state.GroupFactsLevel-1)
+		f.configure(state.LegacyAssignment, state.AssignByCoordinator)
+		f.createTopic("t", 1)
+		a := f.register("a", jvmReader)
+		a.follow(predict.Range)
+		f.commit(committer, "t", 0, 5)
+		f.deleteTopic("t")
+		f.createTopic("t", 1)
+		f.configure(state.LegacyAssignment, assignment)
+		f.commit("", "t", 0, 77)
+		f.pass(time.Second)
+		expect(t, "offset before the release", f.offset("t", 0), "77")
+		a.release("t", 0)
+		expect(t, assignment, f.offset("t", 0), want)
+	}
+}
+
+func TestTopicMayBeDeletedBeforeTheFirstGeneration(t *testing.T) {
+	f := newFixture(t)
+	f.createReadTopic("t", 1)
+	f.register("a", jvmReader)
+	f.deleteTopic("t")
+	f.pass(maxDelay)
+	expect(t, "history", strings.HasSuffix(f.history().Text, "joined"), true)
+}

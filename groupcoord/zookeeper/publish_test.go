@@ -1,0 +1,152 @@
+package zookeeper
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+func TestJoinIsNotBatchedIfThatWouldSkipRecords(t *testing.T) {
+	for name, tc := range map[string]struct {
+		prepare   func(*fixture)
+		published bool
+	}{
+		"no offset":             {func(*fixture) {}, true},
+		"offset -1":             {func(f *fixture) { f.commit("", "t", 0, -1) }, true},
+		"offset 0":              {func(f *fixture) { f.commit("", "t", 0, 0) }, false},
+		"a consumer owns it":    {func(f *fixture) { f.connect("b").own("t", 0) }, false},
+		"a Kafka member has it": {func(f *fixture) { f.kafkaMemberHolds(0) }, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			f.createTopic("t", 1)
+			tc.prepare(f)
+			f.register("a", jvmReader)
+			expect(t, "published at once", f.row() != nil, tc.published)
+		})
+	}
+}
+
+// A member that returns after an expiry fetches its former partitions until it gets a generation.
+func TestReturningMemberInterruptsOnlyACompleteGeneration(t *testing.T) {
+	for name, complete := range map[string]bool{"complete": true, "being claimed": false} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			f.createReadTopic("t", 1)
+			a, b := f.startPair(jvmReader)
+			b.expire()
+			f.pass(maxDelay)
+			if complete {
+				a.own("t", 0)
+			}
+			f.register("b", jvmReader)
+			expect(t, "published at once", f.row().Shows("g_b") != nil, complete)
+		})
+	}
+}
+
+func TestMemberThatReturnsBeforeTheFirstGenerationIsBatched(t *testing.T) {
+	f := newFixture(t)
+	f.createReadTopic("t", 1)
+	f.register("a", jvmReader)
+	f.register("b", jvmReader).expire()
+	f.register("b", jvmReader)
+	expect(t, "generation", f.row().Generation(), 0)
+	f.pass(maxDelay)
+	expect(t, "members", len(f.row().Members), 2)
+}
+
+func TestUrgentChangeStaysUrgentWhenAMemberReturns(t *testing.T) {
+	f := newFixture(t)
+	f.createReadTopic("t", 1)
+	f.startPair(jvmReader)
+	f.others.busy = true
+	f.addPartition("t")
+	f.commit("", "t", 1, 0)
+	f.register("c", jvmReader).expire()
+	f.others.busy = false
+	f.register("c", jvmReader)
+	expect(t, "generation", f.row().Number, 2)
+}
+
+// Without generations no publication would ever clear the list.
+func TestReconnectsAreNotTrackedWithoutGenerations(t *testing.T) {
+	f := newFixture(t)
+	f.disable(state.GateGenerations)
+	a, _ := f.startPair(kafkaNodeReader)
+	f.deleteZnode(a.path())
+	expect(t, "remembered sessions", len(f.group().batch.reconnecting), 0)
+}
+
+func TestHistoryNamesAMembersHostIfItIsKnown(t *testing.T) {
+	f := newViewFixture(t)
+	f.register("a", jvmReader)
+	expect(t, "with a host", f.history().Text, "g_a (jvm at 10.0.0.1) joined")
+	b := f.connect("b")
+	attach := &pb.AttachSession{Session: int64(b.session), Password: make([]byte, 16)}
+	f.must(&pb.Command{Body: &pb.Command_AttachSession{AttachSession: attach}})
+	b.registerIn("g", jvmReader)
+	expect(t, "without one", f.history().Text, "g_b (jvm) joined")
+}
+
+func TestGenerationIsNotCountedWithTheCauseOfAKafkaRebalance(t *testing.T) {
+	f := newFixture(t)
+	a := f.register("a", jvmReader)
+	f.together(func() {
+		f.publish(&pb.PublishGeneration{
+			Members: []string{a.id}, Topics: []string{"t"}, Rebalance: &pb.Rebalance{Cause: "join"}})
+		f.putGroup(&pb.PutGroup{Rebalance: &pb.Rebalance{Generation: 1, Cause: "leave"}})
+	})
+	expect(t, "causes", strings.Join(f.causes, " "), "join")
+}
+
+// Kafka-protocol members change without an event for the group, so publication reads the group again.
+func TestPublicationUsesTheLatestKafkaMembers(t *testing.T) {
+	t.Run("their placeholders are gone", func(t *testing.T) {
+		f := newFixture(t)
+		f.createReadTopic("t", 1)
+		f.startPair(jvmReader)
+		f.others.placeholders = placeholders(1)
+		f.rebalance()
+		f.others.placeholders = nil
+		f.pass(3 * time.Second)
+		expect(t, "generation", f.row().Number, 1)
+	})
+	t.Run("their assignor now applies", func(t *testing.T) {
+		f := newViewFixture(t)
+		f.createReadTopic("t", 2)
+		f.createReadTopic("u", 2)
+		f.kafkaMemberHolds()
+		f.register("a", twoTopics)
+		f.others.readAllTopics = true
+		f.pass(SettleAfter)
+		expect(t, "has views", f.row().HasViews(), true)
+		expect(t, "shared generations", countProposals[*pb.Command_PublishGeneration](f), 0)
+	})
+}
+
+// The generation was decided on the partitions that the Kafka-protocol members had revoked.
+func TestGenerationIsRejectedIfKafkaMembersChangeMeanwhile(t *testing.T) {
+	f := newFixture(t)
+	f.createTopic("t", 1)
+	f.kafkaMemberHolds()
+	f.holdPuts = true
+	f.register("a", jvmReader)
+	f.kafkaMemberHolds(0)
+	f.others.busy = true
+	f.settleHeld()
+	expect(t, "generation", f.row().Generation(), 0)
+}
+
+func TestTopicListAloneNotifiesFiltersDespiteAnInvalidRegistration(t *testing.T) {
+	f := newFixture(t)
+	f.register("junk", unparsable)
+	f.startPair(jvmFilter(".*"))
+	memberList := f.row().IDs.Pzxid
+	f.createTopic("t", 1)
+	expect(t, "generation", f.row().Number, 2)
+	expect(t, "version of the member list", f.row().IDs.Pzxid, memberList)
+}
