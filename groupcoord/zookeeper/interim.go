@@ -32,7 +32,10 @@ func (bt *batch) needsInterim(since time.Duration) bool {
 	if !ok || !head.Consumer || bt.View.Level() < state.GroupFactsLevel {
 		return false
 	}
-	ignoresMaps := func(memberID string) bool { return !bt.live.regs[memberID].jvmFormat }
+	ignoresMaps := func(memberID string) bool {
+		p := bt.live.regs[memberID]
+		return p.reg.Dialect != state.DialectJVM || !p.jvmFormat // kafka-node's format matches too
+	}
 	needsAllPartitions := bt.mode.fallbackFor() != "" || bt.mode.nonconforming != ""
 	if needsAllPartitions || slices.ContainsFunc(bt.live.want.members, ignoresMaps) || !bt.sched.reached(since+busyAfter) {
 		return false

@@ -92,7 +92,8 @@ func TestInterimGenerationNeedsConsumersThatAcceptPartialMaps(t *testing.T) {
 	for name, obstacle := range map[string]func(busyGroup){
 		"fallback":      func(g busyGroup) { g.configure(setting.LegacyFallbackKey, g.a.id) },
 		"nonconforming": func(g busyGroup) { g.group().mode.blame(g.a.id, strayedFromView) },
-		"other library": func(g busyGroup) { g.register("c", wvanbergenReader) },
+		"kafka-node":    func(g busyGroup) { g.register("c", kafkaNodeReader) },
+		"other format":  func(g busyGroup) { g.register("c", jvmReader+" ") },
 		"classic group": busyGroup.classicMemberJoins,
 	} {
 		t.Run(name, func(t *testing.T) {
