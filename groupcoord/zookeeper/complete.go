@@ -161,7 +161,7 @@ func (gn *generation) pykafkaOwner(tp id.TopicPartition) string {
 func (gn *generation) trackClaim(p state.Path, tp id.TopicPartition, kind state.ChangeKind) {
 	n := tp.Partition
 	row, ok := gn.View.Legacy(gn.name)
-	if !ok || gn.row == nil || row.Number != gn.number || gn.missing == nil {
+	if !ok || row.Number != gn.number || gn.missing == nil {
 		return
 	}
 	if t, ok := row.Topic(tp.Topic); !ok || n >= t.Partitions {
@@ -248,8 +248,8 @@ func (gn *generation) hasPublishedMember() bool {
 	return slices.ContainsFunc(gn.live.want.members, func(memberID string) bool { return gn.row.Shows(memberID) != nil })
 }
 
-// keepsViewMembers reports whether the published members have views, and the next generation has the same.
+// keepsViewMembers reports whether the next generation has the published members, which must have views.
 func (gn *generation) keepsViewMembers() bool {
-	return gn.row.HasViews() && len(gn.live.want.members) == len(gn.row.Members) &&
+	return len(gn.live.want.members) == len(gn.row.Members) &&
 		!slices.ContainsFunc(gn.live.want.members, func(memberID string) bool { return gn.shownKey(memberID) != gn.live.regs[memberID].key })
 }

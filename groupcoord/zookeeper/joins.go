@@ -85,7 +85,7 @@ func (rq *requests) isShown(h *parked) bool {
 	if !p.ok {
 		return true // invalid registrations are never published
 	}
-	return rq.gen.row != nil && !rq.gen.row.Withdrawn && rq.gen.shownKey(h.memberID) == p.key
+	return rq.gen.shownKey(h.memberID) == p.key
 }
 
 // expectReturn remembers a member whose session has expired.

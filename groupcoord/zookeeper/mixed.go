@@ -25,7 +25,7 @@ func (c *Groups) Claims(group string, row *state.Legacy) (granted, waiting []pre
 	}
 	if g != nil {
 		for _, h := range g.requests.claims {
-			if h.since+claimsQuiet <= c.Now && h.partition >= 0 {
+			if h.since+claimsQuiet <= c.Now {
 				waiting = append(waiting, predict.Claim{Topic: h.topic, Partition: h.partition, Thread: string(h.req.Command.GetClaimOwner().GetData())})
 			}
 		}
