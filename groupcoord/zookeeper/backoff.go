@@ -6,14 +6,17 @@ import "time"
 // It claims a partition once per attempt, and sleeps after each failed attempt. The time between two
 // refusals of one partition is therefore never less than its back-off.
 type backoff struct {
-	refused map[takenKey]time.Duration // time of each partition's last refusal
+	refused map[claimKey]time.Duration // time of each partition's last refusal
 	atMost  time.Duration              // valid if known
 	known   bool
 }
 
-func (b *backoff) noteRefusal(partition takenKey, now time.Duration) {
-	if last, again := b.refused[partition]; again && (!b.known || now-last < b.atMost) {
-		b.atMost, b.known = now-last, true
+func (b *backoff) noteRefusal(partition claimKey, now time.Duration) {
+	last, again := b.refused[partition]
+	isTighterBound := !b.known || now-last < b.atMost
+	if again && isTighterBound {
+		b.atMost = now - last
+		b.known = true
 	}
 	b.refused[partition] = now
 }

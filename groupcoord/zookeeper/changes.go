@@ -39,18 +39,40 @@ type batch struct {
 // compare opens, extends or ends the batch after the wanted generation was recomputed. before is that
 // generation's previous digest.
 func (bt *batch) compare(before string) {
+	justExpired := bt.deaths && bt.died == bt.Now // see settlesAt for the wait after an expiry
 	switch {
-	case bt.live.want.digest == bt.gen.digest:
-		bt.since, bt.why, bt.deaths, bt.urgent = core.Never, nil, false, false
-		bt.reconnecting = nil
+	case bt.live.want.digest == bt.gen.digest: // the changes, if any, have cancelled out
+		bt.end()
+		bt.why = nil
 		return
 	case bt.since == core.Never:
-		bt.since, bt.last = bt.Now, bt.Now
-	case bt.live.want.digest != before && !(bt.deaths && bt.died == bt.Now):
+		bt.since = bt.Now
+		bt.last = bt.Now
+	case bt.live.want.digest != before && !justExpired:
 		bt.last = bt.Now
 	}
-	leavesViews := bt.gen.row.HasViews() && len(bt.live.want.members) > 0
-	bt.urgent = bt.urgent || bt.mode.coordinated || leavesViews || bt.delaySkipsRecords()
+	if !bt.urgent {
+		bt.urgent = bt.mustNotWait()
+	}
+}
+
+// end forgets the timing of the pending changes, but not their reasons.
+func (bt *batch) end() {
+	bt.since = core.Never
+	bt.deaths = false
+	bt.urgent = false
+	bt.reconnecting = nil
+}
+
+// mustNotWait reports whether batching the pending changes would be useless or harmful.
+func (bt *batch) mustNotWait() bool {
+	switch {
+	case bt.mode.coordinated:
+		return true // with member views, a change interrupts only the members whose partitions move
+	case bt.gen.row.HasViews() && len(bt.live.want.members) > 0:
+		return true // the group returns to the shared view, and nobody reconciles its views meanwhile
+	}
+	return bt.delaySkipsRecords()
 }
 
 // delaySkipsRecords reports whether the next generation assigns a partition that has neither an owner nor
@@ -62,11 +84,13 @@ func (bt *batch) delaySkipsRecords() bool {
 			continue
 		}
 		first := int32(0)
-		if shown, _ := bt.gen.row.Topic(name); shown.ID == t.ID && !bt.gen.row.Complete && !bt.gen.mayStayUnclaimed {
-			first = shown.Partitions // the current members are claiming these
+		published, _ := bt.gen.row.Topic(name)
+		isRebalancing := published.ID == t.ID && !bt.gen.row.Complete
+		if isRebalancing && !bt.gen.mayStayUnclaimed {
+			first = published.Partitions // the current members are claiming these
 		}
 		for p := first; p < t.Partitions; p++ {
-			if o, ok := bt.View.Offset(bt.name, name, p); ok && o.Offset >= 0 {
+			if o, ok := bt.View.Offset(bt.name, name, p); ok && o.Offset >= 0 { // -1 means no offset
 				continue
 			}
 			if has := bt.View.Holding(bt.name, name, p); has.Owner == nil && !has.ByMember() {
@@ -91,31 +115,42 @@ func (bt *batch) addReason(cause, text string) {
 
 // memberRegistered records a new or changed registration as a reason for the next generation.
 func (bt *batch) memberRegistered(memberID string, p parsed) {
-	if p.key == bt.gen.shownKey(memberID) {
+	if p.key == bt.gen.publishedKey(memberID) {
 		return
 	}
-	if memberID == bt.expired { // it keeps fetching its former partitions until its registration returns
-		bt.expired, bt.urgent = "", bt.urgent || bt.gen.row != nil && bt.gen.row.Complete
+	if memberID == bt.expired {
+		// It keeps fetching its former partitions until its registration returns. That justifies an
+		// immediate generation, unless the others are still rebalancing.
+		bt.expired = ""
+		if bt.gen.row != nil && bt.gen.row.Complete {
+			bt.urgent = true
+		}
 	}
-	cause := "join"
-	if bt.gen.row.Shows(memberID) != nil {
-		cause = "registration"
-		bt.gen.memberRegisteredAgain()
+	member := bt.describeMember(memberID, p.reg, p.owner)
+	if bt.gen.row.Shows(memberID) == nil {
+		bt.addReason("join", member+" joined")
+		return
 	}
-	bt.addReason(cause, bt.describeMember(memberID, p.reg, p.owner)+map[string]string{"join": " joined", "registration": " registered again"}[cause])
+	bt.gen.memberRegisteredAgain()
+	bt.addReason("registration", member+" registered again")
 }
 
 // recordLeave records a deleted registration as a reason for the next generation.
 func (bt *batch) recordLeave(memberID string, session id.SessionID, expired bool) {
-	if _, alive := bt.View.Session(session); alive {
+	_, alive := bt.View.Session(session)
+	switch {
+	case alive:
 		bt.addReason("leave", state.Clip(memberID)+" left")
-		if bt.live.regs[memberID].reg.Dialect == state.DialectKafkaNode && bt.showsGenerations() {
-			bt.reconnecting, bt.expired = append(bt.reconnecting, session), memberID
+		if bt.live.regs[memberID].reg.Dialect == state.DialectKafkaNode && bt.usesGenerations() {
+			bt.reconnecting = append(bt.reconnecting, session) // see mayBeReconnecting
+			bt.expired = memberID
 		}
-	} else if expired {
+	case expired:
 		bt.addReason("expired", fmt.Sprintf("the session of %s expired", state.Clip(memberID)))
-		bt.deaths, bt.died, bt.expired = true, bt.Now, memberID
-	} else {
+		bt.deaths = true
+		bt.died = bt.Now
+		bt.expired = memberID
+	default:
 		bt.addReason("leave", fmt.Sprintf("the session of %s ended", state.Clip(memberID)))
 	}
 }

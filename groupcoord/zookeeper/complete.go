@@ -11,6 +11,26 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// This file follows the claims of the published generation, and completes it.
+//
+// A generation (state.Legacy, or "row") is the member list and the topics from which consumers compute their
+// partitions. After its publication, each consumer releases its partitions and claims its new ones, by
+// deleting and creating owner znodes. The generation is complete when every partition has been claimed since,
+// or when no more claims are expected. The next one normally waits for that, so that it interrupts nobody.
+//
+// A claim does not say which generation its consumer has read. One that is outdated, because it follows the
+// previous generation, looks like any other. Two conclusions therefore need care: that the claims are final,
+// and that the members' assignors disagree (a dispute).
+//
+// If the members have their own views, views.go decides on completion instead.
+
+// isInForce reports whether consumers read a generation instead of the live tree. row may be nil, or have no
+// number if it only stores reservations.
+func isInForce(row *state.Legacy) bool { return row.Generation() > 0 && !row.Withdrawn }
+
+// isBeingClaimed reports whether a generation is in force and not yet complete.
+func isBeingClaimed(row *state.Legacy) bool { return isInForce(row) && !row.Complete }
+
 // generation tracks the published generation and its claims.
 //
 // Invariants: the fields describe generation number, and begin resets them. missing is nil unless the
@@ -20,28 +40,30 @@ type generation struct {
 	sched *schedule
 	live  *membership
 
-	row              *state.Legacy       // as of the last refresh; nil if there is none
-	number           int32               // of row
-	began            time.Duration       // when it was published, or seen first in this term
-	published        map[string]parsed   // its registrations by member ID
-	digest           string              // comparable with wanted.digest
-	read             map[string]bool     // topics that non-placeholder members subscribe to
-	missing          predict.Set         // unclaimed partitions
-	claimedBy        string              // who claimed last
-	claimedAt        time.Duration       // time of the last claim; initially began
-	overlaps         bool                // the previous generation was incomplete, so some claims may still follow that one
-	disputed         bool                // two members claimed the same partition from it
-	mayBeOutdated    bool                // a member was still rebalancing when it was published
-	lostClaims       map[strayClaim]bool // see noteDispute
-	granted          int                 // number of claims granted in this term
-	mayStayUnclaimed bool                // a member expired, left, re-registered or has an unsupported pattern
+	row       *state.Legacy     // as of the last refresh; nil if there is none
+	number    int32             // of row
+	began     time.Duration     // when it was published, or seen first in this term
+	published map[string]parsed // its registrations by member ID
+	digest    string            // comparable with wanted.digest
+
+	subscribed       map[string]bool // the topics of its consumers, not counting placeholders
+	missing          predict.Set     // their unclaimed partitions
+	mayStayUnclaimed bool            // nobody may claim some of those, so a pause in the claims completes it
+	granted          int             // number of claims granted in this term
+	claimedBy        string          // who claimed last
+	claimedAt        time.Duration   // time of the last claim; initially began
+
+	overlaps      bool                // the previous generation was incomplete, or is not known
+	mayBeOutdated bool                // a member may have been rebalancing when it was published
+	disputed      bool                // two members computed the same partition from it
+	lostClaims    map[strayClaim]bool // see noteDispute
 }
 
 // update takes a later version of the same generation's row.
 func (gn *generation) update(row *state.Legacy) { gn.row = row }
 
 // updateDigest must follow a change of the topics that are hidden from the members.
-func (gn *generation) updateDigest() { gn.digest = gn.shownDigest() }
+func (gn *generation) updateDigest() { gn.digest = gn.publishedDigest() }
 
 func (gn *generation) endDispute() { gn.disputed = false }
 
@@ -52,38 +74,76 @@ func (gn *generation) memberRegisteredAgain() { gn.mayStayUnclaimed = !gn.row.Co
 
 // expectNoClaims notes that a member has left, possibly before it claimed its share.
 func (gn *generation) expectNoClaims(memberID string) {
-	if row, ok := gn.View.Legacy(gn.name); ok && !row.Complete && row.Shows(memberID) != nil {
+	row, _ := gn.View.Legacy(gn.name)
+	hadShare := row.Shows(memberID) != nil
+	if hadShare && !row.Complete {
 		gn.mayStayUnclaimed = true
 	}
 }
 
-// begin resets claim tracking for a newly published generation.
+// begin resets claim tracking for a newly published generation. claimsWait means that claims are parked.
 func (gn *generation) begin(row *state.Legacy, claimsWait bool) {
+	// The fields still describe the previous generation. Outdated claims may have completed that, although a
+	// member has since released partitions or is waiting for some.
 	gn.overlaps = gn.row == nil || !gn.row.Complete
-	completedEarly := gn.mayBeOutdated && (len(gn.missing) > 0 || claimsWait)
-	gn.mayBeOutdated = row.Generation() > 1 && (gn.overlaps || completedEarly)
-	gn.disputed, gn.lostClaims = false, nil
-	gn.row, gn.number = row, row.Generation()
-	gn.missing, gn.mayStayUnclaimed, gn.began, gn.claimedAt, gn.claimedBy, gn.granted = nil, false, gn.Now, gn.Now, "", 0
+	stillRebalancing := len(gn.missing) > 0 || claimsWait
+	completedEarly := gn.mayBeOutdated && stillRebalancing
+	interrupts := gn.overlaps || completedEarly
+	gn.mayBeOutdated = row.Generation() > 1 && interrupts
+
+	gn.row = row
+	gn.number = row.Generation()
+	gn.began = gn.Now
 	gn.readPublished(row)
-	gn.digest, gn.read = gn.shownDigest(), nil
-	if gn.number == 0 || row.Withdrawn || row.Coordinated {
-		return
+	gn.digest = gn.publishedDigest()
+
+	gn.subscribed = nil
+	gn.missing = nil
+	gn.mayStayUnclaimed = false
+	gn.granted = 0
+	gn.claimedBy = ""
+	gn.claimedAt = gn.Now
+	gn.disputed = false
+	gn.lostClaims = nil
+	if isInForce(row) && !row.Coordinated {
+		gn.expectClaims()
 	}
-	var shown []state.Registration
-	for _, m := range row.Members {
+}
+
+// expectClaims works out which partitions the consumers will claim from a shared generation.
+func (gn *generation) expectClaims() {
+	var consumers []state.Registration
+	for _, m := range gn.row.Members {
 		if p := gn.published[m.ID]; p.ok && !m.Placeholder {
-			shown = append(shown, p.reg)
+			consumers = append(consumers, p.reg)
 		}
 	}
-	gn.read = readBy(shown, row.Topics)
-	gn.mayStayUnclaimed = slices.ContainsFunc(shown, func(reg state.Registration) bool {
-		return reg.Pattern != "static" && (gn.cfg.Sees != nil || !patternSupported(reg))
-	})
-	// JVM consumers do not rebalance when a topic is deleted.
-	gn.mayStayUnclaimed = gn.mayStayUnclaimed || row.IDs.Pzxid != row.Zxid && slices.ContainsFunc(row.Topics, func(t state.ShownTopic) bool { return t.Partitions == 0 })
+	gn.subscribed = readBy(consumers, gn.row.Topics)
+	gn.mayStayUnclaimed = slices.ContainsFunc(consumers, gn.mayMatchLess) || gn.mayCauseNoRebalance()
 	gn.missing = predict.Set{}
 	gn.countMissing()
+}
+
+// mayMatchLess reports whether a consumer's filter may select fewer topics than the coordinator expects,
+// because of ACLs or a syntax that only Java supports.
+func (gn *generation) mayMatchLess(reg state.Registration) bool {
+	if !hasFilter(reg) {
+		return false
+	}
+	return gn.cfg.Sees != nil || !filterSupported(reg)
+}
+
+// mayCauseNoRebalance reports whether the generation may only announce the deletion of a topic, which JVM
+// consumers ignore.
+func (gn *generation) mayCauseNoRebalance() bool {
+	memberListUnchanged := gn.row.IDs.Pzxid != gn.row.Zxid
+	isAbsent := func(t state.ShownTopic) bool { return t.Partitions == 0 }
+	return memberListUnchanged && slices.ContainsFunc(gn.row.Topics, isAbsent)
+}
+
+// expectsClaimsOf reports whether a consumer subscribes to a topic that ACLs do not hide.
+func (gn *generation) expectsClaimsOf(topic string) bool {
+	return gn.subscribed[topic] && !gn.live.want.isHidden(topic)
 }
 
 // countMissing recomputes the generation's unclaimed partitions.
@@ -93,7 +153,7 @@ func (gn *generation) countMissing() {
 	}
 	clear(gn.missing)
 	for _, t := range gn.row.Topics {
-		if !gn.read[t.Name] || gn.live.want.isHidden(t.Name) {
+		if !gn.expectsClaimsOf(t.Name) {
 			continue
 		}
 		for _, p := range gn.row.PartitionsOf(t) {
@@ -109,7 +169,7 @@ func (gn *generation) countMissing() {
 // partitions that do not move, so its expected owner is computed instead.
 func (gn *generation) isClaimed(tp id.TopicPartition) bool {
 	if gn.others.FallsToPlaceholder(gn.name, tp.Topic, tp.Partition) {
-		return true
+		return true // it is left to the Kafka-protocol members, which create no owner znodes
 	}
 	z := gn.View.Holding(gn.name, tp.Topic, tp.Partition).Owner
 	if z == nil {
@@ -121,8 +181,8 @@ func (gn *generation) isClaimed(tp id.TopicPartition) bool {
 	return z.Stat.Czxid > gn.row.Zxid
 }
 
-// pykafkaOwner is who owns a partition by pykafka's rule: range over the members' ids, with the partitions in the order of the text
-// "<topic>-<leader>-<partition>".
+// pykafkaOwner returns the member that pykafka's assignor gives a partition. That is range over the member
+// IDs, with the partitions sorted by the text "<topic>-<leader>-<partition>".
 func (gn *generation) pykafkaOwner(tp id.TopicPartition) string {
 	var ids, parts []string
 	for _, m := range gn.row.Members {
@@ -137,7 +197,8 @@ func (gn *generation) pykafkaOwner(tp id.TopicPartition) string {
 			return false
 		}
 		text := fmt.Sprintf("%s-%d-%d", tp.Topic, p.Leader, n)
-		if parts = append(parts, text); n == tp.Partition {
+		parts = append(parts, text)
+		if n == tp.Partition {
 			mine = text
 		}
 		return true
@@ -148,9 +209,10 @@ func (gn *generation) pykafkaOwner(tp id.TopicPartition) string {
 	slices.Sort(ids)
 	slices.Sort(parts)
 	at := slices.Index(parts, mine)
-	q, r := len(parts)/len(ids), len(parts)%len(ids)
+	each := len(parts) / len(ids)
+	extra := len(parts) % len(ids) // the first members get one more
 	for i, memberID := range ids {
-		if at < q*(i+1)+min(i+1, r) {
+		if at < each*(i+1)+min(i+1, extra) {
 			return memberID
 		}
 	}
@@ -159,51 +221,64 @@ func (gn *generation) pykafkaOwner(tp id.TopicPartition) string {
 
 // trackClaim updates the unclaimed partitions after a change to the owner znode p of tp.
 func (gn *generation) trackClaim(p state.Path, tp id.TopicPartition, kind state.ChangeKind) {
-	n := tp.Partition
 	row, ok := gn.View.Legacy(gn.name)
-	if !ok || row.Number != gn.number || gn.missing == nil {
-		return
+	switch {
+	case !ok || row.Number != gn.number:
+		return // the generation has just changed, and begin will count from scratch
+	case gn.missing == nil:
+		return // the members share no view
 	}
-	if t, ok := row.Topic(tp.Topic); !ok || n >= t.Partitions {
-		return
+	if t, ok := row.Topic(tp.Topic); !ok || tp.Partition >= t.Partitions {
+		return // the generation lacks this partition
 	}
 	gn.row = row
-	switch {
-	case !gn.isClaimed(tp):
-		if gn.read[tp.Topic] && !gn.live.want.isHidden(tp.Topic) {
-			gn.missing.Add(tp.Topic, n)
+	if !gn.isClaimed(tp) {
+		if gn.expectsClaimsOf(tp.Topic) {
+			gn.missing.Add(tp.Topic, tp.Partition)
 		}
+		return
+	}
+	gn.missing.Remove(tp.Topic, tp.Partition)
+	if z, ok := gn.View.Owner(gn.name, p.Topic, p.Name); ok && kind == state.ZnodeCreated {
+		gn.claimedBy = state.Clip(z.Data)
+		gn.claimedAt = gn.Now
+		gn.granted++
+	}
+}
+
+// turnCompletion completes a shared generation once no more claims are expected. takeGateUse returns the
+// statistics for its history entry.
+func (gn *generation) turnCompletion(takeGateUse func() []string) {
+	if !isBeingClaimed(gn.row) || gn.row.Coordinated {
+		return
+	}
+	mayPut := gn.sched.mayPut()
+	if !mayPut {
+		return
+	}
+	quietAt := gn.claimedAt + claimsQuiet
+	switch {
+	case len(gn.missing) == 0:
+		gn.complete(gn.claimedBy, takeGateUse())
+	case gn.mayStayUnclaimed && gn.Now >= quietAt:
+		gn.complete("a member that failed, left, re-registered or has an unsupported pattern", takeGateUse())
+	case gn.Now-gn.began >= CompleteWithin:
+		gn.complete(gn.firstMissing(), takeGateUse())
 	default:
-		gn.missing.Remove(tp.Topic, n)
-		if z, ok := gn.View.Owner(gn.name, p.Topic, p.Name); ok && kind == state.ZnodeCreated {
-			gn.claimedBy, gn.claimedAt = state.Clip(z.Data), gn.Now
-			gn.granted++
+		gn.sched.wake(gn.began + CompleteWithin)
+		// With placeholders, a pause makes the claims so far evidence of the assignor (see Groups.Claims).
+		pauseMatters := gn.mayStayUnclaimed || gn.row.Placeholders()
+		if pauseMatters && quietAt > gn.Now {
+			gn.sched.wake(quietAt)
 		}
 	}
 }
 
-// turnCompletion closes a shared generation. takeHolds returns the statistics for its history entry.
-func (gn *generation) turnCompletion(takeHolds func() []string) {
-	if gn.row == nil || gn.row.Number == 0 || gn.row.Complete || gn.row.Withdrawn || gn.row.Coordinated || !gn.sched.mayPut() {
-		return
-	}
-	waited, why, quietAt := gn.Now-gn.began, gn.claimedBy, gn.claimedAt+claimsQuiet
-	switch {
-	case len(gn.missing) == 0:
-	case gn.mayStayUnclaimed && gn.Now >= quietAt:
-		why = "a member that failed, left, re-registered or has an unsupported pattern"
-	case waited >= CompleteWithin:
-		why = gn.firstMissing()
-	default:
-		gn.sched.wake(gn.began + CompleteWithin)
-		if quietAt > gn.Now && (gn.mayStayUnclaimed || gn.row.Placeholders()) {
-			gn.sched.wake(quietAt)
-		}
-		return
-	}
-	gn.sched.put(&statepb.Command{Body: &statepb.Command_CompleteGeneration{CompleteGeneration: &statepb.CompleteGeneration{
-		Group: gn.name, Generation: gn.row.Number,
-		Rebalance: &statepb.Rebalance{WaitedMs: waited.Milliseconds(), WaitedFor: why, Holds: takeHolds()}}}})
+// complete proposes the generation's completion. Both arguments go into its history entry.
+func (gn *generation) complete(waitedFor string, gateUse []string) {
+	record := &statepb.Rebalance{WaitedMs: (gn.Now - gn.began).Milliseconds(), WaitedFor: waitedFor, Holds: gateUse}
+	cmd := &statepb.CompleteGeneration{Group: gn.name, Generation: gn.row.Number, Rebalance: record}
+	gn.sched.put(&statepb.Command{Body: &statepb.Command_CompleteGeneration{CompleteGeneration: cmd}})
 }
 
 // firstMissing describes the partitions still unclaimed after CompleteWithin.
@@ -215,24 +290,37 @@ func (gn *generation) firstMissing() string {
 	return fmt.Sprintf("%s-%d and %d more partitions were not claimed", topic, partition, of-1)
 }
 
-// claimsSettled reports whether the owner znodes are the result of the published, shared generation.
-// Outdated claims can complete it early, and their member then claims again.
-func (gn *generation) claimsSettled() bool {
-	if gn.row == nil || !gn.row.Complete || gn.row.Coordinated {
+// claimsAreFinal reports whether the owner znodes are the result of the published, shared generation.
+// If that is only a matter of time, the group gets a turn then.
+func (gn *generation) claimsAreFinal() bool {
+	switch {
+	case gn.row == nil || gn.row.Coordinated:
 		return false
+	case !gn.row.Complete:
+		return false
+	case !gn.mayBeOutdated:
+		return true
 	}
-	return !gn.mayBeOutdated || gn.sched.reached(gn.claimedAt+GaveUpAfter)
+	// Outdated claims can complete a generation early. Their member then claims again after its back-off.
+	return gn.sched.reached(gn.claimedAt + GaveUpAfter)
 }
 
-// noteDispute records that a claim in the shared view lost against one of the same generation, which
-// means that the members' assignors disagree. Such a generation never completes by itself. If either
-// claim may be outdated, the member must lose the same partition in a second attempt.
+// noteDispute examines a refused claim in the shared view. If it lost against one of the same generation,
+// the members' assignors disagree, and the generation never completes by itself.
 func (gn *generation) noteDispute(h *parked) {
 	owner := gn.View.Holding(gn.name, h.topic, h.partition).Owner
-	if gn.row == nil || owner == nil || owner.Stat.Session() == h.session || owner.Stat.Czxid <= gn.row.Zxid {
-		return
+	switch {
+	case gn.row == nil:
+		return // the members read the live tree, and may have seen different lists
+	case owner == nil:
+		return // no consumer has the partition
+	case owner.Stat.Session() == h.session:
+		return // the member lost against its own earlier claim
+	case owner.Stat.Czxid <= gn.row.Zxid:
+		return // the owner has yet to release what it had in an earlier generation
 	}
-	lost := strayClaim{takenKey: takenKey{h.group, h.topic, h.partition}, session: h.session}
+	// If either claim may be outdated, the member must lose the same partition in a second attempt.
+	lost := strayClaim{claimKey: h.claimKey(), session: h.session}
 	if !gn.mayBeOutdated || gn.lostClaims[lost] {
 		gn.disputed = true
 		gn.live.invalidate()
@@ -245,11 +333,18 @@ func (gn *generation) noteDispute(h *parked) {
 
 // hasPublishedMember reports whether a member of the published generation is still registered.
 func (gn *generation) hasPublishedMember() bool {
-	return slices.ContainsFunc(gn.live.want.members, func(memberID string) bool { return gn.row.Shows(memberID) != nil })
+	isPublished := func(memberID string) bool { return gn.row.Shows(memberID) != nil }
+	return slices.ContainsFunc(gn.live.want.members, isPublished)
+}
+
+// isNewcomer reports whether the published generation lacks a registered member, or has it with another
+// subscription.
+func (gn *generation) isNewcomer(memberID string) bool {
+	return gn.publishedKey(memberID) != gn.live.regs[memberID].key
 }
 
 // keepsViewMembers reports whether the next generation has the published members, which must have views.
 func (gn *generation) keepsViewMembers() bool {
-	return len(gn.live.want.members) == len(gn.row.Members) &&
-		!slices.ContainsFunc(gn.live.want.members, func(memberID string) bool { return gn.shownKey(memberID) != gn.live.regs[memberID].key })
+	wanted := gn.live.want.members
+	return len(wanted) == len(gn.row.Members) && !slices.ContainsFunc(wanted, gn.isNewcomer)
 }

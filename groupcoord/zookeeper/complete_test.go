@@ -53,12 +53,12 @@ func TestClaimsMayBeOutdatedWhileAMemberIsStillRebalancing(t *testing.T) {
 		claimsWait bool
 		outdated   bool
 	}{
-		"previous one interrupted":      {generation{row: &state.Legacy{Number: 1}}, false, true},
-		"previous one unknown":          {generation{}, false, true},
-		"previous one complete":         {generation{row: complete, missing: unclaimed}, true, false},
-		"doubtful, but at rest":         {generation{row: complete, mayBeOutdated: true}, false, false},
-		"doubtful, with a held claim":   {generation{row: complete, mayBeOutdated: true}, true, true},
-		"doubtful, with a late release": {generation{row: complete, mayBeOutdated: true, missing: unclaimed}, false, true},
+		"previous one interrupted": {generation{row: &state.Legacy{Number: 1}}, false, true},
+		"previous one unknown":     {generation{}, false, true},
+		"previous one complete":    {generation{row: complete, missing: unclaimed}, true, false},
+		"doubtful, but at rest":    {generation{row: complete, mayBeOutdated: true}, false, false},
+		"doubtful, with a claim":   {generation{row: complete, mayBeOutdated: true}, true, true},
+		"doubtful, with a release": {generation{row: complete, mayBeOutdated: true, missing: unclaimed}, false, true},
 	} {
 		g := newGroup(newFixture(t).groups.term, "g")
 		gn := tc.previous

@@ -74,8 +74,9 @@ func (c *consumer) origin() *pb.Origin {
 func (c *consumer) path() string { return "/consumers/g/ids/" + c.id }
 
 func (c *consumer) registerIn(group, registration string) {
-	c.f.createZnode(c.origin(), &pb.CreateZnode{
-		Path: state.GroupDir(group) + "/ids/" + c.id, Data: []byte(registration), Ephemeral: true, Principal: c.principal})
+	path := state.GroupDir(group) + "/ids/" + c.id
+	create := &pb.CreateZnode{Path: path, Data: []byte(registration), Ephemeral: true, Principal: c.principal}
+	c.f.createZnode(c.origin(), create)
 }
 
 func (c *consumer) joinCommand(registration string) *pb.Command {

@@ -48,11 +48,11 @@ func (fl *failures) registrationDeleted(s id.SessionID, memberID string) {
 	}
 }
 
-// failedMember is a member that was refused a claim in this generation, or one whose registration is gone while its session
-// keeps partitions (unregistered).
+// failedMember is a member that was refused a claim in this generation, or one whose registration is gone
+// while its session keeps partitions (unregistered).
 type failedMember struct {
 	memberID     string
-	at           time.Duration
+	at           time.Duration // start of its silence
 	unregistered bool
 	backoff      *backoff // nil if unregistered
 }
@@ -69,22 +69,23 @@ func (fl *failures) claimFailed(h *parked) {
 	if fl.mode.streams != nil { // member views could settle a dispute
 		fl.gen.noteDispute(h)
 	}
-	if member, ok := fl.View.MemberOf(h.session, fl.name); ok && h.reg.reg.Dialect == state.DialectJVM {
-		b := fl.backoffs[h.session]
-		if b == nil {
-			b = &backoff{refused: map[takenKey]time.Duration{}}
-			fl.backoffs[h.session] = b
-		}
-		// Without a second attempt, giving up cannot be told from a long back-off.
-		if b.noteRefusal(takenKey{h.group, h.topic, h.partition}, fl.Now); b.known {
-			fl.failed[h.session] = &failedMember{memberID: member, at: fl.Now, backoff: b}
-		}
+	member, isMember := fl.View.MemberOf(h.session, fl.name)
+	if !isMember || h.reg.reg.Dialect != state.DialectJVM {
+		return
+	}
+	b := fl.backoffs[h.session]
+	if b == nil {
+		b = &backoff{refused: map[claimKey]time.Duration{}}
+		fl.backoffs[h.session] = b
+	}
+	b.noteRefusal(h.claimKey(), fl.Now)
+	if b.known { // without a second attempt, giving up cannot be told from a long back-off
+		fl.failed[h.session] = &failedMember{memberID: member, at: fl.Now, backoff: b}
 	}
 }
 
-// turnFailed expires the sessions of members that have given up: they were refused a claim, own
-// nothing, and have not retried for two back-offs although the generation is complete. A JVM consumer
-// then re-registers and starts its attempts again.
+// turnFailed expires the sessions of members that have given up. A JVM consumer then registers again and
+// gets new attempts.
 func (fl *failures) turnFailed() {
 	switch {
 	case len(fl.failed) == 0:
@@ -92,34 +93,51 @@ func (fl *failures) turnFailed() {
 	case fl.gen.row.Generation() == 0: // unclaimed partitions are tracked only for generations
 		clear(fl.failed)
 		return
-	case !fl.gen.row.Complete && !fl.gen.row.Coordinated:
+	case !fl.gen.row.Complete && !fl.gen.row.Coordinated: // refusals are normal during a shared rebalance
 		return
 	}
 	for _, s := range slices.Sorted(maps.Keys(fl.failed)) {
 		f := fl.failed[s]
-		ses, alive := fl.View.Session(s)
-		_, registered := fl.View.MemberOf(s, fl.name)
-		why := "a member gave up rebalancing and owns no partitions"
-		if f.unregistered {
-			why = "a member whose registration was deleted keeps its partitions"
-		}
+		session, alive := fl.View.Session(s)
 		switch {
-		case f.unregistered && (registered || !alive || !fl.View.GateOn(fl.name, state.GateGaveUp) || !fl.ownsAny(s, fl.name)):
+		case !alive || !fl.View.GateOn(fl.name, state.GateGaveUp):
 			delete(fl.failed, s)
-		case f.unregistered && f.at+GaveUpAfter <= fl.Now:
-			fl.expireFailed(s, f, ses, why)
 		case f.unregistered:
-			fl.sched.wake(f.at + GaveUpAfter)
-		case !alive || len(fl.gen.missing) == 0 || !fl.View.GateOn(fl.name, state.GateGaveUp), fl.ownsAny(s, fl.name):
-			delete(fl.failed, s)
-		case fl.inFlight.waiting[s] != nil, fl.live.hasSilentMember(): // another member's expiry will make it try again
-			f.at = fl.Now
-			fl.sched.wake(fl.Now + GaveUpAfter)
-		case f.at+f.backoff.gaveUpAfter() > fl.Now:
-			fl.sched.wake(f.at + f.backoff.gaveUpAfter())
+			fl.checkUnregistered(s, f, session)
 		default:
-			fl.expireFailed(s, f, ses, why)
+			fl.checkRefused(s, f, session)
 		}
+	}
+}
+
+// checkUnregistered expires a session that has kept its partitions without a registration for GaveUpAfter.
+func (fl *failures) checkUnregistered(s id.SessionID, f *failedMember, session *state.Session) {
+	_, registered := fl.View.MemberOf(s, fl.name)
+	switch {
+	case registered || !fl.ownsAny(s):
+		delete(fl.failed, s)
+	case f.at+GaveUpAfter > fl.Now: // it may be shutting down
+		fl.sched.wake(f.at + GaveUpAfter)
+	default:
+		fl.expireFailed(s, f, session, "a member whose registration was deleted keeps its partitions")
+	}
+}
+
+// checkRefused expires a refused member that owns nothing, and has not retried for two back-offs.
+func (fl *failures) checkRefused(s id.SessionID, f *failedMember, session *state.Session) {
+	isParked := fl.inFlight.waiting[s] != nil
+	switch {
+	case len(fl.gen.missing) == 0: // every partition has a reader
+		delete(fl.failed, s)
+	case fl.ownsAny(s): // an attempt has succeeded, or is under way
+		delete(fl.failed, s)
+	case isParked || fl.live.hasSilentMember(): // a response, or another member's expiry, will make it try again
+		f.at = fl.Now
+		fl.sched.wake(fl.Now + GaveUpAfter)
+	case f.at+f.backoff.gaveUpAfter() > fl.Now:
+		fl.sched.wake(f.at + f.backoff.gaveUpAfter())
+	default:
+		fl.expireFailed(s, f, session, "a member gave up rebalancing and owns no partitions")
 	}
 }
 
@@ -132,10 +150,14 @@ func (fl *failures) expireFailed(s id.SessionID, f *failedMember, ses *state.Ses
 		Sessions: []*statepb.CloseSession{{Session: int64(s), AttachEpoch: ses.AttachEpoch}}}}})
 }
 
-// noteUnregistered remembers a session that has partitions of a group and no registration in it: an operator may have deleted that. Old consumers
-// never register again in the same session, and fail each rebalance from then on.
+// noteUnregistered remembers a session that has partitions of a group and no registration in it, which an
+// operator may have deleted. Old consumers never register again in the same session, and fail each
+// rebalance from then on.
 func (fl *failures) noteUnregistered(s id.SessionID, memberID string) {
-	if _, registered := fl.View.MemberOf(s, fl.name); !registered && s != 0 && fl.ownsAny(s, fl.name) {
+	if s == 0 {
+		return // the znode is persistent
+	}
+	if _, registered := fl.View.MemberOf(s, fl.name); !registered && fl.ownsAny(s) {
 		fl.failed[s] = &failedMember{memberID: state.Clip(memberID), at: fl.Now, unregistered: true}
 	}
 }
@@ -147,11 +169,13 @@ func (fl *failures) findUnregistered() {
 	})
 }
 
-// ownsAny reports whether a session has claimed a partition of a group as a JVM consumer.
-func (fl *failures) ownsAny(s id.SessionID, group string) bool {
+// ownsAny reports whether a session has claimed a partition of the group as a JVM consumer.
+func (fl *failures) ownsAny(s id.SessionID) bool {
 	return slices.ContainsFunc(fl.View.Ephemerals(s), func(path string) bool {
-		p := state.ParsePath(path)
+		if p := state.ParsePath(path); p.Kind != state.PathOwner || p.Group != fl.name {
+			return false
+		}
 		z, ok := fl.View.Znode(path)
-		return p.Kind == state.PathOwner && p.Group == group && ok && z.Dialect == state.DialectJVM
+		return ok && z.Dialect == state.DialectJVM
 	})
 }

@@ -5,7 +5,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// A small wildcard registration produces a generation that lists every topic. That counts toward
+// A small registration with a filter produces a generation that lists every topic. That counts toward
 // max.metadata.bytes only once published, and thousands of groups could register in the meantime,
 // so the space is reserved on admission.
 
@@ -23,18 +23,20 @@ func (f *filters) release(group string) { delete(f.reserved, group) }
 // bytesWithAnother returns the space that the reservations would take with one more.
 func (f *filters) bytesWithAnother(v *state.View) int {
 	if f.sizeAt != v.Index() {
-		f.size, f.sizeAt = v.FilterSize(), v.Index()
+		f.size = v.FilterSize()
+		f.sizeAt = v.Index()
 	}
 	return (len(f.reserved) + 1) * f.size
 }
 
-// showsAllTopics reports whether the published generation is already charged for a filter.
-func (gn *generation) showsAllTopics() bool { return gn.row != nil && gn.row.AllTopics }
+// listsAllTopics reports whether the published generation is already charged for a filter.
+func (gn *generation) listsAllTopics() bool { return gn.row != nil && gn.row.AllTopics }
 
-// checkFilterSpace returns why a wildcard registration does not fit in the metadata, or "".
+// checkFilterSpace returns why a registration with a filter does not fit in the metadata, or "".
 func (rq *requests) checkFilterSpace(h *parked) string {
 	f := &rq.filters
-	if h.reg.reg.Pattern == "static" || rq.gen.showsAllTopics() || f.reserved[rq.name] {
+	isAccountedFor := rq.gen.listsAllTopics() || f.reserved[rq.name]
+	if !hasFilter(h.reg.reg) || isAccountedFor {
 		return ""
 	}
 	if why := rq.View.FullForGroup(rq.name, f.bytesWithAnother(rq.View), rq.cfg.MaxMetadata); why != "" {
@@ -45,7 +47,7 @@ func (rq *requests) checkFilterSpace(h *parked) string {
 
 // admit proposes a registration, reserving space if it has a filter.
 func (rq *requests) admit(h *parked) {
-	if h.reg.ok && h.reg.reg.Pattern != "static" {
+	if h.reg.ok && hasFilter(h.reg.reg) {
 		rq.filterPendingUntil = rq.Now + pendingJoinTimeout
 		rq.turnFilterSpace()
 	}
@@ -55,14 +57,14 @@ func (rq *requests) admit(h *parked) {
 // turnFilterSpace keeps the reservation until the generation is published or the registration has
 // failed to appear.
 func (rq *requests) turnFilterSpace() {
-	if rq.gen.showsAllTopics() {
+	if rq.gen.listsAllTopics() {
 		rq.filterPendingUntil = 0
 	}
 	switch {
 	case rq.filterPendingUntil > rq.Now:
 		rq.filters.reserve(rq.name)
 		rq.sched.wake(rq.At(rq.filterPendingUntil))
-	case rq.live.want.all && !rq.gen.showsAllTopics():
+	case rq.live.want.hasFilter && !rq.gen.listsAllTopics():
 		rq.filters.reserve(rq.name)
 	default:
 		rq.filters.release(rq.name)

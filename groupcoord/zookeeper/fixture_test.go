@@ -293,7 +293,8 @@ func assignments(n int) []*pb.Assignment {
 }
 
 func (f *fixture) newTopic(name string, partitions int) *pb.CreateTopic {
-	return &pb.CreateTopic{Name: name, TopicId: fmt.Appendf(nil, "%016d", f.index), Assignments: assignments(partitions)}
+	topicID := fmt.Appendf(nil, "%016d", f.index)
+	return &pb.CreateTopic{Name: name, TopicId: topicID, Assignments: assignments(partitions)}
 }
 
 func (f *fixture) createTopic(name string, partitions int) {

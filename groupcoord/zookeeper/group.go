@@ -8,7 +8,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// group connects the owners of one group's state, and calls them in order. Its fields never change.
+// group connects the components of one group's state, and calls them in order. Its fields never change.
 type group struct {
 	scope
 	sched    *schedule
@@ -30,12 +30,12 @@ func newGroup(t *term, name string) *group {
 	g.mode = &mode{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen}
 	g.failures = &failures{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen, mode: g.mode,
 		failed: map[id.SessionID]*failedMember{}, backoffs: map[id.SessionID]*backoff{}}
-	g.requests = &requests{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen, mode: g.mode, failures: g.failures,
-		used: map[state.Gate]gateUse{}}
+	g.requests = &requests{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen, mode: g.mode,
+		failures: g.failures, used: map[state.Gate]gateUse{}}
 	g.batch = &batch{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen, mode: g.mode, requests: g.requests,
 		since: core.Never, publishAt: core.Never, rejoinDueSince: core.Never}
-	g.views = &views{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen, batch: g.batch, mode: g.mode, requests: g.requests,
-		progress: map[string]*progress{}}
+	g.views = &views{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen, batch: g.batch, mode: g.mode,
+		requests: g.requests, progress: map[string]*progress{}}
 	g.starts = &newPartitions{scope: g.scope, sched: g.sched, live: g.live, gen: g.gen, mode: g.mode}
 	return g
 }
@@ -61,7 +61,8 @@ func (g *group) refresh() {
 		g.batch.generationPublished()
 	}
 	g.gen.update(row)
-	if g.mode.isOutdated() {
+	modeIsOutdated := g.mode.isOutdated()
+	if modeIsOutdated {
 		g.live.invalidate()
 	}
 	if !g.live.stale {
@@ -78,14 +79,14 @@ func (g *group) refresh() {
 	g.batch.compare(before.digest)
 }
 
-// advance gives each owner its turn. Only one of them can propose, so the order is their priority.
+// advance gives each component its turn. Only one of them can propose, so the order is their priority.
 func (g *group) advance() {
 	g.sched.beginTurn()
 	g.refresh()
 	g.gen.turnLeftovers()
 	g.starts.turnNewPartitions()
 	if !g.mode.coordinated {
-		g.gen.turnCompletion(g.requests.gatesUsed)
+		g.gen.turnCompletion(g.requests.takeGateUse)
 		g.turnPublish()
 		if g.batch.since == core.Never {
 			g.mode.turnSharedReason()
@@ -112,43 +113,81 @@ func (g *group) advance() {
 
 // isIdle reports whether the group has nothing to answer, propose or publish.
 func (g *group) isIdle() bool {
-	proposes := g.sched.putting != 0 || g.sched.retryAt > g.Now
-	return g.requests.isEmpty() && len(g.failures.failed) == 0 && !proposes && g.batch.since == core.Never
+	switch {
+	case !g.requests.isEmpty():
+		return false
+	case len(g.failures.failed) > 0:
+		return false // a session may have to be expired
+	case g.sched.putting != 0 || g.sched.retryAt > g.Now:
+		return false // a put is in flight, or may have to be repeated
+	}
+	return g.batch.since == core.Never
+}
+
+// isVacant reports whether nothing is left of the group that a later turn would have to act on.
+func (g *group) isVacant() bool {
+	switch {
+	case len(g.live.want.members) > 0:
+		return false
+	case g.inFlight.isProposing(g.name):
+		return false // a registration or claim has yet to settle
+	case g.filters.reserved[g.name]:
+		return false // only a turn releases that metadata space
+	case g.gen.row == nil:
+		return true
+	case len(g.gen.row.Members) > 0:
+		return false // an empty generation must follow
+	case len(g.gen.row.Reserved) > 0:
+		return false // see turnLeftovers
+	}
+	return !g.gen.storesOnlyAssignor() // it must be forgotten when the last Kafka-protocol member leaves
 }
 
 // turnPublish publishes the next shared generation once it is due.
 func (g *group) turnPublish() {
-	on := g.showsGenerations()
-	shown := g.gen.row != nil && g.gen.row.Number > 0 && !g.gen.row.Withdrawn
+	enabled := g.usesGenerations()
+	inForce := isInForce(g.gen.row)
+	hasChanges := g.batch.since != core.Never
+	mayPut := g.sched.mayPut()
 	switch {
-	case !g.sched.mayPut():
-		return
-	case !on && (!shown || g.batch.since == core.Never): // publish pending changes before withdrawing
-		if shown {
-			g.batch.publish(true)
-		}
-		return
-	case g.batch.since == core.Never && g.gen.holdsAssignor() && g.kafkaMembers() == 0:
+	case !mayPut:
+	case !enabled && !inForce:
+		// The members read the live tree.
+	case hasChanges:
+		g.publishChanges(enabled, inForce) // if the gate is off, the withdrawal follows
+	case !enabled:
+		g.batch.publish(true)
+	case g.gen.storesOnlyAssignor() && g.kafkaMembers() == 0:
 		g.batch.addReason("members", "the group has no members left, and forgets its assignor")
 		g.batch.publish(false)
-		return
-	case g.batch.since == core.Never:
+	default:
 		g.batch.turnBusyReceiver()
+	}
+}
+
+// publishChanges publishes the pending changes once their batch has ended, and the Kafka-protocol members
+// have released what they lose.
+func (g *group) publishChanges(enabled, inForce bool) {
+	isDue := g.sched.reached(g.batch.dueAt(enabled, inForce))
+	if !isDue {
 		return
 	}
-	if !g.sched.reached(g.batch.dueAt(on, shown)) {
-		return
-	}
-	keepsInterim := g.gen.isInterim() && g.mode.fallbackFor() == "" && g.assignor.AwaitsRejoin(g.name)
-	if until := g.batch.since + JoinBound; keepsInterim || !g.others.GaveUp(g.name, until) {
+	// A regular generation would leave partitions to a classic member that is not there to take them.
+	mayKeepInterim := g.gen.isInterim() && g.mode.fallbackFor() == ""
+	keepsInterim := mayKeepInterim && g.assignor.AwaitsRejoin(g.name)
+	until := g.batch.since + JoinBound
+	if keepsInterim || !g.others.GaveUp(g.name, until) {
 		if until > g.Now {
 			g.sched.wake(until)
 		}
 		g.batch.turnInterim(g.batch.since)
 		return
 	}
-	g.live.invalidate() // this same change may have removed Kafka-protocol members
-	if g.refresh(); g.batch.since != core.Never && !g.mode.coordinated {
+	// The event that ended the wait may have removed Kafka-protocol members. That can cancel the pending
+	// changes, or change the mode.
+	g.live.invalidate()
+	g.refresh()
+	if g.batch.since != core.Never && !g.mode.coordinated {
 		g.batch.countLoneJoin()
 		g.batch.publish(false)
 	}
@@ -156,7 +195,7 @@ func (g *group) turnPublish() {
 
 // ownerChanged updates claim tracking after a change to an owner znode.
 func (g *group) ownerChanged(p state.Path, kind state.ChangeKind) {
-	number := p.Name[strings.LastIndexByte(p.Name, '-')+1:]
+	number := p.Name[strings.LastIndexByte(p.Name, '-')+1:] // pykafka writes <leader>-<partition>
 	n, ok := state.ParsePartition(number)
 	if !ok {
 		return

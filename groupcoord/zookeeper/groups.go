@@ -1,47 +1,3 @@
-// Package zookeeper coordinates groups of ZooKeeper-based consumers: those of Kafka 0.8.1 to 1.1,
-// kafka-node, pykafka and wvanbergen/kafka. The package is deterministic: it does no I/O and reads
-// no clock.
-//
-// Such consumers register below /consumers/<group>/ids, read the member list, compute their partitions
-// and claim them by creating owner znodes. If they read different lists, their claims conflict. Members
-// therefore read a published generation (state.Legacy) instead of the live tree. A generation is:
-//
-//	pending    the live tree differs from the published generation (changes.go)
-//	published  each member gets one watch event (publish.go)
-//	complete   every partition is claimed, or nobody will claim the rest (complete.go)
-//
-// Some requests are held (parked.go): a registration until its generation is published (joins.go), a
-// claim until the partition is free (claims.go), and an offset read until the previous owner has
-// committed (offsets.go). When a hold reaches its limit (limits.go), the client gets ZooKeeper's
-// response. Requests of unknown client libraries are not held.
-//
-// A dialect is a client library, recognized by its registration's format. A mixed group also has
-// Kafka-protocol members (Others). Its generations include placeholders: fake consumers whose
-// partitions go to those members. "Shown" means published, "parked" means held, and a put is the
-// coordinator's own proposal to the metadata log.
-//
-// A group of JVM consumers can instead be assigned by the coordinator (mode.go). Each member then reads
-// its own view, which has only itself and its partitions (views.go, targets.go). Generations are
-// published at once, and only the members whose partitions change get an event.
-//
-// All state here lasts for one Raft term. Nodes repeat their requests at a new coordinator.
-//
-// Groups is the entry point, and is not safe for concurrent use. It routes each event to a group and ends
-// it with a turn, which re-evaluates that group. Each kind of hold is a gate (state.Gate) that can be
-// disabled per group.
-//
-// A group's state belongs to owners. Only an owner's methods write its fields, each points only to
-// owners above it in this list, and none refers back to Groups (owners_test.go):
-//
-//	schedule       the next turn, and the proposal in flight       schedule.go
-//	membership     the live registrations and their topics         membership.go
-//	generation     the published generation and its claims         complete.go
-//	mode           who assigns, and with which assignor            mode.go
-//	failures       the members that may have given up              failed.go
-//	requests       the held requests                               parked.go
-//	batch          the changes that await publication              changes.go
-//	views          the members' progress toward their targets      views.go
-//	newPartitions  the partitions that need a start offset         newpartitions.go
 package zookeeper
 
 import (
@@ -92,9 +48,9 @@ type Groups struct {
 
 	term   *term
 	groups map[string]*group
-	// unsettled includes every group that has a timer, a parked request, a rebalance in progress or
+	// active includes every group that has a timer, a parked request, a rebalance in progress or
 	// Kafka-protocol members. Only a change of its own metadata or topics concerns any other group.
-	unsettled map[string]*group
+	active map[string]*group
 
 	level        uint32      // the feature level at which the groups' modes were chosen
 	lastChanged  *state.View // the view of the previous call of Changed
@@ -103,20 +59,36 @@ type Groups struct {
 
 // New returns empty Groups for a new term. Call Load next.
 func New(t *core.Turn, cfg *core.Config, others Others) *Groups {
-	c := &Groups{Turn: t, groups: map[string]*group{}, unsettled: map[string]*group{},
-		Readers: func(string) map[string]int { return nil }, ReadersDigest: func(string) string { return "none" },
-		Covering: func(string) []*statepb.Placeholder { return nil }}
-	c.term = &term{Turn: t, cfg: cfg, others: others, assignor: sticky.AssignorOf(others), cost: &c.Cost,
+	c := &Groups{
+		Turn:          t,
+		Readers:       func(string) map[string]int { return nil },
+		ReadersDigest: func(string) string { return "none" },
+		Covering:      func(string) []*statepb.Placeholder { return nil },
+		groups:        map[string]*group{},
+		active:        map[string]*group{},
+	}
+	c.term = &term{
+		Turn:     t,
+		cfg:      cfg,
+		others:   others,
+		assignor: sticky.AssignorOf(others),
+		// The caller sets these two fields of c later.
 		readersDigest: func(group string) string { return c.ReadersDigest(group) },
 		covering:      func(group string) []*statepb.Placeholder { return c.Covering(group) },
-		parser:        parser{cost: &c.Cost}, inFlight: newInFlight(), filters: filters{reserved: map[string]bool{}}, byTopic: subscribers.New()}
+		cost:          &c.Cost,
+		parser:        parser{cost: &c.Cost},
+		inFlight:      newInFlight(),
+		filters:       filters{reserved: map[string]bool{}},
+		byTopic:       subscribers.New(),
+	}
 	return c
 }
 
 // Load finds the groups at the start of the term.
 func (c *Groups) Load() {
-	c.level, c.lastChanged = c.View.Level(), c.View
-	c.View.Fences(func(f *state.Fence) bool {
+	c.level = c.View.Level()
+	c.lastChanged = c.View
+	c.View.Fences(func(f *state.Fence) bool { // see turnLeftovers
 		if c.groups[f.Group] == nil {
 			c.turn(c.group(f.Group))
 		}
@@ -134,6 +106,7 @@ func (c *Groups) Load() {
 	})
 }
 
+// group returns a group, loading it if necessary, and marks it as active.
 func (c *Groups) group(name string) *group {
 	g := c.groups[name]
 	if g == nil {
@@ -141,7 +114,7 @@ func (c *Groups) group(name string) *group {
 		c.groups[name] = g
 		g.load()
 	}
-	c.unsettled[name] = g // until its next turn
+	c.active[name] = g // until its next turn
 	g.sched.setAtRest(false)
 	return g
 }
@@ -149,48 +122,58 @@ func (c *Groups) group(name string) *group {
 // Request handles a registration, a claim, an offset read or a request for the shared view. It returns
 // false for other requests.
 func (c *Groups) Request(r core.Request) bool {
-	h := &parked{req: r, proposal: r.Command, session: id.SessionID(r.Command.GetOrigin().GetSession()), since: c.Now - r.Waited}
-	h.order = c.term.inFlight.nextOrder()
+	h := &parked{
+		req:      r,
+		proposal: r.Command,
+		session:  id.SessionID(r.Command.GetOrigin().GetSession()),
+		since:    c.Now - r.Waited,
+		order:    c.term.inFlight.nextOrder(),
+	}
 	if parts := r.Command.GetMulti().GetParts(); len(parts) == 1 {
-		// An operation of a multi is held like a standalone one, but the client's node proposes the
+		// An operation of a multi is parked like a standalone one, but the client's node proposes the
 		// multi itself: a retry here could not determine whether it had been applied.
 		h.proposal = &statepb.Command{Origin: r.Command.Origin, Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}}
-		r.Command, h.req.Command = parts[0], parts[0]
+		h.req.Command = parts[0]
 	}
-	path := ""
-	switch b := r.Command.GetBody().(type) {
+	switch b := h.req.Command.GetBody().(type) {
 	case *statepb.Command_CreateZnode:
-		path = b.CreateZnode.Path
-	case *statepb.Command_SetZnode:
-		path = b.SetZnode.Path
+		c.register(h, b.CreateZnode.Path, b.CreateZnode.Data)
+	case *statepb.Command_SetZnode: // kafka-node creates an empty znode first
+		c.register(h, b.SetZnode.Path, b.SetZnode.Data)
 	case *statepb.Command_ClaimOwner:
-		h.gate, h.group, h.topic = state.GateClaim, b.ClaimOwner.Group, b.ClaimOwner.Topic
+		h.gate = state.GateClaim
+		h.group = b.ClaimOwner.Group
+		h.topic = b.ClaimOwner.Topic
 		h.partition = b.ClaimOwner.Partition
 		c.handle(h, (*requests).claim)
-		return true
 	case *statepb.Command_AwaitOffsets:
-		h.gate, h.group = state.GateOffset, b.AwaitOffsets.Group
+		h.gate = state.GateOffset
+		h.group = b.AwaitOffsets.Group
 		c.handle(h, (*requests).awaitOffsets)
-		return true
 	case *statepb.Command_ExplainSharedView:
-		c.viewFailed(r, b.ExplainSharedView)
-		return true
+		c.viewFailed(h.req, b.ExplainSharedView)
 	default:
 		return false
 	}
+	return true
+}
+
+// register handles a write to a registration znode.
+func (c *Groups) register(h *parked, path string, data []byte) {
 	p := state.ParsePath(path)
 	if p.Kind != state.PathMember {
-		c.Do(core.Action{Request: r.ID, Reply: &statepb.Result{Code: statepb.Code_INVALID, Text: path + " is not a group member registration", Index: uint64(c.View.Index())}})
-		return true
+		c.Do(core.Action{Request: h.req.ID, Reply: &statepb.Result{
+			Code:  statepb.Code_INVALID,
+			Text:  path + " is not a group member registration",
+			Index: uint64(c.View.Index()),
+		}})
+		return
 	}
-	h.group, h.memberID, h.until = p.Group, p.Name, c.term.deadline(h, JoinBound)
-	data := r.Command.GetCreateZnode().GetData()
-	if set := r.Command.GetSetZnode(); set != nil {
-		data = set.Data
-	}
+	h.group = p.Group
+	h.memberID = p.Name
+	h.until = c.term.deadline(h, JoinBound)
 	h.reg = c.term.parser.parse(p.Name, data)
 	c.handle(h, (*requests).join)
-	return true
 }
 
 // handle passes a request to its group, and runs a turn if it was parked.
@@ -205,7 +188,8 @@ func (c *Groups) handle(h *parked, receive func(*requests, *parked) (isParked bo
 
 // Settled handles the result of a proposal. It returns false if r is not known here.
 func (c *Groups) Settled(r core.RequestID, res *statepb.Result) bool {
-	if name, ok := c.term.inFlight.endPut(r); ok {
+	name, isPut := c.term.inFlight.endPut(r)
+	if isPut {
 		g := c.groups[name] // a group is kept while it has a proposal in flight
 		g.sched.putSettled(r, res, g.mode.coordinated)
 		c.turn(g)
@@ -226,50 +210,34 @@ func (c *Groups) Settled(r core.RequestID, res *statepb.Result) bool {
 	return true
 }
 
-// Changed handles applied metadata changes.
+// Changed handles applied metadata changes. Each group that they concern gets one turn, after all of them.
 func (c *Groups) Changed(changes []state.Change) {
 	reconsider := c.level != c.View.Level()
 	c.level = c.View.Level()
 	before := c.lastChanged
 	c.lastChanged = c.View
-	touched, expired := map[string]bool{}, map[id.SessionID]bool{}
+	expired := map[id.SessionID]bool{}
 	for i := range changes {
 		if changes[i].Expired {
 			expired[changes[i].Session] = true
 		}
 	}
+	touched := map[string]bool{}
 	for i := range changes {
 		ch := &changes[i]
 		switch ch.Kind {
 		case state.ZnodeCreated, state.ZnodeDeleted, state.ZnodeData:
-			if !strings.HasPrefix(ch.Path, "/consumers/") {
-				continue
+			if strings.HasPrefix(ch.Path, "/consumers/") {
+				c.znodeChanged(ch, expired[ch.Session], touched)
 			}
-			p := state.ParsePath(ch.Path)
-			switch p.Kind {
-			case state.PathMember:
-				g := c.group(p.Group)
-				g.live.invalidate()
-				g.requests.markMemberDue(p.Name, ch.Session)
-				for _, other := range c.groupsSharingSession(ch.Path) {
-					other.live.invalidate()
-					touched[other.name] = true
-				}
-				if ch.Kind == state.ZnodeDeleted {
-					g.memberLeft(p.Name, ch.Session, expired[ch.Session])
-				}
-				touched[p.Group] = true
-			case state.PathOwner:
-				c.group(p.Group).ownerChanged(p, ch.Kind)
-				touched[p.Group] = true
-			}
-		case state.OffsetDecided:
+		case state.OffsetDecided: // a transaction has ended
 			if g := c.groups[ch.Group]; g != nil {
 				g.requests.markPartitionDue(ch.Topic, ch.Partition)
 				touched[ch.Group] = true
 			}
 		case state.GroupChanged, state.GenerationShown:
-			if g := c.groups[ch.Group]; g != nil || ch.Kind == state.GenerationShown {
+			// GroupChanged also reports groups that have only Kafka-protocol members, which are not loaded.
+			if c.groups[ch.Group] != nil || ch.Kind == state.GenerationShown {
 				touched[ch.Group] = true
 				c.group(ch.Group).sched.recheckAll()
 			}
@@ -284,7 +252,9 @@ func (c *Groups) Changed(changes []state.Change) {
 				touched[name] = true
 			}
 		case state.ConfigCreated, state.ConfigData, state.ConfigDeleted:
-			reconsider = reconsider || ch.Type == "brokers" && ch.Name == state.AllBrokers
+			if ch.Type == "brokers" && ch.Name == state.AllBrokers { // it has the default of every group's mode
+				reconsider = true
+			}
 			if ch.Type == state.GroupConfigs {
 				touched[ch.Name] = true
 				g := c.group(ch.Name)
@@ -301,10 +271,32 @@ func (c *Groups) Changed(changes []state.Change) {
 	}
 }
 
+// znodeChanged handles a change below /consumers, and adds the groups that need a turn to touched.
+func (c *Groups) znodeChanged(ch *state.Change, sessionExpired bool, touched map[string]bool) {
+	p := state.ParsePath(ch.Path)
+	switch p.Kind {
+	case state.PathMember:
+		g := c.group(p.Group)
+		g.live.invalidate()
+		g.requests.markMemberDue(p.Name, ch.Session)
+		for _, other := range c.groupsSharingSession(ch.Path) { // a second registration ends their views
+			other.live.invalidate()
+			touched[other.name] = true
+		}
+		if ch.Kind == state.ZnodeDeleted {
+			g.memberLeft(p.Name, ch.Session, sessionExpired)
+		}
+		touched[p.Group] = true
+	case state.PathOwner:
+		c.group(p.Group).ownerChanged(p, ch.Kind)
+		touched[p.Group] = true
+	}
+}
+
 // concernedBy returns the groups that a topic's creation, growth or deletion may affect.
 func (c *Groups) concernedBy(topic string) map[string]*group {
 	concerned := map[string]*group{}
-	for name, g := range c.unsettled {
+	for name, g := range c.active {
 		if !g.sched.atRest {
 			concerned[name] = g
 		}
@@ -327,14 +319,15 @@ func (c *Groups) ConcernedBy(topic string) []string {
 func (c *Groups) Cancel(r core.RequestID) bool {
 	if h, ok := c.term.inFlight.proposing[r]; ok {
 		c.term.inFlight.endProposal(h)
-		if g := c.groups[h.group]; g != nil && h.gate == state.GateClaim {
+		if g := c.groups[h.group]; g != nil && h.gate == state.GateClaim { // other claims may wait for it
 			g.requests.markPartitionDue(state.OwnersTopic(h.topic), h.partition)
 			c.turn(g)
 		}
 		return true
 	}
-	for _, g := range c.unsettled {
-		if g.requests.cancel(r) {
+	for _, g := range c.active {
+		cancelled := g.requests.cancel(r)
+		if cancelled {
 			c.turn(g)
 			return true
 		}
@@ -345,7 +338,7 @@ func (c *Groups) Cancel(r core.RequestID) bool {
 // Expire runs a turn for each group whose deadline has passed.
 func (c *Groups) Expire() {
 	c.reconsiderSome()
-	for _, name := range slices.Sorted(maps.Keys(c.unsettled)) {
+	for _, name := range slices.Sorted(maps.Keys(c.active)) {
 		g := c.groups[name]
 		if g.sched.next <= c.Now {
 			c.turn(g)
@@ -360,32 +353,38 @@ func (c *Groups) Expire() {
 func (c *Groups) turn(g *group) {
 	g.advance()
 	idle := g.isIdle()
-	isVacant := g.gen.row == nil || len(g.gen.row.Members)+len(g.gen.row.Reserved) == 0 && !g.gen.holdsAssignor()
-	if idle && len(g.live.want.members) == 0 && isVacant && !c.term.inFlight.isProposing(g.name) && !c.term.filters.reserved[g.name] {
+	if idle && g.isVacant() {
 		delete(c.groups, g.name)
 		c.term.byTopic.Remove(g.name)
 	}
-	claiming := g.gen.row.Generation() > 0 && !g.gen.row.Complete && !g.gen.row.Withdrawn
-	g.sched.setAtRest(idle && g.sched.next == core.Never && !claiming)
-	settled := g.sched.atRest && !g.waitsForOthers()
-	if current := c.groups[g.name]; current == nil || current == g && settled {
-		delete(c.unsettled, g.name)
-	} else {
-		c.unsettled[g.name] = current
+	hasTimer := g.sched.next != core.Never
+	g.sched.setAtRest(idle && !hasTimer && !isBeingClaimed(g.gen.row))
+
+	isActive := !g.sched.atRest || g.waitsForOthers()
+	switch current := c.groups[g.name]; {
+	case current == nil:
+		delete(c.active, g.name)
+	case current == g && !isActive:
+		delete(c.active, g.name)
+	default: // if the name was dropped and loaded again, g says nothing about its successor
+		c.active[g.name] = current
 	}
 }
 
 // State returns the group's state as DescribeGroups names it.
 func (c *Groups) State(name string) string {
 	g := c.groups[name]
+	if g == nil || !g.usesGenerations() {
+		return "Stable" // rebalances are not observable without generations
+	}
+	previousRebalanceEnded := g.gen.row == nil || g.gen.row.Complete
 	switch {
-	case g == nil, !g.showsGenerations(): // rebalances are not observable without generations
 	case g.mode.coordinated && !g.views.converged:
 		return "CompletingRebalance"
-	case g.batch.since != core.Never && (g.gen.row == nil || g.gen.row.Complete):
+	case g.batch.since != core.Never && previousRebalanceEnded:
 		return "PreparingRebalance" // a generation is about to be published
-	case g.gen.row != nil && g.gen.row.Number > 0 && !g.gen.row.Complete && !g.gen.row.Withdrawn:
-		return "CompletingRebalance" // it is being claimed
+	case isBeingClaimed(g.gen.row):
+		return "CompletingRebalance"
 	}
 	return "Stable"
 }
@@ -450,17 +449,22 @@ func (c *Groups) Reconsider() {
 // maxReconsidered limits the groups of one step, so that requests are served between the steps.
 const maxReconsidered = 100
 
+// reconsiderSome takes the next step of Reconsider.
 func (c *Groups) reconsiderSome() {
 	step := c.toReconsider[:min(len(c.toReconsider), maxReconsidered)]
-	if c.toReconsider = c.toReconsider[len(step):]; len(c.toReconsider) > 0 {
+	c.toReconsider = c.toReconsider[len(step):]
+	if len(c.toReconsider) > 0 {
 		c.At(c.Now)
 	}
 	for _, name := range step {
 		g := c.groups[name]
 		if g == nil {
-			continue
+			continue // it was dropped after an earlier step
 		}
-		if setting, _ := c.View.LegacyAssignment(name); g.mode.coordinated || g.live.want.hides != nil || setting != state.AssignByClient {
+		setting, _ := c.View.LegacyAssignment(name)
+		hasOrMayGetViews := g.mode.coordinated || setting != state.AssignByClient
+		filtersDependOnACLs := g.live.want.hides != nil
+		if hasOrMayGetViews || filtersDependOnACLs {
 			g.live.invalidate()
 			c.turn(g)
 		}

@@ -11,14 +11,19 @@ import (
 // Invariant: taken counts exactly the claims in proposing.
 type inFlight struct {
 	proposing map[core.RequestID]*parked // requests whose command is being proposed
-	taken     map[takenKey]int           // number of claims being proposed per partition
+	taken     map[claimKey]int           // number of claims being proposed per partition
 	waiting   map[id.SessionID]*parked   // the parked request of each session; at most one
 	puts      map[core.RequestID]string  // the group of each of the coordinator's own proposals
 	arrivals  int                        // requests received in this term
 }
 
 func newInFlight() inFlight {
-	return inFlight{proposing: map[core.RequestID]*parked{}, taken: map[takenKey]int{}, waiting: map[id.SessionID]*parked{}, puts: map[core.RequestID]string{}}
+	return inFlight{
+		proposing: map[core.RequestID]*parked{},
+		taken:     map[claimKey]int{},
+		waiting:   map[id.SessionID]*parked{},
+		puts:      map[core.RequestID]string{},
+	}
 }
 
 // nextOrder numbers an arriving request.
@@ -38,7 +43,7 @@ func (f *inFlight) endPut(r core.RequestID) (group string, ok bool) {
 func (f *inFlight) beginProposal(h *parked) {
 	f.proposing[h.req.ID] = h
 	if h.gate == state.GateClaim {
-		f.taken[takenKey{h.group, h.topic, h.partition}]++
+		f.taken[h.claimKey()]++
 	}
 }
 
@@ -47,8 +52,9 @@ func (f *inFlight) endProposal(h *parked) {
 	if h.gate != state.GateClaim {
 		return
 	}
-	k := takenKey{h.group, h.topic, h.partition}
-	if f.taken[k]--; f.taken[k] <= 0 {
+	k := h.claimKey()
+	f.taken[k]--
+	if f.taken[k] <= 0 {
 		delete(f.taken, k)
 	}
 }
@@ -64,7 +70,7 @@ func (f *inFlight) isProposing(group string) bool {
 
 // isTaken reports whether another claim of a partition is under way.
 func (f *inFlight) isTaken(group, topic string, partition int32) bool {
-	return f.taken[takenKey{group, topic, partition}] > 0
+	return f.taken[claimKey{group, topic, partition}] > 0
 }
 
 func (f *inFlight) startWaiting(h *parked) {

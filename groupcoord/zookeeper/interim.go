@@ -11,59 +11,33 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// In a mixed group with the shared view, any change can move the placeholders' partitions, so the
-// next generation waits for the Kafka-protocol members. If one of them is busy, an interim generation
-// bridges the wait. It has no placeholders, and its partition maps omit what those members hold. The
-// consumers thus divide all the rest, and nothing is taken from a Kafka-protocol member.
+// This file publishes interim generations, which keep partitions read while a Kafka-protocol member is busy.
 //
-// If a listener fails on those maps, the next generation has all partitions again and still takes nothing.
-// It repeats the interrupted one or, after a leave, has enough placeholders to cover what is held.
+// A generation is the member list and the partition maps from which ZooKeeper-based consumers compute their
+// assignment. In a mixed group it includes placeholders: fake consumers whose partitions go to the
+// Kafka-protocol members. Any change can move those partitions, so the next regular generation waits until
+// these members have released what they lose. A member that does not poll can take minutes to do so.
+//
+// An interim generation bridges that wait. It has no placeholders, and its partition maps omit what the
+// Kafka-protocol members hold, so the consumers divide all the rest. If a consumer's rebalance listener
+// fails on such maps, the group falls back (fallback.go) and gets complete maps again.
+//
+// Invariant: no generation from this file gives a consumer a partition that a Kafka-protocol member holds.
+//
+// In the code, gen.row is the published generation, or nil, and live.want is the next regular one.
 
-// busyAfter exceeds the default heartbeat intervals of both protocols, so that members that poll in time
-// cause no interim generation.
+// busyAfter is how long the group waits before an interim generation. It exceeds the default heartbeat
+// intervals of both protocols, so that members that poll in time cause none.
 const busyAfter = 6 * time.Second
 
 // releasedReason explains the generation that ends the wait.
 const releasedReason = "the Kafka-protocol members have released their partitions"
 
-// needsInterim reports whether a partition may have been unread for busyAfter.
-func (bt *batch) needsInterim(since time.Duration) bool {
-	head, ok := bt.View.Group(bt.name)
-	if !ok || !head.Consumer || bt.View.Level() < state.GroupFactsLevel {
-		return false
-	}
-	ignoresMaps := func(memberID string) bool {
-		p := bt.live.regs[memberID]
-		return p.reg.Dialect != state.DialectJVM || !p.jvmFormat // kafka-node's format matches too
-	}
-	needsAllPartitions := bt.mode.fallbackFor() != "" || bt.mode.nonconforming != ""
-	if needsAllPartitions || slices.ContainsFunc(bt.live.want.members, ignoresMaps) || !bt.sched.reached(since+busyAfter) {
-		return false
-	}
-	isNew := func(memberID string) bool { return bt.gen.shownKey(memberID) != bt.live.regs[memberID].key }
-	isIntact := bt.gen.row != nil && bt.gen.row.Complete && bt.gen.row.Placeholders() // a join alone is not worth partial maps
-	return !isIntact && slices.ContainsFunc(bt.live.want.members, isNew) ||
-		bt.gen.row != nil && (slices.ContainsFunc(bt.gen.row.Members, bt.hasLeft) || bt.gen.row.Complete && bt.leavesPartitionUnread())
-}
-
-func (bt *batch) hasLeft(m *state.Shown) bool { return !m.Placeholder && !bt.live.regs[m.ID].ok }
-
-// leavesPartitionUnread reports whether the published generation keeps a partition from the consumers
-// that no Kafka-protocol member holds.
-func (bt *batch) leavesPartitionUnread() bool {
-	return slices.ContainsFunc(bt.live.want.topics, func(name string) bool {
-		shown, _ := bt.gen.row.Topic(name)
-		t, exists := bt.View.Topic(name)
-		return exists && !bt.live.want.isHidden(name) && slices.ContainsFunc(state.AllPartitions(t.Partitions), func(n int32) bool {
-			inMap := t.ID == shown.ID && n < shown.Partitions && !bt.gen.row.Omitted.Has(state.TopicIDPartition{Topic: t.ID, Partition: n})
-			return (!inMap || bt.others.FallsToPlaceholder(bt.name, name, n)) && !bt.View.Holding(bt.name, name, n).ByMember()
-		})
-	})
-}
-
+// isInterim reports whether the published generation is an interim one.
 func (gn *generation) isInterim() bool { return gn.row != nil && len(gn.row.Omitted) > 0 }
 
-// turnBusyReceiver begins an interim generation if a member does not take what the consumers have left it.
+// turnBusyReceiver covers the wait after a regular generation: the consumers have left partitions to a
+// classic member, which does not rejoin to take them. It runs only while no change awaits publication.
 func (bt *batch) turnBusyReceiver() {
 	if !bt.gen.row.Placeholders() || !bt.assignor.AwaitsRejoin(bt.name) {
 		bt.rejoinDueSince = core.Never
@@ -73,41 +47,168 @@ func (bt *batch) turnBusyReceiver() {
 	bt.turnInterim(bt.rejoinDueSince)
 }
 
-// turnInterim begins or replaces an interim generation while the group waits for Kafka-protocol members.
+// turnInterim begins, replaces or ends an interim generation. since is when the group began to wait for
+// its Kafka-protocol members.
 func (bt *batch) turnInterim(since time.Duration) {
-	want := &bt.live.want
-	next := &statepb.PublishGeneration{Group: bt.name, Generation: bt.gen.number + 1, Members: want.members, Topics: want.topics, AllTopics: want.all}
-	switch {
-	case bt.gen.isInterim() && bt.mode.fallbackFor() != "":
-		next.Placeholders = bt.covering(bt.name)
-		if was := bt.interrupted; was != nil && !was.Coordinated && !slices.ContainsFunc(was.Members, bt.hasLeft) {
-			next.Members, next.Placeholders = memberListOf(was)
-		} else if next.Placeholders == nil {
-			return
-		}
-		next.Rebalance = bt.explanation(false)
-		next.Rebalance.Cause, next.Rebalance.Text = "mode", "the group has "+setting.LegacyFallbackKey+" set, so the consumers' listeners get all partitions again"
-		if len(bt.why) == 0 { // for the generation after this one
-			bt.addReason("members", releasedReason)
-		}
-	case bt.needsInterim(since):
-		if !bt.gen.isInterim() {
-			bt.interrupted = cmp.Or(bt.gen.row, &state.Legacy{})
-		}
-		if len(bt.why) == 0 {
-			bt.addReason("members", "partitions have no reader")
-		}
-		next.OmitHeld = true
-		next.Rebalance = bt.explanation(false)
-		next.Rebalance.Text += "; a Kafka-protocol member is busy, so the consumers divide the partitions that no such member holds"
-		bt.markReported()
-	default:
+	if bt.gen.isInterim() && bt.mode.fallbackFor() != "" {
+		bt.restoreCompleteMaps()
 		return
 	}
-	next.Strategy = bt.others.Assignors(bt.name)
-	bt.sched.put(&statepb.Command{Level: state.GroupFactsLevel, Body: &statepb.Command_PublishGeneration{PublishGeneration: next}})
+	if !bt.allowsInterim() {
+		return
+	}
+	waitedLongEnough := bt.sched.reached(since + busyAfter)
+	if waitedLongEnough && bt.needsInterim() {
+		bt.publishInterim()
+	}
 }
 
+// allowsInterim reports whether the group can work with partial partition maps.
+func (bt *batch) allowsInterim() bool {
+	head, ok := bt.View.Group(bt.name)
+	switch {
+	case !ok || !head.Consumer:
+		return false // a classic group's leader assigns, so what its members hold is not known
+	case bt.View.Level() < state.GroupFactsLevel:
+		return false // the metadata cannot store omitted partitions
+	case bt.mode.fallbackFor() != "":
+		return false // a listener needs all partitions
+	case bt.mode.nonconforming != "":
+		return false // a member has not followed its member view, which has partial maps too
+	}
+	return !slices.ContainsFunc(bt.live.want.members, bt.mayIgnoreMaps)
+}
+
+// mayIgnoreMaps reports whether a member may claim partitions that the maps omit. Only the JVM consumer is
+// known not to.
+func (bt *batch) mayIgnoreMaps(memberID string) bool {
+	p := bt.live.regs[memberID]
+	return p.reg.Dialect != state.DialectJVM || !p.jvmFormat // kafka-node's format matches too
+}
+
+// needsInterim reports whether a partition or a consumer suffers from the wait for a regular generation.
+func (bt *batch) needsInterim() bool {
+	published := bt.gen.row
+	hasNewcomer := slices.ContainsFunc(bt.live.want.members, bt.gen.isNewcomer)
+	switch {
+	case published == nil:
+		return hasNewcomer // the group's first consumer waits
+	case slices.ContainsFunc(published.Members, bt.hasLeft):
+		return true // its partitions have lost their reader
+	case !published.Complete:
+		return hasNewcomer // until the rebalance ends, unread partitions prove nothing
+	case hasNewcomer && !published.Placeholders():
+		return true // the generation is an interim one already, or predates the Kafka-protocol members
+	}
+	return bt.leavesPartitionUnread() // a join alone is not worth partial maps
+}
+
+// hasLeft reports whether a published member is a consumer that is no longer registered.
+func (bt *batch) hasLeft(m *state.Shown) bool { return !m.Placeholder && !bt.live.regs[m.ID].ok }
+
+// leavesPartitionUnread reports whether a partition has no reader: the published generation keeps it from
+// the consumers, and no Kafka-protocol member holds it.
+func (bt *batch) leavesPartitionUnread() bool {
+	for _, name := range bt.live.want.topics {
+		t, exists := bt.View.Topic(name)
+		if !exists || bt.live.want.isHidden(name) {
+			continue // no consumer could read it
+		}
+		for n := range t.Partitions {
+			if !bt.goesToConsumer(t, n) && !bt.View.Holding(bt.name, name, n).ByMember() {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// goesToConsumer reports whether the published generation gives a partition to a real consumer.
+func (bt *batch) goesToConsumer(t *state.Topic, n int32) bool {
+	published, _ := bt.gen.row.Topic(t.Name)
+	switch {
+	case t.ID != published.ID:
+		return false // the topic was created since
+	case n >= published.Partitions:
+		return false // the partition was added since
+	case bt.gen.row.Omitted.Has(state.TopicIDPartition{Topic: t.ID, Partition: n}):
+		return false // a Kafka-protocol member held it when this interim generation began
+	}
+	return !bt.others.FallsToPlaceholder(bt.name, t.Name, n)
+}
+
+// publishInterim proposes an interim generation for the current consumers.
+func (bt *batch) publishInterim() {
+	if !bt.gen.isInterim() {
+		// For restoreCompleteMaps. Before the first generation, the consumers had an empty member list.
+		bt.interrupted = cmp.Or(bt.gen.row, &state.Legacy{})
+	}
+	if len(bt.why) == 0 {
+		bt.addReason("members", "partitions have no reader")
+	}
+	next := bt.withoutPlaceholders()
+	next.OmitHeld = true // Apply computes the set, so it cannot be outdated
+	next.Rebalance = bt.explanation(false)
+	next.Rebalance.Text += "; a Kafka-protocol member is busy, " +
+		"so the consumers divide the partitions that no such member holds"
+	bt.markReported()
+	bt.proposeBridge(next)
+}
+
+// restoreCompleteMaps replaces an interim generation with one that has all partitions, and whose
+// placeholders get everything that the Kafka-protocol members hold.
+func (bt *batch) restoreCompleteMaps() {
+	next := bt.withoutPlaceholders()
+	next.Placeholders = bt.covering(bt.name)
+	switch {
+	case bt.canRepeatInterrupted():
+		next.Members, next.Placeholders = memberListOf(bt.interrupted)
+	case next.Placeholders == nil:
+		return // no number of placeholders covers what is held, so the interim generation stays
+	}
+	next.Rebalance = bt.explanation(false)
+	next.Rebalance.Cause = "mode"
+	next.Rebalance.Text = "the group has " + setting.LegacyFallbackKey +
+		" set, so the consumers' listeners get all partitions again"
+	if len(bt.why) == 0 { // for the regular generation that is still to come
+		bt.addReason("members", releasedReason)
+	}
+	bt.proposeBridge(next)
+}
+
+// canRepeatInterrupted reports whether the member list from before the interim generations is still usable.
+// The Kafka-protocol members got their partitions under that list, so it takes none from them.
+func (bt *batch) canRepeatInterrupted() bool {
+	switch {
+	case bt.interrupted == nil:
+		return false // an earlier coordinator began the interim generation
+	case bt.interrupted.Coordinated:
+		return false // with member views, it had no placeholders
+	}
+	return !slices.ContainsFunc(bt.interrupted.Members, bt.hasLeft) // a shorter list would shift the shares
+}
+
+// withoutPlaceholders returns the next generation with just the wanted consumers and topics.
+func (bt *batch) withoutPlaceholders() *statepb.PublishGeneration {
+	return &statepb.PublishGeneration{
+		Group:      bt.name,
+		Generation: bt.gen.number + 1,
+		Members:    bt.live.want.members,
+		Topics:     bt.live.want.topics,
+		AllTopics:  bt.live.want.hasFilter,
+	}
+}
+
+// proposeBridge proposes a generation that does not wait for the Kafka-protocol members.
+func (bt *batch) proposeBridge(next *statepb.PublishGeneration) {
+	next.Strategy = bt.others.Assignors(bt.name)
+	bt.sched.put(&statepb.Command{
+		Level: state.GroupFactsLevel,
+		Body:  &statepb.Command_PublishGeneration{PublishGeneration: next},
+	})
+}
+
+// memberListOf splits a generation's members into consumers and placeholders.
 func memberListOf(row *state.Legacy) (consumers []string, placeholders []*statepb.Placeholder) {
 	for _, m := range row.Members {
 		if !m.Placeholder {

@@ -1,7 +1,6 @@
 package zookeeper
 
 import (
-	"bytes"
 	"cmp"
 	"slices"
 	"time"
@@ -12,8 +11,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// join admits a registration, or parks it if it is incompatible. joinSettled then holds the
-// response until a generation includes the member.
+// A join is the write of a consumer's registration. It can be parked (its response deferred) twice: before
+// the write, while it is incompatible with the group, and after it, until a generation includes the member.
+// The consumer reads the member list next, and must find itself there.
+
+// join admits a registration, or parks it if it is incompatible.
 func (rq *requests) join(h *parked) (isParked bool) {
 	if rq.rejectionReason(h) != "" {
 		h.gate = state.GateDialect
@@ -24,10 +26,13 @@ func (rq *requests) join(h *parked) (isParked bool) {
 	return false
 }
 
+// joinSettled answers a failed registration, and parks a stored one for turnJoins.
 func (rq *requests) joinSettled(h *parked, res *statepb.Result) {
 	if res.Code == statepb.Code_NODE_EXISTS {
-		// A repeated create by the same session joins the pending one.
-		if own, ok := rq.alreadyRegistered(h); ok && (h.req.Repeat || !rq.isShown(h)) {
+		// The client has had no response to its own znode if its node repeats the request, or if the first
+		// request still waits for its generation.
+		own, isOwn := rq.alreadyRegistered(h)
+		if isOwn && (h.req.Repeat || rq.awaitsGeneration(h)) {
 			res = own
 		}
 	}
@@ -35,10 +40,13 @@ func (rq *requests) joinSettled(h *parked, res *statepb.Result) {
 		rq.Do(core.Action{Request: h.req.ID, Reply: res})
 		return
 	}
-	if h.proposal.GetTick() != nil && h.reg.ok {
-		rq.pendingJoins = append(rq.pendingJoins, pendingJoin{h.memberID, h.reg.reg.Dialect.Family(), rq.Now + pendingJoinTimeout})
+	inMulti := h.proposal.GetTick() != nil // see Groups.Request
+	if inMulti && h.reg.ok {
+		pending := pendingJoin{h.memberID, h.reg.reg.Dialect.Family(), rq.Now + pendingJoinTimeout}
+		rq.pendingJoins = append(rq.pendingJoins, pending)
 	}
-	h.result, h.gate = res, state.GateGenerations
+	h.result = res
+	h.gate = state.GateGenerations
 	rq.park(&rq.joins, h)
 }
 
@@ -68,24 +76,29 @@ func (rq *requests) alreadyRegistered(h *parked) (*statepb.Result, bool) {
 		return nil, false
 	}
 	z, ok := rq.View.Znode(b.Path)
-	if !ok || h.session == 0 || id.SessionID(z.Stat.EphemeralOwner) != h.session || !bytes.Equal(z.Data, b.Data) {
+	if !ok || !wasCreatedBy(z, h.session, b.Data) {
 		return nil, false
 	}
 	return &statepb.Result{Path: b.Path, Zxid: int64(rq.View.ZXID()), Index: uint64(rq.View.Index())}, true
 }
 
-// isShown reports whether the published generation includes the member's current registration, or
-// waiting for that is pointless.
-func (rq *requests) isShown(h *parked) bool {
-	z, ok := rq.View.Znode(state.GroupDir(rq.name) + "/ids/" + h.memberID)
-	if !ok || id.SessionID(z.Stat.EphemeralOwner) != h.session || !rq.showsGenerations() {
-		return true // deleted, owned by another session, or generations are off
+// awaitsGeneration reports whether a generation has yet to include the member's current registration,
+// and will do so.
+func (rq *requests) awaitsGeneration(h *parked) bool {
+	z, ok := rq.registrationZnode(h.memberID)
+	switch {
+	case !ok:
+		return false // it was deleted, or its multi has yet to be proposed
+	case id.SessionID(z.Stat.EphemeralOwner) != h.session:
+		return false // another session has the member ID
+	case !rq.usesGenerations():
+		return false
 	}
 	p := rq.live.registration(h.memberID, z)
 	if !p.ok {
-		return true // invalid registrations are never published
+		return false // invalid registrations are never published
 	}
-	return rq.gen.shownKey(h.memberID) == p.key
+	return rq.gen.publishedKey(h.memberID) != p.key
 }
 
 // expectReturn remembers a member whose session has expired.
@@ -94,12 +107,11 @@ func (rq *requests) expectReturn(memberID string) {
 	rq.expired = append(rq.expired[max(0, len(rq.expired)+1-maxExpired):], memberID)
 }
 
+// turnJoins answers the stored registrations that need not or cannot wait any longer.
 func (rq *requests) turnJoins() {
 	rq.joins = slices.DeleteFunc(rq.joins, func(h *parked) bool {
-		// A returning JVM consumer fetches its former partitions until this response. Its node holds its
-		// read of the partitions instead.
-		mustStopFetching := h.until <= rq.Now && h.reg.jvmFormat && rq.kafkaMembers() > 0 && slices.Contains(rq.expired, h.memberID)
-		if (!rq.takeDue(h) || !rq.isShown(h)) && !mustStopFetching && rq.mayHold(h) {
+		keepsWaiting := rq.recheckJoin(h)
+		if keepsWaiting {
 			h.waited = !rq.mode.coordinated // a first view takes only one more log entry
 			return false
 		}
@@ -107,6 +119,26 @@ func (rq *requests) turnJoins() {
 		rq.answer(h, h.result)
 		return true
 	})
+}
+
+// recheckJoin reports whether a stored registration stays parked, and if so schedules its next check.
+func (rq *requests) recheckJoin(h *parked) (keepsWaiting bool) {
+	isDue := rq.takeDue(h)
+	switch {
+	case isDue && !rq.awaitsGeneration(h):
+		return false
+	case h.until <= rq.Now && rq.mustStopFetching(h):
+		return false
+	}
+	return rq.mayStayParked(h)
+}
+
+// mustStopFetching reports whether a join cannot wait for Kafka-protocol members. A JVM consumer that returns
+// after an expiry fetches its former partitions until it gets the response. Its node delays its read of the
+// partitions instead.
+func (rq *requests) mustStopFetching(h *parked) bool {
+	isReturningJVMConsumer := h.reg.jvmFormat && slices.Contains(rq.expired, h.memberID)
+	return isReturningJVMConsumer && rq.kafkaMembers() > 0
 }
 
 // rejectionReason returns why a registration cannot be admitted, or "". Either its assignor is
@@ -118,33 +150,47 @@ func (rq *requests) rejectionReason(h *parked) string {
 	if why := cmp.Or(rq.checkFilterSpace(h), rq.others.Refuse(rq.name, h.memberID, h.reg.reg)); why != "" {
 		return why
 	}
-	if !rq.View.GateOn(rq.name, state.GateDialect) {
-		return ""
-	}
-	mine, others := h.reg.reg.Dialect.Family(), len(rq.live.want.members)
-	others -= rq.live.families[mine]
-	if own := rq.live.regs[h.memberID]; own.ok && own.reg.Dialect.Family() != mine {
-		others--
-	}
-	other := others > 0 || slices.ContainsFunc(rq.pendingJoins, func(x pendingJoin) bool { return x.memberID != h.memberID && x.family != mine })
-	for _, a := range rq.inFlight.proposing {
-		if a.group == rq.name && a.gate == "" && a.memberID != h.memberID && a.reg.ok && a.reg.reg.Dialect.Family() != mine {
-			other = true
-		}
-	}
-	if other {
+	if rq.View.GateOn(rq.name, state.GateDialect) && rq.meetsOtherFamily(h) {
 		return "the group has members from another library with an incompatible assignment algorithm"
 	}
 	return ""
 }
 
+// meetsOtherFamily reports whether another member, registered or about to be, uses a library that computes
+// a different assignment.
+func (rq *requests) meetsOtherFamily(h *parked) bool {
+	family := h.reg.reg.Dialect.Family()
+	registered := len(rq.live.want.members) - rq.live.families[family]
+	if own := rq.live.regs[h.memberID]; own.ok && own.reg.Dialect.Family() != family {
+		registered-- // this join replaces that registration
+	}
+	if registered > 0 {
+		return true
+	}
+	conflicts := func(memberID, itsFamily string) bool { return memberID != h.memberID && itsFamily != family }
+	for _, pending := range rq.pendingJoins {
+		if conflicts(pending.memberID, pending.family) {
+			return true
+		}
+	}
+	for _, other := range rq.inFlight.proposing {
+		isJoinOfGroup := other.group == rq.name && other.gate == "" // a join has no gate while it is proposed
+		if isJoinOfGroup && other.reg.ok && conflicts(other.memberID, other.reg.reg.Dialect.Family()) {
+			return true
+		}
+	}
+	return false
+}
+
 // turnIncompatible admits parked registrations once the conflict is gone, and rejects them when the
-// hold ends. Old clients retry a rejection immediately and forever, so the hold keeps them from
+// wait ends. Old clients retry a rejection immediately and forever, so the wait keeps them from
 // spinning.
 func (rq *requests) turnIncompatible() {
 	for _, h := range slices.Clone(rq.incompatible) {
 		why := rq.rejectionReason(h)
-		if why != "" && rq.Now < h.since+CompleteWithin && rq.mayHold(h) {
+		wouldWait := why != "" && rq.Now < h.since+CompleteWithin
+		keepsWaiting := wouldWait && rq.mayStayParked(h)
+		if keepsWaiting {
 			h.waited = true
 			rq.sched.wake(h.since + CompleteWithin)
 			continue

@@ -25,14 +25,14 @@ const (
 // may never come.
 const claimsQuiet = time.Second
 
-// Upper limits of holds. The session timeout and maxDelay usually end a hold sooner.
+// Upper limits of the time for which a request is parked. The session timeout and maxDelay usually end it sooner.
 const (
 	JoinBound  = 13 * time.Second
 	ClaimBound = 8 * time.Second
 	// FetchBound applies to OffsetFetch. If a JVM consumer found the coordinator on the first broker that
 	// it asked, it times out after 3 s and retries forever (ClientUtils.channelToOffsetManager).
 	FetchBound = 2 * time.Second
-	// abortBound extends a hold while the transaction that blocks it is aborted.
+	// abortBound extends the wait while the transaction that blocks it is aborted.
 	abortBound = 300 * time.Millisecond
 )
 
@@ -48,7 +48,9 @@ func (tm *term) deadline(h *parked, bound time.Duration) time.Duration {
 // limitHandover bounds a request that waits for another consumer's release. All such requests of a
 // generation share one window, so that delays do not add up over partitions and retries.
 func (rq *requests) limitHandover(h *parked) {
-	if rq.handoverEnds == 0 || !rq.showsGenerations() && rq.Now > rq.handoverEnds+CompleteWithin {
+	// Without generations, only the passage of time shows that this is another rebalance.
+	isLaterRebalance := !rq.usesGenerations() && rq.Now > rq.handoverEnds+CompleteWithin
+	if rq.handoverEnds == 0 || isLaterRebalance {
 		rq.handoverEnds = rq.Now + maxDelay
 	}
 	h.until = min(h.until, rq.handoverEnds)
@@ -57,12 +59,15 @@ func (rq *requests) limitHandover(h *parked) {
 // silent reports whether a session has missed a ping. Clients send one every third of their timeout.
 func (tm *term) silent(session id.SessionID) bool {
 	s, ok := tm.View.Session(session)
-	return ok && tm.cfg.Silence != nil && tm.cfg.Silence(session) > time.Duration(s.TimeoutMs)*time.Millisecond/2
+	if !ok || tm.cfg.Silence == nil {
+		return false
+	}
+	return tm.cfg.Silence(session) > time.Duration(s.TimeoutMs)*time.Millisecond/2
 }
 
-// mayHold reports whether a registration may still be held. Past its deadline, that requires a client
-// that keeps sending pings.
-func (rq *requests) mayHold(h *parked) bool {
+// mayStayParked reports whether a registration may wait any longer, and schedules the next check. Past its
+// deadline, that requires a client that keeps sending pings.
+func (rq *requests) mayStayParked(h *parked) bool {
 	rq.sched.wake(max(h.until, rq.Now+SilenceBeat))
 	return rq.Now < h.until || !rq.silent(h.session)
 }

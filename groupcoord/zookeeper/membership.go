@@ -35,7 +35,7 @@ func (ms *membership) forget(memberID string) { delete(ms.fresh, memberID) }
 type wanted struct {
 	members      []string // IDs of members with valid registrations, sorted
 	topics       []string // subscribed topics, including nonexistent ones, sorted
-	all          bool     // a member has a pattern
+	hasFilter    bool     // a member subscribes by a filter, so the generation includes the list of all topics
 	placeholders []*statepb.Placeholder
 	digest       string // hash of all inputs to the members' assignors
 	// hides reports whether no member names a topic, and none with a filter may describe it. It is nil
@@ -53,23 +53,27 @@ func (ms *membership) computeWanted(registered func(memberID string, p parsed)) 
 	w := wanted{}
 	seen := make(map[string]parsed, len(ms.regs)+1)
 	ms.families = map[string]int{}
-	topics, added := map[string]bool{}, map[string]bool{}
-	patterns := map[string]state.Registration{} // deduplicated: members usually share a pattern
-	writers := map[state.Writer]bool{}          // of the patterns
+	topics := map[string]bool{}
+	// Members usually have equal subscriptions, so each is evaluated once. Both maps are by parsed.key.
+	added := map[string]bool{}
+	filters := map[string]state.Registration{}
+	writers := map[state.Writer]bool{} // of the filters
 	ms.View.Members(ms.name, func(memberID string, z *state.Znode) bool {
-		old, ok := ms.regs[memberID]
+		old, known := ms.regs[memberID]
 		p := ms.registration(memberID, z)
-		if p.ok && old.mzxid != p.mzxid && (!ok || p.key != old.key) {
-			registered(memberID, p)
-		}
 		seen[memberID] = p
 		if !p.ok {
 			return true // hide it, or every member's rebalance would fail
 		}
+		subscriptionIsNew := !known || p.key != old.key
+		if old.mzxid != p.mzxid && subscriptionIsNew {
+			registered(memberID, p)
+		}
 		w.members = append(w.members, memberID)
 		ms.families[p.reg.Dialect.Family()]++
-		if p.reg.Pattern != "static" {
-			patterns[p.key], writers[writerOf(z)] = p.reg, true
+		if hasFilter(p.reg) {
+			filters[p.key] = p.reg
+			writers[writerOf(z)] = true
 			return true
 		}
 		if !added[p.key] {
@@ -82,21 +86,36 @@ func (ms *membership) computeWanted(registered func(memberID string, p parsed)) 
 	})
 	ms.regs = seen
 	clear(ms.fresh)
-	if w.all = len(patterns) > 0; w.all && ms.cfg.Sees != nil {
+	w.hasFilter = len(filters) > 0
+	if w.hasFilter && ms.cfg.Sees != nil {
 		w.hides = ms.hiddenFrom(writers, maps.Clone(topics))
 	}
-	for _, r := range patterns {
-		means := selects(r)
-		ms.View.Topics(func(t *state.Topic) bool {
-			if !topics[t.Name] && (!state.InternalTopic(t.Name) || ms.View.HasZnodes(t.Name) && isLiteralFilter(r, t.Name)) && means(t.Name) {
-				topics[t.Name] = true
-			}
-			return true
-		})
+	for _, r := range filters {
+		ms.addMatches(topics, r)
 	}
 	w.topics = slices.Sorted(maps.Keys(topics))
 	ms.want = w
-	ms.byTopic.Set(ms.name, w.topics, w.all)
+	ms.byTopic.Set(ms.name, w.topics, w.hasFilter)
+}
+
+// addMatches adds the topics that a filter selects.
+func (ms *membership) addMatches(topics map[string]bool, r state.Registration) {
+	matches := selects(r)
+	ms.View.Topics(func(t *state.Topic) bool {
+		if !topics[t.Name] && ms.mayMatch(r, t.Name) && matches(t.Name) {
+			topics[t.Name] = true
+		}
+		return true
+	})
+}
+
+// mayMatch reports whether a filter is applied to a topic at all. Consumers of 0.8.1 cannot exclude internal
+// topics, so a filter gets one only by naming it.
+func (ms *membership) mayMatch(r state.Registration, topic string) bool {
+	if !state.InternalTopic(topic) {
+		return true
+	}
+	return ms.View.HasZnodes(topic) && isLiteralFilter(r, topic)
 }
 
 // completeWanted adds the parts of want that depend on the mode.
@@ -111,10 +130,10 @@ func isLiteralFilter(r state.Registration, topic string) bool {
 	return len(r.Topics) == 1 && r.Topics[0].Topic == topic
 }
 
-// topicListNotifies reports whether the change to the topic list is enough to make every wildcard
-// member rebalance. They ignore the event unless their set of matching topics changed.
+// topicListNotifies reports whether the change to the topic list is enough to make every member with
+// a filter rebalance. They ignore the event unless their set of matching topics changed.
 func (ms *membership) topicListNotifies(published *state.Legacy) bool {
-	var moved []string
+	var moved []string // the topics that enter or leave the generation
 	for _, name := range ms.want.topics {
 		if _, ok := published.Topic(name); !ok {
 			moved = append(moved, name)
@@ -128,20 +147,23 @@ func (ms *membership) topicListNotifies(published *state.Legacy) bool {
 		}
 	}
 	for memberID, p := range ms.regs {
-		if !p.ok || p.reg.Pattern == "static" {
+		if !p.ok || !hasFilter(p.reg) {
 			continue
 		}
-		matches, sees := selects(p.reg), func(string) bool { return ms.cfg.Sees == nil }
-		if z, ok := ms.View.Znode(state.GroupDir(ms.name) + "/ids/" + memberID); ok && z.Writer != nil {
+		matches := selects(p.reg)
+		sees := func(string) bool { return ms.cfg.Sees == nil } // with ACLs, an unknown writer may see nothing
+		if z, ok := ms.registrationZnode(memberID); ok && z.Writer != nil {
 			sees = ms.cfg.Sees.OfWriter(ms.View, *z.Writer)
 		}
-		if !slices.ContainsFunc(moved, func(topic string) bool { return matches(topic) && sees(topic) }) || !patternSupported(p.reg) {
+		noticesChange := slices.ContainsFunc(moved, func(topic string) bool { return matches(topic) && sees(topic) })
+		if !noticesChange || !filterSupported(p.reg) {
 			return false
 		}
 	}
 	return true
 }
 
+// wantedDigest summarizes the wanted generation. It equals generation.publishedDigest once that is published.
 func (ms *membership) wantedDigest(coordinated bool) string {
 	var b strings.Builder
 	for _, m := range ms.want.members {
@@ -156,7 +178,8 @@ func (ms *membership) wantedDigest(coordinated bool) string {
 		}
 		st := state.ShownTopic{Name: name}
 		if t, ok := ms.View.Topic(name); ok {
-			st.ID, st.Partitions = t.ID, t.Partitions
+			st.ID = t.ID
+			st.Partitions = t.Partitions
 		}
 		b.WriteString(topicLine(st))
 	}
@@ -178,7 +201,7 @@ func (ms *membership) mayRead(topic string) bool {
 		return true
 	}
 	for _, p := range ms.regs {
-		if p.ok && p.reg.Pattern != "static" && selects(p.reg)(topic) {
+		if p.ok && hasFilter(p.reg) && selects(p.reg)(topic) {
 			return true
 		}
 	}

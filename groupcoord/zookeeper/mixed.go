@@ -5,18 +5,28 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// claimsStalled reports whether an incomplete generation has claims, but no recent one. They then
+// In a mixed group with the shared view, the coordinator must predict which partitions the consumers leave to
+// the placeholders. That depends on their assignor, which only their claims reveal. This file reports those
+// claims to package coordinator, and lets it wake a group when its prediction changes.
+
+// claimsHavePaused reports whether an incomplete generation has claims, but no recent one. They then
 // count as evidence of the assignor.
-func (gn *generation) claimsStalled() bool {
-	return gn.row != nil && !gn.row.Complete && gn.claimedBy != "" && gn.claimedAt+claimsQuiet <= gn.Now
+func (gn *generation) claimsHavePaused() bool {
+	if gn.row == nil || gn.row.Complete {
+		return false
+	}
+	hasClaims := gn.claimedBy != ""
+	return hasClaims && gn.claimedAt+claimsQuiet <= gn.Now
 }
 
 // Claims returns the claims from which the consumers' assignor can be inferred: those granted in a
-// complete or stalled generation, and those parked for at least claimsQuiet. A younger one may stem
-// from the previous generation.
+// generation that is complete or whose claims have paused, and those parked for at least claimsQuiet.
+// A younger one may stem from the previous generation.
 func (c *Groups) Claims(group string, row *state.Legacy) (granted, waiting []predict.Claim) {
 	g := c.groups[group]
-	if row.Complete || g != nil && g.gen.number == row.Number && g.gen.claimsStalled() {
+	tracksRow := g != nil && g.gen.number == row.Number
+	havePaused := tracksRow && g.gen.claimsHavePaused()
+	if row.Complete || havePaused {
 		c.View.GroupOwners(group, func(topic, name string, z *state.Znode) {
 			if n, ok := state.ParsePartition(name); ok && z.Stat.Czxid > row.Zxid {
 				granted = append(granted, predict.Claim{Topic: topic, Partition: n, Thread: string(z.Data)})
@@ -26,7 +36,8 @@ func (c *Groups) Claims(group string, row *state.Legacy) (granted, waiting []pre
 	if g != nil {
 		for _, h := range g.requests.claims {
 			if h.since+claimsQuiet <= c.Now {
-				waiting = append(waiting, predict.Claim{Topic: h.topic, Partition: h.partition, Thread: string(h.req.Command.GetClaimOwner().GetData())})
+				thread := string(h.req.Command.GetClaimOwner().GetData())
+				waiting = append(waiting, predict.Claim{Topic: h.topic, Partition: h.partition, Thread: thread})
 			}
 		}
 	}
@@ -44,7 +55,9 @@ func (c *Groups) CountClaims(group string) (granted, waiting int) {
 			waiting++
 		}
 	}
-	if row, ok := c.View.Legacy(group); ok && row.Complete || g.gen.claimsStalled() {
+	row, ok := c.View.Legacy(group)
+	isComplete := ok && row.Complete
+	if isComplete || g.gen.claimsHavePaused() {
 		granted = g.gen.granted
 	}
 	return granted, waiting
@@ -53,7 +66,10 @@ func (c *Groups) CountClaims(group string) (granted, waiting int) {
 // Claiming reports whether Claims may soon return more evidence.
 func (c *Groups) Claiming(group string) bool {
 	g := c.groups[group]
-	return g != nil && (len(g.requests.claims) > 0 || g.gen.claimsStalled())
+	if g == nil {
+		return false
+	}
+	return len(g.requests.claims) > 0 || g.gen.claimsHavePaused()
 }
 
 // Recount recomputes a group's unclaimed partitions after the placeholders' share changed.

@@ -14,6 +14,14 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// This file chooses who assigns a group's partitions. In the shared view, all consumers read one member list
+// and run their own assignor, as on Kafka. In a coordinated group, each reads a member view with only itself
+// and its partitions, so the coordinator assigns. The group uses member views only if its settings allow
+// them and obstacle finds no reason against them.
+//
+// In the code, gen.row is the published generation (member list, topics and any views), and live.want is the
+// next one, as the registrations call for it. A generation's claims are final once no member will change them.
+
 // mode is the choice between member views and the shared view for a group's next generation, and what is
 // known about the members' assignor (assignor.go).
 //
@@ -25,60 +33,81 @@ type mode struct {
 	gen   *generation
 
 	// chooseMode recomputes these.
-	coordinated   bool                      // the members get views
-	sharedBecause string                    // why not, unless the settings are the reason
-	streams       map[string]map[string]int // by member and topic; only for JVM consumers
-	settled       bool                      // generation.claimsSettled when this was chosen
-	granted       int                       // generation.granted at that time
+	coordinated     bool                      // the members get views
+	sharedBecause   string                    // why not, unless the settings are the reason
+	streams         map[string]map[string]int // by member and topic; nil unless all members could have views
+	claimsWereFinal bool                      // generation.claimsAreFinal when this was chosen
+	granted         int                       // generation.granted at that time
 
 	// These are stored with each generation.
 	assignors     predict.Assignors // that the members may be configured with
 	followsKafka  bool              // the Kafka-protocol members' assignor is the group's
-	nonconforming string            // see state.Legacy
+	nonconforming string            // a member that did not follow its view, or ""
 	nonconformity string            // what that member did, as the predicate of a sentence
 }
 
 // restore continues with the previous coordinator's choice. row may be nil.
 func (md *mode) restore(row *state.Legacy) {
 	md.followsKafka = followedKafka(row)
-	if md.assignors = predict.AssignorsOf(row); row != nil {
-		md.coordinated, md.nonconforming, md.nonconformity = row.Coordinated, row.Nonconforming, nonconformityOf(row)
+	md.assignors = predict.AssignorsOf(row)
+	if row != nil {
+		md.coordinated = row.Coordinated
+		md.nonconforming = row.Nonconforming
+		md.nonconformity = nonconformityOf(row)
 	}
 }
 
 // blame ends the member views for as long as a member is registered.
 func (md *mode) blame(memberID, nonconformity string) {
-	md.nonconforming, md.nonconformity = memberID, nonconformity
+	md.nonconforming = memberID
+	md.nonconformity = nonconformity
 	md.live.invalidate()
 }
 
 // A member view hides partitions, which is safe only for kafka.consumer.ZookeeperConsumerConnector.
 // These are the exact formats that it uses from 0.8.1 to 1.1.
 var (
-	jvmRegistration = regexp.MustCompile(`(?s)^\{"version":1,"subscription":\{.*\},"pattern":"(static|white_list|black_list)","timestamp":"\d+"\}$`)
-	generatedID     = regexp.MustCompile(`^.+-\d{13}-[0-9a-f]{8}$`)
+	jvmRegistration = regexp.MustCompile(`(?s)^\{"version":1,"subscription":\{.*\},` +
+		`"pattern":"(static|white_list|black_list)","timestamp":"\d+"\}$`)
+	generatedID = regexp.MustCompile(`^.+-\d{13}-[0-9a-f]{8}$`)
 )
 
 // isOutdated reports whether claims or Kafka-protocol members have changed what chooseMode relied on.
 func (md *mode) isOutdated() bool {
-	if reliesOnKafkaMembers := md.followsKafka || md.gen.holdsAssignor(); reliesOnKafkaMembers && md.kafkaMembers() == 0 {
+	// A borrowed assignor, or one kept from former consumers, lasts only as long as those members.
+	reliesOnKafkaMembers := md.followsKafka || md.gen.storesOnlyAssignor()
+	if reliesOnKafkaMembers && md.kafkaMembers() == 0 {
 		return true
 	}
-	if awaitsViews := md.streams != nil && !md.gen.row.HasViews(); !awaitsViews {
+	// Claims matter only to members that could have views, and still share one.
+	awaitsViews := md.streams != nil && !md.gen.row.HasViews()
+	if !awaitsViews {
 		return false
 	}
-	hasLateClaims := md.settled && md.granted != md.gen.granted && len(md.gen.missing) == 0
-	return md.gen.claimsSettled() != md.settled || hasLateClaims && md.sched.reached(md.gen.claimedAt+claimsQuiet)
+	claimsAreFinal := md.gen.claimsAreFinal()
+	if claimsAreFinal != md.claimsWereFinal {
+		return true
+	}
+	// A generation also completes by a timeout. Claims after that are new evidence of the assignor, once
+	// they cover all partitions and have paused.
+	hasLateClaims := md.claimsWereFinal && md.granted != md.gen.granted
+	if !hasLateClaims || len(md.gen.missing) > 0 {
+		return false
+	}
+	return md.sched.reached(md.gen.claimedAt + claimsQuiet)
 }
 
 // chooseMode chooses the mode for the members and topics in want. changed means that the group has
 // changed since its last generation.
 func (md *mode) chooseMode(changed bool) {
-	md.coordinated, md.sharedBecause, md.streams, md.settled = false, "", nil, false
+	md.coordinated = false
+	md.sharedBecause = ""
+	md.streams = nil
+	md.claimsWereFinal = false
 	if _, registered := md.live.regs[md.nonconforming]; !registered {
 		md.nonconforming = ""
 	}
-	if !md.gen.hasPublishedMember() {
+	if !md.gen.hasPublishedMember() { // what their claims showed may not apply to their successors
 		md.assignors = md.inheritedAssignors()
 		md.gen.endDispute()
 	}
@@ -91,7 +120,8 @@ func (md *mode) chooseMode(changed bool) {
 	md.coordinated = md.sharedBecause == ""
 }
 
-// obstacle returns why the group cannot use member views now, or "".
+// obstacle returns why the group cannot use member views now, or "". As far as it gets, it also sets
+// streams, claimsWereFinal, granted and assignors.
 func (md *mode) obstacle(setting string, changed bool) string {
 	if why := md.fallbackReason(); why != "" {
 		return why
@@ -101,7 +131,8 @@ func (md *mode) obstacle(setting string, changed bool) string {
 			return "member " + state.Clip(memberID) + " " + why
 		}
 	}
-	if err := md.countStreams(); err != nil {
+	err := md.countStreams()
+	if err != nil {
 		md.streams = nil
 		return err.Error()
 	}
@@ -109,47 +140,70 @@ func (md *mode) obstacle(setting string, changed bool) string {
 		md.streams = nil
 		return "the topic filter of member " + state.Clip(memberID) + " matches no topic that it may read"
 	}
-	md.settled, md.granted = md.gen.claimsSettled(), md.gen.granted
-	if !md.inferAssignor(changed) {
-		return "the members' claims have not yet shown whether they use range or roundrobin; set " + state.LegacyAssignor + " to skip this"
+	md.claimsWereFinal = md.gen.claimsAreFinal()
+	md.granted = md.gen.granted
+	assignorIsKnown := md.inferAssignor(changed)
+	if !assignorIsKnown {
+		return "the members' claims have not yet shown whether they use range or roundrobin; set " +
+			state.LegacyAssignor + " to skip this"
 	}
-	// A member that reads the topics before the switch and the member list after it claims everything.
-	claiming := md.gen.hasPublishedMember() && !md.settled
-	readsLiveTree := (md.gen.row.Generation() == 0 || md.gen.row.Withdrawn) && len(md.View.Claimed(md.name)) > 0
-	if !md.gen.row.HasViews() && !md.gen.disputed && (claiming || readsLiveTree) {
+	if md.switchWouldInterrupt() {
 		return "the members are finishing a rebalance, after which the coordinator takes over"
 	}
 	return ""
 }
 
+// switchWouldInterrupt reports whether a switch to member views could catch a member in a rebalance. One that
+// reads all partitions before the switch, and a member list with only itself after it, claims everything.
+func (md *mode) switchWouldInterrupt() bool {
+	switch {
+	case md.gen.row.HasViews():
+		return false // there is no switch
+	case md.gen.disputed:
+		return false // the members' claims conflict, so their rebalance would never end
+	case md.gen.hasPublishedMember() && !md.claimsWereFinal:
+		return true
+	}
+	// Without a generation, the rebalances of active members cannot be observed.
+	return !isInForce(md.gen.row) && len(md.View.Claimed(md.name)) > 0
+}
+
 // memberWithoutTopics returns a member whose filter matches nothing while others have topics, or "". Up to
 // 0.10.1, the round-robin assignor fails unless some member that it sees has a topic.
 func (md *mode) memberWithoutTopics() string {
-	without := slices.IndexFunc(md.live.want.members, func(memberID string) bool {
-		return len(md.streams[memberID]) == 0 && md.live.regs[memberID].reg.Pattern != "static"
+	members := md.live.want.members
+	hasTopics := func(memberID string) bool { return len(md.streams[memberID]) > 0 }
+	without := slices.IndexFunc(members, func(memberID string) bool {
+		return !hasTopics(memberID) && hasFilter(md.live.regs[memberID].reg)
 	})
-	if without < 0 || !slices.ContainsFunc(md.live.want.members, func(memberID string) bool { return len(md.streams[memberID]) > 0 }) {
+	// If no member has a topic, the shared view is no better.
+	if without < 0 || !slices.ContainsFunc(members, hasTopics) {
 		return ""
 	}
-	return md.live.want.members[without]
+	return members[without]
 }
 
 // unidentified returns why a member may not get a view, as a predicate of a sentence, or "".
 func (md *mode) unidentified(memberID, setting string) string {
-	p, registrations := md.live.regs[memberID], 0
-	md.View.GroupsOf(id.SessionID(p.owner), func(string) bool { registrations++; return registrations < 2 })
+	p := md.live.regs[memberID]
+	registrations := 0 // of its session, counted up to 2
+	md.View.GroupsOf(id.SessionID(p.owner), func(string) bool {
+		registrations++
+		return registrations < 2
+	})
 	consumerID, prefixed := strings.CutPrefix(memberID, md.name+"_")
 	switch {
 	case p.reg.Dialect != state.DialectJVM:
 		return "uses " + p.reg.Dialect.String()
 	case !p.jvmFormat || !prefixed:
 		return "does not register as the JVM consumer does"
-	case registrations != 1:
+	case registrations != 1: // a view applies to a whole session
 		return "has no ZooKeeper session of its own"
 	case memberID == md.nonconforming:
 		return md.nonconformity
 	case setting == state.AssignAuto && !generatedID.MatchString(consumerID):
-		return fmt.Sprintf("has a fixed consumer.id; set %s=%s if it needs no predictable assignment", state.LegacyAssignment, state.AssignByCoordinator)
+		return fmt.Sprintf("has a fixed consumer.id; set %s=%s if it needs no predictable assignment",
+			state.LegacyAssignment, state.AssignByCoordinator)
 	}
 	return ""
 }
@@ -158,39 +212,55 @@ func (md *mode) unidentified(memberID, setting string) string {
 func (md *mode) countStreams() error {
 	type subscription struct {
 		key    string
-		writer state.Writer
+		writer state.Writer // its ACLs apply
 	}
-	known := map[subscription]map[string]int{}
+	known := map[subscription]map[string]int{} // members with equal subscriptions share a map
 	md.streams = map[string]map[string]int{}
 	for _, memberID := range md.live.want.members {
-		p := md.live.regs[memberID]
-		s := subscription{key: p.key}
-		if z, ok := md.View.Znode(state.GroupDir(md.name) + "/ids/" + memberID); ok && z.Writer != nil {
-			s.writer = *z.Writer
+		s := subscription{key: md.live.regs[memberID].key}
+		if z, ok := md.registrationZnode(memberID); ok {
+			s.writer = writerOf(z)
 		}
 		if known[s] == nil {
-			sees := md.cfg.Sees.OfWriter(md.View, s.writer)
-			visible := slices.DeleteFunc(slices.Clone(md.live.want.topics), func(topic string) bool { return !sees(topic) })
-			members, err := predict.MembersOf([]predict.Consumer{{ID: memberID, Registration: p.reg}}, visible)
+			streams, err := md.streamsOf(memberID, s.writer)
 			if err != nil {
 				return err
 			}
-			if p.reg.Pattern != "static" && !supportedFor(p.reg, sees) {
-				return fmt.Errorf("the topic filter of member %s is not a supported regular expression", state.Clip(memberID))
-			}
-			reads := md.cfg.Reads.OfWriter(md.View, s.writer)
-			known[s] = members[0].Streams
-			maps.DeleteFunc(known[s], func(topic string, _ int) bool { return !sees(topic) || !reads(topic) || !md.View.HasZnodes(topic) })
+			known[s] = streams
 		}
 		md.streams[memberID] = known[s]
 	}
 	return nil
 }
 
+// streamsOf returns a member's number of streams for each topic that it subscribes to and can consume.
+func (md *mode) streamsOf(memberID string, writer state.Writer) (map[string]int, error) {
+	reg := md.live.regs[memberID].reg
+	sees := md.cfg.Sees.OfWriter(md.View, writer)
+	visible := slices.DeleteFunc(slices.Clone(md.live.want.topics), func(topic string) bool { return !sees(topic) })
+	members, err := predict.MembersOf([]predict.Consumer{{ID: memberID, Registration: reg}}, visible)
+	if err != nil {
+		return nil, err
+	}
+	if hasFilter(reg) && !supportedFor(reg, sees) {
+		return nil, fmt.Errorf("the topic filter of member %s is not a supported regular expression",
+			state.Clip(memberID))
+	}
+	// A member may name a topic that it cannot consume. Partitions assigned to it would go unread.
+	reads := md.cfg.Reads.OfWriter(md.View, writer)
+	streams := members[0].Streams
+	maps.DeleteFunc(streams, func(topic string, _ int) bool {
+		authorized := sees(topic) && reads(topic)
+		return !authorized || !md.View.HasZnodes(topic)
+	})
+	return streams, nil
+}
+
 // The values of mode.nonconformity.
 const (
 	strayedFromView = "did not claim its assigned partitions as the JVM consumer does"
-	failedInView    = "failed to rebalance in a view of its own; its rebalance listener may need the whole group's assignment"
+	failedInView    = "failed to rebalance in a view of its own; " +
+		"its rebalance listener may need the whole group's assignment"
 )
 
 // nonconformityOf returns what the nonconforming member of a generation did.
@@ -214,7 +284,8 @@ func (md *mode) explainMode(r *statepb.Rebalance, isOnlyChange bool) {
 		text = "the members assign the partitions: " + md.sharedBecause
 	}
 	if isOnlyChange {
-		r.Cause, r.Text = "mode", text
+		r.Cause = "mode"
+		r.Text = text
 	} else {
 		r.Text += "; " + text
 	}
@@ -225,8 +296,17 @@ func (md *mode) turnSharedReason() {
 	if md.sharedBecause == "" || md.gen.row == nil {
 		return
 	}
-	if changed := md.gen.row.SharedBecause != md.sharedBecause || md.gen.row.Nonconforming != md.nonconforming; changed && md.sched.mayPut() {
-		md.sched.put(&statepb.Command{Level: feature.MemberViews, Body: &statepb.Command_ExplainSharedView{
-			ExplainSharedView: &statepb.ExplainSharedView{Group: md.name, Reason: md.sharedBecause, Nonconforming: md.nonconforming}}})
+	isStored := md.gen.row.SharedBecause == md.sharedBecause && md.gen.row.Nonconforming == md.nonconforming
+	if isStored {
+		return
 	}
+	mayPut := md.sched.mayPut()
+	if !mayPut {
+		return
+	}
+	explain := &statepb.ExplainSharedView{Group: md.name, Reason: md.sharedBecause, Nonconforming: md.nonconforming}
+	md.sched.put(&statepb.Command{
+		Level: feature.MemberViews,
+		Body:  &statepb.Command_ExplainSharedView{ExplainSharedView: explain},
+	})
 }

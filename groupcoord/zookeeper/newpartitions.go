@@ -8,6 +8,14 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// A consumer that finds no committed offset starts at the log end by default, and so skips what a new
+// partition has received before its rebalance. A partition accepts writes sooner here than on Kafka, which
+// would make that worse. The coordinator therefore commits offset 0, the start offset, before a generation
+// reveals the partition. That also replaces a position in a deleted topic of the same name.
+//
+// A wrong start offset makes the group repeat records, so it is committed only for a partition that is
+// certainly new, and that a member certainly reads and commits.
+
 // newPartitions gives a start offset to the partitions that appear while a group is subscribed to them.
 //
 // Invariant: its turn precedes publication, so the offset is proposed before a member can read it.
@@ -28,63 +36,108 @@ func (np *newPartitions) topicChanged(topic string) { np.grown = append(np.grown
 // findUnpublished notes the topics that changed too late for the previous coordinator.
 func (np *newPartitions) findUnpublished() {
 	for _, name := range np.live.want.topics {
-		shown, _ := np.gen.row.Topic(name)
-		if t, ok := np.View.Topic(name); ok && (t.ID != shown.ID || t.Partitions > shown.Partitions) {
+		t, exists := np.View.Topic(name)
+		if !exists {
+			continue
+		}
+		published, _ := np.gen.row.Topic(name)
+		if t.ID != published.ID || t.Partitions > published.Partitions {
 			np.topicChanged(name)
 		}
 	}
 }
 
-// turnNewPartitions commits offset 0 for partitions that appeared while the group was subscribed to them,
-// before a generation shows them. Consumers start at the log end by default, and a partition accepts
-// writes sooner than on Kafka, so they would otherwise skip more records.
+// turnNewPartitions commits the start offsets that are due.
 func (np *newPartitions) turnNewPartitions() {
-	if len(np.grown)+len(np.staleClaims) == 0 || !np.sched.mayPut() {
+	if len(np.grown)+len(np.staleClaims) == 0 {
 		return
 	}
-	commit := &statepb.CommitOffsets{Group: np.name, Generation: -1, From: statepb.OffsetOrigin_ORIGIN_ZNODE, NotSince: int64(np.View.ZXID())}
-	rewind := func(t *state.Topic, p int32) {
-		commit.Items = append(commit.Items, &statepb.OffsetItem{Topic: t.Name, TopicId: t.ID[:], Partition: p, LeaderEpoch: -1, RetentionMs: -1})
+	mayPut := np.sched.mayPut()
+	if !mayPut {
+		return
 	}
+	var items []*statepb.OffsetItem
 	slices.Sort(np.grown)
 	for _, name := range slices.Compact(np.grown) {
-		t, ok := np.View.Topic(name)
-		if !ok || t.Mirror != "" {
-			continue
-		}
-		commits := np.hasCommittingReader(name)
-		first := int32(0)
-		if shown, _ := np.gen.row.Topic(name); shown.ID == t.ID {
-			first = shown.Partitions
-		}
-		for p := first; p < t.Partitions; p++ {
-			offset, committed := np.View.Offset(np.name, name, p)
-			switch {
-			case !np.startsEmpty(name, p):
-			case np.View.Level() < state.GroupFactsLevel && np.mode.coordinated && np.hasStaleClaim(t, p):
-				np.staleClaims = append(np.staleClaims, staleClaim{state.TopicIDPartition{Topic: t.ID, Partition: p}, commits})
-			case commits && (!committed || offset.Mzxid < t.Stat.Czxid || np.hasStaleClaim(t, p)): // a member may commit to a topic after its deletion
-				rewind(t, p)
-			}
-		}
+		items = append(items, np.startOffsetsOf(name)...)
 	}
 	np.grown = nil
+	items = append(items, np.takeReleasedClaims()...)
+	if len(items) == 0 || !np.View.GateOn(np.name, state.GateOffset) {
+		return
+	}
+	np.sched.put(&statepb.Command{Body: &statepb.Command_CommitOffsets{CommitOffsets: &statepb.CommitOffsets{
+		Group:      np.name,
+		Generation: -1,
+		From:       statepb.OffsetOrigin_ORIGIN_ZNODE,
+		NotSince:   int64(np.View.ZXID()), // a commit that overtakes this one stays
+		Items:      items,
+	}}})
+}
+
+// startOffsetsOf returns the start offsets of a topic's unpublished partitions. It adds those that must wait
+// for a release to staleClaims instead.
+func (np *newPartitions) startOffsetsOf(topic string) (items []*statepb.OffsetItem) {
+	t, exists := np.View.Topic(topic)
+	if !exists || t.Mirror != "" { // a mirror copies the offsets from its source
+		return nil
+	}
+	commits := np.hasCommittingReader(topic)
+	waitsForReleases := np.View.Level() < state.GroupFactsLevel && np.mode.coordinated
+	first := int32(0)
+	if published, _ := np.gen.row.Topic(topic); published.ID == t.ID {
+		first = published.Partitions
+	}
+	for p := first; p < t.Partitions; p++ {
+		switch {
+		case !np.startsEmpty(topic, p):
+			// The group may have read its records before.
+		case waitsForReleases && np.hasStaleClaim(t, p):
+			partition := state.TopicIDPartition{Topic: t.ID, Partition: p}
+			np.staleClaims = append(np.staleClaims, staleClaim{partition, commits})
+		case commits && !np.hasOwnOffset(t, p):
+			items = append(items, startOffset(t, p))
+		}
+	}
+	return items
+}
+
+// hasOwnOffset reports whether a partition has an offset that is no position in a deleted topic. A member
+// may commit such a position after the deletion.
+func (np *newPartitions) hasOwnOffset(t *state.Topic, partition int32) bool {
+	offset, committed := np.View.Offset(np.name, t.Name, partition)
+	switch {
+	case !committed:
+		return false
+	case offset.Mzxid < t.Stat.Czxid:
+		return false // it is older than the topic
+	}
+	return !np.hasStaleClaim(t, partition)
+}
+
+// takeReleasedClaims removes the staleClaims that need no longer wait, and returns their start offsets.
+func (np *newPartitions) takeReleasedClaims() (items []*statepb.OffsetItem) {
 	np.staleClaims = slices.DeleteFunc(np.staleClaims, func(claim staleClaim) bool {
 		t, exists := np.View.TopicByID(claim.Topic)
-		if !exists || !np.mode.coordinated {
+		switch {
+		case !exists:
 			return true
-		}
-		if np.hasStaleClaim(t, claim.Partition) {
+		case !np.mode.coordinated:
+			return true // in the shared view, the next owner does not wait for the start offset
+		case np.hasStaleClaim(t, claim.Partition):
 			return false
 		}
+		// Any offset is the former owner's position in the deleted topic.
 		if _, committed := np.View.Offset(np.name, t.Name, claim.Partition); committed || claim.commits {
-			rewind(t, claim.Partition)
+			items = append(items, startOffset(t, claim.Partition))
 		}
 		return true
 	})
-	if len(commit.Items) > 0 && np.View.GateOn(np.name, state.GateOffset) {
-		np.sched.put(&statepb.Command{Body: &statepb.Command_CommitOffsets{CommitOffsets: commit}})
-	}
+	return items
+}
+
+func startOffset(t *state.Topic, partition int32) *statepb.OffsetItem {
+	return &statepb.OffsetItem{Topic: t.Name, TopicId: t.ID[:], Partition: partition, LeaderEpoch: -1, RetentionMs: -1}
 }
 
 // staleClaim is a partition of a new topic whose owner znode was created for a deleted topic of the same
@@ -128,11 +181,29 @@ func (np *newPartitions) hasCommittingReader(topic string) bool {
 		return false
 	}
 	return slices.ContainsFunc(np.gen.row.Members, func(m *state.Shown) bool {
-		p := np.gen.published[m.ID]
-		sees := np.cfg.Sees.OfWriter(np.View, writerOf(&m.Node))
-		certain := p.reg.Pattern == "static" || supportedFor(p.reg, sees) && (np.cfg.Sees == nil || m.Node.Writer != nil && sees(topic))
-		return p.ok && !m.Placeholder && certain && subscribes(p.reg, topic) && np.commitsOffsets(np.View, m)
+		return np.certainlyReads(m, topic) && np.commitsOffsets(np.View, m)
 	})
+}
+
+// certainlyReads reports whether a published member is a consumer that reads a topic.
+func (np *newPartitions) certainlyReads(m *state.Shown, topic string) bool {
+	p := np.gen.published[m.ID]
+	if !p.ok || m.Placeholder {
+		return false
+	}
+	if !hasFilter(p.reg) {
+		return subscribes(p.reg, topic)
+	}
+	sees := np.cfg.Sees.OfWriter(np.View, writerOf(&m.Node))
+	switch {
+	case !supportedFor(p.reg, sees):
+		return false // what the filter matches is not known
+	case np.cfg.Sees != nil && m.Node.Writer == nil:
+		return false // it is not known whose ACLs apply
+	case !sees(topic):
+		return false
+	}
+	return subscribes(p.reg, topic)
 }
 
 func subscribes(reg state.Registration, topic string) bool {
@@ -147,8 +218,10 @@ func (np *newPartitions) commitsOffsets(v *state.View, m *state.Shown) (commits 
 		return true
 	}
 	v.Offsets(np.name, func(topic string, o *state.Offset) bool {
-		byOffsetCommit := strings.Contains(o.By, "@")
-		commits = o.Mzxid > m.Node.Stat.Czxid && (byOffsetCommit || o.By == state.ClientKey(m.ID)) && subscribes(np.gen.published[m.ID].reg, topic)
+		byOffsetCommit := strings.Contains(o.By, "@") // <client ID>@<host>
+		mayBeByMember := byOffsetCommit || o.By == state.ClientKey(m.ID)
+		sinceRegistration := o.Mzxid > m.Node.Stat.Czxid
+		commits = sinceRegistration && mayBeByMember && subscribes(np.gen.published[m.ID].reg, topic)
 		return !commits
 	})
 	return commits

@@ -70,7 +70,8 @@ func TestPartitionOfAMirroredTopicGetsNoStartOffset(t *testing.T) {
 	f.register("a", jvmFilter(".*"))
 	f.commit(committer, "t", 0, 5)
 	f.must(&pb.Command{Body: &pb.Command_PutMirror{PutMirror: &pb.PutMirror{Name: "m", Servers: []string{"source:1"}}}})
-	f.must(&pb.Command{Body: &pb.Command_MirrorTopic{MirrorTopic: &pb.MirrorTopic{Mirror: "m", Topic: f.newTopic("u", 1)}}})
+	mirrored := &pb.MirrorTopic{Mirror: "m", Topic: f.newTopic("u", 1)}
+	f.must(&pb.Command{Body: &pb.Command_MirrorTopic{MirrorTopic: mirrored}})
 	f.addPartition("u")
 	expect(t, "first partition", f.offset("u", 0), "none")
 	expect(t, "added partition", f.offset("u", 1), "none")

@@ -8,15 +8,15 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// awaitOffsets holds an offset read until the partitions' owners from earlier generations have
-// committed and released them.
+// awaitOffsets parks an offset read until the partitions' owners from earlier generations have
+// committed and released them. The reader would otherwise repeat their last records.
 func (rq *requests) awaitOffsets(h *parked) (isParked bool) {
 	if len(rq.readBlockers(h)) == 0 {
 		rq.Do(core.Action{Request: h.req.ID, Reply: &statepb.Result{Index: uint64(rq.View.Index())}})
 		return false
 	}
 	bound := ClaimBound
-	if h.session == 0 {
+	if h.session == 0 { // an OffsetFetch request
 		bound = FetchBound
 	}
 	h.until = rq.deadline(h, bound)
@@ -35,22 +35,12 @@ func (rq *requests) readBlockers(h *parked) []id.SessionID {
 	return by
 }
 
+// turnReads answers the offset reads that need not or cannot wait any longer. Either way, the client then
+// reads the current offset.
 func (rq *requests) turnReads() {
 	for _, h := range slices.Clone(rq.reads) {
-		if h.until > rq.Now && !rq.takeDue(h) {
-			rq.sched.wake(h.until)
-			continue
-		}
-		by := rq.readBlockers(h)
-		if !h.aborts && slices.ContainsFunc(by, func(s id.SessionID) bool { return s != 0 }) {
-			rq.limitHandover(h)
-		}
-		if len(by) > 0 && h.until <= rq.Now && rq.abortFor(h, h.req.Command.GetAwaitOffsets().GetPartitions()...) {
-			continue
-		}
-		if len(by) > 0 && h.until > rq.Now {
-			rq.sched.wake(h.until)
-			h.waited = true
+		keepsWaiting := rq.recheckRead(h)
+		if keepsWaiting {
 			continue
 		}
 		if i := slices.Index(rq.reads, h); i >= 0 {
@@ -58,4 +48,27 @@ func (rq *requests) turnReads() {
 			rq.answer(h, &statepb.Result{})
 		}
 	}
+}
+
+// recheckRead reports whether an offset read stays parked, and if so schedules its next check.
+func (rq *requests) recheckRead(h *parked) (keepsWaiting bool) {
+	isDue := h.until <= rq.Now || rq.takeDue(h)
+	if !isDue {
+		rq.sched.wake(h.until)
+		return true
+	}
+	blockers := rq.readBlockers(h)
+	if len(blockers) == 0 {
+		return false
+	}
+	awaitsConsumer := slices.ContainsFunc(blockers, func(s id.SessionID) bool { return s != 0 })
+	if awaitsConsumer && !h.hasAborted { // the time for an abort must not be cut short
+		rq.limitHandover(h)
+	}
+	if h.until <= rq.Now {
+		return rq.abortFor(h, h.req.Command.GetAwaitOffsets().GetPartitions()...)
+	}
+	rq.sched.wake(h.until)
+	h.waited = true
+	return true
 }

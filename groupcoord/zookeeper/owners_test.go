@@ -29,7 +29,7 @@ func TestOnlyOwnersWrite(t *testing.T) {
 		}
 	}
 	for _, violation := range []string{
-		`func (g *group) f() { g.live.want.all = true }`,
+		`func (g *group) f() { g.live.want.hasFilter = true }`,
 		`func (vs *views) f() { vs.gen.granted++ }`,
 		`func (rq *requests) f() { delete(rq.failures.failed, 1) }`,
 		`func (rq *requests) f() { rq.inFlight.waiting[1] = nil }`,

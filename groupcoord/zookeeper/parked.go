@@ -11,7 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// requests holds a group's parked requests.
+// requests keeps a group's parked requests.
 //
 // Invariants: each list is in arrival order, a request is in at most one list or else being proposed
 // (inFlight), and every parked request has a turn scheduled.
@@ -39,34 +39,36 @@ type parked struct {
 	req     core.Request
 	gate    state.Gate
 	group   string
-	session id.SessionID // 0 if the request has no ZooKeeper session
-	since   time.Duration
-	until   time.Duration
-	order   int
+	session id.SessionID  // 0 if the request has no ZooKeeper session
+	since   time.Duration // arrival at the first coordinator
+	until   time.Duration // deadline
+	order   int           // of arrival
 
-	proposal  *statepb.Command // proposed once the request is unblocked
-	memberID  string           // of a join
-	reg       parsed           // what a join registers, or the registration of a claim's member
-	result    *statepb.Result
-	topic     string // of a claim, as in its path
-	partition int32
-	tries     int
-	due       bool // may be unblocked: recheck in the next turn
-	waited    bool // it was not answered at once
-	aborts    bool // abortFor has already aborted the blocking transactions
+	proposal   *statepb.Command // proposed once the request is unblocked
+	memberID   string           // of a join
+	reg        parsed           // what a join registers, or the registration of a claim's member
+	result     *statepb.Result  // of a stored join
+	topic      string           // of a claim, as in its path
+	partition  int32
+	tries      int  // see claimTries
+	due        bool // may be unblocked: recheck in the next turn
+	waited     bool // it was not answered at once
+	hasAborted bool // abortFor has already aborted the blocking transactions
 }
 
-// gateUse is the number and total duration of a gate's holds in one generation.
+// gateUse is the number and total duration of a gate's waits in one generation.
 type gateUse struct {
 	n     int
 	total time.Duration
 }
 
-// takenKey is a partition that a claim names.
-type takenKey struct {
+// claimKey is a partition that a claim names.
+type claimKey struct {
 	group, topic string
 	partition    int32
 }
+
+func (h *parked) claimKey() claimKey { return claimKey{h.group, h.topic, h.partition} }
 
 // park inserts a request into list in arrival order.
 func (rq *requests) park(list *[]*parked, h *parked) {
@@ -85,14 +87,14 @@ func (rq *requests) proposeRequest(h *parked) {
 func (rq *requests) answer(h *parked, res *statepb.Result) {
 	rq.inFlight.stopWaiting(h)
 	rq.failures.answered(h.session)
-	rq.recordHold(h)
+	rq.recordWait(h)
 	res.Index = max(res.Index, uint64(rq.View.Index())) // the client's node must first catch up to this view
 	rq.Do(core.Action{Request: h.req.ID, Reply: res})
 }
 
 // takeDue reports whether this turn must recheck a parked request, and clears its due flag.
 func (rq *requests) takeDue(h *parked) bool {
-	if !h.due && !rq.sched.all {
+	if !h.due && !rq.sched.rechecksAll {
 		return false
 	}
 	h.due = false
@@ -103,11 +105,15 @@ func (rq *requests) takeDue(h *parked) bool {
 // markMemberDue flags a member's parked requests after its registration changed.
 func (rq *requests) markMemberDue(memberID string, session id.SessionID) {
 	for _, h := range rq.joins {
-		h.due = h.due || h.memberID == memberID
+		if h.memberID == memberID {
+			h.due = true
+		}
 	}
 	for _, list := range [][]*parked{rq.claims, rq.reads} {
 		for _, h := range list {
-			h.due = h.due || h.session == session
+			if h.session == session {
+				h.due = true
+			}
 		}
 	}
 }
@@ -115,21 +121,25 @@ func (rq *requests) markMemberDue(memberID string, session id.SessionID) {
 // markPartitionDue flags the claims and offset reads that wait for a partition.
 func (rq *requests) markPartitionDue(topic string, partition int32) {
 	for _, h := range rq.claims {
-		h.due = h.due || h.partition == partition && state.OwnersTopic(h.topic) == topic
+		if h.partition == partition && state.OwnersTopic(h.topic) == topic {
+			h.due = true
+		}
+	}
+	matches := func(p *statepb.OwnedPartition) bool {
+		return p.Partition == partition && state.OwnersTopic(p.Topic) == topic
 	}
 	for _, h := range rq.reads {
-		h.due = h.due || slices.ContainsFunc(h.req.Command.GetAwaitOffsets().GetPartitions(), func(p *statepb.OwnedPartition) bool {
-			return p.Partition == partition && state.OwnersTopic(p.Topic) == topic
-		})
+		h.due = h.due || slices.ContainsFunc(h.req.Command.GetAwaitOffsets().GetPartitions(), matches)
 	}
 }
 
-// recordHold adds a request's time parked to the statistics.
-func (rq *requests) recordHold(h *parked) {
+// recordWait adds a request's time parked to the statistics.
+func (rq *requests) recordWait(h *parked) {
 	if !h.waited {
 		return
 	}
-	u, held := rq.used[h.gate], rq.Now-h.since
+	u := rq.used[h.gate]
+	held := rq.Now - h.since
 	rq.used[h.gate] = gateUse{u.n + 1, u.total + held}
 	rq.Do(core.Action{Count: &core.Count{Gate: string(h.gate), Held: held}})
 }
@@ -144,7 +154,7 @@ func (rq *requests) cancel(r core.RequestID) bool {
 		h := (*list)[i]
 		*list = slices.Delete(*list, i, i+1)
 		rq.inFlight.stopWaiting(h)
-		rq.recordHold(h)
+		rq.recordWait(h)
 		return true
 	}
 	return false
@@ -157,8 +167,8 @@ func (rq *requests) isEmpty() bool {
 // resetHandover gives a new generation its own handover window.
 func (rq *requests) resetHandover() { rq.handoverEnds = 0 }
 
-// gatesUsed summarizes and resets the generation's hold statistics.
-func (rq *requests) gatesUsed() []string {
+// takeGateUse summarizes and resets the generation's statistics of waits.
+func (rq *requests) takeGateUse() []string {
 	var out []string
 	for gate, u := range rq.used {
 		out = append(out, fmt.Sprintf("%s %dx, %d ms", gate, u.n, u.total.Milliseconds()))

@@ -7,8 +7,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// filterOf compiles a registration's pattern as kafka.consumer.TopicFilter does. It returns nil if
-// the pattern is unsupported, or if there are several: clients disagree on which applies. A filter
+// hasFilter reports whether a registration has a whitelist or blacklist instead of topic names.
+func hasFilter(r state.Registration) bool { return r.Pattern != "static" }
+
+// filterOf compiles a registration's filter as kafka.consumer.TopicFilter does. It returns nil if
+// the expression is unsupported, or if there are several: clients disagree on which applies. A filter
 // can take megabytes, so groups rely on topicfilter's bounded cache instead of keeping it.
 func filterOf(r state.Registration) *topicfilter.Filter {
 	if len(r.Topics) != 1 {
@@ -18,25 +21,35 @@ func filterOf(r state.Registration) *topicfilter.Filter {
 	return f
 }
 
-// selects returns a predicate for the topics that a wildcard registration matches. When in doubt,
+// selects returns a predicate for the topics that a registration's filter matches. When in doubt,
 // it reports a match.
 func selects(r state.Registration) func(topic string) bool {
 	f := filterOf(r)
+	isWhitelist := r.Pattern != "black_list"
 	return func(topic string) bool {
-		return len(r.Topics) > 0 && (f == nil || f.Match(topic) == (r.Pattern != "black_list") || f.GaveUp(topic))
+		switch {
+		case len(r.Topics) == 0:
+			return false // there is no expression
+		case f == nil:
+			return true // it is unsupported
+		}
+		return f.Match(topic) == isWhitelist || f.GaveUp(topic)
 	}
 }
 
-// patternSupported reports whether the topics that a pattern matches are known exactly. The result
+// filterSupported reports whether the topics that a filter matches are known exactly. The result
 // depends on all topics, including those that the member is not authorized for.
-func patternSupported(r state.Registration) bool {
+func filterSupported(r state.Registration) bool {
 	return supportedFor(r, topicfilter.All)
 }
 
-// supportedFor is patternSupported for the topics that a member may see.
+// supportedFor is filterSupported for the topics that a member may see.
 func supportedFor(r state.Registration, sees func(topic string) bool) bool {
+	if len(r.Topics) == 0 {
+		return true // it matches nothing
+	}
 	f := filterOf(r)
-	return len(r.Topics) == 0 || f != nil && f.Err(sees) == nil
+	return f != nil && f.Err(sees) == nil
 }
 
 // writerOf returns who wrote a registration. A writer that was not recorded sees all topics.
@@ -58,19 +71,19 @@ func (tm *term) hiddenFrom(writers map[state.Writer]bool, named map[string]bool)
 	}
 }
 
-// readBy returns the topics that members may consume. Patterns are matched against shown.
+// readBy returns the topics that members may consume. Filters are matched against shown.
 func readBy(members []state.Registration, shown []state.ShownTopic) map[string]bool {
 	read := map[string]bool{}
 	for _, r := range members {
-		if r.Pattern == "static" {
+		if !hasFilter(r) {
 			for _, t := range r.Topics {
 				read[t.Topic] = read[t.Topic] || t.Threads > 0
 			}
 			continue
 		}
-		means := selects(r)
+		matches := selects(r)
 		for _, t := range shown {
-			read[t.Name] = read[t.Name] || means(t.Name)
+			read[t.Name] = read[t.Name] || matches(t.Name)
 		}
 	}
 	return read

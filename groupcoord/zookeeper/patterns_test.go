@@ -41,10 +41,10 @@ func TestCostlyTopicDoesNotAffectOthers(t *testing.T) {
 func TestFilterWithoutExactlyOneExpression(t *testing.T) {
 	none := state.Registration{Pattern: "white_list"}
 	expect(t, "no expression selects", selects(none)("t"), false)
-	expect(t, "no expression is supported", patternSupported(none), true)
+	expect(t, "no expression is supported", filterSupported(none), true)
 	two := state.Registration{Pattern: "white_list", Topics: []state.Subscription{{Topic: "a"}, {Topic: "b"}}}
 	expect(t, "two expressions select", selects(two)("t"), true)
-	expect(t, "two expressions are supported", patternSupported(two), false)
+	expect(t, "two expressions are supported", filterSupported(two), false)
 }
 
 func TestInternalTopicMatchesOnlyItsLiteralName(t *testing.T) {

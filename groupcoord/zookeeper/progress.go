@@ -7,6 +7,7 @@ import (
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // progress tracks how a member follows its view.
@@ -30,7 +31,7 @@ func (vs *views) viewOwnerChanged(tp id.TopicPartition, kind state.ChangeKind) {
 	topic, _ := vs.gen.row.Topic(tp.Topic)
 	partition := state.TopicIDPartition{Topic: topic.ID, Partition: tp.Partition}
 	holder := vs.gen.row.Holder(partition)
-	if holder == nil || vs.progress[holder.ID] == nil {
+	if holder == nil || vs.progress[holder.ID] == nil { // no counter covers it
 		vs.recheckAt(vs.Now)
 		return
 	}
@@ -60,45 +61,65 @@ const stalledAfter = 15 * time.Second
 // gets shortClaimGrace for partitions that leave it.
 func (vs *views) updateStall(m *viewMember) {
 	if m.acknowledged() {
-		m.Stalled, m.stalledAt = false, core.Never
+		m.Stalled = false
+		m.stalledAt = core.Never
 		return
 	}
 	m.stalledAt = min(m.stalledAt, vs.Now+stalledAfter)
-	if m.Stalled = m.Stalled || m.stalledAt <= vs.Now; !m.Stalled {
+	if m.stalledAt <= vs.Now {
+		m.Stalled = true
+	}
+	if !m.Stalled {
 		vs.recheckAt(m.stalledAt)
 	}
 }
 
 // strayClaim identifies a refused claim, so that a repetition is recognized.
 type strayClaim struct {
-	takenKey
+	claimKey
 	view       id.ZXID // MemberView.Changed
 	session    id.SessionID
 	connection uint64 // the session's attach epoch: clients repeat a request after a reconnect
 }
 
 // checkConformance returns the group to the shared view if a claim shows that its member is not a JVM
-// consumer. One stray claim proves nothing, since the view may have changed after the member read it.
-// Its next attempt reads the view again, and so cannot make the same claim.
+// consumer.
 func (vs *views) checkConformance(h *parked, refused bool) {
 	memberID, _ := vs.View.MemberOf(h.session, vs.name)
 	row, _ := vs.View.Legacy(vs.name)
-	view, p := row.ViewOf(memberID), vs.progress[memberID]
+	view := row.ViewOf(memberID)
+	p := vs.progress[memberID]
 	session, alive := vs.View.Session(h.session)
-	if view == nil || p == nil || !alive {
+	isTracked := view != nil && p != nil
+	if !isTracked || !alive {
 		return
 	}
-	claim := h.req.Command.GetClaimOwner()
-	_, plainName := state.ParsePartition(claim.Name)
-	conforms := plainName && claim.Ephemeral && strings.HasPrefix(string(claim.Data), memberID+"-")
-	if topic, _ := row.Topic(h.topic); refused && !view.Holds(state.TopicIDPartition{Topic: topic.ID, Partition: h.partition}) {
-		stray := strayClaim{takenKey{h.group, h.topic, h.partition}, view.Changed, h.session, session.AttachEpoch}
-		conforms = conforms && (stray != p.stray || h.req.Repeat)
-		if p.stray.view != stray.view || p.stray.session != stray.session || p.stray.connection != stray.connection {
+	// A stray claim is one of a partition outside the view. One proves nothing, since the view may have changed
+	// after the member read it. Its next attempt reads the view again, and so cannot make the same claim.
+	ignoresView := false
+	topic, _ := row.Topic(h.topic)
+	if refused && !view.Holds(state.TopicIDPartition{Topic: topic.ID, Partition: h.partition}) {
+		stray := strayClaim{h.claimKey(), view.Changed, h.session, session.AttachEpoch}
+		ignoresView = stray == p.stray && !h.req.Repeat
+		if !stray.hasOriginOf(p.stray) {
 			p.stray = stray
 		}
 	}
-	if !conforms {
+	if ignoresView || !hasJVMForm(h.req.Command.GetClaimOwner(), memberID) {
 		vs.mode.blame(memberID, strayedFromView)
 	}
+}
+
+// hasOriginOf reports whether two claims were made under one view, and on one connection.
+func (s strayClaim) hasOriginOf(other strayClaim) bool {
+	sameConnection := s.session == other.session && s.connection == other.connection
+	return sameConnection && s.view == other.view
+}
+
+// hasJVMForm reports whether a claim looks like the JVM consumer's: an ephemeral znode with the partition's
+// number as its name, and <member ID>-<stream> as its data.
+func hasJVMForm(claim *statepb.ClaimOwner, memberID string) bool {
+	_, plainName := state.ParsePartition(claim.Name)
+	namesMember := strings.HasPrefix(string(claim.Data), memberID+"-")
+	return plainName && claim.Ephemeral && namesMember
 }

@@ -11,18 +11,22 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// dueAt returns when to publish the pending changes. on means that the group uses generations, and shown
-// that its members read one now.
-func (bt *batch) dueAt(on, shown bool) time.Duration {
+// This file decides when to publish a shared generation, and builds it. Every generation makes all consumers
+// rebalance, so changes are collected in a batch (changes.go) until they have settled: none has arrived for a
+// while. The response to a join is deferred meanwhile.
+
+// dueAt returns when to publish the pending changes. enabled means that the group uses generations, and
+// inForce that its members read one now.
+func (bt *batch) dueAt(enabled, inForce bool) time.Duration {
 	at := bt.settlesAt()
 	switch {
-	case bt.urgent || !on:
+	case bt.urgent || !enabled:
 		at = bt.Now
 	case bt.joinsInTurn() && bt.gen.row.Complete:
 		at = bt.Now
-	case bt.joinsInTurn():
+	case bt.joinsInTurn(): // wait only for the previous member's claims
 		at = bt.gen.claimedAt + SettleAfter
-	case shown && !bt.gen.row.Complete: // let the members finish, unless their claims have stalled
+	case inForce && !bt.gen.row.Complete: // let the members finish, unless their claims have paused
 		at = max(bt.since+maxDelay, bt.gen.claimedAt+SettleAfter)
 	}
 	for _, h := range bt.requests.joins { // deadlines are not in arrival order
@@ -32,12 +36,13 @@ func (bt *batch) dueAt(on, shown bool) time.Duration {
 }
 
 // loneJoinLimit is the number of batching windows that may merge nothing before joins are no longer
-// held: one of SettleAfter, and one of settleInBurst.
+// delayed: one of SettleAfter, and one of settleInBurst.
 const loneJoinLimit = 2
 
 // isLoneJoin reports whether the only pending change is one join.
 func (bt *batch) isLoneJoin() bool {
-	return len(bt.requests.joins) == 1 && len(bt.why) == 1 && bt.why[0].cause == "join"
+	onlyChangeIsJoin := len(bt.why) == 1 && bt.why[0].cause == "join"
+	return onlyChangeIsJoin && len(bt.requests.joins) == 1
 }
 
 // followsGeneration reports whether the pending changes began soon after the last publication.
@@ -46,9 +51,10 @@ func (bt *batch) followsGeneration() bool {
 }
 
 // joinsInTurn reports whether each member seems to start only after the previous one's join returned.
-// Holding such joins merges nothing, and the delays add up.
+// Delaying such joins merges nothing, and the delays add up.
 func (bt *batch) joinsInTurn() bool {
-	return bt.gen.row != nil && bt.loneJoins >= loneJoinLimit && bt.isLoneJoin() && bt.followsGeneration()
+	batchingWasUseless := bt.gen.row != nil && bt.loneJoins >= loneJoinLimit
+	return batchingWasUseless && bt.isLoneJoin() && bt.followsGeneration()
 }
 
 // countLoneJoin updates loneJoins for a generation that is being published.
@@ -61,21 +67,27 @@ func (bt *batch) countLoneJoin() {
 	}
 }
 
-// settlesAt returns the end of the batching window, absent further changes. Consumers that crash
-// together expire one by one, each a session timeout after its last ping, so after an expiry the
-// window stays open while another member is silent.
+// settlesAt returns the end of the batching window, absent further changes.
 func (bt *batch) settlesAt() time.Duration {
 	at := bt.last + SettleAfter
-	if len(bt.requests.joins) > 0 && bt.publishAt != core.Never && bt.since-bt.publishAt < SettleAtMost {
+
+	// A join soon after a generation is part of a burst, as in a deployment, and more are likely to follow.
+	soonAfterGeneration := bt.publishAt != core.Never && bt.since-bt.publishAt < SettleAtMost
+	switch joins := len(bt.requests.joins); {
+	case soonAfterGeneration && joins == 1:
 		at = bt.last + settleInBurst
-		if len(bt.requests.joins) > 1 {
-			at = bt.since + maxDelay
-		}
+	case soonAfterGeneration && joins > 1:
+		at = bt.since + maxDelay
 	}
+
+	// Consumers that crash together expire one by one, each a session timeout after its last ping. After an
+	// expiry, the window therefore stays open while another member is silent, or for a fixed time if
+	// silence cannot be observed.
 	if bt.deaths && bt.cfg.Silence == nil {
 		at = max(at, bt.died+settleInBurst)
 	}
-	if bt.deaths && bt.live.hasSilentMember() || bt.mayBeReconnecting() {
+	moreMayExpire := bt.deaths && bt.live.hasSilentMember()
+	if moreMayExpire || bt.mayBeReconnecting() {
 		at = max(at, bt.Now+SilenceBeat)
 	}
 	return min(at, bt.since+maxDelay)
@@ -91,6 +103,7 @@ func (bt *batch) mayBeReconnecting() bool {
 	})
 }
 
+// publish proposes the wanted generation or, with withdraw, one that lets the members read the live tree.
 func (bt *batch) publish(withdraw bool) {
 	number := int32(1)
 	if bt.gen.row != nil {
@@ -107,50 +120,60 @@ func (bt *batch) publish(withdraw bool) {
 		cmd.Strategy = int32(bt.mode.assignors) // see inheritedAssignors
 	}
 	if !withdraw {
-		cmd.Members, cmd.Placeholders, cmd.Topics, cmd.AllTopics = bt.live.want.members, bt.live.want.placeholders, bt.live.want.topics, bt.live.want.all
+		cmd.Members = bt.live.want.members
+		cmd.Placeholders = bt.live.want.placeholders
+		cmd.Topics = bt.live.want.topics
+		cmd.AllTopics = bt.live.want.hasFilter
 		cmd.ListTells = bt.live.topicListNotifies(bt.gen.row)
 	}
 	bt.sched.put(&statepb.Command{Body: &statepb.Command_PublishGeneration{PublishGeneration: cmd}})
 }
 
-// explanation builds a generation's history entry. The first recorded reason supplies the cause.
+// explanation builds a generation's history entry.
 func (bt *batch) explanation(withdraw bool) *statepb.Rebalance {
-	r := &statepb.Rebalance{Cause: "topics", Text: "topics of the group were created, deleted or given more partitions", Kind: state.KindLegacy}
-	if bt.gen.row != nil {
-		real := slices.DeleteFunc(slices.Clone(bt.gen.row.Members), func(m *state.Shown) bool { return m.Placeholder })
-		if !slices.EqualFunc(bt.live.want.members, real, func(id string, m *state.Shown) bool { return id == m.ID }) {
-			r.Cause, r.Text = "failover", "members joined or left while there was no coordinator"
-		}
-	}
-	if bt.gen.isInterim() {
-		r.Cause, r.Text = "members", releasedReason
-	}
-	var texts []string
-	for i, w := range bt.why {
-		if i == 0 {
-			r.Cause = w.cause
-		}
-		texts = append(texts, w.text)
-	}
-	if len(texts) > 0 {
-		r.Text = strings.Join(texts, "; ")
-	}
-	if len(bt.why) == maxReasons {
-		r.Text += "; and more"
-	}
+	why := bt.summary()
+	r := &statepb.Rebalance{Cause: why.cause, Text: why.text, Kind: state.KindLegacy}
 	bt.mode.explainMode(r, len(bt.why) == 0)
 	if withdraw {
-		r.Cause, r.Text = "gate", "the barrier gate was disabled: members see znode changes immediately"
+		r.Cause = "gate"
+		r.Text = "the barrier gate was disabled: members see znode changes immediately"
 	} else if bt.since != core.Never {
 		r.WaitedMs = (bt.Now - bt.since).Milliseconds()
 	}
 	return r
 }
 
+// summary joins the recorded reasons, of which the first supplies the cause. Without any, it infers one.
+func (bt *batch) summary() reason {
+	switch {
+	case len(bt.why) > 0:
+		var texts []string
+		for _, w := range bt.why {
+			texts = append(texts, w.text)
+		}
+		if len(bt.why) == maxReasons {
+			texts = append(texts, "and more")
+		}
+		return reason{bt.why[0].cause, strings.Join(texts, "; ")}
+	case bt.gen.isInterim():
+		return reason{"members", releasedReason}
+	case bt.gen.row != nil && !bt.keepsConsumers():
+		return reason{"failover", "members joined or left while there was no coordinator"}
+	}
+	return reason{"topics", "topics of the group were created, deleted or given more partitions"}
+}
+
+// keepsConsumers reports whether the wanted consumers are those of the published generation.
+func (bt *batch) keepsConsumers() bool {
+	consumers := slices.DeleteFunc(slices.Clone(bt.gen.row.Members), func(m *state.Shown) bool { return m.Placeholder })
+	return slices.EqualFunc(bt.live.want.members, consumers, func(id string, m *state.Shown) bool { return id == m.ID })
+}
+
 // generationPublished resets batching, and logs and counts the new generation.
 func (bt *batch) generationPublished() {
-	bt.why, bt.reported = bt.why[min(bt.reported, len(bt.why)):], 0
-	bt.since, bt.deaths, bt.urgent, bt.reconnecting = core.Never, false, false, nil
+	bt.why = bt.why[min(bt.reported, len(bt.why)):] // later reasons belong to the next generation
+	bt.reported = 0
+	bt.end()
 	bt.live.invalidate()
 	bt.publishAt = bt.Now
 	bt.rejoinDueSince = core.Never
@@ -167,6 +190,7 @@ func (bt *batch) lastCause() string {
 	return "unknown"
 }
 
+// lastRecord returns the history entry of the published generation, or nil.
 func (bt *batch) lastRecord() *state.Rebalance {
 	head, ok := bt.View.Group(bt.name)
 	if !ok {
@@ -185,6 +209,7 @@ func (bt *batch) publishedNote() *core.Note {
 	if r == nil {
 		return nil
 	}
-	return core.NewNote("ZooKeeper-based group rebalanced", "group", bt.name, "generation", r.Generation, "cause", r.Cause, "reason", r.Text,
-		"before", r.Before, "after", r.After, "settled", time.Duration(r.WaitedMs)*time.Millisecond, "joins", len(bt.requests.joins))
+	return core.NewNote("ZooKeeper-based group rebalanced", "group", bt.name, "generation", r.Generation,
+		"cause", r.Cause, "reason", r.Text, "before", r.Before, "after", r.After,
+		"settled", time.Duration(r.WaitedMs)*time.Millisecond, "joins", len(bt.requests.joins))
 }

@@ -14,13 +14,13 @@ import (
 // parsed is one version of a registration znode.
 type parsed struct {
 	mzxid id.ZXID
-	owner int64
+	owner int64 // the session
 	reg   state.Registration
 	key   string // equal for registrations that mean the same
 	line  string // its contribution to wanted.digest
 	ok    bool   // the data is a valid registration
 
-	jvmFormat bool // the data matches jvmRegistration
+	jvmFormat bool // the data matches jvmRegistration, as kafka-node's does too
 }
 
 // Work counts operations for scalability tests.
@@ -39,7 +39,8 @@ type parser struct {
 func (ps *parser) parse(memberID string, data []byte) parsed {
 	if ps.lastData != string(data) { // the placeholders of a generation are alike
 		ps.cost.Parsed++
-		ps.lastData, ps.lastParsed = string(data), parsed{}
+		ps.lastData = string(data)
+		ps.lastParsed = parsed{}
 		if reg, ok := state.ParseRegistration(data); ok {
 			ps.lastParsed = parsed{reg: reg, ok: true, key: digestOf(reg.Key()), jvmFormat: jvmRegistration.Match(data)}
 		}
@@ -59,7 +60,8 @@ func (ms *membership) registration(memberID string, z *state.Znode) parsed {
 		}
 	}
 	p := ms.parser.parse(memberID, z.Data)
-	p.mzxid, p.owner = z.Stat.Mzxid, z.Stat.EphemeralOwner
+	p.mzxid = z.Stat.Mzxid
+	p.owner = z.Stat.EphemeralOwner
 	ms.fresh[memberID] = p
 	return p
 }
@@ -129,28 +131,28 @@ func topicLine(t state.ShownTopic) string {
 	return fmt.Sprintf("%s %x %d\n", t.Name, t.ID, t.Partitions)
 }
 
-// shownKey returns the key of a member's published registration, or "" if there is none.
-func (gn *generation) shownKey(memberID string) string {
+// publishedKey returns the key of a member's published registration, or "" if there is none.
+func (gn *generation) publishedKey(memberID string) string {
 	if gn.row.Shows(memberID) == nil {
 		return ""
 	}
 	return gn.published[memberID].key
 }
 
-// shownDigest is wantedDigest of what is published.
-func (gn *generation) shownDigest() string {
-	if gn.row == nil || gn.row.Number == 0 || gn.row.Withdrawn {
+// publishedDigest is wantedDigest of what is published.
+func (gn *generation) publishedDigest() string {
+	if !isInForce(gn.row) {
 		return ""
 	}
-	var b, standing strings.Builder
+	var b, placeholders strings.Builder
 	for _, m := range gn.row.Members {
 		if m.Placeholder {
-			standing.WriteString(gn.published[m.ID].line)
+			placeholders.WriteString(gn.published[m.ID].line)
 		} else {
 			b.WriteString(gn.published[m.ID].line)
 		}
 	}
-	b.WriteString(standing.String())
+	b.WriteString(placeholders.String())
 	if len(gn.row.Omitted) > 0 { // no wanted generation equals an interim one
 		b.WriteString("interim\n")
 	}

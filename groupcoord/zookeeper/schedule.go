@@ -13,19 +13,19 @@ import (
 type schedule struct {
 	scope
 
-	next    time.Duration  // when the next turn is due, or core.Never
-	all     bool           // the next turn rechecks all parked requests and views, due or not
-	atRest  bool           // the last turn left no timer, parked request or rebalance
-	putting core.RequestID // proposal in flight; 0: none
-	retryAt time.Duration  // end of the back-off after a failed proposal
+	next        time.Duration  // when the next turn is due, or core.Never
+	rechecksAll bool           // the next turn rechecks all parked requests and views, due or not
+	atRest      bool           // the last turn left no timer, parked request or rebalance
+	putting     core.RequestID // proposal in flight; 0: none
+	retryAt     time.Duration  // end of the back-off after a failed proposal
 }
 
-// beginTurn forgets the timer. Each owner that still needs one calls wake during the turn.
+// beginTurn forgets the timer. Each component that still needs one calls wake during the turn.
 func (sc *schedule) beginTurn() { sc.next = core.Never }
 
 // endTurn sets the timer for the next turn.
 func (sc *schedule) endTurn() {
-	sc.all = false
+	sc.rechecksAll = false
 	if sc.next <= sc.Now { // blocked on a proposal or on Kafka-protocol members
 		sc.next = sc.Now + core.RetryAfter
 	}
@@ -34,7 +34,7 @@ func (sc *schedule) endTurn() {
 	}
 }
 
-func (sc *schedule) recheckAll() { sc.all = true }
+func (sc *schedule) recheckAll() { sc.rechecksAll = true }
 
 func (sc *schedule) setAtRest(atRest bool) { sc.atRest = atRest }
 
@@ -50,6 +50,7 @@ func (sc *schedule) reached(at time.Duration) bool {
 }
 
 // mayPut reports whether the group has no proposal in flight and is not backing off after a failed one.
+// During a back-off, the group gets a turn at its end.
 func (sc *schedule) mayPut() bool { return sc.reached(sc.retryAt) && sc.putting == 0 }
 
 // put proposes a command that changes a group: one at a time.
@@ -76,6 +77,7 @@ func (sc *schedule) putSettled(r core.RequestID, res *statepb.Result, hasViews b
 		}
 	case statepb.Code_TOO_LARGE:
 		sc.retryAt = sc.Now + tooLargePause
-		sc.Do(core.Action{Note: core.NewNote("update of ZooKeeper-based group rejected; will retry", "group", sc.name, "reason", res.Text)})
+		sc.Do(core.Action{Note: core.NewNote("update of ZooKeeper-based group rejected; will retry",
+			"group", sc.name, "reason", res.Text)})
 	}
 }

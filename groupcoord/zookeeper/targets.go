@@ -13,6 +13,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// In a group with member views, a member's target is the set of partitions that the coordinator wants it to
+// read. This file computes the targets, and views.go moves the partitions.
+
 // kafkaDigest summarizes what the targets depend on in the group's Kafka-protocol members.
 func (vs *views) kafkaDigest() (digest string, epoch int32) {
 	head, ok := vs.View.Group(vs.name)
@@ -33,15 +36,23 @@ func followedKafka(row *state.Legacy) bool {
 // retarget sets the members' targets.
 func (vs *views) retarget(members []*viewMember, kafkaSide string) {
 	for _, m := range members {
-		m.Target = filter(m.Target, func(p state.TopicIDPartition) bool { return vs.mode.streams[m.id][vs.topicName(p.Topic)] > 0 })
+		streams := vs.mode.streams[m.id]
+		m.Target = subset(m.Target, func(p state.TopicIDPartition) bool { return streams[vs.topicName(p.Topic)] > 0 })
 	}
 	untargeted, sameDemand := vs.surveyTargets(members)
-	if kafkaSide == "" && sameDemand && untargeted == 0 {
+	targetsStillFit := sameDemand && untargeted == 0
+	hasKafkaMembers := kafkaSide != "" // they get their targets from the same run of the assignor
+	if targetsStillFit && !hasKafkaMembers {
 		return
 	}
-	input := sticky.Consumers{Members: vs.mode.subscribers(), Partitions: vs.live.partitions(), MayUseRange: vs.mode.assignors&onlyRange != 0}
+	input := sticky.Consumers{
+		Members:     vs.mode.subscribers(),
+		Partitions:  vs.live.partitions(),
+		MayUseRange: vs.mode.assignors&onlyRange != 0,
+	}
 	for i, m := range members {
-		input.Members[i].Target, input.Members[i].Holds = m.Target, m.owned
+		input.Members[i].Target = m.Target
+		input.Members[i].Holds = m.owned
 	}
 	for i, target := range vs.assignor.Assign(vs.name, input) {
 		members[i].Target = target
@@ -52,15 +63,16 @@ func (vs *views) retarget(members []*viewMember, kafkaSide string) {
 // target. The targets may be uneven, after the deletion of a topic or as the members' own assignor left them.
 // Evening them out would interrupt members at a time when Kafka does not.
 func (vs *views) surveyTargets(members []*viewMember) (untargeted int, sameDemand bool) {
-	stopsFollowing := followedKafka(vs.gen.row) && !vs.mode.followsKafka && decided(vs.mode.assignors)
-	if vs.gen.disputed || stopsFollowing || vs.gen.row.HasViews() && vs.mode.assignors != predict.AssignorsOf(vs.gen.row) {
+	if vs.assignorChanges() {
 		return 0, false
 	}
+	// Members with equal subscriptions share their maps, so each pair of maps is compared once.
 	type change struct {
 		before, now uintptr
 		known       bool
 	}
-	compared, subscribed := map[change]bool{}, map[string]bool{}
+	compared := map[change]bool{}
+	subscribed := map[string]bool{}
 	for _, m := range members {
 		if m.joining {
 			return 0, false
@@ -90,6 +102,18 @@ func (vs *views) surveyTargets(members []*viewMember) (untargeted int, sameDeman
 	return untargeted, true
 }
 
+// assignorChanges reports whether the current targets may not be those of the group's assignor.
+func (vs *views) assignorChanges() bool {
+	stopsFollowingKafka := followedKafka(vs.gen.row) && !vs.mode.followsKafka
+	switch {
+	case vs.gen.disputed:
+		return true // the members' claims stem from different assignors
+	case stopsFollowingKafka && decided(vs.mode.assignors):
+		return true // the consumers' own assignor takes over
+	}
+	return vs.gen.row.HasViews() && vs.mode.assignors != predict.AssignorsOf(vs.gen.row)
+}
+
 // identity is equal for members with equal subscriptions, which share one map.
 func identity(streams map[string]int) uintptr { return reflect.ValueOf(streams).Pointer() }
 
@@ -110,7 +134,8 @@ func previousTargets(row *state.Legacy, members []*viewMember) map[state.TopicID
 // moves describes the changes of targets for the group's history, with one entry per pair of members.
 func (vs *views) moves(members []*viewMember) (lines []string) {
 	const maxLines, maxNamed = 10, 8
-	before, after := previousTargets(vs.gen.row, members), map[state.TopicIDPartition]string{}
+	before := previousTargets(vs.gen.row, members)
+	after := map[state.TopicIDPartition]string{}
 	for _, m := range members {
 		m.Target.Each(func(p state.TopicIDPartition, _ int32) { after[p] = m.id })
 	}
@@ -136,7 +161,7 @@ func (vs *views) moves(members []*viewMember) (lines []string) {
 		moved := routes[route]
 		what := strings.Join(moved, ", ")
 		// Whoever may describe the group must not learn which topics a filter matches.
-		if hidden := vs.cfg.Sees != nil && vs.live.want.all; hidden || len(moved) > maxNamed {
+		if hidden := vs.cfg.Sees != nil && vs.live.want.hasFilter; hidden || len(moved) > maxNamed {
 			what = fmt.Sprintf("%d of the partitions", len(moved))
 		}
 		lines = append(lines, what+" "+route)
@@ -151,7 +176,8 @@ func union(a, b state.PartitionSet) state.PartitionSet {
 	return slices.Concat(a, b).Sorted()
 }
 
-func filter(set state.PartitionSet, keep func(state.TopicIDPartition) bool) (kept state.PartitionSet) {
+// subset returns the partitions of set that keep accepts.
+func subset(set state.PartitionSet, keep func(state.TopicIDPartition) bool) (kept state.PartitionSet) {
 	for _, t := range set {
 		partitions := slices.DeleteFunc(slices.Clone(t.Partitions), func(n int32) bool {
 			return !keep(state.TopicIDPartition{Topic: t.TopicID, Partition: n})

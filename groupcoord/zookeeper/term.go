@@ -27,15 +27,15 @@ type term struct {
 	byTopic  *subscribers.Index // as of membership.want
 }
 
-// scope tells an owner its term and its group. It never changes.
+// scope tells a component its term and its group. It never changes.
 type scope struct {
 	*term
 	name string
 }
 
-// showsGenerations reports whether a group's consumers read generations instead of the live tree.
+// usesGenerations reports whether a group's consumers read generations instead of the live tree.
 // Mixed groups always do, because placeholders exist only in generations.
-func (sp *scope) showsGenerations() bool {
+func (sp *scope) usesGenerations() bool {
 	return sp.View.GateOn(sp.name, state.GateGenerations) || sp.others.Share(sp.name)
 }
 
@@ -43,11 +43,17 @@ func (sp *scope) showsGenerations() bool {
 // changes none of the group's znodes.
 func (sp *scope) waitsForOthers() bool { return sp.kafkaMembers() > 0 || sp.others.Share(sp.name) }
 
+// kafkaMembers returns the number of Kafka-protocol members.
 func (sp *scope) kafkaMembers() int {
 	if head, ok := sp.View.Group(sp.name); ok {
 		return len(head.Members)
 	}
 	return 0
+}
+
+// registrationZnode returns a member's znode in the live tree.
+func (sp *scope) registrationZnode(memberID string) (*state.Znode, bool) {
+	return sp.View.Znode(state.GroupDir(sp.name) + "/ids/" + memberID)
 }
 
 // describeMember formats a member's ID, client library and host.

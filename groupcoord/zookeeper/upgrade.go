@@ -26,7 +26,8 @@ func (c *Groups) Fencing(group string, tp id.TopicPartition) bool { return false
 // that a coordinator of version 0.2.0 stored. A reservation keeps other consumers from claiming an
 // expired member's partition. A fence barred one connection from fetching a partition.
 func (gn *generation) turnLeftovers() {
-	if !gn.sched.mayPut() {
+	mayPut := gn.sched.mayPut()
+	if !mayPut {
 		return
 	}
 	if gn.row != nil && len(gn.row.Reserved) > 0 {
@@ -48,6 +49,7 @@ func (gn *generation) turnLeftovers() {
 		return true
 	})
 	if len(fenced) > 0 {
-		gn.sched.put(&statepb.Command{Body: &statepb.Command_FenceFetches{FenceFetches: &statepb.FenceFetches{Group: gn.name, Lift: true, Fetches: fenced}}})
+		lift := &statepb.FenceFetches{Group: gn.name, Lift: true, Fetches: fenced}
+		gn.sched.put(&statepb.Command{Body: &statepb.Command_FenceFetches{FenceFetches: lift}})
 	}
 }

@@ -12,17 +12,37 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// A member's view converges on its target. A partition leaves the view of its holder at once, and enters
-// the next one when the holder has deleted its owner znode. Both members get their event when the target
-// changes, so that their rebalance listeners run at the same time, as on Kafka. The node of the receiving
-// member holds its read of the view until the partition has arrived (package jvmconsumer).
+// This file assigns partitions to ZooKeeper-based JVM consumers, by controlling what each of them reads.
 //
-// Nothing here depends on how long a member takes. One that does not follow its view keeps its share, and
-// gets another event whenever it would on Kafka.
+// Such a consumer claims every partition that it sees, by creating an owner znode. It releases all of them,
+// by deleting those znodes, whenever a watch event makes it rebalance. Its member view (state.MemberView)
+// has three sets of partitions:
+//
+//	Target    what it should end up with (targets.go)
+//	Assigned  what it sees, and so claims
+//	Revoking  what it no longer sees, but has yet to release
+//
+// It holds Assigned and Revoking. To reconcile is to move these two toward Target. A partition that moves:
+//
+//  1. Goes from Assigned to Revoking in its holder's view. Holder and receiver both get an event now, so
+//     that their rebalance listeners run at the same time, as on Kafka.
+//  2. Leaves Revoking when the holder has deleted its owner znode.
+//  3. Enters Assigned in the receiver's view. Until then, the receiver's node delays its read of the view
+//     (package jvmconsumer), so that one rebalance suffices.
+//
+// Invariants:
+//   - No partition is held by two members, including the group's Kafka-protocol members.
+//   - A partition enters Revoking only while its holder has the owner znode. Otherwise the znode's absence
+//     would not prove that the holder has read its new view.
+//   - A slow member keeps its target however long it takes, and gets an event whenever it would on Kafka.
+//
+// The views are stored with the published generation (gen.row), and change by proposals to the metadata log.
+// Its state machine (Apply) rejects a proposal if a claim or release has overtaken it. New members, topics
+// or targets start a new generation, and all other steps only revise the current one.
 
 const (
 	// claimGrace is how long an unclaimed partition stays in a view whose target has lost it. The member
-	// may have read the view already, and a refused claim would cost it an attempt.
+	// may have read the view already, and a refused claim would cost it one of its four attempts.
 	claimGrace = CompleteWithin
 	// shortClaimGrace applies to a member that is stalled or has yet to release, and is thus unlikely to
 	// have read its view.
@@ -31,7 +51,7 @@ const (
 	staleViewPause = 10 * time.Millisecond
 )
 
-// views reconciles a group's member views. The assignments themselves are in state.Legacy.
+// views reconciles a group's member views.
 //
 // Invariant: the fields only save work or time a step, so a new coordinator can start without them.
 type views struct {
@@ -47,19 +67,22 @@ type views struct {
 	converged bool                 // every member has claimed its target
 
 	replan     bool                      // the targets must be recomputed
-	kafkaSide  string                    // kafkaDigest when they last were
+	kafkaSide  string                    // digest of the Kafka-protocol members when the targets were last stored
 	planned    map[string]map[string]int // mode.streams at that time, or nil
 	kafkaEpoch int32                     // of the Kafka-protocol members in the last turn
 	checked    *state.Legacy             // the row that the last reconciliation saw
-	checkAt    time.Duration             // when to reconcile again if that is still current
+	checkAt    time.Duration             // when to reconcile again even if that row is still current
 }
 
 func (vs *views) invalidateTargets() { vs.replan = true }
 
+// recheckAt schedules a reconciliation no later than at.
+func (vs *views) recheckAt(at time.Duration) { vs.checkAt = min(vs.checkAt, at) }
+
 // viewMember is a member during one reconciliation.
 type viewMember struct {
 	state.MemberView // the next view
-	*progress
+	*progress        // its counts of unclaimed and unreleased partitions
 
 	id      string
 	was     state.MemberView   // the published view or, without one, the member's claims
@@ -67,59 +90,85 @@ type viewMember struct {
 	joining bool               // it has read no view with its current subscription
 	nudge   bool               // it must rebalance even if its view stays the same
 
-	outdated   int  // its claims of Assigned that predate the last event
+	outdated   int  // its claims of Assigned that predate the last event, and that it will thus release
 	awaitsMore bool // its target has just gained a partition that another member has yet to release
 }
 
 // turnViews advances a group that the coordinator assigns, and proposes at most one command.
 func (vs *views) turnViews() {
-	if !vs.sched.mayPut() || vs.awaitsTakeover() {
+	mayPut := vs.sched.mayPut()
+	if !mayPut {
+		return
+	}
+	if vs.awaitsTakeover() {
+		vs.sched.wake(vs.batch.since + maxDelay)
 		return
 	}
 	kafkaSide, epoch := vs.kafkaDigest()
-	vs.replan = vs.replan || kafkaSide != vs.kafkaSide || epoch != vs.kafkaEpoch
+	if kafkaSide != vs.kafkaSide || epoch != vs.kafkaEpoch {
+		vs.replan = true // one run of the assignor covers the members of both kinds
+	}
 	vs.kafkaEpoch = epoch
-	if due := vs.replan || vs.sched.all || vs.checked != vs.gen.row || vs.checkAt <= vs.Now; !due {
+	if !vs.isReconciliationDue() {
 		vs.sched.wake(vs.checkAt)
 		return
 	}
-	vs.checked, vs.checkAt = vs.gen.row, core.Never
+	vs.checked = vs.gen.row
+	vs.checkAt = core.Never
+
 	members := vs.observeMembers()
 	if vs.replan {
 		vs.retarget(members, kafkaSide)
 	}
-	retargeted := slices.ContainsFunc(members, func(m *viewMember) bool { return !m.Target.Equal(m.was.Target) })
-	newGeneration := vs.batch.since != core.Never || retargeted || vs.mode.assignors != predict.AssignorsOf(vs.gen.row)
+	newGeneration := vs.needsGeneration(members)
 	groupChanged := newGeneration && vs.groupChanged()
 	for _, m := range members {
 		vs.updateStall(m)
-		// Its node notifies a member that may have given up, but only if it is connected now.
-		m.nudge = m.nudge || groupChanged && (m.Stalled || m.Unfinished())
+		// On Kafka, such a change gives the member another chance. Its node sees to that too, but only if
+		// the member is connected now.
+		mayHaveGivenUp := m.Stalled || m.Unfinished()
+		if groupChanged && mayHaveGivenUp {
+			m.nudge = true
+		}
 	}
 	vs.reconcileMembers(members)
 
-	cmd := &statepb.PublishViews{Group: vs.name, Views: vs.changedViews(members)}
-	if vs.gen.row != nil {
-		cmd.Generation, cmd.Revision = vs.gen.row.Number, vs.gen.row.Revision
+	proposed := vs.proposeChanges(members, newGeneration, kafkaSide)
+	if !proposed {
+		vs.completeViews(members)
+		vs.sched.wake(vs.checkAt)
 	}
-	kafkaSideChanged := false
-	if vs.View.Level() >= state.GroupFactsLevel {
-		cmd.KafkaSide, kafkaSideChanged = []byte(kafkaSide), vs.gen.row.HasViews() && vs.gen.row.KafkaSide != kafkaSide
+}
+
+// awaitsTakeover reports whether the coordinator is about to take over the assignment from a classic
+// group's leader. A consumer that got its view before that would start without a share.
+func (vs *views) awaitsTakeover() bool {
+	head, ok := vs.View.Group(vs.name)
+	switch {
+	case !ok || head.Consumer:
+		return false // there is no leader
+	case vs.batch.since == core.Never:
+		return false // no change awaits publication
 	}
-	if newGeneration {
-		cmd.Next = vs.nextGeneration(members, kafkaSide)
-	} else if vs.replan && !kafkaSideChanged {
-		vs.replan = false
-		vs.kafkaSide, vs.planned = kafkaSide, vs.mode.streams
-		vs.assignor.TargetsStored(vs.name)
+	return !vs.others.GaveUp(vs.name, vs.batch.since+maxDelay)
+}
+
+// isReconciliationDue reports whether a reconciliation may find a step to take. Each one visits all
+// partitions, which is too costly for every claim.
+func (vs *views) isReconciliationDue() bool {
+	inputsChanged := vs.replan || vs.sched.rechecksAll
+	return inputsChanged || vs.checked != vs.gen.row || vs.checkAt <= vs.Now
+}
+
+// needsGeneration reports whether a revision of the published generation cannot carry the changes.
+func (vs *views) needsGeneration(members []*viewMember) bool {
+	switch {
+	case vs.batch.since != core.Never:
+		return true // members, topics or the mode have changed
+	case vs.mode.assignors != predict.AssignorsOf(vs.gen.row):
+		return true // only a generation stores the assignor
 	}
-	if newGeneration || kafkaSideChanged || len(cmd.Views) > 0 {
-		vs.converged, vs.checkAt = false, vs.Now // Apply may reject it
-		vs.sched.put(&statepb.Command{Level: feature.MemberViews, Body: &statepb.Command_PublishViews{PublishViews: cmd}})
-		return
-	}
-	vs.completeViews(members)
-	vs.sched.wake(vs.checkAt)
+	return slices.ContainsFunc(members, func(m *viewMember) bool { return !m.Target.Equal(m.was.Target) })
 }
 
 // groupChanged reports whether the next generation has other members than the published views, or a
@@ -128,48 +177,66 @@ func (vs *views) groupChanged() bool {
 	if !vs.gen.row.HasViews() {
 		return false
 	}
-	grown := func(shown state.ShownTopic) bool {
-		t, exists := vs.View.Topic(shown.Name)
-		return exists && t.ID == shown.ID && t.Partitions > shown.Partitions
+	grown := func(published state.ShownTopic) bool {
+		t, exists := vs.View.Topic(published.Name)
+		return exists && t.ID == published.ID && t.Partitions > published.Partitions
 	}
 	return !vs.gen.keepsViewMembers() || slices.ContainsFunc(vs.gen.row.Topics, grown)
 }
 
-// recheckAt schedules a reconciliation no later than at.
-func (vs *views) recheckAt(at time.Duration) { vs.checkAt = min(vs.checkAt, at) }
-
-// observeMembers returns the wanted members with their views and owner znodes.
+// observeMembers returns the registered members with their views and owner znodes.
 func (vs *views) observeMembers() []*viewMember {
 	maps.DeleteFunc(vs.progress, func(memberID string, _ *progress) bool { return !vs.live.regs[memberID].ok })
 	var inherited map[string]map[string][]int32
 	if !vs.gen.row.HasViews() {
-		inherited = vs.View.Claimed(vs.name)
+		inherited = vs.View.Claimed(vs.name) // the first views keep the partitions where they are
 	}
 	var members []*viewMember
 	for _, memberID := range vs.live.want.members {
-		if vs.progress[memberID] == nil {
-			vs.progress[memberID] = newProgress()
-		}
-		m := &viewMember{id: memberID, progress: vs.progress[memberID], joining: vs.gen.shownKey(memberID) != vs.live.regs[memberID].key}
-		owns := func(p state.TopicIDPartition) bool { return vs.View.ClaimOf(vs.name, memberID, p) != nil }
-		if view := vs.gen.row.ViewOf(memberID); view != nil {
-			m.was = *view
-		} else {
-			m.was.Assigned = filter(vs.partitionSet(inherited[memberID]), owns)
-			m.was.Target, m.nudge = m.was.Assigned, m.joining || vs.gen.disputed
-		}
-		m.MemberView, m.owned = m.was, filter(union(m.was.Assigned, m.was.Revoking), owns)
-		m.unreleased = count(m.Revoking, m.owned.Has)
-		m.unclaimed = count(m.Assigned, func(p state.TopicIDPartition) bool {
-			z := vs.View.ClaimOf(vs.name, memberID, p)
-			if z != nil && z.Stat.Czxid <= m.Changed {
-				m.outdated++
-			}
-			return (z == nil || z.Stat.Czxid <= m.Changed) && vs.topicName(p.Topic) != ""
-		})
-		members = append(members, m)
+		members = append(members, vs.observeMember(memberID, inherited[memberID]))
 	}
 	return members
+}
+
+// observeMember compares a member's view with its owner znodes. inherited has the partitions that it
+// claimed before the group had member views.
+func (vs *views) observeMember(memberID string, inherited map[string][]int32) *viewMember {
+	if vs.progress[memberID] == nil {
+		vs.progress[memberID] = newProgress()
+	}
+	m := &viewMember{id: memberID, progress: vs.progress[memberID], joining: vs.gen.isNewcomer(memberID)}
+	owns := func(p state.TopicIDPartition) bool { return vs.View.ClaimOf(vs.name, memberID, p) != nil }
+	if view := vs.gen.row.ViewOf(memberID); view != nil {
+		m.was = *view
+	} else {
+		m.was.Assigned = subset(vs.partitionSet(inherited), owns)
+		m.was.Target = m.was.Assigned
+		m.nudge = m.joining || vs.gen.disputed // after conflicting claims, it may have given up
+	}
+	m.MemberView = m.was
+	m.owned = subset(union(m.was.Assigned, m.was.Revoking), owns)
+	m.unreleased = count(m.Revoking, m.owned.Has)
+	m.unclaimed = count(m.Assigned, func(p state.TopicIDPartition) bool {
+		z := vs.View.ClaimOf(vs.name, memberID, p)
+		if z == nil {
+			return vs.exists(p)
+		}
+		if z.Stat.Czxid <= m.Changed { // the member will release it, and claim it again
+			m.outdated++
+			return vs.exists(p)
+		}
+		return false
+	})
+	return m
+}
+
+// exists reports whether a partition's topic has not been deleted.
+func (vs *views) exists(p state.TopicIDPartition) bool { return vs.topicName(p.Topic) != "" }
+
+// heldByKafkaMember reports whether a Kafka-protocol member holds a partition, or may do so because the
+// group's leader assigns.
+func (vs *views) heldByKafkaMember(p state.TopicIDPartition) bool {
+	return vs.View.Holding(vs.name, vs.topicName(p.Topic), p.Partition).ByMember()
 }
 
 func (vs *views) partitionSet(byName map[string][]int32) state.PartitionSet {
@@ -184,119 +251,195 @@ func (vs *views) partitionSet(byName map[string][]int32) state.PartitionSet {
 
 // reconcileMembers moves each member's view as far toward its target as the owner znodes allow.
 func (vs *views) reconcileMembers(members []*viewMember) {
-	held, early := map[state.TopicIDPartition]bool{}, vs.notYetNeeded(members)
+	// Revocations come first, so that a released partition moves in one proposal.
+	held := map[state.TopicIDPartition]bool{}
+	notYetNeeded := vs.notYetNeeded(members)
 	for _, m := range members {
-		vs.revoke(m, early)
+		vs.revoke(m, notYetNeeded)
 		union(m.Assigned, m.Revoking).Each(func(p state.TopicIDPartition, _ int32) { held[p] = true })
 	}
 	for _, m := range members {
-		available := func(p state.TopicIDPartition) bool { return !held[p] && (vs.unowned(p) || vs.returnsToOwner(m, p)) }
-		m.Assigned = union(m.Assigned, filter(m.Target, available))
-		m.awaitsMore = count(m.Target, func(p state.TopicIDPartition) bool { return held[p] && !m.Assigned.Has(p) && !m.was.Target.Has(p) }) > 0
+		available := func(p state.TopicIDPartition) bool {
+			if held[p] {
+				return false
+			}
+			return vs.unowned(p) || vs.returnsToOwner(m, p)
+		}
+		m.Assigned = union(m.Assigned, subset(m.Target, available))
+		newlyAwaited := func(p state.TopicIDPartition) bool {
+			heldByAnother := held[p] && !m.Assigned.Has(p)
+			return heldByAnother && !m.was.Target.Has(p)
+		}
+		m.awaitsMore = count(m.Target, newlyAwaited) > 0
 	}
-}
-
-// awaitsTakeover reports whether the coordinator is about to take over from a classic group's leader. A
-// member that joined before that would start without a share.
-func (vs *views) awaitsTakeover() bool {
-	head, ok := vs.View.Group(vs.name)
-	if !ok || head.Consumer || vs.batch.since == core.Never || vs.others.GaveUp(vs.name, vs.batch.since+maxDelay) {
-		return false
-	}
-	vs.sched.wake(vs.batch.since + maxDelay)
-	return true
 }
 
 // notYetNeeded returns the targets of the members that own nothing and wait for a Kafka-protocol member.
-func (vs *views) notYetNeeded(members []*viewMember) (early state.PartitionSet) {
+// Such a member does not start until that wait ends, so what it got earlier would go unread.
+func (vs *views) notYetNeeded(members []*viewMember) (targets state.PartitionSet) {
 	head, ok := vs.View.Group(vs.name)
-	isHeld := func(p state.TopicIDPartition) bool { return ok && head.Holder(p.Topic, p.Partition) != nil }
+	hasKafkaHolder := func(p state.TopicIDPartition) bool { return ok && head.Holder(p.Topic, p.Partition) != nil }
 	for _, m := range members {
-		if len(m.owned) == 0 && count(m.Target, isHeld) > 0 {
-			early = union(early, m.Target)
+		if len(m.owned) == 0 && count(m.Target, hasKafkaHolder) > 0 {
+			targets = union(targets, m.Target)
 		}
 	}
-	return early
+	return targets
 }
 
 // revoke takes the partitions out of a member's view that its target lacks, and ends the revocations
-// that it has acknowledged. The member continues to read those in early.
-func (vs *views) revoke(m *viewMember, early state.PartitionSet) {
-	stays := func(p state.TopicIDPartition) bool { return m.Target.Has(p) || early.Has(p) && m.was.Assigned.Has(p) }
-	unclaimedSurplus := func(p state.TopicIDPartition) bool {
-		return !stays(p) && !m.owned.Has(p) && vs.topicName(p.Topic) != ""
+// that it has acknowledged by a release.
+func (vs *views) revoke(m *viewMember, notYetNeeded state.PartitionSet) {
+	stays := func(p state.TopicIDPartition) bool {
+		readsMeanwhile := notYetNeeded.Has(p) && m.was.Assigned.Has(p) // a revocation is not undone for this
+		return m.Target.Has(p) || readsMeanwhile
 	}
-	mayClaimSurplus := !m.joining && count(m.Assigned, unclaimedSurplus) > 0
-	if mayClaimSurplus {
-		m.surplusSince = min(m.surplusSince, vs.Now)
-		dropAt := m.surplusSince + claimGrace
-		if m.Stalled || m.unreleased > 0 || m.outdated > 0 {
-			dropAt = m.surplusSince + shortClaimGrace
+	// Such a partition must leave, but cannot be revoked without an owner znode. It stays for a while, in
+	// case the member is about to claim it, and is then dropped.
+	isUnclaimedSurplus := func(p state.TopicIDPartition) bool { return !stays(p) && !m.owned.Has(p) && vs.exists(p) }
+	mayClaimSurplus := !m.joining && count(m.Assigned, isUnclaimedSurplus) > 0
+	inGrace := vs.updateClaimGrace(m, mayClaimSurplus)
+
+	holds := union(m.Assigned, subset(m.Revoking, m.owned.Has))
+	m.Revoking = subset(holds, func(p state.TopicIDPartition) bool { return !stays(p) && m.owned.Has(p) })
+	m.Assigned = subset(holds, func(p state.TopicIDPartition) bool {
+		switch {
+		case !m.owned.Has(p) && vs.heldByKafkaMember(p):
+			// A classic member can take a partition while its holder is unregistered. If the holder returns
+			// with its view, it can never claim the partition, and the view would block the takeover.
+			return false
+		case stays(p):
+			return true
 		}
-		if mayClaimSurplus = vs.Now < dropAt; mayClaimSurplus {
-			vs.recheckAt(dropAt)
-		}
-	}
+		return inGrace && isUnclaimedSurplus(p)
+	})
+}
+
+// updateClaimGrace starts, continues or ends the time for which a member keeps unclaimed partitions that
+// its target lacks. It reports whether that time is running.
+func (vs *views) updateClaimGrace(m *viewMember, mayClaimSurplus bool) bool {
 	if !mayClaimSurplus {
 		m.surplusSince = core.Never
+		return false
 	}
-	holds := union(m.Assigned, filter(m.Revoking, m.owned.Has))
-	m.Revoking = filter(holds, func(p state.TopicIDPartition) bool { return !stays(p) && m.owned.Has(p) })
-	m.Assigned = filter(holds, func(p state.TopicIDPartition) bool {
-		// A classic member can take a partition while its holder is unregistered. If the holder returns
-		// with its view, it can never claim the partition, and the view would block the group's conversion.
-		lost := !m.owned.Has(p) && vs.View.Holding(vs.name, vs.topicName(p.Topic), p.Partition).ByMember()
-		return !lost && (stays(p) || mayClaimSurplus && unclaimedSurplus(p))
-	})
+	m.surplusSince = min(m.surplusSince, vs.Now)
+	dropAt := m.surplusSince + claimGrace
+	hasYetToRelease := m.unreleased > 0 || m.outdated > 0
+	if m.Stalled || hasYetToRelease {
+		dropAt = m.surplusSince + shortClaimGrace
+	}
+	if vs.Now >= dropAt {
+		m.surplusSince = core.Never
+		return false
+	}
+	vs.recheckAt(dropAt)
+	return true
 }
 
 // unowned reports whether a partition exists, and has neither an owner znode nor a Kafka-protocol holder.
 func (vs *views) unowned(p state.TopicIDPartition) bool {
 	topic := vs.topicName(p.Topic)
+	if topic == "" {
+		return false
+	}
 	has := vs.View.Holding(vs.name, topic, p.Partition)
-	return topic != "" && has.Owner == nil && !has.ByMember()
+	return has.Owner == nil && !has.ByMember()
 }
 
-// returnsToOwner reports whether the next generation reveals a recreated partition whose owner znode the
-// member has kept from the deleted topic. The member need not release that first, which a 0.8.1 consumer
-// does only after it has read its view. Below state.GroupFactsLevel, the start offset waits for the release.
+// returnsToOwner reports whether a member may get a partition of a recreated topic although it still has
+// the owner znode from the deleted one. Waiting for that release would cost a 0.8.1 consumer a second
+// rebalance, because it releases only after it has read its view.
 func (vs *views) returnsToOwner(m *viewMember, p state.TopicIDPartition) bool {
-	topic := vs.topicName(p.Topic)
-	shown, _ := vs.gen.row.Topic(topic)
-	wasAbsent := shown.Partitions == 0
-	return wasAbsent && vs.View.Level() >= state.GroupFactsLevel &&
-		vs.View.ClaimOf(vs.name, m.id, p) != nil && !vs.View.Holding(vs.name, topic, p.Partition).ByMember()
+	published, _ := vs.gen.row.Topic(vs.topicName(p.Topic))
+	switch {
+	case published.Partitions != 0:
+		return false // only the generation that reveals the new topic makes this exception
+	case vs.View.Level() < state.GroupFactsLevel:
+		return false // the partition gets its start offset only after the release (newpartitions.go)
+	case vs.View.ClaimOf(vs.name, m.id, p) == nil:
+		return false // the owner znode is not this member's
+	}
+	return !vs.heldByKafkaMember(p) // the old znode does not keep a classic member from reading it
+}
+
+// proposeChanges proposes whatever the reconciliation has changed, and reports whether there was anything.
+func (vs *views) proposeChanges(members []*viewMember, newGeneration bool, kafkaSide string) bool {
+	cmd := &statepb.PublishViews{Group: vs.name, Views: vs.changedViews(members)}
+	if vs.gen.row != nil { // Apply rejects the command unless these are still current
+		cmd.Generation = vs.gen.row.Number
+		cmd.Revision = vs.gen.row.Revision
+	}
+	kafkaSideChanged := false
+	if vs.View.Level() >= state.GroupFactsLevel {
+		cmd.KafkaSide = []byte(kafkaSide)
+		kafkaSideChanged = vs.gen.row.HasViews() && vs.gen.row.KafkaSide != kafkaSide
+	}
+	switch {
+	case newGeneration:
+		cmd.Next = vs.nextGeneration(members, kafkaSide)
+	case vs.replan && !kafkaSideChanged:
+		// The recomputed targets equal the stored ones. Until then replan stays set, because a proposal
+		// may be rejected or lost.
+		vs.replan = false
+		vs.kafkaSide = kafkaSide
+		vs.planned = vs.mode.streams
+		vs.assignor.TargetsStored(vs.name)
+	}
+	hasChanges := newGeneration || kafkaSideChanged || len(cmd.Views) > 0
+	if !hasChanges {
+		return false
+	}
+	vs.converged = false
+	vs.checkAt = vs.Now // a rejection changes no row, and so would cause no reconciliation
+	vs.sched.put(&statepb.Command{Level: feature.MemberViews, Body: &statepb.Command_PublishViews{PublishViews: cmd}})
+	return true
 }
 
 // changedViews returns the views that differ from the published ones.
 func (vs *views) changedViews(members []*viewMember) (changed []*statepb.MemberView) {
-	message := func(set state.PartitionSet) (out []*statepb.TopicPartitions) {
-		for _, t := range set {
-			out = append(out, &statepb.TopicPartitions{TopicId: t.TopicID[:], Partitions: t.Partitions})
-		}
-		return out
-	}
 	newTopics := vs.newTopics()
 	for _, m := range members {
 		// As on Kafka, the deletion of a topic is no reason to rebalance.
-		remaining := filter(m.was.Assigned, func(p state.TopicIDPartition) bool { return vs.topicName(p.Topic) != "" })
-		rebalances := m.nudge || m.awaitsMore || !m.Assigned.Equal(remaining)
-		same := !rebalances && m.Assigned.Equal(m.was.Assigned) && m.Revoking.Equal(m.was.Revoking) && m.Target.Equal(m.was.Target) && m.Stalled == m.was.Stalled
-		if same && vs.gen.row.ViewOf(m.id) != nil {
+		seesOtherPartitions := !m.Assigned.Equal(subset(m.was.Assigned, vs.exists))
+		rebalances := m.nudge || m.awaitsMore || seesOtherPartitions
+		upToDate := vs.gen.row.ViewOf(m.id) != nil && m.isUnchanged()
+		if upToDate && !rebalances {
 			continue
 		}
-		seesNewTopic := slices.ContainsFunc(newTopics, func(topic string) bool { return vs.mode.streams[m.id][topic] > 0 })
-		changed = append(changed, &statepb.MemberView{Id: m.id, Assigned: message(m.Assigned), Revoking: message(m.Revoking),
-			Target: message(m.Target), Stalled: m.Stalled, Rebalances: rebalances, SeesNewTopic: !m.nudge && seesNewTopic})
+		// The member's watch on a new topic is its event, and a second one would make it rebalance twice.
+		streams := vs.mode.streams[m.id]
+		seesNewTopic := slices.ContainsFunc(newTopics, func(topic string) bool { return streams[topic] > 0 })
+		changed = append(changed, &statepb.MemberView{
+			Id:           m.id,
+			Assigned:     messageOf(m.Assigned),
+			Revoking:     messageOf(m.Revoking),
+			Target:       messageOf(m.Target),
+			Stalled:      m.Stalled,
+			Rebalances:   rebalances,
+			SeesNewTopic: !m.nudge && seesNewTopic,
+		})
 	}
 	return changed
+}
+
+// isUnchanged reports whether the next view equals the previous one.
+func (m *viewMember) isUnchanged() bool {
+	holdsSame := m.Assigned.Equal(m.was.Assigned) && m.Revoking.Equal(m.was.Revoking)
+	return holdsSame && m.Target.Equal(m.was.Target) && m.Stalled == m.was.Stalled
+}
+
+func messageOf(set state.PartitionSet) (message []*statepb.TopicPartitions) {
+	for _, t := range set {
+		message = append(message, &statepb.TopicPartitions{TopicId: t.TopicID[:], Partitions: t.Partitions})
+	}
+	return message
 }
 
 // newTopics returns the topics that the next generation reveals.
 func (vs *views) newTopics() []string {
 	return slices.DeleteFunc(slices.Clone(vs.live.want.topics), func(name string) bool {
-		shown, _ := vs.gen.row.Topic(name)
-		if shown.Partitions > 0 {
+		published, _ := vs.gen.row.Topic(name)
+		if published.Partitions > 0 {
 			return true
 		}
 		_, exists := vs.View.Topic(name)
@@ -304,13 +447,13 @@ func (vs *views) newTopics() []string {
 	})
 }
 
-// nextGeneration builds the generation that carries new targets.
+// nextGeneration builds the generation that carries new targets, with its entry in the group's history.
 func (vs *views) nextGeneration(members []*viewMember, kafkaSide string) *statepb.PublishGeneration {
 	switch {
-	case len(vs.batch.why) > 0:
+	case len(vs.batch.why) > 0: // a join or leave explains it
 	case kafkaSide != vs.kafkaSide:
 		vs.batch.addReason("members", "the group's Kafka-protocol members changed")
-	case vs.batch.since == core.Never:
+	case vs.batch.since == core.Never: // the topics have not changed either
 		vs.batch.addReason("members", "the members, their assignor or their ACLs changed")
 	}
 	record := vs.batch.explanation(false)
@@ -318,12 +461,19 @@ func (vs *views) nextGeneration(members []*viewMember, kafkaSide string) *statep
 		record.Moved = vs.moves(members)
 	}
 	vs.batch.markReported()
-	return &statepb.PublishGeneration{Members: vs.live.want.members, Topics: vs.live.want.topics, AllTopics: vs.live.want.all, Strategy: int32(vs.mode.assignors), Rebalance: record}
+	return &statepb.PublishGeneration{
+		Members:   vs.live.want.members,
+		Topics:    vs.live.want.topics,
+		AllTopics: vs.live.want.hasFilter,
+		Strategy:  int32(vs.mode.assignors),
+		Rebalance: record,
+	}
 }
 
 // completeViews closes the generation's history entry once every member has claimed its target, or
 // after CompleteWithin. Reconciliation continues either way.
 func (vs *views) completeViews(members []*viewMember) {
+	// Name a member that has not followed its view, rather than one that waits for that member.
 	late := slices.IndexFunc(members, func(m *viewMember) bool { return !m.acknowledged() })
 	if late < 0 {
 		late = slices.IndexFunc(members, func(m *viewMember) bool { return !m.Assigned.Equal(m.Target) })
@@ -339,7 +489,6 @@ func (vs *views) completeViews(members []*viewMember) {
 	case !vs.converged:
 		waitedFor = state.Clip(members[late].id) + ", which has not reached its assignment"
 	}
-	vs.recheckAt(vs.Now) // Apply may reject it
-	vs.sched.put(&statepb.Command{Body: &statepb.Command_CompleteGeneration{CompleteGeneration: &statepb.CompleteGeneration{Group: vs.name,
-		Generation: vs.gen.row.Number, Rebalance: &statepb.Rebalance{WaitedMs: (vs.Now - vs.gen.began).Milliseconds(), WaitedFor: waitedFor, Holds: vs.requests.gatesUsed()}}}})
+	vs.recheckAt(vs.Now) // in case Apply rejects it
+	vs.gen.complete(waitedFor, vs.requests.takeGateUse())
 }
