@@ -22,19 +22,29 @@ type fallback struct {
 
 func (f *fallback) beginRebalance() { f.failures = 0 }
 
-func (f *fallback) succeeded() { f.onTrial, f.useless = false, false }
+func (f *fallback) succeeded() {
+	f.onTrial = false
+	f.useless = false
+}
 
-// listenerFailed tolerates one failure of a running consumer, which has worked before. That leaves two of
-// its four attempts for the shared view.
+// listenerFailed returns what to ask of the coordinator after a failure of the listener. ownView means that
+// the attempt read a member view.
 func (f *fallback) listenerFailed(ownView, starting bool) Request {
 	if !ownView {
 		asked := f.onTrial
-		if *f = (fallback{useless: true}); asked {
+		*f = fallback{useless: true}
+		if asked {
 			return WithdrawSharedView
 		}
 		return NoRequest
 	}
-	if f.failures++; f.useless || f.failures == 1 && !starting {
+	f.failures++
+	switch {
+	case f.useless:
+		return NoRequest
+	case f.failures == 1 && !starting:
+		// A running consumer has worked before. Tolerating one failure leaves two of its four attempts for
+		// the shared view.
 		return NoRequest
 	}
 	f.onTrial = true

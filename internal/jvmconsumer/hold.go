@@ -37,15 +37,20 @@ func (t *Tracker) Hold(path string) (h Hold, held bool) {
 
 // Limit returns one of the limits, or 0 if the read need not wait. A limit counts from when it first applies.
 func (h Hold) Limit(v View) time.Duration {
-	switch from := v.Incoming(); {
-	case v.Empty && (h.starting && from != 0 || from&ActiveConsumer != 0):
-		return LongHold
-	case h.starting && from != 0 && v.LacksOffset(): // with auto.offset.reset=largest, a late partition skips records
-		return LongHold
-	case h.starting && from != 0:
+	from := v.Incoming()
+	switch {
+	case from == 0:
+		return 0 // no partition is on its way
+	case h.starting && v.Empty:
+		return LongHold // it has nothing to start with
+	case h.starting && v.LacksOffset():
+		return LongHold // with auto.offset.reset=largest, a late partition skips records
+	case h.starting:
 		return StartHold
+	case v.Empty && from&ActiveConsumer != 0:
+		return LongHold // the wait leaves no partition unread
 	case from&^KafkaMember != 0:
 		return BusyHold
 	}
-	return 0
+	return 0 // a running member does not wait for a Kafka-protocol member's next poll
 }

@@ -14,6 +14,17 @@
 // A failed attempt is repeated a few times, and then the consumer waits for an event. Its ZooKeeper
 // library calls exists on a watched znode before it triggers a rebalance, so an attempt without such a
 // call is a retry. docs/design/member-views.md lists each inference, and what follows if it is wrong.
+//
+// # Terms
+//
+// A rebalance is one or more attempts. A trigger is an event that has queued a rebalance. A consumer is
+// starting during its first rebalance, which runs inside the application's call of createMessageStreams.
+//
+// A generation is one version of the group's member list and topics, as the coordinator has published it.
+// In the shared view, all consumers read the same one, as on ZooKeeper. A member view shows a consumer only
+// itself and the partitions that the coordinator has assigned to it. A hold delays its read of that view
+// until other members have released those partitions (hold.go). A fallback returns the group to the shared
+// view, because a listener fails in a member view (fallback.go).
 package jvmconsumer
 
 import (
@@ -133,10 +144,14 @@ func kindOf(path string) kind {
 // Exists records an exists request.
 func (t *Tracker) Exists(path string) {
 	k := kindOf(path)
-	if k == memberList || k == topic && t.attempted { // before that, it only subscribes
+	followsTopicEvent := k == topic && t.attempted // before the first attempt, it only subscribes
+	if k == memberList || followsTopicEvent {
 		t.triggers = min(t.triggers+1, maxTriggers)
 	}
-	if k == memberList && t.step == registered && !t.attempted { // after an expiry it does not subscribe first
+	// createMessageStreams subscribes between the registration and the first attempt. After an expiry, the
+	// consumer does not.
+	hasJustRegistered := t.step == registered && !t.attempted
+	if k == memberList && hasJustRegistered {
 		t.starting = true
 	}
 }
@@ -161,43 +176,68 @@ func (t *Tracker) Listed(path string) {
 func (t *Tracker) Read(path string, data []byte, ownView bool) (request Request) {
 	switch kindOf(path) {
 	case registration:
-		if t.listedBrokers && t.step != began {
+		if !t.listedBrokers {
+			return NoRequest // it reads all members' registrations, which is not step 1
+		}
+		if t.step != began {
 			request = t.beginAttempt()
 		}
-		if t.listedBrokers {
-			t.attempt.openings++
-		}
+		t.attempt.openings++
 		t.listedBrokers = false
 	case topic:
-		t.listedBrokers, t.willRead, t.held = false, false, false
+		t.listedBrokers = false
+		t.willRead = false
+		t.held = false
 		if t.step == began {
-			t.step, t.attempt.ownView = readView, ownView
+			t.step = readView
+			t.attempt.ownView = ownView
 		}
-		if t.step == readView && len(data) > 0 && !bytes.HasSuffix(data, []byte("{}}")) {
+		listsPartitions := len(data) > 0 && !bytes.HasSuffix(data, []byte("{}}"))
+		if t.step == readView && listsPartitions {
 			t.attempt.hasPartitions = true
 		}
 	}
 	return request
 }
 
+// beginAttempt decides whether an attempt begins a rebalance or retries one. A retry shows that the previous
+// attempt has failed, and beginAttempt returns what to ask of the coordinator if the listener was the cause.
 func (t *Tracker) beginAttempt() (request Request) {
 	if !t.attempted && !t.starting { // rebalances may be left over from an earlier connection or session
 		t.triggers = maxTriggers
 	}
-	last, retry := t.attempt, t.triggers == 0 || t.attempt.refused
-	// In the shared view, a consumer can get nothing of the partitions that it reads.
-	reachedListener := !last.refused && (t.step >= claimed || !last.hasPartitions || !last.ownView)
+	last := t.attempt
+	isRetry := t.triggers == 0 || last.refused
 	switch {
-	case !retry:
-		t.starting = t.starting && !t.attempted
+	case !isRetry:
+		if t.attempted {
+			t.starting = false // this is at least its second rebalance
+		}
 		t.triggers--
 		t.fallback.beginRebalance()
-	case reachedListener:
+	case t.reachedListener():
 		request = t.fallback.listenerFailed(last.ownView, t.starting)
 	}
-	t.attempt = attempt{mayBeLast: retry && !last.refused && !t.starting}
-	t.step, t.willRead, t.attempted = began, true, true
+	// A refusal is seen, and a starting consumer that gives up throws. Other failures can go unnoticed.
+	failedUnseen := isRetry && !last.refused
+	t.attempt = attempt{mayBeLast: failedUnseen && !t.starting}
+	t.step = began
+	t.willRead = true
+	t.attempted = true
 	return request
+}
+
+// reachedListener reports whether the current attempt may have come as far as the listener's call in step 4.
+func (t *Tracker) reachedListener() bool {
+	switch {
+	case t.attempt.refused:
+		return false
+	case t.step >= claimed:
+		return true
+	case !t.attempt.hasPartitions:
+		return true // it had nothing to claim
+	}
+	return !t.attempt.ownView // in the shared view, it may get none of the partitions that it reads
 }
 
 // Wrote records the result of a create or setData request.
@@ -206,11 +246,14 @@ func (t *Tracker) Wrote(path string, ok bool) {
 	case k == registration && t.attempted: // it handles one more expiry, and rebalances for it
 		t.triggers = maxTriggers
 	case k == registration && ok:
-		t.step, t.willRead, t.starting = registered, true, false
+		t.step = registered
+		t.willRead = true
+		t.starting = false
 	case k == owner && !ok:
 		t.attempt.refused = true
-	case k == owner && t.step == unobserved:
-		t.step, t.attempt.mayBeLast = claimed, true
+	case k == owner && t.step == unobserved: // it has reconnected in the middle of an attempt
+		t.step = claimed
+		t.attempt.mayBeLast = true
 	case k == owner && t.step == readView:
 		t.step = claimed
 	}
@@ -237,34 +280,54 @@ func (t *Tracker) Watching(generation id.ZXID) { t.generation = generation }
 
 // Notify reports whether a publication fires the consumer's watch on the member list. due means that the
 // coordinator has asked it to rebalance.
-//
-// A consumer that has yet to read its view needs no event. One that has not finished its rebalance may
-// have given up, and so gets an event whenever it would on ZooKeeper. That is pointless in its first
-// rebalance: if that fails, the application gets an exception instead of its streams.
 func (t *Tracker) Notify(v View, due bool) bool {
 	since := t.generation
 	t.generation = v.Generation
+	isNewGeneration := v.Generation > since
+	groupChanged := func() bool { return isNewGeneration && v.GroupChangedSince(since) }
+	if t.fallback.useless && groupChanged() {
+		t.fallback = fallback{}
+	}
+
+	// A consumer that may have given up gets an event whenever it would on ZooKeeper.
+	mayHaveGivenUp := t.mayHaveGivenUp(v)
+	switch {
+	case due && !t.willRead:
+		// It has already read the view that has now changed.
+	case mayHaveGivenUp && due && isNewGeneration:
+		// Its target has changed, and the read that it seems about to make may never come.
+	case mayHaveGivenUp && !v.Empty && groupChanged():
+		// Its view is the same, but its partitions may be unread.
+	default:
+		return false
+	}
+	// A consumer that fetches has no rebalance queued. Surplus triggers, as from subscribing to a new topic,
+	// would hide a failure and delay the trial of the shared view. If it has just begun a queued rebalance
+	// instead, that counts as the one failure that is tolerated.
+	isAtRest := t.step == fetching && !t.willRead
+	if isAtRest && !t.starting {
+		t.triggers = max(t.triggers-1, 0)
+	}
+	t.willRead = true
+	t.attempt.openings = 0
+	return true
+}
+
+// mayHaveGivenUp reports whether the consumer may have used up its attempts, and be waiting for an event.
+func (t *Tracker) mayHaveGivenUp(v View) bool {
 	progress, observed := t.Progress()
 	if !observed {
 		progress = v.Progress
 	}
-	groupChanged := func() bool { return v.Generation > since && v.GroupChangedSince(since) }
-	if t.fallback.useless && groupChanged() {
-		t.fallback = fallback{}
+	switch {
+	case progress == Finished:
+		return false
+	case t.step == registered:
+		return false // its first attempt is still to come
+	case t.held:
+		return false // it is waiting for its view
 	}
-	mayHaveGivenUp := progress != Finished && t.step != registered && !t.held && !t.starting
-	anotherChance := mayHaveGivenUp && (due && v.Generation > since || !v.Empty && groupChanged())
-	fire := anotherChance || due && !t.willRead
-	// A consumer that fetches has no rebalance queued. Surplus triggers, as from subscribing to a new topic,
-	// would hide a failure and delay the trial of the shared view. If it has just begun a queued rebalance
-	// instead, that counts as the one failure that is tolerated.
-	if fire && t.step == fetching && !t.willRead && !t.starting {
-		t.triggers = max(t.triggers-1, 0)
-	}
-	if fire {
-		t.willRead, t.attempt.openings = true, 0
-	}
-	return fire
+	return !t.starting // if its first rebalance fails, the application gets an exception instead of its streams
 }
 
 // IsMemberList reports whether path is a group's ids directory.
