@@ -112,3 +112,56 @@ func TestDeletedTopicIsNoEvidenceOfTheAssignor(t *testing.T) {
 	})
 	expect(t, "assignor", predict.AssignorsOf(f.row()), onlyRange)
 }
+
+func TestAssignorOutlivesItsConsumersOnlyWhileKafkaMembersStay(t *testing.T) {
+	for name, tc := range map[string]struct {
+		kafkaMember, kafkaMemberLeaves bool
+		want                           predict.Assignors
+	}{
+		"no member":        {want: predict.AnyAssignor},
+		"one stays":        {kafkaMember: true, want: onlyRange},
+		"the last one too": {kafkaMember: true, kafkaMemberLeaves: true, want: predict.AnyAssignor},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newViewFixture(t)
+			f.createTopic("t", 1)
+			f.configure(state.LegacyAssignor, "range")
+			a := f.register("a", jvmReader)
+			f.configure(state.LegacyAssignor, "auto")
+			if tc.kafkaMember {
+				f.kafkaMemberHolds()
+			}
+			a.leave()
+			f.pass(time.Minute)
+			if tc.kafkaMemberLeaves {
+				f.putGroup(&pb.PutGroup{Consumer: true})
+			}
+			expect(t, "stored assignor", predict.AssignorsOf(f.row()), tc.want)
+		})
+	}
+}
+
+func TestOpenChoiceIsSettledByClaimsInViews(t *testing.T) {
+	for assignor, want := range map[predict.Assignor]predict.Assignors{
+		predict.Range:        onlyRange,
+		predict.RoundRobin10: onlyRoundRobin,
+	} {
+		f := newViewFixture(t)
+		f.createTopic("t", 6)
+		f.createTopic("u", 5)
+		a, _ := f.startPair(twoTopics)
+		a.follow(assignor)
+		f.addPartition("u") // the choice begins to matter
+		expect(t, assignor.String(), predict.AssignorsOf(f.row()), want)
+		expect(t, "has views", f.row().HasViews(), true)
+	}
+}
+
+func TestGroupReturnsToTheSharedViewRatherThanGuess(t *testing.T) {
+	f := newViewFixture(t)
+	f.createTopic("t", 2)
+	f.createTopic("u", 1)
+	f.startPair(twoTopics)
+	f.addPartition("u")
+	expect(t, "has views", f.row().HasViews(), false)
+}

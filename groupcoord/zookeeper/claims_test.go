@@ -215,3 +215,106 @@ func TestCancelledClaimLetsTheNextOneProceed(t *testing.T) {
 	f.run(func() { f.groups.Cancel(first.id) })
 	expect(t, "second is proposed afterward", second.proposed, true)
 }
+
+// Waiting is pointless only if both members have certainly read the same generation.
+func TestRivalClaimIsRefusedAtOnceOnlyWithinOneRebalance(t *testing.T) {
+	for name, tc := range map[string]struct {
+		previousComplete, complete bool
+		want                       string
+	}{
+		"same generation":         {previousComplete: true, want: "NODE_EXISTS"},
+		"interrupted a rebalance": {want: "held"},
+		"the rebalance has ended": {previousComplete: true, complete: true, want: "held"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			f.createTopic("t", 2)
+			a, b := f.startPair(jvmReader)
+			if tc.previousComplete {
+				f.pass(CompleteWithin)
+			}
+			f.addPartition("t")
+			a.own("t", 0)
+			if tc.complete {
+				a.own("t", 1, 2)
+			}
+			expect(t, "claim", b.claim("t", 0).outcome(), tc.want)
+		})
+	}
+}
+
+func TestClaimOutsideAViewIsRefusedAtOnce(t *testing.T) {
+	_, _, b := newSteadyPair(t)
+	expect(t, "claim", b.claim("t", 0).outcome(), "NODE_EXISTS")
+}
+
+func TestClaimThatLosesARaceWaitsForTheRelease(t *testing.T) {
+	f := newFixture(t)
+	a, b := newHandover(f, jvmReader)
+	f.holdRequests = true
+	claim := b.claim("t", 1)
+	a.own("t", 1)
+	f.settleHeld()
+	expect(t, "after the refusal", claim.outcome(), "held")
+	a.release("t", 1)
+	expect(t, "after the release", claim.outcome(), "OK")
+}
+
+func TestFailedClaimIsNotParkedAgainForOtherErrors(t *testing.T) {
+	f := newFixture(t)
+	a, b := newHandover(f, jvmReader)
+	f.holdRequests = true
+	claim := b.claim("t", 1)
+	a.own("t", 1)
+	f.settle(claim.id, &pb.Result{Code: pb.Code_STALE_TERM})
+	expect(t, "claim", claim.outcome(), "STALE_TERM")
+}
+
+// The handover window bounds only the wait for a consumer.
+func TestTransactionHasTheWholeDeadlineOfARequest(t *testing.T) {
+	for name, send := range map[string]func(*consumer) *call{
+		"claim": func(c *consumer) *call { return c.claim("t", 1) },
+		"read":  func(c *consumer) *call { return c.readOffsets(1) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			_, b := newHandover(f, jvmReader)
+			b.claim("t", 0)
+			f.pass(maxDelay)
+			f.stageOffsets(1)
+			request := send(b)
+			f.pass(holdLimit - time.Millisecond)
+			expect(t, "before the deadline", request.outcome(), "held")
+			expect(t, "early aborts", countProposals[*pb.Command_EndTransaction](f), 0)
+			f.pass(time.Millisecond)
+			expect(t, "at the deadline", request.outcome(), "OK")
+			expect(t, "aborts", countProposals[*pb.Command_EndTransaction](f), 1)
+		})
+	}
+}
+
+func TestReadWaitsForAnAbortBeyondTheHandoverWindow(t *testing.T) {
+	f := newFixture(t)
+	_, b := newHandover(f, jvmReader)
+	f.stageOffsets(1)
+	f.holdPuts = true
+	read := b.readOffsets(0, 1)
+	f.pass(holdLimit)
+	f.run(func() { f.groups.LookAgain("g") })
+	f.rebalance()
+	f.pass(abortBound - time.Millisecond)
+	expect(t, "during the abort", read.outcome(), "held")
+	f.pass(time.Millisecond)
+	expect(t, "afterward", read.outcome(), "OK")
+}
+
+func TestReadsShareTheHandoverWindow(t *testing.T) {
+	f := newFixture(t)
+	_, b := newHandover(f, jvmReader)
+	first := b.readOffsets(0)
+	f.pass(time.Second)
+	second := b.readOffsets(0)
+	expect(t, "second read", second.outcome(), "held")
+	f.pass(maxDelay - time.Second)
+	expect(t, "both reads", first.outcome()+" "+second.outcome(), "OK OK")
+}

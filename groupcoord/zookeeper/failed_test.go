@@ -99,3 +99,36 @@ func TestUnregisteredSessionIsExpiredOnlyForPartitionsOfTheGroup(t *testing.T) {
 		expect(t, "owner in group "+group+" is expired", a.isExpired(), expired)
 	}
 }
+
+// Other libraries may share their session with further consumers.
+func TestOnlyAJVMConsumerIsExpiredForRefusals(t *testing.T) {
+	for registration, expired := range map[string]bool{jvmReader: true, kafkaNodeReader: false} {
+		f := newFixture(t)
+		_, b := newHandover(f, registration)
+		f.pass(CompleteWithin)
+		for range 2 {
+			b.claim("t", 0)
+			f.pass(holdLimit)
+		}
+		f.pass(time.Minute)
+		expect(t, registration, b.isExpired(), expired)
+	}
+}
+
+func TestUnregisteredOwnerIsSparedIfItReleasesOrRegisters(t *testing.T) {
+	for name, tc := range map[string]struct {
+		reaction func(*consumer)
+		expired  bool
+	}{
+		"nothing":   {func(*consumer) {}, true},
+		"releases":  {func(a *consumer) { a.release("t", 0); a.release("t", 1) }, false},
+		"registers": {func(a *consumer) { a.registerIn("g", jvmReader) }, false},
+	} {
+		f, a, _ := newSteadyPair(t)
+		f.deleteZnode(a.path())
+		f.pass(GaveUpAfter - time.Millisecond)
+		tc.reaction(a)
+		f.pass(time.Millisecond)
+		expect(t, name, a.isExpired(), tc.expired)
+	}
+}

@@ -63,7 +63,7 @@ type fakeOthers struct {
 	awaitsRejoin    bool
 	placeholders    []*pb.Placeholder
 	placeholdersGet []int32              // partitions of topic t
-	targets         []state.PartitionSet // replace the result of the assignor
+	targets         []state.PartitionSet // replace the result of the assignor for as many members
 	refreshes       int                  // how often any group has read the live tree
 }
 
@@ -85,7 +85,7 @@ func (o *fakeOthers) FallsToPlaceholder(_, topic string, partition int32) bool {
 }
 
 func (o *fakeOthers) Assign(_ string, c sticky.Consumers) []state.PartitionSet {
-	if o.targets != nil {
+	if len(o.targets) == len(c.Members) {
 		return o.targets
 	}
 	return c.Targets()

@@ -170,3 +170,40 @@ func TestFallbackEndsAnInterimGeneration(t *testing.T) {
 		})
 	}
 }
+
+func TestInterimGenerationIsReplacedForANewcomerOrAFreedPartition(t *testing.T) {
+	for name, tc := range map[string]struct {
+		change   func(busyGroup)
+		replaced bool
+	}{
+		"nothing":  {func(busyGroup) {}, false},
+		"newcomer": {busyGroup.newcomerJoins, true},
+		"freed":    {func(g busyGroup) { g.kafkaMemberHolds() }, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := newBusyGroup(newFixture(t), busyReader, true)
+			g.memberLeaves()
+			g.expectInterim(true)
+			g.others.placeholdersGet = nil
+			g.pass(CompleteWithin)
+			interim := g.row().Number
+			tc.change(g)
+			g.pass(time.Second)
+			expect(t, "replaced", g.row().Number > interim, tc.replaced)
+		})
+	}
+}
+
+func TestInterimGenerationBridgesAReceiverThatDoesNotRejoin(t *testing.T) {
+	for _, awaitsRejoin := range []bool{true, false} {
+		g := newBusyGroup(newFixture(t), busyReader, true)
+		g.others.busy = false
+		g.others.awaitsRejoin = awaitsRejoin
+		g.shareMoves()
+		g.kafkaMemberHolds(1)
+		g.expectInterim(awaitsRejoin)
+		g.others.placeholdersGet = nil
+		g.pass(time.Second)
+		expect(t, "interim until it rejoins", len(g.row().Omitted) > 0, awaitsRejoin)
+	}
+}

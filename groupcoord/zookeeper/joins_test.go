@@ -125,3 +125,50 @@ func TestJoinAwaitsTheFirstGenerationAfterAWithdrawal(t *testing.T) {
 	f.pass(maxDelay)
 	expect(t, "join after publication", join.outcome(), "OK")
 }
+
+// A consumer that returns after an expiry fetches its former partitions until its join is answered.
+func TestReturningJVMConsumerDoesNotWaitForKafkaMembers(t *testing.T) {
+	for name, tc := range map[string]struct {
+		registration         string
+		returns, kafkaMember bool
+		want                 string
+	}{
+		"returns":         {jvmReader, true, true, "OK"},
+		"is new":          {jvmReader, false, true, "held"},
+		"no Kafka member": {jvmReader, true, false, "held"},
+		"another library": {pykafkaReader, true, true, "held"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			f.createTopic("t", 1)
+			f.others.busy = true
+			f.register("other", tc.registration)
+			if tc.kafkaMember {
+				f.kafkaMemberHolds(0)
+			}
+			if tc.returns {
+				f.register("a", tc.registration).expire()
+			}
+			join := f.connect("a").join(tc.registration)
+			f.pass(holdLimit - time.Millisecond)
+			expect(t, "before the deadline", join.outcome(), "held")
+			f.pass(2 * SilenceBeat)
+			expect(t, "afterward", join.outcome(), tc.want)
+		})
+	}
+}
+
+func TestUnparsableRegistrationIsNeitherRejectedNorHeld(t *testing.T) {
+	f := newFixture(t)
+	f.register("a", pykafkaReader)
+	expect(t, "join", f.connect("b").join(unparsable).outcome(), "OK")
+}
+
+func TestOwnRegistrationDoesNotHideAnotherLibrary(t *testing.T) {
+	f := newFixture(t)
+	f.register("a", jvmReader)
+	f.register("b", pykafkaReader)
+	expect(t, "registered member admitted", f.connect("b").join(pykafkaReader).proposed, false)
+	f.deleteZnode("/consumers/g/ids/g_b")
+	expect(t, "new member admitted", f.connect("c").join(pykafkaReader).proposed, false)
+}

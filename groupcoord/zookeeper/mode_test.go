@@ -138,3 +138,19 @@ func TestClaimIsAnsweredWhileANewCoordinatorEndsTheViews(t *testing.T) {
 	f.failover()
 	expect(t, "claim", a.claim("t", 1).outcome(), "NODE_EXISTS")
 }
+
+// A member that reads all partitions before the switch, and only itself after it, would claim everything.
+func TestSwitchToViewsWaitsForTheRebalanceToEnd(t *testing.T) {
+	f := newFixture(t)
+	f.createTopic("t", 2)
+	a, b := f.startPair(jvmReader)
+	a.own("t", 0)
+	f.configure(state.LegacyAssignment, state.AssignByCoordinator)
+	f.pass(time.Second)
+	expect(t, "has views during the rebalance", f.row().HasViews(), false)
+	b.own("t", 1)
+	expect(t, "has views afterward", f.row().HasViews(), true)
+	expect(t, "cause", f.history().Cause, "mode")
+	expect(t, "text", f.history().Text,
+		"the coordinator assigns the partitions: the group has legacy.assignment=coordinator")
+}

@@ -134,3 +134,117 @@ func TestTopicMayBeDeletedBeforeTheFirstGeneration(t *testing.T) {
 	f.pass(maxDelay)
 	expect(t, "history", strings.HasSuffix(f.history().Text, "joined"), true)
 }
+
+func TestNewCoordinatorCommitsTheStartOffsetsThatWereMissed(t *testing.T) {
+	for name, tc := range map[string]struct {
+		change func(*fixture)
+		want   string // the offsets of t/0, t/1 and t/2
+	}{
+		"nothing": {func(*fixture) {}, "none none none"},
+		"grown":   {func(f *fixture) { f.addPartition("t") }, "none none 0"},
+		"recreated": {func(f *fixture) {
+			f.deleteTopic("t")
+			f.createTopic("t", 2)
+		}, "0 0 none"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			f.createTopic("t", 2)
+			f.createTopic("u", 1)
+			f.register("a", jvmReaderOf(`"t":1,"u":1`))
+			f.commit(committer, "u", 0, 5)
+			f.groups = nil
+			tc.change(f)
+			f.failover()
+			expect(t, "offsets", f.offset("t", 0)+" "+f.offset("t", 1)+" "+f.offset("t", 2), tc.want)
+		})
+	}
+}
+
+// A member that never commits would return to offset 0 at every rebalance.
+func TestStartOffsetNeedsACommitOfTheTopicsOwnReader(t *testing.T) {
+	for name, tc := range map[string]struct {
+		before, after string // the topics with a commit before and after the registrations
+		want          string
+	}{
+		"its commit":            {before: "u", after: "t", want: "0"},
+		"before it registered":  {before: "t", after: "v", want: "none"},
+		"another member's only": {before: "v", after: "u", want: "none"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			for _, topic := range []string{"t", "u", "v"} {
+				f.createTopic(topic, 1)
+			}
+			f.commit(committer, tc.before, 0, 5)
+			f.together(func() {
+				f.register("a", jvmReader)
+				f.register("b", jvmReaderOf(`"u":1`))
+			})
+			f.commit(committer, tc.after, 0, 5)
+			f.addPartition("t")
+			expect(t, "offset", f.offset("t", 1), tc.want)
+		})
+	}
+}
+
+func TestPlaceholderCausesNoStartOffset(t *testing.T) {
+	f := newFixture(t)
+	f.createTopic("t", 1)
+	f.others.placeholders = placeholders(1)
+	f.register("a", jvmReader)
+	f.commit(committer, "t", 0, 5)
+	f.register("b", jvmReader)
+	f.together(func() {
+		f.deleteZnode("/consumers/g/ids/g_a")
+		f.publish(&pb.PublishGeneration{Members: []string{"g_b"}, Placeholders: placeholders(1), Topics: []string{"t"}})
+	})
+	f.addPartition("t")
+	expect(t, "offset", f.offset("t", 1), "none")
+}
+
+func TestStartOffsetDoesNotReplaceACommitThatOvertakesIt(t *testing.T) {
+	f := newFixture(t)
+	f.createTopic("t", 1)
+	f.register("a", jvmReader)
+	f.commit(committer, "t", 0, 5)
+	f.holdPuts = true
+	f.addPartition("t")
+	f.commit(committer, "t", 1, 9)
+	f.settleHeld()
+	expect(t, "proposed", countProposals[*pb.Command_CommitOffsets](f), 1)
+	expect(t, "offset", f.offset("t", 1), "9")
+}
+
+func TestStartOffsetOfARecreatedPartitionInAView(t *testing.T) {
+	const withoutMarks = state.GroupFactsLevel - 1
+	for name, tc := range map[string]struct {
+		level                 uint32
+		commits, commitsLater bool   // before the deletion, and after the creation
+		before, after         string // the release
+	}{
+		"with marks":          {level: state.GroupFactsLevel, commits: true, before: "0", after: "0"},
+		"without marks":       {level: withoutMarks, commits: true, before: "none", after: "0"},
+		"first commit is old": {level: withoutMarks, commitsLater: true, before: "77", after: "0"},
+		"never commits":       {level: withoutMarks, before: "none", after: "none"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixtureAt(t, tc.level)
+			f.configure(state.LegacyAssignment, state.AssignByCoordinator)
+			f.createTopic("t", 1)
+			a := f.register("a", jvmReader)
+			a.follow(predict.Range)
+			if tc.commits {
+				f.commit(committer, "t", 0, 5)
+			}
+			f.deleteTopic("t")
+			f.createTopic("t", 1)
+			if tc.commitsLater {
+				f.commit(committer, "t", 0, 77)
+			}
+			expect(t, "before the release", f.offset("t", 0), tc.before)
+			a.release("t", 0)
+			expect(t, "after the release", f.offset("t", 0), tc.after)
+		})
+	}
+}

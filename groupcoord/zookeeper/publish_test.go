@@ -150,3 +150,23 @@ func TestTopicListAloneNotifiesFiltersDespiteAnInvalidRegistration(t *testing.T)
 	expect(t, "generation", f.row().Number, 2)
 	expect(t, "version of the member list", f.row().IDs.Pzxid, memberList)
 }
+
+func TestPartitionsThatAreBeingClaimedDoNotHurryAJoin(t *testing.T) {
+	for name, tc := range map[string]struct {
+		prepare   func(f *fixture, a *consumer)
+		published bool
+	}{
+		"being claimed":         {func(*fixture, *consumer) {}, false},
+		"never claimed":         {func(f *fixture, _ *consumer) { f.pass(CompleteWithin) }, true},
+		"their member has left": {func(_ *fixture, a *consumer) { a.leave() }, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			f.createTopic("t", 2)
+			a, _ := f.startPair(jvmReader)
+			tc.prepare(f, a)
+			f.register("c", jvmReader)
+			expect(t, "published at once", f.row().Number > 1, tc.published)
+		})
+	}
+}

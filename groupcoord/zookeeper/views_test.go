@@ -227,3 +227,31 @@ func TestHistoryNamesMovedPartitionsUnlessACLsMayHideThem(t *testing.T) {
 		expect(t, tc.registration, strings.Join(f.history().Moved, "; "), tc.want)
 	}
 }
+
+func TestOldOwnerZnodeCountsOnlyInTheGenerationThatRevealsTheTopic(t *testing.T) {
+	f := newViewFixture(t)
+	f.createTopic("t", 1)
+	a, _ := f.startPair(jvmReader)
+	a.follow(predict.Range)
+	f.deleteTopic("t")
+	f.together(func() {
+		f.createTopic("t", 1)
+		f.target(nil, []int32{0})
+	})
+	f.target([]int32{0}, nil)
+	f.kafkaMemberHolds()
+	expect(t, "target", f.format(a.memberView().Target), "t/0")
+	expect(t, "assigned", a.assigned(), "")
+}
+
+func TestStrayClaimsAreCountedForEachView(t *testing.T) {
+	f := newViewFixture(t)
+	f.createTopic("t", 1)
+	a := f.register("a", jvmReader)
+	a.claim("t", 5)
+	f.addPartition("t")
+	a.claim("t", 5)
+	expect(t, "blamed for one in each view", f.row().Nonconforming, "")
+	a.claim("t", 5)
+	expect(t, "blamed for two in the second", f.row().Nonconforming, a.id)
+}

@@ -17,6 +17,14 @@ func play(t *Tracker, requests string) (asked string) {
 			t.Wrote(self, r == 'J')
 		case 'E':
 			t.Exists("/consumers/g/ids")
+		case 'e':
+			t.Exists("/brokers/topics/t")
+		case 'x':
+			t.Exists("/consumers/g/offsets/t/0")
+		case 'W':
+			t.Hold("/brokers/topics/t")
+		case 'm':
+			t.Read("/brokers/topics/t", nil, true)
 		case 'N':
 			t.Notify(View{}, true)
 		case 'B':
@@ -31,8 +39,8 @@ func play(t *Tracker, requests string) (asked string) {
 			t.Read("/brokers/topics/t", []byte(`{"version":1,"partitions":{}}`), true)
 		case 'C', 'c':
 			t.Wrote(owner, r == 'C')
-		case 'O':
-			t.Wrote("/consumers/g/offsets/t/0", true)
+		case 'O', 'o':
+			t.Wrote("/consumers/g/offsets/t/0", r == 'O')
 		}
 	}
 	return asked
@@ -117,5 +125,85 @@ func TestEventKeepsTheTriggerOfAPendingRebalance(t *testing.T) {
 	play(&tracker, "EL BRLRTCB BRLRTCB")
 	if progress, _ := tracker.Progress(); progress != Finished {
 		t.Errorf("progress %d after both rebalances", progress)
+	}
+}
+
+// Beyond the letters above, e and x are exists requests for a topic and an offset, m reads a missing topic,
+// and o is a failed commit.
+func TestProgressAndRequestsFollowTheAttempts(t *testing.T) {
+	const running = "JEL BRLRTCB "
+	for name, tc := range map[string]struct {
+		requests string
+		want     Progress
+		asked    string
+	}{
+		"starting":                      {"JEL BRLRT", Unknown, ""},
+		"started":                       {running, Finished, ""},
+		"started after a retry":         {"JEL BRLRT BRLRTCB", Finished, ""},
+		"rebalancing":                   {running + "EL BRBRLR", Unfinished, ""},
+		"failing before the release":    {running + "EL BRBRBR", Failing, ""},
+		"past a third opening":          {running + "EL BRBRBRT", Unfinished, ""},
+		"refused":                       {running + "EL BRLRTCcB", Unfinished, ""},
+		"succeeded after a refusal":     {running + "EL BRLRTc BRLRTCB", Finished, ""},
+		"may have given up":             {running + "EL BRLRTC BRLRTCB", Unknown, ""},
+		"a failed commit is no refusal": {running + "EL BRLRTCoB", Finished, ""},
+		"a commit is no claim":          {running + "EL BRLRTOB", Unfinished, ""},
+		"a claim before the view":       {running + "EL BRLRCB", Unfinished, ""},
+		"a topic's event":               {running + "e BRLRTCB", Finished, ""},
+		"another znode's event":         {running + "EL BRLRTCB x BRLRTCB", Unknown, ""},
+		"subscribing to a topic":        {"JEeL BRLRTC BR", Unknown, "U"},
+		"a topic's watch is no start":   {"Je BRLRT", Unfinished, ""},
+		"a missing topic":               {"JEL BRLRm BR", Unknown, "U"},
+		"failed in the shared view":     {"JEL BRLRTC BRLRS BR", Unknown, "UW"},
+		"a later rebalance is no start": {running + "EL BRLRTC BR", Unfinished, ""},
+		"reconnected amid its claims":   {"CB", Unknown, ""},
+		"an event while it is starting": {"JEL EL BRLRTCB N BRLRTCB", Finished, ""},
+	} {
+		var tracker Tracker
+		asked := play(&tracker, tc.requests)
+		progress, observed := tracker.Progress()
+		if progress != tc.want || !observed || asked != tc.asked {
+			t.Errorf("%s: progress %d, observed %v, asked %q", name, progress, observed, asked)
+		}
+	}
+	for _, requests := range []string{"", "O", "JEL"} {
+		var tracker Tracker
+		play(&tracker, requests)
+		if _, observed := tracker.Progress(); observed {
+			t.Errorf("%q shows no attempt, but progress counts as observed", requests)
+		}
+	}
+}
+
+// W is a read of the view that is being held.
+func TestEventFiresOnlyIfTheConsumerNeedsIt(t *testing.T) {
+	const running = "JEL BRLRTCB "
+	const failing = running + "EL BRBRBR"
+	for name, tc := range map[string]struct {
+		requests                                string
+		due, newGeneration, groupChanged, empty bool
+		fires                                   bool
+	}{
+		"running, due":             {requests: running, due: true, fires: true},
+		"running, group changed":   {requests: running, newGeneration: true, groupChanged: true},
+		"failing, revised view":    {requests: failing, due: true},
+		"failing, new target":      {requests: failing, due: true, newGeneration: true, fires: true},
+		"failing, other change":    {requests: failing, newGeneration: true},
+		"failing, group changed":   {requests: failing, newGeneration: true, groupChanged: true, fires: true},
+		"failing, same version":    {requests: failing, groupChanged: true},
+		"failing, nothing to read": {requests: failing, newGeneration: true, groupChanged: true, empty: true},
+		"waiting for its view":     {requests: running + "EL BRLRW", due: true, newGeneration: true},
+		"only registered":          {requests: "J", due: true, newGeneration: true},
+	} {
+		var tracker Tracker
+		play(&tracker, tc.requests)
+		view := View{Empty: tc.empty, GroupChangedSince: func(id.ZXID) bool { return tc.groupChanged }}
+		if tc.newGeneration {
+			view.Generation = 1
+		}
+		fires := tracker.Notify(view, tc.due)
+		if fires != tc.fires {
+			t.Errorf("%s: fires %v", name, fires)
+		}
 	}
 }
