@@ -165,3 +165,18 @@ func TestGroupReturnsToTheSharedViewRatherThanGuess(t *testing.T) {
 	f.addPartition("u")
 	expect(t, "has views", f.row().HasViews(), false)
 }
+
+func TestMajorityOfConsumersTakesOverOnlyWithAChange(t *testing.T) {
+	f := newViewFixture(t)
+	f.createTopic("t", 4)
+	f.others.readAllTopics = true
+	member := &pb.ConsumerMember{Epoch: 1, Topics: []string{"t"}}
+	both := []*pb.GroupMember{{Id: "K", Consumer: member}, {Id: "L", Consumer: member}}
+	f.putGroup(&pb.PutGroup{Consumer: true, Members: both})
+	f.startPair(jvmReader)
+	f.kafkaMemberHolds()
+	f.failover()
+	expect(t, "follows after a failover", f.groups.FollowsKafka("g"), true)
+	f.register("c", jvmReader)
+	expect(t, "follows after a join", f.groups.FollowsKafka("g"), false)
+}

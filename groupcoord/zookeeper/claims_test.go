@@ -318,3 +318,24 @@ func TestReadsShareTheHandoverWindow(t *testing.T) {
 	f.pass(maxDelay - time.Second)
 	expect(t, "both reads", first.outcome()+" "+second.outcome(), "OK OK")
 }
+
+func TestClaimIsRefusedAtOnceIfNoOtherSessionWillRelease(t *testing.T) {
+	f := newFixture(t)
+	a, b := newHandover(f, jvmReader)
+	expect(t, "its own znode", a.claim("t", 0).outcome(), "NODE_EXISTS")
+	persistent := a.claimCommand("t", 1)
+	persistent.GetClaimOwner().Ephemeral = false
+	f.must(persistent)
+	expect(t, "a persistent znode", b.claim("t", 1).outcome(), "NODE_EXISTS")
+}
+
+func TestClaimWaitsForTheEndOfAReservation(t *testing.T) {
+	f := newFixtureAt(t, state.Release02Level)
+	a, b := newHandover(f, jvmReader)
+	f.holdPuts = true
+	a.expire()
+	claim := b.claim("t", 0)
+	expect(t, "while it is reserved", claim.outcome(), "held")
+	f.settleHeld()
+	expect(t, "afterward", claim.outcome(), "OK")
+}

@@ -188,3 +188,17 @@ func TestEvidenceOfTheAssignorIsPlainClaimsOfASettledGeneration(t *testing.T) {
 		expect(t, "in a generation that the group has yet to see", evidence(), "[]")
 	})
 }
+
+// JVM consumers do not rebalance when a topic is deleted.
+func TestGenerationThatOnlyAnnouncesADeletionCompletesWithoutClaims(t *testing.T) {
+	f := newFixture(t)
+	f.createTopic("t", 1)
+	f.createTopic("u", 1)
+	a := f.register("a", twoTopics)
+	a.own("t", 0)
+	a.own("u", 0)
+	f.deleteTopic("u")
+	f.pass(SettleAfter + claimsQuiet)
+	expect(t, "generation", f.row().Number, 2)
+	expect(t, "complete", f.row().Complete, true)
+}

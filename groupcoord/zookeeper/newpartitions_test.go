@@ -248,3 +248,31 @@ func TestStartOffsetOfARecreatedPartitionInAView(t *testing.T) {
 		})
 	}
 }
+
+// Only below state.GroupFactsLevel, and only with views, does an old owner znode delay the start offset.
+func TestStartOffsetIsCommittedAtOnceIfNothingDelaysIt(t *testing.T) {
+	for assignment, owned := range map[string]bool{state.AssignByClient: true, state.AssignByCoordinator: false} {
+		f := newFixtureAt(t, state.GroupFactsLevel-1)
+		f.configure(state.LegacyAssignment, assignment)
+		f.createTopic("t", 1)
+		a := f.register("a", jvmReader)
+		if owned {
+			a.own("t", 0)
+		}
+		f.commit(state.ClientKey(a.id), "t", 0, 5) // as a write of the offset's znode records it
+		f.deleteTopic("t")
+		f.createTopic("t", 1)
+		expect(t, assignment, f.offset("t", 0), "0")
+	}
+}
+
+func TestOffsetFromBeforeItsTopicIsReplaced(t *testing.T) {
+	f := newFixture(t)
+	f.createTopic("t", 1)
+	a := f.register("a", twoTopics)
+	f.commit(committer, "t", 0, 5)
+	f.createZnode(a.origin(), &pb.CreateZnode{Path: "/consumers/g/offsets/u/0", Data: []byte("77")})
+	expect(t, "before the topic exists", f.offset("u", 0), "77")
+	f.createTopic("u", 1)
+	expect(t, "afterward", f.offset("u", 0), "0")
+}
