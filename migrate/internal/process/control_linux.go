@@ -110,6 +110,10 @@ func unlessEnded(err error) error {
 // process, it may have a start script and the programs that pass its output on.
 func (p *Process) Unit() string {
 	all, _ := procfs.AllProcs() // then no unit is known
+	return p.unitAmong(all)
+}
+
+func (p *Process) unitAmong(all procfs.Procs) string {
 	i := slices.IndexFunc(all, func(proc procfs.Proc) bool { return proc.PID == p.PID })
 	if i < 0 {
 		return ""
