@@ -131,3 +131,17 @@ func TestLongArgumentsAreReadFromMemory(t *testing.T) {
 		t.Errorf("got %d arguments, %v", len(args), err)
 	}
 }
+
+func TestRestartNeedsPartOfTheClassPathAndEveryOpenJar(t *testing.T) {
+	p := idle(t, "/bin/sh", "exec 5>server.jar")
+	for arguments, restarts := range map[string]bool{
+		"-cp gone.jar": false, "-classpath gone.jar": false, "--class-path gone.jar": false,
+		"-cp gone/server.jar:server.jar": true,
+	} {
+		p.Args = strings.Fields("java " + arguments + " Main")
+		err := p.checkClassPath()
+		if (err == nil) != restarts {
+			t.Errorf("%s: got %v", arguments, err)
+		}
+	}
+}
