@@ -128,3 +128,19 @@ func TestFailedDecisionReachesAllBrokers(t *testing.T) {
 		expectEqual(t, exists(all[i].file), false)
 	}
 }
+
+func TestUnreadableDecisionIsNotAccepted(t *testing.T) {
+	all := startExchanges(t, "s", "s", "s")
+	putFile(t, "corrupt", all[1].file)
+	expectWaiting(t, all[0], "not ready yet")
+}
+
+func TestPersistentExchangeOutlastsAFailedDecision(t *testing.T) {
+	all := startExchanges(t, "s", "s")
+	all[0].update(func() {
+		all[0].token = "token"
+		all[0].problem = "an offer is outdated"
+	})
+	all[1].persistent = true
+	expectWaiting(t, all[1], "an offer is outdated")
+}

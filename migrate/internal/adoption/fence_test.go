@@ -1,10 +1,15 @@
 package adoption
 
 import (
+	"context"
 	"errors"
+	"os"
 	"path/filepath"
+	"strings"
 	"testing"
+	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 	"github.com/barnabas-mq/barnabas/migrate/internal/switchover"
 )
 
@@ -77,4 +82,47 @@ func TestNodeDoesNotStartUnlessKafkaIsFenced(t *testing.T) {
 			t.Errorf("without the fence of disk %d: %v", disk, err)
 		}
 	}
+}
+
+func TestRepairAfterAFailedStartChangesOnlyWhatTheStampContradicts(t *testing.T) {
+	const logStarts = "0\n1\nb 0 7\n"
+	stopCleanly := func(d disk) { putFile(t, "", d.source, cleanShutdownFile) }
+	for name, prepare := range map[string]func(*Host){
+		"clean at the adoption": func(h *Host) {
+			stopCleanly(h.disks[1])
+			restamp(t, h)
+		},
+		"unknown at the adoption": func(h *Host) { noError(t, writeJSON(h.file(stampFile), stamp{})) },
+		"another disk":            func(h *Host) { noError(t, os.RemoveAll(h.disks[1].home)) },
+	} {
+		h := hostIn(t, started)
+		prepare(h)
+		h = reopenHost(t, h.logDirs()...)
+		d := h.disks[1]
+		noError(t, switchover.RaiseFence(h.disks[0].source))
+		stopCleanly(d)
+		putFile(t, logStarts, d.source, logStartFile)
+		noError(t, h.undoFailedStarts())
+		if got := d.shutdownState(); got != (shutdownState{logStarts, true}) {
+			t.Errorf("%s: got %+v", name, got)
+		}
+	}
+}
+
+func TestNodeRetriesAMissingFenceUntilItStops(t *testing.T) {
+	h := hostIn(t, finished)
+	noError(t, os.Remove(h.file(stampFile)))
+	h.disks[0].source = filepath.Join(h.disks[0].source, "unmounted")
+	synctest.Test(t, func(t *testing.T) {
+		ctx, stop := context.WithTimeout(t.Context(), 90*time.Second)
+		defer stop()
+		attempts := 0
+		(&Node{site: h.Site}).WatchOldFiles(ctx, func(notice string) {
+			attempts += strings.Count(notice, "cannot be created")
+			if attempts > 2 {
+				t.Fatal("the node has retried after its stop")
+			}
+		})
+		expectEqual(t, attempts, 2)
+	})
 }

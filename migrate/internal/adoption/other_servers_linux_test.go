@@ -39,6 +39,15 @@ func runStandIn(class, argument string) {
 		}
 		defer l.Close()
 		fmt.Println(l.Addr())
+		go func() { // so that a probe need not wait for its timeout
+			for {
+				conn, err := l.Accept()
+				if err != nil {
+					return
+				}
+				conn.Close()
+			}
+		}()
 	}
 	_, _ = io.Copy(io.Discard, os.Stdin) // it ends either way
 }
@@ -84,4 +93,22 @@ func TestSwitchRefusesAZooKeeperWithOtherDirectories(t *testing.T) {
 	var c config.Config
 	c.ZooKeeperListen = startStandIn(t, zooKeeperStandIn, filepath.Join(other, "zoo.cfg"))
 	expectNoSwitchJob(t, h, plan{Server: &zooKeeperServer{Dirs: h.zooKeeperDirs()}}, c, "but this host was prepared for")
+}
+
+func TestSwitchIncludesTheZooKeeperOnABrokersHost(t *testing.T) {
+	h := hostIn(t, prepared)
+	var kafka locks // this process stands for Kafka
+	defer kafka.release()
+	noError(t, h.lockKafka(&kafka))
+	dir := t.TempDir()
+	putFile(t, "dataDir="+dir, dir, "zoo.cfg")
+	var c config.Config
+	c.ZooKeeperListen = startStandIn(t, zooKeeperStandIn, filepath.Join(dir, "zoo.cfg"))
+	commands := struct{ Stop, Start string }{":", ":"}
+	for _, prepared := range []*zooKeeperServer{nil, {Dirs: []string{dir}}} {
+		p := plan{Server: prepared, Derived: map[string]string{zooKeeperListenerKey: c.ZooKeeperListen}}
+		job, err := h.inspectServers(t.Context(), p, c, SwitchOptions{Kafka: commands, ZooKeeper: commands})
+		noError(t, err)
+		expectEqual(t, job.ZooKeeper.Process.Args[1], zooKeeperStandIn)
+	}
 }

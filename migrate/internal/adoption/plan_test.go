@@ -174,3 +174,21 @@ func TestExclusionsAreValidated(t *testing.T) {
 		expectError(t, in.findings.Err(), want)
 	}
 }
+
+func TestClusterIDIsDoubtedOnlyForFilesThatNothingIdentifies(t *testing.T) {
+	files := Options{ZooKeeperFiles: []string{"zookeeper"}}
+	for name, c := range map[string]struct {
+		host   Host
+		stored string
+	}{
+		"stored ID":      {Host{Site: &Site{}, Options: files}, "c"},
+		"ZooKeeper host": {Host{Site: &Site{ZooKeeperOnly: true}, Options: files}, ""},
+		"live ensemble":  {Host{Site: &Site{}}, ""},
+	} {
+		in := &inspection{plan: plan{ClusterID: "c"}, cluster: &kafkameta.Cluster{HasTopicIDs: true}}
+		err := c.host.compareClusterID(in, c.stored)
+		if err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -227,4 +228,45 @@ func TestRollbackRefusesAfterKafkaHasRun(t *testing.T) {
 	_, err = h.Rollback(t.Context())
 	expectError(t, err, "has written to new-0")
 	expectError(t, h.mayImport(), "--discard")
+}
+
+func TestLogDirsTakePrecedenceOverDataDir(t *testing.T) {
+	logs, data := t.TempDir(), t.TempDir()
+	for logDirs, want := range map[string]string{logs + ",": logs, "": data} {
+		settings := map[string]string{"log.dirs": logDirs, "datadir": data}
+		s, err := Locate(func(key string) string { return settings[key] })
+		noError(t, err)
+		expectEqual(t, len(s.disks), 1)
+		expectEqual(t, s.disks[0].source, want)
+		expectEqual(t, s.ZooKeeperOnly, want == data)
+	}
+}
+
+func TestZooKeeperHostMayBeAdoptedAgainUntilItRegisters(t *testing.T) {
+	h, _ := zooKeeperHost(t, false)
+	expectError(t, h.mayImport(), "already adopted")
+	noError(t, os.Remove(h.disks[0].data(metaFile)))
+	noError(t, h.mayImport())
+}
+
+func TestImportOfARolledBackHostIsNotRehearsed(t *testing.T) {
+	h := hostIn(t, rolledBack)
+	h.record.Imported = true
+	expectError(t, h.requirePrepared(), "no complete import")
+}
+
+func TestExceededQuotaReleasesTheImport(t *testing.T) {
+	h := hostIn(t, prepared)
+	putFile(t, "", h.file(importDir), "a-0", segment)
+	expectError(t, h.releaseIfFull(syscall.EDQUOT), "the import was deleted")
+	expectEqual(t, exists(h.file(importDir)), false)
+}
+
+func TestNodeGetsANewIdentityOnlyIfTheLostBrokersChange(t *testing.T) {
+	h := hostIn(t, adopted)
+	for _, without := range [][]id.BrokerID{nil, {2}} {
+		putFile(t, "directory.id=d\n", h.disks[1].data(metaFile))
+		noError(t, h.storePlan(plan{Without: without}))
+		expectEqual(t, exists(h.disks[1].data(metaFile)), without == nil)
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -86,4 +87,28 @@ func TestUnreadyClusterIsNotPaused(t *testing.T) {
 	putZnode(z, "/brokers/topics/a", `{"version":1,"partitions":{"0":[1001,2]}}`)
 	expectError(t, catchUp(), "out of sync")
 	expectEqual(t, z.Written(), nil)
+}
+
+func TestSkipRehearsalLeavesOutTheRehearsalAndTheTrialOfAUnit(t *testing.T) {
+	bin := t.TempDir()
+	const systemctl = "#!/bin/sh\ntest $1 = show && echo LoadState=loaded\n"
+	noError(t, os.WriteFile(filepath.Join(bin, "systemctl"), []byte(systemctl), 0o700))
+	t.Setenv("PATH", bin)
+	h := hostIn(t, prepared)
+	h.Unit = "node.service"
+	h.record.Peers = map[id.BrokerID]string{0: openPort(t).String()}
+	h.AdoptedConfig = func() (config.Config, error) { return config.Config{}, nil }
+	noError(t, h.enter(prepared))
+	var kafka locks // this process stands for Kafka
+	defer kafka.release()
+	noError(t, h.lockKafka(&kafka))
+	o := SwitchOptions{Out: io.Discard, Confirm: func(string) error { return errors.New("declined") }}
+	o.Kafka.Stop = ":"
+	o.Kafka.Start = ":"
+	t.Setenv(failingArgument, "none")
+	expectError(t, h.beginSwitch(t.Context(), o, switchover.Journal(t.TempDir())), "systemctl cat")
+
+	o.SkipRehearsal = true
+	t.Setenv(failingArgument, switchover.StepRehearse)
+	expectError(t, h.beginSwitch(t.Context(), o, switchover.Journal(t.TempDir())), "declined")
 }

@@ -3,6 +3,7 @@ package adoption
 import (
 	"context"
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/migrate/internal/process"
+	"github.com/barnabas-mq/barnabas/node/config"
 )
 
 func TestOnlyAnAbortedSwitchLosesItsNode(t *testing.T) {
@@ -95,4 +97,47 @@ func TestNodeFindsTheOperatorsRelativePaths(t *testing.T) {
 	putFile(t, "", operator.Dir, "node.pem")
 	h.Properties = settingsOf("cluster.certificate=node.pem")
 	expectEqual(t, h.nodeService(operator, process.Command{Dir: "/opt/kafka"}).Process.Dir, operator.Dir)
+}
+
+func TestAbortedSwitchUndoesAnAdoptionWhoseNodeNeverStarted(t *testing.T) {
+	h := hostIn(t, adopted)
+	h.record.Provisional = true
+	noError(t, errors.Join(h.enter(adopted), h.load()))
+	expectEqual(t, h.record.Phase, prepared)
+}
+
+func TestOnlyAnAdoptedNodeIsPartOfASwitch(t *testing.T) {
+	d := hostIn(t, adopted).disks[0]
+	expectEqual(t, Switching([]string{d.data()}), false)
+	noError(t, os.Mkdir(filepath.Join(d.source, "barnabas_switch_in_progress"), 0o755))
+	expectEqual(t, Switching([]string{d.data()}), true)
+	expectEqual(t, Switching([]string{filepath.Join(d.source, "other", "data")}), false)
+	expectEqual(t, Switching(nil), false)
+}
+
+func TestSwitchBeginsOnlyOnAPreparedHostWithoutAnAttemptToFollow(t *testing.T) {
+	for _, c := range []struct {
+		host            phase
+		status, refusal string
+	}{
+		{"", `{}`, "not prepared"},
+		{prepared, `{}`, "bad setting"},
+		{prepared, `{"Phase":"committed"}`, "bad setting"}, // that switch was rolled back
+	} {
+		h := hostIn(t, c.host)
+		h.ConfigError = errors.New("bad setting") // the first refusal of a new attempt
+		o := SwitchOptions{StateDir: t.TempDir(), Out: io.Discard}
+		putFile(t, c.status, o.StateDir, "-0", "status.json")
+		_, err := h.Switch(t.Context(), o)
+		expectError(t, err, c.refusal)
+	}
+}
+
+func TestOnlyBrokersTestTheirConnections(t *testing.T) {
+	h := hostIn(t, prepared)
+	missing := h.file("missing.pem")
+	h.AdoptedConfig = func() (config.Config, error) { return config.Config{Certificate: missing}, nil }
+	expectError(t, h.testConnections(t.Context()), missing)
+	h.ZooKeeperOnly = true
+	noError(t, h.testConnections(t.Context()))
 }

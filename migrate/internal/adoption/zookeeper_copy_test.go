@@ -11,8 +11,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 	"github.com/barnabas-mq/barnabas/mirror/compare"
+	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
 
@@ -96,4 +98,50 @@ func TestVerifyReportsLostZnodesAndWhatItCannotCompare(t *testing.T) {
 	expectError(t, verify().Err(), "3 differences")
 	tree.Live = true
 	expectEqual(t, strings.Contains(verify().String(), "NOT compared"), true)
+}
+
+func TestOnlyPreparedBrokersGatherTheFilesOfAStoppedEnsemble(t *testing.T) {
+	errGathering := errors.New("gathering")
+	for name, c := range map[string]struct {
+		change  func(*Host)
+		gathers bool
+	}{
+		"stopped":        {func(*Host) {}, true},
+		"unprepared":     {func(h *Host) { h.record.Phase = "" }, false},
+		"ZooKeeper host": {func(h *Host) { h.ZooKeeperOnly = true }, false},
+		"running":        {func(h *Host) { h.ZooKeeper.Addrs = []string{openPort(t).String()} }, false},
+		"port held by a switch": {func(h *Host) {
+			h.ZooKeeper.Addrs = []string{openPort(t).String()}
+			h.frozen = true
+		}, true},
+	} {
+		h := hostIn(t, prepared)
+		putSnapshot(t, h.disks[0].source, withEnsemble(t, h).Tree)
+		h.AdoptedConfig = func() (config.Config, error) { return config.Config{}, errGathering }
+		c.change(h)
+		_, err := h.readFinalTree(t.Context())
+		if errors.Is(err, errGathering) != c.gathers {
+			t.Errorf("%s: got %v", name, err)
+		}
+	}
+}
+
+func TestGatheringAwaitsEveryBrokerThatIsNotLost(t *testing.T) {
+	other := startExchanges(t, "s")[0].peers[0]
+	h := hostIn(t, prepared)
+	h.record.plan = plan{Node: 1, ClusterID: "c", Peers: map[id.BrokerID]string{1: "", 2: other}}
+	h.Without = []id.BrokerID{1, 2} // naming itself is reported later, with the plan
+	h.AdoptedConfig = func() (config.Config, error) {
+		return config.Config{ClusterListen: "127.0.0.1:0", Secret: "s"}, nil
+	}
+	ctx, cancel := context.WithCancelCause(t.Context())
+	defer cancel(nil)
+	h.Waiting = func(reason string) { cancel(errors.New(reason)) }
+	_, err := h.gatherTree(ctx)
+	expectError(t, err, "no host has supplied")
+
+	h.Without = nil
+	_, err = h.gatherTree(ctx)
+	expectError(t, err, "canceled")
+	expectError(t, context.Cause(ctx), "waiting for broker 2")
 }

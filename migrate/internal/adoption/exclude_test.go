@@ -1,0 +1,65 @@
+package adoption
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
+)
+
+func TestRollbackForgetsExclusions(t *testing.T) {
+	for p, want := range map[phase][]string{prepared: {"a"}, rolledBack: nil} {
+		h := &Host{Site: &Site{record: record{Phase: p}}}
+		expectEqual(t, h.remembered(nil, []string{"a"}), want)
+	}
+}
+
+func TestTopicWithTheNameOfTheHomeBlocksTheAdoption(t *testing.T) {
+	for _, c := range []*kafkameta.Cluster{
+		{Topics: []kafkameta.Topic{{Name: homeTopic}}},
+		{Excluded: []string{homeTopic}},
+	} {
+		in := &inspection{cluster: c}
+		new(Host).excludeTopics(in)
+		expectError(t, in.findings.Err(), "the migration's own directories")
+	}
+}
+
+func TestOnlyAnExistingSegmentOfAnAssignedReplicaIsGivenUp(t *testing.T) {
+	h := hostIn(t, prepared)
+	for key, accepted := range map[string]bool{
+		"a-0/" + segment: true, "a-0/00000000000000000009.log": false, "b-0/" + segment: false,
+	} {
+		in := inspectionOf(kafkameta.Partition{Replicas: []id.BrokerID{1}})
+		h.CorruptSegments = []string{key}
+		h.excludeCorrupt(in)
+		expectEqual(t, slices.Contains(in.plan.CorruptSegments, key), accepted)
+		expectEqual(t, in.findings.Err() == nil, accepted)
+	}
+}
+
+func TestLostBrokerIsRetiredOnlyIfItCannotHaveLed(t *testing.T) {
+	type ids = []id.BrokerID
+	ledByLost := kafkameta.Partition{Replicas: ids{1, 9}, Leader: 9}
+	retiredBefore := plan{Retired: ids{9}}
+	for name, c := range map[string]struct {
+		partition  kafkameta.Partition
+		record     record
+		registered []kafkameta.Broker
+		retired    bool
+	}{
+		"no replica":        {partition: kafkameta.Partition{Replicas: ids{1}, Leader: id.NoBroker}, retired: true},
+		"leader":            {partition: ledByLost},
+		"still registered":  {registered: []kafkameta.Broker{{ID: 9}}},
+		"at prepare":        {partition: ledByLost, record: record{Phase: prepared, plan: retiredBefore}, retired: true},
+		"before a rollback": {partition: ledByLost, record: record{Phase: rolledBack, plan: retiredBefore}},
+	} {
+		h := &Host{Site: &Site{record: c.record}, Options: Options{Without: ids{9}}}
+		source := inspectionOf(c.partition).cluster
+		source.Brokers = c.registered
+		if got := h.retiredBrokers(source); (len(got) > 0) != c.retired {
+			t.Errorf("%s: the retired brokers are %v", name, got)
+		}
+	}
+}
