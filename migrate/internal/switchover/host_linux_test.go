@@ -5,11 +5,14 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/exec"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/internal/testtool/oldkernel"
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 	"github.com/barnabas-mq/barnabas/migrate/internal/process"
 )
 
@@ -148,4 +151,50 @@ func TestFollowRestartsALostAgent(t *testing.T) {
 	if status.Phase != Aborted {
 		t.Errorf("got %+v, %v", status, err)
 	}
+}
+
+func TestHostWithOneOldServerCommits(t *testing.T) {
+	for _, leaveOut := range []func(*host){func(h *host) { h.Kafka = nil }, func(h *host) { h.ZooKeeper = nil }} {
+		h := newFakeHost(t)
+		leaveOut(h)
+		must(t, h.work(t.Context(), State{Phase: Pausing, Paused: true}))
+		must(t, h.work(t.Context(), State{Phase: Committing, Paused: true}))
+		expectServer(t, h.old()[0], "barnabas")
+	}
+}
+
+func TestOldKernelSwitchesWithoutHandover(t *testing.T) {
+	const marker = "TEST_ON_OLD_KERNEL"
+	if os.Getenv(marker) != "" {
+		if !newFakeHost(t).Kafka.NoHandover {
+			t.Error("the inspection expects a handover")
+		}
+		return
+	}
+	cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
+	cmd.Env = append(os.Environ(), marker+"=1")
+	oldkernel.Wrap(cmd)
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Errorf("%v\n%s", err, out)
+	}
+}
+
+func TestRestartedKafkaMustSurviveItsFirstResponse(t *testing.T) {
+	h := newFakeHost(t)
+	expectWait := func(want time.Duration) (err error) {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			err = h.Kafka.ensureServing(t.Context(), h.journal)
+			if got := time.Since(began); got != want {
+				t.Errorf("waited for %v, want %v", got, want)
+			}
+		})
+		return err
+	}
+	must(t, expectWait(0))
+	h.Kafka.Process.Started-- // the new process has the PID of the old one
+	must(t, expectWait(settleWait))
+	h.Kafka.Addrs = []string{"no address"}
+	expectError(t, expectWait(quorumWait), "does not respond")
 }

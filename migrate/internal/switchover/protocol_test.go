@@ -150,3 +150,14 @@ func TestOnlyAHostInDoubtCanBeForcedToCommit(t *testing.T) {
 		}
 	}
 }
+
+func TestFinishedWorkAdvancesOnlyItsOwnPhase(t *testing.T) {
+	for current, finished := range map[Phase]Phase{Aborting: Pausing, Ready: Ready} {
+		h := newModel(t).hosts[1]
+		h.Phase = current
+		h.done(finished)
+		if h.Phase != current {
+			t.Errorf("%s became %q after the work of %s", current, h.Phase, finished)
+		}
+	}
+}

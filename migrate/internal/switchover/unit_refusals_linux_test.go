@@ -21,4 +21,6 @@ func TestKafkaUnitRequiresANodeUnit(t *testing.T) {
 	if string(calls) != "show\n" {
 		t.Errorf("systemctl was called with %q", calls)
 	}
+	h.Barnabas.Unit = "node.service"
+	must(t, h.Inspect(t.Context(), true))
 }
