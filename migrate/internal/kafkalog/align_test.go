@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
 func TestAlign(t *testing.T) {
@@ -98,6 +99,43 @@ func TestAlignFullyCompactedLogs(t *testing.T) {
 		results, err := Align(t.Context(), []Dir{k.Dir}, map[id.TopicPartition]Summary{events: authority})
 		if err != nil || results[0].Kept != c.want {
 			t.Errorf("%s: got %+v, %v; want end offset %d", c.name, results, err, c.want)
+		}
+	}
+}
+
+func TestAlignReportsWhatAnEarlierCallHasLeft(t *testing.T) {
+	k := twoSegments(t, 2, "a")
+	own, _ := k.finish()
+	for _, leader := range []Summary{{}, own} {
+		results, err := Align(t.Context(), []Dir{k.Dir}, map[id.TopicPartition]Summary{events: leader})
+		if err != nil || results[0].Kept != 0 || results[0].Complete {
+			t.Errorf("got %+v, %v", results, err)
+		}
+	}
+}
+
+// Both logs are compacted up to their end, and in different ways, so their digests prove nothing.
+func TestIdenticalCompactedReplicas(t *testing.T) {
+	inEpoch := func(own, leader *Summary) {
+		own.LastEpoch = 3
+		leader.Epochs = []log.EpochStart{{Epoch: 3}}
+	}
+	for name, c := range map[string]struct {
+		change    func(own, leader *Summary)
+		identical bool
+	}{
+		"no leader epochs":      {func(_, _ *Summary) {}, false},
+		"same last epoch":       {inEpoch, true},
+		"leader has no records": {func(_, leader *Summary) { leader.Start = leader.End }, true},
+		"starts later":          {func(own, leader *Summary) { inEpoch(own, leader); own.Start = 1 }, false},
+		"never imported":        {func(own, leader *Summary) { inEpoch(own, leader); own.Marks = nil }, false},
+	} {
+		own := Summary{End: 10, CompactedTo: 10, LastEpoch: -1, Marks: []Mark{{Offset: 10}}}
+		leader := own
+		leader.Digest++
+		c.change(&own, &leader)
+		if own.Identical(leader) != c.identical {
+			t.Errorf("%s: Identical is not %v", name, c.identical)
 		}
 	}
 }

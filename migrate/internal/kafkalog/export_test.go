@@ -175,3 +175,35 @@ func (k *fakeBroker) expectEqualExports(paths []string, format Format) {
 		sameRecords(t, readKafka(t, filepath.Join(dir, "events-0")), readKafka(t, wantDir))
 	}
 }
+
+func TestExportLeavesOutATornTailButFailsAtCorruption(t *testing.T) {
+	k := twoSegments(t, 2, "a")
+	k.finish()
+	path := filepath.Join(k.imported(), segmentName(k.active().base, ".log"))
+	check(t, os.WriteFile(path, append(k.active().bytes(), "torn"...), 0o640))
+	dir, _ := k.export(Format{Magic: 2}, nil)
+	sameRecords(t, readKafka(t, dir), k.records())
+
+	sealed := k.segments[0].bytes()
+	sealed[len(sealed)-1] ^= 1
+	check(t, os.WriteFile(k.path(k.segments[0]), sealed, 0o640)) // the import links this file
+	batches := 0
+	options := ExportOptions{DryRun: true, Progress: func(_, _ int64) { batches++ }}
+	_, err := Export(t.Context(), dir, []ExportReplica{{Path: k.imported(), Format: Format{Magic: 2}}}, nil, options)
+	if err == nil || batches != 3 { // no file has changed, so there is one attempt
+		t.Errorf("got %v after %d batches", err, batches)
+	}
+}
+
+func TestReplicaThatStaysKeepsItsCheckpoints(t *testing.T) {
+	k := newBroker(t, 2)
+	k.checkpoint(logStartFile, 7)
+	dir := t.TempDir()
+	staying := []string{k.dir(), filepath.Join(k.Source, "notes")}
+	_, err := Export(t.Context(), dir, nil, nil, ExportOptions{Staying: staying})
+	check(t, err)
+	starts, err := readOffsets(filepath.Join(dir, logStartFile))
+	if err != nil || len(starts) != 1 || starts[events] != 7 {
+		t.Errorf("got %v, %v", starts, err)
+	}
+}
