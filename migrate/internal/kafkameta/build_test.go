@@ -228,3 +228,29 @@ func TestOldReleasesAgeByFileTimeOnEveryBroker(t *testing.T) {
 func TestAdoptedClusterStartsAtTheNewestLevel(t *testing.T) {
 	equal(t, "feature level", adopt(t, sourceInput(t, sourceTree(nil))).View().Level(), state.MaxLevel)
 }
+
+func TestLogsDecideWhereZooKeeperNamesNoLeader(t *testing.T) {
+	in := sourceInput(t, sourceTree(znodes{eventsPath + "/partitions/0/state": ""}))
+	for log, differs := range map[*kafkalog.Summary]bool{&eventsLog(40, 35)[0]: false, &eventsLog(99, 10)[0]: true} {
+		in.Logs[2] = []kafkalog.Summary{*log}
+		r, err := Build(in)
+		check(t, err)
+		p, _ := r.View.Partition("events", 0)
+		equal(t, "ISR", p.ISR, []id.BrokerID{1})
+		equal(t, "warning", mentions(r.Findings, "neither a leader nor an ISR"), differs)
+	}
+}
+
+func TestEpochsFromAConversionDoNotIdentifyTheLastLeader(t *testing.T) {
+	logs := map[id.BrokerID]kafkalog.Summary{
+		0: {End: 9, HighWatermark: 9, EpochlessTo: 9},
+		1: {End: 5, HighWatermark: 5, LastEpoch: 3},
+	}
+	equal(t, "last leader", lastToLead([]id.BrokerID{0, 1}, logs), 0)
+}
+
+func TestSettingsOfAMissingTopicAreAdopted(t *testing.T) {
+	in := sourceInput(t, sourceTree(znodes{"/kafka/config/topics/gone": `{"config":{"retention.ms":"5"}}`}))
+	_, ok := adopt(t, in).View().Config("topics", "gone")
+	equal(t, "the settings exist", ok, true)
+}

@@ -1,12 +1,16 @@
 package kafkameta
 
 import (
+	"fmt"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
 
 // These tests adopt the Kafka cluster of fixture_test.go, change it with metadata commands in
@@ -98,4 +102,74 @@ func TestRollbackToAnOldFormatHasNoLeaderEpochs(t *testing.T) {
 	share, err := ReadShare(t.Context(), in.Cluster, 0, []string{dir})
 	check(t, err)
 	equal(t, "committed epoch", share.Groups[0].Offsets[0].LeaderEpoch, -1)
+}
+
+// planWith plans a rollback to a release with an inter.broker.protocol.version, which may be empty.
+func (s running) planWith(source *Cluster, release, protocol Release, present ...id.BrokerID) *Rollback {
+	s.t.Helper()
+	r, err := PlanRollback(s.View(), RollbackInput{Source: source, Release: release, Present: present,
+		Properties: map[string]string{"inter.broker.protocol.version": string(protocol)}})
+	check(s.t, err)
+	return r
+}
+
+func TestRollbackWritesTopicIDsAndZstdOnlyWhereKafkaUsesThem(t *testing.T) {
+	in := sourceInput(t, sourceTree(nil))
+	s := adopt(t, in)
+	withIDs, empty := *in.Cluster, *in.Cluster
+	withIDs.HasTopicIDs = true
+	empty.Topics = nil
+	for name, c := range map[string]struct {
+		source            *Cluster
+		release, protocol Release
+		topicIDs, zstd    bool
+	}{
+		"source with IDs":        {&withIDs, "2.8", "", true, true},
+		"source without IDs":     {in.Cluster, "2.8", "", false, true},
+		"empty source":           {&empty, "2.8", "", true, true},
+		"old protocol":           {&empty, "2.8", "2.0", false, false},
+		"protocol above release": {&empty, "1.1", "2.8", false, false},
+	} {
+		r := s.planWith(c.source, c.release, c.protocol)
+		contains := func(at, text string) bool { return strings.Contains(string(r.Znodes[at].Data), text) }
+		equal(t, name+": ID in the topic's znode", contains(eventsPath, "topic_id"), c.topicIDs)
+		equal(t, name+": ID kept for the next adoption", contains("/kafka"+rollbackPath, "events"), !c.topicIDs)
+		equal(t, name+": zstd", r.Formats["events"].Zstd, c.zstd)
+		equal(t, name+": the offsets have a topic", r.Leader(OffsetsTopic, 0) != id.NoBroker, true)
+	}
+}
+
+func TestTopicIDsForTheNextAdoptionFitIntoOneZnode(t *testing.T) {
+	p := &planner{Rollback: &Rollback{Znodes: map[string]zkclient.Node{}}, findings: findings{},
+		RollbackInput: RollbackInput{Source: &Cluster{}}, view: state.New().View()}
+	for i := range 5000 {
+		p.Topics = append(p.Topics, Topic{Name: fmt.Sprintf("%0249d", i)})
+	}
+	p.putCounters()
+	equal(t, "the znode fits", len(p.Znodes[rollbackPath].Data) <= maxZnodeBytes, true)
+}
+
+func TestRollbackPlacesLeadersAndInternalLogsOnBrokersThatReturn(t *testing.T) {
+	type ids = []id.BrokerID
+	in := sourceInput(t, sourceTree(nil))
+	s := adopt(t, in)
+	r := s.planWith(in.Cluster, "1.1", "")
+	equal(t, "logs of a broker without internal replicas", r.Logs(2), nil)
+	equal(t, "leaders", ids{r.Leader("events", -1), r.Leader("events", 0), r.Leader("events", 1)}, ids{-1, 1, -1})
+	equal(t, "leader instead of an absent one", s.planWith(in.Cluster, "1.1", "", 0, 2).Leader("events", 0), 0)
+	equal(t, "leader if the ISR is absent", s.planWith(in.Cluster, "1.1", "", 2).Leader("events", 0), 1)
+	equal(t, "coordinator without any broker", s.planWith(in.Cluster, "1.1", "", 9).Leader(OffsetsTopic, 0), -1)
+
+	in.Nodes = in.Nodes[1:] // broker 0 keeps its assignments without being adopted
+	equal(t, "logs of an unadopted broker", adopt(t, in).planWith(in.Cluster, "1.1", "").Logs(0), nil)
+}
+
+func TestRemoteRecordsBlockRollbackWithoutTheSetting(t *testing.T) {
+	in := sourceInput(t, sourceTree(nil))
+	s := adopt(t, in)
+	topic, _ := s.View().Topic("events")
+	row, _ := s.View().Partition("events", 0)
+	s.apply(fmt.Sprintf(`level:8 commit_tiers{partitions{topic_id:%s leader_epoch:%d recovered:true
+		tier{end:9 bytes:9 manifest:"m"}}}`, strconv.QuoteToASCII(string(topic.ID[:])), row.LeaderEpoch))
+	fails(t, blockers(s.plan(in.Cluster, "2.8.2").Findings), "tiered topics: events")
 }

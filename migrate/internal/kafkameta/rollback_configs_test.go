@@ -1,0 +1,57 @@
+package kafkameta
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+func TestFirstReleaseOfASetting(t *testing.T) {
+	for _, c := range []struct {
+		typ, name, key, value string
+		want                  Release
+	}{
+		{"topics", "t", "compression.type", "zstd", "2.1"},
+		{"topics", "t", "compression.type", "gzip", topicKeys["compression.type"]},
+		{"topics", "t", "message.format.version", "0.10.0", topicKeys["message.format.version"]},
+		{"brokers", "1", "leader.replication.throttled.rate", "1", "0.10.1"},
+		{"brokers", state.AllBrokers, "leader.replication.throttled.rate", "1", "1.1"},
+		{"brokers", "1", "barnabas.any", "1", never},
+		{"brokers", "1", "log.cleaner.max.compaction.lag.ms", "1", "2.3"},
+		{"users", "u", "request_percentage", "1", "0.11"},
+	} {
+		equal(t, c.key+"="+c.value+" of "+c.name, firstRelease(c.typ, c.name, c.key, c.value), c.want)
+	}
+}
+
+func TestTopicSettingsThatAReleaseGetsBack(t *testing.T) {
+	const topic = `type:"topics" name:"events"`
+	const defaults = `type:"brokers" name:"<default>"`
+	const both = "compact,delete"
+	for name, c := range map[string]struct {
+		release            Release
+		adopted            string
+		entity, key, value string // set in barnabas
+		want               string
+	}{
+		"unknown value":   {"1.1", `"compression.type":"gzip"`, topic, "compression.type", "zstd", ""},
+		"unknown default": {"1.0", "", defaults, "compression.type", "zstd", ""},
+		"own value":       {"1.0", `"retention.ms":"9"`, defaults, "log.retention.ms", "5", `"retention.ms":"9"`},
+		"both policies":   {"1.1", "", topic, "cleanup.policy", both, `"cleanup.policy":"` + both + `"`},
+	} {
+		const at = "/kafka/config/topics/events"
+		in := sourceInput(t, sourceTree(znodes{at: `{"config":{` + c.adopted + `}}`}))
+		s := adopt(t, in)
+		s.apply(fmt.Sprintf(`set_config{%s entries{name:%q value:%q}}`, c.entity, c.key, c.value))
+		equal(t, name, string(s.plan(in.Cluster, c.release).Znodes[at].Data), `{"version":1,"config":{`+c.want+`}}`)
+	}
+}
+
+func TestEntityKeepsItsZnodeIfNoSettingIsLeft(t *testing.T) {
+	const at = "/kafka/config/clients/c"
+	in := sourceInput(t, sourceTree(znodes{at: `{"config":{}}`}))
+	s := adopt(t, in)
+	s.apply(`set_config{type:"clients" name:"c" entries{name:"request_percentage" value:"5"}}`)
+	equal(t, "znode", string(s.plan(in.Cluster, "0.10.2").Znodes[at].Data), `{"version":1,"config":{}}`)
+}

@@ -1,0 +1,61 @@
+package kafkameta
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
+)
+
+// planCreated plans a rollback in which the named znodes of a tree were created after the adoption.
+func planCreated(t *testing.T, tree *zkclient.Tree, release Release, created ...string) *Rollback {
+	in := sourceInput(t, tree)
+	s := adopt(t, in)
+	for _, at := range created {
+		delete(in.Cluster.Znodes, at)
+	}
+	return s.plan(in.Cluster, release)
+}
+
+func TestNewZnodesReturnUnlessTheyAreEphemeral(t *testing.T) {
+	tree := sourceTree(znodes{"/app/empty": ""})
+	tree.Nodes["/lock"] = zkclient.Node{Ephemeral: true, Session: 7}
+	tree.Sessions = map[int64]int32{7: 6000}
+	r := planCreated(t, tree, "1.1.1", "/app/empty", "/lock")
+	for at, want := range map[string]bool{"/app/empty": true, "/lock": false} {
+		_, planned := r.Znodes[at]
+		equal(t, at+" is planned", planned, want)
+	}
+	equal(t, "the ephemeral znode is reported", mentions(r.Findings, "/lock"), false)
+}
+
+func TestDelegationTokenReturnsOnlyToAReleaseThatReadsIt(t *testing.T) {
+	const at = "/delegation_token/tokens/t"
+	for _, c := range []struct {
+		release Release
+		version string
+		returns bool
+	}{{"1.0", "1", false}, {"1.1", "1", true}, {"3.2", "2", false}, {"3.3", "2", true}} {
+		tree := sourceTree(znodes{"/kafka" + at: `{"version":` + c.version + `}`})
+		_, planned := planCreated(t, tree, c.release, at).Znodes["/kafka"+at]
+		equal(t, fmt.Sprintf("%+v", c), planned, c.returns)
+	}
+}
+
+func TestImplicitDirectories(t *testing.T) {
+	for at, want := range map[string]bool{
+		"/consumers/g/offsets/t": true, "/consumers/g/offsets/t/x": false, "/delegation_token/tokens": true,
+	} {
+		equal(t, at, implicitDirectory(at), want)
+	}
+}
+
+func TestACLWithAnUnknownOperationIsLeftOut(t *testing.T) {
+	data := acl.Encode([]acl.Entry{{Principal: "User:a", Host: "*", Operation: acl.IdempotentWrite, Allow: true}})
+	for release, want := range map[Release][]byte{"0.10.2": nil, "0.11": data} {
+		p := &planner{findings: findings{}, RollbackInput: RollbackInput{Release: release}}
+		equal(t, "ACLs of "+string(release), p.supportedACLs("/kafka-acl/Cluster/kafka-cluster", data), want)
+		equal(t, "warning", mentions(p.list(), "allow access"), want == nil)
+	}
+}
