@@ -44,7 +44,7 @@ func (p *planner) copyZnodes() {
 		top, prefix := "/"+name, ""
 		if _, had := p.Source.Znodes[top]; ztree.Kafkas(top) || p.Source.InChroot[name] {
 			prefix = p.Chroot
-		} else if !had && p.Chroot != "" && name != "" && name != "zookeeper" && z.Stat.Session() == 0 {
+		} else if !had && p.Chroot != "" && name != "zookeeper" && z.Stat.Session() == 0 {
 			p.warn("new top-level znodes are written outside the chroot "+p.Chroot, "copy them into it if their clients use the chroot", top)
 		}
 		if name != "" {
