@@ -133,7 +133,7 @@ func (h *Host) beginImport(ctx context.Context, held *locks, stopped bool) (*ins
 			return nil, fmt.Errorf("%w (or another migrate command is running)", err)
 		}
 	}
-	if h.frozen && !h.gate().Fenced() { // checked under the lock, whose holder an abort kills
+	if h.frozen && !h.gate().InProgress() { // checked under the lock, whose holder an abort kills
 		return nil, errors.New("no switch is in progress")
 	}
 	if stopped && !h.frozen {

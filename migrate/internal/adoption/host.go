@@ -14,6 +14,11 @@
 //   - Takeover: the configuration that only the running Kafka and ZooKeeper reveal, such as arguments.
 //   - Finding: a blocker or a warning for the operator, with its remedy.
 //   - Stamp: a fingerprint of a stopped Kafka's files, which reveals whether it has run since.
+//   - Fence, interlock and swap guard: three directories at which Kafka's start fails. The fence lasts
+//     from the node's first request until a rollback, the interlock while a switch is undecided or
+//     incomplete, and the swap guard while a rollback replaces Kafka's logs.
+//   - Formed: the brokers have agreed on the first metadata, so barnabas may have accepted writes.
+//   - Provisional: adopted by a switch that can still abort. Such a node has never served.
 //   - Exchange: how brokers agree while Raft is not running. Each submits its state (an offer) over
 //     the cluster port, the listener for RPCs between nodes, and the lowest broker ID decides.
 //   - Last leader: the replica that led when Kafka stopped, whose log is authoritative.

@@ -154,7 +154,7 @@ func (s *Site) gate() switchover.Gate {
 }
 
 func (h *Host) requireNoSwitch() error {
-	if h.gate().Fenced() && !h.frozen {
+	if h.gate().InProgress() && !h.frozen {
 		return fmt.Errorf("a switch is in progress on this host: follow it with %s, with the same --state-dir", h.command("migrate switch"))
 	}
 	return nil
@@ -167,7 +167,7 @@ func Switching(dataDirs []string) bool {
 		return false
 	}
 	home := filepath.Dir(dataDirs[0])
-	return homeName.MatchString(filepath.Base(home)) && switchover.Gate{Source: filepath.Dir(home)}.Fenced()
+	return homeName.MatchString(filepath.Base(home)) && switchover.Gate{Source: filepath.Dir(home)}.InProgress()
 }
 
 // AwaitSwitch returns when the node may serve, with the listening sockets that it inherits from Kafka and

@@ -16,14 +16,14 @@ import (
 
 func TestOnlyAnAbortedSwitchLosesItsNode(t *testing.T) {
 	h := hostIn(t, started)
-	fence := filepath.Join(h.disks[0].source, "barnabas_switch_in_progress")
+	interlock := filepath.Join(h.disks[0].source, "barnabas_switch_in_progress")
 	h.record.Provisional = true
-	noError(t, errors.Join(h.enter(started), os.Mkdir(fence, 0o755)))
+	noError(t, errors.Join(h.enter(started), os.Mkdir(interlock, 0o755)))
 	_, err := h.Finish(t.Context(), confirmed)
 	expectError(t, err, "a switch is in progress")
 	expectError(t, h.releaseLinks(), "a switch is in progress")
 
-	noError(t, os.Rename(fence, h.gate().Marker()))
+	noError(t, os.Rename(interlock, h.gate().Marker()))
 	expectError(t, h.releaseLinks(), "already adopted")
 
 	noError(t, errors.Join(os.Remove(h.gate().Marker()), h.load()))

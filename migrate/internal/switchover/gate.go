@@ -14,32 +14,38 @@ import (
 
 // Gate is the files through which an agent controls a node that was adopted beside a frozen Kafka.
 //
-// Its fence exists from the pause until the outcome is complete. Kafka refuses to start with it, because
-// it is not named like a partition. The commit marker lets the node serve, and is created behind the fence.
+// The interlock is a directory that exists from the pause until the commit or abort is complete. Kafka
+// refuses to start with it, because it is not named like a partition. Unlike the Fence, it also ends with
+// an abort. The commit marker lets the node serve, and is created while the interlock is set:
+//
+//	interlock  commit marker  the node
+//	set        absent         waits
+//	either     present        serves
+//	cleared    absent         exits, because the switch was aborted
 type Gate struct {
 	Source string // the first of log.dirs, or ZooKeeper's dataDir
 	Work   string // the migration's directory inside it
 }
 
-func (g Gate) fence() string  { return filepath.Join(g.Source, "barnabas_switch_in_progress") }
-func (g Gate) socket() string { return filepath.Join(g.Work, "switch.socket") }
+func (g Gate) interlock() string { return filepath.Join(g.Source, "barnabas_switch_in_progress") }
+func (g Gate) socket() string    { return filepath.Join(g.Work, "switch.socket") }
 
 // Marker returns the path of the commit marker.
 func (g Gate) Marker() string { return filepath.Join(g.Work, "switch.committed") }
 
-// Fenced reports whether a switch is in progress.
-func (g Gate) Fenced() bool { return exists(g.fence()) }
+// InProgress reports whether a switch is in progress.
+func (g Gate) InProgress() bool { return exists(g.interlock()) }
 
 // Committed reports whether the node may serve.
 func (g Gate) Committed() bool { return exists(g.Marker()) }
 
 // Aborted reports whether the node will never serve.
-func (g Gate) Aborted() bool { return !g.Fenced() && !g.Committed() }
+func (g Gate) Aborted() bool { return !g.InProgress() && !g.Committed() }
 
-func (g Gate) raiseFence() error  { return createMarker(g.fence()) }
-func (g Gate) removeFence() error { return remove(g.fence()) }
-func (g Gate) open() error        { return createMarker(g.Marker()) }
-func (g Gate) nodeReady() bool    { return process.Sockets(nil).Send(g.socket()) == nil }
+func (g Gate) setInterlock() error   { return createMarker(g.interlock()) }
+func (g Gate) clearInterlock() error { return remove(g.interlock()) }
+func (g Gate) open() error           { return createMarker(g.Marker()) }
+func (g Gate) nodeReady() bool       { return process.Sockets(nil).Send(g.socket()) == nil }
 
 // createMarker creates a directory, which unlike a file is never created through a symbolic link.
 func createMarker(path string) error {

@@ -19,7 +19,7 @@ func must(t *testing.T, err error) {
 func TestGatePassesOnWaitingConnections(t *testing.T) {
 	g := Gate{t.TempDir(), t.TempDir()}
 	old, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
-	must(t, errors.Join(err, g.raiseFence()))
+	must(t, errors.Join(err, g.setInterlock()))
 	held, fileErr := old.File()
 	client, err := net.Dial("tcp", old.Addr().String())
 	must(t, errors.Join(err, fileErr))
@@ -46,8 +46,8 @@ func TestGatePassesOnWaitingConnections(t *testing.T) {
 
 func TestGateStaysClosedAfterAnAbort(t *testing.T) {
 	g := Gate{t.TempDir(), t.TempDir()}
-	must(t, g.raiseFence())
-	if _, err := g.Await(t.Context(), func() bool { return g.removeFence() == nil }); err == nil || g.nodeReady() {
+	must(t, g.setInterlock())
+	if _, err := g.Await(t.Context(), func() bool { return g.clearInterlock() == nil }); err == nil || g.nodeReady() {
 		t.Errorf("got %v, and the node counts as ready: %v", err, g.nodeReady())
 	}
 }

@@ -62,7 +62,7 @@ func (h *host) catchUp(ctx context.Context) error {
 
 // pause leaves Kafka frozen, ZooKeeper dead, their clients waiting at the ports, and the node ready to serve.
 func (h *host) pause(ctx context.Context) error {
-	err := errors.Join(h.Gate.raiseFence(), h.holdPorts(), ctx.Err())
+	err := errors.Join(h.Gate.setInterlock(), h.holdPorts(), ctx.Err())
 	if err == nil && h.Kafka != nil {
 		err = h.freezeKafka(ctx)
 	}
@@ -154,7 +154,8 @@ func (h *host) commit(ctx context.Context) error {
 		}
 	}
 	h.endPause()
-	// Earlier, the command would wait for the frozen Kafka or resume it. A restart in between meets the fence.
+	// Earlier, the command would wait for the frozen Kafka or resume it. A restart in between fails at
+	// the fence.
 	if h.Kafka != nil && h.Kafka.Commands != nil {
 		err := h.Kafka.Commands.stop(ctx, startWait)
 		if err != nil {
@@ -166,7 +167,7 @@ func (h *host) commit(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(h.Gate.removeFence(), h.releaseUnits(ctx))
+	return errors.Join(h.Gate.clearInterlock(), h.releaseUnits(ctx))
 }
 
 // handOver ends the old servers for good, and lets the node serve. The node binds the ports that it does
@@ -199,8 +200,8 @@ func (h *host) resume(ctx context.Context) (err error) {
 		err = h.Kafka.Process.Thaw()
 	}
 	h.held.Close()
-	// Without the fence no node starts. The running one may have the port of ZooKeeper's AdminServer.
-	err = errors.Join(err, h.Gate.removeFence(), h.Barnabas.kill(ctx))
+	// Without the interlock no node starts. The running one may have the port of ZooKeeper's AdminServer.
+	err = errors.Join(err, h.Gate.clearInterlock(), h.Barnabas.kill(ctx))
 	for _, s := range h.old() {
 		startErr := s.ensureServing(ctx, h.journal)
 		if errors.Is(startErr, errIsolated) {

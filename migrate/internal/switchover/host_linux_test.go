@@ -33,7 +33,7 @@ func TestAbortAndCommitWithAndWithoutHandover(t *testing.T) {
 		expectServer(t, h.Kafka, "Kafka")
 		expectServer(t, h.ZooKeeper, "ZooKeeper")
 		if !h.Gate.Aborted() || exists(Fence(h.Gate.Source)) {
-			t.Fatal("the abort has left a fence")
+			t.Fatal("the abort has left the interlock or a fence")
 		}
 
 		pause()

@@ -5,6 +5,15 @@
 // Invariant: Kafka and barnabas are never both writable. A host votes only while its Kafka is frozen
 // and its ZooKeeper is dead, and resumes them after that only if the coordinator has aborted. No node
 // serves until the coordinator has stored a commit, which needs every vote.
+//
+// Terms:
+//   - Old servers: the Kafka broker and the ZooKeeper server of a host, which the node replaces.
+//   - Pause: the time in which Kafka is frozen (SIGSTOP) and ZooKeeper is dead, while clients wait.
+//   - Vote: a host's report that its node is ready to serve. After it, only the coordinator may abort.
+//   - Attempt: one run of the switch on a host. A new one can begin only after the last has ended.
+//   - Journal: the directory with an agent's job and status. It is unrelated to the partitions' journal.
+//   - Interlock: the directory that keeps Kafka from starting during the pause, until either outcome.
+//   - Fence: the directory that keeps Kafka from starting after a commit, until a rollback.
 package switchover
 
 import (

@@ -15,7 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 
-func TestNoSignalWithoutAFenceOrAfterAnAbort(t *testing.T) {
+func TestNoSignalWithoutTheInterlockOrAfterAnAbort(t *testing.T) {
 	h := newFakeHost(t)
 	aborted, abort := context.WithCancel(t.Context())
 	abort()
@@ -30,7 +30,7 @@ func TestNoSignalWithoutAFenceOrAfterAnAbort(t *testing.T) {
 func TestAbortThawsKafkaDespiteOtherFailures(t *testing.T) {
 	h := newFakeHost(t)
 	h.Kafka.Responds = false
-	must(t, errors.Join(h.Kafka.Process.Freeze(t.Context()), os.MkdirAll(filepath.Join(h.Gate.fence(), "obstacle"), 0o755)))
+	must(t, errors.Join(h.Kafka.Process.Freeze(t.Context()), os.MkdirAll(filepath.Join(h.Gate.interlock(), "obstacle"), 0o755)))
 	expectError(t, h.resume(t.Context()), "not empty")
 	if h.Kafka.Process.Frozen() {
 		t.Error("Kafka is still frozen")

@@ -62,10 +62,10 @@ func writeUnit(file, text string) error {
 	return errors.Join(vfs.WriteFileAtomic(vfs.OS(), file, []byte(strings.ReplaceAll(text, "%", "%%"))), os.Chmod(file, 0o644), vfs.OS().SyncDir(unitDir))
 }
 
-// restrainUnits keeps systemd from starting the old servers behind the fence, also at a boot, and from
-// resuming a frozen Kafka in order to stop it.
+// restrainUnits keeps systemd from starting the old servers while the interlock is set, also at a boot,
+// and from resuming a frozen Kafka in order to stop it.
 func (j *Job) restrainUnits(ctx context.Context) error {
-	text := fmt.Sprintf("[Unit]\nConditionPathExists=!%s\n[Service]\nRestart=no\nExecStop=\nKillSignal=SIGKILL\n", j.Gate.fence())
+	text := fmt.Sprintf("[Unit]\nConditionPathExists=!%s\n[Service]\nRestart=no\nExecStop=\nKillSignal=SIGKILL\n", j.Gate.interlock())
 	for _, unit := range j.oldUnits() {
 		if err := writeUnit(dropInOf(unit), text); err != nil {
 			return err
