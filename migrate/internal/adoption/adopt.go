@@ -93,7 +93,7 @@ func (h *Host) Adopt(ctx context.Context) (*ImportReport, error) {
 		if err := errors.Join(writePacked(h.file(offerFile), offer), writePacked(h.file(znodesFile), in.tree)); err != nil {
 			return nil, err
 		}
-	} else if !in.tree.Live && in.plan.Server != nil {
+	} else if !in.tree.Live && in.plan.Server != nil { // only a stopped server's files are final
 		if err := writePacked(h.file(finalCopyFile), finalCopy{in.plan.Server, in.tree.Zxid, in.tree}); err != nil {
 			return nil, err
 		}
@@ -136,7 +136,8 @@ func (h *Host) beginImport(ctx context.Context, held *locks, stopped bool) (*ins
 	if h.frozen && !h.gate().InProgress() { // checked under the lock, whose holder an abort kills
 		return nil, errors.New("no switch is in progress")
 	}
-	if stopped && !h.frozen {
+	kafkaMustHaveExited := stopped && !h.frozen // a frozen one keeps its lock and its ports
+	if kafkaMustHaveExited {
 		if err := h.lockKafka(held); err != nil {
 			return nil, err
 		}
@@ -149,7 +150,7 @@ func (h *Host) beginImport(ctx context.Context, held *locks, stopped bool) (*ins
 	if err != nil {
 		return nil, err
 	}
-	if stopped && !h.frozen {
+	if kafkaMustHaveExited {
 		requireStopped(ctx, in.cluster, &in.findings)
 		in.warnOfWriters()
 	}
@@ -171,6 +172,7 @@ func (h *Host) beginImport(ctx context.Context, held *locks, stopped bool) (*ins
 			return nil, err
 		}
 	}
+	// lockMigration has reloaded the record, which another command or the node may have changed.
 	if err := h.mayImport(); err != nil {
 		return nil, err
 	}
@@ -199,7 +201,10 @@ func (h *Host) storePlan(p plan) error {
 	if err := removeAll(stale); err != nil {
 		return err
 	}
-	h.record.plan, h.record.Disks, h.record.Rollback, h.record.Imported = p, len(h.disks), nil, false
+	h.record.plan = p
+	h.record.Disks = len(h.disks)
+	h.record.Rollback = nil
+	h.record.Imported = false
 	h.record.Provisional = h.frozen
 	return h.enter(prepared)
 }

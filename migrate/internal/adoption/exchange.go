@@ -28,6 +28,10 @@ const (
 // exchange makes brokers agree on one value while Raft is not running. Each broker submits its
 // local state as an offer. The broker with the lowest ID decides once all are present, and stores
 // the decision before anyone sees it. The others copy it from any broker that has it.
+//
+// A token identifies the data behind an offer. The decision lists the tokens that it was made from, and
+// a broker accepts it only with its own, so no broker acts on a decision about data that it no longer has.
+// A broker has settled once it no longer needs the coordinator, which lingers until all have.
 type exchange[Offer, Value any] struct {
 	name  string // prefix of the RPC methods
 	port  *cluster.Cluster
@@ -132,13 +136,13 @@ func download(ctx context.Context, port *cluster.Cluster, addr, method string, i
 	var data []byte
 	for {
 		chunk, err := callNumber(ctx, port, addr, method, len(data), chunkTimeout)
-		if data = append(data, chunk...); err == nil && len(chunk) == chunkBytes {
-			continue
-		}
 		if err != nil {
 			return err
 		}
-		return unpack(data, into)
+		data = append(data, chunk...)
+		if len(chunk) != chunkBytes { // the last one
+			return unpack(data, into)
+		}
 	}
 }
 
@@ -165,7 +169,7 @@ func (x *exchange[O, V]) agree(ctx context.Context, offer *O, token string) (*V,
 	x.update(func() { x.offer, x.token = packed, token })
 	defer x.update(func() { x.offer = nil })
 	coordinator := x.participants()[0]
-	var rejected map[id.BrokerID]string
+	var rejected map[id.BrokerID]string // the tokens of the offers for which decide has failed
 	for {
 		statuses, absent := x.poll(ctx)
 		if ctx.Err() != nil {
@@ -174,7 +178,9 @@ func (x *exchange[O, V]) agree(ctx context.Context, offer *O, token string) (*V,
 		tokens := map[id.BrokerID]string{x.self: token}
 		for b, status := range statuses {
 			tokens[b] = status.Token
-			if d := new(decision[V]); status.Decided && x.download(ctx, b, ".decision", d) == nil {
+			d := new(decision[V])
+			obtained := status.Decided && x.download(ctx, b, ".decision", d) == nil // or else at the next poll
+			if obtained {
 				return x.accept(ctx, d)
 			}
 		}
@@ -183,7 +189,7 @@ func (x *exchange[O, V]) agree(ctx context.Context, offer *O, token string) (*V,
 			x.settle(ctx)
 			return nil, fmt.Errorf("broker %d reports: %s", coordinator, problem)
 		case len(absent) > 0:
-			rejected = nil
+			rejected = nil // the absent broker may return with a better offer
 			x.waiting("waiting for " + strings.Join(absent, ", ") + ": " + x.remedy)
 		case problem != "":
 			x.waiting(problem)
@@ -194,10 +200,11 @@ func (x *exchange[O, V]) agree(ctx context.Context, offer *O, token string) (*V,
 			if err == nil {
 				return x.accept(ctx, d)
 			}
-			if !errors.Is(err, errTransfer) {
+			if !errors.Is(err, errTransfer) { // the same offers would fail again
 				rejected = tokens
-				if x.update(func() { x.problem = err.Error() }); !x.persistent {
-					x.linger(ctx, probeTimeout)
+				x.update(func() { x.problem = err.Error() })
+				if !x.persistent {
+					x.linger(ctx, probeTimeout) // so that the others learn the problem
 					return nil, err
 				}
 			}
@@ -251,7 +258,7 @@ func (x *exchange[O, V]) status(ctx context.Context, b id.BrokerID) (status peer
 		err = errors.New("it was adopted with another secret or from another ZooKeeper ensemble")
 	case cluster.CodeOf(err) == cluster.CodeNoMethod:
 		err = errors.New("it is running another barnabas command")
-	case err != nil || status.Decided:
+	case err != nil || status.Decided: // accept verifies a decision, whoever supplies it
 	case status.Broker != b:
 		err = fmt.Errorf("broker %d responds there; correct --nodes", status.Broker)
 	case !slices.Equal(status.Participants, x.participants()):
@@ -306,7 +313,8 @@ func (x *exchange[O, V]) linger(ctx context.Context, limit time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	for done := false; ctx.Err() == nil; time.Sleep(pollInterval) {
-		if x.update(func() { done = len(x.settled) >= len(x.peers) }); done {
+		x.update(func() { done = len(x.settled) >= len(x.peers) })
+		if done {
 			return
 		}
 	}

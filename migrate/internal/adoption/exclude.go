@@ -42,7 +42,9 @@ func (h *Host) excludeCorrupt(in *inspection) {
 	for _, given := range h.remembered(h.CorruptSegments, h.record.CorruptSegments) {
 		key := kafkalog.SegmentKey(given)
 		partition, file, _ := strings.Cut(key, "/")
-		found := isSegment(file) && replicas[partition] > 0 && slices.ContainsFunc(h.disks, func(d disk) bool { return exists(filepath.Join(d.source, key)) })
+		namesAssignedSegment := isSegment(file) && replicas[partition] > 0
+		hasFile := func(d disk) bool { return exists(filepath.Join(d.source, key)) }
+		found := namesAssignedSegment && slices.ContainsFunc(h.disks, hasFile)
 		switch {
 		case !found && h.CorruptSegments == nil: // Kafka has deleted it since
 		case !found:
@@ -66,7 +68,8 @@ func (h *Host) retiredBrokers(c *kafkameta.Cluster) []id.BrokerID {
 			return true
 		}
 		mayHaveLed := func(p kafkameta.Partition) bool {
-			return slices.Contains(p.Replicas, b) && (p.Leader == id.NoBroker || h.isLost(p.Leader))
+			noSurvivingLeader := p.Leader == id.NoBroker || h.isLost(p.Leader)
+			return slices.Contains(p.Replicas, b) && noSurvivingLeader
 		}
 		known := h.record.Phase != rolledBack && slices.Contains(h.record.Retired, b)
 		return !known && slices.ContainsFunc(c.Topics, func(t kafkameta.Topic) bool { return slices.ContainsFunc(t.Partitions, mayHaveLed) })
@@ -76,27 +79,37 @@ func (h *Host) retiredBrokers(c *kafkameta.Cluster) []id.BrokerID {
 // excludeLost moves leadership away from the brokers of --without. Where no remaining replica is in
 // the ISR it names no leader, so that the first start compares their logs.
 func (h *Host) excludeLost(in *inspection) {
-	in.plan.Without, in.cluster.Lost, in.plan.Retired = h.Without, h.Without, h.retiredBrokers(in.cluster)
+	in.plan.Retired = h.retiredBrokers(in.cluster)
+	in.plan.Without = h.Without
+	in.cluster.Lost = h.Without
 	mayHaveLed := func(b id.BrokerID) bool { return h.isLost(b) && !slices.Contains(in.plan.Retired, b) }
 	var unclean, gone []string
 	for _, t := range in.cluster.Topics {
 		for i := range t.Partitions {
-			p, name := &t.Partitions[i], partitionName(id.TopicPartition{Topic: t.Name, Partition: int32(i)})
-			inSync, alive := slices.DeleteFunc(slices.Clone(p.ISR), h.isLost), slices.DeleteFunc(slices.Clone(p.Replicas), h.isLost)
+			p := &t.Partitions[i]
+			name := partitionName(id.TopicPartition{Topic: t.Name, Partition: int32(i)})
+			inSync := slices.DeleteFunc(slices.Clone(p.ISR), h.isLost)
+			alive := slices.DeleteFunc(slices.Clone(p.Replicas), h.isLost)
 			switch {
-			case len(alive) == len(p.Replicas):
-			case slices.Contains(alive, p.LastLeader()):
-				p.Leader, p.ISR = p.LastLeader(), inSync
-			case len(inSync) > 0:
-				p.Leader, p.ISR = inSync[0], inSync
+			case len(alive) == len(p.Replicas): // no replica is lost
+			case slices.Contains(alive, p.LastLeader()): // only followers are lost
+				p.Leader = p.LastLeader()
+				p.ISR = inSync
+			case len(inSync) > 0: // every member of the ISR has the committed records
+				p.Leader = inSync[0]
+				p.ISR = inSync
 			case len(alive) == 0:
 				gone = append(gone, name)
-			default:
-				if p.LastLeader() != id.NoBroker || slices.ContainsFunc(p.Replicas, mayHaveLed) {
+			default: // no surviving replica is known to be in sync
+				lostMayBeAhead := p.LastLeader() != id.NoBroker || slices.ContainsFunc(p.Replicas, mayHaveLed)
+				if lostMayBeAhead {
 					unclean = append(unclean, name)
 				}
-				if p.Leader, p.ISR = id.NoBroker, nil; len(alive) == 1 {
-					p.Leader, p.ISR = alive[0], alive
+				p.Leader = id.NoBroker
+				p.ISR = nil
+				if len(alive) == 1 { // there is nothing to compare it with
+					p.Leader = alive[0]
+					p.ISR = alive
 				}
 			}
 		}

@@ -15,6 +15,7 @@ import (
 // Invariant: from a node's first request until a rollback, each adopted log directory has a
 // switchover.Fence. It is raised only while Kafka is locked out or dead, so a Kafka that runs behind it
 // is about to fail. Until it does, it may hold its lock, recover its logs and rewrite its checkpoints.
+// The stamp, which the adoption took of Kafka's files, lets this file undo what such a failed start does.
 
 // failedStartWait is how long a command waits for such a Kafka to exit.
 const failedStartWait = 2 * time.Minute
@@ -27,7 +28,7 @@ func (s *Site) fenceKafka() error {
 	if s.ZooKeeperOnly {
 		return nil
 	}
-	if !s.kafkaFenced() && s.record.Phase != finished {
+	if !s.kafkaFenced() && s.record.Phase != finished { // Finish deletes the files that the stamp describes
 		err := s.sealStamp()
 		if err != nil {
 			return err
@@ -60,12 +61,17 @@ func (s *Site) sealStamp() error {
 		return nil
 	}
 	ran, _ := st.activity(now)
-	if !ran && st.Shutdowns != nil {
+	if !ran && st.Shutdowns != nil { // the stamp is still accurate and complete
 		return nil
 	}
 	st.RanUnfenced = ran
 	st.Shutdowns = now.Shutdowns
 	return writeJSON(s.file(stampFile), st)
+}
+
+// isFailingStart reports whether an error of takeKafka comes from a Kafka that has yet to reach the fence.
+func (s *Site) isFailingStart(err error) bool {
+	return errors.Is(err, errKafkaRunning) && s.kafkaFenced()
 }
 
 // awaitKafkaLocks is lockKafka that outlasts a failing start.
@@ -74,7 +80,7 @@ func (s *Site) awaitKafkaLocks(ctx context.Context, held *locks) error {
 	defer cancel()
 	for _, dir := range s.logDirs() {
 		err := held.takeKafka(dir)
-		for errors.Is(err, errKafkaRunning) && s.kafkaFenced() && ctx.Err() == nil {
+		for s.isFailingStart(err) && ctx.Err() == nil {
 			clock.Sleep(ctx, pollInterval)
 			err = held.takeKafka(dir)
 		}
@@ -115,10 +121,10 @@ func (s *Site) undoFailedStarts() (err error) {
 			continue
 		}
 		now := d.shutdownState()
-		if now.Clean && !want.Clean {
+		if now.Clean && !want.Clean { // Kafka would skip the recovery that its logs need
 			err = errors.Join(err, removeAll([]string{filepath.Join(d.source, cleanShutdownFile)}))
 		}
-		if now.LogStarts != want.LogStarts && want.LogStarts != "" {
+		if now.LogStarts != want.LogStarts && want.LogStarts != "" { // deleted records would reappear
 			err = errors.Join(err, overwrite(filepath.Join(d.source, logStartFile), want.LogStarts))
 		}
 	}

@@ -49,7 +49,8 @@ func (h *Host) Finish(ctx context.Context, confirm func(question string) error) 
 	var paths []string
 	for _, d := range h.disks {
 		if d.exists {
-			r.Directories, paths = append(r.Directories, d.source), append(paths, d.work(retiredDir))
+			r.Directories = append(r.Directories, d.source)
+			paths = append(paths, d.work(retiredDir))
 		}
 	}
 	if h.record.Phase != rolledBack {
@@ -57,7 +58,8 @@ func (h *Host) Finish(ctx context.Context, confirm func(question string) error) 
 		if err != nil {
 			return nil, err
 		}
-		if paths, r.Kept, err = h.oldFiles(); err != nil {
+		paths, r.Kept, err = h.oldFiles()
+		if err != nil {
 			return nil, err
 		}
 		r.What = h.oldSystem() + "'s files"
@@ -67,9 +69,12 @@ func (h *Host) Finish(ctx context.Context, confirm func(question string) error) 
 		return nil, err
 	}
 	if h.record.Phase != rolledBack {
-		h.record.Secret, h.record.Rollback = "", nil
+		h.record.Secret = ""
+		h.record.Rollback = nil
 		delete(h.record.Derived, secretKey)
-		if err := h.enter(finished); err != nil {
+		// The phase is stored first, so that no rollback can return to partly deleted files.
+		err := h.enter(finished)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -102,6 +107,7 @@ func (h *Host) lockBegun(held *locks) error {
 	return h.lockMigration(held)
 }
 
+// mayFinish verifies that the node has replaced the old system, and that the old system is not running.
 func (h *Host) mayFinish(ctx context.Context, held *locks) error {
 	if h.rollingBack() {
 		return h.mayStart()
@@ -110,9 +116,11 @@ func (h *Host) mayFinish(ctx context.Context, held *locks) error {
 		return fmt.Errorf("barnabas has not served on this host yet, so the old files are still needed: adopt it and run %s, or abandon the migration with %s",
 			h.command("server"), h.command("migrate rollback"))
 	}
-	if err := h.lockNode(held); errors.Is(err, errNodeRunning) {
+	err := h.lockNode(held)
+	if errors.Is(err, errNodeRunning) {
 		return nil // it holds Kafka's lock, or ZooKeeper's port
-	} else if err != nil {
+	}
+	if err != nil {
 		return err
 	}
 	if h.ZooKeeperOnly && listening(ctx, h.Config.ZooKeeperListen) {

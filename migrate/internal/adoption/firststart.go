@@ -78,7 +78,7 @@ func OpenNode(dataDirs []string, port *cluster.Cluster) (*Node, error) {
 			"`barnabas migrate adopt --without ID --config FILE` on each",
 	}
 	n.exchange.register()
-	if s.ZooKeeperOnly && !s.registered() {
+	if s.ZooKeeperOnly && !s.registered() { // until the cluster has formed, the brokers may need its znodes
 		serveFinalCopy(port, func() ([]byte, error) { return readBytes(s.file(finalCopyFile)) })
 	}
 	return n, nil
@@ -88,13 +88,18 @@ func OpenNode(dataDirs []string, port *cluster.Cluster) (*Node, error) {
 // cluster has formed.
 func (n *Node) guard() error {
 	s := n.site
-	if err := s.mayStart(); err != nil || s.ZooKeeperOnly || s.record.Provisional { // AwaitSwitch calls it again
+	err := s.mayStart()
+	switch {
+	case err != nil:
 		return err
+	case s.ZooKeeperOnly:
+		return nil // there is no Kafka on this host
+	case s.record.Provisional:
+		return nil // the frozen Kafka holds its lock; AwaitSwitch calls guard again after the commit
 	}
 	// One lock stops Kafka, and the node must be able to start after another disk has failed.
-	err := n.held.takeKafka(s.disks[0].source)
-	startIsFailing := errors.Is(err, errKafkaRunning) && s.kafkaFenced()
-	if err != nil && !startIsFailing {
+	err = n.held.takeKafka(s.disks[0].source)
+	if err != nil && !s.isFailingStart(err) {
 		return err
 	}
 	err = s.requireCurrentData()
@@ -105,6 +110,8 @@ func (n *Node) guard() error {
 	return err
 }
 
+// requireCurrentData fails if Kafka has data that the node lacks. Until the cluster has formed, any doubt
+// stops the node, because the adoption can be repeated. Afterwards only records that Kafka has written do.
 func (s *Site) requireCurrentData() error {
 	if s.record.Phase == finished {
 		return nil
@@ -186,7 +193,9 @@ func (n *Node) agree(ctx context.Context, self state.Broker) (*adoption, error) 
 // decide builds the first snapshot from the newest copy of ZooKeeper and every broker's logs.
 func (n *Node) decide(_ context.Context, offerOf func(id.BrokerID) (*adoptionOffer, error)) (*adoption, error) {
 	in := kafkameta.Input{Release: n.site.record.Release, Logs: map[id.BrokerID][]kafkalog.Summary{}, Now: time.Now()}
-	a, brokers, fingerprints := &adoption{}, n.exchange.participants(), map[id.BrokerID]string{}
+	a := &adoption{}
+	brokers := n.exchange.participants()
+	fingerprints := map[id.BrokerID]string{}
 	var limits []sizeLimits
 	for i, b := range brokers {
 		offer, err := offerOf(b)
@@ -200,16 +209,22 @@ func (n *Node) decide(_ context.Context, offerOf func(id.BrokerID) (*adoptionOff
 			in.Properties = offer.Properties
 		}
 		limits = append(limits, offer.SizeLimits)
-		fingerprints[b], in.Logs[b] = offer.Cluster.Fingerprint(), offer.Logs
-		in.Shares, in.Nodes = append(in.Shares, offer.Share), append(in.Nodes, offer.Node)
+		fingerprints[b] = offer.Cluster.Fingerprint()
+		in.Logs[b] = offer.Logs
+		in.Shares = append(in.Shares, offer.Share)
+		in.Nodes = append(in.Nodes, offer.Node)
 		addr := joinAddress(offer.Node.Cluster.Host, int(offer.Node.Cluster.Port))
-		a.Members = append(a.Members, raftmeta.Member{Server: raftmeta.Server{ID: offer.Node.Directory, Addr: addr}, Voter: i == 0 || i < 3 && len(brokers) >= 3})
+		// Two voters would tolerate no more failures than one, so a smaller cluster has only the first.
+		amongThreeVoters := i < 3 && len(brokers) >= 3
+		server := raftmeta.Server{ID: offer.Node.Directory, Addr: addr}
+		a.Members = append(a.Members, raftmeta.Member{Server: server, Voter: i == 0 || amongThreeVoters})
 	}
 	a.Zxid = in.Cluster.Zxid
 	in.RaisedLimits = raisedLimits(limits)
 	a.Raised = slices.Sorted(maps.Keys(in.RaisedLimits))
 	newest := in.Cluster.Fingerprint()
-	if outdated := slices.DeleteFunc(brokers, func(b id.BrokerID) bool { return fingerprints[b] == newest }); len(outdated) > 0 {
+	outdated := slices.DeleteFunc(brokers, func(b id.BrokerID) bool { return fingerprints[b] == newest })
+	if len(outdated) > 0 {
 		return nil, fmt.Errorf("topics or leaders changed in ZooKeeper after brokers %v were adopted, or their --exclude-topic differs: stop barnabas there, "+
 			"run `barnabas migrate adopt` again with ZooKeeper's final state, and start it", outdated)
 	}

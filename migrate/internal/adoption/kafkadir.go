@@ -12,6 +12,12 @@ import (
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 )
 
+// This file decides which of the old system's files Finish may delete and a rollback may move. A path is
+// superseded if barnabas has taken over its content, and is otherwise kept. When in doubt, it is kept.
+//
+// The evidence is the stamp, which the adoption took of Kafka's files. Its Tails have the name and size
+// of each replica's last non-empty segment, and its Kept names what was not adopted in full.
+
 const (
 	recoveryPointFile = "recovery-point-offset-checkpoint"
 	highWatermarkFile = "replication-offset-checkpoint"
@@ -48,40 +54,65 @@ func (v *inventory) addFiles(dir string, entries []fs.DirEntry, matches func(nam
 			other = append(other, path)
 		}
 	}
-	if len(other) == 0 && kafkalog.Device(dir) == kafkalog.Device(filepath.Dir(dir)) { // not a mount point
+	// The directory itself goes too, unless it holds something else or is a mount point.
+	if len(other) == 0 && kafkalog.Device(dir) == kafkalog.Device(filepath.Dir(dir)) {
 		own = []string{dir}
 	}
-	v.superseded, v.kept = append(v.superseded, own...), append(v.kept, other...)
+	v.superseded = append(v.superseded, own...)
+	v.kept = append(v.kept, other...)
 }
 
-// addLogDir identifies a replica by its last segment, which must be the one that was adopted.
+// addLogDir adds the checkpoints and replicas in one of Kafka's log directories. It ignores other entries.
 func (v *inventory) addLogDir(dir string, st stamp) error {
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
-		name, path := e.Name(), filepath.Join(dir, e.Name())
-		obsolete := obsoleteDirName.MatchString(name)
-		if e.Type().IsRegular() && checkpointName.MatchString(name) {
-			v.superseded = append(v.superseded, path)
-		}
-		if e.Type().IsRegular() || homeName.MatchString(name) || !obsolete && !replicaDirName.MatchString(name) {
-			continue
-		}
-		files, err := os.ReadDir(path)
-		tail := tailOf(files)
-		adoptedTail, stamped := st.Tails[name]
+		name := e.Name()
+		path := filepath.Join(dir, name)
 		switch {
-		case err != nil, slices.Contains(st.Kept, name), !obsolete && (tail != "" && tail != adoptedTail || !stamped && !hasReplicaFiles(files)):
-			v.kept = append(v.kept, path)
-		case e.Type() == fs.ModeSymlink: // nothing outside log.dirs is changed
-			target, _ := filepath.EvalSymlinks(path) // it has just been read
-			v.superseded, v.kept = append(v.superseded, path), append(v.kept, target)
-		default:
-			v.addFiles(path, files, func(file string) bool {
-				return replicaFileName.MatchString(file) && !slices.Contains(st.Kept, name+"/"+file)
-			})
+		case e.Type().IsRegular():
+			if checkpointName.MatchString(name) {
+				v.superseded = append(v.superseded, path)
+			}
+		case homeName.MatchString(name): // barnabas's own directory, which is named like a replica
+		case obsoleteDirName.MatchString(name) || replicaDirName.MatchString(name):
+			v.addReplica(path, e, st)
 		}
 	}
 	return err
+}
+
+// addReplica adds a directory, or a symbolic link to one, that is named like a replica.
+func (v *inventory) addReplica(path string, e fs.DirEntry, st stamp) {
+	files, err := os.ReadDir(path)
+	switch {
+	case err != nil, !st.supersedes(e.Name(), files):
+		v.kept = append(v.kept, path)
+	case e.Type() == fs.ModeSymlink: // nothing outside log.dirs is changed, so only the link goes
+		target, _ := filepath.EvalSymlinks(path) // it has just been read
+		v.superseded = append(v.superseded, path)
+		v.kept = append(v.kept, target)
+	default:
+		v.addFiles(path, files, func(file string) bool {
+			return replicaFileName.MatchString(file) && !slices.Contains(st.Kept, e.Name()+"/"+file)
+		})
+	}
+}
+
+// supersedes reports whether a replica's directory with these files has no records that barnabas lacks,
+// apart from the segments in Kept.
+func (st *stamp) supersedes(name string, files []fs.DirEntry) bool {
+	tail := tailOf(files)
+	adoptedTail, stamped := st.Tails[name]
+	switch {
+	case slices.Contains(st.Kept, name):
+		return false // it was not assigned to this broker, or its topic was excluded
+	case obsoleteDirName.MatchString(name):
+		return true // Kafka was deleting it, or filling it from another disk
+	case tail != "" && tail != adoptedTail:
+		return false // it has grown since the adoption, or is another log
+	}
+	// Without records, only the stamp or the names of its files show that the directory is Kafka's.
+	return stamped || hasReplicaFiles(files)
 }
 
 func hasReplicaFiles(entries []fs.DirEntry) bool {
@@ -101,7 +132,8 @@ func measure(paths []string) (u Usage) {
 		_ = filepath.Walk(path, func(_ string, info fs.FileInfo, err error) error {
 			if err == nil && info.Mode().IsRegular() {
 				inode := platform.InodeOf(info)
-				if u.Bytes += inode.Allocated; inode.Links == 1 {
+				u.Bytes += inode.Allocated
+				if inode.Links == 1 {
 					u.ExclusiveBytes += inode.Allocated
 				}
 			}

@@ -34,6 +34,7 @@ func (s *Site) lockMigration(l *locks) error {
 		return err
 	}
 	for _, d := range s.disks {
+		// A home that is created after the adoption would make a new or unmounted disk look adopted.
 		if !d.exists && (s.formed() || s.rollingBack()) {
 			continue
 		}
@@ -83,7 +84,8 @@ func (l *locks) takeKafka(dir string) error {
 	if err != nil {
 		return err
 	}
-	if owner, ok := ownerOf(dir); ok && created && os.Geteuid() == 0 {
+	createdByRoot := created && os.Geteuid() == 0
+	if owner, ok := ownerOf(dir); ok && createdByRoot { // Kafka could not open it otherwise
 		err = f.Chown(owner.UID, owner.GID)
 	}
 	if err == nil {

@@ -11,6 +11,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/takeover"
@@ -106,10 +107,12 @@ func (s *Site) load() error {
 		return fmt.Errorf("%w: run barnabas as the user that ran Kafka, or change the owner of %s recursively", err, s.disks[0].source)
 	case err != nil:
 		return fmt.Errorf("cannot read the state of the migration: %w", err)
-	case r.Version != recordVersion && r.Version != overridesVersion && r.Version != linkedVersion:
+	case !slices.Contains([]int{recordVersion, overridesVersion, linkedVersion}, r.Version):
 		return fmt.Errorf("%s has version %d: use the barnabas release that wrote it", s.file(recordFile), r.Version)
 	}
-	if r.Provisional && (r.Phase == adopted || r.Phase == started) && s.gate().Aborted() {
+	// An abort resumes Kafka without rewriting the record, so the adoption that it names is outdated.
+	nodeMayStart := r.Phase == adopted || r.Phase == started
+	if r.Provisional && nodeMayStart && s.gate().Aborted() {
 		r.Phase = prepared
 	}
 	s.record = r
@@ -118,7 +121,8 @@ func (s *Site) load() error {
 
 // enter stores the record with a new phase.
 func (s *Site) enter(p phase) error {
-	s.record.Version, s.record.Phase = recordVersion, p
+	s.record.Phase = p
+	s.record.Version = recordVersion
 	if s.record.HasOverridesFile {
 		s.record.Version = overridesVersion
 	}
@@ -130,8 +134,13 @@ func (s *Site) enter(p phase) error {
 
 // formed reports whether this host is part of a barnabas cluster that may have accepted writes.
 func (s *Site) formed() bool {
-	p := s.record.Phase
-	return p == started || p == finished || p == adopted && exists(s.file(adoptionFile))
+	switch s.record.Phase {
+	case started, finished:
+		return true
+	case adopted:
+		return exists(s.file(adoptionFile)) // the brokers have agreed, so the others may serve already
+	}
+	return false
 }
 
 // registered reports whether the node has ever registered, which is when it stores the cluster ID.
@@ -142,8 +151,13 @@ func (s *Site) registered() bool {
 
 // rollingBack reports whether a rollback has passed the point after which the node must not run.
 func (s *Site) rollingBack() bool {
-	p := s.record.Phase
-	return p == exported || p == vacated || p == restored || p == started && exists(s.file(rollbackFile))
+	switch s.record.Phase {
+	case exported, vacated, restored:
+		return true
+	case started:
+		return exists(s.file(rollbackFile)) // the brokers have committed, and ZooKeeper is updated
+	}
+	return false
 }
 
 func readBytes(file string) ([]byte, error) { return os.ReadFile(file) }

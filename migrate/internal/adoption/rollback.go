@@ -15,6 +15,18 @@ import (
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 )
 
+// A rollback takes a host through these phases, each of which is stored before the next step begins.
+// A repeated command continues from the stored one.
+//
+//	started      The brokers export their logs and update ZooKeeper (rollbackRun.agree). Storing their
+//	             decision in rollbackFile commits the rollback. Until then, barnabas can start again.
+//	exported     Kafka's old logs are moved out of the log directories.
+//	vacated      The exported logs are moved in.
+//	restored     The node's data is retired: set aside until Finish. The swap guard and the fences go.
+//	rolled-back  Kafka may start.
+//
+// A host whose node has no logs of its own enters restored directly, and so does Discard.
+
 // swapGuard is not named like a partition, so Kafka refuses to start while its logs do not match ZooKeeper.
 const swapGuard = "barnabas_rollback_incomplete"
 
@@ -75,21 +87,27 @@ func (h *Host) Rollback(ctx context.Context) (*RollbackReport, error) {
 	if err := h.lockRollback(&held); err != nil {
 		return nil, err
 	}
-	report, repeated := h.rollbackReport(), exists(h.file(rollbackFile))
+	report := h.rollbackReport()
+	repeated := exists(h.file(rollbackFile)) // an earlier run has committed
+	// Taking the node's lock would create a data directory that has been retired.
 	if p := h.record.Phase; p != restored && p != rolledBack {
-		if err := h.lockNode(&held); err != nil {
+		err := h.lockNode(&held)
+		if err != nil {
 			return nil, err
 		}
-		if p == adopted && h.formed() {
+		if p == adopted && h.formed() { // the other brokers count on logs that are not installed yet
 			return nil, fmt.Errorf("the first start of this node was interrupted: run %s, stop it and repeat the rollback", h.command("server"))
 		}
-		if p == adopted && !h.ZooKeeperOnly && len(h.record.Peers) > 1 {
+		unstartedBroker := p == adopted && !h.ZooKeeperOnly
+		if unstartedBroker && len(h.record.Peers) > 1 {
 			report.Findings.warn("if other brokers have served clients, move the contents of this broker's log.dirs aside before starting Kafka, and keep them", "barnabas never served here, so Kafka's files stay as they are")
 		}
 	}
-	if !repeated && (h.record.Phase != started || h.ZooKeeperOnly) {
+	hasLogsToExport := h.record.Phase == started && !h.ZooKeeperOnly
+	if !repeated && !hasLogsToExport {
 		return report, h.retire()
 	}
+	// After a completed rollback Kafka may be running. The command then only serves the decision.
 	if h.record.Phase != rolledBack {
 		err := errors.Join(h.requireAdoptedDirs(), h.awaitKafkaLocks(ctx, &held))
 		if err != nil {

@@ -96,7 +96,9 @@ func (r *rollbackRun) agree(ctx context.Context) (*rollbackDecision, error) {
 		return nil, err
 	}
 	token, err := digest(offer, r.record.Rollback.Peers)
-	if err = errors.Join(err, removeAll([]string{r.file(proposalFile)})); err != nil { // a broker that still uses it supplies it again
+	// The proposal of an earlier run may be outdated. A broker that still uses it supplies it again.
+	err = errors.Join(err, removeAll([]string{r.file(proposalFile)}))
+	if err != nil {
 		return nil, err
 	}
 	if err := r.openPort(); err != nil {
@@ -111,10 +113,13 @@ func (r *rollbackRun) agree(ctx context.Context) (*rollbackDecision, error) {
 		return nil, err
 	}
 	outcome := exportOffer{Decision: d.ID}
-	if _, err := r.stage(ctx, d); ctx.Err() != nil {
+	_, err = r.stage(ctx, d)
+	if ctx.Err() != nil {
 		return nil, ctx.Err()
-	} else if err != nil {
-		outcome.Problem, r.commit.remedy = err.Error(), "the rollback will then be aborted, because the export has failed here: "+err.Error()
+	}
+	if err != nil { // the coordinator must learn of it, so that it aborts instead of waiting
+		outcome.Problem = err.Error()
+		r.commit.remedy = "the rollback will then be aborted, because the export has failed here: " + err.Error()
 	}
 	return r.commit.agree(ctx, &outcome, fmt.Sprint(token, d.ID))
 }
@@ -140,7 +145,8 @@ func (r *rollbackRun) decideCommit(ctx context.Context, offerOf func(id.BrokerID
 	if err != nil {
 		return nil, err
 	}
-	if _, err := plan.Write(ctx, r.ZooKeeper); err != nil {
+	_, err = plan.Write(ctx, r.ZooKeeper)
+	if err != nil {
 		return nil, fmt.Errorf("cannot update ZooKeeper (repeat the rollback before starting Kafka): %w", err)
 	}
 	return d, nil
@@ -175,7 +181,8 @@ func (r *rollbackRun) offer(ctx context.Context) (*rollbackOffer, error) {
 	r.logs = map[string]*kafkalog.StoppedLog{}
 	for _, replica := range slices.Concat(replicas...) {
 		name := filepath.Base(replica.Path)
-		if r.logs[name], err = kafkalog.ReadStoppedLog(replica.Path); err != nil {
+		r.logs[name], err = kafkalog.ReadStoppedLog(replica.Path)
+		if err != nil {
 			return nil, err
 		}
 		offer.Logs[name] = r.logs[name].Position
@@ -199,7 +206,8 @@ func (h *Host) rollbackPeers(view *state.View, findings *Findings) *rollbackPort
 		case h.record.Peers[b.ID] == "":
 			findings.block(fmt.Sprintf("stop it before the others, so that it leads no partition, and pass --without %d", b.ID), "broker %d joined after the adoption", b.ID)
 		default:
-			port.Peers[b.ID], port.Members = joinAddress(b.Cluster.Host, int(b.Cluster.Port)), append(port.Members, b.Directory)
+			port.Peers[b.ID] = joinAddress(b.Cluster.Host, int(b.Cluster.Port))
+			port.Members = append(port.Members, b.Directory)
 			if b.ID == h.record.Node {
 				port.Directory = b.Directory
 			}
@@ -217,7 +225,9 @@ func (h *Host) rollbackPeers(view *state.View, findings *Findings) *rollbackPort
 func (r *rollbackRun) openPort() error {
 	h, p := r.Host, r.record.Rollback
 	keys, err := trust.Parse(p.Keys)
-	if err == nil && !p.Foreign && keys.First() && keys.Signs() { // such a certificate lasts only an hour
+	// A node's first certificate lasts only an hour. It can be renewed here if the node has the CA's key.
+	isShortLived := err == nil && !p.Foreign && keys.First()
+	if isShortLived && keys.Signs() {
 		keys, err = trust.Found(keys.Signer, p.Directory, time.Now())
 	}
 	if err != nil {
@@ -272,13 +282,15 @@ func (h *Host) readStoppedSource(ctx context.Context) (*kafkameta.Cluster, error
 // proposeRollback chooses the newest metadata, as a Raft election would, and the authoritative log
 // of each partition.
 func (h *Host) proposeRollback(ctx context.Context, offerOf func(id.BrokerID) (*rollbackOffer, error)) (*rollbackDecision, error) {
-	newest, logs := &rollbackOffer{}, map[id.BrokerID]map[string]kafkalog.Position{}
+	newest := &rollbackOffer{}
+	logs := map[id.BrokerID]map[string]kafkalog.Position{}
 	for b := range h.record.Rollback.Peers {
 		offer, err := offerOf(b)
 		if err != nil {
 			return nil, err
 		}
-		if logs[b] = offer.Logs; cmp.Or(cmp.Compare(offer.Term, newest.Term), cmp.Compare(offer.Index, newest.Index)) > 0 {
+		logs[b] = offer.Logs
+		if cmp.Or(cmp.Compare(offer.Term, newest.Term), cmp.Compare(offer.Index, newest.Index)) > 0 {
 			newest = offer
 		}
 	}
@@ -296,7 +308,8 @@ func (h *Host) proposeRollback(ctx context.Context, offerOf func(id.BrokerID) (*
 		for i := int32(0); i < t.Partitions && !kafkameta.Internal(t.Name); i++ {
 			name := partitionName(id.TopicPartition{Topic: t.Name, Partition: i})
 			position, ok := logs[plan.Leader(t.Name, i)][name]
-			if d.Leaders[name] = position; !ok {
+			d.Leaders[name] = position
+			if !ok {
 				leaderless = append(leaderless, name)
 			}
 		}

@@ -92,11 +92,13 @@ func (s *Site) removeExport() error {
 
 // stage exports the logs for a decision, unless an earlier run has. It leaves nothing behind if it fails.
 func (r *rollbackRun) stage(ctx context.Context, d *rollbackDecision) (*RollbackReport, error) {
-	if done := new(stagedExport); readJSON(r.file(stagedFile), done) == nil && done.Decision == d.ID {
+	var done stagedExport
+	err := readJSON(r.file(stagedFile), &done)
+	if err == nil && done.Decision == d.ID {
 		return &done.Report, nil
 	}
 	staged := stagedExport{Decision: d.ID}
-	err := r.removeExport()
+	err = r.removeExport()
 	if err == nil {
 		err = r.export(ctx, d, &staged.Report)
 	}
@@ -111,7 +113,8 @@ func (r *rollbackRun) stage(ctx context.Context, d *rollbackDecision) (*Rollback
 
 // localReplicas returns, for each disk, the logs that view assigns to this broker.
 func (h *Host) localReplicas(view *state.View) ([][]kafkalog.ExportReplica, error) {
-	replicas, seen := make([][]kafkalog.ExportReplica, len(h.disks)), map[string]string{}
+	replicas := make([][]kafkalog.ExportReplica, len(h.disks))
+	seen := map[string]string{} // paths, by partition name
 	for i, d := range h.disks {
 		paths, err := kafkalog.ListReplicas(d.data(partitionsDir))
 		if err != nil {
@@ -119,7 +122,8 @@ func (h *Host) localReplicas(view *state.View) ([][]kafkalog.ExportReplica, erro
 		}
 		for tp, path := range paths {
 			p, ok := view.Partition(tp.Topic, tp.Partition)
-			if !ok || kafkameta.Internal(tp.Topic) || !slices.Contains(p.Replicas, h.record.Node) {
+			assigned := ok && slices.Contains(p.Replicas, h.record.Node)
+			if !assigned || kafkameta.Internal(tp.Topic) { // Kafka's internal topics are generated from the metadata
 				continue
 			}
 			topic, _ := view.Topic(tp.Topic)
@@ -144,13 +148,17 @@ func (r *rollbackRun) planExport(d *rollbackDecision, view *state.View, plan *ka
 	if err != nil {
 		return nil, err
 	}
-	catchUp, found := r.commit != nil && d.Input.Present != nil, map[string]bool{}
+	// A follower cannot fetch from its leader in a dry run, or in a rollback that release 0.2.0 began.
+	catchUp := r.commit != nil && d.Input.Present != nil
+	found := map[string]bool{}
 	for _, replica := range slices.Concat(replicas...) {
 		found[replicaName(replica.Topic, replica.Partition)] = true
 	}
 	for _, t := range plan.Topics {
 		for n, p := range t.Partitions {
-			if catchUp && !kafkameta.Internal(t.Name) && slices.Contains(p.Replicas, r.record.Node) && !found[replicaName(t.Name, int32(n))] {
+			needsLog := !kafkameta.Internal(t.Name) && slices.Contains(p.Replicas, r.record.Node)
+			lacksLog := needsLog && !found[replicaName(t.Name, int32(n))]
+			if catchUp && lacksLog {
 				i := n % len(replicas) // it was assigned after this broker had stopped
 				replicas[i] = append(replicas[i], kafkalog.ExportReplica{Topic: t.Name, Partition: int32(n), TopicID: t.ID})
 			}
@@ -159,10 +167,12 @@ func (r *rollbackRun) planExport(d *rollbackDecision, view *state.View, plan *ka
 	for _, onDisk := range replicas {
 		for i := range onDisk {
 			e := &onDisk[i]
-			if e.Format, err = plan.Format(e.Topic); err != nil {
+			e.Format, err = plan.Format(e.Topic)
+			if err != nil {
 				return nil, err
 			}
-			name, leader := replicaName(e.Topic, e.Partition), plan.Leader(e.Topic, e.Partition)
+			name := replicaName(e.Topic, e.Partition)
+			leader := plan.Leader(e.Topic, e.Partition)
 			if position, ok := d.Leaders[name]; ok && leader != r.record.Node {
 				e.Leader = &position
 			}
@@ -228,7 +238,8 @@ func (r *rollbackRun) export(ctx context.Context, d *rollbackDecision, report *R
 			sum.Add(result.Losses)
 			losses[result.Topic] = sum
 		}
-		if err := budget.take(disk.source, needed, 0); err != nil && report.DryRun {
+		err = budget.take(disk.source, needed, 0)
+		if err != nil && report.DryRun { // a real export has already found its space
 			report.Findings.block("", "%v", err)
 		}
 	}

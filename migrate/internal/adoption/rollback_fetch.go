@@ -60,10 +60,12 @@ func (r *rollbackRun) fetchChunk(ctx context.Context, leader id.BrokerID, reques
 		}
 		var response chunkResponse
 		line, batches, _ := bytes.Cut(data, []byte("\n"))
-		if err = cmp.Or(err, json.Unmarshal(line, &response)); response.Problem != "" {
+		err = cmp.Or(err, json.Unmarshal(line, &response))
+		if response.Problem != "" {
 			err = errors.New(response.Problem)
 		}
-		if response.Chunk.Batches = batches; err != nil {
+		response.Chunk.Batches = batches
+		if err != nil {
 			err = fmt.Errorf("cannot read the missing records from broker %d: %w", leader, err)
 		}
 		return response.Chunk, err

@@ -11,6 +11,11 @@ import (
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 )
 
+// The swap replaces Kafka's old logs with the exported ones, by renames within each disk. It first
+// vacates the log directories: the files that barnabas has superseded move to the retired directory.
+// It then merges the export into them. Kept files, whose content barnabas lacks, are never moved or
+// overwritten, and the swap guard keeps Kafka from starting on a mixture of both sets of logs.
+
 // rollbackStamp identifies the logs that a rollback replaces: the adopted ones, or with
 // --overwrite-kafka the present ones.
 func (h *Host) rollbackStamp(source *kafkameta.Cluster) (stamp, error) {
@@ -38,11 +43,18 @@ func (h *Host) staying(st stamp, incoming map[string]disk) ([][]string, error) {
 		for _, path := range v.kept {
 			dir, name := filepath.Dir(path), filepath.Base(path)
 			_, replaced := incoming[name]
-			to, inReplaced := incoming[filepath.Base(dir)]
+			to, parentReplaced := incoming[filepath.Base(dir)]
+			isReplica := dir == d.source
+			insideReplacedReplica := parentReplaced && filepath.Dir(dir) == d.source
 			switch {
-			case dir == d.source && !replaced:
+			case isReplica && !replaced:
 				replicas[i] = append(replicas[i], path)
-			case dir == d.source, inReplaced && filepath.Dir(dir) == d.source && (isSegment(name) || to != d): // Kafka rejects a name on two disks
+			case isReplica: // an exported log has its name
+				obstacles = append(obstacles, path)
+			case !insideReplacedReplica: // no exported log touches it
+			case isSegment(name): // Kafka would load it as part of the exported log
+				obstacles = append(obstacles, path)
+			case to != d: // its directory would remain, and Kafka rejects a name on two disks
 				obstacles = append(obstacles, path)
 			}
 		}
@@ -62,8 +74,11 @@ func (r *rollbackRun) beginSwap(ctx context.Context, d *rollbackDecision) error 
 	if err != nil {
 		return err
 	}
-	r.report.Replicas, r.report.WrittenBytes = staged.Replicas, staged.WrittenBytes
-	r.report.Findings, r.report.Restart = append(r.report.Findings, staged.Findings...), append(r.report.Restart, staged.Restart...)
+	r.report.Replicas = staged.Replicas
+	r.report.WrittenBytes = staged.WrittenBytes
+	r.report.Findings = append(r.report.Findings, staged.Findings...)
+	r.report.Restart = append(r.report.Restart, staged.Restart...)
+	// vacate reads the stored stamp, so a repeated run moves the same files even without --overwrite-kafka.
 	st, err := r.rollbackStamp(d.Input.Source)
 	if err == nil {
 		err = writeJSON(r.file(stampFile), st)
@@ -105,7 +120,9 @@ func (h *Host) vacate() error {
 			return err
 		}
 		for _, path := range v.kept {
-			if files, _ := os.ReadDir(path); filepath.Dir(path) == d.source && hasReplicaFiles(files) && exists(d.work(exportDir, filepath.Base(path))) {
+			files, _ := os.ReadDir(path) // a file has no entries
+			isLog := filepath.Dir(path) == d.source && hasReplicaFiles(files)
+			if isLog && exists(d.work(exportDir, filepath.Base(path))) { // the merge would overwrite its segments
 				return fmt.Errorf("%s is not the log that was adopted: move it out of log.dirs and repeat the rollback", path)
 			}
 		}

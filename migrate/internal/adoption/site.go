@@ -22,6 +22,8 @@ const homeTopic = livedata.HomeTopic
 // kafkaDefaultDir is trusted only if it belongs to this user, because anyone can create it.
 const kafkaDefaultDir = "/tmp/kafka-logs"
 
+func ownsDefaultDir() bool { return platform.Owner(kafkaDefaultDir) == os.Geteuid() }
+
 var homeName = livedata.HomeName
 
 // Entries of a disk's work directory. The files exist only on the first disk.
@@ -78,12 +80,13 @@ func Locate(get func(key string) string) (*Site, error) {
 	zooKeeperOnly := list == "" && get("datadir") != ""
 	if zooKeeperOnly {
 		list = get("datadir")
-	} else if list == "" && get("zookeeper.connect") != "" && platform.Owner(kafkaDefaultDir) == os.Geteuid() {
+	} else if usesDefault := list == "" && get("zookeeper.connect") != ""; usesDefault && ownsDefaultDir() {
 		list = kafkaDefaultDir
 	}
 	var dirs []string
 	for dir := range strings.SplitSeq(list, ",") {
-		if dir = strings.TrimSpace(dir); dir != "" {
+		dir = strings.TrimSpace(dir)
+		if dir != "" {
 			dirs = append(dirs, filepath.Clean(dir))
 		}
 	}

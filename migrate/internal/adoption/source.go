@@ -86,13 +86,16 @@ const wrongEnsemble = "correct zookeeper.connect and its chroot, or --zookeeper-
 
 // compareClusterID checks the ensemble against Kafka's meta.properties and against earlier steps.
 func (h *Host) compareClusterID(in *inspection, stored string) error {
-	switch found, earlier := in.plan.ClusterID, h.record.ClusterID; {
+	found, earlier := in.plan.ClusterID, h.record.ClusterID
+	changedSinceEarlierStep := earlier != "" && earlier != found
+	switch {
 	case stored != "" && stored != found:
 		return fmt.Errorf("this host belongs to cluster %s, but the ZooKeeper ensemble holds cluster %s: %s", stored, found, wrongEnsemble)
-	case earlier != "" && earlier != found && h.record.Phase != rolledBack:
+	case changedSinceEarlierStep && h.record.Phase != rolledBack:
 		return fmt.Errorf("this host was prepared for cluster %s, but the ZooKeeper ensemble holds cluster %s: %s; if the earlier step was wrong, undo it with %s",
 			earlier, found, wrongEnsemble, h.command("migrate rollback"))
-	case stored != "" || earlier == found || h.ZooKeeperOnly || h.ZooKeeperFiles == nil:
+	case stored != "" || earlier == found: // the ID is confirmed
+	case h.ZooKeeperOnly || h.ZooKeeperFiles == nil: // the host's own configuration has led to the znodes
 	case in.cluster.HasTopicIDs:
 		return fmt.Errorf("the ZooKeeper ensemble is of Kafka 2.8 or later, but this broker is older than 2.4: %s", wrongEnsemble)
 	default:
@@ -109,7 +112,7 @@ func (h *Host) mayImport() error {
 		return fmt.Errorf("a rollback is incomplete: run %s again", h.command("migrate rollback"))
 	case h.record.Phase == finished:
 		return fmt.Errorf("the migration of this host is finished: start the node with %s", h.command("server"))
-	case h.formed() && (!h.ZooKeeperOnly || h.registered()):
+	case h.formed() && (!h.ZooKeeperOnly || h.registered()): // a node without logs has no data until it registers
 		if err := h.requireKafkaIdle(); errors.Is(err, errKafkaHasRun) {
 			return fmt.Errorf("this host is already adopted, and %w", err)
 		}

@@ -50,7 +50,8 @@ func (s *Site) stamp() (stamp, error) {
 		}
 		for tp, path := range replicas {
 			entries, err := os.ReadDir(path)
-			if err != nil && !errors.Is(err, fs.ErrPermission) && !errors.Is(err, fs.ErrNotExist) { // Kafka cannot use those either
+			unusableForKafka := errors.Is(err, fs.ErrPermission) || errors.Is(err, fs.ErrNotExist)
+			if err != nil && !unusableForKafka {
 				return st, err
 			}
 			if tail := tailOf(entries); tail != "" && tp.Topic != homeTopic {
@@ -99,7 +100,8 @@ func (s *Site) stamps() (stored, now stamp, err error) {
 		return stamp{}, now, err
 	}
 	now, err = s.stamp()
-	if err == nil && s.kafkaFenced() && !stored.RanUnfenced {
+	onlyFailedStarts := err == nil && s.kafkaFenced() && !stored.RanUnfenced
+	if onlyFailedStarts {
 		stored.acceptRecovery(now)
 	}
 	return stored, now, err
@@ -134,14 +136,20 @@ func (s *Site) kafkaActivity() (ran bool, written []string, err error) {
 	return ran, written, nil
 }
 
+// activity compares the stamp with a later one. Every run of Kafka writes checkpoints sooner or later, but
+// one that was killed early may only have appended.
 func (st *stamp) activity(now stamp) (ran bool, written []string) {
 	ran = !slices.Equal(now.Checkpoints, st.Checkpoints)
 	for _, name := range slices.Sorted(maps.Keys(now.Tails)) {
-		// Without a new checkpoint, a new directory is a copy that someone made. A corrupt segment may
-		// have been moved away.
 		old, known := st.Tails[name]
 		file, _, _ := strings.Cut(old, " ")
-		if now.Tails[name] != old && (ran || known && !slices.Contains(st.Kept, name+"/"+file)) {
+		switch {
+		case now.Tails[name] == old:
+		case ran:
+			written = append(written, name)
+		case !known: // without a new checkpoint, a new directory is a copy that someone made
+		case slices.Contains(st.Kept, name+"/"+file): // someone has moved a corrupt segment away
+		default:
 			written = append(written, name)
 		}
 	}
@@ -151,8 +159,11 @@ func (st *stamp) activity(now stamp) (ran bool, written []string) {
 // requireKafkaIdle fails if a rollback could overwrite records or metadata that only Kafka has.
 func (h *Host) requireKafkaIdle() error {
 	ran, written, err := h.kafkaActivity()
-	if err != nil || !ran || h.OverwriteKafka {
+	if err != nil {
 		return err
+	}
+	if !ran || h.OverwriteKafka {
+		return nil
 	}
 	changes := "may have changed topics, settings or offsets"
 	if len(written) > 0 {

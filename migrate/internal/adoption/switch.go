@@ -70,10 +70,11 @@ func (h *Host) Switch(ctx context.Context, o SwitchOptions) (*SwitchReport, erro
 	case o.Resolve != "" && last.Phase != switchover.Voted:
 		err = fmt.Errorf("--resolve applies only to a host that has voted and lacks the decision, but this one's switch is %s", cmp.Or(last.Phase, "not begun"))
 	case o.Resolve != "":
-		if err = o.Confirm("If any host has decided otherwise, Kafka and barnabas will both accept writes."); err == nil {
+		err = o.Confirm("If any host has decided otherwise, Kafka and barnabas will both accept writes.")
+		if err == nil {
 			err = errors.Join(journal.Ask(switchover.Request(o.Resolve)), journal.Resume(ctx))
 		}
-	case unfinished, last.Phase == switchover.Committed && h.formed():
+	case unfinished, last.Phase == switchover.Committed && h.formed(): // unless a rollback has undone the commit
 		err = journal.Resume(ctx)
 	default:
 		err = h.beginSwitch(ctx, o, journal)
@@ -81,7 +82,8 @@ func (h *Host) Switch(ctx context.Context, o SwitchOptions) (*SwitchReport, erro
 	if err != nil {
 		return nil, err
 	}
-	switch last, err = journal.Follow(ctx, o.Out); {
+	last, err = journal.Follow(ctx, o.Out)
+	switch {
 	case err != nil:
 		return nil, err
 	case last.Phase == switchover.Committed:
@@ -112,7 +114,8 @@ func (h *Host) beginSwitch(ctx context.Context, o SwitchOptions, journal switcho
 	}
 	err = h.load() // the import has stored what the servers run with now
 	// The trial of a unit is optional, because it leaves out the unit's other commands.
-	if err == nil && (h.Unit == "" || !o.SkipRehearsal) {
+	skipsTrial := h.Unit != "" && o.SkipRehearsal
+	if err == nil && !skipsTrial {
 		err = job.TryNode(ctx)
 	}
 	if err != nil {

@@ -60,7 +60,8 @@ func (h *Host) SwitchStep(ctx context.Context, step string, bytesPerSecond int64
 		if err != nil {
 			return err
 		}
-		if fmt.Fprint(out, report); report.Findings.Blockers() > 0 {
+		fmt.Fprint(out, report)
+		if report.Findings.Blockers() > 0 {
 			return fmt.Errorf("found %s", display.Count(report.Findings.Blockers(), "blocker"))
 		}
 		return nil
@@ -191,12 +192,16 @@ func (h *Host) releaseLinks() error {
 	err := h.storePlan(h.record.plan)
 	for _, d := range h.dirs() {
 		err = errors.Join(err, filepath.Walk(d.Target, func(path string, info fs.FileInfo, err error) error {
-			if err == nil && isSegment(info.Name()) && platform.HardLinked(info) {
-				return os.Remove(path)
-			} else if errors.Is(err, fs.ErrNotExist) {
+			if errors.Is(err, fs.ErrNotExist) {
 				return nil
 			}
-			return err
+			if err != nil {
+				return err
+			}
+			if isSegment(info.Name()) && platform.HardLinked(info) { // copies stay for the next attempt
+				return os.Remove(path)
+			}
+			return nil
 		}))
 	}
 	return err

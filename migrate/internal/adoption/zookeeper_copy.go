@@ -46,8 +46,11 @@ func (h *Host) readFinalTree(ctx context.Context) (*zkclient.Tree, error) {
 	if h.ZooKeeperOnly {
 		addrs = []string{h.Config.ZooKeeperListen}
 	}
+	// During a switch ZooKeeper is dead, and it is the agent that holds its port open.
 	running := !h.frozen && slices.ContainsFunc(addrs, func(addr string) bool { return listening(ctx, addr) })
-	if knowsPeers := h.record.Phase != "" && h.AdoptedConfig != nil; knowsPeers && !running && !h.ZooKeeperOnly {
+	knowsPeers := h.record.Phase != "" && h.AdoptedConfig != nil
+	needsOthersFiles := !running && !h.ZooKeeperOnly // a host without a broker only offers its own
+	if knowsPeers && needsOthersFiles {
 		return h.gatherTree(ctx)
 	}
 	tree, err := h.readTree(ctx)
@@ -142,7 +145,8 @@ func (g *gathering) choose(ctx context.Context, offerOf func(id.BrokerID) (*fina
 	newest := *copies[holder]
 	lacks := func(b id.BrokerID) bool { return copies[g.peers[b]].Zxid < newest.Zxid }
 	switch {
-	case newest.Tree != nil, !slices.ContainsFunc(g.participants(), lacks):
+	case newest.Tree != nil: // it comes from a separate host, and has been downloaded
+	case !slices.ContainsFunc(g.participants(), lacks): // each broker uses its own
 	case !lacks(g.self):
 		newest = g.own
 	default:
@@ -159,7 +163,9 @@ func (g *gathering) fetchSeparate(ctx context.Context) (absent []string) {
 		if g.fetched[addr] != nil {
 			continue
 		}
-		if c := new(finalCopy); listening(ctx, addr) && download(ctx, g.port, addr, methodFinalCopy, c) == nil {
+		c := new(finalCopy)
+		obtained := listening(ctx, addr) && download(ctx, g.port, addr, methodFinalCopy, c) == nil
+		if obtained {
 			g.fetched[addr] = c
 		} else {
 			absent = append(absent, addr)
@@ -176,7 +182,8 @@ func newestOfQuorum(copies map[string]*finalCopy) (holder string, err error) {
 		if c.Server == nil {
 			continue
 		}
-		if present[c.Server.ID] = true; holder == "" || c.Zxid > copies[holder].Zxid {
+		present[c.Server.ID] = true
+		if holder == "" || c.Zxid > copies[holder].Zxid {
 			holder = key
 		}
 	}
@@ -184,7 +191,8 @@ func newestOfQuorum(copies map[string]*finalCopy) (holder string, err error) {
 		return "", errors.New("no host has supplied the files of a ZooKeeper server")
 	}
 	s := copies[holder].Server
-	if missing := slices.DeleteFunc(slices.Clone(s.Voters), func(n int) bool { return present[n] }); len(s.Voters)-len(missing) < s.Quorum {
+	missing := slices.DeleteFunc(slices.Clone(s.Voters), func(n int) bool { return present[n] })
+	if len(s.Voters)-len(missing) < s.Quorum {
 		return "", fmt.Errorf("acknowledged writes may be missing without the files of ZooKeeper servers %v", missing)
 	}
 	return holder, nil
