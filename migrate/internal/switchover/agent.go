@@ -15,6 +15,15 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
+// The agent connects the state machine of protocol.go to a host. It stores each phase in the journal, runs
+// the work of that phase in the background, enforces the deadlines, and exchanges states with other hosts.
+//
+// Invariants:
+//   - A phase is stored before its work begins and before another host sees it. Only an abort is exempt,
+//     because a restarted agent arrives at it again.
+//   - The work of two phases never overlaps.
+//   - A participant that has voted is in doubt, and no deadline or error ends its wait for the decision.
+
 const (
 	method        = "migrate.switch"
 	pauseInterval = 10 * time.Millisecond // the polling interval while clients wait
@@ -73,7 +82,8 @@ func (j Journal) Run(ctx context.Context, newPort func(*Job) (*cluster.Cluster, 
 	if err := errors.Join(j.read(jobFile, &a.Job), ignore(j.read(statusFile, &a.stored), fs.ErrNotExist)); err != nil {
 		return err
 	}
-	if a.m = newMachine(a.stored.State, a.Brokers); a.m.Phase == "" {
+	a.m = newMachine(a.stored.State, a.Brokers)
+	if a.m.Phase == "" {
 		a.m.State = State{Member: a.Member, Phase: Joining}
 	} else {
 		a.m.fail("its agent was restarted")
@@ -105,11 +115,13 @@ func (a *agent) run(ctx, signaled context.Context) error {
 			continue
 		case <-tick.C:
 		}
-		switch a.takeRequest(); {
+		a.takeRequest()
+		switch {
 		case a.m.Phase.Final():
-			if a.mayLeave || a.m.coordinates() && a.m.awaited() == nil || !a.m.coordinates() && time.Since(a.entered) > farewellWait {
+			if !a.isNeeded() {
 				return nil
-			} else if signaled.Err() != nil {
+			}
+			if signaled.Err() != nil {
 				return signaled.Err()
 			}
 		case signaled.Err() != nil:
@@ -125,60 +137,85 @@ func (a *agent) run(ctx, signaled context.Context) error {
 	}
 }
 
+// isNeeded reports whether another host may still depend on an agent that has finished.
+func (a *agent) isNeeded() bool {
+	switch {
+	case a.mayLeave:
+		return false // it has reported the outcome, or a new attempt has dismissed it
+	case a.m.coordinates():
+		return a.m.awaited() != nil // a host in doubt stays paused until it learns the decision
+	}
+	return time.Since(a.entered) <= farewellWait // its report only lets the coordinator leave
+}
+
 // enter stores the machine's new phase and starts its work.
 func (a *agent) enter(ctx context.Context) error {
 	phase := a.m.Phase
-	a.stored.State, a.entered = a.m.State, time.Now()
+	a.stored.State = a.m.State
+	a.entered = time.Now()
 	if phase == Pausing {
 		a.stored.PausedAt = a.entered
 	}
 	if phase.aborts() { // it need not be stored first, because a restart would arrive at it too
 		a.log.Print(phaseText[phase])
 		a.startWork(ctx)
-		if err := a.journal.write(statusFile, a.stored); err != nil {
+		err := a.journal.write(statusFile, a.stored)
+		if err != nil {
 			a.log.Print(err)
 		}
 		return nil
 	}
-	if err := a.journal.write(statusFile, a.stored); err != nil && phase.commits() {
-		return err // the file may have either phase, and the next start follows it
-	} else if err != nil {
-		a.m.fail(err.Error())
-		if a.m.inDoubt() {
-			return err
-		}
+	err := a.journal.write(statusFile, a.stored)
+	if err == nil {
+		a.log.Print(phaseText[phase])
+		a.startWork(ctx)
 		return nil
 	}
-	a.log.Print(phaseText[phase])
-	a.startWork(ctx)
-	return nil
+	if phase.commits() {
+		return err // the file may have either phase, and the next start follows it
+	}
+	a.m.fail(err.Error())
+	if a.m.inDoubt() {
+		return err // the agent exits before it reports a vote that a restart could forget
+	}
+	return nil // run enters the abort
 }
 
 // startWork cancels the work of the previous phase, and runs that of the current one after it. Work that
 // follows the decision is repeated until it succeeds.
 func (a *agent) startWork(life context.Context) {
-	s, previous, done := a.m.State, a.workDone, make(chan struct{})
+	s := a.m.State
+	previous := a.workDone
+	done := make(chan struct{})
 	importsWhileWaiting := s.Phase == Ready && a.Kafka != nil
 	if afterWork[s.Phase] == "" && !importsWhileWaiting {
 		return
 	}
 	a.stopWork()
 	ctx, cancel := context.WithCancel(life)
-	a.stopWork, a.workDone = cancel, done
+	a.stopWork = cancel
+	a.workDone = done
 	go func() {
 		if previous != nil {
 			<-previous
 		}
 		err := a.work(ctx, s)
-		for ; err != nil && s.Phase.decided() && clock.Sleep(ctx, retryInterval); err = a.work(ctx, s) {
+		for err != nil && s.Phase.decided() { // a decision cannot be taken back
+			if !clock.Sleep(ctx, retryInterval) {
+				break
+			}
 			a.log.Print("retrying: ", err)
+			err = a.work(ctx, s)
 		}
 		resumed := a.resumed
 		close(done)
 		a.do(life, func() {
 			if err != nil {
 				a.m.fail(err.Error())
-			} else if a.m.done(s.Phase); !resumed.IsZero() {
+				return
+			}
+			a.m.done(s.Phase)
+			if !resumed.IsZero() {
 				a.stored.Pause = resumed.Sub(a.stored.PausedAt)
 			}
 		})
@@ -202,7 +239,8 @@ func (a *agent) takeRequest() {
 	if a.journal.read(requestFile, &r) != nil {
 		return
 	}
-	switch _ = os.Remove(a.journal.path(requestFile)); r { // a repetition is harmless
+	_ = os.Remove(a.journal.path(requestFile)) // a repetition is harmless
+	switch r {
 	case Cancel:
 		a.m.fail("the command was interrupted")
 	case ForceCommit, ForceAbort:
@@ -234,12 +272,20 @@ func (a *agent) connect(ctx context.Context, newPort func(*Job) (*cluster.Cluste
 		if err == nil {
 			if a.Node == a.Brokers[0] {
 				err = a.serve(ctx, port)
-			} else if err = port.Start(); err == nil {
-				a.poll(ctx, port)
+			} else {
+				err = port.Start()
+				if err == nil {
+					a.poll(ctx, port)
+				}
 			}
 			port.Stop()
 		}
-		if err == nil || !a.do(ctx, func() { a.m.fail(err.Error()) }) || !clock.Sleep(ctx, retryInterval) {
+		if err == nil { // ctx has ended
+			return
+		}
+		// The failure aborts the switch if it still can. Either way, the hosts must exchange the outcome.
+		running := a.do(ctx, func() { a.m.fail(err.Error()) })
+		if !running || !clock.Sleep(ctx, retryInterval) {
 			return
 		}
 	}
@@ -251,8 +297,10 @@ func (a *agent) serve(ctx context.Context, port *cluster.Cluster) error {
 		if err := json.Unmarshal(payload, &report); err != nil {
 			return nil, err
 		}
-		// A new phase is stored between the two events.
-		if !a.do(ctx, func() { a.m.receive(report) }) || !a.do(ctx, func() { own = a.m.State }) {
+		// These are two events, so that run stores a new phase before the response reveals it.
+		received := a.do(ctx, func() { a.m.receive(report) })
+		stored := received && a.do(ctx, func() { own = a.m.State })
+		if !stored {
 			return nil, ctx.Err()
 		}
 		return json.Marshal(own)
@@ -264,13 +312,15 @@ func (a *agent) serve(ctx context.Context, port *cluster.Cluster) error {
 	return nil
 }
 
+// poll reports a participant's state to the coordinator and follows its responses, until ctx ends.
 func (a *agent) poll(ctx context.Context, port *cluster.Cluster) {
 	for own := (State{}); a.do(ctx, func() { own = a.m.State }); {
 		var response State
 		request, _ := json.Marshal(own) // only strings and numbers
 		limited, cancel := context.WithTimeout(ctx, callTimeout)
 		reply, err := port.Call(limited, cluster.ToAddr(a.Coordinator), method, request)
-		if cancel(); err == nil {
+		cancel()
+		if err == nil {
 			err = json.Unmarshal(reply, &response)
 		}
 		a.do(ctx, func() {
@@ -284,7 +334,9 @@ func (a *agent) poll(ctx context.Context, port *cluster.Cluster) {
 				a.explainWait(fmt.Sprintf("cannot reach broker %d at %s (%v): run the command there, and open that port", a.Brokers[0], a.Coordinator, err))
 			}
 		})
-		if urgent := own.Phase == Ready || own.Paused && !own.Phase.decided(); urgent {
+		// A ready host must join the pause promptly, because other hosts' clients may be waiting already.
+		awaitsDecision := own.Paused && !own.Phase.decided()
+		if own.Phase == Ready || awaitsDecision {
 			time.Sleep(pauseInterval)
 		} else {
 			time.Sleep(idleInterval)

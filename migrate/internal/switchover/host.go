@@ -86,6 +86,7 @@ func (h *host) pause(ctx context.Context) error {
 	if err := until(ctx, pauseInterval, func() (bool, error) { return h.Gate.nodeReady(), nil }); err != nil {
 		return err
 	}
+	// A Kafka that has run since the freeze may have acknowledged records that the node lacks.
 	if h.Kafka != nil && !h.Kafka.Process.Frozen() {
 		return errors.New("another program has resumed or killed Kafka")
 	}
@@ -187,6 +188,7 @@ func (h *host) handOver(ctx context.Context) error {
 	}
 	_ = h.held.Send(h.Gate.socket())
 	h.held.Close()
+	// The fence is durable before the node may serve, so that no crash lets Kafka start on outdated logs.
 	err := RaiseFence(h.Gate.Source)
 	if err != nil {
 		return err
@@ -213,7 +215,8 @@ func (h *host) resume(ctx context.Context) (err error) {
 	if err == nil {
 		h.endPause()
 	}
-	if err = errors.Join(err, h.releaseUnits(ctx)); err != nil {
+	err = errors.Join(err, h.releaseUnits(ctx))
+	if err != nil {
 		return err
 	}
 	if err := h.step(ctx, StepRelease); err != nil {

@@ -42,6 +42,9 @@ type Status struct {
 	Pause    time.Duration // until either system served again; known once the Phase is Final
 }
 
+// unfinished reports whether an attempt has begun and not ended.
+func (s Status) unfinished() bool { return s.Phase != "" && !s.Phase.Final() }
+
 // Request is an operator's instruction to a running agent.
 type Request string
 
@@ -105,8 +108,9 @@ func (j Journal) Status() (s Status, err error) {
 	err = ignore(j.read(statusFile, &s), fs.ErrNotExist)
 	if hasAgent && s.Phase == "" {
 		s.Phase = Joining
-	} else if !hasAgent && s.Phase != "" && !s.Phase.Final() { // only an abort can end without being stored
-		s.Phase, s.Reason = Aborted, "the state could not be stored in "+string(j)
+	} else if !hasAgent && s.unfinished() { // only an abort can end without being stored
+		s.Phase = Aborted
+		s.Reason = "the state could not be stored in " + string(j)
 	}
 	return s, err
 }
@@ -116,7 +120,7 @@ func (j Journal) Ask(r Request) error { return j.write(requestFile, r) }
 
 // Begin starts the agent of a new attempt.
 func (j Journal) Begin(ctx context.Context, job *Job) error {
-	if s, err := j.Status(); err != nil || s.Phase != "" && !s.Phase.Final() {
+	if s, err := j.Status(); err != nil || s.unfinished() {
 		return errors.Join(errors.New("another switch has begun on this host: run the command again to follow it"), err)
 	}
 	if err := j.Ask(dismiss); err != nil {
@@ -131,7 +135,8 @@ func (j Journal) Begin(ctx context.Context, job *Job) error {
 	if err == nil {
 		err = j.write(jobFile, job)
 	}
-	if err = errors.Join(err, lock.Close()); err != nil {
+	err = errors.Join(err, lock.Close())
+	if err != nil {
 		return err
 	}
 	if err := j.Resume(context.WithoutCancel(ctx)); err != nil {
@@ -219,9 +224,12 @@ func exists(path string) bool {
 // remove durably deletes the files and empty directories that exist.
 func remove(paths ...string) error {
 	for _, path := range paths {
-		if err := os.Remove(path); errors.Is(err, fs.ErrNotExist) {
+		err := os.Remove(path)
+		if errors.Is(err, fs.ErrNotExist) {
 			continue
-		} else if err := errors.Join(err, vfs.OS().SyncDir(filepath.Dir(path))); err != nil {
+		}
+		err = errors.Join(err, vfs.OS().SyncDir(filepath.Dir(path)))
+		if err != nil {
 			return err
 		}
 	}

@@ -35,7 +35,8 @@ func (j *Job) Inspect(ctx context.Context, unsupervised bool) error {
 		return err
 	}
 	for _, s := range j.old() {
-		if s.Unit == "" && s.Commands == nil && !unsupervised {
+		supervisorKnown := s.Unit != "" || s.Commands != nil
+		if !supervisorKnown && !unsupervised {
 			return fmt.Errorf("%v has no systemd service of its own, so %w: pass %s to `migrate switch`, or --no-supervisor if there is none", s, ErrUnknownSupervisor, s.commandFlags())
 		}
 	}

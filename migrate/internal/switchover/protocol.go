@@ -104,7 +104,8 @@ func (m *machine) fail(reason string) {
 
 func (m *machine) abort(reason string) {
 	if !m.Phase.decided() {
-		m.Phase, m.Reason = Aborting, reason
+		m.Phase = Aborting
+		m.Reason = reason
 	}
 }
 
@@ -122,13 +123,15 @@ func (m *machine) follow(c State) {
 	switch included := c.Members[m.Node] == m.Attempt; {
 	case !included && m.Phase != Joining: // only an abort permits another attempt
 		m.abort("the coordinator has begun another attempt")
-	case !included:
+	case !included: // the coordinator still waits for hosts, or is finishing an earlier attempt
 	case c.Phase.aborts():
 		m.abort(c.Reason)
 	case m.Phase == Joining:
-		m.Phase, m.Members = CatchingUp, c.Members
+		m.Phase = CatchingUp
+		m.Members = c.Members
 	case m.Phase == Ready && c.Paused:
-		m.Phase, m.Paused = Pausing, true
+		m.Phase = Pausing
+		m.Paused = true
 	case m.Phase == Voted && c.Phase.commits():
 		m.Phase = Committing
 	}
@@ -137,10 +140,12 @@ func (m *machine) follow(c State) {
 // receive handles a participant's request.
 func (m *machine) receive(r State) {
 	m.reports[r.Node] = r
-	switch attempt, isMember := m.Members[r.Node]; {
+	attempt, isMember := m.Members[r.Node]
+	hasLeftAttempt := r.Attempt != attempt || r.Phase.aborts()
+	switch {
 	case m.Phase == Joining && r.Phase != Joining: // it has given up, or belongs to an earlier attempt
 		delete(m.reports, r.Node)
-	case isMember && (r.Attempt != attempt || r.Phase.aborts()):
+	case isMember && hasLeftAttempt:
 		m.abort(cmp.Or(r.Reason, fmt.Sprintf("node %d has begun another attempt", r.Node)))
 	}
 	m.advance()
@@ -153,12 +158,14 @@ func (m *machine) advance() {
 	}
 	switch m.Phase {
 	case Joining:
-		m.Phase, m.Members = CatchingUp, map[id.BrokerID]string{m.Node: m.Attempt}
+		m.Phase = CatchingUp
+		m.Members = map[id.BrokerID]string{m.Node: m.Attempt}
 		for node, r := range m.reports {
 			m.Members[node] = r.Attempt
 		}
 	case Ready:
-		m.Phase, m.Paused = Pausing, true
+		m.Phase = Pausing
+		m.Paused = true
 	case Voted:
 		m.Phase = Committing
 	}
@@ -171,8 +178,13 @@ func (m *machine) awaited() (names []string) {
 	}
 	for _, node := range slices.Sorted(maps.Keys(m.Members)) {
 		r, reported := m.reports[node]
-		informed := m.Phase.decided() && reported && (r.Phase.decided() || r.Attempt != m.Members[node])
-		if node != m.Node && r.Phase != m.Phase && !informed {
+		// A host begins another attempt only after it has learned the outcome of this one.
+		knowsOutcome := reported && (r.Phase.decided() || r.Attempt != m.Members[node])
+		switch {
+		case node == m.Node:
+		case r.Phase == m.Phase:
+		case m.Phase.decided() && knowsOutcome:
+		default:
 			names = append(names, fmt.Sprint("node ", node))
 		}
 	}

@@ -158,7 +158,8 @@ func (s *Service) ensureRunning(ctx context.Context, j Journal) (*process.Proces
 		return p, nil
 	}
 	timedOut := errors.Is(context.Cause(ctx), context.DeadlineExceeded)
-	if timedOut && s.Commands != nil && !s.mayBeStarting() {
+	startedAfterStop := s.Commands != nil && !s.mayBeStarting()
+	if timedOut && startedAfterStop {
 		s.noteTimeout()
 	}
 	if timedOut && s.Unit != "" {
@@ -190,7 +191,8 @@ func (s *Service) ensureServing(ctx context.Context, j Journal) error {
 		return state == serving, p.CheckRunning()
 	})
 	restarted := p.PID != s.Process.PID || p.Started != s.Process.Started
-	if restarted && state == serving && !s.isZooKeeper() {
+	mayYetExit := restarted && !s.isZooKeeper() // see settleWait
+	if mayYetExit && state == serving {
 		clock.Sleep(ctx, settleWait)
 		state = s.probe(ctx)
 	}

@@ -111,8 +111,12 @@ func isLinkedUnit(dir, unit string) bool {
 		info, err := os.Lstat(filepath.Join(dir, name))
 		return err == nil && info.Mode()&os.ModeSymlink != 0
 	}
+	if isLink(unit) {
+		return true
+	}
+	// An instance such as kafka@1.service usually has no file of its own, and uses kafka@.service.
 	template, _, isInstance := strings.Cut(unit, "@")
-	return isLink(unit) || isInstance && isLink(template+"@.service")
+	return isInstance && isLink(template+"@.service")
 }
 
 // removeEnablingLinks deletes the links by which other units in dir pull in a unit.

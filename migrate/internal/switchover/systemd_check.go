@@ -50,9 +50,12 @@ func ownUnit(ctx context.Context, unit string) (string, error) {
 	return unit, nil
 }
 
+// requireNoReaction fails if killing a server would make systemd stop or start anything else.
 func requireNoReaction(ctx context.Context, s *Service) error {
 	p, err := unitProperties(ctx, s.Unit, "BoundBy,OnFailure,FailureAction")
-	if p["BoundBy"] != "" || p["OnFailure"] != "" || cmp.Or(p["FailureAction"], "none") != "none" {
+	stopsOtherUnits := p["BoundBy"] != ""
+	actsOnFailure := p["OnFailure"] != "" || cmp.Or(p["FailureAction"], "none") != "none"
+	if stopsOtherUnits || actsOnFailure {
 		return fmt.Errorf("systemd would react to the end of %v: remove its OnFailure and FailureAction, and any BindsTo that names it", s)
 	}
 	return err
