@@ -36,7 +36,10 @@ func (p *Process) identify() error {
 		return fmt.Errorf("process %d: %w", p.PID, err)
 	}
 	exited := stat.State == "Z" && stat.NumThreads <= 1 // the main thread can end before the others
-	if err != nil || exited || stat.Starttime != p.Started || bootID() != p.Boot {
+	if err != nil || exited {
+		return p.ended()
+	}
+	if stat.Starttime != p.Started || bootID() != p.Boot { // a later process has the PID
 		return p.ended()
 	}
 	return nil
@@ -113,18 +116,25 @@ func (p *Process) Unit() string {
 	return p.unitAmong(all)
 }
 
+// helperPrograms may run in a server's unit without being work of their own.
+var helperPrograms = []string{"sh", "bash", "dash", "tee", "cat", "logger"}
+
 func (p *Process) unitAmong(all procfs.Procs) string {
 	i := slices.IndexFunc(all, func(proc procfs.Proc) bool { return proc.PID == p.PID })
 	if i < 0 {
 		return ""
 	}
 	group := systemdGroup(all[i])
-	foreign := func(proc procfs.Proc) bool {
+	isOtherWork := func(proc procfs.Proc) bool {
 		program, err := proc.Executable()
-		return err == nil && proc.PID != p.PID && systemdGroup(proc) == group &&
-			!slices.Contains([]string{"sh", "bash", "dash", "tee", "cat", "logger"}, path.Base(strings.TrimSuffix(program, deletedSuffix)))
+		if err != nil { // it has ended, or is a kernel thread
+			return false
+		}
+		sharesUnit := proc.PID != p.PID && systemdGroup(proc) == group
+		return sharesUnit && !slices.Contains(helperPrograms, path.Base(strings.TrimSuffix(program, deletedSuffix)))
 	}
-	if !strings.HasSuffix(group, ".service") || strings.HasPrefix(group, "/user.slice/") || slices.ContainsFunc(all, foreign) {
+	isSystemService := strings.HasSuffix(group, ".service") && !strings.HasPrefix(group, "/user.slice/")
+	if !isSystemService || slices.ContainsFunc(all, isOtherWork) {
 		return ""
 	}
 	return path.Base(group)
@@ -133,7 +143,8 @@ func (p *Process) unitAmong(all procfs.Procs) string {
 func systemdGroup(proc procfs.Proc) string {
 	groups, _ := proc.Cgroups() // it has ended
 	for _, g := range slices.Backward(groups) {
-		if (g.HierarchyID == 0 || slices.Contains(g.Controllers, "name=systemd")) && g.Path != "/" {
+		ofSystemd := g.HierarchyID == 0 || slices.Contains(g.Controllers, "name=systemd") // cgroup v2 or v1
+		if ofSystemd && g.Path != "/" {
 			return g.Path
 		}
 	}

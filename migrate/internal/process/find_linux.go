@@ -43,8 +43,9 @@ func Listening(ctx context.Context, addr string) (*Process, error) {
 func listeningSockets(ctx context.Context, addr string) (map[string]bool, error) {
 	const stateListen = 10
 	host, port, err := net.SplitHostPort(addr)
-	var ips []net.IP
-	if err == nil && host != "" && !net.ParseIP(host).IsUnspecified() {
+	var ips []net.IP // nil matches every address
+	namesHost := host != "" && !net.ParseIP(host).IsUnspecified()
+	if err == nil && namesHost {
 		ips, err = net.DefaultResolver.LookupIP(ctx, "ip", host)
 	}
 	proc, procErr := procfs.NewDefaultFS()
@@ -58,7 +59,8 @@ func listeningSockets(ctx context.Context, addr string) (map[string]bool, error)
 	sockets := map[string]bool{}
 	for _, s := range append(v4, v6...) {
 		matchesHost := ips == nil || s.LocalAddr.IsUnspecified() || slices.ContainsFunc(ips, s.LocalAddr.Equal)
-		if s.St == stateListen && strconv.FormatUint(s.LocalPort, 10) == port && matchesHost {
+		listensAtPort := s.St == stateListen && strconv.FormatUint(s.LocalPort, 10) == port
+		if listensAtPort && matchesHost {
 			sockets[fmt.Sprintf("socket:[%d]", s.Inode)] = true
 		}
 	}

@@ -54,7 +54,8 @@ func (p *Process) checkClassPath() error {
 	open := p.openFileNames()
 	for _, entry := range missing {
 		name := filepath.Base(entry)
-		if len(present) == 0 || open[name] && !present[name] {
+		lostJarInUse := open[name] && !present[name] // no other entry has a jar of that name
+		if len(present) == 0 || lostJarInUse {
 			return fmt.Errorf("%s of its class path no longer exists", entry)
 		}
 	}
