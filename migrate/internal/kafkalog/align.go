@@ -13,6 +13,13 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
+// Kafka's followers may have diverged from their last leader, and in old message formats no leader epoch
+// shows where. This file finds the longest prefix of a replica that provably equals the leader's log.
+//
+// The leader's Summary has marks: digests from chosen offsets to its log end. A digest is a sum of batch
+// hashes, so the difference of two marks is the digest of the range between them, which a follower can
+// compute from its own log. What cannot be proven equal is truncated, and fetched again later.
+
 // Alignment is the result of comparing a replica with the last leader.
 type Alignment struct {
 	Topic     string `json:"topic"`
@@ -36,7 +43,9 @@ func Align(ctx context.Context, dirs []Dir, leaders map[id.TopicPartition]Summar
 			return nil, err
 		}
 		results, err := t.alignAll(ctx, leaders)
-		if err = errors.Join(err, t.fs.FlushEach(), t.fs.Close()); err != nil { // Flush would write every linked replica's directory in place
+		// Flush would write every linked replica's directory in place.
+		err = errors.Join(err, t.fs.FlushEach(), t.fs.Close())
+		if err != nil {
 			return nil, err
 		}
 		all = append(all, results...)
@@ -77,7 +86,8 @@ func (t *target) alignAll(ctx context.Context, leaders map[id.TopicPartition]Sum
 	results := make([]Alignment, len(partitions))
 	return results, parallel.For(ctx, len(partitions), workers, func(_ context.Context, i int) (err error) {
 		tp := partitions[i]
-		if results[i], err = t.align(tp, leaders[tp]); err != nil {
+		results[i], err = t.align(tp, leaders[tp])
+		if err != nil {
 			return fmt.Errorf("compare %s with its last leader: %w", replicas[tp], err)
 		}
 		return nil
@@ -91,6 +101,7 @@ func (t *target) align(tp id.TopicPartition, leader Summary) (result Alignment, 
 	}
 	own, parts := *state.Summary, state.parts()
 	result = Alignment{Topic: tp.Topic, Partition: tp.Partition, End: own.End, Kept: matchingEnd(own, leader, t.digests(tp, parts))}
+	// If the last part is not intact, an earlier call has truncated the log, and only the log knows its end.
 	if dir := t.replicaDir(tp); result.Kept < own.End || !parts[len(parts)-1].intact(dir) {
 		result.Kept, err = t.truncate(dir, result.Kept)
 	}
@@ -107,23 +118,25 @@ func matchingEnd(own, leader Summary, d *digests) id.Offset {
 		return 0
 	}
 	marks := slices.DeleteFunc(slices.Clone(leader.Marks), func(m Mark) bool { return m.Offset < own.comparableFrom() || m.Offset > own.End })
-	matching := 0
+	matching := 0 // how many of the marks begin or end a range that is equal
 	if len(marks) > 0 {
 		// What cannot be read, because an earlier call truncated it, does not match.
 		first, firstErr := d.from(marks[0].Offset)
 		differs := func(i int) bool {
 			sum, err := d.from(marks[i].Offset)
-			return firstErr != nil || err != nil || first-sum != marks[0].Digest-marks[i].Digest
+			unreadable := firstErr != nil || err != nil
+			return unreadable || first-sum != marks[0].Digest-marks[i].Digest
 		}
-		if matching = len(marks); differs(matching - 1) {
+		matching = len(marks)
+		if differs(matching - 1) {
 			matching = sort.Search(matching, differs)
 		}
 	}
 	switch {
 	case matching == len(marks) && own.endsInEpochOf(leader):
-		return own.End
+		return own.End // the leader epoch proves the part after the last mark
 	case matching < 2:
-		return 0
+		return 0 // it takes two marks to enclose a range
 	}
 	return marks[matching-1].Offset
 }

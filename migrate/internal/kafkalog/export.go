@@ -121,7 +121,9 @@ func Export(ctx context.Context, logDir string, replicas []ExportReplica, genera
 				e = newLogExport(fsys, logDir, id.TopicPartition{Topic: r.Topic, Partition: r.Partition}, r.TopicID, r.Format)
 				before, _ := readNames(r.Path)
 				err = e.replica(ctx, r, progress)
-				if after, _ := readNames(r.Path); err == nil || !opts.DryRun || slices.Equal(before, after) {
+				after, _ := readNames(r.Path)
+				changedByNode := opts.DryRun && !slices.Equal(before, after)
+				if err == nil || !changedByNode {
 					break
 				}
 			}
@@ -130,7 +132,8 @@ func Export(ctx context.Context, logDir string, replicas []ExportReplica, genera
 			e = newLogExport(fsys, logDir, id.TopicPartition{Topic: g.Topic, Partition: g.Partition}, g.TopicID, g.Format)
 			err = e.generate(g.Batches)
 		}
-		if results[i] = e.result; err != nil {
+		results[i] = e.result
+		if err != nil {
 			e.writer.abandon()
 			return fmt.Errorf("export %s-%d: %w", e.result.Topic, e.result.Partition, err)
 		}

@@ -98,7 +98,8 @@ func (e *logExport) segmentBase(base id.Offset) id.Offset {
 // start offset.
 func (e *logExport) limitTo(end id.Offset, leader *Position) {
 	e.result.Start = max(e.result.Start, leader.Start)
-	if e.result.End = min(e.result.End, end); e.result.End <= e.result.Start {
+	e.result.End = min(e.result.End, end)
+	if e.result.End <= e.result.Start {
 		e.result.Start, e.result.End = leader.Start, leader.Start
 	}
 	e.ownEnd = e.result.End
@@ -110,8 +111,13 @@ func (e *logExport) eachBatch(ctx context.Context, dir string, fn func(segment i
 		return nil
 	}
 	found, err := log.Inspect(vfs.OS(), dir, func(segment id.Offset, _ int64, b record.Batch) error {
-		if err := ctx.Err(); err != nil || b.LastOffset() >= e.ownEnd || e.format.Magic < 2 && b.LastOffset() < e.result.Start {
+		switch err := ctx.Err(); {
+		case err != nil:
 			return err
+		case b.LastOffset() >= e.ownEnd:
+			return nil // the leader does not have it
+		case e.format.Magic < 2 && b.LastOffset() < e.result.Start:
+			return nil // it is deleted, and an old release would serve it again
 		}
 		return fn(segment, b)
 	})

@@ -149,7 +149,13 @@ func (run *importRun) reserve() Reserve {
 
 func (run *importRun) includes(tp id.TopicPartition) bool {
 	_, known := run.topicIDs[tp.Topic]
-	return !isInternal(tp.Topic) && (known || !run.final) && (run.opts.Include == nil || run.opts.Include(tp))
+	switch {
+	case isInternal(tp.Topic):
+		return false // its content becomes metadata
+	case run.final && !known:
+		return false // the cluster no longer has the topic; during Prepare it may just have been created
+	}
+	return run.opts.Include == nil || run.opts.Include(tp)
 }
 
 // plan adds the replicas of one log directory, and removes earlier imports of replicas that it no

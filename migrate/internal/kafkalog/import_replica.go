@@ -16,6 +16,19 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
+// This file imports one replica from the source (Kafka's log directory) into the target. Prepare runs it
+// while Kafka changes the source, and Finish, the final run, after Kafka has stopped. Any run may be killed.
+//
+// The target's manifest has a segmentState for each imported segment, whose cursor says how far the source
+// was read. A segment is either linked, so that its .log file is Kafka's own, or copied. It consists of
+// one or more parts, which are the segments of the barnabas log. A synthetic segment has no source, and
+// a salvaged one lacks the invalid batches that the operator has given up.
+//
+// Invariants:
+//   - Nothing is written to the source, or through a hard link.
+//   - The manifest is only a hint. A segment is reused after its files and its source have been checked
+//     against it, and is otherwise deleted and imported again.
+
 // replicaImport brings one replica in the target directory up to date with its source.
 type replicaImport struct {
 	*importWorker
@@ -48,10 +61,13 @@ func (r *replicaImport) do(ctx context.Context, w *importWorker) error {
 			return r.target.remove(r.tp)
 		}
 		_, corrupt := errors.AsType[*CorruptError](err)
+		changedByKafka := live && errors.Is(err, errChanged)
+		// A concurrent truncation can look like corruption, so only the second sight of it counts.
+		mayBeTruncation := live && corrupt && !sawCorruption
 		switch {
-		case live && errors.Is(err, errChanged) && attempt >= maxAttempts:
+		case changedByKafka && attempt >= maxAttempts:
 			return nil // Finish imports the rest
-		case live && (errors.Is(err, errChanged) || corrupt && !sawCorruption): // a concurrent truncation can look like corruption
+		case changedByKafka || mayBeTruncation:
 			sawCorruption = sawCorruption || corrupt
 			r.checkpoints, err = readCheckpoints(r.target.Source)
 		case errors.Is(err, log.ErrImportState) && attempt < maxAttempts:
@@ -143,9 +159,10 @@ func (r *replicaImport) keepReusable(sources []sourceSegment) (kept []segmentSta
 	if err != nil {
 		return nil, err
 	}
-	imported, needed := r.target.state(r.tp).byBase(), map[string]bool{}
+	imported := r.target.state(r.tp).byBase()
+	needed := map[string]bool{} // the files of the kept segments
 	for _, source := range sources {
-		if s, ok := imported[source.base]; ok && !s.Synthetic && !r.replacesCopy(&s, source) && r.filesIntact(&s, source, names) && s.isPrefixOf(source) {
+		if s, ok := imported[source.base]; ok && r.isReusable(&s, source, names) {
 			kept = append(kept, s)
 			for _, p := range s.Parts {
 				for _, name := range s.ownFiles(p) {
@@ -156,13 +173,27 @@ func (r *replicaImport) keepReusable(sources []sourceSegment) (kept []segmentSta
 	}
 	r.target.setState(r.tp, replicaState{Segments: kept})
 	for _, name := range names {
-		if !needed[name] && !(len(kept) > 0 && log.CompletesImport(name)) {
-			if err := os.Remove(filepath.Join(r.dir, name)); err != nil {
-				return nil, err
-			}
+		completesKeptLog := len(kept) > 0 && log.CompletesImport(name) // complete corrects such a file
+		if needed[name] || completesKeptLog {
+			continue
+		}
+		err := os.Remove(filepath.Join(r.dir, name))
+		if err != nil {
+			return nil, err
 		}
 	}
 	return kept, r.target.fs.SyncDir(r.dir)
+}
+
+// isReusable reports whether an earlier import of a segment can be continued. names are the files in r.dir.
+func (r *replicaImport) isReusable(s *segmentState, source sourceSegment, names []string) bool {
+	switch {
+	case s.Synthetic:
+		return false // Kafka has since created a real segment with the same base offset
+	case r.replacesCopy(s, source):
+		return false
+	}
+	return r.filesIntact(s, source, names) && s.isPrefixOf(source)
 }
 
 // ownFiles returns the names of a part's files, except for a link to the source.
@@ -185,7 +216,11 @@ func (r *replicaImport) filesIntact(s *segmentState, source sourceSegment, names
 		if s.Linked {
 			continue
 		}
-		if info, err := os.Stat(r.logPath(p.Base)); err != nil || info.Size() < p.Size || platform.HardLinked(info) {
+		info, err := os.Stat(r.logPath(p.Base))
+		if err != nil || info.Size() < p.Size {
+			return false
+		}
+		if platform.HardLinked(info) { // extending the copy would change another file too
 			return false
 		}
 	}
@@ -216,7 +251,9 @@ func (r *replicaImport) linkParts(source sourceSegment, s *segmentState) bool {
 // replacesCopy reports whether Prepare frees the space of a converted copy that was made before
 // Dir.LinkOld was set. Finish keeps it, because indexing the segment again would add to the downtime.
 func (r *replicaImport) replacesCopy(s *segmentState, source sourceSegment) bool {
-	return r.target.LinkOld && !r.run.final && !s.LinkOld && s.EpochlessTo > 0 && source.linkable()
+	prefersLinks := r.target.LinkOld && !r.run.final
+	isEarlierConversion := !s.LinkOld && s.EpochlessTo > 0
+	return prefersLinks && isEarlierConversion && source.linkable()
 }
 
 func (r *replicaImport) logPath(base id.Offset) string {
@@ -238,8 +275,11 @@ func (r *replicaImport) updateSegment(source sourceSegment, predecessor, reusabl
 	}
 	if reusable != nil {
 		r.run.meter.advance(reusable.Cursor.Position)
-		upToDate := reusable.Linked || reusable.unchanged(source) && reusable.lastPart().intact(r.dir)
-		if upToDate {
+		if reusable.Linked { // keepReusable has verified that the source is the same sealed file
+			return *reusable, false, nil
+		}
+		// A copy is up to date unless its source has grown, or a killed run has extended it.
+		if reusable.unchanged(source) && reusable.lastPart().intact(r.dir) {
 			return *reusable, false, nil
 		}
 	}
@@ -257,7 +297,10 @@ func (r *replicaImport) updateSegment(source sourceSegment, predecessor, reusabl
 	defer s.abandon()
 	if reusable != nil {
 		err = s.resume(*reusable)
-	} else if err = s.link(predecessor); errors.Is(err, errMustCopy) {
+		return s.state, true, err
+	}
+	err = s.link(predecessor)
+	if errors.Is(err, errMustCopy) {
 		err = s.importAll(predecessor, asCopy)
 	}
 	return s.state, true, err
@@ -296,7 +339,8 @@ func (r *replicaImport) complete(state replicaState) (err error) {
 	if stored, err := log.ReadMetadata(r.target.fs, r.source); err == nil && stored != topicID {
 		return fmt.Errorf("the topic ID in %s differs from the cluster's; check zookeeper.connect, or move the directory away if a deleted topic left it", r.source)
 	}
-	if state.Segments, err = r.completeEnd(state.Segments); err != nil {
+	state.Segments, err = r.completeEnd(state.Segments)
+	if err != nil {
 		return err
 	}
 	parts := state.parts()
@@ -306,9 +350,13 @@ func (r *replicaImport) complete(state replicaState) (err error) {
 		return err
 	}
 	summary := summarize(r.tp, state, &imported)
-	summary.Open, summary.HighWatermark, summary.TornBytes = open, r.checkpoints.highWatermark[r.tp], r.tornBytes
-	summary.CheckpointMs, summary.Crashed = r.checkpoints.writtenMs, !r.checkpoints.cleanShutdown
-	if summary.Marks, err = r.target.digests(r.tp, parts).marks(summary.comparableFrom()); err != nil {
+	summary.Open = open
+	summary.HighWatermark = r.checkpoints.highWatermark[r.tp]
+	summary.TornBytes = r.tornBytes
+	summary.CheckpointMs = r.checkpoints.writtenMs
+	summary.Crashed = !r.checkpoints.cleanShutdown
+	summary.Marks, err = r.target.digests(r.tp, parts).marks(summary.comparableFrom())
+	if err != nil {
 		return fmt.Errorf("%w: %w", log.ErrImportState, err)
 	}
 	state.Summary = &summary

@@ -128,7 +128,8 @@ func (s *segmentImport) beginPart(base id.Offset, previous *log.ImportedSegment)
 		return err
 	}
 	path := s.logPath(base)
-	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) { // Create would truncate Kafka's file through a link
+	err = os.Remove(path) // Create would truncate Kafka's file through a link
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	if !s.state.Linked {
@@ -190,7 +191,9 @@ func (s *segmentImport) importRest() error {
 		}
 	}
 	if s.state.Linked {
-		if r.Position < size || s.mapped && !s.sawOld {
+		hasUnusedTail := r.Position < size      // a link cannot leave out torn or preallocated bytes
+		hasNeedlessMap := s.mapped && !s.sawOld // only old formats need a position map
+		if hasUnusedTail || hasNeedlessMap {
 			return errMustCopy
 		}
 		s.stats.LinkedBytes += size
@@ -258,7 +261,8 @@ func (s *segmentImport) endPart() error {
 		}
 	}
 	err := errors.Join(s.file.Sync(), s.file.Close())
-	if s.file = nil; err != nil {
+	s.file = nil
+	if err != nil {
 		return err
 	}
 	digestDir := s.target.digestDir(s.tp)

@@ -112,11 +112,14 @@ func (s *segmentState) sameFile(source sourceSegment) bool {
 
 // isPrefixOf reports whether the source still begins with what was imported.
 func (s *segmentState) isPrefixOf(source sourceSegment) bool {
-	if s.Salvaged != source.salvage || !source.active() && s.Cursor.Offset > source.next {
-		return false
-	}
-	if !source.active() && s.unchanged(source) {
-		return true
+	sealed := !source.active()
+	switch {
+	case s.Salvaged != source.salvage:
+		return false // the operator has changed which invalid batches are given up
+	case sealed && s.Cursor.Offset > source.next:
+		return false // Kafka has truncated the segment and rolled a new one
+	case sealed && s.unchanged(source):
+		return true // this saves opening every old segment
 	}
 	f, _, err := openSegment(source)
 	if err != nil {
@@ -233,7 +236,8 @@ func (t *target) commit() error {
 	t.mu.Lock()
 	err := gob.NewEncoder(&encoded).Encode(t.manifest)
 	t.mu.Unlock()
-	if err = errors.Join(err, t.flush()); err != nil {
+	err = errors.Join(err, t.flush())
+	if err != nil {
 		// Files that the previous manifest describes may have been written again since, and now exist
 		// only in the page cache. Without a manifest, the next run reuses nothing.
 		return errors.Join(err, os.RemoveAll(filepath.Join(t.Target, ProgressDir, manifestFile)))

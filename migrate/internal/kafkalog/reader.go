@@ -315,8 +315,12 @@ func (r *reader) fill(n int64) error {
 // invalidEntry returns nil if the invalid bytes at the cursor are preallocated space, or a torn
 // write that Kafka would discard too.
 func (r *reader) invalidEntry(cause error) error {
-	complete := r.Offset == r.segment.next || r.segment.active() && r.Offset >= r.intactTo
-	if !complete || errors.Is(cause, record.ErrTooLarge) || errors.Is(cause, record.ErrInvalidRecord) {
+	reachesNextSegment := r.Offset == r.segment.next
+	pastFlushedRecords := r.segment.active() && r.Offset >= r.intactTo
+	mayLoseRecords := !reachesNextSegment && !pastFlushedRecords
+	// These errors concern an entry that is all there, which a torn write does not leave.
+	isWholeEntry := errors.Is(cause, record.ErrTooLarge) || errors.Is(cause, record.ErrInvalidRecord)
+	if mayLoseRecords || isWholeEntry {
 		return r.corrupt(cause)
 	}
 	if len(r.unread) < entryPrefixSize || slices.Max(r.unread) > 0 {

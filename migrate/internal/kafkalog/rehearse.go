@@ -59,7 +59,7 @@ func (result *Rehearsal) Rehearse(ctx context.Context, dir Dir, scratch string, 
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		if _, corrupt := errors.AsType[*log.CorruptError](err); corrupt || isCorrupt(err) || errors.Is(err, errDamagedImport) || errors.Is(err, log.ErrImportState) {
+		if blamesImport(err) {
 			err = errors.Join(err, t.remove(tp), t.commit())
 		}
 		if err != nil {
@@ -67,6 +67,15 @@ func (result *Rehearsal) Rehearse(ctx context.Context, dir Dir, scratch string, 
 		}
 	}
 	return nil
+}
+
+// blamesImport reports whether a rehearsal has failed because of the imported files. Other failures, such
+// as a full disk, are no reason to discard them.
+func blamesImport(err error) bool {
+	_, corruptLog := errors.AsType[*log.CorruptError](err)
+	hasInvalidBytes := corruptLog || isCorrupt(err)
+	contradictsManifest := errors.Is(err, errDamagedImport) || errors.Is(err, log.ErrImportState)
+	return hasInvalidBytes || contradictsManifest
 }
 
 func (r *replicaImport) rehearse(ctx context.Context, prepared *target, result *Rehearsal) error {
@@ -98,13 +107,15 @@ func (r *replicaImport) rehearse(ctx context.Context, prepared *target, result *
 	}
 	defer func() { _ = l.Abandon() }()
 	got, err := r.readBack(ctx, l, result)
-	if err == nil && (got != want || l.LogEnd() != summary.End || len(recovery.Damaged) > 0) {
-		err = fmt.Errorf("%w: offsets %d to %d differ from what was imported", errDamagedImport, summary.Start, summary.End)
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		result.Logs = append(result.Logs, summary)
+	differs := got != want || l.LogEnd() != summary.End
+	if differs || len(recovery.Damaged) > 0 {
+		return fmt.Errorf("%w: offsets %d to %d differ from what was imported", errDamagedImport, summary.Start, summary.End)
 	}
-	return err
+	result.Logs = append(result.Logs, summary)
+	return nil
 }
 
 // copyFrom copies a prepared replica, without the segments that Kafka has deleted or rewritten since.

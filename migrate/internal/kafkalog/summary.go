@@ -87,15 +87,28 @@ func (s Summary) comparableFrom() id.Offset { return max(s.Start, s.CompactedTo)
 // for example if the log start offsets differ. A summary is always identical to itself, which
 // protects the leader's own log.
 func (s Summary) Identical(leader Summary) bool {
-	if len(s.Marks) == 0 || len(leader.Marks) == 0 || s.End != leader.End || s.Marks[0] != leader.Marks[0] || s.Start > leader.Start {
-		return false
+	switch {
+	case len(s.Marks) == 0 || len(leader.Marks) == 0:
+		return false // a zero Summary describes no log
+	case s.End != leader.End || s.Marks[0] != leader.Marks[0]:
+		return false // they differ in the part that compaction has not touched
+	case s.Start > leader.Start:
+		return false // the replica lacks the leader's oldest records
+	case s.Digest == leader.Digest:
+		return true // all stored batches are equal
+	case s.comparableFrom() < s.End:
+		return true // the first mark covers some records, and the rest differs by compaction or retention
+	case leader.Start == leader.End:
+		return true // the leader has no records
 	}
-	return s.Digest == leader.Digest || s.comparableFrom() < s.End || leader.Start == leader.End || s.endsInEpochOf(leader)
+	return s.endsInEpochOf(leader) // both are compacted up to their end, so the marks prove nothing
 }
 
 // endsInEpochOf reports whether the leader has the replica's last offset in the same leader epoch.
 // By KIP-101 the replica is then a prefix of the leader. Epochs assigned during conversion prove
 // nothing.
 func (s Summary) endsInEpochOf(leader Summary) bool {
-	return s.End <= leader.End && s.End > max(s.EpochlessTo, leader.EpochlessTo) && s.LastEpoch >= 0 && s.LastEpoch == epochAt(leader.Epochs, s.End-1)
+	hasStoredEpoch := s.End > max(s.EpochlessTo, leader.EpochlessTo) && s.LastEpoch >= 0
+	leaderHasOffset := s.End <= leader.End
+	return hasStoredEpoch && leaderHasOffset && s.LastEpoch == epochAt(leader.Epochs, s.End-1)
 }
