@@ -60,7 +60,7 @@ func (b *builder) coordinators(topic string) map[int32]*Share {
 		name := partitionName(topic, int32(n))
 		for _, broker := range b.Cluster.candidates(p) {
 			i := slices.IndexFunc(b.Shares, func(s *Share) bool { _, ok := s.Ends[name]; return ok && s.Broker == broker })
-			if i < 0 && p.LeaderEpoch >= 0 {
+			if i < 0 && p.LeaderEpoch >= 0 { // a partition that never had a leader has no log
 				b.missing(broker, name)
 			}
 			if i >= 0 && (best == nil || b.Shares[i].Ends[name] > best.Ends[name]) {

@@ -63,11 +63,14 @@ func (b *builder) partition(tp id.TopicPartition, p Partition) state.Partition {
 		return row
 	}
 	leader := b.authoritative(tp, p)
-	b.leaders[tp], row.ISR = logs[leader], []id.BrokerID{leader}
+	b.leaders[tp] = logs[leader]
+	row.ISR = []id.BrokerID{leader}
 	for _, replica := range p.Replicas {
 		l, ok := logs[replica]
 		row.LeaderEpoch = max(row.LeaderEpoch, l.LastEpoch+1)
-		if replica != leader && ok && slices.Contains(p.ISR, replica) && l.Identical(logs[leader]) {
+		wasInSyncFollower := replica != leader && slices.Contains(p.ISR, replica)
+		hasLeadersLog := ok && l.Identical(logs[leader])
+		if wasInSyncFollower && hasLeadersLog {
 			row.ISR = append(row.ISR, replica)
 		}
 	}

@@ -10,10 +10,15 @@ import (
 // Such a znode is never adopted, written or deleted.
 func (c *Cluster) ofOtherCluster(path string) bool {
 	return path != "/" && slices.ContainsFunc(c.Others, func(root string) bool {
-		if !within(path, root) || within(c.Chroot, root) && within(path, c.Chroot) {
+		switch {
+		case !within(path, root):
 			return false
+		case within(c.Chroot, root) && within(path, c.Chroot):
+			return false // this cluster's chroot is nested in the other's
+		case root != "":
+			return true
 		}
-		return root != "" || ztree.Kafkas(path) || path == rollbackPath // the root has other applications too
+		return ztree.Kafkas(path) || path == rollbackPath // the root has other applications too
 	})
 }
 

@@ -65,7 +65,9 @@ func PlanRollback(view *state.View, in RollbackInput) (*Rollback, error) {
 	if given := configuredRelease(in.Properties["inter.broker.protocol.version"]); given != "" && given.Before(in.Release) {
 		p.protocol = given
 	}
-	p.topicIDs = in.Source.HasTopicIDs || len(in.Source.Topics) == 0 && !p.protocol.Before("2.8")
+	// Existing topics show whether Kafka uses topic IDs. Without any, only its protocol version does.
+	wouldAssignIDs := len(in.Source.Topics) == 0 && !p.protocol.Before("2.8")
+	p.topicIDs = in.Source.HasTopicIDs || wouldAssignIDs
 	p.planTopics()
 	p.planExcluded()
 	p.planCoordinators()
@@ -182,7 +184,9 @@ func (p *planner) planPartition(topic string, n int32, row *state.Partition) Par
 	out := Partition{Replicas: row.Replicas, ISR: row.ISR, Leader: row.Leader, LeaderEpoch: row.LeaderEpoch + 1}
 	out.Leader = out.LastLeader()
 	if inSync := slices.DeleteFunc(slices.Clone(row.ISR), p.absent); p.Present != nil && len(inSync) > 0 {
-		if out.ISR = slices.DeleteFunc(slices.Clone(row.Replicas), p.absent); p.absent(out.Leader) {
+		// Every present replica completes its log from the leader during the export, and so is in sync.
+		out.ISR = slices.DeleteFunc(slices.Clone(row.Replicas), p.absent)
+		if p.absent(out.Leader) {
 			out.Leader = inSync[0]
 		}
 	}
@@ -207,7 +211,8 @@ func (p *planner) planPartition(topic string, n int32, row *state.Partition) Par
 func (p *planner) planInternal(name, keys string, needed bool) int32 {
 	old, existed := p.Source.Topic(name)
 	brokers := p.brokers()
-	if !existed && !needed || len(brokers) == 0 {
+	wanted := existed || needed
+	if !wanted || len(brokers) == 0 {
 		return 0
 	}
 	t := Topic{Name: name, ID: old.ID, Partitions: slices.Clone(old.Partitions)}
@@ -267,7 +272,9 @@ func (p *planner) putTopic(t Topic) error {
 	if p.Release.Before("2.5") {
 		limit = 1000012
 	}
-	f.MaxMessageBytes, f.TopicIDs, f.Zstd = int(number(effective, setting.MaxMessageBytes.Name, limit)), p.topicIDs, f.Zstd && !p.protocol.Before("2.1")
+	f.MaxMessageBytes = int(number(effective, setting.MaxMessageBytes.Name, limit))
+	f.TopicIDs = p.topicIDs
+	f.Zstd = f.Zstd && !p.protocol.Before("2.1")
 	p.Formats[t.Name] = f
 	return nil
 }
@@ -289,7 +296,9 @@ func (p *planner) putCounters() {
 	doc := rollbackDoc{Zxid: int64(p.view.ZXID()), NextProducerID: next, TopicIDs: map[string]string{}}
 	space := maxZnodeBytes
 	for _, t := range p.Topics {
-		if space -= len(t.Name) + 30; space > 0 && !p.topicIDs && !Internal(t.Name) {
+		space -= len(t.Name) + 30 // with its ID and the punctuation of JSON
+		kafkaLosesID := !p.topicIDs && !Internal(t.Name)
+		if kafkaLosesID && space > 0 {
 			doc.TopicIDs[t.Name] = encodeID(t.ID)
 		}
 	}

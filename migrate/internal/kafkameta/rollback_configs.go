@@ -11,6 +11,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// This file plans the dynamic settings that a rollback writes to ZooKeeper. An old Kafka may refuse to start
+// with a setting that it does not know, so each is checked against the release, and reported if left out.
+// The planner's view is barnabas's final metadata, and its Source is the cluster as Kafka had it.
+
 // never is the minimum release of features that no ZooKeeper-based Kafka supports.
 const never Release = "4.0"
 
@@ -24,10 +28,11 @@ var (
 
 // firstRelease is the first one that accepts a dynamic setting.
 func firstRelease(typ, name, key, value string) Release {
+	isMessageFormat := key == setting.MessageFormatVersion.Name || key == formatKey
 	switch {
 	case key == setting.CompressionType.Name && value == "zstd":
 		return "2.1"
-	case (key == setting.MessageFormatVersion.Name || key == formatKey) && configuredRelease(value) == "": // Kafka would not start
+	case isMessageFormat && configuredRelease(value) == "": // Kafka would not start
 		return never
 	case typ == "topics":
 		return cmp.Or(topicKeys[key], never)
@@ -53,13 +58,22 @@ func (p *planner) supported(typ, name string) map[string]string {
 	}
 	for _, kv := range c.Entries {
 		old, had := p.Source.Config(typ, name)[kv.Name]
-		if had && old == kv.Value || !p.Release.Before(entityTypes[typ]) && !p.Release.Before(firstRelease(typ, name, kv.Name, kv.Value)) {
+		switch {
+		case had && old == kv.Value: // Kafka has run with it
 			values[kv.Name] = kv.Value
-		} else if !p.implied(kv.Name, kv.Value) {
+		case p.accepts(typ, name, kv.Name, kv.Value):
+			values[kv.Name] = kv.Value
+		case p.implied(kv.Name, kv.Value): // the release behaves that way without it
+		default:
 			p.cannotHold("settings", settingName(typ, name, kv.Name))
 		}
 	}
 	return values
+}
+
+// accepts reports whether the release knows both the type of entity and the setting.
+func (p *planner) accepts(typ, name, key, value string) bool {
+	return !p.Release.Before(entityTypes[typ]) && !p.Release.Before(firstRelease(typ, name, key, value))
 }
 
 // implied reports whether the adoption added a broker setting to describe the release.
@@ -70,7 +84,8 @@ func (p *planner) implied(key, value string) bool {
 func (p *planner) planConfigs() {
 	for typ := range entityTypes {
 		p.view.Configs(typ, func(c *state.Config) bool {
-			if values := p.supported(typ, c.Name); len(values) > 0 || p.Source.Config(typ, c.Name) != nil {
+			values := p.supported(typ, c.Name)
+			if len(values) > 0 || p.Source.Config(typ, c.Name) != nil {
 				p.putJSON(configPath(typ, c.Name), configDoc{1, values})
 			}
 			return true
@@ -86,17 +101,13 @@ func (p *planner) topicConfig(topic string) map[string]string {
 	}
 	values := p.supported("topics", topic)
 	if p.Release.Before("1.1") { // there are no dynamic broker defaults
-		for key := range topicKeys {
-			value, ok := p.view.BrokerSettings(id.NoBroker).Get(state.BrokerSetting(key))
-			if _, own := values[key]; ok && !own && !p.implied(state.BrokerSetting(key), value) && !p.Release.Before(firstRelease("topics", topic, key, value)) {
-				values[key] = value
-				p.warn("cluster-wide defaults become settings of each existing topic", "put them in server.properties for new topics", state.BrokerSetting(key))
-			}
-		}
+		p.addClusterDefaults(topic, values)
 	}
 	switch policy, set := values[setting.CleanupPolicy.Name]; {
-	case set && policy == "":
-		values[setting.CleanupPolicy.Name], values[setting.RetentionMs.Name], values[setting.RetentionBytes.Name] = "delete", "-1", "-1"
+	case set && policy == "": // it keeps every record, which Kafka expresses as unlimited retention
+		values[setting.CleanupPolicy.Name] = "delete"
+		values[setting.RetentionMs.Name] = "-1"
+		values[setting.RetentionBytes.Name] = "-1"
 	case strings.Contains(policy, ",") && p.Release.Before("0.10.1"):
 		values[setting.CleanupPolicy.Name] = "compact"
 		p.cannotHold("settings", settingName("topics", topic, "delete in cleanup.policy"))
@@ -107,6 +118,24 @@ func (p *planner) topicConfig(topic string) map[string]string {
 		}
 	}
 	return values
+}
+
+// addClusterDefaults copies the cluster-wide dynamic defaults into the settings of a topic.
+func (p *planner) addClusterDefaults(topic string, values map[string]string) {
+	for key := range topicKeys {
+		brokerKey := state.BrokerSetting(key)
+		value, hasDefault := p.view.BrokerSettings(id.NoBroker).Get(brokerKey)
+		_, overridden := values[key]
+		switch {
+		case !hasDefault || overridden:
+		case p.implied(brokerKey, value): // the release behaves that way without it
+		case p.Release.Before(firstRelease("topics", topic, key, value)): // planConfigs reports it
+		default:
+			values[key] = value
+			p.warn("cluster-wide defaults become settings of each existing topic",
+				"put them in server.properties for new topics", brokerKey)
+		}
+	}
 }
 
 func (p *planner) internalConfig(topic string) map[string]string {

@@ -68,7 +68,9 @@ func (p *planner) planGroup(g *state.Group) (records []record.Record) {
 	p.view.Offsets(g.Name, func(topic string, o *state.Offset) bool {
 		path := offsetPath(g.Name, topic, o.Partition)
 		inZooKeeper, inKafka := p.view.OffsetStores(g.Name, o)
-		if old, had := p.Source.Znodes[path]; o.HasZnode() && (had || inZooKeeper || usesZooKeeper) {
+		old, had := p.Source.Znodes[path]
+		mayBeReadFromZooKeeper := had || inZooKeeper || usesZooKeeper
+		if o.HasZnode() && mayBeReadFromZooKeeper {
 			p.put(p.Chroot+path, zkclient.Node{Data: o.ZnodeData(), ACL: old.ACL})
 		}
 		if inKafka || g.ByKafka() {

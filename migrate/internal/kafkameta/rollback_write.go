@@ -18,6 +18,18 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
+// This file writes a planned Rollback to the ZooKeeper ensemble that was adopted. Applications and other
+// Kafka clusters may have kept using that ensemble, so each znode is treated by its owner:
+//
+//   - Kafka's own znodes, inside the chroot, become what the plan says. Those through which brokers
+//     coordinate stay, except for requests to delete a topic.
+//   - Foreign znodes were not adopted, and stay as they are. They belong to another cluster or to an
+//     excluded topic, or are shadowed by a name inside the chroot.
+//   - An application's znode is merged. On either side, a zxid of at least FirstZxid shows a change since
+//     the adoption. If both sides have changed the znode, the later write wins.
+//
+// Every step can be repeated. The marker at rollbackPath is written last, and ends all later calls early.
+
 // registrationWait exceeds ZooKeeper's default maximum session timeout: a restarted ensemble
 // revives the sessions of killed brokers.
 const registrationWait = 45 * time.Second
@@ -33,8 +45,12 @@ func (r *Rollback) Write(ctx context.Context, servers zkclient.Servers) (changes
 	w := &writer{Rollback: r, zk: zkclient.NewEnsemble(servers, 0, nil)}
 	defer w.zk.Close()
 	marker := r.Chroot + rollbackPath
-	if n, _, err := w.zk.Node(ctx, marker); err != nil || bytes.Equal(n.Data, r.Znodes[marker].Data) {
+	stored, _, err := w.zk.Node(ctx, marker)
+	if err != nil {
 		return 0, err
+	}
+	if bytes.Equal(stored.Data, r.Znodes[marker].Data) { // complete, and Kafka may have run since
+		return 0, nil
 	}
 	for _, step := range []func(context.Context) error{w.awaitBrokers, w.read, w.deleteObsolete, w.putAll, w.protectExcluded} {
 		if err := step(ctx); err != nil {
@@ -48,8 +64,8 @@ func (r *Rollback) Write(ctx context.Context, servers zkclient.Servers) (changes
 type writer struct {
 	*Rollback
 	zk      *zkclient.Ensemble
-	source  *Cluster
-	found   map[string]zkclient.Node
+	source  *Cluster                 // as ZooKeeper has it now
+	found   map[string]zkclient.Node // before the first change, by absolute path
 	changes atomic.Int64
 }
 
@@ -80,7 +96,8 @@ func (w *writer) read(ctx context.Context) error {
 	if c.ID() != w.ClusterID {
 		return wrongEnsemble(c.ID(), w.ClusterID)
 	}
-	w.source, w.found = c, tree.Nodes
+	w.source = c
+	w.found = tree.Nodes
 	for _, hidden := range tree.Unreadable {
 		if _, own := w.kafkaPath(hidden); own && !w.foreign(hidden) {
 			return refused("read", hidden, jute.NoAuth)
@@ -93,7 +110,10 @@ func (w *writer) read(ctx context.Context) error {
 // foreign reports whether a znode was not adopted, and must stay as it is.
 func (w *writer) foreign(at string) bool {
 	inside, own := w.kafkaPath(at)
-	return w.source.ofOtherCluster(at) || w.source.shadowed(at) || own && ofTopics(inside, w.Excluded)
+	if w.source.ofOtherCluster(at) || w.source.shadowed(at) {
+		return true
+	}
+	return own && ofTopics(inside, w.Excluded)
 }
 
 // kafkaPath returns the path inside the chroot, if the znode is one of Kafka's.
@@ -127,12 +147,7 @@ func (w *writer) deleteObsolete(ctx context.Context) error {
 		addWithParents(kept, at)
 	}
 	for at, n := range w.found {
-		inside, own := w.kafkaPath(at)
-		switch {
-		case w.foreign(at):
-			addWithParents(kept, at)
-		case own && below(inside, "/admin/delete_topics"): // it would delete a topic that was created since
-		case n.Ephemeral, at == state.ServersPath, own && (isCoordination(inside) || state.IsRoot(inside)), !own && (n.Mzxid >= w.FirstZxid || ztree.Kafkas(at)):
+		if w.survives(at, n) {
 			addWithParents(kept, at)
 		}
 		obsolete[at] = true
@@ -150,6 +165,26 @@ func (w *writer) deleteObsolete(ctx context.Context) error {
 	return nil
 }
 
+// survives reports whether a znode that is found in ZooKeeper stays even if the plan lacks it.
+func (w *writer) survives(at string, n zkclient.Node) bool {
+	inside, own := w.kafkaPath(at)
+	switch {
+	case w.foreign(at):
+		return true
+	case own && below(inside, "/admin/delete_topics"):
+		return false // it would delete a topic that was created since
+	case n.Ephemeral:
+		return true // it belongs to a live session, or is unreadable
+	case at == state.ServersPath:
+		return true // ZooKeeper's own list of its servers
+	case own:
+		return isCoordination(inside) || state.IsRoot(inside) // the plan does not cover these
+	case n.Mzxid >= w.FirstZxid:
+		return true // its application has written it to ZooKeeper since the adoption
+	}
+	return ztree.Kafkas(at) // outside the chroot, such a name was not adopted
+}
+
 // putAll writes parents before children, and then raises the sequence counters.
 func (w *writer) putAll(ctx context.Context) error {
 	wanted := map[string]bool{}
@@ -160,11 +195,15 @@ func (w *writer) putAll(ctx context.Context) error {
 		}
 		_, own := w.kafkaPath(at)
 		old, exists := w.found[at]
-		if exists = exists && !old.Ephemeral; !own && !exists && n.Mzxid < w.FirstZxid {
-			continue // unchanged in barnabas, and deleted or unreadable in ZooKeeper
+		unchangedInBarnabas := !own && n.Mzxid < w.FirstZxid
+		goneFromZooKeeper := !exists || old.Ephemeral // deleted, replaced by a session's znode, or unreadable
+		if unchangedInBarnabas && goneFromZooKeeper {
+			continue
 		}
 		addWithParents(wanted, at)
-		if !own && !within(at, "/zookeeper") && n.Creates > old.Creates && n.Creates-old.Creates <= maxCounterGap {
+		ofApplication := !own && !within(at, "/zookeeper")
+		counterCanCatchUp := n.Creates > old.Creates && n.Creates-old.Creates <= maxCounterGap
+		if ofApplication && counterCanCatchUp {
 			counters = append(counters, at)
 		}
 	}
@@ -177,6 +216,7 @@ func (w *writer) putAll(ctx context.Context) error {
 	return zkclient.Each(ctx, counters, w.raiseCounter)
 }
 
+// put creates or updates a planned znode, or creates an empty parent of one.
 func (w *writer) put(ctx context.Context, at string) (err error) {
 	n, planned := w.Znodes[at]
 	old, exists := w.found[at]
@@ -189,12 +229,16 @@ func (w *writer) put(ctx context.Context, at string) (err error) {
 	case !planned:
 		return nil
 	}
-	newer := n.Mzxid >= w.FirstZxid && (old.Mzxid < w.FirstZxid || old.Mtime <= n.Mtime)
-	if (own || newer) && (!bytes.Equal(old.Data, n.Data) || (old.Data == nil) != (n.Data == nil)) {
+	changedInBarnabas := n.Mzxid >= w.FirstZxid
+	changedLaterInZooKeeper := old.Mzxid >= w.FirstZxid && old.Mtime > n.Mtime
+	planWins := own || (changedInBarnabas && !changedLaterInZooKeeper)
+	dataDiffers := !bytes.Equal(old.Data, n.Data) || (old.Data == nil) != (n.Data == nil) // null is not empty
+	if planWins && dataDiffers {
 		_, err = w.call(ctx, "write", at, jute.OpSetData, &jute.SetDataRequest{Path: at, Data: n.Data, Version: -1})
 	}
 	recreated := !own && n.Czxid >= w.FirstZxid
-	if err == nil && (n.Aversion > old.Aversion || recreated) && !slices.Equal(old.ACL, n.ACL) {
+	aclSetInBarnabas := n.Aversion > old.Aversion || recreated // a new znode's ACL version starts again at 0
+	if err == nil && aclSetInBarnabas && !slices.Equal(old.ACL, n.ACL) {
 		_, err = w.call(ctx, "set the ACL of", at, jute.OpSetACL, &jute.SetACLRequest{Path: at, ACL: orOpen(n.ACL), Version: -1})
 	}
 	return err
@@ -226,7 +270,9 @@ func (w *writer) create(ctx context.Context, at string, n zkclient.Node) error {
 		n.ACL = w.kafkaACL(at)
 	}
 	plain := jute.CreateRequest{Path: at, Data: n.Data, ACL: orOpen(n.ACL)}
-	special, code, err := plain, jute.Unimplemented, error(nil)
+	special := plain
+	code := jute.Unimplemented // until a container or TTL znode is created
+	var err error
 	if n.Container {
 		special.Flags = jute.FlagContainer
 		code, err = w.call(ctx, "create", at, jute.OpContainer, &special, jute.NodeExists, jute.Unimplemented)
@@ -247,8 +293,11 @@ func (w *writer) raiseCounter(ctx context.Context, at string) error {
 	for last := int32(-1); ; {
 		n, code, err := w.zk.Node(ctx, at)
 		gap := int(w.Znodes[at].Creates - n.Creates)
-		if err != nil || code == jute.NoNode || gap <= 0 {
+		if err != nil {
 			return err
+		}
+		if code == jute.NoNode || gap <= 0 { // its application has deleted it, or it has caught up
+			return nil
 		}
 		if n.Creates <= last { // the multi's parts were refused
 			return refused("raise the sequence counter of", at, jute.NoAuth)

@@ -42,9 +42,12 @@ func (p *planner) putJSON(inChroot string, doc any) {
 func (p *planner) copyZnodes() {
 	p.view.ZnodeChildren("/", func(name string, z *state.Znode) bool {
 		top, prefix := "/"+name, ""
-		if _, had := p.Source.Znodes[top]; ztree.Kafkas(top) || p.Source.InChroot[name] {
+		_, had := p.Source.Znodes[top]
+		switch {
+		case ztree.Kafkas(top) || p.Source.InChroot[name]:
 			prefix = p.Chroot
-		} else if !had && p.Chroot != "" && name != "zookeeper" && z.Stat.Session() == 0 {
+		case had || name == "zookeeper": // it is known to belong outside
+		case p.Chroot != "" && z.Stat.Session() == 0: // in barnabas, both sides of the chroot are the same
 			p.warn("new top-level znodes are written outside the chroot "+p.Chroot, "copy them into it if their clients use the chroot", top)
 		}
 		if name != "" {
@@ -74,18 +77,30 @@ func (p *planner) copyZnode(prefix, at string, z *state.Znode) {
 	switch {
 	case !ztree.Kafkas(at) && n.Creates-old.Creates > maxCounterGap:
 		p.warn("sequence counters are too far ahead to restore, so sequential names will repeat", "let their applications drain these znodes first", at)
-	case had && bytes.Equal(old.Data, n.Data):
+	case had && bytes.Equal(old.Data, n.Data): // Kafka has run with it
 	case !had && len(n.Data) == 0 && implicitDirectory(at):
 		return
 	case state.HoldsRights(at):
-		if n.Data = p.supportedACLs(at, n.Data); n.Data == nil {
+		n.Data = p.supportedACLs(at, n.Data)
+		if n.Data == nil {
 			return
 		}
-	case below(at, "/delegation_token/tokens") && (p.Release.Before("1.1") || p.Release.Before("3.3") && !bytes.Contains(n.Data, []byte(`"version":1`))):
+	case below(at, "/delegation_token/tokens") && !p.readsToken(n.Data):
 		p.cannotHold("delegation tokens", path.Base(at))
 		return
 	}
 	p.put(prefix+at, n)
+}
+
+// readsToken reports whether the release can load the znode of a delegation token.
+func (p *planner) readsToken(data []byte) bool {
+	switch {
+	case p.Release.Before("1.1"):
+		return false // it has no delegation tokens
+	case p.Release.Before("3.3"):
+		return bytes.Contains(data, []byte(`"version":1`)) // later versions came with KIP-373
+	}
+	return true
 }
 
 // implicitDirectory reports whether barnabas has a directory where Kafka may have none. Write
@@ -106,7 +121,9 @@ func (p *planner) supportedACLs(at string, data []byte) []byte {
 	}
 	known := !within(at, acl.EscapedRoot)
 	for dir, since := range aclDirs {
-		known = known && !(within(at, dir) && p.Release.Before(since))
+		if within(at, dir) && p.Release.Before(since) {
+			known = false
+		}
 	}
 	entries = slices.DeleteFunc(entries, func(e acl.Entry) bool {
 		if known && !p.Release.Before(aclOperations[e.Operation]) {
