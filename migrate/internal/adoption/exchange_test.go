@@ -144,3 +144,9 @@ func TestPersistentExchangeOutlastsAFailedDecision(t *testing.T) {
 	all[1].persistent = true
 	expectWaiting(t, all[1], "an offer is outdated")
 }
+
+func TestOnlyTheCoordinatorDecides(t *testing.T) {
+	all := startExchanges(t, "s", "s")
+	all[0].update(func() { all[0].token = "token" })
+	expectWaiting(t, all[1], "waiting for broker 0 to reach all brokers")
+}

@@ -28,8 +28,10 @@ func TestTopicWithTheNameOfTheHomeBlocksTheAdoption(t *testing.T) {
 
 func TestOnlyAnExistingSegmentOfAnAssignedReplicaIsGivenUp(t *testing.T) {
 	h := hostIn(t, prepared)
+	putFile(t, "", h.disks[0].source, "a-0", "notes")
 	for key, accepted := range map[string]bool{
 		"a-0/" + segment: true, "a-0/00000000000000000009.log": false, "b-0/" + segment: false,
+		"a-0/notes": false,
 	} {
 		in := inspectionOf(kafkameta.Partition{Replicas: []id.BrokerID{1}})
 		h.CorruptSegments = []string{key}
@@ -62,4 +64,29 @@ func TestLostBrokerIsRetiredOnlyIfItCannotHaveLed(t *testing.T) {
 			t.Errorf("%s: the retired brokers are %v", name, got)
 		}
 	}
+}
+
+func TestLostFollowerLeavesTheLeaderInPlace(t *testing.T) {
+	type ids = []id.BrokerID
+	in := inspectionOf(kafkameta.Partition{Replicas: ids{1, 2, 9}, ISR: ids{9, 1, 2}, Leader: 2})
+	(&Host{Site: &Site{}, Options: Options{Without: ids{9}, AcceptDataLoss: true}}).excludeLost(in)
+	expectEqual(t, in.cluster.Topics[0].Partitions[0].Leader, 2)
+	expectEqual(t, in.findings, nil)
+}
+
+func TestRetiredBrokerThatHasLedAgainRequiresConsent(t *testing.T) {
+	type ids = []id.BrokerID
+	h := &Host{Site: &Site{record: record{plan: plan{Retired: ids{9}}}}, Options: Options{Without: ids{9}}}
+	in := inspectionOf(kafkameta.Partition{Replicas: ids{1, 9}, ISR: ids{9}, Leader: 9})
+	h.excludeLost(in)
+	expectError(t, in.findings.Err(), "--accept-data-loss")
+}
+
+func TestRememberedCorruptSegmentIsStillGivenUp(t *testing.T) {
+	h := hostIn(t, prepared)
+	h.record.CorruptSegments = []string{"a-0/" + segment, "a-0/00000000000000000009.log"}
+	in := inspectionOf(kafkameta.Partition{Replicas: []id.BrokerID{1}})
+	h.excludeCorrupt(in)
+	noError(t, in.findings.Err())
+	expectEqual(t, in.plan.CorruptSegments, []string{"a-0/" + segment})
 }

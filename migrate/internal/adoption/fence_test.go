@@ -11,6 +11,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 	"github.com/barnabas-mq/barnabas/migrate/internal/switchover"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 func expectFences(t *testing.T, h *Host, want bool) {
@@ -125,4 +126,26 @@ func TestNodeRetriesAMissingFenceUntilItStops(t *testing.T) {
 		})
 		expectEqual(t, attempts, 2)
 	})
+}
+
+// Otherwise the files may come from a real run of Kafka, or from a rollback.
+func TestFailedStartsAreUndoneOnlyBehindTheFenceOfAStartedNode(t *testing.T) {
+	for p, fenced := range map[phase]bool{started: false, vacated: true} {
+		h := hostIn(t, p)
+		d := h.disks[0]
+		if fenced {
+			noError(t, switchover.RaiseFence(d.source))
+		}
+		putFile(t, "", d.source, cleanShutdownFile)
+		noError(t, h.undoFailedStarts())
+		expectEqual(t, d.shutdownState().Clean, true)
+	}
+}
+
+func TestZooKeeperHostStartsWithoutAFence(t *testing.T) {
+	h := hostIn(t, adopted)
+	h.ZooKeeperOnly = true
+	noError(t, errors.Join((&Node{site: h.Site}).FirstStart(t.Context(), state.Broker{}, nil, nil), h.fenceKafka()))
+	expectEqual(t, h.record.Phase, started)
+	expectEqual(t, exists(switchover.Fence(h.disks[0].source)), false)
 }

@@ -105,3 +105,22 @@ func TestFirstStartInstallsNothingUnlessKafkaIsFenced(t *testing.T) {
 	expectError(t, n.FirstStart(t.Context(), state.Broker{}, nil, nil), "cannot keep Kafka from starting")
 	expectEqual(t, h.record.Phase, adopted)
 }
+
+func TestFenceExcusesOnlyAHeldLock(t *testing.T) {
+	h := hostIn(t, started)
+	noError(t, errors.Join(h.fenceKafka(), os.Mkdir(filepath.Join(h.disks[0].source, lockFile), 0o700)))
+	expectError(t, guardError(h), lockFile)
+}
+
+func TestFinishedNodeStartsWhateverKafkaHasWritten(t *testing.T) {
+	h := hostIn(t, finished)
+	putFile(t, "kafka and more", h.disks[0].source, "a-0", segment)
+	noError(t, guardError(h))
+}
+
+func TestDecisionsOfAnEarlierAdoptionCountForNothingAfterARollback(t *testing.T) {
+	h := hostIn(t, rolledBack)
+	putFile(t, "", h.file(adoptionFile))
+	putFile(t, "", h.file(rollbackFile))
+	noError(t, h.mayImport())
+}

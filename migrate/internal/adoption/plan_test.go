@@ -102,6 +102,7 @@ func TestLostLeader(t *testing.T) {
 		blocker       string
 	}{
 		{replicas: ids{0, 1, 2}, isr: ids{0, 2}, leader: 2},
+		{replicas: ids{1, 2}, leader: id.NoBroker},
 		{replicas: ids{0, 1}, isr: ids{0}, blocker: "--accept-data-loss"},
 		{replicas: ids{0, 1}, blocker: "--accept-data-loss"},
 		{replicas: ids{0, 1}, isr: ids{0}, acceptLoss: true, leader: 1},

@@ -34,6 +34,7 @@ func TestHostWithoutLogsToExportReturnsAlone(t *testing.T) {
 		"unstarted broker":         {adopted, false, two, 1},
 		"unstarted only broker":    {adopted, false, map[id.BrokerID]string{1: ""}, 0},
 		"unstarted ZooKeeper host": {adopted, true, two, 0},
+		"prepared broker":          {prepared, false, two, 0},
 		"started ZooKeeper host":   {started, true, two, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -69,13 +70,15 @@ func TestRollbackDoesNotRecreateARetiredDataDirectory(t *testing.T) {
 	}
 }
 
-func TestRollbackDoesNotTakeAnUnmountedDiskForAnAdoptedOne(t *testing.T) {
-	unmounted := t.TempDir()
-	h := reopenHost(t, hostIn(t, exported).disks[0].source, unmounted)
-	var held locks
-	defer held.release()
-	noError(t, h.lockMigration(&held))
-	expectEqual(t, listDir(t, unmounted), nil)
+func TestUnmountedDiskGetsNeitherAHomeNorAFence(t *testing.T) {
+	for _, p := range []phase{started, exported} {
+		unmounted := t.TempDir()
+		h := reopenHost(t, hostIn(t, p).disks[0].source, unmounted)
+		var held locks
+		noError(t, errors.Join(h.lockMigration(&held), h.fenceKafka()))
+		held.release()
+		expectEqual(t, listDir(t, unmounted), nil)
+	}
 }
 
 // keysOf returns the keys of a node that has been a member since a Raft index, or not yet if that is 0.
@@ -207,6 +210,8 @@ func TestRollbackWarnsOfUnadoptedBrokersAndOverwrittenRecords(t *testing.T) {
 		expectMentions(t, findings, "broker 3 is not rolled back")
 		expectEqual(t, strings.Contains(findings.String(), "replace those"), overwrite)
 	}
+	r.Without = []id.BrokerID{2}
+	expectEqual(t, r.rollbackPeers(view, new(Findings)).Members, []id.DirectoryID{"d1001"})
 }
 
 func TestExportIsReusedOnlyWithAnIntactMarker(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
+	"github.com/barnabas-mq/barnabas/migrate/internal/switchover"
 )
 
 // restamp stores the present stamp, with the given Kept.
@@ -46,5 +47,13 @@ func TestMovingACorruptSegmentAwayIsNoRunOfKafka(t *testing.T) {
 	putFile(t, "corrupt", h.disks[0].source, corrupt)
 	restamp(t, h, corrupt)
 	noError(t, os.Remove(filepath.Join(h.disks[0].source, corrupt)))
+	noError(t, h.requireKafkaIdle())
+}
+
+func TestTruncationCountsAsARunOfKafkaUnlessItIsFenced(t *testing.T) {
+	h := hostIn(t, started)
+	putFile(t, "kaf", h.disks[0].source, "a-0", segment)
+	expectError(t, h.requireKafkaIdle(), "has written to a-0")
+	noError(t, switchover.RaiseFence(h.disks[0].source))
 	noError(t, h.requireKafkaIdle())
 }
