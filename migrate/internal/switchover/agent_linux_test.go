@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cluster/trust"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
+	"github.com/barnabas-mq/barnabas/migrate/internal/process"
 )
 
 func TestFinishedAgentStaysWhileOthersMayNeedIt(t *testing.T) {
@@ -196,4 +198,55 @@ func TestParticipantPollsQuicklyOnlyAroundThePause(t *testing.T) {
 			time.Sleep(time.Second) // lets poll return
 		})
 	}
+}
+
+func TestAbortBeginsEvenIfItCannotBeStored(t *testing.T) {
+	a := idleAgent(t, 2, Aborting)
+	a.journal = Journal(a.journal.path("unmounted"))
+	must(t, a.enter(t.Context()))
+	if a.workDone == nil {
+		t.Fatal("Kafka would stay frozen")
+	}
+	<-a.workDone
+}
+
+func TestPauseIsTimedFromItsBeginning(t *testing.T) {
+	a := idleAgent(t, 2, Pausing)
+	a.Gate.Source = a.journal.path("unmounted")
+	must(t, a.enter(t.Context()))
+	<-a.workDone
+	if a.stored.PausedAt.IsZero() {
+		t.Error("the time of the pause is unknown")
+	}
+}
+
+func TestWorkWaitsForThatOfThePreviousPhase(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := idleAgent(t, 2, Aborting)
+		previous := make(chan struct{})
+		a.workDone = previous
+		a.startWork(t.Context())
+		select {
+		case <-a.workDone:
+			t.Error("the work of two phases has overlapped")
+		case <-time.After(time.Minute):
+		}
+		close(previous)
+		<-a.workDone
+	})
+}
+
+func TestAgentWithoutAJobDoesNothing(t *testing.T) {
+	j := Journal(t.TempDir())
+	must(t, j.Run(t.Context(), nil))
+	entries, err := os.ReadDir(string(j))
+	if err != nil || len(entries) > 0 {
+		t.Errorf("the journal has %v, %v", entries, err)
+	}
+}
+
+func TestCatchingUpRepeatsThePreconditions(t *testing.T) {
+	a := idleAgent(t, 2, CatchingUp)
+	a.Barnabas.UseCommands("true", "./missing", process.Command{Dir: a.Gate.Work, UID: uint32(os.Geteuid())})
+	expectError(t, a.work(t.Context(), a.m.State), "the node cannot be launched")
 }

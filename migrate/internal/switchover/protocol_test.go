@@ -161,3 +161,64 @@ func TestFinishedWorkAdvancesOnlyItsOwnPhase(t *testing.T) {
 		}
 	}
 }
+
+func TestParticipantMovesOnlyWhenTheCoordinatorIncludesAndPausesIt(t *testing.T) {
+	members := map[id.BrokerID]string{1: "a", 2: "a"}
+	for name, c := range map[string]struct {
+		own         Phase
+		coordinator State
+	}{
+		"coordinator waits for hosts":  {Joining, State{Phase: Joining}},
+		"coordinator has not paused":   {Ready, State{Phase: Ready, Members: members}},
+		"coordinator has not decided":  {Voted, State{Phase: Voted, Members: members, Paused: true}},
+		"an earlier attempt's outcome": {Joining, State{Phase: Aborted, Members: map[id.BrokerID]string{2: "old"}}},
+	} {
+		h := newModel(t).hosts[1]
+		h.Phase = c.own
+		h.follow(c.coordinator)
+		h.advance() // only the coordinator advances by itself
+		if h.Phase != c.own {
+			t.Errorf("%s: %s became %s", name, c.own, h.Phase)
+		}
+	}
+}
+
+func TestCoordinatorAbortsIfAMemberLeavesTheAttempt(t *testing.T) {
+	for _, report := range []State{
+		{Member: Member{Node: 2, Attempt: "a"}, Phase: Aborting},
+		{Member: Member{Node: 2, Attempt: "next"}, Phase: Voted},
+	} {
+		coordinator := newModel(t).hosts[0]
+		coordinator.Phase = Voted
+		coordinator.Members = map[id.BrokerID]string{1: "a", 2: "a"}
+		coordinator.receive(report)
+		if coordinator.Phase != Aborting {
+			t.Errorf("the coordinator is %s after %+v", coordinator.Phase, report)
+		}
+	}
+}
+
+func TestCoordinatorAwaitsEveryHostThatMayLackItsPhaseOrDecision(t *testing.T) {
+	report := func(attempt string, p Phase) map[id.BrokerID]State {
+		return map[id.BrokerID]State{2: {Member: Member{Node: 2, Attempt: attempt}, Phase: p}}
+	}
+	for name, c := range map[string]struct {
+		own     Phase
+		reports map[id.BrokerID]State
+		awaited bool
+	}{
+		"no report since a restart": {Committed, nil, true},
+		"in doubt":                  {Committed, report("a", Voted), true},
+		"knows the decision":        {Committed, report("a", Committing), false},
+		"in its next attempt":       {Aborted, report("next", Joining), false},
+		"an abort is no vote":       {Voted, report("a", Aborting), true},
+	} {
+		coordinator := newModel(t).hosts[0]
+		coordinator.Phase = c.own
+		coordinator.Members = map[id.BrokerID]string{1: "a", 2: "a"}
+		coordinator.reports = c.reports
+		if got := coordinator.awaited(); (got != nil) != c.awaited {
+			t.Errorf("%s: the coordinator waits for %v", name, got)
+		}
+	}
+}

@@ -57,6 +57,8 @@ func TestSharedBootUnitIsNotTheServersOwn(t *testing.T) {
 		{"cloud-kafka.service", "MainPID=7", true},
 		{"confluent-server.service", "MainPID=0", true},
 		{"broker@1.service", "MainPID=0", true},
+		{"events.service", "MainPID=7", true},
+		{"events.service", "MainPID=0 SourcePath=/etc/init.d/events", true},
 		{"provision.service", "MainPID=0", false},
 		{"rc-local.service", "MainPID=7", false},
 		{"rc.local.service", "MainPID=0 SourcePath=/etc/init.d/rc.local", false},
