@@ -31,8 +31,9 @@ func TestUnitBelongsToAProcessOnlyIfNoOtherProgramRunsInIt(t *testing.T) {
 	} {
 		root := t.TempDir() // stands for /proc
 		add := func(pid, group, program string) {
+			hierarchies := "2:name=systemd:" + group + "\n1:cpu:/other\n0::/\n"
 			must(t, os.Mkdir(filepath.Join(root, pid), 0o700))
-			must(t, os.WriteFile(filepath.Join(root, pid, "cgroup"), []byte("0::"+group+"\n"), 0o600))
+			must(t, os.WriteFile(filepath.Join(root, pid, "cgroup"), []byte(hierarchies), 0o600))
 			must(t, os.Symlink(program, filepath.Join(root, pid, "exe")))
 		}
 		add("7", c.group, "/usr/bin/java")

@@ -1,11 +1,28 @@
 package process
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"os"
 	"testing"
 )
+
+func TestAcceptedConnectionIsNoListener(t *testing.T) {
+	l, err := net.Listen("tcp4", "127.0.0.1:0")
+	must(t, err)
+	client, err := net.Dial("tcp", l.Addr().String())
+	must(t, err)
+	defer client.Close()
+	accepted, err := l.Accept()
+	must(t, err)
+	defer accepted.Close()
+	must(t, l.Close())
+	_, err = Listening(t.Context(), l.Addr().String())
+	if !errors.Is(err, ErrNone) {
+		t.Errorf("got %v", err)
+	}
+}
 
 func TestListenerIsFoundOnlyAtItsOwnAddresses(t *testing.T) {
 	for _, c := range []struct {
