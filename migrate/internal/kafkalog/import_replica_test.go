@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"sync"
 	"testing"
 	"time"
 
@@ -192,4 +193,38 @@ func TestOnlyAnIncompleteEntryCountsAsATornWrite(t *testing.T) {
 			t.Errorf("%v: got %v", cause, err)
 		}
 	}
+}
+
+func TestSegmentThatFinishCannotLinkIsImportedAgain(t *testing.T) {
+	k := twoSegments(t, 2, "a")
+	k.roll()
+	k.produce(1)
+	k.prepare()
+	obstacle := filepath.Join(k.imported(), segmentName(4, ".log"))
+	var once sync.Once
+	options := Options{Progress: func(_, _ int64) { // after the first segment, and before the second
+		once.Do(func() { _ = os.WriteFile(obstacle, []byte("obstacle"), 0o640) })
+	}}
+	_, stats, err := Finish(t.Context(), []Dir{k.Dir}, map[string]id.TopicID{"events": eventsID}, options)
+	if err != nil || stats.ReadBytes == 0 {
+		t.Fatalf("got %+v, %v", stats, err)
+	}
+	sameRecords(t, readLog(t, openLog(t, k.imported())), k.records())
+}
+
+func TestCopyIsNotExtendedIfItsSourceWasTruncatedMeanwhile(t *testing.T) {
+	k := twoSegments(t, 1, "a")
+	k.prepare()
+	k.produce(1)
+	check(t, k.prepareWith(func(count int) {
+		if count == 1 { // the active segment has been found reusable, and is not open yet
+			for range 3 {
+				k.truncate(1)
+			}
+			k.value = "b"
+			k.produce(2)
+		}
+	}))
+	k.finish()
+	sameRecords(t, readLog(t, openLog(t, k.imported())), k.records())
 }
