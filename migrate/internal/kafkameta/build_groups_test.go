@@ -3,6 +3,7 @@ package kafkameta
 import (
 	"testing"
 
+	"github.com/barnabas-mq/barnabas/groupcoord/export"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -49,4 +50,11 @@ func TestOffsetInBothStoresKeepsItsMetadata(t *testing.T) {
 	in := sourceInput(t, sourceTree(nil))
 	in.Shares[0].Groups = []Group{{Name: "old", Offsets: offsetAt(23, writtenMs-1)}}
 	equal(t, "metadata", adopt(t, in).offset("old").Metadata, "note")
+}
+
+func TestGroupInTwoPartitionsComesFromTheOneThatItHashesTo(t *testing.T) {
+	home := export.PartitionOf("g", 2)
+	groups := []Group{{Name: "g", Partition: 1 - home}, {Name: "g", Partition: home}}
+	got := onePerName(groups, 2, func(g Group) (string, int32) { return g.Name, g.Partition })
+	equal(t, "groups", got, []Group{{Name: "g", Partition: home}})
 }

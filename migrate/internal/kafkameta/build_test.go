@@ -82,6 +82,8 @@ func TestAuthoritativeReplica(t *testing.T) {
 		isr   []id.BrokerID
 	}{
 		"identical follower":               {leaderState(1, 3, "1,0"), eventsLog(40, 38), []id.BrokerID{1, 0}},
+		"identical, but outside the ISR":   {leaderState(1, 3, "1"), eventsLog(40, 38), []id.BrokerID{1}},
+		"leader has just the committed":    {leaderState(1, 3, "1,0"), eventsLog(35, 30), []id.BrokerID{1}},
 		"follower is behind":               {leaderState(1, 3, "1,0"), eventsLog(45, 38), []id.BrokerID{1}},
 		"follower has an uncommitted tail": {leaderState(1, 3, "1,0"), eventsLog(36, 30), []id.BrokerID{1}},
 		"leader lost committed records":    {leaderState(1, 3, "1,0"), eventsLog(20, 38), []id.BrokerID{0}},

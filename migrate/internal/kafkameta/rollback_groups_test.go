@@ -56,3 +56,14 @@ func TestTransactionKeepsOnlyPartitionsThatKafkaWillHave(t *testing.T) {
 		t.Errorf("got %+v", value.Topics)
 	}
 }
+
+// Kafka writes the missing markers with the producer of the record.
+func TestEndedTransactionReturnsWithTheProducerOfItsMarkers(t *testing.T) {
+	var set state.PartitionSetBuilder
+	set.Add(id.TopicID{1}, 0)
+	ended := &state.Transaction{Phase: state.Committed, Partitions: set.Set(),
+		Producer: state.ProducerEpoch{ID: 8}, Marker: state.ProducerEpoch{ID: 7}}
+	var value kmsg.TxnMetadataValue
+	check(t, value.ReadFrom((&planner{view: state.New().View()}).transactionRecord(ended, 1).Value))
+	equal(t, "producer", value.ProducerID, 7)
+}

@@ -36,13 +36,15 @@ func TestApplicationsZnodeIsWrittenOnlyWhereBarnabasHasChangedIt(t *testing.T) {
 		found, planned node
 		changes        int64
 	}{
-		"later than ZooKeeper's": {node{Stat: changedAt(5)}, node{Data: []byte("x"), Stat: changedAt(5)}, 1},
-		"earlier":                {node{Stat: changedAt(6)}, node{Data: []byte("x"), Stat: changedAt(5)}, 0},
-		"empty instead of null":  {node{}, node{Data: []byte{}, Stat: changedAt(5)}, 1},
-		"new ACL":                {node{}, node{ACL: private, Stat: zkclient.Stat{Aversion: 1}}, 1},
-		"same ACL set again":     {node{ACL: private}, node{ACL: private, Stat: zkclient.Stat{Aversion: 1}}, 0},
-		"ACL set in ZooKeeper":   {node{ACL: private}, node{}, 0},
-		"recreated":              {node{ACL: private}, node{Stat: zkclient.Stat{Czxid: firstZxid}}, 1},
+		"at the same time": {node{Stat: changedAt(5)}, node{Data: []byte("x"), Stat: changedAt(5)}, 1},
+		"only in barnabas": {node{Stat: zkclient.Stat{Mtime: 9}}, node{Data: []byte("x"), Stat: changedAt(5)}, 1},
+		"unchanged":        {node{}, node{Data: []byte("x")}, 0},
+		"earlier":          {node{Stat: changedAt(6)}, node{Data: []byte("x"), Stat: changedAt(5)}, 0},
+		"empty, not null":  {node{}, node{Data: []byte{}, Stat: changedAt(5)}, 1},
+		"new ACL":          {node{}, node{ACL: private, Stat: zkclient.Stat{Aversion: 1}}, 1},
+		"same ACL again":   {node{ACL: private}, node{ACL: private, Stat: zkclient.Stat{Aversion: 1}}, 0},
+		"ZooKeeper's ACL":  {node{ACL: private}, node{}, 0},
+		"recreated":        {node{ACL: private}, node{Stat: zkclient.Stat{Czxid: firstZxid}}, 1},
 	} {
 		w.found["/app"] = c.found
 		w.Znodes = map[string]node{"/app": c.planned}
@@ -109,4 +111,54 @@ func TestZnodesOfAClusterAtTheRootAreNeitherDeletedNorWritten(t *testing.T) {
 	for _, at := range []string{epochPath, rollbackPath, state.ServersPath} {
 		equal(t, at+" was changed", z.Written()[at], false)
 	}
+}
+
+func TestRollbackDeletesOnlyWhatBarnabasHasDeleted(t *testing.T) {
+	deleted := map[string]bool{
+		"/kafka/brokers/topics/gone": true, "/kafka/admin/delete_topics/new": true, "/app/old": true,
+		"/kafka/cluster/id": false, "/kafka/config/changes/c1": false, "/kafka/brokers/seqid": false,
+		"/kafka" + rollbackPath: false, "/app/new": false, "/admin/delete_topics/outside": false,
+	}
+	source := znodes{}
+	for at := range deleted {
+		source[at] = ""
+	}
+	tree := sourceTree(source)
+	for _, at := range []string{"/kafka/brokers/topics/gone", "/app/new", "/kafka/admin/delete_topics/new"} {
+		tree.Nodes[at] = zkclient.Node{Stat: zkclient.Stat{Mzxid: firstZxid}}
+	}
+	w, z := writerFor(t, tree)
+	check(t, w.deleteObsolete(t.Context()))
+	for at, want := range deleted {
+		equal(t, at+" was deleted", z.Written()[at], want)
+	}
+}
+
+func TestMissingZnodeIsCreatedUnlessOnlyZooKeeperHasDeletedIt(t *testing.T) {
+	tree := sourceTree(nil)
+	tree.Nodes["/app/lock"] = zkclient.Node{Ephemeral: true}
+	w, z := writerFor(t, tree)
+	old := zkclient.Node{Data: []byte("data")}
+	w.Znodes = map[string]zkclient.Node{
+		"/kafka/consumers/g/ids": old, "/app/removed": old, "/app/lock": old,
+		"/app/new": {Stat: zkclient.Stat{Mzxid: firstZxid}},
+	}
+	w.found["/kafka/consumers"] = old // a parent that is not planned keeps its data
+	check(t, w.putAll(t.Context()))
+	equal(t, "writes", sortedKeys(z.Written()), []string{"/app/new", "/kafka/consumers/g", "/kafka/consumers/g/ids"})
+}
+
+func TestRefusedChangeFailsTheRollback(t *testing.T) {
+	w, _ := writerFor(t, sourceTree(nil))
+	missing := &jute.PathWatch{Path: "/missing"}
+	_, err := w.call(t.Context(), "read", missing.Path, jute.OpGetData, missing, jute.NoNode)
+	check(t, err)
+	_, err = w.call(t.Context(), "read", missing.Path, jute.OpGetData, missing, jute.NodeExists)
+	fails(t, err, "cannot read the znode /missing")
+}
+
+func TestChrootThatContainsAnotherClusterDoesNotOwnIt(t *testing.T) {
+	c := &Cluster{Chroot: "/a", Others: []string{"/a/b"}}
+	equal(t, "nested cluster", c.ofOtherCluster("/a/b/brokers"), true)
+	equal(t, "own znode", c.ofOtherCluster("/a/brokers"), false)
 }

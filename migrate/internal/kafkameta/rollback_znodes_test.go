@@ -46,6 +46,7 @@ func TestDelegationTokenReturnsOnlyToAReleaseThatReadsIt(t *testing.T) {
 func TestImplicitDirectories(t *testing.T) {
 	for at, want := range map[string]bool{
 		"/consumers/g/offsets/t": true, "/consumers/g/offsets/t/x": false, "/delegation_token/tokens": true,
+		"/consumers/g": true, "/consumers/g/ids": false, "/config/users": true, "/kafka-acl/Topic": true,
 	} {
 		equal(t, at, implicitDirectory(at), want)
 	}
@@ -58,4 +59,28 @@ func TestACLWithAnUnknownOperationIsLeftOut(t *testing.T) {
 		equal(t, "ACLs of "+string(release), p.supportedACLs("/kafka-acl/Cluster/kafka-cluster", data), want)
 		equal(t, "warning", mentions(p.list(), "allow access"), want == nil)
 	}
+}
+
+func TestAdoptedZnodesReturnToTheirSideOfTheChroot(t *testing.T) {
+	r := planCreated(t, sourceTree(znodes{"/kafka/kafka-acl/Group": ""}), "1.1.1")
+	for at, want := range map[string]bool{
+		"/kafka/manager/settings": true, "/manager/settings": false, "/app/settings": true,
+		"/kafka/kafka-acl/Group": true, "/kafka/cluster/id": false,
+	} {
+		_, planned := r.Znodes[at]
+		equal(t, at+" is planned", planned, want)
+	}
+	equal(t, "warning", mentions(r.Findings, "outside the chroot"), false)
+}
+
+func TestACLThatBarnabasHasChangedIsCheckedAgain(t *testing.T) {
+	const at = "/kafka-acl/Cluster/kafka-cluster"
+	entry := func(op acl.Operation) string {
+		return string(acl.Encode([]acl.Entry{{Principal: "User:a", Host: "*", Operation: op, Allow: true}}))
+	}
+	in := sourceInput(t, sourceTree(znodes{"/kafka" + at: entry(acl.Read)}))
+	s := adopt(t, in)
+	s.apply(fmt.Sprintf(`set_znode{path:%q data:%q version:-1}`, at, entry(acl.IdempotentWrite)))
+	_, planned := s.plan(in.Cluster, "0.10.2").Znodes["/kafka"+at]
+	equal(t, "the ACL is planned", planned, false)
 }
