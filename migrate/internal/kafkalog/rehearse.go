@@ -112,7 +112,8 @@ func (r *replicaImport) rehearse(ctx context.Context, prepared *target, result *
 	}
 	differs := got != want || l.LogEnd() != summary.End
 	if differs || len(recovery.Damaged) > 0 {
-		return fmt.Errorf("%w: offsets %d to %d differ from what was imported", errDamagedImport, summary.Start, summary.End)
+		return fmt.Errorf("%w: offsets %d to %d differ from what was imported",
+			errDamagedImport, summary.Start, summary.End)
 	}
 	result.Logs = append(result.Logs, summary)
 	return nil

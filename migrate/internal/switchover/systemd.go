@@ -65,7 +65,8 @@ func writeUnit(file, text string) error {
 // restrainUnits keeps systemd from starting the old servers while the interlock is set, also at a boot,
 // and from resuming a frozen Kafka in order to stop it.
 func (j *Job) restrainUnits(ctx context.Context) error {
-	text := fmt.Sprintf("[Unit]\nConditionPathExists=!%s\n[Service]\nRestart=no\nExecStop=\nKillSignal=SIGKILL\n", j.Gate.interlock())
+	text := fmt.Sprintf("[Unit]\nConditionPathExists=!%s\n[Service]\nRestart=no\nExecStop=\nKillSignal=SIGKILL\n",
+		j.Gate.interlock())
 	for _, unit := range j.oldUnits() {
 		if err := writeUnit(dropInOf(unit), text); err != nil {
 			return err
