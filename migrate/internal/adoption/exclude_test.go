@@ -54,7 +54,7 @@ func TestLostBrokerIsRetiredOnlyIfItCannotHaveLed(t *testing.T) {
 		"no replica":        {partition: kafkameta.Partition{Replicas: ids{1}, Leader: id.NoBroker}, retired: true},
 		"leader":            {partition: ledByLost},
 		"still registered":  {registered: []kafkameta.Broker{{ID: 9}}},
-		"at prepare":        {partition: ledByLost, record: record{Phase: prepared, plan: retiredBefore}, retired: true},
+		"at prepare":        {partition: ledByLost, record: record{plan: retiredBefore}, retired: true},
 		"before a rollback": {partition: ledByLost, record: record{Phase: rolledBack, plan: retiredBefore}},
 	} {
 		h := &Host{Site: &Site{record: c.record}, Options: Options{Without: ids{9}}}

@@ -58,11 +58,12 @@ func TestInventoryOfALogDirectory(t *testing.T) {
 	putFile(t, "", d.source, "file-0")
 	putFile(t, "", d.source, highWatermarkFile, "notes")
 	putFile(t, "", d.home, segment)
-	putFile(t, "index", d.source, "a-0", "00000000000000000009.index") // not the last segment
+	putFile(t, "a larger index", d.source, "a-0", "00000000000000000009.index") // not the last segment
 	noError(t, os.Mkdir(filepath.Join(d.source, "cleared-0"), 0o700))
 	tail := segment + " 5"
+	st := stamp{Tails: map[string]string{"a-0": tail, "emptied-0": tail, "cleared-0": tail}}
 	var v inventory
-	noError(t, v.addLogDir(d.source, stamp{Tails: map[string]string{"a-0": tail, "emptied-0": tail, "cleared-0": tail}}))
+	noError(t, v.addLogDir(d.source, st))
 	var want []string
 	for _, name := range []string{"a-0", "cleared-0", "emptied-0", "gone-0.5f3a-delete", recoveryPointFile} {
 		want = append(want, filepath.Join(d.source, name))

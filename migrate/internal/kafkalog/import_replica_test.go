@@ -212,19 +212,44 @@ func TestSegmentThatFinishCannotLinkIsImportedAgain(t *testing.T) {
 	sameRecords(t, readLog(t, openLog(t, k.imported())), k.records())
 }
 
-func TestCopyIsNotExtendedIfItsSourceWasTruncatedMeanwhile(t *testing.T) {
-	k := twoSegments(t, 1, "a")
-	k.prepare()
-	k.produce(1)
-	check(t, k.prepareWith(func(count int) {
-		if count == 1 { // the active segment has been found reusable, and is not open yet
-			for range 3 {
-				k.truncate(1)
-			}
-			k.value = "b"
-			k.produce(2)
+// Prepare may leave such a replica for later, but nothing follows Finish.
+func TestFinishFailsIfItsSourceChanges(t *testing.T) {
+	for name, change := range map[string]func(*fakeBroker){
+		"replaced": func(k *fakeBroker) { k.replace(k.active(), k.active().bytes()) },
+		"deleted":  func(k *fakeBroker) { _ = os.RemoveAll(k.dir()) }, // otherwise Finish succeeds
+	} {
+		k := twoSegments(t, 1, "a")
+		var once sync.Once
+		options := Options{Progress: func(_, _ int64) { once.Do(func() { change(k) }) }}
+		_, _, err := Finish(t.Context(), []Dir{k.Dir}, map[string]id.TopicID{"events": eventsID}, options)
+		if !errors.Is(err, errChanged) {
+			t.Errorf("%s: got %v", name, err)
 		}
-	}))
+	}
+}
+
+func TestBatchWithoutALeaderEpochIsCopiedWithThatOfThePreviousSegment(t *testing.T) {
+	k := newBroker(t, 2)
+	k.produce(1)
+	k.roll()
+	k.header.LeaderEpoch = -1
+	k.produce(1)
+	k.roll()
 	k.finish()
-	sameRecords(t, readLog(t, openLog(t, k.imported())), k.records())
+	copied, err := os.ReadFile(filepath.Join(k.imported(), segmentName(2, ".log")))
+	check(t, err)
+	if epoch := record.Batch(copied).LeaderEpoch(); epoch != 5 {
+		t.Errorf("the batch has the leader epoch %d", epoch)
+	}
+}
+
+// The first start must see that such a replica has lost records, and so prefer another.
+func TestLogThatEndsBelowItsHighWatermarkIsNotPadded(t *testing.T) {
+	k := twoSegments(t, 2, "a")
+	k.checkpoint(highWatermarkFile, 20)
+	k.checkpoint(cleanerFile, 4)
+	summary, _ := k.finish()
+	if summary.End != k.end || summary.CompactedTo != 4 {
+		t.Errorf("got %+v", summary)
+	}
 }

@@ -55,3 +55,13 @@ func TestEntityKeepsItsZnodeIfNoSettingIsLeft(t *testing.T) {
 	s.apply(`set_config{type:"clients" name:"c" entries{name:"request_percentage" value:"5"}}`)
 	equal(t, "znode", string(s.plan(in.Cluster, "0.10.2").Znodes[at].Data), `{"version":1,"config":{}}`)
 }
+
+func TestNewQuotaReturnsOnlyToAReleaseThatKnowsItsEntity(t *testing.T) {
+	in := sourceInput(t, sourceTree(nil))
+	s := adopt(t, in)
+	s.apply(`set_config{type:"users" name:"u" entries{name:"producer_byte_rate" value:"5"}}`)
+	for release, want := range map[Release]bool{"0.10.0": false, "0.10.1": true} {
+		_, planned := s.plan(in.Cluster, release).Znodes["/kafka/config/users/u"]
+		equal(t, "the quota returns to "+string(release), planned, want)
+	}
+}

@@ -33,12 +33,42 @@ func TestDeletedOffsetZnodeDoesNotReturn(t *testing.T) {
 	equal(t, "the znode is planned", planned, false)
 }
 
-func TestOffsetWithItsOwnRetentionUsesTheSchemaThatStoresIt(t *testing.T) {
-	p := &planner{RollbackInput: RollbackInput{Release: "2.8"}, protocol: "2.8"}
-	for retentionMs, want := range map[int64]int{-1: 3, 1000: 1} {
-		r := p.offsetRecord("g", "events", &state.Offset{RetentionMs: retentionMs})
-		equal(t, "schema version", schemaVersion(r.Value), want)
+func TestOffsetUsesASchemaThatTheReleaseReadsAndThatStoresItsRetention(t *testing.T) {
+	for _, c := range []struct {
+		release     Release
+		retentionMs int64
+		version     int
+	}{{"0.8.2", -1, 0}, {"2.0", -1, 1}, {"2.8", -1, 3}, {"2.8", 1000, 1}} {
+		p := &planner{RollbackInput: RollbackInput{Release: c.release}, protocol: c.release}
+		r := p.offsetRecord("g", "events", &state.Offset{RetentionMs: c.retentionMs})
+		equal(t, fmt.Sprintf("%+v", c), schemaVersion(r.Value), c.version)
 	}
+}
+
+func TestOffsetReturnsToTheStoreThatItWasCommittedTo(t *testing.T) {
+	in := sourceInput(t, sourceTree(nil))
+	in.Shares[0].Transactions = nil
+	in.Shares[0].Groups = []Group{{Name: "simple", Offsets: offsetAt(5, writtenMs)}}
+	s := adopt(t, in)
+	delete(in.Cluster.Znodes, offsetPath("old", "events", 0)) // as if it was first committed to barnabas
+	r := s.plan(in.Cluster, "1.1.1")
+	equal(t, "records", len(r.Batches[OffsetsTopic][0]), 1)
+	for group, want := range map[string]string{"old": "23", "simple": ""} {
+		equal(t, "znode of "+group, string(r.Znodes["/kafka"+offsetPath(group, "events", 0)].Data), want)
+	}
+}
+
+func TestOpenTransactionKeepsItsPartitionsAndMayStillCommitOffsets(t *testing.T) {
+	in := sourceInput(t, sourceTree(nil))
+	r := adopt(t, in).plan(in.Cluster, "1.1.1")
+	var value kmsg.TxnMetadataValue
+	check(t, value.ReadFrom(r.Batches[TransactionsTopic][0][0].Records[0].Value))
+	var topics []string
+	for _, topic := range value.Topics {
+		topics = append(topics, topic.Topic)
+	}
+	equal(t, "topics", topics, []string{"events", OffsetsTopic})
+	equal(t, "state", value.State, kmsg.TransactionStateOngoing)
 }
 
 func TestTransactionKeepsOnlyPartitionsThatKafkaWillHave(t *testing.T) {
@@ -66,4 +96,5 @@ func TestEndedTransactionReturnsWithTheProducerOfItsMarkers(t *testing.T) {
 	var value kmsg.TxnMetadataValue
 	check(t, value.ReadFrom((&planner{view: state.New().View()}).transactionRecord(ended, 1).Value))
 	equal(t, "producer", value.ProducerID, 7)
+	equal(t, "state", value.State, kmsg.TransactionStatePrepareCommit)
 }

@@ -1,7 +1,9 @@
 package kafkameta
 
 import (
+	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -172,4 +174,27 @@ func TestRemoteRecordsBlockRollbackWithoutTheSetting(t *testing.T) {
 	s.apply(fmt.Sprintf(`level:8 commit_tiers{partitions{topic_id:%s leader_epoch:%d recovered:true
 		tier{end:9 bytes:9 manifest:"m"}}}`, strconv.QuoteToASCII(string(topic.ID[:])), row.LeaderEpoch))
 	fails(t, blockers(s.plan(in.Cluster, "2.8.2").Findings), "tiered topics: events")
+}
+
+func TestKafkaContinuesAboveTheProducerIDsOfBarnabas(t *testing.T) {
+	in := sourceInput(t, sourceTree(nil))
+	s := adopt(t, in)
+	s.apply(`allocate_producer_ids{count:500}`)
+	var block producerIDsDoc
+	check(t, json.Unmarshal(s.plan(in.Cluster, "1.1.1").Znodes["/kafka"+producerIDsPath].Data, &block))
+	equal(t, "last producer ID", block.End, 3499)
+}
+
+func TestInternalTopicReturnsCompactedIfKafkaHadOrNeedsIt(t *testing.T) {
+	in := sourceInput(t, sourceTree(nil))
+	in.Shares[0].Transactions = nil
+	s := adopt(t, in)
+	config := string(s.plan(in.Cluster, "1.1.1").Znodes["/kafka/config/topics/"+TransactionsTopic].Data)
+	equal(t, config, strings.Contains(config, `"compact"`) && strings.Contains(config, cleanElections), true)
+
+	s.apply(`create_topic{name:"__transaction_state" topic_id:"0123456789abcdef" assignments{replicas:[0]}}`)
+	in.Cluster.Topics = slices.DeleteFunc(in.Cluster.Topics, func(t Topic) bool { return t.Name == TransactionsTopic })
+	r := s.plan(in.Cluster, "1.1.1")
+	equal(t, "leader", r.Leader(TransactionsTopic, 0), id.NoBroker)
+	equal(t, "a client's topic of that name is reported", mentions(r.Findings, TransactionsTopic), true)
 }

@@ -38,6 +38,7 @@ func TestApplicationsZnodeIsWrittenOnlyWhereBarnabasHasChangedIt(t *testing.T) {
 	}{
 		"at the same time": {node{Stat: changedAt(5)}, node{Data: []byte("x"), Stat: changedAt(5)}, 1},
 		"only in barnabas": {node{Stat: zkclient.Stat{Mtime: 9}}, node{Data: []byte("x"), Stat: changedAt(5)}, 1},
+		"same data":        {node{}, node{Stat: changedAt(5)}, 0},
 		"unchanged":        {node{}, node{Data: []byte("x")}, 0},
 		"earlier":          {node{Stat: changedAt(6)}, node{Data: []byte("x"), Stat: changedAt(5)}, 0},
 		"empty, not null":  {node{}, node{Data: []byte{}, Stat: changedAt(5)}, 1},

@@ -84,3 +84,9 @@ func TestACLThatBarnabasHasChangedIsCheckedAgain(t *testing.T) {
 	_, planned := s.plan(in.Cluster, "0.10.2").Znodes["/kafka"+at]
 	equal(t, "the ACL is planned", planned, false)
 }
+
+func TestZnodesThroughWhichBrokersCoordinateAreNotCopied(t *testing.T) {
+	for at, want := range map[string]bool{"/controller": false, "/brokers/ids/0": false, "/brokers/seqid": true} {
+		equal(t, at, isCopied(at), want)
+	}
+}

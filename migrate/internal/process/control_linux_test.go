@@ -32,6 +32,9 @@ func TestUnitBelongsToAProcessOnlyIfNoOtherProgramRunsInIt(t *testing.T) {
 		root := t.TempDir() // stands for /proc
 		add := func(pid, group, program string) {
 			hierarchies := "2:name=systemd:" + group + "\n1:cpu:/other\n0::/\n"
+			if pid == "8" { // so that both versions of cgroups are read
+				hierarchies = "0::" + group + "\n"
+			}
 			must(t, os.Mkdir(filepath.Join(root, pid), 0o700))
 			must(t, os.WriteFile(filepath.Join(root, pid, "cgroup"), []byte(hierarchies), 0o600))
 			must(t, os.Symlink(program, filepath.Join(root, pid, "exe")))

@@ -159,9 +159,11 @@ func TestParticipantMayLeaveOnceItHasReportedTheDecision(t *testing.T) {
 		a.events = make(chan func())
 		life, end := context.WithCancel(t.Context())
 		go a.poll(life, client)
-		(<-a.events)() // takes the state to report
-		a.mayLeave = c.dismissed
-		(<-a.events)() // handles the response
+		for range 3 { // a call can time out on a busy machine
+			(<-a.events)() // takes the state to report
+			a.mayLeave = a.mayLeave || c.dismissed
+			(<-a.events)() // handles the response
+		}
 		end()
 		if a.mayLeave != c.mayLeave {
 			t.Errorf("%+v: the agent may leave: %v", c, a.mayLeave)

@@ -30,7 +30,8 @@ func TestNoSignalWithoutTheInterlockOrAfterAnAbort(t *testing.T) {
 func TestAbortThawsKafkaDespiteOtherFailures(t *testing.T) {
 	h := newFakeHost(t)
 	h.Kafka.Responds = false
-	must(t, errors.Join(h.Kafka.Process.Freeze(t.Context()), os.MkdirAll(filepath.Join(h.Gate.interlock(), "obstacle"), 0o755)))
+	must(t, h.Kafka.Process.Freeze(t.Context()))
+	must(t, os.MkdirAll(filepath.Join(h.Gate.interlock(), "obstacle"), 0o755))
 	expectError(t, h.resume(t.Context()), "not empty")
 	if h.Kafka.Process.Frozen() {
 		t.Error("Kafka is still frozen")
