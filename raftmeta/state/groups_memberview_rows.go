@@ -132,7 +132,7 @@ func (v *View) LegacyAssignment(group string) (value, source string) {
 	return AssignByClient, upgradedDefault
 }
 
-const upgradedDefault = "this is the default in upgraded and adopted clusters; set " + LegacyAssignment + "=" + AssignAuto + " to change it"
+const upgradedDefault = "this is the default in upgraded and migrated clusters; set " + LegacyAssignment + "=" + AssignAuto + " to change it"
 
 // AssignedBy returns who assigns the partitions of a group's ZooKeeper-based consumers now,
 // AssignByCoordinator or AssignByClient, and why. Both are empty if it has no such consumers.
