@@ -85,7 +85,18 @@ func (b backend) kafkaVersion() string {
 	return ""
 }
 
-// title names the system in reports.
+// name is the system's name in sentences and headings.
+func (b backend) name() string {
+	switch {
+	case b.kafka:
+		return b.title()
+	case filepath.IsAbs(b.release):
+		return "barnabas (" + b.release + ")"
+	}
+	return strings.TrimSpace("barnabas " + b.release)
+}
+
+// title identifies the build of the system.
 func (b backend) title() string {
 	if b.kafka {
 		return "Apache Kafka " + b.kafkaVersion()
@@ -111,7 +122,7 @@ func (b backend) supports(fault string) error {
 	switch k, known := kinds[fault]; {
 	case !known:
 		return fmt.Errorf("%s exists only in the simulator", fault)
-	case k.Scope == plan.Application || fault == "wait":
+	case k.Scope == plan.Application || fault == waitKind:
 	case k.earlier && testtool.Download() != "":
 		return fmt.Errorf("%s needs a clone of the repository, from which it builds an earlier version", fault)
 	case b.limitedByKafka() && !among(kafkaFaults):

@@ -39,8 +39,8 @@ func runJob(t *testing.T, j *job) (*chaos, report) {
 func mustPass(t *testing.T, j *job) (*chaos, report) {
 	t.Helper()
 	c, r := runJob(t, j)
-	if r.Failed || len(r.Events) != len(j.Events) || c.history.acks == 0 {
-		t.Errorf("%d of %d faults were injected; %s", len(r.Events), len(j.Events), r.Summary)
+	if r.Failed || len(r.Events) != j.faults() || c.history.acks == 0 {
+		t.Errorf("%d of %d faults were injected; %s", len(r.Events), j.faults(), r.Summary)
 	}
 	return c, r
 }

@@ -1,18 +1,23 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/integration/internal/audit"
+	"github.com/barnabas-mq/barnabas/internal/display"
 )
 
 // Sizes of the drawing, in its own units.
 const (
 	width       = 1000
 	height      = 120 // of one curve
-	laneHeight  = 46
-	letterWidth = 6.5 // of a label, at most
+	laneHeight  = 38
+	letterWidth = 7 // of a label, at most
+	minBarWidth = 3
 	markHeight  = 18
 )
 
@@ -36,11 +41,43 @@ func (r report) Lane(name string) int { return laneHeight * (slices.Index(r.Lane
 // MarkLane returns the y coordinate of the i-th mark, below the other lanes.
 func (r report) MarkLane(i int) int { return laneHeight*len(r.Lanes) + markHeight*(i+1) }
 
-// Marks are the first findings of the checks. Lane is the check's ID, and Kind its verdict.
-func (r report) Marks() (all []bar) {
+// mark is a finding on the timeline.
+type mark struct {
+	X       float64
+	ID      string // of its check; only the first mark of a check has it
+	Verdict audit.Verdict
+	Label   string
+	What    string
+	Lane    string // of the fault that caused it, if that is known
+}
+
+// Marks show the losses that each fault caused, and the first finding of every other check.
+func (r report) Marks() (all []mark) {
 	for _, c := range r.Checks {
-		if c.Count > 0 {
-			all = append(all, bar{X: min(width, r.x(r.Since(c.Findings[0].At))), Lane: c.ID, Kind: string(c.Verdict), What: r.Example(c)})
+		if c.Count == 0 {
+			continue
+		}
+		who := cmp.Or(appOf(c), r.System)
+		m := mark{ID: c.ID, Verdict: c.Verdict, Label: who + " " + c.Outcome}
+		if c.Outcome == "" {
+			m.Label = fmt.Sprintf("%s failed %q", who, c.Name)
+		}
+		causes := r.causes[c.ID]
+		if causes == nil {
+			m.X = min(width, r.x(r.Since(c.Findings[0].At)))
+			m.What = r.Example(c)
+			all = append(all, m)
+		}
+		for _, found := range causes {
+			m.X = min(width, r.x(r.Since(found.first.At)))
+			m.Label = who + " lost " + display.Count(found.count, "record")
+			m.What = audit.Printable(found.first.What)
+			m.Lane = ""
+			if found.event != noCause {
+				m.Lane = r.Events[found.event].Lanes[0]
+			}
+			all = append(all, m)
+			m.ID = ""
 		}
 	}
 	return all
@@ -65,14 +102,24 @@ type bar struct {
 	X, Width float64
 	Lane     string
 	Kind     string
+	Label    string
 	What     string
 }
 
 // Bars are the faults.
 func (r report) Bars() (all []bar) {
 	for _, e := range r.Events {
-		for _, n := range e.Lanes {
-			all = append(all, bar{r.x(e.From), max(2, r.x(e.Until)-r.x(e.From)), n, e.Kind, fmt.Sprintf("%.1f s: %s", e.From.Seconds(), e.What)})
+		b := bar{X: r.x(e.From), Width: max(minBarWidth, r.x(e.Until)-r.x(e.From)), Kind: e.Kind, Label: labels[e.Kind],
+			What: fmt.Sprintf("%.1f s: %s", e.From.Seconds(), e.What)}
+		for _, b.Lane = range e.Lanes {
+			all = append(all, b)
+		}
+		if e.Kind == "late" { // the others start at once
+			b.Width = minBarWidth
+			b.Label = labels["power"]
+		}
+		for _, b.Lane = range e.others {
+			all = append(all, b)
 		}
 	}
 	return all
@@ -82,11 +129,12 @@ func (r report) Bars() (all []bar) {
 func (r report) Labels() (all []bar) {
 	free := map[string]float64{} // by lane, where the last label ends
 	for _, b := range r.Bars() {
+		length := letterWidth * float64(len(b.Label)+1)
 		if free[b.Lane] > b.X+b.Width {
 			continue
 		}
-		b.X = max(b.X, free[b.Lane])
-		free[b.Lane] = b.X + letterWidth*float64(len(b.Kind)+1)
+		b.X = max(min(b.X, width-length), free[b.Lane])
+		free[b.Lane] = b.X + length
 		all = append(all, b)
 	}
 	return all

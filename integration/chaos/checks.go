@@ -1,12 +1,10 @@
 package main
 
 import (
-	"fmt"
 	"regexp"
 	"slices"
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/cli/verify"
 	"github.com/barnabas-mq/barnabas/integration/internal/apps"
 	"github.com/barnabas-mq/barnabas/integration/internal/audit"
 )
@@ -127,9 +125,13 @@ func (c *chaos) checks() []audit.Check {
 		all[i].Count = len(row.Findings)
 		slices.SortStableFunc(row.Findings, func(a, b audit.Finding) int { return a.At.Compare(b.At) })
 	}
-	order := []audit.Verdict{audit.Failed, audit.Inconclusive, audit.Noted, audit.Passed, audit.NotRun}
-	slices.SortStableFunc(all, func(a, b audit.Check) int { return slices.Index(order, a.Verdict) - slices.Index(order, b.Verdict) })
+	slices.SortStableFunc(all, func(a, b audit.Check) int { return byUrgency(a.Verdict, b.Verdict) })
 	return all
+}
+
+func byUrgency(a, b audit.Verdict) int {
+	order := []audit.Verdict{audit.Failed, audit.Inconclusive, audit.Noted, audit.Passed, audit.NotRun}
+	return slices.Index(order, a) - slices.Index(order, b)
 }
 
 // lostByCluster counts the lost records that were acknowledged with acks=all.
@@ -152,32 +154,4 @@ func worst(parts ...audit.Verdict) audit.Verdict {
 		}
 	}
 	return audit.Passed
-}
-
-// summary says in one sentence what was lost, and which checks failed.
-func (c *chaos) summary(checks []audit.Check) string {
-	var failed []string
-	lost := lostByCluster(checks)
-	for _, row := range checks {
-		if hasFailed(row) {
-			failed = append(failed, row.ID)
-		}
-	}
-	cluster := fmt.Sprintf("the cluster lost %s of %s records acknowledged with acks=all", verify.Comma(lost), verify.Comma(c.history.acks))
-	switch {
-	case slices.Contains(failed, "C18"):
-		cluster = "a disk lost acknowledged records"
-	case lost == 0 && !slices.Contains(c.completed, "C1"):
-		cluster = "whether the cluster lost records is unknown"
-	case c.verdict.AckedOne > 0:
-		cluster += fmt.Sprintf(", and %s of %s with acks=1", verify.Comma(c.verdict.LostOne), verify.Comma(c.verdict.AckedOne))
-	}
-	clauses := slices.Clone(c.appResult.Summaries)
-	if onlyAppsProduced := clauses != nil && c.history.acks == 0; !onlyAppsProduced {
-		clauses = append(clauses, cluster)
-	}
-	if failed != nil {
-		clauses = append(clauses, "failed checks: "+strings.Join(failed, ", "))
-	}
-	return strings.Join(clauses, "; ") + "."
 }

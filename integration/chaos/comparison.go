@@ -35,11 +35,14 @@ type comparison struct {
 
 // systemRun is a column of a comparison.
 type systemRun struct {
-	System   string          `json:"system"`
+	Name     string          `json:"name"`   // such as "barnabas" or "barnabas 0.6.0"
+	System   string          `json:"system"` // its build
 	Verdict  audit.Verdict   `json:"verdict"`
 	Summary  string          `json:"summary"`
 	Report   string          `json:"report"`   // the path of its page, relative to that of the comparison
 	Measures []audit.Measure `json:"measures"` // nil unless it got the plan's faults
+
+	reason string // why it was inconclusive
 }
 
 func (r systemRun) measure(name string) (audit.Measure, bool) {
@@ -48,6 +51,30 @@ func (r systemRun) measure(name string) (audit.Measure, bool) {
 		return audit.Measure{}, false
 	}
 	return r.Measures[i], true
+}
+
+// clause says how the run ended.
+func (r systemRun) clause() string {
+	what := strings.TrimSuffix(r.Summary, ".")
+	switch r.Verdict {
+	case audit.Passed:
+		return "the run on " + r.Name + " passed"
+	case audit.Failed:
+		return "on " + r.Name + ", " + what
+	case audit.Inconclusive:
+		return "the run on " + r.Name + " was inconclusive, because " + what
+	}
+	return "the run on " + r.Name + " did not take place"
+}
+
+// Reasons says why runs were inconclusive, and gives the remedies.
+func (c comparison) Reasons() (all []string) {
+	for _, r := range c.Runs {
+		if r.reason != "" {
+			all = append(all, "On "+r.Name+", "+r.reason+".")
+		}
+	}
+	return all
 }
 
 // worseThan returns the measures in which r is clearly worse, and whether other has all of r's measures.
@@ -66,29 +93,40 @@ func (r systemRun) worseThan(other systemRun) (names []string, complete bool) {
 // compare calls run for each system. Kafka is only shown. A difference from another barnabas counts if a
 // second run of both repeats it, because the moment of a fault alone can cause one.
 func compare(own backend, others []backend, run func(backend) systemRun) (c comparison) {
-	add := func(b backend, suffix string) systemRun {
+	add := func(b backend, repeated bool) systemRun {
 		r := run(b)
-		r.System += suffix
+		r.Name = b.name()
+		if repeated {
+			r.Name += " (repeated)"
+			r.System += ", again"
+		}
 		c.Runs = append(c.Runs, r)
 		if b == own {
 			c.Verdict = worst(c.Verdict, r.Verdict)
 		}
 		return r
 	}
-	first := add(own, "")
-	clauses := []string{fmt.Sprintf("the verdict of %s is %q", first.System, first.Verdict)}
+	first := add(own, false)
+	clauses := []string{first.clause()}
 	for _, b := range others {
-		other := add(b, "")
+		other := add(b, false)
+		if b.kafka || other.Verdict != audit.Passed {
+			clauses = append(clauses, other.clause())
+		}
 		if b.kafka {
 			continue
 		}
 		worse, complete := first.worseThan(other)
 		if worse != nil {
-			second := add(own, ", again")
+			second := add(own, true)
 			if second.Verdict != first.Verdict {
-				clauses = append(clauses, fmt.Sprintf("that of its second run is %q", second.Verdict))
+				clauses = append(clauses, second.clause())
 			}
-			again, completeAgain := second.worseThan(add(b, ", again"))
+			otherSecond := add(b, true)
+			if otherSecond.Verdict != other.Verdict {
+				clauses = append(clauses, otherSecond.clause())
+			}
+			again, completeAgain := second.worseThan(otherSecond)
 			worse = slices.DeleteFunc(worse, func(name string) bool { return !slices.Contains(again, name) })
 			complete = complete && completeAgain
 		}
@@ -96,12 +134,13 @@ func compare(own backend, others []backend, run func(backend) systemRun) (c comp
 		case len(worse) > 0:
 			c.Verdict = audit.Failed
 			c.Worse = append(c.Worse, worse...)
-			clauses = append(clauses, fmt.Sprintf("it is clearly worse than %s in two runs (%s)", other.System, strings.Join(worse, ", ")))
+			clauses = append(clauses, fmt.Sprintf("this build is clearly worse than %s in two runs (%s)",
+				other.Name, strings.Join(worse, ", ")))
 		case !complete:
 			c.Verdict = worst(c.Verdict, audit.Inconclusive)
-			clauses = append(clauses, "it could not be compared with "+other.System+", for the reasons in their reports")
+			clauses = append(clauses, "this build could not be compared with "+other.Name)
 		default:
-			clauses = append(clauses, "it is not clearly worse than "+other.System)
+			clauses = append(clauses, "this build is not clearly worse than "+other.Name)
 		}
 	}
 	c.Summary = strings.Join(clauses, "; ") + "."
@@ -119,16 +158,23 @@ func playComparison(ctx context.Context, j *job, again, file string) audit.Verdi
 		}
 		runs++
 		name := fmt.Sprint("run-", runs, ".html")
-		fmt.Printf("\n-- %s\n", b.title())
+		fmt.Printf("\n-- %s\n", b.name())
 		r := playOn(ctx, b, j, again, filepath.Join(results, name))
 		run := systemRun{System: r.Build, Verdict: r.Verdict, Summary: r.Summary, Report: filepath.Join(filepath.Base(results), name)}
-		if gotAllFaults := len(r.Skipped) == len(j.skipped) && len(r.Events) >= len(j.Events); gotAllFaults {
+		if r.Verdict == audit.Inconclusive {
+			run.reason = r.Checks[0].ID + " is inconclusive: " + audit.Printable(r.Checks[0].Note)
+		}
+		if gotAllFaults := len(r.Skipped) == len(j.skipped) && len(r.Events) >= j.faults(); gotAllFaults {
 			run.Measures = r.Measures
 		}
 		return run
 	})
 	c.Again, c.Skipped = again, j.skipped
-	fmt.Printf("\n%s\n%s: %s\nReport: %s\nTo reproduce: %s\n", c.table(), strings.ToUpper(string(c.Verdict)), c.Summary, file, again)
+	fmt.Printf("\n%s: %s\n", strings.ToUpper(string(c.Verdict)), c.Summary)
+	for _, reason := range c.Reasons() {
+		fmt.Println(reason)
+	}
+	fmt.Printf("\n%s\nReport: %s\nTo reproduce: %s\n", c.table(), file, again)
 	err := c.write(file)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "chaos: cannot save the comparison:", err)
@@ -162,7 +208,7 @@ func (c comparison) Rows() (rows []tableRow) {
 func (c comparison) table() string {
 	heading, verdicts := tableRow{}, tableRow{Name: "verdict"}
 	for _, run := range c.Runs {
-		heading.Cells = append(heading.Cells, run.System)
+		heading.Cells = append(heading.Cells, run.Name)
 		verdicts.Cells = append(verdicts.Cells, string(run.Verdict))
 	}
 	var text strings.Builder

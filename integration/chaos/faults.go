@@ -1,6 +1,7 @@
 package main
 
 import (
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -53,6 +54,17 @@ func (x *injector) start(s step) { x.startNodes(x.targets(s)...) }
 func (x *injector) allButOne(s step) {
 	x.powerOff(x.members())
 	x.startNodes(x.others(s.node)...)
+}
+
+// alsoStopped returns the nodes that lose power beside the step's own.
+func (x *injector) alsoStopped(s step) []*harness.Node {
+	switch s.Kind {
+	case "late":
+		return x.others(s.node)
+	case "rack":
+		return slices.DeleteFunc(x.rackOf(s), func(n *harness.Node) bool { return n.ID == s.node })
+	}
+	return nil
 }
 
 // killAndStartLate kills an isolated node and restarts it after the others have had time to

@@ -24,6 +24,9 @@ var (
 	input    = flag.String("input", "", "a file with the topic's records, one per line (default: generated)")
 	produces = flag.String("produces", "", "the topic to which the application produces, if it consumes none")
 	results  = flag.String("results", "", "shell command that lists the records which the application has stored")
+	reset    = flag.String("reset", "", "shell command that removes what the application stored in an earlier run")
+	lines    = flag.String("lines", "", "regular expression for the application's lines that report a success")
+	failures = flag.String("failures", "", "regular expression for the application's lines that report a failure")
 	filter   = flag.String("filter", "", "regular expression for the input values that the application must pass on")
 	identity = flag.String("id", "", "regular expression that identifies a record in input and output")
 	allow    = flag.String("allow", "", "comma-separated checks of the application that do not fail the run")
@@ -60,8 +63,8 @@ func parseArguments() {
 		usageError("unexpected argument %q: separate list items with commas, without spaces", flag.Arg(0))
 	case *rate < 1:
 		usageError("the rate must be at least 1")
-	case *app == "" && !*wait && *topic+*input+*produces+*results+*filter+*identity+*allow != "":
-		usageError("TOPIC, INPUT, PRODUCES, RESULTS, FILTER, ID and ALLOW need APP or WAIT")
+	case *app == "" && !*wait && *topic+*input+*produces+*results+*reset+*lines+*failures+*filter+*identity+*allow != "":
+		usageError("TOPIC, INPUT, PRODUCES, RESULTS, RESET, LINES, FAILURES, FILTER, ID and ALLOW need APP or WAIT")
 	case *against != "" && (selected.kafka || *disk != ""):
 		usageError("AGAINST runs each system on ordinary disks: leave out KAFKA and DISK")
 	case *app != "" && *wait:
@@ -99,7 +102,8 @@ func reproduction(j *job, how string) string {
 		command = os.Args[0]
 	}
 	command += fmt.Sprint(" SEED=", j.Seed, how)
-	for _, name := range []string{"rate", "disk", "set", "adopted", "against", "app", "wait", "topic", "input", "produces", "results", "filter", "id", "allow"} {
+	for _, name := range []string{"rate", "disk", "set", "adopted", "against", "app", "wait", "topic", "input",
+		"produces", "results", "reset", "lines", "failures", "filter", "id", "allow"} {
 		if isSet(name) {
 			command += variable(strings.ToUpper(name), flag.Lookup(name).Value.String())
 		}

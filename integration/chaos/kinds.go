@@ -29,6 +29,9 @@ type kind struct {
 	begin, end  func(*injector, step) // by default, impose and heal
 }
 
+// waitKind is the one kind of event that injects nothing.
+const waitKind = "wait"
+
 // kinds holds the entries of plan.Faults that real processes support.
 var kinds map[string]kind
 
@@ -90,7 +93,7 @@ func init() { // avoids an initialization cycle: the actions read kinds
 		"elect":   {begin: (*injector).elect},
 
 		"power":     {begin: (*injector).kill, end: (*injector).start},
-		"wait":      {},
+		waitKind:    {},
 		"lag-in":    {},
 		"lag-out":   {},
 		"next-year": {},

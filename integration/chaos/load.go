@@ -25,6 +25,9 @@ type job struct {
 	skipped []string // the parts that the backend lacks, and why
 }
 
+// faults returns the number of events that inject something.
+func (j *job) faults() int { return len(j.Events) - j.Count(waitKind) }
+
 var errUnsupported = errors.New("is not supported")
 
 // draw returns a job with random faults from the list.
@@ -140,7 +143,8 @@ func applyFlags(p *plan.Plan) {
 		p.Topics[i].ID = *identity
 	}
 	p.Apps = append(p.Apps, plan.App{Command: *app, External: *wait, Topic: *topic, Dir: absolute(".", ""), Produces: *produces,
-		Results: *results, Filter: *filter, Allow: strings.Fields(strings.ReplaceAll(*allow, ",", " "))})
+		Results: *results, Reset: *reset, Filter: *filter, Lines: *lines, Failures: *failures,
+		Allow: strings.Fields(strings.ReplaceAll(*allow, ",", " "))})
 }
 
 func absolute(dir, path string) string {

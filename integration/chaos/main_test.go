@@ -104,7 +104,7 @@ func TestFailureIsReported(t *testing.T) {
 	if err := r.write(filepath.Join(c.results, "page.html")); err != nil {
 		t.Fatal(err)
 	}
-	const loss = "the cluster lost 1 of 1 records"
+	const loss = "barnabas lost 1 of 1 records"
 	for file, wanted := range map[string][]string{
 		"page.html":     {loss, "node 3 panicked", kept, "the end of a log"},
 		"report.json":   {loss, `"failed": true`},

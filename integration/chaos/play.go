@@ -110,6 +110,14 @@ func (c *chaos) restartExited() {
 // playEvent returns when the event has ended on all its targets.
 func (c *chaos) playEvent(ctx context.Context, e plan.Event) {
 	c.cluster.checkNoExits()
+	if e.Kind == waitKind {
+		c.screen.Say("waiting for %v", time.Duration(e.Lasts))
+		clock.Sleep(ctx, time.Duration(e.Lasts))
+		return
+	}
+	if e.Kind != "start-app" {
+		c.apps.CountWorkers()
+	}
 	if kinds[e.Kind].restartsApp {
 		c.requireProgress(ctx, e)
 	}
@@ -141,7 +149,10 @@ func (c *chaos) requireProgress(ctx context.Context, e plan.Event) {
 		since = time.Now().Add(-recentProgress)
 	}
 	if !since.IsZero() {
-		c.apps.RequireProgress(ctx, target.Name, since)
+		c.apps.RequireProgress(ctx, target.Name, since, func() bool {
+			_, active := c.watcher.lastFault(target.Name)
+			return active
+		})
 	}
 }
 
@@ -159,7 +170,7 @@ func (c *chaos) inject(ctx context.Context, s step) {
 	}
 	c.allowEffects(s)
 	var reason string // why it outlasts its plan
-	over := c.watcher.begin(s)
+	over := c.watcher.begin(s, c.injector.alsoStopped(s))
 	c.history.add("fault", s.String())
 	record := sync.OnceFunc(func() {
 		over(reason)

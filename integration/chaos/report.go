@@ -31,7 +31,8 @@ var page = template.Must(template.New("report").Funcs(template.FuncMap{"seconds"
 type report struct {
 	Verdict    audit.Verdict   `json:"verdict"`
 	Failed     bool            `json:"failed"`
-	Summary    string          `json:"summary"` // one sentence about what was lost
+	Summary    string          `json:"summary"`  // the headline
+	Programs   []program       `json:"programs"` // those that failed first
 	Again      string          `json:"reproduce"`
 	Build      string          `json:"build"`
 	Start      time.Time       `json:"start"` // time 0 of the plan
@@ -46,12 +47,16 @@ type report struct {
 	Lanes   []string `json:"-"` // the nodes and instances
 	Samples []sample `json:"-"`
 	Logs    string   `json:"-"` // the ends of the nodes' logs, after a failure
+	System  string   `json:"-"` // the name of the system under test
+
+	causes map[string][]cause // by the ID of a check of losses, the largest first
 }
 
 // report describes a finished run.
 func (c *chaos) report() report {
 	r := report{Checks: c.checks(), Skipped: c.skipped, Results: c.results, Logs: c.t.epilogue, Start: time.Now(), Build: c.cluster.title()}
-	r.Failed, r.Summary = slices.ContainsFunc(r.Checks, hasFailed), c.summary(r.Checks)
+	r.System = c.cluster.name()
+	r.Failed = slices.ContainsFunc(r.Checks, hasFailed)
 	for _, check := range r.Checks {
 		r.Verdict = worst(r.Verdict, check.Verdict)
 	}
@@ -59,6 +64,13 @@ func (c *chaos) report() report {
 		r.Start, r.Events, r.Samples = w.begun, w.events, w.samples
 		r.Skipped = append(r.Skipped, w.skipped...)
 	}
+	r.placeLosses()
+	for _, a := range c.Apps {
+		r.Programs = append(r.Programs, r.application(a.Name, c.appResult.Summaries[a.Name]))
+	}
+	r.Programs = append(r.Programs, c.clusterResult(r))
+	r.Summary = headline(r.Verdict, r.Programs, c.history.acks > 0)
+	slices.SortStableFunc(r.Programs, func(a, b program) int { return byUrgency(a.Verdict, b.Verdict) })
 	for n := range c.Machines() {
 		r.Lanes = append(r.Lanes, fmt.Sprint("node ", n+1))
 	}
@@ -77,6 +89,7 @@ func (c *chaos) report() report {
 	if x := c.injector; x != nil && x.real != nil {
 		r.Statistics = append(r.Statistics, fmt.Sprintf("Power cuts on %s: %d. Write errors: %d.", x.fileSystem, x.real.cuts, x.real.writeErrors))
 	}
+	r.Statistics = append(r.Statistics, c.appResult.Readings...)
 	if names := c.appResult.Unbuffered; names != nil {
 		r.Statistics = append(r.Statistics, strings.Join(names, ", ")+" ran with unbuffered output (PYTHONUNBUFFERED=1, stdbuf -oL). Set `buffered: true` if that output is the product.")
 	}
@@ -95,7 +108,7 @@ func (r report) longestWait() string {
 	joint := ", during"
 	for _, e := range r.Events {
 		if e.From < worst.At && e.Until > from {
-			text += fmt.Sprintf("%s %s (%s)", joint, e.Kind, strings.Join(e.Lanes, ", "))
+			text += fmt.Sprintf("%s %q (%s)", joint, labels[e.Kind], strings.Join(e.Lanes, ", "))
 			joint = ","
 		}
 	}
@@ -118,6 +131,16 @@ func (r report) Applicable() []audit.Check {
 	return slices.DeleteFunc(slices.Clone(r.Checks), func(c audit.Check) bool { return c.Verdict == audit.NotRun })
 }
 
+// Notable returns the checks that ran or had to, and did not simply pass.
+func (r report) Notable() []audit.Check {
+	return slices.DeleteFunc(r.Applicable(), func(c audit.Check) bool { return c.Verdict == audit.Passed })
+}
+
+// Passed returns the checks that found nothing.
+func (r report) Passed() []audit.Check {
+	return slices.DeleteFunc(r.Applicable(), func(c audit.Check) bool { return c.Verdict != audit.Passed })
+}
+
 // NotRun returns the other checks.
 func (r report) NotRun() []audit.Check {
 	return slices.DeleteFunc(slices.Clone(r.Checks), func(c audit.Check) bool { return c.Verdict != audit.NotRun })
@@ -128,6 +151,12 @@ func (r report) text(file string) string {
 	var b strings.Builder
 	verdict := strings.ToUpper(string(r.Verdict))
 	fmt.Fprintf(&b, "\n%s: %s\n\n", verdict, r.Summary)
+	if headlineHasAll := r.Verdict == audit.Passed && len(r.Programs) <= 2; !headlineHasAll {
+		for _, p := range r.Programs {
+			fmt.Fprintf(&b, "%-8s %s %s\n", p.Verdict, p.Name, p.Summary)
+		}
+		b.WriteString("\n")
+	}
 	for _, c := range r.Applicable() {
 		switch {
 		case c.Count > 0:

@@ -19,6 +19,7 @@ func TestVerdictsOfCorrectAndFaultyPrograms(t *testing.T) {
 		expectVerdict(t, r, audit.Passed, correct+"/lost", correct+"/behind", correct+"/crashes")
 	}
 	expectVerdict(t, r, audit.Failed, "careless/lost", "lossy-filter/lost", "lossy-database/lost", "hangs/behind", "exits/crashes")
+	expectVerdict(t, r, audit.Failed, "quits/behind")
 	expectVerdict(t, r, audit.Inconclusive, "undeclared-filter/lost", "seldom/lost", "unlisted/lost", "stale/lost", "chatty/lost")
 	expectVerdict(t, r, audit.Passed, "C1", runCheck)
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/barnabas-mq/barnabas/cli/verify"
-	"github.com/barnabas-mq/barnabas/integration/internal/plan"
+	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
@@ -38,6 +38,8 @@ type event struct {
 	What  string        `json:"what"`
 	From  time.Duration `json:"fromNanos"`  // since the start
 	Until time.Duration `json:"untilNanos"` // 0 while it lasts
+
+	others []string // the nodes that lost power beside the targets
 }
 
 // sample is a per-second snapshot of the workload counters and Raft leader.
@@ -67,10 +69,13 @@ func (w *watcher) raftLeader() int {
 
 // begin records the start of a fault. Calling over records its end and its real duration. reason, if
 // not empty, says why it outlasted its plan.
-func (w *watcher) begin(s step) (over func(reason string)) {
+func (w *watcher) begin(s step, others []*harness.Node) (over func(reason string)) {
 	e := event{Kind: s.Kind, What: s.String(), From: time.Since(w.begun)}
 	for _, n := range w.cluster.targets(s) {
 		e.Lanes = append(e.Lanes, "node "+n.Name)
+	}
+	for _, n := range others {
+		e.others = append(e.others, "node "+n.Name)
 	}
 	if s.instance != nil {
 		e.Lanes = []string{s.instance.Name}
@@ -106,9 +111,8 @@ func (w *watcher) lastFault(app string) (ended time.Time, active bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, e := range w.events {
-		ofOtherApp := kinds[e.Kind].Scope == plan.Application && !strings.HasPrefix(e.Lanes[0], app+"/")
 		switch until := w.begun.Add(e.Until); {
-		case ofOtherApp:
+		case !e.affects(app):
 		case e.Until == 0:
 			active = true
 		case until.After(ended):

@@ -18,6 +18,7 @@ apps:
   - {name: chatty, command: $PYTHON -m shipping, topic: json}
   - {name: hangs, command: $PYTHON fragile.py hang, instances: 2, timeout: 30s}
   - {name: exits, command: $PYTHON fragile.py exit, instances: 2}
+  - {name: quits, command: $PYTHON quits.py, instances: 2, timeout: 30s}
 events:
   - {kind: kill-app, target: filter, lasts: 1s}
   - {kind: kill-app, target: lossy-filter, lasts: 1s}
@@ -26,5 +27,7 @@ events:
   - {kind: kill-app, target: lossy-database, lasts: 1s}
   - {kind: start-app, target: hangs/2}
   - {kind: start-app, target: exits/2}
+  - {kind: freeze-app, target: quits/1, lasts: 1s}
   - {episode: 1, at: 5s, kind: kill-all, lasts: 8s}
   - {episode: 2, kind: kill-app, target: hangs/1, lasts: 1s}
+  - {episode: 2, kind: kill-app, target: quits/1, lasts: 1s}

@@ -32,10 +32,20 @@ func (in input) partition() partition { return partition{in.Topic, in.Partition}
 
 // output is a record that an application printed, copied or listed.
 type output struct {
+	origin
 	id     string
-	source string // one process or output partition; only there is the order known
+	line   string // or the copied record
+	number int    // of that line, in the order in which the run read them
 	at     time.Time
-	failed bool // a producer reported that it could not send the record
+	failed bool // the line reports that the record could not be sent or processed
+}
+
+// shown ends a finding about a record that counts as processed. It quotes the line, if the record was printed.
+func (out output) shown() string {
+	if out.instance == "" {
+		return ""
+	}
+	return fmt.Sprintf(", in the line %.200q. `lines` selects the lines that count", out.line)
 }
 
 // position is how far a consumer has come in one partition.
@@ -50,25 +60,29 @@ type position struct {
 // account compares an application's topic with its output. Each input of a consumer is early, processed,
 // lost or behind.
 type account struct {
+	inputs  []input
+	outputs []output
+	done    map[check.Place]output // what first reported each of a consumer's processed records
+
 	early       int // records before the position at which it first started
 	processed   int
-	reached     int // records that are not behind
-	doubled     int // records that one source names more than once
+	reached     int    // records that are not behind
+	doubled     int    // records that one source names more than once
+	doubledID   string // one of those
 	failedSends int
 	positions   map[partition]*position
 
-	gaps    []string // the identities of lost records that a processed one follows
-	skipped []input  // a consumer's lost records
+	gaps    []string // the identities of lost records that a processed one follows, or that a producer reported
+	skipped []input  // a consumer's lost records: not processed, although a later one was processed or committed
 	last    input    // the record that was processed last
 
-	lost                []audit.Finding // not processed, although a later record was processed or committed
 	behind              []audit.Finding // not reached yet
 	repeated, reordered []audit.Finding
 }
 
 // reconcile accounts for each input of a consumer. Only a record that was stored before readyAt can be early.
 func reconcile(inputs []input, outputs []output, committed map[partition]int64, readyAt time.Time) (a account) {
-	a.positions = map[partition]*position{}
+	a = account{inputs: inputs, outputs: outputs, done: map[check.Place]output{}, positions: map[partition]*position{}}
 	byID := map[string][]input{}
 	for _, in := range inputs {
 		byID[in.id] = append(byID[in.id], in)
@@ -81,25 +95,26 @@ func reconcile(inputs []input, outputs []output, committed map[partition]int64, 
 		partition
 	}
 	seen := map[string]int{}
-	done := map[check.Place]output{}
 	first, next := map[partition]int64{}, map[partition]int64{} // the range of processed offsets
 	highest := map[stream]int64{}
 	for _, out := range outputs {
 		same := byID[out.id]
-		if len(same) == 0 {
+		if len(same) == 0 || out.failed {
 			continue
 		}
 		seen[out.id]++
 		if seen[out.id] > len(same) {
-			a.repeated = append(a.repeated, finding(out.at, "%.80q (%s) appeared again in %s", out.id, same[0].Place, out.source))
-			if seen[out.id] == len(same)+1 && done[same[0].Place].source == out.source {
+			a.repeated = append(a.repeated, finding(out.at, "%.80q (%s) appeared again in %s%s",
+				out.id, same[0].Place, out.source, out.shown()))
+			if seen[out.id] == len(same)+1 && a.done[same[0].Place].source == out.source {
 				a.doubled++
+				a.doubledID = out.id
 			}
 			continue
 		}
 		in := same[seen[out.id]-1]
 		p := in.partition()
-		done[in.Place] = out
+		a.done[in.Place] = out
 		a.last = in
 		if _, known := first[p]; !known {
 			first[p] = in.Offset
@@ -109,7 +124,8 @@ func reconcile(inputs []input, outputs []output, committed map[partition]int64, 
 		}
 		s := stream{out.source, p}
 		if in.Offset < highest[s] {
-			a.reordered = append(a.reordered, finding(out.at, "%.80q (%s) followed offset %d in %s", in.id, in.Place, highest[s], out.source))
+			a.reordered = append(a.reordered, finding(out.at, "%.80q (%s) followed offset %d in %s%s",
+				in.id, in.Place, highest[s], out.source, out.shown()))
 		}
 		highest[s] = max(highest[s], in.Offset)
 		first[p] = min(first[p], in.Offset)
@@ -118,7 +134,7 @@ func reconcile(inputs []input, outputs []output, committed map[partition]int64, 
 	for _, in := range inputs {
 		p := in.partition()
 		pos := a.positions[p]
-		switch out, processed := done[in.Place]; {
+		switch out, processed := a.done[in.Place]; {
 		case processed:
 			a.processed++
 			pos.processed = true
@@ -140,7 +156,6 @@ func reconcile(inputs []input, outputs []output, committed map[partition]int64, 
 }
 
 func (a *account) lose(in input, isGap bool) {
-	a.lost = append(a.lost, finding(in.at, "%.80q (%s) was skipped", in.id, in.Place))
 	a.skipped = append(a.skipped, in)
 	if isGap {
 		a.gaps = append(a.gaps, in.id)
@@ -150,6 +165,7 @@ func (a *account) lose(in input, isGap bool) {
 // reconcileSent compares what a producer reported with what its topic holds. The topic may hold more: the
 // records of other producers, of failed sends, and those that a killed producer could not report.
 func reconcileSent(stored []input, reports []output) (a account) {
+	a = account{inputs: stored, outputs: reports}
 	copies := map[string][]input{}
 	for _, in := range stored {
 		copies[in.id] = append(copies[in.id], in)
@@ -168,7 +184,6 @@ func reconcileSent(stored []input, reports []output) (a account) {
 			continue
 		}
 		a.gaps = append(a.gaps, out.id)
-		a.lost = append(a.lost, finding(out.at, "%.80q was reported as sent by %s, but is not in the topic", out.id, out.source))
 	}
 	for id, n := range attempts {
 		for _, in := range copies[id][min(n, len(copies[id])):] {

@@ -42,7 +42,7 @@ func TestEveryRecordIsAccountedFor(t *testing.T) {
 			outputs = append(outputs, output{id: string(id)})
 		}
 		a := reconcile(stored(c.in), outputs, map[partition]int64{{}: c.committed}, second(1))
-		if got := (counts{a.early, len(a.lost), len(a.behind), len(a.repeated), len(a.reordered)}); got != c.want {
+		if got := (counts{a.early, len(a.skipped), len(a.behind), len(a.repeated), len(a.reordered)}); got != c.want {
 			t.Errorf("%+v: got %+v", c, got)
 		}
 	}
@@ -88,20 +88,20 @@ func TestBatchesAndRewrittenJSONAreRecognized(t *testing.T) {
 func TestProducerIsComparedWithItsTopic(t *testing.T) {
 	l := newLedger(plan.App{Produces: "t"}, matcher{pattern: regexp.MustCompile(`#(\w)`), orWhole: true})
 	for _, line := range []string{"starting", "sent #a", "sent #b", "sent #c", "failed #d", "sent #d"} {
-		l.add(plan.Stdout, "", line)
+		l.add(origin{stream: plan.Stdout}, line)
 	}
-	l.add(plan.Stderr, "", "ERROR #e")
+	l.add(origin{stream: plan.Stderr}, "ERROR #e")
 	a := reconcileSent(stored("accddx"), l.outputs())
-	if !slices.Equal(a.gaps, []string{"b"}) || len(a.lost) != 1 || len(a.repeated) != 1 || a.failedSends != 2 || a.processed != 3 {
+	if !slices.Equal(a.gaps, []string{"b"}) || len(a.repeated) != 1 || a.failedSends != 2 || a.processed != 3 {
 		t.Errorf("%+v", a)
 	}
 }
 
 func TestStandardErrorCountsOnlyWithoutStandardOutput(t *testing.T) {
 	l := newLedger(plan.App{Lines: "billed"}, *matchNumbered("t"))
-	l.add(plan.Stdout, "", "received t-00000001")
+	l.add(origin{stream: plan.Stdout}, "received t-00000001")
 	for _, step := range [][2]string{{plan.Stderr, "t-00000002"}, {plan.Stdout, "t-00000003"}} {
-		l.add(step[0], "", "billed "+step[1])
+		l.add(origin{stream: step[0]}, "billed "+step[1])
 		if got := l.outputs(); len(got) != 1 || got[0].id != step[1] {
 			t.Errorf("after %v: %v", step, got)
 		}

@@ -2,12 +2,12 @@
 //
 // A feed produces the input of a topic and reads the topic back. An Instance supervises one process, and
 // a ledger collects an application's output. The observer samples consumer groups through the Kafka and
-// ZooKeeper protocols. Each records under its own lock; the functions of account.go and offsets.go then
-// evaluate those records without any I/O.
+// ZooKeeper protocols. Each records under its own lock; the functions of account.go, review.go and
+// offsets.go then evaluate those records without any I/O.
 //
-// A run has three phases: a baseline without faults (baseline.go), the faults (progress.go), and the
-// final accounting (Finish). One goroutine calls Start, AwaitBaseline and Finish. The other methods and
-// the instances are safe for concurrent use.
+// A run has three phases: a baseline without faults (baseline.go), the faults (progress.go and
+// workers.go), and the final accounting (Finish). One goroutine calls Start, AwaitBaseline and Finish.
+// The other methods and the instances are safe for concurrent use.
 package apps
 
 import (
@@ -68,6 +68,7 @@ type Run struct {
 	baseline    context.Context // ends at readyAt
 	endBaseline context.CancelFunc
 	readyAt     time.Time
+	counted     sync.Once // sets the applications' workforce
 }
 
 // app is one application.
@@ -81,13 +82,15 @@ type app struct {
 	instances []*Instance
 	initial   int // the number of instances that run before the faults
 
-	stale     bool      // its results named records before it started
+	unclean   string // why it did not start with empty results, and the remedy
+	workforce workforce
 	unchecked string    // why its output cannot be accounted for, and the remedy
 	shares    []int     // of its members, after the faults
 	stoppedAt time.Time // when Finish stopped it
 
-	mu     sync.Mutex
-	stalls []audit.Finding // found before a fault restarted it
+	mu        sync.Mutex
+	stalls    []audit.Finding // found before a fault restarted it
+	shortfall *shortfall      // nil while it has all its workers
 }
 
 // unbuffered reports whether the run turns off the buffering of standard output. The lines that a killed
@@ -127,6 +130,9 @@ func Start(t testing.TB, p plan.Plan, o Options) *Run {
 			}
 		}
 	}
+	for _, a := range r.apps { // before any starts, because they may share a database
+		r.reset(a)
+	}
 	for _, a := range r.apps {
 		r.launch(a, p)
 	}
@@ -156,11 +162,24 @@ func (r *Run) environmentOf(a *app, copiesTo *feed) []string {
 	})
 }
 
+// reset runs the command that removes the results of an earlier run, if the application has one.
+func (r *Run) reset(a *app) {
+	if a.Reset == "" {
+		return
+	}
+	_, err := r.shell(a, "reset", a.Reset)
+	if err != nil {
+		a.unclean = err.Error()
+	}
+}
+
 func (r *Run) launch(a *app, p plan.Plan) {
 	if f := cmp.Or(a.feed, a.target); f != nil {
 		a.ledger = newLedger(a.App, *f.matcher)
 		_ = r.listResults(a) // its database need not exist yet
-		a.stale = a.ledger.distinct() > 0 && !a.ledger.matcher.orWhole
+		if a.ledger.distinct() > 0 && !a.ledger.matcher.orWhole {
+			a.unclean = cmp.Or(a.unclean, staleResults)
+		}
 	}
 	for i := 1; i <= a.Instances && !a.External; i++ {
 		in := r.newInstance(a, i)
@@ -265,13 +284,18 @@ func (r *Run) Numbers(n verify.Numbers) verify.Numbers {
 	return n
 }
 
+const endOfRun = "the end of the run"
+
 // Finish ends the input, lets the applications catch up, stops them and runs their checks. The cluster
 // must be healthy.
 func (r *Run) Finish() (result Result) {
 	for _, a := range r.apps {
 		a.shares = r.groupOf(a).shares()
 		if a.target != nil && a.unchecked == "" {
-			r.requireProgress(r.ctx, a, time.Now(), "the end of the run")
+			r.requireProgress(r.ctx, a, time.Now(), endOfRun)
+		}
+		if !a.workforce.inGroup && len(a.stalls) == 0 { // its instances print only while there is input
+			r.requireWorkers(r.ctx, a, endOfRun, noFault)
 		}
 	}
 	for _, f := range r.feeds {
@@ -285,7 +309,10 @@ func (r *Run) Finish() (result Result) {
 	for _, a := range r.apps {
 		if a.feed != nil {
 			a.feed.readBack()
-			r.awaitCatchUp(a)
+			caughtUp := r.awaitCatchUp(a)
+			if caughtUp && a.workforce.inGroup { // by now, a dead member that had partitions has expired
+				r.requireWorkers(r.ctx, a, endOfRun, noFault)
+			}
 			r.conclude(a)
 		}
 	}
@@ -302,6 +329,7 @@ func (r *Run) Finish() (result Result) {
 	}
 	for _, s := range sheets { // only now, because this adds records to the topics
 		r.confirmLosses(s)
+		r.confirmDoubts(s)
 		result.add(s)
 	}
 	r.cancel()

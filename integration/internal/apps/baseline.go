@@ -25,9 +25,10 @@ const (
 )
 
 const (
-	showRecords = "Print each record, or set `id` if its form changes, `results` for a database or a file, or `output: topic:NAME`. `allow: [lost]` runs without this check"
-	explainGaps = "Set `filter` if it drops records on purpose, or `id` if it changes their form"
-	showSends   = "Print each record when it is acknowledged, and set the topic's `id` to recognize it. `lines` selects the lines that count, and `failures` those of failed sends"
+	showRecords  = "Print each record, or set `id` if its form changes, `results` for a database or a file, or `output: topic:NAME`. `allow: [lost]` runs without this check"
+	staleResults = "its results named records before the run began, which would hide losses. Set `reset` to a command that empties them, or store them in $RUN_DIR"
+	explainGaps  = "Set `filter` if it drops records on purpose, or `id` if it changes their form"
+	showSends    = "Print each record when it is acknowledged, and set the topic's `id` to recognize it. `lines` selects the lines that count, and `failures` those of failed sends"
 )
 
 // AwaitBaseline returns when each application is established, or is known to be unfit for the checks. It
@@ -72,8 +73,8 @@ func (r *Run) baselineOf(ctx context.Context, a *app) (problem string) {
 	if a.ledger == nil {
 		return "it has no topic. Set `produces: NAME` for a producer, or `allow: [lost]` to run without this check"
 	}
-	if a.stale {
-		return "its results named records before the run began, which would hide losses. Empty them first, or store them in $RUN_DIR"
+	if a.unclean != "" {
+		return a.unclean
 	}
 	within := func(limit time.Duration, done func(account) bool) account {
 		begun := time.Now()
@@ -89,7 +90,7 @@ func (r *Run) baselineOf(ctx context.Context, a *app) (problem string) {
 		sum = within(limit, func(sum account) bool { return sum.processed > 0 })
 	}
 	if sum.processed == 0 {
-		return r.whyNoOutput(a)
+		return r.whyNoOutput(a, sum)
 	}
 	clock.Sleep(ctx, observedTime)
 	if a.feed != nil {
@@ -102,6 +103,8 @@ func (r *Run) baselineOf(ctx context.Context, a *app) (problem string) {
 		if problem := r.groupProblem(a); problem != "" {
 			return problem
 		}
+	} else if a.Prints() && a.initial > 1 {
+		within(settleTime, func(account) bool { return a.ledger.steadyInstances() >= a.initial })
 	}
 	// Parallel workers leave gaps for a moment, so only those count that remain.
 	gaps := within(0, func(account) bool { return true }).gaps
@@ -131,7 +134,8 @@ func (r *Run) hasFormed(a *app, sum account) bool {
 			return false
 		}
 	}
-	return len(r.groupOf(a).shares()) >= min(max(a.initial, 1), len(a.feed.partitions))
+	g := r.groupOf(a)
+	return g.size >= a.initial && len(g.shares()) >= min(max(a.initial, 1), len(a.feed.partitions))
 }
 
 func hasCommitted(g group, sum account) bool {
@@ -143,13 +147,16 @@ func hasCommitted(g group, sum account) bool {
 	return true
 }
 
-func (r *Run) whyNoOutput(a *app) string {
+func (r *Run) whyNoOutput(a *app, sum account) string {
+	failure := slices.IndexFunc(sum.outputs, func(out output) bool { return out.failed })
 	err := r.listResults(a)
 	switch {
 	case a.hasCrashed():
 		return "it exited before the first fault. See its log in " + r.Dir
 	case err != nil:
 		return err.Error()
+	case failure >= 0:
+		return "without any fault, it reported no success: " + sum.outputs[failure].asFailure()
 	case !r.isActive(a) && r.groupOf(a).name == "":
 		return fmt.Sprintf("it showed no sign of using its topic within %v. Check its addresses, topic and group, and its log in %s", a.timeout(), r.Dir)
 	case a.target != nil:
@@ -185,11 +192,25 @@ func (r *Run) groupProblem(a *app) string {
 func (a *app) outputProblem(sum account, gaps []string) string {
 	switch {
 	case len(gaps) > 0 && a.target != nil:
-		return fmt.Sprintf("without any fault, its output names %s more often than its topic holds them, such as %.80q. %s", display.Count(len(gaps), "record"), gaps[0], showSends)
+		return fmt.Sprintf("without any fault, its output names %s more often than its topic holds them: %s. %s",
+			display.Count(len(gaps), "record"), strings.Join(quotes(sum, gaps[0]), ", and "), showSends)
 	case len(gaps) > 0:
-		return fmt.Sprintf("without any fault, its output lacks %s, such as %.80q. %s", display.Count(len(gaps), "record"), gaps[0], explainGaps)
+		return fmt.Sprintf("without any fault, its output lacks %s, such as %.80q%s. %s",
+			display.Count(len(gaps), "record"), gaps[0], a.ledger.whyMissing(gaps[0]), explainGaps)
 	case a.Prints() && a.Lines == "" && 2*sum.doubled > sum.processed:
-		return "it prints most records more than once, which would hide losses. Set `lines` to select the lines that it prints after the processing"
+		return fmt.Sprintf("it prints most records more than once, which would hide losses: %s. "+
+			"Set `lines` to select the lines that it prints after the processing",
+			strings.Join(quotes(sum, sum.doubledID), ", and "))
 	}
 	return ""
+}
+
+// quotes returns the first two lines that report a record's success.
+func quotes(sum account, id string) (lines []string) {
+	for _, out := range sum.outputs {
+		if out.id == id && !out.failed && len(lines) < 2 {
+			lines = append(lines, out.quote())
+		}
+	}
+	return lines
 }

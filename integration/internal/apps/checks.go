@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/cli/verify"
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 	"github.com/barnabas-mq/barnabas/integration/internal/audit"
 	"github.com/barnabas-mq/barnabas/integration/internal/plan"
@@ -17,8 +16,9 @@ type Result struct {
 	Acked      int           // input records of the topics that retain all
 	Lost       []check.Fault // those that the cluster lost
 	Checks     []audit.Check
-	Summaries  []string // a clause for each application, such as "billing lost 3 of 90 records"
-	Unbuffered []string // the applications whose output buffering the run turned off
+	Summaries  map[string]string // by name, a clause such as "lost 3 of 90 records and repeated 0"
+	Readings   []string          // sentences that say how the run read the printed lines
+	Unbuffered []string          // the applications whose output buffering the run turned off
 	Measures   []audit.Measure
 }
 
@@ -48,7 +48,7 @@ func NotRun(a plan.App, why string) (checks []audit.Check) {
 
 // requires reports whether a check must pass for the run to pass.
 func (a *app) requires(id string) bool {
-	inapplicable := id == "crashes" && a.External || id == "behind" && a.feed == nil && a.unchecked != ""
+	inapplicable := (id == "crashes" && a.External) || (id == "behind" && a.feed == nil && a.unchecked != "")
 	byDefault := slices.Contains(forbidden, id) && !inapplicable && !slices.Contains(a.Allow, id)
 	return byDefault || slices.Contains(a.Forbid, id)
 }
@@ -57,6 +57,7 @@ func (a *app) requires(id string) bool {
 type sheet struct {
 	*app
 	sum    account
+	review review
 	checks []audit.Check
 }
 
@@ -105,7 +106,7 @@ func (r *Run) evaluate(a *app) *sheet {
 		s.sum = r.account(a)
 	}
 	if r.isObservable(a) {
-		s.set("behind", slices.Concat(a.stalls, s.sum.behind))
+		s.evaluateProgress()
 	} else {
 		s.skip("neither its output nor its commits show its progress; see the check `lost`", "behind")
 	}
@@ -117,7 +118,11 @@ func (r *Run) evaluate(a *app) *sheet {
 		s.skip("its records cannot be accounted for", "repeated", "reordered")
 		return s
 	}
-	s.set("lost", s.sum.lost)
+	s.review = r.review(a, s.sum)
+	s.set("lost", s.review.lost)
+	if len(s.review.lost) == 0 && len(s.review.doubts) > 0 && a.requires("lost") {
+		s.skip(s.review.note(), "lost")
+	}
 	s.set("repeated", s.sum.repeated)
 	switch {
 	case a.target != nil && !a.target.RetainsAll():
@@ -129,6 +134,32 @@ func (r *Run) evaluate(a *app) *sheet {
 		s.set("reordered", s.sum.reordered)
 	}
 	return s
+}
+
+func (r *Run) review(a *app, sum account) review {
+	v := newReviewer(a.ledger, sum, r.readyAt)
+	if a.target != nil {
+		return v.ofProducer()
+	}
+	processedAt := func(in input) time.Time { return sum.done[in.Place].at }
+	if a.Results != "" { // a listing has no times
+		processedAt = r.groupOf(a).committedAt
+	}
+	return v.ofConsumer(lossWindows(sum, processedAt, a.stoppedAt))
+}
+
+func (s *sheet) evaluateProgress() {
+	found := slices.Concat(s.stalls, s.sum.behind)
+	short := s.lacksWorkers()
+	switch {
+	case short == nil:
+	case short.idleInstances() > 0 || !s.requires("behind"):
+		found = append(found, short.Finding)
+	case len(found) == 0:
+		s.skip(short.What+", or set `allow: [behind]` if it closes consumers on purpose", "behind")
+		return
+	}
+	s.set("behind", found)
 }
 
 func (r *Run) evaluateGroup(s *sheet) {
@@ -151,37 +182,19 @@ func (r *Run) evaluateGroup(s *sheet) {
 }
 
 func (r *Result) add(s *sheet) {
+	for _, id := range plan.AppChecks {
+		s.check(id).Outcome = s.outcome(id)
+	}
 	r.Checks = append(r.Checks, s.checks...)
-	r.Summaries = append(r.Summaries, s.Name+" "+s.summary())
+	if r.Summaries == nil {
+		r.Summaries = map[string]string{}
+	}
+	r.Summaries[s.Name] = s.summary()
+	r.Readings = append(r.Readings, s.readings()...)
 	r.Measures = append(r.Measures, s.measures()...)
 	if s.unbuffered() {
 		r.Unbuffered = append(r.Unbuffered, s.Name)
 	}
-}
-
-func (s *sheet) summary() (text string) {
-	lost, repeated := verify.Comma(s.count("lost")), verify.Comma(s.count("repeated"))
-	total := verify.Comma(s.sum.processed + s.count("lost") + len(s.sum.behind))
-	switch {
-	case !s.ran("lost"):
-		text = "could not be checked for losses"
-	case s.target != nil:
-		text = fmt.Sprintf("lost %s of %s records that it reported as sent, repeated %s and reported %s failed sends", lost, total, repeated, verify.Comma(s.sum.failedSends))
-	case s.ran("reordered"):
-		text = fmt.Sprintf("lost %s of %s records, repeated %s and reordered %s", lost, total, repeated, verify.Comma(s.count("reordered")))
-	default:
-		text = fmt.Sprintf("lost %s of %s records and repeated %s", lost, total, repeated)
-	}
-	if s.ran("lost") && s.sum.early > 0 {
-		text += fmt.Sprintf(" (it began after %s earlier records)", verify.Comma(s.sum.early))
-	}
-	if len(s.stalls) > 0 {
-		text += ", and stalled"
-	}
-	if s.ran("behind") && len(s.sum.behind) > 0 {
-		text += fmt.Sprintf(", and never reached the last %s records", verify.Comma(len(s.sum.behind)))
-	}
-	return text
 }
 
 // measures returns the figures by which systems are compared.

@@ -22,17 +22,50 @@ func (r *Run) confirmLosses(s *sheet) {
 	if s.feed == nil || s.check("lost").Verdict != audit.Failed || s.External {
 		return
 	}
-	skipped := s.sum.skipped
-	var sample []input
-	for i := 0; i < len(skipped); i += 2 + len(skipped)/maxResent {
-		sample = append(sample, skipped[i])
-	}
+	skipped := s.review.skipped
+	sample := sampleOf(skipped)
 	r.Say("starting %s again and resending %d of the records that it skipped, to see whether it always skips them", s.Name, len(sample))
 	shown, readAll := r.resend(s.app, sample, s.sum.last)
 	if readAll && !slices.ContainsFunc(sample, func(in input) bool { return shown[in.id] > 0 }) {
-		s.skip(fmt.Sprintf("its output lacks %s, and it skipped %.80q again without any fault. %s",
-			display.Count(len(skipped), "record"), sample[0].id, explainGaps), "lost")
+		s.skip(fmt.Sprintf("its output lacks %s, and it skipped %.80q again without any fault%s. %s",
+			display.Count(len(skipped), "record"), sample[0].id, s.ledger.whyMissing(sample[0].id), explainGaps), "lost")
 	}
+}
+
+// confirmDoubts distinguishes the unusual lines that a fault caused from those that a consumer always prints
+// for some records, and that the baseline did not see.
+func (r *Run) confirmDoubts(s *sheet) {
+	v := s.review
+	onlyUnusual := len(v.lost) == 0 && len(v.unusual) > 0 && len(v.unusual) == len(v.doubts)
+	if !onlyUnusual || s.check("lost").Verdict != audit.Inconclusive {
+		return
+	}
+	sample := sampleOf(v.unusual)
+	r.Say("starting %s again and resending %d records, to see whether it always prints unusual lines for them", s.Name, len(sample))
+	begun := time.Now()
+	r.resend(s.app, sample, s.sum.last)
+	again := slices.DeleteFunc(slices.Clone(s.ledger.outputs()), func(out output) bool { return out.at.Before(begun) })
+	if v.recursWithoutFaults(sample, again) {
+		s.set("lost", nil)
+	}
+}
+
+// recursWithoutFaults reports whether the output for resent records names each, and again only in unusual lines.
+func (v review) recursWithoutFaults(resent []input, again []output) bool {
+	for _, in := range resent {
+		lines := slices.DeleteFunc(slices.Clone(again), func(out output) bool { return out.id != in.id || out.failed })
+		if len(lines) == 0 || slices.ContainsFunc(lines, v.usual.fits) {
+			return false
+		}
+	}
+	return true
+}
+
+func sampleOf(records []input) (sample []input) {
+	for i := 0; i < len(records); i += 2 + len(records)/maxResent {
+		sample = append(sample, records[i])
+	}
+	return sample
 }
 
 // resend writes the records to one partition, between two copies of a record that the consumer is known to
@@ -50,14 +83,11 @@ func (r *Run) resend(a *app, records []input, known input) (shown map[string]int
 	if err != nil {
 		return nil, false
 	}
-	before := a.ledger.outputs()
+	before := a.ledger.successes()
 	count := func() {
-		shown = map[string]int{}
-		for _, out := range a.ledger.outputs() {
-			shown[out.id]++
-		}
-		for _, out := range before {
-			shown[out.id]--
+		shown = a.ledger.successes()
+		for id, n := range before {
+			shown[id] -= n
 		}
 	}
 	committed := func() bool { return r.groupOf(a).committed[known.partition()] > batch[len(batch)-1].Offset }
@@ -73,5 +103,6 @@ func (r *Run) resend(a *app, records []input, known input) (shown map[string]int
 	err = r.listResults(a)
 	count()
 	// A table with a unique key does not show the known record again.
-	return shown, err == nil && (shown[known.id] >= 2 || a.Results != "" && committed())
+	storedAll := a.Results != "" && committed()
+	return shown, err == nil && (shown[known.id] >= 2 || storedAll)
 }

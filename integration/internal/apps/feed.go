@@ -95,6 +95,9 @@ func (r *Run) newFeed(t plan.Topic) *feed {
 	if t.ID != "" {
 		f.matcher = &matcher{pattern: regexp.MustCompile(t.ID)}
 	}
+	for _, line := range f.lines {
+		f.matcher.noteAlarming(string(line.Key), string(line.Value))
+	}
 	configs := map[string]*string{}
 	if t.Replicas == 1 { // Kafka would reject every write under the cluster's minimum
 		configs["min.insync.replicas"] = new("1")
@@ -207,7 +210,7 @@ func (f *feed) readLocked(rec *kgo.Record) (_ input, fresh bool) {
 		f.readAt[summary] = time.Now()
 		for _, a := range f.copiers {
 			f.run.Trace("copy", map[string]any{"app": a.Name, "place": summary.Place().String(), "value": value})
-			a.ledger.add(a.Output, partition{rec.Topic, rec.Partition}.String(), value)
+			a.ledger.add(origin{stream: a.Output, source: partition{rec.Topic, rec.Partition}.String()}, value)
 		}
 	}
 	in := input{Place: summary.Place(), id: f.matcher.identity(value), key: rec.Key, value: rec.Value, at: f.readAt[summary], sent: rec.Timestamp}

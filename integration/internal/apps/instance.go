@@ -71,6 +71,12 @@ func (in *Instance) Start() {
 	in.startLocked()
 }
 
+func (in *Instance) isWanted() bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.wanted
+}
+
 func (in *Instance) startLocked() {
 	if !in.wanted || in.group != 0 || in.run.ctx.Err() != nil {
 		return
@@ -190,6 +196,6 @@ func (w *lineWriter) flush() {
 	w.line = w.line[:0]
 	if line != "" && a.ledger != nil && a.Prints() {
 		w.in.run.Trace("print", map[string]string{"source": w.source, "stream": w.stream, "line": line})
-		a.ledger.add(w.stream, w.source, line)
+		a.ledger.add(origin{stream: w.stream, source: w.source, instance: w.in.Name}, line)
 	}
 }

@@ -13,6 +13,9 @@ type matcher struct {
 	foldCase bool
 	orWhole  bool // a text without a match is itself an identity
 
+	// alarming holds the lines of an input file that have a failure word, by identity.
+	alarming map[string]string
+
 	// An input file without a pattern has these.
 	values  map[string]bool
 	lengths []int // of the values that may be part of a line, longest first
@@ -69,6 +72,18 @@ func leadingJSON(text string) (canonical string, length int) {
 	}
 	encoded, _ := json.Marshal(object) // it was decoded from JSON
 	return string(encoded), int(in.InputOffset())
+}
+
+// noteAlarming remembers a record of the input file if a line that shows it could be taken for a failure.
+func (m *matcher) noteAlarming(key, value string) {
+	text := key + " " + value
+	if !failureWord.MatchString(text) {
+		return
+	}
+	if m.alarming == nil {
+		m.alarming = map[string]string{}
+	}
+	m.alarming[m.identity(value)] = text
 }
 
 // identity returns the identity of a stored value.

@@ -31,6 +31,8 @@ type group struct {
 	commits     map[partition][]commit
 	owners      map[partition]string // the last complete assignment
 	assignments []audit.Finding
+	size        int         // its members in the last sample, with or without partitions
+	hadMembers  []time.Time // element i is when it last had more than i members
 }
 
 // shares returns the number of partitions of each member that has any, largest first.
@@ -95,6 +97,11 @@ func (o *observer) sample(ctx context.Context, name string) {
 		return
 	}
 	members := o.members(ctx, name)
+	size := len(members)
+	if o.zk != nil {
+		registered, _, _ := o.zk.Children("/consumers/" + name + "/ids") // only a ZooKeeper-based group has them
+		size += len(registered)
+	}
 	for _, f := range o.run.feeds {
 		offsets, owners := map[partition]int64{}, map[partition]string{}
 		for _, p := range f.partitions {
@@ -108,7 +115,7 @@ func (o *observer) sample(ctx context.Context, name string) {
 			}
 		}
 		if o.zk == nil || o.readZnodes(name, f, offsets, owners) == nil {
-			o.record(name, f, offsets, owners)
+			o.record(name, f, offsets, owners, size)
 		}
 	}
 }
@@ -118,13 +125,13 @@ func (o *observer) members(ctx context.Context, name string) map[string]kadm.Top
 	members := map[string]kadm.TopicsSet{}
 	classic, _ := o.admin.DescribeGroups(ctx, name)
 	for _, m := range classic[name].Members {
+		var assigned kadm.TopicsSet
 		if assignment, ok := m.Assigned.AsConsumer(); ok {
-			var assigned kadm.TopicsSet
 			for _, t := range assignment.Topics {
 				assigned.Add(t.Topic, t.Partitions...)
 			}
-			members[m.MemberID] = assigned
 		}
+		members[m.MemberID] = assigned
 	}
 	if len(members) == 0 && o.zk == nil {
 		modern, _ := o.admin.DescribeConsumerGroups(ctx, name)
@@ -156,7 +163,7 @@ func (o *observer) readZnodes(name string, f *feed, offsets map[partition]int64,
 }
 
 // record notes what has changed. An assignment counts once every partition has an owner.
-func (o *observer) record(name string, f *feed, offsets map[partition]int64, owners map[partition]string) {
+func (o *observer) record(name string, f *feed, offsets map[partition]int64, owners map[partition]string, size int) {
 	if len(offsets)+len(owners) == 0 {
 		return
 	}
@@ -167,6 +174,8 @@ func (o *observer) record(name string, f *feed, offsets map[partition]int64, own
 		o.groups[key] = &group{name: name, active: now, committed: map[partition]int64{}, commits: map[partition][]commit{}}
 	}
 	g := o.groups[key]
+	g.size = size
+	g.hadMembers = append(slices.Repeat([]time.Time{now}, size), g.hadMembers[min(size, len(g.hadMembers)):]...)
 	for p, offset := range offsets {
 		if before, known := g.committed[p]; !known || before != offset {
 			g.committed[p], g.active = offset, now

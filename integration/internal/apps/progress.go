@@ -9,9 +9,15 @@ import (
 
 // RequireProgress waits until an application has made progress since a time, and otherwise records a
 // stall. It precedes each fault that restarts the application, because a restart would hide a hang.
-func (r *Run) RequireProgress(ctx context.Context, name string, since time.Time) {
-	if a := r.app(name); a.ledger != nil && r.isObservable(a) {
-		r.requireProgress(ctx, a, since, "a fault restarted it")
+func (r *Run) RequireProgress(ctx context.Context, name string, since time.Time, faultIsActive func() bool) {
+	const until = "a fault restarted it"
+	a := r.app(name)
+	if a.ledger == nil || !r.isObservable(a) {
+		return
+	}
+	progressed := r.requireProgress(ctx, a, since, until)
+	if progressed {
+		r.requireWorkers(ctx, a, until, faultIsActive)
 	}
 }
 
@@ -20,7 +26,7 @@ func (r *Run) isObservable(a *app) bool {
 	return a.unchecked == "" || a.feed != nil && r.isActive(a) && r.groupProblem(a) == ""
 }
 
-func (r *Run) requireProgress(ctx context.Context, a *app, since time.Time, until string) {
+func (r *Run) requireProgress(ctx context.Context, a *app, since time.Time, until string) (progressed bool) {
 	before := r.await(ctx, a, func(account) bool { return true })
 	var stalled []string
 	deadline := time.Now().Add(a.timeout())
@@ -38,13 +44,14 @@ func (r *Run) requireProgress(ctx context.Context, a *app, since time.Time, unti
 		return stalled == nil || time.Now().After(deadline)
 	})
 	if stalled == nil || ctx.Err() != nil {
-		return
+		return stalled == nil
 	}
 	stall := finding(since, "%s made no progress in %.200s for %v, until %s", a.Name, strings.Join(stalled, ", "), a.timeout(), until)
 	r.Say("%s", stall.What)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.stalls = append(a.stalls, stall)
+	return false
 }
 
 // stalledPartitions returns those in which a consumer has neither advanced since the account before, nor
@@ -64,19 +71,21 @@ func stalledPartitions(before, now account, since time.Time, settled bool) (stal
 }
 
 // awaitCatchUp returns when a consumer has processed its input, or has stopped making progress.
-func (r *Run) awaitCatchUp(a *app) {
+func (r *Run) awaitCatchUp(a *app) (caughtUp bool) {
 	if !r.isObservable(a) {
-		return
+		return false
 	}
 	r.Say("waiting for %s to catch up, or to make no progress for %v", a.Name, a.timeout())
 	var processed, reached int
 	progressed := time.Now()
-	r.await(r.ctx, a, func(now account) bool {
+	last := r.await(r.ctx, a, func(now account) bool {
 		if now.processed > processed || now.reached > reached {
 			processed, reached = now.processed, max(reached, now.reached)
 			progressed = time.Now()
 		}
-		complete := len(now.lost) == 0 || a.unchecked != "" || time.Since(progressed) > settleTime
-		return len(now.behind) == 0 && complete || time.Since(progressed) > a.timeout()
+		complete := len(now.skipped) == 0 || a.unchecked != "" || time.Since(progressed) > settleTime
+		finished := len(now.behind) == 0 && complete
+		return finished || time.Since(progressed) > a.timeout()
 	})
+	return len(last.behind) == 0
 }

@@ -27,12 +27,14 @@ type Check struct {
 	Note     string    `json:"note,omitempty"` // why it did not run
 	Count    int       `json:"count"`          // of the findings
 	Findings []Finding `json:"findings,omitempty"`
+	Outcome  string    `json:"-"` // completes a sentence about an application, such as "lost 3 of 90 records"
 }
 
 // Finding is one violation or observation.
 type Finding struct {
-	At   time.Time `json:"time"`
-	What string    `json:"what"`
+	At    time.Time `json:"time"`
+	What  string    `json:"what"`
+	Until time.Time `json:"-"` // if set, it happened at some time from At until then
 }
 
 // Printable replaces the control characters in a program's output, which a terminal would obey.

@@ -20,9 +20,10 @@ type App struct {
 	Group     string   `json:"group,omitempty"`    // empty detects it
 	Output    string   `json:"output,omitempty"`   // Stdout, Stderr, topic:NAME or None; empty is Stdout if it names a record, or else Stderr
 	Results   string   `json:"results,omitempty"`  // a command that lists all output so far; it replaces Output
+	Reset     string   `json:"reset,omitempty"`    // a command that removes the results of an earlier run
 	Lines     string   `json:"lines,omitempty"`    // a regular expression for the lines of output that count
 	Filter    string   `json:"filter,omitempty"`   // a regular expression for the input values that it must pass on
-	Failures  string   `json:"failures,omitempty"` // a regular expression for the lines in which a producer reports a failed send
+	Failures  string   `json:"failures,omitempty"` // a regular expression for the lines that report a failure to send or process a record
 	Buffered  bool     `json:"buffered,omitempty"` // the run must not turn off the buffering of its output
 	Timeout   Duration `json:"timeout,omitempty"`  // without progress, while it starts or catches up
 	Allow     []string `json:"allow,omitempty"`    // AppChecks that do not fail the run
@@ -55,7 +56,8 @@ func (p Plan) StartsLate(app string, instance int) bool {
 			return false
 		}
 		target, _ := p.instance(e.Target)
-		return target.Name == app && (target.Number == 0 || target.Number == instance)
+		selectsInstance := target.Number == 0 || target.Number == instance
+		return target.Name == app && selectsInstance
 	})
 }
 
@@ -126,7 +128,7 @@ func (a App) validateOutput(m *Mistakes, at string) {
 	m.Require(a.Results == "" || a.Output == "", at+"/results", "use either output or results")
 	m.Require(a.Results+a.Lines == "" || hasTopic, at, "results and lines need a topic to compare the output with")
 	m.Require(a.Filter == "" || a.Topic != None, at+"/filter", "filter needs a topic that the application consumes")
-	m.Require(a.Failures == "" || a.Produces != "", at+"/failures", "failures needs `produces: NAME`")
+	m.Require(a.Failures == "" || hasTopic, at+"/failures", "failures needs a topic to compare the output with")
 	for key, pattern := range map[string]string{"/lines": a.Lines, "/filter": a.Filter, "/failures": a.Failures} {
 		_, err := regexp.Compile(pattern)
 		m.Require(err == nil, at+key, "%v", err)

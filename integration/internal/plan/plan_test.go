@@ -50,7 +50,7 @@ func TestMistakesHaveLinesAndChoices(t *testing.T) {
 		{"  - {at: 2s", "\t- {at: 2s", "line 9: found"},
 		{"instances: 2", "instances: 2, filter: '('", "line 5: error parsing regexp"},
 		{"instances: 2", "instances: 2, results: ls", "line 5: use either output or results"},
-		{"instances: 2", "instances: 2, failures: x", "line 5: failures needs"},
+		{`output: "topic:out"`, "topic: none, failures: x", "line 5: failures needs"},
 		{"instances: 2", "instances: 2, allow: [lost], forbid: [lost]", "line 5: lost is both allowed and forbidden"},
 		{example, "", "empty"},
 	} {

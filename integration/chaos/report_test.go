@@ -1,0 +1,109 @@
+package main
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/integration/internal/apps"
+	"github.com/barnabas-mq/barnabas/integration/internal/audit"
+	"github.com/barnabas-mq/barnabas/integration/internal/plan"
+)
+
+var timeZero = time.Unix(1000, 0)
+
+func seconds(n int) time.Duration { return time.Duration(n) * time.Second }
+
+func fault(kind, lane string, from, until int) event {
+	return event{Kind: kind, Lanes: []string{lane}, From: seconds(from), Until: seconds(until)}
+}
+
+func lostBetween(from, until int) audit.Finding {
+	return audit.Finding{At: timeZero.Add(seconds(from)), Until: timeZero.Add(seconds(until))}
+}
+
+func TestLossIsPlacedAtTheFaultThatExplainsIt(t *testing.T) {
+	events := []event{
+		fault("freeze", "node 1", 10, 20), fault("kill-app", "other/1", 21, 22), fault("restart-app", "billing/1", 23, 25),
+		fault("kill", "node 2", 50, 55),
+	}
+	for name, c := range map[string]struct {
+		id      string
+		finding audit.Finding
+		want    int
+	}{
+		"written in a freeze, lost in a restart": {"billing/lost", lostBetween(11, 26), 23},
+		"dropped in the freeze":                  {"billing/lost", lostBetween(12, 14), 12},
+		"in flight before the restart":           {"billing/lost", lostBetween(22, 22), 23},
+		"acknowledged just before a kill":        {"billing/lost", audit.Finding{At: timeZero.Add(seconds(49))}, 50},
+		"long before any fault":                  {"billing/lost", lostBetween(35, 36), 35},
+		"long after any fault":                   {"billing/lost", lostBetween(70, 71), 70},
+		"lost by the cluster":                    {"C1", audit.Finding{At: timeZero.Add(seconds(11))}, 50},
+		"no loss":                                {"billing/repeated", lostBetween(11, 26), 11},
+	} {
+		r := report{Start: timeZero, Events: events, Checks: []audit.Check{{ID: c.id, Count: 1, Findings: []audit.Finding{c.finding}}}}
+		r.Samples = []sample{{At: seconds(100)}}
+		r.placeLosses()
+		if got := r.Since(r.Checks[0].Findings[0].At); got != seconds(c.want) || r.Marks()[0].X != r.x(got) {
+			t.Errorf("%s: at %v, and drawn at %v", name, got, r.Marks()[0].X)
+		}
+	}
+}
+
+// reportOf returns the report of a run on a healthy cluster, in which billing/1 was killed.
+func reportOf(checks ...audit.Check) report {
+	c := &chaos{completed: []string{"C1"}}
+	c.history.acks = 90
+	c.watcher = &watcher{begun: timeZero, events: []event{fault("kill-app", "billing/1", 3, 4)}}
+	c.appResult = apps.Result{Checks: checks, Summaries: map[string]string{}}
+	for _, check := range checks {
+		c.Apps = append(c.Apps, plan.App{Name: appOf(check), Instances: 1})
+		c.appResult.Summaries[appOf(check)] = "lost 0 of 90 records"
+	}
+	return c.report()
+}
+
+func TestHeadlineNamesOnlyWhatDecidedTheVerdict(t *testing.T) {
+	passed := func(name string) audit.Check { return audit.Check{ID: name + "/lost", Verdict: audit.Passed} }
+	failed := func(id, outcome string, findings ...audit.Finding) audit.Check {
+		return audit.Check{ID: id, Verdict: audit.Failed, Outcome: outcome, Findings: findings}
+	}
+	exited := func(name string) audit.Check { return failed(name+"/crashes", "exited", lostBetween(9, 9)) }
+	unchecked := audit.Check{ID: "store/lost", Verdict: audit.Inconclusive, Outcome: "could not be checked for losses"}
+	inKill, later := lostBetween(2, 5), lostBetween(50, 51)
+	const cluster = "lost 0 of 90 records acknowledged with acks=all."
+	for want, checks := range map[string][]audit.Check{
+		"barnabas " + cluster:                                            nil,
+		"shop lost 0 of 90 records; the cluster " + cluster:              {passed("shop")},
+		"all 2 applications passed their checks; the cluster " + cluster: {passed("shop"), passed("store")},
+		"store could not be checked for losses.":                         {passed("shop"), unchecked},
+		"billing lost 1 after billing/1 was killed at 3 s.": {
+			passed("shop"), unchecked, failed("billing/lost", "lost 1", inKill)},
+		"billing lost 3, 2 of them after billing/1 was killed at 3 s.": {
+			failed("billing/lost", "lost 3", inKill, inKill, later)},
+		"billing exited after billing/1 was killed at 3 s.":          {exited("billing")},
+		"a exited; b exited; c exited; 1 more program did not pass.": {exited("a"), exited("b"), exited("c"), exited("d")},
+	} {
+		r := reportOf(checks...)
+		if r.Summary != want || r.Programs[0].Verdict != r.Verdict {
+			t.Errorf("got %q, want %q; the first row is %+v", r.Summary, want, r.Programs[0])
+		}
+	}
+}
+
+func TestEveryFaultHasAPlainLabel(t *testing.T) {
+	for name := range kinds {
+		if hasLabel := labels[name] != ""; hasLabel == (name == waitKind) {
+			t.Errorf("%s has the label %q", name, labels[name])
+		}
+	}
+	late := fault("late", "node 1", 1, 9)
+	late.others = []string{"node 2"}
+	r := report{Events: []event{late}, Lanes: []string{"node 1", "node 2"}}
+	var html bytes.Buffer
+	err := page.Execute(&html, r)
+	if text := html.String(); err != nil || !strings.Contains(text, ">power cut, late start<") || !strings.Contains(text, ">power cut<") {
+		t.Errorf("%v\n%s", err, text)
+	}
+}

@@ -1,0 +1,53 @@
+package apps
+
+import (
+	"sort"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/cli/verify/check"
+)
+
+// lossWindows returns a function for the period in which a consumer lost a record: after it processed the
+// previous record of the partition, and before it processed the next one or was stopped.
+func lossWindows(sum account, processedAt func(input) time.Time, stoppedAt time.Time) func(input) (from, until time.Time) {
+	previous, next := map[check.Place]time.Time{}, map[check.Place]time.Time{}
+	latest := map[partition]time.Time{}
+	pending := map[partition][]check.Place{}
+	for _, in := range sum.inputs {
+		p := in.partition()
+		if _, processed := sum.done[in.Place]; !processed {
+			previous[in.Place] = latest[p]
+			pending[p] = append(pending[p], in.Place)
+			continue
+		}
+		latest[p] = processedAt(in)
+		for _, place := range pending[p] {
+			next[place] = latest[p]
+		}
+		pending[p] = nil
+	}
+	return func(in input) (from, until time.Time) {
+		from = previous[in.Place]
+		if in.sent.After(from) {
+			from = in.sent
+		}
+		until, followed := next[in.Place]
+		if !followed {
+			until = stoppedAt
+		}
+		if until.Before(from) { // parallel workers
+			return until, from
+		}
+		return from, until
+	}
+}
+
+// committedAt returns when the group's offset passed a record, or else when the record was sent.
+func (g group) committedAt(in input) time.Time {
+	commits := g.commits[in.partition()]
+	i := sort.Search(len(commits), func(i int) bool { return commits[i].offset > in.Offset })
+	if i == len(commits) {
+		return in.sent
+	}
+	return commits[i].at
+}
