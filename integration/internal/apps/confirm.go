@@ -41,7 +41,8 @@ func (r *Run) confirmDoubts(s *sheet) {
 		return
 	}
 	sample := sampleOf(v.unusual)
-	r.Say("starting %s again and resending %d records, to see whether it always prints unusual lines for them", s.Name, len(sample))
+	r.Say("starting %s again and resending %s, to see whether its unusual lines need a fault",
+		s.Name, display.Count(len(sample), "record"))
 	begun := time.Now()
 	r.resend(s.app, sample, s.sum.last)
 	again := slices.DeleteFunc(slices.Clone(s.ledger.outputs()), func(out output) bool { return out.at.Before(begun) })

@@ -13,8 +13,13 @@ import (
 // permit both readings. Such a doubt neither blames a program nor lets it pass: it makes the check `lost`
 // inconclusive. A plan that sets `lines` or `failures` has said how to read the lines.
 
-// streamSkew bounds how much later the run may read a line of one stream than a simultaneous one of another.
-const streamSkew = time.Second
+// A process's two streams are separate pipes, so the run may read lines of both in the wrong order.
+const (
+	// usualSkew is the interval within which the order of two such lines says nothing.
+	usualSkew = 5 * time.Millisecond
+	// maxSkew is the interval beyond which their order is certain, even on a busy machine.
+	maxSkew = 250 * time.Millisecond
+)
 
 // review is the final reading of an application's output.
 type review struct {
@@ -72,7 +77,7 @@ func (v *reviewer) doubtUnusual(out output) {
 }
 
 func (v *reviewer) doubtRetracted(m mentions) {
-	v.doubt("%s, and then %.300q. Set `lines` to match only the lines that prove a success",
+	v.doubt("%s, and later or at the same time %.300q. Set `lines` to match only the lines that prove a success",
 		m.lastSuccess().quote(), m.lastFailure().line)
 }
 
@@ -94,17 +99,19 @@ func (v *reviewer) retracted() map[string]bool {
 		if m.successes == nil || m.failures == nil || m.lastSuccess().source != m.lastFailure().source {
 			continue
 		}
-		gap := m.lastFailure().at.Sub(m.lastSuccess().at)
+		success, failure := m.lastSuccess(), m.lastFailure()
+		sameStream := failure.stream == success.stream
+		gap := failure.at.Sub(success.at)
 		switch {
-		case m.lastFailure().number < m.lastSuccess().number:
+		case (sameStream && failure.number < success.number) || gap < -usualSkew:
 			retried++
-		case m.lastFailure().stream == m.lastSuccess().stream || gap > streamSkew:
+		case sameStream || gap > maxSkew:
 			found[id] = true
 		default:
 			uncertain = append(uncertain, id)
 		}
 	}
-	if len(uncertain) > retried { // two streams are read in the wrong order only now and then
+	if len(uncertain) > retried { // a program treats most records alike
 		for _, id := range uncertain {
 			found[id] = true
 		}

@@ -45,6 +45,7 @@ type script struct {
 	plan.App
 	usual, inFault string
 	unsent         bool // a producer's topic lacks the two records
+	simultaneous   bool // the run reads all lines of a record at once
 }
 
 func (p script) play(t *testing.T) *sheet {
@@ -67,6 +68,9 @@ func (p script) play(t *testing.T) *sheet {
 				from.stream = plan.Stderr
 			}
 			a.ledger.add(from, strings.TrimPrefix(line, "!"))
+			if !p.simultaneous {
+				time.Sleep(50 * time.Millisecond)
+			}
 		}
 	}
 	return r.evaluate(a)
@@ -148,6 +152,15 @@ func TestAmbiguousLinesOfAConsumerAreInconclusive(t *testing.T) {
 	} {
 		script{usual: c[0], inFault: c[1]}.expect(t, audit.Inconclusive, quoted(c[1]), c[2])
 	}
+}
+
+func TestOrderOfSimultaneousLinesIsKnownOnlyWithinAStream(t *testing.T) {
+	p := script{usual: "stored #", inFault: "failed #|stored #", simultaneous: true}
+	p.expect(t, audit.Passed)
+	p.inFault = "!failed #|stored #"
+	p.expect(t, audit.Inconclusive, "`lines`")
+	p.Lines = "stored"
+	p.expect(t, audit.Passed)
 }
 
 func TestKeysDecideAmbiguousLines(t *testing.T) {
