@@ -56,12 +56,15 @@ func (r report) causeOfLoss(app string, f audit.Finding) int {
 		return 2
 	}
 	distance := func(e event) time.Duration { return max(0, e.From-until, from-e.Until) }
+	isLikelier := func(e, than event) bool {
+		return cmp.Or(cmp.Compare(distance(e), distance(than)), rank(e)-rank(than)) < 0
+	}
 	best := noCause
 	for i, e := range r.Events {
 		if !e.affects(app) || e.From > until+inFlightTime || e.Until < from-aftermath {
 			continue
 		}
-		if best == noCause || cmp.Or(cmp.Compare(distance(e), distance(r.Events[best])), rank(e)-rank(r.Events[best])) < 0 {
+		if best == noCause || isLikelier(e, r.Events[best]) {
 			best = i
 		}
 	}
@@ -135,10 +138,11 @@ var parenthesis = regexp.MustCompile(` \(.*\)`)
 // clause describes an event as in "node 2 was killed at 12 s".
 func (e event) clause() string {
 	k := kinds[e.Kind]
-	who, verb := strings.Join(e.Lanes, " and "), "was"
+	who := strings.Join(e.Lanes, " and ")
 	if k.Scope == plan.AllNodes {
 		who = "all nodes"
 	}
+	verb := "was"
 	if len(e.Lanes) > 1 {
 		verb = "were"
 	}

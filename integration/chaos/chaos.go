@@ -90,7 +90,8 @@ func (c *chaos) execute(ctx context.Context) {
 	c.screen.Begin()
 	c.loadStarted.Store(true)
 	defer c.screen.Clear()
-	c.screen.Say("%d brokers are running. Planned faults: %d. Logs: %s", len(c.cluster.running()), c.faults(), c.cluster.Dir)
+	c.screen.Say("%d brokers are running. Planned faults: %d. Logs: %s",
+		len(c.cluster.running()), c.faults(), c.cluster.Dir)
 	var stop func()
 	c.watcher, stop = watch(&c.cluster, c.numbers, c.screen)
 	defer stop()

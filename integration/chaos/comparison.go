@@ -58,7 +58,7 @@ func (r systemRun) clause() string {
 	what := strings.TrimSuffix(r.Summary, ".")
 	switch r.Verdict {
 	case audit.Passed:
-		return "the run on " + r.Name + " passed"
+		return "no check failed on " + r.Name
 	case audit.Failed:
 		return "on " + r.Name + ", " + what
 	case audit.Inconclusive:

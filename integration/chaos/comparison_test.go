@@ -71,11 +71,13 @@ func TestComparisonOpensWithNamesAndInconclusiveRuns(t *testing.T) {
 	own, others := comparedSystems("0.5.0,kafka-1.1.1")
 	got := compare(own, others, func(b backend) systemRun {
 		if b.kafka {
-			return systemRun{Verdict: audit.Inconclusive, Summary: "store could not be checked for losses.", reason: "set `reset`"}
+			return systemRun{Verdict: audit.Inconclusive, Summary: "store could not be checked for losses.",
+				reason: "set `reset`"}
 		}
-		return systemRun{System: b.title(), Verdict: audit.Passed, Measures: []audit.Measure{audit.LostRecords.Of("store", 0)}}
+		return systemRun{System: b.title(), Verdict: audit.Passed,
+			Measures: []audit.Measure{audit.LostRecords.Of("store", 0)}}
 	})
-	const want = "the run on barnabas passed; this build is not clearly worse than barnabas 0.5.0; " +
+	const want = "no check failed on barnabas; this build is not clearly worse than barnabas 0.5.0; " +
 		"the run on Apache Kafka 1.1.1 was inconclusive, because store could not be checked for losses."
 	if got.Summary != want || len(got.Reasons()) != 1 || !strings.Contains(got.table(), "barnabas 0.5.0") {
 		t.Errorf("%s\n%s\n%s", got.Summary, got.Reasons(), got.table())

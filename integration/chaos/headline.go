@@ -67,14 +67,16 @@ func (c *chaos) clusterResult(r report) program {
 	p.Verdict = verdict
 	lost := lostByCluster(r.Checks)
 	keptRecords := !slices.ContainsFunc(checks, func(row audit.Check) bool { return row.ID == "C1" })
-	p.Summary = fmt.Sprintf("lost %s of %s records acknowledged with acks=all", verify.Comma(lost), verify.Comma(c.history.acks))
+	p.Summary = fmt.Sprintf("lost %s of %s records acknowledged with acks=all",
+		verify.Comma(lost), verify.Comma(c.history.acks))
 	switch {
 	case slices.ContainsFunc(checks, func(row audit.Check) bool { return row.ID == "C18" }):
 		p.Summary = "lost acknowledged records on one disk"
 	case lost == 0 && !slices.Contains(c.completed, "C1"):
 		p.Summary = "was not checked for losses"
 	case c.verdict.AckedOne > 0:
-		p.Summary += fmt.Sprintf(", and %s of %s with acks=1", verify.Comma(c.verdict.LostOne), verify.Comma(c.verdict.AckedOne))
+		p.Summary += fmt.Sprintf(", and %s of %s with acks=1",
+			verify.Comma(c.verdict.LostOne), verify.Comma(c.verdict.AckedOne))
 		if c.verdict.LostOne > 0 && keptRecords {
 			p.Summary += ", which acks=1 allows"
 		}

@@ -151,9 +151,10 @@ func (r report) text(file string) string {
 	var b strings.Builder
 	verdict := strings.ToUpper(string(r.Verdict))
 	fmt.Fprintf(&b, "\n%s: %s\n\n", verdict, r.Summary)
-	if headlineHasAll := r.Verdict == audit.Passed && len(r.Programs) <= 2; !headlineHasAll {
+	headlineHasAll := r.Verdict == audit.Passed && len(r.Programs) <= 2
+	if !headlineHasAll {
 		for _, p := range r.Programs {
-			fmt.Fprintf(&b, "%-8s %s %s\n", p.Verdict, p.Name, p.Summary)
+			fmt.Fprintf(&b, "%-12s %s %s\n", p.Verdict, p.Name, p.Summary)
 		}
 		b.WriteString("\n")
 	}

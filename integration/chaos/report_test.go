@@ -25,7 +25,8 @@ func lostBetween(from, until int) audit.Finding {
 
 func TestLossIsPlacedAtTheFaultThatExplainsIt(t *testing.T) {
 	events := []event{
-		fault("freeze", "node 1", 10, 20), fault("kill-app", "other/1", 21, 22), fault("restart-app", "billing/1", 23, 25),
+		fault("freeze", "node 1", 10, 20), fault("kill-app", "other/1", 21, 22),
+		fault("restart-app", "billing/1", 23, 25),
 		fault("kill", "node 2", 50, 55),
 	}
 	for name, c := range map[string]struct {
@@ -42,7 +43,8 @@ func TestLossIsPlacedAtTheFaultThatExplainsIt(t *testing.T) {
 		"lost by the cluster":                    {"C1", audit.Finding{At: timeZero.Add(seconds(11))}, 50},
 		"no loss":                                {"billing/repeated", lostBetween(11, 26), 11},
 	} {
-		r := report{Start: timeZero, Events: events, Checks: []audit.Check{{ID: c.id, Count: 1, Findings: []audit.Finding{c.finding}}}}
+		r := report{Start: timeZero, Events: events,
+			Checks: []audit.Check{{ID: c.id, Count: 1, Findings: []audit.Finding{c.finding}}}}
 		r.Samples = []sample{{At: seconds(100)}}
 		r.placeLosses()
 		if got := r.Since(r.Checks[0].Findings[0].At); got != seconds(c.want) || r.Marks()[0].X != r.x(got) {
@@ -82,8 +84,9 @@ func TestHeadlineNamesOnlyWhatDecidedTheVerdict(t *testing.T) {
 			passed("shop"), unchecked, failed("billing/lost", "lost 1", inKill)},
 		"billing lost 3, 2 of them after billing/1 was killed at 3 s.": {
 			failed("billing/lost", "lost 3", inKill, inKill, later)},
-		"billing exited after billing/1 was killed at 3 s.":          {exited("billing")},
-		"a exited; b exited; c exited; 1 more program did not pass.": {exited("a"), exited("b"), exited("c"), exited("d")},
+		"billing exited after billing/1 was killed at 3 s.": {exited("billing")},
+		"a exited; b exited; c exited; 1 more program did not pass.": {exited("a"), exited("b"),
+			exited("c"), exited("d")},
 	} {
 		r := reportOf(checks...)
 		if r.Summary != want || r.Programs[0].Verdict != r.Verdict {
@@ -103,7 +106,8 @@ func TestEveryFaultHasAPlainLabel(t *testing.T) {
 	r := report{Events: []event{late}, Lanes: []string{"node 1", "node 2"}}
 	var html bytes.Buffer
 	err := page.Execute(&html, r)
-	if text := html.String(); err != nil || !strings.Contains(text, ">power cut, late start<") || !strings.Contains(text, ">power cut<") {
+	text := html.String()
+	if err != nil || !strings.Contains(text, ">power cut, late start<") || !strings.Contains(text, ">power cut<") {
 		t.Errorf("%v\n%s", err, text)
 	}
 }

@@ -76,7 +76,7 @@ type account struct {
 	skipped []input  // a consumer's lost records: not processed, although a later one was processed or committed
 	last    input    // the record that was processed last
 
-	behind              []audit.Finding // not reached yet
+	behind              []input // not reached yet
 	repeated, reordered []audit.Finding
 }
 
@@ -144,7 +144,7 @@ func reconcile(inputs []input, outputs []output, committed map[partition]int64, 
 		case in.Offset < max(next[p], committed[p]):
 			a.lose(in, in.Offset < next[p])
 		default:
-			a.behind = append(a.behind, finding(in.at, "%.80q (%s) was neither processed nor committed", in.id, in.Place))
+			a.behind = append(a.behind, in)
 			pos.waiting++
 			continue
 		}

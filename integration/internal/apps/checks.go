@@ -149,7 +149,11 @@ func (r *Run) review(a *app, sum account) review {
 }
 
 func (s *sheet) evaluateProgress() {
-	found := slices.Concat(s.stalls, s.sum.behind)
+	found := slices.Clone(s.stalls)
+	for _, in := range s.sum.behind {
+		found = append(found, finding(in.at, "%.80q (%s) was neither processed nor committed%s",
+			in.id, in.Place, s.ledger.whyMissing(in.id)))
+	}
 	short := s.lacksWorkers()
 	switch {
 	case short == nil:

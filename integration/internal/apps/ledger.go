@@ -257,7 +257,8 @@ func (r *Run) shell(a *app, key, command string) (string, error) {
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	text, err := cmd.Output()
 	if err != nil {
-		return "", fmt.Errorf("correct its `%s` command, which ended with %w: %.500q", key, err, bytes.TrimSpace(stderr.Bytes()))
+		return "", fmt.Errorf("correct its `%s` command, which ended with %w: %.500q",
+			key, err, bytes.TrimSpace(stderr.Bytes()))
 	}
 	return string(text), nil
 }

@@ -73,7 +73,8 @@ func (v *reviewer) doubt(format string, args ...any) {
 
 func (v *reviewer) doubtUnusual(out output) {
 	v.doubt("%s, unlike its lines before the faults, such as %.200q. "+
-		"Set `failures` to match such a line if it reports a failure, or else `lines`", out.quote(), v.usual.example.line)
+		"Set `failures` to match such a line if it reports a failure, or else `lines`",
+		out.quote(), v.usual.example.line)
 }
 
 func (v *reviewer) doubtRetracted(m mentions) {
@@ -119,8 +120,8 @@ func (v *reviewer) retracted() map[string]bool {
 	return found
 }
 
-// ofConsumer reviews a consumer. window returns the period in which it lost a record.
-func (v *reviewer) ofConsumer(window func(input) (from, until time.Time)) review {
+// ofConsumer reviews a consumer.
+func (v *reviewer) ofConsumer(window lossWindow) review {
 	for _, in := range v.sum.skipped {
 		m := v.byID[in.id]
 		mayBeSuccess := m.failures != nil && v.ledger.failures == nil && len(v.usual.common) > 0
@@ -180,7 +181,8 @@ func (v *reviewer) ofProducer() review {
 			v.doubtUnusual(out)
 			continue
 		}
-		v.lost = append(v.lost, finding(out.at, "%.80q is not in the topic, although %s. %s", out.id, out.quote(), notSent))
+		v.lost = append(v.lost, finding(out.at, "%.80q is not in the topic, although %s. %s",
+			out.id, out.quote(), notSent))
 	}
 	return v.review
 }

@@ -55,7 +55,8 @@ func (p script) play(t *testing.T) *sheet {
 		if i == 4 {
 			r.readyAt = time.Now()
 		}
-		lines, inFault := p.usual, i == 5 || i == 6
+		lines := p.usual
+		inFault := i == 5 || i == 6
 		if inFault {
 			lines = p.inFault
 		}
@@ -173,9 +174,11 @@ func TestKeysDecideAmbiguousLines(t *testing.T) {
 	skips.expect(t, audit.Passed)
 	skips.App = plan.App{Failures: "FATAL"}
 	skips.expect(t, audit.Passed)
-	script{App: plan.App{Failures: "FATAL"}, usual: "stored #", inFault: "stored # despite an error"}.expect(t, audit.Passed)
+	script{App: plan.App{Failures: "FATAL"},
+		usual: "stored #", inFault: "stored # despite an error"}.expect(t, audit.Passed)
 	script{App: plan.App{Failures: "not"}, usual: "stored #", inFault: "not stored #"}.expect(t, audit.Failed)
-	script{App: plan.App{Lines: "stored"}, usual: "stored #", inFault: "stored #|commit failed at #"}.expect(t, audit.Passed)
+	script{App: plan.App{Lines: "stored"},
+		usual: "stored #", inFault: "stored #|commit failed at #"}.expect(t, audit.Passed)
 	script{usual: "stored #", inFault: "!stored #"}.expect(t, audit.Failed, `"stored #5" on stderr`, "`output`")
 	script{usual: "stored #"}.expect(t, audit.Failed, "no line of its output names it")
 }

@@ -65,7 +65,8 @@ func (s *sheet) losses() string {
 func (s *sheet) stall() string {
 	var clauses []string
 	if short := s.lacksWorkers(); short != nil && short.idleInstances() > 0 {
-		clauses = append(clauses, fmt.Sprintf("stopped working in %d of its %d instances", short.idleInstances(), short.instances))
+		clauses = append(clauses, fmt.Sprintf("stopped working in %d of its %d instances",
+			short.idleInstances(), short.instances))
 	}
 	if len(s.stalls) > 0 {
 		clauses = append(clauses, "stalled")
@@ -79,14 +80,15 @@ func (s *sheet) stall() string {
 	return strings.Join(clauses, " and ")
 }
 
-// summary gives the counts of records, and any stall or exit.
+// summary gives any stall or exit, and the counts of records.
 func (s *sheet) summary() (text string) {
 	repeated := verify.Comma(s.count("repeated"))
 	switch {
 	case !s.ran("lost"):
 		text = "could not be checked for losses"
 	case s.target != nil:
-		text = fmt.Sprintf("%s, repeated %s and reported %s failed sends", s.losses(), repeated, verify.Comma(s.sum.failedSends))
+		text = fmt.Sprintf("%s, repeated %s and reported %s failed sends",
+			s.losses(), repeated, verify.Comma(s.sum.failedSends))
 	case s.ran("reordered"):
 		text = fmt.Sprintf("%s, repeated %s and reordered %s", s.losses(), repeated, verify.Comma(s.count("reordered")))
 	default:
@@ -95,9 +97,9 @@ func (s *sheet) summary() (text string) {
 	if s.ran("lost") && s.sum.early > 0 {
 		text += fmt.Sprintf(" (it began after %s earlier records)", verify.Comma(s.sum.early))
 	}
-	for _, id := range []string{"behind", "crashes"} {
+	for _, id := range []string{"crashes", "behind"} {
 		if s.count(id) > 0 {
-			text += ", and " + s.outcome(id)
+			text = s.outcome(id) + "; it " + text
 		}
 	}
 	return text
@@ -109,11 +111,14 @@ func (s *sheet) readings() (sentences []string) {
 		return nil
 	}
 	if line := s.review.usual.example.line; line != "" {
-		sentences = append(sentences, fmt.Sprintf("%s: a line such as %.200q counts as a success; `lines` changes that.", s.Name, line))
+		sentences = append(sentences,
+			fmt.Sprintf("%s: a line such as %.200q counts as a success; `lines` changes that.",
+				s.Name, line))
 	}
 	if i := slices.IndexFunc(s.sum.outputs, func(out output) bool { return out.failed }); i >= 0 {
-		sentences = append(sentences, fmt.Sprintf("%s: a line such as %.200q counts as a failure; `failures` changes that.",
-			s.Name, s.sum.outputs[i].line))
+		sentences = append(sentences,
+			fmt.Sprintf("%s: a line such as %.200q counts as a failure; `failures` changes that.",
+				s.Name, s.sum.outputs[i].line))
 	}
 	return sentences
 }

@@ -7,9 +7,12 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 )
 
-// lossWindows returns a function for the period in which a consumer lost a record: after it processed the
-// previous record of the partition, and before it processed the next one or was stopped.
-func lossWindows(sum account, processedAt func(input) time.Time, stoppedAt time.Time) func(input) (from, until time.Time) {
+// lossWindow returns the period in which a consumer lost a record.
+type lossWindow func(input) (from, until time.Time)
+
+// lossWindows places each loss after the consumer processed the previous record of the partition, and before it
+// processed the next one or was stopped.
+func lossWindows(sum account, processedAt func(input) time.Time, stoppedAt time.Time) lossWindow {
 	previous, next := map[check.Place]time.Time{}, map[check.Place]time.Time{}
 	latest := map[partition]time.Time{}
 	pending := map[partition][]check.Place{}

@@ -85,17 +85,23 @@ func TestAsManyInstancesMustWorkAsBeforeTheFaults(t *testing.T) {
 		"fewer threads are allowed": {plan.App{Instances: 1, Allow: []string{"behind"}},
 			[]phase{group(5, 3)}, []phase{group(40, 2)}, audit.Noted},
 
-		"a member rejoins slowly":         {two, []phase{group(5, 2)}, []phase{group(25, 1), group(2, 2)}, audit.Passed},
-		"more instances than partitions":  {three, []phase{group(5, 3)}, []phase{group(40, 3)}, audit.Passed},
-		"a standby stays outside":         {two, []phase{group(5, 1)}, []phase{group(40, 1)}, audit.Passed},
-		"a member only helped to start":   {three, []phase{group(2, 3), group(5, 2)}, []phase{group(40, 2)}, audit.Passed},
-		"another fault is active":         {two, []phase{group(5, 2)}, []phase{frozen, group(40, 1)}, audit.Passed},
-		"another fault begins":            {two, []phase{group(5, 2)}, []phase{group(2, 1), frozen, group(2, 2)}, audit.Passed},
-		"both producers resume":           {producers, []phase{prints(5, 1, 2)}, []phase{prints(20, 2), prints(1, 1)}, audit.Passed},
-		"a standby producer takes over":   {producers, []phase{prints(5, 1)}, []phase{prints(40, 2)}, audit.Passed},
-		"a standby sends once":            {producers, []phase{prints(1, 1, 2), prints(5, 1)}, []phase{prints(40, 1)}, audit.Passed},
-		"a producer hands its work over":  {producers, []phase{prints(5, 1), prints(5, 2)}, []phase{prints(40, 2)}, audit.Passed},
-		"the user stops an external copy": {plan.App{External: true}, []phase{group(5, 2)}, []phase{group(40, 1)}, audit.Passed},
+		"a member rejoins slowly":        {two, []phase{group(5, 2)}, []phase{group(25, 1), group(2, 2)}, audit.Passed},
+		"more instances than partitions": {three, []phase{group(5, 3)}, []phase{group(40, 3)}, audit.Passed},
+		"a standby stays outside":        {two, []phase{group(5, 1)}, []phase{group(40, 1)}, audit.Passed},
+		"a member only helped to start": {three, []phase{group(2, 3), group(5, 2)},
+			[]phase{group(40, 2)}, audit.Passed},
+		"another fault is active": {two, []phase{group(5, 2)}, []phase{frozen, group(40, 1)}, audit.Passed},
+		"another fault begins": {two, []phase{group(5, 2)},
+			[]phase{group(2, 1), frozen, group(2, 2)}, audit.Passed},
+		"both producers resume": {producers, []phase{prints(5, 1, 2)},
+			[]phase{prints(20, 2), prints(1, 1)}, audit.Passed},
+		"a standby producer takes over": {producers, []phase{prints(5, 1)}, []phase{prints(40, 2)}, audit.Passed},
+		"a standby sends once": {producers, []phase{prints(1, 1, 2), prints(5, 1)},
+			[]phase{prints(40, 1)}, audit.Passed},
+		"a producer hands its work over": {producers, []phase{prints(5, 1), prints(5, 2)},
+			[]phase{prints(40, 2)}, audit.Passed},
+		"the user stops an external copy": {plan.App{External: true}, []phase{group(5, 2)},
+			[]phase{group(40, 1)}, audit.Passed},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c.app.Timeout = plan.Duration(30 * time.Second)
@@ -103,7 +109,8 @@ func TestAsManyInstancesMustWorkAsBeforeTheFaults(t *testing.T) {
 			if got.Verdict != c.want {
 				t.Errorf("%s: %+v, want %s", name, got, c.want)
 			}
-			if got.Verdict == audit.Failed && !strings.Contains(got.Findings[0].What, "app/1 has printed no record since") {
+			const silent = "app/1 has printed no record since"
+			if got.Verdict == audit.Failed && !strings.Contains(got.Findings[0].What, silent) {
 				t.Errorf("%s: the finding names no instance: %s", name, got.Findings[0].What)
 			}
 		})

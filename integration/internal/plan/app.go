@@ -23,7 +23,7 @@ type App struct {
 	Reset     string   `json:"reset,omitempty"`    // a command that removes the results of an earlier run
 	Lines     string   `json:"lines,omitempty"`    // a regular expression for the lines of output that count
 	Filter    string   `json:"filter,omitempty"`   // a regular expression for the input values that it must pass on
-	Failures  string   `json:"failures,omitempty"` // a regular expression for the lines that report a failure to send or process a record
+	Failures  string   `json:"failures,omitempty"` // a regular expression for the lines that report a failure
 	Buffered  bool     `json:"buffered,omitempty"` // the run must not turn off the buffering of its output
 	Timeout   Duration `json:"timeout,omitempty"`  // without progress, while it starts or catches up
 	Allow     []string `json:"allow,omitempty"`    // AppChecks that do not fail the run
