@@ -11,7 +11,7 @@ import (
 )
 
 // maxClauses bounds the programs that a headline names. The table below it has all.
-const maxClauses = 3
+const maxClauses = 2
 
 // program is the result of one application, or of the cluster.
 type program struct {

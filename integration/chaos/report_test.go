@@ -85,7 +85,7 @@ func TestHeadlineNamesOnlyWhatDecidedTheVerdict(t *testing.T) {
 		"billing lost 3, 2 of them after billing/1 was killed at 3 s.": {
 			failed("billing/lost", "lost 3", inKill, inKill, later)},
 		"billing exited after billing/1 was killed at 3 s.": {exited("billing")},
-		"a exited; b exited; c exited; 1 more program did not pass.": {exited("a"), exited("b"),
+		"a exited; b exited; 2 more programs did not pass.": {exited("a"), exited("b"),
 			exited("c"), exited("d")},
 	} {
 		r := reportOf(checks...)
