@@ -1,4 +1,4 @@
-# An old member of an adopted cluster pauses for longer than its session, as in a full garbage collection.
+# An old member of a migrated cluster pauses for longer than its session, as in a full garbage collection.
 config: {adopted: 1.1.1}
 topics:
   - {name: orders, partitions: 6}
