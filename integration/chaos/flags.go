@@ -30,7 +30,7 @@ var (
 	filter   = flag.String("filter", "", "regular expression for the input values that the application must pass on")
 	identity = flag.String("id", "", "regular expression that identifies a record in input and output")
 	allow    = flag.String("allow", "", "comma-separated checks of the application that do not fail the run")
-	adopted  = flag.String("adopted", "", "use the defaults of a cluster adopted from this Kafka release, such as 1.1.1")
+	adopted  = flag.String("adopted", "", "use the defaults of a cluster migrated from this Kafka release, such as 1.1.1")
 	against  = flag.String("against", "", "comma-separated systems to compare with: kafka-1.1.1, kafka-4.4, a release such as 0.6.0, or the path of a barnabas binary")
 	disk     = flag.String("disk", "", "run the ordinary binary on real file systems, ext4 or xfs; needs root")
 	set      = flag.String("set", "", "space-separated broker settings, such as flush.on.ack=false")
