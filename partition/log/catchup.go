@@ -9,14 +9,19 @@ import (
 //
 //	described batches | synced since | unsynced since | torn write
 //
-// Config.DurableTo says where the synced batches end. Only their headers are read, because reads verify
-// checksums anyway. The unsynced batches are verified, and written again in case an earlier sync failed.
+// Config.DurableTo is the record offset at which the synced batches end. Only their headers are read here, because
+// Log.Read verifies checksums when it serves them. The unsynced batches are verified, and written again in case an
+// earlier sync failed. Sizes and positions count bytes in the file, while a view's end is a record offset.
+// A log has holes if compaction may have left gaps between the offsets of its batches.
 //
-// Invariant: the file is truncated only if it certainly is the described one, and never below
-// Config.DurableTo. In any other case the caller falls back to Open, which can report or split corruption.
+// Invariant: the file is truncated only if it has the described last batch, as far as matchesLastBatch can tell,
+// and never below Config.DurableTo. In any other case the caller falls back to Open, which reports corruption and
+// can move the valid batches behind it to a new segment (split.go).
 
 // catchUp advances d.view to the end of the active segment's file, which has size bytes, and truncates a torn
-// write. It returns false if the batches do not continue the described log, or if synced ones are invalid.
+// write. It returns false after an I/O error, if the batches do not continue the described log, or if synced ones
+// are invalid. The caller must then discard d and l, which may be partly advanced. After true, it must still
+// check that the log reaches Config.DurableTo: the file may end early, at a batch boundary.
 func (l *Log) catchUp(d *description, size, now int64) bool {
 	v := &d.view
 	a := &v.active
@@ -26,13 +31,13 @@ func (l *Log) catchUp(d *description, size, now int64) bool {
 
 	// After a clean shutdown, a further batch must begin at exactly the described end, unless the log has holes.
 	// That check saves reading the last described batch.
-	closedCleanly := d.activeStampAtClose != stamp{}
+	closedCleanly := d.activeStampAtClose != stamp{} // a recovery checkpoint leaves it zero
 	nextBatchConfirmsEnd := closedCleanly && size > a.size && !holes
 	if !nextBatchConfirmsEnd && !asDescribed.matchesLastBatch() {
 		return false
 	}
 
-	allValid := true // no epoch has gone back, and no marker is corrupt
+	allValid := true // no epoch has gone back, and no transaction marker is corrupt
 	apply := func(b record.Batch) {
 		if n := len(v.epochs); n == 0 || v.epochs[n-1].Epoch != b.LeaderEpoch() {
 			var errStale error
@@ -45,18 +50,20 @@ func (l *Log) catchUp(d *description, size, now int64) bool {
 		v.end = b.LastOffset() + 1
 	}
 
-	unsyncedAt, syncedEnd, err := l.walkDurable(a.log, a.size, size, v.end, apply)
+	unsyncedPosition, syncedEnd, err := l.walkDurable(a.log, a.size, size, v.end, apply)
 	switch {
 	case err != nil:
 		return false // a synced header is corrupt or unreadable
 	case holes && syncedEnd < durableTo:
-		return false // the corrupt offset of a synced batch may look like a hole (see checkDurableBoundary)
-	case unsyncedAt == size:
-		return allValid // all batches were synced; the caller compares their end with Config.DurableTo
+		// No checksum covers a base offset. One that corruption has raised passes as a hole, and ends the walk
+		// early. The synced batches behind it must not be taken for a torn write (see checkDurableBoundary).
+		return false
+	case unsyncedPosition == size:
+		return allValid // the file has no unsynced part
 	}
 
-	unsynced := &rewritingFile{File: a.log, done: unsyncedAt, size: size}
-	end, err := scan(unsynced, unsyncedAt, size, syncedEnd, holes, func(b record.Batch, _ int64) error {
+	unsynced := &rewritingFile{File: a.log, done: unsyncedPosition, size: size}
+	end, err := scan(unsynced, unsyncedPosition, size, syncedEnd, holes, func(b record.Batch, _ int64) error {
 		apply(b)
 		return nil
 	})
@@ -66,26 +73,28 @@ func (l *Log) catchUp(d *description, size, now int64) bool {
 	case end.next < durableTo:
 		return false // synced records are invalid, which no torn write explains
 	}
-	hasInvalidTail := end.cause != nil
-	if hasInvalidTail {
+	endsInInvalidBytes := end.cause != nil
+	if endsInInvalidBytes {
 		switch {
 		case !asDescribed.matchesLastBatch():
-			return false // the tail may be invalid only because this is another file
+			return false // they may be invalid only because this is another file
 		case rejectLegacyAt(a.log, end.position, size) != nil:
-			return false // it holds valid messages of an old format
+			return false // the bytes are unreadable, or a valid message of format v0 or v1 instead of a torn write
 		}
+		// This borrows Open's truncation and its log messages, which only read the copy of the view.
 		o := opener{l: l, v: *v}
 		err := o.cutTail(a, size, end, durableTo)
 		if err != nil {
 			return false
 		}
-		o.log()
+		o.log() // logs what was truncated
 	}
 	return a.log.Sync() == nil
 }
 
 // matchesLastBatch reports whether the file of the active segment has the view's last batch at the view's
-// end. Offset and leader epoch identify a batch, and with it all earlier ones.
+// end. Offset and leader epoch identify a batch, and with it all earlier ones. The end offset is always compared,
+// and the epoch and checksum where they are known. A segment that was described as empty matches any file.
 func (v *view) matchesLastBatch() bool {
 	a := &v.active
 	var lastIndexed int64
@@ -93,6 +102,7 @@ func (v *view) matchesLastBatch() bool {
 		lastIndexed = int64(a.index[n-1].position)
 	}
 	epoch := epochAt(v.epochs, v.end-1)
+	// a.tail is the end offset and checksum of the last described batch. It is unrelated to a torn write.
 	knowsChecksum := a.tail.End == v.end // not of a batch that compaction has rewritten
 	matches := a.size == 0               // an empty segment has no batch to compare
 	// Each batch overwrites the result, so that of the last one remains.
@@ -102,7 +112,7 @@ func (v *view) matchesLastBatch() bool {
 		epochUnknown := epoch < 0 || b.LeaderEpoch() < 0
 		sameEpoch := epochUnknown || b.LeaderEpoch() == epoch
 		matches = sameEnd && sameChecksum && sameEpoch
-		return false
+		return false // continue with the next batch
 	})
 	return err == nil && matches
 }

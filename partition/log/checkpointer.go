@@ -11,19 +11,23 @@ import (
 // crash reads only what was appended since. See docs/design/log-recovery.md.
 //
 // A recovery checkpoint is a description of a log: its segments, indexes, epochs and producer state. Closing
-// writes the same at a shutdown. A log's backlog is what a start would have to read of it now.
+// writes the same at a shutdown. A start resumes a log from a valid description, and otherwise needs a full Open:
+// the package's function Open, which scans the files. A log's backlog is what a start would have to read of it now.
+// A view is an immutable snapshot of a log's segments, offsets and epochs.
 //
 // A checkpoint takes two steps. Capture encodes the description, which then waits in memory. Flush appends it
 // to barnabas.recovery once something else has synced its records. A Checkpointer never syncs a log.
 //
 // Invariants:
 //   - A description is written only once all its records are durable.
-//   - Nothing has to revoke one. It includes the stamp (modification time) of the log's directory, and is
-//     valid only while that is unchanged. Every change other than an append changes it, in earlier releases too.
+//   - A written description is never revoked explicitly. It includes the stamp (modification time) of the log's
+//     directory, and is valid only while that is unchanged. Whatever removes or replaces described records
+//     creates, renames or removes a file there, in earlier releases too. Even a truncation first replaces
+//     barnabas.checkpoint. Appends and in-place repairs of corrupt batches leave a description valid.
 //   - That stamp was seen by two calls of Capture. The clock of the file system has thus advanced, and a
 //     later change cannot get the same stamp.
 //
-// Open may be called concurrently. The other methods belong to one goroutine.
+// Checkpointer.Open may be called concurrently. The other methods belong to one goroutine.
 type Checkpointer struct {
 	file        descriptionFile
 	pending     map[*Log]namedDescription // captured, but their records may not be synced yet
@@ -40,7 +44,7 @@ type checkpointerState struct {
 // descriptionSummary has enough of a description to decide whether it is still valid, and how far the log is ahead.
 type descriptionSummary struct {
 	dirStampWhenDescribed stamp  // zero if there is no valid description
-	gen                   uint64 // of the view
+	gen                   uint64 // view.gen, which rises when records are removed or replaced, or the log closes
 	flushErrors           int    // of the Checkpointer at that time
 	logEnd                id.Offset
 	activeBase            id.Offset
@@ -64,7 +68,7 @@ func newCheckpointerState(d *description, encodedSize, flushErrors int) checkpoi
 	}
 }
 
-// sealedBacklog is about what Open reads of a sealed segment and its indexes at most.
+// sealedBacklog is about what a full Open reads of a sealed segment and its indexes at most.
 const sealedBacklog = 64 << 10
 
 // NewCheckpointer returns the Checkpointer of the logs below root. It does not access the disk.
@@ -84,7 +88,8 @@ func (c *Checkpointer) Remove() error {
 	return c.file.remove()
 }
 
-// Open is closed.Open, but uses the log's checkpoint if that is more recent.
+// Open resumes a log from the more recent of its checkpoint and its description in closed, which is from the last
+// clean shutdown. It returns nil if the log needs a full Open.
 func (c *Checkpointer) Open(closed *Closed, dir string, cfg Config, now int64) *Log {
 	fsys := c.file.fs
 	atShutdown := decodeDescription(closed.lookup(dir))
@@ -98,7 +103,7 @@ func (c *Checkpointer) Open(closed *Closed, dir string, cfg Config, now int64) *
 	}
 	l := whileRunning.open(fsys, dir, cfg, now)
 	if l == nil {
-		return nil
+		return nil // atShutdown is outdated or has fewer records, so it could hide the mismatch
 	}
 	for _, path := range leftovers {
 		_ = fsys.Remove(path) // the next start after a crash tries again
@@ -124,7 +129,7 @@ func (d *description) matchFiles(files logFiles) (leftovers []string, matches bo
 	case err != nil:
 		return nil, false
 	case active.HardLinked:
-		return nil, false // an append would change the other name too; Open makes a private copy
+		return nil, false // an append would change the other name too; a full Open makes a private copy
 	case files.dirStamp() != d.dirStampWhenDescribed:
 		return nil, false // something other than an append has happened
 	}
@@ -136,7 +141,8 @@ func (d *description) matchFiles(files logFiles) (leftovers []string, matches bo
 		_, isStartMark := parseSegmentName(name, startSuffix)
 		switch {
 		case isSwap || isStartMark:
-			return nil, false // only Open completes a committed compaction or deletion
+			// A swap file commits a compaction. A start mark commits a deletion on a full disk (startmark.go).
+			return nil, false // only a full Open completes these
 		case isSegment:
 			segments++
 		case isLeftover(name):
@@ -175,8 +181,9 @@ func (c *Checkpointer) onlyAppendedTo(l *Log, v *view) bool {
 	return true
 }
 
-// Backlog estimates the bytes that a new checkpoint would save a start, and returns the size of the last one.
-// It does not access the disk, so some changes of the log's files count only after a Capture.
+// Backlog estimates the bytes that a new checkpoint would save a start from reading, and the bytes that it would
+// cost to write. The cost is the size of the last captured one, or 0 if none is still valid.
+// Backlog does not access the disk, so some changes of the log's files count only after a Capture.
 func (c *Checkpointer) Backlog(l *Log) (saved, cost int64) {
 	v := l.view.Load()
 	if c.onlyAppendedTo(l, v) {
@@ -253,14 +260,19 @@ func describeRunning(l *Log) *description {
 	if d == nil || err != nil {
 		return nil
 	}
-	// The journal may have records that the file lacks, so the file's stamp proves nothing.
+	// Synced records may be only in the commit journal (package journal), from which a start writes them to the
+	// file. The file's stamp thus proves nothing, and a zero one makes the start look for appends (catchup.go).
 	d.activeStampAtClose = stamp{}
-	// An epoch without records is left out, because dropping one changes no file.
+	// An epoch without records is left out. A truncation drops such an epoch without changing the directory, so
+	// the description would stay valid and bring it back.
 	d.view.epochs = cutEpochs(v.epochs, v.end)
 	if len(d.view.epochs) < len(v.epochs) {
-		l.writer.settled = false // Close keeps that epoch, and so must invalidate this description
+		// Close writes nothing for a settled log. It must store the omitted epoch, and thereby change the stamp.
+		l.writer.settled = false
 	}
-	// With the indexes of a full segment, a description has less than 0.01% of the size of the records.
+	// Thinning divides the segment into cells, and keeps the first index entry of each (thinning.go). Cells as wide
+	// as in a segment of at least 1 GiB keep the description below 0.01% of the size of the records. The newest
+	// entry stays too, because a start reads from there to check the last batch.
 	a := &d.view.active
 	size := max(a.size, 1<<30)
 	a.thinTimes(indexLimit{cells: timeIndexLimit.cells, newest: 1}, size)
