@@ -10,18 +10,27 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
-// This file decides how a segment becomes durable. There are two ways: to commit the journal, which covers the
-// appends that have an entry there, or to flush, which syncs the file itself and covers everything. A segment's
-// entries form its run. Its tail is the appends that are still in the write cache instead of the file.
+// This file decides how a segment becomes durable. An append is usually copied to the journal as an entry, and
+// entries are written in groups called frames. There are three ways to durability:
+//   - A commit syncs a frame, and covers only the appends that have an entry.
+//   - A flush syncs the segment's own file, and covers every change.
+//   - Journal.SyncVolume syncs the file system, and counts as a flush of each segment on it.
 //
-// Each change and each flush takes a value of the counter Journal.tick. A flush covers the changes up to the
-// tick at which it began.
+// A segment's run is its entries that a replay would write back after a crash (run.go). The run begins with the
+// first entry. It ends when a checkpoint has flushed the segment and emptied the journal file, or when it is
+// revoked, which tells a replay to skip it. A revocation is first queued, and is durable once committed. To release
+// a run is to flush the segment and commit the revocation. A segment's tail is the appends that are still in the
+// write cache instead of the file.
+//
+// Each change takes the next value of the counter Journal.tick. A flush covers the changes up to the tick at which
+// it began.
 //
 // Invariants:
-//   - Sync only commits if every change without an entry is covered by a flush: bypassed <= flushed.
-//   - Bytes below the end of the run change only after the run was released (flushed and revoked).
-//   - A failed flush fails the handle for good, because the kernel may have dropped the pages. The run
-//     stays, and the segment is restored from it.
+//   - Sync only commits if every change without an entry is covered by a flush: bypassed <= flushedLocked().
+//   - Bytes below the end of the run change only after the run was released.
+//   - A failed sync of the file fails the handle for good, because the kernel may have dropped the pages. The run
+//     stays, and the segment is restored: its entries are written to it again. Of the errors of a flush, only a
+//     full disk while writing the tail leaves the handle usable.
 
 // segment is a segment file that is open for writing. One goroutine at a time, the writer, changes it.
 type segment struct {
@@ -30,11 +39,11 @@ type segment struct {
 	path, dir, relative string       // relative is the path within the log directory
 	size                int64        // -1 if unknown; only the writer uses it
 	appended            bool         // through this handle; only the writer uses it
-	mount               uint64       // Journal.mount when the file was opened
+	mount               uint64       // Journal.mount at the open; it counts detachments, not OS mounts
 	tail                tail         // see writecache.go
-	space               atomic.Int64 // the bytes of Journal.space that are held for tail
+	space               atomic.Int64 // disk space reserved for tail in Journal.space, in bytes
 
-	// Journal.mu guards the rest. The numbers are values of Journal.tick.
+	// Journal.mu guards the rest. changed, bypassed and flushed are values of Journal.tick.
 	changed  uint64      // the last change
 	bypassed uint64      // the last change that is not in the journal
 	flushed  uint64      // when the last successful flush began
@@ -42,7 +51,7 @@ type segment struct {
 	err      error       // of a failed flush; the file must be reopened
 	id       *vfs.FileID // nil until identify has succeeded
 
-	unflushed int // bytes journaled since the last flush began
+	unflushed int // bytes journaled since the last flush began; enough of them trigger an early flush
 }
 
 // isInPartitionDir reports whether a path names a file in one of the log directory's subdirectories.
@@ -92,7 +101,8 @@ func (s *segment) identify() error {
 	return err
 }
 
-// failureLocked returns why the file must be reopened, or nil.
+// failureLocked returns why the file must be reopened, or nil. Either the handle has failed, or the log directory
+// has gone offline since it was opened (Journal.Detach).
 func (s *segment) failureLocked() error {
 	if s.err != nil {
 		return s.err
@@ -100,7 +110,7 @@ func (s *segment) failureLocked() error {
 	return s.j.checkMountLocked(s.mount)
 }
 
-// onVolumeLocked is false if a symbolic link or a mount may have put the file on another file system
+// onVolumeLocked is false if a symbolic link or an OS mount point may have put the file on another file system
 // than the log directory.
 func (s *segment) onVolumeLocked() bool { return s.id != nil && s.id.Device == s.j.dirID.Device }
 
@@ -159,7 +169,8 @@ func (s *segment) WriteAt(p []byte, position int64) (int, error) {
 	}
 	isAppend := position == size
 	if isAppend && !s.appended {
-		// The log continues from here, so entries that an earlier replay could not apply must never be.
+		// A replay saves the entries that do not fit their segment for a later attempt (unapplied.go). The log now
+		// continues with or without them, so all such attempts must end.
 		s.appended = true
 		s.j.RetireUnapplied(s.dir)
 	}
@@ -198,14 +209,19 @@ func (s *segment) journal(p []byte, position int64) bool {
 	return journaled
 }
 
+// Truncate shortens the segment, including its tail.
 func (s *segment) Truncate(size int64) error {
 	err := s.prepare(size)
 	if err != nil {
 		return err
 	}
 	if _, end, found := s.tail.bounds(); found && end == size {
-		return nil // the log undoes an append that a full disk refused, and writing the tail would fail too
+		// The segment has this size already. The log is undoing an append that a full disk refused, and writing the
+		// tail would fail too.
+		return nil
 	}
+	// Saved entries that were applied must not be applied again, which would undo the truncation. Unlike an
+	// append, a truncation keeps those that have not fitted yet.
 	s.j.retireApplied(s.dir)
 	defer s.bypass()
 	s.tail.cut(size)
@@ -272,7 +288,7 @@ func (s *segment) flush() error {
 	j := s.j
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.tuner.awaitMeasurementLocked()
+	j.tuner.awaitMeasurementLocked() // a sync would distort the measurement of the disk's latency
 	s.awaitFlushLocked()
 	err := s.failureLocked()
 	if err != nil {
@@ -327,27 +343,28 @@ func (s *segment) Close() error {
 	j := s.j
 	j.mu.Lock()
 	r := j.runLocked(s.dir, s.path)
-	// A run of another handle, or one that was revoked, is not this handle's to persist.
+	// A run of another handle, or one whose revocation is queued, is not this handle's to persist.
 	owns := r != nil && r.segment == s && !r.isRevoked()
 	j.mu.Unlock()
 	var err error
 	if owns {
 		err = s.flush()
 	} else {
-		_ = s.writeTail() // the segment was abandoned, or its directory detached
+		_ = s.writeTail() // any tail belongs to an abandoned segment, or to an offline log directory
 	}
 	j.mu.Lock()
 	s.awaitFlushLocked() // of a checkpoint
 	if owns && err == nil {
 		j.revokeLocked(r) // queued now, so that deleting many logs takes one commit
 	}
-	s.err = cmp.Or(s.err, err) // only the run has a tail that could not be written
+	// Even a full disk fails the segment now. The tail is discarded below, so it must be restored from the run.
+	s.err = cmp.Or(s.err, err)
 	if j.cached[s.path] == s {
 		delete(j.cached, s.path)
 	}
 	j.mu.Unlock()
 	s.tail.cut(0)
-	s.releaseSpace()
+	s.releaseSpace() // returns the disk space that was reserved for the tail
 	return errors.Join(err, s.File.Close())
 }
 
