@@ -12,16 +12,20 @@ import (
 //   - Report: a follower's log end, taken from its fetch. A log that ends in a later leader epoch counts
 //     as the longer one (EpochEnd.Before).
 //   - Electable: in the ISR or an eligible leader replica. Such a replica has every committed record,
-//     unless its disk has lost some.
+//     unless its disk has lost some or the metadata is outdated.
 //   - Vouch: an electable replica's report shows that no committed record lies beyond its log end.
 //   - Heir: the replica to which the leader yields.
+//   - Metadata recovery: the cluster's metadata was restored from an older state, so its ISRs and replica
+//     lists may be outdated.
 //
 // Invariants:
 //   - A leader never begins while an electable replica has reported a longer log.
-//   - A leader that lost records begins only if an intact electable replica has no more, or every
-//     replica has reported, or the election was unclean. Its followers truncate what it lacks.
-//   - A known loss is never passed over silently: it is in the verdict, unless an operator chose it
-//     with an unclean election.
+//   - A leader that lost records begins only if an intact electable replica has no more, or there are other
+//     replicas and all have reported, or the election was unclean. Its followers truncate what it lacks.
+//     A partition's only replica thus waits after a loss, until an operator restores it or elects it uncleanly.
+//   - A verdict that gives up records below lostBelow reports the loss, with three exceptions: the election was
+//     unclean, the extent of the loss is unknown, or a replica vouches. A yield to an electable replica gives
+//     up nothing yet.
 
 // logReport is what a follower's fetch says about its log.
 type logReport struct {
@@ -35,18 +39,22 @@ type peerLog struct {
 	broker    id.BrokerID
 	reported  bool
 	electable bool
-	expected  bool // it is live, restarting or awaited, so a report is worth waiting for
+	// expected means that a report is worth waiting for: the broker is live or restarting, and the wait has not
+	// timed out, or it is down after a metadata recovery and may have the longest log.
+	expected bool
 }
 
 // comparedLogs is the input of the decision.
 type comparedLogs struct {
-	own       replication.EpochEnd
-	lostBelow id.Offset // the leader had records up to here, and has lost some; 0: none; lostAll: unknown
+	own replication.EpochEnd
+	// lostBelow is 0 if the leader knows of no loss. Otherwise it has lost records, and once had those below this
+	// offset. lostAll, the largest offset, means that the extent of the loss is unknown.
+	lostBelow id.Offset
 	peers     []peerLog
 
 	soleISR        bool // the leader is the only member of the ISR
 	unclean        bool // elected uncleanly
-	unsure         bool // the replica with the longest log is unknown
+	unsure         bool // any replica may be longest: the last ISR member lost writes, or metadata was lost
 	uncleanAllowed bool // unclean.leader.election.enable
 	metadataLost   bool // no leader has begun since a metadata recovery
 }
@@ -54,7 +62,7 @@ type comparedLogs struct {
 type verdictAction uint8
 
 const (
-	awaitReports  verdictAction = iota // an unreported log may be longer
+	awaitReports  verdictAction = iota // an unreported log may be longer, or the only replica has lost records
 	awaitOperator                      // recovered metadata names only replicas without records
 	yield                              // hand over to verdict.heir
 	begin                              // serve with the leader's own log
@@ -74,7 +82,7 @@ type reportSummary struct {
 
 	all         bool // there are other replicas, and each has reported
 	allExpected bool // no report that is worth waiting for is missing
-	vouched     bool
+	vouched     bool // some replica vouches
 }
 
 func (c comparedLogs) summarize() reportSummary {
@@ -93,7 +101,9 @@ func (c comparedLogs) summarize() reportSummary {
 		if !p.electable || !hasLog {
 			continue
 		}
-		if p.intact || c.lostBelow <= 0 { // two logs that have both lost records prove nothing about a third
+		// At most one bad disk is assumed unless more are known. A peer that knows of corruption or loss thus still
+		// vouches for a leader that knows of none, but not for one that has lost records too.
+		if p.intact || c.lostBelow <= 0 {
 			s.vouched = true
 		}
 		if s.longestElectable.end.Before(p.end) {
@@ -108,10 +118,11 @@ func (c comparedLogs) decide() verdict {
 	longest := reports.longest
 	anotherIsLonger := longest.broker != id.NoBroker
 	lost := c.lostBelow > 0
-	liveReportedAfterLoss := lost && reports.allExpected
-	nothingLeft := liveReportedAfterLoss && longest.end.End <= 0
+	lostAndExpectedReported := lost && reports.allExpected
+	nothingLeft := lostAndExpectedReported && longest.end.End <= 0
 
-	// Records that a vouching replica lacks were never committed, so they are no loss.
+	// Records that a vouching replica lacks count as never committed, and so as no loss. Unlike hasAllCommitted,
+	// this trusts it even if c.unsure, although an ISR from recovered metadata may be outdated.
 	provablyShort := c.lostBelow != lostAll && longest.end.End < c.lostBelow
 	committedAreGone := provablyShort && !reports.vouched
 	loss := committedAreGone && !c.unclean
@@ -125,11 +136,11 @@ func (c comparedLogs) decide() verdict {
 	case c.hasAllCommitted(reports):
 		return verdict{action: begin, end: c.own.End} // whatever the others have beyond this is uncommitted
 	}
-	// No log is known to be complete, so the longest one leads once enough have reported. With
-	// unclean.leader.election.enable that happens earlier, but never for the incomplete replica itself: its
-	// disk may still be restored.
+	// No log is known to be complete, so the longest one leads once enough have reported. After a loss,
+	// unclean.leader.election.enable lets the leader yield without the reports of replicas that are down. It does
+	// not let the leader begin with its own incomplete log, because an operator may still restore its disk.
 	enough := c.enoughHaveReported(reports)
-	mayYieldEarly := liveReportedAfterLoss && c.uncleanAllowed
+	mayYieldEarly := lostAndExpectedReported && c.uncleanAllowed
 	switch {
 	case anotherIsLonger && (enough || mayYieldEarly):
 		return verdict{action: yield, heir: longest.broker, end: longest.end.End, loss: loss}
