@@ -22,9 +22,14 @@ import (
 // Kafka-protocol members hold, so the consumers divide all the rest. If a consumer's rebalance listener
 // fails on such maps, the group falls back (fallback.go) and gets complete maps again.
 //
-// Invariant: no generation from this file gives a consumer a partition that a Kafka-protocol member holds.
+// Invariant: an interim generation omits every partition that a Kafka-protocol member holds when it is published.
+// The complete maps after a fallback do not guarantee that (canRepeatInterrupted). Even then no partition gets two
+// readers, because the metadata state machine (Apply) refuses the claim of one that such a member holds.
 //
-// In the code, gen.row is the published generation, or nil, and live.want is the next regular one.
+// The methods belong to batch, which collects the changes that await publication. Those named turn... run in the
+// group's turn, one pass that decides whatever can be decided now. gen.row (state.Legacy) is the published
+// generation, or nil, and state.Shown is one of its members. live.want is the next regular generation. View is the
+// current metadata, and others answers for the Kafka-protocol members.
 
 // busyAfter is how long the group waits before an interim generation. It exceeds the default heartbeat
 // intervals of both protocols, so that members that poll in time cause none.
@@ -33,11 +38,13 @@ const busyAfter = 6 * time.Second
 // releasedReason explains the generation that ends the wait.
 const releasedReason = "the Kafka-protocol members have released their partitions"
 
-// isInterim reports whether the published generation is an interim one.
+// isInterim reports whether the published generation is an interim one. If the Kafka-protocol members held nothing
+// by the time it was applied, it omits nothing, and counts as a regular one without placeholders.
 func (gn *generation) isInterim() bool { return gn.row != nil && len(gn.row.Omitted) > 0 }
 
-// turnBusyReceiver covers the wait after a regular generation: the consumers have left partitions to a
-// classic member, which does not rejoin to take them. It runs only while no change awaits publication.
+// turnBusyReceiver covers the wait after a regular generation: the consumers have left partitions to a member,
+// the receiver, which does not rejoin to take them. That member uses the classic protocol (JoinGroup), but within a
+// consumer group (KIP-848), which the coordinator assigns. It runs only while no change awaits publication.
 func (bt *batch) turnBusyReceiver() {
 	if !bt.gen.row.Placeholders() || !bt.assignor.AwaitsRejoin(bt.name) {
 		bt.rejoinDueSince = core.Never
@@ -50,7 +57,7 @@ func (bt *batch) turnBusyReceiver() {
 // turnInterim begins, replaces or ends an interim generation. since is when the group began to wait for
 // its Kafka-protocol members.
 func (bt *batch) turnInterim(since time.Duration) {
-	if bt.gen.isInterim() && bt.mode.fallbackFor() != "" {
+	if bt.gen.isInterim() && bt.mode.fallbackFor() != "" { // it names the member whose listener failed
 		bt.restoreCompleteMaps()
 		return
 	}
@@ -65,16 +72,16 @@ func (bt *batch) turnInterim(since time.Duration) {
 
 // allowsInterim reports whether the group can work with partial partition maps.
 func (bt *batch) allowsInterim() bool {
-	head, ok := bt.View.Group(bt.name)
+	kafkaGroup, ok := bt.View.Group(bt.name)
 	switch {
-	case !ok || !head.Consumer:
-		return false // a classic group's leader assigns, so what its members hold is not known
+	case !ok || !kafkaGroup.Consumer:
+		return false // not a consumer group: a classic group's leader assigns, so what is held is not known
 	case bt.View.Level() < state.GroupFactsLevel:
-		return false // the metadata cannot store omitted partitions
+		return false // this feature level cannot store omitted partitions
 	case bt.mode.fallbackFor() != "":
 		return false // a listener needs all partitions
 	case bt.mode.nonconforming != "":
-		return false // a member has not followed its member view, which has partial maps too
+		return false // a member has ignored the partial maps of its member view (views.go)
 	}
 	return !slices.ContainsFunc(bt.live.want.members, bt.mayIgnoreMaps)
 }
@@ -83,7 +90,9 @@ func (bt *batch) allowsInterim() bool {
 // known not to.
 func (bt *batch) mayIgnoreMaps(memberID string) bool {
 	p := bt.live.regs[memberID]
-	return p.reg.Dialect != state.DialectJVM || !p.jvmFormat // kafka-node's format matches too
+	// Both tests are needed: kafka-node's registration has the JVM format too, and an unrecognized client gets
+	// DialectJVM by default.
+	return p.reg.Dialect != state.DialectJVM || !p.jvmFormat
 }
 
 // needsInterim reports whether a partition or a consumer suffers from the wait for a regular generation.
@@ -112,7 +121,7 @@ func (bt *batch) leavesPartitionUnread() bool {
 	for _, name := range bt.live.want.topics {
 		t, exists := bt.View.Topic(name)
 		if !exists || bt.live.want.isHidden(name) {
-			continue // no consumer could read it
+			continue // it is deleted, or ACLs hide it from the consumers
 		}
 		for n := range t.Partitions {
 			if !bt.goesToConsumer(t, n) && !bt.View.Holding(bt.name, name, n).ByMember() {
@@ -155,8 +164,9 @@ func (bt *batch) publishInterim() {
 	bt.proposeBridge(next)
 }
 
-// restoreCompleteMaps replaces an interim generation with one that has all partitions, and whose
-// placeholders get everything that the Kafka-protocol members hold.
+// restoreCompleteMaps replaces an interim generation with one that has all partitions, and whose placeholders
+// are meant to get what the Kafka-protocol members hold. It repeats the earlier member list if it can, and
+// otherwise adds enough placeholders to cover the omitted partitions.
 func (bt *batch) restoreCompleteMaps() {
 	next := bt.withoutPlaceholders()
 	next.Placeholders = bt.covering(bt.name)
@@ -170,20 +180,23 @@ func (bt *batch) restoreCompleteMaps() {
 	next.Rebalance.Cause = "mode"
 	next.Rebalance.Text = "the group has " + setting.LegacyFallbackKey +
 		" set, so the consumers' listeners get all partitions again"
-	if len(bt.why) == 0 { // for the regular generation that is still to come
+	// The reason is not part of this generation's history entry. It is kept for the regular generation, which is
+	// published only after the release.
+	if len(bt.why) == 0 {
 		bt.addReason("members", releasedReason)
 	}
 	bt.proposeBridge(next)
 }
 
 // canRepeatInterrupted reports whether the member list from before the interim generations is still usable.
-// The Kafka-protocol members got their partitions under that list, so it takes none from them.
+// The Kafka-protocol members got their partitions under that list, so it takes none from them, provided that the
+// topics, partition counts and subscriptions are unchanged too. That is not checked.
 func (bt *batch) canRepeatInterrupted() bool {
 	switch {
 	case bt.interrupted == nil:
 		return false // an earlier coordinator began the interim generation
 	case bt.interrupted.Coordinated:
-		return false // with member views, it had no placeholders
+		return false // the coordinator assigned through member views, without placeholders
 	}
 	return !slices.ContainsFunc(bt.interrupted.Members, bt.hasLeft) // a shorter list would shift the shares
 }
@@ -199,7 +212,8 @@ func (bt *batch) withoutPlaceholders() *statepb.PublishGeneration {
 	}
 }
 
-// proposeBridge proposes a generation that does not wait for the Kafka-protocol members.
+// proposeBridge proposes an interim generation or its replacement with complete maps. Neither waits for the
+// Kafka-protocol members.
 func (bt *batch) proposeBridge(next *statepb.PublishGeneration) {
 	next.Strategy = bt.others.Assignors(bt.name)
 	bt.sched.put(&statepb.Command{

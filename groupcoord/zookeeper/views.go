@@ -22,28 +22,35 @@ import (
 //	Assigned  what it sees, and so claims
 //	Revoking  what it no longer sees, but has yet to release
 //
-// It holds Assigned and Revoking. To reconcile is to move these two toward Target. A partition that moves:
+// It holds Assigned and Revoking, and owns the partitions for which it has an owner znode. A Kafka-protocol member
+// holds what it is assigned or has yet to give up. To reconcile is to move Assigned and Revoking toward Target.
+// A partition that moves:
 //
 //  1. Goes from Assigned to Revoking in its holder's view. Holder and receiver both get an event now, so
 //     that their rebalance listeners run at the same time, as on Kafka.
 //  2. Leaves Revoking when the holder has deleted its owner znode.
-//  3. Enters Assigned in the receiver's view. Until then, the receiver's node delays its read of the view
-//     (package jvmconsumer), so that one rebalance suffices.
+//  3. Enters Assigned in the receiver's view. Until then, the broker that serves the receiver delays its read of
+//     the view (package jvmconsumer), so that one rebalance suffices.
 //
 // Invariants:
-//   - No partition is held by two members, including the group's Kafka-protocol members.
+//   - A partition enters a view only if no other member of either kind holds it. A classic group's leader can
+//     still assign one that is in a view without an owner znode. Claims then fail, and revoke drops it.
 //   - A partition enters Revoking only while its holder has the owner znode. Otherwise the znode's absence
 //     would not prove that the holder has read its new view.
 //   - A slow member keeps its target however long it takes, and gets an event whenever it would on Kafka.
 //
-// The views are stored with the published generation (gen.row), and change by proposals to the metadata log.
-// Its state machine (Apply) rejects a proposal if a claim or release has overtaken it. New members, topics
-// or targets start a new generation, and all other steps only revise the current one.
+// The views are stored with the published generation, a numbered snapshot of the group's members and topics. That is
+// gen.row, of type state.Legacy. They change by proposals to the metadata log, whose state machine (Apply) rejects
+// one if a claim or release has overtaken it. New members, topics or targets start a new generation, and all other
+// steps only revise the current one.
+//
+// "View" in these comments is a member view. The type views is their reconciler, and its field View is unrelated:
+// it is the current snapshot of the cluster's metadata.
 
 const (
 	// claimGrace is how long an unclaimed partition stays in a view whose target has lost it. The member
 	// may have read the view already, and a refused claim would cost it one of its four attempts.
-	claimGrace = CompleteWithin
+	claimGrace = CompleteWithin // the time that a generation has to complete
 	// shortClaimGrace applies to a member that is stalled or has yet to release, and is thus unlikely to
 	// have read its view.
 	shortClaimGrace = time.Second
@@ -55,13 +62,13 @@ const (
 //
 // Invariant: the fields only save work or time a step, so a new coordinator can start without them.
 type views struct {
-	scope
-	sched    *schedule
-	live     *membership
-	gen      *generation
-	batch    *batch
-	mode     *mode
-	requests *requests
+	scope                // the group's name, the metadata (View), the time (Now) and the Kafka-protocol side (others)
+	sched    *schedule   // the group's next turn, and its proposal in flight
+	live     *membership // the current registrations; live.want is the generation that they call for
+	gen      *generation // the published generation
+	batch    *batch      // the changes that await publication, which began at batch.since
+	mode     *mode       // the assignor, and each member's streams (consumer threads) per topic
+	requests *requests   // the client requests whose responses are deferred
 
 	progress  map[string]*progress // by member ID
 	converged bool                 // every member has claimed its target
@@ -96,12 +103,12 @@ type viewMember struct {
 
 // turnViews advances a group that the coordinator assigns, and proposes at most one command.
 func (vs *views) turnViews() {
-	mayPut := vs.sched.mayPut()
+	mayPut := vs.sched.mayPut() // no proposal is in flight, and none has just failed
 	if !mayPut {
 		return
 	}
 	if vs.awaitsTakeover() {
-		vs.sched.wake(vs.batch.since + maxDelay)
+		vs.sched.wake(vs.batch.since + maxDelay) // the limit of that wait
 		return
 	}
 	kafkaSide, epoch := vs.kafkaDigest()
@@ -124,8 +131,9 @@ func (vs *views) turnViews() {
 	groupChanged := newGeneration && vs.groupChanged()
 	for _, m := range members {
 		vs.updateStall(m)
-		// On Kafka, such a change gives the member another chance. Its node sees to that too, but only if
-		// the member is connected now.
+		// On Kafka, such a change gives the member another chance. Its broker sees to that too, but only if the
+		// member is connected now. A stalled member has not followed its view for stalledAfter. An unfinished
+		// one has stopped its fetchers for a rebalance, and not restarted them.
 		mayHaveGivenUp := m.Stalled || m.Unfinished()
 		if groupChanged && mayHaveGivenUp {
 			m.nudge = true
@@ -140,13 +148,14 @@ func (vs *views) turnViews() {
 	}
 }
 
-// awaitsTakeover reports whether the coordinator is about to take over the assignment from a classic
-// group's leader. A consumer that got its view before that would start without a share.
+// awaitsTakeover reports whether the Kafka-protocol members still form a classic group, whose leader assigns. The
+// takeover converts that to a consumer group (KIP-848), which the coordinator assigns. A consumer that got its
+// view earlier would start without a share. The wait ends after maxDelay, or once others.GaveUp finds it needless.
 func (vs *views) awaitsTakeover() bool {
-	head, ok := vs.View.Group(vs.name)
+	kafkaGroup, ok := vs.View.Group(vs.name)
 	switch {
-	case !ok || head.Consumer:
-		return false // there is no leader
+	case !ok || kafkaGroup.Consumer:
+		return false // there is no classic group
 	case vs.batch.since == core.Never:
 		return false // no change awaits publication
 	}
@@ -156,7 +165,7 @@ func (vs *views) awaitsTakeover() bool {
 // isReconciliationDue reports whether a reconciliation may find a step to take. Each one visits all
 // partitions, which is too costly for every claim.
 func (vs *views) isReconciliationDue() bool {
-	inputsChanged := vs.replan || vs.sched.rechecksAll
+	inputsChanged := vs.replan || vs.sched.rechecksAll // an event has asked for a full recheck
 	return inputsChanged || vs.checked != vs.gen.row || vs.checkAt <= vs.Now
 }
 
@@ -211,11 +220,12 @@ func (vs *views) observeMember(memberID string, inherited map[string][]int32) *v
 	} else {
 		m.was.Assigned = subset(vs.partitionSet(inherited), owns)
 		m.was.Target = m.was.Assigned
-		m.nudge = m.joining || vs.gen.disputed // after conflicting claims, it may have given up
+		m.nudge = m.joining || vs.gen.disputed // if two members claimed one partition, it may have given up
 	}
 	m.MemberView = m.was
 	m.owned = subset(union(m.was.Assigned, m.was.Revoking), owns)
 	m.unreleased = count(m.Revoking, m.owned.Has)
+	// This pass counts m.outdated too. m.Changed is the zxid at which the member was last asked to rebalance.
 	m.unclaimed = count(m.Assigned, func(p state.TopicIDPartition) bool {
 		z := vs.View.ClaimOf(vs.name, memberID, p)
 		if z == nil {
@@ -275,10 +285,11 @@ func (vs *views) reconcileMembers(members []*viewMember) {
 }
 
 // notYetNeeded returns the targets of the members that own nothing and wait for a Kafka-protocol member.
-// Such a member does not start until that wait ends, so what it got earlier would go unread.
+// Such a member does not start until that wait ends, so what it got earlier would go unread. Unlike
+// heldByKafkaMember, this counts only known holders, and not what a classic group's leader may have assigned.
 func (vs *views) notYetNeeded(members []*viewMember) (targets state.PartitionSet) {
-	head, ok := vs.View.Group(vs.name)
-	hasKafkaHolder := func(p state.TopicIDPartition) bool { return ok && head.Holder(p.Topic, p.Partition) != nil }
+	kafkaGroup, ok := vs.View.Group(vs.name)
+	hasKafkaHolder := func(p state.TopicIDPartition) bool { return ok && kafkaGroup.Holder(p.Topic, p.Partition) != nil }
 	for _, m := range members {
 		if len(m.owned) == 0 && count(m.Target, hasKafkaHolder) > 0 {
 			targets = union(targets, m.Target)
@@ -305,8 +316,8 @@ func (vs *views) revoke(m *viewMember, notYetNeeded state.PartitionSet) {
 	m.Assigned = subset(holds, func(p state.TopicIDPartition) bool {
 		switch {
 		case !m.owned.Has(p) && vs.heldByKafkaMember(p):
-			// A classic member can take a partition while its holder is unregistered. If the holder returns
-			// with its view, it can never claim the partition, and the view would block the takeover.
+			// A classic group can take a partition while the consumer is unregistered. If that returns with its
+			// view, it can never claim the partition, and the view would block the takeover (awaitsTakeover).
 			return false
 		case stays(p):
 			return true
@@ -353,9 +364,12 @@ func (vs *views) returnsToOwner(m *viewMember, p state.TopicIDPartition) bool {
 	published, _ := vs.gen.row.Topic(vs.topicName(p.Topic))
 	switch {
 	case published.Partitions != 0:
-		return false // only the generation that reveals the new topic makes this exception
+		// The generation after a deletion has the topic without partitions. Only its successor, which reveals the
+		// new topic, makes this exception.
+		return false
 	case vs.View.Level() < state.GroupFactsLevel:
-		return false // the partition gets its start offset only after the release (newpartitions.go)
+		// Below this feature level, the partition gets its start offset only after the release (newpartitions.go).
+		return false
 	case vs.View.ClaimOf(vs.name, m.id, p) == nil:
 		return false // the owner znode is not this member's
 	}
@@ -370,7 +384,7 @@ func (vs *views) proposeChanges(members []*viewMember, newGeneration bool, kafka
 		cmd.Revision = vs.gen.row.Revision
 	}
 	kafkaSideChanged := false
-	if vs.View.Level() >= state.GroupFactsLevel {
+	if vs.View.Level() >= state.GroupFactsLevel { // older feature levels cannot store the digest
 		cmd.KafkaSide = []byte(kafkaSide)
 		kafkaSideChanged = vs.gen.row.HasViews() && vs.gen.row.KafkaSide != kafkaSide
 	}
@@ -378,8 +392,8 @@ func (vs *views) proposeChanges(members []*viewMember, newGeneration bool, kafka
 	case newGeneration:
 		cmd.Next = vs.nextGeneration(members, kafkaSide)
 	case vs.replan && !kafkaSideChanged:
-		// The recomputed targets equal the stored ones. Until then replan stays set, because a proposal
-		// may be rejected or lost.
+		// The recomputed targets equal the stored ones. Only this clears replan: proposing new targets does not,
+		// because a proposal may be rejected or lost.
 		vs.replan = false
 		vs.kafkaSide = kafkaSide
 		vs.planned = vs.mode.streams
@@ -473,13 +487,13 @@ func (vs *views) nextGeneration(members []*viewMember, kafkaSide string) *statep
 // completeViews closes the generation's history entry once every member has claimed its target, or
 // after CompleteWithin. Reconciliation continues either way.
 func (vs *views) completeViews(members []*viewMember) {
-	// Name a member that has not followed its view, rather than one that waits for that member.
+	// Name a member whose owner znodes do not match its view, rather than one that waits for that member.
 	late := slices.IndexFunc(members, func(m *viewMember) bool { return !m.acknowledged() })
 	if late < 0 {
 		late = slices.IndexFunc(members, func(m *viewMember) bool { return !m.Assigned.Equal(m.Target) })
 	}
 	vs.converged = late < 0
-	waitedFor := vs.gen.claimedBy
+	waitedFor := vs.gen.claimedBy // the member that claimed last
 	switch {
 	case vs.gen.row.Complete:
 		return
@@ -489,6 +503,6 @@ func (vs *views) completeViews(members []*viewMember) {
 	case !vs.converged:
 		waitedFor = state.Clip(members[late].id) + ", which has not reached its assignment"
 	}
-	vs.recheckAt(vs.Now) // in case Apply rejects it
-	vs.gen.complete(waitedFor, vs.requests.takeGateUse())
+	vs.recheckAt(vs.Now)                                  // in case Apply rejects it
+	vs.gen.complete(waitedFor, vs.requests.takeGateUse()) // the entry also says how long requests were deferred
 }
