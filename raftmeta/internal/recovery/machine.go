@@ -4,28 +4,31 @@
 // assumption, so a starting node verifies its state against its peers' reports, and a node that has
 // lost state catches up before it counts again. The argument is in docs/design/damaged-disks.md.
 //
-// A Machine advances from Verifying, through CatchingUp if state was lost, to Active. Its driver, in
-// package raftmeta, passes it reports, asks Next for an Action, makes that durable and calls Done.
-// The package is pure: local state and peer reports go in, permissions and actions come out.
+// A Machine advances from Verifying to Active. It passes through CatchingUp if it must fetch entries first: after
+// a loss that peers can repair, or if the cluster has continued without this node. Its driver, in package
+// raftmeta, passes it reports, asks Next for an Action, makes that durable and calls Done. The package is pure:
+// this node's state (Local, which embeds the durable State) and peer reports go in, permissions and actions come
+// out. state.go defines the inputs.
 //
 // Terms:
-//   - A loss is a term, vote or entry that a node may have acted on and no longer has (Local.Lost).
+//   - A loss is a term, vote or entry that a node may have acted on and no longer has. State.Lost says why.
 //     A node that knows of no loss is intact. If no peer can supply the state, an operator may accept
 //     the loss, and the node continues with what remains.
 //   - A report (PeerReport) is a peer's term, log end and latest configuration. Only responses to
 //     requests of this process count, so a report is later than everything that was forgotten.
-//   - A rollback is the replacement of a directory by an older copy. Peers record each other's Progress
-//     to expose it.
+//   - A rollback is the replacement of a directory by an older copy. To expose it, peers record each other's
+//     Progress: the count of starts, the term and a committed entry.
 //   - One log is longer than another if it is more up to date (Raft paper, section 5.4.1).
 //   - The recorded voters (Local.Voters, as of entry Local.VotersIndex) are a copy of the node's last
 //     voter set, kept outside the log. Local.Config is the last configuration in the readable log, and
 //     is older if the log has lost its end.
-//   - A node is recovered (Local.Recovered) from `cluster recover`, which makes it the sole voter without
-//     consensus, until it becomes active. conflict.go resolves logs that diverged through that command.
+//   - A node is recovered (Local.Recovered > 0) from `cluster recover`, which makes it the sole voter without
+//     consensus, until it becomes active. This forced reconfiguration is distinct from the recovery that every
+//     start goes through. conflict.go resolves logs that diverged through that command.
 //
 // Invariants:
 //   - A voter with a loss neither votes nor acknowledges entries until every other possible voter has
-//     reported intact state.
+//     reported intact state. The exception is a sole voter that has lost only its term or vote (RestoreTerm).
 //   - It then votes only for logs that reach the longest reported one, and does not campaign until its
 //     own does.
 //   - A sole voter that has lost entries does not continue by itself.
@@ -91,8 +94,9 @@ type Action int
 const (
 	// Wait requires more reports or more entries.
 	Wait Action = iota
-	// BeginCatchUp records an unknown vote in Machine.HighestTerm, truncates the log at its first
-	// corrupt entry and reopens Raft.
+	// BeginCatchUp advances to at least Machine.HighestTerm, and records a vote in that term that matches no
+	// candidate, because the node may have forgotten one. It then truncates the log at its first corrupt entry and
+	// reopens Raft.
 	BeginCatchUp
 	// RestoreTerm takes the term from the log, clears the loss and reopens Raft. A sole voter has
 	// voted only for itself, so its intact log holds all that matters.
@@ -135,9 +139,9 @@ func (m *Machine) Contacted(peer id.DirectoryID) {
 
 // Peers returns the nodes to exchange reports with.
 func (m *Machine) Peers(l Local) []id.DirectoryID {
-	peers := union(l.Config.Members, m.latestConfig(l).Voters)
+	peers := union(l.Config.Members, m.latestConfig(l).Voters) // Members includes the non-voters
 	if m.permissions.Phase != Active {
-		// The log may have lost the entries that name a peer.
+		// The log may have lost the entries that name a peer. Known has the recorded and the bootstrap peers.
 		peers = union(peers, m.possibleVoters(l), l.Known, m.callers)
 	}
 	return without(peers, l.ID)
@@ -149,7 +153,7 @@ func (m *Machine) Next(l Local) Action {
 	case m.permissions.Phase == Active:
 		return Wait // recovery is complete
 	case l.Discard:
-		return Wait // the node is stopping, and its next start sets the log aside
+		return Wait // the node lost a conflict (conflict.go) and is stopping; its next start sets the log aside
 	case m.permissions.Phase == CatchingUp:
 		return m.nextCatchingUp(l)
 	case l.Lost != "":
@@ -175,6 +179,7 @@ func (m *Machine) nextIntact(l Local) Action {
 
 	// A sole voter is its own quorum, and a log with an accepted loss may name outdated voters.
 	// Electing by such a configuration would overwrite intact logs, so all peers are tried first.
+	// alone is false for an empty configuration, which is handled below.
 	quorumProvesNothing := l.alone(l.Config.Voters) || l.LossAccepted || l.Recovered > 0
 	if quorumProvesNothing {
 		untried := func(p id.DirectoryID) bool { return !m.HasReport(p) && m.failures[p] == "" }
@@ -183,7 +188,7 @@ func (m *Machine) nextIntact(l Local) Action {
 		case slices.ContainsFunc(m.Peers(l), untried):
 			return Wait
 		case l.Recovered > 0:
-			return Activate // the operator has chosen this log, and no peer has overruled it
+			return Activate // the operator has chosen this log, and no report has made the driver set Discard
 		case configIsOutdated && l.LogEnd.Before(m.longestLog(latest.Voters)):
 			return m.beginCatchUp(latest.Voters) // the cluster has continued without this node
 		}
@@ -203,7 +208,9 @@ func (m *Machine) nextIntact(l Local) Action {
 	case m.countIntact(others)+self > len(latest.Voters)/2:
 		return Activate // a quorum knows of no rollback
 	case m.allReported(others):
-		return Activate // of two voters, the one with a loss can recover only after the other is active
+		// Too many voters have losses for an intact quorum, but none has exposed a rollback. Waiting could deadlock:
+		// of two voters, for example, the one with a loss can catch up only after the other is active.
+		return Activate
 	}
 	return Wait
 }
@@ -233,7 +240,8 @@ func (m *Machine) nextAfterLoss(l Local) Action {
 }
 
 // mayHaveCommittedAlone reports whether this node's last entries may be on no other voter. A sole voter
-// commits alone, up to and including the entry that adds the second voter.
+// commits alone, up to and including the entry that adds the second voter. The last known voter set decides. That
+// is the latest one in a readable log, unless the recorded voters are newer.
 func (m *Machine) mayHaveCommittedAlone(l Local, voters []id.DirectoryID) bool {
 	latest := m.latestConfig(l)
 	if l.VotersIndex <= latest.Index {
@@ -244,13 +252,13 @@ func (m *Machine) mayHaveCommittedAlone(l Local, voters []id.DirectoryID) bool {
 	if l.alone(l.Voters) {
 		return true
 	}
-	// That entry may have added the second voter. Once all other voters have reported, it is certain
-	// that none of them received it.
+	// That entry may have added the second voter, if the previous voter set is this node alone or is unknown
+	// (index 0). Once all other voters have reported, it is certain that none of them received it.
 	mayHaveBeenAlone := l.alone(latest.Voters) || latest.Index == 0
 	return mayHaveBeenAlone && m.coversLoss(l, voters)
 }
 
-// beginCatchUp sets the target. The phase, and with it the permissions, change only in Done.
+// beginCatchUp sets the target and the voters. They permit nothing until Done has changed the phase.
 func (m *Machine) beginCatchUp(voters []id.DirectoryID) Action {
 	m.permissions.CatchUpTarget = m.longestLog(voters)
 	m.permissions.Voters = voters
@@ -300,8 +308,12 @@ func (m *Machine) coversLoss(l Local, voters []id.DirectoryID) bool {
 	return others > 0 && intact == others
 }
 
-// HighestTerm bounds the terms in which this node can have voted, because a candidate stores its
-// term before it requests votes. It is valid after Next has returned BeginCatchUp.
+// HighestTerm returns the highest term that a voter has reported, for itself (Sender) or from its record of this
+// node (Receiver). It is valid after Next has returned BeginCatchUp.
+//
+// After a voter's loss, all other voters have reported. The result then bounds the terms in which this node can have
+// voted, because a candidate stores its term before it requests votes. From nextIntact, reports may be missing,
+// but the node still has its own term, or an operator has accepted the loss.
 func (m *Machine) HighestTerm() (term uint64) {
 	for _, v := range m.permissions.Voters {
 		term = max(term, m.reports[v].Sender.Term, m.reports[v].Receiver.Term)
@@ -338,6 +350,9 @@ func (m *Machine) latestConfig(l Local) Config {
 
 // possibleVoters returns the voters of each configuration that may be in force. A voter too many only
 // makes the node wait, but one too few could be the only holder of a committed entry.
+//
+// Each source of a configuration is considered: the latest one in any log, that of the longest log, the recorded
+// voters, and the voter set that those replaced (Local.PreviousVoters).
 func (m *Machine) possibleVoters(l Local) []id.DirectoryID {
 	latest := m.latestConfig(l)
 	voters := latest.Voters
@@ -349,6 +364,7 @@ func (m *Machine) possibleVoters(l Local) []id.DirectoryID {
 	localConfigIsOlder := l.Config.Index < latest.Index
 	if !localLogIsLonger || localConfigIsOlder {
 		for _, v := range latest.Voters {
+			// A peer with a loss may match too. That is safe, because it can only add voters.
 			if r := m.reports[v]; r.logEnd() == longest {
 				voters = union(voters, r.Voters)
 			}
