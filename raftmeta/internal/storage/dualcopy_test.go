@@ -6,7 +6,9 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
+	"syscall"
 	"testing"
 	"time"
 
@@ -165,5 +167,107 @@ func TestCorruptCopyIsReplacedAtOpen(t *testing.T) {
 		if n := bytes.Count(content, []byte("value")); err != nil || n != 2 {
 			t.Errorf("corrupt at %d: %d copies, %v", at, n, err)
 		}
+	}
+}
+
+// Each operation of a write fails in turn, and the write is repeated. A power cut before any operation leaves
+// the old or the new value, and the new one once a write has succeeded.
+func TestDualCopySurvivesAFailureAndAPowerCut(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 1))
+	old, updated := bytes.Repeat([]byte("o"), 9000), bytes.Repeat([]byte("n"), 9000)
+	for failing := 1; failing <= 3; failing++ {
+		mem := vfs.NewMem(nil)
+		var before func() error
+		fs := vfs.WithFaults(mem, func(vfs.Op) error {
+			if before == nil {
+				return nil
+			}
+			return before()
+		})
+		file, _, err := openDualCopy(fs, "/twin", nil)
+		rafttest.Must(t, err)
+		rafttest.Must(t, file.write(old, true))
+		operations, written := 0, false
+		before = func() error {
+			for range 6 {
+				_, value, err := openDualCopy(mem.CrashClone(rng, vfs.Crash{Keep: 0.5, Torn: true}), "/twin", nil)
+				isOld := !written && bytes.Equal(value, old)
+				valid := isOld || bytes.Equal(value, updated)
+				if err != nil || !valid {
+					t.Fatalf("operation %d fails; after %d operations: %.10q, %v", failing, operations, value, err)
+				}
+			}
+			operations++
+			if operations == failing {
+				return syscall.EIO
+			}
+			return nil
+		}
+		err = file.write(updated, true)
+		if !errors.Is(err, syscall.EIO) {
+			t.Errorf("operation %d fails, and the write returned %v", failing, err)
+		}
+		rafttest.Must(t, file.write(updated, true))
+		written = true
+		rafttest.Must(t, file.flush())
+	}
+}
+
+func TestFlushUndoesAFailedWrite(t *testing.T) {
+	mem := vfs.NewMem(nil)
+	fs, broken := failingSyncs(mem, "twin")
+	file, _, err := openDualCopy(fs, "/twin", []byte("initial"))
+	rafttest.Must(t, err)
+	rafttest.Must(t, file.write([]byte("kept"), true))
+	broken.Store(true)
+	errs := []error{file.write([]byte("failed"), true), file.flush(), file.write([]byte("unsynced"), false)}
+	if slices.Contains(errs, nil) {
+		t.Errorf("the write, the flush and an unsynced write returned %v", errs)
+	}
+	broken.Store(false)
+	rafttest.Must(t, file.flush())
+	_, value, err := openDualCopy(mem, "/twin", nil)
+	if err != nil || string(value) != "kept" {
+		t.Errorf("the value is %q, %v", value, err)
+	}
+}
+
+func TestLargestValueIsReadBack(t *testing.T) {
+	mem := vfs.NewMem(nil)
+	file, _, err := openDualCopy(mem, "/twin", nil)
+	rafttest.Must(t, err)
+	largest := bytes.Repeat([]byte("v"), copyCapacity-copyHeaderSize)
+	rafttest.Must(t, file.write(largest, true))
+	_, value, err := openDualCopy(mem, "/twin", nil)
+	if err != nil || !bytes.Equal(value, largest) {
+		t.Errorf("read %d bytes, %v", len(value), err)
+	}
+}
+
+// A process wrote the first copy, failed to sync it, and was killed. The next one acts on what it reads.
+func TestValueThatWasReadIsDurableBeforeTheOtherCopyIsReplaced(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 1))
+	mem := vfs.NewMem(nil)
+	fs, broken := failingSyncs(mem, "twin")
+	file, _, err := openDualCopy(fs, "/twin", nil)
+	rafttest.Must(t, err)
+	rafttest.Must(t, errors.Join(file.write(bytes.Repeat([]byte("o"), 9000), true), file.flush()))
+	broken.Store(true)
+	err = file.write(bytes.Repeat([]byte("n"), 9000), true)
+	if err == nil {
+		t.Fatal("the write succeeded")
+	}
+	cutPower := func(op vfs.Op) error {
+		for i := 0; op.Kind == vfs.OpSync && i < 20; i++ {
+			_, _, err := openDualCopy(mem.CrashClone(rng, vfs.Crash{Keep: 0.5, Torn: true}), "/twin", nil)
+			rafttest.Must(t, err)
+		}
+		return nil
+	}
+	_, read, err := openDualCopy(vfs.WithFaults(mem, cutPower), "/twin", nil)
+	rafttest.Must(t, err)
+	_, durable, err := openDualCopy(afterPowerCut(mem), "/twin", nil)
+	if err != nil || !bytes.Equal(read, durable) {
+		t.Errorf("read %.10q, but the disk has %.10q, %v", read, durable, err)
 	}
 }

@@ -192,10 +192,12 @@ func TestReceivedSnapshotKeepsOnlyAMatchingLog(t *testing.T) {
 		end    uint64
 		reopen bool
 	}{
-		"matching":                {span{2, 120, 3}, 120, true},
-		"behind":                  {span{2, 90, 3}, 100, false},
-		"behind, in a later term": {span{2, 90, 9}, 100, false},
-		"conflicting":             {span{2, 120, 2}, 100, true},
+		"matching":                      {span{2, 120, 3}, 120, true},
+		"behind":                        {span{2, 90, 3}, 100, false},
+		"behind, in a later term":       {span{2, 90, 9}, 100, false},
+		"one entry behind":              {span{2, 99, 3}, 100, false},
+		"conflicting in its last entry": {span{2, 100, 2}, 100, true},
+		"conflicting":                   {span{2, 120, 2}, 100, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := newDisk(t)
@@ -467,5 +469,145 @@ func TestLeaderSurvivesAFailedAppendOfCommands(t *testing.T) {
 	d.failing(vfs.OpWriteAt, ".wal", func() error { return s.Log.StoreLogs(cmds(1, 1)) })
 	if d.stale || !s.Full() {
 		t.Errorf("reopen requested: %t; the disk is full: %t", d.stale, s.Full())
+	}
+}
+
+func TestLogThatBeginsWithAConflictingEntryIsDeleted(t *testing.T) {
+	d := newDisk(t)
+	s := d.open()
+	rafttest.Must(t, errors.Join(d.receive(s, 10, 1), s.Log.StoreLogs(cmds(11, 20)), d.receive(s, 11, 2)))
+	wantEnd(t, s, 11)
+}
+
+func TestSnapshotIsStaleOnlyBelowTheLatest(t *testing.T) {
+	s := newDisk(t).open()
+	rafttest.Must(t, errors.Join(s.Log.StoreLogs(cmds(1, 5)), writeSnap(s.Snapshots, 4, 1, nil)))
+	rafttest.Must(t, writeSnap(s.Snapshots, 4, 1, nil))
+	err := writeSnap(s.Snapshots, 3, 1, nil)
+	if !errors.Is(err, errSnapshotStale) || s.Log.Snapshot().Index != 4 {
+		t.Errorf("got %v; the latest snapshot is %v", err, s.Log.Snapshot())
+	}
+}
+
+func TestCompactionEndsWithTheSnapshot(t *testing.T) {
+	d := newDisk(t)
+	s := d.open()
+	d.applied = 5
+	rafttest.Must(t, errors.Join(s.Log.StoreLogs(cmds(1, 5)), writeSnap(s.Snapshots, 3, 1, nil)))
+	err := s.Log.DeleteRange(1, 4)
+	if err == nil {
+		t.Error("an entry beyond the snapshot was deleted")
+	}
+	rafttest.Must(t, readable(s.wal, 1, 5))
+}
+
+// The snapshot names voters a and b.
+func TestSnapshotReplacesTheConfigurationOfItsLastEntry(t *testing.T) {
+	s := newDisk(t).open()
+	rafttest.Must(t, errors.Join(s.Log.StoreLog(configurationEntry(1, "a")), writeSnap(s.Snapshots, 1, 1, nil)))
+	if got := s.Log.Configuration(); len(got.Servers) != 2 {
+		t.Errorf("the configuration is %+v", got)
+	}
+}
+
+func TestVotersOfAReceivedSnapshotAreDurable(t *testing.T) {
+	d := newDisk(t)
+	s := d.open()
+	rafttest.Must(t, d.receive(s, 10, 1))
+	state, err := openStateStore(afterPowerCut(d.mem), "/raft")
+	rafttest.Must(t, err)
+	defer state.close()
+	if r := state.Load(); len(r.Voters) != 2 {
+		t.Errorf("the recorded voters are %v", r.Voters)
+	}
+}
+
+func TestNonVoterIsNotRecordedAsAVoter(t *testing.T) {
+	c := servers("a", "b")
+	c.Servers[1].Suffrage = raft.Nonvoter
+	got := Configuration{c, 7}.IDs()
+	if len(got.Voters) != 1 || got.Voters[0] != "a" || len(got.Members) != 2 || got.Index != 7 {
+		t.Errorf("got %+v", got)
+	}
+}
+
+// The log must be deleted, and the end checkpoint and the voters written.
+func TestLogIsStaleUntilItMatchesAReceivedSnapshot(t *testing.T) {
+	for _, file := range []string{walSegmentsFile, walEndFile, stateFile} {
+		d := newDisk(t)
+		s := d.open()
+		rafttest.Must(t, s.Log.StoreLogs(cmds(1, 5)))
+		d.failing(vfs.OpWriteAt, file, func() error { return d.receive(s, 10, 1) })
+		d.failing(vfs.OpWriteAt, file, s.Reload)
+		err := s.Log.StoreLogs(cmds(11, 11))
+		if !d.stale || !errors.Is(err, errStale) {
+			t.Errorf("%s: reopen requested: %t; the next append returned %v", file, d.stale, err)
+		}
+		rafttest.Must(t, errors.Join(s.Reload(), s.Log.StoreLogs(cmds(11, 11))))
+		wantEnd(t, d.powerCut(), 11)
+	}
+}
+
+func TestTruncationIsForgottenAfterAnAppendOrAReload(t *testing.T) {
+	for name, next := range map[string]func(*Stores) error{
+		"append": func(s *Stores) error { return s.Log.StoreLogs(cmds(4, 4)) },
+		"reload": (*Stores).Reload,
+	} {
+		d := newDisk(t)
+		s := d.open()
+		rafttest.Must(t, errors.Join(s.Log.StoreLogs(cmds(1, 5)), s.Log.DeleteRange(4, 5), next(s)))
+		index := s.Log.End().Index + 1
+		d.failing(vfs.OpWriteAt, ".wal", func() error { return s.Log.StoreLogs(cmds(index, index)) })
+		if d.stale {
+			t.Errorf("after the %s, a failed append reopens Raft", name)
+		}
+	}
+}
+
+func TestAppendFailsWhileAFailedTruncationMayBeOnDisk(t *testing.T) {
+	d := newDisk(t)
+	s := d.open()
+	rafttest.Must(t, s.Log.StoreLogs(cmds(1, 5)))
+	d.failing(vfs.OpSync, walSegmentsFile, func() error { return s.Log.DeleteRange(4, 5) })
+	d.failing(vfs.OpSync, walSegmentsFile, func() error { return s.Log.StoreLogs(cmds(6, 6)) })
+	wantEnd(t, s, 5)
+}
+
+func TestAppendIsRepeatedUntilItsSegmentHasADurableName(t *testing.T) {
+	d := newDisk(t)
+	s := d.open()
+	rafttest.Must(t, errors.Join(s.Log.StoreLogs(cmds(1, 5)), s.Log.DeleteRange(5, 5), s.Reload()))
+	d.failing(vfs.OpSyncDir, "wal", func() error { return s.Log.StoreLogs(cmds(5, 6)) })
+	rafttest.Must(t, s.Log.StoreLogs(cmds(5, 6)))
+	wantEnd(t, d.powerCut(), 6)
+}
+
+func TestChecksumCoversEveryFieldOfAnEntry(t *testing.T) {
+	intact := entryChecksum(&raft.Log{})
+	for _, e := range []*raft.Log{{Index: 1}, {Term: 1}, {Type: raft.LogNoop}, {Data: []byte{0}}} {
+		if bytes.Equal(entryChecksum(e), intact) {
+			t.Errorf("%+v has the checksum of an empty entry", e)
+		}
+	}
+}
+
+// A read that overlaps the deletion of a segment fails once.
+func TestOneFailedReadIsNoLoss(t *testing.T) {
+	d := newDisk(t)
+	s := d.open()
+	storeWords(t, s, "one")
+	s = d.restart(s) // empties the cache
+	failed := false
+	d.fail = func(op vfs.Op) error {
+		if failed || op.Kind != vfs.OpReadAt {
+			return nil
+		}
+		failed = true
+		return syscall.EBADF
+	}
+	rafttest.Must(t, readable(s.Log, 1, 1))
+	wantEnd(t, s, 1)
+	if !failed {
+		t.Error("the entry was not read from its segment")
 	}
 }

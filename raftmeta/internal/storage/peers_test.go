@@ -34,3 +34,27 @@ func TestFailedPeerRecordIsWrittenAgain(t *testing.T) {
 		t.Errorf("got %+v, want %+v", got, progress)
 	}
 }
+
+func TestCorruptPeerRecordsAreNoLoss(t *testing.T) {
+	d := newDisk(t)
+	rafttest.Must(t, d.open().Close())
+	rafttest.Must(t, vfs.WriteFileAtomic(d.mem, "/raft/"+peersFile, []byte("corrupt")))
+	s := d.open()
+	wantEnd(t, s, 0)
+	progress := recovery.Progress{Starts: 1}
+	rafttest.Must(t, s.Peers.Record("b", progress))
+	if got := d.powerCut().Peers.Progress("b"); got != progress {
+		t.Errorf("got %+v, want %+v", got, progress)
+	}
+}
+
+func TestPeersIndexSurvivesAKillAndNeverFalls(t *testing.T) {
+	d := newDisk(t)
+	s := d.open()
+	for _, index := range []uint64{5, 9, 7} {
+		rafttest.Must(t, s.Peers.Record("b", recovery.Progress{Starts: 1, Index: index}))
+	}
+	if got := d.restart(s).Peers.Progress("b"); got.Index != 9 {
+		t.Errorf("got %+v, want index 9", got)
+	}
+}

@@ -1,12 +1,15 @@
 package storage
 
 import (
+	"bufio"
 	"bytes"
 	"errors"
+	"io"
 	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/iotest"
 
 	"github.com/hashicorp/raft"
 
@@ -160,5 +163,101 @@ func TestRepairsSurviveAFailureAtAnyStep(t *testing.T) {
 				break
 			}
 		}
+	}
+}
+
+func TestAcceptedLossRaisesTheTermToThatOfTheLog(t *testing.T) {
+	for stored, want := range map[uint64]uint64{0: 3, 5: 5} {
+		d := newDisk(t)
+		s := d.open()
+		rafttest.Must(t, s.Log.StoreLog(&raft.Log{Index: 1, Term: 3}))
+		rafttest.Must(t, errors.Join(s.State.SetUint64([]byte(keyTerm), stored), s.State.recordLoss("test", false)))
+		d.createAcceptLossFile()
+		rafttest.Must(t, acceptLoss(s))
+		if got := s.State.Load().Term; got != want {
+			t.Errorf("term %d became %d, want %d", stored, got, want)
+		}
+	}
+}
+
+// The file would accept the next loss as well.
+func TestLossIsNotAcceptedUnlessTheFileIsDurablyRemoved(t *testing.T) {
+	for kind, name := range map[vfs.OpKind]string{vfs.OpRemove: AcceptLossFile, vfs.OpSyncDir: "/raft"} {
+		d := newDisk(t)
+		s := d.open()
+		rafttest.Must(t, s.State.recordLoss("test", true))
+		d.createAcceptLossFile()
+		d.failing(kind, name, func() error { return acceptLoss(s) })
+		if s.State.Load().Lost == "" {
+			t.Errorf("the loss was accepted after a failed %v", kind)
+		}
+	}
+}
+
+func TestDiscardForgetsTheRecoveryAndKeepsEarlierCopies(t *testing.T) {
+	d := newDisk(t)
+	s := d.open()
+	for _, word := range []string{"first log", "second log"} {
+		storeWords(t, s, word)
+		rafttest.Must(t, s.State.Update(func(r *Record) {
+			r.Recovered = 5
+			r.VotersIndex = 7
+			r.PreviousVoters = Configuration{Configuration: servers("a")}.IDs().Voters
+		}))
+		rafttest.Must(t, s.Discard())
+	}
+	if r := s.State.Load(); r.Recovered != 0 || r.VotersIndex != 0 || r.PreviousVoters != nil {
+		t.Errorf("record %+v", r)
+	}
+	if !d.keeps("first log") || !d.contains("/raft/wal.damaged-1", "second log") {
+		t.Error("a copy of the log is missing")
+	}
+}
+
+func TestDiscardFailsUnlessTheSnapshotsAreDurablySetAside(t *testing.T) {
+	for _, c := range []struct {
+		kind vfs.OpKind
+		name string
+	}{{vfs.OpReadDir, "/wal"}, {vfs.OpReadDir, "snapshots"}, {vfs.OpRename, snapSuffix}, {vfs.OpSyncDir, "snapshots"}} {
+		d := newDisk(t)
+		s := d.open()
+		rafttest.Must(t, errors.Join(d.receive(s, 10, 1), s.State.Update(func(r *Record) { r.Discard = true })))
+		d.failing(c.kind, c.name, s.Discard)
+		if !d.powerCut().State.Load().Discard {
+			t.Errorf("%+v: the next start does not repeat the call", c)
+		}
+	}
+}
+
+func TestLogIsNotReplacedByAnIncompleteSnapshot(t *testing.T) {
+	d := newDisk(t)
+	s := d.open()
+	storeWords(t, s, "one")
+	body := bufio.NewReader(io.MultiReader(strings.NewReader("half"), iotest.ErrReader(syscall.EIO)))
+	err := s.Replace(EntryID{Index: 100, Term: 2}, servers("a"), body)
+	if !errors.Is(err, syscall.EIO) {
+		t.Errorf("Replace returned %v", err)
+	}
+	wantEnd(t, d.restart(s), 1)
+}
+
+func TestTruncationKeepsTheEntriesBeforeTheCorruptOne(t *testing.T) {
+	d := newDisk(t)
+	s := d.open()
+	storeWords(t, s, "one", "two", "three")
+	d.edit(func(segment []byte) { segment[bytes.Index(segment, []byte("two"))]++ })
+	s = d.restart(s)
+	first, last, err := bounds(s.Log)
+	if err != nil || first != 1 || last != 1 || readable(s.Log, 2, 2) != raft.ErrLogNotFound {
+		t.Errorf("the log is %d..%d, %v; or the corrupt entry is not hidden", first, last, err)
+	}
+	rafttest.Must(t, s.TruncateCorrupt())
+	rafttest.Must(t, readable(d.powerCut().Log, 1, 1))
+}
+
+func TestLogWhoseFirstEntryIsCorruptLooksEmpty(t *testing.T) {
+	first, last, err := bounds(newDisk(t).openCorrupt().Log)
+	if err != nil || first != 0 || last != 0 {
+		t.Errorf("the log is %d..%d, %v", first, last, err)
 	}
 }

@@ -7,7 +7,9 @@ import (
 	"io"
 	"math/rand/v2"
 	"path/filepath"
+	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -318,4 +320,120 @@ func TestCorruptSnapshotIsSetAsideAndReplaced(t *testing.T) {
 	}
 	_, err = afterPowerCut(fs).Stat(path + setAsideSuffix)
 	rafttest.Must(t, err)
+}
+
+func TestNewestSnapshotHasTheHighestIndexAndThenTerm(t *testing.T) {
+	s := memSnaps(t, vfs.NewMem(nil))
+	rafttest.Must(t, errors.Join(writeSnap(s, 20, 10, nil), writeSnap(s, 19, 11, nil), writeSnap(s, 20, 9, nil)))
+	names, err := s.names()
+	if want := []string{snapName(20, 10), snapName(20, 9)}; err != nil || !slices.Equal(names, want) {
+		t.Errorf("kept %v, %v; want %v", names, err, want)
+	}
+}
+
+func TestSnapshotWithAnotherMagicOrLengthIsCorrupt(t *testing.T) {
+	for name, change := range map[string]func([]byte) []byte{
+		"another magic":      func(b []byte) []byte { return append([]byte("X"), b[1:]...) },
+		"an empty header":    func(b []byte) []byte { return b[:len(snapMagic)] },
+		"a byte after it":    func(b []byte) []byte { return append(b, 0) },
+		"a byte in the body": func(b []byte) []byte { return append(b[:len(b)-1], 'X') },
+	} {
+		s := memSnaps(t, vfs.NewMem(nil))
+		rafttest.Must(t, writeSnap(s, 10, 1, []byte("state")))
+		path := s.Path(EntryID{Index: 10, Term: 1})
+		intact, err := vfs.ReadFile(s.fs, path)
+		rafttest.Must(t, errors.Join(err, vfs.WriteFileAtomic(s.fs, path, change(intact))))
+		_, err = OpenSnapshotFile(s.fs, path)
+		if !errors.Is(err, ErrSnapshotCorrupt) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// Otherwise Raft would continue from the older snapshot, or the newer one would be set aside.
+func TestUnreadableSnapshotIsNeitherSkippedNorCorrupt(t *testing.T) {
+	mem := vfs.NewMem(nil)
+	s := memSnaps(t, mem)
+	rafttest.Must(t, errors.Join(writeSnap(s, 10, 1, nil), writeSnap(s, 20, 1, []byte("state"))))
+	for name, read := range map[string]func() error{
+		"List":   func() error { _, err := s.List(); return err },
+		"Open":   func() error { _, _, err := s.Open(snapName(20, 1)); return err },
+		"newest": func() error { _, _, err := s.newest(); return err },
+	} {
+		for step, injected := 1, true; injected; step++ {
+			operations := 0
+			s.fs = vfs.WithFaults(mem, func(vfs.Op) error {
+				operations++
+				if operations == step {
+					return syscall.ENOMEM
+				}
+				return nil
+			})
+			err := read()
+			injected = operations >= step
+			if injected != errors.Is(err, syscall.ENOMEM) || errors.Is(err, ErrSnapshotCorrupt) {
+				t.Errorf("%s, step %d: %v", name, step, err)
+			}
+		}
+	}
+}
+
+func TestSnapshotThatCannotBeDescribedIsNotStored(t *testing.T) {
+	s := memSnaps(t, vfs.NewMem(nil))
+	s.opts.Describe = DescribeState
+	err := writeSnap(s, 10, 1, []byte("no header"))
+	names, readErr := s.fs.ReadDir(s.dir)
+	if err == nil || readErr != nil || len(names) > 0 {
+		t.Errorf("Close returned %v, and left %v, %v", err, names, readErr)
+	}
+}
+
+// The kernel reports a failed sync only once, so the one in Close would succeed.
+func TestFailedSyncWithinASnapshotFailsIt(t *testing.T) {
+	fs, broken := failingSyncs(vfs.NewMem(nil), snapTmp)
+	s := memSnaps(t, fs)
+	stopped := make(chan struct{})
+	close(stopped)
+	s.opts.Stopped = stopped
+	k, err := s.Create(1, 10, 1, servers("a"), 1, nil)
+	rafttest.Must(t, err)
+	broken.Store(true)
+	_, err = k.Write(make([]byte, snapSyncEvery))
+	if !errors.Is(err, syscall.EIO) {
+		t.Errorf("Write returned %v, want the disk's error", err)
+	}
+}
+
+func TestExportedSnapshotIsValid(t *testing.T) {
+	s := memSnaps(t, vfs.NewMem(nil))
+	rafttest.Must(t, writeSnap(s, 10, 1, []byte("state")))
+	f, err := OpenSnapshotFile(s.fs, s.Path(EntryID{Index: 10, Term: 1}))
+	rafttest.Must(t, err)
+	for want, export := range map[string]func(io.Writer) error{
+		"state":        f.Export,
+		"another body": func(w io.Writer) error { return f.ExportWithBody(w, fixedBody("another body")) },
+	} {
+		var exported bytes.Buffer
+		rafttest.Must(t, export(&exported))
+		rafttest.Must(t, vfs.WriteFileAtomic(s.fs, "/backup", exported.Bytes()))
+		backup, err := OpenSnapshotFile(s.fs, "/backup")
+		rafttest.Must(t, err)
+		got, err := io.ReadAll(backup)
+		if err != nil || string(got) != want || len(backup.Servers()) != 2 {
+			t.Errorf("read %q, %v, and the servers %v; want %q", got, err, backup.Servers(), want)
+		}
+		_, closed := io.Pipe()
+		rafttest.Must(t, closed.Close())
+		err = export(closed)
+		if !errors.Is(err, io.ErrClosedPipe) {
+			t.Errorf("the export of %q to a closed pipe returned %v", want, err)
+		}
+	}
+}
+
+// fixedBody writes the same bytes at each call.
+type fixedBody string
+
+func (b fixedBody) WriteTo(w io.Writer) (int64, error) {
+	return strings.NewReader(string(b)).WriteTo(w)
 }

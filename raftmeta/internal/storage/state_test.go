@@ -356,3 +356,102 @@ func TestStableStoreIsUsedAgainAfterARestart(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 }
+
+func TestMissingOrCorruptVoteFileIsALoss(t *testing.T) {
+	const name = "/raft/" + stateFile
+	removeWith := func(dir string) func(*vfs.Mem) error {
+		return func(mem *vfs.Mem) error { return errors.Join(mem.Remove(name), vfs.RemoveAll(mem, dir)) }
+	}
+	for what, change := range map[string]func(*vfs.Mem) error{
+		"corrupt":                  func(mem *vfs.Mem) error { return vfs.WriteFileAtomic(mem, name, nil) },
+		"missing, with a log":      removeWith("/raft/snapshots"),
+		"missing, with a snapshot": removeWith("/raft/wal"),
+	} {
+		d := newDisk(t)
+		s := d.open()
+		rafttest.Must(t, errors.Join(d.receive(s, 10, 1), s.Close(), change(d.mem)))
+		for start := range 2 {
+			b, err := openStateStore(d.mem, "/raft")
+			rafttest.Must(t, err)
+			if b.Load().Lost == "" {
+				t.Errorf("%s: start %d finds no loss", what, start)
+			}
+			rafttest.Must(t, b.close())
+		}
+	}
+}
+
+func TestStableStoreThatLacksOneWriteIsALoss(t *testing.T) {
+	const name = "/raft/" + stableFile
+	d := newDisk(t)
+	s := d.open()
+	rafttest.Must(t, s.State.Maintain(true))
+	older, err := vfs.ReadFile(d.mem, name)
+	rafttest.Must(t, errors.Join(err, s.State.SetUint64([]byte(keyTerm), 7), s.Close()))
+	rafttest.Must(t, vfs.WriteFileAtomic(d.mem, name, older))
+	if r := d.open().State.Load(); !strings.Contains(r.Lost, "rolled back") {
+		t.Errorf("%+v", r)
+	}
+}
+
+func TestUpdateOfVoteAndRecoveryStateIsDurableInBolt(t *testing.T) {
+	d := newDisk(t)
+	s := d.open()
+	rafttest.Must(t, s.State.Maintain(true))
+	rafttest.Must(t, s.State.Update(func(r *Record) {
+		r.Abstain(7)
+		r.Starts = 3
+	}))
+	if r := d.powerCut().State.Load(); !isVote(r, 7, "unknown") || r.Starts != 3 {
+		t.Errorf("%+v", r)
+	}
+}
+
+// Raft writes the term of a vote first, and reads both parts to decide whether it has voted.
+func TestCandidateBelongsToTheTermOfItsVote(t *testing.T) {
+	s := newDisk(t).open()
+	castVote(t, s.State, 6, "A")
+	for _, c := range []struct {
+		term    uint64
+		want    string
+		wantErr error
+	}{{6, "A", nil}, {7, "", errNoKey}} {
+		rafttest.Must(t, s.State.SetUint64([]byte(keyVotedIn), c.term))
+		term, err := s.State.GetUint64([]byte(keyVotedIn))
+		rafttest.Must(t, err)
+		candidate, err := s.State.Get([]byte(keyVotedFor))
+		if term != c.term || string(candidate) != c.want || !errors.Is(err, c.wantErr) {
+			t.Errorf("%+v: the vote is for %q in term %d, %v", c, candidate, term, err)
+		}
+	}
+}
+
+func TestBootstrapStoresItsTermFirstAndHappensOnce(t *testing.T) {
+	d := newDisk(t)
+	s := d.open()
+	failed := false
+	d.fail = func(op vfs.Op) error {
+		if failed || op.Kind != vfs.OpSync {
+			return nil
+		}
+		failed = true
+		return syscall.EIO
+	}
+	err := s.Bootstrap(servers("a"))
+	if !errors.Is(err, syscall.EIO) {
+		t.Errorf("Bootstrap returned %v, want the disk's error", err)
+	}
+	rafttest.Must(t, errors.Join(s.Bootstrap(servers("a")), s.Bootstrap(servers("a", "b"))))
+	s = d.powerCut()
+	if term, c := s.State.Load().Term, s.Log.Configuration(); term != 1 || len(c.Servers) != 1 {
+		t.Errorf("term %d, configuration %+v", term, c)
+	}
+}
+
+// Otherwise a vote that bolt failed to write would count as durable.
+func TestPanicOfBoltIsAnError(t *testing.T) {
+	err := withoutPanic(func() error { panic("invalid page") })
+	if err == nil || !isCorruption(err) {
+		t.Errorf("got %v, want an error that counts as corruption", err)
+	}
+}

@@ -314,3 +314,117 @@ func TestFailedStartIsNoLoss(t *testing.T) {
 		}
 	}
 }
+
+// The newer of two snapshots ends at index 5.
+func TestCorruptSnapshotIsALossUnlessTheLogReachesItsEnd(t *testing.T) {
+	for last, lost := range map[uint64]bool{4: true, 5: false} {
+		d := newDisk(t)
+		s := d.open()
+		rafttest.Must(t, errors.Join(s.Log.StoreLogs(cmds(1, last)), writeSnap(s.Snapshots, 2, 1, nil)))
+		corrupt := s.Snapshots.Path(EntryID{Index: 5, Term: 1})
+		rafttest.Must(t, vfs.WriteFileAtomic(d.mem, corrupt, []byte("corrupt")))
+		if r := d.restart(s).State.Load(); r.EntriesLost != lost {
+			t.Errorf("the log ends at %d; loss: %q", last, r.Lost)
+		}
+		_, err := d.mem.Stat(corrupt + setAsideSuffix)
+		rafttest.Must(t, err)
+	}
+}
+
+func TestCorruptEntryWithinTheSnapshotIsDeleted(t *testing.T) {
+	d := newDisk(t)
+	s := d.open()
+	storeWords(t, s, "one", "two", "three")
+	rafttest.Must(t, writeSnap(s.Snapshots, 2, 1, nil))
+	d.edit(func(segment []byte) { segment[bytes.Index(segment, []byte("one"))]++ })
+	first, last, err := bounds(d.restart(s).Log)
+	if err != nil || first != 2 || last != 3 {
+		t.Errorf("the log is %d..%d, %v", first, last, err)
+	}
+}
+
+func TestConfigurationIsReadAtTheStart(t *testing.T) {
+	d := newDisk(t)
+	s := d.open()
+	rafttest.Must(t, s.Log.StoreLogs([]*raft.Log{configurationEntry(1, "a"), configurationEntry(2, "a", "b")}))
+	if got := d.restart(s).Log.Configuration(); got.Index != 2 {
+		t.Errorf("the configuration is %+v", got)
+	}
+}
+
+// openFailing opens a directory while the n-th operation of the given kinds fails, and closes it again.
+func openFailing(t *testing.T, mem *vfs.Mem, n int32, fault error, kinds ...vfs.OpKind) (injected bool, _ error) {
+	var operations atomic.Int32
+	fs := vfs.WithFaults(mem, func(op vfs.Op) error {
+		if !slices.Contains(kinds, op.Kind) {
+			return nil
+		}
+		count := operations.Add(1)
+		if count == n {
+			return fault
+		}
+		return nil
+	})
+	s, err := Open(Options{Dir: "/raft", FS: fs, SegmentBytes: 64 << 10})
+	injected = operations.Load() >= n
+	if err == nil {
+		rafttest.Must(t, s.Close())
+	}
+	return injected, err
+}
+
+// A start repairs the directory, which removes the evidence. Whichever step fails, the loss must remain known.
+func TestLossOutlastsAFailedStart(t *testing.T) {
+	for _, name := range []string{"wal/" + walSegmentsFile, "wal/" + walEndFile, "snapshots/" + snapName(9, 1)} {
+		d := newDisk(t)
+		storeWords(t, d.open(), "only copy")
+		rafttest.Must(t, vfs.WriteFileAtomic(d.mem, "/raft/"+name, nil))
+		corrupted := d.mem
+		for step, injected := int32(1), true; injected; step++ {
+			mem := afterPowerCut(corrupted)
+			var err error
+			injected, err = openFailing(t, mem, step, syscall.ENOSPC, vfs.OpSync, vfs.OpSyncDir, vfs.OpRename)
+			if !injected {
+				rafttest.Must(t, err)
+			}
+			d.mem = mem
+			s := d.powerCut()
+			kept := d.contains("/raft/wal", "only copy") || d.keeps("only copy")
+			if lost := s.State.Load().Lost; lost == "" || !kept {
+				t.Errorf("%s, step %d: the loss is %q; the entry was kept: %t", name, step, lost, kept)
+			}
+			rafttest.Must(t, s.Close())
+		}
+	}
+}
+
+func TestLackOfFileDescriptorsIsNoLoss(t *testing.T) {
+	d := newDisk(t)
+	s := d.open()
+	rafttest.Must(t, errors.Join(d.receive(s, 10, 1), s.Log.StoreLogs(cmds(11, 12)), s.State.Maintain(true), s.Close()))
+	intact := d.mem
+	for step, injected := int32(1), true; injected; step++ {
+		d.mem = afterPowerCut(intact)
+		var err error
+		injected, err = openFailing(t, d.mem, step, syscall.EMFILE, vfs.OpOpen, vfs.OpOpenRW, vfs.OpReadDir, vfs.OpLock)
+		if injected != errors.Is(err, syscall.EMFILE) {
+			t.Errorf("step %d: Open returned %v", step, err)
+		}
+		s = d.open()
+		wantEnd(t, s, 12)
+		rafttest.Must(t, s.Close())
+	}
+}
+
+func TestReadLogStopsAtTheFirstError(t *testing.T) {
+	dir := t.TempDir()
+	seedWAL(t, dir, cmds(3, 5))
+	calls := 0
+	err := ReadLog(dir, func(*raft.Log) error {
+		calls++
+		return syscall.EPIPE
+	})
+	if !errors.Is(err, syscall.EPIPE) || calls != 1 {
+		t.Errorf("ReadLog returned %v after %d entries", err, calls)
+	}
+}

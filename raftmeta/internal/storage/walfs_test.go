@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 
 	"github.com/hashicorp/raft-wal/types"
@@ -71,5 +72,46 @@ func TestUsedBytesCoverTheLastWrite(t *testing.T) {
 	used, err := usedBytes(f)
 	if err != nil || used != 4*zeroAhead {
 		t.Errorf("%d bytes are used, %v", used, err)
+	}
+}
+
+func TestWALDoesNotOverwriteASegment(t *testing.T) {
+	mem := vfs.NewMem(nil)
+	rafttest.Must(t, vfs.WriteFileAtomic(mem, "0.wal", []byte("entries")))
+	_, err := walFS{mem}.Create(".", "0.wal", smallSegment)
+	if !errors.Is(err, vfs.ErrExist) {
+		t.Errorf("Create returned %v", err)
+	}
+}
+
+func TestWALSegmentIsCreatedAfterAFailedAllocation(t *testing.T) {
+	d := newDisk(t)
+	w := walFS{vfs.WithFaults(d.mem, func(op vfs.Op) error { return d.fail(op) })}
+	d.failing(vfs.OpTruncate, ".wal", func() error { _, err := w.Create(".", "0.wal", smallSegment); return err })
+	_, err := walFS{d.mem}.Create(".", "0.wal", smallSegment)
+	rafttest.Must(t, err)
+}
+
+// The first append writes and zeroes ahead. The second replaces it, so it erases and writes.
+func TestWALFileReturnsEachFailedWrite(t *testing.T) {
+	for failing := 1; failing <= 4; failing++ {
+		writes := 0
+		fs := vfs.WithFaults(vfs.NewMem(nil), func(op vfs.Op) error {
+			if op.Kind != vfs.OpWriteAt {
+				return nil
+			}
+			writes++
+			if writes == failing {
+				return syscall.EIO
+			}
+			return nil
+		})
+		f, err := walFS{fs}.Create(".", "0.wal", smallSegment)
+		rafttest.Must(t, err)
+		_, first := f.WriteAt([]byte("first"), 0)
+		_, second := f.WriteAt([]byte("next"), 0)
+		if !errors.Is(errors.Join(first, second), syscall.EIO) {
+			t.Errorf("the failure of write %d was not returned", failing)
+		}
 	}
 }

@@ -131,3 +131,15 @@ func TestFailedMigrationKeepsTheOlderLog(t *testing.T) {
 	_, err = os.Stat(filepath.Join(dir, "wal"+walOldSuffix, metadb.FileName))
 	rafttest.Must(t, err)
 }
+
+func TestCorruptOlderLogIsALossAndIsSetAside(t *testing.T) {
+	dir := emptyOlderLog(t)
+	rafttest.Must(t, os.WriteFile(filepath.Join(dir, "wal", metadb.FileName), []byte("corrupt"), 0o600))
+	s, err := Open(Options{Dir: dir, SegmentBytes: smallSegment})
+	rafttest.Must(t, err)
+	defer s.Close()
+	if r := s.State.Load(); !r.EntriesLost {
+		t.Errorf("%+v", r)
+	}
+	onlySegment(t, filepath.Join(dir, "wal"+setAsideSuffix+"-0"))
+}
