@@ -74,8 +74,13 @@ func TestNext(t *testing.T) {
 		"rolled back, sole voter":      {local("a", rolledBack), reports{same("a"), same("a")}, Refuse},
 		"lost, non-voter, half":        {local("bcde", lost), reports{same("bcde"), same("bcde")}, Wait},
 		"intact, half of the voters":   {local("abcd", State{}), reports{same("abcd")}, Wait},
+		"lost, third voter was added":  {local("ab", recorded("abc")), reports{same("ab"), same("ab")}, BeginCatchUp},
+		"lost, only peer has lost":     {local("ab", lost), reports{{}, same("ab")}, Wait},
 		"vote lost, sole voter":        {local("a", State{Lost: "test"}), reports{same("a"), same("a")}, RestoreTerm},
 		"vote lost, member is silent":  {local("a", State{Lost: "test"}), reports{same("a")}, Wait},
+
+		"lost, non-voter, all voters": {
+			local("bcd", lost), reports{same("bcd"), same("bcd"), same("bcd")}, BeginCatchUp},
 	} {
 		m := NewMachine()
 		for i, r := range c.reports {
@@ -219,6 +224,13 @@ func TestPossibleVotersIncludeEachConfigurationThatMayBeInForce(t *testing.T) {
 			"abc", State{}, reports{report(8, "abc", 8, 1), report(3, "abcd", 7, 2)}, "abcd"},
 		"the latest is of a deposed leader": {
 			"abcd", State{}, reports{report(8, "abc", 8, 1)}, "abcd"},
+		"the recorded voters are one entry later": {
+			"ab", State{Voters: ids("abd"), VotersIndex: 6}, nil, "abd"},
+		"another configuration has replaced the recorded one": {
+			"ab", State{Voters: ids("abd"), VotersIndex: 5}, nil, "ab"},
+		"only a new voter has the demotion": {
+			"ab", State{Voters: ids("ac"), VotersIndex: 15, PreviousVoters: ids("acd")},
+			reports{{}, report(15, "ac", 20, 3)}, "ac"},
 		"no voter has the demotion": {
 			"ab", demoted(15), reports{report(5, "ab", 20, 3)}, "abc"},
 		"a peer has the demotion": {
@@ -274,5 +286,45 @@ func TestDemotedNodeCampaignsOnlyIfNoVoterIsElectable(t *testing.T) {
 		if got := m.NeedsCampaignBy("c"); got != c.want {
 			t.Errorf("%s: got %t", name, got)
 		}
+	}
+}
+
+func TestPeersIncludeEveryKnownNodeUntilTheNodeIsActive(t *testing.T) {
+	l := local("ab", State{Voters: ids("ae"), VotersIndex: 15})
+	l.Known = ids("f")
+	m := NewMachine()
+	m.Reported("b", report(8, "abd", 20, 1))
+	m.Contacted("g")
+	if got := m.Peers(l); !slices.Equal(got, ids("bcdefg")) {
+		t.Errorf("while it verifies: %v", got)
+	}
+	m.Done(Activate)
+	if got := m.Peers(l); !slices.Equal(got, ids("bcd")) {
+		t.Errorf("once it is active: %v", got)
+	}
+}
+
+func TestPermissionsGrowWithThePhase(t *testing.T) {
+	for phase, want := range map[Phase][3]bool{
+		Verifying:  {false, false, false},
+		CatchingUp: {true, true, false},
+		Active:     {true, true, true},
+	} {
+		p := Permissions{Phase: phase, Voters: ids("ab")}
+		if got := [3]bool{p.MayFollow(), p.MayVote("b", EntryID{1, 1}), p.MayCampaign()}; got != want {
+			t.Errorf("phase %d: follow, vote and campaign are %v", phase, got)
+		}
+	}
+}
+
+// A voter that was added meanwhile may be the only candidate.
+func TestVotersAreUpdatedDuringTheCatchUp(t *testing.T) {
+	m, l := NewMachine(), local("ab", State{Lost: "test"})
+	m.Reported("b", report(5, "ab", 20, 1))
+	m.Done(m.Next(l))
+	m.Reported("b", report(21, "abc", 21, 1))
+	action := m.Next(l)
+	if p := m.Permissions(); action != Wait || !p.MayVote("c", EntryID{20, 1}) || p.MayVote("c", EntryID{19, 1}) {
+		t.Errorf("action %d, permissions %+v", action, p)
 	}
 }

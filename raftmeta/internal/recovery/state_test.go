@@ -1,6 +1,11 @@
 package recovery
 
-import "testing"
+import (
+	"reflect"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
 
 // The values are {Generation, Starts, Run, Term, Index, EntryTerm}.
 func TestRecordedProgressNeverDecreases(t *testing.T) {
@@ -50,6 +55,32 @@ func TestAvailableMeansThatTheClusterCanCommit(t *testing.T) {
 		r := c.local.Report(EntryID{})
 		if r.Available != c.want || r.Intact != (c.local.Lost == "") {
 			t.Errorf("%s: %+v", name, r)
+		}
+	}
+}
+
+func TestReportDescribesTheLocalState(t *testing.T) {
+	l := local("ab", State{Generation: 1, Starts: 2, Recovered: 11})
+	l.Run = 3
+	l.Term = 9
+	l.LogEnd = EntryID{10, 8}
+	l.Recoveries = state.Recoveries{100}
+	want := PeerReport{Sender: Progress{1, 2, 3, 9, 7, 6}, Intact: true, EndIndex: 10, EndTerm: 8,
+		ConfigIndex: 5, Voters: ids("ab"), Recovered: 11, Recoveries: l.Recoveries}
+	if got := l.Report(EntryID{7, 6}); !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+	l.Recovered = 0
+	if !l.Report(EntryID{}).Established {
+		t.Error("a recovery that may lead is not established")
+	}
+}
+
+func TestEntryOfTheFirstTermExposesARollback(t *testing.T) {
+	l := Local{Term: 3, LogEnd: EntryID{10, 3}}
+	for _, c := range []struct{ recorded, stored uint64 }{{1, 2}, {2, 1}} {
+		if l.Forgotten(Progress{Index: 5, EntryTerm: c.recorded}, c.stored) == "" {
+			t.Errorf("the terms %+v expose nothing", c)
 		}
 	}
 }
