@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"errors"
+	"path/filepath"
 	"syscall"
 	"testing"
 
@@ -35,6 +36,7 @@ func TestReplayOverwritesAnythingButAnIntactBatch(t *testing.T) {
 		{"the same batch, torn outside its checksum", first, journaled[:12] + "\x00\x00\x00\x00" + journaled[16:], true},
 		{"a batch with a wrong checksum", first, corrupt, true},
 		{"a torn batch", first, other[:len(other)-1], true},
+		{"garbage directly after an intact batch", first, "garbage", true},
 		{"zeros", first, string(make([]byte, len(other))), true},
 		{"bytes after a header with an impossible length", string(tooShort), other, true},
 	} {
@@ -124,5 +126,33 @@ func TestReplayKeepsTheJournalAfterAnyErrorOfASegment(t *testing.T) {
 			t.Errorf("%v: Stat returned %v and Open %v, want the disk's error", kind, statErr, openErr)
 		}
 		wantContent(t, d.cutPower().replay(), 0, "only copy")
+	}
+}
+
+// The failed handle is still open, so its pages may not be evicted, and a read says nothing about the disk.
+func TestRestoreOfAnOpenSegmentSkipsNoRefusedWrite(t *testing.T) {
+	d := newDisk(t)
+	f := d.create(0)
+	d.commit(f, "entry")
+	d.failSegment(f)
+	d.overwrite(pathOf(0), 0, "entry")
+	d.fail(pathOf(0), syscall.ENOSPC, vfs.OpWriteAt)
+	err := d.Stop()
+	if !errors.Is(err, syscall.ENOSPC) || d.count("journal") != 2 {
+		t.Errorf("Stop returned %v, and left %d journal files", err, d.count("journal"))
+	}
+}
+
+func TestReplayLeavesNoHole(t *testing.T) {
+	d := newDisk(t)
+	f := d.create(0)
+	d.commit(f, "ab")
+	must(t, d.Checkpoint())
+	d.commit(f, "c")
+	d = d.cutPower()
+	must(t, vfs.WriteFileAtomic(d.mem, pathOf(0), []byte("a")))
+	wantContent(t, d.replay(), 0, "a")
+	if !d.HasUnapplied(filepath.Dir(pathOf(0))) {
+		t.Error("the entry was not saved")
 	}
 }

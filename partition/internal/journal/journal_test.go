@@ -487,3 +487,15 @@ func TestFullDiskLeavesNothingToReplay(t *testing.T) {
 		wantContent(t, d.cutPower().mem, 0, "acknowledged")
 	}
 }
+
+func TestAppendDoesNotWaitForAFrameOfAFailedJournal(t *testing.T) {
+	d, data := newDisk(t), strings.Repeat("x", fastAppend)
+	must(t, d.Start(4*fastFrame))
+	f, appends := d.create(0), fastFrame/fastAppend+2
+	d.fail("journal", syscall.EIO, vfs.OpWriteAt)
+	for range appends {
+		must(t, appendTo(f, data))
+	}
+	must(t, f.Sync())
+	wantContent(t, d.cutPower().mem, 0, strings.Repeat(data, appends))
+}

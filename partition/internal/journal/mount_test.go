@@ -284,3 +284,10 @@ func TestReleaseThatOverlapsARemountCommitsNothing(t *testing.T) {
 	}
 	wantContent(t, d, 0, "only copy")
 }
+
+func TestDeletionThroughAnotherDirectorysJournalNeedsNoSpace(t *testing.T) {
+	d := withOnlyCopy(t)
+	d.fail(pathOf(0), syscall.ENOSPC, vfs.OpWriteAt)
+	outer := New(d.replay().Journal, "/other", d.logger, func() bool { return false })
+	must(t, RenameDeleted(outer, filepath.Dir(pathOf(0)), root+"/gone"))
+}

@@ -20,6 +20,7 @@ func TestMalformedEntriesAreReportedAndNotApplied(t *testing.T) {
 		"a number is cut off":            {0x80},
 		"the data is cut off":            whole[:len(whole)-1],
 		"the data is missing":            whole[:len(whole)-len("more")],
+		"a newer run is cut off":         appendEntry(nil, 2, segment, 4, true, []byte("more"))[:len(whole)-1],
 		"the path is longer than all":    {kindAppend, 1, 100, 4, 1, 'x'},
 		"the position is negative":       appendEntry(nil, 1, segment, -1, true, []byte("more")),
 		"the path leaves the directory":  appendEntry(nil, 2, "../data/"+segment, 4, true, []byte("more")),
@@ -210,5 +211,45 @@ func TestReplayFailsUnlessWhatItLoadedIsDurable(t *testing.T) {
 		if !errors.Is(err, syscall.EIO) {
 			t.Errorf("%s: Replay returned %v, want the disk's error", name, err)
 		}
+	}
+}
+
+func TestCorruptCopyOfTheHeaderIsIgnored(t *testing.T) {
+	for _, at := range []int64{0, blockSize} {
+		d := withOnlyCopy(t)
+		d.overwrite(journalPath(0), at+8, "\xff"+string(make([]byte, 15))) // a higher generation, and another salt
+		wantContent(t, d.replay(), 0, "only copy")
+	}
+}
+
+// A checkpoint has written only one copy of the header. The first frame of the other file is not number 1.
+func TestNewerCopyOfTheHeaderEmptiesTheFile(t *testing.T) {
+	for _, at := range []int64{0, blockSize} {
+		d := newDisk(t)
+		d.commit(d.create(0), "flushed")
+		old, err := vfs.ReadFile(d.mem, journalPath(0))
+		must(t, errors.Join(err, d.Checkpoint()))
+		d.commit(d.create(1), "journaled")
+		d.overwrite(journalPath(0), at, string(old[:headerSize]))
+		stored, err := load(root, fileNames[:], d.mem.Open)
+		must(t, err)
+		if len(stored.runs) != 1 || stored.corrupt {
+			t.Errorf("the older copy is at %d: %d runs, corrupt: %t", at, len(stored.runs), stored.corrupt)
+		}
+	}
+}
+
+// A lost write leaves a frame of the previous generation among the present ones.
+func TestFramesAfterALostWriteAreApplied(t *testing.T) {
+	d := newDisk(t)
+	d.commit(d.create(0), "lost")
+	d.commit(d.create(1), "kept")
+	stale := make([]byte, headerSize)
+	header{word: headerSize, number: 1, salt: d.active.salt + 1}.put(stale)
+	d = d.cutPower()
+	d.overwrite(journalPath(0), firstFrame, string(stale))
+	wantContent(t, d.replay(), 1, "kept")
+	if !d.FoundCorruption() {
+		t.Error("the lost write was not reported")
 	}
 }

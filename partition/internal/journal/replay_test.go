@@ -248,3 +248,31 @@ func TestOverlayEndsWithTheLastEntry(t *testing.T) {
 		t.Errorf("read %q, %v", got[:n], err)
 	}
 }
+
+func TestSecondReplayLeavesARunningJournalAlone(t *testing.T) {
+	d := newDisk(t)
+	f := d.create(0)
+	d.commit(f, "a")
+	d.replay()
+	must(t, appendTo(f, "b"))
+	if !Covers(f) {
+		t.Error("the journal has stopped")
+	}
+}
+
+func TestReplayFailsIfTheEntriesCannotBeReadAgain(t *testing.T) {
+	d := withOnlyCopy(t)
+	d.setHook(func(op vfs.Op) error {
+		_, counted, _ := d.ReplayProgress()
+		if counted > 0 && op.Kind == vfs.OpReadAt && op.Off == firstFrame {
+			return syscall.EIO
+		}
+		return nil
+	})
+	err := d.Replay()
+	if !errors.Is(err, syscall.EIO) {
+		t.Errorf("Replay returned %v, want the disk's error", err)
+	}
+	d.setHook(nil)
+	wantContent(t, d.replay().cutPower().mem, 0, "only copy")
+}

@@ -35,6 +35,10 @@ func TestEveryChangeButAnAppendRevokesTheRun(t *testing.T) {
 		"replace": func(d *disk) error {
 			return errors.Join(createEmpty(d, path+".swap"), d.Rename(path+".swap", path), d.SyncDir(dir))
 		},
+		"take the name of a deleted directory": func(d *disk) error {
+			err := errors.Join(vfs.RemoveAll(d.mem, dir), createEmpty(d, pathOf(1)))
+			return errors.Join(err, RenameDeleted(d.Journal, filepath.Dir(pathOf(1)), dir), d.SyncDir(root))
+		},
 		"delete through another directory's journal": func(d *disk) error {
 			outer := New(d.Journal, "/other", slog.New(slog.DiscardHandler), func() bool { return false })
 			return recreate(d, RenameDeleted(outer, dir, root+"/gone"))
@@ -164,15 +168,29 @@ func TestRenameDeletedWorksWithoutAJournal(t *testing.T) {
 
 // Neither the revocation nor the removal of the journal can be written.
 func TestSegmentIsNotChangedWhileItsRunIsInForce(t *testing.T) {
-	d := newDisk(t)
-	f := d.create(0)
-	d.commit(f, "acknowledged")
-	d.fail("journal", syscall.EIO, vfs.OpWriteAt, vfs.OpRemove)
-	err := f.Truncate(3)
-	if !errors.Is(err, syscall.EIO) {
-		t.Errorf("Truncate returned %v, want the journal's error", err)
+	path, dir := pathOf(0), filepath.Dir(pathOf(0))
+	for name, change := range map[string]func(*disk, vfs.File) error{
+		"truncate":  func(_ *disk, f vfs.File) error { return f.Truncate(3) },
+		"overwrite": func(_ *disk, f vfs.File) error { _, err := f.WriteAt([]byte("A"), 0); return err },
+		"create":    func(d *disk, _ vfs.File) error { _, err := d.Create(path); return err },
+		"reopen":    func(d *disk, _ vfs.File) error { _, err := d.OpenRW(path); return err },
+		"remove":    func(d *disk, _ vfs.File) error { return d.Remove(path) },
+		"replace":   func(d *disk, _ vfs.File) error { return d.Rename(pathOf(1), path) },
+		"replace the directory": func(d *disk, _ vfs.File) error {
+			return RenameDeleted(d.Journal, filepath.Dir(pathOf(1)), dir)
+		},
+	} {
+		d := newDisk(t)
+		f := d.create(0)
+		d.create(1)
+		d.commit(f, "acknowledged")
+		d.fail("journal", syscall.EIO, vfs.OpWriteAt, vfs.OpRemove)
+		err := change(d, f)
+		if !errors.Is(err, syscall.EIO) {
+			t.Errorf("%s: got %v, want the journal's error", name, err)
+		}
+		wantContent(t, d.mem, 0, "acknowledged")
 	}
-	wantContent(t, d.mem, 0, "acknowledged")
 }
 
 // A checkpoint has restored the segment, whose run stays because it has grown meanwhile.

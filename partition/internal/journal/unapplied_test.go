@@ -148,3 +148,102 @@ func TestSegmentOfAnUnmountedDirectoryDoesNotCountAsMissing(t *testing.T) {
 		t.Errorf("Replay returned %v, and saved %d files in the mount point", err, d.count(unappliedPrefix))
 	}
 }
+
+// The saved entries continue those of a run that the replay could not write.
+func TestReapplyRestoresTheSegmentFirst(t *testing.T) {
+	dir := filepath.Dir(pathOf(0))
+	source := newDisk(t)
+	f := source.create(0)
+	source.commit(f, "only copy")
+	must(t, source.Checkpoint())
+	source.commit(f, ", saved")
+	source = source.cutPower()
+	source.move(dir, "/away")
+	saved := source.replay().unapplied.of(dir)[0].path
+	data, err := vfs.ReadFile(source.mem, saved)
+	must(t, err)
+
+	d := withOnlyCopy(t)
+	must(t, vfs.WriteFileAtomic(d.mem, saved, data))
+	d.fail(pathOf(0), syscall.ENOSPC, vfs.OpWriteAt)
+	err = d.replay().Reapply(dir)
+	if !errors.Is(err, syscall.ENOSPC) {
+		t.Errorf("on a full disk, Reapply returned %v", err)
+	}
+	d.setHook(nil)
+	must(t, d.Reapply(dir))
+	wantContent(t, d.cutPower().mem, 0, "only copy, saved")
+}
+
+// The directory was back when the log was first opened, and is gone again at the second time.
+func TestSavedFileIsKeptUnlessTheLastReapplySucceeded(t *testing.T) {
+	dir := filepath.Dir(pathOf(0))
+	d, saved := withSavedEntries(t)
+	d.move("/away", dir)
+	must(t, d.Reapply(dir))
+	d.move(dir, "/away")
+	d.fail(saved, syscall.EIO, vfs.OpOpen)
+	err := d.Reapply(dir)
+	d.RetireUnapplied(dir)
+	if !errors.Is(err, syscall.EIO) || d.count(retiredPrefix) != 1 {
+		t.Errorf("got %v and %d kept files, want the disk's error and one file", err, d.count(retiredPrefix))
+	}
+}
+
+// A commit acknowledges no entry that follows an unflushed change.
+func TestEntriesThatWereNeverAcknowledgedAreNotSaved(t *testing.T) {
+	d := newDisk(t)
+	f := d.create(0)
+	must(t, errors.Join(f.Truncate(0), appendTo(f, "a")))
+	d.commit(d.create(1), "commits the frame")
+	d = d.cutPower()
+	must(t, d.mem.Remove(pathOf(0)))
+	if d.replay().HasUnapplied(filepath.Dir(pathOf(0))) {
+		t.Error("the entry was saved")
+	}
+}
+
+func TestSavedEntriesConcernOnlyTheirPartition(t *testing.T) {
+	d, _ := withSavedEntries(t)
+	d.commit(d.create(1), "a")
+	own, other := d.HasUnapplied(filepath.Dir(pathOf(0))), d.HasUnapplied(filepath.Dir(pathOf(1)))
+	if !own || other {
+		t.Errorf("their partition has saved entries: %t, and the other one: %t", own, other)
+	}
+}
+
+func TestRetiredFileIsIgnored(t *testing.T) {
+	dir := filepath.Dir(pathOf(0))
+	d, _ := withSavedEntries(t)
+	d.RetireUnapplied(dir)
+	if d.cutPower().replay().HasUnapplied(dir) {
+		t.Error("a retired file counts as saved entries")
+	}
+}
+
+func TestReapplyDoesNotUndoATruncation(t *testing.T) {
+	dir := filepath.Dir(pathOf(0))
+	d, _ := withSavedEntries(t)
+	d.move("/away", dir)
+	must(t, d.Reapply(dir))
+	f, err := d.OpenRW(pathOf(0))
+	must(t, err)
+	must(t, errors.Join(f.Truncate(4), f.Sync()))
+	d = d.cutPower().replay()
+	must(t, d.Reapply(dir))
+	wantContent(t, d, 0, "only")
+}
+
+func TestOnlyAnAppendRetiresSavedEntries(t *testing.T) {
+	dir := filepath.Dir(pathOf(0))
+	d, _ := withSavedEntries(t)
+	f := d.create(0)
+	d.overwrite(pathOf(0), 0, "old")
+	_, err := f.WriteAt([]byte("O"), 0)
+	must(t, err)
+	afterOverwrite := d.HasUnapplied(dir)
+	must(t, appendTo(f, "new"))
+	if !afterOverwrite || d.HasUnapplied(dir) {
+		t.Errorf("in force after an overwrite: %t, and after an append: %t", afterOverwrite, d.HasUnapplied(dir))
+	}
+}

@@ -168,3 +168,20 @@ func TestStepOfACheckpointEndsAtItsSegmentsOrBytes(t *testing.T) {
 		}
 	}
 }
+
+// The journal file may be recycled only once the segment has been restored.
+func TestSegmentThatFailsAfterItsStepCountsAsUnflushed(t *testing.T) {
+	d := newDisk(t)
+	f := d.create(0)
+	d.commit(f, "a")
+	full, err := d.switchFiles()
+	must(t, errors.Join(err, f.(*segment).flush()))
+	if unflushed := d.flushGradually(t.Context(), full, time.Second); len(unflushed) != 0 {
+		t.Error("the flush after the switch does not count")
+	}
+	d.commit(f, "b")
+	d.failSegment(f)
+	if unflushed := d.flushGradually(t.Context(), full, time.Second); len(unflushed) != 1 {
+		t.Error("the failed segment counts as flushed")
+	}
+}

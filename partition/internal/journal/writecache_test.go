@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/memory"
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
@@ -227,4 +228,98 @@ func TestCutTailFreesThePagesBehindItsEnd(t *testing.T) {
 	if used := MemoryUsage().Used - before; used != 2*pageBytes {
 		t.Errorf("the tail holds %d bytes, want two pages", used)
 	}
+}
+
+// Each of these promises that another handle, or the next process, finds the cached bytes.
+func TestFailureToWriteTheCacheIsReturned(t *testing.T) {
+	for name, event := range map[string]func(*disk) error{
+		"open":          func(d *disk) error { _, err := d.Open(pathOf(0)); return err },
+		"set the time":  func(d *disk) error { return d.SetModTime(pathOf(0), time.Now()) },
+		"write through": func(d *disk) error { return d.WriteThrough(filepath.Dir(pathOf(0))) },
+	} {
+		d, f := cachedFile(t)
+		d.fail(pathOf(0), syscall.ENOSPC, vfs.OpWriteAt)
+		err := event(d)
+		if !errors.Is(err, syscall.ENOSPC) {
+			t.Errorf("%s: got %v, want the disk's error", name, err)
+		}
+		d.setHook(nil)
+		must(t, f.Close())
+	}
+}
+
+func TestEveryRangeOfACachedSegmentIsReadable(t *testing.T) {
+	const content = "oldnew"
+	_, f := cachedFile(t)
+	defer f.Close()
+	for from := range len(content) + 1 {
+		for to := from + 1; to <= len(content)+1; to++ {
+			got := make([]byte, to-from)
+			n, err := f.ReadAt(got, int64(from))
+			var wantErr error
+			if to > len(content) {
+				wantErr = io.EOF
+			}
+			if err != wantErr || string(got[:n]) != content[from:min(to, len(content))] {
+				t.Errorf("bytes %d to %d: read %q, %v", from, to, got[:n], err)
+			}
+		}
+	}
+}
+
+func TestReadErrorIsNotHiddenByCachedBytes(t *testing.T) {
+	d, f := cachedFile(t)
+	defer f.Close()
+	d.fail(pathOf(0), syscall.EIO, vfs.OpReadAt)
+	n, err := f.ReadAt(make([]byte, len("oldnew")), 0)
+	if n != 0 || !errors.Is(err, syscall.EIO) {
+		t.Errorf("read %d bytes, %v", n, err)
+	}
+}
+
+func TestOverwriteIsNotCached(t *testing.T) {
+	d, f := cachedFile(t)
+	must(t, d.Checkpoint())
+	d.useCache()
+	_, err := f.WriteAt([]byte("O"), 0)
+	must(t, err)
+	wantReadable(t, d, f, "Oldnew")
+	must(t, f.Sync())
+	wantContent(t, d.cutPower().replay(), 0, "Oldnew")
+}
+
+func TestAppendDuringAWriteOfTheTailStaysCached(t *testing.T) {
+	d, f := cachedFile(t)
+	defer f.Close()
+	pages := strings.Repeat("x", 2*pageBytes)
+	d.useCache()
+	must(t, appendTo(f, pages))
+	d.once(vfs.OpWriteAt, pathOf(0), func() { must(t, appendTo(f, "later")) })
+	must(t, d.WriteThrough(filepath.Dir(pathOf(0))))
+	wantContent(t, d.mem, 0, "oldnew"+pages)
+	wantReadable(t, d, f, "oldnew"+pages+"later")
+}
+
+func TestLaterFlushDoesNotHideATailThatWasNotWritten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, cached := cachedFile(t)
+		defer cached.Close()
+		d.commit(d.create(1), "a")
+		d.setHook(func(op vfs.Op) error {
+			switch {
+			case op.Kind == vfs.OpWriteAt && op.Name == pathOf(0):
+				return syscall.ENOSPC
+			case op.Kind == vfs.OpSync && op.Name == pathOf(1):
+				d.hookMu.Unlock()
+				defer d.hookMu.Lock()
+				synctest.Wait() // the other flush ends first
+			}
+			return nil
+		})
+		err := d.persist([]*run{d.runOf(0), d.runOf(1)})
+		d.setHook(nil)
+		if !errors.Is(err, syscall.ENOSPC) {
+			t.Errorf("got %v, want the disk's error", err)
+		}
+	})
 }
