@@ -21,6 +21,13 @@ func TestAcksOneWaitsForAnElectableFollowerThatMayNeverFetch(t *testing.T) {
 		{"it is stopping, and eligible", func(l *Leader, f *Follower) { makeEligible(l); f.Stopping = true }, 10},
 		{"it is stopping, and not electable", func(l *Leader, f *Follower) { dropBroker3(l); f.Stopping = true }, 500},
 		{"it cannot write", func(_ *Leader, f *Follower) { f.Leaving = true }, 10 + maxUnwritten},
+		{"it cannot write, and has not fetched the committed records", func(_ *Leader, f *Follower) {
+			f.Leaving = true
+			f.End = 5
+		}, 8 + maxUnwritten},
+		{"it is unfit, and will lose its eligibility", func(_ *Leader, f *Follower) {
+			f.Describe(&Position{Offset: 10, Leave: true})
+		}, 500},
 		{"it cannot write, and is not electable", func(l *Leader, f *Follower) { dropBroker3(l); f.Leaving = true }, 500},
 	} {
 		l := leader(t)

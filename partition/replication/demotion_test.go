@@ -33,6 +33,11 @@ func TestDemotedBrokerIsInTheISROnlyWhileNeeded(t *testing.T) {
 		{"the leader cannot write", func(l *Leader) { l.CannotWrite = true }, in, in},
 		{"the leader is stalled", func(l *Leader) { l.Stalled = true }, in, in},
 		{"the other follower lacks a committed record", func(l *Leader) { l.Followers[2].End = 9 }, in, out},
+		{"the other follower lacks an inherited record", func(l *Leader) {
+			l.End = 11
+			l.Took = 11
+			l.Followers[3].End = 11
+		}, in, out},
 		{"a reassignment needs it", func(l *Leader) { l.Target = l.Replicas[1:] }, in, in},
 	} {
 		for members, want := range map[int]string{3: c.fromIn, 2: c.fromOut} {

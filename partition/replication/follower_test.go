@@ -22,6 +22,7 @@ func TestDecideFetch(t *testing.T) {
 	compacted := func(start id.Offset) func(*Response) {
 		return func(r *Response) { records(r); r.LogStart = start; r.DeletesFrom = 20 }
 	}
+	startsAt := func(start id.Offset) func(*Response) { return func(r *Response) { r.LogStart = start } }
 	own := EpochEnd{1, 9}
 	for name, tt := range map[string]struct {
 		log      FollowerLog
@@ -54,6 +55,23 @@ func TestDecideFetch(t *testing.T) {
 		"only copy with nothing to truncate":  {FollowerLog{End: 6, EpochEnd: own, OnlyCopy: true}, diverges, Truncate, 6},
 		"diverged at the leader's log start":  {FollowerLog{End: 9, EpochEnd: own, ReplacedBy: 8}, divergesAtStart, Truncate, 6},
 		"diverged above what compaction used": {FollowerLog{End: 9, EpochEnd: own, ReplacedBy: 6}, diverges, Truncate, 6},
+
+		"ends at the leader's log start":      {FollowerLog{End: 9}, outOfRange(9), Retry, 0},
+		"one record behind retention":         {FollowerLog{End: 9}, outOfRange(10), Reset, 10},
+		"only copy with no record in common":  {FollowerLog{End: 9, OnlyCopy: true}, startsAt(9), SetAside, 9},
+		"only copy with one record in common": {FollowerLog{End: 9, OnlyCopy: true}, startsAt(8), NoRecords, 0},
+		"log grew since the request":          {FollowerLog{End: 10, FetchOffset: 9}, records, Retry, 0},
+		"log start just inside a batch": {
+			FollowerLog{Start: 1, End: 1, FetchOffset: 1}, records, ResetAndAppend, 0},
+		"one marker compacted away": {
+			FollowerLog{End: 19, FetchOffset: 19, OpenTransactions: true}, compacted(19), ResetAndAppend, 19},
+		"diverged in the first epoch": {
+			FollowerLog{End: 9, EpochEnd: EpochEnd{0, 9}},
+			func(r *Response) { r.Diverging = EpochEnd{0, 6} }, Truncate, 6},
+		"only copy with one record to truncate": {
+			FollowerLog{End: 7, EpochEnd: own, OnlyCopy: true}, diverges, SetAside, 6},
+		"diverged just below what compaction used": {
+			FollowerLog{End: 9, EpochEnd: own, ReplacedBy: 7}, diverges, Discard, 6},
 	} {
 		res := NewResponse(state.TopicIDPartition{})
 		res.LogStart = 0

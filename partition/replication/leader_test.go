@@ -101,6 +101,9 @@ func TestHighWatermark(t *testing.T) {
 		{"below min ISR, capped at the inherited log end", func(l *Leader) { l.ISR, l.Took, l.Followers = []id.BrokerID{1}, 4, nil }, 4},
 		{"below min ISR, with reads allowed there", func(l *Leader) { l.ISR = l.ISR[:1]; l.ReadBelowMinISR = true }, 10},
 		{"an eligible replica is behind", func(l *Leader) { makeEligible(l); behind(l).caughtUp = 0 }, 7},
+		{"a follower last caught up at the limit", func(l *Leader) { behind(l).caughtUp -= l.LagMax }, 7},
+		{"a follower last caught up before the limit", func(l *Leader) { behind(l).caughtUp -= l.LagMax + 1 }, 10},
+		{"a follower that has registered again is ignored", func(l *Leader) { behind(l).Epoch-- }, 10},
 		{"a follower that asks to stay out is ignored", func(l *Leader) { behind(l).Leaving = true }, 10},
 		{"a fenced follower outside the ISR is ignored", func(l *Leader) { behind(l); fence(l, 3) }, 10},
 		{"an unregistered follower outside the ISR is ignored", func(l *Leader) { behind(l); unregister(l) }, 10},
@@ -213,6 +216,35 @@ func TestNextISR(t *testing.T) {
 			bothLeave(l)
 			l.Took = 10
 		}, true, []id.BrokerID{1, 2, 3}},
+		{"member 3 lags as much as it may", func(l *Leader) {
+			l.End = 11
+			l.Followers[3].caughtUp -= l.LagMax
+		}, true, []id.BrokerID{1, 2, 3}},
+		{"member 3 lags just too much", func(l *Leader) {
+			l.End = 11
+			l.Followers[3].caughtUp -= l.LagMax + 1
+		}, true, []id.BrokerID{1, 2}},
+		{"member 3 has all records, and last fetched at the limit", func(l *Leader) {
+			l.Followers[3].caughtUp = 0
+			l.Followers[3].fetched -= l.LagMax
+		}, true, []id.BrokerID{1, 2, 3}},
+		{"member 3 has all records, and last fetched before the limit", func(l *Leader) {
+			l.Followers[3].caughtUp = 0
+			l.Followers[3].fetched -= l.LagMax + 1
+		}, true, []id.BrokerID{1, 2}},
+		{"broker 3 is stopping, and has all acks=1 records", func(l *Leader) {
+			dropBroker3(l)
+			l.AcksOneEnd = 10
+			l.Followers[3].Stopping = true
+		}, true, []id.BrokerID{1, 2, 3}},
+		{"both ask to leave, and have just the inherited records", func(l *Leader) {
+			bothLeave(l)
+			l.Took = 10
+		}, true, []id.BrokerID{1, 2, 3}},
+		{"broker 3 is unfit and needed, and has no log start offset", func(l *Leader) {
+			unfitAtMinISR(l)
+			l.Followers[3].Start = -1
+		}, true, []id.BrokerID{1, 2, 3}},
 		{"broker 3 is unfit, but needed for min ISR", unfitAtMinISR, true, []id.BrokerID{1, 2, 3}},
 		{"broker 3 is unfit and needed, but blocks reads by its log start offset", func(l *Leader) {
 			unfitAtMinISR(l)
@@ -255,6 +287,23 @@ func TestGoesAlone(t *testing.T) {
 			f.caughtUp = l.Lag
 		}, 5, false},
 		{"has a log that has just failed, and cannot delete", func(l *Leader, f *Follower) { f.caughtUp = l.Lag; fail(l, 2) }, 5, true},
+		{"is below the new log start offset, and last fetched at the limit", func(l *Leader, f *Follower) {
+			f.fetched -= l.LagMax
+		}, 1, false},
+		{"is below the new log start offset, and last fetched before the limit", func(l *Leader, f *Follower) {
+			f.fetched -= l.LagMax + 1
+		}, 1, true},
+		{"has just the acks=1 records", func(l *Leader, _ *Follower) { l.AcksOneEnd = 8 }, 0, false},
+		{"has not fetched, and the acks=1 and inherited records are committed", func(l *Leader, _ *Follower) {
+			forget(l, 2)
+			l.AcksOneEnd = 8
+			l.Took = 8
+		}, 0, false},
+		{"has an unseen failed log, and the acks=1 records are committed", func(l *Leader, f *Follower) {
+			f.End = -1
+			fail(l, 2)
+			l.AcksOneEnd = 8
+		}, 0, false},
 		{"is not needed for min ISR", func(l *Leader, _ *Follower) { l.MinISR = 1 }, 0, true},
 		{"would miss what is read below min ISR", func(l *Leader, _ *Follower) { l.ReadBelowMinISR = true }, 0, true},
 		{"is no longer a replica", func(l *Leader, _ *Follower) { delete(l.Followers, 2) }, 0, true},
@@ -273,6 +322,17 @@ func TestGoesAlone(t *testing.T) {
 		c.change(l, f)
 		if got := l.GoesAlone(l.ISR, 8, c.start); got != c.want {
 			t.Errorf("%s: %v", c.name, got)
+		}
+	}
+}
+
+func TestMemberThatIsBeingRemovedLosesItsEligibilityIfItLacksRecords(t *testing.T) {
+	for end, want := range map[id.Offset]bool{7: true, 8: false} {
+		l := leader(t)
+		l.MinISR = 3
+		l.Followers[3].End = end
+		if got := l.GoesAlone([]id.BrokerID{1, 2}, 8, 0); got != want {
+			t.Errorf("its log ends at %d: GoesAlone is %t", end, got)
 		}
 	}
 }
@@ -309,6 +369,10 @@ func TestCut(t *testing.T) {
 		{"the leader's earlier epoch is longer than the log", 2, 10, EpochEnd{1, 12}, EpochEnd{1, 5}, true, 5},
 		{"the follower lacks the leader's epoch, and asks again", 3, 10, EpochEnd{2, 3}, EpochEnd{1, 4}, true, 4},
 		{"no common epoch", 3, 10, EpochEnd{1, 6}, EpochEnd{-1, -1}, true, 6},
+		{"both logs end with the epoch", 2, 10, EpochEnd{2, 10}, EpochEnd{2, 10}, false, 10},
+		{"the first epoch ends one record earlier on the leader", 0, 10, EpochEnd{0, 9}, EpochEnd{0, 10}, true, 9},
+		{"the follower's earlier epoch has no records", 3, 10, EpochEnd{2, 6}, EpochEnd{1, 0}, true, 0},
+		{"no common epoch, and the log is shorter", 3, 4, EpochEnd{1, 6}, EpochEnd{-1, -1}, true, 4},
 		{"the log is empty", -1, 0, EpochEnd{-1, -1}, EpochEnd{-1, -1}, false, 0},
 	} {
 		if got := Parts(c.last, c.end, c.leader); got != c.diverged {
@@ -377,8 +441,12 @@ func TestLacksDeletes(t *testing.T) {
 	fetches(0)
 	fetches(4)
 	expect("follower refetches from the start", 4, false)
+	fetches(4)
+	expect("follower repeats its fetch", 4, false)
 	fetches(2)
 	expect("follower truncated its log", 2, true)
+	fetches(1)
+	expect("follower has kept one record", 1, true)
 	fetches(0)
 	fetches(4)
 	live := l.View
@@ -477,6 +545,11 @@ func TestLeaseAndProposalsNameBrokerEpochs(t *testing.T) {
 	if got := l.Members(); !slices.Equal(got, []lease.Member{{Broker: 2, Epoch: registered}}) {
 		t.Errorf("the members are %v", got)
 	}
+	l.Followers[2].Epoch = registered + 1 // the leader's metadata lags
+	if got := l.Members(); !slices.Equal(got, []lease.Member{{Broker: 2, Epoch: registered + 1}}) {
+		t.Errorf("after a fetch in a later epoch, the members are %v", got)
+	}
+	l.Followers[2].Epoch = 0
 	if got := l.Epochs(l.ISR); !slices.Equal(got, []id.BrokerEpoch{l.Self.Epoch, 0}) {
 		t.Errorf("the epochs are %v", got)
 	}

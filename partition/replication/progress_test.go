@@ -106,3 +106,82 @@ func TestFollowerWithAnOpenLogHasNotFailed(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyMembersOfTheISRStartAsCaughtUp(t *testing.T) {
+	l := leader(t)
+	dropBroker3(l)
+	clear(l.Followers)
+	l.Track()
+	if l.lagging(2, l.Followers[2]) || !l.lagging(3, l.Followers[3]) {
+		t.Errorf("the member is %+v, and the other follower %+v", l.Followers[2], l.Followers[3])
+	}
+}
+
+func TestRestartKeepsWhatTheFirstFetchHasDescribed(t *testing.T) {
+	for _, pos := range []Position{
+		{Offset: 7, LogStart: 3, Received: 9, Leave: true},
+		{Offset: -1, Leave: true, Fit: true},
+	} {
+		l := leader(t)
+		f := l.Followers[3]
+		from := lease.Member{Broker: 3, Epoch: f.Epoch + 1}
+		f.Newer(from.Epoch, time.Second)
+		f.Describe(&pos)
+		f.Stopping = true
+		l.Fetched(from, pos.Offset)
+		want := Follower{Epoch: from.Epoch, End: pos.Offset, Start: pos.LogStart, Leaving: true, Unfit: !pos.Fit,
+			Stopping: true, failed: pos.Fit, received: pos.Received, sent: time.Second,
+			fetched: l.Lag, fetchedEnd: f.fetchedEnd}
+		if *f != want {
+			t.Errorf("%+v: got %+v, want %+v", pos, *f, want)
+		}
+	}
+}
+
+func TestFollowerAtOffsetZeroHasAnOpenLog(t *testing.T) {
+	l := leader(t)
+	f := l.Followers[3]
+	f.Describe(&Position{Offset: 0, Leave: true, Fit: true})
+	l.Fetched(lease.Member{Broker: 3, Epoch: f.Epoch}, 0)
+	if f.End != 0 || l.DeletesTo() != 0 {
+		t.Errorf("its log ends at %d, and compaction may remove tombstones below %d", f.End, l.DeletesTo())
+	}
+}
+
+func TestIdleFetchNeverMovesProgressBack(t *testing.T) {
+	for at, want := range map[time.Duration]time.Duration{time.Second: time.Minute, time.Hour: time.Hour} {
+		f := leader(t).Followers[3]
+		f.Idle(at)
+		if f.caughtUp != want || f.fetched != want {
+			t.Errorf("idle at %v: caught up at %v, and fetched at %v", at, f.caughtUp, f.fetched)
+		}
+	}
+}
+
+func TestPauseOfTheLeaderIsNoLag(t *testing.T) {
+	clock := NewLagClock(time.Minute, 2*time.Second)
+	for _, step := range []struct{ boot, want time.Duration }{
+		{61 * time.Second, 61 * time.Second},
+		{time.Hour, 63 * time.Second},
+		{time.Hour + time.Second, 64 * time.Second},
+	} {
+		before := clock.At(step.boot)
+		clock.Check(step.boot)
+		if after := clock.At(step.boot); before != step.want || after != step.want {
+			t.Errorf("%+v: the clock reads %v before the check, and %v after it", step, before, after)
+		}
+	}
+}
+
+func TestSlowSyncsExtendTheLagLimitWithinBounds(t *testing.T) {
+	const configured = 10 * time.Second
+	for lastSync, want := range map[time.Duration]time.Duration{
+		time.Millisecond: configured,
+		time.Second:      syncsToCatchUp * time.Second,
+		time.Minute:      maxLagFactor * configured,
+	} {
+		if got := LagLimit(configured, lastSync); got != want {
+			t.Errorf("after a sync of %v: %v, want %v", lastSync, got, want)
+		}
+	}
+}
