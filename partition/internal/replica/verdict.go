@@ -24,8 +24,8 @@ import (
 //     replicas and all have reported, or the election was unclean. Its followers truncate what it lacks.
 //     A partition's only replica thus waits after a loss, until an operator restores it or elects it uncleanly.
 //   - A verdict that gives up records below lostBelow reports the loss, with three exceptions: the election was
-//     unclean, the extent of the loss is unknown, or a replica vouches. A yield to an electable replica gives
-//     up nothing yet.
+//     unclean, the extent of the loss is unknown, or a replica vouches and the metadata is current. A yield to an
+//     electable replica gives up nothing yet.
 
 // logReport is what a follower's fetch says about its log.
 type logReport struct {
@@ -121,10 +121,11 @@ func (c comparedLogs) decide() verdict {
 	lostAndExpectedReported := lost && reports.allExpected
 	nothingLeft := lostAndExpectedReported && longest.end.End <= 0
 
-	// Records that a vouching replica lacks count as never committed, and so as no loss. Unlike hasAllCommitted,
-	// this trusts it even if c.unsure, although an ISR from recovered metadata may be outdated.
+	// Records that a vouching replica lacks were never committed, and so are no loss. After a metadata recovery
+	// that does not follow: the replica may have left the ISR before they were written.
+	neverCommitted := reports.vouched && !c.metadataLost
 	provablyShort := c.lostBelow != lostAll && longest.end.End < c.lostBelow
-	committedAreGone := provablyShort && !reports.vouched
+	committedAreGone := provablyShort && !neverCommitted
 	loss := committedAreGone && !c.unclean
 
 	switch {

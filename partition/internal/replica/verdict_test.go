@@ -55,6 +55,9 @@ func TestVerdict(t *testing.T) {
 		{"a reopened leader waits for a member that is down", comparedLogs{}, []peerLog{outsider(5), down}, waits},
 		{"what an intact member lacks is no loss", comparedLogs{lostBelow: 9, unsure: true},
 			[]peerLog{member(5)}, begins},
+		{"a member of a recovered ISR does not disprove a loss",
+			comparedLogs{lostBelow: 9, unsure: true, metadataLost: true},
+			[]peerLog{member(5)}, verdict{action: begin, end: 5, loss: true}},
 	} {
 		c.logs.own.End, c.logs.peers = 5, c.peers
 		for i := range c.peers {
