@@ -3,6 +3,7 @@ package replica
 import (
 	"errors"
 	"math"
+	"slices"
 	"testing"
 	"time"
 
@@ -448,4 +449,160 @@ func TestWriteThatIsHeldForTheLeaseEndsWithIt(t *testing.T) {
 		{"the leader must have been replaced", checkAfter(time.Minute), errcode.ErrRequestTimedOut},
 		{"the leader learns of its successor", func(x *fixture) { x.followIn(2) }, errcode.ErrRequestTimedOut},
 	})
+}
+
+func TestOnlyABatchThatOvertakesItsProducersFirstIsRejected(t *testing.T) {
+	var batch []byte
+	var overtakes bool
+	setup := func(t *testing.T) *fixture {
+		x := newLeader(t)
+		batch = x.idempotentBatch(1)
+		overtakes = true
+		return x
+	}
+	observe := func(x *fixture) error {
+		a := NewAcks(x.env, 1, 1)
+		_, err := x.Append(batch, "", false, func(record.Batch) bool { return overtakes }, a, 0)
+		a.Seal()
+		a.Wait(x.t.Context(), 0)
+		return sentinel(a.Result(0, err))
+	}
+	runScenariosFrom(t, setup, observe, []scenario[error]{
+		{"it overtakes", nothing, errcode.ErrOutOfOrderSequence},
+		{"the leadership cannot be confirmed", func(x *fixture) {
+			x.answerProposals(nil, errPeer)
+		}, errcode.ErrNotLeader},
+		{"the earlier batches have expired", func(*fixture) { overtakes = false }, nil},
+		{"it is the first", func(x *fixture) { batch = x.idempotentBatch(0) }, nil},
+		{"the log has the first", func(x *fixture) { x.must(outcome(x.produce(1, x.idempotentBatch(0)))) }, nil},
+		{"the producer is not idempotent", func(x *fixture) {
+			h := record.PlainHeader()
+			h.BaseSequence = 1
+			batch = x.batch(h, 0, 0)
+		}, nil},
+	})
+}
+
+func TestUnconfirmedLeaderDoesNotFenceAProducer(t *testing.T) {
+	x := newLeader(t)
+	x.must(outcome(x.produce(1, x.batch(record.BatchHeader{ProducerID: 7, ProducerEpoch: 1}, 0, 0))))
+	a, err := x.produce(1, x.idempotentBatch(0))
+	x.answerProposals(nil, errPeer)
+	a.Wait(t.Context(), 0)
+	if got := sentinel(a.Result(0, err)); got != errcode.ErrNotLeader {
+		t.Errorf("got %v, want %v", got, errcode.ErrNotLeader)
+	}
+}
+
+func TestBatchOutsideATransactionIsNotAppended(t *testing.T) {
+	for _, c := range []struct {
+		name, transactionalID string
+		staleMetadata         bool
+		want                  error
+	}{
+		{"no transactional ID", "", false, errcode.ErrTransactionState},
+		{"an unknown one", "w", false, errcode.ErrUnknownProducer},
+		{"one that stale metadata may lack", "w", true, errcode.ErrNotLeader},
+	} {
+		x := newLeader(t)
+		a := NewAcks(x.env, 1, -1)
+		batch := x.transactionalBatch(state.ProducerEpoch{ID: 7}, 0)
+		_, err := x.Append(batch, c.transactionalID, c.staleMetadata, nil, a, 0)
+		a.Seal()
+		a.Wait(t.Context(), 0)
+		if got, end := sentinel(a.Result(0, err)), x.store.log.LogEnd(); got != c.want || end != 0 {
+			t.Errorf("%s: got %v and the log end %d, want %v and 0", c.name, got, end, c.want)
+		}
+	}
+}
+
+func TestRetryOfADeletedBatchIsAcknowledged(t *testing.T) {
+	x := newLeader(t)
+	x.must(outcome(x.produce(1, x.idempotentBatch(0))))
+	x.write(1, 2)
+	x.must(x.store.log.SetLogStart(1, 0))
+	err := outcome(x.produce(1, x.idempotentBatch(0)))
+	if end := x.store.log.LogEnd(); err != nil || end != 2 {
+		t.Errorf("got %v and the log end %d, want nil and 2", err, end)
+	}
+}
+
+func TestMirroredBatchIsNoDuplicateOfALocalProducers(t *testing.T) {
+	x := newFixture(t)
+	_, err := x.store.log.AppendAsLeader(x.idempotentBatch(0), 3, 0)
+	x.must(err)
+	x.fenceWith(func(p *state.Partition) { p.WritableEpoch = 4 })
+	x.leadIn(4)
+	x.must(outcome(x.produce(1, x.idempotentBatch(0))))
+	if end := x.store.log.LogEnd(); end != 2 {
+		t.Errorf("the log ends at %d, want 2", end)
+	}
+}
+
+func (x *fixture) appendMarkers(markers ...log.Marker) (*Acks, error) {
+	return x.AppendMarkers(func(*state.View, *log.Log) []log.Marker { return markers })
+}
+
+// corruptMarker fills an empty log with four batches of leader epoch 3. The marker at offset 1 is
+// corrupt, and a truncation to offset 3 has to skip it.
+func (x *fixture) corruptMarker() {
+	x.configure(func(conf *TopicConfig) { conf.Log.IndexIntervalBytes = 1 }) // to find the batches behind it
+	x.openTransaction(state.ProducerEpoch{ID: 8}, 3)
+	_, err := x.store.log.AppendMarker(log.Marker{ProducerID: 8}, 3, 0)
+	x.must(err)
+	x.writeUnsynced(3, 3)
+	x.openTransaction(state.ProducerEpoch{ID: 9}, 3)
+	x.must(x.sync())
+	x.eraseHeader(1)
+}
+
+func TestMarkerIsAcknowledgedLikeAnAcksAllWrite(t *testing.T) {
+	type result struct {
+		appended              id.Offset
+		first, afterISRHasAll error
+	}
+	observe := func(x *fixture) result {
+		before := x.store.log.LogEnd()
+		a, err := x.appendMarkers(log.Marker{ProducerID: 7})
+		end := x.store.log.LogEnd()
+		if err != nil {
+			return result{appended: end - before, first: sentinel(err)}
+		}
+		x.must(x.sync())
+		x.fetchedBy(2, x.positionAt(end))
+		x.fetchedBy(3, x.positionAt(end-1))
+		first := outcome(a, nil)
+		x.fetchedBy(3, x.positionAt(end))
+		return result{end - before, first, outcome(a, nil)}
+	}
+	skipMarker := func(x *fixture, isr ...id.BrokerID) {
+		x.corruptMarker()
+		_, err := x.store.log.TruncateTo(3)
+		x.must(err)
+		x.update(ledBy(1, 4, isr...))
+	}
+	runScenariosFrom(t, newLeader, observe, []scenario[result]{
+		{"a healthy leader", nothing, result{1, errHeld, nil}},
+		{"a deposed one", func(x *fixture) { x.fenceWith(ledBy(2, 2, 1, 2, 3)) }, result{first: errcode.ErrNotLeader}},
+		{"the write fails", func(x *fixture) { x.failOn(vfs.OpWriteAt, ".log") }, result{first: errcode.ErrStorage}},
+		{"the log may not know every open transaction", func(x *fixture) {
+			skipMarker(x, 1, 2, 3)
+		}, result{first: errcode.ErrNotLeader}},
+		{"but no other replica can take over", func(x *fixture) { skipMarker(x, 1) }, result{1, errHeld, errHeld}},
+	})
+}
+
+func TestOnlyCommitMarkersAreLocated(t *testing.T) {
+	x := newLeaderWithRecords(t)
+	p := x.nextProducer(noProducer)
+	x.beginTransaction(p)
+	x.openTransaction(p, 5)
+	x.commitTransaction(p)
+	commit := log.Marker{ProducerID: p.ID, ProducerEpoch: p.Epoch, Commit: true}
+	_, err := x.appendMarkers(log.Marker{ProducerID: p.ID + 1}, commit)
+	x.must(err)
+	want := []commitMarker{{decided: x.state.View().Index(), offset: 6, first: 4, written: x.clock.boot}}
+	if got := x.lead.term.commits.markers; !slices.Equal(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
 }

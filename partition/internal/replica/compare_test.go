@@ -302,3 +302,87 @@ func TestOnlyAnElectableReplicaWithoutLossesVouchesForALog(t *testing.T) {
 		{"any other replica", reportOutsideISR(), false},
 	})
 }
+
+func TestLongestLogIsUnknownOnlyAfterARecovery(t *testing.T) {
+	older := newFixtureAt(t, state.UnsureLevel-1).state.View()
+	current := newFixtureAt(t, state.UnsureLevel).state.View()
+	leapt := newFixture(t).recoverMetadata()
+	for _, c := range []struct {
+		name string
+		view *state.View
+		row  state.Partition
+		want bool
+	}{
+		{"the row says so", current, state.Partition{LeaderEpoch: 4, Unsure: true}, true},
+		{"it does not, although epochs have jumped", current, state.Partition{LeaderEpoch: leapt}, false},
+		{"an ordinary election at an older level", older, state.Partition{LeaderEpoch: 4}, false},
+	} {
+		if got := longestLogUnknown(c.view, &c.row, 3); got != c.want {
+			t.Errorf("%s: got %v, want %v", c.name, got, c.want)
+		}
+	}
+}
+
+func TestBrokersAreAwaitedIndefinitelyOnlyAfterARecovery(t *testing.T) {
+	// Brokers 1 and 2 have registered since the recovery, and broker 3 has not.
+	recovered := func(level uint32, change func(*state.Partition)) func(*testing.T) *fixture {
+		return func(t *testing.T) *fixture {
+			x := newFixtureAt(t, level)
+			x.write(0, 4)
+			epoch := x.recoverMetadata()
+			x.register(1, "second")
+			x.register(2, "second")
+			x.repair.distrust()
+			x.fenceWith(func(p *state.Partition) {
+				ledBy(1, epoch, 1, 2, 3)(p)
+				change(p)
+			})
+			x.update(func(*state.Partition) {})
+			return x
+		}
+	}
+	for _, c := range []struct {
+		name  string
+		setup func(*testing.T) *fixture
+		want  string
+	}{
+		{"the partition has no leader", recovered(state.MaxLevel, func(p *state.Partition) {
+			p.MetadataLost = true
+			p.Leader = id.NoBroker
+		}), "[3]"},
+		{"another broker leads", recovered(state.MaxLevel, func(p *state.Partition) {
+			p.MetadataLost = true
+			p.Leader = 2
+		}), "[]"},
+		{"a leader has begun since", recovered(state.UnsureLevel, func(p *state.Partition) { p.Unsure = true }), "[]"},
+		{"an older level does not show that", recovered(state.UnsureLevel-1, func(*state.Partition) {}), "[3]"},
+		{"an operator has elected the leader", recovered(state.UnsureLevel-1, func(p *state.Partition) {
+			p.Unclean = true
+		}), "[]"},
+	} {
+		if got := fmt.Sprint(c.setup(t).Status().Awaited); got != c.want {
+			t.Errorf("%s: got %s, want %s", c.name, got, c.want)
+		}
+	}
+}
+
+func TestComparisonExpectsAReportUntilItsTimeout(t *testing.T) {
+	var awaited []id.BrokerID
+	setup := func(t *testing.T) *fixture {
+		x := newFixture(t)
+		x.electUncleanly()
+		awaited = nil
+		return x
+	}
+	observe := func(x *fixture) bool { return x.lead.comparedLogs(awaited).peers[0].expected }
+	runScenariosFrom(t, setup, observe, []scenario[bool]{
+		{"at the timeout", func(x *fixture) { x.clock.boot += testLagMax }, true},
+		{"after it", func(x *fixture) { x.clock.boot += testLagMax + 1 }, false},
+		{"the broker is awaited", func(x *fixture) {
+			x.clock.boot += testLagMax + 1
+			awaited = []id.BrokerID{2}
+		}, true},
+		{"it is fenced", func(x *fixture) { x.fenceBroker(2, false) }, false},
+		{"it has yet to register after a recovery", func(x *fixture) { x.recoverMetadata() }, true},
+	})
+}

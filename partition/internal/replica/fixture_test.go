@@ -408,11 +408,22 @@ func (x *fixture) openTransaction(p state.ProducerEpoch, epoch id.LeaderEpoch) {
 
 // flipBit corrupts the batch at an offset of the first segment, which write must have filled.
 func (x *fixture) flipBit(at id.Offset) {
+	size := int64(len(x.batches(0, 0, 1)))
+	x.overwrite(int64(at+1)*size-int64(len("value")+1), []byte("V"))
+}
+
+// eraseHeader is flipBit for corruption that even a scan of the batch headers finds.
+func (x *fixture) eraseHeader(at id.Offset) {
+	size := len(x.batches(0, 0, 1))
+	x.overwrite(int64(at)*int64(size), make([]byte, size))
+}
+
+// overwrite durably changes bytes of the first segment.
+func (x *fixture) overwrite(position int64, data []byte) {
 	f, err := x.disk.OpenRW(filepath.Join(x.Path, "00000000000000000000.log"))
 	x.must(err)
-	size := int64(len(x.batches(0, 0, 1)))
-	_, err = f.WriteAt([]byte("V"), int64(at+1)*size-int64(len("value")+1))
-	x.must(errors.Join(err, f.Close()))
+	_, err = f.WriteAt(data, position)
+	x.must(errors.Join(err, f.Sync(), f.Close()))
 	x.dropCache()
 }
 
@@ -452,4 +463,23 @@ type extent struct {
 
 func (x *fixture) extent() extent {
 	return extent{x.store.log.LogStart(), x.store.log.LogEnd(), len(x.setAside) > 0}
+}
+
+// runQueuedSyncs does the work of the directory's sync loop.
+func (x *fixture) runQueuedSyncs() {
+	Sync(x.store.syncer.queued.Take())
+	x.store.syncer.running.Wait()
+}
+
+// fetchedLeader records the broker from which a replica fetches.
+type fetchedLeader struct {
+	noFetchers
+	brokers []id.BrokerID // at most one
+}
+
+func (f *fetchedLeader) Follow(_ *Replica, leader id.BrokerID) { f.brokers = []id.BrokerID{leader} }
+
+func (f *fetchedLeader) Unfollow(*Replica) map[id.BrokerID]time.Duration {
+	f.brokers = nil
+	return nil
 }

@@ -1,10 +1,13 @@
 package replica
 
 import (
+	"syscall"
 	"testing"
+	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
 	"github.com/barnabas-mq/barnabas/partition/record"
 	"github.com/barnabas-mq/barnabas/partition/replication"
@@ -288,4 +291,237 @@ func TestDivergentCompactedLogIsDiscardedOnlyByAMirror(t *testing.T) {
 			})
 		}, true},
 	})
+}
+
+func TestPositionReportsTheFollowersHealth(t *testing.T) {
+	type result struct {
+		leave, fit bool
+		maxBytes   int32
+		received   id.Offset
+	}
+	observe := func(x *fixture) result {
+		pos, _ := x.Position(2, 100)
+		return result{pos.Leave, pos.Fit, pos.MaxBytes, pos.Received}
+	}
+	rejectWrite := func(ago time.Duration) func(*fixture) {
+		return func(x *fixture) {
+			x.recordWriteError(errDisk)
+			x.clock.boot += ago
+		}
+	}
+	healthy := result{maxBytes: 100}
+	unfit := result{leave: true, maxBytes: 100}
+	runScenariosFrom(t, newFollower, observe, []scenario[result]{
+		{"it is healthy", nothing, healthy},
+		{"it has unsynced records", func(x *fixture) { x.writeUnsynced(3, 5) }, result{maxBytes: 100, received: 5}},
+		{"its disk is full", func(x *fixture) { x.recordWriteError(syscall.ENOSPC) }, result{leave: true, fit: true}},
+		{"a write failed recently", rejectWrite(10*time.Second - 1), result{true, true, 100, 0}},
+		{"that error has expired", rejectWrite(10 * time.Second), healthy},
+		{"it cannot delete", func(x *fixture) {
+			x.recordWriteError(errDisk)
+			x.retention.triedToDelete(2, 0)
+		}, unfit},
+		{"its log is corrupt", func(x *fixture) { x.repair.found(0) }, unfit},
+		{"it has lost records", func(x *fixture) { x.repair.opened(1) }, unfit},
+		{"its log has failed", func(x *fixture) { x.fail("write", errDisk) }, result{leave: true, fit: true}},
+		{"after it lost records", func(x *fixture) {
+			x.repair.opened(9)
+			x.fail("write", errDisk)
+		}, result{leave: true}},
+	})
+}
+
+func TestFailedFollowerFetchesUntilNobodyWaitsForIt(t *testing.T) {
+	type result struct{ fetches, backsOff bool }
+	var fetchers *fetchedLeader
+	var code int16
+	setup := func(t *testing.T) *fixture {
+		x := newFollower(t)
+		fetchers = new(fetchedLeader)
+		x.host.Fetchers = fetchers
+		code = replication.CodeOffsetOutOfRange
+		x.fail("write", errDisk)
+		return x
+	}
+	observe := func(x *fixture) result {
+		err := x.receive(func(res *replication.Response) { res.Code = code })
+		return result{len(fetchers.brokers) > 0, err != nil}
+	}
+	runScenariosFrom(t, setup, observe, []scenario[result]{
+		{"it is in the ISR", nothing, result{true, true}},
+		{"it has left", (*fixture).leaveISR, result{}},
+		{"but the leader is comparing logs", func(x *fixture) {
+			x.leaveISR()
+			code = errcode.ErrNotLeader.Code
+		}, result{true, true}},
+	})
+}
+
+func TestResponseChangesOnlyWhatItShould(t *testing.T) {
+	type result struct {
+		extent
+		hw        id.Offset
+		lastEpoch id.LeaderEpoch
+		failed    bool
+	}
+	var res replication.Response
+	setup := func(t *testing.T) *fixture {
+		x := newFollower(t)
+		res = replication.NewResponse(x.Key())
+		return x
+	}
+	observe := func(x *fixture) result {
+		err := x.receive(func(out *replication.Response) { *out = res })
+		return result{x.extent(), x.store.hw, x.store.log.EpochAt(x.store.log.LogEnd() - 1), err != nil}
+	}
+	outOfRange := func(*fixture) {
+		res.Code = replication.CodeOffsetOutOfRange
+		res.LogStart = 9
+		res.EpochBefore = 4
+	}
+	records := func(x *fixture) {
+		res.Records = x.batches(4, 4, 6)
+		res.HighWatermark = 9
+	}
+	diverges := func(*fixture) { res.Diverging = replication.EpochEnd{Epoch: 3, End: 2} }
+	and := func(steps ...func(*fixture)) func(*fixture) {
+		return func(x *fixture) {
+			for _, step := range steps {
+				step(x)
+			}
+		}
+	}
+	failing := func(kind vfs.OpKind, name string) func(*fixture) { return func(x *fixture) { x.failOn(kind, name) } }
+	noCheckpoint := failing(vfs.OpSync, logdir.CheckpointFile)
+	rejected := result{extent{end: 4}, 0, 3, true}
+	notStored := result{extent{end: 4}, 4, 3, true}
+	runScenariosFrom(t, setup, observe, []scenario[result]{
+		{"the high watermark stops at the log end", records, result{extent{end: 6}, 6, 4, false}},
+		{"it never decreases", func(x *fixture) {
+			x.store.raiseHighWatermark(3)
+			res.HighWatermark = 2
+		}, result{extent{end: 4}, 3, 3, false}},
+		{"an error", and(records, func(*fixture) { res.Code = errcode.ErrNotLeader.Code }), rejected},
+		{"a full disk", and(records, func(x *fixture) { x.freeBytes = 1 }), notStored},
+		{"a reset keeps the epoch", and((*fixture).leaveISR, outOfRange), result{extent{9, 9, false}, 0, 4, false}},
+		{"that epoch cannot be stored", and(outOfRange, func(x *fixture) {
+			x.must(x.reset(x.store.log, 9))
+			res.Code = 0
+			x.failOn(vfs.OpCreate, "leader-epoch")
+		}), result{extent{9, 9, false}, 0, -1, true}},
+		{"an empty log learns the epoch later", and(outOfRange, func(x *fixture) {
+			x.must(x.reset(x.store.log, 9))
+			res.Code = 0
+		}), result{extent{9, 9, false}, 0, 4, false}},
+		{"the producer state of a reset is invalid", and(outOfRange, func(*fixture) {
+			res.Producers = []byte("garbage")
+		}), result{extent{9, 9, false}, 0, -1, true}},
+		{"records do not precede the producer state", func(x *fixture) {
+			x.must(x.reset(x.store.log, 9))
+			res.LogStart = 9
+			res.Producers = []byte("garbage")
+			res.Records = x.batches(4, 9, 10)
+		}, result{extent{9, 9, false}, 0, -1, true}},
+		{"a reset cannot set records aside", and(outOfRange, (*fixture).afterUncleanElection, noCheckpoint), rejected},
+		{"a truncation cannot lower the checkpoint", and(diverges, noCheckpoint), rejected},
+		{"a batch overlaps the start of an empty log", func(x *fixture) {
+			x.must(x.store.log.SetLogStart(4, 0))
+			h := record.PlainHeader()
+			h.LeaderEpoch = 4
+			res.Records = x.batch(h, 3, 5)
+			res.LogStart = 4
+		}, result{extent{4, 6, false}, 0, 4, false}},
+		{"a log that is only rebuilt is not set aside", and(diverges, (*fixture).afterUncleanElection, func(*fixture) {
+			res.Diverging.End = 0
+			res.LogStart = 0
+			res.DeletesFrom = 9
+		}), result{extent{}, 0, -1, false}},
+	})
+}
+
+func TestFollowerStoresTheCompactionPointsBeforeTheRecords(t *testing.T) {
+	for fails, want := range map[bool][3]id.Offset{false: {6, 7, 8}, true: {4, 0, 0}} {
+		x := newFollower(t)
+		if fails {
+			x.failOn(vfs.OpCreate, x.Path)
+		}
+		err := x.receive(func(res *replication.Response) {
+			res.Records = x.batches(3, 4, 6)
+			res.DeletesFrom = 7
+			res.ReplacedBy = 8
+		})
+		l := x.store.log
+		if got := [3]id.Offset{l.LogEnd(), l.DeletesFrom(), l.ReplacedBy()}; got != want || (err != nil) != fails {
+			t.Errorf("got the log end and compaction points %v and %v, want %v", got, err, want)
+		}
+	}
+}
+
+func TestFollowerForgetsTransactionsWhoseMarkersWereCompacted(t *testing.T) {
+	for deletesFrom, want := range map[id.Offset]int{5: 1, 6: 0} {
+		x := newFollower(t)
+		x.openTransaction(state.ProducerEpoch{ID: 7}, 3)
+		x.must(x.sync())
+		x.must(x.receive(func(res *replication.Response) {
+			res.LogStart = 5
+			res.DeletesFrom = deletesFrom
+			res.Records = x.batches(3, 5, 7)
+		}))
+		if got := x.store.log.OpenTransactions(); len(got) != want {
+			t.Errorf("with markers removed below %d, the open transactions are %+v", deletesFrom, got)
+		}
+	}
+}
+
+func TestFollowerIsCompleteOnlyIfItHasStoredTheResponse(t *testing.T) {
+	x := newFollower(t)
+	x.repair.opened(9)
+	x.failOn(vfs.OpWriteAt, ".log")
+	err := x.receive(func(res *replication.Response) {
+		res.Records = x.batches(3, 4, 9)
+		res.HighWatermark = 4
+	})
+	if err == nil || x.repair.complete || x.repair.lostBelow != 9 {
+		t.Errorf("got %v, complete = %v and a loss below %d", err, x.repair.complete, x.repair.lostBelow)
+	}
+}
+
+func TestFollowerFailsWithItsLog(t *testing.T) {
+	for name, prepare := range map[string]func(*fixture){
+		"before the append": (*fixture).failSync,
+		"at flush.messages": func(x *fixture) {
+			x.env.UnsyncedAcks = true
+			x.configure(func(conf *TopicConfig) { conf.FlushMessages = 1 })
+			x.failOn(vfs.OpSync, ".log")
+		},
+	} {
+		x := newFollower(t)
+		prepare(x)
+		end := x.store.log.LogEnd()
+		err := x.receive(func(res *replication.Response) { res.Records = x.batches(3, end, end+1) })
+		if sentinel(err) != errcode.ErrStorage || x.lead.role != Failed {
+			t.Errorf("%s: got %v, and the replica is %v", name, err, x.lead.role)
+		}
+	}
+}
+
+func TestTruncationReportsTheCorruptionThatItSkips(t *testing.T) {
+	for name, truncate := range map[string]func(*fixture) error{
+		"follower": func(x *fixture) error {
+			x.followIn(5)
+			return x.receive(func(res *replication.Response) { res.Diverging = replication.EpochEnd{Epoch: 3, End: 3} })
+		},
+		"mirror": func(x *fixture) error {
+			x.mirror()
+			x.leadIn(5)
+			return x.RewindMirrored(5, 3)
+		},
+	} {
+		x := newFixture(t)
+		x.corruptMarker()
+		x.must(truncate(x))
+		if x.repair.corruptFrom != 1 {
+			t.Errorf("%s: got corruption from %d, want 1", name, x.repair.corruptFrom)
+		}
+	}
 }

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/record"
 	"github.com/barnabas-mq/barnabas/partition/replication"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -381,8 +383,7 @@ func TestNewLeaderSyncsWhatItInherits(t *testing.T) {
 	x.writeUnsynced(5, 6)
 	x.leadIn(6)
 	before := x.store.hw
-	Sync(x.store.syncer.queued.Take())
-	x.store.syncer.running.Wait()
+	x.runQueuedSyncs()
 	if before != 4 || x.store.hw != 6 {
 		t.Errorf("got the high watermark %d before the sync and %d after it, want 4 and 6", before, x.store.hw)
 	}
@@ -400,4 +401,179 @@ func TestSharedSyncDoesNotCountForATruncatedLog(t *testing.T) {
 	if len(rest) != 1 {
 		t.Error("the replica is not synced again")
 	}
+}
+
+func TestFetchOfAnotherEpochOrBrokerIsRejected(t *testing.T) {
+	x := newLeaderWithRecords(t)
+	x.write(5, 6)
+	for _, c := range []struct {
+		from  id.BrokerID
+		epoch id.LeaderEpoch
+		want  error
+	}{
+		{2, 0, errcode.ErrFencedLeaderEpoch},
+		{2, 4, errcode.ErrFencedLeaderEpoch},
+		{2, 6, errcode.ErrUnknownLeaderEpoch},
+		{4, 5, errcode.ErrUnknownTopicOrPartition},
+	} {
+		pos := x.positionAt(6)
+		pos.Epoch = c.epoch
+		err := x.RecordFetch(new(Subscription), x.fetchFrom(c.from), pos, x.clock.boot)
+		if end := x.lead.followers.progress[2].End; sentinel(err) != c.want || end != 4 {
+			t.Errorf("%+v: got %v and progress up to %d", c, err, end)
+		}
+	}
+}
+
+func TestFollowerIsResetUnlessItContinuesTheLog(t *testing.T) {
+	type result struct {
+		err                   error
+		logStart, firstRecord id.Offset
+		epochBefore           id.LeaderEpoch
+	}
+	var pos *replication.Position
+	setup := func(t *testing.T) *fixture { // the leader has the offsets from 2 to 6, and broker 2 is not electable
+		x := newFixture(t)
+		x.write(3, 6)
+		x.must(x.store.log.SetLogStart(2, 0))
+		x.update(ledBy(1, 5, 1, 3))
+		return x
+	}
+	observe := func(x *fixture) result {
+		out := replication.NewResponse(x.Key())
+		_, err := x.ReadForFollower(x.fetchFrom(2), pos, &out, 1<<20, true, new(time.Duration))
+		first := id.Offset(-1)
+		if len(out.Records) > 0 {
+			first = record.Batch(out.Records).BaseOffset()
+		}
+		return result{sentinel(err), out.LogStart, first, out.EpochBefore}
+	}
+	empty := func(at id.Offset, change func(*fixture)) func(*fixture) {
+		return func(x *fixture) {
+			pos = x.emptyLogAt(at)
+			change(x)
+		}
+	}
+	knowsEpoch := func(*fixture) { pos.LastEpoch = 3 }
+	reset := result{errcode.ErrOffsetOutOfRange, 2, -1, 3}
+	runScenariosFrom(t, setup, observe, []scenario[result]{
+		{"it ends below the log start", empty(1, knowsEpoch), reset},
+		{"it ends at the log start", empty(2, knowsEpoch), result{nil, 2, 2, -1}},
+		{"it is empty there", empty(2, nothing), result{nil, 2, 2, 3}},
+		{"it is empty above the log start", empty(3, nothing), reset},
+		{"but knows its last epoch", empty(3, knowsEpoch), result{nil, 2, 3, -1}},
+		{"but has records without an epoch", empty(3, func(*fixture) { pos.LogStart = 2 }), result{nil, 2, 3, 3}},
+		{"but is electable", empty(3, func(x *fixture) { x.update(ledBy(1, 5, 1, 2, 3)) }), result{nil, 2, 3, 3}},
+		{"but the leader is deleting up to there", empty(3, func(x *fixture) {
+			x.must(x.RaiseLogStart(3, "test"))
+		}), result{nil, 3, 3, 3}},
+		{"it has unsynced records", func(x *fixture) {
+			pos = x.positionAt(3)
+			pos.Received = 5
+		}, result{nil, 2, 5, -1}},
+		{"its disk is full", func(x *fixture) {
+			pos = x.positionAt(3)
+			pos.MaxBytes = 0
+		}, result{nil, 2, -1, -1}},
+		{"the next batch is corrupt", func(x *fixture) {
+			pos = x.positionAt(3)
+			x.flipBit(3)
+		}, result{errcode.ErrStorage, 2, -1, -1}},
+	})
+}
+
+func TestFetchIsSettledOnlyWithTheWholeCommittedLog(t *testing.T) {
+	var offset id.Offset
+	observe := func(x *fixture) bool {
+		out := replication.NewResponse(x.Key())
+		settled, err := x.ReadForFollower(x.fetchFrom(2), x.positionAt(offset), &out, 1<<20, true, new(time.Duration))
+		x.must(err)
+		return settled
+	}
+	fetchAt := func(at, logEnd id.Offset) func(*fixture) {
+		return func(x *fixture) {
+			offset = at
+			if logEnd > 4 {
+				x.write(5, logEnd)
+			}
+		}
+	}
+	runScenariosFrom(t, newLeaderWithRecords, observe, []scenario[bool]{
+		{"it has both", fetchAt(4, 4), true},
+		{"it lacks records", fetchAt(4, 6), false},
+		{"its records are not committed", fetchAt(6, 6), false},
+	})
+}
+
+func TestIdleFollowerIsWokenByWhatItMustFetch(t *testing.T) {
+	var sub *Subscription
+	setup := func(t *testing.T) *fixture {
+		x := newLeaderWithRecords(t)
+		sub = x.idle(2)
+		return x
+	}
+	observe := func(*fixture) (woken bool) { return !sub.isIdle() && len(sub.Changes.Peek()) == 1 }
+	runScenariosFrom(t, setup, observe, []scenario[bool]{
+		{"another follower's fetch", func(x *fixture) { x.fetchedBy(3, x.positionAt(4)) }, false},
+		{"a batch", func(x *fixture) { x.must(x.produceOne(0)) }, true},
+		{"a marker", func(x *fixture) {
+			_, err := x.appendMarkers(log.Marker{ProducerID: 7})
+			x.must(err)
+		}, true},
+		{"a deletion", func(x *fixture) { x.must(x.RaiseLogStart(2, "test")) }, true},
+		{"a reassignment", func(x *fixture) {
+			x.update(func(p *state.Partition) { p.Replicas = []id.BrokerID{1, 2, 3, 4} })
+		}, true},
+		{"the end of the term", func(x *fixture) { x.followIn(6) }, true},
+	})
+}
+
+func TestTickSkipsOnlyAReplicaThatWaitsForNothing(t *testing.T) {
+	setup := func(t *testing.T) *fixture {
+		x := newLeaderWithRecords(t)
+		x.idle(2)
+		x.idle(3)
+		return x
+	}
+	observe := func(x *fixture) (active bool) {
+		for range ticksAfterChange + 1 {
+			x.set.Tick(x.clock.boot, nil)
+		}
+		return slices.Contains(x.set.Active(), x.Replica)
+	}
+	following := func(then func(*fixture)) func(*fixture) {
+		return func(x *fixture) {
+			x.followIn(6)
+			then(x)
+		}
+	}
+	runScenariosFrom(t, setup, observe, []scenario[bool]{
+		{"a leader with idle followers", nothing, false},
+		{"only one of them is idle", func(x *fixture) { x.Unsubscribe(x.lead.followers.subscriptions[1]) }, true},
+		{"the other is not electable", func(x *fixture) {
+			x.Unsubscribe(x.lead.followers.subscriptions[1])
+			x.fenceBroker(3, false)
+			x.update(ledBy(1, 5, 1, 2))
+		}, false},
+		{"an idle member asks to leave", func(x *fixture) {
+			x.configure(func(conf *TopicConfig) { conf.MinISR = 3 })
+			x.reportDamaged(2, 4)
+		}, true},
+		{"an ISR change was rejected", func(x *fixture) {
+			x.lead.settleISR(x.lead.isr.begin(isrChange{}), false)
+		}, true},
+		{"the lease is lost", func(x *fixture) { x.leased = false }, true},
+		{"a follower", following(nothing), false},
+		{"its log has failed", following(func(x *fixture) { x.fail("write", errDisk) }), true},
+		{"its log cannot be reopened", following((*fixture).loseLog), true},
+		{"a write was rejected", following(func(x *fixture) { x.recordWriteError(errDisk) }), true},
+		{"it has lost records", following(func(x *fixture) { x.repair.opened(9) }), true},
+		{"the metadata was lost", following(func(x *fixture) {
+			x.fenceWith(func(p *state.Partition) { p.MetadataLost = true })
+		}), true},
+		{"a closed replica", func(x *fixture) {
+			x.repair.found(1)
+			x.set.StopServing()
+		}, false},
+	})
 }

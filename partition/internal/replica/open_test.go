@@ -265,3 +265,129 @@ func TestTickFailsAReplicaWhoseLogHasFailed(t *testing.T) {
 		t.Errorf("the replica is %v, want it failed", x.lead.role)
 	}
 }
+
+func TestUnsyncedRecordsAfterALossAreNotTakenForDurable(t *testing.T) {
+	x := newFollower(t)
+	x.restart(func() { x.must(vfs.RemoveAll(x.disk, x.Path)) })
+	x.writeUnsynced(3, 4)
+	x.flipBit(2) // a torn write
+	x.losePower()
+	if end := x.store.log.LogEnd(); end != 2 || x.repair.lostBelow != 4 {
+		t.Errorf("the log ends at %d with a loss below %d, want 2 and 4", end, x.repair.lostBelow)
+	}
+}
+
+func TestOnlyTheFirstLossOfACheckpointedLogIsMarked(t *testing.T) {
+	observe := func(x *fixture) logdir.Span {
+		x.must(x.store.checkpointLoss(1, 6))
+		return x.checkpointed()
+	}
+	runScenarios(t, observe, []scenario[logdir.Span]{
+		{"nothing is checkpointed", nothing, logdir.Span{}},
+		{"less is", func(x *fixture) { x.write(3, 4) }, logdir.Span{Start: 1, End: 6, Lost: true}},
+		{"more is", func(x *fixture) { x.write(3, 7) }, logdir.Span{Start: 1, End: 7, Lost: true}},
+		{"a loss is", func(x *fixture) {
+			x.write(3, 4)
+			x.must(x.store.checkpointLoss(0, 4))
+		}, logdir.Span{End: 4, Lost: true}},
+	})
+}
+
+func TestReopenedLogNeitherRevivesDeletedRecordsNorOverstatesItsHighWatermark(t *testing.T) {
+	type result struct {
+		extent
+		hw id.Offset
+	}
+	setup := func(t *testing.T) *fixture {
+		x := newFollower(t)
+		x.store.raiseHighWatermark(4)
+		return x
+	}
+	observe := func(x *fixture) result { return result{x.extent(), x.store.hw} }
+	runScenariosFrom(t, setup, observe, []scenario[result]{
+		{"only the checkpoint has the deletion", func(x *fixture) {
+			x.must(x.store.checkpointSpan(logdir.Span{Start: 2, End: 4}))
+			x.losePower()
+		}, result{extent{start: 2, end: 4}, 2}},
+		{"the log is lost while the broker runs", func(x *fixture) {
+			x.loseLog()
+			x.must(vfs.RemoveAll(x.disk, x.Path))
+			x.clock.boot += x.env.RetryFailed
+			x.followIn(5)
+		}, result{}},
+	})
+}
+
+func TestNewDirectoryWithoutATopicIDIsNoLoss(t *testing.T) {
+	x := newFixture(t)
+	x.restart(func() {
+		x.must(vfs.RemoveAll(x.disk, x.Path))
+		x.must(x.disk.MkdirAll(x.Path))
+		x.must(vfs.WriteFileAtomic(x.disk, x.metadataFile(), nil))
+	})
+	if x.lead.role != Idle || x.repair.lostBelow != 0 || len(x.setAside) > 0 {
+		t.Errorf("the replica is %v, lost records below %d, set aside %v", x.lead.role, x.repair.lostBelow, x.setAside)
+	}
+}
+
+func TestCorruptLogIsScannedAfterACleanShutdown(t *testing.T) {
+	x := newFollower(t)
+	x.Dir.Started()
+	x.eraseHeader(2)
+	x.repair.found(2)
+	x.set.StopServing()
+	x.set.CloseLogs()
+	x.restart(func() {})
+	if x.repair.corruptFrom != 2 {
+		t.Errorf("got corruption from %d, want 2", x.repair.corruptFrom)
+	}
+}
+
+func TestClosingAnEarlierReplicaLeavesItsSuccessorOpen(t *testing.T) {
+	x := newFixture(t)
+	earlier := newReplica(x.shared, x.ID, id.TopicID{9}, x.Row(), x.Config(), x.Dir)
+	x.set.Close(earlier, (*log.Log).Close)
+	if x.set.Find(x.ID) != x.Replica {
+		t.Error("the replica has left the set")
+	}
+}
+
+func TestLookupFindsOnlyTheNamedReplica(t *testing.T) {
+	x := newFixture(t)
+	for _, c := range []struct {
+		name      string
+		topic     id.TopicID
+		partition int32
+		want      error
+	}{
+		{"t", testTopic, 0, nil},
+		{"t", id.TopicID{}, 0, nil},
+		{"", id.TopicID{2}, 0, errcode.ErrUnknownTopicID},
+		{"t", testTopic, 1, errcode.ErrNotLeader},
+		{"t", testTopic, 2, errcode.ErrUnknownTopicOrPartition},
+	} {
+		r, err := x.set.LookupID(c.name, c.topic, c.partition)
+		if sentinel(err) != c.want || (r == x.Replica) != (c.want == nil) {
+			t.Errorf("%+v: got %v and %v", c, r, err)
+		}
+	}
+}
+
+func TestRowIsReplacedOnlyByANewerOne(t *testing.T) {
+	x := newLeader(t)
+	row := x.Row()
+	x.Meta.fence(&state.Partition{Epoch: row.Epoch - 1})
+	x.Meta.fence(&state.Partition{Epoch: row.Epoch})
+	if x.Row() != row {
+		t.Errorf("got %+v, want %+v", x.Row(), row)
+	}
+}
+
+func TestFirstLeaderOfAPartitionComparesNoLogs(t *testing.T) {
+	x := newFixture(t)
+	x.repair.opened(0)
+	x.update(ledBy(1, 0, 1, 2, 3))
+	if err := x.lead.leads(0); err != nil {
+		t.Error(err)
+	}
+}

@@ -149,3 +149,28 @@ func TestNewLeaderServesNothingOlderThanItsPredecessorDid(t *testing.T) {
 		}, errcode.ErrOffsetNotAvailable},
 	})
 }
+
+func TestReadNeedsTheRightRoleAndEpoch(t *testing.T) {
+	for _, c := range []struct {
+		name          string
+		setup         func(*testing.T) *fixture
+		epoch         id.LeaderEpoch
+		allowFollower bool
+		want          error
+	}{
+		{"a follower", newNearbyFollower, 5, true, nil},
+		{"the client needs the leader", newNearbyFollower, 5, false, errcode.ErrNotLeader},
+		{"it has an earlier epoch", newNearbyFollower, 4, true, errcode.ErrFencedLeaderEpoch},
+		{"it has a later one", newNearbyFollower, 6, true, errcode.ErrUnknownLeaderEpoch},
+		{"a leader also serves a client that allows followers", newLeaderWithRecords, 5, true, nil},
+	} {
+		x := c.setup(t)
+		s, err := x.BeginFetch(c.epoch, c.allowFollower, x.clock.boot)
+		if err == nil {
+			_, err = s.Confirm(x.clock.boot)
+		}
+		if sentinel(err) != c.want {
+			t.Errorf("%s: got %v, want %v", c.name, err, c.want)
+		}
+	}
+}

@@ -297,3 +297,56 @@ func TestShutdownWaitsForFollowersThatLackAcknowledgedRecords(t *testing.T) {
 		t.Errorf("%v are behind; broker 2 must wait: %v, and broker 3: %v", behind, waits2, waits3)
 	}
 }
+
+func TestResignationProposesOnlyASafeElection(t *testing.T) {
+	type result struct {
+		leader                   int32 // 0: nothing is proposed
+		unclean, resigned, again bool
+	}
+	setup := func(t *testing.T) *fixture {
+		x := newLeaderWithRecords(t)
+		x.canLead(1, 2, 3)
+		x.answerProposals(&statepb.Result{Parts: []*statepb.Result{{}}}, nil)
+		return x
+	}
+	observe := func(x *fixture) (r result) {
+		r.again = x.proposer.resignOnce(x.t.Context(), 5, id.NoBroker)
+		for _, c := range x.proposed {
+			e := c.GetElectLeaders().Elections[0]
+			r = result{e.Leader, e.Unclean, e.Resigned, r.again}
+		}
+		return r
+	}
+	failAlone := func(change func(*state.Partition)) func(*fixture) {
+		return func(x *fixture) {
+			x.fail("write", errDisk)
+			x.fenceWith(ledBy(1, 5, 1))
+			x.fenceWith(change)
+		}
+	}
+	runScenariosFrom(t, setup, observe, []scenario[result]{
+		{"the log is sound", nothing, result{}},
+		{"a corrupt leader may resume", func(x *fixture) { x.repair.found(1) }, result{leader: 2}},
+		{"a failed one has stopped", func(x *fixture) { x.fail("write", errDisk) }, result{leader: 2, resigned: true}},
+		{"nobody else is electable", failAlone(func(*state.Partition) {}), result{again: true}},
+		{"its own election was unclean", failAlone(func(p *state.Partition) {
+			p.Unclean = true
+		}), result{2, true, true, false}},
+		{"an eligible replica comes first all the same", failAlone(func(p *state.Partition) {
+			p.Unclean = true
+			p.Eligible = []id.BrokerID{3}
+		}), result{leader: 3, resigned: true}},
+		{"the partition has no leader by now", failAlone(func(p *state.Partition) {
+			p.Leader = id.NoBroker
+		}), result{}},
+	})
+}
+
+func TestShutdownWaitsForASuccessorThatHasNotTakenOver(t *testing.T) {
+	observe := func(x *fixture) bool { return x.set.PeerStopping(2, x.env.BrokerEpoch(2)) }
+	runScenariosFrom(t, newFollower, observe, []scenario[bool]{
+		{"this replica only follows", nothing, false},
+		{"it is elected", func(x *fixture) { x.fenceWith(ledBy(1, 6, 1, 2, 3)) }, true},
+		{"it leads", func(x *fixture) { x.leadIn(6) }, false},
+	})
+}

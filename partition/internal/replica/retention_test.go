@@ -10,8 +10,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
+	"github.com/barnabas-mq/barnabas/partition/replication"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -144,4 +146,147 @@ func TestLeaderKeepsTombstonesForItsFollowers(t *testing.T) {
 	if _, deletesTo := x.BeginCompaction(); deletesTo != 4 {
 		t.Errorf("tombstones may be removed up to %d, want 4", deletesTo)
 	}
+}
+
+// deletedBelow records fetches of followers that have the whole log, and have deleted up to an offset.
+func (x *fixture) deletedBelow(start id.Offset, brokers ...id.BrokerID) {
+	for _, b := range brokers {
+		pos := x.positionAt(x.store.log.LogEnd())
+		pos.LogStart = start
+		x.fetchedBy(b, pos)
+	}
+}
+
+func TestDeletionFinishesOnceItsLastObstacleIsGone(t *testing.T) {
+	type result struct {
+		start, agreed, lowWatermark id.Offset
+		pending                     bool
+	}
+	var started bool
+	setup := func(t *testing.T) *fixture {
+		x := newLeaderWithRecords(t)
+		started = false
+		x.lead.startDeletion = func() { started = true }
+		x.must(x.RaiseLogStart(3, "test"))
+		x.deletedBelow(3, 2)
+		return x
+	}
+	observe := func(x *fixture) result {
+		if started {
+			x.must(x.deleteAgreed())
+		}
+		low, err := x.LowWatermark()
+		x.must(err)
+		out := replication.NewResponse(x.Key())
+		_, err = x.ReadForFollower(x.fetchFrom(2), x.positionAt(4), &out, 1<<20, true, new(time.Duration))
+		x.must(err)
+		return result{x.store.log.LogStart(), x.retention.agreed, low, out.StartPending}
+	}
+	runScenariosFrom(t, setup, observe, []scenario[result]{
+		{"a member has not deleted", nothing, result{pending: true}},
+		{"it has deleted a part", func(x *fixture) { x.deletedBelow(1, 3) }, result{1, 1, 1, true}},
+		{"it has deleted everything", func(x *fixture) { x.deletedBelow(3, 3) }, result{3, 3, 3, false}},
+		{"the members have deleted more", func(x *fixture) { x.deletedBelow(4, 2, 3) }, result{3, 3, 3, false}},
+		{"it has left the ISR", func(x *fixture) { x.update(ledBy(1, 5, 1, 2)) }, result{3, 3, 0, false}},
+	})
+}
+
+func TestFailedDeletionIsReturnedAndNotAgreed(t *testing.T) {
+	x := newLeaderWithRecords(t)
+	x.deletedBelow(3, 2, 3)
+	x.failOn(vfs.OpCreate, "barnabas.checkpoint")
+	err := x.RaiseLogStart(3, "test")
+	if sentinel(err) != errcode.ErrStorage || x.retention.agreed != 0 {
+		t.Errorf("got %v and the agreed log start offset %d", err, x.retention.agreed)
+	}
+}
+
+func TestOnlyAServingLeaderAcceptsDeleteRecords(t *testing.T) {
+	type result struct {
+		err, lowWatermarkErr error
+		target               id.Offset
+	}
+	observe := func(x *fixture) result {
+		_, err := x.DeleteBelow(x.t.Context(), 2)
+		_, lowWatermarkErr := x.LowWatermark()
+		return result{sentinel(err), sentinel(lowWatermarkErr), x.LogStartTarget()}
+	}
+	runScenariosFrom(t, newLeaderWithRecords, observe, []scenario[result]{
+		{"it serves", nothing, result{target: 2}},
+		{"the cleanup policy is empty", func(x *fixture) {
+			x.configure(func(conf *TopicConfig) { conf.Deletes = false })
+		}, result{target: 2}},
+		{"it has no lease", func(x *fixture) { x.leased = false }, result{err: errcode.ErrNotLeader}},
+		{"it is deposed before retention runs", func(x *fixture) {
+			x.fenceWith(ledBy(2, 6, 1, 2, 3))
+			x.must(x.RaiseLogStart(3, "test"))
+		}, result{errcode.ErrNotLeader, errcode.ErrNotLeader, 0}},
+	})
+}
+
+func TestNewLeaderWithholdsItsLogStartFromProducersUntilItIsAgreed(t *testing.T) {
+	x := newFollower(t)
+	x.must(x.store.log.SetLogStart(1, 0))
+	x.update(ledBy(1, 6, 1, 2, 3))
+	before := x.LogStartForProducer(false)
+	x.deletedBelow(1, 2, 3)
+	if after := x.LogStartForProducer(false); before != -1 || after != 1 {
+		t.Errorf("got %d before the agreement and %d after it, want -1 and 1", before, after)
+	}
+}
+
+func TestCompactionStopsAtWhatMayBeTruncated(t *testing.T) {
+	checkpoint := func(stable int64) func(*fixture) {
+		return func(x *fixture) {
+			x.mirror()
+			partitions := []*statepb.CheckpointPartition{{End: 4, Stable: stable}, {}}
+			topics := []*statepb.CheckpointTopic{{Name: "t", TopicId: testTopic[:], Partitions: partitions}}
+			x.apply(&statepb.Command_SetMirrorCheckpoint{SetMirrorCheckpoint: &statepb.SetMirrorCheckpoint{
+				Mirror: "m", Checkpoint: &statepb.MirrorCheckpoint{Topics: topics},
+			}})
+		}
+	}
+	observe := func(x *fixture) id.Offset {
+		x.store.raiseHighWatermark(3)
+		_, upTo := x.Compactable()
+		return upTo
+	}
+	runScenariosFrom(t, newFollower, observe, []scenario[id.Offset]{
+		{"the high watermark", nothing, 3},
+		{"a mirror's checkpoint below it", checkpoint(2), 2},
+		{"a mirror's checkpoint above it", checkpoint(4), 3},
+	})
+}
+
+func TestMirrorRewindLowersEverythingThatDependsOnTheLog(t *testing.T) {
+	type result struct {
+		extent
+		hw, agreed   id.Offset
+		checkpointed logdir.Span
+	}
+	for to, want := range map[id.Offset]result{
+		3: {extent{2, 3, false}, 3, 2, logdir.Span{Start: 2, End: 3}},
+		1: {extent{1, 1, false}, 1, 1, logdir.Span{Start: 1, End: 1}},
+	} {
+		x := newMirrorLeader(t)
+		x.deletedBelow(2, 2, 3)
+		x.must(x.RaiseLogStart(2, "test"))
+		x.must(x.RewindMirrored(5, to))
+		if got := (result{x.extent(), x.store.hw, x.retention.agreed, x.checkpointed()}); got != want {
+			t.Errorf("to offset %d: got %+v, want %+v", to, got, want)
+		}
+	}
+}
+
+func TestMirrorReturnsItsDiskErrors(t *testing.T) {
+	observe := func(x *fixture) [2]error {
+		return [2]error{sentinel(x.AppendMirrored(5, x.batches(3, 4, 5))), sentinel(x.RewindMirrored(5, 2))}
+	}
+	runScenariosFrom(t, newMirrorLeader, observe, []scenario[[2]error]{
+		{"the disk is full", func(x *fixture) { x.freeBytes = 1 }, [2]error{errcode.ErrStorage, nil}},
+		{"the write fails", func(x *fixture) { x.failOn(vfs.OpWriteAt, ".log") }, [2]error{errcode.ErrStorage, nil}},
+		{"the checkpoint cannot be lowered", func(x *fixture) {
+			x.failOn(vfs.OpSync, logdir.CheckpointFile)
+		}, [2]error{nil, errcode.ErrStorage}},
+	})
 }

@@ -3,8 +3,11 @@ package replica
 import (
 	"testing"
 
+	"github.com/barnabas-mq/barnabas/internal/archive/tier"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
+	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
 	"github.com/barnabas-mq/barnabas/partition/replication"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -108,4 +111,67 @@ func TestEmptyFollowerOfATieredPartitionWaitsForTheProducerState(t *testing.T) {
 			t.Errorf("a full response at offset %d: got %v, want %v", offset, err, want)
 		}
 	}
+}
+
+func TestClientsSeeTheLowestOffsetOfBothTiers(t *testing.T) {
+	setup := func(t *testing.T) *fixture { // the local log starts at 2
+		x := newLeaderWithRecords(t)
+		x.env.Remote = struct{ tier.Remote }{}
+		x.must(x.store.log.SetLogStart(2, 0))
+		return x
+	}
+	observe := func(x *fixture) id.Offset { return x.LogStartForProducer(false) }
+	runScenariosFrom(t, setup, observe, []scenario[id.Offset]{
+		{"nothing is uploaded", nothing, 2},
+		{"records were evicted", func(x *fixture) { x.upload(1, 3, 3) }, 1},
+		{"the tier is empty below the local log", func(x *fixture) { x.upload(1, 1, 3) }, 2},
+		{"it is empty after a deletion that is not local yet", func(x *fixture) { x.upload(3, 3, 3) }, 3},
+	})
+}
+
+func TestOnlyAnEnabledTopicIsTieredAndOffloaded(t *testing.T) {
+	type result struct{ tiered, offloads bool }
+	setup := func(t *testing.T) *fixture {
+		x := newFixture(t)
+		x.env.Remote = struct{ tier.Remote }{}
+		return x
+	}
+	enable := func(x *fixture) { x.setTopicConfig("remote.storage.enable", "true") }
+	observe := func(x *fixture) result { return result{x.Meta.Tier() != nil, x.Meta.Offloads()} }
+	runScenariosFrom(t, setup, observe, []scenario[result]{
+		{"an ordinary topic", nothing, result{}},
+		{"a tiered one", enable, result{true, true}},
+		{"there is no object store", func(x *fixture) {
+			enable(x)
+			x.env.Remote = nil
+		}, result{false, true}},
+		{"copying is disabled", func(x *fixture) {
+			x.apply(&statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{
+				Type: "topics", Name: "t", ZnodeVersion: -1, Entries: []*statepb.ConfigEntry{
+					{Name: "remote.storage.enable", Value: "true"}, {Name: "remote.log.copy.disable", Value: "true"},
+				},
+			}})
+		}, result{true, false}},
+	})
+}
+
+func TestReplicaLeadsOnlyAfterItsLogContinuesTheTier(t *testing.T) {
+	type result struct {
+		role      Role
+		hw        id.Offset
+		lastEpoch id.LeaderEpoch
+		compares  bool
+	}
+	observe := func(x *fixture) result {
+		x.update(ledBy(1, 6, 1, 2, 3))
+		l := x.store.log
+		return result{x.lead.role, x.store.hw, l.EpochAt(l.LogEnd() - 1), x.lead.term.compare != nil}
+	}
+	runScenariosFrom(t, newFollower, observe, []scenario[result]{
+		{"the log is restarted", func(x *fixture) { x.upload(0, 6, 4) }, result{Leading, 6, 4, true}},
+		{"its records cannot be set aside", func(x *fixture) {
+			x.upload(0, 6, 4)
+			x.failOn(vfs.OpSync, logdir.CheckpointFile)
+		}, result{Failed, 0, 3, false}},
+	})
 }

@@ -1,0 +1,103 @@
+package replica
+
+import (
+	"fmt"
+	"slices"
+	"syscall"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
+	"github.com/barnabas-mq/barnabas/partition/log"
+)
+
+func TestReplicaFetchesOnlyFromAnotherLeader(t *testing.T) {
+	type result struct {
+		role Role
+		from string
+	}
+	var fetchers *fetchedLeader
+	setup := func(t *testing.T) *fixture {
+		x := newFixture(t)
+		fetchers = new(fetchedLeader)
+		x.host.Fetchers = fetchers
+		x.followIn(5)
+		return x
+	}
+	failed := func(leader id.BrokerID) func(*fixture) {
+		return func(x *fixture) {
+			x.fail("write", errDisk)
+			x.update(ledBy(leader, 6, 1, 2, 3))
+		}
+	}
+	observe := func(x *fixture) result { return result{x.lead.role, fmt.Sprint(fetchers.brokers)} }
+	runScenariosFrom(t, setup, observe, []scenario[result]{
+		{"a follower", nothing, result{Following, "[2]"}},
+		{"a leader", func(x *fixture) { x.leadIn(6) }, result{Leading, "[]"}},
+		{"there is no leader", func(x *fixture) { x.update(ledBy(id.NoBroker, 6, 2)) }, result{Idle, "[]"}},
+		{"the metadata names a leader of the same epoch", func(x *fixture) {
+			x.update(ledBy(id.NoBroker, 6, 2))
+			x.followIn(6)
+		}, result{Following, "[2]"}},
+		{"it names another leader of the epoch that this replica leads", func(x *fixture) {
+			x.leadIn(6)
+			x.followIn(6)
+		}, result{Following, "[2]"}},
+		{"a failed replica asks the new leader to remove it", failed(3), result{Failed, "[3]"}},
+		{"unless there is none", failed(id.NoBroker), result{Failed, "[]"}},
+		{"or it is elected itself", failed(1), result{Failed, "[]"}},
+		{"an error does not revive a closed replica", func(x *fixture) {
+			x.set.Close(x.Replica, (*log.Log).Close)
+			x.fail("write", errDisk)
+		}, result{Closed, "[]"}},
+	})
+}
+
+func TestFailedReplicaResignsWhenItIsElected(t *testing.T) {
+	x := newFollower(t)
+	x.fail("write", errDisk)
+	x.update(ledBy(1, 6, 1, 2, 3))
+	if want := (recordedTasks{"resign from 6 to -1"}); !slices.Equal(x.asked, want) {
+		t.Errorf("got %q, want %q", x.asked, want)
+	}
+}
+
+func TestReplicaDoesNotLeadIfItsLogCannotBeginTheEpoch(t *testing.T) {
+	x := newFollower(t)
+	x.failSync()
+	x.update(ledBy(1, 6, 1, 2, 3))
+	if x.lead.role != Failed {
+		t.Errorf("the replica is %v, want it failed", x.lead.role)
+	}
+}
+
+func TestFailedReplicaIsReopenedAfterTheBackoffOfItsFirstError(t *testing.T) {
+	x := newFollower(t)
+	reopens := 0
+	x.host.Reconcile = func(id.TopicPartition) { reopens++ }
+	x.set.Tick(x.clock.boot, nil)
+	x.fail("write", errDisk)
+	x.clock.boot += x.env.RetryFailed - 1
+	x.fail("sync", errDisk)
+	x.set.Tick(x.clock.boot, nil)
+	early := reopens
+	x.set.Tick(x.clock.boot+1, nil)
+	if early != 0 || reopens != 1 {
+		t.Errorf("got %d requests before the backoff has passed and %d in all, want 0 and 1", early, reopens)
+	}
+}
+
+func TestDiskErrorsMakeALogUnusableOrUnwritable(t *testing.T) {
+	type result struct{ healthy, cannotWrite bool }
+	observe := func(x *fixture) result { return result{x.HealthyLog() != nil, x.CannotWrite()} }
+	runScenariosFrom(t, newFollower, observe, []scenario[result]{
+		{"none", nothing, result{healthy: true}},
+		{"a full disk rejects a write", func(x *fixture) { x.recordWriteError(syscall.ENOSPC) }, result{true, true}},
+		{"a full disk fails the log", func(x *fixture) { x.fail("sync", syscall.ENOSPC) }, result{false, true}},
+		{"its directory is offline", func(x *fixture) { x.set.FailDir(x.Dir, logdir.ErrOffline) }, result{}},
+		{"another directory is", func(x *fixture) {
+			x.set.FailDir(new(logdir.Dir), logdir.ErrOffline)
+		}, result{healthy: true}},
+		{"the replica is closed", func(x *fixture) { x.set.StopServing() }, result{}},
+	})
+}
