@@ -160,3 +160,114 @@ func TestLowerMinISRReleasesWaitingWrites(t *testing.T) {
 		t.Errorf("got %v before the change and %v after it", before, after)
 	}
 }
+
+func TestSmallerISRReleasesWaitingWrites(t *testing.T) {
+	x := newLeader(t)
+	a, err := x.produce(-1, x.batches(0, 0, 1))
+	x.must(err)
+	x.must(x.sync())
+	x.fetchedBy(2, x.positionAt(1))
+	x.fenceBroker(3, false)
+	x.update(ledBy(1, 1, 1, 2))
+	if err := outcome(a, nil); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestAcksOneWaitsForAStoppingFollowerUntilItIsNotElectable(t *testing.T) {
+	x := newFollower(t)
+	x.set.PeerStopping(2, x.env.BrokerEpoch(2))
+	x.fenceWith(func(p *state.Partition) { p.Eligible = []id.BrokerID{2} })
+	x.store.raiseHighWatermark(4)
+	x.update(ledBy(1, 6, 1))
+	x.leased = false // so that the follower does not rejoin the ISR
+	x.fetchedBy(2, x.positionAt(4))
+	x.leased = true
+	err := x.produceOne(1)
+	if got, want := x.pendingProposal(), (proposal{isr: "[1]", clearEligible: true}); err != errHeld || got != want {
+		t.Errorf("got %v and the proposal %+v, want a held write and %+v", err, got, want)
+	}
+}
+
+func TestMarkerWaitsForItsFlush(t *testing.T) {
+	x := newFixture(t)
+	x.env.UnsyncedAcks = true
+	x.configure(func(conf *TopicConfig) {
+		conf.FlushMessages = 1
+		conf.MinISR = 1
+	})
+	x.update(ledBy(1, 1, 1))
+	a, err := x.appendMarkers(log.Marker{ProducerID: 7})
+	x.must(err)
+	before := outcome(a, nil)
+	x.runQueuedSyncs()
+	if after := outcome(a, nil); before != errHeld || after != nil {
+		t.Errorf("got %v before the sync and %v after it", before, after)
+	}
+}
+
+func TestFlushMessagesSyncsWritesThatDoNotWait(t *testing.T) {
+	x := newLeader(t)
+	x.env.UnsyncedAcks = true
+	x.configure(func(conf *TopicConfig) { conf.FlushMessages = 2 })
+	for i, want := range []id.Offset{0, 2, 2, 4} {
+		x.must(x.produceOne(0))
+		x.runQueuedSyncs()
+		if got := x.store.log.SyncedEnd(); got != want {
+			t.Errorf("synced up to %d after %d writes, want %d", got, i+1, want)
+		}
+	}
+}
+
+func TestFlushTimerRunsAgainForLaterWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := newLeader(t)
+		x.env.UnsyncedAcks = true
+		x.configure(func(conf *TopicConfig) { conf.FlushAfter = time.Second })
+		for range 2 {
+			x.must(x.produceOne(0))
+			time.Sleep(time.Second)
+			synctest.Wait()
+			x.runQueuedSyncs()
+		}
+		if got := x.store.log.SyncedEnd(); got != 2 {
+			t.Errorf("synced up to %d, want 2", got)
+		}
+	})
+}
+
+func TestSharedSyncAdvancesTheHighWatermark(t *testing.T) {
+	x := newLeader(t)
+	x.writeUnsynced(1, 1)
+	x.fetchedBy(2, x.positionAt(1))
+	x.fetchedBy(3, x.positionAt(1))
+	syncTogether([]*Replica{x.Replica}, func(*log.Log) bool { return true }, func() bool { return true })
+	if x.store.hw != 1 {
+		t.Errorf("got the high watermark %d, want 1", x.store.hw)
+	}
+}
+
+func TestLogIsSyncedByItselfIfTheJournalDoesNotCoverIt(t *testing.T) {
+	x := newLeader(t)
+	x.writeUnsynced(1, 1)
+	x.store.syncer.commitJournaled([]*Replica{x.Replica})
+	x.store.syncer.running.Wait()
+	x.losePower()
+	if end := x.store.log.LogEnd(); end != 1 {
+		t.Errorf("the log ends at %d, want 1", end)
+	}
+}
+
+func TestSyncLoopSyncsAnAppend(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := newLeader(t)
+		x.startBackground()
+		x.env.Go(x.store.syncer.run)
+		synctest.Wait()
+		x.must(x.produceOne(0))
+		synctest.Wait()
+		if got := x.store.log.SyncedEnd(); got != 1 {
+			t.Errorf("synced up to %d, want 1", got)
+		}
+	})
+}

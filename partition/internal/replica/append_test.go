@@ -472,6 +472,9 @@ func TestOnlyABatchThatOvertakesItsProducersFirstIsRejected(t *testing.T) {
 		{"the leadership cannot be confirmed", func(x *fixture) {
 			x.answerProposals(nil, errPeer)
 		}, errcode.ErrNotLeader},
+		{"its producer has the ID 0", func(x *fixture) {
+			batch = x.batch(record.BatchHeader{BaseSequence: 1}, 0, 0)
+		}, errcode.ErrOutOfOrderSequence},
 		{"the earlier batches have expired", func(*fixture) { overtakes = false }, nil},
 		{"it is the first", func(x *fixture) { batch = x.idempotentBatch(0) }, nil},
 		{"the log has the first", func(x *fixture) { x.must(outcome(x.produce(1, x.idempotentBatch(0)))) }, nil},
@@ -605,4 +608,42 @@ func TestOnlyCommitMarkersAreLocated(t *testing.T) {
 	if got := x.lead.term.commits.markers; !slices.Equal(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
+}
+
+func TestNoMarkerOvertakesAKeptMarkerThatFailed(t *testing.T) {
+	x := newFixture(t)
+	p, epoch := x.keepMarker()
+	x.openTransaction(p, epoch)
+	x.leadIn(epoch + 1)
+	x.fault = func(op vfs.Op) error {
+		if op.Kind != vfs.OpWriteAt {
+			return nil
+		}
+		x.fault = nil
+		return errDisk
+	}
+	_, err := x.appendMarkers(log.Marker{ProducerID: p.ID, ProducerEpoch: p.Epoch})
+	if end := x.store.log.LogEnd(); sentinel(err) != errcode.ErrStorage || end != 1 {
+		t.Errorf("got %v and the log end %d, want %v and 1", err, end, errcode.ErrStorage)
+	}
+}
+
+func TestNewLeaderAsksForItsMissingMarkers(t *testing.T) {
+	type result struct{ due, hanging bool }
+	var asked result
+	setup := func(t *testing.T) *fixture {
+		x := newFollower(t)
+		asked = result{}
+		x.host.WriteMarkers = func(*Replica) { asked.due = true }
+		x.host.AbortHanging = func(id.TopicPartition) { asked.hanging = true }
+		return x
+	}
+	runScenariosFrom(t, setup, func(*fixture) result { return asked }, []scenario[result]{
+		{"its log is complete", func(x *fixture) { x.leadIn(6) }, result{true, true}},
+		{"it is comparing logs", func(x *fixture) { x.compareIn(6, 0) }, result{due: true}},
+		{"it has compared them", func(x *fixture) {
+			x.compareIn(6, 0)
+			x.fetchedBy(2, x.positionAt(4))
+		}, result{true, true}},
+	})
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/replication"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -113,5 +114,22 @@ func TestOnlyCommittedRecordsThatWereSetAsideNeedAttention(t *testing.T) {
 		if len(x.setAside) != 1 || NeedsAttention(x.setAside[0]) != want {
 			t.Errorf("suffix kind %d: set aside %v, want one directory with NeedsAttention = %v", kind, x.setAside, want)
 		}
+	}
+}
+
+func TestSuffixIsExpendableFromTheLevelThatRecordsElections(t *testing.T) {
+	x := newFollowerAt(t, feature.ElectionRecords)
+	x.leaveISR()
+	if got := x.Meta.classifySuffix(x.store.log, 2, 0); got != expendable {
+		t.Errorf("got the suffix kind %d, want %d", got, expendable)
+	}
+}
+
+func TestLogThatANewLeaderHasVerifiedHoldsNoLostRecords(t *testing.T) {
+	x := newFollower(t)
+	x.afterUncleanElection()
+	x.must(x.receive(func(*replication.Response) {}))
+	if x.MayHoldLostRecords() {
+		t.Error("the log may still hold lost records")
 	}
 }

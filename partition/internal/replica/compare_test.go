@@ -386,3 +386,36 @@ func TestComparisonExpectsAReportUntilItsTimeout(t *testing.T) {
 		{"it has yet to register after a recovery", func(x *fixture) { x.recoverMetadata() }, true},
 	})
 }
+
+func TestComparisonEndsWithTheEventThatAllowsIt(t *testing.T) {
+	type result struct {
+		serves, complete bool
+		matchedIn        id.LeaderEpoch
+	}
+	setup := func(t *testing.T) *fixture {
+		x := newFollower(t)
+		x.compareIn(6, 0)
+		return x
+	}
+	observe := func(x *fixture) result {
+		return result{x.lead.leads(-1) == nil, x.repair.complete, x.repair.matchedIn}
+	}
+	ended := result{true, true, 6}
+	runScenariosFrom(t, setup, observe, []scenario[result]{
+		{"none", nothing, result{}},
+		{"a member's report", func(x *fixture) { x.fetchedBy(2, x.positionAt(4)) }, ended},
+		{"the other members leave the ISR", func(x *fixture) { x.update(ledBy(1, 6, 1)) }, ended},
+		{"the heir dies after another member has reported", func(x *fixture) {
+			x.fetchedBy(2, &replication.Position{Epoch: 6, Offset: 5, LastEpoch: 3})
+			x.fetchedBy(3, x.positionAt(4))
+			x.lead.compareWithout(6, 2)
+		}, ended},
+		{"the last expected brokers are fenced", func(x *fixture) {
+			x.fenceWith(func(p *state.Partition) { p.Unsure = true })
+			x.update(ledBy(1, 7, 1, 2, 3))
+			x.fenceBroker(2, false)
+			x.fenceBroker(3, false)
+			x.set.BrokersChanged(x.state.View())
+		}, result{true, true, 7}},
+	})
+}

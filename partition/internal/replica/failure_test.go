@@ -1,14 +1,18 @@
 package replica
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"syscall"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
 	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/replication"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 func TestReplicaFetchesOnlyFromAnotherLeader(t *testing.T) {
@@ -100,4 +104,55 @@ func TestDiskErrorsMakeALogUnusableOrUnwritable(t *testing.T) {
 		}, result{healthy: true}},
 		{"the replica is closed", func(x *fixture) { x.set.StopServing() }, result{}},
 	})
+}
+
+func TestOnlyASuccessfulWriteEndsAWriteError(t *testing.T) {
+	writes := map[string]func(*fixture) error{
+		"follower": func(x *fixture) error {
+			return x.receive(func(res *replication.Response) { res.Records = x.batches(3, 4, 5) })
+		},
+		"leader": func(x *fixture) error {
+			x.leadIn(6)
+			return x.produceOne(1)
+		},
+		"mirror": func(x *fixture) error {
+			x.mirror()
+			x.leadIn(6)
+			return x.AppendMirrored(6, x.batches(3, 4, 5))
+		},
+	}
+	for name, write := range writes {
+		x := newFollower(t)
+		x.recordWriteError(errDisk)
+		x.must(write(x))
+		if x.CannotWrite() {
+			t.Errorf("%s: the error has outlasted the write", name)
+		}
+	}
+}
+
+func TestReplicaFailsIfItsDirectoryCannotBeOpened(t *testing.T) {
+	for name, prepare := range map[string]func(*fixture){
+		"its owner is unreadable": func(x *fixture) { x.failOn(vfs.OpOpen, "partition.metadata") },
+		"its segment is":          func(x *fixture) { x.failOn(vfs.OpReadAt, ".log") },
+		"another topic's directory cannot be set aside": func(x *fixture) {
+			x.must(x.dirs.Ends.Remove(func(state.TopicIDPartition) bool { return true }))
+			x.must(log.WriteMetadata(x.disk, x.Path, id.TopicID{2}))
+			x.failOn(vfs.OpRename, "t-0")
+		},
+	} {
+		x := newFollower(t)
+		x.set.Close(x.Replica, (*log.Log).Close)
+		prepare(x)
+		r := x.set.Open(x.ID, x.TopicID, x.Row(), x.Config(), x.Dir, false)
+		if st := r.Status(); st.Role != Failed || !errors.Is(st.Problem, errDisk) || len(x.setAside) > 0 {
+			t.Errorf("%s: the replica is %v with %v, and set aside %v", name, st.Role, st.Problem, x.setAside)
+		}
+		x.fault = nil
+		x.clock.boot += x.env.RetryFailed
+		r.reopenIfDue(x.Config(), false)
+		if st := r.Status(); st.Role != Idle || st.Problem != nil {
+			t.Errorf("%s: the reopened replica is %v with the problem %v", name, st.Role, st.Problem)
+		}
+	}
 }

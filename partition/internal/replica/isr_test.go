@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"context"
 	"fmt"
 	"testing"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -306,4 +308,66 @@ func TestParkedFetchDoesNotCountAsLag(t *testing.T) {
 			t.Errorf("a fetch in leader epoch %d: proposed %s, want %s", epoch, got, want)
 		}
 	}
+}
+
+func TestHeartbeatKeepsOnlyAnIdleFollowerInTheISR(t *testing.T) {
+	var sub *Subscription
+	setup := func(t *testing.T) *fixture {
+		x := newLeaderWithRecords(t)
+		sub = x.idle(2)
+		return x
+	}
+	beat := func(x *fixture) {
+		x.elapse(testLagMax)
+		x.set.Beat(sub.Heartbeat, x.fetchFrom(2), x.clock.boot)
+	}
+	observe := func(x *fixture) string {
+		x.elapse(testLagMax)
+		x.set.BrokersChanged(x.state.View())
+		return x.pendingProposal().isr
+	}
+	runScenariosFrom(t, setup, observe, []scenario[string]{
+		{"it is idle", beat, "[1 2]"},
+		{"it was woken after the heartbeat", func(x *fixture) {
+			beat(x)
+			x.lead.followers.wake()
+		}, "[1 2]"},
+		{"its session has dropped the partition", func(x *fixture) {
+			x.Unsubscribe(sub)
+			beat(x)
+		}, "[1]"},
+		{"it has stated a divergent position", func(x *fixture) {
+			x.must(x.RecordFetch(sub, x.fetchFrom(2), x.emptyLogAt(9), x.clock.boot))
+			beat(x)
+		}, "[1]"},
+	})
+}
+
+func TestSoleMemberCommitsWhatItInherits(t *testing.T) {
+	x := newFollower(t)
+	x.update(ledBy(1, 6, 1))
+	if x.store.hw != 4 {
+		t.Errorf("got the high watermark %d, want 4", x.store.hw)
+	}
+}
+
+func TestISRChangeIsProposedUntilItHasAResult(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := newLeaderWithRecords(t)
+		x.reportDamaged(3, 4)
+		attempts := 0
+		x.env.Propose = func(context.Context, *statepb.Command) (*statepb.Result, error) {
+			attempts++
+			if attempts < 3 {
+				return nil, errPeer
+			}
+			return &statepb.Result{}, nil
+		}
+		x.startBackground()
+		x.proposer.propose(5, x.lead.isr.pending)
+		x.env.Wait()
+		if attempts != 3 || x.lead.isr.pending != nil {
+			t.Errorf("got %d attempts and the pending change %v, want 3 and none", attempts, x.lead.isr.pending)
+		}
+	})
 }

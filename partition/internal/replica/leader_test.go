@@ -462,6 +462,12 @@ func TestFollowerIsResetUnlessItContinuesTheLog(t *testing.T) {
 		{"it is empty there", empty(2, nothing), result{nil, 2, 2, 3}},
 		{"it is empty above the log start", empty(3, nothing), reset},
 		{"but knows its last epoch", empty(3, knowsEpoch), result{nil, 2, 3, -1}},
+		{"which is epoch 0", func(x *fixture) {
+			x.must(x.reset(x.store.log, 2))
+			x.write(0, 6)
+			pos = x.emptyLogAt(3)
+			pos.LastEpoch = 0
+		}, result{nil, 2, 3, -1}},
 		{"but has records without an epoch", empty(3, func(*fixture) { pos.LogStart = 2 }), result{nil, 2, 3, 3}},
 		{"but is electable", empty(3, func(x *fixture) { x.update(ledBy(1, 5, 1, 2, 3)) }), result{nil, 2, 3, 3}},
 		{"but the leader is deleting up to there", empty(3, func(x *fixture) {
@@ -520,6 +526,10 @@ func TestIdleFollowerIsWokenByWhatItMustFetch(t *testing.T) {
 			_, err := x.appendMarkers(log.Marker{ProducerID: 7})
 			x.must(err)
 		}, true},
+		{"a mirrored batch", func(x *fixture) {
+			x.lead.term.mirrored = true
+			x.must(x.AppendMirrored(5, x.batches(3, 4, 5)))
+		}, true},
 		{"a deletion", func(x *fixture) { x.must(x.RaiseLogStart(2, "test")) }, true},
 		{"a reassignment", func(x *fixture) {
 			x.update(func(p *state.Partition) { p.Replicas = []id.BrokerID{1, 2, 3, 4} })
@@ -576,4 +586,38 @@ func TestTickSkipsOnlyAReplicaThatWaitsForNothing(t *testing.T) {
 			x.set.StopServing()
 		}, false},
 	})
+}
+
+// Leader epoch 0 must not be taken for the -1 that means none.
+func TestDivergenceInTheFirstLeaderEpochIsTruncated(t *testing.T) {
+	leader := newFixture(t)
+	leader.write(0, 2)
+	leader.write(1, 6)
+	leader.leadIn(5)
+	follower := newFixture(t)
+	follower.write(0, 4)
+	follower.write(2, 5)
+	follower.followIn(5)
+	for range 2 { // one round trip for each of the follower's epochs
+		pos, _ := follower.Position(2, 1<<20)
+		follower.must(follower.receive(func(res *replication.Response) {
+			_, err := leader.ReadForFollower(leader.fetchFrom(2), &pos, res, 1<<20, true, new(time.Duration))
+			leader.must(err)
+		}))
+	}
+	if end := follower.store.log.LogEnd(); end != 2 {
+		t.Errorf("the follower's log ends at %d, want 2", end)
+	}
+}
+
+func TestOnlyTheLeaderOfTheEpochReportsADivergence(t *testing.T) {
+	x := newLeaderWithRecords(t)
+	pos := x.positionAt(4)
+	pos.Offset = 9
+	x.fenceWith(ledBy(2, 6, 1, 2, 3))
+	out := replication.NewResponse(x.Key())
+	_, err := x.ReadForFollower(x.fetchFrom(2), pos, &out, 1<<20, true, new(time.Duration))
+	if sentinel(err) != errcode.ErrFencedLeaderEpoch || out.Diverging.Epoch >= 0 {
+		t.Errorf("got %v and the divergence %v", err, out.Diverging)
+	}
 }

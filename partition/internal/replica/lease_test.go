@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -202,4 +203,14 @@ func TestTickWakesAnIdleFollowerWhoseHeartbeatIsOverdue(t *testing.T) {
 		{"its fetch still extends the lease", pass(lease.Duration-1, false), false},
 		{"it no longer does", pass(lease.Duration, false), true},
 	})
+}
+
+func TestNewLeaderDoesNotWaitForBrokersThatHaveShutDown(t *testing.T) {
+	x := newFollower(t)
+	x.fenceBroker(2, true)
+	x.fenceWith(func(p *state.Partition) { p.GraceNeeded = true })
+	x.update(ledBy(1, 6, 1, 3))
+	if got := x.set.WaitsFor(); !slices.Equal(got, []id.BrokerID{3}) {
+		t.Errorf("it waits for %v, want only broker 3", got)
+	}
 }

@@ -391,3 +391,68 @@ func TestFirstLeaderOfAPartitionComparesNoLogs(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestOpenedReplicaIsFencedByADeletionThatItMissed(t *testing.T) {
+	x := newFollower(t)
+	x.restart(x.deleteTopic)
+	if !x.Meta.Deleted() {
+		t.Error("the replica is not fenced")
+	}
+}
+
+func TestUpdateAppliesTheRowAndTheConfiguration(t *testing.T) {
+	x := newFollower(t)
+	row := *x.Row()
+	row.Epoch++
+	ledBy(1, 6, 1, 2)(&row)
+	conf := *x.Config()
+	conf.MinISR = 3
+	x.Update(x.state.View(), &row, &conf, false)
+	if err := x.produceOne(-1); err != errcode.ErrNotEnoughReplicas {
+		t.Errorf("got %v, want %v", err, errcode.ErrNotEnoughReplicas)
+	}
+}
+
+func TestRefusedEpochIsNeverLed(t *testing.T) {
+	x := newFollower(t)
+	x.fail("write", errDisk)
+	x.update(ledBy(1, 6, 1, 2, 3)) // it resigns, and its successor does not wait for its lease
+	x.clock.boot += x.env.RetryFailed
+	x.update(ledBy(1, 6, 1, 2, 3))
+	if x.lead.role != Idle {
+		t.Errorf("the replica is %v, want it idle", x.lead.role)
+	}
+}
+
+func TestStaleRowDoesNotEndTheWaitForALeader(t *testing.T) {
+	x := newFollower(t)
+	stale := x.Row()
+	x.update(ledBy(id.NoBroker, 6, 2))
+	x.Update(x.state.View(), stale, x.Config(), false)
+	if x.lead.role != Idle {
+		t.Errorf("the replica is %v, want it idle", x.lead.role)
+	}
+}
+
+func TestCheckpointResumesAfterATruncation(t *testing.T) {
+	x := newFollower(t)
+	x.must(x.truncateLog(x.store.log, 2, expendable))
+	x.write(5, 6)
+	if got, want := x.checkpointed(), (logdir.Span{End: 6}); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+func TestFailedRebuildKeepsTheLogAndItsCheckpoint(t *testing.T) {
+	for _, keep := range []bool{false, true} {
+		x := newFollower(t)
+		x.leaveISR()
+		_ = x.requestRebuild(&rebuild{keep: keep}) // it always returns errRebuild
+		x.failOn(vfs.OpRename, "t-0")
+		reopen := x.set.RebuildIfRequested(x.Replica, x.Row(), func(id.TopicPartition) {})
+		if !reopen || x.lead.role != Closed || len(x.setAside) > 0 || x.checkpointed().End != 4 {
+			t.Errorf("keep = %v: reopen = %v, the replica is %v, set aside %v, checkpoint %v",
+				keep, reopen, x.lead.role, x.setAside, x.checkpointed())
+		}
+	}
+}

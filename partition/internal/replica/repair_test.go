@@ -222,3 +222,17 @@ func TestRepairIsDueOnlyForACorruptFollower(t *testing.T) {
 		{"it has failed", func(x *fixture) { x.fail("write", errDisk) }, false},
 	})
 }
+
+func TestRepairBeginsWithTheRowThatAllowsIt(t *testing.T) {
+	for _, epoch := range []id.LeaderEpoch{5, 6} {
+		x := newFollower(t)
+		x.repair.found(2)
+		x.env.Call = verifyAll
+		x.startBackground()
+		x.update(ledBy(2, epoch, 2, 3))
+		x.env.Wait()
+		if end := x.store.log.LogEnd(); end != 2 {
+			t.Errorf("in leader epoch %d, the log ends at %d, want 2", epoch, end)
+		}
+	}
+}

@@ -290,3 +290,39 @@ func TestMirrorReturnsItsDiskErrors(t *testing.T) {
 		}, [2]error{nil, errcode.ErrStorage}},
 	})
 }
+
+func TestFollowerExposesOnlyAnAgreedLogStart(t *testing.T) {
+	for pending, want := range map[bool]id.Offset{false: 2, true: 0} {
+		x := newFollower(t)
+		x.must(x.receive(func(res *replication.Response) {
+			res.HighWatermark = 4
+			res.LogStart = 2
+			res.StartPending = pending
+		}))
+		s, err := x.BeginFetch(5, true, x.clock.boot)
+		x.must(err)
+		_, err = s.Confirm(x.clock.boot)
+		if s.AgreedStart != want || err != nil {
+			t.Errorf("pending = %v: got %d and %v, want %d", pending, s.AgreedStart, err, want)
+		}
+	}
+}
+
+func TestCorruptionIsForgottenOnlyWithItsSegment(t *testing.T) {
+	for start, want := range map[id.Offset]bool{3: true, 4: false} {
+		x := newFollower(t)
+		x.findCorruptionAt(1)
+		x.must(x.receive(func(res *replication.Response) { res.LogStart = start }))
+		if got := x.repair.corrupt(); got != want {
+			t.Errorf("with the log start offset %d, corrupt = %v", start, got)
+		}
+	}
+}
+
+func TestDeleteRecordsAtOffsetZeroDeletesNothing(t *testing.T) {
+	x := newLeaderWithRecords(t)
+	to, err := x.DeleteBelow(t.Context(), 0)
+	if to != 0 || err != nil {
+		t.Errorf("got %d and %v", to, err)
+	}
+}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
 	"github.com/barnabas-mq/barnabas/partition/replication"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -97,5 +98,27 @@ func TestFinalFetchIsRepeatedWhileAnyLogGrows(t *testing.T) {
 	x.set.FetchFromPredecessor(t.Context(), 2, []*Replica{x.Replica, second})
 	if end := x.store.log.LogEnd(); end != 6 {
 		t.Errorf("the log ends at %d, want 6", end)
+	}
+}
+
+func TestSuccessorReceivesItsPredecessorsLastRecords(t *testing.T) {
+	predecessor := newLeaderWithRecords(t)
+	predecessor.must(predecessor.produceOne(1))
+	x := newFollower(t)
+	x.env.Call = func(_ context.Context, _ id.BrokerID, _ string, payload []byte) ([]byte, error) {
+		req, err := peerwire.ReadRequest(payload)
+		x.must(err)
+		var res peerwire.Response
+		for _, pos := range req.Positions {
+			part := replication.NewResponse(pos.Key)
+			part.Records = predecessor.ReadFinal(pos, 1<<20)
+			res.Partitions = append(res.Partitions, part)
+		}
+		return res.Message().AppendTo(nil), nil
+	}
+	x.set.FetchFromPredecessor(t.Context(), 2, []*Replica{x.Replica})
+	late := predecessor.produceOne(1)
+	if end := x.store.log.LogEnd(); end != 5 || late != errcode.ErrNotLeader {
+		t.Errorf("the log ends at %d, and a later write got %v; want 5 and %v", end, late, errcode.ErrNotLeader)
 	}
 }

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"testing"
+	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/archive/tier"
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -174,4 +175,37 @@ func TestReplicaLeadsOnlyAfterItsLogContinuesTheTier(t *testing.T) {
 			x.failOn(vfs.OpSync, logdir.CheckpointFile)
 		}, result{Failed, 0, 3, false}},
 	})
+}
+
+func TestEmptyFollowerGetsRecordsOnlyWithTheProducerState(t *testing.T) {
+	type result struct {
+		producers, records bool
+		err                error
+	}
+	for left, want := range map[int]result{1: {true, true, nil}, 0: {err: errcode.ErrOffsetNotAvailable}} {
+		x := newFixture(t)
+		x.openTransaction(state.ProducerEpoch{ID: 7}, 3)
+		x.write(3, 4)
+		x.leadIn(5)
+		x.upload(0, 3, 3)
+		x.must(x.store.log.SetLogStart(2, 0))
+		out := replication.NewResponse(x.Key())
+		_, err := x.ReadForFollower(x.fetchFrom(2), x.emptyLogAt(2), &out, left, true, new(time.Duration))
+		if got := (result{len(out.Producers) > 0, len(out.Records) > 0, sentinel(err)}); got != want {
+			t.Errorf("with space for %d bytes: got %+v, want %+v", left, got, want)
+		}
+	}
+}
+
+func TestFirstLeaderEpochIsComparedWithTheTierLikeAnyOther(t *testing.T) {
+	for own, tiered := range map[id.LeaderEpoch]id.LeaderEpoch{0: 1, 1: 0} {
+		x := newFixture(t)
+		x.write(own, 4)
+		x.upload(0, 3, tiered)
+		x.fenceWith(func(p *state.Partition) { p.Unclean = true })
+		x.must(x.continueTier(x.state.View(), x.store.log))
+		if got, want := x.extent(), (extent{3, 3, true}); got != want {
+			t.Errorf("epoch %d in the log and %d in the tier: got %+v, want %+v", own, tiered, got, want)
+		}
+	}
 }
