@@ -136,6 +136,9 @@ func (rq *requests) recheckJoin(h *parked) (keepsWaiting bool) {
 // mustStopFetching reports whether a join cannot wait for Kafka-protocol members. A JVM consumer that returns
 // after an expiry fetches its former partitions until it gets the response. Its node delays its read of the
 // partitions instead.
+//
+// kafka-node has the same format and also keeps fetching, but its node delays no read. It claims by the
+// previous generation, and gives up if the next one does not come within its retries.
 func (rq *requests) mustStopFetching(h *parked) bool {
 	isReturningJVMConsumer := h.reg.jvmFormat && slices.Contains(rq.expired, h.memberID)
 	return isReturningJVMConsumer && rq.kafkaMembers() > 0
