@@ -180,3 +180,109 @@ func TestMajorityOfConsumersTakesOverOnlyWithAChange(t *testing.T) {
 	f.register("c", jvmReader)
 	expect(t, "follows after a join", f.groups.FollowsKafka("g"), false)
 }
+
+// newUndecidedGroup returns a group that shares a view until the claims of a show its assignor.
+func newUndecidedGroup(t *testing.T) (f *fixture, a *consumer) {
+	f = newViewFixture(t)
+	f.others.assignors = predict.AnyAssignor
+	f.createTopic("t", 2)
+	f.createTopic("u", 2)
+	a, _ = f.startPair(twoTopics)
+	return f, a
+}
+
+func TestSharedViewShowsTheAssignorOnlyByFinalClaims(t *testing.T) {
+	f, a := newUndecidedGroup(t)
+	f.others.assignors = onlyRange
+	a.own("t", 0, 1)
+	f.rebalance()
+	f.others.assignors = onlyRoundRobin
+	a.own("u", 0, 1)
+	expect(t, "has views", f.row().HasViews(), true)
+	expect(t, "assignor", predict.AssignorsOf(f.row()), onlyRoundRobin)
+}
+
+func TestLateClaimsShowTheAssignorOnceTheyAreCompleteAndHavePaused(t *testing.T) {
+	f, a := newUndecidedGroup(t)
+	f.pass(CompleteWithin)
+	f.others.assignors = onlyRoundRobin
+	a.own("t", 0, 1)
+	f.pass(2 * claimsQuiet)
+	expect(t, "has views with unclaimed partitions", f.row().HasViews(), false)
+	a.own("u", 0, 1)
+	f.pass(claimsQuiet - time.Millisecond)
+	expect(t, "has views before the pause", f.row().HasViews(), false)
+	f.pass(time.Millisecond)
+	expect(t, "has views after it", f.row().HasViews(), true)
+}
+
+func TestClaimsFromBeforeAViewAreNoEvidenceOfTheAssignor(t *testing.T) {
+	f := newViewFixture(t)
+	f.configure(state.LegacyAssignor, "range")
+	f.createTopic("t", 3)
+	f.createTopic("u", 3)
+	a := f.register("a", twoTopics)
+	a.follow(predict.Range)
+	view := *a.memberView()
+	fitting := func() predict.Assignors { return f.group().mode.assignorsThatFit(a.id, &view) }
+	expect(t, "claims after its event", fitting(), onlyRange)
+	view.Changed = f.view().ZXID()
+	expect(t, "claims before its event", fitting(), predict.AnyAssignor)
+	view.Changed = 0
+	expect(t, "claims from the shared view", fitting(), predict.AnyAssignor)
+}
+
+func TestSuccessorsOfAllMembersInheritNoAssignor(t *testing.T) {
+	t.Run("from their views", func(t *testing.T) {
+		f := newViewFixture(t)
+		f.createTopic("t", 1)
+		f.configure(state.LegacyAssignor, "range")
+		a := f.register("a", jvmReader)
+		f.configure(state.LegacyAssignor, "auto")
+		f.together(func() {
+			a.leave()
+			f.register("b", jvmReader)
+		})
+		expect(t, "assignor", predict.AssignorsOf(f.row()), predict.AnyAssignor)
+	})
+	t.Run("from their claims", func(t *testing.T) {
+		f, a := newUndecidedGroup(t)
+		f.pass(CompleteWithin)
+		f.others.assignors = onlyRoundRobin
+		f.together(func() {
+			a.leave()
+			f.deleteZnode("/consumers/g/ids/g_b")
+			f.register("c", twoTopics)
+		})
+		expect(t, "has views", f.row().HasViews(), false)
+	})
+}
+
+func TestBorrowedAssignorIsNotKeptForTheNextConsumers(t *testing.T) {
+	f := newViewFixture(t)
+	f.createTopic("t", 1)
+	f.kafkaMemberHolds()
+	f.others.readAllTopics = true
+	f.groups = nil
+	a := f.register("a", jvmReader)
+	stored := &pb.PublishViews{
+		KafkaSide: []byte("digest follows=true"), Next: &pb.PublishGeneration{Strategy: int32(onlyRange)}}
+	f.publishViews(stored, &pb.MemberView{Id: a.id})
+	f.failover()
+	a.leave()
+	f.pass(time.Minute)
+	expect(t, "stored assignor", predict.AssignorsOf(f.row()), predict.AnyAssignor)
+}
+
+func TestRangeIsNotOverturnedWithoutAVote(t *testing.T) {
+	f := newViewFixture(t)
+	f.configure(state.LegacyAssignor, "range")
+	f.register("a", twoTopics)
+	f.configure(state.LegacyAssignor, "auto")
+	f.together(func() {
+		f.createTopic("t", 2)
+		f.createTopic("u", 2)
+		f.register("b", twoTopics)
+	})
+	expect(t, "assignor", predict.AssignorsOf(f.row()), onlyRange)
+}

@@ -339,3 +339,42 @@ func TestClaimWaitsForTheEndOfAReservation(t *testing.T) {
 	f.settleHeld()
 	expect(t, "afterward", claim.outcome(), "OK")
 }
+
+func TestClaimThatKeepsLosingRacesIsRefused(t *testing.T) {
+	f := newFixture(t)
+	a, b := newHandover(f, jvmReader)
+	f.holdRequests = true
+	claim := b.claim("t", 1)
+	for range claimTries {
+		a.own("t", 1)
+		f.settleHeld()
+		expect(t, "after a lost race", claim.outcome(), "held")
+		f.holdRequests = true
+		a.release("t", 1)
+	}
+	a.own("t", 1)
+	f.settleHeld()
+	expect(t, "after the last one", claim.outcome(), "NODE_EXISTS")
+}
+
+// A JVM consumer whose OffsetFetch times out retries forever.
+func TestOffsetFetchWaitsForATransactionOnlyUntilItsOwnBound(t *testing.T) {
+	f := newFixture(t)
+	newHandover(f, jvmReader)
+	f.stageOffsets(1)
+	await := &pb.AwaitOffsets{Group: "g", Partitions: []*pb.OwnedPartition{{Topic: "t", Partition: 1}}}
+	read := f.request(core.Request{Command: &pb.Command{Body: &pb.Command_AwaitOffsets{AwaitOffsets: await}}})
+	f.pass(FetchBound - time.Millisecond)
+	expect(t, "before the bound", read.outcome(), "held")
+	f.pass(time.Millisecond)
+	expect(t, "at the bound", read.outcome(), "OK")
+}
+
+// A node serves the read from its own metadata, which must include the previous owner's commit.
+func TestReadWithoutBlockersNamesTheCurrentIndex(t *testing.T) {
+	f := newFixture(t)
+	_, b := newHandover(f, jvmReader)
+	read := b.readOffsets(1)
+	expect(t, "read", read.outcome(), "OK")
+	expect(t, "index", read.reply.GetIndex(), uint64(f.index))
+}

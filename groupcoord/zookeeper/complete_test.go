@@ -2,11 +2,13 @@ package zookeeper
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/groupcoord/predict"
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -201,4 +203,144 @@ func TestGenerationThatOnlyAnnouncesADeletionCompletesWithoutClaims(t *testing.T
 	f.pass(SettleAfter + claimsQuiet)
 	expect(t, "generation", f.row().Number, 2)
 	expect(t, "complete", f.row().Complete, true)
+}
+
+func TestPauseCompletesAGenerationOnlyIfAFilterMayMatchLess(t *testing.T) {
+	for name, tc := range map[string]struct {
+		registration string
+		sees         core.Sight
+		complete     bool
+	}{
+		"filter":             {jvmFilter("t.*"), nil, false},
+		"filter with ACLs":   {jvmFilter("t.*"), allExcept(), true},
+		"unsupported filter": {jvmFilter("(?!x).*"), nil, true},
+		"names with ACLs":    {jvmReader, allExcept(), false},
+		"an absent topic":    {twoTopics, nil, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			f.cfg.Sees = tc.sees
+			f.createTopic("t", 2)
+			f.together(func() {
+				f.register("a", jvmReader)
+				f.register("b", tc.registration)
+			})
+			f.pass(claimsQuiet - time.Millisecond)
+			expect(t, "complete before the pause", f.row().Complete, false)
+			f.pass(time.Millisecond)
+			f.rebalance()
+			expect(t, "complete after it", f.row().Complete, tc.complete)
+		})
+	}
+}
+
+func TestGenerationThatAddsAPartitionAwaitsItsClaim(t *testing.T) {
+	f := newFixture(t)
+	f.createTopic("t", 1)
+	f.register("a", jvmReader).own("t", 0)
+	f.addPartition("t")
+	f.pass(CompleteWithin - time.Millisecond)
+	expect(t, "generation", f.row().Number, 2)
+	expect(t, "complete before the limit", f.row().Complete, false)
+	f.pass(time.Millisecond)
+	expect(t, "complete", f.row().Complete, true)
+}
+
+func TestCompletionAwaitsNoTopicThatIsHiddenOrOnlyAPlaceholders(t *testing.T) {
+	for registration, prepare := range map[string]func(*fixture){
+		jvmFilter("t|u"): func(f *fixture) { f.cfg.Sees = allExcept("u") },
+		jvmReaderOf(`"t":1,"u":0`): func(f *fixture) {
+			f.others.placeholders = []*pb.Placeholder{{Id: "g_~0", Topics: []string{"u"}}}
+		},
+	} {
+		f := newFixture(t)
+		prepare(f)
+		f.createTopic("t", 1)
+		f.createTopic("u", 1)
+		f.register("a", registration).own("t", 0)
+		expect(t, registration, f.row().Complete, true)
+	}
+}
+
+func TestReleasedPartitionMustBeClaimedAgain(t *testing.T) {
+	f := newFixture(t)
+	f.createTopic("t", 2)
+	a := f.register("a", jvmReader)
+	a.own("t", 0)
+	a.release("t", 0)
+	a.own("t", 1)
+	expect(t, "complete without it", f.row().Complete, false)
+	f.holdPuts = true
+	a.own("t", 0)
+	f.rebalance()
+	expect(t, "proposed completions", countProposals[*pb.Command_CompleteGeneration](f), 1)
+}
+
+func TestViewsDoNotCompleteBecauseTheyAreAboutToEnd(t *testing.T) {
+	f := newViewFixture(t)
+	f.createTopic("t", 1)
+	f.register("a", jvmReader)
+	f.others.busy = true
+	f.configure(state.LegacyAssignment, state.AssignByClient)
+	expect(t, "has views", f.row().HasViews(), true)
+	expect(t, "complete", f.row().Complete, false)
+}
+
+func TestPykafkaOwnersFollowTheTextOrderOfThePublishedPartitions(t *testing.T) {
+	f := newFixture(t)
+	f.createTopic("t", 11)
+	f.together(func() {
+		for _, name := range []string{"a", "c", "d"} {
+			f.register(name, pykafkaReader)
+		}
+		f.register("b", "u")
+	})
+	f.holdPuts = true
+	f.addPartition("t")
+	owners := ""
+	for n := range int32(11) {
+		owners += strings.TrimPrefix(f.group().gen.pykafkaOwner(id.TopicPartition{Topic: "t", Partition: n}), "g_")
+	}
+	expect(t, "owners", owners, "aaaccccddda")
+}
+
+func TestPykafkaKeepsAPartitionThatDoesNotMove(t *testing.T) {
+	f := newFixture(t)
+	f.createTopic("t", 2)
+	own := func(c *consumer, partition int32) {
+		command := c.claimCommand("t", partition)
+		command.GetClaimOwner().Name = fmt.Sprint("1-", partition)
+		command.GetClaimOwner().Data = []byte(c.id)
+		f.must(command)
+	}
+	a := f.register("a", pykafkaReader)
+	own(a, 0)
+	own(a, 1)
+	b := f.register("b", pykafkaReader)
+	f.pass(maxDelay)
+	expect(t, "complete before the move", f.row().Complete, false)
+	f.deleteZnode("/consumers/g/owners/t/1-1")
+	own(b, 1)
+	expect(t, "complete", f.row().Complete, true)
+}
+
+// The first conflict may stem from a member that has yet to read the generation.
+func TestConflictAfterAnInterruptedRebalanceIsADisputeOnlyIfItRecurs(t *testing.T) {
+	f := newViewFixture(t)
+	f.disable(state.GateClaim)
+	f.createTopic("t", 2)
+	f.createTopic("u", 2)
+	a := f.register("a", twoTopics)
+	b := f.register("b", twoTopics)
+	f.pass(maxDelay)
+	a.own("t", 0)
+	f.target([]int32{0}, []int32{1})
+	b.claim("t", 0)
+	f.pass(time.Second)
+	expect(t, "has views after one refusal", f.row().HasViews(), false)
+	asked := f.askedToRebalance(func() {
+		b.claim("t", 0)
+		f.pass(time.Second)
+	})
+	expect(t, "events, as either member may have given up", asked, "g_a g_b")
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/groupcoord/internal/sticky"
+	"github.com/barnabas-mq/barnabas/groupcoord/predict"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -64,11 +65,12 @@ type fakeOthers struct {
 	placeholders    []*pb.Placeholder
 	placeholdersGet []int32              // partitions of topic t
 	targets         []state.PartitionSet // replace the result of the assignor for as many members
+	assignors       predict.Assignors    // that the consumers' claims show
 	refreshes       int                  // how often any group has read the live tree
 }
 
 func (o *fakeOthers) Share(string) bool                                { return o.share }
-func (o *fakeOthers) Assignors(string) int32                           { return 0 }
+func (o *fakeOthers) Assignors(string) int32                           { return int32(o.assignors) }
 func (o *fakeOthers) GaveUp(string, time.Duration) bool                { return !o.busy }
 func (o *fakeOthers) Refuse(string, string, state.Registration) string { return "" }
 func (o *fakeOthers) TargetsStored(string)                             {}

@@ -98,6 +98,7 @@ func TestInterimGenerationNeedsConsumersThatAcceptPartialMaps(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			g := newBusyGroup(newFixture(t), busyReader, true)
+			g.groups.Covering = func(string) []*pb.Placeholder { return placeholders(2) }
 			obstacle(g)
 			g.memberLeaves()
 			g.pass(2 * busyAfter)

@@ -5,8 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/groupcoord/predict"
+	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -153,4 +155,55 @@ func TestSwitchToViewsWaitsForTheRebalanceToEnd(t *testing.T) {
 	expect(t, "cause", f.history().Cause, "mode")
 	expect(t, "text", f.history().Text,
 		"the coordinator assigns the partitions: the group has legacy.assignment=coordinator")
+}
+
+func TestViewsNeedAMemberIDOfTheJVMConsumer(t *testing.T) {
+	for _, tc := range []struct {
+		setting, memberID string
+		views             bool
+	}{
+		{state.AssignAuto, "g_host-1700000000000-0123abcd", true},
+		{state.AssignAuto, "g_fixed", false},
+		{state.AssignByCoordinator, "g_fixed", true},
+		{state.AssignByCoordinator, "unprefixed", false},
+	} {
+		f := newFixture(t)
+		f.configure(state.LegacyAssignment, tc.setting)
+		f.createTopic("t", 1)
+		a := f.connect("a")
+		a.id = tc.memberID
+		a.registerIn("g", jvmReader)
+		expect(t, tc.setting+" "+tc.memberID, f.row().HasViews(), tc.views)
+	}
+}
+
+func TestFallbackSettingEndsTheViews(t *testing.T) {
+	f, _, _ := newSteadyPair(t)
+	f.configure(setting.LegacyFallbackKey, "always")
+	expect(t, "has views", f.row().HasViews(), false)
+	expect(t, "history", f.history().Text, "the members assign the partitions: "+f.row().SharedBecause)
+}
+
+func TestEqualSubscriptionsGetTheTopicsOfTheirOwnPrincipal(t *testing.T) {
+	f := newViewFixture(t)
+	f.cfg.Reads = func(_ *state.View, client acl.Client) func(string) bool {
+		return func(string) bool { return client.Principal != "User:denied" }
+	}
+	f.createTopic("t", 2)
+	a := f.connect("a")
+	a.principal = "User:denied"
+	a.registerIn("g", jvmReader)
+	b := f.register("b", jvmReader)
+	expect(t, "denied member", a.assigned(), "")
+	expect(t, "authorized member", b.assigned(), "t/0 t/1")
+}
+
+func TestReasonForTheSharedViewIsProposedOnce(t *testing.T) {
+	f := newFixture(t)
+	f.createTopic("t", 1)
+	f.register("a", kafkaNodeReader)
+	f.holdPuts = true
+	f.configure(state.LegacyAssignment, state.AssignByCoordinator)
+	f.rebalance()
+	expect(t, "proposals", countProposals[*pb.Command_ExplainSharedView](f), 1)
 }

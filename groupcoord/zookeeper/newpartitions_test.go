@@ -1,6 +1,7 @@
 package zookeeper
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -28,6 +29,7 @@ func TestNewPartitionStartsAtZeroOnlyForAMemberThatReadsAndCommits(t *testing.T)
 		"filter with ACLs":      {registration: jvmFilter("t.*"), sees: allExcept(), want: "0"},
 		"hidden topic":          {registration: jvmFilter("t.*"), sees: allExcept("t"), want: "none"},
 		"unknown principal":     {registration: jvmFilter("t.*"), sees: allExcept(), anonymous: true, want: "none"},
+		"no principal or ACLs":  {registration: jvmFilter("t.*"), anonymous: true, want: "0"},
 		"unsupported filter":    {registration: jvmFilter("(?!x).*"), want: "none"},
 		"no commit of a member": {registration: jvmReader, byTool: true, want: "none"},
 		"the gate is off":       {registration: jvmReader, gateOff: state.GateOffset, want: "none"},
@@ -52,15 +54,20 @@ func TestNewPartitionStartsAtZeroOnlyForAMemberThatReadsAndCommits(t *testing.T)
 }
 
 func TestNewPartitionKeepsAnOffsetThatWasCommittedFirst(t *testing.T) {
-	f := newFixture(t)
-	f.createTopic("t", 1)
-	f.register("a", jvmReader)
-	f.commit(committer, "t", 0, 5)
-	f.together(func() {
-		f.addPartition("t")
-		f.commit("", "t", 1, 9)
-	})
-	expect(t, "offset", f.offset("t", 1), "9")
+	for _, level := range []uint32{state.GroupFactsLevel - 1, state.GroupFactsLevel} {
+		for _, assignment := range []string{state.AssignByClient, state.AssignByCoordinator} {
+			f := newFixtureAt(t, level)
+			f.configure(state.LegacyAssignment, assignment)
+			f.createTopic("t", 1)
+			f.register("a", jvmReader)
+			f.commit(committer, "t", 0, 5)
+			f.together(func() {
+				f.addPartition("t")
+				f.commit("", "t", 1, 9)
+			})
+			expect(t, fmt.Sprint(assignment, " at level ", level), f.offset("t", 1), "9")
+		}
+	}
 }
 
 // The mirror copies the group's offsets from its source.
@@ -275,4 +282,50 @@ func TestOffsetFromBeforeItsTopicIsReplaced(t *testing.T) {
 	expect(t, "before the topic exists", f.offset("u", 0), "77")
 	f.createTopic("u", 1)
 	expect(t, "afterward", f.offset("u", 0), "0")
+}
+
+func TestUndeletedTopicKeepsItsOffsets(t *testing.T) {
+	f := newFixture(t)
+	f.createTopic("t", 2)
+	f.register("a", jvmReader).own("t", 0, 1)
+	f.commit(committer, "t", 0, 5)
+	topicID := f.topic("t").ID[:]
+	f.must(&pb.Command{Body: &pb.Command_DeleteTopic{DeleteTopic: &pb.DeleteTopic{Name: "t", DefaultDelayMs: 60_000}}})
+	f.pass(maxDelay)
+	f.must(&pb.Command{Body: &pb.Command_UndeleteTopic{UndeleteTopic: &pb.UndeleteTopic{TopicId: topicID}}})
+	expect(t, "offsets", f.offset("t", 0)+" "+f.offset("t", 1), "5 none")
+}
+
+func TestStartOffsetNeedsAReaderThatIsPublishedAndRegistered(t *testing.T) {
+	t.Run("not yet published", func(t *testing.T) {
+		f := newFixture(t)
+		f.createReadTopic("t", 1)
+		f.register("a", jvmReader)
+		f.commit(committer, "t", 0, 5)
+		f.addPartition("t")
+		expect(t, "offset", f.offset("t", 1), "none")
+	})
+	t.Run("no longer registered", func(t *testing.T) {
+		f := newFixture(t)
+		f.createTopic("t", 1)
+		a := f.register("a", jvmReader)
+		f.commit(committer, "t", 0, 5)
+		a.leave()
+		f.addPartition("t")
+		expect(t, "offset", f.offset("t", 1), "none")
+	})
+}
+
+func TestStartOffsetStopsWaitingWhenItsTopicIsDeleted(t *testing.T) {
+	f := newFixtureAt(t, state.GroupFactsLevel-1)
+	f.configure(state.LegacyAssignment, state.AssignByCoordinator)
+	f.createTopic("t", 1)
+	a := f.register("a", jvmReader)
+	a.follow(predict.Range)
+	f.commit(committer, "t", 0, 5)
+	f.deleteTopic("t")
+	f.createTopic("t", 1)
+	f.deleteTopic("t")
+	a.release("t", 0)
+	expect(t, "proposed offsets", countProposals[*pb.Command_CommitOffsets](f), 0)
 }

@@ -1,10 +1,12 @@
 package zookeeper
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -168,5 +170,120 @@ func TestPartitionsThatAreBeingClaimedDoNotHurryAJoin(t *testing.T) {
 			f.register("c", jvmReader)
 			expect(t, "published at once", f.row().Number > 1, tc.published)
 		})
+	}
+}
+
+// nextGenerationAfter returns how long after a change the next generation is published.
+func (f *fixture) nextGenerationAfter(change func()) time.Duration {
+	f.t.Helper()
+	number := f.row().Generation()
+	start := f.now
+	change()
+	for f.row().Generation() == number {
+		if f.now-start > JoinBound {
+			f.t.Fatal("no generation is published")
+		}
+		f.pass(SilenceBeat)
+	}
+	return f.now - start
+}
+
+// A departed member's partitions are unread meanwhile, so the wait needs a reason.
+func TestDepartureIsPublishedLateOnlyIfAnotherChangeMayFollow(t *testing.T) {
+	silentFor := func(d time.Duration) func(id.SessionID) time.Duration {
+		return func(id.SessionID) time.Duration { return d }
+	}
+	unregister := func(c *consumer) { c.f.deleteZnode(c.path()) }
+	gateOff := func(c *consumer) {
+		c.leave()
+		c.f.disable(state.GateGenerations)
+	}
+	for name, tc := range map[string]struct {
+		departure func(*consumer)
+		silence   func(id.SessionID) time.Duration
+		want      time.Duration
+	}{
+		"leave":                     {(*consumer).leave, nil, SettleAfter},
+		"leave, another is silent":  {(*consumer).leave, silentFor(time.Minute), SettleAfter},
+		"expiry, silence unknown":   {(*consumer).expire, nil, settleInBurst},
+		"expiry, the others ping":   {(*consumer).expire, silentFor(0), SettleAfter},
+		"expiry, another is silent": {(*consumer).expire, silentFor(time.Minute), maxDelay},
+		"it may be reconnecting":    {unregister, nil, maxDelay},
+		"generations are disabled":  {gateOff, nil, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			f.cfg.Silence = tc.silence
+			f.createReadTopic("t", 1)
+			a, b := f.startPair(kafkaNodeReader)
+			a.own("t", 0)
+			f.pass(time.Minute)
+			expect(t, "delay", f.nextGenerationAfter(func() { tc.departure(b) }), tc.want)
+		})
+	}
+}
+
+func TestJoinsAreBatchedUntilThatProvesUseless(t *testing.T) {
+	// The steps are a join (j), two joins (J), a leave (l), both (b), and a short or long pause (p, P).
+	for _, tc := range []struct {
+		steps     string
+		unclaimed bool // the generations stay incomplete
+		want      string
+	}{
+		{"jjjj", false, "[300ms 800ms 0s 0s]"},
+		{"jjj", true, "[300ms 1.5s 300ms]"},
+		{"jpj", false, "[300ms 300ms]"},
+		{"jpJ", false, "[300ms 300ms]"},
+		{"jjpj", false, "[300ms 800ms 0s]"},
+		{"jjPjj", false, "[300ms 800ms 300ms 800ms]"},
+		{"jJjjj", false, "[300ms 1.5s 800ms 800ms 0s]"},
+		{"jjljjj", false, "[300ms 800ms 300ms 800ms 800ms 0s]"},
+		{"jjbj", false, "[300ms 800ms 800ms 800ms]"},
+	} {
+		f := newFixture(t)
+		if tc.unclaimed {
+			f.createReadTopic("t", 1)
+		}
+		var members []*consumer
+		join := func() {
+			c := f.connect(fmt.Sprint(len(members)))
+			members = append(members, c)
+			c.join(jvmReader)
+		}
+		leave := func() { members[0].leave() }
+		changes := map[rune]func(){
+			'j': join,
+			'J': func() { join(); join() },
+			'l': leave,
+			'b': func() { leave(); join() },
+		}
+		var delays []time.Duration
+		for _, step := range tc.steps {
+			switch step {
+			case 'p':
+				f.pass(SettleAtMost)
+			case 'P':
+				f.pass(CompleteWithin)
+			default:
+				delays = append(delays, f.nextGenerationAfter(changes[step]))
+			}
+		}
+		expect(t, tc.steps, fmt.Sprint(delays), tc.want)
+	}
+}
+
+func TestNewCoordinatorPublishesTheChangesThatItHasMissed(t *testing.T) {
+	for cause, change := range map[string]func(*consumer){
+		"failover": (*consumer).leave,
+		"topics":   func(c *consumer) { c.f.addPartition("t") },
+	} {
+		f := newFixture(t)
+		f.createReadTopic("t", 1)
+		a, b := f.startPair(jvmReader)
+		a.own("t", 0)
+		f.groups = nil
+		change(b)
+		f.nextGenerationAfter(f.failover)
+		expect(t, "cause", f.history().Cause, cause)
 	}
 }

@@ -149,6 +149,17 @@ func TestMemberThatMayHaveGivenUpGetsTheEventsThatKafkaWouldSend(t *testing.T) {
 		f.target([]int32{0, 1, 3}, []int32{2})
 		f.addPartition("t")
 	}
+	leave := func(f *fixture) {
+		f.target([]int32{2})
+		f.deleteZnode("/consumers/g/ids/g_a")
+	}
+	replacement := func(f *fixture) {
+		f.target([]int32{2}, nil)
+		f.together(func() {
+			f.deleteZnode("/consumers/g/ids/g_a")
+			f.register("c", jvmReader)
+		})
+	}
 	newAssignor := func(f *fixture) { f.configure(state.LegacyAssignor, "range") }
 	for name, tc := range map[string]struct {
 		condition func(f *fixture, b *consumer)
@@ -159,6 +170,8 @@ func TestMemberThatMayHaveGivenUpGetsTheEventsThatKafkaWouldSend(t *testing.T) {
 		"unfinished, join":         {unfinished, join, "g_b g_c"},
 		"stalled, join":            {stalled, join, "g_b g_c"},
 		"unfinished, growth":       {unfinished, growth, "g_a g_b"},
+		"unfinished, leave":        {unfinished, leave, "g_b"},
+		"unfinished, replacement":  {unfinished, replacement, "g_b g_c"},
 		"unfinished, other change": {unfinished, newAssignor, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -321,4 +334,79 @@ func TestTargetsAreRecomputedWhenDemandChanges(t *testing.T) {
 			expect(t, "recomputed", len(b.memberView().Target) > 0, tc.recomputed)
 		})
 	}
+}
+
+func TestGraceCoversOnlyUnclaimedPartitions(t *testing.T) {
+	f := newViewFixture(t)
+	f.createTopic("t", 3)
+	a := f.register("a", jvmReader)
+	a.own("t", 1)
+	f.target([]int32{0}, []int32{1, 2})
+	f.register("b", jvmReader)
+	expect(t, "assigned", a.assigned(), "t/0 t/2")
+	expect(t, "revoking", f.format(a.memberView().Revoking), "t/1")
+}
+
+func TestGraceStartsWhenAPartitionLeavesTheTarget(t *testing.T) {
+	f := newViewFixture(t)
+	f.createTopic("t", 2)
+	f.register("a", jvmReader)
+	f.pass(time.Second)
+	f.target([]int32{0}, []int32{1})
+	b := f.register("b", jvmReader)
+	f.pass(claimGrace - time.Millisecond)
+	expect(t, "during the grace", b.assigned(), "")
+	f.pass(time.Millisecond)
+	expect(t, "afterward", b.assigned(), "t/1")
+}
+
+func TestNewTargetCausesAnEventOnlyIfAnotherConsumerHoldsIt(t *testing.T) {
+	t.Run("a Kafka member holds it", func(t *testing.T) {
+		f, _, _ := newSteadyPair(t)
+		f.target([]int32{0, 1}, []int32{2, 3})
+		asked := f.askedToRebalance(func() {
+			f.together(func() {
+				f.addPartition("t")
+				f.kafkaMemberHolds(3)
+			})
+		})
+		expect(t, "events", asked, "")
+	})
+	t.Run("it is still in the view", func(t *testing.T) {
+		f := newViewFixture(t)
+		f.createTopic("t", 2)
+		f.register("a", jvmReader)
+		f.target([]int32{0}, []int32{1})
+		f.register("b", jvmReader)
+		f.target([]int32{0, 1}, nil)
+		expect(t, "events", f.askedToRebalance(func() { f.kafkaMemberHolds() }), "")
+	})
+}
+
+func TestBusyClassicMemberDelaysNoRevisionOfTheViews(t *testing.T) {
+	f := newViewFixture(t)
+	f.createTopic("t", 2)
+	a := f.register("a", jvmReader)
+	a.own("t", 0)
+	f.others.busy = true
+	f.classicMemberJoins()
+	expect(t, "assigned", a.assigned(), "t/0")
+}
+
+// The next coordinator decides by the stored digest whether it must recompute the targets.
+func TestChangeOfKafkaMembersIsStoredEvenIfNothingMoves(t *testing.T) {
+	f, _, _ := newSteadyPair(t)
+	before := f.row().KafkaSide
+	f.kafkaMemberHolds()
+	expect(t, "generation", f.row().Number, 1)
+	expect(t, "digest has changed", f.row().KafkaSide != before, true)
+}
+
+func TestTargetsAreRecomputedWhenKafkaMembersChangeTheirTopics(t *testing.T) {
+	f, _, b := newSteadyPair(t)
+	f.kafkaMemberHolds()
+	f.target([]int32{0}, []int32{1, 2})
+	f.groups.ReadersDigest = func(string) string { return "other topics" }
+	f.run(func() { f.groups.Recount("g") }) // gives the group a turn
+	expect(t, "target", f.format(b.memberView().Target), "t/1 t/2")
 }
