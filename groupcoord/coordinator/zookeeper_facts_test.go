@@ -258,6 +258,30 @@ func TestInterimGenerationEndsForAListener(t *testing.T) {
 	}
 }
 
+// After a topic has grown, the member list from before the interim generation would give the consumer
+// partitions that the busy member holds.
+func TestInterimGenerationOfAGrownTopicEndsForAListener(t *testing.T) {
+	for _, assignor := range []predict.Assignor{predict.Range, predict.RoundRobin10} {
+		w := newViewGroup(t)
+		w.configure(state.GroupConfigs, "g", state.LegacyAssignment, state.AssignByClient)
+		w.topic("t", 4)
+		consumer := w.join(1, "t:1", assignor)
+		busy := w.joinClassic("t")
+		busy.paused = true
+		consumer.needsAll = true
+		w.topic("t", 8)
+		w.pass(30 * time.Second)
+		if !consumer.fetching || len(w.gaveUp) > 0 || len(consumer.owned) == 0 {
+			t.Errorf("%v: %v gave up after %d failures: %s", assignor, w.gaveUp, w.failures, w.assignments())
+		}
+		busy.paused = false
+		w.pass(15 * time.Second)
+		if len(w.readers()) != 8 || len(consumer.owned) != 4 {
+			t.Errorf("%v: after the wait: %s", assignor, w.assignments())
+		}
+	}
+}
+
 // An outage that ends after two attempts looks like a listener that needs the shared view. The member
 // still reads from its third attempt, as on Kafka, and the remedy interrupts nobody.
 func TestNeedlessFallbackLeavesNothingUnread(t *testing.T) {

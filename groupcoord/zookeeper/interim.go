@@ -165,15 +165,18 @@ func (bt *batch) publishInterim() {
 }
 
 // restoreCompleteMaps replaces an interim generation with one that has all partitions, and whose placeholders
-// are meant to get what the Kafka-protocol members hold. It repeats the earlier member list if it can, and
-// otherwise adds enough placeholders to cover the omitted partitions.
+// are meant to get what the Kafka-protocol members hold. It repeats the earlier member list if that still
+// fits, and otherwise adds enough placeholders to cover the omitted partitions.
 func (bt *batch) restoreCompleteMaps() {
 	next := bt.withoutPlaceholders()
 	next.Placeholders = bt.covering(bt.name)
+	isCovered := next.Placeholders != nil
 	switch {
+	case isCovered && bt.topicGrewSinceInterruption():
+		// The earlier list would now give the consumers what is held, and they would use up their attempts.
 	case bt.canRepeatInterrupted():
 		next.Members, next.Placeholders = memberListOf(bt.interrupted)
-	case next.Placeholders == nil:
+	case !isCovered:
 		return // no number of placeholders covers what is held, so the interim generation stays
 	}
 	next.Rebalance = bt.explanation(false)
@@ -189,8 +192,8 @@ func (bt *batch) restoreCompleteMaps() {
 }
 
 // canRepeatInterrupted reports whether the member list from before the interim generations is still usable.
-// The Kafka-protocol members got their partitions under that list, so it takes none from them, provided that the
-// topics, partition counts and subscriptions are unchanged too. That is not checked.
+// The Kafka-protocol members got their partitions under that list, so it takes none from them, unless a
+// topic has grown.
 func (bt *batch) canRepeatInterrupted() bool {
 	switch {
 	case bt.interrupted == nil:
@@ -199,6 +202,18 @@ func (bt *batch) canRepeatInterrupted() bool {
 		return false // the coordinator assigned through member views, without placeholders
 	}
 	return !slices.ContainsFunc(bt.interrupted.Members, bt.hasLeft) // a shorter list would shift the shares
+}
+
+// topicGrewSinceInterruption reports whether a topic of the generation before the interim ones has more partitions
+// now. With round-robin, any such topic shifts the shares of the others too.
+func (bt *batch) topicGrewSinceInterruption() bool {
+	if bt.interrupted == nil {
+		return false // an earlier coordinator began the interim generation
+	}
+	return slices.ContainsFunc(bt.interrupted.Topics, func(before state.ShownTopic) bool {
+		now, exists := bt.View.Topic(before.Name)
+		return exists && now.Partitions > before.Partitions
+	})
 }
 
 // withoutPlaceholders returns the next generation with just the wanted consumers and topics.

@@ -136,6 +136,10 @@ func TestFirstGenerationIsInterimOnlyForAConsumer(t *testing.T) {
 // The generation after a fallback has all partitions, and must not give a consumer one that is held.
 func TestFallbackEndsAnInterimGeneration(t *testing.T) {
 	nothing := func(busyGroup) {}
+	shareIsFreed := func(g busyGroup) {
+		g.shareMoves()
+		g.newcomerJoins()
+	}
 	hadViews := func(g busyGroup) {
 		interrupted := g.group().batch.interrupted
 		interrupted.Coordinated = true
@@ -145,10 +149,12 @@ func TestFallbackEndsAnInterimGeneration(t *testing.T) {
 		covering         int // placeholders that cover what is held
 		want             string
 	}{
-		"repeats the interrupted one": {busyGroup.topicGrows, busyGroup.newcomerJoins, 2, "g_a g_b g_~0"},
+		"repeats the interrupted one": {shareIsFreed, nothing, 2, "g_a g_b g_~0"},
+		"after a topic has grown":     {busyGroup.topicGrows, nothing, 2, "g_a g_b g_~0 g_~1"},
+		"grown, and nothing covers":   {busyGroup.topicGrows, busyGroup.newcomerJoins, 0, "g_a g_b g_~0"},
 		"after a leave":               {busyGroup.memberLeaves, nothing, 2, "g_a g_~0 g_~1"},
-		"after a failover":            {busyGroup.topicGrows, busyGroup.failover, 2, "g_a g_b g_~0 g_~1"},
-		"after member views":          {busyGroup.topicGrows, hadViews, 2, "g_a g_b g_~0 g_~1"},
+		"after a failover":            {shareIsFreed, busyGroup.failover, 2, "g_a g_b g_c g_~0 g_~1"},
+		"after member views":          {shareIsFreed, hadViews, 2, "g_a g_b g_c g_~0 g_~1"},
 		"nothing covers it":           {busyGroup.memberLeaves, nothing, 0, "g_a omits t/1"},
 	} {
 		t.Run(name, func(t *testing.T) {
