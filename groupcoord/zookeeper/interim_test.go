@@ -214,3 +214,26 @@ func TestInterimGenerationBridgesAReceiverThatDoesNotRejoin(t *testing.T) {
 		expect(t, "interim until it rejoins", len(g.row().Omitted) > 0, awaitsRejoin)
 	}
 }
+
+// A regular generation would leave partitions to a classic member that is not there to take them.
+func TestInterimGenerationLastsUntilItsReceiverRejoins(t *testing.T) {
+	g := newBusyGroup(newFixture(t), busyReader, true)
+	g.memberLeaves()
+	g.expectInterim(true)
+	g.others.placeholdersGet = nil
+	g.others.busy = false
+	g.others.awaitsRejoin = true
+	g.pass(CompleteWithin)
+	expect(t, "interim before it rejoins", len(g.row().Omitted) > 0, true)
+	g.others.awaitsRejoin = false
+	g.kafkaMemberHolds(1) // the rejoin changes the group
+	expect(t, "interim afterward", len(g.row().Omitted) > 0, false)
+	expect(t, "history", g.history().Text, releasedReason)
+}
+
+func TestAwaitedRejoinDelaysNoRegularGeneration(t *testing.T) {
+	g := newBusyGroup(newFixture(t), busyReader, true)
+	g.others.busy = false
+	g.others.awaitsRejoin = true
+	expect(t, "delay", g.nextGenerationAfter(g.memberLeaves), SettleAfter)
+}

@@ -172,3 +172,62 @@ func TestOwnRegistrationDoesNotHideAnotherLibrary(t *testing.T) {
 	f.deleteZnode("/consumers/g/ids/g_b")
 	expect(t, "new member admitted", f.connect("c").join(pykafkaReader).proposed, false)
 }
+
+func TestIncompatibleJoinWaitsForTheOtherLibraryToLeave(t *testing.T) {
+	for name, tc := range map[string]struct {
+		step     func(f *fixture, other *consumer)
+		proposed bool
+		want     string
+	}{
+		"before the limit": {func(f *fixture, _ *consumer) { f.pass(CompleteWithin - time.Millisecond) }, false, "held"},
+		"at the limit":     {func(f *fixture, _ *consumer) { f.pass(CompleteWithin) }, false, "NODE_EXISTS"},
+		"no more pings": {func(f *fixture, _ *consumer) {
+			f.cfg.Silence = func(id.SessionID) time.Duration { return time.Minute }
+			f.pass(holdLimit)
+		}, false, "NODE_EXISTS"},
+		"it leaves":       {func(_ *fixture, other *consumer) { other.leave() }, true, "OK"},
+		"the gate is off": {func(f *fixture, _ *consumer) { f.disable(state.GateDialect) }, true, "OK"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			f.createTopic("t", 1)
+			other := f.register("a", jvmReader)
+			join := f.connect("b").join(pykafkaReader)
+			tc.step(f, other)
+			if join.proposed {
+				f.pass(maxDelay)
+			}
+			expect(t, "proposed", join.proposed, tc.proposed)
+			expect(t, "join", join.outcome(), tc.want)
+		})
+	}
+}
+
+// A client repeats its registration on a new connection if the first one had no response.
+func TestSecondRegistrationOfAHeldJoinWaitsWithIt(t *testing.T) {
+	f := newFixture(t)
+	a := f.connect("a")
+	a.join(jvmReader)
+	second := a.join(jvmReader)
+	expect(t, "before the generation", second.outcome(), "held")
+	f.pass(maxDelay)
+	expect(t, "with the generation", second.outcome(), "OK")
+	expect(t, "a third one", a.join(jvmReader).outcome(), "NODE_EXISTS")
+}
+
+func TestJoinIsNotHeldWithoutGenerations(t *testing.T) {
+	f := newFixture(t)
+	f.disable(state.GateGenerations)
+	expect(t, "join", f.connect("a").join(jvmReader).outcome(), "OK")
+}
+
+func TestHeldJoinEndsWhenAnotherSessionTakesItsMemberID(t *testing.T) {
+	f := newFixture(t)
+	a := f.connect("a")
+	join := a.join(jvmReader)
+	f.together(func() {
+		f.deleteZnode(a.path())
+		f.register("a", jvmReader)
+	})
+	expect(t, "join", join.outcome(), "OK")
+}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -286,4 +287,61 @@ func TestNewCoordinatorPublishesTheChangesThatItHasMissed(t *testing.T) {
 		f.nextGenerationAfter(f.failover)
 		expect(t, "cause", f.history().Cause, cause)
 	}
+}
+
+func TestNewCoordinatorFindsGroupsByTheirMembersOrTheirGeneration(t *testing.T) {
+	f := newFixture(t)
+	f.groups = nil
+	a := f.register("a", jvmReader)
+	f.nextGenerationAfter(f.failover)
+	expect(t, "members of the first generation", len(f.row().Members), 1)
+	f.groups = nil
+	a.leave()
+	f.nextGenerationAfter(f.failover)
+	expect(t, "members of the second", len(f.row().Members), 0)
+}
+
+func TestPutWithAnUnknownOutcomeIsDecidedAgainAfterAPause(t *testing.T) {
+	f := newFixture(t)
+	f.createTopic("t", 1)
+	f.holdPuts = true
+	f.register("a", jvmReader)
+	f.holdPuts = false
+	f.settle(f.held[0].Request, &pb.Result{Code: pb.Code_STALE_TERM})
+	f.pass(core.RetryAfter - time.Millisecond)
+	expect(t, "generation during the pause", f.row().Generation(), 0)
+	f.pass(time.Millisecond)
+	expect(t, "generation afterward", f.row().Generation(), 1)
+}
+
+func TestNewPartitionWithoutAnOffsetIsNotBatched(t *testing.T) {
+	for name, tc := range map[string]struct {
+		change func(*fixture)
+		want   time.Duration
+	}{
+		"recreated topic": {func(f *fixture) {
+			f.together(func() {
+				f.deleteTopic("t")
+				f.createTopic("t", 1)
+			})
+		}, 0},
+		"join beside a hidden topic": {func(f *fixture) {
+			f.createTopic("hidden", 1)
+			f.register("c", jvmFilter(".*"))
+		}, maxDelay},
+	} {
+		f := newFixture(t)
+		f.cfg.Sees = allExcept("hidden")
+		f.createReadTopic("t", 1)
+		f.startPair(jvmReader)
+		expect(t, name, f.nextGenerationAfter(func() { tc.change(f) }), tc.want)
+	}
+}
+
+func TestOnlyKafkaNodeIsExpectedToRegisterAgain(t *testing.T) {
+	f := newFixture(t)
+	f.createReadTopic("t", 1)
+	a, b := f.startPair(jvmReader)
+	a.own("t", 0)
+	expect(t, "delay", f.nextGenerationAfter(func() { f.deleteZnode(b.path()) }), SettleAfter)
 }

@@ -410,3 +410,12 @@ func TestTargetsAreRecomputedWhenKafkaMembersChangeTheirTopics(t *testing.T) {
 	f.run(func() { f.groups.Recount("g") }) // gives the group a turn
 	expect(t, "target", f.format(b.memberView().Target), "t/1 t/2")
 }
+
+func TestMemberIsStalledOnlyWhileItOwesAClaimOrARelease(t *testing.T) {
+	f, a, b := newSteadyPair(t)
+	f.target([]int32{0, 1}, nil, []int32{2})
+	f.register("c", jvmReader)
+	f.pass(stalledAfter)
+	expect(t, "a member that keeps a revoked partition", b.memberView().Stalled, true)
+	expect(t, "a member that has followed its view", a.memberView().Stalled, false)
+}
