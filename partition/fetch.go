@@ -419,12 +419,12 @@ func (m *Manager) fetchItem(ctx context.Context, req *FetchRequest, item *FetchI
 	}
 	m.env.Activity.CountTopic(r.ID.Topic, activity.Fetches, 1)
 	w.sub.WatchReads(r)
-	s, err := r.BeginFetch(item.LeaderEpoch, req.AnyReplica || req.allowsFollower(), req.now)
+	s, err := r.BeginFetch(item.LeaderEpoch, req.allowsFollower(item), req.now)
 	if err != nil {
 		return failedResult(err), 0
 	}
 	var nearby *id.BrokerID
-	if req.allowsFollower() && !req.AnyReplica {
+	if req.acceptsRedirect() {
 		nearby = s.PreferredReplica(req.Rack, req.Listener, item.Offset, req.now)
 	}
 	l, hw := s.Log, s.HighWatermark

@@ -46,6 +46,10 @@ func testFetchFromFollower(t *testing.T) {
 			t.Errorf("v%d from rack %q at the leader: %+v", other.version, other.rack, res)
 		}
 	}
+	debugging := &FetchRequest{Version: 11, Rack: rack, AnyReplica: true}
+	if debugging.acceptsRedirect() {
+		t.Error("the debugging replica ID is redirected")
+	}
 	for version, rack := range map[int16]string{10: rack, 11: ""} {
 		if res := fetch(near, version, rack, 0, 0); !errors.Is(res.Err, ErrNotLeader) {
 			t.Errorf("v%d from rack %q at a follower: %v, want ErrNotLeader", version, rack, res.Err)
@@ -76,6 +80,29 @@ func testFetchFromFollower(t *testing.T) {
 	if err := fetch(near, 11, rack, 0, 0).Err; !errors.Is(err, ErrNotLeader) {
 		t.Errorf("without a lease: %v", err)
 	}
+}
+
+// librdkafka stays at a follower if the leadership moves there and back before it has noticed.
+func TestFollowerServesAConsumerWithTheCurrentLeaderEpoch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, shortTimeouts)
+		c.createTopic("t", 1, []int32{1, 2, 3})
+		leader := c.leader("t", 0)
+		mustProduce(t, leader, "t", 0, "x")
+		follower := c.brokers[leader.id%3+1]
+		fetch := func(version int16, epoch id.LeaderEpoch) FetchResult {
+			items := []FetchItem{{Topic: "t", LeaderEpoch: epoch, MaxBytes: 1 << 20}}
+			return follower.m.Fetch(t.Context(), &FetchRequest{Version: version, MaxBytes: 1 << 20, Items: items})[0]
+		}
+		current := c.partitionState("t", 0).LeaderEpoch
+		eventually(t, "the record from the follower", func() bool { return len(fetch(11, current).Records) > 0 })
+		if res := fetch(10, current); !errors.Is(res.Err, ErrNotLeader) {
+			t.Errorf("v10: %v, want ErrNotLeader", res.Err)
+		}
+		if res := fetch(11, current+1); res.Err == nil {
+			t.Errorf("another epoch is served: %+v", res)
+		}
+	})
 }
 
 func TestEveryInSyncReplicaListsItsOffsets(t *testing.T) {
