@@ -1,6 +1,7 @@
 package log
 
 import (
+	"errors"
 	"math"
 	"slices"
 	"syscall"
@@ -166,4 +167,68 @@ func TestNoRollEndsAfterAFailedOne(t *testing.T) {
 	f.disk.fail(vfs.OpSync, pathOf(0, indexSuffix), syscall.EIO)
 	wantError(t, f.rolls.finish(), ErrFailed)
 	wantEqual(t, "has a checkpoint", f.has(checkpointPath), false)
+}
+
+// Both limits are those of the offset index.
+func TestSegmentTakesNoPositionOrOffsetBeyondAnInt32(t *testing.T) {
+	accepted := errors.New("the write was attempted")
+	size := int64(len(numbered(t, 0, 0)))
+	for name, c := range map[string]struct {
+		position int64
+		offset   id.Offset
+		want     error
+	}{
+		"at both limits":      {math.MaxInt32 - size, math.MaxInt32, accepted},
+		"one byte too many":   {math.MaxInt32 - size + 1, 0, record.ErrTooLarge},
+		"one offset too many": {0, math.MaxInt32 + 1, ErrNotContiguous},
+	} {
+		f := newFixture(t)
+		f.disk.before = func(vfs.Op) error { return accepted }
+		v := *f.view.Load()
+		v.active.size = c.position
+		f.writer.Lock()
+		err := f.write(&v, numbered(t, c.offset, 0), now, false)
+		f.writer.Unlock()
+		wantEqual(t, name, errors.Is(err, c.want), true)
+	}
+}
+
+func TestLastOffsetThatAnIndexCanHoldNeedsNoNewSegment(t *testing.T) {
+	for offset, want := range map[id.Offset]id.Offset{math.MaxInt32: 0, math.MaxInt32 + 1: 1} {
+		f := newFixture(t)
+		f.follow(numbered(t, 0, 0), numbered(t, offset, 0))
+		wantEqual(t, "base of its segment", f.BaseOf(offset), want)
+	}
+	f := newFixture(t)
+	f.follow(numbered(t, math.MaxInt32, 0))
+	wantEqual(t, "log start", f.LogStart(), 0)
+}
+
+func TestSegmentAgeGoesByTimestampsOnlyIfBothBatchesHaveOne(t *testing.T) {
+	const limit, none = 100, record.NoTimestamp
+	for name, c := range map[string]struct {
+		first, second, elapsed int64
+		rolls                  bool
+	}{
+		"timestamps at the limit":      {0, limit, limit + 1, false},
+		"timestamps beyond the limit":  {0, limit + 1, 0, true},
+		"both are 0":                   {0, 0, limit + 1, false},
+		"the first has none":           {none, now, limit, false},
+		"the second has none, and old": {now, none, limit + 1, true},
+	} {
+		f := newFixture(t)
+		f.reopen(Config{SegmentMs: limit})
+		f.lead(batchAt(t, 1, 10, "v", c.first, nil))
+		must(t, errorOf(f.AppendAsLeader(batchAt(t, 1, 10, "v", c.second, nil), 0, now+c.elapsed)))
+		wantEqual(t, name, f.BaseOf(1) == 1, c.rolls)
+	}
+}
+
+func TestFollowerFillsEachSegmentToItsSize(t *testing.T) {
+	f := newFixture(t)
+	f.reopen(Config{SegmentBytes: f.position(2)})
+	f.follow(numbered(t, 0, 0), numbered(t, 1, 0), numbered(t, 2, 0), numbered(t, 3, 0), numbered(t, 4, 0))
+	bases, err := offsetsOf(f.disk, logDir, logSuffix)
+	must(t, err)
+	wantPrinted(t, "segments", bases, "[0 2 4]")
 }

@@ -139,3 +139,37 @@ func TestSeedingKeepsALogTransactional(t *testing.T) {
 	must(t, f.SeedProducers(0, seedOf(8), now))
 	wantEqual(t, "transactional", f.Transactional(), true)
 }
+
+func TestSizeFromCountsTheBatchOfAnOffsetAndLaterOnes(t *testing.T) {
+	f := newFixture(t, 2, 2)
+	for offset := range 5 {
+		size, err := f.SizeFrom(id.Offset(offset))
+		must(t, err)
+		wantEqual(t, fmt.Sprint("from ", offset), size, f.position(4-offset))
+	}
+	loose := newLooseFixture(t)
+	size, err := loose.SizeFrom(1)
+	must(t, err)
+	wantEqual(t, "from a hole between segments", size, loose.Size()/2)
+}
+
+func TestResumedProducerScanAppliesEachBatchOnce(t *testing.T) {
+	for _, transactional := range []bool{false, true} {
+		f := newFixture(t)
+		if transactional {
+			f.abortedTransaction(8)
+		}
+		var scan ProducerScan
+		for sequence := range int32(3) {
+			f.lead(idempotentBatch(t, 7, 0, sequence, 1))
+			state, err := f.ProducersAt(f.LogEnd(), &scan)
+			must(t, err)
+			s, ok := decodeSnapshot(state)
+			if !ok {
+				t.Fatalf("the state is %x", state)
+			}
+			wantEqual(t, "batches", len(s.producers[7].batches), int(sequence)+1)
+			wantEqual(t, "transactional", s.transactional, transactional)
+		}
+	}
+}

@@ -2,8 +2,10 @@ package log
 
 import (
 	"bytes"
+	"syscall"
 	"testing"
 
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
@@ -37,4 +39,16 @@ func TestChangedCheckpointFileIsIgnored(t *testing.T) {
 	f.overwrite(checkpointPath, bytes.Replace(f.content(checkpointPath), []byte("start 0"), []byte("start 2"), 1))
 	f.reopen(Config{})
 	wantEqual(t, "log start", f.LogStart(), 0)
+}
+
+func TestOtherFilesDoNotMakeALogUsed(t *testing.T) {
+	f := newFixture(t)
+	must(t, WriteMetadata(f.disk, logDir, id.TopicID{1}))
+	isNew, err := IsNew(f.disk, logDir)
+	must(t, err)
+	wantEqual(t, "new", isNew, true)
+	for _, kind := range []vfs.OpKind{vfs.OpReadDir, vfs.OpStat} {
+		f.disk.fail(kind, "", syscall.EIO)
+		wantError(t, errorOf(IsNew(f.disk, logDir)), syscall.EIO)
+	}
 }

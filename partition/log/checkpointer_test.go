@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
@@ -434,4 +435,54 @@ func TestShutdownSupersedesOnlyACheckpointOfTheSameFilesAndNoMoreRecords(t *test
 
 func TestIdleLogIsCapturedAfterARoll(t *testing.T) {
 	wantEqual(t, "descriptions", len(capture(newFixture(t, 3, 0).Log).pending), 1)
+}
+
+func TestRefusedCheckpointLeavesLeftoversToOpen(t *testing.T) {
+	f := newFixture(t, 2)
+	f.overwrite(pathOf(0, copySuffix), nil)
+	must(t, checkpointNow(f.Log))
+	wantEqual(t, "resumes", f.resumes(Config{StartsAt: 1}), false)
+	wantEqual(t, "the file stays", f.has(pathOf(0, copySuffix)), true)
+}
+
+func TestShutdownIsUsedInPlaceOfAnOutdatedCheckpoint(t *testing.T) {
+	f := newFixture(t, 2)
+	must(t, checkpointNow(f.Log))
+	f.truncateTo(1)
+	f.shutDown()
+	wantEqual(t, "resumes", f.resumes(Config{}), true)
+}
+
+// Without a stamp, the segment would appear to be as empty as it was described.
+func TestCheckpointIsNotUsedIfTheSegmentHasACoarseTime(t *testing.T) {
+	f := newFixture(t, 1, 0)
+	must(t, checkpointNow(f.Log))
+	f.lead(numbered(t, 0, 0))
+	f.disk.editStat = func(info *vfs.Info) {
+		if !info.IsDir {
+			info.ModTime = info.ModTime.Truncate(time.Second)
+		}
+	}
+	wantEqual(t, "resumes", f.resumes(Config{}), false)
+}
+
+func TestCloseKeepsAnEmptyEpochThatACheckpointOmits(t *testing.T) {
+	f := newFixture(t, 1)
+	must(t, errors.Join(f.BeginEpoch(7), f.Close()))
+	f.reopen(Config{})
+	must(t, errors.Join(checkpointNow(f.Log), f.Close()))
+	l, _, err := openAgain(f.disk, logDir, Config{})
+	must(t, err)
+	wantEqual(t, "latest epoch", l.LatestEpoch(), 7)
+}
+
+func TestEntryWithACorruptNameIsOverwritten(t *testing.T) {
+	f := newFixture(t)
+	file := &NewCheckpointer(f.disk, "data").file
+	must(t, file.add([]namedDescription{{"t-0", []byte("a long description")}}))
+	f.overwrite(recoveryPath, bytes.Replace(f.content(recoveryPath), []byte("t-0"), []byte("t-1"), 1))
+	file.load()
+	wantEqual(t, "description of the other log", string(file.lookup("t-1")), "")
+	must(t, file.add([]namedDescription{{"t-0", []byte("short")}}))
+	wantEqual(t, "bytes in the file", len(f.content(recoveryPath)), recoveryHeaderBytes+len("t-0short"))
 }

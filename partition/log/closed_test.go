@@ -420,3 +420,31 @@ func TestInspectIgnoresADescriptionFromBeforeATruncation(t *testing.T) {
 	must(t, err)
 	wantPrinted(t, "corruption", found.Damaged, "[]")
 }
+
+func TestDescriptionMustAgreeWithTheActiveSegment(t *testing.T) {
+	for name, c := range map[string]struct {
+		content []byte
+		want    bool
+	}{
+		"the same batch":            {numbered(t, 0, 0), true},
+		"another of the same size":  {numbered(t, 0, 1), false},
+		"the segment was shortened": {nil, false},
+	} {
+		f := newFixture(t, 1)
+		f.shutDown()
+		f.overwrite(pathOf(0, logSuffix), c.content)
+		wantEqual(t, name, f.resumes(Config{}), c.want)
+	}
+}
+
+func TestTruncatedDescriptionIsMalformed(t *testing.T) {
+	f := newFixture(t, 1, 1)
+	f.shutDown()
+	closed := ReadClosed(f.disk, "data")
+	defer closed.Close()
+	encoded := closed.lookup(logDir)
+	wantEqual(t, "all of it is decoded", decodeDescription(encoded) != nil, true)
+	for size := range len(encoded) / 2 { // the last fields are optional
+		wantEqual(t, fmt.Sprint("the first ", size, " bytes"), decodeDescription(encoded[:size]), nil)
+	}
+}

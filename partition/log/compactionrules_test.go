@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"math"
 	"testing"
 	"time"
 
@@ -119,6 +120,12 @@ func TestOnlyExactNamesAreParsed(t *testing.T) {
 	}
 	_, ok := parseSegmentName("-0000000000000000001.log", logSuffix)
 	wantEqual(t, "a negative base offset", ok, false)
+	_, ok = parseSegmentName("1.log", logSuffix)
+	wantEqual(t, "too few digits", ok, false)
+	_, ok = parseSegmentName("00000000000000000001", logSuffix)
+	wantEqual(t, "no suffix", ok, false)
+	_, ok = parseSkippedName("x-00000000000000000002.skipped")
+	wantEqual(t, "a skip without its first offset", ok, false)
 	_, ok = parseSkippedName("00000000000000000001-00000000000000000002.swap")
 	wantEqual(t, "a swap file as a skip", ok, false)
 }
@@ -342,4 +349,112 @@ func TestRemovedOffsetsNoLongerCountAsCompacted(t *testing.T) {
 			wantEqual(t, name+": DeletesFrom", f.DeletesFrom(), 2)
 		}
 	}
+}
+
+func TestSegmentsAreMergedUpToTheLimitsOfSizeAndIndexes(t *testing.T) {
+	const segmentBytes = 100
+	for name, c := range map[string]struct {
+		size int64
+		next segment
+		want bool
+	}{
+		"at every limit":      {50, segment{size: math.MaxInt32 - 50, next: math.MaxInt32}, true},
+		"more than half full": {51, segment{}, false},
+		"too many bytes":      {50, segment{size: math.MaxInt32 - 49}, false},
+		"too many offsets":    {50, segment{next: math.MaxInt32 + 1}, false},
+	} {
+		wantEqual(t, name, mayMerge(&active{size: c.size}, &c.next, segmentBytes), c.want)
+	}
+}
+
+func TestOnlyTransactionalBatchesWithinAnAbortAreAborted(t *testing.T) {
+	cleaner := compactor{aborted: map[int64][]aborted{7: {{AbortedTransaction{7, 3}, 6, 7}}}}
+	for name, c := range map[string]struct {
+		batch []byte
+		want  bool
+	}{
+		"an earlier transaction": {assigned(txnBatch(t, 7, 0, 0, 1), 2, 0), false},
+		"the first batch":        {assigned(txnBatch(t, 7, 0, 0, 1), 3, 0), true},
+		"not transactional":      {assigned(idempotentBatch(t, 7, 0, 0, 1), 4, 0), false},
+		"the marker":             {abortMarker(t, 7, 6), true},
+		"a later transaction":    {assigned(txnBatch(t, 7, 0, 0, 1), 7, 0), false},
+	} {
+		_, isAborted := cleaner.abortedWith(c.batch)
+		wantEqual(t, name, isAborted, c.want)
+	}
+}
+
+func TestCompactionOfOneBatch(t *testing.T) {
+	for name, c := range map[string]struct {
+		batch record.Batch
+		kept  bool
+	}{
+		"no key, inside the key map":  {numbered(t, 5, 0), false},
+		"no key, behind the key map":  {numbered(t, 6, 0), true},
+		"an emptied marker":           {record.Emptied(nil, abortMarker(t, 8, 5)), false},
+		"the last of producer 0":      {assigned(idempotentBatch(t, 0, 0, 0, 1), 0, 0), true},
+		"its producer has no batches": {assigned(idempotentBatch(t, 7, 0, 0, 1), 5, 0), false},
+	} {
+		f := newFixture(t)
+		f.lead(idempotentBatch(t, 0, 0, 0, 1))
+		f.endTransaction(7, true)
+		cleaner := compactor{
+			l: f.Log, v: f.view.Load(), codecs: record.NewCodecs(0), keys: newKeyMap(1, 1<<10),
+			rules: CompactRules{Now: now}, done: Compacted{To: 6},
+		}
+		var kept []byte
+		var err error
+		if c.batch.IsControl() {
+			kept, err = cleaner.keepMarker(nil, c.batch, &active{})
+		} else {
+			kept, err = cleaner.keep(nil, c.batch)
+		}
+		must(t, err)
+		wantEqual(t, name, len(kept) > 0, c.kept)
+	}
+}
+
+func TestDeleteHorizonDoesNotOverflow(t *testing.T) {
+	for kept, want := range map[int64]int64{math.MaxInt64 - now: math.MaxInt64, math.MaxInt64 - now + 1: 0} {
+		rules := CompactRules{Now: now, DeletesKept: kept}
+		wantEqual(t, "horizon", rules.horizon(), want)
+	}
+}
+
+func TestRetentionBeforeASwapDoesNotEndTheCompaction(t *testing.T) {
+	for _, start := range []id.Offset{1, 2} {
+		f := newFixture(t, 1, 1, 0)
+		f.disk.once(vfs.OpSync, ".log.tmp", func() { must(t, f.SetLogStart(start, now)) })
+		must(t, f.compactAll(nil))
+		wantEqual(t, "first segment", f.FirstBase(), start)
+		wantEqual(t, "cleaned", f.CleanedTo(), 2)
+	}
+}
+
+func TestCompactionRefusesASegmentThatEndsEarly(t *testing.T) {
+	f := newFixture(t, 2, 0)
+	must(t, truncateFile(f.disk.mem, pathOf(0, logSuffix), f.position(1)))
+	f.reopen(Config{})
+	wantError(t, f.compactAll(nil), record.ErrCorrupt)
+}
+
+func TestCompactionStateSurvivesEachKindOfRestart(t *testing.T) {
+	for name, stop := range map[string]func(*fixture){"a kill": func(*fixture) {}, "a shutdown": (*fixture).shutDown} {
+		f := newFixture(t, 5, 0)
+		must(t, f.compaction.noteReplaced(2, 1, 3))
+		stop(f)
+		l, _, err := openAgain(f.disk, logDir, Config{})
+		must(t, err)
+		wantPrinted(t, name, fmt.Sprint(l.CleanedTo(), l.DeletesFrom(), l.ReplacedBy()), "2 1 3")
+		wantEqual(t, name+": gaps", l.compaction.gaps(), within)
+	}
+}
+
+func TestRecoveryDurablyLowersTheCleanedOffsetToTheLogEnd(t *testing.T) {
+	f := newFixture(t, 2)
+	must(t, f.compaction.noteCompacted(3, 0))
+	f.reopen(Config{})
+	f.lead(numbered(t, 0, 0))
+	f.reopen(Config{})
+	wantEqual(t, "cleaned", f.CleanedTo(), 2)
 }

@@ -122,3 +122,18 @@ func TestOnlyTheLatestStartMarkStays(t *testing.T) {
 	must(t, err)
 	wantPrinted(t, "marks", marks, "[2]")
 }
+
+func TestDeletedSegmentsOfADeletedLogNeedNoRemoval(t *testing.T) {
+	f := newFixture(t)
+	must(t, errors.Join(f.Abandon(), Discard(f.disk, logDir, "id")))
+	wantError(t, f.RemoveDeleted(All), nil)
+}
+
+func TestFinishingDeletesSparesOtherLogs(t *testing.T) {
+	f := newFixture(t, 1)
+	must(t, f.disk.MkdirAll("data/t-1.id"+deleteSuffix))
+	must(t, errorOf(FinishDeletes(f.disk, "data")))
+	names, err := f.disk.ReadDir("data")
+	must(t, err)
+	wantPrinted(t, "directories", names, "[t-0]")
+}

@@ -1,7 +1,9 @@
 package log
 
 import (
+	"cmp"
 	"errors"
+	"fmt"
 	"maps"
 	"path/filepath"
 	"regexp"
@@ -265,6 +267,104 @@ var durableChanges = map[string]durableChange{
 		},
 		"remove 0.timeindex, syncdir t-0, rename 0.posmap.tmp, syncdir t-0, rename 0.index.tmp",
 	},
+	"epoch before the log start": {
+		func(t *testing.T) (*testDisk, func() error) {
+			f := newFixture(t)
+			must(t, f.TruncateFullyAndStartAt(5, now))
+			return f.disk, func() error { return f.SetEpochBefore(5, 2) }
+		},
+		"rename leader-epoch-checkpoint.tmp, syncdir t-0",
+	},
+	"wide hole": {
+		onFixture(func(f *fixture) error {
+			return errors.Join(errorOf(f.AppendAsFollower(numbered(f.t, farOffset, 1), now)), errorOf(f.Sync()))
+		}),
+		"rename compacted.tmp, create 1.log, rename compacted.tmp, create 4294967296.log, syncdir t-0, remove 1.log",
+	},
+	"wide hole in an empty log": {
+		func(t *testing.T) (*testDisk, func() error) {
+			f := newFixture(t)
+			return f.disk, func() error {
+				return errors.Join(errorOf(f.AppendAsFollower(numbered(t, farOffset, 1), now)), errorOf(f.Sync()))
+			}
+		},
+		"create 4294967296.log, rename barnabas.checkpoint.tmp, syncdir t-0, remove 0.log",
+	},
+	"first transaction index": {
+		func(t *testing.T) (*testDisk, func() error) {
+			f := newFixture(t, 1, 0)
+			f.abortedTransaction(7)
+			return f.disk, func() error { // the empty index of the first segment need not be durable
+				return errors.Join(f.Close(), syncFile(f.disk.mem, pathOf(0, txnIndexSuffix)))
+			}
+		},
+		"create 0.txnindex, rename 1.txnindex.tmp, syncdir t-0, rename 3.producers.tmp",
+	},
+	"import of a segment": {
+		func(t *testing.T) (*testDisk, func() error) {
+			disk := newTestDisk()
+			first := importSegment(t, disk, nil, assigned(txnBatch(t, 7, 0, 0, 1), 0, 0))
+			return disk, func() error {
+				im, err := BeginImport(disk, logDir, 1, &first)
+				if err != nil {
+					return err
+				}
+				im.Add(abortMarker(t, 7, 1))
+				return errors.Join(errorOf(im.Close()), disk.SyncDir(logDir))
+			}
+		},
+		"sync 1.index, sync 1.timeindex, rename 1.txnindex.tmp, rename 2.producers.tmp",
+	},
+	"rewrite of skipped batches": {
+		func(t *testing.T) (*testDisk, func() error) {
+			f := newFixture(t, 2)
+			f.abortedTransaction(7)
+			f.roll()
+			f.corruptRecord(0, 1)
+			f.overwrite(f.files.skippedPath(skippedBatches{1, 1}), nil)
+			f.reopen(Config{})
+			plan, err := f.PlanRewrite(1, func(id.Offset, id.Offset) [][]byte { return nil })
+			must(t, err)
+			return f.disk, func() error { return errorOf(plan.Apply("id", func(int64) error { return nil })) }
+		},
+		"rename 0-4.swap, remove 4.producers, syncdir t-0, remove 1-1.skipped",
+	},
+	"recovery of a repaired skip": {
+		onRecovery(Config{}, func(f *fixture) { f.overwrite(f.files.skippedPath(skippedBatches{1, 1}), nil) }, 2, 1),
+		"remove 2.producers, syncdir t-0, remove 1-1.skipped",
+	},
+	"recovery of a swap": {
+		onRecovery(Config{}, func(f *fixture) {
+			f.overwrite(swapPath(logDir, 0, 2), slices.Concat(numbered(f.t, 0, 0), numbered(f.t, 1, 0)))
+		}, 1, 1, 1),
+		"syncdir t-0, remove 0.log, remove 1.log, syncdir t-0, rename 0-2.swap",
+	},
+	"recovery of a reset": {
+		onRecovery(Config{}, func(f *fixture) {
+			f.overwrite(checkpointPath, checkpoint{start: 9}.encode())
+			f.overwrite(pathOf(0, copySuffix), nil)
+		}, 1, 1),
+		"remove 0.log, remove 1.log, syncdir t-0, remove 1.producers, syncdir t-0, create 9.log",
+	},
+	"recovery of a lost segment": {
+		onRecovery(Config{}, func(f *fixture) { f.remove(pathOf(0, logSuffix)) }, 1, 1),
+		"create 0.log, rename 0.index.tmp, syncdir t-0",
+	},
+	"recovery of lost derived files": {
+		onRecovery(Config{}, func(f *fixture) {
+			f.abortedTransaction(7)
+			f.roll()
+			f.remove(epochsPath, pathOf(0, txnIndexSuffix))
+		}),
+		"rename 0.txnindex.tmp, rename leader-epoch-checkpoint.tmp, syncdir t-0, rename barnabas.checkpoint.tmp",
+	},
+	"recovery of a corrupt offset in a compacted log": {
+		onRecovery(Config{DurableTo: 2}, func(f *fixture) {
+			f.follow(numbered(f.t, 9, 0))
+			must(f.t, f.compaction.noteCompacted(10, 0))
+		}, 1),
+		"truncate 0.log, sync 0.log, rename compacted.tmp",
+	},
 	"checkpoint after a start mark": {
 		func(t *testing.T) (*testDisk, func() error) {
 			f := newFixture(t, 1, 2)
@@ -452,4 +552,78 @@ func TestVolumeSyncBeforeARollDoesNotCoverTheNewName(t *testing.T) {
 	f.sync()
 	l, _ := open(t, f.disk.afterPowerLoss(), Config{})
 	wantEqual(t, "log end after a power loss", l.LogEnd(), 3)
+}
+
+// dispensableReads matches the steps, as stepOf names them, that a change can do without. Any change can do
+// without an index, which it replaces by a scan.
+var dispensableReads = map[string]string{
+	"background roll":                     "readdir", // the next roll removes old snapshots
+	"truncation during a background roll": "readdir",
+	"reset":                               "stat leader-epoch-checkpoint", // it is then replaced
+	"recovery of a reset":                 "stat leader-epoch-checkpoint",
+	"import":                              "checkpoint|metadata",        // so are these
+	"recovery of lost derived files":      "readat 0.log",               // the log's Tail is then unknown
+	"deletion of a log":                   "readdir t-0.id-delete|stat", // they only measure its size
+	"recovery of an unfinished roll":      "open 1.producers|open partition.metadata",
+	"recovery of a torn write":            "open partition.metadata", // all headers are then checked first
+	"recovery of a corrupt map":           "leader-epoch-checkpoint",
+	// These search behind corruption in more than one way.
+	"index entry behind corruption":       "readat 0.log",
+	"recovery of a corrupt synced header": "readat 0.log",
+	"rewrite":                             "readat 0.log",
+	"rewrite of skipped batches":          "readat 0.log",
+}
+
+// A change that went on without a file, or with one that it was to remove, could lose records or restore them.
+func TestChangesReportEachFailedReadOrRemoval(t *testing.T) {
+	kinds := []vfs.OpKind{vfs.OpOpen, vfs.OpOpenRW, vfs.OpReadAt, vfs.OpReadDir, vfs.OpSize, vfs.OpStat, vfs.OpRemove}
+	for name, c := range durableChanges {
+		dispensable := regexp.MustCompile(`^(open|size|readat) \d+\.(time)?index$|` + cmp.Or(dispensableReads[name], "^$"))
+		for moment := 1; ; moment++ {
+			disk, change := c.prepare(t)
+			failed := disk.failAt(moment, kinds)
+			err := change()
+			if *failed == "" {
+				break
+			}
+			isReported := strings.Contains(fmt.Sprint(err), syscall.EIO.Error())
+			isHarmless := err == nil && dispensable.MatchString(*failed)
+			if !isReported && !isHarmless {
+				t.Errorf("%s: operation %d, %s, failed, but the result is %v", name, moment, *failed, err)
+			}
+		}
+	}
+}
+
+func TestFailedLogReportsItsFirstError(t *testing.T) {
+	f := newFixture(t)
+	f.failSync()
+	wantError(t, f.durability.fail("truncate", syscall.ENOSPC), syscall.EIO)
+	wantError(t, errorOf(f.Sync()), syscall.EIO)
+}
+
+func TestClosedLogRefusesEveryChange(t *testing.T) {
+	f := newFixture(t, 2, 1)
+	must(t, f.Close())
+	f.disk.before = func(op vfs.Op) error { return fmt.Errorf("%s after Close", stepOf(op)) }
+	for name, err := range map[string]error{
+		"AppendAsLeader":          errorOf(f.AppendAsLeader(numbered(t, 0, 0), 0, now)),
+		"AppendAsFollower":        errorOf(f.AppendAsFollower(numbered(t, 3, 0), now)),
+		"BeginEpoch":              f.BeginEpoch(1),
+		"SetEpochBefore":          f.SetEpochBefore(1, 1),
+		"SeedProducers":           f.SeedProducers(0, seedOf(7), now),
+		"Roll":                    f.Roll(now),
+		"RollOlder":               f.RollOlder(now+1, now),
+		"Sync":                    errorOf(f.Sync()),
+		"Checkpoint":              f.Checkpoint(),
+		"SetLogStart":             f.SetLogStart(1, now),
+		"TruncateTo":              errorOf(f.TruncateTo(1)),
+		"TruncateAside":           errorOf(f.TruncateAside(1, "id", nil)),
+		"TruncateFullyAndStartAt": f.TruncateFullyAndStartAt(9, now),
+		"FilledFrom":              f.FilledFrom(1, 1),
+		"Patch":                   errorOf(f.Patch(1, numbered(t, 1, 0))),
+	} {
+		wantEqual(t, name+" is refused", errors.Is(err, ErrClosed), true)
+	}
+	wantError(t, f.Close(), nil)
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -289,4 +290,22 @@ func wantEqual[T comparable](t *testing.T, what string, got, want T) {
 	if got != want {
 		t.Errorf("%s: got %v, want %v", what, got, want)
 	}
+}
+
+// failAt makes the nth operation of the given kinds fail with EIO. The result then names it, as stepOf does.
+func (d *testDisk) failAt(n int, kinds []vfs.OpKind) (failed *string) {
+	failed = new(string)
+	var seen atomic.Int64 // a new segment and its name are synced concurrently
+	d.before = func(op vfs.Op) error {
+		if !slices.Contains(kinds, op.Kind) {
+			return nil
+		}
+		count := seen.Add(1)
+		if count != int64(n) {
+			return nil
+		}
+		*failed = stepOf(op)
+		return syscall.EIO
+	}
+	return failed
 }

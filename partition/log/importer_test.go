@@ -2,6 +2,7 @@ package log
 
 import (
 	"errors"
+	"fmt"
 	"math"
 	"slices"
 	"syscall"
@@ -130,5 +131,49 @@ func TestOnlyPlausibleGrowthIsDiscounted(t *testing.T) {
 		segments := []SegmentInfo{{Size: 100}}
 		must(t, DiscountConversion(f.Log, segments))
 		wantEqual(t, line, segments[0].Size, want)
+	}
+}
+
+func TestResumedImportWritesTheFilesOfAnUninterruptedOne(t *testing.T) {
+	var batches [][]byte
+	for offset := range id.Offset(5) {
+		batches = append(batches, assigned(batchAt(t, 1, defaultIndexInterval, "v", now+int64(offset), nil), offset, 0))
+	}
+	whole, resumed := vfs.NewMem(nil), vfs.NewMem(nil)
+	importSegment(t, whole, nil, batches...)
+	im, err := ResumeImport(resumed, logDir, importSegment(t, resumed, nil, batches[:3]...))
+	must(t, err)
+	im.Add(batches[3])
+	im.Add(batches[4])
+	must(t, errorOf(im.Close()))
+	for _, path := range []string{pathOf(0, indexSuffix), pathOf(0, timeIndexSuffix), pathOf(5, producersSuffix)} {
+		wantEqual(t, path, filesOf(t, resumed, logDir)[path], filesOf(t, whole, logDir)[path])
+	}
+}
+
+func TestOnlyAHoleBetweenImportedSegmentsMakesTheLogLoose(t *testing.T) {
+	for base, want := range map[id.Offset]gaps{1: none, 2: anywhere} {
+		disk := vfs.NewMem(nil)
+		first := importSegment(t, disk, nil, numbered(t, 0, 0))
+		second := importSegment(t, disk, &first, numbered(t, base, 0))
+		l := completeImport(t, disk, ImportedLog{Segments: []ImportedSegment{first, second}})
+		wantEqual(t, fmt.Sprint("the second begins at ", base), l.compaction.gaps(), want)
+	}
+}
+
+func TestImportedProducerIsAsOldAsItsLastBatch(t *testing.T) {
+	im, err := BeginImport(vfs.NewMem(nil), logDir, 0, nil)
+	must(t, err)
+	im.Add(assigned(idempotentBatch(t, 1, 0, 0, 1), 0, 0))
+	im.Add(abortMarker(t, 2, 1))
+	im.Add(assigned(batchAt(t, 1, 10, "v", now+1, nil), 2, 0))
+	im.ExpireProducers(func(_, timestamp int64, _ id.Offset) bool { return timestamp == now })
+	wantPrinted(t, "producers", producerIDs(im.log), "[2]")
+}
+
+func TestImportedSegmentListsAMapOnlyIfItHasOne(t *testing.T) {
+	for header, want := range map[string]bool{"": false, "header": true} {
+		s := ImportedSegment{MapHeader: []byte(header)}
+		wantEqual(t, "lists a map", slices.Contains(s.Files(), segmentPath("", 0, positionMapSuffix)), want)
 	}
 }

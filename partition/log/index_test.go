@@ -1,14 +1,17 @@
 package log
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"syscall"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
 func TestIndexWithRepeatedPositionsIsCorrupt(t *testing.T) {
@@ -109,4 +112,71 @@ func TestRangeOfBatchesEndsExactlyAtItsLimits(t *testing.T) {
 	bySize, _ := r.rangeFrom(first, f.position(3), All)
 	wantEqual(t, "up to an offset", byOffset, batchRange{f.position(3), 3})
 	wantEqual(t, "up to a size", bySize, batchRange{f.position(3), 3})
+}
+
+func TestIndexesMustBeInOrderAndWithinTheSegment(t *testing.T) {
+	const size = 100
+	for name, c := range map[string]struct {
+		index, times []byte
+		want         error
+	}{
+		"valid":               {encodeIndex([]indexEntry{{1, 9}, {2, size - 1}}), encodeTimes([]timeEntry{{5, 1}, {6, 1}}), nil},
+		"a repeated offset":   {encodeIndex([]indexEntry{{1, 9}, {1, 20}}), nil, errBadIndex},
+		"at the end":          {encodeIndex([]indexEntry{{1, size}}), nil, errBadIndex},
+		"a repeated time":     {nil, encodeTimes([]timeEntry{{5, 1}, {5, 2}}), errBadIndex},
+		"an earlier offset":   {nil, encodeTimes([]timeEntry{{5, 2}, {6, 1}}), errBadIndex},
+		"a part of an entry":  {make([]byte, indexEntrySize-1), nil, errBadIndex},
+		"one of a time entry": {nil, make([]byte, timeEntrySize-1), errBadIndex},
+	} {
+		f := newFixture(t)
+		f.overwrite(pathOf(0, indexSuffix), c.index)
+		f.overwrite(pathOf(0, timeIndexSuffix), c.times)
+		_, _, err := loadIndexes(f.disk, logDir, 0, size)
+		wantEqual(t, name, errors.Is(err, c.want), true)
+	}
+}
+
+func TestReadPassesAWrongIndexEntry(t *testing.T) {
+	for name, batches := range map[string]int{"at a later batch": 2, "at the end of the file": 3} {
+		for _, holes := range []bool{false, true} {
+			f := newFixture(t, 3, 0)
+			if holes {
+				must(t, f.compaction.noteCompacted(0, 0))
+			}
+			f.overwrite(pathOf(0, indexSuffix), encodeIndex([]indexEntry{{1, uint32(f.position(batches))}}))
+			data, err := f.Read(Fetch{Offset: 1, UpTo: All, MinOneBatch: true})
+			must(t, err)
+			wantPrinted(t, fmt.Sprint(name, ", holes ", holes), baseOffsets(t, data), "[1]")
+		}
+	}
+}
+
+func TestSearchByTimePassesAWrongTimeEntry(t *testing.T) {
+	for name, entry := range map[string]timeEntry{"an earlier time": {15, 2}, "a later offset": {10, 9}} {
+		f := newFixture(t)
+		for _, timestamp := range []int64{10, 20, 30, 10} {
+			f.lead(batchAt(t, 1, 10, "v", timestamp, nil))
+		}
+		f.roll()
+		f.overwrite(pathOf(0, timeIndexSuffix), encodeTimes([]timeEntry{entry}))
+		first, _, err := f.OffsetForTime(20)
+		must(t, err)
+		wantEqual(t, name, first.Offset, 1)
+	}
+}
+
+func TestHeaderWalkRefusesAnImpossibleBatch(t *testing.T) {
+	intact := numbered(t, 0, 0)
+	tooShort := slices.Clone(intact)
+	binary.BigEndian.PutUint32(tooShort[record.PrefixSize-4:], record.HeaderSize-record.PrefixSize-1)
+	for name, data := range map[string][]byte{
+		"a part of a header":    intact[:record.HeaderSize-1],
+		"shorter than a header": tooShort,
+		"longer than the file":  intact[:len(intact)-1],
+	} {
+		f := newFixture(t)
+		f.overwrite(pathOf(0, logSuffix), data)
+		_, _, _, err := seek(f.view.Load().active.log, 0, int64(len(data)), func(record.Batch) bool { return true })
+		wantEqual(t, name+" is corrupt", errors.Is(err, record.ErrCorrupt), true)
+	}
 }

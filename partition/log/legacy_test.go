@@ -8,11 +8,10 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/record"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 func TestLegacySegmentsAreRefusedUnchanged(t *testing.T) {
@@ -71,5 +70,29 @@ func TestLegacySegmentsAreRefusedUnchanged(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestOnlyACompleteMessageOfAnOldFormatIsLegacy(t *testing.T) {
+	const smallestBody = legacyMinSize - legacyMagicAt
+	for name, c := range map[string]struct {
+		magic           byte
+		claimed, summed int // bytes from the magic byte on
+		want            error
+	}{
+		"the smallest message": {0, smallestBody, smallestBody, ErrLegacyFormat},
+		"format v1":            {1, smallestBody, smallestBody, ErrLegacyFormat},
+		"a later format":       {2, smallestBody, smallestBody, nil},
+		"too small":            {0, smallestBody - 1, smallestBody - 1, nil},
+		"longer than the file": {0, smallestBody + 1, smallestBody, nil},
+	} {
+		body := make([]byte, smallestBody)
+		body[0] = c.magic
+		data := binary.BigEndian.AppendUint32(make([]byte, 8), uint32(4+c.claimed))
+		data = binary.BigEndian.AppendUint32(data, crc32.ChecksumIEEE(body[:c.summed]))
+		f := newFixture(t)
+		f.overwrite(pathOf(0, logSuffix), append(data, body...))
+		err := rejectLegacyAt(f.view.Load().active.log, 0, legacyMinSize)
+		wantEqual(t, name, errors.Is(err, c.want), true)
 	}
 }

@@ -354,3 +354,36 @@ func TestMapIsRestoredUpToTheRecoveryPoint(t *testing.T) {
 	must(t, removeFiles(m.fs, mappedDir, 20, positionMapSuffix))
 	m.expect(m.open(m.fs, mappedDir), 0, 30)
 }
+
+func TestOnlyASegmentWithAMapIsReadThroughOne(t *testing.T) {
+	m := newMappedLog(t, 0, record.None)
+	for path, want := range map[string]bool{
+		segmentPath(mappedDir, 0, logSuffix):  true,
+		segmentPath(mappedDir, 30, logSuffix): false,
+		mappedDir + "/" + checkpointFile:      false,
+	} {
+		hasMap, err := HasPositionMap(m.fs, path)
+		must(t, err)
+		wantEqual(t, path+" has a map", hasMap, want)
+		file, err := OpenSegment(m.fs, path)
+		must(t, err)
+		wantEqual(t, path+" is mapped", isMapped(file), want)
+	}
+}
+
+func TestCorruptOriginalMayBeKeptTwice(t *testing.T) {
+	m := newMappedLog(t, 0, record.None)
+	l, stored := m.openCorrupt()
+	for range 2 {
+		must(t, l.files.keepCorruptOriginal(l.view.Load().sealed[1].log, "disk"))
+	}
+	m.expectOriginalIn("disk", stored)
+}
+
+func TestMapIsNotRestoredAboveTheRecoveryPoint(t *testing.T) {
+	m := newMappedLog(t, 0, record.None)
+	must(t, removeFiles(m.fs, mappedDir, 20, positionMapSuffix))
+	must(t, vfs.WriteFileAtomic(m.fs, mappedDir+"/"+checkpointFile, checkpoint{recovery: 29}.encode()))
+	_, _, err := Open(m.fs, mappedDir, Config{}, 0)
+	wantError(t, err, ErrLegacyFormat)
+}

@@ -70,3 +70,19 @@ func TestOnlyPartialCopiesAreForgotten(t *testing.T) {
 	must(t, err)
 	wantPrinted(t, "directories", names, "[t-0]")
 }
+
+func TestMoveCopiesSealedSegmentsAheadAndOnlyOnce(t *testing.T) {
+	f := newFixture(t, 2, 1)
+	m, err := BeginMove(f.disk, logDir, "other", "id")
+	must(t, err)
+	unthrottled := func(int) error { return nil }
+	must(t, m.Ahead(f.Log, unthrottled))
+	bases, err := offsetsOf(f.disk, m.copy, logSuffix)
+	must(t, err)
+	wantPrinted(t, "segments copied ahead", bases, "[0]")
+	must(t, f.Close())
+	f.disk.fail(vfs.OpOpen, pathOf(0, logSuffix), errors.New("the segment is copied again"))
+	must(t, m.End(unthrottled))
+	wantEqual(t, "the copy is equal", string(f.content("other/t-0/"+segmentPath("", 0, logSuffix))),
+		string(f.content(pathOf(0, logSuffix))))
+}

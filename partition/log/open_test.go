@@ -353,3 +353,213 @@ func TestProducersBehindCorruptionAreRecovered(t *testing.T) {
 	f.reopen(Config{})
 	wantPrinted(t, "producers", producerIDs(f.Log), "[7]")
 }
+
+func TestCloseWritesOnlyIfRecoveryHasFoundSomethingToStore(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*fixture)
+		want   bool
+	}{
+		"as it was closed":     {func(*fixture) {}, false},
+		"the snapshot is lost": {func(f *fixture) { f.remove(pathOf(2, producersSuffix)) }, true},
+		"an index is lost":     {func(f *fixture) { f.remove(pathOf(0, indexSuffix)) }, true},
+	} {
+		f := newFixture(t, 2)
+		must(t, f.Close())
+		c.change(f)
+		f.reopen(Config{})
+		written := false
+		f.disk.once(vfs.OpCreate, "", func() { written = true })
+		must(t, f.Close())
+		wantEqual(t, name, written, c.want)
+	}
+}
+
+func TestLogWithoutEpochsDoesNotCountAsUnused(t *testing.T) {
+	f := newFixture(t)
+	f.follow(numbered(t, 0, -1))
+	wantEqual(t, "clean after a kill", f.reopen(Config{}).Clean, false)
+}
+
+func TestRecoveryPointOfAnEmptiedLogIsLowered(t *testing.T) {
+	f := newFixture(t, 3)
+	must(t, f.Checkpoint())
+	f.overwrite(pathOf(0, logSuffix), nil)
+	wantEqual(t, "lost below", f.reopen(Config{}).LostBelow, 3)
+	stored, _, err := readCheckpoint(f.disk, logDir)
+	must(t, err)
+	wantEqual(t, "stored recovery point", stored.recovery, 0)
+}
+
+// The file may be one of Kafka's, which would have to be copied.
+func TestRebuildingIndexesDoesNotTruncateAnIntactSegment(t *testing.T) {
+	f := newFixture(t, 2, 1)
+	f.remove(pathOf(0, indexSuffix))
+	f.disk.fail(vfs.OpTruncate, pathOf(0, logSuffix), syscall.EIO)
+	wantEqual(t, "rebuilt indexes", f.reopen(Config{}).RebuiltIndexes, 1)
+}
+
+func TestLargestTimestampIsVerifiedWhereverItsBatchIs(t *testing.T) {
+	for name, c := range map[string]struct {
+		timestamps []int64
+		last       timeEntry
+		rebuilt    bool
+	}{
+		"the first batch refutes it": {[]int64{30, 10, 10, 20}, timeEntry{20, 3}, true},
+		"a middle batch confirms it": {[]int64{10, 30, 20, 20}, timeEntry{30, 1}, false},
+		"a middle batch refutes it":  {[]int64{10, 30, 20, 20}, timeEntry{25, 1}, true},
+	} {
+		f := newFixture(t)
+		f.reopen(Config{IndexIntervalBytes: 1})
+		for _, timestamp := range c.timestamps {
+			f.lead(batchAt(t, 1, 10, "v", timestamp, nil))
+		}
+		f.roll()
+		f.overwrite(pathOf(0, timeIndexSuffix), encodeTimes([]timeEntry{c.last}))
+		wantEqual(t, name, f.reopen(Config{}).RebuiltIndexes == 1, c.rebuilt)
+	}
+}
+
+func TestLargeSyncedBatchIsRecoveredFromItsHeader(t *testing.T) {
+	f := newFixture(t)
+	f.lead(batch(t, 1, 2*headerWindow, "v", nil))
+	r := f.reopen(Config{DurableTo: 1})
+	wantPrinted(t, "corruption", r.Damaged, "[]")
+	wantEqual(t, "scanned bytes", r.ScannedBytes, 0)
+}
+
+// In a loose log, the log end cannot reveal either change.
+func TestCleanCheckpointVouchesOnlyForTheSegmentAsItWasClosed(t *testing.T) {
+	const magicByte = 16
+	for name, c := range map[string]struct {
+		change func(*fixture)
+		want   id.Offset
+	}{
+		"a newer segment of the same size": {func(f *fixture) {
+			f.overwrite(pathOf(farOffset+1, logSuffix), assigned(f.content(pathOf(0, logSuffix)), farOffset+1, 0))
+			f.overwrite(pathOf(farOffset+1, indexSuffix), nil)
+			f.overwrite(pathOf(farOffset+1, timeIndexSuffix), nil)
+		}, farOffset + 2},
+		"a corrupt header": {func(f *fixture) { flip(t, f.disk, pathOf(farOffset, logSuffix), magicByte) }, farOffset},
+	} {
+		f := newLooseFixture(t)
+		c.change(f)
+		f.reopen(Config{})
+		wantEqual(t, name, f.LogEnd(), c.want)
+	}
+}
+
+func TestBatchOfACompactedLogMustEndAtTheSyncedOffset(t *testing.T) {
+	for name, c := range map[string]struct{ durableTo, want id.Offset }{
+		"the last batch was synced elsewhere": {3, 2},
+		"it follows an unsynced hole":         {2, 10},
+		"it was synced there":                 {10, 10},
+		"nothing was synced":                  {0, 10},
+	} {
+		f := newFixture(t)
+		f.follow(numbered(t, 0, 0), numbered(t, 1, 0), numbered(t, 9, 0))
+		r := f.reopen(Config{DurableTo: c.durableTo})
+		wantEqual(t, name+": log end", f.LogEnd(), c.want)
+		wantEqual(t, name+": saved", r.Rot, c.want < c.durableTo)
+	}
+}
+
+func TestProducersOfDeletedRecordsAreKeptUnlessAMarkerMayBeCompacted(t *testing.T) {
+	for name, c := range map[string]struct {
+		first       []byte
+		deletesFrom id.Offset
+		want        string
+	}{
+		"no transaction":          {idempotentBatch(t, 7, 0, 0, 1), 2, "[7]"},
+		"no marker is missing":    {txnBatch(t, 7, 0, 0, 1), 1, "[7]"},
+		"a marker may be missing": {txnBatch(t, 7, 0, 0, 1), 2, "[]"},
+	} {
+		for how, rebuild := range map[string]func(*fixture){
+			"recovered": func(f *fixture) { f.reopen(Config{}) },
+			"truncated": func(f *fixture) { f.truncateTo(2) },
+		} {
+			f := newFixture(t)
+			f.lead(c.first)
+			must(t, f.SetLogStart(1, now))
+			f.follow(numbered(t, 1, 0), numbered(t, 2, 0))
+			must(t, f.FilledFrom(c.deletesFrom, 0))
+			rebuild(f)
+			wantPrinted(t, name+", "+how, producerIDs(f.Log), c.want)
+		}
+	}
+}
+
+func TestRecoveryWritesAMissingSnapshotIfCompactionHasRemovedNoMarker(t *testing.T) {
+	f := newFixture(t, 1, 0)
+	must(t, f.compaction.noteCompacted(1, 0))
+	f.remove(checkpointPath, pathOf(1, producersSuffix))
+	f.reopen(Config{})
+	wantEqual(t, "written", f.has(pathOf(1, producersSuffix)), true)
+}
+
+func TestRecoveryForgetsTheProducersOfTheBatchesThatItTruncates(t *testing.T) {
+	f := newFixture(t, 1)
+	f.follow(assigned(idempotentBatch(t, 7, 0, 0, 1), 9, 0))
+	f.reopen(Config{DurableTo: 2})
+	wantEqual(t, "log end", f.LogEnd(), 1)
+	wantPrinted(t, "producers", producerIDs(f.Log), "[]")
+}
+
+// The second scan is that of a file which ends below the synced offset.
+func TestRepeatedScanAppliesEachBatchOnce(t *testing.T) {
+	f := newFixture(t)
+	f.abortedTransaction(7)
+	f.reopen(Config{DurableTo: 3})
+	found, err := f.Aborted(0, All)
+	must(t, err)
+	wantPrinted(t, "aborted", found, "[{7 0}]")
+}
+
+func TestRecoveryAppliesOnlyBatchesBehindTheSnapshot(t *testing.T) {
+	f := newFixture(t)
+	f.lead(idempotentBatch(t, 7, 0, 0, 1))
+	f.ExpireProducers(now + 1)
+	must(t, f.Close())
+	f.reopen(Config{})
+	f.lead(idempotentBatch(t, 8, 0, 0, 1))
+	f.reopen(Config{})
+	wantPrinted(t, "producers", producerIDs(f.Log), "[8]")
+}
+
+func TestDirectoryOfAnotherTopicIsExaminedForOldFormatsFirst(t *testing.T) {
+	for name, c := range map[string]struct {
+		topic id.TopicID
+		bases []id.Offset
+		own   bool
+	}{
+		"this topic":       {id.TopicID{1}, []id.Offset{0}, true},
+		"another topic":    {id.TopicID{2}, []id.Offset{0}, false},
+		"several segments": {id.TopicID{1}, []id.Offset{0, 5}, false},
+	} {
+		f := newFixture(t)
+		must(t, WriteMetadata(f.disk, logDir, c.topic))
+		for _, base := range c.bases {
+			f.overwrite(pathOf(base, logSuffix), nil)
+		}
+		o := opener{l: unopened(f.disk, logDir)}
+		o.l.writer.cfg.TopicID = id.TopicID{1}
+		wantEqual(t, name, o.isOwnFirstSegment(), c.own)
+	}
+}
+
+func TestLostOldestSegmentRaisesOnlyAnUnknownLogStart(t *testing.T) {
+	for name, c := range map[string]struct {
+		lost      []string
+		durableTo id.Offset
+		want      id.Offset
+	}{
+		"a checkpoint":    {nil, 0, 0},
+		"a synced offset": {[]string{checkpointPath}, 2, 0},
+		"neither":         {[]string{checkpointPath}, 0, 1},
+	} {
+		f := newFixture(t, 1, 1)
+		f.remove(append(c.lost, pathOf(0, logSuffix))...)
+		r := f.reopen(Config{DurableTo: c.durableTo})
+		wantEqual(t, name+": log start", f.LogStart(), c.want)
+		wantEqual(t, name+": reported", len(r.Damaged) > 0, c.want == 0)
+	}
+}

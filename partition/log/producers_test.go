@@ -235,3 +235,52 @@ func TestRemovalOfSnapshotsIsDurableWithoutAnEpochFile(t *testing.T) {
 	must(t, err)
 	wantPrinted(t, "snapshots", left, "[]")
 }
+
+func TestOnlyAnExactRetryIsADuplicate(t *testing.T) {
+	f := newFixture(t)
+	f.lead(idempotentBatch(t, 7, 0, 0, 3))
+	wantError(t, errorOf(f.AppendAsLeader(idempotentBatch(t, 7, 0, 1, 2), 0, now)), ErrOutOfOrderSequence)
+	wantError(t, errorOf(f.AppendAsLeader(idempotentBatch(t, 7, 0, 0, 2), 0, now)), ErrOutOfOrderSequence)
+}
+
+// A coordinator writes such batches for a producer.
+func TestBatchWithoutASequenceKeepsTheProducersSequence(t *testing.T) {
+	f := newFixture(t, 1)
+	f.lead(txnBatch(t, 7, 0, 0, 2), txnBatch(t, 7, 0, -1, 1))
+	p := f.Producers()[0]
+	wantEqual(t, "last sequence", p.LastSequence, 1)
+	wantEqual(t, "start of the transaction", p.TransactionStart, 1)
+}
+
+func TestExpiredProducersStayForgottenAfterClose(t *testing.T) {
+	f := newFixture(t)
+	f.lead(idempotentBatch(t, 7, 0, 0, 1))
+	must(t, f.Close())
+	f.reopen(Config{})
+	f.ExpireProducers(now + 1)
+	must(t, f.Close())
+	f.reopen(Config{})
+	wantEqual(t, "producers", f.ProducerCount(), 0)
+}
+
+func TestSnapshotWithAnyChangedByteIsRefused(t *testing.T) {
+	intact := seedOf(7)
+	for at := range intact {
+		changed := slices.Clone(intact)
+		changed[at]++
+		_, ok := decodeSnapshot(changed)
+		wantEqual(t, fmt.Sprint("valid with byte ", at, " changed"), ok, false)
+	}
+}
+
+func TestSnapshotKeepsATransactionAtOffsetZero(t *testing.T) {
+	s, _ := decodeSnapshot(snapshot{producers: producers{7: {open: &openTransaction{}}}, transactional: true}.encode())
+	wantEqual(t, "open", s.producers[7].open != nil, true)
+}
+
+func TestResetDurablyRemovesEpochsWithoutASnapshot(t *testing.T) {
+	f := newFixture(t, 1)
+	must(t, errors.Join(f.Checkpoint(), f.TruncateFullyAndStartAt(5, now)))
+	l, _ := open(t, f.disk.afterPowerLoss(), Config{})
+	wantPrinted(t, "epochs", l.Epochs(), "[]")
+}

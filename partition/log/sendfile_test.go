@@ -232,3 +232,31 @@ func TestStretchCoversOnlyVerifiedBatchesOfTheFetch(t *testing.T) {
 		must(t, l.Abandon())
 	}
 }
+
+func TestOnlyBytesThatWereWrittenOrCheckedAreVerified(t *testing.T) {
+	p := verifiedFrom(100)
+	p.checked(0, 40)
+	p.checked(41, 100) // one byte before it is unchecked
+	p.checked(0, 10)
+	for bytes, want := range map[[2]int64]bool{
+		{0, 40}: true, {0, 41}: false, {50, 60}: false, {99, 120}: false, {100, 120}: true,
+	} {
+		wantEqual(t, fmt.Sprint(bytes), p.holds(bytes[0], bytes[1]), want)
+	}
+	p.checked(40, 100)
+	wantEqual(t, "once the ranges meet", p.holds(0, 120), true)
+	p.forget(120)
+	wantEqual(t, "once forgotten", p.holds(100, 120), false)
+	p.bad.Store(true)
+	wantEqual(t, "after corruption", p.holds(120, 130), false)
+}
+
+func TestReadDoesNotHideAChangeOfTheFileSinceItWasVerified(t *testing.T) {
+	f := newFixture(t, 2, 0)
+	verified := f.view.Load().sealed[0].verified
+	verified.modified.Store(1)
+	f.corruptRecord(0, 0)
+	wantError(t, errorOf(f.Read(Fetch{UpTo: All, MinOneBatch: true})), record.ErrCorrupt)
+	wantEqual(t, "remembered modification time", verified.modified.Load(), 1)
+	wantEqual(t, "the segment is still trusted", verified.holds(f.position(2), f.position(2)), false)
+}

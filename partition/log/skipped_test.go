@@ -398,3 +398,12 @@ func TestReadErrorIsNoProofOfATornWrite(t *testing.T) {
 		t.Error("the error was dropped")
 	}
 }
+
+func TestSkipAtTheLogEndIsForgotten(t *testing.T) {
+	f := newFixture(t, 2)
+	for _, skip := range []skippedBatches{{2, 2}, {3, 3}} {
+		f.overwrite(f.files.skippedPath(skip), nil)
+		wantPrinted(t, "corruption", f.reopen(Config{}).Damaged, "[]")
+		wantEqual(t, "the file stays", f.has(f.files.skippedPath(skip)), false)
+	}
+}

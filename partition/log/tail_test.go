@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
 // A failover compares thousands of logs at once, so comparing equal tails must not read segments.
@@ -139,4 +140,11 @@ func TestTailIsUnknownOnceTheLastBatchIsDeletedOrMayBeCompacted(t *testing.T) {
 	must(t, errors.Join(deleted.SetLogStart(2, now), compacted.FilledFrom(0, 2)))
 	wantEqual(t, "deleted", deleted.Tail(), Tail{})
 	wantEqual(t, "compacted", compacted.Tail(), Tail{})
+}
+
+// Replicas compact at different times, so they would appear to have diverged.
+func TestBatchWithADeleteHorizonIsNoTail(t *testing.T) {
+	b, err := record.NewCodecs(0).Filter(nil, keyed(t, 0, nil), now, func(*record.Record) bool { return true })
+	must(t, err)
+	wantEqual(t, "tail", tailOf(b), Tail{})
 }

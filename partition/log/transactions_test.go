@@ -392,3 +392,28 @@ func TestMergedTransactionsNeverAdvanceTheLastStableOffset(t *testing.T) {
 		}
 	}
 }
+
+// The sequences 0 to 2 were aborted.
+func TestOnlyTheNextTransactionMayReuseAbortedSequences(t *testing.T) {
+	inTransaction := func(sequence int32) []byte { return txnBatch(t, 7, 0, sequence, 1) }
+	for name, c := range map[string]struct {
+		earlier   [][]byte
+		sent      []byte
+		duplicate bool
+		err       error
+	}{
+		"it begins with one":       {sent: inTransaction(1)},
+		"it continues with one":    {earlier: [][]byte{inTransaction(0)}, sent: inTransaction(1)},
+		"it leaves one out":        {earlier: [][]byte{inTransaction(0)}, sent: inTransaction(2), err: ErrOutOfOrderSequence},
+		"it retries its own batch": {earlier: [][]byte{inTransaction(0)}, sent: inTransaction(0), duplicate: true},
+		"outside of a transaction": {sent: idempotentBatch(t, 7, 0, 1, 1), duplicate: true},
+	} {
+		f := newFixture(t)
+		f.lead(inTransaction(0), inTransaction(1), inTransaction(2))
+		f.endTransaction(7, false)
+		f.lead(c.earlier...)
+		appended, err := f.AppendAsLeader(c.sent, 0, now)
+		wantError(t, err, c.err)
+		wantEqual(t, name+": duplicate", appended.Duplicate, c.duplicate)
+	}
+}

@@ -94,3 +94,53 @@ func TestTransactionIndexWithAnotherProducerIsRebuilt(t *testing.T) {
 	must(t, err)
 	wantPrinted(t, "aborted", found, "[{7 0}]")
 }
+
+// Builds that know no transactions could not read its snapshots otherwise.
+func TestLogWithoutTransactionsGetsNoTransactionIndex(t *testing.T) {
+	for name, change := range map[string]func(*fixture){
+		"recovery":   func(f *fixture) { f.reopen(Config{}) },
+		"compaction": func(f *fixture) { must(t, f.compactAll(nil)) },
+		"a check":    func(f *fixture) { must(t, errorOf(f.MendAborted(func() error { return nil }))) },
+	} {
+		f := newFixture(t, 1, 1)
+		change(f)
+		wantEqual(t, name+": has an index", f.has(pathOf(0, txnIndexSuffix)), false)
+		wantEqual(t, name+": transactional", f.Transactional(), false)
+	}
+}
+
+func TestAbortedTransactionsAreFoundExactlyWhereTheyOverlap(t *testing.T) {
+	f := newFixture(t)
+	f.lead(txnBatch(t, 7, 0, 0, 1))
+	f.abortedTransaction(8)
+	f.roll()
+	f.abortedTransaction(9)
+	f.endTransaction(7, false)
+	for _, sealed := range []bool{false, true} {
+		if sealed {
+			f.roll()
+		}
+		for offsets, want := range map[[2]id.Offset]string{
+			{0, 1}: "[{7 0}]", {0, 2}: "[{8 1} {7 0}]", {2, 3}: "[{8 1} {7 0}]",
+			{3, 4}: "[{9 3} {7 0}]", {4, 5}: "[{9 3} {7 0}]", {5, 6}: "[{7 0}]",
+		} {
+			found, err := f.Aborted(offsets[0], offsets[1])
+			must(t, err)
+			wantPrinted(t, fmt.Sprint(offsets, ", sealed ", sealed), found, want)
+		}
+	}
+}
+
+func TestTransactionIndexIsNotRepairedOnceItsSegmentIsDeleted(t *testing.T) {
+	f := newFixture(t)
+	f.abortedTransaction(7)
+	f.roll()
+	f.disk.once(vfs.OpReadAt, logSuffix, func() { must(t, f.SetLogStart(2, now)) })
+	deleted := f.view.Load().sealed[0]
+	rebuilt, err := f.MendAborted(func() error { return nil })
+	must(t, err)
+	wantEqual(t, "rebuilt if deleted during the walk", rebuilt, 0)
+	wrote, err := f.repairTxnIndex(deleted, []aborted{{AbortedTransaction{7, 0}, 1, 2}})
+	must(t, err)
+	wantEqual(t, "rebuilt if deleted after the walk", wrote, false)
+}

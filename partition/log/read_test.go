@@ -1,0 +1,108 @@
+package log
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+func TestQueriesReportEachKindOfCorruption(t *testing.T) {
+	for name, corrupt := range map[string]func(*fixture){
+		"a wrong offset":    func(f *fixture) { f.corruptOffset(0, f.position(1), 0) },
+		"a wrong record":    func(f *fixture) { f.corruptRecord(0, 1) },
+		"a shortened batch": func(f *fixture) { must(t, truncateFile(f.disk.mem, pathOf(0, logSuffix), f.Size()-1)) },
+	} {
+		f := newFixture(t, 1)
+		f.follow(assigned(batchAt(t, 1, 2*headerWindow, "v", now+1, nil), 1, 0))
+		f.roll()
+		corrupt(f)
+		_, errRead := f.Read(Fetch{Offset: 1, UpTo: All, MinOneBatch: true})
+		_, _, errSearch := f.OffsetForTime(now + 1)
+		for _, err := range []error{errRead, errSearch} {
+			_, isCorrupt := errors.AsType[*CorruptError](err)
+			wantEqual(t, fmt.Sprint(name, " gives ", err), isCorrupt, true)
+		}
+	}
+}
+
+func TestReadDoesNotPassOffsetsThatASegmentHasLost(t *testing.T) {
+	f := newFixture(t, 2, 1)
+	must(t, truncateFile(f.disk.mem, pathOf(0, logSuffix), f.position(1)))
+	f.reopen(Config{})
+	wantError(t, errorOf(f.Read(Fetch{Offset: 1, UpTo: All, MinOneBatch: true})), record.ErrCorrupt)
+}
+
+func TestSizeAtIsThatOfTheFirstBatch(t *testing.T) {
+	f := newFixture(t, 2, 1)
+	for offset, batches := range []int{1, 1, 1, 0} {
+		size, err := f.SizeAt(id.Offset(offset))
+		must(t, err)
+		wantEqual(t, fmt.Sprint("at ", offset), int64(size), f.position(batches))
+	}
+	f.corruptOffset(0, 0, 9)
+	wantError(t, errorOf(f.SizeAt(0)), record.ErrCorrupt)
+}
+
+func TestSoundFromFindsTheEndOfCorruption(t *testing.T) {
+	for _, corrupt := range []int{1, 3, 5} {
+		f := newFixture(t, 6)
+		for n := range corrupt {
+			f.corruptRecord(0, 1+n)
+		}
+		wantEqual(t, "first readable offset", f.SoundFrom(1), id.Offset(1+corrupt))
+	}
+}
+
+func TestCompactedSegmentDoesNotAgeByItsFile(t *testing.T) {
+	for cleaned, want := range map[id.Offset]bool{0: true, 1: false} {
+		f := newFixture(t)
+		f.lead(batchAt(t, 1, 10, "v", record.NoTimestamp, nil))
+		f.roll()
+		must(t, f.compaction.noteCompacted(cleaned, 0))
+		wantEqual(t, fmt.Sprint("cleaned up to ", cleaned), f.HasUntimed(0), want)
+	}
+}
+
+func TestCachedReadLeavesNoBatchOut(t *testing.T) {
+	ensureFreeCache(t)
+	f := newFixture(t)
+	f.lead(numbered(t, 0, 0), batch(t, 1, 100, "v", nil), numbered(t, 0, 0), numbered(t, 0, 0), numbered(t, 0, 0))
+	for name, c := range map[string]struct {
+		fetch Fetch
+		want  string
+	}{
+		"the second is too large": {Fetch{MaxBytes: int(f.position(2))}, "[0]"},
+		"the first is too large":  {Fetch{MaxBytes: 1}, "[]"},
+		"only the first may be":   {Fetch{MaxBytes: 1, MinOneBatch: true}, "[0]"},
+		"all fit":                 {Fetch{MaxBytes: int(f.Size())}, "[0 1 2 3 4]"},
+	} {
+		c.fetch.UpTo = All
+		data, err := f.Read(c.fetch)
+		must(t, err)
+		wantPrinted(t, name, baseOffsets(t, data), c.want)
+	}
+	wantEqual(t, "cached", f.Cached(0), true)
+	must(t, f.Close())
+	wantError(t, errorOf(f.Read(Fetch{UpTo: All, MinOneBatch: true})), ErrClosed)
+}
+
+func TestCacheSkipsNoBatchThatWasTooLargeForIt(t *testing.T) {
+	ensureFreeCache(t)
+	f := newFixture(t)
+	f.lead(numbered(t, 0, 0), batch(t, 1, recentChunk, "v", nil), numbered(t, 0, 0))
+	data, err := f.Read(Fetch{UpTo: All, MaxBytes: int(f.Size())})
+	must(t, err)
+	wantPrinted(t, "batches", baseOffsets(t, data), "[0 1 2]")
+	wantEqual(t, "the large batch is cached", f.Cached(1), false)
+}
+
+func TestShiftedBatchIsCorruptOnlyIfItWouldFitAtTheExpectedOffset(t *testing.T) {
+	const expected = 3
+	shifted := assigned(batch(t, 2, 10, "v", nil), 8, 0)
+	for following, want := range map[id.Offset]error{4: nil, 5: record.ErrCorrupt, 9: record.ErrCorrupt, 10: nil} {
+		wantError(t, checkShifted(shifted, expected, numbered(t, following, 0)), want)
+	}
+}
