@@ -6,6 +6,7 @@ import (
 	"slices"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
@@ -231,4 +232,20 @@ func TestFollowerFillsEachSegmentToItsSize(t *testing.T) {
 	bases, err := offsetsOf(f.disk, logDir, logSuffix)
 	must(t, err)
 	wantPrinted(t, "segments", bases, "[0 2 4]")
+}
+
+func TestChangeWaitsForTheRollThatAnotherCallerIsFinishing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, 1)
+		f.reopen(Config{SegmentBytes: 14, BackgroundRolls: true})
+		f.rolls.manual = true
+		f.lead(numbered(t, 0, 0), numbered(t, 0, 0))
+		done := make(chan error, 1)
+		f.disk.once(vfs.OpSync, indexSuffix, func() {
+			go func() { done <- f.rolls.finish() }()
+			synctest.Wait()
+			wantEqual(t, "callers that have returned", len(done), 0)
+		})
+		must(t, errors.Join(f.rolls.finish(), <-done))
+	})
 }

@@ -9,6 +9,8 @@ import (
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
+	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -446,5 +448,34 @@ func TestTruncatedDescriptionIsMalformed(t *testing.T) {
 	wantEqual(t, "all of it is decoded", decodeDescription(encoded) != nil, true)
 	for size := range len(encoded) / 2 { // the last fields are optional
 		wantEqual(t, fmt.Sprint("the first ", size, " bytes"), decodeDescription(encoded[:size]), nil)
+	}
+}
+
+func TestDescriptionIsRefusedAfterEachErrorInTheLogsDirectory(t *testing.T) {
+	for moment := 1; ; moment++ {
+		f := newFixture(t)
+		f.abortedTransaction(7)
+		f.roll()
+		commitBatches(t, f.Log, 1, "v")
+		must(t, checkpointNow(f.Log))
+		f.lead(numbered(t, 0, 0), numbered(t, 0, 0), numbered(t, 0, 0))
+		must(t, truncateFile(f.disk.mem, pathOf(2, logSuffix), f.view.Load().active.size-1))
+		seen, failed := 0, ""
+		f.disk.before = func(op vfs.Op) error {
+			if op.Kind == vfs.OpClose || !strings.HasPrefix(op.Name, logDir) {
+				return nil
+			}
+			seen++
+			if seen != moment {
+				return nil
+			}
+			failed = stepOf(op)
+			return syscall.EIO
+		}
+		resumes := f.resumes(Config{DurableTo: 4})
+		wantEqual(t, "resumes after the failure of "+failed, resumes, failed == "")
+		if failed == "" {
+			break
+		}
 	}
 }

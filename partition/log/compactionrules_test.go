@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"syscall"
 	"testing"
 	"time"
 
@@ -457,4 +458,15 @@ func TestRecoveryDurablyLowersTheCleanedOffsetToTheLogEnd(t *testing.T) {
 	f.lead(numbered(t, 0, 0))
 	f.reopen(Config{})
 	wantEqual(t, "cleaned", f.CleanedTo(), 2)
+}
+
+// Both answers keep its records from being removed too early.
+func TestUnreadableSegmentCountsAsYoungAndUntimed(t *testing.T) {
+	f := newFixture(t)
+	f.lead(batchAt(t, 1, 10, "v", record.NoTimestamp, nil))
+	f.roll()
+	f.disk.before = func(vfs.Op) error { return syscall.EIO }
+	_, dirty, _ := f.Dirty(All, math.MaxInt64)
+	wantEqual(t, "compactable bytes", dirty, 0)
+	wantEqual(t, "untimed", f.HasUntimed(0), true)
 }

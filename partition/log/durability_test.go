@@ -627,3 +627,11 @@ func TestClosedLogRefusesEveryChange(t *testing.T) {
 	}
 	wantError(t, f.Close(), nil)
 }
+
+func TestCloseReportsAnErrorOfEachSegment(t *testing.T) {
+	for base := range id.Offset(2) {
+		f := newFixture(t, 1, 1)
+		f.disk.fail(vfs.OpClose, pathOf(base, logSuffix), syscall.EIO)
+		wantError(t, f.Close(), syscall.EIO)
+	}
+}

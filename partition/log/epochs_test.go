@@ -109,6 +109,7 @@ func TestEpochScanGivesASingleOutlierTheEpochOfItsNeighbors(t *testing.T) {
 		"below the last two epochs":       {[]id.LeaderEpoch{3, 4, 1, 4}, "[{3 0} {4 1}]"},
 		"no epoch at the start":           {[]id.LeaderEpoch{-1, -1, 2}, "[{2 0}]"},
 		"no epoch in the middle":          {[]id.LeaderEpoch{2, 2, -1, 1, 3}, "[{2 0} {3 4}]"},
+		"no epoch after a single batch":   {[]id.LeaderEpoch{1, -1, 2}, "[{1 0} {2 2}]"},
 		"no epoch at all":                 {[]id.LeaderEpoch{-1}, "[]"},
 		"the last is below the limit":     {[]id.LeaderEpoch{1, limit - 1}, "[{1 0} {9 1}]"},
 		"the last reaches the limit":      {[]id.LeaderEpoch{1, limit}, "[{1 0}]"},

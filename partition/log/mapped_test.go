@@ -12,6 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/recovery"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/upconvert"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
@@ -386,4 +387,27 @@ func TestMapIsNotRestoredAboveTheRecoveryPoint(t *testing.T) {
 	must(t, vfs.WriteFileAtomic(m.fs, mappedDir+"/"+checkpointFile, checkpoint{recovery: 29}.encode()))
 	_, _, err := Open(m.fs, mappedDir, Config{}, 0)
 	wantError(t, err, ErrLegacyFormat)
+}
+
+func TestTruncationRemovesTheMapsOfItsSegments(t *testing.T) {
+	m := newMappedLog(t, 0, record.None)
+	must(t, errorOf(m.open(m.fs, mappedDir).TruncateTo(15)))
+	m.expectMaps(0)
+}
+
+func TestMappedSegmentsOpenWithoutACheckpoint(t *testing.T) {
+	m := newMappedLog(t, 0, record.None)
+	must(t, m.fs.Remove(mappedDir+"/"+checkpointFile))
+	m.expect(m.open(m.fs, mappedDir), 0, 30)
+}
+
+func TestMapBelongsToAnOldSegmentOfItsBaseOffset(t *testing.T) {
+	m := newMappedLog(t, 0, record.None)
+	files := logFiles{m.fs, mappedDir}
+	stored, err := m.fs.OpenRW(segmentPath(mappedDir, 0, logSuffix))
+	must(t, err)
+	must(t, stored.Truncate(int64(len(slices.Concat(m.batches[:10]...))))) // the size alone suggests a converted copy
+	wantError(t, errorOf(files.layoutOf(0, stored)), nil)
+	must(t, m.fs.Rename(segmentPath(mappedDir, 10, positionMapSuffix), segmentPath(mappedDir, 0, positionMapSuffix)))
+	wantError(t, errorOf(files.layoutOf(0, stored)), upconvert.ErrBadMap)
 }

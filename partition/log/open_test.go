@@ -497,21 +497,26 @@ func TestRecoveryWritesAMissingSnapshotIfCompactionHasRemovedNoMarker(t *testing
 }
 
 func TestRecoveryForgetsTheProducersOfTheBatchesThatItTruncates(t *testing.T) {
-	f := newFixture(t, 1)
-	f.follow(assigned(idempotentBatch(t, 7, 0, 0, 1), 9, 0))
-	f.reopen(Config{DurableTo: 2})
-	wantEqual(t, "log end", f.LogEnd(), 1)
-	wantPrinted(t, "producers", producerIDs(f.Log), "[]")
+	for kept := range id.Offset(2) {
+		f := newFixture(t, int(kept))
+		f.follow(assigned(idempotentBatch(t, 7, 0, 0, 1), 9, 0))
+		f.reopen(Config{DurableTo: kept + 1})
+		wantEqual(t, "log end", f.LogEnd(), kept)
+		wantPrinted(t, "producers", producerIDs(f.Log), "[]")
+	}
 }
 
-// The second scan is that of a file which ends below the synced offset.
-func TestRepeatedScanAppliesEachBatchOnce(t *testing.T) {
-	f := newFixture(t)
-	f.abortedTransaction(7)
-	f.reopen(Config{DurableTo: 3})
-	found, err := f.Aborted(0, All)
-	must(t, err)
-	wantPrinted(t, "aborted", found, "[{7 0}]")
+// A file that ends below the synced offset is scanned twice.
+func TestRecoveryAppliesEachBatchOnce(t *testing.T) {
+	for _, durableTo := range []id.Offset{0, 5} {
+		f := newFixture(t, 1)
+		f.abortedTransaction(7)
+		f.lead(numbered(t, 0, 0))
+		f.reopen(Config{DurableTo: durableTo})
+		found, err := f.Aborted(0, All)
+		must(t, err)
+		wantPrinted(t, "aborted", found, "[{7 1}]")
+	}
 }
 
 func TestRecoveryAppliesOnlyBatchesBehindTheSnapshot(t *testing.T) {

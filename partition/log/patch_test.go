@@ -2,6 +2,7 @@ package log
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -115,4 +116,13 @@ func TestPatchRefillsAnEmptiedFileOnce(t *testing.T) {
 		wantEqual(t, "bytes written", n, want)
 	}
 	wantEqual(t, "batches", len(readAll(t, f.Log)), 2)
+}
+
+func TestPatchRefusesAPartOfABatch(t *testing.T) {
+	f := newFixture(t, 2, 0)
+	f.corruptRecord(0, 0)
+	f.disk.fail(vfs.OpSync, logSuffix, errors.New("the segment was patched"))
+	n, err := f.Patch(0, numbered(t, 0, 0)[:record.HeaderSize])
+	must(t, err)
+	wantEqual(t, "bytes written", n, 0)
 }

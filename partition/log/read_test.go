@@ -3,9 +3,11 @@ package log
 import (
 	"errors"
 	"fmt"
+	"syscall"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
@@ -104,5 +106,68 @@ func TestShiftedBatchIsCorruptOnlyIfItWouldFitAtTheExpectedOffset(t *testing.T) 
 	shifted := assigned(batch(t, 2, 10, "v", nil), 8, 0)
 	for following, want := range map[id.Offset]error{4: nil, 5: record.ErrCorrupt, 9: record.ErrCorrupt, 10: nil} {
 		wantError(t, checkShifted(shifted, expected, numbered(t, following, 0)), want)
+	}
+}
+
+// A partial answer could hide records, or expose aborted ones.
+func TestQueriesGiveTheTruthOrAnErrorAfterEachFailedRead(t *testing.T) {
+	f := newFixture(t, 2)
+	f.abortedTransaction(7)
+	f.lead(batchAt(t, 1, 10, "v", now+9, nil))
+	f.roll()
+	f.lead(idempotentBatch(t, 8, 0, 0, 1))
+	must(t, errors.Join(f.SetLogStart(1, now), f.Close()))
+	f.reopen(Config{})
+	all := Fetch{Offset: 1, UpTo: All, MaxBytes: 1 << 20}
+	found := func(first TimedOffset, _ bool, err error) (any, error) { return first, err }
+	kinds := []vfs.OpKind{vfs.OpOpen, vfs.OpReadAt, vfs.OpReadDir, vfs.OpSize, vfs.OpStat}
+	for name, query := range map[string]func() (any, error){
+		"Read":                 func() (any, error) { return f.Read(all) },
+		"ReadExcerpt":          func() (any, error) { return f.ReadExcerpt(all) },
+		"Salvage":              func() (any, error) { return f.Salvage(0, 5) },
+		"SizeAt":               func() (any, error) { return f.SizeAt(1) },
+		"SizeFrom":             func() (any, error) { return f.SizeFrom(1) },
+		"Segments":             func() (any, error) { return f.Segments() },
+		"Aborted":              func() (any, error) { return f.Aborted(1, All) },
+		"ProducersAt":          func() (any, error) { return f.ProducersAt(4, &ProducerScan{}) },
+		"OffsetForTime":        func() (any, error) { return found(f.OffsetForTime(now + 1)) },
+		"OffsetOfMaxTimestamp": func() (any, error) { return found(f.OffsetOfMaxTimestamp()) },
+		"Inspect":              func() (any, error) { return Inspect(f.disk, logDir, nil) },
+		"ReadExtent":           func() (any, error) { return ReadExtent(f.disk, logDir) },
+	} {
+		f.disk.before = nil
+		want, err := query()
+		must(t, err)
+		for moment := 1; ; moment++ {
+			failed := f.disk.failAt(moment, kinds)
+			got, err := query()
+			if *failed == "" {
+				break
+			}
+			isTrue := err == nil && fmt.Sprint(got) == fmt.Sprint(want)
+			if !isTrue && !errors.Is(err, syscall.EIO) {
+				t.Errorf("%s: %s failed, and the result is %v, %v", name, *failed, got, err)
+			}
+		}
+	}
+}
+
+func TestSearchByTimeRepeatsIfTheIndexLeadsPastTheRecord(t *testing.T) {
+	f := newFixture(t)
+	f.lead(batchAt(t, 1, 10, "v", 30, nil), batchAt(t, 1, 10, "v", 10, nil))
+	f.roll()
+	f.overwrite(pathOf(0, indexSuffix), encodeIndex([]indexEntry{{0, uint32(f.position(1))}}))
+	first, found, err := f.OffsetForTime(20)
+	must(t, err)
+	wantPrinted(t, "offset and found", fmt.Sprint(first.Offset, found), "0 true")
+}
+
+func TestReadEndsBeforeAPartOfABatch(t *testing.T) {
+	f := newFixture(t, 2, 0)
+	for _, part := range []int{1, record.HeaderSize - 1, record.HeaderSize} {
+		r := f.reader(f.view.Load(), 0)
+		n, err := r.check(f.content(pathOf(0, logSuffix))[:int(f.position(1))+part], 0, 0, All)
+		wantError(t, err, nil)
+		wantEqual(t, "valid bytes", int64(n), f.position(1))
 	}
 }

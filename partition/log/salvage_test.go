@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
@@ -140,4 +141,11 @@ func TestSalvageOmitsABatchThatBeginsBeforeItsRange(t *testing.T) {
 	batches, err := f.Salvage(1, All)
 	must(t, err)
 	wantPrinted(t, "batches", baseOffsets(t, batches), "[2]")
+}
+
+func TestSalvageRefusesALogThatWasTruncatedMeanwhile(t *testing.T) {
+	f := newFixture(t, 3)
+	must(t, f.SetLogStart(1, now)) // so that the first attempt, a Read, needs no disk
+	f.disk.once(vfs.OpReadAt, logSuffix, func() { f.truncateTo(2) })
+	wantError(t, errorOf(f.Salvage(0, All)), errLogChanged)
 }
