@@ -249,3 +249,27 @@ func TestChangeWaitsForTheRollThatAnotherCallerIsFinishing(t *testing.T) {
 		must(t, errors.Join(f.rolls.finish(), <-done))
 	})
 }
+
+func TestRetryOfProducerZeroIsADuplicate(t *testing.T) {
+	f := newFixture(t)
+	f.lead(idempotentBatch(t, 0, 0, 0, 1), idempotentBatch(t, 0, 0, 0, 1))
+	wantEqual(t, "log end", f.LogEnd(), 1)
+}
+
+func TestLeaderAppendsNothingIfABatchIsIncomplete(t *testing.T) {
+	f := newFixture(t)
+	_, err := f.AppendAsLeader(slices.Concat(numbered(t, 0, 0), numbered(t, 0, 0)[:record.HeaderSize]), 0, now)
+	wantError(t, err, record.ErrCorrupt)
+	wantEqual(t, "size", f.Size(), 0)
+}
+
+// Recovery takes each segment but the newest for durable.
+func TestBackgroundRollCreatesNoSegmentAfterAFailedSync(t *testing.T) {
+	f := newFixture(t)
+	f.reopen(Config{SegmentBytes: 14, BackgroundRolls: true})
+	f.rolls.manual = true
+	f.lead(numbered(t, 0, 0))
+	f.disk.fail(vfs.OpSync, logSuffix, syscall.EIO)
+	wantError(t, errorOf(f.AppendAsLeader(numbered(t, 0, 0), 0, now)), ErrFailed)
+	wantEqual(t, "the new segment exists", f.has(pathOf(1, logSuffix)), false)
+}

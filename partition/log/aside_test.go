@@ -106,3 +106,17 @@ func TestTruncateAsideOnFullDiskChangesNothing(t *testing.T) {
 		full = syscall.ENOSPC
 	}
 }
+
+func TestNothingIsSetAsideAtTheLogEnd(t *testing.T) {
+	f := newFixture(t, 2)
+	aside, err := f.TruncateAside(2, "id", nil)
+	must(t, err)
+	wantEqual(t, "set aside", aside, Aside{})
+}
+
+func TestFailedTruncationAsideFailsTheLog(t *testing.T) {
+	f := newFixture(t, 2)
+	f.disk.fail(vfs.OpTruncate, logSuffix, syscall.EIO)
+	wantError(t, errorOf(f.TruncateAside(1, "id", nil)), syscall.EIO)
+	wantError(t, f.Failed(), ErrFailed)
+}

@@ -47,9 +47,10 @@ func TestStartFromADescriptionRefusesWhatItCannotVouchFor(t *testing.T) {
 		writesFail    bool // the unsynced batches cannot be rewritten
 		wantEnd       id.Offset
 	}{
-		"synced appends":   {durable: 6, wantEnd: 6},
-		"unsynced appends": {durable: 2, wantEnd: 6},
-		"a torn write":     {durable: 4, change: tear, wantEnd: 5},
+		"synced appends":              {durable: 6, wantEnd: 6},
+		"unsynced appends":            {durable: 2, wantEnd: 6},
+		"a torn write":                {durable: 4, change: tear, wantEnd: 5},
+		"a torn first unsynced batch": {durable: 5, change: tear, wantEnd: 5},
 		"a torn write behind the synced end of a log with holes": {holes: true, durable: 4, change: tear, wantEnd: 5},
 
 		"a synced batch has an earlier epoch":     {durable: 6, change: func(f *describedFile) { f.setEpoch(4, 1) }},

@@ -52,3 +52,9 @@ func TestOtherFilesDoNotMakeALogUsed(t *testing.T) {
 		wantError(t, errorOf(IsNew(f.disk, logDir)), syscall.EIO)
 	}
 }
+
+func TestCorruptTopicIDIsNotTakenForAnotherTopic(t *testing.T) {
+	f := newFixture(t)
+	f.overwrite(logDir+"/"+metadataFile, []byte("corrupt"))
+	wantError(t, checkTopic(f.disk, logDir, id.TopicID{1}), ErrNoTopicID)
+}

@@ -2,8 +2,11 @@ package log
 
 import (
 	"bytes"
+	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"math"
 	"syscall"
 	"testing"
@@ -469,4 +472,42 @@ func TestUnreadableSegmentCountsAsYoungAndUntimed(t *testing.T) {
 	_, dirty, _ := f.Dirty(All, math.MaxInt64)
 	wantEqual(t, "compactable bytes", dirty, 0)
 	wantEqual(t, "untimed", f.HasUntimed(0), true)
+}
+
+func TestCompactionStopsWhenItsCallerDoes(t *testing.T) {
+	f := newFixture(t, 2, 0)
+	refused := errors.New("refused")
+	calls := 0
+	wantError(t, f.compactAll(func(int) error {
+		calls++
+		return refused
+	}), refused)
+	wantEqual(t, "calls of Work", calls, 1)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	wantError(t, errorOf(f.Compact(ctx, CompactRules{UpTo: All, MemoryBytes: 1 << 16})), context.Canceled)
+}
+
+func TestCompactionDoesNotDropABatchThatItCannotDecode(t *testing.T) {
+	const checksumAt, attributesAt = 17, 21
+	undecodable := keyed(t, 0, []byte("v"))
+	undecodable[attributesAt+1] |= byte(record.Gzip)
+	binary.BigEndian.PutUint32(undecodable[checksumAt:], crc32.Checksum(undecodable[attributesAt:], castagnoli))
+	for cleaned := range id.Offset(2) { // only a dirty batch is read for the key map
+		f := newFixture(t)
+		f.follow(undecodable)
+		f.roll()
+		f.follow(numbered(t, 1, 0))
+		f.roll()
+		must(t, f.compaction.noteCompacted(cleaned, 0))
+		wantEqual(t, "compaction fails", f.compactAll(nil) != nil, true)
+		wantEqual(t, "segment", string(f.content(pathOf(0, logSuffix))), string(undecodable))
+	}
+}
+
+func TestClosedLogTakesNoCompactedSegment(t *testing.T) {
+	f := newFixture(t, 2, 0)
+	f.disk.once(vfs.OpSync, ".log.tmp", func() { must(t, f.Close()) })
+	wantError(t, f.compactAll(nil), ErrClosed)
+	wantEqual(t, "bytes of the segment", int64(len(f.content(pathOf(0, logSuffix)))), f.position(2))
 }

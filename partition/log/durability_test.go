@@ -58,6 +58,21 @@ func onMapped(change func(*Log) error) func(*testing.T) (*testDisk, func() error
 	}
 }
 
+// onMappedRecovery prepares an Open of the last segments of newMappedLog, after the loss of a file.
+func onMappedRecovery(lost string) func(*testing.T) (*testDisk, func() error) {
+	return func(t *testing.T) (*testDisk, func() error) {
+		m := newMappedLog(t, 0, record.None)
+		l := m.open(m.fs, mappedDir)
+		must(t, l.FilledFrom(0, 30)) // Open does not read the Tail of a compacted log
+		must(t, errors.Join(l.SetLogStart(20, 0), m.fs.Remove(lost)))
+		disk := intercept(m.fs)
+		return disk, func() error {
+			_, _, err := Open(disk, mappedDir, Config{}, 0)
+			return err
+		}
+	}
+}
+
 func errorOf[T any](_ T, err error) error { return err }
 
 var durableChanges = map[string]durableChange{
@@ -365,6 +380,53 @@ var durableChanges = map[string]durableChange{
 		}, 1),
 		"truncate 0.log, sync 0.log, rename compacted.tmp",
 	},
+	"truncation of aborted transactions": {
+		func(t *testing.T) (*testDisk, func() error) {
+			f := newFixture(t)
+			f.abortedTransaction(7)
+			f.abortedTransaction(8)
+			f.roll()
+			return f.disk, func() error { return errorOf(f.TruncateTo(2)) }
+		},
+		"truncate 0.log, sync 0.log, remove 4.producers, syncdir t-0",
+	},
+	"second roll": {
+		func(t *testing.T) (*testDisk, func() error) {
+			f := newFixture(t, 1)
+			must(t, f.Close())
+			f.reopen(Config{})
+			f.lead(numbered(t, 0, 0))
+			return f.disk, func() error { return f.Roll(now) }
+		},
+		"rename 2.producers.tmp, rename barnabas.checkpoint.tmp, syncdir t-0, remove 1.producers",
+	},
+	"import of a compacted log": {
+		func(t *testing.T) (*testDisk, func() error) {
+			disk := newTestDisk()
+			plain := importSegment(t, disk, nil, numbered(t, 0, 0))
+			last := importSegment(t, disk, &plain, assigned(txnBatch(t, 7, 0, 0, 1), 2, 0), abortMarker(t, 7, 3))
+			imported := ImportedLog{Segments: []ImportedSegment{plain, last}}
+			return disk, func() error {
+				closing := CloseAll(disk, "data")
+				return errors.Join(errorOf(closing.CompleteImport(logDir, imported)), closing.End())
+			}
+		},
+		"rename 0.txnindex.tmp, rename compacted.tmp, rename partition.metadata.tmp, rename barnabas.closed.tmp",
+	},
+	"start after a clean close": {
+		onRecovery(Config{}, func(f *fixture) {
+			must(f.t, errors.Join(f.FilledFrom(0, 1), f.Close())) // Open does not read the Tail of a compacted log
+		}, 1),
+		"readat 0.log",
+	},
+	"recovery of a lost map": {
+		onMappedRecovery(segmentPath(mappedDir, 20, positionMapSuffix)),
+		"rename 20.posmap.tmp, syncdir t-0, rename 20.index.tmp",
+	},
+	"recovery of a mapped newest segment": {
+		onMappedRecovery(segmentPath(mappedDir, 30, logSuffix)),
+		"rename 20.log.copy.tmp, syncdir t-0, remove 20.posmap, syncdir t-0",
+	},
 	"checkpoint after a start mark": {
 		func(t *testing.T) (*testDisk, func() error) {
 			f := newFixture(t, 1, 2)
@@ -567,6 +629,8 @@ var dispensableReads = map[string]string{
 	"recovery of an unfinished roll":      "open 1.producers|open partition.metadata",
 	"recovery of a torn write":            "open partition.metadata", // all headers are then checked first
 	"recovery of a corrupt map":           "leader-epoch-checkpoint",
+	"recovery of a lost map":              "leader-epoch-checkpoint",
+	"import of a compacted log":           "checkpoint|metadata",
 	// These search behind corruption in more than one way.
 	"index entry behind corruption":       "readat 0.log",
 	"recovery of a corrupt synced header": "readat 0.log",
@@ -576,9 +640,10 @@ var dispensableReads = map[string]string{
 
 // A change that went on without a file, or with one that it was to remove, could lose records or restore them.
 func TestChangesReportEachFailedReadOrRemoval(t *testing.T) {
+	const indexReads = `^(open|size|readat) \d+\.(time)?index$`
 	kinds := []vfs.OpKind{vfs.OpOpen, vfs.OpOpenRW, vfs.OpReadAt, vfs.OpReadDir, vfs.OpSize, vfs.OpStat, vfs.OpRemove}
 	for name, c := range durableChanges {
-		dispensable := regexp.MustCompile(`^(open|size|readat) \d+\.(time)?index$|` + cmp.Or(dispensableReads[name], "^$"))
+		dispensable := regexp.MustCompile(indexReads + "|" + cmp.Or(dispensableReads[name], "^$"))
 		for moment := 1; ; moment++ {
 			disk, change := c.prepare(t)
 			failed := disk.failAt(moment, kinds)

@@ -120,7 +120,8 @@ func TestIndexesMustBeInOrderAndWithinTheSegment(t *testing.T) {
 		index, times []byte
 		want         error
 	}{
-		"valid":               {encodeIndex([]indexEntry{{1, 9}, {2, size - 1}}), encodeTimes([]timeEntry{{5, 1}, {6, 1}}), nil},
+		"valid":               {encodeIndex([]indexEntry{{1, 9}, {2, size - 1}}), nil, nil},
+		"valid times":         {nil, encodeTimes([]timeEntry{{5, 1}, {6, 1}}), nil},
 		"a repeated offset":   {encodeIndex([]indexEntry{{1, 9}, {1, 20}}), nil, errBadIndex},
 		"at the end":          {encodeIndex([]indexEntry{{1, size}}), nil, errBadIndex},
 		"a repeated time":     {nil, encodeTimes([]timeEntry{{5, 1}, {5, 2}}), errBadIndex},

@@ -3,7 +3,9 @@ package log
 import (
 	"errors"
 	"slices"
+	"strings"
 	"sync"
+	"syscall"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/vfs"
@@ -85,4 +87,21 @@ func TestMoveCopiesSealedSegmentsAheadAndOnlyOnce(t *testing.T) {
 	must(t, m.End(unthrottled))
 	wantEqual(t, "the copy is equal", string(f.content("other/t-0/"+segmentPath("", 0, logSuffix))),
 		string(f.content(pathOf(0, logSuffix))))
+}
+
+func TestCopyingAheadReportsEachFailedOperation(t *testing.T) {
+	f := newFixture(t, 1, 1)
+	kinds := []vfs.OpKind{vfs.OpReadDir, vfs.OpStat, vfs.OpOpen, vfs.OpReadAt, vfs.OpWriteAt, vfs.OpSync}
+	for moment := 1; ; moment++ {
+		f.disk.before = nil
+		m, err := BeginMove(f.disk, logDir, "other", "id")
+		must(t, err)
+		failed := f.disk.failAt(moment, kinds)
+		err = m.Ahead(f.Log, func(int) error { return nil })
+		if *failed == "" {
+			break
+		}
+		isReadError := strings.HasPrefix(*failed, "readat") // End copies that file again
+		wantEqual(t, *failed+" is reported", errors.Is(err, syscall.EIO) || isReadError, true)
+	}
 }

@@ -132,8 +132,15 @@ func TestQueriesGiveTheTruthOrAnErrorAfterEachFailedRead(t *testing.T) {
 		"ProducersAt":          func() (any, error) { return f.ProducersAt(4, &ProducerScan{}) },
 		"OffsetForTime":        func() (any, error) { return found(f.OffsetForTime(now + 1)) },
 		"OffsetOfMaxTimestamp": func() (any, error) { return found(f.OffsetOfMaxTimestamp()) },
-		"Inspect":              func() (any, error) { return Inspect(f.disk, logDir, nil) },
-		"ReadExtent":           func() (any, error) { return ReadExtent(f.disk, logDir) },
+		"PlanRewrite": func() (any, error) {
+			plan, err := f.PlanRewrite(1, func(_, _ id.Offset) [][]byte { return nil })
+			if err != nil {
+				return nil, err
+			}
+			return fmt.Sprint(plan.Drop, plan.standIns.aborted), nil
+		},
+		"Inspect":    func() (any, error) { return Inspect(f.disk, logDir, nil) },
+		"ReadExtent": func() (any, error) { return ReadExtent(f.disk, logDir) },
 	} {
 		f.disk.before = nil
 		want, err := query()
@@ -170,4 +177,12 @@ func TestReadEndsBeforeAPartOfABatch(t *testing.T) {
 		wantError(t, err, nil)
 		wantEqual(t, "valid bytes", int64(n), f.position(1))
 	}
+}
+
+func TestFirstOfEqualLargestTimestampsIsFoundBehindTheLogStart(t *testing.T) {
+	f := newFixture(t, 3)
+	must(t, f.SetLogStart(1, now))
+	first, _, err := f.OffsetOfMaxTimestamp()
+	must(t, err)
+	wantEqual(t, "offset", first.Offset, 1)
 }

@@ -19,10 +19,11 @@ func TestSalvageReturnsTheValidBatchesOfARange(t *testing.T) {
 		from, to id.Offset
 		want     string
 	}{
-		"at the log end":    {func(*fixture) {}, 6, All, "[]"},
-		"before corruption": {func(f *fixture) { f.corruptRecord(0, 2) }, 0, All, "[0 1]"},
-		"behind corruption": {func(f *fixture) { f.corruptRecord(0, 2) }, 2, 4, "[3]"},
-		"a shortened file":  {func(f *fixture) { f.overwrite(pathOf(0, logSuffix), nil) }, 0, All, "[5]"},
+		"at the log end":      {func(*fixture) {}, 6, All, "[]"},
+		"before corruption":   {func(f *fixture) { f.corruptRecord(0, 2) }, 0, All, "[0 1]"},
+		"behind corruption":   {func(f *fixture) { f.corruptRecord(0, 2) }, 2, 4, "[3]"},
+		"below the log start": {func(f *fixture) { must(t, f.SetLogStart(2, now)) }, 1, 3, "[1 2]"},
+		"a shortened file":    {func(f *fixture) { f.overwrite(pathOf(0, logSuffix), nil) }, 0, All, "[5]"},
 		"a batch has moved into the next segment": {func(f *fixture) {
 			must(t, f.compaction.noteCompacted(0, 0))
 			f.corruptOffset(0, f.position(4), 5)
@@ -93,6 +94,10 @@ func TestSalvageResumesAtTheFirstBatchThatFitsItsNeighbors(t *testing.T) {
 			f.corruptOffset(0, f.position(3), 6)
 			f.corruptOffset(0, f.position(4), 7)
 		}, "0 1 [2,5) 5"},
+		"the next epoch is wrong": {func(f *fixture) {
+			erase(f, 2)
+			writeAt(t, f.disk, path, f.position(3), numbered(t, 3, 9))
+		}, "0 1 [2,4) 4 5"},
 		"only an epoch is wrong": {func(f *fixture) { writeAt(t, f.disk, path, 0, numbered(t, 0, 9)) }, "0 1 2 3 4 5"},
 	} {
 		f := newFixture(t, 6, 0)

@@ -13,6 +13,7 @@ import (
 // marker, I for idempotent records, all of one producer, and P for plain records. A bar is a roll. The batch in
 // lower case is corrupt, and the repair must put a batch of the wanted kind in its place.
 func TestStandInKeepsTheOutcomeOfEachTransaction(t *testing.T) {
+	const epoch = 3
 	for history, want := range map[string]string{
 		"Ta":     "A",
 		"T|a":    "A",
@@ -44,15 +45,15 @@ func TestStandInKeepsTheOutcomeOfEachTransaction(t *testing.T) {
 		for _, letter := range history {
 			switch strings.ToUpper(string(letter)) {
 			case "T":
-				f.lead(txnBatch(t, 7, 0, sequence, 1))
+				f.lead(txnBatch(t, 7, epoch, sequence, 1))
 				sequence++
 			case "I":
-				f.lead(idempotentBatch(t, 7, 0, sequence, 1))
+				f.lead(idempotentBatch(t, 7, epoch, sequence, 1))
 				sequence++
 			case "C":
-				f.endTransaction(7, true)
+				must(t, errorOf(f.AppendMarker(marker(7, epoch, true), 0, now)))
 			case "A":
-				f.endTransaction(7, false)
+				must(t, errorOf(f.AppendMarker(marker(7, epoch, false), 0, now)))
 			case "P":
 				f.lead(numbered(t, 0, 0))
 			case "|":
@@ -69,7 +70,9 @@ func TestStandInKeepsTheOutcomeOfEachTransaction(t *testing.T) {
 		plan, err := f.PlanRewrite(corrupt, func(_, _ id.Offset) [][]byte { return nil })
 		must(t, err)
 		must(t, errorOf(plan.Apply("id", func(int64) error { return nil })))
-		wantEqual(t, history, kindOfStandIn(readAll(t, f.Log)[corrupt]), want)
+		standIn := readAll(t, f.Log)[corrupt]
+		wantEqual(t, history, kindOfStandIn(standIn), want)
+		wantEqual(t, history+" has the producer's epoch", standIn.ProducerEpoch() == epoch, want != "P")
 	}
 }
 

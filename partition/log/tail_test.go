@@ -148,3 +148,9 @@ func TestBatchWithADeleteHorizonIsNoTail(t *testing.T) {
 	must(t, err)
 	wantEqual(t, "tail", tailOf(b), Tail{})
 }
+
+func TestBatchBehindAHoleDoesNotContradictATailInIt(t *testing.T) {
+	f := newFixture(t)
+	f.follow(numbered(t, 0, 0), numbered(t, 2, 0))
+	wantEqual(t, "contradicts", f.Contradicts(Tail{End: 2, Sum: 1}), false)
+}

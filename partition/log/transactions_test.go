@@ -404,7 +404,7 @@ func TestOnlyTheNextTransactionMayReuseAbortedSequences(t *testing.T) {
 	}{
 		"it begins with one":       {sent: inTransaction(1)},
 		"it continues with one":    {earlier: [][]byte{inTransaction(0)}, sent: inTransaction(1)},
-		"it leaves one out":        {earlier: [][]byte{inTransaction(0)}, sent: inTransaction(2), err: ErrOutOfOrderSequence},
+		"it leaves one out":        {[][]byte{inTransaction(0)}, inTransaction(2), false, ErrOutOfOrderSequence},
 		"it retries its own batch": {earlier: [][]byte{inTransaction(0)}, sent: inTransaction(0), duplicate: true},
 		"outside of a transaction": {sent: idempotentBatch(t, 7, 0, 1, 1), duplicate: true},
 	} {

@@ -22,18 +22,19 @@ func TestUndecidedTransactionsAtAGap(t *testing.T) {
 		before, after []byte // at offsets 1 and 4
 		undecided     bool
 	}{
-		"the sequences account for the gap":  {skippedAt(2), next, txnBatch(t, 7, 0, 4, 1), false},
-		"so they do from sequence 0":         {skippedAt(2), txnBatch(t, 8, 0, 0, 1), txnBatch(t, 8, 0, 3, 1), false},
-		"one offset has no sequence":         {skippedAt(2), next, txnBatch(t, 7, 0, 3, 1), true},
-		"another producer follows":           {skippedAt(2), next, txnBatch(t, 8, 0, 4, 1), true},
-		"another epoch follows":              {skippedAt(2), next, txnBatch(t, 7, 1, 4, 1), true},
-		"plain records surround it":          {skippedAt(2), plain, plain, true},
-		"a marker has no sequence":           {skippedAt(2), otherCommit, txnBatch(t, 8, 0, 2, 1), true},
-		"the segment begins with it":         {skippedAt(2), nil, txnBatch(t, 7, 0, 4, 1), true},
-		"nothing follows":                    {skippedAt(2), next, nil, true},
-		"the transaction has ended":          {skippedAt(2), commit, plain, false},
-		"the state is complete":              {nil, next, plain, false},
-		"the state lacks only later batches": {skippedAt(9), next, plain, false},
+		"the sequences account for the gap":    {skippedAt(2), next, txnBatch(t, 7, 0, 4, 1), false},
+		"so they do from sequence 0":           {skippedAt(2), txnBatch(t, 8, 0, 0, 1), txnBatch(t, 8, 0, 3, 1), false},
+		"one offset has no sequence":           {skippedAt(2), next, txnBatch(t, 7, 0, 3, 1), true},
+		"another producer follows":             {skippedAt(2), next, txnBatch(t, 8, 0, 4, 1), true},
+		"another epoch follows":                {skippedAt(2), next, txnBatch(t, 7, 1, 4, 1), true},
+		"plain records surround it":            {skippedAt(2), plain, plain, true},
+		"a marker has no sequence":             {skippedAt(2), otherCommit, txnBatch(t, 8, 0, 2, 1), true},
+		"the segment begins with it":           {skippedAt(2), nil, txnBatch(t, 7, 0, 4, 1), true},
+		"nothing follows":                      {skippedAt(2), next, nil, true},
+		"the transaction has ended":            {skippedAt(2), commit, plain, false},
+		"the state lacks only its last offset": {skippedAt(3), next, plain, true},
+		"the state is complete":                {nil, next, plain, false},
+		"the state lacks only later batches":   {skippedAt(9), next, plain, false},
 	} {
 		u := newUndecidedTransactions(c.skipped)
 		observe := func(b record.Batch, at id.Offset) {
