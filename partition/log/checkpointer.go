@@ -22,8 +22,9 @@ import (
 //   - A description is written only once all its records are durable.
 //   - A written description is never revoked explicitly. It includes the stamp (modification time) of the log's
 //     directory, and is valid only while that is unchanged. Whatever removes or replaces described records
-//     creates, renames or removes a file there, in earlier releases too. Even a truncation first replaces
-//     barnabas.checkpoint. Appends and in-place repairs of corrupt batches leave a description valid.
+//     creates, renames or removes a file there, in earlier releases too. Even a truncation within a segment first
+//     replaces barnabas.checkpoint. Appends and in-place repairs of corrupt batches leave a description valid. So
+//     does dropping an epoch without records, which a checkpoint therefore omits (describeRunning).
 //   - That stamp was seen by two calls of Capture. The clock of the file system has thus advanced, and a
 //     later change cannot get the same stamp.
 //
@@ -239,7 +240,8 @@ func (c *Checkpointer) Capture(l *Log, minBacklog int64) (bytes int64, again boo
 func (c *Checkpointer) isBeingSynced(l *Log) bool {
 	v := l.view.Load()
 	synced := l.SyncedEnd()
-	// A roll syncs in any case, so only a sync within the active segment, and since the last description, counts.
+	// A fully synced log needs no further sync. Any other must show that something syncs it. A roll syncs in any
+	// case, so only a sync within the active segment, and beyond the last valid description, shows that.
 	syncedAnyway := v.active.base
 	if c.onlyAppendedTo(l, v) {
 		syncedAnyway = l.checkpointer.last.logEnd
@@ -267,7 +269,9 @@ func describeRunning(l *Log) *description {
 	// the description would stay valid and bring it back.
 	d.view.epochs = cutEpochs(v.epochs, v.end)
 	if len(d.view.epochs) < len(v.epochs) {
-		// Close writes nothing for a settled log. It must store the omitted epoch, and thereby change the stamp.
+		// A log is settled if its files already have all its state, and Close then writes nothing. This description
+		// would stay valid, and a log that resumed from it after a clean Close would lack the epoch. Making Close
+		// rewrite the files changes the stamp, which invalidates the description.
 		l.writer.settled = false
 	}
 	// Thinning divides the segment into cells, and keeps the first index entry of each (thinning.go). Cells as wide
