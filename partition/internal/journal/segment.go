@@ -169,8 +169,9 @@ func (s *segment) WriteAt(p []byte, position int64) (int, error) {
 	}
 	isAppend := position == size
 	if isAppend && !s.appended {
-		// A replay saves the entries that do not fit their segment for a later attempt (unapplied.go). The log now
-		// continues with or without them, so all such attempts must end.
+		// An entry does not fit if its segment is missing, too short or holds other batches. A replay saves such
+		// entries in a file, and Reapply tries them whenever the partition is opened (unapplied.go). New records may
+		// take their offsets from now on, so all are retired, whether or not they were applied.
 		s.appended = true
 		s.j.RetireUnapplied(s.dir)
 	}
@@ -220,8 +221,8 @@ func (s *segment) Truncate(size int64) error {
 		// tail would fail too.
 		return nil
 	}
-	// Saved entries that were applied must not be applied again, which would undo the truncation. Unlike an
-	// append, a truncation keeps those that have not fitted yet.
+	// Saved entries (see WriteAt) that were applied must not be applied again, which would undo the truncation. The
+	// others stay: no new record has taken their offsets, and the directory that they fit may still return.
 	s.j.retireApplied(s.dir)
 	defer s.bypass()
 	s.tail.cut(size)
@@ -259,6 +260,9 @@ func (s *segment) Sync() error {
 }
 
 // coveringRunLocked returns the segment's run if committing it makes the segment durable.
+//
+// Unlike Close, it may return a run that is revoked or belongs to another handle. Such a run takes no entries from
+// this handle, so the first case catches later appends. Earlier ones were flushed or abandoned before the revocation.
 func (s *segment) coveringRunLocked() *run {
 	switch {
 	case s.needsFlushLocked():
@@ -283,7 +287,8 @@ func Covers(f vfs.File) bool {
 }
 
 // flush syncs the file, unless it has not changed since the last time. It fails if the segment's path
-// no longer leads to the file, because the next start would not find what was written.
+// no longer leads to the file, because the next start would not find what was written. That check needs the file's
+// ID, which WriteAt and OnVolume record. It is skipped for a handle that has only been truncated, for example.
 func (s *segment) flush() error {
 	j := s.j
 	j.mu.Lock()
@@ -328,6 +333,8 @@ func (s *segment) awaitFlushLocked() {
 }
 
 // Abandon gives up the durability of a file that is about to be closed and deleted, which saves its flush.
+// Unlike Close, it revokes the path's run whichever handle began it, because no flush has to cover the entries.
+// Revoking a run twice has no effect.
 func Abandon(f vfs.File) {
 	if s, ok := f.(*segment); ok {
 		s.j.mu.Lock()
