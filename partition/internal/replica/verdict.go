@@ -56,7 +56,7 @@ type comparedLogs struct {
 	unclean        bool // elected uncleanly
 	unsure         bool // any replica may be longest: the last ISR member lost writes, or metadata was lost
 	uncleanAllowed bool // unclean.leader.election.enable
-	metadataLost   bool // no leader has begun since a metadata recovery
+	metadataLost   bool // no leader has begun, or been elected uncleanly, since a metadata recovery; implies unsure
 }
 
 type verdictAction uint8
@@ -130,11 +130,16 @@ func (c comparedLogs) decide() verdict {
 
 	switch {
 	case nothingLeft && c.metadataLost:
-		return verdict{action: awaitOperator} // the records may be on brokers that the metadata has forgotten
+		// The records may be on brokers that the metadata has forgotten. The operator reassigns the partition to them,
+		// deletes the topic, or elects a leader uncleanly. That election clears metadataLost, so if unclean is set
+		// here, it predates the recovery and has not accepted this loss.
+		return verdict{action: awaitOperator}
 	case reports.longestElectable.broker != id.NoBroker:
 		heir := reports.longestElectable // it compares again, unless its log is known to be complete
 		return verdict{action: yield, heir: heir.broker, end: heir.end.End}
 	case c.hasAllCommitted(reports):
+		// There is no loss to report. Either the leader knows of none, or neverCommitted holds: a replica vouches,
+		// and metadataLost is false because unsure is.
 		return verdict{action: begin, end: c.own.End} // whatever the others have beyond this is uncommitted
 	}
 	// No log is known to be complete, so the longest one leads once enough have reported. After a loss,
