@@ -131,9 +131,10 @@ func (vs *views) turnViews() {
 	groupChanged := newGeneration && vs.groupChanged()
 	for _, m := range members {
 		vs.updateStall(m)
-		// On Kafka, such a change gives the member another chance. Its broker sees to that too, but only if the
-		// member is connected now. A stalled member has not followed its view for stalledAfter. An unfinished
-		// one has stopped its fetchers for a rebalance, and not restarted them.
+		// A stalled member has not followed its view for stalledAfter. An unfinished one has stopped its fetchers for
+		// a rebalance, and not restarted them. On Kafka, a change of the group gives either another chance.
+		// The member's broker does that too, but only if the member is connected now. The two cause one rebalance:
+		// both act on the same publication, which fires the watch at most once (jvmconsumer.Tracker.Notify).
 		mayHaveGivenUp := m.Stalled || m.Unfinished()
 		if groupChanged && mayHaveGivenUp {
 			m.nudge = true
@@ -361,12 +362,12 @@ func (vs *views) unowned(p state.TopicIDPartition) bool {
 // the owner znode from the deleted one. Waiting for that release would cost a 0.8.1 consumer a second
 // rebalance, because it releases only after it has read its view.
 func (vs *views) returnsToOwner(m *viewMember, p state.TopicIDPartition) bool {
+	// Only the generation that reveals a topic makes this exception. Until then the published one has no partitions
+	// for it, because the topic was deleted or has never been published.
 	published, _ := vs.gen.row.Topic(vs.topicName(p.Topic))
 	switch {
 	case published.Partitions != 0:
-		// The generation after a deletion has the topic without partitions. Only its successor, which reveals the
-		// new topic, makes this exception.
-		return false
+		return false // the members already see a topic of this name
 	case vs.View.Level() < state.GroupFactsLevel:
 		// Below this feature level, the partition gets its start offset only after the release (newpartitions.go).
 		return false
@@ -420,7 +421,10 @@ func (vs *views) changedViews(members []*viewMember) (changed []*statepb.MemberV
 		if upToDate && !rebalances {
 			continue
 		}
-		// The member's watch on a new topic is its event, and a second one would make it rebalance twice.
+		// Rebalances normally fires the member's watch on the member list. A new topic fires its watch on that topic,
+		// so SeesNewTopic suppresses the former event, which would make it rebalance twice. That one rebalance also
+		// serves awaitsMore and a changed view. A nudge keeps its event, because its cause is not the topic: the
+		// member is joining, or may have given up.
 		streams := vs.mode.streams[m.id]
 		seesNewTopic := slices.ContainsFunc(newTopics, func(topic string) bool { return streams[topic] > 0 })
 		changed = append(changed, &statepb.MemberView{
