@@ -195,7 +195,9 @@ func (m *Machine) nextIntact(l Local) Action {
 	}
 
 	if len(latest.Voters) == 0 {
-		// A new node has no quorum to ask. One intact peer would know if its directory had been emptied.
+		// A new node has no quorum to ask, so one intact peer must do. All members record each other's Progress, and
+		// such a record exposes a directory that was emptied. If this peer has none and a later report does, the
+		// driver stops the node.
 		if m.countIntact(m.Peers(l)) > 0 {
 			return Activate
 		}
@@ -220,7 +222,8 @@ func (m *Machine) nextAfterLoss(l Local) Action {
 	voters := m.possibleVoters(l)
 	peers := m.Peers(l)
 	if len(peers) > 0 && !m.mayHaveCommittedAlone(l, voters) {
-		// Every committed entry is on another voter too.
+		// Once the reports cover the loss, every committed entry is known to be on another voter too. Until then the
+		// node waits, and a further report may still show that it committed alone.
 		if m.coversLoss(l, voters) {
 			return m.beginCatchUp(voters)
 		}
@@ -283,6 +286,10 @@ func (m *Machine) nextCatchingUp(l Local) Action {
 
 // NeedsCampaignBy reports whether peer must campaign although its log names it as a non-voter. That
 // is so if only demoted nodes have reached the catch-up target: this node can vote for no other.
+//
+// The request is safe, because it only starts an ordinary election. The candidate needs a majority of its latest
+// configuration without counting itself, and each voter still compares logs and votes once per term. The winner
+// commits its own demotion and steps down.
 func (m *Machine) NeedsCampaignBy(peer id.DirectoryID) bool {
 	electable := func(v id.DirectoryID) bool {
 		return m.reports[v].Intact && m.permissions.MayVote(v, m.reports[v].logEnd())
