@@ -23,10 +23,14 @@ import (
 //
 //   - Kafka's own znodes, inside the chroot, become what the plan says. Those through which brokers
 //     coordinate stay, except for requests to delete a topic.
-//   - Foreign znodes were not adopted, and stay as they are. They belong to another cluster or to an
-//     excluded topic, or are shadowed by a name inside the chroot.
-//   - An application's znode is merged. On either side, a zxid of at least FirstZxid shows a change since
-//     the adoption. If both sides have changed the znode, the later write wins.
+//   - Foreign znodes were not adopted, and are not deleted. They belong to another cluster or to a topic that
+//     the adoption excluded, or are shadowed: they lie outside the chroot, under a top-level name that also
+//     exists inside. The step protectExcluded edits the ISRs and settings of excluded topics, so that a broker
+//     that returns without logs cannot lead them (rollback_excluded.go).
+//   - An application's znode is merged. FirstZxid follows the last zxid that was adopted, so on either side a
+//     zxid of at least FirstZxid shows a change since. If both sides have written the data, the later write
+//     wins. A write of the data beats a deletion, whichever came first. The ACL is taken from barnabas if its
+//     version is higher there, or if barnabas has created the znode since the adoption.
 //
 // Every step can be repeated. The marker at rollbackPath is written last, and ends all later calls early.
 
@@ -190,6 +194,8 @@ func (w *writer) putAll(ctx context.Context) error {
 	wanted := map[string]bool{}
 	var counters []string
 	for at, n := range w.Znodes {
+		// The other foreign znodes need no check. The plan puts a shadowed name inside the chroot, and a topic
+		// that barnabas has created does not count as excluded.
 		if w.source.ofOtherCluster(at) {
 			continue
 		}
@@ -202,6 +208,7 @@ func (w *writer) putAll(ctx context.Context) error {
 		}
 		addWithParents(wanted, at)
 		ofApplication := !own && !within(at, "/zookeeper")
+		// A counter with a larger gap stays as it is. The plan has warned of it (copyZnode).
 		counterCanCatchUp := n.Creates > old.Creates && n.Creates-old.Creates <= maxCounterGap
 		if ofApplication && counterCanCatchUp {
 			counters = append(counters, at)
