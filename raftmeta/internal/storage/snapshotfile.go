@@ -160,11 +160,13 @@ func (f *SnapshotFile) Export(w io.Writer) error {
 // ExportWithBody is Export with another body, which must produce the same bytes twice.
 func (f *SnapshotFile) ExportWithBody(w io.Writer, body io.WriterTo) (err error) {
 	h, sum := f.header, crc32.New(castagnoli)
-	if h.BodySize, err = body.WriteTo(sum); err != nil {
+	h.BodySize, err = body.WriteTo(sum)
+	if err != nil {
 		return err
 	}
 	h.BodyCRC = sum.Sum32()
-	if _, err = w.Write(frameSnapHeader(mustJSON(h))); err == nil {
+	_, err = w.Write(frameSnapHeader(mustJSON(h)))
+	if err == nil {
 		_, err = body.WriteTo(w)
 	}
 	return err

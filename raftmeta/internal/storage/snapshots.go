@@ -216,7 +216,8 @@ func (s *SnapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 	k.path = filepath.Join(s.dir, k.name)
 	k.tmp = fmt.Sprintf("%s.%d%s%s", strings.TrimSuffix(k.path, snapSuffix), s.seq.Add(1), snapSuffix, snapTmp)
 	var err error
-	if k.f, err = s.fs.Create(k.tmp); err != nil {
+	k.f, err = s.fs.Create(k.tmp)
+	if err != nil {
 		return nil, fmt.Errorf("raftmeta: create snapshot: %w", err)
 	}
 	k.w = vfs.NewWriter(k.f, int64(k.bodyOffset))
@@ -317,8 +318,10 @@ func (k *snapSink) Close() error {
 
 func (k *snapSink) finish() error {
 	if k.s.opts.Describe != nil {
+		body := io.NewSectionReader(k.f, int64(k.bodyOffset), k.head.BodySize)
 		var err error
-		if k.head.Level, k.head.Cluster, err = k.s.opts.Describe(io.NewSectionReader(k.f, int64(k.bodyOffset), k.head.BodySize)); err != nil {
+		k.head.Level, k.head.Cluster, err = k.s.opts.Describe(body)
+		if err != nil {
 			return err
 		}
 	}

@@ -112,7 +112,8 @@ func Open(o Options) (_ *Stores, err error) {
 	if err := vfs.EnsureDir(o.FS, o.Dir); err != nil {
 		return nil, fmt.Errorf("raftmeta: directory: %w", err)
 	}
-	if s.lock, err = o.FS.Lock(s.path(".lock")); err != nil {
+	s.lock, err = o.FS.Lock(s.path(".lock"))
+	if err != nil {
 		return nil, fmt.Errorf("raftmeta: open %s (is another process using it?): %w", o.Dir, err)
 	}
 	// A killed process may have left names that are visible but not durable.
@@ -125,16 +126,19 @@ func Open(o Options) (_ *Stores, err error) {
 		}
 		o.Logger.Warn("the metadata log written by an older version is corrupt", "error", err)
 	}
-	if s.State, err = openStateStore(o.FS, o.Dir); err != nil {
+	s.State, err = openStateStore(o.FS, o.Dir)
+	if err != nil {
 		return nil, err
 	}
-	if s.Peers, err = openPeerStore(o.FS, o.Dir); err != nil {
+	s.Peers, err = openPeerStore(o.FS, o.Dir)
+	if err != nil {
 		return nil, err
 	}
 	if err := s.openLog(); err != nil {
 		return nil, err
 	}
-	if s.Snapshots, err = openSnapshotStore(o, s.Log.snapshotStored); err != nil {
+	s.Snapshots, err = openSnapshotStore(o, s.Log.snapshotStored)
+	if err != nil {
 		return nil, err
 	}
 	return s, s.verify()

@@ -258,10 +258,12 @@ func (l *walLog) truncateHidden() error {
 }
 
 func bounds(l raft.LogStore) (first, last uint64, err error) {
-	if first, err = l.FirstIndex(); err != nil {
+	first, err = l.FirstIndex()
+	if err != nil {
 		return 0, 0, fmt.Errorf("raftmeta: first log index: %w", err)
 	}
-	if last, err = l.LastIndex(); err != nil {
+	last, err = l.LastIndex()
+	if err != nil {
 		return 0, 0, fmt.Errorf("raftmeta: last log index: %w", err)
 	}
 	return first, last, nil
