@@ -31,11 +31,13 @@ func OpenRemains(dir string, log *slog.Logger) (*Remains, error) {
 }
 
 func (r *Remains) open(dir string, log *slog.Logger) (_ *Remains, err error) {
-	if r.stores, err = storage.Open(storage.Options{Dir: dir, Logger: log}); err != nil {
+	r.stores, err = storage.Open(storage.Options{Dir: dir, Logger: log})
+	if err != nil {
 		return nil, err
 	}
 	r.members = r.stores.Log.Configuration().Servers
-	if r.state, err = replayLog(vfs.OS(), r.stores, r.hashed); err != nil {
+	r.state, err = replayLog(vfs.OS(), r.stores, r.hashed)
+	if err != nil {
 		return nil, errors.Join(err, r.Close())
 	}
 	return r, nil
@@ -75,7 +77,8 @@ func replayLog(fs vfs.FS, s *storage.Stores, hashed func(id.Index, id.Term, uint
 	}
 	snap := s.Log.Snapshot()
 	if snap.Index > 0 {
-		if st, _, err = restore(fs, s.Snapshots.Path(snap), hashed != nil); err != nil {
+		st, _, err = restore(fs, s.Snapshots.Path(snap), hashed != nil)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -103,7 +103,8 @@ func (n *Node) Start() (err error) {
 	}
 	n.started = true
 	n.mu.Unlock()
-	if n.stores, err = storage.Open(n.storageOptions()); err != nil {
+	n.stores, err = storage.Open(n.storageOptions())
+	if err != nil {
 		return err
 	}
 	if err := n.recovery.prepare(); err != nil {
