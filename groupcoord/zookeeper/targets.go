@@ -161,7 +161,9 @@ func (vs *views) moves(members []*viewMember) (lines []string) {
 		moved := routes[route]
 		what := strings.Join(moved, ", ")
 		// Whoever may describe the group must not learn which topics a filter matches.
-		if hidden := vs.cfg.Sees != nil && vs.live.want.hasFilter; hidden || len(moved) > maxNamed {
+		hidesTopics := vs.cfg.Sees != nil && vs.live.want.hasFilter
+		tooManyToName := len(moved) > maxNamed
+		if hidesTopics || tooManyToName {
 			what = fmt.Sprintf("%d of the partitions", len(moved))
 		}
 		lines = append(lines, what+" "+route)
