@@ -25,7 +25,7 @@ func (f Fault) String() string {
 type Action uint8
 
 const (
-	Withdraw Action = iota // all service; the others are the voters
+	Withdraw Action = iota // all service, or for a slow disk Raft leadership; the others are the voters
 	Isolate                // one log directory; the others are the brokers
 	Demote                 // its claim to leadership and ISR membership; the others are the brokers
 	Transfer               // the leadership of a partition; the others are its electable replicas

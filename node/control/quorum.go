@@ -15,6 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/internal/stepaside"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -652,10 +653,16 @@ func (s *memberStatus) reachesMajority(vs []*memberStatus) bool {
 }
 
 // readySuccessor returns a voter that could take over immediately if clients cannot reach the
-// coordinators on the leader, self, or if its disk is slow. Otherwise it returns nil.
+// coordinators on the leader, self, or if its disk is slow and the other voters can commit without it.
+// Otherwise it returns nil.
 func readySuccessor(self id.DirectoryID, seats []*memberStatus) *memberStatus {
 	vs := voters(seats)
-	if slices.ContainsFunc(vs, func(v *memberStatus) bool { return v.ID == self && (v.coordinates() && !v.slow || !v.answers) }) {
+	keepsLeadership := func(v *memberStatus) bool {
+		yieldsForDisk := v.slow && canSpareSlowVoter(v.ID, vs)
+		isSuitable := v.coordinates() && !yieldsForDisk
+		return v.ID == self && (isSuitable || !v.answers)
+	}
+	if slices.ContainsFunc(vs, keepsLeadership) {
 		return nil
 	}
 	for _, v := range vs {
@@ -664,6 +671,23 @@ func readySuccessor(self id.DirectoryID, seats []*memberStatus) *memberStatus {
 		}
 	}
 	return nil
+}
+
+// canSpareSlowVoter reports whether a majority of the voters, vs, works without the slow one. If not, a
+// transfer gains nothing, because every commit still waits for the slow disk. The election would wait
+// for it too, and all leases would expire meanwhile.
+func canSpareSlowVoter(slow id.DirectoryID, vs []*memberStatus) bool {
+	s := stepaside.Situation{Fault: stepaside.SlowDisk, Action: stepaside.Withdraw, Voters: len(vs)}
+	for _, v := range vs {
+		switch {
+		case v.ID == slow:
+		case v.live && v.answers:
+			s.Others.Add(stepaside.Working)
+		default:
+			s.Others.Add(stepaside.Unknown)
+		}
+	}
+	return stepaside.Decide(s) == stepaside.Go
 }
 
 // settled reports whether surveys can pause until membership changes: all voters are live and

@@ -79,12 +79,73 @@ func TestSlowLeaderTransfersRaftLeadership(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := clusterInRacks(t, "- - -", 3, 3)
 		s.lead(func() {
-			self, _ := s.View().Broker(1)
-			s.apply(&statepb.Command{Body: &statepb.Command_SetBrokerDemoted{SetBrokerDemoted: &statepb.SetBrokerDemoted{Broker: 1, Epoch: uint64(self.Epoch), Demoted: true}}})
+			s.demoteLeader()
 			s.want("d1 d2 d3 / ")
 		})
 		if s.transferredTo != "d2" {
 			t.Errorf("leadership went to %q, want d2", s.transferredTo)
 		}
 	})
+}
+
+func TestSlowLeaderStaysWhileEveryMajorityNeedsIt(t *testing.T) {
+	for _, c := range []struct {
+		name          string
+		nodes, voters int
+		down, closed  id.DirectoryID
+		fenced        id.BrokerID
+		want          id.DirectoryID // the successor, if any
+	}{
+		{name: "one of three voters does not respond", nodes: 3, voters: 3, down: "d3"},
+		{name: "one of three voters is fenced", nodes: 3, voters: 3, fenced: 3},
+		{name: "a non-voter does not count", nodes: 4, voters: 3, down: "d3"},
+		{name: "one of five voters does not respond", nodes: 5, voters: 5, down: "d3", want: "d2"},
+		{name: "two of five voters fail", nodes: 5, voters: 5, down: "d3", fenced: 4},
+		{name: "clients cannot reach the leader", nodes: 3, voters: 3, down: "d3", closed: "d1", want: "d2"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := clusterInRacks(t, strings.Repeat("- ", c.nodes), c.voters, c.voters)
+				s.down[c.down] = true
+				s.closed[c.closed] = true
+				if b, ok := s.View().Broker(c.fenced); ok {
+					fence := &statepb.FenceBroker{Broker: int32(b.ID), Epoch: uint64(b.Epoch)}
+					s.apply(&statepb.Command{Body: &statepb.Command_FenceBroker{FenceBroker: fence}})
+				}
+				s.demoteLeader()
+				s.lead(func() { time.Sleep(time.Minute) })
+				if s.transferredTo != c.want {
+					t.Errorf("leadership went to %q, want %q", s.transferredTo, c.want)
+				}
+			})
+		})
+	}
+}
+
+func TestSlowLeaderTransfersOnceAVoterReturns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := clusterInRacks(t, "- - -", 3, 3)
+		s.down["d3"] = true
+		s.demoteLeader()
+		s.lead(func() {
+			time.Sleep(time.Minute)
+			s.change(func() {
+				if s.transferredTo != "" {
+					t.Errorf("leadership went to %q while d3 was down", s.transferredTo)
+				}
+				clear(s.down)
+			})
+			time.Sleep(time.Minute)
+		})
+		if s.transferredTo != "d2" {
+			t.Errorf("leadership went to %q, want d2", s.transferredTo)
+		}
+	})
+}
+
+// demoteLeader marks the disk of d1 as slow.
+func (s *fakeCluster) demoteLeader() {
+	self, _ := s.View().Broker(1)
+	demotion := &statepb.SetBrokerDemoted{Broker: 1, Epoch: uint64(self.Epoch), Demoted: true}
+	s.apply(&statepb.Command{Body: &statepb.Command_SetBrokerDemoted{SetBrokerDemoted: demotion}})
 }
