@@ -79,16 +79,20 @@ func (r *run) checkLosses(p *probe, final []check.Record) {
 type period struct{ from, to time.Time }
 
 // noteUncleanElectionsLocked records which partitions may have lost records in the episode that has
-// ended. All replicas had the earlier ones, unless a disk was destroyed.
+// ended. All replicas had the earlier ones, unless a disk was destroyed or a reassignment added
+// the replica that was elected (takeovers.go).
 func (r *run) noteUncleanElectionsLocked() {
-	atRisk := period{r.recoveredAt, time.Now()}
-	if r.repairing != 0 {
-		atRisk.from = r.began
-	}
+	takeovers := r.monitor.drainTakeovers()
 	for _, p := range r.probes {
-		if r.oracle != nil && r.oracle.partitions[p.partitionID].mayHaveLost {
-			p.lossy = append(p.lossy, atRisk)
+		if r.oracle == nil || !r.oracle.partitions[p.partitionID].mayHaveLost {
+			continue
 		}
+		atRisk := period{r.recoveredAt, time.Now()}
+		takenOver := slices.ContainsFunc(takeovers[p.partitionID], r.oracle.excusesTakeover)
+		if r.repairing != 0 || takenOver {
+			atRisk.from = r.began
+		}
+		p.lossy = append(p.lossy, atRisk)
 	}
 }
 

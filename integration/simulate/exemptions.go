@@ -71,7 +71,9 @@ var exemptions = [numExemptions]struct{ excuses, name, reason string }{
 	stopBesideFailure: {loss, "acks=1 at a stop beside a failure",
 		"A controlled shutdown waits only a limited time for a failed follower or a quorum."},
 	uncleanElection: {loss, "unclean elections",
-		"The topic permits them, and in that episode no replica with all records was certain to work."},
+		"The topic permits them, and in that episode no replica with all records was certain to work. " +
+			"Records of earlier episodes are excused only if a disk was destroyed, or if a replica that a " +
+			"reassignment was adding was elected uncleanly and every original replica had a fault."},
 
 	mistakenForDead: {staleReads, "a rejecting firewall",
 		"A refused connection counts as proof of death, so the former leader serves until its lease ends (docs/design/leases.md)."},

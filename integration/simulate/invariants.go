@@ -35,11 +35,14 @@ type monitor struct {
 	winners map[string]int                         // by Raft term
 	nonces  map[id.BrokerEpoch]string              // of the registration that received each epoch
 	led     map[partitionID]map[int]id.LeaderEpoch // the last epoch in which each node led
+
+	takeovers map[partitionID][]takeover // in this episode
 }
 
 func newMonitor(r *run) *monitor {
 	return &monitor{run: r, running: map[*virtual.Process]nodetrace.Node{}, newest: state.New().View(), hashes: map[id.Index]uint64{},
-		winners: map[string]int{}, nonces: map[id.BrokerEpoch]string{}, led: map[partitionID]map[int]id.LeaderEpoch{}}
+		winners: map[string]int{}, nonces: map[id.BrokerEpoch]string{}, led: map[partitionID]map[int]id.LeaderEpoch{},
+		takeovers: map[partitionID][]takeover{}}
 }
 
 // attach observes every future process of a node.
@@ -148,6 +151,7 @@ func (m *monitor) partitionChangedLocked(p partitionID, v *state.View) {
 	if row.Leader == id.NoBroker {
 		return
 	}
+	m.noteTakeoverLocked(p, row)
 	delete(m.led[p], int(row.Leader))
 	go m.run.checkSuccession(p, row, maps.Clone(m.led[p]))
 	if old.Leader != id.NoBroker {
