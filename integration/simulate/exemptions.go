@@ -76,7 +76,9 @@ var exemptions = [numExemptions]struct{ excuses, name, reason string }{
 			"reassignment was adding was elected uncleanly and every original replica had a fault."},
 
 	mistakenForDead: {staleReads, "a rejecting firewall",
-		"A refused connection counts as proof of death, so the former leader serves until its lease ends (docs/design/leases.md)."},
+		"A refused connection counts as proof of death, so the former leader serves until its lease ends " +
+			"(docs/design/leases.md). This covers a running broker that was fenced for a refusal, " +
+			"for staleWindow after the fence commits."},
 }
 
 // tally counts what each exemption excused. The element none counts the partition-seconds in which writes were demanded.

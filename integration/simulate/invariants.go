@@ -37,17 +37,23 @@ type monitor struct {
 	led     map[partitionID]map[int]id.LeaderEpoch // the last epoch in which each node led
 
 	takeovers map[partitionID][]takeover // in this episode
+
+	fenceProposals map[id.BrokerEpoch]fenceProposal // the latest for each epoch
+	mistakenFences []mistakenFence
 }
 
 func newMonitor(r *run) *monitor {
 	return &monitor{run: r, running: map[*virtual.Process]nodetrace.Node{}, newest: state.New().View(), hashes: map[id.Index]uint64{},
 		winners: map[string]int{}, nonces: map[id.BrokerEpoch]string{}, led: map[partitionID]map[int]id.LeaderEpoch{},
-		takeovers: map[partitionID][]takeover{}}
+		takeovers: map[partitionID][]takeover{}, fenceProposals: map[id.BrokerEpoch]fenceProposal{}}
 }
 
 // attach observes every future process of a node.
 func (m *monitor) attach(n *harness.Node) {
-	n.Machine().ObserveLog = func(line []byte) { m.logged(n.ID, line) }
+	n.Machine().ObserveLog = func(line []byte) {
+		m.logged(n.ID, line)
+		m.noteFenceProposal(n.ID, line)
+	}
 	n.Machine().Trace = func(p *virtual.Process) *nodetrace.Hooks {
 		return &nodetrace.Hooks{
 			Started: func(inside nodetrace.Node) func() { return m.started(n.ID, p, inside) },
@@ -122,6 +128,10 @@ func (m *monitor) applied(node int, raft *raftmeta.Node, u raftmeta.Update) {
 			m.nonces[b.Epoch] = b.Nonce
 		case state.BrokerFenced:
 			if b, _ := u.View.Broker(c.Broker); b.Liveness == state.Fenced {
+				f, mistaken := m.noteFenceLocked(b)
+				if mistaken {
+					go m.run.allowStaleOffsets(f)
+				}
 				for p, inside := range m.running {
 					go m.run.checkFence(b, p, inside)
 				}
@@ -186,7 +196,11 @@ func (m *monitor) proposing(c *statepb.AlterPartition) {
 func (r *run) checkFence(fenced *state.Broker, p *virtual.Process, inside nodetrace.Node) {
 	lease, now := inside.Lease(), p.Boot()
 	until, held := lease.Held(now)
-	if _, epoch := inside.Self(); held && epoch == fenced.Epoch && p.Alive() && !r.excusesStaleLeader() {
+	if _, epoch := inside.Self(); !held || epoch != fenced.Epoch || !p.Alive() {
+		return
+	}
+	excused := r.excusesStaleLeader(int(fenced.ID), time.Now())
+	if !excused {
 		r.violate("fencing", "node %d is fenced, and its lease lasts for %v more", fenced.ID, until-now)
 	}
 }
@@ -198,7 +212,11 @@ func (r *run) checkSuccession(p partitionID, row *state.Partition, former map[in
 	}
 	for node, epoch := range former {
 		go func() {
-			if r.beginsServing(node, p, epoch) && !r.excusesStaleLeader() {
+			if !r.beginsServing(node, p, epoch) {
+				return
+			}
+			excused := r.excusesStaleLeader(node, time.Now())
+			if !excused {
 				r.violate("one leader", "node %d serves %v in epoch %d after node %d has in epoch %d", node, p, epoch, row.Leader, row.LeaderEpoch)
 			}
 		}()
@@ -217,15 +235,4 @@ func (r *run) beginsServing(node int, p partitionID, epoch id.LeaderEpoch) bool 
 			return err == nil
 		}
 	}
-}
-
-// excusesStaleLeader applies the exemption mistakenForDead.
-func (r *run) excusesStaleLeader() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	excused := r.hadFaultLocked(time.Now().Add(-staleWindow), func(f *fault) bool { return f.Kind == "reject" })
-	if excused {
-		r.count(mistakenForDead)
-	}
-	return excused
 }

@@ -27,7 +27,7 @@ const (
 	produceTimeout = 10 * time.Second
 	// One record in largeEvery exceeds plan.LargestPacket.
 	largeEvery = 16
-	// staleWindow bounds how long a leader behind a firewall may return stale offsets (docs/design/leases.md).
+	// staleWindow bounds how long after a mistakenFence its broker may return stale offsets (docs/design/leases.md).
 	staleWindow = 3 * time.Second
 )
 
@@ -208,15 +208,12 @@ func (p *probe) checkFormerLeader(ctx context.Context, leader *connection, forme
 	defer c.close()
 	asked := time.Now()
 	stale, served := p.endOffset(ctx, c)
+	if !served || stale >= end {
+		return
+	}
 	r := p.run
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	behindFirewall := slices.ContainsFunc(r.past, func(f *fault) bool { return f.Kind == "reject" && asked.Sub(f.began) < staleWindow })
-	switch {
-	case !served || stale >= end:
-	case behindFirewall:
-		r.count(mistakenForDead)
-	default:
+	excused := r.excusesStaleLeader(former.ID, asked)
+	if !excused {
 		r.violate("one leader", "node %d reports the end offset %d of %v after node %d has reported %d", former.ID, stale, p.partitionID, a.broker, end)
 	}
 }

@@ -1,0 +1,108 @@
+package main
+
+import (
+	"regexp"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// A rejecting firewall makes the controller fence a running broker as proven dead. Its partitions move
+// when that fence commits, which slow disks or a Raft election can delay until long after the firewall
+// has gone. The broker may then serve stale reads until its lease ends (docs/design/leases.md).
+
+// fenceProposal is a controller's decision to fence a broker.
+type fenceProposal struct {
+	controller int
+	at         time.Time
+	refused    bool // the command has Proven set and Left unset
+}
+
+// mistakenFence is the committed fence of a running broker whose port had refused a connection.
+type mistakenFence struct {
+	broker    int
+	proposal  fenceProposal
+	committed time.Time
+}
+
+// fenceProposed matches the only source that reports the reason for a fence. The metadata does not keep it.
+var fenceProposed = regexp.MustCompile(`msg="fencing a broker".* epoch=(\d+) why="([^"]*)"`)
+
+const refusedReason = "its port refuses connections"
+
+// noteFenceProposal records the proposal that a line of a node's log reports, if any.
+func (m *monitor) noteFenceProposal(node int, line []byte) {
+	match := fenceProposed.FindSubmatch(line)
+	if match == nil {
+		return
+	}
+	epoch, err := strconv.ParseUint(string(match[1]), 10, 64)
+	if err != nil {
+		panic(err) // the node has printed an epoch
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.fenceProposals[id.BrokerEpoch(epoch)] = fenceProposal{node, time.Now(), string(match[2]) == refusedReason}
+}
+
+// noteFenceLocked records a fence that has just committed if it mistakes a running broker for dead. It
+// attributes the fence to the latest proposal for that broker epoch.
+func (m *monitor) noteFenceLocked(b *state.Broker) (f mistakenFence, mistaken bool) {
+	proposal := m.fenceProposals[b.Epoch]
+	if !proposal.refused || !m.isRunningLocked(b.Epoch) {
+		return mistakenFence{}, false
+	}
+	f = mistakenFence{int(b.ID), proposal, time.Now()}
+	m.mistakenFences = append(m.mistakenFences, f)
+	return f, true
+}
+
+// isRunningLocked reports whether the process that registered with a broker epoch is alive.
+func (m *monitor) isRunningLocked(epoch id.BrokerEpoch) bool {
+	for p, inside := range m.running {
+		if _, own := inside.Self(); own == epoch && p.Alive() {
+			return true
+		}
+	}
+	return false
+}
+
+// allowStaleOffsets suspends the workload's check of end offsets if a firewall explains the fence. That
+// check does not know which broker has responded, so it is suspended for all of them.
+func (r *run) allowStaleOffsets(f mistakenFence) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.firewallExplainsLocked(f) {
+		r.load.AllowStaleOffsets(staleWindow - time.Since(f.committed))
+	}
+}
+
+// firewallExplainsLocked reports whether a firewall of this episode had come between the controller
+// and the broker by the time of the proposal.
+func (r *run) firewallExplainsLocked(f mistakenFence) bool {
+	return slices.ContainsFunc(r.past[r.recoveredFrom:], func(cause *fault) bool {
+		between := cause.affects(f.broker) || cause.affects(f.proposal.controller)
+		return cause.Kind == "reject" && between && !cause.began.After(f.proposal.at)
+	})
+}
+
+// excusesStaleLeader applies the exemption mistakenForDead to a broker that acted as a leader at the given time.
+func (r *run) excusesStaleLeader(broker int, at time.Time) bool {
+	r.monitor.mu.Lock()
+	fences := slices.Clone(r.monitor.mistakenFences)
+	r.monitor.mu.Unlock()
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	excused := slices.ContainsFunc(fences, func(f mistakenFence) bool {
+		inWindow := !at.Before(f.committed) && at.Sub(f.committed) < staleWindow
+		return f.broker == broker && inWindow && r.firewallExplainsLocked(f)
+	})
+	if excused {
+		r.count(mistakenForDead)
+	}
+	return excused
+}
