@@ -77,8 +77,8 @@ var exemptions = [numExemptions]struct{ excuses, name, reason string }{
 
 	mistakenForDead: {staleReads, "a rejecting firewall",
 		"A refused connection counts as proof of death, so the former leader serves until its lease ends " +
-			"(docs/design/leases.md). This covers a running broker that was fenced for a refusal, " +
-			"for staleWindow after the fence commits."},
+			"(docs/design/leases.md). This lasts for staleWindow after the firewall. For a running broker " +
+			"that was fenced for a refusal, it also lasts for staleWindow after the fence commits."},
 }
 
 // tally counts what each exemption excused. The element none counts the partition-seconds in which writes were demanded.

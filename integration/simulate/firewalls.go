@@ -97,10 +97,13 @@ func (r *run) excusesStaleLeader(broker int, at time.Time) bool {
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	excused := slices.ContainsFunc(fences, func(f mistakenFence) bool {
+	// A refusal also ends a new leader's wait for its predecessor's lease, without any fence.
+	recentRefusal := r.hadFaultLocked(at.Add(-staleWindow), func(f *fault) bool { return f.Kind == "reject" })
+	recentFence := slices.ContainsFunc(fences, func(f mistakenFence) bool {
 		inWindow := !at.Before(f.committed) && at.Sub(f.committed) < staleWindow
 		return f.broker == broker && inWindow && r.firewallExplainsLocked(f)
 	})
+	excused := recentRefusal || recentFence
 	if excused {
 		r.count(mistakenForDead)
 	}

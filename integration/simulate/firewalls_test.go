@@ -57,7 +57,7 @@ func (c fencing) play(t *testing.T) (excused bool) {
 	return r.excusesStaleLeader(c.stale, time.Now().Add(c.asked))
 }
 
-func TestOnlyABrokerThatAFirewallGotFencedMayServeStaleReads(t *testing.T) {
+func TestStaleReadsAreExcusedOnlyAfterAFirewallOrItsFence(t *testing.T) {
 	const silence = "its lease expired without a heartbeat"
 	cases := map[string]struct {
 		change  func(*fencing)
@@ -67,6 +67,7 @@ func TestOnlyABrokerThatAFirewallGotFencedMayServeStaleReads(t *testing.T) {
 		"a firewall at the broker":         {func(f *fencing) { f.faulty = 1 }, true},
 		"a firewall at a third node":       {func(f *fencing) { f.faulty = 2 }, false},
 		"a firewall after the proposal":    {func(f *fencing) { f.began = time.Millisecond }, false},
+		"a firewall just before the read":  {func(f *fencing) { f.began = 8 * time.Second }, true},
 		"a firewall in an earlier episode": {func(f *fencing) { f.earlierEpisode = true }, false},
 		"another kind of fault":            {func(f *fencing) { f.kind = "cut" }, false},
 		"a fence for silence":              {func(f *fencing) { f.reasons = []string{silence} }, false},

@@ -27,7 +27,8 @@ const (
 	produceTimeout = 10 * time.Second
 	// One record in largeEvery exceeds plan.LargestPacket.
 	largeEvery = 16
-	// staleWindow bounds how long after a mistakenFence its broker may return stale offsets (docs/design/leases.md).
+	// staleWindow bounds how long after a firewall, or a mistakenFence, a leader may return stale offsets
+	// (docs/design/leases.md).
 	staleWindow = 3 * time.Second
 )
 
