@@ -73,6 +73,7 @@ func TestReadIndexNeedsAProofOfItsOwnTerm(t *testing.T) {
 		var err error
 		var read sync.WaitGroup
 		read.Go(func() { _, err = a.handleReadIndex(c.t.Context(), "b", nil) })
+		time.Sleep(settleTime) // until it has read the index, and waits for the proof
 		c.transfer("a", "b")
 		c.transfer("b", "a")
 		close(release)
