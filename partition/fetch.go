@@ -10,7 +10,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/jmxexporter/activity"
-	"github.com/barnabas-mq/barnabas/internal/memory"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/record"
@@ -589,39 +588,6 @@ func (r reader) readWithin(req *FetchRequest, item *FetchItem, hw id.Offset, lim
 		return r.readDown(req, item, hw, limit, atLeast)
 	}
 	return r.read(log.Fetch{Offset: item.Offset, MaxBytes: limit, UpTo: hw, MinOneBatch: atLeast, Buffer: req.Memory.Buffer})
-}
-
-// readDown reads and down-converts for Fetch v0 to v3, skipping batches that yield no messages.
-func (r reader) readDown(req *FetchRequest, item *FetchItem, hw id.Offset, limit int, atLeast bool) ([]byte, error) {
-	rules := record.DownRules{From: item.Offset, UpTo: hw, MaxBytes: limit, AtLeastOne: req.Version >= 3 && atLeast, Cache: r.local.l.Wrappers()}
-	if req.Version >= 2 {
-		rules.Magic = 1
-	}
-	var scratch memory.Arena
-	defer scratch.Release()
-	for rules.From < hw {
-		scratch.Release()
-		data, err := r.read(log.Fetch{Offset: rules.From, MaxBytes: limit, UpTo: hw, MinOneBatch: true, Buffer: scratch.Buffer})
-		if err != nil {
-			return nil, err
-		}
-		var down record.Down
-		if err := log.ToRead.WithCodecs(func(codecs *record.Codecs) (err error) {
-			down, err = codecs.DownConvert(scratch.Buffer(max(min(limit, 2*len(data)), 0))[:0], data, rules)
-			return err
-		}); err != nil {
-			return nil, err
-		}
-		if down.Next <= rules.From && !atLeast {
-			return nil, nil // only a partial message fit
-		}
-		if len(down.Set) > 0 || down.Next <= rules.From {
-			r.local.r.CountConverted(int(max(down.Next-rules.From, 0)))
-			return append(req.Memory.Buffer(len(down.Set))[:0], down.Set...), nil // the response holds no more memory than it accounts for
-		}
-		rules.From = down.Next
-	}
-	return nil, nil
 }
 
 // AbortedTransaction is one whose records a consumer is to leave out.

@@ -64,6 +64,38 @@ func CheckMapped(l *Log, from id.Offset, maxBytes int) (next id.Offset, read int
 	return next, read, err
 }
 
+// ReadMapped returns about maxBytes of a mapped segment as they are stored, for
+// record.Codecs.DownConvertStored, which also takes base. It returns no entries if from is not in such
+// a segment, if offsets may be missing, or if anything looks wrong. Read must then decide.
+func ReadMapped(l *Log, from id.Offset, maxBytes int) (entries []byte, base id.Offset, err error) {
+	if _, _, mapped := l.mappedAt(l.view.Load(), from); !mapped { // most reads need not wait while files are replaced
+		return nil, 0, nil
+	}
+	l.replacing.RLock()
+	defer l.replacing.RUnlock()
+	v := l.view.Load()
+	f, i, mapped := l.mappedAt(v, from)
+	if !mapped {
+		return nil, 0, nil
+	}
+	r := l.reader(v, i)
+	entries, base, err = f.ReadStored(from, int64(r.floor(int64(from-r.base)-1).position), maxBytes)
+	if l.view.Load().gen != v.gen || v.closed { // the file may have been closed
+		return nil, 0, nil
+	}
+	return entries, base, err
+}
+
+// mappedAt returns the mapped segment that ReadMapped can read an offset from, and its index in v.sealed.
+func (l *Log) mappedAt(v *view, offset id.Offset) (f *upconvert.File, i int, ok bool) {
+	i = v.find(offset)
+	if offset < v.start || i == len(v.sealed) || l.compaction.holes.Load() {
+		return nil, 0, false
+	}
+	f, ok = v.sealed[i].log.(*upconvert.File)
+	return f, i, ok
+}
+
 func isMapped(f vfs.File) bool {
 	_, mapped := f.(*upconvert.File)
 	return mapped

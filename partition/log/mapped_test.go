@@ -116,6 +116,11 @@ func (m *mappedLog) compact(l *Log) error {
 	return err
 }
 
+func (m *mappedLog) patchOffset13(l *Log) error {
+	_, err := l.Patch(13, slices.Concat(m.batches[13:]...))
+	return err
+}
+
 var mappedScenarios = map[string]func(m *mappedLog){
 	"new replica": func(m *mappedLog) {
 		leader, follower := m.open(m.fs, mappedDir), m.open(m.fs, "other/t-0")
@@ -149,6 +154,37 @@ var mappedScenarios = map[string]func(m *mappedLog){
 			}
 		}
 	},
+	"stored entries": func(m *mappedLog) {
+		l := m.open(m.fs, mappedDir)
+		for from := range 30 {
+			for _, maxBytes := range []int{0, 1 << 20} {
+				entries, base, err := ReadMapped(l, id.Offset(from), maxBytes)
+				rest := slices.Concat(m.entries[from : from/10*10+10]...)
+				complete := len(entries) == len(rest) || maxBytes == 0 && len(entries) >= len(m.entries[from])
+				if err != nil || base != id.Offset(from) || !bytes.HasPrefix(rest, entries) || !complete {
+					m.Errorf("%d bytes from %d: got %d of %d with base %d: %v", maxBytes, from, len(entries), len(rest), base, err)
+				}
+			}
+		}
+	},
+	"stored entries that are left to Read": func(m *mappedLog) {
+		l, _ := m.openCorrupt()
+		expectNone := func(why string, from id.Offset) {
+			entries, _, err := ReadMapped(l, from, 1<<20)
+			if entries != nil || err != nil {
+				m.Errorf("%s: %d bytes, %v", why, len(entries), err)
+			}
+		}
+		expectNone("a later entry is corrupt", 11)
+		expectNone("active segment", 30)
+		must(m.T, l.SetLogStart(5, 0))
+		expectNone("below the log start", 4)
+		l.compaction.holes.Store(true)
+		expectNone("offsets may be missing", 20)
+		l.compaction.holes.Store(false)
+		must(m.T, m.patchOffset13(l))
+		expectNone("ordinary segment", 11)
+	},
 	"compaction": func(m *mappedLog) {
 		l := m.open(m.fs, mappedDir)
 		must(m.T, m.compact(l))
@@ -178,8 +214,7 @@ var mappedScenarios = map[string]func(m *mappedLog){
 	},
 	"patch": func(m *mappedLog) {
 		l, _ := m.openCorrupt()
-		_, err := l.Patch(13, slices.Concat(m.batches[13:]...))
-		must(m.T, err)
+		must(m.T, m.patchOffset13(l))
 		m.expect(l, 0, 30)
 		m.expectMaps(0, 20)
 	},
@@ -281,19 +316,24 @@ func TestRemovalOfAMapIsDurable(t *testing.T) {
 	m.expectMaps(0, 20)
 }
 
-func TestScrubbingLeavesAChangedLogToRead(t *testing.T) {
+func TestStoredEntriesOfAChangedLogAreLeftToRead(t *testing.T) {
 	for name, change := range map[string]func(*testDisk, *Log){
 		"closed": func(_ *testDisk, l *Log) { must(t, l.Close()) },
 		"deleted meanwhile": func(disk *testDisk, l *Log) {
 			disk.once(vfs.OpReadAt, logSuffix, func() { must(t, l.SetLogStart(1, 0)) })
 		},
 	} {
-		disk := intercept(newMappedLog(t, 0, record.None).fs)
-		l, _, err := Open(disk, mappedDir, Config{}, 0)
-		must(t, err)
-		change(disk, l)
-		next, read, err := CheckMapped(l, 10, 1<<20)
+		changed := func() *Log {
+			disk := intercept(newMappedLog(t, 0, record.None).fs)
+			l, _, err := Open(disk, mappedDir, Config{}, 0)
+			must(t, err)
+			change(disk, l)
+			return l
+		}
+		next, read, err := CheckMapped(changed(), 10, 1<<20)
 		wantPrinted(t, name, fmt.Sprint(next, read, err), "10 0 <nil>")
+		entries, base, err := ReadMapped(changed(), 10, 1<<20)
+		wantPrinted(t, name, fmt.Sprint(len(entries), base, err), "0 0 <nil>")
 	}
 }
 

@@ -3,6 +3,8 @@ package record
 import (
 	"fmt"
 
+	"github.com/klauspost/compress/gzip"
+
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
@@ -22,6 +24,9 @@ type DownRules struct {
 	AtLeastOne bool
 	// Cache, unless nil, avoids recompressing batches that were converted recently.
 	Cache WrapperCache
+	// Transient says that the set is sent and not stored. gzip then runs at its fastest level, which
+	// takes about half the time for up to an eighth more bytes.
+	Transient bool
 }
 
 // WrapperCache holds the wrapper messages that compressed batches were converted to.
@@ -47,16 +52,68 @@ type Down struct {
 // zstd, which no client of these formats knows, becomes plain messages. A wrapper too large for MaxBytes becomes as many plain
 // messages as fit. Errors: ErrCorrupt, ErrInvalidRecord, ErrTooLarge (unpacks beyond the cap), ErrUnsupportedFormat.
 func (c *Codecs) DownConvert(dst, batches []byte, r DownRules) (Down, error) {
+	return c.downConvert(dst, batches, r, splitBatch)
+}
+
+// DownConvertStored is DownConvert for the entries of a Kafka segment, which may have any magic. The
+// result is that of UpConvert and DownConvert, but nothing is compressed in between. Entries of magic
+// 2 must have passed Check. The offsets must begin at base and have no gap, or it returns ErrCorrupt.
+func (c *Codecs) DownConvertStored(dst, entries []byte, base id.Offset, r DownRules) (Down, error) {
+	expected := base
+	return c.downConvert(dst, entries, r, func(entries []byte) (Batch, Codec, []byte, error) {
+		b, codec, rest, err := c.splitStored(entries)
+		if err != nil {
+			return nil, None, nil, err
+		}
+		if b.BaseOffset() != expected { // no checksum covers the offset of an entry
+			return nil, None, nil, corruptf("entry begins at offset %d, expected %d", b.BaseOffset(), expected)
+		}
+		expected = b.LastOffset() + 1
+		return b, codec, rest, nil
+	})
+}
+
+// splitter returns the first entry of its input as a batch, and the codec that the entry is stored with.
+type splitter func(entries []byte) (b Batch, stored Codec, rest []byte, err error)
+
+func splitBatch(batches []byte) (Batch, Codec, []byte, error) {
+	b, rest, err := Next(batches)
+	if err != nil {
+		return nil, None, nil, err
+	}
+	return b, b.Codec(), rest, nil
+}
+
+// splitStored is the splitter for any magic. A message becomes an uncompressed batch, which is valid
+// until the next call.
+func (c *Codecs) splitStored(entries []byte) (Batch, Codec, []byte, error) {
+	_, magic, err := Peek(entries)
+	if err != nil {
+		return nil, None, nil, err
+	}
+	if magic == 2 {
+		return splitBatch(entries)
+	}
+	m, rest, err := nextMessage(entries, asStored)
+	if err != nil {
+		return nil, None, nil, err
+	}
+	b, err := c.appendAsBatch(c.upconverted, m, None, -1)
+	c.upconverted = reusable(b)
+	return b, m.codec, rest, err
+}
+
+func (c *Codecs) downConvert(dst, entries []byte, r DownRules, split splitter) (Down, error) {
 	if r.Magic < 0 || r.Magic > 1 {
 		return Down{}, fmt.Errorf("%w: cannot down-convert to magic %d", ErrUnsupportedFormat, r.Magic)
 	}
 	w := downWriter{c: c, r: r, out: dst, start: len(dst), next: r.From}
-	for len(batches) > 0 && !w.full && (w.unpacked < maxConvertedBytes || len(w.out) == w.start) {
-		b, rest, err := Next(batches)
+	for len(entries) > 0 && !w.full && (w.unpacked < maxConvertedBytes || len(w.out) == w.start) {
+		b, codec, rest, err := split(entries)
 		if err != nil {
 			return Down{}, err
 		}
-		batches = rest
+		entries = rest
 		if r.UpTo > 0 && b.BaseOffset() >= r.UpTo {
 			break
 		}
@@ -64,7 +121,7 @@ func (c *Codecs) DownConvert(dst, batches []byte, r DownRules) (Down, error) {
 			w.next = max(w.next, b.LastOffset()+1)
 			continue
 		}
-		if err := w.batch(b); err != nil {
+		if err := w.batch(b, codec); err != nil {
 			return Down{}, err
 		}
 	}
@@ -88,9 +145,9 @@ type downWriter struct {
 
 func (w *downWriter) remaining() int { return w.r.MaxBytes - (len(w.out) - w.start) }
 
-func (w *downWriter) batch(b Batch) error {
-	if codec := b.Codec(); codec != None && codec != Zstd {
-		done, err := w.wrapped(b)
+func (w *downWriter) batch(b Batch, codec Codec) error {
+	if codec != None && codec != Zstd {
+		done, err := w.wrapped(b, codec)
 		if done || err != nil {
 			return err
 		}
@@ -158,14 +215,15 @@ func (w *downWriter) advancePast(b Batch) {
 
 // wrapped writes b as one compressed wrapper message. It writes nothing and returns false if that
 // would be the set's first message and does not fit.
-func (w *downWriter) wrapped(b Batch) (done bool, err error) {
+func (w *downWriter) wrapped(b Batch, codec Codec) (done bool, err error) {
 	wrapper := w.c.scratch[:0]
 	cacheable := w.r.Cache != nil && w.r.From <= b.BaseOffset() && (w.r.UpTo == 0 || b.LastOffset() < w.r.UpTo)
 	if cacheable {
 		wrapper = w.r.Cache.Append(wrapper, b, w.r.Magic)
 	}
 	if len(wrapper) == 0 {
-		if wrapper, err = w.recompress(b); err != nil {
+		wrapper, err = w.recompress(b, codec)
+		if err != nil {
 			return false, err
 		}
 		if len(wrapper) == 0 {
@@ -192,9 +250,9 @@ func (w *downWriter) wrapped(b Batch) (done bool, err error) {
 
 // recompress returns the wrapper message for the requested records of b, or nil if there are none.
 // It is valid until the next use of the codecs.
-func (w *downWriter) recompress(b Batch) (_ []byte, err error) {
+func (w *downWriter) recompress(b Batch, codec Codec) (_ []byte, err error) {
 	inner := w.c.scratch[:0]
-	wrapper := message{magic: w.r.Magic, codec: b.Codec(), tsType: b.TimestampType(), timestamp: NoTimestamp}
+	wrapper := message{magic: w.r.Magic, codec: codec, tsType: b.TimestampType(), timestamp: NoTimestamp}
 	first := id.Offset(-1)
 	m := message{magic: w.r.Magic, tsType: b.TimestampType()}
 	err = w.each(b, func(rec *Record) bool {
@@ -214,7 +272,12 @@ func (w *downWriter) recompress(b Batch) (_ []byte, err error) {
 	if err != nil || first < 0 {
 		return nil, err
 	}
-	if wrapper.value, err = w.c.compress(w.c.wrapper, wrapper.codec, w.r.Magic, inner); err != nil {
+	level := defaultLevel
+	if w.r.Transient && codec == Gzip { // the defaults of the other codecs are their fastest levels
+		level = gzip.BestSpeed
+	}
+	wrapper.value, err = w.c.compressAt(w.c.wrapper, codec, level, w.r.Magic, inner)
+	if err != nil {
 		return nil, err
 	}
 	w.c.wrapper = reusable(wrapper.value)

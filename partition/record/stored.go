@@ -17,19 +17,29 @@ func (c *Codecs) UpConvert(dst, set []byte, epoch id.LeaderEpoch) ([]byte, error
 			return nil, err
 		}
 		set = rest
-		h := PlainHeader()
-		h.Codec, h.TimestampType, h.AppendTime, h.LeaderEpoch = m.codec, m.tsType, m.timestamp, epoch
-		records := []Record{{Offset: id.Offset(m.offset), Timestamp: m.timestamp, Key: m.key, Value: m.value}}
-		if m.codec != None {
-			if records, err = c.innerRecords(m); err != nil {
-				return nil, err
-			}
-		}
-		if dst, err = c.Build(dst, h, records); err != nil {
+		dst, err = c.appendAsBatch(dst, m, m.codec, epoch)
+		if err != nil {
 			return nil, err
 		}
 	}
 	return dst, nil
+}
+
+// appendAsBatch appends the records of a stored message to dst, as one batch with the given codec.
+func (c *Codecs) appendAsBatch(dst []byte, m message, codec Codec, epoch id.LeaderEpoch) (_ []byte, err error) {
+	h := PlainHeader()
+	h.Codec = codec
+	h.TimestampType = m.tsType
+	h.AppendTime = m.timestamp
+	h.LeaderEpoch = epoch
+	records := []Record{{Offset: id.Offset(m.offset), Timestamp: m.timestamp, Key: m.key, Value: m.value}}
+	if m.codec != None {
+		records, err = c.innerRecords(m)
+		if err != nil {
+			return nil, err
+		}
+	}
+	return c.Build(dst, h, records)
 }
 
 // innerRecords returns the records of a stored wrapper whose checksum has been verified. They are valid

@@ -26,6 +26,35 @@ const (
 // ends after about maxBytes. holes says that offsets may be missing. It returns the offset after the last
 // verified entry and the bytes read, or from and 0 if anything looks wrong. Only ReadAt reports corruption.
 func (f *File) Check(from id.Offset, hint int64, maxBytes int, holes bool) (next id.Offset, read int, err error) {
+	return f.checkBlocks(from, hint, maxBytes, holes, func([]byte) {})
+}
+
+// ReadStored returns the entries that Check verifies in a file without holes, from the one that
+// contains the offset from. It returns none if anything looks wrong. hint should be the position of a
+// batch that ends before from. base is the offset at which the first entry must begin; the caller has
+// to verify that, because a wrapper shows only its last offset until it is decompressed.
+func (f *File) ReadStored(from id.Offset, hint int64, maxBytes int) (entries []byte, base id.Offset, err error) {
+	next, _, err := f.checkBlocks(from, hint, maxBytes, false, func(block []byte) { entries = append(entries, block...) })
+	if next == from { // as after an error
+		return nil, 0, err
+	}
+	base = f.layout.Base
+	for { // ends, because the last entry reaches next, which is above from
+		size, magic, _ := record.Peek(entries) // verified above
+		last := offsetOf(entries)
+		if magic == 2 {
+			last = record.Batch(entries).LastOffset()
+		}
+		if last >= from {
+			return entries, base, nil
+		}
+		base = last + 1
+		entries = entries[size:]
+	}
+}
+
+// checkBlocks is Check, and passes each verified block to visit, which must not retain it.
+func (f *File) checkBlocks(from id.Offset, hint int64, maxBytes int, holes bool, visit func(block []byte)) (next id.Offset, read int, err error) {
 	if hint < 0 || hint >= f.layout.Size {
 		return from, 0, nil
 	}
@@ -59,6 +88,7 @@ func (f *File) Check(from id.Offset, hint int64, maxBytes int, holes bool) (next
 		if !intact {
 			return from, 0, nil
 		}
+		visit(stored[:size])
 		read += size
 	}
 	if c.next <= from {

@@ -1,0 +1,109 @@
+package partition
+
+import (
+	"errors"
+	"fmt"
+
+	"golang.org/x/sync/singleflight"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/memory"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+// readDown reads and down-converts for Fetch v0 to v3, skipping batches that yield no messages.
+func (r reader) readDown(req *FetchRequest, item *FetchItem, hw id.Offset, limit int, atLeast bool) ([]byte, error) {
+	rules := record.DownRules{
+		From: item.Offset, UpTo: hw, MaxBytes: limit, AtLeastOne: req.Version >= 3 && atLeast,
+		Cache: r.local.l.Wrappers(), Transient: true,
+	}
+	if req.Version >= 2 {
+		rules.Magic = 1
+	}
+	var scratch memory.Arena
+	defer scratch.Release()
+	for rules.From < hw {
+		scratch.Release()
+		down, converted, err := r.convertMapped(rules, &scratch)
+		if err == nil && !converted {
+			down, err = r.convertBatches(rules, &scratch)
+		}
+		if err != nil {
+			return nil, err
+		}
+		if down.Next <= rules.From && !atLeast {
+			return nil, nil // only a partial message fit
+		}
+		if len(down.Set) > 0 || down.Next <= rules.From {
+			r.local.r.CountConverted(int(max(down.Next-rules.From, 0)))
+			return append(req.Memory.Buffer(len(down.Set))[:0], down.Set...), nil // the response holds no more memory than it accounts for
+		}
+		rules.From = down.Next
+	}
+	return nil, nil
+}
+
+// convertBatches converts the batches of one read. The result may use scratch.
+func (r reader) convertBatches(rules record.DownRules, scratch *memory.Arena) (down record.Down, err error) {
+	batches, err := r.read(log.Fetch{Offset: rules.From, MaxBytes: rules.MaxBytes, UpTo: rules.UpTo, MinOneBatch: true, Buffer: scratch.Buffer})
+	if err != nil {
+		return record.Down{}, err
+	}
+	convert := func() {
+		err = log.ToRead.WithCodecs(func(codecs *record.Codecs) (err error) {
+			down, err = codecs.DownConvert(setBuffer(scratch, rules, batches), batches, rules)
+			return err
+		})
+	}
+	if len(batches) > 0 && record.Batch(batches).Codec() != record.None {
+		afterSameConversion(r.local.l, rules, convert)
+	} else {
+		convert() // nothing is cached for uncompressed batches
+	}
+	return down, err
+}
+
+// conversions has the running conversions of compressed batches.
+var conversions singleflight.Group
+
+// afterSameConversion calls convert, but first waits for a running conversion of the same offset, which
+// fills the cache. An append wakes all groups that tail a partition, and each would otherwise miss it.
+// The waiters then run together, so a result that was not cached delays them by one conversion.
+func afterSameConversion(l *log.Log, rules record.DownRules, convert func()) {
+	first := false
+	_, _, _ = conversions.Do(fmt.Sprintf("%p %d %d", l, rules.From, rules.Magic), func() (any, error) {
+		first = true
+		convert()
+		return nil, nil
+	})
+	if !first {
+		convert()
+	}
+}
+
+// convertMapped is convertBatches for a linked segment in an old format, whose batches would be
+// compressed only to be decompressed again. If converted is false, convertBatches has to read the
+// offset. That includes corrupt entries, so that corruption is reported in one place.
+func (r reader) convertMapped(rules record.DownRules, scratch *memory.Arena) (down record.Down, converted bool, err error) {
+	entries, base, err := log.ReadMapped(r.local.l, rules.From, rules.MaxBytes)
+	if err != nil {
+		return record.Down{}, false, r.local.r.CheckError("fetch", r.local.l, err)
+	}
+	if len(entries) == 0 {
+		return record.Down{}, false, nil
+	}
+	err = log.ToRead.WithCodecs(func(codecs *record.Codecs) (err error) {
+		down, err = codecs.DownConvertStored(setBuffer(scratch, rules, entries), entries, base, rules)
+		return err
+	})
+	if errors.Is(err, record.ErrCorrupt) || errors.Is(err, record.ErrInvalidRecord) {
+		return record.Down{}, false, nil
+	}
+	return down, err == nil, err
+}
+
+// setBuffer returns an empty buffer with room for the usual conversion of input.
+func setBuffer(scratch *memory.Arena, rules record.DownRules, input []byte) []byte {
+	return scratch.Buffer(max(min(rules.MaxBytes, 2*len(input)), 0))[:0]
+}

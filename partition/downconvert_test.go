@@ -1,0 +1,193 @@
+package partition
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+const (
+	linkedDir      = "disk/t-0"
+	linkedFile     = linkedDir + "/00000000000000000000.log"
+	linkedWrappers = 4
+	perWrapper     = 10
+	linkedEnd      = linkedWrappers * perWrapper
+)
+
+// linkedLog has one linked segment of gzip wrappers in format v1.
+type linkedLog struct {
+	reader
+	fs                *vfs.Mem
+	wrappers, batches [][]byte
+}
+
+// openLinked lets corrupt change the wrappers after the import has read them.
+func openLinked(t *testing.T, corrupt func(wrappers [][]byte)) linkedLog {
+	l := linkedLog{fs: vfs.NewMem(nil)}
+	codecs := record.NewCodecs(0)
+	header := record.PlainHeader()
+	header.Codec = record.Gzip
+	for i := range linkedWrappers {
+		b := record.Batch(batchWith(t, header, slices.Repeat([]string{fmt.Sprint("value ", i)}, perWrapper)...))
+		b.Assign(id.Offset(i*perWrapper), 0)
+		down, err := codecs.DownConvert(nil, b, record.DownRules{Magic: 1, MaxBytes: math.MaxInt32})
+		must(t, err)
+		b, err = codecs.UpConvert(nil, down.Set, 0)
+		must(t, err)
+		l.wrappers = append(l.wrappers, down.Set)
+		l.batches = append(l.batches, b)
+	}
+	corrupt(l.wrappers)
+	stored := slices.Concat(l.wrappers...)
+	must(t, vfs.EnsureDir(l.fs, linkedDir))
+	must(t, vfs.WriteFileAtomic(l.fs, linkedFile, stored))
+	must(t, vfs.WriteFileAtomic(l.fs, fmt.Sprintf("%s/%020d.log", linkedDir, linkedEnd), nil))
+	linked, err := log.BeginImport(l.fs, linkedDir, 0, nil)
+	must(t, err)
+	position := int64(0)
+	for i, wrapper := range l.wrappers {
+		linked.AddMapped(l.batches[i], position, position+int64(len(wrapper)), int64(len(stored)))
+		position += int64(len(wrapper))
+	}
+	active, err := log.BeginImport(l.fs, linkedDir, linkedEnd, nil)
+	must(t, err)
+	var imported log.ImportedLog
+	for _, importer := range []*log.Importer{linked, active} {
+		segment, err := importer.Close()
+		must(t, err)
+		imported.Segments = append(imported.Segments, segment)
+	}
+	closing := log.CloseAll(l.fs, "disk")
+	_, err = closing.CompleteImport(linkedDir, imported)
+	must(t, errors.Join(err, closing.End()))
+	l.local.l, _, err = log.Open(l.fs, linkedDir, log.Config{}, 0)
+	must(t, err)
+	t.Cleanup(func() { _ = l.local.l.Abandon() })
+
+	c := newCluster(t, 1, Config{})
+	c.createTopic("t", 1, []int32{1})
+	l.local.r, err = c.leader("t", 0).m.replicas.LookupID("t", id.TopicID{}, 0)
+	must(t, err)
+	return l
+}
+
+func (l linkedLog) fetchV0(from id.Offset) ([]byte, error) {
+	return l.readDown(&FetchRequest{Memory: unlimitedMemory{}}, &FetchItem{Offset: from}, linkedEnd, 1<<20, true)
+}
+
+func (l linkedLog) expectBatches(t *testing.T, from id.Offset, batches [][]byte) {
+	t.Helper()
+	want, err := record.NewCodecs(0).DownConvert(nil, slices.Concat(batches...), record.DownRules{From: from, MaxBytes: 1 << 20, Transient: true})
+	must(t, err)
+	got, err := l.fetchV0(from)
+	if err != nil || !bytes.Equal(got, want.Set) {
+		t.Errorf("from %d: got %x, want %x: %v", from, got, want.Set, err)
+	}
+}
+
+func TestOldFetchConvertsALinkedSegmentOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := openLinked(t, func([][]byte) {})
+		for from := range id.Offset(linkedEnd) {
+			l.expectBatches(t, from, l.batches)
+		}
+		if cached := l.local.l.Wrappers().Append(nil, l.batches[0], 0); cached != nil {
+			t.Error("a wrapper was made from a compressed batch, so its records were compressed twice")
+		}
+	})
+}
+
+func TestOldFetchStopsAtCorruptionInALinkedSegment(t *testing.T) {
+	for name, corrupt := range map[string]func(wrapper []byte){
+		"value":                     func(w []byte) { w[len(w)-1]++ },
+		"offset that is in order":   func(w []byte) { w[7]++ },
+		"offset that is overlapped": func(w []byte) { w[7]-- },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l := openLinked(t, func(wrappers [][]byte) { corrupt(wrappers[2]) })
+				l.expectBatches(t, 0, l.batches[:2])
+				set, err := l.fetchV0(2 * perWrapper)
+				if len(set) > 0 || err == nil {
+					t.Errorf("the corrupt wrapper: %d bytes, %v", len(set), err)
+				}
+			})
+		})
+	}
+}
+
+func TestOnlyConversionsOfTheSameOffsetWaitForEachOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := new(log.Log)
+		finish := make(chan struct{})
+		var running atomic.Int32
+		start := func(l *log.Log, rules record.DownRules) {
+			go afterSameConversion(l, rules, func() {
+				running.Add(1)
+				<-finish
+				running.Add(-1)
+			})
+		}
+		expectRunning := func(when string, want int32) {
+			synctest.Wait()
+			if got := running.Load(); got != want {
+				t.Errorf("%s: %d conversions run, want %d", when, got, want)
+			}
+		}
+		for range 5 {
+			start(l, record.DownRules{From: 7})
+		}
+		expectRunning("five groups at one offset", 1)
+		finish <- struct{}{}
+		expectRunning("after the first", 4)
+		start(l, record.DownRules{From: 7})
+		start(l, record.DownRules{From: 8})
+		start(l, record.DownRules{From: 7, Magic: 1})
+		start(new(log.Log), record.DownRules{From: 7})
+		expectRunning("other offsets, formats and logs", 8)
+		close(finish)
+	})
+}
+
+func TestOnlyCompressedBatchesWaitForTheSameConversion(t *testing.T) {
+	for codec, waits := range map[record.Codec]bool{record.None: false, record.Snappy: true} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t, 1, Config{})
+			c.createTopic("t", 1, []int32{1})
+			b := c.leader("t", 0)
+			header := record.PlainHeader()
+			header.Codec = codec
+			must(t, b.produce("t", 0, -1, time.Second, batchWith(t, header, "value")).Err)
+			r, err := b.m.replicas.LookupID("t", id.TopicID{}, 0)
+			must(t, err)
+			s, err := r.BeginFetch(-1, false, b.m.env.Clock.Boot())
+			must(t, err)
+			finish := make(chan struct{})
+			go afterSameConversion(s.Log, record.DownRules{}, func() { <-finish })
+			synctest.Wait()
+			results := make(chan FetchResult, 1)
+			go func() {
+				results <- b.m.Fetch(t.Context(), &FetchRequest{Items: []FetchItem{{Topic: "t", LeaderEpoch: -1, MaxBytes: 1 << 20}}})[0]
+			}()
+			synctest.Wait()
+			if waited := len(results) == 0; waited != waits {
+				t.Errorf("%v: waited: %t", codec, waited)
+			}
+			close(finish)
+			if res := <-results; res.Err != nil || len(res.Records) == 0 {
+				t.Errorf("%v: %d bytes, %v", codec, len(res.Records), res.Err)
+			}
+		})
+	}
+}
