@@ -172,7 +172,9 @@ func (r *CheckReport) addSurveys(surveys []kafkalog.DirSurvey, budget *spaceBudg
 			t := r.Logs[replica.Topic]
 			formats := append(t.Formats, replica.Formats...)
 			slices.Sort(formats)
-			r.Logs[replica.Topic] = TopicLogs{t.Replicas + 1, t.Bytes + replica.Bytes, slices.Compact(formats)}
+			codecs := append(t.Codecs, replica.Codecs...)
+			slices.Sort(codecs)
+			r.Logs[replica.Topic] = TopicLogs{t.Replicas + 1, t.Bytes + replica.Bytes, slices.Compact(formats), slices.Compact(codecs)}
 		}
 	}
 	if len(elsewhere) > 0 {

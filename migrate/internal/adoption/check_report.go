@@ -54,9 +54,10 @@ type CheckReport struct {
 
 // TopicLogs sums up a topic's replicas on one host.
 type TopicLogs struct {
-	Replicas int   `json:"replicas"`
-	Bytes    int64 `json:"bytes"`
-	Formats  []int `json:"formats,omitempty"`
+	Replicas int      `json:"replicas"`
+	Bytes    int64    `json:"bytes"`
+	Formats  []int    `json:"formats,omitempty"`
+	Codecs   []string `json:"codecs,omitempty"`
 }
 
 // DirSpace is the disk space of a log directory. FreeBytes is -1 if it is unknown.
@@ -126,6 +127,7 @@ func (r *CheckReport) printBroker(w io.Writer) {
 		fmt.Fprintf(w, "disk\t%s: %s of logs, %s more needed%s\n", d.Path, FormatBytes(d.Bytes), FormatBytes(d.NeededBytes), free)
 		r.printForecast(w, d)
 	}
+	r.printConversionCost(w)
 	if r.Expired != nil {
 		fmt.Fprintf(w, "retention\tthe first pass deletes %s\n", describeExpired(r.Expired))
 	}

@@ -40,3 +40,25 @@ func TestFullDiskReleasesTheImport(t *testing.T) {
 	expectError(t, h.releaseIfFull(everything.Require(h.disks[1].source, 1)), "the import was deleted")
 	expectEqual(t, exists(imported), false)
 }
+
+func TestCheckNamesTheCPUThatOldConsumersNeed(t *testing.T) {
+	report := func(replicas ...kafkalog.ReplicaSurvey) string {
+		var r CheckReport
+		r.addSurveys([]kafkalog.DirSurvey{{Source: t.TempDir(), Replicas: replicas}}, newSpaceBudget(kafkalog.WhileServing))
+		return strings.Join(strings.Fields(r.String()), " ")
+	}
+	plain := kafkalog.ReplicaSurvey{Topic: "plain"}
+	modern := kafkalog.ReplicaSurvey{Topic: "modern", Codecs: []string{"zstd"}}
+	if text := report(plain, modern); strings.Contains(text, "need one core") {
+		t.Errorf("nothing is compressed again, but: %s", text)
+	}
+	text := report(plain, modern,
+		kafkalog.ReplicaSurvey{Topic: "orders", Codecs: []string{"snappy"}},
+		kafkalog.ReplicaSurvey{Topic: "orders", Codecs: []string{"gzip"}},
+		kafkalog.ReplicaSurvey{Topic: "logs", Codecs: []string{"gzip"}})
+	const want = "CPU consumers before Kafka 0.11 need one core for each 55 MB/s (uncompressed) that they read from gzip topics: logs, orders " +
+		"consumers before Kafka 0.11 need one core for each 130 MB/s (uncompressed) that they read from snappy topics: orders downtime"
+	if !strings.Contains(text, want) {
+		t.Errorf("got %s", text)
+	}
+}

@@ -333,3 +333,19 @@ func TestOnlyInvalidBatchesAreExcluded(t *testing.T) {
 		}
 	}
 }
+
+func TestSurveyFindsTheCodecs(t *testing.T) {
+	for _, magic := range []int8{0, 1, 2} {
+		k := newBroker(t, magic)
+		for _, codec := range []record.Codec{record.Snappy, record.None, record.Gzip, record.Snappy} {
+			k.header.Codec = codec
+			k.produce(5)
+			k.roll()
+		}
+		survey, err := Survey(t.Context(), k.Dir, nil)
+		check(t, err)
+		if got := survey.Replicas[0].Codecs; !slices.Equal(got, []string{"gzip", "snappy"}) {
+			t.Errorf("magic %d: %v", magic, got)
+		}
+	}
+}

@@ -37,6 +37,8 @@ type ReplicaSurvey struct {
 	Bytes     int64      `json:"bytes"`
 	// Formats lists the message formats found at the beginning of the segments.
 	Formats []int `json:"formats"`
+	// Codecs lists the compression types found there, unless the topic is internal.
+	Codecs []string `json:"codecs,omitempty"`
 	// PendingBytes have not been imported yet. NeededBytes estimates the disk space that importing them takes.
 	PendingBytes int64 `json:"pendingBytes"`
 	NeededBytes  int64 `json:"neededBytes"`
@@ -133,6 +135,7 @@ func (s *surveyor) replica(tp id.TopicPartition, path string) (ReplicaSurvey, er
 		if isInternal(tp.Topic) {
 			continue
 		}
+		result.Codecs = append(result.Codecs, sample.codecs...)
 		earlier, ok := imported[segment.base]
 		if ok && earlier.isPrefixOf(segment) {
 			sample.size = max(0, sample.size-earlier.Cursor.Position)
@@ -161,6 +164,8 @@ func (s *surveyor) replica(tp id.TopicPartition, path string) (ReplicaSurvey, er
 	}
 	slices.Sort(result.Formats)
 	result.Formats = slices.Compact(result.Formats)
+	slices.Sort(result.Codecs)
+	result.Codecs = slices.Compact(result.Codecs)
 	return result, nil
 }
 

@@ -33,7 +33,8 @@ func wholeBlocks(bytes int64) int64 { return (bytes + blockSize - 1) / blockSize
 type segmentSample struct {
 	size    int64 // without preallocated space
 	formats []int
-	timed   bool // some records have timestamps
+	codecs  []string // of the compressed batches, with repetitions
+	timed   bool     // some records have timestamps
 	places  []sampledPlace
 }
 
@@ -113,6 +114,9 @@ func (s *surveyor) sampleAt(sample *segmentSample, segment sourceSegment, positi
 	err := s.reader.eachAfter(from, segment, intactTo, func(b record.Batch) error {
 		if magic := int(s.reader.magic); !slices.Contains(sample.formats, magic) {
 			sample.formats = append(sample.formats, magic)
+		}
+		if b.Codec() != record.None {
+			sample.codecs = append(sample.codecs, b.Codec().String())
 		}
 		sample.timed = sample.timed || b.MaxTimestamp() != record.NoTimestamp
 		place = sampledPlace{place.entries + 1, s.reader.Position - position, place.converted + int64(len(b))}
