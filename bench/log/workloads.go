@@ -43,7 +43,9 @@ var (
 
 // publishedWorkloads run by default. Their order helps to warm the peers: latency follows Kafka's
 // other workloads, and 0.8.2-produce follows the writes that fill the topic of 0.8.2-consume.
-const publishedWorkloads = "franz-1k,franz-100,franz-consume,latency,0.8.2-consume,0.8.2-produce,znodes-32,znodes-1"
+const publishedWorkloads = "franz-1k,franz-100,java-1k,franz-consume,latency," +
+	"0.8.2-consume,0.8.2-consume-snappy,0.8.2-consume-gzip,0.8.2-produce,0.8.2-produce-snappy," +
+	"znodes-32,commits-48,commits-3,commits-1,znodes-1"
 
 // clientWorkloads use real clients.
 var clientWorkloads = []workload{
@@ -68,6 +70,10 @@ var clientWorkloads = []workload{
 	{name: "0.8.2-consume-5g", systems: againstOldKafka, run: legacyConsume, fill: legacyFill, dataset: "legacy", partitions: 6, size: 256, codec: "none", groups: 5},
 	{name: "0.8.2-consume-snappy", systems: againstOldKafka, run: legacyConsume, fill: legacyFill, dataset: "legacy-snappy", partitions: 6, size: 256, codec: "snappy", groups: 1},
 	{name: "0.8.2-consume-snappy-5g", systems: againstOldKafka, run: legacyConsume, fill: legacyFill, dataset: "legacy-snappy", partitions: 6, size: 256, codec: "snappy", groups: 5},
+	{name: "0.8.2-consume-gzip", systems: againstOldKafka, run: legacyConsume, fill: legacyFill, dataset: "legacy-gzip", partitions: 6, size: 256, codec: "gzip", groups: 1},
+	{name: "commits-1", systems: againstZooKeeper, run: commitOffsets, groups: 1},
+	{name: "commits-3", systems: againstZooKeeper, run: commitOffsets, groups: 3},
+	{name: "commits-48", systems: againstZooKeeper, run: commitOffsets, groups: 48},
 	{name: "znodes-32", systems: againstZooKeeper, run: createZnodes, size: 100, producers: 32},
 	{name: "znodes-1", systems: againstZooKeeper, run: createZnodes, size: 100, producers: 1},
 	{name: "znodes-32-follower", systems: againstZooKeeper, run: createZnodes, size: 100, producers: 32, onFollower: true},

@@ -31,6 +31,19 @@ func createZnodes(ctx context.Context, b *bench, s *side) (result, error) {
 	return s.timed(func() ([]time.Duration, error) { return rounds.ClosedLoop(s.producers, b.length, l.Do) })
 }
 
+// commitPartitions is the number of offsets that a group commits in turn.
+const commitPartitions = 12
+
+// commitOffsets has each group commit its offsets one at a time, as the high-level consumer does.
+func commitOffsets(ctx context.Context, b *bench, s *side) (result, error) {
+	l, err := znodeload.OpenCommits(ctx, s.ZooKeeper, s.groups, commitPartitions)
+	if err != nil {
+		return result{}, err
+	}
+	defer l.Close()
+	return s.timed(func() ([]time.Duration, error) { return rounds.ClosedLoop(s.groups, b.length, l.Do) })
+}
+
 // findFollower returns the first server that reports itself as a follower.
 func findFollower(servers []string) (string, error) {
 	for _, addr := range servers {

@@ -1,4 +1,4 @@
-// Package znodeload is the znode workload of bench/log and bench/znodes.
+// Package znodeload has the znode workloads of bench/log and bench/znodes.
 package znodeload
 
 import (
@@ -43,6 +43,35 @@ func Dial(ctx context.Context, addr string) (*zk.Conn, error) {
 	return c, err
 }
 
+// dialAll spreads the clients over the servers, and connects to each server at least once.
+func dialAll(ctx context.Context, servers []string, clients int) ([]*zk.Conn, error) {
+	var conns []*zk.Conn
+	for i := range max(clients, len(servers)) {
+		c, err := Dial(ctx, servers[i%len(servers)])
+		if err != nil {
+			closeAll(conns)
+			return nil, err
+		}
+		conns = append(conns, c)
+	}
+	return conns, nil
+}
+
+// connOf returns the connection for a client's next operation. done counts each client's operations.
+// A single client rotates over all servers, so that the result does not depend on which one leads.
+func connOf(conns []*zk.Conn, done []int, client int) *zk.Conn {
+	if len(done) == 1 {
+		return conns[done[0]/50%len(conns)]
+	}
+	return conns[client]
+}
+
+func closeAll(conns []*zk.Conn) {
+	for _, c := range conns {
+		c.Close()
+	}
+}
+
 // Load is a set of clients, spread over the servers, that work under a parent znode of their own.
 type Load struct {
 	op    Operation
@@ -61,12 +90,9 @@ func Open(ctx context.Context, servers []string, clients int, op Operation, size
 			l.Close()
 		}
 	}()
-	for i := range max(clients, len(servers)) {
-		c, err := Dial(ctx, servers[i%len(servers)])
-		if err != nil {
-			return nil, err
-		}
-		l.conns = append(l.conns, c)
+	l.conns, err = dialAll(ctx, servers, clients)
+	if err != nil {
+		return nil, err
 	}
 	if _, err := l.conns[0].Create(l.root, l.data, 0, openACL); err != nil {
 		return nil, err
@@ -79,13 +105,10 @@ func Open(ctx context.Context, servers []string, clients int, op Operation, size
 	return l, nil
 }
 
-// Do runs a client's next operation. Different clients may call it concurrently. A single client
-// rotates over all servers, so that the result does not depend on which one leads.
+// Do runs a client's next operation. Different clients may call it concurrently.
 func (l *Load) Do(client int) (err error) {
-	c, n := l.conns[client], l.done[client]
-	if len(l.done) == 1 {
-		c = l.conns[n/50%len(l.conns)]
-	}
+	c := connOf(l.conns, l.done, client)
+	n := l.done[client]
 	switch l.op {
 	case Read:
 		_, _, err = c.Get(l.root)
@@ -130,8 +153,4 @@ func (l *Load) Clear() error {
 }
 
 // Close ends the sessions.
-func (l *Load) Close() {
-	for _, c := range l.conns {
-		c.Close()
-	}
-}
+func (l *Load) Close() { closeAll(l.conns) }
