@@ -102,8 +102,12 @@ func TestOldFetchConvertsALinkedSegmentOnce(t *testing.T) {
 		for from := range id.Offset(linkedEnd) {
 			l.expectBatches(t, from, l.batches)
 		}
-		if cached := l.local.l.Wrappers().Append(nil, l.batches[0], 0); cached != nil {
-			t.Error("a wrapper was made from a compressed batch, so its records were compressed twice")
+		codecs := record.NewCodecs(0)
+		cached := true
+		codecs.BeforeUnpack = func() { cached = false }
+		_, err := codecs.DownConvert(nil, l.batches[0], record.DownRules{MaxBytes: 1 << 20, Transient: true, Cache: l.local.l.Wrappers()})
+		if err != nil || cached {
+			t.Errorf("a wrapper was made from a compressed batch, so its records were compressed twice: %v", err)
 		}
 	})
 }

@@ -157,10 +157,10 @@ var mappedScenarios = map[string]func(m *mappedLog){
 	"stored entries": func(m *mappedLog) {
 		l := m.open(m.fs, mappedDir)
 		for from := range 30 {
-			for _, maxBytes := range []int{0, 1 << 20} {
+			for _, maxBytes := range []int{0, 5000, 1 << 20} {
 				entries, base, err := ReadMapped(l, id.Offset(from), maxBytes)
 				rest := slices.Concat(m.entries[from : from/10*10+10]...)
-				complete := len(entries) == len(rest) || maxBytes == 0 && len(entries) >= len(m.entries[from])
+				complete := len(entries) >= min(max(maxBytes, len(m.entries[from])), len(rest))
 				if err != nil || base != id.Offset(from) || !bytes.HasPrefix(rest, entries) || !complete {
 					m.Errorf("%d bytes from %d: got %d of %d with base %d: %v", maxBytes, from, len(entries), len(rest), base, err)
 				}

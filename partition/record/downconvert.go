@@ -3,8 +3,6 @@ package record
 import (
 	"fmt"
 
-	"github.com/klauspost/compress/gzip"
-
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
@@ -24,12 +22,12 @@ type DownRules struct {
 	AtLeastOne bool
 	// Cache, unless nil, avoids recompressing batches that were converted recently.
 	Cache WrapperCache
-	// Transient says that the set is sent and not stored. gzip then runs at its fastest level, which
-	// takes about half the time for up to an eighth more bytes.
+	// Transient says that the set is sent and not stored, so gzip may run at its fastest level. See downlevel.go.
 	Transient bool
 }
 
-// WrapperCache holds the wrapper messages that compressed batches were converted to.
+// WrapperCache holds the wrapper messages that compressed batches were converted to. magic is only
+// a part of the key: with DownRules.Transient, it can have values other than 0 and 1.
 type WrapperCache interface {
 	// Append appends the wrapper of b to dst, or nothing if it is not cached.
 	Append(dst []byte, b Batch, magic int8) []byte
@@ -113,6 +111,7 @@ func (c *Codecs) downConvert(dst, entries []byte, r DownRules, split splitter) (
 		if err != nil {
 			return Down{}, err
 		}
+		stored := storedAs{codec, len(entries) - len(rest)}
 		entries = rest
 		if r.UpTo > 0 && b.BaseOffset() >= r.UpTo {
 			break
@@ -121,7 +120,7 @@ func (c *Codecs) downConvert(dst, entries []byte, r DownRules, split splitter) (
 			w.next = max(w.next, b.LastOffset()+1)
 			continue
 		}
-		if err := w.batch(b, codec); err != nil {
+		if err := w.batch(b, stored); err != nil {
 			return Down{}, err
 		}
 	}
@@ -145,9 +144,15 @@ type downWriter struct {
 
 func (w *downWriter) remaining() int { return w.r.MaxBytes - (len(w.out) - w.start) }
 
-func (w *downWriter) batch(b Batch, codec Codec) error {
-	if codec != None && codec != Zstd {
-		done, err := w.wrapped(b, codec)
+// storedAs describes the entry of the log that a batch was read from.
+type storedAs struct {
+	codec Codec
+	size  int // in bytes
+}
+
+func (w *downWriter) batch(b Batch, stored storedAs) error {
+	if stored.codec != None && stored.codec != Zstd {
+		done, err := w.wrapped(b, stored)
 		if done || err != nil {
 			return err
 		}
@@ -215,14 +220,14 @@ func (w *downWriter) advancePast(b Batch) {
 
 // wrapped writes b as one compressed wrapper message. It writes nothing and returns false if that
 // would be the set's first message and does not fit.
-func (w *downWriter) wrapped(b Batch, codec Codec) (done bool, err error) {
+func (w *downWriter) wrapped(b Batch, stored storedAs) (done bool, err error) {
 	wrapper := w.c.scratch[:0]
 	cacheable := w.r.Cache != nil && w.r.From <= b.BaseOffset() && (w.r.UpTo == 0 || b.LastOffset() < w.r.UpTo)
 	if cacheable {
-		wrapper = w.r.Cache.Append(wrapper, b, w.r.Magic)
+		wrapper = w.r.Cache.Append(wrapper, b, w.r.cacheKey(stored.codec))
 	}
 	if len(wrapper) == 0 {
-		wrapper, err = w.recompress(b, codec)
+		wrapper, err = w.recompress(b, stored)
 		if err != nil {
 			return false, err
 		}
@@ -231,7 +236,7 @@ func (w *downWriter) wrapped(b Batch, codec Codec) (done bool, err error) {
 			return true, nil
 		}
 		if cacheable { // even if it does not fit, since the next fetch starts with it
-			w.r.Cache.Put(b, w.r.Magic, wrapper)
+			w.r.Cache.Put(b, w.r.cacheKey(stored.codec), wrapper)
 		}
 	}
 	w.c.scratch = reusable(wrapper)
@@ -250,9 +255,9 @@ func (w *downWriter) wrapped(b Batch, codec Codec) (done bool, err error) {
 
 // recompress returns the wrapper message for the requested records of b, or nil if there are none.
 // It is valid until the next use of the codecs.
-func (w *downWriter) recompress(b Batch, codec Codec) (_ []byte, err error) {
+func (w *downWriter) recompress(b Batch, stored storedAs) (_ []byte, err error) {
 	inner := w.c.scratch[:0]
-	wrapper := message{magic: w.r.Magic, codec: codec, tsType: b.TimestampType(), timestamp: NoTimestamp}
+	wrapper := message{magic: w.r.Magic, codec: stored.codec, tsType: b.TimestampType(), timestamp: NoTimestamp}
 	first := id.Offset(-1)
 	m := message{magic: w.r.Magic, tsType: b.TimestampType()}
 	err = w.each(b, func(rec *Record) bool {
@@ -272,11 +277,7 @@ func (w *downWriter) recompress(b Batch, codec Codec) (_ []byte, err error) {
 	if err != nil || first < 0 {
 		return nil, err
 	}
-	level := defaultLevel
-	if w.r.Transient && codec == Gzip { // the defaults of the other codecs are their fastest levels
-		level = gzip.BestSpeed
-	}
-	wrapper.value, err = w.c.compressAt(w.c.wrapper, codec, level, w.r.Magic, inner)
+	wrapper.value, err = w.c.compressAt(w.c.wrapper, stored.codec, w.r.level(stored, len(inner)), w.r.Magic, inner)
 	if err != nil {
 		return nil, err
 	}

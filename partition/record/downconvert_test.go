@@ -103,28 +103,85 @@ func TestInvalidStoredEntriesAreNotConverted(t *testing.T) {
 	}
 }
 
-func TestOnlyTransientGzipUsesAnotherLevel(t *testing.T) {
-	const extraFlagsAt, fastest = 8, 4 // RFC 1952, 2.3.1
-	for codec := Gzip; codec <= LZ4; codec++ {
-		b := storedEntries(t, 0, 500, 2, headerWith(codec))
-		values := map[bool][]byte{}
-		unpacked := map[bool]string{}
-		for _, transient := range []bool{false, true} {
-			down, err := NewCodecs(0).DownConvert(nil, b, DownRules{Magic: 1, MaxBytes: 1 << 20, Transient: transient})
-			batch, upErr := NewCodecs(0).UpConvert(nil, down.Set, 0)
-			if err != nil || upErr != nil {
-				t.Fatal(err, upErr)
-			}
-			values[transient] = down.Set[msgOverheadV1:]
-			unpacked[transient] = describeBatch(batch)
-		}
+// csv returns about size bytes that gzip compresses to a quarter.
+func csv(size int) (text []byte) {
+	rnd := rand.New(rand.NewPCG(1, 0))
+	for i := 0; len(text) < size; i++ {
+		text = fmt.Appendf(text, "%d,host%02d,cpu.user,%d\n", rnd.IntN(1e6), i%50, rnd.IntN(1000))
+	}
+	return text[:size]
+}
+
+func batchOfValue(t *testing.T, codec Codec, value []byte) []byte {
+	b, err := NewCodecs(0).Build(nil, headerWith(codec), []Record{{Value: value}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return b
+}
+
+func convertAll(t *testing.T, batches []byte, rules DownRules) []byte {
+	down, err := NewCodecs(0).DownConvert(nil, batches, rules)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return down.Set
+}
+
+func TestFastestGzipLevelIsUsedOnlyWhereSizeDoesNotMatter(t *testing.T) {
+	const extraFlagsAt, fastest = msgOverheadV0 + 8, 4 // RFC 1952, 2.3.1
+	const largest = fastGzipMaxInput - msgOverheadV0
+	incompressible := make([]byte, largest)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(incompressible) // never fails
+	roomy := DownRules{MaxBytes: fastGzipMinFetch, Transient: true}
+	for name, tc := range map[string]struct {
+		codec Codec
+		value []byte
+		rules DownRules
+		fast  bool
+	}{
+		"largest input":          {Gzip, csv(largest), roomy, true},
+		"incompressible":         {Gzip, incompressible, roomy, true},
+		"larger input":           {Gzip, csv(largest + 1), roomy, false},
+		"compresses very well":   {Gzip, bytes.Repeat(csv(1000), 10), roomy, false},
+		"smaller fetch":          {Gzip, csv(1000), DownRules{MaxBytes: fastGzipMinFetch - 1, Transient: true}, false},
+		"stored by a rollback":   {Gzip, csv(1000), DownRules{MaxBytes: fastGzipMinFetch}, false},
+		"level 1 of LZ4 is slow": {LZ4, csv(10_000), roomy, false},
+	} {
+		b := batchOfValue(t, tc.codec, tc.value)
+		set := convertAll(t, b, tc.rules)
+		var got []byte
+		err := NewCodecs(0).MessageSet(set, func(r *Record) error {
+			got = bytes.Clone(r.Value)
+			return nil
+		})
 		switch {
-		case unpacked[true] != describeBatch(b) || unpacked[false] != describeBatch(b):
-			t.Errorf("%v: the records have changed", codec)
-		case codec != Gzip && !bytes.Equal(values[true], values[false]):
-			t.Errorf("%v: the level has changed", codec)
-		case codec == Gzip && (values[true][extraFlagsAt] != fastest || values[false][extraFlagsAt] == fastest):
-			t.Errorf("gzip has the flags %d if transient, and otherwise %d", values[true][extraFlagsAt], values[false][extraFlagsAt])
+		case err != nil || !bytes.Equal(got, tc.value):
+			t.Errorf("%s: the value has changed: %v", name, err)
+		case tc.fast && set[extraFlagsAt] != fastest:
+			t.Errorf("%s: not compressed at the fastest level", name)
+		case !tc.fast && !bytes.Equal(set, convertAll(t, b, DownRules{MaxBytes: math.MaxInt32})):
+			t.Errorf("%s: not compressed at the default level", name)
+		}
+	}
+}
+
+// wrapperMap is a WrapperCache for one batch.
+type wrapperMap map[int8][]byte
+
+func (m wrapperMap) Append(dst []byte, _ Batch, magic int8) []byte { return append(dst, m[magic]...) }
+func (m wrapperMap) Put(_ Batch, magic int8, wrapper []byte)       { m[magic] = bytes.Clone(wrapper) }
+
+// An old consumer stops at a message that fits its fetch size only when it is compressed.
+func TestMessageThatFitsAtTheDefaultLevelIsSentWhole(t *testing.T) {
+	for _, size := range []int{200 << 10, 2 << 20} {
+		b := batchOfValue(t, Gzip, csv(size))
+		want := convertAll(t, b, DownRules{MaxBytes: math.MaxInt32})
+		cache := wrapperMap{}
+		convertAll(t, b, DownRules{MaxBytes: math.MaxInt32, Transient: true, Cache: cache}) // for another group
+		got := convertAll(t, b, DownRules{MaxBytes: len(want), Transient: true, Cache: cache})
+		if !bytes.Equal(got, want) {
+			t.Errorf("a message of %d bytes was not sent in a wrapper of %d", size, len(want))
 		}
 	}
 }

@@ -34,6 +34,7 @@ func (f *File) Check(from id.Offset, hint int64, maxBytes int, holes bool) (next
 // batch that ends before from. base is the offset at which the first entry must begin; the caller has
 // to verify that, because a wrapper shows only its last offset until it is decompressed.
 func (f *File) ReadStored(from id.Offset, hint int64, maxBytes int) (entries []byte, base id.Offset, err error) {
+	maxBytes += blockBytes // for the entries of from's block that precede it
 	next, _, err := f.checkBlocks(from, hint, maxBytes, false, func(block []byte) { entries = append(entries, block...) })
 	if next == from { // as after an error
 		return nil, 0, err
@@ -64,8 +65,8 @@ func (f *File) checkBlocks(from id.Offset, hint int64, maxBytes int, holes bool,
 	}
 	c := checker{next: f.layout.Base, holes: holes}
 	var stored []byte
-	// A check goes past maxBytes if it has not yet verified the offset from, so that the caller makes progress.
-	wantsMore := func() bool { return read < maxBytes || c.next <= from }
+	skipped := 0 // bytes of the blocks that end before from, which do not count, so that the caller makes progress
+	wantsMore := func() bool { return read-skipped < maxBytes || c.next <= from }
 	for i := 1; i < len(bounds) && wantsMore(); i++ {
 		// No checksum covers an offset, so the one that follows the block must confirm the block's last.
 		size := int(bounds[i].stored - bounds[i-1].stored)
@@ -90,6 +91,9 @@ func (f *File) checkBlocks(from id.Offset, hint int64, maxBytes int, holes bool,
 		}
 		visit(stored[:size])
 		read += size
+		if c.next <= from {
+			skipped = read
+		}
 	}
 	if c.next <= from {
 		return from, 0, nil
