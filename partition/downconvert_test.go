@@ -2,15 +2,19 @@ package partition
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"math"
 	"slices"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/memory"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/log"
@@ -30,11 +34,12 @@ type linkedLog struct {
 	reader
 	fs                *vfs.Mem
 	wrappers, batches [][]byte
+	failNextRead      *atomic.Bool // of the linked file
 }
 
 // openLinked lets corrupt change the wrappers after the import has read them.
 func openLinked(t *testing.T, corrupt func(wrappers [][]byte)) linkedLog {
-	l := linkedLog{fs: vfs.NewMem(nil)}
+	l := linkedLog{fs: vfs.NewMem(nil), failNextRead: new(atomic.Bool)}
 	codecs := record.NewCodecs(0)
 	header := record.PlainHeader()
 	header.Codec = record.Gzip
@@ -71,7 +76,17 @@ func openLinked(t *testing.T, corrupt func(wrappers [][]byte)) linkedLog {
 	closing := log.CloseAll(l.fs, "disk")
 	_, err = closing.CompleteImport(linkedDir, imported)
 	must(t, errors.Join(err, closing.End()))
-	l.local.l, _, err = log.Open(l.fs, linkedDir, log.Config{}, 0)
+	disk := vfs.WithFaults(l.fs, func(op vfs.Op) error {
+		if op.Kind != vfs.OpReadAt || op.Name != linkedFile {
+			return nil
+		}
+		fails := l.failNextRead.Swap(false)
+		if fails {
+			return syscall.EIO
+		}
+		return nil
+	})
+	l.local.l, _, err = log.Open(disk, linkedDir, log.Config{}, 0)
 	must(t, err)
 	t.Cleanup(func() { _ = l.local.l.Abandon() })
 
@@ -117,6 +132,11 @@ func TestOldFetchStopsAtCorruptionInALinkedSegment(t *testing.T) {
 		"value":                     func(w []byte) { w[len(w)-1]++ },
 		"offset that is in order":   func(w []byte) { w[7]++ },
 		"offset that is overlapped": func(w []byte) { w[7]-- },
+		"null value with a valid checksum": func(w []byte) {
+			const crcAt, magicAt, valueLengthAt = 12, 16, 30
+			w[valueLengthAt] = 0xff
+			binary.BigEndian.PutUint32(w[crcAt:], crc32.ChecksumIEEE(w[magicAt:]))
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -129,6 +149,29 @@ func TestOldFetchStopsAtCorruptionInALinkedSegment(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestOldFetchReportsAReadErrorInALinkedSegment(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := openLinked(t, func([][]byte) {})
+		l.failNextRead.Store(true)
+		_, err := l.fetchV0(0)
+		if !errors.Is(err, ErrStorage) {
+			t.Errorf("got %v", err)
+		}
+	})
+}
+
+func TestNothingIsConvertedOfABatchThatReachesTheHighWatermark(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := openLinked(t, func([][]byte) {})
+		var scratch memory.Arena
+		defer scratch.Release()
+		down, err := l.convertBatches(record.DownRules{UpTo: perWrapper / 2, MaxBytes: 1 << 20}, &scratch)
+		if err != nil || len(down.Set) > 0 {
+			t.Errorf("%d bytes, %v", len(down.Set), err)
+		}
+	})
 }
 
 func TestOnlyConversionsOfTheSameOffsetWaitForEachOther(t *testing.T) {
