@@ -62,7 +62,7 @@ var exemptions = [numExemptions]struct{ excuses, name, reason string }{
 	adapting: {outage, "failover",
 		"An event must be detected before leaders and ISRs change. This covers the partitions with a replica in its reach, and those that need the controller if it reaches a voter. It ends with the first write after the event, or at the bound of the event's kind."},
 	latentFault: {outage, "failover from a latent fault",
-		"Some faults let writes pass before they cause an outage, so a write does not end the wait: dropped large packets and hung reads."},
+		"Some faults let writes pass before they cause an outage, so a write does not end the wait: dropped large packets, hung reads and, for acks=1, syncs that hang on all nodes."},
 
 	leaderFailed: {loss, "acks=1 at a failing leader",
 		"The leader acknowledged the record up to lossBefore before it failed, or up to lossAfter afterwards, while its fault was undetected. A freeze excuses only records that were sent before it."},

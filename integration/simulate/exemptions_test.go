@@ -73,7 +73,7 @@ func TestGraceEndsWithTheFirstWriteAfterTheEvent(t *testing.T) {
 	for latent, want := range map[bool]exemption{false: none, true: latentFault} {
 		p := &partition{minISR: 1}
 		o, now := writing(p, 1)
-		o.disturb(now, disturbance{(&fault{node: 2}).reaches, partialBound, latent})
+		o.disturb(now, disturbance{reaches: (&fault{node: 2}).reaches, bound: partialBound, latent: latent})
 		if p.wrote(1, now.Add(-time.Millisecond)); p.exemption(now) != adapting {
 			t.Error("an earlier write ended the grace")
 		}

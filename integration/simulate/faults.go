@@ -136,7 +136,7 @@ func (r *run) applyLocked() {
 // disturbLocked updates the oracle after faults have begun, changed or ended.
 func (r *run) disturbLocked(faults ...*fault) {
 	for _, f := range faults {
-		d := disturbance{reaches: f.reaches, bound: f.kind.bound, latent: f.kind.latent && f.ended.IsZero()}
+		d := disturbanceOf(f)
 		if d.bound == 0 {
 			continue
 		}

@@ -53,6 +53,26 @@ type disturbance struct {
 	reaches func(node, dir int) bool
 	bound   time.Duration
 	latent  bool
+	// latentForAcksOne is set when the syncs of all nodes hang. A leader then accepts acks=1 writes until one
+	// needs a sync, and keeps its partitions for three stall timeouts (docs/guide/disks.md).
+	latentForAcksOne bool
+}
+
+func (d disturbance) isLatentFor(p *partition) bool {
+	if d.latentForAcksOne {
+		return p.acksOne
+	}
+	return d.latent
+}
+
+// disturbanceOf describes the beginning of a fault or, once it has ended, its end.
+func disturbanceOf(f *fault) disturbance {
+	d := disturbance{reaches: f.reaches, bound: f.kind.bound}
+	if f.ended.IsZero() {
+		d.latent = f.kind.latent
+		d.latentForAcksOne = f.Kind == "hung-syncs" && f.All
+	}
+	return d
 }
 
 // disturb gives grace to the partitions that an event can affect. Call it before update. A partition
@@ -72,7 +92,8 @@ func (o *oracle) disturb(now time.Time, d disturbance) {
 		if !reached && !(reachesVoter && needsController) {
 			continue
 		}
-		if p.grace.grant(now, later(until, o.quorumAdaptedBy)); d.latent {
+		p.grace.grant(now, later(until, o.quorumAdaptedBy))
+		if d.isLatentFor(p) {
 			p.grace.latentUntil = later(p.grace.latentUntil, until)
 		}
 	}
