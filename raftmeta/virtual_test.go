@@ -109,6 +109,7 @@ func (c *virtualCluster) startAll() {
 	time.Sleep(settleTime)
 	a := c.node("a")
 	a.inst.Load().transport.TimeoutNowIf(func() bool { return a.leaderTerm() == 0 })
+	time.Sleep(settleTime) // so that the leader's barrier precedes the command, and the log ends with a command
 	c.commit(bootstrapCommand("AAAAAAAAAAAAAAAAAAAAAA"))
 	time.Sleep(settleTime)
 }
