@@ -106,7 +106,7 @@ func (c *Codecs) downConvert(dst, entries []byte, r DownRules, split splitter) (
 		return Down{}, fmt.Errorf("%w: cannot down-convert to magic %d", ErrUnsupportedFormat, r.Magic)
 	}
 	w := downWriter{c: c, r: r, out: dst, start: len(dst), next: r.From}
-	for len(entries) > 0 && !w.full && (w.unpacked < maxConvertedBytes || len(w.out) == w.start) {
+	for len(entries) > 0 && w.wantsMore() {
 		b, codec, rest, err := split(entries)
 		if err != nil {
 			return Down{}, err
@@ -140,6 +140,17 @@ type downWriter struct {
 	next     id.Offset
 	full     bool
 	unpacked int
+}
+
+// wantsMore reports whether the next batch should be converted.
+func (w *downWriter) wantsMore() bool {
+	switch {
+	case w.full:
+		return false // a smaller message from a later batch would leave a gap
+	case len(w.out) == w.start:
+		return true // the consumer needs a message to make progress
+	}
+	return w.unpacked < maxConvertedBytes
 }
 
 func (w *downWriter) remaining() int { return w.r.MaxBytes - (len(w.out) - w.start) }
