@@ -2,6 +2,7 @@ package record
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
@@ -183,5 +184,17 @@ func TestMessageThatFitsAtTheDefaultLevelIsSentWhole(t *testing.T) {
 		if !bytes.Equal(got, want) {
 			t.Errorf("a message of %d bytes was not sent in a wrapper of %d", size, len(want))
 		}
+	}
+}
+
+func TestConversionPassesItsLimitUntilItHasAMessage(t *testing.T) {
+	compacted := Batch(batchOfValue(t, Snappy, make([]byte, maxConvertedBytes)))
+	binary.BigEndian.PutUint32(compacted[atLastDelta:], 5) // the records at offsets 1 to 5 are gone
+	compacted.seal()
+	next := storedEntries(t, 6, 1, 2, PlainHeader())
+	rules := DownRules{From: 3, MaxBytes: 1 << 20}
+	got := convertAll(t, slices.Concat([]byte(compacted), next), rules)
+	if len(got) == 0 || !bytes.Equal(got, convertAll(t, next, rules)) {
+		t.Errorf("got %x, want the message at offset 6", got)
 	}
 }
