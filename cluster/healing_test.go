@@ -79,7 +79,8 @@ func (s *site) start(dir, ip string, changes ...func(*Config)) *Cluster {
 	c.SetAddress("a", "a:1")
 	c.SetAddress("b", "b:1")
 	c.Handle("usual", echo)
-	c.HandleLate("raft", echo)
+	c.HandleRaft("raft", echo)
+	c.HandleLate("late", echo)
 	return c
 }
 
@@ -92,6 +93,19 @@ func (s *site) wantCodes(when string, from *Cluster, usual, raft Code) {
 		if _, err := from.Call(testCtx(s.t), ToDirectory("a"), method, nil); CodeOf(err) != want || want == 0 && err != nil {
 			s.t.Errorf("%s, method %s: %v, want code %d", when, method, err, want)
 		}
+	}
+}
+
+func (s *site) wantRaftStreamClosed(a, duplicate *Cluster) {
+	s.t.Helper()
+	a.StreamLayer()
+	stream, err := duplicate.StreamLayer().Dial("a", time.Minute)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	_ = stream.SetDeadline(time.Now().Add(time.Minute))
+	if _, err := stream.Read(make([]byte, 1)); isTimeout(err) {
+		s.t.Error("the Raft stream of a copy stays open")
 	}
 }
 
@@ -112,16 +126,7 @@ func TestOnlyTheProcessAtTheAddressIsBelieved(t *testing.T) {
 		s.wantCodes("the original", original, 0, 0)
 		original.Stop()
 		s.wantCodes("a copy while the original is down", duplicate, 0, CodeStranger)
-
-		a.StreamLayer()
-		stream, err := duplicate.StreamLayer().Dial("a", time.Minute)
-		if err != nil {
-			t.Fatal(err)
-		}
-		_ = stream.SetDeadline(time.Now().Add(time.Minute))
-		if _, err := stream.Read(make([]byte, 1)); isTimeout(err) {
-			t.Error("the Raft stream of a copy stays open")
-		}
+		s.wantRaftStreamClosed(a, duplicate)
 
 		original = s.start("b", ipB)
 		s.wantCodes("the restarted original", original, 0, 0)
@@ -130,6 +135,28 @@ func TestOnlyTheProcessAtTheAddressIsBelieved(t *testing.T) {
 		s.wantCodes("a copy with its own address", moved, CodeDuplicate, CodeDuplicate)
 		original.Stop()
 		s.wantCodes("a node that has moved", moved, 0, 0)
+	})
+}
+
+// The address book of a starting node is empty until it has read its metadata.
+func TestUnlistedCallerNeedsConfirmationForRaft(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		a, duplicate := s.start("a", ipA), s.start("b", ipOther)
+		wantLate := func(when string, want Code) {
+			t.Helper()
+			time.Sleep(redialAfter)
+			if _, err := duplicate.Call(testCtx(t), ToDirectory("a"), "late", nil); CodeOf(err) != want || want == 0 && err != nil {
+				t.Errorf("%s, a late method: %v, want code %d", when, err, want)
+			}
+		}
+		wantLate("a listed caller", CodeStranger)
+
+		a.Forget("b")
+		wantLate("an unlisted caller", 0)
+		s.wantCodes("a copy while the original is down", duplicate, 0, CodeStranger)
+		s.wantRaftStreamClosed(a, duplicate)
+		original := s.start("b", ipB)
+		s.wantCodes("the original", original, 0, 0)
 	})
 }
 

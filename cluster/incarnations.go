@@ -23,6 +23,28 @@ const (
 	checkMemory = time.Minute
 )
 
+// confirmation says when a method refuses a caller whose incarnation cannot be confirmed.
+type confirmation int
+
+const (
+	confirmationOptional confirmation = iota
+	// confirmationIfListed exempts a caller that is not in the address book. The hosts of a migration
+	// have none, and need not be able to dial each other.
+	confirmationIfListed
+	// confirmationRequired has no such exemption. A member is missing from the address book of a node
+	// that is starting or behind, and recording the start of a copy would stop the original.
+	confirmationRequired
+)
+
+// requires reports whether a caller must be confirmed.
+func (c *Cluster) requires(need confirmation, caller id.DirectoryID) bool {
+	if need == confirmationIfListed {
+		_, listed := c.Address(caller)
+		return listed
+	}
+	return need == confirmationRequired
+}
+
 // incarnation identifies one run of a node's process.
 type incarnation struct {
 	directory id.DirectoryID
@@ -149,9 +171,6 @@ func (c *Cluster) locate(caller Identity) error {
 		if nc.Close(); found.Incarnation != caller.Incarnation {
 			return errDuplicate(caller.Directory, addr)
 		}
-		return nil
-	}
-	if !known { // there is no original to displace
 		return nil
 	}
 	return &Error{Code: CodeStranger, Message: fmt.Sprintf("%s does not respond at its advertised address (%v): correct its cluster.advertised.listener or check the network",

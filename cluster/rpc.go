@@ -24,11 +24,11 @@ type HandlerFunc func(ctx context.Context, peer Peer, payload []byte) ([]byte, e
 type VecHandlerFunc func(ctx context.Context, peer Peer, payload []byte) (net.Buffers, error)
 
 type handler struct {
-	f              VecHandlerFunc
-	open           bool
-	allowExpired   bool
-	needsConfirmed bool // the caller must have responded at its address
-	arena          bool // the context carries a memory.Arena
+	f            VecHandlerFunc
+	open         bool
+	allowExpired bool
+	confirmation confirmation
+	arena        bool // the context carries a memory.Arena
 }
 
 // Handle registers the method for members of this cluster. A second registration of one name panics.
@@ -40,10 +40,16 @@ func (c *Cluster) HandleOpen(method string, f HandlerFunc) {
 }
 
 // HandleLate registers a method that also serves members with an expired certificate, so that they
-// can renew it. Such methods carry Raft and credentials, so they serve only a process that has
-// responded at the member's address.
+// can renew it. Such methods carry credentials, so they serve a member in the address book only if
+// the process has responded at its address.
 func (c *Cluster) HandleLate(method string, f HandlerFunc) {
-	c.handle(method, handler{f: vec(f), allowExpired: true, needsConfirmed: true})
+	c.handle(method, handler{f: vec(f), allowExpired: true, confirmation: confirmationIfListed})
+}
+
+// HandleRaft is HandleLate for the methods of Raft. Like a Raft stream, they require that response
+// from every caller, whether or not it is in the address book.
+func (c *Cluster) HandleRaft(method string, f HandlerFunc) {
+	c.handle(method, handler{f: vec(f), allowExpired: true, confirmation: confirmationRequired})
 }
 
 // HandleVec is Handle for large replies.

@@ -302,6 +302,7 @@ func TestRecheck(t *testing.T) {
 		}
 	})
 	plain := start(t, "c", func(c *Config) { c.Keys = nil })
+	b.incarnations.confirm(plain.Self()) // as it would have while it still dialed in plaintext
 	ls, layers := b.StreamLayer(), map[*Cluster]hraft.StreamLayer{a: a.StreamLayer(), plain: plain.StreamLayer()}
 	open := func(from *Cluster) (call chan error, raft net.Conn) {
 		t.Helper()

@@ -197,7 +197,7 @@ func (s *serverConn) run(ctx context.Context, cancel context.CancelFunc, h handl
 	var b net.Buffers
 	var err error
 	if !h.open {
-		err = s.c.checkIncarnation(ctx, peer, h.needsConfirmed)
+		err = s.c.checkIncarnation(ctx, peer, s.c.requires(h.confirmation, peer.Directory))
 	}
 	if err == nil {
 		b, err = h.f(ctx, peer, payload)

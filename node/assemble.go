@@ -235,7 +235,7 @@ func (n *node) wire() {
 		h := func(ctx context.Context, p cluster.Peer, payload []byte) ([]byte, error) {
 			return h(ctx, p.Directory, payload)
 		}
-		n.cluster.HandleLate(method, h)
+		n.cluster.HandleRaft(method, h)
 	}
 	n.cluster.Handle(groupcoord.Method, n.groups.Handle)
 	n.cluster.Handle(cluster.MethodReport, n.collector.HandleReport)
