@@ -17,7 +17,8 @@ import (
 // load is the state that all workloads share.
 type load struct {
 	o                 Options
-	name              string // prefix of topic and group names
+	life              context.Context // its end abandons the run, and cuts every wait short
+	name              string          // prefix of topic and group names
 	recordsTopic      string
 	transactionsTopic string
 	admin             *kadm.Client
@@ -32,7 +33,7 @@ type load struct {
 func newLoad(life context.Context, o Options) *load {
 	o.fill()
 	name := Name(o.Seed)
-	l := &load{o: o, name: name, recordsTopic: name + "-records", transactionsTopic: name + "-transactions",
+	l := &load{o: o, life: life, name: name, recordsTopic: name + "-records", transactionsTopic: name + "-transactions",
 		writers: newClientGroup(life), readers: newClientGroup(life), answers: newClientGroup(life)}
 	l.ledger.begin()
 	l.ledger.tracer = o.Trace

@@ -77,6 +77,9 @@ func (r *records) flush(name string, client *kgo.Client) {
 		ctx, cancel := context.WithTimeout(r.answers.ctx, r.o.Patience)
 		_ = client.Flush(ctx) // the remaining count is checked instead
 		cancel()
+		if abandoned := r.life.Err() != nil; abandoned {
+			return
+		}
 		before := left
 		if left = client.BufferedProduceRecords(); left == before {
 			r.ledger.fault(check.Fault{Rule: "unanswered", What: fmt.Sprintf("%d records of %s to %s have waited for %v at the end", left, name, r.recordsTopic, r.o.Patience)})

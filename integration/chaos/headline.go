@@ -71,7 +71,7 @@ func (c *chaos) clusterResult(r report) program {
 		verify.Comma(lost), verify.Comma(c.history.acks))
 	switch {
 	case slices.ContainsFunc(checks, func(row audit.Check) bool { return row.ID == "C18" }):
-		p.Summary = "lost acknowledged records on one disk"
+		p.Summary = "lost acknowledged records on at least one disk"
 	case lost == 0 && !slices.Contains(c.completed, "C1"):
 		p.Summary = "was not checked for losses"
 	case c.verdict.AckedOne > 0:

@@ -68,5 +68,5 @@ func TestPowerCutsOnTimedDisksReachTheWriteCache(t *testing.T) {
 func TestRealDisksLoseUnsyncedRecords(t *testing.T) {
 	cut := plan.Event{Kind: "kill-all", After: new(plan.Duration(3 * time.Second)), Lasts: plan.Duration(brief)}
 	file := scenarioFile(t, slices.Repeat([]plan.Event{cut}, 20)...) // the first loss ends the run
-	expectExit(t, startOnRealDisks(t, "ext4", "-set flush.on.ack=false -scenario "+file), 1, "FAILED: a disk lost acknowledged records")
+	expectExit(t, startOnRealDisks(t, "ext4", "-set flush.on.ack=false -scenario "+file), 1, "FAILED: barnabas lost acknowledged records on at least one disk.")
 }
