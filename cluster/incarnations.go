@@ -42,7 +42,7 @@ func (c *Cluster) requires(need confirmation, caller id.DirectoryID) bool {
 		_, listed := c.Address(caller)
 		return listed
 	}
-	return need == confirmationRequired
+	return need != confirmationOptional
 }
 
 // incarnation identifies one run of a node's process.
