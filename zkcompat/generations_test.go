@@ -2,6 +2,7 @@ package zkcompat_test
 
 import (
 	"testing"
+	"time"
 
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -120,5 +121,65 @@ func TestGatesOff(t *testing.T) {
 		if m.Err == jute.OK {
 			break
 		}
+	}
+}
+
+// A consumer can be registered before a generation of its mixed group includes it. If it went on to compute an
+// assignment, it would claim what a Kafka-protocol member holds, and use up its attempts.
+func TestConsumerReadsNoTopicBeforeItsGeneration(t *testing.T) {
+	const kafkaNode = `{"version":1,"subscription":{"t": 1},"pattern":"white_list"}`
+	for name, tc := range map[string]struct {
+		registration, path string
+		mixed, held        bool
+	}{
+		"kafka-node":      {kafkaNode, "/brokers/topics/t", true, true},
+		"another znode":   {kafkaNode, "/consumers/g", true, false},
+		"no Kafka member": {kafkaNode, "/brokers/topics/t", false, false},
+		"no data yet":     {"", "/brokers/topics/t", true, false},
+		"JVM consumer":    {string(jvmRegistration("t")), "/brokers/topics/t", true, true},
+		"pykafka":         {"t", "/brokers/topics/t", true, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFakeLog(t, 1)
+			_, addr := serve(t, f.node(t, 0).b, nil) // without a coordinator, no registration is held
+			apply := func(cmd *statepb.Command) {
+				t.Helper()
+				r := f.apply(cmd)
+				if r.Code != statepb.Code_OK {
+					t.Fatal(r)
+				}
+			}
+			publish := func(generation int32, members ...string) {
+				t.Helper()
+				apply(&statepb.Command{Body: &statepb.Command_PublishGeneration{PublishGeneration: &statepb.PublishGeneration{
+					Group: "g", Generation: generation, Members: members, Topics: []string{"t"}}}})
+			}
+			a, b := session(t, addr), session(t, addr)
+			if tc.mixed {
+				member := &statepb.GroupMember{Id: "K", Consumer: &statepb.ConsumerMember{Epoch: 1, Topics: []string{"t"}}}
+				apply(&statepb.Command{Body: &statepb.Command_PutGroup{PutGroup: &statepb.PutGroup{Group: "g", Consumer: true,
+					ProtocolType: "consumer", Generation: 1, State: statepb.GroupState_GROUP_STABLE,
+					Members: []*statepb.GroupMember{member}}}})
+			}
+			a.create("/brokers/topics/t", `{"version":1,"partitions":{"0":[1]}}`, 0)
+			a.call(jute.OpCreate, createReq("/consumers/g", nil, 0)) // a mixed group has it already
+			a.create("/consumers/g/ids", "", 0)
+			a.create("/consumers/g/ids/a", kafkaNode, jute.FlagEphemeral)
+			publish(1, "a")
+			b.create("/consumers/g/ids/b", tc.registration, jute.FlagEphemeral)
+
+			a.must(jute.OpGetData, &jute.PathWatch{Path: tc.path}) // a published member never waits
+			read := b.send(jute.OpGetData, &jute.PathWatch{Path: tc.path})
+			if tc.held {
+				m, err := b.tryNext(100 * time.Millisecond)
+				if err == nil {
+					t.Fatal("the read was answered before the generation:", m)
+				}
+				publish(2, "a", "b")
+			}
+			if m := b.next(); m.Xid != read || m.Err != jute.OK {
+				t.Fatal(m)
+			}
+		})
 	}
 }

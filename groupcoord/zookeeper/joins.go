@@ -133,15 +133,12 @@ func (rq *requests) recheckJoin(h *parked) (keepsWaiting bool) {
 	return rq.mayStayParked(h)
 }
 
-// mustStopFetching reports whether a join cannot wait for Kafka-protocol members. A JVM consumer that returns
-// after an expiry fetches its former partitions until it gets the response. Its node delays its read of the
+// mustStopFetching reports whether a join cannot wait for Kafka-protocol members. A JVM or kafka-node consumer that
+// returns after an expiry fetches its former partitions until it gets the response. Its node delays its read of the
 // partitions instead.
-//
-// kafka-node has the same format and also keeps fetching, but its node delays no read. It claims by the
-// previous generation, and gives up if the next one does not come within its retries.
 func (rq *requests) mustStopFetching(h *parked) bool {
-	isReturningJVMConsumer := h.reg.jvmFormat && slices.Contains(rq.expired, h.memberID)
-	return isReturningJVMConsumer && rq.kafkaMembers() > 0
+	isReturning := h.reg.jvmFormat && slices.Contains(rq.expired, h.memberID)
+	return isReturning && rq.kafkaMembers() > 0
 }
 
 // rejectionReason returns why a registration cannot be admitted, or "". Either its assignor is

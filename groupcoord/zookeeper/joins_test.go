@@ -137,6 +137,7 @@ func TestReturningJVMConsumerDoesNotWaitForKafkaMembers(t *testing.T) {
 		"is new":          {jvmReader, false, true, "held"},
 		"no Kafka member": {jvmReader, true, false, "held"},
 		"another library": {pykafkaReader, true, true, "held"},
+		"kafka-node":      {kafkaNodeReader, true, true, "OK"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t)

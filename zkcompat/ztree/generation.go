@@ -25,14 +25,18 @@ func (v View) Gated(path string, o Observer) (since id.ZXID, gated bool) {
 	return g.Zxid, true
 }
 
-// AwaitsGeneration reports whether o is a registered JVM consumer that the published generation of a group
-// with Kafka-protocol members lacks.
+// AwaitsGeneration reports whether o is a registered JVM or kafka-node consumer that the published generation of
+// a group with Kafka-protocol members lacks.
 func (v View) AwaitsGeneration(o Observer) (awaits bool) {
 	v.s.GroupsOf(o.Session, func(group string) bool {
 		own, _ := v.s.MemberOf(o.Session, group)
 		head, ok := v.s.Group(group)
 		g := v.s.Generation(o.Session, group)
-		awaits = ok && head.Consumer && g != nil && g.Shows(own) == nil && v.s.MemberDialect(o.Session, group) == state.DialectJVM
+		isMissing := ok && head.Consumer && g != nil && g.Shows(own) == nil
+		if isMissing {
+			dialect := v.s.MemberDialect(o.Session, group)
+			awaits = dialect == state.DialectJVM || dialect == state.DialectKafkaNode
+		}
 		return !awaits
 	})
 	return awaits
