@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -16,6 +17,7 @@ const (
 	// coordinatorLinger lets clients get NOT_COORDINATOR from a former controller. Some, such as
 	// kafka-python, lose a transactional request if its coordinator refuses the connection.
 	coordinatorLinger = 2 * time.Second
+	quorumPoll        = 20 * time.Millisecond // how soon that wait notices that other voters are stopping
 )
 
 // handOver transfers partition leadership and then Raft leadership while this node still serves.
@@ -42,13 +44,52 @@ func hasTransactionalIDs(v *state.View) (found bool) {
 // redirectTransactions keeps a former controller serving for a moment. Until it has left, a new topic or a
 // preferred election may make it a partition leader again.
 func (n *node) redirectTransactions(ctx context.Context) {
-	clock.Sleep(ctx, coordinatorLinger)
+	n.lingerAsCoordinator(ctx)
 	ctx, cancel := context.WithTimeout(ctx, leaveLimit)
 	defer cancel()
 	transferred := n.parts.HandOver(ctx)
 	if transferred > 0 {
 		clock.Sleep(ctx, handOverLinger)
 	}
+}
+
+// lingerAsCoordinator waits for coordinatorLinger, unless the cluster is about to lose its quorum. Clients would
+// then have no coordinator to go to, and this node would miss the last controller that can record its shutdown.
+func (n *node) lingerAsCoordinator(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, coordinatorLinger)
+	defer cancel()
+	for ctx.Err() == nil && isMajority(n.raft.Members(), n.isStaying) {
+		clock.Sleep(ctx, quorumPoll)
+	}
+}
+
+// isMajority reports whether more than half of the voters among members meet a condition.
+func isMajority(members []raftmeta.Member, meets func(id.DirectoryID) bool) bool {
+	var voters, meeting int
+	for _, m := range members {
+		if !m.Voter {
+			continue
+		}
+		voters++
+		if meets(m.ID) {
+			meeting++
+		}
+	}
+	return meeting > voters/2
+}
+
+// isStaying reports whether a node is expected to run on after this one has stopped.
+func (n *node) isStaying(directory id.DirectoryID) bool {
+	b, registered := n.raft.View().BrokerByDirectory(directory)
+	switch {
+	case !registered:
+		return false
+	case b.ID == n.life.BrokerID():
+		return false // it is this node
+	case b.Liveness != state.Live:
+		return false
+	}
+	return !n.parts.IsStopping(b.ID, b.Epoch)
 }
 
 // handOverRaft reports whether this node was the Raft leader and has transferred that role.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/internal/stepaside"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
@@ -95,6 +96,11 @@ func (m *Manager) announceShutdown(ctx context.Context, applied id.Index) (runni
 	})
 	calls.Wait()
 	return running, leaders
+}
+
+// IsStopping reports whether another broker has announced its shutdown at this broker epoch.
+func (m *Manager) IsStopping(b id.BrokerID, epoch id.BrokerEpoch) bool {
+	return m.replicas.IsStopping(lease.Member{Broker: b, Epoch: epoch})
 }
 
 // HandleStopping serves MethodStopping. From now on acks=1 writes wait for the sender for as long as it can be elected.

@@ -131,6 +131,9 @@ func (s *shared) isStopping(peer lease.Member) bool {
 	return ok && epoch.(id.BrokerEpoch) == peer.Epoch
 }
 
+// IsStopping reports whether another broker has announced its shutdown through PeerStopping.
+func (s *Set) IsStopping(peer lease.Member) bool { return s.isStopping(peer) }
+
 // BeginShutdown makes acks=1 writes wait for the followers from now on.
 func (s *Set) BeginShutdown() { s.shuttingDown.Store(true) }
 
