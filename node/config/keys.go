@@ -32,10 +32,13 @@ type spec struct {
 	oneOf        []string // the valid values of a text
 	added        bool     // version 0.1.0 ignored the key, so an invalid value must not stop one of its data directories
 	lenient      bool     // version 0.4.0 ignored the key, so an invalid value is only a warning
+	mayBeEmpty   bool     // an empty value turns off what a migration has taken over
 }
 
 // requiresValue reports whether an empty value is an error, as it would silently select a default.
-func (s spec) requiresValue() bool { return s.def != "" || s.kind != kText && s.kind != kList }
+func (s spec) requiresValue() bool {
+	return !s.mayBeEmpty && (s.def != "" || s.kind != kText && s.kind != kList)
+}
 
 const (
 	maxInt32 = 1<<31 - 1
@@ -253,7 +256,7 @@ var fileOnlySpecs = []spec{
 	{name: "barnabas.metrics.max.partitions", kind: kInt, def: "5000", max: maxInt32, help: "Largest cluster partition count at which /metrics includes per-partition series by default. ?partitions=true or false overrides it for one scrape."},
 
 	// The replacement for jmx_exporter.
-	{name: "barnabas.jmx.exporter.listener", kind: kHostPort, help: "Address (host:port or :port) at which the node serves Kafka's metrics as the jmx_exporter agent does. If it is unset, the port is closed."},
+	{name: "barnabas.jmx.exporter.listener", kind: kHostPort, mayBeEmpty: true, help: "Address (host:port or :port) at which the node serves Kafka's metrics as the jmx_exporter agent does. If it is unset, the port is closed."},
 	{name: "barnabas.jmx.exporter.rules", kind: kText, help: "Path of jmx_exporter's YAML file. If it is unset, metrics have the agent's default names."},
 	{name: "barnabas.jmx.exporter.version", kind: kText, help: "Version of jmx_exporter whose metric names the node reproduces. Defaults to 0.20.0."},
 	{name: "barnabas.jmx.exporter.request.versions", kind: kBool, def: "false", help: "Give the RequestsPerSec MBeans a version property, as Kafka 2.0 and later do."},
