@@ -1,0 +1,15 @@
+package adoption
+
+import (
+	"errors"
+	"testing"
+)
+
+func TestAbortedSwitchDoesNotUndoARollback(t *testing.T) {
+	for _, p := range []phase{exported, rolledBack} {
+		h := hostIn(t, p)
+		h.record.Provisional = true
+		noError(t, errors.Join(h.enter(p), h.load()))
+		expectEqual(t, h.record.Phase, p)
+	}
+}
