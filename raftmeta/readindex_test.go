@@ -2,6 +2,7 @@ package raftmeta
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"slices"
 	"sync"
@@ -10,6 +11,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/testtool/memnet"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 )
@@ -28,6 +31,38 @@ func TestNewLeaderHasNoReadIndexBeforeItsFirstCommand(t *testing.T) {
 		err = c.node("c").AwaitReadIndex(c.t.Context())
 		if err == nil {
 			c.t.Error("a malformed read index was accepted")
+		}
+	})
+}
+
+// The new leader has an acknowledged command, but does not know yet that it is committed.
+func TestReadIndexCoversTheLastCommitOfThePreviousLeader(t *testing.T) {
+	withLeader(t, "abc", func(c *virtualCluster) {
+		const delay = 10 * time.Millisecond
+		setLink := func(from, to id.DirectoryID, link memnet.Link) {
+			c.net.Change(c.hosts[from].Host, c.hosts[to].Host, func(l *memnet.Link) { *l = link })
+		}
+		// The followers receive the entry, but not the commit index that follows their responses.
+		for _, follower := range []id.DirectoryID{"b", "c"} {
+			setLink(follower, "a", memnet.Link{Delay: delay})
+			time.AfterFunc(delay/2, func() { setLink("a", follower, memnet.Link{Cut: true}) })
+		}
+		acknowledged := c.commit(createZnode("/last", false)).GetIndex()
+
+		setLink("c", "b", memnet.Link{Delay: delay}) // b leads for this long before it commits an entry
+		b := c.node("b")
+		b.inst.Load().transport.TimeoutNowIf(func() bool { return b.leaderTerm() == 0 })
+		for deadline := time.Now().Add(time.Second); b.leaderTerm() == 0 && time.Now().Before(deadline); {
+			time.Sleep(delay / 10)
+		}
+		known := c.raft("b").CommitIndex()
+		if b.leaderTerm() == 0 || known >= acknowledged {
+			c.t.Fatalf("b leads in term %d with commit index %d, want a leader below %d", b.leaderTerm(), known, acknowledged)
+		}
+
+		response, err := b.handleReadIndex(c.t.Context(), "c", nil)
+		if err == nil && binary.BigEndian.Uint64(response) < acknowledged {
+			c.t.Errorf("got read index %d, want an error or at least %d", binary.BigEndian.Uint64(response), acknowledged)
 		}
 	})
 }
