@@ -2,6 +2,7 @@ package kafkalog
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -173,6 +174,28 @@ func (k *fakeBroker) expectEqualExports(paths []string, format Format) {
 			t.Fatalf("follower %d: got %+v, want %+v: %v", i, got, want, err)
 		}
 		sameRecords(t, readKafka(t, filepath.Join(dir, "events-0")), readKafka(t, wantDir))
+	}
+}
+
+// The leader verifies a Chunk when it reads it, so only the follower can notice a later change.
+func TestExportRejectsAFetchedBatchThatIsCorrupt(t *testing.T) {
+	k := twoSegments(t, 2, "a")
+	k.finish()
+	leader, err := ReadStoppedLog(k.imported())
+	check(t, err)
+	fetch := func(_ context.Context, from Place) (Chunk, error) {
+		c, err := leader.Chunk(from)
+		if len(c.Batches) > 0 {
+			c.Batches[len(c.Batches)-2] ^= 1 // in the value of the last record
+		}
+		return c, err
+	}
+	for _, format := range []Format{{Magic: 0}, {Magic: 2}} {
+		follower := ExportReplica{Topic: "events", Format: format, Leader: &leader.Position, Fetch: fetch}
+		_, err := Export(t.Context(), t.TempDir(), []ExportReplica{follower}, nil, ExportOptions{})
+		if !errors.Is(err, record.ErrCorrupt) {
+			t.Errorf("format v%d: got %v, want %v", format.Magic, err, record.ErrCorrupt)
+		}
 	}
 }
 
