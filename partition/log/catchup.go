@@ -10,8 +10,10 @@ import (
 //	described batches | synced since | unsynced since | torn write
 //
 // Config.DurableTo is the record offset at which the synced batches end. Only their headers are read here, because
-// Log.Read verifies checksums when it serves them. The unsynced batches are verified, and written again in case an
-// earlier sync failed. Sizes and positions count bytes in the file, while a view's end is a record offset.
+// Log.Read verifies checksums when it serves them. Transaction markers are the exception: they decide the outcome of
+// earlier records, and are read whole. The unsynced batches are verified, and written again in case an earlier sync
+// failed. A view is the log's segments, offsets and epochs. Its end is a record offset, while sizes and positions
+// count bytes in the file.
 // A log has holes if compaction may have left gaps between the offsets of its batches.
 //
 // Invariant: the file is truncated only if it has the described last batch, as far as matchesLastBatch can tell,
@@ -19,9 +21,9 @@ import (
 // can move the valid batches behind it to a new segment (split.go).
 
 // catchUp advances d.view to the end of the active segment's file, which has size bytes, and truncates a torn
-// write. It returns false after an I/O error, if the batches do not continue the described log, or if synced ones
-// are invalid. The caller must then discard d and l, which may be partly advanced. After true, it must still
-// check that the log reaches Config.DurableTo: the file may end early, at a batch boundary.
+// write. It returns false after an I/O error, if the batches do not continue the described log, or if no torn write
+// explains invalid ones. The caller must then discard d and l, which may be partly advanced. After true, it must
+// still check that the log reaches Config.DurableTo: the file may end early, at a batch boundary.
 func (l *Log) catchUp(d *description, size, now int64) bool {
 	v := &d.view
 	a := &v.active
@@ -30,7 +32,7 @@ func (l *Log) catchUp(d *description, size, now int64) bool {
 	durableTo := l.writer.cfg.DurableTo
 
 	// After a clean shutdown, a further batch must begin at exactly the described end, unless the log has holes.
-	// That check saves reading the last described batch.
+	// walkDurable and scan check that, which saves reading the last described batch.
 	closedCleanly := d.activeStampAtClose != stamp{} // a recovery checkpoint leaves it zero
 	nextBatchConfirmsEnd := closedCleanly && size > a.size && !holes
 	if !nextBatchConfirmsEnd && !asDescribed.matchesLastBatch() {
@@ -62,14 +64,14 @@ func (l *Log) catchUp(d *description, size, now int64) bool {
 		return allValid // the file has no unsynced part
 	}
 
-	unsynced := &rewritingFile{File: a.log, done: unsyncedPosition, size: size}
+	unsynced := &rewritingFile{File: a.log, done: unsyncedPosition, size: size} // writes back what is read
 	end, err := scan(unsynced, unsyncedPosition, size, syncedEnd, holes, func(b record.Batch, _ int64) error {
 		apply(b)
 		return nil
 	})
 	switch {
 	case err != nil || !allValid:
-		return false
+		return false // scan passes on only batches with a valid checksum, so no torn write explains these
 	case end.next < durableTo:
 		return false // synced records are invalid, which no torn write explains
 	}
@@ -81,7 +83,7 @@ func (l *Log) catchUp(d *description, size, now int64) bool {
 		case rejectLegacyAt(a.log, end.position, size) != nil:
 			return false // the bytes are unreadable, or a valid message of format v0 or v1 instead of a torn write
 		}
-		// This borrows Open's truncation and its log messages, which only read the copy of the view.
+		// This borrows Open's truncation and its log messages. They get a copy of the view, and truncate a's file.
 		o := opener{l: l, v: *v}
 		err := o.cutTail(a, size, end, durableTo)
 		if err != nil {
@@ -103,13 +105,13 @@ func (v *view) matchesLastBatch() bool {
 	}
 	epoch := epochAt(v.epochs, v.end-1)
 	// a.tail is the end offset and checksum of the last described batch. It is unrelated to a torn write.
-	knowsChecksum := a.tail.End == v.end // not of a batch that compaction has rewritten
+	knowsChecksum := a.tail.End == v.end // false if compaction has rewritten that batch
 	matches := a.size == 0               // an empty segment has no batch to compare
 	// Each batch overwrites the result, so that of the last one remains.
 	_, _, _, err := seek(a.log, lastIndexed, a.size, func(b record.Batch) bool {
 		sameEnd := b.LastOffset()+1 == v.end
 		sameChecksum := !knowsChecksum || a.tail.Sum == b.CRC()
-		epochUnknown := epoch < 0 || b.LeaderEpoch() < 0
+		epochUnknown := epoch < 0 || b.LeaderEpoch() < 0 // as in batches from before Kafka 0.11
 		sameEpoch := epochUnknown || b.LeaderEpoch() == epoch
 		matches = sameEnd && sameChecksum && sameEpoch
 		return false // continue with the next batch

@@ -23,7 +23,7 @@ import (
 //   - A written description is never revoked explicitly. It includes the stamp (modification time) of the log's
 //     directory, and is valid only while that is unchanged. Whatever removes or replaces described records
 //     creates, renames or removes a file there, in earlier releases too. Even a truncation within a segment first
-//     replaces barnabas.checkpoint. Appends and in-place repairs of corrupt batches leave a description valid. So
+//     replaces the log's own state file. Appends and in-place repairs of corrupt batches leave a description valid. So
 //     does dropping an epoch without records, which a checkpoint therefore omits (describeRunning).
 //   - That stamp was seen by two calls of Capture. The clock of the file system has thus advanced, and a
 //     later change cannot get the same stamp.
@@ -89,8 +89,12 @@ func (c *Checkpointer) Remove() error {
 	return c.file.remove()
 }
 
-// Open resumes a log from the more recent of its checkpoint and its description in closed, which is from the last
-// clean shutdown. It returns nil if the log needs a full Open.
+// Open resumes a log from its checkpoint, or from its description in closed, which is from the last clean shutdown.
+// It returns nil if the log needs a full Open.
+//
+// If the directory has changed since the checkpoint, the description from the shutdown may be the later one, and
+// open accepts it only by its own stamp. If the directory matches the checkpoint but its records do not, something is
+// wrong with the log, and only a full Open may decide what.
 func (c *Checkpointer) Open(closed *Closed, dir string, cfg Config, now int64) *Log {
 	fsys := c.file.fs
 	atShutdown := decodeDescription(closed.lookup(dir))
@@ -250,7 +254,8 @@ func (c *Checkpointer) isBeingSynced(l *Log) bool {
 	return fullySynced || synced > syncedAnyway
 }
 
-// describeRunning describes an open log. It returns nil if the log would now need a full Open.
+// describeRunning describes an open log, and may make its Close write more. It returns nil if the log would now
+// need a full Open.
 func describeRunning(l *Log) *description {
 	l.writer.Lock()
 	defer l.writer.Unlock()
@@ -260,7 +265,7 @@ func describeRunning(l *Log) *description {
 	}
 	d, err := newDescription(l, v)
 	if d == nil || err != nil {
-		return nil
+		return nil // the log has state that no description holds, or a stat failed; a later Capture tries again
 	}
 	// Synced records may be only in the commit journal (package journal), from which a start writes them to the
 	// file. The file's stamp thus proves nothing, and a zero one makes the start look for appends (catchup.go).
@@ -274,8 +279,8 @@ func describeRunning(l *Log) *description {
 		// rewrite the files changes the stamp, which invalidates the description.
 		l.writer.settled = false
 	}
-	// Thinning divides the segment into cells, and keeps the first index entry of each (thinning.go). Cells as wide
-	// as in a segment of at least 1 GiB keep the description below 0.01% of the size of the records. The newest
+	// Thinning divides the segment's bytes into cells, and keeps the first index entry of each (thinning.go). Cells
+	// as wide as in a segment of at least 1 GiB keep the indexes below 0.01% of the size of the records. The newest
 	// entry stays too, because a start reads from there to check the last batch.
 	a := &d.view.active
 	size := max(a.size, 1<<30)
@@ -308,7 +313,7 @@ func (c *Checkpointer) Flush() error {
 	err := c.file.add(durable)
 	if err != nil {
 		c.flushErrors++ // invalidates the last description of every log
-		c.file.load()
+		c.file.load()   // to learn which entries the file still has
 	}
 	return err
 }
