@@ -12,37 +12,49 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
-// This file writes entries, the journal's copies of appends, back to their segments. It takes one pass over the
-// journal, in file order. Each segment is a target, whose entries wait in a window of memory so that it gets few
-// large writes. When the window is full, a step writes and syncs the targets that have the most in it. A step
-// is small enough never to look like a stalled disk.
+// This file restores segments: after a crash or a failed sync, it writes the journal's copies of their appends back.
 //
-// A target ends in one of three states:
-//   - complete: it has all its entries;
-//   - stopped: an entry did not fit, because the segment is missing, too short or has other batches. If that
-//     entry may have been acknowledged, it and all later ones are saved in a file of their own (unapplied.go);
-//   - failed: a step had an I/O error. It gets no further step, which would replace the error.
+// Terms:
+//   - An entry is the copy of one append. Its position is the byte at which it belongs in its segment.
+//   - A run is the entries of one segment. Before a segment is truncated, replaced or removed, it is synced and its
+//     run is revoked. Those entries must never be applied, because the path may now name another file.
+//   - A target is a segment that is being restored, with the progress of that.
+//   - The window is the memory in which entries wait, so that each segment gets few large writes.
+//   - A step writes and syncs the waiting entries of some targets. Steps are small, because the broker takes a disk
+//     for stalled if one operation exceeds disk.stall.timeout.ms.
+//
+// A restore takes one pass over the journal, in file order. Whenever the window is full, steps write the targets that
+// have the most in it. At the end, drain (drain.go) writes the rest. Each target ends in one of four states:
+//   - complete: it has all its entries.
+//   - obsolete: its run was revoked meanwhile, and its entries are dropped.
+//   - stopped: an entry did not fit, because the segment is missing, is too short or has other batches there. No
+//     later entry is applied, since it would follow a gap or foreign records.
+//   - failed: a step had an I/O error. It gets no further step in this pass, which would replace the error.
+//
+// Invariant: no entry on which an acknowledgement may depend is given up. The caller (restore.go) keeps the
+// journal until a failed target is restored. For a stopped one, this file saves the remaining entries in a file of
+// their own, which the caller then gives its final name (unapplied.go).
 
 const (
-	// restoreStepBytes and restoreStepSegments bound a step.
+	// A step takes further targets until it has restoreStepBytes, and at most restoreStepSegments of them.
 	restoreStepBytes    = 8 << 20
 	restoreStepSegments = 32
-	// windowPerSegment is the size of a window for each segment. Larger writes would save little.
+	// A window has windowPerSegment for each of its targets, up to maxWindow. Larger writes would save little.
 	windowPerSegment = 512 << 10
 	maxWindow        = 512 << 20
 	// entryOverhead is about the memory of an entry without its data.
 	entryOverhead = 160
 )
 
-// windowBytes is the memory of all windows in the process.
+// windowBytes is the memory of all windows in the process. Each log directory has its own journal and window.
 var windowBytes atomic.Int64
 
-// windowBudget bounds windowBytes, except that each window may hold one step. A broker that starts has
-// memory to spare. One that serves clients has only what the Go runtime may not use.
+// windowBudget bounds windowBytes, except that each window may hold one step. It affects only speed. A broker
+// that starts has memory to spare, while one that serves clients needs most of its limit for them.
 func (j *Journal) windowBudget() int64 {
-	limit := memoryLimit.Load()
+	limit := memoryLimit.Load() // of the process
 	switch {
-	case limit <= 0:
+	case limit <= 0: // it is not known
 		return 128 << 20
 	case j.pastStartup.Load():
 		return limit / 16
@@ -52,27 +64,32 @@ func (j *Journal) windowBudget() int64 {
 
 // target is a segment that receives the entries of a run.
 type target struct {
-	path      string
-	reliedOn  int64            // entries below this position may have been acknowledged
-	restarted bool             // an earlier process or mount wrote the entries
-	obsolete  func() bool      // reports that the run was revoked, so that path may name another segment
-	saved     *unappliedWriter // nil if the entries come from such a file
+	path string
+	// reliedOn is the position up to which appends may have been acknowledged on the strength of the journal alone.
+	// An entry beyond it follows an append that the journal has no copy of. Only a sync of the segment itself could
+	// acknowledge that entry, and the segment then needs no restore to have it.
+	reliedOn  int64
+	restarted bool             // an earlier process or mount wrote the entries, so apply may find them on the disk
+	obsolete  func() bool      // reports whether the run has been revoked since the restore began
+	saved     *unappliedWriter // takes what does not fit; nil if the entries are being read from such a file
 
-	seen    int           // entries so far
+	seen    int           // entries so far; the caller detects a corrupt journal by getting fewer than it expects
 	pending []storedEntry // those in the window
-	data    pageBuffer    // of pending, until the step
+	data    pageBuffer    // a copy of their data, until the step
 	bytes   int64         // the memory of both
 	file    vfs.File      // open during a step
 
 	stopped    bool // an entry did not fit, so no later one is applied
-	incomplete bool // those entries may have been acknowledged
+	incomplete bool // the entries from that one on may include acknowledged ones, and so are saved
 	failure    failure
 }
 
 // failure is a step that could not be written. The zero value means none.
 type failure struct {
-	err     error
-	entries []storedEntry // without their data
+	err error
+	// entries lets the caller repeat just this step, to learn whether another pass is worthwhile. They have no
+	// data, which is then read from the journal again.
+	entries []storedEntry
 }
 
 type window struct {
@@ -81,7 +98,8 @@ type window struct {
 	bytes   int64
 }
 
-// copyEntries durably writes the entries of runs to their targets, which record their own failures.
+// copyEntries writes and syncs the entries of runs to their targets, which record their own failures. Its error
+// means that the journal files could not be read.
 func (j *Journal) copyEntries(files []*file, byRun map[uint64]*target) error {
 	w := &window{j: j, targets: slices.Collect(maps.Values(byRun))}
 	defer w.free(w.targets)
@@ -109,7 +127,7 @@ func (w *window) add(t *target, e storedEntry) {
 	if t.bytes >= restoreStepBytes {
 		w.write([]*target{t}, w.j.writeStep)
 	} else if w.full() {
-		w.shrinkTo(w.bytes - restoreStepBytes/2)
+		w.shrinkTo(w.bytes - restoreStepBytes/2) // one step normally frees that much, and the rest keeps growing
 	}
 }
 
@@ -154,7 +172,7 @@ func firstStep(targets []*target) []*target {
 	return targets
 }
 
-// write passes a step to writeStep with the data of its entries, and then frees that.
+// write passes a step to writeStep with the data of its entries, and then frees that. drain has its own writeStep.
 func (w *window) write(step []*target, writeStep func([]*target)) {
 	entries := 0
 	for _, t := range step {
@@ -184,8 +202,8 @@ func (j *Journal) writeStep(step []*target) {
 	parallel.Each(step, len(step), (*target).endStep)
 }
 
-// writePending writes entries even if the page cache has them: after a failed sync the kernel considers
-// such pages clean.
+// writePending applies a target's waiting entries to its segment, or saves them once it has stopped. It writes them
+// even if the page cache has them: after a failed sync the kernel considers such pages clean.
 func (j *Journal) writePending(t *target) error {
 	unapplied := t.pending
 	if !t.stopped {
@@ -195,26 +213,29 @@ func (j *Journal) writePending(t *target) error {
 		}
 		switch {
 		case t.obsolete():
-			return nil // only a check after the open shows that the file is the run's
+			// A run is revoked before its file is replaced. Checking after the open thus shows that f is the run's.
+			return nil
 		case errors.Is(err, vfs.ErrNotExist):
-			err = j.checkDir() // the segment counts as missing only if the log directory is still there
+			// If the whole log directory is gone, its disk may only be unmounted. That is a failure, to be retried.
+			err = j.checkDir()
 		case err == nil:
-			unapplied, err = apply(f, t.pending, t.restarted)
+			unapplied, err = apply(f, t.pending, t.restarted) // returns those from the first that does not fit
 		}
 		if err != nil || len(unapplied) == 0 {
 			return err
 		}
 		t.stopped = true
-		// Entries beyond reliedOn follow bytes that needed a flush, so no commit has acknowledged them.
+		// An entry from reliedOn on usually does not fit because a crash has lost the unsynced append before it. No
+		// acknowledgement depends on the journal's copy of it or of any later one, so these are dropped.
 		t.incomplete = unapplied[0].position < t.reliedOn
 	}
 	if t.incomplete && t.saved != nil {
-		return t.saved.write(unapplied)
+		return t.saved.write(unapplied) // durably; the caller discards the file if the run is revoked meanwhile
 	}
 	return nil
 }
 
-// endStep syncs and closes the segment. After an error it keeps the step's entries, so that it can be repeated.
+// endStep syncs and closes the segment. After an error it keeps the step's entries in t.failure.
 func (t *target) endStep() {
 	if t.file != nil {
 		if t.failure.err == nil {
