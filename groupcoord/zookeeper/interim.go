@@ -13,23 +13,36 @@ import (
 
 // This file publishes interim generations, which keep partitions read while a Kafka-protocol member is busy.
 //
-// A generation is the member list and the partition maps from which ZooKeeper-based consumers compute their
-// assignment. In a mixed group it includes placeholders: fake consumers whose partitions go to the
-// Kafka-protocol members. Any change can move those partitions, so the next regular generation waits until
-// these members have released what they lose. A member that does not poll can take minutes to do so.
+// Terms:
+//   - A consumer is a ZooKeeper-based member of a group. A mixed group also has Kafka-protocol members.
+//   - A generation is what the consumers read to compute their assignment: the member list, and each topic's
+//     partition map (the data of /brokers/topics/<topic>). A consumer's share follows from its place in the list.
+//   - A placeholder is a fake consumer in that list, whose partitions go to the Kafka-protocol members.
+//   - Such a member holds a partition from its assignment until it has released it.
+//   - A newcomer is a registered consumer that the published generation lacks, or has with another subscription.
+//     It waits for a generation that includes it: its broker delays its registration, or else its read of the maps.
+//   - A generation is complete once all its partitions are claimed, or nobody will claim the rest.
+//
+// Any change can move the placeholders' partitions, so the next regular generation waits until the Kafka-protocol
+// members have released what they lose. A member that does not poll can take minutes to do so.
 //
 // An interim generation bridges that wait. It has no placeholders, and its partition maps omit what the
-// Kafka-protocol members hold, so the consumers divide all the rest. If a consumer's rebalance listener
-// fails on such maps, the group falls back (fallback.go) and gets complete maps again.
+// Kafka-protocol members hold, so the consumers divide all the rest. Some applications' rebalance listeners fail on
+// such maps. The group then falls back (fallback.go), and gets complete maps again if a usable member list exists.
+// A consumer whose claims are refused has only a few attempts (rebalance.max.retries) before it gives up.
 //
 // Invariant: an interim generation omits every partition that a Kafka-protocol member holds when it is published.
 // The complete maps after a fallback do not guarantee that (canRepeatInterrupted). Even then no partition gets two
 // readers, because the metadata state machine (Apply) refuses the claim of one that such a member holds.
 //
-// The methods belong to batch, which collects the changes that await publication. Those named turn... run in the
-// group's turn, one pass that decides whatever can be decided now. gen.row (state.Legacy) is the published
-// generation, or nil, and state.Shown is one of its members. live.want is the next regular generation. View is the
-// current metadata, and others answers for the Kafka-protocol members.
+// The methods belong to batch, which collects the changes that await publication, with their reasons (why) for the
+// group's history. Those named turn... run in the group's turn, one pass that decides whatever can be decided now.
+// They use these fields:
+//
+//	gen.row    the published generation (state.Legacy), or nil, which its methods accept; state.Shown is a member
+//	live.want  the next regular generation, as the current registrations call for
+//	View       the current metadata
+//	others     answers for the Kafka-protocol members; assignor is the side that assigns to them
 
 // busyAfter is how long the group waits before an interim generation. It exceeds the default heartbeat
 // intervals of both protocols, so that members that poll in time cause none.
@@ -47,7 +60,7 @@ func (gn *generation) isInterim() bool { return gn.row != nil && len(gn.row.Omit
 // consumer group (KIP-848), which the coordinator assigns. It runs only while no change awaits publication.
 func (bt *batch) turnBusyReceiver() {
 	if !bt.gen.row.Placeholders() || !bt.assignor.AwaitsRejoin(bt.name) {
-		bt.rejoinDueSince = core.Never
+		bt.rejoinDueSince = core.Never // the latest possible time, so the min below starts a new wait
 		return
 	}
 	bt.rejoinDueSince = min(bt.rejoinDueSince, bt.Now)
@@ -62,9 +75,9 @@ func (bt *batch) turnInterim(since time.Duration) {
 		return
 	}
 	if !bt.allowsInterim() {
-		return
+		return // a published interim generation stays until the regular one, and newcomers wait for that
 	}
-	waitedLongEnough := bt.sched.reached(since + busyAfter)
+	waitedLongEnough := bt.sched.reached(since + busyAfter) // if not, the group gets a turn then
 	if waitedLongEnough && bt.needsInterim() {
 		bt.publishInterim()
 	}
@@ -90,8 +103,8 @@ func (bt *batch) allowsInterim() bool {
 // known not to.
 func (bt *batch) mayIgnoreMaps(memberID string) bool {
 	p := bt.live.regs[memberID]
-	// Both tests are needed: kafka-node's registration has the JVM format too, and an unrecognized client gets
-	// DialectJVM by default.
+	// The dialect is the client library that a registration suggests, and jvmFormat compares its exact text. Both are
+	// needed: kafka-node's text has the JVM format too, and an unrecognized client gets DialectJVM by default.
 	return p.reg.Dialect != state.DialectJVM || !p.jvmFormat
 }
 
@@ -124,7 +137,8 @@ func (bt *batch) leavesPartitionUnread() bool {
 			continue // it is deleted, or ACLs hide it from the consumers
 		}
 		for n := range t.Partitions {
-			if !bt.goesToConsumer(t, n) && !bt.View.Holding(bt.name, name, n).ByMember() {
+			heldByKafkaMember := bt.View.Holding(bt.name, name, n).ByMember()
+			if !bt.goesToConsumer(t, n) && !heldByKafkaMember {
 				return true
 			}
 		}
@@ -149,42 +163,51 @@ func (bt *batch) goesToConsumer(t *state.Topic, n int32) bool {
 // publishInterim proposes an interim generation for the current consumers.
 func (bt *batch) publishInterim() {
 	if !bt.gen.isInterim() {
-		// For restoreCompleteMaps. Before the first generation, the consumers had an empty member list.
+		// For restoreCompleteMaps. Before the first generation the member list was empty. Repeating that makes all
+		// consumers newcomers again, so that they wait instead of failing.
 		bt.interrupted = cmp.Or(bt.gen.row, &state.Legacy{})
 	}
 	if len(bt.why) == 0 {
 		bt.addReason("members", "partitions have no reader")
 	}
 	next := bt.withoutPlaceholders()
-	next.OmitHeld = true // Apply computes the set, so it cannot be outdated
-	next.Rebalance = bt.explanation(false)
+	next.OmitHeld = true                   // Apply computes the set, so it cannot be outdated
+	next.Rebalance = bt.explanation(false) // its entry in the history, from bt.why
 	next.Rebalance.Text += "; a Kafka-protocol member is busy, " +
 		"so the consumers divide the partitions that no such member holds"
-	bt.markReported()
+	bt.markReported() // the next entry need not repeat these reasons
 	bt.proposeBridge(next)
 }
 
 // restoreCompleteMaps replaces an interim generation with one that has all partitions, and whose placeholders
-// are meant to get what the Kafka-protocol members hold. It repeats the earlier member list if that still
-// fits, and otherwise adds enough placeholders to cover the omitted partitions.
+// are meant to get what the Kafka-protocol members hold. There are two candidates for its member list:
+//
+//   - The interrupted list is that of the generation before the interim ones. It returns each consumer to the share
+//     that it had. It lacks those that have joined since, which wait as newcomers.
+//   - The padded list has the current consumers, and as many placeholders as it takes for them to get all that is
+//     held. The consumers' shares are smaller, and there may be no such number.
 func (bt *batch) restoreCompleteMaps() {
 	next := bt.withoutPlaceholders()
-	next.Placeholders = bt.covering(bt.name)
-	isCovered := next.Placeholders != nil
+	padding := bt.covering(bt.name)
+	canPad := padding != nil
 	switch {
-	case isCovered && bt.topicGrewSinceInterruption():
-		// The earlier list would now give the consumers what is held, and they would use up their attempts.
+	case canPad && bt.topicGrewSinceInterruption():
+		// The interrupted list may now give the consumers what is held, and they would use up their attempts.
+		next.Placeholders = padding
 	case bt.canRepeatInterrupted():
+		// After a topic has grown this is a risk too, but on the interim generation the listeners fail for certain.
 		next.Members, next.Placeholders = memberListOf(bt.interrupted)
-	case !isCovered:
-		return // no number of placeholders covers what is held, so the interim generation stays
+	case canPad:
+		next.Placeholders = padding
+	default:
+		return // neither list is usable, so the interim generation stays until the release
 	}
 	next.Rebalance = bt.explanation(false)
 	next.Rebalance.Cause = "mode"
 	next.Rebalance.Text = "the group has " + setting.LegacyFallbackKey +
 		" set, so the consumers' listeners get all partitions again"
-	// The reason is not part of this generation's history entry. It is kept for the regular generation, which is
-	// published only after the release.
+	// This generation's history entry is written above. The reason that is added now is for the entry of the next
+	// regular generation, which is published only after the release.
 	if len(bt.why) == 0 {
 		bt.addReason("members", releasedReason)
 	}
@@ -211,7 +234,7 @@ func (bt *batch) topicGrewSinceInterruption() bool {
 		return false // an earlier coordinator began the interim generation
 	}
 	return slices.ContainsFunc(bt.interrupted.Topics, func(before state.ShownTopic) bool {
-		now, exists := bt.View.Topic(before.Name)
+		now, exists := bt.View.Topic(before.Name) // by name: shares depend only on the count, even in a recreated topic
 		return exists && now.Partitions > before.Partitions
 	})
 }
@@ -223,7 +246,7 @@ func (bt *batch) withoutPlaceholders() *statepb.PublishGeneration {
 		Generation: bt.gen.number + 1,
 		Members:    bt.live.want.members,
 		Topics:     bt.live.want.topics,
-		AllTopics:  bt.live.want.hasFilter,
+		AllTopics:  bt.live.want.hasFilter, // a consumer with a wildcard also reads the list of topics
 	}
 }
 
@@ -244,7 +267,7 @@ func memberListOf(row *state.Legacy) (consumers []string, placeholders []*statep
 			consumers = append(consumers, m.ID)
 			continue
 		}
-		reg, _ := state.ParseRegistration(m.Node.Data)
+		reg, _ := state.ParseRegistration(m.Node.Data) // Apply wrote it, so it is valid
 		placeholders = append(placeholders, &statepb.Placeholder{Id: m.ID, Topics: topicsOf(reg)})
 	}
 	return consumers, placeholders

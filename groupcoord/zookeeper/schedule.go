@@ -63,6 +63,9 @@ func (sc *schedule) put(cmd *statepb.Command) {
 // until an operator raises the feature level.
 const tooLargePause = 10 * time.Second
 
+// staleViewPause is the back-off after Apply has rejected views because a member claimed or released.
+const staleViewPause = 10 * time.Millisecond
+
 // putSettled ends a put, and backs off if it failed.
 func (sc *schedule) putSettled(r core.RequestID, res *statepb.Result, hasViews bool) {
 	if sc.putting == r {

@@ -35,17 +35,29 @@ import (
 // Invariants:
 //   - A partition enters a view only if no other member of either kind holds it. A classic group's leader can
 //     still assign one that is in a view without an owner znode. Claims then fail, and revoke drops it.
-//   - A partition enters Revoking only while its holder has the owner znode. Otherwise the znode's absence
-//     would not prove that the holder has read its new view.
+//   - A member stops holding a partition only while it has no owner znode for it, and only a holder's claim succeeds.
+//     A consumer fetches only what it owns. Together these give a partition one reader, even if a consumer claims from
+//     an outdated view, as 0.8.1 can: either the claim is refused, or the partition stays until the next release.
+//   - A partition enters Revoking only while its holder has the owner znode, whose deletion is the acknowledgement.
+//     A member without one may be in a rebalance and about to claim. It gets claimGrace instead.
 //   - A slow member keeps its target however long it takes, and gets an event whenever it would on Kafka.
 //
 // The views are stored with the published generation, a numbered snapshot of the group's members and topics. That is
 // gen.row, of type state.Legacy. They change by proposals to the metadata log, whose state machine (Apply) rejects
-// one if a claim or release has overtaken it. New members, topics or targets start a new generation, and all other
-// steps only revise the current one.
+// one if a claim or release has overtaken it. New members, topics, targets or assignors start a new generation, and
+// all other steps only revise the current one. A turn is one pass that decides whatever can be decided now.
 //
 // "View" in these comments is a member view. The type views is their reconciler, and its field View is unrelated:
 // it is the current snapshot of the cluster's metadata.
+//
+// A classic group is one whose Kafka-protocol members use JoinGroup, and whose leader assigns. The takeover converts
+// it to a consumer group (KIP-848), which the coordinator assigns.
+//
+// Three limits are defined elsewhere. None of them moves a partition that a member owns.
+//
+//	maxDelay        1.5 s  the longest wait for a takeover
+//	CompleteWithin  10 s   the time that members have to claim a generation's partitions
+//	stalledAfter    15 s   a member is stalled if its owner znodes have not matched its view for this long
 
 const (
 	// claimGrace is how long an unclaimed partition stays in a view whose target has lost it. The member
@@ -54,8 +66,6 @@ const (
 	// shortClaimGrace applies to a member that is stalled or has yet to release, and is thus unlikely to
 	// have read its view.
 	shortClaimGrace = time.Second
-	// staleViewPause is the back-off after Apply has rejected views because a member claimed or released.
-	staleViewPause = 10 * time.Millisecond
 )
 
 // views reconciles a group's member views.
@@ -74,9 +84,9 @@ type views struct {
 	converged bool                 // every member has claimed its target
 
 	replan     bool                      // the targets must be recomputed
-	kafkaSide  string                    // digest of the Kafka-protocol members when the targets were last stored
-	planned    map[string]map[string]int // mode.streams at that time, or nil
-	kafkaEpoch int32                     // of the Kafka-protocol members in the last turn
+	kafkaSide  string                    // what the stored targets assumed of the Kafka-protocol members, as a digest
+	planned    map[string]map[string]int // mode.streams at that time, or nil; retarget finds changes by it
+	kafkaEpoch int32                     // their generation in the last turn, which can change without the digest
 	checked    *state.Legacy             // the row that the last reconciliation saw
 	checkAt    time.Duration             // when to reconcile again even if that row is still current
 }
@@ -88,8 +98,11 @@ func (vs *views) recheckAt(at time.Duration) { vs.checkAt = min(vs.checkAt, at) 
 
 // viewMember is a member during one reconciliation.
 type viewMember struct {
-	state.MemberView // the next view
-	*progress        // its counts of unclaimed and unreleased partitions
+	// The next view. Besides the three sets it has Stalled, and Changed: the zxid of the member's last event.
+	state.MemberView
+	// What outlasts a reconciliation: the counts unclaimed (of Assigned) and unreleased (of Revoking), and
+	// surplusSince, the start of claimGrace. A member has acknowledged its view when both counts are 0.
+	*progress
 
 	id      string
 	was     state.MemberView   // the published view or, without one, the member's claims
@@ -125,14 +138,14 @@ func (vs *views) turnViews() {
 
 	members := vs.observeMembers()
 	if vs.replan {
-		vs.retarget(members, kafkaSide)
+		vs.retarget(members, kafkaSide) // sets each Target, which has only partitions that exist
 	}
 	newGeneration := vs.needsGeneration(members)
 	groupChanged := newGeneration && vs.groupChanged()
 	for _, m := range members {
 		vs.updateStall(m)
-		// A stalled member has not followed its view for stalledAfter. An unfinished one has stopped its fetchers for
-		// a rebalance, and not restarted them. On Kafka, a change of the group gives either another chance.
+		// An unfinished member has stopped its fetchers for a rebalance, and not restarted them. Like a stalled one,
+		// it may have used up its attempts. On Kafka, a change of the group gives either another chance.
 		// The member's broker does that too, but only if the member is connected now. The two cause one rebalance:
 		// both act on the same publication, which fires the watch at most once (jvmconsumer.Tracker.Notify).
 		mayHaveGivenUp := m.Stalled || m.Unfinished()
@@ -149,18 +162,19 @@ func (vs *views) turnViews() {
 	}
 }
 
-// awaitsTakeover reports whether the Kafka-protocol members still form a classic group, whose leader assigns. The
-// takeover converts that to a consumer group (KIP-848), which the coordinator assigns. A consumer that got its
-// view earlier would start without a share. The wait ends after maxDelay, or once others.GaveUp finds it needless.
+// awaitsTakeover reports whether pending changes must wait for the takeover of a classic group. Until then its
+// members may hold any partition, so a consumer that got its view earlier would start without a share.
 func (vs *views) awaitsTakeover() bool {
 	kafkaGroup, ok := vs.View.Group(vs.name)
 	switch {
 	case !ok || kafkaGroup.Consumer:
 		return false // there is no classic group
 	case vs.batch.since == core.Never:
-		return false // no change awaits publication
+		return false // no consumer awaits a first view, and the existing views must go on reconciling
 	}
-	return !vs.others.GaveUp(vs.name, vs.batch.since+maxDelay)
+	// The wait ends after maxDelay, or sooner if the two kinds of member have no topic in common.
+	waitHasEnded := vs.others.GaveUp(vs.name, vs.batch.since+maxDelay)
+	return !waitHasEnded
 }
 
 // isReconciliationDue reports whether a reconciliation may find a step to take. Each one visits all
@@ -221,12 +235,13 @@ func (vs *views) observeMember(memberID string, inherited map[string][]int32) *v
 	} else {
 		m.was.Assigned = subset(vs.partitionSet(inherited), owns)
 		m.was.Target = m.was.Assigned
-		m.nudge = m.joining || vs.gen.disputed // if two members claimed one partition, it may have given up
+		// A generation is disputed if two members computed the same partition from it. The loser may have given up.
+		m.nudge = m.joining || vs.gen.disputed
 	}
 	m.MemberView = m.was
 	m.owned = subset(union(m.was.Assigned, m.was.Revoking), owns)
 	m.unreleased = count(m.Revoking, m.owned.Has)
-	// This pass counts m.outdated too. m.Changed is the zxid at which the member was last asked to rebalance.
+	// This pass counts m.outdated too.
 	m.unclaimed = count(m.Assigned, func(p state.TopicIDPartition) bool {
 		z := vs.View.ClaimOf(vs.name, memberID, p)
 		if z == nil {
@@ -303,11 +318,13 @@ func (vs *views) notYetNeeded(members []*viewMember) (targets state.PartitionSet
 // that it has acknowledged by a release.
 func (vs *views) revoke(m *viewMember, notYetNeeded state.PartitionSet) {
 	stays := func(p state.TopicIDPartition) bool {
-		readsMeanwhile := notYetNeeded.Has(p) && m.was.Assigned.Has(p) // a revocation is not undone for this
+		// Undoing a revocation costs a further rebalance. That is worthwhile only if the partition is there to stay.
+		readsMeanwhile := notYetNeeded.Has(p) && m.was.Assigned.Has(p)
 		return m.Target.Has(p) || readsMeanwhile
 	}
 	// Such a partition must leave, but cannot be revoked without an owner znode. It stays for a while, in
-	// case the member is about to claim it, and is then dropped.
+	// case the member is about to claim it, and is then dropped. A joining member is not about to: its registration
+	// is answered only after this view is published.
 	isUnclaimedSurplus := func(p state.TopicIDPartition) bool { return !stays(p) && !m.owned.Has(p) && vs.exists(p) }
 	mayClaimSurplus := !m.joining && count(m.Assigned, isUnclaimedSurplus) > 0
 	inGrace := vs.updateClaimGrace(m, mayClaimSurplus)
@@ -318,7 +335,8 @@ func (vs *views) revoke(m *viewMember, notYetNeeded state.PartitionSet) {
 		switch {
 		case !m.owned.Has(p) && vs.heldByKafkaMember(p):
 			// A classic group can take a partition while the consumer is unregistered. If that returns with its
-			// view, it can never claim the partition, and the view would block the takeover (awaitsTakeover).
+			// view, it can never claim the partition, and the view would block the takeover for good. This runs once
+			// awaitsTakeover has stopped waiting.
 			return false
 		case stays(p):
 			return true
@@ -369,7 +387,8 @@ func (vs *views) returnsToOwner(m *viewMember, p state.TopicIDPartition) bool {
 	case published.Partitions != 0:
 		return false // the members already see a topic of this name
 	case vs.View.Level() < state.GroupFactsLevel:
-		// Below this feature level, the partition gets its start offset only after the release (newpartitions.go).
+		// The coordinator commits offset 0 for a new partition (newpartitions.go). Below this feature level it does so
+		// only after the release, because the owner could overwrite that with its position in the deleted topic.
 		return false
 	case vs.View.ClaimOf(vs.name, m.id, p) == nil:
 		return false // the owner znode is not this member's
@@ -405,7 +424,8 @@ func (vs *views) proposeChanges(members []*viewMember, newGeneration bool, kafka
 		return false
 	}
 	vs.converged = false
-	vs.checkAt = vs.Now // a rejection changes no row, and so would cause no reconciliation
+	vs.checkAt = vs.Now // a rejection changes no row, and so would cause no reconciliation; sched adds a back-off
+	// Level is the lowest feature level that can apply the command. KafkaSide was set only if the cluster has more.
 	vs.sched.put(&statepb.Command{Level: feature.MemberViews, Body: &statepb.Command_PublishViews{PublishViews: cmd}})
 	return true
 }
@@ -414,7 +434,7 @@ func (vs *views) proposeChanges(members []*viewMember, newGeneration bool, kafka
 func (vs *views) changedViews(members []*viewMember) (changed []*statepb.MemberView) {
 	newTopics := vs.newTopics()
 	for _, m := range members {
-		// As on Kafka, the deletion of a topic is no reason to rebalance.
+		// As on Kafka, the deletion of a topic is no reason to rebalance. m.Assigned has lost its partitions already.
 		seesOtherPartitions := !m.Assigned.Equal(subset(m.was.Assigned, vs.exists))
 		rebalances := m.nudge || m.awaitsMore || seesOtherPartitions
 		upToDate := vs.gen.row.ViewOf(m.id) != nil && m.isUnchanged()
@@ -468,7 +488,7 @@ func (vs *views) newTopics() []string {
 // nextGeneration builds the generation that carries new targets, with its entry in the group's history.
 func (vs *views) nextGeneration(members []*viewMember, kafkaSide string) *statepb.PublishGeneration {
 	switch {
-	case len(vs.batch.why) > 0: // a join or leave explains it
+	case len(vs.batch.why) > 0: // the batch has a reason already, such as a join
 	case kafkaSide != vs.kafkaSide:
 		vs.batch.addReason("members", "the group's Kafka-protocol members changed")
 	case vs.batch.since == core.Never: // the topics have not changed either
@@ -489,7 +509,8 @@ func (vs *views) nextGeneration(members []*viewMember, kafkaSide string) *statep
 }
 
 // completeViews closes the generation's history entry once every member has claimed its target, or
-// after CompleteWithin. Reconciliation continues either way.
+// after CompleteWithin. Reconciliation continues either way. It runs only if there was nothing to propose, so a
+// generation is published.
 func (vs *views) completeViews(members []*viewMember) {
 	// Name a member whose owner znodes do not match its view, rather than one that waits for that member.
 	late := slices.IndexFunc(members, func(m *viewMember) bool { return !m.acknowledged() })
@@ -507,6 +528,7 @@ func (vs *views) completeViews(members []*viewMember) {
 	case !vs.converged:
 		waitedFor = state.Clip(members[late].id) + ", which has not reached its assignment"
 	}
-	vs.recheckAt(vs.Now)                                  // in case Apply rejects it
-	vs.gen.complete(waitedFor, vs.requests.takeGateUse()) // the entry also says how long requests were deferred
+	vs.recheckAt(vs.Now)                   // in case Apply rejects it
+	deferrals := vs.requests.takeGateUse() // the entry also says how long requests were deferred
+	vs.gen.complete(waitedFor, deferrals)
 }
