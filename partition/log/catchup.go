@@ -11,14 +11,16 @@ import (
 //
 // Config.DurableTo is the record offset at which the synced batches end. Only their headers are read here, because
 // Log.Read verifies checksums when it serves them. Transaction markers are the exception: they decide the outcome of
-// earlier records, and are read whole. The unsynced batches are verified, and written again in case an earlier sync
-// failed. A view is the log's segments, offsets and epochs. Its end is a record offset, while sizes and positions
-// count bytes in the file.
-// A log has holes if compaction may have left gaps between the offsets of its batches.
+// earlier records, and are read whole. The unsynced batches are verified and written again, because after a failed sync
+// the kernel considers their pages clean.
 //
-// Invariant: the file is truncated only if it has the described last batch, as far as matchesLastBatch can tell,
-// and never below Config.DurableTo. In any other case the caller falls back to Open, which reports corruption and
-// can move the valid batches behind it to a new segment (split.go).
+// A view is the log's segments, offsets and epochs. Its end is a record offset, while sizes and positions count bytes
+// in the file. A log has holes if compaction may have left gaps between the offsets of its batches. That includes the
+// active segment, because a follower copies batches that its leader has compacted.
+//
+// Invariant: the file is truncated only if it has the described last batch, or none was described, and never below
+// Config.DurableTo. In any other case the caller falls back to Open, which reports corruption and can move the valid
+// batches behind it to a new segment (split.go).
 
 // catchUp advances d.view to the end of the active segment's file, which has size bytes, and truncates a torn
 // write. It returns false after an I/O error, if the batches do not continue the described log, or if no torn write
@@ -27,13 +29,14 @@ import (
 func (l *Log) catchUp(d *description, size, now int64) bool {
 	v := &d.view
 	a := &v.active
-	asDescribed := *v
+	asDescribed := *v // a shallow copy suffices: apply changes nothing below the described end
 	holes := l.compaction.holes.Load()
 	durableTo := l.writer.cfg.DurableTo
 
 	// After a clean shutdown, a further batch must begin at exactly the described end, unless the log has holes.
-	// walkDurable and scan check that, which saves reading the last described batch.
-	closedCleanly := d.activeStampAtClose != stamp{} // a recovery checkpoint leaves it zero
+	// walkDurable and scan check that. It is weaker evidence than matchesLastBatch, but saves a read for each log,
+	// and is never the basis of a truncation.
+	closedCleanly := d.activeStampAtClose != stamp{} // the file's size and time; zero in a recovery checkpoint
 	nextBatchConfirmsEnd := closedCleanly && size > a.size && !holes
 	if !nextBatchConfirmsEnd && !asDescribed.matchesLastBatch() {
 		return false
@@ -47,23 +50,29 @@ func (l *Log) catchUp(d *description, size, now int64) bool {
 			allValid = allValid && errStale == nil
 		}
 		allValid = allValid && badMarker(b) == nil
+		// Index the batch (bytesSince counts from the last index entry), and update its producer's state.
 		l.writer.bytesSince = a.add(b, l.writer.bytesSince, l.writer.cfg.IndexIntervalBytes)
 		l.producers.note(a, b, now)
 		v.end = b.LastOffset() + 1
 	}
 
+	// walkDurable applies headers, and stops before the first batch that reaches durableTo. It returns the position of
+	// that batch, and the end offset of the one before.
 	unsyncedPosition, syncedEnd, err := l.walkDurable(a.log, a.size, size, v.end, apply)
 	switch {
 	case err != nil:
 		return false // a synced header is corrupt or unreadable
 	case holes && syncedEnd < durableTo:
-		// No checksum covers a base offset. One that corruption has raised passes as a hole, and ends the walk
-		// early. The synced batches behind it must not be taken for a torn write (see checkDurableBoundary).
+		// No checksum covers a base offset. One that corruption has raised beyond durableTo passes as a hole, and
+		// stops the walk early. The synced batches behind it must not be taken for a torn write. Without holes,
+		// walkDurable has reported such a gap as an error.
 		return false
 	case unsyncedPosition == size:
 		return allValid // the file has no unsynced part
 	}
 
+	// scan applies whole batches until one is invalid. end has the position and the next offset at which it stopped,
+	// and the cause if that was before the end of the file.
 	unsynced := &rewritingFile{File: a.log, done: unsyncedPosition, size: size} // writes back what is read
 	end, err := scan(unsynced, unsyncedPosition, size, syncedEnd, holes, func(b record.Batch, _ int64) error {
 		apply(b)
@@ -107,7 +116,7 @@ func (v *view) matchesLastBatch() bool {
 	// a.tail is the end offset and checksum of the last described batch. It is unrelated to a torn write.
 	knowsChecksum := a.tail.End == v.end // false if compaction has rewritten that batch
 	matches := a.size == 0               // an empty segment has no batch to compare
-	// Each batch overwrites the result, so that of the last one remains.
+	// seek walks the headers from the last index entry. Each overwrites the result, so that of the last one remains.
 	_, _, _, err := seek(a.log, lastIndexed, a.size, func(b record.Batch) bool {
 		sameEnd := b.LastOffset()+1 == v.end
 		sameChecksum := !knowsChecksum || a.tail.Sum == b.CRC()

@@ -10,9 +10,9 @@ import (
 // Checkpointer writes recovery checkpoints for the open logs of a log directory, so that a start after a
 // crash reads only what was appended since. See docs/design/log-recovery.md.
 //
-// A recovery checkpoint is a description of a log: its segments, indexes, epochs and producer state. Closing
-// writes the same at a shutdown. A start resumes a log from a valid description, and otherwise needs a full Open:
-// the package's function Open, which scans the files. A log's backlog is what a start would have to read of it now.
+// A recovery checkpoint is a description of a log: its segments, indexes, epochs and producer state. A clean shutdown
+// writes a description too (closed.go). A start resumes a log from a valid one, and otherwise needs a full Open: the
+// package's function Open, which scans the files. A log's backlog is what a start would have to read of it now.
 // A view is an immutable snapshot of a log's segments, offsets and epochs.
 //
 // A checkpoint takes two steps. Capture encodes the description, which then waits in memory. Flush appends it
@@ -84,7 +84,7 @@ func NewCheckpointer(fsys vfs.FS, root string) *Checkpointer {
 // Load finds the checkpoints of earlier processes.
 func (c *Checkpointer) Load() { c.file.load() }
 
-// Remove deletes the checkpoints that were loaded or written.
+// Remove deletes all checkpoints at once, for a caller that knows the segments may lack described records.
 func (c *Checkpointer) Remove() error {
 	return c.file.remove()
 }
@@ -206,8 +206,8 @@ func (c *Checkpointer) Backlog(l *Log) (saved, cost int64) {
 // Capture describes a log for the next Flush if its backlog is at least minBacklog, and returns the size of the
 // description. again means that a later call may succeed even if the log is neither changed nor synced.
 //
-// Calls for one log must be further apart than the resolution of modification times. A directory's time
-// counts only when it is seen for the second time, because a further change could otherwise get the same.
+// The caller must keep calls for one log further apart than the resolution of modification times. A directory's
+// time counts only when it is seen for the second time, because a further change could otherwise get the same.
 func (c *Checkpointer) Capture(l *Log, minBacklog int64) (bytes int64, again bool) {
 	if !c.isBeingSynced(l) {
 		return 0, false
