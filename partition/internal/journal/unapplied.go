@@ -196,7 +196,7 @@ func (j *Journal) Reapply(dir string) error {
 				return err
 			}
 			readAll := t.seen == r.entries // otherwise a frame has become corrupt since it was counted
-			saved.applied = t.failure.err == nil && !t.incomplete && readAll
+			saved.applied = t.failure.err == nil && !t.mustSave && readAll
 			return t.failure.err
 		})
 		if err != nil {

@@ -16,8 +16,9 @@ import (
 //
 // Terms:
 //   - An entry is the copy of one append. Its position is the byte at which it belongs in its segment.
-//   - A run is the entries of one segment. Before a segment is truncated, replaced or removed, it is synced and its
-//     run is revoked. Those entries must never be applied, because the path may now name another file.
+//   - A run is the entries of one segment. It is revoked before the segment is truncated, replaced or removed, and
+//     must never be applied after that. Such a change first waits for a running restore, with one exception: the
+//     deletion of a whole replica. A new replica may then have another file at the same path.
 //   - A target is a segment that is being restored, with the progress of that.
 //   - The window is the memory in which entries wait, so that each segment gets few large writes.
 //   - A step writes and syncs the waiting entries of some targets. Steps are small, because the broker takes a disk
@@ -27,13 +28,13 @@ import (
 // have the most in it. At the end, drain (drain.go) writes the rest. Each target ends in one of four states:
 //   - complete: it has all its entries.
 //   - obsolete: its run was revoked meanwhile, and its entries are dropped.
-//   - stopped: an entry did not fit, because the segment is missing, is too short or has other batches there. No
-//     later entry is applied, since it would follow a gap or foreign records.
+//   - stopped: an entry did not fit, because the segment is missing, is too short, or has a different batch with a
+//     valid checksum there (apply.go). No later entry is applied, since it would follow a gap or foreign records.
 //   - failed: a step had an I/O error. It gets no further step in this pass, which would replace the error.
 //
 // Invariant: no entry on which an acknowledgement may depend is given up. The caller (restore.go) keeps the
-// journal until a failed target is restored. For a stopped one, this file saves the remaining entries in a file of
-// their own, which the caller then gives its final name (unapplied.go).
+// journal until a failed target is restored. If a stopped one has such entries left, this file saves them in a file
+// of their own, which the caller then gives its final name (unapplied.go).
 
 const (
 	// A step takes further targets until it has restoreStepBytes, and at most restoreStepSegments of them.
@@ -69,7 +70,7 @@ type target struct {
 	// An entry beyond it follows an append that the journal has no copy of. Only a sync of the segment itself could
 	// acknowledge that entry, and the segment then needs no restore to have it.
 	reliedOn  int64
-	restarted bool             // an earlier process or mount wrote the entries, so apply may find them on the disk
+	restarted bool             // an earlier process wrote the entries; apply then excuses a full disk that has them
 	obsolete  func() bool      // reports whether the run has been revoked since the restore began
 	saved     *unappliedWriter // takes what does not fit; nil if the entries are being read from such a file
 
@@ -79,9 +80,9 @@ type target struct {
 	bytes   int64         // the memory of both
 	file    vfs.File      // open during a step
 
-	stopped    bool // an entry did not fit, so no later one is applied
-	incomplete bool // the entries from that one on may include acknowledged ones, and so are saved
-	failure    failure
+	stopped  bool // an entry did not fit, so no later one is applied
+	mustSave bool // the entries from that one on may include acknowledged ones
+	failure  failure
 }
 
 // failure is a step that could not be written. The zero value means none.
@@ -151,6 +152,7 @@ func (w *window) shrinkTo(limit int64) {
 	slices.SortFunc(w.targets, func(a, b *target) int {
 		return cmp.Or(cmp.Compare(b.bytes, a.bytes), cmp.Compare(a.path, b.path))
 	})
+	// w.bytes is the sum of the targets' bytes, so while it is positive, no step is empty.
 	for rest := w.targets; w.bytes > limit; {
 		step := firstStep(rest)
 		w.write(step, w.j.writeStep)
@@ -225,11 +227,11 @@ func (j *Journal) writePending(t *target) error {
 			return err
 		}
 		t.stopped = true
-		// An entry from reliedOn on usually does not fit because a crash has lost the unsynced append before it. No
-		// acknowledgement depends on the journal's copy of it or of any later one, so these are dropped.
-		t.incomplete = unapplied[0].position < t.reliedOn
+		// No acknowledgement depends on the journal's copy of an entry from reliedOn on, so those are dropped, whatever
+		// kept them from fitting. The ordinary cause is a crash that has lost the unsynced append before them.
+		t.mustSave = unapplied[0].position < t.reliedOn
 	}
-	if t.incomplete && t.saved != nil {
+	if t.mustSave && t.saved != nil {
 		return t.saved.write(unapplied) // durably; the caller discards the file if the run is revoked meanwhile
 	}
 	return nil
