@@ -31,6 +31,9 @@ import (
 // such maps. The group then falls back (fallback.go), and gets complete maps again if a usable member list exists.
 // A consumer whose claims are refused has only a few attempts (rebalance.max.retries) before it gives up.
 //
+// The wait itself is in group.go. It calls turnInterim in each turn while it lasts, and then publishes the regular
+// generation, which is how an interim one normally ends.
+//
 // Invariant: an interim generation omits every partition that a Kafka-protocol member holds when it is published.
 // The complete maps after a fallback do not guarantee that (canRepeatInterrupted). Even then no partition gets two
 // readers, because the metadata state machine (Apply) refuses the claim of one that such a member holds.
@@ -42,7 +45,9 @@ import (
 //	gen.row    the published generation (state.Legacy), or nil, which its methods accept; state.Shown is a member
 //	live.want  the next regular generation, as the current registrations call for
 //	View       the current metadata
-//	others     answers for the Kafka-protocol members; assignor is the side that assigns to them
+//	mode       what is known about the consumers, such as the group's setting that records a fallback
+//	sched      the group's next turn, and its proposals to the metadata log
+//	others     answers questions about the Kafka-protocol members, as does assignor
 
 // busyAfter is how long the group waits before an interim generation. It exceeds the default heartbeat
 // intervals of both protocols, so that members that poll in time cause none.
@@ -67,8 +72,8 @@ func (bt *batch) turnBusyReceiver() {
 	bt.turnInterim(bt.rejoinDueSince)
 }
 
-// turnInterim begins, replaces or ends an interim generation. since is when the group began to wait for
-// its Kafka-protocol members.
+// turnInterim begins or replaces an interim generation, or ends it after a fallback. since is when the group began
+// to wait for its Kafka-protocol members.
 func (bt *batch) turnInterim(since time.Duration) {
 	if bt.gen.isInterim() && bt.mode.fallbackFor() != "" { // it names the member whose listener failed
 		bt.restoreCompleteMaps()
@@ -94,7 +99,7 @@ func (bt *batch) allowsInterim() bool {
 	case bt.mode.fallbackFor() != "":
 		return false // a listener needs all partitions
 	case bt.mode.nonconforming != "":
-		return false // a member has ignored the partial maps of its member view (views.go)
+		return false // a member has ignored partial maps before, when the coordinator assigned it (views.go)
 	}
 	return !slices.ContainsFunc(bt.live.want.members, bt.mayIgnoreMaps)
 }
@@ -118,11 +123,14 @@ func (bt *batch) needsInterim() bool {
 	case slices.ContainsFunc(published.Members, bt.hasLeft):
 		return true // its partitions have lost their reader
 	case !published.Complete:
-		return hasNewcomer // until the rebalance ends, unread partitions prove nothing
+		// Until the rebalance ends, unread partitions prove nothing, so the last test below cannot be used. A
+		// newcomer gets the benefit of the doubt.
+		return hasNewcomer
 	case hasNewcomer && !published.Placeholders():
-		return true // the generation is an interim one already, or predates the Kafka-protocol members
+		return true // the maps are partial already, or the generation predates the Kafka-protocol members
 	}
-	return bt.leavesPartitionUnread() // a join alone is not worth partial maps
+	// A complete regular generation works. It is not worth giving up for a join, unless a partition is unread.
+	return bt.leavesPartitionUnread()
 }
 
 // hasLeft reports whether a published member is a consumer that is no longer registered.
@@ -188,7 +196,7 @@ func (bt *batch) publishInterim() {
 //     held. The consumers' shares are smaller, and there may be no such number.
 func (bt *batch) restoreCompleteMaps() {
 	next := bt.withoutPlaceholders()
-	padding := bt.covering(bt.name)
+	padding := bt.covering(bt.name) // the placeholders of the padded list, or nil
 	canPad := padding != nil
 	switch {
 	case canPad && bt.topicGrewSinceInterruption():
@@ -207,7 +215,7 @@ func (bt *batch) restoreCompleteMaps() {
 	next.Rebalance.Text = "the group has " + setting.LegacyFallbackKey +
 		" set, so the consumers' listeners get all partitions again"
 	// This generation's history entry is written above. The reason that is added now is for the entry of the next
-	// regular generation, which is published only after the release.
+	// regular generation, which is published only after the release. Reasons are only text, and schedule nothing.
 	if len(bt.why) == 0 {
 		bt.addReason("members", releasedReason)
 	}

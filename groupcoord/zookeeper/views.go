@@ -12,7 +12,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// This file assigns partitions to ZooKeeper-based JVM consumers, by controlling what each of them reads.
+// This file assigns partitions to ZooKeeper-based JVM consumers, by controlling what each of them reads. A group
+// uses it if all its consumers are of that kind (mode.go). Other groups' consumers compute their own assignment.
 //
 // Such a consumer claims every partition that it sees, by creating an owner znode. It releases all of them,
 // by deleting those znodes, whenever a watch event makes it rebalance. Its member view (state.MemberView)
@@ -26,8 +27,8 @@ import (
 // holds what it is assigned or has yet to give up. To reconcile is to move Assigned and Revoking toward Target.
 // A partition that moves:
 //
-//  1. Goes from Assigned to Revoking in its holder's view. Holder and receiver both get an event now, so
-//     that their rebalance listeners run at the same time, as on Kafka.
+//  1. Goes from Assigned to Revoking in its holder's view. The holder gets an event for that, and the receiver for
+//     its new target, so that their rebalance listeners run at the same time, as on Kafka.
 //  2. Leaves Revoking when the holder has deleted its owner znode.
 //  3. Enters Assigned in the receiver's view. Until then, the broker that serves the receiver delays its read of
 //     the view (package jvmconsumer), so that one rebalance suffices.
@@ -61,7 +62,7 @@ import (
 
 const (
 	// claimGrace is how long an unclaimed partition stays in a view whose target has lost it. The member
-	// may have read the view already, and a refused claim would cost it one of its four attempts.
+	// may have read the view already, and a refused claim would cost it one of its few attempts.
 	claimGrace = CompleteWithin // the time that a generation has to complete
 	// shortClaimGrace applies to a member that is stalled or has yet to release, and is thus unlikely to
 	// have read its view.
@@ -70,7 +71,7 @@ const (
 
 // views reconciles a group's member views.
 //
-// Invariant: the fields only save work or time a step, so a new coordinator can start without them.
+// Invariant: the fields only save work, time a step or word the history. A new coordinator can start without them.
 type views struct {
 	scope                // the group's name, the metadata (View), the time (Now) and the Kafka-protocol side (others)
 	sched    *schedule   // the group's next turn, and its proposal in flight
@@ -100,18 +101,19 @@ func (vs *views) recheckAt(at time.Duration) { vs.checkAt = min(vs.checkAt, at) 
 type viewMember struct {
 	// The next view. Besides the three sets it has Stalled, and Changed: the zxid of the member's last event.
 	state.MemberView
-	// What outlasts a reconciliation: the counts unclaimed (of Assigned) and unreleased (of Revoking), and
-	// surplusSince, the start of claimGrace. A member has acknowledged its view when both counts are 0.
+	// What outlasts a reconciliation: surplusSince, the start of claimGrace, and two counts. unclaimed is the
+	// part of Assigned that it has not claimed since its last event, and unreleased the part of Revoking that it still
+	// owns. It has acknowledged its view when both are 0.
 	*progress
 
 	id      string
 	was     state.MemberView   // the published view or, without one, the member's claims
 	owned   state.PartitionSet // the held partitions that it has owner znodes for
-	joining bool               // it has read no view with its current subscription
+	joining bool               // no view is published for its current subscription
 	nudge   bool               // it must rebalance even if its view stays the same
 
 	outdated   int  // its claims of Assigned that predate the last event, and that it will thus release
-	awaitsMore bool // its target has just gained a partition that another member has yet to release
+	awaitsMore bool // its target has just gained a partition that another consumer has yet to release
 }
 
 // turnViews advances a group that the coordinator assigns, and proposes at most one command.
@@ -199,7 +201,7 @@ func (vs *views) needsGeneration(members []*viewMember) bool {
 // topic that has grown. On ZooKeeper, every member would get an event.
 func (vs *views) groupChanged() bool {
 	if !vs.gen.row.HasViews() {
-		return false
+		return false // without a view, no member counts as stalled or unfinished
 	}
 	grown := func(published state.ShownTopic) bool {
 		t, exists := vs.View.Topic(published.Name)
@@ -300,8 +302,8 @@ func (vs *views) reconcileMembers(members []*viewMember) {
 	}
 }
 
-// notYetNeeded returns the targets of the members that own nothing and wait for a Kafka-protocol member.
-// Such a member does not start until that wait ends, so what it got earlier would go unread. Unlike
+// notYetNeeded returns the targets of the members that own nothing and wait for a Kafka-protocol member. Such a
+// member does not start until that wait ends, so revoke lets the present holders keep reading its partitions. Unlike
 // heldByKafkaMember, this counts only known holders, and not what a classic group's leader may have assigned.
 func (vs *views) notYetNeeded(members []*viewMember) (targets state.PartitionSet) {
 	kafkaGroup, ok := vs.View.Group(vs.name)
@@ -318,7 +320,8 @@ func (vs *views) notYetNeeded(members []*viewMember) (targets state.PartitionSet
 // that it has acknowledged by a release.
 func (vs *views) revoke(m *viewMember, notYetNeeded state.PartitionSet) {
 	stays := func(p state.TopicIDPartition) bool {
-		// Undoing a revocation costs a further rebalance. That is worthwhile only if the partition is there to stay.
+		// The holder keeps a partition that its receiver does not need yet, but only one that it still sees. Taking it
+		// back from Revoking would cost two more rebalances, for a partition that leaves anyway.
 		readsMeanwhile := notYetNeeded.Has(p) && m.was.Assigned.Has(p)
 		return m.Target.Has(p) || readsMeanwhile
 	}
@@ -387,11 +390,12 @@ func (vs *views) returnsToOwner(m *viewMember, p state.TopicIDPartition) bool {
 	case published.Partitions != 0:
 		return false // the members already see a topic of this name
 	case vs.View.Level() < state.GroupFactsLevel:
-		// The coordinator commits offset 0 for a new partition (newpartitions.go). Below this feature level it does so
-		// only after the release, because the owner could overwrite that with its position in the deleted topic.
+		// The owner still commits its position in the deleted topic, which would skip records of the new one. From this
+		// feature level, Apply ignores such commits. Below it, the partition must wait for the release, after which
+		// the coordinator commits offset 0 (newpartitions.go).
 		return false
 	case vs.View.ClaimOf(vs.name, m.id, p) == nil:
-		return false // the owner znode is not this member's
+		return false // the owner znode, which goes by the topic's name, is not this member's
 	}
 	return !vs.heldByKafkaMember(p) // the old znode does not keep a classic member from reading it
 }
@@ -425,7 +429,6 @@ func (vs *views) proposeChanges(members []*viewMember, newGeneration bool, kafka
 	}
 	vs.converged = false
 	vs.checkAt = vs.Now // a rejection changes no row, and so would cause no reconciliation; sched adds a back-off
-	// Level is the lowest feature level that can apply the command. KafkaSide was set only if the cluster has more.
 	vs.sched.put(&statepb.Command{Level: feature.MemberViews, Body: &statepb.Command_PublishViews{PublishViews: cmd}})
 	return true
 }
