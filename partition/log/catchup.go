@@ -56,8 +56,8 @@ func (l *Log) catchUp(d *description, size, now int64) bool {
 		v.end = b.LastOffset() + 1
 	}
 
-	// walkDurable applies headers, and stops before the first batch that reaches durableTo. It returns the position of
-	// that batch, and the end offset of the one before.
+	// walkDurable applies headers and markers, and stops before the first batch whose last offset is >= durableTo. It
+	// returns the position of that batch, and the end offset of the one before.
 	unsyncedPosition, syncedEnd, err := l.walkDurable(a.log, a.size, size, v.end, apply)
 	switch {
 	case err != nil:
@@ -80,7 +80,7 @@ func (l *Log) catchUp(d *description, size, now int64) bool {
 	})
 	switch {
 	case err != nil || !allValid:
-		return false // scan passes on only batches with a valid checksum, so no torn write explains these
+		return false // a read failed, or a batch is invalid in a way that no torn write explains
 	case end.next < durableTo:
 		return false // synced records are invalid, which no torn write explains
 	}

@@ -93,8 +93,9 @@ func (c *Checkpointer) Remove() error {
 // It returns nil if the log needs a full Open.
 //
 // If the directory has changed since the checkpoint, the description from the shutdown may be the later one, and
-// open accepts it only by its own stamp. If the directory matches the checkpoint but its records do not, something is
-// wrong with the log, and only a full Open may decide what.
+// open accepts it only by its own stamp. It does not repeat the other checks of matchFiles, so it resumes an active
+// segment that someone has hard-linked since the shutdown. If the directory matches the checkpoint but its records do
+// not, something is wrong with the log, and only a full Open may decide what.
 func (c *Checkpointer) Open(closed *Closed, dir string, cfg Config, now int64) *Log {
 	fsys := c.file.fs
 	atShutdown := decodeDescription(closed.lookup(dir))

@@ -30,7 +30,7 @@ import (
 //   - obsolete: its run was revoked meanwhile, and its entries are dropped.
 //   - stopped: an entry did not fit, because the segment is missing, is too short, or has a different batch with a
 //     valid checksum there (apply.go). No later entry is applied, since it would follow a gap or foreign records.
-//   - failed: a step had an I/O error. It gets no further step in this pass, which would replace the error.
+//   - failed: a step had an I/O error. It gets no further step in this pass, so that the error is kept.
 //
 // Invariant: no entry on which an acknowledgement may depend is given up. The caller (restore.go) keeps the
 // journal until a failed target is restored. If a stopped one has such entries left, this file saves them in a file
@@ -67,10 +67,10 @@ func (j *Journal) windowBudget() int64 {
 type target struct {
 	path string
 	// reliedOn is the position up to which appends may have been acknowledged on the strength of the journal alone.
-	// An entry beyond it follows an append that the journal has no copy of. Only a sync of the segment itself could
-	// acknowledge that entry, and the segment then needs no restore to have it.
+	// An entry beyond it follows an append that bypassed the journal, as large ones do. Only a sync of the segment
+	// itself could acknowledge that entry, and the segment then needs no restore to have it.
 	reliedOn  int64
-	restarted bool             // an earlier process wrote the entries; apply then excuses a full disk that has them
+	restarted bool             // the entries are from before a restart; apply accepts ENOSPC if the disk has them
 	obsolete  func() bool      // reports whether the run has been revoked since the restore began
 	saved     *unappliedWriter // takes what does not fit; nil if the entries are being read from such a file
 
@@ -227,8 +227,8 @@ func (j *Journal) writePending(t *target) error {
 			return err
 		}
 		t.stopped = true
-		// No acknowledgement depends on the journal's copy of an entry from reliedOn on, so those are dropped, whatever
-		// kept them from fitting. The ordinary cause is a crash that has lost the unsynced append before them.
+		// If the rest begins at reliedOn or later, no acknowledgement depends on it, and it is dropped. The ordinary
+		// cause is a crash that has lost the unsynced append before it.
 		t.mustSave = unapplied[0].position < t.reliedOn
 	}
 	if t.mustSave && t.saved != nil {
