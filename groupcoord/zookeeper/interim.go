@@ -28,14 +28,15 @@ import (
 //
 // An interim generation bridges that wait. It has no placeholders, and its partition maps omit what the
 // Kafka-protocol members hold, so the consumers divide all the rest. Some applications' rebalance listeners fail on
-// such maps. The group then falls back (fallback.go), and gets complete maps again if a usable member list exists.
+// such maps. The group then falls back (fallback.go), and gets full maps again if a usable member list exists.
 // A consumer whose claims are refused has only a few attempts (rebalance.max.retries) before it gives up.
 //
-// The wait itself is in group.go. It calls turnInterim in each turn while it lasts, and then publishes the regular
-// generation, which is how an interim one normally ends.
+// No regular generation equals an interim one, so while that is published, a change always awaits publication. The
+// wait for it is in group.go, which calls turnInterim in each turn. Once the Kafka-protocol members have released and
+// rejoined, it publishes the regular generation. That is how every interim one normally ends.
 //
 // Invariant: an interim generation omits every partition that a Kafka-protocol member holds when it is published.
-// The complete maps after a fallback do not guarantee that (canRepeatInterrupted). Even then no partition gets two
+// The full maps after a fallback do not guarantee that (canRepeatInterrupted). Even then no partition gets two
 // readers, because the metadata state machine (Apply) refuses the claim of one that such a member holds.
 //
 // The methods belong to batch, which collects the changes that await publication, with their reasons (why) for the
@@ -62,7 +63,7 @@ func (gn *generation) isInterim() bool { return gn.row != nil && len(gn.row.Omit
 
 // turnBusyReceiver covers the wait after a regular generation: the consumers have left partitions to a member,
 // the receiver, which does not rejoin to take them. That member uses the classic protocol (JoinGroup), but within a
-// consumer group (KIP-848), which the coordinator assigns. It runs only while no change awaits publication.
+// consumer group (KIP-848), which the coordinator assigns. The caller has no change to publish.
 func (bt *batch) turnBusyReceiver() {
 	if !bt.gen.row.Placeholders() || !bt.assignor.AwaitsRejoin(bt.name) {
 		bt.rejoinDueSince = core.Never // the latest possible time, so the min below starts a new wait
@@ -76,7 +77,7 @@ func (bt *batch) turnBusyReceiver() {
 // to wait for its Kafka-protocol members.
 func (bt *batch) turnInterim(since time.Duration) {
 	if bt.gen.isInterim() && bt.mode.fallbackFor() != "" { // it names the member whose listener failed
-		bt.restoreCompleteMaps()
+		bt.restoreFullMaps()
 		return
 	}
 	if !bt.allowsInterim() {
@@ -129,7 +130,7 @@ func (bt *batch) needsInterim() bool {
 	case hasNewcomer && !published.Placeholders():
 		return true // the maps are partial already, or the generation predates the Kafka-protocol members
 	}
-	// A complete regular generation works. It is not worth giving up for a join, unless a partition is unread.
+	// The published generation works. It is not worth giving up for a join, unless a partition is unread.
 	return bt.leavesPartitionUnread()
 }
 
@@ -171,7 +172,7 @@ func (bt *batch) goesToConsumer(t *state.Topic, n int32) bool {
 // publishInterim proposes an interim generation for the current consumers.
 func (bt *batch) publishInterim() {
 	if !bt.gen.isInterim() {
-		// For restoreCompleteMaps. Before the first generation the member list was empty. Repeating that makes all
+		// For restoreFullMaps. Before the first generation the member list was empty. Repeating that makes all
 		// consumers newcomers again, so that they wait instead of failing.
 		bt.interrupted = cmp.Or(bt.gen.row, &state.Legacy{})
 	}
@@ -187,14 +188,14 @@ func (bt *batch) publishInterim() {
 	bt.proposeBridge(next)
 }
 
-// restoreCompleteMaps replaces an interim generation with one that has all partitions, and whose placeholders
+// restoreFullMaps replaces an interim generation with one that has all partitions, and whose placeholders
 // are meant to get what the Kafka-protocol members hold. There are two candidates for its member list:
 //
 //   - The interrupted list is that of the generation before the interim ones. It returns each consumer to the share
 //     that it had. It lacks those that have joined since, which wait as newcomers.
-//   - The padded list has the current consumers, and as many placeholders as it takes for them to get all that is
-//     held. The consumers' shares are smaller, and there may be no such number.
-func (bt *batch) restoreCompleteMaps() {
+//   - The padded list has the current consumers, and enough placeholders that all held partitions fall to
+//     placeholders. The consumers' shares are smaller, and there may be no such number.
+func (bt *batch) restoreFullMaps() {
 	next := bt.withoutPlaceholders()
 	padding := bt.covering(bt.name) // the placeholders of the padded list, or nil
 	canPad := padding != nil
@@ -258,7 +259,7 @@ func (bt *batch) withoutPlaceholders() *statepb.PublishGeneration {
 	}
 }
 
-// proposeBridge proposes an interim generation or its replacement with complete maps. Neither waits for the
+// proposeBridge proposes an interim generation or its replacement with full maps. Neither waits for the
 // Kafka-protocol members.
 func (bt *batch) proposeBridge(next *statepb.PublishGeneration) {
 	next.Strategy = bt.others.Assignors(bt.name)

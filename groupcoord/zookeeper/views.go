@@ -43,6 +43,9 @@ import (
 //     A member without one may be in a rebalance and about to claim. It gets claimGrace instead.
 //   - A slow member keeps its target however long it takes, and gets an event whenever it would on Kafka.
 //
+// A deleted topic's partitions are outside these rules: they count as not owned, and leave the views without an event.
+// Their owner znodes stay until the next rebalance, and count for a new topic of the same name (returnsToOwner).
+//
 // The views are stored with the published generation, a numbered snapshot of the group's members and topics. That is
 // gen.row, of type state.Legacy. They change by proposals to the metadata log, whose state machine (Apply) rejects
 // one if a claim or release has overtaken it. New members, topics, targets or assignors start a new generation, and
@@ -64,14 +67,15 @@ const (
 	// claimGrace is how long an unclaimed partition stays in a view whose target has lost it. The member
 	// may have read the view already, and a refused claim would cost it one of its few attempts.
 	claimGrace = CompleteWithin // the time that a generation has to complete
-	// shortClaimGrace applies to a member that is stalled or has yet to release, and is thus unlikely to
-	// have read its view.
+	// shortClaimGrace applies to a member that is stalled or has yet to release, and is thus unlikely to claim soon.
+	// If that guess is wrong, the member loses one attempt.
 	shortClaimGrace = time.Second
 )
 
 // views reconciles a group's member views.
 //
-// Invariant: the fields only save work, time a step or word the history. A new coordinator can start without them.
+// Invariant: the fields from progress on only save work, time a step or word the history. A new coordinator can start
+// without them.
 type views struct {
 	scope                // the group's name, the metadata (View), the time (Now) and the Kafka-protocol side (others)
 	sched    *schedule   // the group's next turn, and its proposal in flight
@@ -172,7 +176,7 @@ func (vs *views) awaitsTakeover() bool {
 	case !ok || kafkaGroup.Consumer:
 		return false // there is no classic group
 	case vs.batch.since == core.Never:
-		return false // no consumer awaits a first view, and the existing views must go on reconciling
+		return false // no change awaits publication, and the existing views must go on reconciling
 	}
 	// The wait ends after maxDelay, or sooner if the two kinds of member have no topic in common.
 	waitHasEnded := vs.others.GaveUp(vs.name, vs.batch.since+maxDelay)
