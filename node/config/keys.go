@@ -37,7 +37,13 @@ type spec struct {
 
 // requiresValue reports whether an empty value is an error, as it would silently select a default.
 func (s spec) requiresValue() bool {
-	return !s.mayBeEmpty && (s.def != "" || s.kind != kText && s.kind != kList)
+	switch {
+	case s.mayBeEmpty:
+		return false
+	case s.def != "":
+		return true
+	}
+	return s.kind != kText && s.kind != kList
 }
 
 const (
