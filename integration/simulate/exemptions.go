@@ -52,7 +52,7 @@ var exemptions = [numExemptions]struct{ excuses, name, reason string }{
 	undetectedFailure: {outage, "two failures in quick succession",
 		"A replica that failed less than detectionTime before another may have committed records without it, as far as the cluster can know. Kafka waits for it too."},
 	sharedStall: {outage, "a stop while all disks hang",
-		"The others stay in the ISR, and with min.insync.replicas=1 nothing proves that they committed no more."},
+		"A node that stops or is cut off leaves the ISR. The others stay, and with min.insync.replicas=1 nothing proves that they committed no more."},
 	noEligibleReplicas: {outage, "no eligible replicas",
 		"With strict.min.isr.enable=false only the last ISR member can lead, as in Kafka before 3.7. That can be any of the replicas that failed together."},
 	unknownPlacement: {outage, "moving replicas",

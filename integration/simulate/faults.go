@@ -81,7 +81,8 @@ func (r *run) admit(e event) (admitted []*fault) {
 		inSharedStall := func(other *fault) bool {
 			return other.node == f.node && other.All && strings.HasPrefix(other.Kind, "hung")
 		}
-		if k.Uses == plan.Process && slices.ContainsFunc(r.active, inSharedStall) {
+		stopsOrFallsSilent := k.Uses == plan.Process || k.silences // either gets the node fenced
+		if stopsOrFallsSilent && slices.ContainsFunc(r.active, inSharedStall) {
 			r.oracle.stopsDuringSharedStall(f.node)
 		}
 	}
