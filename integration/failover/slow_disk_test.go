@@ -62,6 +62,25 @@ func TestSlowRaftLeaderIsNotFencedByItsSuccessor(t *testing.T) {
 	})
 }
 
+// Raft sends its first heartbeat after a tenth to a fifth of the heartbeat timeout. Until then, a node that is still
+// storing the new term would not know where to send its broker heartbeats.
+func TestSlowBrokerIsNotFencedAfterAFailoverWithALongHeartbeatTimeout(t *testing.T) {
+	harness.Run(t, func(t *testing.T) {
+		timeouts := map[string]string{"broker.session.timeout.ms": "9000", "cluster.heartbeat.timeout.ms": "10000"}
+		c := &loadedCluster{Cluster: harness.Start(t, harness.Options{Nodes: 5, Struck: true, Properties: timeouts}), t: t}
+		_, others := c.Voters()
+		slow := others[0].ID // the election does not wait for it
+		controller := harness.Controller(t, c.Brokers())
+		c.Node(slow).Strike(slowestDisk)
+		c.Node(controller).Pause()
+		time.Sleep(90 * time.Second)
+		fenced := c.logged("fencing a broker")
+		if len(fenced) != 1 || !strings.Contains(fenced[0], fmt.Sprint("broker=", controller)) {
+			t.Errorf("want one fencing, of the paused node %d, and none of the slow node %d: %v", controller, slow, fenced)
+		}
+	})
+}
+
 // A node applies no metadata while it stores a new term, so it must know its partitions' new leaders by then.
 func TestSlowRaftLeaderKeepsReplicatingDuringItsHandover(t *testing.T) {
 	for _, replicas := range []int{2, 3} {

@@ -163,7 +163,7 @@ func (e *electionTimer) voteRejected(term uint64, by raft.ServerID) {
 }
 
 // StateChanged must be called when Raft changes its state. It restores the short timeout after an
-// election; Raft also limits leadership transfers by it.
+// election; Raft also limits leadership transfers by it. A new leader sends heartbeats at once.
 func (t *Transport) StateChanged() {
 	e := t.election
 	e.mu.Lock()
@@ -173,6 +173,11 @@ func (t *Transport) StateChanged() {
 		e.extendLocked(false)
 	} else if e.voters() == 1 { // a sole voter sends no requests
 		e.extendLocked(true)
+	}
+	// Raft delays a term's first heartbeat by up to a fifth of the heartbeat timeout. A broker with a slow disk
+	// learns of the new leader from it, and is fenced unless it reports within lease.Settle.
+	if e.r.State() == raft.Leader {
+		e.reloadAndNotifyLocked(e.r.ReloadableConfig())
 	}
 }
 
