@@ -21,7 +21,7 @@ const (
 	methodProgress = "raft.progress"
 
 	progressInterval = time.Second
-	// starvedChecks is the number of intervals without progress that end a leadership.
+	// starvedChecks is the least number of intervals without progress that end a leadership.
 	starvedChecks = 4
 	// minTransferBytes per interval distinguishes arriving entries from heartbeats.
 	minTransferBytes = 16 << 10
@@ -91,13 +91,20 @@ func (n *Node) watchProgress() {
 			case stepaside.Go:
 				stall.starved++
 				// The queries took time, in which the entries may have been committed.
-				if stall.starved >= starvedChecks && r.CommitIndex() == commit {
+				if stall.starved >= n.checksBeforeWithdrawal() && r.CommitIndex() == commit {
 					n.stepDown(term, commit, n.majorityResponds)
 					stall = commitStall{}
 				}
 			}
 		}
 	}
+}
+
+// checksBeforeWithdrawal returns how many checks must find a majority idle. A voter whose disk hangs seems
+// idle for one retryTimeout (see handleProgress), so the checks must outlast that.
+func (n *Node) checksBeforeWithdrawal() int {
+	const margin = 2 // for the rounding, and for a disk that stalls just after the first check
+	return max(starvedChecks, int(n.cfg.retryTimeout()/progressInterval)+margin)
 }
 
 // plainProber adapts Peers that have only Call.

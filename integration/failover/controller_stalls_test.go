@@ -1,10 +1,12 @@
 package failover
 
 import (
+	"context"
 	"fmt"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -190,6 +192,34 @@ func TestFetchesWaitForTheNextController(t *testing.T) {
 				}
 				if got != tc.want {
 					t.Errorf("got %v, want %v", got, tc.want)
+				}
+			})
+		})
+	}
+}
+
+// A voter reports its disk as blocked only after a heartbeat timeout, and seems idle until then. A leader that
+// withdrew meanwhile would be fenced, and lose the acks=1 records that its followers could not store.
+func TestLeaderDoesNotWithdrawForTheVotersHungDisks(t *testing.T) {
+	for _, timeout := range []string{"800", "3900", "6000", "15000"} {
+		t.Run("cluster.heartbeat.timeout.ms="+timeout, func(t *testing.T) {
+			virtual.Run(t, func(t *testing.T) {
+				c := harness.Start(t, harness.Options{Nodes: 3, Struck: true, Properties: map[string]string{"cluster.heartbeat.timeout.ms": timeout}})
+				c.Node(1).AwaitVoters(3)
+				leader := c.Node(harness.Controller(t, c.Brokers()))
+				admin := kadm.NewClient(harness.Client(t, c.Brokers()))
+				for _, voter := range []*harness.Node{after(c, leader), after(c, after(c, leader))} {
+					voter.Strike("disk=hung-syncs")
+					defer voter.Strike("")
+				}
+				waiting, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+				defer cancel()
+				if _, err := admin.CreateTopic(waiting, 1, 1, nil, "t"); err == nil {
+					t.Fatal("the hung disks did not delay the commit")
+				}
+				<-waiting.Done()
+				if leader.Logged("stepping down as Raft leader") > 0 {
+					t.Error("the leader withdrew, although its link works")
 				}
 			})
 		})

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/raftmeta"
 )
 
 func TestLeaderThatLosesLargePacketsIsReplaced(t *testing.T) {
@@ -26,6 +28,16 @@ func TestLeaderThatLosesLargePacketsIsReplaced(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestLeaderWithALongHeartbeatTimeoutWithdrawsForABadLink(t *testing.T) {
+	simulate(t, 3, func(k *raftmeta.Config) { k.HeartbeatTimeout = 6 * time.Second }, func(c *cluster) {
+		c.grow(3)
+		old := c.leader()
+		c.connect(old, link{mtu: 1500})
+		go c.write(old, 9000)
+		c.await("the leader steps down", 12*time.Second, old.process.Load().SteppedDown)
+	})
 }
 
 func TestLeaderStaysIfNoOtherWouldCommit(t *testing.T) {
