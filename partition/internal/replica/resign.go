@@ -78,7 +78,8 @@ func (p *proposer) resignOnce(ctx context.Context, epoch id.LeaderEpoch, heir id
 // successor returns the next leader, or NoBroker. isr replaces the ISR unless it is nil.
 //
 // A replica that still has what it acknowledged leaves the ISR as it is, and so remains electable
-// until the next leader does without it. Any other can be repaired only outside the ISR.
+// until the next leader does without it, unless it hands the partition back. Any other can be repaired
+// only outside the ISR.
 func (p *proposer) successor(
 	ctx context.Context, row *state.Partition, self, heir id.BrokerID,
 ) (to id.BrokerID, isr []id.BrokerID) {
@@ -90,8 +91,9 @@ func (p *proposer) successor(
 	canLeadAgain := openAndIntact && p.lead.store.log.LatestEpoch() <= row.LeaderEpoch
 	declined := p.lead.declined
 	p.mu.Unlock()
+	handsBack := declined.is(row.LeaderEpoch) && p.canTakeBack(ctx, row, declined.predecessor)
 	switch {
-	case declined.is(row.LeaderEpoch) && p.canTakeBack(ctx, row, declined.predecessor):
+	case handsBack:
 		to = declined.predecessor // it has records that this replica could not store (takeover.go)
 	case heir != id.NoBroker:
 		to = heir
@@ -101,11 +103,14 @@ func (p *proposer) successor(
 		to = p.chooseSuccessor(ctx, row, self, role)
 	}
 	hasAllCommitted := intact && heir == id.NoBroker // an heir has records that this log lacks
+	// A replica that hands back would ask the next leader to remove it from an ISR that can spare it. It leaves
+	// now, because a reassignment would elect it again first, too soon for another final fetch.
+	leavesISR := handsBack && len(row.ISR) > p.meta.minISR()
 	switch {
 	case to == self:
 		return self, nil
 	case to == id.NoBroker:
-	case hasAllCommitted && row.HasCommitted(to): // a clean election, after which this replica is still electable
+	case hasAllCommitted && row.HasCommitted(to) && !leavesISR: // a clean election, after which this replica is still electable
 	case slices.Contains(row.ISR, to):
 		isr = slices.DeleteFunc(slices.Clone(row.ISR), func(b id.BrokerID) bool { return b == self })
 	default: // the successor is outside the ISR, and becomes its only member
