@@ -104,6 +104,9 @@ const (
 	lossAfter  = 15 * time.Second
 )
 
+// fullDiskPause is how long a disk rejects records after space was freed (docs/design/replication.md).
+const fullDiskPause = 10 * time.Second
+
 // mayLose returns how the faults excuse the loss of a record that a leader acknowledged with
 // acks=1. The time during which another node was impaired, or the leader's link dropped
 // records, does not count towards lossBefore, because the followers may have been unable to copy the record.
@@ -112,8 +115,12 @@ func mayLose(a ack, slack time.Duration, faults []*fault) exemption {
 	impaired := func(f *fault) bool { return f.node != leader && f.leaves != working || f.Kind == "mtu" }
 	copiedBy := acked.Add(lossBefore)
 	for _, f := range faults { // in the order of their beginning
-		if impaired(f) && f.overlaps(acked, copiedBy) && f.ended.Add(lossBefore).After(copiedBy) {
-			copiedBy = f.ended.Add(lossBefore)
+		copyTime := lossBefore
+		if f.Kind == "full" {
+			copyTime += fullDiskPause
+		}
+		if impaired(f) && f.overlaps(acked, copiedBy) && f.ended.Add(copyTime).After(copiedBy) {
+			copiedBy = f.ended.Add(copyTime)
 		}
 	}
 	for _, f := range faults {

@@ -93,6 +93,8 @@ func TestWhenAcksOneMayLose(t *testing.T) {
 		"a clean stop":                    {[]*fault{during("restart", 1, 100, 110)}, false},
 		"a clean stop beside a failure":   {[]*fault{during("hung", 2, 90, 130), during("restart", 1, 100, 110)}, true},
 		"a follower could not copy it":    {[]*fault{during("kill", 2, 90, 130), during("power", 1, 125, 140)}, true},
+		"its disk had just been full":     {[]*fault{during("full", 2, 99, 101), during("power", 1, 110, 140)}, true},
+		"its disk was full long before":   {[]*fault{during("full", 2, 99, 101), during("power", 1, 117, 140)}, false},
 		"the follower had time later":     {[]*fault{during("kill", 2, 90, 110), during("power", 1, 125, 140)}, false},
 	} {
 		if got := mayLose(ack{broker: 1, sent: time.Unix(99, 0), at: time.Unix(100, 0)}, 0, c.faults) != none; got != c.excused {
