@@ -17,6 +17,9 @@ const (
 	Never = 100 * 365 * 24 * time.Hour
 
 	electionOrderTimeout = 20 * time.Millisecond
+
+	// firstHeartbeatLimit is how long a new leader may wait before its first heartbeat.
+	firstHeartbeatLimit = 200 * time.Millisecond
 )
 
 // mayCampaign returns why this node must not start or continue an election, or nil.
@@ -163,7 +166,8 @@ func (e *electionTimer) voteRejected(term uint64, by raft.ServerID) {
 }
 
 // StateChanged must be called when Raft changes its state. It restores the short timeout after an
-// election; Raft also limits leadership transfers by it. A new leader sends heartbeats at once.
+// election; Raft also limits leadership transfers by it. A new leader with a long heartbeat
+// timeout sends heartbeats at once.
 func (t *Transport) StateChanged() {
 	e := t.election
 	e.mu.Lock()
@@ -176,7 +180,8 @@ func (t *Transport) StateChanged() {
 	}
 	// Raft delays a term's first heartbeat by up to a fifth of the heartbeat timeout. A broker with a slow disk
 	// learns of the new leader from it, and is fenced unless it reports within lease.Settle.
-	if e.r.State() == raft.Leader {
+	firstHeartbeatIsLate := t.opts.HeartbeatTimeout/5 > firstHeartbeatLimit
+	if e.r.State() == raft.Leader && firstHeartbeatIsLate {
 		e.reloadAndNotifyLocked(e.r.ReloadableConfig())
 	}
 }
