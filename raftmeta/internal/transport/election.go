@@ -179,8 +179,9 @@ func (t *Transport) StateChanged() {
 		e.extendLocked(true)
 	}
 	// Raft delays a term's first heartbeat by up to a fifth of the heartbeat timeout. A broker with a slow disk
-	// learns of the new leader from it, and is fenced unless it reports within lease.Settle.
-	firstHeartbeatIsLate := t.opts.HeartbeatTimeout/5 > firstHeartbeatLimit
+	// learns of the new leader from it, and is fenced unless it reports within lease.Settle. With a
+	// RetryTimeout, keepPace sends it soon enough.
+	firstHeartbeatIsLate := cmp.Or(t.opts.RetryTimeout, t.opts.HeartbeatTimeout)/5 > firstHeartbeatLimit
 	if e.r.State() == raft.Leader && firstHeartbeatIsLate {
 		e.reloadAndNotifyLocked(e.r.ReloadableConfig())
 	}
