@@ -97,5 +97,8 @@ const (
 	// DirectorySessionsLevel lets a follower keep one fetch session for each of its log directories. Nothing
 	// is stored, so it suffices that the leader's build supports this level.
 	DirectorySessionsLevel = release06Level
-	newestLevel            = release06Level
+	// release09Level enables every change of the metadata and of stored formats that version 0.8.0
+	// cannot read. Code compares with a constant that names the feature and has this value.
+	release09Level = 11
+	newestLevel    = release09Level
 )
