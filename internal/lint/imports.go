@@ -14,7 +14,7 @@ type Component struct {
 }
 
 // Common lists the components that any package may import.
-var Common = []string{"internal/feature", "internal/setting", "internal/usage", "internal/id", "internal/idle", "internal/clock", "internal/deadline", "internal/lease", "internal/machine", "internal/memory", "internal/optional", "internal/parallel", "internal/platform", "internal/ratelimit", "internal/redact", "internal/stepaside", "internal/textfile"}
+var Common = []string{"internal/feature", "internal/setting", "internal/usage", "internal/id", "internal/idle", "internal/clock", "internal/conversion", "internal/deadline", "internal/lease", "internal/machine", "internal/memory", "internal/optional", "internal/parallel", "internal/platform", "internal/ratelimit", "internal/redact", "internal/stepaside", "internal/textfile"}
 
 // Closed lists the components whose packages may be imported only if named in Component.Imports.
 var Closed = []string{"cmd", "integration", "bench", "tools"}
@@ -120,6 +120,7 @@ var Components = []Component{
 	{Dir: "internal/ratelimit"},
 	{Dir: "internal/platform"},
 	{Dir: "internal/clock", Imports: []string{"internal/faultinject"}},
+	{Dir: "internal/conversion"},
 	{Dir: "internal/lease"},
 	{Dir: "internal/nodetrace"},
 	{Dir: "internal/stepaside"},

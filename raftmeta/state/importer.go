@@ -44,7 +44,7 @@ func (im *Importer) AddBroker(b Broker) {
 	im.s.brokersOwner.adoptBroker(b)
 }
 
-// AddTopic adds a topic with the Replicas, ISR and LeaderEpoch of each partition. The first member
+// AddTopic adds a topic with the Replicas, ISR, LeaderEpoch and Growth of each partition. The first member
 // of an ISR becomes the leader when it registers: see View.AwaitsFirstLeader.
 func (im *Importer) AddTopic(name string, topicID id.TopicID, partitions []Partition) error {
 	return im.s.topicsOwner.adoptTopic(name, topicID, partitions)
@@ -56,6 +56,13 @@ func (im *Importer) SetTopicStat(name string, stat Stat) {
 	if t, ok := im.s.topics.get(name); ok { // no View has the row yet
 		stat.Children, stat.Creates = t.Stat.Children, t.Stat.Creates
 		t.Stat = stat
+	}
+}
+
+// SetScaledLimit sets Topic.ScaledLimit.
+func (im *Importer) SetScaledLimit(name string, limit int64) {
+	if t, ok := im.s.topics.get(name); ok { // no View has the row yet
+		t.ScaledLimit = limit
 	}
 }
 

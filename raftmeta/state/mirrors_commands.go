@@ -230,6 +230,7 @@ func (s *mirrorsOwner) completeRewind(c *statepb.CompleteRewind) *statepb.Result
 	p.LeaderEpoch++
 	if c.ToOffset > c.FromOffset {
 		p.Rewind = &Rewind{From: id.Offset(c.FromOffset), To: id.Offset(c.ToOffset), Records: c.Records, Broker: id.BrokerID(c.Broker), File: c.File, WallMs: s.wallMs}
+		p.Growth = p.Growth.Truncated(id.Offset(c.FromOffset))
 		s.rewindOffsets(t, c.Partition, c.FromOffset)
 	}
 	s.backupOwner.rewindTier(t, c.Partition, id.Offset(c.TieredLogEnd))

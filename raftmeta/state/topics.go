@@ -116,14 +116,19 @@ func (s *topicsOwner) putPartition(t *Topic, n int32, p *Partition, zx id.ZXID) 
 		p.UncleanEpoch = p.LeaderEpoch
 	}
 	p.Mzxid, p.Mtime, p.ControllerEpoch = zx, s.wallMs, s.meta.ControllerEpoch
+	replaced := s.storePartition(t, n, p)
+	s.countReassigned(replaced.Reassigned(), p.Reassigned(), zx)
+	s.changed(Change{Kind: PartitionChanged, ZXID: zx, Topic: t.Name, TopicID: t.ID, Partition: n})
+}
+
+// storePartition only replaces a row in its chunk.
+func (s *topicsOwner) storePartition(t *Topic, n int32, p *Partition) (replaced *Partition) {
 	key := partitionsKey(t.Name, n)
 	old, _ := s.partitions.get(key)
 	c := &partitions{rows: slices.Clone(old.rows)}
-	was := c.rows[n%partitionChunk].Reassigned()
 	c.rows[n%partitionChunk] = p
 	s.partitions.put(key, c)
-	s.countReassigned(was, p.Reassigned(), zx)
-	s.changed(Change{Kind: PartitionChanged, ZXID: zx, Topic: t.Name, TopicID: t.ID, Partition: n})
+	return old.rows[n%partitionChunk]
 }
 
 func (s *topicsOwner) eachPartition(fn func(*Topic, int32, *Partition)) {

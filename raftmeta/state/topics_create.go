@@ -186,6 +186,7 @@ func (s *topicsOwner) adoptTopic(name string, topicID id.TopicID, partitions []P
 	for i := range partitions {
 		p, _ := s.read.partition(name, int32(i)) // no View has the row yet
 		p.ISR, p.LeaderEpoch = partitions[i].ISR, partitions[i].LeaderEpoch
+		p.Growth = partitions[i].Growth
 	}
 	return nil
 }

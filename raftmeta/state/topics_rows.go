@@ -3,6 +3,7 @@ package state
 import (
 	"slices"
 
+	"github.com/barnabas-mq/barnabas/internal/conversion"
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
@@ -17,6 +18,10 @@ type Topic struct {
 	Mirror     string     // the mirror that fills the topic; "": the topic is writable
 	SourceID   id.TopicID // of a mirrored topic, its id at the source; zero if the source has none
 	MirroredAt id.ZXID    // when it became mirrored
+
+	// ScaledLimit is the retention.bytes that a migration set in place of Kafka's, or 0. A rollback
+	// undoes that unless the setting has been changed since.
+	ScaledLimit int64
 }
 
 func (t *Topic) encode(e *enc) {
@@ -30,6 +35,7 @@ func (t *Topic) encode(e *enc) {
 		e.bytes(7, t.SourceID[:])
 		e.i64(8, int64(t.MirroredAt))
 	}
+	e.i64(9, t.ScaledLimit)
 }
 
 func (t *Topic) decode(d *dec) {
@@ -51,6 +57,8 @@ func (t *Topic) decode(d *dec) {
 			copy(t.SourceID[:], d.raw())
 		case 8:
 			t.MirroredAt = id.ZXID(d.i64())
+		case 9:
+			t.ScaledLimit = d.i64()
 		default:
 			d.unknown()
 		}
@@ -67,7 +75,7 @@ type Partition struct {
 	LastKnown       []id.BrokerID // formerly in sync or eligible, until they lost data
 	Leader          id.BrokerID   // NoBroker: none
 	LeaderEpoch     id.LeaderEpoch
-	Epoch           id.PartitionEpoch // of this row: every change adds one; also the version of its state znode
+	Epoch           id.PartitionEpoch // of this row: every change but RecordGrowth adds one; also the version of its state znode
 	ControllerEpoch int32
 	// GraceNeeded means that an earlier leader may still be running, so this one must wait out its
 	// leases before serving consumers (docs/design/leases.md "The new partition leader").
@@ -92,6 +100,9 @@ type Partition struct {
 	Rewind        *Rewind        // the last rewind that set records aside, or nil
 
 	Loss *Loss // records that every replica lost, until an operator accepts that; otherwise nil
+
+	// Growth is what conversion from old message formats has added, and retention.bytes does not count.
+	Growth conversion.Growth
 }
 
 func (p *Partition) encode(e *enc) {
@@ -121,6 +132,9 @@ func (p *Partition) encode(e *enc) {
 	e.i64(30, int64(p.UncleanEpoch))
 	if p.Loss != nil {
 		e.sub(35, p.Loss.encode)
+	}
+	for _, step := range p.Growth {
+		e.sub(36, func(e *enc) { encodeGrowthStep(e, step) })
 	}
 }
 
@@ -202,6 +216,8 @@ func (p *Partition) decode(d *dec) {
 		case 35:
 			p.Loss = new(Loss)
 			d.sub(p.Loss.decode)
+		case 36:
+			d.sub(func(d *dec) { p.Growth = append(p.Growth, decodeGrowthStep(d)) })
 		default:
 			d.unknown()
 		}

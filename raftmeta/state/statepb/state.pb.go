@@ -535,6 +535,7 @@ type Command struct {
 	//	*Command_MirrorOffsets
 	//	*Command_TrackMirrorAcls
 	//	*Command_SetMirrorCheckpoint
+	//	*Command_RecordGrowth
 	//	*Command_BackupBarrier
 	//	*Command_SetBackupState
 	//	*Command_CommitTiers
@@ -1268,6 +1269,15 @@ func (x *Command) GetSetMirrorCheckpoint() *SetMirrorCheckpoint {
 	return nil
 }
 
+func (x *Command) GetRecordGrowth() *RecordGrowth {
+	if x != nil {
+		if x, ok := x.Body.(*Command_RecordGrowth); ok {
+			return x.RecordGrowth
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetBackupBarrier() *BackupBarrier {
 	if x != nil {
 		if x, ok := x.Body.(*Command_BackupBarrier); ok {
@@ -1674,6 +1684,10 @@ type Command_SetMirrorCheckpoint struct {
 	SetMirrorCheckpoint *SetMirrorCheckpoint `protobuf:"bytes,139,opt,name=set_mirror_checkpoint,json=setMirrorCheckpoint,proto3,oneof"` // level 7
 }
 
+type Command_RecordGrowth struct {
+	RecordGrowth *RecordGrowth `protobuf:"bytes,260,opt,name=record_growth,json=recordGrowth,proto3,oneof"` // level 11
+}
+
 type Command_BackupBarrier struct {
 	BackupBarrier *BackupBarrier `protobuf:"bytes,140,opt,name=backup_barrier,json=backupBarrier,proto3,oneof"` // 140 to 145: level 7
 }
@@ -1867,6 +1881,8 @@ func (*Command_MirrorOffsets) isCommand_Body() {}
 func (*Command_TrackMirrorAcls) isCommand_Body() {}
 
 func (*Command_SetMirrorCheckpoint) isCommand_Body() {}
+
+func (*Command_RecordGrowth) isCommand_Body() {}
 
 func (*Command_BackupBarrier) isCommand_Body() {}
 
@@ -9521,6 +9537,136 @@ func (x *MirrorEpoch) GetLeaderEpoch() int32 {
 	return 0
 }
 
+// RecordGrowth adds to the growth of mirrored partitions. It skips other partitions, and offsets that are recorded already.
+type RecordGrowth struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Partitions    []*PartitionGrowth     `protobuf:"bytes,1,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordGrowth) Reset() {
+	*x = RecordGrowth{}
+	mi := &file_state_proto_msgTypes[109]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordGrowth) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordGrowth) ProtoMessage() {}
+
+func (x *RecordGrowth) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[109]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordGrowth.ProtoReflect.Descriptor instead.
+func (*RecordGrowth) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{109}
+}
+
+func (x *RecordGrowth) GetPartitions() []*PartitionGrowth {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+// PartitionGrowth says that conversion from an old message format has added bytes to the records at the offsets [from, to).
+type PartitionGrowth struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TopicId       []byte                 `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	Partition     int32                  `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	From          int64                  `protobuf:"varint,3,opt,name=from,proto3" json:"from,omitempty"`
+	To            int64                  `protobuf:"varint,4,opt,name=to,proto3" json:"to,omitempty"`
+	Bytes         int64                  `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	LogStart      int64                  `protobuf:"varint,6,opt,name=log_start,json=logStart,proto3" json:"log_start,omitempty"` // growth below it is forgotten
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PartitionGrowth) Reset() {
+	*x = PartitionGrowth{}
+	mi := &file_state_proto_msgTypes[110]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PartitionGrowth) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PartitionGrowth) ProtoMessage() {}
+
+func (x *PartitionGrowth) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[110]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PartitionGrowth.ProtoReflect.Descriptor instead.
+func (*PartitionGrowth) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{110}
+}
+
+func (x *PartitionGrowth) GetTopicId() []byte {
+	if x != nil {
+		return x.TopicId
+	}
+	return nil
+}
+
+func (x *PartitionGrowth) GetPartition() int32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *PartitionGrowth) GetFrom() int64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *PartitionGrowth) GetTo() int64 {
+	if x != nil {
+		return x.To
+	}
+	return 0
+}
+
+func (x *PartitionGrowth) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *PartitionGrowth) GetLogStart() int64 {
+	if x != nil {
+		return x.LogStart
+	}
+	return 0
+}
+
 // RequestRewind asks the leaders of mirrored partitions to realign their logs with the source.
 type RequestRewind struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -9532,7 +9678,7 @@ type RequestRewind struct {
 
 func (x *RequestRewind) Reset() {
 	*x = RequestRewind{}
-	mi := &file_state_proto_msgTypes[109]
+	mi := &file_state_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9544,7 +9690,7 @@ func (x *RequestRewind) String() string {
 func (*RequestRewind) ProtoMessage() {}
 
 func (x *RequestRewind) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[109]
+	mi := &file_state_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9557,7 +9703,7 @@ func (x *RequestRewind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestRewind.ProtoReflect.Descriptor instead.
 func (*RequestRewind) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{109}
+	return file_state_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *RequestRewind) GetMirror() string {
@@ -9592,7 +9738,7 @@ type CompleteRewind struct {
 
 func (x *CompleteRewind) Reset() {
 	*x = CompleteRewind{}
-	mi := &file_state_proto_msgTypes[110]
+	mi := &file_state_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9604,7 +9750,7 @@ func (x *CompleteRewind) String() string {
 func (*CompleteRewind) ProtoMessage() {}
 
 func (x *CompleteRewind) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[110]
+	mi := &file_state_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9617,7 +9763,7 @@ func (x *CompleteRewind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteRewind.ProtoReflect.Descriptor instead.
 func (*CompleteRewind) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{110}
+	return file_state_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *CompleteRewind) GetTopicId() []byte {
@@ -9698,7 +9844,7 @@ type MirrorOffsets struct {
 
 func (x *MirrorOffsets) Reset() {
 	*x = MirrorOffsets{}
-	mi := &file_state_proto_msgTypes[111]
+	mi := &file_state_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9710,7 +9856,7 @@ func (x *MirrorOffsets) String() string {
 func (*MirrorOffsets) ProtoMessage() {}
 
 func (x *MirrorOffsets) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[111]
+	mi := &file_state_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9723,7 +9869,7 @@ func (x *MirrorOffsets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorOffsets.ProtoReflect.Descriptor instead.
 func (*MirrorOffsets) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{111}
+	return file_state_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *MirrorOffsets) GetMirror() string {
@@ -9780,7 +9926,7 @@ type SetMirrorCheckpoint struct {
 
 func (x *SetMirrorCheckpoint) Reset() {
 	*x = SetMirrorCheckpoint{}
-	mi := &file_state_proto_msgTypes[112]
+	mi := &file_state_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9792,7 +9938,7 @@ func (x *SetMirrorCheckpoint) String() string {
 func (*SetMirrorCheckpoint) ProtoMessage() {}
 
 func (x *SetMirrorCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[112]
+	mi := &file_state_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9805,7 +9951,7 @@ func (x *SetMirrorCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMirrorCheckpoint.ProtoReflect.Descriptor instead.
 func (*SetMirrorCheckpoint) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{112}
+	return file_state_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *SetMirrorCheckpoint) GetMirror() string {
@@ -9844,7 +9990,7 @@ type MirrorCheckpoint struct {
 
 func (x *MirrorCheckpoint) Reset() {
 	*x = MirrorCheckpoint{}
-	mi := &file_state_proto_msgTypes[113]
+	mi := &file_state_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9856,7 +10002,7 @@ func (x *MirrorCheckpoint) String() string {
 func (*MirrorCheckpoint) ProtoMessage() {}
 
 func (x *MirrorCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[113]
+	mi := &file_state_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9869,7 +10015,7 @@ func (x *MirrorCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorCheckpoint.ProtoReflect.Descriptor instead.
 func (*MirrorCheckpoint) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{113}
+	return file_state_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *MirrorCheckpoint) GetTimeMs() int64 {
@@ -9925,7 +10071,7 @@ type CheckpointTopic struct {
 
 func (x *CheckpointTopic) Reset() {
 	*x = CheckpointTopic{}
-	mi := &file_state_proto_msgTypes[114]
+	mi := &file_state_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9937,7 +10083,7 @@ func (x *CheckpointTopic) String() string {
 func (*CheckpointTopic) ProtoMessage() {}
 
 func (x *CheckpointTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[114]
+	mi := &file_state_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9950,7 +10096,7 @@ func (x *CheckpointTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointTopic.ProtoReflect.Descriptor instead.
 func (*CheckpointTopic) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{114}
+	return file_state_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *CheckpointTopic) GetName() string {
@@ -9985,7 +10131,7 @@ type CheckpointPartition struct {
 
 func (x *CheckpointPartition) Reset() {
 	*x = CheckpointPartition{}
-	mi := &file_state_proto_msgTypes[115]
+	mi := &file_state_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9997,7 +10143,7 @@ func (x *CheckpointPartition) String() string {
 func (*CheckpointPartition) ProtoMessage() {}
 
 func (x *CheckpointPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[115]
+	mi := &file_state_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10010,7 +10156,7 @@ func (x *CheckpointPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointPartition.ProtoReflect.Descriptor instead.
 func (*CheckpointPartition) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{115}
+	return file_state_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *CheckpointPartition) GetStart() int64 {
@@ -10046,7 +10192,7 @@ type TrackMirrorAcls struct {
 
 func (x *TrackMirrorAcls) Reset() {
 	*x = TrackMirrorAcls{}
-	mi := &file_state_proto_msgTypes[116]
+	mi := &file_state_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10058,7 +10204,7 @@ func (x *TrackMirrorAcls) String() string {
 func (*TrackMirrorAcls) ProtoMessage() {}
 
 func (x *TrackMirrorAcls) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[116]
+	mi := &file_state_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10071,7 +10217,7 @@ func (x *TrackMirrorAcls) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrackMirrorAcls.ProtoReflect.Descriptor instead.
 func (*TrackMirrorAcls) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{116}
+	return file_state_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *TrackMirrorAcls) GetMirror() string {
@@ -10104,7 +10250,7 @@ type BackupBarrier struct {
 
 func (x *BackupBarrier) Reset() {
 	*x = BackupBarrier{}
-	mi := &file_state_proto_msgTypes[117]
+	mi := &file_state_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10116,7 +10262,7 @@ func (x *BackupBarrier) String() string {
 func (*BackupBarrier) ProtoMessage() {}
 
 func (x *BackupBarrier) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[117]
+	mi := &file_state_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10129,7 +10275,7 @@ func (x *BackupBarrier) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupBarrier.ProtoReflect.Descriptor instead.
 func (*BackupBarrier) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{117}
+	return file_state_proto_rawDescGZIP(), []int{119}
 }
 
 // SetBackupState replaces the BackupState. It is STALE unless state.version is the current one.
@@ -10142,7 +10288,7 @@ type SetBackupState struct {
 
 func (x *SetBackupState) Reset() {
 	*x = SetBackupState{}
-	mi := &file_state_proto_msgTypes[118]
+	mi := &file_state_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10154,7 +10300,7 @@ func (x *SetBackupState) String() string {
 func (*SetBackupState) ProtoMessage() {}
 
 func (x *SetBackupState) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[118]
+	mi := &file_state_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10167,7 +10313,7 @@ func (x *SetBackupState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetBackupState.ProtoReflect.Descriptor instead.
 func (*SetBackupState) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{118}
+	return file_state_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *SetBackupState) GetState() *BackupState {
@@ -10205,7 +10351,7 @@ type BackupState struct {
 
 func (x *BackupState) Reset() {
 	*x = BackupState{}
-	mi := &file_state_proto_msgTypes[119]
+	mi := &file_state_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10217,7 +10363,7 @@ func (x *BackupState) String() string {
 func (*BackupState) ProtoMessage() {}
 
 func (x *BackupState) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[119]
+	mi := &file_state_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10230,7 +10376,7 @@ func (x *BackupState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupState.ProtoReflect.Descriptor instead.
 func (*BackupState) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{119}
+	return file_state_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *BackupState) GetVersion() uint64 {
@@ -10372,7 +10518,7 @@ type LostRecords struct {
 
 func (x *LostRecords) Reset() {
 	*x = LostRecords{}
-	mi := &file_state_proto_msgTypes[120]
+	mi := &file_state_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10384,7 +10530,7 @@ func (x *LostRecords) String() string {
 func (*LostRecords) ProtoMessage() {}
 
 func (x *LostRecords) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[120]
+	mi := &file_state_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10397,7 +10543,7 @@ func (x *LostRecords) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostRecords.ProtoReflect.Descriptor instead.
 func (*LostRecords) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{120}
+	return file_state_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *LostRecords) GetPoint() string {
@@ -10433,7 +10579,7 @@ type LostTiers struct {
 
 func (x *LostTiers) Reset() {
 	*x = LostTiers{}
-	mi := &file_state_proto_msgTypes[121]
+	mi := &file_state_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10445,7 +10591,7 @@ func (x *LostTiers) String() string {
 func (*LostTiers) ProtoMessage() {}
 
 func (x *LostTiers) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[121]
+	mi := &file_state_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10458,7 +10604,7 @@ func (x *LostTiers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostTiers.ProtoReflect.Descriptor instead.
 func (*LostTiers) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{121}
+	return file_state_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *LostTiers) GetRecovery() uint64 {
@@ -10486,7 +10632,7 @@ type LostTier struct {
 
 func (x *LostTier) Reset() {
 	*x = LostTier{}
-	mi := &file_state_proto_msgTypes[122]
+	mi := &file_state_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10498,7 +10644,7 @@ func (x *LostTier) String() string {
 func (*LostTier) ProtoMessage() {}
 
 func (x *LostTier) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[122]
+	mi := &file_state_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10511,7 +10657,7 @@ func (x *LostTier) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostTier.ProtoReflect.Descriptor instead.
 func (*LostTier) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{122}
+	return file_state_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *LostTier) GetTopicId() []byte {
@@ -10545,7 +10691,7 @@ type AllowRestoreGaps struct {
 
 func (x *AllowRestoreGaps) Reset() {
 	*x = AllowRestoreGaps{}
-	mi := &file_state_proto_msgTypes[123]
+	mi := &file_state_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10557,7 +10703,7 @@ func (x *AllowRestoreGaps) String() string {
 func (*AllowRestoreGaps) ProtoMessage() {}
 
 func (x *AllowRestoreGaps) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[123]
+	mi := &file_state_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10570,7 +10716,7 @@ func (x *AllowRestoreGaps) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllowRestoreGaps.ProtoReflect.Descriptor instead.
 func (*AllowRestoreGaps) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{123}
+	return file_state_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *AllowRestoreGaps) GetTopicIds() [][]byte {
@@ -10594,7 +10740,7 @@ type RecordRestoreGap struct {
 
 func (x *RecordRestoreGap) Reset() {
 	*x = RecordRestoreGap{}
-	mi := &file_state_proto_msgTypes[124]
+	mi := &file_state_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10606,7 +10752,7 @@ func (x *RecordRestoreGap) String() string {
 func (*RecordRestoreGap) ProtoMessage() {}
 
 func (x *RecordRestoreGap) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[124]
+	mi := &file_state_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10619,7 +10765,7 @@ func (x *RecordRestoreGap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordRestoreGap.ProtoReflect.Descriptor instead.
 func (*RecordRestoreGap) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{124}
+	return file_state_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *RecordRestoreGap) GetTopicId() []byte {
@@ -10672,7 +10818,7 @@ type Tier struct {
 
 func (x *Tier) Reset() {
 	*x = Tier{}
-	mi := &file_state_proto_msgTypes[125]
+	mi := &file_state_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10684,7 +10830,7 @@ func (x *Tier) String() string {
 func (*Tier) ProtoMessage() {}
 
 func (x *Tier) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[125]
+	mi := &file_state_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10697,7 +10843,7 @@ func (x *Tier) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tier.ProtoReflect.Descriptor instead.
 func (*Tier) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{125}
+	return file_state_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *Tier) GetStart() int64 {
@@ -10752,7 +10898,7 @@ type CommitTiers struct {
 
 func (x *CommitTiers) Reset() {
 	*x = CommitTiers{}
-	mi := &file_state_proto_msgTypes[126]
+	mi := &file_state_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10764,7 +10910,7 @@ func (x *CommitTiers) String() string {
 func (*CommitTiers) ProtoMessage() {}
 
 func (x *CommitTiers) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[126]
+	mi := &file_state_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10777,7 +10923,7 @@ func (x *CommitTiers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitTiers.ProtoReflect.Descriptor instead.
 func (*CommitTiers) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{126}
+	return file_state_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *CommitTiers) GetPartitions() []*TierCommit {
@@ -10804,7 +10950,7 @@ type TierCommit struct {
 
 func (x *TierCommit) Reset() {
 	*x = TierCommit{}
-	mi := &file_state_proto_msgTypes[127]
+	mi := &file_state_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10816,7 +10962,7 @@ func (x *TierCommit) String() string {
 func (*TierCommit) ProtoMessage() {}
 
 func (x *TierCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[127]
+	mi := &file_state_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10829,7 +10975,7 @@ func (x *TierCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TierCommit.ProtoReflect.Descriptor instead.
 func (*TierCommit) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{127}
+	return file_state_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *TierCommit) GetTopicId() []byte {
@@ -10891,7 +11037,7 @@ type AdvanceTierStarts struct {
 
 func (x *AdvanceTierStarts) Reset() {
 	*x = AdvanceTierStarts{}
-	mi := &file_state_proto_msgTypes[128]
+	mi := &file_state_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10903,7 +11049,7 @@ func (x *AdvanceTierStarts) String() string {
 func (*AdvanceTierStarts) ProtoMessage() {}
 
 func (x *AdvanceTierStarts) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[128]
+	mi := &file_state_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10916,7 +11062,7 @@ func (x *AdvanceTierStarts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceTierStarts.ProtoReflect.Descriptor instead.
 func (*AdvanceTierStarts) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{128}
+	return file_state_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *AdvanceTierStarts) GetPartitions() []*TierStart {
@@ -10942,7 +11088,7 @@ type TierStart struct {
 
 func (x *TierStart) Reset() {
 	*x = TierStart{}
-	mi := &file_state_proto_msgTypes[129]
+	mi := &file_state_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10954,7 +11100,7 @@ func (x *TierStart) String() string {
 func (*TierStart) ProtoMessage() {}
 
 func (x *TierStart) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[129]
+	mi := &file_state_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10967,7 +11113,7 @@ func (x *TierStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TierStart.ProtoReflect.Descriptor instead.
 func (*TierStart) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{129}
+	return file_state_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *TierStart) GetTopicId() []byte {
@@ -11027,7 +11173,7 @@ type RestoreBackup struct {
 
 func (x *RestoreBackup) Reset() {
 	*x = RestoreBackup{}
-	mi := &file_state_proto_msgTypes[130]
+	mi := &file_state_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11039,7 +11185,7 @@ func (x *RestoreBackup) String() string {
 func (*RestoreBackup) ProtoMessage() {}
 
 func (x *RestoreBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[130]
+	mi := &file_state_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11052,7 +11198,7 @@ func (x *RestoreBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreBackup.ProtoReflect.Descriptor instead.
 func (*RestoreBackup) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{130}
+	return file_state_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *RestoreBackup) GetPoint() string {
@@ -11109,7 +11255,7 @@ type RestoredTopic struct {
 
 func (x *RestoredTopic) Reset() {
 	*x = RestoredTopic{}
-	mi := &file_state_proto_msgTypes[131]
+	mi := &file_state_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11121,7 +11267,7 @@ func (x *RestoredTopic) String() string {
 func (*RestoredTopic) ProtoMessage() {}
 
 func (x *RestoredTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[131]
+	mi := &file_state_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11134,7 +11280,7 @@ func (x *RestoredTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredTopic.ProtoReflect.Descriptor instead.
 func (*RestoredTopic) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{131}
+	return file_state_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *RestoredTopic) GetSource() string {
@@ -11182,7 +11328,7 @@ type RestoredPartition struct {
 
 func (x *RestoredPartition) Reset() {
 	*x = RestoredPartition{}
-	mi := &file_state_proto_msgTypes[132]
+	mi := &file_state_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11194,7 +11340,7 @@ func (x *RestoredPartition) String() string {
 func (*RestoredPartition) ProtoMessage() {}
 
 func (x *RestoredPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[132]
+	mi := &file_state_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11207,7 +11353,7 @@ func (x *RestoredPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredPartition.ProtoReflect.Descriptor instead.
 func (*RestoredPartition) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{132}
+	return file_state_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *RestoredPartition) GetReplicas() []int32 {
@@ -11279,7 +11425,7 @@ type ReplicasRestored struct {
 
 func (x *ReplicasRestored) Reset() {
 	*x = ReplicasRestored{}
-	mi := &file_state_proto_msgTypes[133]
+	mi := &file_state_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11291,7 +11437,7 @@ func (x *ReplicasRestored) String() string {
 func (*ReplicasRestored) ProtoMessage() {}
 
 func (x *ReplicasRestored) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[133]
+	mi := &file_state_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11304,7 +11450,7 @@ func (x *ReplicasRestored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicasRestored.ProtoReflect.Descriptor instead.
 func (*ReplicasRestored) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{133}
+	return file_state_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *ReplicasRestored) GetBroker() int32 {
@@ -11338,7 +11484,7 @@ type Annotate struct {
 
 func (x *Annotate) Reset() {
 	*x = Annotate{}
-	mi := &file_state_proto_msgTypes[134]
+	mi := &file_state_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11350,7 +11496,7 @@ func (x *Annotate) String() string {
 func (*Annotate) ProtoMessage() {}
 
 func (x *Annotate) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[134]
+	mi := &file_state_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11363,7 +11509,7 @@ func (x *Annotate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Annotate.ProtoReflect.Descriptor instead.
 func (*Annotate) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{134}
+	return file_state_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *Annotate) GetNote() string {
@@ -11381,7 +11527,7 @@ const file_state_proto_rawDesc = "" +
 	"\x05Entry\x12\"\n" +
 	"\rclock_step_ms\x18\x01 \x01(\x04R\vclockStepMs\x12\x17\n" +
 	"\awall_ms\x18\x02 \x01(\x03R\x06wallMs\x126\n" +
-	"\bcommands\x18\x03 \x03(\v2\x1a.barnabas.state.v1.CommandR\bcommands\"\xbc3\n" +
+	"\bcommands\x18\x03 \x03(\v2\x1a.barnabas.state.v1.CommandR\bcommands\"\x854\n" +
 	"\aCommand\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\rR\x05level\x12!\n" +
@@ -11467,7 +11613,8 @@ const file_state_proto_rawDesc = "" +
 	"\x0fcomplete_rewind\x18\x88\x01 \x01(\v2!.barnabas.state.v1.CompleteRewindH\x00R\x0ecompleteRewind\x12J\n" +
 	"\x0emirror_offsets\x18\x89\x01 \x01(\v2 .barnabas.state.v1.MirrorOffsetsH\x00R\rmirrorOffsets\x12Q\n" +
 	"\x11track_mirror_acls\x18\x8a\x01 \x01(\v2\".barnabas.state.v1.TrackMirrorAclsH\x00R\x0ftrackMirrorAcls\x12]\n" +
-	"\x15set_mirror_checkpoint\x18\x8b\x01 \x01(\v2&.barnabas.state.v1.SetMirrorCheckpointH\x00R\x13setMirrorCheckpoint\x12J\n" +
+	"\x15set_mirror_checkpoint\x18\x8b\x01 \x01(\v2&.barnabas.state.v1.SetMirrorCheckpointH\x00R\x13setMirrorCheckpoint\x12G\n" +
+	"\rrecord_growth\x18\x84\x02 \x01(\v2\x1f.barnabas.state.v1.RecordGrowthH\x00R\frecordGrowth\x12J\n" +
 	"\x0ebackup_barrier\x18\x8c\x01 \x01(\v2 .barnabas.state.v1.BackupBarrierH\x00R\rbackupBarrier\x12N\n" +
 	"\x10set_backup_state\x18\x8d\x01 \x01(\v2!.barnabas.state.v1.SetBackupStateH\x00R\x0esetBackupState\x12D\n" +
 	"\fcommit_tiers\x18\x8e\x01 \x01(\v2\x1e.barnabas.state.v1.CommitTiersH\x00R\vcommitTiers\x12W\n" +
@@ -12136,7 +12283,18 @@ const file_state_proto_rawDesc = "" +
 	"\vMirrorEpoch\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12!\n" +
-	"\fleader_epoch\x18\x03 \x01(\x05R\vleaderEpoch\"k\n" +
+	"\fleader_epoch\x18\x03 \x01(\x05R\vleaderEpoch\"R\n" +
+	"\fRecordGrowth\x12B\n" +
+	"\n" +
+	"partitions\x18\x01 \x03(\v2\".barnabas.state.v1.PartitionGrowthR\n" +
+	"partitions\"\xa1\x01\n" +
+	"\x0fPartitionGrowth\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x12\n" +
+	"\x04from\x18\x03 \x01(\x03R\x04from\x12\x0e\n" +
+	"\x02to\x18\x04 \x01(\x03R\x02to\x12\x14\n" +
+	"\x05bytes\x18\x05 \x01(\x03R\x05bytes\x12\x1b\n" +
+	"\tlog_start\x18\x06 \x01(\x03R\blogStart\"k\n" +
 	"\rRequestRewind\x12\x16\n" +
 	"\x06mirror\x18\x01 \x01(\tR\x06mirror\x12B\n" +
 	"\n" +
@@ -12381,7 +12539,7 @@ func file_state_proto_rawDescGZIP() []byte {
 }
 
 var file_state_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_state_proto_msgTypes = make([]protoimpl.MessageInfo, 135)
+var file_state_proto_msgTypes = make([]protoimpl.MessageInfo, 137)
 var file_state_proto_goTypes = []any{
 	(Code)(0),                      // 0: barnabas.state.v1.Code
 	(OffsetOrigin)(0),              // 1: barnabas.state.v1.OffsetOrigin
@@ -12497,32 +12655,34 @@ var file_state_proto_goTypes = []any{
 	(*PromotedTopic)(nil),          // 111: barnabas.state.v1.PromotedTopic
 	(*RaiseMirrorEpochs)(nil),      // 112: barnabas.state.v1.RaiseMirrorEpochs
 	(*MirrorEpoch)(nil),            // 113: barnabas.state.v1.MirrorEpoch
-	(*RequestRewind)(nil),          // 114: barnabas.state.v1.RequestRewind
-	(*CompleteRewind)(nil),         // 115: barnabas.state.v1.CompleteRewind
-	(*MirrorOffsets)(nil),          // 116: barnabas.state.v1.MirrorOffsets
-	(*SetMirrorCheckpoint)(nil),    // 117: barnabas.state.v1.SetMirrorCheckpoint
-	(*MirrorCheckpoint)(nil),       // 118: barnabas.state.v1.MirrorCheckpoint
-	(*CheckpointTopic)(nil),        // 119: barnabas.state.v1.CheckpointTopic
-	(*CheckpointPartition)(nil),    // 120: barnabas.state.v1.CheckpointPartition
-	(*TrackMirrorAcls)(nil),        // 121: barnabas.state.v1.TrackMirrorAcls
-	(*BackupBarrier)(nil),          // 122: barnabas.state.v1.BackupBarrier
-	(*SetBackupState)(nil),         // 123: barnabas.state.v1.SetBackupState
-	(*BackupState)(nil),            // 124: barnabas.state.v1.BackupState
-	(*LostRecords)(nil),            // 125: barnabas.state.v1.LostRecords
-	(*LostTiers)(nil),              // 126: barnabas.state.v1.LostTiers
-	(*LostTier)(nil),               // 127: barnabas.state.v1.LostTier
-	(*AllowRestoreGaps)(nil),       // 128: barnabas.state.v1.AllowRestoreGaps
-	(*RecordRestoreGap)(nil),       // 129: barnabas.state.v1.RecordRestoreGap
-	(*Tier)(nil),                   // 130: barnabas.state.v1.Tier
-	(*CommitTiers)(nil),            // 131: barnabas.state.v1.CommitTiers
-	(*TierCommit)(nil),             // 132: barnabas.state.v1.TierCommit
-	(*AdvanceTierStarts)(nil),      // 133: barnabas.state.v1.AdvanceTierStarts
-	(*TierStart)(nil),              // 134: barnabas.state.v1.TierStart
-	(*RestoreBackup)(nil),          // 135: barnabas.state.v1.RestoreBackup
-	(*RestoredTopic)(nil),          // 136: barnabas.state.v1.RestoredTopic
-	(*RestoredPartition)(nil),      // 137: barnabas.state.v1.RestoredPartition
-	(*ReplicasRestored)(nil),       // 138: barnabas.state.v1.ReplicasRestored
-	(*Annotate)(nil),               // 139: barnabas.state.v1.Annotate
+	(*RecordGrowth)(nil),           // 114: barnabas.state.v1.RecordGrowth
+	(*PartitionGrowth)(nil),        // 115: barnabas.state.v1.PartitionGrowth
+	(*RequestRewind)(nil),          // 116: barnabas.state.v1.RequestRewind
+	(*CompleteRewind)(nil),         // 117: barnabas.state.v1.CompleteRewind
+	(*MirrorOffsets)(nil),          // 118: barnabas.state.v1.MirrorOffsets
+	(*SetMirrorCheckpoint)(nil),    // 119: barnabas.state.v1.SetMirrorCheckpoint
+	(*MirrorCheckpoint)(nil),       // 120: barnabas.state.v1.MirrorCheckpoint
+	(*CheckpointTopic)(nil),        // 121: barnabas.state.v1.CheckpointTopic
+	(*CheckpointPartition)(nil),    // 122: barnabas.state.v1.CheckpointPartition
+	(*TrackMirrorAcls)(nil),        // 123: barnabas.state.v1.TrackMirrorAcls
+	(*BackupBarrier)(nil),          // 124: barnabas.state.v1.BackupBarrier
+	(*SetBackupState)(nil),         // 125: barnabas.state.v1.SetBackupState
+	(*BackupState)(nil),            // 126: barnabas.state.v1.BackupState
+	(*LostRecords)(nil),            // 127: barnabas.state.v1.LostRecords
+	(*LostTiers)(nil),              // 128: barnabas.state.v1.LostTiers
+	(*LostTier)(nil),               // 129: barnabas.state.v1.LostTier
+	(*AllowRestoreGaps)(nil),       // 130: barnabas.state.v1.AllowRestoreGaps
+	(*RecordRestoreGap)(nil),       // 131: barnabas.state.v1.RecordRestoreGap
+	(*Tier)(nil),                   // 132: barnabas.state.v1.Tier
+	(*CommitTiers)(nil),            // 133: barnabas.state.v1.CommitTiers
+	(*TierCommit)(nil),             // 134: barnabas.state.v1.TierCommit
+	(*AdvanceTierStarts)(nil),      // 135: barnabas.state.v1.AdvanceTierStarts
+	(*TierStart)(nil),              // 136: barnabas.state.v1.TierStart
+	(*RestoreBackup)(nil),          // 137: barnabas.state.v1.RestoreBackup
+	(*RestoredTopic)(nil),          // 138: barnabas.state.v1.RestoredTopic
+	(*RestoredPartition)(nil),      // 139: barnabas.state.v1.RestoredPartition
+	(*ReplicasRestored)(nil),       // 140: barnabas.state.v1.ReplicasRestored
+	(*Annotate)(nil),               // 141: barnabas.state.v1.Annotate
 }
 var file_state_proto_depIdxs = []int32{
 	6,   // 0: barnabas.state.v1.Entry.commands:type_name -> barnabas.state.v1.Command
@@ -12572,7 +12732,7 @@ var file_state_proto_depIdxs = []int32{
 	94,  // 44: barnabas.state.v1.Command.fence_fetches:type_name -> barnabas.state.v1.FenceFetches
 	64,  // 45: barnabas.state.v1.Command.expire_offsets:type_name -> barnabas.state.v1.ExpireOffsets
 	95,  // 46: barnabas.state.v1.Command.explain_refusal:type_name -> barnabas.state.v1.ExplainRefusal
-	139, // 47: barnabas.state.v1.Command.annotate:type_name -> barnabas.state.v1.Annotate
+	141, // 47: barnabas.state.v1.Command.annotate:type_name -> barnabas.state.v1.Annotate
 	99,  // 48: barnabas.state.v1.Command.init_transactional_id:type_name -> barnabas.state.v1.InitTransactionalId
 	100, // 49: barnabas.state.v1.Command.add_to_transaction:type_name -> barnabas.state.v1.AddToTransaction
 	101, // 50: barnabas.state.v1.Command.stage_offsets:type_name -> barnabas.state.v1.StageOffsets
@@ -12592,127 +12752,129 @@ var file_state_proto_depIdxs = []int32{
 	109, // 64: barnabas.state.v1.Command.mirror_topic:type_name -> barnabas.state.v1.MirrorTopic
 	110, // 65: barnabas.state.v1.Command.promote_topics:type_name -> barnabas.state.v1.PromoteTopics
 	112, // 66: barnabas.state.v1.Command.raise_mirror_epochs:type_name -> barnabas.state.v1.RaiseMirrorEpochs
-	114, // 67: barnabas.state.v1.Command.request_rewind:type_name -> barnabas.state.v1.RequestRewind
-	115, // 68: barnabas.state.v1.Command.complete_rewind:type_name -> barnabas.state.v1.CompleteRewind
-	116, // 69: barnabas.state.v1.Command.mirror_offsets:type_name -> barnabas.state.v1.MirrorOffsets
-	121, // 70: barnabas.state.v1.Command.track_mirror_acls:type_name -> barnabas.state.v1.TrackMirrorAcls
-	117, // 71: barnabas.state.v1.Command.set_mirror_checkpoint:type_name -> barnabas.state.v1.SetMirrorCheckpoint
-	122, // 72: barnabas.state.v1.Command.backup_barrier:type_name -> barnabas.state.v1.BackupBarrier
-	123, // 73: barnabas.state.v1.Command.set_backup_state:type_name -> barnabas.state.v1.SetBackupState
-	131, // 74: barnabas.state.v1.Command.commit_tiers:type_name -> barnabas.state.v1.CommitTiers
-	133, // 75: barnabas.state.v1.Command.advance_tier_starts:type_name -> barnabas.state.v1.AdvanceTierStarts
-	135, // 76: barnabas.state.v1.Command.restore_backup:type_name -> barnabas.state.v1.RestoreBackup
-	138, // 77: barnabas.state.v1.Command.replicas_restored:type_name -> barnabas.state.v1.ReplicasRestored
-	84,  // 78: barnabas.state.v1.Command.publish_views:type_name -> barnabas.state.v1.PublishViews
-	87,  // 79: barnabas.state.v1.Command.explain_shared_view:type_name -> barnabas.state.v1.ExplainSharedView
-	128, // 80: barnabas.state.v1.Command.allow_restore_gaps:type_name -> barnabas.state.v1.AllowRestoreGaps
-	129, // 81: barnabas.state.v1.Command.record_restore_gap:type_name -> barnabas.state.v1.RecordRestoreGap
-	86,  // 82: barnabas.state.v1.Command.purge_offsets:type_name -> barnabas.state.v1.PurgeOffsets
-	25,  // 83: barnabas.state.v1.Command.prepare_undelete:type_name -> barnabas.state.v1.UndeleteTopic
-	26,  // 84: barnabas.state.v1.Command.forget_deleted_topics:type_name -> barnabas.state.v1.ForgetDeletedTopics
-	88,  // 85: barnabas.state.v1.Command.report_rebalance:type_name -> barnabas.state.v1.ReportRebalance
-	0,   // 86: barnabas.state.v1.Result.code:type_name -> barnabas.state.v1.Code
-	9,   // 87: barnabas.state.v1.Result.stat:type_name -> barnabas.state.v1.Stat
-	8,   // 88: barnabas.state.v1.Result.parts:type_name -> barnabas.state.v1.Result
-	15,  // 89: barnabas.state.v1.RegisterBroker.endpoints:type_name -> barnabas.state.v1.Endpoint
-	15,  // 90: barnabas.state.v1.RegisterBroker.zookeeper:type_name -> barnabas.state.v1.Endpoint
-	15,  // 91: barnabas.state.v1.RegisterBroker.cluster:type_name -> barnabas.state.v1.Endpoint
-	15,  // 92: barnabas.state.v1.RegisterBroker.admin:type_name -> barnabas.state.v1.Endpoint
-	21,  // 93: barnabas.state.v1.CreateTopic.assignments:type_name -> barnabas.state.v1.Assignment
-	22,  // 94: barnabas.state.v1.CreateTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
-	21,  // 95: barnabas.state.v1.CreatePartitions.assignments:type_name -> barnabas.state.v1.Assignment
-	34,  // 96: barnabas.state.v1.ElectLeaders.elections:type_name -> barnabas.state.v1.Election
-	36,  // 97: barnabas.state.v1.ReassignPartitions.reassignments:type_name -> barnabas.state.v1.Reassignment
-	38,  // 98: barnabas.state.v1.CompleteReassignments.reassigned:type_name -> barnabas.state.v1.Reassigned
-	40,  // 99: barnabas.state.v1.AssignReplicasToDirs.dirs:type_name -> barnabas.state.v1.LogDir
-	41,  // 100: barnabas.state.v1.AssignReplicasToDirs.replicas:type_name -> barnabas.state.v1.ReplicasInDir
-	69,  // 101: barnabas.state.v1.ReplicasInDir.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	22,  // 102: barnabas.state.v1.SetConfig.entries:type_name -> barnabas.state.v1.ConfigEntry
-	46,  // 103: barnabas.state.v1.ExpireSessions.sessions:type_name -> barnabas.state.v1.CloseSession
-	50,  // 104: barnabas.state.v1.CreateZnode.acl:type_name -> barnabas.state.v1.Acl
-	50,  // 105: barnabas.state.v1.SetAcl.acl:type_name -> barnabas.state.v1.Acl
-	6,   // 106: barnabas.state.v1.Multi.parts:type_name -> barnabas.state.v1.Command
-	57,  // 107: barnabas.state.v1.Multi.pipeline:type_name -> barnabas.state.v1.PipelineStep
-	6,   // 108: barnabas.state.v1.PipelineStep.command:type_name -> barnabas.state.v1.Command
-	49,  // 109: barnabas.state.v1.PipelineStep.judged:type_name -> barnabas.state.v1.Judged
-	0,   // 110: barnabas.state.v1.PipelineStep.expected:type_name -> barnabas.state.v1.Code
-	50,  // 111: barnabas.state.v1.ClaimOwner.acl:type_name -> barnabas.state.v1.Acl
-	1,   // 112: barnabas.state.v1.CommitOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
-	61,  // 113: barnabas.state.v1.CommitOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	61,  // 114: barnabas.state.v1.DeleteOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	65,  // 115: barnabas.state.v1.ExpireOffsets.items:type_name -> barnabas.state.v1.ExpiredOffset
-	66,  // 116: barnabas.state.v1.GroupMember.protocols:type_name -> barnabas.state.v1.GroupProtocol
-	68,  // 117: barnabas.state.v1.GroupMember.consumer:type_name -> barnabas.state.v1.ConsumerMember
-	70,  // 118: barnabas.state.v1.GroupMember.streams:type_name -> barnabas.state.v1.StreamsMember
-	73,  // 119: barnabas.state.v1.GroupMember.share:type_name -> barnabas.state.v1.ShareMember
-	3,   // 120: barnabas.state.v1.ConsumerMember.state:type_name -> barnabas.state.v1.MemberState
-	69,  // 121: barnabas.state.v1.ConsumerMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
-	69,  // 122: barnabas.state.v1.ConsumerMember.revoking:type_name -> barnabas.state.v1.TopicPartitions
-	69,  // 123: barnabas.state.v1.ConsumerMember.target:type_name -> barnabas.state.v1.TopicPartitions
-	3,   // 124: barnabas.state.v1.StreamsMember.state:type_name -> barnabas.state.v1.MemberState
-	22,  // 125: barnabas.state.v1.StreamsMember.tags:type_name -> barnabas.state.v1.ConfigEntry
-	71,  // 126: barnabas.state.v1.StreamsMember.assigned:type_name -> barnabas.state.v1.StreamsTasks
-	71,  // 127: barnabas.state.v1.StreamsMember.revoking:type_name -> barnabas.state.v1.StreamsTasks
-	71,  // 128: barnabas.state.v1.StreamsMember.target:type_name -> barnabas.state.v1.StreamsTasks
-	72,  // 129: barnabas.state.v1.StreamsTasks.active:type_name -> barnabas.state.v1.StreamsTask
-	72,  // 130: barnabas.state.v1.StreamsTasks.standby:type_name -> barnabas.state.v1.StreamsTask
-	69,  // 131: barnabas.state.v1.ShareMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
-	75,  // 132: barnabas.state.v1.StreamsGroup.topology:type_name -> barnabas.state.v1.StreamsTopology
-	76,  // 133: barnabas.state.v1.StreamsTopology.subtopologies:type_name -> barnabas.state.v1.StreamsSubtopology
-	77,  // 134: barnabas.state.v1.StreamsSubtopology.repartitions:type_name -> barnabas.state.v1.StreamsTopic
-	77,  // 135: barnabas.state.v1.StreamsSubtopology.changelogs:type_name -> barnabas.state.v1.StreamsTopic
-	78,  // 136: barnabas.state.v1.StreamsSubtopology.copartitions:type_name -> barnabas.state.v1.StreamsCopartition
-	22,  // 137: barnabas.state.v1.StreamsTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
-	2,   // 138: barnabas.state.v1.PutGroup.state:type_name -> barnabas.state.v1.GroupState
-	67,  // 139: barnabas.state.v1.PutGroup.members:type_name -> barnabas.state.v1.GroupMember
-	79,  // 140: barnabas.state.v1.PutGroup.rebalance:type_name -> barnabas.state.v1.Rebalance
-	74,  // 141: barnabas.state.v1.PutGroup.streams:type_name -> barnabas.state.v1.StreamsGroup
-	82,  // 142: barnabas.state.v1.PublishGeneration.placeholders:type_name -> barnabas.state.v1.Placeholder
-	79,  // 143: barnabas.state.v1.PublishGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
-	85,  // 144: barnabas.state.v1.PublishViews.views:type_name -> barnabas.state.v1.MemberView
-	83,  // 145: barnabas.state.v1.PublishViews.next:type_name -> barnabas.state.v1.PublishGeneration
-	69,  // 146: barnabas.state.v1.MemberView.assigned:type_name -> barnabas.state.v1.TopicPartitions
-	69,  // 147: barnabas.state.v1.MemberView.revoking:type_name -> barnabas.state.v1.TopicPartitions
-	69,  // 148: barnabas.state.v1.MemberView.target:type_name -> barnabas.state.v1.TopicPartitions
-	79,  // 149: barnabas.state.v1.CompleteGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
-	90,  // 150: barnabas.state.v1.ReleaseOwners.owned:type_name -> barnabas.state.v1.OwnedPartition
-	90,  // 151: barnabas.state.v1.AwaitOffsets.partitions:type_name -> barnabas.state.v1.OwnedPartition
-	93,  // 152: barnabas.state.v1.FenceFetches.fetches:type_name -> barnabas.state.v1.FencedFetch
-	79,  // 153: barnabas.state.v1.ExplainRefusal.rebalance:type_name -> barnabas.state.v1.Rebalance
-	98,  // 154: barnabas.state.v1.SetShareOffsets.offsets:type_name -> barnabas.state.v1.ShareOffset
-	69,  // 155: barnabas.state.v1.AddToTransaction.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	62,  // 156: barnabas.state.v1.StageOffsets.offsets:type_name -> barnabas.state.v1.CommitOffsets
-	104, // 157: barnabas.state.v1.MarkersWritten.transactions:type_name -> barnabas.state.v1.WrittenMarkers
-	69,  // 158: barnabas.state.v1.WrittenMarkers.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	106, // 159: barnabas.state.v1.ForgetTransactionalIds.ids:type_name -> barnabas.state.v1.ForgottenId
-	23,  // 160: barnabas.state.v1.MirrorTopic.topic:type_name -> barnabas.state.v1.CreateTopic
-	111, // 161: barnabas.state.v1.PromoteTopics.topics:type_name -> barnabas.state.v1.PromotedTopic
-	113, // 162: barnabas.state.v1.RaiseMirrorEpochs.partitions:type_name -> barnabas.state.v1.MirrorEpoch
-	69,  // 163: barnabas.state.v1.RequestRewind.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	1,   // 164: barnabas.state.v1.MirrorOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
-	61,  // 165: barnabas.state.v1.MirrorOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	118, // 166: barnabas.state.v1.SetMirrorCheckpoint.checkpoint:type_name -> barnabas.state.v1.MirrorCheckpoint
-	119, // 167: barnabas.state.v1.MirrorCheckpoint.topics:type_name -> barnabas.state.v1.CheckpointTopic
-	116, // 168: barnabas.state.v1.MirrorCheckpoint.groups:type_name -> barnabas.state.v1.MirrorOffsets
-	120, // 169: barnabas.state.v1.CheckpointTopic.partitions:type_name -> barnabas.state.v1.CheckpointPartition
-	124, // 170: barnabas.state.v1.SetBackupState.state:type_name -> barnabas.state.v1.BackupState
-	4,   // 171: barnabas.state.v1.BackupState.mode:type_name -> barnabas.state.v1.BackupMode
-	125, // 172: barnabas.state.v1.BackupState.lost_records:type_name -> barnabas.state.v1.LostRecords
-	126, // 173: barnabas.state.v1.BackupState.lost_tiers:type_name -> barnabas.state.v1.LostTiers
-	127, // 174: barnabas.state.v1.LostTiers.partitions:type_name -> barnabas.state.v1.LostTier
-	132, // 175: barnabas.state.v1.CommitTiers.partitions:type_name -> barnabas.state.v1.TierCommit
-	130, // 176: barnabas.state.v1.TierCommit.tier:type_name -> barnabas.state.v1.Tier
-	134, // 177: barnabas.state.v1.AdvanceTierStarts.partitions:type_name -> barnabas.state.v1.TierStart
-	136, // 178: barnabas.state.v1.RestoreBackup.topics:type_name -> barnabas.state.v1.RestoredTopic
-	124, // 179: barnabas.state.v1.RestoreBackup.backup:type_name -> barnabas.state.v1.BackupState
-	137, // 180: barnabas.state.v1.RestoredTopic.partitions:type_name -> barnabas.state.v1.RestoredPartition
-	130, // 181: barnabas.state.v1.RestoredPartition.tier:type_name -> barnabas.state.v1.Tier
-	69,  // 182: barnabas.state.v1.ReplicasRestored.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	183, // [183:183] is the sub-list for method output_type
-	183, // [183:183] is the sub-list for method input_type
-	183, // [183:183] is the sub-list for extension type_name
-	183, // [183:183] is the sub-list for extension extendee
-	0,   // [0:183] is the sub-list for field type_name
+	116, // 67: barnabas.state.v1.Command.request_rewind:type_name -> barnabas.state.v1.RequestRewind
+	117, // 68: barnabas.state.v1.Command.complete_rewind:type_name -> barnabas.state.v1.CompleteRewind
+	118, // 69: barnabas.state.v1.Command.mirror_offsets:type_name -> barnabas.state.v1.MirrorOffsets
+	123, // 70: barnabas.state.v1.Command.track_mirror_acls:type_name -> barnabas.state.v1.TrackMirrorAcls
+	119, // 71: barnabas.state.v1.Command.set_mirror_checkpoint:type_name -> barnabas.state.v1.SetMirrorCheckpoint
+	114, // 72: barnabas.state.v1.Command.record_growth:type_name -> barnabas.state.v1.RecordGrowth
+	124, // 73: barnabas.state.v1.Command.backup_barrier:type_name -> barnabas.state.v1.BackupBarrier
+	125, // 74: barnabas.state.v1.Command.set_backup_state:type_name -> barnabas.state.v1.SetBackupState
+	133, // 75: barnabas.state.v1.Command.commit_tiers:type_name -> barnabas.state.v1.CommitTiers
+	135, // 76: barnabas.state.v1.Command.advance_tier_starts:type_name -> barnabas.state.v1.AdvanceTierStarts
+	137, // 77: barnabas.state.v1.Command.restore_backup:type_name -> barnabas.state.v1.RestoreBackup
+	140, // 78: barnabas.state.v1.Command.replicas_restored:type_name -> barnabas.state.v1.ReplicasRestored
+	84,  // 79: barnabas.state.v1.Command.publish_views:type_name -> barnabas.state.v1.PublishViews
+	87,  // 80: barnabas.state.v1.Command.explain_shared_view:type_name -> barnabas.state.v1.ExplainSharedView
+	130, // 81: barnabas.state.v1.Command.allow_restore_gaps:type_name -> barnabas.state.v1.AllowRestoreGaps
+	131, // 82: barnabas.state.v1.Command.record_restore_gap:type_name -> barnabas.state.v1.RecordRestoreGap
+	86,  // 83: barnabas.state.v1.Command.purge_offsets:type_name -> barnabas.state.v1.PurgeOffsets
+	25,  // 84: barnabas.state.v1.Command.prepare_undelete:type_name -> barnabas.state.v1.UndeleteTopic
+	26,  // 85: barnabas.state.v1.Command.forget_deleted_topics:type_name -> barnabas.state.v1.ForgetDeletedTopics
+	88,  // 86: barnabas.state.v1.Command.report_rebalance:type_name -> barnabas.state.v1.ReportRebalance
+	0,   // 87: barnabas.state.v1.Result.code:type_name -> barnabas.state.v1.Code
+	9,   // 88: barnabas.state.v1.Result.stat:type_name -> barnabas.state.v1.Stat
+	8,   // 89: barnabas.state.v1.Result.parts:type_name -> barnabas.state.v1.Result
+	15,  // 90: barnabas.state.v1.RegisterBroker.endpoints:type_name -> barnabas.state.v1.Endpoint
+	15,  // 91: barnabas.state.v1.RegisterBroker.zookeeper:type_name -> barnabas.state.v1.Endpoint
+	15,  // 92: barnabas.state.v1.RegisterBroker.cluster:type_name -> barnabas.state.v1.Endpoint
+	15,  // 93: barnabas.state.v1.RegisterBroker.admin:type_name -> barnabas.state.v1.Endpoint
+	21,  // 94: barnabas.state.v1.CreateTopic.assignments:type_name -> barnabas.state.v1.Assignment
+	22,  // 95: barnabas.state.v1.CreateTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
+	21,  // 96: barnabas.state.v1.CreatePartitions.assignments:type_name -> barnabas.state.v1.Assignment
+	34,  // 97: barnabas.state.v1.ElectLeaders.elections:type_name -> barnabas.state.v1.Election
+	36,  // 98: barnabas.state.v1.ReassignPartitions.reassignments:type_name -> barnabas.state.v1.Reassignment
+	38,  // 99: barnabas.state.v1.CompleteReassignments.reassigned:type_name -> barnabas.state.v1.Reassigned
+	40,  // 100: barnabas.state.v1.AssignReplicasToDirs.dirs:type_name -> barnabas.state.v1.LogDir
+	41,  // 101: barnabas.state.v1.AssignReplicasToDirs.replicas:type_name -> barnabas.state.v1.ReplicasInDir
+	69,  // 102: barnabas.state.v1.ReplicasInDir.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	22,  // 103: barnabas.state.v1.SetConfig.entries:type_name -> barnabas.state.v1.ConfigEntry
+	46,  // 104: barnabas.state.v1.ExpireSessions.sessions:type_name -> barnabas.state.v1.CloseSession
+	50,  // 105: barnabas.state.v1.CreateZnode.acl:type_name -> barnabas.state.v1.Acl
+	50,  // 106: barnabas.state.v1.SetAcl.acl:type_name -> barnabas.state.v1.Acl
+	6,   // 107: barnabas.state.v1.Multi.parts:type_name -> barnabas.state.v1.Command
+	57,  // 108: barnabas.state.v1.Multi.pipeline:type_name -> barnabas.state.v1.PipelineStep
+	6,   // 109: barnabas.state.v1.PipelineStep.command:type_name -> barnabas.state.v1.Command
+	49,  // 110: barnabas.state.v1.PipelineStep.judged:type_name -> barnabas.state.v1.Judged
+	0,   // 111: barnabas.state.v1.PipelineStep.expected:type_name -> barnabas.state.v1.Code
+	50,  // 112: barnabas.state.v1.ClaimOwner.acl:type_name -> barnabas.state.v1.Acl
+	1,   // 113: barnabas.state.v1.CommitOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
+	61,  // 114: barnabas.state.v1.CommitOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	61,  // 115: barnabas.state.v1.DeleteOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	65,  // 116: barnabas.state.v1.ExpireOffsets.items:type_name -> barnabas.state.v1.ExpiredOffset
+	66,  // 117: barnabas.state.v1.GroupMember.protocols:type_name -> barnabas.state.v1.GroupProtocol
+	68,  // 118: barnabas.state.v1.GroupMember.consumer:type_name -> barnabas.state.v1.ConsumerMember
+	70,  // 119: barnabas.state.v1.GroupMember.streams:type_name -> barnabas.state.v1.StreamsMember
+	73,  // 120: barnabas.state.v1.GroupMember.share:type_name -> barnabas.state.v1.ShareMember
+	3,   // 121: barnabas.state.v1.ConsumerMember.state:type_name -> barnabas.state.v1.MemberState
+	69,  // 122: barnabas.state.v1.ConsumerMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
+	69,  // 123: barnabas.state.v1.ConsumerMember.revoking:type_name -> barnabas.state.v1.TopicPartitions
+	69,  // 124: barnabas.state.v1.ConsumerMember.target:type_name -> barnabas.state.v1.TopicPartitions
+	3,   // 125: barnabas.state.v1.StreamsMember.state:type_name -> barnabas.state.v1.MemberState
+	22,  // 126: barnabas.state.v1.StreamsMember.tags:type_name -> barnabas.state.v1.ConfigEntry
+	71,  // 127: barnabas.state.v1.StreamsMember.assigned:type_name -> barnabas.state.v1.StreamsTasks
+	71,  // 128: barnabas.state.v1.StreamsMember.revoking:type_name -> barnabas.state.v1.StreamsTasks
+	71,  // 129: barnabas.state.v1.StreamsMember.target:type_name -> barnabas.state.v1.StreamsTasks
+	72,  // 130: barnabas.state.v1.StreamsTasks.active:type_name -> barnabas.state.v1.StreamsTask
+	72,  // 131: barnabas.state.v1.StreamsTasks.standby:type_name -> barnabas.state.v1.StreamsTask
+	69,  // 132: barnabas.state.v1.ShareMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
+	75,  // 133: barnabas.state.v1.StreamsGroup.topology:type_name -> barnabas.state.v1.StreamsTopology
+	76,  // 134: barnabas.state.v1.StreamsTopology.subtopologies:type_name -> barnabas.state.v1.StreamsSubtopology
+	77,  // 135: barnabas.state.v1.StreamsSubtopology.repartitions:type_name -> barnabas.state.v1.StreamsTopic
+	77,  // 136: barnabas.state.v1.StreamsSubtopology.changelogs:type_name -> barnabas.state.v1.StreamsTopic
+	78,  // 137: barnabas.state.v1.StreamsSubtopology.copartitions:type_name -> barnabas.state.v1.StreamsCopartition
+	22,  // 138: barnabas.state.v1.StreamsTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
+	2,   // 139: barnabas.state.v1.PutGroup.state:type_name -> barnabas.state.v1.GroupState
+	67,  // 140: barnabas.state.v1.PutGroup.members:type_name -> barnabas.state.v1.GroupMember
+	79,  // 141: barnabas.state.v1.PutGroup.rebalance:type_name -> barnabas.state.v1.Rebalance
+	74,  // 142: barnabas.state.v1.PutGroup.streams:type_name -> barnabas.state.v1.StreamsGroup
+	82,  // 143: barnabas.state.v1.PublishGeneration.placeholders:type_name -> barnabas.state.v1.Placeholder
+	79,  // 144: barnabas.state.v1.PublishGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
+	85,  // 145: barnabas.state.v1.PublishViews.views:type_name -> barnabas.state.v1.MemberView
+	83,  // 146: barnabas.state.v1.PublishViews.next:type_name -> barnabas.state.v1.PublishGeneration
+	69,  // 147: barnabas.state.v1.MemberView.assigned:type_name -> barnabas.state.v1.TopicPartitions
+	69,  // 148: barnabas.state.v1.MemberView.revoking:type_name -> barnabas.state.v1.TopicPartitions
+	69,  // 149: barnabas.state.v1.MemberView.target:type_name -> barnabas.state.v1.TopicPartitions
+	79,  // 150: barnabas.state.v1.CompleteGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
+	90,  // 151: barnabas.state.v1.ReleaseOwners.owned:type_name -> barnabas.state.v1.OwnedPartition
+	90,  // 152: barnabas.state.v1.AwaitOffsets.partitions:type_name -> barnabas.state.v1.OwnedPartition
+	93,  // 153: barnabas.state.v1.FenceFetches.fetches:type_name -> barnabas.state.v1.FencedFetch
+	79,  // 154: barnabas.state.v1.ExplainRefusal.rebalance:type_name -> barnabas.state.v1.Rebalance
+	98,  // 155: barnabas.state.v1.SetShareOffsets.offsets:type_name -> barnabas.state.v1.ShareOffset
+	69,  // 156: barnabas.state.v1.AddToTransaction.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	62,  // 157: barnabas.state.v1.StageOffsets.offsets:type_name -> barnabas.state.v1.CommitOffsets
+	104, // 158: barnabas.state.v1.MarkersWritten.transactions:type_name -> barnabas.state.v1.WrittenMarkers
+	69,  // 159: barnabas.state.v1.WrittenMarkers.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	106, // 160: barnabas.state.v1.ForgetTransactionalIds.ids:type_name -> barnabas.state.v1.ForgottenId
+	23,  // 161: barnabas.state.v1.MirrorTopic.topic:type_name -> barnabas.state.v1.CreateTopic
+	111, // 162: barnabas.state.v1.PromoteTopics.topics:type_name -> barnabas.state.v1.PromotedTopic
+	113, // 163: barnabas.state.v1.RaiseMirrorEpochs.partitions:type_name -> barnabas.state.v1.MirrorEpoch
+	115, // 164: barnabas.state.v1.RecordGrowth.partitions:type_name -> barnabas.state.v1.PartitionGrowth
+	69,  // 165: barnabas.state.v1.RequestRewind.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	1,   // 166: barnabas.state.v1.MirrorOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
+	61,  // 167: barnabas.state.v1.MirrorOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	120, // 168: barnabas.state.v1.SetMirrorCheckpoint.checkpoint:type_name -> barnabas.state.v1.MirrorCheckpoint
+	121, // 169: barnabas.state.v1.MirrorCheckpoint.topics:type_name -> barnabas.state.v1.CheckpointTopic
+	118, // 170: barnabas.state.v1.MirrorCheckpoint.groups:type_name -> barnabas.state.v1.MirrorOffsets
+	122, // 171: barnabas.state.v1.CheckpointTopic.partitions:type_name -> barnabas.state.v1.CheckpointPartition
+	126, // 172: barnabas.state.v1.SetBackupState.state:type_name -> barnabas.state.v1.BackupState
+	4,   // 173: barnabas.state.v1.BackupState.mode:type_name -> barnabas.state.v1.BackupMode
+	127, // 174: barnabas.state.v1.BackupState.lost_records:type_name -> barnabas.state.v1.LostRecords
+	128, // 175: barnabas.state.v1.BackupState.lost_tiers:type_name -> barnabas.state.v1.LostTiers
+	129, // 176: barnabas.state.v1.LostTiers.partitions:type_name -> barnabas.state.v1.LostTier
+	134, // 177: barnabas.state.v1.CommitTiers.partitions:type_name -> barnabas.state.v1.TierCommit
+	132, // 178: barnabas.state.v1.TierCommit.tier:type_name -> barnabas.state.v1.Tier
+	136, // 179: barnabas.state.v1.AdvanceTierStarts.partitions:type_name -> barnabas.state.v1.TierStart
+	138, // 180: barnabas.state.v1.RestoreBackup.topics:type_name -> barnabas.state.v1.RestoredTopic
+	126, // 181: barnabas.state.v1.RestoreBackup.backup:type_name -> barnabas.state.v1.BackupState
+	139, // 182: barnabas.state.v1.RestoredTopic.partitions:type_name -> barnabas.state.v1.RestoredPartition
+	132, // 183: barnabas.state.v1.RestoredPartition.tier:type_name -> barnabas.state.v1.Tier
+	69,  // 184: barnabas.state.v1.ReplicasRestored.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	185, // [185:185] is the sub-list for method output_type
+	185, // [185:185] is the sub-list for method input_type
+	185, // [185:185] is the sub-list for extension type_name
+	185, // [185:185] is the sub-list for extension extendee
+	0,   // [0:185] is the sub-list for field type_name
 }
 
 func init() { file_state_proto_init() }
@@ -12790,6 +12952,7 @@ func file_state_proto_init() {
 		(*Command_MirrorOffsets)(nil),
 		(*Command_TrackMirrorAcls)(nil),
 		(*Command_SetMirrorCheckpoint)(nil),
+		(*Command_RecordGrowth)(nil),
 		(*Command_BackupBarrier)(nil),
 		(*Command_SetBackupState)(nil),
 		(*Command_CommitTiers)(nil),
@@ -12811,7 +12974,7 @@ func file_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_state_proto_rawDesc), len(file_state_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   135,
+			NumMessages:   137,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
