@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -96,7 +97,7 @@ func (h *configHandlers) alterResource(ctx context.Context, typ kmsg.ConfigResou
 			f = h.checkTiering(v, name, row, configAfter(row, cmd))
 		}
 		if f == nil && typ == kmsg.ConfigResourceTypeGroupConfig {
-			f = h.checkGroupTimeouts(configAfter(row, cmd))
+			f = cmp.Or(checkGroupLevel(v, cmd.Entries), h.checkGroupTimeouts(configAfter(row, cmd)))
 		}
 		if f != nil || validateOnly {
 			return f

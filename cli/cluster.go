@@ -164,7 +164,10 @@ Level 9 enables deleting the znode of an offset that has a Kafka commit, any res
   topics by name prefix, a cleanup that notices concurrent writes, and share acknowledgements that survive a loss of
   later records.
 Level 10 enables stored facts about ZooKeeper-based groups: recreated topics, unfinished rebalances and the fallback
-  to the shared view.`
+  to the shared view.
+Level 11 enables groups with separate sides (legacy.sides), ignores persistent registrations and owner znodes toward
+  Kafka-protocol members, applies OffsetCommit v0 from clients outside a group, and records each partition's growth from
+  a conversion, which retention allows for.`
 
 func (a *app) clusterLevel() *cobra.Command {
 	var admin connect.AdminPort

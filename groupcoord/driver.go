@@ -283,6 +283,9 @@ func (s *service) act(actions []core.Action) {
 		if a.Note != nil {
 			s.d.cfg.Log.Info(a.Note.Message, append([]any{"term", s.term.Number}, a.Note.Args...)...)
 		}
+		if a.Warning != nil {
+			s.d.cfg.Log.Warn(a.Warning.Message, append([]any{"term", s.term.Number}, a.Warning.Args...)...)
+		}
 		if a.Count != nil {
 			s.d.count(a.Count)
 		}

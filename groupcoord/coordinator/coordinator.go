@@ -11,6 +11,7 @@
 //	subscribers.go    finding the groups that a topic's change concerns
 //	describe.go       DescribeGroups and ListGroups
 //	offset_expiry.go  offset retention
+//	conflicts.go      logging commits that replace a non-member's offsets
 //
 // A group's row is its record in the Raft-replicated metadata, which is read through an immutable
 // view. Requests edit a draft of the row. The draft is proposed as a put, which the metadata state
@@ -71,6 +72,8 @@ type Coordinator struct {
 	subscribers *subscribers.Index      // of groups with members and server-side assignment
 	unindexed   map[string]*state.Group // rows that subscribers does not reflect yet
 	parking     map[string]*group.Group // includes every group with a parked or queued request
+
+	conflictsReported map[string]time.Duration // by group, for conflictReportInterval
 }
 
 var _ core.Coordinator = (*Coordinator)(nil)
@@ -80,6 +83,7 @@ func New(cfg core.Config) *Coordinator {
 	cfg = cfg.WithDefaults()
 	c := &Coordinator{Groups: group.NewGroups(core.NewTurn(&cfg), &cfg), open: map[core.RequestID]bool{}, expiry: expiry{busy: map[core.RequestID]string{}}}
 	c.subscribers, c.unindexed, c.parking = subscribers.New(), map[string]*state.Group{}, map[string]*group.Group{}
+	c.conflictsReported = map[string]time.Duration{}
 	c.migration, c.mixed = &migration{c}, newMixedGroups(c)
 	c.Others = c.mixed
 	c.classic, c.consumer = classic.New(c.Groups), consumer.New(c.Groups, c.migration)
@@ -187,6 +191,7 @@ func (c *Coordinator) Changed(v *state.View, changes []state.Change, now time.Du
 	c.topicsChanged(changes)
 	c.zookeeper.Changed(changes)
 	c.mixed.changed(changes)
+	c.reportConflicts(changes)
 	return c.Actions()
 }
 

@@ -85,7 +85,7 @@ func (c *migration) conflictingOwner(g *group.Group) (why string) {
 	for _, m := range g.Members() {
 		c.assigned(m).Each(func(p state.TopicIDPartition, _ int32) {
 			topic := c.TopicName(p.Topic)
-			if why == "" && c.View.Holding(g.Name, topic, p.Partition).Owner != nil {
+			if why == "" && c.View.BindsMembers(c.View.Holding(g.Name, topic, p.Partition).Owner) {
 				why = fmt.Sprintf("the znode %s/owners/%s/%d marks the partition as owned: delete the znode if it is stale", state.GroupDir(g.Name), topic, p.Partition)
 			}
 		})

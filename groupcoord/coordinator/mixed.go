@@ -89,7 +89,7 @@ func (c *mixedGroups) Free(group string, t id.TopicID, partition int32) bool {
 	if !c.hasConsumers(group) && !c.View.HasOwners(group) {
 		return true
 	}
-	if has := c.View.Holding(group, topic, partition); has.Owner != nil || has.Reserved != nil {
+	if has := c.View.Holding(group, topic, partition); c.View.BindsMembers(has.Owner) || has.Reserved != nil {
 		return false
 	}
 	if row, _ := c.View.Legacy(group); row.Holder(state.TopicIDPartition{Topic: t, Partition: partition}) != nil {

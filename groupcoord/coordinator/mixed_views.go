@@ -129,7 +129,7 @@ func (c *mixedGroups) leftByViews(group string, t *state.Topic) []int32 {
 	all := state.AllPartitions(t.Partitions)
 	row, _ := c.View.Legacy(group)
 	if !row.HasViews() { // the first views start from the current owners
-		return slices.DeleteFunc(all, func(n int32) bool { return c.View.Holding(group, t.Name, n).Owner != nil })
+		return slices.DeleteFunc(all, func(n int32) bool { return c.View.BindsMembers(c.View.Holding(group, t.Name, n).Owner) })
 	}
 	return slices.DeleteFunc(all, func(n int32) bool {
 		p := state.TopicIDPartition{Topic: t.ID, Partition: n}

@@ -112,12 +112,12 @@ func (c *Coordinator) mayExpire(group, topic string, o *state.Offset) bool {
 }
 
 // onlyOffsetsDirLeft reports whether a group is reduced to an empty offsets znode because its
-// topics were deleted. Ephemeral and container znodes do not count: Apply would keep them, and the
-// proposal would repeat forever.
+// topics were deleted. Ephemeral and container znodes do not count, nor does a separate ZooKeeper
+// side: Apply would keep them, and the proposal would repeat forever.
 func (c *Coordinator) onlyOffsetsDirLeft(row *state.Group) bool {
 	dir, ok := c.View.Znode(state.GroupDir(row.Name) + "/offsets")
 	return ok && dir.Stat.Children == 0 && dir.Stat.EphemeralOwner == 0 && len(row.Members) == 0 &&
-		!c.View.HasConsumers(row.Name) && (c.All[row.Name] == nil || !c.All[row.Name].Joining())
+		!c.View.SidesSeparate(row.Name) && !c.View.HasConsumers(row.Name) && (c.All[row.Name] == nil || !c.All[row.Name].Joining())
 }
 
 // subscriptions returns the topics that a stable group consumes; ok is false if they are unknown.

@@ -102,8 +102,11 @@ func (c *mixedGroups) consumes(group string, reg state.Registration, topics []st
 }
 
 func (c *mixedGroups) claimsAny(group string, topics []string) bool {
-	return slices.ContainsFunc(topics, func(topic string) bool {
-		dir, ok := c.View.Znode(state.GroupDir(group) + "/owners/" + topic)
-		return ok && dir.Stat.Children > 0
+	return slices.ContainsFunc(topics, func(topic string) (claimed bool) {
+		c.View.Owners(group, topic, func(_ string, z *state.Znode) bool {
+			claimed = c.View.BindsMembers(z)
+			return !claimed
+		})
+		return claimed
 	})
 }

@@ -61,6 +61,7 @@ type Action struct {
 	Reply   *statepb.Result  // final response to a Command
 	Answer  kmsg.Response    // final response to a KafkaRequest
 	Note    *Note            // log message
+	Warning *Note            // log message that calls for an operator
 	Count   *Count           // metrics event
 }
 

@@ -62,7 +62,7 @@ func (g *group) refresh() {
 	}
 	g.gen.update(row)
 	modeIsOutdated := g.mode.isOutdated()
-	if modeIsOutdated {
+	if modeIsOutdated || g.live.isOutdated() {
 		g.live.invalidate()
 	}
 	if !g.live.stale {

@@ -237,7 +237,8 @@ func (c *Groups) Changed(changes []state.Change) {
 			}
 		case state.GroupChanged, state.GenerationShown:
 			// GroupChanged also reports groups that have only Kafka-protocol members, which are not loaded.
-			if c.groups[ch.Group] != nil || ch.Kind == state.GenerationShown {
+			// Consumers that are not loaded either have just come from a separate ZooKeeper side.
+			if c.groups[ch.Group] != nil || ch.Kind == state.GenerationShown || c.View.HasConsumers(ch.Group) {
 				touched[ch.Group] = true
 				c.group(ch.Group).sched.recheckAll()
 			}
@@ -274,6 +275,9 @@ func (c *Groups) Changed(changes []state.Change) {
 // znodeChanged handles a change below /consumers, and adds the groups that need a turn to touched.
 func (c *Groups) znodeChanged(ch *state.Change, sessionExpired bool, touched map[string]bool) {
 	p := state.ParsePath(ch.Path)
+	if p.Kind == state.PathOwner && c.View.SidesSeparate(p.Group) { // a registration can still concern other groups
+		return
+	}
 	switch p.Kind {
 	case state.PathMember:
 		g := c.group(p.Group)

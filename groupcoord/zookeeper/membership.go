@@ -23,6 +23,47 @@ type membership struct {
 	regs     map[string]parsed // registrations by member ID when want was computed
 	fresh    map[string]parsed // registrations parsed since then
 	families map[string]int    // count of valid registrations per client library family
+
+	hasPersistent   bool // the live tree has a registration without a session
+	showsPersistent bool // want includes those
+	separate        bool // want is empty, because the group's sides are separate
+}
+
+// mayShowPersistent reports whether generations include registrations without a session. Consumers see them
+// as in ZooKeeper, until Kafka-protocol members join, whose share they must not reduce.
+func (ms *membership) mayShowPersistent() bool {
+	if bindMembers := ms.View.BindsMembers(&state.Znode{}); bindMembers {
+		return true // at an older feature level
+	}
+	return ms.View.HasConsumers(ms.name) && !ms.waitsForOthers()
+}
+
+// isOutdated reports whether other registrations count now than when want was computed.
+func (ms *membership) isOutdated() bool {
+	if ms.separate != ms.View.SidesSeparate(ms.name) {
+		return true
+	}
+	return ms.hasPersistent && ms.showsPersistent != ms.mayShowPersistent()
+}
+
+// eachRegistration calls fn for the registrations that the next generation considers, in ascending ID.
+func (ms *membership) eachRegistration(fn func(memberID string, z *state.Znode) bool) {
+	ms.hasPersistent = false
+	ms.showsPersistent = ms.mayShowPersistent()
+	ms.separate = ms.View.SidesSeparate(ms.name)
+	if ms.separate {
+		return
+	}
+	ms.View.ZnodeChildren(state.GroupDir(ms.name)+"/ids", func(memberID string, z *state.Znode) bool {
+		ms.hasPersistent = ms.hasPersistent || z.Stat.Session() == 0
+		if ms.View.BindsMembers(z) {
+			return fn(memberID, z)
+		}
+		if !ms.showsPersistent || hasFilter(ms.registration(memberID, z).reg) { // no space is reserved for its filter
+			return true
+		}
+		return fn(memberID, z)
+	})
 }
 
 // invalidate makes the next refresh read the live tree and choose the mode again.
@@ -58,7 +99,7 @@ func (ms *membership) computeWanted(registered func(memberID string, p parsed)) 
 	added := map[string]bool{}
 	filters := map[string]state.Registration{}
 	writers := map[state.Writer]bool{} // of the filters
-	ms.View.Members(ms.name, func(memberID string, z *state.Znode) bool {
+	ms.eachRegistration(func(memberID string, z *state.Znode) bool {
 		old, known := ms.regs[memberID]
 		p := ms.registration(memberID, z)
 		seen[memberID] = p

@@ -28,6 +28,14 @@ var (
 		File:        File{Absent: true},
 	})
 
+	ClusterLegacySides = broker(Definition{
+		Name: clusterLegacySidesKey,
+		Type: String, Default: SidesShared, Valid: legacySides,
+		ClusterWide: true, Level: legacySidesLevel,
+		Help: "Default of the group setting legacy.sides, also for existing groups. Can only be set cluster-wide.",
+		File: File{Absent: true},
+	})
+
 	RetentionPaused = broker(Definition{
 		Name: RetentionPausedKey,
 		Type: Boolean, Default: "false", Valid: oneOf("true", "false"),

@@ -9,6 +9,19 @@ const (
 	kafkaHeartbeat       = "Kafka's default is 5000. " + noKafkaBounds
 )
 
+// The values of LegacySides.
+const (
+	SidesShared   = "shared"
+	SidesSeparate = "separate"
+)
+
+const (
+	clusterLegacySidesKey = "barnabas.legacy.sides"
+	legacySidesLevel      = 11 // state.SeparateSidesLevel
+)
+
+var legacySides = oneOf(SidesShared, SidesSeparate)
+
 var legacyAssignments = oneOf("auto", "coordinator", "client")
 
 // The group settings.
@@ -68,6 +81,15 @@ var (
 		Help: "The ZooKeeper-based member whose rebalance listener failed without the whole group's assignment. The coordinator sets it from feature level 10. " +
 			"Until it is unset, the members assign the partitions themselves.",
 		Kafka: "Not in Kafka.",
+	})
+
+	LegacySides = group(Definition{
+		Name: "legacy.sides", Broker: clusterLegacySidesKey,
+		Type: String, Default: SidesShared, Valid: legacySides, Level: legacySidesLevel,
+		Help: "Whether the group's znodes and OffsetCommit v0 share partitions and offsets with its Kafka-protocol members, " +
+			"or are plain ZooKeeper data as on Kafka. Needs feature level 11.",
+		Kafka: "Not in Kafka, where the sides are always separate. The cluster-wide default is `barnabas.legacy.sides`.",
+		File:  File{Absent: true},
 	})
 
 	ShareAssignmentIntervalMs = group(Definition{

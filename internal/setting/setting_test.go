@@ -23,8 +23,11 @@ func TestDefinitionsAreConsistent(t *testing.T) {
 		if d.Type == Int && d.Valid.Max > math.MaxInt32 {
 			t.Errorf("%s: the range exceeds the type", d.Name)
 		}
-		if _, ofBroker := Brokers().Find(d.Name); !ofBroker && (d.ClusterWide || d.Level != 0 || d.HiddenUnlessSet) {
+		if _, ofBroker := Brokers().Find(d.Name); !ofBroker && (d.ClusterWide || d.HiddenUnlessSet) {
 			t.Errorf("%s sets a field that applies only to broker settings", d.Name)
+		}
+		if slices.Contains(Topics(), d) && d.Level != 0 {
+			t.Errorf("%s sets a feature level, which nothing checks for a topic setting", d.Name)
 		}
 	}
 }
@@ -33,7 +36,7 @@ func TestKeysAreUnique(t *testing.T) {
 	owners := map[string]*Definition{}
 	for _, d := range slices.Concat(Topics(), Groups(), Brokers()) {
 		keys := []string{d.Name}
-		if d.Broker != "" && d != LegacyAssignment { // its broker key has its own definition
+		if d.Broker != "" && d != LegacyAssignment && d != LegacySides { // their broker keys have their own definitions
 			keys = append(keys, d.Broker)
 		}
 		for _, key := range keys {

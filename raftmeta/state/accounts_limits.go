@@ -253,7 +253,7 @@ func pairsOf(entries []*statepb.ConfigEntry) (all []KV) {
 
 func (v *View) growsByOffsets(c *statepb.CommitOffsets) (n int) {
 	for _, it := range c.GetItems() {
-		if old, ok := v.Offset(c.Group, it.Topic, it.Partition); ok {
+		if old, ok := v.replacedBy(c.From, c.Group, it, v.meta); ok {
 			n += max(len(it.Metadata)-len(old.Metadata), 0) // ignore By, which is short and varies with the address
 		} else {
 			n += rowSize + len(it.Metadata) + len(c.By)

@@ -40,6 +40,7 @@ type backupOwner struct {
 	}
 	configsOwner interface {
 		importConfig(c *Config)
+		importSides(group string)
 		pauseRetention()
 	}
 	znodesOwner interface {
@@ -47,10 +48,12 @@ type backupOwner struct {
 		raiseNextSession(next int64)
 	}
 	groupsOwner interface {
+		convertSides(group string, chosen []*statepb.OffsetItem)
 		putGroupRow(g *Group)
 	}
 	offsetsOwner interface {
 		importOffset(group, topic string, o Offset, keepStat bool)
+		importZooKeeperSide(src *View, group string, topics map[string]*statepb.RestoredTopic)
 		importShare(group string, t *statepb.RestoredTopic, p SharePartition)
 	}
 	transactionsOwner interface {

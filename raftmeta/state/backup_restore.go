@@ -189,12 +189,7 @@ func (s *backupOwner) replicaRestored(t *Topic, n int32, p Partition, by id.Brok
 func (s *backupOwner) importCluster(src *View) {
 	s.clusterOwner.importDefaults(src)
 	s.znodesOwner.importZnodes(src)
-	walk(src.configs.rows, "", func(c *Config) bool {
-		if c.Type != "topics" && (c.Type != "brokers" || c.Name == AllBrokers) { // broker IDs now name other machines
-			s.configsOwner.importConfig(c)
-		}
-		return true
-	})
+	s.importConfigs(src)
 	s.configsOwner.pauseRetention()
 	// The logs have the markers of all decided transactions, and their leaders abort the others. A
 	// new producer ID fences producers that outlived the source.
@@ -207,6 +202,27 @@ func (s *backupOwner) importCluster(src *View) {
 	s.mirrorsOwner.importMirrors(src)
 }
 
+// importConfigs imports the configurations of all but topics and single brokers, whose IDs now name other
+// machines. It converts the groups whose sides that separates or joins.
+func (s *backupOwner) importConfigs(src *View) {
+	_, groups := s.read.groups.collect("")
+	wasSeparate := make([]bool, len(groups))
+	for i, g := range groups {
+		wasSeparate[i] = s.separate(g.Name)
+	}
+	walk(src.configs.rows, "", func(c *Config) bool {
+		if c.Type != "topics" && (c.Type != "brokers" || c.Name == AllBrokers) {
+			s.configsOwner.importConfig(c)
+		}
+		return true
+	})
+	for i, g := range groups {
+		if s.separate(g.Name) != wasSeparate[i] {
+			s.groupsOwner.convertSides(g.Name, nil)
+		}
+	}
+}
+
 // importGroups imports groups without members, and their positions. topics is keyed by the name in
 // src. No position exceeds the restored log, or the group would skip the next records.
 func (s *backupOwner) importGroups(src *View, topics map[string]*statepb.RestoredTopic, cluster bool) {
@@ -215,6 +231,9 @@ func (s *backupOwner) importGroups(src *View, topics map[string]*statepb.Restore
 		otherKind := exists && own.Share != old.Share
 		if otherKind && (own.ByKafka() || !cluster) {
 			return true // the name now belongs to another kind of group
+		}
+		if src.SidesSeparate(old.Name) && (!exists || cluster) {
+			s.configsOwner.importSides(old.Name)
 		}
 		// A cluster restore has already created a row for each group directory that it imported.
 		replaceable := !exists || cluster && !own.ByKafka()
@@ -232,6 +251,9 @@ func (s *backupOwner) importGroups(src *View, topics map[string]*statepb.Restore
 			}
 			return true
 		})
+		if src.SidesSeparate(old.Name) {
+			s.offsetsOwner.importZooKeeperSide(src, old.Name, topics)
+		}
 		src.SharePartitions(old.Name, func(p *SharePartition) bool {
 			if t, ok := src.TopicByID(p.Topic); ok && topics[t.Name] != nil {
 				s.offsetsOwner.importShare(old.Name, topics[t.Name], *p)

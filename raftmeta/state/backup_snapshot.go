@@ -5,6 +5,8 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"hash"
+
+	"github.com/barnabas-mq/barnabas/internal/setting"
 )
 
 // BackupSnapshot encodes the metadata for a recovery point, in the format that Restore reads. It
@@ -34,7 +36,17 @@ func (v *View) TopicSnapshotFor(t *Topic, include func(group string) bool) []byt
 	copyPrefix(&s.partitions, &v.partitions, keyName(t.Name))
 	copyPrefix(&s.configs, &v.configs, keyNames("topics", t.Name))
 	v.TopicGroups(t.Name, t.ID, func(g *Group) bool {
-		if include(g.Name) && copyPrefix(&s.offsets, &v.offsets, keyNames(g.Name, t.Name))+copyPrefix(&s.shares, &v.shares, shareTopicKey(g.Name, t.ID)) > 0 {
+		if !include(g.Name) {
+			return true
+		}
+		rows := copyPrefix(&s.offsets, &v.offsets, keyNames(g.Name, t.Name)) + copyPrefix(&s.shares, &v.shares, shareTopicKey(g.Name, t.ID))
+		if v.SidesSeparate(g.Name) {
+			dir := offsetsDir(g.Name, t.Name)
+			rows += copyPrefix(&s.znodes, &v.znodes, keyName(dir))
+			s.znodes.put(znodeKey(dir), &Znode{})
+			s.configs.put(keyNames(GroupConfigs, g.Name), &Config{Type: GroupConfigs, Name: g.Name, Entries: []KV{{setting.LegacySides.Name, setting.SidesSeparate}}})
+		}
+		if rows > 0 {
 			s.groups.put(g.Name, g.withoutMembers())
 		}
 		return true

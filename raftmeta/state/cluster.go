@@ -25,6 +25,9 @@ type clusterOwner struct {
 		removeNode(path string, zx id.ZXID)
 		touchRendered(path string, zx id.ZXID)
 	}
+	groupsOwner interface {
+		discountPersistentRegistrations()
+	}
 }
 
 func (s *clusterOwner) bootstrap(c *statepb.Bootstrap) *statepb.Result {
@@ -62,6 +65,9 @@ func (s *clusterOwner) raiseLevel(c *statepb.RaiseLevel) *statepb.Result {
 	if old < ZnodeQuotasLevel && c.Level >= ZnodeQuotasLevel {
 		s.znodesOwner.addServersNode(s.zxid())
 		s.znodesOwner.recountQuotas()
+	}
+	if old < liveConsumersLevel && c.Level >= liveConsumersLevel {
+		s.groupsOwner.discountPersistentRegistrations()
 	}
 	if _, ok := s.read.topics.get(OffsetsTopic); ok && !hasZnodes(OffsetsTopic, old) && hasZnodes(OffsetsTopic, c.Level) {
 		zx := s.zxid()

@@ -21,6 +21,10 @@ type configsOwner struct {
 	znodesOwner interface {
 		bumpParent(path string, by int32, zx id.ZXID)
 	}
+	groupsOwner interface {
+		convertSides(group string, chosen []*statepb.OffsetItem)
+		obstacleToJoining(group string, chosen []*statepb.OffsetItem) string
+	}
 	backupOwner interface {
 		dropDisabledTiers(topic string)
 	}
@@ -49,6 +53,20 @@ func (s *configsOwner) setConfig(c *statepb.SetConfig) *statepb.Result {
 	case ok && c.ZnodeVersion >= 0 && mustExist && old.Stat.Version != c.ZnodeVersion:
 		return s.refuse(statepb.Code_BAD_VERSION, "/config/%s/%s is at version %d", c.Type, c.Name, old.Stat.Version)
 	}
+	converted := s.groupsChangingSides(c)
+	if r := s.checkSidesChange(converted, c); r != nil {
+		return r
+	}
+	r := s.storeConfig(c) // it refuses no configuration that has the setting
+	for _, group := range converted {
+		s.groupsOwner.convertSides(group, c.JoinedOffsets)
+		r.Zxid = int64(s.meta.ZXID)
+	}
+	return r
+}
+
+// storeConfig writes or removes the row.
+func (s *configsOwner) storeConfig(c *statepb.SetConfig) *statepb.Result {
 	if c.RemoveRow {
 		if c.Type == "users" && s.hasClients(c.Name) {
 			return s.refuse(statepb.Code_NOT_EMPTY, "clients of user %s have quotas of their own", c.Name)

@@ -309,6 +309,9 @@ var kinds = map[protoreflect.Name]func(d drawer) *pb.Command{
 		if d.yes("of a group") {
 			c.Type, c.Name = GroupConfigs, d.name("g", 1)
 			c.Entries = []*pb.ConfigEntry{{Name: GatesOff, Value: string(rapid.SampledFrom(Gates).Draw(d.T, "gate"))}}
+			if d.yes("separate") {
+				c.Entries = append(c.Entries, &pb.ConfigEntry{Name: "legacy.sides", Value: "separate"})
+			}
 		}
 		return &pb.Command{Body: &pb.Command_SetConfig{SetConfig: c}}
 	},

@@ -19,6 +19,7 @@ type groupsOwner struct {
 	*groupsTables
 
 	znodesOwner interface {
+		bumpParent(path string, by int32, zx id.ZXID)
 		createZnode(session int64, c *statepb.CreateZnode) *statepb.Result
 		removeTree(path string, zx id.ZXID)
 	}
@@ -26,6 +27,9 @@ type groupsOwner struct {
 		deleteKafkaOffsets(group string, zx id.ZXID) (remain bool)
 		dropGroupOffsets(group string, zx id.ZXID)
 		dropGroupShares(group string)
+		joinOffsets(group string, chosen []*statepb.OffsetItem)
+		obstacleToJoiningOffsets(group string, chosen []*statepb.OffsetItem) string
+		separateOffsets(group string)
 	}
 	transactionsOwner interface {
 		forgetStaged(group, topic string, partition int32)

@@ -12,9 +12,10 @@ import (
 
 // claimOwner creates an owner znode unless the partition is held.
 func (s *groupsOwner) claimOwner(session int64, c *statepb.ClaimOwner) *statepb.Result {
+	bindsMembers := (c.Ephemeral || s.meta.Level < liveConsumersLevel) && !s.separate(c.Group)
 	if g, ok := s.groups.get(c.Group); c.GroupVersion != 0 && (!ok || g.Version != c.GroupVersion) {
 		return s.refuse(statepb.Code_STALE, "group %s has changed", c.Group)
-	} else if ok {
+	} else if ok && bindsMembers {
 		if r := s.checkHolder(c); r != nil {
 			return r
 		}
@@ -87,7 +88,7 @@ func (s *groupsOwner) claimed(session int64, c *statepb.ClaimOwner) {
 // checkNewAssignments rejects a PutGroup that newly assigns a partition owned by, or reserved for,
 // a ZooKeeper-based consumer.
 func (s *groupsOwner) checkNewAssignments(old *Group, c *statepb.PutGroup) *statepb.Result {
-	if !c.Consumer || old == nil || !s.zooKeeperOwns(c.Group) {
+	if !c.Consumer || old == nil || s.separate(c.Group) || !s.zooKeeperOwns(c.Group) {
 		return nil
 	}
 	views, _ := s.legacies.get(c.Group)

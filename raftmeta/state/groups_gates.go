@@ -30,10 +30,9 @@ var Gates = []Gate{GateGenerations, GateClaim, GateOffset, GateReservation, Gate
 // GatesOff is the group configuration key that lists disabled gates, comma-separated, or "all".
 const GatesOff = "legacy.gates.off"
 
-// GateOn reports whether a gate is on for a group.
+// GateOn reports whether a gate is on for a group. None is if the group's sides are separate.
 func (v *View) GateOn(group string, g Gate) bool {
-	c, ok := v.Config(GroupConfigs, group)
-	return !ok || gateOn(c, g)
+	return v.gateOn(group, g) && !v.SidesSeparate(group)
 }
 
 func (t *tables) gateOn(group string, g Gate) bool {

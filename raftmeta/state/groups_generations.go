@@ -26,7 +26,7 @@ func (s *groupsOwner) publishGeneration(c *statepb.PublishGeneration) *statepb.R
 	switch {
 	case ValidGroupID(c.Group) != "" || !hasHead:
 		return s.refuse(statepb.Code_UNKNOWN_GROUP, "there is no group %s", c.Group)
-	case c.Generation != old.Number+1, c.GroupVersion != 0 && head.Version != c.GroupVersion:
+	case c.Generation != old.Number+1, c.GroupVersion != 0 && head.Version != c.GroupVersion, s.separate(c.Group):
 		return s.refuse(statepb.Code_STALE, "group %s has changed", c.Group)
 	}
 	zx := s.zxid()

@@ -28,22 +28,30 @@ type Holding struct {
 func (v *View) Holding(group, topic string, partition int32) (h Holding) {
 	r := holders{v.groups.rows, v.topics.rows, v.brokers.rows, v.znodes.rows, v.meta.Level}
 	h.Member, h.ByLeader = r.member(group, topic, partition)
-	row, _ := v.Legacy(group)
-	for _, dir := range []string{topic, "b'" + topic + "'"} {
-		r.owners(group, dir, partition, func(_ string, z *Znode) bool {
-			if h.Owner == nil || z.Stat.Czxid > h.Owner.Stat.Czxid { // pykafka abandons older ones
-				h.Owner = z
-			}
-			return true
-		})
-		if h.Reserved == nil {
-			h.Reserved = row.Reservation(dir, partition)
-		}
+	if v.SidesSeparate(group) {
+		return h
 	}
+	row, _ := v.Legacy(group)
+	h.Owner = v.newestOwner(group, topic, partition)
+	h.Reserved = cmp.Or(row.Reservation(topic, partition), row.Reservation("b'"+topic+"'", partition))
 	if h.Owner != nil {
 		h.Consumer = v.consumerOf(group, h.Owner)
 	}
 	return h
+}
+
+// newestOwner returns a partition's owner znode, or nil. pykafka abandons older ones.
+func (v *View) newestOwner(group, topic string, partition int32) (newest *Znode) {
+	r := holders{v.groups.rows, v.topics.rows, v.brokers.rows, v.znodes.rows, v.meta.Level}
+	for _, dir := range []string{topic, "b'" + topic + "'"} {
+		r.owners(group, dir, partition, func(_ string, z *Znode) bool {
+			if newest == nil || z.Stat.Czxid > newest.Stat.Czxid {
+				newest = z
+			}
+			return true
+		})
+	}
+	return newest
 }
 
 // consumerOf returns the registered consumer that an owner znode names as <id> or <id>-<thread>. It
@@ -60,12 +68,12 @@ func (v *View) consumerOf(group string, owner *Znode) string {
 }
 
 // Claimed returns the sorted partitions of a group's ZooKeeper-based consumers, by consumer and
-// topic.
+// topic. It includes those of a separate ZooKeeper side.
 func (v *View) Claimed(group string) map[string]map[string][]int32 {
 	claimed := map[string]map[string][]int32{}
 	v.GroupOwners(group, func(dir, name string, z *Znode) {
 		partition, pykafka := claimPartition(name)
-		if partition < 0 || pykafka && v.superseded(group, OwnersTopic(dir), partition, z) {
+		if partition < 0 || !v.BindsMembers(z) || pykafka && v.superseded(group, OwnersTopic(dir), partition, z) {
 			return
 		}
 		consumer, topic := v.consumerOf(group, z), OwnersTopic(dir)
@@ -81,7 +89,7 @@ func (v *View) Claimed(group string) map[string]map[string][]int32 {
 
 // superseded reports whether a partition has a newer owner znode than z.
 func (v *View) superseded(group, topic string, partition int32, z *Znode) bool {
-	newest := v.Holding(group, topic, partition).Owner
+	newest := v.newestOwner(group, topic, partition)
 	return newest != nil && newest.Stat.Czxid > z.Stat.Czxid
 }
 
@@ -161,7 +169,7 @@ func (r holders) owners(group, dir string, partition int32, fn func(name string,
 // zooKeeperOwner returns the ZooKeeper-based consumer that owns or has reserved a partition, or "".
 // It ignores other owner names, since libraries that use them cannot join mixed groups.
 func (s *groupsOwner) zooKeeperOwner(group, topic string, partition int32) string {
-	if z, ok := s.read.znodes.get(znodeKey(GroupDir(group) + "/owners/" + topic + "/" + strconv.Itoa(int(partition)))); ok {
+	if z, ok := s.read.znodes.get(znodeKey(GroupDir(group) + "/owners/" + topic + "/" + strconv.Itoa(int(partition)))); ok && z.bindsMembers(s.meta.Level) {
 		return Clip(z.Data)
 	}
 	row, _ := s.legacies.get(group)

@@ -72,7 +72,6 @@ func (s *groupsOwner) isUnrelatedCommit(g *Group, c *statepb.CommitOffsets) bool
 	if namesMember || g == nil || len(g.Members) == 0 || s.meta.Level < feature.UnrelatedConsumers {
 		return false
 	}
-	ids, ok := s.read.znodes.get(znodeKey(GroupDir(g.Name) + "/ids"))
-	zooKeeperBased := c.From == statepb.OffsetOrigin_ORIGIN_ZNODE || ok && ids.Stat.Children > 0
+	zooKeeperBased := c.From == statepb.OffsetOrigin_ORIGIN_ZNODE || s.hasConsumers(g.Name)
 	return zooKeeperBased && !slices.ContainsFunc(c.Items, func(it *statepb.OffsetItem) bool { return g.mayConsume(it.Topic) })
 }

@@ -43,6 +43,7 @@ func (s *groupsOwner) putGroup(c *statepb.PutGroup) *statepb.Result {
 		Streams: streamsRow(old, c), Share: c.Share}
 	if ok {
 		g.Rebalances, g.EmptySinceMs = old.Rebalances, old.EmptySinceMs
+		g.departures = old.departures
 	}
 	if r := c.Rebalance; r != nil {
 		if i := lastRecord(g.Rebalances, r.Generation); g.Coordinated() && i >= 0 { // the new record supersedes it
@@ -125,8 +126,8 @@ func (s *groupsOwner) bumpGroupVersion(name string) {
 
 // putGroupRow stores a group and maintains EmptySinceMs. Every membership change must use it.
 func (s *groupsOwner) putGroupRow(g *Group) {
-	switch ids, _ := s.read.znodes.get(znodeKey(GroupDir(g.Name) + "/ids")); {
-	case len(g.Members) > 0 || ids != nil && ids.Stat.Children > 0:
+	switch {
+	case len(g.Members) > 0 || s.hasConsumers(g.Name):
 		g.EmptySinceMs = 0
 	case g.EmptySinceMs == 0:
 		g.EmptySinceMs = max(1, s.meta.ClockMs)
@@ -151,10 +152,12 @@ func (s *groupsOwner) deleteGroup(c *statepb.DeleteGroup) *statepb.Result {
 	dir := GroupDir(c.Group)
 	_, hasDir := s.read.znodes.get(znodeKey(dir))
 	shares, _ := s.read.shares.collect(keyName(c.Group))
-	switch ids, _ := s.read.znodes.get(znodeKey(dir + "/ids")); {
+	switch {
 	case !ok || ValidGroupID(c.Group) != "":
 		return s.refuse(statepb.Code_UNKNOWN_GROUP, "there is no group %s", c.Group)
-	case len(g.Members) > 0, ids != nil && ids.Stat.Children > 0:
+	case c.KeepZookeeper && s.separate(c.Group):
+		return s.deleteKafkaSide(g)
+	case len(g.Members) > 0, s.read.isRegistered(c.Group, s.meta.Level):
 		return s.refuse(statepb.Code_NOT_EMPTY, "group %s has members", c.Group)
 	case c.OnlyUnused && (hasDir || len(shares) > 0 || s.read.hasOffsets(c.Group)):
 		return s.refuse(statepb.Code_NOT_EMPTY, "group %s has offsets or znodes", c.Group)
@@ -247,7 +250,9 @@ func (s *groupsOwner) noteGroup(path string) {
 	p := ParsePath(path)
 	switch p.Kind {
 	case PathMember, PathOwner:
-		s.bumpGroupVersion(p.Group)
+		if !s.separate(p.Group) {
+			s.bumpGroupVersion(p.Group)
+		}
 	case PathGroupDir:
 		if path != GroupDir(p.Group) {
 			return

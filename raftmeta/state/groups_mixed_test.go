@@ -116,6 +116,7 @@ func TestCommitsOfAMixedGroup(t *testing.T) {
 	const kafka, znode = pb.OffsetOrigin_ORIGIN_KAFKA, pb.OffsetOrigin_ORIGIN_ZNODE
 	f, sessions := mixedFixture(t)
 	f.ok(commitOf("m", 3, kafka, "c@h", 10, 1))
+	sessions["n"] = f.registerAt("10.0.0.0", "n", kafkaNodeRegistration) // the library that sends OffsetCommit v0
 	for _, c := range []struct {
 		name   string
 		commit *pb.Command
@@ -214,7 +215,7 @@ func TestRefusalsQuoteAnyData(t *testing.T) {
 		f.ok(claimAs(sessions["a"], "2", data))
 		f.ok(commitOf("", -1, kafka, "g@10.0.0.0", 1, 2))
 		for what, c := range map[string]*pb.Command{
-			"a late commit":     commitOf("", -1, kafka, "g@10.0.0.9", 2, 2, 2, 2),
+			"a late commit":     commitOf("", -1, kafka, "g@10.0.0.1", 2, 2, 2, 2),
 			"a member's commit": commitOf("m", 3, kafka, "c@h", 2, 2, 2, 2),
 			"an assignment":     f.give("m", 2),
 			"an offset":         {Body: &pb.Command_SetZnode{SetZnode: &pb.SetZnode{Path: "/consumers/g/offsets/t/2", Data: []byte(data), Version: -1}}},

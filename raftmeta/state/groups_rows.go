@@ -35,6 +35,8 @@ type Group struct {
 	// EmptySinceMs is the cluster clock when the last member of any kind left, and 0 only while
 	// there are members. It is negative for a group that was last used before its import.
 	EmptySinceMs int64
+
+	departures []departure // of ZooKeeper-based consumers, oldest first
 }
 
 // Coordinated reports whether the coordinator assigns the group.
@@ -156,6 +158,9 @@ func (g *Group) encode(e *enc) {
 	}
 	e.flag(13, g.Share)
 	e.i64(20, g.EmptySinceMs)
+	for i := range g.departures {
+		e.sub(21, g.departures[i].encode)
+	}
 }
 
 func (g *Group) decode(d *dec) {
@@ -194,6 +199,10 @@ func (g *Group) decode(d *dec) {
 			g.Share = d.flag()
 		case 20:
 			g.EmptySinceMs = d.i64()
+		case 21:
+			var left departure
+			d.sub(left.decode)
+			g.departures = append(g.departures, left)
 		default:
 			d.unknown()
 		}

@@ -99,10 +99,11 @@ func TestZnodeWritesToClassicGroup(t *testing.T) {
 	f.ok(put("g", before, 1, pb.GroupState_GROUP_STABLE, "m"))
 	f.want(pb.Code_NOT_EMPTY, del("/consumers/g/offsets/t/0", -1))
 	f.want(pb.Code_NOT_EMPTY, del("/consumers/g/owners/t", -1))
-	f.want(pb.Code_NODE_EXISTS, &pb.Command{Body: &pb.Command_ClaimOwner{ClaimOwner: &pb.ClaimOwner{Group: "g", Topic: "t", Name: "0"}}})
+	old := f.sessionAt("h")
+	f.want(pb.Code_NODE_EXISTS, claimAs(old, "0", ""))
 	f.ok(set("/consumers/g/offsets/t/0", "9", -1)) // an operator's reset
 	f.want(pb.Code_NOT_EMPTY, dropGroup("g", false))
-	f.ok(create("/consumers/g/ids/old", "")) // moves the version and keeps the members
+	f.ok(ephemeral(old.Session, old.AttachEpoch, "/consumers/g/ids/old")) // moves the version and keeps the members
 	g, _ := f.s.View().Group("g")
 	if len(g.Members) != 1 || g.Version == before {
 		t.Fatalf("%+v", g)

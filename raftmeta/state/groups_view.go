@@ -13,9 +13,15 @@ func (v *View) Group(g string) (*Group, bool) { return v.groups.get(g) }
 // Groups calls fn for each group in ascending name until it returns false.
 func (v *View) Groups(fn func(*Group) bool) { walk(v.groups.rows, "", fn) }
 
-// Members calls fn for each znode registration of a group in ascending id until it returns false.
+// Members calls fn for each registration of a group that BindsMembers, in ascending ID, until it returns
+// false. A group with separate sides has none: see SeparateMembers.
 func (v *View) Members(g string, fn func(memberID string, z *Znode) bool) {
-	v.ZnodeChildren(GroupDir(g)+"/ids", fn)
+	switch {
+	case v.Level() < liveConsumersLevel:
+		v.ZnodeChildren(GroupDir(g)+"/ids", fn)
+	case !v.SidesSeparate(g):
+		v.liveRegistrations(g, fn)
+	}
 }
 
 // HasConsumers reports whether a group has ZooKeeper-based members.
@@ -61,10 +67,22 @@ func (t *tables) groupsOf(topic string, topicID id.TopicID) (groups []*Group) {
 	return groups
 }
 
+// positionedGroups is groupsOf, with the groups whose separate ZooKeeper side has offsets in the topic.
+func (t *tables) positionedGroups(topic string, topicID id.TopicID, level uint32) []*Group {
+	groups := t.groupsOf(topic, topicID)
+	for _, g := range t.separateGroups(level) {
+		if dir, ok := t.znodes.get(znodeKey(offsetsDir(g.Name, topic))); ok && dir.Stat.Children > 0 {
+			groups = append(groups, g)
+		}
+	}
+	slices.SortFunc(groups, func(a, b *Group) int { return strings.Compare(a.Name, b.Name) })
+	return slices.Compact(groups)
+}
+
 // TopicGroups calls fn for each group that has offsets or share state in a topic, in ascending name,
 // until it returns false.
 func (v *View) TopicGroups(topic string, topicID id.TopicID, fn func(*Group) bool) {
-	slices.Values(v.groupsOf(topic, topicID))(fn)
+	slices.Values(v.positionedGroups(topic, topicID, v.Level()))(fn)
 }
 
 // GroupsFrom is Groups for the names from first on. It lets a periodic scan proceed in steps.

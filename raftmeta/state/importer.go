@@ -84,7 +84,7 @@ func (im *Importer) AddSession(session id.SessionID, password []byte, timeoutMs 
 }
 
 // AddZnode adds a znode after its parent, with its Data, Null, ACL, Stat and ChildDeletedMs. An offset
-// znode becomes a committed offset.
+// znode becomes a committed offset, unless AddConfig has separated the group's sides.
 func (im *Importer) AddZnode(path string, z Znode, container bool, ttlMs int64) error {
 	s := im.s
 	s.changes = s.changes[:0]

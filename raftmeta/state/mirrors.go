@@ -27,6 +27,7 @@ type mirrorsOwner struct {
 	}
 	offsetsOwner interface {
 		commitOffsets(c *statepb.CommitOffsets) *statepb.Result
+		lowerZooKeeperSide(group, topic string, partition int32, end id.Offset, by string, zx id.ZXID)
 		putOffset(g, topic string, o *Offset, zx id.ZXID)
 		setShareOffsets(c *statepb.SetShareOffsets) *statepb.Result
 	}

@@ -16,23 +16,22 @@ const (
 	mirrorRefreshMs = 60 * 60_000
 )
 
-// GroupActive reports whether a group has members of any protocol.
-func (v *View) GroupActive(group string) bool { return v.groupActive(group) }
+// GroupActive reports whether a group has members of any protocol, on either side.
+func (v *View) GroupActive(group string) bool { return v.groupActive(group, v.Level()) }
 
-func (t *tables) groupActive(group string) bool {
+func (t *tables) groupActive(group string, level uint32) bool {
 	if g, ok := t.groups.get(group); ok && len(g.Members) > 0 {
 		return true
 	}
-	ids, ok := t.znodes.get(znodeKey(GroupDir(group) + "/ids"))
-	return ok && ids.Stat.Children > 0
+	return t.isRegistered(group, level)
 }
 
 // MirroredOffsetChanges returns the items that the command would store if the group is not active.
 func (v *View) MirroredOffsetChanges(c *statepb.MirrorOffsets) []*statepb.OffsetItem {
-	return v.mirroredOffsetChanges(c, v.meta.ClockMs)
+	return v.mirroredOffsetChanges(c, v.meta)
 }
 
-func (t *tables) mirroredOffsetChanges(c *statepb.MirrorOffsets, nowMs int64) (items []*statepb.OffsetItem) {
+func (t *tables) mirroredOffsetChanges(c *statepb.MirrorOffsets, at meta) (items []*statepb.OffsetItem) {
 	for _, item := range c.Items {
 		topic, ok := t.topics.get(item.Topic)
 		if mirrored := ok && topic.Mirror != "" && topic.Mirror == c.Mirror; !mirrored || item.Offset < 0 {
@@ -41,7 +40,7 @@ func (t *tables) mirroredOffsetChanges(c *statepb.MirrorOffsets, nowMs int64) (i
 		if frozen := t.failingOver(topic) && !c.Failover; frozen { // only the failover itself sets offsets now
 			continue
 		}
-		if p, ok := partitionIn(t.partitions.rows, item.Topic, item.Partition); ok && !p.RewindPending && t.replacesOffset(c, topic, item, nowMs) {
+		if p, ok := partitionIn(t.partitions.rows, item.Topic, item.Partition); ok && !p.RewindPending && t.replacesOffset(c, topic, item, at) {
 			items = append(items, item)
 		}
 	}
@@ -50,27 +49,30 @@ func (t *tables) mirroredOffsetChanges(c *statepb.MirrorOffsets, nowMs int64) (i
 
 // replacesOffset lets a mirror move its own offsets in both directions, but never rewind progress
 // that was made here.
-func (t *tables) replacesOffset(c *statepb.MirrorOffsets, topic *Topic, item *statepb.OffsetItem, nowMs int64) bool {
+func (t *tables) replacesOffset(c *statepb.MirrorOffsets, topic *Topic, item *statepb.OffsetItem, at meta) bool {
 	offset := id.Offset(item.Offset)
 	if c.Share {
 		old, ok := t.shares.get(sharePartitionKey(c.Group, topic.ID, item.Partition))
 		return !ok || offset > old.Start || offset < old.Start && old.LeaderEpoch < 0
 	}
-	old, ok := offsetIn(t.offsets.rows, c.Group, item.Topic, item.Partition)
+	old, ok := t.replacedBy(c.From, c.Group, item, at)
 	switch {
 	case !ok || old.Mzxid < topic.MirroredAt:
 		return true
 	case old.By == mirrorCommitter:
-		return offset != old.Offset || item.Metadata != old.Metadata || nowMs-old.CommittedMs > mirrorRefreshMs
+		if inZnode := old.Origin == FromZnode && t.sidesSeparate(c.Group, at.Level); inZnode { // it has no metadata, and never expires
+			return offset != old.Offset
+		}
+		return offset != old.Offset || item.Metadata != old.Metadata || at.ClockMs-old.CommittedMs > mirrorRefreshMs
 	}
-	return offset > old.Offset && nowMs-old.CommittedMs > localCommitMs
+	return offset > old.Offset && at.ClockMs-old.CommittedMs > localCommitMs
 }
 
 func (s *mirrorsOwner) mirrorOffsets(c *statepb.MirrorOffsets) *statepb.Result {
-	if s.read.groupActive(c.Group) {
+	if s.read.groupActive(c.Group, s.meta.Level) {
 		return s.refuse(statepb.Code_NOT_EMPTY, "group %s has members", c.Group)
 	}
-	items := s.read.mirroredOffsetChanges(c, s.meta.ClockMs)
+	items := s.read.mirroredOffsetChanges(c, s.meta)
 	if len(items) == 0 {
 		return &statepb.Result{}
 	}
@@ -87,8 +89,12 @@ func (s *mirrorsOwner) mirrorOffsets(c *statepb.MirrorOffsets) *statepb.Result {
 // rewindOffsets moves inactive groups back to where a log was truncated. They would otherwise skip
 // the records that replace its tail.
 func (s *mirrorsOwner) rewindOffsets(t *Topic, partition int32, end int64) {
-	for _, g := range s.read.groupsOf(t.Name, t.ID) {
-		if old, ok := s.read.offset(g.Name, t.Name, partition); ok && int64(old.Offset) > end && !s.read.groupActive(g.Name) {
+	for _, g := range s.read.positionedGroups(t.Name, t.ID, s.meta.Level) {
+		active := s.read.groupActive(g.Name, s.meta.Level)
+		if s.separate(g.Name) && !active {
+			s.offsetsOwner.lowerZooKeeperSide(g.Name, t.Name, partition, id.Offset(end), mirrorCommitter, s.zxid())
+		}
+		if old, ok := s.read.offset(g.Name, t.Name, partition); ok && int64(old.Offset) > end && !active {
 			o := &Offset{Partition: partition, Offset: id.Offset(end), LeaderEpoch: -1, RetentionMs: old.RetentionMs, Origin: old.Origin, By: mirrorCommitter, Since: uint64(s.index)}
 			s.offsetsOwner.putOffset(g.Name, t.Name, o, s.zxid())
 		}

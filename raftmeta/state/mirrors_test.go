@@ -101,7 +101,9 @@ func TestMirroredOffsetsYieldToLocalProgress(t *testing.T) {
 	f.begin()
 	f.ok(newMirror(false))
 	f.ok(mirrored(mkTopic("copy", 1, []int32{1})))
-	f.want(pb.Code_NOT_EMPTY, mirroredOffset("g0", "copy", 1)) // has a member
+	member := f.sessionAt("h")
+	f.ok(ephemeral(member.Session, member.AttachEpoch, "/consumers/g0/ids/g0_b"))
+	f.want(pb.Code_NOT_EMPTY, mirroredOffset("g0", "copy", 1))
 	check := func(when string, source int64, want id.Offset) {
 		t.Helper()
 		f.ok(mirroredOffset("g", "copy", source))

@@ -39,7 +39,9 @@ type offsetsOwner struct {
 		yieldToOffset(path string, z *Znode)
 	}
 	groupsOwner interface {
+		gatesApply(session int64, group string) bool
 		hasClassicMembers(p Path) bool
+		isOutsideCommit(c *statepb.CommitOffsets) bool
 		isUnrelatedCommit(g *Group, c *statepb.CommitOffsets) bool
 		protectsOffset(group string, owner *Znode) bool
 		noteOffsetsWithoutZnodes(group string)
@@ -81,6 +83,12 @@ func (s *offsetsOwner) putOffset(g, topic string, o *Offset, zx id.ZXID) {
 
 // putOffsets stores offsets of one chunk.
 func (s *offsetsOwner) putOffsets(g, topic string, news []*Offset, zx id.ZXID) {
+	if s.separate(g) {
+		news = s.putZooKeeperSide(g, topic, news, zx)
+	}
+	if len(news) == 0 {
+		return
+	}
 	key := offsetsKey(g, topic, news[0].Partition)
 	c := &offsets{}
 	if old, ok := s.offsets.get(key); ok {
@@ -98,6 +106,7 @@ func (s *offsetsOwner) putOffsets(g, topic string, news []*Offset, zx id.ZXID) {
 			replaced = storesOf(s.read.znodes.rows, g, old)
 			s.keepCommitDetails(o, old)
 			s.keepKafkaCommit(o, old, replaced)
+			s.trackOutsideWrite(g, topic, o, old)
 			if o.By == old.By {
 				o.By, o.Since = old.By, old.Since // share the string's memory
 			}
@@ -111,8 +120,9 @@ func (s *offsetsOwner) putOffsets(g, topic string, news []*Offset, zx id.ZXID) {
 		kind := OffsetChanged
 		if had && old.HasZnode() {
 			o.Czxid, o.Ctime, o.Version, o.znodeDeleted = old.Czxid, old.Ctime, old.Version+1, false
-		} else if o.znodeDeleted { // restored or lowered, not committed
-			withoutZnode = true
+		} else if o.znodeDeleted || s.holdsApplicationData(g, topic, o) { // restored, lowered, or on the Kafka side alone
+			o.znodeDeleted = true
+			withoutZnode = withoutZnode || !had || s.meta.Level < SeparateSidesLevel
 		} else if stat, ok := s.takeNonNumeric(g, topic, o.Partition); ok {
 			replaced |= inZooKeeper
 			o.Czxid, o.Ctime, o.Version = stat.Czxid, stat.Ctime, stat.Version+1

@@ -26,12 +26,16 @@ func (s *offsetsOwner) commitOffsets(c *statepb.CommitOffsets) *statepb.Result {
 	}
 	zx := s.zxid()
 	res.Zxid = int64(zx)
+	outside := c.From == statepb.OffsetOrigin_ORIGIN_ZNODE && s.groupsOwner.isOutsideCommit(c)
 	var run []*Offset
 	for i, it := range c.Items {
 		if res.Parts == nil || res.Parts[i].Code == statepb.Code_OK {
 			row := s.offsetRow(c, it) // allocated separately, so that one row does not pin the whole commit
 			if c.Member == "" && c.By != "" && s.read.isRecreated(c.Group, it.Topic, it.Partition, s.holders()) {
 				row.Offset = 0 // the partition has no offset yet, and this one is from the deleted topic
+			}
+			if outside {
+				row.outside = &outsideWrite{offset: row.Offset}
 			}
 			run = append(run, &row)
 		} else if s.meta.Level < offsetsLevel {
@@ -84,7 +88,7 @@ func (s *offsetsOwner) validateCommit(c *statepb.CommitOffsets, transactional bo
 		return r
 	}
 	res := &statepb.Result{Parts: s.unknownTopics(c.Items)}
-	if mixed {
+	if mixed || s.writesZnodesOfMembers(g, c) {
 		res.Parts = mergeRejections(res.Parts, s.checkMixedItems(g, c))
 	}
 	res.Parts = mergeRejections(res.Parts, s.checkLateItems(c))
@@ -92,11 +96,17 @@ func (s *offsetsOwner) validateCommit(c *statepb.CommitOffsets, transactional bo
 	return res
 }
 
+// writesZnodesOfMembers reports whether c is an OffsetCommit v0 to offsets that Kafka-protocol members share.
+func (s *offsetsOwner) writesZnodesOfMembers(g *Group, c *statepb.CommitOffsets) bool {
+	hasMembers := g != nil && len(g.Members) > 0
+	return c.From == statepb.OffsetOrigin_ORIGIN_ZNODE && hasMembers && s.meta.Level >= liveConsumersLevel && !s.separate(c.Group)
+}
+
 // checkCommit is Kafka's ClassicGroup.validateOffsetCommit, and returns nil to accept.
 //
 // A commit without member and generation comes from a tool or a consumer with manual assignment,
-// and is rejected while the group has classic members. OffsetCommit v0 (ORIGIN_ZNODE) is dropped
-// silently instead, because an error crashes kafka-node (docs/design/offsets.md "Who may commit").
+// and is rejected while the group has classic members. OffsetCommit v0 (ORIGIN_ZNODE) is a znode write
+// instead (docs/design/offsets.md "Who may commit"), which was dropped below liveConsumersLevel.
 // Direct znode writes do not pass through here. Transactional producers before KIP-447 name no
 // member and are fenced by their epoch.
 func (s *offsetsOwner) checkCommit(g *Group, mixed, transactional bool, c *statepb.CommitOffsets) *statepb.Result {
@@ -111,7 +121,7 @@ func (s *offsetsOwner) checkCommit(g *Group, mixed, transactional bool, c *state
 		return nil // see checkMixedItems
 	}
 	if c.From == statepb.OffsetOrigin_ORIGIN_ZNODE {
-		if g != nil && len(g.Members) > 0 {
+		if g != nil && len(g.Members) > 0 && s.meta.Level < liveConsumersLevel {
 			return s.refuse(statepb.Code_OFFSET_STALE, "group %s has members that are no znodes", c.Group)
 		}
 		return nil
@@ -221,29 +231,35 @@ func (s *offsetsOwner) isMixed(g *Group) bool {
 	if row, ok := s.read.legacies.get(g.Name); ok && len(row.Reserved) > 0 {
 		return true
 	}
-	ids, ok := s.read.znodes.get(znodeKey(GroupDir(g.Name) + "/ids"))
-	return ok && ids.Stat.Children > 0
+	return s.hasConsumers(g.Name)
 }
 
 // checkMixedItems validates each item of a commit to a mixed group against the partition's owner.
 // It returns nil if all are accepted.
 //
 // ZooKeeper-based consumers name no member. Their commit of a Kafka-protocol member's partition is
-// rejected. With OffsetCommit v0 it is instead dropped silently, and only once another client has
-// committed, because an error crashes kafka-node. Conversely, a Kafka-protocol member may not
-// commit a partition that a ZooKeeper-based consumer owns.
+// rejected. With OffsetCommit v0 it is instead dropped silently, because an error crashes kafka-node,
+// and only if it may be a former owner's and another client has committed since. Conversely, a
+// Kafka-protocol member may not commit a partition that a ZooKeeper-based consumer owns.
 func (s *offsetsOwner) checkMixedItems(g *Group, c *statepb.CommitOffsets) []*statepb.Result {
+	if c.From == statepb.OffsetOrigin_ORIGIN_ZNODE && s.groupsOwner.isOutsideCommit(c) {
+		return nil
+	}
 	who := s.holders()
 	var parts []*statepb.Result
 	refuse := func(i int, r *statepb.Result) { parts = refusePart(parts, len(c.Items), i, r) }
 	for i, it := range c.Items {
-		m, _ := who.member(c.Group, it.Topic, it.Partition)
+		m, byLeader := who.member(c.Group, it.Topic, it.Partition)
 		switch {
-		case c.From == statepb.OffsetOrigin_ORIGIN_ZNODE && m != nil:
+		case c.From == statepb.OffsetOrigin_ORIGIN_ZNODE && (m != nil || byLeader):
 			if o, ok := s.read.offset(c.Group, it.Topic, it.Partition); !ok || o.By == c.By {
 				continue // nobody else has committed since it lost the partition
 			}
-			refuse(i, s.refuse(statepb.Code_OFFSET_STALE, "%s-%d belongs to member %s", it.Topic, it.Partition, Clip(m.ID)))
+			holder := "the group's Kafka-protocol members"
+			if m != nil {
+				holder = "member " + Clip(m.ID)
+			}
+			refuse(i, s.refuse(statepb.Code_OFFSET_STALE, "%s-%d belongs to %s", it.Topic, it.Partition, holder))
 		case c.Member == "" && m != nil:
 			refuse(i, s.refuse(statepb.Code_UNKNOWN_MEMBER, "%s-%d belongs to member %s: only that one may commit it", it.Topic, it.Partition, Clip(m.ID)))
 		case c.Member != "" && m == nil:
@@ -270,7 +286,7 @@ func (s *offsetsOwner) checkLateItems(c *statepb.CommitOffsets) []*statepb.Resul
 		return nil
 	}
 	owners, ok := s.read.znodes.get(znodeKey(GroupDir(c.Group) + "/owners"))
-	if !ok || owners.Stat.Children == 0 || !s.read.gateOn(c.Group, GateCommit) {
+	if !ok || owners.Stat.Children == 0 || !s.read.gateOn(c.Group, GateCommit) || s.separate(c.Group) {
 		return nil
 	}
 	host, who := hostOf(c.By), s.holders()
@@ -292,7 +308,7 @@ func (s *offsetsOwner) checkLateItems(c *statepb.CommitOffsets) []*statepb.Resul
 			continue
 		}
 		committedByOwner := hostOf(o.By) == ses.Host || o.By == s.committer(z.Stat.EphemeralOwner, c.Group)
-		if !committedByOwner || !s.groupsOwner.protectsOffset(c.Group, z) {
+		if !committedByOwner || !s.groupsOwner.protectsOffset(c.Group, z) || s.groupsOwner.isOutsideCommit(c) {
 			continue
 		}
 		parts = refusePart(parts, len(c.Items), i, s.refuse(statepb.Code_OFFSET_STALE, "%s-%d belongs to %s, who has committed since", it.Topic, it.Partition, Clip(z.Data)))
@@ -328,6 +344,9 @@ func (s *offsetsOwner) awaitsFirstReader(group, topic string, partition int32, o
 func (s *offsetsOwner) lateWrite(session int64, member string, p Path) (*Offset, bool) {
 	if member == "" || !s.read.gateOn(p.Group, GateCommit) {
 		return nil, false
+	}
+	if s.meta.Level >= liveConsumersLevel && !s.groupsOwner.gatesApply(session, p.Group) {
+		return nil, false // an unknown library may register only for lag monitors, and never own a partition
 	}
 	who := s.holders()
 	o, ok := s.read.offset(p.Group, p.Topic, p.Partition)
@@ -369,7 +388,7 @@ func (s *offsetsOwner) writtenSince(c *statepb.CommitOffsets) (parts []*statepb.
 		return nil
 	}
 	for i, it := range c.Items {
-		o, ok := s.read.offset(c.Group, it.Topic, it.Partition)
+		o, ok := s.read.replacedBy(c.From, c.Group, it, s.meta)
 		if !ok || int64(o.Mzxid) <= c.NotSince {
 			continue
 		}

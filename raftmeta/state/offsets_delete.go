@@ -58,7 +58,7 @@ func (s *offsetsOwner) dropOffsets(g, topic string, zx id.ZXID) {
 	} else if len(chunks) > 0 {
 		s.groupsOwner.noteOffsetsWithoutZnodes(g)
 	}
-	if z, ok := s.read.znodes.get(znodeKey(dir)); ok && z.Stat.Children == 0 && len(chunks) > 0 {
+	if z, ok := s.read.znodes.get(znodeKey(dir)); ok && z.Stat.Children == 0 && len(chunks) > 0 && !s.separate(g) {
 		s.znodesOwner.removeNode(dir, zx)
 	}
 }
@@ -79,12 +79,12 @@ func (s *offsetsOwner) expireOffsets(c *statepb.ExpireOffsets) *statepb.Result {
 		}
 		if o, ok := s.read.offset(c.Group, it.Topic, it.Partition); ok && int64(o.Mzxid) == it.Mzxid {
 			s.dropOffset(c.Group, it.Topic, it.Partition, zx)
-			s.znodesOwner.removeEmptyDir(GroupDir(c.Group)+"/offsets/"+it.Topic, zx)
+			s.removeEmptyDir(c.Group, GroupDir(c.Group)+"/offsets/"+it.Topic, zx)
 			dropped++
 		}
 	}
-	s.znodesOwner.removeEmptyDir(GroupDir(c.Group)+"/offsets", zx)
-	s.znodesOwner.removeEmptyDir(GroupDir(c.Group), zx)
+	s.removeEmptyDir(c.Group, GroupDir(c.Group)+"/offsets", zx)
+	s.removeEmptyDir(c.Group, GroupDir(c.Group), zx)
 	return &statepb.Result{Zxid: int64(zx), Value: dropped}
 }
 
@@ -100,7 +100,7 @@ func (s *offsetsOwner) deleteOffsets(c *statepb.DeleteOffsets) *statepb.Result {
 			s.deleteKafkaOffset(c.Group, it.Topic, it.Partition, zx)
 			s.transactionsOwner.forgetStaged(c.Group, it.Topic, it.Partition)
 			if s.meta.Level >= offsetsLevel {
-				s.znodesOwner.removeEmptyDir(GroupDir(c.Group)+"/offsets/"+it.Topic, zx)
+				s.removeEmptyDir(c.Group, GroupDir(c.Group)+"/offsets/"+it.Topic, zx)
 			}
 		}
 		return &statepb.Result{Zxid: int64(zx)}

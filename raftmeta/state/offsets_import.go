@@ -13,6 +13,16 @@ func (s *offsetsOwner) importOffset(group, topic string, o Offset, keepStat bool
 	o.Since, o.CommittedMs = uint64(s.index), s.meta.ClockMs
 	s.putOffset(group, topic, new(o), s.zxid())
 	if keepStat {
+		s.keepImportedStat(group, topic, o)
+	}
+}
+
+// keepImportedStat replaces the row that was stored for o, if any, with o itself.
+func (s *offsetsOwner) keepImportedStat(group, topic string, o Offset) {
+	if s.separate(group) {
+		o = o.kafkaSide()
+	}
+	if _, stored := s.read.offset(group, topic, o.Partition); stored {
 		key := offsetsKey(group, topic, o.Partition)
 		old, _ := s.offsets.get(key)
 		chunk := &offsets{rows: slices.Clone(old.rows)}

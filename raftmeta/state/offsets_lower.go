@@ -18,11 +18,12 @@ func (s *offsetsOwner) lowerOffsets(c *statepb.LowerOffsets) *statepb.Result {
 		return s.refuse(statepb.Code_STALE, "%s-%d is at leader epoch %d, not %d", t.Name, c.Partition, p.LeaderEpoch, c.LeaderEpoch)
 	}
 	end, zx := id.Offset(c.LogEnd), s.zxid()
-	for _, row := range s.read.groupsOf(t.Name, t.ID) {
+	for _, row := range s.read.positionedGroups(t.Name, t.ID, s.meta.Level) {
 		g := row.Name
 		if old, ok := s.read.offset(g, t.Name, c.Partition); ok && old.Offset > end {
 			s.putOffset(g, t.Name, new(old.loweredTo(end)), zx)
 		}
+		s.lowerZooKeeperSide(g, t.Name, c.Partition, end, "", zx)
 		key := sharePartitionKey(g, t.ID, c.Partition)
 		old, ok := s.shares.get(key)
 		if !ok {

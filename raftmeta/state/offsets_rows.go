@@ -37,6 +37,7 @@ type Offset struct {
 	stores       offsetStores
 	kafkaCommit  *Offset // the last commit through the Kafka API, if a znode write has replaced it
 	znodeDeleted bool    // until the next commit, only the Kafka API shows the offset
+	outside      *outsideWrite
 }
 
 // loweredTo returns the offset after the records from end on were lost.
@@ -45,6 +46,9 @@ func (o *Offset) loweredTo(end id.Offset) Offset {
 	next.Offset, next.LoweredFrom, next.LeaderEpoch, next.spelling = end, o.Offset, -1, ""
 	if o.kafkaCommit != nil && o.kafkaCommit.Offset > end {
 		next.kafkaCommit = nil
+	}
+	if o.outside != nil && o.outside.offset > end {
+		next.outside = nil
 	}
 	return next
 }
@@ -71,6 +75,9 @@ func (o *Offset) encode(e *enc) {
 		e.sub(18, o.kafkaCommit.encode)
 	}
 	e.flag(19, o.znodeDeleted)
+	if o.outside != nil {
+		e.sub(20, o.outside.encode)
+	}
 }
 
 func (o *Offset) decode(d *dec) {
@@ -115,6 +122,9 @@ func (o *Offset) decode(d *dec) {
 			d.sub(o.kafkaCommit.decode)
 		case 19:
 			o.znodeDeleted = d.flag()
+		case 20:
+			o.outside = new(outsideWrite)
+			d.sub(o.outside.decode)
 		default:
 			d.unknown()
 		}

@@ -101,6 +101,7 @@ func (s *offsetsOwner) removeFromZooKeeper(p Path, o *Offset) {
 	left := *cmp.Or(o.kafkaCommit, o)
 	left.Origin, left.stores, left.znodeDeleted = FromKafka, inKafka, true
 	left.Version, left.spelling = 0, ""
+	left.outside = nil
 	key := offsetsKey(p.Group, p.Topic, p.Partition)
 	old, _ := s.offsets.get(key)
 	chunk := &offsets{rows: slices.Clone(old.rows)}
@@ -171,9 +172,5 @@ func (v *View) ZooKeeperOffset(group, topic string, partition int32) (*Offset, b
 	if !stored {
 		return v.znodeOffset(Path{Group: group, Topic: topic, Partition: partition})
 	}
-	n, err := strconv.ParseInt(string(z.Data), 10, 64)
-	if err != nil {
-		return nil, false
-	}
-	return &Offset{Partition: partition, Offset: id.Offset(n), LeaderEpoch: -1, Origin: FromZnode}, true
+	return z.asOffset(partition, v.meta)
 }

@@ -91,6 +91,9 @@ func (s *offsetsOwner) writeOffsetZnode(session int64, p Path, c *statepb.SetZno
 	if s.meta.Level >= feature.FreeOffsetZnodes && string(o.ZnodeData()) != string(c.Data) {
 		o.spelling = string(c.Data)
 	}
+	if by == "" && s.meta.Level >= SeparateSidesLevel {
+		o.outside = &outsideWrite{offset: n}
+	}
 	if by != "" && s.read.isRecreated(p.Group, p.Topic, p.Partition, s.holders()) {
 		o.Offset, o.spelling = 0, "" // the partition has no offset yet, and this one is from the deleted topic
 	}
@@ -134,6 +137,21 @@ func (s *offsetsOwner) writeNonNumeric(p Path, c *statepb.SetZnode) *statepb.Res
 		s.znodesOwner.addNode(c.Path, z, zx, 0)
 	}
 	return &statepb.Result{Zxid: int64(zx), Path: c.Path, Stat: z.stat()}
+}
+
+// holdsApplicationData reports whether a Kafka commit must leave the offset's znode alone, because that has
+// data other than a number. It may be the only copy of an application's progress.
+func (s *offsetsOwner) holdsApplicationData(group, topic string, o *Offset) bool {
+	if s.meta.Level < SeparateSidesLevel {
+		return false
+	}
+	z, stored := s.read.znodes.get(znodeKey(offsetZnodePath(group, topic, o.Partition)))
+	if !stored {
+		return false
+	}
+	_, isNumber := s.parseOffset(z.Data)
+	hasOtherData := len(z.Data) > 0 && !isNumber
+	return hasOtherData && o.Origin == FromKafka || !z.fitsOffsetRow() // a restore can bring those from separate sides
 }
 
 // takeNonNumeric removes the stored znode that a first commit replaces, and returns its Stat. To

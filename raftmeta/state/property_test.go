@@ -91,7 +91,11 @@ func TestGroupZnodesWithChildrenSurvive(t *testing.T) {
 		for range rapid.IntRange(3, 25).Draw(rt, "steps") {
 			path, of := rapid.SampledFrom(paths).Draw(rt, "path"), rapid.SampledFrom(ses).Draw(rt, "session")
 			c := del(path, -1)
-			switch rapid.IntRange(0, 13).Draw(rt, "kind") {
+			switch rapid.IntRange(0, 16).Draw(rt, "kind") {
+			case 14, 15:
+				c = setSides(rapid.SampledFrom([]string{"separate", "shared"}).Draw(rt, "sides"), 3, 3)
+			case 16:
+				c = commitOf("", -1, pb.OffsetOrigin_ORIGIN_ZNODE, "c@h", 7, 0)
 			case 0, 1:
 				c = create(path, data.Draw(rt, "data"))
 			case 12, 13:
@@ -202,6 +206,9 @@ func checkCounts(t *rapid.T, s *State) {
 		v.Offsets(g, func(topic string, o *Offset) bool {
 			if _, ok := v.Group(g); !ok {
 				t.Fatalf("group %s has offsets and no row", g)
+			}
+			if o.HasZnode() && v.SidesSeparate(g) {
+				t.Fatalf("the Kafka side of group %s has a znode", g)
 			}
 			if o.HasZnode() {
 				count["/consumers/"+g+"/offsets/"+topic]++

@@ -28,6 +28,7 @@ type znodesOwner struct {
 	groupsOwner interface {
 		guardDelete(session int64, p Path, z *Znode) *statepb.Result
 		hasClassicMembers(p Path) bool
+		noteDeparture(path string, z *Znode)
 		noteGroup(path string)
 		ownedBy(ses *Session) []owned
 		reserve(all []owned)

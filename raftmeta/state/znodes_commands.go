@@ -54,7 +54,7 @@ func (s *znodesOwner) createZnode(session int64, c *statepb.CreateZnode) *statep
 		return s.refuse(statepb.Code_NO_CHILDREN_FOR_EPHEMERALS, "the parent of %s is ephemeral", path)
 	}
 	p := ParsePath(path)
-	if p.Kind == PathOffset {
+	if p.Kind == PathOffset && !s.separate(p.Group) {
 		return s.offsetsOwner.createOffsetZnode(session, p, c)
 	}
 	if c.Quota {
@@ -100,7 +100,8 @@ func (s *znodesOwner) deleteZnode(session int64, c *statepb.DeleteZnode) *statep
 	if why := ValidPath(c.Path); why != "" || c.Path == "/" {
 		return s.refuse(statepb.Code_INVALID, "%q cannot be deleted", c.Path)
 	}
-	if p := ParsePath(c.Path); p.Kind == PathOffset && !s.isNonNumeric(c.Path) {
+	p := s.pathOf(c.Path)
+	if p.Kind == PathOffset && !s.isNonNumeric(c.Path) {
 		return s.offsetsOwner.deleteOffsetZnode(p, c.Version)
 	}
 	if r := s.rejectRendered(c.Path); r != nil {
@@ -110,8 +111,8 @@ func (s *znodesOwner) deleteZnode(session int64, c *statepb.DeleteZnode) *statep
 	switch {
 	case !ok:
 		return s.refuse(statepb.Code_NO_NODE, "%s does not exist", c.Path)
-	case s.groupsOwner.guardDelete(session, ParsePath(c.Path), z) != nil:
-		return s.groupsOwner.guardDelete(session, ParsePath(c.Path), z)
+	case s.groupsOwner.guardDelete(session, p, z) != nil:
+		return s.groupsOwner.guardDelete(session, p, z)
 	case c.Version != -1 && z.Stat.Version != c.Version:
 		return s.refuse(statepb.Code_BAD_VERSION, "%s is at version %d", c.Path, z.Stat.Version)
 	case z.Stat.Children > 0:
@@ -120,7 +121,7 @@ func (s *znodesOwner) deleteZnode(session int64, c *statepb.DeleteZnode) *statep
 		return s.refuse(statepb.Code_BAD_VERSION, "%s ends with its session", c.Path)
 	case IsRoot(c.Path):
 		return s.refuse(statepb.Code_NO_AUTH, "%s is kept by barnabas: clients depend on it", c.Path)
-	case s.groupsOwner.hasClassicMembers(ParsePath(c.Path)):
+	case s.groupsOwner.hasClassicMembers(p):
 		return s.refuse(statepb.Code_NOT_EMPTY, "the group of %s has members that are no znodes: stop them first", c.Path)
 	case c.IdleMs > 0 && !s.current().ZnodeIdle(z, c.IdleMs):
 		return s.refuse(statepb.Code_STALE, "%s is in use", c.Path)
@@ -139,7 +140,7 @@ func (s *znodesOwner) setZnode(session int64, c *statepb.SetZnode) *statepb.Resu
 		return s.refuse(statepb.Code_INVALID, "%q: %s", c.Path, why)
 	}
 	p := ParsePath(c.Path)
-	if p.Kind == PathOffset {
+	if p.Kind == PathOffset && !s.separate(p.Group) {
 		return s.offsetsOwner.setOffsetZnode(session, p, c)
 	}
 	if r := s.rejectRendered(c.Path); r != nil {
@@ -269,7 +270,7 @@ func (s *znodesOwner) topicVersion(p Path) (int32, bool) {
 
 // isNonNumeric reports whether there is an offset znode at path whose data is not a number.
 func (s *znodesOwner) isNonNumeric(path string) bool {
-	if s.meta.Level < feature.FreeOffsetZnodes || ParsePath(path).Kind != PathOffset {
+	if s.meta.Level < feature.FreeOffsetZnodes || s.pathOf(path).Kind != PathOffset {
 		return false
 	}
 	_, ok := s.znodes.get(znodeKey(path))

@@ -29,7 +29,7 @@ func (s *znodesOwner) addNode(path string, z *Znode, zx id.ZXID, owner int64) {
 func (s *znodesOwner) removeNode(path string, zx id.ZXID) {
 	s.unlinkNode(path, zx)
 	parent, _ := SplitPath(path)
-	if s.meta.Level < feature.CheckedCleanup || IsRoot(parent) || ParsePath(path).Kind != Free {
+	if s.meta.Level < feature.CheckedCleanup || IsRoot(parent) || s.pathOf(path).Kind != Free {
 		return
 	}
 	if old, ok := s.znodes.get(znodeKey(parent)); ok && old.ChildDeletedMs != s.wallMs {
@@ -55,6 +55,7 @@ func (s *znodesOwner) unlinkNode(path string, zx id.ZXID) {
 	s.bumpParent(parent, -1, zx)
 	s.addUsage(path, usage{-1, -int64(len(z.Data))})
 	s.changed(Change{Kind: ZnodeDeleted, ZXID: zx, Path: path, Session: z.Stat.Session()})
+	s.groupsOwner.noteDeparture(path, z)
 	s.groupsOwner.noteGroup(path)
 	s.noteACL(path)
 }

@@ -139,24 +139,46 @@ func (v View) Plan(w Write, topicID []byte) Plan {
 			}
 		}
 	case state.PathOffset:
-		if w.Op == OpSetACL {
+		if w.Op == OpSetACL && !v.s.SidesSeparate(p.Group) {
 			return v.planReadOnly(w)
 		}
 	case state.PathMember:
-		return v.planMember(w)
+		return v.planMember(w, p)
 	case state.PathOwner:
 		if w.Op == OpCreate && !w.Sequential {
-			return planClaim(w, p)
+			return v.planOwner(w, p)
 		}
 	}
 	return planStored(w)
 }
 
+// planOwner plans the creation of an owner znode.
+func (v View) planOwner(w Write, p state.Path) Plan {
+	separate := v.s.SidesSeparate(p.Group)
+	if separate && !w.Ephemeral {
+		return planStored(w)
+	}
+	plan := planClaim(w, p) // also with separate sides, which may be joined before it is applied
+	plan.Coordinator = !separate
+	return plan
+}
+
+// isPlainRegistration reports whether a write to a registration does not concern the coordinator, because the
+// group's sides are separate or the znode has no session.
+func (v View) isPlainRegistration(w Write, p state.Path) bool {
+	if v.s.Level() < state.SeparateSidesLevel {
+		return false
+	}
+	z, exists := v.s.Znode(w.Path)
+	persistent := w.Op == OpCreate && !w.Ephemeral || w.Op == OpSetData && exists && z.Stat.Session() == 0
+	return persistent || v.s.SidesSeparate(p.Group)
+}
+
 // planMember plans a write to a consumer registration.
-func (v View) planMember(w Write) Plan {
-	plan := planStored(w)
+func (v View) planMember(w Write, p state.Path) Plan {
+	plan, plain := planStored(w), v.isPlainRegistration(w, p)
 	// With data it is a join. kafka-node creates without and sets the data only after the reply.
-	plan.Coordinator = !w.Sequential && (w.Op == OpCreate && w.Ephemeral && w.Data != nil || w.Op == OpSetData)
+	plan.Coordinator = !plain && !w.Sequential && (w.Op == OpCreate && w.Ephemeral && w.Data != nil || w.Op == OpSetData)
 	// The writer's ACLs decide what a filter matches, and which topics a member view has.
 	reg, ok := state.ParseRegistration(w.Data)
 	hasFilter := reg.Pattern != "static"
@@ -164,7 +186,7 @@ func (v View) planMember(w Write) Plan {
 		return plan
 	}
 	switch c := plan.Command; {
-	case hasFilter && w.Op == OpCreate && !plan.Coordinator: // the coordinator must reserve capacity for the filter
+	case hasFilter && w.Op == OpCreate && !plan.Coordinator && !plain: // the coordinator must reserve capacity for the filter
 		return refuse(statepb.Code_INVALID, "%s: a registration with a topic filter must be ephemeral, and not sequential", w.Path)
 	case v.s.Level() < state.WriterLevel:
 	case w.Op == OpCreate:
@@ -224,18 +246,16 @@ func toACL(in []ACL) []*statepb.Acl {
 	return out
 }
 
-// planClaim plans the creation of a partition owner znode, which the group coordinator arbitrates.
+// planClaim returns the command that claims a partition.
 func planClaim(w Write, p state.Path) Plan {
 	number := p.Name
 	if i := strings.LastIndexByte(number, '-'); i >= 0 { // pykafka: <leader>-<partition>
 		number = number[i+1:]
 	}
 	partition, _ := state.ParsePartition(number)
-	plan := command(&statepb.Command{Body: &statepb.Command_ClaimOwner{ClaimOwner: &statepb.ClaimOwner{
+	return command(&statepb.Command{Body: &statepb.Command_ClaimOwner{ClaimOwner: &statepb.ClaimOwner{
 		Group: p.Group, Topic: p.Topic, Name: p.Name, Partition: partition, Data: w.Data, Null: w.Data == nil, Acl: toACL(w.ACL),
 		Ephemeral: w.Ephemeral}}})
-	plan.Coordinator = true
-	return plan
 }
 
 // planReadOnly rejects a write to a znode that barnabas manages. It returns the error that

@@ -98,6 +98,7 @@ func (p *plan) addGroupsOf(t *state.Topic, all bool) {
 	for g := range p.source.Groups {
 		_, reads := p.source.ShareTopicHad(g.Name, t.ID)
 		p.source.TopicOffsets(g.Name, t.Name, func(*state.Offset) bool { reads = true; return false })
+		p.source.SeparateOffsets(g.Name, func(topic string, _ *state.Offset) { reads = reads || topic == t.Name })
 		if reads && include(g.Name) {
 			p.groups++
 		} else if reads {

@@ -35,12 +35,14 @@ func (sv *Servers) Drain(ctx context.Context, moveLeaders func()) {
 
 func kafkaNodeGroups(v *state.View) (groups []string) {
 	v.Groups(func(g *state.Group) bool {
-		v.Members(g.Name, func(_ string, z *state.Znode) bool {
+		find := func(_ string, z *state.Znode) bool {
 			if z.Dialect == state.DialectKafkaNode {
 				groups = append(groups, g.Name)
 			}
 			return z.Dialect != state.DialectKafkaNode
-		})
+		}
+		v.Members(g.Name, find)
+		v.SeparateMembers(g.Name, find)
 		return true
 	})
 	return groups
@@ -56,14 +58,22 @@ func liveBrokers(v *state.View) (n int) {
 	return n
 }
 
-// lastGroupChange returns the Raft index of the latest registration, claim or release in the groups.
-func lastGroupChange(v *state.View, groups []string) (index uint64) {
+// lastGroupChange returns a number that changes with each registration, claim or release in the groups.
+func lastGroupChange(v *state.View, groups []string) (version uint64) {
+	addChildChanges := func(_ string, dir *state.Znode) bool {
+		version += uint64(dir.Stat.Cversion())
+		return true
+	}
 	for _, name := range groups {
 		if g, ok := v.Group(name); ok {
-			index = max(index, g.Version)
+			version += g.Version
+		}
+		if v.SidesSeparate(name) { // its znodes do not change the group's version
+			v.ZnodeChildren(state.GroupDir(name), addChildChanges)
+			v.ZnodeChildren(state.GroupDir(name)+"/owners", addChildChanges)
 		}
 	}
-	return index
+	return version
 }
 
 // stepWhenQuiet runs the steps in order, and waits before and after each until lastChange stays the same.

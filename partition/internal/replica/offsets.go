@@ -92,6 +92,9 @@ func (m *Metadata) planLowerOffsets(
 				beyond[g.Name] = share.Start
 			}
 		}
+		if o, ok := v.ZooKeeperOffset(g.Name, m.tp.Topic, m.tp.Partition); ok && o.Offset > end && v.SidesSeparate(g.Name) {
+			beyond[g.Name] = max(beyond[g.Name], o.Offset)
+		}
 		return true
 	})
 	if len(beyond) > 0 && hasCommand { // it covers all groups

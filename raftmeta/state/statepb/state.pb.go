@@ -4301,11 +4301,12 @@ type SetConfig struct {
 	Type          string                 `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"` // topics, brokers, clients, users
 	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Entries       []*ConfigEntry         `protobuf:"bytes,3,rep,name=entries,proto3" json:"entries,omitempty"`
-	Replace       bool                   `protobuf:"varint,4,opt,name=replace,proto3" json:"replace,omitempty"`                               // entries are the whole config; else they are merged
-	CreateOnly    bool                   `protobuf:"varint,5,opt,name=create_only,json=createOnly,proto3" json:"create_only,omitempty"`       // NODE_EXISTS if there is one
-	ExistsOnly    bool                   `protobuf:"varint,6,opt,name=exists_only,json=existsOnly,proto3" json:"exists_only,omitempty"`       // NO_NODE if there is none
-	ZnodeVersion  int32                  `protobuf:"varint,7,opt,name=znode_version,json=znodeVersion,proto3" json:"znode_version,omitempty"` // checked unless -1
-	RemoveRow     bool                   `protobuf:"varint,8,opt,name=remove_row,json=removeRow,proto3" json:"remove_row,omitempty"`          // delete the row itself
+	Replace       bool                   `protobuf:"varint,4,opt,name=replace,proto3" json:"replace,omitempty"`                                 // entries are the whole config; else they are merged
+	CreateOnly    bool                   `protobuf:"varint,5,opt,name=create_only,json=createOnly,proto3" json:"create_only,omitempty"`         // NODE_EXISTS if there is one
+	ExistsOnly    bool                   `protobuf:"varint,6,opt,name=exists_only,json=existsOnly,proto3" json:"exists_only,omitempty"`         // NO_NODE if there is none
+	ZnodeVersion  int32                  `protobuf:"varint,7,opt,name=znode_version,json=znodeVersion,proto3" json:"znode_version,omitempty"`   // checked unless -1
+	RemoveRow     bool                   `protobuf:"varint,8,opt,name=remove_row,json=removeRow,proto3" json:"remove_row,omitempty"`            // delete the row itself
+	JoinedOffsets []*OffsetItem          `protobuf:"bytes,9,rep,name=joined_offsets,json=joinedOffsets,proto3" json:"joined_offsets,omitempty"` // where a group continues if this joins its sides; level 11
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4394,6 +4395,13 @@ func (x *SetConfig) GetRemoveRow() bool {
 		return x.RemoveRow
 	}
 	return false
+}
+
+func (x *SetConfig) GetJoinedOffsets() []*OffsetItem {
+	if x != nil {
+		return x.JoinedOffsets
+	}
+	return nil
 }
 
 type AllocateProducerIds struct {
@@ -11821,7 +11829,7 @@ const file_state_proto_rawDesc = "" +
 	"\x03dir\x18\x01 \x01(\x05R\x03dir\x12B\n" +
 	"\n" +
 	"partitions\x18\x02 \x03(\v2\".barnabas.state.v1.TopicPartitionsR\n" +
-	"partitions\"\x8d\x02\n" +
+	"partitions\"\xd3\x02\n" +
 	"\tSetConfig\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x128\n" +
@@ -11833,7 +11841,8 @@ const file_state_proto_rawDesc = "" +
 	"existsOnly\x12#\n" +
 	"\rznode_version\x18\a \x01(\x05R\fznodeVersion\x12\x1d\n" +
 	"\n" +
-	"remove_row\x18\b \x01(\bR\tremoveRow\"C\n" +
+	"remove_row\x18\b \x01(\bR\tremoveRow\x12D\n" +
+	"\x0ejoined_offsets\x18\t \x03(\v2\x1d.barnabas.state.v1.OffsetItemR\rjoinedOffsets\"C\n" +
 	"\x13AllocateProducerIds\x12\x16\n" +
 	"\x06broker\x18\x01 \x01(\x05R\x06broker\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x05R\x05count\"v\n" +
@@ -12789,92 +12798,93 @@ var file_state_proto_depIdxs = []int32{
 	41,  // 101: barnabas.state.v1.AssignReplicasToDirs.replicas:type_name -> barnabas.state.v1.ReplicasInDir
 	69,  // 102: barnabas.state.v1.ReplicasInDir.partitions:type_name -> barnabas.state.v1.TopicPartitions
 	22,  // 103: barnabas.state.v1.SetConfig.entries:type_name -> barnabas.state.v1.ConfigEntry
-	46,  // 104: barnabas.state.v1.ExpireSessions.sessions:type_name -> barnabas.state.v1.CloseSession
-	50,  // 105: barnabas.state.v1.CreateZnode.acl:type_name -> barnabas.state.v1.Acl
-	50,  // 106: barnabas.state.v1.SetAcl.acl:type_name -> barnabas.state.v1.Acl
-	6,   // 107: barnabas.state.v1.Multi.parts:type_name -> barnabas.state.v1.Command
-	57,  // 108: barnabas.state.v1.Multi.pipeline:type_name -> barnabas.state.v1.PipelineStep
-	6,   // 109: barnabas.state.v1.PipelineStep.command:type_name -> barnabas.state.v1.Command
-	49,  // 110: barnabas.state.v1.PipelineStep.judged:type_name -> barnabas.state.v1.Judged
-	0,   // 111: barnabas.state.v1.PipelineStep.expected:type_name -> barnabas.state.v1.Code
-	50,  // 112: barnabas.state.v1.ClaimOwner.acl:type_name -> barnabas.state.v1.Acl
-	1,   // 113: barnabas.state.v1.CommitOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
-	61,  // 114: barnabas.state.v1.CommitOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	61,  // 115: barnabas.state.v1.DeleteOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	65,  // 116: barnabas.state.v1.ExpireOffsets.items:type_name -> barnabas.state.v1.ExpiredOffset
-	66,  // 117: barnabas.state.v1.GroupMember.protocols:type_name -> barnabas.state.v1.GroupProtocol
-	68,  // 118: barnabas.state.v1.GroupMember.consumer:type_name -> barnabas.state.v1.ConsumerMember
-	70,  // 119: barnabas.state.v1.GroupMember.streams:type_name -> barnabas.state.v1.StreamsMember
-	73,  // 120: barnabas.state.v1.GroupMember.share:type_name -> barnabas.state.v1.ShareMember
-	3,   // 121: barnabas.state.v1.ConsumerMember.state:type_name -> barnabas.state.v1.MemberState
-	69,  // 122: barnabas.state.v1.ConsumerMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
-	69,  // 123: barnabas.state.v1.ConsumerMember.revoking:type_name -> barnabas.state.v1.TopicPartitions
-	69,  // 124: barnabas.state.v1.ConsumerMember.target:type_name -> barnabas.state.v1.TopicPartitions
-	3,   // 125: barnabas.state.v1.StreamsMember.state:type_name -> barnabas.state.v1.MemberState
-	22,  // 126: barnabas.state.v1.StreamsMember.tags:type_name -> barnabas.state.v1.ConfigEntry
-	71,  // 127: barnabas.state.v1.StreamsMember.assigned:type_name -> barnabas.state.v1.StreamsTasks
-	71,  // 128: barnabas.state.v1.StreamsMember.revoking:type_name -> barnabas.state.v1.StreamsTasks
-	71,  // 129: barnabas.state.v1.StreamsMember.target:type_name -> barnabas.state.v1.StreamsTasks
-	72,  // 130: barnabas.state.v1.StreamsTasks.active:type_name -> barnabas.state.v1.StreamsTask
-	72,  // 131: barnabas.state.v1.StreamsTasks.standby:type_name -> barnabas.state.v1.StreamsTask
-	69,  // 132: barnabas.state.v1.ShareMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
-	75,  // 133: barnabas.state.v1.StreamsGroup.topology:type_name -> barnabas.state.v1.StreamsTopology
-	76,  // 134: barnabas.state.v1.StreamsTopology.subtopologies:type_name -> barnabas.state.v1.StreamsSubtopology
-	77,  // 135: barnabas.state.v1.StreamsSubtopology.repartitions:type_name -> barnabas.state.v1.StreamsTopic
-	77,  // 136: barnabas.state.v1.StreamsSubtopology.changelogs:type_name -> barnabas.state.v1.StreamsTopic
-	78,  // 137: barnabas.state.v1.StreamsSubtopology.copartitions:type_name -> barnabas.state.v1.StreamsCopartition
-	22,  // 138: barnabas.state.v1.StreamsTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
-	2,   // 139: barnabas.state.v1.PutGroup.state:type_name -> barnabas.state.v1.GroupState
-	67,  // 140: barnabas.state.v1.PutGroup.members:type_name -> barnabas.state.v1.GroupMember
-	79,  // 141: barnabas.state.v1.PutGroup.rebalance:type_name -> barnabas.state.v1.Rebalance
-	74,  // 142: barnabas.state.v1.PutGroup.streams:type_name -> barnabas.state.v1.StreamsGroup
-	82,  // 143: barnabas.state.v1.PublishGeneration.placeholders:type_name -> barnabas.state.v1.Placeholder
-	79,  // 144: barnabas.state.v1.PublishGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
-	85,  // 145: barnabas.state.v1.PublishViews.views:type_name -> barnabas.state.v1.MemberView
-	83,  // 146: barnabas.state.v1.PublishViews.next:type_name -> barnabas.state.v1.PublishGeneration
-	69,  // 147: barnabas.state.v1.MemberView.assigned:type_name -> barnabas.state.v1.TopicPartitions
-	69,  // 148: barnabas.state.v1.MemberView.revoking:type_name -> barnabas.state.v1.TopicPartitions
-	69,  // 149: barnabas.state.v1.MemberView.target:type_name -> barnabas.state.v1.TopicPartitions
-	79,  // 150: barnabas.state.v1.CompleteGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
-	90,  // 151: barnabas.state.v1.ReleaseOwners.owned:type_name -> barnabas.state.v1.OwnedPartition
-	90,  // 152: barnabas.state.v1.AwaitOffsets.partitions:type_name -> barnabas.state.v1.OwnedPartition
-	93,  // 153: barnabas.state.v1.FenceFetches.fetches:type_name -> barnabas.state.v1.FencedFetch
-	79,  // 154: barnabas.state.v1.ExplainRefusal.rebalance:type_name -> barnabas.state.v1.Rebalance
-	98,  // 155: barnabas.state.v1.SetShareOffsets.offsets:type_name -> barnabas.state.v1.ShareOffset
-	69,  // 156: barnabas.state.v1.AddToTransaction.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	62,  // 157: barnabas.state.v1.StageOffsets.offsets:type_name -> barnabas.state.v1.CommitOffsets
-	104, // 158: barnabas.state.v1.MarkersWritten.transactions:type_name -> barnabas.state.v1.WrittenMarkers
-	69,  // 159: barnabas.state.v1.WrittenMarkers.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	106, // 160: barnabas.state.v1.ForgetTransactionalIds.ids:type_name -> barnabas.state.v1.ForgottenId
-	23,  // 161: barnabas.state.v1.MirrorTopic.topic:type_name -> barnabas.state.v1.CreateTopic
-	111, // 162: barnabas.state.v1.PromoteTopics.topics:type_name -> barnabas.state.v1.PromotedTopic
-	113, // 163: barnabas.state.v1.RaiseMirrorEpochs.partitions:type_name -> barnabas.state.v1.MirrorEpoch
-	115, // 164: barnabas.state.v1.RecordGrowth.partitions:type_name -> barnabas.state.v1.PartitionGrowth
-	69,  // 165: barnabas.state.v1.RequestRewind.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	1,   // 166: barnabas.state.v1.MirrorOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
-	61,  // 167: barnabas.state.v1.MirrorOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	120, // 168: barnabas.state.v1.SetMirrorCheckpoint.checkpoint:type_name -> barnabas.state.v1.MirrorCheckpoint
-	121, // 169: barnabas.state.v1.MirrorCheckpoint.topics:type_name -> barnabas.state.v1.CheckpointTopic
-	118, // 170: barnabas.state.v1.MirrorCheckpoint.groups:type_name -> barnabas.state.v1.MirrorOffsets
-	122, // 171: barnabas.state.v1.CheckpointTopic.partitions:type_name -> barnabas.state.v1.CheckpointPartition
-	126, // 172: barnabas.state.v1.SetBackupState.state:type_name -> barnabas.state.v1.BackupState
-	4,   // 173: barnabas.state.v1.BackupState.mode:type_name -> barnabas.state.v1.BackupMode
-	127, // 174: barnabas.state.v1.BackupState.lost_records:type_name -> barnabas.state.v1.LostRecords
-	128, // 175: barnabas.state.v1.BackupState.lost_tiers:type_name -> barnabas.state.v1.LostTiers
-	129, // 176: barnabas.state.v1.LostTiers.partitions:type_name -> barnabas.state.v1.LostTier
-	134, // 177: barnabas.state.v1.CommitTiers.partitions:type_name -> barnabas.state.v1.TierCommit
-	132, // 178: barnabas.state.v1.TierCommit.tier:type_name -> barnabas.state.v1.Tier
-	136, // 179: barnabas.state.v1.AdvanceTierStarts.partitions:type_name -> barnabas.state.v1.TierStart
-	138, // 180: barnabas.state.v1.RestoreBackup.topics:type_name -> barnabas.state.v1.RestoredTopic
-	126, // 181: barnabas.state.v1.RestoreBackup.backup:type_name -> barnabas.state.v1.BackupState
-	139, // 182: barnabas.state.v1.RestoredTopic.partitions:type_name -> barnabas.state.v1.RestoredPartition
-	132, // 183: barnabas.state.v1.RestoredPartition.tier:type_name -> barnabas.state.v1.Tier
-	69,  // 184: barnabas.state.v1.ReplicasRestored.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	185, // [185:185] is the sub-list for method output_type
-	185, // [185:185] is the sub-list for method input_type
-	185, // [185:185] is the sub-list for extension type_name
-	185, // [185:185] is the sub-list for extension extendee
-	0,   // [0:185] is the sub-list for field type_name
+	61,  // 104: barnabas.state.v1.SetConfig.joined_offsets:type_name -> barnabas.state.v1.OffsetItem
+	46,  // 105: barnabas.state.v1.ExpireSessions.sessions:type_name -> barnabas.state.v1.CloseSession
+	50,  // 106: barnabas.state.v1.CreateZnode.acl:type_name -> barnabas.state.v1.Acl
+	50,  // 107: barnabas.state.v1.SetAcl.acl:type_name -> barnabas.state.v1.Acl
+	6,   // 108: barnabas.state.v1.Multi.parts:type_name -> barnabas.state.v1.Command
+	57,  // 109: barnabas.state.v1.Multi.pipeline:type_name -> barnabas.state.v1.PipelineStep
+	6,   // 110: barnabas.state.v1.PipelineStep.command:type_name -> barnabas.state.v1.Command
+	49,  // 111: barnabas.state.v1.PipelineStep.judged:type_name -> barnabas.state.v1.Judged
+	0,   // 112: barnabas.state.v1.PipelineStep.expected:type_name -> barnabas.state.v1.Code
+	50,  // 113: barnabas.state.v1.ClaimOwner.acl:type_name -> barnabas.state.v1.Acl
+	1,   // 114: barnabas.state.v1.CommitOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
+	61,  // 115: barnabas.state.v1.CommitOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	61,  // 116: barnabas.state.v1.DeleteOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	65,  // 117: barnabas.state.v1.ExpireOffsets.items:type_name -> barnabas.state.v1.ExpiredOffset
+	66,  // 118: barnabas.state.v1.GroupMember.protocols:type_name -> barnabas.state.v1.GroupProtocol
+	68,  // 119: barnabas.state.v1.GroupMember.consumer:type_name -> barnabas.state.v1.ConsumerMember
+	70,  // 120: barnabas.state.v1.GroupMember.streams:type_name -> barnabas.state.v1.StreamsMember
+	73,  // 121: barnabas.state.v1.GroupMember.share:type_name -> barnabas.state.v1.ShareMember
+	3,   // 122: barnabas.state.v1.ConsumerMember.state:type_name -> barnabas.state.v1.MemberState
+	69,  // 123: barnabas.state.v1.ConsumerMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
+	69,  // 124: barnabas.state.v1.ConsumerMember.revoking:type_name -> barnabas.state.v1.TopicPartitions
+	69,  // 125: barnabas.state.v1.ConsumerMember.target:type_name -> barnabas.state.v1.TopicPartitions
+	3,   // 126: barnabas.state.v1.StreamsMember.state:type_name -> barnabas.state.v1.MemberState
+	22,  // 127: barnabas.state.v1.StreamsMember.tags:type_name -> barnabas.state.v1.ConfigEntry
+	71,  // 128: barnabas.state.v1.StreamsMember.assigned:type_name -> barnabas.state.v1.StreamsTasks
+	71,  // 129: barnabas.state.v1.StreamsMember.revoking:type_name -> barnabas.state.v1.StreamsTasks
+	71,  // 130: barnabas.state.v1.StreamsMember.target:type_name -> barnabas.state.v1.StreamsTasks
+	72,  // 131: barnabas.state.v1.StreamsTasks.active:type_name -> barnabas.state.v1.StreamsTask
+	72,  // 132: barnabas.state.v1.StreamsTasks.standby:type_name -> barnabas.state.v1.StreamsTask
+	69,  // 133: barnabas.state.v1.ShareMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
+	75,  // 134: barnabas.state.v1.StreamsGroup.topology:type_name -> barnabas.state.v1.StreamsTopology
+	76,  // 135: barnabas.state.v1.StreamsTopology.subtopologies:type_name -> barnabas.state.v1.StreamsSubtopology
+	77,  // 136: barnabas.state.v1.StreamsSubtopology.repartitions:type_name -> barnabas.state.v1.StreamsTopic
+	77,  // 137: barnabas.state.v1.StreamsSubtopology.changelogs:type_name -> barnabas.state.v1.StreamsTopic
+	78,  // 138: barnabas.state.v1.StreamsSubtopology.copartitions:type_name -> barnabas.state.v1.StreamsCopartition
+	22,  // 139: barnabas.state.v1.StreamsTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
+	2,   // 140: barnabas.state.v1.PutGroup.state:type_name -> barnabas.state.v1.GroupState
+	67,  // 141: barnabas.state.v1.PutGroup.members:type_name -> barnabas.state.v1.GroupMember
+	79,  // 142: barnabas.state.v1.PutGroup.rebalance:type_name -> barnabas.state.v1.Rebalance
+	74,  // 143: barnabas.state.v1.PutGroup.streams:type_name -> barnabas.state.v1.StreamsGroup
+	82,  // 144: barnabas.state.v1.PublishGeneration.placeholders:type_name -> barnabas.state.v1.Placeholder
+	79,  // 145: barnabas.state.v1.PublishGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
+	85,  // 146: barnabas.state.v1.PublishViews.views:type_name -> barnabas.state.v1.MemberView
+	83,  // 147: barnabas.state.v1.PublishViews.next:type_name -> barnabas.state.v1.PublishGeneration
+	69,  // 148: barnabas.state.v1.MemberView.assigned:type_name -> barnabas.state.v1.TopicPartitions
+	69,  // 149: barnabas.state.v1.MemberView.revoking:type_name -> barnabas.state.v1.TopicPartitions
+	69,  // 150: barnabas.state.v1.MemberView.target:type_name -> barnabas.state.v1.TopicPartitions
+	79,  // 151: barnabas.state.v1.CompleteGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
+	90,  // 152: barnabas.state.v1.ReleaseOwners.owned:type_name -> barnabas.state.v1.OwnedPartition
+	90,  // 153: barnabas.state.v1.AwaitOffsets.partitions:type_name -> barnabas.state.v1.OwnedPartition
+	93,  // 154: barnabas.state.v1.FenceFetches.fetches:type_name -> barnabas.state.v1.FencedFetch
+	79,  // 155: barnabas.state.v1.ExplainRefusal.rebalance:type_name -> barnabas.state.v1.Rebalance
+	98,  // 156: barnabas.state.v1.SetShareOffsets.offsets:type_name -> barnabas.state.v1.ShareOffset
+	69,  // 157: barnabas.state.v1.AddToTransaction.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	62,  // 158: barnabas.state.v1.StageOffsets.offsets:type_name -> barnabas.state.v1.CommitOffsets
+	104, // 159: barnabas.state.v1.MarkersWritten.transactions:type_name -> barnabas.state.v1.WrittenMarkers
+	69,  // 160: barnabas.state.v1.WrittenMarkers.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	106, // 161: barnabas.state.v1.ForgetTransactionalIds.ids:type_name -> barnabas.state.v1.ForgottenId
+	23,  // 162: barnabas.state.v1.MirrorTopic.topic:type_name -> barnabas.state.v1.CreateTopic
+	111, // 163: barnabas.state.v1.PromoteTopics.topics:type_name -> barnabas.state.v1.PromotedTopic
+	113, // 164: barnabas.state.v1.RaiseMirrorEpochs.partitions:type_name -> barnabas.state.v1.MirrorEpoch
+	115, // 165: barnabas.state.v1.RecordGrowth.partitions:type_name -> barnabas.state.v1.PartitionGrowth
+	69,  // 166: barnabas.state.v1.RequestRewind.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	1,   // 167: barnabas.state.v1.MirrorOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
+	61,  // 168: barnabas.state.v1.MirrorOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	120, // 169: barnabas.state.v1.SetMirrorCheckpoint.checkpoint:type_name -> barnabas.state.v1.MirrorCheckpoint
+	121, // 170: barnabas.state.v1.MirrorCheckpoint.topics:type_name -> barnabas.state.v1.CheckpointTopic
+	118, // 171: barnabas.state.v1.MirrorCheckpoint.groups:type_name -> barnabas.state.v1.MirrorOffsets
+	122, // 172: barnabas.state.v1.CheckpointTopic.partitions:type_name -> barnabas.state.v1.CheckpointPartition
+	126, // 173: barnabas.state.v1.SetBackupState.state:type_name -> barnabas.state.v1.BackupState
+	4,   // 174: barnabas.state.v1.BackupState.mode:type_name -> barnabas.state.v1.BackupMode
+	127, // 175: barnabas.state.v1.BackupState.lost_records:type_name -> barnabas.state.v1.LostRecords
+	128, // 176: barnabas.state.v1.BackupState.lost_tiers:type_name -> barnabas.state.v1.LostTiers
+	129, // 177: barnabas.state.v1.LostTiers.partitions:type_name -> barnabas.state.v1.LostTier
+	134, // 178: barnabas.state.v1.CommitTiers.partitions:type_name -> barnabas.state.v1.TierCommit
+	132, // 179: barnabas.state.v1.TierCommit.tier:type_name -> barnabas.state.v1.Tier
+	136, // 180: barnabas.state.v1.AdvanceTierStarts.partitions:type_name -> barnabas.state.v1.TierStart
+	138, // 181: barnabas.state.v1.RestoreBackup.topics:type_name -> barnabas.state.v1.RestoredTopic
+	126, // 182: barnabas.state.v1.RestoreBackup.backup:type_name -> barnabas.state.v1.BackupState
+	139, // 183: barnabas.state.v1.RestoredTopic.partitions:type_name -> barnabas.state.v1.RestoredPartition
+	132, // 184: barnabas.state.v1.RestoredPartition.tier:type_name -> barnabas.state.v1.Tier
+	69,  // 185: barnabas.state.v1.ReplicasRestored.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	186, // [186:186] is the sub-list for method output_type
+	186, // [186:186] is the sub-list for method input_type
+	186, // [186:186] is the sub-list for extension type_name
+	186, // [186:186] is the sub-list for extension extendee
+	0,   // [0:186] is the sub-list for field type_name
 }
 
 func init() { file_state_proto_init() }

@@ -1,0 +1,147 @@
+package state
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// This file decides which znodes and commits stem from running ZooKeeper-based consumers. Other clients
+// write the same znodes: libraries leave persistent registrations and owner znodes for lag monitors, and
+// jobs store their progress without joining the group.
+
+// liveConsumersLevel is the feature level from which only ephemeral znodes count as registrations and
+// claims toward Kafka-protocol members, and only consumers' commits can be too late.
+const liveConsumersLevel = release09Level
+
+// BindsMembers reports whether Kafka-protocol members must respect a registration or owner znode of a group
+// with shared sides. z may be nil.
+func (v *View) BindsMembers(z *Znode) bool { return z.bindsMembers(v.meta.Level) }
+
+func (z *Znode) bindsMembers(level uint32) bool {
+	return z != nil && (level < liveConsumersLevel || z.Stat.Session() != 0)
+}
+
+// liveRegistrations calls fn for each ephemeral registration, whether or not the group's sides are separate.
+func (t *tables) liveRegistrations(group string, fn func(memberID string, z *Znode) bool) {
+	prefix := keyName(GroupDir(group) + "/ids")
+	walkKeys(t.znodes.rows, prefix, func(key string, z *Znode) bool {
+		return z.Stat.Session() == 0 || fn(key[len(prefix):], z)
+	})
+}
+
+func (t *tables) hasLiveRegistration(group string) (found bool) {
+	t.liveRegistrations(group, func(string, *Znode) bool { found = true; return false })
+	return found
+}
+
+// isRegistered reports whether a group has a ZooKeeper-based consumer on shared or separate sides.
+func (t *tables) isRegistered(group string, level uint32) bool {
+	ids, ok := t.znodes.get(znodeKey(GroupDir(group) + "/ids"))
+	return ok && ids.Stat.Children > 0 && (level < liveConsumersLevel || t.hasLiveRegistration(group))
+}
+
+// hasConsumers is View.HasConsumers while the entry is being applied.
+func (a *applying) hasConsumers(group string) bool {
+	return a.read.isRegistered(group, a.meta.Level) && !a.separate(group)
+}
+
+// discountPersistentRegistrations updates the groups that have one when the cluster reaches liveConsumersLevel.
+func (s *groupsOwner) discountPersistentRegistrations() {
+	_, all := s.groups.collect("")
+	for _, g := range all {
+		_, registrations := s.read.znodes.collect(keyName(GroupDir(g.Name) + "/ids"))
+		if slices.ContainsFunc(registrations, func(z *Znode) bool { return z.Stat.Session() == 0 }) {
+			s.bumpGroupVersion(g.Name)
+			s.changed(Change{Kind: GroupChanged, Group: g.Name})
+		}
+	}
+}
+
+// departure records that a ZooKeeper-based consumer has lost its registration. It may still commit: after a
+// pause, it does so before it learns that its session has expired.
+type departure struct {
+	host    string // of its session; "" if unknown
+	dialect Dialect
+	atMs    int64 // cluster clock
+}
+
+const (
+	// departureMs is how long after a departure a commit from that host may be the consumer's.
+	departureMs = 10 * 60_000
+	// maxDepartures bounds those of a group. The oldest go first.
+	maxDepartures = 64
+)
+
+// noteDeparture follows the deletion of z at path.
+func (s *groupsOwner) noteDeparture(path string, z *Znode) {
+	if s.meta.Level < liveConsumersLevel || z.Stat.Session() == 0 || !strings.HasPrefix(path, groupsDir) {
+		return
+	}
+	p := s.pathOf(path)
+	old, exists := s.groups.get(p.Group)
+	if !exists || p.Kind != PathMember {
+		return
+	}
+	latest := departure{s.read.sessionHost(z), z.Dialect, s.meta.ClockMs}
+	kept := slices.DeleteFunc(slices.Clone(old.departures), func(d departure) bool {
+		superseded := d.host == latest.host && d.dialect == latest.dialect
+		return superseded || s.meta.ClockMs-d.atMs >= departureMs
+	})
+	g := *old
+	g.departures = append(kept[max(0, len(kept)+1-maxDepartures):], latest)
+	s.putGroupRow(&g)
+}
+
+// sessionHost returns the address of an ephemeral znode's client, or "".
+func (t *tables) sessionHost(z *Znode) string {
+	if ses, ok := t.sessions.get(keyU64(uint64(z.Stat.Session()))); ok {
+		return ses.Host
+	}
+	return ""
+}
+
+// isOutsideCommit reports whether a commit that names no member is known not to come from a present or
+// recent ZooKeeper-based consumer of the group. Such a client is no former owner of a partition.
+func (s *groupsOwner) isOutsideCommit(c *statepb.CommitOffsets) bool {
+	if byCluster := c.By == "" || c.By == mirrorCommitter; byCluster || s.meta.Level < liveConsumersLevel {
+		return false
+	}
+	maySend := func(host string, dialect Dialect) bool {
+		neverSends := dialect == DialectJVM && c.From == statepb.OffsetOrigin_ORIGIN_ZNODE // it writes the znode instead
+		return !neverSends && (host == "" || host == hostOf(c.By))
+	}
+	found := false
+	s.read.liveRegistrations(c.Group, func(_ string, z *Znode) bool {
+		found = maySend(s.read.sessionHost(z), z.Dialect)
+		return !found
+	})
+	if g, exists := s.groups.get(c.Group); exists && !found {
+		found = slices.ContainsFunc(g.departures, func(d departure) bool {
+			return s.meta.ClockMs-d.atMs < departureMs && maySend(d.host, d.dialect)
+		})
+	}
+	return !found
+}
+
+func (d *departure) encode(e *enc) {
+	e.str(1, d.host)
+	e.u64(2, uint64(d.dialect))
+	e.i64(3, d.atMs)
+}
+
+func (d *departure) decode(in *dec) {
+	for in.next() {
+		switch in.num {
+		case 1:
+			d.host = in.str()
+		case 2:
+			d.dialect = Dialect(in.u64())
+		case 3:
+			d.atMs = in.i64()
+		default:
+			in.unknown()
+		}
+	}
+}

@@ -1,0 +1,102 @@
+package state
+
+import (
+	"fmt"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/setting"
+)
+
+// A job may keep its progress in the offset znodes while its KafkaConsumer commits too. With shared sides
+// those commits replace what it wrote, and it skips records after a restart. A row therefore remembers the
+// last such write: to report the conflict, and to put the value back when the sides are separated.
+
+// outsideWrite is the last write to an offset's ZooKeeper side, if its client was not a member of the group.
+type outsideWrite struct {
+	offset   id.Offset
+	replaced bool  // a Kafka commit has changed the offset since
+	inARow   int32 // replaced writes, each within conflictWindowMs of the previous one
+	lastMs   int64 // cluster clock at the latest replacement
+}
+
+const (
+	// conflictWindowMs covers a job that runs once a day.
+	conflictWindowMs = 25 * 3600_000
+	// conflictThreshold is the number of replaced writes that make a conflict. One is a tool's reset.
+	conflictThreshold = 2
+)
+
+// isRecent is false for a time from the clock of the cluster that a backup was taken from, if that is ahead.
+func (w *outsideWrite) isRecent(clockMs int64) bool {
+	return w.lastMs <= clockMs && clockMs-w.lastMs < conflictWindowMs
+}
+
+func (w *outsideWrite) isConflict(clockMs int64) bool {
+	return w != nil && w.inARow >= conflictThreshold && w.isRecent(clockMs)
+}
+
+// trackOutsideWrite carries the record of an outside write from old to the row that replaces it.
+func (s *offsetsOwner) trackOutsideWrite(group, topic string, o, old *Offset) {
+	last := old.outside
+	isCommit := o.stores == 0 && o.By != mirrorCommitter // and not lowered, restored or mirrored
+	switch {
+	case last == nil || !isCommit:
+	case o.outside != nil:
+		o.outside.inARow = last.inARow
+		o.outside.lastMs = last.lastMs
+	case o.Origin == FromZnode: // a member's write
+	case last.replaced || o.Offset == last.offset:
+		o.outside = last
+	default:
+		o.outside = &outsideWrite{offset: last.offset, replaced: true, inARow: 1, lastMs: s.meta.ClockMs}
+		if last.isRecent(s.meta.ClockMs) {
+			o.outside.inARow = min(last.inARow+1, conflictThreshold)
+		}
+		if o.outside.isConflict(s.meta.ClockMs) {
+			s.changed(Change{Kind: OffsetConflict, Group: group, Topic: topic, Partition: o.Partition})
+		}
+	}
+}
+
+// OffsetConflict describes how Kafka commits keep replacing what a non-member writes to a group's offset
+// znodes, with the remedy. It returns "" if they do not. The text names no topic.
+func (v *View) OffsetConflict(group string) string {
+	partitions := 0
+	v.Offsets(group, func(_ string, o *Offset) bool {
+		if o.outside.isConflict(v.ClockMs()) {
+			partitions++
+		}
+		return true
+	})
+	if partitions == 0 {
+		return ""
+	}
+	return fmt.Sprintf("Kafka commits keep replacing what a client outside the group writes to %d of its offset znodes. "+
+		"If an application keeps its progress there, it can skip records after a restart. "+
+		"To keep both values, as Kafka does, run `barnabas config set group %s %s=%s`.",
+		partitions, group, setting.LegacySides.Name, setting.SidesSeparate)
+}
+
+func (w *outsideWrite) encode(e *enc) {
+	e.i64(1, int64(w.offset))
+	e.flag(2, w.replaced)
+	e.i64(3, int64(w.inARow))
+	e.i64(4, w.lastMs)
+}
+
+func (w *outsideWrite) decode(d *dec) {
+	for d.next() {
+		switch d.num {
+		case 1:
+			w.offset = id.Offset(d.i64())
+		case 2:
+			w.replaced = d.flag()
+		case 3:
+			w.inARow = d.i32()
+		case 4:
+			w.lastMs = d.i64()
+		default:
+			d.unknown()
+		}
+	}
+}
