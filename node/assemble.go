@@ -100,7 +100,6 @@ func assemble(m machine.Machine, cfg config.Config, log *slog.Logger, trace *nod
 		Dir: n.dir.RaftDir(), ID: n.dir.Directory, Bootstrap: n.voters(), Stream: n.cluster.StreamLayer(),
 		Addrs: n.cluster.AddressProvider(), Peers: raftPeers{n.cluster}, Clock: n.date, Logger: log.With("component", "raftmeta"),
 		SnapshotBytes: n.cfg.SnapshotBytes, HeartbeatTimeout: cfg.Failover.HeartbeatTimeout, ElectionTimeout: cfg.Failover.ElectionTimeout,
-		RetryTimeout: cfg.Failover.RetryTimeout,
 	})
 	if err != nil {
 		return nil, err

@@ -29,8 +29,8 @@ func (n *node) assemblePartitions(disks []partition.Dir) (err error) {
 		ReplicaFetchBytes: cfg.Network.ReplicaFetchMaxBytes, FetchBytes: cfg.Network.FetchMaxBytes, RetentionCheck: cfg.Log.RetentionCheck,
 		ScrubBytesPerSecond: cfg.Log.ScrubBytes, Cleaner: cleaner(cfg.Log.Cleaner), ProducerExpiry: cfg.Transactions.ProducerExpiry,
 		OpenFiles: clientports.LogFiles(), ReplicaLagMax: cfg.Topics.ReplicaLagMax, ReadBelowMinISR: cfg.Topics.ReadBelowMinISR,
-		ReplacedAfter:    lease.ReplacedAfter(cfg.Failover.SessionTimeout, cfg.Failover.RandomizedTimeout()),
-		IsolatedAfter:    lease.IsolatedAfter(cfg.Failover.SessionTimeout, cfg.Failover.RandomizedTimeout()),
+		ReplacedAfter:    lease.ReplacedAfter(cfg.Failover.SessionTimeout, cfg.Failover.HeartbeatTimeout),
+		IsolatedAfter:    lease.IsolatedAfter(cfg.Failover.SessionTimeout, cfg.Failover.HeartbeatTimeout),
 		BackupInterval:   n.archive.Interval,
 		MaxProducerBytes: cmp.Or(cfg.Transactions.MaxProducerBytes, int(memory.Resolve(cfg.MemoryLimit)/8)),
 	}, partition.Deps{

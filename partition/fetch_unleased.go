@@ -13,10 +13,9 @@ const controllerPoll = 100 * time.Millisecond
 
 // awaitsController reports whether a fetch should wait for the broker lease instead of returning ErrNotLeader.
 //
-// With a longer session timeout, a silent controller is replaced seconds after all leases have ended. The
-// error would send consumers to look for leaders that have not moved, and one that asks the silent host
-// hangs until its own timeout. The wait lasts as long as the session timeout exceeds its default, and so
-// ends before this broker can be fenced.
+// Replacing a silent controller can take longer than the leases last. The error would send consumers to
+// look for leaders that have not moved, and one that asks the silent host hangs until its own timeout. The
+// wait lasts as long as the session timeout exceeds its default, and so ends before this broker can be fenced.
 func (m *Manager) awaitsController(req *FetchRequest, results []FetchResult) bool {
 	if req.leased { // saves reading the lease again for each fetch
 		return false

@@ -1,7 +1,6 @@
 package raftmeta
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -65,9 +64,9 @@ type Config struct {
 	// HeartbeatTimeout is how long a follower waits for the leader, and a rejected candidate before
 	// it retries. Default 800 ms; Lease 500 ms (hashicorp/raft's leader lease).
 	HeartbeatTimeout, Lease time.Duration
-	// RetryTimeout is optional, and makes a long HeartbeatTimeout apply only to a silent leader, which is
-	// then replaced without a random delay of that length. RetryTimeout paces heartbeats, the first
-	// election and repeated pre-votes instead, and Lease defaults to HeartbeatTimeout.
+	// RetryTimeout, if set, is an upper limit for HeartbeatTimeout and Lease.
+	//
+	// Deprecated: Set HeartbeatTimeout, which paces heartbeats and all elections.
 	RetryTimeout time.Duration
 	// ElectionTimeout is how long a candidate that has not been rejected waits for votes. Default 30 s.
 	ElectionTimeout time.Duration
@@ -97,8 +96,9 @@ func (c Config) withDefaults() Config {
 		}
 	}
 	def(&c.HeartbeatTimeout, 800*time.Millisecond)
-	if c.RetryTimeout > 0 { // a leader that stepped down sooner would cause the election that its followers avoid
-		def(&c.Lease, c.HeartbeatTimeout)
+	if c.RetryTimeout > 0 {
+		c.HeartbeatTimeout = min(c.HeartbeatTimeout, c.RetryTimeout)
+		c.Lease = min(c.Lease, c.HeartbeatTimeout)
 	}
 	def(&c.Lease, c.HeartbeatTimeout*5/8)
 	def(&c.ElectionTimeout, 30*time.Second)
@@ -137,12 +137,6 @@ func (c Config) withDefaults() Config {
 	}
 	return c
 }
-
-// retryTimeout returns the timeout that paces heartbeats and the retries of an election.
-func (c Config) retryTimeout() time.Duration { return cmp.Or(c.RetryTimeout, c.HeartbeatTimeout) }
-
-// addedSilence returns how much longer a follower waits for a silent leader than retryTimeout implies.
-func (c Config) addedSilence() time.Duration { return c.HeartbeatTimeout - c.retryTimeout() }
 
 func (c Config) validate() error {
 	var errs []error

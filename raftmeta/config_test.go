@@ -32,11 +32,12 @@ func TestInvalidConfigIsRejected(t *testing.T) {
 	}
 }
 
-// A leader that stepped down sooner than its followers give up would cause an election.
-func TestLeaseLastsAsLongAsALongHeartbeatTimeout(t *testing.T) {
-	k := Config{HeartbeatTimeout: 4 * time.Second, RetryTimeout: time.Second}.withDefaults()
-	if k.Lease != k.HeartbeatTimeout {
-		t.Errorf("lease %v", k.Lease)
+func TestRetryTimeoutLimitsTheOtherTimeouts(t *testing.T) {
+	for lease, want := range map[time.Duration]time.Duration{0: 625 * time.Millisecond, 4 * time.Second: time.Second} {
+		k := Config{HeartbeatTimeout: 4 * time.Second, RetryTimeout: time.Second, Lease: lease}.withDefaults()
+		if k.HeartbeatTimeout != time.Second || k.Lease != want {
+			t.Errorf("with lease %v: heartbeat timeout %v, lease %v", lease, k.HeartbeatTimeout, k.Lease)
+		}
 	}
 }
 

@@ -130,11 +130,6 @@ func (n *Node) handlePromise(_ context.Context, from id.DirectoryID, p []byte) (
 // quorum has promised not to, since a split vote or a candidate with a stale log would cost
 // seconds. The call does not block, and has no effect if another node leads.
 func (n *Node) LeaderIsDead(dead id.DirectoryID) {
-	n.startEarlyElection(dead, "the Raft leader refuses connections")
-}
-
-// startEarlyElection replaces a node that is known to lead no longer. reason is for the log.
-func (n *Node) startEarlyElection(dead id.DirectoryID, reason string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	running := n.started && !n.ended
@@ -143,7 +138,7 @@ func (n *Node) startEarlyElection(dead id.DirectoryID, reason string) {
 	}
 	n.electing = true
 	n.wg.Go(func() {
-		n.runEarlyElection(dead, reason)
+		n.runEarlyElection(dead)
 		n.mu.Lock()
 		n.electing = false
 		n.mu.Unlock()
@@ -151,8 +146,8 @@ func (n *Node) startEarlyElection(dead id.DirectoryID, reason string) {
 }
 
 // runEarlyElection requests promises until an election starts, or Raft's timers are due.
-func (n *Node) runEarlyElection(dead id.DirectoryID, reason string) {
-	ctx, cancel := context.WithTimeout(n.ctx, earlyElectionTimeout+n.cfg.addedSilence())
+func (n *Node) runEarlyElection(dead id.DirectoryID) {
+	ctx, cancel := context.WithTimeout(n.ctx, earlyElectionTimeout)
 	defer cancel()
 	f := n.raftStatus()
 	c := candidacy{term: f.term, dead: dead}
@@ -177,7 +172,7 @@ func (n *Node) runEarlyElection(dead id.DirectoryID, reason string) {
 		}
 		started := n.inst.Load().transport.TimeoutNowIf(func() bool { return n.raftStatus().lacksLeader(c) })
 		if started {
-			n.cfg.Logger.Info("starting an early election: "+reason, "dead", dead, "term", c.term)
+			n.cfg.Logger.Info("starting an early election: the Raft leader refuses connections", "dead", dead, "term", c.term)
 			campaigned = time.Now()
 		}
 	}

@@ -201,29 +201,3 @@ func TestUnverifiedNodeTakesNoPartInElectionsOrProofs(t *testing.T) {
 		}
 	})
 }
-
-// With RetryTimeout, the followers would otherwise wait for their long timers.
-func TestFormerLeaderStartsAnElectionOnlyWithoutASuccessor(t *testing.T) {
-	withHosts(t, "abc", func(c *virtualCluster) {
-		c.tune = func(k *Config) {
-			k.HeartbeatTimeout = 4 * time.Second
-			k.RetryTimeout = 800 * time.Millisecond
-		}
-		c.startAll()
-		c.transfer("a", "b")
-		requests := c.count(MethodPromise)
-		b := c.node("b")
-		b.mu.Lock()
-		b.electing = true // so that only node a could send requests
-		b.mu.Unlock()
-		c.transfer("b", "c")
-		if requests.Load() > 0 {
-			c.t.Error("the leader of an earlier term requested promises")
-		}
-		c.isolate("c")
-		time.Sleep(15 * time.Second)
-		if requests.Load() == 0 {
-			c.t.Error("a leader whose lease has expired requested no promises")
-		}
-	})
-}

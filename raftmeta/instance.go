@@ -48,8 +48,8 @@ func (n *Node) storageOptions() storage.Options {
 func (n *Node) transportOptions() transport.Options {
 	return transport.Options{
 		ID: raft.ServerID(n.cfg.ID), Stream: n.cfg.Stream, Addrs: n.cfg.Addrs, Logger: n.cfg.Logger, Clock: n.cfg.Clock,
-		HeartbeatInterval: min(n.cfg.retryTimeout()/4, n.cfg.Lease*2/5),
-		HeartbeatTimeout:  n.cfg.HeartbeatTimeout, ElectionTimeout: n.cfg.ElectionTimeout, RetryTimeout: n.cfg.RetryTimeout,
+		HeartbeatInterval: min(n.cfg.HeartbeatTimeout/4, n.cfg.Lease*2/5),
+		HeartbeatTimeout:  n.cfg.HeartbeatTimeout, ElectionTimeout: n.cfg.ElectionTimeout,
 		Permissions: n.recovery.permissions, Admit: n.recovery.admit, Withdrawn: n.isWithdrawn, OnEntries: n.noteReceived,
 		OnHeartbeat: n.noteHeartbeat, SlowDisk: n.stores.Log.Slow, Applied: n.applied, Snapshot: n.stores.Log.Snapshot,
 	}
@@ -109,7 +109,6 @@ func (n *Node) open() (err error) {
 	})
 	n.inst.Store(i)
 	observer.Go(func() {
-		var ledTerm uint64 // the last in which this instance was the leader
 		for {
 			select {
 			case <-events:
@@ -119,16 +118,6 @@ func (n *Node) open() (err error) {
 			}
 			i.transport.StateChanged()
 			n.refreshLeader()
-			term := i.r.CurrentTerm()
-			ledThisTerm := ledTerm != 0 && ledTerm == term
-			switch {
-			case i.r.State() == raft.Leader:
-				ledTerm = term
-			case n.cfg.RetryTimeout > 0 && ledThisTerm:
-				// Its lease has expired, and nobody has campaigned. Its last heartbeats may have restarted the
-				// followers' long timers.
-				n.startEarlyElection(n.cfg.ID, "this node has stepped down, and has no successor")
-			}
 		}
 	})
 	i.transport.Serve()

@@ -53,7 +53,7 @@ func (n *Node) handleProgress(context.Context, id.DirectoryID, []byte) ([]byte, 
 	}
 	r := n.inst.Load().r
 	// The transport responds to heartbeats, but only Raft's main loop records them.
-	mainLoopBusy := time.Since(r.LastContact()) > n.cfg.retryTimeout()
+	mainLoopBusy := time.Since(r.LastContact()) > n.cfg.HeartbeatTimeout
 	return json.Marshal(followerProgress{LastIndex: r.LastIndex(), Applied: uint64(n.View().Index()), Received: n.network.Received(), Blocked: mainLoopBusy || n.stores.Full()})
 }
 
@@ -101,10 +101,10 @@ func (n *Node) watchProgress() {
 }
 
 // checksBeforeWithdrawal returns how many checks must find a majority idle. A voter whose disk hangs seems
-// idle for one retryTimeout (see handleProgress), so the checks must outlast that.
+// idle for one heartbeat timeout (see handleProgress), so the checks must outlast that.
 func (n *Node) checksBeforeWithdrawal() int {
 	const margin = 2 // for the rounding, and for a disk that stalls just after the first check
-	return max(starvedChecks, int(n.cfg.retryTimeout()/progressInterval)+margin)
+	return max(starvedChecks, int(n.cfg.HeartbeatTimeout/progressInterval)+margin)
 }
 
 // plainProber adapts Peers that have only Call.
@@ -191,7 +191,7 @@ func (n *Node) stepDown(term, commit uint64, replaceable func() bool) {
 	defer n.steppedDown.Store(false)
 	n.cfg.Logger.Error("stepping down as Raft leader: the voters receive its heartbeats but not its entries; check this node's network for packet loss or an MTU mismatch",
 		"term", term, "commit_index", commit)
-	ctx, cancel := context.WithTimeout(n.ctx, stepDownTimeouts*n.cfg.retryTimeout()+n.cfg.addedSilence())
+	ctx, cancel := context.WithTimeout(n.ctx, stepDownTimeouts*n.cfg.HeartbeatTimeout)
 	defer cancel()
 	for clock.Sleep(ctx, progressInterval) {
 		if !replaceable() {

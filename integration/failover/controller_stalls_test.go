@@ -3,6 +3,7 @@ package failover
 import (
 	"context"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -16,7 +17,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/request"
 )
 
-// startWithSession returns a settled cluster whose heartbeat timeout follows from its session timeout.
+// startWithSession returns a settled cluster with the session timeout of a migrated one.
 func startWithSession(t *testing.T, session time.Duration) *harness.Cluster {
 	c := harness.Start(t, harness.Options{Nodes: 3, Properties: map[string]string{"broker.session.timeout.ms": fmt.Sprint(session.Milliseconds())}})
 	c.Node(1).AwaitVoters(3)
@@ -42,112 +43,33 @@ func controllerOf(t *testing.T, c *harness.Cluster, asked *harness.Node) (contro
 
 func after(c *harness.Cluster, n *harness.Node) *harness.Node { return c.Node(n.ID%3 + 1) }
 
-// wantElection checks that one of candidates wins an election within limit of the end of fault, which must
-// restart none of them.
-func wantElection(t *testing.T, candidates []*harness.Node, limit time.Duration, fault func()) {
-	t.Helper()
-	elections := func() (n int) {
-		for _, node := range candidates {
-			n += node.Logged("election won")
-		}
-		return n
-	}
-	before := elections()
-	fault()
-	for began := time.Now(); elections() == before; time.Sleep(100 * time.Millisecond) {
-		if time.Since(began) > limit {
-			t.Fatalf("no controller was elected within %v", limit)
-		}
-	}
-}
-
-// Each move of the controller restarts the sessions of all group members.
-func TestControllerRidesThroughStalls(t *testing.T) {
-	const stall = 3500 * time.Millisecond
-	for _, session := range []time.Duration{6 * time.Second, 18 * time.Second} {
-		t.Run(session.String(), func(t *testing.T) {
-			virtual.Run(t, func(t *testing.T) {
-				c := startWithSession(t, session)
-				_, term := controllerOf(t, c, c.Node(1))
-				for i := range 9 {
-					c.Nodes[i%3].Pause()
-					time.Sleep(stall)
-					c.Nodes[i%3].Resume()
-					time.Sleep(2070 * time.Millisecond) // no multiple of the heartbeat interval
-				}
-				if _, now := controllerOf(t, c, c.Node(1)); now != term {
-					t.Errorf("the term rose from %d to %d", term, now)
-				}
-			})
-		})
-	}
-}
-
-func TestLongSessionTimeoutDelaysOnlyTheElectionAfterASilence(t *testing.T) {
-	const session = 18 * time.Second
-	for name, test := range map[string]func(t *testing.T, c *harness.Cluster, controller *harness.Node){
-		"silent controller": func(t *testing.T, c *harness.Cluster, controller *harness.Node) {
-			defer controller.Resume()
-			wantElection(t, c.Nodes, 5500*time.Millisecond, controller.Pause) // before a ZooKeeper session of 6 s ends
-		},
-		"killed controller": func(t *testing.T, c *harness.Cluster, controller *harness.Node) {
-			wantElection(t, c.Nodes, time.Second, controller.Kill)
-		},
-		"quorum returns": func(t *testing.T, c *harness.Cluster, controller *harness.Node) {
-			followers := []*harness.Node{after(c, controller), after(c, after(c, controller))}
-			wantElection(t, c.Nodes, 3*time.Second, func() {
-				followers[0].Pause()
-				followers[1].Pause()
-				time.Sleep(session) // the controller steps down
-				followers[0].Resume()
-				followers[1].Resume()
-			})
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			virtual.Run(t, func(t *testing.T) {
-				c := startWithSession(t, session)
-				controller, _ := controllerOf(t, c, c.Node(1))
-				test(t, c, controller)
-			})
-		})
-	}
-}
-
-// In the second start, the node with the longer log comes first, so its first request for a pre-vote finds nobody.
-func TestLongSessionTimeoutDoesNotDelayAStart(t *testing.T) {
+// A node holds its ZooKeeper responses while it has no controller, and a client with a 6 s session gives up
+// after 4 s of silence.
+func TestZooKeeperClientsOfHealthyNodesOutlastAPausedController(t *testing.T) {
 	virtual.Run(t, func(t *testing.T) {
-		began := time.Now()
-		c := startWithSession(t, time.Minute)
-		if took := time.Since(began); took > 20*time.Second {
-			t.Errorf("the first start took %v", took)
+		const pauses = 6
+		c := startWithSession(t, 6*time.Second)
+		var held []time.Duration
+		for range pauses {
+			controller, _ := controllerOf(t, c, c.Node(1))
+			client := fixture.DialZK(t, after(c, controller).ZooKeeper)
+			exists := func() {
+				if _, _, err := client.Exists("/"); err != nil {
+					t.Fatal(err)
+				}
+			}
+			exists()
+			controller.Pause()
+			time.Sleep(time.Second) // the node now holds responses
+			began := time.Now()
+			exists()
+			held = append(held, time.Since(began))
+			controller.Resume()
+			time.Sleep(10 * time.Second)
 		}
-		controller, _ := controllerOf(t, c, c.Node(1))
-		behind := after(c, controller)
-		behind.Kill()
-		time.Sleep(10 * time.Second) // the others commit that it was fenced
-		controller.Kill()
-		after(c, behind).Kill()
-		controller.Start()
-		time.Sleep(3 * time.Second)
-		wantElection(t, []*harness.Node{controller}, 3*time.Second, behind.Start)
-	})
-}
-
-// During a rolling upgrade, some nodes still expect a heartbeat within 800 ms.
-func TestControllerKeepsFollowersWithAShorterTimeout(t *testing.T) {
-	virtual.Run(t, func(t *testing.T) {
-		c := startWithSession(t, 18*time.Second)
-		controller, term := controllerOf(t, c, c.Node(1))
-		for follower := after(c, controller); follower != controller; follower = after(c, follower) {
-			follower.Stop()
-			follower.Configure(map[string]string{"cluster.heartbeat.timeout.ms": "800"})
-			follower.Start()
-			c.AwaitServing()
-		}
-		time.Sleep(time.Minute)
-		if _, now := controllerOf(t, c, controller); now != term {
-			t.Errorf("the term rose from %d to %d", term, now)
+		slices.Sort(held) // a split vote can delay a single election
+		if median := held[pauses/2]; median > 2*time.Second {
+			t.Errorf("responses were held for %v", held)
 		}
 	})
 }

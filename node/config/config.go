@@ -181,10 +181,14 @@ type Failover struct {
 	NoDemotion       bool          // slow.broker.demotion.enable=false
 	MaxProbation     time.Duration // slow.broker.probation.max.ms
 
-	// RetryTimeout is 0 unless HeartbeatTimeout is derived from SessionTimeout. HeartbeatTimeout then only
-	// says when a silent controller is replaced, and this shorter timeout paces elections otherwise.
+	// Deprecated: RetryTimeout is always 0. HeartbeatTimeout paces all elections.
 	RetryTimeout time.Duration
 }
+
+// RandomizedTimeout returns HeartbeatTimeout.
+//
+// Deprecated: Use HeartbeatTimeout.
+func (f Failover) RandomizedTimeout() time.Duration { return f.HeartbeatTimeout }
 
 // Voter is one member of the first Raft configuration.
 type Voter struct {

@@ -12,8 +12,8 @@ type input struct {
 }
 
 // WithDefaults returns c, which Parse has built, with other defaults for keys that were not given. It
-// supports the keys for topics, logs, groups and transactions, zookeeper.set.acl and the session timeout,
-// with the heartbeat timeout that follows from it. The remaining fields keep what the caller has set since Parse.
+// supports the keys for topics, logs, groups and transactions, zookeeper.set.acl and the session timeout.
+// The remaining fields keep what the caller has set since Parse.
 func (c Config) WithDefaults(defaults map[string]string) (Config, error) {
 	if len(defaults) == 0 {
 		return c, nil
@@ -29,7 +29,6 @@ func (c Config) WithDefaults(defaults map[string]string) (Config, error) {
 	c.Topics, c.Log, c.Groups, c.Transactions = next.Topics, next.Log, next.Groups, next.Transactions
 	c.ZooKeeperSetACL, c.ZooKeeperUsers, c.ZooKeeperAdmins = next.ZooKeeperSetACL, next.ZooKeeperUsers, next.ZooKeeperAdmins
 	c.Failover.SessionTimeout = next.Failover.SessionTimeout
-	c.Failover.HeartbeatTimeout, c.Failover.RetryTimeout = next.Failover.HeartbeatTimeout, next.Failover.RetryTimeout
 	c.Settings = next.Settings
 	return c, nil
 }

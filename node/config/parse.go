@@ -361,11 +361,10 @@ func (p *parser) scalars(c *Config) {
 	}
 	d := func(key string) time.Duration { return time.Duration(n(key)) }
 	c.Failover = Failover{
-		HeartbeatTimeout: d(heartbeatTimeoutKey), ElectionTimeout: d("cluster.election.timeout.ms"), SessionTimeout: d("broker.session.timeout.ms"),
+		HeartbeatTimeout: d("cluster.heartbeat.timeout.ms"), ElectionTimeout: d("cluster.election.timeout.ms"), SessionTimeout: d("broker.session.timeout.ms"),
 		DiskStallTimeout: d("disk.stall.timeout.ms"), WaitForLease: n("cluster.failover.wait.for.lease") == 1,
 		NoDemotion: n(setting.SlowBrokerDemotionEnable.Name) == 0, MaxProbation: d("slow.broker.probation.max.ms"),
 	}
-	p.deriveHeartbeatTimeout(&c.Failover)
 	c.MemoryLimit, c.MetricsMaxPartitions = n("barnabas.memory.limit.bytes"), int(n("barnabas.metrics.max.partitions"))
 	if c.MemoryLimit != 0 && c.MemoryLimit < memory.MinLimit {
 		p.fault("barnabas.memory.limit.bytes", "%d is too low: set at least %d, or 0 to use the cgroup limit", c.MemoryLimit, memory.MinLimit)

@@ -79,9 +79,6 @@ func (p *parser) settings() []Setting {
 	out := make([]Setting, 0, len(all))
 	for _, key := range slices.Sorted(maps.Keys(all)) {
 		s := all[key]
-		if key == heartbeatTimeoutKey && !p.has(key) { // see deriveHeartbeatTimeout
-			s.def = p.effective(s)
-		}
 		out = append(out, Setting{Name: key, Value: p.effective(s), Default: s.fixedDefault(), Given: p.has(key), Type: s.typeName(), Sensitive: p.hidden(s), Help: s.help})
 	}
 	return out

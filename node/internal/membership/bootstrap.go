@@ -125,7 +125,7 @@ func (mm *Manager) AutoInit(ctx context.Context) error {
 	if !mm.Config.Init || mm.Life.WasMember || len(mm.Raft.Members()) > 0 {
 		return nil
 	}
-	wait := initAfterHeartbeats * mm.Config.Failover.RandomizedTimeout()
+	wait := initAfterHeartbeats * mm.Config.Failover.HeartbeatTimeout
 	mm.Log.Info("initializing a new cluster unless an existing one contacts this node", "wait", wait)
 	if !clock.Sleep(ctx, wait) {
 		return nil

@@ -59,7 +59,7 @@ func (is *Isolation) Isolated() bool { return is.clock.Boot() >= time.Duration(i
 // Run asks the other nodes while this broker has no lease, until ctx ends.
 func (is *Isolation) Run(ctx context.Context) error {
 	f := is.nw.Config.Failover
-	if lease.IsolatedAfter(f.SessionTimeout, f.RandomizedTimeout()) == lease.ReplacedAfter(f.SessionTimeout, f.RandomizedTimeout()) {
+	if lease.IsolatedAfter(f.SessionTimeout, f.HeartbeatTimeout) == lease.ReplacedAfter(f.SessionTimeout, f.HeartbeatTimeout) {
 		return nil // as with the default timeouts, nothing depends on the decision
 	}
 	var calls sync.WaitGroup

@@ -1,14 +1,12 @@
 package transport
 
 import (
-	"cmp"
 	"math/rand/v2"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
 
-	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
 )
 
@@ -43,7 +41,7 @@ func (t *Transport) mayCampaign() error {
 // own.
 func (t *Transport) startTimersWhenPermitted() {
 	e := t.election
-	for t.sleep(randomized(cmp.Or(t.opts.RetryTimeout, e.short))) {
+	for t.sleep(e.short + rand.N(e.short)) {
 		if t.opts.Permissions().MayCampaign() {
 			e.mu.Lock()
 			if !e.running {
@@ -54,36 +52,6 @@ func (t *Transport) startTimersWhenPermitted() {
 			return
 		}
 	}
-}
-
-// randomized returns one to two times timeout, as Raft's own timers wait.
-func randomized(timeout time.Duration) time.Duration { return timeout + rand.N(timeout) }
-
-// keepPace separates two intervals from a long heartbeat timeout. By itself, Raft sends heartbeats after up
-// to a fifth of the timeout, which a follower with a shorter one takes for a failure. And it notices a silent
-// leader only after up to three timeouts.
-func (t *Transport) keepPace() {
-	for t.sleep(clock.UntilBeat(t.opts.Clock, t.opts.HeartbeatInterval)) {
-		switch state := t.raft.State(); {
-		case state == raft.Leader:
-			t.election.wake()
-		case state == raft.Follower && time.Since(t.raft.LastContact()) >= t.opts.HeartbeatTimeout:
-			if t.sleep(t.campaignDelay()) {
-				t.election.wake()
-			}
-		}
-	}
-}
-
-// campaignDelay lets the voters campaign in turn, because a split vote would cost another long timeout. They
-// notice a silent leader up to a heartbeat interval apart, so their turns are further apart than that.
-func (t *Transport) campaignDelay() (delay time.Duration) {
-	for _, s := range servers(t.raft) {
-		if s.Suffrage == raft.Voter && s.ID < t.opts.ID {
-			delay += t.opts.HeartbeatInterval * 3 / 2
-		}
-	}
-	return delay
 }
 
 // TimeoutNowIf starts an election if Raft's main loop becomes free soon, while cond holds. An order
@@ -179,9 +147,8 @@ func (t *Transport) StateChanged() {
 		e.extendLocked(true)
 	}
 	// Raft delays a term's first heartbeat by up to a fifth of the heartbeat timeout. A broker with a slow disk
-	// learns of the new leader from it, and is fenced unless it reports within lease.Settle. With a
-	// RetryTimeout, keepPace sends it soon enough.
-	firstHeartbeatIsLate := cmp.Or(t.opts.RetryTimeout, t.opts.HeartbeatTimeout)/5 > firstHeartbeatLimit
+	// learns of the new leader from it, and is fenced unless it reports within lease.Settle.
+	firstHeartbeatIsLate := t.opts.HeartbeatTimeout/5 > firstHeartbeatLimit
 	if e.r.State() == raft.Leader && firstHeartbeatIsLate {
 		e.reloadAndNotifyLocked(e.r.ReloadableConfig())
 	}
@@ -223,15 +190,6 @@ func (e *electionTimer) extendLocked(extend bool) {
 	_ = e.r.ReloadConfig(k)
 }
 
-// wake makes a leader send heartbeats now, and a follower check whether its heartbeat timeout has passed.
-func (e *electionTimer) wake() {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.running { // a follower that has never had a leader would campaign, even with a timeout of Never
-		e.reloadAndNotifyLocked(e.r.ReloadableConfig())
-	}
-}
-
 // reloadAndNotifyLocked sets a valid configuration. Raft notifies its main loop only when the heartbeat
 // timeout decreases, so that is raised first.
 func (e *electionTimer) reloadAndNotifyLocked(k raft.ReloadableConfig) {
@@ -242,38 +200,18 @@ func (e *electionTimer) reloadAndNotifyLocked(k raft.ReloadableConfig) {
 	_ = e.r.ReloadConfig(k)
 }
 
-// awaitsPreVotes reports whether Raft still counts the responses to q.
-func (e *electionTimer) awaitsPreVotes(q *raft.RequestPreVoteRequest) bool {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.round == q && e.campaigning(q.Term-1)
-}
-
-// RequestPreVote implements raft.WithPreVote. With a RetryTimeout it repeats a request that was not granted,
-// because Raft would begin its next round only after the long heartbeat timeout.
+// RequestPreVote implements raft.WithPreVote.
 func (t *Transport) RequestPreVote(to raft.ServerID, a raft.ServerAddress, q *raft.RequestPreVoteRequest, r *raft.RequestPreVoteResponse) error {
 	timer := t.election
 	timer.preVoteRequested(q)
-	for {
-		*r = raft.RequestPreVoteResponse{}
-		err := t.mayCampaign()
-		if err == nil {
-			err = t.NetworkTransport.RequestPreVote(to, a, q, r)
-		}
-		switch {
-		case err == nil && r.Granted:
-			timer.preVoteGranted(q, to)
-			return nil
-		case t.opts.RetryTimeout == 0: // Raft's own next round is soon enough
-			return err
-		case r.Term > q.Term: // Raft must adopt that term
-			return err
-		}
-		isRunning := t.sleep(randomized(t.opts.RetryTimeout))
-		if !isRunning || !timer.awaitsPreVotes(q) {
-			return err
-		}
+	if err := t.mayCampaign(); err != nil {
+		return err
 	}
+	err := t.NetworkTransport.RequestPreVote(to, a, q, r)
+	if err == nil && r.Granted {
+		timer.preVoteGranted(q, to)
+	}
+	return err
 }
 
 // RequestVote implements raft.Transport. It repeats the request while the election lasts, because

@@ -38,7 +38,6 @@ type fakeRaft struct {
 	following, withdrawn atomic.Bool
 	may                  atomic.Pointer[recovery.Permissions]
 	config               atomic.Pointer[raft.ReloadableConfig]
-	reloads              atomic.Int32
 	slowDisk             bool
 	contact              time.Time
 }
@@ -63,11 +62,7 @@ func (r *fakeRaft) CommitIndex() uint64                        { return r.applie
 func (r *fakeRaft) LastContact() time.Time                     { return r.contact }
 func (r *fakeRaft) GetConfiguration() raft.ConfigurationFuture { return r }
 func (r *fakeRaft) ReloadableConfig() raft.ReloadableConfig    { return *r.config.Load() }
-func (r *fakeRaft) ReloadConfig(k raft.ReloadableConfig) error {
-	r.reloads.Add(1)
-	r.config.Store(&k)
-	return nil
-}
+func (r *fakeRaft) ReloadConfig(k raft.ReloadableConfig) error { r.config.Store(&k); return nil }
 func (r *fakeRaft) Configuration() raft.Configuration {
 	return raft.Configuration{Servers: []raft.Server{{ID: "a"}, {ID: "b"}}}
 }

@@ -45,8 +45,7 @@ var (
 	errTermEnded = errors.New("raftmeta: the term of this request has ended")
 )
 
-// Options configures a Network. Only Addrs, Clock, HeartbeatInterval, RetryTimeout, OnEntries and OnHeartbeat
-// are optional.
+// Options configures a Network. Only Addrs, Clock, HeartbeatInterval, OnEntries and OnHeartbeat are optional.
 type Options struct {
 	ID     raft.ServerID
 	Stream raft.StreamLayer
@@ -57,7 +56,6 @@ type Options struct {
 	HeartbeatInterval time.Duration // aligns heartbeats to the ticks of Clock
 	HeartbeatTimeout  time.Duration
 	ElectionTimeout   time.Duration // for a candidate that can expect to win
-	RetryTimeout      time.Duration // see raftmeta.Config; it requires HeartbeatInterval
 
 	Permissions func() recovery.Permissions
 	Admit       func(request any) error                 // sees each request first, and may reject it
@@ -167,9 +165,6 @@ func (t *Transport) Serve() {
 	t.network.net.SetHeartbeatHandler(t.receiveHeartbeat)
 	t.wg.Go(t.receiveLoop)
 	t.wg.Go(t.startTimersWhenPermitted)
-	if t.opts.RetryTimeout > 0 {
-		t.wg.Go(t.keepPace)
-	}
 }
 
 // Suspend permanently stops requests to and from Raft. It may be called from Raft's main loop, and

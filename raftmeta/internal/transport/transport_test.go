@@ -99,27 +99,6 @@ func TestNoCampaignWhileCatchingUp(t *testing.T) {
 	})
 }
 
-// A woken follower that has never had a leader campaigns, whatever its timeout.
-func TestFollowerIsWokenOnlyIfItMayCampaign(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newFakeRaft()
-		r.following.Store(true)
-		r.may.Store(&catchingUp)
-		tr := r.transport(t, "a", pipeLayer{closed: make(chan struct{})})
-		tr.opts.RetryTimeout, tr.opts.HeartbeatInterval = 400*time.Millisecond, 100*time.Millisecond
-		tr.Serve()
-		time.Sleep(time.Minute)
-		if n := r.reloads.Load(); n > 0 {
-			t.Errorf("a node that is catching up notified Raft %d times", n)
-		}
-		r.may.Store(&recovery.Permissions{Phase: recovery.Active})
-		time.Sleep(2 * time.Second)
-		if n := r.reloads.Load(); n < 10 {
-			t.Errorf("an active node without a leader notified Raft only %d times", n)
-		}
-	})
-}
-
 func TestElectionOrderIsNotQueued(t *testing.T) {
 	withPair(t, func(t *testing.T, p pair) {
 		if p.b.TimeoutNowIf(func() bool { return true }) || next(p.b).Command != nil {
