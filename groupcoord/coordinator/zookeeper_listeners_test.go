@@ -143,8 +143,7 @@ func (w viewGroup) deleteTopic(name string) {
 	w.must(&pb.Command{Body: &pb.Command_DeleteTopic{DeleteTopic: &pb.DeleteTopic{Name: name, TopicId: t.ID[:]}}})
 }
 
-// However slow the listeners are, each change costs their delay once. The exception is the topic that makes
-// the assignor matter: the members show theirs in the shared view, and get an event for the topic and one for that.
+// However slow the listeners are, each change costs their delay once.
 func TestViewsSlowListeners(t *testing.T) {
 	for _, callback := range []int{beforeRelease, beforeStart} {
 		for _, delay := range []time.Duration{time.Second, 10 * time.Second, 90 * time.Second} {
@@ -165,19 +164,15 @@ func TestViewsSlowListeners(t *testing.T) {
 				},
 				func() { w.members[0].quit(false) },
 			} {
-				rebalances := 1
-				if showsAssignor := i == 1; showsAssignor {
-					rebalances = 2
-				}
 				counts := w.rebalancesDuring(func() {
 					change()
-					w.pass(time.Duration(rebalances)*delay + time.Second)
+					w.pass(delay + time.Second)
 					if w.unread() > 0 {
 						t.Errorf("callback %d takes %v, change %d: %d partitions are unread", callback, delay, i, w.unread())
 					}
 					w.pass(2 * delay)
 				})
-				if slices.Max(counts) > rebalances {
+				if slices.Max(counts) > 1 {
 					t.Errorf("callback %d takes %v, change %d: rebalances %v", callback, delay, i, counts)
 				}
 			}

@@ -115,12 +115,13 @@ func TestDeletedTopicIsNoEvidenceOfTheAssignor(t *testing.T) {
 
 func TestAssignorOutlivesItsConsumersOnlyWhileKafkaMembersStay(t *testing.T) {
 	for name, tc := range map[string]struct {
-		kafkaMember, kafkaMemberLeaves bool
-		want                           predict.Assignors
+		kafkaMember, kafkaMemberLeaves, unrelated bool
+		want                                      predict.Assignors
 	}{
-		"no member":        {want: predict.AnyAssignor},
-		"one stays":        {kafkaMember: true, want: onlyRange},
-		"the last one too": {kafkaMember: true, kafkaMemberLeaves: true, want: predict.AnyAssignor},
+		"no member":              {want: predict.AnyAssignor},
+		"one stays":              {kafkaMember: true, want: onlyRange},
+		"an unrelated one stays": {kafkaMember: true, unrelated: true, want: predict.AnyAssignor},
+		"the last one too":       {kafkaMember: true, kafkaMemberLeaves: true, want: predict.AnyAssignor},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newViewFixture(t)
@@ -128,6 +129,7 @@ func TestAssignorOutlivesItsConsumersOnlyWhileKafkaMembersStay(t *testing.T) {
 			f.configure(state.LegacyAssignor, "range")
 			a := f.register("a", jvmReader)
 			f.configure(state.LegacyAssignor, "auto")
+			f.others.readAllTopics = !tc.unrelated
 			if tc.kafkaMember {
 				f.kafkaMemberHolds()
 			}
@@ -157,13 +159,15 @@ func TestOpenChoiceIsSettledByClaimsInViews(t *testing.T) {
 	}
 }
 
-func TestGroupReturnsToTheSharedViewRatherThanGuess(t *testing.T) {
-	f := newViewFixture(t)
-	f.createTopic("t", 2)
-	f.createTopic("u", 1)
-	f.startPair(twoTopics)
-	f.addPartition("u")
-	expect(t, "has views", f.row().HasViews(), false)
+func TestGroupReturnsToTheSharedViewOnlyIfRangeIsUneven(t *testing.T) {
+	for partitions, keepsViews := range map[int]bool{2: true, 3: false} {
+		f := newViewFixture(t)
+		f.createTopic("t", partitions)
+		f.createTopic("u", partitions-1)
+		f.startPair(twoTopics)
+		f.addPartition("u")
+		expect(t, "has views", f.row().HasViews(), keepsViews)
+	}
 }
 
 func TestMajorityOfConsumersTakesOverOnlyWithAChange(t *testing.T) {

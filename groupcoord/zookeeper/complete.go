@@ -57,6 +57,8 @@ type generation struct {
 	mayBeOutdated bool                // a member may have been rebalancing when it was published
 	disputed      bool                // two members computed the same partition from it
 	lostClaims    map[strayClaim]bool // see noteDispute
+
+	blockedClaims map[claimKey]predict.Claim // the latest refusals of partitions that their owner has not released
 }
 
 // update takes a later version of the same generation's row.
@@ -105,6 +107,7 @@ func (gn *generation) begin(row *state.Legacy, claimsWait bool) {
 	gn.claimedAt = gn.Now
 	gn.disputed = false
 	gn.lostClaims = nil
+	gn.blockedClaims = nil
 	if isInForce(row) && !row.Coordinated {
 		gn.expectClaims()
 	}
@@ -317,7 +320,8 @@ func (gn *generation) noteDispute(h *parked) {
 	case owner.Stat.Session() == h.session:
 		return // the member lost against its own earlier claim
 	case owner.Stat.Czxid <= gn.row.Zxid:
-		return // the owner has yet to release what it had in an earlier generation
+		gn.noteBlockedClaim(h) // the owner has yet to release what it had in an earlier generation
+		return
 	}
 	// If either claim may be outdated, the member must lose the same partition in a second attempt.
 	lost := strayClaim{claimKey: h.claimKey(), session: h.session}

@@ -38,6 +38,10 @@ type mode struct {
 	streams         map[string]map[string]int // by member and topic; nil unless all members could have views
 	claimsWereFinal bool                      // generation.claimsAreFinal when this was chosen
 	granted         int                       // generation.granted at that time
+	kafkaCounted    int                       // the number of Kafka-protocol members at that time
+
+	// wasBlocked means that a slow member kept the present members and topics from showing their assignor.
+	wasBlocked bool
 
 	// These are stored with each generation.
 	assignors     predict.Assignors // that the members may be configured with
@@ -79,10 +83,16 @@ func (md *mode) isOutdated() bool {
 	if reliesOnKafkaMembers && md.kafkaMembers() == 0 {
 		return true
 	}
+	if md.coordinated && !decided(md.assignors) && md.kafkaMembers() != md.kafkaCounted {
+		return true // range may no longer be even
+	}
 	// Claims matter only to members that could have views, and still share one.
 	awaitsViews := md.streams != nil && !md.gen.row.HasViews()
 	if !awaitsViews {
 		return false
+	}
+	if !md.coordinated && md.gen.isBlocked() {
+		return true
 	}
 	claimsAreFinal := md.gen.claimsAreFinal()
 	if claimsAreFinal != md.claimsWereFinal {
@@ -104,6 +114,8 @@ func (md *mode) chooseMode(changed bool) {
 	md.sharedBecause = ""
 	md.streams = nil
 	md.claimsWereFinal = false
+	md.kafkaCounted = md.kafkaMembers()
+	md.forgetBlockade()
 	if _, registered := md.live.regs[md.nonconforming]; !registered {
 		md.nonconforming = ""
 	}
@@ -142,8 +154,8 @@ func (md *mode) obstacle(setting string, changed bool) string {
 	}
 	md.claimsWereFinal = md.gen.claimsAreFinal()
 	md.granted = md.gen.granted
-	assignorIsKnown := md.inferAssignor(changed)
-	if !assignorIsKnown {
+	mayAssign := md.inferAssignor(changed)
+	if !mayAssign {
 		return "the members' claims have not yet shown whether they use range or roundrobin; set " +
 			state.LegacyAssignor + " to skip this"
 	}
@@ -159,7 +171,7 @@ func (md *mode) switchWouldInterrupt() bool {
 	switch {
 	case md.gen.row.HasViews():
 		return false // there is no switch
-	case md.gen.disputed:
+	case md.gen.disputed || md.gen.isBlocked():
 		return false // the members' claims conflict, so their rebalance would never end
 	case md.gen.hasPublishedMember() && !md.claimsWereFinal:
 		return true

@@ -1,0 +1,146 @@
+package coordinator
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/groupcoord/predict"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// stickyPair returns two members that read the topic t0, with other partitions than their assignor would give them.
+func stickyPair(t *testing.T, partitions int, assignor predict.Assignor) (w viewGroup, healthy, hung *zkMember) {
+	w = newViewGroup(t)
+	w.topic("t0", partitions)
+	w.join(3, "~t.*", assignor)
+	w.members[1].quit(false)
+	w.pass(5 * time.Second)
+	return w, w.members[0], w.members[2]
+}
+
+func TestSecondEqualTopicKeepsTheViewsIfRangeIsEven(t *testing.T) {
+	for _, assignor := range []predict.Assignor{predict.Range, predict.RoundRobin10} {
+		w, healthy, hung := stickyPair(t, 6, assignor)
+		hung.paused = true
+		w.unreadTopic("t1", 6)
+		w.pass(3 * time.Second)
+		w.wantMode(state.AssignByCoordinator, "")
+		if len(healthy.owned) != 6 {
+			t.Errorf("%v: %s", assignor, w.assignments())
+		}
+		hung.paused = false
+		w.pass(5 * time.Second)
+		w.wantShares(6, 0, 6)
+	}
+}
+
+// With an odd number of partitions, the group must learn its assignor from the one member that works.
+func TestGroupReturnsToViewsIfAHungMemberBlocksTheSharedView(t *testing.T) {
+	for _, assignor := range []predict.Assignor{predict.Range, predict.RoundRobin10} {
+		for partitions := 3; partitions <= 9; partitions += 2 {
+			for _, swapped := range []bool{false, true} {
+				w, healthy, hung := stickyPair(t, partitions, assignor)
+				if swapped {
+					healthy, hung = hung, healthy
+				}
+				name := fmt.Sprintf("%v, %d partitions, swapped %v", assignor, partitions, swapped)
+				hung.paused = true
+				w.unreadTopic("t1", partitions)
+				w.pass(13 * time.Second)
+				counts := w.rebalancesDuring(func() { w.pass(time.Minute) })
+				if len(healthy.owned) < partitions-1 || slices.Max(counts) > 0 {
+					t.Errorf("%s: rebalances %v: %s", name, counts, w.assignments())
+				}
+				hung.paused = false
+				w.pass(15 * time.Second)
+				w.wantMode(state.AssignByCoordinator, "")
+				a := &fleet{viewGroup: w, sizes: map[string]int{"t0": partitions, "t1": partitions}}
+				if len(w.readers()) != 2*partitions || assignor == predict.Range && a.splitsNumbers() {
+					t.Errorf("%s: %s", name, w.assignments())
+				}
+			}
+		}
+	}
+}
+
+// Range would give all twelve topics to one member.
+func TestBlockedClaimsShowRoundRobin(t *testing.T) {
+	w := newViewGroup(t)
+	w.topic("t00", 1)
+	w.join(2, "~t.*", predict.RoundRobin10)
+	owner, other := w.members[0], w.members[1]
+	for i := 1; i < 12; i++ {
+		w.unreadTopic(fmt.Sprintf("t%02d", i), i+1) // of different sizes
+	}
+	w.pass(5 * time.Second)
+	owner.paused = true
+	for i := range 12 {
+		w.unreadTopic(fmt.Sprint("tx", i), 1)
+	}
+	w.pass(15 * time.Second)
+	w.wantMode(state.AssignByCoordinator, "")
+	if len(other.owned) != 45 {
+		t.Errorf("while the other member hangs: %s", w.assignments())
+	}
+	owner.paused = false
+	w.pass(15 * time.Second)
+	w.wantShares(45, 45)
+}
+
+func TestJoinEndsTheAssumptionOfRange(t *testing.T) {
+	for _, newcomer := range []string{zooKeeperKind, classicKind, consumerKind} {
+		a := newFleet(t, state.AssignAuto, 2)
+		a.oldAssignor = predict.RoundRobin10
+		a.join(2, "~t.*", a.oldAssignor)
+		for i := 1; i < 6; i++ {
+			a.sizes[fmt.Sprint("t", i)] = 2
+			a.topic(fmt.Sprint("t", i), 2)
+			a.pass(3 * time.Second)
+		}
+		a.wantShares(6, 6)
+		if newcomer == zooKeeperKind {
+			a.join(1, "~t.*", a.oldAssignor)
+		} else {
+			a.launch(newcomer)
+		}
+		a.pass(20 * time.Second)
+		a.wantMode(state.AssignByCoordinator, "")
+		if len(a.readers()) != 12 || len(a.members[0].owned) != 4 || len(a.members[1].owned) != 4 {
+			t.Errorf("%s: %s", newcomer, a.assignments())
+		}
+	}
+}
+
+func TestUnrelatedMemberDoesNotKeepTheAssignor(t *testing.T) {
+	a := newFleet(t, state.AssignAuto, slices.Repeat([]int{1}, 12)...)
+	a.topic("audit", 1)
+	a.launchInTurn(zooKeeperKind, zooKeeperKind)
+	a.consumer("auditor", "audit").start()
+	a.pass(12 * time.Second)
+	for _, m := range a.members {
+		a.stop(m.name)
+	}
+	a.pass(5 * time.Second)
+	a.oldAssignor = predict.RoundRobin10
+	a.launchInTurn(zooKeeperKind, zooKeeperKind, zooKeeperKind)
+	a.wantShares(0, 0, 4, 4, 4)
+}
+
+func TestRangeConsumersDoNotInheritRoundRobin(t *testing.T) {
+	for _, others := range []string{classicKind, consumerKind} {
+		a := newFleet(t, state.AssignAuto, 5, 5, 5)
+		a.oldAssignor = predict.RoundRobin10
+		a.launchInTurn(zooKeeperKind, zooKeeperKind, others)
+		for _, m := range a.members {
+			a.stop(m.name)
+		}
+		a.pass(12 * time.Second)
+		a.oldAssignor = predict.Range
+		a.launchInTurn(zooKeeperKind, zooKeeperKind)
+		if len(a.readers()) != 15 || a.splitsNumbers() {
+			t.Errorf("%s: %s", others, a.assignments())
+		}
+	}
+}

@@ -1,0 +1,117 @@
+package zookeeper
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/groupcoord/internal/sticky"
+	"github.com/barnabas-mq/barnabas/groupcoord/predict"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// This file decides when a group has member views although its assignor matters and is not known. It is then
+// assigned as by range.
+//
+// The shared view would show the assignor, but it moves partitions to where that assignor wants them. If their
+// owner is hung, a healthy member is refused, releases all that it has, and gives up. The group therefore leaves
+// its views only if range would break round-robin's promise, and returns to them if a member blocks the others.
+
+// mayAssumeRange reports whether the group gets views before its assignor is known.
+func (md *mode) mayAssumeRange() bool {
+	switch {
+	case md.wasBlocked:
+		return true
+	case !md.gen.row.HasViews():
+		return false // the claims are about to show the assignor
+	case followedKafka(md.gen.row):
+		return false // the targets are those of another assignor
+	}
+	return md.rangeIsEven()
+}
+
+// forgetBlockade lets the group try the shared view again once its members or topics have changed.
+func (md *mode) forgetBlockade() {
+	if md.wasBlocked && !md.gen.keepsDemand() {
+		md.wasBlocked = false
+	}
+}
+
+// rangeIsEven reports whether range gives the members the same totals as round-robin, and so keeps the
+// promises of both.
+func (md *mode) rangeIsEven() bool {
+	members := md.subscribers()
+	members = append(members, slices.Repeat([]sticky.Member{md.averageKafkaMember(members)}, md.kafkaMembers())...)
+	totals := func(copartition bool) (totals []int) {
+		for _, target := range sticky.Assign(members, md.live.partitions(), copartition) {
+			totals = append(totals, count(target, func(state.TopicIDPartition) bool { return true }))
+		}
+		slices.Sort(totals)
+		return totals
+	}
+	return slices.Equal(totals(true), totals(false))
+}
+
+// averageKafkaMember returns the assignor's input for a Kafka-protocol member that reads all shared topics.
+func (md *mode) averageKafkaMember(consumers []sticky.Member) sticky.Member {
+	streams := map[id.TopicID]int{}
+	if md.kafkaMembers() == 0 {
+		return sticky.Member{Streams: streams}
+	}
+	for _, name := range md.live.want.topics {
+		t, exists := md.View.Topic(name)
+		if exists && md.assignor.KafkaMembersRead(md.name, []string{name}) {
+			streams[t.ID] = sticky.AverageStreams(consumers, t.ID)
+		}
+	}
+	return sticky.Member{Streams: streams}
+}
+
+// assignorsOfBlockedClaims returns the assignors that explain the claims which a slow member has blocked.
+func (md *mode) assignorsOfBlockedClaims() predict.Assignors {
+	if md.gen.row.Placeholders() {
+		return predict.AnyAssignor // the members have computed their claims from a longer list
+	}
+	var members []predict.Member
+	for _, m := range md.gen.row.Members {
+		members = append(members, predict.Member{ID: m.ID, Streams: md.streams[m.ID]})
+	}
+	partitions := map[string][]int32{}
+	for _, t := range md.gen.row.Topics {
+		partitions[t.Name] = md.gen.row.PartitionsOf(t)
+	}
+	claims := slices.Collect(maps.Values(md.gen.blockedClaims))
+	fitting, _ := predict.AnyAssignor.Learn(members, partitions, claims)
+	return fitting
+}
+
+// noteBlockedClaim records a claim that was refused because the owner has not released the partition.
+func (gn *generation) noteBlockedClaim(h *parked) {
+	if gn.blockedClaims == nil {
+		gn.blockedClaims = map[claimKey]predict.Claim{}
+	}
+	thread := string(h.req.Command.GetClaimOwner().GetData())
+	gn.blockedClaims[h.claimKey()] = predict.Claim{Topic: h.topic, Partition: h.partition, Thread: thread}
+}
+
+// isBlocked reports whether the shared generation has timed out because a member has not released its partitions.
+func (gn *generation) isBlocked() bool {
+	if len(gn.blockedClaims) == 0 {
+		return false
+	}
+	hasTimedOut := gn.row.Complete && len(gn.missing) > 0
+	return hasTimedOut && gn.keepsDemand()
+}
+
+// keepsDemand reports whether the published generation has the wanted members, and all their partitions.
+func (gn *generation) keepsDemand() bool {
+	hasNewPartitions := func(name string) bool {
+		published, _ := gn.row.Topic(name)
+		t, exists := gn.View.Topic(name)
+		return exists && t.Partitions != published.Partitions
+	}
+	wanted := gn.live.want
+	consumers := slices.DeleteFunc(slices.Clone(gn.row.Members), func(m *state.Shown) bool { return m.Placeholder })
+	keepsMembers := len(wanted.members) == len(consumers) && !slices.ContainsFunc(wanted.members, gn.isNewcomer)
+	return keepsMembers && !slices.ContainsFunc(wanted.topics, hasNewPartitions)
+}
