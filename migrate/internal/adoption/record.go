@@ -205,6 +205,9 @@ func unpack(data []byte, v any) error {
 func readPacked(file string, v any) error { return readEncoded(file, v, unpack) }
 
 func writePacked(file string, v any) error {
+	if file == "" { // the temporary file would be left in the working directory
+		return errors.New("cannot store a value without a file name")
+	}
 	data, err := pack(v)
 	if err != nil {
 		return err

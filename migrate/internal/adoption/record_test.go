@@ -13,3 +13,11 @@ func TestAbortedSwitchDoesNotUndoARollback(t *testing.T) {
 		expectEqual(t, h.record.Phase, p)
 	}
 }
+
+func TestWriteWithoutAFileNameLeavesNothing(t *testing.T) {
+	t.Chdir(t.TempDir())
+	err := writePacked("", "value")
+	if err == nil || exists(".tmp") {
+		t.Errorf("error %v; left a temporary file: %t", err, exists(".tmp"))
+	}
+}
