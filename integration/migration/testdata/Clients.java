@@ -4,6 +4,8 @@ import java.util.Collections;
 import java.util.List;
 import java.util.Properties;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Executors;
+import java.util.concurrent.TimeUnit;
 import kafka.consumer.ConsumerConfig;
 import kafka.consumer.ConsumerIterator;
 import kafka.javaapi.consumer.ConsumerConnector;
@@ -85,8 +87,18 @@ public final class Clients {
         }
     }
 
+    /**
+     * After a disconnection, the sender thread of 1.1.1 can sleep for request.timeout.ms without any connection, also
+     * on Kafka. flush() wakes it, and then blocks until the pending sends are complete, so each call has its own thread.
+     */
+    private static void wakeRegularly(KafkaProducer<String, String> producer) {
+        Executors.newSingleThreadScheduledExecutor()
+                .scheduleAtFixedRate(() -> new Thread(producer::flush).start(), 5, 5, TimeUnit.SECONDS);
+    }
+
     private static void transact(String name) throws Exception {
         KafkaProducer<String, String> producer = producer("transactional.id=" + name);
+        wakeRegularly(producer);
         producer.initTransactions();
         for (int n = 1; ; n++) {
             boolean abort = n % 4 == 0;
