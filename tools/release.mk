@@ -23,7 +23,7 @@ release-report: ## print the results of the release check (CANDIDATE=HEAD SINCE=
 optional-tools:
 	@CI= tools/fetch.sh
 
-release-unit: race-all planted-faults cross-compile bench-backup test-alerts
+release-unit: race-all race-clusters planted-faults cross-compile bench-backup test-alerts
 
 release-clients: test-brokers optional-tools
 	@$(RELEASE_TEST) $(call tagged,release,$(call except,$(OPERATIONS) $(WITH_OWN_TARGET)))

@@ -1,19 +1,25 @@
 #!/usr/bin/env bash
 # Runs every test without a build tag exactly once, in stages that suit a small machine. `make test-ci` calls it.
 # Usage: tools/test-ci.sh [--after-test SHORT_PACKAGES CLUSTER_TESTS] [PACKAGE...]
-# --after-test names what `make test` has run: a list of packages with -short, and a pattern of cluster tests.
+#        tools/test-ci.sh --left-to-test SHORT_PACKAGES
+#        tools/test-ci.sh --race-clusters
+# SHORT_PACKAGES are those that `make test` can run with -short, and CLUSTER_TESTS is the pattern of its cluster tests.
+# --after-test leaves out those that --left-to-test prints. -short changes nothing in them, and they need no race detector.
+# --race-clusters runs the clusters in virtual time for which CI has no race detector, with it.
 set -euo pipefail
 
-ran_short= ran_clusters='^$'
-if [ "${1:-}" = --after-test ]; then
-	ran_short=$2
-	ran_clusters=$3
-	shift 3
-fi
+mode=${1:-} short_packages= ran_clusters='^$'
+case $mode in
+--after-test) short_packages=$2 ran_clusters=$3 && shift 3 ;;
+--left-to-test) short_packages=$2 && shift 2 ;;
+--race-clusters) shift ;;
+esac
 
 # The unit tests of these packages run with the race detector. The others are pure or mostly sequential.
 concurrent='^\./((broker|cluster|groupcoord|partition|sharepartition|zkcompat)(/internal/.*)?|raftmeta(/internal/transport)?|node/(control|internal/diskguard))$'
 integration='^\./integration(/|$)'
+# So do the clusters in virtual time of these packages.
+racing_subjects='^\./integration/(failover|groups)$'
 
 # These repeat one workload many times, or idle for virtual hours. Only `make race-all` runs them with the race detector.
 repetitive='TestBackupFromBeforeAMove|TestOldBackupLosesNoRecords|TestOneDiskFaultLosesNoRecords|TestOperatorAcceptsLostDisk'
@@ -26,11 +32,14 @@ source tools/process-tests.sh
 packages=$(go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' "${@/#/./}" | sed "s|^$(go list -m)|.|")
 [ -n "$packages" ] || { echo "test-ci: every test in $* needs a build tag: see docs/TESTING.md" >&2; exit 2; }
 
-matching() { grep -E "$@" || [ $? = 1 ]; }
-unit=$(matching -v -e "$concurrent" -e "$integration" <<<"$packages")
-racing=$(matching "$concurrent" <<<"$packages")
-exploring=$(matching "$explorers" <<<"$packages")
-clusters=$(matching "$integration" <<<"$packages" | matching -v "$explorers")
+matching() { grep "$@" || [ $? = 1 ]; }
+unit=$(matching -Ev -e "$concurrent" -e "$integration" <<<"$packages")
+racing=$(matching -E "$concurrent" <<<"$packages")
+exploring=$(matching -E "$explorers" <<<"$packages")
+clusters=$(matching -E "$integration" <<<"$packages" | matching -Ev "$explorers")
+racing_clusters=$(matching -E "$racing_subjects" <<<"$clusters")
+other_clusters=$(matching -Ev "$racing_subjects" <<<"$clusters")
+real_time="^($on_processes|$on_many_processes)\$"
 
 # Prints the unit packages whose tests, or a package that they import, may skip a test or do less under -short.
 may_be_shortened() {
@@ -38,22 +47,26 @@ may_be_shortened() {
 	module=$(go list -m)
 	git grep --untracked -lE "$pattern" -- '*_test.go' | sed 's|^|./|; s|/[^/]*$||'
 	helpers=$(git grep --untracked -lE "$pattern" -- '*.go' ':!*_test.go' | sed "s|^| $module/|; s|/[^/]*\$| |")
-	go list -test -f '{{.ImportPath}} {{join .Deps " "}} ' $unit | matching "$helpers" | sed -n "s|^$module\([^ ]*\)\.test .*|.\1|p"
+	go list -test -f '{{.ImportPath}} {{join .Deps " "}} ' $unit | matching -E "$helpers" | sed -n "s|^$module\([^ ]*\)\.test .*|.\1|p"
 }
 
-if [ -n "$ran_short" ] && [ -n "$unit" ]; then
+left_to_test=
+if [ -n "$short_packages" ] && [ -n "$unit" ]; then
 	shortened=$(may_be_shortened)
-	complete=$(tr ' ' '\n' <<<"$ran_short" | matching -vx "$shortened")
-	unit=$(matching -vx "$complete" <<<"$unit")
+	left_to_test=$(tr ' ' '\n' <<<"$short_packages" | matching -Fx "$unit" | matching -Fvx "$shortened")
+	unit=$(matching -Fvx "$left_to_test" <<<"$unit")
+fi
+if [ "$mode" = --left-to-test ]; then
+	echo "$left_to_test"
+	exit
 fi
 
-failed=()
-# stage NAME PACKAGES FLAG... continues after a failure, so that one run reports every failed test.
-stage() {
-	[ -n "$2" ] || return 0
-	echo "+ $1 (after $SECONDS s)"
+source tools/stages.sh
+
+# test_stage NAME PACKAGES FLAG...
+test_stage() {
 	# -count=1: Go's test cache does not see changes to a broker that runs as a process.
-	tools/gotest.sh -count=1 -timeout=45m "${@:3}" $2 || failed+=("$1")
+	[ -z "$2" ] || stage "$1" tools/gotest.sh -count=1 -timeout=45m "${@:3}" $2
 }
 
 # stage_of_tests NAME PACKAGES TESTS FLAG... links only the packages that have one of the tests.
@@ -62,23 +75,26 @@ stage_of_tests() {
 	for package in $2; do
 		if grep -qE "^func ($3)\(" "$package"/*_test.go; then having+=" $package"; fi
 	done
-	stage "$1" "$having" -run="^($3)\$" "${@:4}"
+	test_stage "$1" "$having" -run="^($3)\$" "${@:4}"
 }
 
 # The race detector needs cgo. The programs that tests build do not, and so share the build cache of `make build`.
-race_stage() { CGO_ENABLED=1 stage "$@" -race '-exec=env CGO_ENABLED=0'; }
+race_stage() { CGO_ENABLED=1 test_stage "$@" -race '-exec=env CGO_ENABLED=0'; }
+
+if [ "$mode" = --race-clusters ]; then
+	race_stage "other clusters with the race detector" "$other_clusters" -p=2 -parallel=1 -timeout=90m -skip="$real_time"
+	report_stages
+	exit
+fi
 
 # Most unit tests and processes wait, so more of them run at once than a small machine has cores.
-stage "unit tests" "$unit" -p=4
+test_stage "unit tests" "$unit" -p=4
 race_stage "concurrent unit tests" "$racing" -p=3 -skip="^($repetitive)\$"
 stage_of_tests "repetitive unit tests" "$racing" "$repetitive" -p=3
 stage_of_tests "clusters with many clients" "$clusters" "$on_many_processes" -p=1 -parallel=1
 stage_of_tests "clusters of processes" "$clusters" "$on_processes" -p=3 -parallel=1 -skip="$ran_clusters"
 # Each cluster in virtual time keeps a core busy, so only two run at once.
-stage "simulations" "$exploring" -parallel=2
-race_stage "clusters in virtual time" "$clusters" -p=2 -parallel=1 -skip="^($on_processes|$on_many_processes)\$"
-
-if [ ${#failed[@]} != 0 ]; then
-	printf 'FAIL: %s: see the lines above that begin with "failed:" or "FAIL"\n' "${failed[@]}"
-	exit 1
-fi
+test_stage "simulations" "$exploring" -parallel=2
+race_stage "failover and groups" "$racing_clusters" -p=2 -parallel=1 -skip="$real_time"
+test_stage "other clusters in virtual time" "$other_clusters" -p=3 -parallel=1 -skip="$real_time"
+report_stages
