@@ -6,13 +6,15 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/conversion"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
 // growthFile lists the segments that an import has enlarged by converting them. Each line has a base
 // offset, the size after the import, and the bytes that conversion added. A wrong or outdated line
-// can only delay a deletion.
+// can only delay a deletion. Migrations up to version 0.8.0 wrote it. Later ones record the growth in
+// the metadata, where it holds for every replica.
 const (
 	growthFile   = "barnabas.growth"
 	growthFormat = "%d %d %d\n"
@@ -35,6 +37,21 @@ func (d logFiles) writeGrowth(segments []ImportedSegment) error {
 // has been raised by the same growth, which must be allowed for only once.
 func ForgetConversion(fsys vfs.FS, dir string) error {
 	return vfs.RemoveAll(fsys, filepath.Join(dir, growthFile))
+}
+
+// StoredGrowth returns how much of a partition's growth is included in the sizes that l.Segments has for
+// the segments from a base offset on. Mapped segments have Kafka's size already.
+func StoredGrowth(l *Log, g conversion.Growth, from id.Offset) int64 {
+	bytes := g.From(from)
+	for _, s := range l.view.Load().sealed {
+		if bytes <= 0 {
+			break
+		}
+		if s.base >= from {
+			bytes -= max(s.size-s.storedSize(), 0)
+		}
+	}
+	return max(bytes, 0)
 }
 
 // DiscountConversion reduces the sizes in a result of l.Segments by what an import's conversion has

@@ -257,7 +257,8 @@ func (j *Jobs) expired(snapshot replica.Snapshot, conf *replica.TopicConfig, now
 	}
 	//plant:deleted-above hw++
 	segments, err := j.segments(l)
-	if err == nil && conf.RetentionBytes >= 0 {
+	growth := r.Meta.Growth()
+	if err == nil && conf.RetentionBytes >= 0 && len(growth) == 0 { // an earlier release may have left it in a file
 		err = log.DiscountConversion(l, segments)
 	}
 	if err != nil {
@@ -277,7 +278,7 @@ func (j *Jobs) expired(snapshot replica.Snapshot, conf *replica.TopicConfig, now
 			end = segments[i+1].Base
 		}
 		reason := tooOld(conf, l.HasUntimed, s, now)
-		if reason == "" && conf.RetentionBytes >= 0 && size-gone-s.Size >= conf.RetentionBytes {
+		if reason == "" && conf.RetentionBytes >= 0 && size-gone-s.Size-log.StoredGrowth(l, growth, end) >= conf.RetentionBytes {
 			reason = tooLarge(conf, size)
 		}
 		if reason == "" && s.MaxTimestamp > now && conf.RetentionMs >= 0 && now-s.ModTime > conf.RetentionMs {

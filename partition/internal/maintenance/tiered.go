@@ -14,7 +14,8 @@ import (
 )
 
 // For retention, a tiered partition is its segment objects followed by the local records from the
-// end of its tier row on. Records in both tiers count once, wherever this replica has rolled.
+// end of its tier row on. Records in both tiers count once, wherever this replica has rolled. All sizes
+// are those in format v2, of which the growth from conversion is left out.
 
 func hasRemote(row *state.Tier) bool { return row != nil && row.Start < row.End }
 
@@ -30,7 +31,7 @@ func (j *Jobs) expiredByMetadata(snapshot replica.Snapshot, conf *replica.TopicC
 		return Expired{}, now, err
 	}
 	whole, reason := log.SegmentInfo{MaxTimestamp: row.MaxTimestamp, ModTime: row.MaxTimestamp}, ""
-	if conf.RetentionBytes >= 0 && tail >= conf.RetentionBytes {
+	if conf.RetentionBytes >= 0 && tail-snapshot.Replica.Meta.Growth().From(row.End) >= conf.RetentionBytes {
 		reason = tooLarge(conf, row.Bytes+tail)
 	} else if row.MaxTimestamp >= 0 && (!conf.AgesByFile || local.To > max(local.From, row.End)) { // a later file bounds their age
 		reason = tooOld(conf, func(id.Offset) bool { return false }, whole, now)
@@ -100,16 +101,17 @@ func (j *Jobs) expiredRemote(ctx context.Context, snapshot replica.Snapshot, con
 			return e, err
 		}
 	}
+	growth := snapshot.Replica.Meta.Growth()
 	for s, err := range j.env.Remote.Segments(ctx, remote) {
 		if err != nil {
 			return e, fmt.Errorf("list the tiered segments: %w", err)
 		}
 		info := log.SegmentInfo{MaxTimestamp: s.MaxTimestamp, ModTime: s.ModTime}
 		reason := tooOld(conf, func(id.Offset) bool { return s.Untimed }, info, now)
-		if reason == "" && conf.RetentionBytes >= 0 && e.left-s.Bytes+tail >= conf.RetentionBytes {
+		end := min(s.End, row.End)
+		if reason == "" && conf.RetentionBytes >= 0 && e.left-s.Bytes+tail-growth.From(end) >= conf.RetentionBytes {
 			reason = tooLarge(conf, e.Bytes+e.left+tail)
 		}
-		end := min(s.End, row.End)
 		if reason == "" || end > snapshot.HighWatermark {
 			e.next = expiry(conf, info, now)
 			break

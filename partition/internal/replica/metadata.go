@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"sync/atomic"
 
+	"github.com/barnabas-mq/barnabas/internal/conversion"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
@@ -44,6 +45,15 @@ func (m *Metadata) logger() *slog.Logger {
 
 // Row returns the partition's latest metadata.
 func (m *Metadata) Row() *state.Partition { return m.row.Load() }
+
+// Growth returns what conversion has added to the records. Row may lack the latest, which has no new partition epoch.
+func (m *Metadata) Growth() conversion.Growth {
+	row, ok := m.env.View().Partition(m.tp.Topic, m.tp.Partition)
+	if !ok {
+		return nil
+	}
+	return row.Growth
+}
 
 // Config returns the topic's configuration.
 func (m *Metadata) Config() *TopicConfig { return m.conf.Load() }
