@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"slices"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/mirror/extension"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -213,6 +215,9 @@ func topicMetadata(v *state.View, c *call, req *kmsg.MetadataRequest, t *state.T
 	out.Partitions = make([]kmsg.MetadataResponseTopicPartition, 0, t.Partitions)
 	v.Partitions(t.Name, func(n int32, p *state.Partition) bool {
 		out.Partitions = append(out.Partitions, partitionMetadata(v, req.Version, t, n, p))
+		if len(p.Growth) > 0 && strings.HasPrefix(c.clientID, extension.ClientPrefix) {
+			extension.SetGrowth(&out.Partitions[n].UnknownTags, p.Growth)
+		}
 		return true
 	})
 	return out

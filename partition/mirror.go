@@ -3,6 +3,7 @@ package partition
 import (
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/conversion"
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
@@ -25,6 +26,9 @@ type MirrorStatus struct {
 	Unverified    bool      // the copy may have missed tombstones or markers
 	Retaining     bool      // the copy still has records that the source has deleted
 	RolledBack    bool      // the partition is ready for the failover in progress
+
+	Growth    conversion.Span // from conversion, as far as the metadata lacks it
+	SizeLimit int64           // the retention.bytes that applies after a promotion, or 0
 }
 
 // MirrorStatus lists the mirrored partitions that this broker leads, in no order.

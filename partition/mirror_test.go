@@ -26,17 +26,19 @@ import (
 type mirrorFixture struct {
 	*cluster
 	topic id.TopicID
+	fake  *kfake.Cluster
 
 	source     sync.Mutex
 	start, end id.Offset
 	batches    []record.Batch
+	servesV1   bool // the source stores message format v1
 }
 
 func newMirrorFixture(t *testing.T, start id.Offset) *mirrorFixture {
 	t.Parallel()
 	fake := kfake.MustCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
 	t.Cleanup(fake.Close)
-	f := &mirrorFixture{cluster: newCluster(t, 3, Config{}), topic: id.TopicID{1}, start: start, end: start}
+	f := &mirrorFixture{cluster: newCluster(t, 3, Config{}), topic: id.TopicID{1}, fake: fake, start: start, end: start}
 	for _, key := range []kmsg.Key{kmsg.Fetch, kmsg.ListOffsets} {
 		fake.ControlKey(key.Int16(), func(req kmsg.Request) (kmsg.Response, error, bool) {
 			fake.KeepControl()
@@ -85,6 +87,13 @@ func (f *mirrorFixture) serve(request kmsg.Request) kmsg.Response {
 		p.LogStartOffset, p.HighWatermark = int64(f.start), int64(f.end)
 		if i := slices.IndexFunc(f.batches, func(b record.Batch) bool { return b.LastOffset() >= at }); i >= 0 {
 			p.RecordBatches = bytes.Clone(f.batches[i])
+		}
+		if f.servesV1 {
+			down, err := record.NewCodecs(0).DownConvert(nil, p.RecordBatches, record.DownRules{Magic: 1, MaxBytes: 1 << 20})
+			if err != nil {
+				f.t.Error(err)
+			}
+			p.RecordBatches = down.Set
 		}
 	}
 	return &kmsg.FetchResponse{Version: req.Version, Topics: []kmsg.FetchResponseTopic{{Topic: "t", TopicID: req.Topics[0].TopicID,

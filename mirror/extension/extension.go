@@ -1,5 +1,6 @@
-// Package extension defines the two additions to the Kafka protocol with which a mirror reads the
-// offsets and log ends of a barnabas source as of one metadata index (docs/design/mirroring.md).
+// Package extension defines the additions to the Kafka protocol with which a mirror reads a barnabas
+// source: its offsets and log ends as of one metadata index, and the growth of its converted records
+// (docs/design/mirroring.md).
 package extension
 
 import (
@@ -8,13 +9,17 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/internal/conversion"
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
 // ClientPrefix begins the client ID of every mirror. Other clients never receive the index.
 const ClientPrefix = "barnabas-mirror-"
 
-const indexTag = 10100
+const (
+	indexTag  = 10100
+	growthTag = 10101
+)
 
 // SetIndex tags a ListGroups or OffsetFetch response with the index at which it was read.
 func SetIndex(tags *kmsg.Tags, index id.Index) {
@@ -29,6 +34,26 @@ func Index(tags *kmsg.Tags) (index id.Index) {
 		}
 	})
 	return index
+}
+
+// SetGrowth tags a partition of a Metadata response with its growth.
+func SetGrowth(tags *kmsg.Tags, g conversion.Growth) {
+	var value []byte
+	for _, s := range g {
+		value = binary.BigEndian.AppendUint64(value, uint64(s.End))
+		value = binary.BigEndian.AppendUint64(value, uint64(s.Bytes))
+	}
+	tags.Set(growthTag, value)
+}
+
+// Growth returns what SetGrowth stored, or nil.
+func Growth(tags *kmsg.Tags) (g conversion.Growth) {
+	tags.Each(func(tag uint32, value []byte) {
+		for ; tag == growthTag && len(value) >= 16; value = value[16:] {
+			g = g.With(conversion.Span{From: g.End(), To: id.Offset(binary.BigEndian.Uint64(value)), Bytes: int64(binary.BigEndian.Uint64(value[8:]))})
+		}
+	})
+	return g
 }
 
 // EndAt returns the ListOffsets timestamp that asks for the offset between the commit markers that

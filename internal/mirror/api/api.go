@@ -14,6 +14,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/conversion"
 )
 
 // Handler runs an action on a mirror. Describe without a name lists all mirrors, without their partitions.
@@ -140,13 +142,16 @@ type Partition struct {
 	ContactSeconds   float64 `json:"contactSeconds"` // since the source last responded
 	OpenTransactions int     `json:"openTransactions"`
 
-	// The controller needs the rest for checkpoints. See partition.MirrorStatus.
+	// The controller needs the rest for checkpoints and promotions. See partition.MirrorStatus.
 	Start         int64 `json:"start,omitempty"`
 	CompactedTo   int64 `json:"compactedTo,omitempty"`
 	Transactional bool  `json:"transactional,omitempty"`
 	Unverified    bool  `json:"unverified,omitempty"`
 	Retaining     bool  `json:"retaining,omitempty"`
 	RolledBack    bool  `json:"rolledBack,omitempty"`
+
+	Growth    conversion.Span `json:"growth,omitzero"`
+	SizeLimit int64           `json:"sizeLimit,omitempty"`
 }
 
 // Name returns topic-partition.

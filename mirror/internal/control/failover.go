@@ -72,6 +72,10 @@ func (s *Service) failover(ctx context.Context, m *state.Mirror, req api.Request
 		resp.SetAside = slices.DeleteFunc(setAside(s.View(), resp.Topics), func(a api.SetAside) bool { return a.Time.UnixMilli() < plan.TimeMs })
 	}
 	resp.Partitions = f.report(ends)
+	err = s.allowForGrowth(ctx, req, resp.Partitions, f.warnings)
+	if err != nil {
+		return nil, err
+	}
 	resp.Warnings = f.warnings.lines()
 	return resp, s.makeWritable(ctx, m, req, topics, remote, 0)
 }

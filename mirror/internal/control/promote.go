@@ -128,6 +128,11 @@ func (s *Service) promoteOver(ctx context.Context, l *link, m *state.Mirror, req
 	if len(resp.Waiting) > 0 {
 		return resp, nil
 	}
+	err = s.allowForGrowth(ctx, req, resp.Partitions, now.notes)
+	if err != nil {
+		return nil, err
+	}
+	resp.Warnings = now.notes.lines()
 	if err := s.makeWritable(ctx, m, req, now.selected, now.remote, producerID); err != nil || req.DryRun {
 		return resp, err
 	}

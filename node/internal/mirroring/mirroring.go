@@ -191,7 +191,8 @@ func (mr *Router) ledMirrors() map[string][]api.Partition {
 	for _, s := range mr.Parts.MirrorStatus() {
 		p := api.Partition{Topic: s.Topic, Partition: s.Partition, State: cmp.Or(s.Fault, api.Mirroring), Reason: s.Reason, End: int64(s.HighWatermark),
 			LagSeconds: s.SinceCaughtUp.Seconds(), ContactSeconds: s.SinceContact.Seconds(), OpenTransactions: s.OpenTransactions,
-			Start: int64(s.Start), CompactedTo: int64(s.CompactedTo), Transactional: s.Transactional, Unverified: s.Unverified, Retaining: s.Retaining, RolledBack: s.RolledBack}
+			Start: int64(s.Start), CompactedTo: int64(s.CompactedTo), Transactional: s.Transactional, Unverified: s.Unverified, Retaining: s.Retaining, RolledBack: s.RolledBack,
+			Growth: s.Growth, SizeLimit: s.SizeLimit}
 		p.SetSourceEnd(int64(s.SourceEnd))
 		led[s.Mirror] = append(led[s.Mirror], p)
 	}

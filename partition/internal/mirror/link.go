@@ -80,6 +80,7 @@ func (l *link) run(ctx context.Context) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	l.env.Go(func(context.Context) { l.serveFailovers(ctx) })
+	l.env.Go(func(context.Context) { l.recordGrowth(ctx) })
 	var s *session
 	defer func() { s.close() }()
 	for clock.Sleep(ctx, minStepInterval) {

@@ -98,7 +98,8 @@ func (s *sink) reportRewind(ctx context.Context, snap replica.Snapshot) error {
 func propose(ctx context.Context, e *env.Env, cmd *statepb.Command) (*statepb.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, env.ProposeTimeout)
 	defer cancel()
-	cmd.Version, cmd.Level = state.CommandVersion, feature.Mirrors
+	cmd.Version = state.CommandVersion
+	cmd.Level = max(cmd.Level, feature.Mirrors)
 	res, err := e.Propose(ctx, cmd)
 	if err == nil && res.Code != statepb.Code_OK {
 		err = errors.New(res.Text)

@@ -12,8 +12,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/internal/conversion"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/parallel"
+	"github.com/barnabas-mq/barnabas/mirror/extension"
 	"github.com/barnabas-mq/barnabas/mirror/source"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/fetcher"
@@ -162,9 +164,10 @@ func (s *session) refresh(ctx context.Context, m *state.Mirror, sinks []*sink) e
 	for _, sink := range sinks {
 		if local, ok := s.link.env.View().TopicByID(sink.replica.TopicID); !ok {
 			continue
-		} else if r, err := findRoute(topics[local.Name], sink.replica.ID, local.SourceID); err != nil {
+		} else if r, growth, err := findRoute(topics[local.Name], sink.replica.ID, local.SourceID); err != nil {
 			sink.fail(err)
 		} else {
+			sink.inheritGrowth(growth)
 			routes[sink.Key()], byLeader[r.leader] = r, append(byLeader[r.leader], r)
 		}
 	}
@@ -183,24 +186,25 @@ func (s *session) refresh(ctx context.Context, m *state.Mirror, sinks []*sink) e
 	return nil
 }
 
-func findRoute(t *kmsg.MetadataResponseTopic, tp id.TopicPartition, sourceID id.TopicID) (route, error) {
+// findRoute also returns the growth that a barnabas source reports.
+func findRoute(t *kmsg.MetadataResponseTopic, tp id.TopicPartition, sourceID id.TopicID) (route, conversion.Growth, error) {
 	switch {
 	case t == nil || t.ErrorCode == kerr.UnknownTopicOrPartition.Code:
-		return route{}, errDeleted
+		return route{}, nil, errDeleted
 	case t.ErrorCode != 0:
-		return route{}, kerr.ErrorForCode(t.ErrorCode)
+		return route{}, nil, kerr.ErrorForCode(t.ErrorCode)
 	case sourceID != id.TopicID{} && t.TopicID != [16]byte{} && t.TopicID != sourceID:
-		return route{}, errRecreated
+		return route{}, nil, errRecreated
 	}
 	i := slices.IndexFunc(t.Partitions, func(p kmsg.MetadataResponseTopicPartition) bool { return p.Partition == tp.Partition })
 	if i < 0 {
-		return route{}, errDeleted
+		return route{}, nil, errDeleted
 	}
 	p := t.Partitions[i]
 	if p.Leader < 0 {
-		return route{}, kerr.LeaderNotAvailable
+		return route{}, nil, kerr.LeaderNotAvailable
 	}
-	return route{tp, t.TopicID, id.BrokerID(p.Leader), id.LeaderEpoch(p.LeaderEpoch)}, nil
+	return route{tp, t.TopicID, id.BrokerID(p.Leader), id.LeaderEpoch(p.LeaderEpoch)}, extension.Growth(&p.UnknownTags), nil
 }
 
 // forEach runs a job on each partition. It uses a client of its own, whose requests do not queue behind long polls.

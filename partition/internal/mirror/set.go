@@ -31,6 +31,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/conversion"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
@@ -49,6 +50,9 @@ type Status struct {
 
 	Start, CompactedTo                               id.Offset
 	Transactional, Unverified, Retaining, RolledBack bool
+
+	Growth    conversion.Span
+	SizeLimit int64
 }
 
 // Set has one link for each mirror of which this broker leads a partition.

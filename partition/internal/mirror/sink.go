@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/barnabas-mq/barnabas/internal/conversion"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
@@ -59,6 +60,8 @@ type sink struct {
 	sourceStart, sourceEnd id.Offset
 	gaps                   gaps
 	rolledBack             rollback
+	growth                 growthMeter
+	sourceGrowth           conversion.Growth
 }
 
 func (s *sink) String() string              { return s.replica.String() }
@@ -160,6 +163,7 @@ func (s *sink) copy(snap replica.Snapshot, asked id.Offset, res *replication.Res
 			return err
 		}
 	}
+	decodedBytes := len(batches)
 	batches = from(batches, l.LogEnd())
 	if asked > l.LogEnd() {
 		if err := s.skipPurged(snap, asked, batches, res); err != nil {
@@ -174,6 +178,9 @@ func (s *sink) copy(snap replica.Snapshot, asked id.Offset, res *replication.Res
 	}
 	if invalid != nil {
 		return s.corrupt(l.LogEnd(), invalid)
+	}
+	if err := s.measureGrowth(snap, res.Records, decodedBytes); err != nil {
+		return err
 	}
 	if p := s.replica.Meta.MirrorCheckpoint(); p != nil { // after a failover, groups may resume there
 		start = min(start, id.Offset(p.Start))
@@ -333,5 +340,9 @@ func (s *sink) status() (Status, bool) {
 	start := s.replica.Meta.ClientStart(snap.Log.LogStart())
 	st.Start, st.Retaining = max(start, s.skipTo), start < s.sourceStart
 	st.Unverified, st.RolledBack = s.gaps.unverified > 0, failingOver && s.rolledBack == wanted
+	st.Growth = s.growth.within(start, st.End)
+	if conf := s.replica.Config(); conf.Deletes {
+		st.SizeLimit = max(conf.RetentionBytes, 0)
+	}
 	return st, true
 }

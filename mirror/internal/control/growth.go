@@ -1,0 +1,75 @@
+package control
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"strconv"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/mirror/api"
+	"github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// allowForGrowth keeps retention.bytes from deleting converted records earlier than the source would.
+// It precedes the promotion, with which retention begins.
+func (s *Service) allowForGrowth(ctx context.Context, req api.Request, partitions []api.Partition, warnings findings) error {
+	v := s.View()
+	var commands []*statepb.Command
+	if v.Level() >= state.GrowthLevel {
+		commands = remainingGrowth(v, partitions, warnings)
+	} else {
+		commands = raisedLimits(partitions, warnings)
+	}
+	for _, cmd := range commands {
+		err := s.apply(ctx, req, cmd)
+		if err != nil {
+			return fmt.Errorf("cannot allow for the growth of converted records: %w: run the command again", err)
+		}
+	}
+	return nil
+}
+
+// remainingGrowth records what the leaders have measured since they last did that themselves.
+func remainingGrowth(v *state.View, partitions []api.Partition, warnings findings) []*statepb.Command {
+	var items []*statepb.PartitionGrowth
+	for _, p := range partitions {
+		t, exists := v.Topic(p.Topic)
+		row, _ := v.Partition(p.Topic, p.Partition)
+		if !exists || row == nil {
+			continue
+		}
+		if !p.Growth.IsEmpty() {
+			items = append(items, &statepb.PartitionGrowth{TopicId: t.ID[:], Partition: p.Partition, LogStart: p.Start,
+				From: int64(p.Growth.From), To: int64(p.Growth.To), Bytes: p.Growth.Bytes})
+		}
+		hasGrown := row.Growth.With(p.Growth).From(id.Offset(p.Start)) > 0
+		if hasGrown && p.SizeLimit > 0 {
+			warnings.add(p.Topic, "larger in message format 2: the copied records stay as long as at the source, but if producers send "+
+				"few messages per request, raise retention.bytes to keep as many new ones")
+		}
+	}
+	return state.GrowthCommands(items)
+}
+
+// raisedLimits raises each limit by the largest growth among the topic's partitions. It is for a
+// cluster that cannot record growth. If the promotion then fails, the next sync restores the source's value.
+func raisedLimits(partitions []api.Partition, warnings findings) (commands []*statepb.Command) {
+	limits := map[string]int64{}
+	for _, p := range partitions {
+		fitsSetting := p.SizeLimit <= math.MaxInt64-p.Growth.Bytes
+		if p.Growth.Bytes > 0 && p.SizeLimit > 0 && fitsSetting {
+			limits[p.Topic] = max(limits[p.Topic], p.SizeLimit+p.Growth.Bytes)
+		}
+	}
+	for topic, limit := range limits {
+		entry := &statepb.ConfigEntry{Name: setting.RetentionBytes.Name, Value: strconv.FormatInt(limit, 10)}
+		commands = append(commands, &statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{
+			Type: "topics", Name: topic, ZnodeVersion: -1, Entries: []*statepb.ConfigEntry{entry}}}})
+		warnings.add(fmt.Sprintf("%s (to %d)", topic, limit), fmt.Sprintf("retention.bytes is raised, because the records are larger in message format 2 "+
+			"and the cluster is below feature level %d", state.GrowthLevel))
+	}
+	return commands
+}
