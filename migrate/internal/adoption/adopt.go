@@ -83,7 +83,7 @@ func (h *Host) Adopt(ctx context.Context) (*ImportReport, error) {
 		if offer.Logs, stats, err = kafkalog.Finish(ctx, h.dirs(), in.cluster.TopicIDs(), h.importOptions(in)); err != nil {
 			return nil, err
 		}
-		offer.SizeLimits, err = h.importedSizeLimits(in, offer.Logs)
+		offer.Disks, err = h.importedDiskSizes(in, offer.Logs)
 		if err != nil {
 			return nil, err
 		}

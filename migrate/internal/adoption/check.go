@@ -60,7 +60,9 @@ func (h *Host) CheckFor(ctx context.Context, o SwitchOptions) (*CheckReport, err
 	pending := r.addSurveys(surveys, budget)
 	r.forecastSpace(measureWrites(ctx, r.Dirs))
 	r.forecastRebuild(surveys, emptyDiskSpace)
-	r.reportSizeLimits(planSizeLimits(surveyedSizes(surveys), h.retentionLimits(in), r.LinksOldSegments, emptyDiskSpace))
+	limits := outgrownLimits(diskSizes(surveyedSizes(surveys), h.retentionLimits(in), r.LinksOldSegments, emptyDiskSpace))
+	r.Findings.warnOfScaledLimits(limits)
+	r.Findings.warnOfKeptLimits(limits)
 	r.warnOfCompaction(surveys, budget, h.compactedTopics(in))
 	if len(surveys) == len(h.disks) { // otherwise the cause has been reported
 		r.Expired = h.previewRetention(ctx, in, &r.Findings)

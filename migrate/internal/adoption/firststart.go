@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"path/filepath"
 	"slices"
 	"time"
@@ -25,7 +24,7 @@ type adoptionOffer struct {
 	Share      *kafkameta.Share
 	Logs       []kafkalog.Summary
 	Properties map[string]string
-	SizeLimits sizeLimits
+	Disks      []diskSize
 	Node       state.Broker // set at the first start
 }
 
@@ -35,8 +34,7 @@ type adoption struct {
 	Members  []raftmeta.Member
 	Leaders  []leaderLog
 	Findings Findings
-	Raised   []string `json:",omitempty"` // the topics whose retention.bytes allows for the growth of their logs
-	Zxid     int64    // of the copy of ZooKeeper that was adopted; 0 before release 0.6.0
+	Zxid     int64 // of the copy of ZooKeeper that was adopted; 0 before release 0.6.0
 }
 
 type leaderLog struct {
@@ -196,7 +194,7 @@ func (n *Node) decide(_ context.Context, offerOf func(id.BrokerID) (*adoptionOff
 	a := &adoption{}
 	brokers := n.exchange.participants()
 	fingerprints := map[id.BrokerID]string{}
-	var limits []sizeLimits
+	var disks []diskSize
 	for i, b := range brokers {
 		offer, err := offerOf(b)
 		if err != nil {
@@ -208,7 +206,7 @@ func (n *Node) decide(_ context.Context, offerOf func(id.BrokerID) (*adoptionOff
 		if i == 0 {
 			in.Properties = offer.Properties
 		}
-		limits = append(limits, offer.SizeLimits)
+		disks = append(disks, offer.Disks...)
 		fingerprints[b] = offer.Cluster.Fingerprint()
 		in.Logs[b] = offer.Logs
 		in.Shares = append(in.Shares, offer.Share)
@@ -220,8 +218,8 @@ func (n *Node) decide(_ context.Context, offerOf func(id.BrokerID) (*adoptionOff
 		a.Members = append(a.Members, raftmeta.Member{Server: server, Voter: i == 0 || amongThreeVoters})
 	}
 	a.Zxid = in.Cluster.Zxid
-	in.RaisedLimits = raisedLimits(limits)
-	a.Raised = slices.Sorted(maps.Keys(in.RaisedLimits))
+	limits := outgrownLimits(disks)
+	in.ScaledLimits = scaledLimits(limits)
 	newest := in.Cluster.Fingerprint()
 	outdated := slices.DeleteFunc(brokers, func(b id.BrokerID) bool { return fingerprints[b] == newest })
 	if len(outdated) > 0 {
@@ -231,6 +229,7 @@ func (n *Node) decide(_ context.Context, offerOf func(id.BrokerID) (*adoptionOff
 	result, err := kafkameta.Build(in)
 	if err == nil {
 		a.Findings = result.Findings
+		a.Findings.warnOfKeptLimits(limits)
 		err = a.Findings.Err()
 	}
 	if err != nil {
@@ -258,9 +257,6 @@ func (n *Node) installLogs(ctx context.Context, a *adoption, log *slog.Logger) e
 				return fmt.Errorf("the imported logs in %s are missing: run `barnabas migrate rollback --discard` on every host and adopt again", dir.Target)
 			}
 			results, err := kafkalog.Align(ctx, []kafkalog.Dir{dir}, leaders)
-			if err == nil {
-				err = kafkalog.ForgetGrowth(dir, a.Raised)
-			}
 			if err != nil {
 				return err
 			}

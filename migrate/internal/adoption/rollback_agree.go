@@ -45,7 +45,9 @@ func (d *rollbackDecision) plan() (*state.View, *kafkameta.Rollback, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	plan, err := kafkameta.PlanRollback(s.View(), d.Input)
+	in := d.Input
+	in.Leaders = d.Leaders
+	plan, err := kafkameta.PlanRollback(s.View(), in)
 	return s.View(), plan, err
 }
 

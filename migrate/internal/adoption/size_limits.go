@@ -1,6 +1,7 @@
 package adoption
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math"
@@ -12,151 +13,213 @@ import (
 )
 
 // Conversion enlarges small messages, so retention.bytes would keep fewer of them than Kafka does. The
-// migration allows for that growth in exactly one of two ways:
-//   - It raises the topic's limit. That holds for every replica, but uses the space for good. Every
-//     broker of the topic must therefore have converted its segments, and have disks for the raised limits.
-//   - Otherwise the limit stays, and the imported replicas count their old segments at Kafka's size. A
-//     replica that fetches them later cannot, and deletes them earlier while it leads.
+// migration allows for a topic's growth in exactly one of two ways:
+//   - It scales the limit by the growth's ratio. That also covers new records, which grow as much if
+//     they come one to a request, but it uses the space for good. The disks must therefore hold it.
+//   - Otherwise the metadata records each partition's growth, which retention leaves out until the old
+//     records are deleted.
 
-// sizeLimits is what one broker contributes to that choice.
-type sizeLimits struct {
-	MayRaise bool
-	Topics   map[string]sizeLimit // of which the broker has replicas
+// diskSize is what a broker reports about one disk for that choice.
+type diskSize struct {
+	Capacity int64 // negative if it is unknown
+	// LinksOld rules out a scaled limit. Linked segments count at Kafka's size, so it would allow for their growth again.
+	LinksOld bool
+	Replicas []replicaSize
 }
 
-// sizeLimit is a topic's retention.bytes, which is negative if there is none, and the bytes that
-// conversion adds to the replica that grows most.
-type sizeLimit struct{ Bytes, Growth int64 }
-
-func (l sizeLimit) isOutgrown() bool { return l.Bytes >= 0 && l.Growth > 0 }
-
-func (l sizeLimit) raised() int64 { return l.Bytes + min(l.Growth, math.MaxInt64-l.Bytes) }
-
-// replicaSize describes a replica in a log directory, after conversion.
 type replicaSize struct {
-	id.TopicPartition
-	dir           string
-	bytes, growth int64
+	Topic  string
+	Bytes  int64 // in Kafka
+	Growth int64 // that conversion adds
+	Limit  int64 // retention.bytes; negative if there is none
+	// EndsInV2 means that Kafka stores new records in format v2 too, so that only old ones grow.
+	EndsInV2 bool
 }
 
-// planSizeLimits ignores replicas without an entry in limits, which are not assigned to this broker.
-func planSizeLimits(replicas []replicaSize, limits map[id.TopicPartition]kafkalog.Retention, linksOld bool, capacity func(dir string) int64) sizeLimits {
-	plan := sizeLimits{MayRaise: !linksOld, Topics: map[string]sizeLimit{}}
+// replicaInDir is a replicaSize without its Limit.
+type replicaInDir struct {
+	replicaSize
+	partition int32
+	dir       string
+}
+
+// diskSizes groups replicas by disk. Those without an entry in limits are not assigned to this broker,
+// and only take space.
+func diskSizes(replicas []replicaInDir, limits map[id.TopicPartition]kafkalog.Retention, linksOld bool, capacity func(dir string) int64) (disks []diskSize) {
+	diskOfDir, diskOfDevice := map[string]int{}, map[uint64]int{}
 	for _, r := range replicas {
-		if limit, assigned := limits[r.TopicPartition]; assigned {
-			plan.Topics[r.Topic] = sizeLimit{limit.Bytes, max(plan.Topics[r.Topic].Growth, r.growth)}
+		if _, known := diskOfDir[r.dir]; !known {
+			device := kafkalog.Device(r.dir)
+			if _, known := diskOfDevice[device]; !known {
+				diskOfDevice[device] = len(disks)
+				disks = append(disks, diskSize{Capacity: capacity(r.dir), LinksOld: linksOld})
+			}
+			diskOfDir[r.dir] = diskOfDevice[device]
 		}
-	}
-	deviceOf, space := map[string]uint64{}, map[uint64]float64{}
-	use := map[uint64]diskUse{}
-	for _, r := range replicas {
-		device, known := deviceOf[r.dir]
-		if !known {
-			device = kafkalog.Device(r.dir)
-			deviceOf[r.dir] = device
-			space[device] = float64(capacity(r.dir)) // negative if it is unknown
-		}
-		limit, assigned := plan.Topics[r.Topic]
+		limit, assigned := limits[id.TopicPartition{Topic: r.Topic, Partition: r.partition}]
+		r.Limit = limit.Bytes
 		if !assigned {
-			limit.Bytes = -1
+			r.Topic = ""
+			r.Limit = -1
 		}
-		use[device] = use[device].with(r, limit)
+		d := &disks[diskOfDir[r.dir]]
+		d.Replicas = append(d.Replicas, r.replicaSize)
 	}
-	for device, u := range use {
-		if !u.fitsAfterRaise(space[device]) {
-			plan.MayRaise = false
-		}
-	}
-	return plan
+	return disks
 }
 
-// diskUse sums the replicas on one disk. A sum of limits may overflow an integer.
-type diskUse struct {
-	now, atLimits float64 // in Kafka's format
-	growth        float64 // that conversion and the raised limits add
+// spare returns the space that higher limits may take. Limits that exceed the disk anyway do not
+// protect it, so then only the present sizes count. A sum of limits may overflow an integer.
+func (d diskSize) spare() float64 {
+	var now, atLimits, growth float64
+	for _, r := range d.Replicas {
+		now += float64(r.Bytes)
+		atLimits += float64(max(r.Bytes, r.Limit))
+		growth += float64(r.Growth)
+	}
+	capacity := float64(d.Capacity)
+	if atLimits > capacity {
+		return capacity - now - growth
+	}
+	return capacity - atLimits - growth
 }
 
-func (u diskUse) with(r replicaSize, limit sizeLimit) diskUse {
-	size, growth := r.bytes-r.growth, r.growth
-	if limit.Bytes >= 0 {
-		growth = limit.Growth
-	}
-	return diskUse{u.now + float64(size), u.atLimits + float64(max(size, limit.Bytes)), u.growth + float64(growth)}
+// outgrownLimit is the retention.bytes of a topic whose new records may grow.
+type outgrownLimit struct {
+	topic        string
+	kafka        int64   // the highest among its brokers
+	scaled       int64   // holds the same records in format v2
+	fewerRecords float64 // the fraction that the unscaled limit loses
+	fits         bool    // the disks can hold the scaled limit
 }
 
-// fitsAfterRaise reports whether the raise leaves the disk as safe as it is. Limits that exceed the disk
-// anyway do not protect it, so then only the present sizes count.
-func (u diskUse) fitsAfterRaise(space float64) bool {
-	if u.atLimits > space {
-		return u.now+u.growth <= space
-	}
-	return u.atLimits+u.growth <= space
-}
-
-// raisedLimits combines the plans of all brokers, and returns each new retention.bytes by topic.
-func raisedLimits(brokers []sizeLimits) map[string]int64 {
-	topics, kept := map[string]sizeLimit{}, map[string]bool{}
-	for _, b := range brokers {
-		for name, l := range b.Topics {
-			topics[name] = sizeLimit{max(topics[name].Bytes, l.Bytes), max(topics[name].Growth, l.Growth)}
-			kept[name] = kept[name] || !b.MayRaise || l.Bytes < 0
-		}
-	}
-	raised := map[string]int64{}
-	for name, l := range topics {
-		if l.isOutgrown() && !kept[name] {
-			raised[name] = l.raised()
+// outgrownLimits returns the limits by topic name. Those that need the least space get it first.
+func outgrownLimits(disks []diskSize) (limits []outgrownLimit) {
+	replicas := map[string][]replicaSize{}
+	diskOf := map[string][]int{} // of each entry in replicas
+	spare := make([]float64, len(disks))
+	for i, d := range disks {
+		spare[i] = d.spare()
+		for _, r := range d.Replicas {
+			replicas[r.Topic] = append(replicas[r.Topic], r)
+			diskOf[r.Topic] = append(diskOf[r.Topic], i)
 		}
 	}
-	return raised
+	for _, topic := range slices.Sorted(maps.Keys(replicas)) {
+		if l, outgrown := scaleLimit(replicas[topic]); outgrown {
+			limits = append(limits, l)
+		}
+	}
+	slices.SortStableFunc(limits, func(a, b outgrownLimit) int { return cmp.Compare(a.scaled-a.kafka, b.scaled-b.kafka) })
+	for i := range limits {
+		l := &limits[i]
+		left := slices.Clone(spare)
+		l.fits = true
+		for n, r := range replicas[l.topic] {
+			disk := diskOf[l.topic][n]
+			left[disk] -= float64(l.scaled - r.Limit - r.Growth) // spare has deducted the present growth
+			l.fits = l.fits && left[disk] >= 0 && !disks[disk].LinksOld
+		}
+		if l.fits {
+			spare = left
+		}
+	}
+	slices.SortFunc(limits, func(a, b outgrownLimit) int { return strings.Compare(a.topic, b.topic) })
+	return limits
 }
 
-// importedSizeLimits plans with the sizes of a finished import.
-func (h *Host) importedSizeLimits(in *inspection, logs []kafkalog.Summary) (sizeLimits, error) {
+// scaleLimit scales a topic's limit for the replica that grows most.
+func scaleLimit(replicas []replicaSize) (l outgrownLimit, outgrown bool) {
+	l.topic = replicas[0].Topic
+	for _, r := range replicas {
+		if r.Limit <= 0 {
+			return l, false
+		}
+		l.kafka = max(l.kafka, r.Limit)
+	}
+	var raise float64
+	for _, r := range replicas {
+		if r.Growth <= 0 || r.Bytes <= 0 {
+			continue
+		}
+		// A full partition exceeds its limit by up to a segment, and all of its growth must fit.
+		raise = max(raise, math.Ceil(float64(r.Growth)*float64(l.kafka)/float64(min(r.Bytes, l.kafka))))
+		if !r.EndsInV2 {
+			l.fewerRecords = max(l.fewerRecords, float64(r.Growth)/float64(r.Bytes+r.Growth))
+		}
+	}
+	if unreachable := float64(l.kafka)+raise >= math.MaxInt64; unreachable { // Kafka 0.8 has no other way to say unlimited
+		return l, false
+	}
+	l.scaled = l.kafka + int64(raise)
+	return l, l.fewerRecords > 0
+}
+
+// scaledLimits returns each new retention.bytes by topic.
+func scaledLimits(limits []outgrownLimit) map[string]int64 {
+	scaled := map[string]int64{}
+	for _, l := range limits {
+		if l.fits {
+			scaled[l.topic] = l.scaled
+		}
+	}
+	return scaled
+}
+
+// importedDiskSizes describes the disks after a finished import.
+func (h *Host) importedDiskSizes(in *inspection, logs []kafkalog.Summary) ([]diskSize, error) {
 	dirOf := map[id.TopicPartition]string{}
 	for _, d := range h.dirs() {
 		paths, err := kafkalog.ListReplicas(d.Target)
 		if err != nil {
-			return sizeLimits{}, err
+			return nil, err
 		}
 		for tp := range paths {
 			dirOf[tp] = d.Source
 		}
 	}
-	var replicas []replicaSize
+	var replicas []replicaInDir
 	for _, l := range logs {
-		tp := id.TopicPartition{Topic: l.Topic, Partition: l.Partition}
-		replicas = append(replicas, replicaSize{tp, dirOf[tp], l.Bytes, l.GrowthBytes})
+		size := replicaSize{Topic: l.Topic, Bytes: l.SourceBytes, Growth: l.Growth.From(0), EndsInV2: l.EpochlessTo < l.End}
+		replicas = append(replicas, replicaInDir{size, l.Partition, dirOf[id.TopicPartition{Topic: l.Topic, Partition: l.Partition}]})
 	}
-	return planSizeLimits(replicas, h.retentionLimits(in), in.plan.LinksOldSegments, emptyDiskSpace), nil
+	return diskSizes(replicas, h.retentionLimits(in), in.plan.LinksOldSegments, emptyDiskSpace), nil
 }
 
-func surveyedSizes(surveys []kafkalog.DirSurvey) (replicas []replicaSize) {
+func surveyedSizes(surveys []kafkalog.DirSurvey) (replicas []replicaInDir) {
 	for _, s := range surveys {
 		for _, r := range s.Replicas {
-			replicas = append(replicas, replicaSize{id.TopicPartition{Topic: r.Topic, Partition: r.Partition}, s.Source, r.RebuiltBytes, r.GrowthBytes})
+			size := replicaSize{Topic: r.Topic, Bytes: r.Bytes, Growth: r.GrowthBytes, EndsInV2: slices.Contains(r.Formats, 2)}
+			replicas = append(replicas, replicaInDir{size, r.Partition, s.Source})
 		}
 	}
 	return replicas
 }
 
-// reportSizeLimits says what becomes of each limit that this broker's converted records outgrow.
-func (r *CheckReport) reportSizeLimits(plan sizeLimits) {
-	var changes, growths []string
-	for _, topic := range slices.Sorted(maps.Keys(plan.Topics)) {
-		if l := plan.Topics[topic]; l.isOutgrown() {
-			changes = append(changes, fmt.Sprintf("%s (from %d to about %d)", topic, l.Bytes, l.raised()))
-			growths = append(growths, fmt.Sprintf("%s (%s)", topic, FormatBytes(l.Growth)))
+// warnOfScaledLimits is for one broker's view of the limits, which another broker may overrule.
+func (f *Findings) warnOfScaledLimits(limits []outgrownLimit) {
+	var changes []string
+	for _, l := range limits {
+		if l.fits {
+			changes = append(changes, fmt.Sprintf("%s (from %d to about %d)", l.topic, l.kafka, l.scaled))
 		}
 	}
-	switch {
-	case len(changes) == 0:
-	case plan.MayRaise:
-		r.Findings.warn("lower it again once the old records have expired, or after a rollback",
-			"message format 2 is larger, so unless another broker keeps the limits, the migration raises retention.bytes of %s", strings.Join(changes, ", "))
-	default:
-		r.Findings.warn("if the disks have the space, raise it by that much before you replace a broker or reassign these topics",
-			"this broker keeps retention.bytes as it is, because a higher limit could fill a disk. A new replica that leads will delete old records "+
-				"earlier than Kafka would, because in message format 2 a partition is larger by up to this much: %s", strings.Join(growths, ", "))
+	if len(changes) > 0 {
+		f.warn("keep the new value while producers send few messages per request; a rollback restores Kafka's",
+			"message format 2 is larger, so unless another broker's check says otherwise, the migration raises retention.bytes of %s", strings.Join(changes, ", "))
+	}
+}
+
+func (f *Findings) warnOfKeptLimits(limits []outgrownLimit) {
+	var losses []string
+	for _, l := range limits {
+		if !l.fits {
+			losses = append(losses, fmt.Sprintf("%s (%.0f%% fewer; the same number needs %d)", l.topic, math.Ceil(100*l.fewerRecords), l.scaled))
+		}
+	}
+	if len(losses) > 0 {
+		f.warn("let the producers send batches, or raise retention.bytes once the disks have the space and the old records have expired",
+			"retention.bytes stays as it is, because old segments are linked or a higher limit could fill a disk. No migrated record is deleted early, "+
+				"but if producers send one message per request, these topics hold fewer new records than in Kafka: %s", strings.Join(losses, ", "))
 	}
 }

@@ -9,48 +9,64 @@ import (
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 )
 
-func TestSizeLimitIsRaisedOnlyForCopiesThatTheDiskHolds(t *testing.T) {
+func TestSizeLimitIsScaledOnlyForCopiesThatTheDiskHolds(t *testing.T) {
 	limits := map[id.TopicPartition]kafkalog.Retention{{Topic: "old"}: {Bytes: 400}, {Topic: "old", Partition: 1}: {Bytes: 400},
 		{Topic: "new"}: {Bytes: 100}, {Topic: "unlimited"}: {Bytes: -1}}
 	const needed = 2*540 + 100 + 70 + 5
+	const kept = "fewer new records than in Kafka: old (26% fewer; the same number needs 540)"
 	for _, c := range []struct {
 		links    bool
 		capacity int64
 		want     string
 	}{
 		{false, needed, "raises retention.bytes of old (from 400 to about 540)"},
-		{false, needed - 1, "this much: old (140 B)"},
-		{false, -1, "this much: old (140 B)"},
-		{true, needed, "this much: old (140 B)"},
+		{false, needed - 1, kept},
+		{false, -1, kept},
+		{true, needed, kept},
 	} {
-		var r CheckReport
 		replicas := surveyedSizes([]kafkalog.DirSurvey{
-			{Source: t.TempDir(), Replicas: []kafkalog.ReplicaSurvey{{Topic: "old", RebuiltBytes: 540, GrowthBytes: 140}, {Topic: "new"}}},
-			{Source: t.TempDir(), Replicas: []kafkalog.ReplicaSurvey{{Topic: "old", Partition: 1, RebuiltBytes: 4, GrowthBytes: 1},
-				{Topic: "unlimited", RebuiltBytes: 70, GrowthBytes: 20}, {Topic: "unassigned", RebuiltBytes: 5, GrowthBytes: 1}}}})
-		r.reportSizeLimits(planSizeLimits(replicas, limits, c.links, func(string) int64 { return c.capacity }))
-		if len(r.Findings) != 1 || !strings.HasSuffix(r.Findings[0].Message, c.want) {
-			t.Errorf("%+v: %v", c, r.Findings)
+			{Source: t.TempDir(), Replicas: []kafkalog.ReplicaSurvey{{Topic: "old", Bytes: 20, GrowthBytes: 7}, {Topic: "new"}}},
+			{Source: t.TempDir(), Replicas: []kafkalog.ReplicaSurvey{{Topic: "old", Partition: 1, Bytes: 4, GrowthBytes: 1},
+				{Topic: "unlimited", Bytes: 50, GrowthBytes: 20}, {Topic: "old", Partition: 9, Bytes: 4, GrowthBytes: 1}}}}) // the last is not assigned
+		outgrown := outgrownLimits(diskSizes(replicas, limits, c.links, func(string) int64 { return c.capacity }))
+		var findings Findings
+		findings.warnOfScaledLimits(outgrown)
+		findings.warnOfKeptLimits(outgrown)
+		if len(findings) != 1 || !strings.HasSuffix(findings[0].Message, c.want) {
+			t.Errorf("%+v: %v", c, findings)
 		}
 	}
 }
 
-func TestLimitsThatExceedTheDiskAnywayDoNotPreventARaise(t *testing.T) {
-	old, archive := id.TopicPartition{Topic: "old"}, id.TopicPartition{Topic: "archive"}
-	limits := map[id.TopicPartition]kafkalog.Retention{old: {Bytes: 400}, archive: {Bytes: 1 << 40}}
-	dir := t.TempDir()
-	replicas := []replicaSize{{old, dir, 540, 140}, {archive, dir, 10, 0}}
-	for capacity, want := range map[int64]bool{550: true, 549: false} {
-		if got := planSizeLimits(replicas, limits, false, func(string) int64 { return capacity }).MayRaise; got != want {
-			t.Errorf("with a disk of %d bytes, MayRaise is %t", capacity, got)
+func TestScaledLimits(t *testing.T) {
+	disk := func(capacity int64, replicas ...replicaSize) diskSize {
+		return diskSize{Capacity: capacity, Replicas: replicas}
+	}
+	replica := func(topic string, bytes, growth, limit int64) replicaSize {
+		return replicaSize{Topic: topic, Bytes: bytes, Growth: growth, Limit: limit}
+	}
+	const large = 1 << 50
+	half, archive := replica("a", 200, 70, 400), replica("archive", 10, 0, 1<<40)
+	for name, c := range map[string]struct {
+		disks []diskSize
+		want  int64 // the limit of topic a; 0 if it stays
+	}{
+		"half full":                    {[]diskSize{disk(large, half)}, 540},
+		"a segment above the limit":    {[]diskSize{disk(large, replica("a", 500, 175, 400))}, 575},
+		"the highest ratio and limit":  {[]diskSize{disk(large, half), disk(large, replica("a", 10, 5, 300))}, 600},
+		"not grown":                    {[]diskSize{disk(large, replica("a", 200, 0, 400))}, 0},
+		"new records are in format v2": {[]diskSize{disk(large, replicaSize{Topic: "a", Bytes: 200, Growth: 70, Limit: 400, EndsInV2: true})}, 0},
+		"unlimited on another broker":  {[]diskSize{disk(large, half), disk(large, replica("a", 200, 70, -1))}, 0},
+		"unlimited in Kafka 0.8":       {[]diskSize{disk(large, replica("a", 200, 70, math.MaxInt64))}, 0},
+		"an empty replica's disk fits": {[]diskSize{disk(large, half), disk(540, replica("a", 0, 0, 400))}, 540},
+		"an empty replica's is small":  {[]diskSize{disk(large, half), disk(539, replica("a", 0, 0, 400))}, 0},
+		"limits exceed the disk":       {[]diskSize{disk(350, half, archive)}, 540},
+		"and so would the raise":       {[]diskSize{disk(349, half, archive)}, 0},
+		"beside a topic that is large": {[]diskSize{disk(4540+70, replica("A", 200, 70, 4000), half)}, 540},
+		"after a topic that is small":  {[]diskSize{disk(540+53, half, replica("b", 20, 7, 40))}, 0},
+	} {
+		if got := scaledLimits(outgrownLimits(c.disks))["a"]; got != c.want {
+			t.Errorf("%s: got %d, want %d", name, got, c.want)
 		}
 	}
-}
-
-func TestAnyBrokerOfATopicCanKeepItsSizeLimit(t *testing.T) {
-	first := sizeLimits{true, map[string]sizeLimit{"a": {400, 100}, "unlimited elsewhere": {400, 100}, "not grown": {400, 0}, "huge": {math.MaxInt64 - 1, 5}}}
-	second := sizeLimits{true, map[string]sizeLimit{"a": {300, 140}, "unlimited elsewhere": {-1, 100}}}
-	expectEqual(t, raisedLimits([]sizeLimits{first, second}), map[string]int64{"a": 540, "huge": math.MaxInt64})
-	second.MayRaise = false
-	expectEqual(t, raisedLimits([]sizeLimits{second, first}), map[string]int64{"huge": math.MaxInt64})
 }

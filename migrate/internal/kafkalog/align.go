@@ -9,7 +9,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/parallel"
-	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
@@ -51,27 +50,6 @@ func Align(ctx context.Context, dirs []Dir, leaders map[id.TopicPartition]Summar
 		all = append(all, results...)
 	}
 	return all, nil
-}
-
-// ForgetGrowth makes retention count the imported replicas of some topics at their size in format v2.
-func ForgetGrowth(dir Dir, topics []string) error {
-	if len(topics) == 0 {
-		return nil
-	}
-	replicas, err := ListReplicas(dir.Target)
-	if err != nil {
-		return err
-	}
-	fsys, err := vfs.DeferSyncs(vfs.OS(), dir.Target)
-	if err != nil {
-		return err
-	}
-	for tp, path := range replicas {
-		if slices.Contains(topics, tp.Topic) {
-			err = errors.Join(err, log.ForgetConversion(fsys, path), fsys.SyncDir(path))
-		}
-	}
-	return errors.Join(err, fsys.FlushEach(), fsys.Close())
 }
 
 func (t *target) alignAll(ctx context.Context, leaders map[id.TopicPartition]Summary) ([]Alignment, error) {

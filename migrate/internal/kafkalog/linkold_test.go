@@ -260,24 +260,3 @@ func TestSurveyPredictsTheSizeOfANewReplica(t *testing.T) {
 		}
 	}
 }
-
-func TestGrowthIsAllowedForOnce(t *testing.T) {
-	for _, c := range []struct {
-		link       bool
-		raised     string
-		discounted bool
-	}{{false, "other", true}, {false, "events", false}, {true, "other", false}} {
-		k := newOldBroker(t, 0, record.None)
-		k.LinkOld = c.link
-		summary, _ := k.finish()
-		check(t, ForgetGrowth(k.Dir, []string{c.raised}))
-		l := openLog(t, k.imported())
-		segments, err := l.Segments()
-		check(t, err)
-		onDisk := segments[0].Size
-		check(t, log.DiscountConversion(l, segments))
-		if (segments[0].Size < onDisk) != c.discounted || summary.GrowthBytes != l.Size()-summary.SourceBytes {
-			t.Errorf("%+v: %d bytes count as %d; %+v", c, onDisk, segments[0].Size, summary)
-		}
-	}
-}

@@ -73,21 +73,17 @@ func (s *segmentState) convertedBytes() (size int64) {
 	return size
 }
 
-// growthOf returns a part's share of the bytes that conversion has added to a copy.
-func (s *segmentState) growthOf(p part) int64 {
-	size := s.convertedBytes()
-	if s.Linked || s.Synthetic || size <= s.Cursor.Position {
+// growth returns the bytes that the segment's records gain in format v2, even if it is linked.
+func (s *segmentState) growth() int64 {
+	if s.Synthetic {
 		return 0
 	}
-	return int64(float64(p.Size) / float64(size) * float64(size-s.Cursor.Position))
+	return max(s.convertedBytes()-s.Cursor.Position, 0)
 }
 
 func (r replicaState) parts() (parts []part) {
 	for _, s := range r.Segments {
-		for _, p := range s.Parts {
-			p.Growth = s.growthOf(p)
-			parts = append(parts, p)
-		}
+		parts = append(parts, s.Parts...)
 	}
 	return parts
 }

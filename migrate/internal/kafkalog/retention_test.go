@@ -3,6 +3,7 @@ package kafkalog
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -51,15 +52,27 @@ func TestRetentionCountsKafkasSizes(t *testing.T) {
 		k.LinkOld = linkOld
 		k.prepare()
 		k.produce(10)
-		k.finish()
+		summary, _ := k.finish()
 		l := openLog(t, k.imported())
 		segments, err := l.Segments()
 		check(t, err)
-		check(t, log.DiscountConversion(l, segments))
-		for i, s := range k.segments {
-			if want := int64(len(s.bytes())); segments[i].Size != want {
-				t.Errorf("LinkOld %t: segment %d counts as %d bytes, want %d", linkOld, s.base, segments[i].Size, want)
+		check(t, log.DiscountConversion(l, segments)) // the import has left no file that would count as well
+		var inKafka, stored int64
+		for _, s := range segments[len(k.segments):] {
+			stored += s.Size
+		}
+		for i, s := range slices.Backward(k.segments) {
+			inKafka += int64(len(s.bytes()))
+			stored += segments[i].Size
+			if got := stored - log.StoredGrowth(l, summary.Growth, s.base); got != inKafka {
+				t.Errorf("LinkOld %t: the segments from %d on count as %d bytes, want %d", linkOld, s.base, got, inKafka)
 			}
+		}
+		if got := int64(len(excerpts(t, l))) - summary.Growth.From(0); got != inKafka {
+			t.Errorf("LinkOld %t: a new replica counts as %d bytes, want %d", linkOld, got, inKafka)
+		}
+		if summary.GrowthBytes != l.Size()-summary.SourceBytes {
+			t.Errorf("LinkOld %t: %d bytes are stored: %+v", linkOld, l.Size(), summary)
 		}
 	}
 }

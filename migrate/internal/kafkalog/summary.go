@@ -3,6 +3,7 @@ package kafkalog
 import (
 	"slices"
 
+	"github.com/barnabas-mq/barnabas/internal/conversion"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/record"
@@ -32,6 +33,8 @@ type Summary struct {
 	TornBytes   int64 `json:"tornBytes,omitempty"`
 	// GrowthBytes is what conversion has added on disk. Linked segments add nothing.
 	GrowthBytes int64 `json:"growthBytes,omitempty"`
+	// Growth is what the records gain in format v2, including those of linked segments.
+	Growth conversion.Growth `json:"growth,omitempty"`
 
 	// CompactedTo is the offset below which replicas may differ because they compact independently.
 	CompactedTo id.Offset `json:"compactedTo,omitempty"`
@@ -61,7 +64,12 @@ func summarize(tp id.TopicPartition, state replicaState, imported *log.ImportedL
 		s.MaxCoordinatorEpoch = max(s.MaxCoordinatorEpoch, segment.MaxCoordinatorEpoch)
 		for _, p := range segment.Parts {
 			s.Bytes, s.End, s.Digest = s.Bytes+p.Size, p.End, s.Digest+p.Digest.Sum
-			s.GrowthBytes += segment.growthOf(p)
+		}
+		if grown := segment.growth(); grown > 0 {
+			s.Growth = s.Growth.With(conversion.Span{From: s.Growth.End(), To: s.End, Bytes: grown})
+		}
+		if !segment.Linked {
+			s.GrowthBytes += segment.growth()
 		}
 	}
 	epochs := imported.Epochs()

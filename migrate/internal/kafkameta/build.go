@@ -20,8 +20,9 @@ type Input struct {
 	Logs       map[id.BrokerID][]kafkalog.Summary
 	Properties map[string]string // of one broker
 	Now        time.Time
-	// RaisedLimits has the topics that get another retention.bytes, and its value.
-	RaisedLimits map[string]int64
+	// ScaledLimits has the topics that get another retention.bytes, and its value. That allows for
+	// their growth, so their partitions do not record it.
+	ScaledLimits map[string]int64
 	// Rehearsal means that Logs and Shares are those of one running broker.
 	Rehearsal bool
 }

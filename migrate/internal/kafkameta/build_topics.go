@@ -43,6 +43,7 @@ func (b *builder) addTopics() error {
 		if err := b.im.AddTopic(t.Name, t.ID, rows); err != nil {
 			return err
 		}
+		b.im.SetScaledLimit(t.Name, b.ScaledLimits[t.Name])
 		if stat, ok := b.Cluster.TopicStats[t.Name]; ok {
 			b.im.SetTopicStat(t.Name, importedStat(stat))
 		}
@@ -64,6 +65,9 @@ func (b *builder) partition(tp id.TopicPartition, p Partition) state.Partition {
 	}
 	leader := b.authoritative(tp, p)
 	b.leaders[tp] = logs[leader]
+	if _, scaled := b.ScaledLimits[tp.Topic]; !scaled {
+		row.Growth = logs[leader].Growth
+	}
 	row.ISR = []id.BrokerID{leader}
 	for _, replica := range p.Replicas {
 		l, ok := logs[replica]
@@ -146,9 +150,9 @@ func (b *builder) missing(broker id.BrokerID, partition string) {
 func (b *builder) topicConfig(t Topic) map[string]string {
 	values := map[string]string{}
 	maps.Copy(values, b.Cluster.Config("topics", t.Name))
-	if limit, raised := b.RaisedLimits[t.Name]; raised {
+	if limit, raised := b.ScaledLimits[t.Name]; raised {
 		values[setting.RetentionBytes.Name] = strconv.FormatInt(limit, 10)
-		b.warn("retention.bytes is raised, because the same records take more space in message format 2", "lower it again once they have expired",
+		b.warn("retention.bytes is raised, because the same records take more space in message format 2", "keep the new value while producers send few messages per request",
 			fmt.Sprintf("%s (to %d)", t.Name, limit))
 	}
 	return values

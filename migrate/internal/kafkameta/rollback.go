@@ -24,6 +24,8 @@ type RollbackInput struct {
 	// Present lists the brokers that take part, each of which completes its replicas from the leaders.
 	// It is nil in a rollback that version 0.2.0 began, where all keep the logs that they have.
 	Present []id.BrokerID `json:",omitempty"`
+	// Leaders has the authoritative logs by partition name, once they are known. Only warnings depend on it.
+	Leaders map[string]kafkalog.Position `json:"-"`
 }
 
 // Rollback is barnabas's final state in Kafka's form. It contains credentials.
@@ -252,7 +254,6 @@ func (p *planner) putTopic(t Topic) error {
 	if p.cleanOnly[t.Name] {
 		values[setting.UncleanLeaderElectionEnable.Name] = "false"
 	}
-	p.putJSON(configPath("topics", t.Name), configDoc{1, values})
 
 	effective := maps.Clone(values)
 	for _, key := range []string{setting.CleanupPolicy.Name, setting.MaxMessageBytes.Name} {
@@ -276,6 +277,8 @@ func (p *planner) putTopic(t Topic) error {
 	f.TopicIDs = p.topicIDs
 	f.Zstd = f.Zstd && !p.protocol.Before("2.1")
 	p.Formats[t.Name] = f
+	p.planSizeLimit(t.Name, f, values)
+	p.putJSON(configPath("topics", t.Name), configDoc{1, values})
 	return nil
 }
 

@@ -2,12 +2,14 @@ package kafkameta
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"strconv"
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -112,12 +114,56 @@ func (p *planner) topicConfig(topic string) map[string]string {
 		values[setting.CleanupPolicy.Name] = "compact"
 		p.cannotHold("settings", settingName("topics", topic, "delete in cleanup.policy"))
 	}
+	p.replaceNegativeLimits(values)
+	return values
+}
+
+func (p *planner) replaceNegativeLimits(values map[string]string) {
 	for _, key := range []string{setting.RetentionMs.Name, setting.RetentionBytes.Name} {
 		if values[key] == "-1" && p.Release.Before("0.9") { // it rejects negative values
 			values[key] = unlimited
 		}
 	}
-	return values
+}
+
+// planSizeLimit gives Kafka its own retention.bytes back, unless the records stay in format v2 and so
+// keep their growth. values are the settings of the topic in Kafka.
+func (p *planner) planSizeLimit(topic string, f kafkalog.Format, values map[string]string) {
+	t, exists := p.view.Topic(topic)
+	if !exists {
+		return
+	}
+	key := setting.RetentionBytes.Name
+	stillScaled := t.ScaledLimit > 0 && number(values, key, -1) == t.ScaledLimit
+	switch {
+	case f.Magic >= 2:
+		p.warnOfGrowth(topic, values)
+	case stillScaled:
+		delete(values, key)
+		if own, had := p.Source.Config("topics", topic)[key]; had {
+			values[key] = own
+		}
+		if p.Release.Before("1.1") { // the scaled limit has hidden a cluster-wide default
+			p.addClusterDefaults(topic, values)
+			p.replaceNegativeLimits(values)
+		}
+	}
+}
+
+// warnOfGrowth reports a topic whose converted records Kafka may delete early, because it counts all their bytes.
+func (p *planner) warnOfGrowth(topic string, values map[string]string) {
+	var growth int64
+	p.view.Partitions(topic, func(n int32, row *state.Partition) bool {
+		growth = max(growth, row.Growth.From(p.Leaders[partitionName(topic, n)].Start))
+		return true
+	})
+	key := setting.RetentionBytes
+	dynamic, _ := p.view.BrokerSettings(id.NoBroker).Get(key.Broker)
+	limit := map[string]string{key.Name: cmp.Or(values[key.Name], dynamic, p.Properties[key.Broker])}
+	if growth > 0 && number(limit, key.Name, -1) > 0 {
+		p.warn("Kafka counts converted records at their size in message format 2, so it may delete them early",
+			"raise retention.bytes by that much before you start Kafka", fmt.Sprintf("%s (by %d bytes)", topic, growth))
+	}
 }
 
 // addClusterDefaults copies the cluster-wide dynamic defaults into the settings of a topic.
