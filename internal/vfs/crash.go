@@ -1,6 +1,8 @@
 package vfs
 
 import (
+	"maps"
+	"math"
 	"math/rand/v2"
 	"slices"
 )
@@ -108,6 +110,8 @@ func (cl *crasher) file(n, out *node) {
 		}
 	}
 	n.revertUnwritten(out.data)
+	out.unreadable = maps.Clone(n.unreadable)
+	out.forgetUnreadable(size, math.MaxInt64)
 	if size != n.syncedSize {
 		out.mtime = n.mtime
 	}

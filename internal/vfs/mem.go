@@ -62,6 +62,8 @@ type node struct {
 	// unwritten has the content on disk of each page that a failed sync has left clean.
 	unwritten map[int64][]byte
 	errors    writeErrors
+	// unreadable has the numbers of the blocks that the disk cannot read (badblock.go).
+	unreadable map[int64]bool
 
 	// A directory: its current entries, those at the last SyncDir, and the operations since, oldest
 	// first.
@@ -446,6 +448,7 @@ func (n *node) truncate(size int64) {
 	if size < old {
 		n.remember(size, old)
 		n.redirty(size, old)
+		n.forgetUnreadable(size, old)
 		n.data = n.data[:size]
 		return
 	}
@@ -505,7 +508,12 @@ func (f *memFile) ReadAt(p []byte, off int64) (int, error) {
 		}
 		return 0, io.EOF
 	}
-	n := copy(p, f.n.data[off:])
+	end := min(off+int64(len(p)), int64(len(f.n.data)))
+	readable := f.n.readableTo(off, end)
+	n := copy(p, f.n.data[off:readable])
+	if readable < end {
+		return n, pathErr("read", f.name, syscall.EIO)
+	}
 	if n < len(p) {
 		return n, io.EOF
 	}
@@ -520,6 +528,10 @@ func (f *memFile) WriteAt(p []byte, off int64) (int, error) {
 	}
 	if off < 0 {
 		return 0, pathErr("write", f.name, fs.ErrInvalid)
+	}
+	err := f.n.overwriteUnreadable(off, off+int64(len(p)))
+	if err != nil {
+		return 0, pathErr("write", f.name, err)
 	}
 	f.n.write(p, off)
 	f.n.mtime = f.m.stamp()

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -14,10 +15,18 @@ type Stall struct {
 	For      time.Duration
 }
 
+// FailedRead is a read that has returned EIO.
+type FailedRead struct {
+	Position int64 // of the first byte that it did not return
+	Err      error
+}
+
 // Tracker holds the running operations of one file system. It is safe for concurrent use.
 type Tracker struct {
 	start  time.Time
 	shards [16]shard // so that concurrent reads rarely share a lock
+
+	failedRead atomic.Pointer[FailedRead]
 }
 
 var osTracker = &Tracker{start: time.Now()}
@@ -91,6 +100,10 @@ func (p Pending) Done() {
 	p.shard.slots[p.slot] = operation{}
 	p.shard.free = append(p.shard.free, p.slot)
 }
+
+// TakeFailedRead returns the latest FailedRead since the previous call, or nil. It includes the errors that
+// a reader has overcome, for example by rebuilding an index.
+func (t *Tracker) TakeFailedRead() *FailedRead { return t.failedRead.Swap(nil) }
 
 // Stalled lists the operations that have been running for longer than limit, oldest first. It never
 // touches a disk. Time during which the process was suspended counts, so confirm a stall with a

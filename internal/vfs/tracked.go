@@ -149,7 +149,11 @@ func (f trackedFile) Evict() {
 
 func (f trackedFile) ReadAt(p []byte, off int64) (int, error) {
 	defer f.Track("read", f.Name()).Done()
-	return f.inner.ReadAt(p, off)
+	n, err := f.inner.ReadAt(p, off)
+	if isFailedRead(err) {
+		f.failedRead.Store(&FailedRead{Position: off + int64(n), Err: err})
+	}
+	return n, err
 }
 
 func (f trackedFile) WriteAt(p []byte, off int64) (int, error) {

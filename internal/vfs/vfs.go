@@ -122,7 +122,7 @@ func EnsureDir(fsys FS, dir string) error {
 	return fsys.SyncDir(parent)
 }
 
-// ReadFile reads a whole file.
+// ReadFile reads a whole file, with ReadAt.
 func ReadFile(fsys FS, name string) (data []byte, err error) {
 	f, err := fsys.Open(name)
 	if err != nil {
@@ -134,7 +134,7 @@ func ReadFile(fsys FS, name string) (data []byte, err error) {
 		return nil, err
 	}
 	data = make([]byte, size)
-	n, err := f.ReadAt(data, 0)
+	n, err := ReadAt(f, data, 0)
 	if err == io.EOF && int64(n) == size {
 		err = nil
 	}
