@@ -102,7 +102,7 @@ func TestReplaySkipsARefusedWriteOnlyIfTheDiskHasTheEntry(t *testing.T) {
 				case vfs.OpReadAt:
 					reads++
 					if reads == c.failingRead {
-						return syscall.EIO
+						return syscall.ENXIO // after EIO, the read would be repeated
 					}
 				}
 				return nil
@@ -119,10 +119,10 @@ func TestReplayKeepsTheJournalAfterAnyErrorOfASegment(t *testing.T) {
 	for _, kind := range []vfs.OpKind{vfs.OpOpenRW, vfs.OpSize, vfs.OpReadAt, vfs.OpWriteAt, vfs.OpSync, vfs.OpClose} {
 		d := withOnlyCopy(t)
 		d.overwrite(pathOf(0), 0, "only")
-		d.fail(pathOf(0), syscall.EIO, kind)
+		d.fail(pathOf(0), syscall.ENXIO, kind)
 		_, statErr := d.replay().Stat(pathOf(0))
 		_, openErr := d.Open(pathOf(0))
-		if !errors.Is(statErr, syscall.EIO) || !errors.Is(openErr, syscall.EIO) {
+		if !errors.Is(statErr, syscall.ENXIO) || !errors.Is(openErr, syscall.ENXIO) {
 			t.Errorf("%v: Stat returned %v and Open %v, want the disk's error", kind, statErr, openErr)
 		}
 		wantContent(t, d.cutPower().replay(), 0, "only copy")

@@ -106,6 +106,8 @@ type file struct {
 	last             int64 // position of the last frame that index found, or firstFrame
 	end              int64 // position of the next frame
 	size             int64 // bytes below were written before, so overwriting them changes no metadata
+	// unreadableHeaders has the copies of the header that readHeader could not read.
+	unreadableHeaders []*vfs.UnreadableError
 }
 
 // openFile opens or creates a journal file, without reading it.

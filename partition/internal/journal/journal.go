@@ -62,6 +62,11 @@ const evictEvery = 16 << 20
 // Journal is the commit journal of one log directory. It passes everything through until Start.
 type Journal struct {
 	vfs.FS
+	// Replicated reports whether another broker has every committed record of the partition directory with a name.
+	// Only then are unreadable blocks discarded (unreadable.go). It may be set before the first Replay.
+	// Without it, a Replay fails at an unreadable frame.
+	Replicated func(name string) bool
+
 	dir         string
 	logger      *slog.Logger
 	syncVolume  func() bool

@@ -81,6 +81,9 @@ func (o *overlay) load(dir string) (*overlayDir, error) {
 		return nil, err
 	}
 	closeFiles(c.files...)
+	if c.unreadable != nil { // the segments would seem to lack records
+		return nil, c.unreadable
+	}
 	d := &overlayDir{files: c.files, runs: map[string]uint64{}, groups: map[uint64]int{}}
 	byPath := func(a, b uint64) int { return cmp.Compare(c.runs[a].path, c.runs[b].path) }
 	group, entries := 0, 0

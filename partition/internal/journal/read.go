@@ -28,6 +28,8 @@ type contents struct {
 	runs      map[uint64]*storedRun
 	lastFrame uint64 // number of the last valid frame
 	corrupt   bool   // a frame or header is invalid, and a torn write cannot explain that
+	// unreadable is a block that may hide a frame, or nil. The summary is then that of a corrupt journal.
+	unreadable error
 }
 
 // storedRun is a run that has not been revoked.
@@ -103,10 +105,16 @@ func index(files []*file) (*contents, error) {
 		if f.generation == 0 { // neither copy of the header is valid
 			hadFrames := f.size > firstFrame // otherwise it was still being created
 			c.corrupt = c.corrupt || hadFrames
+			if hadFrames && len(f.unreadableHeaders) > 0 {
+				c.unreadable = f.unreadableHeaders[0]
+			}
 			continue
 		}
 		err := c.readFrames(f)
-		if err != nil {
+		if vfs.AsUnreadable(err) != nil {
+			c.corrupt = true
+			c.unreadable = err
+		} else if err != nil {
 			return nil, err
 		}
 	}
@@ -137,10 +145,11 @@ func (f *file) readHeader() (err error) {
 	f.end = firstFrame
 	for _, at := range []int64{0, blockSize} {
 		b := make([]byte, headerSize)
-		err := readPadded(f, b, at)
+		unreadable, err := readAround(f, b, at)
 		if err != nil {
 			return err
 		}
+		f.unreadableHeaders = append(f.unreadableHeaders, unreadable...)
 		h := parseHeader(b)
 		valid := checksumMatches(b) && h.word == magic
 		if valid && h.number > f.generation {
@@ -205,15 +214,24 @@ const (
 )
 
 // eachFrame reads a range of the file once, in order, and visits its valid frames. It reuses their memory.
+// If an unreadable block may have hidden a frame, it visits the others, and then returns the error of that block.
 func (f *file) eachFrame(from, to int64, visit func(at int64, frame []byte)) error {
 	in := forwardReader{file: f, start: from, limit: to}
 	validTo := from
 	probed := 0
+	var hidden error
+	// Only a block where the next frame is expected counts. The rest of the file is usually stale.
+	noteHidden := func(at int64, read []byte) {
+		if at == validTo {
+			hidden = cmp.Or(hidden, in.firstUnreadable(at, at+int64(len(read))))
+		}
+	}
 	for at := from; at < to; at += blockSize {
 		b, err := in.read(at, headerSize)
 		if err != nil {
 			return err
 		}
+		noteHidden(at, b)
 		h := parseHeader(b)
 		if h.word < headerSize || int64(h.word) > to-at {
 			continue // no frame here can have that length
@@ -232,16 +250,17 @@ func (f *file) eachFrame(from, to int64, visit func(at int64, frame []byte)) err
 		}
 		switch {
 		case !checksumMatches(b):
+			noteHidden(at, b)
 			probed += len(b) // it is torn, corrupt, or no frame at all
 		case stale:
-			return nil // see staleDistance
+			return hidden // see staleDistance
 		default:
 			visit(at, b)
 			validTo = at + int64(wholeBlocks(len(b)))
 			at = validTo - blockSize // the loop adds that block
 		}
 	}
-	return nil
+	return hidden
 }
 
 // forwardReader serves reads at positions that never decrease from few large ones.
@@ -250,6 +269,18 @@ type forwardReader struct {
 	buffer []byte
 	start  int64 // the position of buffer
 	limit  int64 // nothing from here on is read ahead
+	// unreadable has the blocks that were read as zeros.
+	unreadable []*vfs.UnreadableError
+}
+
+// firstUnreadable returns the error of the first unreadable block among the bytes [from, to), which were read.
+func (r *forwardReader) firstUnreadable(from, to int64) error {
+	for _, block := range r.unreadable {
+		if from < block.End() && block.Position < to {
+			return block
+		}
+	}
+	return nil
 }
 
 // read returns n bytes, which are valid until the next call.
@@ -259,10 +290,11 @@ func (r *forwardReader) read(at, n int64) ([]byte, error) {
 		size := int(max(n, min(readAhead, r.limit-at)))
 		r.buffer = slices.Grow(r.buffer[:kept], size-kept)[:size]
 		r.start = at
-		err := readPadded(r.file, r.buffer[kept:], at+int64(kept))
+		unreadable, err := readAround(r.file, r.buffer[kept:], at+int64(kept))
 		if err != nil {
 			return nil, err
 		}
+		r.unreadable = append(r.unreadable, unreadable...)
 	}
 	return r.buffer[at-r.start:][:n], nil
 }
@@ -271,16 +303,20 @@ func (r *forwardReader) read(at, n int64) ([]byte, error) {
 type entryVisitor func(run uint64, path []byte, e storedEntry)
 
 // eachEntry visits the appends below the end of each file in order, including revoked ones.
+// It reports an unreadable block as eachFrame does.
 func eachEntry(files []*file, visit entryVisitor) error {
+	var hidden error
 	for _, f := range files {
 		err := f.eachFrame(firstFrame, f.end, func(at int64, frame []byte) {
 			f.parseFrame(at, frame, visit, func(uint64) {})
 		})
-		if err != nil {
+		if vfs.AsUnreadable(err) != nil {
+			hidden = err
+		} else if err != nil {
 			return err
 		}
 	}
-	return nil
+	return hidden
 }
 
 // parseFrame visits the entries of the frame at a position. It returns false if the frame is malformed.
@@ -336,8 +372,8 @@ func (r *fieldReader) bytes() (b []byte) {
 }
 
 // readPadded fills b from a position of f, with zeros beyond the end of the file.
-func readPadded(f io.ReaderAt, b []byte, at int64) error {
-	n, err := f.ReadAt(b, at)
+func readPadded(f vfs.File, b []byte, at int64) error {
+	n, err := vfs.ReadAt(f, b, at)
 	clear(b[n:])
 	if errors.Is(err, io.EOF) {
 		return nil

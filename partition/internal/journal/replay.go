@@ -44,6 +44,13 @@ func (j *Journal) Replay() error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", errUnreadable, err)
 	}
+	if c.unreadable != nil {
+		err = j.holdOnlyCopies(c)
+	}
+	if err != nil {
+		closeFiles(c.files...)
+		return fmt.Errorf("%w: %w", errUnreadable, err)
+	}
 	if c.corrupt {
 		j.corrupt.Store(true)
 		j.logger.Error("the commit journal is corrupt; any missing records will be fetched from other replicas")
@@ -126,7 +133,7 @@ func (j *Journal) loadDurably() (*contents, error) {
 	}
 	unchanged := true
 	for _, f := range c.files {
-		err = errors.Join(err, vfs.Rewrite(f.File, 0, firstFrame), vfs.Rewrite(f.File, f.last, f.end), f.Sync())
+		err = errors.Join(err, f.rewriteHeader(), vfs.Rewrite(f.File, f.last, f.end), f.Sync())
 		unchanged = unchanged && f.endsAsLoaded()
 	}
 	if err == nil && unchanged {

@@ -89,6 +89,9 @@ func (j *Journal) readUnapplied(path string, use func(files []*file, id uint64, 
 		return err
 	}
 	defer closeFiles(c.files...)
+	if c.unreadable != nil {
+		return vfs.OnlyCopy(c.unreadable)
+	}
 	for id, r := range c.runs {
 		err = errors.Join(err, use(c.files, id, r))
 	}

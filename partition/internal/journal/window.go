@@ -109,6 +109,9 @@ func (j *Journal) copyEntries(files []*file, byRun map[uint64]*target) error {
 			w.add(t, e)
 		}
 	})
+	if vfs.AsUnreadable(err) != nil {
+		err = j.skipFrames(w.targets, err)
+	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", errUnreadable, err)
 	}
@@ -221,7 +224,7 @@ func (j *Journal) writePending(t *target) error {
 			// If the whole log directory is gone, its disk may only be unmounted. That is a failure, to be retried.
 			err = j.checkDir()
 		case err == nil:
-			unapplied, err = apply(f, t.pending, t.restarted) // returns those from the first that does not fit
+			unapplied, err = j.applyOverUnreadable(t) // returns those from the first that does not fit
 		}
 		if err != nil || len(unapplied) == 0 {
 			return err
