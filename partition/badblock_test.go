@@ -137,20 +137,29 @@ func (r *badBlockRun) check() (failed []id.Offset) {
 	return failed
 }
 
-// One replica of three has a bad block. Whatever follows, consumers get the truth or an error, and in the end the truth.
+// One replica of three has a zeroed or unreadable block. Whatever follows, consumers get the truth or an error, and in
+// the end the truth.
 func TestOneBadBlockDoesNotChangeTransactions(t *testing.T) {
 	seed := testtool.Seed(t)
-	for i := range uint64(8) {
+	for i := range uint64(12) {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				rng := rand.New(rand.NewPCG(seed, i))
 				r := newBadBlockRun(t, rng, 3, []int64{1 << 20, 2000}[i%2])
+				unreadable := i >= 8
 				r.write(40)
+				if unreadable {
+					r.write(100) // for several blocks
+				}
 				victim := r.brokers[1]
 				time.Sleep(15 * time.Second) // for a recovery checkpoint
 				victim.stop()
 				r.fence(victim.id, true)
-				r.zero(victim, storedBatches(t, victim)[rng.IntN(15)], 200)
+				if stored := storedBatches(t, victim); unreadable {
+					victim.setUnreadable(stored[rng.IntN(len(stored))], true)
+				} else {
+					r.zero(victim, stored[rng.IntN(15)], 200)
+				}
 				victim.start()
 				for step := range 6 {
 					switch b := r.brokers[id.BrokerID(1+rng.IntN(3))]; rng.IntN(4) * min(step, 1) {

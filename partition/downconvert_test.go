@@ -82,7 +82,7 @@ func openLinked(t *testing.T, corrupt func(wrappers [][]byte)) linkedLog {
 		}
 		fails := l.failNextRead.Swap(false)
 		if fails {
-			return syscall.EIO
+			return syscall.ENXIO // after EIO, the read would be repeated
 		}
 		return nil
 	})

@@ -89,8 +89,10 @@ func (l *Log) catchUp(d *description, size, now int64) bool {
 		switch {
 		case !asDescribed.matchesLastBatch():
 			return false // they may be invalid only because this is another file
+		case isUnreadable(end.cause):
+			return false // that is no sign of a torn write
 		case rejectLegacyAt(a.log, end.position, size) != nil:
-			return false // the bytes are unreadable, or a valid message of format v0 or v1 instead of a torn write
+			return false // a read failed, or the bytes are a valid message of format v0 or v1 instead of a torn write
 		}
 		// This borrows Open's truncation and its log messages. They get a copy of the view, and truncate a's file.
 		o := opener{l: l, v: *v}

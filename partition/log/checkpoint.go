@@ -45,7 +45,7 @@ func (c checkpoint) encode() []byte {
 
 // readCheckpoint returns ok == false if the file is missing or corrupt.
 func readCheckpoint(fsys vfs.FS, dir string) (c checkpoint, ok bool, err error) {
-	data, err := vfs.ReadFile(fsys, filepath.Join(dir, checkpointFile))
+	data, err := readChecked(fsys, filepath.Join(dir, checkpointFile))
 	if errors.Is(err, vfs.ErrNotExist) {
 		return c, false, nil
 	}

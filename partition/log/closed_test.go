@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -470,7 +469,7 @@ func TestDescriptionIsRefusedAfterEachErrorInTheLogsDirectory(t *testing.T) {
 				return nil
 			}
 			failed = stepOf(op)
-			return syscall.EIO
+			return errInjected
 		}
 		resumes := f.resumes(Config{DurableTo: 4})
 		wantEqual(t, "resumes after the failure of "+failed, resumes, failed == "")

@@ -94,7 +94,7 @@ func (c *compactionState) raiseBounds(deletesFrom, replacedBy id.Offset) error {
 
 // load loads the file "compacted". If it is corrupt, holes are allowed anywhere.
 func (c *compactionState) load() error {
-	data, err := vfs.ReadFile(c.fs, filepath.Join(c.dir, compactedFile))
+	data, err := readChecked(c.fs, filepath.Join(c.dir, compactedFile))
 	if errors.Is(err, vfs.ErrNotExist) {
 		return nil
 	}

@@ -559,13 +559,13 @@ func TestRecoveryReportsEachFailedRead(t *testing.T) {
 				return nil
 			}
 			failed = stepOf(op)
-			return syscall.EIO
+			return errInjected
 		}
 		_, _, err := Open(disk, logDir, Config{DurableTo: 5}, now)
 		if failed == "" {
 			break
 		}
-		if !errors.Is(err, syscall.EIO) {
+		if !errors.Is(err, errInjected) {
 			t.Errorf("read %d, %s, failed, but the result is %v", moment, failed, err)
 		}
 	}
@@ -651,7 +651,7 @@ func TestChangesReportEachFailedReadOrRemoval(t *testing.T) {
 			if *failed == "" {
 				break
 			}
-			isReported := strings.Contains(fmt.Sprint(err), syscall.EIO.Error())
+			isReported := strings.Contains(fmt.Sprint(err), errInjected.Error())
 			isHarmless := err == nil && dispensable.MatchString(*failed)
 			if !isReported && !isHarmless {
 				t.Errorf("%s: operation %d, %s, failed, but the result is %v", name, moment, *failed, err)

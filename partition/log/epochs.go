@@ -236,7 +236,7 @@ var errBadEpochs = errors.New(epochsFile + " is corrupt")
 
 // readEpochs returns errBadEpochs for content that cannot be trusted, and vfs.ErrNotExist.
 func readEpochs(fsys vfs.FS, dir string) ([]EpochStart, error) {
-	data, err := vfs.ReadFile(fsys, filepath.Join(dir, epochsFile))
+	data, err := readChecked(fsys, filepath.Join(dir, epochsFile))
 	if err != nil {
 		return nil, err
 	}

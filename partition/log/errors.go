@@ -8,7 +8,7 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// Sentinel errors, for errors.Is. I/O errors are wrapped without translation.
+// Sentinel errors, for errors.Is. I/O errors are wrapped without translation, except unreadable blocks.
 var (
 	// ErrClosed: the log was closed or deleted.
 	ErrClosed = errors.New("log is closed")
@@ -38,8 +38,8 @@ var (
 	ErrNoTopicID = errors.New("the file contains no topic ID")
 )
 
-// CorruptError reports bit rot or a truncated file. It matches record.ErrCorrupt and is never
-// returned with data. The replica should be fenced, truncated to Offset and refetched.
+// CorruptError reports bit rot, an unreadable block or a truncated file. It matches record.ErrCorrupt and is
+// never returned with data. The replica should be fenced, truncated to Offset and refetched.
 type CorruptError struct {
 	Dir      string
 	Segment  id.Offset // base offset of the segment

@@ -305,7 +305,10 @@ func (d *testDisk) failAt(n int, kinds []vfs.OpKind) (failed *string) {
 			return nil
 		}
 		*failed = stepOf(op)
-		return syscall.EIO
+		return errInjected
 	}
 	return failed
 }
+
+// errInjected is a disk error other than an unreadable block, so that a read is not repeated.
+const errInjected = syscall.ENXIO

@@ -18,8 +18,9 @@ import (
 // copySuffix differs from ".log.tmp", which compaction may be writing.
 const copySuffix = ".log.copy.tmp"
 
-// copyIfShared writes a private copy of a segment, unless f may be modified as it is.
-func (d logFiles) copyIfShared(base id.Offset, f vfs.File) (copied bool, err error) {
+// copyIfShared writes a private copy of a segment, unless f may be modified as it is. It reads
+// through source, which decides about unreadable blocks.
+func (d logFiles) copyIfShared(base id.Offset, f vfs.File, source func(vfs.File) vfs.File) (copied bool, err error) {
 	path := segmentPath(d.dir, base, logSuffix)
 	info, err := d.fs.Stat(path)
 	if err != nil {
@@ -32,7 +33,7 @@ func (d logFiles) copyIfShared(base id.Offset, f vfs.File) (copied bool, err err
 	temp := segmentPath(d.dir, base, copySuffix)
 	size, err := f.Size()
 	if err == nil {
-		err = copyTail(d.fs, temp, f, 0, size)
+		err = copyTail(d.fs, temp, source(f), 0, size)
 	}
 	if err != nil {
 		_ = d.fs.Remove(temp) // Open removes it otherwise
@@ -66,7 +67,7 @@ func (l *Log) unshareSealed(v *view, i int) (*view, error) {
 		return v, nil
 	}
 	shared := v.sealed[i]
-	copied, err := l.files.copyIfShared(shared.base, shared.log)
+	copied, err := l.files.copyIfShared(shared.base, shared.log, vfs.ZeroUnreadable)
 	if !copied {
 		return v, err
 	}
@@ -90,9 +91,15 @@ func (l *Log) unshareSealed(v *view, i int) (*view, error) {
 
 // unshare returns the file to use in place of f, the segment opened last.
 func (o *opener) unshare(base id.Offset, f vfs.File) (vfs.File, error) {
-	copied, err := o.l.files.copyIfShared(base, f)
+	copied, err := o.l.files.copyIfShared(base, f, o.expendable)
 	if !copied {
 		return f, err
+	}
+	if !o.l.writer.cfg.Replicated { // a mapped segment does not reveal that its zeros stand for an unreadable block
+		err = o.l.files.keepCorruptOriginal(f, o.l.files.dir)
+		if err != nil {
+			return f, err
+		}
 	}
 	private, err := o.l.unshare(base, f)
 	if err != nil {

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"sort"
 	"sync"
@@ -90,11 +89,11 @@ var errBadIndex = errors.New("index file is corrupt")
 // loadIndexes reads and checks both index files of a segment with size bytes of log. errBadIndex (or not found)
 // asks for a rebuild.
 func loadIndexes(fsys vfs.FS, dir string, base id.Offset, size int64) ([]indexEntry, []timeEntry, error) {
-	raw, err := vfs.ReadFile(fsys, segmentPath(dir, base, indexSuffix))
+	raw, err := readIndex(fsys, segmentPath(dir, base, indexSuffix))
 	if err != nil {
 		return nil, nil, err
 	}
-	rawTimes, err := vfs.ReadFile(fsys, segmentPath(dir, base, timeIndexSuffix))
+	rawTimes, err := readIndex(fsys, segmentPath(dir, base, timeIndexSuffix))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -117,6 +116,15 @@ func loadIndexes(fsys vfs.FS, dir string, base id.Offset, size int64) ([]indexEn
 		}
 	}
 	return index, times, nil
+}
+
+// readIndex returns errBadIndex for an unreadable block. Zeros could pass for valid entries.
+func readIndex(fsys vfs.FS, path string) ([]byte, error) {
+	data, err := vfs.ReadFile(fsys, path)
+	if isUnreadable(err) {
+		return nil, fmt.Errorf("%w: %w", errBadIndex, err)
+	}
+	return data, err
 }
 
 // indexBound is the largest relative offset and position that an index search accepts.
@@ -197,17 +205,6 @@ const (
 
 var headerBuffers = sync.Pool{New: func() any { return new([wideWindow]byte) }}
 
-// checkFullRead converts a short read of bytes that the file should have into record.ErrCorrupt.
-func checkFullRead(n int, want int64, err error) error {
-	if !errors.Is(err, io.EOF) {
-		return err
-	}
-	if int64(n) == want {
-		return nil
-	}
-	return fmt.Errorf("%w: read %d bytes, expected %d", record.ErrCorrupt, n, want)
-}
-
 // seek walks batch headers from pos to size, without checking CRCs, until match returns true. match
 // receives at least the header, and small control batches in full. It must not retain them.
 func seek(f vfs.File, pos, size int64, match func(b record.Batch) bool) (at int64, total int64, found bool, err error) {
@@ -216,18 +213,19 @@ func seek(f vfs.File, pos, size int64, match func(b record.Batch) bool) (at int6
 	var have []byte
 	start := pos
 	window := int64(headerWindow)
+	need := int64(record.HeaderSize) // of the next read
 	for pos < size {
 		if len(have) < record.HeaderSize {
 			want := min(window, size-pos)
 			if want < record.HeaderSize {
 				return pos, 0, false, fmt.Errorf("%w: incomplete batch header of %d bytes", record.ErrCorrupt, want)
 			}
-			n, err := f.ReadAt(buf[:want], pos)
-			err = checkFullRead(n, want, err)
+			n, err := readAtLeast(f, buf[:want], pos, need)
 			if err != nil {
 				return pos, 0, false, err
 			}
-			have = buf[:want]
+			have = buf[:n]
+			need = record.HeaderSize
 		}
 		total, magic, err := record.Peek(have)
 		if err != nil {
@@ -241,6 +239,7 @@ func seek(f vfs.File, pos, size int64, match func(b record.Batch) bool) (at int6
 		fitsNextRead := int64(len(have)) < total && total <= headerWindow
 		if fitsNextRead && record.Batch(have).IsControl() { // read it again, in full
 			have = nil
+			need = total
 			continue
 		}
 		if match(record.Batch(have[:min(total, int64(len(have)))])) {

@@ -123,13 +123,13 @@ func (out *Inspection) segment(
 		}
 		return fn(base, at, b)
 	})
-	if err != nil || end.cause == nil {
+	if err != nil || end.cause == nil || isUnreadable(end.cause) {
 		return end, false, err
 	}
 	err = rejectLegacyAt(f, end.position, size)
 	if err != nil {
 		return end, false, err
 	}
-	followed, err := validBatchFollows(f, size, end)
+	followed, err := validBatchFollows(vfs.ZeroUnreadable(f), size, end)
 	return end, !followed, err
 }

@@ -26,7 +26,7 @@ func ReplayJournal(fsys vfs.FS, root string, logger *slog.Logger) error {
 	if err := j.Replay(); err != nil {
 		return err
 	}
-	return j.Stop()
+	return errors.Join(j.Stop(), j.ApplyAllHeld())
 }
 
 // Journaled reports whether Sync would only commit the journal, which serves many logs at once.

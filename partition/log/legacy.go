@@ -52,6 +52,15 @@ func rejectLegacyAt(f vfs.File, position, size int64) error {
 		ErrLegacyFormat, f.Name(), magic, position)
 }
 
+// rejectLegacyTail is rejectLegacyAt where a scan has ended. Messages of an old format are not corrupt, and
+// must not be truncated.
+func rejectLegacyTail(f vfs.File, end scanEnd, size int64) error {
+	if end.cause == nil || isUnreadable(end.cause) {
+		return nil
+	}
+	return rejectLegacyAt(f, end.position, size)
+}
+
 // rejectLegacySegments walks the batch headers of a directory's segments that have no position map, without
 // writing to it.
 func rejectLegacySegments(fsys vfs.FS, dir string) error {
@@ -83,7 +92,7 @@ func rejectLegacySegment(fsys vfs.FS, path string) error {
 		return err
 	}
 	at, _, _, err := seek(f, 0, size, func(record.Batch) bool { return false })
-	if errors.Is(err, record.ErrCorrupt) {
+	if errors.Is(err, record.ErrCorrupt) && !isUnreadable(err) { // an unreadable block may hide either format
 		return rejectLegacyAt(f, at, size)
 	}
 	return err

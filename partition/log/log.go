@@ -92,6 +92,8 @@ type Config struct {
 	StartsAt id.Offset
 	// DurableTo is an offset known to have been synced. Open expects no torn write below it.
 	DurableTo id.Offset
+	// Replicated means that another replica has every committed record, so that Open may discard unreadable blocks.
+	Replicated bool
 	// Logger gets what recovery found. Default: none.
 	Logger *slog.Logger
 }

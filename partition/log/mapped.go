@@ -175,7 +175,9 @@ func (d logFiles) mapped(stored vfs.File, layout upconvert.Layout) vfs.File {
 
 func (d logFiles) mapSource(base id.Offset, stored vfs.File) upconvert.Source {
 	path := segmentPath(d.dir, base, positionMapSuffix)
-	return upconvert.Source{Stored: stored, FS: d.fs, MapPath: path, WithCodecs: toUpConvert.WithCodecs}
+	return upconvert.Source{
+		Stored: vfs.ZeroUnreadable(stored), FS: vfs.ZeroUnreadableIn(d.fs), MapPath: path, WithCodecs: toUpConvert.WithCodecs,
+	}
 }
 
 // errObsoleteMap means that the .log file is the placeholder for a lost one, or the converted copy
@@ -184,7 +186,7 @@ var errObsoleteMap = errors.New("the position map belongs to a replaced segment"
 
 // layoutOf returns vfs.ErrNotExist for a segment without a map.
 func (d logFiles) layoutOf(base id.Offset, stored vfs.File) (upconvert.Layout, error) {
-	layout, err := upconvert.ReadLayout(d.fs, segmentPath(d.dir, base, positionMapSuffix))
+	layout, err := upconvert.ReadLayout(vfs.ZeroUnreadableIn(d.fs), segmentPath(d.dir, base, positionMapSuffix))
 	if err != nil {
 		return layout, err
 	}
@@ -272,7 +274,7 @@ func (d logFiles) removeMap(base id.Offset) error {
 // copyMapAside durably copies the map of a segment that is about to be moved into dir. A lost map
 // becomes an empty one, which readers rebuild.
 func (d logFiles) copyMapAside(base id.Offset, dir string) error {
-	data, err := vfs.ReadFile(d.fs, segmentPath(d.dir, base, positionMapSuffix))
+	data, err := readChecked(d.fs, segmentPath(d.dir, base, positionMapSuffix))
 	if err != nil && !errors.Is(err, vfs.ErrNotExist) {
 		return err
 	}
@@ -286,6 +288,11 @@ func (d logFiles) keepCorruptOriginal(f vfs.File, dir string) error {
 	if !ok || !mapped.SawCorruption() {
 		return nil
 	}
+	return d.keepOriginal(f, dir)
+}
+
+// keepOriginal links the file of a segment into dir. The caller syncs dir.
+func (d logFiles) keepOriginal(f vfs.File, dir string) error {
 	err := d.fs.Link(f.Name(), filepath.Join(dir, filepath.Base(f.Name())+".original.damaged"))
 	if errors.Is(err, vfs.ErrExist) { // from an interrupted attempt
 		return nil

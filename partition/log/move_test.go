@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/vfs"
@@ -102,6 +101,6 @@ func TestCopyingAheadReportsEachFailedOperation(t *testing.T) {
 			break
 		}
 		isReadError := strings.HasPrefix(*failed, "readat") // End copies that file again
-		wantEqual(t, *failed+" is reported", errors.Is(err, syscall.EIO) || isReadError, true)
+		wantEqual(t, *failed+" is reported", errors.Is(err, errInjected) || isReadError, true)
 	}
 }

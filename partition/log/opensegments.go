@@ -27,7 +27,7 @@ import (
 // Invariants:
 //   - A sealed segment never loses an offset here. Its corruption is reported, and left for a repair.
 //   - The newest segment is truncated after its last valid batch, unless it can be split (split.go). Bytes
-//     that no torn write explains are first saved in a .damaged file.
+//     that no torn write explains are first saved in a .damaged file. Unreadable ones may prevent it (unreadable.go).
 //   - The newest segment's unsynced bytes are written again and synced. After a failed sync the page cache
 //     may show bytes that are not on disk.
 
@@ -100,6 +100,7 @@ func (o *opener) loadSealedIndexes(a *active, size int64, next id.Offset) (trust
 func (o *opener) rebuildSealed(a *active, size int64, next id.Offset) (int64, error) {
 	files := o.l.files
 	aboveRecoveryPoint := next > o.cp.recovery
+	indexedMax := a.maxTimestamp
 	end, err := o.scan(a, size, aboveRecoveryPoint)
 	if err != nil {
 		return 0, err
@@ -115,6 +116,10 @@ func (o *opener) rebuildSealed(a *active, size int64, next id.Offset) (int64, er
 	case lacksOffsets:
 		err = o.indexPastCorruption(a, size, end, next)
 		o.damaged(a.base, end)
+		mayBecomeReadable := isUnreadable(end.cause) || isMapped(a.log) // which hides the cause
+		if mayBecomeReadable && indexedMax.maxTS > a.maxTS {
+			a.maxTimestamp = indexedMax // or else retention would delete those batches early
+		}
 	case overlapsNext: // which of its batches are wrong is not known
 		o.damaged(a.base, scanEnd{position: 0, next: a.base, cause: end.cause})
 	default: // it has all its offsets, so the invalid bytes behind them are garbage
@@ -278,8 +283,8 @@ func (o *opener) scan(a *active, size int64, deriveState bool) (scanEnd, error) 
 	})
 	l.writer.bytesSince = sinceIndexEntry
 	o.report.ScannedBytes += end.position - from
-	if err == nil && end.cause != nil { // messages of an old format are not corrupt, and must not be truncated
-		err = rejectLegacyAt(a.log, end.position, size)
+	if err == nil {
+		err = rejectLegacyTail(a.log, end, size)
 	}
 	return end, err
 }
@@ -384,7 +389,11 @@ func (o *opener) recoverNewest(a *active, size int64) error {
 	}
 	hasInvalidTail := end.cause != nil
 	if hasInvalidTail {
-		err = o.splitAfterCorruption(a, size, end, durableTo) // errSplit makes Open start again
+		err = o.sealUnreadable(a, size, end, durableTo) // errSplit makes Open start again
+		if err != nil {
+			return err
+		}
+		err = o.splitAfterCorruption(a, size, end, durableTo)
 		if err != nil {
 			return err
 		}
@@ -445,15 +454,16 @@ func (o *opener) cutTail(a *active, size int64, end scanEnd, durable id.Offset) 
 	o.report.CutCause = end.cause
 	isTruncated := func(d *CorruptError) bool { return d.Segment == a.base && d.Position >= end.position }
 	o.report.Damaged = slices.DeleteFunc(o.report.Damaged, isTruncated)
-	followedByValidBatch, err := validBatchFollows(a.log, size, end)
+	tail := o.expendable(a.log)
+	followedByValidBatch, err := validBatchFollows(tail, size, end)
 	if err != nil {
 		return err
 	}
 	wasSynced := end.next < max(durable, o.cp.recovery)
-	if wasSynced || followedByValidBatch {
+	if wasSynced || followedByValidBatch || isUnreadable(end.cause) {
 		o.report.Rot = true
 		name := segmentPath(o.l.files.dir, a.base, logSuffix) + fmt.Sprintf(".%d.damaged", end.position)
-		if err := copyTail(o.l.files.fs, name, a.log, end.position, size); err != nil {
+		if err := copyTail(o.l.files.fs, name, tail, end.position, size); err != nil {
 			return fmt.Errorf("save the truncated bytes: %w", err)
 		}
 	}
@@ -471,20 +481,25 @@ func validBatchFollows(f vfs.File, size int64, end scanEnd) (bool, error) {
 	if malformed != nil {
 		return false, nil
 	}
-	_, err = scan(f, end.position+total, size, end.next, true, func(record.Batch, int64) error { return errStop })
+	next, err := scan(f, end.position+total, size, end.next, true, func(record.Batch, int64) error { return errStop })
 	if errors.Is(err, errStop) {
 		return true, nil
+	}
+	if isUnreadable(next.cause) {
+		return false, next.cause
 	}
 	return false, err
 }
 
-// copyTail writes the bytes of a file from position pos up to size into a new file, and syncs that.
+// copyTail writes the bytes of a file from position pos up to size into a new file, and syncs that. It fails at
+// an unreadable block, unless the caller has applied vfs.ZeroUnreadable.
 func copyTail(fsys vfs.FS, name string, from vfs.File, pos, size int64) error {
 	to, err := fsys.Create(name)
 	if err != nil {
 		return err
 	}
-	_, err = io.Copy(io.NewOffsetWriter(bulkFile{to}, 0), io.NewSectionReader(from, pos, size-pos))
+	_, err = io.Copy(io.NewOffsetWriter(bulkFile{to}, 0), io.NewSectionReader(blockReader{from}, pos, size-pos))
+	err = vfs.OnlyCopy(err)
 	if err == nil {
 		err = to.Sync()
 	}

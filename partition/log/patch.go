@@ -5,6 +5,7 @@ import (
 	"io"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
@@ -37,7 +38,8 @@ func (l *Log) Patch(offset id.Offset, theirs []byte) (int, error) {
 	}
 	r := l.reader(v, i)
 	corrupt := make([]byte, n)
-	if _, err := r.log.ReadAt(corrupt, damage.Position); err != nil && !errors.Is(err, io.EOF) {
+	_, err = vfs.ZeroUnreadable(r.log).ReadAt(corrupt, damage.Position)
+	if err != nil && !errors.Is(err, io.EOF) {
 		return 0, err
 	}
 	if _, err := r.log.WriteAt(theirs[:n], damage.Position); err != nil {

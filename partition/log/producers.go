@@ -373,7 +373,7 @@ func (l *Log) loadProducers(offset id.Offset) (s snapshot, from id.Offset, err e
 		if o > offset {
 			continue
 		}
-		data, err := vfs.ReadFile(fsys, segmentPath(dir, o, producersSuffix))
+		data, err := readChecked(fsys, segmentPath(dir, o, producersSuffix))
 		if err != nil {
 			return s, 0, err
 		}

@@ -299,14 +299,13 @@ func (r *segmentReader) read(f Fetch, limit id.Offset) ([]byte, error) {
 		buf = make([]byte, want)
 	}
 	r.verified.beforeCheck(r.log)
-	n, err := r.log.ReadAt(buf, at.pos)
-	err = checkFullRead(n, want, err)
+	n, err := readAtLeast(r.log, buf, at.pos, at.size)
 	if errors.Is(err, record.ErrCorrupt) {
 		return nil, r.corrupt(at.pos, f.Offset, err)
 	} else if err != nil {
 		return nil, err
 	}
-	n, err = r.check(buf, at.pos, at.expected, limit)
+	n, err = r.check(buf[:n], at.pos, at.expected, limit)
 	if err != nil && n == 0 {
 		return nil, r.corrupt(at.pos, f.Offset, err)
 	}
@@ -537,8 +536,12 @@ func (r *segmentReader) firstWith(from, start id.Offset, match func(batch, rec i
 			return TimedOffset{}, false, err
 		}
 		buf := make([]byte, at.size)
-		if n, err := r.log.ReadAt(buf, at.pos); int64(n) < at.size {
-			return TimedOffset{}, false, r.corrupt(at.pos, from, fmt.Errorf("%w: %w", record.ErrCorrupt, err))
+		_, err = readFull(r.log, buf, at.pos)
+		if errors.Is(err, record.ErrCorrupt) {
+			err = r.corrupt(at.pos, from, err)
+		}
+		if err != nil {
+			return TimedOffset{}, false, err
 		}
 		b := record.Batch(buf)
 		if err := b.Check(); err != nil {

@@ -3,7 +3,6 @@ package log
 import (
 	"errors"
 	"fmt"
-	"syscall"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -152,7 +151,7 @@ func TestQueriesGiveTheTruthOrAnErrorAfterEachFailedRead(t *testing.T) {
 				break
 			}
 			isTrue := err == nil && fmt.Sprint(got) == fmt.Sprint(want)
-			if !isTrue && !errors.Is(err, syscall.EIO) {
+			if !isTrue && !errors.Is(err, errInjected) {
 				t.Errorf("%s: %s failed, and the result is %v, %v", name, *failed, got, err)
 			}
 		}

@@ -202,7 +202,10 @@ func (w *Rewrite) setAside(unique string) (string, error) {
 		return "", err
 	}
 	for _, d := range ranges {
-		err := copyTail(fsys, segmentPath(dir, d.from, logSuffix+".damaged"), w.old.log, d.position, d.end)
+		err := copyTail(fsys, segmentPath(dir, d.from, logSuffix+".damaged"), vfs.ZeroUnreadable(w.old.log), d.position, d.end)
+		if err == nil && d.unreadable { // the error may pass
+			err = w.l.files.keepOriginal(w.old.log, dir)
+		}
 		if err != nil {
 			return "", err
 		}

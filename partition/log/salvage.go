@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
@@ -12,6 +13,7 @@ import (
 type damage struct {
 	position, end int64
 	from, to      id.Offset
+	unreadable    bool // it begins with a batch that the disk could not read
 }
 
 // salvage visits a whole segment in order. Unlike scan, it continues after corruption.
@@ -38,7 +40,7 @@ func (r *segmentReader) salvage(intact func(record.Batch) error, damaged func(da
 		if err != nil {
 			return err
 		}
-		if err := damaged(damage{end.position, position, end.next, next}); err != nil {
+		if err := damaged(damage{end.position, position, end.next, next, isUnreadable(end.cause)}); err != nil {
 			return err
 		}
 	}
@@ -78,8 +80,7 @@ func (r *segmentReader) nextIntact(bad scanEnd) (int64, id.Offset, error) {
 	buf := make([]byte, scanChunk+record.HeaderSize)
 	for start := bad.position + 1; start < r.size; start += scanChunk {
 		want := min(int64(len(buf)), r.size-start)
-		n, err := r.log.ReadAt(buf[:want], start)
-		err = checkFullRead(n, want, err)
+		n, err := readFull(vfs.ZeroUnreadable(r.log), buf[:want], start)
 		if err != nil && !errors.Is(err, record.ErrCorrupt) {
 			return 0, 0, err
 		}
@@ -102,7 +103,7 @@ func (r *segmentReader) offsetConfirmed(position int64, header record.Batch) boo
 	next := r.next
 	if position+size != r.size {
 		following := make(record.Batch, record.PrefixSize)
-		if n, _ := r.log.ReadAt(following, position+size); n < len(following) {
+		if n, _ := vfs.ReadAt(r.log, following, position+size); n < len(following) {
 			return false
 		}
 		next = following.BaseOffset()

@@ -184,7 +184,7 @@ type scanEnd struct {
 }
 
 // scan reads batches from position from, where offset next is expected, to position size, checks them, and calls
-// fn with each and its position. Errors of the disk and of fn are returned; bad bytes only end the scan.
+// fn with each and its position. Bad and unreadable bytes only end the scan. Other errors are returned.
 func scan(
 	f vfs.File, from, size int64, next id.Offset, holes bool, fn func(b record.Batch, pos int64) error,
 ) (scanEnd, error) {
@@ -206,15 +206,14 @@ func scan(
 				buf = make([]byte, want)
 			}
 			kept := copy(buf[:want], have)
-			n, err := f.ReadAt(buf[kept:want], end.position+int64(kept))
-			err = checkFullRead(kept+n, want, err)
+			n, err := readAtLeast(f, buf[kept:want], end.position+int64(kept), need-int64(kept))
 			if errors.Is(err, record.ErrCorrupt) {
 				end.cause = err
 				return end, nil
 			} else if err != nil {
 				return end, err
 			}
-			have = buf[:want]
+			have = buf[:kept+n]
 			continue
 		}
 		b, rest, err := record.Next(have)
@@ -269,7 +268,7 @@ func checkShifted(b record.Batch, next id.Offset, following record.Batch) error 
 func headerAt(f vfs.File, pos, size int64, have []byte) record.Batch {
 	if len(have) < record.HeaderSize && pos+record.HeaderSize <= size {
 		have = make([]byte, record.HeaderSize)
-		n, _ := f.ReadAt(have, pos) // the next read reports the error
+		n, _ := vfs.ReadAt(f, have, pos) // the next read reports the error
 		have = have[:n]
 	}
 	if _, magic, err := record.Peek(have); err != nil || magic != 2 || len(have) < record.HeaderSize {

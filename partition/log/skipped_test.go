@@ -14,17 +14,23 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// One block of a segment is zeroed. After any mix of appends, truncations, compactions, restarts and lost
+// One block of a segment is zeroed or unreadable. After any mix of appends, truncations, compactions, restarts and lost
 // auxiliary files, a read_committed consumer gets the truth or an error, wherever it begins.
 func TestOneBadBlockGivesTheTruthOrAnError(t *testing.T) {
 	seed := testtool.Seed(t)
 	var skipped, decided int
-	for i := range uint64(400) {
+	for i := range uint64(600) {
 		k := newKeyedLog(t, seed+i)
 		k.cfg.SegmentBytes = []int64{2000, 1 << 20}[k.rng.IntN(2)]
 		must(t, k.l.SetConfig(k.cfg))
-		k.write(20 + k.rng.IntN(40))
-		history := k.zeroBlock()
+		var history string
+		if i%3 == 0 {
+			k.write(20 + k.rng.IntN(200))
+			history = k.loseBlock()
+		} else {
+			k.write(20 + k.rng.IntN(40))
+			history = k.zeroBlock()
+		}
 		for range 8 {
 			history += ", " + k.disturb()
 			n, err := k.checkReadCommitted()
@@ -51,6 +57,21 @@ func (k *keyedLog) zeroBlock() string {
 	at := k.rng.Int64N(s.Bytes) / blockSize * blockSize
 	writeAt(k.t, k.fs, segmentPath(k.l.Dir(), s.Base, logSuffix), at, make([]byte, min(blockSize, s.Bytes-at)))
 	return fmt.Sprintf("zeros at byte %d of segment %d", at, s.Base)
+}
+
+// loseBlock makes a block unreadable. It rolls as a replica does when an append to that block fails.
+func (k *keyedLog) loseBlock() string {
+	k.cfg.Replicated = true
+	_, err := k.l.Sync()
+	must(k.t, err)
+	segments := slices.DeleteFunc(k.l.SegmentRanges(), func(s SegmentRange) bool { return s.Bytes == 0 })
+	s := segments[k.rng.IntN(len(segments))]
+	at := k.rng.Int64N(s.Bytes)
+	if at/vfs.BlockSize == s.Bytes/vfs.BlockSize {
+		must(k.t, k.l.Roll(now))
+	}
+	must(k.t, k.fs.SetUnreadable(segmentPath(k.l.Dir(), s.Base, logSuffix), at, true))
+	return fmt.Sprintf("byte %d of segment %d is unreadable", at, s.Base)
 }
 
 // disturb takes one random step, and lets the producers continue from the state that the log has then.

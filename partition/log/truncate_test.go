@@ -3,7 +3,6 @@ package log
 import (
 	"errors"
 	"fmt"
-	"syscall"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -45,7 +44,7 @@ func TestEachErrorOfATruncationFailsTheLog(t *testing.T) {
 			if *failed == "" {
 				break
 			}
-			if !errors.Is(err, syscall.EIO) || !errors.Is(f.Failed(), ErrFailed) {
+			if !errors.Is(err, errInjected) || !errors.Is(f.Failed(), ErrFailed) {
 				t.Errorf("%s: %s failed; the result is %v, and the state %v", name, *failed, err, f.Failed())
 			}
 			must(t, f.Close())

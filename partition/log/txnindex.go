@@ -60,7 +60,7 @@ func decodeAborted(p []byte) (a aborted, ok bool) {
 
 // readAborted reads a segment's transaction index. It returns errBadIndex if that is corrupt.
 func readAborted(fsys vfs.FS, dir string, base id.Offset) ([]aborted, error) {
-	data, err := vfs.ReadFile(fsys, segmentPath(dir, base, txnIndexSuffix))
+	data, err := readIndex(fsys, segmentPath(dir, base, txnIndexSuffix))
 	if err != nil {
 		return nil, err
 	}
@@ -166,7 +166,7 @@ func (d logFiles) abortedInFile(s *segment, from id.Offset, add func(aborted) bo
 		if i < at || i >= at+have {
 			at = i
 			have = min(most, s.aborted-i)
-			if n, rerr := f.ReadAt(window[:have*abortedSize], int64(i)*abortedSize); n < have*abortedSize {
+			if n, rerr := vfs.ReadAt(f, window[:have*abortedSize], int64(i)*abortedSize); n < have*abortedSize {
 				err = errors.Join(err, rerr)
 				return a
 			}
@@ -183,7 +183,7 @@ func (d logFiles) abortedInFile(s *segment, from id.Offset, add func(aborted) bo
 			more = add(a)
 		}
 	}
-	if errors.Is(err, errBadIndex) || errors.Is(err, io.EOF) {
+	if errors.Is(err, errBadIndex) || errors.Is(err, io.EOF) || isUnreadable(err) {
 		cause := fmt.Errorf("%w: transaction index: %w", record.ErrCorrupt, err)
 		err = &CorruptError{Dir: d.dir, Segment: s.base, Offset: s.base, Cause: cause}
 	}

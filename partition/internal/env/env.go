@@ -6,6 +6,7 @@ package env
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -91,6 +92,12 @@ func (e *Env) LogNow() int64 { return e.View().ClockMs() }
 func (e *Env) IsLive(b id.BrokerID) bool {
 	row, ok := e.View().Broker(b)
 	return ok && row.Liveness == state.Live
+}
+
+// HasOtherCopy reports whether another broker has every committed record of a partition.
+func (e *Env) HasOtherCopy(row *state.Partition) bool {
+	self, _ := e.Self()
+	return slices.ContainsFunc(row.Replicas, func(b id.BrokerID) bool { return b != self && row.HasCommitted(b) })
 }
 
 // BrokerEpoch is the epoch of a broker's latest registration, or 0.

@@ -55,6 +55,9 @@ func openCheckpoint(fsys vfs.FS, dir string) (*Checkpoint, error) {
 	}
 	e := &Checkpoint{fs: fsys, path: filepath.Join(dir, CheckpointFile), slots: map[state.TopicIDPartition]int64{}, spans: map[state.TopicIDPartition]Span{}}
 	data, err := vfs.ReadFile(fsys, e.path)
+	if vfs.AsUnreadable(err) != nil {
+		data, err = replaceUnreadable(fsys, e.path)
+	}
 	if errors.Is(err, vfs.ErrNotExist) {
 		if e.file, err = fsys.Create(e.path); err != nil {
 			return nil, err
@@ -80,6 +83,15 @@ func openCheckpoint(fsys vfs.FS, dir string) (*Checkpoint, error) {
 		_ = e.rewrite() // Put retries, and reports the error
 	}
 	return e, nil
+}
+
+// replaceUnreadable replaces a file by a copy with zeros, which are invalid slots, in place of its unreadable blocks.
+func replaceUnreadable(fsys vfs.FS, path string) ([]byte, error) {
+	data, err := vfs.ReadFile(vfs.ZeroUnreadableIn(fsys), path)
+	if err != nil {
+		return nil, err
+	}
+	return data, vfs.WriteFileAtomic(fsys, path, data)
 }
 
 // rewrite durably writes all slots from memory. The caller holds mu, or e is not yet shared.

@@ -200,17 +200,32 @@ func (d *Dir) reopen() bool {
 	return err == nil
 }
 
-// probeWrite writes a batch-sized test file, because free space does not reflect every limit.
+// probeWrite writes a batch-sized test file, because free space does not reflect every limit. It reads the
+// file back, which tells a disk that fails all reads from one with a bad block.
 func (d *Dir) probeWrite() error {
 	name := filepath.Join(d.Path, "barnabas.room")
 	fsys := d.journal.FS // a detached journal rejects all changes
 	err := vfs.WriteFileAtomic(fsys, name, probeData)
+	if err == nil {
+		err = readFromDisk(fsys, name)
+	}
 	for _, n := range []string{name, name + ".tmp"} {
 		if gone := fsys.Remove(n); err == nil && !errors.Is(gone, vfs.ErrNotExist) {
 			err = gone
 		}
 	}
 	return err
+}
+
+// readFromDisk reads the first block of a synced file, past the page cache.
+func readFromDisk(fsys vfs.FS, name string) error {
+	f, err := fsys.Open(name)
+	if err != nil {
+		return err
+	}
+	vfs.Evict(f)
+	_, err = vfs.ReadAt(f, make([]byte, vfs.BlockSize), 0)
+	return errors.Join(err, f.Close())
 }
 
 var probeData = make([]byte, 1<<20)
@@ -299,6 +314,9 @@ func (d *Dir) OpenClean(path string, c log.Config) (*log.Log, error) {
 
 // Recover opens or creates a log that OpenClean did not return.
 func (d *Dir) Recover(path string, c log.Config) (*log.Log, log.Recovery, error) {
+	if err := d.journal.ApplyHeld(path); err != nil {
+		return nil, log.Recovery{}, err
+	}
 	if err := d.reapply(path, c.TopicID); err != nil {
 		return nil, log.Recovery{}, err
 	}

@@ -34,6 +34,16 @@ func (d *Dir) journalSizes() journal.Sizes {
 	return journal.Sizes{Due: due, Limit: max(usable/16, due), Ample: usable >= 2*journal.MemoryUsage().Size+4*reserveFor(total)}
 }
 
+// replicated implements journal.Journal.Replicated. A name that is no partition's has no records to lose.
+func (d *Dir) replicated(name string) bool {
+	topic, partition, isPartition := ParseName(name)
+	if !isPartition {
+		return true
+	}
+	row, known := d.env.View().Partition(topic, partition)
+	return known && d.env.HasOtherCopy(row)
+}
+
 // Pace delays a producer's append while the disk is saturated.
 func (d *Dir) Pace(bytes int) { d.journal.Pace(bytes) }
 

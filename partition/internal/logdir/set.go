@@ -56,6 +56,7 @@ func NewSet(e *env.Env, paths []string) *Set {
 	for i, path := range paths {
 		d := &Dir{env: e, events: &s.Events, Path: path, Number: i, rolls: make(chan struct{}, 1), workers: make(chan struct{}, e.Workers)}
 		d.journal = journal.New(e.FS, filepath.Clean(path), e.Log, d.syncVolume)
+		d.journal.Replicated = d.replicated
 		s.All, e.FS = append(s.All, d), d.journal
 	}
 	for _, d := range s.All {

@@ -61,7 +61,7 @@ func (r *Replica) DropCorrupt(ctx context.Context, req recovery.RepairRequest) (
 		}
 	}
 	peers := salvage{meta: &r.Meta}
-	plan, err := l.PlanRewrite(at, func(from, to id.Offset) [][]byte { return peers.copies(ctx, from, to) })
+	plan, err := planRewrite(ctx, l, at, &peers)
 	res.Unasked = peers.unasked
 	err = r.CheckError("examine a corrupt segment", l, err) // the next attempt begins with any earlier corruption
 	err = errors.Join(err, ctx.Err())                       // a cancelled call must not count as a replica that is down
@@ -92,6 +92,20 @@ func (r *Replica) DropCorrupt(ctx context.Context, req recovery.RepairRequest) (
 	res.Scanning, err = r.findCorruption(l, l.BaseOf(at)) // only the first corrupt offset was remembered
 	res.More = r.Status().CorruptFrom >= 0
 	return res, err
+}
+
+// planRewrite is l.PlanRewrite, but first rebuilds a transaction index that is in its way.
+func planRewrite(ctx context.Context, l *log.Log, at id.Offset, peers *salvage) (*log.Rewrite, error) {
+	copies := func(from, to id.Offset) [][]byte { return peers.copies(ctx, from, to) }
+	plan, err := l.PlanRewrite(at, copies)
+	if !errors.Is(err, record.ErrCorrupt) {
+		return plan, err
+	}
+	rebuilt, mendErr := l.MendAborted(ctx.Err)
+	if rebuilt == 0 {
+		return nil, errors.Join(err, mendErr)
+	}
+	return l.PlanRewrite(at, copies) // which reports whatever has stopped MendAborted, if that matters
 }
 
 // checkDrop decides whether a request covers a plan. Records are dropped only if the operator has

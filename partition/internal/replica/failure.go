@@ -14,7 +14,8 @@ import (
 // This file sorts disk errors by what they leave behind:
 //   - A failed log, whose contents on disk are unknown, takes its replica offline until it is reopened.
 //   - A rejected write leaves the log intact. The replica serves reads, and lets another one lead.
-//   - Corruption affects some batches. The replica serves the others until it is repaired (repair.go).
+//   - Corruption, which includes unreadable blocks, affects some batches. The replica serves the others
+//     until it is repaired (repair.go).
 
 // fail takes the replica offline after a disk error. Until it is reopened it returns ErrNotLeader
 // and does not replicate. Only the first error is logged.
@@ -54,12 +55,25 @@ func (r *Replica) recordWriteError(err error) {
 	known, logged := r.faults.rejectedWrite(err, r.env.Clock.Boot(), r.env.RetryFailed)
 	r.watch.touch()
 	role := r.lead.role
+	l := r.store.log
 	r.mu.Unlock()
 	if !logged {
 		r.Logger().Error("disk write failed; existing records are intact",
 			slog.String("role", role.String()), slog.Any("error", err))
 	}
 	r.Dir.WriteRejected(!known)
+	if l != nil {
+		r.checkLastBlock(l)
+	}
+}
+
+// checkLastBlock finds an unreadable block at the end of the log. The kernel cannot append to one, so every
+// write would fail until the segment is rolled.
+func (r *Replica) checkLastBlock(l *log.Log) {
+	_, err := l.Read(log.Fetch{Offset: l.LogEnd() - 1, UpTo: log.All, MinOneBatch: true})
+	if corrupt, ok := errors.AsType[*log.CorruptError](err); ok {
+		r.recordCorruption("verify the last batch after a failed write", l, corrupt)
+	}
 }
 
 // CannotWrite reports whether the disk is full or recently failed a write, so that another replica
@@ -137,6 +151,7 @@ func (r *Replica) recordCorruption(what string, l *log.Log, corrupt *log.Corrupt
 	if !isLowest {
 		return // the repair of the lower corruption covers this too
 	}
+	r.Dir.Suspect() // the whole disk may be failing
 	if leads {
 		r.proposer.resign(epoch, id.NoBroker)
 	} else { // it may be out of the ISR already

@@ -98,6 +98,7 @@ func (r *Replica) openLog(conf *TopicConfig, rolledBack bool) (openedLog, error)
 	c := r.Dir.LogConfig(conf.Log)
 	c.EpochsBelow = r.Row().LeaderEpoch + 1
 	c.StartsAt = checkpointed.Start
+	c.Replicated = r.env.HasOtherCopy(r.Row())
 	if !checkpointed.Lost { // after a loss, the offsets below its end may hold new, unsynced records
 		c.DurableTo = checkpointed.End
 	}
@@ -163,12 +164,16 @@ func (st *storage) missing() bool {
 func (st *storage) claimDir() (ownMayBeAside bool, err error) {
 	owner, err := log.ReadMetadata(st.env.FS, st.path)
 	noFile := errors.Is(err, vfs.ErrNotExist)
-	ownerUnknown := noFile || errors.Is(err, log.ErrNoTopicID)
+	// A passing error must not get the only copy set aside.
+	mayIgnoreUnreadable := st.isOwnDespite(owner, true) || st.env.HasOtherCopy(st.meta.Row())
+	unreadable := vfs.AsUnreadable(err) != nil
+	ownerUnknown := noFile || errors.Is(err, log.ErrNoTopicID) || unreadable && mayIgnoreUnreadable
 	neverUsed := false // determined only if the owner is unknown
 	switch {
 	case ownerUnknown:
 		neverUsed, err = log.IsNew(st.env.FS, st.path)
 	case err != nil: // an I/O error says nothing about the owner
+		err = vfs.OnlyCopy(err)
 	case owner == st.meta.topicID:
 		return false, nil
 	default:
