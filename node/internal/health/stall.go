@@ -197,6 +197,7 @@ func (hm *Monitor) WatchDisks(ctx context.Context) error {
 	// A directory is suspected after one poll and stalled after two, because the first may have
 	// counted time during which the process was suspended.
 	var suspected, stalled map[string]vfs.Stall
+	var reads failedReads
 	for {
 		select {
 		case <-ctx.Done():
@@ -231,6 +232,7 @@ func (hm *Monitor) WatchDisks(ctx context.Context) error {
 				hm.Log.Info("disk is responding again", "dir", dir)
 			}
 		}
+		reads.log(hm.Log, vfs.TrackerOf(hm.Dir.FS), hm.Clock.Boot())
 	}
 }
 
