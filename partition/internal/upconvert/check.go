@@ -26,7 +26,7 @@ const (
 // ends after about maxBytes. holes says that offsets may be missing. It returns the offset after the last
 // verified entry and the bytes read, or from and 0 if anything looks wrong. Only ReadAt reports corruption.
 func (f *File) Check(from id.Offset, hint int64, maxBytes int, holes bool) (next id.Offset, read int, err error) {
-	return f.checkBlocks(from, hint, maxBytes, holes, func([]byte) {})
+	return f.checkBlocks(from, hint, maxBytes, holes, nil)
 }
 
 // ReadStored returns the entries that Check verifies in a file without holes, from the one that
@@ -35,7 +35,7 @@ func (f *File) Check(from id.Offset, hint int64, maxBytes int, holes bool) (next
 // to verify that, because a wrapper shows only its last offset until it is decompressed.
 func (f *File) ReadStored(from id.Offset, hint int64, maxBytes int) (entries []byte, base id.Offset, err error) {
 	maxBytes += blockBytes // for the entries of from's block that precede it
-	next, _, err := f.checkBlocks(from, hint, maxBytes, false, func(block []byte) { entries = append(entries, block...) })
+	next, _, err := f.checkBlocks(from, hint, maxBytes, false, &entries)
 	if next == from { // as after an error
 		return nil, 0, err
 	}
@@ -54,8 +54,8 @@ func (f *File) ReadStored(from id.Offset, hint int64, maxBytes int) (entries []b
 	}
 }
 
-// checkBlocks is Check, and passes each verified block to visit, which must not retain it.
-func (f *File) checkBlocks(from id.Offset, hint int64, maxBytes int, holes bool, visit func(block []byte)) (next id.Offset, read int, err error) {
+// checkBlocks is Check. Unless kept is nil, it receives the verified blocks.
+func (f *File) checkBlocks(from id.Offset, hint int64, maxBytes int, holes bool, kept *[]byte) (next id.Offset, read int, err error) {
 	if hint < 0 || hint >= f.layout.Size {
 		return from, 0, nil
 	}
@@ -64,14 +64,18 @@ func (f *File) checkBlocks(from id.Offset, hint int64, maxBytes int, holes bool,
 		return from, 0, err
 	}
 	c := checker{next: f.layout.Base, holes: holes}
-	var stored []byte
+	var buffer []byte // its length covers the kept blocks
+	if kept != nil {
+		buffer = make([]byte, 0, expectedRead(bounds, maxBytes))
+	}
 	skipped := 0 // bytes of the blocks that end before from, which do not count, so that the caller makes progress
 	wantsMore := func() bool { return read-skipped < maxBytes || c.next <= from }
 	for i := 1; i < len(bounds) && wantsMore(); i++ {
 		// No checksum covers an offset, so the one that follows the block must confirm the block's last.
 		size := int(bounds[i].stored - bounds[i-1].stored)
 		withOffset := size + int(min(offsetSize, f.layout.To-bounds[i].stored))
-		stored = slices.Grow(stored[:0], withOffset)[:withOffset]
+		buffer = slices.Grow(buffer, withOffset)
+		stored := buffer[len(buffer) : len(buffer)+withOffset]
 		n, err := f.source.Stored.ReadAt(stored, bounds[i-1].stored)
 		if err != nil && !errors.Is(err, io.EOF) {
 			return from, 0, err
@@ -89,7 +93,10 @@ func (f *File) checkBlocks(from id.Offset, hint int64, maxBytes int, holes bool,
 		if !intact {
 			return from, 0, nil
 		}
-		visit(stored[:size])
+		if kept != nil {
+			buffer = buffer[:len(buffer)+size]
+			*kept = buffer
+		}
 		read += size
 		if c.next <= from {
 			skipped = read
@@ -99,6 +106,15 @@ func (f *File) checkBlocks(from id.Offset, hint int64, maxBytes int, holes bool,
 		return from, 0, nil
 	}
 	return c.next, read, nil
+}
+
+// expectedRead returns how many bytes checkBlocks reads if it skips no block but the first.
+func expectedRead(bounds []boundary, maxBytes int) int64 {
+	last := 1
+	for last < len(bounds)-1 && bounds[last].stored-bounds[1].stored < int64(maxBytes) {
+		last++
+	}
+	return bounds[last].stored - bounds[0].stored + offsetSize
 }
 
 // mayFollow reports whether an entry's offset field, or else the end of the file, can come after
