@@ -78,7 +78,7 @@ func (s *migrateStep) importFlags() {
 	f.StringSliceVarP(&s.nodes, "nodes", "n", nil, "cluster ports of the brokers, ID@host:port,... (default: from ZooKeeper, while they run)")
 	s.zooKeeperFilesFlag()
 	f.StringSliceVar(&s.options.ExcludedTopics, "exclude-topic", nil, "topics to leave out, the same on all hosts; an empty value clears the list")
-	f.StringSliceVar(&s.options.CorruptSegments, "exclude-corrupt", nil, "segments without another replica whose invalid batches are left out, as TOPIC-PARTITION/FILE.log")
+	f.StringSliceVar(&s.options.CorruptSegments, "exclude-corrupt", nil, "segments whose invalid batches are left out because no replica has them intact, as TOPIC-PARTITION/FILE.log")
 	f.BoolVar(&s.options.LinkOldSegments, "link-old-segments", false, "link sealed segments in message formats 0 and 1 and convert them on every read (default: only if copies do not fit)")
 	f.StringVar(&s.options.ZooConfig, "zoo-cfg", "", "zoo.cfg of the ZooKeeper server on this broker's host (default: that of the running server)")
 	f.StringVar(&s.options.Chroot, "chroot", "", "with a zoo.cfg, the chroot of the Kafka cluster if there are several")

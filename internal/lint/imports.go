@@ -93,8 +93,8 @@ var Components = []Component{
 	{Dir: "migrate/internal/kafkameta", Imports: []string{"authorizer/acl", "groupcoord/export", "migrate/internal/kafkalog", "zkcompat/zkclient", "partition/record", "raftmeta/state", "zkcompat/jute", "zkcompat/ztree"}},
 	{Dir: "migrate/zkmeta", Imports: []string{"migrate/internal/kafkameta", "zkcompat/zkclient"}},
 	// Verification must not share a parser with the importer.
-	{Dir: "migrate/internal/original", Imports: []string{"authorizer/acl", "mirror/compare", "zkcompat/zkclient"}},
-	{Dir: "mirror/compare", Imports: []string{"authorizer/acl", "internal/clientauth", "mirror/source", "internal/display", "raftmeta/state"}},
+	{Dir: "migrate/internal/original", Imports: []string{"authorizer/acl", "mirror/compare", "partition/record", "zkcompat/zkclient"}},
+	{Dir: "mirror/compare", Imports: []string{"authorizer/acl", "internal/clientauth", "mirror/source", "partition/record", "internal/display", "raftmeta/state"}},
 	{Dir: "zkcompat/zkclient", Imports: []string{"zkcompat/jute"}},
 	{Dir: "internal/clientauth", Imports: []string{"internal/javaconf", "internal/tlsfiles"}},
 	{Dir: "mirror", Imports: []string{"internal/clientauth", "mirror/compare", "internal/javaconf", "mirror/internal/keyring", "authorizer/acl", "internal/mirror/api", "mirror/source", "zkcompat/zkclient", "raftmeta/state"}},

@@ -52,11 +52,23 @@ const (
 func EntrySize(prefix []byte) int64 { return EntryPrefix + int64(binary.BigEndian.Uint32(prefix[8:])) }
 
 // Decode verifies the CRC of one entry, and returns its records and the offset after it. The
-// records may refer to entry. The caller sets their Outcome.
+// records may refer to entry. The caller sets their Outcome. It decodes with a client library, which is
+// independent of the code that has made the copy, unless that rejects the entry.
 func Decode(entry []byte) (records []Record, next int64, err error) {
 	if len(entry) < MinEntry {
 		return nil, 0, errors.New("the entry is too short")
 	}
+	records, next, err = decodeAsClient(entry)
+	if err != nil {
+		return decodeAsStored(entry)
+	}
+	return records, next, nil
+}
+
+// recordCountAt is a position in a batch of format 2.
+const recordCountAt = 57
+
+func decodeAsClient(entry []byte) (records []Record, next int64, err error) {
 	codecs := decompressor
 	if entry[MagicAt] == 0 {
 		codecs = formatZero
@@ -66,15 +78,21 @@ func Decode(entry []byte) (records []Record, next int64, err error) {
 	if decoded.Err != nil {
 		return nil, 0, decoded.Err
 	}
+	// The library stops at a malformed record without an error.
+	hasCount := entry[MagicAt] == 2 && len(entry) >= recordCountAt+4
+	if hasCount && int64(binary.BigEndian.Uint32(entry[recordCountAt:])) != int64(len(decoded.Records)) {
+		return nil, 0, errors.New("the batch has a malformed record")
+	}
 	records = make([]Record, len(decoded.Records))
 	for i, r := range decoded.Records {
 		const logAppendTime = 0x08
 		appendTime := r.Attrs.TimestampType() == 1
-		switch entry[MagicAt] {
-		case 0:
+		if r.Attrs.TimestampType() < 0 { // format 0, which a wrapper of format 1 may contain too
 			r.Timestamp = time.UnixMilli(-1)
-		case 1: // KIP-32: a wrapper's LogAppendTime replaces the timestamps inside it
-			if appendTime = entry[MagicAt+1]&logAppendTime != 0; appendTime {
+		}
+		if entry[MagicAt] == 1 { // KIP-32: a wrapper's LogAppendTime replaces the timestamps inside it
+			appendTime = entry[MagicAt+1]&logAppendTime != 0
+			if appendTime {
 				r.Timestamp = time.UnixMilli(int64(binary.BigEndian.Uint64(entry[MagicAt+2:])))
 			}
 		}

@@ -96,7 +96,7 @@ func (c *Codecs) splitStored(entries []byte) (Batch, Codec, []byte, error) {
 	if err != nil {
 		return nil, None, nil, err
 	}
-	b, err := c.appendAsBatch(c.upconverted, m, None, -1)
+	b, err := c.appendAsBatch(c.upconverted, m, None, -1, asStored)
 	c.upconverted = reusable(b)
 	return b, m.codec, rest, err
 }

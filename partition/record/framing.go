@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 
+	"github.com/klauspost/compress/flate"
 	"github.com/klauspost/compress/gzip"
 )
 
@@ -13,13 +14,19 @@ import (
 // and still reads them. The data in them is intact.
 
 // decompressStored is decompress for data whose outer checksum has been verified.
-func (c *Codecs) decompressStored(codec Codec, magic int8, src []byte) ([]byte, error) {
+func (c *Codecs) decompressStored(codec Codec, magic int8, src []byte, how strictness) ([]byte, error) {
+	if how == asConsumed && codec == LZ4 && !isOneLZ4Frame(src) {
+		return nil, corruptf("the lz4 data is not one complete frame")
+	}
 	out, err := c.decompress(codec, magic, src)
 	if !errors.Is(err, ErrCorrupt) {
 		return out, err
 	}
 	switch codec {
 	case Gzip:
+		if how == asConsumed && endsInsideDeflateStream(src) {
+			return nil, corruptf("the gzip stream is truncated")
+		}
 		return c.gunzipLoosely(src, err)
 	case Snappy:
 		return c.decompress(codec, magic, plainXerialStream(src))
@@ -29,8 +36,27 @@ func (c *Codecs) decompressStored(codec Codec, magic int8, src []byte) ([]byte, 
 	return nil, err
 }
 
-// gunzipLoosely accepts a stream that lacks its trailer, or is followed by other bytes. It returns
-// strictErr for any other fault.
+// endsInsideDeflateStream reports whether gzip data lacks more than a trailer. The gzip reader returns
+// the same error for both.
+func endsInsideDeflateStream(src []byte) bool {
+	const trailerSize = 8
+	for len(src) > 0 {
+		in := bytes.NewReader(src)
+		_, err := gzip.NewReader(in) // it reads only the member's header
+		if err != nil {
+			return false
+		}
+		_, err = io.CopyN(io.Discard, flate.NewReader(in), DefaultMaxUnpacked+1)
+		if err != io.EOF {
+			return errors.Is(err, io.ErrUnexpectedEOF)
+		}
+		src = src[len(src)-max(in.Len()-trailerSize, 0):]
+	}
+	return false
+}
+
+// gunzipLoosely accepts a stream that ends early, or is followed by other bytes. It returns strictErr
+// for any other fault.
 func (c *Codecs) gunzipLoosely(src []byte, strictErr error) ([]byte, error) {
 	out, err := c.gunzip(src)
 	c.gzipReader = nil // its state after an error is undefined
@@ -69,31 +95,53 @@ func plainXerialStream(src []byte) []byte {
 	return plain
 }
 
+// Layout of an LZ4 frame after its header.
+const (
+	lz4WordSize            = 4 // of a block's length, a checksum or the end mark
+	lz4FlagContentChecksum = 0x04
+	lz4FlagBlockChecksum   = 0x10
+	lz4UncompressedBlock   = 1 << 31
+)
+
+// splitLZ4Frame returns the blocks of the first frame, and what follows its end mark. ok is false if it has none.
+func splitLZ4Frame(src []byte) (blocks, rest []byte, ok bool) {
+	headerSize, ok := lz4HeaderSize(src)
+	if !ok {
+		return nil, nil, false
+	}
+	flags, blocks := src[4], src[headerSize+1:]
+	for at := int64(0); at+lz4WordSize <= int64(len(blocks)); {
+		size := int64(binary.LittleEndian.Uint32(blocks[at:]) &^ lz4UncompressedBlock)
+		if size == 0 {
+			return blocks[:at], blocks[at+lz4WordSize:], true
+		}
+		at += lz4WordSize + size
+		if flags&lz4FlagBlockChecksum != 0 {
+			at += lz4WordSize
+		}
+	}
+	return nil, nil, false
+}
+
+// isOneLZ4Frame reports whether src has a frame with its end mark, and no second one. The LZ4 reader
+// would continue with that, whereas Kafka's stops, and so gives the records other offsets.
+func isOneLZ4Frame(src []byte) bool {
+	_, rest, ok := splitLZ4Frame(src)
+	if ok && src[4]&lz4FlagContentChecksum != 0 {
+		rest = rest[min(lz4WordSize, len(rest)):]
+	}
+	_, hasSecondFrame := lz4HeaderSize(rest)
+	return ok && !hasSecondFrame
+}
+
 // plainLZ4Frame returns the first frame without the parts that Kafka skips: the size and checksum of the
 // content, and whatever follows. It returns src if that has no end mark.
 func plainLZ4Frame(src []byte) []byte {
-	const (
-		wordSize            = 4 // of a block's length or checksum
-		flagContentChecksum = 0x04
-		flagBlockChecksum   = 0x10
-		uncompressedBlock   = 1 << 31
-	)
-	headerSize, ok := lz4HeaderSize(src)
+	blocks, _, ok := splitLZ4Frame(src)
 	if !ok {
 		return src
 	}
-	flags, blocks := src[4], src[headerSize+1:]
-	for at := int64(0); at+wordSize <= int64(len(blocks)); {
-		size := int64(binary.LittleEndian.Uint32(blocks[at:]) &^ uncompressedBlock)
-		if size == 0 {
-			plain := append(bytes.Clone(src[:4]), flags&^(lz4FlagContentSize|flagContentChecksum), src[5])
-			plain = append(plain, byte(xxh32(plain[4:])>>8))
-			return binary.LittleEndian.AppendUint32(append(plain, blocks[:at]...), 0)
-		}
-		at += wordSize + size
-		if flags&flagBlockChecksum != 0 {
-			at += wordSize
-		}
-	}
-	return src
+	plain := append(bytes.Clone(src[:4]), src[4]&^(lz4FlagContentSize|lz4FlagContentChecksum), src[5])
+	plain = append(plain, byte(xxh32(plain[4:])>>8))
+	return binary.LittleEndian.AppendUint32(append(plain, blocks...), 0)
 }

@@ -54,14 +54,17 @@ func LastMessage(set []byte) (last id.Offset) {
 }
 
 // strictness selects how much of a message or of compressed data must be well-formed.
-type strictness bool
+type strictness int8
 
 const (
 	// asProduced is for what a client sends.
-	asProduced strictness = true
+	asProduced strictness = iota
+	// asConsumed is asStored, but refuses the damage inside a wrapper that Kafka's consumers report. It
+	// only adds checks, so whatever it accepts has the same records as with asStored.
+	asConsumed
 	// asStored accepts whatever Kafka's own reader does, which includes the faults that its older
 	// releases have written or let through. It relies on the checksum of the outer message or batch.
-	asStored strictness = false
+	asStored
 )
 
 // nextMessage splits the first message off a set and verifies it.
@@ -132,7 +135,7 @@ func takeBytes32(p []byte, how strictness) (out, rest []byte, ok bool) {
 	}
 	n := int64(int32(binary.BigEndian.Uint32(p)))
 	p = p[4:]
-	isStoredNull := n < 0 && how == asStored
+	isStoredNull := n < 0 && how != asProduced
 	if n == -1 || isStoredNull {
 		return nil, p, true
 	}

@@ -73,7 +73,7 @@ func (c *Codecs) records(b Batch, how strictness) (Records, error) {
 	if codec := b.Codec(); codec != None {
 		var err error
 		if how == asStored {
-			body, err = c.decompressStored(codec, 2, body)
+			body, err = c.decompressStored(codec, 2, body, how)
 		} else {
 			body, err = c.decompress(codec, 2, body)
 		}

@@ -2,6 +2,8 @@ package record
 
 import (
 	"encoding/binary"
+	"errors"
+	"fmt"
 	"math"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -9,24 +11,51 @@ import (
 
 // UpConvert appends one magic 2 batch to dst for each message of a stored or fetched set of magic 0 or 1. A compressed wrapper counts
 // as one message. Offsets, gaps, timestamps and codecs are preserved. A batch depends only on its message and on epoch, so replicas
-// that convert independently get identical batches. Unlike MessageSet, it accepts whatever Kafka reads from its own log. Errors: as MessageSet.
+// that convert independently get identical batches. Unlike MessageSet, it accepts whatever Kafka's consumers read without an error.
+//
+// Errors: as MessageSet. The error is an ErrInvalidRecord or ErrTooLarge exactly if the message's own checksum is valid. Such a
+// message was written that way, so neither a disk nor a torn write has damaged it.
 func (c *Codecs) UpConvert(dst, set []byte, epoch id.LeaderEpoch) ([]byte, error) {
+	return c.upConvert(dst, set, epoch, asConsumed)
+}
+
+// UpConvertImported is UpConvert for messages that are part of a log already. It does not look for damage inside a wrapper: the
+// import of release 0.8.0 accepted that, and the log's position maps and other replicas have the batches that it made.
+func (c *Codecs) UpConvertImported(dst, set []byte, epoch id.LeaderEpoch) ([]byte, error) {
+	return c.upConvert(dst, set, epoch, asStored)
+}
+
+func (c *Codecs) upConvert(dst, set []byte, epoch id.LeaderEpoch, how strictness) ([]byte, error) {
 	for len(set) > 0 {
-		m, rest, err := nextMessage(set, asStored)
+		p, rest, err := splitMessage(set)
+		if err == nil {
+			err = checkMessageCRC(p)
+		}
 		if err != nil {
 			return nil, err
 		}
 		set = rest
-		dst, err = c.appendAsBatch(dst, m, m.codec, epoch)
+		m, err := decodeMessage(p, how)
+		if err == nil {
+			dst, err = c.appendAsBatch(dst, m, m.codec, epoch, how)
+		}
 		if err != nil {
-			return nil, err
+			return nil, invalidContent(err)
 		}
 	}
 	return dst, nil
 }
 
+// invalidContent classifies the error of a message whose checksum is valid.
+func invalidContent(err error) error {
+	if errors.Is(err, ErrInvalidRecord) || errors.Is(err, ErrTooLarge) {
+		return err
+	}
+	return fmt.Errorf("%w: %w", ErrInvalidRecord, err)
+}
+
 // appendAsBatch appends the records of a stored message to dst, as one batch with the given codec.
-func (c *Codecs) appendAsBatch(dst []byte, m message, codec Codec, epoch id.LeaderEpoch) (_ []byte, err error) {
+func (c *Codecs) appendAsBatch(dst []byte, m message, codec Codec, epoch id.LeaderEpoch, how strictness) (_ []byte, err error) {
 	h := PlainHeader()
 	h.Codec = codec
 	h.TimestampType = m.tsType
@@ -34,7 +63,7 @@ func (c *Codecs) appendAsBatch(dst []byte, m message, codec Codec, epoch id.Lead
 	h.LeaderEpoch = epoch
 	records := []Record{{Offset: id.Offset(m.offset), Timestamp: m.timestamp, Key: m.key, Value: m.value}}
 	if m.codec != None {
-		records, err = c.innerRecords(m)
+		records, err = c.innerRecords(m, how)
 		if err != nil {
 			return nil, err
 		}
@@ -46,13 +75,16 @@ func (c *Codecs) appendAsBatch(dst []byte, m message, codec Codec, epoch id.Lead
 // until c decompresses again. As in Kafka's log:
 //   - An inner message may have another magic than its wrapper, whose magic decides how offsets
 //     are read. The cleaner of Kafka 0.10.0 wrote such wrappers (KAFKA-4298).
-//   - Inner checksums are not verified. Kafka before 0.10 stored them unchecked.
+//   - Inner checksums may be wrong, because Kafka before 0.10 stored them unchecked. Its consumers verify them.
 //   - An incomplete message at the end is ignored.
-func (c *Codecs) innerRecords(wrapper message) (records []Record, err error) {
+func (c *Codecs) innerRecords(wrapper message, how strictness) (records []Record, err error) {
 	if wrapper.value == nil {
 		return nil, invalidf("compressed message has a null value")
 	}
-	inner, err := c.decompressStored(wrapper.codec, wrapper.magic, wrapper.value)
+	if how == asConsumed && wrapper.codec > LZ4 {
+		return nil, fmt.Errorf("%w: %v in magic %d", ErrUnsupportedCompression, wrapper.codec, wrapper.magic)
+	}
+	inner, err := c.decompressStored(wrapper.codec, wrapper.magic, wrapper.value, how)
 	if err != nil {
 		return nil, err
 	}
@@ -62,7 +94,10 @@ func (c *Codecs) innerRecords(wrapper message) (records []Record, err error) {
 		if err != nil {
 			return nil, err
 		}
-		m, err := decodeMessage(p, asStored)
+		if how == asConsumed && checkMessageCRC(p) != nil {
+			return nil, corruptf("message %d inside the compressed message has a wrong checksum", len(records)+1)
+		}
+		m, err := decodeMessage(p, how)
 		if err != nil {
 			return nil, err
 		}

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/pierrec/lz4/v4"
+
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
@@ -53,7 +55,6 @@ func oddMessages(t *testing.T) []oddMessage {
 		{"magic 0 inside magic 1", wrap(1, 11, Gzip, pack(Gzip, plain(0, 0, "a"), plain(0, 1, "b"))), "10@-1=a;11@-1=b;"},
 		{"magic 1 inside magic 0", wrap(0, 11, Gzip, pack(Gzip, plain(1, 10, "a"), plain(1, 11, "b"))), both},
 		{"wrapper at offset 0", wrap(1, 0, Gzip, gzipped), "0@5=a;1@5=b;"},
-		{"wrong inner checksum", wrap(1, 11, Gzip, pack(Gzip, a, changed(b, atMsgCRC, 1))), both},
 		{"incomplete inner message", wrap(1, 11, Gzip, pack(Gzip, a, b, b[:20])), both},
 		{"incomplete inner prefix", wrap(1, 11, Gzip, pack(Gzip, a, b, b[:5])), both},
 		{"bytes after the value", resealed(append(plain(0, 3, "a"), 0)), "3@-1=a;"},
@@ -66,6 +67,12 @@ func oddMessages(t *testing.T) []oddMessage {
 		{"wrong lz4 content checksum", wrap(1, 11, LZ4, lz4WithSum, make([]byte, 4)), both},
 
 		{"wrong outer checksum", changed(wrap(1, 11, Gzip, gzipped), atMsgCRC, 1), "refused"},
+		{"wrong inner checksum", wrap(1, 11, Gzip, pack(Gzip, a, changed(b, atMsgCRC, 1))), "refused"},
+		{"changed value in snappy", wrap(0, 1, Snappy, pack(Snappy, changed(plain(0, 1, "a"), msgOverheadV0, 1))), "refused"},
+		{"changed value in lz4", wrap(1, 11, LZ4, pack(LZ4, changed(a, msgOverheadV1, 1), b)), "refused"},
+		{"truncated second gzip member", wrap(1, 11, Gzip, gzipped, gzipped[:len(gzipped)-12]), "refused"},
+		{"lz4 without its end mark", wrap(1, 11, LZ4, lz4[:len(lz4)-4]), "refused"},
+		{"zstd", wrap(1, 11, Zstd, pack(Zstd, a, b)), "refused"},
 		{"wrong gzip checksum", wrap(1, 11, Gzip, changed(gzipped, len(gzipped)-6, 1)), "refused"},
 		{"not gzip", wrap(1, 11, Gzip, a), "refused"},
 		{"truncated snappy", wrap(1, 11, Snappy, snappy[:len(snappy)-1]), "refused"},
@@ -103,11 +110,80 @@ func TestStoredMessagesAreReadAsKafkaReadsThem(t *testing.T) {
 		if got != m.want {
 			t.Errorf("%s: %s (%v), want %s", m.name, got, err, m.want)
 		}
+		if errors.Is(err, ErrInvalidRecord) != (err != nil && m.name != "wrong outer checksum") {
+			t.Errorf("%s: %v does not show whether the message's own checksum is valid", m.name, err)
+		}
 		questions = append(questions, hex.EncodeToString(m.set))
 	}
 	for i, kafka := range testtool.AskJava(t, testtool.Kafka111, "testdata/Read.java", questions) {
 		if kafka != all[i].want {
 			t.Errorf("%s: Kafka reads %s, not %s", all[i].name, kafka, all[i].want)
+		}
+	}
+}
+
+// Kafka's reader ignores an incomplete inner message, so it accepts a snappy stream that ends between two blocks.
+func TestTruncatedWrappersAreReadAsKafkaReadsThem(t *testing.T) {
+	const gzipTrailer = 8
+	var inner []byte
+	for i := range 70 { // several blocks of each codec
+		inner = appendMessage(inner, &message{offset: int64(i), magic: 1, timestamp: 5, key: make([]byte, 1000)})
+	}
+	c := NewCodecs(0)
+	var names, questions, ours []string
+	for codec := Gzip; codec <= LZ4; codec++ {
+		packed, err := c.compress(nil, codec, 1, inner)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for size := range len(packed) + 1 {
+			set := appendMessage(nil, &message{offset: 1069, magic: 1, codec: codec, timestamp: 5, value: packed[:size]})
+			got := "refused"
+			b, err := c.UpConvert(nil, set, 0)
+			if err == nil {
+				got = describeBatch(b)
+			}
+			// Kafka 1.1.1 refuses this, but the consumers of 0.9 and 0.10 read all of it.
+			if lacksOnlyTrailer := codec == Gzip && size >= len(packed)-gzipTrailer; lacksOnlyTrailer {
+				set = appendMessage(nil, &message{offset: 1069, magic: 1, codec: codec, timestamp: 5, value: packed})
+			}
+			names = append(names, fmt.Sprintf("%d of %d bytes of %v", size, len(packed), codec))
+			questions = append(questions, hex.EncodeToString(set))
+			ours = append(ours, got)
+		}
+	}
+	for i, kafka := range testtool.AskJava(t, testtool.Kafka111, "testdata/Read.java", questions) {
+		if kafka != ours[i] {
+			t.Errorf("%s: Kafka reads %.30s, not %.30s", names[i], kafka, ours[i])
+		}
+	}
+}
+
+// Kafka reads only the first frame, and gives its last record the wrapper's offset.
+func TestSecondLZ4FrameIsRefused(t *testing.T) {
+	for _, withChecksum := range []bool{false, true} {
+		var frames bytes.Buffer
+		for i := range int64(2) {
+			w := lz4.NewWriter(&frames)
+			err := w.Apply(lz4.ChecksumOption(withChecksum))
+			_, errWrite := w.Write(appendMessage(nil, &message{offset: i, magic: 1}))
+			if err := errors.Join(err, errWrite, w.Close()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		_, err := NewCodecs(0).UpConvert(nil, appendMessage(nil, &message{offset: 11, magic: 1, codec: LZ4, value: frames.Bytes()}), 0)
+		if !errors.Is(err, ErrInvalidRecord) {
+			t.Errorf("content checksum %t: got %v", withChecksum, err)
+		}
+	}
+}
+
+func TestImportedMessagesConvertAsAtTheirImport(t *testing.T) {
+	for _, m := range oddMessages(t) {
+		want, refused := NewCodecs(0).UpConvert(nil, m.set, 0)
+		got, err := NewCodecs(0).UpConvertImported(nil, m.set, 0)
+		if refused == nil && !bytes.Equal(got, want) {
+			t.Errorf("%s: got %x (%v), want %x", m.name, got, err, want)
 		}
 	}
 }

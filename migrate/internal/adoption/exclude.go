@@ -33,7 +33,7 @@ func (h *Host) excludeTopics(in *inspection) {
 	}
 }
 
-// excludeCorrupt validates --exclude-corrupt. Records may be given up only if no other replica has them.
+// excludeCorrupt validates --exclude-corrupt. Records may be given up only if no other replica has them intact.
 func (h *Host) excludeCorrupt(in *inspection) {
 	replicas := map[string]int{}
 	for tp, p := range in.assigned() {
@@ -43,19 +43,36 @@ func (h *Host) excludeCorrupt(in *inspection) {
 		key := kafkalog.SegmentKey(given)
 		partition, file, _ := strings.Cut(key, "/")
 		namesAssignedSegment := isSegment(file) && replicas[partition] > 0
-		hasFile := func(d disk) bool { return exists(filepath.Join(d.source, key)) }
-		found := namesAssignedSegment && slices.ContainsFunc(h.disks, hasFile)
+		onDisk := slices.IndexFunc(h.disks, func(d disk) bool { return exists(filepath.Join(d.source, key)) })
+		found := namesAssignedSegment && onDisk >= 0
+		var mayBeIntactElsewhere bool
+		var err error
+		if found && replicas[partition] > 1 {
+			mayBeIntactElsewhere, err = h.replicationMayRepair(h.disks[onDisk], key)
+		}
 		switch {
 		case !found && h.CorruptSegments == nil: // Kafka has deleted it since
 		case !found:
 			in.findings.block("pass TOPIC-PARTITION/FILE.log, and only on the host that has it", "--exclude-corrupt %q names no segment of this broker", given)
-		case replicas[partition] > 1:
+		case err != nil:
+			in.findings.block("repeat the command", "cannot read the segment of --exclude-corrupt %q: %v", given, err)
+		case mayBeIntactElsewhere:
 			in.findings.block("stop this broker, move the directory out of log.dirs and let Kafka replicate it again", "--exclude-corrupt does not apply to %s, which has other replicas", partition)
 		default:
 			in.plan.CorruptSegments = append(in.plan.CorruptSegments, key)
 			in.findings.warn("the file stays where it is", "the invalid batches of %s are left out, with any transaction markers among them", key)
 		}
 	}
+}
+
+// replicationMayRepair reports whether another replica may have the records of a segment's invalid entries.
+// It does not read a segment that an earlier step has accepted, because that would add to the downtime.
+func (h *Host) replicationMayRepair(d disk, key string) (bool, error) {
+	if slices.Contains(h.remembered(nil, h.record.CorruptSegments), key) {
+		return false, nil
+	}
+	asWritten, err := kafkalog.DamagedAsWritten(d.source, key)
+	return !asWritten, err
 }
 
 func (h *Host) isLost(b id.BrokerID) bool { return slices.Contains(h.Without, b) }

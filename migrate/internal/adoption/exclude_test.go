@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/testtool/messageset"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 )
 
@@ -89,4 +90,29 @@ func TestRememberedCorruptSegmentIsStillGivenUp(t *testing.T) {
 	h.excludeCorrupt(in)
 	noError(t, in.findings.Err())
 	expectEqual(t, in.plan.CorruptSegments, []string{"a-0/" + segment})
+}
+
+func TestReplicatedSegmentIsGivenUpOnlyIfItWasWrittenDamaged(t *testing.T) {
+	key := "a-0/" + segment
+	intact, damaged := string(messageset.Message(0, 0, 0, nil)), string(messageset.Damaged(0, 0))
+	for name, c := range map[string]struct {
+		content  string
+		record   record
+		accepted bool
+	}{
+		"intact":                     {content: intact},
+		"damaged":                    {content: damaged, accepted: true},
+		"accepted at prepare":        {content: intact, record: record{Phase: prepared, plan: plan{CorruptSegments: []string{key}}}, accepted: true},
+		"accepted before a rollback": {content: intact, record: record{Phase: rolledBack, plan: plan{CorruptSegments: []string{key}}}},
+	} {
+		h := hostIn(t, prepared)
+		h.record = c.record
+		h.CorruptSegments = []string{key}
+		putFile(t, c.content, h.disks[0].source, "a-0", segment)
+		in := inspectionOf(kafkameta.Partition{Replicas: []id.BrokerID{1, 2}})
+		h.excludeCorrupt(in)
+		if slices.Contains(in.plan.CorruptSegments, key) != c.accepted || (in.findings.Err() == nil) != c.accepted {
+			t.Errorf("%s: gave up %v, with the findings %v", name, in.plan.CorruptSegments, in.findings)
+		}
+	}
 }

@@ -48,7 +48,7 @@ func (o *originalSegment) next(b record.Batch, codecs *record.Codecs) (entry []b
 	if o.own {
 		return o.entry, magic
 	}
-	o.converted, err = codecs.UpConvert(o.converted[:0], o.entry, b.LeaderEpoch())
+	o.converted, err = codecs.UpConvertImported(o.converted[:0], o.entry, b.LeaderEpoch())
 	if err != nil || string(o.converted) != string(b) {
 		return nil, 0
 	}

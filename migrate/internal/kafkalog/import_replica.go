@@ -190,6 +190,8 @@ func (r *replicaImport) isReusable(s *segmentState, source sourceSegment, names 
 	switch {
 	case s.Synthetic:
 		return false // Kafka has since created a real segment with the same base offset
+	case s.EpochlessTo > 0 && !s.InnerVerified:
+		return false // it may have wrappers
 	case r.replacesCopy(s, source):
 		return false
 	}

@@ -49,6 +49,8 @@ type segmentState struct {
 	Salvaged  bool      // invalid batches were skipped
 	Covered   id.Offset // number of offsets that the imported batches span
 	Synthetic bool      // the segment has no source
+	// InnerVerified is unset if release 0.8.0 imported the segment, which overlooked damage inside wrappers.
+	InnerVerified bool
 	// Parts has several entries if the converted batches exceed the size or offset range of one segment.
 	Parts []part
 

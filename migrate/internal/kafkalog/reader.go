@@ -36,6 +36,12 @@ type CorruptError struct {
 }
 
 func (e *CorruptError) Error() string {
+	if e.asWritten() {
+		return fmt.Sprintf("segment %s has a damaged message at byte %d (offset %d): %v. Its own checksum is valid, so it was written that way and "+
+			"replicating it again does not help. Kafka's files are unchanged. Give up the message, with all records compressed in it, by passing "+
+			"--exclude-corrupt %s. Each other host with a replica names its own segment",
+			e.Path, e.Position, e.Offset, e.Cause, SegmentKey(e.Path))
+	}
 	return fmt.Sprintf("segment %s is corrupt at byte %d (offset %d): %v. Kafka's files are unchanged. After a crash, start Kafka so that it recovers "+
 		"the log, and stop it cleanly. Otherwise, if another in-sync replica exists, stop this broker, move %s away and let Kafka replicate it again. "+
 		"If none does, give up the invalid batches with --exclude-corrupt %s",
@@ -43,6 +49,9 @@ func (e *CorruptError) Error() string {
 }
 
 func (e *CorruptError) Unwrap() error { return e.Cause }
+
+// asWritten reports whether the entry has a valid checksum around invalid content.
+func (e *CorruptError) asWritten() bool { return errors.Is(e.Cause, record.ErrInvalidRecord) }
 
 // cursor is a position between two entries of a segment. An entry is a batch, a message or a
 // compressed wrapper.
@@ -164,8 +173,8 @@ func openImported(path string) (vfs.File, int64, error) {
 // to detect divergence.
 func (r *reader) next() (record.Batch, error) {
 	b, err := r.nextEntry()
-	if r.segment.salvage && isCorrupt(err) {
-		return r.skipCorrupt()
+	if corrupt, ok := errors.AsType[*CorruptError](err); ok && r.segment.salvage {
+		return r.skipCorrupt(corrupt)
 	}
 	return b, err
 }

@@ -1,6 +1,6 @@
 // Package original reads the files and znodes that Kafka left behind, for `migrate verify`. It
-// deliberately shares no parser with the importer in kafkalog and kafkameta, which internal/lint
-// enforces.
+// deliberately imports neither kafkalog nor kafkameta, which internal/lint enforces. It shares only the
+// importer's decoder, for entries that a client library rejects and for those that were given up.
 package original
 
 import (
@@ -21,14 +21,15 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/mirror/compare"
+	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
 // Dirs is the log directories of a stopped broker.
 type Dirs []logDir
 
 type logDir struct {
-	path               string
-	starts, watermarks map[string]int64 // checkpoints, by replica name
+	path                               string
+	starts, watermarks, recoveryPoints map[string]int64 // checkpoints, by replica name
 }
 
 // OpenDirs reads the checkpoints of log directories.
@@ -39,6 +40,10 @@ func OpenDirs(paths []string) (dirs Dirs, err error) {
 			return nil, err
 		}
 		if d.watermarks, err = readCheckpoint(filepath.Join(path, "replication-offset-checkpoint")); err != nil {
+			return nil, err
+		}
+		d.recoveryPoints, err = readCheckpoint(filepath.Join(path, "recovery-point-offset-checkpoint"))
+		if err != nil {
 			return nil, err
 		}
 		dirs = append(dirs, d)
@@ -71,9 +76,9 @@ type Log struct {
 	// Replicated means that the partition has other replicas, which may start earlier.
 	Replicated bool
 
-	segments         []segment
-	start, watermark int64
-	bounds           *compare.Bounds
+	segments                        []segment
+	start, watermark, recoveryPoint int64
+	bounds                          *compare.Bounds
 }
 
 type segment struct {
@@ -92,7 +97,7 @@ func (dirs Dirs) Log(name string, corrupt []string) (*Log, error) {
 		} else if err != nil {
 			return nil, err
 		}
-		l := &Log{start: d.starts[name], watermark: d.watermarks[name]}
+		l := &Log{start: d.starts[name], watermark: d.watermarks[name], recoveryPoint: d.recoveryPoints[name]}
 		for _, e := range entries {
 			digits, suffix, _ := strings.Cut(e.Name(), ".")
 			base, err := strconv.ParseInt(digits, 10, 64)
@@ -134,9 +139,12 @@ func (s segment) scan(ctx context.Context, visit func(entry []byte) (bool, error
 			return err
 		}
 		size := compare.EntrySize(prefix)
-		if s.salvage && (size > left || !s.validAt(f, info.Size()-left, prefix)) {
-			_, _ = r.Discard(1) // it is buffered
-			left--
+		if skip := s.givenUpAt(f, info.Size()-left, left, prefix); skip > 0 {
+			_, err = r.Discard(int(skip))
+			if err != nil {
+				return err
+			}
+			left -= skip
 			continue
 		}
 		if size == compare.EntryPrefix { // preallocated space
@@ -156,18 +164,41 @@ func (s segment) scan(ctx context.Context, visit func(entry []byte) (bool, error
 	return ctx.Err()
 }
 
-// validAt reports whether an intact entry with this prefix starts at a position.
-func (s segment) validAt(f io.ReaderAt, position int64, prefix []byte) bool {
+// givenUpAt returns how many of the left bytes at a position the import has skipped for certain, or 0
+// if it has kept the entry with this prefix.
+func (s segment) givenUpAt(f io.ReaderAt, position, left int64, prefix []byte) int64 {
+	if !s.salvage {
+		return 0
+	}
 	offset, size := int64(binary.BigEndian.Uint64(prefix)), compare.EntrySize(prefix)
-	if offset < s.base || offset-s.base > math.MaxInt32 || size < compare.MinEntry {
-		return false
+	if offset < s.base || offset-s.base > math.MaxInt32 || size < compare.MinEntry || size > left {
+		return 1
 	}
 	entry := make([]byte, size)
 	_, err := f.ReadAt(entry, position)
 	if err == nil {
-		_, _, err = compare.Decode(entry)
+		err = validate(entry)
 	}
-	return err == nil
+	switch {
+	case err == nil:
+		return 0
+	case errors.Is(err, record.ErrInvalidRecord): // its checksum confirms its length
+		return size
+	}
+	return 1
+}
+
+// validate applies the import's rules to an entry.
+func validate(entry []byte) error {
+	if entry[compare.MagicAt] < 2 {
+		_, err := record.NewCodecs(0).UpConvert(nil, entry, -1)
+		return err
+	}
+	b, _, err := record.Next(entry)
+	if err != nil {
+		return err
+	}
+	return b.Check()
 }
 
 func (s segment) decode(entry []byte) ([]compare.Record, int64, error) {
@@ -194,6 +225,9 @@ func (l *Log) Bounds(ctx context.Context) (compare.Bounds, error) {
 		})
 		if err != nil && (!errors.Is(err, errCorrupt) || b.End < l.watermark) {
 			return b, err
+		}
+		if last.salvage { // the offsets of its last entries stay in use, even if those were given up
+			b.End = max(b.End, l.watermark, l.recoveryPoint)
 		}
 	}
 	if l.CommittedOnly && b.End != l.LeaderEnd {

@@ -6,9 +6,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+	"testing/fstest"
 
+	"github.com/barnabas-mq/barnabas/internal/testtool/messageset"
 	"github.com/barnabas-mq/barnabas/mirror/compare"
 )
 
@@ -80,5 +83,28 @@ func TestInvalidBytes(t *testing.T) {
 	}
 	if n, _, err := count(t, release, "codecs-0", "codecs-0/"+filepath.Base(files[0])); err != nil || n[compare.Committed] != 194 {
 		t.Errorf("without the corrupt message: %v, %v", n, err)
+	}
+}
+
+func TestDamagedWrappersAreGivenUpWholeAndKeepTheirOffsets(t *testing.T) {
+	const segment = "a-0/00000000000000000000.log"
+	for _, checkpoint := range []string{"replication-offset-checkpoint", "recovery-point-offset-checkpoint"} {
+		dir := t.TempDir()
+		data := slices.Concat(messageset.Damaged(0, 0), messageset.Message(2, 0, 0, nil), messageset.Damaged(3, 0))
+		check(t, os.CopyFS(dir, fstest.MapFS{segment: {Data: data}, checkpoint: {Data: []byte("0\n1\na 0 5\n")}}))
+		dirs, err := OpenDirs([]string{dir})
+		check(t, err)
+		l, err := dirs.Log("a-0", []string{segment})
+		check(t, err)
+		bounds, err := l.Bounds(t.Context())
+		check(t, err)
+		var offsets []int64
+		for r, err := range l.Read(t.Context(), bounds.Start, bounds.End) {
+			check(t, err)
+			offsets = append(offsets, r.Offset)
+		}
+		if bounds.End != 5 || !slices.Equal(offsets, []int64{2}) {
+			t.Errorf("with %s, the log ends at %d and has the offsets %v", checkpoint, bounds.End, offsets)
+		}
 	}
 }

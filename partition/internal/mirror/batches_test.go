@@ -2,13 +2,17 @@ package mirror
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"pgregory.net/rapid"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/testtool/messageset"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
@@ -105,4 +109,17 @@ func TestCommonEnd(t *testing.T) {
 			t.Fatalf("got %d, want %d: %v", got, want, err)
 		}
 	})
+}
+
+func TestCopyStopsAtADamagedWrapper(t *testing.T) {
+	for _, magic := range []int8{0, 1} {
+		batches, _, err := decode(append(messageset.Message(0, magic, 0, nil), messageset.Damaged(1, magic)...))
+		if !errors.Is(err, record.ErrInvalidRecord) || record.Batch(batches).LastOffset() != 0 || record.Batch(batches).Check() != nil {
+			t.Fatalf("format %d: got %x, %v", magic, batches, err)
+		}
+		s := &sink{mirror: "m", replica: &replica.Replica{}}
+		if got := s.corrupt(1, err).Error(); !strings.Contains(got, "offset 1") || !strings.Contains(got, "--resync") {
+			t.Errorf("the fault is %q", got)
+		}
+	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/mirror/source"
+	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
 // Fault codes appear in JSON and in metric labels.
@@ -52,6 +53,10 @@ func (s *sink) deletedAtSource(end, start id.Offset) *fault {
 }
 
 func (s *sink) corrupt(offset id.Offset, err error) *fault {
+	if errors.Is(err, record.ErrInvalidRecord) { // its checksum is valid, so the source's other replicas have it too
+		return faultf(faultCorrupt, "the source has a message at offset %d that was written damaged (%v): once the source has deleted it, by retention "+
+			"or kafka-delete-records.sh, run %s to set this copy aside and continue after it", offset, err, s.resyncCommand())
+	}
 	return faultf(faultCorrupt, "the source has an invalid batch at offset %d (%v): move the source partition's leadership to an intact replica", offset, err)
 }
 

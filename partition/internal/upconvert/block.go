@@ -60,7 +60,7 @@ func (c *converter) appendValid(dst, entries []byte) (_, rest []byte, _ error) {
 			extended = append(dst, entries[:size]...)
 			err = record.Batch(entries[:size]).Check()
 		} else {
-			extended, err = c.codecs.UpConvert(dst, entries[:size], -1)
+			extended, err = c.codecs.UpConvertImported(dst, entries[:size], -1)
 		}
 		if errors.Is(err, record.ErrTooLarge) {
 			return nil, nil, err

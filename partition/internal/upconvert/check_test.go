@@ -3,9 +3,12 @@ package upconvert
 import (
 	"encoding/binary"
 	"errors"
+	"math/bits"
+	"slices"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/testtool/messageset"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
@@ -71,5 +74,43 @@ func TestCheckAcceptsAGapOnlyAfterCompaction(t *testing.T) {
 		if c := (checker{holes: holes}); c.checkAll(message) != holes {
 			t.Errorf("holes %t: the opposite was decided", holes)
 		}
+	}
+}
+
+func TestReadStoredAllocatesItsResultOnce(t *testing.T) {
+	x := newFixture(t)
+	f := Open(x.Source, x.layout)
+	allocations := func(maxBytes int) float64 {
+		return testing.AllocsPerRun(3, func() {
+			entries, _, err := f.ReadStored(0, 0, maxBytes)
+			if err != nil || len(entries) < min(maxBytes, len(x.stored)) {
+				t.Fatalf("read %d bytes: %v", len(entries), err)
+			}
+		})
+	}
+	bounds, err := f.boundaries(0, f.layout.Size)
+	check(t, err)
+	growthOfBounds := float64(bits.Len(uint(len(bounds))))
+	if one, all := allocations(1), allocations(len(x.stored)); all > one+growthOfBounds {
+		t.Errorf("%v allocations for the whole file, and %v for its first entry", all, one)
+	}
+}
+
+// Release 0.8.0 imported such wrappers, and made position maps for them.
+func TestLinkedSegmentWithADamagedWrapperStaysReadable(t *testing.T) {
+	x := newFixture(t)
+	stored := slices.Concat(messageset.Damaged(0, 0), messageset.Message(2, 0, 0, nil))
+	check(t, x.Stored.Truncate(0))
+	_, err := x.Stored.WriteAt(stored, 0)
+	check(t, err)
+	x.layout, _, err = Rebuild(x.Source, 0, 3, 0)
+	check(t, err)
+	data, err := x.readAll()
+	check(t, err)
+	b, _, err := record.Next(data)
+	check(t, err)
+	check(t, b.Check())
+	if b.Count() != 2 || x.layout.End != 3 {
+		t.Errorf("the first batch has %d records, and the segment ends at %d", b.Count(), x.layout.End)
 	}
 }

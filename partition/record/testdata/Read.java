@@ -7,7 +7,7 @@ import org.apache.kafka.common.record.MemoryRecords;
 import org.apache.kafka.common.record.Record;
 import org.apache.kafka.common.record.RecordBatch;
 
-/** Reads each line, a stored message set in hexadecimal, as a broker does, and prints its records. */
+/** Reads each line, a stored message set in hexadecimal, as a consumer does, and prints its records. */
 public class Read {
     public static void main(String[] args) throws Exception {
         BufferedReader in = new BufferedReader(new InputStreamReader(System.in));
@@ -17,6 +17,7 @@ public class Read {
                 for (RecordBatch batch : MemoryRecords.readableRecords(ByteBuffer.wrap(HexFormat.of().parseHex(line))).batches()) {
                     batch.ensureValid();
                     for (Record r : batch) {
+                        r.ensureValid();
                         out.append(r.offset() + "@" + r.timestamp() + "=" + (r.hasValue() ? StandardCharsets.UTF_8.decode(r.value()) : "") + ";");
                     }
                 }
