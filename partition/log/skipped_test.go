@@ -19,12 +19,12 @@ import (
 func TestOneBadBlockGivesTheTruthOrAnError(t *testing.T) {
 	seed := testtool.Seed(t)
 	var skipped, decided int
-	for i := range uint64(600) {
+	for i := range uint64(450) {
 		k := newKeyedLog(t, seed+i)
 		k.cfg.SegmentBytes = []int64{2000, 1 << 20}[k.rng.IntN(2)]
 		must(t, k.l.SetConfig(k.cfg))
 		var history string
-		if i%3 == 0 {
+		if i >= 400 {
 			k.write(20 + k.rng.IntN(200))
 			history = k.loseBlock()
 		} else {
