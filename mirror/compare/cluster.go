@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/clientauth"
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/mirror/source"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -95,6 +96,35 @@ func (c *Cluster) Partitions(topic string) int {
 // Offsets reads committed offsets in existing topics, and adds failures to r. names lists groups
 // that an old broker may not list itself.
 func (c *Cluster) Offsets(ctx context.Context, r *Report, topics []string, wants func(group string) bool, names []string) map[Position]Commit {
+	all, _ := c.Groups(ctx, r, topics, wants, names).Sides(func(string) bool { return false })
+	return all
+}
+
+// Groups has committed offsets by group.
+type Groups map[string]*source.Group
+
+// Sides returns the offsets of all groups. For a separate group, all has only its Kafka side, and znodes the other.
+func (groups Groups) Sides(isSeparate func(group string) bool) (all, znodes map[Position]Commit) {
+	all = map[Position]Commit{}
+	znodes = map[Position]Commit{}
+	for name, g := range groups {
+		add := func(to map[Position]Commit, offsets map[id.TopicPartition]source.Offset) {
+			for tp, o := range offsets {
+				to[Position{name, tp.Topic, tp.Partition}] = Commit{o.Offset, o.Metadata}
+			}
+		}
+		if isSeparate(name) {
+			add(all, g.KafkaSide)
+			add(znodes, g.ZooKeeperSide)
+		} else {
+			add(all, g.Offsets)
+		}
+	}
+	return all, znodes
+}
+
+// Groups is Offsets, but keeps each group's two sides.
+func (c *Cluster) Groups(ctx context.Context, r *Report, topics []string, wants func(group string) bool, names []string) Groups {
 	metadata, q := c.Metadata(), source.OffsetQuery{Topics: map[string]bool{}, Wants: wants, Names: names}
 	for _, topic := range topics {
 		if metadata.Topics[topic] != nil {
@@ -105,13 +135,7 @@ func (c *Cluster) Offsets(ctx context.Context, r *Report, topics []string, wants
 	for subject, err := range failures {
 		r.Unreadable("offsets of "+subject, fmt.Errorf("%s: %w", c.name, err))
 	}
-	all := map[Position]Commit{}
-	for name, g := range groups {
-		for tp, o := range g.Offsets {
-			all[Position{name, tp.Topic, tp.Partition}] = Commit{o.Offset, o.Metadata}
-		}
-	}
-	return all
+	return groups
 }
 
 // TopicSettings reads the settings of topics, and adds failures to r.

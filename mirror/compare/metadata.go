@@ -33,6 +33,9 @@ type Position struct {
 
 func (p Position) String() string { return fmt.Sprintf("%s %s-%d", p.Group, p.Topic, p.Partition) }
 
+// InZooKeeper names the offset on the ZooKeeper side of a group with separate sides.
+func (p Position) InZooKeeper() string { return p.String() + " in ZooKeeper" }
+
 // Commit is a committed offset.
 type Commit struct {
 	Offset   int64
@@ -42,15 +45,24 @@ type Commit struct {
 // Offset compares the committed offset at p. The source has several values if its offset was
 // moving; the copy may then be anywhere between them.
 func (r *Report) Offset(p Position, source []Commit, copied map[Position]Commit) {
+	r.offset(p.String(), p, source, copied)
+}
+
+// ZooKeeperOffset is Offset for the ZooKeeper side of a group with separate sides.
+func (r *Report) ZooKeeperOffset(p Position, source []Commit, copied map[Position]Commit) {
+	r.offset(p.InZooKeeper(), p, source, copied)
+}
+
+func (r *Report) offset(name string, p Position, source []Commit, copied map[Position]Commit) {
 	r.Compared.Offsets++
 	switch got, ok := copied[p]; {
 	case !ok:
-		r.Differ(KindOffset, p.String(), "%d at the source, missing from the copy", source[0].Offset)
+		r.Differ(KindOffset, name, "%d at the source, missing from the copy", source[0].Offset)
 	case got.Within(source):
 	case got.Offset == source[0].Offset:
-		r.Differ(KindOffset, p.String(), "the metadata is %q at the source and %q in the copy", source[0].Metadata, got.Metadata)
+		r.Differ(KindOffset, name, "the metadata is %q at the source and %q in the copy", source[0].Metadata, got.Metadata)
 	default:
-		r.Differ(KindOffset, p.String(), "%d at the source and %d in the copy", source[0].Offset, got.Offset)
+		r.Differ(KindOffset, name, "%d at the source and %d in the copy", source[0].Offset, got.Offset)
 	}
 }
 

@@ -133,6 +133,10 @@ func (r *CheckReport) readCoordinators(ctx context.Context, h *Host, in *inspect
 	r.Groups, r.TransactionalIDs = len(share.Groups), len(share.Transactions)
 	if result, err := kafkameta.Build(h.localInput(in, share, nil)); err == nil { // the blockers have been reported
 		r.measureMetadata(h, result.View)
+		r.SeparateGroups = result.Separate
+	}
+	if len(r.SeparateGroups) > 0 {
+		r.Findings = append(r.Findings, kafkameta.SeparateSidesFinding(r.SeparateGroups))
 	}
 }
 

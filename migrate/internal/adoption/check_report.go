@@ -39,6 +39,8 @@ type CheckReport struct {
 	MetadataBytes int64 `json:"metadataBytes"`
 	ZnodeBytes    int64 `json:"znodeBytes"`
 	IdleGroups    int   `json:"idleGroups"`
+	// SeparateGroups keep their ZooKeeper and Kafka sides separate. It covers those that this broker coordinates.
+	SeparateGroups []string `json:"separateGroups,omitempty"`
 	// Expired is what the first retention pass deletes, by topic.
 	Expired map[string]kafkalog.Expired `json:"expired"`
 	// DowntimeSeconds applies right after a prepare, and DowntimeNowSeconds without a further one.
@@ -115,6 +117,9 @@ func (r *CheckReport) printBroker(w io.Writer) {
 		fmt.Fprintf(w, "listeners\t%s; %s authorizer\n", strings.Join(r.Listeners, ", "), map[bool]string{true: "with an", false: "no"}[r.Authorizer])
 	}
 	fmt.Fprintf(w, "coordinates\t%s, %s\n", display.Count(r.Groups, "group"), display.Count(r.TransactionalIDs, "transactional id"))
+	if len(r.SeparateGroups) > 0 {
+		fmt.Fprintf(w, "separate sides\t%s\n", strings.Join(r.SeparateGroups, ", "))
+	}
 	if r.ZnodeBytes > 0 {
 		fmt.Fprintf(w, "memory\t%s of znodes and %s of other metadata, plus what other brokers coordinate; %s unused for a year\n",
 			FormatBytes(r.ZnodeBytes), FormatBytes(r.MetadataBytes), display.Count(r.IdleGroups, "group"))

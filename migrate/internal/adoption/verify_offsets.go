@@ -15,6 +15,7 @@ type kafkaOffsets struct {
 	partitions         int            // of __consumer_offsets
 	read               map[int32]bool // those read here; true if this broker was the last leader
 	committed, pending map[compare.Position]original.Commit
+	separate           map[compare.Position]compare.Commit // the znodes of the groups with separate sides
 }
 
 // covers reports whether this host verifies a group, and whether it has all of its commits.
@@ -28,7 +29,8 @@ func (k *kafkaOffsets) covers(group string) (covered, complete bool) {
 
 func (v *verification) readOffsets(ctx context.Context) *kafkaOffsets {
 	k := &kafkaOffsets{partitions: len(v.kafka.Topics[state.OffsetsTopic]), read: map[int32]bool{},
-		committed: map[compare.Position]original.Commit{}, pending: map[compare.Position]original.Commit{}}
+		committed: map[compare.Position]original.Commit{}, pending: map[compare.Position]original.Commit{},
+		separate: map[compare.Position]compare.Commit{}}
 	for n := range int32(k.partitions) {
 		tp := id.TopicPartition{Topic: state.OffsetsTopic, Partition: n}
 		l, whole := v.witness(tp)
@@ -53,7 +55,14 @@ func (v *verification) readOffsets(ctx context.Context) *kafkaOffsets {
 	}
 	for p, znode := range v.kafka.Offsets {
 		other, both := k.committed[p]
-		if covered, _ := k.covers(p.Group); covered && (!both || znode.Time > other.Time && znode.Offset != other.Offset) {
+		isLater := znode.Time > other.Time && znode.Offset != other.Offset
+		switch covered, _ := k.covers(p.Group); {
+		case !covered:
+		case v.initial.SidesSeparate(p.Group):
+			k.separate[p] = znode.Commit
+		case !both || other.Offset < 0:
+			k.committed[p] = znode
+		case isLater: // releases up to 0.8.0 kept the later commit
 			k.committed[p] = znode
 		}
 	}
@@ -78,7 +87,9 @@ func (v *verification) atSwitch(k *kafkaOffsets, p compare.Position) (want compa
 
 func (v *verification) compareOffsets(ctx context.Context) {
 	k := v.readOffsets(ctx)
-	served := v.served.Offsets(ctx, v.report, v.topics, func(group string) bool { covered, _ := k.covers(group); return covered }, nil)
+	groups := v.served.Groups(ctx, v.report, v.topics, func(group string) bool { covered, _ := k.covers(group); return covered }, nil)
+	served, servedZnodes := groups.Sides(v.initial.SidesSeparate)
+	v.compareSeparateZnodes(k.separate, servedZnodes)
 	positions := map[compare.Position]bool{}
 	for p := range served {
 		positions[p] = true
@@ -87,7 +98,7 @@ func (v *verification) compareOffsets(ctx context.Context) {
 		positions[p] = true
 	}
 	for p := range positions {
-		if _, ok := slices.BinarySearch(v.topics, p.Topic); !ok || p.Partition < 0 || int(p.Partition) >= v.served.Partitions(p.Topic) {
+		if !v.isServed(p) {
 			continue
 		}
 		want, exists, imported := v.atSwitch(k, p)
@@ -105,5 +116,28 @@ func (v *verification) compareOffsets(ctx context.Context) {
 		default:
 			v.report.Offset(p, []compare.Commit{want}, served)
 		}
+	}
+}
+
+// isServed reports whether the partition of an offset exists.
+func (v *verification) isServed(p compare.Position) bool {
+	_, isCompared := slices.BinarySearch(v.topics, p.Topic)
+	return isCompared && p.Partition >= 0 && int(p.Partition) < v.served.Partitions(p.Topic)
+}
+
+// compareSeparateZnodes compares the offsets on the ZooKeeper side of the groups with separate sides.
+func (v *verification) compareSeparateZnodes(source, served map[compare.Position]compare.Commit) {
+	for p, want := range source {
+		if want.Offset < 0 || !v.isServed(p) {
+			continue
+		}
+		initial, _ := v.initial.ZooKeeperOffset(p.Group, p.Topic, p.Partition)
+		wasImported := initial != nil && int64(initial.Offset) == want.Offset
+		if got := served[p]; wasImported && got.Offset > want.Offset {
+			v.report.Compared.Offsets++
+			v.report.Change(compare.KindOffset, p.InZooKeeper(), "advanced from %d to %d", want.Offset, got.Offset)
+			continue
+		}
+		v.report.ZooKeeperOffset(p, []compare.Commit{want}, served)
 	}
 }

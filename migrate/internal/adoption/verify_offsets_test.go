@@ -115,3 +115,36 @@ func TestVerifyIgnoresOffsetsOfPartitionsThatKafkaLacked(t *testing.T) {
 	v.compareOffsets(t.Context())
 	expectEqual(t, *v.report, compare.Report{})
 }
+
+func TestVerifyComparesTheZooKeeperSideOfASeparateGroup(t *testing.T) {
+	position := compare.Position{Group: "g", Topic: "a"}
+	for name, c := range map[string]struct {
+		source, served     int64
+		initial            string
+		difference, change string
+	}{
+		"unchanged":         {source: 5, initial: "5", served: 5},
+		"advanced":          {source: 5, initial: "5", served: 7, change: "advanced from 5 to 7"},
+		"imported too high": {source: 5, initial: "7", served: 7, difference: "5 at the source and 7"},
+		"not imported":      {source: 5, served: 7, difference: "5 at the source and 7"},
+		"negative":          {source: -1, initial: "-1", served: 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			v := newVerification(t)
+			serveTopics(t, v, "a")
+			v.kafka.Offsets[position] = original.Commit{Commit: compare.Commit{Offset: c.source}}
+			startFrom(v, func(im *state.Importer) {
+				noError(t, im.AddConfig(state.GroupConfigs, "g", map[string]string{"legacy.sides": "separate"}))
+				for _, dir := range []string{"/consumers/g", "/consumers/g/offsets", "/consumers/g/offsets/a"} {
+					noError(t, im.AddZnode(dir, state.Znode{}, false, 0))
+				}
+				noError(t, im.AddZnode("/consumers/g/offsets/a/0", state.Znode{Data: []byte(c.initial)}, false, 0))
+			})
+			k := v.readOffsets(t.Context())
+			expectEqual(t, len(k.committed), 0)
+			v.compareSeparateZnodes(k.separate, map[compare.Position]compare.Commit{position: {Offset: c.served}})
+			expectFindings(t, v.report.Differences, c.difference)
+			expectFindings(t, v.report.Changes, c.change)
+		})
+	}
+}

@@ -33,6 +33,7 @@ type Result struct {
 	View     *state.View                            // of the Snapshot
 	Leaders  map[id.TopicPartition]kafkalog.Summary // the authoritative logs
 	Findings []Finding                              // warnings, in addition to the Cluster's
+	Separate []string                               // the groups whose two sides are kept separate
 }
 
 // zooKeeperEpochMargin covers the elections that an ensemble may hold after it was read: its
@@ -46,6 +47,7 @@ type builder struct {
 	logs         map[id.TopicPartition]map[id.BrokerID]kafkalog.Summary
 	leaders      map[id.TopicPartition]kafkalog.Summary
 	groups       []Group
+	separate     map[string]bool // by group
 	transactions []Transaction
 }
 
@@ -54,12 +56,12 @@ func Build(in Input) (*Result, error) {
 	if err := blockers(in.Cluster.Findings); err != nil {
 		return nil, err
 	}
-	b := &builder{Input: in, findings: findings{}, leaders: map[id.TopicPartition]kafkalog.Summary{}}
+	b := &builder{Input: in, findings: findings{}, leaders: map[id.TopicPartition]kafkalog.Summary{}, separate: map[string]bool{}}
 	b.indexLogs()
 	b.mergeShares()
 	b.im = state.NewImporter(b.header())
 	b.addBrokers()
-	for _, step := range []func() error{b.addTopics, b.addConfigs, b.addZnodes} {
+	for _, step := range []func() error{b.addTopics, b.addConfigs, b.separateSides, b.addZnodes} {
 		if err := step(); err != nil {
 			return nil, err
 		}
@@ -70,8 +72,12 @@ func Build(in Input) (*Result, error) {
 	if err := blockers(found); err != nil {
 		return nil, err
 	}
+	separate := sortedKeys(b.separate)
+	if len(separate) > 0 {
+		found = append(found, SeparateSidesFinding(separate))
+	}
 	s := b.im.Finish()
-	return &Result{s.Snapshot(), s.View(), b.leaders, found}, nil
+	return &Result{s.Snapshot(), s.View(), b.leaders, found, separate}, nil
 }
 
 // header puts every counter above all values that clients and logs may hold.

@@ -90,16 +90,14 @@ func (b *builder) addGroups() {
 	}
 }
 
-// commit adds an offset from __consumer_offsets, or the znode's if that is newer.
+// commit adds an offset from __consumer_offsets. A znode for its partition exists only if the group's sides are
+// separate, or if the offset is negative, which means that there is none.
 func (b *builder) commit(group string, o Offset) {
 	if state.ValidTopicName(o.Topic) != "" || o.Partition < 0 { // Kafka 0.8 stores these; no such partition can exist
 		return
 	}
-	if z, ok := b.Cluster.ZnodeOffset(group, o.Topic, o.Partition); ok {
-		if z.CommitMs > o.CommitMs && z.Offset != o.Offset {
-			o = z
-		}
-		o.ExpireMs = b.Now.UnixMilli() + foreverMs // the znode would never have expired
+	if _, hasZnode := b.Cluster.ZnodeOffset(group, o.Topic, o.Partition); hasZnode && !b.separate[group] {
+		return
 	}
 	b.im.AddOffset(b.offsetRow(group, o))
 }

@@ -101,15 +101,10 @@ func TestAuthoritativeReplica(t *testing.T) {
 	}
 }
 
-func TestNewerOffsetWinsAndNeverExpires(t *testing.T) {
-	for commitMs, want := range map[int64]id.Offset{writtenMs - 1: 23, writtenMs + 1: 5} {
-		in := sourceInput(t, sourceTree(nil))
-		equal(t, "origin", adopt(t, in).offset("old").Origin, state.FromZnode)
-		in.Shares[0].Groups = []Group{{Name: "old", Offsets: offsetAt(5, commitMs)}}
-		o := adopt(t, in).offset("old")
-		equal(t, "offset", o.Offset, want)
-		equal(t, "retention", o.RetentionMs, foreverMs)
-	}
+func TestZnodeBecomesAnOffset(t *testing.T) {
+	o := adopt(t, sourceInput(t, sourceTree(nil))).offset("old")
+	equal(t, "origin", o.Origin, state.FromZnode)
+	equal(t, "offset", o.Offset, 23)
 }
 
 func TestRetentionIsNotShortened(t *testing.T) {

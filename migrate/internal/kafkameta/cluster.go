@@ -57,6 +57,8 @@ type Cluster struct {
 	TopicStats map[string]zkclient.Stat `json:",omitempty"`
 	// ChildDeletedMs has, for Znodes that have lost a child, the latest time at which that can have been.
 	ChildDeletedMs map[string]int64 `json:",omitempty"`
+	// Consumed has, by group, the topics that its live ZooKeeper-based consumers read.
+	Consumed map[string][]string `json:",omitempty"`
 
 	Others   []string      `json:",omitempty"` // chroots of the ensemble's other Kafka clusters; the root is ""
 	Excluded []string      `json:",omitempty"` // topics that exist but are left out

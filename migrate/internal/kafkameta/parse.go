@@ -29,7 +29,7 @@ type parser struct {
 func Parse(tree *zkclient.Tree, chroot string, excluded ...string) (*Cluster, error) {
 	p := &parser{tree: tree, findings: findings{}, Cluster: &Cluster{Chroot: strings.TrimSuffix(chroot, "/"), Zxid: tree.Zxid,
 		Configs: map[string]map[string]map[string]string{}, Znodes: map[string]zkclient.Node{}, InChroot: map[string]bool{},
-		Sessions: tree.Sessions, TopicStats: map[string]zkclient.Stat{}, ChildDeletedMs: map[string]int64{},
+		Sessions: tree.Sessions, TopicStats: map[string]zkclient.Stat{}, ChildDeletedMs: map[string]int64{}, Consumed: map[string][]string{},
 		OldestRelease: oldestRelease, Evidence: "ZooKeeper has no znode of a later release"}}
 	p.Others = slices.DeleteFunc(Chroots(tree), func(root string) bool { return root == p.Chroot })
 	p.Excluded = slices.DeleteFunc(slices.Clone(excluded), func(name string) bool { return !p.exists(topicsPath + "/" + name) })
@@ -53,7 +53,11 @@ func Parse(tree *zkclient.Tree, chroot string, excluded ...string) (*Cluster, er
 	p.warn("topics are excluded, so barnabas will not have them", "their files stay where they are", p.Excluded...)
 	p.readCounters()
 	paths := slices.DeleteFunc(sortedKeys(tree.Nodes), p.ofOtherCluster)
+	consumers := map[string]zkclient.Node{}
 	for _, full := range paths {
+		if below(full, p.Chroot+"/consumers") {
+			consumers[full[len(p.Chroot):]] = tree.Nodes[full]
+		}
 		if below(full, p.Chroot) && full != "/" && !ofTopics(full[len(p.Chroot):], p.Excluded) {
 			p.readInside(full[len(p.Chroot):], tree.Nodes[full])
 		}
@@ -64,6 +68,7 @@ func Parse(tree *zkclient.Tree, chroot string, excluded ...string) (*Cluster, er
 		}
 	}
 	slices.SortFunc(p.Brokers, func(a, b Broker) int { return cmp.Compare(a.ID, b.ID) })
+	p.readConsumers(consumers)
 	p.detectRelease()
 	p.dateDeletions()
 	if tree.Live && len(p.Brokers) > 0 { // ISRs shrink in every shutdown

@@ -314,6 +314,10 @@ func (p *planner) listRestarts() {
 		if p.view.HasConsumers(g.Name) {
 			zooKeeper = append(zooKeeper, g.Name)
 		}
+		p.view.SeparateMembers(g.Name, func(string, *state.Znode) bool {
+			zooKeeper = append(zooKeeper, g.Name)
+			return false
+		})
 		if len(g.Members) > 0 && (g.Coordinated() || p.Release.Before("0.9")) {
 			coordinated = append(coordinated, g.Name)
 		}

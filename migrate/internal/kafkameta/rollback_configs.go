@@ -78,8 +78,11 @@ func (p *planner) accepts(typ, name, key, value string) bool {
 	return !p.Release.Before(entityTypes[typ]) && !p.Release.Before(firstRelease(typ, name, key, value))
 }
 
-// implied reports whether the adoption added a broker setting to describe the release.
+// implied reports whether a setting only describes how the release behaves.
 func (p *planner) implied(key, value string) bool {
+	if key == setting.LegacySides.Name || key == setting.ClusterLegacySides.Name {
+		return value == setting.SidesSeparate
+	}
 	return key == formatKey && value == impliedFormat(p.Release, p.Properties)
 }
 
