@@ -31,7 +31,7 @@ func (h *groupHandlers) listGroups(ctx context.Context, c *call, req *kmsg.ListG
 	}
 	if resp, ok := h.forward(ctx, c, req, groupWait); ok {
 		if listed, ok := resp.(*kmsg.ListGroupsResponse); ok {
-			tagForMirror(c, h.deps.Views.View(), &listed.UnknownTags)
+			tagGroupsForMirror(c, h.deps.Views.View(), listed)
 		}
 		return resp
 	}

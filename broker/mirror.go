@@ -35,6 +35,19 @@ func tagForMirror(c *call, v *state.View, tags *kmsg.Tags) {
 	}
 }
 
+// tagGroupsForMirror also shows a mirror which groups have a ZooKeeper side that it must read separately.
+func tagGroupsForMirror(c *call, v *state.View, resp *kmsg.ListGroupsResponse) {
+	if !strings.HasPrefix(c.clientID, extension.ClientPrefix) {
+		return
+	}
+	tagForMirror(c, v, &resp.UnknownTags)
+	for i, g := range resp.Groups {
+		if v.SidesSeparate(g.Group) {
+			extension.SetSeparate(&resp.Groups[i].UnknownTags)
+		}
+	}
+}
+
 // PlaceReplicas assigns the partitions that a new or existing topic lacks. A new one gets
 // replicationFactor replicas, or the default for 0.
 func (s *Server) PlaceReplicas(topic string, partitions, replicationFactor int32) ([]*statepb.Assignment, error) {

@@ -5,14 +5,17 @@
 package mirroring
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
 	"testing"
 
+	"github.com/go-zookeeper/zk"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/testtool/reference"
 )
@@ -37,21 +40,48 @@ func fromKafkaWithZooKeeper(t *testing.T, release reference.Release, opts ...kgo
 		"/config/topics/orders":               `{"version":1,"config":{"retention.ms":"987654321"}}`,
 		"/consumers/legacy/offsets/orders/0":  "3",
 		"/consumers/billing/offsets/orders/0": "1", // from before it moved to Kafka's storage
+		"/consumers/members/ids":              "",
 		"/kafka-acl/Topic/orders":             `{"version":1,"acls":[{"principal":"User:alice","permissionType":"Allow","operation":"Read","host":"*"}]}`,
 		"/brokers/topics/orders":              fmt.Sprintf(`{"version":1,"partitions":{"0":[%d],"1":[%[1]d]}}`, kafka.Brokers[0].ID),
 	} {
 		createZnode(t, kafka.ZooKeeperAddrs()[0], "/kafka"+path, data)
 	}
 	kafka.StartKafka(kafka.Brokers...)
-	to := moveFrom(connect(t, kafka.Bootstrap()[0], opts...), release, fmt.Sprintf("--acls=%t --from-zookeeper %s", acls, kafka.Connect()))
+	from := connect(t, kafka.Bootstrap()[0], opts...)
+	if release.AtLeast("1.1.1") {
+		joinBothSides(from, kafka.ZooKeeperAddrs()[0])
+	}
+	to := moveFrom(from, release, fmt.Sprintf("--acls=%t --from-zookeeper %s", acls, kafka.Connect()))
 	if out, err := barnabas(t, "zk", "get", "/consumers/legacy/offsets/orders/0", "-z", to.ZooKeeper()); strings.TrimSpace(out) != "3" {
 		t.Errorf("the offset znode: %s, %v", out, err)
 	}
+	to.awaitZnodeOffset("billing", 1)
 	if release.AtLeast("1.1.1") {
+		to.await("config get group members", `legacy.sides\W+separate`)
 		to.await("topic describe orders", `max.message.bytes=3000000`)
 	}
 	if acls {
 		to.await("acl list", "User:alice")
+	}
+}
+
+// joinBothSides gives the group "members" a consumer of each kind, neither of which commits.
+func joinBothSides(from *site, zooKeeper string) {
+	registration := []byte(`{"version":1,"subscription":{"orders":1},"pattern":"static"}`)
+	_, err := fixture.DialZK(from.t, zooKeeper).Create("/kafka/consumers/members/ids/members_a", registration, zk.FlagEphemeral, zk.WorldACL(zk.PermAll))
+	must(from.t, err)
+	assigned := make(chan struct{}, 1)
+	from.newClient(kgo.ConsumerGroup("members"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit(),
+		kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) {
+			select {
+			case assigned <- struct{}{}:
+			default:
+			}
+		}))
+	select {
+	case <-assigned:
+	case <-from.ctx().Done():
+		from.t.Fatal("the consumer got no assignment")
 	}
 }
 

@@ -20,3 +20,9 @@ func Parse(tree *zkclient.Tree, chroot string) (*Cluster, error) {
 
 // Internal reports whether topic is Kafka's offsets topic or transaction state topic.
 func Internal(topic string) bool { return kafkameta.Internal(topic) }
+
+// ZooKeeperSide has the topics for which a group uses ZooKeeper.
+type ZooKeeperSide = kafkameta.ZooKeeperSide
+
+// SubscribedTopics returns the topics in the subscription of a member of a consumer group.
+func SubscribedTopics(subscription []byte) []string { return kafkameta.SubscribedTopics(subscription) }

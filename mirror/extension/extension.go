@@ -1,6 +1,6 @@
 // Package extension defines the additions to the Kafka protocol with which a mirror reads a barnabas
-// source: its offsets and log ends as of one metadata index, and the growth of its converted records
-// (docs/design/mirroring.md).
+// source: its offsets and log ends as of one metadata index, the growth of its converted records, and the
+// groups with separate sides (docs/design/mirroring.md).
 package extension
 
 import (
@@ -17,8 +17,9 @@ import (
 const ClientPrefix = "barnabas-mirror-"
 
 const (
-	indexTag  = 10100
-	growthTag = 10101
+	indexTag    = 10100
+	growthTag   = 10101
+	separateTag = 10102
 )
 
 // SetIndex tags a ListGroups or OffsetFetch response with the index at which it was read.
@@ -54,6 +55,15 @@ func Growth(tags *kmsg.Tags) (g conversion.Growth) {
 		}
 	})
 	return g
+}
+
+// SetSeparate tags a group in a ListGroups response as having separate sides. OffsetFetch v0 reads its ZooKeeper side.
+func SetSeparate(tags *kmsg.Tags) { tags.Set(separateTag, nil) }
+
+// IsSeparate reports whether SetSeparate was called.
+func IsSeparate(tags *kmsg.Tags) (separate bool) {
+	tags.Each(func(tag uint32, _ []byte) { separate = separate || tag == separateTag })
+	return separate
 }
 
 // EndAt returns the ListOffsets timestamp that asks for the offset between the commit markers that

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/migrate/zkmeta"
 	"github.com/barnabas-mq/barnabas/mirror/extension"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
@@ -30,9 +31,14 @@ type OffsetQuery struct {
 
 // Group holds the offsets of a group at the source.
 type Group struct {
-	Offsets     map[id.TopicPartition]Offset
+	Offsets     map[id.TopicPartition]Offset // the higher one, if both sides have a partition
 	Share       bool
 	InZooKeeper bool
+
+	// KafkaSide and ZooKeeperSide have the offsets that each kind of consumer finds.
+	KafkaSide, ZooKeeperSide map[id.TopicPartition]Offset
+	// Separate means that the two sides are independent, and use a common topic.
+	Separate bool
 }
 
 // Offset is a committed offset, or a share group's start offset.
@@ -45,13 +51,16 @@ type Offset struct {
 type listedGroup struct {
 	coordinator int32 // -1: unknown
 	share       bool
+	hadMembers  bool // of the Kafka protocol
+	separate    bool // known only of a barnabas source
 }
 
 type offsetReader struct {
 	*Cluster
 	query  OffsetQuery
 	listed map[string]listedGroup
-	index  id.Index // of a barnabas source's metadata, in the last response
+	index  id.Index                        // of a barnabas source's metadata, in the last response
+	znodes map[string]zkmeta.ZooKeeperSide // by group
 
 	mu       sync.Mutex
 	groups   map[string]*Group
@@ -101,6 +110,8 @@ func (c *Cluster) readOffsets(ctx context.Context, q OffsetQuery) *offsetReader 
 		r.check("ZooKeeper", r.readZnodes(ctx))
 	}
 	listedAll := r.listAll(ctx)
+	// These come first, so that they are not later than the index at which the others are read.
+	r.check("groups", r.fetchSeparateSides(ctx))
 	var separately, together []string
 	for name, g := range r.listed {
 		if r.index > 0 && !g.share {
@@ -121,7 +132,11 @@ func (c *Cluster) readOffsets(ctx context.Context, q OffsetQuery) *offsetReader 
 	if err == nil && len(together) > 0 {
 		err = r.fetchTogether(ctx, together)
 	}
-	if r.check("groups", err); err != nil {
+	if err == nil {
+		err = r.findSeparate(ctx)
+	}
+	r.check("groups", err)
+	if r.failures["groups"] != nil {
 		r.groups = nil
 	}
 	// A group that has moved to Kafka's storage must not fall back to its old znodes because its
@@ -182,20 +197,37 @@ func (r *offsetReader) check(subject string, err error) {
 	}
 }
 
-// add records an offset. If ZooKeeper and Kafka both have one the higher counts, as with the old
-// consumer's dual.commit.enabled.
+// add records an offset from Kafka's group coordinator.
 func (r *offsetReader) add(group, topic string, partition int32, offset int64, metadata *string) {
-	if offset < 0 || !r.query.Topics[topic] {
+	kafkaSide := func(g *Group) map[id.TopicPartition]Offset { return g.KafkaSide }
+	r.addTo(kafkaSide, group, id.TopicPartition{Topic: topic, Partition: partition}, Offset{offset, *cmp.Or(metadata, new(""))})
+}
+
+func (r *offsetReader) addZnode(group, topic string, partition int32, offset int64) {
+	zooKeeperSide := func(g *Group) map[id.TopicPartition]Offset { return g.ZooKeeperSide }
+	r.addTo(zooKeeperSide, group, id.TopicPartition{Topic: topic, Partition: partition}, Offset{Offset: offset})
+}
+
+func (r *offsetReader) addTo(side func(*Group) map[id.TopicPartition]Offset, group string, tp id.TopicPartition, o Offset) {
+	if o.Offset < 0 || !r.query.Topics[tp.Topic] {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.groups[group] == nil {
-		r.groups[group] = &Group{Offsets: map[id.TopicPartition]Offset{}, Share: r.listed[group].share}
+	g := r.group(group)
+	side(g)[tp] = o
+	if o.Offset >= g.Offsets[tp].Offset {
+		g.Offsets[tp] = o
 	}
-	if tp, offsets := (id.TopicPartition{Topic: topic, Partition: partition}), r.groups[group].Offsets; offset >= offsets[tp].Offset {
-		offsets[tp] = Offset{offset, *cmp.Or(metadata, new(""))}
+}
+
+// group returns a group, which it adds if necessary. Concurrent callers must hold mu.
+func (r *offsetReader) group(name string) *Group {
+	if r.groups[name] == nil {
+		r.groups[name] = &Group{Offsets: map[id.TopicPartition]Offset{}, Share: r.listed[name].share,
+			KafkaSide: map[id.TopicPartition]Offset{}, ZooKeeperSide: map[id.TopicPartition]Offset{}}
 	}
+	return r.groups[name]
 }
 
 // guess notes a group that an old broker may not list. Without an offsets topic there is none, and
@@ -208,8 +240,20 @@ func (r *offsetReader) guess(name string) {
 
 func (r *offsetReader) readZnodes(ctx context.Context) error {
 	parsed, err := r.ReadZooKeeper(ctx, func(path string) bool {
-		p := strings.Split(path[1:], "/") // consumers/GROUP/offsets/TOPIC/PARTITION
-		return p[0] == "consumers" && (len(p) < 2 || r.query.Wants(state.ParsePath(path).Group)) && (len(p) < 3 || p[2] == "offsets") && (len(p) < 4 || r.query.Topics[p[3]])
+		p := strings.Split(path[1:], "/") // consumers/GROUP/DIRECTORY/...
+		switch {
+		case p[0] != "consumers":
+			return false
+		case len(p) > 1 && !r.query.Wants(state.ParsePath(path).Group):
+			return false
+		case len(p) < 3:
+			return true
+		case p[2] == "ids":
+			return len(p) < 5
+		case p[2] == "owners": // the directories suffice to show which topics a filter matches
+			return len(p) < 5
+		}
+		return p[2] == "offsets" && (len(p) < 4 || r.query.Topics[p[3]])
 	})
 	if err != nil {
 		return err
@@ -218,12 +262,13 @@ func (r *offsetReader) readZnodes(ctx context.Context) error {
 		if p := state.ParsePath(path); p.Kind != state.PathOffset {
 			r.guess(p.Group)
 		} else if o, ok := parsed.ZnodeOffset(p.Group, p.Topic, p.Partition); ok {
-			r.add(p.Group, p.Topic, p.Partition, int64(o.Offset), nil)
+			r.addZnode(p.Group, p.Topic, p.Partition, int64(o.Offset))
 		}
 	}
 	for _, g := range r.groups {
 		g.InZooKeeper = true
 	}
+	r.znodes = parsed.ZooKeeperSides()
 	return nil
 }
 
@@ -235,7 +280,8 @@ func (r *offsetReader) list(ctx context.Context, broker int32) error {
 	r.index = max(r.index, extension.Index(&resp.UnknownTags))
 	for _, g := range resp.Groups {
 		if r.query.Wants(g.Group) {
-			r.listed[g.Group] = listedGroup{broker, g.ProtocolType == "share"}
+			r.listed[g.Group] = listedGroup{coordinator: broker, share: g.ProtocolType == "share",
+				hadMembers: g.ProtocolType == "consumer", separate: extension.IsSeparate(&g.UnknownTags)}
 		}
 	}
 	return kerr.ErrorForCode(resp.ErrorCode)
@@ -265,13 +311,7 @@ func (r *offsetReader) fetch(ctx context.Context, name string) error {
 func (r *offsetReader) fetchCommitted(ctx context.Context, name string, coordinator kmsg.Requestor) error {
 	req := &kmsg.OffsetFetchRequest{Group: name, Groups: []kmsg.OffsetFetchRequestGroup{{Group: name, MemberEpoch: -1}}}
 	if r.client.MaxVersion(kmsg.OffsetFetch) < 2 { // cannot ask for all topics
-		for topic := range r.query.Topics {
-			t := kmsg.OffsetFetchRequestTopic{Topic: topic}
-			for n := range r.Topics[topic].Leaders {
-				t.Partitions = append(t.Partitions, int32(n))
-			}
-			req.Topics = append(req.Topics, t)
-		}
+		req.Topics = r.allPartitions()
 	}
 	resp, err := req.RequestWith(ctx, coordinator)
 	if err != nil {
@@ -288,6 +328,17 @@ func (r *offsetReader) fetchCommitted(ctx context.Context, name string, coordina
 		err = cmp.Or(err, r.addGroup(g))
 	}
 	return err
+}
+
+func (r *offsetReader) allPartitions() (topics []kmsg.OffsetFetchRequestTopic) {
+	for topic := range r.query.Topics {
+		t := kmsg.OffsetFetchRequestTopic{Topic: topic}
+		for n := range r.Topics[topic].Leaders {
+			t.Partitions = append(t.Partitions, int32(n))
+		}
+		topics = append(topics, t)
+	}
+	return topics
 }
 
 func (r *offsetReader) addGroup(g kmsg.OffsetFetchResponseGroup) error {

@@ -227,9 +227,9 @@ func (f *failover) restoreOffsets(ctx context.Context, plan *statepb.MirrorCheck
 		cmd.Failover = true
 		wanted := cmd.Items
 		if cmd.Items = nil; !v.GroupActive(g.Group) {
-			cmd.Items = v.MirroredOffsetChanges(&statepb.MirrorOffsets{Mirror: g.Mirror, Group: g.Group, Share: g.Share, Items: wanted, Failover: true})
+			cmd.Items = v.MirroredOffsetChanges(&statepb.MirrorOffsets{Mirror: g.Mirror, Group: g.Group, Share: g.Share, From: g.From, Items: wanted, Failover: true})
 		}
-		if differing(v, g.Group, wanted) > differing(v, g.Group, cmd.Items) {
+		if differing(v, cmd, wanted) > differing(v, cmd, cmd.Items) {
 			f.warnings.add("group "+g.Group, "consumes from this cluster and keeps its offsets, which may be past the checkpoint")
 		}
 		if len(cmd.Items) > 0 {
@@ -250,19 +250,22 @@ func (f *failover) laterOffsets(v *state.View, plan *statepb.MirrorCheckpoint) (
 	type key struct {
 		group, topic string
 		partition    int32
+		inZooKeeper  bool // of a group with separate sides
 	}
 	known := map[key]bool{}
 	for _, g := range plan.Groups {
 		for _, o := range g.Items {
-			known[key{g.Group, o.Topic, o.Partition}] = true
+			known[key{g.Group, o.Topic, o.Partition, isZooKeeperSide(v, g)}] = true
 		}
 	}
 	eachOffset(v, f.topics, func(group string, t *state.Topic, o *state.Offset) {
-		if known[key{group, t.Name, o.Partition}] || o.Mzxid <= id.ZXID(plan.Zxid) {
+		cmd := &statepb.MirrorOffsets{Mirror: f.mirror.Name, Group: group, From: statepb.OffsetOrigin(o.Origin)}
+		if known[key{group, t.Name, o.Partition, isZooKeeperSide(v, cmd)}] || o.Mzxid <= id.ZXID(plan.Zxid) {
 			return
 		}
-		if len(groups) == 0 || groups[len(groups)-1].Group != group {
-			groups = append(groups, &statepb.MirrorOffsets{Mirror: f.mirror.Name, Group: group, From: statepb.OffsetOrigin(o.Origin)})
+		last := len(groups) - 1
+		if last < 0 || groups[last].Group != group || groups[last].From != cmd.From {
+			groups = append(groups, cmd)
 		}
 		g := groups[len(groups)-1]
 		g.Items = append(g.Items, &statepb.OffsetItem{Topic: t.Name, Partition: o.Partition, Offset: t.InCheckpoint(plan, o.Partition).GetStart()})

@@ -110,6 +110,10 @@ func (f *fixture) do(c *pb.Command) {
 	}
 }
 
+func (f *fixture) addMember(group string) {
+	f.do(&pb.Command{Body: &pb.Command_PutGroup{PutGroup: &pb.PutGroup{Group: group, Members: []*pb.GroupMember{{Id: "member"}}}}})
+}
+
 func (f *fixture) mirror() *state.Mirror {
 	m, _ := f.View().Mirror("m")
 	return m

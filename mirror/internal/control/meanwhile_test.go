@@ -54,9 +54,7 @@ func TestActiveGroupKeepsItsOffsets(t *testing.T) {
 	for _, action := range []api.Action{api.Promote, api.Failover} {
 		withMirror(t, string(action), func(f *fixture) {
 			f.do(&pb.Command{Body: &pb.Command_MirrorOffsets{MirrorOffsets: offsetAt(4)}})
-			for _, path := range []string{"/consumers", "/consumers/g", "/consumers/g/ids", "/consumers/g/ids/member"} {
-				f.metadata.Do(0, &pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: path}}}) // a parent may exist
-			}
+			f.addMember("g")
 			if !f.View().GroupActive("g") {
 				f.t.Fatal("the group has no member")
 			}

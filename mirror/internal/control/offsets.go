@@ -1,12 +1,10 @@
 package control
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -27,7 +25,8 @@ type sourceOffsets struct {
 	err      error    // a failure other than a missing permission
 }
 
-// readOffsets reads the source's committed offsets in the given topics.
+// readOffsets reads the source's committed offsets in the given topics. It also separates the sides of the
+// groups that need it, because checkpoints and commands follow that setting.
 func (r *round) readOffsets(ctx context.Context, topics []*state.Topic) sourceOffsets {
 	q := source.OffsetQuery{Topics: map[string]bool{}, Wants: r.groups.matches, Names: literalNames(r.mirror.Groups)}
 	for _, name := range r.atSource(topics) {
@@ -40,6 +39,7 @@ func (r *round) readOffsets(ctx context.Context, topics []*state.Topic) sourceOf
 	if r.mirror.Groups == "" {
 		return sourceOffsets{index: index, complete: true}
 	}
+	r.separateSides(ctx, groups)
 	out := sourceOffsets{groups: groups, index: index, complete: len(failures) == 0}
 	for subject, err := range failures {
 		r.problems.add(subject, "cannot read offsets: "+err.Error())
@@ -73,30 +73,18 @@ func eachOffset(v *state.View, topics []*state.Topic, visit func(group string, t
 		byName[t.Name] = t
 	}
 	v.Groups(func(g *state.Group) bool {
-		v.Offsets(g.Name, func(topic string, o *state.Offset) bool {
+		visitIfWanted := func(topic string, o *state.Offset) {
 			if t := byName[topic]; t != nil {
 				visit(g.Name, t, o)
 			}
+		}
+		v.Offsets(g.Name, func(topic string, o *state.Offset) bool {
+			visitIfWanted(topic, o)
 			return true
 		})
+		v.SeparateOffsets(g.Name, visitIfWanted)
 		return true
 	})
-}
-
-// offsetCommand returns the command that stores all of a group's offsets, in a fixed order.
-func offsetCommand(mirror, name string, g *source.Group) *statepb.MirrorOffsets {
-	cmd := &statepb.MirrorOffsets{Mirror: mirror, Group: name, Share: g.Share, From: statepb.OffsetOrigin_ORIGIN_KAFKA}
-	if g.InZooKeeper {
-		cmd.From = statepb.OffsetOrigin_ORIGIN_ZNODE
-	}
-	for tp, o := range g.Offsets {
-		cmd.Items = append(cmd.Items, &statepb.OffsetItem{Topic: tp.Topic, Partition: tp.Partition, Offset: o.Offset,
-			Metadata: strings.ToValidUTF8(o.Metadata, "\uFFFD")})
-	}
-	slices.SortFunc(cmd.Items, func(a, b *statepb.OffsetItem) int {
-		return cmp.Or(strings.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
-	})
-	return cmd
 }
 
 // limitOffsets returns a command for the offsets in the given partitions, each at most its end.
@@ -127,22 +115,25 @@ func (r *round) storeOffsets(ctx context.Context, groups map[string]*source.Grou
 			r.notes.add("group "+name, "active here, so its offsets are not copied")
 			continue
 		}
-		cmd := limitOffsets(offsetCommand(r.mirror.Name, name, g), ends)
-		changes := v.MirroredOffsetChanges(cmd)
-		if differing(v, name, cmd.Items) > differing(v, name, changes) {
-			r.notes.add("group "+name, "has committed offsets here, which are kept although the source's differ")
-		}
-		if cmd.Items = changes; len(changes) > 0 {
-			commands["group "+name] = []*statepb.Command{{Body: &statepb.Command_MirrorOffsets{MirrorOffsets: cmd}}}
+		for _, all := range offsetCommands(v, r.mirror.Name, name, g) {
+			cmd := limitOffsets(all, ends)
+			changes := v.MirroredOffsetChanges(cmd)
+			if differing(v, cmd, cmd.Items) > differing(v, cmd, changes) {
+				r.notes.add("group "+name, "has committed offsets here, which are kept although the source's differ")
+			}
+			cmd.Items = changes
+			if len(changes) > 0 {
+				commands["group "+name] = append(commands["group "+name], &statepb.Command{Body: &statepb.Command_MirrorOffsets{MirrorOffsets: cmd}})
+			}
 		}
 	}
 	r.writeAll(ctx, commands)
 }
 
-// differing counts the items for which a group has a different offset here.
-func differing(v *state.View, group string, items []*statepb.OffsetItem) (n int) {
+// differing counts the items for which the group of cmd has a different offset here.
+func differing(v *state.View, cmd *statepb.MirrorOffsets, items []*statepb.OffsetItem) (n int) {
 	for _, item := range items {
-		if o, ok := v.Offset(group, item.Topic, item.Partition); ok && int64(o.Offset) != item.Offset {
+		if o, ok := localOffset(v, cmd, item); ok && int64(o.Offset) != item.Offset {
 			n++
 		}
 	}
@@ -160,8 +151,10 @@ func (r *round) skipConsumed(ctx context.Context, s *sample, copied *copyState) 
 		}
 		var offsets []int64
 		for _, g := range s.groups {
-			if o, ok := g.Offsets[keyOf(p)]; ok {
-				offsets = append(offsets, o.Offset)
+			for _, side := range []map[id.TopicPartition]source.Offset{g.KafkaSide, g.ZooKeeperSide} {
+				if o, ok := side[keyOf(p)]; ok {
+					offsets = append(offsets, o.Offset)
+				}
 			}
 		}
 		// Each resync sets a copy aside, so a mirror that cannot keep up must not repeat it endlessly.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -113,7 +112,7 @@ func (s *Service) promoteOver(ctx context.Context, l *link, m *state.Mirror, req
 		}
 	}
 	for name, g := range now.offsets {
-		if old := before.offsets[name]; old == nil || !maps.EqualFunc(old.Offsets, g.Offsets, func(a, b source.Offset) bool { return a.Offset == b.Offset }) {
+		if !haveSameOffsets(before.offsets[name], g) {
 			now.problems.add("group "+name, "still consuming at the source; stop it")
 		}
 	}

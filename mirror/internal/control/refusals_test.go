@@ -97,11 +97,12 @@ func TestResyncRequiresAFault(t *testing.T) {
 func TestAutomaticResyncRefusals(t *testing.T) {
 	tp := id.TopicPartition{Topic: "t"}
 	groupAt := func(offset int64) *source.Group {
-		return &source.Group{Offsets: map[id.TopicPartition]source.Offset{tp: {Offset: offset}}}
+		return &source.Group{KafkaSide: map[id.TopicPartition]source.Offset{tp: {Offset: offset}}}
 	}
 	for name, obstruct := range map[string]func(*fixture, *sample){
 		"all consumed":     nil,
 		"one group behind": func(_ *fixture, s *sample) { s.groups["slow"] = groupAt(19) },
+		"one side behind":  func(_ *fixture, s *sample) { s.groups["slow"] = separateGroup(19, 20) },
 		"no group":         func(_ *fixture, s *sample) { s.groups = nil },
 		"unreadable group": func(_ *fixture, s *sample) { s.complete = false },
 		"unknown start":    func(_ *fixture, s *sample) { s.starts = nil },

@@ -114,6 +114,7 @@ func (r *round) checkNoNewPartitions(ctx context.Context) error {
 
 func (r *round) checkpointOf(s *sample, topics []*state.Topic, zxid id.ZXID) *statepb.MirrorCheckpoint {
 	c := &statepb.MirrorCheckpoint{TimeMs: s.began.UnixMilli(), Zxid: int64(zxid), Exact: s.outputs == nil}
+	v := r.View()
 	others := maps.Clone(r.remote.Topics)
 	for _, t := range topics {
 		original := r.original(t)
@@ -131,7 +132,7 @@ func (r *round) checkpointOf(s *sample, topics []*state.Topic, zxid id.ZXID) *st
 	c.OtherTopics = slices.Sorted(maps.Keys(others))
 	for _, name := range slices.Sorted(maps.Keys(s.groups)) {
 		if utf8.ValidString(name) { // storeOffsets reports the others
-			c.Groups = append(c.Groups, offsetCommand(r.mirror.Name, name, s.groups[name]))
+			c.Groups = append(c.Groups, offsetCommands(v, r.mirror.Name, name, s.groups[name])...)
 		}
 	}
 	return c

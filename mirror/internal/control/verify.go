@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/mirror/api"
 	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/mirror/compare"
@@ -22,12 +23,14 @@ type verification struct {
 	source, copy *compare.Cluster
 	topics       []string // sorted
 	// seen has the lowest, the highest and the latest commit read from the source, the latest first.
-	seen map[compare.Position][]compare.Commit
+	seen       map[compare.Position][]compare.Commit
+	seenZnodes map[compare.Position][]compare.Commit // the same for the ZooKeeper side of separate groups
 }
 
 // Verify compares the topics of a mirror that match a list of patterns, or all for "".
 func Verify(ctx context.Context, m api.Mirror, patterns string, source, copied *compare.Cluster, o compare.Options) (*compare.Report, error) {
-	v := &verification{source: source, copy: copied, seen: map[compare.Position][]compare.Commit{}}
+	v := &verification{source: source, copy: copied, seen: map[compare.Position][]compare.Commit{},
+		seenZnodes: map[compare.Position][]compare.Commit{}}
 	if err := v.selectTopics(m, patterns); err != nil {
 		return nil, err
 	}
@@ -152,18 +155,35 @@ func (v *verification) compareOffsets(ctx context.Context, r *compare.Report, to
 		r.Note("group offsets are not compared, because the mirror copies none")
 		return
 	}
-	copied := v.copy.Offsets(ctx, r, topics, v.scope.groups.matches, names)
-	for p, now := range v.source.Offsets(ctx, r, topics, v.scope.groups.matches, names) {
-		all := append(v.seen[p], now)
-		byOffset := func(a, b compare.Commit) int { return cmp.Compare(a.Offset, b.Offset) }
-		v.seen[p] = []compare.Commit{now, slices.MinFunc(all, byOffset), slices.MaxFunc(all, byOffset)}
+	copies := v.copy.Groups(ctx, r, topics, v.scope.groups.matches, names)
+	originals := v.source.Groups(ctx, r, topics, v.scope.groups.matches, names)
+	isSeparate := func(group string) bool { return copies[group] != nil && copies[group].Separate }
+	copied, copiedZnodes := copies.Sides(isSeparate)
+	atSource, znodesAtSource := originals.Sides(isSeparate)
+	for p, now := range atSource {
+		if g := originals[p.Group]; g.Separate && !isSeparate(p.Group) { // the copy may have joined the sides
+			lower := lowerOffsets(g)[id.TopicPartition{Topic: p.Topic, Partition: p.Partition}]
+			v.seen[p] = append(v.seen[p], compare.Commit(lower))
+		}
+		v.seen[p] = withExtremes(now, v.seen[p])
 		r.Offset(p, v.seen[p], copied)
+	}
+	for p, now := range znodesAtSource {
+		v.seenZnodes[p] = withExtremes(now, v.seenZnodes[p])
+		r.ZooKeeperOffset(p, v.seenZnodes[p], copiedZnodes)
 	}
 	for p, commit := range copied {
 		if v.seen[p] == nil {
 			r.Change(compare.KindOffset, p.String(), "%d only in the copy: committed here, or deleted or hidden at the source", commit.Offset)
 		}
 	}
+}
+
+// withExtremes returns the source's present commit, and the lowest and highest that it has had.
+func withExtremes(now compare.Commit, earlier []compare.Commit) []compare.Commit {
+	all := append(earlier, now)
+	byOffset := func(a, b compare.Commit) int { return cmp.Compare(a.Offset, b.Offset) }
+	return []compare.Commit{now, slices.MinFunc(all, byOffset), slices.MaxFunc(all, byOffset)}
 }
 
 func (v *verification) compareACLs(ctx context.Context, r *compare.Report) {
