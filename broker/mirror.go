@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -30,17 +29,26 @@ func readOnly(v *state.View, topic string) *fault {
 
 // tagForMirror adds a view's index to a response for another cluster's mirror.
 func tagForMirror(c *call, v *state.View, tags *kmsg.Tags) {
-	if strings.HasPrefix(c.clientID, extension.ClientPrefix) && v.Level() >= feature.MirrorCheckpoints {
+	if extension.IsReader(c.clientID) && v.Level() >= feature.MirrorCheckpoints {
 		extension.SetIndex(tags, v.Index())
 	}
 }
 
 // tagGroupsForMirror also shows a mirror which groups have a ZooKeeper side that it must read separately.
 func tagGroupsForMirror(c *call, v *state.View, resp *kmsg.ListGroupsResponse) {
-	if !strings.HasPrefix(c.clientID, extension.ClientPrefix) {
+	if !extension.IsReader(c.clientID) {
 		return
 	}
 	tagForMirror(c, v, &resp.UnknownTags)
+	listed := map[string]bool{}
+	for _, g := range resp.Groups {
+		listed[g.Group] = true
+	}
+	for g := range v.Groups {
+		if !listed[g.Name] && v.SidesSeparate(g.Name) { // it has no Kafka side
+			resp.Groups = append(resp.Groups, kmsg.ListGroupsResponseGroup{Group: g.Name})
+		}
+	}
 	for i, g := range resp.Groups {
 		if v.SidesSeparate(g.Group) {
 			extension.SetSeparate(&resp.Groups[i].UnknownTags)

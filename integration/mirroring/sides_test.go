@@ -50,7 +50,9 @@ func TestMirrorKeepsBothSidesOfASeparateGroup(t *testing.T) {
 				west.awaitZnodeOffset("both", 3)
 				east.setZnodeOffset("both", 4) // only the lower side moves
 				west.awaitZnodeOffset("both", 4)
-				west.run("mirror verify m")
+				if out := west.run("mirror verify m"); !strings.Contains(out, "7 group offsets") {
+					t.Errorf("not every side was compared: %s", out)
+				}
 				west.setZnodeOffset("both", 9)
 				west.fails("mirror verify m --wait 1s", "both orders-0 in ZooKeeper")
 				west.setZnodeOffset("both", 4)

@@ -16,6 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clientauth"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/machine"
+	"github.com/barnabas-mq/barnabas/mirror/extension"
 	"github.com/barnabas-mq/barnabas/mirror/source"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -55,7 +56,7 @@ func Dial(ctx context.Context, name string, a Address) (*Cluster, error) {
 		return state.Secret(credentials), err
 	})
 	settings := state.MirrorSettings{Servers: a.Brokers, ZooKeeper: a.ZooKeeper, SourceCluster: a.ClusterID}
-	client, err := open.DialOn(ctx, a.Network, &state.Mirror{MirrorSettings: settings}, kgo.ClientID("barnabas-verify"), kgo.RequestTimeoutOverhead(time.Minute))
+	client, err := open.DialOn(ctx, a.Network, &state.Mirror{MirrorSettings: settings}, kgo.ClientID(extension.VerifierID), kgo.RequestTimeoutOverhead(time.Minute))
 	if err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ package extension
 import (
 	"encoding/binary"
 	"math"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -13,8 +14,17 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// ClientPrefix begins the client ID of every mirror. Other clients never receive the index.
-const ClientPrefix = "barnabas-mirror-"
+const (
+	// ClientPrefix begins the client ID of every mirror.
+	ClientPrefix = "barnabas-mirror-"
+	// VerifierID is the client ID with which a copy is compared with its source.
+	VerifierID = "barnabas-verify"
+)
+
+// IsReader reports whether a client gets the tags of groups and their offsets.
+func IsReader(clientID string) bool {
+	return strings.HasPrefix(clientID, ClientPrefix) || clientID == VerifierID
+}
 
 const (
 	indexTag    = 10100

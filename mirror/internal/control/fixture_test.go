@@ -111,7 +111,12 @@ func (f *fixture) do(c *pb.Command) {
 }
 
 func (f *fixture) addMember(group string) {
-	f.do(&pb.Command{Body: &pb.Command_PutGroup{PutGroup: &pb.PutGroup{Group: group, Members: []*pb.GroupMember{{Id: "member"}}}}})
+	var version uint64
+	if g, exists := f.View().Group(group); exists {
+		version = g.Version
+	}
+	f.do(&pb.Command{Body: &pb.Command_PutGroup{PutGroup: &pb.PutGroup{Group: group, GroupVersion: version, Generation: 1,
+		State: pb.GroupState_GROUP_STABLE, Leader: "member", Protocol: "range", Members: []*pb.GroupMember{{Id: "member"}}}}})
 }
 
 func (f *fixture) mirror() *state.Mirror {
