@@ -38,8 +38,8 @@ type CorruptError struct {
 func (e *CorruptError) Error() string {
 	if e.asWritten() {
 		return fmt.Sprintf("segment %s has a damaged message at byte %d (offset %d): %v. Its own checksum is valid, so it was written that way and "+
-			"replicating it again does not help. Kafka's files are unchanged. Give up the message, with all records compressed in it, by passing "+
-			"--exclude-corrupt %s. Each other host with a replica names its own segment",
+			"replicating it again does not help. Kafka's files are unchanged. Each host with a replica names its own segment. "+
+			"Give up the message, and all records compressed in it, with --exclude-corrupt %s",
 			e.Path, e.Position, e.Offset, e.Cause, SegmentKey(e.Path))
 	}
 	return fmt.Sprintf("segment %s is corrupt at byte %d (offset %d): %v. Kafka's files are unchanged. After a crash, start Kafka so that it recovers "+
