@@ -14,9 +14,10 @@ import (
 
 // readDown reads and down-converts for Fetch v0 to v3, skipping batches that yield no messages.
 func (r reader) readDown(req *FetchRequest, item *FetchItem, hw id.Offset, limit int, atLeast bool) ([]byte, error) {
+	stopsConsumer := atLeast && req.Version < 3 // a first message above limit does
 	rules := record.DownRules{
 		From: item.Offset, UpTo: hw, MaxBytes: limit, AtLeastOne: req.Version >= 3 && atLeast,
-		Cache: r.local.l.Wrappers(), Transient: true,
+		Cache: r.local.l.Wrappers(), Transient: true, SkipTight: !stopsConsumer,
 	}
 	if req.Version >= 2 {
 		rules.Magic = 1

@@ -24,6 +24,9 @@ type DownRules struct {
 	Cache WrapperCache
 	// Transient says that the set is sent and not stored, so gzip may run at its fastest level. See downlevel.go.
 	Transient bool
+	// SkipTight saves the slow compression of a first record that does not fit otherwise. It is for a caller that will try again
+	// with a higher MaxBytes, or whose client accepts a larger message.
+	SkipTight bool
 }
 
 // WrapperCache holds the wrapper messages that compressed batches were converted to. magic is only
@@ -48,7 +51,7 @@ type Down struct {
 // DownConvert converts whole magic 2 batches, in order, which have passed Check. Headers and control batches are left out. A
 // codec is kept, as one wrapper message per batch: gzip; snappy with xerial's framing; LZ4, for magic 0 with its wrong checksum.
 // zstd, which no client of these formats knows, becomes plain messages. A wrapper too large for MaxBytes becomes as many plain
-// messages as fit. Errors: ErrCorrupt, ErrInvalidRecord, ErrTooLarge (unpacks beyond the cap), ErrUnsupportedFormat.
+// messages as fit, or a wrapper of only the first record if that does not fit plain. Errors: ErrCorrupt, ErrInvalidRecord, ErrTooLarge (unpacks beyond the cap), ErrUnsupportedFormat.
 func (c *Codecs) DownConvert(dst, batches []byte, r DownRules) (Down, error) {
 	return c.downConvert(dst, batches, r, splitBatch)
 }
@@ -161,14 +164,17 @@ type storedAs struct {
 	size  int // in bytes
 }
 
+// hasOldCodec reports whether the entry is compressed with a codec that the old formats have too.
+func (s storedAs) hasOldCodec() bool { return s.codec != None && s.codec != Zstd }
+
 func (w *downWriter) batch(b Batch, stored storedAs) error {
-	if stored.codec != None && stored.codec != Zstd {
+	if stored.hasOldCodec() {
 		done, err := w.wrapped(b, stored)
 		if done || err != nil {
 			return err
 		}
 	}
-	return w.plain(b)
+	return w.plain(b, stored)
 }
 
 // each calls fn for the records of b that are asked for, until it returns false.
@@ -194,32 +200,66 @@ func (w *downWriter) each(b Batch, fn func(*Record) bool) error {
 }
 
 // plain writes as many uncompressed messages as fit.
-func (w *downWriter) plain(b Batch) error {
+func (w *downWriter) plain(b Batch, stored storedAs) error {
 	m := message{magic: w.r.Magic, tsType: b.TimestampType()}
 	err := w.each(b, func(rec *Record) bool {
 		m.offset, m.timestamp, m.key, m.value = int64(rec.Offset), rec.Timestamp, rec.Key, rec.Value
-		size := msgOverhead(m.magic) + len(m.key) + len(m.value)
-		if size > w.remaining() {
+		if m.size() > w.remaining() {
 			w.full = true
-			if len(w.out) > w.start {
-				return false
-			}
-			w.out = appendMessage(w.out, &m)
-			if w.r.AtLeastOne {
-				w.next = rec.Offset + 1
-			} else {
-				w.out = w.out[:w.start+max(w.r.MaxBytes, 0)]
-			}
 			return false
 		}
 		w.out = appendMessage(w.out, &m)
 		w.next = rec.Offset + 1
 		return true
 	})
+	if err == nil && w.full && len(w.out) == w.start {
+		return w.oversized(m, stored)
+	}
 	if err == nil && !w.full {
 		w.advancePast(b)
 	}
 	return err
+}
+
+// oversized writes the set's first message, which exceeds MaxBytes as it is, in the smallest form that it finds.
+func (w *downWriter) oversized(m message, stored storedAs) (err error) {
+	if m.timestamp == NoTimestamp && m.tsType == CreateTime {
+		m.magic = 0 // as Kafka would have stored it; every client reads that
+	}
+	isWorthCompressing := stored.hasOldCodec() && !w.r.SkipTight && m.size() > w.r.MaxBytes
+	if isWorthCompressing {
+		m, err = w.wrapAlone(m, stored)
+		if err != nil {
+			return err
+		}
+	}
+	w.out = appendMessage(w.out, &m)
+	if m.size() <= w.r.MaxBytes || w.r.AtLeastOne {
+		w.next = id.Offset(m.offset) + 1
+	} else {
+		w.out = w.out[:w.start+max(w.r.MaxBytes, 0)]
+	}
+	return nil
+}
+
+// wrapAlone returns a wrapper of only m, which fits MaxBytes if any encoder achieves that. It returns m
+// if compression does not make it smaller.
+func (w *downWriter) wrapAlone(m message, stored storedAs) (wrapper message, err error) {
+	wrapper = message{offset: m.offset, magic: m.magic, codec: stored.codec, tsType: m.tsType, timestamp: m.timestamp}
+	relative := m
+	if m.magic == 1 {
+		relative.offset = 0
+	}
+	inner := appendMessage(nil, &relative)
+	limit := w.r.MaxBytes - msgOverhead(m.magic)
+	wrapper.value, err = w.c.compress(nil, stored.codec, m.magic, inner)
+	if err == nil && len(wrapper.value) > limit && mayShrinkTo(min(len(wrapper.value), stored.size), limit) {
+		wrapper.value, err = w.c.compressTightly(stored.codec, m.magic, inner, limit)
+	}
+	if wrapper.size() >= m.size() {
+		return m, err
+	}
+	return wrapper, err
 }
 
 // advancePast moves w.next past b, unless UpTo excludes part of it.

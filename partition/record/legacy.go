@@ -41,6 +41,9 @@ func msgOverhead(magic int8) int {
 	return msgOverheadV1
 }
 
+// size is the number of bytes that m takes in a set.
+func (m *message) size() int { return msgOverhead(m.magic) + len(m.key) + len(m.value) }
+
 // LastMessage is the offset of the last complete message of a valid set.
 func LastMessage(set []byte) (last id.Offset) {
 	for len(set) > 0 {

@@ -59,21 +59,27 @@ func lz4LevelIndex(level int) int {
 
 // lz4 packs as Kafka's KafkaLZ4BlockOutputStream does: independent blocks of 64 KiB, no checksums but the header's.
 func (c *Codecs) lz4(dst []byte, level int, magic int8, src []byte) ([]byte, error) {
-	start := len(dst)
-	out := bytes.NewBuffer(dst)
 	index := lz4LevelIndex(level)
-	w := c.lz4Writers[index]
-	if w == nil {
-		w = lz4.NewWriter(out)
-		err := w.Apply(lz4.BlockSizeOption(lz4.Block64Kb), lz4.ChecksumOption(false), lz4.BlockChecksumOption(false),
-			lz4.ConcurrencyOption(1), lz4.CompressionLevelOption(lz4Levels[index]))
+	if c.lz4Writers[index] == nil {
+		w, err := newLZ4Writer(lz4.Block64Kb, lz4Levels[index])
 		if err != nil {
 			return nil, err
 		}
 		c.lz4Writers[index] = w
-	} else {
-		w.Reset(out)
 	}
+	return appendLZ4Frame(dst, c.lz4Writers[index], magic, src)
+}
+
+func newLZ4Writer(blockSize lz4.BlockSize, level lz4.CompressionLevel) (*lz4.Writer, error) {
+	w := lz4.NewWriter(nil)
+	return w, w.Apply(lz4.BlockSizeOption(blockSize), lz4.ChecksumOption(false), lz4.BlockChecksumOption(false),
+		lz4.ConcurrencyOption(1), lz4.CompressionLevelOption(level))
+}
+
+func appendLZ4Frame(dst []byte, w *lz4.Writer, magic int8, src []byte) ([]byte, error) {
+	start := len(dst)
+	out := bytes.NewBuffer(dst)
+	w.Reset(out)
 	if _, err := w.Write(src); err != nil {
 		return nil, err
 	}

@@ -14,7 +14,7 @@ type ProduceRules struct {
 	// that send a newer format in an older request (pykafka 2.8.0), and Kafka never refused it. 3 and up carry exactly one
 	// magic 2 batch.
 	Version int16
-	// MaxBatchBytes is max.message.bytes: the largest stored batch. Required.
+	// MaxBatchBytes is max.message.bytes: the largest batch or message. Required. See legacyLimit for converted messages.
 	MaxBatchBytes int
 	// TimestampType is message.timestamp.type; with LogAppendTime all records get Now.
 	TimestampType TimestampType
@@ -275,7 +275,8 @@ func (c *Codecs) prepareLegacy(payload []byte, r ProduceRules) (Prepared, error)
 	if cap(in.bytes)+cap(in.ends)*msgOverheadV0 <= keepBuffer {
 		c.legacy.bytes, c.legacy.ends = in.bytes[:0], in.ends[:0]
 	}
-	out, err := c.buildWithin(make([]byte, 0, HeaderSize+len(payload)), h, in.records(), r.MaxBatchBytes)
+	limit := legacyLimit{maxBytes: r.MaxBatchBytes, magic: int8(payload[atMsgMagic]), keepsCodec: h.Codec == codec}
+	out, err := c.buildWithin(make([]byte, 0, HeaderSize+len(payload)), h, in.records(), limit)
 	if err != nil {
 		return Prepared{}, err
 	}
@@ -370,25 +371,4 @@ func (in *legacyInput) records() []Record {
 		}
 	}
 	return out
-}
-
-// buildWithin builds one batch, or halves the records until each batch fits.
-func (c *Codecs) buildWithin(dst []byte, h BatchHeader, records []Record, maxBytes int) ([]byte, error) {
-	start := len(dst)
-	out, err := c.Build(dst, h, records)
-	if err != nil {
-		return nil, err
-	}
-	size := len(out) - start
-	if size <= maxBytes {
-		return out, nil
-	}
-	if len(records) == 1 {
-		return nil, tooLarge(size, maxBytes)
-	}
-	half := len(records) / 2
-	if out, err = c.buildWithin(out[:start], h, records[:half], maxBytes); err != nil {
-		return nil, err
-	}
-	return c.buildWithin(out, h, records[half:], maxBytes)
 }

@@ -1,6 +1,9 @@
 package record
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+	"slices"
+)
 
 // Compression is a topic's compression.type and the level configured for that codec. The zero value keeps the producer's codec.
 type Compression struct {
@@ -32,20 +35,29 @@ func ParseCompression(name string) (Compression, bool) {
 
 // recompress returns a copy of b with another codec. body is b's decompressed records, which are not re-encoded, so offsets, timestamps
 // and producer state are unchanged. As in Kafka, maxBytes applies to the result too.
-func (c *Codecs) recompress(b Batch, body []byte, to Compression, maxBytes int) (out Batch, err error) {
-	out = append(out, b[:HeaderSize]...)
+func (c *Codecs) recompress(b Batch, body []byte, to Compression, maxBytes int) (Batch, error) {
+	stored, limit := body, maxBytes-HeaderSize
 	if to.Codec != None {
-		if out, err = c.compressAt(out, to.Codec, to.Level, 2, body); err != nil {
+		var err error
+		stored, err = c.compressAt(nil, to.Codec, to.Level, 2, body)
+		if err == nil && len(stored) > limit && mayShrinkTo(len(stored), limit) {
+			stored, err = c.compressTightly(to.Codec, 2, body, limit)
+		}
+		if err != nil {
 			return nil, err
 		}
-		body = nil
 	}
-	if size := len(out) + len(body); size > maxBytes {
-		return nil, tooLarge(size, maxBytes)
+	if len(stored) > limit {
+		return nil, tooLarge(HeaderSize+len(stored), maxBytes)
 	}
-	out = append(out, body...)
+	return b.withBody(to.Codec, stored), nil
+}
+
+// withBody returns a batch with the header of b, and records that are compressed with codec.
+func (b Batch) withBody(codec Codec, body []byte) Batch {
+	out := Batch(slices.Concat(b[:HeaderSize], body))
 	binary.BigEndian.PutUint32(out[atLength:], uint32(len(out)-PrefixSize))
-	binary.BigEndian.PutUint16(out[atAttributes:], b.attributes()&^attrCodec|uint16(to.Codec))
+	binary.BigEndian.PutUint16(out[atAttributes:], b.attributes()&^attrCodec|uint16(codec))
 	out.seal()
-	return out, nil
+	return out
 }

@@ -211,15 +211,15 @@ func (e *logExport) add(b record.Batch) (err error) {
 		if b, err = e.codecs.Recompress(b, codec); err != nil {
 			return err
 		}
-		if e.format.Magic == 2 && len(b) > e.maxMessageBytes() {
-			e.result.Losses.Oversized++
-		}
 		if err := e.writer.stopLinking(); err != nil {
 			return err
 		}
 	}
 	if e.format.Magic < 2 {
 		return e.downConvert(b)
+	}
+	if len(b) > e.maxMessageBytes() {
+		e.result.Losses.Oversized++
 	}
 	return e.writer.appendBatch(b)
 }

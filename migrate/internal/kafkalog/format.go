@@ -103,6 +103,6 @@ func (l Losses) Describe() (lines []string) {
 	add(l.AbortedRecords, "records of aborted transactions, which are left out")
 	add(l.UndecidedRecords, "records of open transactions, which are left out")
 	add(l.Recompressed, "records whose compression changes because this Kafka version cannot read it")
-	add(l.Oversized, "messages that exceed max.message.bytes after conversion (raise the fetch sizes of replicas and consumers)")
+	add(l.Oversized, "messages that exceed max.message.bytes after conversion (raise it, and the fetch sizes of replicas and consumers)")
 	return lines
 }
