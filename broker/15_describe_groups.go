@@ -25,6 +25,7 @@ var describeGroupsRule = both(eachName(acl.Describe, acl.Group, func(r *kmsg.Des
 	for i := range resp.Groups {
 		g := &resp.Groups[i]
 		g.AuthorizedOperations = a.operations(g.AuthorizedOperations, acl.Group, g.Group)
+		hideZooKeeperOffsets(a, g)
 	}
 }))
 
@@ -35,6 +36,7 @@ func (h *groupHandlers) describeGroups(ctx context.Context, c *call, req *kmsg.D
 		if described, ok := resp.(*kmsg.DescribeGroupsResponse); ok && c.clientID == display.CLIClient {
 			for i := range described.Groups {
 				tagAssignment(h.deps.Views.View(), &described.Groups[i])
+				tagZooKeeperSide(h.deps.Views.View(), &described.Groups[i])
 			}
 		}
 		return resp

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/internal/display"
 )
 
 var listGroupsAPI = deduplicated(register(16, 5, (*handlers).listGroups, listGroupsRule), func(req *kmsg.ListGroupsRequest) {
@@ -32,6 +33,9 @@ func (h *groupHandlers) listGroups(ctx context.Context, c *call, req *kmsg.ListG
 	if resp, ok := h.forward(ctx, c, req, groupWait); ok {
 		if listed, ok := resp.(*kmsg.ListGroupsResponse); ok {
 			tagGroupsForMirror(c, h.deps.Views.View(), listed)
+			if slices.Contains(req.TypesFilter, display.ZooKeeperSideType) {
+				listZooKeeperSides(h.deps.Views.View(), listed)
+			}
 		}
 		return resp
 	}

@@ -49,6 +49,9 @@ func (h *configHandlers) incrementalAlterConfigs(ctx context.Context, _ *call, r
 		out := kmsg.NewIncrementalAlterConfigsResponseResource()
 		out.ResourceType, out.ResourceName = r.ResourceType, r.ResourceName
 		decide := func(row *state.Config, k *configKind) (*statepb.SetConfig, *fault) {
+			if r.ResourceType == kmsg.ConfigResourceTypeGroupConfig && h.deps.Views.View().SidesSeparate(r.ResourceName) {
+				return incrementsWithJoinedOffsets(row, k, r.Configs)
+			}
 			return increments(row, k, r.Configs)
 		}
 		var f *fault

@@ -31,14 +31,14 @@ func previewTopicDeletion(ctx context.Context, printer *output.Printer, adm *kad
 	return reportOutcomes(printer, "would delete", out)
 }
 
-func previewGroupDeletion(ctx context.Context, printer *output.Printer, adm *kadm.Client, names []string) error {
+func previewGroupDeletion(ctx context.Context, printer *output.Printer, cl *kgo.Client, names []string) error {
 	var out []outcome
 	for _, name := range names {
 		o := outcome{Name: name}
-		views, err := describeGroups(ctx, adm, name)
+		views, err := describeGroups(ctx, cl, name)
 		if err != nil {
 			o.Error = err.Error()
-		} else if len(views) > 0 && len(views[0].Members) > 0 {
+		} else if len(views) > 0 && views[0].hasMembers() {
 			o.Error = kerr.NonEmptyGroup.Error()
 		}
 		out = append(out, o)

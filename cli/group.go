@@ -28,7 +28,7 @@ import (
 
 func (a *app) groupCommand() *cobra.Command {
 	return group("group", "Manage consumer groups",
-		a.groupList(), a.groupDescribe(), a.groupExplain(), a.groupReset(), a.groupMove(), a.groupDelete())
+		a.groupList(), a.groupDescribe(), a.groupExplain(), a.groupReset(), a.groupMove(), a.groupJoinSides(), a.groupDelete())
 }
 
 // groupView is a group as list and describe show it.
@@ -42,6 +42,8 @@ type groupView struct {
 	Offsets  []offsetView `json:"offsets,omitempty"`
 
 	Assignment *display.Assignment `json:"assignment,omitempty"`
+	// ZooKeeperSide is set if the group's sides are separate. The other fields then describe its Kafka side.
+	ZooKeeperSide *groupView `json:"zookeeperSide,omitempty"`
 }
 
 type memberView struct {
@@ -116,13 +118,14 @@ func groupViewOf(g kadm.DescribedGroupLag, by848 map[string]string) groupView {
 }
 
 // describeGroups returns the named groups with their lag, or all groups if names is empty.
-func describeGroups(ctx context.Context, adm *kadm.Client, names ...string) ([]groupView, error) {
+func describeGroups(ctx context.Context, cl *kgo.Client, names ...string) ([]groupView, error) {
+	adm := kadm.NewClient(cl)
 	if len(names) == 0 {
-		all, err := adm.ListGroups(ctx)
+		all, err := listGroupNames(ctx, adm)
 		if err != nil {
 			return nil, fmt.Errorf("list groups: %w", err)
 		}
-		if names = all.Groups(); len(names) == 0 {
+		if names = all; len(names) == 0 {
 			return []groupView{}, nil
 		}
 	}
@@ -130,10 +133,14 @@ func describeGroups(ctx context.Context, adm *kadm.Client, names ...string) ([]g
 	if err != nil {
 		return nil, err
 	}
+	sides, err := zooKeeperSides(ctx, cl, names...)
+	if err != nil {
+		return nil, fmt.Errorf("describe groups: %w", err)
+	}
 	views := slices.Collect(maps.Values(shares))
 	names = slices.DeleteFunc(slices.Clone(names), func(n string) bool { _, ok := shares[n]; return ok })
 	if len(names) == 0 {
-		return sortedGroups(views), nil
+		return sortedGroups(views, sides), nil
 	}
 	got, err := adm.Lag(ctx, names...)
 	if err != nil {
@@ -141,7 +148,11 @@ func describeGroups(ctx context.Context, adm *kadm.Client, names ...string) ([]g
 	}
 	by848 := consumerMemberKinds(ctx, adm, names)
 	for _, g := range got.Sorted() {
-		if g.State == "Dead" {
+		if g.State == deadState && sides[g.Group] != nil { // it has no Kafka side
+			views = append(views, groupView{Name: g.Group, State: g.State, Type: display.GroupKind(nil, "", false), Members: []memberView{}})
+			continue
+		}
+		if g.State == deadState {
 			return nil, fmt.Errorf("describe groups: group %s does not exist", g.Group)
 		}
 		if err := g.Error(); err != nil {
@@ -149,10 +160,14 @@ func describeGroups(ctx context.Context, adm *kadm.Client, names ...string) ([]g
 		}
 		views = append(views, groupViewOf(g, by848[g.Group]))
 	}
-	return sortedGroups(views), nil
+	return sortedGroups(views, sides), nil
 }
 
-func sortedGroups(views []groupView) []groupView {
+// sortedGroups sorts views by name, and gives each its separate ZooKeeper side.
+func sortedGroups(views []groupView, zooKeeperSides map[string]*groupView) []groupView {
+	for i := range views {
+		views[i].ZooKeeperSide = zooKeeperSides[views[i].Name]
+	}
 	slices.SortFunc(views, func(a, b groupView) int { return strings.Compare(a.Name, b.Name) })
 	return views
 }
@@ -194,8 +209,10 @@ func (a *app) groupList() *cobra.Command {
 				return a.out.JSON(views)
 			}
 			rows := [][]string{{"GROUP", "TYPE", "STATE", "MEMBERS", "LAG"}}
-			for _, v := range views {
-				rows = append(rows, []string{v.Name, v.Type, v.State, strconv.Itoa(len(v.Members)), strconv.FormatInt(v.Lag, 10)})
+			for _, g := range views {
+				for _, v := range g.listed() {
+					rows = append(rows, []string{v.Name, v.Type, v.State, strconv.Itoa(len(v.Members)), strconv.FormatInt(v.Lag, 10)})
+				}
 			}
 			return a.out.Table(rows)
 		}}
@@ -216,14 +233,14 @@ func allGroups(ctx context.Context, b *connect.Brokers) (views []groupView, err 
 }
 
 func allGroupsOnce(ctx context.Context, b *connect.Brokers) ([]groupView, error) {
-	adm, err := b.Admin(ctx)
+	cl, err := b.Client(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer adm.Close()
+	defer cl.Close()
 	ctx, cancel := context.WithTimeout(ctx, 2*connect.ResponseTimeout-time.Second)
 	defer cancel()
-	views, err := describeGroups(ctx, adm)
+	views, err := describeGroups(ctx, cl)
 	if err != nil && ctx.Err() != nil {
 		err = fmt.Errorf("%w (%w)", err, ctx.Err())
 	}
@@ -235,7 +252,7 @@ func (a *app) groupDescribe() *cobra.Command {
 	cmd := &cobra.Command{Use: "describe GROUP...", Short: "Show members, assignments, committed offsets and lag", Args: cobra.MinimumNArgs(1),
 		Example: "  barnabas group describe readers --watch",
 		RunE: b.WithClient(func(cmd *cobra.Command, names []string, cl *kgo.Client) error {
-			views, err := describeGroups(cmd.Context(), kadm.NewClient(cl), names...)
+			views, err := describeGroups(cmd.Context(), cl, names...)
 			if err != nil {
 				return err
 			}
@@ -262,7 +279,20 @@ func (a *app) groupDescribe() *cobra.Command {
 }
 
 func printGroup(out *output.Printer, v groupView) error {
-	out.Printf("%s: %s, %s", v.Name, v.Type, v.State)
+	if v.ZooKeeperSide == nil {
+		return printSide(out, v.Name, v)
+	}
+	if v.State == deadState {
+		out.Printf("%s, Kafka side: no members or offsets\n", v.Name)
+	} else if err := printSide(out, v.Name+", Kafka side", v); err != nil {
+		return err
+	}
+	return printSide(out, v.Name+", separate ZooKeeper side", *v.ZooKeeperSide)
+}
+
+// printSide prints a group with shared sides, or one side of a group.
+func printSide(out *output.Printer, title string, v groupView) error {
+	out.Printf("%s: %s, %s", title, v.Type, v.State)
 	if v.Strategy != "" {
 		out.Printf(", strategy %s", v.Strategy)
 	}
@@ -350,14 +380,14 @@ func (a *app) groupDelete() *cobra.Command {
 	var b connect.Brokers
 	cmd := &cobra.Command{Use: "delete GROUP...", Short: "Delete empty groups and their committed offsets", Args: cobra.MinimumNArgs(1),
 		Example: "  barnabas group delete readers",
-		RunE: b.WithAdmin(func(cmd *cobra.Command, names []string, adm *kadm.Client) error {
+		RunE: b.WithClient(func(cmd *cobra.Command, names []string, cl *kgo.Client) error {
 			if err := prompt.Confirm(cmd, "delete group "+strings.Join(names, ", ")); err != nil {
 				return err
 			}
 			if cmdline.IsDryRun(cmd) {
-				return previewGroupDeletion(cmd.Context(), a.out, adm, names)
+				return previewGroupDeletion(cmd.Context(), a.out, cl, names)
 			}
-			got, err := adm.DeleteGroups(cmd.Context(), names...)
+			got, err := kadm.NewClient(cl).DeleteGroups(cmd.Context(), names...)
 			if err != nil && len(got) == 0 {
 				return fmt.Errorf("delete groups: %w", err)
 			}

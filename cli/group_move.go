@@ -11,10 +11,11 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/barnabas-mq/barnabas/cli/internal/connect"
 	"github.com/barnabas-mq/barnabas/cli/internal/output"
+	"github.com/barnabas-mq/barnabas/cli/internal/prompt"
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/display"
 )
@@ -23,9 +24,7 @@ const movePollInterval = time.Second
 
 func (a *app) groupMove() *cobra.Command {
 	var b connect.Brokers
-	var to string
-	var wait time.Duration
-	var check bool
+	var o moveOptions
 	cmd := &cobra.Command{
 		Use: "move GROUP --to new|zookeeper", Short: "Monitor a group's migration from ZooKeeper-based consumers to new ones, or back",
 		Args: cobra.ExactArgs(1),
@@ -33,26 +32,61 @@ func (a *app) groupMove() *cobra.Command {
 			"The command does not start or stop consumers. Replace them one at a time; both types share one assignment meanwhile.\n" +
 			"It prints the partition owners and each change. When only members of the target type remain and every partition has an owner,\n" +
 			"it prints the new owners and verifies that no committed offset has decreased. If that takes longer than --wait, it fails\n" +
-			"and lists the remaining steps.",
+			"and lists the remaining steps.\n\n" +
+			"A group with separate sides cannot move. --join-sides first joins them, as `barnabas group join-sides` does.",
 		Example: "  barnabas group move billing --to new\n  barnabas group move billing --to zookeeper --wait 1h\n  barnabas group move billing --to new --check",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if to != "new" && to != display.ZooKeeper {
-				return usagef("--to must be new or zookeeper, not %q (see %s --help)", to, cmd.CommandPath())
+			if o.to != "new" && o.to != display.ZooKeeper {
+				return usagef("--to must be new or zookeeper, not %q (see %s --help)", o.to, cmd.CommandPath())
 			}
-			adm, err := b.Admin(cmd.Context())
+			if cmd.Flags().Changed("offsets") && !o.join {
+				return usagef("--offsets needs --join-sides")
+			}
+			cl, err := b.Client(cmd.Context())
 			if err != nil {
 				return err
 			}
-			defer adm.Close()
-			return moveGroup(cmd.Context(), a.out, adm, args[0], to, wait, check)
+			defer cl.Close()
+			before, err := prepareMove(cmd, a.out, cl, args[0], o)
+			if err != nil {
+				return err
+			}
+			return moveGroup(cmd.Context(), a.out, cl, before, o)
 		},
 	}
 	b.AddFlags(cmd)
 	f := cmd.Flags()
-	f.StringVar(&to, "to", "", "new (classic and KIP-848 members) or zookeeper")
-	f.DurationVar(&wait, "wait", 30*time.Minute, "maximum time to wait for the migration")
-	f.BoolVar(&check, "check", false, "print the current progress and exit")
+	f.StringVar(&o.to, "to", "", "new (classic and KIP-848 members) or zookeeper")
+	f.DurationVar(&o.wait, "wait", 30*time.Minute, "maximum time to wait for the migration")
+	f.BoolVar(&o.check, "check", false, "print the current progress and exit")
+	f.BoolVar(&o.join, "join-sides", false, "first join the group's sides, if they are separate")
+	f.StringVar(&o.offsets, "offsets", lowerOffsets, offsetsFlagUsage)
+	cmd.MarkFlagsMutuallyExclusive("check", "join-sides")
+	prompt.YesFlag(cmd)
+	cmd.Annotations[prompt.Annotation] = "--join-sides"
 	return cmd
+}
+
+// moveOptions are the flags of `group move`.
+type moveOptions struct {
+	to, offsets string
+	wait        time.Duration
+	check, join bool
+}
+
+// prepareMove returns the group at the start of its move, after joining its sides if that is requested.
+func prepareMove(cmd *cobra.Command, out *output.Printer, cl *kgo.Client, name string, o moveOptions) (groupView, error) {
+	views, err := describeGroups(cmd.Context(), cl, name)
+	if err == nil && o.join && views[0].ZooKeeperSide != nil {
+		_, err = joinSides(cmd, out, cl, views[0], o.offsets)
+		if err == nil {
+			views, err = describeGroups(cmd.Context(), cl, name)
+		}
+	}
+	if err != nil {
+		return groupView{}, err
+	}
+	return views[0], nil
 }
 
 // moveReport is the JSON output of `group move`.
@@ -74,21 +108,21 @@ type movePartition struct {
 	Lag             *int64 `json:"lag"`
 }
 
-func moveGroup(ctx context.Context, out *output.Printer, adm *kadm.Client, name, to string, wait time.Duration, check bool) error {
-	first, err := describeGroups(ctx, adm, name)
-	if err != nil {
-		return err
-	}
-	before, now := first[0], first[0]
+func moveGroup(ctx context.Context, out *output.Printer, cl *kgo.Client, before groupView, o moveOptions) error {
+	name, now := before.Name, before
 	if !out.IsJSON() {
 		if err := printGroup(out, before); err != nil {
 			return err
 		}
 	}
-	ends := time.Now().Add(wait)
-	missing := remainingMoveSteps(now, to)
+	if before.ZooKeeperSide != nil && !o.check {
+		return fmt.Errorf("move %s: its sides are separate, so new members would not continue where the old ones stop: "+
+			"add --join-sides, or see `barnabas group join-sides %[1]s --dry-run`", name)
+	}
+	ends := time.Now().Add(o.wait)
+	missing := remainingMoveSteps(now, o.to)
 	reported := ""
-	for !check && len(missing) > 0 && time.Now().Before(ends) {
+	for !o.check && len(missing) > 0 && time.Now().Before(ends) {
 		if line := moveLine(now); line != reported && !out.IsJSON() {
 			out.Printf("%s  %s; waiting for: %s\n", time.Now().Format(time.TimeOnly), line, strings.Join(missing, "; "))
 			reported = line
@@ -96,28 +130,31 @@ func moveGroup(ctx context.Context, out *output.Printer, adm *kadm.Client, name,
 		if !clock.Sleep(ctx, movePollInterval) {
 			return ctx.Err()
 		}
-		views, err := describeGroups(ctx, adm, name)
+		views, err := describeGroups(ctx, cl, name)
 		if err != nil {
 			continue // possibly a failover; retry until the deadline
 		}
 		now = views[0]
-		missing = remainingMoveSteps(now, to)
+		missing = remainingMoveSteps(now, o.to)
 	}
-	report := moveReport{Group: name, To: to, Done: len(missing) == 0, Missing: append([]string{}, missing...), Partitions: compareMoves(before, now)}
+	report := moveReport{Group: name, To: o.to, Done: len(missing) == 0, Missing: append([]string{}, missing...), Partitions: compareMoves(before, now)}
 	if err := printMove(out, report); err != nil {
 		return err
 	}
 	if back := regressedPartitions(report.Partitions); len(back) > 0 {
 		return fmt.Errorf("move %s: committed offsets decreased: %s", name, strings.Join(back, ", "))
 	}
-	if !report.Done && !check {
-		return fmt.Errorf("move %s: not complete within %s: %s", name, wait, strings.Join(missing, "; "))
+	if !report.Done && !o.check {
+		return fmt.Errorf("move %s: not complete within %s: %s", name, o.wait, strings.Join(missing, "; "))
 	}
 	return nil
 }
 
 // remainingMoveSteps lists what must still happen before the group's migration is complete.
 func remainingMoveSteps(v groupView, to string) (missing []string) {
+	if v.ZooKeeperSide != nil {
+		return []string{"its separate sides to be joined with --join-sides"}
+	}
 	old, fresh := 0, 0
 	for _, m := range v.Members {
 		if (m.Kind == display.ZooKeeper) == (to == display.ZooKeeper) {

@@ -9,6 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/barnabas-mq/barnabas/cli/internal/connect"
 	"github.com/barnabas-mq/barnabas/cli/internal/output"
@@ -24,13 +27,15 @@ WHERE is earliest, latest, an offset, +N or -N to shift the committed offsets, a
 its start or end offset, with a warning.
 
 --export and --from-file use the CSV format of kafka-consumer-groups.sh: topic,partition,offset.
---from-file also reads the output of -o json.`
+--from-file also reads the output of -o json.
+
+If the group's sides are separate (legacy.sides) and its ZooKeeper side is in use, --side says which one to reset.`
 
 // resetOptions are the flags of `group reset-offsets`.
 type resetOptions struct {
 	connect.Brokers
 	topics           []string
-	to, file         string
+	to, file, side   string
 	all, dry, export bool
 }
 
@@ -65,6 +70,7 @@ func (a *app) groupReset() *cobra.Command {
 	f.BoolVar(&o.all, "all-topics", false, "reset all partitions for which the group has a committed offset")
 	f.StringVar(&o.to, "to", "", "earliest, latest, an offset, +N, -N, a time, or a duration ago")
 	f.StringVar(&o.file, "from-file", "", "read the new offsets from this CSV or JSON file")
+	f.StringVar(&o.side, "side", "", "kafka or zookeeper, for a group with separate sides")
 	f.BoolVar(&o.export, "export", false, "print the new offsets as CSV")
 	f.BoolVar(&o.dry, "dry-run", false, "print the new offsets without committing them")
 	cmd.MarkFlagsMutuallyExclusive("topic", "all-topics", "from-file")
@@ -74,12 +80,25 @@ func (a *app) groupReset() *cobra.Command {
 
 func resetOffsets(cmd *cobra.Command, out *output.Printer, group string, o resetOptions) error {
 	ctx := cmd.Context()
-	adm, err := o.Admin(ctx)
+	cl, err := o.Client(ctx)
 	if err != nil {
 		return err
 	}
-	defer adm.Close()
-	where, err := o.plan(ctx, adm, group)
+	defer cl.Close()
+	adm := kadm.NewClient(cl)
+	sides, err := zooKeeperSides(ctx, cl, group)
+	if err != nil {
+		return fmt.Errorf("reset offsets: %w", err)
+	}
+	o.side, err = chooseSide(group, o.side, sides[group])
+	if err != nil {
+		return err
+	}
+	var separate *groupView // the ZooKeeper side, if it is reset alone
+	if o.side == zooKeeperSide {
+		separate = sides[group]
+	}
+	where, err := o.plan(ctx, adm, group, separate)
 	if err != nil {
 		return fmt.Errorf("reset offsets: %w", err)
 	}
@@ -87,7 +106,10 @@ func resetOffsets(cmd *cobra.Command, out *output.Printer, group string, o reset
 	if err != nil {
 		return fmt.Errorf("reset offsets: %w", err)
 	}
-	if g := described[group]; len(g.Members) > 0 {
+	if separate != nil && len(separate.Members) > 0 {
+		return fmt.Errorf("reset offsets: the ZooKeeper side of group %s has %s: stop them first", group, display.Count(len(separate.Members), "member"))
+	}
+	if g := described[group]; separate == nil && len(g.Members) > 0 {
 		return fmt.Errorf("reset offsets: group %s has %s (%s): stop them first", group, display.Count(len(g.Members), "member"), g.State)
 	}
 	var offsets kadm.Offsets
@@ -103,11 +125,7 @@ func resetOffsets(cmd *cobra.Command, out *output.Printer, group string, o reset
 		return err
 	}
 	if !o.dry {
-		got, err := adm.CommitOffsets(ctx, group, offsets)
-		if err == nil {
-			err = got.Error()
-		}
-		if err != nil {
+		if err := o.commit(ctx, adm, group, offsets); err != nil {
 			return fmt.Errorf("reset offsets of %s: %w", group, err)
 		}
 	}
@@ -120,8 +138,27 @@ func resetOffsets(cmd *cobra.Command, out *output.Printer, group string, o reset
 	return out.Table(rows)
 }
 
-// plan computes the new offsets.
-func (o resetOptions) plan(ctx context.Context, adm *kadm.Client, group string) ([]position, error) {
+// commit stores the offsets on the chosen side. OffsetCommit v0 writes them to ZooKeeper.
+func (o resetOptions) commit(ctx context.Context, adm *kadm.Client, group string, offsets kadm.Offsets) error {
+	if o.side == zooKeeperSide {
+		versions := kversion.Stable()
+		versions.SetMaxKeyVersion(kmsg.OffsetCommit.Int16(), 0)
+		cl, err := o.Client(ctx, kgo.MaxVersions(versions))
+		if err != nil {
+			return err
+		}
+		defer cl.Close()
+		adm = kadm.NewClient(cl)
+	}
+	got, err := adm.CommitOffsets(ctx, group, offsets)
+	if err != nil {
+		return err
+	}
+	return got.Error()
+}
+
+// plan computes the new offsets. separate is the group's ZooKeeper side if that is reset alone, or else nil.
+func (o resetOptions) plan(ctx context.Context, adm *kadm.Client, group string, separate *groupView) ([]position, error) {
 	if o.file != "" {
 		offsets, err := readOffsets(o.file)
 		if err != nil {
@@ -143,7 +180,7 @@ func (o resetOptions) plan(ctx context.Context, adm *kadm.Client, group string) 
 	}
 	var committed kadm.Offsets
 	if shift || o.all {
-		if committed, err = committedOffsets(ctx, adm, group); err != nil {
+		if committed, err = committedOffsets(ctx, adm, group, separate); err != nil {
 			return nil, err
 		}
 	}
@@ -156,7 +193,17 @@ func (o resetOptions) plan(ctx context.Context, adm *kadm.Client, group string) 
 	return resolvePositions(ctx, adm, wanted, to)
 }
 
-func committedOffsets(ctx context.Context, adm *kadm.Client, group string) (kadm.Offsets, error) {
+func committedOffsets(ctx context.Context, adm *kadm.Client, group string, separate *groupView) (kadm.Offsets, error) {
+	if separate != nil {
+		var offsets kadm.Offsets
+		for _, o := range separate.Offsets {
+			offsets.AddOffset(o.Topic, o.Partition, *o.Committed, -1)
+		}
+		if len(offsets) == 0 {
+			return nil, fmt.Errorf("group %s has no offsets in ZooKeeper", group)
+		}
+		return offsets, nil
+	}
 	fetched, err := adm.FetchOffsets(ctx, group)
 	if err == nil {
 		err = fetched.Error()

@@ -13,12 +13,14 @@ import (
 
 // The families whose number of series grows with the number of groups.
 var (
-	familyMembers   = newGroupFamily("kafka_consumergroup_members", "Members of a group, including ZooKeeper-based consumers. Exported by the controller.", "consumergroup")
+	familyMembers   = newGroupFamily("kafka_consumergroup_members", "Members of a group, including ZooKeeper-based consumers unless its sides are separate. Exported by the controller.", "consumergroup")
 	familyOffsetSum = newGroupFamily("kafka_consumergroup_current_offset_sum", "Committed offsets of a group summed over a topic's partitions. Exported by the controller.", "consumergroup", "topic")
 	familyLagSum    = newGroupFamily("kafka_consumergroup_lag_sum", "Lag of a group summed over a topic's partitions; absent while a leader is unreachable. Exported by the controller.", "consumergroup", "topic")
+	familyZKSum     = newGroupFamily("barnabas_group_zookeeper_offset_sum", "Like kafka_consumergroup_current_offset_sum, for the ZooKeeper side of a group with separate sides. Exported by the controller.", "consumergroup", "topic")
+	familyZKLagSum  = newGroupFamily("barnabas_group_zookeeper_lag_sum", "Like kafka_consumergroup_lag_sum, for the ZooKeeper side of a group with separate sides. Exported by the controller.", "consumergroup", "topic")
 	familyCommitted = newGroupFamily("kafka_consumergroup_current_offset", "Committed offset of a group. Exported by the partition leader, or by the controller if there is none.", "consumergroup", "topic", "partition")
 	familyLag       = newGroupFamily("kafka_consumergroup_lag", "Records between a group's committed offset and the high watermark. Exported by the partition leader.", "consumergroup", "topic", "partition")
-	familyZKLag     = newGroupFamily("kafka_consumergroupzookeeper_lag_zookeeper", "Lag of a group whose offset was committed through ZooKeeper. Exported by the partition leader.", "consumergroup", "topic", "partition")
+	familyZKLag     = newGroupFamily("kafka_consumergroupzookeeper_lag_zookeeper", "Lag of a group whose offset was committed through ZooKeeper, also on a separate ZooKeeper side. Exported by the partition leader.", "consumergroup", "topic", "partition")
 	familyOmitted   = newGroupFamily("barnabas_partition_metrics_omitted_groups", "Groups whose per-partition series this scrape omits to bound its size. Their sums per topic are complete. Exported by the controller.")
 )
 
@@ -35,7 +37,9 @@ func (m StateMetrics) groupSums(v *state.View) *groupSums {
 		return s
 	}
 	for g := range v.Groups {
-		v.Positions(g.Name, func(p state.Position) { s.ends[p.TopicPartition] = -1 })
+		unknown := func(p state.Position) { s.ends[p.TopicPartition] = -1 }
+		v.Positions(g.Name, unknown)
+		v.SeparatePositions(g.Name, unknown)
 	}
 	maps.DeleteFunc(s.ends, func(tp id.TopicPartition, _ id.Offset) bool {
 		_, exists := v.Partition(tp.Topic, tp.Partition) // offsets can outlive their partition
@@ -56,13 +60,21 @@ func (s *groupSums) emit(out groupSink) {
 		s.view.Members(g.Name, func(string, *state.Znode) bool { members++; return true })
 		out(familyMembers, float64(members), groupLabels{nameLabel(g.Name)})
 	}
-	s.eachTopic(func(t topicSum) { out(familyOffsetSum, t.offsets, groupLabels{t.group, t.topic}) })
-	s.eachTopic(func(t topicSum) {
-		if t.exists && !t.lagUnknown {
-			out(familyLagSum, float64(t.lag), groupLabels{t.group, t.topic})
-		}
-	})
+	s.eachTopic(s.view.Positions, func(t topicSum) { out(familyOffsetSum, t.offsets, groupLabels{t.group, t.topic}) })
+	s.eachTopic(s.view.SeparatePositions, func(t topicSum) { out(familyZKSum, t.offsets, groupLabels{t.group, t.topic}) })
+	lags := func(f *groupFamily, positions positionsOf) {
+		s.eachTopic(positions, func(t topicSum) {
+			if t.exists && !t.lagUnknown {
+				out(f, float64(t.lag), groupLabels{t.group, t.topic})
+			}
+		})
+	}
+	lags(familyLagSum, s.view.Positions)
+	lags(familyZKLagSum, s.view.SeparatePositions)
 }
+
+// positionsOf is View.Positions or View.SeparatePositions.
+type positionsOf func(group string, fn func(state.Position))
 
 type topicSum struct {
 	group, topic       string
@@ -71,12 +83,12 @@ type topicSum struct {
 	exists, lagUnknown bool
 }
 
-func (s *groupSums) eachTopic(fn func(topicSum)) {
+func (s *groupSums) eachTopic(positions positionsOf, fn func(topicSum)) {
 	var sums []topicSum
 	for g := range s.view.Groups {
 		sums = sums[:0]
 		label := nameLabel(g.Name)
-		s.view.Positions(g.Name, func(p state.Position) { // a topic's positions are adjacent
+		positions(g.Name, func(p state.Position) { // a topic's positions are adjacent
 			if len(sums) == 0 || sums[len(sums)-1].topic != p.Topic {
 				sums = append(sums, topicSum{group: label, topic: p.Topic})
 			}
@@ -105,19 +117,20 @@ func (s *groupPositions) emit(out groupSink, maxOffsets int) {
 	if s.controls {
 		out(familyOmitted, float64(omitted), groupLabels{})
 	}
-	family := func(f *groupFamily, valueOf func(group string, p state.Position) (int64, bool)) {
+	family := func(f *groupFamily, positions positionsOf, valueOf func(group string, p state.Position) (int64, bool)) {
 		for _, g := range groups {
 			label := nameLabel(g)
-			s.view.Positions(g, func(p state.Position) {
+			positions(g, func(p state.Position) {
 				if value, ok := valueOf(g, p); ok {
 					out(f, float64(value), groupLabels{label, p.Topic, strconv.Itoa(int(p.Partition))})
 				}
 			})
 		}
 	}
-	family(familyCommitted, s.committed)
-	family(familyLag, s.lag)
-	family(familyZKLag, s.zooKeeperLag)
+	family(familyCommitted, s.view.Positions, s.committed)
+	family(familyLag, s.view.Positions, s.lag)
+	family(familyZKLag, s.view.Positions, s.zooKeeperLag)
+	family(familyZKLag, s.view.SeparatePositions, s.lag)
 }
 
 func (s *groupPositions) committed(_ string, p state.Position) (int64, bool) {
@@ -148,7 +161,7 @@ func detailedGroups(v *state.View, maxOffsets int) (selected []string, omitted i
 	var withMembers, committing, idle []string
 	for g := range v.Groups {
 		switch {
-		case len(g.Members) > 0 || v.HasConsumers(g.Name):
+		case v.GroupActive(g.Name):
 			withMembers = append(withMembers, g.Name)
 		case committedRecently(v, g.Name):
 			committing = append(committing, g.Name)
@@ -160,7 +173,9 @@ func detailedGroups(v *state.View, maxOffsets int) (selected []string, omitted i
 	}
 	for _, g := range slices.Concat(withMembers, committing, idle) {
 		offsets := 0
-		v.Positions(g, func(state.Position) { offsets++ })
+		count := func(state.Position) { offsets++ }
+		v.Positions(g, count)
+		v.SeparatePositions(g, count)
 		if offsets > maxOffsets {
 			omitted++
 			continue
@@ -182,6 +197,9 @@ func committedRecently(v *state.View, group string) (recent bool) {
 	v.Offsets(group, func(_ string, o *state.Offset) bool {
 		recent = v.OffsetAgeMs(o) < recentCommit.Milliseconds()
 		return !recent
+	})
+	v.SeparateOffsets(group, func(_ string, o *state.Offset) {
+		recent = recent || v.OffsetAgeMs(o) < recentCommit.Milliseconds()
 	})
 	return recent
 }

@@ -86,6 +86,10 @@ func planReset(v *visit, s formValues) (*plan, error) {
 	}},
 		Command: command{args: []string{"group", "reset-offsets", group, "--topic", where, "--to", s.get("to")}}, Button: "Reset offsets",
 		Done: fmt.Sprintf("The offsets of group %s were reset.", group), Next: pageLink{"Back to the group", link("groups", group)}}
+	if v.view.SidesSeparate(group) {
+		p.Does = fmt.Sprintf("The offsets on the Kafka side of group %s will be reset. For its separate ZooKeeper side, use the command with --side zookeeper.", group)
+		p.Command.args = append(p.Command.args, "--side", "kafka")
+	}
 	p.do = func() error {
 		coordinator, _ := v.view.Controller()
 		req := kmsg.NewPtrOffsetCommitRequest()

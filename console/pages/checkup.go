@@ -90,6 +90,7 @@ func (p *Pages) diagnose(r *http.Request) (*diagnosis, error) {
 		return true
 	})
 	found.fallbacks()
+	found.offsetConflicts()
 	clients, _ := v.node.Clients(ctx)
 	found.clients(clients)
 	d.Found = found.all

@@ -48,3 +48,12 @@ func (a *advice) stalledPartitions(stalls []display.Stall) {
 		a.add(severityWarning, "Group "+group, "%s", display.DescribeStalls(byGroup[group]))
 	}
 }
+
+// offsetConflicts reports each group whose Kafka commits keep replacing a non-member's znode writes.
+func (a *advice) offsetConflicts() {
+	for g := range a.view.Groups {
+		if conflict := a.view.OffsetConflict(g.Name); conflict != "" {
+			a.add(severityWarning, "Group "+g.Name, "%s", conflict)
+		}
+	}
+}

@@ -138,12 +138,14 @@ func SessionClient(v *state.View, session id.SessionID) Client {
 func ZooKeeperClients(v *state.View) (out []Client) {
 	v.Sessions(func(s *state.Session) bool { out = append(out, SessionClient(v, s.ID)); return true })
 	v.Groups(func(g *state.Group) bool {
-		v.Members(g.Name, func(member string, z *state.Znode) bool {
+		add := func(member string, z *state.Znode) bool {
 			c := SessionClient(v, id.SessionID(z.Stat.EphemeralOwner))
 			c.ID, c.Library = member, dialects[z.Dialect]
 			out = append(out, c)
 			return true
-		})
+		}
+		v.Members(g.Name, add)
+		v.SeparateMembers(g.Name, add)
 		return true
 	})
 	return out

@@ -24,6 +24,8 @@ type groupBody struct {
 	Mood, State string
 	Strategy    string // current assignor, if any
 	Assignment  display.Assignment
+	Separate    bool // its sides are
+	Conflict    string
 	Size        int  // members
 	Movable     bool // its offsets can be reset
 	Members     *list[memberRow]
@@ -41,6 +43,8 @@ type memberRow struct {
 	Kind, Host, Library  string
 	Reads                []reads
 	Partitions           int
+
+	separate bool // of a separate ZooKeeper side
 }
 
 // reads are a member's partitions of a topic.
@@ -105,11 +109,19 @@ func showGroup(v *visit) (string, any, error) {
 		return "", nil, err
 	}
 	name := g.Name
-	b := &groupBody{Name: name, Kind: display.GroupKind(memberKinds(v.view, g), g.ProtocolType, g.Consumer), Rebalances: recentRebalances(v, g)}
+	b := &groupBody{Name: name, Kind: groupKind(v.view, g, memberKinds(v.view, g)), Rebalances: recentRebalances(v, g)}
 	if g.Share {
 		b.describeShare(v, g)
 	} else if err = b.describe(v, g); err != nil {
 		return "", nil, err
+	}
+	b.Separate = v.view.SidesSeparate(name)
+	b.Conflict = v.view.OffsetConflict(name)
+	if b.Separate {
+		b.addSeparateMembers(v.view)
+	}
+	if word := zooKeeperSideState(v.view, name); word != "" && len(g.Members) == 0 {
+		b.Mood, b.State = groupState(word)
 	}
 	slices.SortFunc(b.members, func(x, y memberRow) int { return cmp.Or(cmp.Compare(x.Client, y.Client), cmp.Compare(x.ID, y.ID)) })
 	b.findLibraries(v)
@@ -128,7 +140,7 @@ func showGroup(v *visit) (string, any, error) {
 	all := positions(v, name, endsFor(v, name))
 	b.Lag = lagOf(v, all)
 	has := 0
-	v.view.Positions(name, func(state.Position) { has++ })
+	EachPosition(v.view, name, func(state.Position, bool) { has++ })
 	if len(all) == has { // otherwise the chart would leak the lag of unauthorized topics
 		b.LagCurve = sum(v.node.Histories(v.Context(), Subject{Group: name}), func(s Sample) int64 { return s.Lag })
 	}
@@ -140,7 +152,11 @@ func showGroup(v *visit) (string, any, error) {
 	b.Topics = len(topics)
 	b.Partitions = newList(v, "", "Partitions", all, func(p *position) string { return fmt.Sprint(p.Topic, " ", p.Partition, " ", p.Reader) }, []column[position]{
 		{name: "Partition", render: func(p *position) cell {
-			return cell{{Text: p.Topic}, {Text: fmt.Sprint(p.Partition), Small: true, Class: "beside"}}
+			c := cell{{Text: p.Topic}, {Text: fmt.Sprint(p.Partition), Small: true, Class: "beside"}}
+			if p.separate {
+				return c.and(separateSide)
+			}
+			return c
 		}},
 		{name: "Committed offset", class: "n", render: func(p *position) cell { return text(number(p.At)) }},
 		{name: "End offset", class: "n wide", render: func(p *position) cell { return numberOr(p.End, "unknown") }},
@@ -209,6 +225,9 @@ func (r *memberRow) who() cell {
 	if r.Instance != "" {
 		return c.and("instance " + r.Instance)
 	}
+	if r.separate {
+		return c.and(separateSide)
+	}
 	return c
 }
 
@@ -254,23 +273,25 @@ var dialects = map[state.Dialect]string{state.DialectJVM: "Kafka's Java consumer
 // findReaders fills in each partition's assignee. In a share group there may be several.
 func (b *groupBody) findReaders(all []position) {
 	type place struct {
-		topic string
-		n     int32
+		topic    string
+		n        int32
+		separate bool
 	}
 	has := map[place]string{}
 	for i := range b.members {
 		for _, r := range b.members[i].Reads {
 			for _, n := range r.Partitions {
-				if had := has[place{r.Topic, n}]; had != "" {
-					has[place{r.Topic, n}] = had + ", " + b.members[i].Client
+				at := place{r.Topic, n, b.members[i].separate}
+				if had := has[at]; had != "" {
+					has[at] = had + ", " + b.members[i].Client
 				} else {
-					has[place{r.Topic, n}] = b.members[i].Client
+					has[at] = b.members[i].Client
 				}
 			}
 		}
 	}
 	for i := range all {
-		all[i].Reader = has[place{all[i].Topic, all[i].Partition}]
+		all[i].Reader = has[place{all[i].Topic, all[i].Partition, all[i].separate}]
 	}
 }
 

@@ -40,11 +40,16 @@ func showGroups(v *visit) (string, any, error) {
 	var rows []groupRow
 	v.view.Groups(func(g *state.Group) bool {
 		st, listed := states[g.Name]
-		if !listed && (err == nil || !v.may(acl.Describe, acl.Group, g.Name)) { // fall back to the metadata if the coordinator failed
+		separate := zooKeeperSideState(v.view, g.Name)
+		fromMetadata := err != nil || separate != "" // the coordinator has failed, or does not know that side
+		if !listed && (!fromMetadata || !v.may(acl.Describe, acl.Group, g.Name)) {
 			return true
 		}
+		if separate != "" && len(g.Members) == 0 {
+			st = separate
+		}
 		kinds := memberKinds(v.view, g)
-		r := groupRow{Name: g.Name, Kind: display.GroupKind(kinds, g.ProtocolType, g.Consumer), Members: len(kinds)}
+		r := groupRow{Name: g.Name, Kind: groupKind(v.view, g, kinds), Members: len(kinds)}
 		if g.Share {
 			r.Kind = display.Share
 		}
@@ -120,7 +125,9 @@ func memberKinds(v *state.View, g *state.Group) (kinds []string) {
 	for _, m := range g.Members {
 		kinds = append(kinds, memberKind(m))
 	}
-	v.Members(g.Name, func(string, *state.Znode) bool { kinds = append(kinds, display.ZooKeeper); return true })
+	add := func(string, *state.Znode) bool { kinds = append(kinds, display.ZooKeeper); return true }
+	v.Members(g.Name, add)
+	v.SeparateMembers(g.Name, add)
 	return kinds
 }
 
@@ -141,6 +148,8 @@ type position struct {
 	state.Position
 	End    id.Offset // -1: not known
 	Reader string
+
+	separate bool // of a separate ZooKeeper side
 }
 
 // Lag is how many records the group has not read; -1: not known.
@@ -154,7 +163,7 @@ func (p *position) Lag() int64 {
 // positions returns a group's positions in the topics that the user may describe.
 func positions(v *visit, group string, ends map[id.TopicPartition]id.Offset) (out []position) {
 	may := map[string]bool{}
-	v.view.Positions(group, func(p state.Position) {
+	EachPosition(v.view, group, func(p state.Position, separate bool) {
 		if _, asked := may[p.Topic]; !asked {
 			may[p.Topic] = v.may(acl.Describe, acl.Topic, p.Topic)
 		}
@@ -163,7 +172,7 @@ func positions(v *visit, group string, ends map[id.TopicPartition]id.Offset) (ou
 			end = -1
 		}
 		if may[p.Topic] {
-			out = append(out, position{Position: p, End: end})
+			out = append(out, position{Position: p, End: end, separate: separate})
 		}
 	})
 	return out
@@ -177,7 +186,7 @@ func Lags(v *state.View, ends map[id.TopicPartition]id.Offset) map[Subject]Readi
 			return true
 		}
 		var r Reading
-		v.Positions(g.Name, func(p state.Position) {
+		EachPosition(v, g.Name, func(p state.Position, _ bool) {
 			r.Lag += p.Behind(ends[p.TopicPartition]) // 0, and so no lag, where another node leads
 		})
 		out[Subject{Group: g.Name}] = r

@@ -141,7 +141,12 @@ func showTopic(v *visit) (string, any, error) {
 	b.Settings, b.Own = settings(v, t.Name)
 	v.view.TopicGroups(t.Name, t.ID, func(g *state.Group) bool {
 		if v.may(acl.Describe, acl.Group, g.Name) {
-			v.view.TopicOffsets(g.Name, t.Name, func(*state.Offset) bool { b.Groups = append(b.Groups, g.Name); return false })
+			reads := false
+			v.view.TopicOffsets(g.Name, t.Name, func(*state.Offset) bool { reads = true; return false })
+			v.view.SeparatePositions(g.Name, func(p state.Position) { reads = reads || p.Topic == t.Name })
+			if reads {
+				b.Groups = append(b.Groups, g.Name)
+			}
 		}
 		return true
 	})

@@ -113,6 +113,14 @@ groups:
           summary: "The lag of consumer group {{ $labels.consumergroup }} keeps growing."
           description: "The group has had a member or a commit within a day. Run `barnabas group describe` for its members and their lag."
 
+      - alert: BarnabasZooKeeperSideFallsBehind
+        expr: min_over_time(deriv(sum by (job, consumergroup) (barnabas_group_zookeeper_lag_sum)[10m:1m])[20m:1m]) > 0 and sum by (job, consumergroup) (barnabas_group_zookeeper_lag_sum) > 10000 and on (job, consumergroup) changes(barnabas_group_zookeeper_offset_sum[1d]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The lag on the separate ZooKeeper side of consumer group {{ $labels.consumergroup }} keeps growing."
+          description: "That side has had a commit within a day. Run `barnabas group describe` for its members and their lag."
+
       - alert: BarnabasTransactionStaysOpen
         expr: barnabas_transaction_open_seconds > 900
         for: 5m

@@ -113,6 +113,9 @@ func (s *harness) act(acts []core.Action) {
 			u := s.gates[state.Gate(a.Count.Gate)]
 			s.gates[state.Gate(a.Count.Gate)] = gateUse{u.n + 1, u.total + a.Count.Held}
 		}
+		if a.Warning != nil {
+			fmt.Fprintln(&s.out, "> warning:", a.Warning.Message, a.Warning.Args)
+		}
 		if a.Note != nil {
 			fmt.Fprintf(&s.out, "> log: %s", a.Note.Message)
 			for i := 0; i+1 < len(a.Note.Args); i += 2 {

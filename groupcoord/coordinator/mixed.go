@@ -207,6 +207,9 @@ func (c *mixedGroups) FallsToPlaceholder(group, topic string, partition int32) b
 
 // Refuse implements zookeeper.Others.
 func (c *mixedGroups) Refuse(group, memberID string, reg state.Registration) string {
+	if c.View.SidesSeparate(group) { // the registration was planned before they were separated
+		return ""
+	}
 	g, row := c.All[group], (*state.Group)(nil)
 	if row, _ = c.View.Group(group); (row == nil || len(row.Members) == 0) && (g == nil || !g.Joining()) {
 		return ""

@@ -389,7 +389,7 @@ func (w *mixedGroup) checkOneOwner() {
 	}
 	v.ZnodeChildren("/consumers/g/owners", func(topic string, _ *state.Znode) bool {
 		v.Owners("g", topic, func(name string, z *state.Znode) bool {
-			if n, ok := state.ParsePartition(name); ok {
+			if n, ok := state.ParsePartition(name); ok && v.BindsMembers(z) && !v.SidesSeparate("g") {
 				own(id.TopicPartition{Topic: topic, Partition: n}, string(z.Data))
 			}
 			return true

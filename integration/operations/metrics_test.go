@@ -133,6 +133,8 @@ func TestDocumentedMetricsExist(t *testing.T) {
 		if got := fixture.ScrapeAll(t, c.Nodes, "kafka_consumergroupzookeeper_lag_zookeeper"); len(got) != 1 || !strings.Contains(got[0], `"legacy"`) {
 			t.Errorf("lag of ZooKeeper-based groups: %q", got)
 		}
+		fixture.AwaitCLI(t, "changed", "config", "set", "group", "legacy", "legacy.sides=separate", "-b", c.Bootstrap())
+		fixture.AwaitSums(t, c.Nodes, map[string]float64{"barnabas_group_zookeeper_offset_sum": 4})
 
 		reference, err := os.ReadFile(filepath.Join(testtool.Root(t), "docs/reference/metrics.md"))
 		if err != nil {

@@ -21,18 +21,38 @@ func markOvertaken(then, now *state.View, partitions []*partition) {
 		return
 	}
 	for g := range now.Groups {
-		current := positions(now, g.Name, trimmed)
-		if len(current) == 0 {
-			continue
+		if current := positions(now, g.Name, trimmed); len(current) > 0 {
+			markPassed(g.Name, positions(then, g.Name, trimmed), current)
 		}
-		saved := positions(then, g.Name, trimmed)
-		for p, offset := range current {
-			if saved[p] < p.chain.Start && p.chain.Start <= offset {
-				p.chain.Partial = true
-				p.err = fmt.Errorf("records that group %s had not committed at the start of the round were deleted before their upload", g.Name)
-			}
+		if current := zooKeeperPositions(now, g.Name, trimmed); len(current) > 0 {
+			markPassed(g.Name, zooKeeperPositions(then, g.Name, trimmed), current)
 		}
 	}
+}
+
+// markPassed makes the partitions partial whose start lies between a group's saved and current offsets.
+func markPassed(group string, saved, current map[*partition]id.Offset) {
+	for p, offset := range current {
+		if saved[p] < p.chain.Start && p.chain.Start <= offset {
+			p.chain.Partial = true
+			p.err = fmt.Errorf("records that group %s had not committed at the start of the round were deleted before their upload", group)
+		}
+	}
+}
+
+// zooKeeperPositions is positions for a group's separate ZooKeeper side.
+func zooKeeperPositions(v *state.View, group string, among map[state.TopicIDPartition]*partition) map[*partition]id.Offset {
+	found := map[*partition]id.Offset{}
+	v.SeparatePositions(group, func(at state.Position) {
+		t, exists := v.Topic(at.Topic)
+		if !exists {
+			return
+		}
+		if p := among[state.TopicIDPartition{Topic: t.ID, Partition: at.Partition}]; p != nil {
+			found[p] = at.At
+		}
+	})
+	return found
 }
 
 // positions returns the offsets at which a group would resume in the given partitions.

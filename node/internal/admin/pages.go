@@ -310,7 +310,7 @@ func (pg *Pages) measureLags() map[pages.Subject]pages.Reading {
 	v, ends := pg.Raft.View(), map[id.TopicPartition]id.Offset{}
 	self := pg.Life.BrokerID()
 	v.Groups(func(g *state.Group) bool { // partitions that no group reads are not visited
-		v.Positions(g.Name, func(p state.Position) {
+		pages.EachPosition(v, g.Name, func(p state.Position, _ bool) {
 			if _, known := ends[p.TopicPartition]; known {
 				return
 			}

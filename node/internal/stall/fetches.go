@@ -105,7 +105,7 @@ func (x *fetchIndex) sendersOf(f Fetch) []sender {
 	if _, exists := x.sample.View.Group(group); exists {
 		senders = append(senders, newSender(namedAfterGroup, group, ""))
 	}
-	if !isMember && !x.sample.View.HasConsumers(group) {
+	if !isMember && !hasConsumers(x.sample.View, group) {
 		senders = append(senders, newSender(unidentified, "", f.Host))
 	}
 	x.senders[name] = senders

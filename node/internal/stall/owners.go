@@ -43,7 +43,9 @@ func (r readers) of(tp id.TopicPartition) *reader {
 func readersOf(v *state.View, g *state.Group, fetches *fetchIndex) readers {
 	named := newSender(namedAfterGroup, g.Name, "")
 	r := readers{owned: map[id.TopicPartition]*reader{}, rest: &reader{Owner: Owner{Group: g.Name}, senders: []sender{named}, unowned: true}}
-	r.addClaims(v, g.Name)
+	if len(g.Members) == 0 || !v.SidesSeparate(g.Name) {
+		r.addClaims(v, g.Name)
+	}
 	for _, m := range g.Members {
 		client := newSender(kafkaMember, m.Client, m.Host)
 		owner := &reader{Owner: Owner{Group: g.Name, Member: m.ID}, senders: []sender{named, client}}

@@ -54,7 +54,7 @@ func (p *position) advance(s Sample, log Log, fetches activity, r *reader) {
 }
 
 func (p *position) committedIn(s Sample) id.Offset {
-	if o, ok := s.View.Offset(p.group, p.Topic, p.Partition); ok {
+	if o, ok := committedOffset(s.View, p.group, p.Topic, p.Partition); ok {
 		return o.Offset
 	}
 	return -1

@@ -12,13 +12,13 @@ import (
 // subscribedPartitions returns the partitions that a group's live members should read, in order. A share
 // group has no committed offsets, and is not checked.
 func subscribedPartitions(v *state.View, g *state.Group) (partitions []id.TopicPartition) {
-	hasConsumers := v.HasConsumers(g.Name)
-	if g.Share || len(g.Members) == 0 && !hasConsumers {
+	registered := hasConsumers(v, g.Name)
+	if g.Share || len(g.Members) == 0 && !registered {
 		return nil
 	}
 	topics := topicSet{}
 	topics.addOfKafkaMembers(v, g)
-	if hasConsumers {
+	if registered {
 		topics.addOfConsumers(v, g.Name)
 	}
 	for _, name := range slices.Sorted(maps.Keys(topics)) {
@@ -68,7 +68,7 @@ func (s topicSet) addOfConsumers(v *state.View, group string) {
 		return
 	}
 	filtersAreExact := v.ACLs() == 0
-	v.Members(group, func(_ string, z *state.Znode) bool {
+	eachConsumer(v, group, func(_ string, z *state.Znode) bool {
 		reg, _ := state.ParseRegistration(z.Data) // an unknown format has no topics
 		for _, t := range reg.Topics {
 			if reg.Pattern == "static" {

@@ -1,0 +1,205 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/cli/internal/cmdline"
+	"github.com/barnabas-mq/barnabas/cli/internal/connect"
+	"github.com/barnabas-mq/barnabas/cli/internal/output"
+	"github.com/barnabas-mq/barnabas/cli/internal/prompt"
+	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/setting"
+)
+
+const joinSidesHelp = `Join the ZooKeeper side and the Kafka side of a group that has legacy.sides=separate, so that an application can move
+between ZooKeeper-based and new consumers. Do not join them if they belong to different applications.
+
+The command shows both offsets of each partition. The group continues at the lower one, so that neither side skips a record,
+or at that of the side named by --offsets. If retention has deleted that record, it continues at the log start.
+Members of one side may keep running, and continue from their own positions.`
+
+const (
+	lowerOffsets     = "lower"
+	offsetsFlagUsage = "where the joined group continues: lower, zookeeper or kafka"
+)
+
+// joinReport is the JSON output of `group join-sides`.
+type joinReport struct {
+	Group      string          `json:"group"`
+	Joined     bool            `json:"joined"`
+	Partitions []joinPartition `json:"partitions"`
+}
+
+type joinPartition struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	ZooKeeper *int64 `json:"zookeeper"` // null: none
+	Kafka     *int64 `json:"kafka"`
+	Offset    int64  `json:"offset"` // after the join
+
+	atLogStart bool // the chosen side's record has been deleted
+}
+
+func (a *app) groupJoinSides() *cobra.Command {
+	var b connect.Brokers
+	var choice string
+	cmd := &cobra.Command{Use: "join-sides GROUP", Short: "Make a group's separate ZooKeeper and Kafka sides share partitions and offsets", Long: joinSidesHelp,
+		Args:    cobra.ExactArgs(1),
+		Example: "  barnabas group join-sides billing --dry-run\n  barnabas group join-sides billing --offsets zookeeper",
+		RunE: b.WithClient(func(cmd *cobra.Command, args []string, cl *kgo.Client) error {
+			views, err := describeGroups(cmd.Context(), cl, args[0])
+			if err != nil {
+				return err
+			}
+			if views[0].ZooKeeperSide == nil {
+				return fmt.Errorf("join sides: group %s does not have separate sides", args[0])
+			}
+			report, err := joinSides(cmd, a.out, cl, views[0], choice)
+			if err != nil || !a.out.IsJSON() {
+				return err
+			}
+			return a.out.JSON(report)
+		})}
+	cmd.Flags().StringVar(&choice, "offsets", lowerOffsets, offsetsFlagUsage)
+	prompt.SafeguardFlags(cmd)
+	b.AddFlags(cmd)
+	return cmd
+}
+
+// joinSides shows the offsets of a group with separate sides, asks for confirmation and joins them. It prints
+// nothing if the output is JSON.
+func joinSides(cmd *cobra.Command, out *output.Printer, cl *kgo.Client, g groupView, choice string) (*joinReport, error) {
+	if choice != lowerOffsets && choice != zooKeeperSide && choice != kafkaSide {
+		return nil, usagef("--offsets must be %s, %s or %s, not %q", lowerOffsets, zooKeeperSide, kafkaSide, choice)
+	}
+	report := &joinReport{Group: g.Name, Partitions: pairOffsets(g)}
+	err := chooseOffsets(cmd.Context(), kadm.NewClient(cl), report.Partitions, choice)
+	if err == nil && !out.IsJSON() {
+		err = printJoinedOffsets(out, report.Partitions)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("join sides: %w", err)
+	}
+	if len(g.Members) > 0 && len(g.ZooKeeperSide.Members) > 0 {
+		return nil, fmt.Errorf("join sides: group %s has both ZooKeeper-based and Kafka-protocol members: stop those of one side first", g.Name)
+	}
+	if err := prompt.Confirm(cmd, "join the sides of group "+g.Name); err != nil || cmdline.IsDryRun(cmd) {
+		return report, err
+	}
+	if err := requestJoin(cmd.Context(), cl, report); err != nil {
+		return nil, fmt.Errorf("join sides: %w", err)
+	}
+	report.Joined = true
+	if !out.IsJSON() {
+		out.Printf("joined the sides of group %s\n", g.Name)
+	}
+	return report, nil
+}
+
+// pairOffsets returns the partitions in which either side has an offset, by topic and partition.
+func pairOffsets(g groupView) []joinPartition {
+	pairs := map[id.TopicPartition]joinPartition{}
+	for _, o := range g.ZooKeeperSide.Offsets {
+		pairs[o.partition()] = joinPartition{Topic: o.Topic, Partition: o.Partition, ZooKeeper: o.Committed}
+	}
+	for _, o := range g.Offsets {
+		if o.Committed != nil {
+			pairs[o.partition()] = joinPartition{Topic: o.Topic, Partition: o.Partition, ZooKeeper: pairs[o.partition()].ZooKeeper, Kafka: o.Committed}
+		}
+	}
+	sorted := slices.AppendSeq([]joinPartition{}, maps.Values(pairs))
+	slices.SortFunc(sorted, func(a, b joinPartition) int {
+		return cmp.Or(strings.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+	})
+	return sorted
+}
+
+// chooseOffsets sets each partition's Offset. One below the log start would make consumers reset, by default
+// to the log end, and so skip what the other side has yet to read.
+func chooseOffsets(ctx context.Context, adm *kadm.Client, partitions []joinPartition, choice string) error {
+	var topics []string
+	for _, p := range partitions {
+		if p.ZooKeeper != nil && p.Kafka != nil && *p.ZooKeeper != *p.Kafka {
+			topics = append(topics, p.Topic)
+		}
+	}
+	var starts kadm.ListedOffsets
+	if len(topics) > 0 {
+		var err error
+		starts, err = offsetsOf(adm.ListStartOffsets(ctx, slices.Compact(topics)...))
+		if err != nil {
+			return err
+		}
+	}
+	for i := range partitions {
+		p := &partitions[i]
+		p.choose(choice, starts[p.Topic][p.Partition].Offset)
+	}
+	return nil
+}
+
+func (p *joinPartition) choose(choice string, logStart int64) {
+	zooKeeper, kafka := *cmp.Or(p.ZooKeeper, p.Kafka), *cmp.Or(p.Kafka, p.ZooKeeper)
+	chosen := min(zooKeeper, kafka)
+	switch choice {
+	case zooKeeperSide:
+		chosen = zooKeeper
+	case kafkaSide:
+		chosen = kafka
+	}
+	p.Offset = min(max(chosen, logStart), max(zooKeeper, kafka))
+	p.atLogStart = p.Offset != chosen && p.Offset == logStart
+}
+
+func printJoinedOffsets(out *output.Printer, partitions []joinPartition) error {
+	rows := [][]string{{"TOPIC", "PARTITION", "ZOOKEEPER", "KAFKA", "JOINED"}}
+	for _, p := range partitions {
+		joined := strconv.FormatInt(p.Offset, 10)
+		if p.atLogStart {
+			joined += " (log start)"
+		}
+		rows = append(rows, []string{p.Topic, strconv.Itoa(int(p.Partition)), orDash(p.ZooKeeper), orDash(p.Kafka), joined})
+	}
+	return out.Table(rows)
+}
+
+// requestJoin changes the setting and the offsets in one request.
+func requestJoin(ctx context.Context, cl *kgo.Client, report *joinReport) error {
+	var offsets []display.GroupOffset
+	for _, p := range report.Partitions {
+		if p.ZooKeeper != nil && p.Kafka != nil {
+			offsets = append(offsets, display.GroupOffset{Topic: p.Topic, Partition: p.Partition, Offset: p.Offset})
+		}
+	}
+	data, _ := json.Marshal(offsets) // strings and numbers always marshal
+	resource := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: report.Group,
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: setting.LegacySides.Name, Value: new(setting.SidesShared)},
+			{Name: display.JoinedOffsetsKey, Value: new(string(data))}}}
+	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
+	req.Resources = append(req.Resources, resource)
+	resp, err := req.RequestWith(ctx, cl)
+	if err != nil {
+		return err
+	}
+	for _, r := range resp.Resources {
+		if err := kerr.ErrorForCode(r.ErrorCode); err != nil {
+			return errors.New(cmp.Or(deref(r.ErrorMessage), err.Error()))
+		}
+	}
+	return nil
+}

@@ -1,0 +1,145 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/internal/id"
+)
+
+// The names of a group's sides in flags.
+const (
+	kafkaSide     = "kafka"
+	zooKeeperSide = display.ZooKeeper
+)
+
+// deadState is Kafka's state of a group that does not exist.
+const deadState = "Dead"
+
+// listGroupNames includes the groups that have only a separate ZooKeeper side.
+func listGroupNames(ctx context.Context, adm *kadm.Client) ([]string, error) {
+	all, err := adm.ListGroups(ctx)
+	if err != nil {
+		return nil, err
+	}
+	separate, err := adm.ListGroupsByType(ctx, []string{display.ZooKeeperSideType})
+	if err != nil {
+		return nil, err
+	}
+	names := append(all.Groups(), separate.Groups()...)
+	slices.Sort(names)
+	return slices.Compact(names), nil
+}
+
+// zooKeeperSides returns the ZooKeeper side of each of the named groups that has separate sides.
+func zooKeeperSides(ctx context.Context, cl *kgo.Client, names ...string) (map[string]*groupView, error) {
+	req := kmsg.NewPtrDescribeGroupsRequest()
+	req.Groups = names
+	resp, err := req.RequestWith(ctx, cl)
+	if err != nil {
+		return nil, err
+	}
+	sides, topics := map[string]*display.ZooKeeperSide{}, map[string]bool{}
+	for _, g := range resp.Groups {
+		g.UnknownTags.Each(func(tag uint32, value []byte) {
+			if tag == display.ZooKeeperSideTag {
+				sides[g.Group] = new(display.ZooKeeperSide)
+				err = errors.Join(err, json.Unmarshal(value, sides[g.Group]))
+			}
+		})
+	}
+	if err != nil {
+		return nil, err
+	}
+	for _, side := range sides {
+		for _, o := range side.Offsets {
+			topics[o.Topic] = true
+		}
+	}
+	var ends kadm.ListedOffsets
+	if len(topics) > 0 { // an error leaves the lag of those partitions unknown
+		ends, _ = kadm.NewClient(cl).ListEndOffsets(ctx, slices.Collect(maps.Keys(topics))...)
+	}
+	views := map[string]*groupView{}
+	for name, side := range sides {
+		views[name] = zooKeeperView(name, side, ends)
+	}
+	return views, nil
+}
+
+// zooKeeperView presents a ZooKeeper side like a group of its own.
+func zooKeeperView(name string, side *display.ZooKeeperSide, ends kadm.ListedOffsets) *groupView {
+	v := &groupView{Name: name, State: "Empty", Type: display.ZooKeeper, Members: []memberView{}}
+	owners := map[id.TopicPartition]string{}
+	for _, m := range side.Members {
+		var parts []string
+		for _, topic := range slices.Sorted(maps.Keys(m.Partitions)) {
+			parts = append(parts, topic+"("+joinInts(m.Partitions[topic])+")")
+			for _, n := range m.Partitions[topic] {
+				owners[id.TopicPartition{Topic: topic, Partition: n}] = m.ID
+			}
+		}
+		v.State = "Stable"
+		v.Members = append(v.Members, memberView{ID: m.ID, Kind: display.ZooKeeper, Client: m.ID, Host: "/" + m.Host, Partitions: strings.Join(parts, " ")})
+	}
+	for _, o := range side.Offsets {
+		row := offsetView{Topic: o.Topic, Partition: o.Partition, Committed: new(o.Offset), End: -1}
+		row.Member = owners[row.partition()]
+		if end, ok := ends.Lookup(o.Topic, o.Partition); ok && end.Err == nil {
+			row.End = end.Offset
+			row.Lag = new(max(end.Offset-o.Offset, 0))
+			v.Lag += *row.Lag
+		}
+		v.Offsets = append(v.Offsets, row)
+	}
+	return v
+}
+
+func (o offsetView) partition() id.TopicPartition {
+	return id.TopicPartition{Topic: o.Topic, Partition: o.Partition}
+}
+
+// isUsed reports whether a group, or one side of it, has members or offsets. v may be nil.
+func (v *groupView) isUsed() bool { return v != nil && len(v.Members)+len(v.Offsets) > 0 }
+
+// hasMembers reports whether either side of a group has members.
+func (v *groupView) hasMembers() bool {
+	return len(v.Members) > 0 || v.ZooKeeperSide != nil && len(v.ZooKeeperSide.Members) > 0
+}
+
+// listed returns a group's rows in `group list`: itself, and its separate ZooKeeper side.
+func (v *groupView) listed() (rows []groupView) {
+	if v.State != deadState {
+		rows = append(rows, *v)
+	}
+	if v.ZooKeeperSide.isUsed() {
+		side := *v.ZooKeeperSide
+		side.Type += " (separate)"
+		rows = append(rows, side)
+	}
+	return rows
+}
+
+// chooseSide returns the side of a group that a reset changes. flag is the value of --side, and zooKeeper is
+// nil if the group's sides are shared.
+func chooseSide(group, flag string, zooKeeper *groupView) (string, error) {
+	switch {
+	case flag != "" && flag != kafkaSide && flag != zooKeeperSide:
+		return "", usagef("--side must be %s or %s, not %q", kafkaSide, zooKeeperSide, flag)
+	case flag != "":
+		return flag, nil
+	case zooKeeper.isUsed():
+		return "", fmt.Errorf("group %s has separate sides: choose one with --side %s or --side %s", group, zooKeeperSide, kafkaSide)
+	}
+	return kafkaSide, nil
+}

@@ -1,0 +1,34 @@
+package display
+
+// The extensions of Kafka's APIs with which the command line reaches the ZooKeeper side of a group with
+// separate sides.
+const (
+	// ZooKeeperSideTag is the tagged field of a group in a DescribeGroups response that holds its ZooKeeperSide
+	// as JSON. Only clients with the ID CLIClient receive it.
+	ZooKeeperSideTag = 10111
+	// ZooKeeperSideType is the group type for which ListGroups returns the groups that use such a side.
+	ZooKeeperSideType = "zookeeper-side"
+	// JoinedOffsetsKey is an entry of an IncrementalAlterConfigs request that is not stored. Its value is a list
+	// of GroupOffset as JSON, at which the group continues if the request joins its sides.
+	JoinedOffsetsKey = "legacy.sides.joined.offsets"
+)
+
+// ZooKeeperSide is what Kafka's APIs do not show of a group with separate sides.
+type ZooKeeperSide struct {
+	Members []ZooKeeperMember `json:"members"`
+	Offsets []GroupOffset     `json:"offsets"`
+}
+
+// ZooKeeperMember is a running ZooKeeper-based consumer.
+type ZooKeeperMember struct {
+	ID         string             `json:"id"`
+	Host       string             `json:"host"`
+	Partitions map[string][]int32 `json:"partitions"` // by topic
+}
+
+// GroupOffset is a group's offset in a partition.
+type GroupOffset struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Offset    int64  `json:"offset"`
+}

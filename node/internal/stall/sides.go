@@ -1,0 +1,40 @@
+package stall
+
+import "github.com/barnabas-mq/barnabas/raftmeta/state"
+
+// A partition has one reader per group here. Of a group with separate sides, the Kafka side is checked while it
+// has members, and otherwise the ZooKeeper side.
+
+// checksZooKeeperSide reports whether a group's separate ZooKeeper side is checked instead of its Kafka side.
+func checksZooKeeperSide(v *state.View, group string) bool {
+	g, exists := v.Group(group)
+	return exists && len(g.Members) == 0 && v.SidesSeparate(group)
+}
+
+// eachConsumer calls fn for a group's ZooKeeper-based consumers that are checked, until it returns false.
+func eachConsumer(v *state.View, group string, fn func(memberID string, z *state.Znode) bool) {
+	if checksZooKeeperSide(v, group) {
+		v.SeparateMembers(group, fn)
+		return
+	}
+	v.Members(group, fn)
+}
+
+// hasConsumers reports whether eachConsumer finds one.
+func hasConsumers(v *state.View, group string) (found bool) {
+	eachConsumer(v, group, func(string, *state.Znode) bool { found = true; return false })
+	return found
+}
+
+// committedOffset returns the offset of the side that is checked. ZooKeeper-based consumers may commit to either
+// side, so for them the later commit counts.
+func committedOffset(v *state.View, group, topic string, partition int32) (*state.Offset, bool) {
+	o, committed := v.Offset(group, topic, partition)
+	if !checksZooKeeperSide(v, group) {
+		return o, committed
+	}
+	if inZnode, ok := v.ZooKeeperOffset(group, topic, partition); ok && (!committed || inZnode.Mtime >= o.Mtime) {
+		return inZnode, true
+	}
+	return o, committed
+}
