@@ -345,9 +345,6 @@ func (s *offsetsOwner) lateWrite(session int64, member string, p Path) (*Offset,
 	if member == "" || !s.read.gateOn(p.Group, GateCommit) {
 		return nil, false
 	}
-	if s.meta.Level >= liveConsumersLevel && !s.groupsOwner.gatesApply(session, p.Group) {
-		return nil, false // an unknown library may register only for lag monitors, and never own a partition
-	}
 	who := s.holders()
 	o, ok := s.read.offset(p.Group, p.Topic, p.Partition)
 	if m, _ := who.member(p.Group, p.Topic, p.Partition); m != nil {
@@ -362,6 +359,12 @@ func (s *offsetsOwner) lateWrite(session int64, member string, p Path) (*Offset,
 	}
 	committedSinceClaim := ok && o.By != member && o.Mzxid > z.Stat.Czxid
 	return o, committedSinceClaim && s.groupsOwner.protectsOffset(p.Group, z)
+}
+
+// mayHaveOwned reports whether a registered session's write can be a former owner's. An unknown library may
+// register only for lag monitors. This parses the registration, so it is asked only about late writes.
+func (s *offsetsOwner) mayHaveOwned(session int64, group string) bool {
+	return s.meta.Level < liveConsumersLevel || s.groupsOwner.gatesApply(session, group)
 }
 
 // hostOf returns the address in an Offset.By of the form clientID@address.

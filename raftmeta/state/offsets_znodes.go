@@ -78,7 +78,7 @@ func (s *offsetsOwner) committer(session int64, group string) string {
 // writeOffsetZnode creates or overwrites the znode. The caller has checked the version.
 func (s *offsetsOwner) writeOffsetZnode(session int64, p Path, c *statepb.SetZnode) *statepb.Result {
 	by := s.committer(session, p.Group)
-	if old, late := s.lateWrite(session, by, p); late {
+	if old, late := s.lateWrite(session, by, p); late && s.mayHaveOwned(session, p.Group) {
 		return &statepb.Result{Zxid: int64(s.meta.ZXID), Path: c.Path, Stat: offsetStat(old),
 			Text: fmt.Sprintf("%s: %s has lost the partition and others have committed since: not applied", c.Path, by)}
 	}
