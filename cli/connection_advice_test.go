@@ -28,7 +28,7 @@ func closedAddr(t *testing.T) string { return fmt.Sprintf("127.0.0.1:%d", testto
 func TestCommandsWithoutACluster(t *testing.T) {
 	needs := map[string][]string{ // required arguments by subcommand
 		"topic create": {"t"}, "topic delete": {"t"}, "topic describe": {"t"}, "topic alter": {"t", "--partitions", "2"}, "topic trim": {"t", "--to", "latest"}, "produce": {"-t", "t"}, "consume": {"-t", "t"},
-		"group describe": {"g"}, "group explain": {"g"}, "group delete": {"g"}, "group reset-offsets": {"g", "--topic", "t", "--to", "1"},
+		"group describe": {"g"}, "group join-sides": {"g"}, "group explain": {"g"}, "group delete": {"g"}, "group reset-offsets": {"g", "--topic", "t", "--to", "1"},
 		"cluster init": {"--wait", "200ms"}, "group move": {"g", "--to", "new"}, "cluster remove": {"2"}, "cluster voters": {"5"}, "cluster backup": {filepath.Join(t.TempDir(), "b")}, "config get": {"topic", "t"}, "config list": {"topic"}, "config set": {"topic", "t", "a=b"}, "config unset": {"topic", "t", "a"},
 		"acl allow": {"User:u", "read", "topic", "t"}, "acl deny": {"User:u", "read", "topic", "t"}, "acl delete": {"User:u", "read", "topic", "t"},
 		"quota set": {"--user", "u", "producer_byte_rate=1"}, "quota unset": {"--user", "u", "producer_byte_rate"}, "txn describe": {"x"}, "txn abort": {"x"}, "user set": {"u"}, "user delete": {"u"}, "zk ls": {"/"}, "zk get": {"/"}, "zk set": {"/a", "b"}, "zk create": {"/a"}, "zk delete": {"/a"}, "zk stat": {"/a"}, "zk import": {"--from", closedAddr(t)},
