@@ -3,13 +3,17 @@ package partition
 import (
 	"fmt"
 	"net/netip"
+	"slices"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/conversion"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/mirror/extension"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -59,6 +63,46 @@ func TestEveryLeaderLeavesGrowthOutOfRetention(t *testing.T) {
 	}
 }
 
+// Only a follower still has the file of an earlier release, and the leader is as good as rebuilt.
+func TestGrowthOfAnEarlierMigrationIsRecordedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := fastRetention
+		cfg.SegmentBytes = 1000
+		a := &archived{cluster: newClusterAt(t, state.GrowthLevel-1, 3, cfg)}
+		a.topic = a.createTopic("t", 1, []int32{1, 2, 3})
+		size := int64(len(batchAt(t, time.Now(), 400)))
+		a.fill(12, time.Now())
+		var file []byte
+		var want conversion.Growth
+		for base := id.Offset(0); base < 12; base += 2 {
+			file = fmt.Appendf(file, "%d %d %d\n", base, 2*size, size)
+			want = append(want, conversion.Step{End: base + 2, Bytes: size})
+		}
+		migrated := a.brokers[2]
+		must(t, vfs.WriteFileAtomic(migrated.disk, "data/t-0/barnabas.growth", file))
+		expect := func(when string, want conversion.Growth) {
+			t.Helper()
+			time.Sleep(10 * time.Second)
+			if got := a.partitionState("t", 0).Growth; !slices.Equal(got, want) {
+				t.Fatalf("%s: the growth is %v, want %v", when, got, want)
+			}
+		}
+		expect("below the feature level", nil)
+		a.do(&statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: state.GrowthLevel}}})
+		expect("at the feature level", want)
+		migrated.stop()
+		a.fence(2, true)
+		migrated.start()
+		expect("after a restart", want)
+
+		a.setConfig("t", "retention.bytes", fmt.Sprint(6*size))
+		a.wantStarts(0, 0)
+		a.elect("t", 0, 2)
+		a.fill(1, time.Now()) // it counts as much as two old ones, although this leader has the file too
+		a.wantStarts(2, 2)
+	})
+}
+
 func (f *mirrorFixture) expectGrowth(want int64) {
 	f.t.Helper()
 	eventually(f.t, fmt.Sprintf("a growth of %d bytes", want), func() bool {
@@ -103,12 +147,29 @@ func TestMirrorEstimatesGrowthThatWasNotRecorded(t *testing.T) {
 }
 
 func TestMirrorInheritsGrowthFromBarnabas(t *testing.T) {
-	f := newMirrorFixture(t, 0)
+	t.Run("known from the start", func(t *testing.T) { copyOfGrownSource(t, state.GrowthLevel, false).expectGrowth(47) })
+	t.Run("recorded after the copy", func(t *testing.T) { copyOfGrownSource(t, state.GrowthLevel, true).expectGrowth(47) })
+	t.Run("left to the promotion", func(t *testing.T) {
+		f := copyOfGrownSource(t, state.GrowthLevel-1, true)
+		eventually(t, "the growth in the status", func() bool {
+			status := f.leader("t", 0).m.MirrorStatus()
+			return len(status) == 1 && status[0].Growth == conversion.Span{To: 3, Bytes: 47}
+		})
+	})
+}
+
+// copyOfGrownSource has three records with a growth of 47 bytes, which a late source reports only after they are copied.
+func copyOfGrownSource(t *testing.T, level uint32, late bool) *mirrorFixture {
+	f := newMirrorFixtureAt(t, level, 0)
+	var reports atomic.Bool
+	reports.Store(!late)
 	f.fake.ControlKey(kmsg.Metadata.Int16(), func(req kmsg.Request) (kmsg.Response, error, bool) {
 		f.fake.KeepControl()
 		addr := netip.MustParseAddrPort(f.fake.ListenAddrs()[0])
 		p := kmsg.NewMetadataResponseTopicPartition()
-		extension.SetGrowth(&p.UnknownTags, conversion.Growth{{End: 1, Bytes: 40}, {End: 3, Bytes: 7}})
+		if reports.Load() {
+			extension.SetGrowth(&p.UnknownTags, conversion.Growth{{End: 1, Bytes: 40}, {End: 3, Bytes: 7}, {End: 9, Bytes: 500}}) // the last is not copied yet
+		}
 		return &kmsg.MetadataResponse{Version: req.GetVersion(),
 			Brokers: []kmsg.MetadataResponseBroker{{Host: addr.Addr().String(), Port: int32(addr.Port())}},
 			Topics:  []kmsg.MetadataResponseTopic{{Topic: new("t"), TopicID: [16]byte{1}, Partitions: []kmsg.MetadataResponseTopicPartition{p}}}}, nil, true
@@ -117,5 +178,10 @@ func TestMirrorInheritsGrowthFromBarnabas(t *testing.T) {
 		f.put(offset, 0, batchOf(t, "a"))
 	}
 	f.begin()
-	f.expectGrowth(47)
+	eventually(t, "the copy", func() bool {
+		marks, err := f.leader("t", 0).m.Marks("t", 0)
+		return err == nil && marks.HighWatermark == 3
+	})
+	reports.Store(true)
+	return f
 }

@@ -138,6 +138,11 @@ func (m *Manager) Run(ctx context.Context) error {
 		m.env.Go(func(ctx context.Context) { m.jobs.Retain(ctx, d, m.cfg.RetentionCheck) })
 		m.env.Go(func(ctx context.Context) { m.expireProducers(ctx, d) })
 		m.env.Go(func(ctx context.Context) { m.purge(ctx, d) })
+		m.env.Go(func(ctx context.Context) {
+			if task.Signal(m.ready).Wait(ctx) {
+				m.jobs.RecordGrowth(ctx, d)
+			}
+		})
 	}
 	if m.env.Remote != nil {
 		m.env.Go(func(ctx context.Context) { m.jobs.RetainRemote(ctx, m.cfg.RetentionCheck) })

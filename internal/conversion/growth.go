@@ -85,6 +85,28 @@ func (g Growth) With(s Span) Growth {
 	return slices.Delete(next, least, least+1)
 }
 
+// Covers reports whether g has at least the growth of other from every offset on.
+func (g Growth) Covers(other Growth) bool {
+	return !slices.ContainsFunc(other, func(s Step) bool { return g.From(s.End-1) < other.From(s.End-1) })
+}
+
+// Max combines two descriptions of the same records. The result covers both, and its total is the larger of theirs.
+func (g Growth) Max(other Growth) (combined Growth) {
+	if g.Covers(other) {
+		return g
+	}
+	var ends []id.Offset
+	for _, s := range slices.Concat(g, other) {
+		ends = append(ends, s.End)
+	}
+	slices.Sort(ends)
+	from := func(offset id.Offset) int64 { return max(g.From(offset), other.From(offset)) }
+	for _, end := range ends {
+		combined = combined.With(Span{combined.End(), end, from(combined.End()) - from(end)})
+	}
+	return combined
+}
+
 // Retained returns the growth of a log whose records below start have been deleted.
 func (g Growth) Retained(start id.Offset) Growth {
 	i := slices.IndexFunc(g, func(s Step) bool { return s.End > start })

@@ -57,3 +57,25 @@ func TestChangesOfGrowth(t *testing.T) {
 		}
 	}
 }
+
+func TestMaxCoversBothAndAddsNothing(t *testing.T) {
+	rolled := func(every id.Offset) (g Growth) {
+		for from := id.Offset(0); from < 1000; from += every {
+			to := min(from+every, 1000)
+			g = g.With(Span{from, to, 44 * int64(to-from)})
+		}
+		return g
+	}
+	for every := id.Offset(1); every < 1000; every += 37 {
+		a, b := rolled(every), rolled(70)
+		both := a.Max(b)
+		for offset := range id.Offset(1001) {
+			if want := max(a.From(offset), b.From(offset)); both.From(offset) < want {
+				t.Fatalf("segments of %d: %d bytes from offset %d on, want at least %d", every, both.From(offset), offset, want)
+			}
+		}
+		if both.From(0) != 44_000 || len(both) > maxSteps || !both.Covers(a) || !both.Covers(b) {
+			t.Fatalf("segments of %d: %v", every, both)
+		}
+	}
+}

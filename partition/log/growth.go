@@ -3,7 +3,9 @@ package log
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/conversion"
@@ -13,8 +15,8 @@ import (
 
 // growthFile lists the segments that an import has enlarged by converting them. Each line has a base
 // offset, the size after the import, and the bytes that conversion added. A wrong or outdated line
-// can only delay a deletion. Migrations up to version 0.8.0 wrote it. Later ones record the growth in
-// the metadata, where it holds for every replica.
+// can only delay a deletion. Migrations up to version 0.8.0 wrote it. It is ignored once the
+// metadata has the growth, which then holds for every replica.
 const (
 	growthFile   = "barnabas.growth"
 	growthFormat = "%d %d %d\n"
@@ -54,33 +56,76 @@ func StoredGrowth(l *Log, g conversion.Growth, from id.Offset) int64 {
 	return max(bytes, 0)
 }
 
-// DiscountConversion reduces the sizes in a result of l.Segments by what an import's conversion has
-// added, so that retention.bytes keeps the records that Kafka would keep.
-func DiscountConversion(l *Log, segments []SegmentInfo) error {
-	data, err := vfs.ReadFile(l.files.fs, filepath.Join(l.files.dir, growthFile))
+// convertedSegment is a line of growthFile.
+type convertedSegment struct{ size, growth int64 }
+
+// growthAt returns the growth of the segment at its present size.
+func (c convertedSegment) growthAt(size int64) int64 {
+	if size < c.size { // truncated or compacted since
+		return int64(float64(size) * float64(c.growth) / float64(c.size))
+	}
+	return c.growth
+}
+
+// readGrowth returns the lines of growthFile by base offset.
+func (d logFiles) readGrowth() (map[id.Offset]convertedSegment, error) {
+	data, err := vfs.ReadFile(d.fs, filepath.Join(d.dir, growthFile))
 	if errors.Is(err, vfs.ErrNotExist) {
-		return nil
+		return nil, nil
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
-	type converted struct{ size, growth int64 }
-	imported := map[id.Offset]converted{}
+	imported := map[id.Offset]convertedSegment{}
 	for line := range strings.Lines(string(data)) {
 		var base id.Offset
-		var c converted
+		var c convertedSegment
 		_, err := fmt.Sscanf(line, growthFormat, &base, &c.size, &c.growth)
 		plausible := 0 < c.growth && c.growth < c.size // the file has no checksum
 		if err == nil && plausible {
 			imported[base] = c
 		}
 	}
+	return imported, nil
+}
+
+// DiscountConversion reduces the sizes in a result of l.Segments by what an import's conversion has
+// added, so that retention.bytes keeps the records that Kafka would keep.
+func DiscountConversion(l *Log, segments []SegmentInfo) error {
+	imported, err := l.files.readGrowth()
+	if err != nil {
+		return err
+	}
 	for i, s := range segments {
-		c := imported[s.Base]
-		if s.Size < c.size { // truncated or compacted since
-			c.growth = int64(float64(s.Size) * float64(c.growth) / float64(c.size))
-		}
-		segments[i].Size -= c.growth
+		segments[i].Size -= imported[s.Base].growthAt(s.Size)
 	}
 	return nil
+}
+
+// ImportedGrowth returns the growth that l's own files show for the records from start on: that of the
+// segments in growthFile, even if they have been evicted, and that of mapped segments.
+func ImportedGrowth(l *Log, start id.Offset) (g conversion.Growth, err error) {
+	imported, err := l.files.readGrowth()
+	if err != nil {
+		return nil, err
+	}
+	v := l.view.Load()
+	firstLocal := v.active.base
+	grown := map[id.Offset]int64{v.active.base: imported[v.active.base].growthAt(v.active.size)} // by base offset
+	for _, s := range v.sealed {
+		firstLocal = min(firstLocal, s.base)
+		grown[s.base] = max(imported[s.base].growthAt(s.size), s.size-s.storedSize())
+	}
+	for base, c := range imported {
+		if base < firstLocal {
+			grown[base] = c.growth
+		}
+	}
+	bounds := append(slices.Sorted(maps.Keys(grown)), l.LogEnd())
+	for i, end := range bounds[1:] {
+		if bytes := grown[bounds[i]]; bytes > 0 && end > start {
+			g = g.With(conversion.Span{From: bounds[i], To: end, Bytes: bytes})
+		}
+	}
+	return g, nil
 }

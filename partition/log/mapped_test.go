@@ -9,6 +9,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/barnabas-mq/barnabas/internal/conversion"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/recovery"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
@@ -450,4 +451,24 @@ func TestMapBelongsToAnOldSegmentOfItsBaseOffset(t *testing.T) {
 	wantError(t, errorOf(files.layoutOf(0, stored)), nil)
 	must(t, m.fs.Rename(segmentPath(mappedDir, 10, positionMapSuffix), segmentPath(mappedDir, 0, positionMapSuffix)))
 	wantError(t, errorOf(files.layoutOf(0, stored)), upconvert.ErrBadMap)
+}
+
+func TestImportedGrowthOfMappedSegments(t *testing.T) {
+	m := newMappedLog(t, 0, record.PlainHeader().Codec)
+	each := int64(10 * (len(m.batches[0]) - len(m.entries[0])))
+	got, err := ImportedGrowth(m.open(m.fs, mappedDir), 10)
+	if want := (conversion.Growth{{End: 20, Bytes: each}, {End: 30, Bytes: each}}); err != nil || !slices.Equal(got, want) {
+		t.Errorf("the growth is %v, want %v: %v", got, want, err)
+	}
+}
+
+func TestImportedGrowthIncludesEvictedSegments(t *testing.T) {
+	fsys := vfs.NewMem(nil)
+	must(t, vfs.EnsureDir(fsys, mappedDir))
+	must(t, vfs.WriteFileAtomic(fsys, segmentPath(mappedDir, 30, logSuffix), nil))
+	must(t, vfs.WriteFileAtomic(fsys, mappedDir+"/"+growthFile, []byte("0 900 1\n10 900 2\n20 900 3\n")))
+	got, err := ImportedGrowth((&mappedLog{T: t}).open(fsys, mappedDir), 10)
+	if want := (conversion.Growth{{End: 20, Bytes: 2}, {End: 30, Bytes: 3}}); err != nil || !slices.Equal(got, want) {
+		t.Errorf("the growth is %v, want %v: %v", got, want, err)
+	}
 }

@@ -30,17 +30,39 @@ func decodeGrowthStep(d *dec) (s conversion.Step) {
 	return s
 }
 
+const growthItemsPerCommand = 2000
+
+func growthCommand(c *statepb.RecordGrowth) *statepb.Command {
+	return &statepb.Command{Version: CommandVersion, Level: GrowthLevel, Body: &statepb.Command_RecordGrowth{RecordGrowth: c}}
+}
+
 // GrowthCommands returns the commands that record the growth of any number of mirrored partitions.
 func GrowthCommands(partitions []*statepb.PartitionGrowth) (commands []*statepb.Command) {
-	const perCommand = 2000
-	for some := range slices.Chunk(partitions, perCommand) {
-		commands = append(commands, &statepb.Command{Level: GrowthLevel, Body: &statepb.Command_RecordGrowth{RecordGrowth: &statepb.RecordGrowth{Partitions: some}}})
+	for some := range slices.Chunk(partitions, growthItemsPerCommand) {
+		commands = append(commands, growthCommand(&statepb.RecordGrowth{Partitions: some}))
+	}
+	return commands
+}
+
+// KnownGrowth describes the whole growth of a partition whose log begins at start.
+func KnownGrowth(partition TopicIDPartition, start id.Offset, g conversion.Growth) *statepb.KnownGrowth {
+	known := &statepb.KnownGrowth{TopicId: partition.Topic[:], Partition: partition.Partition, LogStart: int64(start)}
+	for _, s := range g {
+		known.Steps = append(known.Steps, &statepb.GrowthStep{End: int64(s.End), Bytes: s.Bytes})
+	}
+	return known
+}
+
+// KnownGrowthCommands returns the commands after which the metadata covers each growth. Repeating them changes nothing.
+func KnownGrowthCommands(known []*statepb.KnownGrowth) (commands []*statepb.Command) {
+	for some := range slices.Chunk(known, growthItemsPerCommand) {
+		commands = append(commands, growthCommand(&statepb.RecordGrowth{Known: some}))
 	}
 	return commands
 }
 
 // recordGrowth leaves the partition epochs alone and reports no change. It runs as often as records
-// are mirrored, and retention does not apply before the promotion, which publishes the rows.
+// are mirrored, and more growth never makes a deletion due.
 func (s *topicsOwner) recordGrowth(c *statepb.RecordGrowth) *statepb.Result {
 	for _, item := range c.Partitions {
 		t, old, refusal := s.partitionByID(item.TopicId, item.Partition)
@@ -50,6 +72,19 @@ func (s *topicsOwner) recordGrowth(c *statepb.RecordGrowth) *statepb.Result {
 		p := *old
 		span := conversion.Span{From: id.Offset(item.From), To: id.Offset(item.To), Bytes: item.Bytes}
 		p.Growth = old.Growth.With(span).Retained(id.Offset(item.LogStart))
+		s.storePartition(t, item.Partition, &p)
+	}
+	for _, item := range c.Known {
+		t, old, refusal := s.partitionByID(item.TopicId, item.Partition)
+		if refusal != nil {
+			continue
+		}
+		var known conversion.Growth
+		for _, step := range item.Steps {
+			known = known.With(conversion.Span{From: known.End(), To: id.Offset(step.End), Bytes: step.Bytes})
+		}
+		p := *old
+		p.Growth = old.Growth.Retained(id.Offset(item.LogStart)).Max(known)
 		s.storePartition(t, item.Partition, &p)
 	}
 	return &statepb.Result{}

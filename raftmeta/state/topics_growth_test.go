@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/conversion"
+	"github.com/barnabas-mq/barnabas/internal/id"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -14,6 +15,9 @@ func grown(topic byte, logStart, from, to, bytes int64) *pb.Command {
 
 func init() {
 	kinds["record_growth"] = func(d drawer) *pb.Command {
+		if d.n("known", 0, 1) == 1 {
+			return known(byte(100*d.n("topic", 1, 2)), 0, conversion.Growth{{End: id.Offset(d.n("end", 0, 9)), Bytes: 44}})
+		}
 		return grown(byte(100*d.n("topic", 1, 2)), int64(d.n("start", 0, 5)), int64(d.n("from", 0, 5)), int64(d.n("to", 0, 9)), 44)
 	}
 }
@@ -76,4 +80,21 @@ func TestGrowthSurvivesRestoreAndUndelete(t *testing.T) {
 	f.s = roundTrip(t, f.s)
 	f.ok(undelete(1, false))
 	f.wantGrowth("undeleted", "copy", twoSteps)
+}
+
+func known(topic byte, logStart id.Offset, g conversion.Growth) *pb.Command {
+	return KnownGrowthCommands([]*pb.KnownGrowth{KnownGrowth(TopicIDPartition{Topic: id.TopicID(topicID(topic))}, logStart, g)})[0]
+}
+
+func TestKnownGrowthCountsOnce(t *testing.T) {
+	f := newFixture(t)
+	f.begin()
+	f.ok(mkTopic("t", 1, []int32{1}))
+	for _, g := range []conversion.Growth{twoSteps[1:], twoSteps, twoSteps[:1], twoSteps} {
+		f.ok(known(1, 0, g))
+	}
+	f.ok(known(2, 0, conversion.Growth{{End: 30, Bytes: 1000}}))
+	f.wantGrowth("after reports of whole and partial replicas, and one about an unknown topic", "t", twoSteps)
+	f.ok(known(1, 10, twoSteps[1:]))
+	f.wantGrowth("after a deletion", "t", twoSteps[1:])
 }

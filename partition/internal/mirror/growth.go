@@ -17,7 +17,7 @@ import (
 // leader therefore measures what it appends, and adds that to the metadata once a second. A promotion
 // adds the rest. Records that nobody has recorded, because their leader failed or the feature level
 // was too low, are assumed to have grown like the next response. A barnabas source has converted its
-// records already, and reports their growth with its metadata.
+// records already, and reports their growth with its metadata, possibly long after they were copied.
 
 // growthMeter is what a sink has measured.
 type growthMeter struct {
@@ -70,11 +70,24 @@ func (s *sink) measureGrowth(snap replica.Snapshot, response []byte, decodedByte
 		s.growth = growthMeter{}
 	}
 	s.growth.measured = point{snap.Epoch, span.To}
-	span.Bytes += s.sourceGrowth.From(span.From) - s.sourceGrowth.From(span.To)
-	if hasOld || span.Bytes > 0 {
+	if hasOld {
 		s.growth.add(span)
 	}
 	return nil
+}
+
+// inherited returns the source's growth of the offsets [start, end). The caller holds s.mu.
+func (s *sink) inherited(start, end id.Offset) conversion.Growth {
+	return s.sourceGrowth.Truncated(end).Retained(start)
+}
+
+// unrecordedGrowth returns what a promotion must add for a log with the offsets [start, end). The caller holds s.mu.
+func (s *sink) unrecordedGrowth(start, end id.Offset) conversion.Span {
+	inherited, recorded := s.inherited(start, end), s.replica.Meta.Growth()
+	if missing := inherited.From(start) - recorded.From(start); missing > 0 {
+		return conversion.Span{From: max(recorded.End(), start), To: inherited.End(), Bytes: missing}
+	}
+	return s.growth.within(start, end)
 }
 
 // sizeFrom returns the size of the records from an offset on. If some are evicted, it includes all remote ones.
@@ -126,24 +139,28 @@ func (l *link) recordGrowth(ctx context.Context) {
 
 func (l *link) proposeGrowth(ctx context.Context) error {
 	var items []*statepb.PartitionGrowth
+	var known []*statepb.KnownGrowth
 	proposed := map[*sink]conversion.Span{}
 	for _, s := range l.current() {
-		s.mu.Lock()
-		meter := s.growth
-		s.mu.Unlock()
 		r := s.replica
 		snap, err := r.BeginRead(-1)
 		if err != nil {
 			continue // it no longer leads
 		}
 		start := r.Meta.ClientStart(snap.Log.LogStart())
+		s.mu.Lock()
+		meter, inherited := s.growth, s.inherited(start, snap.Log.LogEnd())
+		s.mu.Unlock()
+		if !r.Meta.Growth().Covers(inherited) {
+			known = append(known, state.KnownGrowth(r.Key(), start, inherited))
+		}
 		if span := meter.within(start, snap.Log.LogEnd()); !span.IsEmpty() {
 			proposed[s] = meter.unrecorded
 			items = append(items, &statepb.PartitionGrowth{TopicId: r.TopicID[:], Partition: r.ID.Partition, LogStart: int64(start),
 				From: int64(span.From), To: int64(span.To), Bytes: span.Bytes})
 		}
 	}
-	for _, cmd := range state.GrowthCommands(items) {
+	for _, cmd := range append(state.GrowthCommands(items), state.KnownGrowthCommands(known)...) {
 		_, err := propose(ctx, l.env, cmd)
 		if err != nil {
 			return err

@@ -340,7 +340,7 @@ func (s *sink) status() (Status, bool) {
 	start := s.replica.Meta.ClientStart(snap.Log.LogStart())
 	st.Start, st.Retaining = max(start, s.skipTo), start < s.sourceStart
 	st.Unverified, st.RolledBack = s.gaps.unverified > 0, failingOver && s.rolledBack == wanted
-	st.Growth = s.growth.within(start, st.End)
+	st.Growth = s.unrecordedGrowth(start, st.End)
 	if conf := s.replica.Config(); conf.Deletes {
 		st.SizeLimit = max(conf.RetentionBytes, 0)
 	}

@@ -9545,10 +9545,10 @@ func (x *MirrorEpoch) GetLeaderEpoch() int32 {
 	return 0
 }
 
-// RecordGrowth adds to the growth of mirrored partitions. It skips other partitions, and offsets that are recorded already.
 type RecordGrowth struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Partitions    []*PartitionGrowth     `protobuf:"bytes,1,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	Partitions    []*PartitionGrowth     `protobuf:"bytes,1,rep,name=partitions,proto3" json:"partitions,omitempty"` // added to mirrored partitions, except at offsets that are recorded already
+	Known         []*KnownGrowth         `protobuf:"bytes,2,rep,name=known,proto3" json:"known,omitempty"`           // replaces the growth of any partition where that is lower
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9590,6 +9590,134 @@ func (x *RecordGrowth) GetPartitions() []*PartitionGrowth {
 	return nil
 }
 
+func (x *RecordGrowth) GetKnown() []*KnownGrowth {
+	if x != nil {
+		return x.Known
+	}
+	return nil
+}
+
+// KnownGrowth is the whole growth of a partition, according to a replica's files or a mirror's source.
+type KnownGrowth struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TopicId       []byte                 `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	Partition     int32                  `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	Steps         []*GrowthStep          `protobuf:"bytes,3,rep,name=steps,proto3" json:"steps,omitempty"`
+	LogStart      int64                  `protobuf:"varint,4,opt,name=log_start,json=logStart,proto3" json:"log_start,omitempty"` // growth below it is forgotten
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KnownGrowth) Reset() {
+	*x = KnownGrowth{}
+	mi := &file_state_proto_msgTypes[110]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KnownGrowth) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KnownGrowth) ProtoMessage() {}
+
+func (x *KnownGrowth) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[110]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KnownGrowth.ProtoReflect.Descriptor instead.
+func (*KnownGrowth) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{110}
+}
+
+func (x *KnownGrowth) GetTopicId() []byte {
+	if x != nil {
+		return x.TopicId
+	}
+	return nil
+}
+
+func (x *KnownGrowth) GetPartition() int32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *KnownGrowth) GetSteps() []*GrowthStep {
+	if x != nil {
+		return x.Steps
+	}
+	return nil
+}
+
+func (x *KnownGrowth) GetLogStart() int64 {
+	if x != nil {
+		return x.LogStart
+	}
+	return 0
+}
+
+type GrowthStep struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	End           int64                  `protobuf:"varint,1,opt,name=end,proto3" json:"end,omitempty"`
+	Bytes         int64                  `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GrowthStep) Reset() {
+	*x = GrowthStep{}
+	mi := &file_state_proto_msgTypes[111]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GrowthStep) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GrowthStep) ProtoMessage() {}
+
+func (x *GrowthStep) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[111]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GrowthStep.ProtoReflect.Descriptor instead.
+func (*GrowthStep) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{111}
+}
+
+func (x *GrowthStep) GetEnd() int64 {
+	if x != nil {
+		return x.End
+	}
+	return 0
+}
+
+func (x *GrowthStep) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
 // PartitionGrowth says that conversion from an old message format has added bytes to the records at the offsets [from, to).
 type PartitionGrowth struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -9605,7 +9733,7 @@ type PartitionGrowth struct {
 
 func (x *PartitionGrowth) Reset() {
 	*x = PartitionGrowth{}
-	mi := &file_state_proto_msgTypes[110]
+	mi := &file_state_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9617,7 +9745,7 @@ func (x *PartitionGrowth) String() string {
 func (*PartitionGrowth) ProtoMessage() {}
 
 func (x *PartitionGrowth) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[110]
+	mi := &file_state_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9630,7 +9758,7 @@ func (x *PartitionGrowth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionGrowth.ProtoReflect.Descriptor instead.
 func (*PartitionGrowth) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{110}
+	return file_state_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *PartitionGrowth) GetTopicId() []byte {
@@ -9686,7 +9814,7 @@ type RequestRewind struct {
 
 func (x *RequestRewind) Reset() {
 	*x = RequestRewind{}
-	mi := &file_state_proto_msgTypes[111]
+	mi := &file_state_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9698,7 +9826,7 @@ func (x *RequestRewind) String() string {
 func (*RequestRewind) ProtoMessage() {}
 
 func (x *RequestRewind) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[111]
+	mi := &file_state_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9711,7 +9839,7 @@ func (x *RequestRewind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestRewind.ProtoReflect.Descriptor instead.
 func (*RequestRewind) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{111}
+	return file_state_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *RequestRewind) GetMirror() string {
@@ -9746,7 +9874,7 @@ type CompleteRewind struct {
 
 func (x *CompleteRewind) Reset() {
 	*x = CompleteRewind{}
-	mi := &file_state_proto_msgTypes[112]
+	mi := &file_state_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9758,7 +9886,7 @@ func (x *CompleteRewind) String() string {
 func (*CompleteRewind) ProtoMessage() {}
 
 func (x *CompleteRewind) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[112]
+	mi := &file_state_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9771,7 +9899,7 @@ func (x *CompleteRewind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteRewind.ProtoReflect.Descriptor instead.
 func (*CompleteRewind) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{112}
+	return file_state_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *CompleteRewind) GetTopicId() []byte {
@@ -9852,7 +9980,7 @@ type MirrorOffsets struct {
 
 func (x *MirrorOffsets) Reset() {
 	*x = MirrorOffsets{}
-	mi := &file_state_proto_msgTypes[113]
+	mi := &file_state_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9864,7 +9992,7 @@ func (x *MirrorOffsets) String() string {
 func (*MirrorOffsets) ProtoMessage() {}
 
 func (x *MirrorOffsets) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[113]
+	mi := &file_state_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9877,7 +10005,7 @@ func (x *MirrorOffsets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorOffsets.ProtoReflect.Descriptor instead.
 func (*MirrorOffsets) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{113}
+	return file_state_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *MirrorOffsets) GetMirror() string {
@@ -9934,7 +10062,7 @@ type SetMirrorCheckpoint struct {
 
 func (x *SetMirrorCheckpoint) Reset() {
 	*x = SetMirrorCheckpoint{}
-	mi := &file_state_proto_msgTypes[114]
+	mi := &file_state_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9946,7 +10074,7 @@ func (x *SetMirrorCheckpoint) String() string {
 func (*SetMirrorCheckpoint) ProtoMessage() {}
 
 func (x *SetMirrorCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[114]
+	mi := &file_state_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9959,7 +10087,7 @@ func (x *SetMirrorCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMirrorCheckpoint.ProtoReflect.Descriptor instead.
 func (*SetMirrorCheckpoint) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{114}
+	return file_state_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *SetMirrorCheckpoint) GetMirror() string {
@@ -9998,7 +10126,7 @@ type MirrorCheckpoint struct {
 
 func (x *MirrorCheckpoint) Reset() {
 	*x = MirrorCheckpoint{}
-	mi := &file_state_proto_msgTypes[115]
+	mi := &file_state_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10010,7 +10138,7 @@ func (x *MirrorCheckpoint) String() string {
 func (*MirrorCheckpoint) ProtoMessage() {}
 
 func (x *MirrorCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[115]
+	mi := &file_state_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10023,7 +10151,7 @@ func (x *MirrorCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorCheckpoint.ProtoReflect.Descriptor instead.
 func (*MirrorCheckpoint) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{115}
+	return file_state_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *MirrorCheckpoint) GetTimeMs() int64 {
@@ -10079,7 +10207,7 @@ type CheckpointTopic struct {
 
 func (x *CheckpointTopic) Reset() {
 	*x = CheckpointTopic{}
-	mi := &file_state_proto_msgTypes[116]
+	mi := &file_state_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10091,7 +10219,7 @@ func (x *CheckpointTopic) String() string {
 func (*CheckpointTopic) ProtoMessage() {}
 
 func (x *CheckpointTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[116]
+	mi := &file_state_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10104,7 +10232,7 @@ func (x *CheckpointTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointTopic.ProtoReflect.Descriptor instead.
 func (*CheckpointTopic) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{116}
+	return file_state_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *CheckpointTopic) GetName() string {
@@ -10139,7 +10267,7 @@ type CheckpointPartition struct {
 
 func (x *CheckpointPartition) Reset() {
 	*x = CheckpointPartition{}
-	mi := &file_state_proto_msgTypes[117]
+	mi := &file_state_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10151,7 +10279,7 @@ func (x *CheckpointPartition) String() string {
 func (*CheckpointPartition) ProtoMessage() {}
 
 func (x *CheckpointPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[117]
+	mi := &file_state_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10164,7 +10292,7 @@ func (x *CheckpointPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointPartition.ProtoReflect.Descriptor instead.
 func (*CheckpointPartition) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{117}
+	return file_state_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *CheckpointPartition) GetStart() int64 {
@@ -10200,7 +10328,7 @@ type TrackMirrorAcls struct {
 
 func (x *TrackMirrorAcls) Reset() {
 	*x = TrackMirrorAcls{}
-	mi := &file_state_proto_msgTypes[118]
+	mi := &file_state_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10212,7 +10340,7 @@ func (x *TrackMirrorAcls) String() string {
 func (*TrackMirrorAcls) ProtoMessage() {}
 
 func (x *TrackMirrorAcls) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[118]
+	mi := &file_state_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10225,7 +10353,7 @@ func (x *TrackMirrorAcls) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrackMirrorAcls.ProtoReflect.Descriptor instead.
 func (*TrackMirrorAcls) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{118}
+	return file_state_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *TrackMirrorAcls) GetMirror() string {
@@ -10258,7 +10386,7 @@ type BackupBarrier struct {
 
 func (x *BackupBarrier) Reset() {
 	*x = BackupBarrier{}
-	mi := &file_state_proto_msgTypes[119]
+	mi := &file_state_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10270,7 +10398,7 @@ func (x *BackupBarrier) String() string {
 func (*BackupBarrier) ProtoMessage() {}
 
 func (x *BackupBarrier) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[119]
+	mi := &file_state_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10283,7 +10411,7 @@ func (x *BackupBarrier) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupBarrier.ProtoReflect.Descriptor instead.
 func (*BackupBarrier) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{119}
+	return file_state_proto_rawDescGZIP(), []int{121}
 }
 
 // SetBackupState replaces the BackupState. It is STALE unless state.version is the current one.
@@ -10296,7 +10424,7 @@ type SetBackupState struct {
 
 func (x *SetBackupState) Reset() {
 	*x = SetBackupState{}
-	mi := &file_state_proto_msgTypes[120]
+	mi := &file_state_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10308,7 +10436,7 @@ func (x *SetBackupState) String() string {
 func (*SetBackupState) ProtoMessage() {}
 
 func (x *SetBackupState) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[120]
+	mi := &file_state_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10321,7 +10449,7 @@ func (x *SetBackupState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetBackupState.ProtoReflect.Descriptor instead.
 func (*SetBackupState) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{120}
+	return file_state_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *SetBackupState) GetState() *BackupState {
@@ -10359,7 +10487,7 @@ type BackupState struct {
 
 func (x *BackupState) Reset() {
 	*x = BackupState{}
-	mi := &file_state_proto_msgTypes[121]
+	mi := &file_state_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10371,7 +10499,7 @@ func (x *BackupState) String() string {
 func (*BackupState) ProtoMessage() {}
 
 func (x *BackupState) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[121]
+	mi := &file_state_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10384,7 +10512,7 @@ func (x *BackupState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupState.ProtoReflect.Descriptor instead.
 func (*BackupState) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{121}
+	return file_state_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *BackupState) GetVersion() uint64 {
@@ -10526,7 +10654,7 @@ type LostRecords struct {
 
 func (x *LostRecords) Reset() {
 	*x = LostRecords{}
-	mi := &file_state_proto_msgTypes[122]
+	mi := &file_state_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10538,7 +10666,7 @@ func (x *LostRecords) String() string {
 func (*LostRecords) ProtoMessage() {}
 
 func (x *LostRecords) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[122]
+	mi := &file_state_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10551,7 +10679,7 @@ func (x *LostRecords) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostRecords.ProtoReflect.Descriptor instead.
 func (*LostRecords) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{122}
+	return file_state_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *LostRecords) GetPoint() string {
@@ -10587,7 +10715,7 @@ type LostTiers struct {
 
 func (x *LostTiers) Reset() {
 	*x = LostTiers{}
-	mi := &file_state_proto_msgTypes[123]
+	mi := &file_state_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10599,7 +10727,7 @@ func (x *LostTiers) String() string {
 func (*LostTiers) ProtoMessage() {}
 
 func (x *LostTiers) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[123]
+	mi := &file_state_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10612,7 +10740,7 @@ func (x *LostTiers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostTiers.ProtoReflect.Descriptor instead.
 func (*LostTiers) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{123}
+	return file_state_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *LostTiers) GetRecovery() uint64 {
@@ -10640,7 +10768,7 @@ type LostTier struct {
 
 func (x *LostTier) Reset() {
 	*x = LostTier{}
-	mi := &file_state_proto_msgTypes[124]
+	mi := &file_state_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10652,7 +10780,7 @@ func (x *LostTier) String() string {
 func (*LostTier) ProtoMessage() {}
 
 func (x *LostTier) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[124]
+	mi := &file_state_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10665,7 +10793,7 @@ func (x *LostTier) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostTier.ProtoReflect.Descriptor instead.
 func (*LostTier) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{124}
+	return file_state_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *LostTier) GetTopicId() []byte {
@@ -10699,7 +10827,7 @@ type AllowRestoreGaps struct {
 
 func (x *AllowRestoreGaps) Reset() {
 	*x = AllowRestoreGaps{}
-	mi := &file_state_proto_msgTypes[125]
+	mi := &file_state_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10711,7 +10839,7 @@ func (x *AllowRestoreGaps) String() string {
 func (*AllowRestoreGaps) ProtoMessage() {}
 
 func (x *AllowRestoreGaps) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[125]
+	mi := &file_state_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10724,7 +10852,7 @@ func (x *AllowRestoreGaps) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllowRestoreGaps.ProtoReflect.Descriptor instead.
 func (*AllowRestoreGaps) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{125}
+	return file_state_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *AllowRestoreGaps) GetTopicIds() [][]byte {
@@ -10748,7 +10876,7 @@ type RecordRestoreGap struct {
 
 func (x *RecordRestoreGap) Reset() {
 	*x = RecordRestoreGap{}
-	mi := &file_state_proto_msgTypes[126]
+	mi := &file_state_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10760,7 +10888,7 @@ func (x *RecordRestoreGap) String() string {
 func (*RecordRestoreGap) ProtoMessage() {}
 
 func (x *RecordRestoreGap) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[126]
+	mi := &file_state_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10773,7 +10901,7 @@ func (x *RecordRestoreGap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordRestoreGap.ProtoReflect.Descriptor instead.
 func (*RecordRestoreGap) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{126}
+	return file_state_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *RecordRestoreGap) GetTopicId() []byte {
@@ -10826,7 +10954,7 @@ type Tier struct {
 
 func (x *Tier) Reset() {
 	*x = Tier{}
-	mi := &file_state_proto_msgTypes[127]
+	mi := &file_state_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10838,7 +10966,7 @@ func (x *Tier) String() string {
 func (*Tier) ProtoMessage() {}
 
 func (x *Tier) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[127]
+	mi := &file_state_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10851,7 +10979,7 @@ func (x *Tier) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tier.ProtoReflect.Descriptor instead.
 func (*Tier) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{127}
+	return file_state_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *Tier) GetStart() int64 {
@@ -10906,7 +11034,7 @@ type CommitTiers struct {
 
 func (x *CommitTiers) Reset() {
 	*x = CommitTiers{}
-	mi := &file_state_proto_msgTypes[128]
+	mi := &file_state_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10918,7 +11046,7 @@ func (x *CommitTiers) String() string {
 func (*CommitTiers) ProtoMessage() {}
 
 func (x *CommitTiers) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[128]
+	mi := &file_state_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10931,7 +11059,7 @@ func (x *CommitTiers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitTiers.ProtoReflect.Descriptor instead.
 func (*CommitTiers) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{128}
+	return file_state_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *CommitTiers) GetPartitions() []*TierCommit {
@@ -10958,7 +11086,7 @@ type TierCommit struct {
 
 func (x *TierCommit) Reset() {
 	*x = TierCommit{}
-	mi := &file_state_proto_msgTypes[129]
+	mi := &file_state_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10970,7 +11098,7 @@ func (x *TierCommit) String() string {
 func (*TierCommit) ProtoMessage() {}
 
 func (x *TierCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[129]
+	mi := &file_state_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10983,7 +11111,7 @@ func (x *TierCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TierCommit.ProtoReflect.Descriptor instead.
 func (*TierCommit) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{129}
+	return file_state_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *TierCommit) GetTopicId() []byte {
@@ -11045,7 +11173,7 @@ type AdvanceTierStarts struct {
 
 func (x *AdvanceTierStarts) Reset() {
 	*x = AdvanceTierStarts{}
-	mi := &file_state_proto_msgTypes[130]
+	mi := &file_state_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11057,7 +11185,7 @@ func (x *AdvanceTierStarts) String() string {
 func (*AdvanceTierStarts) ProtoMessage() {}
 
 func (x *AdvanceTierStarts) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[130]
+	mi := &file_state_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11070,7 +11198,7 @@ func (x *AdvanceTierStarts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceTierStarts.ProtoReflect.Descriptor instead.
 func (*AdvanceTierStarts) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{130}
+	return file_state_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *AdvanceTierStarts) GetPartitions() []*TierStart {
@@ -11096,7 +11224,7 @@ type TierStart struct {
 
 func (x *TierStart) Reset() {
 	*x = TierStart{}
-	mi := &file_state_proto_msgTypes[131]
+	mi := &file_state_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11108,7 +11236,7 @@ func (x *TierStart) String() string {
 func (*TierStart) ProtoMessage() {}
 
 func (x *TierStart) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[131]
+	mi := &file_state_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11121,7 +11249,7 @@ func (x *TierStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TierStart.ProtoReflect.Descriptor instead.
 func (*TierStart) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{131}
+	return file_state_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *TierStart) GetTopicId() []byte {
@@ -11181,7 +11309,7 @@ type RestoreBackup struct {
 
 func (x *RestoreBackup) Reset() {
 	*x = RestoreBackup{}
-	mi := &file_state_proto_msgTypes[132]
+	mi := &file_state_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11193,7 +11321,7 @@ func (x *RestoreBackup) String() string {
 func (*RestoreBackup) ProtoMessage() {}
 
 func (x *RestoreBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[132]
+	mi := &file_state_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11206,7 +11334,7 @@ func (x *RestoreBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreBackup.ProtoReflect.Descriptor instead.
 func (*RestoreBackup) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{132}
+	return file_state_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *RestoreBackup) GetPoint() string {
@@ -11263,7 +11391,7 @@ type RestoredTopic struct {
 
 func (x *RestoredTopic) Reset() {
 	*x = RestoredTopic{}
-	mi := &file_state_proto_msgTypes[133]
+	mi := &file_state_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11275,7 +11403,7 @@ func (x *RestoredTopic) String() string {
 func (*RestoredTopic) ProtoMessage() {}
 
 func (x *RestoredTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[133]
+	mi := &file_state_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11288,7 +11416,7 @@ func (x *RestoredTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredTopic.ProtoReflect.Descriptor instead.
 func (*RestoredTopic) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{133}
+	return file_state_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *RestoredTopic) GetSource() string {
@@ -11336,7 +11464,7 @@ type RestoredPartition struct {
 
 func (x *RestoredPartition) Reset() {
 	*x = RestoredPartition{}
-	mi := &file_state_proto_msgTypes[134]
+	mi := &file_state_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11348,7 +11476,7 @@ func (x *RestoredPartition) String() string {
 func (*RestoredPartition) ProtoMessage() {}
 
 func (x *RestoredPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[134]
+	mi := &file_state_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11361,7 +11489,7 @@ func (x *RestoredPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredPartition.ProtoReflect.Descriptor instead.
 func (*RestoredPartition) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{134}
+	return file_state_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *RestoredPartition) GetReplicas() []int32 {
@@ -11433,7 +11561,7 @@ type ReplicasRestored struct {
 
 func (x *ReplicasRestored) Reset() {
 	*x = ReplicasRestored{}
-	mi := &file_state_proto_msgTypes[135]
+	mi := &file_state_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11445,7 +11573,7 @@ func (x *ReplicasRestored) String() string {
 func (*ReplicasRestored) ProtoMessage() {}
 
 func (x *ReplicasRestored) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[135]
+	mi := &file_state_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11458,7 +11586,7 @@ func (x *ReplicasRestored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicasRestored.ProtoReflect.Descriptor instead.
 func (*ReplicasRestored) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{135}
+	return file_state_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *ReplicasRestored) GetBroker() int32 {
@@ -11492,7 +11620,7 @@ type Annotate struct {
 
 func (x *Annotate) Reset() {
 	*x = Annotate{}
-	mi := &file_state_proto_msgTypes[136]
+	mi := &file_state_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11504,7 +11632,7 @@ func (x *Annotate) String() string {
 func (*Annotate) ProtoMessage() {}
 
 func (x *Annotate) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[136]
+	mi := &file_state_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11517,7 +11645,7 @@ func (x *Annotate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Annotate.ProtoReflect.Descriptor instead.
 func (*Annotate) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{136}
+	return file_state_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *Annotate) GetNote() string {
@@ -12292,11 +12420,21 @@ const file_state_proto_rawDesc = "" +
 	"\vMirrorEpoch\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12!\n" +
-	"\fleader_epoch\x18\x03 \x01(\x05R\vleaderEpoch\"R\n" +
+	"\fleader_epoch\x18\x03 \x01(\x05R\vleaderEpoch\"\x88\x01\n" +
 	"\fRecordGrowth\x12B\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v2\".barnabas.state.v1.PartitionGrowthR\n" +
-	"partitions\"\xa1\x01\n" +
+	"partitions\x124\n" +
+	"\x05known\x18\x02 \x03(\v2\x1e.barnabas.state.v1.KnownGrowthR\x05known\"\x98\x01\n" +
+	"\vKnownGrowth\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\x05R\tpartition\x123\n" +
+	"\x05steps\x18\x03 \x03(\v2\x1d.barnabas.state.v1.GrowthStepR\x05steps\x12\x1b\n" +
+	"\tlog_start\x18\x04 \x01(\x03R\blogStart\"4\n" +
+	"\n" +
+	"GrowthStep\x12\x10\n" +
+	"\x03end\x18\x01 \x01(\x03R\x03end\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\"\xa1\x01\n" +
 	"\x0fPartitionGrowth\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x12\n" +
@@ -12548,7 +12686,7 @@ func file_state_proto_rawDescGZIP() []byte {
 }
 
 var file_state_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_state_proto_msgTypes = make([]protoimpl.MessageInfo, 137)
+var file_state_proto_msgTypes = make([]protoimpl.MessageInfo, 139)
 var file_state_proto_goTypes = []any{
 	(Code)(0),                      // 0: barnabas.state.v1.Code
 	(OffsetOrigin)(0),              // 1: barnabas.state.v1.OffsetOrigin
@@ -12665,33 +12803,35 @@ var file_state_proto_goTypes = []any{
 	(*RaiseMirrorEpochs)(nil),      // 112: barnabas.state.v1.RaiseMirrorEpochs
 	(*MirrorEpoch)(nil),            // 113: barnabas.state.v1.MirrorEpoch
 	(*RecordGrowth)(nil),           // 114: barnabas.state.v1.RecordGrowth
-	(*PartitionGrowth)(nil),        // 115: barnabas.state.v1.PartitionGrowth
-	(*RequestRewind)(nil),          // 116: barnabas.state.v1.RequestRewind
-	(*CompleteRewind)(nil),         // 117: barnabas.state.v1.CompleteRewind
-	(*MirrorOffsets)(nil),          // 118: barnabas.state.v1.MirrorOffsets
-	(*SetMirrorCheckpoint)(nil),    // 119: barnabas.state.v1.SetMirrorCheckpoint
-	(*MirrorCheckpoint)(nil),       // 120: barnabas.state.v1.MirrorCheckpoint
-	(*CheckpointTopic)(nil),        // 121: barnabas.state.v1.CheckpointTopic
-	(*CheckpointPartition)(nil),    // 122: barnabas.state.v1.CheckpointPartition
-	(*TrackMirrorAcls)(nil),        // 123: barnabas.state.v1.TrackMirrorAcls
-	(*BackupBarrier)(nil),          // 124: barnabas.state.v1.BackupBarrier
-	(*SetBackupState)(nil),         // 125: barnabas.state.v1.SetBackupState
-	(*BackupState)(nil),            // 126: barnabas.state.v1.BackupState
-	(*LostRecords)(nil),            // 127: barnabas.state.v1.LostRecords
-	(*LostTiers)(nil),              // 128: barnabas.state.v1.LostTiers
-	(*LostTier)(nil),               // 129: barnabas.state.v1.LostTier
-	(*AllowRestoreGaps)(nil),       // 130: barnabas.state.v1.AllowRestoreGaps
-	(*RecordRestoreGap)(nil),       // 131: barnabas.state.v1.RecordRestoreGap
-	(*Tier)(nil),                   // 132: barnabas.state.v1.Tier
-	(*CommitTiers)(nil),            // 133: barnabas.state.v1.CommitTiers
-	(*TierCommit)(nil),             // 134: barnabas.state.v1.TierCommit
-	(*AdvanceTierStarts)(nil),      // 135: barnabas.state.v1.AdvanceTierStarts
-	(*TierStart)(nil),              // 136: barnabas.state.v1.TierStart
-	(*RestoreBackup)(nil),          // 137: barnabas.state.v1.RestoreBackup
-	(*RestoredTopic)(nil),          // 138: barnabas.state.v1.RestoredTopic
-	(*RestoredPartition)(nil),      // 139: barnabas.state.v1.RestoredPartition
-	(*ReplicasRestored)(nil),       // 140: barnabas.state.v1.ReplicasRestored
-	(*Annotate)(nil),               // 141: barnabas.state.v1.Annotate
+	(*KnownGrowth)(nil),            // 115: barnabas.state.v1.KnownGrowth
+	(*GrowthStep)(nil),             // 116: barnabas.state.v1.GrowthStep
+	(*PartitionGrowth)(nil),        // 117: barnabas.state.v1.PartitionGrowth
+	(*RequestRewind)(nil),          // 118: barnabas.state.v1.RequestRewind
+	(*CompleteRewind)(nil),         // 119: barnabas.state.v1.CompleteRewind
+	(*MirrorOffsets)(nil),          // 120: barnabas.state.v1.MirrorOffsets
+	(*SetMirrorCheckpoint)(nil),    // 121: barnabas.state.v1.SetMirrorCheckpoint
+	(*MirrorCheckpoint)(nil),       // 122: barnabas.state.v1.MirrorCheckpoint
+	(*CheckpointTopic)(nil),        // 123: barnabas.state.v1.CheckpointTopic
+	(*CheckpointPartition)(nil),    // 124: barnabas.state.v1.CheckpointPartition
+	(*TrackMirrorAcls)(nil),        // 125: barnabas.state.v1.TrackMirrorAcls
+	(*BackupBarrier)(nil),          // 126: barnabas.state.v1.BackupBarrier
+	(*SetBackupState)(nil),         // 127: barnabas.state.v1.SetBackupState
+	(*BackupState)(nil),            // 128: barnabas.state.v1.BackupState
+	(*LostRecords)(nil),            // 129: barnabas.state.v1.LostRecords
+	(*LostTiers)(nil),              // 130: barnabas.state.v1.LostTiers
+	(*LostTier)(nil),               // 131: barnabas.state.v1.LostTier
+	(*AllowRestoreGaps)(nil),       // 132: barnabas.state.v1.AllowRestoreGaps
+	(*RecordRestoreGap)(nil),       // 133: barnabas.state.v1.RecordRestoreGap
+	(*Tier)(nil),                   // 134: barnabas.state.v1.Tier
+	(*CommitTiers)(nil),            // 135: barnabas.state.v1.CommitTiers
+	(*TierCommit)(nil),             // 136: barnabas.state.v1.TierCommit
+	(*AdvanceTierStarts)(nil),      // 137: barnabas.state.v1.AdvanceTierStarts
+	(*TierStart)(nil),              // 138: barnabas.state.v1.TierStart
+	(*RestoreBackup)(nil),          // 139: barnabas.state.v1.RestoreBackup
+	(*RestoredTopic)(nil),          // 140: barnabas.state.v1.RestoredTopic
+	(*RestoredPartition)(nil),      // 141: barnabas.state.v1.RestoredPartition
+	(*ReplicasRestored)(nil),       // 142: barnabas.state.v1.ReplicasRestored
+	(*Annotate)(nil),               // 143: barnabas.state.v1.Annotate
 }
 var file_state_proto_depIdxs = []int32{
 	6,   // 0: barnabas.state.v1.Entry.commands:type_name -> barnabas.state.v1.Command
@@ -12741,7 +12881,7 @@ var file_state_proto_depIdxs = []int32{
 	94,  // 44: barnabas.state.v1.Command.fence_fetches:type_name -> barnabas.state.v1.FenceFetches
 	64,  // 45: barnabas.state.v1.Command.expire_offsets:type_name -> barnabas.state.v1.ExpireOffsets
 	95,  // 46: barnabas.state.v1.Command.explain_refusal:type_name -> barnabas.state.v1.ExplainRefusal
-	141, // 47: barnabas.state.v1.Command.annotate:type_name -> barnabas.state.v1.Annotate
+	143, // 47: barnabas.state.v1.Command.annotate:type_name -> barnabas.state.v1.Annotate
 	99,  // 48: barnabas.state.v1.Command.init_transactional_id:type_name -> barnabas.state.v1.InitTransactionalId
 	100, // 49: barnabas.state.v1.Command.add_to_transaction:type_name -> barnabas.state.v1.AddToTransaction
 	101, // 50: barnabas.state.v1.Command.stage_offsets:type_name -> barnabas.state.v1.StageOffsets
@@ -12761,22 +12901,22 @@ var file_state_proto_depIdxs = []int32{
 	109, // 64: barnabas.state.v1.Command.mirror_topic:type_name -> barnabas.state.v1.MirrorTopic
 	110, // 65: barnabas.state.v1.Command.promote_topics:type_name -> barnabas.state.v1.PromoteTopics
 	112, // 66: barnabas.state.v1.Command.raise_mirror_epochs:type_name -> barnabas.state.v1.RaiseMirrorEpochs
-	116, // 67: barnabas.state.v1.Command.request_rewind:type_name -> barnabas.state.v1.RequestRewind
-	117, // 68: barnabas.state.v1.Command.complete_rewind:type_name -> barnabas.state.v1.CompleteRewind
-	118, // 69: barnabas.state.v1.Command.mirror_offsets:type_name -> barnabas.state.v1.MirrorOffsets
-	123, // 70: barnabas.state.v1.Command.track_mirror_acls:type_name -> barnabas.state.v1.TrackMirrorAcls
-	119, // 71: barnabas.state.v1.Command.set_mirror_checkpoint:type_name -> barnabas.state.v1.SetMirrorCheckpoint
+	118, // 67: barnabas.state.v1.Command.request_rewind:type_name -> barnabas.state.v1.RequestRewind
+	119, // 68: barnabas.state.v1.Command.complete_rewind:type_name -> barnabas.state.v1.CompleteRewind
+	120, // 69: barnabas.state.v1.Command.mirror_offsets:type_name -> barnabas.state.v1.MirrorOffsets
+	125, // 70: barnabas.state.v1.Command.track_mirror_acls:type_name -> barnabas.state.v1.TrackMirrorAcls
+	121, // 71: barnabas.state.v1.Command.set_mirror_checkpoint:type_name -> barnabas.state.v1.SetMirrorCheckpoint
 	114, // 72: barnabas.state.v1.Command.record_growth:type_name -> barnabas.state.v1.RecordGrowth
-	124, // 73: barnabas.state.v1.Command.backup_barrier:type_name -> barnabas.state.v1.BackupBarrier
-	125, // 74: barnabas.state.v1.Command.set_backup_state:type_name -> barnabas.state.v1.SetBackupState
-	133, // 75: barnabas.state.v1.Command.commit_tiers:type_name -> barnabas.state.v1.CommitTiers
-	135, // 76: barnabas.state.v1.Command.advance_tier_starts:type_name -> barnabas.state.v1.AdvanceTierStarts
-	137, // 77: barnabas.state.v1.Command.restore_backup:type_name -> barnabas.state.v1.RestoreBackup
-	140, // 78: barnabas.state.v1.Command.replicas_restored:type_name -> barnabas.state.v1.ReplicasRestored
+	126, // 73: barnabas.state.v1.Command.backup_barrier:type_name -> barnabas.state.v1.BackupBarrier
+	127, // 74: barnabas.state.v1.Command.set_backup_state:type_name -> barnabas.state.v1.SetBackupState
+	135, // 75: barnabas.state.v1.Command.commit_tiers:type_name -> barnabas.state.v1.CommitTiers
+	137, // 76: barnabas.state.v1.Command.advance_tier_starts:type_name -> barnabas.state.v1.AdvanceTierStarts
+	139, // 77: barnabas.state.v1.Command.restore_backup:type_name -> barnabas.state.v1.RestoreBackup
+	142, // 78: barnabas.state.v1.Command.replicas_restored:type_name -> barnabas.state.v1.ReplicasRestored
 	84,  // 79: barnabas.state.v1.Command.publish_views:type_name -> barnabas.state.v1.PublishViews
 	87,  // 80: barnabas.state.v1.Command.explain_shared_view:type_name -> barnabas.state.v1.ExplainSharedView
-	130, // 81: barnabas.state.v1.Command.allow_restore_gaps:type_name -> barnabas.state.v1.AllowRestoreGaps
-	131, // 82: barnabas.state.v1.Command.record_restore_gap:type_name -> barnabas.state.v1.RecordRestoreGap
+	132, // 81: barnabas.state.v1.Command.allow_restore_gaps:type_name -> barnabas.state.v1.AllowRestoreGaps
+	133, // 82: barnabas.state.v1.Command.record_restore_gap:type_name -> barnabas.state.v1.RecordRestoreGap
 	86,  // 83: barnabas.state.v1.Command.purge_offsets:type_name -> barnabas.state.v1.PurgeOffsets
 	25,  // 84: barnabas.state.v1.Command.prepare_undelete:type_name -> barnabas.state.v1.UndeleteTopic
 	26,  // 85: barnabas.state.v1.Command.forget_deleted_topics:type_name -> barnabas.state.v1.ForgetDeletedTopics
@@ -12859,32 +12999,34 @@ var file_state_proto_depIdxs = []int32{
 	23,  // 162: barnabas.state.v1.MirrorTopic.topic:type_name -> barnabas.state.v1.CreateTopic
 	111, // 163: barnabas.state.v1.PromoteTopics.topics:type_name -> barnabas.state.v1.PromotedTopic
 	113, // 164: barnabas.state.v1.RaiseMirrorEpochs.partitions:type_name -> barnabas.state.v1.MirrorEpoch
-	115, // 165: barnabas.state.v1.RecordGrowth.partitions:type_name -> barnabas.state.v1.PartitionGrowth
-	69,  // 166: barnabas.state.v1.RequestRewind.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	1,   // 167: barnabas.state.v1.MirrorOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
-	61,  // 168: barnabas.state.v1.MirrorOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	120, // 169: barnabas.state.v1.SetMirrorCheckpoint.checkpoint:type_name -> barnabas.state.v1.MirrorCheckpoint
-	121, // 170: barnabas.state.v1.MirrorCheckpoint.topics:type_name -> barnabas.state.v1.CheckpointTopic
-	118, // 171: barnabas.state.v1.MirrorCheckpoint.groups:type_name -> barnabas.state.v1.MirrorOffsets
-	122, // 172: barnabas.state.v1.CheckpointTopic.partitions:type_name -> barnabas.state.v1.CheckpointPartition
-	126, // 173: barnabas.state.v1.SetBackupState.state:type_name -> barnabas.state.v1.BackupState
-	4,   // 174: barnabas.state.v1.BackupState.mode:type_name -> barnabas.state.v1.BackupMode
-	127, // 175: barnabas.state.v1.BackupState.lost_records:type_name -> barnabas.state.v1.LostRecords
-	128, // 176: barnabas.state.v1.BackupState.lost_tiers:type_name -> barnabas.state.v1.LostTiers
-	129, // 177: barnabas.state.v1.LostTiers.partitions:type_name -> barnabas.state.v1.LostTier
-	134, // 178: barnabas.state.v1.CommitTiers.partitions:type_name -> barnabas.state.v1.TierCommit
-	132, // 179: barnabas.state.v1.TierCommit.tier:type_name -> barnabas.state.v1.Tier
-	136, // 180: barnabas.state.v1.AdvanceTierStarts.partitions:type_name -> barnabas.state.v1.TierStart
-	138, // 181: barnabas.state.v1.RestoreBackup.topics:type_name -> barnabas.state.v1.RestoredTopic
-	126, // 182: barnabas.state.v1.RestoreBackup.backup:type_name -> barnabas.state.v1.BackupState
-	139, // 183: barnabas.state.v1.RestoredTopic.partitions:type_name -> barnabas.state.v1.RestoredPartition
-	132, // 184: barnabas.state.v1.RestoredPartition.tier:type_name -> barnabas.state.v1.Tier
-	69,  // 185: barnabas.state.v1.ReplicasRestored.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	186, // [186:186] is the sub-list for method output_type
-	186, // [186:186] is the sub-list for method input_type
-	186, // [186:186] is the sub-list for extension type_name
-	186, // [186:186] is the sub-list for extension extendee
-	0,   // [0:186] is the sub-list for field type_name
+	117, // 165: barnabas.state.v1.RecordGrowth.partitions:type_name -> barnabas.state.v1.PartitionGrowth
+	115, // 166: barnabas.state.v1.RecordGrowth.known:type_name -> barnabas.state.v1.KnownGrowth
+	116, // 167: barnabas.state.v1.KnownGrowth.steps:type_name -> barnabas.state.v1.GrowthStep
+	69,  // 168: barnabas.state.v1.RequestRewind.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	1,   // 169: barnabas.state.v1.MirrorOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
+	61,  // 170: barnabas.state.v1.MirrorOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	122, // 171: barnabas.state.v1.SetMirrorCheckpoint.checkpoint:type_name -> barnabas.state.v1.MirrorCheckpoint
+	123, // 172: barnabas.state.v1.MirrorCheckpoint.topics:type_name -> barnabas.state.v1.CheckpointTopic
+	120, // 173: barnabas.state.v1.MirrorCheckpoint.groups:type_name -> barnabas.state.v1.MirrorOffsets
+	124, // 174: barnabas.state.v1.CheckpointTopic.partitions:type_name -> barnabas.state.v1.CheckpointPartition
+	128, // 175: barnabas.state.v1.SetBackupState.state:type_name -> barnabas.state.v1.BackupState
+	4,   // 176: barnabas.state.v1.BackupState.mode:type_name -> barnabas.state.v1.BackupMode
+	129, // 177: barnabas.state.v1.BackupState.lost_records:type_name -> barnabas.state.v1.LostRecords
+	130, // 178: barnabas.state.v1.BackupState.lost_tiers:type_name -> barnabas.state.v1.LostTiers
+	131, // 179: barnabas.state.v1.LostTiers.partitions:type_name -> barnabas.state.v1.LostTier
+	136, // 180: barnabas.state.v1.CommitTiers.partitions:type_name -> barnabas.state.v1.TierCommit
+	134, // 181: barnabas.state.v1.TierCommit.tier:type_name -> barnabas.state.v1.Tier
+	138, // 182: barnabas.state.v1.AdvanceTierStarts.partitions:type_name -> barnabas.state.v1.TierStart
+	140, // 183: barnabas.state.v1.RestoreBackup.topics:type_name -> barnabas.state.v1.RestoredTopic
+	128, // 184: barnabas.state.v1.RestoreBackup.backup:type_name -> barnabas.state.v1.BackupState
+	141, // 185: barnabas.state.v1.RestoredTopic.partitions:type_name -> barnabas.state.v1.RestoredPartition
+	134, // 186: barnabas.state.v1.RestoredPartition.tier:type_name -> barnabas.state.v1.Tier
+	69,  // 187: barnabas.state.v1.ReplicasRestored.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	188, // [188:188] is the sub-list for method output_type
+	188, // [188:188] is the sub-list for method input_type
+	188, // [188:188] is the sub-list for extension type_name
+	188, // [188:188] is the sub-list for extension extendee
+	0,   // [0:188] is the sub-list for field type_name
 }
 
 func init() { file_state_proto_init() }
@@ -12984,7 +13126,7 @@ func file_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_state_proto_rawDesc), len(file_state_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   137,
+			NumMessages:   139,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
