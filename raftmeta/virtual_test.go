@@ -222,16 +222,6 @@ func (c *virtualCluster) before(method string, action func()) {
 	})
 }
 
-// count returns the number of calls of a method from now on.
-func (c *virtualCluster) count(method string) *atomic.Int32 {
-	calls := new(atomic.Int32)
-	c.intercept(method, func(call rpc) ([]byte, error) {
-		calls.Add(1)
-		return call.deliver()
-	})
-	return calls
-}
-
 // virtualEndpoint is the raft.StreamLayer and the Peers of one node.
 type virtualEndpoint struct {
 	net.Listener
