@@ -203,6 +203,9 @@ func (b backend) fit(p plan.Plan) (*job, error) {
 	if c.Drift || c.Device != "" && b.fileSystem == "" {
 		j.skipped = append(j.skipped, "drift, and device without DISK: they exist only in the simulator")
 	}
+	if c.Dense || c.OnlyProbes || c.Plaintext || c.Imported {
+		j.skipped = append(j.skipped, "dense, onlyProbes, plaintext and imported: they exist only in the simulator")
+	}
 	if (b.limitedByKafka() || b.fileSystem != "") && c.Dirs > 1 {
 		c.Dirs, j.skipped = 1, append(j.skipped, "dirs: with KAFKA or DISK, a node has one log directory")
 	}

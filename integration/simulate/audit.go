@@ -9,24 +9,25 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/integration/internal/audit"
+	"github.com/barnabas-mq/barnabas/integration/internal/plan"
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
 // audit runs the checks of safety after the last episode.
 func (r *run) audit() {
-	verdict, err := r.load.Finish(r.ctx)
-	if len(verdict.Faults) > 0 {
-		r.violate(verdict.Faults[0].Rule, "%s", verdict.Faults[0].What)
-	} else if err != nil {
-		r.violate("final read", "%v", err)
-	}
+	r.finishWorkloads()
 	final := map[string][]check.Record{}
 	for _, p := range r.probes {
 		if final[p.topic] == nil {
 			final[p.topic] = r.readAll(p.topic)
 		}
 		r.checkLosses(p, final[p.topic])
+		if r.Config.isMigrated() {
+			r.checkOldReads(p, final[p.topic])
+		}
 	}
+	r.checkKafkaFiles()
+	r.checkLockWasHeld()
 	r.checkWideLosses()
 	if r.saved != nil {
 		for _, f := range check.NoLoss(r.saved, r.readAll(savedTopic)) {
@@ -36,10 +37,26 @@ func (r *run) audit() {
 	if r.ctx.Err() == nil {
 		r.compareReplicas()
 	}
-	if r.ctx.Err() == nil {
+	if r.ctx.Err() == nil && !r.Config.OnlyProbes { // this needs real files, and the monitor has compared the states
 		if err := audit.CompareMetadata(r.memberNodes()); err != nil {
 			r.violate("metadata differs", "%v", err)
 		}
+	}
+}
+
+func (r *run) finishWorkloads() {
+	if r.load == nil {
+		r.sleep(probeInterval) // the last acks=1 records replicate
+		return
+	}
+	verdict, err := r.load.Finish(r.ctx)
+	if len(verdict.Faults) > 0 {
+		r.violate(verdict.Faults[0].Rule, "%s", verdict.Faults[0].What)
+	} else if err != nil {
+		r.violate("final read", "%v", err)
+	}
+	if r.mixed != nil {
+		r.finishMixedGroups(r.readAll(r.groupTopic))
 	}
 }
 
@@ -59,12 +76,23 @@ func (r *run) checkLosses(p *probe, final []check.Record) {
 	for _, rec := range final {
 		stored[rec.Place()] = rec.CRC
 	}
+	elections := r.monitor.uncleanElections(p.partitionID)
+	for _, f := range check.NoLoss(p.imported, final) {
+		if !p.mayLoseUncleanly(r.began, elections) {
+			r.violate(f.Rule, "%s", f.What)
+		}
+		r.count(uncleanElection)
+	}
 	for _, a := range p.acked {
 		if crc, found := stored[a.Place()]; found && crc == a.CRC {
 			continue
 		}
-		switch excuse := mayLose(a, r.Config.slack(), r.past); {
-		case slices.ContainsFunc(p.lossy, func(in period) bool { return !a.at.Before(in.from) && !a.at.After(in.to) }):
+		excuse := mayLose(a, r.Config.slack(), r.past)
+		if excuse == none && overlapsReassignments(a, r.moves, r.past) {
+			excuse = overlappingMoves
+		}
+		switch {
+		case p.mayLoseUncleanly(a.at, elections):
 			r.count(uncleanElection)
 		case p.acks != 1:
 			r.violate("lost", "%v, which node %d acknowledged at %.3f s", a.Place(), a.broker, a.at.Sub(r.began).Seconds())
@@ -77,6 +105,22 @@ func (r *run) checkLosses(p *probe, final []check.Record) {
 }
 
 type period struct{ from, to time.Time }
+
+func (p period) contains(t time.Time) bool { return !t.Before(p.from) && !t.After(p.to) }
+
+// mayLoseUncleanly reports whether a record of the given time was at risk, and an unclean election took place.
+func (p *probe) mayLoseUncleanly(acked time.Time, elections []time.Time) bool {
+	return slices.ContainsFunc(p.lossy, func(in period) bool { return in.contains(acked) && slices.ContainsFunc(elections, in.contains) })
+}
+
+// overlapsReassignments reports whether two reassignments began, and a node had a network delay, within
+// lossBefore of an acknowledgement (docs/RELIABILITY.md).
+func overlapsReassignments(a ack, moves []time.Time, faults []*fault) bool {
+	around := period{a.at.Add(-lossBefore), a.at.Add(lossBefore)}
+	nearby := slices.DeleteFunc(slices.Clone(moves), func(began time.Time) bool { return !around.contains(began) })
+	isDelay := func(f *fault) bool { return f.kind.Effect == plan.Lag && f.overlaps(around.from, around.to) }
+	return len(nearby) >= 2 && slices.ContainsFunc(faults, isDelay)
+}
 
 // noteUncleanElectionsLocked records which partitions may have lost records in the episode that has
 // ended. All replicas had the earlier ones, unless a disk was destroyed or a reassignment added
@@ -104,6 +148,12 @@ const (
 	lossAfter  = 15 * time.Second
 )
 
+// isolatedLease is the manual's 1.5 s for which an isolated leader acknowledges records, with a margin.
+const isolatedLease = 2 * time.Second
+
+// aftermath is how long after its end a fault may still get a leader replaced.
+const aftermath = 4 * time.Second
+
 // fullDiskPause is how long a disk rejects records after space was freed (docs/design/replication.md).
 const fullDiskPause = 10 * time.Second
 
@@ -124,15 +174,11 @@ func mayLose(a ack, slack time.Duration, faults []*fault) exemption {
 		}
 	}
 	for _, f := range faults {
-		detected := acked.Sub(f.began) > lossAfter+slack
-		if f.Kind == "freeze" { // it delays the response, and a process that resumes checks its lease
-			detected = a.sent.After(f.began)
-		}
 		isFailure := func(other *fault) bool {
 			return !other.kind.orderly && other.overlaps(f.began.Add(-partialBound), f.ended)
 		}
 		switch {
-		case !f.affects(leader) || f.began.After(copiedBy) || detected:
+		case !f.affects(leader) || f.began.After(copiedBy) || !f.mayBeUnnoticed(a, slack):
 		case !f.kind.orderly && f.began.After(acked.Add(lossBefore)):
 			return followersImpaired
 		case !f.kind.orderly:
@@ -142,6 +188,24 @@ func mayLose(a ack, slack time.Duration, faults []*fault) exemption {
 		}
 	}
 	return none
+}
+
+// mayBeUnnoticed reports whether a leader can acknowledge a record although this fault gets it replaced.
+func (f *fault) mayBeUnnoticed(a ack, slack time.Duration) bool {
+	lingers := aftermath
+	if f.Kind == "full" {
+		lingers += fullDiskPause
+	}
+	hasEnded := !f.ended.IsZero() && !a.at.Before(f.ended)
+	switch {
+	case f.Kind == "freeze": // it delays the response, and a process that resumes checks its lease
+		return !a.sent.After(f.began)
+	case hasEnded && a.sent.Sub(f.ended) > lingers:
+		return false
+	case f.Kind == "cut" && !hasEnded:
+		return a.sent.Sub(f.began) <= isolatedLease
+	}
+	return a.at.Sub(f.began) <= lossAfter+slack
 }
 
 // compareReplicas checks that all replicas hold the same bytes.

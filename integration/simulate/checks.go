@@ -34,6 +34,10 @@ func (r *run) startChecks() (stop func()) {
 	for _, p := range r.probes {
 		p.start(ctx, &wg)
 	}
+	r.checking.Store(&ctx)
+	if r.Config.Dense || r.Config.isMigrated() {
+		r.startContenders(ctx, &wg)
+	}
 	ledger, unread := audit.NewHealthLedger(audit.OutageLimit), map[verify.Lag]time.Time{}
 	repeat(ctx, &wg, time.Second, func() {
 		r.checkWrites(ledger)
@@ -66,6 +70,9 @@ func (r *run) checkWrites(ledger *audit.HealthLedger) {
 		if len(r.active) > 0 {
 			r.count(excuse)
 		}
+		if expected.unavailable == none {
+			r.checkFailoverLocked(p, succeeded, responses)
+		}
 		if excuse == none && now.Sub(succeeded) > writeGap+r.oracle.slack {
 			r.violate("availability", "%v has accepted no write for %v, although it could since %v; replicas:%s; responses:%s", p.partitionID,
 				now.Sub(succeeded).Round(time.Second), now.Sub(expected.availableSince).Round(time.Second), r.describeLocked(expected), responses)
@@ -90,7 +97,7 @@ func isStranded(leader int, active []*fault) bool {
 }
 
 func (r *run) describeLocked(p *partition) (text string) {
-	if r.oracle.replicasMoved {
+	if p.moving {
 		return " moving"
 	}
 	for _, replica := range p.replicas {
@@ -106,6 +113,9 @@ func (r *run) describeLocked(p *partition) (text string) {
 // checkGroups checks that every group reads each available partition. unread holds since when each
 // position has lagged.
 func (r *run) checkGroups(unread map[verify.Lag]time.Time) {
+	if r.load == nil {
+		return
+	}
 	lags := r.load.Lags()
 	for lag := range unread {
 		if !slices.Contains(lags, lag) {
@@ -118,7 +128,7 @@ func (r *run) checkGroups(unread map[verify.Lag]time.Time) {
 		if _, known := unread[lag]; !known {
 			unread[lag] = time.Now()
 		}
-		id := partitionID{r.load.Whole()[0], lag.Partition}
+		id := partitionID{r.groupTopic, lag.Partition}
 		since := r.oracle.partitions[id].availableSince
 		if !since.IsZero() && min(time.Since(since), time.Since(unread[lag])) > groupBound+r.oracle.slack {
 			r.violate("groups", "group %s has not read offset %d of the available partition %v for %v", lag.Group, lag.Offset, id, groupBound)
@@ -182,7 +192,7 @@ func (r *run) awaitRecovery() {
 		if time.Since(began) > recoveryBound {
 			r.violate("recovery", "%v after the last event: %v", recoveryBound, err)
 		}
-		r.sleep(3 * time.Second)
+		r.sleep(r.retryPause(began))
 	}
 }
 

@@ -28,15 +28,39 @@ func (r *run) wipe(f *fault, n *harness.Node) {
 	n.Replace()
 }
 
-// rot also makes the node's next scrub due.
+// scheduleScrub makes the node read all its records after its next start.
+func (r *run) scheduleScrub(n *harness.Node) {
+	r.must(vfs.RemoveAll(n.FS(), filepath.Join(n.LogDirs()[0], "raft", "scrubbed")))
+}
+
 func (r *run) rot(f *fault, n *harness.Node) {
 	r.loseData(f, n)
-	r.must(vfs.RemoveAll(n.FS(), filepath.Join(n.LogDirs()[0], "raft", "scrubbed")))
+	r.scheduleScrub(n)
 	if segments := r.segments(n); len(segments) > 0 {
 		segment := r.corrupter(n).Pick(segments)
 		r.rotten = filepath.Base(filepath.Dir(segment))
 		r.corrupter(n).Flip(segment)
 	}
+}
+
+// breakBlock makes one block of a segment unreadable.
+func (r *run) breakBlock(f *fault, n *harness.Node) {
+	r.loseData(f, n)
+	r.scheduleScrub(n)
+	segments := r.segments(n)
+	if len(segments) == 0 {
+		return
+	}
+	segment := r.corrupter(n).Pick(segments)
+	info, err := n.FS().Stat(segment)
+	r.must(err)
+	if info.Size == 0 {
+		r.logf("no block is unreadable: all segments are empty")
+		return
+	}
+	position := r.random.Int64N(info.Size)
+	r.must(n.Machine().SetUnreadable(segment, position))
+	r.logf("byte %d of %s is unreadable", position, segment)
 }
 
 // tear truncates the newest segment of a random partition.
@@ -60,11 +84,16 @@ func (r *run) corrupter(n *harness.Node) *audit.Corrupter {
 	return &audit.Corrupter{T: r.t, FS: n.FS(), Random: r.random, Say: r.logf, Root: r.cluster.Dir}
 }
 
-// segments returns the node's segment files of the workload topics that retain every record.
+// segments returns the node's segment files of the workload topics that retain every record, or without
+// workloads of the topics that are probed with acks=all.
 func (r *run) segments(n *harness.Node) (files []string) {
+	topics := []string{probePrefix + r.Config.Shapes[0].String()}
+	if r.load != nil {
+		topics = r.load.Whole()
+	}
 	for _, dir := range n.LogDirs() {
 		for _, replica := range list(n, filepath.Join(dir, "partitions"), "") {
-			if slices.ContainsFunc(r.load.Whole(), func(topic string) bool { return strings.HasPrefix(filepath.Base(replica), topic) }) {
+			if slices.ContainsFunc(topics, func(topic string) bool { return strings.HasPrefix(filepath.Base(replica), topic) }) {
 				files = append(files, list(n, replica, ".log")...)
 			}
 		}

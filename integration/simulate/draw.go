@@ -22,7 +22,18 @@ type drawer struct {
 	episode int
 }
 
-// draw returns the history of a seed.
+// longEvery gives the long histories a good part of the time, at ten to twenty times the cost of a dense one.
+const longEvery = 40
+
+// drawAny returns the history that `make simulate` plays for a seed.
+func drawAny(seed uint64) history {
+	if seed <= fixedSeeds || seed%longEvery == 0 {
+		return draw(seed)
+	}
+	return drawDense(seed)
+}
+
+// draw returns the long history of a seed.
 func draw(seed uint64) history {
 	d := &drawer{Rand: rand.New(rand.NewPCG(seed, 0)), history: history{Seed: seed}}
 	d.drawConfig()
@@ -104,7 +115,7 @@ func (d *drawer) drawPause() {
 func (d *drawer) drawRaces() {
 	at, rarelyUsed := duration(0), map[string]bool{}
 	for _, name := range slices.Sorted(maps.Keys(kinds)) {
-		rarelyUsed[name] = kinds[name].ambient == 0 && d.oneIn(2)
+		rarelyUsed[name] = kinds[name].ambient == 0 && !kinds[name].notInFixedSeeds && d.oneIn(2)
 	}
 	weight := func(k kind) int {
 		if rarelyUsed[k.name] {
@@ -132,11 +143,20 @@ func (d *drawer) drawRaces() {
 func (d *drawer) newEvent(weight func(kind) int) event {
 	var urn []string
 	for _, name := range slices.Sorted(maps.Keys(kinds)) {
-		if k := kinds[name]; k.fits == nil || k.fits(d.history, d.episode) {
+		k := kinds[name]
+		if k.notInFixedSeeds && d.Seed <= fixedSeeds {
+			continue
+		}
+		if k.fits == nil || k.fits(d.history, d.episode) {
 			urn = append(urn, slices.Repeat([]string{name}, weight(k))...)
 		}
 	}
-	e := event{Episode: d.episode, Kind: pick(d, urn...), Node: 1 + d.IntN(d.Config.Nodes)}
+	return d.newEventOf(pick(d, urn...))
+}
+
+// newEventOf draws the target of an event.
+func (d *drawer) newEventOf(name string) event {
+	e := event{Episode: d.episode, Kind: name, Node: 1 + d.IntN(d.Config.Nodes)}
 	k := kinds[e.Kind]
 	e.All = k.shared > 0 && d.oneIn(k.shared)
 	if k.hasPeer() {

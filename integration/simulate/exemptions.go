@@ -26,25 +26,29 @@ const (
 	leaderFailed
 	followersImpaired
 	stopBesideFailure
+	overlappingMoves
 	uncleanElection
 
 	mistakenForDead
+
+	controllerElection
 
 	numExemptions
 )
 
 // The things that an exemption excuses, as the summary counts them.
 const (
-	outage     = "partition-seconds"
-	loss       = "lost records"
-	staleReads = "stale offsets"
+	outage         = "partition-seconds"
+	loss           = "lost records"
+	staleReads     = "stale offsets"
+	disconnections = "ZooKeeper disconnections"
 )
 
 // A finding is answered by a fix of the product. A new row needs a reason why no cluster could do better, or
 // why the remedy would be worse.
 var exemptions = [numExemptions]struct{ excuses, name, reason string }{
 	noQuorum: {outage, "no certain quorum",
-		"Leaders and ISRs change only with a majority of the voters. A node with a bad link, a faulty first disk or lost data may not count, nor one of two that cannot reach each other. If votes may have moved, any node may be a voter."},
+		"Leaders and ISRs change only with a majority of the voters. A node with a bad link, a faulty first disk or lost data may not count, nor one of two that cannot reach each other. Any node may be a voter once one has joined, left or lost data, or if moving a vote would spread the voters over more racks."},
 	tooFewReplicas: {outage, "too few replicas",
 		"Fewer than min.insync.replicas replicas certainly work."},
 	staleReplicas: {outage, "only stale replicas",
@@ -56,22 +60,24 @@ var exemptions = [numExemptions]struct{ excuses, name, reason string }{
 	noEligibleReplicas: {outage, "no eligible replicas",
 		"With strict.min.isr.enable=false only the last ISR member can lead, as in Kafka before 3.7. That can be any of the replicas that failed together."},
 	unknownPlacement: {outage, "moving replicas",
-		"The oracle does not ask the cluster how far a reassignment has come, so until the episode ends any faulty node may hold a replica."},
+		"Until a partition's new replicas are all in sync, any faulty node among its old and new ones may be the one that it needs."},
 	strandedLeader: {outage, "a leader whose link drops records",
 		"It may respond with NOT_ENOUGH_REPLICAS, as in Kafka, because fencing it could lose acknowledged records. If it has acknowledged any alone, the partition waits for it. Health checks and the doctor must report the outage."},
 	adapting: {outage, "failover",
-		"An event must be detected before leaders and ISRs change. This covers the partitions with a replica in its reach, and those that need the controller if it reaches a voter. It ends with the first write after the event, or at the bound of the event's kind."},
+		"An event must be detected before leaders and ISRs change. This covers the partitions with a replica in its reach, and those that need the controller if it reaches a voter. It ends with the first write after the event, or at the bound of the event's kind. After the single fault of a dense history, the manual's figure applies too."},
 	latentFault: {outage, "failover from a latent fault",
 		"Some faults let writes pass before they cause an outage, so a write does not end the wait: dropped large packets, hung reads and, for acks=1, syncs that hang on all nodes."},
 
 	leaderFailed: {loss, "acks=1 at a failing leader",
-		"The leader acknowledged the record up to lossBefore before it failed, or up to lossAfter afterwards, while its fault was undetected. A freeze excuses only records that were sent before it."},
+		"The leader acknowledged the record up to lossBefore before it failed, or up to lossAfter afterwards, while its fault was undetected. A freeze excuses only records that were sent before it, an isolation those within isolatedLease, and a fault that has ended those within aftermath."},
 	followersImpaired: {loss, "acks=1 without followers",
 		"As before, but the followers could not copy the record in time, because they were faulty or the leader's link dropped it."},
 	stopBesideFailure: {loss, "acks=1 at a stop beside a failure",
 		"A controlled shutdown waits only a limited time for a failed follower or a quorum."},
+	overlappingMoves: {loss, "acks=1 in overlapping reassignments",
+		"Two reassignments began, and a node had a network delay, within lossBefore of the record (docs/RELIABILITY.md). Kafka can lose acks=1 records at any change of leader."},
 	uncleanElection: {loss, "unclean elections",
-		"The topic permits them, and in that episode no replica with all records was certain to work. " +
+		"The partition had one in that episode, and no replica with all records was certain to work. " +
 			"Records of earlier episodes are excused only if a disk was destroyed, or if a replica that a " +
 			"reassignment was adding was elected uncleanly and every original replica had a fault."},
 
@@ -79,6 +85,9 @@ var exemptions = [numExemptions]struct{ excuses, name, reason string }{
 		"A refused connection counts as proof of death, so the former leader serves until its lease ends " +
 			"(docs/design/leases.md). This lasts for staleWindow after the firewall. For a running broker " +
 			"that was fenced for a refusal, it also lasts for staleWindow after the fence commits."},
+
+	controllerElection: {disconnections, "an election of the controller",
+		"Without a controller, a node holds its responses and then closes the connection (docs/design/leases.md). The client must keep its session, and be served again in time."},
 }
 
 // tally counts what each exemption excused. The element none counts the partition-seconds in which writes were demanded.

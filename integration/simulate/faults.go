@@ -15,9 +15,10 @@ import (
 // fault is an event as it affects one node. Its mutable fields are guarded by run.mu.
 type fault struct {
 	event
-	kind      kind
-	node      int
-	duplicate *harness.Node // of a "copy"; only the goroutine of the fault uses it
+	kind         kind
+	node         int
+	atController bool          // it affects the node that was the controller when it began
+	duplicate    *harness.Node // of a "copy"; only the goroutine of the fault uses it
 
 	leaves       condition // may change while the fault lasts
 	began, ended time.Time // ended is zero while it lasts
@@ -48,7 +49,7 @@ func (r *run) startFault(e event, wg *sync.WaitGroup) {
 			if f.kind.begin != nil && !f.kind.Destructive {
 				f.kind.begin(r, f, n)
 			}
-			r.sleep(time.Until(until))
+			r.hold(f, until)
 			if f.kind.end != nil {
 				f.kind.end(r, f, n)
 			}
@@ -78,6 +79,7 @@ func (r *run) admit(e event) (admitted []*fault) {
 	}
 	r.logf("begins: %v", e)
 	for _, f := range admitted {
+		f.atController = f.affects(r.monitor.lastController())
 		inSharedStall := func(other *fault) bool {
 			return other.node == f.node && other.All && strings.HasPrefix(other.Kind, "hung")
 		}
@@ -89,7 +91,7 @@ func (r *run) admit(e event) (admitted []*fault) {
 	r.active, r.past = append(r.active, admitted...), append(r.past, admitted...)
 	r.applyLocked()
 	r.disturbLocked(admitted...)
-	if e.Kind == "reject" {
+	if e.Kind == "reject" && r.load != nil {
 		r.load.AllowStaleOffsets(staleWindow)
 	}
 	return admitted
@@ -136,6 +138,7 @@ func (r *run) applyLocked() {
 
 // disturbLocked updates the oracle after faults have begun, changed or ended.
 func (r *run) disturbLocked(faults ...*fault) {
+	r.followMovesLocked()
 	for _, f := range faults {
 		d := disturbanceOf(f)
 		if d.bound == 0 {
@@ -150,6 +153,7 @@ func (r *run) disturbLocked(faults ...*fault) {
 }
 
 func (r *run) updateOracleLocked() {
+	r.followMovesLocked()
 	r.oracle.update(time.Now(), r.conditionLocked, r.Config.Dirs)
 }
 

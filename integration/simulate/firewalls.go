@@ -75,7 +75,7 @@ func (m *monitor) isRunningLocked(epoch id.BrokerEpoch) bool {
 func (r *run) allowStaleOffsets(f mistakenFence) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.firewallExplainsLocked(f) {
+	if r.load != nil && r.firewallExplainsLocked(f) {
 		r.load.AllowStaleOffsets(staleWindow - time.Since(f.committed))
 	}
 }

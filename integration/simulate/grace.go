@@ -53,6 +53,7 @@ type disturbance struct {
 	reaches func(node, dir int) bool
 	bound   time.Duration
 	latent  bool
+	moves   bool // it begins a reassignment
 	// latentForAcksOne is set when the syncs of all nodes hang. A leader then accepts acks=1 writes until one
 	// needs a sync, and keeps its partitions for three stall timeouts (docs/guide/disks.md).
 	latentForAcksOne bool
@@ -84,7 +85,9 @@ func (o *oracle) disturb(now time.Time, d disturbance) {
 		o.quorumAdaptedBy = later(o.quorumAdaptedBy, until)
 	}
 	for _, p := range o.partitions {
-		reached, needsController := o.replicasMoved, p.exemption(now) != none
+		reachesAssigned := slices.ContainsFunc(p.assigned, func(node int) bool { return d.reaches(node, 1) || d.reaches(node, 2) })
+		reached := d.moves || p.moving && reachesAssigned
+		needsController := p.moving || p.exemption(now) != none
 		for _, r := range p.replicas {
 			reached = reached || d.reaches(r.node, r.dir)
 			needsController = needsController || !r.impairedSince.IsZero() || r.behind != none

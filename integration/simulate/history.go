@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/integration/internal/plan"
+	"github.com/barnabas-mq/barnabas/migrate"
 )
 
 // history is the part of a plan.Plan that the simulator runs. As a file it is a regression test.
@@ -35,6 +36,21 @@ func (h history) String() string {
 	text := fmt.Sprintf("%d nodes, %d voters, %d racks, %d log directories each, topics %v", c.Nodes, c.Voters, c.Racks, c.Dirs, c.Shapes)
 	if c.Level > 0 {
 		text += fmt.Sprint(", feature level ", c.Level)
+	}
+	if c.isMigrated() {
+		text += ", migrated from Kafka " + c.Adopted
+	}
+	if c.Imported {
+		text += ", imported segments"
+	}
+	if c.Dense {
+		text += ", dense"
+	}
+	if c.OnlyProbes {
+		text += ", only probes"
+	}
+	if c.Plaintext {
+		text += ", plaintext"
 	}
 	if len(c.Settings) > 0 {
 		text += fmt.Sprint(", ", c.Settings)
@@ -116,7 +132,10 @@ func adapt(p *plan.Plan, m *plan.Mistakes) {
 	}
 	m.Require(len(p.Apps) == 0, "/apps", "applications need `make chaos`")
 	m.Require(len(p.Topics) == 0, "/topics", "topics need `make chaos`; the simulator has config.shapes")
-	m.Require(p.Config.Adopted == "", "/config/adopted", "adopted needs `make chaos`; the simulator has config.settings")
+	_, err := migrate.ParseRelease(p.Config.Adopted)
+	m.Require(p.Config.Adopted == "" || err == nil, "/config/adopted", "%v", err)
+	isStatic := p.Config.Nodes == 3 && p.Count("join")+p.Count("wipe")+p.Count("forget") == 0
+	m.Require(!p.Config.Plaintext || isStatic, "/config/plaintext", "plaintext needs three nodes, and no join, wipe or forget")
 	m.Require(p.Limits == plan.Limits{}, "/limits", "limits need `make chaos`")
 	m.Require(p.Workload == plan.Workload{}, "/workload", "workload needs `make chaos`")
 	m.Require(p.Count("join")*max(p.Repeat, 1) <= 1, "/events", "the simulator has only one node that can join")

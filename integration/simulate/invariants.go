@@ -36,7 +36,10 @@ type monitor struct {
 	nonces  map[id.BrokerEpoch]string              // of the registration that received each epoch
 	led     map[partitionID]map[int]id.LeaderEpoch // the last epoch in which each node led
 
-	takeovers map[partitionID][]takeover // in this episode
+	controller int // the winner of the latest election
+
+	takeovers map[partitionID][]takeover  // in this episode
+	unclean   map[partitionID][]time.Time // of all unclean elections
 
 	fenceProposals map[id.BrokerEpoch]fenceProposal // the latest for each epoch
 	mistakenFences []mistakenFence
@@ -45,7 +48,7 @@ type monitor struct {
 func newMonitor(r *run) *monitor {
 	return &monitor{run: r, running: map[*virtual.Process]nodetrace.Node{}, newest: state.New().View(), hashes: map[id.Index]uint64{},
 		winners: map[string]int{}, nonces: map[id.BrokerEpoch]string{}, led: map[partitionID]map[int]id.LeaderEpoch{},
-		takeovers: map[partitionID][]takeover{}, fenceProposals: map[id.BrokerEpoch]fenceProposal{}}
+		unclean: map[partitionID][]time.Time{}, takeovers: map[partitionID][]takeover{}, fenceProposals: map[id.BrokerEpoch]fenceProposal{}}
 }
 
 // attach observes every future process of a node.
@@ -100,6 +103,7 @@ func (m *monitor) logged(node int, line []byte) {
 		m.run.violate("election safety", "nodes %d and %d both won the Raft term %s", other, node, term)
 	}
 	m.winners[term] = node
+	m.controller = node
 	m.run.triggers.fire(raftElection, node, healthyVoter)
 }
 
@@ -146,9 +150,16 @@ func (m *monitor) applied(node int, raft *raftmeta.Node, u raftmeta.Update) {
 func (m *monitor) partitionChangedLocked(p partitionID, v *state.View) {
 	old, existed := m.newest.Partition(p.topic, p.number)
 	row, exists := v.Partition(p.topic, p.number)
-	if !existed || !exists || old.Leader == row.Leader || !p.isProbed() {
+	if !existed || !exists || !p.isProbed() {
 		return
 	}
+	if row.Unclean && row.LeaderEpoch != old.LeaderEpoch {
+		m.unclean[p] = append(m.unclean[p], time.Now())
+	}
+	if old.Leader == row.Leader {
+		return
+	}
+	m.run.probeHandover(p, old.Leader, row.Leader)
 	if m.led[p] == nil {
 		m.led[p] = map[int]id.LeaderEpoch{}
 	}
@@ -167,6 +178,35 @@ func (m *monitor) partitionChangedLocked(p partitionID, v *state.View) {
 	if old.Leader != id.NoBroker {
 		m.run.triggers.fire(leaderChange, int(row.Leader), int(old.Leader))
 	}
+}
+
+func (m *monitor) lastController() int {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.controller
+}
+
+func (m *monitor) uncleanElections(p partitionID) []time.Time {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.unclean[p]
+}
+
+func (m *monitor) view() *state.View {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.newest
+}
+
+// row and topicID take what the oracle knows, which is never deleted.
+func (m *monitor) row(p partitionID) *state.Partition {
+	row, _ := m.view().Partition(p.topic, p.number)
+	return row
+}
+
+func (m *monitor) topicID(name string) id.TopicID {
+	t, _ := m.view().Topic(name)
+	return t.ID
 }
 
 // proposing fires the triggers of ISR changes.

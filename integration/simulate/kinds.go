@@ -31,11 +31,14 @@ type kind struct {
 	shared   int           // one in this many events affects all nodes; 0 means none
 	maxDelay time.Duration // it uses event.Delay
 
-	leaves   condition
-	bound    time.Duration // 0 if it must not interrupt writes
-	latent   bool          // writes may succeed before it causes an outage
-	silences bool          // the others cannot tell it from a pause
-	orderly  bool          // it must lose no record that was acknowledged with acks=1
+	notInFixedSeeds bool // so that they keep their histories
+
+	detection detection
+	leaves    condition
+	bound     time.Duration // 0 if it must not interrupt writes
+	latent    bool          // writes may succeed before it causes an outage
+	silences  bool          // the others cannot tell it from a pause
+	orderly   bool          // it must lose no record that was acknowledged with acks=1
 
 	// A fault may have these, besides the effects that plan.Fault defines.
 	begin, end func(*run, *fault, *harness.Node)
@@ -48,12 +51,12 @@ var kinds map[string]kind
 
 func init() { // avoids an initialization cycle: the actions read kinds
 	kinds = map[string]kind{
-		"kill":    {lasting: 1, meanwhile: 3, racing: 3, shared: 6, leaves: stopped, bound: crashBound, begin: (*run).kill, end: (*run).start},
-		"power":   {lasting: 3, meanwhile: 4, racing: 6, shared: 3, leaves: stopped, bound: crashBound, silences: true, begin: (*run).powerOff, end: (*run).start},
-		"restart": {lasting: 2, meanwhile: 14, racing: 3, shared: 8, leaves: suspect, bound: crashBound, orderly: true, begin: (*run).stop, end: (*run).start},
-		"freeze":  {lasting: 1, meanwhile: 1, racing: 3, leaves: stopped, bound: crashBound, silences: true, begin: (*run).freeze, end: (*run).thaw},
+		"kill":    {lasting: 1, meanwhile: 3, racing: 3, shared: 6, leaves: stopped, bound: crashBound, detection: byRefusal, begin: (*run).kill, end: (*run).start},
+		"power":   {lasting: 3, meanwhile: 4, racing: 6, shared: 3, leaves: stopped, bound: crashBound, detection: bySilence, silences: true, begin: (*run).powerOff, end: (*run).start},
+		"restart": {lasting: 2, meanwhile: 14, racing: 3, shared: 8, leaves: suspect, bound: crashBound, detection: byRefusal, orderly: true, begin: (*run).stop, end: (*run).start},
+		"freeze":  {lasting: 1, meanwhile: 1, racing: 3, leaves: stopped, bound: crashBound, detection: bySilence, silences: true, begin: (*run).freeze, end: (*run).thaw},
 
-		"cut":     {lasting: 1, meanwhile: 2, racing: 4, leaves: suspect, bound: crashBound, silences: true},
+		"cut":     {lasting: 1, meanwhile: 2, racing: 4, leaves: suspect, bound: crashBound, detection: bySilence, silences: true},
 		"deaf":    {lasting: 1, meanwhile: 1, racing: 2, leaves: suspect, bound: partialBound},
 		"mute":    {lasting: 1, meanwhile: 1, racing: 2, leaves: suspect, bound: partialBound},
 		"bridge":  {lasting: 1, meanwhile: 1, racing: 2, leaves: bridged, bound: partialBound},
@@ -65,9 +68,9 @@ func init() { // avoids an initialization cycle: the actions read kinds
 
 		"slow":        {lasting: 7, meanwhile: 1, racing: 2, shared: 8, leaves: slow, bound: crashBound, orderly: true},
 		"stall":       {lasting: 1, meanwhile: 1, racing: 3, shared: 2, maxDelay: 2 * time.Second, leaves: slow, bound: partialBound, orderly: true},
-		"hung":        {lasting: 2, meanwhile: 1, racing: 1, shared: 2, leaves: stopped, bound: partialBound},
-		"hung-syncs":  {lasting: 3, meanwhile: 1, racing: 1, shared: 2, leaves: stopped, bound: partialBound},
-		"hung-writes": {lasting: 1, meanwhile: 1, racing: 1, shared: 2, leaves: stopped, bound: partialBound},
+		"hung":        {lasting: 2, meanwhile: 1, racing: 1, shared: 2, leaves: stopped, bound: partialBound, detection: byStall},
+		"hung-syncs":  {lasting: 3, meanwhile: 1, racing: 1, shared: 2, leaves: stopped, bound: partialBound, detection: byStall},
+		"hung-writes": {lasting: 1, meanwhile: 1, racing: 1, shared: 2, leaves: stopped, bound: partialBound, detection: byStall},
 		"hung-reads":  {lasting: 1, meanwhile: 1, leaves: suspect, bound: partialBound, latent: true},
 		"full":        {lasting: 2, meanwhile: 1, racing: 1, shared: 4, leaves: suspect, bound: partialBound},
 		"broken":      {lasting: 2, meanwhile: 1, racing: 1, leaves: stopped, bound: partialBound},
@@ -85,6 +88,8 @@ func init() { // avoids an initialization cycle: the actions read kinds
 		"rot":    destroying((*run).rot),
 		"torn":   destroying((*run).tear),
 		"forget": destroying((*run).rotMetadata),
+
+		"unreadable": drawnByNewSeeds(destroying((*run).breakBlock)),
 
 		"roll":     {meanwhile: 4, operate: (*run).roll},
 		"elect":    {meanwhile: 2, racing: 3, operate: (*run).elect},
@@ -110,6 +115,11 @@ func destroying(alter func(*run, *fault, *harness.Node)) kind {
 			return !slices.ContainsFunc(h.Config.Shapes, func(s shape) bool { return s.Replicas == 1 }) &&
 				!slices.ContainsFunc(h.Events, func(e event) bool { return kinds[e.Kind].Destructive })
 		}}
+}
+
+func drawnByNewSeeds(k kind) kind {
+	k.notInFixedSeeds = true
+	return k
 }
 
 func both(a, b func(history, int) bool) func(history, int) bool {

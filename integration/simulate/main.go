@@ -1,7 +1,7 @@
 // Command simulate runs whole clusters in virtual time, under random combinations of faults and
 // operations, until a rule is broken. `make simulate` runs it, and docs/TESTING.md lists the rules.
 //
-// A seed draws a history (draw.go): a configuration and some episodes of overlapping events
+// A seed draws a history (draw.go, dense.go): a configuration and some episodes of overlapping events
 // (kinds.go). A run (run.go) injects them while the workloads of `make chaos` and the probes use the
 // cluster. The oracle derives from the events what must work. checks.go compares that with what
 // clients see and with what the nodes report, and audit.go checks safety at the end.
@@ -27,14 +27,14 @@ import (
 
 // options holds the command line.
 type options struct {
-	seed            uint64
-	seeded          bool
-	real, virtual   time.Duration
-	histories, jobs int
-	events, replay  string
-	protocol        bool
-	whole, keepOn   bool
-	settings        map[string]string
+	seed                  uint64
+	seeded                bool
+	real, virtual         time.Duration
+	histories, jobs       int
+	events, replay        string
+	protocol, long, dense bool
+	whole, keepOn         bool
+	settings              map[string]string
 }
 
 func main() {
@@ -68,6 +68,8 @@ func parseFlags() options {
 	flag.StringVar(&o.events, "faults", "", "run only the seed's history, with only these event numbers, such as 3,8")
 	flag.StringVar(&o.replay, "replay", "", "run only the history in this file")
 	flag.BoolVar(&o.protocol, "protocol", false, "draw histories that aim at leases, elections and ISR changes; without -seed, begin with the saved ones")
+	flag.BoolVar(&o.long, "long", false, "draw only long histories")
+	flag.BoolVar(&o.dense, "dense", false, "draw only short, dense histories")
 	flag.BoolVar(&o.whole, "whole", false, "print a failing history without shrinking it")
 	flag.BoolVar(&o.keepOn, "continue", false, "list every failing seed instead of stopping at the first")
 	flag.Func("set", "broker settings, such as 'flush.on.ack=false', separated by spaces", func(list string) error {
@@ -90,6 +92,8 @@ func parseFlags() options {
 		usageError("unexpected argument %q: separate list items with commas, without spaces", flag.Arg(0))
 	case o.real <= 0 || o.jobs <= 0 || o.histories < 0 || o.virtual < 0:
 		usageError("-time and -jobs must be positive, and -histories and -virtual must not be negative")
+	case o.long && o.dense || o.protocol && (o.long || o.dense):
+		usageError("choose one of -long, -dense and -protocol")
 	case o.events != "" && !o.seeded && o.replay == "":
 		usageError("FAULTS selects events of one history, so it requires SEED")
 	}
@@ -102,10 +106,15 @@ func usageError(format string, args ...any) {
 }
 
 func (o options) draw(seed uint64) history {
-	if o.protocol {
+	switch {
+	case o.protocol:
 		return drawProtocol(seed)
+	case o.long:
+		return draw(seed)
+	case o.dense:
+		return drawDense(seed)
 	}
-	return draw(seed)
+	return drawAny(seed)
 }
 
 // configured adds the settings of the command line.
@@ -164,7 +173,7 @@ func (o options) explore(ctx context.Context) (passed bool) {
 	var (
 		mu              sync.Mutex
 		started, played int
-		simulated       time.Duration
+		simulated, cpu  time.Duration
 		total           tally
 		failures        []failure
 		wg              sync.WaitGroup
@@ -201,6 +210,7 @@ func (o options) explore(ctx context.Context) (passed bool) {
 				}
 				mu.Lock()
 				played, simulated = played+1, simulated+result.Virtual
+				cpu += result.cpu
 				total.add(result.Tally)
 				if result.Violation != nil {
 					fmt.Printf("seed %d breaks a rule: %v\n", h.Seed, result.Violation)
@@ -216,6 +226,9 @@ func (o options) explore(ctx context.Context) (passed bool) {
 	}
 	wg.Wait()
 	fmt.Println(total)
+	if played > 0 {
+		fmt.Printf("%.0f histories per CPU-hour\n", float64(played)/cpu.Hours())
+	}
 	fmt.Printf("%d histories from seed %d on, %.1f virtual hours in %v: ", played, o.seed, simulated.Hours(), time.Since(began).Round(time.Second))
 	if failures == nil {
 		fmt.Println("no rule was broken")

@@ -22,7 +22,7 @@ const operationLimit = 8 * time.Minute
 
 // insist repeats try until it succeeds.
 func (r *run) insist(what string, try func(ctx context.Context) error) (succeeded bool) {
-	for began := time.Now(); r.ctx.Err() == nil; r.sleep(3 * time.Second) {
+	for began := time.Now(); r.ctx.Err() == nil; r.sleep(r.retryPause(began)) {
 		ctx, cancel := context.WithTimeout(r.ctx, time.Minute)
 		err := try(ctx)
 		cancel()
@@ -53,15 +53,6 @@ func (r *run) command(wanted string, args ...string) (succeeded bool) {
 func (r *run) anyNode() *harness.Node {
 	members := r.memberNodes()
 	return members[r.turn.Add(1)%int64(len(members))]
-}
-
-// mayMove tells the oracle that replicas, and perhaps votes, are about to move.
-func (r *run) mayMove(votes bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.oracle.replicasMoved, r.oracle.votesMoved = true, r.oracle.votesMoved || votes
-	r.oracle.disturb(time.Now(), disturbance{reaches: func(int, int) bool { return votes }, bound: crashBound})
-	r.updateOracleLocked()
 }
 
 // roll restarts up to three nodes. Like docs/guide/upgrades.md, it goes on only when the gate
@@ -108,7 +99,8 @@ func (r *run) elect(event) {
 
 // move reassigns the probed partitions and those of the workloads to random brokers.
 func (r *run) move(e event) {
-	r.mayMove(false)
+	requested := r.mayMove(false)
+	defer requested()
 	random := rand.New(rand.NewPCG(r.Seed, uint64(e.Number)))
 	var moves kadm.AlterPartitionAssignmentsReq
 	brokers := r.memberNodes()
@@ -137,7 +129,8 @@ func (r *run) reassign(moves kadm.AlterPartitionAssignmentsReq) {
 // join starts the spare node.
 func (r *run) join(event) {
 	n := r.cluster.Node(r.Config.Nodes + 1)
-	r.mayMove(true)
+	requested := r.mayMove(true)
+	defer requested()
 	r.mu.Lock()
 	n.Start()
 	r.members = append(r.members, n.ID)
@@ -150,7 +143,8 @@ func (r *run) join(event) {
 
 func (r *run) remove(event) {
 	n := r.cluster.Node(r.Config.Nodes)
-	r.mayMove(true)
+	requested := r.mayMove(true)
+	defer requested()
 	if !r.command("", "cluster", "remove", n.Name, "--yes") {
 		return
 	}

@@ -7,7 +7,7 @@ import (
 
 // This file decides what the cluster must be able to do. It knows where replicas and voters were
 // when the episode began, and which faults were injected since. It also learns of the probes'
-// acknowledged writes, but never asks the cluster what works.
+// acknowledged writes and of reassignments (moves.go), but never asks the cluster what works.
 
 // condition says what a fault leaves of a node or of one of its log directories. Higher is worse.
 type condition int
@@ -56,6 +56,10 @@ type partition struct {
 	acksOne  bool // its leader acknowledges records alone
 	unclean  bool // any replica may be elected
 
+	// moving means that replicas may be outdated. assigned then has the nodes that the metadata names.
+	moving   bool
+	assigned []int
+
 	unavailable exemption // why it may be unable to accept writes; none if it is able
 	grace       grace
 	// mayHaveLost is set once an unclean election was possible.
@@ -75,9 +79,9 @@ type oracle struct {
 	// quorumAdaptedBy is when the voters must have adapted to the events that reached them.
 	quorumAdaptedBy time.Time
 
-	// Once replicas or votes may have moved, any node may hold them.
-	replicasMoved, votesMoved bool
-	everImpaired              map[int]bool
+	// Once votes may have moved, any node may hold them.
+	votesMoved   bool
+	everImpaired map[int]bool
 }
 
 func (o *oracle) update(now time.Time, of conditions, dirs int) {
@@ -99,8 +103,8 @@ func (o *oracle) update(now time.Time, of conditions, dirs int) {
 		switch p.unavailable = none; {
 		case !quorum:
 			p.unavailable = noQuorum
-		case o.replicasMoved:
-			if len(impaired) > 0 && len(o.everImpaired) > len(p.replicas)-p.minISR {
+		case p.moving:
+			if o.mayLackReplicas(p, impaired) {
 				p.unavailable = unknownPlacement
 			}
 		case usable(p.conditions(of)) < p.minISR:

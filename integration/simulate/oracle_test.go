@@ -31,14 +31,15 @@ func TestOracle(t *testing.T) {
 		"a slow replica may be left out":         {shapeOf(3, 1), false, []string{"s....", "sXX.."}, false},
 		"a bridge costs one node":                {shapeOf(3, 2), false, []string{"bb..."}, true},
 		"a bridge may cost either node":          {shapeOf(3, 2), false, []string{"bX.b."}, false},
-		"any node may hold a moved replica":      {shapeOf(2, 1), true, []string{"....X", "X...."}, false},
+		"a move does not involve node 4":         {shapeOf(2, 1), true, []string{"...X.", "X...."}, true},
+		"a move involves node 5":                 {shapeOf(2, 1), true, []string{"....X", "X...."}, false},
 		"one fault during a move":                {shapeOf(2, 1), true, []string{"X...."}, true},
 	} {
-		p := &partition{minISR: c.MinISR}
+		p := &partition{minISR: c.MinISR, moving: c.moved, assigned: []int{1, 2, 5}}
 		for node := range c.Replicas {
 			p.replicas = append(p.replicas, &replica{node: node + 1, dir: 1})
 		}
-		o := &oracle{nodes: []int{1, 2, 3, 4, 5}, voters: []int{3, 4, 5}, partitions: map[partitionID]*partition{{}: p}, replicasMoved: c.moved, everImpaired: map[int]bool{}}
+		o := &oracle{nodes: []int{1, 2, 3, 4, 5}, voters: []int{3, 4, 5}, partitions: map[partitionID]*partition{{}: p}, everImpaired: map[int]bool{}}
 		now := time.Unix(1, 0)
 		for _, step := range append([]string{"....."}, c.steps...) {
 			o.update(now, func(node, _ int) condition {
@@ -83,6 +84,10 @@ func TestWhenAcksOneMayLose(t *testing.T) {
 		"a power cut much later":          {[]*fault{during("power", 1, 110, 120)}, false},
 		"a power cut of another node":     {[]*fault{during("power", 2, 101, 110)}, false},
 		"just isolated":                   {[]*fault{during("cut", 1, 99, 150)}, true},
+		"isolated beyond its lease":       {[]*fault{during("cut", 1, 96, 150)}, false},
+		"just reconnected":                {[]*fault{during("cut", 1, 94, 99)}, true},
+		"restarted a while ago":           {[]*fault{during("power", 1, 90, 94)}, false},
+		"its own disk had just been full": {[]*fault{during("full", 1, 90, 94)}, true},
 		"isolated for long":               {[]*fault{during("cut", 1, 70, 150)}, false},
 		"a link has long dropped records": {[]*fault{during("mtu", 1, 70, 150)}, false},
 		"and then its leader fails":       {[]*fault{during("mtu", 1, 70, 150), during("kill", 1, 120, 130)}, true},

@@ -42,7 +42,8 @@ type probe struct {
 	minISR int
 	acks   int16
 	// lossy holds the periods whose records an unclean election may have lost. run.mu guards it.
-	lossy []period
+	lossy    []period
+	imported []check.Record // constant once it starts
 
 	mu        sync.Mutex
 	leader    int       // the last broker that acknowledged a record
@@ -50,7 +51,8 @@ type probe struct {
 	lastError map[int]error
 	rejected  rejection // the first by leader since succeeded
 	acked     []ack
-	searching chan struct{} // closed when the leader is overdue, and replaced after a success
+	read      []check.Record // by the old consumer, from offset 0
+	searching chan struct{}  // closed when the leader is overdue, and replaced after a success
 	overdue   *time.Timer
 }
 
@@ -109,29 +111,37 @@ func (p *probe) awaitTurn(ctx context.Context, broker int) bool {
 	}
 }
 
-func (p *probe) write(ctx context.Context, n *harness.Node, c *connection) {
+// produce writes one record. The result is valid without an error.
+func (p *probe) produce(ctx context.Context, n *harness.Node, c *connection) (ack, error) {
 	id := p.run.synced.newID()
 	value := id.marker()
 	if id%largeEvery == 0 {
 		value = append(value, make([]byte, plan.LargestPacket)...)
 	}
-	batch, err := codecs.Build(nil, record.PlainHeader(), []record.Record{{Timestamp: time.Now().UnixMilli(), Value: value}})
+	batch, err := encodeRecord(p.produceVersion(), value)
 	if err != nil {
 		panic(err) // the record is valid and uncompressed
 	}
 	sent := time.Now()
-	resp, err := c.roundTrip(ctx, produceTimeout+time.Second, &kmsg.ProduceRequest{Version: 8, Acks: p.acks, TimeoutMillis: int32(produceTimeout.Milliseconds()),
+	resp, err := c.roundTrip(ctx, produceTimeout+time.Second, &kmsg.ProduceRequest{Version: p.produceVersion(), Acks: p.acks, TimeoutMillis: int32(produceTimeout.Milliseconds()),
 		Topics: []kmsg.ProduceRequestTopic{{Topic: p.topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: p.number, Records: batch}}}}})
 	var result kmsg.ProduceResponseTopicPartition
 	if err == nil {
 		result = resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0]
 		err = kerr.ErrorForCode(result.ErrorCode)
 	}
+	return ack{check.NewRecord("probe", p.topic, p.number, result.BaseOffset, nil, value), id, n.ID, sent, time.Now()}, err
+}
+
+func (p *probe) write(ctx context.Context, n *harness.Node, c *connection) {
+	a, err := p.produce(ctx, n, c)
 	if err != nil {
 		p.failed(n.ID, err)
 		return
 	}
-	a := ack{check.NewRecord("probe", p.topic, p.number, result.BaseOffset, nil, value), id, n.ID, sent, time.Now()}
+	if p.run.Config.isMigrated() {
+		defer p.readOld(ctx, c)
+	}
 	former, rejected := p.acknowledged(a)
 	p.run.wrote(p.partitionID, a)
 	if p.acks == 1 {

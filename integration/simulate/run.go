@@ -37,19 +37,24 @@ type run struct {
 	excused [numExemptions]atomic.Int64 // see tally
 
 	triggers triggers
+	checking atomic.Pointer[context.Context] // of the probes; nil until they start
 
 	// Constant once the events begin.
-	world     *virtual.World
-	cluster   *harness.Cluster
-	monitor   *monitor
-	dirs      map[int][]string // log directories by node
-	peerAddrs map[int]string
-	admin     *kadm.Client
-	topics    []topic // those that reassignments move, and the oracle knows
-	load      *verify.Run
-	probes    []*probe
-	synced    *syncTracker
-	saved     []check.Record // the content of savedTopic
+	world      *virtual.World
+	cluster    *harness.Cluster
+	monitor    *monitor
+	dirs       map[int][]string // log directories by node
+	peerAddrs  map[int]string
+	admin      *kadm.Client
+	topics     []topic      // those that reassignments move, and the oracle knows
+	load       *verify.Run  // nil if the history has only probes
+	groupTopic string       // the workload topic that the groups read
+	mixed      *mixedGroups // nil unless a migrated cluster has workloads
+	lock       *lock        // nil without contenders
+	kafkaFiles []kafkaFile
+	probes     []*probe
+	synced     *syncTracker
+	saved      []check.Record // the content of savedTopic
 
 	rotten string // the name of the replica directory in which a bit was flipped
 
@@ -61,6 +66,8 @@ type run struct {
 	recoveredAt   time.Time      // when this episode began
 	recoveredFrom int            // the number of faults in past that belong to earlier episodes
 	operated      bool           // an operation has begun in this episode
+	moves         []time.Time    // when each operation that moves replicas began, in all episodes
+	movers        int            // how many of those have yet to make their last request
 	repairing     int            // the node that lost data in this episode
 }
 
@@ -73,12 +80,16 @@ func play(t *testing.T, h history, report func(outcome)) (result outcome) {
 		defer r.cancel()
 		defer func() { result = r.outcome(nil) }()
 		r.startCluster()
+		r.createProbes()
 		r.startWorkloads()
 		r.place()
+		if h.Config.Imported {
+			r.importLogs()
+		}
 		stopWideLoad := r.startWideLoad()
 		r.awaitRecovery()
 		stopChecks := r.startChecks()
-		r.sleep(warmUp)
+		r.warmUp()
 		for _, episode := range h.episodes() {
 			if r.ctx.Err() == nil {
 				r.playEpisode(episode)
@@ -104,8 +115,14 @@ func (r *run) outcome(v *violation) outcome {
 	return o
 }
 
-// warmUp lets the groups form before the first event.
-const warmUp = 10 * time.Second
+// warmUp lets the probes find their leaders, and the groups form, before the first event.
+func (r *run) warmUp() {
+	if r.Config.OnlyProbes {
+		r.sleep(probeInterval)
+	} else {
+		r.sleep(10 * time.Second)
+	}
+}
 
 func (r *run) playEpisode(events []event) {
 	var wg sync.WaitGroup

@@ -1,8 +1,11 @@
 package main
 
 import (
+	"maps"
 	"strconv"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/migrate"
 )
 
 // The broker settings that change what a cluster promises.
@@ -11,12 +14,55 @@ const (
 	heartbeatTimeoutKey = "cluster.heartbeat.timeout.ms"
 	lagTimeKey          = "replica.lag.time.max.ms"
 	strictMinISRKey     = "strict.min.isr.enable"
+	uncleanKey          = "unclean.leader.election.enable"
 )
 
 var defaultTimeouts = map[string]time.Duration{sessionTimeoutKey: 2 * time.Second, heartbeatTimeoutKey: 800 * time.Millisecond, lagTimeKey: 10 * time.Second}
 
+// migratedReleases have different defaults.
+var migratedReleases = []string{"0.8.2.2", "1.1.1", "3.9.1"}
+
+// keptDefaults returns the settings that a migration from c.Adopted gives the nodes.
+func (c config) keptDefaults() map[string]string {
+	release, err := migrate.ParseRelease(c.Adopted)
+	if !c.isMigrated() || err != nil { // adapt rejects an invalid release
+		return map[string]string{}
+	}
+	return release.Defaults()
+}
+
+// setting returns the value that the history gives a key, or "".
+func (c config) setting(key string) string {
+	value, set := c.Settings[key]
+	if !set && c.isMigrated() {
+		return c.keptDefaults()[key]
+	}
+	return value
+}
+
+// properties returns the configuration of every node.
+func (h history) properties() map[string]string {
+	c := h.Config
+	all := c.keptDefaults()
+	maps.Copy(all, map[string]string{
+		"min.insync.replicas": strconv.Itoa(c.Shapes[0].MinISR),
+		// Roll segments, compact and take snapshots often enough to coincide with faults.
+		"log.roll.ms": "60000", "metadata.log.max.record.bytes.between.snapshots": "65536",
+		// Repeated faults must not keep a node demoted for longer than a recovery may take.
+		"slow.broker.probation.max.ms": "40000",
+	})
+	// The workloads delete topics and tolerate no loss. The probed topics have their own setting.
+	delete(all, "delete.topic.enable")
+	delete(all, uncleanKey)
+	if c.Plaintext {
+		all["barnabas.cluster.secret"] = ""
+	}
+	maps.Copy(all, c.Settings)
+	return all
+}
+
 func (c config) timeout(key string) time.Duration {
-	if ms, err := strconv.Atoi(c.Settings[key]); err == nil { // the nodes reject any other value
+	if ms, err := strconv.Atoi(c.setting(key)); err == nil { // the nodes reject any other value
 		return time.Duration(ms) * time.Millisecond
 	}
 	return defaultTimeouts[key]
@@ -29,11 +75,24 @@ func (c config) slack() time.Duration {
 	return 3*raised(heartbeatTimeoutKey) + raised(sessionTimeoutKey) + raised(lagTimeKey)
 }
 
-func (c config) keepsEligibleReplicas() bool { return c.Settings[strictMinISRKey] != "false" }
+func (c config) keepsEligibleReplicas() bool { return c.setting(strictMinISRKey) != "false" }
 
-// drawSettings draws the defaults of an adopted cluster (docs/reference/migration-defaults.md), and the
-// timeouts of one whose machines pause (docs/guide/production.md).
+// drawMigration makes the cluster a migrated one (docs/reference/migration-defaults.md).
+func (d *drawer) drawMigration() {
+	c := &d.Config
+	c.Adopted = pick(d, migratedReleases...)
+	c.Level = 0 // groups with separate sides need the highest
+	c.Unclean = c.setting(uncleanKey) == "true"
+	c.Imported = d.oneIn(3)
+}
+
+// drawSettings draws a migrated cluster, or else some of its settings and the timeouts of a cluster
+// whose machines pause (docs/guide/production.md).
 func (d *drawer) drawSettings() {
+	if d.Seed > fixedSeeds && d.oneIn(2) {
+		d.drawMigration()
+		return
+	}
 	settings := map[string]string{}
 	if d.Config.Level == 0 && d.oneIn(3) {
 		settings[strictMinISRKey] = "false"

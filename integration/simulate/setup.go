@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"path/filepath"
 	"strings"
 	"time"
@@ -45,15 +44,7 @@ func (r *run) startCluster() {
 	if r.has("join") {
 		nodes++
 	}
-	settings := map[string]string{
-		"min.insync.replicas": fmt.Sprint(c.Shapes[0].MinISR),
-		// Roll segments, compact and take snapshots often enough to coincide with faults.
-		"log.roll.ms": "60000", "metadata.log.max.record.bytes.between.snapshots": "65536",
-		// Repeated faults must not keep a node demoted for longer than a recovery may take.
-		"slow.broker.probation.max.ms": "40000",
-	}
-	maps.Copy(settings, c.Settings)
-	r.cluster = harness.Prepare(r.t, harness.Options{Nodes: nodes, Joined: true, Properties: settings})
+	r.cluster = harness.Prepare(r.t, harness.Options{Nodes: nodes, Joined: !c.Plaintext, Properties: r.properties()})
 	r.dirs, r.peerAddrs, r.synced = map[int][]string{}, map[int]string{}, newSyncTracker()
 	r.monitor = newMonitor(r)
 	for _, n := range r.cluster.Nodes {
@@ -63,7 +54,7 @@ func (r *run) startCluster() {
 		r.peerAddrs[n.ID] = n.Property("cluster.advertised.listener")
 		n.Configure(map[string]string{"log.dirs": strings.Join(r.dirs[n.ID], ",")})
 		if c.Racks > 0 {
-			n.Configure(map[string]string{"broker.rack": fmt.Sprint("rack-", n.ID%c.Racks)})
+			n.Configure(map[string]string{"broker.rack": fmt.Sprint("rack-", c.rackOf(n.ID))})
 		}
 		m := n.Machine()
 		m.InitialLevel, m.SyncTime = c.Level, time.Duration(1+r.random.IntN(8))*time.Millisecond
@@ -79,7 +70,8 @@ func (r *run) startCluster() {
 	r.prepareEnvironment()
 	for _, n := range r.cluster.Nodes[:c.Nodes] {
 		r.members = append(r.members, n.ID)
-		if n.Start(); n.ID == 1 {
+		n.Start()
+		if n.ID == 1 && !c.Plaintext {
 			n.Init()
 		}
 	}
@@ -88,11 +80,21 @@ func (r *run) startCluster() {
 		r.command("", "cluster", "voters", fmt.Sprint(c.Voters))
 	}
 	r.cluster.Node(1).AwaitVoters(c.Voters)
+	if c.isMigrated() { // a migration keeps this default in the metadata
+		r.command("", "config", "set", "broker", "all", "barnabas.legacy.assignment=client")
+	}
 	r.admin = kadm.NewClient(harness.Client(r.t, r.brokers()))
 }
 
 // brokers returns the addresses of the initial nodes.
 func (r *run) brokers() []string { return r.cluster.Brokers()[:r.Config.Nodes] }
+
+func (r *run) zooKeepers() (addresses []string) {
+	for _, n := range r.cluster.Nodes[:r.Config.Nodes] {
+		addresses = append(addresses, n.ZooKeeper)
+	}
+	return addresses
+}
 
 func (r *run) createTopic(t topic, configs map[string]*string) {
 	configs["min.insync.replicas"] = new(fmt.Sprint(t.MinISR))
@@ -100,34 +102,42 @@ func (r *run) createTopic(t topic, configs map[string]*string) {
 	r.must(err)
 }
 
-// startWorkloads starts the clients of `make chaos`, and prepares the probes.
-func (r *run) startWorkloads() {
+// createProbes creates the probed topics.
+func (r *run) createProbes() {
 	main := r.Config.Shapes[0]
 	r.topics = []topic{{acksOneTopic, main, 3}}
 	for _, s := range r.Config.Shapes {
 		r.topics = append(r.topics, topic{probePrefix + s.String(), s, cmp.Or(r.Config.Partitions, 3)})
 	}
 	for _, t := range r.topics {
-		r.createTopic(t, map[string]*string{"unclean.leader.election.enable": new(fmt.Sprint(r.Config.Unclean))})
+		r.createTopic(t, map[string]*string{uncleanKey: new(fmt.Sprint(r.Config.Unclean))})
 		for p := range t.partitions {
 			r.probes = append(r.probes, newProbe(r, t, p))
 		}
 	}
+}
+
+// startWorkloads starts the clients of `make chaos`, unless the history has only probes.
+func (r *run) startWorkloads() {
 	if r.has("undelete") {
 		r.fillSavedTopic()
 	}
-	var zooKeepers []string
-	for _, n := range r.memberNodes() {
-		zooKeepers = append(zooKeepers, n.ZooKeeper)
+	if r.Config.OnlyProbes {
+		return
 	}
+	main := r.Config.Shapes[0]
 	life, end := context.WithCancel(context.Background())
 	var err error
-	r.load, err = verify.Start(r.ctx, life, verify.Options{Brokers: r.brokers(), ZooKeeper: strings.Join(zooKeepers, ","),
+	r.load, err = verify.Start(r.ctx, life, verify.Options{Brokers: r.brokers(), ZooKeeper: strings.Join(r.zooKeepers(), ","),
 		Client: []kgo.Opt{kgo.Dialer(harness.Dial), kgo.RetryBackoffFn(backoff)}, Dial: harness.Dial, Seed: r.Seed, Rate: workloadRate,
 		Partitions: workloadPartitions, Replicas: int16(main.Replicas), Patience: patience, NoMoves: true, Keep: true, Handovers: r.Seed%4 == 0})
 	r.t.Cleanup(end)
 	r.must(err)
-	r.topics = append(r.topics, topic{r.load.Whole()[0], main, workloadPartitions})
+	r.groupTopic = r.load.Whole()[0]
+	r.topics = append(r.topics, topic{r.groupTopic, main, workloadPartitions})
+	if r.Config.isMigrated() {
+		r.startMixedGroups()
+	}
 }
 
 // backoff keeps the retries during an outage cheap.
@@ -181,7 +191,7 @@ func (r *run) survey(ctx context.Context) (*oracle, error) {
 	if len(o.nodes) != len(members) || len(o.voters) != r.Config.Voters {
 		return nil, fmt.Errorf("the cluster has the nodes %v and the voters %v", o.nodes, o.voters)
 	}
-	o.votesMoved = r.Config.Racks > 0 && len(o.nodes) > len(o.voters) // votes move to other racks at any time
+	o.votesMoved = o.racksMayMoveVotes(r.Config)
 	all, err := r.admin.ListTopics(ctx)
 	if err != nil {
 		return nil, err
@@ -192,7 +202,7 @@ func (r *run) survey(ctx context.Context) (*oracle, error) {
 			if len(placed.Replicas) != t.Replicas || len(placed.ISR) != t.Replicas {
 				return nil, fmt.Errorf("%s-%d has the replicas %v and the ISR %v", t.name, number, placed.Replicas, placed.ISR)
 			}
-			p := &partition{minISR: t.MinISR, acksOne: t.name == acksOneTopic, unclean: r.Config.Unclean && t.name != r.load.Whole()[0]}
+			p := &partition{minISR: t.MinISR, acksOne: t.name == acksOneTopic, unclean: r.Config.Unclean && t.name != r.groupTopic}
 			for _, node := range placed.Replicas {
 				dir, _ := r.replicaDir(int(node), t.name, number)
 				if dir == 0 {

@@ -87,6 +87,51 @@ func TestSeedsDrawEveryKindAndSurviveEncoding(t *testing.T) {
 	}
 }
 
+// CI has seen the fixed seeds pass many times, so a new kind of history must not change them.
+func TestFixedSeedsDrawNoNewKinds(t *testing.T) {
+	for seed := range uint64(fixedSeeds + 1) {
+		h := drawAny(seed)
+		if h.Config.Dense || h.Config.isMigrated() || h.has("unreadable") {
+			t.Errorf("seed %d: %v", seed, h)
+		}
+	}
+}
+
+func TestDenseHistoriesSurviveEncoding(t *testing.T) {
+	for seed := range uint64(30) {
+		h := drawDense(seed)
+		again, err := decode(h.encode())
+		if err != nil || !reflect.DeepEqual(again, h) {
+			t.Fatalf("seed %d: %v\n%v\n%v", seed, err, h, again)
+		}
+	}
+}
+
+func TestHalfOfTheNewSeedsAreMigratedClusters(t *testing.T) {
+	const seeds = 400
+	count := map[string]int{}
+	for seed := uint64(fixedSeeds + 1); seed <= fixedSeeds+seeds; seed++ {
+		h := drawAny(seed)
+		c := h.Config
+		for name, has := range map[string]bool{
+			"migrated": c.isMigrated(), "from " + c.Adopted: true, "imported": c.Imported, "long and migrated": !c.Dense && c.isMigrated(),
+			"mixed groups": c.isMigrated() && !c.OnlyProbes, "dense with TLS": c.Dense && !c.Plaintext, "unreadable": h.has("unreadable"),
+		} {
+			if has {
+				count[name]++
+			}
+		}
+	}
+	if n := count["migrated"]; n < seeds*4/10 || n > seeds*6/10 {
+		t.Errorf("%d of %d are migrated", n, seeds)
+	}
+	for _, name := range []string{"from 0.8.2.2", "from 1.1.1", "from 3.9.1", "imported", "long and migrated", "mixed groups", "dense with TLS", "unreadable"} {
+		if count[name] == 0 {
+			t.Errorf("no seed is %s", name)
+		}
+	}
+}
+
 func TestSeedsDrawEveryTriggerAndDevice(t *testing.T) {
 	drawn := map[string]bool{}
 	for seed := range uint64(200) {
@@ -117,9 +162,24 @@ func TestUnknownEventsAreRefused(t *testing.T) {
 		}
 	}
 	for _, edit := range [][2]string{{`"kind":"`, `"kind":"no-`}, {`"lasts"`, `"last"`}, {`"node":`, `"node":9`}, {`"dirs":`, `"dirs":-`},
+		{`"dirs":`, `"adopted":"4.0","dirs":`},
 		{`"dirs":`, `"device":"tape","dirs":`}, {`"lasts"`, `"when":"never","lasts"`}, {`"node":1`, `"node":-1`}} {
 		if _, err := decode(strings.Replace(draw(1).encode(), edit[0], edit[1], 1)); err == nil {
 			t.Errorf("%s was accepted", edit[1])
+		}
+	}
+}
+
+func TestPlaintextNeedsAStaticQuorum(t *testing.T) {
+	for name, c := range map[string]struct {
+		nodes    int
+		kind     string
+		accepted bool
+	}{"three nodes": {3, "kill", true}, "four nodes": {4, "kill", false}, "a node that must rejoin": {3, "wipe", false}} {
+		h := history{Config: config{Nodes: c.nodes, Voters: 3, Dirs: 1, Plaintext: true}, Events: []event{{Kind: c.kind, Node: 1, Lasts: 1e9}}}
+		_, err := decode(h.encode())
+		if (err == nil) != c.accepted {
+			t.Errorf("%s: %v", name, err)
 		}
 	}
 }

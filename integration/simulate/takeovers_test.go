@@ -22,8 +22,9 @@ func TestOnlyATakeoverFromFaultyReplicasMayLoseEarlierEpisodes(t *testing.T) {
 		"an original replica works":                {5, true, "1", false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			o, now := writing(&partition{minISR: 1, unclean: true}, 1)
-			o.replicasMoved = true
+			moved := &partition{minISR: 1, unclean: true, assigned: []int{5, 6, 1, 2}}
+			o, now := writing(moved, 1)
+			moved.moving = true
 			o.update(now, down(c.down+"6"), 1)
 			p := &probe{}
 			r := &run{oracle: o, probes: []*probe{p}, began: time.Unix(0, 0), recoveredAt: now}

@@ -29,8 +29,9 @@ type outcome struct {
 	Violation *violation
 	Virtual   time.Duration
 	Tally     tally
-	output    string // the timeline
-	logs      string // the directory with the logs of a failed run
+	cpu       time.Duration // of the worker
+	output    string        // the timeline
+	logs      string        // the directory with the logs of a failed run
 }
 
 // work plays a history and exits.
@@ -89,6 +90,7 @@ func execute(ctx context.Context, h history) (o outcome, err error) {
 		o.Violation = &violation{"crash", fmt.Sprintf("the simulation ended without a result (%v)", exit)}
 	}
 	o.output, o.logs = timeline, logs
+	o.cpu = cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
 	if o.Violation == nil {
 		o.discard()
 	}

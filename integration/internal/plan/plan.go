@@ -38,12 +38,17 @@ type Cluster struct {
 	Settings   map[string]string `json:"settings,omitempty"`
 	Unclean    bool              `json:"unclean,omitempty"` // the probed topics permit unclean elections
 
-	// Adopted is a release of Kafka. Only `make chaos` has it, and uses the defaults that an adoption keeps.
+	// Adopted is a release of Kafka. The nodes get the defaults that a migration from it keeps.
 	Adopted string `json:"adopted,omitempty"`
 
 	// Only the simulator has these.
 	Drift  bool   `json:"drift,omitempty"`  // the lease clocks of odd nodes run fast
 	Device string `json:"device,omitempty"` // a key of disktime.Devices; without it only syncs take time
+
+	Dense      bool `json:"dense,omitempty"`      // quiet time is skipped, and a single fault has the manual's limits
+	OnlyProbes bool `json:"onlyProbes,omitempty"` // the workloads of `make chaos` do not run
+	Plaintext  bool `json:"plaintext,omitempty"`  // the three nodes form a static quorum without certificates
+	Imported   bool `json:"imported,omitempty"`   // the probed logs begin with segments in formats 0 and 1
 }
 
 // New returns a plan with the default cluster.

@@ -101,6 +101,13 @@ func (m *Machine) FS() vfs.FS {
 	return mount(m.disks, m.dirs).FS
 }
 
+// SetUnreadable makes the block at a position of a file unreadable until it is overwritten.
+func (m *Machine) SetUnreadable(name string, position int64) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.disks.SetUnreadable(name, position, true)
+}
+
 // Process returns the latest process, or nil.
 func (m *Machine) Process() *Process {
 	m.mu.Lock()
