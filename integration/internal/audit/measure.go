@@ -25,7 +25,7 @@ var (
 	Rebalances        = Quantity{"rebalances", 1.5, 2}
 	Shares            = Quantity{"members' shares", 1.25, 1} // the largest one
 	LeaderChanges     = Quantity{"leader changes", 1.5, 3}
-	Disconnections    = Quantity{"ZooKeeper disconnections", 1, 2}
+	Disconnections    = Quantity{"ZooKeeper disconnections", 1, 1} // so that losing the clients of both healthy hosts counts
 )
 
 // Measure is the value of a quantity in one run.
