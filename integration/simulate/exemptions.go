@@ -87,7 +87,7 @@ var exemptions = [numExemptions]struct{ excuses, name, reason string }{
 			"that was fenced for a refusal, it also lasts for staleWindow after the fence commits."},
 
 	controllerElection: {disconnections, "an election of the controller",
-		"Without a controller, a node holds its responses and then closes the connection (docs/design/leases.md). The client must keep its session, and be served again in time."},
+		"Without a controller, a node holds its responses and then closes the connection (docs/design/leases.md). After a single fault, that is accepted only if a vote was split, or if noticing a silent controller may take longer than the node holds them. The client must keep its session, and be served again in time."},
 }
 
 // tally counts what each exemption excused. The element none counts the partition-seconds in which writes were demanded.

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"regexp"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
@@ -32,11 +33,11 @@ type monitor struct {
 	running map[*virtual.Process]nodetrace.Node
 	newest  *state.View                            // the most advanced view of any node
 	hashes  map[id.Index]uint64                    // of the first node that reached each index
-	winners map[string]int                         // by Raft term
+	winners map[int]int                            // by Raft term
 	nonces  map[id.BrokerEpoch]string              // of the registration that received each epoch
 	led     map[partitionID]map[int]id.LeaderEpoch // the last epoch in which each node led
 
-	controller int // the winner of the latest election
+	elections []election
 
 	takeovers map[partitionID][]takeover  // in this episode
 	unclean   map[partitionID][]time.Time // of all unclean elections
@@ -47,7 +48,7 @@ type monitor struct {
 
 func newMonitor(r *run) *monitor {
 	return &monitor{run: r, running: map[*virtual.Process]nodetrace.Node{}, newest: state.New().View(), hashes: map[id.Index]uint64{},
-		winners: map[string]int{}, nonces: map[id.BrokerEpoch]string{}, led: map[partitionID]map[int]id.LeaderEpoch{},
+		winners: map[int]int{}, nonces: map[id.BrokerEpoch]string{}, led: map[partitionID]map[int]id.LeaderEpoch{},
 		unclean: map[partitionID][]time.Time{}, takeovers: map[partitionID][]takeover{}, fenceProposals: map[id.BrokerEpoch]fenceProposal{}}
 }
 
@@ -98,12 +99,12 @@ func (m *monitor) logged(node int, line []byte) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	term := string(match[1])
+	term, _ := strconv.Atoi(string(match[1])) // the pattern matches only digits
 	if other, won := m.winners[term]; won {
-		m.run.violate("election safety", "nodes %d and %d both won the Raft term %s", other, node, term)
+		m.run.violate("election safety", "nodes %d and %d both won the Raft term %d", other, node, term)
 	}
 	m.winners[term] = node
-	m.controller = node
+	m.elections = append(m.elections, election{term, time.Now()})
 	m.run.triggers.fire(raftElection, node, healthyVoter)
 }
 
@@ -180,10 +181,17 @@ func (m *monitor) partitionChangedLocked(p partitionID, v *state.View) {
 	}
 }
 
+// lastController returns the winner of the latest election. A cluster that has started has had one.
 func (m *monitor) lastController() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.controller
+	return m.winners[m.elections[len(m.elections)-1].term]
+}
+
+func (m *monitor) wonElections() []election {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.elections
 }
 
 func (m *monitor) uncleanElections(p partitionID) []time.Time {

@@ -69,6 +69,8 @@ type run struct {
 	moves         []time.Time    // when each operation that moves replicas began, in all episodes
 	movers        int            // how many of those have yet to make their last request
 	repairing     int            // the node that lost data in this episode
+
+	disconnections []disconnection // of this episode
 }
 
 // play runs a history in virtual time. It reports the first violation, and
@@ -94,6 +96,7 @@ func play(t *testing.T, h history, report func(outcome)) (result outcome) {
 			if r.ctx.Err() == nil {
 				r.playEpisode(episode)
 				r.awaitRecovery()
+				r.checkDisconnections()
 			}
 		}
 		stopChecks()

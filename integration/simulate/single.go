@@ -24,9 +24,10 @@ const (
 	refusalFailover = 100 * time.Millisecond
 	// stallFailover is disk.stall.timeout.ms, and what docs/design/raft.md adds to the session timeout for a withdrawal.
 	stallFailover = 7*time.Second + 2*time.Second
-	// electionTimeouts counts three heartbeat timeouts to notice a silent controller, and two for a
-	// split vote (docs/design/raft.md).
-	electionTimeouts = 5
+	// silenceTimeouts and splitVoteTimeouts are the most heartbeat timeouts that the voters need to notice a
+	// silent controller, and to repeat a split vote (docs/design/raft.md).
+	silenceTimeouts   = 3
+	splitVoteTimeouts = 2
 )
 
 // controllerFailover is the manual's time until the cluster has a controller again.
@@ -34,11 +35,11 @@ func (c config) controllerFailover(f *fault) time.Duration {
 	if !f.atController {
 		return 0
 	}
-	election := electionTimeouts * c.timeout(heartbeatTimeoutKey)
+	elected := (silenceTimeouts + splitVoteTimeouts) * c.timeout(heartbeatTimeoutKey)
 	if f.kind.detection == byStall {
-		return stallFailover + election
+		return stallFailover + elected
 	}
-	return election
+	return elected
 }
 
 // partitionFailover is the manual's time until the partitions of the faulty node accept writes again.
@@ -50,6 +51,12 @@ func (c config) partitionFailover(f *fault) time.Duration {
 		return stallFailover + c.timeout(sessionTimeoutKey)
 	}
 	return c.controllerFailover(f) + c.timeout(sessionTimeoutKey)
+}
+
+func (r *run) singleFault() *fault {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.singleFaultLocked()
 }
 
 // singleFaultLocked returns the active fault to which the manual's figures apply, or nil.
