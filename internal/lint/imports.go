@@ -94,7 +94,7 @@ var Components = []Component{
 	{Dir: "migrate/zkmeta", Imports: []string{"migrate/internal/kafkameta", "zkcompat/zkclient"}},
 	// Verification must not share a parser with the importer.
 	{Dir: "migrate/internal/original", Imports: []string{"authorizer/acl", "mirror/compare", "partition/record", "zkcompat/zkclient"}},
-	{Dir: "mirror/compare", Imports: []string{"authorizer/acl", "internal/clientauth", "mirror/source", "partition/record", "internal/display", "raftmeta/state"}},
+	{Dir: "mirror/compare", Imports: []string{"authorizer/acl", "internal/clientauth", "mirror/extension", "mirror/source", "partition/record", "internal/display", "raftmeta/state"}},
 	{Dir: "zkcompat/zkclient", Imports: []string{"zkcompat/jute"}},
 	{Dir: "internal/clientauth", Imports: []string{"internal/javaconf", "internal/tlsfiles"}},
 	{Dir: "mirror", Imports: []string{"internal/clientauth", "mirror/compare", "internal/javaconf", "mirror/internal/keyring", "authorizer/acl", "internal/mirror/api", "mirror/source", "zkcompat/zkclient", "raftmeta/state"}},
