@@ -19,19 +19,30 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// The test runs every command of the page in order, saves its programs, presses Ctrl-C where it says so, and
-// compares each sample with the real output. It differs from a reader in two ways: the binary and the tools
-// are already there, and the cluster uses free ports.
+// The test follows the README's local cluster and then the whole tutorial, in one directory, as a new user does.
+// It differs from a reader in two ways: the binary and the tools are already there, and the cluster uses free ports.
 func TestGettingStarted(t *testing.T) {
 	testtool.Need(t, testtool.Kcat)
 	testtool.Need(t, testtool.Java)
-	page, err := os.ReadFile(filepath.Join(testtool.Root(t), "docs/guide/getting-started.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
 	r := newReader(t)
+	// The README's other sections start clusters of their own, or need a Kafka cluster.
+	sections := readmeCluster.FindStringSubmatch(r.read("README.md"))
+	if sections == nil {
+		t.Fatalf("the README does not match %s", readmeCluster)
+	}
+	r.follow(sections[1])
+	r.follow(r.read("docs/guide/getting-started.md"))
+	if r.consumed == 0 {
+		t.Error("the group has consumed no records")
+	}
+}
+
+// follow runs every command of a page in order, saves its programs, presses Ctrl-C where it says so, and
+// compares each sample with the real output.
+func (r *reader) follow(page string) {
+	r.samples = 0
 	var paragraph string
-	for _, block := range pageBlock.FindAllStringSubmatch(r.ports.Replace(string(page)), -1) {
+	for _, block := range pageBlock.FindAllStringSubmatch(r.ports.Replace(page), -1) {
 		language, fenced, commands := block[1], block[2], block[3]
 		switch {
 		case language == "text":
@@ -45,29 +56,33 @@ func TestGettingStarted(t *testing.T) {
 			paragraph = block[0]
 			if strings.HasPrefix(paragraph, "Press Ctrl-C") {
 				for _, span := range codeSpan.FindAllStringSubmatch(paragraph, -1) {
-					r.interrupt(span[1])
+					r.interrupt(r.expand(span[1]))
 				}
 			}
 		}
 	}
-	if r.samples != strings.Count(string(page), "```text") || r.consumed == 0 {
-		t.Errorf("only %d samples were compared, and %d records consumed by the group", r.samples, r.consumed)
+	if r.samples == 0 || r.samples != strings.Count(page, "```text") {
+		r.t.Errorf("only %d samples were compared", r.samples)
 	}
 	for _, left := range r.terminals {
-		t.Errorf("the page leaves this running: %s", left.command)
+		r.t.Fatalf("the page leaves this running: %s", left.command)
 	}
 }
 
 const commandLimit = 2 * time.Minute
 
 var (
+	// readmeCluster matches the sections of the README that use the cluster of "make run".
+	readmeCluster = regexp.MustCompile(`(?s)\n## Run a quorum\n(.*)\n## Run a chaos test\n`)
+	// runRecipe matches the arguments with which "make run" starts the binary.
+	runRecipe = regexp.MustCompile(`(?m)^run: build .*\n\t\$\(BIN\) (.+)`)
 	// pageBlock matches a fenced block with its language, indented commands, or a paragraph.
 	pageBlock = regexp.MustCompile("(?m)^```(\\w+)\n((?s:.*?))^```$|((?:^    .+\n)+)|^\\S.*")
 	codeSpan  = regexp.MustCompile("`([^`]+)`")
 	// foreground matches the commands that occupy a terminal until Ctrl-C.
-	foreground = regexp.MustCompile(`^barnabas (dev|server|consume .*--group) `)
+	foreground = regexp.MustCompile(`^(bin/)?barnabas (dev|server|consume .*--group) `)
 	// statusQuery matches the commands that a reader repeats until the cluster has settled.
-	statusQuery = regexp.MustCompile(`^barnabas (cluster status|group describe)`)
+	statusQuery = regexp.MustCompile(`^(bin/)?barnabas (cluster status|group describe)`)
 	secondPID   = regexp.MustCompile(`(?m)^2 +(\d+) `)
 	produced    = regexp.MustCompile(`^seq (?:\d+ )?(\d+) \|`)
 )
@@ -84,7 +99,7 @@ type reader struct {
 	terminals []terminal
 	last      string // the latest command
 	output    string // of the latest block of commands
-	samples   int    // compared so far
+	samples   int    // compared so far on this page
 	records   int    // produced so far: the numbers from 1
 	consumed  int    // by the group
 }
@@ -120,6 +135,33 @@ func (r *reader) must(err error) {
 	}
 }
 
+// read returns a file of the repository.
+func (r *reader) read(name string) string {
+	text, err := os.ReadFile(filepath.Join(testtool.Root(r.t), name))
+	r.must(err)
+	return string(text)
+}
+
+// build puts the binary where "make build" does.
+func (r *reader) build() {
+	bin := filepath.Join(r.dir, "bin")
+	r.must(os.RemoveAll(bin))
+	r.must(os.Mkdir(bin, 0o755))
+	r.must(os.Symlink(harness.Binary(r.t, false), filepath.Join(bin, "barnabas")))
+}
+
+// expand replaces "make run" by the command in its recipe.
+func (r *reader) expand(command string) string {
+	if command != "make run" {
+		return command
+	}
+	recipe := runRecipe.FindStringSubmatch(r.read("Makefile"))
+	if recipe == nil {
+		r.t.Fatalf("the Makefile does not match %s", runRecipe)
+	}
+	return "bin/barnabas " + recipe[1]
+}
+
 func (r *reader) shell(ctx context.Context, command string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, "sh", "-c", r.exports+command)
 	cmd.Dir = r.dir
@@ -137,8 +179,10 @@ func (r *reader) enter(commands string) {
 		tool, fetches := strings.CutPrefix(command, "tools/fetch.sh ")
 		switch {
 		case command == "make build":
-			r.must(os.Mkdir(filepath.Join(r.dir, "bin"), 0o755))
-			r.must(os.Symlink(harness.Binary(r.t, false), filepath.Join(r.dir, "bin", "barnabas")))
+			r.build()
+		case command == "make run":
+			r.build()
+			r.start(r.expand(command))
 		case fetches:
 			testtool.Need(r.t, testtool.Tool(tool))
 		case strings.HasPrefix(command, "export "):
@@ -181,7 +225,7 @@ func (r *reader) run(command string) string {
 func (r *reader) start(command string) {
 	awaited := ""
 	switch {
-	case strings.HasPrefix(command, "barnabas dev"):
+	case strings.HasPrefix(strings.TrimPrefix(command, "bin/"), "barnabas dev"):
 		command += r.devFlags
 		awaited = "\nready: "
 	case strings.HasPrefix(command, "barnabas consume") && len(r.running("barnabas consume")) == 0:
@@ -269,14 +313,15 @@ func (r *reader) expect(sample string) {
 		r.must(matchSample(sample, r.output))
 		return
 	}
+	var status string
 	testtool.Eventually(r.t, commandLimit, func() (err error) {
-		r.output, err = r.try(r.last)
+		status, err = r.try(r.last)
 		if err != nil {
 			return err
 		}
-		return matchSample(sample, r.output)
+		return matchSample(sample, r.output+status)
 	})
-	r.t.Logf("$ %s\n%s", r.last, r.output)
+	r.t.Logf("$ %s\n%s", r.last, status)
 }
 
 // varying matches what differs between runs. The first group, if any, is the same in all.
