@@ -30,7 +30,7 @@ A value is level if it grew by at most %g%% plus a [fixed margin](churn/gauges.g
 | Console client history | Each node keeps 4,000 clients, in memory and in one of the *other files*. It prefers legacy clients, which replace the others throughout the run. |
 | Console charts | One hour of samples for each existing topic and group. |
 | Raft log | The run takes a snapshot after each MiB. By default, 32 MiB are retained behind a snapshot, in segments of 16 MiB. |
-| Commit journal | Its two files keep the size of their busiest checkpoint interval, up to about 40 MiB each. |
+| Commit journal | Its two files keep the size of their busiest period, up to about 40 MiB each. |
 | Share group offsets and persistent znodes | They never expire, as in Kafka and ZooKeeper. The load deletes its own. |
 `
 

@@ -1,6 +1,6 @@
 // Package size measures how resource use scales: `make bench-size`. It adds brokers, partitions,
 // groups and ZooKeeper sessions to one cluster in steps, and prints CPU and memory use after each.
-// Finally it measures failovers. The results are in docs/SCALING.md.
+// Finally it measures failovers. The results are in bench/SCALING.md.
 package size
 
 import (
