@@ -7,7 +7,7 @@ import "testing"
 // TestDocker follows "Containers" in the installation guide, and the Compose and Testcontainers guides.
 func TestDocker(t *testing.T) {
 	h := newHost(t)
-	h.write(t, "kafka-compose.yaml", guideExample(t, "docs/guide/compose.md", "Existing Compose files"))
+	h.write(t, "kafka-compose.yaml", guideExample(t, "docs/guide/test-environments.md", "Existing Compose files"))
 	g := newGuest(t, h, `cp "$NEW"/*_image_amd64.tar image.tar
 		cp ../kafka-compose.yaml "$TOOLS/bin/testcontainers" "$REPO/integration/deploy/testdata/base-images.sh" .
 		cp -r "$REPO/tools/dist/testcontainers" testcontainers-image

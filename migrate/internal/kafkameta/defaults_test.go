@@ -116,6 +116,7 @@ A test compares the numeric and boolean defaults with those in the jars of Kafka
 	}
 	fmt.Fprintf(&page, "\n`%s` becomes the session timeout that ZooKeeper granted to the brokers. That is `zookeeper.session.timeout.ms`, "+
 		"within ZooKeeper's bounds. Its default is %d, or %d from Kafka 2.5.\n", SessionTimeoutKey, oldestRelease.SessionTimeoutMs(), Release("2.5").SessionTimeoutMs())
+	page.WriteString("\n`barnabas.legacy.assignment` defaults to `client`, so ZooKeeper-based consumers assign their own partitions, as on Kafka.\n")
 	page.WriteString("\n## Differences that are not kept\n\n| Keys | Reason |\n|---|---|\n")
 	for _, why := range sortedKeys(notKept) {
 		fmt.Fprintf(&page, "| `%s` | %s |\n", strings.Join(strings.Fields(notKept[why]), "`, `"), why)

@@ -1,4 +1,4 @@
-# The image for the Kafka modules of Testcontainers (docs/guide/testcontainers.md). They run a shell script that
+# The image for the Kafka modules of Testcontainers (docs/guide/test-environments.md). They run a shell script that
 # expects the files of Confluent's or Apache's image, and wait for one of Kafka's log lines.
 #
 #   docker build --tag barnabas .
