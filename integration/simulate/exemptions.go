@@ -78,6 +78,7 @@ var exemptions = [numExemptions]struct{ excuses, name, reason string }{
 		"Two reassignments began, and a node had a network delay, within lossBefore of the record (docs/RELIABILITY.md). Kafka can lose acks=1 records at any change of leader."},
 	uncleanElection: {loss, "unclean elections",
 		"The partition had one in that episode, and no replica with all records was certain to work. " +
+			"As in Kafka, the replaced leader may acknowledge more records until it learns of the election. " +
 			"Records of earlier episodes are excused only if a disk was destroyed, or if a replica that a " +
 			"reassignment was adding was elected uncleanly and every original replica had a fault."},
 

@@ -39,8 +39,8 @@ type monitor struct {
 
 	elections []election
 
-	takeovers map[partitionID][]takeover  // in this episode
-	unclean   map[partitionID][]time.Time // of all unclean elections
+	takeovers map[partitionID][]takeover // in this episode
+	elected   map[partitionID]partitionElections
 
 	fenceProposals map[id.BrokerEpoch]fenceProposal // the latest for each epoch
 	mistakenFences []mistakenFence
@@ -49,7 +49,7 @@ type monitor struct {
 func newMonitor(r *run) *monitor {
 	return &monitor{run: r, running: map[*virtual.Process]nodetrace.Node{}, newest: state.New().View(), hashes: map[id.Index]uint64{},
 		winners: map[int]int{}, nonces: map[id.BrokerEpoch]string{}, led: map[partitionID]map[int]id.LeaderEpoch{},
-		unclean: map[partitionID][]time.Time{}, takeovers: map[partitionID][]takeover{}, fenceProposals: map[id.BrokerEpoch]fenceProposal{}}
+		elected: map[partitionID]partitionElections{}, takeovers: map[partitionID][]takeover{}, fenceProposals: map[id.BrokerEpoch]fenceProposal{}}
 }
 
 // attach observes every future process of a node.
@@ -154,9 +154,7 @@ func (m *monitor) partitionChangedLocked(p partitionID, v *state.View) {
 	if !existed || !exists || !p.isProbed() {
 		return
 	}
-	if row.Unclean && row.LeaderEpoch != old.LeaderEpoch {
-		m.unclean[p] = append(m.unclean[p], time.Now())
-	}
+	m.noteElectionLocked(p, old, row)
 	if old.Leader == row.Leader {
 		return
 	}
@@ -192,12 +190,6 @@ func (m *monitor) wonElections() []election {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.elections
-}
-
-func (m *monitor) uncleanElections(p partitionID) []time.Time {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.unclean[p]
 }
 
 func (m *monitor) view() *state.View {

@@ -260,6 +260,9 @@ func (p *probe) checkDurability(ctx context.Context, leader *connection, a ack) 
 	if len(holders) >= r.replicasOf(p.topic) {
 		return
 	}
+	if r.monitor.wasReplacedUncleanly(p.partitionID, a.broker) { // checkLosses decides about the record
+		return
+	}
 	resp, err := leader.roundTrip(ctx, time.Second, &kmsg.DescribeTopicPartitionsRequest{ResponsePartitionLimit: 100,
 		Topics: []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: p.topic}}})
 	if err != nil {

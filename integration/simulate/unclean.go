@@ -1,0 +1,51 @@
+package main
+
+import (
+	"slices"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// The monitor records the unclean elections of the probed partitions, because only those excuse a loss.
+
+// partitionElections describes the elections of one partition.
+type partitionElections struct {
+	unclean []time.Time
+	// last is the leader that most recently lost the partition.
+	last id.BrokerID
+	// replaced has the leaders that an unclean election replaced, until they are elected again.
+	replaced []id.BrokerID
+}
+
+// noteElectionLocked takes any change of a partition's row.
+func (m *monitor) noteElectionLocked(p partitionID, old, row *state.Partition) {
+	if row.LeaderEpoch == old.LeaderEpoch {
+		return
+	}
+	e := m.elected[p]
+	if old.Leader != id.NoBroker {
+		e.last = old.Leader
+	}
+	if row.Unclean {
+		e.unclean = append(e.unclean, time.Now())
+		e.replaced = append(e.replaced, e.last)
+	}
+	e.replaced = slices.DeleteFunc(e.replaced, func(b id.BrokerID) bool { return b == row.Leader })
+	m.elected[p] = e
+}
+
+func (m *monitor) uncleanElections(p partitionID) []time.Time {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.elected[p].unclean
+}
+
+// wasReplacedUncleanly reports whether a node's successor was elected from outside its ISR. If the node was
+// the only member, nothing stops it from acknowledging records until it learns of that.
+func (m *monitor) wasReplacedUncleanly(p partitionID, node int) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.Contains(m.elected[p].replaced, id.BrokerID(node))
+}
