@@ -6,7 +6,7 @@ import (
 )
 
 // PromisesFile is the page that lists the tests of documented behavior.
-const PromisesFile = "docs/PROMISES.md"
+const PromisesFile = "integration/PROMISES.md"
 
 // citedTest matches a test's name, optionally after its package, and its mark.
 var citedTest = regexp.MustCompile("(`(?:([\\w/]+) )?((?:Test|Fuzz)\\w+)`)(?: \\(release\\))?")
