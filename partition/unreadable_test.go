@@ -160,6 +160,55 @@ func TestRepairOfTheOnlyCopyDropsOnlyWhatIsStillUnreadable(t *testing.T) {
 	}
 }
 
+func TestOnlyCopyIsSoundOnceAllItsBlocksAreReadable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBlockCluster(t, 1, Config{}).brokers[1]
+		stored := storedBatches(t, b)
+		bad := []int{20, 150}
+		for _, offset := range bad {
+			b.setUnreadable(stored[offset], true)
+			b.fetch("t", 0, id.Offset(offset))
+		}
+		for _, offset := range bad {
+			time.Sleep(time.Hour)
+			if b.m.Sound() {
+				t.Fatalf("offset %d is unreadable, but not reported", offset)
+			}
+			b.setUnreadable(stored[offset], false)
+		}
+		time.Sleep(11 * time.Minute)
+		if got, err := b.read("t", 0, 0); len(got) != blockRecords || !b.m.Sound() {
+			t.Errorf("%d records, %v; problem: %s", len(got), err, b.problem())
+		}
+	})
+}
+
+// As on shared storage that is still recovering from a power cut.
+func TestReplicasDoNotRelyOnEachOthersUnreadableJournal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newBlockCluster(t, 2, Config{})
+		const journal, block = "data/barnabas.journal.0", 3 * vfs.BlockSize
+		for _, b := range c.brokers {
+			must(t, b.disk.SetUnreadable(journal, block, true))
+			must(t, b.disk.Link(journal, "kept"))
+			must(t, b.disk.SyncDir("."))
+			b.keepsISR = true
+			b.crash(rand.New(rand.NewPCG(1, 1)), 0)
+		}
+		for _, b := range c.brokers {
+			b.start()
+		}
+		time.Sleep(time.Minute)
+		for _, b := range c.brokers {
+			must(t, b.disk.SetUnreadable("kept", block, false))
+		}
+		time.Sleep(time.Minute)
+		if got, err := c.leader("t", 0).read("t", 0, 0); len(got) != blockRecords {
+			t.Errorf("%d records: %v", len(got), err)
+		}
+	})
+}
+
 func TestOnlyCopyWithAnUnreadableEndWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newBlockCluster(t, 1, Config{})

@@ -138,6 +138,10 @@ func (o *opener) open() error {
 	if err != nil {
 		return err
 	}
+	err = o.awaitUnreadableState()
+	if err != nil {
+		return err
+	}
 	return o.prepareNextOpen(priorState{
 		hasCheckpoint:     hasCheckpoint,
 		hasSegments:       len(bases) > 0,

@@ -16,6 +16,7 @@ import (
 //
 // Unlike other corruption, the error may pass. Invariants:
 //   - Open removes an unreadable block from a log only with Config.Replicated.
+//   - Without Config.Replicated, Open fails if the state of a producer may be in one.
 //   - A rewrite that drops one keeps the original file.
 
 // readFull fills p with bytes that a segment should have. If the file ends early or has an unreadable block, it
@@ -119,4 +120,22 @@ func (r *segmentReader) continuesLog(position int64, offset, durable id.Offset) 
 		return nil
 	})
 	return errors.Is(err, errStop) || end.position == r.size
+}
+
+// awaitUnreadableState fails if the only copy of a log has producer state, and that was derived without unreadable
+// batches. Appends would then have wrong sequence checks and transaction outcomes, also after the error has passed.
+func (o *opener) awaitUnreadableState() error {
+	if o.l.writer.cfg.Replicated || len(o.l.producers.byID) == 0 {
+		return nil
+	}
+	for _, s := range o.v.skipped {
+		_, err := o.l.readView(&o.v, Fetch{Offset: s.offset, UpTo: All, MinOneBatch: true})
+		if block := vfs.AsUnreadable(err); block != nil {
+			return vfs.OnlyCopy(block)
+		}
+		if err == nil { // the error has passed, so the next Open derives the state again
+			return o.l.files.skippedError(&o.v, s)
+		}
+	}
+	return nil
 }

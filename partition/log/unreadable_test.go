@@ -107,6 +107,37 @@ func TestRecoveryOfTheOnlyCopyKeepsUnreadableBlocks(t *testing.T) {
 	}
 }
 
+// Wherever the block is, the transactions and sequences are the true ones once the error has passed.
+func TestOnlyCopyWithProducersWaitsForAnUnreadableBlock(t *testing.T) {
+	f := newFixture(t)
+	for producer := range int64(60) {
+		f.lead(txnBatch(t, producer, 0, 0, 1))
+		if producer%3 != 0 {
+			f.endTransaction(producer, producer%3 == 1)
+		}
+	}
+	f.sync()
+	state := func(f *fixture) string {
+		aborted, err := f.Aborted(0, All)
+		return fmt.Sprint(aborted, err, len(f.producers.byID), f.LogEnd())
+	}
+	path := pathOf(0, logSuffix)
+	for at := int64(0); at+vfs.BlockSize < int64(len(f.content(path))); at += vfs.BlockSize {
+		after := &fixture{t: t, disk: intercept(f.disk.afterPowerLoss())}
+		after.setUnreadable(path, at, true)
+		for range 2 {
+			_, _, err := Open(after.disk, logDir, Config{DurableTo: f.LogEnd()}, now)
+			if !strings.Contains(fmt.Sprint(err), "may hold the only copy") {
+				t.Fatalf("byte %d: %v", at, err)
+			}
+		}
+		wantEqual(t, "a replicated log reports it", len(after.reopen(Config{DurableTo: f.LogEnd(), Replicated: true}).Damaged) > 0, true)
+		after.setUnreadable(path, at, false)
+		wantPrinted(t, "corruption", after.reopen(Config{DurableTo: f.LogEnd()}).Damaged, "[]")
+		wantEqual(t, fmt.Sprint("the state after byte ", at), state(after), state(f))
+	}
+}
+
 func TestUnreadableEndIsTruncatedOnlyIfReplicated(t *testing.T) {
 	for _, fromCheckpoint := range []bool{false, true} {
 		f := newFixture(t, 10)

@@ -94,10 +94,11 @@ func (e *Env) IsLive(b id.BrokerID) bool {
 	return ok && row.Liveness == state.Live
 }
 
-// HasOtherCopy reports whether another broker has every committed record of a partition.
+// HasOtherCopy reports whether a partition relies only on other brokers for its committed records. While this
+// one is in the ISR or eligible, another may have the same fault, and would discard its records in turn.
 func (e *Env) HasOtherCopy(row *state.Partition) bool {
 	self, _ := e.Self()
-	return slices.ContainsFunc(row.Replicas, func(b id.BrokerID) bool { return b != self && row.HasCommitted(b) })
+	return !row.HasCommitted(self) && slices.ContainsFunc(row.Replicas, row.HasCommitted)
 }
 
 // BrokerEpoch is the epoch of a broker's latest registration, or 0.

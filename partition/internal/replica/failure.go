@@ -1,11 +1,13 @@
 package replica
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
 	"github.com/barnabas-mq/barnabas/partition/log"
@@ -152,6 +154,9 @@ func (r *Replica) recordCorruption(what string, l *log.Log, corrupt *log.Corrupt
 		return // the repair of the lower corruption covers this too
 	}
 	r.Dir.Suspect() // the whole disk may be failing
+	if vfs.AsUnreadable(corrupt) != nil {
+		r.env.Go(func(ctx context.Context) { r.awaitReadable(ctx, l, corrupt.Offset) })
+	}
 	if leads {
 		r.proposer.resign(epoch, id.NoBroker)
 	} else { // it may be out of the ISR already

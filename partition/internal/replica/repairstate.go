@@ -13,7 +13,7 @@ import (
 //
 // Invariants:
 //   - While corruption is known, corruptFrom only decreases. It is forgotten only when the corrupt
-//     batches have left the log, or the log is opened again. intactFrom is 0 without corruption.
+//     batches have left the log or were read, or the log is opened again. intactFrom is 0 without corruption.
 //   - A log that has lost records is not complete. The loss is forgotten only when it is complete again.
 //   - A log that was opened is not complete until it has caught up with a leader or won a comparison.
 type repair struct {
@@ -78,6 +78,15 @@ func (s *repair) rewritten(base id.Offset) {
 	if s.corruptFrom >= base {
 		s.clearCorruption()
 	}
+}
+
+// readAgain forgets the corruption after [from, to) was read without an error, unless more was found meanwhile.
+func (s *repair) readAgain(from, to id.Offset) (forgotten bool) {
+	forgotten = s.corruptFrom == from && s.intactFrom == to
+	if forgotten {
+		s.clearCorruption()
+	}
+	return forgotten
 }
 
 // truncatedCorruption records that a log that ended at oldEnd was truncated at its corruption.
