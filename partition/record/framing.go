@@ -123,15 +123,22 @@ func splitLZ4Frame(src []byte) (blocks, rest []byte, ok bool) {
 	return nil, nil, false
 }
 
-// isOneLZ4Frame reports whether src has a frame with its end mark, and no second one. The LZ4 reader
+// isOneLZ4Frame reports whether src has a frame with its end mark, and no data in a further one. The LZ4 reader
 // would continue with that, whereas Kafka's stops, and so gives the records other offsets.
 func isOneLZ4Frame(src []byte) bool {
-	_, rest, ok := splitLZ4Frame(src)
-	if ok && src[4]&lz4FlagContentChecksum != 0 {
-		rest = rest[min(lz4WordSize, len(rest)):]
+	for isFirst := true; ; isFirst = false {
+		blocks, rest, ok := splitLZ4Frame(src)
+		if !ok || !isFirst && len(blocks) > 0 {
+			return false
+		}
+		if src[4]&lz4FlagContentChecksum != 0 {
+			rest = rest[min(lz4WordSize, len(rest)):]
+		}
+		if _, hasNextFrame := lz4HeaderSize(rest); !hasNextFrame {
+			return true
+		}
+		src = rest
 	}
-	_, hasSecondFrame := lz4HeaderSize(rest)
-	return ok && !hasSecondFrame
 }
 
 // plainLZ4Frame returns the first frame without the parts that Kafka skips: the size and checksum of the

@@ -178,6 +178,24 @@ func TestSecondLZ4FrameIsRefused(t *testing.T) {
 	}
 }
 
+func TestEmptySecondLZ4FrameIsIgnored(t *testing.T) {
+	var frames bytes.Buffer
+	var converted [][]byte
+	for _, content := range [][]byte{appendMessage(nil, &message{magic: 1, value: []byte("v")}), nil} {
+		w := lz4.NewWriter(&frames)
+		_, errWrite := w.Write(content)
+		errClose := w.Close()
+		batch, err := NewCodecs(0).UpConvert(nil, appendMessage(nil, &message{offset: 11, magic: 1, codec: LZ4, value: frames.Bytes()}), 0)
+		if err := errors.Join(err, errWrite, errClose); err != nil {
+			t.Fatal(err)
+		}
+		converted = append(converted, batch)
+	}
+	if !bytes.Equal(converted[0], converted[1]) {
+		t.Errorf("got %x, want %x", converted[1], converted[0])
+	}
+}
+
 func TestImportedMessagesConvertAsAtTheirImport(t *testing.T) {
 	for _, m := range oddMessages(t) {
 		want, refused := NewCodecs(0).UpConvert(nil, m.set, 0)
