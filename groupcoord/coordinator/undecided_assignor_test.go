@@ -65,6 +65,28 @@ func TestGroupReturnsToViewsIfAHungMemberBlocksTheSharedView(t *testing.T) {
 	}
 }
 
+// A newcomer has four attempts, which end before a shared generation times out.
+func TestNewcomerSurvivesAHungMemberInTheSharedView(t *testing.T) {
+	for _, assignor := range []predict.Assignor{predict.Range, predict.RoundRobin10} {
+		for hung := range 3 {
+			w := newViewGroup(t)
+			w.topic("t0", 6)
+			w.join(3, "~t.*", assignor)
+			w.topic("t1", 6)
+			w.pass(5 * time.Second)
+			w.members[hung].paused = true
+			w.join(1, "~t.*", assignor)
+			w.pass(30 * time.Second)
+			w.wantMode(state.AssignByCoordinator, "")
+			w.members[hung].paused = false
+			w.pass(15 * time.Second)
+			if len(w.gaveUp) > 0 || len(w.readers()) != 12 || len(w.members[3].owned) == 0 {
+				t.Errorf("%v, member %d hangs: %v gave up: %s", assignor, hung, w.gaveUp, w.assignments())
+			}
+		}
+	}
+}
+
 // Range would give all twelve topics to one member.
 func TestBlockedClaimsShowRoundRobin(t *testing.T) {
 	w := newViewGroup(t)

@@ -85,22 +85,33 @@ func (md *mode) assignorsOfBlockedClaims() predict.Assignors {
 	return fitting
 }
 
+// attemptsBeforeLast is one less than the default of rebalance.max.retries.
+const attemptsBeforeLast = 3
+
 // noteBlockedClaim records a claim that was refused because the owner has not released the partition.
 func (gn *generation) noteBlockedClaim(h *parked) {
 	if gn.blockedClaims == nil {
 		gn.blockedClaims = map[claimKey]predict.Claim{}
+		gn.blockedTimes = map[strayClaim]int{}
+	}
+	claim := strayClaim{claimKey: h.claimKey(), session: h.session}
+	gn.blockedTimes[claim]++
+	if gn.blockedTimes[claim] == attemptsBeforeLast {
+		gn.lastAttemptDue = true
+		gn.live.invalidate()
 	}
 	thread := string(h.req.Command.GetClaimOwner().GetData())
 	gn.blockedClaims[h.claimKey()] = predict.Claim{Topic: h.topic, Partition: h.partition, Thread: thread}
 }
 
-// isBlocked reports whether the shared generation has timed out because a member has not released its partitions.
+// isBlocked reports whether a member has kept its partitions until the shared generation has timed out, or until
+// another is about to give up.
 func (gn *generation) isBlocked() bool {
 	if len(gn.blockedClaims) == 0 {
 		return false
 	}
 	hasTimedOut := gn.row.Complete && len(gn.missing) > 0
-	return hasTimedOut && gn.keepsDemand()
+	return (hasTimedOut || gn.lastAttemptDue) && gn.keepsDemand()
 }
 
 // keepsDemand reports whether the published generation has the wanted members, and all their partitions.
