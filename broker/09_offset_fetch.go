@@ -144,11 +144,11 @@ func (h *groupHandlers) fetchGroup(v *state.View, version, leadershipCode int16,
 				p.ErrorCode = kerr.UnstableOffsetCommit.Code // the client asks again
 			case version >= 10 && !known:
 				p.ErrorCode = kerr.UnknownTopicID.Code
-			case ok:
+			case ok && version == 0:
 				p = offsetOf(o)
-				if version == 0 { // a znode holds no metadata
-					p.Metadata = new(string)
-				}
+				p.Metadata = new(string) // a znode holds no metadata
+			case ok:
+				p = offsetOf(o.ForKafkaAPI())
 			case version == 0:
 				p.ErrorCode = kerr.UnknownTopicOrPartition.Code
 			}
@@ -215,7 +215,7 @@ func allOffsets(v *state.View, version int16, group string, waits map[id.TopicPa
 			}
 			out = append(out, t)
 		}
-		p := offsetOf(o)
+		p := offsetOf(o.ForKafkaAPI())
 		if waits[id.TopicPartition{Topic: topic, Partition: o.Partition}] {
 			p = noOffset(o.Partition)
 			p.ErrorCode = kerr.UnstableOffsetCommit.Code

@@ -106,6 +106,34 @@ func TestOnlyFormerOwnersCommitsAreDropped(t *testing.T) {
 	f.wantSides("5 5")
 }
 
+func TestOutsideCommitV0LeavesRunningMembersAtTheirCommit(t *testing.T) {
+	const kafka = pb.OffsetOrigin_ORIGIN_KAFKA
+	classic := func(f *fixture) { f.ok(put("g", f.version("g"), 3, pb.GroupState_GROUP_STABLE, "m")) }
+	consumer := func(f *fixture) { f.consumers("g"); f.ok(f.give("m", 0)) }
+	commit := func(f *fixture) { f.ok(commitOf("m", 3, kafka, "c@h", 10, 0)) }
+	leave := func(f *fixture) { f.ok(put("g", f.version("g"), 4, pb.GroupState_GROUP_EMPTY)) }
+	for name, c := range map[string]struct {
+		before []func(*fixture)
+		want   int64
+	}{
+		"a classic member":          {[]func(*fixture){classic, commit}, 10},
+		"a KIP-848 member":          {[]func(*fixture){consumer, commit}, 10},
+		"one that has no commit":    {[]func(*fixture){classic}, 90},
+		"after the member has left": {[]func(*fixture){classic, commit, leave}, 90},
+	} {
+		f := topicFixture(t)
+		for _, step := range c.before {
+			step(f)
+		}
+		f.ok(commitV0(50))
+		f.ok(commitV0(90))
+		o, _ := roundTrip(t, f.s).View().Offset("g", "t", 0)
+		if got := int64(o.ForKafkaAPI().Offset); got != c.want || o.Offset != 90 {
+			t.Errorf("%s: members get %d, want %d; the znode has %d", name, got, c.want, o.Offset)
+		}
+	}
+}
+
 func TestWritesOfAnUnknownLibraryAreNeverLate(t *testing.T) {
 	for registration, want := range map[string]int64{"{}": 5, string(jvm("t")): 10} {
 		f := topicFixture(t)

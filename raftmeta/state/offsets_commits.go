@@ -35,7 +35,7 @@ func (s *offsetsOwner) commitOffsets(c *statepb.CommitOffsets) *statepb.Result {
 				row.Offset = 0 // the partition has no offset yet, and this one is from the deleted topic
 			}
 			if outside {
-				row.outside = &outsideWrite{offset: row.Offset}
+				row.outside = s.outsideCommit(c.Group, it, row.Offset)
 			}
 			run = append(run, &row)
 		} else if s.meta.Level < offsetsLevel {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // A job may keep its progress in the offset znodes while its KafkaConsumer commits too. With shared sides
@@ -17,6 +18,24 @@ type outsideWrite struct {
 	replaced bool  // a Kafka commit has changed the offset since
 	inARow   int32 // replaced writes, each within conflictWindowMs of the previous one
 	lastMs   int64 // cluster clock at the latest replacement
+	// besideMembers marks an OffsetCommit v0 of a partition that a Kafka-protocol member held.
+	besideMembers bool
+}
+
+// ForKafkaAPI returns the offset that OffsetFetch shows from v1 on. As on Kafka, another application's
+// OffsetCommit v0 does not move running Kafka-protocol members away from their own commit.
+func (o *Offset) ForKafkaAPI() *Offset {
+	wroteBesideMembers := o.outside != nil && o.outside.besideMembers
+	if wroteBesideMembers && o.kafkaCommit != nil {
+		return o.kafkaCommit
+	}
+	return o
+}
+
+// outsideCommit describes an item of an OffsetCommit v0 from a client outside the group.
+func (s *offsetsOwner) outsideCommit(group string, it *statepb.OffsetItem, offset id.Offset) *outsideWrite {
+	member, byLeader := s.holders().member(group, it.Topic, it.Partition)
+	return &outsideWrite{offset: offset, besideMembers: member != nil || byLeader}
 }
 
 const (
@@ -82,6 +101,7 @@ func (w *outsideWrite) encode(e *enc) {
 	e.flag(2, w.replaced)
 	e.i64(3, int64(w.inARow))
 	e.i64(4, w.lastMs)
+	e.flag(5, w.besideMembers)
 }
 
 func (w *outsideWrite) decode(d *dec) {
@@ -95,6 +115,8 @@ func (w *outsideWrite) decode(d *dec) {
 			w.inARow = d.i32()
 		case 4:
 			w.lastMs = d.i64()
+		case 5:
+			w.besideMembers = d.flag()
 		default:
 			d.unknown()
 		}
