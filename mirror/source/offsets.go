@@ -61,6 +61,8 @@ type offsetReader struct {
 	listed map[string]listedGroup
 	index  id.Index                        // of a barnabas source's metadata, in the last response
 	znodes map[string]zkmeta.ZooKeeperSide // by group
+	// inZooKeeper has the groups with a directory in /consumers.
+	inZooKeeper map[string]bool
 
 	mu       sync.Mutex
 	groups   map[string]*Group
@@ -103,6 +105,7 @@ func (c *Cluster) MayHideGroups(ctx context.Context) bool {
 
 func (c *Cluster) readOffsets(ctx context.Context, q OffsetQuery) *offsetReader {
 	r := &offsetReader{Cluster: c, query: q, listed: map[string]listedGroup{}, groups: map[string]*Group{}, failures: map[string]error{}}
+	r.inZooKeeper = map[string]bool{}
 	for _, name := range q.Names {
 		r.guess(name)
 	}
@@ -248,10 +251,6 @@ func (r *offsetReader) readZnodes(ctx context.Context) error {
 			return false
 		case len(p) < 3:
 			return true
-		case p[2] == "ids":
-			return len(p) < 5
-		case p[2] == "owners": // the directories suffice to show which topics a filter matches
-			return len(p) < 5
 		}
 		return p[2] == "offsets" && (len(p) < 4 || r.query.Topics[p[3]])
 	})
@@ -261,6 +260,7 @@ func (r *offsetReader) readZnodes(ctx context.Context) error {
 	for path := range parsed.Znodes {
 		if p := state.ParsePath(path); p.Kind != state.PathOffset {
 			r.guess(p.Group)
+			r.inZooKeeper[p.Group] = true
 		} else if o, ok := parsed.ZnodeOffset(p.Group, p.Topic, p.Partition); ok {
 			r.addZnode(p.Group, p.Topic, p.Partition, int64(o.Offset))
 		}

@@ -3,11 +3,14 @@ package source
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/migrate/zkmeta"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
 
@@ -62,6 +65,10 @@ func (r *offsetReader) findSeparate(ctx context.Context) error {
 		}
 		return nil
 	}
+	err := r.readLiveConsumers(ctx)
+	if err != nil {
+		return err
+	}
 	var undecided []string
 	for name, side := range r.znodes {
 		var topics []string
@@ -82,6 +89,33 @@ func (r *offsetReader) findSeparate(ctx context.Context) error {
 		r.check("group "+name, r.compareMembers(ctx, name))
 		return nil
 	})
+}
+
+// readLiveConsumers adds the topics that ZooKeeper-based consumers read to their groups' sides. That takes a
+// request for each consumer, so it covers only groups that have had Kafka-protocol members too.
+func (r *offsetReader) readLiveConsumers(ctx context.Context) error {
+	both := maps.Clone(r.inZooKeeper)
+	maps.DeleteFunc(both, func(name string, _ bool) bool { return !r.listed[name].hadMembers })
+	if len(both) == 0 {
+		return nil
+	}
+	parsed, err := r.ReadZooKeeper(ctx, func(path string) bool {
+		p := strings.Split(path[1:], "/") // consumers/GROUP/DIRECTORY/...
+		switch {
+		case p[0] != "consumers":
+			return false
+		case len(p) > 1 && !both[state.ParsePath(path).Group]:
+			return false
+		case len(p) > 2 && p[2] == "offsets":
+			return len(p) < 4 || r.query.Topics[p[3]]
+		}
+		return len(p) < 5 // the owners' directories suffice to show which topics a filter matches
+	})
+	if err != nil {
+		return err
+	}
+	maps.Copy(r.znodes, parsed.ZooKeeperSides())
+	return nil
 }
 
 // compareMembers marks a group as separate if a Kafka-protocol member reads a topic of its ZooKeeper side.

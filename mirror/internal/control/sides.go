@@ -18,12 +18,17 @@ import (
 // A group whose ZooKeeper and Kafka sides are separate at the source gets the same setting here, and each side
 // is copied by its own command. An operator can still join them in the copy.
 
+const separateAdvice = "keeps its offsets in ZooKeeper and Kafka separate, as at the source: " +
+	"before its application moves from old to new consumers, run `barnabas group join-sides GROUP`"
+
 // separateSides sets legacy.sides for the groups that need it, and have no value of their own.
 func (r *round) separateSides(ctx context.Context, groups map[string]*source.Group) {
 	v := r.View()
 	commands := map[string][]*statepb.Command{}
 	for name, g := range groups {
 		switch {
+		case g.Separate && v.SidesSeparate(name):
+			r.notes.add("group "+name, separateAdvice)
 		case !g.Separate || hasOwnSides(v, name):
 		case v.Level() < state.SeparateSidesLevel:
 			r.notes.add("group "+name, fmt.Sprintf("has separate offsets in ZooKeeper and Kafka, and gets the higher ones, so one application may skip records: "+

@@ -73,6 +73,19 @@ func TestActiveGroupKeepsItsSidesShared(t *testing.T) {
 	})
 }
 
+func TestSeparateGroupIsReportedWithTheCommandThatJoinsIt(t *testing.T) {
+	withMirror(t, "separate", func(f *fixture) {
+		f.copyGroup(separateGroup(2, 6))
+		for g, want := range map[*source.Group]bool{separateGroup(2, 6): true, {}: false} {
+			r := &round{Config: &f.Config, problems: findings{}, notes: findings{}}
+			r.separateSides(f.t.Context(), map[string]*source.Group{"g": g})
+			if got := strings.Contains(strings.Join(r.notes.lines(), ""), "barnabas group join-sides"); got != want {
+				f.t.Errorf("separate at the source: %t; notes: %q", want, r.notes.lines())
+			}
+		}
+	})
+}
+
 func TestSeparateGroupIsReportedBelowItsFeatureLevel(t *testing.T) {
 	metadata := state.New().View().Rehearse()
 	metadata.Do(0, &pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: state.SeparateSidesLevel - 1}}})
