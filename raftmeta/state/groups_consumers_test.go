@@ -109,7 +109,7 @@ func TestOnlyFormerOwnersCommitsAreDropped(t *testing.T) {
 func TestOutsideCommitV0LeavesRunningMembersAtTheirCommit(t *testing.T) {
 	const kafka = pb.OffsetOrigin_ORIGIN_KAFKA
 	classic := func(f *fixture) { f.ok(put("g", f.version("g"), 3, pb.GroupState_GROUP_STABLE, "m")) }
-	consumer := func(f *fixture) { f.consumers("g"); f.ok(f.give("m", 0)) }
+	consumer := func(f *fixture) { f.ok(f.give("m", 0)) }
 	commit := func(f *fixture) { f.ok(commitOf("m", 3, kafka, "c@h", 10, 0)) }
 	leave := func(f *fixture) { f.ok(put("g", f.version("g"), 4, pb.GroupState_GROUP_EMPTY)) }
 	for name, c := range map[string]struct {
@@ -122,6 +122,7 @@ func TestOutsideCommitV0LeavesRunningMembersAtTheirCommit(t *testing.T) {
 		"after the member has left": {[]func(*fixture){classic, commit, leave}, 90},
 	} {
 		f := topicFixture(t)
+		f.consumers("g")
 		for _, step := range c.before {
 			step(f)
 		}
