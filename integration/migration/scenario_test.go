@@ -166,11 +166,12 @@ func (s *scenario) verifyAdoption(member string, open *kgo.Client) {
 	if now := s.javaMember(); now != member {
 		s.t.Errorf("the Java consumer was member %s and had to join again as %s", member, now)
 	}
-	if offset := s.committed("idle-both", "codecs", 0); offset != 29 {
-		s.t.Errorf("a group with offsets in both stores is at %d, want the newer one, 29", offset)
-	}
 	conn := s.zookeeper()
 	defer conn.Close()
+	znode, _, err := conn.Get(s.Chroot + "/consumers/idle-both/offsets/codecs/0")
+	if offset := s.committed("idle-both", "codecs", 0); offset != 5 || string(znode) != "29" {
+		s.t.Errorf("a group with offsets in both stores is at %d and %q (%v), want 5 and 29 as on Kafka", offset, znode, err)
+	}
 	if state, err := s.partitionState(conn, "events", 0); err != nil || state.LeaderEpoch <= firstLeaderEpoch {
 		s.t.Errorf("the leader epoch went back: %+v, %v", state, err)
 	}

@@ -95,7 +95,7 @@ func (c *cluster) seedHistory() {
 		c.seedSecurity()
 	}
 	c.commit("idle-kafka", 17)
-	c.commit("idle-both", 5) // the znode below is newer
+	c.commit("idle-both", 5) // its znode below differs
 	c.setZnodes(object{c.Chroot + "/consumers/idle-zookeeper/offsets/codecs/0": 23, c.Chroot + "/consumers/idle-both/offsets/codecs/0": 29,
 		"/application/settings": object{"colour": "green"}})
 	if c.hasTransactions() {
