@@ -19,7 +19,8 @@ func (h *Host) retentionLimits(in *inspection) map[id.TopicPartition]kafkalog.Re
 	if h.ConfigError != nil {
 		return nil
 	}
-	static := kafkalog.Retention{Ms: h.Config.Log.RetentionTime.Milliseconds(), Bytes: h.Config.Log.RetentionBytes}
+	static := kafkalog.Retention{Ms: h.Config.Log.RetentionTime.Milliseconds(), Bytes: h.Config.Log.RetentionBytes,
+		SegmentBytes: int64(h.Config.Log.SegmentBytes)}
 	if h.Config.Log.RetentionTime == config.Unlimited {
 		static.Ms = -1
 	}

@@ -32,11 +32,13 @@ type replicaSize struct {
 	Bytes  int64 // in Kafka
 	Growth int64 // that conversion adds
 	Limit  int64 // retention.bytes; negative if there is none
+	// SegmentBytes is by how much the replica may exceed its Limit.
+	SegmentBytes int64
 	// EndsInV2 means that Kafka stores new records in format v2 too, so that only old ones grow.
 	EndsInV2 bool
 }
 
-// replicaInDir is a replicaSize without its Limit.
+// replicaInDir is a replicaSize without its Limit and SegmentBytes.
 type replicaInDir struct {
 	replicaSize
 	partition int32
@@ -57,7 +59,7 @@ func diskSizes(replicas []replicaInDir, limits map[id.TopicPartition]kafkalog.Re
 			diskOfDir[r.dir] = diskOfDevice[device]
 		}
 		limit, assigned := limits[id.TopicPartition{Topic: r.Topic, Partition: r.partition}]
-		r.Limit = limit.Bytes
+		r.Limit, r.SegmentBytes = limit.Bytes, limit.SegmentBytes
 		if !assigned {
 			r.Topic = ""
 			r.Limit = -1
@@ -68,20 +70,33 @@ func diskSizes(replicas []replicaInDir, limits map[id.TopicPartition]kafkalog.Re
 	return disks
 }
 
+// marginDivisor gives the part of a disk that higher limits leave free. It is for indexes, metadata and
+// the records that arrive between two retention checks.
+const marginDivisor = 10
+
 // spare returns the space that higher limits may take. Limits that exceed the disk anyway do not
 // protect it, so then only the present sizes count. A sum of limits may overflow an integer.
 func (d diskSize) spare() float64 {
-	var now, atLimits, growth float64
+	var now, atLimits, atPeaks, growth float64
 	for _, r := range d.Replicas {
 		now += float64(r.Bytes)
 		atLimits += float64(max(r.Bytes, r.Limit))
+		atPeaks += r.peak()
 		growth += float64(r.Growth)
 	}
-	capacity := float64(d.Capacity)
-	if atLimits > capacity {
-		return capacity - now - growth
+	usable := float64(d.Capacity - d.Capacity/marginDivisor)
+	if atLimits > float64(d.Capacity) {
+		return usable - now - growth
 	}
-	return capacity - atLimits - growth
+	return usable - atPeaks - growth
+}
+
+// peak returns the size that Kafka's limit lets the replica reach, or its present size if it has no limit.
+func (r replicaSize) peak() float64 {
+	if r.Limit < 0 {
+		return float64(r.Bytes)
+	}
+	return max(float64(r.Bytes), float64(r.Limit)+float64(r.SegmentBytes))
 }
 
 // outgrownLimit is the retention.bytes of a topic whose new records may grow.
@@ -128,24 +143,31 @@ func outgrownLimits(disks []diskSize) (limits []outgrownLimit) {
 	return limits
 }
 
-// scaleLimit scales a topic's limit for the replica that grows most.
+// scaleLimit scales a topic's limit for the replica that grows most. A few records say little about
+// the topic, so a replica below the mean size counts as if it had that size.
+//
+// Invariant: the limit rises by at least the growth of each replica, so its migrated records fit.
 func scaleLimit(replicas []replicaSize) (l outgrownLimit, outgrown bool) {
 	l.topic = replicas[0].Topic
+	var totalBytes int64
 	for _, r := range replicas {
 		if r.Limit <= 0 {
 			return l, false
 		}
 		l.kafka = max(l.kafka, r.Limit)
+		totalBytes += r.Bytes
 	}
+	meanBytes := totalBytes / int64(len(replicas))
 	var raise float64
 	for _, r := range replicas {
 		if r.Growth <= 0 || r.Bytes <= 0 {
 			continue
 		}
+		bytes := max(r.Bytes, meanBytes)
 		// A full partition exceeds its limit by up to a segment, and all of its growth must fit.
-		raise = max(raise, math.Ceil(float64(r.Growth)*float64(l.kafka)/float64(min(r.Bytes, l.kafka))))
+		raise = max(raise, math.Ceil(float64(r.Growth)*float64(l.kafka)/float64(min(bytes, l.kafka))))
 		if !r.EndsInV2 {
-			l.fewerRecords = max(l.fewerRecords, float64(r.Growth)/float64(r.Bytes+r.Growth))
+			l.fewerRecords = max(l.fewerRecords, float64(r.Growth)/float64(bytes+r.Growth))
 		}
 	}
 	if unreachable := float64(l.kafka)+raise >= math.MaxInt64; unreachable { // Kafka 0.8 has no other way to say unlimited

@@ -9,10 +9,13 @@ import (
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 )
 
+// withMargin returns the capacity of a disk whose limits may take the given space.
+func withMargin(space int64) int64 { return space + space/9 }
+
 func TestSizeLimitIsScaledOnlyForCopiesThatTheDiskHolds(t *testing.T) {
 	limits := map[id.TopicPartition]kafkalog.Retention{{Topic: "old"}: {Bytes: 400}, {Topic: "old", Partition: 1}: {Bytes: 400},
-		{Topic: "new"}: {Bytes: 100}, {Topic: "unlimited"}: {Bytes: -1}}
-	const needed = 2*540 + 100 + 70 + 5
+		{Topic: "new"}: {Bytes: 100, SegmentBytes: 30}, {Topic: "unlimited"}: {Bytes: -1, SegmentBytes: 1000}}
+	needed := withMargin(2*540 + 100 + 30 + 70 + 5)
 	const kept = "fewer new records than in Kafka: old (26% fewer; the same number needs 540)"
 	for _, c := range []struct {
 		links    bool
@@ -39,21 +42,27 @@ func TestSizeLimitIsScaledOnlyForCopiesThatTheDiskHolds(t *testing.T) {
 }
 
 func TestScaledLimits(t *testing.T) {
-	disk := func(capacity int64, replicas ...replicaSize) diskSize {
-		return diskSize{Capacity: capacity, Replicas: replicas}
+	disk := func(space int64, replicas ...replicaSize) diskSize {
+		return diskSize{Capacity: withMargin(space), Replicas: replicas}
 	}
 	replica := func(topic string, bytes, growth, limit int64) replicaSize {
 		return replicaSize{Topic: topic, Bytes: bytes, Growth: growth, Limit: limit}
 	}
 	const large = 1 << 50
 	half, archive := replica("a", 200, 70, 400), replica("archive", 10, 0, 1<<40)
+	segmented := replicaSize{Topic: "a", Bytes: 200, Growth: 70, Limit: 400, SegmentBytes: 100}
 	for name, c := range map[string]struct {
 		disks []diskSize
 		want  int64 // the limit of topic a; 0 if it stays
 	}{
 		"half full":                    {[]diskSize{disk(large, half)}, 540},
 		"a segment above the limit":    {[]diskSize{disk(large, replica("a", 500, 175, 400))}, 575},
-		"the highest ratio and limit":  {[]diskSize{disk(large, half), disk(large, replica("a", 10, 5, 300))}, 600},
+		"the highest ratio and limit":  {[]diskSize{disk(large, half), disk(large, replica("a", 200, 100, 300))}, 600},
+		"a tiny replica's ratio":       {[]diskSize{disk(large, replica("a", 399, 4, 400), replica("a", 1, 2, 400))}, 405},
+		"a small replica's growth":     {[]diskSize{disk(large, replica("a", 900, 9, 400), replica("a", 100, 80, 400))}, 480},
+		"a segment fits":               {[]diskSize{disk(640, segmented)}, 540},
+		"a segment does not fit":       {[]diskSize{disk(639, segmented)}, 0},
+		"segments exceed the disk":     {[]diskSize{disk(440, segmented)}, 0},
 		"not grown":                    {[]diskSize{disk(large, replica("a", 200, 0, 400))}, 0},
 		"new records are in format v2": {[]diskSize{disk(large, replicaSize{Topic: "a", Bytes: 200, Growth: 70, Limit: 400, EndsInV2: true})}, 0},
 		"unlimited on another broker":  {[]diskSize{disk(large, half), disk(large, replica("a", 200, 70, -1))}, 0},
@@ -68,5 +77,12 @@ func TestScaledLimits(t *testing.T) {
 		if got := scaledLimits(outgrownLimits(c.disks))["a"]; got != c.want {
 			t.Errorf("%s: got %d, want %d", name, got, c.want)
 		}
+	}
+}
+
+func TestTinyReplicaDoesNotDecideTheForecastOfFewerRecords(t *testing.T) {
+	l, _ := scaleLimit([]replicaSize{{Bytes: 399, Growth: 4, Limit: 400}, {Bytes: 1, Growth: 2, Limit: 400}})
+	if l.fewerRecords > 0.01 {
+		t.Errorf("the forecast is %.0f%% fewer records", 100*l.fewerRecords)
 	}
 }

@@ -15,6 +15,8 @@ import (
 // Retention is a topic's limits. A negative one does not apply.
 type Retention struct {
 	Ms, Bytes int64
+	// SegmentBytes is segment.bytes. Whole segments are deleted, so a log exceeds Bytes by up to that much.
+	SegmentBytes int64
 	// ByFile means that a segment is no older than its file, whatever its timestamps.
 	ByFile bool
 }

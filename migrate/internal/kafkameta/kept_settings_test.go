@@ -8,7 +8,7 @@ import (
 )
 
 func TestRetentionFollowsTheCleanupPolicyAndTheMessageFormat(t *testing.T) {
-	static := kafkalog.Retention{Ms: 5, Bytes: 6}
+	static := kafkalog.Retention{Ms: 5, Bytes: 6, SegmentBytes: 7}
 	none := kafkalog.Retention{Ms: -1, Bytes: -1}
 	for _, c := range []struct {
 		topic, config string
@@ -17,7 +17,8 @@ func TestRetentionFollowsTheCleanupPolicyAndTheMessageFormat(t *testing.T) {
 		{"events", `"cleanup.policy":"compact"`, none},
 		{"events", `"cleanup.policy":"compact,delete"`, static},
 		{OffsetsTopic, `"cleanup.policy":"delete"`, none},
-		{"events", `"message.format.version":"0.10.0-IV1"`, kafkalog.Retention{Ms: 5, Bytes: 6, ByFile: true}},
+		{"events", `"message.format.version":"0.10.0-IV1"`, kafkalog.Retention{Ms: 5, Bytes: 6, SegmentBytes: 7, ByFile: true}},
+		{"events", `"segment.bytes":"800"`, kafkalog.Retention{Ms: 5, Bytes: 6, SegmentBytes: 800}},
 		{"events", `"message.format.version":"0.10.1-IV0"`, static},
 	} {
 		cluster := sourceInput(t, sourceTree(znodes{"/kafka/config/topics/" + c.topic: `{"version":1,"config":{` + c.config + `}}`})).Cluster

@@ -42,5 +42,6 @@ func (c *Cluster) Retention(topic string, broker id.BrokerID, r Release, propert
 	}
 	format, _, _ := strings.Cut(values[setting.MessageFormatVersion.Name], "-")
 	return kafkalog.Retention{Ms: number(values, setting.RetentionMs.Name, static.Ms), Bytes: number(values, setting.RetentionBytes.Name, static.Bytes),
-		ByFile: format != "" && Release(format).Before(timeIndexRelease)}
+		SegmentBytes: number(values, setting.SegmentBytes.Name, static.SegmentBytes),
+		ByFile:       format != "" && Release(format).Before(timeIndexRelease)}
 }
