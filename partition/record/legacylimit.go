@@ -7,12 +7,21 @@ type legacyLimit struct {
 	magic    int8 // of the messages
 	// keepsCodec means that the producer has fitted each record into maxBytes with the batches' codec.
 	keepsCodec bool
+	// largestMessage is the size in bytes of the producer's largest outer message.
+	largestMessage int
 }
 
-// strongerEncoderPercent is by how much a producer's encoder may beat compressTightly. It is below the
-// 4.8% between the default limit of Kafka before 2.5 and the default fetch size, so that an accepted
-// message does not stop an old consumer.
-const strongerEncoderPercent = 4
+// defaultFetchSize is the default of fetch.message.max.bytes and max.partition.fetch.bytes.
+const defaultFetchSize = 1 << 20
+
+// fetchSize returns the fetch size with which an old consumer must get each record. That is maxBytes,
+// or the consumers' default if it is lower and would be enough on Kafka.
+func (l legacyLimit) fetchSize() int {
+	if l.keepsCodec && l.largestMessage <= defaultFetchSize {
+		return min(l.maxBytes, defaultFetchSize)
+	}
+	return l.maxBytes
+}
 
 // buildWithin builds one batch, or halves the records until each batch fits.
 func (c *Codecs) buildWithin(dst []byte, h BatchHeader, records []Record, limit legacyLimit) ([]byte, error) {
@@ -37,25 +46,55 @@ func (c *Codecs) buildWithin(dst []byte, h BatchHeader, records []Record, limit 
 }
 
 // fitRecord returns the batch to store for rec, whose batch b exceeds limit.maxBytes.
-func (c *Codecs) fitRecord(b Batch, h BatchHeader, rec Record, limit legacyLimit) (Batch, error) {
-	messageSize, allowed := len(b)-HeaderSize, limit.maxBytes
-	switch {
-	case h.Codec == None:
-		messageSize = msgOverhead(limit.magic) + len(rec.Key) + len(rec.Value)
-	case limit.keepsCodec || mayShrinkTo(messageSize, allowed):
-		body, err := c.compressTightly(h.Codec, 2, appendRecord(nil, &rec, 0, 0), limit.maxBytes-HeaderSize)
-		if err != nil {
-			return nil, err
-		}
-		b = b.withBody(h.Codec, body)
-		messageSize = len(body)
-		if limit.keepsCodec {
-			allowed += allowed / 100 * strongerEncoderPercent
-		}
+//
+// Invariant: unless the codec is zstd, a record that it accepts fits limit.fetchSize in an old format. If
+// the producer's encoder is stronger than ours, a refusal is better than a consumer that stops for good.
+func (c *Codecs) fitRecord(b Batch, h BatchHeader, rec Record, limit legacyLimit) (_ Batch, err error) {
+	var fits bool
+	if h.Codec == None {
+		fits = msgOverhead(limit.magic)+len(rec.Key)+len(rec.Value) <= limit.maxBytes
+	} else {
+		b, fits, err = c.fitCompressed(b, h, rec, limit)
+	}
+	if err != nil {
+		return nil, err
 	}
 	replicable := len(b) <= DefaultMaxUnpacked
-	if messageSize > allowed || !replicable {
+	if !fits || !replicable {
 		return nil, tooLarge(len(b), limit.maxBytes)
 	}
 	return b, nil
+}
+
+// fitCompressed returns the batch of rec after tight compression, or b if rec cannot fit.
+func (c *Codecs) fitCompressed(b Batch, h BatchHeader, rec Record, limit legacyLimit) (_ Batch, fits bool, _ error) {
+	plain := appendRecord(nil, &rec, 0, 0)
+	isWorthTrying := limit.keepsCodec || mayShrinkTo(len(b)-HeaderSize, limit.maxBytes)
+	if !isWorthTrying {
+		return b, false, nil
+	}
+	isSentInWrapper := h.Codec != Zstd
+	if isSentInWrapper {
+		deliverable, err := c.fitsOldFetch(h, rec, limit.fetchSize())
+		if !deliverable {
+			return b, false, err
+		}
+	}
+	body, err := c.compressTightly(h.Codec, 2, plain, limit.maxBytes-HeaderSize)
+	if err != nil {
+		return nil, false, err
+	}
+	return b.withBody(h.Codec, body), isSentInWrapper || len(body) <= limit.maxBytes, nil
+}
+
+// fitsOldFetch reports whether Fetch v0 to v2 can deliver rec from a batch with the header h. The
+// record's offset is not known yet, which can change a wrapper of format 0 by a few bytes.
+func (c *Codecs) fitsOldFetch(h BatchHeader, rec Record, fetchSize int) (bool, error) {
+	m := message{magic: 1, tsType: h.TimestampType, timestamp: rec.Timestamp, key: rec.Key, value: rec.Value}
+	if h.TimestampType == LogAppendTime {
+		m.timestamp = h.AppendTime
+	}
+	w := downWriter{c: c, r: DownRules{MaxBytes: fetchSize}}
+	err := w.oversized(m, storedAs{codec: h.Codec}) // without a stored size, it tries every encoder
+	return w.next > 0, err
 }

@@ -258,7 +258,7 @@ func (c *Codecs) prepareLegacy(payload []byte, r ProduceRules) (Prepared, error)
 	if len(payload) == 0 {
 		return Prepared{Converted: true}, nil
 	}
-	codec, err := outerCodec(payload, r)
+	codec, largest, err := outerCodec(payload, r)
 	if err != nil {
 		return Prepared{}, err
 	}
@@ -275,7 +275,7 @@ func (c *Codecs) prepareLegacy(payload []byte, r ProduceRules) (Prepared, error)
 	if cap(in.bytes)+cap(in.ends)*msgOverheadV0 <= keepBuffer {
 		c.legacy.bytes, c.legacy.ends = in.bytes[:0], in.ends[:0]
 	}
-	limit := legacyLimit{maxBytes: r.MaxBatchBytes, magic: int8(payload[atMsgMagic]), keepsCodec: h.Codec == codec}
+	limit := legacyLimit{maxBytes: r.MaxBatchBytes, magic: int8(payload[atMsgMagic]), keepsCodec: h.Codec == codec, largestMessage: largest}
 	out, err := c.buildWithin(make([]byte, 0, HeaderSize+len(payload)), h, in.records(), limit)
 	if err != nil {
 		return Prepared{}, err
@@ -284,28 +284,29 @@ func (c *Codecs) prepareLegacy(payload []byte, r ProduceRules) (Prepared, error)
 }
 
 // outerCodec checks the magic, size and codec of a set's outer messages. It returns the last
-// compression codec used, or None.
-func outerCodec(set []byte, r ProduceRules) (codec Codec, err error) {
+// compression codec used, or None, and the size of the largest message.
+func outerCodec(set []byte, r ProduceRules) (codec Codec, largest int, err error) {
 	for len(set) > 0 {
 		size, magic, err := Peek(set)
 		switch {
 		case err != nil:
-			return 0, err
+			return 0, 0, err
 		case magic < 0 || magic > 1:
-			return 0, fmt.Errorf("%w: magic %d in Produce v%d", ErrUnsupportedFormat, magic, r.Version)
+			return 0, 0, fmt.Errorf("%w: magic %d in Produce v%d", ErrUnsupportedFormat, magic, r.Version)
 		case size > int64(len(set)) || size < int64(msgOverhead(magic)):
-			return 0, corruptf("invalid message size %d with %d bytes remaining", size, len(set))
+			return 0, 0, corruptf("invalid message size %d with %d bytes remaining", size, len(set))
 		case size > int64(r.MaxBatchBytes):
-			return 0, tooLarge(int(size), r.MaxBatchBytes)
+			return 0, 0, tooLarge(int(size), r.MaxBatchBytes)
 		}
 		if own := Codec(set[atMsgAttrs] & attrCodec); own > LZ4 {
-			return 0, fmt.Errorf("%w: %v in magic %d", ErrUnsupportedCompression, own, magic)
+			return 0, 0, fmt.Errorf("%w: %v in magic %d", ErrUnsupportedCompression, own, magic)
 		} else if own != None {
 			codec = own
 		}
+		largest = max(largest, int(size))
 		set = set[size:]
 	}
-	return codec, nil
+	return codec, largest, nil
 }
 
 // legacyInput collects a set's records. It copies them, because wrappers share one decompression

@@ -22,7 +22,7 @@ type tightEncoder func(c *Codecs, magic int8, src []byte) ([]byte, error)
 // tightEncoders lists those of each codec, the fastest first.
 var tightEncoders = map[Codec][]tightEncoder{
 	Gzip:   {atLevel(Gzip, 7), atLevel(Gzip, gzip.BestCompression), standardGzip, gzipInSmallBlocks},
-	Snappy: {snappyBetter, snappyInOneBlock},
+	Snappy: {snappyBetter, snappyInOneBlock, snappyUnframed},
 	LZ4:    {lz4InLargeBlocks},
 	Zstd:   {atLevel(Zstd, 7), atLevel(Zstd, 22)},
 }
@@ -93,6 +93,11 @@ func snappyInOneBlock(_ *Codecs, _ int8, src []byte) ([]byte, error) {
 	block := s2.EncodeSnappyBest(nil, src)
 	header := xerial.Encode(nil, nil)
 	return append(binary.BigEndian.AppendUint32(header, uint32(len(block))), block...), nil
+}
+
+// snappyUnframed saves xerial's 20 bytes of framing, as librdkafka does. It is the last resort.
+func snappyUnframed(_ *Codecs, _ int8, src []byte) ([]byte, error) {
+	return s2.EncodeSnappyBetter(nil, src), nil
 }
 
 // lz4InLargeBlocks uses the largest block size, because Kafka requires each block to be independent.

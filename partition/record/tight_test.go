@@ -123,7 +123,7 @@ func TestTopicsCodecAcceptsWhatKafkasEncoderFits(t *testing.T) {
 }
 
 func TestHowFarTheBatchOfOneMessageMayExceedTheLimit(t *testing.T) {
-	rec := Record{Value: messageset.Document("random", 10_000)} // no encoder shrinks it
+	rec := Record{Timestamp: NoTimestamp, Value: messageset.Document("random", 10_000)} // no encoder shrinks it
 	for _, c := range []struct {
 		codec    Codec
 		limit    legacyLimit
@@ -134,8 +134,10 @@ func TestHowFarTheBatchOfOneMessageMayExceedTheLimit(t *testing.T) {
 		{None, legacyLimit{maxBytes: 10_033, magic: 1}, false},
 		{LZ4, legacyLimit{maxBytes: 10_030}, true},
 		{LZ4, legacyLimit{maxBytes: 9_700}, false},
-		{LZ4, legacyLimit{maxBytes: 9_700, keepsCodec: true}, true},
-		{LZ4, legacyLimit{maxBytes: 9_600, keepsCodec: true}, false},
+		{LZ4, legacyLimit{maxBytes: 10_026, keepsCodec: true}, true},
+		{LZ4, legacyLimit{maxBytes: 10_025, keepsCodec: true}, false},
+		{Zstd, legacyLimit{maxBytes: 10_030}, true},
+		{Zstd, legacyLimit{maxBytes: 10_000}, false},
 	} {
 		_, err := NewCodecs(0).buildWithin(nil, headerWith(c.codec), []Record{rec}, c.limit)
 		if (err == nil) != c.accepted {
