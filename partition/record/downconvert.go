@@ -1,6 +1,7 @@
 package record
 
 import (
+	"bytes"
 	"fmt"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -143,6 +144,8 @@ type downWriter struct {
 	next     id.Offset
 	full     bool
 	unpacked int
+	// missed is the compressed value of the first wrapper, if that has only one record and did not fit.
+	missed []byte
 }
 
 // wantsMore reports whether the next batch should be converted.
@@ -252,8 +255,12 @@ func (w *downWriter) wrapAlone(m message, stored storedAs) (wrapper message, err
 	}
 	inner := appendMessage(nil, &relative)
 	limit := w.r.MaxBytes - msgOverhead(m.magic)
-	wrapper.value, err = w.c.compress(nil, stored.codec, m.magic, inner)
-	if err == nil && len(wrapper.value) > limit && mayShrinkTo(min(len(wrapper.value), stored.size), limit) {
+	wrapper.value = w.missed
+	isCompressedAlready := w.missed != nil && m.magic == w.r.Magic
+	if !isCompressedAlready {
+		wrapper.value, err = w.c.compress(nil, stored.codec, m.magic, inner)
+	}
+	if err == nil && len(wrapper.value) > limit && mayShrinkTo(stored.codec, len(inner), min(len(wrapper.value), stored.size), limit) {
 		wrapper.value, err = w.c.compressTightly(stored.codec, m.magic, inner, limit)
 	}
 	if wrapper.size() >= m.size() {
@@ -293,6 +300,9 @@ func (w *downWriter) wrapped(b Batch, stored storedAs) (done bool, err error) {
 	w.c.scratch = reusable(wrapper)
 	if len(wrapper) > w.remaining() {
 		if len(w.out) == w.start {
+			if b.Count() == 1 {
+				w.missed = bytes.Clone(wrapper[msgOverhead(w.r.Magic):])
+			}
 			return false, nil // plain messages can be sent in parts
 		}
 		w.full = true

@@ -69,7 +69,7 @@ func (c *Codecs) fitRecord(b Batch, h BatchHeader, rec Record, limit legacyLimit
 // fitCompressed returns the batch of rec after tight compression, or b if rec cannot fit.
 func (c *Codecs) fitCompressed(b Batch, h BatchHeader, rec Record, limit legacyLimit) (_ Batch, fits bool, _ error) {
 	plain := appendRecord(nil, &rec, 0, 0)
-	isWorthTrying := limit.keepsCodec || mayShrinkTo(len(b)-HeaderSize, limit.maxBytes)
+	isWorthTrying := limit.keepsCodec || mayShrinkTo(h.Codec, len(plain), len(b)-HeaderSize, limit.maxBytes)
 	if !isWorthTrying {
 		return b, false, nil
 	}

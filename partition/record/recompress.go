@@ -40,7 +40,7 @@ func (c *Codecs) recompress(b Batch, body []byte, to Compression, maxBytes int) 
 	if to.Codec != None {
 		var err error
 		stored, err = c.compressAt(nil, to.Codec, to.Level, 2, body)
-		if err == nil && len(stored) > limit && mayShrinkTo(len(stored), limit) {
+		if err == nil && len(stored) > limit && mayShrinkTo(to.Codec, len(body), len(stored), limit) {
 			stored, err = c.compressTightly(to.Codec, 2, body, limit)
 		}
 		if err != nil {

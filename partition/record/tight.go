@@ -27,9 +27,25 @@ var tightEncoders = map[Codec][]tightEncoder{
 	Zstd:   {atLevel(Zstd, 7), atLevel(Zstd, 22)},
 }
 
-// mayShrinkTo reports whether tight compression can bring size bytes down to limit. It saves that work
-// for messages that are far too large, which clients tend to send or request again and again.
-func mayShrinkTo(size, limit int) bool { return size/2 <= limit }
+// tightMarginPercent is by how much a default encoder's output can exceed that of the tight ones, if it is
+// at most half of the input. The highest values that were measured on text, JSON, CSV, executables and
+// arrays of numbers are 19% for gzip, 50% for snappy, 69% for LZ4 and 47% for zstd.
+var tightMarginPercent = map[Codec]int64{Gzip: 30, Snappy: 50, LZ4: 70, Zstd: 50}
+
+// barelyCompressedMarginPercent applies to larger output. The defaults skip entropy coding where they
+// find few repetitions, which costs gzip 67% on random letters and zstd 99% on hexadecimal digits.
+const barelyCompressedMarginPercent = 100
+
+// mayShrinkTo reports whether tight compression can fit data of plainSize bytes into limit, given that
+// another encoder needs size bytes. It saves that work for messages that are too large anyway, which
+// clients tend to send or request again and again.
+func mayShrinkTo(codec Codec, plainSize, size, limit int) bool {
+	margin := tightMarginPercent[codec]
+	if size > plainSize/2 {
+		margin = barelyCompressedMarginPercent
+	}
+	return int64(size)*100/(100+margin) <= int64(limit)
+}
 
 // compressTightly returns the first result that has at most limit bytes, or else the smallest. src may be
 // one of c's buffers.
