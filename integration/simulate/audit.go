@@ -87,10 +87,7 @@ func (r *run) checkLosses(p *probe, final []check.Record) {
 		if crc, found := stored[a.Place()]; found && crc == a.CRC {
 			continue
 		}
-		excuse := mayLose(a, r.Config.slack(), r.past)
-		if excuse == none && overlapsReassignments(a, r.moves, r.past) {
-			excuse = overlappingMoves
-		}
+		excuse := r.acksOneExemption(a)
 		switch {
 		case p.mayLoseUncleanly(a.at, elections):
 			r.count(uncleanElection)
@@ -102,6 +99,20 @@ func (r *run) checkLosses(p *probe, final []check.Record) {
 			r.count(excuse)
 		}
 	}
+}
+
+// acksOneExemption returns why a record that was acknowledged with acks=1 may be lost, or none.
+func (r *run) acksOneExemption(a ack) exemption {
+	excuse := mayLose(a, r.Config.slack(), r.past)
+	switch {
+	case excuse != none:
+		return excuse
+	case overlapsReassignments(a, r.moves, r.past):
+		return overlappingMoves
+	case wasFencedByMistake(a, r.monitor.committedMistakenFences(), r.past):
+		return fencedByMistake
+	}
+	return none
 }
 
 type period struct{ from, to time.Time }

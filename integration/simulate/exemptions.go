@@ -27,6 +27,7 @@ const (
 	followersImpaired
 	stopBesideFailure
 	overlappingMoves
+	fencedByMistake
 	uncleanElection
 
 	mistakenForDead
@@ -76,6 +77,10 @@ var exemptions = [numExemptions]struct{ excuses, name, reason string }{
 		"A controlled shutdown waits only a limited time for a failed follower or a quorum."},
 	overlappingMoves: {loss, "acks=1 in overlapping reassignments",
 		"Two reassignments began, and a node had a network delay, within lossBefore of the record (docs/RELIABILITY.md). Kafka can lose acks=1 records at any change of leader."},
+	fencedByMistake: {loss, "acks=1 at a leader that a firewall got fenced",
+		"A controller that meets a rejecting firewall takes a running broker for dead, and its fence may commit " +
+			"once the firewall has gone. This covers only that broker, from lossBefore before the commit until " +
+			"staleWindow after it. Kafka can lose acks=1 records at any change of leader."},
 	uncleanElection: {loss, "unclean elections",
 		"The partition had one in that episode, and no replica with all records was certain to work. " +
 			"As in Kafka, the replaced leader may acknowledge more records until it learns of the election. " +

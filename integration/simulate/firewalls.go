@@ -12,7 +12,8 @@ import (
 
 // A rejecting firewall makes the controller fence a running broker as proven dead. Its partitions move
 // when that fence commits, which slow disks or a Raft election can delay until long after the firewall
-// has gone. The broker may then serve stale reads until its lease ends (docs/design/leases.md).
+// has gone. The broker may then serve stale reads, and acknowledge acks=1 records that are lost, until its
+// lease ends (docs/design/leases.md).
 
 // fenceProposal is a controller's decision to fence a broker.
 type fenceProposal struct {
@@ -83,18 +84,35 @@ func (r *run) allowStaleOffsets(f mistakenFence) {
 // firewallExplainsLocked reports whether a firewall of this episode had come between the controller
 // and the broker by the time of the proposal.
 func (r *run) firewallExplainsLocked(f mistakenFence) bool {
-	return slices.ContainsFunc(r.past[r.recoveredFrom:], func(cause *fault) bool {
-		between := cause.affects(f.broker) || cause.affects(f.proposal.controller)
-		return cause.Kind == "reject" && between && !cause.began.After(f.proposal.at)
+	return slices.ContainsFunc(r.past[r.recoveredFrom:], f.isExplainedBy)
+}
+
+func (f mistakenFence) isExplainedBy(cause *fault) bool {
+	between := cause.affects(f.broker) || cause.affects(f.proposal.controller)
+	return cause.Kind == "reject" && between && !cause.began.After(f.proposal.at)
+}
+
+func (m *monitor) committedMistakenFences() []mistakenFence {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.Clone(m.mistakenFences)
+}
+
+// wasFencedByMistake reports whether the broker that acknowledged a record was fenced for a firewall's
+// refusal, up to lossBefore later or up to staleWindow earlier.
+func wasFencedByMistake(a ack, fences []mistakenFence, faults []*fault) bool {
+	return slices.ContainsFunc(fences, func(f mistakenFence) bool {
+		atRisk := period{f.committed.Add(-lossBefore), f.committed.Add(staleWindow)}
+		refused := func(cause *fault) bool {
+			return f.isExplainedBy(cause) && cause.overlaps(f.proposal.at.Add(-staleWindow), f.proposal.at)
+		}
+		return f.broker == a.broker && atRisk.contains(a.at) && slices.ContainsFunc(faults, refused)
 	})
 }
 
 // excusesStaleLeader applies the exemption mistakenForDead to a broker that acted as a leader at the given time.
 func (r *run) excusesStaleLeader(broker int, at time.Time) bool {
-	r.monitor.mu.Lock()
-	fences := slices.Clone(r.monitor.mistakenFences)
-	r.monitor.mu.Unlock()
-
+	fences := r.monitor.committedMistakenFences()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	// A refusal also ends a new leader's wait for its predecessor's lease, without any fence.

@@ -92,3 +92,27 @@ func TestStaleReadsAreExcusedOnlyAfterAFirewallOrItsFence(t *testing.T) {
 		}
 	})
 }
+
+// Node 3 proposes to fence broker 1 at second 100, and the fence commits at second 110.
+func TestAMistakenFenceExcusesOnlyLossesAroundItsCommit(t *testing.T) {
+	fences := []mistakenFence{{1, fenceProposal{3, time.Unix(100, 0), true}, time.Unix(110, 0)}}
+	for name, c := range map[string]struct {
+		broker, firewall     int
+		acked, firewallEnded int64
+		excused              bool
+	}{
+		"just after the commit":      {1, 3, 111, 101, true},
+		"just before the commit":     {1, 3, 109, 101, true},
+		"long after the commit":      {1, 3, 114, 101, false},
+		"long before the commit":     {1, 3, 104, 101, false},
+		"another broker":             {2, 3, 111, 101, false},
+		"a firewall at a third node": {1, 2, 111, 101, false},
+		"a firewall that is gone":    {1, 3, 111, 90, false},
+	} {
+		cause := &fault{event: event{Kind: "reject"}, node: c.firewall, began: time.Unix(80, 0), ended: time.Unix(c.firewallEnded, 0)}
+		got := wasFencedByMistake(ack{broker: c.broker, at: time.Unix(c.acked, 0)}, fences, []*fault{cause})
+		if got != c.excused {
+			t.Errorf("%s: %v", name, got)
+		}
+	}
+}
