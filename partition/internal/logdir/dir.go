@@ -45,6 +45,7 @@ type Dir struct {
 
 	rolls   chan struct{} // log.Config.RollSlots
 	workers chan struct{} // semaphore of the logs that are being opened or closed
+	probing chan struct{} // held by probeWrite
 
 	deleteFailed atomic.Bool
 	deleting     sync.Mutex // held while files are removed
@@ -202,7 +203,12 @@ func (d *Dir) reopen() bool {
 
 // probeWrite writes a batch-sized test file, because free space does not reflect every limit. It reads the
 // file back, which tells a disk that fails all reads from one with a bad block.
+//
+// Only one probe runs at a time. Concurrent ones would rename and remove each other's file, and so fail on a
+// sound disk.
 func (d *Dir) probeWrite() error {
+	d.probing <- struct{}{}
+	defer func() { <-d.probing }()
 	name := filepath.Join(d.Path, "barnabas.room")
 	fsys := d.journal.FS // a detached journal rejects all changes
 	err := vfs.WriteFileAtomic(fsys, name, probeData)

@@ -54,7 +54,8 @@ type Set struct {
 func NewSet(e *env.Env, paths []string) *Set {
 	s := &Set{env: e}
 	for i, path := range paths {
-		d := &Dir{env: e, events: &s.Events, Path: path, Number: i, rolls: make(chan struct{}, 1), workers: make(chan struct{}, e.Workers)}
+		d := &Dir{env: e, events: &s.Events, Path: path, Number: i,
+			rolls: make(chan struct{}, 1), workers: make(chan struct{}, e.Workers), probing: make(chan struct{}, 1)}
 		d.journal = journal.New(e.FS, filepath.Clean(path), e.Log, d.syncVolume)
 		d.journal.Replicated = d.replicated
 		s.All, e.FS = append(s.All, d), d.journal
