@@ -133,8 +133,8 @@ func (o *opener) awaitUnreadableState() error {
 		if block := vfs.AsUnreadable(err); block != nil {
 			return vfs.OnlyCopy(block)
 		}
-		if err == nil { // the error has passed, so the next Open derives the state again
-			return o.l.files.skippedError(&o.v, s)
+		if !errors.Is(err, record.ErrCorrupt) && err != nil { // corruption is reported with the skip
+			return err
 		}
 	}
 	return nil
