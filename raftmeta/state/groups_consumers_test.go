@@ -112,6 +112,14 @@ func TestOutsideCommitV0LeavesRunningMembersAtTheirCommit(t *testing.T) {
 	consumer := func(f *fixture) { f.ok(f.give("m", 0)) }
 	commit := func(f *fixture) { f.ok(commitOf("m", 3, kafka, "c@h", 10, 0)) }
 	leave := func(f *fixture) { f.ok(put("g", f.version("g"), 4, pb.GroupState_GROUP_EMPTY)) }
+	oldConsumer := func(f *fixture) {
+		session := f.registerAt("10.9.9.9", "b", kafkaNodeRegistration)
+		f.ok(commitV0(30))
+		f.ok(expireSession(session))
+		f.s.meta.ClockMs += departureMs
+	}
+	rejoin := func(f *fixture) { f.ok(put("g", f.version("g"), 5, pb.GroupState_GROUP_STABLE, "m")) }
+	catchUp := func(f *fixture) { f.ok(commitV0(20)); f.ok(commitOf("m", 3, kafka, "c@h", 20, 0)) }
 	for name, c := range map[string]struct {
 		before []func(*fixture)
 		want   int64
@@ -119,6 +127,9 @@ func TestOutsideCommitV0LeavesRunningMembersAtTheirCommit(t *testing.T) {
 		"a classic member":          {[]func(*fixture){classic, commit}, 10},
 		"a KIP-848 member":          {[]func(*fixture){consumer, commit}, 10},
 		"one that has no commit":    {[]func(*fixture){classic}, 90},
+		"after an old consumer":     {[]func(*fixture){classic, commit, leave, oldConsumer, rejoin}, 30},
+		"after a later commit":      {[]func(*fixture){classic, commit, catchUp}, 20},
+		"after a repetition":        {[]func(*fixture){classic, commit, func(f *fixture) { f.ok(commitV0(10)) }}, 10},
 		"after the member has left": {[]func(*fixture){classic, commit, leave}, 90},
 	} {
 		f := topicFixture(t)

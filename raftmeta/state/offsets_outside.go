@@ -19,23 +19,43 @@ type outsideWrite struct {
 	inARow   int32 // replaced writes, each within conflictWindowMs of the previous one
 	lastMs   int64 // cluster clock at the latest replacement
 	// besideMembers marks an OffsetCommit v0 of a partition that a Kafka-protocol member held.
+	// membersOffset is then the group's own offset before it.
 	besideMembers bool
+	membersOffset id.Offset
 }
 
 // ForKafkaAPI returns the offset that OffsetFetch shows from v1 on. As on Kafka, another application's
-// OffsetCommit v0 does not move running Kafka-protocol members away from their own commit.
+// OffsetCommit v0 does not move running Kafka-protocol members away from the group's own offset.
 func (o *Offset) ForKafkaAPI() *Offset {
-	wroteBesideMembers := o.outside != nil && o.outside.besideMembers
-	if wroteBesideMembers && o.kafkaCommit != nil {
+	switch {
+	case !o.isOutsideWrite() || !o.outside.besideMembers:
+		return o
+	case o.Offset == o.outside.membersOffset:
+		return o // a write that repeats a commit keeps its metadata
+	case o.kafkaCommit != nil && o.kafkaCommit.Offset == o.outside.membersOffset:
 		return o.kafkaCommit
 	}
-	return o
+	return &Offset{Partition: o.Partition, Offset: o.outside.membersOffset, LeaderEpoch: -1}
 }
+
+func (o *Offset) isOutsideWrite() bool { return o.Origin == FromZnode && o.outside != nil }
 
 // outsideCommit describes an item of an OffsetCommit v0 from a client outside the group.
 func (s *offsetsOwner) outsideCommit(group string, it *statepb.OffsetItem, offset id.Offset) *outsideWrite {
+	w := &outsideWrite{offset: offset}
 	member, byLeader := s.holders().member(group, it.Topic, it.Partition)
-	return &outsideWrite{offset: offset, besideMembers: member != nil || byLeader}
+	old, exists := s.read.offset(group, it.Topic, it.Partition)
+	isHeld := member != nil || byLeader
+	switch {
+	case !isHeld || !exists:
+	case old.isOutsideWrite():
+		w.besideMembers = old.outside.besideMembers
+		w.membersOffset = old.outside.membersOffset
+	default:
+		w.besideMembers = true
+		w.membersOffset = old.Offset
+	}
+	return w
 }
 
 const (
@@ -102,6 +122,7 @@ func (w *outsideWrite) encode(e *enc) {
 	e.i64(3, int64(w.inARow))
 	e.i64(4, w.lastMs)
 	e.flag(5, w.besideMembers)
+	e.i64(6, int64(w.membersOffset))
 }
 
 func (w *outsideWrite) decode(d *dec) {
@@ -117,6 +138,8 @@ func (w *outsideWrite) decode(d *dec) {
 			w.lastMs = d.i64()
 		case 5:
 			w.besideMembers = d.flag()
+		case 6:
+			w.membersOffset = id.Offset(d.i64())
 		default:
 			d.unknown()
 		}

@@ -47,7 +47,7 @@ func (o *Offset) loweredTo(end id.Offset) Offset {
 	if o.kafkaCommit != nil && o.kafkaCommit.Offset > end {
 		next.kafkaCommit = nil
 	}
-	if o.outside != nil && o.outside.offset > end {
+	if o.outside != nil && max(o.outside.offset, o.outside.membersOffset) > end {
 		next.outside = nil
 	}
 	return next
