@@ -87,6 +87,27 @@ func TestNewcomerSurvivesAHungMemberInTheSharedView(t *testing.T) {
 	}
 }
 
+// The slow member still owns everything when the group gets views, but that is not its share.
+func TestNewcomersGetTheirSharesAfterABlockedSharedView(t *testing.T) {
+	for _, c := range []struct {
+		assignor   predict.Assignor
+		partitions int
+		pause      time.Duration
+	}{{predict.Range, 6, 8 * time.Second}, {predict.Range, 6, 12 * time.Second}, {predict.RoundRobin10, 1, 8 * time.Second}} {
+		w := newViewGroup(t)
+		for i := range 12 / c.partitions {
+			w.topic(fmt.Sprint("t", i), c.partitions)
+		}
+		slow := w.join(1, "~t.*", c.assignor)
+		slow.paused = true
+		w.jvm("~t.*", c.assignor).start()
+		w.pass(c.pause)
+		slow.paused = false
+		w.pass(time.Minute)
+		w.wantShares(6, 6)
+	}
+}
+
 // Range would give all twelve topics to one member.
 func TestBlockedClaimsShowRoundRobin(t *testing.T) {
 	w := newViewGroup(t)

@@ -91,7 +91,7 @@ func (md *mode) isOutdated() bool {
 	if !awaitsViews {
 		return false
 	}
-	if !md.coordinated && md.gen.isBlocked() {
+	if !md.coordinated && md.isBlocked() {
 		return true
 	}
 	claimsAreFinal := md.gen.claimsAreFinal()
@@ -171,7 +171,7 @@ func (md *mode) switchWouldInterrupt() bool {
 	switch {
 	case md.gen.row.HasViews():
 		return false // there is no switch
-	case md.gen.disputed || md.gen.isBlocked():
+	case md.gen.disputed || md.isBlocked():
 		return false // the members' claims conflict, so their rebalance would never end
 	case md.gen.hasPublishedMember() && !md.claimsWereFinal:
 		return true

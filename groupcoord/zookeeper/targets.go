@@ -108,6 +108,8 @@ func (vs *views) assignorChanges() bool {
 	switch {
 	case vs.gen.disputed:
 		return true // the members' claims stem from different assignors
+	case vs.mode.isBlocked():
+		return true // a slow member still owns what it had in an earlier generation
 	case stopsFollowingKafka && decided(vs.mode.assignors):
 		return true // the consumers' own assignor takes over
 	}

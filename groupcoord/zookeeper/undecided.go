@@ -104,14 +104,15 @@ func (gn *generation) noteBlockedClaim(h *parked) {
 	gn.blockedClaims[h.claimKey()] = predict.Claim{Topic: h.topic, Partition: h.partition, Thread: thread}
 }
 
-// isBlocked reports whether a member has kept its partitions until the shared generation has timed out, or until
-// another is about to give up.
-func (gn *generation) isBlocked() bool {
-	if len(gn.blockedClaims) == 0 {
+// isBlocked reports whether a member has kept its partitions until the shared generation has timed out. It need
+// not wait for that if another member is about to give up, and the refused claims have shown the assignor.
+func (md *mode) isBlocked() bool {
+	gn := md.gen
+	if len(gn.blockedClaims) == 0 || !gn.keepsDemand() {
 		return false
 	}
 	hasTimedOut := gn.row.Complete && len(gn.missing) > 0
-	return (hasTimedOut || gn.lastAttemptDue) && gn.keepsDemand()
+	return hasTimedOut || gn.lastAttemptDue && decided(md.assignorsOfBlockedClaims())
 }
 
 // keepsDemand reports whether the published generation has the wanted members, and all their partitions.
