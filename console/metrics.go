@@ -87,7 +87,7 @@ var _ prometheus.Collector = StateMetrics{}
 // Describe implements prometheus.Collector.
 func (StateMetrics) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{descBrokers, descPaused, descLost, descBrokerInfo, familyOffsetSum.desc, descImbalance, descController, descPartitions, descOffline, descUnderReplicated,
-		familyMembers.desc, familyLagSum.desc, descRebalances, descGates, descSessions, descZnodes, descEphemerals, descZnodeBytes, descMetadata, descIndex, descTerm, descTransactions, descOpenFor} {
+		familyMembers.desc, familyLagSum.desc, familyZKSum.desc, familyZKLagSum.desc, descRebalances, descGates, descSessions, descZnodes, descEphemerals, descZnodeBytes, descMetadata, descIndex, descTerm, descTransactions, descOpenFor} {
 		ch <- d
 	}
 }
