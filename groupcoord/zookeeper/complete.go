@@ -58,9 +58,8 @@ type generation struct {
 	disputed      bool                // two members computed the same partition from it
 	lostClaims    map[strayClaim]bool // see noteDispute
 
-	blockedClaims  map[claimKey]predict.Claim // the latest refusals of partitions that their owner has not released
-	blockedTimes   map[strayClaim]int         // how often each session got such a refusal
-	lastAttemptDue bool                       // a member with default settings gives up at its next one
+	blockedClaims map[claimKey]predict.Claim // the latest refusals of partitions that their owner has not released
+	blockedTimes  map[strayClaim]int         // how often each session got such a refusal
 }
 
 // update takes a later version of the same generation's row.
@@ -111,7 +110,6 @@ func (gn *generation) begin(row *state.Legacy, claimsWait bool) {
 	gn.lostClaims = nil
 	gn.blockedClaims = nil
 	gn.blockedTimes = nil
-	gn.lastAttemptDue = false
 	if isInForce(row) && !row.Coordinated {
 		gn.expectClaims()
 	}

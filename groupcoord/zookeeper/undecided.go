@@ -97,7 +97,6 @@ func (gn *generation) noteBlockedClaim(h *parked) {
 	claim := strayClaim{claimKey: h.claimKey(), session: h.session}
 	gn.blockedTimes[claim]++
 	if gn.blockedTimes[claim] == attemptsBeforeLast {
-		gn.lastAttemptDue = true
 		gn.live.invalidate()
 	}
 	thread := string(h.req.Command.GetClaimOwner().GetData())
@@ -112,7 +111,11 @@ func (md *mode) isBlocked() bool {
 		return false
 	}
 	hasTimedOut := gn.row.Complete && len(gn.missing) > 0
-	return hasTimedOut || gn.lastAttemptDue && decided(md.assignorsOfBlockedClaims())
+	if hasTimedOut {
+		return true
+	}
+	lastAttemptDue := slices.Max(slices.Collect(maps.Values(gn.blockedTimes))) >= attemptsBeforeLast
+	return lastAttemptDue && decided(md.assignorsOfBlockedClaims())
 }
 
 // keepsDemand reports whether the published generation has the wanted members, and all their partitions.

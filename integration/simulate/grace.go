@@ -86,7 +86,8 @@ func (o *oracle) disturb(now time.Time, d disturbance) {
 	}
 	for _, p := range o.partitions {
 		reachesAssigned := slices.ContainsFunc(p.assigned, func(node int) bool { return d.reaches(node, 1) || d.reaches(node, 2) })
-		reached := d.moves || p.moving && reachesAssigned
+		reachesMovingReplica := p.moving && reachesAssigned
+		reached := d.moves || reachesMovingReplica
 		needsController := p.moving || p.exemption(now) != none
 		for _, r := range p.replicas {
 			reached = reached || d.reaches(r.node, r.dir)

@@ -92,7 +92,7 @@ func parseFlags() options {
 		usageError("unexpected argument %q: separate list items with commas, without spaces", flag.Arg(0))
 	case o.real <= 0 || o.jobs <= 0 || o.histories < 0 || o.virtual < 0:
 		usageError("-time and -jobs must be positive, and -histories and -virtual must not be negative")
-	case o.long && o.dense || o.protocol && (o.long || o.dense):
+	case o.long && o.dense, o.long && o.protocol, o.dense && o.protocol:
 		usageError("choose one of -long, -dense and -protocol")
 	case o.events != "" && !o.seeded && o.replay == "":
 		usageError("FAULTS selects events of one history, so it requires SEED")

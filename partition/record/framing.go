@@ -128,8 +128,11 @@ func splitLZ4Frame(src []byte) (blocks, rest []byte, ok bool) {
 func isOneLZ4Frame(src []byte) bool {
 	for isFirst := true; ; isFirst = false {
 		blocks, rest, ok := splitLZ4Frame(src)
-		if !ok || !isFirst && len(blocks) > 0 {
-			return false
+		switch {
+		case !ok:
+			return false // the frame has no end mark
+		case !isFirst && len(blocks) > 0:
+			return false // Kafka does not read these records
 		}
 		if src[4]&lz4FlagContentChecksum != 0 {
 			rest = rest[min(lz4WordSize, len(rest)):]
