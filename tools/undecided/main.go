@@ -1,46 +1,68 @@
-// Command undecided lists the operands of && and || that decide nothing in any test. An operand of &&
-// that is never false, or one of || that is never true, is either untested or unnecessary.
-// tools/undecided.sh runs it before and after the tests:
+// Command undecided finds the decisions of some packages that their tests do not check.
 //
-//	undecided instrument OUT DIRECTORY...   writes OUT/overlay.json for go test -overlay
-//	undecided report OUT                    prints what those tests have left undecided
+// A site is a place at which a fault can be planted, such as an operand that can be deleted. The fault changes
+// nothing until the site decides, which an operand of && does when it is false. One build contains the faults of
+// all sites, and the environment of a test binary enables one of them. tools/undecided.sh runs these steps:
+//
+//	undecided instrument OUT DIRECTORY[:FILES]...   writes OUT/overlay.json for go test -overlay
+//	undecided report OUT                            lists the sites that have not decided
+//	undecided plant OUT SEED COUNT DIRECTORY...     plants random faults, and runs the short tests of the directories
+//
+// FILES is a regular expression for the names of the files to instrument.
 package main
 
 import (
+	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
+	"strconv"
 )
 
 // The files in OUT.
 const (
-	overlayFile  = "overlay.json"
-	operandsFile = "operands.json" // every operand, by its number
-	decidedFile  = "decided"       // the tests append the number of each operand that decides
+	overlayFile = "overlay.json"
+	sitesFile   = "sites.json"
+	decidedFile = "decided" // report expects the tests to have logged to this file
 )
 
+// The environment of an instrumented program.
+const (
+	logVariable   = "UNDECIDED_LOG"   // the file that receives the ID of each site that decides
+	faultVariable = "UNDECIDED_FAULT" // the ID of the site whose fault is enabled
+)
+
+var errUsage = errors.New("usage: undecided instrument OUT DIRECTORY[:FILES]... | report OUT | plant OUT SEED COUNT DIRECTORY")
+
 func main() {
-	err := run(os.Args[1:])
+	err := run(os.Stdout, os.Args[1:])
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "undecided:", err)
 		os.Exit(2)
 	}
 }
 
-func run(args []string) error {
-	const usage = "usage: undecided instrument OUT DIRECTORY... | undecided report OUT"
+func run(w io.Writer, args []string) error {
 	if len(args) < 2 {
-		return fmt.Errorf("too few arguments; %s", usage)
+		return errUsage
 	}
 	out, err := filepath.Abs(args[1])
 	if err != nil {
 		return err
 	}
-	switch args[0] {
-	case "instrument":
+	switch {
+	case args[0] == "instrument":
 		return instrument(out, args[2:])
-	case "report":
-		return report(os.Stdout, out)
+	case args[0] == "report":
+		return report(w, out)
+	case args[0] == "plant" && len(args) > 4:
+		seed, seedErr := strconv.ParseUint(args[2], 10, 64)
+		count, countErr := strconv.ParseUint(args[3], 10, 31)
+		if seedErr != nil || countErr != nil {
+			return errors.Join(seedErr, countErr, errUsage)
+		}
+		return plant(w, out, seed, int(count), args[4:])
 	}
-	return fmt.Errorf("unknown subcommand %q; %s", args[0], usage)
+	return errUsage
 }

@@ -9,60 +9,72 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 )
 
-// tally counts the operands of one package. Plain error checks count only in errorChecks, if they are undecided.
-type tally struct{ all, undecided, errorChecks int }
+// tally counts the sites of one package by their kind.
+type tally struct{ all, undecided map[kind]int }
 
-// report prints each undecided operand other than a plain error check, and then a line for each package.
+// report prints each site that has not decided, and then a line for each package.
 func report(w io.Writer, out string) error {
-	operands, decided, err := readResults(out)
+	sites, err := readSites(out)
+	if err != nil {
+		return err
+	}
+	decided, err := readDecided(filepath.Join(out, decidedFile))
 	if err != nil {
 		return err
 	}
 	var text bytes.Buffer
 	packages := map[string]tally{}
-	for n, o := range operands {
-		t := packages[o.Package]
-		isDecided := decided[strconv.Itoa(n)]
-		switch {
-		case o.isErrorCheck() && isDecided:
-		case o.isErrorCheck():
-			t.errorChecks++
-		case isDecided:
-			t.all++
-		default:
-			t.all++
-			t.undecided++
-			fmt.Fprintf(&text, "%s: %s %s\n", o.Position, o.Operator, o.Text)
+	for _, s := range sites {
+		t, known := packages[s.Package]
+		if !known {
+			t = tally{all: map[kind]int{}, undecided: map[kind]int{}}
+			packages[s.Package] = t
 		}
-		packages[o.Package] = t
+		t.all[s.Kind]++
+		if !decided[s.id()] {
+			t.undecided[s.Kind]++
+			fmt.Fprintln(&text, s)
+		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(packages)) {
-		t := packages[name]
-		fmt.Fprintf(&text, "%s: %d of %d operands (%.1f%%) decide nothing, besides %d plain error checks\n",
-			name, t.undecided, t.all, 100*float64(t.undecided)/float64(max(t.all, 1)), t.errorChecks)
+		fmt.Fprintf(&text, "%s: undecided: %s\n", name, packages[name])
 	}
 	_, err = text.WriteTo(w)
 	return err
 }
 
-// readResults returns the operands, and the numbers of those that have decided.
-func readResults(out string) (operands []operand, decided map[string]bool, err error) {
-	text, err := os.ReadFile(filepath.Join(out, operandsFile))
+func (t tally) String() string {
+	var counts []string
+	for _, k := range kinds {
+		if t.all[k] > 0 {
+			counts = append(counts, fmt.Sprintf("%s %d of %d", k, t.undecided[k], t.all[k]))
+		}
+	}
+	return strings.Join(counts, ", ")
+}
+
+func readSites(out string) ([]site, error) {
+	text, err := os.ReadFile(filepath.Join(out, sitesFile))
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	err = json.Unmarshal(text, &operands)
+	var sites []site
+	err = json.Unmarshal(text, &sites)
+	return sites, err
+}
+
+// readDecided returns the IDs in the log of an instrumented program.
+func readDecided(log string) (map[string]bool, error) {
+	text, err := os.ReadFile(log)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	text, err = os.ReadFile(filepath.Join(out, decidedFile))
-	decided = map[string]bool{}
-	for number := range strings.FieldsSeq(string(text)) {
-		decided[number] = true
+	decided := map[string]bool{}
+	for id := range strings.FieldsSeq(string(text)) {
+		decided[id] = true
 	}
-	return operands, decided, err
+	return decided, nil
 }
