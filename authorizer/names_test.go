@@ -1,6 +1,7 @@
 package authorizer
 
 import (
+	"crypto/x509"
 	"encoding/hex"
 	"testing"
 )
@@ -29,5 +30,31 @@ func TestDistinguishedNamesMatchJava(t *testing.T) {
 	}
 	if got := DistinguishedName([]byte("no name")); got != "" {
 		t.Errorf("%q", got)
+	}
+}
+
+func TestCertificateThatNoRuleMatchesHasNoPrincipal(t *testing.T) {
+	certificate := &x509.Certificate{RawSubject: []byte("\x30\x0c\x31\x0a\x30\x08\x06\x03\x55\x04\x03\x13\x01a")}
+	for want, rule := range map[string]NameRule{
+		"CN=a":        nil,
+		"CN=a mapped": func(name string) (string, bool) { return name + " mapped", true },
+		"":            func(name string) (string, bool) { return name, false },
+	} {
+		if got, err := Certified(certificate, rule); got != want || (err != nil) != (want == "") {
+			t.Errorf("%q, %v, want %q", got, err, want)
+		}
+	}
+}
+
+// A value that is no text is printed in hexadecimal (RFC 2253, section 2.4), so it cannot equal another name.
+func TestUnusualSubjectsNameNoOtherPrincipal(t *testing.T) {
+	const cn = "\x06\x03\x55\x04\x03"
+	for subject, want := range map[string]string{
+		"\x30\x0c\x31\x0a\x30\x08" + cn + "\x02\x01\x07":      "CN=#020107",
+		"\x30\x0e\x31\x0c\x30\x08" + cn + "\x13\x01a\x05\x00": "", // the set has an element that is no attribute
+	} {
+		if got := DistinguishedName([]byte(subject)); got != want {
+			t.Errorf("%x: %q, want %q", subject, got, want)
+		}
 	}
 }
