@@ -45,8 +45,9 @@ var keySizes = map[int32]int{
 	aes256: 32, etypeID.AES128_CTS_HMAC_SHA1_96: 16, etypeID.AES128_CTS_HMAC_SHA256_128: 16, etypeID.AES256_CTS_HMAC_SHA384_192: 32, etypeID.RC4_HMAC: 16,
 }
 
+// newKey returns a random key. A type without an entry in keySizes gets the length of triple DES.
 func newKey(etype int32) types.EncryptionKey {
-	k := types.EncryptionKey{KeyType: etype, KeyValue: make([]byte, keySizes[etype])}
+	k := types.EncryptionKey{KeyType: etype, KeyValue: make([]byte, cmp.Or(keySizes[etype], 24))}
 	_, _ = rand.Read(k.KeyValue)
 	return k
 }
@@ -91,6 +92,7 @@ type client struct {
 	password             string // derives the service key; default: the correct one
 	etype                int32  // encryption type; default: aes256
 	ticketEtype, session int32  // override etype for the service key and the session key
+	subkeyEtype          int32  // overrides etype for the subkey
 	lifetime, clock      time.Duration
 	mutual               bool
 	subkey               bool
@@ -116,7 +118,7 @@ func (c client) initialToken(t testing.TB) (token []byte, auth types.Authenticat
 	must(t, err)
 	auth.CTime = auth.CTime.Add(c.clock)
 	if c.subkey {
-		auth.SubKey = newKey(etype)
+		auth.SubKey = newKey(cmp.Or(c.subkeyEtype, etype))
 	}
 	service = types.NewPrincipalName(2, cmp.Or(c.claimedService, broker))
 	req, err := messages.NewAPReq(messages.Ticket{TktVNO: iana.PVNO, Realm: localRealm, SName: service, EncPart: secret}, session, auth)

@@ -191,6 +191,15 @@ func TestFailureNamesOnlyUsersThatExist(t *testing.T) {
 	}
 }
 
+func TestMalformedFirstMessageIsNotLoggedAsAnUnknownUser(t *testing.T) {
+	s := newSession()
+	_, err := beginSCRAM(t, s, newMetadata(t), "", "malformed")
+	s.Refusal = "failed"
+	if err == nil || s.Failure() != "failed" {
+		t.Errorf("%v, logged as %q", err, s.Failure())
+	}
+}
+
 func TestLookupTellsMissingFromCorruptCredentials(t *testing.T) {
 	m := newMetadata(t)
 	m.setUser("quota", "producer_byte_rate", "1")

@@ -2,19 +2,15 @@ package auth_test
 
 import (
 	"errors"
-	"log/slog"
-	"os"
-	"path/filepath"
 	"slices"
 	"testing"
 	"time"
 
-	"github.com/jcmturner/gokrb5/v8/iana/etypeID"
-	"github.com/jcmturner/gokrb5/v8/keytab"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/broker/internal/auth"
 	"github.com/barnabas-mq/barnabas/internal/kerberos"
+	"github.com/barnabas-mq/barnabas/internal/kerberos/kerberostest"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 
@@ -144,19 +140,22 @@ func TestRawTicketIsExpectedOnlyAsTheFirstMessage(t *testing.T) {
 	}
 }
 
-func TestInvalidKerberosTicketIsRejected(t *testing.T) {
-	keys := keytab.New()
-	must(t, keys.AddEntry("kafka/host", "R", "secret", time.Unix(1e9, 0), 1, etypeID.AES128_CTS_HMAC_SHA1_96))
-	data, err := keys.Marshal()
-	must(t, err)
-	file := filepath.Join(t.TempDir(), "keytab")
-	must(t, os.WriteFile(file, data, 0o600))
+func TestKerberosAuthenticatesAfterBothTokens(t *testing.T) {
+	service := kerberostest.NewService(t)
 	s := newSession()
 	s.Config.Mechanisms = []string{auth.GSSAPI}
-	s.Config.Kerberos, err = kerberos.New(kerberos.Config{Keytab: file, Principal: "kafka/host@R"}, slog.New(slog.DiscardHandler))
-	must(t, err)
-	_, err = authenticate(t, s, auth.GSSAPI, "\x60\x00")
-	if err == nil || errors.Is(err, auth.ErrCredentials) || s.User != "" {
-		t.Errorf("user %q, error %v, want the error of Kerberos", s.User, err)
+	s.Config.Kerberos = service.Acceptor
+	ticket, securityLayer := service.Tokens(t, "ann")
+	_, err := authenticate(t, s, auth.GSSAPI, string(securityLayer))
+	if err == nil || s.User != "" {
+		t.Errorf("without a ticket: user %q, error %v", s.User, err)
+	}
+	_, err = authenticate(t, s, auth.GSSAPI, string(ticket))
+	if err != nil || s.User != "" {
+		t.Errorf("after the ticket: user %q, error %v", s.User, err)
+	}
+	_, err = s.Step(t.Context(), nil, securityLayer)
+	if err != nil || s.User != "ann" {
+		t.Errorf("at the end: user %q, error %v", s.User, err)
 	}
 }
