@@ -62,7 +62,8 @@ type Config struct {
 	TrackHash bool
 
 	// HeartbeatTimeout is how long a follower waits for the leader, and a rejected candidate before
-	// it retries. Default 800 ms; Lease 500 ms (hashicorp/raft's leader lease).
+	// it retries. Default 800 ms. Lease (hashicorp/raft's leader lease) defaults to the same: a leader
+	// steps down if a heartbeat interval and a round trip take longer.
 	HeartbeatTimeout, Lease time.Duration
 	// RetryTimeout, if set, is an upper limit for HeartbeatTimeout and Lease.
 	//
@@ -100,7 +101,7 @@ func (c Config) withDefaults() Config {
 		c.HeartbeatTimeout = min(c.HeartbeatTimeout, c.RetryTimeout)
 		c.Lease = min(c.Lease, c.HeartbeatTimeout)
 	}
-	def(&c.Lease, c.HeartbeatTimeout*5/8)
+	def(&c.Lease, c.HeartbeatTimeout)
 	def(&c.ElectionTimeout, 30*time.Second)
 	def(&c.ResendAfter, time.Second)
 	def(&c.TickEvery, 5*time.Second)

@@ -33,7 +33,7 @@ func TestInvalidConfigIsRejected(t *testing.T) {
 }
 
 func TestRetryTimeoutLimitsTheOtherTimeouts(t *testing.T) {
-	for lease, want := range map[time.Duration]time.Duration{0: 625 * time.Millisecond, 4 * time.Second: time.Second} {
+	for lease, want := range map[time.Duration]time.Duration{0: time.Second, 4 * time.Second: time.Second} {
 		k := Config{HeartbeatTimeout: 4 * time.Second, RetryTimeout: time.Second, Lease: lease}.withDefaults()
 		if k.HeartbeatTimeout != time.Second || k.Lease != want {
 			t.Errorf("with lease %v: heartbeat timeout %v, lease %v", lease, k.HeartbeatTimeout, k.Lease)

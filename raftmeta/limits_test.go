@@ -20,7 +20,7 @@ func TestRaftLimits(t *testing.T) {
 	if k.SnapshotThreshold < 1<<60 || k.SnapshotInterval < 24*time.Hour {
 		t.Errorf("raft takes snapshots by itself: after %d entries, every %v", k.SnapshotThreshold, k.SnapshotInterval)
 	}
-	if d := (Config{}).withDefaults(); d.SnapshotBytes != 4<<20 || d.TrailingBytes != 32<<20 || d.HeartbeatTimeout != 800*time.Millisecond || d.Lease != 500*time.Millisecond {
+	if d := (Config{}).withDefaults(); d.SnapshotBytes != 4<<20 || d.TrailingBytes != 32<<20 || d.HeartbeatTimeout != 800*time.Millisecond || d.Lease != 800*time.Millisecond {
 		t.Errorf("defaults %+v", d)
 	}
 }
