@@ -58,6 +58,7 @@ type fixture struct {
 	rounds    int64
 	takeOvers int
 	downloads []tier.RestoreProgress
+	saved     []*pb.Command // applied to the metadata of each point, after its topics
 }
 
 func newFixture(t *testing.T) *fixture {
@@ -104,6 +105,11 @@ func (f *fixture) point(info format.PointInfo, topics ...format.Topic) format.Po
 	for _, t := range topics {
 		info.Partial = info.Partial || isPartial(&t)
 		m.Do(0, &pb.Command{Body: &pb.Command_CreateTopic{CreateTopic: &pb.CreateTopic{Name: t.Name, TopicId: t.ID[:], Assignments: must(place("", 1, 3))}}})
+	}
+	for _, c := range f.saved {
+		if r := m.Do(0, c); r.Code != pb.Code_OK {
+			f.t.Fatalf("%v: %v", c, r)
+		}
 	}
 	snapshot := must(format.WriteSnapshot(f.t.Context(), f.Store, info.Round, func(w io.Writer) error {
 		_, err := w.Write(m.View().BackupSnapshot())

@@ -28,6 +28,28 @@ func Fail(class error, ops ...store.Op) Hook {
 	}
 }
 
+// FailNth returns a hook that fails only the nth request, counted from 0, with store.ErrDenied.
+// failed describes that request, and is "" while there has been none.
+func FailNth(n int) (hook Hook, failed func() string) {
+	var mu sync.Mutex
+	var request string
+	hook = func(_ context.Context, op store.Op, key string) error {
+		mu.Lock()
+		defer mu.Unlock()
+		n--
+		if n != -1 {
+			return nil
+		}
+		request = string(op) + " " + key
+		return &store.Error{Op: op, URL: key, Class: store.ErrDenied}
+	}
+	return hook, func() string {
+		mu.Lock()
+		defer mu.Unlock()
+		return request
+	}
+}
+
 // Memory is a store.Store in memory. It lists in descending order, to expose callers that rely on
 // S3's order.
 type Memory struct {
