@@ -70,7 +70,7 @@ func try(fault site, suites []*suite) (verdict string, caught bool, err error) {
 			continue
 		}
 		verdict = "SURVIVES"
-		timeout := 3*s.took + time.Minute // a fault may make a test hang
+		timeout := 5*s.took + 10*time.Second // a fault may make a test loop
 		output, err := s.run(timeout, faultVariable+"="+fault.id())
 		if err == nil {
 			continue
