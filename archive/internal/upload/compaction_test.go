@@ -209,3 +209,19 @@ func TestChainWithRemovedRecordsIsNoRowWhileItsDraftIsUnfinished(t *testing.T) {
 		}
 	})
 }
+
+// A new chain would lack the evicted records.
+func TestEarlierCompactionNeverRenewsAChainWithEvictedRecords(t *testing.T) {
+	withPartition(t, "", func(t *testing.T, p *partition) {
+		p.tiered = true
+		p.produce(10)
+		p.backUp()
+		segment := p.objectAt(0)
+		p.produce(10)
+		p.start, p.deletesFrom = 10, 15
+		time.Sleep(48 * time.Hour)
+		if c := p.backUp(); c.Start != 0 || p.objectAt(0) != segment {
+			t.Errorf("%+v", c)
+		}
+	})
+}

@@ -57,6 +57,12 @@ var situations = map[string]func(*partition){
 		p.lose(p.objectAt(0))
 	},
 	"lost manifest": (*partition).withLostManifest,
+	"repair that only the row has": func(p *partition) {
+		p.withLostManifest()
+		before := p.task
+		p.backUp()
+		p.task = before
+	},
 	"missed tombstone": func(p *partition) {
 		p.segmentAndTail()
 		p.produce(10)

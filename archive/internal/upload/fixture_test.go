@@ -184,7 +184,7 @@ func newPartition(t *testing.T, mirrored bool) *partition {
 	p.segmentBatches = segmentBatches
 	p.uploader = &upload.Uploader{
 		Store: p.objects, Source: func() tier.Source { return p }, View: p.metadata.View,
-		SegmentBytes: segmentBatches * batchBytes, Retention: 48 * time.Hour,
+		SegmentBytes: segmentBatches * batchBytes, Interval: budget, Retention: 48 * time.Hour,
 	}
 	check(claim.Create(t.Context(), p.objects, owner))
 	topic := &pb.CreateTopic{

@@ -7,9 +7,43 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/archive/internal/format"
+	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
 func (j *job) isLost(key string) bool { return slices.Contains(j.Lost, key) }
+
+// preferRepairedRow returns the chain of the tier row if that covers the same offsets as c's manifest
+// and has lost fewer of them, and otherwise c. A round commits the row before it writes the point, so
+// a failure between the two leaves a repair in the row alone. Continuing c would undo that repair.
+func (j *job) preferRepairedRow(ctx context.Context, c format.Chain) (format.Chain, error) {
+	rowIsAlternative := j.hasRemote() && c.Manifest.End == j.row.End && c.Manifest.Key != j.row.Manifest
+	if !rowIsAlternative {
+		return c, nil
+	}
+	lostInChain, err := j.lostOffsets(ctx, c.Manifest)
+	if err != nil {
+		return c, err
+	}
+	lostInRow, err := j.lostOffsets(ctx, format.ManifestRef{Key: j.row.Manifest, Span: format.Span{Base: j.row.Start, End: j.row.End}})
+	if err != nil || lostInRow >= lostInChain {
+		return c, err
+	}
+	return j.chainOfRow(ctx)
+}
+
+// lostOffsets counts the offsets of a manifest that are in lost objects, or whose index is lost.
+func (j *job) lostOffsets(ctx context.Context, m format.ManifestRef) (count id.Offset, _ error) {
+	c := format.Chain{Start: j.start, Manifest: m}
+	for b, err := range c.Blocks(ctx, j.store, j.start) {
+		if err != nil && !format.IsLost(err) {
+			return 0, err
+		}
+		if err != nil || j.isLost(b.Key) {
+			count += b.End - max(b.Base, j.start)
+		}
+	}
+	return count, nil
+}
 
 // repair returns c without the lost objects whose records are still on disk. References to evicted
 // records always stay, because an operator may put their objects back.

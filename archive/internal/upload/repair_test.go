@@ -118,6 +118,15 @@ func TestRepairThatRunsOutOfTimeContinuesInTheNextRound(t *testing.T) {
 	})
 }
 
+func TestRepairReplacesSeveralObjectsInOneRound(t *testing.T) {
+	withPartition(t, "", func(_ *testing.T, p *partition) {
+		p.produce(20)
+		p.backUp()
+		p.lose(p.objectAt(0), p.objectAt(10))
+		p.backUp()
+	})
+}
+
 func TestRenewalUploadsEverythingThatIsLocal(t *testing.T) {
 	for start, keepsRow := range map[id.Offset]bool{0: false, 10: true} {
 		withPartition(t, "", func(t *testing.T, p *partition) {
@@ -282,4 +291,38 @@ func TestMirrorUsesNoEarlierManifest(t *testing.T) {
 			t.Errorf("%+v", r)
 		}
 	})
+}
+
+// A round commits the tier row before it writes the point, so the row may have a repair that the chain lacks.
+// After a metadata recovery, it is the row that may lack one. The local records may be evicted by then.
+func TestRepairThatOnlyTheRowOrTheChainHasIsKept(t *testing.T) {
+	for name, lose := range map[string]func(*partition){
+		"segment": func(p *partition) {
+			p.tiered = true
+			p.produce(30)
+			p.backUp()
+			p.lose(p.objectAt(10))
+		},
+		"manifest": (*partition).withLostManifest,
+	} {
+		for side, undo := range map[string]func(p *partition, before format.Chain){
+			"row": func(p *partition, before format.Chain) { p.task.Previous = before },
+			"chain": func(p *partition, before format.Chain) {
+				p.commit(&pb.TierCommit{PreviousManifest: p.row().Manifest, Tier: &pb.Tier{End: 30, Manifest: before.Manifest.Key}})
+			},
+		} {
+			withPartition(t, name+" in the "+side, func(t *testing.T, p *partition) {
+				lose(p)
+				before := p.task
+				repaired := p.backUp().Manifest
+				undo(p, before.Previous)
+				p.task.Lost = before.Lost
+				p.start = 30
+				p.upload()
+				if chain := p.task.Previous.Manifest; chain != repaired || p.row().Manifest != repaired.Key {
+					t.Errorf("the chain has %s and the row %s, want %s", chain.Key, p.row().Manifest, repaired.Key)
+				}
+			})
+		}
+	}
 }

@@ -16,7 +16,10 @@ import (
 func (j *job) resume(ctx context.Context) (format.Chain, error) {
 	c, err := j.storedPrefix(ctx)
 	if err == nil && len(j.Lost) > 0 {
-		c, err = j.repair(ctx, c)
+		c, err = j.preferRepairedRow(ctx, c)
+		if err == nil {
+			c, err = j.repair(ctx, c)
+		}
 	}
 	if m := j.Fallback; format.IsLost(err) && j.canFallBack() {
 		return j.repair(ctx, format.Chain{Start: j.start, End: m.End, LastEpoch: m.LastEpoch, Manifest: m, Tiered: true})
