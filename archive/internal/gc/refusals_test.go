@@ -11,6 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/archive/internal/store"
 	"github.com/barnabas-mq/barnabas/archive/internal/store/storetest"
 	"github.com/barnabas-mq/barnabas/internal/clock/date"
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 
@@ -112,4 +113,29 @@ func TestSweepRequiresAccessToOlderPoints(t *testing.T) {
 	for range 2 {
 		b.expect(t, collect(t, b.Collector, Roots{Pinned: []string{b.older.Key()}}), store.ErrDenied, 0)
 	}
+}
+
+func TestCollectionIsDueOnlyWhenSomethingMayHaveChanged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &Collector{Store: storetest.New(), Owner: soleOwner{}, Log: slog.New(slog.DiscardHandler)}
+		if err := collect(t, c, Roots{}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(24*time.Hour - 1)
+		if c.Due(Roots{}) || !c.Due(Roots{Written: old}) || !c.Due(Roots{Manifests: map[string]id.Offset{"m": 0}}) {
+			t.Error("Due does not follow the rounds and the tier rows")
+		}
+		time.Sleep(1)
+		if !c.Due(Roots{}) {
+			t.Error("no sweep is due after a day")
+		}
+	})
+}
+
+// A failed listing may have omitted any object, but it proves none unreferenced.
+func TestSweepReportsAFailedListing(t *testing.T) {
+	b := newBackup(t)
+	b.expect(t, b.Expire(t.Context(), Roots{Pinned: []string{b.older.Key()}}), nil, 0)
+	b.objects.Before(storetest.Fail(store.ErrDenied, store.OpList))
+	b.expect(t, b.Sweep(t.Context(), horizon), store.ErrDenied, 0)
 }

@@ -41,6 +41,9 @@ type testCluster struct {
 	uploaders  [brokers]*upload.Uploader // by broker ID
 	partitions map[state.TopicIDPartition]*testPartition
 
+	adjust        func(*Config)           // applies from the next restart on
+	beforePropose func(*pb.Command) error // an error fails the proposal
+
 	mu    sync.Mutex
 	state *state.State
 	view  atomic.Pointer[state.View]
@@ -58,8 +61,12 @@ func check(err error) {
 }
 
 func newCluster(t *testing.T, clusterID string, s *storetest.Memory) *testCluster {
+	return newClusterAt(t, state.Release03Level, clusterID, s)
+}
+
+func newClusterAt(t *testing.T, level uint32, clusterID string, s *storetest.Memory) *testCluster {
 	c := &testCluster{t: t, state: state.New(), partitions: map[state.TopicIDPartition]*testPartition{}}
-	c.do(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: clusterID, Level: state.Release03Level}}})
+	c.do(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: clusterID, Level: level}}})
 	c.registerBrokers("first")
 	c.useStore(s)
 	return c
@@ -70,7 +77,7 @@ func (c *testCluster) registerBrokers(nonce string) {
 		c.do(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
 			DirectoryId: fmt.Sprint("d", b), Nonce: nonce, KeepsLog: true,
 			Endpoints: []*pb.Endpoint{{Listener: "PLAINTEXT", Host: cmp.Or(c.host, "production"), Port: 9092 + b}},
-			WantedId:  b, MinLevel: 1, MaxLevel: state.Release03Level}}})
+			WantedId:  b, MinLevel: 1, MaxLevel: c.state.View().Level()}}})
 	}
 }
 
@@ -80,15 +87,28 @@ func (c *testCluster) useStore(s *storetest.Memory) {
 	for b := range c.uploaders {
 		c.uploaders[b] = &upload.Uploader{Store: s, Source: func() tier.Source { return c }, View: c.view.Load, SegmentBytes: 1000, Retention: retention}
 	}
-	c.leader = New(Config{
+	cfg := Config{
 		Store: s, Location: fmt.Sprintf("memory://%p", s), Interval: interval, Retention: retention, DeleteDelay: deleteDelay,
 		Started: c.started, View: c.view.Load, Log: slog.New(slog.DiscardHandler),
-		Propose: func(_ context.Context, cmd *pb.Command) (*pb.Result, error) { return c.apply(cmd), nil },
+		Propose: c.propose,
 		Upload: func(ctx context.Context, b id.BrokerID, req *upload.Request) ([]upload.Result, error) {
 			results, err := c.uploaders[b].Upload(ctx, transmit(req))
 			return transmit(results), err
 		},
-	})
+	}
+	if c.adjust != nil {
+		c.adjust(&cfg)
+	}
+	c.leader = New(cfg)
+}
+
+func (c *testCluster) propose(_ context.Context, cmd *pb.Command) (*pb.Result, error) {
+	if c.beforePropose != nil {
+		if err := c.beforePropose(cmd); err != nil {
+			return nil, err
+		}
+	}
+	return c.apply(cmd), nil
 }
 
 func transmit[T any](sent T) (received T) {

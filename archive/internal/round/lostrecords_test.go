@@ -7,21 +7,17 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/archive/internal/format"
+	"github.com/barnabas-mq/barnabas/archive/internal/store"
 	"github.com/barnabas-mq/barnabas/archive/internal/store/storetest"
+	"github.com/barnabas-mq/barnabas/internal/archive/api"
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 func newUpgradedCluster(t *testing.T) *testCluster {
-	c := &testCluster{t: t, state: state.New(), partitions: map[state.TopicIDPartition]*testPartition{}}
-	c.do(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "a", Level: state.Release04Level}}})
-	for b := range int32(brokers) {
-		c.do(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
-			DirectoryId: fmt.Sprint("d", b), Nonce: "first", KeepsLog: true, WantedId: b, MinLevel: 1, MaxLevel: state.Release04Level}}})
-	}
-	c.useStore(storetest.New())
-	return c
+	return newClusterAt(t, state.Release04Level, "a", storetest.New())
 }
 
 func TestPointWithLostRecordsIsKeptUntilReleased(t *testing.T) {
@@ -54,4 +50,61 @@ func TestPointWithLostRecordsIsKeptUntilReleased(t *testing.T) {
 			}
 		}
 	})
+}
+
+// keptForLosses describes the points that are kept for lost records.
+func (c *testCluster) keptForLosses() (kept []string) {
+	for _, lost := range c.view.Load().Backup().LostRecords {
+		kept = append(kept, fmt.Sprint(lost.Point, " ", lost.Topic, lost.Partitions))
+	}
+	return kept
+}
+
+func TestEachLossIsRecordedOnceUntilItsTopicIsRestored(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newUpgradedCluster(t)
+		a, b := c.createTopic("a", 1)[0], c.createTopic("b", 1)[0]
+		a.produce(20)
+		b.produce(20)
+		first := c.backUp()
+		a.electUncleanly(15)
+		b.electUncleanly(15)
+		c.failRequests(store.OpPut, format.PointPrefix) // so that the next round finds the loss again
+		c.expectFailure(pb.BackupMode_BACKUP_ACTIVE, "denied")
+		c.store.Before(nil)
+		second := c.backUp()
+		a.electUncleanly(10)
+		c.backUp()
+		expect := func(want ...string) {
+			t.Helper()
+			c.backUp()
+			if got := c.keptForLosses(); !slices.Equal(got, want) {
+				t.Fatalf("%q are kept, want %q", got, want)
+			}
+		}
+		expect(first.Key()+" a[0]", first.Key()+" b[0]", second.Key()+" a[0]")
+
+		must(c.restores().Topic(t.Context(), api.Request{Topic: "a", As: "copy", Selector: api.Selector{Point: first.Name()}}))
+		expect(first.Key()+" a[0]", first.Key()+" b[0]", second.Key()+" a[0]")
+		c.finishRestore("copy", 20)
+		expect(first.Key()+" b[0]", second.Key()+" a[0]")
+
+		c.useStore(storetest.New())
+		expect()
+	})
+}
+
+// finishRestore reports that the replicas of a restored topic have downloaded some records.
+func (c *testCluster) finishRestore(name string, records int) {
+	v := c.view.Load()
+	topic, _ := v.Topic(name)
+	for b := range id.BrokerID(brokers) {
+		row, _ := v.Broker(b)
+		c.do(&pb.Command{Level: state.Release03Level, Body: &pb.Command_ReplicasRestored{ReplicasRestored: &pb.ReplicasRestored{
+			Broker: int32(b), BrokerEpoch: uint64(row.Epoch), Partitions: []*pb.TopicPartitions{{TopicId: topic.ID[:], Partitions: []int32{0}}},
+		}}})
+	}
+	p := newPartition(c, name, state.TopicIDPartition{Topic: topic.ID})
+	p.produce(records)
+	c.partitions[p.key] = p
 }
