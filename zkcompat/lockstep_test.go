@@ -582,11 +582,11 @@ func compareHardLimits(w *lockstep, a *pair) {
 // belongs to no transaction.
 func compareConfig(w *lockstep, a *pair) {
 	const path = "/zookeeper/config"
-	for op, rec := range map[jute.Op]appender{
+	for op, rec := range inKeyOrder(map[jute.Op]appender{
 		jute.OpGetData: &jute.PathWatch{Path: path}, jute.OpGetACL: &jute.Path{Path: path}, jute.OpGetChildren: &jute.PathWatch{Path: path},
 		jute.OpSetData:  &jute.SetDataRequest{Path: path, Version: -1},
 		jute.OpReconfig: &jute.Reconfig{Joining: "server.2=localhost:2:3;4", Version: -1},
-	} {
+	}) {
 		r, _ := a.real.call(op, rec)
 		o, _ := a.ours.call(op, rec)
 		a.seen[0], a.seen[1] = r.Zxid, o.Zxid
@@ -657,7 +657,7 @@ func compareHandshakes(w *lockstep) {
 	live := w.open()
 	var passwords [2][]byte
 	var ids [2]int64
-	for name, edit := range map[string]func(side int, r *jute.ConnectRequest){
+	for name, edit := range inKeyOrder(map[string]func(side int, r *jute.ConnectRequest){
 		"short timeout":   func(_ int, r *jute.ConnectRequest) { r.TimeoutMs = 1 },
 		"long timeout":    func(_ int, r *jute.ConnectRequest) { r.TimeoutMs = 1 << 30 },
 		"no timeout":      func(_ int, r *jute.ConnectRequest) { r.TimeoutMs = 0 },
@@ -677,7 +677,7 @@ func compareHandshakes(w *lockstep) {
 		"right password, short timeout": func(side int, r *jute.ConnectRequest) {
 			r.SessionID, r.Password, r.TimeoutMs = ids[side], passwords[side], 1
 		},
-	} {
+	}) {
 		target := live
 		if strings.HasPrefix(name, "right password") { // shortens the timeout, so the session may expire before the next case
 			target = w.open()
