@@ -19,26 +19,43 @@ type TokenError struct{ error }
 // ParseBearer parses an OAUTHBEARER client response (RFC 7628): `n,a=user,` followed by
 // %x01-delimited pairs such as `auth=Bearer <token>`. It avoids regular expressions, which would
 // take 10 ms on the 64 KB that an unauthenticated client may send.
-func ParseBearer(message string) (as, token string, ok bool) {
-	message, ended := strings.CutSuffix(message, "\x01\x01")
-	message, begun := strings.CutPrefix(message, "n,")
-	who, pairs, _ := strings.Cut(message, ",")
-	as, named := strings.CutPrefix(who, "a=")
-	pairs, paired := strings.CutPrefix(pairs, "\x01")
-	if !begun || !ended || !named && who != "" || !paired {
+func ParseBearer(message string) (authzid, token string, ok bool) {
+	message, hasEnd := strings.CutSuffix(message, "\x01\x01")
+	message, hasStart := strings.CutPrefix(message, "n,")
+	authzidField, pairs, _ := strings.Cut(message, ",")
+	authzid, hasAuthzid := strings.CutPrefix(authzidField, "a=")
+	pairs, hasPairs := strings.CutPrefix(pairs, "\x01")
+	validAuthzid := hasAuthzid || authzidField == ""
+	if !hasStart || !validAuthzid || !hasPairs || !hasEnd {
 		return "", "", false
 	}
 	for pair := range strings.SplitSeq(pairs, "\x01") {
 		key, value, _ := strings.Cut(pair, "=")
-		if key == "" || value == "" || !ConsistsOf(key, "") || strings.ContainsFunc(value, func(r rune) bool { return (r < ' ' || r > '~') && !strings.ContainsRune("\t\r\n", r) }) {
+		validKey := key != "" && ConsistsOf(key, "")
+		validValue := value != "" && !strings.ContainsFunc(value, isForbiddenInValue)
+		if !validKey || !validValue {
 			return "", "", false
 		}
-		scheme, text, _ := strings.Cut(value, " ")
-		if text = strings.TrimLeft(text, " "); token == "" && key == "auth" && strings.EqualFold(scheme, "bearer") && ConsistsOf(text, "0123456789-_.") {
-			token = text
+		if key == "auth" && token == "" {
+			token = bearerToken(value)
 		}
 	}
-	return as, token, token != ""
+	return authzid, token, token != ""
+}
+
+func isForbiddenInValue(r rune) bool {
+	isPrintable := r >= ' ' && r <= '~'
+	return !isPrintable && !strings.ContainsRune("\t\r\n", r)
+}
+
+// bearerToken returns the token of `Bearer <token>`, or "" if the value has another form.
+func bearerToken(value string) string {
+	scheme, token, _ := strings.Cut(value, " ")
+	token = strings.TrimLeft(token, " ")
+	if !strings.EqualFold(scheme, "bearer") || !ConsistsOf(token, "0123456789-_.") {
+		return ""
+	}
+	return token
 }
 
 // ConsistsOf reports whether s contains only ASCII letters and bytes from others.
@@ -56,17 +73,19 @@ func (l *Session) bearer(ctx context.Context, message string) (answer []byte, wh
 	if l.Denied != nil { // the error challenge was sent, and the exchange cannot be retried
 		return nil, who, TokenError{l.Denied}
 	}
-	as, token, ok := ParseBearer(message)
+	authzid, token, ok := ParseBearer(message)
 	if !ok {
 		return nil, who, ErrCredentials
 	}
-	if who.User, who.until, l.Denied = l.Config.Tokens.Judge(ctx, token, l.Date.Now()); errors.Is(l.Denied, oauthbearer.ErrNoKeys) {
-		return nil, identity{}, l.Denied
-	} else if l.Denied != nil {
-		return []byte(InvalidToken), identity{}, nil
+	user, expiry, err := l.Config.Tokens.Judge(ctx, token, l.Date.Now())
+	l.Denied = err
+	switch {
+	case errors.Is(err, oauthbearer.ErrNoKeys): // not the token's fault, so there is no error challenge
+		return nil, who, err
+	case err != nil:
+		return []byte(InvalidToken), who, nil
+	case authzid != "" && saslName.Replace(authzid) != user:
+		return nil, who, ErrCredentials
 	}
-	if as = saslName.Replace(as); as != "" && as != who.User {
-		return nil, identity{}, ErrCredentials
-	}
-	return nil, who, nil
+	return nil, identity{User: user, until: expiry}, nil
 }

@@ -6,6 +6,7 @@ import (
 	"crypto/pbkdf2"
 	"crypto/rand"
 	"crypto/sha3"
+	"crypto/subtle"
 	"encoding/base32"
 	"encoding/base64"
 	"fmt"
@@ -29,16 +30,18 @@ type Credentials struct {
 // scramLogin is the server side of one SCRAM exchange. No library is used, because librdkafka 2.0
 // repeats its client nonce, which Kafka accepts and libraries reject.
 type scramLogin struct {
-	tokenKey    string // see broker.Delegation
-	date        *date.Clock
-	secret      func() []byte // see broker.Config
-	unknownUser bool          // Credentials are decoys
-	hash        func() hash.Hash
-	who         identity
-	bind        string // channel binding expected in the client-final message
-	first       string // client-first-bare and server-first parts of the AuthMessage
-	nonce       string
-	stillValid  func(*state.View) bool // rechecks the password or token
+	tokenKey string // see broker.Delegation
+	date     *date.Clock
+	secret   func() []byte // see broker.Config
+
+	// begin sets the remaining fields.
+	hash           func() hash.Hash
+	who            identity
+	unknownUser    bool                   // Credentials are decoys
+	stillValid     func(*state.View) bool // rechecks the password or token
+	channelBinding string                 // expected in the client-final message
+	firstMessages  string                 // client-first-bare and server-first parts of the AuthMessage
+	nonce          string                 // the client's nonce, followed by the server's
 	Credentials
 }
 
@@ -70,36 +73,43 @@ func (c Credentials) Matches(h func() hash.Hash, password string) bool {
 	return err == nil && hmac.Equal(NewCredentials(h, salted, c.salt, c.Iterations).storedKey, c.storedKey)
 }
 
-// loadCredentials sets the identity and credentials for name. With byToken, name is a delegation
-// token ID, and the client authenticates as the token's owner.
-func (l *scramLogin) loadCredentials(v *state.View, mechanism, name string, byToken bool) (err error) {
-	if !byToken {
-		decoy := decoyCredentials(v, l.secret(), mechanism, name) // always computed, so timing does not reveal users
-		if l.Credentials, err = Lookup(v, name, mechanism); err == nil {
-			l.who = identity{User: name}
-		} else {
-			l.Credentials, l.unknownUser = decoy, true
-		}
-		l.stillValid = func(v *state.View) bool {
-			now, err := Lookup(v, name, mechanism)
-			return err == nil && hmac.Equal(now.storedKey, l.storedKey)
-		}
-		return nil
+// loadUser sets the identity and credentials of a user. An unknown user gets decoy credentials.
+func (l *scramLogin) loadUser(v *state.View, mechanism, name string) {
+	decoy := decoyCredentials(v, l.secret(), mechanism, name) // always computed, so timing does not reveal users
+	stored, err := Lookup(v, name, mechanism)
+	if err == nil {
+		l.who = identity{User: name}
+		l.Credentials = stored
+	} else {
+		l.unknownUser = true
+		l.Credentials = decoy
 	}
-	t, ok := delegation.Find(v, name)
-	user, named := strings.CutPrefix(t.Owner, "User:")
-	if !ok || !named || l.tokenKey == "" || t.Expired(l.date.Now().UnixMilli()) {
+	l.stillValid = func(v *state.View) bool {
+		current, err := Lookup(v, name, mechanism)
+		return err == nil && hmac.Equal(current.storedKey, l.storedKey)
+	}
+}
+
+// loadToken sets the identity and credentials of a delegation token. The client authenticates as
+// the token's owner, and its password is the token's HMAC.
+func (l *scramLogin) loadToken(v *state.View, tokenID string) error {
+	token, exists := delegation.Find(v, tokenID)
+	owner, ownerIsUser := strings.CutPrefix(token.Owner, "User:")
+	tokensEnabled := l.tokenKey != ""
+	if !tokensEnabled || !exists || !ownerIsUser || token.Expired(l.date.Now().UnixMilli()) {
 		return ErrCredentials
 	}
+	password := base64.StdEncoding.EncodeToString(delegation.Proof(l.tokenKey, token.ID))
 	salt := []byte(rand.Text())
-	salted, err := pbkdf2.Key(l.hash, base64.StdEncoding.EncodeToString(delegation.Proof(l.tokenKey, t.ID)), salt, tokenIterations, l.hash().Size())
+	salted, err := pbkdf2.Key(l.hash, password, salt, tokenIterations, l.hash().Size())
 	if err != nil {
 		return err
 	}
-	l.who, l.Credentials = identity{User: user, until: time.UnixMilli(t.Expires), ByToken: true}, NewCredentials(l.hash, salted, salt, tokenIterations)
+	l.who = identity{User: owner, until: time.UnixMilli(token.Expires), ByToken: true}
+	l.Credentials = NewCredentials(l.hash, salted, salt, tokenIterations)
 	l.stillValid = func(v *state.View) bool {
-		now, ok := delegation.Find(v, name)
-		return ok && !now.Expired(l.date.Now().UnixMilli())
+		current, exists := delegation.Find(v, tokenID)
+		return exists && !current.Expired(l.date.Now().UnixMilli())
 	}
 	return nil
 }
@@ -111,19 +121,20 @@ func decoyCredentials(v *state.View, secret []byte, mechanism, name string) Cred
 	like := Credentials{salt: []byte(rand.Text()), Iterations: DefaultIterations}
 	v.Configs("users", func(row *state.Config) bool {
 		text, _ := row.Get(mechanism)
-		c, ok := readVerifier(text)
-		if ok = ok && len(c.salt) > 0; ok {
+		c, parsed := readVerifier(text)
+		found := parsed && len(c.salt) > 0
+		if found {
 			like = c
 		}
-		return !ok
+		return !found
 	})
 	const least = 17 // bytes for the 130 bits of a textual salt
 	salt := sha3.SumSHAKE256(fmt.Appendf(nil, "%x %s %s", secret, mechanism, name), max(len(like.salt), least))
-	of := func(alphabet string) bool { return len(bytes.Trim(like.salt, alphabet)) == 0 }
+	saltConsistsOf := func(alphabet string) bool { return len(bytes.Trim(like.salt, alphabet)) == 0 }
 	switch {
-	case len(like.salt) == 26 && of("ABCDEFGHIJKLMNOPQRSTUVWXYZ234567"): // barnabas: rand.Text
+	case len(like.salt) == 26 && saltConsistsOf("ABCDEFGHIJKLMNOPQRSTUVWXYZ234567"): // barnabas: rand.Text
 		salt = []byte(base32.StdEncoding.EncodeToString(salt)[:26])
-	case len(like.salt) <= 26 && of("0123456789abcdefghijklmnopqrstuvwxyz"): // Java: a base-36 number
+	case len(like.salt) <= 26 && saltConsistsOf("0123456789abcdefghijklmnopqrstuvwxyz"): // Java: a base-36 number
 		salt[0] &= 3
 		salt = new(big.Int).SetBytes(salt[:least]).Append(nil, 36)
 	default:
@@ -135,18 +146,46 @@ func decoyCredentials(v *state.View, secret []byte, mechanism, name string) Cred
 // saslName unescapes commas and equals signs in a user name.
 var saslName = strings.NewReplacer("=2C", ",", "=3D", "=")
 
-// begin parses the client-first message, `n,,n=user,r=nonce[,extensions]`, and returns the
-// server-first message.
-func (l *scramLogin) begin(v *state.View, mechanism, clientMessage string) ([]byte, error) {
-	parts := strings.SplitN(clientMessage, ",", 3)
-	if len(parts) < 3 || parts[0] != "n" && parts[0] != "y" {
-		return nil, ErrCredentials
+// clientFirst is the client's first message: `n,[a=user],n=user,r=nonce[,extensions]`.
+type clientFirst struct {
+	header  string // the GS2 header: the first two fields and their commas
+	bare    string // the rest
+	name    string // of a user, or the ID of a delegation token
+	nonce   string
+	byToken bool
+}
+
+func parseClientFirst(message string) (clientFirst, bool) {
+	parts := strings.SplitN(message, ",", 3)
+	if len(parts) < 3 {
+		return clientFirst{}, false
 	}
-	name, rest, _ := strings.Cut(parts[2], ",")
-	name, named := strings.CutPrefix(name, "n=")
-	theirs, extensions, _ := strings.Cut(rest, ",")
-	theirs, nonced := strings.CutPrefix(theirs, "r=")
-	if !named || !nonced || theirs == "" || parts[1] != "" && parts[1] != "a="+name {
+	bindingFlag, authzid, bare := parts[0], parts[1], parts[2]
+	nameField, rest, _ := strings.Cut(bare, ",")
+	nonceField, extensions, _ := strings.Cut(rest, ",")
+	name, hasName := strings.CutPrefix(nameField, "n=")
+	nonce, hasNonce := strings.CutPrefix(nonceField, "r=")
+	switch {
+	case bindingFlag != "n" && bindingFlag != "y": // channel binding is not supported
+		return clientFirst{}, false
+	case !hasName || !hasNonce || nonce == "":
+		return clientFirst{}, false
+	case authzid != "" && authzid != "a="+name: // nobody may act as another user
+		return clientFirst{}, false
+	}
+	return clientFirst{
+		header:  bindingFlag + "," + authzid + ",",
+		bare:    bare,
+		name:    saslName.Replace(name),
+		nonce:   nonce,
+		byToken: slices.Contains(strings.Split(strings.ToLower(extensions), ","), "tokenauth=true"),
+	}, true
+}
+
+// begin processes the client-first message and returns the server-first message.
+func (l *scramLogin) begin(v *state.View, mechanism, clientMessage string) ([]byte, error) {
+	first, ok := parseClientFirst(clientMessage)
+	if !ok {
 		return nil, ErrCredentials
 	}
 	for _, m := range SCRAMs {
@@ -154,38 +193,47 @@ func (l *scramLogin) begin(v *state.View, mechanism, clientMessage string) ([]by
 			l.hash = m.Hash
 		}
 	}
-	byToken := slices.Contains(strings.Split(strings.ToLower(extensions), ","), "tokenauth=true")
-	if err := l.loadCredentials(v, mechanism, saslName.Replace(name), byToken); err != nil {
+	if !first.byToken {
+		l.loadUser(v, mechanism, first.name)
+	} else if err := l.loadToken(v, first.name); err != nil {
 		return nil, ErrCredentials // indistinguishable from a wrong password
 	}
-	l.bind, l.nonce = base64.StdEncoding.EncodeToString([]byte(parts[0]+","+parts[1]+",")), theirs+rand.Text()
-	answer := fmt.Sprintf("r=%s,s=%s,i=%d", l.nonce, base64.StdEncoding.EncodeToString(l.salt), l.Iterations)
-	l.first = parts[2] + "," + answer
-	return []byte(answer), nil
+	l.channelBinding = base64.StdEncoding.EncodeToString([]byte(first.header))
+	l.nonce = first.nonce + rand.Text()
+	serverFirst := fmt.Sprintf("r=%s,s=%s,i=%d", l.nonce, base64.StdEncoding.EncodeToString(l.salt), l.Iterations)
+	l.firstMessages = first.bare + "," + serverFirst
+	return []byte(serverFirst), nil
 }
 
-// end verifies the client-final message, `c=binding,r=nonce,p=proof`, and returns the server
-// signature.
+// end verifies the client-final message, `c=binding,r=nonce,p=proof`, and returns the server-final
+// message.
 func (l *scramLogin) end(clientMessage string) ([]byte, error) {
-	signed, proof, _ := strings.Cut(clientMessage, ",p=")
-	bind, rest, _ := strings.Cut(signed, ",")
-	nonce, _, _ := strings.Cut(rest, ",")
-	key, err := base64.StdEncoding.DecodeString(proof)
-	if err != nil || l.hash == nil || bind != "c="+l.bind || !strings.HasPrefix(nonce, "r=") || !strings.HasSuffix(nonce, l.nonce) || len(key) != l.hash().Size() {
+	withoutProof, encodedProof, _ := strings.Cut(clientMessage, ",p=")
+	bindingField, rest, _ := strings.Cut(withoutProof, ",")
+	nonceField, _, _ := strings.Cut(rest, ",")
+	proof, err := base64.StdEncoding.DecodeString(encodedProof)
+	switch {
+	case l.hash == nil: // begin failed
+		return nil, ErrCredentials
+	case bindingField != "c="+l.channelBinding:
+		return nil, ErrCredentials
+	case !strings.HasPrefix(nonceField, "r=") || !strings.HasSuffix(nonceField, l.nonce): // a suffix, for librdkafka
+		return nil, ErrCredentials
+	case err != nil || len(proof) != l.hash().Size():
 		return nil, ErrCredentials
 	}
-	signature := func(with []byte) []byte {
-		h := hmac.New(l.hash, with)
-		h.Write([]byte(l.first + "," + signed))
-		return h.Sum(nil)
+	sign := func(key []byte) []byte {
+		mac := hmac.New(l.hash, key)
+		mac.Write([]byte(l.firstMessages + "," + withoutProof)) // the AuthMessage
+		return mac.Sum(nil)
 	}
-	for i, b := range signature(l.storedKey) {
-		key[i] ^= b
-	}
-	h := l.hash()
-	h.Write(key)
-	if !hmac.Equal(h.Sum(nil), l.storedKey) {
+	// ClientProof is ClientKey XOR ClientSignature, and StoredKey is the hash of ClientKey.
+	clientKey := make([]byte, len(proof))
+	subtle.XORBytes(clientKey, proof, sign(l.storedKey))
+	digest := l.hash()
+	digest.Write(clientKey)
+	if !hmac.Equal(digest.Sum(nil), l.storedKey) {
 		return nil, ErrCredentials
 	}
-	return []byte("v=" + base64.StdEncoding.EncodeToString(signature(l.serverKey))), nil
+	return []byte("v=" + base64.StdEncoding.EncodeToString(sign(l.serverKey))), nil
 }

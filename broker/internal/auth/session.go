@@ -215,11 +215,13 @@ func (l *Session) evaluate(ctx context.Context, v *state.View, token []byte) (an
 		answer, client, err := l.ticket.Step(token)
 		return answer, identity{User: client.User}, err
 	case l.scram == nil: // the first of SCRAM's two tokens
-		if l.scramStarts++; l.scramStarts > MaxStarts {
+		l.scramStarts++
+		if l.scramStarts > MaxStarts {
 			return nil, who, ErrCredentials
 		}
 		l.scram = &scramLogin{tokenKey: l.TokenKey, date: l.Date, secret: l.Secret}
-		if answer, err = l.scram.begin(v, l.Mechanism, string(token)); err == nil {
+		answer, err = l.scram.begin(v, l.Mechanism, string(token))
+		if err == nil {
 			l.attemptedUser = l.scram.who.User
 		}
 		return answer, who, err
@@ -263,15 +265,20 @@ func (l *Session) Check(key kmsg.Key) error {
 // plain verifies `authzid NUL user NUL password` (RFC 4616) and returns the user.
 func (l *Session) plain(token []byte) (string, error) {
 	parts := bytes.Split(token, []byte{0})
-	if len(parts) != 3 || len(parts[1]) == 0 || len(parts[0]) > 0 && !bytes.Equal(parts[0], parts[1]) {
+	if len(parts) != 3 {
 		return "", ErrCredentials
 	}
-	user := string(parts[1])
+	authzid, user, password := string(parts[0]), string(parts[1]), parts[2]
+	actsAsAnother := authzid != "" && authzid != user
+	if user == "" || actsAsAnother {
+		return "", ErrCredentials
+	}
 	want, known := l.Config.Passwords[user]
 	if known {
 		l.attemptedUser = user
 	}
-	if same := SamePassword(want, parts[2]); !known || !same {
+	matches := SamePassword(want, password) // also for an unknown user, so timing does not reveal users
+	if !known || !matches {
 		return "", ErrCredentials
 	}
 	return user, nil
@@ -290,7 +297,8 @@ func Lookup(v *state.View, user, mechanism string) (c Credentials, err error) {
 	if !ok {
 		return c, ErrCredentials
 	}
-	if c, ok = readVerifier(text); !ok {
+	c, ok = readVerifier(text)
+	if !ok {
 		return c, fmt.Errorf("the stored %s credentials of user %s cannot be parsed", mechanism, user)
 	}
 	return c, nil
