@@ -51,32 +51,9 @@ func (c *Console) client(r *http.Request) (acl.Client, error) {
 	who := acl.Client{Principal: authorizer.Anonymous}
 	who.Host, _, _ = net.SplitHostPort(r.RemoteAddr)
 	if user, password, given := r.BasicAuth(); given {
-		for !c.isLocalRequest(r) { // queue one check per remote address, so that none starves the others
-			mine := make(chan struct{})
-			other, taken := c.waiting.LoadOrStore(who.Host, mine)
-			if !taken {
-				defer close(mine)
-				defer c.waiting.Delete(who.Host)
-				break
-			}
-			select {
-			case <-other.(chan struct{}):
-			case <-r.Context().Done():
-				return who, r.Context().Err()
-			}
+		if err := c.checkPassword(r, who.Host, user, password); err != nil {
+			return who, err
 		}
-		select {
-		case c.authSlot <- struct{}{}:
-		case <-r.Context().Done():
-			return who, r.Context().Err()
-		}
-		begun := time.Now()
-		if !c.cfg.Access.Password(user, password) {
-			time.Sleep(failedAuthDelay - time.Since(begun)) // also hides the check's duration, which reveals whether the user exists
-			<-c.authSlot
-			return who, errPassword
-		}
-		<-c.authSlot
 		who.Principal = "User:" + user
 		return who, nil
 	}
@@ -92,15 +69,62 @@ func (c *Console) client(r *http.Request) (acl.Client, error) {
 	return who, nil
 }
 
+// checkPassword waits for its turn and verifies a password. Only one check runs at a time, and each
+// remote host has at most one more in the queue, so that no host starves the others.
+func (c *Console) checkPassword(r *http.Request, host, user, password string) error {
+	ctx := r.Context()
+	if !c.isLocalRequest(r) {
+		release, err := c.awaitHostTurn(ctx, host)
+		if err != nil {
+			return err
+		}
+		defer release()
+	}
+	select {
+	case c.authSlot <- struct{}{}:
+		defer func() { <-c.authSlot }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	begun := time.Now()
+	if !c.cfg.Access.Password(user, password) {
+		time.Sleep(failedAuthDelay - time.Since(begun)) // also hides the check's duration, which reveals whether the user exists
+		return errPassword
+	}
+	return nil
+}
+
+// awaitHostTurn waits until no other password check from host is queued or running. The caller
+// holds the turn until it calls release.
+func (c *Console) awaitHostTurn(ctx context.Context, host string) (release func(), err error) {
+	released := make(chan struct{})
+	for {
+		other, taken := c.waiting.LoadOrStore(host, released)
+		if !taken {
+			return func() {
+				c.waiting.Delete(host)
+				close(released)
+			}, nil
+		}
+		select {
+		case <-other.(chan struct{}):
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}
+
 // may reports whether a client has a permission. Anonymous changes must be local, even if ACLs
 // allow them.
 func (c *Console) may(r *http.Request, who acl.Client, need acl.Need) bool {
-	a, known := c.cfg.Access.Authorizer, who.Principal != authorizer.Anonymous
-	if need.Operation == acl.Alter && (a == nil || !known) && !c.isLocalRequest(r) {
+	a := c.cfg.Access.Authorizer
+	isAuthenticated := who.Principal != authorizer.Anonymous
+	mayChangeRemotely := a != nil && isAuthenticated
+	if need.Operation == acl.Alter && !mayChangeRemotely && !c.isLocalRequest(r) {
 		return false
 	}
 	if a == nil {
-		return known
+		return isAuthenticated
 	}
 	return a.Has(a.Rules(c.cfg.View()), who, need)
 }
@@ -234,11 +258,24 @@ func (c *Console) localOnly(serve http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
+// isLocalRequest reports whether a program on this machine sent the request to this node on its own
+// behalf. A proxy or a web page may be relaying someone else's.
 func (c *Console) isLocalRequest(r *http.Request) bool {
-	namesThisNode := isMachine(r.Host) || !isBrowser(r) && (isOwnName(r.Host) || c.isConfiguredName(r.Host))
-	if r.Header.Get("Origin") != "" || isForwarded(r) || !namesThisNode {
-		return false
+	isRelayed := r.Header.Get("Origin") != "" || isForwarded(r)
+	return !isRelayed && c.namesThisNode(r) && comesFromThisMachine(r)
+}
+
+// namesThisNode checks the Host header. Browsers may use fewer names, because of DNS rebinding.
+func (c *Console) namesThisNode(r *http.Request) bool {
+	if isBrowser(r) {
+		return isMachine(r.Host)
 	}
+	return isOwnName(r.Host) || c.isConfiguredName(r.Host)
+}
+
+// comesFromThisMachine reports whether the client's address is a loopback address, or the one that
+// it connected to.
+func comesFromThisMachine(r *http.Request) bool {
 	local, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
 	client, _, err := net.SplitHostPort(r.RemoteAddr)
 	if local == nil || err != nil {

@@ -87,16 +87,17 @@ func NewRules(lists map[Pattern][]Entry) *Rules {
 // eachMatching calls fn with the entries of each pattern that matches a resource, until fn returns
 // false.
 func (r *Rules) eachMatching(typ kmsg.ACLResourceType, name string, fn func([]Entry) bool) {
-	look := func(p Pattern) bool {
-		entries, ok := r.lists[p]
-		return !ok || fn(entries)
+	visit := func(p Pattern) (more bool) {
+		entries, listed := r.lists[p]
+		return !listed || fn(entries)
 	}
-	if !look(Pattern{Type: typ, Name: name}) || name != wildcard && !look(Pattern{Type: typ, Name: wildcard}) {
-		return
+	more := visit(Pattern{Type: typ, Name: name})
+	if more && name != wildcard {
+		more = visit(Pattern{Type: typ, Name: wildcard})
 	}
 	for _, n := range r.lengths {
-		if n <= len(name) && !look(Pattern{Type: typ, Name: name[:n], Prefixed: true}) {
-			return
+		if more && n <= len(name) {
+			more = visit(Pattern{Type: typ, Name: name[:n], Prefixed: true})
 		}
 	}
 }
@@ -110,8 +111,15 @@ type Policy struct {
 // Client identifies the sender of a request.
 type Client struct{ Principal, Host string }
 
+func (e *Entry) appliesTo(c Client, op kmsg.ACLOperation) bool {
+	return e.covers(op) && e.matchesClient(c)
+}
+
 func (e *Entry) matchesClient(c Client) bool {
-	return (e.Principal == c.Principal || e.Principal == everyone) && (e.Host == c.Host || e.Host == wildcard || sameIPv6(e.Host, c.Host))
+	if e.Principal != c.Principal && e.Principal != everyone {
+		return false
+	}
+	return e.Host == c.Host || e.Host == wildcard || sameIPv6(e.Host, c.Host)
 }
 
 // sameIPv6 reports whether a and b are the same address. Java writes ::1 as 0:0:0:0:0:0:0:1.
@@ -150,17 +158,24 @@ func (p *Policy) Allowed(r *Rules, c Client, op kmsg.ACLOperation, typ kmsg.ACLR
 	if p.Super(c) {
 		return true
 	}
-	listed, allowed, denied := false, false, false
+	var hasACL, allowed, denied bool
 	r.eachMatching(typ, name, func(entries []Entry) bool {
-		listed = true
+		hasACL = true
 		for i := range entries {
-			if e := &entries[i]; e.covers(op) && e.matchesClient(c) {
-				allowed, denied = allowed || e.Allow, denied || !e.Allow
+			switch e := &entries[i]; {
+			case !e.appliesTo(c, op):
+			case e.Allow:
+				allowed = true
+			default:
+				denied = true
 			}
 		}
 		return !denied
 	})
-	return !denied && (allowed || !listed && p.Open)
+	if !hasACL {
+		return p.Open
+	}
+	return allowed && !denied
 }
 
 // AllowedSomewhere reports whether c may perform op on at least one possible resource of a type. An
@@ -169,31 +184,44 @@ func (p *Policy) AllowedSomewhere(r *Rules, c Client, op kmsg.ACLOperation, typ 
 	if p.Super(c) {
 		return true
 	}
-	denied := func(pattern Pattern) bool {
-		return slices.ContainsFunc(r.lists[pattern], func(e Entry) bool { return !e.Allow && e.covers(op) && e.matchesClient(c) })
-	}
-	if denied(Pattern{Type: typ, Name: wildcard}) {
+	everything := Pattern{Type: typ, Name: wildcard}
+	if r.denies(everything, c, op) {
 		return false
 	}
-	if p.Open && len(r.lists[Pattern{Type: typ, Name: wildcard}]) == 0 { // otherwise every resource has an ACL
+	someResourceLacksACL := len(r.lists[everything]) == 0
+	if p.Open && someResourceLacksACL {
 		return true
 	}
-	for pattern, entries := range r.lists {
-		if pattern.Type != typ || !slices.ContainsFunc(entries, func(e Entry) bool { return e.Allow && e.covers(op) && e.matchesClient(c) }) {
+	for pattern := range r.lists {
+		if pattern.Type != typ || !r.allows(pattern, c, op) {
 			continue
 		}
-		if pattern.Name == wildcard && !pattern.Prefixed {
-			return true
-		}
-		over := !pattern.Prefixed && denied(pattern)
-		for _, n := range r.lengths {
-			over = over || n <= len(pattern.Name) && denied(Pattern{Type: typ, Name: pattern.Name[:n], Prefixed: true})
-		}
-		if !over {
+		if pattern == everything || !r.deniesAllOf(pattern, c, op) {
 			return true
 		}
 	}
 	return false
+}
+
+// allows reports whether an entry of exactly this pattern allows c to perform op.
+func (r *Rules) allows(p Pattern, c Client, op kmsg.ACLOperation) bool {
+	return slices.ContainsFunc(r.lists[p], func(e Entry) bool { return e.Allow && e.appliesTo(c, op) })
+}
+
+// denies reports whether an entry of exactly this pattern denies op to c.
+func (r *Rules) denies(p Pattern, c Client, op kmsg.ACLOperation) bool {
+	return slices.ContainsFunc(r.lists[p], func(e Entry) bool { return !e.Allow && e.appliesTo(c, op) })
+}
+
+// deniesAllOf reports whether op is denied to c on every resource that p matches, by p itself or by
+// a prefix of its name. It ignores the wildcard.
+func (r *Rules) deniesAllOf(p Pattern, c Client, op kmsg.ACLOperation) bool {
+	if !p.Prefixed && r.denies(p, c, op) {
+		return true
+	}
+	return slices.ContainsFunc(r.lengths, func(n int) bool {
+		return n <= len(p.Name) && r.denies(Pattern{Type: p.Type, Name: p.Name[:n], Prefixed: true}, c, op)
+	})
 }
 
 // Need is a required permission. An empty Name means any resource of the type, and the zero Need

@@ -20,9 +20,11 @@ type Filter struct {
 
 // Valid reports whether all enum fields have known values.
 func (f *Filter) Valid() bool {
-	return (f.Type == kmsg.ACLResourceTypeAny || typeNames[f.Type] != "") && (f.Operation == kmsg.ACLOperationAny || operationNames[f.Operation] != "") &&
-		f.Kind >= kmsg.ACLResourcePatternTypeAny && f.Kind <= kmsg.ACLResourcePatternTypePrefixed &&
-		f.Permission >= kmsg.ACLPermissionTypeAny && f.Permission <= kmsg.ACLPermissionTypeAllow
+	validType := f.Type == kmsg.ACLResourceTypeAny || typeNames[f.Type] != ""
+	validOperation := f.Operation == kmsg.ACLOperationAny || operationNames[f.Operation] != ""
+	validKind := f.Kind >= kmsg.ACLResourcePatternTypeAny && f.Kind <= kmsg.ACLResourcePatternTypePrefixed
+	validPermission := f.Permission >= kmsg.ACLPermissionTypeAny && f.Permission <= kmsg.ACLPermissionTypeAllow
+	return validType && validOperation && validKind && validPermission
 }
 
 // Kind returns the pattern type's wire value.
@@ -45,15 +47,28 @@ func (f *Filter) matchesPattern(p Pattern) bool {
 	if f.Type != kmsg.ACLResourceTypeAny && f.Type != p.Type {
 		return false
 	}
-	if f.Kind == kmsg.ACLResourcePatternTypeMatch { // all patterns that apply to the name
-		return f.Name == nil || p.Name == *f.Name || !p.Prefixed && p.Name == wildcard || p.Prefixed && strings.HasPrefix(*f.Name, p.Name)
+	if f.Kind == kmsg.ACLResourcePatternTypeMatch {
+		return f.Name == nil || p.matchesName(*f.Name)
 	}
-	return (f.Kind == kmsg.ACLResourcePatternTypeAny || f.Kind == p.Kind()) && (f.Name == nil || *f.Name == p.Name)
+	kindMatches := f.Kind == kmsg.ACLResourcePatternTypeAny || f.Kind == p.Kind()
+	nameMatches := f.Name == nil || *f.Name == p.Name
+	return kindMatches && nameMatches
+}
+
+// matchesName reports whether the pattern applies to the resource of that name.
+func (p Pattern) matchesName(name string) bool {
+	if p.Prefixed {
+		return strings.HasPrefix(name, p.Name)
+	}
+	return p.Name == name || p.Name == wildcard
 }
 
 func (f *Filter) matchesEntry(e Entry) bool {
-	return (f.Principal == nil || *f.Principal == e.Principal) && (f.Host == nil || *f.Host == e.Host) &&
-		(f.Operation == kmsg.ACLOperationAny || f.Operation == e.Operation) && (f.Permission == kmsg.ACLPermissionTypeAny || f.Permission == e.Permission())
+	principalMatches := f.Principal == nil || *f.Principal == e.Principal
+	hostMatches := f.Host == nil || *f.Host == e.Host
+	operationMatches := f.Operation == kmsg.ACLOperationAny || f.Operation == e.Operation
+	permissionMatches := f.Permission == kmsg.ACLPermissionTypeAny || f.Permission == e.Permission()
+	return principalMatches && hostMatches && operationMatches && permissionMatches
 }
 
 // List is a pattern with those of its entries that match a filter.
