@@ -26,7 +26,9 @@ func (l *Leader) runCollections(ctx context.Context) {
 	period := l.collectionPeriod()
 	for pause := min(period, maxPause); clock.Sleep(ctx, pause); {
 		err := l.collect(ctx)
-		if pause = period; store.Transient(err) || format.IsLost(err) || errors.Is(err, format.ErrShortListing) {
+		pause = period
+		mayEndSoon := store.Transient(err) || format.IsLost(err) || errors.Is(err, format.ErrShortListing)
+		if mayEndSoon {
 			pause = min(period, 5*maxPause)
 		}
 		if err != nil {
@@ -45,9 +47,14 @@ func (l *Leader) mayDelete(ctx context.Context) error {
 	if err := l.ownActive(ctx); err != nil {
 		return err
 	}
-	// Without a head, only the listing says that l.previous is the newest point.
-	unproven := l.cfg.View().Backup().Unchecked || l.head.Generation == 0 && l.previous != nil
-	if unproven || l.damage.repairable || errors.Is(l.checkErr, format.ErrShortListing) {
+	switch {
+	case l.cfg.View().Backup().Unchecked:
+		return errSuspended
+	case l.head.Generation == 0 && l.previous != nil:
+		return errSuspended // without a head, only the listing says that l.previous is the newest point
+	case l.damage.repairable:
+		return errSuspended
+	case errors.Is(l.checkErr, format.ErrShortListing):
 		return errSuspended
 	}
 	return nil
@@ -75,7 +82,8 @@ func (l *Leader) collect(ctx context.Context) error {
 		if err := l.mayDelete(ctx); err != nil {
 			return err
 		}
-		if horizon, err = l.barrier(ctx); err != nil { // settles proposals with an unknown outcome
+		horizon, err = l.barrier(ctx) // settles proposals with an unknown outcome
+		if err != nil {
 			return err
 		}
 		return l.collector.Expire(ctx, l.roots())
@@ -104,7 +112,11 @@ func (l *Leader) roots() gc.Roots {
 func rowManifests(v *state.View) map[string]id.Offset {
 	manifests := map[string]id.Offset{}
 	for _, row := range v.Tiers {
-		if start, shared := manifests[row.Manifest]; row.Start < row.End && (!shared || row.Start < start) {
+		if row.Start >= row.End {
+			continue
+		}
+		lowest, shared := manifests[row.Manifest]
+		if !shared || row.Start < lowest {
 			manifests[row.Manifest] = row.Start
 		}
 	}

@@ -44,7 +44,8 @@ func (l *Leader) roundInTurn(ctx context.Context) outcome {
 	if err != nil {
 		out = outcome{err: err}
 	}
-	if err = ctx.Err(); err == nil {
+	err = ctx.Err()
+	if err == nil {
 		err = l.report(ctx, out)
 	}
 	if err != nil {
@@ -67,6 +68,8 @@ func (l *Leader) backUpAndAssess(ctx context.Context) (outcome, error) {
 	return out, err
 }
 
+// backUp commits a barrier, has the partition leaders upload up to it, commits the tier rows, and
+// writes a recovery point if anything has changed.
 func (l *Leader) backUp(ctx context.Context) (out outcome, err error) {
 	if err := l.findLostTiers(ctx); err != nil {
 		return out, err
@@ -75,7 +78,8 @@ func (l *Leader) backUp(ctx context.Context) (out outcome, err error) {
 		return out, err
 	}
 	p := &format.Point{PointInfo: format.PointInfo{TimeMs: l.pointTimeMs()}}
-	if p.Round, err = l.barrier(ctx); err != nil {
+	p.Round, err = l.barrier(ctx)
+	if err != nil {
 		return out, err
 	}
 	v := l.cfg.View()
@@ -105,7 +109,7 @@ func (l *Leader) backUp(ctx context.Context) (out outcome, err error) {
 	}
 	out = summarize(partitions)
 	p.Partial = out.partial > 0
-	if l.rewrite || l.previous == nil || p.Digest != l.previous.Digest || !reflect.DeepEqual(p.Topics, l.previous.Topics) {
+	if l.rewrite || !sameContents(l.previous, p) {
 		if err := l.write(ctx, v, p); err != nil {
 			return out, err
 		}
@@ -120,8 +124,15 @@ func (l *Leader) backUp(ctx context.Context) (out outcome, err error) {
 			delete(l.repairs, part.key)
 		}
 	}
-	out.point, out.timeMs, out.barrier = &l.previous.PointInfo, p.TimeMs, v.Index()
+	out.point = &l.previous.PointInfo
+	out.timeMs = p.TimeMs
+	out.barrier = v.Index()
 	return out, nil
+}
+
+// sameContents reports whether p would restore the same as previous, which may be nil.
+func sameContents(previous, p *format.Point) bool {
+	return previous != nil && p.Digest == previous.Digest && reflect.DeepEqual(p.Topics, previous.Topics)
 }
 
 // pointTimeMs returns the date of a new point. Its predecessor's age counts from then, so a clock that
@@ -186,7 +197,8 @@ func (l *Leader) write(ctx context.Context, v *state.View, p *format.Point) (err
 		err = format.WritePoint(ctx, l.cfg.Store, p)
 	}
 	if err == nil {
-		l.previous, l.rewrite = p, false
+		l.previous = p
+		l.rewrite = false
 		l.points = format.MergePoints(l.points, p.PointInfo)
 	}
 	return err

@@ -24,8 +24,8 @@ func (j *job) compareWithLog(v *state.View) error {
 	if !hasRecords || j.mirrored || c.LeaderEpoch == j.cut.LeaderEpoch {
 		return nil
 	}
-	matches, err := j.matches(c)
-	j.logLostRecords = !matches
+	isPrefix, err := j.isPrefixOfLog(c)
+	j.logLostRecords = !isPrefix
 	return err
 }
 

@@ -41,7 +41,8 @@ func (j *job) allLocal() bool { return j.cut.Start <= j.start }
 
 // uploadNew is the first pass. It uploads what the recovery point needs.
 func (j *job) uploadNew(ctx context.Context) {
-	if j.err = j.compareWithLog(j.View()); j.err != nil {
+	j.err = j.compareWithLog(j.View())
+	if j.err != nil {
 		return
 	}
 	for {
@@ -49,7 +50,9 @@ func (j *job) uploadNew(ctx context.Context) {
 		if err == nil {
 			c, err = j.advance(ctx, c)
 		}
-		if j.chain, j.err = j.finish(ctx, c, err); !j.cutAgain() {
+		j.chain, j.err = j.finish(ctx, c, err)
+		repeat := j.cutAgain()
+		if !repeat {
 			return
 		}
 	}
@@ -63,7 +66,8 @@ func (j *job) cutAgain() bool {
 	if !errors.Is(j.err, tier.ErrDeleted) || j.Previous.End > start || j.hasRemote() || j.overBudget() {
 		return false
 	}
-	return j.takeCut() == nil && j.start > start
+	err := j.takeCut()
+	return err == nil && j.start > start
 }
 
 // rewrite is the second pass. It seals, merges or renews a chain that is already complete.
@@ -86,8 +90,10 @@ func (j *job) finish(ctx context.Context, c format.Chain, err error) (format.Cha
 		}
 		c, err = j.advance(ctx, j.emptyChain())
 	}
-	c.LeaderEpoch, c.Partial = j.cut.LeaderEpoch, c.End < j.cut.End
-	if c.RowLostAt = 0; j.row != j.committed {
+	c.LeaderEpoch = j.cut.LeaderEpoch
+	c.Partial = c.End < j.cut.End
+	c.RowLostAt = 0
+	if j.row != j.committed {
 		c.RowLostAt = j.cut.Start
 	}
 	return c, err
@@ -98,8 +104,11 @@ func (j *job) finish(ctx context.Context, c format.Chain, err error) (format.Cha
 func (j *job) advance(ctx context.Context, c format.Chain) (format.Chain, error) {
 	draft := c.Draft
 	c.Draft = nil
-	if replacedBy, _ := j.compaction(); draft == nil || replacedBy <= c.End {
-		switch next, err := j.extend(ctx, c, j.overBudget); {
+	replacedBy, _ := j.compaction()
+	waitsForDraft := draft != nil && replacedBy > c.End // compaction has overtaken c
+	if !waitsForDraft {
+		next, err := j.extend(ctx, c, j.overBudget)
+		switch {
 		case errors.Is(err, errTombstonesGone):
 			if draft == nil {
 				draft = new(j.emptyChain())
@@ -112,26 +121,30 @@ func (j *job) advance(ctx context.Context, c format.Chain) (format.Chain, error)
 			draft = &next
 		}
 	}
-	if c.End >= j.cut.End && !j.rewriting() { // the point does not need the draft
+	reachesCut := c.End >= j.cut.End
+	if reachesCut && !j.rewriting() { // the point does not need the draft
 		c.Draft = draft
 		return c, nil
 	}
-	if draft == nil && (j.renewalDue(&c) || c.End >= j.cut.End && j.revivesRecords(&c)) {
-		draft = new(j.emptyChain())
+	switch {
+	case draft != nil:
+		return j.advanceDraft(ctx, c, *draft)
+	case j.renewalDue(&c), reachesCut && j.revivesRecords(&c):
+		return j.advanceDraft(ctx, c, j.emptyChain())
 	}
-	if draft == nil {
-		return c, nil
-	}
-	return j.advanceDraft(ctx, c, *draft)
+	return c, nil
 }
 
+// advanceDraft extends a draft. It returns that if it can replace c, and otherwise c with the draft.
+// If c is complete, the draft gets only a quarter of the round's budget.
 func (j *job) advanceDraft(ctx context.Context, c, draft format.Chain) (format.Chain, error) {
 	stop := j.overBudget
 	if c.End >= j.cut.End {
 		began := time.Now()
 		stop = func() bool { return j.overBudget() || time.Since(began) >= j.req.Budget/4 }
 	}
-	switch next, err := j.extend(ctx, draft, stop); {
+	next, err := j.extend(ctx, draft, stop)
+	switch {
 	case errors.Is(err, errTombstonesGone): // the next round begins another draft
 	case err != nil:
 		return c, err

@@ -34,39 +34,72 @@ func (j *job) storedPrefix(ctx context.Context) (format.Chain, error) {
 	if c.LeaderEpoch != j.cut.LeaderEpoch || j.hasRemote() {
 		c.Draft = nil // the records that it waits for may have been truncated
 	}
+	hasNoRetainedRecords := c.End <= j.start || c.End == c.Start
 	switch {
 	case j.Renew && j.allLocal():
 		return j.emptyChain(), nil
-	case j.hasRemote() && (j.Renew || c.Manifest.Key == "" || c.Manifest.End < j.row.End || c.Manifest.Key == j.row.Manifest && c.Manifest.End != j.row.End):
+	case j.hasRemote() && (j.Renew || !j.coversRow(c.Manifest)):
 		return j.chainOfRow(ctx)
-	case c.End <= j.start || c.End == c.Start:
+	case hasNoRetainedRecords:
 		empty := j.emptyChain()
 		empty.Draft = c.Draft
 		return empty, nil
 	}
-	switch matches, err := j.matches(&c); {
+	isPrefix, err := j.isPrefixOfLog(&c)
+	switch {
 	case err != nil:
 		return c, err
-	case matches && c.End > j.cut.End:
+	case isPrefix && c.End > j.cut.End:
 		return c, fmt.Errorf("%w: its high watermark is below the end of the backup", tier.ErrNotReady)
-	case matches:
+	case isPrefix:
 		return c, nil
 	case j.hasRemote():
 		return j.chainOfRow(ctx)
-	case c.Manifest.Key != "" && c.Manifest.End <= j.cut.End && c.ReplacedBy == 0 && !j.mirrored && j.hasRecord(c.Manifest.End-1, c.Manifest.LastEpoch):
+	case j.onlyTailDiverges(&c):
 		return withoutTail(c), nil
 	}
 	return j.emptyChain(), nil
+}
+
+// coversRow reports whether a manifest can stand in for that of the tier row.
+func (j *job) coversRow(m format.ManifestRef) bool {
+	switch {
+	case m.Key == "":
+		return false
+	case m.Key == j.row.Manifest:
+		return m.End == j.row.End // a mirror's rewind lowers only the row's end
+	}
+	return m.End >= j.row.End
+}
+
+// onlyTailDiverges reports whether the segments of c, which is no prefix of the log, are one.
+func (j *job) onlyTailDiverges(c *format.Chain) bool {
+	m := c.Manifest
+	switch {
+	case m.Key == "" || m.End > j.cut.End:
+		return false
+	case c.ReplacedBy != 0:
+		return false // the segments may lack records that only the tail superseded
+	case j.mirrored:
+		return false // its source may have no epochs to compare
+	}
+	return j.hasRecord(m.End-1, m.LastEpoch)
 }
 
 // effectiveRow rebuilds a row that is missing from recovered metadata, because the previous chain
 // may have the only copy of evicted records. It lasts until it is committed, which may have to wait
 // for remote.storage.enable, or until later records are deleted.
 func (j *job) effectiveRow() state.Tier {
-	c, row := &j.Previous, j.committed
-	recovered := c.LeaderEpoch >= 0 && state.Leapt(c.LeaderEpoch, j.cut.LeaderEpoch) || c.RowLostAt == j.cut.Start
+	c := &j.Previous
+	row := j.committed
+	recoveredSinceLastRound := c.LeaderEpoch >= 0 && state.Leapt(c.LeaderEpoch, j.cut.LeaderEpoch)
+	stillLost := c.RowLostAt == j.cut.Start
+	rowIsLost := (recoveredSinceLastRound || stillLost) && row.Start >= row.End
+
 	start := max(row.Start, c.Start)
-	if recovered && row.Start >= row.End && c.Tiered && start < j.cut.Start && j.cut.Start <= c.Manifest.End {
+	hasEvictedRecords := c.Tiered && start < j.cut.Start
+	reachesLocalLog := c.Manifest.End >= j.cut.Start
+	if rowIsLost && hasEvictedRecords && reachesLocalLog {
 		return state.Tier{Start: start, End: c.Manifest.End, Manifest: c.Manifest.Key}
 	}
 	return row
@@ -78,21 +111,26 @@ func (j *job) emptyChain() format.Chain {
 
 // hasRecord reports whether the log has, or has evicted, a record of that epoch at the offset.
 func (j *job) hasRecord(offset id.Offset, epoch id.LeaderEpoch) bool {
-	return offset < j.cut.Start || offset < logEnd(j.local) && j.cut.Log.EpochAt(offset) == epoch
+	if offset < j.cut.Start {
+		return true
+	}
+	return offset < logEnd(j.local) && j.cut.Log.EpochAt(offset) == epoch
 }
 
-// matches reports whether c is a prefix of the log. An unclean election or a mirror's rewind may
-// have replaced its records. A mirror's source may have no epochs, so checksums are compared too.
-func (j *job) matches(c *format.Chain) (bool, error) {
+// isPrefixOfLog reports whether c is a prefix of the log. An unclean election or a mirror's rewind
+// may have replaced its records. A mirror's source may have no epochs, so checksums are compared too.
+func (j *job) isPrefixOfLog(c *format.Chain) (bool, error) {
 	if !j.hasRecord(c.End-1, c.LastEpoch) {
 		return false, nil
 	}
-	if c.LeaderEpoch == j.cut.LeaderEpoch || c.LastCRC == 0 || c.End <= j.cut.Start {
+	sameLeader := c.LeaderEpoch == j.cut.LeaderEpoch // a leader never truncates
+	canCompare := c.LastCRC != 0 && c.End > j.cut.Start
+	if sameLeader || !canCompare {
 		return true, nil
 	}
 	last, err := j.cut.Log.Read(c.End-1, c.End, 1, nil)
 	if replacedBy, _ := j.cut.Log.Compaction(); c.End <= max(replacedBy, c.ReplacedBy) {
-		return true, err
+		return true, err // compaction may have rewritten the batch
 	}
 	return lastCRC(last.Data) == c.LastCRC, err
 }

@@ -13,43 +13,68 @@ import (
 
 // seal moves c's stable records to segment objects if that is due, and updates the manifest.
 func (j *job) seal(ctx context.Context, c *format.Chain, stop func() bool) (err error) {
-	from, target := j.readFrom(c, c.Manifest.End), j.sealTarget(c)
-	tiered, exists := j.cut.Tiered && !j.revivesRecords(c) || j.hasRemote(), c.Manifest.Key != ""
-	grows := target > from && j.canRead(c, from) && (from < j.row.End || !stop())
-	shrinks := exists && c.Manifest.FirstEnd <= c.Start && !j.hurried()
+	from := j.readFrom(c, c.Manifest.End)
+	target := j.sealTarget(c)
+	exists := c.Manifest.Key != ""
+	tiered := j.mayBecomeRow(c) || j.hasRemote()
+
+	// A new manifest is written for any of three reasons.
+	mustCatchUpWithRow := from < j.row.End
+	grows := target > from && j.canRead(c, from) && (mustCatchUpWithRow || !stop())
+	shrinks := exists && c.Manifest.FirstEnd <= c.Start && !j.hurried() // its first segment has expired
 	lacksProducers := exists && tiered && !c.Tiered
-	if c.Tiered = tiered && (exists || grows); !grows && !shrinks && !lacksProducers {
+
+	c.Tiered = tiered && (exists || grows)
+	if !grows && !shrinks && !lacksProducers {
 		return nil
 	}
 	m := new(format.Manifest)
 	if exists {
-		if m, err = format.ReadManifest(ctx, j.store, c.Manifest.Key); err != nil {
+		m, err = format.ReadManifest(ctx, j.store, c.Manifest.Key)
+		if err != nil {
 			return err
 		}
 	}
 	if grows {
-		epochs := j.appendEpochs(m.Epochs, from, target) // first: the reads confirm the leadership
-		segments, err := j.uploadSegments(ctx, c, from, target, stop)
+		if err := j.appendSegments(ctx, c, m, from, target, stop); err != nil {
+			return err
+		}
+	}
+	needsProducers := tiered && (grows || lacksProducers)
+	if needsProducers && m.End >= j.cut.Start {
+		m.Producers, err = j.cut.Log.Producers(m.End)
 		if err != nil {
 			return err
 		}
-		m.Segments, m.End, m.Producers = append(m.Segments, segments...), segments[len(segments)-1].End, nil
-		m.Epochs = slices.DeleteFunc(epochs, func(e format.Epoch) bool { return e.Start >= m.End })
 	}
-	if tiered && (grows || lacksProducers) && m.End >= j.cut.Start {
-		if m.Producers, err = j.cut.Log.Producers(m.End); err != nil {
-			return err
-		}
-	}
-	if c.Manifest, err = format.WriteManifest(ctx, j.store, j.req.Round, *m, c.Start); err != nil || !grows {
+	c.Manifest, err = format.WriteManifest(ctx, j.store, j.req.Round, *m, c.Start)
+	if err != nil || !grows {
 		return err
 	}
 	return j.trimTail(ctx, c)
 }
 
+// mayBecomeRow reports whether c's manifest may be committed as the partition's tier row.
+func (j *job) mayBecomeRow(c *format.Chain) bool { return j.cut.Tiered && !j.revivesRecords(c) }
+
+// appendSegments uploads the records in [from, to), or as many as stop allows, and adds them to m.
+func (j *job) appendSegments(ctx context.Context, c *format.Chain, m *format.Manifest, from, to id.Offset, stop func() bool) error {
+	epochs := j.appendEpochs(m.Epochs, from, to) // first: the reads confirm the leadership
+	segments, err := j.uploadSegments(ctx, c, from, to, stop)
+	if err != nil {
+		return err
+	}
+	m.Segments = append(m.Segments, segments...)
+	m.End = segments[len(segments)-1].End
+	m.Epochs = slices.DeleteFunc(epochs, func(e format.Epoch) bool { return e.Start >= m.End })
+	m.Producers = nil // they were as of the former end
+	return nil
+}
+
 // trimTail makes the tail begin exactly at the end of the segments.
 func (j *job) trimTail(ctx context.Context, c *format.Chain) error {
-	c.Tail, c.TailSince = endingAbove(c.Tail, c.Manifest.End), j.began.UnixMilli()
+	c.Tail = endingAbove(c.Tail, c.Manifest.End)
+	c.TailSince = j.began.UnixMilli()
 	if len(c.Tail) == 0 || c.Tail[0].Base >= c.Manifest.End {
 		return nil
 	}
@@ -76,7 +101,11 @@ func (j *job) appendEpochs(epochs []format.Epoch, from, to id.Offset) []format.E
 func (j *job) uploadSegments(ctx context.Context, c *format.Chain, from, to id.Offset, stop func() bool) (segments []format.Segment, _ error) {
 	var puts sync.WaitGroup
 	var failure atomic.Pointer[error]
-	for from < to && failure.Load() == nil && (len(segments) == 0 || from < j.row.End || !stop()) {
+	for from < to && failure.Load() == nil {
+		mayStop := len(segments) > 0 && from >= j.row.End
+		if mayStop && stop() {
+			break
+		}
 		object, release := j.newSegment()
 		segment, err := j.fillSegment(ctx, c, object, from, j.objectLimit(from, to))
 		if err != nil {
@@ -90,7 +119,8 @@ func (j *job) uploadSegments(ctx context.Context, c *format.Chain, from, to id.O
 			}
 			release()
 		})
-		segments, from = append(segments, segment), segment.End
+		segments = append(segments, segment)
+		from = segment.End
 	}
 	puts.Wait()
 	if err := failure.Load(); err != nil {
@@ -111,7 +141,9 @@ func (j *job) fillSegment(ctx context.Context, c *format.Chain, o *format.Object
 		if err != nil {
 			return s, err
 		}
-		if s, from = s.With(b), b.End; j.overBudget() { // a low quota must not prolong the round
+		s = s.With(b)
+		from = b.End
+		if j.overBudget() { // a low quota must not prolong the round
 			break
 		}
 	}

@@ -55,7 +55,7 @@ func (j *job) consolidationDue(c *format.Chain) bool {
 	blocks := len(unmerged(c))
 	boundary := j.began.Add(consolidationLead).Truncate(consolidationPeriod).Add(-consolidationLead)
 	scheduled := c.UnmergedSince < boundary.UnixMilli() && j.age(c.UnmergedSince) >= minConsolidationAge
-	return blocks >= maxUnmergedBlocks || blocks > 0 && scheduled && !j.hurried()
+	return blocks >= maxUnmergedBlocks || (blocks > 0 && scheduled && !j.hurried())
 }
 
 // canSeal reports whether the log still has every tombstone that replacing c's tail requires.
@@ -114,6 +114,7 @@ func (j *job) repack(ctx context.Context, c *format.Chain, kept int, stop func()
 		c.TailSince = j.began.UnixMilli()
 	}
 	blocks, err := j.packRange(ctx, c, from, j.cut.End, stop)
-	c.End, c.Tail = j.readFrom(c, c.End), slices.Concat(c.Tail[:kept], blocks)
+	c.End = j.readFrom(c, c.End)
+	c.Tail = slices.Concat(c.Tail[:kept], blocks)
 	return err
 }

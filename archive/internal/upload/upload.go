@@ -147,7 +147,8 @@ func (s *session) cutAll(ctx context.Context) []*job {
 }
 
 func (j *job) takeCut() (err error) {
-	if j.cut, err = j.Source().Cut(j.Topic, j.Partition, j.req.Barrier); err != nil {
+	j.cut, err = j.Source().Cut(j.Topic, j.Partition, j.req.Barrier)
+	if err != nil {
 		return err
 	}
 	v := j.View() // read second, because a row's start advances before the log's
@@ -158,7 +159,8 @@ func (j *job) takeCut() (err error) {
 	if t, ok := v.TopicByID(j.Topic); ok {
 		j.mirrored = t.Mirror != ""
 	}
-	if j.start = j.row.Start; !j.hasRemote() {
+	j.start = j.row.Start
+	if !j.hasRemote() {
 		j.start = max(j.start, j.cut.Start)
 	}
 	if j.start > j.cut.End {
@@ -172,12 +174,17 @@ func (j *job) takeCut() (err error) {
 	return nil
 }
 
+// tierCommit returns the update that points the tier row at the chain's manifest, or nil.
 func (j *job) tierCommit() *statepb.TierCommit {
 	m := j.chain.Manifest
 	recovered := j.rowIsOutdated() && j.View().Level() >= feature.TierRecovery
-	followsChain := j.cut.Tiered && !j.revivesRecords(&j.chain) || recovered
-	if !followsChain || m.Key == "" || m.Key == j.committed.Manifest || m.End < j.row.End {
+	switch {
+	case !j.mayBecomeRow(&j.chain) && !recovered:
 		return nil
+	case m.Key == "" || m.Key == j.committed.Manifest:
+		return nil // there is nothing new
+	case m.End < j.row.End:
+		return nil // the row would lose records that may have been evicted
 	}
 	return &statepb.TierCommit{
 		TopicId: j.Topic[:], Partition: j.Partition, LeaderEpoch: int32(j.cut.LeaderEpoch),
