@@ -103,7 +103,8 @@ func (h *transactionHandlers) abortHanging(ctx context.Context, req *kmsg.WriteT
 			for _, n := range t.Partitions {
 				tp := id.TopicPartition{Topic: t.Topic, Partition: n}
 				if _, known := codes[tp]; !known {
-					codes[tp], in = 0, append(in, tp)
+					codes[tp] = 0
+					in = append(in, tp)
 				}
 			}
 		}
@@ -123,7 +124,8 @@ func (h *transactionHandlers) abort(ctx context.Context, t *state.Transaction) *
 	if f := transactionFault(r, err, false); f != nil {
 		return f
 	}
-	if !h.awaitTransaction(ctx, t.ID, transactionWait, func(t *state.Transaction) bool { return !t.MarkersMissing() }) {
+	written := h.awaitTransaction(ctx, t.ID, transactionWait, func(t *state.Transaction) bool { return !t.MarkersMissing() })
+	if !written {
 		return faultOf(kerr.RequestTimedOut, "the transaction is aborted, but its marker is not yet written to a partition that has no leader")
 	}
 	return nil

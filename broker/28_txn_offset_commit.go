@@ -40,11 +40,8 @@ func (h *transactionHandlers) txnOffsetCommit(ctx context.Context, c *call, req 
 	if req.InstanceID != nil {
 		cmd.Instance = text(*req.InstanceID)
 	}
-	whole := int16(0)
-	if state.ValidGroupID(req.Group) != "" {
-		whole = kerr.InvalidGroupID.Code
-	}
-	var taken []*int16 // codes of the items of cmd
+	invalidGroup := state.ValidGroupID(req.Group) != ""
+	var itemCodes []*int16 // where the response has the error code of each item of cmd
 	for i := range req.Topics {
 		t := kmsg.NewTxnOffsetCommitResponseTopic()
 		t.Topic, t.TopicID = req.Topics[i].Topic, req.Topics[i].TopicID
@@ -59,8 +56,8 @@ func (h *transactionHandlers) txnOffsetCommit(ctx context.Context, c *call, req 
 			p, out := &req.Topics[i].Partitions[j], &t.Partitions[j]
 			out.Partition = p.Partition
 			switch {
-			case whole != 0:
-				out.ErrorCode = whole
+			case invalidGroup:
+				out.ErrorCode = kerr.InvalidGroupID.Code
 			case !ok:
 				out.ErrorCode = missing
 			case p.Partition < 0 || p.Partition >= row.Partitions:
@@ -75,7 +72,8 @@ func (h *transactionHandlers) txnOffsetCommit(ctx context.Context, c *call, req 
 				if p.Metadata != nil {
 					it.Metadata = text(*p.Metadata)
 				}
-				cmd.Items, taken = append(cmd.Items, it), append(taken, &out.ErrorCode)
+				cmd.Items = append(cmd.Items, it)
+				itemCodes = append(itemCodes, &out.ErrorCode)
 			}
 		}
 		resp.Topics = append(resp.Topics, t)
@@ -86,7 +84,7 @@ func (h *transactionHandlers) txnOffsetCommit(ctx context.Context, c *call, req 
 	name := text(req.TransactionalID)
 	r, err := h.transactAsCoordinator(ctx, name, &statepb.Command{Body: &statepb.Command_StageOffsets{StageOffsets: &statepb.StageOffsets{
 		Id: name, Producer: req.ProducerID, Epoch: int32(req.ProducerEpoch), Offsets: cmd, MustBeOpen: req.Version < 5}}})
-	for i, code := range taken {
+	for i, code := range itemCodes {
 		*code = h.unknownGroupCode(stagedCode(req.Version, r, err), req.Group, req.Version >= 6)
 		if *code == 0 && i < len(r.Parts) {
 			*code = stagedCode(req.Version, r.Parts[i], nil)
@@ -100,7 +98,9 @@ func (h *transactionHandlers) txnOffsetCommit(ctx context.Context, c *call, req 
 func stagedCode(version int16, r *statepb.Result, err error) int16 {
 	f := transactionFault(r, err, false)
 	switch {
-	case f == nil || err == nil && r.Code == statepb.Code_OFFSET_STALE:
+	case f == nil:
+		return 0
+	case err == nil && r.Code == statepb.Code_OFFSET_STALE:
 		return 0
 	case f.code == kerr.StaleMemberEpoch.Code && version < 6:
 		return kerr.IllegalGeneration.Code

@@ -40,26 +40,33 @@ func (h *transactionHandlers) listTransactions(ctx context.Context, c *call, req
 		}
 		counted()
 		var err error
-		if wanted, err = topicfilter.NewSearch(*p); err != nil {
+		wanted, err = topicfilter.NewSearch(*p)
+		if err != nil {
 			resp.ErrorCode = kerr.InvalidRegularExpression.Code
 			return resp
 		}
 	}
-	states, producers := map[string]bool{}, make(map[int64]bool, len(req.ProducerIDFilters))
+	states := map[string]bool{}
 	for _, f := range req.StateFilters {
-		if states[f] = slices.Contains(transactionStates, f); !states[f] {
+		if slices.Contains(transactionStates, f) {
+			states[f] = true
+		} else {
 			resp.UnknownStateFilters = append(resp.UnknownStateFilters, f)
 		}
 	}
+	producers := make(map[int64]bool, len(req.ProducerIDFilters))
 	for _, p := range req.ProducerIDFilters {
 		producers[p] = true
 	}
-	now, acls := h.deps.Date.Now().UnixMilli(), h.aclChecker(c)
+	filtersByDuration := req.Version >= 1 && req.DurationFilterMillis >= 0
+	now := h.deps.Date.Now().UnixMilli()
+	acls := h.aclChecker(c)
 	h.deps.Views.View().Transactions(func(t *state.Transaction) bool {
+		beganRecently := t.Phase != state.NoTransaction && now-t.BeganWall <= req.DurationFilterMillis
 		switch {
 		case len(req.StateFilters) > 0 && !states[t.String()]:
 		case len(req.ProducerIDFilters) > 0 && !producers[t.Producer.ID]:
-		case req.Version >= 1 && req.DurationFilterMillis >= 0 && t.Phase != state.NoTransaction && now-t.BeganWall <= req.DurationFilterMillis:
+		case filtersByDuration && beganRecently:
 		case !acls.can(permission{acl.Describe, acl.TransactionalID, t.ID}): // before the regex, whose timing could leak the ID
 		case wanted != nil && !wanted.Match(t.ID):
 		default:
@@ -67,7 +74,8 @@ func (h *transactionHandlers) listTransactions(ctx context.Context, c *call, req
 			out.TransactionalID, out.ProducerID, out.TransactionState = t.ID, t.Producer.ID, t.String()
 			resp.TransactionStates = append(resp.TransactionStates, out)
 		}
-		return wanted == nil || wanted.Err() == nil && ctx.Err() == nil
+		searchEnded := wanted != nil && (wanted.Err() != nil || ctx.Err() != nil)
+		return !searchEnded
 	})
 	if wanted != nil && wanted.Err() != nil {
 		resp.ErrorCode, resp.TransactionStates = kerr.InvalidRegularExpression.Code, nil
