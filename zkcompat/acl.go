@@ -113,10 +113,12 @@ func validPath(path string) bool {
 			return false
 		}
 	}
-	for _, r := range path {
-		if r <= 0x1f || r >= 0x7f && r <= 0x9f || r >= 0xd800 && r <= 0xf8ff || r >= 0xfff0 {
-			return false
-		}
-	}
-	return true
+	return !strings.ContainsFunc(path, isForbiddenInPath)
+}
+
+func isForbiddenInPath(r rune) bool {
+	isControl := r <= 0x1f || (r >= 0x7f && r <= 0x9f)
+	isSurrogateOrPrivate := r >= 0xd800 && r <= 0xf8ff
+	isSpecialOrSupplementary := r >= 0xfff0 // ZooKeeper sees the latter as surrogate pairs
+	return isControl || isSurrogateOrPrivate || isSpecialOrSupplementary
 }

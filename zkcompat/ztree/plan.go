@@ -44,7 +44,10 @@ type Write struct {
 
 // hasCreateFlags reports whether w creates anything but a plain persistent znode, the only kind
 // that Kafka uses for topics, configurations and admin requests.
-func (w *Write) hasCreateFlags() bool { return w.Ephemeral || w.Sequential || w.Container || w.TTL > 0 }
+func (w *Write) hasCreateFlags() bool { return w.Sequential || w.mayExpire() }
+
+// mayExpire reports whether w creates a znode that can disappear without a client's delete.
+func (w *Write) mayExpire() bool { return w.Ephemeral || w.Container || w.TTL > 0 }
 
 // Plan is the translation of a write: a metadata command, or an immediate result.
 type Plan struct {
@@ -110,13 +113,13 @@ func (v View) Plan(w Write, topicID []byte) Plan {
 	if p, ok := v.planAdmin(w); ok {
 		return p
 	}
-	if w.Path == state.ServersPath || w.Path == ipsPath && !w.Sequential && !(w.Op == OpSetACL && v.storesIPsDir()) {
+	if v.targetsManagedDir(w) {
 		return v.planReadOnly(w)
 	}
 	if name, ok := strings.CutPrefix(w.Path, ipsPath+"/"); ok {
 		return v.planIPConfig(w, name)
 	}
-	if state.HoldsRights(w.Path) && (w.Ephemeral || w.Container || w.TTL > 0) {
+	if state.HoldsRights(w.Path) && w.mayExpire() {
 		return refuse(statepb.Code_NO_AUTH, "%s: a Kafka ACL must be a persistent znode, so that every change can be audited", w.Path)
 	}
 	switch p := state.ParsePath(w.Path); p.Kind {
@@ -152,6 +155,20 @@ func (v View) Plan(w Write, topicID []byte) Plan {
 	return planStored(w)
 }
 
+// targetsManagedDir reports whether w writes the parent znode of the servers or of the quotas per address.
+func (v View) targetsManagedDir(w Write) bool {
+	switch {
+	case w.Path == state.ServersPath:
+		return true
+	case w.Path != ipsPath:
+		return false
+	case w.Sequential:
+		return false // it creates a sibling
+	}
+	setsStoredACL := w.Op == OpSetACL && v.storesIPsDir()
+	return !setsStoredACL
+}
+
 // planOwner plans the creation of an owner znode.
 func (v View) planOwner(w Write, p state.Path) Plan {
 	separate := v.s.SidesSeparate(p.Group)
@@ -170,29 +187,41 @@ func (v View) isPlainRegistration(w Write, p state.Path) bool {
 		return false
 	}
 	z, exists := v.s.Znode(w.Path)
-	persistent := w.Op == OpCreate && !w.Ephemeral || w.Op == OpSetData && exists && z.Stat.Session() == 0
-	return persistent || v.s.SidesSeparate(p.Group)
+	createsPersistent := w.Op == OpCreate && !w.Ephemeral
+	updatesPersistent := w.Op == OpSetData && exists && z.Stat.Session() == 0
+	return createsPersistent || updatesPersistent || v.s.SidesSeparate(p.Group)
 }
 
 // planMember plans a write to a consumer registration.
 func (v View) planMember(w Write, p state.Path) Plan {
-	plan, plain := planStored(w), v.isPlainRegistration(w, p)
+	plan := planStored(w)
+	concernsGroup := !v.isPlainRegistration(w, p)
 	// With data it is a join. kafka-node creates without and sets the data only after the reply.
-	plan.Coordinator = !plain && !w.Sequential && (w.Op == OpCreate && w.Ephemeral && w.Data != nil || w.Op == OpSetData)
+	createsWithData := w.Op == OpCreate && w.Ephemeral && w.Data != nil
+	joins := !w.Sequential && (createsWithData || w.Op == OpSetData)
+	plan.Coordinator = concernsGroup && joins
+
 	// The writer's ACLs decide what a filter matches, and which topics a member view has.
-	reg, ok := state.ParseRegistration(w.Data)
+	reg, parsed := state.ParseRegistration(w.Data)
 	hasFilter := reg.Pattern != "static"
-	if !ok || !hasFilter && reg.Dialect != state.DialectJVM {
+	needsWriter := parsed && (hasFilter || reg.Dialect == state.DialectJVM)
+	if !needsWriter {
 		return plan
 	}
-	switch c := plan.Command; {
-	case hasFilter && w.Op == OpCreate && !plan.Coordinator && !plain: // the coordinator must reserve capacity for the filter
+	bypassesCoordinator := w.Op == OpCreate && concernsGroup && !joins
+	if hasFilter && bypassesCoordinator { // the coordinator must reserve capacity for the filter
 		return refuse(statepb.Code_INVALID, "%s: a registration with a topic filter must be ephemeral, and not sequential", w.Path)
-	case v.s.Level() < state.WriterLevel:
-	case w.Op == OpCreate:
-		c.GetCreateZnode().Principal, c.Level = w.Principal, state.WriterLevel
-	case w.Op == OpSetData:
-		c.GetSetZnode().Principal, c.Level = w.Principal, state.WriterLevel
+	}
+	if v.s.Level() < state.WriterLevel {
+		return plan
+	}
+	switch c := plan.Command; w.Op {
+	case OpCreate:
+		c.GetCreateZnode().Principal = w.Principal
+		c.Level = state.WriterLevel
+	case OpSetData:
+		c.GetSetZnode().Principal = w.Principal
+		c.Level = state.WriterLevel
 	}
 	return plan
 }
@@ -262,12 +291,13 @@ func planClaim(w Write, p state.Path) Plan {
 // ZooKeeper would, if any, and otherwise NO_AUTH.
 func (v View) planReadOnly(w Write) Plan {
 	n, ok := v.Node(w.Path, Observer{})
+	checksVersion := w.Version != -1 && (w.Op == OpDelete || w.Op == OpSetData || w.Op == OpCheck)
 	switch {
 	case w.Op == OpCreate && ok:
 		return refuse(statepb.Code_NODE_EXISTS, "%s exists", w.Path)
 	case w.Op != OpCreate && !ok:
 		return refuse(statepb.Code_NO_NODE, "%s does not exist", w.Path)
-	case (w.Op == OpDelete || w.Op == OpSetData || w.Op == OpCheck) && w.Version != -1 && w.Version != n.Stat.Version:
+	case checksVersion && w.Version != n.Stat.Version:
 		return refuse(statepb.Code_BAD_VERSION, "%s is at version %d", w.Path, n.Stat.Version)
 	}
 	return refuse(statepb.Code_NO_AUTH, "%s is managed by barnabas and is read-only", w.Path)
@@ -314,12 +344,14 @@ func decode(data []byte, into any) error {
 }
 
 func (v View) planTopic(w Write, p state.Path, topicID []byte) Plan {
-	if len(p.Rest) > 0 || w.Op != OpCreate && w.Op != OpSetData || w.hasCreateFlags() {
+	writesAssignments := len(p.Rest) == 0 && (w.Op == OpCreate || w.Op == OpSetData)
+	if !writesAssignments || w.hasCreateFlags() {
 		return v.planReadOnly(w)
 	}
 	t, exists := v.s.Topic(p.Topic)
+	createsVisibleZnode := w.Op == OpCreate && exists && v.s.HasZnodes(p.Topic)
 	switch {
-	case state.InternalTopic(p.Topic) && !(w.Op == OpCreate && exists && v.s.HasZnodes(p.Topic)):
+	case state.InternalTopic(p.Topic) && !createsVisibleZnode:
 		return refuse(statepb.Code_NO_AUTH, "topic %s is internal and cannot be changed", p.Topic)
 	case w.Op == OpCreate && exists:
 		return refuse(statepb.Code_NODE_EXISTS, "topic %s exists", p.Topic)
@@ -342,7 +374,8 @@ func (v View) planTopic(w Write, p state.Path, topicID []byte) Plan {
 	if w.Op == OpCreate {
 		plan := command(&statepb.Command{Body: &statepb.Command_CreateTopic{CreateTopic: &statepb.CreateTopic{
 			Name: p.Topic, TopicId: topicID, Assignments: as, KeepConfig: true}}})
-		plan.Path, plan.length = w.Path, len(assignmentsJSON(as))
+		plan.Path = w.Path
+		plan.length = len(assignmentsJSON(as))
 		return plan
 	}
 	return v.planGrowth(w, t, as)
@@ -386,7 +419,8 @@ func (v View) planGrowth(w Write, t *state.Topic, as []*statepb.Assignment) Plan
 		grow.NextVersion = w.Version + 1
 	}
 	plan := command(&statepb.Command{Body: &statepb.Command_CreatePartitions{CreatePartitions: grow}})
-	plan.Moved, plan.length = true, length
+	plan.Moved = true
+	plan.length = length
 	return plan
 }
 
@@ -425,7 +459,8 @@ func (v View) planConfig(w Write, p state.Path) Plan {
 		return plan
 	}
 	var written state.Config
-	plan.length, plan.user = len(configJSON(&written)), p.Type == "users"
+	plan.length = len(configJSON(&written))
+	plan.user = p.Type == "users"
 	set.CreateOnly, set.ExistsOnly = w.Op == OpCreate, w.Op == OpSetData
 	if w.Op == OpCreate {
 		set.ZnodeVersion = -1
