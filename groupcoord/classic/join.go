@@ -37,7 +37,7 @@ func New(g *group.Groups) *Protocol { return &Protocol{g} }
 // Join is GroupMetadataManager.classicGroupJoin.
 func (c *Protocol) Join(g *group.Group, r core.Request, req *kmsg.JoinGroupRequest) {
 	m := MemberOf(r.Kafka, req)
-	if e := c.refuseJoin(g, m, req); e != nil {
+	if e := c.joinError(g, m, req); e != nil {
 		c.Fail(r, e)
 		return
 	}
@@ -51,15 +51,15 @@ func (c *Protocol) Join(g *group.Group, r core.Request, req *kmsg.JoinGroupReque
 	if j := g.InstanceJoin(m.Instance); m.ID == "" && j != nil && j.Request.ID != r.ID { // restarted during its first join
 		c.drop(g, j.Member.ID, kerr.FencedInstanceID)
 	}
-	known := true
+	isNew := false
 	switch {
 	case m.ID == "" && m.Instance != "":
-		m.ID, known = m.Instance+"-"+r.Kafka.Nonce, false
+		m.ID = m.Instance + "-" + r.Kafka.Nonce
+		isNew = true
 	case m.ID == "":
-		m.ID, known = r.Kafka.ClientID+"-"+r.Kafka.Nonce, false
-		if old := g.Member(m.ID); old != nil {
-			known = true // a retry: an earlier coordinator added the member
-		} else if req.Version >= 4 {
+		m.ID = r.Kafka.ClientID + "-" + r.Kafka.Nonce
+		isNew = g.Member(m.ID) == nil  // otherwise a retry: an earlier coordinator added the member
+		if isNew && req.Version >= 4 { // the client must rejoin with its ID (KIP-394)
 			c.GiveID(g, r.Kafka, m.ID, group.Milliseconds(m.SessionMs))
 			c.Do(core.Action{Request: r.ID, Answer: group.Failure(req, kerr.MemberIDRequired, m.ID)})
 			return
@@ -67,42 +67,36 @@ func (c *Protocol) Join(g *group.Group, r core.Request, req *kmsg.JoinGroupReque
 	}
 	old := g.Member(m.ID)
 	switch {
-	case !known, old == nil:
+	case isNew || old == nil:
 		c.Park(g, r, m, req)
 		c.Prepare(g, "join", fmt.Sprintf("%s joined%s", group.MemberText(m), group.ReasonText(req.Reason)))
 	case g.Rebalance != nil:
 		c.Park(g, r, m, req)
-	case sameProtocols(old, m) && (g.Current().State == state.GroupCompleting || m.ID != g.Current().Leader):
+	case !sameProtocols(old, m):
+		c.Park(g, r, m, req)
+		c.Prepare(g, "rejoin", fmt.Sprintf("%s changed its subscription%s", group.MemberText(m), group.ReasonText(req.Reason)))
+	case m.ID == g.Current().Leader && g.Current().State != state.GroupCompleting:
+		c.Park(g, r, m, req)
+		c.Prepare(g, "rejoin", fmt.Sprintf("%s requested a rebalance as group leader%s", group.MemberText(m), group.ReasonText(req.Reason)))
+	default: // the member probably missed its response
 		c.Alive(g, m.ID)
 		c.Do(core.Action{Request: r.ID, Answer: Joined(g.Current(), m.ID, req.Version)})
-	default:
-		c.Park(g, r, m, req)
-		what := "changed its subscription"
-		if m.ID == g.Current().Leader && sameProtocols(old, m) {
-			what = "requested a rebalance as group leader"
-		}
-		c.Prepare(g, "rejoin", fmt.Sprintf("%s %s%s", group.MemberText(m), what, group.ReasonText(req.Reason)))
 	}
 }
 
-// refuseJoin validates a JoinGroup, and returns its error or nil.
-func (c *Protocol) refuseJoin(g *group.Group, m *state.Member, req *kmsg.JoinGroupRequest) *kerr.Error {
+// joinError validates a JoinGroup, and returns its error or nil. It sends no response.
+func (c *Protocol) joinError(g *group.Group, m *state.Member, req *kmsg.JoinGroupRequest) *kerr.Error {
 	session := group.Milliseconds(m.SessionMs)
-	cur := g.Current()
-	in := cur.Instance(m.Instance)
-	if in == nil {
-		if j := g.InstanceJoin(m.Instance); j != nil {
-			in = j.Member
-		}
-	}
+	holder := instanceHolder(g, m.Instance)
+	claimsInstance := m.ID != "" && m.Instance != ""
 	switch {
 	case session < c.Config.MinSession || session > c.Config.MaxSession:
 		return kerr.InvalidSessionTimeout
-	case m.ID != "" && m.Instance != "" && in != nil && in.ID != m.ID:
+	case claimsInstance && holder == nil:
+		return kerr.UnknownMemberID
+	case claimsInstance && holder.ID != m.ID:
 		return kerr.FencedInstanceID
 	case m.ID != "" && g.Sessions[m.ID] == nil:
-		return kerr.UnknownMemberID
-	case m.ID != "" && m.Instance != "" && in == nil:
 		return kerr.UnknownMemberID
 	case req.ProtocolType == "" || len(m.Protocols) == 0:
 		return kerr.InconsistentGroupProtocol
@@ -113,14 +107,33 @@ func (c *Protocol) refuseJoin(g *group.Group, m *state.Member, req *kmsg.JoinGro
 	if repeatsJoin(g, m, req) {
 		return nil
 	}
+	return c.admissionError(g, m, holder, req.ProtocolType)
+}
+
+// instanceHolder returns the member that has a group instance ID or is joining with it, or nil.
+func instanceHolder(g *group.Group, instance string) *state.Member {
+	if m := g.Current().Instance(instance); m != nil {
+		return m
+	}
+	if j := g.InstanceJoin(instance); j != nil {
+		return j.Member
+	}
+	return nil
+}
+
+// admissionError checks that the group has room for m, and a protocol in common with it. holder is
+// the member with m's instance ID, or nil. A new member for which there is no room loses the member
+// ID that it was given.
+func (c *Protocol) admissionError(g *group.Group, m, holder *state.Member, protocolType string) *kerr.Error {
 	others := g.Everyone()
 	for i, o := range others {
-		if o.ID == m.ID || in != nil && o.ID == in.ID {
+		isReplaced := o.ID == m.ID || (holder != nil && o.ID == holder.ID)
+		if isReplaced {
 			others = append(others[:i:i], others[i+1:]...)
 			break
 		}
 	}
-	known := cur.Member(m.ID) != nil || g.Joins[m.ID] != nil || in != nil
+	known := g.Current().Member(m.ID) != nil || g.Joins[m.ID] != nil || holder != nil
 	if why := c.NoRoom(g, m); why != "" {
 		c.ExplainRefusal(g.Name, group.ClientText(m.Client, m.Host), why)
 		if !known {
@@ -131,7 +144,8 @@ func (c *Protocol) refuseJoin(g *group.Group, m *state.Member, req *kmsg.JoinGro
 	if len(others) == 0 {
 		return nil
 	}
-	if _, ok := Vote(append(others, m)); !ok || req.ProtocolType != g.ProtocolType() {
+	_, hasCommonProtocol := Vote(append(others, m))
+	if !hasCommonProtocol || protocolType != g.ProtocolType() {
 		return kerr.InconsistentGroupProtocol
 	}
 	if !known && len(others) >= c.Config.MaxSize {
@@ -212,7 +226,8 @@ func (c *Protocol) replaceStatic(g *group.Group, r core.Request, old, m *state.M
 	if led {
 		// A leader that predates KIP-814 would compute a needless assignment, so it is made to
 		// think that it is a follower.
-		if resp.SkipAssignment = req.Version >= 9; !resp.SkipAssignment {
+		resp.SkipAssignment = req.Version >= 9
+		if !resp.SkipAssignment {
 			resp.LeaderID, resp.Members = old.ID, nil
 		}
 	}
@@ -275,7 +290,8 @@ func Vote(members []*state.Member) (string, bool) {
 			if common[p.Name] < len(members) {
 				continue
 			}
-			if votes[p.Name]++; votes[p.Name] == 1 {
+			votes[p.Name]++
+			if votes[p.Name] == 1 {
 				names = append(names, p.Name)
 			}
 			break

@@ -96,7 +96,7 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *kmsg.ConsumerG
 		c.Refuse(r, kerr.UnknownMemberID, fmt.Sprintf("Member %s is not a member of group %s.", state.Clip(req.MemberID), req.Group))
 		return
 	}
-	if e, why := c.refuseMember(g, r, req); e != nil {
+	if e, why := c.admissionError(g, r, req); e != nil {
 		c.Refuse(r, e, why)
 		return
 	}
@@ -111,47 +111,79 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *kmsg.ConsumerG
 		c.Refuse(r, e, why)
 		return
 	}
-	m, changed := updated(old, member, r.Kafka, req)
+	m := withHeartbeat(old, member, r.Kafka, req)
 	_, session := c.timeouts(g.Name)
 	m.SessionMs = int32(session.Milliseconds())
-	differs := old == nil || old.ID != m.ID || !equalMembers(old, m)
-	if (changed || differs && m.Told() > old.Told()) && c.Crowded(g, r, m) || changed && c.Gather(g, r) {
-		return
+	needsEpoch := needsNewEpoch(old, m)
+	rowChanges := old == nil || old.ID != m.ID || !equalMembers(old, m)
+	if mayGrow := needsEpoch || (rowChanges && m.Told() > old.Told()); mayGrow {
+		refused := c.Crowded(g, r, m)
+		if refused {
+			return
+		}
 	}
-	t := group.Reply{Request: r, Member: member, Owned: owned, Heard: req.Topics != nil}
+	if needsEpoch {
+		parked := c.Gather(g, r) // members that start together share an epoch
+		if parked {
+			return
+		}
+	}
+
+	reply := group.Reply{Request: r, Member: member, Owned: owned, Heard: req.Topics != nil}
 	// A retry gets the full assignment, because an earlier response may have been lost.
-	t.Full = req.MemberEpoch == 0 || r.Repeat || req.RebalanceTimeoutMillis != -1 && (req.SubscribedTopicNames != nil || req.SubscribedTopicRegex != nil) && t.Heard
-	if old != nil && old.Consumer != nil {
-		t.Before = old.Consumer
+	reply.Full = r.Repeat || isFullRequest(req)
+	if old != nil {
+		reply.Before = old.Consumer
 	}
 	if !g.IsConsumer() {
 		c.migration.Upgrade(g, group.MemberText(m)+" joined")
 	}
-	if differs {
-		if old != nil && old.ID != m.ID {
-			g.DropMember(old.ID)
-			delete(g.Sessions, old.ID)
-		}
-		g.PutMember(m)
+	if rowChanges {
+		replaceMember(g, old, m)
 	}
-	if changed {
-		if old == nil || old.Consumer == nil {
-			g.NewEpoch("join", group.MemberText(m)+" joined")
-		} else {
-			g.NewEpoch("subscription", group.MemberText(m)+" changed its subscription")
-		}
+	switch {
+	case isJoining(old):
+		g.NewEpoch("join", group.MemberText(m)+" joined")
+	case needsEpoch:
+		g.NewEpoch("subscription", group.MemberText(m)+" changed its subscription")
 	}
-	if s := g.Sessions[member]; s == nil || s.Pending {
-		c.StartSession(g, member, group.Milliseconds(m.SessionMs))
-	} else {
-		s.Timeout = group.Milliseconds(m.SessionMs)
-		c.Alive(g, member)
-	}
-	if g.Draft != nil && g.Draft.NewEpoch != nil {
-		g.Draft.Replies = append(g.Draft.Replies, t)
+	c.renewSession(g, m)
+	if awaitsTargets := g.Draft != nil && g.Draft.NewEpoch != nil; awaitsTargets {
+		g.Draft.Replies = append(g.Draft.Replies, reply)
 		return
 	}
-	c.Tell(g, t)
+	c.Tell(g, reply)
+}
+
+// isFullRequest reports whether a heartbeat has all optional fields. A client sends those when it
+// joins, and after an error.
+func isFullRequest(req *kmsg.ConsumerGroupHeartbeatRequest) bool {
+	if req.MemberEpoch == 0 {
+		return true
+	}
+	hasSubscription := req.SubscribedTopicNames != nil || req.SubscribedTopicRegex != nil
+	return req.RebalanceTimeoutMillis != -1 && hasSubscription && req.Topics != nil
+}
+
+// replaceMember puts m into the group's draft in place of old, which may be nil or have another ID.
+func replaceMember(g *group.Group, old, m *state.Member) {
+	if old != nil && old.ID != m.ID {
+		g.DropMember(old.ID)
+		delete(g.Sessions, old.ID)
+	}
+	g.PutMember(m)
+}
+
+// renewSession extends a member's session, or starts one.
+func (c *Protocol) renewSession(g *group.Group, m *state.Member) {
+	timeout := group.Milliseconds(m.SessionMs)
+	s := g.Sessions[m.ID]
+	if s == nil || s.Pending {
+		c.StartSession(g, m.ID, timeout)
+		return
+	}
+	s.Timeout = timeout
+	c.Alive(g, m.ID)
 }
 
 // timeouts returns a group's heartbeat interval and session timeout. They are validated separately,
@@ -165,8 +197,8 @@ func (c *Protocol) timeouts(group string) (beat, session time.Duration) {
 	return beat, session
 }
 
-// refuseMember returns why the group cannot accept a member, or nil.
-func (c *Protocol) refuseMember(g *group.Group, r core.Request, req *kmsg.ConsumerGroupHeartbeatRequest) (*kerr.Error, string) {
+// admissionError returns why the group cannot accept a member, or nil. It sends no response.
+func (c *Protocol) admissionError(g *group.Group, r core.Request, req *kmsg.ConsumerGroupHeartbeatRequest) (*kerr.Error, string) {
 	isNew := g.Member(req.MemberID) == nil
 	if isNew {
 		if why := c.Others.Refusal(g.Name); why != "" {
@@ -179,8 +211,8 @@ func (c *Protocol) refuseMember(g *group.Group, r core.Request, req *kmsg.Consum
 			return e, why
 		}
 	}
-	instance := req.InstanceID != nil && g.Instance(*req.InstanceID, req.MemberID) != nil
-	if isNew && !instance && len(g.Members()) >= c.Config.ConsumerMaxSize {
+	replacesStatic := req.InstanceID != nil && g.Instance(*req.InstanceID, req.MemberID) != nil
+	if isNew && !replacesStatic && len(g.Members()) >= c.Config.ConsumerMaxSize {
 		return kerr.GroupMaxSizeReached, fmt.Sprintf("The consumer group has reached its maximum capacity of %d members.", c.Config.ConsumerMaxSize)
 	}
 	return nil, ""
@@ -221,20 +253,22 @@ func (c *Protocol) findMember(g *group.Group, member string, r core.Request, req
 	return old, nil, ""
 }
 
-// updated returns a copy of old with the heartbeat applied, and whether it needs a new epoch.
-func updated(old *state.Member, member string, k *core.KafkaRequest, req *kmsg.ConsumerGroupHeartbeatRequest) (m *state.Member, replan bool) {
-	m, cm := &state.Member{ID: member}, &state.ConsumerMember{}
+// withHeartbeat returns a copy of old, which may be nil, with the heartbeat applied.
+func withHeartbeat(old *state.Member, member string, k *core.KafkaRequest, req *kmsg.ConsumerGroupHeartbeatRequest) *state.Member {
+	m := &state.Member{ID: member}
+	cm := &state.ConsumerMember{}
 	if old != nil {
 		*m = *old
 		if old.Consumer != nil {
 			*cm = *old.Consumer
 		}
 		if m.ID != member { // replaces a static member, and inherits its assignment
-			m.ID, cm.Epoch, cm.Previous = member, 0, 0
+			m.ID = member
+			cm.Epoch, cm.Previous = 0, 0
 		}
 	}
-	was := *cm
-	m.Client, m.Host, m.Protocols, m.Assignment = k.ClientID, k.Host, nil, nil
+	m.Client, m.Host = k.ClientID, k.Host
+	m.Protocols, m.Assignment = nil, nil // only classic members have these
 	if req.InstanceID != nil {
 		m.Instance = *req.InstanceID
 	}
@@ -255,18 +289,40 @@ func updated(old *state.Member, member string, k *core.KafkaRequest, req *kmsg.C
 	if req.SubscribedTopicRegex != nil {
 		cm.Regex = *req.SubscribedTopicRegex
 	}
-	if m.Principal = ""; cm.Regex != "" {
+	m.Principal = ""
+	if cm.Regex != "" { // matches only the topics that the principal may describe
 		m.Principal = k.Principal
 	}
 	m.Consumer = cm
-	return m, old == nil || old.Consumer == nil || cm.Regex != "" && old.Principal != m.Principal || !subscription.Same(was.Topics, cm.Topics) || was.Regex != cm.Regex || was.Assignor != cm.Assignor
+	return m
+}
+
+// isJoining reports whether the sender of a heartbeat is new to the consumer protocol.
+func isJoining(old *state.Member) bool { return old == nil || old.Consumer == nil }
+
+// needsNewEpoch reports whether replacing old with m may change the target assignment.
+func needsNewEpoch(old, m *state.Member) bool {
+	if isJoining(old) {
+		return true
+	}
+	regexMayMatchOthers := m.Consumer.Regex != "" && old.Principal != m.Principal
+	return regexMayMatchOthers || !sameSubscription(old.Consumer, m.Consumer)
+}
+
+func sameSubscription(a, b *state.ConsumerMember) bool {
+	return a.Regex == b.Regex && a.Assignor == b.Assignor && subscription.Same(a.Topics, b.Topics)
 }
 
 // equalMembers compares the fields that a heartbeat can set.
-func equalMembers(a, b *state.Member) bool {
-	return a.Client == b.Client && a.Host == b.Host && a.Principal == b.Principal && a.Instance == b.Instance && a.SessionMs == b.SessionMs && a.RebalanceMs == b.RebalanceMs &&
-		len(a.Protocols) == len(b.Protocols) && a.Consumer != nil && a.Consumer.Rack == b.Consumer.Rack && a.Consumer.Assignor == b.Consumer.Assignor &&
-		a.Consumer.Regex == b.Consumer.Regex && subscription.Same(a.Consumer.Topics, b.Consumer.Topics)
+func equalMembers(old, m *state.Member) bool {
+	sameProtocol := old.Consumer != nil && len(old.Protocols) == len(m.Protocols)
+	if !sameProtocol {
+		return false
+	}
+	sameClient := old.Client == m.Client && old.Host == m.Host && old.Principal == m.Principal
+	samePlace := old.Instance == m.Instance && old.Consumer.Rack == m.Consumer.Rack
+	sameTimeouts := old.SessionMs == m.SessionMs && old.RebalanceMs == m.RebalanceMs
+	return sameClient && samePlace && sameTimeouts && sameSubscription(old.Consumer, m.Consumer)
 }
 
 // leave handles member epoch -1 (leave) and -2 (a static member leaves temporarily).
@@ -287,9 +343,12 @@ func (c *Protocol) leave(g *group.Group, r core.Request, req *kmsg.ConsumerGroup
 	resp := req.ResponseKind().(*kmsg.ConsumerGroupHeartbeatResponse)
 	resp.MemberID, resp.MemberEpoch = &req.MemberID, req.MemberEpoch
 	if req.MemberEpoch == state.StaticLeft {
-		n, cm := *m, *m.Consumer
-		cm.Epoch, cm.Revoking, n.Consumer = state.StaticLeft, nil, &cm
-		g.PutMember(&n)
+		cm := *m.Consumer
+		cm.Epoch = state.StaticLeft
+		cm.Revoking = nil
+		absent := *m
+		absent.Consumer = &cm
+		g.PutMember(&absent)
 		if s := g.Sessions[m.ID]; s != nil {
 			s.RevokeBy = core.Never
 		}
@@ -353,8 +412,10 @@ func (c *Protocol) Tell(g *group.Group, t group.Reply) {
 		resp = joinedConsumer(m, req.Version)
 		if s := g.Sessions[m.ID]; s != nil {
 			legacy, ok := c.View.Legacy(g.Name)
-			s.JoinedAt, s.JoinedInInterim = c.Now, ok && len(legacy.Omitted) > 0
-			s.JoinBy, s.SyncBy = core.Never, c.At(c.Now+group.Milliseconds(m.RebalanceMs))
+			s.JoinedAt = c.Now
+			s.JoinedInInterim = ok && len(legacy.Omitted) > 0
+			s.JoinBy = core.Never
+			s.SyncBy = c.At(c.Now + group.Milliseconds(m.RebalanceMs))
 		}
 	}
 	c.RespondAfterDraft(g, t.Request, resp)
@@ -365,7 +426,7 @@ func (c *Protocol) heartbeatAnswer(req *kmsg.ConsumerGroupHeartbeatRequest, m *s
 	resp.MemberID, resp.MemberEpoch = &m.ID, m.Consumer.Epoch
 	beat, _ := c.timeouts(req.Group)
 	resp.HeartbeatIntervalMillis = int32(beat.Milliseconds())
-	if t.Full || t.Before == nil || t.Before != m.Consumer && !t.Before.Assigned.Equal(m.Consumer.Assigned) {
+	if t.Full || assignmentChanged(t.Before, m.Consumer) {
 		a := kmsg.NewConsumerGroupHeartbeatResponseAssignment()
 		a.Topics = []kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{}
 		for _, tp := range m.Consumer.Assigned {
@@ -376,6 +437,15 @@ func (c *Protocol) heartbeatAnswer(req *kmsg.ConsumerGroupHeartbeatRequest, m *s
 		resp.Assignment = &a
 	}
 	return resp
+}
+
+// assignmentChanged reports whether a member's assignment differs from before, which is nil for a
+// new member.
+func assignmentChanged(before, now *state.ConsumerMember) bool {
+	if before == now { // the usual heartbeat, which need not compare partitions
+		return false
+	}
+	return before == nil || !before.Assigned.Equal(now.Assigned)
 }
 
 func joinedConsumer(m *state.Member, version int16) *kmsg.JoinGroupResponse {

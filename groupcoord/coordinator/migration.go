@@ -303,14 +303,18 @@ func (c *migration) join(g *group.Group, r core.Request, req *kmsg.JoinGroupRequ
 		}
 	}
 	changed := upgrades || old == nil || m.Consumer.Regex != "" || !slices.Equal(m.Consumer.Topics, topicsOf(meta))
-	if changed && c.Gather(g, r) {
-		return
+	if changed {
+		parked := c.Gather(g, r)
+		if parked {
+			return
+		}
 	}
 	m.Consumer.Topics, m.Consumer.Regex = topicsOf(meta), ""
 	if meta.Rack != nil {
 		m.Consumer.Rack = *meta.Rack
 	}
-	if c.Crowded(g, r, m) {
+	refused := c.Crowded(g, r, m)
+	if refused {
 		return
 	}
 	if !g.IsConsumer() {
@@ -412,18 +416,26 @@ func check(g *group.Group, member string, instance *string, generation int32) (*
 // sync is GroupMetadataManager.classicGroupSyncToConsumerGroup.
 func (c *migration) sync(g *group.Group, r core.Request, req *kmsg.SyncGroupRequest) {
 	m, e := check(g, req.MemberID, req.InstanceID, req.Generation)
-	switch {
-	case e != nil:
-	case req.ProtocolType != nil && *req.ProtocolType != "consumer" || req.Protocol != nil && *req.Protocol != m.Protocols[0].Name:
-		e = kerr.InconsistentGroupProtocol
-	case c.awaitsFirstPartitions(g, m) && c.Postpone(g, r):
-		return
-	case c.firstPartitionsFree(g, m), g.Current().Generation > m.Consumer.Epoch && m.Consumer.State != state.MemberUnrevoked:
-		c.startRejoinTimer(g, m)
-		e = kerr.RebalanceInProgress
-	}
 	if e != nil {
 		c.Fail(r, e)
+		return
+	}
+	otherType := req.ProtocolType != nil && *req.ProtocolType != "consumer"
+	otherProtocol := req.Protocol != nil && *req.Protocol != m.Protocols[0].Name
+	if otherType || otherProtocol {
+		c.Fail(r, kerr.InconsistentGroupProtocol)
+		return
+	}
+	if c.awaitsFirstPartitions(g, m) {
+		parked := c.Postpone(g, r)
+		if parked {
+			return
+		}
+	}
+	canAdvance := g.Current().Generation > m.Consumer.Epoch && m.Consumer.State != state.MemberUnrevoked
+	if c.firstPartitionsFree(g, m) || canAdvance {
+		c.startRejoinTimer(g, m)
+		c.Fail(r, kerr.RebalanceInProgress)
 		return
 	}
 	if s := g.Sessions[m.ID]; s != nil {

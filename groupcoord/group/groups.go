@@ -188,25 +188,31 @@ const (
 // NoRoom returns why adding or updating m would exceed a size limit, or "". A member whose metadata
 // does not grow is always accepted.
 func (c *Groups) NoRoom(g *Group, m *state.Member) string {
-	all, grows := 0, m.Told()
-	for _, o := range g.Everyone() {
-		size := g.Draft.sizeOf(o)
-		if all += size; m.ID != "" && o.ID == m.ID || m.Instance != "" && o.Instance == m.Instance {
-			grows -= size
+	total := 0
+	growth := m.Told()
+	for _, other := range g.Everyone() {
+		size := g.Draft.sizeOf(other)
+		total += size
+		sameID := m.ID != "" && other.ID == m.ID
+		sameInstance := m.Instance != "" && other.Instance == m.Instance
+		if sameID || sameInstance { // m replaces it
+			growth -= size
 		}
 	}
-	size, whose, most, hint := all+grows, "the group's member metadata", maxMemberMetadata, ""
+	size, whose := total+growth, "the group's member metadata"
+	limit, hint := maxMemberMetadata, ""
 	if c.View.Level() < state.PartsLevel {
-		most, hint = maxMemberMetadataUnsplit, "; feature level 2 raises the limit: run `barnabas cluster level` after upgrading all brokers"
-		if all > most && g.IsConsumer() && (g.Draft == nil || !g.Draft.KindChanged) { // an earlier build let it grow, and its members must be able to restart
+		limit, hint = maxMemberMetadataUnsplit, "; feature level 2 raises the limit: run `barnabas cluster level` after upgrading all brokers"
+		storedAsConsumer := g.IsConsumer() && (g.Draft == nil || !g.Draft.KindChanged)
+		if total > limit && storedAsConsumer { // an earlier build let it grow, and its members must be able to restart
 			size, whose = m.Told(), "the member's metadata"
 		}
 	}
 	switch {
-	case grows <= 0:
+	case growth <= 0:
 		return ""
-	case size > most:
-		return fmt.Sprintf("%s would take %d bytes, over the limit of %d%s", whose, size, most, hint)
+	case size > limit:
+		return fmt.Sprintf("%s would take %d bytes, over the limit of %d%s", whose, size, limit, hint)
 	}
 	return c.View.FullForGroup(g.Name, 0, c.Config.MaxMetadata)
 }

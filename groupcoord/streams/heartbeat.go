@@ -178,8 +178,15 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *heartbeat) {
 		c.changeProcess(g, m, old.ID)
 	}
 	changed := old == nil || !same(old, m)
-	if changed && (c.Crowded(g, r, m) || c.Gather(g, r)) {
-		return
+	if changed {
+		refused := c.Crowded(g, r, m)
+		if refused {
+			return
+		}
+		parked := c.Gather(g, r)
+		if parked {
+			return
+		}
 	}
 	if !g.IsStreams() {
 		d := g.Edit()
