@@ -26,7 +26,8 @@ import (
 // write. It returns false after an I/O error, if the batches do not continue the described log, or if no torn write
 // explains invalid ones. The caller must then discard d and l, which may be partly advanced. After true, it must
 // still check that the log reaches Config.DurableTo: the file may end early, at a batch boundary.
-func (l *Log) catchUp(d *description, size, now int64) bool {
+func (r *resumer) catchUp(size int64) bool {
+	l, d := r.l, r.d
 	v := &d.view
 	a := &v.active
 	asDescribed := *v // a shallow copy suffices: apply changes nothing below the described end
@@ -52,13 +53,13 @@ func (l *Log) catchUp(d *description, size, now int64) bool {
 		allValid = allValid && badMarker(b) == nil
 		// Index the batch (bytesSince counts from the last index entry), and update its producer's state.
 		l.writer.bytesSince = a.add(b, l.writer.bytesSince, l.writer.cfg.IndexIntervalBytes)
-		l.producers.note(a, b, now)
+		l.producers.note(a, b, r.now)
 		v.end = b.LastOffset() + 1
 	}
 
 	// walkDurable applies headers and markers, and stops before the first batch whose last offset is >= durableTo. It
 	// returns the position of that batch, and the end offset of the one before.
-	unsyncedPosition, syncedEnd, err := l.walkDurable(a.log, a.size, size, v.end, apply)
+	unsyncedPosition, syncedEnd, err := walkDurable(a.log, a.size, size, v.end, durableTo, holes, apply)
 	switch {
 	case err != nil:
 		return false // a synced header is corrupt or unreadable

@@ -176,7 +176,7 @@ func TestDeletesAreRemovedOnlyPastBothLimits(t *testing.T) {
 			must(t, err)
 			f := newFixture(t)
 			cleaner := compactor{
-				l: f.Log, v: f.view.Load(), codecs: codecs, keys: newKeyMap(1, 1<<10),
+				log: f.Log, v: f.view.Load(), codecs: codecs, keys: newKeyMap(1, 1<<10),
 				rules: CompactRules{Now: c.now}, deletesTo: c.deletesTo, done: Compacted{To: 6},
 			}
 			var kept []byte
@@ -198,7 +198,7 @@ func TestTombstoneGetsItsHorizonOnlyInsideTheKeyMap(t *testing.T) {
 	for keyMapEnd, want := range map[id.Offset]bool{5: false, 6: true} {
 		f := newFixture(t)
 		cleaner := compactor{
-			l: f.Log, v: f.view.Load(), codecs: record.NewCodecs(0), keys: newKeyMap(1, 1<<10),
+			log: f.Log, v: f.view.Load(), codecs: record.NewCodecs(0), keys: newKeyMap(1, 1<<10),
 			rules: CompactRules{Now: now}, done: Compacted{To: keyMapEnd},
 		}
 		kept, err := cleaner.keep(nil, keyed(t, 5, nil))
@@ -292,7 +292,7 @@ func TestOnlyANewTombstoneGetsAHorizon(t *testing.T) {
 	} {
 		f := newFixture(t)
 		cleaner := compactor{
-			l: f.Log, v: f.view.Load(), codecs: codecs, keys: newKeyMap(1, 1<<10),
+			log: f.Log, v: f.view.Load(), codecs: codecs, keys: newKeyMap(1, 1<<10),
 			rules: CompactRules{Now: now, DeletesKept: 9}, done: Compacted{To: 2},
 		}
 		kept, err := cleaner.keep(nil, c.batch)
@@ -403,7 +403,7 @@ func TestCompactionOfOneBatch(t *testing.T) {
 		f.lead(idempotentBatch(t, 0, 0, 0, 1))
 		f.endTransaction(7, true)
 		cleaner := compactor{
-			l: f.Log, v: f.view.Load(), codecs: record.NewCodecs(0), keys: newKeyMap(1, 1<<10),
+			log: f.Log, v: f.view.Load(), codecs: record.NewCodecs(0), keys: newKeyMap(1, 1<<10),
 			rules: CompactRules{Now: now}, done: Compacted{To: 6},
 		}
 		var kept []byte

@@ -9,7 +9,7 @@ import (
 
 // A description is the state that Open would recover from a log's files: its segments, the indexes of the
 // active one, its epochs and its producer state. A start that has a valid one resumes the log, which means
-// that it opens the log without a scan. Closing writes descriptions at a shutdown, and a Checkpointer while
+// that it opens the log without a scan (resume.go). Closing writes descriptions at a shutdown, and a Checkpointer while
 // the broker runs.
 //
 // Invariants:
@@ -123,117 +123,4 @@ func decodeDescription(encoded []byte) *description {
 		return nil
 	}
 	return &d
-}
-
-// open resumes a log from d, which may be nil. It returns nil if the log needs a full Open.
-func (d *description) open(fsys vfs.FS, dir string, cfg Config, now int64) *Log {
-	if d == nil {
-		return nil
-	}
-	cfg = cfg.withDefaults()
-	if cfg.validate() != nil {
-		return nil // Open says what is wrong
-	}
-	l := unopened(fsys, dir)
-	l.writer.cfg = cfg
-	l.logger = cfg.Logger
-	l.checkpointer = newCheckpointerState(d, 0, 0) // before resume, which advances d.view
-	resumed := l.resume(d, now)
-	if !resumed {
-		return nil
-	}
-	return l
-}
-
-// resume restores the log from a description. It returns false if that contradicts the files or the
-// Config.
-func (l *Log) resume(d *description, now int64) bool {
-	cfg := &l.writer.cfg
-	v := &d.view
-	mapped, encodedSnapshot := cutLayouts(d.producers)
-	producers, decoded := decodeSnapshot(encodedSnapshot)
-	switch {
-	case !decoded:
-		return false // another release wrote it
-	case d.topic != cfg.TopicID:
-		return false // Open reports the mismatch
-	case cfg.StartsAt > v.start:
-		return false // Open deletes the records below the newer log start
-	}
-
-	dirStamp, activeStamp, err := l.files.stamps(v.active.base)
-	switch {
-	case err != nil:
-		return false
-	case dirStamp != d.dirStampWhenDescribed:
-		return false // something other than an append has happened
-	case dirStamp == stamp{}:
-		return false // the times are too coarse to show that
-	case activeStamp.size < v.active.size:
-		return false // described records are missing
-	}
-	sealedMatch := l.resumeSealed(d, mapped)
-	if !sealedMatch {
-		return false
-	}
-
-	v.active.log = vfs.OpenLater(l.files.fs, segmentPath(l.files.dir, v.active.base, logSuffix))
-	v.active.verified = nil
-	v.active.created = now
-	l.compaction.resume(d)
-	l.producers.restore(producers)
-	l.producers.setIndexed(d.txnIndexed)
-	l.writer.bytesSince = d.bytesSinceIndexEntry
-	l.recovery.setPoint(v.end)
-	l.durability.setEnd(v.end)
-
-	upToDate := l.resumeActive(d, activeStamp, now)
-	lacksSyncedRecords := cfg.DurableTo > v.end
-	hasUnassignedEpoch := v.latestEpoch() >= cfg.EpochsBelow
-	if !upToDate || lacksSyncedRecords || hasUnassignedEpoch {
-		_ = l.closeFiles(v) // they were only read
-		return false
-	}
-	v.active.verified = verifiedFrom(v.active.size) // of what was appended since, only the headers were read
-	v.active.boundIndexes()
-	l.learnTail(v)
-	l.view.Store(new(*v)) // a copy, so that the rest of the description can be freed
-	l.countSmall(v.sealed)
-	return true
-}
-
-// resumeSealed completes the sealed segments of d.view. It returns false if their files contradict them.
-func (l *Log) resumeSealed(d *description, mapped layouts) bool {
-	v := &d.view
-	for i, s := range v.sealed {
-		info, err := l.files.fs.Stat(segmentPath(l.files.dir, s.base, logSuffix))
-		lostOrResized := err != nil || info.Size != mapped.fileSize(s)
-		// Open finds what is lost, except in a loose log, where it would take that for a hole. Such a log
-		// keeps the described size, so that a read reports the loss.
-		if lostOrResized && d.gaps != anywhere {
-			return false
-		}
-		s.next = v.active.base
-		if i+1 < len(v.sealed) {
-			s.next = v.sealed[i+1].base
-		}
-		indexed, err := l.files.abortedOf(s)
-		if err != nil || len(indexed) != s.aborted {
-			return false // Open rebuilds the transaction index
-		}
-		s.log = mapped.openLater(l.files, s.base)
-		s.verified = verifiedFrom(s.size)
-	}
-	return true
-}
-
-// resumeActive brings d.view up to date with the file of the active segment, and reports whether it could.
-func (l *Log) resumeActive(d *description, activeStamp stamp, now int64) bool {
-	switch {
-	case activeStamp == stamp{}:
-		return false // the size is unknown
-	case activeStamp == d.activeStampAtClose:
-		return true // nothing was appended
-	}
-	return l.catchUp(d, activeStamp.size, now)
 }

@@ -255,7 +255,7 @@ func (o *opener) scan(a *active, size int64, deriveState bool) (scanEnd, error) 
 
 	// The synced batches need only their headers read.
 	epochsBefore := o.scanned.clone()
-	from, next, err := l.walkDurable(a.log, 0, size, a.base, add)
+	from, next, err := walkDurable(a.log, 0, size, a.base, l.writer.cfg.DurableTo, l.compaction.holes.Load(), add)
 	o.sawDurableEnd = err == nil && next == l.writer.cfg.DurableTo
 	hasCorruptHeader := errors.Is(err, record.ErrCorrupt)
 	if err != nil && !hasCorruptHeader {
@@ -302,13 +302,12 @@ func badMarker(header record.Batch) error {
 	return b.Check()
 }
 
-// walkDurable passes add the headers below Config.DurableTo, starting at position at and offset
+// walkDurable passes add the headers below durableTo, starting at position at and offset
 // next. It returns where the possibly torn remainder begins. As in sealed segments, CRCs are
 // checked on read.
-func (l *Log) walkDurable(
-	f vfs.File, at, size int64, next id.Offset, add func(record.Batch),
+func walkDurable(
+	f vfs.File, at, size int64, next, durableTo id.Offset, holes bool, add func(record.Batch),
 ) (int64, id.Offset, error) {
-	durableTo := l.writer.cfg.DurableTo
 	if durableTo <= next {
 		return at, next, nil
 	}
@@ -316,7 +315,7 @@ func (l *Log) walkDurable(
 	var lastSize int64
 	var lastBase id.Offset
 	at, _, _, errHeader := seek(f, at, size, func(b record.Batch) bool {
-		errOffset = follows(b, next, l.compaction.holes.Load())
+		errOffset = follows(b, next, holes)
 		if errOffset != nil || b.LastOffset() >= durableTo {
 			return true
 		}
