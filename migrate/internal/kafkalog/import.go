@@ -12,6 +12,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/parallel"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
@@ -48,6 +49,8 @@ type Options struct {
 	// TopicIDs lets Prepare write the files that complete a log, so that Finish writes nothing for a
 	// replica without new records.
 	TopicIDs map[string]id.TopicID
+	// FS, unless nil, wraps the operating system's file system for the files of the imported logs.
+	FS vfs.FS
 }
 
 // Stats counts the work of one call.
@@ -96,7 +99,7 @@ func (run *importRun) run(ctx context.Context, dirs []Dir) (summaries []Summary,
 	run.meter.bytesPerSecond, run.meter.report = run.opts.BytesPerSecond, run.opts.Progress
 	replicas := map[id.TopicPartition]*replicaImport{}
 	for _, dir := range dirs {
-		t, openErr := openTarget(dir)
+		t, openErr := openTargetOn(cmp.Or(run.opts.FS, vfs.OS()), dir)
 		if openErr != nil {
 			return nil, stats, openErr
 		}

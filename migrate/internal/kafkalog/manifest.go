@@ -158,7 +158,9 @@ type target struct {
 	manifest manifest
 }
 
-func openTarget(dir Dir) (t *target, err error) {
+func openTarget(dir Dir) (*target, error) { return openTargetOn(vfs.OS(), dir) }
+
+func openTargetOn(fsys vfs.FS, dir Dir) (t *target, err error) {
 	if err := vfs.EnsureDir(vfs.OS(), filepath.Join(dir.Target, ProgressDir)); err != nil {
 		return nil, err
 	}
@@ -166,7 +168,7 @@ func openTarget(dir Dir) (t *target, err error) {
 	if t.manifest, err = readManifest(dir.Target); err != nil {
 		return nil, err
 	}
-	t.fs, err = vfs.DeferSyncs(vfs.OS(), dir.Target)
+	t.fs, err = vfs.DeferSyncs(fsys, dir.Target)
 	return t, err
 }
 
