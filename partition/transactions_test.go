@@ -120,6 +120,27 @@ func TestMarkersComeAtOnce(t *testing.T) {
 	})
 }
 
+func TestReportOfMarkersIsRepeatedUntilItIsApplied(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, Config{})
+		c.createTopic("t", 1, []int32{1, 2, 3})
+		leader := c.leader("t", 0)
+		w := c.writer("w")
+		w.add("t", 0)
+		if err := w.write(leader, "t", 0, "one"); err != nil {
+			t.Fatal(err)
+		}
+		c.noQuorum.Store(true)
+		w.end(true)
+		time.Sleep(3 * env.RetryBackoff)
+		if got := leader.committed("t", 0); got != "up to 2 without 0" || w.completed() {
+			t.Fatalf("without a quorum, consumers read %s, and the transaction is complete: %t", got, w.completed())
+		}
+		c.noQuorum.Store(false)
+		eventually(t, "the end of the transaction", w.completed)
+	})
+}
+
 // The leader dies after the outcome is decided but before writing its marker. The transaction
 // completes only once the next leader has written it.
 func TestNextLeaderWritesMarkers(t *testing.T) { synctest.Test(t, testNextLeaderWritesMarkers) }
