@@ -55,7 +55,8 @@ func (c *conn) listEphemerals(r request) {
 		return
 	}
 	as, prefix := c.s.cutChroot(req.Path)
-	if prefix = strings.TrimSpace(prefix); prefix == "/" {
+	prefix = strings.TrimSpace(prefix)
+	if prefix == "/" {
 		prefix = ""
 	}
 	c.answer(func(Tree) (int32, jute.Code) { return r.Xid, jute.OK }, func(t Tree, b []byte) []byte {

@@ -75,7 +75,8 @@ func (s *Server) writeOpsOf(parts []jute.Part) ([]writeOp, error) {
 	for i, p := range parts {
 		p = asPart(p)
 		var code jute.Code
-		if orders[i], code = s.newWriteOp(p.Op, p.Record); code != jute.OK {
+		orders[i], code = s.newWriteOp(p.Op, p.Record)
+		if code != jute.OK {
 			return nil, fmt.Errorf("operation %d has an unknown create mode", i)
 		}
 	}
@@ -129,7 +130,8 @@ func (m multi) execute(ws []Write) (results []Result, ok bool) {
 		return []Result{{Code: jute.BadArguments, Reason: "a transaction that registers a consumer with a topic filter cannot contain other registrations or partition claims: split it"}}, true
 	}
 	if why == jute.OK {
-		if refused, why, ok = m.await(held); !ok {
+		refused, why, ok = m.await(held)
+		if !ok {
 			return nil, false
 		}
 	}
@@ -140,7 +142,9 @@ func (m multi) execute(ws []Write) (results []Result, ok bool) {
 		}
 		return e.validate(t, w)
 	})
-	if ok = c.awaitApplied(m.r, outcome(results), err); ok && outcome(results).Code == jute.OK && len(registrations) > 0 {
+	ok = c.awaitApplied(m.r, outcome(results), err)
+	hasRegistered := outcome(results).Code == jute.OK && len(registrations) > 0
+	if ok && hasRegistered {
 		results[len(results)-1].zxid = 0  // the reply's zxid must cover the generation too
 		_, _, ok = m.await(registrations) // wait until a generation includes them
 	}
@@ -371,7 +375,8 @@ func (b *StateBackend) rehearse(c Caller, ws []Write, examine func(Tree, *Write)
 		if code := examine(now, &w); code != jute.OK {
 			return refuse(Result{Code: code})
 		}
-		if lists += aclBytes(w.ACL...); lists > maxMultiACLBytes {
+		lists += aclBytes(w.ACL...)
+		if lists > maxMultiACLBytes {
 			return refuse(Result{Code: jute.BadArguments, Reason: fmt.Sprintf("the ACLs in a transaction are limited to %d bytes: split it", maxMultiACLBytes)})
 		}
 		plan := b.plan(now, &w)

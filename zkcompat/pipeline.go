@@ -125,7 +125,8 @@ func (s *Server) decodeWrites(r request) []writeOp {
 
 // add appends a request. After false the rehearsal may contain some of its writes, so nothing more can be added.
 func (p *pipeline) add(r request, orders []writeOp) bool {
-	if p.writes += len(orders); len(orders) == 0 || p.writes > maxPipelineWrites {
+	p.writes += len(orders)
+	if len(orders) == 0 || p.writes > maxPipelineWrites {
 		return false
 	}
 	next, step := pipelined{request: r, ops: orders}, &statepb.PipelineStep{}
@@ -149,7 +150,8 @@ func (p *pipeline) add(r request, orders []writeOp) bool {
 	if r.Op == jute.OpMulti {
 		step.Command = &statepb.Command{Body: &statepb.Command_Multi{Multi: &statepb.Multi{Parts: commands}}}
 	}
-	if p.bytes += proto.Size(step); p.bytes > maxPipelineBytes {
+	p.bytes += proto.Size(step)
+	if p.bytes > maxPipelineBytes {
 		return false
 	}
 	p.requests, p.steps = append(p.requests, next), append(p.steps, step)
@@ -160,7 +162,14 @@ func (p *pipeline) add(r request, orders []writeOp) bool {
 // they must apply to the next request.
 func (p *pipeline) plan(w *Write) (ztree.Plan, bool) {
 	now := ztree.New(p.stage.View())
-	if makesQuota(*w) || state.HoldsRights(w.Path) || !p.validator.may(now, w.access(), w.aclPath()) || p.validator.validate(now, w) != jute.OK {
+	if makesQuota(*w) || state.HoldsRights(w.Path) {
+		return ztree.Plan{}, false
+	}
+	if !p.validator.may(now, w.access(), w.aclPath()) {
+		return ztree.Plan{}, false
+	}
+	code := p.validator.validate(now, w)
+	if code != jute.OK {
 		return ztree.Plan{}, false
 	}
 	plan := p.backend.plan(now, w)
@@ -192,8 +201,10 @@ func (p *pipeline) propose(ctx context.Context) (overall Result, results [][]Res
 	before := all.Zxid
 	for i, r := range slices.Backward(all.Parts) {
 		last := &results[i][len(results[i])-1]
-		if last.zxid = id.ZXID(before); r.Code == statepb.Code_OK && r.Zxid != 0 {
-			last.zxid, before = id.ZXID(r.Zxid), r.Zxid-1
+		last.zxid = id.ZXID(before)
+		if r.Code == statepb.Code_OK && r.Zxid != 0 {
+			last.zxid = id.ZXID(r.Zxid)
+			before = r.Zxid - 1
 		}
 	}
 	return Result{Code: codeOf(all.Code), Index: id.Index(all.Index)}, results, nil

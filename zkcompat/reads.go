@@ -49,15 +49,19 @@ func (c *conn) find(t Tree, op jute.Op, path string) (f readResult, code jute.Co
 	if !c.may(t, accesses[op], path) {
 		return f, jute.NoAuth
 	}
-	ok := false
+	var ok bool
 	if watched(op) == dataTable {
-		if f.Node, ok = t.Node(path, c.reader()); ok && op == jute.OpGetACL {
+		f.Node, ok = t.Node(path, c.reader())
+		if ok && op == jute.OpGetACL {
 			f.ACL = c.redactACL(t, f.ACL, path)
 		}
-	} else if f.names, f.Stat, ok = t.Children(path, c.observer(), []string{}); ok {
-		f.names = c.visible(t, path, f.names)
-		if g := t.Listing(path, c.observer()); g != nil {
-			c.listed = g
+	} else {
+		f.names, f.Stat, ok = t.Children(path, c.observer(), []string{})
+		if ok {
+			f.names = c.visible(t, path, f.names)
+			if g := t.Listing(path, c.observer()); g != nil {
+				c.listed = g
+			}
 		}
 	}
 	if !ok {

@@ -419,7 +419,8 @@ func changedEntries(v *state.View, set *statepb.SetConfig) []*statepb.ConfigEntr
 // full returns an error message if the write would grow the znodes beyond MaxZnodeBytes, or else
 // "".
 func (b *StateBackend) full(v *state.View, w *Write, c *statepb.Command) string {
-	if c.GetCreateZnode() == nil && c.GetSetZnode() == nil && c.GetSetAcl() == nil && c.GetClaimOwner() == nil || b.cfg.MaxZnodeBytes == 0 {
+	storesZnode := c.GetCreateZnode() != nil || c.GetSetZnode() != nil || c.GetSetAcl() != nil || c.GetClaimOwner() != nil
+	if !storesZnode || b.cfg.MaxZnodeBytes == 0 {
 		return ""
 	}
 	limit := v.SharedLimit(usage.ZnodesKey, b.cfg.MaxZnodeBytes)

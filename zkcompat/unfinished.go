@@ -38,7 +38,8 @@ func (u *unfinished) note(c *conn, bytes int) (giveWay []partialFrame) {
 		i, u.frames = len(u.frames), append(u.frames, partialFrame{of: c})
 	}
 	u.bytes += bytes - u.frames[i].bytes
-	if u.frames[i].bytes = bytes; bytes == 0 {
+	u.frames[i].bytes = bytes
+	if bytes == 0 {
 		u.frames = slices.Delete(u.frames, i, i+1)
 	}
 	for u.bytes > u.limit {

@@ -55,7 +55,8 @@ func newWatches(most int) *watches {
 // addBytes adjusts the watch memory attributed to c.
 func (w *watches) addBytes(c *conn, bytes int) {
 	w.bytes += bytes
-	if w.holders[c] += bytes; w.holders[c] == 0 {
+	w.holders[c] += bytes
+	if w.holders[c] == 0 {
 		delete(w.holders, c)
 	}
 }
@@ -426,8 +427,13 @@ func (s *Server) fireMissed(t table, path string, skip func(*watch) bool) {
 	}
 	var out []firing
 	s.watches.take(t, path, func(w *watch) bool {
-		if skip != nil && skip(w) || !w.c.may(s.tree, ztree.Read, path) || w.absent && w.c.hidesTopic(s.tree, path) {
+		switch {
+		case skip != nil && skip(w):
 			return true
+		case !w.c.may(s.tree, ztree.Read, path):
+			return true
+		case w.absent && w.c.hidesTopic(s.tree, path):
+			return true // to this client the topic still does not exist
 		}
 		typ := missed(s.tree, t, path, w.c.observer(), w.zxid, w.absent)
 		if t == childTable && jvmconsumer.IsMemberList(path) {

@@ -263,6 +263,8 @@ func groupNeeds(want Access, read bool, names []string) [][]acl.Need {
 	if len(names) > 3 && (names[2] == "offsets" || names[2] == "owners") {
 		topic = state.OwnersTopic(names[3])
 	}
+	isRegistration := len(names) == 4 && names[2] == "ids"
+	isOwner := len(names) == 5 && names[2] == "owners"
 	switch {
 	case !ok && read:
 		return one(acl.OnCluster(acl.Describe))
@@ -272,7 +274,7 @@ func groupNeeds(want Access, read bool, names []string) [][]acl.Need {
 		return [][]acl.Need{{onGroup(acl.Describe, group)}, {onTopic(acl.Describe, topic)}}
 	case read: // DescribeGroups
 		return one(onGroup(acl.Describe, group))
-	case want == Delete && (len(names) == 4 && names[2] == "ids" || len(names) == 5 && names[2] == "owners"): // LeaveGroup
+	case want == Delete && (isRegistration || isOwner): // LeaveGroup
 		return one(onGroup(acl.Read, group))
 	case want == Delete: // DeleteGroups
 		return one(onGroup(acl.Delete, group))
@@ -284,8 +286,10 @@ func groupNeeds(want Access, read bool, names []string) [][]acl.Need {
 
 // configNeeds covers the /config subtree.
 func (v View) configNeeds(want Access, read bool, names []string) [][]acl.Need {
+	isRoot := len(names) == 1
+	isTypeDir := len(names) == 2 && (names[1] == "changes" || state.ConfigType(names[1]))
 	switch {
-	case read && (len(names) == 1 || len(names) == 2 && (names[1] == "changes" || state.ConfigType(names[1]))):
+	case read && (isRoot || isTypeDir):
 		return nil
 	case len(names) > 2 && names[1] == "users": // holds SCRAM credentials
 		return one(acl.Need{})

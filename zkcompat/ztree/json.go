@@ -92,7 +92,8 @@ func (v View) topicJSON(t *state.Topic, partitions int32) []byte {
 		b, moving = appendPartition(b, n, p.Replicas), moving || p.Reassigned()
 		return true
 	})
-	if b = append(b, '}'); moving {
+	b = append(b, '}')
+	if moving {
 		b = v.appendMoves(b, t)
 	}
 	return append(b, '}')
