@@ -101,7 +101,9 @@ func ReadPoint(ctx context.Context, s store.Store, key string) (*Point, error) {
 // Select applies a selector to the result of ListPoints. Its errors are meant for operators.
 func Select(points []PointInfo, by api.Selector) (PointInfo, error) {
 	for _, p := range slices.Backward(points) {
-		if p.Name() == by.Point || by.Point == "" && !p.Partial && (by.At.IsZero() || !p.Time().After(by.At)) {
+		oldEnough := by.At.IsZero() || !p.Time().After(by.At)
+		chosenByTime := by.Point == "" && !p.Partial && oldEnough
+		if chosenByTime || p.Name() == by.Point {
 			return p, nil
 		}
 	}

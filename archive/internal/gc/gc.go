@@ -156,7 +156,8 @@ func (c *Collector) confirmMissing(ctx context.Context, unlisted map[string]bool
 	if err != nil {
 		return err
 	}
-	if c.missing = unlisted; len(keys) > 0 {
+	c.missing = unlisted
+	if len(keys) > 0 {
 		c.Log.Warn("retained recovery points reference missing objects; run `barnabas backup verify --at` before restoring one", "objects", len(keys), "first", keys[0])
 	}
 	return nil
@@ -171,7 +172,8 @@ func (c *Collector) delete(ctx context.Context, keys []string) error {
 		}
 		err := parallel.For(ctx, min(deleteBatch, len(keys)-first), concurrency, func(ctx context.Context, n int) error {
 			i := first + n
-			if refusals[i] = c.Store.Delete(ctx, keys[i]); store.Transient(refusals[i]) {
+			refusals[i] = c.Store.Delete(ctx, keys[i])
+			if store.Transient(refusals[i]) {
 				return refusals[i]
 			}
 			return nil

@@ -73,7 +73,8 @@ func (e *entry[K, V]) moveTo(to *stage) {
 		e.stage.Remove(e.element)
 		e.stage.bytes -= e.size
 	}
-	if e.stage = to; to != nil {
+	e.stage = to
+	if to != nil {
 		e.element = to.PushBack(e)
 		to.bytes += e.size
 	}
@@ -107,7 +108,8 @@ func (c *cache[K, V]) get(key K, wake chan<- struct{}) (none V, _ error) {
 		e = c.enqueueLocked(key)
 	}
 	if e != nil {
-		if e.at = time.Now(); len(e.waiters) < maxWaiters && !slices.Contains(e.waiters, wake) {
+		e.at = time.Now()
+		if len(e.waiters) < maxWaiters && !slices.Contains(e.waiters, wake) {
 			e.waiters = append(e.waiters, wake)
 		}
 	}

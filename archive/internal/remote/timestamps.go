@@ -66,7 +66,8 @@ func (r *Reader) scan(ctx context.Context, l tier.RemoteLog, ref format.Block, t
 			if err != nil {
 				return err
 			}
-			if rest = after; batch.MaxTimestamp() < ts || batch.LastOffset() < l.Start {
+			rest = after
+			if batch.MaxTimestamp() < ts || batch.LastOffset() < l.Start {
 				continue
 			}
 			records, err := codecs.Records(batch)

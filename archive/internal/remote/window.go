@@ -30,7 +30,8 @@ func (r *Reader) loadWindow(ctx context.Context, key windowKey) (*window, int64,
 		if err != nil {
 			break // an unreadable page must not hide the records before it
 		}
-		if w.blocks = append(w.blocks, b); len(w.blocks) == windowBlocks {
+		w.blocks = append(w.blocks, b)
+		if len(w.blocks) == windowBlocks {
 			break
 		}
 	}

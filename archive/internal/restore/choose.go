@@ -35,10 +35,12 @@ func (s *Service) chooseForCluster(ctx context.Context, by api.Selector) (c choi
 	if err != nil {
 		return c, err
 	}
-	if points = matching(points, by); points[len(points)-1] != info {
+	points = matching(points, by)
+	if points[len(points)-1] != info {
 		c.warnNewer(points[len(points)-1].Name())
 	}
-	if c.point, err = format.ReadPoint(ctx, s.Store, info.Key()); err != nil || len(c.point.Topics) > 0 {
+	c.point, err = format.ReadPoint(ctx, s.Store, info.Key())
+	if err != nil || len(c.point.Topics) > 0 {
 		return c, err
 	}
 	if c.point.ClusterID == s.View().ClusterID() && by.Point == "" {
@@ -112,7 +114,8 @@ func beforeDeletion(points []format.PointInfo) []format.PointInfo {
 // topic at once, and the operator then wants the earlier one.
 func (s *Service) warnPredecessor(ctx context.Context, c *choice, t *format.Topic, points []format.PointInfo) {
 	for range predecessorReads {
-		if points = beforeDeletion(points); len(points) == 0 {
+		points = beforeDeletion(points)
+		if len(points) == 0 {
 			return
 		}
 		p, err := format.ReadPoint(ctx, s.Store, points[len(points)-1].Key())

@@ -22,7 +22,8 @@ func (c *copier) replaceLostManifest(ctx context.Context) error {
 		return err
 	}
 	patched := *c.source
-	if patched.Manifest = earlier; earlier.End < lost.End {
+	patched.Manifest = earlier
+	if earlier.End < lost.End {
 		// The remaining offsets become a block of the lost object, which fails to load like any other.
 		rest := format.Block{Span: lost.Span, Key: lost.Key, Size: 1}
 		rest.Base = earlier.End

@@ -25,7 +25,8 @@ func (l *Leader) runChecks(ctx context.Context) {
 	period := min(checkIntervals*min(l.cfg.Interval, time.Hour), l.collectionPeriod())
 	for pause := time.Duration(0); clock.Sleep(ctx, pause); {
 		took, passed := l.check(ctx)
-		if pause = period; !passed {
+		pause = period
+		if !passed {
 			pause = min(period, l.cfg.Interval, maxPause)
 		}
 		pause = max(pause, min(checkDutyCycle*took, time.Hour))

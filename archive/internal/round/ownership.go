@@ -137,7 +137,8 @@ func (l *Leader) createClaim(ctx context.Context, c claim.Claim) error {
 	if err := claim.Create(ctx, l.cfg.Store, c); err != nil {
 		return err
 	}
-	if l.sole = true; c.TakeOver || c.Reclaimed { // the operator has decided
+	l.sole = true
+	if c.TakeOver || c.Reclaimed { // the operator has decided
 		l.presence.presumed.Store(false)
 		l.presence.refuted.Store(false)
 	}

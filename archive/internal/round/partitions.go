@@ -64,7 +64,8 @@ func (l *Leader) inherit(ctx context.Context, v *state.View, p *format.Point) (p
 		}
 		if r, restored := v.TopicRestore(t.ID); restored && !known {
 			if origins[r.Point] == nil {
-				if origins[r.Point], err = l.restoredChains(ctx, r.Point); err != nil {
+				origins[r.Point], err = l.restoredChains(ctx, r.Point)
+				if err != nil {
 					return nil, err
 				}
 			}

@@ -41,7 +41,8 @@ type Report struct {
 // known are the points that a listing must include.
 func (c *Checker) Check(ctx context.Context, s Subject, known []format.PointInfo, suspects Keys) (Report, error) {
 	report := Report{Lost: Keys{}}
-	if _, report.Listing = format.ExistingPoints(ctx, c.Store, known); report.Listing != nil && !errors.Is(report.Listing, format.ErrShortListing) {
+	_, report.Listing = format.ExistingPoints(ctx, c.Store, known)
+	if report.Listing != nil && !errors.Is(report.Listing, format.ErrShortListing) {
 		return Report{}, report.Listing
 	}
 	var refs []Reference

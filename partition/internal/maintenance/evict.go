@@ -27,24 +27,31 @@ func (j *Jobs) evict(snapshot replica.Snapshot, row *state.Tier, now int64) (nex
 	}
 	limits := *r.Config()
 	limits.RetentionMs, limits.RetentionBytes = limits.LocalRetentionMs, limits.LocalRetentionBytes
-	to, left, next := l.LogStart(), l.Size(), never
+	to := l.LogStart()
+	left := l.Size() // after the segments so far
+	next = never
 	for i, s := range segments {
-		if left -= s.Size; s.Size == 0 {
+		left -= s.Size
+		if s.Size == 0 {
 			continue
 		}
 		s.MaxTimestamp = min(s.MaxTimestamp, s.ModTime) // a future timestamp must not fill the disk
-		if (limits.RetentionBytes < 0 || left < limits.RetentionBytes) && tooOld(&limits, l.HasUntimed, s, now) == "" {
+		exceedsSize := limits.RetentionBytes >= 0 && left >= limits.RetentionBytes
+		if !exceedsSize && tooOld(&limits, l.HasUntimed, s, now) == "" {
 			next = expiry(&limits, s, now)
 			break
 		}
 		if i == len(segments)-1 { // as in Kafka, the active segment is sealed so that it gets uploaded
-			next, err = now, r.CheckError("roll a segment", l, l.Roll(j.env.LogNow()))
+			next = now
+			err = r.CheckError("roll a segment", l, l.Roll(j.env.LogNow()))
 			break
 		}
-		if segments[i+1].Base > min(row.End, snapshot.HighWatermark) {
+		end := segments[i+1].Base
+		uploadedAndCommitted := end <= min(row.End, snapshot.HighWatermark)
+		if !uploadedAndCommitted {
 			break
 		}
-		to = segments[i+1].Base
+		to = end
 	}
 	if to <= l.LogStart() {
 		return next, err

@@ -48,7 +48,8 @@ func (w *Writer) endHangingIn(ctx context.Context, tp id.TopicPartition, catchUp
 	if r == nil || !hasOpen(r) {
 		return
 	}
-	if catchUp(); ctx.Err() != nil {
+	catchUp()
+	if ctx.Err() != nil {
 		return
 	}
 	if err := AbortHanging(r); err != nil {

@@ -177,7 +177,8 @@ const maxReportBytes = 512 << 10
 func portion(written []*statepb.WrittenMarkers) int {
 	size := 0
 	for i, w := range written {
-		if size += proto.Size(w); size > maxReportBytes {
+		size += proto.Size(w)
+		if size > maxReportBytes {
 			return max(i, 1)
 		}
 	}
