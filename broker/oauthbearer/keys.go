@@ -171,7 +171,8 @@ func (v *Verifier) read(ctx context.Context) (out []jose.JSONWebKey, err error) 
 		if k.UnmarshalJSON(canonicalBase64(raw)) != nil || k.Use == "enc" {
 			continue
 		}
-		if k = k.Public(); k.Valid() {
+		k = k.Public()
+		if k.Valid() {
 			out = append(out, k)
 		}
 	}

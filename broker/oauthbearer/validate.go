@@ -54,7 +54,8 @@ func (v *Verifier) Judge(ctx context.Context, text string, now time.Time) (user 
 	user, _ = named[v.cfg.SubClaim].(string)
 	// Trim as Java's String.trim does. Trimming Unicode spaces too would allow impersonation with a
 	// padded name.
-	if user = strings.TrimFunc(user, func(r rune) bool { return r <= ' ' }); user == "" {
+	user = strings.TrimFunc(user, func(r rune) bool { return r <= ' ' })
+	if user == "" {
 		return "", until, fmt.Errorf("claim %s is missing or empty", v.cfg.SubClaim)
 	}
 	return user, claims.Expiry.Time(), nil
@@ -73,7 +74,8 @@ func checkScope(claim any) error {
 	seen := map[string]bool{}
 	for _, item := range all {
 		text, ok := item.(string)
-		if text = strings.TrimSpace(text); !ok || text == "" || seen[text] {
+		text = strings.TrimSpace(text)
+		if !ok || text == "" || seen[text] {
 			return errors.New("values must be distinct, non-blank strings")
 		}
 		seen[text] = true

@@ -64,7 +64,8 @@ func (a *Authority) token(head []byte, of id.DirectoryID) Token {
 		of = ""
 	}
 	key, _ := hkdf.Key(sha256.New, a.key.Seed(), nil, "barnabas join token", sha256.Size) // fails for other lengths only
-	if t.secret = mac(key, head, []byte(of)); t.bearer {
+	t.secret = mac(key, head, []byte(of))
+	if t.bearer {
 		t.secret = t.secret[:oldSecretSize]
 	}
 	return t

@@ -47,7 +47,8 @@ func (c *Protocol) Plan(g *group.Group) {
 // PutGroup proposes a draft, as a delta unless the group is new or changed its type.
 func (c *Protocol) PutGroup(g *group.Group, d *group.Draft) {
 	row := &d.Row
-	if row.State = state.GroupStable; len(row.Members) == 0 {
+	row.State = state.GroupStable
+	if len(row.Members) == 0 {
 		row.State, row.Protocol, row.Subscribed = state.GroupEmpty, "", 0
 	}
 	c.PutRow(g, d, 0, &statepb.PutGroup{ProtocolType: "consumer", Consumer: true, Delta: g.Row != nil && g.Row.Consumer && !d.KindChanged})

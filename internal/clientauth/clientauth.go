@@ -70,7 +70,8 @@ type loader struct {
 
 func (l loader) read(purpose, path string) (data []byte, err error) {
 	if l.local {
-		if l.Files[purpose], err = os.ReadFile(path); err != nil {
+		l.Files[purpose], err = os.ReadFile(path)
+		if err != nil {
 			return nil, err
 		}
 	}

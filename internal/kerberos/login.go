@@ -100,7 +100,8 @@ func (l *Login) verifyTicket(token []byte) ([]byte, error) {
 	if l.client, err = l.a.client(ticket.CName.NameString, ticket.CRealm); err != nil { // own.CRealm is client-controlled
 		return nil, err
 	}
-	if l.key = ticket.Key; len(own.SubKey.KeyValue) > 0 {
+	l.key = ticket.Key
+	if len(own.SubKey.KeyValue) > 0 {
 		l.key = own.SubKey
 	}
 	if weak(shown.Ticket.EncPart.EType) || weak(ticket.Key.KeyType) || weak(l.key.KeyType) {
