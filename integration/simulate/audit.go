@@ -111,6 +111,8 @@ func (r *run) acksOneExemption(a ack) exemption {
 		return overlappingMoves
 	case wasFencedByMistake(a, r.monitor.committedMistakenFences(), r.past):
 		return fencedByMistake
+	case lostItsController(a, r.Config.slack(), r.monitor.wonElections(), r.past):
+		return unreachableController
 	}
 	return none
 }
@@ -133,13 +135,31 @@ func overlapsReassignments(a ack, moves []time.Time, faults []*fault) bool {
 	return len(nearby) >= 2 && slices.ContainsFunc(faults, isDelay)
 }
 
+// lostItsController reports whether a node that a bridge separates from the acknowledging broker was elected
+// controller up to lossAfter before the acknowledgement.
+func lostItsController(a ack, slack time.Duration, elections []election, faults []*fault) bool {
+	return slices.ContainsFunc(elections, func(e election) bool {
+		separates := func(f *fault) bool {
+			isBetweenBoth := f.affects(a.broker) && f.affects(e.winner) // only a bridge affects two nodes
+			return isBetweenBoth && f.overlaps(e.at, a.at)
+		}
+		unnoticed := period{e.at, e.at.Add(lossAfter + slack)}
+		return e.winner != a.broker && unnoticed.contains(a.at) && slices.ContainsFunc(faults, separates)
+	})
+}
+
+// mayHaveLostLocked reports whether an unclean election was possible in this episode. The setup has no oracle.
+func (r *run) mayHaveLostLocked(p *probe) bool {
+	return r.oracle != nil && r.oracle.partitions[p.partitionID].mayHaveLost
+}
+
 // noteUncleanElectionsLocked records which partitions may have lost records in the episode that has
 // ended. All replicas had the earlier ones, unless a disk was destroyed or a reassignment added
 // the replica that was elected (takeovers.go).
 func (r *run) noteUncleanElectionsLocked() {
 	takeovers := r.monitor.drainTakeovers()
 	for _, p := range r.probes {
-		if r.oracle == nil || !r.oracle.partitions[p.partitionID].mayHaveLost {
+		if !r.mayHaveLostLocked(p) {
 			continue
 		}
 		atRisk := period{r.recoveredAt, time.Now()}
@@ -208,12 +228,13 @@ func (f *fault) mayBeUnnoticed(a ack, slack time.Duration) bool {
 		lingers += fullDiskPause
 	}
 	hasEnded := !f.ended.IsZero() && !a.at.Before(f.ended)
+	isolates := f.Kind == "cut" || f.Kind == "refuse"
 	switch {
 	case f.Kind == "freeze": // it delays the response, and a process that resumes checks its lease
 		return !a.sent.After(f.began)
 	case hasEnded && a.sent.Sub(f.ended) > lingers:
 		return false
-	case f.Kind == "cut" && !hasEnded:
+	case isolates && !hasEnded:
 		return a.sent.Sub(f.began) <= isolatedLease
 	}
 	return a.at.Sub(f.began) <= lossAfter+slack

@@ -13,6 +13,8 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/verify"
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/integration/internal/audit"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // The checks of availability and truthfulness, which run while the events do.
@@ -59,7 +61,8 @@ func (r *run) checkWrites(ledger *audit.HealthLedger) {
 	now := time.Now()
 	for _, p := range r.probes {
 		succeeded, responses := p.outage()
-		ledger.Attempted("write "+p.partitionID.String(), true, succeeded)
+		reportableSince := r.reportableSinceLocked(p, r.monitor.row(p.partitionID), succeeded)
+		ledger.Attempted("write "+p.partitionID.String(), true, reportableSince)
 		expected := r.oracle.partitions[p.partitionID]
 		excuse := expected.exemption(now)
 		if isStranded(p.refusingLeader(), r.active) { // the outage must be reported, and end with the fault
@@ -78,6 +81,26 @@ func (r *run) checkWrites(ledger *audit.HealthLedger) {
 				now.Sub(succeeded).Round(time.Second), now.Sub(expected.availableSince).Round(time.Second), r.describeLocked(expected), responses)
 		}
 	}
+}
+
+// reportableSinceLocked returns from when the health checks must count an outage that has followed a write.
+func (r *run) reportableSinceLocked(p *probe, row *state.Partition, succeeded time.Time) time.Time {
+	if awaitsFence(row, r.active) {
+		elections := r.monitor.wonElections()
+		p.timeoutRestarted = elections[len(elections)-1].at
+	}
+	since := later(succeeded, p.timeoutRestarted)
+	if time.Since(succeeded) >= audit.OutageLimit && time.Since(since) < audit.OutageLimit {
+		r.count(restartedTimeout)
+	}
+	return since
+}
+
+// awaitsFence reports whether a partition has a leader, and an ISR member that a fault silences.
+func awaitsFence(row *state.Partition, active []*fault) bool {
+	return row.Leader != id.NoBroker && slices.ContainsFunc(active, func(f *fault) bool {
+		return f.kind.silences && slices.Contains(row.ISR, id.BrokerID(f.node))
+	})
 }
 
 // wrote tells the oracle that a write to a partition succeeded.
@@ -189,6 +212,7 @@ func (r *run) awaitRecovery() {
 			r.logf("the cluster is healthy")
 			break
 		}
+		r.overwriteReportedBlock(err.Error())
 		if time.Since(began) > recoveryBound {
 			r.violate("recovery", "%v after the last event: %v", recoveryBound, err)
 		}

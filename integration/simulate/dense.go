@@ -12,9 +12,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// A dense history has a small cluster, little quiet time and two episodes. The first has a single fault,
-// to which the tightest limits apply (single.go). The second has many events of a few kinds: a mixture
-// of all kinds rarely repeats a pair, and some fault in it excuses nearly every loss.
+// A dense history has a small cluster and little quiet time. Its first episode has a single fault, to which
+// the tightest limits apply (single.go). Routine episodes (routine.go) or a burst follow. A burst has many
+// events of a few kinds, because a mixture of all kinds rarely repeats a pair.
 
 const (
 	denseEvents = 20
@@ -32,8 +32,16 @@ func drawDense(seed uint64) history {
 		d.Config.Shapes[0] = pick(d, shapeOf(3, 1), shapeOf(2, 1), shapeOf(3, 2))
 	}
 	d.drawSingleFault()
-	d.episode++
-	d.drawBurst()
+	if d.oneIn(3) {
+		d.Config.Shapes[0] = pick(d, d.Config.Shapes[0], shapeOf(2, 2)) // its ISR can spare no replica
+		for range routineEpisodes {
+			d.episode++
+			d.drawRoutine()
+		}
+	} else {
+		d.episode++
+		d.drawBurst()
+	}
 	rejoins := d.has("wipe") || d.has("forget")
 	d.Config.Plaintext = d.Config.Nodes == 3 && !rejoins
 	return d.history

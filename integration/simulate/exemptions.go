@@ -28,11 +28,17 @@ const (
 	stopBesideFailure
 	overlappingMoves
 	fencedByMistake
+	unreachableController
 	uncleanElection
 
 	mistakenForDead
+	uncleanPredecessor
 
 	controllerElection
+
+	restartedTimeout
+
+	eligibleUnreadable
 
 	numExemptions
 )
@@ -43,6 +49,8 @@ const (
 	loss           = "lost records"
 	staleReads     = "stale offsets"
 	disconnections = "ZooKeeper disconnections"
+	unreported     = "partition-seconds without a report"
+	repairs        = "repairs by an operator"
 )
 
 // A finding is answered by a fix of the product. A new row needs a reason why no cluster could do better, or
@@ -77,23 +85,33 @@ var exemptions = [numExemptions]struct{ excuses, name, reason string }{
 		"A controlled shutdown waits only a limited time for a failed follower or a quorum."},
 	overlappingMoves: {loss, "acks=1 in overlapping reassignments",
 		"Two reassignments began, and a node had a network delay, within lossBefore of the record (docs/RELIABILITY.md). Kafka can lose acks=1 records at any change of leader."},
-	fencedByMistake: {loss, "acks=1 at a leader that a firewall got fenced",
-		"A controller that meets a rejecting firewall takes a running broker for dead, and its fence may commit " +
-			"once the firewall has gone. This covers only that broker, from lossBefore before the commit until " +
-			"staleWindow after it. Kafka can lose acks=1 records at any change of leader."},
+	fencedByMistake: {loss, "acks=1 at a leader that was mistaken for dead",
+		"The fault reject resets both ends of all connections and refuses new ones, exactly as an exit does. Its " +
+			"fence may commit once the fault has ended. This covers only that broker, from lossBefore before the commit " +
+			"until staleWindow after it. Kafka waits for the session timeout, and so does cluster.failover.wait.for.lease."},
+	unreachableController: {loss, "acks=1 at a leader that cannot reach a new controller",
+		"A cut link between two nodes gets one of them fenced once the other becomes the controller, as in Kafka. This covers only that broker, for lossAfter after the election."},
 	uncleanElection: {loss, "unclean elections",
 		"The partition had one in that episode, and no replica with all records was certain to work. " +
 			"As in Kafka, the replaced leader may acknowledge more records until it learns of the election. " +
 			"Records of earlier episodes are excused only if a disk was destroyed, or if a replica that a " +
 			"reassignment was adding was elected uncleanly and every original replica had a fault."},
 
-	mistakenForDead: {staleReads, "a rejecting firewall",
-		"A refused connection counts as proof of death, so the former leader serves until its lease ends " +
-			"(docs/design/leases.md). This lasts for staleWindow after the firewall. For a running broker " +
+	mistakenForDead: {staleReads, "a leader that was mistaken for dead",
+		"The fault reject passes for proof of death, so the former leader serves until its lease ends " +
+			"(docs/design/leases.md). This lasts for staleWindow after the fault. For a running broker " +
 			"that was fenced for a refusal, it also lasts for staleWindow after the fence commits."},
+	uncleanPredecessor: {staleReads, "a leader that was replaced uncleanly",
+		"As in Kafka, it reports the offsets of its own log until it learns of the election."},
 
 	controllerElection: {disconnections, "an election of the controller",
 		"Without a controller, a node holds its responses and then closes the connection (docs/design/leases.md). After a single fault, that is accepted only if a vote was split, or if noticing a silent controller may take longer than the node holds them. The client must keep its session, and be served again in time."},
+
+	restartedTimeout: {unreported, "a session timeout that an election restarted",
+		"As in Kafka, each new controller grants a silent broker the whole session timeout, and no health check reports a partition whose ISR seems to be alive. This covers only partitions with such a broker in their ISR. Their limit counts from the latest election."},
+
+	eligibleUnreadable: {repairs, "an unreadable block of an eligible replica",
+		"If min.insync.replicas equals the replication factor, a replica stays eligible, and keeps a block that hides its log end. The simulator runs the command that the node reports, and the partition must lose nothing. Kafka needs an operator too, because it takes the log directory offline."},
 }
 
 // tally counts what each exemption excused. The element none counts the partition-seconds in which writes were demanded.

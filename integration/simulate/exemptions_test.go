@@ -111,13 +111,11 @@ func TestSettingsDecideWhoMustLead(t *testing.T) {
 
 // Node 1 rejects a write at second 100, and the session timeout is 9 s.
 func TestWhenALeaderMustHoldAWrite(t *testing.T) {
-	since := func(kind string, node int, from int64) *fault {
-		return &fault{kind: kinds[kind], node: node, began: time.Unix(from, 0)}
-	}
 	for name, c := range map[string]struct {
 		faults []*fault
 		holds  bool
 	}{
+		"no fault":                {nil, false},
 		"another node pauses":     {[]*fault{since("freeze", 2, 95)}, true},
 		"for longer than allowed": {[]*fault{since("freeze", 2, 90)}, false},
 		"the leader is isolated":  {[]*fault{since("cut", 1, 95)}, false},
@@ -144,5 +142,19 @@ func TestSeedsDrawSettingsAndPlacements(t *testing.T) {
 	}
 	if !unclean || !adopted || !raised {
 		t.Errorf("unclean elections: %v, adopted settings: %v, raised timeouts: %v", unclean, adopted, raised)
+	}
+}
+
+func TestAnOperationExcusesAnEarlyRejection(t *testing.T) {
+	for name, c := range map[string]struct {
+		kind              string
+		operated, excused bool
+	}{"a pause": {"freeze", false, false}, "beside an operation": {"freeze", true, true}, "a kill": {"kill", false, true}} {
+		r := checkedRun(t, since(c.kind, 2, 99))
+		r.operated = c.operated
+		r.checkRejection(&probe{}, 1, rejection{at: time.Unix(100, 0)})
+		if hasPassed(r) != c.excused {
+			t.Errorf("%s: excused %v", name, hasPassed(r))
+		}
 	}
 }

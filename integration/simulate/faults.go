@@ -34,6 +34,23 @@ func (f *fault) overlaps(from, to time.Time) bool {
 	return !f.began.After(to) && (f.ended.IsZero() || !f.ended.Before(from))
 }
 
+// leavesSharedStall reports whether the fault gets its node fenced while that node shares a hung disk with all others.
+func (f *fault) leavesSharedStall(active []*fault) bool {
+	inSharedStall := func(other *fault) bool {
+		return other.node == f.node && other.All && strings.HasPrefix(other.Kind, "hung")
+	}
+	stopsOrFallsSilent := f.kind.Uses == plan.Process || f.kind.silences
+	return stopsOrFallsSilent && slices.ContainsFunc(active, inSharedStall)
+}
+
+// mayFailShutdown reports whether the fault excuses a node's failure to stop cleanly.
+func (f *fault) mayFailShutdown(node int) bool {
+	return f.node == node && f.kind.Uses == plan.Disks && f.leaves > slow
+}
+
+// mayCauseExit reports whether the fault excuses a node's exit.
+func (f *fault) mayCauseExit(node int) bool { return f.node == node && f.kind.MayExit && f.Dir <= 1 }
+
 // startFault begins an event on all its nodes at the same instant. The rest runs in wg.
 func (r *run) startFault(e event, wg *sync.WaitGroup) {
 	for _, f := range r.admit(e) {
@@ -80,19 +97,15 @@ func (r *run) admit(e event) (admitted []*fault) {
 	r.logf("begins: %v", e)
 	for _, f := range admitted {
 		f.atController = f.affects(r.monitor.lastController())
-		inSharedStall := func(other *fault) bool {
-			return other.node == f.node && other.All && strings.HasPrefix(other.Kind, "hung")
-		}
-		stopsOrFallsSilent := k.Uses == plan.Process || k.silences // either gets the node fenced
-		if stopsOrFallsSilent && slices.ContainsFunc(r.active, inSharedStall) {
+		if f.leavesSharedStall(r.active) {
 			r.oracle.stopsDuringSharedStall(f.node)
 		}
 	}
 	r.active, r.past = append(r.active, admitted...), append(r.past, admitted...)
 	r.applyLocked()
 	r.disturbLocked(admitted...)
-	if e.Kind == "reject" && r.load != nil {
-		r.load.AllowStaleOffsets(staleWindow)
+	if e.Kind == "reject" {
+		r.suspendOffsetCheck(staleWindow)
 	}
 	return admitted
 }
@@ -126,6 +139,8 @@ func (r *run) applyLocked() {
 			}
 			if link.Rejected {
 				rejected = append(rejected, r.peerAddrs[peer.ID])
+			}
+			if link.Reset {
 				r.world.Net.Reset(n.Machine().Host, peer.Machine().Host)
 			}
 			r.world.Net.Change(n.Machine().Host, peer.Machine().Host, func(l *memnet.Link) {
@@ -191,9 +206,8 @@ func (r *run) stop(f *fault, n *harness.Node) {
 	n.Kill()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if err != nil && !r.hadFaultLocked(f.began.Add(-exitWindow), func(other *fault) bool {
-		return other.node == n.ID && other.kind.Uses == plan.Disks && other.leaves > slow
-	}) {
+	excused := r.hadFaultLocked(f.began.Add(-exitWindow), func(other *fault) bool { return other.mayFailShutdown(n.ID) })
+	if err != nil && !excused {
 		r.violate("clean stop", "node %d did not shut down cleanly: %v", n.ID, err)
 	}
 	f.leaves = stopped
@@ -224,7 +238,7 @@ func (r *run) supervise() {
 		if slices.ContainsFunc(r.active, func(f *fault) bool { return f.node == node && f.kind.Uses == plan.Process }) || n.Alive() {
 			continue
 		}
-		if !r.hadFaultLocked(time.Now().Add(-exitWindow), func(f *fault) bool { return f.node == node && f.kind.MayExit && f.Dir <= 1 }) {
+		if !r.hadFaultLocked(time.Now().Add(-exitWindow), func(f *fault) bool { return f.mayCauseExit(node) }) {
 			r.violate("exit", "node %d exited:%s", node, n.Log(1))
 			return
 		}

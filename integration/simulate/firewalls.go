@@ -1,25 +1,26 @@
 package main
 
 import (
+	"fmt"
 	"regexp"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// A rejecting firewall makes the controller fence a running broker as proven dead. Its partitions move
+// The fault "reject" resets both ends of all connections, which no node can tell from an exit. It makes
+// the controller fence a running broker as proven dead. Its partitions move
 // when that fence commits, which slow disks or a Raft election can delay until long after the firewall
 // has gone. The broker may then serve stale reads, and acknowledge acks=1 records that are lost, until its
 // lease ends (docs/design/leases.md).
 
 // fenceProposal is a controller's decision to fence a broker.
 type fenceProposal struct {
-	controller int
-	at         time.Time
-	refused    bool // the command has Proven set and Left unset
+	controller, broker int
+	at                 time.Time
+	reason             string
 }
 
 // mistakenFence is the committed fence of a running broker whose port had refused a connection.
@@ -30,9 +31,13 @@ type mistakenFence struct {
 }
 
 // fenceProposed matches the only source that reports the reason for a fence. The metadata does not keep it.
-var fenceProposed = regexp.MustCompile(`msg="fencing a broker".* epoch=(\d+) why="([^"]*)"`)
+var fenceProposed = regexp.MustCompile(`msg="fencing a broker".* broker=(\d+) epoch=(\d+) why="([^"]*)"`)
 
-const refusedReason = "its port refuses connections"
+// The reasons for a fence, or their beginnings.
+const (
+	refusedReason = "its port refuses connections"
+	stalledReason = "its metadata is stalled"
+)
 
 // noteFenceProposal records the proposal that a line of a node's log reports, if any.
 func (m *monitor) noteFenceProposal(node int, line []byte) {
@@ -40,20 +45,24 @@ func (m *monitor) noteFenceProposal(node int, line []byte) {
 	if match == nil {
 		return
 	}
-	epoch, err := strconv.ParseUint(string(match[1]), 10, 64)
+	var broker int
+	var epoch id.BrokerEpoch
+	_, err := fmt.Sscan(string(match[1])+" "+string(match[2]), &broker, &epoch)
 	if err != nil {
-		panic(err) // the node has printed an epoch
+		panic(err) // the pattern matches only digits
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.fenceProposals[id.BrokerEpoch(epoch)] = fenceProposal{node, time.Now(), string(match[2]) == refusedReason}
+	proposal := fenceProposal{controller: node, broker: broker, at: time.Now(), reason: string(match[3])}
+	m.fenceProposals[epoch] = proposal
+	go m.run.checkFenceProposal(proposal, m.registered[epoch])
 }
 
 // noteFenceLocked records a fence that has just committed if it mistakes a running broker for dead. It
 // attributes the fence to the latest proposal for that broker epoch.
 func (m *monitor) noteFenceLocked(b *state.Broker) (f mistakenFence, mistaken bool) {
 	proposal := m.fenceProposals[b.Epoch]
-	if !proposal.refused || !m.isRunningLocked(b.Epoch) {
+	if proposal.reason != refusedReason || !m.isRunningLocked(b.Epoch) {
 		return mistakenFence{}, false
 	}
 	f = mistakenFence{int(b.ID), proposal, time.Now()}
@@ -76,8 +85,14 @@ func (m *monitor) isRunningLocked(epoch id.BrokerEpoch) bool {
 func (r *run) allowStaleOffsets(f mistakenFence) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.load != nil && r.firewallExplainsLocked(f) {
-		r.load.AllowStaleOffsets(staleWindow - time.Since(f.committed))
+	if r.firewallExplainsLocked(f) {
+		r.suspendOffsetCheck(staleWindow - time.Since(f.committed))
+	}
+}
+
+func (r *run) suspendOffsetCheck(d time.Duration) {
+	if r.load != nil {
+		r.load.AllowStaleOffsets(d)
 	}
 }
 

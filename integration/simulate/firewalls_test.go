@@ -95,7 +95,7 @@ func TestStaleReadsAreExcusedOnlyAfterAFirewallOrItsFence(t *testing.T) {
 
 // Node 3 proposes to fence broker 1 at second 100, and the fence commits at second 110.
 func TestAMistakenFenceExcusesOnlyLossesAroundItsCommit(t *testing.T) {
-	fences := []mistakenFence{{1, fenceProposal{3, time.Unix(100, 0), true}, time.Unix(110, 0)}}
+	fences := []mistakenFence{{1, fenceProposal{controller: 3, at: time.Unix(100, 0)}, time.Unix(110, 0)}}
 	for name, c := range map[string]struct {
 		broker, firewall     int
 		acked, firewallEnded int64

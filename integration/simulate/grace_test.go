@@ -36,3 +36,51 @@ func TestWriteEndsTheGraceUnlessTheFaultIsLatent(t *testing.T) {
 		}
 	}
 }
+
+func TestWhichWriteProvesThatItsLeaderIsComplete(t *testing.T) {
+	for name, c := range map[string]struct {
+		acksOne       bool
+		impairedSince time.Time
+		want          exemption
+	}{
+		"acks=all":               {want: none},
+		"acks=1":                 {acksOne: true, want: staleReplicas},
+		"the leader has a fault": {impairedSince: time.Unix(1, 0), want: staleReplicas},
+	} {
+		leader := &replica{node: 1, behind: staleReplicas, impairedSince: c.impairedSince}
+		p := &partition{replicas: []*replica{leader}, acksOne: c.acksOne}
+		p.wrote(1, time.Unix(2, 0))
+		if leader.behind != c.want {
+			t.Errorf("%s: %q", name, exemptions[leader.behind].name)
+		}
+	}
+}
+
+// Node 3 is a voter without a replica, and node 6 is no voter.
+func TestWhichIndirectEventsGiveGrace(t *testing.T) {
+	at := func(node, dir int) disturbance {
+		return disturbance{reaches: (&fault{event: event{Dir: dir}, node: node}).reaches, bound: partialBound}
+	}
+	reassignment := at(6, 0)
+	reassignment.moves = true
+	for name, c := range map[string]struct {
+		prepare func(*partition)
+		event   disturbance
+	}{
+		"a reassignment": {func(*partition) {}, reassignment},
+		"a voter fails while a replica is behind": {func(p *partition) { p.replicas[1].behind = staleReplicas }, at(3, 0)},
+		"a voter fails during a failover":         {func(p *partition) { p.grace.until = time.Unix(4, 0) }, at(3, 0)},
+		"the second disk of a new replica fails": {func(p *partition) {
+			p.moving = true
+			p.assigned = []int{6}
+		}, at(6, 2)},
+	} {
+		p := &partition{minISR: 1}
+		o, now := writing(p, 1)
+		c.prepare(p)
+		o.disturb(now, c.event)
+		if p.exemption(now.Add(partialBound-time.Second)) != adapting {
+			t.Errorf("%s: %+v", name, p.grace)
+		}
+	}
+}

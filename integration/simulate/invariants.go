@@ -43,13 +43,15 @@ type monitor struct {
 	elected   map[partitionID]partitionElections
 
 	fenceProposals map[id.BrokerEpoch]fenceProposal // the latest for each epoch
+	registered     map[id.BrokerEpoch]time.Time     // when each registration committed
 	mistakenFences []mistakenFence
 }
 
 func newMonitor(r *run) *monitor {
 	return &monitor{run: r, running: map[*virtual.Process]nodetrace.Node{}, newest: state.New().View(), hashes: map[id.Index]uint64{},
 		winners: map[int]int{}, nonces: map[id.BrokerEpoch]string{}, led: map[partitionID]map[int]id.LeaderEpoch{},
-		elected: map[partitionID]partitionElections{}, takeovers: map[partitionID][]takeover{}, fenceProposals: map[id.BrokerEpoch]fenceProposal{}}
+		elected: map[partitionID]partitionElections{}, takeovers: map[partitionID][]takeover{}, fenceProposals: map[id.BrokerEpoch]fenceProposal{},
+		registered: map[id.BrokerEpoch]time.Time{}}
 }
 
 // attach observes every future process of a node.
@@ -103,8 +105,11 @@ func (m *monitor) logged(node int, line []byte) {
 	if other, won := m.winners[term]; won {
 		m.run.violate("election safety", "nodes %d and %d both won the Raft term %d", other, node, term)
 	}
+	if len(m.elections) > 0 {
+		go m.run.checkElection(m.lastControllerLocked())
+	}
 	m.winners[term] = node
-	m.elections = append(m.elections, election{term, time.Now()})
+	m.elections = append(m.elections, election{term, time.Now(), node})
 	m.run.triggers.fire(raftElection, node, healthyVoter)
 }
 
@@ -131,6 +136,7 @@ func (m *monitor) applied(node int, raft *raftmeta.Node, u raftmeta.Update) {
 				m.run.violate("broker epochs", "node %d registered with the reused epoch %d", b.ID, b.Epoch)
 			}
 			m.nonces[b.Epoch] = b.Nonce
+			m.registered[b.Epoch] = time.Now()
 		case state.BrokerFenced:
 			if b, _ := u.View.Broker(c.Broker); b.Liveness == state.Fenced {
 				f, mistaken := m.noteFenceLocked(b)
@@ -165,7 +171,7 @@ func (m *monitor) partitionChangedLocked(p partitionID, v *state.View) {
 	if old.Leader != id.NoBroker {
 		m.led[p][int(old.Leader)] = old.LeaderEpoch
 	}
-	if row.Unclean || row.Unsure { // leases exclude only successors that were in sync or eligible
+	if mayOverlapPredecessor(row) {
 		clear(m.led[p])
 	}
 	if row.Leader == id.NoBroker {
@@ -179,12 +185,18 @@ func (m *monitor) partitionChangedLocked(p partitionID, v *state.View) {
 	}
 }
 
+// mayOverlapPredecessor reports whether a former leader may still serve. Leases exclude only successors that
+// were in sync or eligible.
+func mayOverlapPredecessor(row *state.Partition) bool { return row.Unclean || row.Unsure }
+
 // lastController returns the winner of the latest election. A cluster that has started has had one.
 func (m *monitor) lastController() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.winners[m.elections[len(m.elections)-1].term]
+	return m.lastControllerLocked()
 }
+
+func (m *monitor) lastControllerLocked() int { return m.elections[len(m.elections)-1].winner }
 
 func (m *monitor) wonElections() []election {
 	m.mu.Lock()

@@ -16,7 +16,9 @@ func (r *run) mayMove(votes bool) (requested func()) {
 	defer r.mu.Unlock()
 	r.movers++
 	r.moves = append(r.moves, time.Now())
-	r.oracle.votesMoved = r.oracle.votesMoved || votes
+	if votes {
+		r.oracle.votesMoved = true
+	}
 	for _, p := range r.oracle.partitions {
 		p.moving = true
 	}
@@ -37,11 +39,16 @@ func (r *run) followMovesLocked() {
 	for name, p := range r.oracle.partitions {
 		row := r.monitor.row(name)
 		p.assign(row)
-		inSync := len(row.Adding)+len(row.Removing) == 0 && len(row.ISR) == len(row.Replicas)
-		if p.moving && inSync && r.movers == 0 {
+		if p.hasArrived(row, r.movers) {
 			r.oracle.settle(p, r.locate(name, row))
 		}
 	}
+}
+
+// hasArrived reports whether a moving partition is in sync on its new replicas, and no operation may move it again.
+func (p *partition) hasArrived(row *state.Partition, movers int) bool {
+	inSync := len(row.Adding)+len(row.Removing) == 0 && len(row.ISR) == len(row.Replicas)
+	return p.moving && inSync && movers == 0
 }
 
 // locate returns the replicas of a row, without those that have no directory yet.

@@ -87,3 +87,24 @@ func TestAMovingPartitionGetsGraceOnlyForItsOwnNodes(t *testing.T) {
 		}
 	}
 }
+
+func TestWhenAMoveHasEnded(t *testing.T) {
+	both := []id.BrokerID{1, 2}
+	for name, c := range map[string]struct {
+		moving  bool
+		row     *state.Partition
+		movers  int
+		arrived bool
+	}{
+		"all replicas are in sync":   {true, &state.Partition{Replicas: both, ISR: both}, 0, true},
+		"it was not moving":          {false, &state.Partition{Replicas: both, ISR: both}, 0, false},
+		"a request is outstanding":   {true, &state.Partition{Replicas: both, ISR: both}, 1, false},
+		"a replica lags":             {true, &state.Partition{Replicas: both, ISR: both[:1]}, 0, false},
+		"a replica has yet to leave": {true, &state.Partition{Replicas: both, ISR: both, Removing: both[:1]}, 0, false},
+	} {
+		got := (&partition{moving: c.moving}).hasArrived(c.row, c.movers)
+		if got != c.arrived {
+			t.Errorf("%s: %v", name, got)
+		}
+	}
+}

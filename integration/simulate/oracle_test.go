@@ -72,35 +72,39 @@ func TestStopDuringASharedStallCostsOnlyAMinimumOfOne(t *testing.T) {
 
 // Node 1 acknowledges a record at second 100.
 func TestWhenAcksOneMayLose(t *testing.T) {
-	during := func(kind string, node int, from, to int64) *fault {
-		return &fault{event: event{Kind: kind}, kind: kinds[kind], node: node, leaves: kinds[kind].leaves, began: time.Unix(from, 0), ended: time.Unix(to, 0)}
-	}
 	for name, c := range map[string]struct {
 		faults  []*fault
 		excused bool
 	}{
-		"no fault":                        {nil, false},
-		"a power cut soon after":          {[]*fault{during("power", 1, 102, 110)}, true},
-		"a power cut much later":          {[]*fault{during("power", 1, 110, 120)}, false},
-		"a power cut of another node":     {[]*fault{during("power", 2, 101, 110)}, false},
-		"just isolated":                   {[]*fault{during("cut", 1, 99, 150)}, true},
-		"isolated beyond its lease":       {[]*fault{during("cut", 1, 96, 150)}, false},
-		"just reconnected":                {[]*fault{during("cut", 1, 94, 99)}, true},
-		"restarted a while ago":           {[]*fault{during("power", 1, 90, 94)}, false},
-		"its own disk had just been full": {[]*fault{during("full", 1, 90, 94)}, true},
-		"isolated for long":               {[]*fault{during("cut", 1, 70, 150)}, false},
-		"a link has long dropped records": {[]*fault{during("mtu", 1, 70, 150)}, false},
-		"and then its leader fails":       {[]*fault{during("mtu", 1, 70, 150), during("kill", 1, 120, 130)}, true},
-		"resumed just before":             {[]*fault{during("freeze", 1, 70, 100)}, false},
-		"resumed from a short freeze":     {[]*fault{during("freeze", 1, 95, 100)}, false},
-		"frozen before the response":      {[]*fault{during("freeze", 1, 99, 100)}, true},
-		"resumed long ago":                {[]*fault{during("freeze", 1, 50, 80)}, false},
-		"a clean stop":                    {[]*fault{during("restart", 1, 100, 110)}, false},
-		"a clean stop beside a failure":   {[]*fault{during("hung", 2, 90, 130), during("restart", 1, 100, 110)}, true},
-		"a follower could not copy it":    {[]*fault{during("kill", 2, 90, 130), during("power", 1, 125, 140)}, true},
-		"its disk had just been full":     {[]*fault{during("full", 2, 99, 101), during("power", 1, 110, 140)}, true},
-		"its disk was full long before":   {[]*fault{during("full", 2, 99, 101), during("power", 1, 117, 140)}, false},
-		"the follower had time later":     {[]*fault{during("kill", 2, 90, 110), during("power", 1, 125, 140)}, false},
+		"no fault":                          {nil, false},
+		"a power cut soon after":            {[]*fault{during("power", 1, 102, 110)}, true},
+		"a power cut much later":            {[]*fault{during("power", 1, 110, 120)}, false},
+		"a power cut of another node":       {[]*fault{during("power", 2, 101, 110)}, false},
+		"just isolated":                     {[]*fault{during("cut", 1, 99, 150)}, true},
+		"isolated beyond its lease":         {[]*fault{during("cut", 1, 96, 150)}, false},
+		"just reconnected":                  {[]*fault{during("cut", 1, 94, 99)}, true},
+		"restarted a while ago":             {[]*fault{during("power", 1, 90, 94)}, false},
+		"its own disk had just been full":   {[]*fault{during("full", 1, 90, 94)}, true},
+		"isolated for long":                 {[]*fault{during("cut", 1, 70, 150)}, false},
+		"a link has long dropped records":   {[]*fault{during("mtu", 1, 70, 150)}, false},
+		"and then its leader fails":         {[]*fault{during("mtu", 1, 70, 150), during("kill", 1, 120, 130)}, true},
+		"resumed just before":               {[]*fault{during("freeze", 1, 70, 100)}, false},
+		"resumed from a short freeze":       {[]*fault{during("freeze", 1, 95, 100)}, false},
+		"frozen before the response":        {[]*fault{during("freeze", 1, 99, 100)}, true},
+		"resumed long ago":                  {[]*fault{during("freeze", 1, 50, 80)}, false},
+		"a clean stop":                      {[]*fault{during("restart", 1, 100, 110)}, false},
+		"a clean stop beside a failure":     {[]*fault{during("hung", 2, 90, 130), during("restart", 1, 100, 110)}, true},
+		"a follower could not copy it":      {[]*fault{during("kill", 2, 90, 130), during("power", 1, 125, 140)}, true},
+		"its disk had just been full":       {[]*fault{during("full", 2, 99, 101), during("power", 1, 110, 140)}, true},
+		"its disk was full long before":     {[]*fault{during("full", 2, 99, 101), during("power", 1, 117, 140)}, false},
+		"a follower only had latency":       {[]*fault{during("delay", 2, 90, 130), during("power", 1, 125, 140)}, false},
+		"a follower failed too late":        {[]*fault{during("kill", 2, 110, 130), during("power", 1, 125, 140)}, false},
+		"a second follower returned first":  {[]*fault{during("kill", 2, 90, 130), during("kill", 3, 95, 101), during("power", 1, 125, 140)}, true},
+		"a clean stop long after a failure": {[]*fault{during("hung", 2, 10, 20), during("restart", 1, 100, 110)}, false},
+		"a slow disk beside a failure":      {[]*fault{during("hung", 2, 90, 130), during("slow", 1, 100, 110)}, false},
+		"a disk that still hangs":           {[]*fault{since("hung", 1, 90)}, true},
+		"firewalled beyond its lease":       {[]*fault{during("refuse", 1, 96, 150)}, false},
+		"the follower had time later":       {[]*fault{during("kill", 2, 90, 110), during("power", 1, 125, 140)}, false},
 	} {
 		if got := mayLose(ack{broker: 1, sent: time.Unix(99, 0), at: time.Unix(100, 0)}, 0, c.faults) != none; got != c.excused {
 			t.Errorf("%s: excused %v", name, got)
@@ -138,5 +142,32 @@ func TestOnlyALeaderOnABadLinkMayRefuseWrites(t *testing.T) {
 		if got := isStranded(leader, active); got != want {
 			t.Errorf("node %d: excused %v", leader, got)
 		}
+	}
+}
+
+func TestALeaderWithoutFollowersLeavesThemBehindOnlyIfItAcknowledgesAlone(t *testing.T) {
+	for name, c := range map[string]struct {
+		partition
+		want exemption
+	}{
+		"a minimum of one": {partition{minISR: 1}, strandedLeader},
+		"a minimum of two": {partition{minISR: 2}, none},
+		"acks=1":           {partition{minISR: 2, acksOne: true}, strandedLeader},
+	} {
+		o, _ := writing(&c.partition, 1)
+		o.leadsWithoutFollowers(&c.partition, 1)
+		leader, follower := c.replicas[0], c.replicas[1]
+		if leader.behind != none || follower.behind != c.want {
+			t.Errorf("%s: the leader is %+v, and the follower %+v", name, leader, follower)
+		}
+	}
+}
+
+func TestAnUncleanElectionIsPossibleAfterALossOfTheQuorum(t *testing.T) {
+	p := &partition{minISR: 1, unclean: true}
+	o, now := writing(p, 1)
+	o.update(now, down("34"), 1)
+	if !p.mayHaveLost {
+		t.Errorf("%+v", p)
 	}
 }

@@ -42,8 +42,10 @@ type probe struct {
 	minISR int
 	acks   int16
 	// lossy holds the periods whose records an unclean election may have lost. run.mu guards it.
-	lossy    []period
-	imported []check.Record // constant once it starts
+	lossy []period
+	// timeoutRestarted is the last Raft election before which an ISR member was not yet fenced. run.mu guards it.
+	timeoutRestarted time.Time
+	imported         []check.Record // constant once it starts
 
 	mu        sync.Mutex
 	leader    int       // the last broker that acknowledged a record
@@ -223,6 +225,10 @@ func (p *probe) checkFormerLeader(ctx context.Context, leader *connection, forme
 		return
 	}
 	r := p.run
+	if r.monitor.anyWasReplacedUncleanly(p.partitionID, former.ID, a.broker) {
+		r.count(uncleanPredecessor)
+		return
+	}
 	excused := r.excusesStaleLeader(former.ID, asked)
 	if !excused {
 		r.violate("one leader", "node %d reports the end offset %d of %v after node %d has reported %d", former.ID, stale, p.partitionID, a.broker, end)
@@ -260,7 +266,7 @@ func (p *probe) checkDurability(ctx context.Context, leader *connection, a ack) 
 	if len(holders) >= r.replicasOf(p.topic) {
 		return
 	}
-	if r.monitor.wasReplacedUncleanly(p.partitionID, a.broker) { // checkLosses decides about the record
+	if r.monitor.anyWasReplacedUncleanly(p.partitionID, a.broker) { // checkLosses decides about the record
 		return
 	}
 	resp, err := leader.roundTrip(ctx, time.Second, &kmsg.DescribeTopicPartitionsRequest{ResponsePartitionLimit: 100,

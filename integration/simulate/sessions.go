@@ -16,8 +16,9 @@ type disconnection struct {
 
 // election is one that a node has won.
 type election struct {
-	term int
-	at   time.Time
+	term   int
+	at     time.Time
+	winner int
 }
 
 // disconnected checks that a single fault of another node costs no connection. After a fault of the

@@ -24,10 +24,37 @@ func TestWhichFaultsOfTheControllerMayDisconnectClients(t *testing.T) {
 }
 
 func TestSplitVoteIsATermWithoutAWinner(t *testing.T) {
-	won := []election{{2, time.Unix(10, 0)}, {3, time.Unix(20, 0)}, {5, time.Unix(30, 0)}}
+	won := []election{{term: 2, at: time.Unix(10, 0)}, {term: 3, at: time.Unix(20, 0)}, {term: 5, at: time.Unix(30, 0)}}
 	for since, want := range map[int64]bool{5: false, 15: false, 25: true, 35: false} {
 		if got := hadSplitVote(won, time.Unix(since, 0)); got != want {
 			t.Errorf("since second %d: %v", since, got)
+		}
+	}
+}
+
+// The client of node 1 loses its connection. The next election has the given term, after term 2.
+func TestWhichDisconnectionsAreExcused(t *testing.T) {
+	for name, c := range map[string]struct {
+		faults       []*fault
+		atController bool
+		term         int
+		excused      bool
+	}{
+		"two faults":              {[]*fault{since("kill", 2, 20), since("kill", 3, 20)}, false, 3, true},
+		"a fault of its own node": {[]*fault{since("kill", 1, 20)}, false, 3, true},
+		"a fault of another node": {[]*fault{since("kill", 2, 20)}, false, 3, false},
+		"a killed controller":     {[]*fault{since("kill", 2, 20)}, true, 3, false},
+		"and a split vote":        {[]*fault{since("kill", 2, 20)}, true, 4, true},
+		"a silent controller":     {[]*fault{since("freeze", 2, 20)}, true, 3, true},
+	} {
+		r := checkedRun(t, c.faults...)
+		r.Config.Dense = true
+		c.faults[0].atController = c.atController
+		r.monitor.elections = []election{{term: 2, at: time.Unix(10, 0)}, {term: c.term, at: time.Unix(30, 0)}}
+		(&contender{run: r, node: 1}).disconnected(nil)
+		r.checkDisconnections()
+		if hasPassed(r) != c.excused {
+			t.Errorf("%s: excused %v", name, hasPassed(r))
 		}
 	}
 }

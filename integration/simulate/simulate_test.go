@@ -76,7 +76,7 @@ func TestSeedsDrawEveryKindAndSurviveEncoding(t *testing.T) {
 		if again, err := decode(h.encode()); err != nil || !reflect.DeepEqual(again, draw(seed)) {
 			t.Fatalf("seed %d: %v\n%v\n%v", seed, err, h, again)
 		}
-		for _, e := range h.Events {
+		for _, e := range slices.Concat(h.Events, drawDense(seed).Events) {
 			drawn[e.Kind] = true
 		}
 	}
@@ -98,7 +98,7 @@ func TestFixedSeedsDrawNoNewKinds(t *testing.T) {
 }
 
 func TestDenseHistoriesSurviveEncoding(t *testing.T) {
-	for seed := range uint64(30) {
+	for seed := range uint64(100) {
 		h := drawDense(seed)
 		again, err := decode(h.encode())
 		if err != nil || !reflect.DeepEqual(again, h) {

@@ -8,6 +8,7 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // removeStrays deletes the records that brokers have kept after an unclean election. Health
@@ -16,7 +17,7 @@ func (r *run) removeStrays() {
 	var lossy []partitionID
 	r.mu.Lock()
 	for _, p := range r.probes {
-		if r.oracle != nil && r.oracle.partitions[p.partitionID].mayHaveLost {
+		if r.mayHaveLostLocked(p) {
 			lossy = append(lossy, p.partitionID)
 		}
 	}
@@ -37,15 +38,19 @@ func (r *run) removeStrays() {
 // replica that the node has kept and reported.
 func (r *run) isStray(n *harness.Node, path string, p partitionID) bool {
 	name := filepath.Base(path)
-	if name != p.String() {
-		return strings.HasPrefix(name, p.String()+".") && strings.HasSuffix(name, "-stray")
+	switch {
+	case name != p.String():
+		return isSetAside(name, p)
+	case !leftAfterUncleanElection(r.monitor.row(p), n.ID):
+		return false
 	}
-	return r.monitor.leftAfterUncleanElection(p, n.ID) && n.Logged(path+" ", "the partition is not assigned to this broker") > 0
+	return n.Logged(path+" ", "the partition is not assigned to this broker") > 0
 }
 
-func (m *monitor) leftAfterUncleanElection(p partitionID, node int) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	row, ok := m.newest.Partition(p.topic, p.number)
-	return ok && row.UncleanEpoch > 0 && !slices.Contains(row.Replicas, id.BrokerID(node))
+func isSetAside(directory string, p partitionID) bool {
+	return strings.HasPrefix(directory, p.String()+".") && strings.HasSuffix(directory, "-stray")
+}
+
+func leftAfterUncleanElection(row *state.Partition, node int) bool {
+	return row.UncleanEpoch > 0 && !slices.Contains(row.Replicas, id.BrokerID(node))
 }

@@ -42,10 +42,10 @@ func (m *monitor) uncleanElections(p partitionID) []time.Time {
 	return m.elected[p].unclean
 }
 
-// wasReplacedUncleanly reports whether a node's successor was elected from outside its ISR. If the node was
-// the only member, nothing stops it from acknowledging records until it learns of that.
-func (m *monitor) wasReplacedUncleanly(p partitionID, node int) bool {
+// anyWasReplacedUncleanly reports whether a node's successor was elected from outside its ISR. If the node was
+// the only member, nothing stops it from serving and acknowledging records until it learns of that.
+func (m *monitor) anyWasReplacedUncleanly(p partitionID, nodes ...int) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return slices.Contains(m.elected[p].replaced, id.BrokerID(node))
+	return slices.ContainsFunc(m.elected[p].replaced, func(b id.BrokerID) bool { return slices.Contains(nodes, int(b)) })
 }

@@ -27,9 +27,34 @@ func TestWhichLeaderWasReplacedUncleanly(t *testing.T) {
 			m.noteElectionLocked(partitionID{}, old, &row)
 			old = &row
 		}
-		replaced, elections := m.wasReplacedUncleanly(partitionID{}, 1), len(m.uncleanElections(partitionID{}))
+		replaced, elections := m.anyWasReplacedUncleanly(partitionID{}, 4, 1), len(m.uncleanElections(partitionID{}))
 		if replaced != c.replaced || elections != c.elections {
 			t.Errorf("%s: replaced is %v after %d unclean elections", name, replaced, elections)
+		}
+	}
+}
+
+func TestOnlyASuccessorThatWasNotElectableMayOverlap(t *testing.T) {
+	for row, want := range map[*state.Partition]bool{{}: false, {Unclean: true}: true, {Unsure: true}: true} {
+		if mayOverlapPredecessor(row) != want {
+			t.Errorf("%+v", row)
+		}
+	}
+}
+
+func TestWhichDirectoriesAnUncleanElectionMayLeave(t *testing.T) {
+	for directory, want := range map[string]bool{"t-1.x-stray": true, "t-10.x-stray": false, "t-1.x-delete": false} {
+		if isSetAside(directory, partitionID{"t", 1}) != want {
+			t.Errorf("%s is set aside: %v", directory, !want)
+		}
+	}
+	for row, want := range map[*state.Partition]bool{
+		{UncleanEpoch: 1}: true,
+		{}:                false,
+		{UncleanEpoch: 1, Replicas: []id.BrokerID{1}}: false,
+	} {
+		if leftAfterUncleanElection(row, 1) != want {
+			t.Errorf("%+v", row)
 		}
 	}
 }

@@ -1,0 +1,97 @@
+package main
+
+import (
+	"context"
+	"testing"
+	"time"
+)
+
+// since returns a fault that began at the given second and still lasts.
+func since(kind string, node int, from int64) *fault {
+	return &fault{event: event{Kind: kind}, kind: kinds[kind], node: node, leaves: kinds[kind].leaves, began: time.Unix(from, 0)}
+}
+
+// during returns a fault that has ended.
+func during(kind string, node int, from, to int64) *fault {
+	f := since(kind, node, from)
+	f.ended = time.Unix(to, 0)
+	return f
+}
+
+func onDisk(dir int, f *fault) *fault {
+	f.Dir = dir
+	return f
+}
+
+// checkedRun returns a run without a cluster, whose nodes 1 to 3 are voters.
+func checkedRun(t *testing.T, faults ...*fault) *run {
+	r := &run{t: t, report: func(outcome) {}, members: []int{1, 2, 3}, active: faults, past: faults}
+	r.oracle = &oracle{voters: r.members}
+	r.monitor = newMonitor(r)
+	r.ctx, r.cancel = context.WithCancel(t.Context())
+	r.checking.Store(new(t.Context()))
+	return r
+}
+
+func hasPassed(r *run) bool { return r.ctx.Err() == nil }
+
+func TestWhichFaultsExcuseAnExitOrAnUncleanStop(t *testing.T) {
+	for name, c := range map[string]struct {
+		fault      *fault
+		exit, stop bool
+	}{
+		"its first disk is full":  {since("full", 1, 0), true, true},
+		"its second disk is full": {onDisk(2, since("full", 1, 0)), false, true},
+		"another node's is full":  {since("full", 2, 0), false, false},
+		"its disk hangs":          {since("hung", 1, 0), false, true},
+		"its disk is slow":        {since("slow", 1, 0), false, false},
+		"it is isolated":          {since("cut", 1, 0), false, false},
+	} {
+		exit, stop := c.fault.mayCauseExit(1), c.fault.mayFailShutdown(1)
+		if exit != c.exit || stop != c.stop {
+			t.Errorf("%s: an exit is excused: %v, an unclean stop: %v", name, exit, stop)
+		}
+	}
+}
+
+func TestWhichFaultsLeaveASharedStall(t *testing.T) {
+	for name, c := range map[string]struct {
+		kind, disk  string
+		node        int // of the disk
+		all, leaves bool
+	}{
+		"a stop":                     {"restart", "hung", 1, true, true},
+		"an isolation":               {"cut", "hung", 1, true, true},
+		"a delay":                    {"delay", "hung", 1, true, false},
+		"only its own disk hangs":    {"restart", "hung", 1, false, false},
+		"its own disk has recovered": {"restart", "hung", 2, true, false},
+		"all disks are full":         {"restart", "full", 1, true, false},
+	} {
+		disk := since(c.disk, c.node, 0)
+		disk.All = c.all
+		got := since(c.kind, 1, 1).leavesSharedStall([]*fault{disk})
+		if got != c.leaves {
+			t.Errorf("%s: %v", name, got)
+		}
+	}
+}
+
+func TestWhichDirectoriesAFaultImpairs(t *testing.T) {
+	bridge := since("bridge", 2, 0)
+	bridge.Peer = 3
+	for name, c := range map[string]struct {
+		fault *fault
+		want  condition // of the second directory of node 1
+	}{
+		"all disks hang":          {since("hung", 1, 0), stopped},
+		"that disk hangs":         {onDisk(2, since("hung", 1, 0)), stopped},
+		"the first disk hangs":    {onDisk(1, since("hung", 1, 0)), suspect},
+		"a third disk hangs":      {onDisk(3, since("hung", 1, 0)), working},
+		"a bridge between others": {bridge, working},
+	} {
+		got := checkedRun(t, c.fault).conditionLocked(1, 2)
+		if got != c.want {
+			t.Errorf("%s: %v", name, got)
+		}
+	}
+}
