@@ -113,6 +113,8 @@ func (r *run) acksOneExemption(a ack) exemption {
 		return fencedByMistake
 	case lostItsController(a, r.Config.slack(), r.monitor.wonElections(), r.past):
 		return unreachableController
+	case r.monitor.wasFencedLate(a):
+		return fencedLate
 	}
 	return none
 }

@@ -29,6 +29,7 @@ const (
 	overlappingMoves
 	fencedByMistake
 	unreachableController
+	fencedLate
 	uncleanElection
 
 	mistakenForDead
@@ -91,6 +92,8 @@ var exemptions = [numExemptions]struct{ excuses, name, reason string }{
 			"until staleWindow after it. Kafka waits for the session timeout, and so does cluster.failover.wait.for.lease."},
 	unreachableController: {loss, "acks=1 at a leader that cannot reach a new controller",
 		"A cut link between two nodes gets one of them fenced once the other becomes the controller, as in Kafka. This covers only that broker, for lossAfter after the election."},
+	fencedLate: {loss, "acks=1 at a leader whose fence committed late",
+		"Without a quorum, a fence stays in the controller's log until after its cause has ended, as in Kafka. This covers only that broker, within isolatedLease of the commit."},
 	uncleanElection: {loss, "unclean elections",
 		"The partition had one in that episode, and no replica with all records was certain to work. " +
 			"As in Kafka, the replaced leader may acknowledge more records until it learns of the election. " +

@@ -45,6 +45,7 @@ type monitor struct {
 	fenceProposals map[id.BrokerEpoch]fenceProposal // the latest for each epoch
 	registered     map[id.BrokerEpoch]time.Time     // when each registration committed
 	mistakenFences []mistakenFence
+	lateFences     []lateFence
 }
 
 func newMonitor(r *run) *monitor {
@@ -139,6 +140,7 @@ func (m *monitor) applied(node int, raft *raftmeta.Node, u raftmeta.Update) {
 			m.registered[b.Epoch] = time.Now()
 		case state.BrokerFenced:
 			if b, _ := u.View.Broker(c.Broker); b.Liveness == state.Fenced {
+				m.noteLateFenceLocked(b)
 				f, mistaken := m.noteFenceLocked(b)
 				if mistaken {
 					go m.run.allowStaleOffsets(f)
