@@ -167,7 +167,8 @@ Level 10 enables stored facts about ZooKeeper-based groups: recreated topics, un
   to the shared view.
 Level 11 enables groups with separate sides (legacy.sides), ignores persistent registrations and owner znodes toward
   Kafka-protocol members, applies OffsetCommit v0 from clients outside a group, and records each partition's growth from
-  a conversion, which retention allows for.`
+  a conversion, which retention allows for. In a migrated cluster, it keeps ZooKeeper sessions and each new znode's side of
+  the chroot for a rollback.`
 
 func (a *app) clusterLevel() *cobra.Command {
 	var admin connect.AdminPort

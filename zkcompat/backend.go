@@ -82,6 +82,8 @@ type Write struct {
 	NoEphemeral           bool            // for a delete: fail if the znode is ephemeral
 	Judged                *statepb.Judged // the znode ACL that authorized it, if any
 	Principal             string          // the authorized client
+
+	root string // the chroot of the client's path, or "/"; empty if the server has no chroots
 }
 
 // Result is the outcome of a write. Path and Stat are valid only if Code is OK.

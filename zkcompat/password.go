@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"crypto/sha256"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/zkpassword"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -19,8 +21,20 @@ func verifier(password []byte) []byte {
 	return append([]byte(verifierMark), sum[:16-len(verifierMark)]...)
 }
 
-// keepsPassword reports whether the session's password is stored unhashed.
-func keepsPassword(v *state.View, session id.SessionID) bool {
-	row, ok := v.Session(session)
-	return ok && !bytes.HasPrefix(row.Password, []byte(verifierMark))
+// credential returns what the metadata has stored for a session if password is the right one.
+func credential(v *state.View, session id.SessionID, password []byte) []byte {
+	row, known := v.Session(session)
+	switch {
+	case !known:
+	case !bytes.HasPrefix(row.Password, []byte(verifierMark)): // it is stored unhashed
+		return password
+	case string(row.Password) == zkpassword.Derived && bytes.Equal(password, zkpassword.Of(int64(session))):
+		return row.Password
+	}
+	return verifier(password)
+}
+
+func (b *StateBackend) derivesPassword() bool {
+	allNodesVerifyIt := b.cfg.Views.View().Level() >= feature.DerivedPasswords
+	return allNodesVerifyIt && b.cfg.DerivesPasswords != nil && b.cfg.DerivesPasswords()
 }

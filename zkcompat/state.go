@@ -1,6 +1,7 @@
 package zkcompat
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
@@ -10,12 +11,15 @@ import (
 	"log/slog"
 	mathrand "math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/usage"
+	"github.com/barnabas-mq/barnabas/internal/zkpassword"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
@@ -66,7 +70,10 @@ type StateConfig struct {
 	// CheckConfig, if not nil, rejects a configuration of any type that would not take effect. changed
 	// has the entries of c that are not stored yet.
 	CheckConfig func(v *state.View, c *statepb.SetConfig, changed []*statepb.ConfigEntry) error
-	Log         *slog.Logger // default: slog.Default
+	// DerivesPasswords, if not nil, reports whether a new session gets the password that ZooKeeper would
+	// give it. Anyone can compute that, but no other lets the session survive a rollback.
+	DerivesPasswords func() bool
+	Log              *slog.Logger // default: slog.Default
 }
 
 // StateBackend implements Backend on the metadata state machine. The node must call Applied for
@@ -174,12 +181,15 @@ func checkEnvelope(r *statepb.Result) (*statepb.Result, error) {
 	return r, nil
 }
 
-// OpenSession implements Backend. The password is 16 random bytes.
+// OpenSession implements Backend. The password is 16 random bytes, unless it is derived.
 func (b *StateBackend) OpenSession(ctx context.Context, timeout time.Duration, host string) (Session, error) {
 	s := Session{Password: make([]byte, 16), Timeout: timeout}
 	_, _ = rand.Read(s.Password) // never fails (crypto/rand)
-	kept := s.Password
-	if b.cfg.Views.View().Level() >= state.SessionVerifierLevel {
+	kept, derived := s.Password, b.derivesPassword()
+	switch {
+	case derived:
+		kept = []byte(zkpassword.Derived)
+	case b.cfg.Views.View().Level() >= state.SessionVerifierLevel:
 		kept = verifier(s.Password)
 	}
 	r, err := b.propose(ctx, &statepb.Command{Body: &statepb.Command_CreateSession{CreateSession: &statepb.CreateSession{
@@ -191,6 +201,9 @@ func (b *StateBackend) OpenSession(ctx context.Context, timeout time.Duration, h
 		return Session{}, fmt.Errorf("zkcompat: cannot create a session: %v: %s", r.Code, r.Text)
 	}
 	s.Session, s.AttachEpoch, s.Index = id.SessionID(r.Value), r.Epoch, id.Index(r.Index)
+	if derived {
+		s.Password = zkpassword.Of(r.Value)
+	}
 	return s, nil
 }
 
@@ -200,13 +213,11 @@ func (b *StateBackend) AttachSession(ctx context.Context, sid id.SessionID, pass
 		return b.propose(ctx, &statepb.Command{Body: &statepb.Command_AttachSession{AttachSession: &statepb.AttachSession{
 			Session: int64(sid), Password: credential, TimeoutMs: int32(timeout.Milliseconds()), Broker: int32(b.cfg.Broker()), Host: host}}})
 	}
-	credential, plain := password, keepsPassword(b.cfg.Views.View(), sid)
-	if !plain {
-		credential = verifier(password)
-	}
-	r, err := attach(credential)
-	if err == nil && r.Code == statepb.Code_NO_AUTH && !plain && keepsPassword(b.cfg.Views.View(), sid) { // the local view lacked the session at first
-		r, err = attach(password)
+	first := credential(b.cfg.Views.View(), sid, password)
+	r, err := attach(first)
+	second := credential(b.cfg.Views.View(), sid, password) // it differs if the local view lacked the session at first
+	if err == nil && r.Code == statepb.Code_NO_AUTH && !bytes.Equal(first, second) {
+		r, err = attach(second)
 	}
 	switch {
 	case err != nil:
@@ -350,6 +361,7 @@ func (b *StateBackend) plan(v ztree.View, w *Write) ztree.Plan {
 		return ztree.Plan{Code: code, Text: why}
 	}
 	b.enforceQuotas(v.State(), plan.Command)
+	recordRoot(v.State(), plan.Command, w.root)
 	if why := cmp.Or(b.full(v.State(), w, plan.Command), v.State().Full(plan.Command, b.cfg.MaxMetadataBytes)); why != "" {
 		return ztree.Plan{Code: statepb.Code_INVALID, Text: why}
 	}
@@ -360,6 +372,16 @@ func (b *StateBackend) plan(v ztree.View, w *Write) ztree.Plan {
 // cost of a create.
 func newTopicID() []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(make([]byte, 0, 16), mathrand.Uint64()), mathrand.Uint64())
+}
+
+// recordRoot makes the creation of a top-level znode store its state.Znode.Root.
+func recordRoot(v *state.View, c *statepb.Command, root string) {
+	create := c.GetCreateZnode()
+	isTopLevel := create != nil && strings.LastIndexByte(create.Path, '/') == 0
+	if isTopLevel && root != "" && v.Level() >= feature.ZnodeRoots {
+		create.Root = root
+		c.Level = max(c.Level, feature.ZnodeRoots)
+	}
 }
 
 // enforceQuotas marks a command for quota checks if they are enabled.

@@ -1,6 +1,7 @@
 package zkcompat
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -46,6 +47,9 @@ func (s *Server) newWriteOp(op jute.Op, r jute.Record) (o writeOp, code jute.Cod
 		o.Path, o.ACL, o.Version = q.Path, q.ACL, q.Version
 	}
 	o.chroot, o.Path = s.cutChroot(o.Path)
+	if len(s.cfg.Chroots) > 0 {
+		o.root = cmp.Or(o.chroot, "/")
+	}
 	return o, code
 }
 

@@ -94,3 +94,11 @@ const (
 	// sign of a recreated topic. A tool's write looks the same.
 	InferredRecreation = 9
 )
+
+// The features that follow 0.8.0.
+const (
+	// DerivedPasswords lets a ZooKeeper session have the password that ZooKeeper would give it.
+	DerivedPasswords = 11
+	// ZnodeRoots records through which chroot a top-level znode was created.
+	ZnodeRoots = 11
+)

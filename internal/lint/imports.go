@@ -14,7 +14,7 @@ type Component struct {
 }
 
 // Common lists the components that any package may import.
-var Common = []string{"internal/feature", "internal/setting", "internal/usage", "internal/id", "internal/idle", "internal/clock", "internal/conversion", "internal/deadline", "internal/lease", "internal/machine", "internal/memory", "internal/optional", "internal/parallel", "internal/platform", "internal/ratelimit", "internal/redact", "internal/stepaside", "internal/textfile"}
+var Common = []string{"internal/feature", "internal/setting", "internal/usage", "internal/id", "internal/idle", "internal/clock", "internal/conversion", "internal/deadline", "internal/lease", "internal/machine", "internal/memory", "internal/optional", "internal/parallel", "internal/platform", "internal/ratelimit", "internal/redact", "internal/stepaside", "internal/textfile", "internal/zkpassword"}
 
 // Closed lists the components whose packages may be imported only if named in Component.Imports.
 var Closed = []string{"cmd", "integration", "bench", "tools"}
@@ -88,9 +88,10 @@ var Components = []Component{
 	{Dir: "console", Imports: []string{"internal/archive/api", "internal/recovery", "internal/mirror/api", "authorizer", "authorizer/acl", "groupcoord", "raftmeta/state", "internal/connlimit", "internal/loglimit", "internal/display", "internal/tlsfiles"}},
 	{Dir: "console/schemas", Imports: []string{"internal/vfs"}},
 	{Dir: "console/pages", Imports: []string{"internal/archive/api", "internal/mirror/api", "authorizer/acl", "console", "partition/record", "raftmeta/state", "zkcompat/ztree", "internal/request", "internal/display", "internal/vfs"}},
-	{Dir: "migrate", Imports: []string{"internal/livedata", "internal/takeover", "internal/jmxexporter/rules", "mirror/compare", "migrate/internal/original", "cluster", "cluster/trust", "node/config", "partition/log", "raftmeta", "raftmeta/state", "internal/javaconf", "migrate/internal/kafkalog", "migrate/internal/kafkameta", "internal/display", "internal/vfs", "zkcompat/zkclient"}},
+	{Dir: "migrate", Imports: []string{"internal/livedata", "internal/takeover", "internal/jmxexporter/rules", "mirror/compare", "migrate/internal/original", "cluster", "cluster/trust", "node/config", "partition/log", "raftmeta", "raftmeta/state", "internal/javaconf", "migrate/internal/kafkalog", "migrate/internal/kafkameta", "migrate/internal/zkdata", "internal/display", "internal/vfs", "zkcompat/zkclient"}},
 	{Dir: "migrate/internal/kafkalog", Imports: []string{"partition/log", "partition/record", "internal/vfs"}},
 	{Dir: "migrate/internal/kafkameta", Imports: []string{"authorizer/acl", "groupcoord/export", "migrate/internal/kafkalog", "zkcompat/zkclient", "partition/record", "raftmeta/state", "zkcompat/jute", "zkcompat/ztree"}},
+	{Dir: "migrate/internal/zkdata", Imports: []string{"zkcompat/jute", "zkcompat/zkclient"}},
 	{Dir: "migrate/zkmeta", Imports: []string{"migrate/internal/kafkameta", "zkcompat/zkclient"}},
 	// Verification must not share a parser with the importer.
 	{Dir: "migrate/internal/original", Imports: []string{"authorizer/acl", "mirror/compare", "partition/record", "zkcompat/zkclient"}},
@@ -131,6 +132,7 @@ var Components = []Component{
 	{Dir: "internal/redact"},
 	{Dir: "internal/terminal"},
 	{Dir: "internal/textfile"},
+	{Dir: "internal/zkpassword"},
 	{Dir: "internal/certchain"},
 	{Dir: "internal/tlsfiles", Imports: []string{"internal/certchain", "internal/javaregexp", "internal/filecache"}},
 	{Dir: "internal/kerberos", Imports: []string{"internal/javaregexp", "internal/filecache"}},

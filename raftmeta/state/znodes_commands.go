@@ -62,7 +62,7 @@ func (s *znodesOwner) createZnode(session int64, c *statepb.CreateZnode) *statep
 			return r
 		}
 	}
-	z := &Znode{Data: c.Data, Null: c.Null, ACL: fromACL(c.Acl), Writer: s.writer(session, c.Principal)}
+	z := &Znode{Data: c.Data, Null: c.Null, ACL: fromACL(c.Acl), Writer: s.writer(session, c.Principal), Root: c.Root}
 	s.classifyZnode(p, z, session)
 	owner := int64(0)
 	switch {

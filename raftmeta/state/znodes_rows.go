@@ -85,6 +85,9 @@ type Znode struct {
 	ChildDeletedMs int64
 	// Writer is set for a JVM consumer's registration and for any with a topic filter, from WriterLevel.
 	Writer *Writer
+	// Root is the chroot, or "/", under which a client created this top-level znode. All chroots are aliases
+	// here, so only a rollback to ZooKeeper needs it. It is empty below feature.ZnodeRoots and without chroots.
+	Root string
 }
 
 // Writer identifies the client that wrote a znode, for Kafka ACL checks.
@@ -122,6 +125,7 @@ func (z *Znode) encode(e *enc) {
 		e.sub(8, z.Writer.encode)
 	}
 	e.i64(9, z.ChildDeletedMs)
+	e.str(10, z.Root)
 }
 
 func (z *Znode) decode(d *dec) {
@@ -163,6 +167,8 @@ func (z *Znode) decode(d *dec) {
 			d.sub(z.Writer.decode)
 		case 9:
 			z.ChildDeletedMs = d.i64()
+		case 10:
+			z.Root = d.str()
 		default:
 			d.unknown()
 		}

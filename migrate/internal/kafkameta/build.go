@@ -1,11 +1,11 @@
 package kafkameta
 
 import (
-	"encoding/binary"
 	"slices"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/zkpassword"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
@@ -140,7 +140,7 @@ func (b *builder) addConfigs() error {
 func (b *builder) addZnodes() error {
 	for session, timeoutMs := range b.Cluster.Sessions {
 		if timeoutMs > 0 {
-			b.im.AddSession(id.SessionID(session), sessionPassword(session), timeoutMs)
+			b.im.AddSession(id.SessionID(session), zkpassword.Of(session), timeoutMs)
 		}
 	}
 	for _, path := range sortedKeys(b.Cluster.Znodes) {
@@ -159,16 +159,4 @@ func (b *builder) addZnodes() error {
 
 func importedStat(s zkclient.Stat) state.Stat {
 	return state.Stat{Czxid: id.ZXID(s.Czxid), Mzxid: id.ZXID(s.Mzxid), Pzxid: id.ZXID(s.Pzxid), Ctime: s.Ctime, Mtime: s.Mtime, Version: s.Version, Aversion: s.Aversion}
-}
-
-// sessionPassword returns the password that ZooKeeper gave a session's client. ZooKeeper does not
-// store it, but draws it from a java.util.Random that is seeded with the ID and a constant.
-func sessionPassword(session int64) (password []byte) {
-	const zooKeeperSecret, multiplier, increment, mask = 0xB3415C00, 0x5DEECE66D, 0xB, 1<<48 - 1
-	seed := uint64(session) ^ zooKeeperSecret ^ multiplier
-	for range 4 {
-		seed = (seed*multiplier + increment) & mask
-		password = binary.LittleEndian.AppendUint32(password, uint32(seed>>16))
-	}
-	return password
 }

@@ -4882,6 +4882,7 @@ type CreateZnode struct {
 	TtlMs         int64                  `protobuf:"varint,9,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"` // 0: it stays
 	Quota         bool                   `protobuf:"varint,10,opt,name=quota,proto3" json:"quota,omitempty"`             // refused where it would exceed a hard limit of ZooKeeper's quotas: level 2
 	Principal     string                 `protobuf:"bytes,11,opt,name=principal,proto3" json:"principal,omitempty"`      // who writes a registration with a topic filter: level 4
+	Root          string                 `protobuf:"bytes,12,opt,name=root,proto3" json:"root,omitempty"`                // Znode.Root: level 11
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4982,6 +4983,13 @@ func (x *CreateZnode) GetQuota() bool {
 func (x *CreateZnode) GetPrincipal() string {
 	if x != nil {
 		return x.Principal
+	}
+	return ""
+}
+
+func (x *CreateZnode) GetRoot() string {
+	if x != nil {
+		return x.Root
 	}
 	return ""
 }
@@ -12002,7 +12010,7 @@ const file_state_proto_rawDesc = "" +
 	"\x03Acl\x12\x14\n" +
 	"\x05perms\x18\x01 \x01(\x05R\x05perms\x12\x16\n" +
 	"\x06scheme\x18\x02 \x01(\tR\x06scheme\x12\x0e\n" +
-	"\x02id\x18\x03 \x01(\tR\x02id\"\x9a\x02\n" +
+	"\x02id\x18\x03 \x01(\tR\x02id\"\xae\x02\n" +
 	"\vCreateZnode\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x12\n" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12\x12\n" +
@@ -12016,7 +12024,8 @@ const file_state_proto_rawDesc = "" +
 	"\x06ttl_ms\x18\t \x01(\x03R\x05ttlMs\x12\x14\n" +
 	"\x05quota\x18\n" +
 	" \x01(\bR\x05quota\x12\x1c\n" +
-	"\tprincipal\x18\v \x01(\tR\tprincipal\"w\n" +
+	"\tprincipal\x18\v \x01(\tR\tprincipal\x12\x12\n" +
+	"\x04root\x18\f \x01(\tR\x04root\"w\n" +
 	"\vDeleteZnode\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x05R\aversion\x12!\n" +

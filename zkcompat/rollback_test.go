@@ -1,0 +1,96 @@
+package zkcompat_test
+
+import (
+	"bytes"
+	"errors"
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/feature"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/zkpassword"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/zkcompat"
+)
+
+// These tests cover what the ZooKeeper port keeps for a rollback to ZooKeeper.
+
+func backendOf(t *testing.T, n *staleNode, derives func() bool) *zkcompat.StateBackend {
+	b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n, Broker: func() id.BrokerID { return 1 },
+		DerivesPasswords: derives, Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return b
+}
+
+// nodeAt returns a node that has applied a feature level.
+func nodeAt(t *testing.T, level uint32) *fakeNode {
+	n := newFakeLog(t, 1).raise(t, level).node(t, 0)
+	_, err := n.b.Sync(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return n
+}
+
+func TestPasswordsAreDerivedOnlyOnRequestAndWhenAllNodesCanVerifyThem(t *testing.T) {
+	always, never := func() bool { return true }, func() bool { return false }
+	for name, c := range map[string]struct {
+		level   uint32
+		derives func() bool
+		want    bool
+	}{
+		"migrated":     {feature.DerivedPasswords, always, true},
+		"older nodes":  {feature.DerivedPasswords - 1, always, false},
+		"finished":     {feature.DerivedPasswords, never, false},
+		"not migrated": {feature.DerivedPasswords, nil, false},
+	} {
+		n := nodeAt(t, c.level)
+		before := n.View()
+		s, err := backendOf(t, &staleNode{fakeNode: n}, c.derives).OpenSession(t.Context(), time.Minute, "h")
+		if err != nil {
+			t.Fatal(err)
+		}
+		computed := zkpassword.Of(int64(s.Session))
+		if bytes.Equal(s.Password, computed) != c.want {
+			t.Errorf("%s: the password is %x", name, s.Password)
+		}
+		for _, view := range []*state.View{nil, before} { // on a node that is current, and on one that is behind
+			for password, valid := range map[string]bool{string(s.Password): true, zkpassword.Derived: false, "0123456789abcdef": false} {
+				_, err := backendOf(t, &staleNode{n, view}, nil).AttachSession(t.Context(), s.Session, []byte(password), time.Minute, "h")
+				if errors.Is(err, zkcompat.ErrSessionGone) == valid {
+					t.Errorf("%s: resuming with %q gives %v", name, password, err)
+				}
+			}
+		}
+		_, err = n.b.AttachSession(t.Context(), s.Session, computed, time.Minute, "h")
+		if (err == nil) != c.want {
+			t.Errorf("%s: resuming with the computed password gives %v", name, err)
+		}
+	}
+}
+
+func TestTopLevelZnodesRememberTheirSideOfAChroot(t *testing.T) {
+	for name, c := range map[string]struct {
+		level   uint32
+		chroots []string
+		created string
+		stored  string
+		want    string
+	}{
+		"inside":      {feature.ZnodeRoots, []string{"/kafka"}, "/kafka/app", "/app", "/kafka"},
+		"outside":     {feature.ZnodeRoots, []string{"/kafka"}, "/app", "/app", "/"},
+		"nested":      {feature.ZnodeRoots, []string{"/kafka"}, "/kafka/consumers/g", "/consumers/g", ""},
+		"no chroot":   {feature.ZnodeRoots, nil, "/app", "/app", ""},
+		"older nodes": {feature.ZnodeRoots - 1, []string{"/kafka"}, "/kafka/app", "/app", ""},
+	} {
+		n := nodeAt(t, c.level)
+		_, addr := serve(t, n.b, func(cfg *zkcompat.Config) { cfg.Chroots = c.chroots })
+		session(t, addr).create(c.created, "", 0)
+		if z, _ := n.View().Znode(c.stored); z.Root != c.want {
+			t.Errorf("%s: the root is %q, want %q", name, z.Root, c.want)
+		}
+	}
+}
