@@ -1,8 +1,6 @@
 package log
 
 import (
-	"errors"
-	"fmt"
 	"maps"
 	"slices"
 
@@ -20,36 +18,37 @@ type Extent struct {
 
 // ReadExtent describes a log that is not open, and changes nothing. It reads only the newest segment, unless the
 // epochs file is unusable.
-func ReadExtent(fsys vfs.FS, dir string) (Extent, error) {
+func ReadExtent(fsys vfs.FS, dir string) (Extent, error) { return Cursor{}.ReadExtent(fsys, dir) }
+
+// ReadExtent is the function of that name, but does not read the cursor's segment again up to its position.
+func (c Cursor) ReadExtent(fsys vfs.FS, dir string) (Extent, error) {
 	l := unopened(fsys, dir)
-	names, err := fsys.ReadDir(dir)
+	o, err := l.outline()
 	if err != nil {
 		return Extent{}, err
 	}
-	cp, _, err := readCheckpoint(fsys, dir)
-	err = errors.Join(err, l.compaction.load())
-	if err != nil {
-		return Extent{}, err
-	}
-	e := Extent{Files: segmentFiles(names)}
+	e := Extent{Start: o.Start, Files: o.Files}
 	bases := slices.Sorted(maps.Keys(e.Files))
-	if len(bases) == 0 {
-		return e, fmt.Errorf("%s contains no log segment", dir)
-	}
-	marked, _ := markedStart(names)
-	e.Start = max(cp.start, marked, bases[0])
 	if stored, err := readEpochs(fsys, dir); err == nil {
 		bases = bases[len(bases)-1:]
 		e.Epochs = cutEpochs(stored, bases[0])
 	}
-	for _, base := range bases {
-		noteEpoch := func(_ id.Offset, _ int64, b record.Batch) error {
-			if epochs, err := addEpoch(e.Epochs, EpochStart{b.LeaderEpoch(), b.BaseOffset()}); err == nil {
-				e.Epochs = epochs
-			}
-			return nil
+	noteEpoch := func(start EpochStart) {
+		if epochs, err := addEpoch(e.Epochs, start); err == nil {
+			e.Epochs = epochs
 		}
-		end, _, err := new(Inspection).segment(l, base, e.Files[base], noteEpoch)
+	}
+	for _, base := range bases {
+		from := c.startIn(base)
+		if from.position > 0 {
+			for _, start := range c.Epochs {
+				noteEpoch(start)
+			}
+		}
+		end, _, err := new(Inspection).segment(l, base, e.Files[base], from, func(_ id.Offset, _ int64, b record.Batch) error {
+			noteEpoch(EpochStart{b.LeaderEpoch(), b.BaseOffset()})
+			return nil
+		})
 		if err != nil {
 			return e, err
 		}

@@ -26,6 +26,14 @@ type Inspection struct {
 func Inspect(
 	fsys vfs.FS, dir string, fn func(segment id.Offset, position int64, b record.Batch) error,
 ) (Inspection, error) {
+	return Cursor{}.Inspect(fsys, dir, fn)
+}
+
+// Inspect is the function of that name for the rest of the log. If the segment of the cursor's position is
+// gone, it returns vfs.ErrNotExist.
+func (c Cursor) Inspect(
+	fsys vfs.FS, dir string, fn func(segment id.Offset, position int64, b record.Batch) error,
+) (Inspection, error) {
 	var out Inspection
 	l := unopened(fsys, dir)
 	if err := l.compaction.load(); err != nil {
@@ -48,15 +56,23 @@ func Inspect(
 	}
 	out.Start = max(cp.start, bases[0])
 	out.End = bases[0]
-	if known && bases[0] > cp.start {
+	isFirstReading := c.Next == 0 // a later one need not repeat the checks of the whole log
+	if isFirstReading && known && bases[0] > cp.start {
 		out.Start = cp.start
 		out.Damaged = append(out.Damaged, &CorruptError{Dir: dir, Segment: cp.start, Offset: cp.start,
 			Cause: fmt.Errorf("%w: the log start offset is %d, but the first segment starts at %d",
 				record.ErrCorrupt, cp.start, bases[0])})
 	}
-	durable := max(cp.recovery, endWhenClosed(fsys, dir))
+	durable := cp.recovery
+	if isFirstReading {
+		durable = max(durable, endWhenClosed(fsys, dir))
+	}
+	bases, err = c.remaining(dir, bases)
+	if err != nil {
+		return out, err
+	}
 	for i, base := range bases {
-		end, torn, err := out.segment(l, base, files[base], fn)
+		end, torn, err := out.segment(l, base, files[base], c.startIn(base), fn)
 		if err != nil {
 			return out, err
 		}
@@ -104,7 +120,7 @@ func segmentFiles(names []string) map[id.Offset]string {
 
 // segment scans one segment. torn means that it stopped at a bad batch with no valid successor.
 func (out *Inspection) segment(
-	l *Log, base id.Offset, name string, fn func(id.Offset, int64, record.Batch) error,
+	l *Log, base id.Offset, name string, from scanEnd, fn func(id.Offset, int64, record.Batch) error,
 ) (end scanEnd, torn bool, err error) {
 	f, err := OpenSegment(l.files.fs, filepath.Join(l.files.dir, name))
 	if err != nil {
@@ -116,7 +132,7 @@ func (out *Inspection) segment(
 		return end, false, err
 	}
 	out.Bytes += size
-	end, err = scan(f, 0, size, base, l.compaction.holes.Load(), func(b record.Batch, at int64) error {
+	end, err = scan(f, from.position, size, from.next, l.compaction.holes.Load(), func(b record.Batch, at int64) error {
 		out.Batches++
 		if fn == nil {
 			return nil
