@@ -33,6 +33,23 @@ func (p Position) commonEnd(other Position) id.Offset {
 	return 0
 }
 
+// Extends reports whether p has all records of other, and more.
+func (p Position) Extends(other Position) bool {
+	return p.End > other.End && p.commonEnd(other) == other.End
+}
+
+// LastEpoch is the leader epoch of the last record, or -1.
+func (p Position) LastEpoch() id.LeaderEpoch { return p.epochAt(p.End) }
+
+func (p Position) epochAt(offset id.Offset) id.LeaderEpoch {
+	for _, e := range slices.Backward(p.Epochs) {
+		if e.Start <= offset {
+			return e.Epoch
+		}
+	}
+	return -1
+}
+
 func (p Position) epochEnd(i int) id.Offset {
 	if i+1 < len(p.Epochs) {
 		return p.Epochs[i+1].Start
@@ -80,6 +97,8 @@ type ExportOptions struct {
 	DryRun bool
 	// Staying has the paths of Kafka's replicas that remain beside the export. They keep their checkpoints.
 	Staying []string
+	// BytesPerSecond limits the reads, unless it is 0.
+	BytesPerSecond int64
 	// Progress, unless nil, receives byte counts. Calls are frequent and never concurrent.
 	Progress func(done, total int64)
 }
@@ -108,25 +127,43 @@ func Export(ctx context.Context, logDir string, replicas []ExportReplica, genera
 		}
 		defer func() { err = errors.Join(err, fsys.Close()) }()
 	}
-	progress := &meter{report: opts.Progress}
+	progress := &meter{report: opts.Progress, bytesPerSecond: opts.BytesPerSecond}
 	for _, r := range replicas {
 		progress.total += segmentBytes(r.Path)
 	}
+	results, err = export(ctx, fsys, logDir, replicas, generated, opts, func(ctx context.Context, r ExportReplica) (e *logExport, err error) {
+		for range maxAttempts { // during a dry run the node may be running, and deleting or compacting segments
+			e = r.newExport(fsys, logDir)
+			before, _ := readNames(r.Path)
+			err = e.replica(ctx, r, progress)
+			after, _ := readNames(r.Path)
+			changedByNode := opts.DryRun && !slices.Equal(before, after)
+			if err == nil || !changedByNode {
+				break
+			}
+			e.writer.abandon()
+		}
+		return e, err
+	})
+	if err == nil {
+		progress.advance(progress.total)
+	}
+	return results, err
+}
+
+func (r ExportReplica) newExport(fsys *vfs.Deferred, logDir string) *logExport {
+	return newLogExport(fsys, logDir, id.TopicPartition{Topic: r.Topic, Partition: r.Partition}, r.TopicID, r.Format)
+}
+
+// export completes a log directory, with a function that exports one replica.
+func export(ctx context.Context, fsys *vfs.Deferred, logDir string, replicas []ExportReplica, generated []GeneratedLog, opts ExportOptions,
+	exportReplica func(context.Context, ExportReplica) (*logExport, error),
+) (results []Exported, err error) {
 	results = make([]Exported, len(replicas)+len(generated))
 	err = parallel.For(ctx, len(results), workers, func(ctx context.Context, i int) (err error) {
 		var e *logExport
 		if i < len(replicas) {
-			r := replicas[i]
-			for range maxAttempts { // during a dry run the node may be running, and deleting or compacting segments
-				e = newLogExport(fsys, logDir, id.TopicPartition{Topic: r.Topic, Partition: r.Partition}, r.TopicID, r.Format)
-				before, _ := readNames(r.Path)
-				err = e.replica(ctx, r, progress)
-				after, _ := readNames(r.Path)
-				changedByNode := opts.DryRun && !slices.Equal(before, after)
-				if err == nil || !changedByNode {
-					break
-				}
-			}
+			e, err = exportReplica(ctx, replicas[i])
 		} else {
 			g := generated[i-len(replicas)]
 			e = newLogExport(fsys, logDir, id.TopicPartition{Topic: g.Topic, Partition: g.Partition}, g.TopicID, g.Format)
@@ -142,7 +179,6 @@ func Export(ctx context.Context, logDir string, replicas []ExportReplica, genera
 	if err != nil {
 		return nil, err
 	}
-	progress.advance(progress.total)
 	if opts.DryRun {
 		return results, nil
 	}

@@ -13,8 +13,6 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/vfs"
-	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
@@ -44,13 +42,13 @@ type StoppedLog struct {
 	Position
 	dir   string
 	files map[id.Offset]string
+	marks []mark // spare Chunk the reading of a segment from its beginning
 }
 
 // ReadStoppedLog loads the offset range, leader epochs and segment names of the log in dir. It
 // normally scans only the newest segment.
 func ReadStoppedLog(dir string) (*StoppedLog, error) {
-	e, err := log.ReadExtent(vfs.OS(), dir)
-	return &StoppedLog{Position{e.Start, e.End, e.Epochs}, dir, e.Files}, err
+	return new(tail).readStopped(dir)
 }
 
 // Chunk returns verified batches for a replica that lacks them. Calls may be concurrent.
@@ -82,6 +80,11 @@ func (l *StoppedLog) chunkOf(s sourceSegment, from Place) (c Chunk, err error) {
 	}
 	defer func() { _ = f.Close() }()
 	r, at := newReader(), cursor{Offset: s.base}
+	for _, m := range l.marks {
+		if m.segment == s.base && m.Offset <= from.Offset && m.validIn(f) {
+			at = m.cursor
+		}
+	}
 	if from.Segment == s.base && from.Position > 0 {
 		at = cursor{Offset: from.Offset, Position: from.Position}
 	}

@@ -37,7 +37,7 @@ func newLogExport(fsys *vfs.Deferred, logDir string, tp id.TopicPartition, topic
 		topicID = id.TopicID{}
 	}
 	return &logExport{format: format, topicID: topicID, codecs: record.NewCodecs(0), result: Exported{Topic: tp.Topic, Partition: tp.Partition},
-		writer:  &kafkaWriter{fs: fsys, dir: filepath.Join(logDir, replicaName(tp)), open: openTransactions{}, producers: producerState{}},
+		writer:  &kafkaWriter{fs: fsys, dir: filepath.Join(logDir, replicaName(tp)), reserve: WhileStopped, open: openTransactions{}, producers: producerState{}},
 		aborted: map[int64][]abortedTransaction{}, undecided: openTransactions{}}
 }
 
@@ -48,14 +48,7 @@ func (e *logExport) replica(ctx context.Context, r ExportReplica, progress *mete
 			return err
 		}
 	}
-	e.result.Start, e.result.End, e.ownEnd = own.Start, own.End, own.End
-	if r.Leader != nil {
-		e.limitTo(own.commonEnd(*r.Leader), r.Leader)
-	}
-	epochs := own.Epochs
-	if r.Fetch != nil {
-		e.result.End, epochs = r.Leader.End, r.Leader.Epochs
-	}
+	epochs := e.delimit(r, own.Position)
 	if e.format.Magic < 2 {
 		if err := e.findUncommitted(ctx, r); err != nil {
 			return err
@@ -66,24 +59,53 @@ func (e *logExport) replica(ctx context.Context, r ExportReplica, progress *mete
 		active = max(active, base)
 	}
 	err = e.eachBatch(ctx, r.Path, func(segment id.Offset, b record.Batch) error {
-		progress.advance(int64(len(b)))
-		if segment != current {
+		err := progress.read(ctx, int64(len(b)))
+		if err == nil && segment != current {
 			current = segment
-			err := e.beginSegment(r, segment, own.files[segment], segment == active, b)
-			if err != nil {
-				return err
-			}
+			err = e.beginSegment(r, segment, own.files[segment], segment != active, b)
+		}
+		if err != nil {
+			return err
 		}
 		return e.addOwn(b)
 	})
 	e.closeOriginal()
-	if err == nil {
-		err = e.catchUp(ctx, r)
+	if err != nil {
+		return err
 	}
+	return e.complete(ctx, r, epochs)
+}
+
+// delimit sets the offsets of the export, and returns its leader epochs.
+func (e *logExport) delimit(r ExportReplica, own Position) []log.EpochStart {
+	e.result.Start, e.result.End, e.ownEnd = own.Start, own.End, own.End
+	if r.Leader != nil {
+		e.limitTo(own.commonEnd(*r.Leader), r.Leader)
+	}
+	if r.Fetch == nil {
+		return own.Epochs
+	}
+	e.result.End = r.Leader.End
+	return r.Leader.Epochs
+}
+
+// complete follows the replica's own batches.
+func (e *logExport) complete(ctx context.Context, r ExportReplica, epochs []log.EpochStart) error {
+	err := e.catchUp(ctx, r)
 	if err != nil {
 		return err
 	}
 	return e.close(epochs)
+}
+
+// suspend writes what has been converted, and frees the buffers until more follows.
+func (e *logExport) suspend() error {
+	e.codecs = record.NewCodecs(0)
+	e.buffer = nil
+	if o := e.original; o != nil {
+		e.original = &originalSegment{file: o.file, read: o.read, own: o.own}
+	}
+	return e.writer.suspend()
 }
 
 // segmentBase accounts for releases before 0.11, which take the log start offset from the first file name.
@@ -121,29 +143,36 @@ func (e *logExport) eachBatch(ctx context.Context, dir string, fn func(segment i
 		}
 		return fn(segment, b)
 	})
-	if err == nil && len(found.Damaged) > 0 && !found.Torn {
-		return fmt.Errorf("%w; start the cluster so that it restores the segment from another replica, then try again", found.Damaged[0])
+	return cmp.Or(err, damageIn(found))
+}
+
+// damageIn ignores a torn tail, which the node would truncate.
+func damageIn(found log.Inspection) error {
+	if len(found.Damaged) == 0 || found.Torn {
+		return nil
 	}
-	return err
+	return fmt.Errorf("%w; let the running cluster restore the segment from another replica, then try again", found.Damaged[0])
 }
 
 // findUncommitted finds the aborted and open transactions. In a format without markers their
 // records would appear committed.
 func (e *logExport) findUncommitted(ctx context.Context, r ExportReplica) error {
-	note := func(_ id.Offset, b record.Batch) error {
-		if t, aborted := e.undecided.update(b); aborted {
-			e.aborted[b.ProducerID()] = append(e.aborted[b.ProducerID()], t)
-		}
-		return nil
-	}
-	err := e.eachBatch(ctx, r.Path, note)
+	err := e.eachBatch(ctx, r.Path, func(_ id.Offset, b record.Batch) error { return e.noteOutcome(b) })
 	if err == nil {
-		err = e.eachFetched(ctx, r, func(c Chunk, b record.Batch) error { return note(c.Next.Segment, b) })
+		err = e.eachFetched(ctx, r, func(_ Chunk, b record.Batch) error { return e.noteOutcome(b) })
 	}
 	if r.Leader != nil && e.result.End < r.Leader.End { // only the leader knows how the open ones ended
 		e.limitTo(e.undecided.stableOffset(e.result.End), r.Leader)
 	}
 	return err
+}
+
+// noteOutcome must see a transaction's marker before its records are added. It never fails.
+func (e *logExport) noteOutcome(b record.Batch) error {
+	if t, aborted := e.undecided.update(b); aborted {
+		e.aborted[b.ProducerID()] = append(e.aborted[b.ProducerID()], t)
+	}
+	return nil
 }
 
 // generatedBatchBytes keeps generated batches far below Kafka's size limits.

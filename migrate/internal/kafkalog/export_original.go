@@ -23,7 +23,8 @@ import (
 // originalSegment reads the entries of such a file.
 type originalSegment struct {
 	file *os.File
-	in   *bufio.Reader
+	read int64         // bytes of the entries so far
+	in   *bufio.Reader // nil until it is needed
 	// own means that the log converts its batches from this file, so their content needs no comparison.
 	own              bool
 	entry, converted []byte
@@ -31,6 +32,9 @@ type originalSegment struct {
 
 // next returns the next entry and its format if it has exactly the records of b, and otherwise nil.
 func (o *originalSegment) next(b record.Batch, codecs *record.Codecs) (entry []byte, magic int8) {
+	if o.in == nil {
+		o.in = bufio.NewReaderSize(io.NewSectionReader(o.file, o.read, math.MaxInt64-o.read), bufferSize/4)
+	}
 	prefix, _ := o.in.Peek(entryPrefixSize) // record.Peek rejects a short one
 	size, magic, err := record.Peek(prefix)
 	if err != nil || size > maxEntrySize {
@@ -38,6 +42,7 @@ func (o *originalSegment) next(b record.Batch, codecs *record.Codecs) (entry []b
 	}
 	o.entry = slices.Grow(o.entry[:0], int(size))[:size]
 	_, err = io.ReadFull(o.in, o.entry)
+	o.read += size
 	offset := b.LastOffset()
 	if magic == 2 {
 		offset = b.BaseOffset()
@@ -56,7 +61,7 @@ func (o *originalSegment) next(b record.Batch, codecs *record.Codecs) (entry []b
 }
 
 // beginSegment prepares the writer for one of the replica's own segments, whose first exported batch is first.
-func (e *logExport) beginSegment(r ExportReplica, base id.Offset, name string, active bool, first record.Batch) error {
+func (e *logExport) beginSegment(r ExportReplica, base id.Offset, name string, mayLink bool, first record.Batch) error {
 	path := filepath.Join(r.Path, name)
 	info, err := os.Stat(path)
 	if err != nil {
@@ -77,7 +82,7 @@ func (e *logExport) beginSegment(r ExportReplica, base id.Offset, name string, a
 		e.openOriginal(filepath.Join(r.Adopted, name), false)
 	}
 	if e.original == nil {
-		return e.writer.roll(e.segmentBase(base), path, e.format.Magic == 2 && !active && !mapped)
+		return e.writer.roll(e.segmentBase(base), path, e.format.Magic == 2 && mayLink && !mapped)
 	}
 	err = e.writer.roll(e.segmentBase(base), e.original.file.Name(), true)
 	if err == nil {
@@ -99,7 +104,7 @@ func (e *logExport) openOriginal(path string, own bool) {
 	}
 	f, err := os.Open(path)
 	if err == nil {
-		e.original = &originalSegment{file: f, in: bufio.NewReaderSize(f, bufferSize/4), own: own}
+		e.original = &originalSegment{file: f, own: own}
 	}
 }
 

@@ -21,10 +21,14 @@ import (
 // indexInterval is Kafka's default for index.interval.bytes.
 const indexInterval = 4096
 
+// outputBufferSize is small because most files that a pause creates are empty.
+const outputBufferSize = 64 << 10
+
 // kafkaWriter writes a partition directory for Kafka, in any message format.
 type kafkaWriter struct {
 	fs        *vfs.Deferred // nil for a dry run
 	dir       string
+	reserve   Reserve
 	open      openTransactions
 	producers producerState
 	segment   *kafkaSegment
@@ -39,15 +43,41 @@ type kafkaSegment struct {
 	source     string // the file that the records come from, if any
 	sourceInfo fs.FileInfo
 	modTime    time.Time // zero for the time of the export
-	// linking means that the content so far equals the beginning of source, and has not been written.
-	linking bool
-	file    vfs.File
-	output  *bufio.Writer
+	// linkable, unless nil, is the open source. The content so far equals its beginning, and has not been
+	// written. It stays open because a running node may delete or replace the file.
+	linkable *os.File
+	file     vfs.File // nil while linkable is not, and between two rounds of a Following
+	output   *bufio.Writer
 
-	index, timeIndex, txnIndex     []byte
+	index, timeIndex               indexFile
+	txnIndex                       []byte
 	indexedPosition                int64
 	maxTimestamp, indexedTimestamp int64
 	maxTimestampOffset             id.Offset
+}
+
+// indexFile is an index whose entries are written in steps.
+type indexFile struct {
+	created bool
+	written int64
+	pending []byte
+}
+
+func (f *indexFile) size() int64 { return f.written + int64(len(f.pending)) }
+
+func (f *indexFile) add(fields ...uint32) {
+	for _, field := range fields {
+		f.pending = binary.BigEndian.AppendUint32(f.pending, field)
+	}
+}
+
+func (f *indexFile) flush(fsys vfs.FS, path string) error {
+	if f.created && len(f.pending) == 0 {
+		return nil
+	}
+	err := vfs.WriteTail(fsys, path, f.written, f.pending)
+	*f = indexFile{created: true, written: f.size()}
+	return err
 }
 
 func (w *kafkaWriter) path(suffix string) string {
@@ -65,40 +95,82 @@ func (w *kafkaWriter) roll(base id.Offset, source string, link bool) (err error)
 	if err != nil {
 		return err
 	}
-	w.segment = &kafkaSegment{base: base, source: source, linking: true, maxTimestamp: record.NoTimestamp, indexedTimestamp: record.NoTimestamp}
+	s := &kafkaSegment{base: base, source: source, maxTimestamp: record.NoTimestamp, indexedTimestamp: record.NoTimestamp}
+	w.segment = s
 	if source != "" {
-		if w.segment.sourceInfo, err = os.Stat(source); err == nil {
-			w.segment.modTime = w.segment.sourceInfo.ModTime()
+		s.sourceInfo, err = os.Stat(source)
+		if err != nil {
+			return err
 		}
+		s.modTime = s.sourceInfo.ModTime()
 	}
-	if err != nil || link {
+	if link {
+		s.linkable, err = os.Open(source)
 		return err
 	}
-	return w.stopLinking()
+	return w.openOutput(0)
+}
+
+// openOutput opens the segment's own file for writing at a position, unless it is open.
+func (w *kafkaWriter) openOutput(position int64) (err error) {
+	s := w.segment
+	if w.fs == nil || s.file != nil {
+		return nil
+	}
+	open := w.fs.OpenRW
+	if position == 0 {
+		open = w.fs.Create
+	}
+	s.file, err = open(w.path(".log"))
+	if err == nil {
+		s.output = bufio.NewWriterSize(spaceGuard{vfs.NewWriter(s.file, position), w.dir, w.reserve}, outputBufferSize)
+	}
+	return err
+}
+
+func (s *kafkaSegment) closeOutput() error {
+	if s.file == nil {
+		return nil
+	}
+	err := errors.Join(s.output.Flush(), s.file.Sync(), s.file.Close())
+	s.file, s.output = nil, nil
+	return err
+}
+
+func (s *kafkaSegment) closeLinkable() {
+	if s.linkable != nil {
+		_ = s.linkable.Close() // it was only read
+		s.linkable = nil
+	}
 }
 
 // stopLinking gives the segment a file of its own, with the content so far.
-func (w *kafkaWriter) stopLinking() (err error) {
+func (w *kafkaWriter) stopLinking() error {
 	s := w.segment
-	if !s.linking {
+	if s.linkable == nil {
 		return nil
 	}
-	if s.linking = false; w.fs == nil {
-		return nil
-	}
-	if s.file, err = w.fs.Create(w.path(".log")); err != nil {
+	defer s.closeLinkable()
+	err := w.openOutput(0)
+	if err != nil || w.fs == nil {
 		return err
 	}
-	s.output = bufio.NewWriterSize(spaceGuard{vfs.NewWriter(s.file, 0), w.dir, WhileStopped}, bufferSize/4)
-	if s.size == 0 {
+	_, err = io.CopyN(s.output, s.linkable, s.size)
+	return err
+}
+
+// suspend writes what the current segment has so far, and frees its buffers.
+func (w *kafkaWriter) suspend() error {
+	if w.segment == nil {
 		return nil
 	}
-	source, err := os.Open(s.source)
-	if err != nil {
-		return err
-	}
-	_, err = io.CopyN(s.output, source, s.size)
-	return errors.Join(err, source.Close())
+	return errors.Join(w.segment.closeOutput(), w.flushIndexes())
+}
+
+// flushIndexes always creates the time index. Releases before 0.10.1 ignore it, and later ones recover
+// every segment that lacks it.
+func (w *kafkaWriter) flushIndexes() error {
+	return errors.Join(w.segment.index.flush(w.fs, w.path(".index")), w.segment.timeIndex.flush(w.fs, w.path(".timeindex")))
 }
 
 func (w *kafkaWriter) appendBatch(b record.Batch) error {
@@ -132,51 +204,80 @@ func (w *kafkaWriter) append(entries []byte, first, indexed id.Offset, timestamp
 		s.maxTimestamp, s.maxTimestampOffset = timestamp, indexed
 	}
 	if s.size-s.indexedPosition > indexInterval {
-		s.index = binary.BigEndian.AppendUint32(s.index, uint32(indexed-s.base))
-		s.index = binary.BigEndian.AppendUint32(s.index, uint32(s.size))
+		s.index.add(uint32(indexed-s.base), uint32(s.size))
 		s.indexedPosition = s.size
 		s.indexTimestamp()
 	}
+	position := s.size
 	s.size += int64(len(entries))
-	if s.output == nil {
+	if s.linkable != nil || w.fs == nil {
 		return nil
 	}
-	_, err := s.output.Write(entries)
+	err := w.openOutput(position)
+	if err == nil {
+		_, err = s.output.Write(entries)
+	}
 	return err
 }
 
 func (s *kafkaSegment) indexTimestamp() {
 	if s.maxTimestamp > s.indexedTimestamp {
-		s.timeIndex = binary.BigEndian.AppendUint64(s.timeIndex, uint64(s.maxTimestamp))
-		s.timeIndex = binary.BigEndian.AppendUint32(s.timeIndex, uint32(s.maxTimestampOffset-s.base))
+		s.timeIndex.add(uint32(s.maxTimestamp>>32), uint32(s.maxTimestamp), uint32(s.maxTimestampOffset-s.base))
 		s.indexedTimestamp = s.maxTimestamp
 	}
 }
 
 func (w *kafkaWriter) seal() error {
 	s := w.segment
-	linked := s.linking && s.size == s.sourceInfo.Size() && (w.fs == nil || os.Link(s.source, w.path(".log")) == nil)
-	if !linked {
-		if err := w.finishCopy(); err != nil {
-			return err
-		}
+	linked, err := w.link()
+	if err == nil && !linked {
+		err = w.finishCopy()
 	}
-	overhead := int64(len(s.index)+len(s.timeIndex)+len(s.txnIndex)) + segmentOverhead/2
+	s.closeLinkable()
+	if err != nil {
+		return err
+	}
+	overhead := s.index.size() + s.timeIndex.size() + int64(len(s.txnIndex)) + segmentOverhead/2
 	if w.overhead += overhead; w.fs == nil {
 		return nil
 	}
-	if err := Reserve(WhileStopped).Require(w.dir, overhead); err != nil {
+	if err := w.reserve.Require(w.dir, overhead); err != nil {
 		return err
 	}
 	s.indexTimestamp()
-	err := vfs.WriteTail(w.fs, w.path(".index"), 0, s.index)
-	if err == nil { // releases before 0.10.1 ignore it; later ones recover every segment that lacks it
-		err = vfs.WriteTail(w.fs, w.path(".timeindex"), 0, s.timeIndex)
-	}
+	err = w.flushIndexes()
 	if err == nil && len(s.txnIndex) > 0 {
 		err = vfs.WriteTail(w.fs, w.path(".txnindex"), 0, s.txnIndex)
 	}
 	return err
+}
+
+// link makes the segment a hard link to its source, if it has all of that file and the name still denotes it.
+func (w *kafkaWriter) link() (linked bool, err error) {
+	s := w.segment
+	if s.linkable == nil {
+		return false, nil
+	}
+	source, err := s.linkable.Stat()
+	if err != nil || source.Size() != s.size {
+		return false, err
+	}
+	if w.fs == nil {
+		return true, nil
+	}
+	err = os.Link(s.source, w.path(".log"))
+	if err != nil { // a copy serves as well
+		return false, nil
+	}
+	target, err := os.Stat(w.path(".log"))
+	if err != nil || !os.SameFile(source, target) {
+		return false, errors.Join(err, os.Remove(w.path(".log")))
+	}
+	f, err := w.fs.Open(w.path(".log"))
+	if err != nil {
+		return false, err
+	}
+	return true, errors.Join(f.Sync(), f.Close()) // a node that was killed has not synced its active segment
 }
 
 func (w *kafkaWriter) finishCopy() error {
@@ -185,8 +286,8 @@ func (w *kafkaWriter) finishCopy() error {
 	if err := w.stopLinking(); err != nil || w.fs == nil {
 		return err
 	}
-	err := errors.Join(s.output.Flush(), s.file.Sync(), s.file.Close())
-	if s.file = nil; err != nil || s.modTime.IsZero() {
+	err := s.closeOutput()
+	if err != nil || s.modTime.IsZero() {
 		return err
 	}
 	return os.Chtimes(w.path(".log"), time.Time{}, s.modTime)
@@ -223,9 +324,13 @@ func (w *kafkaWriter) close(end id.Offset, epochs []log.EpochStart, topicID id.T
 	return w.fs.SyncDir(w.dir)
 }
 
-// abandon closes the file of an unfinished segment.
+// abandon closes the files of an unfinished segment.
 func (w *kafkaWriter) abandon() {
-	if w.segment != nil && w.segment.file != nil {
+	if w.segment == nil {
+		return
+	}
+	w.segment.closeLinkable()
+	if w.segment.file != nil {
 		_ = w.segment.file.Close()
 	}
 }
