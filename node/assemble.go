@@ -157,6 +157,7 @@ func (n *node) assembleServing(disks []partition.Dir) (err error) {
 	n.zkState, err = zkcompat.NewStateBackend(zkcompat.StateConfig{
 		Proposer: n.proposer, Views: n.raft, Coordinator: n.client, Broker: n.life.BrokerID, KeepTopics: !cfg.Topics.Delete, EnforceQuotas: cfg.ZooKeeperQuotas, MaxZnodeBytes: cfg.ZooKeeperMaxBytes, MaxMetadataBytes: cfg.Topics.MaxMetadataBytes,
 		CheckSetting: n.checkZnodeSetting, CheckConfig: broker.CheckZnodeConfig, CatchUp: n.proposer.CatchUp, Log: log.With("component", "zkcompat"),
+		DerivesPasswords: n.derivesSessionPasswords,
 	})
 	if err != nil {
 		return err

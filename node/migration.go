@@ -89,6 +89,11 @@ func (n *node) sessionsAwaitingPorts() (sessions []id.SessionID) {
 	return sessions
 }
 
+// derivesSessionPasswords reports whether new ZooKeeper sessions must be able to survive a rollback.
+func (n *node) derivesSessionPasswords() bool {
+	return n.cfg.ZooKeeperPredictablePasswords && n.migration != nil && n.migration.RollbackKeepsSessions()
+}
+
 // watchOldFiles measures Kafka's files for `cluster doctor`.
 func (n *node) watchOldFiles(ctx context.Context) error {
 	if n.migration != nil && n.life.Await(ctx, n.life.Served) == nil {

@@ -49,16 +49,6 @@ that run only ZooKeeper, run it and start the node first. The client ports open 
 With --zookeeper-files, or if ZooKeeper is still running, the command works alone. A running ZooKeeper's sessions and later writes are
 not migrated, and the command names the applications that this affects.`
 
-const rollbackHelp = `Return to Kafka with the records, topics and offsets written since the switch.
-
-Stop and disable barnabas on all hosts, and start ZooKeeper. Run this on all brokers at the same time: they wait for each other. Start Kafka when
-it has succeeded everywhere. On a host where barnabas has never started, it only deletes the import.
-
-Nothing is changed until every broker has exported its logs. Only this command removes the fence that keeps Kafka from starting. It refuses
-if Kafka has run without that fence since the switch.
-
---dry-run also works while barnabas serves. It lists what the old release cannot hold and which clients need a restart.`
-
 const finishHelp = `Delete Kafka's files on this host, after which no rollback is possible. The node can keep running, and starts with the same command.
 Files that were not migrated are kept and listed.
 
@@ -138,35 +128,6 @@ func migrateAdopt() *cobra.Command {
 	s.Long = adoptHelp
 	s.importFlags()
 	return s.runs(func(h *migrate.Host) error { return s.print(h.Adopt(s.Context())) })
-}
-
-func migrateRollback() *cobra.Command {
-	s := newMigrateStep("rollback", "Return to Kafka with everything written since the switch", " --dry-run", "")
-	s.Long, s.asNode = rollbackHelp, true
-	s.sourceFlags()
-	dryRun := s.Flags().Bool("dry-run", false, "report what would be lost, and change nothing")
-	discard := s.Flags().Bool("discard", false, "keep Kafka's own files, without what was written to barnabas")
-	s.Flags().BoolVar(&s.yes, "yes", false, "do not ask before --discard or --overwrite-kafka")
-	s.Flags().BoolVar(&s.options.OverwriteKafka, "overwrite-kafka", false, "keep barnabas's state although Kafka has run since the switch")
-	s.MarkFlagsMutuallyExclusive("overwrite-kafka", "discard")
-	s.MarkFlagsMutuallyExclusive("dry-run", "discard")
-	return s.runs(func(h *migrate.Host) error {
-		switch {
-		case *discard:
-			return s.print(h.Discard(s.confirm))
-		case *dryRun:
-			report, err := h.PreviewRollback(s.Context())
-			if err = s.print(report, err); err != nil {
-				return err
-			}
-			return report.Findings.Err()
-		case h.OverwriteKafka:
-			if err := s.confirm("The records, offsets and topics that were written to Kafka since the switch will be replaced by barnabas's."); err != nil {
-				return err
-			}
-		}
-		return s.print(h.Rollback(s.Context()))
-	})
 }
 
 func migrateFinish() *cobra.Command {

@@ -35,11 +35,9 @@ func migrateSwitch() *cobra.Command {
 	f := s.Flags()
 	f.DurationVar(&o.MaxPause, "max-pause", 8*time.Second, "return to Kafka after this pause; beyond replica.lag.time.max.ms, Kafka then shrinks its ISRs")
 	f.DurationVar(&o.Wait, "wait", 30*time.Minute, "how long to wait for the other hosts before the pause")
-	f.IntVar(&o.Port, "port", 7945, "port that the broker with the lowest ID opens for the other hosts")
-	f.StringVar(&o.StateDir, "state-dir", "/var/lib/barnabas-switch", "directory for the state of the switch, which must survive a reboot")
+	s.agentFlags(&o)
 	s.supervisorFlags(&o)
 	f.BoolVar(&o.SkipRehearsal, "skip-rehearsal", false, "do not read the import back or try the unit, for example after \"migrate rehearse\"")
-	f.StringVar(&o.Resolve, "resolve", "", "decide in place of a lost broker: commit or abort")
 	f.BoolVar(&s.yes, "yes", false, "do not ask for confirmation")
 	rate := f.String("rate", "100MiB", "maximum bytes to read per second while Kafka serves; 0 is unlimited")
 	clientFile := f.String("command-config", "", "Kafka client properties file of a super user, for the verification")
@@ -55,10 +53,7 @@ func migrateSwitch() *cobra.Command {
 			defer s.progress.clear()
 			return h.SwitchStep(s.Context(), *step, bytesPerSecond, o.MaxPause, s.OutOrStdout())
 		}
-		o.Flags = []string{"--config", s.file, "--rate", *rate, "--zookeeper-config", s.zooKeeperConfig, "--zookeeper-auth", s.zooKeeperAuth}
-		for _, pair := range s.overrides {
-			o.Flags = append(o.Flags, "--override", pair)
-		}
+		o.Flags = s.stepFlags(*rate)
 		return s.switchAndVerify(h, o, *clientFile)
 	}).RunE
 	s.RunE = func(cmd *cobra.Command, args []string) error {
@@ -82,11 +77,28 @@ func (s *migrateStep) supervisorFlags(o *migrate.SwitchOptions) {
 	f.StringVar(&o.Node.Start, "node-start", "", "shell command that starts barnabas during the pause, in place of --unit")
 }
 
+// agentFlags are those that a switch and a rollback share with the same meaning.
+func (s *migrateStep) agentFlags(o *migrate.SwitchOptions) {
+	f := s.Flags()
+	f.IntVar(&o.Port, "port", 7945, "port that the broker with the lowest ID opens for the other hosts")
+	f.StringVar(&o.StateDir, "state-dir", "/var/lib/barnabas-switch", "directory for the state of the switch and the rollback, which must survive a reboot")
+	f.StringVar(&o.Resolve, "resolve", "", "decide in place of a lost broker: commit or abort")
+}
+
+// stepFlags lets the agent's steps reach the same configuration and ensemble.
+func (s *migrateStep) stepFlags(rate string) []string {
+	flags := []string{"--config", s.file, "--rate", rate, "--zookeeper-config", s.zooKeeperConfig, "--zookeeper-auth", s.zooKeeperAuth}
+	for _, pair := range s.overrides {
+		flags = append(flags, "--override", pair)
+	}
+	return flags
+}
+
 // applySupervisor validates supervisorFlags, and lets --node-start replace the default unit.
 func (s *migrateStep) applySupervisor(h *migrate.Host, o migrate.SwitchOptions) error {
 	for name, commands := range map[string]struct{ Stop, Start string }{"kafka": o.Kafka, "zookeeper": o.ZooKeeper, "node": o.Node} {
 		if (commands.Stop == "") != (commands.Start == "") {
-			return fmt.Errorf("pass both --%s-stop and --%[1]s-start, because a switch must be able to abort", name)
+			return fmt.Errorf("pass both --%s-stop and --%[1]s-start, because a failed start is followed by a stop", name)
 		}
 	}
 	if o.Node.Start == "" {

@@ -121,6 +121,8 @@ type Config struct {
 	ZooKeeperWords []string
 	// ZooKeeperQuotas is zookeeper.enforceQuota.
 	ZooKeeperQuotas bool
+	// ZooKeeperPredictablePasswords is zookeeper.predictable.passwords.
+	ZooKeeperPredictablePasswords bool
 	// ZooKeeperSkipACL and ZooKeeperReadOnly are zookeeper.skipACL and readonlymode.enabled.
 	ZooKeeperSkipACL, ZooKeeperReadOnly bool
 	// ZooKeeperSuperDigest is the digest identity that bypasses znode ACLs.

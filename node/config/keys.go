@@ -169,6 +169,7 @@ var fileOnlySpecs = []spec{
 	{name: "zookeeper.sasl.jaas.config", kind: kText, help: "Login modules for SASL authentication on the ZooKeeper port: DigestLoginModule with user_NAME options, Krb5LoginModule, or both. Overrides the Server section of the JAAS file."},
 	{name: "zookeeper.set.acl", kind: kBool, added: true, help: "Require ZooKeeper clients to authenticate before they read credentials or change Kafka's znodes outside /consumers. Defaults to true if every Kafka listener requires authentication."},
 	{name: "zookeeper.sasl.required", kind: kBool, def: "false", help: "Reject ZooKeeper clients that do not authenticate with SASL (sessionRequireClientSASLAuth)."},
+	{name: "zookeeper.predictable.passwords", kind: kBool, def: "true", added: true, help: "On a migrated node, until migrate finish, give new ZooKeeper sessions the passwords that ZooKeeper would. Anyone can compute those from the session ID, but only such sessions survive a rollback. Other nodes always use random passwords."},
 	{name: "zookeeper.min.session.timeout.ms", kind: kMillis, def: "4000", min: 1, max: maxInt32, help: "Minimum session timeout granted to a ZooKeeper client (minSessionTimeout)."},
 	{name: "zookeeper.max.session.timeout.ms", kind: kMillis, def: "40000", min: 1, max: maxInt32, help: "Maximum session timeout granted to a ZooKeeper client (maxSessionTimeout)."},
 	{name: "admin.port", kind: kInt, def: "8080", min: -1, max: 65535, help: "HTTP port for the web console, health checks, metrics and the admin API. -1 disables it."},

@@ -68,6 +68,7 @@ func (h *Host) CheckFor(ctx context.Context, o SwitchOptions) (*CheckReport, err
 		r.Expired = h.previewRetention(ctx, in, &r.Findings)
 	}
 	r.Takeover = h.takeoverReport(p)
+	h.warnOfPredictablePasswords(p, &r.Findings)
 	h.checkMonitoring(in, &r.Findings)
 	h.checkUnit(unitDirs, &r.Findings, r.Findings.warn)
 	r.DowntimeSeconds = int(downtime.Seconds())
@@ -75,6 +76,13 @@ func (h *Host) CheckFor(ctx context.Context, o SwitchOptions) (*CheckReport, err
 	canSwitch := h.checkSwitch(ctx, in, o, &r.Findings)
 	r.Steps = h.remainingSteps(ctx, p, canSwitch)
 	return r, ctx.Err()
+}
+
+func (h *Host) warnOfPredictablePasswords(p plan, findings *Findings) {
+	if p.KeepsSessions && h.hasZooKeeper(p) && h.Config.ZooKeeperPredictablePasswords {
+		findings.warn("to decline, pass --override zookeeper.predictable.passwords=false to `migrate prepare`",
+			"until `migrate finish`, a session's password can be computed from its ID, as in ZooKeeper, so that sessions survive a rollback")
+	}
 }
 
 // reportWhile reports an activity of unknown length until stop is called.

@@ -37,7 +37,9 @@ type exchange[Offer, Value any] struct {
 	port  *cluster.Cluster
 	self  id.BrokerID
 	peers map[id.BrokerID]string // includes self
-	file  string                 // of the decision; empty if it need not outlive the process
+	// followers are peers that cannot decide, whatever their IDs.
+	followers []id.BrokerID
+	file      string // of the decision; empty if it need not outlive the process
 
 	decide  func(ctx context.Context, offer func(id.BrokerID) (*Offer, error)) (*Value, error)
 	waiting func(reason string)
@@ -71,6 +73,10 @@ var (
 )
 
 func (x *exchange[O, V]) participants() []id.BrokerID { return slices.Sorted(maps.Keys(x.peers)) }
+
+func (x *exchange[O, V]) coordinator() id.BrokerID {
+	return slices.DeleteFunc(x.participants(), func(b id.BrokerID) bool { return slices.Contains(x.followers, b) })[0]
+}
 
 // register serves the other brokers. A node may have been stopped for longer than its certificate lasts.
 func (x *exchange[O, V]) register() {
@@ -168,7 +174,7 @@ func (x *exchange[O, V]) agree(ctx context.Context, offer *O, token string) (*V,
 	}
 	x.update(func() { x.offer, x.token = packed, token })
 	defer x.update(func() { x.offer = nil })
-	coordinator := x.participants()[0]
+	coordinator := x.coordinator()
 	var rejected map[id.BrokerID]string // the tokens of the offers for which decide has failed
 	for {
 		statuses, absent := x.poll(ctx)
@@ -303,7 +309,7 @@ func (x *exchange[O, V]) accept(ctx context.Context, d *decision[V]) (*V, error)
 
 // settle lets the coordinator exit. If the call is lost, it lingers until its limit.
 func (x *exchange[O, V]) settle(ctx context.Context) {
-	if coordinator := x.participants()[0]; coordinator != x.self {
+	if coordinator := x.coordinator(); coordinator != x.self {
 		_, _ = x.call(ctx, coordinator, ".settled", int(x.self), probeTimeout)
 	}
 }

@@ -180,14 +180,30 @@ func (s *Site) oldFiles() (superseded, kept []string, err error) {
 // CanRollBack reports whether Finish has yet to run on this host.
 func (n *Node) CanRollBack() bool { return exists(n.site.file(stampFile)) }
 
+// RollbackKeepsSessions reports whether a rollback could still give this node's sessions to ZooKeeper.
+func (n *Node) RollbackKeepsSessions() bool { return n.keepsSessions && n.CanRollBack() }
+
+// removeAbandonedExport leaves the export of a running rollback alone. Finish tries again.
+func (s *Site) removeAbandonedExport() {
+	var held locks
+	defer held.release()
+	if !slices.ContainsFunc(s.onAllDisks(exportDir, stagedFile), exists) {
+		return
+	}
+	err := held.take(s.file(lockFile), errCommandRunning)
+	if err == nil {
+		_ = s.removeExport()
+	}
+}
+
 // WatchOldFiles reports the disk space that Finish would free, and "" once it has run. Before that,
 // it retries a fence that the start could not raise.
 func (n *Node) WatchOldFiles(ctx context.Context, report func(notice string)) {
 	const measureInterval = 5 * time.Minute
 	defer report("")
-	_ = n.site.removeExport() // of an abandoned rollback; Finish tries again
+	n.site.removeAbandonedExport()
 	for err := n.site.fenceKafka(); err != nil && ctx.Err() == nil; err = n.site.fenceKafka() {
-		report(fmt.Sprintf("Kafka could start with outdated files when this node stops, because its fence cannot be created (%v). Free space on that disk or correct its permissions.", err))
+		report(fmt.Sprintf("Kafka could start with outdated files when this node stops, because its start guard cannot be created (%v). Free space on that disk or correct its permissions.", err))
 		clock.Sleep(ctx, time.Minute)
 	}
 	for measured := (time.Time{}); n.CanRollBack(); {

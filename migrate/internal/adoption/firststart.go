@@ -47,6 +47,8 @@ type Node struct {
 	site     *Site
 	held     locks
 	exchange *exchange[adoptionOffer, adoption]
+
+	keepsSessions bool // a copy of the record's, which the first start writes beside its readers
 }
 
 // OpenNode returns nil unless dataDirs were adopted. It holds Kafka's lock until Close. The
@@ -65,7 +67,7 @@ func OpenNode(dataDirs []string, port *cluster.Cluster) (*Node, error) {
 		return nil, err
 	}
 	s.ZooKeeperOnly = s.record.ZooKeeperDirs != nil
-	n := &Node{site: s}
+	n := &Node{site: s, keepsSessions: s.record.KeepsSessions}
 	if err := n.guard(); err != nil {
 		n.Close()
 		return nil, err

@@ -25,6 +25,8 @@
 //   - Share: one broker's part of Kafka's internal topics. It is unrelated to share groups.
 //   - Export and swap: a rollback writes logs in Kafka's format to the work directory, and then
 //     moves them into the place of Kafka's old logs. Replaced data is retired: kept until Finish.
+//   - Managed rollback: one that the switch's agent runs, and that stops and starts the servers. In a
+//     manual one the operator does that, and ZooKeeper runs.
 package adoption
 
 import (
@@ -67,6 +69,8 @@ type Host struct {
 	Waiting  func(reason string)
 
 	frozen bool // a switch has frozen Kafka and stopped ZooKeeper, and holds their ports
+	// underAgent means that this process runs a step for the agent of a rollback, whose interlock may be set.
+	underAgent bool
 }
 
 // Options are the operator's choices. Prepare and Adopt remember those of the first group.
@@ -85,7 +89,11 @@ type Options struct {
 	ZooKeeperFiles []string
 	Without        []id.BrokerID // permanently lost brokers, sorted
 	AcceptDataLoss bool
-	OverwriteKafka bool   // roll back although Kafka has run since the adoption
+	OverwriteKafka bool // roll back although Kafka has run since the adoption
+	// InChroot has, by name, the side of the chroot on which a rollback puts new top-level znodes.
+	InChroot map[string]bool
+	// BytesPerSecond limits the reads of a rollback's export, unless it is 0.
+	BytesPerSecond int64
 	Unit           string // name of the node's systemd unit; empty if it has none
 }
 

@@ -13,8 +13,9 @@ import (
 )
 
 var (
-	errNodeRunning  = errors.New("barnabas is running on this host: stop it first")
-	errKafkaRunning = errors.New("Kafka is running")
+	errNodeRunning    = errors.New("barnabas is running on this host: stop it first")
+	errCommandRunning = errors.New("another migrate command is running on this host: wait until it ends")
+	errKafkaRunning   = errors.New("Kafka is running")
 )
 
 // locks are held until release, or until the process ends.
@@ -43,7 +44,7 @@ func (s *Site) lockMigration(l *locks) error {
 			return err
 		}
 	}
-	if err := l.take(s.file(lockFile), errors.New("another migrate command is running on this host: wait until it ends")); err != nil {
+	if err := l.take(s.file(lockFile), errCommandRunning); err != nil {
 		return err
 	}
 	return s.load()

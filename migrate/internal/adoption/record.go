@@ -97,6 +97,8 @@ type plan struct {
 	SeparateServers []string `json:"separateServers,omitempty"`
 	// SharedEnsemble means that ZooKeeper holds other Kafka clusters too.
 	SharedEnsemble bool `json:"sharedEnsemble,omitempty"`
+	// KeepsSessions lets the node derive session passwords until Finish. Releases up to 0.8.0 did not set it.
+	KeepsSessions bool `json:"keepsSessions,omitempty"`
 }
 
 func (s *Site) load() error {

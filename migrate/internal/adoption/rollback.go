@@ -25,6 +25,7 @@ import (
 //	restored     The node's data is retired: set aside until Finish. The swap guard and the fences go.
 //	rolled-back  Kafka may start.
 //
+// A managed rollback takes the same phases, but its agents commit (rollback_steps.go).
 // A host whose node has no logs of its own enters restored directly, and so does Discard.
 
 // swapGuard is not named like a partition, so Kafka refuses to start while its logs do not match ZooKeeper.
@@ -43,9 +44,31 @@ type RollbackReport struct {
 	Release      kafkameta.Release `json:"sourceVersion"`
 	Replicas     int               `json:"replicas"`
 	WrittenBytes int64             `json:"writtenBytes"`
-	Findings     Findings          `json:"findings"`
-	Restart      []string          `json:"restart"` // clients
-	Next         string            `json:"next"`
+	// NeededBytes is a dry run's estimate of the disk space, and PauseSeconds its estimate of the time from
+	// the pause until ZooKeeper and Kafka are started. After a managed rollback that is the whole pause.
+	NeededBytes  int64    `json:"neededBytes,omitempty"`
+	PauseSeconds float64  `json:"pauseSeconds,omitempty"`
+	Findings     Findings `json:"findings"`
+	Restart      []string `json:"restart"` // clients
+	// ExpiringSessions are the ZooKeeper sessions that a managed rollback cannot keep.
+	ExpiringSessions []string `json:"expiringSessions,omitempty"`
+	Next             string   `json:"next"`
+
+	// A forecast leaves these for the agent's job: the brokers' cluster ports, and the controller-only nodes.
+	brokers     map[id.BrokerID]string
+	controllers []id.BrokerID
+}
+
+// add takes over the result of an export, unless that is nil.
+func (r *RollbackReport) add(export *RollbackReport) {
+	if export == nil {
+		return
+	}
+	r.Replicas = export.Replicas
+	r.WrittenBytes = export.WrittenBytes
+	r.Findings = append(r.Findings, export.Findings...)
+	r.Restart = append(r.Restart, export.Restart...)
+	r.ExpiringSessions = export.ExpiringSessions
 }
 
 func (r *RollbackReport) String() string {
@@ -57,11 +80,23 @@ func (r *RollbackReport) String() string {
 	if r.Replicas > 0 {
 		text += fmt.Sprintf(": %s, %s written", display.Count(r.Replicas, "replica"), FormatBytes(r.WrittenBytes))
 	}
-	text += "\n" + r.Findings.String()
+	return text + "\n" + r.details() + "next: " + r.Next + "\n"
+}
+
+func (r *RollbackReport) details() (text string) {
+	if r.NeededBytes > 0 {
+		text += fmt.Sprintf("disk: about %s more needed\n", FormatBytes(r.NeededBytes))
+	}
+	if r.PauseSeconds > 0 && r.DryRun {
+		text += fmt.Sprintf("pause: about %.0f s, plus the start of ZooKeeper and Kafka\n", r.PauseSeconds)
+	} else if r.PauseSeconds > 0 {
+		text += fmt.Sprintf("pause: %.1f s\n", r.PauseSeconds)
+	}
+	text += r.Findings.String()
 	for _, clients := range r.Restart {
 		text += "restart: " + clients + "\n"
 	}
-	return text + "next: " + r.Next + "\n"
+	return text
 }
 
 func (h *Host) rollbackReport() *RollbackReport {
@@ -79,8 +114,8 @@ func (h *Host) lockRollback(held *locks) error {
 	return nil
 }
 
-// Rollback returns this host to Kafka with everything written since the adoption. It waits for the
-// same call on all other brokers.
+// Rollback is the manual way to return this host to Kafka with everything written since the adoption. It
+// waits for the same call on all other brokers.
 func (h *Host) Rollback(ctx context.Context) (*RollbackReport, error) {
 	var held locks
 	defer held.release()
@@ -136,7 +171,7 @@ func (h *Host) Rollback(ctx context.Context) (*RollbackReport, error) {
 	}
 	if x := run.commit; repeated {
 		x.linger(ctx, repeatLinger)
-	} else if x.self == x.participants()[0] {
+	} else if x.self == x.coordinator() {
 		x.linger(ctx, coordinatorLinger)
 	}
 	return report, nil

@@ -16,10 +16,13 @@ import (
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/cluster/trust"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/parallel"
 	"github.com/barnabas-mq/barnabas/internal/textfile"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
+	"github.com/barnabas-mq/barnabas/migrate/internal/switchover"
+	"github.com/barnabas-mq/barnabas/migrate/internal/zkdata"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -30,6 +33,7 @@ type rollbackOffer struct {
 	Term     id.Term
 	Snapshot []byte
 	Logs     map[string]kafkalog.Position // by partition name
+	Voters   []id.DirectoryID             `json:",omitempty"`
 }
 
 // rollbackDecision is the state that Kafka continues with.
@@ -38,6 +42,18 @@ type rollbackDecision struct {
 	Snapshot []byte
 	Input    kafkameta.RollbackInput
 	Leaders  map[string]kafkalog.Position
+	// These apply to a managed rollback. Sources has the brokers with the logs of Leaders, where they are not the
+	// plan's leaders.
+	Sources   map[string]id.BrokerID `json:",omitempty"`
+	ZooKeeper *zkdata.Snapshot       `json:",omitempty"`
+}
+
+// source returns the broker with a partition's authoritative log.
+func (d *rollbackDecision) source(plan *kafkameta.Rollback, topic string, partition int32) id.BrokerID {
+	if b, ok := d.Sources[replicaName(topic, partition)]; ok {
+		return b
+	}
+	return plan.Leader(topic, partition)
 }
 
 func (d *rollbackDecision) plan() (*state.View, *kafkameta.Rollback, error) {
@@ -59,6 +75,16 @@ type rollbackPort struct {
 	Foreign   bool                   `json:"foreign,omitempty"`
 	Peers     map[id.BrokerID]string `json:"peers"`
 	Members   []id.DirectoryID       `json:"members"`
+	// These apply to a managed rollback. Controllers are the Peers without logs.
+	Controllers []id.BrokerID `json:"controllers,omitempty"`
+	Attempt     string        `json:"attempt,omitempty"`
+}
+
+// brokers returns the cluster ports of the Peers with logs.
+func (p *rollbackPort) brokers() map[id.BrokerID]string {
+	brokers := maps.Clone(p.Peers)
+	maps.DeleteFunc(brokers, func(b id.BrokerID, _ string) bool { return slices.Contains(p.Controllers, b) })
+	return brokers
 }
 
 // exportOffer is the outcome of one broker's export.
@@ -68,11 +94,16 @@ type exportOffer struct {
 }
 
 // rollbackRun is a two-phase commit. The brokers agree on a proposal and export their logs for it.
-// Only when all have succeeded is ZooKeeper updated; until then barnabas can start again.
+// Only when all have succeeded is ZooKeeper updated; until then barnabas can start again. In a managed
+// rollback, the agents take the place of the second exchange.
 type rollbackRun struct {
 	*Host
 	report *RollbackReport
 	logs   map[string]*kafkalog.StoppedLog // by partition name; read-only once the port is open
+
+	// These apply to a managed rollback.
+	pause     *switchover.Pause
+	following []*kafkalog.Following // by disk
 
 	propose *exchange[rollbackOffer, rollbackDecision]
 	commit  *exchange[exportOffer, rollbackDecision]
@@ -81,6 +112,9 @@ type rollbackRun struct {
 func (r *rollbackRun) close() {
 	if r.commit != nil {
 		r.commit.port.Stop()
+	}
+	for _, f := range r.following {
+		_ = f.Close() // whatever is needed has been flushed
 	}
 }
 
@@ -93,24 +127,7 @@ func (r *rollbackRun) agree(ctx context.Context) (*rollbackDecision, error) {
 		r.commit.settle(ctx)
 		return r.commit.stored()
 	}
-	offer, err := r.offer(ctx)
-	if err != nil {
-		return nil, err
-	}
-	token, err := digest(offer, r.record.Rollback.Peers)
-	// The proposal of an earlier run may be outdated. A broker that still uses it supplies it again.
-	err = errors.Join(err, removeAll([]string{r.file(proposalFile)}))
-	if err != nil {
-		return nil, err
-	}
-	if err := r.openPort(); err != nil {
-		return nil, err
-	}
-	d, err := r.propose.agree(ctx, offer, token)
-	if errors.Is(err, errNotIncluded) {
-		err = fmt.Errorf("%w: interrupt the rollback there and repeat it on all hosts. If it has completed there, move the contents of log.dirs aside and keep them, "+
-			"then start Kafka here so that it replicates from them", err)
-	}
+	d, token, err := r.agreeOnProposal(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -124,6 +141,29 @@ func (r *rollbackRun) agree(ctx context.Context) (*rollbackDecision, error) {
 		r.commit.remedy = "the rollback will then be aborted, because the export has failed here: " + err.Error()
 	}
 	return r.commit.agree(ctx, &outcome, fmt.Sprint(token, d.ID))
+}
+
+// agreeOnProposal also returns the token of this host's offer.
+func (r *rollbackRun) agreeOnProposal(ctx context.Context) (*rollbackDecision, string, error) {
+	offer, err := r.offer(ctx)
+	if err != nil {
+		return nil, "", err
+	}
+	token, err := digest(offer, r.record.Rollback.Peers)
+	// The proposal of an earlier run may be outdated. A broker that still uses it supplies it again.
+	err = errors.Join(err, removeAll([]string{r.file(proposalFile)}))
+	if err != nil {
+		return nil, "", err
+	}
+	if err := r.openPort(); err != nil {
+		return nil, "", err
+	}
+	d, err := r.propose.agree(ctx, offer, token)
+	if errors.Is(err, errNotIncluded) {
+		err = fmt.Errorf("%w: interrupt the rollback there and repeat it on all hosts. If it has completed there, move the contents of log.dirs aside and keep them, "+
+			"then start Kafka here so that it replicates from them", err)
+	}
+	return d, token, err
 }
 
 // decideCommit writes the proposal to ZooKeeper if every broker has exported it.
@@ -147,7 +187,10 @@ func (r *rollbackRun) decideCommit(ctx context.Context, offerOf func(id.BrokerID
 	if err != nil {
 		return nil, err
 	}
-	_, err = plan.Write(ctx, r.ZooKeeper)
+	plan.Secret, err = digest(r.record.Rollback.Keys)
+	if err == nil {
+		_, err = plan.Write(ctx, r.ZooKeeper)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot update ZooKeeper (repeat the rollback before starting Kafka): %w", err)
 	}
@@ -160,34 +203,32 @@ func (r *rollbackRun) offer(ctx context.Context) (*rollbackOffer, error) {
 	if h.ConfigError != nil {
 		return nil, h.ConfigError
 	}
-	if _, err := h.readStoppedSource(ctx); err != nil {
-		return nil, err
+	if r.pause == nil {
+		_, err := h.readStoppedSource(ctx)
+		if err != nil {
+			return nil, err
+		}
 	}
 	offer, view, err := readMetadata(h.disks[0].data(raftDir))
 	if err != nil {
 		return nil, err
 	}
 	port := h.rollbackPeers(view, &r.report.Findings)
+	if r.pause != nil {
+		port.Attempt = r.pause.Attempt
+		h.addControllers(port, view, r.pause.Members)
+	}
 	if err := r.report.Findings.Err(); err != nil {
 		return nil, err
 	}
-	for _, d := range h.disks {
-		if err := log.ReplayJournal(vfs.OS(), d.data(partitionsDir), slog.Default()); err != nil {
-			return nil, fmt.Errorf("%w; repair the disk or free space on it, then repeat the rollback", err)
-		}
+	if !h.ZooKeeperOnly {
+		err = r.readLogs(ctx, view)
 	}
-	replicas, err := h.localReplicas(view)
 	if err != nil {
 		return nil, err
 	}
-	r.logs = map[string]*kafkalog.StoppedLog{}
-	for _, replica := range slices.Concat(replicas...) {
-		name := filepath.Base(replica.Path)
-		r.logs[name], err = kafkalog.ReadStoppedLog(replica.Path)
-		if err != nil {
-			return nil, err
-		}
-		offer.Logs[name] = r.logs[name].Position
+	for name, l := range r.logs {
+		offer.Logs[name] = l.Position
 	}
 	keys, err := textfile.Read(cmp.Or(h.Config.Certificate, h.disks[0].data(keysFile)))
 	if err != nil {
@@ -197,6 +238,48 @@ func (r *rollbackRun) offer(ctx context.Context) (*rollbackOffer, error) {
 	h.record.Rollback = port
 	return offer, h.enter(started)
 }
+
+func (s *Site) replayJournals() error {
+	for _, d := range s.disks {
+		err := log.ReplayJournal(vfs.OS(), d.data(partitionsDir), slog.Default())
+		if err != nil {
+			return fmt.Errorf("%w; repair the disk or free space on it, then repeat the rollback", err)
+		}
+	}
+	return nil
+}
+
+func (r *rollbackRun) readLogs(ctx context.Context, view *state.View) error {
+	err := r.replayJournals()
+	if err != nil {
+		return err
+	}
+	replicas, err := r.localReplicas(view)
+	if err != nil {
+		return err
+	}
+	r.logs = map[string]*kafkalog.StoppedLog{}
+	for disk, onDisk := range replicas {
+		read := kafkalog.ReadStoppedLog
+		if r.following != nil {
+			read = r.following[disk].ReadStoppedLog
+		}
+		logs := make([]*kafkalog.StoppedLog, len(onDisk))
+		err := parallel.For(ctx, len(onDisk), concurrentReads, func(_ context.Context, i int) (err error) {
+			logs[i], err = read(onDisk[i].Path)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		for i, l := range logs {
+			r.logs[filepath.Base(onDisk[i].Path)] = l
+		}
+	}
+	return nil
+}
+
+const concurrentReads = 4
 
 // rollbackPeers determines the brokers that take part.
 func (h *Host) rollbackPeers(view *state.View, findings *Findings) *rollbackPort {
@@ -208,14 +291,14 @@ func (h *Host) rollbackPeers(view *state.View, findings *Findings) *rollbackPort
 		case h.record.Peers[b.ID] == "":
 			findings.block(fmt.Sprintf("stop it before the others, so that it leads no partition, and pass --without %d", b.ID), "broker %d joined after the adoption", b.ID)
 		default:
-			port.Peers[b.ID] = joinAddress(b.Cluster.Host, int(b.Cluster.Port))
+			port.Peers[b.ID] = clusterAddress(b)
 			port.Members = append(port.Members, b.Directory)
 			if b.ID == h.record.Node {
 				port.Directory = b.Directory
 			}
 		}
 	}
-	if port.Directory == "" {
+	if port.Directory == "" && !h.ZooKeeperOnly {
 		findings.block("move the contents of log.dirs aside and keep them, then start Kafka here", "this broker is unregistered or listed in --without")
 	}
 	if _, written, _ := h.kafkaActivity(); len(written) > 0 && h.OverwriteKafka {
@@ -223,6 +306,23 @@ func (h *Host) rollbackPeers(view *state.View, findings *Findings) *rollbackPort
 	}
 	return port
 }
+
+// addControllers lets the controller-only nodes among members take part, because the newest metadata may be theirs.
+func (h *Host) addControllers(port *rollbackPort, view *state.View, members []id.BrokerID) {
+	for _, b := range view.RegisteredBrokers() {
+		if !b.ControllerOnly || !slices.Contains(members, b.ID) {
+			continue
+		}
+		port.Peers[b.ID] = clusterAddress(b)
+		port.Members = append(port.Members, b.Directory)
+		port.Controllers = append(port.Controllers, b.ID)
+		if b.ID == h.record.Node {
+			port.Directory = b.Directory
+		}
+	}
+}
+
+func clusterAddress(b *state.Broker) string { return joinAddress(b.Cluster.Host, int(b.Cluster.Port)) }
 
 func (r *rollbackRun) openPort() error {
 	h, p := r.Host, r.record.Rollback
@@ -250,8 +350,11 @@ func (r *rollbackRun) openPort() error {
 		return err
 	}
 	r.propose = &exchange[rollbackOffer, rollbackDecision]{
-		name: "migrate.rollback.propose", port: port, self: h.record.Node, peers: p.Peers, file: h.file(proposalFile), decide: h.proposeRollback, waiting: h.Waiting,
+		name: "migrate.rollback.propose", port: port, self: h.record.Node, peers: p.Peers, followers: p.Controllers, file: h.file(proposalFile), decide: h.proposeRollback, waiting: h.Waiting,
 		remedy: "stop barnabas and run `barnabas migrate rollback` there, even if it has run before. If a broker is permanently lost, pass --without ID on all others",
+	}
+	if r.pause != nil {
+		r.propose.remedy = "its node is still stopping, or its cluster port is blocked"
 	}
 	r.commit = &exchange[exportOffer, rollbackDecision]{
 		name: "migrate.rollback.commit", port: port, self: h.record.Node, peers: p.Peers, file: h.file(rollbackFile), decide: r.decideCommit, waiting: h.Waiting,
@@ -279,53 +382,4 @@ func (h *Host) readStoppedSource(ctx context.Context) (*kafkameta.Cluster, error
 	}
 	requireStopped(ctx, source, &findings)
 	return source, findings.Err()
-}
-
-// proposeRollback chooses the newest metadata, as a Raft election would, and the authoritative log
-// of each partition.
-func (h *Host) proposeRollback(ctx context.Context, offerOf func(id.BrokerID) (*rollbackOffer, error)) (*rollbackDecision, error) {
-	newest := &rollbackOffer{}
-	logs := map[id.BrokerID]map[string]kafkalog.Position{}
-	for b := range h.record.Rollback.Peers {
-		offer, err := offerOf(b)
-		if err != nil {
-			return nil, err
-		}
-		logs[b] = offer.Logs
-		if cmp.Or(cmp.Compare(offer.Term, newest.Term), cmp.Compare(offer.Index, newest.Index)) > 0 {
-			newest = offer
-		}
-	}
-	source, err := h.readStoppedSource(ctx)
-	if err != nil {
-		return nil, err
-	}
-	d := h.newRollbackDecision(newest.Snapshot, source, h.record.Rollback)
-	view, plan, err := d.plan()
-	if err != nil {
-		return nil, err
-	}
-	var leaderless []string
-	view.Topics(func(t *state.Topic) bool {
-		for i := int32(0); i < t.Partitions && !kafkameta.Internal(t.Name); i++ {
-			name := partitionName(id.TopicPartition{Topic: t.Name, Partition: i})
-			position, ok := logs[plan.Leader(t.Name, i)][name]
-			d.Leaders[name] = position
-			if !ok {
-				leaderless = append(leaderless, name)
-			}
-		}
-		return true
-	})
-	findings := Findings(plan.Findings)
-	if len(leaderless) > 0 {
-		findings.block("stop ZooKeeper, start barnabas, move their leadership to these brokers and repeat the rollback", "no participating broker has the last leader's log of %s", abbreviate(leaderless))
-	}
-	return d, findings.Err()
-}
-
-func (h *Host) newRollbackDecision(snapshot []byte, source *kafkameta.Cluster, port *rollbackPort) *rollbackDecision {
-	return &rollbackDecision{ID: rand.Uint64(), Snapshot: snapshot, Leaders: map[string]kafkalog.Position{},
-		Input: kafkameta.RollbackInput{Source: source, Release: cmp.Or(h.Release, h.record.Release), Properties: h.Properties, Now: time.Now(),
-			Present: slices.Sorted(maps.Keys(port.Peers))}}
 }

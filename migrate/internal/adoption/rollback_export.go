@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"maps"
 	"os"
@@ -22,48 +21,6 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// PreviewRollback reports what Rollback would do on this host. The node may be running.
-func (h *Host) PreviewRollback(ctx context.Context) (*RollbackReport, error) {
-	var held locks
-	defer held.release()
-	if err := h.lockRollback(&held); err != nil {
-		return nil, err
-	}
-	report := h.rollbackReport()
-	report.DryRun, report.Next = true, "run "+h.command("migrate rollback")+"; this host has no logs to export"
-	if h.record.Phase != started || h.ZooKeeperOnly {
-		return report, nil
-	}
-	report.Next = "stop and disable barnabas on all hosts, start ZooKeeper, and run " + h.command("migrate rollback") + " on all brokers at the same time"
-	if err := h.requireAdoptedDirs(); err != nil {
-		return nil, err
-	}
-	// A running node locks its Raft log, and may delete a file while it is being copied.
-	scratch := h.file(raftDir)
-	defer os.RemoveAll(scratch)
-	err := fs.ErrNotExist
-	for attempt := 0; attempt < 5 && errors.Is(err, fs.ErrNotExist); attempt++ {
-		err = errors.Join(os.RemoveAll(scratch), os.CopyFS(scratch, os.DirFS(h.disks[0].data(raftDir))))
-	}
-	if err != nil {
-		return nil, err
-	}
-	offer, view, err := readMetadata(scratch)
-	if err != nil {
-		return nil, err
-	}
-	if err := h.requireKafkaIdle(); err != nil {
-		report.Findings.block("", "%v", err)
-		return report, nil
-	}
-	var adoptedFrom adoptionOffer // ZooKeeper is not running
-	if err := readPacked(h.file(offerFile), &adoptedFrom); err != nil {
-		return nil, err
-	}
-	d := h.newRollbackDecision(offer.Snapshot, adoptedFrom.Cluster, h.rollbackPeers(view, &report.Findings))
-	return report, (&rollbackRun{Host: h}).export(ctx, d, report)
-}
-
 // readMetadata reads a Raft log that no node is using.
 func readMetadata(dir string) (*rollbackOffer, *state.View, error) {
 	remains, err := raftmeta.OpenRemains(dir, slog.New(slog.DiscardHandler))
@@ -73,7 +30,7 @@ func readMetadata(dir string) (*rollbackOffer, *state.View, error) {
 	var snapshot bytes.Buffer
 	_, err = remains.Snapshot().WriteTo(&snapshot)
 	view := remains.View()
-	offer := &rollbackOffer{Index: view.Index(), Term: view.Term(), Snapshot: snapshot.Bytes(), Logs: map[string]kafkalog.Position{}}
+	offer := &rollbackOffer{Index: view.Index(), Term: view.Term(), Snapshot: snapshot.Bytes(), Logs: map[string]kafkalog.Position{}, Voters: remains.Voters()}
 	return offer, view, errors.Join(err, remains.Close())
 }
 
@@ -90,7 +47,7 @@ func (s *Site) removeExport() error {
 	return removeAll(s.onAllDisks(exportDir))
 }
 
-// stage exports the logs for a decision, unless an earlier run has. It leaves nothing behind if it fails.
+// stage exports the logs for a decision, unless an earlier run has. If it fails, it leaves no export that it has begun.
 func (r *rollbackRun) stage(ctx context.Context, d *rollbackDecision) (*RollbackReport, error) {
 	var done stagedExport
 	err := readJSON(r.file(stagedFile), &done)
@@ -98,12 +55,18 @@ func (r *rollbackRun) stage(ctx context.Context, d *rollbackDecision) (*Rollback
 		return &done.Report, nil
 	}
 	staged := stagedExport{Decision: d.ID}
-	err = r.removeExport()
+	err = nil
+	if r.following == nil {
+		err = r.removeExport()
+	}
 	if err == nil {
 		err = r.export(ctx, d, &staged.Report)
 	}
 	if err == nil {
 		err = writeJSON(r.file(stagedFile), staged)
+	}
+	if err != nil && r.following != nil { // clients would wait for the deletion, so the abort does that later
+		return nil, err
 	}
 	if err != nil {
 		return nil, errors.Join(err, r.removeExport())
@@ -172,7 +135,7 @@ func (r *rollbackRun) planExport(d *rollbackDecision, view *state.View, plan *ka
 				return nil, err
 			}
 			name := replicaName(e.Topic, e.Partition)
-			leader := plan.Leader(e.Topic, e.Partition)
+			leader := d.source(plan, e.Topic, e.Partition)
 			if position, ok := d.Leaders[name]; ok && leader != r.record.Node {
 				e.Leader = &position
 			}
@@ -190,17 +153,25 @@ func replicaName(topic string, partition int32) string {
 	return partitionName(id.TopicPartition{Topic: topic, Partition: partition})
 }
 
-// export writes Kafka's logs to the export directories, unless the report is a dry run.
-func (r *rollbackRun) export(ctx context.Context, d *rollbackDecision, report *RollbackReport) error {
+// exportLayout is what an export writes to each disk.
+type exportLayout struct {
+	replicas  [][]kafkalog.ExportReplica
+	generated []kafkalog.GeneratedLog // for the first disk
+	staying   [][]string
+}
+
+// layOut also adds the plan's findings to the report.
+func (r *rollbackRun) layOut(d *rollbackDecision, report *RollbackReport) (*exportLayout, error) {
 	view, plan, err := d.plan()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	report.Findings, report.Restart = append(report.Findings, plan.Findings...), append(report.Restart, plan.Restart...)
+	report.ExpiringSessions = plan.Expiring
 	replicas, planErr := r.planExport(d, view, plan)
 	st, err := r.rollbackStamp(d.Input.Source)
 	if err = errors.Join(planErr, err); err != nil {
-		return err
+		return nil, err
 	}
 	generated, incoming := plan.Logs(r.record.Node), map[string]disk{}
 	for _, g := range generated {
@@ -212,36 +183,52 @@ func (r *rollbackRun) export(ctx context.Context, d *rollbackDecision, report *R
 		}
 	}
 	staying, err := r.staying(st, incoming)
+	return &exportLayout{replicas, generated, staying}, err
+}
+
+func (r *rollbackRun) exportDisk(ctx context.Context, i int, layout *exportLayout, dryRun bool) ([]kafkalog.Exported, error) {
+	generated := layout.generated
+	if i > 0 {
+		generated = nil
+	}
+	if r.following != nil {
+		restarted := func(why error) { fmt.Fprintln(os.Stderr, "exporting a replica again:", why) }
+		return r.following[i].Finish(ctx, layout.replicas[i], generated, layout.staying[i], restarted)
+	}
+	step := "exporting logs"
+	if dryRun {
+		step = "checking logs"
+	}
+	options := kafkalog.ExportOptions{DryRun: dryRun, Staying: layout.staying[i], BytesPerSecond: r.BytesPerSecond,
+		Progress: func(done, total int64) { r.Progress(step, done, total) }}
+	return kafkalog.Export(ctx, r.disks[i].work(exportDir), layout.replicas[i], generated, options)
+}
+
+// export writes Kafka's logs to the export directories, unless the report is a dry run.
+func (r *rollbackRun) export(ctx context.Context, d *rollbackDecision, report *RollbackReport) error {
+	layout, err := r.layOut(d, report)
 	if err != nil {
 		return err
 	}
-	step := "exporting logs"
-	if report.DryRun {
-		step = "checking logs"
-	}
-	budget, losses := newSpaceBudget(kafkalog.WhileStopped), map[string]kafkalog.Losses{}
-	for i, disk := range r.disks {
-		options := kafkalog.ExportOptions{DryRun: report.DryRun, Staying: staying[i], Progress: func(done, total int64) { r.Progress(step, done, total) }}
-		results, err := kafkalog.Export(ctx, disk.work(exportDir), replicas[i], generated, options)
+	needed, losses := make([]int64, len(r.disks)), map[string]kafkalog.Losses{}
+	for i := range r.disks {
+		results, err := r.exportDisk(ctx, i, layout, report.DryRun)
 		if errors.Is(err, syscall.ENOSPC) {
 			return fmt.Errorf("%w (free some space; --dry-run reports how much is needed)", err)
 		} else if err != nil {
 			return err
 		}
-		generated = nil
-		var needed int64
 		for _, result := range results {
 			report.Replicas++
 			report.WrittenBytes += result.WrittenBytes
-			needed += result.NeededBytes
+			needed[i] += result.NeededBytes
 			sum := losses[result.Topic]
 			sum.Add(result.Losses)
 			losses[result.Topic] = sum
 		}
-		err = budget.take(disk.source, needed, 0)
-		if err != nil && report.DryRun { // a real export has already found its space
-			report.Findings.block("", "%v", err)
-		}
+	}
+	if report.DryRun { // a real export has already found its space
+		r.checkSpace(needed, d.Input.ReplacesFiles, report)
 	}
 	for _, topic := range slices.Sorted(maps.Keys(losses)) {
 		sum := losses[topic]

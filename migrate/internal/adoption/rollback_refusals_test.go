@@ -109,7 +109,7 @@ func TestSwapRefusesTheExportOfAnotherDecision(t *testing.T) {
 	_, snapshot := finalState(t)
 	ensemble, err := h.readStoppedSource(t.Context())
 	noError(t, err)
-	d := h.newRollbackDecision(snapshot, ensemble, &rollbackPort{})
+	d := h.newRollbackDecision(snapshot, ensemble, &rollbackPort{}, false)
 	d.ID = 2
 	r := &rollbackRun{Host: h, report: h.rollbackReport()}
 	expectError(t, r.beginSwap(t.Context(), d), "let the move between disks complete") // so the new export fails

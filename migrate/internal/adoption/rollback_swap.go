@@ -74,10 +74,7 @@ func (r *rollbackRun) beginSwap(ctx context.Context, d *rollbackDecision) error 
 	if err != nil {
 		return err
 	}
-	r.report.Replicas = staged.Replicas
-	r.report.WrittenBytes = staged.WrittenBytes
-	r.report.Findings = append(r.report.Findings, staged.Findings...)
-	r.report.Restart = append(r.report.Restart, staged.Restart...)
+	r.report.add(staged)
 	// vacate reads the stored stamp, so a repeated run moves the same files even without --overwrite-kafka.
 	st, err := r.rollbackStamp(d.Input.Source)
 	if err == nil {

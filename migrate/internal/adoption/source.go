@@ -55,6 +55,7 @@ func (h *Host) inspectWith(ctx context.Context, readTree func(context.Context) (
 	}
 	in.plan.ClusterID, in.findings = in.cluster.ID(), slices.Clone(in.cluster.Findings)
 	in.plan.SharedEnsemble = len(in.cluster.Others) > 0
+	in.plan.KeepsSessions = !in.plan.SharedEnsemble // only a managed rollback can keep them
 	if a := h.Config.Authorizer; a != nil {
 		in.findings = append(in.findings, in.cluster.AccessFindings(a.SuperUsers, a.Open)...)
 	}

@@ -20,7 +20,7 @@ import (
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
-// SwitchOptions are the operator's choices for Switch.
+// SwitchOptions are the operator's choices for Switch and ReturnToKafka.
 type SwitchOptions struct {
 	MaxPause, Wait time.Duration
 	Port           int // on which the coordinator's agent listens
@@ -30,6 +30,10 @@ type SwitchOptions struct {
 	Resolve        string // "commit", "abort" or ""
 	// The operator's shell commands for the servers that systemd does not run.
 	Kafka, ZooKeeper, Node struct{ Stop, Start string }
+
+	// These apply to a rollback. Managed means that the operator has passed a flag which a manual one would
+	// ignore, and UnitChosen that Options.Unit is more than the default.
+	Managed, UnitChosen bool
 
 	Flags   []string // with which other migrate commands reach the same configuration and ensemble
 	Confirm func(question string) error
@@ -60,20 +64,15 @@ func (h *Host) Switch(ctx context.Context, o SwitchOptions) (*SwitchReport, erro
 	if h.record.Phase == "" || h.record.Phase == rolledBack {
 		return nil, fmt.Errorf("this host is not prepared: run %s first", h.command("migrate prepare"))
 	}
-	journal := switchover.Journal(filepath.Join(absolute(o.StateDir), fmt.Sprintf("%s-%d", url.PathEscape(h.record.ClusterID), h.record.Node)))
+	journal := h.switchJournal(o)
 	if err := journal.Open(); err != nil {
 		return nil, err
 	}
 	last, err := journal.Status()
 	switch unfinished := last.Phase != "" && !last.Phase.Final(); {
 	case err != nil:
-	case o.Resolve != "" && last.Phase != switchover.Voted:
-		err = fmt.Errorf("--resolve applies only to a host that has voted and lacks the decision, but this one's switch is %s", cmp.Or(last.Phase, "not begun"))
 	case o.Resolve != "":
-		err = o.Confirm("If any host has decided otherwise, Kafka and barnabas will both accept writes.")
-		if err == nil {
-			err = errors.Join(journal.Ask(switchover.Request(o.Resolve)), journal.Resume(ctx))
-		}
+		err = forceDecision(ctx, o, journal, last)
 	case unfinished, last.Phase == switchover.Committed && h.formed(): // unless a rollback has undone the commit
 		err = journal.Resume(ctx)
 	default:
@@ -92,6 +91,22 @@ func (h *Host) Switch(ctx context.Context, o SwitchOptions) (*SwitchReport, erro
 		return nil, fmt.Errorf("aborted, and Kafka serves again after a pause of %.1f s: %s", last.Pause.Seconds(), last.Reason)
 	}
 	return nil, fmt.Errorf("aborted before the pause: %s", last.Reason)
+}
+
+func (h *Host) switchJournal(o SwitchOptions) switchover.Journal {
+	return switchover.Journal(filepath.Join(absolute(o.StateDir), fmt.Sprintf("%s-%d", url.PathEscape(h.record.ClusterID), h.record.Node)))
+}
+
+// forceDecision applies the operator's decision in place of a lost coordinator's.
+func forceDecision(ctx context.Context, o SwitchOptions, journal switchover.Journal, last switchover.Status) error {
+	if last.Phase != switchover.Voted {
+		return fmt.Errorf("--resolve applies only to a host that has voted and lacks the decision, but this one's attempt is %s", cmp.Or(last.Phase, "not begun"))
+	}
+	err := o.Confirm("If any host has decided otherwise, Kafka and barnabas will both accept writes.")
+	if err != nil {
+		return err
+	}
+	return errors.Join(journal.Ask(switchover.Request(o.Resolve)), journal.Resume(ctx))
 }
 
 func (h *Host) beginSwitch(ctx context.Context, o SwitchOptions, journal switchover.Journal) error {
@@ -124,6 +139,10 @@ func (h *Host) beginSwitch(ctx context.Context, o SwitchOptions, journal switcho
 	job.Self.Args = append(job.Self.Args, limit)
 	fmt.Fprint(o.Out, h.takeoverReport(h.record.plan).String(), describeSwitch(job, journal), prediction.String())
 	if err := o.Confirm("The switch continues if this terminal is closed. Ctrl-C aborts it until the decision."); err != nil {
+		return err
+	}
+	err = h.rollbackJournal(o).FreePort(ctx)
+	if err != nil {
 		return err
 	}
 	return journal.Begin(ctx, job)
@@ -159,6 +178,9 @@ func (s *Site) gate() switchover.Gate {
 func (h *Host) requireNoSwitch() error {
 	if h.gate().InProgress() && !h.frozen {
 		return fmt.Errorf("a switch is in progress on this host: follow it with %s, with the same --state-dir", h.command("migrate switch"))
+	}
+	if h.gate().RollingBack() && !h.underAgent {
+		return fmt.Errorf("a rollback is in progress on this host: follow it with %s, with the same --state-dir", h.command("migrate rollback"))
 	}
 	return nil
 }

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/migrate/internal/process"
 	"github.com/barnabas-mq/barnabas/migrate/internal/switchover"
 	"github.com/barnabas-mq/barnabas/node/config"
@@ -30,18 +31,44 @@ func (h *Host) planSwitch(ctx context.Context, o SwitchOptions) (*switchover.Job
 	if err != nil {
 		return nil, err
 	}
-	job.Brokers = slices.Sorted(maps.Keys(p.Peers))
+	connectAgents(job, p.Peers, c, o.Port)
+	return job, nil
+}
+
+// connectAgents lets the broker with the lowest ID coordinate. brokers has their cluster ports.
+func connectAgents(job *switchover.Job, brokers map[id.BrokerID]string, c config.Config, port int) {
+	job.Brokers = slices.Sorted(maps.Keys(brokers))
 	if c.Certificate != "" {
 		job.Certificate = absolute(c.Certificate)
 	}
-	coordinator, _ := splitAddress(p.Peers[job.Brokers[0]])
-	job.Coordinator = joinAddress(coordinator, o.Port)
+	coordinator, _ := splitAddress(brokers[job.Brokers[0]])
+	job.Coordinator = joinAddress(coordinator, port)
 	job.Listen = "localhost:0"
-	if p.Node == job.Brokers[0] {
+	if job.Node == job.Brokers[0] {
 		bound, _ := splitAddress(c.ClusterListen)
-		job.Listen = joinAddress(bound, o.Port)
+		job.Listen = joinAddress(bound, port)
 	}
-	return job, nil
+}
+
+// newJob returns a job without servers.
+func (h *Host) newJob(p plan, c config.Config, o SwitchOptions) (*switchover.Job, error) {
+	program, err := os.Executable()
+	switch {
+	case err != nil:
+		return nil, err
+	case o.Kafka.Start != "" && h.ZooKeeperOnly:
+		return nil, errors.New("this host has no broker: leave out --kafka-stop and --kafka-start")
+	case o.ZooKeeper.Start != "" && !h.hasZooKeeper(p):
+		return nil, errors.New("this host has no ZooKeeper server: leave out --zookeeper-stop and --zookeeper-start")
+	}
+	return &switchover.Job{Member: switchover.Member{Node: p.Node, Attempt: rand.Text()},
+		ClusterID: p.ClusterID, Secret: c.Secret, Wait: o.Wait, MaxPause: o.MaxPause, Gate: h.gate(),
+		Self: process.Command{Path: program, Args: o.Flags, Env: os.Environ(), Dir: absolute("."), UID: uint32(os.Geteuid())}}, nil
+}
+
+// hasZooKeeper reports whether the node replaces a ZooKeeper server.
+func (s *Site) hasZooKeeper(p plan) bool {
+	return s.ZooKeeperOnly || p.Derived[zooKeeperListenerKey] != ""
 }
 
 // checkSwitch runs the preconditions of a switch before the host is prepared, and reports whether to
@@ -74,26 +101,21 @@ func (h *Host) checkSwitch(ctx context.Context, in *inspection, o SwitchOptions,
 const noHandoverWarning = "Kafka's sockets cannot be handed over, which needs root and Linux 5.6. Requests that are sent during the pause " +
 	"fail at its end unless their clients retry, and those with acks=0 are lost"
 
+var errSharedEnsemble = errors.New("other Kafka clusters use this ZooKeeper ensemble, so it cannot be stopped")
+
 // inspectServers identifies the processes that own this configuration's files and ports, and verifies
 // that a switch can control them. It also returns the job with switchover.ErrUnknownSupervisor.
 func (h *Host) inspectServers(ctx context.Context, p plan, c config.Config, o SwitchOptions) (*switchover.Job, error) {
-	program, err := os.Executable()
-	hasZooKeeper := h.ZooKeeperOnly || p.Derived["zookeeper.listener"] != ""
 	switch {
-	case err != nil:
-		return nil, err
 	case p.SharedEnsemble:
-		return nil, errors.New("other Kafka clusters use this ZooKeeper ensemble, so it cannot be stopped")
+		return nil, errSharedEnsemble
 	case len(p.Without) > 0:
 		return nil, fmt.Errorf("a switch needs every broker, but this host was prepared without %v", p.Without)
-	case o.Kafka.Start != "" && h.ZooKeeperOnly:
-		return nil, errors.New("this host has no broker: leave out --kafka-stop and --kafka-start")
-	case o.ZooKeeper.Start != "" && !hasZooKeeper:
-		return nil, errors.New("this host has no ZooKeeper server: leave out --zookeeper-stop and --zookeeper-start")
 	}
-	job := &switchover.Job{Member: switchover.Member{Node: p.Node, Attempt: rand.Text()},
-		ClusterID: p.ClusterID, Secret: c.Secret, Wait: o.Wait, MaxPause: o.MaxPause, Gate: h.gate(),
-		Self: process.Command{Path: program, Args: o.Flags, Env: os.Environ(), Dir: absolute("."), UID: uint32(os.Geteuid())}}
+	job, err := h.newJob(p, c, o)
+	if err != nil {
+		return nil, err
+	}
 	if !h.ZooKeeperOnly {
 		job.Kafka, err = h.findKafka(c)
 		if err != nil {
@@ -101,7 +123,7 @@ func (h *Host) inspectServers(ctx context.Context, p plan, c config.Config, o Sw
 		}
 		job.Kafka.UseCommands(o.Kafka.Stop, o.Kafka.Start, job.Self)
 	}
-	if hasZooKeeper {
+	if h.hasZooKeeper(p) {
 		found, server, err := runningServer(ctx, c.ZooKeeperListen)
 		if err != nil {
 			return nil, fmt.Errorf("cannot identify ZooKeeper at the node's ZooKeeper port: %w", err)

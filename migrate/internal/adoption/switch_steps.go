@@ -5,14 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
-	"path/filepath"
 	"syscall"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/display"
-	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 	"github.com/barnabas-mq/barnabas/migrate/internal/switchover"
@@ -102,7 +99,7 @@ func (h *Host) awaitLogStarts(ctx context.Context, bytesPerSecond int64, out io.
 	select {
 	case <-waited:
 	case <-time.After(2 * keepUpInterval):
-		fmt.Fprintln(out, "Waiting up to a minute for Kafka to checkpoint its log start offsets.")
+		fmt.Fprintln(out, "Waiting up to a minute for Kafka to save its log start offsets.")
 		err := h.keepUp(ctx, bytesPerSecond, waited)
 		if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 			return err
@@ -110,7 +107,7 @@ func (h *Host) awaitLogStarts(ctx context.Context, bytesPerSecond int64, out io.
 		<-waited // another error may pass, as a topic's deletion does; if not, the next import reports it
 	}
 	for _, dir := range left {
-		fmt.Fprintf(out, "Warning: Kafka wrote no checkpoint in %s. Repeat any recent DeleteRecords after the switch.\n", dir)
+		fmt.Fprintf(out, "Warning: Kafka has not saved its log start offsets in %s. Repeat any recent DeleteRecords after the switch.\n", dir)
 	}
 	return nil
 }
@@ -191,18 +188,7 @@ func (h *Host) releaseLinks() error {
 	}
 	err := h.storePlan(h.record.plan)
 	for _, d := range h.dirs() {
-		err = errors.Join(err, filepath.Walk(d.Target, func(path string, info fs.FileInfo, err error) error {
-			if errors.Is(err, fs.ErrNotExist) {
-				return nil
-			}
-			if err != nil {
-				return err
-			}
-			if isSegment(info.Name()) && platform.HardLinked(info) { // copies stay for the next attempt
-				return os.Remove(path)
-			}
-			return nil
-		}))
+		err = errors.Join(err, removeLinkedSegments(d.Target)) // copies stay for the next attempt
 	}
 	return err
 }

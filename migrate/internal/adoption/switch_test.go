@@ -66,7 +66,7 @@ func TestFailedImportDoesNotEndTheWaitForACheckpoint(t *testing.T) {
 	defer cancel()
 	var out strings.Builder
 	noError(t, h.awaitLogStarts(ctx, 0, &out))
-	expectMentions(t, &out, "wrote no checkpoint")
+	expectMentions(t, &out, "has not saved its log start offsets")
 	expectError(t, ctx.Err(), "deadline")
 }
 

@@ -119,7 +119,7 @@ func (g *gathering) run(ctx context.Context) (*zkclient.Tree, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	if g.self == g.participants()[0] {
+	if g.self == g.coordinator() {
 		g.linger(ctx, coordinatorLinger)
 	}
 	return cmp.Or(chosen.Tree, g.own.Tree), nil

@@ -2,7 +2,7 @@
 //
 // Parse reads the znodes. ReadShare reads one broker's part of the internal topics (a Share, which
 // is unrelated to share groups). Build makes the initial metadata state from both, and PlanRollback
-// is the reverse. Only ReadShare and Rollback.Write do I/O, and equal input gives equal output.
+// is the reverse. Only ReadShare and the functions that take ZooKeeper's servers do I/O, and equal input gives equal output.
 //
 // Adoption is the move from Kafka to barnabas, and rollback the move back. A partition's
 // authoritative log is the one that the other replicas must match, normally its last leader's.

@@ -24,6 +24,11 @@ type RollbackInput struct {
 	// Present lists the brokers that take part, each of which completes its replicas from the leaders.
 	// It is nil in a rollback that version 0.2.0 began, where all keep the logs that they have.
 	Present []id.BrokerID `json:",omitempty"`
+	// ReplacesFiles means that ZooKeeper gets the plan as a Tree in its files, and that the brokers compare
+	// their logs. Otherwise it is written to the running ensemble.
+	ReplacesFiles bool `json:",omitempty"`
+	// InChroot has the operator's word on the side of new top-level znodes, by name.
+	InChroot map[string]bool `json:",omitempty"`
 	// Leaders has the authoritative logs by partition name, once they are known. Only warnings depend on it.
 	Leaders map[string]kafkalog.Position `json:"-"`
 }
@@ -32,6 +37,7 @@ type RollbackInput struct {
 type Rollback struct {
 	Findings []Finding // what the release cannot hold
 	Restart  []string  // the clients that need a restart
+	Expiring []string  // the ZooKeeper sessions that a Tree leaves out
 
 	ClusterID, Chroot string
 	FirstZxid         int64         // znodes with lower zxids have not changed since the adoption
@@ -40,7 +46,14 @@ type Rollback struct {
 	WithLogs          []id.BrokerID // RollbackInput.Present
 	Formats           map[string]kafkalog.Format
 	Batches           map[string]map[int32][]kafkalog.GeneratedBatch // of the internal topics
-	Znodes            map[string]zkclient.Node                       // by absolute path
+	Znodes            map[string]zkclient.Node                       // the persistent ones, by absolute path
+	// Undecided has the names of the partitions whose authoritative log only a comparison can find.
+	Undecided map[string]bool
+	// Secret lets a repeated Write open the znodes that an interrupted one has protected. The caller sets it.
+	Secret string
+
+	keepsTTLs bool              // the ensemble is known to support them
+	prefixes  map[string]string // the chroot or "", by the name of each top-level znode in barnabas
 }
 
 type planner struct {
@@ -63,7 +76,8 @@ func PlanRollback(view *state.View, in RollbackInput) (*Rollback, error) {
 	_, epoch := view.Controller()
 	p := &planner{RollbackInput: in, findings: findings{}, cleanOnly: map[string]bool{}, view: view, protocol: in.Release, controllerEpoch: max(epoch+1, in.Source.ControllerEpoch),
 		Rollback: &Rollback{ClusterID: view.ClusterID(), Chroot: in.Source.Chroot, FirstZxid: int64(view.FirstZXID()), Formats: map[string]kafkalog.Format{},
-			Batches: map[string]map[int32][]kafkalog.GeneratedBatch{}, Znodes: map[string]zkclient.Node{}}}
+			Batches: map[string]map[int32][]kafkalog.GeneratedBatch{}, Znodes: map[string]zkclient.Node{},
+			Undecided: map[string]bool{}, prefixes: map[string]string{}}}
 	if given := configuredRelease(in.Properties["inter.broker.protocol.version"]); given != "" && given.Before(in.Release) {
 		p.protocol = given
 	}
@@ -192,10 +206,15 @@ func (p *planner) planPartition(topic string, n int32, row *state.Partition) Par
 			out.Leader = inSync[0]
 		}
 	}
+	leaderUnknown := len(row.ISR) == 0 || row.Unsure
+	comparesAllLogs := p.ReplacesFiles && !slices.ContainsFunc(row.Replicas, p.absent)
 	switch {
 	case row.Reassigned():
 		p.block("a partition reassignment is in progress", "let barnabas finish it, or cancel it", name)
-	case len(row.ISR) == 0 || row.Unsure:
+	case leaderUnknown && comparesAllLogs:
+		p.Undecided[name] = true
+		out.ISR, out.Leader = row.Replicas, row.Replicas[0]
+	case leaderUnknown:
 		p.block("no replica is known to have all records of these partitions", "run barnabas on all brokers until they have leaders", name)
 	case !underReplicated(out):
 	case p.Present == nil: // ZooKeeper is already written
@@ -247,6 +266,10 @@ func (p *planner) putTopic(t Topic) error {
 	}
 	for n, row := range t.Partitions {
 		doc.Partitions[int32(n)] = row.Replicas
+		replicasAreEqual := p.Present != nil
+		if preferred := row.Replicas[0]; replicasAreEqual && slices.Contains(row.ISR, preferred) {
+			row.Leader = preferred // this spares Kafka an election
+		}
 		p.putJSON(fmt.Sprintf("%s/%s/partitions/%d/state", topicsPath, t.Name, n), stateDoc{p.controllerEpoch, row.Leader, 1, row.LeaderEpoch, row.ISR})
 	}
 	p.putJSON(topicsPath+"/"+t.Name, doc)
@@ -329,7 +352,12 @@ func (p *planner) listRestarts() {
 		}
 		return true
 	})
-	p.Restart = []string{"every ZooKeeper client, because ZooKeeper refuses clients that have seen barnabas's zxids"}
+	if p.ReplacesFiles {
+		zooKeeper = nil
+		p.warnOfExpiringSessions()
+	} else {
+		p.Restart = []string{"every ZooKeeper client, because ZooKeeper refuses clients that have seen barnabas's zxids"}
+	}
 	add := func(who string, names []string) {
 		if len(names) > 0 {
 			p.Restart = append(p.Restart, who+": "+abbreviate(names))

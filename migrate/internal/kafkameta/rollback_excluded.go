@@ -16,12 +16,35 @@ import (
 // A topic that was not adopted still has the ISRs that Kafka left. A broker that takes no part in the
 // rollback returns without logs, and would win even a clean election there.
 
-// protectExcluded removes such brokers from those ISRs, and turns unclean elections off.
+// protectExcluded writes the result of excludedChanges. The parents of its znodes exist.
 func (w *writer) protectExcluded(ctx context.Context) error {
+	changes := w.excludedChanges()
+	for _, at := range sortedKeys(changes) {
+		var err error
+		if _, exists := w.found[at]; exists {
+			_, err = w.call(ctx, "write", at, jute.OpSetData, &jute.SetDataRequest{Path: at, Data: changes[at], Version: -1})
+		} else {
+			err = w.create(ctx, at, zkclient.Node{Data: changes[at]})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// excludedChanges removes such brokers from those ISRs, and turns unclean elections off. It returns the
+// new data by absolute path.
+func (w *writer) excludedChanges() map[string][]byte {
+	changes := map[string][]byte{}
 	if w.WithLogs == nil {
-		return nil
+		return changes
+	}
+	change := func(inChroot string, doc any) {
+		changes[w.Chroot+inChroot], _ = json.Marshal(doc) // only strings and integers
 	}
 	absent := func(b id.BrokerID) bool { return !slices.Contains(w.WithLogs, b) }
+	key := setting.UncleanLeaderElectionEnable.Name
 	for _, name := range w.Excluded {
 		t, _ := w.source.Topic(name) // it has no partitions if Kafka cannot read its znode either
 		atRisk := false
@@ -31,27 +54,23 @@ func (w *writer) protectExcluded(ctx context.Context) error {
 				continue
 			}
 			atRisk = true
-			err := w.shrinkISR(ctx, fmt.Sprintf("%s/%s/partitions/%d/state", topicsPath, name, n), p, absent)
-			if err != nil {
-				return err
+			if slices.ContainsFunc(p.ISR, absent) {
+				change(fmt.Sprintf("%s/%s/partitions/%d/state", topicsPath, name, n), w.shrinkISR(p, absent))
 			}
 		}
-		if atRisk {
-			err := w.forbidUncleanElections(ctx, name)
-			if err != nil {
-				return err
-			}
+		values := map[string]string{}
+		maps.Copy(values, w.source.Config("topics", name))
+		if atRisk && values[key] != "false" {
+			values[key] = "false"
+			change(configPath("topics", name), configDoc{1, values})
 		}
 	}
-	return nil
+	return changes
 }
 
 // shrinkISR leaves a partition offline if only absent brokers were in sync.
-func (w *writer) shrinkISR(ctx context.Context, at string, p Partition, absent func(id.BrokerID) bool) error {
+func (w *writer) shrinkISR(p Partition, absent func(id.BrokerID) bool) stateDoc {
 	isr := slices.DeleteFunc(slices.Clone(p.ISR), absent)
-	if len(isr) == len(p.ISR) {
-		return nil
-	}
 	leader := id.NoBroker
 	switch {
 	case slices.Contains(isr, p.Leader):
@@ -59,30 +78,5 @@ func (w *writer) shrinkISR(ctx context.Context, at string, p Partition, absent f
 	case len(isr) > 0:
 		leader = isr[0]
 	}
-	return w.replaceJSON(ctx, at, stateDoc{w.source.ControllerEpoch, leader, 1, p.LeaderEpoch + 1, isr})
-}
-
-func (w *writer) forbidUncleanElections(ctx context.Context, topic string) error {
-	key := setting.UncleanLeaderElectionEnable.Name
-	values := map[string]string{}
-	maps.Copy(values, w.source.Config("topics", topic))
-	if values[key] == "false" {
-		return nil
-	}
-	values[key] = "false"
-	return w.replaceJSON(ctx, configPath("topics", topic), configDoc{1, values})
-}
-
-// replaceJSON writes one of Kafka's znodes, whose parent exists. at is inside the chroot.
-func (w *writer) replaceJSON(ctx context.Context, at string, doc any) error {
-	data, err := json.Marshal(doc)
-	if err != nil {
-		return err
-	}
-	at = w.Chroot + at
-	if _, exists := w.found[at]; !exists {
-		return w.create(ctx, at, zkclient.Node{Data: data})
-	}
-	_, err = w.call(ctx, "write", at, jute.OpSetData, &jute.SetDataRequest{Path: at, Data: data, Version: -1})
-	return err
+	return stateDoc{w.source.ControllerEpoch, leader, 1, p.LeaderEpoch + 1, isr}
 }

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"strings"
 	"testing"
 	"time"
@@ -135,4 +136,52 @@ func TestRollbackKeepsZnodesThatWereNotAdopted(t *testing.T) {
 	for at, want := range kept {
 		equal(t, at, string(tree.Nodes[at].Data), want)
 	}
+}
+
+func TestWriteCompletesProtectedZnodesAfterAnyInterruption(t *testing.T) {
+	z := startZooKeeper(t, nil)
+	in := sourceInput(t, z.tree())
+	s := adopt(t, in)
+	const acl = `acl{perms:31 scheme:"digest" id:"billing:ljQlGhEMRmEMOe3MtpLM8Zt7Hpo="}`
+	s.apply(`create_znode{path:"/billing" `+acl+`}`, `create_znode{path:"/billing/state" data:"42" `+acl+`}`, `raise_counter{path:"/billing" creates:9}`,
+		`set_acl{path:"/app" version:-1 `+acl+`}`, `create_znode{path:"/app/child" data:"c"}`)
+	r := s.plan(in.Cluster, "1.1.1")
+	r.Secret = "same"
+	for allowed, err := 1, errors.ErrUnsupported; err != nil; allowed++ { // each attempt makes a few more requests
+		ctx, interrupt := context.WithCancel(t.Context())
+		servers := z.Servers
+		servers.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+			conn, err := zkclient.Dial(ctx, addr)
+			return &countingConn{conn, allowed, interrupt}, err
+		}
+		_, err = r.Write(ctx, servers)
+		if err != nil && ctx.Err() == nil {
+			t.Fatalf("after an interruption at request %d: %v", allowed-1, err)
+		}
+		interrupt()
+	}
+	equal(t, "unreadable", z.tree().Unreadable, []string{"/app", "/billing"})
+	child, _, err := z.Node(t.Context(), "/app/child")
+	check(t, err)
+	equal(t, "child", string(child.Data), "c")
+	servers := z.Servers
+	servers.Auth = append(servers.Auth, new(writer).useKey(r.Secret))
+	withKey, err := zkclient.ReadLive(t.Context(), servers)
+	check(t, err)
+	equal(t, "unreadable with the key", withKey.Unreadable, []string{"/app", "/billing"})
+}
+
+// countingConn interrupts its client after some writes.
+type countingConn struct {
+	net.Conn
+	allowed   int
+	interrupt func()
+}
+
+func (c *countingConn) Write(p []byte) (int, error) {
+	c.allowed--
+	if c.allowed < 0 {
+		c.interrupt()
+	}
+	return c.Conn.Write(p)
 }

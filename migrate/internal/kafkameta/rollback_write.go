@@ -2,7 +2,9 @@ package kafkameta
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"crypto/rand"
 	"fmt"
 	"maps"
 	"path"
@@ -33,6 +35,7 @@ import (
 //     version is higher there, or if barnabas has created the znode since the adoption.
 //
 // Every step can be repeated. The marker at rollbackPath is written last, and ends all later calls early.
+// ACLs that would lock the writer out are completed just before it (rollback_acls.go).
 
 // registrationWait exceeds ZooKeeper's default maximum session timeout: a restarted ensemble
 // revives the sessions of killed brokers.
@@ -46,7 +49,11 @@ func (r *Rollback) Write(ctx context.Context, servers zkclient.Servers) (changes
 		return 0, err
 	}
 	servers.Chroot = ""
-	w := &writer{Rollback: r, zk: zkclient.NewEnsemble(servers, 0, nil)}
+	w := &writer{Rollback: r}
+	if len(r.newlyProtected()) > 0 {
+		servers.Auth = append(slices.Clone(servers.Auth), w.useKey(cmp.Or(r.Secret, rand.Text())))
+	}
+	w.zk = zkclient.NewEnsemble(servers, 0, nil)
 	defer w.zk.Close()
 	marker := r.Chroot + rollbackPath
 	stored, _, err := w.zk.Node(ctx, marker)
@@ -56,7 +63,12 @@ func (r *Rollback) Write(ctx context.Context, servers zkclient.Servers) (changes
 	if bytes.Equal(stored.Data, r.Znodes[marker].Data) { // complete, and Kafka may have run since
 		return 0, nil
 	}
-	for _, step := range []func(context.Context) error{w.awaitBrokers, w.read, w.deleteObsolete, w.putAll, w.protectExcluded} {
+	steps := []func(context.Context) error{w.awaitBrokers, w.read, w.deleteObsolete, w.putAll, w.protectExcluded, w.markWritten, w.removeKeys}
+	if bytes.Equal(stored.Data, w.writtenMarker()) { // the znodes may be unreadable already
+		steps = []func(context.Context) error{w.removeKeys}
+		w.found = map[string]zkclient.Node{marker: stored}
+	}
+	for _, step := range steps {
 		if err := step(ctx); err != nil {
 			return int(w.changes.Load()), err
 		}
@@ -70,6 +82,7 @@ type writer struct {
 	zk      *zkclient.Ensemble
 	source  *Cluster                 // as ZooKeeper has it now
 	found   map[string]zkclient.Node // before the first change, by absolute path
+	key     []jute.ACL               // admits this writer; nil unless a znode needs it
 	changes atomic.Int64
 }
 
@@ -245,8 +258,8 @@ func (w *writer) put(ctx context.Context, at string) (err error) {
 	}
 	recreated := !own && n.Czxid >= w.FirstZxid
 	aclSetInBarnabas := n.Aversion > old.Aversion || recreated // a new znode's ACL version starts again at 0
-	if err == nil && aclSetInBarnabas && !slices.Equal(old.ACL, n.ACL) {
-		_, err = w.call(ctx, "set the ACL of", at, jute.OpSetACL, &jute.SetACLRequest{Path: at, ACL: orOpen(n.ACL), Version: -1})
+	if err == nil && aclSetInBarnabas && !slices.Equal(w.withoutKey(old.ACL), n.ACL) {
+		_, err = w.call(ctx, "set the ACL of", at, jute.OpSetACL, &jute.SetACLRequest{Path: at, ACL: orOpen(w.withKey(n)), Version: -1})
 	}
 	return err
 }
@@ -273,6 +286,7 @@ func (w *writer) kafkaACL(at string) []jute.ACL {
 }
 
 func (w *writer) create(ctx context.Context, at string, n zkclient.Node) error {
+	n.ACL = w.withKey(n)
 	if len(n.ACL) == 0 {
 		n.ACL = w.kafkaACL(at)
 	}
@@ -296,7 +310,7 @@ func (w *writer) create(ctx context.Context, at string, n zkclient.Node) error {
 // raiseCounter creates and deletes a child until sequential names continue above barnabas's.
 func (w *writer) raiseCounter(ctx context.Context, at string) error {
 	child := at + rollbackPath
-	pair := []jute.Part{{Op: jute.OpCreate, Record: &jute.CreateRequest{Path: child, ACL: jute.OpenACL}}, {Op: jute.OpDelete, Record: &jute.PathVersion{Path: child, Version: -1}}}
+	pair := createAndDelete(child)
 	for last := int32(-1); ; {
 		n, code, err := w.zk.Node(ctx, at)
 		gap := int(w.Znodes[at].Creates - n.Creates)

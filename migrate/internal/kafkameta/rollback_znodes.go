@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	maxZnodeBytes = 1_000_000 // fits into a request with ZooKeeper's default jute.maxbuffer
-	maxCounterGap = 1_000_000 // ZooKeeper raises a sequence counter only by creating that many children
+	maxZnodeBytes         = 1_000_000 // fits into a request with ZooKeeper's default jute.maxbuffer
+	maxSnapshotZnodeBytes = 0xfffff   // that default itself
+	maxCounterGap         = 1_000_000 // ZooKeeper raises a sequence counter only by creating that many children
 )
 
 // aclDirs and aclOperations have the first release that knows each. An unknown operation stops
@@ -27,10 +28,21 @@ var (
 )
 
 func (p *planner) put(absolute string, n zkclient.Node) {
-	if len(n.Data) > maxZnodeBytes {
+	switch {
+	case p.ReplacesFiles && len(n.Data) > maxSnapshotZnodeBytes && len(n.Data) > p.largestAdopted():
+		p.block("ZooKeeper would not start with znodes that exceed its jute.maxbuffer", "delete or shorten them, or raise that limit and roll back manually", absolute)
+	case !p.ReplacesFiles && len(n.Data) > maxZnodeBytes:
 		p.warn("znodes may exceed ZooKeeper's request limit", "raise jute.maxbuffer for ZooKeeper and Kafka first", absolute)
 	}
 	p.Znodes[absolute] = n
+}
+
+// largestAdopted is a size of data that the ensemble is known to accept.
+func (p *planner) largestAdopted() (size int) {
+	for _, n := range p.Source.Znodes {
+		size = max(size, len(n.Data))
+	}
+	return size
 }
 
 func (p *planner) putJSON(inChroot string, doc any) {
@@ -40,21 +52,53 @@ func (p *planner) putJSON(inChroot string, doc any) {
 
 // copyZnodes plans the persistent znodes. Each subtree returns to the side of the chroot that it came from.
 func (p *planner) copyZnodes() {
+	for _, n := range p.Source.Znodes {
+		p.keepsTTLs = p.keepsTTLs || n.TTL > 0
+	}
 	p.view.ZnodeChildren("/", func(name string, z *state.Znode) bool {
-		top, prefix := "/"+name, ""
-		_, had := p.Source.Znodes[top]
-		switch {
-		case ztree.Kafkas(top) || p.Source.InChroot[name]:
-			prefix = p.Chroot
-		case had || name == "zookeeper": // it is known to belong outside
-		case p.Chroot != "" && z.Stat.Session() == 0: // in barnabas, both sides of the chroot are the same
-			p.warn("new top-level znodes are written outside the chroot "+p.Chroot, "copy them into it if their clients use the chroot", top)
+		if name == "" {
+			return true
 		}
-		if name != "" {
-			p.copyZnode(prefix, top, z)
+		if p.belongsInChroot(name, z) {
+			p.prefixes[name] = p.Chroot
 		}
+		p.copyZnode(p.prefixes[name], "/"+name, z)
 		return true
 	})
+	for name := range p.InChroot {
+		_, exists := p.view.Znode("/" + name)
+		if !exists || p.Chroot == "" || p.hasAdoptedSide(name) {
+			p.warn("--inside-chroot and --outside-chroot apply only to new top-level znodes of a cluster with a chroot, and not to", "", "/"+name)
+		}
+	}
+}
+
+// hasAdoptedSide reports whether the adoption shows on which side of the chroot a top-level name belongs.
+func (p *planner) hasAdoptedSide(name string) bool {
+	_, had := p.Source.Znodes["/"+name]
+	return had || p.Source.InChroot[name] || name == "zookeeper" || ztree.Kafkas("/"+name)
+}
+
+// belongsInChroot decides the side of a top-level znode. In barnabas, both sides are the same.
+func (p *planner) belongsInChroot(name string, z *state.Znode) bool {
+	top := "/" + name
+	inside, named := p.InChroot[name]
+	endsWithBarnabas := z.Stat.Session() != 0 && !p.ReplacesFiles
+	switch {
+	case p.hasAdoptedSide(name):
+		return ztree.Kafkas(top) || p.Source.InChroot[name]
+	case named:
+		return inside
+	case p.Chroot == "" || endsWithBarnabas:
+	case z.Root == p.Chroot:
+		p.warn("new top-level znodes are written inside the chroot "+p.Chroot+", where they were created", "if that is wrong, pass --outside-chroot", top)
+		return true
+	case z.Root == "/":
+		p.warn("new top-level znodes are written outside the chroot "+p.Chroot+", where they were created", "if that is wrong, pass --inside-chroot", top)
+	default:
+		p.warn("the side of new top-level znodes is unclear, so they are written outside the chroot "+p.Chroot, "if their clients use the chroot, pass --inside-chroot", top)
+	}
+	return false
 }
 
 func (p *planner) copyZnode(prefix, at string, z *state.Znode) {
@@ -67,6 +111,9 @@ func (p *planner) copyZnode(prefix, at string, z *state.Znode) {
 	})
 	n := zkclient.Node{Creates: z.Stat.Creates, Stat: zkclient.Stat{Czxid: int64(z.Stat.Czxid), Mzxid: int64(z.Stat.Mzxid), Mtime: z.Stat.Mtime, Aversion: z.Stat.Aversion}}
 	n.Container, n.TTL = z.Stat.Lifetime()
+	if p.ReplacesFiles && n.TTL > 0 && !p.keepsTTLs {
+		p.warn("the ensemble had no TTL znodes and may not support them, so these become persistent", "delete them when they are no longer needed", at)
+	}
 	if !z.Null {
 		n.Data = append([]byte{}, z.Data...)
 	}
@@ -75,7 +122,7 @@ func (p *planner) copyZnode(prefix, at string, z *state.Znode) {
 	}
 	old, had := p.Source.Znodes[at]
 	switch {
-	case !ztree.Kafkas(at) && n.Creates-old.Creates > maxCounterGap:
+	case !p.ReplacesFiles && !ztree.Kafkas(at) && n.Creates-old.Creates > maxCounterGap:
 		p.warn("sequence counters are too far ahead to restore, so sequential names will repeat", "let their applications drain these znodes first", at)
 	case had && bytes.Equal(old.Data, n.Data): // Kafka has run with it
 	case !had && len(n.Data) == 0 && implicitDirectory(at):

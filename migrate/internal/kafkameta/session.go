@@ -14,6 +14,11 @@ const negotiationTimeout = 2 * time.Second
 
 // NegotiateSession opens and closes a session, and returns its timeout, or 0 if the server does not respond.
 func NegotiateSession(ctx context.Context, servers zkclient.Servers, addr string, wantedMs int32) int32 {
+	return connectAndClose(ctx, servers, addr, jute.ConnectRequest{TimeoutMs: wantedMs, Password: make([]byte, 16), HasReadOnly: true})
+}
+
+// connectAndClose returns the timeout of the session that it has closed, or 0.
+func connectAndClose(ctx context.Context, servers zkclient.Servers, addr string, request jute.ConnectRequest) int32 {
 	ctx, cancel := context.WithTimeout(ctx, negotiationTimeout)
 	defer cancel()
 	conn, err := servers.Dial(ctx, addr)
@@ -22,7 +27,6 @@ func NegotiateSession(ctx context.Context, servers zkclient.Servers, addr string
 	}
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(negotiationTimeout))
-	request := jute.ConnectRequest{TimeoutMs: wantedMs, Password: make([]byte, 16), HasReadOnly: true}
 	var response jute.ConnectResponse
 	err = response.Decode(roundTrip(conn, request.Append))
 	if err != nil {

@@ -93,13 +93,32 @@ func (p *Process) Frozen() bool {
 func (p *Process) Thaw() error { return unlessEnded(p.signal(unix.SIGCONT)) }
 
 // Kill returns when the process has ended and its files are closed.
-func (p *Process) Kill(ctx context.Context) error {
-	err := p.signal(unix.SIGKILL)
-	for err == nil {
-		clock.Sleep(ctx, time.Millisecond)
+func (p *Process) Kill(ctx context.Context) error { return p.signalAndWait(ctx, unix.SIGKILL) }
+
+// Terminate is Kill with SIGTERM.
+func (p *Process) Terminate(ctx context.Context) error { return p.signalAndWait(ctx, unix.SIGTERM) }
+
+// Wait is Kill without a signal.
+func (p *Process) Wait(ctx context.Context) error { return p.signalAndWait(ctx, 0) }
+
+func (p *Process) signalAndWait(ctx context.Context, s syscall.Signal) error {
+	err := p.signal(s)
+	for interval := time.Millisecond; err == nil; interval = min(2*interval, 16*time.Millisecond) {
+		clock.Sleep(ctx, interval)
 		err = cmp.Or(p.identify(), ctx.Err())
 	}
 	return unlessEnded(err)
+}
+
+// AwaitChild returns when a child has ended and its files are closed. It does not reap the child, which would
+// add all the child's I/O to this process's counters at that moment.
+func AwaitChild(pid int) error {
+	for {
+		err := unix.Waitid(unix.P_PID, pid, new(unix.Siginfo), unix.WEXITED|unix.WNOWAIT, nil)
+		if !errors.Is(err, unix.EINTR) {
+			return err
+		}
+	}
 }
 
 func unlessEnded(err error) error {

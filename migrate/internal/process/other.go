@@ -14,10 +14,13 @@ func RunLauncher() (int, bool)                             { return 0, false }
 func Listening(context.Context, string) (*Process, error)  { return nil, errNotLinux }
 func Locking(string) (*Process, error)                     { return nil, errNotLinux }
 func Receive(string, func() error) ([]net.Listener, error) { return nil, errNotLinux }
+func AwaitChild(int) error                                 { return errNotLinux }
 func (*Process) Freeze(context.Context) error              { return errNotLinux }
 func (*Process) Frozen() bool                              { return false }
 func (*Process) Thaw() error                               { return errNotLinux }
 func (*Process) Kill(context.Context) error                { return errNotLinux }
+func (*Process) Terminate(context.Context) error           { return errNotLinux }
+func (*Process) Wait(context.Context) error                { return errNotLinux }
 func (*Process) Unit() string                              { return "" }
 func (*Process) Listeners([]int) (Sockets, error)          { return nil, errNotLinux }
 func (*Process) ResetConnections([]int) error              { return errNotLinux }

@@ -25,7 +25,6 @@ import (
 //   - A participant that has voted is in doubt, and no deadline or error ends its wait for the decision.
 
 const (
-	method        = "migrate.switch"
 	pauseInterval = 10 * time.Millisecond // the polling interval while clients wait
 	callTimeout   = 2 * time.Second
 	retryInterval = time.Second // of the work that follows the decision
@@ -44,6 +43,25 @@ var phaseText = map[Phase]string{
 	Aborting:   "DECIDED: abort",
 	Aborted:    "returned to Kafka",
 }
+
+// rollbackText has the phases that read differently in a rollback.
+var rollbackText = map[Phase]string{
+	CatchingUp: "all hosts have joined; exporting the logs",
+	Pausing:    "stopping the node",
+	Voted:      "the export is complete",
+	Committed:  "returned to Kafka",
+	Aborted:    "staying on barnabas",
+}
+
+func (j *Job) describe(p Phase) string {
+	if j.Rollback != nil && rollbackText[p] != "" {
+		return rollbackText[p]
+	}
+	return phaseText[p]
+}
+
+// method differs by direction, so that the agents of a switch and a rollback never meet.
+func (j *Job) method() string { return "migrate." + j.subcommand() }
 
 // agent drives the machine of one host. Only the goroutine of run uses its fields; others send it events.
 type agent struct {
@@ -126,15 +144,23 @@ func (a *agent) run(ctx, signaled context.Context) error {
 			}
 		case signaled.Err() != nil:
 			a.m.fail("its agent was stopped")
-		case a.m.Paused && time.Since(a.stored.PausedAt) > a.MaxPause:
+		case a.m.Paused && a.m.delaysClients() && time.Since(a.stored.PausedAt) > a.MaxPause:
 			a.m.fail(fmt.Sprintf("the pause reached --max-pause (%v)%s", a.MaxPause, a.waitsFor(" while it waited for ")))
-		case !a.m.Paused && time.Since(began) > a.Wait:
+		case a.waitApplies() && time.Since(began) > a.Wait:
 			a.m.fail(fmt.Sprintf("the hosts were not ready within --wait (%v)%s", a.Wait, a.waitsFor(": it waited for ")))
 		default:
 			a.m.advance()
 			a.explainWait(a.waitsFor("waiting for "))
 		}
 	}
+}
+
+// waitApplies reports whether Job.Wait limits the current phase. A rollback may export for hours.
+func (a *agent) waitApplies() bool {
+	if a.Rollback != nil {
+		return a.m.Phase == Joining
+	}
+	return !a.m.Paused
 }
 
 // isNeeded reports whether another host may still depend on an agent that has finished.
@@ -157,7 +183,7 @@ func (a *agent) enter(ctx context.Context) error {
 		a.stored.PausedAt = a.entered
 	}
 	if phase.aborts() { // it need not be stored first, because a restart would arrive at it too
-		a.log.Print(phaseText[phase])
+		a.log.Print(a.describe(phase))
 		a.startWork(ctx)
 		err := a.journal.write(statusFile, a.stored)
 		if err != nil {
@@ -167,7 +193,7 @@ func (a *agent) enter(ctx context.Context) error {
 	}
 	err := a.journal.write(statusFile, a.stored)
 	if err == nil {
-		a.log.Print(phaseText[phase])
+		a.log.Print(a.describe(phase))
 		a.startWork(ctx)
 		return nil
 	}
@@ -187,8 +213,8 @@ func (a *agent) startWork(life context.Context) {
 	s := a.m.State
 	previous := a.workDone
 	done := make(chan struct{})
-	importsWhileWaiting := s.Phase == Ready && a.Kafka != nil
-	if afterWork[s.Phase] == "" && !importsWhileWaiting {
+	copiesWhileWaiting := s.Phase == Ready && a.Kafka != nil
+	if afterWork[s.Phase] == "" && !copiesWhileWaiting {
 		return
 	}
 	a.stopWork()
@@ -292,7 +318,7 @@ func (a *agent) connect(ctx context.Context, newPort func(*Job) (*cluster.Cluste
 }
 
 func (a *agent) serve(ctx context.Context, port *cluster.Cluster) error {
-	port.HandleLate(method, func(_ context.Context, _ cluster.Peer, payload []byte) ([]byte, error) {
+	port.HandleLate(a.method(), func(_ context.Context, _ cluster.Peer, payload []byte) ([]byte, error) {
 		var report, own State
 		if err := json.Unmarshal(payload, &report); err != nil {
 			return nil, err
@@ -318,7 +344,7 @@ func (a *agent) poll(ctx context.Context, port *cluster.Cluster) {
 		var response State
 		request, _ := json.Marshal(own) // only strings and numbers
 		limited, cancel := context.WithTimeout(ctx, callTimeout)
-		reply, err := port.Call(limited, cluster.ToAddr(a.Coordinator), method, request)
+		reply, err := port.Call(limited, cluster.ToAddr(a.Coordinator), a.method(), request)
 		cancel()
 		if err == nil {
 			err = json.Unmarshal(reply, &response)
@@ -329,7 +355,7 @@ func (a *agent) poll(ctx context.Context, port *cluster.Cluster) {
 				a.m.follow(response)
 				a.mayLeave = a.mayLeave || own.Phase.decided()
 			case a.m.inDoubt():
-				a.explainWait(fmt.Sprintf("CLIENTS ARE PAUSED until broker %d at %s reports its decision. If it is lost, see --resolve in `barnabas migrate switch --help`", a.Brokers[0], a.Coordinator))
+				a.explainWait(fmt.Sprintf("CLIENTS ARE PAUSED until broker %d at %s reports its decision. If it is lost, see --resolve in `barnabas migrate %s --help`", a.Brokers[0], a.Coordinator, a.subcommand()))
 			case !a.m.Phase.decided():
 				a.explainWait(fmt.Sprintf("cannot reach broker %d at %s (%v): run the command there, and open that port", a.Brokers[0], a.Coordinator, err))
 			}

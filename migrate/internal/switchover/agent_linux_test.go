@@ -135,7 +135,7 @@ func TestEndingCoordinatorSendsNoEmptyState(t *testing.T) {
 		receive()
 	}()
 	must(t, until(t.Context(), pauseInterval, func() (bool, error) { return server.Addr() != nil, nil }))
-	reply, err := client.Call(t.Context(), cluster.ToAddr(server.Addr().String()), method, []byte("{}"))
+	reply, err := client.Call(t.Context(), cluster.ToAddr(server.Addr().String()), a.method(), []byte("{}"))
 	if err == nil {
 		t.Errorf("the coordinator has responded with %s", reply)
 	}
@@ -144,7 +144,7 @@ func TestEndingCoordinatorSendsNoEmptyState(t *testing.T) {
 
 func TestParticipantMayLeaveOnceItHasReportedTheDecision(t *testing.T) {
 	server, client := newPort(t, "d1"), newPort(t, "d2")
-	server.HandleLate(method, func(context.Context, cluster.Peer, []byte) ([]byte, error) {
+	server.HandleLate(new(Job).method(), func(context.Context, cluster.Peer, []byte) ([]byte, error) {
 		return json.Marshal(State{Phase: Voted})
 	})
 	must(t, errors.Join(server.Start(), client.Start()))

@@ -30,6 +30,13 @@ type Gate struct {
 func (g Gate) interlock() string { return filepath.Join(g.Source, "barnabas_switch_in_progress") }
 func (g Gate) socket() string    { return filepath.Join(g.Work, "switch.socket") }
 
+// RollbackInterlock returns the directory that keeps the node from starting, from the pause of a rollback
+// until its end. Kafka starts meanwhile, so it is not among Kafka's own directories.
+func (g Gate) RollbackInterlock() string { return filepath.Join(g.Work, "rollback.paused") }
+
+// RollingBack reports whether the RollbackInterlock is set.
+func (g Gate) RollingBack() bool { return exists(g.RollbackInterlock()) }
+
 // Marker returns the path of the commit marker.
 func (g Gate) Marker() string { return filepath.Join(g.Work, "switch.committed") }
 

@@ -21,10 +21,15 @@ type host struct {
 	held        process.Sockets // the client ports, during the pause
 	resumed     time.Time       // when the pause ended
 	stepRunning sync.Mutex      // held until the process of a step has exited
+
+	exporter *exporter // of a rollback, until the decision
+	pausedAt time.Time // of a rollback; zero after a restart of the agent
 }
 
 func (h *host) work(ctx context.Context, s State) error {
 	switch {
+	case h.Rollback != nil:
+		return h.workOnRollback(ctx, s)
 	case s.Phase == CatchingUp:
 		return h.catchUp(ctx)
 	case s.Phase == Ready:

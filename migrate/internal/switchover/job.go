@@ -21,18 +21,28 @@ import (
 // Job is everything that an agent needs, so that it works whatever happens to the configuration.
 type Job struct {
 	Member
-	Brokers []id.BrokerID // sorted
+	Brokers []id.BrokerID // the nodes to wait for, the coordinator first
 	// The agent binds Listen. Participants serve nothing there, and connect to Coordinator.
 	Listen, Coordinator            string
 	ClusterID, Secret, Certificate string
 
-	Wait     time.Duration // from the agent's start until the pause
+	Wait     time.Duration // from the agent's start until the pause, or in a rollback until all have joined
 	MaxPause time.Duration // from then until the decision
 
 	Kafka, ZooKeeper *Service // nil if the host has none
 	Barnabas         Service
 	Gate             Gate
 	Self             process.Command // this program, with the flags that its `migrate` subcommands get as Args
+
+	Rollback *Rollback `json:",omitempty"` // nil in a switch
+}
+
+// subcommand is that of `barnabas migrate` which the job belongs to.
+func (j *Job) subcommand() string {
+	if j.Rollback != nil {
+		return "rollback"
+	}
+	return "switch"
 }
 
 // Status is the content of a Journal.
@@ -66,6 +76,10 @@ const (
 	requestFile  = "request.json"
 	progressFile = "progress.log"
 	lockFile     = ".lock" // held by the agent
+
+	serversFile  = "servers.json"  // how a switch has found the servers; it remains for a rollback
+	stoppingFile = "stopping.json" // the node's process, from just before a rollback stops it
+	exportFile   = "export.json"   // the Export of a rollback, without the snapshot's data
 )
 
 // idleInterval is the polling interval outside the pause.
@@ -121,17 +135,17 @@ func (j Journal) Ask(r Request) error { return j.write(requestFile, r) }
 // Begin starts the agent of a new attempt.
 func (j Journal) Begin(ctx context.Context, job *Job) error {
 	if s, err := j.Status(); err != nil || s.unfinished() {
-		return errors.Join(errors.New("another switch has begun on this host: run the command again to follow it"), err)
+		return errors.Join(fmt.Errorf("another %s has begun on this host: run the command again to follow it", job.subcommand()), err)
 	}
-	if err := j.Ask(dismiss); err != nil {
-		return err
-	}
-	lock, err := j.awaitLock(ctx)
+	lock, err := j.dismissAgent(ctx)
 	if err != nil {
 		return err
 	}
 	_ = job.systemd(ctx, "stop", job.agentUnit()) // the last agent may still be exiting; usually there is no such unit
 	err = j.clear(job)
+	if err == nil && job.Rollback == nil {
+		err = j.write(serversFile, servers{job.Kafka, job.ZooKeeper, &job.Barnabas})
+	}
 	if err == nil {
 		err = j.write(jobFile, job)
 	}
@@ -145,9 +159,31 @@ func (j Journal) Begin(ctx context.Context, job *Job) error {
 	return nil
 }
 
+// dismissAgent ends an agent that has finished, and returns its lock.
+func (j Journal) dismissAgent(ctx context.Context) (io.Closer, error) {
+	err := j.Ask(dismiss)
+	if err != nil {
+		return nil, err
+	}
+	return j.awaitLock(ctx)
+}
+
+// FreePort ends an agent that only keeps serving the outcome of an attempt, whose port the other direction needs.
+func (j Journal) FreePort(ctx context.Context) error {
+	s, err := j.Status()
+	if err != nil || !s.Phase.Final() || !exists(j.path(jobFile)) {
+		return err
+	}
+	lock, err := j.dismissAgent(ctx)
+	if err != nil {
+		return err
+	}
+	return lock.Close()
+}
+
 // clear removes the files of the previous attempt.
 func (j Journal) clear(job *Job) error {
-	files := []string{j.path(jobFile), j.path(statusFile), j.path(requestFile), j.path(progressFile)}
+	files := []string{j.path(jobFile), j.path(statusFile), j.path(requestFile), j.path(progressFile), j.path(stoppingFile), j.path(exportFile)}
 	for _, s := range append(job.old(), &job.Barnabas) {
 		files = append(files, j.noRestartFile(s))
 	}

@@ -80,18 +80,21 @@ func (s *Service) inspect(ctx context.Context) error {
 	return requireNoReaction(ctx, s)
 }
 
+// checkStart verifies that a server which has run before could be started again.
+func (s *Service) checkStart(ctx context.Context) error {
+	switch {
+	case s.Commands != nil:
+		return s.Commands.check(ctx)
+	case s.Unit != "":
+		return checkUnit(ctx, s.Unit)
+	}
+	return s.Process.CheckRestart(ctx)
+}
+
 // checkStarts verifies, without starting a server, that each could be started.
 func (j *Job) checkStarts(ctx context.Context) error {
 	for _, s := range j.old() {
-		var err error
-		switch {
-		case s.Commands != nil:
-			err = s.Commands.check(ctx)
-		case s.Unit != "":
-			err = checkUnit(ctx, s.Unit)
-		default:
-			err = s.Process.CheckRestart(ctx)
-		}
+		err := s.checkStart(ctx)
 		if err != nil {
 			return fmt.Errorf("an abort could not start %v again (%w): repair and restart it, or pass working commands as %s", s, err, s.commandFlags())
 		}

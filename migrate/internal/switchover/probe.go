@@ -16,6 +16,9 @@ import (
 // probeTimeout is how long a server may take to respond to one request.
 const probeTimeout = 5 * time.Second
 
+// notServing is part of the response of a ZooKeeper server without a quorum.
+const notServing = "not currently serving"
+
 // readiness is what a request reveals about a server.
 type readiness int
 
@@ -46,7 +49,7 @@ func probeZooKeeper(ctx context.Context, addr string) readiness {
 	switch {
 	case !responded:
 		return silent
-	case bytes.Contains(response, []byte("not currently serving")):
+	case bytes.Contains(response, []byte(notServing)):
 		return isolated
 	}
 	return serving

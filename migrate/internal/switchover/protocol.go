@@ -6,6 +6,9 @@
 // and its ZooKeeper is dead, and resumes them after that only if the coordinator has aborted. No node
 // serves until the coordinator has stored a commit, which needs every vote.
 //
+// A rollback takes the same phases in the other direction (rollback.go). A host then votes only while its
+// node is stopped and cannot start, and Kafka and ZooKeeper start only after a commit.
+//
 // Terms:
 //   - Old servers: the Kafka broker and the ZooKeeper server of a host, which the node replaces.
 //   - Pause: the time in which Kafka is frozen (SIGSTOP) and ZooKeeper is dead, while clients wait.
@@ -59,6 +62,9 @@ type Member struct {
 	// on a host without one.
 	Server   int
 	Ensemble []int
+	// These apply to a rollback. Spare is how many of those servers it can do without, because hosts are lost.
+	Spare       int  `json:",omitempty"`
+	NodeStopped bool `json:",omitempty"` // when the attempt began
 }
 
 // State is what a host stores. It is also the only message: a participant sends its own to the
@@ -74,7 +80,7 @@ type State struct {
 // machine decides the phases of one host. State changes only together with its Phase.
 type machine struct {
 	State
-	brokers []id.BrokerID         // sorted
+	brokers []id.BrokerID         // the coordinator comes first
 	reports map[id.BrokerID]State // on the coordinator, the last from each participant; lost in a crash
 }
 
@@ -83,6 +89,16 @@ func newMachine(s State, brokers []id.BrokerID) *machine {
 }
 
 func (m *machine) coordinates() bool { return m.Node == m.brokers[0] }
+
+// delaysClients reports whether a pause keeps clients waiting that would otherwise be served.
+func (m *machine) delaysClients() bool {
+	for _, r := range m.reports {
+		if !r.NodeStopped {
+			return true
+		}
+	}
+	return !m.NodeStopped
+}
 
 // inDoubt reports whether the outcome may have been decided without this host knowing it.
 func (m *machine) inDoubt() bool { return m.Phase == Voted && !m.coordinates() }
@@ -198,16 +214,21 @@ func (m *machine) absent() (names []string) {
 			names = append(names, fmt.Sprint("broker ", b))
 		}
 	}
-	present := map[int]bool{}
+	present, spare := map[int]bool{}, 0
 	for _, r := range append(slices.Collect(maps.Values(m.reports)), m.State) {
 		for _, server := range r.Ensemble {
 			present[server] = present[server] || server == r.Server
 		}
+		spare = max(spare, r.Spare)
 	}
+	var servers []string
 	for _, server := range slices.Sorted(maps.Keys(present)) {
 		if !present[server] {
-			names = append(names, fmt.Sprint("ZooKeeper server ", server))
+			servers = append(servers, fmt.Sprint("ZooKeeper server ", server))
 		}
+	}
+	if len(servers) > spare {
+		names = append(names, servers...)
 	}
 	if len(present) == 0 {
 		names = append(names, "ZooKeeper's hosts")

@@ -28,7 +28,7 @@ type model struct {
 
 func newModel(t interface{ Fatalf(string, ...any) }) *model {
 	w := &model{t: t}
-	for _, m := range []Member{{1, "a", 1, []int{1, 2}}, {2, "a", 0, nil}, {9002, "a", 2, []int{1, 2}}} {
+	for _, m := range []Member{{Node: 1, Attempt: "a", Server: 1, Ensemble: []int{1, 2}}, {Node: 2, Attempt: "a"}, {Node: 9002, Attempt: "a", Server: 2, Ensemble: []int{1, 2}}} {
 		w.hosts = append(w.hosts, &modelHost{machine: newMachine(State{Member: m, Phase: Joining}, []id.BrokerID{1, 2}), kafkaServes: true})
 	}
 	return w

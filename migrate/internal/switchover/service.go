@@ -50,6 +50,9 @@ type Service struct {
 	graceEnd time.Time     // zero unless such a start may be in progress
 
 	timeouts int // how many starts have exceeded startWait, outside grace periods
+
+	servesSince      time.Time // when ensureServing first got a full response
+	launchedBySwitch bool      // without a supervisor; known only while a rollback is planned
 }
 
 func (s *Service) isZooKeeper() bool { return s.Lock == "" }
@@ -190,6 +193,9 @@ func (s *Service) ensureServing(ctx context.Context, j Journal) error {
 		state = s.probe(ctx)
 		return state == serving, p.CheckRunning()
 	})
+	if state == serving && s.servesSince.IsZero() {
+		s.servesSince = time.Now()
+	}
 	restarted := p.PID != s.Process.PID || p.Started != s.Process.Started
 	mayYetExit := restarted && !s.isZooKeeper() // see settleWait
 	if mayYetExit && state == serving {

@@ -22,6 +22,16 @@ const (
 	StepRelease  = "release"  // delete what an aborted attempt has left
 )
 
+// The steps that run as `migrate rollback --step`, besides StepRelease.
+const (
+	StepPlan      = "plan"      // describe the rollback as JSON
+	StepExport    = "export"    // follow the logs and complete them in the pause (exporter.go)
+	StepUnlink    = "unlink"    // remove the export's hard links, before the node starts again
+	StepSwap      = "swap"      // give Kafka the exported logs
+	StepElect     = "elect"     // let Kafka elect its controller once all brokers have registered
+	StepRebalance = "rebalance" // make the ZooKeeper-based groups rebalance
+)
+
 // keepUpAttempts exceeds one because a host that pauses first may kill the ZooKeeper that the step is reading.
 const keepUpAttempts = 3
 
@@ -45,30 +55,50 @@ func (h *host) step(ctx context.Context, name string) error {
 	go func() {
 		h.stepRunning.Lock()
 		defer h.stepRunning.Unlock()
-		both := io.MultiWriter(&out, h.log.Writer())
-		done <- h.Migrate(ctx, both, both, "switch", "--step", name)
+		both := io.MultiWriter(&out, ignoreErrors{h.log.Writer()})
+		done <- h.Migrate(ctx, both, both, h.subcommand(), "--step", name)
 	}()
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
 	case err := <-done:
-		if text := strings.TrimSpace(out.String()); err != nil {
-			return fmt.Errorf("%s failed (%w): %s", name, err, strings.TrimPrefix(text[strings.LastIndexByte(text, '\n')+1:], "barnabas: migrate switch: "))
-		}
+		return h.stepError(name, err, out.String())
+	}
+}
+
+// stepError adds the last line of a step's output to its error.
+func (j *Job) stepError(name string, err error, output string) error {
+	if err == nil {
 		return nil
 	}
+	text := strings.TrimSpace(output)
+	last := text[strings.LastIndexByte(text, '\n')+1:]
+	return fmt.Errorf("%s failed (%w): %s", name, err, strings.TrimPrefix(last, "barnabas: migrate "+j.subcommand()+": "))
 }
 
 // Migrate runs a subcommand of `barnabas migrate` with this host's flags. Its standard input closes if
 // this process dies.
 func (j *Job) Migrate(ctx context.Context, stdout, stderr io.Writer, args ...string) error {
-	cmd := exec.CommandContext(ctx, j.Self.Path, slices.Concat([]string{"migrate"}, args, j.Self.Args)...)
-	cmd.Env = append([]string{}, j.Self.Env...)
-	cmd.Dir = j.Self.Dir
+	cmd := j.command(ctx, args...)
 	cmd.Stdout, cmd.Stderr = stdout, stderr
 	_, err := cmd.StdinPipe()
 	if err != nil {
 		return err
 	}
 	return cmd.Run()
+}
+
+func (j *Job) command(ctx context.Context, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, j.Self.Path, slices.Concat([]string{"migrate"}, args, j.Self.Args)...)
+	cmd.Env = append([]string{}, j.Self.Env...)
+	cmd.Dir = j.Self.Dir
+	return cmd
+}
+
+// ignoreErrors keeps a full disk under the progress log from breaking a process's pipe.
+type ignoreErrors struct{ io.Writer }
+
+func (w ignoreErrors) Write(p []byte) (int, error) {
+	_, _ = w.Writer.Write(p)
+	return len(p), nil
 }

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/textfile"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
@@ -82,6 +83,25 @@ func (j *Job) releaseUnits(ctx context.Context) (err error) {
 	return errors.Join(err, j.systemd(ctx, "daemon-reload"))
 }
 
+const fenceDropIn = "zz-barnabas-fence.conf"
+
+// fencedUnit returns the unit in dir that fenceUnits has found to run an old server, or "".
+func (j *Job) fencedUnit(dir string, s *Service) string {
+	condition := "ConditionPathExists=!"
+	if s.isZooKeeper() {
+		condition = "ConditionPathExists=|!"
+	}
+	line := condition + strings.ReplaceAll(Fence(j.Gate.Source), "%", "%%") + "\n"
+	dropIns, _ := filepath.Glob(filepath.Join(dir, "*.d", fenceDropIn)) // the pattern is valid
+	for _, file := range dropIns {
+		text, err := textfile.Read(file)
+		if err == nil && strings.Contains(text, line) {
+			return strings.TrimSuffix(filepath.Base(filepath.Dir(file)), ".d")
+		}
+	}
+	return ""
+}
+
 // fenceUnits keeps the old units from starting until a rollback, because other units and configuration
 // management start disabled ones too. A rollback needs ZooKeeper first, so disabling the node releases that.
 func (j *Job) fenceUnits() (err error) {
@@ -91,7 +111,7 @@ func (j *Job) fenceUnits() (err error) {
 			text = fmt.Sprintf("[Unit]\nConditionPathExists=|!%s\nConditionPathExists=|!%s\n", Fence(j.Gate.Source), enablingLink(j.Barnabas.Unit))
 		}
 		if s.Unit != "" {
-			err = errors.Join(err, writeUnit(filepath.Join(unitDir, s.Unit+".d", "zz-barnabas-fence.conf"), text))
+			err = errors.Join(err, writeUnit(filepath.Join(unitDir, s.Unit+".d", fenceDropIn), text))
 		}
 	}
 	return err
@@ -141,16 +161,19 @@ func (j *Job) replaceUnits(ctx context.Context) error {
 	return errors.Join(err, j.systemd(ctx, "enable", j.Barnabas.Unit))
 }
 
-func (j *Job) agentUnit() string { return fmt.Sprintf("barnabas-switch-%d.service", j.Node) }
+func (j *Job) agentUnit() string {
+	return fmt.Sprintf("barnabas-%s-%d.service", j.subcommand(), j.Node)
+}
 
 const agentUnitFormat = `[Unit]
-Description=Switch from Kafka to barnabas
+Description=Switch between Kafka and barnabas
 RequiresMountsFor=%s %s
 [Service]
 ExecStart=%s migrate switch --agent %s
 StartLimitInterval=0
 Restart=on-failure
 KillMode=process
+LimitNOFILE=1048576
 OOMScoreAdjust=-500
 [Install]
 WantedBy=multi-user.target

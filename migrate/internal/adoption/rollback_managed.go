@@ -1,0 +1,299 @@
+package adoption
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/migrate/internal/switchover"
+	"github.com/barnabas-mq/barnabas/migrate/internal/zkdata"
+)
+
+// This file is the operator's command in a managed rollback. It keeps its privileges, plans the agent's job and
+// follows it. Whatever reads the node's data runs in a step of its own (rollback_steps.go).
+
+const manualRollback = "`barnabas migrate rollback --help` describes the manual way"
+
+func (h *Host) rollbackJournal(o SwitchOptions) switchover.Journal {
+	return h.switchJournal(o) + "-rollback"
+}
+
+// ReturnToKafka runs a managed rollback together with the same call on all other hosts, or follows one that has
+// begun. If the operator has stopped the node and started ZooKeeper, it is Rollback.
+func (h *Host) ReturnToKafka(ctx context.Context, o SwitchOptions) (*RollbackReport, error) {
+	if h.record.Phase == "" {
+		return h.Rollback(ctx) // which explains what is missing
+	}
+	journal := h.rollbackJournal(o)
+	last, err := journal.Status()
+	if errors.Is(err, fs.ErrPermission) && !o.Managed { // a manual rollback needs no root
+		err = nil
+	}
+	unfinished := last.Phase != "" && !last.Phase.Final()
+	isLastCommit := last.Phase == switchover.Committed && h.record.Rollback != nil && h.record.Rollback.Attempt == last.Attempt
+	switch {
+	case err != nil:
+	case o.Resolve != "":
+		err = forceDecision(ctx, o, journal, last)
+	case unfinished, isLastCommit:
+		err = journal.Resume(ctx)
+	case h.isManual(ctx, o):
+		return h.Rollback(ctx)
+	default:
+		err = h.beginRollback(ctx, o, journal)
+	}
+	if err != nil {
+		return nil, err
+	}
+	last, err = journal.Follow(ctx, o.Out)
+	switch {
+	case err != nil:
+		return nil, err
+	case last.Phase == switchover.Committed:
+		return h.managedReport(journal, last)
+	case !last.Paused:
+		return nil, fmt.Errorf("aborted before the pause: %s", last.Reason)
+	case !h.nodeRuns():
+		return nil, fmt.Errorf("aborted, and the node is not running; nothing keeps it from starting: %s", last.Reason)
+	}
+	return nil, fmt.Errorf("aborted, and barnabas runs again after a pause of %.1f s: %s", last.Pause.Seconds(), last.Reason)
+}
+
+func (h *Host) nodeRuns() bool {
+	var held locks
+	defer held.release()
+	file := h.disks[0].data(lockFile)
+	return exists(file) && errors.Is(held.take(file, errNodeRunning), errNodeRunning)
+}
+
+// isManual reports whether the rollback is left to Rollback. A wrong guess changes nothing, because each way
+// verifies its own preconditions.
+func (h *Host) isManual(ctx context.Context, o SwitchOptions) bool {
+	switch {
+	case h.record.Phase != started || h.rollingBack(): // there is nothing to export
+		return true
+	case o.Managed:
+		return false
+	case h.OverwriteKafka || h.record.SharedEnsemble:
+		return true
+	case h.nodeRuns():
+		return false
+	case h.hasZooKeeper(h.record.plan) && listening(ctx, h.Config.ZooKeeperListen):
+		return true
+	case h.ZooKeeperOnly && h.record.Server == nil:
+		return true
+	}
+	return slices.ContainsFunc(h.ZooKeeper.Addrs, func(addr string) bool {
+		_, mayBe := switchover.IsZooKeeper(ctx, addr)
+		return mayBe
+	})
+}
+
+// planRollbackJob describes how the agent controls this host's servers. It also returns the job with an error
+// that the operator resolves with flags alone.
+func (h *Host) planRollbackJob(ctx context.Context, o SwitchOptions) (*switchover.Job, error) {
+	p, c := h.record.plan, h.Config
+	err := cmp.Or(h.requireNoSwitch(), h.ConfigError, h.requireStoppedEnsemble(ctx))
+	if err != nil {
+		return nil, err
+	}
+	job, err := h.newJob(p, c, o)
+	if err != nil {
+		return nil, err
+	}
+	job.Rollback = &switchover.Rollback{Connect: h.ZooKeeper.Addrs}
+	job.Barnabas = switchover.Service{Name: "barnabas", Lock: absolute(h.disks[0].data(lockFile)), Addrs: []string{c.ZooKeeperListen}}
+	if !h.ZooKeeperOnly {
+		job.Kafka = &switchover.Service{Name: "Kafka", Lock: absolute(filepath.Join(h.disks[0].source, lockFile)), Responds: true}
+		for _, l := range c.BoundListeners() {
+			job.Kafka.Addrs = append(job.Kafka.Addrs, l.Address())
+		}
+		job.Barnabas.Addrs = job.Kafka.Addrs
+	}
+	if h.hasZooKeeper(p) {
+		err = h.addZooKeeper(job)
+	}
+	if err != nil {
+		return nil, err
+	}
+	chosenUnit := ""
+	if o.UnitChosen {
+		chosenUnit = h.Unit
+	}
+	err = job.Recall(ctx, h.switchJournal(o), chosenUnit)
+	if err != nil {
+		return job, err
+	}
+	if job.Kafka != nil {
+		job.Kafka.UseCommands(o.Kafka.Stop, o.Kafka.Start, job.Self)
+	}
+	if job.ZooKeeper != nil {
+		job.ZooKeeper.UseCommands(o.ZooKeeper.Stop, o.ZooKeeper.Start, job.Self)
+	}
+	job.Barnabas.UseCommands(o.Node.Stop, o.Node.Start, job.Self)
+	return job, job.InspectRollback(ctx, h.Unit, o.NoSupervisor)
+}
+
+// requireStoppedEnsemble fails unless ZooKeeper's files can be replaced without a loss.
+func (h *Host) requireStoppedEnsemble(ctx context.Context) error {
+	switch {
+	case h.record.SharedEnsemble:
+		return errSharedEnsemble
+	case h.OverwriteKafka:
+		return errors.New("--overwrite-kafka needs the running ZooKeeper that Kafka has used")
+	}
+	for _, addr := range h.ZooKeeper.Addrs {
+		is, _ := switchover.IsZooKeeper(ctx, addr)
+		if is {
+			return fmt.Errorf("ZooKeeper is running at %s: stop it, unless its clients have written znodes that you need", addr)
+		}
+	}
+	return nil
+}
+
+func (h *Host) addZooKeeper(job *switchover.Job) (err error) {
+	server := h.record.Server
+	if h.ZooConfig != "" {
+		server, err = readServer(absolute(h.ZooConfig), absolute("."))
+	}
+	if err != nil {
+		return err
+	}
+	if server == nil {
+		return errors.New("the files of this host's ZooKeeper server are unknown: pass --zoo-cfg")
+	}
+	addr := cmp.Or(h.record.Derived[zooKeeperListenerKey], h.Config.ZooKeeperListen)
+	job.ZooKeeper = &switchover.Service{Name: "ZooKeeper", Addrs: []string{addr}, Responds: true}
+	job.Rollback.ZooKeeperDirs = zkdata.Server(server.Dirs)
+	job.Server, job.Ensemble = server.ID, slices.Concat(server.Voters, server.Observers)
+	job.Spare = min(len(h.Without)+len(h.record.Without), len(server.Voters)-server.Quorum)
+	return nil
+}
+
+// checkZooKeeperFiles reports what the replacement of a server's files needs and sets aside.
+func (h *Host) checkZooKeeperFiles(job *switchover.Job, findings *Findings) {
+	const firstLog = 64 << 20 // which ZooKeeper preallocates
+	server := job.Rollback.ZooKeeperDirs
+	if server == nil || server.Check() != nil { // that failure has been reported
+		return
+	}
+	tree, err := (&zooKeeperServer{Dirs: server}).readTree()
+	if err != nil {
+		return // they are only set aside
+	}
+	needed := int64(firstLog)
+	var written []string
+	adopted, err := os.Stat(h.file(stampFile)) // it is written when Kafka and ZooKeeper have stopped
+	if err != nil {
+		return // the export reports that
+	}
+	for _, path := range slices.Sorted(maps.Keys(tree.Nodes)) {
+		n := tree.Nodes[path]
+		needed += int64(len(path) + len(n.Data))
+		if !n.Ephemeral && n.Mtime > adopted.ModTime().UnixMilli() && !strings.HasPrefix(path, "/zookeeper") {
+			written = append(written, path)
+		}
+	}
+	if len(written) > 0 {
+		findings.warn("a manual rollback merges them", "clients have written to ZooKeeper since the adoption, and these changes will be set aside with its files: %s", abbreviate(written))
+	}
+	if free := server.Free(); free >= 0 && free < needed {
+		findings.block("free some space", "ZooKeeper needs about %s in %s, and %s are available", FormatBytes(needed), server[0], FormatBytes(free))
+	}
+}
+
+// rollbackOutline is the output of switchover.StepPlan.
+type rollbackOutline struct {
+	Report      *RollbackReport
+	Brokers     map[id.BrokerID]string
+	Controllers []id.BrokerID
+}
+
+func (h *Host) beginRollback(ctx context.Context, o SwitchOptions, journal switchover.Journal) error {
+	job, err := h.planRollbackJob(ctx, o)
+	if err != nil {
+		return fmt.Errorf("%w. Nothing was changed; %s", err, manualRollback)
+	}
+	var output bytes.Buffer
+	err = job.Migrate(ctx, &output, o.Out, "rollback", "--step", switchover.StepPlan)
+	if err != nil {
+		return cmp.Or(ctx.Err(), errors.New("this host is not ready to roll back, and nothing was changed"))
+	}
+	var outline rollbackOutline
+	err = json.Unmarshal(output.Bytes(), &outline)
+	if err != nil {
+		return err
+	}
+	report := outline.Report
+	h.checkZooKeeperFiles(job, &report.Findings)
+	err = report.Findings.Err()
+	if err != nil {
+		return fmt.Errorf("%w. Nothing was changed", err)
+	}
+	connectAgents(job, outline.Brokers, h.Config, o.Port)
+	if job.Spare > 0 { // the servers that have joined no longer show which hosts to wait for
+		job.Brokers = append(job.Brokers, slices.DeleteFunc(outline.Controllers, func(b id.BrokerID) bool { return b < zooKeeperNodeBase })...)
+	}
+	fmt.Fprint(o.Out, report.details(), describeRollback(job))
+	err = o.Confirm("The rollback continues if this terminal is closed. Ctrl-C aborts it until the decision.")
+	if err == nil {
+		err = errors.Join(journal.Open(), h.switchJournal(o).FreePort(ctx))
+	}
+	if err != nil {
+		return err
+	}
+	return journal.Begin(ctx, job)
+}
+
+func describeRollback(job *switchover.Job) string {
+	steps := []string{"export the logs"}
+	if !job.NodeStopped {
+		steps = []string{"export the logs while barnabas serves", "when all hosts have caught up, stop " + job.Barnabas.String() + ", which closes its ports"}
+	}
+	if job.ZooKeeper != nil {
+		steps = append(steps, "set ZooKeeper's files aside within "+strings.Join(job.Rollback.ZooKeeperDirs, " and ")+", and give it barnabas's znodes and sessions")
+	}
+	for _, s := range []*switchover.Service{job.ZooKeeper, job.Kafka} {
+		switch {
+		case s == nil:
+		case s.Commands != nil:
+			steps = append(steps, fmt.Sprintf("start %s with `%s`", s.Name, s.Commands.Start))
+		case s.Unit != "":
+			steps = append(steps, "start and enable "+s.Unit)
+		default:
+			steps = append(steps, "start "+s.Name+" as it ran before the switch, without a supervisor")
+		}
+	}
+	if !job.NodeStopped {
+		steps = append(steps, fmt.Sprintf("or start barnabas again, unless all exports are complete within %v", job.MaxPause))
+	}
+	text := "\nWhen all hosts have confirmed, this one will:\n  - " + strings.Join(steps, "\n  - ") + "\n"
+	if cmp.Or(job.Kafka, job.ZooKeeper).Unit == "" {
+		text += "After the rollback, make sure that a reboot starts the old servers and not barnabas.\n"
+	}
+	return text
+}
+
+func (h *Host) managedReport(journal switchover.Journal, last switchover.Status) (*RollbackReport, error) {
+	export, err := journal.Export()
+	report := new(RollbackReport)
+	if err == nil {
+		err = json.Unmarshal(export.Report, report)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("this host has returned to Kafka, but its report is lost: %w", err)
+	}
+	report.PauseSeconds = last.Pause.Seconds()
+	report.Next = "restart the clients that are listed above. Later, " + h.command("migrate finish") + " deletes barnabas's files"
+	return report, nil
+}

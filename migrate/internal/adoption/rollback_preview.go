@@ -1,0 +1,212 @@
+package adoption
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// barnabas's part of a rollback's pause is predicted as these. bench/migrate measures it.
+const (
+	rollbackPauseBase       = 2 * time.Second
+	rollbackPausePerReplica = 3 * time.Millisecond
+	rollbackPausePerZnode   = 30 * time.Microsecond
+)
+
+// PreviewRollback reports what a manual rollback would do on this host. The node may be running.
+func (h *Host) PreviewRollback(ctx context.Context) (*RollbackReport, error) {
+	return h.preview(ctx, false)
+}
+
+// PreviewReturn reports what ReturnToKafka would do on this host while the node serves.
+func (h *Host) PreviewReturn(ctx context.Context, o SwitchOptions) (*RollbackReport, error) {
+	if h.record.Phase != started {
+		return h.PreviewRollback(ctx)
+	}
+	// These checks come first, because the others give up root.
+	var findings Findings
+	job, err := h.planRollbackJob(ctx, o)
+	lacksOnlyFlags := job != nil && err != nil
+	switch {
+	case err != nil && o.Managed:
+		findings.block("", "%v", err)
+	case lacksOnlyFlags:
+		findings.warn("", "the rollback cannot control the servers yet: %v", err)
+	case err != nil:
+		findings.warn("", "only a manual rollback is possible: %v", err)
+	}
+	if job != nil {
+		h.checkZooKeeperFiles(job, &findings)
+	}
+	report, err := h.preview(ctx, job != nil)
+	if err != nil {
+		return nil, err
+	}
+	report.Findings = append(findings, report.Findings...)
+	if job != nil && report.brokers != nil {
+		connectAgents(job, report.brokers, h.Config, o.Port)
+		err = job.CheckPort()
+	}
+	if err != nil {
+		report.Findings.warn("", "the rollback cannot coordinate the hosts: %v", err)
+	}
+	return report, nil
+}
+
+func (h *Host) preview(ctx context.Context, managed bool) (*RollbackReport, error) {
+	var held locks
+	defer held.release()
+	if err := h.lockRollback(&held); err != nil {
+		return nil, err
+	}
+	report := h.rollbackReport()
+	report.DryRun, report.Next = true, "run "+h.command("migrate rollback")+"; this host has no logs to export"
+	if h.record.Phase != started || h.ZooKeeperOnly {
+		return report, nil
+	}
+	report.Next = "stop and disable barnabas on all hosts, start ZooKeeper, and run " + h.command("migrate rollback") + " on all brokers at the same time"
+	if managed {
+		report.Next = "run " + h.command("migrate rollback") + " on all hosts at the same time"
+	}
+	d, err := h.forecast(ctx, managed, report)
+	if err != nil || d == nil {
+		return report, err
+	}
+	return report, (&rollbackRun{Host: h}).export(ctx, d, report)
+}
+
+// readRunningMetadata is readMetadata for a node that may be running. That locks its Raft log, and may
+// change a file while it is being copied.
+func (h *Host) readRunningMetadata() (offer *rollbackOffer, view *state.View, err error) {
+	const attempts = 5
+	scratch := h.file(raftDir)
+	defer os.RemoveAll(scratch)
+	for range attempts {
+		err = errors.Join(os.RemoveAll(scratch), os.CopyFS(scratch, os.DirFS(h.disks[0].data(raftDir))))
+		if err == nil {
+			offer, view, err = readMetadata(scratch)
+		}
+		if err == nil {
+			break
+		}
+	}
+	return offer, view, err
+}
+
+// forecast returns the decision that this host's metadata would lead to, and reports the obstacles that need
+// no reading of logs. The decision is nil on a host without logs, and if Kafka has run.
+func (h *Host) forecast(ctx context.Context, managed bool, report *RollbackReport) (*rollbackDecision, error) {
+	if err := h.requireAdoptedDirs(); err != nil {
+		return nil, err
+	}
+	offer, view, err := h.readRunningMetadata()
+	if err != nil {
+		return nil, err
+	}
+	port := h.rollbackPeers(view, &report.Findings)
+	report.brokers = port.Peers
+	if managed {
+		h.checkOtherNodes(ctx, view, offer.Voters, port, report)
+	}
+	if h.ZooKeeperOnly {
+		return nil, nil
+	}
+	if err := h.requireKafkaIdle(); err != nil {
+		report.Findings.block("", "%v", err)
+		return nil, nil
+	}
+	source, err := h.readAdoptedSource(ctx)
+	if err != nil {
+		return nil, err
+	}
+	d := h.newRollbackDecision(offer.Snapshot, source, port, managed)
+	_, plan, err := d.plan()
+	if err != nil {
+		return nil, err
+	}
+	report.Findings.requireLeaders(ledByAbsentBrokers(plan))
+	if managed {
+		report.PauseSeconds = h.predictRollbackPause(plan).Seconds()
+		report.Findings.warnOfLaggingReplicas(view, h.record.Node)
+	} else if protected := plan.NeedsCredentials(source); len(protected) > 0 {
+		report.Findings.warn("pass credentials with --zookeeper-auth or --zookeeper-config", "ZooKeeper's ACLs protect znodes that have changed: %s", abbreviate(protected))
+	}
+	return d, nil
+}
+
+// checkOtherNodes looks at the nodes that take no part in a managed rollback, and so are not stopped by it.
+func (h *Host) checkOtherNodes(ctx context.Context, view *state.View, voters []id.DirectoryID, port *rollbackPort, report *RollbackReport) {
+	members := slices.Clone(port.Members)
+	hasZooKeeperHosts := h.ZooKeeperOnly || len(h.record.SeparateServers) > 0
+	for _, b := range view.RegisteredBrokers() {
+		switch isLost := slices.Contains(h.Without, b.ID); {
+		case isLost && listening(ctx, clusterAddress(b)):
+			report.Findings.block("stop it, or leave it out of --without", "node %d is running", b.ID)
+		case !isLost && b.ControllerOnly && hasZooKeeperHosts: // the pause shows whether it is such a host
+			members = append(members, b.Directory)
+			report.controllers = append(report.controllers, b.ID)
+		}
+	}
+	h.requireVoters(view, voters, members, &report.Findings)
+}
+
+func ledByAbsentBrokers(plan *kafkameta.Rollback) (names []string) {
+	for _, t := range plan.Topics {
+		for n, p := range t.Partitions {
+			if p.Leader != id.NoBroker && !slices.Contains(plan.WithLogs, p.Leader) {
+				names = append(names, replicaName(t.Name, int32(n)))
+			}
+		}
+	}
+	return names
+}
+
+func (h *Host) predictRollbackPause(plan *kafkameta.Rollback) time.Duration {
+	pause := rollbackPauseBase + time.Duration(len(plan.Znodes))*rollbackPausePerZnode
+	for _, t := range plan.Topics {
+		for _, p := range t.Partitions {
+			if slices.Contains(p.Replicas, h.record.Node) {
+				pause += rollbackPausePerReplica
+			}
+		}
+	}
+	return pause
+}
+
+func (f *Findings) warnOfLaggingReplicas(view *state.View, broker id.BrokerID) {
+	var lagging []string
+	view.Topics(func(t *state.Topic) bool {
+		view.Partitions(t.Name, func(n int32, p *state.Partition) bool {
+			if slices.Contains(p.Replicas, broker) && !slices.Contains(p.ISR, broker) && !kafkameta.Internal(t.Name) {
+				lagging = append(lagging, replicaName(t.Name, n))
+			}
+			return true
+		})
+		return true
+	})
+	if len(lagging) > 0 {
+		f.warn("let them catch up, or allow for that with --max-pause", "replicas are out of sync, and fetch the rest during the pause: %s", abbreviate(lagging))
+	}
+}
+
+// checkSpace compares the needs of each disk with its free space. A serving node needs a larger reserve.
+func (h *Host) checkSpace(needed []int64, managed bool, report *RollbackReport) {
+	stopped, serving := newSpaceBudget(kafkalog.WhileStopped), newSpaceBudget(kafkalog.WhileServing)
+	for i, d := range h.disks {
+		report.NeededBytes += needed[i]
+		stoppedErr, servingErr := stopped.take(d.source, needed[i], 0), serving.take(d.source, needed[i], 0)
+		if stoppedErr != nil {
+			report.Findings.block("", "%v", stoppedErr)
+		} else if servingErr != nil && managed {
+			report.Findings.warn("", "%v", fmt.Errorf("%w, or stop the nodes before the rollback", servingErr))
+		}
+	}
+}

@@ -1,0 +1,139 @@
+package adoption
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
+	"github.com/barnabas-mq/barnabas/migrate/internal/zkdata"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
+)
+
+// brokerLogs has the positions of each broker's logs, by partition name.
+type brokerLogs map[id.BrokerID]map[string]kafkalog.Position
+
+// proposeRollback chooses the newest metadata, as a Raft election would, and the authoritative log
+// of each partition.
+func (h *Host) proposeRollback(ctx context.Context, offerOf func(id.BrokerID) (*rollbackOffer, error)) (*rollbackDecision, error) {
+	port, newest, logs := h.record.Rollback, &rollbackOffer{}, brokerLogs{}
+	for b := range port.Peers {
+		offer, err := offerOf(b)
+		if err != nil {
+			return nil, err
+		}
+		logs[b] = offer.Logs
+		if cmp.Or(cmp.Compare(offer.Term, newest.Term), cmp.Compare(offer.Index, newest.Index)) > 0 {
+			newest = offer
+		}
+	}
+	managed := port.Attempt != ""
+	readSource := h.readStoppedSource
+	if managed {
+		readSource = h.readAdoptedSource
+	}
+	source, err := readSource(ctx)
+	if err != nil {
+		return nil, err
+	}
+	d := h.newRollbackDecision(newest.Snapshot, source, port, managed)
+	view, plan, err := d.plan()
+	if err != nil {
+		return nil, err
+	}
+	findings := Findings(plan.Findings)
+	findings.requireLeaders(d.chooseLogs(plan, logs))
+	if managed {
+		h.requireVoters(view, newest.Voters, port.Members, &findings)
+	}
+	err = findings.Err()
+	if err == nil && managed {
+		d.ZooKeeper, err = h.zooKeeperSnapshot(view, plan, d.Input)
+	}
+	return d, err
+}
+
+func (h *Host) newRollbackDecision(snapshot []byte, source *kafkameta.Cluster, port *rollbackPort, managed bool) *rollbackDecision {
+	return &rollbackDecision{ID: rand.Uint64(), Snapshot: snapshot, Leaders: map[string]kafkalog.Position{}, Sources: map[string]id.BrokerID{},
+		Input: kafkameta.RollbackInput{Source: source, Release: cmp.Or(h.Release, h.record.Release), Properties: h.Properties, Now: time.Now(),
+			Present: slices.Sorted(maps.Keys(port.brokers())), ReplacesFiles: managed, InChroot: h.InChroot}}
+}
+
+// readAdoptedSource returns the cluster as it was adopted, for when ZooKeeper is not running.
+func (h *Host) readAdoptedSource(context.Context) (*kafkameta.Cluster, error) {
+	var offer adoptionOffer
+	err := readPacked(h.file(offerFile), &offer)
+	return offer.Cluster, err
+}
+
+// chooseLogs fills in Leaders and Sources, and returns the partitions whose authoritative log is missing.
+func (d *rollbackDecision) chooseLogs(plan *kafkameta.Rollback, logs brokerLogs) (leaderless []string) {
+	for _, t := range plan.Topics {
+		for i := 0; i < len(t.Partitions) && !kafkameta.Internal(t.Name); i++ {
+			p, name := t.Partitions[i], replicaName(t.Name, int32(i))
+			chosen, found := logs[p.Leader][name]
+			for _, b := range p.Replicas {
+				other, exists := logs[b][name]
+				// While the nodes stop one by one, a replica can be elected without the last acks=1 records.
+				addsRecords := d.Input.ReplacesFiles && found && other.Extends(chosen) && other.Start >= chosen.Start
+				winsComparison := plan.Undecided[name] && exists && (!found || isNewer(other, chosen))
+				if addsRecords || winsComparison {
+					chosen, found = other, true
+					d.Sources[name] = b
+				}
+			}
+			d.Leaders[name] = chosen
+			if !found {
+				leaderless = append(leaderless, name)
+			}
+		}
+	}
+	return leaderless
+}
+
+func isNewer(a, b kafkalog.Position) bool {
+	return cmp.Or(cmp.Compare(a.LastEpoch(), b.LastEpoch()), cmp.Compare(a.End, b.End)) > 0
+}
+
+func (f *Findings) requireLeaders(leaderless []string) {
+	if len(leaderless) > 0 {
+		f.block("with barnabas running, move their leadership to these brokers and repeat the rollback", "no participating broker has the last leader's log of %s", abbreviate(leaderless))
+	}
+}
+
+// requireVoters blocks if the voters that a managed rollback does not stop are a quorum. They could go on
+// accepting writes, and may have metadata that no member has.
+func (h *Host) requireVoters(view *state.View, voters, members []id.DirectoryID, findings *Findings) {
+	var others []string
+	for _, voter := range voters {
+		b, registered := view.BrokerByDirectory(voter)
+		if registered && !slices.Contains(members, voter) && !slices.Contains(h.Without, b.ID) {
+			others = append(others, fmt.Sprint(b.ID))
+		}
+	}
+	if len(others) > len(voters)/2 {
+		findings.block("make the migrated nodes the voters, or roll back manually", "nodes %s were not migrated, and are a quorum", abbreviate(others))
+	} else if len(others) > 0 {
+		findings.warn("stop them afterwards", "nodes %s were not migrated, and keep running", abbreviate(others))
+	}
+}
+
+func (h *Host) zooKeeperSnapshot(view *state.View, plan *kafkameta.Rollback, in kafkameta.RollbackInput) (*zkdata.Snapshot, error) {
+	var adopted zkclient.Tree
+	err := readPacked(h.file(znodesFile), &adopted)
+	if err != nil {
+		return nil, err
+	}
+	tree, err := plan.Tree(view, in, &adopted)
+	if err != nil {
+		return nil, err
+	}
+	return zkdata.Encode(tree), nil
+}

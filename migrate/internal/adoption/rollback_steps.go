@@ -1,0 +1,217 @@
+package adoption
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/platform"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
+	"github.com/barnabas-mq/barnabas/migrate/internal/switchover"
+)
+
+// RollbackStep runs one of the steps that a managed rollback delegates to a process of its own. It ends when
+// in does, which means that the agent has died.
+func (h *Host) RollbackStep(ctx context.Context, step string, maxPause time.Duration, in io.Reader, out io.Writer) error {
+	h.underAgent = true
+	ctx, agentDied := context.WithCancel(ctx)
+	defer agentDied()
+	pauses := make(chan switchover.Pause, 1)
+	go func() {
+		defer agentDied()
+		var pause switchover.Pause
+		err := json.NewDecoder(in).Decode(&pause)
+		if err == nil {
+			pauses <- pause
+			_, _ = io.Copy(io.Discard, in) // it ends either way
+		}
+	}()
+	switch { // these two only talk to ZooKeeper
+	case h.record.Rollback == nil:
+	case step == switchover.StepElect:
+		return kafkameta.ReleaseController(ctx, h.ZooKeeper, slices.Sorted(maps.Keys(h.record.Rollback.brokers())))
+	case step == switchover.StepRebalance:
+		return kafkameta.PromptRebalances(ctx, h.ZooKeeper)
+	}
+	var held locks
+	defer held.release()
+	err := h.lockRollback(&held)
+	if err != nil {
+		return err
+	}
+	switch step {
+	case switchover.StepPlan:
+		return h.printOutline(ctx, out)
+	case switchover.StepExport:
+		return h.runExporter(ctx, &held, maxPause, pauses, out)
+	case switchover.StepSwap:
+		return h.swapStaged(ctx, &held)
+	case switchover.StepUnlink:
+		return h.unlinkExport()
+	case switchover.StepRelease:
+		return h.removeExport()
+	}
+	return fmt.Errorf("unknown step %q", step)
+}
+
+func (h *Host) printOutline(ctx context.Context, out io.Writer) error {
+	report := h.rollbackReport()
+	report.DryRun = true
+	d, err := h.forecast(ctx, true, report)
+	if err == nil && d != nil {
+		_, err = (&rollbackRun{Host: h}).layOut(d, report)
+	}
+	if err != nil {
+		return err
+	}
+	if len(report.brokers) == 0 {
+		report.Findings.block("start it and let it join, or roll back manually", "this node's metadata has no broker")
+	}
+	return json.NewEncoder(out).Encode(rollbackOutline{report, report.brokers, report.controllers})
+}
+
+// runExporter is switchover.StepExport.
+func (h *Host) runExporter(ctx context.Context, held *locks, maxPause time.Duration, pauses <-chan switchover.Pause, out io.Writer) error {
+	if h.record.Phase != started || h.rollingBack() {
+		return fmt.Errorf("the host has changed since the rollback was planned: repeat %s", h.command("migrate rollback"))
+	}
+	run := &rollbackRun{Host: h, report: h.rollbackReport()}
+	defer run.close()
+	following, endFollowing := context.WithCancel(ctx)
+	defer endFollowing()
+	var pause switchover.Pause
+	go func() {
+		defer endFollowing()
+		select {
+		case pause = <-pauses:
+		case <-ctx.Done():
+		}
+	}()
+	encoder := json.NewEncoder(out)
+	err := run.follow(following, maxPause, func() error { return encoder.Encode(struct{}{}) })
+	if following.Err() == nil || !errors.Is(err, context.Canceled) || ctx.Err() != nil {
+		return err
+	}
+	run.pause = &pause
+	export, err := run.exportInPause(ctx, held)
+	if err == nil {
+		err = encoder.Encode(export)
+	}
+	if err == nil {
+		<-ctx.Done() // other hosts may still need the decision, or records
+	}
+	return err
+}
+
+// awaitNodeLock returns when the node has stopped.
+func (h *Host) awaitNodeLock(ctx context.Context, held *locks) error {
+	const interval = 5 * time.Millisecond
+	err := h.lockNode(held)
+	for errors.Is(err, errNodeRunning) && ctx.Err() == nil {
+		clock.Sleep(ctx, interval)
+		err = h.lockNode(held)
+	}
+	return err
+}
+
+func (r *rollbackRun) exportInPause(ctx context.Context, held *locks) (export switchover.Export, err error) {
+	err = r.awaitNodeLock(ctx, held)
+	if err == nil && !r.ZooKeeperOnly {
+		err = cmp.Or(r.awaitKafkaLocks(ctx, held), r.requireKafkaIdle())
+	}
+	if err != nil {
+		return export, err
+	}
+	d, _, err := r.agreeOnProposal(ctx)
+	if err == nil && !r.ZooKeeperOnly {
+		var staged *RollbackReport
+		staged, err = r.stage(ctx, d)
+		r.report.add(staged)
+	}
+	if err != nil {
+		return export, err
+	}
+	if d.ZooKeeper == nil {
+		return export, errors.New("another host is running a manual rollback: interrupt it")
+	}
+	export.Snapshot = *d.ZooKeeper
+	export.Report, err = json.Marshal(r.report)
+	return export, err
+}
+
+// swapStaged follows the agents' commit. The proposal then is the decision.
+func (h *Host) swapStaged(ctx context.Context, held *locks) error {
+	if !h.gate().RollingBack() {
+		return errors.New("no rollback is in progress")
+	}
+	if p := h.record.Phase; p != restored && p != rolledBack { // see Rollback
+		err := cmp.Or(h.lockNode(held), h.awaitKafkaLocks(ctx, held))
+		if err != nil {
+			return err
+		}
+	}
+	if h.record.Phase == started && !h.ZooKeeperOnly {
+		d, err := h.commitProposal()
+		if err == nil {
+			err = (&rollbackRun{Host: h, report: h.rollbackReport()}).beginSwap(ctx, d)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	err := h.swap()
+	if err != nil {
+		return err
+	}
+	return h.retire()
+}
+
+func (h *Host) commitProposal() (*rollbackDecision, error) {
+	if !exists(h.file(stagedFile)) { // a new export would lack the records that only the leaders had
+		return nil, fmt.Errorf("the export is gone: restore %s and its directory %s", h.file(stagedFile), exportDir)
+	}
+	if !exists(h.file(rollbackFile)) {
+		err := errors.Join(os.Rename(h.file(proposalFile), h.file(rollbackFile)), vfs.OS().SyncDir(h.disks[0].work()))
+		if err != nil {
+			return nil, err
+		}
+	}
+	var d decision[rollbackDecision]
+	err := readPacked(h.file(rollbackFile), &d)
+	return d.Value, err
+}
+
+// unlinkExport is quick, because it frees no space.
+func (h *Host) unlinkExport() error {
+	err := removeAll([]string{h.file(stagedFile)})
+	for _, dir := range h.onAllDisks(exportDir) {
+		err = errors.Join(err, removeLinkedSegments(dir))
+	}
+	return err
+}
+
+func removeLinkedSegments(dir string) error {
+	return filepath.Walk(dir, func(path string, info fs.FileInfo, err error) error {
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		if isSegment(info.Name()) && platform.HardLinked(info) {
+			return os.Remove(path)
+		}
+		return nil
+	})
+}

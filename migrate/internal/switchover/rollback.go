@@ -1,0 +1,313 @@
+package switchover
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/migrate/internal/process"
+	"github.com/barnabas-mq/barnabas/migrate/internal/zkdata"
+)
+
+// This file has the work of each phase in a rollback.
+//
+// Invariants:
+//   - The node is stopped only behind the rollback's interlock, which only an abort or the end of a commit clears.
+//   - A host votes once Kafka's logs and ZooKeeper's snapshot are durable, so that a commit only renames files.
+//   - Until the commit, no file of barnabas, Kafka or ZooKeeper is replaced.
+
+// Rollback is the part of a Job that returns a host to Kafka.
+type Rollback struct {
+	ZooKeeperDirs zkdata.Server // nil if the host has no ZooKeeper server
+	Connect       []string      // the addresses in Kafka's zookeeper.connect
+}
+
+// nodeStarts limits an abort's attempts to start the node. A node that cannot start must not prevent the next rollback.
+const nodeStarts = 3
+
+func (h *host) workOnRollback(ctx context.Context, s State) error {
+	switch s.Phase {
+	case CatchingUp:
+		return h.beginExport(ctx)
+	case Ready:
+		return h.watchExporter(ctx)
+	case Pausing:
+		return h.completeExport(ctx, s)
+	case Committing:
+		return h.returnToKafka(ctx)
+	}
+	return h.stayOnBarnabas(ctx, s)
+}
+
+func (h *host) beginExport(ctx context.Context) (err error) {
+	err = h.checkRollback(ctx) // again, because the other hosts may have joined much later
+	if err == nil {
+		h.exporter, err = h.startExporter()
+	}
+	if err != nil {
+		return err
+	}
+	return h.exporter.receive(ctx, new(struct{}))
+}
+
+// watchExporter fails if the exporter ends while the host waits for the others.
+func (h *host) watchExporter(ctx context.Context) error {
+	err := h.exporter.receive(ctx, new(struct{}))
+	if ctx.Err() != nil {
+		return nil
+	}
+	return err
+}
+
+// completeExport leaves the node stopped, and the files for Kafka and ZooKeeper ready.
+func (h *host) completeExport(ctx context.Context, s State) error {
+	h.pausedAt = time.Now()
+	err := createMarker(h.Gate.RollbackInterlock())
+	if err != nil {
+		return err
+	}
+	node, err := process.Locking(h.Barnabas.Lock) // before the exporter may take that lock
+	err = ignore(err, process.ErrNone)
+	if err == nil && node != nil {
+		err = h.journal.write(stoppingFile, node)
+	}
+	if err == nil {
+		err = h.exporter.send(Pause{Attempt: h.Attempt, Members: slices.Sorted(maps.Keys(s.Members))})
+	}
+	if err == nil {
+		err = h.stopNode(ctx, node)
+	}
+	if err != nil {
+		return err
+	}
+	h.logElapsed("the node has stopped")
+	var export Export
+	err = h.exporter.receive(ctx, &export)
+	if err == nil && h.ZooKeeper != nil {
+		err = h.stageSnapshot(ctx, &export.Snapshot)
+	}
+	if err != nil {
+		return err
+	}
+	export.Snapshot.Data = nil
+	return h.journal.write(exportFile, export)
+}
+
+// stopNode lets the node write out its records, and kills it if that takes half of the pause. node is nil if
+// only the supervisor is left to stop. An abort waits for this, so that it never takes a node that is stopping
+// for one that serves.
+func (h *host) stopNode(ctx context.Context, node *process.Process) error {
+	s := &h.Barnabas
+	ctx = context.WithoutCancel(ctx)
+	limited, cancel := context.WithTimeout(ctx, h.MaxPause/2)
+	defer cancel()
+	var err error
+	if s.Commands != nil {
+		err = s.Commands.stop(limited, h.MaxPause)
+	} else if s.Unit != "" {
+		_, err = systemctl(limited, "stop", s.Unit)
+	}
+	if node == nil {
+		return nil // many commands fail if nothing runs
+	}
+	if err != nil && limited.Err() == nil {
+		h.log.Print("warning: ", err)
+	}
+	// A second signal would cut the shutdown short.
+	commandHasSignaled := s.Commands != nil && err == nil
+	if commandHasSignaled || limited.Err() != nil {
+		err = node.Wait(limited)
+	} else {
+		err = node.Terminate(limited)
+	}
+	if !errors.Is(err, context.DeadlineExceeded) {
+		return err
+	}
+	h.log.Printf("warning: the node has not stopped within %v, and is killed", h.MaxPause/2)
+	limited, cancel = context.WithTimeout(ctx, h.MaxPause)
+	defer cancel()
+	return node.Kill(limited)
+}
+
+func (h *host) stageSnapshot(ctx context.Context, snapshot *zkdata.Snapshot) error {
+	addr := h.ZooKeeper.Addrs[0]
+	if isOpen(ctx, addr) {
+		return fmt.Errorf("another program has opened %s: make sure that nothing starts ZooKeeper", addr)
+	}
+	return h.Rollback.ZooKeeperDirs.Stage(snapshot)
+}
+
+func isOpen(ctx context.Context, addr string) bool {
+	conn, err := (&net.Dialer{Timeout: probeTimeout}).DialContext(ctx, "tcp", addr)
+	if err == nil {
+		conn.Close()
+	}
+	return err == nil
+}
+
+func (h *host) logElapsed(event string) {
+	if !h.pausedAt.IsZero() {
+		h.log.Printf("%s, %.1f s into the pause", event, time.Since(h.pausedAt).Seconds())
+	}
+}
+
+func (h *host) returnToKafka(ctx context.Context) error {
+	h.stopExporter()
+	// ZooKeeper's clients give up first, so it does not wait for the logs.
+	zooKeeperStarted := make(chan error, 1)
+	go func() { zooKeeperStarted <- h.startZooKeeper(ctx) }()
+	err := h.step(ctx, StepSwap)
+	if err == nil {
+		h.logElapsed("the files are in place")
+	}
+	err = errors.Join(err, <-zooKeeperStarted)
+	if err == nil {
+		err = h.awaitOldServers(ctx)
+	}
+	for _, unit := range h.oldUnits() {
+		err = errors.Join(err, h.systemd(ctx, "enable", unit))
+	}
+	if err != nil {
+		return err
+	}
+	if h.Node == h.Brokers[0] {
+		h.tryStep(ctx, StepRebalance, "restart a member of each ZooKeeper-based group that does not read all partitions")
+	}
+	return remove(h.Gate.RollbackInterlock())
+}
+
+// startZooKeeper also disables the node's unit, because systemd skips ZooKeeper's until then.
+func (h *host) startZooKeeper(ctx context.Context) error {
+	export, err := h.journal.Export()
+	if err == nil && h.ZooKeeper != nil {
+		err = h.Rollback.ZooKeeperDirs.Install(export.Snapshot.Zxid)
+	}
+	if err == nil && h.Barnabas.Unit != "" {
+		err = h.disable(ctx, h.Barnabas.Unit)
+	}
+	if err == nil && h.ZooKeeper != nil {
+		h.log.Print("starting ZooKeeper; its previous files are in ", h.Rollback.ZooKeeperDirs.SetAsideIn(export.Snapshot.Zxid))
+		_, err = h.ZooKeeper.ensureRunning(ctx, h.journal)
+	}
+	return err
+}
+
+// Export returns the result of the last rollback that this host has voted for.
+func (j Journal) Export() (export Export, err error) {
+	err = j.read(exportFile, &export)
+	return export, err
+}
+
+// awaitOldServers starts Kafka, and returns when the host's old servers serve.
+func (h *host) awaitOldServers(ctx context.Context) error {
+	var err error
+	if h.Kafka != nil {
+		err = h.startKafka(ctx)
+	}
+	if err == nil && h.ZooKeeper != nil {
+		err = h.ZooKeeper.ensureServing(ctx, h.journal)
+	}
+	h.resumed = cmp.Or(h.Kafka, h.ZooKeeper).servesSince
+	return err
+}
+
+// startKafka returns when it has a controller.
+func (h *host) startKafka(ctx context.Context) error {
+	// Kafka exits if ZooKeeper does not serve within a few seconds.
+	serves := func(addr string) bool { return probeZooKeeper(ctx, addr) == serving }
+	for deadline := time.Now().Add(quorumWait); !slices.ContainsFunc(h.Rollback.Connect, serves); {
+		clock.Sleep(ctx, idleInterval)
+		if ctx.Err() != nil || time.Now().After(deadline) {
+			return errors.New("ZooKeeper does not serve yet: read its logs, and repeat the rollback on the hosts where it has ended")
+		}
+	}
+	h.logElapsed("ZooKeeper serves")
+	_, err := h.Kafka.ensureRunning(ctx, h.journal)
+	if err != nil {
+		return err
+	}
+	electing, cancel := context.WithCancel(ctx)
+	elected := make(chan struct{})
+	go func() {
+		defer close(elected)
+		h.tryStep(electing, StepElect, "Kafka elects its controller a minute after ZooKeeper's start")
+	}()
+	err = h.Kafka.ensureServing(ctx, h.journal)
+	cancel()
+	<-elected
+	return err
+}
+
+// tryStep runs a step whose failure must not hold up the others.
+func (h *host) tryStep(ctx context.Context, name, remedy string) {
+	err := h.step(ctx, name)
+	if err != nil && ctx.Err() == nil {
+		h.log.Printf("warning: %v; %s", err, remedy)
+	}
+}
+
+// stayOnBarnabas starts the node again if the rollback has stopped it.
+func (h *host) stayOnBarnabas(ctx context.Context, s State) error {
+	const remedy = "the node deletes the export when it starts"
+	h.stopExporter()
+	var stopped process.Process
+	err := h.journal.read(stoppingFile, &stopped)
+	wasStopped := err == nil
+	err = ignore(err, fs.ErrNotExist)
+	isUnfinished := wasStopped && h.Gate.RollingBack() && stopped.CheckRunning() == nil // the agent was restarted
+	if isUnfinished {
+		err = h.stopNode(ctx, &stopped)
+	}
+	if err != nil {
+		return err
+	}
+	if h.Gate.RollingBack() { // the node would copy each active segment that is still linked
+		h.tryStep(ctx, StepUnlink, remedy)
+	}
+	err = remove(h.Gate.RollbackInterlock())
+	if err != nil {
+		return err
+	}
+	if wasStopped {
+		h.Barnabas.Process = stopped
+	}
+	if wasStopped || s.Paused && !h.NodeStopped {
+		h.restartNode(ctx)
+	}
+	h.endPause()
+	err = h.Rollback.ZooKeeperDirs.Unstage()
+	if err != nil {
+		h.log.Print("warning: ", err)
+	}
+	if s.Members != nil {
+		h.tryStep(ctx, StepRelease, remedy)
+	}
+	return nil
+}
+
+func (h *host) restartNode(ctx context.Context) {
+	for range nodeStarts {
+		p, err := h.Barnabas.ensureRunning(ctx, h.journal)
+		if err == nil {
+			waiting, cancel := context.WithTimeout(ctx, quorumWait)
+			err = until(waiting, idleInterval, func() (bool, error) { return isOpen(ctx, h.Barnabas.Addrs[0]), p.CheckRunning() })
+			cancel()
+		}
+		if errors.Is(err, context.DeadlineExceeded) && p != nil {
+			h.log.Print("warning: the node runs, but ", errIsolated)
+			return
+		}
+		if err == nil {
+			return
+		}
+		h.log.Print("warning: the node does not run: ", err)
+		clock.Sleep(ctx, retryInterval)
+	}
+}
