@@ -41,6 +41,8 @@ func (s *scenario) command(h *reference.Host, step string, extra ...string) *exe
 		fallthrough
 	case "rehearse":
 		args = append(args, "--unit=") // the machine may have the package installed
+	case "rollback":
+		args = append(args, "--state-dir", filepath.Join(h.Dir, "switch"))
 	case "adopt":
 		if h.Config != "" && s.copiedFiles {
 			args = append(args, "--zookeeper-files", s.Ensemble[0].ZooData)

@@ -57,6 +57,7 @@ follow() {
 		while read -r where command; do
 			echo "$where $command"
 			command=${command/migrate switch/$switch}
+			command=${command/migrate rollback/migrate rollback --yes}
 			if [ "$where" = 'each$' ]; then each "$command"; else on "${where%$}" "$command"; fi
 		done <<<"$lines"
 	done
@@ -92,8 +93,9 @@ for n in 1 2 3; do
 		mount --bind lib /var/lib; mount --bind home /home; mount --bind local /usr/local; mount --bind tmp /tmp; chmod 1777 /tmp
 		printf '%s\n' '127.0.0.1 localhost' '192.0.2.1 kafka1' '192.0.2.2 kafka2' '192.0.2.3 kafka3' >/etc/hosts
 		echo $host >/etc/hostname; echo kafka:x:9092:9092::/:/bin/false >>/etc/passwd; echo kafka:x:9092: >>/etc/group
+		echo zookeeper:x:2181:2181::/:/bin/false >>/etc/passwd; echo zookeeper:x:2181: >>/etc/group
 		mount -t tmpfs -o mode=755 none /etc/systemd; mkdir -p $logs /etc/kafka /etc/systemd/system/service.d; cp /srv/barnabas.service /etc/systemd/system
-		echo $n >/var/lib/zookeeper/myid; chown -R kafka: $logs /var/lib/zookeeper
+		echo $n >/var/lib/zookeeper/myid; chown -R kafka: $logs; chown -R zookeeper: /var/lib/zookeeper
 		printf '%s\n' dataDir=/var/lib/zookeeper clientPort=2181 initLimit=10 syncLimit=5 \
 			server.1=kafka1:2888:3888 server.2=kafka2:2888:3888 server.3=kafka3:2888:3888 >/etc/kafka/zoo.cfg
 		printf '%s\n' broker.id=$n log.dirs=$logs zookeeper.connect=kafka1:2181,kafka2:2181,kafka3:2181 \
@@ -102,13 +104,13 @@ for n in 1 2 3; do
 		cd /etc/systemd/system
 		for target in sysinit basic multi-user; do echo '[Unit]' >\$target.target; done
 		printf '%s\n' '[Service]' StandardOutput=append:/srv/$host/%N.log >service.d/log.conf
-		unit() { printf '%s\n' '[Unit]' \$3 '[Service]' User=kafka Restart=always \"ExecStart=\$2\" '[Install]' WantedBy=multi-user.target >\$1.service; }
+		unit() { printf '%s\n' '[Unit]' \$3 '[Service]' User=\$1 Restart=always \"ExecStart=\$2\" '[Install]' WantedBy=multi-user.target >\$1.service; }
 		unit zookeeper '$java org.apache.zookeeper.server.quorum.QuorumPeerMain /etc/kafka/zoo.cfg'
 		unit kafka 'sh -c \"$java kafka.Kafka /etc/kafka/server.properties; exit\"' 'Requires=zookeeper.service After=zookeeper.service'"
 	boot "$host"
 done
 await_brokers() { on kafka1 "until kcat -L -b kafka1 >metadata 2>&1 && grep -q '3 brokers' metadata && ! grep isrs metadata | grep -qv 'isrs: .,.,.'; do sleep 1; done"; }
-await_agents() { each 'while find /etc/systemd/system -name "*barnabas-switch*" | grep -q .; do sleep 1; done'; }
+await_agents() { each 'while find /etc/systemd/system -name "*barnabas-switch-*" -o -name "*barnabas-rollback-*" | grep -q .; do sleep 1; done'; }
 
 each 'systemctl enable --now zookeeper; systemctl enable --now kafka'
 await_brokers
@@ -133,7 +135,24 @@ await_agents
 boot kafka3
 each 'until systemctl -q is-active barnabas; do sleep 1; done; systemctl start kafka; ! systemctl -q is-active kafka zookeeper'
 account
+
+echo "== a host reboots during the pause of a rollback"
+on kafka2 'printf "[Service]\nExecStop=sleep 600\n" >/etc/systemd/system/barnabas.service.d/slow.conf; systemctl daemon-reload'
+each "barnabas migrate rollback --yes --config /etc/kafka/server.properties" &
+on kafka2 'until systemctl is-active barnabas | grep -q deactivating; do sleep 0.1; done; rm /etc/systemd/system/barnabas.service.d/slow.conf'
+boot kafka2
+await_agents
+each 'grep -q "staying on barnabas" /var/lib/barnabas-switch/*-rollback/progress.log'
+await_brokers
+account
+
 follow 'Roll back'
+await_agents
+boot kafka3
+await_brokers
+each 'systemctl -q is-active kafka; ! systemctl -q is-active barnabas'
+account
+follow 2 4 'Switch manually' 'Roll back manually'
 await_brokers
 account
 follow 2 4 'Switch manually' 6

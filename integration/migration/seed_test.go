@@ -183,8 +183,8 @@ func (c *cluster) commit(group string, at int64) {
 }
 
 // openTransaction commits one transaction, aborts one, and leaves a third open. Its values start with the id and "-open".
-func (c *cluster) openTransaction(id string) *kgo.Client {
-	client := c.client(kgo.TransactionalID(id), kgo.TransactionTimeout(15*time.Minute))
+func (c *cluster) openTransaction(id string, opts ...kgo.Opt) *kgo.Client {
+	client := c.client(append(opts, kgo.TransactionalID(id), kgo.TransactionTimeout(15*time.Minute))...)
 	c.t.Cleanup(client.Close)
 	for _, outcome := range []string{"committed", "aborted", "open"} {
 		c.must(client.BeginTransaction())

@@ -56,23 +56,24 @@ func TestAbortSwitchAndRollback(t *testing.T) {
 	checkSession()
 	s.verify("barnabas")
 
-	s.say("Starting the fenced Kafka, then rolling back")
+	s.say("Rolling back")
 	s.remember()
-	s.stopFranz()
-	s.stopSwitchedNodes()
-	s.rollBack()
-	s.startFranz()
+	checkSession = s.holdLock()
+	s.run(s.Hosts, "rollback", append(s.rollbackFlags(), patient)...)
+	checkSession()
+	s.restartFranz()
 	s.verify("Kafka")
 }
 
-func (s *scenario) stopSwitchedNodes() {
-	s.signal(syscall.SIGTERM, "server")
-	s.eventually(func() error {
-		if left := s.processes(""); len(left) > 0 {
-			return fmt.Errorf("the nodes or agents %v are still running", left)
-		}
-		return nil
-	})
+// rollbackFlags are those of a managed rollback that every host gets.
+func (s *scenario) rollbackFlags() []string {
+	return []string{"--yes", fmt.Sprint("--port=", s.switchPort)}
+}
+
+// restartFranz is necessary because franz-go keeps the API versions that it has learned from barnabas.
+func (s *scenario) restartFranz() {
+	s.stopFranz()
+	s.startFranz()
 }
 
 // killDetached ends the agents and servers that this test's switches have started.

@@ -69,9 +69,11 @@ func switchAndRollBack(t *testing.T, layout reference.Layout, secure bool) {
 	}
 	s := &scenario{binary: harness.Binary(t, false), began: time.Now()}
 	// Each attempt waits for a checkpoint of the log start offsets.
-	s.clients = newCluster(t, layout, secure, "auto.leader.rebalance.enable=false", "log.flush.start.offset.checkpoint.interval.ms=1000").declareClients()
+	s.clients = newCluster(t, layout, secure, "auto.leader.rebalance.enable=false", "log.flush.start.offset.checkpoint.interval.ms=1000",
+		"log.retention.check.interval.ms=1000").declareClients()
 	s.say("Starting %d brokers of Kafka %s with ZooKeeper, and the clients", len(s.Brokers), s.Release)
 	s.declareHistory()
+	s.declareExpiring()
 	s.startKafka()
 	s.seedHistory()
 	s.start()
@@ -109,17 +111,21 @@ func switchAndRollBack(t *testing.T, layout reference.Layout, secure bool) {
 		s.verifySecurity()
 	}
 
-	s.say("Creating a topic and committing offsets, then rolling back")
-	s.changeMetadata()
+	s.returnToKafka()
+	if secure {
+		s.verifySecurity()
+	}
+	if *demo {
+		return
+	}
+
+	s.say("Switching again")
+	s.prepare()
 	s.remember()
-	s.stopSwitchedNodes()
-	s.legacy.Kill()
-	s.stopFranz()
-	s.rollBack()
-	s.say("Restarting the 0.8 clients and franz-go, as a rollback requires")
-	s.startLegacy()
-	s.startFranz()
-	s.verify("Kafka")
+	checkSession = s.holdLock()
+	s.run(s.Hosts, "switch", "--yes", patient)
+	checkSession()
+	s.verify("barnabas")
 }
 
 func (s *scenario) abortAtTheDeadline() {
