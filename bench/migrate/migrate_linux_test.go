@@ -138,24 +138,24 @@ func (r *run) downtime(start func()) time.Duration {
 	return time.Since(exited)
 }
 
-// awaitServing waits until the leader of every partition reports all its records.
-func (r *run) awaitServing() {
-	testtool.Eventually(r.b, timeout, func() error {
-		client := r.client()
-		defer client.Close()
-		ctx, cancel := context.WithTimeout(r.b.Context(), time.Minute)
-		defer cancel()
-		ends, err := kadm.NewClient(client).ListEndOffsets(ctx, topic)
-		if err = errors.Join(err, ends.Error()); err != nil {
-			return err
+func (r *run) awaitServing() { testtool.Eventually(r.b, timeout, r.serves) }
+
+// serves requires that the leader of every partition reports all its records.
+func (r *run) serves() error {
+	client := r.client()
+	defer client.Close()
+	ctx, cancel := context.WithTimeout(r.b.Context(), time.Minute)
+	defer cancel()
+	ends, err := kadm.NewClient(client).ListEndOffsets(ctx, topic)
+	if err = errors.Join(err, ends.Error()); err != nil {
+		return err
+	}
+	for p := range int32(*partitions) {
+		if end, ok := ends.Lookup(topic, p); !ok || end.Offset != r.records {
+			return fmt.Errorf("partition %d ends at %d, want %d", p, end.Offset, r.records)
 		}
-		for p := range int32(*partitions) {
-			if end, ok := ends.Lookup(topic, p); !ok || end.Offset != r.records {
-				return fmt.Errorf("partition %d ends at %d, want %d", p, end.Offset, r.records)
-			}
-		}
-		return nil
-	})
+	}
+	return nil
 }
 
 // migrate runs a step on all brokers at once.

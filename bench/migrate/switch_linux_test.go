@@ -143,12 +143,12 @@ func (r *run) reportSends(label string, producers *testtool.Process, from, to ti
 	r.b.ReportMetric(float64(failures), label+"-failed")
 }
 
-// killDetached ends the processes that the switch has started in this run's directory.
+// killDetached ends the processes that a switch or a rollback has started in this run's directory.
 func (r *run) killDetached() {
 	all, err := procfs.AllProcs()
 	r.must(err)
 	for _, p := range all {
-		if args, _ := p.CmdLine(); len(args) > 1 && args[0] == r.binary && strings.HasPrefix(args[len(args)-1], r.Dir+"/") {
+		if args, _ := p.CmdLine(); len(args) > 1 && strings.HasPrefix(args[len(args)-1], r.Dir+"/") && !strings.HasSuffix(args[len(args)-1], ".log") {
 			_ = syscall.Kill(p.PID, syscall.SIGKILL) // it may have ended
 		}
 	}
