@@ -90,7 +90,7 @@ func (r *RollbackReport) details() (text string) {
 	if r.PauseSeconds > 0 && r.DryRun {
 		text += fmt.Sprintf("pause: about %.0f s, plus the start of ZooKeeper and Kafka\n", r.PauseSeconds)
 	} else if r.PauseSeconds > 0 {
-		text += fmt.Sprintf("pause: %.1f s\n", r.PauseSeconds)
+		text += fmt.Sprintf("pause: %.1f s until the old servers responded\n", r.PauseSeconds)
 	}
 	text += r.Findings.String()
 	for _, clients := range r.Restart {
