@@ -23,7 +23,7 @@ The servers are controlled as in the switch. After a manual switch, or with anot
 A supervised process does the work: run the command again to follow or resume it. --resolve is as in "migrate switch".
 
 The manual way is the only one for an ensemble that other Kafka clusters share. Stop barnabas on all hosts and start ZooKeeper. Run this
-on all hosts at the same time, without the flags for servers, and then start Kafka. All ZooKeeper clients need a restart.
+with --manual on all hosts at the same time, and then start Kafka. All ZooKeeper clients need a restart.
 
 On a host where barnabas has never started, it only deletes the import. It refuses if Kafka has run since the switch.
 
@@ -38,6 +38,7 @@ type rollbackStep struct {
 	*migrateStep
 	switching       migrate.SwitchOptions
 	dryRun, discard bool
+	manual          bool
 	rate, step      string
 	inside, outside []string
 }
@@ -50,17 +51,19 @@ func migrateRollback() *cobra.Command {
 	s.serverFlags()
 	f := s.Flags()
 	f.BoolVar(&s.dryRun, "dry-run", false, "report what would happen, and change nothing")
+	f.BoolVar(&s.manual, "manual", false, "take or preview the manual way (default: if the node is stopped and ZooKeeper runs)")
 	f.BoolVar(&s.discard, "discard", false, "keep Kafka's own files, without what was written to barnabas")
 	f.BoolVar(&s.yes, "yes", false, "do not ask for confirmation")
 	f.BoolVar(&s.options.OverwriteKafka, "overwrite-kafka", false, "keep barnabas's state although Kafka has run since the switch")
 	f.StringVar(&s.rate, "rate", "100MiB", "maximum bytes to read per second while the node serves; 0 is unlimited. A dry run has no default")
-	f.StringSliceVar(&s.inside, "inside-chroot", nil, "new top-level znodes that belong inside Kafka's chroot; the same on all hosts")
-	f.StringSliceVar(&s.outside, "outside-chroot", nil, "new top-level znodes that belong outside Kafka's chroot; the same on all hosts")
+	f.StringSliceVar(&s.inside, "inside-chroot", nil, "new top-level znodes that belong inside Kafka's chroot")
+	f.StringSliceVar(&s.outside, "outside-chroot", nil, "new top-level znodes that belong outside Kafka's chroot")
 	f.StringVar(&s.step, "step", "", "run one step for a rollback")
 	f.Lookup("step").Hidden = true
 	s.MarkFlagsMutuallyExclusive("overwrite-kafka", "discard")
 	s.MarkFlagsMutuallyExclusive("dry-run", "discard")
 	s.MarkFlagsMutuallyExclusive("dry-run", "resolve")
+	s.MarkFlagsMutuallyExclusive("manual", "resolve")
 	return s.runs(s.run)
 }
 
@@ -122,8 +125,9 @@ func (s *rollbackStep) apply(h *migrate.Host) (migrate.SwitchOptions, error) {
 	h.InChroot, sidesErr = parseSides(s.inside, s.outside)
 	o.Managed = slices.ContainsFunc(managedFlags, f.Changed)
 	o.UnitChosen = f.Changed("unit")
-	if o.Managed && s.discard && s.step == "" {
-		return o, errors.New("--discard stops and starts no server: leave out the flags for them")
+	o.Manual = s.manual
+	if o.Managed && (s.discard || s.manual) {
+		return o, errors.New("--discard and --manual stop and start no server: leave out the flags for them")
 	}
 	o.Confirm, o.Out = s.confirm, s.ErrOrStderr()
 	o.Flags = append(s.stepFlags(s.rate), "--max-pause", o.MaxPause.String(), "--source-version", s.release)

@@ -34,6 +34,7 @@ type rollbackOffer struct {
 	Snapshot []byte
 	Logs     map[string]kafkalog.Position // by partition name
 	Voters   []id.DirectoryID             `json:",omitempty"`
+	InChroot map[string]bool              `json:",omitempty"` // Options.InChroot
 }
 
 // rollbackDecision is the state that Kafka continues with.
@@ -213,6 +214,7 @@ func (r *rollbackRun) offer(ctx context.Context) (*rollbackOffer, error) {
 	if err != nil {
 		return nil, err
 	}
+	offer.InChroot = h.InChroot
 	port := h.rollbackPeers(view, &r.report.Findings)
 	if r.pause != nil {
 		port.Attempt = r.pause.Attempt

@@ -84,7 +84,7 @@ func (h *Host) isManual(ctx context.Context, o SwitchOptions) bool {
 		return true
 	case o.Managed:
 		return false
-	case h.OverwriteKafka || h.record.SharedEnsemble:
+	case o.Manual || h.OverwriteKafka || h.record.SharedEnsemble:
 		return true
 	case h.nodeRuns():
 		return false

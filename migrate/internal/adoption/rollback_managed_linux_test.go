@@ -128,6 +128,7 @@ func TestRollbackIsManualOnlyWhereTheOperatorHasPreparedThat(t *testing.T) {
 			h.record.Derived = map[string]string{}
 			c.change(t, h)
 			expectEqual(t, h.isManual(t.Context(), SwitchOptions{Managed: c.flagged}), c.manual)
+			expectEqual(t, h.isManual(t.Context(), SwitchOptions{Manual: true}), true)
 		})
 	}
 }
@@ -151,6 +152,10 @@ func TestDryRunSaysWhatAManagedRollbackLacks(t *testing.T) {
 	expectError(t, preview().Findings.Err(), "Kafka cannot be started")
 	o.Kafka.Start = "true"
 	expectEqual(t, preview().Findings, nil)
+
+	o.Manual = true
+	expectMentions(t, preview(), "restart: every ZooKeeper client")
+	o.Manual = false
 
 	h.record.SharedEnsemble = true
 	noError(t, h.enter(started))
@@ -279,4 +284,18 @@ func TestCheckStatesThatPasswordsArePredictable(t *testing.T) {
 		h.warnOfPredictablePasswords(plan{KeepsSessions: c[2]}, &findings)
 		expectEqual(t, len(findings) == 1, c == [3]bool{true, true, true})
 	}
+}
+
+func TestAnyHostCanNameTheSideOfAZnode(t *testing.T) {
+	r, agreed := mixedRollback(t)
+	propose := func(sides map[id.BrokerID]map[string]bool) (*rollbackDecision, error) {
+		return r.proposeRollback(t.Context(), func(b id.BrokerID) (*rollbackOffer, error) {
+			return &rollbackOffer{Index: 1, Snapshot: agreed.Snapshot, Logs: agreed.Leaders, InChroot: sides[b]}, nil
+		})
+	}
+	d, err := propose(map[id.BrokerID]map[string]bool{2: {"a": true}, 1001: {"a": true, "b": false}})
+	noError(t, err)
+	expectEqual(t, d.Input.InChroot, map[string]bool{"a": true, "b": false})
+	_, err = propose(map[id.BrokerID]map[string]bool{2: {"a": true}, 1001: {"a": false}})
+	expectError(t, err, "/a is in --inside-chroot on one host")
 }

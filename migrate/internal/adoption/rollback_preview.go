@@ -28,7 +28,7 @@ func (h *Host) PreviewRollback(ctx context.Context) (*RollbackReport, error) {
 
 // PreviewReturn reports what ReturnToKafka would do on this host while the node serves.
 func (h *Host) PreviewReturn(ctx context.Context, o SwitchOptions) (*RollbackReport, error) {
-	if h.record.Phase != started {
+	if h.record.Phase != started || o.Manual {
 		return h.PreviewRollback(ctx)
 	}
 	// These checks come first, because the others give up root.
@@ -74,7 +74,7 @@ func (h *Host) preview(ctx context.Context, managed bool) (*RollbackReport, erro
 	}
 	report.Next = "stop and disable barnabas on all hosts, start ZooKeeper, and run " + h.command("migrate rollback") + " on all brokers at the same time"
 	if managed {
-		report.Next = "run " + h.command("migrate rollback") + " on all hosts at the same time"
+		report.Next = "run " + h.command("migrate rollback") + " on all hosts at the same time. With --manual, every ZooKeeper client needs a restart"
 	}
 	d, err := h.forecast(ctx, managed, report)
 	if err != nil || d == nil {

@@ -24,10 +24,17 @@ type brokerLogs map[id.BrokerID]map[string]kafkalog.Position
 // of each partition.
 func (h *Host) proposeRollback(ctx context.Context, offerOf func(id.BrokerID) (*rollbackOffer, error)) (*rollbackDecision, error) {
 	port, newest, logs := h.record.Rollback, &rollbackOffer{}, brokerLogs{}
+	sides := map[string]bool{}
 	for b := range port.Peers {
 		offer, err := offerOf(b)
 		if err != nil {
 			return nil, err
+		}
+		for name, inside := range offer.InChroot {
+			if other, named := sides[name]; named && other != inside {
+				return nil, fmt.Errorf("/%s is in --inside-chroot on one host, and in --outside-chroot on another", name)
+			}
+			sides[name] = inside
 		}
 		logs[b] = offer.Logs
 		if cmp.Or(cmp.Compare(offer.Term, newest.Term), cmp.Compare(offer.Index, newest.Index)) > 0 {
@@ -44,6 +51,7 @@ func (h *Host) proposeRollback(ctx context.Context, offerOf func(id.BrokerID) (*
 		return nil, err
 	}
 	d := h.newRollbackDecision(newest.Snapshot, source, port, managed)
+	d.Input.InChroot = sides
 	view, plan, err := d.plan()
 	if err != nil {
 		return nil, err

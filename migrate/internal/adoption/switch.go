@@ -32,8 +32,8 @@ type SwitchOptions struct {
 	Kafka, ZooKeeper, Node struct{ Stop, Start string }
 
 	// These apply to a rollback. Managed means that the operator has passed a flag which a manual one would
-	// ignore, and UnitChosen that Options.Unit is more than the default.
-	Managed, UnitChosen bool
+	// ignore, Manual the opposite, and UnitChosen that Options.Unit is more than the default.
+	Managed, Manual, UnitChosen bool
 
 	Flags   []string // with which other migrate commands reach the same configuration and ensemble
 	Confirm func(question string) error

@@ -53,11 +53,15 @@ func isResumable(ctx context.Context, err error) bool {
 
 // isIdle reports whether the node has probably changed nothing. A wrong guess only leaves work for later.
 func (f *follower) isIdle(dirTime time.Time) bool {
-	if f.tail.path == "" || !dirTime.Equal(f.dirTime) {
+	if !dirTime.Equal(f.dirTime) {
 		return false
 	}
-	info, err := os.Stat(f.tail.path)
-	return err == nil && f.isNewest(f.tail.segment) && info.Size() == f.tail.Position
+	var read int64 // of the newest segment
+	if f.isNewest(f.tail.segment) {
+		read = f.tail.Position
+	}
+	info, err := os.Stat(filepath.Join(f.Path, segmentName(f.newest, ".log")))
+	return err == nil && info.Size() == read
 }
 
 func (f *follower) isNewest(segment id.Offset) bool { return segment >= f.newest }

@@ -1,9 +1,12 @@
 package kafkameta
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"crypto/sha1"
 	"encoding/base64"
+	"errors"
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
@@ -30,6 +33,23 @@ func (r *Rollback) newlyProtected() (paths []string) {
 func (r *Rollback) isNewlyProtected(n zkclient.Node) bool {
 	mayHaveNewACL := n.Czxid >= r.FirstZxid || n.Aversion > 0
 	return len(n.ACL) > 0 && mayHaveNewACL
+}
+
+// connect does without the key if no znode needs it, or if ZooKeeper has no digest provider. The ACLs must
+// then admit the operator's credentials.
+func (w *writer) connect(ctx context.Context, servers zkclient.Servers) {
+	if len(w.newlyProtected()) > 0 {
+		withKey := servers
+		withKey.Auth = append(slices.Clone(servers.Auth), w.useKey(cmp.Or(w.Secret, rand.Text())))
+		w.zk = zkclient.NewEnsemble(withKey, 0, nil)
+		err := w.zk.Sync(ctx) // the next request reports any other error
+		if !errors.Is(err, zkclient.ErrLogin) {
+			return
+		}
+		w.zk.Close()
+		w.key = nil
+	}
+	w.zk = zkclient.NewEnsemble(servers, 0, nil)
 }
 
 // useKey returns the credential of the key.

@@ -185,3 +185,19 @@ func (c *countingConn) Write(p []byte) (int, error) {
 	}
 	return c.Conn.Write(p)
 }
+
+func TestWriteNeedsNoDigestProviderForAnACLThatAdmitsIt(t *testing.T) {
+	servers := zkclient.Servers{Addrs: []string{reference.ZooKeeper(t, "DigestAuthenticationProvider.enabled=false").Addr}, Dial: zkclient.Dial}
+	z := zooKeeper{zkclient.NewEnsemble(servers, 0, nil), t}
+	t.Cleanup(z.Close)
+	nodes := sourceTree(nil).Nodes
+	for _, at := range sortedKeys(nodes)[1:] {
+		z.do(jute.OpCreate, &jute.CreateRequest{Path: at, Data: nodes[at].Data, ACL: jute.OpenACL})
+	}
+	in := sourceInput(t, z.tree())
+	s := adopt(t, in)
+	s.apply(`create_znode{path:"/billing" acl{perms:31 scheme:"ip" id:"127.0.0.0/8"}}`)
+	_, err := s.plan(in.Cluster, "1.1.1").Write(t.Context(), servers)
+	check(t, err)
+	equal(t, "ACL", fmt.Sprint(z.tree().Nodes["/billing"].ACL), "[{31 ip 127.0.0.0/8}]")
+}

@@ -2,9 +2,7 @@ package kafkameta
 
 import (
 	"bytes"
-	"cmp"
 	"context"
-	"crypto/rand"
 	"fmt"
 	"maps"
 	"path"
@@ -50,10 +48,7 @@ func (r *Rollback) Write(ctx context.Context, servers zkclient.Servers) (changes
 	}
 	servers.Chroot = ""
 	w := &writer{Rollback: r}
-	if len(r.newlyProtected()) > 0 {
-		servers.Auth = append(slices.Clone(servers.Auth), w.useKey(cmp.Or(r.Secret, rand.Text())))
-	}
-	w.zk = zkclient.NewEnsemble(servers, 0, nil)
+	w.connect(ctx, servers)
 	defer w.zk.Close()
 	marker := r.Chroot + rollbackPath
 	stored, _, err := w.zk.Node(ctx, marker)

@@ -229,20 +229,27 @@ func (h *host) startKafka(ctx context.Context) error {
 		}
 	}
 	h.logElapsed("ZooKeeper serves")
-	_, err := h.Kafka.ensureRunning(ctx, h.journal)
+	kafka, err := h.Kafka.ensureRunning(ctx, h.journal)
 	if err != nil {
 		return err
 	}
 	electing, cancel := context.WithCancel(ctx)
-	elected := make(chan struct{})
+	defer cancel()
+	elected := make(chan time.Time, 1)
 	go func() {
-		defer close(elected)
 		h.tryStep(electing, StepElect, "Kafka elects its controller a minute after ZooKeeper's start")
+		elected <- time.Now()
 	}()
 	err = h.Kafka.ensureServing(ctx, h.journal)
-	cancel()
-	<-elected
-	return err
+	if err != nil {
+		return err
+	}
+	// A port with TLS or SASL seems to serve as soon as it is open.
+	electedAt := <-elected
+	if electedAt.After(h.Kafka.servesSince) {
+		h.Kafka.servesSince = electedAt
+	}
+	return kafka.CheckRunning()
 }
 
 // tryStep runs a step whose failure must not hold up the others.

@@ -18,7 +18,8 @@ import (
 
 const (
 	// stepScript records each step, whose name is the fourth argument.
-	stepScript   = `echo "$4" >>steps; [ "$4" = export ] || exit 0; `
+	// The election outlasts the wait for a Kafka that responds at once.
+	stepScript   = `[ "$4" != elect ] || sleep 4; echo "$4" >>steps; [ "$4" = export ] || exit 0; `
 	exportScript = stepScript + `echo {}; read pause; echo '{"Report":{},"Snapshot":{"Zxid":8589934593,"Data":"eA=="}}'; read end`
 )
 
