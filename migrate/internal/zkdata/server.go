@@ -75,11 +75,13 @@ func (s Server) Stage(snapshot *Snapshot) error {
 	}
 	return s.in(0, func(d directory) error {
 		epoch := []byte(strconv.FormatInt(snapshot.Zxid>>32, 10))
-		return errors.Join(
-			d.write(filepath.Join(stagingDir, snapshotName(snapshot.Zxid)), snapshot.Data),
-			d.write(filepath.Join(stagingDir, acceptedEpoch), epoch),
-			d.write(filepath.Join(stagingDir, currentEpoch), epoch),
-			d.sync(stagingDir))
+		for name, data := range map[string][]byte{snapshotName(snapshot.Zxid): snapshot.Data, acceptedEpoch: epoch, currentEpoch: epoch} {
+			err := d.write(filepath.Join(stagingDir, name), data)
+			if err != nil {
+				return err
+			}
+		}
+		return d.sync(stagingDir)
 	})
 }
 
