@@ -50,7 +50,7 @@ func TestDefaults(t *testing.T) {
 		Advertised:          []Listener{{Name: "PLAINTEXT", Protocol: "PLAINTEXT", Host: "box", Port: 9092}},
 		InterBrokerListener: "PLAINTEXT",
 		VoterReplaceAfter:   10 * time.Minute, SnapshotBytes: 4 << 20, LeaderSpread: LeaderSpread{Every: 5 * time.Minute, Percent: 10},
-		ClusterListen: ":7946", ClusterAdvertise: "box:7946", ZooKeeperListen: ":2181", ZooKeeperMaxBytes: 256 << 20,
+		ClusterListen: ":7946", ClusterAdvertise: "box:7946", ZooKeeperPredictablePasswords: true, ZooKeeperListen: ":2181", ZooKeeperMaxBytes: 256 << 20,
 		ZooKeeperMinSession: 4 * time.Second, ZooKeeperMaxSession: 40 * time.Second, AdminListen: ":8080", Console: true,
 		Topics:               Topics{Partitions: 1, MaxPartitions: 50000, MaxMetadataBytes: 512 << 20, AutoCreate: true, Delete: true, ReplicaLagMax: 10 * time.Second},
 		MetricsMaxPartitions: 5000, Failover: Failover{HeartbeatTimeout: 800 * time.Millisecond, ElectionTimeout: 30 * time.Second, SessionTimeout: 2 * time.Second, DiskStallTimeout: 7 * time.Second, MaxProbation: 30 * time.Minute},
