@@ -128,7 +128,8 @@ func (r *run) startWorkloads() {
 	main := r.Config.Shapes[0]
 	life, end := context.WithCancel(context.Background())
 	var err error
-	r.load, err = verify.Start(r.ctx, life, verify.Options{Brokers: r.brokers(), ZooKeeper: strings.Join(r.zooKeepers(), ","),
+	seeds := r.cluster.Brokers() // C16 probes only these, and a node that joins may come to lead every partition
+	r.load, err = verify.Start(r.ctx, life, verify.Options{Brokers: seeds, ZooKeeper: strings.Join(r.zooKeepers(), ","),
 		Client: []kgo.Opt{kgo.Dialer(harness.Dial), kgo.RetryBackoffFn(backoff)}, Dial: harness.Dial, Seed: r.Seed, Rate: workloadRate,
 		Partitions: workloadPartitions, Replicas: int16(main.Replicas), Patience: patience, NoMoves: true, Keep: true, Handovers: r.Seed%4 == 0})
 	r.t.Cleanup(end)
