@@ -32,11 +32,19 @@ func NewImporter(h ImportHeader) *Importer {
 	s := New()
 	s.index, s.wallMs = 1, h.WallMs
 	s.meta = meta{Controller: id.NoBroker, ZXID: h.SourceZXID, WallMs: h.WallMs,
-		ControllerEpoch: h.ControllerEpoch, NextProducer: h.NextProducerID}
+		ControllerEpoch: h.ControllerEpoch, NextProducer: h.NextProducerID, NextSession: importedSessionBase(h.WallMs)}
 	s.clusterOwner.bootstrap(&statepb.Bootstrap{ClusterId: h.ClusterID, Level: MaxLevel})
 	s.term = h.Term
 	s.sharedZXID = s.zxid()
 	return &Importer{s: s, stats: map[string]Stat{}, groupsUsedMs: map[string]int64{}}
+}
+
+// importedSessionBase keeps a migration from issuing the session IDs of an earlier one. Their clients may still
+// be reconnecting, and a password that derives from the ID would admit them. It stays below the base of a
+// later recovery.
+func importedSessionBase(wallMs int64) int64 {
+	const perMillisecond = 1 << counterShift / 1000
+	return max(0, wallMs-counterEpoch.UnixMilli()) * perMillisecond
 }
 
 // AddBroker adds a node that has yet to register.

@@ -25,12 +25,14 @@ const (
 	IndexLeap = leap << counterShift // minimum jump of the log index, and so of broker epochs
 )
 
+var counterEpoch = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+
 // counterBase is the point from which a recovered state's counters continue, in seconds.
 type counterBase int64
 
 // newCounterBase returns a base beyond any recovery implied by the known index or the time.
 func newCounterBase(known id.Index, now time.Time) counterBase {
-	seconds := now.Unix() - time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC).Unix()
+	seconds := now.Unix() - counterEpoch.Unix()
 	return counterBase(max(int64(known>>counterShift)+leap+1, min(seconds, math.MaxInt32/2))) // a clock that is decades ahead must not use the epochs up
 }
 
