@@ -7,6 +7,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/verify"
 	"github.com/barnabas-mq/barnabas/integration/internal/audit"
+	"github.com/barnabas-mq/barnabas/integration/internal/plan"
 	"github.com/barnabas-mq/barnabas/internal/display"
 )
 
@@ -134,4 +135,23 @@ func headline(verdict audit.Verdict, programs []program, hasInput bool) string {
 		}
 	}
 	return strings.Join(clauses, "; ") + "."
+}
+
+// neverKilled returns the sentence that follows the headline if a consumer was never killed. Without a kill, a
+// consumer that commits before it works loses nothing.
+func (r report) neverKilled(apps []plan.App) string {
+	var names []string
+	for _, a := range apps {
+		killsIt := func(e event) bool { return e.Kind == killApp && e.affects(a.Name) }
+		if a.Topic != plan.None && !slices.ContainsFunc(r.Events, killsIt) {
+			names = append(names, a.Name)
+		}
+	}
+	switch {
+	case len(names) == 0:
+		return ""
+	case len(names) > maxClauses:
+		return " The run never killed " + display.Count(len(names), "consumer") + "."
+	}
+	return " The run never killed " + strings.Join(names, " or ") + "."
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"syscall"
@@ -160,32 +159,6 @@ func (s step) String() string {
 // longFault is the duration from which a strict plan holds a single-node fault until the other nodes have
 // served clients. Shorter faults may end in the middle of a failover.
 const longFault = 10 * time.Second
-
-// meanPause is the mean time between two faults.
-const meanPause = 5 * time.Second
-
-// randomEvents draws faults that fit into total. They are deterministic for a given r.
-func randomEvents(r *rand.Rand, names []string, nodes int, total time.Duration) (events []plan.Event) {
-	between := func(least, most time.Duration) plan.Duration {
-		return plan.Duration((least + time.Duration(r.Int64N(int64(most-least)+1))).Round(time.Millisecond))
-	}
-	for at := time.Duration(0); ; {
-		name, node := names[r.IntN(len(names))], r.IntN(2*nodes)
-		k := kinds[name]
-		e := plan.Event{Kind: name, After: new(between(meanPause/2, meanPause*3/2)), Lasts: between(k.least, k.most)}
-		switch {
-		case k.Scope == plan.Application:
-		case node == 0 || node > nodes: // as often as all others together
-			e.Target = string(plan.Controller)
-		default:
-			e.Target = fmt.Sprint(node)
-		}
-		if at += time.Duration(*e.After + e.Lasts); at > total {
-			return events
-		}
-		events = append(events, e)
-	}
-}
 
 const (
 	// signals lists the faults that need neither broker hooks nor the proxy, and so work with Apache Kafka.

@@ -23,6 +23,7 @@ type job struct {
 	plan.Plan
 	file    []byte   // the complete plan, as the run saves it
 	skipped []string // the parts that the backend lacks, and why
+	choices []string // the faults from which a random plan was drawn
 }
 
 // faults returns the number of events that inject something.
@@ -51,7 +52,9 @@ func (b backend) draw(list string) (*job, error) {
 	if b.prepare(&p, &m, "."); m.Err() != nil {
 		return nil, m.Err()
 	}
-	return b.fit(p)
+	j, err := b.fit(p)
+	j.choices = names
+	return j, err
 }
 
 // load reads a built-in scenario or a file. It returns nil for a scenario that consists of tests.

@@ -51,6 +51,21 @@ func TestTheSameSeedDrawsTheSameFaults(t *testing.T) {
 	}
 }
 
+func TestApplicationIsKilledFirstAndNoFaultRepeatsEarly(t *testing.T) {
+	names := strings.Split(appDefaults, ",")
+	for seed := range uint64(200) {
+		var drawn []string
+		for _, e := range randomEvents(rand.New(rand.NewPCG(seed, 0)), names, 3, 10*time.Minute) {
+			drawn = append(drawn, e.Kind)
+		}
+		first, second := drawn[:len(names)], drawn[len(names):2*len(names)]
+		all := slices.Sorted(slices.Values(names))
+		if drawn[0] != "kill-app" || !slices.Equal(slices.Sorted(slices.Values(first)), all) || !slices.Equal(slices.Sorted(slices.Values(second)), all) {
+			t.Fatalf("seed %d: %v", seed, drawn)
+		}
+	}
+}
+
 func TestScenariosNameFaultsThatExist(t *testing.T) {
 	histories, _ := filepath.Glob("../simulate/testdata/*.json")
 	for _, name := range append(scenarioNames(), histories...) {

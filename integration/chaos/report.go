@@ -37,7 +37,8 @@ type report struct {
 	Build      string          `json:"build"`
 	Start      time.Time       `json:"start"` // time 0 of the plan
 	Statistics []string        `json:"statistics"`
-	Skipped    []string        `json:"skipped"` // the parts of the plan that did not run, and why
+	Skipped    []string        `json:"skipped"`           // the parts of the plan that did not run, and why
+	Untried    []string        `json:"untried,omitempty"` // the faults that a random plan could have drawn, and did not inject
 	Events     []event         `json:"faults"`
 	Checks     []audit.Check   `json:"checks"`
 	Measures   []audit.Measure `json:"measures,omitempty"`
@@ -64,12 +65,16 @@ func (c *chaos) report() report {
 		r.Start, r.Events, r.Samples = w.begun, w.events, w.samples
 		r.Skipped = append(r.Skipped, w.skipped...)
 	}
+	r.Untried = untried(c.choices, r.Events)
 	r.placeLosses()
 	for _, a := range c.Apps {
 		r.Programs = append(r.Programs, r.application(a.Name, c.appResult.Summaries[a.Name]))
 	}
 	r.Programs = append(r.Programs, c.clusterResult(r))
 	r.Summary = headline(r.Verdict, r.Programs, c.history.acks > 0)
+	if r.Verdict == audit.Passed {
+		r.Summary += r.neverKilled(c.Apps)
+	}
 	slices.SortStableFunc(r.Programs, func(a, b program) int { return byUrgency(a.Verdict, b.Verdict) })
 	for n := range c.Machines() {
 		r.Lanes = append(r.Lanes, fmt.Sprint("node ", n+1))
@@ -146,6 +151,11 @@ func (r report) NotRun() []audit.Check {
 	return slices.DeleteFunc(slices.Clone(r.Checks), func(c audit.Check) bool { return c.Verdict != audit.NotRun })
 }
 
+// NotTried is the sentence that names Untried.
+func (r report) NotTried() string {
+	return "Not tried: " + strings.Join(r.Untried, ", ") + ". A longer TIME includes them."
+}
+
 // text is the verdict for the terminal.
 func (r report) text(file string) string {
 	var b strings.Builder
@@ -175,6 +185,9 @@ func (r report) text(file string) string {
 	fmt.Fprintf(&b, "\n%s\n", strings.Join(r.Statistics, "\n"))
 	for _, what := range r.Skipped {
 		fmt.Fprintln(&b, "Skipped:", what)
+	}
+	if len(r.Untried) > 0 {
+		fmt.Fprintln(&b, r.NotTried())
 	}
 	if r.Kept != "" {
 		fmt.Fprintf(&b, "The logs and data of the nodes are kept in %s\n", r.Kept)

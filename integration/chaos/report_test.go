@@ -60,7 +60,7 @@ func reportOf(checks ...audit.Check) report {
 	c.watcher = &watcher{begun: timeZero, events: []event{fault("kill-app", "billing/1", 3, 4)}}
 	c.appResult = apps.Result{Checks: checks, Summaries: map[string]string{}}
 	for _, check := range checks {
-		c.Apps = append(c.Apps, plan.App{Name: appOf(check), Instances: 1})
+		c.Apps = append(c.Apps, plan.App{Name: appOf(check), Topic: plan.None, Instances: 1})
 		c.appResult.Summaries[appOf(check)] = "lost 0 of 90 records"
 	}
 	return c.report()
@@ -109,5 +109,37 @@ func TestEveryFaultHasAPlainLabel(t *testing.T) {
 	text := html.String()
 	if err != nil || !strings.Contains(text, ">power cut, late start<") || !strings.Contains(text, ">power cut<") {
 		t.Errorf("%v\n%s", err, text)
+	}
+}
+
+func TestPassNamesTheConsumersThatWereNeverKilled(t *testing.T) {
+	r := report{Events: []event{fault("kill-app", "billing/1", 3, 4), fault("restart-app", "store/1", 5, 6), fault("kill", "node 1", 7, 8)}}
+	for want, programs := range map[string][]plan.App{
+		"":                                     {{Name: "billing"}, {Name: "shop", Topic: plan.None}},
+		" The run never killed store or mail.": {{Name: "billing"}, {Name: "store"}, {Name: "mail"}},
+		" The run never killed 3 consumers.":   {{Name: "a"}, {Name: "b"}, {Name: "c"}},
+	} {
+		if got := r.neverKilled(programs); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestReportSaysWhatWasNotTried(t *testing.T) {
+	c := &chaos{completed: []string{"C1"}}
+	c.choices = []string{"kill", "kill", "kill-app", "freeze"}
+	c.Apps = []plan.App{{Name: "billing", Instances: 1}}
+	c.watcher = &watcher{begun: timeZero, events: []event{fault("kill", "node 1", 3, 4)}}
+	c.appResult = apps.Result{Checks: []audit.Check{{ID: "billing/lost", Verdict: audit.Passed}},
+		Summaries: map[string]string{"billing": "lost 0"}}
+	r := c.report()
+	var html bytes.Buffer
+	if err := page.Execute(&html, r); err != nil {
+		t.Fatal(err)
+	}
+	for _, text := range []string{r.text("-"), html.String()} {
+		if !strings.Contains(text, "billing lost 0. The run never killed billing.") || !strings.Contains(text, "Not tried: freeze, kill-app.") {
+			t.Error(text)
+		}
 	}
 }

@@ -90,6 +90,7 @@ type app struct {
 
 	mu        sync.Mutex
 	stalls    []audit.Finding // found before a fault restarted it
+	signalled []time.Time     // when a process was killed, stopped or frozen
 	shortfall *shortfall      // nil while it has all its workers
 }
 
@@ -108,7 +109,7 @@ func Start(t testing.TB, p plan.Plan, o Options) *Run {
 	r.baseline, r.endBaseline = context.WithCancel(r.ctx)
 	t.Cleanup(r.cancel)
 	feeds := map[string]*feed{}
-	for _, topic := range p.Topics {
+	for _, topic := range slices.Concat(p.Topics, controlTopics(p)) {
 		feeds[topic.Name] = r.newFeed(topic)
 		r.feeds = append(r.feeds, feeds[topic.Name])
 	}

@@ -189,7 +189,13 @@ func (r *Result) add(s *sheet) {
 	for _, id := range plan.AppChecks {
 		s.check(id).Outcome = s.outcome(id)
 	}
+	first := len(r.Checks)
 	r.Checks = append(r.Checks, s.checks...)
+	lost := &r.Checks[first+slices.Index(plan.AppChecks, "lost")]
+	if len(r.Lost) > 0 && lost.Verdict == audit.Failed {
+		lost.Verdict = audit.Inconclusive
+		lost.Note = "the cluster lost acknowledged records too, which may explain these"
+	}
 	if r.Summaries == nil {
 		r.Summaries = map[string]string{}
 	}

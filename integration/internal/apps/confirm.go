@@ -15,14 +15,23 @@ import (
 // maxResent keeps the sample small, so that the consumer's log and database still show the loss.
 const maxResent = 10
 
+// observationLag is how long after an interruption the run may see the last output or commit before it.
+const observationLag = 4 * pollInterval
+
 // confirmLosses distinguishes lost records from those that a consumer never shows. The baseline sees only
 // a part of the input, so it misses a filter that seldom applies. A record that the consumer skips again
 // without any fault was not lost through one. In doubt, a loss stands.
+//
+// Records that were in flight at an interruption are not resent. A consumer that stored their idempotency keys
+// and then died skips them again, and has lost them all the same.
 func (r *Run) confirmLosses(s *sheet) {
 	if s.feed == nil || s.check("lost").Verdict != audit.Failed || s.External {
 		return
 	}
-	skipped := s.review.skipped
+	skipped := s.review.notInFlight(s.interruptions())
+	if len(skipped) == 0 {
+		return
+	}
 	sample := sampleOf(skipped)
 	r.Say("starting %s again and resending %d of the records that it skipped, to see whether it always skips them", s.Name, len(sample))
 	shown, readAll := r.resend(s.app, sample, s.sum.last)
@@ -30,6 +39,20 @@ func (r *Run) confirmLosses(s *sheet) {
 		s.skip(fmt.Sprintf("its output lacks %s, and it skipped %.80q again without any fault%s. %s",
 			display.Count(len(skipped), "record"), sample[0].id, s.ledger.whyMissing(sample[0].id), explainGaps), "lost")
 	}
+}
+
+// notInFlight returns the skipped records that the consumer was not working on at any of the times.
+func (v review) notInFlight(times []time.Time) (records []input) {
+	for _, in := range v.skipped {
+		from, until := v.window(in)
+		inFlightAt := func(at time.Time) bool {
+			return in.sent.Before(at) && from.Before(at.Add(observationLag)) && until.After(at)
+		}
+		if !slices.ContainsFunc(times, inFlightAt) {
+			records = append(records, in)
+		}
+	}
+	return records
 }
 
 // confirmDoubts distinguishes the unusual lines that a fault caused from those that a consumer always prints

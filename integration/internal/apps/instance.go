@@ -129,6 +129,9 @@ func (in *Instance) handleExit(state *os.ProcessState) {
 
 // Signal signals the program and its children, if they run.
 func (in *Instance) Signal(s syscall.Signal) {
+	if s != syscall.SIGCONT {
+		in.app.noteSignal()
+	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if in.group != 0 {
@@ -163,6 +166,19 @@ func (in *Instance) end(s syscall.Signal) (ended bool) {
 	case <-time.After(stopLimit):
 		return false
 	}
+}
+
+func (a *app) noteSignal() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.signalled = append(a.signalled, time.Now())
+}
+
+// interruptions returns when a process of the application ended or was frozen, before Finish stopped it.
+func (a *app) interruptions() []time.Time {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(a.signalled), func(at time.Time) bool { return !at.Before(a.stoppedAt) })
 }
 
 func (a *app) crashes() (all []audit.Finding) {

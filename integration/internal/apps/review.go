@@ -25,6 +25,7 @@ const (
 type review struct {
 	lost    []audit.Finding
 	skipped []input // a consumer's lost records
+	window  lossWindow
 
 	doubts  []string // for each doubtful record, its lines and the key that decides
 	unusual []input  // the doubtful records of a consumer whose only lines lack the usual form
@@ -122,6 +123,7 @@ func (v *reviewer) retracted() map[string]bool {
 
 // ofConsumer reviews a consumer.
 func (v *reviewer) ofConsumer(window lossWindow) review {
+	v.window = window
 	for _, in := range v.sum.skipped {
 		m := v.byID[in.id]
 		mayBeSuccess := m.failures != nil && v.ledger.failures == nil && len(v.usual.common) > 0

@@ -1,0 +1,59 @@
+package main
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/integration/internal/plan"
+)
+
+const (
+	// meanPause is the mean time between two faults.
+	meanPause = 5 * time.Second
+	// killApp is the fault that finds most bugs of applications.
+	killApp = "kill-app"
+)
+
+// randomEvents draws faults that fit into total. They are deterministic for a given r. No name repeats until all
+// have been drawn, and killApp comes first if it is among them.
+func randomEvents(r *rand.Rand, names []string, nodes int, total time.Duration) (events []plan.Event) {
+	between := func(least, most time.Duration) plan.Duration {
+		return plan.Duration((least + time.Duration(r.Int64N(int64(most-least)+1))).Round(time.Millisecond))
+	}
+	var undrawn []string
+	for at := time.Duration(0); ; {
+		if len(undrawn) == 0 {
+			undrawn = slices.Clone(names)
+		}
+		i := r.IntN(len(undrawn))
+		if len(events) == 0 && slices.Contains(undrawn, killApp) {
+			i = slices.Index(undrawn, killApp)
+		}
+		name := undrawn[i]
+		undrawn = slices.Delete(undrawn, i, i+1)
+		k := kinds[name]
+		node := r.IntN(2 * nodes)
+		e := plan.Event{Kind: name, After: new(between(meanPause/2, meanPause*3/2)), Lasts: between(k.least, k.most)}
+		switch {
+		case k.Scope == plan.Application:
+		case node == 0 || node > nodes: // as often as all others together
+			e.Target = string(plan.Controller)
+		default:
+			e.Target = fmt.Sprint(node)
+		}
+		at += time.Duration(*e.After + e.Lasts)
+		if at > total {
+			return events
+		}
+		events = append(events, e)
+	}
+}
+
+// untried returns the names for which a run injected no fault.
+func untried(names []string, injected []event) []string {
+	return slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(names))), func(name string) bool {
+		return slices.ContainsFunc(injected, func(e event) bool { return e.Kind == name })
+	})
+}
