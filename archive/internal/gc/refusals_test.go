@@ -125,7 +125,7 @@ func TestCollectionIsDueOnlyWhenSomethingMayHaveChanged(t *testing.T) {
 		if c.Due(Roots{}) || !c.Due(Roots{Written: old}) || !c.Due(Roots{Manifests: map[string]id.Offset{"m": 0}}) {
 			t.Error("Due does not follow the rounds and the tier rows")
 		}
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		if !c.Due(Roots{}) {
 			t.Error("no sweep is due after a day")
 		}

@@ -82,7 +82,7 @@ func TestEachPhaseAllowsItsRequests(t *testing.T) {
 		if s.Expired() {
 			t.Error("the session expired early")
 		}
-		time.Sleep(2)
+		time.Sleep(2 * time.Nanosecond)
 		if !s.Expired() || !s.CanBegin() {
 			t.Errorf("expired %t, can begin %t", s.Expired(), s.CanBegin())
 		}
