@@ -13,6 +13,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 )
 
 // FinishReport describes the files that Finish deletes.
@@ -23,6 +24,8 @@ type FinishReport struct {
 	Deleted bool `json:"deleted"`
 	// Kept has the paths that were not adopted, or not identified as the old system's.
 	Kept []string `json:"kept,omitempty"`
+	// WeakSettings has the settings that a migrated broker should tighten, without later dynamic changes.
+	WeakSettings []kafkameta.Default `json:"weakSettings,omitempty"`
 }
 
 func (r *FinishReport) String() string {
@@ -34,6 +37,13 @@ func (r *FinishReport) String() string {
 		verb, r.What, strings.Join(r.Directories, ", "), FormatBytes(r.Bytes), FormatBytes(r.ExclusiveBytes))
 	if len(r.Kept) > 0 {
 		text += "kept, because they are outside the log directories or barnabas has no copy: " + abbreviate(r.Kept) + "\n"
+	}
+	if len(r.WeakSettings) > 0 {
+		text += "These settings still follow Kafka, unless `barnabas config set` has overridden them:\n"
+		for _, d := range r.WeakSettings {
+			text += fmt.Sprintf("  %s=%s: %s\n", d.Key, d.Value, d.Reason)
+		}
+		text += "The guide \"Your cluster after the switch\" has the commands that tighten them.\n"
 	}
 	return text
 }
@@ -90,6 +100,9 @@ func (h *Host) Finish(ctx context.Context, confirm func(question string) error) 
 		err = h.fenceKafka() // a node of release 0.6.0 has not, and Kafka would serve empty logs
 	}
 	r.Deleted = true
+	if h.record.Phase == finished && !h.ZooKeeperOnly {
+		r.WeakSettings = kafkameta.WeakSettings(h.record.Release, h.Properties)
+	}
 	return r, err
 }
 
