@@ -317,3 +317,13 @@ func TestStaleNodeSkipsNoMultiOperation(t *testing.T) {
 		}
 	}
 }
+
+// The second failure is known without the metadata log, but ZooKeeper reports the first.
+func TestMultiReportsItsFirstFailure(t *testing.T) {
+	_, addr := serve(t, newFakeLog(t, 1).raise(t, state.MaxLevel).backend(t), nil)
+	c := session(t, addr)
+	c.create("/a", "", 0)
+	withoutACL := jute.Part{Op: jute.OpCreate, Record: &jute.CreateRequest{Path: "/b"}}
+	c.wantMulti([]jute.Code{jute.OK, jute.InvalidACL}, sets("/a", ""), withoutACL)
+	c.wantMulti([]jute.Code{jute.NodeExists, jute.RuntimeInconsistency}, creates("/a", "", 0), withoutACL)
+}

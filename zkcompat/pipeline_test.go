@@ -213,3 +213,16 @@ func TestPipelinedWritesNeedAuthentication(t *testing.T) {
 		t.Error("the connection stays open")
 	}
 }
+
+func TestPipelinedWritesAreValidated(t *testing.T) {
+	s := newBurstServer(t, state.MaxLevel, nil)
+	responses := s.burst(t,
+		rawRequest{jute.OpCreate, createReq("/a", nil, 0)},
+		rawRequest{jute.OpCreate, createFor("/b", "world", "ann")},
+		rawRequest{jute.OpCreate, createReq("/c", nil, 0)})
+	for i, want := range []jute.Code{jute.OK, jute.InvalidACL, jute.OK} {
+		if responses[i].Err != want {
+			t.Errorf("write %d: %v, want %v", i, responses[i].Err, want)
+		}
+	}
+}
