@@ -206,6 +206,23 @@ func TestMirrorSetsDivergedRecordsAside(t *testing.T) {
 	}
 }
 
+func TestRetentionOfAMirrorIsSuspendedUntilItsPromotion(t *testing.T) {
+	f := newMirrorFixture(t, 0)
+	f.put(0, 1, batchAt(t, time.Now().Add(-time.Hour), 1))
+	f.begin()
+	f.setConfig("t", "retention.ms", "1000")
+	eventually(t, "the mirrored record", func() bool { return len(f.leader("t", 0).fetch("t", 0, 0).Records) > 0 })
+	if all := f.leader("t", 0).m.PreviewRetention(); len(all) != 1 || all[0].To != 0 {
+		t.Errorf("retention would delete %+v", all)
+	}
+	f.command(&statepb.Command{Body: &statepb.Command_PromoteTopics{PromoteTopics: &statepb.PromoteTopics{Mirror: "m",
+		Topics: []*statepb.PromotedTopic{{TopicId: f.topic[:]}}}}})
+	eventually(t, "the record to expire", func() bool {
+		all := f.leader("t", 0).m.PreviewRetention()
+		return len(all) == 1 && all[0].To == 1
+	})
+}
+
 func TestMirrorStopsWhenRetentionOvertakesIt(t *testing.T) {
 	f := newMirrorFixture(t, 0)
 	f.put(0, 1, batchOf(t, "a"))
