@@ -22,6 +22,7 @@ func TestFinishNamesTheSettingsToTighten(t *testing.T) {
 		h := hostIn(t, started)
 		putFile(t, "cluster.id=c\n", h.disks[0].data(metaFile))
 		h.record.Release = c.release
+		noError(t, h.enter(started))
 		h.Properties = c.properties
 		r, err := h.finishConfirmed(t.Context())
 		noError(t, err)
