@@ -4,12 +4,12 @@ import (
 	"reflect"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 	"github.com/barnabas-mq/barnabas/integration/internal/audit"
 	"github.com/barnabas-mq/barnabas/integration/internal/plan"
+	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 
 func TestClusterIsAlwaysCheckedWithOwnRecords(t *testing.T) {
