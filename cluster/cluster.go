@@ -514,3 +514,21 @@ func (c *Cluster) clientHandshake(ctx context.Context, nc net.Conn, keys *trust.
 	}
 	return nc, peerOf(self, identity, certificate), nil
 }
+
+// Probe opens a fresh connection to the target and closes it. ErrRefused proves that the process is dead; nil means only
+// that something accepts and answers the handshake there; everything else proves nothing.
+func (c *Cluster) Probe(ctx context.Context, t Target) (Peer, error) {
+	addr, dir, err := c.resolve(t)
+	if err != nil {
+		return Peer{}, err
+	}
+	if dir == c.cfg.Directory {
+		return Peer{Identity: c.Self(), Member: true}, nil
+	}
+	nc, peer, err := c.dial(ctx, kindProbe, addr, dir)
+	if err != nil {
+		return Peer{}, err
+	}
+	nc.Close()
+	return peer, nil
+}

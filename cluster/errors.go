@@ -11,8 +11,8 @@ import (
 var (
 	// ErrUnreachable: no connection could be made; the call was not sent.
 	ErrUnreachable = errors.New("peer unreachable")
-	// ErrRefused: the peer's port refuses connections, so its process has ended, unless a firewall rejects them,
-	// which only Probe can tell (docs/design/leases.md "Proof of death"). It also is an ErrUnreachable.
+	// ErrRefused: the peer's port refuses connections, so its process has ended, unless a firewall rejects them
+	// (docs/design/leases.md "Proof of death"). It also is an ErrUnreachable.
 	ErrRefused = errors.New("peer's port refuses connections")
 	// ErrLost: the connection broke after the call was queued; whether it ran is unknown.
 	ErrLost = errors.New("connection lost, outcome unknown")

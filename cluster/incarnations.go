@@ -66,13 +66,6 @@ type incarnations struct {
 	checks    map[incarnation]*incarnationCheck
 }
 
-// accepts reports whether a process is the one that was last found at its member's address.
-func (in *incarnations) accepts(i incarnation) bool {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	return in.acceptsLocked(i)
-}
-
 func (in *incarnations) acceptsLocked(i incarnation) bool {
 	witnessed, ok := in.witnessed[i.directory]
 	return in.confirmed[i.directory] == i.number || ok && witnessed == i.number

@@ -140,7 +140,7 @@ func (n *node) suspect(b id.BrokerID) {
 // provenDead reports a broker whose process is known to have ended to the local partition leaders,
 // the controller and Raft, which starts an election if that broker was its leader.
 func (n *node) provenDead(b id.BrokerID, e id.BrokerEpoch, asked time.Duration) {
-	if !n.cfg.Failover.WaitForLease { // a failed proxy looks like an exit; an early Raft election is safe either way
+	if !n.cfg.Failover.WaitForLease { // a firewall also refuses connections; an early Raft election is safe either way
 		n.parts.ProvenDead(b, e, asked)
 		n.controller.Dead(b, e)
 	}

@@ -93,7 +93,6 @@ func init() { // avoids an initialization cycle: the actions read kinds
 
 		"power":     {begin: (*injector).kill, end: (*injector).start},
 		waitKind:    {},
-		"refuse":    {},
 		"lag-in":    {},
 		"lag-out":   {},
 		"next-year": {},

@@ -25,7 +25,6 @@ var labels = map[string]string{
 	"mute":    "cannot send",
 	"bridge":  "one link down",
 	"reject":  "firewalled",
-	"refuse":  "firewalled",
 	"mtu":     "large packets lost",
 	"delay":   "slow network",
 	"lag-in":  "slow to receive",

@@ -94,7 +94,7 @@ func (x *injector) impose(s step) {
 	defer x.overlay.mu.Unlock()
 	x.overlay.active = append(x.overlay.active, s)
 	x.applyLocked()
-	if kinds[s.Kind].Effect == plan.Reject { // like a proxy between the nodes that has failed
+	if kinds[s.Kind].Effect == plan.Reject { // like iptables -j REJECT --reject-with tcp-reset
 		time.Sleep(100 * time.Millisecond) // until the nodes have read their fault files
 		for _, other := range x.others(s.node) {
 			x.Net.Reset(fmt.Sprint(s.node), other.Name)

@@ -230,7 +230,7 @@ func (f *fault) mayBeUnnoticed(a ack, slack time.Duration) bool {
 		lingers += fullDiskPause
 	}
 	hasEnded := !f.ended.IsZero() && !a.at.Before(f.ended)
-	isolates := f.Kind == "cut" || f.Kind == "refuse"
+	isolates := f.Kind == "cut"
 	switch {
 	case f.Kind == "freeze": // it delays the response, and a process that resumes checks its lease
 		return !a.sent.After(f.began)

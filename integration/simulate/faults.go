@@ -139,8 +139,6 @@ func (r *run) applyLocked() {
 			}
 			if link.Rejected {
 				rejected = append(rejected, r.peerAddrs[peer.ID])
-			}
-			if link.Reset {
 				r.world.Net.Reset(n.Machine().Host, peer.Machine().Host)
 			}
 			r.world.Net.Change(n.Machine().Host, peer.Machine().Host, func(l *memnet.Link) {

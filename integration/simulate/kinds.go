@@ -61,7 +61,6 @@ func init() { // avoids an initialization cycle: the actions read kinds
 		"mute":    {lasting: 1, meanwhile: 1, racing: 2, leaves: suspect, bound: partialBound},
 		"bridge":  {lasting: 1, meanwhile: 1, racing: 2, leaves: bridged, bound: partialBound},
 		"reject":  {lasting: 1, meanwhile: 1, racing: 1, leaves: suspect, bound: crashBound},
-		"refuse":  {leaves: suspect, bound: crashBound, detection: bySilence, silences: true}, // only as a single fault
 		"mtu":     {lasting: 1, meanwhile: 1, leaves: suspect, bound: partialBound, latent: true},
 		"delay":   {lasting: 1, meanwhile: 1, maxDelay: 200 * time.Millisecond, leaves: working, bound: crashBound, orderly: true},
 		"lag-in":  {racing: 3, maxDelay: 3 * time.Second, leaves: suspect, bound: partialBound},

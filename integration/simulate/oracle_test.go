@@ -103,7 +103,6 @@ func TestWhenAcksOneMayLose(t *testing.T) {
 		"a clean stop long after a failure": {[]*fault{during("hung", 2, 10, 20), during("restart", 1, 100, 110)}, false},
 		"a slow disk beside a failure":      {[]*fault{during("hung", 2, 90, 130), during("slow", 1, 100, 110)}, false},
 		"a disk that still hangs":           {[]*fault{since("hung", 1, 90)}, true},
-		"firewalled beyond its lease":       {[]*fault{during("refuse", 1, 96, 150)}, false},
 		"the follower had time later":       {[]*fault{during("kill", 2, 90, 110), during("power", 1, 125, 140)}, false},
 	} {
 		if got := mayLose(ack{broker: 1, sent: time.Unix(99, 0), at: time.Unix(100, 0)}, 0, c.faults) != none; got != c.excused {

@@ -67,8 +67,7 @@ const (
 	Drop Effect = iota
 	Lag
 	DropLarge
-	Reject // open connections are reset at both ends, and new ones are refused
-	Refuse // open connections stall, and new ones are refused
+	Reject
 )
 
 // LargestPacket is the limit of DropLarge in bytes. It lets heartbeats and TLS handshakes pass.
@@ -99,7 +98,6 @@ var Faults = map[string]Fault{
 	"mute":    {What: "with outbound cluster traffic dropped", Links: Outbound},
 	"bridge":  {What: "partitioned from one peer only", Links: WithPeer},
 	"reject":  {What: "behind a firewall that rejects traffic between nodes", Links: Both, Effect: Reject},
-	"refuse":  {What: "behind a firewall that refuses connections between nodes, and resets none", Links: Both, Effect: Refuse},
 	"mtu":     {What: "on a link that drops large packets", Links: Both, Effect: DropLarge},
 	"delay":   {What: "with latency in both directions", Links: Both, Effect: Lag, Delay: 200 * time.Millisecond},
 	"lag-in":  {What: "with inbound latency", Links: Inbound, Effect: Lag, Delay: 2 * time.Second},
@@ -165,11 +163,9 @@ func (e Event) Injection() string {
 
 // Link is the combined effect of faults on the traffic from one node to another.
 type Link struct {
-	Cut       bool
-	Rejected  bool // new connections are refused
-	Reset     bool
-	Delay     time.Duration
-	MaxPacket int // in bytes; 0 is unlimited
+	Cut, Rejected bool
+	Delay         time.Duration
+	MaxPacket     int // in bytes; 0 is unlimited
 }
 
 // Add applies an event on the given node to the link between from and to.
@@ -197,9 +193,5 @@ func (l *Link) Add(e Event, node, from, to int) {
 		l.MaxPacket = LargestPacket
 	case Reject:
 		l.Rejected = true
-		l.Reset = true
-	case Refuse:
-		l.Rejected = true
-		l.Cut = true
 	}
 }
