@@ -194,9 +194,18 @@ func (h *host) startZooKeeper(ctx context.Context) error {
 	}
 	if err == nil && h.ZooKeeper != nil {
 		h.log.Print("starting ZooKeeper; its previous files are in ", h.Rollback.ZooKeeperDirs.SetAsideIn(export.Snapshot.Zxid))
-		_, err = h.ZooKeeper.ensureRunning(ctx, h.journal)
+		_, err = h.startAfterCommit(ctx, h.ZooKeeper)
 	}
 	return err
+}
+
+// startAfterCommit is ensureRunning with the remedy for a start command that is wrong.
+func (h *host) startAfterCommit(ctx context.Context, s *Service) (*process.Process, error) {
+	p, err := s.ensureRunning(ctx, h.journal)
+	if err != nil && s.Commands != nil {
+		err = fmt.Errorf("%w. If its command is wrong, start %s yourself: a repeated rollback ignores new commands", err, s.Name)
+	}
+	return p, err
 }
 
 // Export returns the result of the last rollback that this host has voted for.
@@ -229,7 +238,7 @@ func (h *host) startKafka(ctx context.Context) error {
 		}
 	}
 	h.logElapsed("ZooKeeper serves")
-	kafka, err := h.Kafka.ensureRunning(ctx, h.journal)
+	kafka, err := h.startAfterCommit(ctx, h.Kafka)
 	if err != nil {
 		return err
 	}

@@ -72,6 +72,9 @@ func (j *Job) stepError(name string, err error, output string) error {
 		return nil
 	}
 	text := strings.TrimSpace(output)
+	if text == "" {
+		return fmt.Errorf("%s failed (%w) without a message: see whether it was killed, as for lack of memory", name, err)
+	}
 	last := text[strings.LastIndexByte(text, '\n')+1:]
 	return fmt.Errorf("%s failed (%w): %s", name, err, strings.TrimPrefix(last, "barnabas: migrate "+j.subcommand()+": "))
 }
