@@ -66,6 +66,10 @@ func joinAdjacent(buffer []byte, entries []storedEntry) (data []byte, n int, err
 // overwrite writes data over old, even if they are equal: old may be only in the page cache.
 func overwrite(segment vfs.File, position int64, old, data []byte, restarted bool) error {
 	_, err := segment.WriteAt(data, position)
+	if errors.Is(err, syscall.EIO) && position%vfs.BlockSize != 0 {
+		// An append must read the segment's last block first. If that is unreadable, only a read says so.
+		return errors.Join(err, readPadded(segment, make([]byte, 1), position-1))
+	}
 	// A full copy-on-write file system refuses even that. The log must still open, so that retention frees space.
 	mayBeNeedless := restarted && errors.Is(err, syscall.ENOSPC) && bytes.Equal(old, data)
 	if mayBeNeedless && onDisk(segment, position, data) {

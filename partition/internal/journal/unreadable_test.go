@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/vfs"
@@ -136,10 +137,13 @@ func TestReplayOverwritesAnUnreadableBlockOfASegment(t *testing.T) {
 		synced     string // before the journal's entry
 		replicated bool
 		want       string // empty: the segment stays offline
+		lacksEntry bool   // the segment ends before it
 	}{
-		"the journal has all of it": {want: "entry"},
-		"another replica has it":    {synced: "old", replicated: true, want: "\x00\x00\x00entry"},
-		"it is the only copy":       {synced: "old"},
+		"the journal has all of it":      {want: "entry"},
+		"another replica has it":         {synced: "old", replicated: true, want: "\x00\x00\x00entry"},
+		"it is the only copy":            {synced: "old"},
+		"an append with another replica": {synced: "old", lacksEntry: true, replicated: true, want: "\x00\x00\x00entry"},
+		"an append to the only copy":     {synced: "old", lacksEntry: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := newDisk(t)
@@ -148,7 +152,9 @@ func TestReplayOverwritesAnUnreadableBlockOfASegment(t *testing.T) {
 			must(t, d.Checkpoint())
 			d.commit(f, "entry")
 			d = d.cutPower()
-			d.overwrite(pathOf(0), int64(len(c.synced)), "en")
+			if !c.lacksEntry {
+				d.overwrite(pathOf(0), int64(len(c.synced)), "en")
+			}
 			d.Replicated = func(name string) bool { return c.replicated && name == "t-0" }
 			must(t, d.mem.SetUnreadable(pathOf(0), 0, true))
 			_, err := d.replay().Stat(pathOf(0))
@@ -164,3 +170,29 @@ func TestReplayOverwritesAnUnreadableBlockOfASegment(t *testing.T) {
 		})
 	}
 }
+
+func TestFailedAppendBlamesOnlyTheBlockInWhichItBegins(t *testing.T) {
+	d := newDisk(t)
+	d.commit(d.create(0), strings.Repeat("x", blockSize))
+	must(t, d.Checkpoint())
+	must(t, d.mem.SetUnreadable(pathOf(0), 0, true))
+	f, err := d.mem.OpenRW(pathOf(0))
+	must(t, err)
+	for _, c := range []struct {
+		position int64
+		cause    error
+		blames   bool
+	}{{blockSize - 1, syscall.EIO, true}, {blockSize, syscall.EIO, false}, {blockSize - 1, syscall.EROFS, false}} {
+		err := overwrite(unwritable{f, c.cause}, c.position, nil, []byte("entry"), true)
+		if !errors.Is(err, c.cause) || (vfs.AsUnreadable(err) != nil) != c.blames {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}
+
+type unwritable struct {
+	vfs.File
+	cause error
+}
+
+func (f unwritable) WriteAt([]byte, int64) (int, error) { return 0, f.cause }
