@@ -76,7 +76,8 @@ func TestMultiIsAllOrNothing(t *testing.T) {
 				}
 			}
 			for _, c := range together.last.Changes {
-				if c.ZXID != id.ZXID(r.Zxid) {
+				hasZxid := c.Kind != GroupChanged // which concerns no znode
+				if hasZxid && c.ZXID != id.ZXID(r.Zxid) {
 					rt.Fatalf("a change has zxid %x, the transaction %x", c.ZXID, r.Zxid)
 				}
 			}
