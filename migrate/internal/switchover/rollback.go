@@ -203,7 +203,8 @@ func (h *host) startZooKeeper(ctx context.Context) error {
 func (h *host) startAfterCommit(ctx context.Context, s *Service) (*process.Process, error) {
 	p, err := s.ensureRunning(ctx, h.journal)
 	if err != nil && s.Commands != nil {
-		err = fmt.Errorf("%w. If its command is wrong, start %s yourself: a repeated rollback ignores new commands", err, s.Name)
+		err = fmt.Errorf("%w. If its command is wrong, create the file %s, which suspends the stop command, and start %s yourself. "+
+			"A repeated rollback ignores new commands", err, h.journal.noRestartFile(s), s.Name)
 	}
 	return p, err
 }

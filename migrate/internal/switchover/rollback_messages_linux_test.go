@@ -14,7 +14,7 @@ func TestStepThatLeavesNoMessageGetsAHint(t *testing.T) {
 }
 
 func TestFailedStartCommandNamesItsRemedyAfterTheCommit(t *testing.T) {
-	const remedy = "start Kafka yourself"
+	const remedy = "kafka.no-restart, which suspends the stop command, and start Kafka yourself"
 	h := newFakeHost(t)
 	_, err := h.startAfterCommit(t.Context(), scriptedKafka(h.journal, "true", "false"))
 	expectError(t, err, remedy)

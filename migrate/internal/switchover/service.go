@@ -94,8 +94,8 @@ func (s *Service) start(ctx context.Context, j Journal, failed func()) error {
 // LogOf returns the file that gets the output of a service that the agent starts without systemd.
 func (j Journal) LogOf(s *Service) string { return j.path(strings.ToLower(s.Name) + ".log") }
 
-// noRestartFile returns the file that the operator creates to let a unit take longer than startWait. The
-// agent cannot tell a slow start from one that hangs.
+// noRestartFile returns the file that the operator creates to keep the agent from stopping a service before a
+// start. The agent cannot tell a slow start, or the operator's own, from one that hangs.
 func (j Journal) noRestartFile(s *Service) string {
 	return j.path(strings.ToLower(s.Name) + ".no-restart")
 }
@@ -120,11 +120,11 @@ func (s *Service) noteTimeout() {
 }
 
 // prepareStart clears a stale PID file or an exhausted start limit. Usually there is neither.
-func (s *Service) prepareStart(ctx context.Context) {
+func (s *Service) prepareStart(ctx context.Context, j Journal) {
 	if s.Unit != "" {
 		_, _ = systemctl(ctx, "reset-failed", s.Unit)
 	}
-	if s.Commands == nil || s.mayBeStarting() {
+	if s.Commands == nil || s.mayBeStarting() || exists(j.noRestartFile(s)) {
 		return
 	}
 	s.stopWait = cmp.Or(s.stopWait, startWait)
@@ -144,7 +144,7 @@ func (s *Service) ensureRunning(ctx context.Context, j Journal) (*process.Proces
 	if !errors.Is(err, process.ErrNone) {
 		return p, err
 	}
-	s.prepareStart(ctx)
+	s.prepareStart(ctx, j)
 	ctx, cancel := context.WithTimeout(ctx, startWait)
 	defer cancel()
 	ctx, fail := context.WithCancelCause(ctx)

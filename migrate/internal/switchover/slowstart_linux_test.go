@@ -112,3 +112,10 @@ func TestRecoveringKafkaIsNeitherStoppedNorStarted(t *testing.T) {
 		t.Error("Kafka was restarted")
 	}
 }
+
+func TestOperatorSuspendsTheStopCommand(t *testing.T) {
+	j := Journal(t.TempDir())
+	s := scriptedKafka(j, "echo stop >>calls", "echo start >>calls")
+	must(t, os.WriteFile(j.path("kafka.no-restart"), nil, 0o600))
+	expectTimedOutStart(t, s, j, "start\n")
+}
