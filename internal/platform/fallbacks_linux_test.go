@@ -31,8 +31,8 @@ var mayBeDenied = strings.Fields(`@clock @cpu-emulation @debug @module @mount @o
 // noCallOfTheirOwn are conversions, and functions that take a SYS_ constant.
 var noCallOfTheirOwn = []string{"AllThreadsSyscall", "ByteSliceToString", "ParseSocketControlMessage", "ParseUnixRights", "RawSyscall", "Syscall", "UnixRights"}
 
-// outsideTheUnit are used only by `migrate switch` and its agent, which has a unit without a filter.
-var outsideTheUnit = []string{"PidfdGetfd"}
+// outsideTheUnit are used only by `migrate switch`, `migrate rollback` and their agent, which has a unit without a filter.
+var outsideTheUnit = []string{"PidfdGetfd", "Waitid"}
 
 func TestSystemdUnitAllowsOurSystemCalls(t *testing.T) {
 	const root = "../.."
