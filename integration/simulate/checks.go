@@ -220,6 +220,24 @@ func (r *run) awaitRecovery() {
 	}
 }
 
+// awaitWrites checks that each long outage has ended for its client too. Such a probe retries only once a second,
+// so it could otherwise miss the healthy time between two episodes, and take two outages for one.
+func (r *run) awaitWrites() {
+	began := time.Now()
+	for _, p := range r.probes {
+		for r.ctx.Err() == nil {
+			succeeded, responses := p.outage()
+			if time.Since(succeeded) <= quickSearch {
+				break
+			}
+			if time.Since(began) > recoveryBound {
+				r.violate("recovery", "%v has accepted no write for %v in a healthy cluster:%s", p.partitionID, recoveryBound, responses)
+			}
+			r.sleep(quickInterval)
+		}
+	}
+}
+
 func (r *run) recovered() (*oracle, error) {
 	ctx, cancel := context.WithTimeout(r.ctx, 30*time.Second)
 	defer cancel()

@@ -96,6 +96,7 @@ func play(t *testing.T, h history, report func(outcome)) (result outcome) {
 			if r.ctx.Err() == nil {
 				r.playEpisode(episode)
 				r.awaitRecovery()
+				r.awaitWrites()
 				r.checkDisconnections()
 			}
 		}
