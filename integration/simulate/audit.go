@@ -87,7 +87,7 @@ func (r *run) checkLosses(p *probe, final []check.Record) {
 		if crc, found := stored[a.Place()]; found && crc == a.CRC {
 			continue
 		}
-		excuse := r.acksOneExemption(a)
+		excuse := r.acksOneExemption(p, a)
 		switch {
 		case p.mayLoseUncleanly(a.at, elections):
 			r.count(uncleanElection)
@@ -102,7 +102,7 @@ func (r *run) checkLosses(p *probe, final []check.Record) {
 }
 
 // acksOneExemption returns why a record that was acknowledged with acks=1 may be lost, or none.
-func (r *run) acksOneExemption(a ack) exemption {
+func (r *run) acksOneExemption(p *probe, a ack) exemption {
 	excuse := mayLose(a, r.Config.slack(), r.past)
 	switch {
 	case excuse != none:
@@ -115,6 +115,8 @@ func (r *run) acksOneExemption(a ack) exemption {
 		return unreachableController
 	case r.monitor.wasFencedLate(a):
 		return fencedLate
+	case passedToAStoppedBroker(a, r.monitor.successions(p.partitionID), r.past):
+		return stoppedSuccessor
 	}
 	return none
 }

@@ -30,6 +30,7 @@ const (
 	fencedByMistake
 	unreachableController
 	fencedLate
+	stoppedSuccessor
 	uncleanElection
 
 	mistakenForDead
@@ -94,6 +95,8 @@ var exemptions = [numExemptions]struct{ excuses, name, reason string }{
 		"A cut link between two nodes gets one of them fenced once the other becomes the controller, as in Kafka. This covers only that broker, for lossAfter after the election."},
 	fencedLate: {loss, "acks=1 at a leader whose fence committed late",
 		"Without a quorum, a fence stays in the controller's log until after its cause has ended, as in Kafka. This covers only that broker, within isolatedLease of the commit."},
+	stoppedSuccessor: {loss, "acks=1 at a leader whose successor had failed",
+		"A reassignment or a preferred election chose a broker whose failure was not yet detected, as in Kafka. This covers only the former leader, within isolatedLease of that election."},
 	uncleanElection: {loss, "unclean elections",
 		"The partition had one in that episode, and no replica with all records was certain to work. " +
 			"As in Kafka, the replaced leader may acknowledge more records until it learns of the election. " +

@@ -16,7 +16,8 @@ type partitionElections struct {
 	// last is the leader that most recently lost the partition.
 	last id.BrokerID
 	// replaced has the leaders that an unclean election replaced, until they are elected again.
-	replaced []id.BrokerID
+	replaced    []id.BrokerID
+	successions []succession
 }
 
 // noteElectionLocked takes any change of a partition's row.
@@ -27,6 +28,9 @@ func (m *monitor) noteElectionLocked(p partitionID, old, row *state.Partition) {
 	e := m.elected[p]
 	if old.Leader != id.NoBroker {
 		e.last = old.Leader
+	}
+	if old.Leader != row.Leader {
+		e.successions = append(e.successions, succession{time.Now(), int(old.Leader), int(row.Leader)})
 	}
 	if row.Unclean {
 		e.unclean = append(e.unclean, time.Now())
