@@ -181,7 +181,7 @@ func (r *run) checkDoctor(ctx context.Context) {
 		}
 		n := r.anyNode()
 		out, err := doctor(ctx, n)
-		if !r.sleep(writeGap) { // the cause may have ended just before
+		if !r.sleep(r.firstWriteBound()) { // the cause may have ended just before
 			return
 		}
 		if latest, responses := p.outage(); err == nil && latest.Equal(since) && ctx.Err() == nil {
@@ -189,6 +189,16 @@ func (r *run) checkDoctor(ctx context.Context) {
 		}
 		return
 	}
+}
+
+// firstWriteBound returns how soon a partition accepts a write once it is available. The first one takes several syncs.
+func (r *run) firstWriteBound() time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if anyStalls(r.active) {
+		return partialBound
+	}
+	return writeGap
 }
 
 func doctor(ctx context.Context, n *harness.Node) (string, error) {

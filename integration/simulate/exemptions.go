@@ -75,7 +75,7 @@ var exemptions = [numExemptions]struct{ excuses, name, reason string }{
 	strandedLeader: {outage, "a leader whose link drops records",
 		"It may respond with NOT_ENOUGH_REPLICAS, as in Kafka, because fencing it could lose acknowledged records. If it has acknowledged any alone, the partition waits for it. Health checks and the doctor must report the outage."},
 	adapting: {outage, "failover",
-		"An event must be detected before leaders and ISRs change. This covers the partitions with a replica in its reach, and those that need the controller if it reaches a voter. It ends with the first write after the event, or at the bound of the event's kind. After the single fault of a dense history, the manual's figure applies too."},
+		"An event must be detected before leaders and ISRs change. This covers the partitions with a replica in its reach, and those that need the controller if it reaches a voter. It ends with the first write after the event, or at the bound of the event's kind, plus startupSyncs for a node that starts while its syncs are delayed. After the single fault of a dense history, the manual's figure applies too."},
 	latentFault: {outage, "failover from a latent fault",
 		"Some faults let writes pass before they cause an outage, so a write does not end the wait: dropped large packets, hung reads and, for acks=1, syncs that hang on all nodes."},
 

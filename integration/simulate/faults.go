@@ -43,6 +43,23 @@ func (f *fault) leavesSharedStall(active []*fault) bool {
 	return stopsOrFallsSilent && slices.ContainsFunc(active, inSharedStall)
 }
 
+func anyStalls(active []*fault) bool {
+	return slices.ContainsFunc(active, func(f *fault) bool { return f.Kind == "stall" })
+}
+
+// startupSyncs is about how many syncs a node performs in series before it registers.
+const startupSyncs = 20
+
+// slowStart returns how much longer the node needs to start after this fault, because its own syncs are delayed.
+func (f *fault) slowStart(active []*fault) time.Duration {
+	starts := f.kind.Uses == plan.Process && !f.ended.IsZero()
+	i := slices.IndexFunc(active, func(other *fault) bool { return other.Kind == "stall" && other.node == f.node })
+	if !starts || i < 0 {
+		return 0
+	}
+	return startupSyncs * time.Duration(active[i].Delay)
+}
+
 // mayFailShutdown reports whether the fault excuses a node's failure to stop cleanly.
 func (f *fault) mayFailShutdown(node int) bool {
 	return f.node == node && f.kind.Uses == plan.Disks && f.leaves > slow
@@ -157,9 +174,10 @@ func (r *run) disturbLocked(faults ...*fault) {
 		if d.bound == 0 {
 			continue
 		}
-		if slices.ContainsFunc(r.active, func(other *fault) bool { return other.Kind == "stall" }) { // a change of leader takes many syncs
+		if anyStalls(r.active) { // a change of leader takes many syncs
 			d.bound = partialBound
 		}
+		d.bound += f.slowStart(r.active)
 		r.oracle.disturb(time.Now(), d)
 	}
 	r.updateOracleLocked()

@@ -4,6 +4,8 @@ import (
 	"context"
 	"testing"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/integration/internal/plan"
 )
 
 // since returns a fault that began at the given second and still lasts.
@@ -91,6 +93,27 @@ func TestWhichDirectoriesAFaultImpairs(t *testing.T) {
 	} {
 		got := checkedRun(t, c.fault).conditionLocked(1, 2)
 		if got != c.want {
+			t.Errorf("%s: %v", name, got)
+		}
+	}
+}
+
+func TestOnlyAStartOnAStalledDiskGetsMoreTime(t *testing.T) {
+	for name, c := range map[string]struct {
+		fault  *fault
+		beside string
+		node   int
+		want   time.Duration
+	}{
+		"a start":                   {during("restart", 1, 10, 20), "stall", 1, startupSyncs * time.Second},
+		"a stop":                    {since("restart", 1, 10), "stall", 1, 0},
+		"the end of another fault":  {during("cut", 1, 10, 20), "stall", 1, 0},
+		"another node's disk":       {during("restart", 1, 10, 20), "stall", 2, 0},
+		"a delay of the connection": {during("restart", 1, 10, 20), "delay", 1, 0},
+	} {
+		other := since(c.beside, c.node, 5)
+		other.Delay = plan.Duration(time.Second)
+		if got := c.fault.slowStart([]*fault{other}); got != c.want {
 			t.Errorf("%s: %v", name, got)
 		}
 	}
