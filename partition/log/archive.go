@@ -45,12 +45,12 @@ type AbortedRange struct {
 // ReadExcerpt is Read, and atomically describes the result.
 func (l *Log) ReadExcerpt(f Fetch) (Excerpt, error) {
 	return consistently(l, func(v *view) (e Excerpt, err error) {
-		e.Batches, err = l.readView(v, f)
+		e.Batches, err = l.reader.read(v, f)
 		if err != nil || len(e.Batches) == 0 {
 			return e, err
 		}
 		first := record.Batch(e.Batches).BaseOffset()
-		info, err := l.files.fs.Stat(segmentPath(l.files.dir, l.reader(v, v.find(first)).base, logSuffix))
+		info, err := l.files.fs.Stat(segmentPath(l.files.dir, l.reader.segment(v, v.find(first)).base, logSuffix))
 		if err != nil {
 			return e, err
 		}
@@ -93,7 +93,7 @@ func (l *Log) SizeFrom(offset id.Offset) (int64, error) {
 		for _, s := range v.sealed[i:] {
 			size += s.size
 		}
-		r := l.reader(v, i)
+		r := l.reader.segment(v, i)
 		at, found, err := r.locate(max(offset, r.base))
 		if !found {
 			return size - r.size, err
@@ -144,7 +144,7 @@ func (l *Log) scanProducers(v *view, s snapshot, from, to id.Offset) (_ snapshot
 	last := v.find(to)
 	// A state from an earlier segment is usable, but the snapshot at the base of this one saves the walk.
 	canResume := s.producers != nil && from <= to
-	if !canResume || from < l.reader(v, last).base {
+	if !canResume || from < l.reader.segment(v, last).base {
 		s, from, err = l.loadProducers(to)
 		if err != nil {
 			return s, err
@@ -156,7 +156,7 @@ func (l *Log) scanProducers(v *view, s snapshot, from, to id.Offset) (_ snapshot
 		from = 0
 	}
 	for i := v.find(from); i <= last && from < to; i++ {
-		r := l.reader(v, i)
+		r := l.reader.segment(v, i)
 		at, _, err := r.walk(r.floor(max(0, int64(from-r.base))), func(b record.Batch) bool {
 			if from <= b.LastOffset() && b.LastOffset() < to {
 				s.transactional = s.transactional || b.IsTransactional()

@@ -79,7 +79,7 @@ func (l *Log) copyAside(v *view, offset id.Offset, dir string, admit func(int64)
 	i := v.find(offset)
 	leaveToCut := func(*CorruptError) error { return nil } // it reads the same batches, and records the skips
 	kept, base, _, err := l.reopenAt(v, i, offset, true, leaveToCut)
-	size := l.reader(v, i).size
+	size := l.reader.segment(v, i).size
 	if err == nil && admit != nil {
 		err = admit(size - kept.size)
 	}

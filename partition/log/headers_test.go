@@ -69,7 +69,7 @@ func TestHeaderWalkVisitsOrSkipsEachBatch(t *testing.T) {
 			got = append(got, fmt.Sprint("skip@", c.Offset))
 			return nil
 		}
-		must(t, l.headers(v, c.from, c.to, visit, skip))
+		must(t, l.reader.headers(v, c.from, c.to, visit, skip))
 		if got := strings.Join(got, " "); got != c.want {
 			t.Errorf("%s: %s, want %s", name, got, c.want)
 		}
@@ -82,7 +82,7 @@ func TestHeaderWalkSkipsABatchAtTheBaseOfTheNextSegment(t *testing.T) {
 	f.corruptOffset(0, f.position(2), 3)
 	var visited, skipped []id.Offset
 	visit := func(b record.Batch) { visited = append(visited, b.BaseOffset()) }
-	must(t, f.headers(f.view.Load(), 0, All, visit, func(c *CorruptError) error {
+	must(t, f.reader.headers(f.view.Load(), 0, All, visit, func(c *CorruptError) error {
 		skipped = append(skipped, c.Offset)
 		return nil
 	}))

@@ -106,7 +106,7 @@ func TestTimeEntriesBehindTheOffsetIndexAreThinned(t *testing.T) {
 
 func TestRangeOfBatchesEndsExactlyAtItsLimits(t *testing.T) {
 	f := newFixture(t, 5)
-	r := f.reader(f.view.Load(), 0)
+	r := f.reader.segment(f.view.Load(), 0)
 	first := batchLocation{size: f.position(1)}
 	byOffset, _ := r.rangeFrom(first, 1<<20, 3)
 	bySize, _ := r.rangeFrom(first, f.position(3), All)

@@ -147,13 +147,12 @@ type Log struct {
 	rolls      unfinishedRolls
 	producers  producerState
 	compaction compactionState
+	reader     viewReader
 	// checkpointer belongs to the Checkpointer of the log's directory, once the log is open.
 	checkpointer checkpointerState
 
 	forgetAt  atomic.Int64 // the log end when Forget was called last
 	evictedTo atomic.Int64 // position in the active segment; see TrimPageCache
-	// hints is nil until a read finds an index sparse.
-	hints atomic.Pointer[readHints]
 	// replacing is read-locked by readers, and write-locked to rename or replace segment files.
 	replacing sync.RWMutex
 	// committingCompaction is set while a compaction holds the writer lock for its syncs.
@@ -181,6 +180,7 @@ func unopened(fsys vfs.FS, dir string) *Log {
 		compaction: compactionState{logFiles: files},
 	}
 	l.rolls = unfinishedRolls{logFiles: files, durability: &l.durability}
+	l.reader = viewReader{files: files, compaction: &l.compaction}
 	return l
 }
 

@@ -52,7 +52,7 @@ func CheckMapped(l *Log, from id.Offset, maxBytes int) (next id.Offset, read int
 	l.replacing.RLock()
 	defer l.replacing.RUnlock()
 	v := l.view.Load()
-	r := l.reader(v, v.find(from))
+	r := l.reader.segment(v, v.find(from))
 	f, mapped := r.log.(*upconvert.File)
 	if !mapped {
 		return from, 0, nil
@@ -68,17 +68,18 @@ func CheckMapped(l *Log, from id.Offset, maxBytes int) (next id.Offset, read int
 // record.Codecs.DownConvertStored, which also takes base. It returns no entries if from is not in such
 // a segment, if offsets may be missing, or if anything looks wrong. Read must then decide.
 func ReadMapped(l *Log, from id.Offset, maxBytes int) (entries []byte, base id.Offset, err error) {
-	if _, _, mapped := l.mappedAt(l.view.Load(), from); !mapped { // most reads need not wait while files are replaced
+	_, _, mapped := l.reader.mappedAt(l.view.Load(), from)
+	if !mapped { // most reads need not wait while files are replaced
 		return nil, 0, nil
 	}
 	l.replacing.RLock()
 	defer l.replacing.RUnlock()
 	v := l.view.Load()
-	f, i, mapped := l.mappedAt(v, from)
+	f, i, mapped := l.reader.mappedAt(v, from)
 	if !mapped {
 		return nil, 0, nil
 	}
-	r := l.reader(v, i)
+	r := l.reader.segment(v, i)
 	entries, base, err = f.ReadStored(from, int64(r.floor(int64(from-r.base)-1).position), maxBytes)
 	if l.view.Load().gen != v.gen || v.closed { // the file may have been closed
 		return nil, 0, nil
@@ -87,9 +88,9 @@ func ReadMapped(l *Log, from id.Offset, maxBytes int) (entries []byte, base id.O
 }
 
 // mappedAt returns the mapped segment that ReadMapped can read an offset from, and its index in v.sealed.
-func (l *Log) mappedAt(v *view, offset id.Offset) (f *upconvert.File, i int, ok bool) {
+func (vr *viewReader) mappedAt(v *view, offset id.Offset) (f *upconvert.File, i int, ok bool) {
 	i = v.find(offset)
-	if offset < v.start || i == len(v.sealed) || l.compaction.holes.Load() {
+	if offset < v.start || i == len(v.sealed) || vr.compaction.holes.Load() {
 		return nil, 0, false
 	}
 	f, ok = v.sealed[i].log.(*upconvert.File)

@@ -287,7 +287,7 @@ func TestMappedSegmentsSurvivePowerLoss(t *testing.T) {
 func TestMappedSearchRepeatsFromAConfirmedEntry(t *testing.T) {
 	m := newMappedLog(t, 0, record.None)
 	l := m.open(m.fs, mappedDir)
-	r := l.reader(l.view.Load(), 1)
+	r := l.reader.segment(l.view.Load(), 1)
 	last := r.floor(9)
 	previous := r.floor(int64(last.offset) - 1)
 	wrong := indexEntry{last.offset - 1, last.position}
@@ -342,7 +342,7 @@ func TestMappedSearchWithoutAConfirmedEntryRepeatsFromTheStart(t *testing.T) {
 	m := newMappedLog(t, 0, record.None)
 	flip(t, m.fs, segmentPath(mappedDir, 10, logSuffix), 40)
 	l := m.open(m.fs, mappedDir)
-	r := l.reader(l.view.Load(), 1)
+	r := l.reader.segment(l.view.Load(), 1)
 	wantEqual(t, "entry", r.retryFrom(indexEntry{0, 100}), indexEntry{})
 }
 

@@ -102,7 +102,7 @@ func (o *opener) scanCovers(from id.Offset) bool {
 	case len(o.report.Damaged) > 0:
 		return false // it has missed batches, or applied a corrupt marker
 	}
-	return o.scannedFrom <= max(from, o.l.reader(&o.v, 0).base)
+	return o.scannedFrom <= max(from, o.l.reader.segment(&o.v, 0).base)
 }
 
 // recoverProducers is Log.rebuildProducers, but uses the result of the scan if it can.

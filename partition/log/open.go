@@ -212,7 +212,7 @@ func (o *opener) completeView() error {
 	}
 	o.v.active.boundIndexes()
 	o.v.active.verified = verifiedFrom(o.v.active.size)
-	l.learnTail(&o.v)
+	l.reader.learnTail(&o.v)
 	l.view.Store(&o.v)
 	l.durability.setEnd(o.v.end)
 	l.recovery.setPoint(o.v.end)
@@ -527,7 +527,7 @@ func (o *opener) epochsFromHeaders() ([]EpochStart, error) {
 	all := o.scanned
 	if !o.scanCovers(0) {
 		all = epochScan{}
-		err := l.headers(&o.v, 0, All, all.add, l.files.recordSkips(&o.v, nil))
+		err := l.reader.headers(&o.v, 0, All, all.add, l.files.recordSkips(&o.v, nil))
 		if err != nil {
 			return nil, err
 		}

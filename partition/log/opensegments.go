@@ -153,7 +153,7 @@ func (o *opener) truncateSealed(a *active, size int64) (err error) {
 // behind bad would be unreadable, and retention and the epochs would not account for them.
 func (o *opener) indexPastCorruption(a *active, size int64, bad scanEnd, next id.Offset) error {
 	l := o.l
-	r := l.reader(&view{active: active{base: a.base, log: a.log, size: size}, end: next}, 0)
+	r := l.reader.segment(&view{active: active{base: a.base, log: a.log, size: size}, end: next}, 0)
 	interval := l.writer.cfg.IndexIntervalBytes
 	var since int64
 	add := func(b record.Batch, position int64) {

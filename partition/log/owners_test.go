@@ -8,8 +8,10 @@ import (
 
 var ownership = owners.Rules{
 	Package: "log", Whole: "Log", Constructor: "unopened", Atomics: true,
-	Writers: map[string]string{"logFiles": "logFiles", "durability": "durability", "recoveryState": "recoveryState",
-		"unfinishedRolls": "unfinishedRolls", "producerState": "producerState", "unstable": "unstable", "compactionState": "compactionState"},
+	Writers: ownFields(
+		"logFiles", "durability", "recoveryState", "unfinishedRolls", "producerState", "unstable", "compactionState",
+		"viewReader",
+	),
 	Violations: []string{
 		`func v1(l *Log) { l.recovery.point = 0 }`,
 		`func v2(l *Log) { l.durability.synced.Store(0) }`,
@@ -17,6 +19,15 @@ var ownership = owners.Rules{
 		`func v4(l *Log) { delete(l.producers.byID, 1) }`,
 		`func (u *unfinishedRolls) v5(l *Log) {}`,
 	},
+}
+
+// ownFields makes each type the only writer of its fields.
+func ownFields(types ...string) map[string]string {
+	writers := map[string]string{}
+	for _, name := range types {
+		writers[name] = name
+	}
+	return writers
 }
 
 func TestOnlyOwnersWrite(t *testing.T) { ownership.CheckWrites(t) }

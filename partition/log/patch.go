@@ -22,13 +22,13 @@ func (l *Log) Patch(offset id.Offset, theirs []byte) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	_, err = l.readView(v, Fetch{Offset: offset, UpTo: All, MinOneBatch: true})
+	_, err = l.reader.read(v, Fetch{Offset: offset, UpTo: All, MinOneBatch: true})
 	damage, ok := errors.AsType[*CorruptError](err)
 	if !ok {
 		return 0, err
 	}
 	i := v.find(damage.Segment)
-	n := l.reader(v, i).fitting(damage.Position, theirs)
+	n := l.reader.segment(v, i).fitting(damage.Position, theirs)
 	if n == 0 {
 		return 0, nil
 	}
@@ -36,7 +36,7 @@ func (l *Log) Patch(offset id.Offset, theirs []byte) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	r := l.reader(v, i)
+	r := l.reader.segment(v, i)
 	corrupt := make([]byte, n)
 	_, err = vfs.ZeroUnreadable(r.log).ReadAt(corrupt, damage.Position)
 	if err != nil && !errors.Is(err, io.EOF) {

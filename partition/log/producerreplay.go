@@ -47,7 +47,7 @@ func (l *Log) replay(
 			found = append(found, *abort)
 		}
 	}
-	err = l.headers(v, from, to, apply, skip)
+	err = l.reader.headers(v, from, to, apply, skip)
 	return found, err
 }
 

@@ -36,7 +36,7 @@ const All id.Offset = math.MaxInt64
 // A later bad batch only ends the result.
 func (l *Log) Read(f Fetch) ([]byte, error) {
 	if v := l.view.Load(); v.caches(f.Offset) { // it needs no file, so it need not wait while files are replaced
-		return l.readView(v, f)
+		return l.reader.read(v, f)
 	}
 	l.replacing.RLock()
 	defer l.replacing.RUnlock()
@@ -45,7 +45,7 @@ func (l *Log) Read(f Fetch) ([]byte, error) {
 		if v.closed {
 			return nil, fmt.Errorf("%s: %w", l.files.dir, ErrClosed)
 		}
-		data, err := l.readView(v, f)
+		data, err := l.reader.read(v, f)
 		if l.view.Load().gen == v.gen {
 			return data, err
 		}
@@ -69,19 +69,19 @@ func (l *Log) SoundFrom(damaged id.Offset) id.Offset {
 }
 
 // FirstBase is where the oldest segment begins, which may be below the log start.
-func (l *Log) FirstBase() id.Offset { return l.reader(l.view.Load(), 0).base }
+func (l *Log) FirstBase() id.Offset { return l.reader.segment(l.view.Load(), 0).base }
 
 // BaseOf is where the segment begins that holds an offset.
 func (l *Log) BaseOf(offset id.Offset) id.Offset {
 	v := l.view.Load()
-	return l.reader(v, v.find(offset)).base
+	return l.reader.segment(v, v.find(offset)).base
 }
 
 // HasUntimed reports whether a segment has a batch without a timestamp, or is unreadable. It is
 // false for a compacted segment, whose modification time does not reflect its records' age.
 func (l *Log) HasUntimed(base id.Offset) bool {
 	v := l.view.Load()
-	r := l.reader(v, v.find(base))
+	r := l.reader.segment(v, v.find(base))
 	if r.next <= l.compaction.cleaned() {
 		return false
 	}
@@ -99,49 +99,11 @@ func (l *Log) SizeAt(offset id.Offset) (int, error) {
 		if v.closed {
 			return 0, fmt.Errorf("%s: %w", l.files.dir, ErrClosed)
 		}
-		size, err := l.sizeAt(v, offset)
+		size, err := l.reader.sizeAt(v, offset)
 		if l.view.Load().gen == v.gen {
 			return size, err
 		}
 	}
-}
-
-func (l *Log) sizeAt(v *view, offset id.Offset) (int, error) {
-	for i := v.find(offset); i <= len(v.sealed) && offset < v.end; i++ {
-		r := l.reader(v, i)
-		at, found, err := r.locate(offset)
-		if found || err != nil {
-			return int(at.size), err
-		}
-		offset = max(offset, r.next)
-	}
-	return 0, nil
-}
-
-func (l *Log) readView(v *view, f Fetch) ([]byte, error) {
-	if f.Offset < v.start || f.Offset > v.end {
-		return nil, fmt.Errorf("%w: %d is not in [%d, %d]", ErrOffsetOutOfRange, f.Offset, v.start, v.end)
-	}
-	limit := min(f.UpTo, v.end)
-	for i := v.find(f.Offset); i <= len(v.sealed); i++ {
-		if f.Offset >= limit {
-			return nil, nil
-		}
-		if i == len(v.sealed) {
-			if data, ok := v.active.readRecent(f, limit); ok {
-				return data, nil
-			}
-		}
-		r := l.reader(v, i)
-		data, err := r.read(f, limit)
-		hasBatch := len(data) > 0 || r.more
-		if err != nil || hasBatch || i == len(v.sealed) {
-			return data, err
-		}
-		// Compaction took the rest of the segment.
-		f.Offset = max(f.Offset, r.next)
-	}
-	return nil, nil
 }
 
 // segmentReader reads one segment in the state of one view.
@@ -163,31 +125,6 @@ type segmentReader struct {
 	hints  *atomic.Pointer[readHints] // of the log
 	gen    uint64                     // of the view
 	passed indexEntry                 // the hint or index entry that this reader has reached
-}
-
-func (l *Log) reader(v *view, i int) *segmentReader {
-	r := &segmentReader{
-		fs: l.files.fs, dir: l.files.dir, epochs: v.epochs, hints: &l.hints, gen: v.gen,
-		holes: l.compaction.holes.Load(), loose: l.compaction.loose.Load(),
-	}
-	if i < len(v.sealed) {
-		s := v.sealed[i]
-		r.base = s.base
-		r.next = s.next
-		r.log = s.log
-		r.size = s.size
-		r.verified = s.verified
-		r.lastEntry = func(bound indexBound) indexEntry { return lastEntryInFile(l.files.fs, l.files.dir, s, bound) }
-		return r
-	}
-	a := &v.active
-	r.base = a.base
-	r.next = v.end
-	r.log = a.log
-	r.size = a.size
-	r.verified = a.verified
-	r.lastEntry = func(bound indexBound) indexEntry { return lastEntry(a.index, bound) }
-	return r
 }
 
 // floor is floorEntry for this segment.
@@ -382,14 +319,14 @@ func (l *Log) OffsetForTime(ts int64) (t TimedOffset, found bool, err error) {
 			if i < len(v.sealed) && v.sealed[i].maxTS < ts {
 				continue // without reading its indexes
 			}
-			m, times, err := l.segmentTimes(v, i)
+			m, times, err := l.reader.segmentTimes(v, i)
 			if err != nil {
 				return t, false, err
 			}
 			if m.maxTS < ts {
 				continue
 			}
-			r := l.reader(v, i)
+			r := l.reader.segment(v, i)
 			isLateEnough := func(batch, rec int64) bool { return batch >= ts && rec >= ts }
 			from := r.confirmed(floorTime(times, ts))
 			if t, found, err := r.firstWith(from, v.start, isLateEnough); found || err != nil {
@@ -414,7 +351,7 @@ func (l *Log) OffsetOfMaxTimestamp() (t TimedOffset, found bool, err error) {
 				m = v.sealed[i].maxTimestamp
 			}
 			if base < v.start {
-				m, err = l.retainedMax(v, i, m)
+				m, err = l.reader.retainedMax(v, i, m)
 				if err != nil {
 					return t, false, err
 				}
@@ -427,45 +364,9 @@ func (l *Log) OffsetOfMaxTimestamp() (t TimedOffset, found bool, err error) {
 		if at < 0 {
 			return t, false, nil
 		}
-		r := l.reader(v, at)
+		r := l.reader.segment(v, at)
 		return r.firstWith(best.maxTSOffset, v.start, func(_, rec int64) bool { return rec >= best.maxTS })
 	})
-}
-
-// retainedMax returns the largest timestamp at or above the log start offset in segment i, which
-// contains that offset. all is the segment's largest timestamp including deleted records.
-func (l *Log) retainedMax(v *view, i int, all maxTimestamp) (maxTimestamp, error) {
-	m := maxTimestamp{maxTS: record.NoTimestamp}
-	r := l.reader(v, i)
-	data, err := r.read(Fetch{Offset: v.start, MinOneBatch: true}, v.end)
-	if err != nil || len(data) == 0 {
-		return m, err
-	}
-	first := record.Batch(data) // may be partly deleted, so its header cannot be used
-	if all.maxTSOffset > first.LastOffset() {
-		return all, nil
-	}
-	observe := func(ts int64, offset id.Offset) {
-		if offset >= v.start && ts > m.maxTS {
-			m = maxTimestamp{ts, offset}
-		}
-	}
-	err = ToRead.WithCodecs(func(codecs *record.Codecs) error {
-		records, err := codecs.Records(first)
-		var rec record.Record
-		for more := err == nil; more; {
-			more, err = records.Next(&rec)
-			if more {
-				observe(rec.Timestamp, rec.Offset)
-			}
-		}
-		return err
-	})
-	if err == nil {
-		observeBatch := func(b record.Batch) { observe(b.MaxTimestamp(), b.LastOffset()) }
-		err = l.headersOf(v, i, first.LastOffset()+1, All, observeBatch, failOnCorruption)
-	}
-	return m, err
 }
 
 func (l *Log) byTime(find func(*view) (TimedOffset, bool, error)) (TimedOffset, bool, error) {
@@ -499,18 +400,6 @@ func (r *segmentReader) confirmed(e timeEntry) id.Offset {
 		return r.base
 	}
 	return offset
-}
-
-func (l *Log) segmentTimes(v *view, i int) (maxTimestamp, []timeEntry, error) {
-	if i == len(v.sealed) {
-		return v.active.maxTimestamp, v.active.times, nil
-	}
-	s := v.sealed[i]
-	_, times, err := loadIndexes(l.files.fs, l.files.dir, s.base, s.size)
-	if errors.Is(err, errBadIndex) || errors.Is(err, vfs.ErrNotExist) {
-		return s.maxTimestamp, nil, nil // the search begins at the segment's start
-	}
-	return s.maxTimestamp, times, err
 }
 
 // firstWith returns the first record at or above start for which match is true, searching from the

@@ -171,7 +171,7 @@ func TestSearchByTimeRepeatsIfTheIndexLeadsPastTheRecord(t *testing.T) {
 func TestReadEndsBeforeAPartOfABatch(t *testing.T) {
 	f := newFixture(t, 2, 0)
 	for _, part := range []int{1, record.HeaderSize - 1, record.HeaderSize} {
-		r := f.reader(f.view.Load(), 0)
+		r := f.reader.segment(f.view.Load(), 0)
 		n, err := r.check(f.content(pathOf(0, logSuffix))[:int(f.position(1))+part], 0, 0, All)
 		wantError(t, err, nil)
 		wantEqual(t, "valid bytes", int64(n), f.position(1))

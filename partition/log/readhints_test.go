@@ -70,11 +70,11 @@ func TestTruncationInvalidatesReadHints(t *testing.T) {
 
 func TestHintsApplyOnlyToTheirOwnSegment(t *testing.T) {
 	f := newFixture(t, 2, 2)
-	f.hints.Store(&readHints{})
+	f.reader.hints.Store(&readHints{})
 	v := f.view.Load()
 	hint := indexEntry{1, uint32(f.position(1))}
-	f.reader(v, 0).advanceHint(hint)
-	wantEqual(t, "its segment", f.reader(v, 0).nearestEntry(1), hint)
-	wantEqual(t, "an earlier offset", f.reader(v, 0).nearestEntry(0), indexEntry{})
-	wantEqual(t, "another segment", f.reader(v, 1).nearestEntry(1), indexEntry{})
+	f.reader.segment(v, 0).advanceHint(hint)
+	wantEqual(t, "its segment", f.reader.segment(v, 0).nearestEntry(1), hint)
+	wantEqual(t, "an earlier offset", f.reader.segment(v, 0).nearestEntry(0), indexEntry{})
+	wantEqual(t, "another segment", f.reader.segment(v, 1).nearestEntry(1), indexEntry{})
 }

@@ -21,7 +21,7 @@ func (l *Log) IndexBehindCorruption(offset id.Offset) error {
 	if i == len(v.sealed) {
 		return nil
 	}
-	r := l.reader(v, i)
+	r := l.reader.segment(v, i)
 	var added []indexEntry
 	behindCorruption := false
 	visit := func(b record.Batch, position int64) {

@@ -32,7 +32,7 @@ func (l *Log) AppendRestored(batches []byte, modTime, now int64) error {
 	}
 	v := l.view.Load()
 	for i := v.find(from); i <= len(v.sealed); i++ { // the append may have rolled; the last index is the active segment
-		path := segmentPath(l.files.dir, l.reader(v, i).base, logSuffix)
+		path := segmentPath(l.files.dir, l.reader.segment(v, i).base, logSuffix)
 		err := l.files.fs.SetModTime(path, time.UnixMilli(modTime))
 		if err != nil {
 			return err

@@ -85,7 +85,7 @@ func (r *resumer) resume() bool {
 	}
 	v.active.verified = verifiedFrom(v.active.size) // of what was appended since, only the headers were read
 	v.active.boundIndexes()
-	l.learnTail(v)
+	l.reader.learnTail(v)
 	l.view.Store(new(*v)) // a copy, so that the rest of the description can be freed
 	l.countSmall(v.sealed)
 	return true

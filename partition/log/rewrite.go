@@ -47,7 +47,7 @@ func (l *Log) PlanRewrite(offset id.Offset, copies func(from, to id.Offset) [][]
 	if i == len(v.sealed) {
 		return nil, fmt.Errorf("%s: offset %d is in the active segment", l.files.dir, offset)
 	}
-	w := &Rewrite{l: l, old: v.sealed[i], reader: l.reader(v, i), copies: copies}
+	w := &Rewrite{l: l, old: v.sealed[i], reader: l.reader.segment(v, i), copies: copies}
 	var err error
 	w.standIns, err = l.newStandIns(v, w.old)
 	if err != nil {
@@ -67,7 +67,7 @@ func (l *Log) PlanRewrite(offset id.Offset, copies func(from, to id.Offset) [][]
 	// A marker that is lost in a later segment gets a stand-in here, or in the repair of that segment.
 	leaveToNextRepair := func(*CorruptError) error { return nil }
 	for i++; err == nil && i <= len(v.sealed) && w.standIns.needsLaterBatches(); i++ {
-		err = l.headersOf(v, i, 0, All, w.standIns.observe, leaveToNextRepair)
+		err = l.reader.headersOf(v, i, 0, All, w.standIns.observe, leaveToNextRepair)
 	}
 	if err != nil {
 		return nil, err

@@ -136,7 +136,7 @@ func (l *Log) Salvage(from, to id.Offset) (batches []byte, err error) {
 		return nil
 	}
 	for i := v.find(from); i <= len(v.sealed); i++ {
-		if err := l.reader(v, i).salvage(collect, func(damage) error { return nil }); errors.Is(err, errStop) {
+		if err := l.reader.segment(v, i).salvage(collect, func(damage) error { return nil }); errors.Is(err, errStop) {
 			break
 		} else if err != nil {
 			return nil, err

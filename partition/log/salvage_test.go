@@ -50,7 +50,7 @@ func TestBatchBehindCorruptionMustEndBeforeTheNextOne(t *testing.T) {
 	for offset, want := range map[id.Offset]bool{1: true, 4: true, 5: false} {
 		f := newFixture(t)
 		f.follow(numbered(t, 0, 0), numbered(t, 5, 0))
-		r := f.reader(f.view.Load(), 0)
+		r := f.reader.segment(f.view.Load(), 0)
 		wantEqual(t, fmt.Sprint("offset ", offset, " is confirmed"), r.offsetConfirmed(0, numbered(t, offset, 0)), want)
 	}
 }
@@ -110,7 +110,7 @@ func TestSalvageResumesAtTheFirstBatchThatFitsItsNeighbors(t *testing.T) {
 func (f *fixture) salvageFirstSegment() string {
 	var parts []string
 	var size int64
-	r := f.reader(f.view.Load(), 0)
+	r := f.reader.segment(f.view.Load(), 0)
 	err := r.salvage(func(b record.Batch) error {
 		wantEqual(f.t, "epoch", b.LeaderEpoch(), 0)
 		parts = append(parts, fmt.Sprint(b.BaseOffset()))

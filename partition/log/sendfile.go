@@ -142,7 +142,7 @@ func (l *Log) Stretch(f Fetch) *Stretch {
 	if i == len(v.sealed) && v.active.caches(f.Offset) {
 		return nil // it is in memory
 	}
-	r := l.reader(v, i)
+	r := l.reader.segment(v, i)
 	if i == len(v.sealed) && r.size-int64(r.floor(int64(f.Offset-r.base)).position) < minStretch {
 		return nil // too close to the log end, which the index shows without a read
 	}

@@ -147,7 +147,7 @@ func (o *opener) loadSkipped() error {
 			gone = append(gone, s)
 			continue
 		}
-		_, err := l.readView(&o.v, Fetch{Offset: s.offset, UpTo: All, MinOneBatch: true})
+		_, err := l.reader.read(&o.v, Fetch{Offset: s.offset, UpTo: All, MinOneBatch: true})
 		switch {
 		case errors.Is(err, record.ErrCorrupt):
 			o.v.addSkipped(s)

@@ -30,9 +30,9 @@ func (l *Log) Tail() Tail {
 }
 
 // learnTail reads the last batch of a view that is not published yet, unless it is known.
-func (l *Log) learnTail(v *view) {
+func (vr *viewReader) learnTail(v *view) {
 	if v.active.tail.End != v.end {
-		v.active.tail = l.readTail(v.end, func(f Fetch) ([]byte, error) { return l.readView(v, f) })
+		v.active.tail = vr.readTail(v.end, func(f Fetch) ([]byte, error) { return vr.read(v, f) })
 	}
 }
 
@@ -42,13 +42,13 @@ func (l *Log) Contradicts(t Tail) bool {
 	if t.End == 0 || t == l.view.Load().active.tail {
 		return false
 	}
-	own := l.readTail(t.End, l.Read) // the remembered tail may come from an unchecked header
+	own := l.reader.readTail(t.End, l.Read) // the remembered tail may come from an unchecked header
 	return own.End > 0 && own != t
 }
 
 // readTail reads and checks the batch that has the record before end. It is zero if a hole is there.
-func (l *Log) readTail(end id.Offset, read func(Fetch) ([]byte, error)) Tail {
-	if end <= l.ReplacedBy() {
+func (vr *viewReader) readTail(end id.Offset, read func(Fetch) ([]byte, error)) Tail {
+	if end <= vr.compaction.replaced() {
 		return Tail{}
 	}
 	data, err := read(Fetch{Offset: end - 1, UpTo: All, MinOneBatch: true})
@@ -57,7 +57,7 @@ func (l *Log) readTail(end id.Offset, read func(Fetch) ([]byte, error)) Tail {
 		return Tail{}
 	case len(data) == 0 || record.Batch(data).BaseOffset() >= end:
 		return Tail{} // a hole is there
-	case end <= l.ReplacedBy():
+	case end <= vr.compaction.replaced():
 		return Tail{} // a compaction has run during the read
 	}
 	return tailOf(data)

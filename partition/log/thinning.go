@@ -86,7 +86,7 @@ func (l *Log) recoverMaxTimestamp(v *view, i int, a *active, last indexEntry, sk
 			a.maxTimestamp = maxTimestamp{b.MaxTimestamp(), b.LastOffset()}
 		}
 	}
-	err := l.headersOf(v, i, a.maxTSOffset, a.base+id.Offset(last.offset)+1, observe, skip)
+	err := l.reader.headersOf(v, i, a.maxTSOffset, a.base+id.Offset(last.offset)+1, observe, skip)
 	a.times = appendTime(a.times, a.base, a.maxTimestamp)
 	return err
 }

@@ -86,7 +86,7 @@ func (l *Log) cut(v *view, offset id.Offset, dispose func(id.Offset, vfs.File) e
 	next.active.boundIndexes()
 	next.epochs = cutEpochs(v.epochs, next.end)
 	next.start = min(v.start, next.end) // lower only if the log start lay within a batch that goes
-	l.learnTail(&next)
+	l.reader.learnTail(&next)
 
 	// The index files of segment i are about to become outdated, so Open must not trust them.
 	recovery := min(l.recovery.point, next.active.base)

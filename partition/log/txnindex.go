@@ -238,7 +238,7 @@ func (l *Log) readTxnIndexes(v *view, below id.Offset) (entries [][]aborted, goo
 	good = make([]bool, len(entries))
 	var replayTo id.Offset
 	for i := range entries {
-		r := l.reader(v, i)
+		r := l.reader.segment(v, i)
 		if i == len(v.sealed) && r.base >= below {
 			break // the active segment need not have a file
 		}
@@ -287,7 +287,7 @@ func (l *Log) MendAborted(rest func() error) (rebuilt int, err error) {
 	u := &unstable{}
 	for i, s := range v.sealed {
 		var found []aborted
-		err := l.headersOf(v, i, 0, All, func(b record.Batch) {
+		err := l.reader.headersOf(v, i, 0, All, func(b record.Batch) {
 			began, ended := ps.update(b, 0)
 			if a := u.note(b, began, ended); a != nil {
 				found = append(found, *a)

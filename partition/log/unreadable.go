@@ -129,7 +129,7 @@ func (o *opener) awaitUnreadableState() error {
 		return nil
 	}
 	for _, s := range o.v.skipped {
-		_, err := o.l.readView(&o.v, Fetch{Offset: s.offset, UpTo: All, MinOneBatch: true})
+		_, err := o.l.reader.read(&o.v, Fetch{Offset: s.offset, UpTo: All, MinOneBatch: true})
 		if block := vfs.AsUnreadable(err); block != nil {
 			return vfs.OnlyCopy(block)
 		}
