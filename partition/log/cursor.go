@@ -50,24 +50,24 @@ type Outline struct {
 }
 
 // ReadOutline describes a log that this process has not opened, and changes nothing.
-func ReadOutline(fsys vfs.FS, dir string) (Outline, error) { return unopened(fsys, dir).outline() }
+func ReadOutline(fsys vfs.FS, dir string) (Outline, error) { return newInspector(fsys, dir).outline() }
 
 // outline also loads the compaction state.
-func (l *Log) outline() (Outline, error) {
-	names, err := l.files.fs.ReadDir(l.files.dir)
+func (in *inspector) outline() (Outline, error) {
+	names, err := in.files.fs.ReadDir(in.files.dir)
 	if err != nil {
 		return Outline{}, err
 	}
-	cp, _, err := readCheckpoint(l.files.fs, l.files.dir)
-	err = errors.Join(err, l.compaction.load())
+	cp, _, err := readCheckpoint(in.files.fs, in.files.dir)
+	err = errors.Join(err, in.compaction.load())
 	if err != nil {
 		return Outline{}, err
 	}
 	files := segmentFiles(names)
 	if len(files) == 0 {
-		return Outline{}, fmt.Errorf("%s contains no log segment", l.files.dir)
+		return Outline{}, fmt.Errorf("%s contains no log segment", in.files.dir)
 	}
 	marked, _ := markedStart(names)
 	first := slices.Min(slices.Collect(maps.Keys(files)))
-	return Outline{Start: max(cp.start, marked, first), DeletesFrom: l.DeletesFrom(), Files: files}, nil
+	return Outline{Start: max(cp.start, marked, first), DeletesFrom: in.compaction.deletes(), Files: files}, nil
 }

@@ -22,8 +22,8 @@ func ReadExtent(fsys vfs.FS, dir string) (Extent, error) { return Cursor{}.ReadE
 
 // ReadExtent is the function of that name, but does not read the cursor's segment again up to its position.
 func (c Cursor) ReadExtent(fsys vfs.FS, dir string) (Extent, error) {
-	l := unopened(fsys, dir)
-	o, err := l.outline()
+	in := newInspector(fsys, dir)
+	o, err := in.outline()
 	if err != nil {
 		return Extent{}, err
 	}
@@ -38,6 +38,10 @@ func (c Cursor) ReadExtent(fsys vfs.FS, dir string) (Extent, error) {
 			e.Epochs = epochs
 		}
 	}
+	noteBatch := func(_ id.Offset, _ int64, b record.Batch) error {
+		noteEpoch(EpochStart{b.LeaderEpoch(), b.BaseOffset()})
+		return nil
+	}
 	for _, base := range bases {
 		from := c.startIn(base)
 		if from.position > 0 {
@@ -45,10 +49,7 @@ func (c Cursor) ReadExtent(fsys vfs.FS, dir string) (Extent, error) {
 				noteEpoch(start)
 			}
 		}
-		end, _, err := new(Inspection).segment(l, base, e.Files[base], from, func(_ id.Offset, _ int64, b record.Batch) error {
-			noteEpoch(EpochStart{b.LeaderEpoch(), b.BaseOffset()})
-			return nil
-		})
+		end, _, err := new(Inspection).segment(in, base, e.Files[base], from, noteBatch)
 		if err != nil {
 			return e, err
 		}

@@ -65,23 +65,25 @@ func (s *ImportedSegment) active() active {
 // Importer writes the indexes and the producer state of one segment whose .log file the caller writes or links.
 // Resuming a segment costs only the new batches. Imported producers count as last seen at time 0.
 type Importer struct {
-	log     *Log // holds the producer state; it is not open
-	segment ImportedSegment
-	active  active // index has only new entries; times has the last stored entry and the new ones
+	files     logFiles
+	producers producerState // as of the last batch
+	segment   ImportedSegment
+	active    active // index has only new entries; times has the last stored entry and the new ones
 	// positions is nil unless the batches come from AddMapped.
 	positions *upconvert.Builder
 }
 
 // BeginImport starts a segment at base. previous is the segment before it, or nil.
 func BeginImport(fsys vfs.FS, dir string, base id.Offset, previous *ImportedSegment) (*Importer, error) {
-	l, err := importedLog(fsys, dir, previous)
+	state, err := importedProducers(fsys, dir, previous)
 	if err == nil {
 		err = removeFiles(fsys, dir, base, positionMapSuffix) // of an abandoned import
 	}
 	if err != nil {
 		return nil, err
 	}
-	im := &Importer{log: l, active: newActive(base, nil, 0)}
+	im := &Importer{files: logFiles{fsys, dir}, active: newActive(base, nil, 0)}
+	im.producers.restore(state)
 	im.segment = ImportedSegment{Base: base, End: base, OpenBefore: im.openProducers()}
 	im.active.times = []timeEntry{{timestamp: record.NoTimestamp}}
 	return im, nil
@@ -89,35 +91,33 @@ func BeginImport(fsys vfs.FS, dir string, base id.Offset, previous *ImportedSegm
 
 // ResumeImport continues a segment. Whatever was added to its indexes after s was returned is discarded.
 func ResumeImport(fsys vfs.FS, dir string, s ImportedSegment) (*Importer, error) {
-	l, err := importedLog(fsys, dir, &s)
+	state, err := importedProducers(fsys, dir, &s)
 	if err != nil {
 		return nil, err
 	}
 	s.Epochs = slices.Clone(s.Epochs)
-	im := &Importer{log: l, segment: s, active: s.active()}
+	im := &Importer{files: logFiles{fsys, dir}, segment: s, active: s.active()}
+	im.producers.restore(state)
 	im.active.times = []timeEntry{{timestamp: s.IndexedTimestamp}}
 	im.active.aborted, err = importedAborted(fsys, dir, &s)
 	return im, err
 }
 
-// importedLog returns an unopened log with the producer state at the end of a segment.
-func importedLog(fsys vfs.FS, dir string, s *ImportedSegment) (*Log, error) {
-	l := unopened(fsys, dir)
-	l.producers.restore(snapshot{producers: producers{}})
+// importedProducers returns the producer state at the end of a segment. It is empty if s is nil.
+func importedProducers(fsys vfs.FS, dir string, s *ImportedSegment) (snapshot, error) {
 	if s == nil {
-		return l, nil
+		return snapshot{producers: producers{}}, nil
 	}
 	path := segmentPath(dir, s.End, producersSuffix)
 	data, err := vfs.ReadFile(fsys, path)
 	if err != nil && !errors.Is(err, vfs.ErrNotExist) {
-		return nil, err
+		return snapshot{}, err
 	}
 	state, ok := decodeSnapshot(data)
 	if !ok {
-		return nil, fmt.Errorf("%w: %s", ErrImportState, path)
+		return snapshot{}, fmt.Errorf("%w: %s", ErrImportState, path)
 	}
-	l.producers.restore(state)
-	return l, nil
+	return state, nil
 }
 
 func importedAborted(fsys vfs.FS, dir string, s *ImportedSegment) ([]aborted, error) {
@@ -132,7 +132,7 @@ func importedAborted(fsys vfs.FS, dir string, s *ImportedSegment) ([]aborted, er
 }
 
 func (im *Importer) openProducers() (ids []int64) {
-	for _, t := range im.log.OpenTransactions() {
+	for _, t := range im.producers.openTransactions() {
 		ids = append(ids, t.ProducerID)
 	}
 	slices.Sort(ids)
@@ -155,7 +155,7 @@ func (im *Importer) Add(b record.Batch) {
 		s.Epochs = append(s.Epochs, EpochStart{b.LeaderEpoch(), b.BaseOffset()})
 	}
 	s.UnindexedBytes = im.active.add(b, s.UnindexedBytes, defaultIndexInterval)
-	im.log.producers.note(&im.active, b, 0)
+	im.producers.note(&im.active, b, 0)
 	s.End = b.LastOffset() + 1
 }
 
@@ -174,7 +174,7 @@ func (im *Importer) AddMapped(b record.Batch, from, to, fileSize int64) {
 // they are not stored beside this and every later segment. timestamp is that of the producer's last
 // batch, or the segment's largest if only its markers are known. end is the segment's end offset.
 func (im *Importer) ExpireProducers(expired func(producer, timestamp int64, end id.Offset) bool) {
-	im.log.producers.forget(func(pid int64, p *producer) bool {
+	im.producers.forget(func(pid int64, p *producer) bool {
 		timestamp := im.active.maxTS
 		if n := len(p.batches); n > 0 {
 			timestamp = p.batches[n-1].timestamp
@@ -185,10 +185,9 @@ func (im *Importer) ExpireProducers(expired func(producer, timestamp int64, end 
 
 // Close writes the segment's indexes and then the producer state. The caller syncs the directory.
 func (im *Importer) Close() (ImportedSegment, error) {
-	l := im.log
 	a := &im.active
 	s := im.segment
-	err := l.files.writeImported(segmentPath(l.files.dir, s.Base, indexSuffix), s.IndexEntries*indexEntrySize,
+	err := im.files.writeImported(segmentPath(im.files.dir, s.Base, indexSuffix), s.IndexEntries*indexEntrySize,
 		encodeIndex(a.index))
 	if err != nil {
 		return s, err
@@ -196,15 +195,15 @@ func (im *Importer) Close() (ImportedSegment, error) {
 	// The file ends with an entry for the largest timestamp. TimeEntries does not count it, so a resumed import
 	// overwrites it.
 	times := appendTime(slices.Clip(a.times), a.base, a.maxTimestamp)[1:]
-	timeIndex := segmentPath(l.files.dir, s.Base, timeIndexSuffix)
-	err = l.files.writeImported(timeIndex, s.TimeEntries*timeEntrySize, encodeTimes(times))
+	timeIndex := segmentPath(im.files.dir, s.Base, timeIndexSuffix)
+	err = im.files.writeImported(timeIndex, s.TimeEntries*timeEntrySize, encodeTimes(times))
 	if err != nil {
 		return s, err
 	}
 	if im.positions != nil {
 		layout, data := im.positions.Finish()
 		s.MapHeader = layout.Encode()
-		err := l.files.writeImported(segmentPath(l.files.dir, s.Base, positionMapSuffix), 0, data)
+		err := im.files.writeImported(segmentPath(im.files.dir, s.Base, positionMapSuffix), 0, data)
 		if err != nil {
 			return s, err
 		}
@@ -217,16 +216,16 @@ func (im *Importer) Close() (ImportedSegment, error) {
 	s.FirstTimestamp = a.firstTS
 	s.MaxTimestamp = a.maxTS
 	s.MaxTimestampOffset = a.maxTSOffset
-	s.Transactional = l.producers.transactional
+	s.Transactional = im.producers.transactional
 	s.Aborted = len(a.aborted)
 	s.OpenAfter = im.openProducers()
 	if s.Transactional {
-		if err := writeAborted(l.files.fs, l.files.dir, s.Base, a.aborted); err != nil {
+		if err := writeAborted(im.files.fs, im.files.dir, s.Base, a.aborted); err != nil {
 			return s, err
 		}
 	}
-	state := snapshot{l.producers.byID, s.Transactional, l.producers.unstable.unsettled()}
-	return s, vfs.ReplaceFile(l.files.fs, segmentPath(l.files.dir, s.End, producersSuffix), state.encode())
+	state := snapshot{im.producers.byID, s.Transactional, im.producers.unstable.unsettled()}
+	return s, vfs.ReplaceFile(im.files.fs, segmentPath(im.files.dir, s.End, producersSuffix), state.encode())
 }
 
 // ImportedLog describes a log whose segments have all been imported.
@@ -305,10 +304,12 @@ func (d logFiles) writeImported(path string, position int64, data []byte) error 
 // open transactions.
 func (c *Closing) CompleteImport(dir string, il ImportedLog) ([]OpenTransaction, error) {
 	last := &il.Segments[len(il.Segments)-1]
-	l, err := importedLog(c.fs, dir, last)
+	state, err := importedProducers(c.fs, dir, last)
 	if err != nil {
 		return nil, err
 	}
+	l := unopened(c.fs, dir, Config{TopicID: il.TopicID}.withDefaults()) // it is only described
+	l.producers.restore(state)
 	v := &view{start: il.Start, end: last.End, active: last.active(), epochs: il.Epochs()}
 	v.active.index, v.active.times, err = loadIndexes(c.fs, dir, last.Base, last.Size)
 	if err != nil {
@@ -320,7 +321,6 @@ func (c *Closing) CompleteImport(dir string, il ImportedLog) ([]OpenTransaction,
 	}
 	l.producers.setImported(slices.ContainsFunc(il.Segments, func(s ImportedSegment) bool { return s.Transactional }))
 	l.writer.bytesSince = last.UnindexedBytes
-	l.writer.cfg.TopicID = il.TopicID
 	for i := range il.Segments {
 		s := &il.Segments[i]
 		if l.producers.transactional && !s.Transactional {

@@ -3,6 +3,7 @@ package log
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"syscall"
@@ -89,7 +90,7 @@ func TestImportExpiresOnlySelectedProducersWithoutATransaction(t *testing.T) {
 	im.Add(assigned(idempotentBatch(t, 2, 0, 0, 1), 1, 0))
 	im.Add(assigned(txnBatch(t, 3, 0, 0, 1), 2, 0))
 	im.ExpireProducers(func(producer, _ int64, _ id.Offset) bool { return producer != 2 })
-	wantPrinted(t, "producers", producerIDs(im.log), "[2 3]")
+	wantPrinted(t, "producers", slices.Sorted(maps.Keys(im.producers.byID)), "[2 3]")
 }
 
 func TestImportKeepsAbortedTransactions(t *testing.T) {
@@ -168,7 +169,7 @@ func TestImportedProducerIsAsOldAsItsLastBatch(t *testing.T) {
 	im.Add(abortMarker(t, 2, 1))
 	im.Add(assigned(batchAt(t, 1, 10, "v", now+1, nil), 2, 0))
 	im.ExpireProducers(func(_, timestamp int64, _ id.Offset) bool { return timestamp == now })
-	wantPrinted(t, "producers", producerIDs(im.log), "[2]")
+	wantPrinted(t, "producers", slices.Sorted(maps.Keys(im.producers.byID)), "[2]")
 }
 
 func TestImportedSegmentListsAMapOnlyIfItHasOne(t *testing.T) {

@@ -35,8 +35,9 @@ func (c Cursor) Inspect(
 	fsys vfs.FS, dir string, fn func(segment id.Offset, position int64, b record.Batch) error,
 ) (Inspection, error) {
 	var out Inspection
-	l := unopened(fsys, dir)
-	if err := l.compaction.load(); err != nil {
+	in := newInspector(fsys, dir)
+	err := in.compaction.load()
+	if err != nil {
 		return out, err
 	}
 	cp, known, err := readCheckpoint(fsys, dir)
@@ -72,14 +73,14 @@ func (c Cursor) Inspect(
 		return out, err
 	}
 	for i, base := range bases {
-		end, torn, err := out.segment(l, base, files[base], c.startIn(base), fn)
+		end, torn, err := out.segment(in, base, files[base], c.startIn(base), fn)
 		if err != nil {
 			return out, err
 		}
 		newest := i == len(bases)-1
 		switch {
 		case end.cause != nil:
-		case l.compaction.loose.Load(): // a hole may follow any segment
+		case in.compaction.loose.Load(): // a hole may follow any segment
 		case newest && end.next < durable:
 			end.cause = fmt.Errorf("%w: the log ends at offset %d, but was synced up to %d",
 				record.ErrCorrupt, end.next, durable)
@@ -98,6 +99,17 @@ func (c Cursor) Inspect(
 		}
 	}
 	return out, nil
+}
+
+// inspector is what a tool knows of a log that this process has not opened. It changes no file.
+type inspector struct {
+	files      logFiles
+	compaction compactionState // it allows no holes until it is loaded
+}
+
+func newInspector(fsys vfs.FS, dir string) *inspector {
+	files := logFiles{fsys, dir}
+	return &inspector{files: files, compaction: compactionState{logFiles: files}}
 }
 
 // segmentFiles picks the segments among the names in a directory, by their bases. A .swap file counts in place of
@@ -120,9 +132,9 @@ func segmentFiles(names []string) map[id.Offset]string {
 
 // segment scans one segment. torn means that it stopped at a bad batch with no valid successor.
 func (out *Inspection) segment(
-	l *Log, base id.Offset, name string, from scanEnd, fn func(id.Offset, int64, record.Batch) error,
+	in *inspector, base id.Offset, name string, from scanEnd, fn func(id.Offset, int64, record.Batch) error,
 ) (end scanEnd, torn bool, err error) {
-	f, err := OpenSegment(l.files.fs, filepath.Join(l.files.dir, name))
+	f, err := OpenSegment(in.files.fs, filepath.Join(in.files.dir, name))
 	if err != nil {
 		return end, false, err
 	}
@@ -132,7 +144,8 @@ func (out *Inspection) segment(
 		return end, false, err
 	}
 	out.Bytes += size
-	end, err = scan(f, from.position, size, from.next, l.compaction.holes.Load(), func(b record.Batch, at int64) error {
+	holes := in.compaction.holes.Load()
+	end, err = scan(f, from.position, size, from.next, holes, func(b record.Batch, at int64) error {
 		out.Batches++
 		if fn == nil {
 			return nil

@@ -168,12 +168,12 @@ type Log struct {
 	}
 }
 
-// unopened returns a Log without a view.
-func unopened(fsys vfs.FS, dir string) *Log {
+// unopened returns a Log without a view. cfg has its defaults.
+func unopened(fsys vfs.FS, dir string, cfg Config) *Log {
 	files := logFiles{fsys, dir}
 	l := &Log{
 		files:      files,
-		logger:     slog.New(slog.DiscardHandler),
+		logger:     cfg.Logger,
 		durability: durability{logFiles: files},
 		recovery:   recoveryState{logFiles: files},
 		producers:  producerState{logFiles: files},
@@ -181,6 +181,7 @@ func unopened(fsys vfs.FS, dir string) *Log {
 	}
 	l.rolls = unfinishedRolls{logFiles: files, durability: &l.durability}
 	l.reader = viewReader{files: files, compaction: &l.compaction}
+	l.writer.cfg = cfg
 	return l
 }
 

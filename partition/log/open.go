@@ -61,9 +61,7 @@ func Open(fsys vfs.FS, dir string, cfg Config, now int64) (*Log, Recovery, error
 	if err := cfg.validate(); err != nil {
 		return nil, Recovery{}, fmt.Errorf("open log %s: %w", dir, err)
 	}
-	o := opener{l: unopened(fsys, dir), now: now, placeholder: noPlaceholder}
-	o.l.writer.cfg = cfg
-	o.l.logger = cfg.Logger
+	o := opener{l: unopened(fsys, dir, cfg), now: now, placeholder: noPlaceholder}
 	err := o.open()
 	if err != nil {
 		o.l.countSmall(nil)

@@ -24,8 +24,7 @@ func TestRecoveryHoldsABoundedNumberOfSnapshots(t *testing.T) {
 	for base := range id.Offset(maxUnfinishedRolls + 3) {
 		f.overwrite(pathOf(base, logSuffix), numbered(t, base, 0))
 	}
-	o := opener{l: unopened(f.disk, logDir), placeholder: noPlaceholder}
-	o.l.writer.cfg = Config{}.withDefaults()
+	o := opener{l: unopened(f.disk, logDir, Config{}.withDefaults()), placeholder: noPlaceholder}
 	must(t, o.open())
 	wantEqual(t, "snapshots", len(o.rollSnapshots), maxUnfinishedRolls)
 }
@@ -545,8 +544,7 @@ func TestDirectoryOfAnotherTopicIsExaminedForOldFormatsFirst(t *testing.T) {
 		for _, base := range c.bases {
 			f.overwrite(pathOf(base, logSuffix), nil)
 		}
-		o := opener{l: unopened(f.disk, logDir)}
-		o.l.writer.cfg.TopicID = id.TopicID{1}
+		o := opener{l: unopened(f.disk, logDir, Config{TopicID: id.TopicID{1}}.withDefaults())}
 		wantEqual(t, name, o.isOwnFirstSegment(), c.own)
 	}
 }

@@ -21,9 +21,7 @@ func (d *description) open(fsys vfs.FS, dir string, cfg Config, now int64) *Log 
 	if cfg.validate() != nil {
 		return nil // Open says what is wrong
 	}
-	l := unopened(fsys, dir)
-	l.writer.cfg = cfg
-	l.logger = cfg.Logger
+	l := unopened(fsys, dir, cfg)
 	l.checkpointer = newCheckpointerState(d, 0, 0) // before resume, which advances d.view
 	r := resumer{l: l, d: d, now: now}
 	resumed := r.resume()

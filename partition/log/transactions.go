@@ -51,8 +51,13 @@ func (l *Log) OpenTransaction(producerID int64) (epoch int16, first id.Offset, o
 func (l *Log) OpenTransactions() []OpenTransaction {
 	l.writer.Lock()
 	defer l.writer.Unlock()
+	return l.producers.openTransactions()
+}
+
+// openTransactions is Log.OpenTransactions.
+func (ps *producerState) openTransactions() []OpenTransaction {
 	var out []OpenTransaction
-	for pid, p := range l.producers.byID {
+	for pid, p := range ps.byID {
 		if p.open != nil {
 			out = append(out, OpenTransaction{pid, p.epoch, p.open.first, p.lastSeen})
 		}
