@@ -1,7 +1,6 @@
 package log
 
 import (
-	"errors"
 	"fmt"
 	"maps"
 	"sync"
@@ -125,7 +124,7 @@ func (l *Log) ProducersAt(at id.Offset, scan *ProducerScan) ([]byte, error) {
 	s, err := consistently(l, func(v *view) (snapshot, error) {
 		resume := scan.state
 		scan.state = snapshot{} // a failed attempt leaves it partly updated
-		return l.scanProducers(v, resume, scan.at, at)
+		return l.replayer.scanProducers(v, resume, scan.at, at)
 	})
 	if err != nil {
 		return nil, err
@@ -134,44 +133,6 @@ func (l *Log) ProducersAt(at id.Offset, scan *ProducerScan) ([]byte, error) {
 	scan.at = at
 	scan.state = s
 	return s.encode(), nil
-}
-
-// scanProducers advances s, the state at offset from, or else the nearest stored snapshot.
-func (l *Log) scanProducers(v *view, s snapshot, from, to id.Offset) (_ snapshot, err error) {
-	if to < v.start || to > v.end {
-		return s, fmt.Errorf("%w: %d is not in [%d, %d]", ErrOffsetOutOfRange, to, v.start, v.end)
-	}
-	last := v.find(to)
-	// A state from an earlier segment is usable, but the snapshot at the base of this one saves the walk.
-	canResume := s.producers != nil && from <= to
-	if !canResume || from < l.reader.segment(v, last).base {
-		s, from, err = l.loadProducers(to)
-		if err != nil {
-			return s, err
-		}
-		s.ended = nil
-	}
-	if from < min(to, l.DeletesFrom()) { // markers of its open transactions may be compacted away
-		s = snapshot{producers: producers{}}
-		from = 0
-	}
-	for i := v.find(from); i <= last && from < to; i++ {
-		r := l.reader.segment(v, i)
-		at, _, err := r.walk(r.floor(max(0, int64(from-r.base))), func(b record.Batch) bool {
-			if from <= b.LastOffset() && b.LastOffset() < to {
-				s.transactional = s.transactional || b.IsTransactional()
-				s.producers.update(b, 0)
-			}
-			return b.LastOffset() >= to
-		})
-		if errors.Is(err, record.ErrCorrupt) {
-			err = r.corrupt(at.pos, max(at.base, r.base), err)
-		}
-		if err != nil {
-			return s, err
-		}
-	}
-	return s, nil
 }
 
 // SeedProducers durably gives a log that was reset to start, and is still empty, the result of

@@ -137,8 +137,7 @@ func (c Config) validate() error {
 // A Log holds the segments, and orders the steps of each change. The other state belongs to parts
 // that alone change their fields, and that do not know the Log.
 type Log struct {
-	files  logFiles
-	logger *slog.Logger // Config.Logger, for those who do not hold the writer lock
+	files logFiles
 	// view is the current state of the segments. Only the holder of the writer lock replaces it.
 	view atomic.Pointer[view]
 
@@ -148,6 +147,7 @@ type Log struct {
 	producers  producerState
 	compaction compactionState
 	reader     viewReader
+	replayer   replayer
 	// checkpointer belongs to the Checkpointer of the log's directory, once the log is open.
 	checkpointer checkpointerState
 
@@ -173,7 +173,6 @@ func unopened(fsys vfs.FS, dir string, cfg Config) *Log {
 	files := logFiles{fsys, dir}
 	l := &Log{
 		files:      files,
-		logger:     cfg.Logger,
 		durability: durability{logFiles: files},
 		recovery:   recoveryState{logFiles: files},
 		producers:  producerState{logFiles: files},
@@ -181,6 +180,9 @@ func unopened(fsys vfs.FS, dir string, cfg Config) *Log {
 	}
 	l.rolls = unfinishedRolls{logFiles: files, durability: &l.durability}
 	l.reader = viewReader{files: files, compaction: &l.compaction}
+	l.replayer = replayer{
+		files: files, reader: &l.reader, compaction: &l.compaction, producers: &l.producers, logger: cfg.Logger,
+	}
 	l.writer.cfg = cfg
 	return l
 }

@@ -64,7 +64,7 @@ func (o *opener) scanProducersFrom(base id.Offset) error {
 		}
 		return nil
 	}
-	s, from, err := o.l.loadProducers(All)
+	s, from, err := o.l.replayer.loadProducers(All)
 	if err != nil {
 		return err
 	}
@@ -105,12 +105,12 @@ func (o *opener) scanCovers(from id.Offset) bool {
 	return o.scannedFrom <= max(from, o.l.reader.segment(&o.v, 0).base)
 }
 
-// recoverProducers is Log.rebuildProducers, but uses the result of the scan if it can.
+// recoverProducers is replayer.rebuildProducers, but uses the result of the scan if it can.
 func (o *opener) recoverProducers() (from id.Offset, found []aborted, err error) {
 	l := o.l
 	p := o.producers
 	if !o.scanGivesProducers() {
-		return l.rebuildProducers(&o.v, func(int64) int64 { return o.now })
+		return l.replayer.rebuildProducers(&o.v, func(int64) int64 { return o.now })
 	}
 	l.producers.noteTransactional(p.transactional)
 	l.producers.replace(p.producers, p.unstable)

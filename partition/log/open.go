@@ -224,7 +224,7 @@ func (o *opener) recoverTransactions() (snapshotAt id.Offset, err error) {
 	if err != nil {
 		return 0, err
 	}
-	err = o.l.loadAborted(&o.v, snapshotAt, abortedSince)
+	err = o.l.replayer.loadAborted(&o.v, snapshotAt, abortedSince)
 	if err != nil {
 		return 0, err
 	}

@@ -360,32 +360,6 @@ func offsetsOf(fsys vfs.FS, dir, suffix string) ([]id.Offset, error) {
 	return out, nil
 }
 
-// loadProducers reads the newest good producers file at or below offset; state as of from. Without one: empty, as of 0.
-// It logs the corrupt files that it passes, because no batch can restore a producer whose records are deleted.
-func (l *Log) loadProducers(offset id.Offset) (s snapshot, from id.Offset, err error) {
-	fsys := l.files.fs
-	dir := l.files.dir
-	offsets, err := offsetsOf(fsys, dir, producersSuffix)
-	if err != nil {
-		return s, 0, err
-	}
-	for _, o := range slices.Backward(offsets) {
-		if o > offset {
-			continue
-		}
-		data, err := readChecked(fsys, segmentPath(dir, o, producersSuffix))
-		if err != nil {
-			return s, 0, err
-		}
-		if s, ok := decodeSnapshot(data); ok {
-			return s, o, nil
-		}
-		l.logger.Warn("a producer snapshot is corrupt; rebuilding the state from the retained records",
-			"file", segmentPath(dir, o, producersSuffix))
-	}
-	return snapshot{producers: producers{}}, 0, nil
-}
-
 // removeSnapshotsAbove durably removes the producers files that describe batches from an offset on.
 func (d logFiles) removeSnapshotsAbove(end id.Offset) error {
 	offsets, err := offsetsOf(d.fs, d.dir, producersSuffix)

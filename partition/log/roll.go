@@ -201,7 +201,7 @@ func (o *opener) missingSnapshot(base id.Offset) ([]byte, error) {
 	if _, valid := decodeSnapshot(stored); valid {
 		return nil, nil
 	}
-	s, from, err := l.loadProducers(base)
+	s, from, err := l.replayer.loadProducers(base)
 	if err != nil {
 		return nil, err
 	}
@@ -214,7 +214,7 @@ func (o *opener) missingSnapshot(base id.Offset) ([]byte, error) {
 	}
 	u := restoreUnstable(s.producers, s.ended)
 	seenNow := func(int64) int64 { return o.now }
-	_, err = l.replay(&o.v, from, base, s.producers, u, seenNow, l.files.recordSkips(&o.v, u))
+	_, err = l.replayer.replay(&o.v, from, base, s.producers, u, seenNow, l.files.recordSkips(&o.v, u))
 	return snapshot{s.producers, l.producers.transactional, u.unsettled()}.encode(), err
 }
 

@@ -201,7 +201,7 @@ func (l *Log) deriveAgain(next *view, repaired []skippedBatches) error {
 	if err != nil {
 		return err
 	}
-	asOf, found, err := l.rebuildProducers(next, l.producers.byID.lastSeen)
+	asOf, found, err := l.replayer.rebuildProducers(next, l.producers.byID.lastSeen)
 	if err != nil {
 		return err
 	}
@@ -212,7 +212,7 @@ func (l *Log) deriveAgain(next *view, repaired []skippedBatches) error {
 	}
 	l.replacing.Lock() // readers open the transaction indexes by name
 	defer l.replacing.Unlock()
-	err = l.loadAborted(next, asOf, found)
+	err = l.replayer.loadAborted(next, asOf, found)
 	if err != nil {
 		return err
 	}

@@ -79,10 +79,10 @@ func (l *Log) newStandIns(v *view, seg *segment) (*standIns, error) {
 		s.uncommitted[a.ProducerID] = append(s.uncommitted[a.ProducerID],
 			recovery.Range{First: a.First, Last: a.marker})
 	}
-	before, from, err := l.loadProducers(seg.base)
+	before, from, err := l.replayer.loadProducers(seg.base)
 	if err == nil && from < seg.base {
-		_, err = l.replay(v, from, seg.base, before.producers, restoreUnstable(before.producers, nil), neverSeen,
-			failOnCorruption)
+		u := restoreUnstable(before.producers, nil)
+		_, err = l.replayer.replay(v, from, seg.base, before.producers, u, neverSeen, failOnCorruption)
 	}
 	for pid, p := range before.producers {
 		if p.open != nil {

@@ -122,7 +122,7 @@ func (l *Log) cut(v *view, offset id.Offset, dispose func(id.Offset, vfs.File) e
 		return 0, err
 	}
 	rebuilt := next // readers have next
-	_, _, err = l.rebuildProducers(&rebuilt, l.producers.byID.lastSeen)
+	_, _, err = l.replayer.rebuildProducers(&rebuilt, l.producers.byID.lastSeen)
 	if err != nil {
 		return 0, err
 	}
