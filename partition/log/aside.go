@@ -114,7 +114,7 @@ func (l *Log) copyAside(v *view, offset id.Offset, dir string, admit func(int64)
 func (d logFiles) moveSegment(base id.Offset, f vfs.File, dir string) error {
 	size, err := f.Size()
 	if err == nil && isMapped(f) {
-		err = d.copyMapAside(base, dir)
+		err = d.positionMaps().copyAside(base, dir)
 	}
 	if err == nil && size > 0 { // an empty active segment would replace the one set aside before
 		err = d.fs.Rename(segmentPath(d.dir, base, logSuffix), segmentPath(dir, base, logSuffix))

@@ -20,7 +20,7 @@ func (d logFiles) removeSegment(base id.Offset, f vfs.File) error {
 		return err
 	}
 	if isMapped(f) {
-		err := d.removeMap(base)
+		err := d.positionMaps().remove(base)
 		if err != nil {
 			return err
 		}

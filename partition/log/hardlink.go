@@ -11,18 +11,30 @@ import (
 // After a migration, a sealed segment may be a hard link to one of Kafka's files, which must never change.
 // Such a shared segment is replaced by a private copy before it is truncated, patched or appended to. So is a
 // mapped segment (mapped.go), whose copy holds the converted batches.
+
+// linkedSegments replaces shared segments by private copies, and owns the temporary file of each copy. It takes two
+// steps, so that readers wait only for the second: copyIfShared, then replaceByCopy. The caller holds the writer
+// lock, or is opening the log.
 //
-// Invariant: the copy is durable under the segment's name before a position map is removed, and both happen
-// before the first write.
+// Invariants:
+//   - The copy is durable under the segment's name before a position map is removed, and both happen before the
+//     first write.
+//   - An error in the first step leaves the log as it was. One in the second fails the log.
+type linkedSegments struct {
+	files      logFiles
+	durability *durability // of the log, which an error fails
+}
 
 // copySuffix differs from ".log.tmp", which compaction may be writing.
 const copySuffix = ".log.copy.tmp"
 
 // copyIfShared writes a private copy of a segment, unless f may be modified as it is. It reads
 // through source, which decides about unreadable blocks.
-func (d logFiles) copyIfShared(base id.Offset, f vfs.File, source func(vfs.File) vfs.File) (copied bool, err error) {
-	path := segmentPath(d.dir, base, logSuffix)
-	info, err := d.fs.Stat(path)
+func (ls *linkedSegments) copyIfShared(
+	base id.Offset, f vfs.File, source func(vfs.File) vfs.File,
+) (copied bool, err error) {
+	path := segmentPath(ls.files.dir, base, logSuffix)
+	info, err := ls.files.fs.Stat(path)
 	if err != nil {
 		return false, err
 	}
@@ -30,33 +42,33 @@ func (d logFiles) copyIfShared(base id.Offset, f vfs.File, source func(vfs.File)
 	if !shared {
 		return false, nil
 	}
-	temp := segmentPath(d.dir, base, copySuffix)
+	temp := segmentPath(ls.files.dir, base, copySuffix)
 	size, err := f.Size()
 	if err == nil {
-		err = copyTail(d.fs, temp, source(f), 0, size)
+		err = copyTail(ls.files.fs, temp, source(f), 0, size)
 	}
 	if err != nil {
-		_ = d.fs.Remove(temp) // Open removes it otherwise
+		_ = ls.files.fs.Remove(temp) // Open removes it otherwise
 		return false, fmt.Errorf("copy hard-linked segment %s: %w", path, err)
 	}
 	return true, nil
 }
 
-// unshare durably replaces a segment, which is open as f, by the result of copyIfShared, and opens that.
-func (l *Log) unshare(base id.Offset, f vfs.File) (private vfs.File, err error) {
-	path := segmentPath(l.files.dir, base, logSuffix)
-	err = l.files.fs.Rename(segmentPath(l.files.dir, base, copySuffix), path)
+// replaceByCopy durably replaces a segment, which is open as f, by the result of copyIfShared, and opens that.
+func (ls *linkedSegments) replaceByCopy(base id.Offset, f vfs.File) (private vfs.File, err error) {
+	path := segmentPath(ls.files.dir, base, logSuffix)
+	err = ls.files.fs.Rename(segmentPath(ls.files.dir, base, copySuffix), path)
 	if err == nil {
-		err = l.files.fs.SyncDir(l.files.dir)
+		err = ls.files.fs.SyncDir(ls.files.dir)
 	}
 	if err == nil && isMapped(f) {
-		err = l.files.removeMap(base)
+		err = ls.files.positionMaps().remove(base)
 	}
 	if err == nil {
-		private, err = l.files.fs.OpenRW(path)
+		private, err = ls.files.fs.OpenRW(path)
 	}
 	if err != nil { // f still refers to the shared file, which the name no longer reveals
-		return nil, l.durability.fail("replace a hard-linked segment", err)
+		return nil, ls.durability.fail("replace a hard-linked segment", err)
 	}
 	return private, nil
 }
@@ -67,14 +79,14 @@ func (l *Log) unshareSealed(v *view, i int) (*view, error) {
 		return v, nil
 	}
 	shared := v.sealed[i]
-	copied, err := l.files.copyIfShared(shared.base, shared.log, vfs.ZeroUnreadable)
+	copied, err := l.linked.copyIfShared(shared.base, shared.log, vfs.ZeroUnreadable)
 	if !copied {
 		return v, err
 	}
 	// Readers open files by name, and must not apply a position map to the copy.
 	l.replacing.Lock()
 	defer l.replacing.Unlock()
-	f, err := l.unshare(shared.base, shared.log)
+	f, err := l.linked.replaceByCopy(shared.base, shared.log)
 	if err != nil {
 		return v, err
 	}
@@ -91,7 +103,7 @@ func (l *Log) unshareSealed(v *view, i int) (*view, error) {
 
 // unshare returns the file to use in place of f, the segment opened last.
 func (o *opener) unshare(base id.Offset, f vfs.File) (vfs.File, error) {
-	copied, err := o.l.files.copyIfShared(base, f, o.expendable)
+	copied, err := o.l.linked.copyIfShared(base, f, o.expendable)
 	if !copied {
 		return f, err
 	}
@@ -101,7 +113,7 @@ func (o *opener) unshare(base id.Offset, f vfs.File) (vfs.File, error) {
 			return f, err
 		}
 	}
-	private, err := o.l.unshare(base, f)
+	private, err := o.l.linked.replaceByCopy(base, f)
 	if err != nil {
 		return f, err
 	}

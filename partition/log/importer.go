@@ -338,7 +338,7 @@ func (c *Closing) CompleteImport(dir string, il ImportedLog) ([]OpenTransaction,
 			if err != nil { // another build prepared it
 				return nil, fmt.Errorf("%w: %s: %w", ErrImportState, dir, err)
 			}
-			v.sealed[i].log = l.files.mapped(nil, layout) // only described, never read
+			v.sealed[i].log = l.files.positionMaps().converted(nil, layout) // only described, never read
 		}
 	}
 	if to, betweenSegments := il.compaction(); to > 0 {

@@ -148,6 +148,7 @@ type Log struct {
 	compaction compactionState
 	reader     viewReader
 	replayer   replayer
+	linked     linkedSegments
 	// checkpointer belongs to the Checkpointer of the log's directory, once the log is open.
 	checkpointer checkpointerState
 
@@ -179,6 +180,7 @@ func unopened(fsys vfs.FS, dir string, cfg Config) *Log {
 		compaction: compactionState{logFiles: files},
 	}
 	l.rolls = unfinishedRolls{logFiles: files, durability: &l.durability}
+	l.linked = linkedSegments{files: files, durability: &l.durability}
 	l.reader = viewReader{files: files, compaction: &l.compaction}
 	l.replayer = replayer{
 		files: files, reader: &l.reader, compaction: &l.compaction, producers: &l.producers, logger: cfg.Logger,

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -20,7 +19,7 @@ import (
 //
 // Invariants:
 //   - The segment's size, its indexes and all positions refer to the converted bytes.
-//   - Its .log file never changes. unshare (hardlink.go) replaces it by the converted bytes first.
+//   - Its .log file never changes. linkedSegments (hardlink.go) replaces it by the converted bytes first.
 //   - The map outlives a .log file that is part of the log, and is durably gone before other
 //     records are written under that name.
 const positionMapSuffix = ".posmap"
@@ -132,115 +131,18 @@ func OpenSegment(fsys vfs.FS, path string) (vfs.File, error) {
 	if err != nil || !isLog {
 		return stored, err
 	}
-	d := logFiles{fsys, filepath.Dir(path)}
-	layout, err := d.layoutOf(base, stored)
+	m := positionMaps{fsys, filepath.Dir(path)}
+	layout, err := m.layoutOf(base, stored)
 	if errors.Is(err, vfs.ErrNotExist) || errors.Is(err, errObsoleteMap) {
 		return stored, nil
 	}
 	if errors.Is(err, upconvert.ErrBadMap) {
-		layout, _, err = d.buildMap(base, stored)
+		layout, _, err = m.build(base, stored)
 	}
 	if err != nil {
 		return nil, errors.Join(err, stored.Close())
 	}
-	return d.mapped(stored, layout), nil
-}
-
-// openSegment opens a segment for Open, and rebuilds or removes a map that does not match it.
-func (d logFiles) openSegment(base id.Offset) (vfs.File, error) {
-	stored, err := d.fs.OpenRW(segmentPath(d.dir, base, logSuffix))
-	if err != nil {
-		return nil, err
-	}
-	layout, err := d.layoutOf(base, stored)
-	switch {
-	case errors.Is(err, vfs.ErrNotExist): // an ordinary segment
-		return stored, nil
-	case errors.Is(err, errObsoleteMap):
-		err = d.removeMap(base)
-		if err == nil {
-			return stored, nil
-		}
-	case errors.Is(err, upconvert.ErrBadMap):
-		layout, err = d.replaceMap(base, stored)
-	}
-	if err != nil {
-		return nil, errors.Join(err, stored.Close())
-	}
-	return d.mapped(stored, layout), nil
-}
-
-func (d logFiles) mapped(stored vfs.File, layout upconvert.Layout) vfs.File {
-	return upconvert.Open(d.mapSource(layout.Base, stored), layout)
-}
-
-func (d logFiles) mapSource(base id.Offset, stored vfs.File) upconvert.Source {
-	path := segmentPath(d.dir, base, positionMapSuffix)
-	return upconvert.Source{
-		Stored: vfs.ZeroUnreadable(stored), FS: vfs.ZeroUnreadableIn(d.fs), MapPath: path, WithCodecs: toUpConvert.WithCodecs,
-	}
-}
-
-// errObsoleteMap means that the .log file is the placeholder for a lost one, or the converted copy
-// that an interrupted unshare has left.
-var errObsoleteMap = errors.New("the position map belongs to a replaced segment")
-
-// layoutOf returns vfs.ErrNotExist for a segment without a map.
-func (d logFiles) layoutOf(base id.Offset, stored vfs.File) (upconvert.Layout, error) {
-	layout, err := upconvert.ReadLayout(vfs.ZeroUnreadableIn(d.fs), segmentPath(d.dir, base, positionMapSuffix))
-	if err != nil {
-		return layout, err
-	}
-	if layout.Base != base {
-		return layout, upconvert.ErrBadMap
-	}
-	size, err := stored.Size()
-	if err != nil {
-		return layout, err
-	}
-	// A replaced file is empty, or has exactly the converted size. Only then is its format examined.
-	mayBeReplaced := size == 0 || size == layout.Size
-	if !mayBeReplaced {
-		return layout, nil
-	}
-	err = rejectLegacySegment(d.fs, stored.Name())
-	switch {
-	case err == nil: // it has no message of an old format
-		return layout, errObsoleteMap
-	case errors.Is(err, ErrLegacyFormat): // conversion happens to preserve the size
-		return layout, nil
-	}
-	return layout, err
-}
-
-// buildMap derives a segment's map from its .log file.
-func (d logFiles) buildMap(base id.Offset, stored vfs.File) (upconvert.Layout, []byte, error) {
-	bases, err := offsetsOf(d.fs, d.dir, logSuffix)
-	if err != nil {
-		return upconvert.Layout{}, nil, err
-	}
-	end := All
-	next, _ := slices.BinarySearch(bases, base+1)
-	if next < len(bases) {
-		end = bases[next]
-	}
-	epochs, _ := readEpochs(d.fs, d.dir) // old messages have epoch 0 unless v2 batches precede them
-	return upconvert.Rebuild(d.mapSource(base, stored), base, end, max(epochAt(epochs, base), 0))
-}
-
-// replaceMap durably rebuilds a map. It removes the indexes first, because positions may change.
-func (d logFiles) replaceMap(base id.Offset, stored vfs.File) (upconvert.Layout, error) {
-	layout, data, err := d.buildMap(base, stored)
-	if err == nil {
-		err = removeFiles(d.fs, d.dir, base, indexSuffix, timeIndexSuffix)
-	}
-	if err == nil {
-		err = d.fs.SyncDir(d.dir)
-	}
-	if err == nil {
-		err = vfs.WriteFileAtomic(d.fs, segmentPath(d.dir, base, positionMapSuffix), data)
-	}
-	return layout, err
+	return m.converted(stored, layout), nil
 }
 
 // restoreLostMap handles an error of openSealed. If the segment has lost its map, it rebuilds that
@@ -255,31 +157,12 @@ func (o *opener) restoreLostMap(base, next id.Offset, cause error) error {
 		return cause // it has a map, so another would not help
 	}
 	o.files = o.files[:len(o.files)-1]
-	_, err := o.l.files.replaceMap(base, stored)
+	_, err := o.l.files.positionMaps().replace(base, stored)
 	err = errors.Join(err, stored.Close())
 	if err != nil {
 		return err
 	}
 	return o.openSealed(base, next)
-}
-
-// removeMap durably removes a map. One that returned after a crash would misread later records.
-func (d logFiles) removeMap(base id.Offset) error {
-	err := removeFiles(d.fs, d.dir, base, positionMapSuffix)
-	if err != nil {
-		return err
-	}
-	return d.fs.SyncDir(d.dir)
-}
-
-// copyMapAside durably copies the map of a segment that is about to be moved into dir. A lost map
-// becomes an empty one, which readers rebuild.
-func (d logFiles) copyMapAside(base id.Offset, dir string) error {
-	data, err := readChecked(d.fs, segmentPath(d.dir, base, positionMapSuffix))
-	if err != nil && !errors.Is(err, vfs.ErrNotExist) {
-		return err
-	}
-	return vfs.WriteFileAtomic(d.fs, segmentPath(dir, base, positionMapSuffix), data)
 }
 
 // keepCorruptOriginal links a corrupt mapped segment into dir, because a copy of f has zeros in
@@ -345,7 +228,7 @@ func (all layouts) fileSize(s *segment) int64 {
 func (all layouts) openLater(d logFiles, base id.Offset) vfs.File {
 	stored := vfs.OpenLater(d.fs, segmentPath(d.dir, base, logSuffix))
 	if layout, ok := all[base]; ok {
-		return d.mapped(stored, layout)
+		return d.positionMaps().converted(stored, layout)
 	}
 	return stored
 }

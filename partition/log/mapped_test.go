@@ -312,7 +312,7 @@ func TestEarlierReleasesCannotResumeMappedSegments(t *testing.T) {
 func TestRemovalOfAMapIsDurable(t *testing.T) {
 	m := newMappedLog(t, 0, record.None)
 	must(t, m.fs.SyncDir(mappedDir))
-	must(t, logFiles{m.fs, mappedDir}.removeMap(10))
+	must(t, positionMaps{m.fs, mappedDir}.remove(10))
 	m.fs = m.fs.CrashClone(newRand(1), vfs.Crash{})
 	m.expectMaps(0, 20)
 }
@@ -448,9 +448,9 @@ func TestMapBelongsToAnOldSegmentOfItsBaseOffset(t *testing.T) {
 	stored, err := m.fs.OpenRW(segmentPath(mappedDir, 0, logSuffix))
 	must(t, err)
 	must(t, stored.Truncate(int64(len(slices.Concat(m.batches[:10]...))))) // the size alone suggests a converted copy
-	wantError(t, errorOf(files.layoutOf(0, stored)), nil)
+	wantError(t, errorOf(files.positionMaps().layoutOf(0, stored)), nil)
 	must(t, m.fs.Rename(segmentPath(mappedDir, 10, positionMapSuffix), segmentPath(mappedDir, 0, positionMapSuffix)))
-	wantError(t, errorOf(files.layoutOf(0, stored)), upconvert.ErrBadMap)
+	wantError(t, errorOf(files.positionMaps().layoutOf(0, stored)), upconvert.ErrBadMap)
 }
 
 func TestImportedGrowthOfMappedSegments(t *testing.T) {

@@ -32,7 +32,7 @@ import (
 //     may show bytes that are not on disk.
 
 func (o *opener) openFile(base id.Offset) (vfs.File, int64, error) {
-	f, err := o.l.files.openSegment(base)
+	f, err := o.l.files.positionMaps().openSegment(base)
 	if err != nil {
 		return nil, 0, err
 	}
