@@ -95,13 +95,16 @@ func (r *resumer) catchUp(size int64) bool {
 		case rejectLegacyAt(a.log, end.position, size) != nil:
 			return false // a read failed, or the bytes are a valid message of format v0 or v1 instead of a torn write
 		}
-		// This borrows Open's truncation and its log messages. They get a copy of the view, and truncate a's file.
-		o := opener{l: l, v: *v}
-		err := o.cutTail(a, size, end, durableTo)
+		tail := invalidTail{
+			files: l.files, base: a.base, file: a.log, size: size, bad: end,
+			durableTo: durableTo, holes: holes, replicated: l.writer.cfg.Replicated,
+		}
+		var report Recovery
+		err := tail.truncate(&report)
 		if err != nil {
 			return false
 		}
-		o.log() // logs what was truncated
+		report.log(l.writer.cfg.Logger, l.files.dir, v.end)
 	}
 	return a.log.Sync() == nil
 }

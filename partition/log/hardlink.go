@@ -103,7 +103,8 @@ func (l *Log) unshareSealed(v *view, i int) (*view, error) {
 
 // unshare returns the file to use in place of f, the segment opened last.
 func (o *opener) unshare(base id.Offset, f vfs.File) (vfs.File, error) {
-	copied, err := o.l.linked.copyIfShared(base, f, o.expendable)
+	source := func(f vfs.File) vfs.File { return expendable(f, o.l.writer.cfg.Replicated) }
+	copied, err := o.l.linked.copyIfShared(base, f, source)
 	if !copied {
 		return f, err
 	}

@@ -3,6 +3,7 @@ package log
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -50,6 +51,22 @@ type Recovery struct {
 	Damaged []*CorruptError
 }
 
+// log logs any corruption, loss or truncation that recovery found.
+func (r *Recovery) log(logger *slog.Logger, dir string, logEnd id.Offset) {
+	logger = logger.With("dir", dir, "log_end", logEnd)
+	for _, d := range r.Damaged {
+		logger.Error("log segment is corrupt and must be restored from another replica",
+			"offset", d.Offset, "error", d.Error())
+	}
+	if r.LostBelow > 0 {
+		logger.Error("synced records are missing from the log", "lost_below", r.LostBelow)
+	}
+	if r.CutBytes > 0 {
+		logger.Warn("truncated an incomplete or corrupt batch at the end of the log",
+			"bytes", r.CutBytes, "offset", r.CutAt, "bit_rot", r.Rot, "cause", r.CutCause.Error())
+	}
+}
+
 // Open opens or creates a log. After a crash it truncates a torn tail and rebuilds indexes, epochs
 // and producer state. All remaining records are then durable. now, in milliseconds, becomes the
 // last-seen time of the producers found by the scan. The caller must ensure that only one process
@@ -75,7 +92,7 @@ func Open(fsys vfs.FS, dir string, cfg Config, now int64) (*Log, Recovery, error
 	}
 	o.l.countSmall(o.l.view.Load().sealed)
 	o.reportSkipped()
-	o.log()
+	o.report.log(cfg.Logger, dir, o.v.end)
 	return o.l, o.report, nil
 }
 
@@ -531,21 +548,4 @@ func (o *opener) epochsFromHeaders() ([]EpochStart, error) {
 		}
 	}
 	return all.below(l.writer.cfg.EpochsBelow), nil
-}
-
-// log logs any corruption, loss or truncation that recovery found.
-func (o *opener) log() {
-	r := &o.report
-	logger := o.l.writer.cfg.Logger.With("dir", o.l.files.dir, "log_end", o.v.end)
-	for _, d := range r.Damaged {
-		logger.Error("log segment is corrupt and must be restored from another replica",
-			"offset", d.Offset, "error", d.Error())
-	}
-	if r.LostBelow > 0 {
-		logger.Error("synced records are missing from the log", "lost_below", r.LostBelow)
-	}
-	if r.CutBytes > 0 {
-		logger.Warn("truncated an incomplete or corrupt batch at the end of the log",
-			"bytes", r.CutBytes, "offset", r.CutAt, "bit_rot", r.Rot, "cause", r.CutCause.Error())
-	}
 }

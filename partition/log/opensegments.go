@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"slices"
 	"syscall"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -388,15 +387,11 @@ func (o *opener) recoverNewest(a *active, size int64) error {
 	}
 	hasInvalidTail := end.cause != nil
 	if hasInvalidTail {
-		err = o.sealUnreadable(a, size, end, durableTo) // errSplit makes Open start again
-		if err != nil {
-			return err
-		}
-		err = o.splitAfterCorruption(a, size, end, durableTo)
-		if err != nil {
-			return err
-		}
-		err = o.cutTail(a, size, end, durableTo)
+		err = o.removeTail(&invalidTail{
+			files: l.files, base: a.base, file: a.log, size: size, bad: end,
+			durableTo: durableTo, recoveryPoint: o.cp.recovery,
+			holes: l.compaction.holes.Load(), replicated: l.writer.cfg.Replicated,
+		})
 		if err != nil {
 			return err
 		}
@@ -445,49 +440,26 @@ func (o *opener) checkDurableBoundary(a *active, end scanEnd) (scanEnd, error) {
 	return end, err
 }
 
-// cutTail truncates the active segment after its last valid batch. If a torn write cannot explain
-// the bad bytes, it first saves them in a .damaged file.
-func (o *opener) cutTail(a *active, size int64, end scanEnd, durable id.Offset) error {
-	o.report.CutBytes = size - end.position
-	o.report.CutAt = end.next
-	o.report.CutCause = end.cause
-	isTruncated := func(d *CorruptError) bool { return d.Segment == a.base && d.Position >= end.position }
-	o.report.Damaged = slices.DeleteFunc(o.report.Damaged, isTruncated)
-	tail := o.expendable(a.log)
-	followedByValidBatch, err := validBatchFollows(tail, size, end)
+// removeTail truncates the newest segment, or else splits it and returns errSplit.
+func (o *opener) removeTail(tail *invalidTail) error {
+	corrupt, err := tail.findSplit()
 	if err != nil {
 		return err
 	}
-	wasSynced := end.next < max(durable, o.cp.recovery)
-	if wasSynced || followedByValidBatch || isUnreadable(end.cause) {
-		o.report.Rot = true
-		name := segmentPath(o.l.files.dir, a.base, logSuffix) + fmt.Sprintf(".%d.damaged", end.position)
-		if err := copyTail(o.l.files.fs, name, tail, end.position, size); err != nil {
-			return fmt.Errorf("save the truncated bytes: %w", err)
-		}
+	if corrupt == nil {
+		return tail.truncate(&o.report)
 	}
-	return a.log.Truncate(end.position)
-}
-
-// validBatchFollows reports whether a valid, later batch follows the bad one at end.
-func validBatchFollows(f vfs.File, size int64, end scanEnd) (bool, error) {
-	var prefix [record.HeaderSize]byte
-	n, err := f.ReadAt(prefix[:], end.position)
-	if err != nil && !errors.Is(err, io.EOF) {
-		return false, err
+	// Both segments must be scanned: the epoch file may lack the epochs that begin in them.
+	lowered := checkpoint{start: o.cp.start, recovery: min(o.cp.recovery, tail.base), epochs: o.cp.epochs}
+	err = o.l.recovery.writeCheckpoint(lowered)
+	if err != nil {
+		return err
 	}
-	total, _, malformed := record.Peek(prefix[:n])
-	if malformed != nil {
-		return false, nil
+	err = tail.split(*corrupt)
+	if err != nil {
+		return err
 	}
-	next, err := scan(f, end.position+total, size, end.next, true, func(record.Batch, int64) error { return errStop })
-	if errors.Is(err, errStop) {
-		return true, nil
-	}
-	if isUnreadable(next.cause) {
-		return false, next.cause
-	}
-	return false, err
+	return errSplit
 }
 
 // copyTail writes the bytes of a file from position pos up to size into a new file, and syncs that. It fails at

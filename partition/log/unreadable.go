@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
@@ -70,56 +69,13 @@ func unreadableIn(f vfs.File, from, to int64) (all []*vfs.UnreadableError, err e
 	return all, nil
 }
 
-// expendable returns the file to copy in place of f, a segment that Open is about to truncate or replace.
+// expendable returns the file to copy in place of f, a segment that a recovery is about to truncate or replace.
 // Unless another replica has the records, the copy fails at an unreadable block.
-func (o *opener) expendable(f vfs.File) vfs.File {
-	if o.l.writer.cfg.Replicated {
+func expendable(f vfs.File, replicated bool) vfs.File {
+	if replicated {
 		return vfs.ZeroUnreadable(f)
 	}
 	return f
-}
-
-// sealUnreadable examines the tail of the newest segment, which is invalid from bad on. If that has unreadable
-// blocks, it leaves them in a sealed segment and returns errSplit. It returns nil if the tail may be truncated.
-func (o *opener) sealUnreadable(a *active, size int64, bad scanEnd, durable id.Offset) error {
-	blocks, err := unreadableIn(a.log, bad.position, size)
-	if err != nil {
-		return err
-	}
-	if len(blocks) == 0 {
-		if isUnreadable(bad.cause) { // the error has passed, so the next Open gets further
-			return bad.cause
-		}
-		return nil
-	}
-	behind := scanEnd{position: blocks[len(blocks)-1].End() - 1, next: bad.next}
-	// An offset is confirmed by the batch that follows. For the last batch, only the checkpointed end can do that.
-	for _, end := range []id.Offset{All, durable} {
-		r := &segmentReader{log: a.log, size: size, base: a.base, next: end, holes: o.l.compaction.holes.Load()}
-		position, offset, err := r.nextIntact(behind)
-		if err != nil {
-			return err
-		}
-		if position < size && r.continuesLog(position, offset, durable) {
-			return o.split(a, size, damage{position: bad.position, end: position, from: bad.next, to: offset})
-		}
-	}
-	if o.l.writer.cfg.Replicated {
-		return nil
-	}
-	return vfs.OnlyCopy(blocks[0]) // the log end offset is unknown
-}
-
-// continuesLog reports whether the valid batches from a position on reach the checkpointed end or the end of the
-// file. Batches that are stored in the value of a record do neither.
-func (r *segmentReader) continuesLog(position int64, offset, durable id.Offset) bool {
-	end, err := scan(r.log, position, r.size, offset, r.holes, func(b record.Batch, _ int64) error {
-		if b.LastOffset()+1 == durable {
-			return errStop
-		}
-		return nil
-	})
-	return errors.Is(err, errStop) || end.position == r.size
 }
 
 // awaitUnreadableState fails if the only copy of a log has producer state, and that was derived without unreadable
