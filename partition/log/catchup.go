@@ -24,15 +24,15 @@ import (
 
 // catchUp advances d.view to the end of the active segment's file, which has size bytes, and truncates a torn
 // write. It returns false after an I/O error, if the batches do not continue the described log, or if no torn write
-// explains invalid ones. The caller must then discard d and l, which may be partly advanced. After true, it must
-// still check that the log reaches Config.DurableTo: the file may end early, at a batch boundary.
+// explains invalid ones. The caller must then discard the resumer, which may be partly advanced. After true, it
+// must still check that the log reaches Config.DurableTo: the file may end early, at a batch boundary.
 func (r *resumer) catchUp(size int64) bool {
-	l, d := r.l, r.d
+	d := r.d
 	v := &d.view
 	a := &v.active
 	asDescribed := *v // a shallow copy suffices: apply changes nothing below the described end
-	holes := l.compaction.holes.Load()
-	durableTo := l.writer.cfg.DurableTo
+	holes := r.compaction.holes.Load()
+	durableTo := r.cfg.DurableTo
 
 	// After a clean shutdown, a further batch must begin at exactly the described end, unless the log has holes.
 	// walkDurable and scan check that. It is weaker evidence than matchesLastBatch, but saves a read for each log,
@@ -52,8 +52,8 @@ func (r *resumer) catchUp(size int64) bool {
 		}
 		allValid = allValid && badMarker(b) == nil
 		// Index the batch (bytesSince counts from the last index entry), and update its producer's state.
-		l.writer.bytesSince = a.add(b, l.writer.bytesSince, l.writer.cfg.IndexIntervalBytes)
-		l.producers.note(a, b, r.now)
+		r.bytesSince = a.add(b, r.bytesSince, r.cfg.IndexIntervalBytes)
+		r.producers.note(a, b, r.now)
 		v.end = b.LastOffset() + 1
 	}
 
@@ -96,15 +96,15 @@ func (r *resumer) catchUp(size int64) bool {
 			return false // a read failed, or the bytes are a valid message of format v0 or v1 instead of a torn write
 		}
 		tail := invalidTail{
-			files: l.files, base: a.base, file: a.log, size: size, bad: end,
-			durableTo: durableTo, holes: holes, replicated: l.writer.cfg.Replicated,
+			files: r.files, base: a.base, file: a.log, size: size, bad: end,
+			durableTo: durableTo, holes: holes, replicated: r.cfg.Replicated,
 		}
 		var report Recovery
 		err := tail.truncate(&report)
 		if err != nil {
 			return false
 		}
-		report.log(l.writer.cfg.Logger, l.files.dir, v.end)
+		report.log(r.cfg.Logger, r.files.dir, v.end)
 	}
 	return a.log.Sync() == nil
 }

@@ -103,21 +103,21 @@ func (l *Log) unshareSealed(v *view, i int) (*view, error) {
 
 // unshare returns the file to use in place of f, the segment opened last.
 func (o *opener) unshare(base id.Offset, f vfs.File) (vfs.File, error) {
-	source := func(f vfs.File) vfs.File { return expendable(f, o.l.writer.cfg.Replicated) }
-	copied, err := o.l.linked.copyIfShared(base, f, source)
+	source := func(f vfs.File) vfs.File { return expendable(f, o.cfg.Replicated) }
+	copied, err := o.linked.copyIfShared(base, f, source)
 	if !copied {
 		return f, err
 	}
-	if !o.l.writer.cfg.Replicated { // a mapped segment does not reveal that its zeros stand for an unreadable block
-		err = o.l.files.keepCorruptOriginal(f, o.l.files.dir)
+	if !o.cfg.Replicated { // a mapped segment does not reveal that its zeros stand for an unreadable block
+		err = o.files.keepCorruptOriginal(f, o.files.dir)
 		if err != nil {
 			return f, err
 		}
 	}
-	private, err := o.l.linked.replaceByCopy(base, f)
+	private, err := o.linked.replaceByCopy(base, f)
 	if err != nil {
 		return f, err
 	}
-	o.files[len(o.files)-1] = private
+	o.opened[len(o.opened)-1] = private
 	return private, f.Close()
 }

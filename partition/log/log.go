@@ -189,6 +189,24 @@ func unopened(fsys vfs.FS, dir string, cfg Config) *Log {
 	return l
 }
 
+// loadedLog is the result of an opener or a resumer, apart from what they have stored in the log's parts.
+type loadedLog struct {
+	view       view
+	syncedEnd  id.Offset // it also becomes the recovery point
+	bytesSince int64     // bytes of the active segment that follow its last index entry
+	settled    bool      // Close has nothing to write
+}
+
+// adopt makes a log from unopened ready for use. Nobody else has the log yet.
+func (l *Log) adopt(found loadedLog) {
+	l.writer.bytesSince = found.bytesSince
+	l.writer.settled = found.settled
+	l.durability.setEnd(found.syncedEnd)
+	l.recovery.setPoint(found.syncedEnd)
+	l.view.Store(new(found.view))
+	l.countSmall(found.view.sealed)
+}
+
 // view is what readers see: one immutable state of the log. The backing arrays of its slices are append-only while
 // gen stays.
 type view struct {
@@ -388,6 +406,11 @@ func (l *Log) closeFiles(v *view) error {
 	next.gen++
 	l.view.Store(&next)
 	l.countSmall(nil)
+	return v.closeSegments()
+}
+
+// closeSegments closes the file of every segment, also after an error.
+func (v *view) closeSegments() error {
 	var err error
 	if v.active.log != nil { // nil after a failed reset
 		err = v.active.log.Close()

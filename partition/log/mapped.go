@@ -152,12 +152,12 @@ func (o *opener) restoreLostMap(base, next id.Offset, cause error) error {
 	if !errors.Is(cause, ErrLegacyFormat) || !belowRecoveryPoint {
 		return cause
 	}
-	stored := o.files[len(o.files)-1] // openSealed has opened it
+	stored := o.opened[len(o.opened)-1] // openSealed has opened it
 	if isMapped(stored) {
 		return cause // it has a map, so another would not help
 	}
-	o.files = o.files[:len(o.files)-1]
-	_, err := o.l.files.positionMaps().replace(base, stored)
+	o.opened = o.opened[:len(o.opened)-1]
+	_, err := o.files.positionMaps().replace(base, stored)
 	err = errors.Join(err, stored.Close())
 	if err != nil {
 		return err

@@ -57,20 +57,20 @@ type producerScan struct {
 
 // scanProducersFrom notes that the scan has reached the segment at base.
 func (o *opener) scanProducersFrom(base id.Offset) error {
-	p := o.producers
+	p := o.producerScan
 	if p != nil {
 		if base > p.from && len(p.atRolls) < maxUnfinishedRolls {
 			p.atRolls[base] = snapshot{p.producers, p.transactional, p.unstable.unsettled()}.encode()
 		}
 		return nil
 	}
-	s, from, err := o.l.replayer.loadProducers(All)
+	s, from, err := o.replayer.loadProducers(All)
 	if err != nil {
 		return err
 	}
-	s.transactional = s.transactional || o.l.producers.transactional
+	s.transactional = s.transactional || o.producers.transactional
 	u := restoreUnstable(s.producers, s.ended)
-	o.producers = &producerScan{snapshot: s, from: from, hadOpen: len(u.open) > 0, unstable: u,
+	o.producerScan = &producerScan{snapshot: s, from: from, hadOpen: len(u.open) > 0, unstable: u,
 		atRolls: map[id.Offset][]byte{}, next: base}
 	return nil
 }
@@ -91,7 +91,7 @@ func (p *producerScan) add(b record.Batch, now int64) {
 
 // scanCovers reports whether the scan saw each batch of the recovered log from an offset on, once, and no other.
 func (o *opener) scanCovers(from id.Offset) bool {
-	p := o.producers
+	p := o.producerScan
 	switch {
 	case p == nil:
 		return false // nothing was scanned, or the result was discarded
@@ -102,25 +102,24 @@ func (o *opener) scanCovers(from id.Offset) bool {
 	case len(o.report.Damaged) > 0:
 		return false // it has missed batches, or applied a corrupt marker
 	}
-	return o.scannedFrom <= max(from, o.l.reader.segment(&o.v, 0).base)
+	return o.scannedFrom <= max(from, o.reader.segment(&o.v, 0).base)
 }
 
 // recoverProducers is replayer.rebuildProducers, but uses the result of the scan if it can.
 func (o *opener) recoverProducers() (from id.Offset, found []aborted, err error) {
-	l := o.l
-	p := o.producers
+	p := o.producerScan
 	if !o.scanGivesProducers() {
-		return l.replayer.rebuildProducers(&o.v, func(int64) int64 { return o.now })
+		return o.replayer.rebuildProducers(&o.v, func(int64) int64 { return o.now })
 	}
-	l.producers.noteTransactional(p.transactional)
-	l.producers.replace(p.producers, p.unstable)
+	o.producers.noteTransactional(p.transactional)
+	o.producers.replace(p.producers, p.unstable)
 	o.rollSnapshots = p.atRolls
 	return p.from, p.aborted, nil
 }
 
 // scanGivesProducers reports whether the scan has derived the producer state of the recovered log.
 func (o *opener) scanGivesProducers() bool {
-	p := o.producers
+	p := o.producerScan
 	switch {
 	case p == nil:
 		return false
@@ -128,7 +127,7 @@ func (o *opener) scanGivesProducers() bool {
 		return false // its snapshot includes records that are lost
 	case !o.scanCovers(p.from):
 		return false
-	case p.hadOpen && p.from < o.l.DeletesFrom():
+	case p.hadOpen && p.from < o.compaction.deletes():
 		return false // compaction may have removed the marker of a transaction that is open in the snapshot
 	}
 	return true
@@ -137,12 +136,11 @@ func (o *opener) scanGivesProducers() bool {
 // isOwnFirstSegment reports whether the directory has this topic's ID and has never rolled, which explains
 // a missing checkpoint. The scan itself then rejects older message formats before it changes any record.
 func (o *opener) isOwnFirstSegment() bool {
-	files := o.l.files
-	topic, err := ReadMetadata(files.fs, files.dir)
-	if err != nil || topic != o.l.writer.cfg.TopicID {
+	topic, err := ReadMetadata(o.files.fs, o.files.dir)
+	if err != nil || topic != o.cfg.TopicID {
 		return false
 	}
-	bases, err := offsetsOf(files.fs, files.dir, logSuffix)
+	bases, err := offsetsOf(o.files.fs, o.files.dir, logSuffix)
 	neverRolled := len(bases) == 1 && bases[0] == 0
 	return err == nil && neverRolled
 }

@@ -78,11 +78,11 @@ func Open(fsys vfs.FS, dir string, cfg Config, now int64) (*Log, Recovery, error
 	if err := cfg.validate(); err != nil {
 		return nil, Recovery{}, fmt.Errorf("open log %s: %w", dir, err)
 	}
-	o := opener{l: unopened(fsys, dir, cfg), now: now, placeholder: noPlaceholder}
-	err := o.open()
+	l := unopened(fsys, dir, cfg)
+	o := newOpener(l, now)
+	found, err := o.open()
 	if err != nil {
-		o.l.countSmall(nil)
-		for _, f := range o.files {
+		for _, f := range o.opened {
 			err = errors.Join(err, f.Close())
 		}
 		if errors.Is(err, errSplit) { // this ends, because each split shortens the newest segment
@@ -90,19 +90,34 @@ func Open(fsys vfs.FS, dir string, cfg Config, now int64) (*Log, Recovery, error
 		}
 		return nil, Recovery{}, fmt.Errorf("open log %s: %w", dir, err)
 	}
-	o.l.countSmall(o.l.view.Load().sealed)
-	o.reportSkipped()
-	o.report.log(cfg.Logger, dir, o.v.end)
-	return o.l, o.report, nil
+	l.adopt(found)
+	o.report.log(cfg.Logger, dir, found.view.end)
+	return l, o.report, nil
 }
 
-// opener holds the state of one Open.
+// opener runs one Open, as Kafka's LogLoader does. It owns the view and the segment files until it returns them, and
+// fills the log's parts through their methods. Nobody else has those yet, so it takes no locks. The invariants of Open
+// are its own. After an error the caller closes the files in opened, and discards the opener and the parts.
 type opener struct {
-	l      *Log
-	now    int64
-	files  []vfs.File // the segments opened so far, which an error closes
-	report Recovery
-	v      view // it is published once the segments and epochs are known
+	files logFiles
+	cfg   Config
+	now   int64
+
+	// These are parts of the log.
+	compaction *compactionState
+	producers  *producerState
+	recovery   *recoveryState
+	reader     *viewReader
+	replayer   *replayer
+	linked     *linkedSegments
+
+	// These become the result.
+	v          view
+	bytesSince int64      // bytes of the segment read last that follow its last index entry
+	settled    bool       // Close has nothing to write
+	opened     []vfs.File // the segments opened so far
+	report     Recovery
+
 	// cp is the checkpoint file, or zero if there is no valid one. Its log start offset is raised to
 	// Config.StartsAt and to any start mark.
 	cp checkpoint
@@ -110,83 +125,107 @@ type opener struct {
 	startKnown bool
 	// placeholder is the base of the empty segment that this Open created in place of lost ones.
 	placeholder id.Offset
+	// skippedFiles are the skips that earlier runs have recorded.
+	skippedFiles []skippedBatches
+	// epochsOnDisk is the content of the epoch file, or nil if there is none that can be read.
+	epochsOnDisk  []EpochStart
+	epochsCorrupt bool
+
+	// trustedEnd is the offset below which a scan reads only headers. It is Config.DurableTo, or 0 once the
+	// newest segment has turned out to end below that.
+	trustedEnd id.Offset
+	// sawTrustedEnd means that the last scan found a batch that ends at trustedEnd.
+	sawTrustedEnd bool
 	// scanned holds the epochs found by scanning from offset scannedFrom.
 	scanned     epochScan
 	scannedFrom id.Offset
-	// producers follows the same scan, and is nil without one. rollSnapshots has its snapshots if they are valid.
-	producers     *producerScan
+	// producerScan follows the same scan, and is nil without one. rollSnapshots has its snapshots if they are valid.
+	producerScan  *producerScan
 	rollSnapshots map[id.Offset][]byte
-	// skippedFiles are the skips that earlier runs have recorded.
-	skippedFiles []skippedBatches
-	// sawDurableEnd means that the last scan found a batch that ends at Config.DurableTo.
-	sawDurableEnd bool
-	// epochsOnDisk is what the file says; nil if there is none that can be read.
-	epochsOnDisk  []EpochStart
-	epochsCorrupt bool
 	// mustRewrite makes the next scan, that of the newest segment, rewrite the bytes that are not
 	// known to be durable. rewritten says that there were some.
 	mustRewrite, rewritten bool
 }
 
+// newOpener returns the opener of a log from unopened.
+func newOpener(l *Log, now int64) *opener {
+	return &opener{
+		files:       l.files,
+		cfg:         l.writer.cfg,
+		now:         now,
+		compaction:  &l.compaction,
+		producers:   &l.producers,
+		recovery:    &l.recovery,
+		reader:      &l.reader,
+		replayer:    &l.replayer,
+		linked:      &l.linked,
+		placeholder: noPlaceholder,
+		trustedEnd:  l.writer.cfg.DurableTo,
+	}
+}
+
 // noPlaceholder is opener.placeholder if no segments were lost.
 const noPlaceholder id.Offset = -1
 
-func (o *opener) open() error {
-	durableTo := o.l.writer.cfg.DurableTo // openNewest clears the field if the files contradict it
+// open takes the steps that are listed at the top of this file.
+func (o *opener) open() (loadedLog, error) {
 	hasCheckpoint, err := o.checkDirectory()
 	if err != nil {
-		return err
+		return loadedLog{}, err
 	}
 	bases, err := o.listSegments()
 	if err != nil {
-		return err
+		return loadedLog{}, err
 	}
 	err = o.openSegments(bases)
 	if err != nil {
-		return err
+		return loadedLog{}, err
 	}
 	err = o.completeView()
 	if err != nil {
-		return err
+		return loadedLog{}, err
 	}
 	snapshotAt, err := o.recoverTransactions()
 	if err != nil {
-		return err
+		return loadedLog{}, err
 	}
 	err = o.awaitUnreadableState()
 	if err != nil {
-		return err
+		return loadedLog{}, err
 	}
-	return o.prepareNextOpen(priorState{
+	err = o.prepareNextOpen(priorState{
 		hasCheckpoint:     hasCheckpoint,
 		hasSegments:       len(bases) > 0,
 		hasFinalSnapshot:  snapshotAt == o.v.end,
-		lostSyncedRecords: durableTo > o.v.end,
+		lostSyncedRecords: o.cfg.DurableTo > o.v.end,
 	})
+	if err != nil {
+		return loadedLog{}, err
+	}
+	o.reportSkipped()
+	return loadedLog{view: o.v, syncedEnd: o.v.end, bytesSince: o.bytesSince, settled: o.settled}, nil
 }
 
 // checkDirectory reads the checkpoint file, and refuses a directory of another topic or with an old message format.
 func (o *opener) checkDirectory() (hasCheckpoint bool, err error) {
-	files := o.l.files
-	cfg := &o.l.writer.cfg
-	err = vfs.EnsureDir(files.fs, files.dir)
+	err = vfs.EnsureDir(o.files.fs, o.files.dir)
 	if err != nil {
 		return false, err
 	}
-	o.cp, hasCheckpoint, err = readCheckpoint(files.fs, files.dir)
+	o.cp, hasCheckpoint, err = readCheckpoint(o.files.fs, o.files.dir)
 	if err != nil {
 		return false, err
 	}
-	o.cp.start = max(o.cp.start, cfg.StartsAt)
-	o.startKnown = hasCheckpoint || cfg.DurableTo > 0
+	o.cp.start = max(o.cp.start, o.cfg.StartsAt)
+	o.startKnown = hasCheckpoint || o.cfg.DurableTo > 0
 	mayBeKafkas := !o.startKnown && !o.isOwnFirstSegment()
 	if mayBeKafkas { // recovery must not change it before it knows the format
-		err = rejectLegacySegments(files.fs, files.dir)
+		err = rejectLegacySegments(o.files.fs, o.files.dir)
 		if err != nil {
 			return false, err
 		}
 	}
-	return hasCheckpoint, checkTopic(files.fs, files.dir, cfg.TopicID)
+	return hasCheckpoint, checkTopic(o.files.fs, o.files.dir, o.cfg.TopicID)
 }
 
 // openSegments adds the segments with these base offsets to the view, or else a new one.
@@ -206,13 +245,12 @@ func (o *opener) openSegments(bases []id.Offset) error {
 	return o.openNewest(bases[newest])
 }
 
-// completeView adds the log start offset, the skips and the epochs to the view, and publishes it.
+// completeView adds the log start offset, the skips and the epochs to the view.
 func (o *opener) completeView() error {
-	l := o.l
 	if err := o.resolveStart(); err != nil {
 		return err
 	}
-	if err := l.compaction.clampCleaned(o.v.end); err != nil {
+	if err := o.compaction.clampCleaned(o.v.end); err != nil {
 		return err
 	}
 	if err := o.loadSkipped(); err != nil {
@@ -227,10 +265,7 @@ func (o *opener) completeView() error {
 	}
 	o.v.active.boundIndexes()
 	o.v.active.verified = verifiedFrom(o.v.active.size)
-	l.reader.learnTail(&o.v)
-	l.view.Store(&o.v)
-	l.durability.setEnd(o.v.end)
-	l.recovery.setPoint(o.v.end)
+	o.reader.learnTail(&o.v)
 	return nil
 }
 
@@ -241,7 +276,7 @@ func (o *opener) recoverTransactions() (snapshotAt id.Offset, err error) {
 	if err != nil {
 		return 0, err
 	}
-	err = o.l.replayer.loadAborted(&o.v, snapshotAt, abortedSince)
+	err = o.replayer.loadAborted(&o.v, snapshotAt, abortedSince)
 	if err != nil {
 		return 0, err
 	}
@@ -259,10 +294,9 @@ type priorState struct {
 // prepareNextOpen writes the epoch file and the checkpoint file where they are needed. Each write costs two
 // syncs, which matters when thousands of logs are opened at once.
 func (o *opener) prepareNextOpen(prior priorState) error {
-	l := o.l
 	isAsClosed := !prior.lostSyncedRecords && o.report.Clean && prior.hasFinalSnapshot
 	if isAsClosed {
-		l.writer.settled = true
+		o.settled = true
 		return nil
 	}
 	epochsSum := o.cp.epochs
@@ -270,15 +304,15 @@ func (o *opener) prepareNextOpen(prior priorState) error {
 	if o.epochFileOutdated() {
 		hasStaleEpochsSum = o.cp.epochs != 0
 		epochsSum = o.v.rebuildableEpochsSum()
-		err := ignoreDiskFull(l.files.writeEpochs(o.v.epochs))
+		err := ignoreDiskFull(o.files.writeEpochs(o.v.epochs))
 		if err != nil {
 			return err
 		}
 	}
-	hasNoState := o.v.end == 0 && len(o.v.epochs) == 0 && len(l.producers.byID) == 0
+	hasNoState := o.v.end == 0 && len(o.v.epochs) == 0 && len(o.producers.byID) == 0
 	neverUsed := !prior.lostSyncedRecords && !prior.hasCheckpoint && hasNoState
 	if neverUsed { // a missing checkpoint file reads as zeros
-		l.writer.settled = true
+		o.settled = true
 		o.report.Clean = prior.hasSegments
 		return nil
 	}
@@ -286,7 +320,7 @@ func (o *opener) prepareNextOpen(prior priorState) error {
 		return nil
 	}
 	next := checkpoint{start: o.v.start, recovery: o.v.end, epochs: epochsSum}
-	return ignoreDiskFull(l.recovery.writeCheckpoint(next))
+	return ignoreDiskFull(o.recovery.writeCheckpoint(next))
 }
 
 // needsCheckpoint reports whether Open must replace the checkpoint file. That also changes the log's
@@ -297,7 +331,7 @@ func (o *opener) needsCheckpoint(prior priorState, hasStaleEpochsSum bool) bool 
 		return true // once the log has regrown, a description of the lost records would look valid
 	case hasStaleEpochsSum:
 		return true // the next Open would take the new epoch file for corrupt
-	case o.report.CutBytes > 0 && o.l.writer.cfg.DurableTo == 0:
+	case o.report.CutBytes > 0 && o.trustedEnd == 0:
 		return true // nothing shows that the truncated bytes were not described
 	case o.v.start != o.cp.start:
 		return true // the log start offset must not depend on which segments remain
@@ -334,14 +368,14 @@ func ignoreDiskFull(err error) error {
 
 // create makes the first segment of an empty log: a new one, or one whose TruncateFullyAndStartAt was interrupted.
 func (o *opener) create(base id.Offset) error {
-	if err := o.l.producers.clearHistory(); err != nil {
+	if err := o.producers.clearHistory(); err != nil {
 		return err
 	}
-	a, err := createSegment(o.l.files.fs, o.l.files.dir, base, o.now)
+	a, err := createSegment(o.files.fs, o.files.dir, base, o.now)
 	if err != nil {
 		return err
 	}
-	o.files = append(o.files, a.log)
+	o.opened = append(o.opened, a.log)
 	o.v.active = a
 	o.v.end = base
 	return nil
@@ -350,12 +384,11 @@ func (o *opener) create(base id.Offset) error {
 // listSegments returns the base offsets of the log's segments in order. It first completes an interrupted
 // compaction, SetLogStart or truncation.
 func (o *opener) listSegments() ([]id.Offset, error) {
-	files := o.l.files
-	err := o.l.compaction.load()
+	err := o.compaction.load()
 	if err != nil {
 		return nil, err
 	}
-	names, err := files.finishSwaps()
+	names, err := o.files.finishSwaps()
 	if err != nil {
 		return nil, err
 	}
@@ -374,7 +407,7 @@ func (o *opener) listSegments() ([]id.Offset, error) {
 	}
 	// A segment is deleted if the next one begins at or below the log start offset.
 	for len(bases) > 1 && bases[1] <= o.cp.start {
-		err := removeFiles(files.fs, files.dir, bases[0], logSuffix)
+		err := removeFiles(o.files.fs, o.files.dir, bases[0], logSuffix)
 		if err != nil {
 			return nil, err
 		}
@@ -418,7 +451,7 @@ func (d logFiles) finishSwaps() ([]string, error) {
 // createPlaceholder creates an empty segment at the log start offset, in place of lost ones. It is then reported
 // as corrupt. Advancing the log start offset instead would make followers delete their copies.
 func (o *opener) createPlaceholder() error {
-	f, err := o.l.files.fs.Create(segmentPath(o.l.files.dir, o.cp.start, logSuffix))
+	f, err := o.files.fs.Create(segmentPath(o.files.dir, o.cp.start, logSuffix))
 	if err != nil {
 		return err
 	}
@@ -428,7 +461,6 @@ func (o *opener) createPlaceholder() error {
 
 // removeOrphans removes the leftovers among names, and the indexes and maps of segments that are not in bases.
 func (o *opener) removeOrphans(names []string, bases []id.Offset) error {
-	files := o.l.files
 	hasSegment := map[id.Offset]bool{}
 	for _, base := range bases {
 		hasSegment[base] = true
@@ -440,16 +472,16 @@ func (o *opener) removeOrphans(names []string, bases []id.Offset) error {
 			case !ok:
 			case hasSegment[base]:
 				// A transaction index must be maintained even if its transactions were truncated.
-				o.l.producers.noteTransactional(suffix == txnIndexSuffix)
+				o.producers.noteTransactional(suffix == txnIndexSuffix)
 			default:
-				err := removeFiles(files.fs, files.dir, base, suffix)
+				err := removeFiles(o.files.fs, o.files.dir, base, suffix)
 				if err != nil {
 					return err
 				}
 			}
 		}
 		if isLeftover(name) {
-			err := files.fs.Remove(filepath.Join(files.dir, name))
+			err := o.files.fs.Remove(filepath.Join(o.files.dir, name))
 			if err != nil && !errors.Is(err, vfs.ErrNotExist) {
 				return err
 			}
@@ -476,29 +508,27 @@ func (o *opener) resolveStart() error {
 		return nil
 	}
 	// The segments are removed from the newest on, so that a crash leaves no gap between them.
-	l := o.l
-	err := l.files.removeSegment(o.v.active.base, o.v.active.log)
+	err := o.files.removeSegment(o.v.active.base, o.v.active.log)
 	for _, s := range slices.Backward(o.v.sealed) {
 		if err == nil {
-			err = l.files.removeSegment(s.base, s.log)
+			err = o.files.removeSegment(s.base, s.log)
 		}
 	}
 	if err != nil {
 		return err
 	}
-	o.files = nil
+	o.opened = nil
 	o.v = view{start: o.cp.start}
 	o.scanned = epochScan{}
 	o.scannedFrom = o.cp.start
 	o.report.Clean = false
-	o.l.writer.bytesSince = 0
+	o.bytesSince = 0
 	return o.create(o.cp.start)
 }
 
 // loadEpochs takes the epochs from their file for what was not scanned, and from the scan for the rest.
 func (o *opener) loadEpochs() error {
-	l := o.l
-	epochs, err := readEpochs(l.files.fs, l.files.dir)
+	epochs, err := readEpochs(o.files.fs, o.files.dir)
 	if err == nil && o.contradicts(epochs) {
 		err = errBadEpochs
 	}
@@ -515,7 +545,7 @@ func (o *opener) loadEpochs() error {
 		o.epochsOnDisk = epochs
 		// An epoch may begin at the log end, where it has no records yet.
 		epochs = cutEpochs(epochs, min(o.scannedFrom, o.v.end+1))
-		for _, e := range o.scanned.below(l.writer.cfg.EpochsBelow) {
+		for _, e := range o.scanned.below(o.cfg.EpochsBelow) {
 			extended, err := addEpoch(epochs, e)
 			if err == nil { // no checksum covers a batch's epoch, so one that goes back is ignored
 				epochs = extended
@@ -529,7 +559,7 @@ func (o *opener) loadEpochs() error {
 // contradicts reports whether the content of a well-formed epoch file is known to be wrong.
 func (o *opener) contradicts(stored []EpochStart) bool {
 	n := len(stored)
-	if n > 0 && stored[n-1].Epoch >= o.l.writer.cfg.EpochsBelow {
+	if n > 0 && stored[n-1].Epoch >= o.cfg.EpochsBelow {
 		return true // no leader has had that epoch
 	}
 	knowsChecksum := o.cp.epochs != 0
@@ -538,14 +568,13 @@ func (o *opener) contradicts(stored []EpochStart) bool {
 
 // epochsFromHeaders derives the epochs from all batch headers, which it reads unless the scan has seen them.
 func (o *opener) epochsFromHeaders() ([]EpochStart, error) {
-	l := o.l
 	all := o.scanned
 	if !o.scanCovers(0) {
 		all = epochScan{}
-		err := l.reader.headers(&o.v, 0, All, all.add, l.files.recordSkips(&o.v, nil))
+		err := o.reader.headers(&o.v, 0, All, all.add, o.files.recordSkips(&o.v, nil))
 		if err != nil {
 			return nil, err
 		}
 	}
-	return all.below(l.writer.cfg.EpochsBelow), nil
+	return all.below(o.cfg.EpochsBelow), nil
 }

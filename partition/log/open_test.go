@@ -24,8 +24,8 @@ func TestRecoveryHoldsABoundedNumberOfSnapshots(t *testing.T) {
 	for base := range id.Offset(maxUnfinishedRolls + 3) {
 		f.overwrite(pathOf(base, logSuffix), numbered(t, base, 0))
 	}
-	o := opener{l: unopened(f.disk, logDir, Config{}.withDefaults()), placeholder: noPlaceholder}
-	must(t, o.open())
+	o := newOpener(unopened(f.disk, logDir, Config{}.withDefaults()), 0)
+	must(t, errorOf(o.open()))
 	wantEqual(t, "snapshots", len(o.rollSnapshots), maxUnfinishedRolls)
 }
 
@@ -544,7 +544,7 @@ func TestDirectoryOfAnotherTopicIsExaminedForOldFormatsFirst(t *testing.T) {
 		for _, base := range c.bases {
 			f.overwrite(pathOf(base, logSuffix), nil)
 		}
-		o := opener{l: unopened(f.disk, logDir, Config{TopicID: id.TopicID{1}}.withDefaults())}
+		o := newOpener(unopened(f.disk, logDir, Config{TopicID: id.TopicID{1}}.withDefaults()), 0)
 		wantEqual(t, name, o.isOwnFirstSegment(), c.own)
 	}
 }

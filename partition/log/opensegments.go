@@ -31,18 +31,18 @@ import (
 //     may show bytes that are not on disk.
 
 func (o *opener) openFile(base id.Offset) (vfs.File, int64, error) {
-	f, err := o.l.files.positionMaps().openSegment(base)
+	f, err := o.files.positionMaps().openSegment(base)
 	if err != nil {
 		return nil, 0, err
 	}
-	o.files = append(o.files, f)
+	o.opened = append(o.opened, f)
 	size, err := f.Size()
 	return f, size, err
 }
 
 func (o *opener) damaged(base id.Offset, end scanEnd) {
 	o.report.Damaged = append(o.report.Damaged,
-		&CorruptError{Dir: o.l.files.dir, Segment: base, Position: end.position, Offset: end.next, Cause: end.cause})
+		&CorruptError{Dir: o.files.dir, Segment: base, Position: end.position, Offset: end.next, Cause: end.cause})
 }
 
 // openSealed opens a sealed segment. It was durable before its successor existed, so any defect is
@@ -57,7 +57,7 @@ func (o *opener) openSealed(base, next id.Offset) error {
 	if next <= o.cp.recovery {
 		trusted, err = o.loadSealedIndexes(&a, size, next)
 	} else { // its roll had not ended
-		err = o.l.files.persistTxnIndex(base)
+		err = o.files.persistTxnIndex(base)
 	}
 	if err != nil {
 		return err
@@ -76,7 +76,7 @@ func (o *opener) openSealed(base, next id.Offset) error {
 // mayEndEarly reports whether a hole may follow the last batch of the sealed segment at base. What follows
 // a placeholder is known to be lost.
 func (o *opener) mayEndEarly(base id.Offset) bool {
-	return o.l.compaction.loose.Load() && base != o.placeholder
+	return o.compaction.loose.Load() && base != o.placeholder
 }
 
 // loadSealedIndexes fills a from its index files, and reports whether they agree with its batches and with
@@ -97,7 +97,6 @@ func (o *opener) loadSealedIndexes(a *active, size int64, next id.Offset) (trust
 // rebuildSealed scans a sealed segment, reports its corruption and writes its indexes. It returns the size of
 // the segment without any trailing garbage.
 func (o *opener) rebuildSealed(a *active, size int64, next id.Offset) (int64, error) {
-	files := o.l.files
 	aboveRecoveryPoint := next > o.cp.recovery
 	indexedMax := a.maxTimestamp
 	end, err := o.scan(a, size, aboveRecoveryPoint)
@@ -128,9 +127,9 @@ func (o *opener) rebuildSealed(a *active, size int64, next id.Offset) (int64, er
 	if err != nil {
 		return 0, err
 	}
-	err = a.writeIndexes(files.fs, files.dir)
+	err = a.writeIndexes(o.files.fs, o.files.dir)
 	if errors.Is(err, syscall.ENOSPC) { // reads work without indexes, but partial ones would mislead the next Open
-		err = removeFiles(files.fs, files.dir, a.base, indexSuffix, timeIndexSuffix)
+		err = removeFiles(o.files.fs, o.files.dir, a.base, indexSuffix, timeIndexSuffix)
 	}
 	if err != nil {
 		return 0, err
@@ -151,9 +150,8 @@ func (o *opener) truncateSealed(a *active, size int64) (err error) {
 // indexPastCorruption continues the scan of a sealed segment that has stopped at bad. Otherwise its valid batches
 // behind bad would be unreadable, and retention and the epochs would not account for them.
 func (o *opener) indexPastCorruption(a *active, size int64, bad scanEnd, next id.Offset) error {
-	l := o.l
-	r := l.reader.segment(&view{active: active{base: a.base, log: a.log, size: size}, end: next}, 0)
-	interval := l.writer.cfg.IndexIntervalBytes
+	r := o.reader.segment(&view{active: active{base: a.base, log: a.log, size: size}, end: next}, 0)
+	interval := o.cfg.IndexIntervalBytes
 	var since int64
 	add := func(b record.Batch, position int64) {
 		if position != a.size {
@@ -172,9 +170,8 @@ func (o *opener) indexPastCorruption(a *active, size int64, bad scanEnd, next id
 // loadIndexed fills a from the index files and walks the headers behind the last entry. ok is false if the
 // files cannot be used.
 func (o *opener) loadIndexed(a *active, size int64) (end scanEnd, ok bool, err error) {
-	l := o.l
 	end.next = a.base
-	a.index, a.times, err = loadIndexes(l.files.fs, l.files.dir, a.base, size)
+	a.index, a.times, err = loadIndexes(o.files.fs, o.files.dir, a.base, size)
 	if errors.Is(err, errBadIndex) || errors.Is(err, vfs.ErrNotExist) {
 		return end, false, nil
 	}
@@ -210,7 +207,7 @@ func (o *opener) loadIndexed(a *active, size int64) (end scanEnd, ok bool, err e
 			end.next = b.LastOffset() + 1
 			return false
 		})
-		l.writer.bytesSince = end.position - from
+		o.bytesSince = end.position - from
 	}
 	// The batch with the largest timestamp may lie in between.
 	if err == nil && !maxConfirmed {
@@ -231,7 +228,6 @@ func (o *opener) loadIndexed(a *active, size int64) (end scanEnd, ok bool, err e
 // scan validates a segment and rebuilds its indexes in memory. Set deriveState if all later segments are
 // scanned too. The scan then collects epochs, which override the epoch file, and producer state.
 func (o *opener) scan(a *active, size int64, deriveState bool) (scanEnd, error) {
-	l := o.l
 	*a = newActive(a.base, a.log, o.now)
 	sinceIndexEntry := int64(0)
 	if deriveState {
@@ -245,17 +241,17 @@ func (o *opener) scan(a *active, size int64, deriveState bool) (scanEnd, error) 
 		if cause := badMarker(b); cause != nil {
 			o.damaged(a.base, scanEnd{a.size, b.BaseOffset(), cause})
 		}
-		sinceIndexEntry = a.add(b, sinceIndexEntry, l.writer.cfg.IndexIntervalBytes)
+		sinceIndexEntry = a.add(b, sinceIndexEntry, o.cfg.IndexIntervalBytes)
 		if deriveState {
 			o.scanned.add(b)
-			o.producers.add(b, o.now)
+			o.producerScan.add(b, o.now)
 		}
 	}
 
 	// The synced batches need only their headers read.
 	epochsBefore := o.scanned.clone()
-	from, next, err := walkDurable(a.log, 0, size, a.base, l.writer.cfg.DurableTo, l.compaction.holes.Load(), add)
-	o.sawDurableEnd = err == nil && next == l.writer.cfg.DurableTo
+	from, next, err := walkDurable(a.log, 0, size, a.base, o.trustedEnd, o.compaction.holes.Load(), add)
+	o.sawTrustedEnd = err == nil && next == o.trustedEnd
 	hasCorruptHeader := errors.Is(err, record.ErrCorrupt)
 	if err != nil && !hasCorruptHeader {
 		return scanEnd{}, err
@@ -276,11 +272,11 @@ func (o *opener) scan(a *active, size int64, deriveState bool) (scanEnd, error) 
 		next = a.base
 	}
 
-	end, err := scan(file, from, size, next, l.compaction.holes.Load(), func(b record.Batch, _ int64) error {
+	end, err := scan(file, from, size, next, o.compaction.holes.Load(), func(b record.Batch, _ int64) error {
 		add(b)
 		return nil
 	})
-	l.writer.bytesSince = sinceIndexEntry
+	o.bytesSince = sinceIndexEntry
 	o.report.ScannedBytes += end.position - from
 	if err == nil {
 		err = rejectLegacyTail(a.log, end, size)
@@ -352,7 +348,7 @@ func (o *opener) openNewest(base id.Offset) error {
 		if err != nil {
 			return err
 		}
-		endsAsClosed := end.next == o.cp.recovery || o.l.compaction.loose.Load()
+		endsAsClosed := end.next == o.cp.recovery || o.compaction.loose.Load()
 		if usable && end.cause == nil && endsAsClosed {
 			o.report.Clean = o.report.ScannedBytes == 0 // no sealed segment needed a scan either
 			o.v.active = a
@@ -365,21 +361,20 @@ func (o *opener) openNewest(base id.Offset) error {
 
 // recoverNewest scans the active segment, removes what is invalid, and makes the rest durable.
 func (o *opener) recoverNewest(a *active, size int64) error {
-	l := o.l
 	epochsBefore := o.scanned.clone()
-	durableTo := l.writer.cfg.DurableTo
+	durableTo := o.cfg.DurableTo
 	o.mustRewrite = true
 	end, err := o.scan(a, size, true)
 	if err == nil && end.next < durableTo {
 		// This may be an older copy of the file, of which nothing is known. Verify every checksum.
-		l.writer.cfg.DurableTo = 0
+		o.trustedEnd = 0
 		o.scanned = epochsBefore
 		end, err = o.scan(a, size, true)
 	}
 	if err != nil {
 		return err
 	}
-	if l.compaction.holes.Load() {
+	if o.compaction.holes.Load() {
 		end, err = o.checkDurableBoundary(a, end)
 		if err != nil {
 			return err
@@ -388,9 +383,9 @@ func (o *opener) recoverNewest(a *active, size int64) error {
 	hasInvalidTail := end.cause != nil
 	if hasInvalidTail {
 		err = o.removeTail(&invalidTail{
-			files: l.files, base: a.base, file: a.log, size: size, bad: end,
+			files: o.files, base: a.base, file: a.log, size: size, bad: end,
 			durableTo: durableTo, recoveryPoint: o.cp.recovery,
-			holes: l.compaction.holes.Load(), replicated: l.writer.cfg.Replicated,
+			holes: o.compaction.holes.Load(), replicated: o.cfg.Replicated,
 		})
 		if err != nil {
 			return err
@@ -398,7 +393,7 @@ func (o *opener) recoverNewest(a *active, size int64) error {
 	}
 	// What survived a kill may be in the page cache only, unless the caller has synced this file system since.
 	modified := o.rewritten || hasInvalidTail
-	alreadyDurable := !modified && l.writer.cfg.Synced && journal.OnVolume(a.log)
+	alreadyDurable := !modified && o.cfg.Synced && journal.OnVolume(a.log)
 	if !alreadyDurable {
 		err = a.log.Sync()
 		if err != nil {
@@ -417,9 +412,9 @@ func (o *opener) recoverNewest(a *active, size int64) error {
 // the scan before the batch that crosses it. The CRC does not cover offsets, and in a log with
 // holes nothing else exposes a corrupt offset in the last batch.
 func (o *opener) checkDurableBoundary(a *active, end scanEnd) (scanEnd, error) {
-	durable := o.l.writer.cfg.DurableTo
+	durable := o.trustedEnd
 	insideSegment := a.base < durable && durable < end.next
-	if !insideSegment || o.sawDurableEnd {
+	if !insideSegment || o.sawTrustedEnd {
 		return end, nil
 	}
 	next := a.base
@@ -451,7 +446,7 @@ func (o *opener) removeTail(tail *invalidTail) error {
 	}
 	// Both segments must be scanned: the epoch file may lack the epochs that begin in them.
 	lowered := checkpoint{start: o.cp.start, recovery: min(o.cp.recovery, tail.base), epochs: o.cp.epochs}
-	err = o.l.recovery.writeCheckpoint(lowered)
+	err = o.recovery.writeCheckpoint(lowered)
 	if err != nil {
 		return err
 	}

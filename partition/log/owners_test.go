@@ -10,7 +10,7 @@ var ownership = owners.Rules{
 	Package: "log", Whole: "Log", Constructor: "unopened", Atomics: true,
 	Writers: ownFields(
 		"logFiles", "durability", "recoveryState", "unfinishedRolls", "producerState", "unstable", "compactionState",
-		"viewReader", "replayer", "linkedSegments", "positionMaps", "invalidTail",
+		"viewReader", "replayer", "linkedSegments", "positionMaps", "invalidTail", "opener", "resumer",
 	),
 	Violations: []string{
 		`func v1(l *Log) { l.recovery.point = 0 }`,

@@ -4,12 +4,23 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
-// resumer opens a log from its description (description.go), as an opener does from its files. Nobody
-// else has the log yet, so it takes no locks. After a failure, both l and d are discarded.
+// resumer opens a log from its description (description.go), as an opener does from its files. It owns the
+// description, and fills the log's parts through their methods. Nobody else has those yet, so it takes no locks.
+// After a failure, the description and the parts are discarded.
+//
+// Invariant: whatever it has changed on disk when it fails (catchup.go), Open can still recover the log.
 type resumer struct {
-	l   *Log
-	d   *description // its view is advanced in place, and then becomes the log's
-	now int64
+	files logFiles
+	cfg   Config
+	now   int64
+
+	// These are parts of the log.
+	compaction *compactionState
+	producers  *producerState
+	reader     *viewReader
+
+	d          *description // its view is advanced in place, and then becomes the log's
+	bytesSince int64        // bytes of the active segment that follow its last index entry
 }
 
 // open resumes a log from d, which may be nil. It returns nil if the log needs a full Open.
@@ -23,70 +34,70 @@ func (d *description) open(fsys vfs.FS, dir string, cfg Config, now int64) *Log 
 	}
 	l := unopened(fsys, dir, cfg)
 	l.checkpointer = newCheckpointerState(d, 0, 0) // before resume, which advances d.view
-	r := resumer{l: l, d: d, now: now}
-	resumed := r.resume()
-	if !resumed {
+	r := resumer{
+		files: l.files, cfg: cfg, now: now,
+		compaction: &l.compaction, producers: &l.producers, reader: &l.reader,
+		d: d, bytesSince: d.bytesSinceIndexEntry,
+	}
+	found := r.resume()
+	if found == nil {
 		return nil
 	}
+	l.adopt(*found)
 	return l
 }
 
-// resume restores the log from the description. It returns false if that contradicts the files or the
+// resume restores the log from the description. It returns nil if that contradicts the files or the
 // Config.
-func (r *resumer) resume() bool {
-	l, d := r.l, r.d
-	cfg := &l.writer.cfg
+func (r *resumer) resume() *loadedLog {
+	d := r.d
 	v := &d.view
 	mapped, encodedSnapshot := cutLayouts(d.producers)
 	producers, decoded := decodeSnapshot(encodedSnapshot)
 	switch {
 	case !decoded:
-		return false // another release wrote it
-	case d.topic != cfg.TopicID:
-		return false // Open reports the mismatch
-	case cfg.StartsAt > v.start:
-		return false // Open deletes the records below the newer log start
+		return nil // another release wrote it
+	case d.topic != r.cfg.TopicID:
+		return nil // Open reports the mismatch
+	case r.cfg.StartsAt > v.start:
+		return nil // Open deletes the records below the newer log start
 	}
 
-	dirStamp, activeStamp, err := l.files.stamps(v.active.base)
+	dirStamp, activeStamp, err := r.files.stamps(v.active.base)
 	switch {
 	case err != nil:
-		return false
+		return nil
 	case dirStamp != d.dirStampWhenDescribed:
-		return false // something other than an append has happened
+		return nil // something other than an append has happened
 	case dirStamp == stamp{}:
-		return false // the times are too coarse to show that
+		return nil // the times are too coarse to show that
 	case activeStamp.size < v.active.size:
-		return false // described records are missing
+		return nil // described records are missing
 	}
-	sealedMatch := d.openSealed(l.files, mapped)
+	sealedMatch := d.openSealed(r.files, mapped)
 	if !sealedMatch {
-		return false
+		return nil
 	}
 
-	v.active.log = vfs.OpenLater(l.files.fs, segmentPath(l.files.dir, v.active.base, logSuffix))
+	v.active.log = vfs.OpenLater(r.files.fs, segmentPath(r.files.dir, v.active.base, logSuffix))
 	v.active.verified = nil
 	v.active.created = r.now
-	l.compaction.resume(d)
-	l.producers.restore(producers)
-	l.producers.setIndexed(d.txnIndexed)
-	l.writer.bytesSince = d.bytesSinceIndexEntry
-	l.recovery.setPoint(v.end)
-	l.durability.setEnd(v.end)
+	r.compaction.resume(d)
+	r.producers.restore(producers)
+	r.producers.setIndexed(d.txnIndexed)
 
+	describedEnd := v.end
 	upToDate := r.resumeActive(activeStamp)
-	lacksSyncedRecords := cfg.DurableTo > v.end
-	hasUnassignedEpoch := v.latestEpoch() >= cfg.EpochsBelow
+	lacksSyncedRecords := r.cfg.DurableTo > v.end
+	hasUnassignedEpoch := v.latestEpoch() >= r.cfg.EpochsBelow
 	if !upToDate || lacksSyncedRecords || hasUnassignedEpoch {
-		_ = l.closeFiles(v) // they were only read
-		return false
+		_ = v.closeSegments() // they were only read
+		return nil
 	}
 	v.active.verified = verifiedFrom(v.active.size) // of what was appended since, only the headers were read
 	v.active.boundIndexes()
-	l.reader.learnTail(v)
-	l.view.Store(new(*v)) // a copy, so that the rest of the description can be freed
-	l.countSmall(v.sealed)
-	return true
+	r.reader.learnTail(v)
+	return &loadedLog{view: *v, syncedEnd: describedEnd, bytesSince: r.bytesSince}
 }
 
 // openSealed completes the sealed segments of d.view. It returns false if their files contradict them.

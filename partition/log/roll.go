@@ -173,7 +173,6 @@ func (d logFiles) finishRoll(r stagedRoll) error {
 // snapshotRolls writes the producer state that unfinished rolls did not. Otherwise it would be lost
 // once retention deletes their segments.
 func (o *opener) snapshotRolls() error {
-	l := o.l
 	for _, sealed := range o.v.sealed {
 		if len(o.report.Damaged) > 0 || sealed.kept != nil { // a snapshot vouches for everything before it
 			return nil
@@ -183,7 +182,7 @@ func (o *opener) snapshotRolls() error {
 		}
 		data, err := o.missingSnapshot(sealed.next)
 		if err == nil && data != nil {
-			err = vfs.WriteFileAtomic(l.files.fs, segmentPath(l.files.dir, sealed.next, producersSuffix), data)
+			err = vfs.WriteFileAtomic(o.files.fs, segmentPath(o.files.dir, sealed.next, producersSuffix), data)
 		}
 		if err != nil {
 			return ignoreDiskFull(err)
@@ -195,17 +194,16 @@ func (o *opener) snapshotRolls() error {
 // missingSnapshot encodes the producer state at the base of a segment. It returns nil if that is on
 // disk already, or if compaction may have removed the markers that it depends on.
 func (o *opener) missingSnapshot(base id.Offset) ([]byte, error) {
-	l := o.l
-	path := segmentPath(l.files.dir, base, producersSuffix)
-	stored, _ := vfs.ReadFile(l.files.fs, path) // loadProducers reports an error
+	path := segmentPath(o.files.dir, base, producersSuffix)
+	stored, _ := vfs.ReadFile(o.files.fs, path) // loadProducers reports an error
 	if _, valid := decodeSnapshot(stored); valid {
 		return nil, nil
 	}
-	s, from, err := l.replayer.loadProducers(base)
+	s, from, err := o.replayer.loadProducers(base)
 	if err != nil {
 		return nil, err
 	}
-	mayLackMarkers := from < l.DeletesFrom() && base <= l.compaction.cleaned()
+	mayLackMarkers := from < o.compaction.deletes() && base <= o.compaction.cleaned()
 	if mayLackMarkers {
 		return nil, nil
 	}
@@ -214,8 +212,8 @@ func (o *opener) missingSnapshot(base id.Offset) ([]byte, error) {
 	}
 	u := restoreUnstable(s.producers, s.ended)
 	seenNow := func(int64) int64 { return o.now }
-	_, err = l.replayer.replay(&o.v, from, base, s.producers, u, seenNow, l.files.recordSkips(&o.v, u))
-	return snapshot{s.producers, l.producers.transactional, u.unsettled()}.encode(), err
+	_, err = o.replayer.replay(&o.v, from, base, s.producers, u, seenNow, o.files.recordSkips(&o.v, u))
+	return snapshot{s.producers, o.producers.transactional, u.unsettled()}.encode(), err
 }
 
 // persistTxnIndex makes the transaction index of an unfinished roll durable, if there is one. Recovery

@@ -140,14 +140,13 @@ func (d logFiles) forgetRepaired(repaired []skippedBatches) error {
 // loadSkipped adopts the skips of earlier runs whose corruption is still there. If some was repaired, for
 // example with a copy of the segment, the recovery derives the state behind it again.
 func (o *opener) loadSkipped() error {
-	l := o.l
 	var gone, repaired []skippedBatches
 	for _, s := range o.skippedFiles {
 		if s.offset < o.v.start || s.offset >= o.v.end {
 			gone = append(gone, s)
 			continue
 		}
-		_, err := l.reader.read(&o.v, Fetch{Offset: s.offset, UpTo: All, MinOneBatch: true})
+		_, err := o.reader.read(&o.v, Fetch{Offset: s.offset, UpTo: All, MinOneBatch: true})
 		switch {
 		case errors.Is(err, record.ErrCorrupt):
 			o.v.addSkipped(s)
@@ -157,12 +156,12 @@ func (o *opener) loadSkipped() error {
 			repaired = append(repaired, s)
 		}
 	}
-	err := l.files.removeSkipped(gone)
+	err := o.files.removeSkipped(gone)
 	if err != nil || len(repaired) == 0 {
 		return err
 	}
-	o.producers = nil // the scan may have begun with one of the snapshots
-	return l.files.forgetRepaired(repaired)
+	o.producerScan = nil // the scan may have begun with one of the snapshots
+	return o.files.forgetRepaired(repaired)
 }
 
 // reportSkipped adds the skips to the report, unless it has the corruption already.
@@ -170,7 +169,7 @@ func (o *opener) reportSkipped() {
 	for _, s := range o.v.skipped {
 		reported := slices.ContainsFunc(o.report.Damaged, func(d *CorruptError) bool { return d.Offset == s.offset })
 		if !reported {
-			o.report.Damaged = append(o.report.Damaged, o.l.files.skippedError(&o.v, s))
+			o.report.Damaged = append(o.report.Damaged, o.files.skippedError(&o.v, s))
 		}
 	}
 }

@@ -69,16 +69,15 @@ func markedStart(names []string) (start id.Offset, marks []id.Offset) {
 
 // recoverMarks takes the log start from the marks and completes an interrupted freeSpace.
 func (o *opener) recoverMarks(names []string) error {
-	l := o.l
 	start, marks := markedStart(names)
 	if len(marks) == 0 {
 		return nil
 	}
-	l.recovery.addMarks(marks...)
+	o.recovery.addMarks(marks...)
 	o.cp.start = max(o.cp.start, start)
 	o.startKnown = true
-	if err := l.files.fs.SyncDir(l.files.dir); err != nil { // after a kill the name may be in memory only
+	if err := o.files.fs.SyncDir(o.files.dir); err != nil { // after a kill the name may be in memory only
 		return err
 	}
-	return l.recovery.tidyMarks(start)
+	return o.recovery.tidyMarks(start)
 }

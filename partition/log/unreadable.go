@@ -81,11 +81,11 @@ func expendable(f vfs.File, replicated bool) vfs.File {
 // awaitUnreadableState fails if the only copy of a log has producer state, and that was derived without unreadable
 // batches. Appends would then have wrong sequence checks and transaction outcomes, also after the error has passed.
 func (o *opener) awaitUnreadableState() error {
-	if o.l.writer.cfg.Replicated || len(o.l.producers.byID) == 0 {
+	if o.cfg.Replicated || len(o.producers.byID) == 0 {
 		return nil
 	}
 	for _, s := range o.v.skipped {
-		_, err := o.l.reader.read(&o.v, Fetch{Offset: s.offset, UpTo: All, MinOneBatch: true})
+		_, err := o.reader.read(&o.v, Fetch{Offset: s.offset, UpTo: All, MinOneBatch: true})
 		if block := vfs.AsUnreadable(err); block != nil {
 			return vfs.OnlyCopy(block)
 		}
