@@ -100,24 +100,3 @@ func (l *Log) unshareSealed(v *view, i int) (*view, error) {
 	l.publish(&next)
 	return &next, shared.log.Close()
 }
-
-// unshare returns the file to use in place of f, the segment opened last.
-func (o *opener) unshare(base id.Offset, f vfs.File) (vfs.File, error) {
-	source := func(f vfs.File) vfs.File { return expendable(f, o.cfg.Replicated) }
-	copied, err := o.linked.copyIfShared(base, f, source)
-	if !copied {
-		return f, err
-	}
-	if !o.cfg.Replicated { // a mapped segment does not reveal that its zeros stand for an unreadable block
-		err = o.files.keepCorruptOriginal(f, o.files.dir)
-		if err != nil {
-			return f, err
-		}
-	}
-	private, err := o.linked.replaceByCopy(base, f)
-	if err != nil {
-		return f, err
-	}
-	o.opened[len(o.opened)-1] = private
-	return private, f.Close()
-}

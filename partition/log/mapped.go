@@ -145,26 +145,6 @@ func OpenSegment(fsys vfs.FS, path string) (vfs.File, error) {
 	return m.converted(stored, layout), nil
 }
 
-// restoreLostMap handles an error of openSealed. If the segment has lost its map, it rebuilds that
-// and opens the segment again. The checkpoint shows that the directory is not Kafka's own.
-func (o *opener) restoreLostMap(base, next id.Offset, cause error) error {
-	belowRecoveryPoint := next <= o.cp.recovery
-	if !errors.Is(cause, ErrLegacyFormat) || !belowRecoveryPoint {
-		return cause
-	}
-	stored := o.opened[len(o.opened)-1] // openSealed has opened it
-	if isMapped(stored) {
-		return cause // it has a map, so another would not help
-	}
-	o.opened = o.opened[:len(o.opened)-1]
-	_, err := o.files.positionMaps().replace(base, stored)
-	err = errors.Join(err, stored.Close())
-	if err != nil {
-		return err
-	}
-	return o.openSealed(base, next)
-}
-
 // keepCorruptOriginal links a corrupt mapped segment into dir, because a copy of f has zeros in
 // place of the corrupt bytes. The caller syncs dir.
 func (d logFiles) keepCorruptOriginal(f vfs.File, dir string) error {

@@ -55,26 +55,6 @@ type producerScan struct {
 	repeated bool      // the scan went back, so the state is wrong
 }
 
-// scanProducersFrom notes that the scan has reached the segment at base.
-func (o *opener) scanProducersFrom(base id.Offset) error {
-	p := o.producerScan
-	if p != nil {
-		if base > p.from && len(p.atRolls) < maxUnfinishedRolls {
-			p.atRolls[base] = snapshot{p.producers, p.transactional, p.unstable.unsettled()}.encode()
-		}
-		return nil
-	}
-	s, from, err := o.replayer.loadProducers(All)
-	if err != nil {
-		return err
-	}
-	s.transactional = s.transactional || o.producers.transactional
-	u := restoreUnstable(s.producers, s.ended)
-	o.producerScan = &producerScan{snapshot: s, from: from, hadOpen: len(u.open) > 0, unstable: u,
-		atRolls: map[id.Offset][]byte{}, next: base}
-	return nil
-}
-
 func (p *producerScan) add(b record.Batch, now int64) {
 	p.repeated = p.repeated || b.BaseOffset() < p.next
 	p.next = b.LastOffset() + 1
@@ -87,60 +67,4 @@ func (p *producerScan) add(b record.Batch, now int64) {
 	if found != nil {
 		p.aborted = append(p.aborted, *found)
 	}
-}
-
-// scanCovers reports whether the scan saw each batch of the recovered log from an offset on, once, and no other.
-func (o *opener) scanCovers(from id.Offset) bool {
-	p := o.producerScan
-	switch {
-	case p == nil:
-		return false // nothing was scanned, or the result was discarded
-	case p.repeated:
-		return false // it saw some batches twice
-	case p.next != o.v.end:
-		return false // batches that it saw were truncated afterwards
-	case len(o.report.Damaged) > 0:
-		return false // it has missed batches, or applied a corrupt marker
-	}
-	return o.scannedFrom <= max(from, o.reader.segment(&o.v, 0).base)
-}
-
-// recoverProducers is replayer.rebuildProducers, but uses the result of the scan if it can.
-func (o *opener) recoverProducers() (from id.Offset, found []aborted, err error) {
-	p := o.producerScan
-	if !o.scanGivesProducers() {
-		return o.replayer.rebuildProducers(&o.v, func(int64) int64 { return o.now })
-	}
-	o.producers.noteTransactional(p.transactional)
-	o.producers.replace(p.producers, p.unstable)
-	o.rollSnapshots = p.atRolls
-	return p.from, p.aborted, nil
-}
-
-// scanGivesProducers reports whether the scan has derived the producer state of the recovered log.
-func (o *opener) scanGivesProducers() bool {
-	p := o.producerScan
-	switch {
-	case p == nil:
-		return false
-	case p.from > o.v.end:
-		return false // its snapshot includes records that are lost
-	case !o.scanCovers(p.from):
-		return false
-	case p.hadOpen && p.from < o.compaction.deletes():
-		return false // compaction may have removed the marker of a transaction that is open in the snapshot
-	}
-	return true
-}
-
-// isOwnFirstSegment reports whether the directory has this topic's ID and has never rolled, which explains
-// a missing checkpoint. The scan itself then rejects older message formats before it changes any record.
-func (o *opener) isOwnFirstSegment() bool {
-	topic, err := ReadMetadata(o.files.fs, o.files.dir)
-	if err != nil || topic != o.cfg.TopicID {
-		return false
-	}
-	bases, err := offsetsOf(o.files.fs, o.files.dir, logSuffix)
-	neverRolled := len(bases) == 1 && bases[0] == 0
-	return err == nil && neverRolled
 }

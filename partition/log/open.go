@@ -19,7 +19,8 @@ import (
 //  2. Complete what a crash interrupted: a compaction, a deletion of records, a truncation.
 //  3. Open the segments (opensegments.go). Those above the recovery point are scanned, and a torn write at
 //     the end of the newest is truncated.
-//  4. Derive the epochs, the producer state and the transaction indexes from their files and the scan.
+//  4. Derive the epochs, the producer state and the transaction indexes from their files and the scan
+//     (openstate.go).
 //  5. Write the epoch file and the checkpoint file, if the next Open needs them.
 //
 // Invariants:
@@ -228,6 +229,18 @@ func (o *opener) checkDirectory() (hasCheckpoint bool, err error) {
 	return hasCheckpoint, checkTopic(o.files.fs, o.files.dir, o.cfg.TopicID)
 }
 
+// isOwnFirstSegment reports whether the directory has this topic's ID and has never rolled, which explains
+// a missing checkpoint. The scan itself then rejects older message formats before it changes any record.
+func (o *opener) isOwnFirstSegment() bool {
+	topic, err := ReadMetadata(o.files.fs, o.files.dir)
+	if err != nil || topic != o.cfg.TopicID {
+		return false
+	}
+	bases, err := offsetsOf(o.files.fs, o.files.dir, logSuffix)
+	neverRolled := len(bases) == 1 && bases[0] == 0
+	return err == nil && neverRolled
+}
+
 // openSegments adds the segments with these base offsets to the view, or else a new one.
 func (o *opener) openSegments(bases []id.Offset) error {
 	o.scannedFrom = All
@@ -267,20 +280,6 @@ func (o *opener) completeView() error {
 	o.v.active.verified = verifiedFrom(o.v.active.size)
 	o.reader.learnTail(&o.v)
 	return nil
-}
-
-// recoverTransactions restores the producer state and the transaction indexes. It returns the offset of the
-// snapshot from which it began.
-func (o *opener) recoverTransactions() (snapshotAt id.Offset, err error) {
-	snapshotAt, abortedSince, err := o.recoverProducers()
-	if err != nil {
-		return 0, err
-	}
-	err = o.replayer.loadAborted(&o.v, snapshotAt, abortedSince)
-	if err != nil {
-		return 0, err
-	}
-	return snapshotAt, o.snapshotRolls()
 }
 
 // priorState is what Open found in the directory.
@@ -424,28 +423,19 @@ func (o *opener) listSegments() ([]id.Offset, error) {
 	return bases, o.removeOrphans(names, bases)
 }
 
-// finishSwaps completes the compactions that were committed, and returns the names in the directory afterwards.
-func (d logFiles) finishSwaps() ([]string, error) {
-	before, err := d.fs.ReadDir(d.dir)
-	if err != nil {
-		return nil, err
+// recoverMarks takes the log start from the marks and completes an interrupted freeSpace.
+func (o *opener) recoverMarks(names []string) error {
+	start, marks := markedStart(names)
+	if len(marks) == 0 {
+		return nil
 	}
-	after := before
-	for _, name := range before {
-		base, next, isSwap := parseSwapName(name)
-		if !isSwap {
-			continue
-		}
-		err = d.finishSwap(filepath.Join(d.dir, name), base, next)
-		if err != nil {
-			return nil, err
-		}
-		after, err = d.fs.ReadDir(d.dir)
-		if err != nil {
-			return nil, err
-		}
+	o.recovery.addMarks(marks...)
+	o.cp.start = max(o.cp.start, start)
+	o.startKnown = true
+	if err := o.files.fs.SyncDir(o.files.dir); err != nil { // after a kill the name may be in memory only
+		return err
 	}
-	return after, nil
+	return o.recovery.tidyMarks(start)
 }
 
 // createPlaceholder creates an empty segment at the log start offset, in place of lost ones. It is then reported
@@ -524,57 +514,4 @@ func (o *opener) resolveStart() error {
 	o.report.Clean = false
 	o.bytesSince = 0
 	return o.create(o.cp.start)
-}
-
-// loadEpochs takes the epochs from their file for what was not scanned, and from the scan for the rest.
-func (o *opener) loadEpochs() error {
-	epochs, err := readEpochs(o.files.fs, o.files.dir)
-	if err == nil && o.contradicts(epochs) {
-		err = errBadEpochs
-	}
-	switch {
-	case errors.Is(err, errBadEpochs) || errors.Is(err, vfs.ErrNotExist):
-		o.epochsCorrupt = errors.Is(err, errBadEpochs)
-		epochs, err = o.epochsFromHeaders()
-		if err != nil {
-			return err
-		}
-	case err != nil:
-		return err
-	default:
-		o.epochsOnDisk = epochs
-		// An epoch may begin at the log end, where it has no records yet.
-		epochs = cutEpochs(epochs, min(o.scannedFrom, o.v.end+1))
-		for _, e := range o.scanned.below(o.cfg.EpochsBelow) {
-			extended, err := addEpoch(epochs, e)
-			if err == nil { // no checksum covers a batch's epoch, so one that goes back is ignored
-				epochs = extended
-			}
-		}
-	}
-	o.v.epochs = cutEpochsBelow(epochs, o.v.start)
-	return nil
-}
-
-// contradicts reports whether the content of a well-formed epoch file is known to be wrong.
-func (o *opener) contradicts(stored []EpochStart) bool {
-	n := len(stored)
-	if n > 0 && stored[n-1].Epoch >= o.cfg.EpochsBelow {
-		return true // no leader has had that epoch
-	}
-	knowsChecksum := o.cp.epochs != 0
-	return knowsChecksum && o.cp.epochs != sumOfEpochs(stored)
-}
-
-// epochsFromHeaders derives the epochs from all batch headers, which it reads unless the scan has seen them.
-func (o *opener) epochsFromHeaders() ([]EpochStart, error) {
-	all := o.scanned
-	if !o.scanCovers(0) {
-		all = epochScan{}
-		err := o.reader.headers(&o.v, 0, All, all.add, o.files.recordSkips(&o.v, nil))
-		if err != nil {
-			return nil, err
-		}
-	}
-	return all.below(o.cfg.EpochsBelow), nil
 }

@@ -73,6 +73,26 @@ func (o *opener) openSealed(base, next id.Offset) error {
 	return nil
 }
 
+// restoreLostMap handles an error of openSealed. If the segment has lost its map, it rebuilds that
+// and opens the segment again. The checkpoint shows that the directory is not Kafka's own.
+func (o *opener) restoreLostMap(base, next id.Offset, cause error) error {
+	belowRecoveryPoint := next <= o.cp.recovery
+	if !errors.Is(cause, ErrLegacyFormat) || !belowRecoveryPoint {
+		return cause
+	}
+	stored := o.opened[len(o.opened)-1] // openSealed has opened it
+	if isMapped(stored) {
+		return cause // it has a map, so another would not help
+	}
+	o.opened = o.opened[:len(o.opened)-1]
+	_, err := o.files.positionMaps().replace(base, stored)
+	err = errors.Join(err, stored.Close())
+	if err != nil {
+		return err
+	}
+	return o.openSealed(base, next)
+}
+
 // mayEndEarly reports whether a hole may follow the last batch of the sealed segment at base. What follows
 // a placeholder is known to be lost.
 func (o *opener) mayEndEarly(base id.Offset) bool {
@@ -145,6 +165,27 @@ func (o *opener) truncateSealed(a *active, size int64) (err error) {
 		return err
 	}
 	return errors.Join(a.log.Truncate(size), a.log.Sync())
+}
+
+// unshare returns the file to use in place of f, the segment opened last.
+func (o *opener) unshare(base id.Offset, f vfs.File) (vfs.File, error) {
+	source := func(f vfs.File) vfs.File { return expendable(f, o.cfg.Replicated) }
+	copied, err := o.linked.copyIfShared(base, f, source)
+	if !copied {
+		return f, err
+	}
+	if !o.cfg.Replicated { // a mapped segment does not reveal that its zeros stand for an unreadable block
+		err = o.files.keepCorruptOriginal(f, o.files.dir)
+		if err != nil {
+			return f, err
+		}
+	}
+	private, err := o.linked.replaceByCopy(base, f)
+	if err != nil {
+		return f, err
+	}
+	o.opened[len(o.opened)-1] = private
+	return private, f.Close()
 }
 
 // indexPastCorruption continues the scan of a sealed segment that has stopped at bad. Otherwise its valid batches

@@ -170,52 +170,6 @@ func (d logFiles) finishRoll(r stagedRoll) error {
 	return nil
 }
 
-// snapshotRolls writes the producer state that unfinished rolls did not. Otherwise it would be lost
-// once retention deletes their segments.
-func (o *opener) snapshotRolls() error {
-	for _, sealed := range o.v.sealed {
-		if len(o.report.Damaged) > 0 || sealed.kept != nil { // a snapshot vouches for everything before it
-			return nil
-		}
-		if sealed.next <= o.cp.recovery {
-			continue
-		}
-		data, err := o.missingSnapshot(sealed.next)
-		if err == nil && data != nil {
-			err = vfs.WriteFileAtomic(o.files.fs, segmentPath(o.files.dir, sealed.next, producersSuffix), data)
-		}
-		if err != nil {
-			return ignoreDiskFull(err)
-		}
-	}
-	return nil
-}
-
-// missingSnapshot encodes the producer state at the base of a segment. It returns nil if that is on
-// disk already, or if compaction may have removed the markers that it depends on.
-func (o *opener) missingSnapshot(base id.Offset) ([]byte, error) {
-	path := segmentPath(o.files.dir, base, producersSuffix)
-	stored, _ := vfs.ReadFile(o.files.fs, path) // loadProducers reports an error
-	if _, valid := decodeSnapshot(stored); valid {
-		return nil, nil
-	}
-	s, from, err := o.replayer.loadProducers(base)
-	if err != nil {
-		return nil, err
-	}
-	mayLackMarkers := from < o.compaction.deletes() && base <= o.compaction.cleaned()
-	if mayLackMarkers {
-		return nil, nil
-	}
-	if scanned := o.rollSnapshots[base]; scanned != nil {
-		return scanned, nil
-	}
-	u := restoreUnstable(s.producers, s.ended)
-	seenNow := func(int64) int64 { return o.now }
-	_, err = o.replayer.replay(&o.v, from, base, s.producers, u, seenNow, o.files.recordSkips(&o.v, u))
-	return snapshot{s.producers, o.producers.transactional, u.unsettled()}.encode(), err
-}
-
 // persistTxnIndex makes the transaction index of an unfinished roll durable, if there is one. Recovery
 // replaces the roll's other files, but keeps this one if its content is right.
 func (d logFiles) persistTxnIndex(base id.Offset) error {

@@ -137,43 +137,6 @@ func (d logFiles) forgetRepaired(repaired []skippedBatches) error {
 	return d.removeSkipped(repaired)
 }
 
-// loadSkipped adopts the skips of earlier runs whose corruption is still there. If some was repaired, for
-// example with a copy of the segment, the recovery derives the state behind it again.
-func (o *opener) loadSkipped() error {
-	var gone, repaired []skippedBatches
-	for _, s := range o.skippedFiles {
-		if s.offset < o.v.start || s.offset >= o.v.end {
-			gone = append(gone, s)
-			continue
-		}
-		_, err := o.reader.read(&o.v, Fetch{Offset: s.offset, UpTo: All, MinOneBatch: true})
-		switch {
-		case errors.Is(err, record.ErrCorrupt):
-			o.v.addSkipped(s)
-		case err != nil:
-			return err
-		default:
-			repaired = append(repaired, s)
-		}
-	}
-	err := o.files.removeSkipped(gone)
-	if err != nil || len(repaired) == 0 {
-		return err
-	}
-	o.producerScan = nil // the scan may have begun with one of the snapshots
-	return o.files.forgetRepaired(repaired)
-}
-
-// reportSkipped adds the skips to the report, unless it has the corruption already.
-func (o *opener) reportSkipped() {
-	for _, s := range o.v.skipped {
-		reported := slices.ContainsFunc(o.report.Damaged, func(d *CorruptError) bool { return d.Offset == s.offset })
-		if !reported {
-			o.report.Damaged = append(o.report.Damaged, o.files.skippedError(&o.v, s))
-		}
-	}
-}
-
 // deriveAfterRepair derives producers and transactions again if they lack batches in [from, to), which was rewritten.
 func (l *Log) deriveAfterRepair(from, to id.Offset) error {
 	l.writer.Lock()

@@ -66,18 +66,3 @@ func markedStart(names []string) (start id.Offset, marks []id.Offset) {
 	}
 	return start, marks
 }
-
-// recoverMarks takes the log start from the marks and completes an interrupted freeSpace.
-func (o *opener) recoverMarks(names []string) error {
-	start, marks := markedStart(names)
-	if len(marks) == 0 {
-		return nil
-	}
-	o.recovery.addMarks(marks...)
-	o.cp.start = max(o.cp.start, start)
-	o.startKnown = true
-	if err := o.files.fs.SyncDir(o.files.dir); err != nil { // after a kill the name may be in memory only
-		return err
-	}
-	return o.recovery.tidyMarks(start)
-}

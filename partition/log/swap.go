@@ -114,6 +114,30 @@ func parseSwapName(name string) (base, next id.Offset, ok bool) {
 	return id.Offset(b), id.Offset(n), hasSuffix && errBase == nil && errNext == nil
 }
 
+// finishSwaps completes the compactions that were committed, and returns the names in the directory afterwards.
+func (d logFiles) finishSwaps() ([]string, error) {
+	before, err := d.fs.ReadDir(d.dir)
+	if err != nil {
+		return nil, err
+	}
+	after := before
+	for _, name := range before {
+		base, next, isSwap := parseSwapName(name)
+		if !isSwap {
+			continue
+		}
+		err = d.finishSwap(filepath.Join(d.dir, name), base, next)
+		if err != nil {
+			return nil, err
+		}
+		after, err = d.fs.ReadDir(d.dir)
+		if err != nil {
+			return nil, err
+		}
+	}
+	return after, nil
+}
+
 // finishSwap removes the segments that the .swap file ready replaces, and renames it to .log. Each
 // step is idempotent and durable before the next. The rename becomes durable with the next
 // directory sync; until then Open may have to repeat it.

@@ -77,21 +77,3 @@ func expendable(f vfs.File, replicated bool) vfs.File {
 	}
 	return f
 }
-
-// awaitUnreadableState fails if the only copy of a log has producer state, and that was derived without unreadable
-// batches. Appends would then have wrong sequence checks and transaction outcomes, also after the error has passed.
-func (o *opener) awaitUnreadableState() error {
-	if o.cfg.Replicated || len(o.producers.byID) == 0 {
-		return nil
-	}
-	for _, s := range o.v.skipped {
-		_, err := o.reader.read(&o.v, Fetch{Offset: s.offset, UpTo: All, MinOneBatch: true})
-		if block := vfs.AsUnreadable(err); block != nil {
-			return vfs.OnlyCopy(block)
-		}
-		if !errors.Is(err, record.ErrCorrupt) && err != nil { // corruption is reported with the skip
-			return err
-		}
-	}
-	return nil
-}
