@@ -23,7 +23,7 @@ type compactedLog interface {
 	newestOfProducer(b record.Batch) bool
 	segmentBytes() int64
 	indexInterval() int64
-	swap(name string, old []*segment, a *active, deletesFrom, replacedBy id.Offset) (*segment, error)
+	swap(s *segmentSwap) (*segment, error)
 }
 
 // compactor runs one compaction (compact.go), as Kafka's Cleaner does. It only reads the log's state.
@@ -263,7 +263,10 @@ func (c *compactor) compactGroup(ctx context.Context) error {
 	if err != nil {
 		return c.classifyError(old, errors.Join(err, c.files.fs.Remove(name)))
 	}
-	c.lastSwapped, err = c.log.swap(name, old, &a, c.deletesRemovedTo, c.done.To)
+	c.lastSwapped, err = c.log.swap(&segmentSwap{
+		files: c.files, temp: name, replacement: &a, old: old,
+		deletesFrom: c.deletesRemovedTo, replacedBy: c.done.To,
+	})
 	if errors.Is(err, errTruncated) {
 		return c.classifyError(old, err)
 	}

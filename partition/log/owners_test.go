@@ -11,6 +11,7 @@ var ownership = owners.Rules{
 	Writers: ownFields(
 		"logFiles", "durability", "recoveryState", "unfinishedRolls", "producerState", "unstable", "compactionState",
 		"viewReader", "replayer", "linkedSegments", "positionMaps", "invalidTail", "opener", "resumer",
+		"segmentSwap", "compactor",
 	),
 	Violations: []string{
 		`func v1(l *Log) { l.recovery.point = 0 }`,

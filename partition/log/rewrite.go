@@ -146,7 +146,9 @@ func (w *Rewrite) Apply(unique string, admit func(bytes int64) error) (aside str
 	if err != nil {
 		return "", errors.Join(err, l.files.fs.Remove(name))
 	}
-	_, err = l.swap(name, []*segment{w.old}, &a, 0, notCompacted)
+	_, err = l.swap(&segmentSwap{
+		files: l.files, temp: name, replacement: &a, old: []*segment{w.old}, replacedBy: notCompacted,
+	})
 	if errors.Is(err, errTruncated) {
 		return aside, errLogChanged
 	}

@@ -26,17 +26,88 @@ const swapSuffix = ".swap"
 // notCompacted, as replacedBy, says that a new segment has no holes that the old one lacked.
 const notCompacted id.Offset = -1
 
-// swap replaces the old segments with the compacted file called name, first raising DeletesFrom to
-// deletesFrom and ReplacedBy to replacedBy. It returns errTruncated if they are no longer in the log.
-func (l *Log) swap(name string, old []*segment, a *active, deletesFrom, replacedBy id.Offset) (*segment, error) {
-	compacted, err := l.publishSwap(name, old, a, deletesFrom, replacedBy)
+// segmentSwap is one swap. It owns the new segment's file, and takes the steps on disk. Log.swap takes the locks,
+// orders the steps and publishes the result.
+//
+// Invariant: the log's segments are unchanged until commit. After an error in install, the files may differ from
+// the view, so the log must fail.
+type segmentSwap struct {
+	files       logFiles
+	temp        string     // the path of the new segment, which is synced and closed
+	replacement *active    // its indexes and aborted transactions
+	old         []*segment // consecutive, and at least one
+	// Log.DeletesFrom and Log.ReplacedBy must be at least these before the log has the new segment.
+	deletesFrom, replacedBy id.Offset
+}
+
+// next is the base of the segment that follows the old ones.
+func (s *segmentSwap) next() id.Offset { return s.old[len(s.old)-1].next }
+
+// committedPath is the name of the new segment between commit and install.
+func (s *segmentSwap) committedPath() string {
+	return swapPath(s.files.dir, s.replacement.base, s.next())
+}
+
+// findOld returns the position of the old segments in v.sealed, and whether they are all there.
+func (s *segmentSwap) findOld(v *view) (first int, allInLog bool) {
+	first = slices.Index(v.sealed, s.old[0])
+	end := first + len(s.old)
+	if first < 0 || end > len(v.sealed) {
+		return 0, false
+	}
+	return first, slices.Equal(v.sealed[first:end], s.old)
+}
+
+// abandon removes the new segment of a swap that is not committed. It returns cause with any further error.
+func (s *segmentSwap) abandon(cause error) error {
+	return errors.Join(cause, s.files.fs.Remove(s.temp))
+}
+
+// commit takes steps 1 and 2.
+func (s *segmentSwap) commit(state *compactionState) error {
+	hasFirstHole := !state.holes.Load() && s.replacedBy != notCompacted
+	raisesBounds := s.deletesFrom > state.deletes() || s.replacedBy > state.replaced()
+	if hasFirstHole || raisesBounds {
+		err := state.raiseBounds(s.deletesFrom, s.replacedBy)
+		if err != nil {
+			return s.abandon(err)
+		}
+	}
+	//plant:swap-order for _, old := range s.old { _ = removeFiles(s.files.fs, s.files.dir, old.base, logSuffix) }
+	return s.files.fs.Rename(s.temp, s.committedPath())
+}
+
+// install takes steps 3 and 4, except for publishing, and returns the new segment. txnIndexed says that each
+// sealed segment of the log has a transaction index.
+func (s *segmentSwap) install(txnIndexed bool) (*segment, error) {
+	a := s.replacement
+	err := s.files.finishSwap(s.committedPath(), a.base, s.next())
 	if err != nil {
 		return nil, err
 	}
-	for _, s := range old { // closing a removed file frees its blocks, which appends must not wait for
-		err = errors.Join(err, s.log.Close())
+	a.log, err = s.files.fs.OpenRW(segmentPath(s.files.dir, a.base, logSuffix))
+	if err == nil {
+		err = a.writeIndexes(s.files.fs, s.files.dir)
 	}
-	return compacted, err
+	if err == nil && txnIndexed {
+		err = writeAborted(s.files.fs, s.files.dir, a.base, a.aborted)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return a.seal(s.next()), nil
+}
+
+// swap carries out s and returns the new segment. It returns errTruncated if the old ones are no longer in the log.
+func (l *Log) swap(s *segmentSwap) (*segment, error) {
+	installed, err := l.publishSwap(s)
+	if err != nil {
+		return nil, err
+	}
+	for _, old := range s.old { // closing a removed file frees its blocks, which appends must not wait for
+		err = errors.Join(err, old.log.Close())
+	}
+	return installed, err
 }
 
 // CommitsCompaction reports whether an append would wait for a compaction, which may take a dozen syncs.
@@ -52,54 +123,32 @@ func (l *Log) lockToCommitCompaction() (unlock func()) {
 }
 
 // publishSwap is swap, but leaves the files of the old segments open.
-func (l *Log) publishSwap(name string, old []*segment, a *active, deletesFrom, replacedBy id.Offset) (*segment, error) {
+func (l *Log) publishSwap(s *segmentSwap) (*segment, error) {
 	defer l.lockToCommitCompaction()()
 	v, err := l.writable()
 	if err != nil {
-		return nil, errors.Join(err, l.files.fs.Remove(name))
+		return nil, s.abandon(err)
 	}
-	i := slices.Index(v.sealed, old[0])
-	allInLog := i >= 0 && i+len(old) <= len(v.sealed) && slices.Equal(v.sealed[i:i+len(old)], old)
+	first, allInLog := s.findOld(v)
 	if !allInLog { // the new segment would bring back records that were truncated or deleted meanwhile
-		return nil, errors.Join(errTruncated, l.files.fs.Remove(name))
+		return nil, s.abandon(errTruncated)
 	}
-	hasFirstHole := !l.compaction.holes.Load() && replacedBy != notCompacted
-	raisesBounds := deletesFrom > l.DeletesFrom() || replacedBy > l.ReplacedBy()
-	if hasFirstHole || raisesBounds {
-		err := l.compaction.raiseBounds(deletesFrom, replacedBy)
-		if err != nil {
-			return nil, errors.Join(err, l.files.fs.Remove(name))
-		}
-	}
-	next := old[len(old)-1].next
-	ready := swapPath(l.files.dir, a.base, next)
-	//plant:swap-order for _, s := range old { _ = removeFiles(l.files.fs, l.files.dir, s.base, logSuffix) }
-	if err := l.files.fs.Rename(name, ready); err != nil {
+	err = s.commit(&l.compaction)
+	if err != nil {
 		return nil, err
 	}
 	// Readers open files by name and must not see the new content through the old view.
 	l.replacing.Lock()
 	defer l.replacing.Unlock()
-	if err := l.files.finishSwap(ready, a.base, next); err != nil {
-		return nil, l.durability.fail("swap in a compacted segment", err)
-	}
-	f, err := l.files.fs.OpenRW(segmentPath(l.files.dir, a.base, logSuffix))
-	if err == nil {
-		a.log = f
-		err = a.writeIndexes(l.files.fs, l.files.dir)
-	}
-	if err == nil && l.producers.txnIndexed {
-		err = writeAborted(l.files.fs, l.files.dir, a.base, a.aborted)
-	}
+	installed, err := s.install(l.producers.txnIndexed)
 	if err != nil {
 		return nil, l.durability.fail("swap in a compacted segment", err)
 	}
-	compacted := a.seal(next)
 	changed := *v
 	changed.gen++
-	changed.sealed = slices.Concat(v.sealed[:i], []*segment{compacted}, v.sealed[i+len(old):])
+	changed.sealed = slices.Concat(v.sealed[:first], []*segment{installed}, v.sealed[first+len(s.old):])
 	l.publish(&changed)
-	return compacted, nil
+	return installed, nil
 }
 
 func swapPath(dir string, base, next id.Offset) string {
