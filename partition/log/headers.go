@@ -105,7 +105,7 @@ func (r *segmentReader) walkPastCorruption(
 }
 
 // walkIntact visits batches until it has reached offset to or the end of the segment, and is then done.
-// Otherwise a header was invalid, and suspect is the first batch that it has not visited.
+// Otherwise a header was invalid or doubtful, and suspect is the first batch that it has not visited.
 //
 // A batch is visited only once the next header is valid, because a bad block may begin inside its own header.
 func (r *segmentReader) walkIntact(
@@ -121,7 +121,7 @@ func (r *segmentReader) walkIntact(
 	reachedTo := false
 	_, _, stopped, err := seek(r.log, at.position, r.size, func(b record.Batch) bool {
 		inPlace := follows(b, at.next, r.holes) == nil && b.LastOffset() < r.next
-		if !inPlace || badMarker(b) != nil {
+		if !inPlace || mayBeZeroed(b) || badMarker(b) != nil {
 			return true
 		}
 		release()
@@ -147,6 +147,14 @@ func (r *segmentReader) walkIntact(
 	}
 	release()
 	return suspect, true, nil
+}
+
+// mayBeZeroed reports whether zeros may have replaced the end of a header, in which case its producer is wrong too.
+// If they end before the next header, the only sign is the last field: a record count of 0 in a batch that has
+// more than its header. Compaction leaves no such batch, but an import may, so only the checksum decides.
+func mayBeZeroed(header record.Batch) bool {
+	size, _, _ := record.Peek(header) // the caller has checked it
+	return header.Count() == 0 && size > record.HeaderSize
 }
 
 // endsAt reports whether a scan that stopped at end has seen the whole segment.

@@ -53,10 +53,12 @@ type producerScan struct {
 
 	next     id.Offset // the end of the last batch
 	repeated bool      // the scan went back, so the state is wrong
+	doubtful bool      // a header may be partly zeros, so the state may be wrong
 }
 
 func (p *producerScan) add(b record.Batch, now int64) {
 	p.repeated = p.repeated || b.BaseOffset() < p.next
+	p.doubtful = p.doubtful || mayBeZeroed(b)
 	p.next = b.LastOffset() + 1
 	if p.repeated || b.BaseOffset() < p.from {
 		return

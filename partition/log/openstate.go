@@ -145,6 +145,8 @@ func (o *opener) scanCovers(from id.Offset) bool {
 		return false // nothing was scanned, or the result was discarded
 	case p.repeated:
 		return false // it saw some batches twice
+	case p.doubtful:
+		return false // it has not verified the checksums of synced batches, which a replay does in case of doubt
 	case p.next != o.v.end:
 		return false // batches that it saw were truncated afterwards
 	case len(o.report.Damaged) > 0:

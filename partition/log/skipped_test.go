@@ -1,8 +1,10 @@
 package log
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -320,6 +322,63 @@ func TestSkippedCorruptionIsReportedUntilItIsGone(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A bad block that begins inside a header and ends before the next leaves the length and the offsets valid.
+// Zeros in place of the producer ID must not open a transaction of producer 0, which no marker would end.
+func TestPartlyZeroedHeaderOpensNoTransaction(t *testing.T) {
+	const producerIDAt = 43
+	restart := func(f *fixture) {
+		var err error
+		f.Log, _, err = openAgain(f.disk, logDir, Config{DurableTo: f.LogEnd()})
+		must(t, err)
+	}
+	for name, c := range map[string]struct {
+		described bool // the log has a description from before the batch
+		derive    func(*fixture)
+	}{
+		"truncation":                {false, func(f *fixture) { f.truncateTo(4) }},
+		"crash":                     {false, restart},
+		"crash after a description": {true, restart},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t, 1)
+			if c.described {
+				f.shutDown()
+				restart(f)
+			}
+			must(t, f.SetConfig(Config{IndexIntervalBytes: 1})) // so a truncation does not verify the earlier batches
+			zeroed := txnBatch(t, 7, 0, 0, 1)
+			f.lead(zeroed, txnBatch(t, 7, 0, 1, 1))
+			f.endTransaction(7, true)
+			f.follow(numbered(t, 4, 0))
+			f.sync()
+			writeAt(t, f.disk, pathOf(0, logSuffix), f.position(1)+producerIDAt, make([]byte, len(zeroed)-producerIDAt))
+
+			c.derive(f)
+			wantPrinted(t, "open transactions", f.OpenTransactions(), "[]")
+			wantPrinted(t, "producers", producerIDs(f.Log), "[7]")
+			wantEqual(t, "keeps the later records", f.LogEnd() >= 4, true)
+			skipped := f.Skipped()
+			if skipped == nil || skipped.Offset != 1 {
+				t.Errorf("the log reports %v, want corruption at offset 1", skipped)
+			}
+		})
+	}
+}
+
+// An import or a mirror copies any batch whose checksum is valid.
+func TestValidBatchWithBytesButNoRecordsIsNoCorruption(t *testing.T) {
+	const checksumAt, checkedFrom, countAt = 17, 21, 57
+	odd := numbered(t, 1, 0)
+	binary.BigEndian.PutUint32(odd[countAt:], 0)
+	binary.BigEndian.PutUint32(odd[checksumAt:], crc32.Checksum(odd[checkedFrom:], castagnoli))
+	f := newFixture(t, 1)
+	f.follow(odd, numbered(t, 2, 0))
+	f.sync()
+	found := f.reopen(Config{DurableTo: 3})
+	wantEqual(t, "reported corruption", len(found.Damaged), 0)
+	wantEqual(t, "log end", f.LogEnd(), 3)
 }
 
 // Whatever is rebuilt from a corrupt segment accounts for the valid batches behind the corruption.
