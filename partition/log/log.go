@@ -135,7 +135,8 @@ func (c Config) validate() error {
 // Log is an open partition log. It is safe for concurrent use.
 //
 // A Log holds the segments, and orders the steps of each change. The other state belongs to parts
-// that alone change their fields, and that do not know the Log.
+// that alone change their fields, and that do not know the Log. An opener or a resumer fills them, and a
+// compactor rewrites segments through an interface.
 type Log struct {
 	files logFiles
 	// view is the current state of the segments. Only the holder of the writer lock replaces it.

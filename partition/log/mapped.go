@@ -15,7 +15,7 @@ import (
 // format v0 or v1. It is read through an upconvert.File, which converts the stored bytes to v2 batches.
 // Its position map, NNN.posmap, relates positions in the converted bytes to those in the stored ones.
 // The layout is the map's header, which has the base offset and both sizes. A map can be rebuilt from
-// the .log file, so one that is lost or corrupt costs only time.
+// the .log file, so one that is lost or corrupt costs only time (positionmaps.go).
 //
 // Invariants:
 //   - The segment's size, its indexes and all positions refer to the converted bytes.

@@ -19,7 +19,7 @@ import (
 // It takes no locks. rebuildProducers and loadAborted replace the log's state, so they need the writer lock unless
 // the log is being opened.
 //
-// Invariant: no corruption is passed silently. It is recorded as a skip (skipped.go), or returned.
+// Invariant: corruption that the headers reveal is recorded as a skip (skipped.go), or returned.
 type replayer struct {
 	files      logFiles
 	reader     *viewReader
@@ -58,7 +58,9 @@ func (rp *replayer) loadProducers(offset id.Offset) (s snapshot, from id.Offset,
 // rebuildProducers loads the newest usable snapshot and replays later batches. It durably removes
 // snapshots beyond the log end, which would look valid once the log regrows. from is the snapshot's
 // offset, and found lists the transactions aborted since. It records corruption in v, which no reader may have yet.
-func (rp *replayer) rebuildProducers(v *view, lastSeen func(pid int64) int64) (from id.Offset, found []aborted, err error) {
+func (rp *replayer) rebuildProducers(
+	v *view, lastSeen func(pid int64) int64,
+) (from id.Offset, found []aborted, err error) {
 	err = rp.files.removeSnapshotsAbove(v.end)
 	if err != nil {
 		return 0, nil, err
@@ -82,7 +84,8 @@ func (rp *replayer) rebuildProducers(v *view, lastSeen func(pid int64) int64) (f
 	return from, found, err
 }
 
-// replay applies the batches in [from, to) to ps and u, and returns what was aborted there.
+// replay applies the batches in [from, to) to ps and u, and returns what was aborted there. If one of them is
+// transactional, it also notes that in the log's producer state.
 func (rp *replayer) replay(
 	v *view, from, to id.Offset, ps producers, u *unstable, lastSeen func(pid int64) int64, skip skipFunc,
 ) (found []aborted, err error) {
