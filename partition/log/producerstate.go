@@ -39,8 +39,13 @@ func (ps *producerState) replace(byID producers, u *unstable) {
 	ps.unstable.become(u)
 }
 
-// noteTransactional sets transactional if seen is true.
-func (ps *producerState) noteTransactional(seen bool) { ps.transactional = ps.transactional || seen }
+// noteTransactional sets transactional if seen is true. It never writes false, because the plan of a repair
+// calls it without the writer lock.
+func (ps *producerState) noteTransactional(seen bool) {
+	if seen {
+		ps.transactional = true
+	}
+}
 
 func (ps *producerState) setIndexed(indexed bool) { ps.txnIndexed = indexed }
 
