@@ -54,8 +54,8 @@ type disturbance struct {
 	bound   time.Duration
 	latent  bool
 	moves   bool // it begins a reassignment
-	// latentForAcksOne is set when the syncs of all nodes hang. A leader then accepts acks=1 writes until one
-	// needs a sync, and keeps its partitions for three stall timeouts (docs/guide/disks.md).
+	// latentForAcksOne is set when the disks of all nodes hang. A leader then accepts acks=1 writes into the journal's
+	// write cache until one needs the disk, and keeps its partitions for three stall timeouts (docs/guide/disks.md).
 	latentForAcksOne bool
 }
 
@@ -71,7 +71,7 @@ func disturbanceOf(f *fault) disturbance {
 	d := disturbance{reaches: f.reaches, bound: f.kind.bound}
 	if f.ended.IsZero() {
 		d.latent = f.kind.latent
-		d.latentForAcksOne = f.Kind == "hung-syncs" && f.All
+		d.latentForAcksOne = f.kind.detection == byStall && f.All
 	}
 	return d
 }

@@ -12,12 +12,14 @@ func TestWriteEndsTheGraceUnlessTheFaultIsLatent(t *testing.T) {
 		all, acksOne, ended bool
 		want                exemption
 	}{
-		"all syncs hang, acks=1":   {kind: "hung-syncs", all: true, acksOne: true, want: latentFault},
-		"all syncs hang, acks=all": {kind: "hung-syncs", all: true},
-		"one node's syncs hang":    {kind: "hung-syncs", acksOne: true},
-		"all writes hang":          {kind: "hung-writes", all: true, acksOne: true},
-		"the syncs resume":         {kind: "hung-syncs", all: true, acksOne: true, ended: true},
-		"reads hang":               {kind: "hung-reads", want: latentFault},
+		"all syncs hang, acks=1":     {kind: "hung-syncs", all: true, acksOne: true, want: latentFault},
+		"all disks hang, acks=1":     {kind: "hung", all: true, acksOne: true, want: latentFault},
+		"all disks are full, acks=1": {kind: "full", all: true, acksOne: true},
+		"all syncs hang, acks=all":   {kind: "hung-syncs", all: true},
+		"one node's syncs hang":      {kind: "hung-syncs", acksOne: true},
+		"all writes hang":            {kind: "hung-writes", all: true, acksOne: true, want: latentFault},
+		"the syncs resume":           {kind: "hung-syncs", all: true, acksOne: true, ended: true},
+		"reads hang":                 {kind: "hung-reads", want: latentFault},
 	} {
 		f := &fault{kind: kinds[tc.kind], node: 1}
 		f.Kind, f.All = tc.kind, tc.all
