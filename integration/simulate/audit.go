@@ -115,8 +115,8 @@ func (r *run) acksOneExemption(p *probe, a ack) exemption {
 		return unreachableController
 	case r.monitor.wasFencedLate(a):
 		return fencedLate
-	case passedToAStoppedBroker(a, r.monitor.successions(p.partitionID), r.past):
-		return stoppedSuccessor
+	case passedToAFaultyBroker(a, r.monitor.successions(p.partitionID), r.past):
+		return faultySuccessor
 	}
 	return none
 }

@@ -30,7 +30,7 @@ const (
 	fencedByMistake
 	unreachableController
 	fencedLate
-	stoppedSuccessor
+	faultySuccessor
 	uncleanElection
 
 	mistakenForDead
@@ -77,7 +77,7 @@ var exemptions = [numExemptions]struct{ excuses, name, reason string }{
 	adapting: {outage, "failover",
 		"An event must be detected before leaders and ISRs change. This covers the partitions with a replica in its reach, and those that need the controller if it reaches a voter. It ends with the first write after the event, or at the bound of the event's kind, plus startupSyncs for a node that starts while its syncs are delayed. After the single fault of a dense history, the manual's figure applies too."},
 	latentFault: {outage, "failover from a latent fault",
-		"Some faults let writes pass before they cause an outage, so a write does not end the wait: dropped large packets, hung reads and, for acks=1, syncs that hang on all nodes."},
+		"Some faults let writes pass before they cause an outage, so a write does not end the wait: dropped large packets, hung reads and, for acks=1, disks that hang on all nodes."},
 
 	leaderFailed: {loss, "acks=1 at a failing leader",
 		"The leader acknowledged the record up to lossBefore before it failed, or up to lossAfter afterwards, while its fault was undetected. A freeze excuses only records that were sent before it, an isolation those within isolatedLease, and a fault that has ended those within aftermath."},
@@ -94,9 +94,9 @@ var exemptions = [numExemptions]struct{ excuses, name, reason string }{
 	unreachableController: {loss, "acks=1 at a leader that cannot reach a new controller",
 		"A cut link between two nodes gets one of them fenced once the other becomes the controller, as in Kafka. This covers only that broker, for lossAfter after the election."},
 	fencedLate: {loss, "acks=1 at a leader whose fence committed late",
-		"Without a quorum, a fence stays in the controller's log until after its cause has ended, as in Kafka. This covers only that broker, within isolatedLease of the commit."},
-	stoppedSuccessor: {loss, "acks=1 at a leader whose successor had failed",
-		"A reassignment or a preferred election chose a broker whose failure was not yet detected, as in Kafka. This covers only the former leader, within isolatedLease of that election."},
+		"Without a quorum, or with a slow one, a fence stays in the controller's log until after its cause has ended, as in Kafka. This covers only that broker, around the commit, for as long as that was delayed and at most isolatedLease."},
+	faultySuccessor: {loss, "acks=1 at a leader whose successor had failed",
+		"A reassignment or a preferred election chose a broker that had failed unnoticed or was about to, as in Kafka. This covers only what the former leader acknowledged during that failure, or up to lossBefore earlier."},
 	uncleanElection: {loss, "unclean elections",
 		"The partition had one in that episode, and no replica with all records was certain to work. " +
 			"As in Kafka, the replaced leader may acknowledge more records until it learns of the election. " +

@@ -21,7 +21,8 @@ func TestALateFenceExcusesOnlyLossesAroundItsCommit(t *testing.T) {
 		"just after the commit":        {7, 1, time.Minute, -time.Second, true},
 		"long before the commit":       {7, 1, time.Minute, 3 * time.Second, false},
 		"another broker":               {7, 2, time.Minute, time.Second, false},
-		"a prompt commit":              {7, 1, time.Second, time.Second, false},
+		"a prompt commit":              {7, 1, 10 * time.Millisecond, -50 * time.Millisecond, false},
+		"during a slow commit":         {7, 1, time.Second, 500 * time.Millisecond, true},
 		"a proposal for another epoch": {6, 1, time.Minute, time.Second, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -17,15 +17,16 @@ func (m *monitor) successions(p partitionID) []succession {
 	return m.elected[p].successions
 }
 
-// passedToAStoppedBroker reports whether, within isolatedLease of an acknowledgement, the partition passed from the
-// acknowledging broker to one that a fault had stopped. Only a direct successor fetches a leader's last records.
-func passedToAStoppedBroker(a ack, successions []succession, faults []*fault) bool {
+// passedToAFaultyBroker reports whether the partition passed from the acknowledging broker to one that had no time to
+// replicate the record: its fault began at most lossBefore after the record, and had not ended when it was elected.
+func passedToAFaultyBroker(a ack, successions []succession, faults []*fault) bool {
 	return slices.ContainsFunc(successions, func(s succession) bool {
-		stopsSuccessor := func(f *fault) bool {
-			stops := f.kind.leaves == stopped
-			return stops && f.affects(s.to) && f.overlaps(s.at, s.at)
+		impairsSuccessor := func(f *fault) bool {
+			mayNotWork := f.kind.leaves >= suspect && f.affects(s.to)
+			leftNoTime := f.began.Sub(a.at) <= lossBefore && f.overlaps(s.at, s.at.Add(lossBefore))
+			return mayNotWork && leftNoTime
 		}
-		followsRecord := s.from == a.broker && s.at.Sub(a.at).Abs() <= isolatedLease
-		return followsRecord && slices.ContainsFunc(faults, stopsSuccessor)
+		followsRecord := s.from == a.broker && a.at.Sub(s.at) <= isolatedLease // a leader learns of its successor late
+		return followsRecord && slices.ContainsFunc(faults, impairsSuccessor)
 	})
 }

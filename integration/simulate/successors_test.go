@@ -5,26 +5,27 @@ import (
 	"time"
 )
 
-// Node 1 acknowledges a record at second 100.
-func TestOnlyAStoppedSuccessorExcusesALoss(t *testing.T) {
+// Node 1 acknowledges a record at second 100, and node 2 becomes the leader.
+func TestOnlyAFaultySuccessorExcusesALoss(t *testing.T) {
 	for name, c := range map[string]struct {
-		kind           string
-		faulty, from   int
-		passed, healed int64
-		excused        bool
+		fault   *fault
+		from    int
+		passed  int64
+		excused bool
 	}{
-		"the successor's disk hangs": {"hung-syncs", 2, 1, 101, 110, true},
-		"the leader learns late":     {"hung-syncs", 2, 1, 99, 110, true},
-		"long after the record":      {"hung-syncs", 2, 1, 103, 110, false},
-		"long before the record":     {"hung-syncs", 2, 1, 97, 110, false},
-		"after the fault":            {"hung-syncs", 2, 1, 101, 100, false},
-		"a third node is faulty":     {"hung-syncs", 3, 1, 101, 110, false},
-		"another leader is replaced": {"hung-syncs", 2, 3, 101, 110, false},
-		"the successor is only slow": {"slow", 2, 1, 101, 110, false},
+		"the successor's disk hangs":     {during("hung-syncs", 2, 95, 110), 1, 101, true},
+		"its link drops records":         {during("mtu", 2, 95, 110), 1, 107, true},
+		"the leader learns late":         {during("hung-syncs", 2, 95, 110), 1, 99, true},
+		"it had time to copy the record": {during("hung-syncs", 2, 106, 110), 1, 107, false},
+		"it fails just afterwards":       {during("kill", 2, 104, 110), 1, 101, true},
+		"long before the record":         {during("hung-syncs", 2, 95, 110), 1, 97, false},
+		"after the fault":                {during("hung-syncs", 2, 95, 100), 1, 101, false},
+		"a third node is faulty":         {during("hung-syncs", 3, 95, 110), 1, 101, false},
+		"another leader is replaced":     {during("hung-syncs", 2, 95, 110), 3, 101, false},
+		"the successor is only slow":     {during("slow", 2, 95, 110), 1, 101, false},
 	} {
 		changes := []succession{{at: time.Unix(c.passed, 0), from: c.from, to: 2}}
-		faults := []*fault{during(c.kind, c.faulty, 50, c.healed)}
-		if got := passedToAStoppedBroker(ack{broker: 1, at: time.Unix(100, 0)}, changes, faults); got != c.excused {
+		if got := passedToAFaultyBroker(ack{broker: 1, at: time.Unix(100, 0)}, changes, []*fault{c.fault}); got != c.excused {
 			t.Errorf("%s: %v", name, got)
 		}
 	}
