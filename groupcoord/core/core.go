@@ -14,6 +14,7 @@ package core
 
 import (
 	"cmp"
+	"math"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -24,7 +25,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// RequestID names one request at the coordinator: the driver numbers them, below ownIDs.
+// RequestID identifies a request or a proposal within one term. The driver assigns the IDs of client
+// requests, below ownIDs. Turn.NewID assigns those above it.
 type RequestID uint64
 
 // ownIDs starts the ID range of the coordinator's own proposals.
@@ -37,14 +39,14 @@ type Request struct {
 	Repeat bool
 	// Waited is the time already spent at earlier coordinators or waiting for one.
 	Waited time.Duration
-	// Command is what the client wants, in the form of the command that grants it. The coordinator may propose it as it is,
-	// propose another, hold it, or refuse.
+	// Command is a ZooKeeper client's request, as the command that would grant it. The coordinator
+	// may propose it unchanged, propose another command, park the request, or reject it.
 	Command *statepb.Command
 	// Kafka is a request of the group protocols.
 	Kafka *KafkaRequest
 }
 
-// KafkaRequest is a request of Kafka's group protocols and who sent it.
+// KafkaRequest is a request of Kafka's group protocols with the identity of its client.
 type KafkaRequest struct {
 	Body       kmsg.Request
 	ClientID   string
@@ -54,7 +56,8 @@ type KafkaRequest struct {
 	Nonce string
 }
 
-// Action is one thing for the driver to do. A request without a Reply or Answer stays parked.
+// Action is an effect for the driver to execute. A request stays parked until an action has its ID
+// and a Reply or an Answer.
 type Action struct {
 	Request RequestID
 	Propose *statepb.Command // propose it in this term; Settled follows
@@ -79,10 +82,10 @@ type Note struct {
 }
 
 // NewNote returns a Note.
-func NewNote(message string, args ...any) *Note { return &Note{message, args} }
+func NewNote(message string, args ...any) *Note { return &Note{Message: message, Args: args} }
 
 // Coordinator is the group state machine for one Raft term. The driver calls it from one goroutine.
-// Neither now nor the view ever goes back.
+// Neither now nor the view's index ever decreases.
 //
 //	Request   a new request: Propose, Reply, or nothing (parked)
 //	Settled   the result of a proposal; STALE_TERM also if the outcome is unknown
@@ -107,8 +110,9 @@ type Config struct {
 	MinSession   time.Duration // group.min.session.timeout.ms; default 6 s
 	MaxSession   time.Duration // group.max.session.timeout.ms; default 30 min
 	MaxSize      int           // group.max.size; default no limit
-	Sees         Sight
-	Reads        Sight // like Sees, for the topics that a client may consume
+
+	Sees  Sight // the topics that a client may describe
+	Reads Sight // the topics that a client may consume
 
 	// Consumer groups (KIP-848).
 	ConsumerHeartbeat time.Duration // group.consumer.heartbeat.interval.ms; default 1 s (Kafka: 5 s), to spread changes quickly
@@ -164,18 +168,21 @@ func (s Sight) Of(v *state.View, who acl.Client) func(topic string) bool {
 	return s(v, who)
 }
 
-// WithDefaults fills in what is not set.
+// noLimit is Kafka's default for the maximum size of a group.
+const noLimit = math.MaxInt32
+
+// WithDefaults returns c with the default in place of each zero value.
 func (c Config) WithDefaults() Config {
 	c.InitialDelay = cmp.Or(c.InitialDelay, time.Second)
 	c.MinSession = cmp.Or(c.MinSession, 6*time.Second)
 	c.MaxSession = cmp.Or(c.MaxSession, 30*time.Minute)
-	c.MaxSize = cmp.Or(c.MaxSize, 1<<31-1)
+	c.MaxSize = cmp.Or(c.MaxSize, noLimit)
 	c.ConsumerHeartbeat = cmp.Or(c.ConsumerHeartbeat, time.Second)
 	c.ConsumerSession = cmp.Or(c.ConsumerSession, 45*time.Second)
-	c.ConsumerMaxSize = cmp.Or(c.ConsumerMaxSize, 1<<31-1)
+	c.ConsumerMaxSize = cmp.Or(c.ConsumerMaxSize, noLimit)
 	c.StreamsHeartbeat = cmp.Or(c.StreamsHeartbeat, time.Second)
 	c.StreamsSession = cmp.Or(c.StreamsSession, 45*time.Second)
-	c.StreamsMaxSize = cmp.Or(c.StreamsMaxSize, 1<<31-1)
+	c.StreamsMaxSize = cmp.Or(c.StreamsMaxSize, noLimit)
 	c.ShareHeartbeat = cmp.Or(c.ShareHeartbeat, time.Second)
 	c.ShareSession = cmp.Or(c.ShareSession, 45*time.Second)
 	c.ShareMaxSize = cmp.Or(c.ShareMaxSize, 200)
@@ -185,7 +192,8 @@ func (c Config) WithDefaults() Config {
 	return c
 }
 
-// Migration is group.consumer.migration.policy: which way a group may change its kind while it has members.
+// Migration is group.consumer.migration.policy: the directions in which a group with members may
+// be converted between the classic and the consumer protocol.
 type Migration uint8
 
 // The policies of Kafka.
@@ -196,8 +204,10 @@ const (
 	MigrateNone                  // disabled
 )
 
-// Upgrades reports whether classic groups may become consumer groups. Downgrades is the reverse.
-func (m Migration) Upgrades() bool   { return m == MigrateBoth || m == MigrateUp }
+// Upgrades reports whether classic groups may become consumer groups.
+func (m Migration) Upgrades() bool { return m == MigrateBoth || m == MigrateUp }
+
+// Downgrades reports whether consumer groups may become classic groups.
 func (m Migration) Downgrades() bool { return m == MigrateBoth || m == MigrateDown }
 
 // Fetcher is a client connection that fetches a partition, or did, as the brokers report it.
@@ -215,12 +225,20 @@ type Fetcher struct {
 	End    id.Offset
 }
 
-// Is reports whether it is the same connection.
+// Is reports whether x is the same connection. Connection numbers are unique only within one broker
+// epoch.
 func (f Fetcher) Is(x Fetcher) bool {
-	return f.Broker == x.Broker && f.Epoch == x.Epoch && f.Conn == x.Conn
+	sameBrokerEpoch := f.Broker == x.Broker && f.Epoch == x.Epoch
+	return sameBrokerEpoch && f.Conn == x.Conn
 }
 
 // From returns the fence entry for this connection and a partition.
 func (f Fetcher) From(tp id.TopicPartition) *statepb.FencedFetch {
-	return &statepb.FencedFetch{Broker: int32(f.Broker), Epoch: uint64(f.Epoch), Conn: f.Conn, Topic: tp.Topic, Partition: tp.Partition}
+	return &statepb.FencedFetch{
+		Broker:    int32(f.Broker),
+		Epoch:     uint64(f.Epoch),
+		Conn:      f.Conn,
+		Topic:     tp.Topic,
+		Partition: tp.Partition,
+	}
 }
