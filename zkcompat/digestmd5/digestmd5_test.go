@@ -55,6 +55,15 @@ func TestAlteredResponsesAreRejected(t *testing.T) {
 	}
 }
 
+func TestMalformedResponseIsReportedAsSuch(t *testing.T) {
+	for _, suffix := range []string{",flag", `,other="unterminated`, ",nc=00000001"} {
+		_, proof, err := Verify([]byte(toAlice+suffix), nonceOf(toAlice), withPassword("in wonderland"))
+		if err == nil || !strings.HasPrefix(err.Error(), "malformed") || proof != nil {
+			t.Errorf("%s: %s %v", suffix, proof, err)
+		}
+	}
+}
+
 // Errors go to the log, and a client of another mechanism sends its password.
 func TestErrorsRepeatNoPassword(t *testing.T) {
 	for _, r := range []string{"\x00alice\x00secret", "\x00alice\x00secret=\"1"} {
@@ -72,4 +81,22 @@ func FuzzVerify(f *testing.F) {
 			t.Errorf("%q was accepted", response)
 		}
 	})
+}
+
+// A map lookup gives an unknown user the empty password, for which anyone can compute the response.
+func TestUnknownUserIsRejectedDespiteAMatchingResponse(t *testing.T) {
+	unknown := func(string) (string, bool) { return "in wonderland", false }
+	_, proof, err := Verify([]byte(toAlice), nonceOf(toAlice), unknown)
+	if !errors.Is(err, ErrPassword) || proof != nil {
+		t.Errorf("%s %v", proof, err)
+	}
+}
+
+// RFC 2831 makes qop and authzid optional, and hashes a password as ISO 8859-1 up to U+00FF.
+func TestMinimalResponse(t *testing.T) {
+	const response = `username="ann",realm="zk-sasl-md5",nonce="n",nc=00000001,cnonce="c",digest-uri="zookeeper/zk-sasl-md5",response=d175655ee166b413658e59312206681d`
+	user, _, err := Verify([]byte(response), "n", withPassword("ÿ"))
+	if user != "ann" || err != nil {
+		t.Errorf("%q %v", user, err)
+	}
 }
