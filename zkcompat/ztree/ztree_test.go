@@ -26,9 +26,12 @@ type machine struct {
 
 const wall = 1700000000000
 
-func newMachine(t testing.TB) *machine {
+func newMachine(t testing.TB) *machine { return machineAt(t, state.MaxLevel) }
+
+// machineAt returns a cluster of three brokers at a feature level.
+func machineAt(t testing.TB, level uint32) *machine {
 	m := &machine{t: t, s: state.New()}
-	m.must(&statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: "abcdefghijklmnopqrstuv", Level: state.MaxLevel}}})
+	m.must(&statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: "abcdefghijklmnopqrstuv", Level: level}}})
 	for b := int32(1); b <= 3; b++ {
 		m.must(&statepb.Command{Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{
 			DirectoryId: fmt.Sprint("d", b), Nonce: "n", WantedId: b, MinLevel: 1, MaxLevel: state.MaxLevel,
