@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
@@ -75,6 +76,49 @@ func TestPermissionsAtTheEdgesOfKafkasPaths(t *testing.T) {
 	} {
 		if got := v.May(askerWith(c.granted), c.want, c.path); got != c.allowed {
 			t.Errorf("%v %q with %v: allowed %t", c.want, c.path, c.granted, got)
+		}
+	}
+}
+
+// The znode's own ACL applies beside Kafka's, except that the root's does not restrict Kafka's directories.
+func TestWhichZnodeACLGovernsAnAccess(t *testing.T) {
+	m := newMachine(t)
+	onlyAnn := []ztree.ACL{{Perms: 31, Scheme: "sasl", ID: "ann"}}
+	for _, path := range []string{"/", "/admin"} {
+		m.want(statepb.Code_OK, ztree.Write{Op: ztree.OpSetACL, Path: path, ACL: onlyAnn, Version: -1})
+	}
+	bob := &ztree.Asker{Means: func(ztree.ACL) bool { return false }}
+	for _, c := range []struct {
+		want    ztree.Access
+		path    string
+		allowed bool
+	}{
+		{ztree.Read, "/", true},
+		{ztree.SetACL, "/", false},
+		{ztree.Create, "/application", false},
+		{ztree.Create, "/consumers", true},
+		{ztree.List, "/admin", true},
+		{ztree.Read, "/admin", false},
+		{ztree.Create, "/admin/request", false},
+	} {
+		if got := m.view().May(bob, c.want, c.path); got != c.allowed {
+			t.Errorf("%v %s: allowed %t", c.want, c.path, got)
+		}
+	}
+	for path, rechecked := range map[string]bool{"/": true, "/application": true, "/admin": false} {
+		if got := m.view().Judged(ztree.SetACL, path) != nil; got != rechecked {
+			t.Errorf("the ACL of %s is checked again when the write is applied: %t", path, got)
+		}
+	}
+}
+
+// OffsetFetch needs Describe on the group and the topic, and OffsetCommit needs Read.
+func TestDescribingAGroupPermitsNoOffsetCommit(t *testing.T) {
+	v := newMachine(t).view()
+	describer := askerWith(acl.Need{Operation: acl.Describe, Type: acl.Group, Name: "g"}, acl.Need{Operation: acl.Describe, Type: acl.Topic, Name: "t"})
+	for want, allowed := range map[ztree.Access]bool{ztree.Read: true, ztree.SetData: false, ztree.Create: false, ztree.Delete: false} {
+		if v.May(describer, want, "/consumers/g/offsets/t/0") != allowed {
+			t.Errorf("%v: allowed %t", want, !allowed)
 		}
 	}
 }

@@ -145,6 +145,7 @@ func TestPathsThatAMemberSeesThroughItsGeneration(t *testing.T) {
 		m.join("b", jvmConsumer)
 		zxid := m.publish(&pb.PublishGeneration{Members: []string{"a", "b"}, Topics: []string{"t"}, AllTopics: allTopics})
 		for path, want := range map[string]bool{
+			"/consumers/%zz/ids":     false,
 			memberList:               true,
 			memberList + "/b":        true,
 			memberList + "/a":        false,
@@ -234,6 +235,7 @@ func TestMemberSeesTopicsAsPublished(t *testing.T) {
 	m.wantData(a.Observer, topicT, onePartition)
 	m.wantChildren(a.Observer, topicT, "partitions")
 	m.wantChildren(a.Observer, topicT+"/partitions", "0")
+	m.wantData(a.Observer, topicT+"/partitions", "")
 	for _, topic := range []string{"deleted", "recreated", "new"} {
 		m.wantData(a.Observer, "/brokers/topics/"+topic, absent)
 	}
@@ -263,6 +265,16 @@ func TestInterimGenerationOmitsPartitionsOfKafkaMembers(t *testing.T) {
 	m.publish(ofTopicT("a"))
 	wantOmits(false)
 	m.wantData(a.Observer, topicT, twoPartitions)
+}
+
+func TestTopicOfAGenerationKeepsItsStat(t *testing.T) {
+	m := withTopic(t)
+	a := m.join("a", jvmConsumer)
+	m.want(pb.Code_OK, update(topicT, twoPartitions))
+	m.publish(ofTopicT("a"))
+	if shown, live := m.stat(a.Observer, topicT), m.stat(ztree.Observer{}, topicT); shown != live {
+		t.Errorf("the member sees %+v, and others %+v", shown, live)
+	}
 }
 
 func TestOnlyUnpublishedConsumersOfAMixedGroupAwaitAGeneration(t *testing.T) {

@@ -82,6 +82,12 @@ func TestOffsetsTopicIsReadOnlyAndAppearsWithItsLevel(t *testing.T) {
 			m.want(pb.Code_NO_AUTH, creation(path, onePartition))
 		}
 		m.want(pb.Code_NO_AUTH, update(path, twoPartitions))
+		m.must(&pb.Command{Body: &pb.Command_CreatePartitions{CreatePartitions: &pb.CreatePartitions{
+			Name: state.OffsetsTopic, From: 1, Assignments: []*pb.Assignment{{Replicas: []int32{1}}},
+		}}})
+		if (len(m.events()) > 0) != visible {
+			t.Errorf("level %d: its growth fires %v", level, m.events())
+		}
 	}
 }
 
@@ -96,6 +102,19 @@ func TestWritesNearManagedZnodes(t *testing.T) {
 		want  pb.Code
 	}{
 		{creation("/admin/delete_topics/t/child", ""), pb.Code_NO_NODE},
+		{update("/admin/delete_topics/t", ""), pb.Code_NO_NODE},
+		{ztree.Write{Op: ztree.OpDelete, Path: "/admin/delete_topics/t", Version: -1}, pb.Code_NO_NODE},
+		{update("/admin/preferred_replica_election", "{}"), pb.Code_NO_NODE},
+		{sequential("/admin/preferred_replica_election"), pb.Code_OK},
+		{sequential("/admin/delete_topics/t"), pb.Code_INVALID},
+		{creation("/brokers/topics/u", `{"partitions":{}}`), pb.Code_INVALID},
+		{ztree.Write{Op: ztree.OpSetACL, Path: "/config/topics/t", Version: -1}, pb.Code_NO_AUTH},
+		{creation("/config/clients/c", `{"version":1,"config":{"ssl.key.password":"x"}}`), pb.Code_OK},
+		{update("/config/clients/c", ""), pb.Code_INVALID},
+		{ztree.Write{Op: ztree.OpCheck, Path: "/config/ips", Version: 9}, pb.Code_BAD_VERSION},
+		{update("/config/ips/192.0.2.2", noSettings), pb.Code_NO_NODE},
+		{update("/config/ips/host", noSettings), pb.Code_NO_NODE},
+		{creation("/config/ips/invalid IP", noSettings), pb.Code_INVALID},
 		{creation("/config/other/a/b", ""), pb.Code_OK},
 		{creation("/config/topics/t/child", ""), pb.Code_NO_AUTH},
 		{update("/config/topics/t/child", ""), pb.Code_NO_NODE},
@@ -116,6 +135,9 @@ func TestWritesNearManagedZnodes(t *testing.T) {
 	// An adopted tree has a stored /config/ips, whose ACL can be changed.
 	m.must(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/config/ips"}}})
 	m.want(pb.Code_OK, setACL)
+	if n, _ := m.view().Node("/config/ips", tool); !slices.Equal(n.ACL, setACL.ACL) {
+		t.Errorf("its ACL is %v", n.ACL)
+	}
 	m.want(pb.Code_NO_AUTH, update("/config/ips", ""))
 }
 
@@ -129,6 +151,20 @@ func TestSequentialZnodesAreNeitherClaimsNorJoins(t *testing.T) {
 		plan := v.Plan(w, nil)
 		if plan.Coordinator || plan.Command.GetCreateZnode() == nil {
 			t.Errorf("%+v: %+v", w, plan)
+		}
+	}
+}
+
+// An ephemeral one stays a claim, because the sides may be joined before it is applied.
+func TestPersistentOwnerOfASeparateGroupIsAPlainZnode(t *testing.T) {
+	m := newMachine(t)
+	m.must(&pb.Command{Body: &pb.Command_SetConfig{SetConfig: &pb.SetConfig{
+		Type: state.GroupConfigs, Name: "g", Entries: []*pb.ConfigEntry{{Name: "legacy.sides", Value: "separate"}},
+	}}})
+	for _, ephemeral := range []bool{true, false} {
+		plan := m.view().Plan(ztree.Write{Op: ztree.OpCreate, Path: "/consumers/g/owners/t/0", Ephemeral: ephemeral}, nil)
+		if isClaim := plan.Command.GetClaimOwner() != nil; isClaim != ephemeral {
+			t.Errorf("ephemeral %t: %v", ephemeral, plan.Command)
 		}
 	}
 }
@@ -148,6 +184,46 @@ func TestTopicListsOnlyTheReplicasInMotion(t *testing.T) {
 	m.create(reassignPath, move("1,2,3"))
 	m.wantData(tool, topicT, `{"version":1,"partitions":{"0":[1,2,3],"1":[1]},"adding_replicas":{"0":[3]},"removing_replicas":{}}`)
 	m.want(pb.Code_NO_AUTH, creation(reassignPath+"/child", ""))
+	m.want(pb.Code_NO_NODE, update(reassignPath+"/child", ""))
+}
+
+func TestReassignmentZnodeListsEveryMove(t *testing.T) {
+	const moves = `{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[3]},{"topic":"t","partition":1,"replicas":[2]}]}`
+	m := withTopic(t)
+	m.want(pb.Code_OK, update(topicT, twoPartitions))
+	if plan := m.view().Plan(creation(reassignPath, move("1,2")), nil); plan.Command != nil || plan.Code != pb.Code_OK {
+		t.Errorf("a move to the current replicas: %+v", plan)
+	}
+	m.create(reassignPath, moves)
+	m.wantData(tool, reassignPath, moves)
+
+	// Only setData adds moves.
+	plan := m.view().Plan(ztree.Write{Op: ztree.OpSetACL, Path: reassignPath, Version: -1}, nil)
+	if plan.Command.GetSetAcl() == nil {
+		t.Errorf("%+v", plan)
+	}
+}
+
+func TestCurrentLeaderIsNotElectedAgain(t *testing.T) {
+	plan := withTopic(t).view().Plan(creation("/admin/preferred_replica_election", move("")), nil)
+	if plan.Command != nil || plan.Code != pb.Code_OK {
+		t.Errorf("%+v", plan)
+	}
+}
+
+// The document is that of Kafka's ProducerIdManager.
+func TestProducerIDBlockEndsBeforeTheNextID(t *testing.T) {
+	m := newMachine(t)
+	m.must(&pb.Command{Body: &pb.Command_AllocateProducerIds{AllocateProducerIds: &pb.AllocateProducerIds{Broker: 1, Count: 1000}}})
+	m.wantData(tool, "/latest_producer_id_block", `{"version":1,"broker":2,"block_start":"0","block_end":"999"}`)
+}
+
+func TestLookalikesOfRenderedZnodesAreAbsent(t *testing.T) {
+	m := withTopic(t)
+	m.commit("t", 0, 5)
+	for _, path := range []string{topicT + "//0", topicT + "/partitions-0", topicT + "/partitions/x", "/consumers/g/owners/t/0"} {
+		m.wantData(tool, path, absent)
+	}
 }
 
 func TestHiddenBrokerHasNoZnode(t *testing.T) {
