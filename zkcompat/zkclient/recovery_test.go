@@ -83,10 +83,9 @@ type txn struct {
 	body    []byte
 }
 
-const (
-	opCreateSession jute.Op = -10
-	logTime                 = 1000
-)
+const opCreateSession jute.Op = -10
+
+const logTime = 1000
 
 func logEntry(entry []byte) []byte {
 	return append(encode(int64(adler32.Checksum(entry)), entry), 'B')
