@@ -206,6 +206,21 @@ func TestReadOnlySessionNeedsNoLeader(t *testing.T) {
 	})
 }
 
+func TestRegularSessionIsDisconnectedInReadOnlyMode(t *testing.T) {
+	alone := func(c *zkcompat.Config) {
+		c.ReadOnly = true
+		c.Alone = true
+	}
+	onVirtualNode(t, nodeOptions{server: alone}, func(_ *testing.T, n *virtualNode) {
+		resumption := readOnlySession
+		resumption.SessionID = 1
+		c := n.dial()
+		c.write(resumption.Append(nil))
+		c.send(jute.OpExists, pathWatch("/"))
+		c.wantConnectionLoss()
+	})
+}
+
 func TestPipelinedWritesOfAReadOnlySessionAreRejected(t *testing.T) {
 	slowReads := func(c *zkcompat.Config) {
 		c.ReadOnly = true

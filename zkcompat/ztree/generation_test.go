@@ -272,6 +272,7 @@ func TestTopicOfAGenerationKeepsItsStat(t *testing.T) {
 	a := m.join("a", jvmConsumer)
 	m.want(pb.Code_OK, update(topicT, twoPartitions))
 	m.publish(ofTopicT("a"))
+	m.create(reassignPath, move("1,3")) // a change of replicas needs no generation
 	if shown, live := m.stat(a.Observer, topicT), m.stat(ztree.Observer{}, topicT); shown != live {
 		t.Errorf("the member sees %+v, and others %+v", shown, live)
 	}
