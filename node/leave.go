@@ -7,6 +7,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/node/internal/health"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -113,4 +114,10 @@ func (n *node) leave() {
 	if err := n.reporter.Leave(ctx); err != nil {
 		n.log.Info("failed to report the shutdown to the controller; it will detect that this broker is down", "error", err)
 	}
+}
+
+// withdrawIfOverdue ends this node's Raft requests if the rest of its shutdown outlasts the stall timeout. The disk
+// watchdog has stopped by then, and the heartbeats of a leader with a hung disk would prevent every election.
+func (n *node) withdrawIfOverdue() *time.Timer {
+	return time.AfterFunc(health.StallTimeout(n.cfg), func() { n.raft.Withdraw(true) })
 }

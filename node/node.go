@@ -264,6 +264,8 @@ func (n *node) work(ctx context.Context, manager *lifecycle.Systemd) error {
 		n.handOver(work)
 		stop(nil)
 	}
+	overdue := n.withdrawIfOverdue()
+	defer overdue.Stop()
 	wg.Wait()
 	select {
 	case <-n.parts.Silent(): // leaders wait for this follower until it has left

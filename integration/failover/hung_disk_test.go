@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -63,6 +64,38 @@ func TestControllerWithHungDiskWithdrawsAndReturns(t *testing.T) {
 		testtool.Eventually(t, time.Minute, func() error {
 			_, err := transactional.Broker(int(hung.ID)).Request(t.Context(), kmsg.NewPtrApiVersionsRequest())
 			return err
+		})
+	})
+}
+
+// The shutdown waits for the disk. Raft's heartbeats need none, so without a withdrawal nobody would be elected.
+func TestControllerWithHungDiskWithdrawsDuringItsShutdown(t *testing.T) {
+	harness.Run(t, func(t *testing.T) {
+		c := harness.Start(t, harness.Options{Nodes: 3, Struck: true})
+		// Without partitions to transfer, the shutdown ends its tasks before the stall timeout.
+		hung := c.Node(harness.Controller(t, c.Brokers()))
+		elections := func() (won int) {
+			for _, n := range c.Nodes {
+				won += n.Logged("controller starts")
+			}
+			return won
+		}
+		before := elections()
+		hung.Strike("disk=hung-syncs")
+		var waiting sync.WaitGroup
+		defer waiting.Wait()
+		defer hung.Strike("")
+		other := harness.Client(t, []string{c.Node(hung.ID%3 + 1).Kafka})
+		waiting.Go(func() { // its entry blocks Raft's main loop, and with it a transfer of the leadership
+			_, _ = kmsg.NewPtrInitProducerIDRequest().RequestWith(t.Context(), other)
+		})
+		time.Sleep(time.Second)
+		waiting.Go(hung.Stop)
+		testtool.Eventually(t, 30*time.Second, func() error {
+			if elections() == before {
+				return fmt.Errorf("the controller was not replaced:\n%s", hung.Log(5))
+			}
+			return nil
 		})
 	})
 }
