@@ -55,7 +55,15 @@ func (m *monitor) noteFenceProposal(node int, line []byte) {
 	defer m.mu.Unlock()
 	proposal := fenceProposal{controller: node, broker: broker, at: time.Now(), reason: string(match[3])}
 	m.fenceProposals[epoch] = proposal
-	go m.run.checkFenceProposal(proposal, m.registered[epoch])
+	if !m.wasDeposedLocked(node) {
+		go m.run.checkFenceProposal(proposal, m.registered[epoch])
+	}
+}
+
+// wasDeposedLocked reports whether another node has won the latest election. The node may not know that yet, but
+// it can commit nothing.
+func (m *monitor) wasDeposedLocked(node int) bool {
+	return len(m.elections) > 0 && m.lastControllerLocked() != node
 }
 
 // noteFenceLocked records a fence that has just committed if it mistakes a running broker for dead. It

@@ -106,10 +106,14 @@ func (m *monitor) logged(node int, line []byte) {
 	if other, won := m.winners[term]; won {
 		m.run.violate("election safety", "nodes %d and %d both won the Raft term %d", other, node, term)
 	}
-	if len(m.elections) > 0 {
+	m.winners[term] = node
+	if n := len(m.elections); n > 0 {
+		isSuperseded := term < m.elections[n-1].term // its votes were on their way during a later election
+		if isSuperseded {
+			return
+		}
 		go m.run.checkElection(m.lastControllerLocked())
 	}
-	m.winners[term] = node
 	m.elections = append(m.elections, election{term, time.Now(), node})
 	m.run.triggers.fire(raftElection, node, healthyVoter)
 }

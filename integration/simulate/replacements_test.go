@@ -122,3 +122,15 @@ func TestWhenElectionsAndFencesAreNotChecked(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyTheWinnerOfTheHighestTermIsTheController(t *testing.T) {
+	m := newMonitor(&run{})
+	if m.wasDeposedLocked(1) {
+		t.Error("a node was deposed before any election")
+	}
+	m.elections = []election{{term: 4, winner: 1}}
+	m.logged(3, []byte(`msg="election won" term=3`))
+	if m.wasDeposedLocked(1) || !m.wasDeposedLocked(3) {
+		t.Errorf("the elections are %v", m.elections)
+	}
+}
