@@ -96,7 +96,7 @@ var exemptions = [numExemptions]struct{ excuses, name, reason string }{
 	fencedLate: {loss, "acks=1 at a leader whose fence committed late",
 		"Without a quorum, or with a slow one, a fence stays in the controller's log until after its cause has ended, as in Kafka. This covers only that broker, around the commit, for as long as that was delayed and at most isolatedLease."},
 	faultySuccessor: {loss, "acks=1 at a leader whose successor had failed",
-		"A reassignment or a preferred election chose a broker that had failed unnoticed or was about to, as in Kafka. This covers only what the former leader acknowledged during that failure, or up to lossBefore earlier."},
+		"A reassignment or a preferred election chose a broker that had failed unnoticed or was about to, as in Kafka. This covers only what other leaders acknowledged during that failure, or up to lossBefore earlier."},
 	uncleanElection: {loss, "unclean elections",
 		"The partition had one in that episode, and no replica with all records was certain to work. " +
 			"As in Kafka, the replaced leader may acknowledge more records until it learns of the election. " +

@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// succession is a change of a partition's leader. Either side may be id.NoBroker.
+// succession is a change of a partition's leader.
 type succession struct {
-	at       time.Time
-	from, to int
+	at time.Time
+	to int // may be id.NoBroker
 }
 
 func (m *monitor) successions(p partitionID) []succession {
@@ -17,8 +17,8 @@ func (m *monitor) successions(p partitionID) []succession {
 	return m.elected[p].successions
 }
 
-// passedToAFaultyBroker reports whether the partition passed from the acknowledging broker to one that had no time to
-// replicate the record: its fault began at most lossBefore after the record, and had not ended when it was elected.
+// passedToAFaultyBroker reports whether the partition passed to another broker that had no time to
+// replicate a record: its fault began at most lossBefore after the record, and had not ended when it was elected.
 func passedToAFaultyBroker(a ack, successions []succession, faults []*fault) bool {
 	return slices.ContainsFunc(successions, func(s succession) bool {
 		impairsSuccessor := func(f *fault) bool {
@@ -26,7 +26,7 @@ func passedToAFaultyBroker(a ack, successions []succession, faults []*fault) boo
 			leftNoTime := f.began.Sub(a.at) <= lossBefore && f.overlaps(s.at, s.at.Add(lossBefore))
 			return mayNotWork && leftNoTime
 		}
-		followsRecord := s.from == a.broker && a.at.Sub(s.at) <= isolatedLease // a leader learns of its successor late
+		followsRecord := s.to != a.broker && a.at.Sub(s.at) <= isolatedLease // a leader learns of its successor late
 		return followsRecord && slices.ContainsFunc(faults, impairsSuccessor)
 	})
 }

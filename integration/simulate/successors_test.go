@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// Node 1 acknowledges a record at second 100, and node 2 becomes the leader.
+// A node acknowledges a record at second 100, and node 2 becomes the leader.
 func TestOnlyAFaultySuccessorExcusesALoss(t *testing.T) {
 	for name, c := range map[string]struct {
 		fault   *fault
-		from    int
+		leader  int
 		passed  int64
 		excused bool
 	}{
@@ -21,11 +21,11 @@ func TestOnlyAFaultySuccessorExcusesALoss(t *testing.T) {
 		"long before the record":         {during("hung-syncs", 2, 95, 110), 1, 97, false},
 		"after the fault":                {during("hung-syncs", 2, 95, 100), 1, 101, false},
 		"a third node is faulty":         {during("hung-syncs", 3, 95, 110), 1, 101, false},
-		"another leader is replaced":     {during("hung-syncs", 2, 95, 110), 3, 101, false},
+		"it has the record itself":       {during("hung-syncs", 2, 95, 110), 2, 101, false},
 		"the successor is only slow":     {during("slow", 2, 95, 110), 1, 101, false},
 	} {
-		changes := []succession{{at: time.Unix(c.passed, 0), from: c.from, to: 2}}
-		if got := passedToAFaultyBroker(ack{broker: 1, at: time.Unix(100, 0)}, changes, []*fault{c.fault}); got != c.excused {
+		changes := []succession{{at: time.Unix(c.passed, 0), to: 2}}
+		if got := passedToAFaultyBroker(ack{broker: c.leader, at: time.Unix(100, 0)}, changes, []*fault{c.fault}); got != c.excused {
 			t.Errorf("%s: %v", name, got)
 		}
 	}

@@ -30,7 +30,7 @@ func (m *monitor) noteElectionLocked(p partitionID, old, row *state.Partition) {
 		e.last = old.Leader
 	}
 	if old.Leader != row.Leader {
-		e.successions = append(e.successions, succession{time.Now(), int(old.Leader), int(row.Leader)})
+		e.successions = append(e.successions, succession{time.Now(), int(row.Leader)})
 	}
 	if row.Unclean {
 		e.unclean = append(e.unclean, time.Now())
