@@ -47,6 +47,7 @@ type Cluster struct {
 	measured []process
 	nodes    []*harness.Node // nil for OldKafka and ZooKeeper
 	old      *oldBrokers     // nil unless the system is OldKafka
+	links    harness.Links   // nil unless the system is Proxied
 }
 
 type process interface {
@@ -73,6 +74,14 @@ func (c *Cluster) PIDs() (pids []int) {
 		pids = append(pids, p.Pid())
 	}
 	return pids
+}
+
+// CreateTopic creates a topic with a replica on every node, and waits until all are in sync.
+func (c *Cluster) CreateTopic(name string, partitions int32) error {
+	return c.scope.run(func() {
+		harness.CreateTopic(c.scope, c.Brokers, name, partitions, Nodes, nil)
+		harness.AwaitInSync(c.scope, c.Brokers, name)
+	})
 }
 
 // Close kills the nodes and deletes their data. If a node panicked, or failed to start or stop, it

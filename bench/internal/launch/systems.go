@@ -22,10 +22,15 @@ type Barnabas struct {
 	TLS       bool   // for Kafka clients
 	Settings  Settings
 	LogDirs   []string // one for each node; nil for temporary ones
+	Proxied   bool     // enables Cluster.SetRoundTrip
 }
 
 func (b Barnabas) start(c *Cluster) {
-	h := harness.Prepare(c.scope, harness.Options{Nodes: Nodes, Binary: b.Binary, FirstPort: b.FirstPort})
+	h := harness.Prepare(c.scope, harness.Options{Nodes: Nodes, Binary: b.Binary, FirstPort: b.FirstPort, Proxied: b.Proxied})
+	if b.Proxied {
+		c.links = h.Links
+		advertiseDirectly(h.Nodes)
+	}
 	if b.TLS {
 		stores := c.secure()
 		for _, n := range h.Nodes {
@@ -90,6 +95,7 @@ func (k Kafka) start(c *Cluster) {
 type OldKafka struct {
 	Settings Settings // of the brokers
 	LogDirs  []string // one for each broker; nil for temporary ones
+	Proxied  bool     // enables Cluster.SetRoundTrip
 }
 
 func (k OldKafka) start(c *Cluster) {
@@ -102,7 +108,7 @@ func (k OldKafka) start(c *Cluster) {
 		}
 		return lines(settings)
 	}
-	r := ZooKeeper{}.startEnsemble(c, reference.Layout{Release: "1.1.1", Brokers: Nodes, ZooKeepers: 1, Properties: properties})
+	r := ZooKeeper{Proxied: k.Proxied}.startEnsemble(c, reference.Layout{Release: "1.1.1", Brokers: Nodes, ZooKeepers: 1, Properties: properties})
 	c.old = &oldBrokers{r}
 	c.measured = c.old.start()
 	c.Brokers = r.Bootstrap()
@@ -134,6 +140,7 @@ func (b *oldBrokers) kill() {
 type ZooKeeper struct {
 	Jars     string // the directory with its jars; empty for 3.9.5
 	Settings Settings
+	Proxied  bool // enables Cluster.SetRoundTrip
 }
 
 func (z ZooKeeper) start(c *Cluster) {
@@ -153,6 +160,9 @@ func (z ZooKeeper) startEnsemble(c *Cluster, l reference.Layout) *reference.Clus
 	maps.Copy(settings, z.Settings)
 	l.ZooKeeperJars, l.ZooKeeperConfig = z.Jars, lines(settings)
 	r := reference.NewCluster(c.scope, l)
+	if z.Proxied {
+		c.links = harness.ProxyPeers(c.scope, r)
+	}
 	r.StartZooKeeper()
 	c.ZooKeeper = r.ZooKeeperAddrs()
 	return r

@@ -1,4 +1,4 @@
-// Package znodeload has the znode workloads of bench/log and bench/znodes.
+// Package znodeload has the znode workloads of bench/log, bench/znodes and bench/distance.
 package znodeload
 
 import (
