@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -83,7 +84,9 @@ func (t *tail) readStopped(dir string) (*StoppedLog, error) {
 	if err != nil {
 		return nil, err
 	}
-	e, err := from.ReadExtent(vfs.OS(), dir)
+	files := &readWatchingFS{FS: vfs.OS()}
+	e, err := from.ReadExtent(files, dir)
+	err = cmp.Or(err, files.failure) // the extent ends before an unreadable batch, as before a torn one
 	marks := append(slices.Clone(t.marks), t.mark)
 	return &StoppedLog{Position: Position{e.Start, e.End, e.Epochs}, dir: dir, files: e.Files, marks: marks}, err
 }
@@ -189,6 +192,10 @@ func (t *tail) noteMark() {
 	t.marks = append(t.marks, t.mark)
 }
 
+func isSegmentFile(path string) bool {
+	return strings.HasSuffix(path, ".log") || filepath.Ext(path) == ".swap"
+}
+
 // notingFS remembers which segment file it has opened last.
 type notingFS struct {
 	vfs.FS
@@ -197,8 +204,7 @@ type notingFS struct {
 }
 
 func (n *notingFS) Open(path string) (vfs.File, error) {
-	isSegment := strings.HasSuffix(path, ".log") || filepath.Ext(path) == ".swap"
-	if !isSegment {
+	if !isSegmentFile(path) {
 		return n.FS.Open(path)
 	}
 	info, err := os.Stat(path)
@@ -220,4 +226,31 @@ func (n *notingFS) Open(path string) (vfs.File, error) {
 func isStill(path string, before fs.FileInfo) bool {
 	now, err := os.Stat(path)
 	return err == nil && os.SameFile(now, before)
+}
+
+// readWatchingFS remembers the first failed read of a segment. It is not safe for concurrent use.
+type readWatchingFS struct {
+	vfs.FS
+	failure error
+}
+
+func (w *readWatchingFS) Open(path string) (vfs.File, error) {
+	f, err := w.FS.Open(path)
+	if err != nil || !isSegmentFile(path) {
+		return f, err
+	}
+	return readWatchingFile{f, w}, nil
+}
+
+type readWatchingFile struct {
+	vfs.File
+	watcher *readWatchingFS
+}
+
+func (f readWatchingFile) ReadAt(p []byte, position int64) (int, error) {
+	n, err := f.File.ReadAt(p, position)
+	if !errors.Is(err, io.EOF) {
+		f.watcher.failure = cmp.Or(f.watcher.failure, err)
+	}
+	return n, err
 }
