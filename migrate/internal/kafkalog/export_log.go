@@ -48,6 +48,15 @@ func (e *logExport) replica(ctx context.Context, r ExportReplica, progress *mete
 			return err
 		}
 	}
+	// A log whose first batch is corrupt seems to be empty, and eachBatch would not verify it.
+	seemsEmpty := r.Path != "" && own.Start == own.End
+	if seemsEmpty && r.Fetch == nil {
+		found, err := log.Inspect(vfs.OS(), r.Path, nil)
+		err = cmp.Or(err, damageIn(found))
+		if err != nil {
+			return err
+		}
+	}
 	epochs := e.delimit(r, own.Position)
 	if e.format.Magic < 2 {
 		if err := e.findUncommitted(ctx, r); err != nil {

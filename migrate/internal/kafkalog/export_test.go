@@ -230,3 +230,18 @@ func TestReplicaThatStaysKeepsItsCheckpoints(t *testing.T) {
 		t.Errorf("got %v, %v", starts, err)
 	}
 }
+
+// Such a log seems to be empty, and its followers would be truncated to match it.
+func TestExportFailsIfTheFirstBatchIsCorrupt(t *testing.T) {
+	l := newLiveLog(t, 2)
+	l.produce(3)
+	check(t, l.Close())
+	f, err := os.OpenFile(filepath.Join(l.replica.Path, segmentName(0, ".log")), os.O_WRONLY, 0)
+	check(t, err)
+	_, err = f.WriteAt([]byte("damage"), 100)
+	check(t, errors.Join(err, f.Close()))
+	results, err := Export(t.Context(), t.TempDir(), []ExportReplica{l.replica}, nil, ExportOptions{})
+	if !errors.Is(err, record.ErrCorrupt) {
+		t.Errorf("got %+v, %v", results, err)
+	}
+}
