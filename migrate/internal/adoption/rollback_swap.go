@@ -117,9 +117,15 @@ func (h *Host) vacate() error {
 			return err
 		}
 		for _, path := range v.kept {
-			files, _ := os.ReadDir(path) // a file has no entries
-			isLog := filepath.Dir(path) == d.source && hasReplicaFiles(files)
-			if isLog && exists(d.work(exportDir, filepath.Base(path))) { // the merge would overwrite its segments
+			receivesExport := filepath.Dir(path) == d.source && exists(d.work(exportDir, filepath.Base(path)))
+			if !receivesExport {
+				continue
+			}
+			files, err := os.ReadDir(path)
+			if err != nil {
+				return err
+			}
+			if hasReplicaFiles(files) { // the merge would overwrite its segments
 				return fmt.Errorf("%s is not the log that was adopted: move it out of log.dirs and repeat the rollback", path)
 			}
 		}

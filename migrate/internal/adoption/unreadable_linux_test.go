@@ -1,0 +1,26 @@
+package adoption
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/migrate/internal/filefault"
+)
+
+func TestSwapDoesNotMergeAnExportIntoAnUnreadableLog(t *testing.T) {
+	plan := filefault.Plan{Spared: []string{`(stat|create|read|write|sync|mkdir|rename) .*`}, Tolerated: []string{".*"}}
+	plan.Each(t, func(t *testing.T, fault *filefault.Fault) {
+		h := hostIn(t, exported)
+		d := h.disks[1]
+		noError(t, os.Mkdir(h.disks[0].work(exportDir), 0o700))
+		putFile(t, "exported", d.work(exportDir, "b-0", segment))
+		err := fault.During(h.swap)
+		if err != nil {
+			noError(t, reopenHost(t, h.logDirs()...).swap())
+		}
+		contents := contentsOf(t, h)
+		expectEqual(t, contents[d.work(retiredDir, "0", "kafka", "b-0", segment)], "kafka")
+		expectEqual(t, contents[filepath.Join(d.source, "b-0", segment)], "exported")
+	})
+}
