@@ -101,13 +101,15 @@ func (v *inventory) addReplica(path string, e fs.DirEntry, st stamp) {
 // supersedes reports whether a replica's directory with these files has no records that barnabas lacks,
 // apart from the segments in Kept.
 func (st *stamp) supersedes(name string, files []fs.DirEntry) bool {
-	tail := tailOf(files)
+	tail, certain := tailOf(files)
 	adoptedTail, stamped := st.Tails[name]
 	switch {
 	case slices.Contains(st.Kept, name):
 		return false // it was not assigned to this broker, or its topic was excluded
 	case obsoleteDirName.MatchString(name):
 		return true // Kafka was deleting it, or filling it from another disk
+	case !certain:
+		return false // a segment of unknown size may hold records
 	case tail != "" && tail != adoptedTail:
 		return false // it has grown since the adoption, or is another log
 	}

@@ -28,16 +28,22 @@ type stamp struct {
 	RanUnfenced bool `json:",omitempty"`
 }
 
-func tailOf(entries []fs.DirEntry) string {
+// tailOf returns the name and size of the last non-empty segment, or "". It skips a segment whose size it
+// cannot read, and the result is then not certain.
+func tailOf(entries []fs.DirEntry) (tail string, certain bool) {
+	certain = true
 	for _, e := range slices.Backward(entries) {
 		if !isSegment(e.Name()) {
 			continue
 		}
-		if info, err := e.Info(); err == nil && info.Size() > 0 {
-			return fmt.Sprint(e.Name(), " ", info.Size())
+		info, err := e.Info()
+		if err != nil {
+			certain = false
+		} else if info.Size() > 0 {
+			return fmt.Sprint(e.Name(), " ", info.Size()), certain
 		}
 	}
-	return ""
+	return "", certain
 }
 
 func (s *Site) stamp() (stamp, error) {
@@ -54,7 +60,8 @@ func (s *Site) stamp() (stamp, error) {
 			if err != nil && !unusableForKafka {
 				return st, err
 			}
-			if tail := tailOf(entries); tail != "" && tp.Topic != homeTopic {
+			tail, _ := tailOf(entries) // a failed disk must not stop the node
+			if tail != "" && tp.Topic != homeTopic {
 				st.Tails[partitionName(tp)] = tail
 			}
 		}

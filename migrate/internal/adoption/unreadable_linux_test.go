@@ -24,3 +24,19 @@ func TestSwapDoesNotMergeAnExportIntoAnUnreadableLog(t *testing.T) {
 		expectEqual(t, contents[filepath.Join(d.source, "b-0", segment)], "exported")
 	})
 }
+
+func TestFinishKeepsALogWhoseSizeIsUnknown(t *testing.T) {
+	// Only the operations on the log that was not adopted fail.
+	plan := filefault.Plan{Spared: []string{`\w+ 00.(/([^o].*)?)?`}, Tolerated: []string{".*"}, Volatile: []string{".*/data"}}
+	plan.Each(t, func(t *testing.T, fault *filefault.Fault) {
+		h := hostIn(t, started)
+		d := h.disks[0]
+		putFile(t, "cluster.id=c\n", d.data(metaFile))
+		putFile(t, "only copy", d.source, "other-0", segment)
+		_ = fault.During(func() error {
+			_, err := h.Finish(t.Context(), confirmed)
+			return err
+		})
+		expectEqual(t, listDir(t, d.source, "other-0"), []string{segment})
+	})
+}
