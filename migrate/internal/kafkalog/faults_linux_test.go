@@ -1,0 +1,252 @@
+package kafkalog
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/migrate/internal/filefault"
+)
+
+// mixedBroker has a sealed segment in the old format, one with transactions, and an active one.
+func mixedBroker(t *testing.T) *fakeBroker {
+	k := newBroker(t, 1)
+	k.produce(2)
+	k.roll()
+	k.magic = 2
+	k.produceInTransaction(1, 0)
+	k.endTransaction(1, false)
+	k.roll()
+	k.produce(2)
+	k.checkpoint(logStartFile, 0)
+	k.checkpoint(highWatermarkFile, k.end)
+	return k
+}
+
+// importTolerates has the operations that an import can do without.
+var importTolerates = []string{
+	`link .*`, `stat .*/(data|scratch)/events-0/\d+\.log`, // the segment is copied instead
+	`stat 001/(replication-offset-checkpoint|\.kafka_cleanshutdown)`, // Kafka then counts as crashed
+	`open 001/events-0/partition.metadata`,                           // the topic ID is not compared
+	`(open|list) 001/events-0`,                                       // the second listing only detects changes
+}
+
+// sameOutcome remembers its first value, which is that of the run without a fault, and compares later ones with it.
+type sameOutcome struct{ want any }
+
+func (s *sameOutcome) expect(t *testing.T, got any) {
+	t.Helper()
+	if s.want == nil {
+		s.want = got
+	}
+	if !reflect.DeepEqual(got, s.want) {
+		t.Fatalf("got %.500s, want %.500s", fmt.Sprint(got), fmt.Sprint(s.want))
+	}
+}
+
+func TestFailedImportCanBeRepeated(t *testing.T) {
+	t.Parallel()
+	var outcome sameOutcome
+	filefault.Plan{Tolerated: importTolerates}.Each(t, func(t *testing.T, fault *filefault.Fault) {
+		k := mixedBroker(t)
+		defer unchanged(t, k.dir())()
+		ids := map[string]id.TopicID{events.Topic: eventsID}
+		var summaries []Summary
+		importAll := func() error {
+			_, err := Prepare(t.Context(), []Dir{k.Dir}, Options{TopicIDs: ids})
+			if err == nil {
+				summaries, _, err = Finish(t.Context(), []Dir{k.Dir}, ids, Options{})
+			}
+			return err
+		}
+		err := fault.During(importAll)
+		if err != nil {
+			check(t, importAll())
+		}
+		l := openLog(t, k.imported())
+		sameRecords(t, readLog(t, l), k.records())
+		summaries[0].CheckpointMs = 0
+		outcome.expect(t, []any{summaries, abortedIn(t, l)})
+	})
+}
+
+func TestFailedAlignmentCanBeRepeated(t *testing.T) {
+	t.Parallel()
+	plan := filefault.Plan{Tolerated: []string{`read .*\.(log|producers)`}}
+	plan.Each(t, func(t *testing.T, fault *filefault.Fault) {
+		leader, k := newBroker(t, 2), newBroker(t, 2)
+		leader.produce(1)
+		k.produce(2)
+		k.roll()
+		k.produce(1)
+		summary, _ := leader.finish()
+		k.finish()
+		defer unchanged(t, k.dir())()
+		align := func() error {
+			_, err := Align(t.Context(), []Dir{k.Dir}, map[id.TopicPartition]Summary{events: summary})
+			return err
+		}
+		err := fault.During(align)
+		if err != nil {
+			check(t, align())
+		}
+		got := readLog(t, openLog(t, k.imported()))
+		if len(got) == 0 && fault.Hits(`read .*\.log`) {
+			return // what cannot be compared is truncated
+		}
+		sameRecords(t, got, leader.records())
+	})
+}
+
+func TestFailedExportCanBeRepeated(t *testing.T) {
+	t.Parallel()
+	plan := filefault.Plan{Tolerated: []string{
+		`link .*`, `\w+ 001/events-0/.*`, `stat 002/kafka/events-0`, // the segment is written instead of linked
+		`stat 002/kafka/.lock`, `(open|list) 001/.*/events-0`,
+	}}
+	for name, format := range map[string]Format{"v1": {Magic: 1}, "v2": {Magic: 2, TopicIDs: true}} {
+		t.Run(name, func(t *testing.T) {
+			var outcome sameOutcome
+			plan.Each(t, func(t *testing.T, fault *filefault.Fault) {
+				k := mixedBroker(t)
+				k.finish()
+				defer unchanged(t, k.Source)()
+				dir := filepath.Join(t.TempDir(), "kafka")
+				replicas := []ExportReplica{{Topic: events.Topic, TopicID: eventsID, Path: k.imported(), Adopted: k.dir(), Format: format}}
+				export := func() error {
+					_, err := Export(t.Context(), dir, replicas, nil, ExportOptions{Staying: []string{filepath.Join(k.Source, "other-0")}})
+					return err
+				}
+				err := fault.During(export)
+				if err != nil {
+					check(t, export())
+				}
+				ends, err := readOffsets(filepath.Join(dir, highWatermarkFile))
+				check(t, err)
+				outcome.expect(t, []any{readKafka(t, filepath.Join(dir, "events-0")), ends})
+			})
+		})
+	}
+}
+
+// A single failure costs the follower at most a new beginning.
+func TestFollowedExportOutlastsEachFailure(t *testing.T) {
+	t.Parallel()
+	for name, magic := range map[string]int8{"v0": 0, "v2": 2} {
+		t.Run(name, func(t *testing.T) {
+			var outcome sameOutcome
+			filefault.Plan{Transient: true, Tolerated: []string{".*"}}.Each(t, func(t *testing.T, fault *filefault.Fault) {
+				l := newLiveLog(t, magic)
+				for range 2 {
+					l.produce(2)
+					l.roll()
+				}
+				l.produce(1)
+				l.produceInTransaction(1)
+				l.round()
+				l.endTransaction(1, false)
+				l.produce(1)
+				l.roll()
+				check(t, l.SetLogStart(6, l.now))
+				replicas := []ExportReplica{l.replica}
+				err := fault.During(func() error {
+					err := l.following.Round(t.Context(), replicas, RoundOptions{})
+					if err != nil {
+						return err
+					}
+					_, err = l.following.Finish(t.Context(), replicas, nil, nil, func(error) {})
+					return err
+				})
+				if err == nil {
+					outcome.expect(t, filesIn(t, l.exported()))
+				} else if !fault.Hits(`\w+ 002/export(/[\w-]+-checkpoint.*)?`, `remove 002/export/events-0`) {
+					t.Fatal(err)
+				}
+			})
+		})
+	}
+}
+
+func TestFollowerReportsAStagingDirectoryThatItCannotPrepare(t *testing.T) {
+	t.Parallel()
+	plan := filefault.Plan{Tolerated: []string{`stat 001/.lock`}, Volatile: []string{"001"}}
+	plan.Each(t, func(t *testing.T, fault *filefault.Fault) {
+		dir := t.TempDir()
+		check(t, os.Mkdir(filepath.Join(dir, "deleted-0"), 0o755))
+		err := fault.During(func() error {
+			following, err := Follow(dir)
+			if err != nil {
+				return err
+			}
+			return following.Close()
+		})
+		names, _ := readNames(dir)
+		if err == nil && len(names) > 0 {
+			t.Errorf("an earlier export has left %v", names)
+		}
+	})
+}
+
+func TestLeaderSendsAllRecordsOrReportsTheFailure(t *testing.T) {
+	t.Parallel()
+	var outcome sameOutcome
+	plan := filefault.Plan{Tolerated: []string{`read .*\.log`}} // a failed read counts as a change of the segment
+	plan.Each(t, func(t *testing.T, fault *filefault.Fault) {
+		l := newLiveLog(t, 2)
+		l.produce(3)
+		l.round()
+		l.produce(1)
+		check(t, l.Close())
+		var chunk Chunk
+		err := fault.During(func() error {
+			own, err := l.following.ReadStoppedLog(l.replica.Path)
+			if err == nil {
+				chunk, err = own.Chunk(Place{Offset: 6})
+			}
+			return err
+		})
+		if err == nil {
+			outcome.expect(t, chunk)
+		}
+	})
+}
+
+// A rehearsal, a survey and a preview of retention only read the import.
+func TestFailedInspectionLeavesAUsableImport(t *testing.T) {
+	t.Parallel()
+	ids := map[string]id.TopicID{events.Topic: eventsID}
+	estimates := []string{`stat 001/(events-0|.*/data)`, `\w+ 001/events-0/(0+7\.log|\d+\.timeindex)`, `read .*\.txnindex`}
+	plan := filefault.Plan{Tolerated: slices.Concat(importTolerates, estimates), Volatile: []string{".*"}}
+	for name, inspect := range map[string]func(*fakeBroker) error{
+		"rehearsal": func(k *fakeBroker) error {
+			var r Rehearsal
+			err := r.Rehearse(k.t.Context(), k.Dir, filepath.Join(k.Source, "__barnabas-0", "scratch"), ids, Options{})
+			return errors.Join(append(r.Failures, err)...)
+		},
+		"survey": func(k *fakeBroker) error {
+			_, err := Survey(k.t.Context(), k.Dir, func(id.TopicPartition) bool { return true })
+			return err
+		},
+		"retention": func(k *fakeBroker) error {
+			limits := map[id.TopicPartition]Retention{events: {Ms: 1, Bytes: -1}}
+			return PreviewRetention(k.t.Context(), k.Dir, limits, time.Now(), map[string]Expired{})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			plan.Each(t, func(t *testing.T, fault *filefault.Fault) {
+				k := mixedBroker(t)
+				k.prepare()
+				defer unchanged(t, k.dir())()
+				_ = fault.During(func() error { return inspect(k) })
+				k.finish()
+				sameRecords(t, readLog(t, openLog(t, k.imported())), k.records())
+			})
+		})
+	}
+}
