@@ -2,6 +2,7 @@ package adoption
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -21,7 +22,7 @@ import (
 // failingArgument names the variable with the argument for which the stand-in for barnabas fails.
 const failingArgument = "TEST_FAILING_ARGUMENT"
 
-// TestMain lets the test binary stand in for the commands that a switch runs. They do nothing. Unlike
+// TestMain lets the test binary stand in for the commands that a switch runs. They only print. Unlike
 // os.Exit, unix.Exit does not sleep under the race detector.
 func TestMain(m *testing.M) {
 	status, isLauncher := process.RunLauncher()
@@ -35,6 +36,7 @@ func TestMain(m *testing.M) {
 	case slices.Contains(os.Args, os.Getenv(failingArgument)):
 		unix.Exit(1)
 	}
+	fmt.Print(os.Getenv(stepOutput))
 	unix.Exit(0)
 }
 
