@@ -12,6 +12,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/migrate/internal/filefault"
+	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
 // mixedBroker has a sealed segment in the old format, one with transactions, and an active one.
@@ -73,6 +74,61 @@ func TestFailedImportCanBeRepeated(t *testing.T) {
 		sameRecords(t, readLog(t, l), k.records())
 		summaries[0].CheckpointMs = 0
 		outcome.expect(t, []any{summaries, abortedIn(t, l)})
+	})
+}
+
+// Prepare has imported the first batches. Finish resumes that copy, and skips a corrupt batch of a later segment.
+func TestFailedReadIsNotTakenForCorruptionThatWasGivenUp(t *testing.T) {
+	t.Parallel()
+	var outcome sameOutcome
+	plan := filefault.Plan{
+		Spared:    []string{`(open|create|stat|list|sync|link|rename|remove|mkdir) .*`, `read .*\.(producers|metadata)`},
+		Tolerated: []string{`read 001/events-0/0+\.log`}, // the copy begins again
+		Transient: true,
+	}
+	plan.Each(t, func(t *testing.T, fault *filefault.Fault) {
+		k := newBroker(t, 1)
+		k.produce(2)
+		k.prepare()
+		k.produce(1)
+		k.roll()
+		k.magic = 2
+		k.produce(3)
+		damaged := k.active()
+		k.roll()
+		data := damaged.bytes()
+		data[len(damaged.entries[0].data)+100] ^= 1
+		check(t, os.WriteFile(k.path(damaged), data, 0o640))
+		k.Corrupt = []string{SegmentKey(k.path(damaged))}
+		err := fault.During(func() error {
+			_, _, err := Finish(t.Context(), []Dir{k.Dir}, map[string]id.TopicID{events.Topic: eventsID}, Options{})
+			return err
+		})
+		if err != nil {
+			k.finish()
+		}
+		got := readLog(t, openLog(t, k.imported()))
+		if len(got) != len(k.records())-2 {
+			t.Fatalf("the import has %d of %d records", len(got), len(k.records()))
+		}
+		outcome.expect(t, got)
+	})
+}
+
+func TestFailedExportOfAGeneratedLogIsReported(t *testing.T) {
+	t.Parallel()
+	plan := filefault.Plan{Spared: []string{`(open|stat|list) .*`, `\w+ .*-checkpoint.*`}}
+	plan.Each(t, func(t *testing.T, fault *filefault.Fault) {
+		dir := t.TempDir()
+		batches := []GeneratedBatch{{Records: []record.Record{{Key: []byte("k")}}, Transactional: true}}
+		generated := []GeneratedLog{{Topic: events.Topic, Format: Format{Magic: 2}, Batches: batches}}
+		err := fault.During(func() error {
+			_, err := Export(t.Context(), dir, nil, generated, ExportOptions{})
+			return err
+		})
+		if err == nil && len(readKafka(t, filepath.Join(dir, "events-0"))) != 1 {
+			t.Error("the record is missing")
+		}
 	})
 }
 
