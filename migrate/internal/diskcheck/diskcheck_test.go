@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"path/filepath"
 	"syscall"
 	"testing"
 	"time"
@@ -85,4 +86,43 @@ func TestLoadIsTheHigherOfThePresentAndTheAverage(t *testing.T) {
 			t.Errorf("after a roll and an append: %+v, want %+v", got, want)
 		}
 	})
+}
+
+func TestOnlyANonEmptySegmentMakesAPartitionActive(t *testing.T) {
+	mem := vfs.NewMem(nil)
+	for path, size := range map[string]int{"/k/empty-0/0.log": 0, "/k/index-0/0.index": 5, "/k/deleted-0/0.log": 5} {
+		err := errors.Join(mem.MkdirAll(filepath.Dir(path)), vfs.WriteTail(mem, path, 0, make([]byte, size)), mem.SetModTime(path, time.Now()))
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	deleting := vfs.WithFaults(mem, func(op vfs.Op) error {
+		if op.Name == "/k/deleted-0/0.log" {
+			return syscall.ENOENT
+		}
+		return nil
+	})
+	s, err := Scan(deleting, []string{"/k"})
+	if got := s.Since(s); err != nil || got != (Load{}) {
+		t.Errorf("got %+v, %v", got, err)
+	}
+	_, err = Scan(mem, []string{"/unmounted"})
+	if err == nil {
+		t.Error("a missing log directory counts as idle")
+	}
+}
+
+func TestProbeThatCannotCreateItsFilesIsAnError(t *testing.T) {
+	for _, failing := range []vfs.OpKind{vfs.OpMkdirAll, vfs.OpCreate} {
+		readOnly := vfs.WithFaults(vfs.NewMem(nil), func(op vfs.Op) error {
+			if op.Kind == failing {
+				return syscall.EROFS
+			}
+			return nil
+		})
+		_, err := MeasureDevice(t.Context(), readOnly, "/d")
+		if !errors.Is(err, syscall.EROFS) {
+			t.Errorf("%v: got %v", failing, err)
+		}
+	}
 }
