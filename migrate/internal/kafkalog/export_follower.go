@@ -47,8 +47,10 @@ type round struct {
 	limit  id.Offset // of the batches to read
 }
 
+// isResumable reports whether the export and the tail are intact after an error.
 func isResumable(ctx context.Context, err error) bool {
-	return errors.Is(err, errReplaced) || ctx.Err() != nil && errors.Is(err, ctx.Err())
+	wasInterrupted := ctx.Err() != nil && errors.Is(err, ctx.Err())
+	return wasInterrupted || errors.Is(err, errReplaced)
 }
 
 // isIdle reports whether the node has probably changed nothing. A wrong guess only leaves work for later.
@@ -72,12 +74,12 @@ func (f *follower) follow(ctx context.Context, r round) error {
 	if err != nil || f.isIdle(dir.ModTime()) {
 		return err
 	}
-	err = f.verify(ctx, 0)
+	err = f.reconcile(ctx, 0)
 	if err == nil {
 		err = f.readNew(ctx, r)
 	}
 	if err == nil {
-		err = f.verify(ctx, 0)
+		err = f.reconcile(ctx, 0)
 	}
 	if err == nil {
 		f.dirTime = dir.ModTime()
@@ -108,10 +110,12 @@ func (f *follower) readNew(ctx context.Context, r round) error {
 	return f.exportBatches(ctx, r)
 }
 
-// within passes the batches of a round on to fn.
-func (f *follower) within(ctx context.Context, r round, t *tail, fn func(segmentFile, record.Batch) error) error {
+// readRound advances t through the batches of a round, and passes them on to fn.
+func (f *follower) readRound(ctx context.Context, r round, t *tail, fn func(segmentFile, record.Batch) error) error {
 	return t.read(f.Path, func(file segmentFile, position int64, b record.Batch) error {
-		inMargin := r.margin > 0 && f.isNewest(file.base) && position+int64(len(b)) > file.info.Size()-r.margin
+		bytesAfter := file.info.Size() - position - int64(len(b))
+		hasMargin := r.margin > 0 && f.isNewest(file.base)
+		inMargin := hasMargin && bytesAfter < r.margin
 		if inMargin || b.LastOffset() >= r.limit {
 			return errEnough
 		}
@@ -124,19 +128,20 @@ func (f *follower) within(ctx context.Context, r round, t *tail, fn func(segment
 }
 
 func (f *follower) findOutcomes(ctx context.Context, r round) error {
-	return f.within(ctx, r, f.scout, func(_ segmentFile, b record.Batch) error { return f.export.noteOutcome(b) })
+	return f.readRound(ctx, r, f.scout, func(_ segmentFile, b record.Batch) error { return f.export.noteOutcome(b) })
 }
 
 func (f *follower) exportBatches(ctx context.Context, r round) error {
-	return f.within(ctx, r, &f.tail, func(file segmentFile, b record.Batch) error {
+	return f.readRound(ctx, r, &f.tail, func(file segmentFile, b record.Batch) error {
 		isOldFormat := f.Format.Magic < 2
+		outcomeIsUnknown := b.IsTransactional() && f.scout == nil
 		switch {
-		case isOldFormat && b.IsTransactional() && f.scout == nil:
+		case isOldFormat && outcomeIsUnknown:
 			return errTransactional
 		case isOldFormat && b.LastOffset() < f.export.result.Start:
 			return nil // it is deleted, and an old release would serve it again
 		}
-		err := f.enter(file, b)
+		err := f.enterFile(file, b)
 		if err != nil {
 			return err
 		}
@@ -144,9 +149,10 @@ func (f *follower) exportBatches(ctx context.Context, r round) error {
 	})
 }
 
-// enter prepares the writer for a batch of a file.
-func (f *follower) enter(file segmentFile, b record.Batch) error {
-	e, previous := f.export, f.source
+// enterFile prepares the writer for a batch of a file.
+func (f *follower) enterFile(file segmentFile, b record.Batch) error {
+	e := f.export
+	previous := f.source
 	f.source = file
 	isNewSegment := e.writer.segment == nil || file.base >= f.tail.Offset
 	if isNewSegment {
@@ -164,9 +170,9 @@ func (f *follower) enter(file segmentFile, b record.Batch) error {
 	return e.writer.stopLinking()
 }
 
-// verify checks the invariant against the node's compactions, and follows its deletions. leaderStart is
+// reconcile checks the invariant against the node's compactions, and follows its deletions. leaderStart is
 // the log start offset of the partition's leader, or 0.
-func (f *follower) verify(ctx context.Context, leaderStart id.Offset) error {
+func (f *follower) reconcile(ctx context.Context, leaderStart id.Offset) error {
 	now, err := log.ReadOutline(vfs.OS(), f.Path)
 	if err != nil {
 		return err
@@ -191,15 +197,22 @@ func (f *follower) verify(ctx context.Context, leaderStart id.Offset) error {
 // deleteBelow removes what the node has deleted, which also lets hard links free their space.
 func (f *follower) deleteBelow(ctx context.Context, start id.Offset) error {
 	bases, err := f.exportedBases()
-	for err == nil && len(bases) > 1 && bases[1] <= start {
+	if err != nil {
+		return err
+	}
+	// A segment ends where the next begins. The last one is still being written, and stays.
+	for len(bases) > 1 && bases[1] <= start {
 		err = f.removeSegment(bases[0])
+		if err != nil {
+			return err
+		}
 		bases = bases[1:]
 	}
+	allDeleted := start >= f.tail.Offset
 	mustTrim := f.Format.Magic < 2 && bases[0] < start // see segmentBase
+	trimsOpenSegment := mustTrim && len(bases) == 1
 	switch {
-	case err != nil:
-		return err
-	case start >= f.tail.Offset, mustTrim && len(bases) == 1: // beginning again costs at most a segment
+	case allDeleted, trimsOpenSegment: // beginning again costs at most a segment
 		return fmt.Errorf("%w: its first records were deleted", errOutdated)
 	case mustTrim:
 		return f.exportHead(ctx, bases[0], start, bases[1])
@@ -264,7 +277,7 @@ func (f *follower) finish(ctx context.Context, r ExportReplica, own *StoppedLog)
 	}
 	var err error
 	if e.writer.segment != nil {
-		err = f.verify(ctx, e.result.Start)
+		err = f.reconcile(ctx, e.result.Start)
 	}
 	rest := round{meter: new(meter), limit: e.ownEnd}
 	if err == nil && f.Format.Magic < 2 {

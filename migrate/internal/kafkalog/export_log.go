@@ -231,35 +231,46 @@ func (e *logExport) close(epochs []log.EpochStart) error {
 	return err
 }
 
+// add exports a batch in the format and with a codec that the release can read.
 func (e *logExport) add(b record.Batch) (err error) {
-	if e.format.Magic < 2 && e.leavesOut(b) {
+	isOldFormat := e.format.Magic < 2
+	if isOldFormat && e.leavesOut(b) {
 		return nil
 	}
-	if b.IsControl() && b.Count() == 0 && !e.format.TopicIDs { // older releases fail on a marker that compaction has emptied
+	isEmptiedMarker := b.IsControl() && b.Count() == 0 // by compaction
+	if isEmptiedMarker && !e.format.TopicIDs {         // the releases before topic IDs fail on it
 		return e.writer.stopLinking()
 	}
-	codec := b.Codec()
-	if e.format.Uncompressed {
-		codec = record.None
-	} else if codec == record.Zstd && (!e.format.Zstd || e.format.Magic < 2) {
-		codec = record.Gzip
-	}
+	codec := e.format.codecFor(b.Codec())
 	if codec != b.Codec() {
 		e.result.Losses.Recompressed += int64(b.Count())
-		if b, err = e.codecs.Recompress(b, codec); err != nil {
-			return err
+		b, err = e.codecs.Recompress(b, codec)
+		if err == nil {
+			err = e.writer.stopLinking()
 		}
-		if err := e.writer.stopLinking(); err != nil {
+		if err != nil {
 			return err
 		}
 	}
-	if e.format.Magic < 2 {
+	if isOldFormat {
 		return e.downConvert(b)
 	}
 	if len(b) > e.maxMessageBytes() {
 		e.result.Losses.Oversized++
 	}
 	return e.writer.appendBatch(b)
+}
+
+// codecFor returns the codec with which a batch is exported.
+func (f Format) codecFor(stored record.Codec) record.Codec {
+	supportsZstd := f.Zstd && f.Magic >= 2
+	switch {
+	case f.Uncompressed:
+		return record.None
+	case stored == record.Zstd && !supportsZstd:
+		return record.Gzip
+	}
+	return stored
 }
 
 func (e *logExport) maxMessageBytes() int { return cmp.Or(e.format.MaxMessageBytes, math.MaxInt32) }

@@ -266,10 +266,11 @@ func (r *replicaImport) logPath(base id.Offset) string {
 // the log, or nil for the first. reusable is what another run imported of this same segment, or nil.
 // changed reports that the manifest needs the returned state.
 func (r *replicaImport) updateSegment(source sourceSegment, predecessor, reusable *segmentState) (state segmentState, changed bool, err error) {
-	if reusable != nil && predecessor != nil && !slices.Equal(reusable.Parts[0].OpenBefore, predecessor.lastPart().OpenAfter) {
-		reusable = nil // compaction has changed which transactions are open where this segment begins
+	if reusable != nil && !reusable.continues(predecessor) {
+		reusable = nil
 	}
-	if reusable != nil && reusable.Linked && r.run.final { // Prepare only indexed the segment
+	lacksLink := reusable != nil && reusable.Linked // Prepare only indexed the segment
+	if lacksLink && r.run.final {
 		linked := r.relink(source, reusable)
 		if !linked {
 			reusable = nil
@@ -306,6 +307,12 @@ func (r *replicaImport) updateSegment(source sourceSegment, predecessor, reusabl
 		err = s.importAll(predecessor, asCopy)
 	}
 	return s.state, true, err
+}
+
+// continues reports whether a segment begins with the transactions that its predecessor leaves open, if it has
+// one. Compaction can change them.
+func (s *segmentState) continues(predecessor *segmentState) bool {
+	return predecessor == nil || slices.Equal(s.Parts[0].OpenBefore, predecessor.lastPart().OpenAfter)
 }
 
 // intact reports whether the part's file in dir has the recorded size.

@@ -34,11 +34,13 @@ type Expired struct {
 func PreviewRetention(ctx context.Context, dir Dir, limits map[id.TopicPartition]Retention, now time.Time, byTopic map[string]Expired) error {
 	replicas, _, listErr := dir.listSource()
 	checkpoints, err := readCheckpoints(dir.Source)
-	if err = errors.Join(listErr, err); err != nil {
+	err = errors.Join(listErr, err)
+	if err != nil {
 		return err
 	}
 	r := newReader()
-	r.readAhead, r.onRead = 4*surveySampleBytes, func(int64) error { return ctx.Err() }
+	r.readAhead = 4 * surveySampleBytes
+	r.onRead = func(int64) error { return ctx.Err() }
 	for tp, path := range replicas {
 		limit, ok := limits[tp]
 		if !ok {
@@ -47,9 +49,10 @@ func PreviewRetention(ctx context.Context, dir Dir, limits map[id.TopicPartition
 		sum := byTopic[tp.Topic]
 		segments, err := listSegments(path, checkpoints.logStart[tp], dir.Corrupt)
 		if err == nil {
-			err = limit.preview(r, segments, now.UnixMilli()-limit.Ms, &sum)
+			err = limit.addExpired(r, segments, now.UnixMilli()-limit.Ms, &sum)
 		}
-		if err != nil && !errors.Is(err, errChanged) && !errors.Is(err, fs.ErrNotExist) { // otherwise Kafka is deleting them
+		kafkaIsDeleting := errors.Is(err, errChanged) || errors.Is(err, fs.ErrNotExist)
+		if err != nil && !kafkaIsDeleting {
 			return err
 		}
 		if sum.Segments > 0 {
@@ -59,41 +62,61 @@ func PreviewRetention(ctx context.Context, dir Dir, limits map[id.TopicPartition
 	return nil
 }
 
-// preview counts the expired prefix of a log. Times before cutoff, in milliseconds, are too old.
-func (limit Retention) preview(r *reader, segments []sourceSegment, cutoff int64, sum *Expired) error {
-	var left int64
+// addExpired adds the expired segments of a log to sum. Retention deletes only a prefix, so the first segment
+// that it keeps ends the count. Times before cutoff, in milliseconds, are too old.
+func (limit Retention) addExpired(r *reader, segments []sourceSegment, cutoff int64, sum *Expired) error {
+	var laterBytes int64 // of the segments after the current one
 	for _, s := range segments {
-		left += usedBytes(s)
+		laterBytes += usedBytes(s)
 	}
 	for _, s := range segments {
 		size := usedBytes(s)
-		if left -= size; size == 0 {
+		if size == 0 {
 			continue
 		}
-		if limit.Bytes < 0 || left < limit.Bytes {
-			recent := s.info.ModTime().UnixMilli() >= cutoff
-			indexed, emptyIndex := indexedTimestamp(s)
-			if limit.Ms < 0 || limit.ByFile && recent || indexed >= cutoff {
-				return nil
-			}
-			err := r.each(s, 0, func(b record.Batch) error {
-				if b.MaxTimestamp() >= cutoff || b.MaxTimestamp() == record.NoTimestamp && recent {
-					return errSampled
-				}
-				return nil
-			})
-			if errors.Is(err, errSampled) {
-				return nil
-			} else if err != nil {
+		laterBytes -= size
+		expiresBySize := limit.Bytes >= 0 && laterBytes >= limit.Bytes
+		if !expiresBySize {
+			expires, early, err := limit.expiresByTime(r, s, cutoff)
+			if !expires {
 				return err
 			}
-			if recent && emptyIndex && !s.active() {
+			if early {
 				sum.Early++
 			}
 		}
-		sum.Segments, sum.Bytes = sum.Segments+1, sum.Bytes+size
+		sum.Segments++
+		sum.Bytes += size
 	}
 	return nil
+}
+
+// expiresByTime reports whether a segment is past retention.ms. early means that Kafka would keep it.
+func (limit Retention) expiresByTime(r *reader, s sourceSegment, cutoff int64) (expires, early bool, err error) {
+	fileIsRecent := s.info.ModTime().UnixMilli() >= cutoff
+	indexed, hasEmptyIndex := indexedTimestamp(s)
+	switch {
+	case limit.Ms < 0, limit.ByFile && fileIsRecent:
+		return false, false, nil
+	case indexed >= cutoff: // the time index spares the reading
+		return false, false, nil
+	}
+	err = r.each(s, 0, func(b record.Batch) error {
+		isRecent := b.MaxTimestamp() >= cutoff
+		agesWithFile := b.MaxTimestamp() == record.NoTimestamp
+		if isRecent || (agesWithFile && fileIsRecent) {
+			return errSampled
+		}
+		return nil
+	})
+	if errors.Is(err, errSampled) {
+		return false, false, nil
+	}
+	if err != nil {
+		return false, false, err
+	}
+	kafkaUsesFileTime := hasEmptyIndex && !s.active()
+	return true, kafkaUsesFileTime && fileIsRecent, nil
 }
 
 // indexedTimestamp returns the last entry of a segment's time index, or 0.

@@ -26,23 +26,40 @@ func isCorrupt(err error) bool {
 func (r *reader) skipCorrupt(cause *CorruptError) (record.Batch, error) {
 	invalid := r.Position
 	position := invalid + r.distanceToNext(cause)
-	// The entry's length is tried first, because a record's value may itself contain a batch. It
-	// counts only if the entry's offsets end where the next begins, which old formats do not show.
-	if size, magic, err := record.Peek(r.unread); err == nil && magic == 2 && len(r.unread) >= record.HeaderSize {
-		before, next := r.cursor, record.Batch(r.unread).LastOffset()+1
-		if b, _, err := r.entryAt(invalid + size); err != nil || b != nil && b.BaseOffset() == next {
-			return b, err
-		}
-		r.cursor, r.unread = before, nil
+	b, err := r.seekByLength()
+	if b != nil || err != nil {
+		return b, err
 	}
 	for position < r.size {
-		b, skip, err := r.entryAt(position)
+		b, skip, err := r.seekEntry(position)
 		if b != nil || err != nil {
 			return b, err
 		}
 		position += skip
 	}
-	r.Position, r.unread = invalid, nil
+	r.Position = invalid
+	r.unread = nil
+	return nil, nil
+}
+
+// seekByLength trusts the length of the invalid entry at the cursor, and reads the batch behind it. That is
+// safer than a search, because a record's value may itself contain a batch. The result counts only if it
+// continues the entry's offsets, which old formats do not show. Otherwise it is nil, and the cursor stays.
+func (r *reader) seekByLength() (record.Batch, error) {
+	size, magic, err := record.Peek(r.unread)
+	hasBatchHeader := err == nil && magic == 2 && len(r.unread) >= record.HeaderSize
+	if !hasBatchHeader {
+		return nil, nil
+	}
+	invalid := r.cursor
+	nextOffset := record.Batch(r.unread).LastOffset() + 1
+	b, _, err := r.seekEntry(invalid.Position + size)
+	continuesOffsets := b != nil && b.BaseOffset() == nextOffset
+	if err != nil || continuesOffsets {
+		return b, err
+	}
+	r.cursor = invalid
+	r.unread = nil
 	return nil, nil
 }
 
@@ -57,26 +74,39 @@ func (r *reader) distanceToNext(cause *CorruptError) int64 {
 	return size
 }
 
-// entryAt moves the cursor forward to position, and returns the valid batch there. If there is none, it
+// seekEntry moves the cursor forward to position, and returns the valid batch there. If there is none, it
 // returns how many bytes to skip.
-func (r *reader) entryAt(position int64) (b record.Batch, skip int64, err error) {
+func (r *reader) seekEntry(position int64) (b record.Batch, skip int64, err error) {
 	if position+entryPrefixSize > r.size {
 		return nil, 1, nil
 	}
-	r.unread, r.Position = r.unread[min(position-r.Position, int64(len(r.unread))):], position
-	if err := r.fill(entryPrefixSize); err != nil {
+	passed := min(position-r.Position, int64(len(r.unread)))
+	r.unread = r.unread[passed:]
+	r.Position = position
+	err = r.fill(entryPrefixSize)
+	if err != nil {
 		return nil, 0, err
 	}
-	offset, length := id.Offset(binary.BigEndian.Uint64(r.unread)), binary.BigEndian.Uint32(r.unread[8:])
-	if offset < r.Offset || offset-r.Offset > math.MaxInt32 || length == 0 || r.unread[entryPrefixSize-1] > 2 {
+	if !mayBeginEntry(r.unread, r.Offset) {
 		return nil, 1, nil
 	}
 	b, err = r.nextEntry()
 	r.torn = 0
-	if corrupt, ok := errors.AsType[*CorruptError](err); ok {
+	corrupt, isInvalid := errors.AsType[*CorruptError](err)
+	if isInvalid {
 		return nil, r.distanceToNext(corrupt), nil
 	}
 	return b, 1, err
+}
+
+// mayBeginEntry rejects most bytes that are no prefix of an entry, without the cost of a checksum. The log
+// continues at nextOffset, and the offsets of one segment span at most 31 bits.
+func mayBeginEntry(prefix []byte, nextOffset id.Offset) bool {
+	offset := id.Offset(binary.BigEndian.Uint64(prefix))
+	length := binary.BigEndian.Uint32(prefix[8:])
+	magic := prefix[entryPrefixSize-1]
+	fitsSegment := offset >= nextOffset && offset-nextOffset <= math.MaxInt32
+	return fitsSegment && length > 0 && magic <= 2
 }
 
 // DamagedAsWritten reports whether the segment with a SegmentKey has invalid entries, and all of them have
@@ -93,7 +123,8 @@ func DamagedAsWritten(logDir, key string) (bool, error) {
 		return false, err
 	}
 	tp, _ := parseReplicaName(filepath.Base(dir))
-	r, from := newReader(), Bookmark{}
+	r := newReader()
+	var from Bookmark // follows the last invalid entry
 	for found := false; ; found = true {
 		err := r.eachAfter(from, segments[i], checkpoints.intactTo(tp), func(record.Batch) error { return nil })
 		corrupt, ok := errors.AsType[*CorruptError](err)

@@ -117,15 +117,21 @@ func (c checkpoints) intactTo(tp id.TopicPartition) id.Offset {
 // partition offset" for each.
 func readOffsets(path string) (offsets, error) {
 	data, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && len(data) == 0 {
+	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
-	if err != nil {
+	if err != nil || len(data) == 0 {
 		return nil, err
 	}
 	malformed := fmt.Errorf("checkpoint file %s is malformed; remove it, then start Kafka and stop it cleanly to write it again", path)
 	fields := strings.Fields(string(data))
-	if len(fields)%3 != 2 || fields[0] != "0" || fields[1] != strconv.Itoa(len(fields)/3) {
+	hasWholeEntries := len(fields)%3 == 2 // after the two fields of the header
+	if !hasWholeEntries {
+		return nil, malformed
+	}
+	version := fields[0]
+	count := fields[1]
+	if version != "0" || count != strconv.Itoa(len(fields)/3) {
 		return nil, malformed
 	}
 	result := offsets{}
