@@ -223,7 +223,8 @@ func (l *Log) Bounds(ctx context.Context) (compare.Bounds, error) {
 			b.End = max(b.End, next)
 			return true, err
 		})
-		if err != nil && (!errors.Is(err, errCorrupt) || b.End < l.watermark) {
+		isTornWrite := errors.Is(err, errCorrupt) && b.End >= l.watermark
+		if err != nil && !isTornWrite {
 			return b, err
 		}
 		if last.salvage { // the offsets of its last entries stay in use, even if those were given up
@@ -253,25 +254,31 @@ func (l *Log) from(offset int64) []segment {
 func (l *Log) Read(ctx context.Context, from, to int64) iter.Seq2[*compare.Record, error] {
 	return func(yield func(*compare.Record, error) bool) {
 		var ends markers
-		offset, more := from, from < to
+		offset := from // lower offsets are not wanted, or a .swap file has supplied them
+		more := from < to
 		for _, s := range l.from(from) {
 			if !more || s.base >= to {
 				return
 			}
 			err := s.scan(ctx, func(entry []byte) (bool, error) {
 				records, next, err := s.decode(entry)
-				if ends == nil && len(records) > 0 && records[0].Transactional {
+				isTransactional := len(records) > 0 && records[0].Transactional
+				if isTransactional && ends == nil { // only a log with transactions is read twice
 					ends, err = l.markers(ctx, offset)
 				}
-				for i := 0; i < len(records) && more && err == nil; i++ {
-					if r := &records[i]; r.Offset >= offset && r.Offset < to {
+				if err != nil {
+					return false, err
+				}
+				for i := 0; i < len(records) && more; i++ {
+					r := &records[i]
+					if r.Offset >= offset && r.Offset < to {
 						r.Outcome = ends.outcome(r)
 						more = yield(r, nil)
 					}
 				}
 				offset = max(offset, next)
 				more = more && offset < to
-				return more, err
+				return more, nil
 			})
 			if err != nil {
 				yield(nil, err)

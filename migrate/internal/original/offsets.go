@@ -41,12 +41,18 @@ func (l *Log) Commits(ctx context.Context) (committed, pending map[compare.Posit
 		if err != nil {
 			return nil, nil, err
 		}
+		if r.Control || r.Outcome == compare.Aborted {
+			continue
+		}
 		var key kmsg.OffsetCommitKey
-		if r.Control || r.Outcome == compare.Aborted || key.ReadFrom(r.Key) != nil || key.Version > 1 {
+		keyErr := key.ReadFrom(r.Key)
+		isCommit := keyErr == nil && key.Version <= 1 // version 2 is a group's metadata
+		if !isCommit {
 			continue
 		}
 		p := compare.Position{Group: key.Group, Topic: key.Topic, Partition: key.Partition}
-		if delete(pending, p); r.Value == nil {
+		delete(pending, p)
+		if r.Value == nil { // a tombstone
 			delete(committed, p)
 			continue
 		}

@@ -53,33 +53,61 @@ func ParseZnodes(tree *zkclient.Tree, chroot string, excluded func(topic string)
 	for full, node := range tree.Nodes {
 		path, inside := strings.CutPrefix(full, chroot+"/")
 		names := strings.Split(path, "/")
-		if !inside || len(node.Data) == 0 || len(names) < 3 || names[1] == "topics" && excluded(names[2]) {
+		// Each znode of interest has data, and lies at least as deep as config/topics/NAME.
+		isCandidate := len(node.Data) > 0 && len(names) >= 3
+		if !inside || !isCandidate {
 			continue
 		}
-		var err error
-		switch {
-		case names[0] == "brokers" && names[1] == "topics" && len(names) == 3:
-			m.Topics[names[2]], err = parseTopic(tree, full)
-		case names[0] == "config" && slices.Contains([]string{"topics", "brokers", "users", "clients", "ips"}, names[1]):
-			var doc struct{ Config map[string]string }
-			err = json.Unmarshal(node.Data, &doc)
-			m.Configs[strings.Join(names[1:], "/")] = doc.Config
-		case names[0] == "kafka-acl":
-			err = m.addACLs(names[1], names[2:], false, node.Data)
-		case names[0] == "kafka-acl-extended" && len(names) > 3:
-			err = m.addACLs(names[2], names[3:], true, node.Data)
-		case names[0] == "consumers" && names[2] == "offsets" && len(names) == 5:
-			partition, badName := strconv.ParseInt(names[4], 10, 32)
-			if offset, badData := strconv.ParseInt(string(node.Data), 10, 64); badName == nil && badData == nil {
-				p := compare.Position{Group: names[1], Topic: names[3], Partition: int32(partition)}
-				m.Offsets[p] = Commit{compare.Commit{Offset: offset}, node.Mtime}
-			}
+		if names[1] == "topics" && excluded(names[2]) {
+			continue
 		}
+		err := m.addZnode(tree, full, names)
 		if err != nil {
 			return nil, fmt.Errorf("znode %s: %w", full, err)
 		}
 	}
 	return m, nil
+}
+
+// configTypes are the children of /config that hold dynamic settings.
+var configTypes = []string{"topics", "brokers", "users", "clients", "ips"}
+
+// addZnode adds the znode at the path full, which has these names below the chroot. It ignores all but Kafka's.
+func (m *Metadata) addZnode(tree *zkclient.Tree, full string, names []string) (err error) {
+	node := tree.Nodes[full]
+	switch names[0] {
+	case "brokers": // brokers/topics/TOPIC
+		if names[1] == "topics" && len(names) == 3 {
+			m.Topics[names[2]], err = parseTopic(tree, full)
+		}
+	case "config": // config/TYPE/ENTITY...
+		if slices.Contains(configTypes, names[1]) {
+			var doc struct{ Config map[string]string }
+			err = json.Unmarshal(node.Data, &doc)
+			m.Configs[strings.Join(names[1:], "/")] = doc.Config
+		}
+	case "kafka-acl": // kafka-acl/TYPE/NAME...
+		err = m.addACLs(names[1], names[2:], false, node.Data)
+	case "kafka-acl-extended": // kafka-acl-extended/prefixed/TYPE/NAME...
+		if len(names) > 3 {
+			err = m.addACLs(names[2], names[3:], true, node.Data)
+		}
+	case "consumers": // consumers/GROUP/offsets/TOPIC/PARTITION
+		if names[2] == "offsets" && len(names) == 5 {
+			m.addOffset(names[1], names[3], names[4], node)
+		}
+	}
+	return err
+}
+
+// addOffset ignores a znode whose name or data is not a number.
+func (m *Metadata) addOffset(group, topic, name string, node zkclient.Node) {
+	partition, nameErr := strconv.ParseInt(name, 10, 32)
+	offset, dataErr := strconv.ParseInt(string(node.Data), 10, 64)
+	if nameErr == nil && dataErr == nil {
+		p := compare.Position{Group: group, Topic: topic, Partition: int32(partition)}
+		m.Offsets[p] = Commit{compare.Commit{Offset: offset}, node.Mtime}
+	}
 }
 
 func parseTopic(tree *zkclient.Tree, path string) (map[int32]Partition, error) {
