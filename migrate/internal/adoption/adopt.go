@@ -53,7 +53,8 @@ func (h *Host) Prepare(ctx context.Context, bytesPerSecond int64) (*ImportReport
 	if err != nil {
 		return nil, err
 	}
-	began, options := time.Now(), h.importOptions(in)
+	began := time.Now()
+	options := h.importOptions(in)
 	options.BytesPerSecond = bytesPerSecond
 	if err := kafkameta.ShareCache(h.file(sharesDir)).Prepare(ctx, h.logDirs(), bytesPerSecond, in.plan.CorruptSegments...); err != nil {
 		return nil, h.releaseIfFull(err)
@@ -64,7 +65,8 @@ func (h *Host) Prepare(ctx context.Context, bytesPerSecond int64) (*ImportReport
 	}
 	h.record.Imported = true
 	report := h.importReport(in, stats, "when all hosts are prepared, run "+h.command("migrate switch")+" on each, or the manual steps of `barnabas migrate --help`")
-	report.source, report.took = in, time.Since(began)
+	report.source = in
+	report.took = time.Since(began)
 	return report, h.enter(prepared)
 }
 
@@ -77,26 +79,15 @@ func (h *Host) Adopt(ctx context.Context) (*ImportReport, error) {
 	if err != nil {
 		return nil, err
 	}
-	offer := adoptionOffer{Cluster: in.cluster, Properties: h.Properties}
 	var stats kafkalog.Stats
+	hasFinalFiles := !in.tree.Live && in.plan.Server != nil // only a stopped server's are
 	if !h.ZooKeeperOnly {
-		if offer.Logs, stats, err = kafkalog.Finish(ctx, h.dirs(), in.cluster.TopicIDs(), h.importOptions(in)); err != nil {
-			return nil, err
-		}
-		offer.Disks, err = h.importedDiskSizes(in, offer.Logs)
-		if err != nil {
-			return nil, err
-		}
-		if offer.Share, err = kafkameta.ShareCache(h.file(sharesDir)).Read(ctx, in.cluster, in.plan.Node, h.logDirs(), in.plan.CorruptSegments...); err != nil {
-			return nil, err
-		}
-		if err := errors.Join(writePacked(h.file(offerFile), offer), writePacked(h.file(znodesFile), in.tree)); err != nil {
-			return nil, err
-		}
-	} else if !in.tree.Live && in.plan.Server != nil { // only a stopped server's files are final
-		if err := writePacked(h.file(finalCopyFile), finalCopy{in.plan.Server, in.tree.Zxid, in.tree}); err != nil {
-			return nil, err
-		}
+		stats, err = h.finishImport(ctx, in)
+	} else if hasFinalFiles {
+		err = writePacked(h.file(finalCopyFile), finalCopy{in.plan.Server, in.tree.Zxid, in.tree})
+	}
+	if err != nil {
+		return nil, err
 	}
 	stamp, err := h.stampOf(in.cluster)
 	if err != nil {
@@ -115,6 +106,25 @@ func (h *Host) Adopt(ctx context.Context) (*ImportReport, error) {
 		next = "run " + h.command("server") + " now: the brokers' `migrate adopt` reads the znodes from it"
 	}
 	return h.importReport(in, stats, next), nil
+}
+
+// finishImport imports a broker's last records, and stores its offer for the first start and its copy of the znodes.
+func (h *Host) finishImport(ctx context.Context, in *inspection) (stats kafkalog.Stats, err error) {
+	offer := adoptionOffer{Cluster: in.cluster, Properties: h.Properties}
+	offer.Logs, stats, err = kafkalog.Finish(ctx, h.dirs(), in.cluster.TopicIDs(), h.importOptions(in))
+	if err != nil {
+		return stats, err
+	}
+	offer.Disks, err = h.importedDiskSizes(in, offer.Logs)
+	if err != nil {
+		return stats, err
+	}
+	shares := kafkameta.ShareCache(h.file(sharesDir))
+	offer.Share, err = shares.Read(ctx, in.cluster, in.plan.Node, h.logDirs(), in.plan.CorruptSegments...)
+	if err != nil {
+		return stats, err
+	}
+	return stats, errors.Join(writePacked(h.file(offerFile), offer), writePacked(h.file(znodesFile), in.tree))
 }
 
 // beginImport validates everything that can be known before reading the logs, takes the locks and

@@ -118,19 +118,23 @@ func (h *Host) command(subcommand string) string {
 // identity returns the IDs in the configuration and in Kafka's meta.properties. Kafka stores the
 // cluster ID there since 2.4.
 func (h *Host) identity() (broker id.BrokerID, cluster string, err error) {
-	text := cmp.Or(h.Properties["broker.id"], h.Properties["node.id"], "-1")
+	const generated = "-1" // Kafka chooses the ID, and only meta.properties has it
+	text := cmp.Or(h.Properties["broker.id"], h.Properties["node.id"], generated)
 	for _, d := range h.disks {
 		meta, err := readProperties(filepath.Join(d.source, metaFile))
 		if err != nil {
 			return 0, "", err
 		}
-		switch stored := meta["broker.id"]; {
-		case stored == "" && meta["directory.id"]+meta["node.id"] != "":
+		stored := meta["broker.id"]
+		hasNodeIdentity := meta["directory.id"]+meta["node.id"] != ""
+		switch {
+		case stored == "" && hasNodeIdentity:
 			return 0, "", fmt.Errorf("%s belongs to a KRaft or barnabas node: only a broker that uses ZooKeeper can be adopted", d.source)
-		case stored != "" && text != "-1" && stored != text:
-			return 0, "", fmt.Errorf("%s belongs to broker %s, not to broker %s: pass this broker's own configuration file", d.source, stored, text)
-		case stored != "":
+		case stored == "": // Kafka has not used the directory, or is older than the file
+		case text == generated:
 			text = stored
+		case stored != text:
+			return 0, "", fmt.Errorf("%s belongs to broker %s, not to broker %s: pass this broker's own configuration file", d.source, stored, text)
 		}
 		cluster = cmp.Or(cluster, meta["cluster.id"])
 	}

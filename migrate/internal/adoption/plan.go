@@ -36,7 +36,9 @@ func (h *Host) planNode(ctx context.Context, in *inspection, tree *zkclient.Tree
 	if h.Config.Certificate == "" {
 		p.Derived[secretKey] = cmp.Or(p.Secret, rand.Text())
 	}
-	if c := h.Config; len(c.Voters)+len(c.Join) > 0 || c.ClusterID != "" && c.ClusterID != p.ClusterID {
+	namesMembers := len(h.Config.Voters)+len(h.Config.Join) > 0
+	namesOtherCluster := h.Config.ClusterID != "" && h.Config.ClusterID != p.ClusterID
+	if namesMembers || namesOtherCluster {
 		in.findings.block("remove them", "barnabas.voters, barnabas.join and barnabas.cluster.id conflict with the migration, which forms the cluster")
 	}
 	h.planHosts(in, tree.Live)
@@ -56,7 +58,9 @@ func (h *Host) planNode(ctx context.Context, in *inspection, tree *zkclient.Tree
 
 // requireSecret fails if several nodes have nothing to authenticate each other with.
 func (h *Host) requireSecret(p plan) error {
-	if p.Secret != "" || h.Config.Certificate != "" || len(p.Peers) == 1 && !h.ZooKeeperOnly {
+	canAuthenticate := p.Secret != "" || h.Config.Certificate != ""
+	isOnlyNode := len(p.Peers) == 1 && !h.ZooKeeperOnly
+	if canAuthenticate || isOnlyNode {
 		return nil
 	}
 	return fmt.Errorf("the nodes need a shared secret to authenticate each other: run `openssl rand -hex 16 > secret` once, "+
@@ -75,7 +79,8 @@ func (h *Host) interBroker() (bound, advertised config.Listener) {
 // planHosts remembers the brokers' hosts, because their registrations disappear when they stop.
 func (h *Host) planHosts(in *inspection, live bool) {
 	p := &in.plan
-	p.Hosts, p.Hostname = map[id.BrokerID]string{}, h.record.Hostname
+	p.Hostname = h.record.Hostname
+	p.Hosts = map[id.BrokerID]string{}
 	maps.Copy(p.Hosts, h.record.Hosts)
 	_, own := h.interBroker()
 	hostname, _ := os.Hostname()
@@ -84,12 +89,13 @@ func (h *Host) planHosts(in *inspection, live bool) {
 		if !live && !slices.Contains(holders, b.ID) {
 			continue
 		}
+		isSelf := !h.ZooKeeperOnly && b.ID == p.Node
 		for i, e := range endpointsOf(b) {
 			if i == 0 || strings.EqualFold(e.Name, own.Name) {
 				p.Hosts[b.ID] = e.Host
 			}
 			byDefault := func(l config.Listener) bool { return strings.EqualFold(l.Name, e.Name) && l.Host == hostname }
-			if !h.ZooKeeperOnly && b.ID == p.Node && slices.ContainsFunc(h.Config.Advertised, byDefault) {
+			if isSelf && slices.ContainsFunc(h.Config.Advertised, byDefault) {
 				p.Hostname = e.Host // Kafka advertises the canonical name
 			}
 		}
@@ -109,9 +115,12 @@ func (p *plan) rank(broker id.BrokerID) (n int) {
 	return n
 }
 
+// planPeers gives every broker that is not lost the address of its cluster port. Unless --nodes has it, that is
+// this host's port plus the broker's rank, so that all hosts derive the same addresses.
 func (h *Host) planPeers(in *inspection) {
 	p := &in.plan
-	if p.Nodes = h.Nodes; p.Nodes == nil {
+	p.Nodes = h.Nodes
+	if p.Nodes == nil {
 		p.Nodes = h.record.Nodes
 	}
 	p.Peers = map[id.BrokerID]string{}
@@ -120,10 +129,11 @@ func (h *Host) planPeers(in *inspection) {
 		p.Hosts[b] = cmp.Or(p.Hosts[b], host)
 	}
 	_, port := splitAddress(h.Config.ClusterAdvertise)
-	explicit := h.Properties["cluster.port"]+h.Properties["cluster.listener"]+h.Properties["cluster.advertised.listener"] != ""
+	hasOwnPort := h.setsAny("cluster.port", "cluster.listener", "cluster.advertised.listener")
 	for _, b := range slices.Sorted(maps.Keys(p.Hosts)) {
 		p.Peers[b] = cmp.Or(p.Nodes[b], joinAddress(p.Hosts[b], port+p.rank(b)))
-		if explicit && p.Nodes[b] == "" && p.rank(b) > 0 {
+		addsRank := p.Nodes[b] == "" && p.rank(b) > 0
+		if hasOwnPort && addsRank {
 			in.findings.block(nodesRemedy, "broker %d shares its host with another, and the cluster port is not the default", b)
 		}
 	}
@@ -135,12 +145,19 @@ func (h *Host) planPeers(in *inspection) {
 		}
 	}
 	for _, b := range h.Without {
-		if b == p.Node && !h.ZooKeeperOnly || p.Peers[b] == "" && !slices.Contains(holders, b) {
+		isSelf := !h.ZooKeeperOnly && b == p.Node
+		isKnown := p.Peers[b] != "" || slices.Contains(holders, b)
+		if isSelf || !isKnown {
 			in.findings.block("list only lost brokers", "--without %d names this broker or an unknown one", b)
 			continue
 		}
 		delete(p.Peers, b)
 	}
+}
+
+// setsAny reports whether the configuration has a value for one of the keys.
+func (h *Host) setsAny(keys ...string) bool {
+	return slices.ContainsFunc(keys, func(key string) bool { return h.Properties[key] != "" })
 }
 
 // planBroker places the cluster port on the inter-broker network, and keeps the ports of brokers on
@@ -150,7 +167,10 @@ func (h *Host) planBroker(in *inspection) {
 	bound, advertised := h.interBroker()
 	host, port := splitAddress(p.Peers[p.Node])
 	listen := cmp.Or(h.Properties["cluster.listener"], joinAddress(bound.Host, port))
-	if given := h.Properties["cluster.port"]; given != "" && p.Nodes[p.Node] != "" && given != strconv.Itoa(port) {
+	given := h.Properties["cluster.port"]
+	isListed := p.Nodes[p.Node] != "" // in --nodes
+	portDiffers := given != "" && given != strconv.Itoa(port)
+	if isListed && portDiffers {
 		in.findings.block("make them equal", "cluster.port is %s, but --nodes has %s for this broker", given, p.Nodes[p.Node])
 	}
 	if bound.Host != h.Config.Listeners[0].Host {
@@ -158,17 +178,24 @@ func (h *Host) planBroker(in *inspection) {
 	} else {
 		p.Derived["cluster.port"] = strconv.Itoa(port)
 	}
-	if p.Nodes[p.Node] != "" || advertised.Host != h.Config.Advertised[0].Host {
+	if isListed || advertised.Host != h.Config.Advertised[0].Host {
 		p.Derived["cluster.advertised.listener"] = joinAddress(host, port)
 	}
 	in.probePort(listen, "cluster.port")
-	if admin := h.Config.AdminListen; admin != "" {
-		if host, port := splitAddress(admin); p.rank(p.Node) > 0 && h.Properties["admin.port"]+h.Properties["admin.listener"] == "" {
-			port += p.rank(p.Node)
-			admin, p.Derived["admin.port"] = joinAddress(host, port), strconv.Itoa(port)
-		}
-		in.probePort(admin, "admin.port")
+	if h.Config.AdminListen != "" {
+		in.probePort(h.planAdminPort(p), "admin.port")
 	}
+}
+
+// planAdminPort adds the broker's rank to a default admin port, and returns the address.
+func (h *Host) planAdminPort(p *plan) string {
+	rank := p.rank(p.Node)
+	if rank == 0 || h.setsAny("admin.port", "admin.listener") {
+		return h.Config.AdminListen
+	}
+	host, port := splitAddress(h.Config.AdminListen)
+	p.Derived["admin.port"] = strconv.Itoa(port + rank)
+	return joinAddress(host, port+rank)
 }
 
 // probePort only warns, because Kafka or ZooKeeper may be what holds the port.
@@ -190,19 +217,22 @@ func (h *Host) planZooKeeperPort(ctx context.Context, in *inspection) {
 	for _, addr := range slices.Sorted(slices.Values(h.ZooKeeper.Addrs)) {
 		host, port := splitAddress(addr)
 		onBroker := func(broker string) bool { return sameHost(ctx, host, broker) }
-		switch own := onBroker(p.Hosts[p.Node]); {
+		own := onBroker(p.Hosts[p.Node])
+		switch {
 		case own && !wildcard:
 			local = append(local, addr)
 		case own, isThisMachine(ctx, host, p.Hosts[p.Node]):
 			local = append(local, joinAddress("", port)) // ZooKeeper's default
 		case !slices.ContainsFunc(slices.Collect(maps.Values(p.Hosts)), onBroker):
 			_, clusterPort := splitAddress(h.Config.ClusterAdvertise)
-			elsewhere, p.SeparateServers = append(elsewhere, addr), append(p.SeparateServers, joinAddress(host, clusterPort))
+			elsewhere = append(elsewhere, addr)
+			p.SeparateServers = append(p.SeparateServers, joinAddress(host, clusterPort))
 		}
 	}
-	if rank := p.rank(p.Node); rank < len(local) {
+	rank := p.rank(p.Node)
+	if rank < len(local) {
 		p.Derived["zookeeper.listener"] = local[rank]
-		if p.SharedEnsemble && h.Properties["zookeeper.port"]+h.Properties["zookeeper.listener"] == "" {
+		if p.SharedEnsemble && !h.setsAny("zookeeper.port", "zookeeper.listener") {
 			in.findings.warn("if ZooKeeper keeps running for the other clusters, pass --override zookeeper.port=PORT", "barnabas needs ZooKeeper's address %s", local[rank])
 		}
 	} else {
@@ -222,28 +252,26 @@ func (h *Host) planController(ctx context.Context, in *inspection, tree *zkclien
 	if err != nil {
 		return err
 	}
-	if p.Node = h.Config.NodeID; p.Node == id.NoBroker {
+	p.Node = h.Config.NodeID
+	if p.Node == id.NoBroker {
 		p.Node = id.BrokerID(zooKeeperNodeBase + myID)
 	}
 	if p.Hosts[p.Node] != "" {
 		in.findings.block("pass --override node.id=N", "node ID %d belongs to a broker", p.Node)
 	}
 	bind, _ := splitAddress(h.Config.ZooKeeperListen)
-	server := h.Properties[fmt.Sprintf("server.%d", myID)]
-	host, _, _ := strings.Cut(server, ":")
-	if ipv6, _, ok := strings.Cut(server, "]"); ok && server[0] == '[' {
-		host = ipv6[1:]
-	}
+	host := hostOfServer(h.Properties[fmt.Sprintf("server.%d", myID)])
 	if !isWildcard(bind) || isWildcard(host) {
 		host = bind
 	}
-	if h.Properties["clientport"]+h.Properties["zookeeper.port"]+h.Properties["zookeeper.listener"] == "" {
+	if !h.setsAny("clientport", "zookeeper.port", "zookeeper.listener") {
 		in.findings.block("pass --override zookeeper.port=PORT", "%s has no clientPort", h.File)
 	}
 	// The listeners are never opened; they give the other ports their host.
 	p.Derived["listeners"] = "PLAINTEXT://" + joinAddress(bind, 9092)
 	advertised := host
-	if isWildcard(host) && h.Config.Certificate == "" && len(p.Peers) > 0 { // a standalone server's file does not name its host
+	mayChooseAddress := isWildcard(host) && h.Config.Certificate == "" // a standalone server's file does not name its host
+	if mayChooseAddress && len(p.Peers) > 0 {
 		name, _ := os.Hostname()
 		if onlyLocal(resolve(ctx, name)) {
 			advertised = sourceAddress(ctx, slices.Min(slices.Collect(maps.Values(p.Peers))))
@@ -269,12 +297,29 @@ func (h *Host) planController(ctx context.Context, in *inspection, tree *zkclien
 	if len(p.Peers) == 0 {
 		in.findings.block(nodesRemedy, "no broker is known")
 	}
+	isOwnHost := func(peer string) bool {
+		if sameHost(ctx, peer, host) {
+			return true
+		}
+		return isWildcard(bind) && isThisMachine(ctx, peer, "")
+	}
 	_, port := splitAddress(h.Config.ClusterListen)
 	for b, addr := range p.Peers {
-		if peer, peerPort := splitAddress(addr); peerPort == port && (sameHost(ctx, peer, host) || isWildcard(bind) && isThisMachine(ctx, peer, "")) {
+		peer, peerPort := splitAddress(addr)
+		if peerPort == port && isOwnHost(peer) {
 			in.findings.block("run the commands only with its server.properties", "broker %d runs on this host and will serve the ZooKeeper port", b)
 		}
 	}
 	in.probePort(joinAddress(bind, port), "cluster.port")
 	return nil
+}
+
+// hostOfServer returns the host in a server.N value of a zoo.cfg, such as zk1:2888:3888 or [::1]:2888:3888.
+func hostOfServer(value string) string {
+	bracketed, _, isClosed := strings.Cut(value, "]")
+	if isClosed && value[0] == '[' {
+		return bracketed[1:]
+	}
+	host, _, _ := strings.Cut(value, ":")
+	return host
 }

@@ -20,26 +20,43 @@ const (
 // planRelease determines the source's release from the best evidence available.
 func (h *Host) planRelease(ctx context.Context, in *inspection) {
 	p := &in.plan
-	p.Release, p.Evidence, p.Exact = h.record.Release, h.record.Evidence, h.record.Exact
-	if h.Release != "" {
-		p.Release, p.Evidence, p.Exact = h.Release, releaseFromCLI, true
+	use := func(release kafkameta.Release, evidence string, exact bool) {
+		p.Release = release
+		p.Evidence = evidence
+		p.Exact = exact
 	}
-	// A release without a cluster ID may log an error for ApiVersions.
-	if p.Evidence != releaseFromCLI && !h.ZooKeeperOnly && !h.frozen && in.cluster.ClusterID != "" {
-		for _, l := range h.Config.Listeners {
-			if l.TLS != nil {
-				continue
-			}
-			if versions := apiVersions(ctx, l.Address()); len(versions) > 0 {
-				p.Release, p.Evidence, p.Exact = kafkameta.ReleaseOfAPIs(versions), "the broker's API versions", true
-				break
-			}
+	use(h.record.Release, h.record.Evidence, h.record.Exact)
+	if h.Release != "" {
+		use(h.Release, releaseFromCLI, true)
+	}
+	brokerMayRespond := !h.ZooKeeperOnly && !h.frozen
+	knowsAPIVersions := in.cluster.ClusterID != "" // an older release may log an error for that request
+	canAskBroker := brokerMayRespond && knowsAPIVersions
+	if canAskBroker && p.Evidence != releaseFromCLI {
+		versions := h.brokerAPIVersions(ctx)
+		if len(versions) > 0 {
+			use(kafkameta.ReleaseOfAPIs(versions), "the broker's API versions", true)
 		}
 	}
 	// Brokers' registrations are evidence too, and are gone after the stop.
-	if !p.Exact && (p.Release == "" || len(in.cluster.Brokers) > 0) {
+	znodesMayHelp := p.Release == "" || len(in.cluster.Brokers) > 0
+	if !p.Exact && znodesMayHelp {
 		p.Release, p.Evidence = in.cluster.DetectRelease(h.Properties)
 	}
+}
+
+// brokerAPIVersions is apiVersions for the first listener without TLS that responds.
+func (h *Host) brokerAPIVersions(ctx context.Context) map[int16]int16 {
+	for _, l := range h.Config.Listeners {
+		if l.TLS != nil {
+			continue
+		}
+		versions := apiVersions(ctx, l.Address())
+		if len(versions) > 0 {
+			return versions
+		}
+	}
+	return nil
 }
 
 // apiVersions returns a broker's highest version of each API, or nil if it does not respond.

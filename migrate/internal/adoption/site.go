@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -78,9 +77,10 @@ type Site struct {
 func Locate(get func(key string) string) (*Site, error) {
 	list := cmp.Or(get("log.dirs"), get("log.dir"))
 	zooKeeperOnly := list == "" && get("datadir") != ""
+	usesDefault := list == "" && get("zookeeper.connect") != ""
 	if zooKeeperOnly {
 		list = get("datadir")
-	} else if usesDefault := list == "" && get("zookeeper.connect") != ""; usesDefault && ownsDefaultDir() {
+	} else if usesDefault && ownsDefaultDir() {
 		list = kafkaDefaultDir
 	}
 	var dirs []string
@@ -95,23 +95,19 @@ func Locate(get func(key string) string) (*Site, error) {
 	return s, err
 }
 
+// openSite finds the home in each directory, or chooses its name, and loads the record. It returns the Site
+// even with an error.
 func openSite(dirs []string) (*Site, error) {
 	s := &Site{}
 	for _, dir := range dirs {
-		d := disk{source: dir}
-		entries, _ := os.ReadDir(dir) // whoever uses the directory reports a failure
-		if i := slices.IndexFunc(entries, func(e fs.DirEntry) bool { return homeName.MatchString(e.Name()) }); i >= 0 {
-			d.home, d.exists = filepath.Join(dir, entries[i].Name()), true
-		}
-		s.disks = append(s.disks, d)
+		s.disks = append(s.disks, findHome(dir))
 	}
 	for i := range s.disks {
-		for n, d := 0, &s.disks[i]; d.home == ""; n++ {
-			if name := fmt.Sprintf("%s-%d", homeTopic, n); !slices.Contains(s.homes(), name) {
-				d.home = filepath.Join(d.source, name)
-			}
+		d := &s.disks[i]
+		if !d.exists {
+			d.home = filepath.Join(d.source, s.unusedHomeName())
 		}
-		if d := s.disks[i]; i > 0 && exists(d.work(recordFile)) {
+		if i > 0 && exists(d.work(recordFile)) {
 			return s, fmt.Errorf("%s was the first of log.dirs when the migration began: list it first", d.source)
 		}
 	}
@@ -119,6 +115,27 @@ func openSite(dirs []string) (*Site, error) {
 		return s, nil
 	}
 	return s, s.load()
+}
+
+// findHome returns a disk without a home if dir has none.
+func findHome(dir string) disk {
+	entries, _ := os.ReadDir(dir) // whoever uses the directory reports a failure
+	for _, e := range entries {
+		if homeName.MatchString(e.Name()) {
+			return disk{source: dir, home: filepath.Join(dir, e.Name()), exists: true}
+		}
+	}
+	return disk{source: dir}
+}
+
+// unusedHomeName returns the first name that no disk has, because Kafka rejects a partition on two disks.
+func (s *Site) unusedHomeName() string {
+	for n := 0; ; n++ {
+		name := fmt.Sprintf("%s-%d", homeTopic, n)
+		if !slices.Contains(s.homes(), name) {
+			return name
+		}
+	}
 }
 
 func (s *Site) homes() (names []string) {

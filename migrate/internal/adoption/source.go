@@ -38,7 +38,8 @@ func (h *Host) inspectWith(ctx context.Context, readTree func(context.Context) (
 	storedCluster := ""
 	if !h.ZooKeeperOnly {
 		var err error
-		if in.plan.Node, storedCluster, err = h.identity(); err != nil {
+		in.plan.Node, storedCluster, err = h.identity()
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -47,13 +48,16 @@ func (h *Host) inspectWith(ctx context.Context, readTree func(context.Context) (
 		return nil, err
 	}
 	in.tree = tree
-	if in.plan.Chroot, err = h.chroot(tree); err != nil {
+	in.plan.Chroot, err = h.chroot(tree)
+	if err != nil {
 		return nil, err
 	}
-	if in.cluster, err = kafkameta.Parse(tree, in.plan.Chroot, h.remembered(h.ExcludedTopics, h.record.ExcludedTopics)...); err != nil {
+	in.cluster, err = kafkameta.Parse(tree, in.plan.Chroot, h.remembered(h.ExcludedTopics, h.record.ExcludedTopics)...)
+	if err != nil {
 		return nil, err
 	}
-	in.plan.ClusterID, in.findings = in.cluster.ID(), slices.Clone(in.cluster.Findings)
+	in.plan.ClusterID = in.cluster.ID()
+	in.findings = slices.Clone(in.cluster.Findings)
 	in.plan.SharedEnsemble = len(in.cluster.Others) > 0
 	in.plan.KeepsSessions = !in.plan.SharedEnsemble // only a managed rollback can keep them
 	if a := h.Config.Authorizer; a != nil {
@@ -113,8 +117,9 @@ func (h *Host) mayImport() error {
 		return fmt.Errorf("a rollback is incomplete: run %s again", h.command("migrate rollback"))
 	case h.record.Phase == finished:
 		return fmt.Errorf("the migration of this host is finished: start the node with %s", h.command("server"))
-	case h.formed() && (!h.ZooKeeperOnly || h.registered()): // a node without logs has no data until it registers
-		if err := h.requireKafkaIdle(); errors.Is(err, errKafkaHasRun) {
+	case h.nodeHasData():
+		err := h.requireKafkaIdle()
+		if errors.Is(err, errKafkaHasRun) {
 			return fmt.Errorf("this host is already adopted, and %w", err)
 		}
 		return fmt.Errorf("this host is already adopted and barnabas has run on it: start the node with %s, or return to Kafka with %s",
@@ -123,6 +128,14 @@ func (h *Host) mayImport() error {
 		return fmt.Errorf("%s holds a node's data, but %s is missing: restore that file", h.disks[0].data(), h.file(recordFile))
 	}
 	return nil
+}
+
+// nodeHasData reports whether the node may hold acknowledged writes. One without logs has none until it registers.
+func (s *Site) nodeHasData() bool {
+	if s.ZooKeeperOnly {
+		return s.formed() && s.registered()
+	}
+	return s.formed()
 }
 
 func (h *Host) readTree(ctx context.Context) (*zkclient.Tree, error) {
@@ -137,7 +150,8 @@ func (h *Host) readTree(ctx context.Context) (*zkclient.Tree, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot read ZooKeeper's files: %w", err)
 	}
-	if files.Logs == 0 && len(dirs) == 1 && h.ZooKeeperFiles != nil {
+	mayLackDataLogDir := len(h.ZooKeeperFiles) == 1
+	if files.Logs == 0 && mayLackDataLogDir {
 		return nil, fmt.Errorf("%s has no transaction log, so its znodes are outdated: pass --zookeeper-files dataDir,dataLogDir", dirs[0])
 	}
 	return files.Tree(), nil

@@ -78,7 +78,7 @@ func (h *Host) checkSwitch(ctx context.Context, in *inspection, o SwitchOptions,
 		return false
 	}
 	c := h.Config
-	if !h.ZooKeeperOnly && h.Properties["zookeeper.port"]+h.Properties["zookeeper.listener"] == "" {
+	if !h.ZooKeeperOnly && !h.setsAny("zookeeper.port", "zookeeper.listener") {
 		c.ZooKeeperListen = in.plan.Derived["zookeeper.listener"]
 	}
 	job, err := h.inspectServers(ctx, in.plan, c, o)

@@ -93,36 +93,50 @@ func readServer(file, workDir string) (*zooKeeperServer, error) {
 	if values["dataDir"] == "" {
 		return nil, fmt.Errorf("%s is missing or has no dataDir: pass ZooKeeper's zoo.cfg", file)
 	}
-	if dynamic := values["dynamicConfigFile"]; dynamic != "" {
+	dynamic := values["dynamicConfigFile"]
+	if dynamic != "" {
 		members, err := readProperties(locate(dynamic))
 		if err != nil || len(members) == 0 {
 			return nil, errors.Join(fmt.Errorf("cannot read the ensemble's members from %s", dynamic), err)
 		}
 		maps.Copy(values, members)
 	}
-	s := &zooKeeperServer{Dirs: slices.Compact([]string{locate(values["dataDir"]), locate(cmp.Or(values["dataLogDir"], values["dataDir"]))})}
-	hierarchical := false
+	dataDir := locate(values["dataDir"])
+	dataLogDir := locate(cmp.Or(values["dataLogDir"], values["dataDir"]))
+	s := &zooKeeperServer{Dirs: slices.Compact([]string{dataDir, dataLogDir})}
+	hasGroups := s.addMembers(values)
+	isStandalone := len(s.Voters)+len(s.Observers) <= 1
+	if isStandalone {
+		s.Voters = []int{0}
+	} else {
+		s.ID, err = readMyID(dataDir)
+	}
+	if err != nil {
+		return nil, err
+	}
+	s.Quorum = len(s.Voters)/2 + 1
+	if hasGroups { // a hierarchical quorum need not be a majority, so only all voters are certain to meet it
+		s.Quorum = len(s.Voters)
+	}
+	return s, nil
+}
+
+// addMembers adds the servers of the keys server.N, and reports whether there is a key group.N.
+func (s *zooKeeperServer) addMembers(values map[string]string) (hasGroups bool) {
 	for _, key := range slices.Sorted(maps.Keys(values)) {
-		kind, text, _ := strings.Cut(key, ".")
-		switch n, err := strconv.Atoi(text); {
+		kind, number, _ := strings.Cut(key, ".")
+		n, err := strconv.Atoi(number)
+		switch {
 		case err != nil:
 		case kind == "group":
-			hierarchical = true
+			hasGroups = true
 		case kind == "server" && strings.Contains(strings.ToLower(values[key]), ":observer"):
 			s.Observers = append(s.Observers, n)
 		case kind == "server":
 			s.Voters = append(s.Voters, n)
 		}
 	}
-	if standalone := len(s.Voters)+len(s.Observers) <= 1; standalone {
-		s.Voters = []int{0}
-	} else if s.ID, err = readMyID(s.Dirs[0]); err != nil {
-		return nil, err
-	}
-	if s.Quorum = len(s.Voters)/2 + 1; hierarchical {
-		s.Quorum = len(s.Voters)
-	}
-	return s, nil
+	return hasGroups
 }
 
 // readMyID returns 0 for a standalone server, which needs no ID.
