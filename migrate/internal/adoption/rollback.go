@@ -124,8 +124,8 @@ func (h *Host) Rollback(ctx context.Context) (*RollbackReport, error) {
 	}
 	report := h.rollbackReport()
 	repeated := exists(h.file(rollbackFile)) // an earlier run has committed
-	// Taking the node's lock would create a data directory that has been retired.
-	if p := h.record.Phase; p != restored && p != rolledBack {
+	if !h.mayHaveRetired() {
+		p := h.record.Phase
 		err := h.lockNode(&held)
 		if err != nil {
 			return nil, err
@@ -169,10 +169,10 @@ func (h *Host) Rollback(ctx context.Context) (*RollbackReport, error) {
 	if err := h.retire(); err != nil {
 		return nil, err
 	}
-	if x := run.commit; repeated {
-		x.linger(ctx, repeatLinger)
-	} else if x.self == x.coordinator() {
-		x.linger(ctx, coordinatorLinger)
+	if repeated {
+		run.commit.linger(ctx, repeatLinger)
+	} else if run.commit.self == run.commit.coordinator() {
+		run.commit.linger(ctx, coordinatorLinger)
 	}
 	return report, nil
 }
@@ -185,8 +185,8 @@ func (h *Host) Discard(confirm func(question string) error) (*RollbackReport, er
 		return nil, err
 	}
 	report := h.rollbackReport()
-	switch p := h.record.Phase; {
-	case p == restored || p == rolledBack:
+	switch {
+	case h.mayHaveRetired():
 		return report, h.retire()
 	case h.rollingBack():
 		return nil, fmt.Errorf("a rollback has already updated ZooKeeper: complete it with %s", h.command("migrate rollback"))
@@ -205,6 +205,12 @@ func (h *Host) Discard(confirm func(question string) error) (*RollbackReport, er
 		return nil, err
 	}
 	return report, h.retire()
+}
+
+// mayHaveRetired reports whether the node's data directory may have been moved. Taking the node's lock would
+// then create it again.
+func (s *Site) mayHaveRetired() bool {
+	return s.record.Phase == restored || s.record.Phase == rolledBack
 }
 
 func (h *Host) retired(d disk) string { return d.work(retiredDir, strconv.Itoa(h.record.Rollbacks)) }

@@ -90,10 +90,12 @@ func (h *Host) localReplicas(view *state.View) ([][]kafkalog.ExportReplica, erro
 				continue
 			}
 			topic, _ := view.Topic(tp.Topic)
-			if stored, err := log.ReadMetadata(vfs.OS(), path); err == nil && stored != topic.ID {
+			stored, err := log.ReadMetadata(vfs.OS(), path)
+			if err == nil && stored != topic.ID {
 				continue // of a deleted topic with the same name
 			}
-			if other := seen[partitionName(tp)]; other != "" {
+			other := seen[partitionName(tp)]
+			if other != "" {
 				return nil, fmt.Errorf("both %s and %s exist: start barnabas and let the move between disks complete", other, path)
 			}
 			seen[partitionName(tp)] = path
@@ -136,7 +138,8 @@ func (r *rollbackRun) planExport(d *rollbackDecision, view *state.View, plan *ka
 			}
 			name := replicaName(e.Topic, e.Partition)
 			leader := d.source(plan, e.Topic, e.Partition)
-			if position, ok := d.Leaders[name]; ok && leader != r.record.Node {
+			position, isKnown := d.Leaders[name]
+			if isKnown && leader != r.record.Node {
 				e.Leader = &position
 			}
 			if e.Leader != nil && catchUp {
@@ -166,14 +169,17 @@ func (r *rollbackRun) layOut(d *rollbackDecision, report *RollbackReport) (*expo
 	if err != nil {
 		return nil, err
 	}
-	report.Findings, report.Restart = append(report.Findings, plan.Findings...), append(report.Restart, plan.Restart...)
+	report.Findings = append(report.Findings, plan.Findings...)
+	report.Restart = append(report.Restart, plan.Restart...)
 	report.ExpiringSessions = plan.Expiring
 	replicas, planErr := r.planExport(d, view, plan)
 	st, err := r.rollbackStamp(d.Input.Source)
-	if err = errors.Join(planErr, err); err != nil {
+	err = errors.Join(planErr, err)
+	if err != nil {
 		return nil, err
 	}
-	generated, incoming := plan.Logs(r.record.Node), map[string]disk{}
+	generated := plan.Logs(r.record.Node)
+	incoming := map[string]disk{} // by the name of each exported replica
 	for _, g := range generated {
 		incoming[replicaName(g.Topic, g.Partition)] = r.disks[0]
 	}
@@ -210,7 +216,8 @@ func (r *rollbackRun) export(ctx context.Context, d *rollbackDecision, report *R
 	if err != nil {
 		return err
 	}
-	needed, losses := make([]int64, len(r.disks)), map[string]kafkalog.Losses{}
+	needed := make([]int64, len(r.disks))
+	losses := map[string]kafkalog.Losses{} // by topic
 	for i := range r.disks {
 		results, err := r.exportDisk(ctx, i, layout, report.DryRun)
 		if errors.Is(err, syscall.ENOSPC) {

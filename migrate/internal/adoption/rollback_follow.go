@@ -63,21 +63,37 @@ func (r *rollbackRun) follow(ctx context.Context, maxPause time.Duration, caught
 		return errors.Join(err, ctx.Err())
 	}
 	options, err := r.beginFollowing()
-	progress, replicas, announced := catchingUp{maxPause: maxPause}, replicaCache{run: r}, false
-	for err == nil {
+	if err != nil {
+		return err
+	}
+	replicas := &replicaCache{run: r}
+	runRound := func() (took time.Duration, err error) {
 		began := time.Now()
-		err = r.runRound(ctx, &replicas, options)
-		took := time.Since(began)
-		if err == nil && !announced {
-			announced, err = progress.note(took)
-			if announced {
-				err = caughtUp()
-			}
+		err = r.runRound(ctx, replicas, options)
+		return time.Since(began), err
+	}
+
+	// Until the export has caught up, one round follows another at once.
+	progress := catchingUp{maxPause: maxPause}
+	var took time.Duration
+	for hasCaughtUp := false; !hasCaughtUp; {
+		took, err = runRound()
+		if err == nil {
+			hasCaughtUp, err = progress.note(took)
 		}
-		if err == nil && announced {
-			clock.Sleep(ctx, min(max(roundInterval, took), shortRound))
-			err = ctx.Err()
+		if err != nil {
+			return err
 		}
+	}
+	err = caughtUp()
+
+	// From then on it rests between the rounds, while it waits for the other hosts.
+	for err == nil {
+		clock.Sleep(ctx, min(max(roundInterval, took), shortRound))
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		took, err = runRound()
 	}
 	return err
 }
@@ -92,7 +108,8 @@ func (r *rollbackRun) beginFollowing() (o kafkalog.RoundOptions, err error) {
 	case o.NodeStopped:
 		err = r.replayJournals()
 	case errors.Is(err, errNodeRunning):
-		o.BytesPerSecond, err = r.BytesPerSecond, nil
+		o.BytesPerSecond = r.BytesPerSecond // the limit protects a serving node
+		err = nil
 	}
 	if err == nil {
 		err = r.removeExport()
@@ -129,7 +146,8 @@ func (c *replicaCache) get(ctx context.Context) ([][]kafkalog.ExportReplica, err
 	listing, err := c.list()
 	began := time.Now()
 	isCurrent := listing == c.listing && began.Before(c.expires)
-	if err != nil || isCurrent || began.Before(c.earliest) {
+	mayUseCache := isCurrent || began.Before(c.earliest)
+	if err != nil || mayUseCache {
 		return c.replicas, err
 	}
 	report := c.run.rollbackReport()

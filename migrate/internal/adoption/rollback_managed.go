@@ -39,13 +39,14 @@ func (h *Host) ReturnToKafka(ctx context.Context, o SwitchOptions) (*RollbackRep
 	if errors.Is(err, fs.ErrPermission) && !o.Managed { // a manual rollback needs no root
 		err = nil
 	}
-	unfinished := last.Phase != "" && !last.Phase.Final()
-	isLastCommit := last.Phase == switchover.Committed && h.record.Rollback != nil && h.record.Rollback.Attempt == last.Attempt
+	// The record names the attempt until the host is adopted again.
+	isCurrent := h.record.Rollback != nil && h.record.Rollback.Attempt == last.Attempt
+	commitStands := last.Phase == switchover.Committed && isCurrent
 	switch {
 	case err != nil:
 	case o.Resolve != "":
 		err = forceDecision(ctx, o, journal, last)
-	case unfinished, isLastCommit:
+	case isUnfinished(last), commitStands:
 		err = journal.Resume(ctx)
 	case h.isManual(ctx, o):
 		return h.Rollback(ctx)
@@ -200,14 +201,16 @@ func (h *Host) checkZooKeeperFiles(job *switchover.Job, findings *Findings) {
 	for _, path := range slices.Sorted(maps.Keys(tree.Nodes)) {
 		n := tree.Nodes[path]
 		needed += int64(len(path) + len(n.Data))
-		if !n.Ephemeral && n.Mtime > adopted.ModTime().UnixMilli() && !strings.HasPrefix(path, "/zookeeper") {
+		isClientData := !n.Ephemeral && !strings.HasPrefix(path, "/zookeeper")
+		if isClientData && n.Mtime > adopted.ModTime().UnixMilli() {
 			written = append(written, path)
 		}
 	}
 	if len(written) > 0 {
 		findings.warn("a manual rollback merges them", "clients have written to ZooKeeper since the adoption, and these changes will be set aside with its files: %s", abbreviate(written))
 	}
-	if free := server.Free(); free >= 0 && free < needed {
+	free := server.Free()
+	if free >= 0 && free < needed {
 		findings.block("free some space", "ZooKeeper needs about %s in %s, and %s are available", FormatBytes(needed), server[0], FormatBytes(free))
 	}
 }

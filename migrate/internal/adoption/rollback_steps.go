@@ -100,7 +100,10 @@ func (h *Host) runExporter(ctx context.Context, held *locks, maxPause time.Durat
 	}()
 	encoder := json.NewEncoder(out)
 	err := run.follow(following, maxPause, func() error { return encoder.Encode(struct{}{}) })
-	if following.Err() == nil || !errors.Is(err, context.Canceled) || ctx.Err() != nil {
+	// Following ends only with an error. That is its cancellation if the agent has sent the pause, or has died.
+	wasCanceled := following.Err() != nil && errors.Is(err, context.Canceled)
+	pauseHasBegun := wasCanceled && ctx.Err() == nil
+	if !pauseHasBegun {
 		return err
 	}
 	run.pause = &pause
@@ -155,7 +158,7 @@ func (h *Host) swapStaged(ctx context.Context, held *locks) error {
 	if !h.gate().RollingBack() {
 		return errors.New("no rollback is in progress")
 	}
-	if p := h.record.Phase; p != restored && p != rolledBack { // see Rollback
+	if !h.mayHaveRetired() {
 		err := cmp.Or(h.lockNode(held), h.awaitKafkaLocks(ctx, held))
 		if err != nil {
 			return err

@@ -69,11 +69,12 @@ func (h *Host) Switch(ctx context.Context, o SwitchOptions) (*SwitchReport, erro
 		return nil, err
 	}
 	last, err := journal.Status()
-	switch unfinished := last.Phase != "" && !last.Phase.Final(); {
+	commitStands := last.Phase == switchover.Committed && h.formed() // no rollback has undone it
+	switch {
 	case err != nil:
 	case o.Resolve != "":
 		err = forceDecision(ctx, o, journal, last)
-	case unfinished, last.Phase == switchover.Committed && h.formed(): // unless a rollback has undone the commit
+	case isUnfinished(last), commitStands:
 		err = journal.Resume(ctx)
 	default:
 		err = h.beginSwitch(ctx, o, journal)
@@ -92,6 +93,9 @@ func (h *Host) Switch(ctx context.Context, o SwitchOptions) (*SwitchReport, erro
 	}
 	return nil, fmt.Errorf("aborted before the pause: %s", last.Reason)
 }
+
+// isUnfinished reports whether an attempt has begun and not ended.
+func isUnfinished(s switchover.Status) bool { return s.Phase != "" && !s.Phase.Final() }
 
 func (h *Host) switchJournal(o SwitchOptions) switchover.Journal {
 	return switchover.Journal(filepath.Join(absolute(o.StateDir), fmt.Sprintf("%s-%d", url.PathEscape(h.record.ClusterID), h.record.Node)))
@@ -156,12 +160,16 @@ func (h *Host) awaitServing(ctx context.Context) error {
 	if !h.ZooKeeperOnly && h.ConfigError == nil {
 		addr = h.Config.Listeners[0].Address()
 	}
-	for h.load() != nil || h.record.Provisional || !listening(ctx, addr) {
+	for {
+		err := h.load() // the node clears Provisional when it has seen the commit
+		hasSeenCommit := err == nil && !h.record.Provisional
+		if hasSeenCommit && listening(ctx, addr) {
+			return nil
+		}
 		if !clock.Sleep(ctx, pollInterval) {
 			return fmt.Errorf("the switch is committed, but the node does not serve %s yet: read its log, and do not start Kafka", addr)
 		}
 	}
-	return nil
 }
 
 // RunSwitchAgent runs the agent that Switch has installed.
