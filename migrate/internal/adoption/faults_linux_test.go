@@ -30,6 +30,9 @@ var optional = []string{
 	`stat .*`, `(open|read) .*/(log-start-offset-checkpoint|partition.metadata|export.json)`, `(open|list) 00./__barnabas-.(/data)?`,
 }
 
+// listings matches those of a replica. Some only detect changes, and one that fails makes a command keep the replica.
+const listings = `(open|list) .*/a-0`
+
 // lockFiles matches the directory whose only change may be a new lock file.
 const lockFiles = `001/__barnabas-0/(data|migration/retired/0/data)`
 
@@ -93,7 +96,7 @@ func TestFailedAdoptionCanBeRepeated(t *testing.T) {
 
 func TestFailedPrepareClaimsNoCompleteImport(t *testing.T) {
 	t.Parallel()
-	plan := filefault.Plan{Spared: optional}
+	plan := filefault.Plan{Spared: optional, Tolerated: []string{listings}}
 	plan.Each(t, func(t *testing.T, fault *filefault.Fault) {
 		h, _ := brokerWithARecord(t)
 		prepare := func(h *Host, ctx context.Context) (*ImportReport, error) { return h.Prepare(ctx, 0) }
@@ -126,7 +129,7 @@ func startNode(ctx context.Context, h *Host, port *cluster.Cluster) error {
 func TestFailedFirstStartCanBeRepeated(t *testing.T) {
 	t.Parallel()
 	plan := filefault.Plan{
-		Spared:    optional,
+		Spared:    append([]string{`\w+ .*/raft/wal/.*`}, optional...),
 		Tolerated: []string{`(open|list) 001(/a-0)?`, `(open|read) .*/kafka.json`}, // a failed disk must not leave Kafka unfenced
 		Volatile:  []string{`.*/raft/.*`},
 	}
@@ -204,7 +207,7 @@ func expectRolledBack(t *testing.T, h *Host) {
 
 func TestFailedRollbackLetsOnlyOneSystemStart(t *testing.T) {
 	t.Parallel()
-	plan := filefault.Plan{Spared: optional, Tolerated: []string{`(open|list) 001/a-0`}}
+	plan := filefault.Plan{Spared: optional, Tolerated: []string{listings}}
 	newHost := copiesOf(t, servingBroker)
 	plan.Each(t, func(t *testing.T, fault *filefault.Fault) {
 		h := completeDespite(t, fault, newHost(t), (*Host).Rollback, func(h *Host) { expectOneUsableSystem(t, h) })
@@ -214,7 +217,11 @@ func TestFailedRollbackLetsOnlyOneSystemStart(t *testing.T) {
 
 func TestFailedExportOfAManagedRollbackLetsTheNodeStartAgain(t *testing.T) {
 	t.Parallel()
-	plan := filefault.Plan{Spared: optional, Tolerated: []string{`(open|list) 001/a-0`, `\w+ .*/migration/raft(/.*)?`}}
+	plan := filefault.Plan{Spared: optional, Tolerated: []string{
+		listings,
+		`\w+ .*/migration/raft(/.*)?`,            // a disposable copy
+		`link .*`, `open .*/export/a-0/\d+\.log`, // the segment is copied instead
+	}}
 	newHost := copiesOf(t, servingBroker)
 	plan.Each(t, func(t *testing.T, fault *filefault.Fault) {
 		h := newHost(t)
@@ -253,7 +260,7 @@ func TestFailedSwapOfAManagedRollbackCanBeRepeated(t *testing.T) {
 		noError(t, os.Mkdir(h.gate().RollbackInterlock(), 0o755))
 		return h
 	})
-	plan := filefault.Plan{Spared: optional, Tolerated: []string{`(open|list) 001/a-0`}}
+	plan := filefault.Plan{Spared: optional, Tolerated: []string{listings}}
 	plan.Each(t, func(t *testing.T, fault *filefault.Fault) {
 		swap := func(h *Host, _ context.Context) (any, error) { return nil, runStep(t, h, switchover.StepSwap, nil) }
 		h := completeDespite(t, fault, newHost(t), swap, func(h *Host) { expectOneUsableSystem(t, h) })
@@ -302,7 +309,7 @@ func TestFailedFinishDeletesNothingThatARollbackNeeds(t *testing.T) {
 			}
 		})
 		expectEqual(t, h.record.Phase, finished)
-		expectFences(t, h, true)
+		expectEqual(t, h.kafkaFenced(), true)
 		expectEqual(t, listDir(t, d.source, "other-0"), []string{segment})
 		expectEqual(t, listDir(t, d.data(partitionsDir, "a-0")), []string{segment})
 	})

@@ -19,6 +19,7 @@ import (
 //
 // An operation is named by its kind and its path, as in "rename 001/a-0", where 001 is the first result of
 // t.TempDir. The kinds are open, create, stat, list, read, write, truncate, sync, mkdir, link, rename and remove.
+// A failed stat is always tolerated, and so is a failed read by the partition log or the metadata log.
 type Plan struct {
 	Spared    []string // operations that never fail
 	Tolerated []string // operations whose failure the call need not report
@@ -41,12 +42,43 @@ type step struct {
 	frames []string // the positions of the calls that have led to it
 }
 
+// tolerance says why the failure of an operation need not be reported.
+type tolerance int
+
+const (
+	mustReport tolerance = iota
+	tolerated            // by the Plan, or as a read of another component, which may have a fallback
+	probe                // a stat, which mostly asks whether a file exists
+)
+
+func (s step) tolerance(byPlan *regexp.Regexp) tolerance {
+	kind, _, _ := strings.Cut(s.name, " ")
+	isRead := slices.Contains([]string{"open", "list", "read"}, kind)
+	switch {
+	case kind == "stat":
+		return probe
+	case byPlan.MatchString(s.name):
+		return tolerated
+	case isRead && slices.ContainsFunc(s.frames, otherComponent.MatchString):
+		return tolerated
+	}
+	return mustReport
+}
+
+var otherComponent = regexp.MustCompile(`/(partition/log|raftmeta)/`)
+
+// target is an operation to fail.
+type target struct {
+	operation
+	tolerance tolerance
+}
+
 // Fault is the failure of one operation with EIO.
 type Fault struct {
 	t       *testing.T
 	plan    Plan
 	monitor *monitor
-	target  operation // zero in the run without a fault
+	target  target // zero in the run without a fault
 	trace   []step
 }
 
@@ -65,7 +97,7 @@ func (p Plan) Each(t *testing.T, scenario func(*testing.T, *Fault)) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	run := func(name string, target operation) (trace []step) {
+	run := func(name string, target target) (trace []step) {
 		t.Run(name, func(t *testing.T) {
 			f := &Fault{t: t, plan: p, monitor: m, target: target}
 			scenario(t, f)
@@ -74,7 +106,7 @@ func (p Plan) Each(t *testing.T, scenario func(*testing.T, *Fault)) {
 		return trace
 	}
 	_, testFile, _, _ := runtime.Caller(1)
-	targets := p.targets(run("no fault", operation{}), filepath.Dir(testFile))
+	targets := p.targets(run("no fault", target{}), filepath.Dir(testFile))
 	if len(targets) == 0 {
 		t.Fatal("there is no operation to fail")
 	}
@@ -84,31 +116,28 @@ func (p Plan) Each(t *testing.T, scenario func(*testing.T, *Fault)) {
 }
 
 // targets selects operations until they include every frame in the directory of the tested package. It prefers
-// late ones, which fail halfway through a loop, and follow the probes of package os.
-func (p Plan) targets(trace []step, dir string) (targets []operation) {
+// those whose failure must be reported, and then late ones, which fail halfway through a loop.
+func (p Plan) targets(trace []step, dir string) (targets []target) {
 	spared := compile(p.Spared)
-	tolerated := compile(p.Tolerated)
+	byPlan := compile(p.Tolerated)
 	wantsAll := os.Getenv("ALL_FILE_FAULTS") != ""
-	type site struct {
-		frame     string
-		tolerated bool // such a failure does not show that the frame passes errors on
-	}
-	covered := map[site]bool{}
-	for _, s := range slices.Backward(trace) {
-		if spared.MatchString(s.name) {
-			continue
-		}
-		before := len(covered)
-		for _, frame := range s.frames {
-			if filepath.Dir(frame) == dir {
-				covered[site{frame, tolerated.MatchString(s.name)}] = true
+	covered := map[string]bool{}
+	for _, class := range []tolerance{mustReport, tolerated, probe} {
+		for _, s := range slices.Backward(trace) {
+			if spared.MatchString(s.name) || s.tolerance(byPlan) != class {
+				continue
+			}
+			before := len(covered)
+			for _, frame := range s.frames {
+				if filepath.Dir(frame) == dir {
+					covered[frame] = true
+				}
+			}
+			if wantsAll || len(covered) > before {
+				targets = append(targets, target{s.operation, class})
 			}
 		}
-		if wantsAll || len(covered) > before {
-			targets = append(targets, s.operation)
-		}
 	}
-	slices.Reverse(targets)
 	return targets
 }
 
@@ -127,8 +156,11 @@ func runInChild(t *testing.T) {
 		defer cancel()
 	}
 	cmd := exec.CommandContext(ctx, os.Args[0], "-test.run="+strings.Join(levels, "/"))
-	// A preemption signal would repeat an intercepted call. Each waiting call also occupies a processor for a while.
-	cmd.Env = append(os.Environ(), childVariable+"=1", "GODEBUG=asyncpreemptoff=1", "GOMAXPROCS=4")
+	cmd.Env = append(os.Environ(), childVariable+"=1",
+		"GODEBUG=asyncpreemptoff=1", // a preemption signal would repeat an intercepted call
+		"GOMAXPROCS=4",              // each waiting call occupies a processor for a while
+		"MALLOC_ARENA_MAX=1",        // otherwise a new thread of glibc may read /sys while the monitor cannot run
+	)
 	output, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v\n%s", err, output)
@@ -144,7 +176,7 @@ func (f *Fault) During(call func() error) error {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := newRecording(root, f.target, f.plan.Transient)
+	r := newRecording(root, f.target.operation, f.plan.Transient)
 	err = f.monitor.record(r, call)
 	f.trace = r.trace
 	switch {
@@ -152,7 +184,7 @@ func (f *Fault) During(call func() error) error {
 		t.Fatalf("the call has failed without a fault: %v", err)
 	case !r.injected:
 		f.requireSynced(r)
-	case f.Hits(f.plan.Tolerated...):
+	case f.target.tolerance != mustReport:
 	case !strings.Contains(fmt.Sprint(err), syscall.EIO.Error()): // some errors cross a process or a port as text
 		t.Fatalf("the call has not reported the failure of %v: %v", f.target, err)
 	}

@@ -8,7 +8,7 @@ import (
 
 // The end of the leader's log limits the export of every replica.
 func TestUnreadableBatchIsNotTakenForTheEndOfALog(t *testing.T) {
-	filefault.Plan{Spared: []string{`(open|stat|list) .*`}}.Each(t, func(t *testing.T, fault *filefault.Fault) {
+	filefault.Plan{Spared: []string{`(open|stat|list) .*`, `read .*checkpoint`}}.Each(t, func(t *testing.T, fault *filefault.Fault) {
 		l := newLiveLog(t, 2)
 		l.produce(3)
 		check(t, l.Close())

@@ -3,6 +3,7 @@ package kafkalog
 import (
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -32,10 +33,8 @@ func mixedBroker(t *testing.T) *fakeBroker {
 
 // importTolerates has the operations that an import can do without.
 var importTolerates = []string{
-	`link .*`, `stat .*/(data|scratch)/events-0/\d+\.log`, // the segment is copied instead
-	`stat 001/(replication-offset-checkpoint|\.kafka_cleanshutdown)`, // Kafka then counts as crashed
-	`open 001/events-0/partition.metadata`,                           // the topic ID is not compared
-	`(open|list) 001/events-0`,                                       // the second listing only detects changes
+	`link .*`,                  // the segment is copied instead
+	`(open|list) 001/events-0`, // the second listing only detects changes
 }
 
 // sameOutcome remembers its first value, which is that of the run without a fault, and compares later ones with it.
@@ -82,7 +81,7 @@ func TestFailedReadIsNotTakenForCorruptionThatWasGivenUp(t *testing.T) {
 	t.Parallel()
 	var outcome sameOutcome
 	plan := filefault.Plan{
-		Spared:    []string{`(open|create|stat|list|sync|link|rename|remove|mkdir) .*`, `read .*\.(producers|metadata)`},
+		Spared:    []string{`(open|create|stat|list|sync|link|rename|remove|mkdir) .*`},
 		Tolerated: []string{`read 001/events-0/0+\.log`}, // the copy begins again
 		Transient: true,
 	}
@@ -134,7 +133,7 @@ func TestFailedExportOfAGeneratedLogIsReported(t *testing.T) {
 
 func TestFailedAlignmentCanBeRepeated(t *testing.T) {
 	t.Parallel()
-	plan := filefault.Plan{Tolerated: []string{`read .*\.(log|producers)`}}
+	plan := filefault.Plan{Tolerated: []string{`(open|read) .*\.log`}}
 	plan.Each(t, func(t *testing.T, fault *filefault.Fault) {
 		leader, k := newBroker(t, 2), newBroker(t, 2)
 		leader.produce(1)
@@ -163,8 +162,8 @@ func TestFailedAlignmentCanBeRepeated(t *testing.T) {
 func TestFailedExportCanBeRepeated(t *testing.T) {
 	t.Parallel()
 	plan := filefault.Plan{Tolerated: []string{
-		`link .*`, `\w+ 001/events-0/.*`, `stat 002/kafka/events-0`, // the segment is written instead of linked
-		`stat 002/kafka/.lock`, `(open|list) 001/.*/events-0`,
+		`link .*`, `\w+ 001/events-0/.*`, // the segment is written instead of linked
+		`(open|list) 001/.*/events-0`, // only a dry run needs these listings
 	}}
 	for name, format := range map[string]Format{"v1": {Magic: 1}, "v2": {Magic: 2, TopicIDs: true}} {
 		t.Run(name, func(t *testing.T) {
@@ -191,13 +190,26 @@ func TestFailedExportCanBeRepeated(t *testing.T) {
 	}
 }
 
+func digestsIn(t *testing.T, dir string) map[string]string {
+	files := filesIn(t, dir)
+	for name, content := range files {
+		files[name] = fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(content)))
+	}
+	return files
+}
+
 // A single failure costs the follower at most a new beginning.
 func TestFollowedExportOutlastsEachFailure(t *testing.T) {
 	t.Parallel()
+	plan := filefault.Plan{
+		Spared:    []string{`\w+ 001/events-0/leader-epoch-checkpoint`}, // without it, the first epoch begins later
+		Tolerated: []string{".*"},
+		Transient: true,
+	}
 	for name, magic := range map[string]int8{"v0": 0, "v2": 2} {
 		t.Run(name, func(t *testing.T) {
 			var outcome sameOutcome
-			filefault.Plan{Transient: true, Tolerated: []string{".*"}}.Each(t, func(t *testing.T, fault *filefault.Fault) {
+			plan.Each(t, func(t *testing.T, fault *filefault.Fault) {
 				l := newLiveLog(t, magic)
 				for range 2 {
 					l.produce(2)
@@ -220,7 +232,7 @@ func TestFollowedExportOutlastsEachFailure(t *testing.T) {
 					return err
 				})
 				if err == nil {
-					outcome.expect(t, filesIn(t, l.exported()))
+					outcome.expect(t, digestsIn(t, l.exported()))
 				} else if !fault.Hits(`\w+ 002/export(/[\w-]+-checkpoint.*)?`, `remove 002/export/events-0`) {
 					t.Fatal(err)
 				}
@@ -231,7 +243,7 @@ func TestFollowedExportOutlastsEachFailure(t *testing.T) {
 
 func TestFollowerReportsAStagingDirectoryThatItCannotPrepare(t *testing.T) {
 	t.Parallel()
-	plan := filefault.Plan{Tolerated: []string{`stat 001/.lock`}, Volatile: []string{"001"}}
+	plan := filefault.Plan{Volatile: []string{"001"}}
 	plan.Each(t, func(t *testing.T, fault *filefault.Fault) {
 		dir := t.TempDir()
 		check(t, os.Mkdir(filepath.Join(dir, "deleted-0"), 0o755))
@@ -268,7 +280,7 @@ func TestLeaderSendsAllRecordsOrReportsTheFailure(t *testing.T) {
 			return err
 		})
 		if err == nil {
-			outcome.expect(t, chunk)
+			outcome.expect(t, []any{chunk.Batches, chunk.Next})
 		}
 	})
 }
@@ -277,8 +289,8 @@ func TestLeaderSendsAllRecordsOrReportsTheFailure(t *testing.T) {
 func TestFailedInspectionLeavesAUsableImport(t *testing.T) {
 	t.Parallel()
 	ids := map[string]id.TopicID{events.Topic: eventsID}
-	estimates := []string{`stat 001/(events-0|.*/data)`, `\w+ 001/events-0/(0+7\.log|\d+\.timeindex)`, `read .*\.txnindex`}
-	plan := filefault.Plan{Tolerated: slices.Concat(importTolerates, estimates), Volatile: []string{".*"}}
+	optional := []string{`\w+ 001/events-0/(0+7\.log|\d+\.timeindex)`, `open .*/scratch/migration.progress/events-0`}
+	plan := filefault.Plan{Tolerated: slices.Concat(importTolerates, optional), Volatile: []string{".*"}}
 	for name, inspect := range map[string]func(*fakeBroker) error{
 		"rehearsal": func(k *fakeBroker) error {
 			var r Rehearsal

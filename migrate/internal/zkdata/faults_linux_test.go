@@ -11,8 +11,8 @@ import (
 	"github.com/barnabas-mq/barnabas/migrate/internal/filefault"
 )
 
-// probes are the operations whose failure os.RemoveAll and os.Rename ignore.
-var probes = []string{`(open|stat|list) .*/barnabas-rollback`, `stat .*/(snapshot\.[\w.]+|log\.\w+|version-2/\w+Epoch)`}
+// probes are the operations whose failure os.RemoveAll ignores.
+var probes = []string{`(open|list) .*/barnabas-rollback`}
 
 func TestFailedStageCanBeUndoneOrRepeated(t *testing.T) {
 	filefault.Plan{Tolerated: probes}.Each(t, func(t *testing.T, fault *filefault.Fault) {
