@@ -117,7 +117,7 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *kmsg.ConsumerG
 	needsEpoch := needsNewEpoch(old, m)
 	rowChanges := old == nil || old.ID != m.ID || !equalMembers(old, m)
 	if mayGrow := needsEpoch || (rowChanges && m.Told() > old.Told()); mayGrow {
-		refused := c.Crowded(g, r, m)
+		refused := c.RefuseIfTooLarge(g, r, m)
 		if refused {
 			return
 		}
@@ -130,7 +130,7 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *kmsg.ConsumerG
 	}
 
 	reply := group.Reply{Request: r, Member: member, Owned: owned, Heard: req.Topics != nil}
-	// A retry gets the full assignment, because an earlier response may have been lost.
+	// A broker's retry gets the full assignment, because an earlier coordinator's response may have been lost.
 	reply.Full = r.Repeat || isFullRequest(req)
 	if old != nil {
 		reply.Before = old.Consumer

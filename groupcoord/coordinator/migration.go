@@ -313,7 +313,7 @@ func (c *migration) join(g *group.Group, r core.Request, req *kmsg.JoinGroupRequ
 	if meta.Rack != nil {
 		m.Consumer.Rack = *meta.Rack
 	}
-	refused := c.Crowded(g, r, m)
+	refused := c.RefuseIfTooLarge(g, r, m)
 	if refused {
 		return
 	}

@@ -179,7 +179,7 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *heartbeat) {
 	}
 	changed := old == nil || !same(old, m)
 	if changed {
-		refused := c.Crowded(g, r, m)
+		refused := c.RefuseIfTooLarge(g, r, m)
 		if refused {
 			return
 		}

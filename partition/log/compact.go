@@ -171,7 +171,7 @@ func (l *Log) indexInterval() int64 {
 // DeletesFrom returns the offset from which the log has every tombstone and marker, and the exact
 // start of each leader epoch, which followers need for truncation. Below it, compaction may have
 // removed them, here or on the leader that the log was copied from.
-func (l *Log) DeletesFrom() id.Offset { return l.compaction.deletes() }
+func (l *Log) DeletesFrom() id.Offset { return l.compaction.deletesCompleteFrom() }
 
 // ReplacedBy returns an offset above every record that superseded another in a compaction, here or
 // on the leader. Truncating below it may lose both versions of a key.

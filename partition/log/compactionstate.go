@@ -42,7 +42,7 @@ const (
 
 func (c *compactionState) cleaned() id.Offset { return id.Offset(c.cleanedTo.Load()) }
 
-func (c *compactionState) deletes() id.Offset { return id.Offset(c.deletesFrom.Load()) }
+func (c *compactionState) deletesCompleteFrom() id.Offset { return id.Offset(c.deletesFrom.Load()) }
 
 func (c *compactionState) replaced() id.Offset {
 	return max(id.Offset(c.replacedBy.Load()), c.cleaned())
@@ -89,7 +89,7 @@ func (c *compactionState) noteReplaced(to, deletesFrom, replacedBy id.Offset) er
 
 // raiseBounds durably records that the log may have holes, and raises DeletesFrom and ReplacedBy to at least these.
 func (c *compactionState) raiseBounds(deletesFrom, replacedBy id.Offset) error {
-	return c.noteReplaced(c.cleaned(), max(deletesFrom, c.deletes()), max(replacedBy, c.replaced()))
+	return c.noteReplaced(c.cleaned(), max(deletesFrom, c.deletesCompleteFrom()), max(replacedBy, c.replaced()))
 }
 
 // load loads the file "compacted". If it is corrupt, holes are allowed anywhere.
@@ -135,7 +135,7 @@ func (c *compactionState) parse(body string) {
 
 // lowerDeletesFrom caps DeletesFrom after a durable truncation, since the offsets will be reused.
 func (c *compactionState) lowerDeletesFrom(to id.Offset) error {
-	if c.deletes() <= to {
+	if c.deletesCompleteFrom() <= to {
 		return nil
 	}
 	return c.noteCompacted(c.cleaned(), to)
@@ -166,5 +166,5 @@ func (c *compactionState) clampCleaned(end id.Offset) error {
 		return nil
 	}
 	c.cleanedTo.Store(int64(end))
-	return ignoreDiskFull(c.noteCompacted(end, c.deletes()))
+	return ignoreDiskFull(c.noteCompacted(end, c.deletesCompleteFrom()))
 }

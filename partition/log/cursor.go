@@ -69,5 +69,5 @@ func (in *inspector) outline() (Outline, error) {
 	}
 	marked, _ := markedStart(names)
 	first := slices.Min(slices.Collect(maps.Keys(files)))
-	return Outline{Start: max(cp.start, marked, first), DeletesFrom: in.compaction.deletes(), Files: files}, nil
+	return Outline{Start: max(cp.start, marked, first), DeletesFrom: in.compaction.deletesCompleteFrom(), Files: files}, nil
 }

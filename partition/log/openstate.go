@@ -177,7 +177,7 @@ func (o *opener) scanGivesProducers() bool {
 		return false // its snapshot includes records that are lost
 	case !o.scanCovers(p.from):
 		return false
-	case p.hadOpen && p.from < o.compaction.deletes():
+	case p.hadOpen && p.from < o.compaction.deletesCompleteFrom():
 		return false // compaction may have removed the marker of a transaction that is open in the snapshot
 	}
 	return true
@@ -216,7 +216,7 @@ func (o *opener) missingSnapshot(base id.Offset) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	mayLackMarkers := from < o.compaction.deletes() && base <= o.compaction.cleaned()
+	mayLackMarkers := from < o.compaction.deletesCompleteFrom() && base <= o.compaction.cleaned()
 	if mayLackMarkers {
 		return nil, nil
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// replayer derives producers and transactions from a snapshot and the batch headers behind it. A recovery, a
+// replayer derives producers and transactions from a snapshot and the headers of later batches. A recovery, a
 // truncation and a repair restore the log's producer state and transaction indexes with it. A backup and the plan
 // of a repair derive the state at an earlier offset.
 //
@@ -71,7 +71,7 @@ func (rp *replayer) rebuildProducers(
 	}
 	rp.producers.noteTransactional(s.transactional)
 	u := restoreUnstable(s.producers, s.ended)
-	mayLackMarkers := len(u.open) > 0 && from < min(v.end, rp.compaction.deletes())
+	mayLackMarkers := len(u.open) > 0 && from < min(v.end, rp.compaction.deletesCompleteFrom())
 	if mayLackMarkers { // they would stay open for ever, so derive all state from the records
 		s.producers = producers{}
 		u = &unstable{}
@@ -107,7 +107,8 @@ func (rp *replayer) replay(
 // neverSeen is the lastSeen of a replay whose producers are discarded.
 func neverSeen(int64) int64 { return 0 }
 
-// scanProducers advances s, the state at offset from, or else the nearest stored snapshot.
+// scanProducers returns the producer state after the batches that end below to. It advances s, the state at offset
+// from, which it may modify. If s is unusable or from an earlier segment, it starts from a stored snapshot.
 func (rp *replayer) scanProducers(v *view, s snapshot, from, to id.Offset) (_ snapshot, err error) {
 	if to < v.start || to > v.end {
 		return s, fmt.Errorf("%w: %d is not in [%d, %d]", ErrOffsetOutOfRange, to, v.start, v.end)
@@ -122,7 +123,7 @@ func (rp *replayer) scanProducers(v *view, s snapshot, from, to id.Offset) (_ sn
 		}
 		s.ended = nil
 	}
-	if from < min(to, rp.compaction.deletes()) { // markers of its open transactions may be compacted away
+	if from < min(to, rp.compaction.deletesCompleteFrom()) { // markers of its open transactions may be compacted away
 		s = snapshot{producers: producers{}}
 		from = 0
 	}

@@ -66,7 +66,7 @@ func (s *segmentSwap) abandon(cause error) error {
 // commit takes steps 1 and 2.
 func (s *segmentSwap) commit(state *compactionState) error {
 	hasFirstHole := !state.holes.Load() && s.replacedBy != notCompacted
-	raisesBounds := s.deletesFrom > state.deletes() || s.replacedBy > state.replaced()
+	raisesBounds := s.deletesFrom > state.deletesCompleteFrom() || s.replacedBy > state.replaced()
 	if hasFirstHole || raisesBounds {
 		err := state.raiseBounds(s.deletesFrom, s.replacedBy)
 		if err != nil {

@@ -12,6 +12,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// A chain is a partition's stored backup: a manifest of segments, and a tail. The job's cut is the part of the local
+// log that belongs to this round. Offsets in [j.start, j.cut.Start) are evicted: only the store has them, through the
+// manifest that the partition's tier row in the metadata names.
+
 // resume returns the chain that the job extends.
 func (j *job) resume(ctx context.Context) (format.Chain, error) {
 	c, err := j.storedPrefix(ctx)
@@ -72,7 +76,7 @@ func (j *job) coversRow(m format.ManifestRef) bool {
 	return m.End >= j.row.End
 }
 
-// onlyTailDiverges reports whether the segments of c, which is no prefix of the log, are one.
+// onlyTailDiverges reports whether c, which is not a prefix of the log, becomes one without its tail.
 func (j *job) onlyTailDiverges(c *format.Chain) bool {
 	m := c.Manifest
 	switch {
@@ -86,9 +90,9 @@ func (j *job) onlyTailDiverges(c *format.Chain) bool {
 	return j.hasRecord(m.End-1, m.LastEpoch)
 }
 
-// effectiveRow rebuilds a row that is missing from recovered metadata, because the previous chain
-// may have the only copy of evicted records. It lasts until it is committed, which may have to wait
-// for remote.storage.enable, or until later records are deleted.
+// effectiveRow returns the committed tier row. If recovered metadata lacks it, it rebuilds the row from the previous
+// chain, which may have the only copy of evicted records. Each round does so until the row is committed, which may
+// have to wait for remote.storage.enable, or until later records are deleted.
 func (j *job) effectiveRow() state.Tier {
 	c := &j.Previous
 	row := j.committed

@@ -38,7 +38,7 @@ type scramLogin struct {
 	hash           func() hash.Hash
 	who            identity
 	unknownUser    bool                   // Credentials are decoys
-	stillValid     func(*state.View) bool // rechecks the password or token
+	stillValid     func(*state.View) bool // rechecks the password or token, after the exchange has succeeded
 	channelBinding string                 // expected in the client-final message
 	firstMessages  string                 // client-first-bare and server-first parts of the AuthMessage
 	nonce          string                 // the client's nonce, followed by the server's
@@ -135,7 +135,7 @@ func decoyCredentials(v *state.View, secret []byte, mechanism, name string) Cred
 	case len(like.salt) == 26 && saltConsistsOf("ABCDEFGHIJKLMNOPQRSTUVWXYZ234567"): // barnabas: rand.Text
 		salt = []byte(base32.StdEncoding.EncodeToString(salt)[:26])
 	case len(like.salt) <= 26 && saltConsistsOf("0123456789abcdefghijklmnopqrstuvwxyz"): // Java: a base-36 number
-		salt[0] &= 3
+		salt[0] &= 3 // Java's salts have 130 bits
 		salt = new(big.Int).SetBytes(salt[:least]).Append(nil, 36)
 	default:
 		salt = salt[:len(like.salt)]
@@ -196,7 +196,7 @@ func (l *scramLogin) begin(v *state.View, mechanism, clientMessage string) ([]by
 	if !first.byToken {
 		l.loadUser(v, mechanism, first.name)
 	} else if err := l.loadToken(v, first.name); err != nil {
-		return nil, ErrCredentials // indistinguishable from a wrong password
+		return nil, ErrCredentials // the error of a wrong password, but one step earlier: tokens get no decoy
 	}
 	l.channelBinding = base64.StdEncoding.EncodeToString([]byte(first.header))
 	l.nonce = first.nonce + rand.Text()

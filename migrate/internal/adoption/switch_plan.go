@@ -104,7 +104,7 @@ const noHandoverWarning = "Kafka's sockets cannot be handed over, which needs ro
 var errSharedEnsemble = errors.New("other Kafka clusters use this ZooKeeper ensemble, so it cannot be stopped")
 
 // inspectServers identifies the processes that own this configuration's files and ports, and verifies
-// that a switch can control them. It also returns the job with switchover.ErrUnknownSupervisor.
+// that a switch can control them. If the error is switchover.ErrUnknownSupervisor, the job is still complete.
 func (h *Host) inspectServers(ctx context.Context, p plan, c config.Config, o SwitchOptions) (*switchover.Job, error) {
 	switch {
 	case p.SharedEnsemble:
@@ -164,10 +164,12 @@ func (h *Host) nodeService(self, replaced process.Command) switchover.Service {
 	node.Path = self.Path
 	node.Args = append([]string{self.Path}, h.serverArguments()...)
 	node.Env = h.nodeEnvironment(self.Env, replaced.Env)
-	if hasRelativePath(h.servicePaths()) { // the operator's, because those of the old server were made absolute
+	// A relative path is the operator's, because those of the old server were made absolute.
+	if hasRelativePath(h.servicePaths()) {
 		node.Dir = self.Dir
 	}
-	if owner, _ := ownerOf(h.disks[0].source); uint32(owner.UID) != node.UID { // the owner has written the import
+	// The node must run as the owner of Kafka's files, who also owns the imported logs.
+	if owner, _ := ownerOf(h.disks[0].source); uint32(owner.UID) != node.UID {
 		node.UID, node.GID, node.Groups = uint32(owner.UID), uint32(owner.GID), nil
 	}
 	return switchover.Service{Name: "barnabas", Process: process.Process{Command: node}, Unit: h.Unit, Lock: absolute(h.disks[0].data(lockFile))}
