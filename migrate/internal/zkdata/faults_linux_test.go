@@ -34,7 +34,9 @@ func TestFailedStageCanBeUndoneOrRepeated(t *testing.T) {
 }
 
 func TestFailedInstallLeavesTheOldDataOrTheSnapshot(t *testing.T) {
-	filefault.Plan{Tolerated: probes}.Each(t, func(t *testing.T, fault *filefault.Fault) {
+	// A later step would report a lasting failure even if an earlier one had ignored it.
+	plan := filefault.Plan{Transient: true, Tolerated: append([]string{`remove .*`}, probes...)}
+	plan.Each(t, func(t *testing.T, fault *filefault.Fault) {
 		s := oldServer(t)
 		must(t, s.Stage(Encode(sampleTree())))
 		err := fault.During(func() error { return s.Install(newZxid) })
