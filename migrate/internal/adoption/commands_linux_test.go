@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -19,11 +20,13 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta/zktest"
 	"github.com/barnabas-mq/barnabas/migrate/internal/original"
 	"github.com/barnabas-mq/barnabas/migrate/internal/switchover"
 	"github.com/barnabas-mq/barnabas/mirror/compare"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
 
 // These tests run the commands that only inspect a host, and the steps of a managed rollback, from start to end.
@@ -337,4 +340,59 @@ func TestOnlyAnAdoptedHostGetsItsSettings(t *testing.T) {
 	_, err = hostIn(t, rolledBack).Configure(values)
 	expectError(t, err, "was returned to Kafka")
 	expectEqual(t, KeptDefaults(values), nil)
+}
+
+// readOnlyEnsemble is a connection on which ZooKeeper rejects the credentials at the rollback's marker.
+type readOnlyEnsemble struct{ net.Conn }
+
+func (c readOnlyEnsemble) Write(request []byte) (int, error) {
+	if bytes.Contains(request, []byte("/barnabas-rollback")) {
+		return 0, zkclient.ErrLogin
+	}
+	return c.Conn.Write(request)
+}
+
+func TestManualRollbackCommitsOnlyAfterZooKeeperIsUpdated(t *testing.T) {
+	t.Parallel()
+	newHost := copiesOf(t, servingBroker)
+	for refusal, change := range map[string]func(*Host){
+		"cannot update ZooKeeper": func(h *Host) {
+			dial := h.ZooKeeper.Dial
+			h.ZooKeeper.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+				conn, err := dial(ctx, addr)
+				return readOnlyEnsemble{conn}, err
+			}
+		},
+		"pass the broker's credentials": func(h *Host) {
+			h.ZooKeeper.Dial = func(context.Context, string) (net.Conn, error) { return nil, zkclient.ErrLogin }
+		},
+		"cannot use the node's certificate": func(h *Host) { putFile(t, "corrupt", h.disks[0].data(keysFile)) },
+		"address already in use":            func(h *Host) { h.Config.ClusterListen = openPort(t).String() },
+	} {
+		h := newHost(t)
+		change(h)
+		_, err := h.Rollback(t.Context())
+		expectError(t, err, refusal)
+		h = restarted(t, h)
+		noError(t, h.mayStart())
+		expectOneUsableSystem(t, h)
+	}
+}
+
+func TestZooKeeperHostFindsTheOnlyChroot(t *testing.T) {
+	h := reopenHost(t, t.TempDir())
+	h.ZooKeeperOnly = true
+	z := &zktest.Server{Tree: &zkclient.Tree{Nodes: map[string]zkclient.Node{"/": {}}}}
+	putZnode(z, "/kafka/controller_epoch", "1")
+	putZnode(z, "/kafka/brokers/topics", "")
+	chroot, err := h.chroot(z.Tree)
+	noError(t, err)
+	expectEqual(t, chroot, "/kafka")
+}
+
+func TestUnregisteredVoterDoesNotBlockARollback(t *testing.T) {
+	view := state.NewImporter(state.ImportHeader{ClusterID: "c"}).Finish().View()
+	var findings Findings
+	reopenHost(t, t.TempDir()).requireVoters(view, []id.DirectoryID{"removed"}, nil, &findings)
+	expectFindings(t, findings)
 }

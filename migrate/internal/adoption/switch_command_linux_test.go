@@ -337,3 +337,31 @@ When all hosts have confirmed, this one will:
   - or start barnabas again, unless all exports are complete within 0s
 `)
 }
+
+func TestRepeatedSwitchReportsACommitThatStands(t *testing.T) {
+	h := hostIn(t, started)
+	h.ZooKeeperOnly = true
+	h.Config.ZooKeeperListen = openPort(t).String() // the node serves
+	o := SwitchOptions{StateDir: t.TempDir(), Out: io.Discard}
+	putFile(t, `{"Phase":"committed","Pause":2000000000}`, string(h.switchJournal(o)), "status.json")
+	report, err := h.Switch(t.Context(), o)
+	noError(t, err)
+	expectEqual(t, report.PauseSeconds, 2)
+}
+
+func TestUnusableZooKeeperConfigurationStopsAManagedRollback(t *testing.T) {
+	const ensemble = "server.1=a:1:2\nserver.2=b:1:2\n"
+	for refusal, zooCfg := range map[string]string{
+		"cannot read the ensemble's members": "dynamicConfigFile=/missing/zoo.cfg.dynamic\n",
+		"myid file is invalid":               ensemble,
+	} {
+		h := hostIn(t, started)
+		o, _ := decliningOptions(t)
+		o.Managed = true
+		dir := withZooKeeperFiles(t, h, &o)
+		putFile(t, zooCfg+"dataDir="+dir, dir, "zoo.cfg")
+		putFile(t, "one", dir, "myid")
+		h.ZooConfig = filepath.Join(dir, "zoo.cfg")
+		expectRefusal(t, h, func(ctx context.Context) (*RollbackReport, error) { return h.ReturnToKafka(ctx, o) }, refusal)
+	}
+}

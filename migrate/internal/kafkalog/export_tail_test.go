@@ -129,3 +129,13 @@ func TestAbortOrAFullDiskDoesNotBeginAnExportAgain(t *testing.T) {
 		}
 	}
 }
+
+// An old release takes the log start offset from the name of the first segment.
+func TestOldFormatExportDropsDeletedRecordsOfItsOnlySegment(t *testing.T) {
+	l := newLiveLog(t, 0)
+	l.produce(3)
+	l.round()
+	check(t, l.SetLogStart(2, l.now))
+	l.round()
+	l.expectSameFiles()
+}
