@@ -17,6 +17,21 @@ import (
 )
 
 // A disk hangs while a new replica is opened.
+// The directory hangs after the node has locked it, so only the exit releases the lock.
+func TestNodeRestartsBesideAHungDirectory(t *testing.T) {
+	harness.Run(t, func(t *testing.T) {
+		c := startLoaded(t, 1)
+		n := c.Node(1)
+		n.Kill()
+		n.Strike("disk=hung-reads\ndir=" + n.LogDirs()[1])
+		for range 2 {
+			n.Start()
+			c.wantWrites(15*time.Second, 0)
+			n.Stop()
+		}
+	})
+}
+
 func TestHungLogDirFailsAlone(t *testing.T) {
 	harness.Run(t, func(t *testing.T) {
 		c := harness.Prepare(t, harness.Options{Nodes: 3, Struck: true})

@@ -403,6 +403,13 @@ func (m *Mem) Lock(name string) (io.Closer, error) {
 	return &memLock{m: m, name: clean}, nil
 }
 
+// HasLockedFiles reports whether any lock is held.
+func (m *Mem) HasLockedFiles() bool {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return len(m.locks) > 0
+}
+
 type memLock struct {
 	m    *Mem
 	name string

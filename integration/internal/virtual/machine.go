@@ -143,6 +143,12 @@ func (m *Machine) crash(c vfs.Crash) {
 	m.disks = m.disks.CrashClone(m.random, c)
 }
 
+func (m *Machine) hasLockedFiles() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.disks.HasLockedFiles()
+}
+
 // powerLoss draws how much of the unsynced data survives: nothing in half of the cases.
 func (m *Machine) powerLoss() vfs.Crash {
 	m.mu.Lock()

@@ -64,7 +64,9 @@ func (m *Machine) Start(cfg config.Config, invalid error, log io.WriteCloser) *P
 			fmt.Fprintln(output{p}, "barnabas:", err)
 		}
 		p.end(p.sockets.Kill, func() {
-			if p.err = err; err != nil { // it may have left files open and locked
+			p.err = err
+			// An exit closes the files that a failed node, or an operation on a hung disk, has left open and locked.
+			if err != nil || m.hasLockedFiles() {
 				m.crash(vfs.Crash{Keep: 1})
 			}
 		})
