@@ -7,12 +7,15 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
@@ -49,6 +52,44 @@ type StoppedLog struct {
 // normally scans only the newest segment.
 func ReadStoppedLog(dir string) (*StoppedLog, error) {
 	return new(tail).readStopped(dir)
+}
+
+// requireEmpty fails if the log only seems to be empty, because corruption hides its records. Corruption among
+// deleted records does no harm if no others follow.
+func (l *StoppedLog) requireEmpty() error {
+	found, err := log.Inspect(vfs.OS(), l.dir, nil)
+	damage := damageIn(found)
+	if err != nil || damage == nil {
+		return err
+	}
+	isAmongDeletedRecords := found.Damaged[len(found.Damaged)-1].Offset < l.Start
+	if !isAmongDeletedRecords {
+		return damage
+	}
+	end, err := l.endBehindCorruption()
+	if err == nil && end > l.Start {
+		return damage
+	}
+	return err
+}
+
+// endBehindCorruption returns the offset after the last valid batch of the newest segment.
+func (l *StoppedLog) endBehindCorruption() (id.Offset, error) {
+	base := slices.Max(slices.Collect(maps.Keys(l.files)))
+	newest := sourceSegment{path: filepath.Join(l.dir, l.files[base]), base: base, next: -1, salvage: true}
+	f, size, err := openImported(newest.path)
+	if err != nil {
+		return 0, err
+	}
+	defer func() { _ = f.Close() }()
+	r := newReader()
+	r.reset(newest, f, size, cursor{Offset: base}, math.MaxInt64)
+	for {
+		b, err := r.next()
+		if b == nil {
+			return r.Offset, err
+		}
+	}
 }
 
 // Chunk returns verified batches for a replica that lacks them. Calls may be concurrent.

@@ -51,8 +51,7 @@ func (e *logExport) replica(ctx context.Context, r ExportReplica, progress *mete
 	// A log whose first batch is corrupt seems to be empty, and eachBatch would not verify it.
 	seemsEmpty := r.Path != "" && own.Start == own.End
 	if seemsEmpty && r.Fetch == nil {
-		found, err := log.Inspect(vfs.OS(), r.Path, nil)
-		err = cmp.Or(err, damageIn(found))
+		err = own.requireEmpty()
 		if err != nil {
 			return err
 		}

@@ -232,16 +232,32 @@ func TestReplicaThatStaysKeepsItsCheckpoints(t *testing.T) {
 }
 
 // Such a log seems to be empty, and its followers would be truncated to match it.
-func TestExportFailsIfTheFirstBatchIsCorrupt(t *testing.T) {
-	l := newLiveLog(t, 2)
-	l.produce(3)
-	check(t, l.Close())
-	f, err := os.OpenFile(filepath.Join(l.replica.Path, segmentName(0, ".log")), os.O_WRONLY, 0)
-	check(t, err)
-	_, err = f.WriteAt([]byte("damage"), 100)
-	check(t, errors.Join(err, f.Close()))
-	results, err := Export(t.Context(), t.TempDir(), []ExportReplica{l.replica}, nil, ExportOptions{})
-	if !errors.Is(err, record.ErrCorrupt) {
-		t.Errorf("got %+v, %v", results, err)
+func TestExportFailsIfCorruptionHidesAllRecords(t *testing.T) {
+	for name, c := range map[string]struct {
+		batches  int // of two records each
+		start    id.Offset
+		position int64
+		want     error
+	}{
+		"the only batch":                        {1, 0, 100, record.ErrCorrupt},
+		"the first batch":                       {3, 0, 100, record.ErrCorrupt},
+		"a deleted batch before others":         {3, 4, 100, record.ErrCorrupt},
+		"a deleted header before other batches": {3, 4, 6, record.ErrCorrupt},
+		"a deleted batch of an empty log":       {3, 6, 100, nil},
+		"a deleted header of an empty log":      {3, 6, 6, nil},
+	} {
+		l := newLiveLog(t, 2)
+		l.produce(c.batches + 1) // the extra batch keeps the segment from being deleted
+		check(t, l.SetLogStart(c.start, l.now))
+		l.truncate(id.Offset(2 * c.batches))
+		check(t, l.Close())
+		f, err := os.OpenFile(filepath.Join(l.replica.Path, segmentName(0, ".log")), os.O_WRONLY, 0)
+		check(t, err)
+		_, err = f.WriteAt([]byte("damage"), c.position)
+		check(t, errors.Join(err, f.Close()))
+		results, err := Export(t.Context(), t.TempDir(), []ExportReplica{l.replica}, nil, ExportOptions{})
+		if !errors.Is(err, c.want) {
+			t.Errorf("%s: got %+v, %v", name, results, err)
+		}
 	}
 }
