@@ -28,7 +28,11 @@ func (r *run) possibleCausesLocked(since time.Time) (recent []*fault) {
 		if i < r.recoveredFrom {
 			window = recoveredWindow
 		}
-		if f.overlaps(later(since, now.Add(-window)), now) {
+		from := later(since, now.Add(-window))
+		if f.kind.Effect == plan.Lag { // what was sent during the fault arrives after its end
+			from = from.Add(-time.Duration(f.Delay))
+		}
+		if f.overlaps(from, now) {
 			recent = append(recent, f)
 		}
 	}

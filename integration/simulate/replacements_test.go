@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/integration/internal/plan"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 )
 
@@ -63,6 +64,21 @@ func TestHowLongAFaultMayCauseAReplacement(t *testing.T) {
 			causes := r.possibleCausesLocked(time.Unix(now-c.registered, 0))
 			if (causes != nil) != c.isCause {
 				t.Errorf("%s: the causes are %v", name, causes)
+			}
+		})
+	}
+}
+
+// The response to a registration may be among the delayed packets.
+func TestLatencyMayCauseAFenceUntilItsPacketsHaveArrived(t *testing.T) {
+	for kind, isCause := range map[string]bool{"lag-in": true, "stall": false} {
+		synctest.Test(t, func(t *testing.T) {
+			now := time.Now().Unix()
+			f := during(kind, 1, 10, now-3)
+			f.Delay = plan.Duration(2 * time.Second)
+			causes := checkedRun(t, f).possibleCausesLocked(time.Unix(now-2, 0))
+			if (causes != nil) != isCause {
+				t.Errorf("%s: the causes are %v", kind, causes)
 			}
 		})
 	}
