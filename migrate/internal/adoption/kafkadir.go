@@ -1,6 +1,7 @@
 package adoption
 
 import (
+	"cmp"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -42,6 +43,7 @@ type inventory struct {
 	// No command moves or deletes any other path.
 	superseded []string
 	kept       []string
+	unread     error // the last error for which a replica is kept
 }
 
 // addFiles adds the files of a directory, of which those that match are superseded.
@@ -84,9 +86,14 @@ func (v *inventory) addLogDir(dir string, st stamp) error {
 // addReplica adds a directory, or a symbolic link to one, that is named like a replica.
 func (v *inventory) addReplica(path string, e fs.DirEntry, st stamp) {
 	files, err := os.ReadDir(path)
+	superseded := false
+	if err == nil {
+		superseded, err = st.supersedes(e.Name(), files)
+	}
 	switch {
-	case err != nil, !st.supersedes(e.Name(), files):
+	case !superseded:
 		v.kept = append(v.kept, path)
+		v.unread = cmp.Or(err, v.unread)
 	case e.Type() == fs.ModeSymlink: // nothing outside log.dirs is changed, so only the link goes
 		target, _ := filepath.EvalSymlinks(path) // it has just been read
 		v.superseded = append(v.superseded, path)
@@ -100,21 +107,21 @@ func (v *inventory) addReplica(path string, e fs.DirEntry, st stamp) {
 
 // supersedes reports whether a replica's directory with these files has no records that barnabas lacks,
 // apart from the segments in Kept.
-func (st *stamp) supersedes(name string, files []fs.DirEntry) bool {
-	tail, certain := tailOf(files)
+func (st *stamp) supersedes(name string, files []fs.DirEntry) (bool, error) {
+	tail, err := tailOf(files)
 	adoptedTail, stamped := st.Tails[name]
 	switch {
 	case slices.Contains(st.Kept, name):
-		return false // it was not assigned to this broker, or its topic was excluded
+		return false, nil // it was not assigned to this broker, or its topic was excluded
 	case obsoleteDirName.MatchString(name):
-		return true // Kafka was deleting it, or filling it from another disk
-	case !certain:
-		return false // a segment of unknown size may hold records
+		return true, nil // Kafka was deleting it, or filling it from another disk
+	case err != nil:
+		return false, err // a segment of unknown size may hold records
 	case tail != "" && tail != adoptedTail:
-		return false // it has grown since the adoption, or is another log
+		return false, nil // it has grown since the adoption, or is another log
 	}
 	// Without records, only the stamp or the names of its files show that the directory is Kafka's.
-	return stamped || hasReplicaFiles(files)
+	return stamped || hasReplicaFiles(files), nil
 }
 
 func hasReplicaFiles(entries []fs.DirEntry) bool {

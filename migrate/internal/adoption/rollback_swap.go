@@ -1,6 +1,7 @@
 package adoption
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -30,11 +31,13 @@ func (h *Host) rollbackStamp(source *kafkameta.Cluster) (stamp, error) {
 func (h *Host) staying(st stamp, incoming map[string]disk) ([][]string, error) {
 	replicas := make([][]string, len(h.disks))
 	var obstacles []string
+	var unread error
 	for i, d := range h.disks {
 		var v inventory
 		if err := v.addLogDir(d.source, st); err != nil {
 			return nil, err
 		}
+		unread = cmp.Or(v.unread, unread)
 		for _, path := range v.superseded {
 			if dir := filepath.Dir(path); dir != d.source && kafkalog.Device(dir) != kafkalog.Device(d.source) {
 				return nil, fmt.Errorf("%s is a mount point, so the rollback cannot replace it: unmount it and remove the empty directory", dir)
@@ -58,6 +61,10 @@ func (h *Host) staying(st stamp, incoming map[string]disk) ([][]string, error) {
 				obstacles = append(obstacles, path)
 			}
 		}
+	}
+	if len(obstacles) > 0 && unread != nil {
+		return nil, fmt.Errorf("the exported logs need the place of files that could not be verified (%w): repair the disk and repeat the command, or move %s out of log.dirs",
+			unread, abbreviate(obstacles))
 	}
 	if len(obstacles) > 0 {
 		return nil, fmt.Errorf("the exported logs need the place of files that were not adopted: move %s out of log.dirs", abbreviate(obstacles))

@@ -29,21 +29,20 @@ type stamp struct {
 }
 
 // tailOf returns the name and size of the last non-empty segment, or "". It skips a segment whose size it
-// cannot read, and the result is then not certain.
-func tailOf(entries []fs.DirEntry) (tail string, certain bool) {
-	certain = true
+// cannot read, and returns that error beside the result.
+func tailOf(entries []fs.DirEntry) (tail string, skipped error) {
 	for _, e := range slices.Backward(entries) {
 		if !isSegment(e.Name()) {
 			continue
 		}
 		info, err := e.Info()
 		if err != nil {
-			certain = false
+			skipped = err
 		} else if info.Size() > 0 {
-			return fmt.Sprint(e.Name(), " ", info.Size()), certain
+			return fmt.Sprint(e.Name(), " ", info.Size()), skipped
 		}
 	}
-	return "", certain
+	return "", skipped
 }
 
 func (s *Site) stamp() (stamp, error) {

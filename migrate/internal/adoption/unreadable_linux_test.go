@@ -1,8 +1,11 @@
 package adoption
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
+	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/migrate/internal/filefault"
@@ -22,6 +25,23 @@ func TestSwapDoesNotMergeAnExportIntoAnUnreadableLog(t *testing.T) {
 		contents := contentsOf(t, h)
 		expectEqual(t, contents[d.work(retiredDir, "0", "kafka", "b-0", segment)], "kafka")
 		expectEqual(t, contents[filepath.Join(d.source, "b-0", segment)], "exported")
+	})
+}
+
+// Advice to move the log away, without the cause, would hide a failing disk.
+func TestRollbackNamesTheErrorThatKeepsALogInPlace(t *testing.T) {
+	plan := filefault.Plan{Tolerated: []string{".*"}}
+	plan.Each(t, func(t *testing.T, fault *filefault.Fault) {
+		h := hostIn(t, started)
+		st, err := h.storedStamp()
+		noError(t, err)
+		_ = fault.During(func() error {
+			_, err = h.staying(st, map[string]disk{"a-0": h.disks[0], "b-0": h.disks[1]})
+			return err
+		})
+		if err != nil && strings.Contains(err.Error(), "out of log.dirs") && !errors.Is(err, syscall.EIO) {
+			t.Error(err)
+		}
 	})
 }
 
