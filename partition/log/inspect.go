@@ -19,6 +19,8 @@ type Inspection struct {
 	// Torn means that the only corruption is an unsynced tail of the newest segment with no valid
 	// batch after it. That is normal after a crash, and Open truncates it.
 	Torn bool
+	// Synced is an offset that the log is known to have reached durably, whatever its segments hold now.
+	Synced id.Offset
 }
 
 // Inspect reads and checks a closed log without modifying it. fn, unless nil, receives each
@@ -68,6 +70,7 @@ func (c Cursor) Inspect(
 	if isFirstReading {
 		durable = max(durable, endWhenClosed(fsys, dir))
 	}
+	out.Synced = durable
 	bases, err = c.remaining(dir, bases)
 	if err != nil {
 		return out, err

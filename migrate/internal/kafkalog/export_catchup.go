@@ -62,15 +62,14 @@ func (l *StoppedLog) requireEmpty() error {
 	if err != nil || damage == nil {
 		return err
 	}
-	isAmongDeletedRecords := found.Damaged[len(found.Damaged)-1].Offset < l.Start
-	if !isAmongDeletedRecords {
-		return damage
-	}
 	end, err := l.endBehindCorruption()
-	if err == nil && end > l.Start {
+	if err != nil {
+		return err
+	}
+	if max(end, found.Synced) > found.Start {
 		return damage
 	}
-	return err
+	return nil
 }
 
 // endBehindCorruption returns the offset after the last valid batch of the newest segment.

@@ -237,20 +237,27 @@ func TestExportFailsIfCorruptionHidesAllRecords(t *testing.T) {
 		batches  int // of two records each
 		start    id.Offset
 		position int64
+		crashed  bool // so the log does not show how far it was synced
 		want     error
 	}{
-		"the only batch":                        {1, 0, 100, record.ErrCorrupt},
-		"the first batch":                       {3, 0, 100, record.ErrCorrupt},
-		"a deleted batch before others":         {3, 4, 100, record.ErrCorrupt},
-		"a deleted header before other batches": {3, 4, 6, record.ErrCorrupt},
-		"a deleted batch of an empty log":       {3, 6, 100, nil},
-		"a deleted header of an empty log":      {3, 6, 6, nil},
+		"the only batch":                        {1, 0, 100, false, record.ErrCorrupt},
+		"the first batch":                       {3, 0, 100, false, record.ErrCorrupt},
+		"the first batch, after a crash":        {3, 0, 100, true, record.ErrCorrupt},
+		"a partly deleted batch":                {1, 1, 100, false, record.ErrCorrupt},
+		"a deleted batch before others":         {3, 4, 100, false, record.ErrCorrupt},
+		"a deleted header before other batches": {3, 4, 6, false, record.ErrCorrupt},
+		"a deleted batch of an empty log":       {3, 6, 100, false, nil},
+		"a deleted header of an empty log":      {3, 6, 6, false, nil},
 	} {
 		l := newLiveLog(t, 2)
 		l.produce(c.batches + 1) // the extra batch keeps the segment from being deleted
 		check(t, l.SetLogStart(c.start, l.now))
 		l.truncate(id.Offset(2 * c.batches))
-		check(t, l.Close())
+		if c.crashed {
+			check(t, l.Abandon())
+		} else {
+			check(t, l.Close())
+		}
 		f, err := os.OpenFile(filepath.Join(l.replica.Path, segmentName(0, ".log")), os.O_WRONLY, 0)
 		check(t, err)
 		_, err = f.WriteAt([]byte("damage"), c.position)
