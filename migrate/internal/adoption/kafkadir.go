@@ -1,7 +1,6 @@
 package adoption
 
 import (
-	"cmp"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -43,7 +42,7 @@ type inventory struct {
 	// No command moves or deletes any other path.
 	superseded []string
 	kept       []string
-	unread     error // the last error for which a replica is kept
+	unread     map[string]error // why a kept replica could not be read, by path
 }
 
 // addFiles adds the files of a directory, of which those that match are superseded.
@@ -91,9 +90,10 @@ func (v *inventory) addReplica(path string, e fs.DirEntry, st stamp) {
 		superseded, err = st.supersedes(e.Name(), files)
 	}
 	switch {
+	case err != nil:
+		v.keepUnread(path, err)
 	case !superseded:
 		v.kept = append(v.kept, path)
-		v.unread = cmp.Or(err, v.unread)
 	case e.Type() == fs.ModeSymlink: // nothing outside log.dirs is changed, so only the link goes
 		target, _ := filepath.EvalSymlinks(path) // it has just been read
 		v.superseded = append(v.superseded, path)
@@ -103,6 +103,14 @@ func (v *inventory) addReplica(path string, e fs.DirEntry, st stamp) {
 			return replicaFileName.MatchString(file) && !slices.Contains(st.Kept, e.Name()+"/"+file)
 		})
 	}
+}
+
+func (v *inventory) keepUnread(path string, cause error) {
+	if v.unread == nil {
+		v.unread = map[string]error{}
+	}
+	v.unread[path] = cause
+	v.kept = append(v.kept, path)
 }
 
 // supersedes reports whether a replica's directory with these files has no records that barnabas lacks,

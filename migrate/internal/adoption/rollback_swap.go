@@ -1,7 +1,6 @@
 package adoption
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -31,13 +30,11 @@ func (h *Host) rollbackStamp(source *kafkameta.Cluster) (stamp, error) {
 func (h *Host) staying(st stamp, incoming map[string]disk) ([][]string, error) {
 	replicas := make([][]string, len(h.disks))
 	var obstacles []string
-	var unread error
 	for i, d := range h.disks {
 		var v inventory
 		if err := v.addLogDir(d.source, st); err != nil {
 			return nil, err
 		}
-		unread = cmp.Or(v.unread, unread)
 		for _, path := range v.superseded {
 			if dir := filepath.Dir(path); dir != d.source && kafkalog.Device(dir) != kafkalog.Device(d.source) {
 				return nil, fmt.Errorf("%s is a mount point, so the rollback cannot replace it: unmount it and remove the empty directory", dir)
@@ -52,6 +49,9 @@ func (h *Host) staying(st stamp, incoming map[string]disk) ([][]string, error) {
 			switch {
 			case isReplica && !replaced:
 				replicas[i] = append(replicas[i], path)
+			case v.unread[path] != nil:
+				return nil, fmt.Errorf("an exported log needs the place of %s, which cannot be verified (%w): repair the disk and repeat the command, or move that directory out of log.dirs",
+					path, v.unread[path])
 			case isReplica: // an exported log has its name
 				obstacles = append(obstacles, path)
 			case !insideReplacedReplica: // no exported log touches it
@@ -61,10 +61,6 @@ func (h *Host) staying(st stamp, incoming map[string]disk) ([][]string, error) {
 				obstacles = append(obstacles, path)
 			}
 		}
-	}
-	if len(obstacles) > 0 && unread != nil {
-		return nil, fmt.Errorf("the exported logs need the place of files that could not be verified (%w): repair the disk and repeat the command, or move %s out of log.dirs",
-			unread, abbreviate(obstacles))
 	}
 	if len(obstacles) > 0 {
 		return nil, fmt.Errorf("the exported logs need the place of files that were not adopted: move %s out of log.dirs", abbreviate(obstacles))
