@@ -3,6 +3,7 @@ package partition
 import (
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -225,4 +226,38 @@ func TestCompactionFillsNoDisk(t *testing.T) {
 		free.Store(4 * plenty)
 		eventually(t, "a compaction to succeed", func() bool { return l.Size() < size })
 	})
+}
+
+// A reassignment is the usual remedy for a full disk, and a log that stays behind fails the health check.
+func TestFailedDeletionOfAReassignedReplicaIsRetried(t *testing.T) {
+	for name, failing := range map[string]vfs.OpKind{"log end checkpoint": vfs.OpWriteAt, "rename": vfs.OpRename} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t, 2, Config{})
+				c.createTopic("t", 1, []int32{1})
+				b := c.leader("t", 0)
+				mustProduce(t, b, "t", 0, "v")
+				dir := filepath.Join(b.dirOf("t", 0), "t-0")
+				c.reassign("t", 2)
+				time.Sleep(time.Minute)
+				fault := func(op vfs.Op) error {
+					if op.Kind == failing {
+						return unix.ENOSPC
+					}
+					return nil
+				}
+				b.fault.Store(&fault)
+				c.completeReassignment("t")
+				time.Sleep(time.Minute)
+				_, err := b.disk.Stat(dir)
+				must(t, err)
+				b.setDiskFull(false)
+				time.Sleep(time.Minute)
+				_, err = b.disk.Stat(dir)
+				if !errors.Is(err, vfs.ErrNotExist) {
+					t.Errorf("the log is still there: %v", err)
+				}
+			})
+		})
+	}
 }

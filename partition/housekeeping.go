@@ -34,6 +34,11 @@ func (m *Manager) housekeep(ctx context.Context) {
 				m.work.delete(d)
 				m.work.wake()
 			}
+			needsScan := m.deleter.TakeNeedsScan()
+			if needsScan {
+				m.work.everything()
+				m.work.wake()
+			}
 		}
 		changed := m.replicas.Tick(now, m.sessions.Heartbeats())
 		m.jobs.Changed(changed)

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -27,6 +28,8 @@ type Deleter struct {
 	replicas *replica.Set
 	dirs     *logdir.Set
 	failed   task.Pending[DeletedTopic]
+	// needsScan means that the log of a reassigned replica could not be deleted.
+	needsScan atomic.Bool
 
 	mu      sync.Mutex
 	unknown []UnknownDirectory
@@ -73,6 +76,9 @@ func (x *Deleter) TakeFailed() []DeletedTopic {
 	return x.failed.Take()
 }
 
+// TakeNeedsScan reports whether ScanUnknown must retry the deletion of a reassigned replica.
+func (x *Deleter) TakeNeedsScan() bool { return x.needsScan.Swap(false) }
+
 // Unknown lists the directories that the metadata does not know.
 func (x *Deleter) Unknown() []UnknownDirectory {
 	x.mu.Lock()
@@ -113,7 +119,8 @@ func (x *Deleter) deleteReassigned(left ...reassignedLog) {
 			err = log.Discard(x.env.FS, dir, logdir.EncodeID(r.TopicID))
 		}
 		if err != nil {
-			x.env.Log.Error("failed to delete the log of a reassigned replica", slog.String("directory", dir), slog.Any("error", err))
+			x.env.Log.Error("failed to delete the log of a reassigned replica; will retry", slog.String("directory", dir), slog.Any("error", err))
+			x.needsScan.Store(true)
 			continue
 		}
 		r.Dir.AddReplicas(-1)
