@@ -99,6 +99,7 @@ func TestIdlePartitionsJoinAWaitingFetch(t *testing.T) {
 func TestSessionsReleaseTheirSubscriptions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, items := wideTopic(t, 4, 1<<20)
+		synctest.Wait() // the end of a replica's first update is a change too, which ends a subscription
 		want := func(when string, want ...int) {
 			t.Helper()
 			var got []int
