@@ -228,36 +228,72 @@ func TestCompactionFillsNoDisk(t *testing.T) {
 	})
 }
 
-// A reassignment is the usual remedy for a full disk, and a log that stays behind fails the health check.
+// failDeletion reassigns t-0 from broker 1 to broker 2 while one kind of operation fails, and returns the log that stays behind.
+func failDeletion(t *testing.T, failing vfs.OpKind) (c *cluster, dir string) {
+	c = newCluster(t, 2, Config{})
+	c.createTopic("t", 1, []int32{1})
+	b := c.leader("t", 0)
+	mustProduce(t, b, "t", 0, "v")
+	dir = filepath.Join(b.dirOf("t", 0), "t-0")
+	c.reassign("t", 2)
+	time.Sleep(time.Minute)
+	fault := func(op vfs.Op) error {
+		if op.Kind == failing {
+			return unix.ENOSPC
+		}
+		return nil
+	}
+	b.fault.Store(&fault)
+	c.completeReassignment("t")
+	time.Sleep(time.Minute)
+	_, err := b.disk.Stat(dir)
+	must(t, err)
+	return c, dir
+}
+
+// A reassignment is the usual remedy for a full disk.
 func TestFailedDeletionOfAReassignedReplicaIsRetried(t *testing.T) {
 	for name, failing := range map[string]vfs.OpKind{"log end checkpoint": vfs.OpWriteAt, "rename": vfs.OpRename} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newCluster(t, 2, Config{})
-				c.createTopic("t", 1, []int32{1})
-				b := c.leader("t", 0)
-				mustProduce(t, b, "t", 0, "v")
-				dir := filepath.Join(b.dirOf("t", 0), "t-0")
-				c.reassign("t", 2)
+				c, dir := failDeletion(t, failing)
+				c.brokers[1].setDiskFull(false)
 				time.Sleep(time.Minute)
-				fault := func(op vfs.Op) error {
-					if op.Kind == failing {
-						return unix.ENOSPC
-					}
-					return nil
-				}
-				b.fault.Store(&fault)
-				c.completeReassignment("t")
-				time.Sleep(time.Minute)
-				_, err := b.disk.Stat(dir)
-				must(t, err)
-				b.setDiskFull(false)
-				time.Sleep(time.Minute)
-				_, err = b.disk.Stat(dir)
+				_, err := c.brokers[1].disk.Stat(dir)
 				if !errors.Is(err, vfs.ErrNotExist) {
 					t.Errorf("the log is still there: %v", err)
 				}
 			})
 		})
 	}
+}
+
+func TestReplicaThatIsAssignedBackIsNotDeletedByARetry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, dir := failDeletion(t, vfs.OpRename)
+		c.brokers[1].setDiskFull(false)
+		c.reassign("t", 2, 1)
+		c.waitISR("t", 0, 2)
+		time.Sleep(time.Minute)
+		_, err := c.brokers[1].disk.Stat(dir)
+		must(t, err)
+	})
+}
+
+func TestHungRetryOfADeletionDelaysNoOtherTopic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, dir := failDeletion(t, vfs.OpRename)
+		resume := make(chan struct{})
+		defer close(resume)
+		hang := func(op vfs.Op) error {
+			if op.Kind == vfs.OpRename && op.Name == dir {
+				<-resume
+			}
+			return nil
+		}
+		c.brokers[1].fault.Store(&hang)
+		time.Sleep(time.Minute)
+		c.createTopic("other", 2, []int32{1})
+		mustProduce(t, c.leader("other", 0), "other", 0, "v")
+	})
 }

@@ -34,9 +34,8 @@ func (m *Manager) housekeep(ctx context.Context) {
 				m.work.delete(d)
 				m.work.wake()
 			}
-			needsScan := m.deleter.TakeNeedsScan()
-			if needsScan {
-				m.work.everything()
+			for _, tp := range m.deleter.Undeleted() {
+				m.work.partition(tp)
 				m.work.wake()
 			}
 		}

@@ -23,6 +23,7 @@ type updateRound struct {
 	kept     []*update // their logs are open and stay so, unless a move or a rebuild is due
 	replaced []*update // their logs are to be closed or reopened
 	added    []*update // they have no replica yet
+	leftover []*update // they have no replica, but a log whose deletion has failed
 	idle     []*update // they have nothing to do in this round
 }
 
@@ -36,6 +37,8 @@ type update struct {
 	replica  *replica.Replica            // nil while there is none
 	dir      *logdir.Dir                 // nil until a new replica is placed
 	obsolete bool                        // replica must be closed for good
+	// retryDeletion is nil unless the deletion of the partition's log has failed.
+	retryDeletion func()
 }
 
 func newUpdateRound(m *Manager, v *state.View, permitted []schedule.Update) *updateRound {
@@ -53,7 +56,12 @@ func newUpdateRound(m *Manager, v *state.View, permitted []schedule.Update) *upd
 			u.row, u.wanted = row, slices.Contains(row.Replicas, self)
 		}
 		u.obsolete = u.replica != nil && (!u.wanted || u.replica.TopicID != u.topic || u.replica.Meta.Deleted())
+		if !u.RoleOnly {
+			u.retryDeletion = m.deleter.TakeRetry(p.TopicPartition)
+		}
 		switch {
+		case u.retryDeletion != nil && !u.wanted:
+			round.leftover = append(round.leftover, u)
 		case u.replica != nil && !u.obsolete && u.replica.Status().Role != replica.Failed:
 			round.kept = append(round.kept, u)
 		case u.RoleOnly || u.replica == nil && !u.wanted:
@@ -74,6 +82,12 @@ func (round *updateRound) run(ctx context.Context) {
 	defer groups.Wait()
 	groups.Go(func() { round.assignRoles(ctx) })
 	groups.Go(func() { round.openAndClose(ctx, round.replaced) })
+	for _, u := range round.leftover {
+		groups.Go(func() {
+			defer round.end(u)
+			u.retryDeletion()
+		})
+	}
 	for _, u := range round.idle {
 		if !u.wanted {
 			round.m.moves.Cancel(u.TopicPartition)

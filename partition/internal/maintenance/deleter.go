@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"path/filepath"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -28,12 +28,12 @@ type Deleter struct {
 	replicas *replica.Set
 	dirs     *logdir.Set
 	failed   task.Pending[DeletedTopic]
-	// needsScan means that the log of a reassigned replica could not be deleted.
-	needsScan atomic.Bool
 
 	mu      sync.Mutex
 	unknown []UnknownDirectory
 	delayed map[id.TopicID]delayed
+	// undeleted has the logs of reassigned replicas whose deletion has failed.
+	undeleted map[id.TopicPartition]reassignedLog
 }
 
 // UnknownDirectory is never deleted.
@@ -49,7 +49,7 @@ type DeletedTopic struct {
 
 // NewDeleter returns a Deleter with nothing to do.
 func NewDeleter(e *env.Env, replicas *replica.Set, dirs *logdir.Set) *Deleter {
-	return &Deleter{env: e, replicas: replicas, dirs: dirs, delayed: map[id.TopicID]delayed{}}
+	return &Deleter{env: e, replicas: replicas, dirs: dirs, delayed: map[id.TopicID]delayed{}, undeleted: map[id.TopicPartition]reassignedLog{}}
 }
 
 // SetAside records a directory that was renamed.
@@ -66,6 +66,30 @@ func (x *Deleter) DeleteReassigned(r *replica.Replica) {
 	x.deleteReassigned(reassignedLog{r.ID, r.TopicID, r.Dir})
 }
 
+// Undeleted lists the reassigned replicas whose deletion has failed.
+func (x *Deleter) Undeleted() []id.TopicPartition {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return slices.Collect(maps.Keys(x.undeleted))
+}
+
+// TakeRetry removes a partition from Undeleted, and returns the function that repeats its deletion, or nil.
+// The caller drops that function if the partition has been assigned back.
+func (x *Deleter) TakeRetry(tp id.TopicPartition) func() {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	r, found := x.undeleted[tp]
+	if !found {
+		return nil
+	}
+	delete(x.undeleted, tp)
+	return func() {
+		if x.mayDeleteUnassigned(x.env.View(), r) {
+			x.deleteReassigned(r)
+		}
+	}
+}
+
 // TakeFailed returns the deletions to retry.
 func (x *Deleter) TakeFailed() []DeletedTopic {
 	for _, d := range x.dirs.All {
@@ -75,9 +99,6 @@ func (x *Deleter) TakeFailed() []DeletedTopic {
 	}
 	return x.failed.Take()
 }
-
-// TakeNeedsScan reports whether ScanUnknown must retry the deletion of a reassigned replica.
-func (x *Deleter) TakeNeedsScan() bool { return x.needsScan.Swap(false) }
 
 // Unknown lists the directories that the metadata does not know.
 func (x *Deleter) Unknown() []UnknownDirectory {
@@ -97,6 +118,13 @@ type reassignedLog struct {
 	Dir     *logdir.Dir
 }
 
+func (r reassignedLog) path() string { return filepath.Join(r.Dir.Path, logdir.Name(r.ID)) }
+
+// mayDeleteUnassigned reports whether the metadata shows that other brokers have all committed records of a log.
+func (x *Deleter) mayDeleteUnassigned(v *state.View, r reassignedLog) bool {
+	return hasFullHistory(v, r.ID, r.TopicID) && !x.mayBeOnlyCopy(v, r.ID, r.path())
+}
+
 // deleteReassigned deletes the logs of reassigned replicas. It skips them if the view predates this
 // broker's registration, since the partition may have been assigned back.
 func (x *Deleter) deleteReassigned(left ...reassignedLog) {
@@ -111,16 +139,21 @@ func (x *Deleter) deleteReassigned(left ...reassignedLog) {
 		if !ok || slices.Contains(row.Replicas, self) || r.Dir.Offline() != nil {
 			continue
 		}
-		dir := filepath.Join(r.Dir.Path, logdir.Name(r.ID))
+		dir := r.path()
 		err := x.dirs.Ends.Remove(func(k state.TopicIDPartition) bool {
 			return k == state.TopicIDPartition{Topic: r.TopicID, Partition: r.ID.Partition}
 		})
 		if err == nil {
 			err = log.Discard(x.env.FS, dir, logdir.EncodeID(r.TopicID))
 		}
+		if errors.Is(err, vfs.ErrNotExist) { // a scan or an operator has removed it since an earlier attempt
+			continue
+		}
 		if err != nil {
 			x.env.Log.Error("failed to delete the log of a reassigned replica; will retry", slog.String("directory", dir), slog.Any("error", err))
-			x.needsScan.Store(true)
+			x.mu.Lock()
+			x.undeleted[r.ID] = r
+			x.mu.Unlock()
 			continue
 		}
 		r.Dir.AddReplicas(-1)
@@ -201,8 +234,9 @@ func (x *Deleter) ScanUnknown(v *state.View, delay time.Duration) {
 				continue
 			}
 			found = append(found, u)
-			if tp := (id.TopicPartition{Topic: topic, Partition: partition}); err == nil && name == logdir.Name(tp) && hasFullHistory(v, tp, t) && !x.mayBeOnlyCopy(v, tp, u.Path) {
-				reassigned = append(reassigned, reassignedLog{tp, t, d})
+			r := reassignedLog{id.TopicPartition{Topic: topic, Partition: partition}, t, d}
+			if err == nil && name == logdir.Name(r.ID) && x.mayDeleteUnassigned(v, r) {
+				reassigned = append(reassigned, r)
 			} else if !slices.Contains(known, u) {
 				x.env.Log.Warn("ignoring unknown partition directory", slog.String("directory", u.Path), slog.String("reason", u.Why))
 			}
