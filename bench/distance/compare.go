@@ -7,6 +7,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"github.com/barnabas-mq/barnabas/bench/internal/jit"
 )
 
@@ -55,7 +57,10 @@ func (o options) compare(ctx context.Context, c comparison, out *report) (err er
 func (o options) warmUp(ctx context.Context, s *system, operations []operation, out *report) error {
 	pass := func() error {
 		for _, op := range operations {
-			if err := saturate(ctx, s.loads[op.name], o.length); err != nil {
+			err := saturate(ctx, s.loads[op.name], o.length)
+			// At full speed, an offset commit of Kafka 1.1.1 occasionally times out.
+			isKafkasTimeout := s.name == kafka && errors.Is(err, kerr.RequestTimedOut)
+			if err != nil && !isKafkasTimeout {
 				return fmt.Errorf("%s: %w", op.name, err)
 			}
 		}
