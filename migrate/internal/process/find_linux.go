@@ -5,15 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"slices"
 	"strconv"
-	"strings"
-	"syscall"
 
 	"github.com/prometheus/procfs"
-
-	"github.com/barnabas-mq/barnabas/internal/textfile"
 )
 
 // Listening returns the process that listens at host:port. An empty host matches every address.
@@ -65,35 +60,4 @@ func listeningSockets(ctx context.Context, addr string) (map[string]bool, error)
 		}
 	}
 	return sockets, err
-}
-
-// Locking returns the process that holds a lock on a file.
-func Locking(file string) (*Process, error) {
-	want, err := os.Stat(file)
-	if os.IsNotExist(err) {
-		return nil, fmt.Errorf("%w has created %s", ErrNone, file)
-	}
-	locks, readErr := textfile.Read("/proc/locks")
-	if err := errors.Join(err, readErr); err != nil {
-		return nil, err
-	}
-	for line := range strings.Lines(locks) {
-		// Such as "1: POSIX ADVISORY WRITE 407 fe:00:52311 0 EOF". Its device may differ from the one that stat reports.
-		fields := strings.Fields(line)
-		if len(fields) < 6 || !strings.HasSuffix(fields[5], fmt.Sprint(":", want.Sys().(*syscall.Stat_t).Ino)) {
-			continue
-		}
-		pid, _ := strconv.Atoi(fields[4]) // 0 names no process
-		proc, err := procfs.NewProc(pid)
-		if err != nil {
-			continue
-		}
-		fds, _ := proc.FileDescriptors() // it has ended, or belongs to another user
-		for _, fd := range fds {
-			if open, err := os.Stat(fmt.Sprintf("/proc/%d/fd/%d", pid, fd)); err == nil && os.SameFile(open, want) {
-				return describe(proc)
-			}
-		}
-	}
-	return nil, fmt.Errorf("%w that this user can see has locked %s", ErrNone, file)
 }
