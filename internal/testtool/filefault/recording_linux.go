@@ -37,9 +37,12 @@ func (r *recording) note(c call) (fails bool) {
 	if r.target == (operation{}) {
 		r.trace = append(r.trace, step{o, waitingFrames()})
 	}
-	repeatsFailure := r.injected && name == r.target.name
-	if o == r.target || (repeatsFailure && !r.transient) {
+	if o == r.target {
 		r.injected = true
+		return true
+	}
+	repeatsFailure := r.injected && name == r.target.name
+	if repeatsFailure && !r.transient {
 		return true
 	}
 	r.noteChange(c, path)

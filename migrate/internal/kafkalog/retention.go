@@ -102,9 +102,11 @@ func (limit Retention) expiresByTime(r *reader, s sourceSegment, cutoff int64) (
 		return false, false, nil
 	}
 	err = r.each(s, 0, func(b record.Batch) error {
-		isRecent := b.MaxTimestamp() >= cutoff
+		if b.MaxTimestamp() >= cutoff {
+			return errSampled
+		}
 		agesWithFile := b.MaxTimestamp() == record.NoTimestamp
-		if isRecent || (agesWithFile && fileIsRecent) {
+		if agesWithFile && fileIsRecent {
 			return errSampled
 		}
 		return nil
