@@ -66,6 +66,7 @@ var clientWorkloads = []workload{
 	{name: "franz-consume", systems: againstKafka, run: franzConsume, fill: franzProduce, dataset: "filled", partitions: 6, size: 1024},
 	{name: "0.8.2-produce", systems: againstOldKafka, run: legacyProduce, partitions: 6, size: 256, codec: "none"},
 	{name: "0.8.2-produce-snappy", systems: againstOldKafka, run: legacyProduce, partitions: 6, size: 256, codec: "snappy"},
+	{name: "0.8.2-produce-gzip", systems: againstOldKafka, run: legacyProduce, partitions: 6, size: 256, codec: "gzip"},
 	{name: "0.8.2-consume", systems: againstOldKafka, run: legacyConsume, fill: legacyFill, dataset: "legacy", partitions: 6, size: 256, codec: "none", groups: 1},
 	{name: "0.8.2-consume-5g", systems: againstOldKafka, run: legacyConsume, fill: legacyFill, dataset: "legacy", partitions: 6, size: 256, codec: "none", groups: 5},
 	{name: "0.8.2-consume-snappy", systems: againstOldKafka, run: legacyConsume, fill: legacyFill, dataset: "legacy-snappy", partitions: 6, size: 256, codec: "snappy", groups: 1},
