@@ -214,7 +214,8 @@ type Deps struct {
 	// Loggers reads and changes log levels. If nil, the broker has no loggers.
 	Loggers Loggers
 	// ProveLeading returns nil once a quorum has confirmed this node's Raft leadership in a round
-	// that began after the call. Tests may leave it nil to skip the check.
+	// that began after the call, and Views has every change that any node had acknowledged before it.
+	// Tests may leave it nil to skip the check.
 	ProveLeading func(ctx context.Context) error
 	// InTouch waits until this broker holds its lease, and fails if ctx ends first. Tests may leave
 	// it nil to skip the check.

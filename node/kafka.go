@@ -1,7 +1,6 @@
 package node
 
 import (
-	"context"
 	"math"
 
 	"github.com/barnabas-mq/barnabas/broker"
@@ -31,10 +30,8 @@ func (n *node) newKafka() (*broker.Server, error) {
 		Delegation:  broker.Delegation{Key: c.Delegation.Key, MaxLifetime: c.Delegation.MaxLifetime, Expiry: c.Delegation.Expiry},
 		MemoryLimit: int64(memory.Resolve(c.MemoryLimit)), Activity: n.activity,
 		Secret: func() []byte { return n.cluster.Keys().Secret() },
-	}, broker.Deps{Date: n.date, Views: n.raft, Proposer: n.proposer, Partitions: broker.FromManager(n.parts), Groups: n.client, Loggers: n.logLevels, ProveLeading: func(ctx context.Context) error {
-		_, err := n.raft.Prove(ctx)
-		return err
-	}, CatchUp: n.proposer.CatchUp, Batch: n.proposer.Batch, InTouch: n.reporter.AwaitLease,
+	}, broker.Deps{Date: n.date, Views: n.raft, Proposer: n.proposer, Partitions: broker.FromManager(n.parts), Groups: n.client, Loggers: n.logLevels,
+		ProveLeading: n.raft.ProveCurrent, CatchUp: n.proposer.CatchUp, Batch: n.proposer.Batch, InTouch: n.reporter.AwaitLease,
 		Quorum: n.peers.DescribeQuorum, LogEnds: n.ends.Lookup, CheckTiering: checkTiering})
 }
 

@@ -50,14 +50,24 @@ func (n *Node) handleReadIndex(ctx context.Context, _ id.DirectoryID, _ []byte) 
 	if !n.isCommandOf(v, term, committed) {
 		return nil, errors.New("raftmeta: no read index until the next command is committed")
 	}
-	proof, err := n.Prove(ctx)
+	proof, early, err := n.proveAndCatchUp(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if proof.Term != term {
 		return nil, ErrNotLeader
 	}
-	return binary.BigEndian.AppendUint64(nil, committed), nil
+	return binary.BigEndian.AppendUint64(nil, max(committed, uint64(early))), nil
+}
+
+// ProveCurrent is Prove for a read of the leader's state. After it, View has every entry that any node
+// had applied before the call. Its errors are those of Prove.
+func (n *Node) ProveCurrent(ctx context.Context) error {
+	proof, _, err := n.proveAndCatchUp(ctx)
+	if err == nil && n.View().Term() != proof.Term {
+		return fmt.Errorf("%w: it has yet to apply the entries of earlier terms", ErrNotLeader)
+	}
+	return err
 }
 
 // isCommandOf reports whether a committed entry is a command of term. A leader's commit index may be

@@ -20,8 +20,8 @@ import (
 // for a slow disk, an election or a quorum, and reads then use the applied state.
 const maxReadHold = 250 * time.Millisecond
 
-// received holds the entries that have recently arrived from a leader. Another node may apply and
-// acknowledge one of them before this node does.
+// received holds the entries that have recently arrived from a leader, or that this leader lets followers
+// commit early. Another node may apply and acknowledge one of them before this node does.
 type received struct {
 	entries atomic.Pointer[[]*receivedEntry] // in order of index; elements are never replaced
 
@@ -75,7 +75,8 @@ func (n *Node) noteReceived(entries []*raft.Log) {
 
 // AwaitReceived waits until View has the entries that this node has received and that contain a
 // command which affects selects. Offset commits of the Kafka API are never offered to affects. It sends
-// no messages, so it cannot wait for an entry that is still on its way; see Prove for a guarantee.
+// no messages, so it cannot wait for an entry that is still on its way; see AwaitReadIndex for a
+// guarantee.
 //
 // asked is the boot time at which the read arrived. The wait ends maxReadHold after that, or after the
 // entry's arrival, whichever is earlier.

@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // checker verifies Raft's safety properties as a cluster runs.
@@ -21,12 +23,15 @@ type checker struct {
 	mu           sync.Mutex
 	leaders      map[uint64]id.DirectoryID // by term
 	hashes       map[id.Index]uint64
-	acknowledged []string
+	created      map[string]bool // the set of acknowledged
+	acknowledged []string        // znodes that any node has applied, and so may have shown to a client
+	applied      id.Index        // the highest on any node
+	reads        int             // that succeeded
 	trace        []slog.Record
 }
 
 func newChecker(t *testing.T) *checker {
-	return &checker{t: t, began: time.Now(), leaders: map[uint64]id.DirectoryID{}, hashes: map[id.Index]uint64{}}
+	return &checker{t: t, began: time.Now(), leaders: map[uint64]id.DirectoryID{}, hashes: map[id.Index]uint64{}, created: map[string]bool{}}
 }
 
 // watch checks that equal indexes have equal states, and that no state moves backwards.
@@ -39,16 +44,37 @@ func (c *checker) watch(p *process) {
 			c.t.Errorf("%s has a different state at index %d", p.endpoint.id, index)
 		}
 		c.hashes[index] = hash
+		c.applied = max(c.applied, u.View.Index())
+		for _, change := range u.Changes {
+			if change.Kind == state.ZnodeCreated && strings.HasPrefix(change.Path, "/znode") && !c.created[change.Path] {
+				c.created[change.Path] = true
+				c.acknowledged = append(c.acknowledged, change.Path)
+			}
+		}
 		if u.View.Index() < index {
 			c.t.Errorf("the state of %s moved from index %d back to %d", p.endpoint.id, index, u.View.Index())
 		}
 	})
 }
 
-func (c *checker) acknowledge(path string) {
+// read checks that a barrier is linearizable: after it, p has every entry that any node had applied before.
+// The state is a function of the index, and the log orders all writes, so that covers any read.
+func (c *checker) read(p *process, barrier func(context.Context) error) {
+	c.mu.Lock()
+	want := c.applied
+	c.mu.Unlock()
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+	defer cancel()
+	err := barrier(ctx)
+	if err != nil {
+		return
+	}
+	if got := p.View().Index(); got < want {
+		c.t.Errorf("%s has served a stale read at index %d, after a node had applied %d", p.endpoint.id, got, want)
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.acknowledged = append(c.acknowledged, path)
+	c.reads++
 }
 
 // checkAcknowledged checks that p has every write that was acknowledged before last.

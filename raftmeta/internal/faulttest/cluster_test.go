@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -36,9 +38,10 @@ const (
 // host is a machine with a disk. Only the test's main goroutine starts and stops its process.
 type host struct {
 	raftmeta.Server
-	disk    *vfs.Mem
-	full    atomic.Int32
-	process atomic.Pointer[process]
+	disk     *vfs.Mem
+	full     atomic.Int32
+	syncTime atomic.Int64 // a time.Duration, for the log's segments
+	process  atomic.Pointer[process]
 }
 
 type process struct {
@@ -53,6 +56,9 @@ func (h *host) beforeDiskOp(p *process, op vfs.Op) error {
 	switch op.Kind {
 	case vfs.OpOpen, vfs.OpReadAt, vfs.OpReadDir, vfs.OpStat, vfs.OpSize, vfs.OpClose:
 		return nil
+	}
+	if op.Kind == vfs.OpSync && filepath.Ext(op.Name) == ".wal" {
+		time.Sleep(time.Duration(h.syncTime.Load()))
 	}
 	if p.crashIn.Add(-1) == 0 {
 		_ = p.endpoint.Close()
@@ -80,6 +86,7 @@ type cluster struct {
 
 // simulate runs a test on a cluster whose only member is its first host. tune may be nil.
 func simulate(t *testing.T, hosts int, tune func(*raftmeta.Config), test func(*cluster)) {
+	synctest.LetTimePassUnderMutexes(t) // a slow sync sleeps under the log's lock
 	defer func() {
 		// Raft does not resolve all futures when it shuts down, which leaves their waiters blocked.
 		if r := recover(); r != nil && !strings.Contains(fmt.Sprint(r), "main bubble goroutine has exited") {
@@ -197,6 +204,21 @@ func (c *cluster) kill(hosts ...*host) {
 	}
 }
 
+// powerCut kills a host's process, and drops unsynced writes.
+func (c *cluster) powerCut(rng *rand.Rand, h *host, crash vfs.Crash) {
+	c.kill(h)
+	c.tracef("power cut on %s", h.ID)
+	h.disk = h.disk.CrashClone(rng, crash)
+}
+
+// delayAcknowledgements delays what the followers send on Raft's connections, but not their other responses.
+func (c *cluster) delayAcknowledgements(leader *host, delay time.Duration) {
+	c.tracef("acknowledgements to %s take %v", leader.ID, delay)
+	for _, h := range c.hosts {
+		c.net.set(h.ID, leader.ID, link{delay: delay, raftOnly: true})
+	}
+}
+
 // restartExited acts as a service manager.
 func (c *cluster) restartExited() {
 	for _, h := range c.hosts {
@@ -239,10 +261,22 @@ func (c *cluster) write(h *host, size int) (path string, acknowledged bool) {
 	}
 	path = fmt.Sprintf("/znode%05d", c.names.Add(1))
 	r, err := p.ProposeInTerm(c.within(2*time.Second), p.Leader().Term, createZnode(path, size))
-	if acknowledged = err == nil && r.Code == statepb.Code_OK; acknowledged {
-		c.acknowledge(path)
+	return path, err == nil && r.Code == statepb.Code_OK
+}
+
+// keepReading runs both read barriers on every host, with random pauses of up to maxPause, until ctx ends.
+func (c *cluster) keepReading(ctx context.Context, readers *sync.WaitGroup, seed uint64, maxPause time.Duration) {
+	for i, h := range c.hosts {
+		rng := rand.New(rand.NewPCG(seed, uint64(i)))
+		readers.Go(func() {
+			for ctx.Err() == nil {
+				if p := h.process.Load(); p != nil {
+					c.read(p, pick(rng, p.AwaitReadIndex, p.ProveCurrent))
+				}
+				time.Sleep(time.Duration(rng.Int64N(int64(maxPause))))
+			}
+		})
 	}
-	return path, acknowledged
 }
 
 // commit retries until a write is acknowledged.

@@ -22,6 +22,8 @@ type link struct {
 	delay time.Duration // in addition to a millisecond
 	rate  int           // bytes per second and connection; 0 is unlimited
 	mtu   int
+	// raftOnly limits delay to Raft's connections, as when they alone wait for a retransmission.
+	raftOnly bool
 }
 
 // network names the hosts of a memnet.Network by their directory IDs, and carries RPCs between them.
@@ -33,6 +35,7 @@ type network struct {
 	mu        sync.Mutex
 	endpoints map[id.DirectoryID]*endpoint
 
+	raftOnly       sync.Map // link.raftOnly, by both ends
 	unknownMethods sync.Map // calls that fail, as they do on an older release
 }
 
@@ -47,6 +50,7 @@ func newNetwork(hosts []*host) *network {
 }
 
 func (n *network) set(from, to id.DirectoryID, l link) {
+	n.raftOnly.Store([2]id.DirectoryID{from, to}, l.raftOnly)
 	n.Change(n.hosts[from], n.hosts[to], func(current *memnet.Link) {
 		*current = memnet.Link{Cut: l.down, Delay: l.delay + time.Millisecond - memnet.Latency, Rate: l.rate, MaxPacket: l.mtu}
 	})
@@ -64,6 +68,9 @@ func (n *network) heal() {
 func (n *network) travel(ctx context.Context, from, to id.DirectoryID, bytes int) error {
 	var arrived <-chan time.Time
 	if l := n.Link(n.hosts[from], n.hosts[to]); !l.Drops(bytes) {
+		if exempt, _ := n.raftOnly.Load([2]id.DirectoryID{from, to}); exempt == true {
+			l.Delay = 0
+		}
 		arrived = time.After(memnet.Latency + l.Delay + l.Transmission(bytes))
 	}
 	select {

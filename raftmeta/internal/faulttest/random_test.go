@@ -60,6 +60,13 @@ func (f *injector) run(rng *rand.Rand) {
 			}
 		})
 	}
+	f.keepReading(ctx, &writers, rng.Uint64(), time.Second)
+	if allVote := rng.IntN(2) == 0; allVote {
+		for _, h := range slices.Repeat(f.hosts[1:], 2) {
+			f.changeMembership(h, true)
+			time.Sleep(100 * time.Millisecond)
+		}
+	}
 	for range rng.IntN(3 * len(f.hosts)) {
 		f.changeMembership(pick(rng, f.hosts[1:]...), true)
 		time.Sleep(100 * time.Millisecond)
@@ -100,7 +107,7 @@ func (f *injector) repair() {
 func (f *injector) inject(rng *rand.Rand) {
 	other, leader := pick(rng, f.hosts...), f.leader()
 	h := cmp.Or(pick(rng, leader, nil), pick(rng, f.hosts...))
-	switch rng.IntN(17) {
+	switch rng.IntN(19) {
 	case 0, 1, 2:
 		f.changeMembership(other, true)
 	case 3:
@@ -134,8 +141,7 @@ func (f *injector) inject(rng *rand.Rand) {
 		victims := pick(rng, []*host{h}, f.hosts)
 		f.kill(victims...)
 		for _, v := range victims {
-			f.tracef("power cut on %s", v.ID)
-			v.disk = v.disk.CrashClone(rng, vfs.Crash{Keep: pick(rng, 0, 0.5), Torn: rng.IntN(2) == 0})
+			f.powerCut(rng, v, vfs.Crash{Keep: pick(rng, 0, 0.5), Torn: rng.IntN(2) == 0})
 		}
 		f.start(victims...)
 	case 13, 14:
@@ -144,9 +150,42 @@ func (f *injector) inject(rng *rand.Rand) {
 		if leader != nil && slices.Contains(leader.process.Load().Members(), raftmeta.Member{Server: other.Server, Voter: true}) {
 			f.tracef("transfer to %s: %v", other.ID, leader.process.Load().TransferTo(f.within(time.Second), other.Server))
 		}
+	case 16:
+		if leader != nil {
+			f.delayAcknowledgements(leader, pick[time.Duration](rng, 5, 80, 200)*time.Millisecond)
+		}
+	case 17:
+		if leader != nil && other != leader {
+			f.strandEntry(rng, leader, other)
+		}
 	default:
 		f.repair()
 	}
+}
+
+// strandEntry lets the leader's next entries reach one follower only. The leader then loses power, perhaps
+// before it has synced them. The others have time to elect a leader without that follower.
+func (f *injector) strandEntry(rng *rand.Rand, leader, follower *host) {
+	f.tracef("%s reaches only %s", leader.ID, follower.ID)
+	for _, h := range f.hosts {
+		if h != follower {
+			f.net.set(leader.ID, h.ID, link{down: true})
+		}
+	}
+	leader.syncTime.Store(int64(10 * time.Millisecond))
+	var write sync.WaitGroup
+	write.Go(func() { f.write(leader, 1) })
+	time.Sleep(pick[time.Duration](rng, 5, 20) * time.Millisecond)
+	f.connect(follower, link{down: true})
+	f.powerCut(rng, leader, vfs.Crash{})
+	write.Wait()
+	leader.syncTime.Store(0)
+	if rng.IntN(2) == 0 {
+		f.connect(leader, link{})
+		f.connect(follower, link{down: true})
+		f.start(leader)
+	}
+	time.Sleep(5 * time.Second)
 }
 
 // crash kills a process between two of its next disk operations.

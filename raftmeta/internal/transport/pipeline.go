@@ -30,6 +30,7 @@ func (t *Transport) AppendEntriesPipeline(id raft.ServerID, a raft.ServerAddress
 		return nil, err
 	}
 	p := newPipeline(in, t.mayReplicate)
+	p.offerCommit = func(q *raft.AppendEntriesRequest) *raft.AppendEntriesRequest { return t.offerEarlyCommit(id, q) }
 	t.mu.Lock()
 	t.pipelines[id] = p
 	t.mu.Unlock()
@@ -43,11 +44,20 @@ func (t *Transport) AppendEntriesPipeline(id raft.ServerID, a raft.ServerAddress
 	return p, nil
 }
 
+// pipelineTo returns the open pipeline to a follower, or nil.
+func (t *Transport) pipelineTo(follower raft.ServerID) *pipeline {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.pipelines[follower]
+}
+
 // BeforeAppend is called before the local log stores entries. On a leader, it replicates a single
 // small command in parallel with that write.
 func (t *Transport) BeforeAppend(prev recovery.EntryID, entries []*raft.Log) {
 	if e := entries[0]; len(entries) == 1 && e.Type == raft.LogCommand && len(e.Data) <= maxAheadBytes && t.leads(e.Term) {
-		t.sendAhead(t.appendAhead(prev, entries))
+		q := t.appendAhead(prev, entries)
+		//plant:early-commit-unsynced if c := t.allowed.Load(); c != nil && c.entry.Index == e.Index { t.offered.Store(&c.entry); commitWithAppend(q) }
+		t.sendAhead(q)
 	}
 }
 
@@ -56,9 +66,7 @@ func (t *Transport) sendAhead(q *raft.AppendEntriesRequest) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, p := range t.pipelines {
-		if t.opts.SlowDisk() {
-			p.deferred.Store(q)
-		}
+		p.deferred.Store(q)
 		p.ahead(q)
 	}
 }
@@ -77,9 +85,11 @@ type pipeline struct {
 	closed func()
 
 	mayReplicate func(term uint64) error
+	offerCommit  func(*raft.AppendEntriesRequest) *raft.AppendEntriesRequest // see Transport.offerEarlyCommit
+	offered      atomic.Uint64                                               // the last index that the follower was told to commit early
 
 	// deferred is offered to ahead again when the pipeline becomes idle. Without it a follower that
-	// finishes a slow sync just after the leader would stay a whole sync behind.
+	// finishes a sync or responds to a notification just after the commit would stay a whole sync behind.
 	deferred atomic.Pointer[raft.AppendEntriesRequest]
 
 	sending sync.Mutex // held during a send, which may block
@@ -101,6 +111,7 @@ type aheadRequest struct {
 
 func newPipeline(in raft.AppendPipeline, mayReplicate func(term uint64) error) *pipeline {
 	p := &pipeline{AppendPipeline: in, mayReplicate: mayReplicate, out: make(chan raft.AppendFuture, pipelineBuffer), done: make(chan struct{}), closed: func() {}}
+	p.offerCommit = func(*raft.AppendEntriesRequest) *raft.AppendEntriesRequest { return nil }
 	p.wg.Go(p.forward)
 	return p
 }
@@ -116,8 +127,19 @@ func (p *pipeline) AppendEntries(q *raft.AppendEntriesRequest, r *raft.AppendEnt
 		return nil, err
 	}
 	limitSize(q)
-	if sent, ok := p.claim(q); ok {
+	notification := p.offerCommit(q)
+	if notification != nil {
+		p.offered.Store(endOf(q))
+	}
+	sent, sentAhead := p.claim(q)
+	switch {
+	case sentAhead && notification == nil:
 		return sent, nil
+	case sentAhead: // on another connection, the notification could overtake the entry
+		_, err := p.send(notification, r)
+		return sent, err
+	case notification != nil:
+		commitWithAppend(q)
 	}
 	return p.send(q, r)
 }
