@@ -53,7 +53,7 @@ func (t Test) Gate() Gate {
 func (g *Gates) Check() (faults []string, err error) {
 	for _, t := range g.Tests {
 		if t.Gate() == None {
-			faults = append(faults, fmt.Sprintf("%s: no gate runs %s: put it in the main module, with no build constraint or with release, compat or deploy", t.File, t.Name))
+			faults = append(faults, fmt.Sprintf("%s: neither CI nor the release check runs %s: put it in the main module, with no build constraint or with release, compat or deploy", t.File, t.Name))
 		}
 	}
 	page, err := fs.ReadFile(g.root, PromisesFile)
@@ -61,7 +61,7 @@ func (g *Gates) Check() (faults []string, err error) {
 		return nil, err
 	}
 	if g.MarkPromises(string(page)) != string(page) {
-		faults = append(faults, PromisesFile+" names the wrong gate for a test: run `go run ./tools/gates promises`")
+		faults = append(faults, PromisesFile+" marks a test wrongly: run `go run ./tools/gates promises`")
 	}
 	return append(faults, g.checkCitations(string(page))...), nil
 }

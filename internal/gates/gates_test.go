@@ -49,11 +49,11 @@ func TestCheckReportsEachFault(t *testing.T) {
 		files []string
 	}{
 		{"", nil},
-		{"no gate runs TestTagged", []string{"b/tagged_test.go", tagged("other")}},
-		{"no gate runs TestMac", []string{"a/a_darwin_test.go", "package a\nfunc TestMac(t *testing.T) {}\n"}},
-		{"no gate runs TestAlone", []string{"m/go.mod", "module m\n", "m/x/x_test.go", "package x\nfunc TestAlone(t *testing.T) {}\n"}},
-		{"wrong gate", []string{PromisesFile, "`TestThree` (release)"}},
-		{"wrong gate", []string{PromisesFile, "`b TestTagged`", "b/tagged_test.go", tagged("release")}},
+		{"neither CI nor the release check runs TestTagged", []string{"b/tagged_test.go", tagged("other")}},
+		{"neither CI nor the release check runs TestMac", []string{"a/a_darwin_test.go", "package a\nfunc TestMac(t *testing.T) {}\n"}},
+		{"neither CI nor the release check runs TestAlone", []string{"m/go.mod", "module m\n", "m/x/x_test.go", "package x\nfunc TestAlone(t *testing.T) {}\n"}},
+		{"marks a test wrongly", []string{PromisesFile, "`TestThree` (release)"}},
+		{"marks a test wrongly", []string{PromisesFile, "`b TestTagged`", "b/tagged_test.go", tagged("release")}},
 		{"", []string{PromisesFile, "`TestTagged` (release), `a TestOne`, `FuzzTwo`, `TestDist`", "b/tagged_test.go", tagged("compat")}},
 		{"several packages have `TestOne`", []string{PromisesFile, "`TestOne`"}},
 		{"there is no test `a TestThree`", []string{PromisesFile, "`a TestThree`"}},
