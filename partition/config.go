@@ -142,7 +142,7 @@ func (c Config) withDefaults() Config {
 func (c Config) validate() error {
 	var errs []error
 	if len(c.Dirs) == 0 || c.Dirs[0].Path == "" || c.Dirs[0].Lost != nil || c.EndsDir == "" {
-		errs = append(errs, errors.New("the first log directory and the log end checkpoint directory must be set and online"))
+		errs = append(errs, errors.New("the first log directory and the directory of the log end file must be set and online"))
 	}
 	for name, v := range map[string]int{
 		"MaxMessageBytes": c.MaxMessageBytes, "ReplicaFetchBytes": c.ReplicaFetchBytes, "ReplicaReplyBytes": c.ReplicaReplyBytes,

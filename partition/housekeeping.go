@@ -77,7 +77,7 @@ func (m *Manager) checkpointEnds(ctx context.Context) {
 		changed := m.toCheckpoint.Take()
 		err := m.replicas.Checkpoint(changed)
 		if err != nil && !failing {
-			m.env.Log.Warn("failed to checkpoint log end offsets; a loss of recent records from disk may go undetected",
+			m.env.Log.Warn("failed to write the log end file; a loss of recent records from disk may go undetected",
 				slog.String("file", filepath.Join(m.cfg.EndsDir, logdir.CheckpointFile)), slog.Any("error", err))
 		}
 		if failing = err != nil; failing {

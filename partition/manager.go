@@ -163,7 +163,7 @@ func (m *Manager) Run(ctx context.Context) error {
 	m.dirs.StopJournals()
 	m.synced.Store(m.replicas.CloseLogs())
 	if err := errors.Join(m.replicas.Checkpoint(m.replicas.All()), m.dirs.Close()); err != nil {
-		m.env.Log.Warn("failed to checkpoint log end offsets at shutdown", slog.Any("error", err))
+		m.env.Log.Warn("failed to write the log end file at shutdown", slog.Any("error", err))
 	}
 	return nil
 }

@@ -65,7 +65,7 @@ func (m *Manager) scan(v *state.View) {
 		d.Started()
 	}
 	if err := m.replicas.Checkpoint(m.replicas.All()); err != nil { // persist known losses before the logs are relied on
-		m.env.Log.Warn("failed to checkpoint log end offsets at startup", slog.Any("error", err))
+		m.env.Log.Warn("failed to write the log end file at startup", slog.Any("error", err))
 	}
 	close(m.ready)
 }

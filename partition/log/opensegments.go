@@ -471,7 +471,7 @@ func (o *opener) checkDurableBoundary(a *active, end scanEnd) (scanEnd, error) {
 	}
 	end, err = o.scan(a, at, true)
 	if err == nil && end.cause == nil {
-		end.cause = fmt.Errorf("%w: no batch ends at the checkpointed log end offset %d", record.ErrCorrupt, durable)
+		end.cause = fmt.Errorf("%w: no batch ends at the recorded log end offset %d", record.ErrCorrupt, durable)
 	}
 	return end, err
 }

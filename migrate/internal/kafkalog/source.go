@@ -123,7 +123,7 @@ func readOffsets(path string) (offsets, error) {
 	if err != nil || len(data) == 0 {
 		return nil, err
 	}
-	malformed := fmt.Errorf("checkpoint file %s is malformed; remove it, then start Kafka and stop it cleanly to write it again", path)
+	malformed := fmt.Errorf("Kafka's file %s is malformed; remove it, then start Kafka and stop it cleanly to write it again", path)
 	fields := strings.Fields(string(data))
 	hasWholeEntries := len(fields)%3 == 2 // after the two fields of the header
 	if !hasWholeEntries {

@@ -102,7 +102,7 @@ func (d *Dir) open() error {
 func (d *Dir) removeCheckpoints() {
 	err := d.Checkpointer.Remove()
 	if err != nil {
-		d.env.Log.Warn("failed to remove recovery checkpoints", slog.String("directory", d.Path), slog.Any("error", err))
+		d.env.Log.Warn("failed to remove the saved log descriptions", slog.String("directory", d.Path), slog.Any("error", err))
 	}
 }
 

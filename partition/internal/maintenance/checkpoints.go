@@ -69,7 +69,7 @@ func (j *Jobs) Checkpoint(ctx context.Context, d *logdir.Dir) {
 			continue
 		}
 		if !failing {
-			j.env.Log.Warn("failed to write recovery checkpoints; a start after a crash takes longer until a retry succeeds",
+			j.env.Log.Warn("failed to save the log descriptions; a start after a crash takes longer until a retry succeeds",
 				slog.String("directory", d.Path), slog.Any("error", err))
 		}
 		failing = true

@@ -184,7 +184,7 @@ func (x *Deleter) DeleteTopics(deleted []DeletedTopic) {
 	}
 	parallel.Each(open, x.env.Workers, func(r *replica.Replica) { x.replicas.Close(r, (*log.Log).Close) })
 	if err := x.dirs.Ends.Remove(func(k state.TopicIDPartition) bool { kept, ok := keep[k.Topic]; return ok && !kept }); err != nil {
-		x.env.Log.Warn("failed to remove deleted topics from the log end checkpoint", slog.Any("error", err))
+		x.env.Log.Warn("failed to remove deleted topics from the log end file", slog.Any("error", err))
 	}
 	parallel.Each(x.dirs.All, len(x.dirs.All), func(d *logdir.Dir) {
 		if d.Offline() != nil {

@@ -118,7 +118,7 @@ func (s *scrubber) saveProgress() {
 		}
 	}
 	if err := vfs.WriteFileAtomic(s.env.FS, s.name, []byte(next.String())); err != nil {
-		s.env.Log.Debug("failed to checkpoint log scrub progress", slog.Any("error", err))
+		s.env.Log.Debug("failed to save the progress of the log scrub", slog.Any("error", err))
 	}
 }
 

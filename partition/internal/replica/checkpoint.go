@@ -74,7 +74,7 @@ func (st *storage) lowerCheckpointAnd(to id.Offset, truncate func() error) error
 		span.End = to
 		err := st.checkpointSpan(span)
 		if err != nil {
-			return fmt.Errorf("%w: checkpoint the log end offset of %s: %w", errcode.ErrStorage, st.meta, err)
+			return fmt.Errorf("%w: record the log end offset of %s: %w", errcode.ErrStorage, st.meta, err)
 		}
 	}
 	return truncate()
@@ -93,7 +93,7 @@ func (st *storage) checkpointLoss(start, end id.Offset) error {
 	span = logdir.Span{Start: start, End: max(span.End, end), Lost: true}
 	err := st.checkpointSpan(span)
 	if err != nil {
-		return fmt.Errorf("%w: checkpoint the data loss of %s: %w", errcode.ErrStorage, st.meta, err)
+		return fmt.Errorf("%w: record the data loss of %s: %w", errcode.ErrStorage, st.meta, err)
 	}
 	return nil
 }

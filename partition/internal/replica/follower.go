@@ -238,7 +238,7 @@ func (r *Replica) learnHistory(l *log.Log, part *replication.Response) error {
 	if part.EpochBefore < 0 {
 		return nil
 	}
-	return r.CheckError("checkpoint a leader epoch", l, l.SetEpochBefore(part.LogStart, part.EpochBefore))
+	return r.CheckError("record a leader epoch", l, l.SetEpochBefore(part.LogStart, part.EpochBefore))
 }
 
 // reset empties a log, and lets it begin at an offset. appendMu is held.

@@ -76,7 +76,7 @@ func (s *Set) RebuildIfRequested(r *Replica, row *state.Partition, cancelMove fu
 	r.Dir.AddReplicas(-1)
 	err = s.dirs.Ends.Remove(func(k state.TopicIDPartition) bool { return k == r.Key() })
 	if err != nil { // the new log will be treated as having lost records
-		r.Logger().Warn("failed to remove a discarded log from the log end checkpoint", slog.Any("error", err))
+		r.Logger().Warn("failed to remove a discarded log from the log end file", slog.Any("error", err))
 	}
 	return true
 }

@@ -57,7 +57,7 @@ func (s *Stores) verify() error {
 		loss = fmt.Sprintf("the log ends at %d, but %d was stored", scan.intactTo, stored)
 	}
 	if s.wal.endCorrupt {
-		err = s.State.recordLoss("the log end checkpoint is corrupt", false)
+		err = s.State.recordLoss("the record of the Raft log's end is corrupt", false)
 		if err != nil {
 			return err
 		}
