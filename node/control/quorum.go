@@ -642,6 +642,15 @@ func reaching(vs []*memberStatus, to id.DirectoryID) (n int) {
 	return n
 }
 
+// isCutOffFromABroker reports whether a dial has failed, in either direction, between s and a live broker
+// that the leader reaches. As the leader, s would fence that broker.
+func (s *memberStatus) isCutOffFromABroker(seats []*memberStatus) bool {
+	return slices.ContainsFunc(seats, func(b *memberStatus) bool {
+		isWorking := b.live && b.answers
+		return isWorking && (!s.reaches(b.ID) || !b.reaches(s.ID))
+	})
+}
+
 func (s *memberStatus) reachesMajority(vs []*memberStatus) bool {
 	n := 0
 	for _, v := range vs {
@@ -665,7 +674,11 @@ func readySuccessor(self id.DirectoryID, seats []*memberStatus) *memberStatus {
 	if slices.ContainsFunc(vs, keepsLeadership) {
 		return nil
 	}
+	isOnlySlow := slices.ContainsFunc(vs, func(v *memberStatus) bool { return v.ID == self && v.coordinates() })
 	for _, v := range vs {
+		if isOnlySlow && v.isCutOffFromABroker(seats) {
+			continue // slow commits do less harm
+		}
 		if v.ID != self && v.coordinates() && v.Whole && reaching(vs, v.ID) > len(vs)/2 && v.reachesMajority(vs) {
 			return v
 		}

@@ -108,10 +108,7 @@ func TestSlowLeaderStaysWhileEveryMajorityNeedsIt(t *testing.T) {
 				s := clusterInRacks(t, strings.Repeat("- ", c.nodes), c.voters, c.voters)
 				s.down[c.down] = true
 				s.closed[c.closed] = true
-				if b, ok := s.View().Broker(c.fenced); ok {
-					fence := &statepb.FenceBroker{Broker: int32(b.ID), Epoch: uint64(b.Epoch)}
-					s.apply(&statepb.Command{Body: &statepb.Command_FenceBroker{FenceBroker: fence}})
-				}
+				s.fence(c.fenced)
 				s.demoteLeader()
 				s.lead(func() { time.Sleep(time.Minute) })
 				if s.transferredTo != c.want {
@@ -119,6 +116,55 @@ func TestSlowLeaderStaysWhileEveryMajorityNeedsIt(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// The successor would fence that broker, which loses its last acks=1 records.
+func TestSlowLeaderPicksNoSuccessorThatIsCutOffFromABroker(t *testing.T) {
+	for _, c := range []struct {
+		name, blocked string
+		nodes         int
+		closed        id.DirectoryID
+		fenced        id.BrokerID
+		want          id.DirectoryID // the successor, if any
+	}{
+		{name: "the other voters are cut off from each other", nodes: 3, blocked: "d2>d3"},
+		{name: "a broker does not reach the first choice", nodes: 4, blocked: "d4>d2", want: "d3"},
+		{name: "the first choice does not reach a broker", nodes: 4, blocked: "d2>d4", want: "d3"},
+		{name: "that broker is fenced anyway", nodes: 4, blocked: "d2>d4", fenced: 4, want: "d2"},
+		{name: "clients cannot reach the leader", nodes: 3, blocked: "d2>d3", closed: "d1", want: "d2"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := clusterInRacks(t, strings.Repeat("- ", c.nodes), 3, 3)
+				s.blocked[c.blocked] = true
+				s.closed[c.closed] = true
+				s.fence(c.fenced)
+				s.demoteLeader()
+				s.lead(func() { time.Sleep(time.Minute) })
+				if s.transferredTo != c.want {
+					t.Errorf("leadership went to %q, want %q", s.transferredTo, c.want)
+				}
+			})
+		})
+	}
+}
+
+func TestFencedVoterDoesNotCountAsCutOff(t *testing.T) {
+	next := &memberStatus{live: true, answers: true}
+	next.Failed = map[id.DirectoryID]string{"d3": "no answer"}
+	fenced := &memberStatus{answers: true}
+	fenced.ID = "d3"
+	if next.isCutOffFromABroker([]*memberStatus{next, fenced}) {
+		t.Error("a fenced voter rules out a successor")
+	}
+}
+
+// fence fences a broker if it exists.
+func (s *fakeCluster) fence(broker id.BrokerID) {
+	if b, ok := s.View().Broker(broker); ok {
+		fence := &statepb.FenceBroker{Broker: int32(b.ID), Epoch: uint64(b.Epoch)}
+		s.apply(&statepb.Command{Body: &statepb.Command_FenceBroker{FenceBroker: fence}})
 	}
 }
 
