@@ -35,10 +35,7 @@ var offsetFetchAPI = deduplicated(register(9, 10, (*handlers).offsetFetch, offse
 func (h *groupHandlers) offsetFetch(ctx context.Context, c *call, req *kmsg.OffsetFetchRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.OffsetFetchResponse)
 	h.awaitOffsets(ctx, c, req)
-	leadershipCode := int16(0)
-	if req.Version > 0 && h.deps.ProveLeading != nil && h.deps.ProveLeading(ctx) != nil {
-		leadershipCode = kerr.NotCoordinator.Code
-	}
+	leadershipCode := h.awaitCommits(ctx, req)
 	v := h.deps.Views.View() // must be read after confirming leadership
 	if req.Version >= 8 {
 		tagForMirror(c, v, &resp.UnknownTags)
@@ -65,6 +62,27 @@ func (h *groupHandlers) offsetFetch(ctx context.Context, c *call, req *kmsg.Offs
 		resp.Topics = append(resp.Topics, rt)
 	}
 	return resp
+}
+
+// awaitCommits waits for commits that another node may have acknowledged, and returns the error code of
+// the leadership check. v0 waits only as a znode read does.
+func (h *groupHandlers) awaitCommits(ctx context.Context, req *kmsg.OffsetFetchRequest) int16 {
+	if req.Version == 0 && h.deps.AwaitOffsetWrites != nil {
+		defer waiting(ctx)()
+		h.deps.AwaitOffsetWrites(ctx, req.Group)
+	}
+	prove := h.deps.ProveCurrent
+	if prove == nil {
+		prove = h.deps.ProveLeading
+	}
+	if req.Version == 0 || prove == nil {
+		return 0
+	}
+	err := prove(ctx)
+	if err != nil {
+		return kerr.NotCoordinator.Code
+	}
+	return 0
 }
 
 // awaitHold is above the coordinator's own bound (2 s); some old consumers' sockets give up after 3 s.

@@ -214,9 +214,14 @@ type Deps struct {
 	// Loggers reads and changes log levels. If nil, the broker has no loggers.
 	Loggers Loggers
 	// ProveLeading returns nil once a quorum has confirmed this node's Raft leadership in a round
-	// that began after the call, and Views has every change that any node had acknowledged before it.
-	// Tests may leave it nil to skip the check.
+	// that began after the call. Tests may leave it nil to skip the check.
 	ProveLeading func(ctx context.Context) error
+	// ProveCurrent is ProveLeading, and also waits until Views has every offset commit that any node had
+	// acknowledged before the call. If nil, ProveLeading is used.
+	ProveCurrent func(ctx context.Context) error
+	// AwaitOffsetWrites briefly waits for writes to a group's offset znodes that this node has received but not
+	// applied. It sends no message, and may be nil.
+	AwaitOffsetWrites func(ctx context.Context, group string)
 	// InTouch waits until this broker holds its lease, and fails if ctx ends first. Tests may leave
 	// it nil to skip the check.
 	InTouch func(ctx context.Context) error

@@ -45,43 +45,37 @@ func (n *Node) allowEarlyCommit(i *instance, prev recovery.EntryID, entries []*r
 	}
 }
 
-// mayCommitEarly reports whether entries is a single entry of client data, which follows the last one
+// mayCommitEarly reports whether entries is a single eligible entry, which follows the last one
 // that this leader has applied in its term. Committing it then commits nothing else, such as a change
 // of the voters. leaderTerm is 0 on a follower.
 func mayCommitEarly(applied *state.View, leaderTerm uint64, prev recovery.EntryID, entries []*raft.Log) bool {
 	e := entries[0]
 	isOwnCommand := len(entries) == 1 && e.Type == raft.LogCommand && e.Term == leaderTerm
 	followsApplied := prev.Term == e.Term && prev.Index == uint64(applied.Index())
-	return isOwnCommand && followsApplied && allClientData(decodeAwaited(e.Data)) // offset commits are omitted
+	return isOwnCommand && followsApplied && allEligible(decodeAwaited(e.Data)) // it omits CommitOffsets
 }
 
-func allClientData(commands []*statepb.Command) bool {
-	return !slices.ContainsFunc(commands, func(c *statepb.Command) bool { return !isClientData(c) })
+func allEligible(commands []*statepb.Command) bool {
+	return !slices.ContainsFunc(commands, func(c *statepb.Command) bool { return !isEligible(c) })
 }
 
-// isClientData reports whether a command leaves brokers, partitions, sessions, group members and ACLs
-// alone. The controller and the coordinator rely on being the first to see those change.
-func isClientData(c *statepb.Command) bool {
+// isEligible reports whether a command only commits offsets or advances a transaction. The controller and
+// the coordinator rely on being the first to see other changes, and applications often read their own
+// znodes through another node without a sync.
+func isEligible(c *statepb.Command) bool {
 	switch body := c.GetBody().(type) {
 	case *statepb.Command_CreateZnode:
-		return holdsClientData(body.CreateZnode.Path)
+		return state.ParsePath(body.CreateZnode.Path).Kind == state.PathOffset
 	case *statepb.Command_SetZnode:
-		return holdsClientData(body.SetZnode.Path)
-	case *statepb.Command_DeleteZnode:
-		return holdsClientData(body.DeleteZnode.Path)
+		return state.ParsePath(body.SetZnode.Path).Kind == state.PathOffset
 	case *statepb.Command_Multi:
-		otherStep := func(s *statepb.PipelineStep) bool { return !isClientData(s.Command) }
-		return allClientData(body.Multi.Parts) && !slices.ContainsFunc(body.Multi.Pipeline, otherStep)
-	case *statepb.Command_CheckZnode, *statepb.Command_AddToTransaction, *statepb.Command_StageOffsets,
-		*statepb.Command_EndTransaction, *statepb.Command_MarkersWritten:
+		otherStep := func(s *statepb.PipelineStep) bool { return !isEligible(s.Command) }
+		return allEligible(body.Multi.Parts) && !slices.ContainsFunc(body.Multi.Pipeline, otherStep)
+	case *statepb.Command_AddToTransaction, *statepb.Command_StageOffsets, *statepb.Command_EndTransaction,
+		*statepb.Command_MarkersWritten:
 		return true
 	}
 	return false
-}
-
-func holdsClientData(path string) bool {
-	kind := state.ParsePath(path).Kind
-	return kind == state.PathOffset || kind == state.Free && !state.HoldsRights(path)
 }
 
 // proveAndCatchUp is Prove, and then waits until View has every entry of the proven term that another

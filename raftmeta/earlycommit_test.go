@@ -13,6 +13,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+const anOffset = "/consumers/g/offsets/t/0"
+
 func entryOf(commands ...*statepb.Command) []byte {
 	return mustMarshal(&statepb.Entry{Commands: commands})
 }
@@ -21,7 +23,7 @@ func TestOnlyTheLeadersNextCommandCommitsEarly(t *testing.T) {
 	bootstrap := bootstrapCommand("AAAAAAAAAAAAAAAAAAAAAA")
 	bootstrap.Version = state.CommandVersion
 	applied := state.New().Apply(7, 2, entryOf(bootstrap)).View
-	write := entryOf(createZnode("/a", false))
+	write := entryOf(createZnode(anOffset, false))
 	next := &raft.Log{Index: 8, Term: 2, Data: write}
 	if !mayCommitEarly(applied, 2, recovery.EntryID{Index: 7, Term: 2}, []*raft.Log{next}) {
 		t.Error("the next command may not commit early")
@@ -36,7 +38,7 @@ func TestOnlyTheLeadersNextCommandCommitsEarly(t *testing.T) {
 		"a configuration":          {2, recovery.EntryID{Index: 7, Term: 2}, []*raft.Log{{Index: 8, Term: 2, Type: raft.LogConfiguration}}},
 		"after an unapplied entry": {2, recovery.EntryID{Index: 8, Term: 2}, []*raft.Log{{Index: 9, Term: 2, Data: write}}},
 		"the first of its term":    {3, recovery.EntryID{Index: 7, Term: 2}, []*raft.Log{{Index: 8, Term: 3, Data: write}}},
-		"beside other metadata":    {2, recovery.EntryID{Index: 7, Term: 2}, []*raft.Log{{Index: 8, Term: 2, Data: entryOf(createZnode("/a", false), bootstrap)}}},
+		"beside other metadata":    {2, recovery.EntryID{Index: 7, Term: 2}, []*raft.Log{{Index: 8, Term: 2, Data: entryOf(createZnode(anOffset, false), bootstrap)}}},
 	} {
 		if mayCommitEarly(applied, tc.leaderTerm, tc.prev, tc.entries) {
 			t.Errorf("%s: it may commit early", name)
@@ -44,25 +46,24 @@ func TestOnlyTheLeadersNextCommandCommitsEarly(t *testing.T) {
 	}
 }
 
-func TestClientData(t *testing.T) {
+func TestOnlyOffsetsAndTransactionsCommitEarly(t *testing.T) {
 	for path, want := range map[string]bool{
-		"/app/lock":                true,
-		"/consumers/g/offsets/t/0": true,
-		"/consumers/g/offsets/t":   false,
-		"/consumers/g/ids/m":       false,
-		"/consumers/g/owners/t/0":  false,
-		"/kafka-acl/Topic/t":       false,
+		"/app/lock":               false,
+		anOffset:                  true,
+		"/consumers/g/offsets/t":  false,
+		"/consumers/g/ids/m":      false,
+		"/consumers/g/owners/t/0": false,
+		"/kafka-acl/Topic/t":      false,
 	} {
 		create := createZnode(path, false)
-		check := &statepb.Command{Body: &statepb.Command_CheckZnode{CheckZnode: &statepb.CheckZnode{Path: "/brokers/ids/1"}}}
+		first := createZnode(anOffset, false)
 		for _, c := range []*statepb.Command{
 			create,
 			{Body: &statepb.Command_SetZnode{SetZnode: &statepb.SetZnode{Path: path}}},
-			{Body: &statepb.Command_DeleteZnode{DeleteZnode: &statepb.DeleteZnode{Path: path}}},
-			{Body: &statepb.Command_Multi{Multi: &statepb.Multi{Parts: []*statepb.Command{check, create}}}},
-			{Body: &statepb.Command_Multi{Multi: &statepb.Multi{Pipeline: []*statepb.PipelineStep{{Command: check}, {Command: create}}}}},
+			{Body: &statepb.Command_Multi{Multi: &statepb.Multi{Parts: []*statepb.Command{first, create}}}},
+			{Body: &statepb.Command_Multi{Multi: &statepb.Multi{Pipeline: []*statepb.PipelineStep{{Command: first}, {Command: create}}}}},
 		} {
-			if isClientData(c) != want {
+			if isEligible(c) != want {
 				t.Errorf("%v: got %t", c, !want)
 			}
 		}
@@ -79,7 +80,7 @@ func TestClientData(t *testing.T) {
 		{Body: &statepb.Command_ClaimOwner{ClaimOwner: &statepb.ClaimOwner{}}}:                   false,
 		{Body: &statepb.Command_BackupBarrier{BackupBarrier: &statepb.BackupBarrier{}}}:          false,
 	} {
-		if allClientData(decodeAwaited(entryOf(c))) != want {
+		if allEligible(decodeAwaited(entryOf(c))) != want {
 			t.Errorf("%v: got %t", c, !want)
 		}
 	}
@@ -119,7 +120,6 @@ func TestEarlyAudienceIsWhoWouldBeNotified(t *testing.T) {
 // A node that is elected again still has the view of its earlier term, which names it as the coordinator.
 func TestReelectedLeaderServesNoReadBeforeItsFirstCommand(t *testing.T) {
 	withLeader(t, "abc", func(c *virtualCluster) {
-		c.commit(createZnode("/early", false))
 		c.transfer("a", "b")
 		c.transfer("b", "a")
 		err := c.node("a").ProveCurrent(c.t.Context())
@@ -134,7 +134,12 @@ func TestReelectedLeaderServesNoReadBeforeItsFirstCommand(t *testing.T) {
 // Such an entry may have been overwritten.
 func TestReadIgnoresAnEarlyCommitOfAnEarlierTerm(t *testing.T) {
 	withLeader(t, "abc", func(c *virtualCluster) {
-		c.commit(createZnode("/early", false))
+		for _, path := range []string{"/consumers/g", "/consumers/g/offsets", "/consumers/g/offsets/t", anOffset} {
+			c.commit(createZnode(path, false))
+		}
+		if c.node("a").inst.Load().transport.EarlyCommitted().Index == 0 {
+			c.t.Fatal("nothing was committed early")
+		}
 		c.transfer("a", "b")
 		c.transfer("b", "a")
 		_, early, err := c.node("a").proveAndCatchUp(c.t.Context())

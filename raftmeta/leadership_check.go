@@ -97,7 +97,7 @@ func (p *prover) run(n *Node) {
 // round starts after the call and is shared by concurrent callers. raft.VerifyLeader is unsuitable
 // because it counts non-voters. Errors: ErrNotLeader, ErrNoProof, ErrStopped, or that of ctx.
 //
-// It needs no disk. To read znodes, offsets or transactions, which a follower may apply first, use
+// It needs no disk. To read offsets or transactions, which a follower may apply first, use
 // ProveCurrent.
 func (n *Node) Prove(ctx context.Context) (Proof, error) {
 	r := n.prover.join()

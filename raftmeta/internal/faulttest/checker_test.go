@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -46,9 +45,14 @@ func (c *checker) watch(p *process) {
 		c.hashes[index] = hash
 		c.applied = max(c.applied, u.View.Index())
 		for _, change := range u.Changes {
-			if change.Kind == state.ZnodeCreated && strings.HasPrefix(change.Path, "/znode") && !c.created[change.Path] {
-				c.created[change.Path] = true
-				c.acknowledged = append(c.acknowledged, change.Path)
+			path := fmt.Sprint(offsetsDir, "/", change.Partition)
+			if change.Kind != state.OffsetCreated {
+				path = change.Path
+			}
+			isWrite := change.Kind == state.OffsetCreated || change.Kind == state.ZnodeCreated
+			if isWrite && !c.created[path] {
+				c.created[path] = true
+				c.acknowledged = append(c.acknowledged, path)
 			}
 		}
 		if u.View.Index() < index {
@@ -82,7 +86,7 @@ func (c *checker) checkAcknowledged(p *process, last string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, path := range c.acknowledged[:slices.Index(c.acknowledged, last)] {
-		if _, ok := p.View().Znode(path); !ok {
+		if !p.has(path) {
 			c.t.Fatalf("%s has lost the acknowledged write %s", p.endpoint.id, path)
 		}
 	}

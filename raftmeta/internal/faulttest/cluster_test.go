@@ -20,10 +20,14 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/raftmeta"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 const raftDir = "/raft"
+
+// offsetsDir holds the smallest writes, because only offsets are committed early.
+const offsetsDir = "/consumers/g/offsets/t"
 
 // Ways in which a disk can be full.
 const (
@@ -51,6 +55,14 @@ type process struct {
 }
 
 func (p *process) dead() bool { return p.endpoint.alive.Err() != nil }
+
+// has reports whether a write has been applied.
+func (p *process) has(path string) bool {
+	_, isStored := p.View().Znode(path)
+	offset := state.ParsePath(path)
+	_, isOffset := p.View().Offset(offset.Group, offset.Topic, offset.Partition)
+	return isStored || isOffset
+}
 
 func (h *host) beforeDiskOp(p *process, op vfs.Op) error {
 	switch op.Kind {
@@ -111,6 +123,10 @@ func simulate(t *testing.T, hosts int, tune func(*raftmeta.Config), test func(*c
 		_, err := founder.ProposeRaw(c.within(time.Minute), &statepb.Command{Body: &statepb.Command_Bootstrap{
 			Bootstrap: &statepb.Bootstrap{ClusterId: "AAAAAAAAAAAAAAAAAAAAAA", Level: 1}}})
 		c.must(err)
+		for _, dir := range []string{"/consumers/g", "/consumers/g/offsets", offsetsDir} {
+			_, err = founder.ProposeRaw(c.within(time.Minute), createZnode(dir, 0))
+			c.must(err)
+		}
 		test(c)
 	})
 }
@@ -250,7 +266,7 @@ func (c *cluster) leader() (leader *host) {
 }
 
 func createZnode(path string, size int) *statepb.Command {
-	return &statepb.Command{Level: 1, Body: &statepb.Command_CreateZnode{CreateZnode: &statepb.CreateZnode{Path: path, Data: bytes.Repeat([]byte{'x'}, size)}}}
+	return &statepb.Command{Level: 1, Body: &statepb.Command_CreateZnode{CreateZnode: &statepb.CreateZnode{Path: path, Data: bytes.Repeat([]byte{'1'}, size)}}}
 }
 
 // write creates a znode through a host that believes it leads.
@@ -260,6 +276,9 @@ func (c *cluster) write(h *host, size int) (path string, acknowledged bool) {
 		return "", false
 	}
 	path = fmt.Sprintf("/znode%05d", c.names.Add(1))
+	if size == 1 {
+		path = fmt.Sprint(offsetsDir, "/", 100000+c.names.Add(1))
+	}
 	r, err := p.ProposeInTerm(c.within(2*time.Second), p.Leader().Term, createZnode(path, size))
 	return path, err == nil && r.Code == statepb.Code_OK
 }
@@ -300,8 +319,7 @@ func (c *cluster) converge(limit time.Duration) {
 		c.commit(1)
 		return !slices.ContainsFunc(c.hosts, func(h *host) bool {
 			p := h.process.Load()
-			_, ok := p.View().Znode(path)
-			return !ok || p.Hole() != ""
+			return !p.has(path) || p.Hole() != ""
 		})
 	})
 	for _, h := range c.hosts {

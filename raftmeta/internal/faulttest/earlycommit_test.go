@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -20,45 +21,58 @@ func withVoters(t *testing.T, hosts, voters int, test func(c *cluster, leader *h
 	simulate(t, hosts, noTicks, func(c *cluster) {
 		c.grow(voters)
 		c.commit(1)
-		time.Sleep(100 * time.Millisecond)
+		time.Sleep(2 * time.Second) // for heartbeats that measure the round trips without a dial
 		test(c, c.hosts[0])
 	})
 }
 
-// startWrite creates a znode in the background, and returns when after has passed.
-func (c *cluster) startWrite(h *host, path string, size int, after time.Duration) {
+const pending = offsetsDir + "/0"
+
+// startWrite creates the znode pending in the background, and returns when after has passed.
+func (c *cluster) startWrite(h *host, size int, after time.Duration) {
 	p := h.process.Load()
-	go func() { _, _ = p.ProposeInTerm(c.within(time.Minute), p.Leader().Term, createZnode(path, size)) }()
+	write := createZnode(pending, 1)
+	write.GetCreateZnode().Principal = strings.Repeat("x", size)
+	go func() { _, _ = p.ProposeInTerm(c.within(time.Minute), p.Leader().Term, write) }()
 	time.Sleep(after)
 }
 
-func (h *host) has(path string) bool {
-	_, ok := h.process.Load().View().Znode(path)
-	return ok
-}
+func (h *host) hasPending() bool { return h.process.Load().has(pending) }
 
 // Large entries are not sent ahead, and carry the commit index themselves.
 func TestVotersCommitBeforeTheLeaderHasTheirResponse(t *testing.T) {
-	for _, voters := range []int{2, 3} {
-		for _, size := range []int{1, 20_000} {
-			withVoters(t, 4, voters, func(c *cluster, leader *host) {
-				c.delayAcknowledgements(leader, 100*time.Millisecond)
-				c.startWrite(leader, "/znode-early", size, 20*time.Millisecond)
-				for i, h := range c.hosts {
-					isVotingFollower := i > 0 && i < voters
-					if h.has("/znode-early") != isVotingFollower {
-						c.t.Errorf("%d voters, %d bytes: %s has applied the entry: %t", voters, size, h.ID, !isVotingFollower)
-					}
+	for _, size := range []int{1, 20_000} {
+		withVoters(t, 4, 3, func(c *cluster, leader *host) {
+			c.delayAcknowledgements(leader, 100*time.Millisecond)
+			c.startWrite(leader, size, 20*time.Millisecond)
+			for i, h := range c.hosts {
+				isVotingFollower := i == 1 || i == 2
+				if h.hasPending() != isVotingFollower {
+					c.t.Errorf("%d bytes: %s has applied the entry: %t", size, h.ID, !isVotingFollower)
 				}
-				time.Sleep(100 * time.Millisecond)
-				for _, h := range c.hosts {
-					if !h.has("/znode-early") {
-						c.t.Errorf("%d voters, %d bytes: %s was not notified of the commit", voters, size, h.ID)
-					}
+			}
+			time.Sleep(300 * time.Millisecond) // a notification may need a new connection
+			for _, h := range c.hosts {
+				if !h.hasPending() {
+					c.t.Errorf("%d bytes: %s was not notified of the commit", size, h.ID)
 				}
-			})
-		}
+			}
+		})
 	}
+}
+
+func TestNearFollowerDoesNotCommitBeforeADistantOneHasTheEntry(t *testing.T) {
+	withVoters(t, 3, 3, func(c *cluster, leader *host) {
+		c.connect(c.hosts[1], link{delay: 10 * time.Millisecond})
+		c.connect(c.hosts[2], link{delay: 25 * time.Millisecond})
+		time.Sleep(4 * time.Second)
+		c.commit(1)
+		time.Sleep(200 * time.Millisecond)
+		c.startWrite(leader, 1, 25*time.Millisecond)
+		if c.hosts[1].hasPending() {
+			c.t.Error("a read on the distant follower would miss an acknowledged write")
+		}
+	})
 }
 
 func TestEarlyCommitNeedsAMajority(t *testing.T) {
@@ -66,8 +80,8 @@ func TestEarlyCommitNeedsAMajority(t *testing.T) {
 		for _, h := range c.hosts[2:] {
 			c.connect(h, link{down: true})
 		}
-		c.startWrite(leader, "/znode-minority", 1, 100*time.Millisecond)
-		if c.hosts[1].has("/znode-minority") {
+		c.startWrite(leader, 1, 100*time.Millisecond)
+		if c.hosts[1].hasPending() {
 			c.t.Error("an entry that two of five voters have was applied")
 		}
 	})
@@ -77,8 +91,8 @@ func TestEarlyCommitNeedsTheLeadersSync(t *testing.T) {
 	withVoters(t, 3, 3, func(c *cluster, leader *host) {
 		c.connect(c.hosts[2], link{down: true})
 		leader.syncTime.Store(int64(100 * time.Millisecond))
-		c.startWrite(leader, "/znode-unsynced", 1, 90*time.Millisecond)
-		if c.hosts[1].has("/znode-unsynced") {
+		c.startWrite(leader, 1, 90*time.Millisecond)
+		if c.hosts[1].hasPending() {
 			c.t.Error("an entry that one of three voters has synced was applied")
 		}
 	})
@@ -89,9 +103,9 @@ func TestSlowDisksSyncInParallel(t *testing.T) {
 		for _, h := range c.hosts {
 			h.syncTime.Store(int64(40 * time.Millisecond))
 		}
-		c.startWrite(leader, "/znode-slow", 1, 45*time.Millisecond)
+		c.startWrite(leader, 1, 45*time.Millisecond)
 		for _, h := range c.hosts {
-			if !h.has("/znode-slow") {
+			if !h.hasPending() {
 				c.t.Errorf("%s needs more than one sync", h.ID)
 			}
 		}
@@ -105,8 +119,8 @@ func TestEarlyCommitSurvivesItsLeader(t *testing.T) {
 		witness := c.hosts[1]
 		c.connect(c.hosts[2], link{down: true})
 		c.net.set(witness.ID, leader.ID, link{down: true})
-		c.startWrite(leader, "/znode-kept", 1, 20*time.Millisecond)
-		if !witness.has("/znode-kept") || leader.has("/znode-kept") {
+		c.startWrite(leader, 1, 20*time.Millisecond)
+		if !witness.hasPending() || leader.hasPending() {
 			c.t.Fatal("the entry was not committed early")
 		}
 		c.kill(witness)
@@ -140,10 +154,10 @@ func TestReadsAreLinearizableWithLateAcknowledgements(t *testing.T) {
 func TestLocalReadOnTheLeaderWaitsForAnEarlyCommit(t *testing.T) {
 	withVoters(t, 3, 3, func(c *cluster, leader *host) {
 		c.delayAcknowledgements(leader, 100*time.Millisecond)
-		c.startWrite(leader, "/znode-read", 1, 20*time.Millisecond)
+		c.startWrite(leader, 1, 20*time.Millisecond)
 		affected := func(*state.View, *statepb.Command) bool { return true }
 		leader.process.Load().AwaitReceived(c.t.Context(), c.clock.Boot(), affected)
-		if !leader.has("/znode-read") {
+		if !leader.hasPending() {
 			c.t.Error("the read missed a write that a follower has acknowledged")
 		}
 	})
@@ -152,7 +166,7 @@ func TestLocalReadOnTheLeaderWaitsForAnEarlyCommit(t *testing.T) {
 func TestReadStopsWaitingWhenItsLeaderIsDeposed(t *testing.T) {
 	withVoters(t, 3, 3, func(c *cluster, leader *host) {
 		c.delayAcknowledgements(leader, time.Hour)
-		c.startWrite(leader, "/znode-late", 1, 20*time.Millisecond)
+		c.startWrite(leader, 1, 20*time.Millisecond)
 		time.AfterFunc(20*time.Millisecond, func() { c.connect(leader, link{down: true}) }) // after the proof
 		err := leader.process.Load().ProveCurrent(c.within(10 * time.Second))
 		if !errors.Is(err, raftmeta.ErrNotLeader) {
@@ -180,10 +194,10 @@ func TestReadsDoNotWaitForImpairedFollowers(t *testing.T) {
 	} {
 		withVoters(t, 3, 3, func(c *cluster, leader *host) {
 			impair(c)
-			c.startWrite(leader, "/znode-pending", 1, 20*time.Millisecond)
+			c.startWrite(leader, 1, 20*time.Millisecond)
 			err := leader.process.Load().ProveCurrent(c.within(20 * time.Millisecond))
-			if err != nil || leader.has("/znode-pending") {
-				c.t.Errorf("%s: %v; the write is applied: %t", name, err, leader.has("/znode-pending"))
+			if err != nil || leader.hasPending() {
+				c.t.Errorf("%s: %v; the write is applied: %t", name, err, leader.hasPending())
 			}
 		})
 	}

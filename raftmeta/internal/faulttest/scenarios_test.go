@@ -161,7 +161,7 @@ func TestDeposedLeaderWithFullDisk(t *testing.T) {
 			}
 			old.full.Store(hasSpace)
 			c.converge(3 * time.Second)
-			if _, applied := p.View().Znode(uncommitted); applied || old.process.Load() != p || p.Full() != "" {
+			if applied := p.has(uncommitted); applied || old.process.Load() != p || p.Full() != "" {
 				c.t.Errorf("disk state %d: uncommitted write applied: %v; error: %v; %s", full, applied, p.Err(), p.Full())
 			}
 		})

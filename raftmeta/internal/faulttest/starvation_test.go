@@ -52,8 +52,7 @@ func TestStarvedMemberCatchesUp(t *testing.T) {
 				c.grow(test.voters)
 				path := c.missEntries(c.hosts[2], 2000, func() { test.fault(c) })
 				c.await("the member catches up", 40*time.Second, func() bool {
-					_, ok := c.hosts[2].process.Load().View().Znode(path)
-					return ok
+					return c.hosts[2].process.Load().has(path)
 				})
 				c.commit(9000)
 				c.keepsLeader(func() { time.Sleep(2 * time.Minute) })
@@ -94,8 +93,7 @@ func TestMemberOnABadLinkCatchesUpWithSmallEntries(t *testing.T) {
 		c.keepsLeader(func() {
 			path := c.missEntries(c.hosts[2], 200, func() { c.connect(c.hosts[2], link{mtu: 1500}) })
 			c.await("the member catches up", 20*time.Second, func() bool {
-				_, ok := c.hosts[2].process.Load().View().Znode(path)
-				return ok
+				return c.hosts[2].process.Load().has(path)
 			})
 		})
 	})

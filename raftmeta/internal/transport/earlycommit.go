@@ -2,6 +2,7 @@ package transport
 
 import (
 	"slices"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -9,8 +10,13 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
 )
 
-// maxEarlyCommitVoters is the largest number of voters of which the leader and one follower are a majority.
-const maxEarlyCommitVoters = 3
+const (
+	// earlyCommitVoters is the number of voters of which the leader and either follower are a majority.
+	earlyCommitVoters = 3
+	// maxHeadStart is by how much a follower's round trip may be shorter than another member's. Half of it
+	// passes while the follower syncs and responds to its client.
+	maxHeadStart = time.Millisecond
+)
 
 // earlyCommit is an entry that voters may commit as soon as both they and the leader have stored it.
 type earlyCommit struct {
@@ -18,16 +24,18 @@ type earlyCommit struct {
 	waiting []raft.ServerID // the voters that may
 }
 
-// AllowEarlyCommit lets each voter for which waits is true commit e once it and this leader have stored
+// AllowEarlyCommit lets voters for which waits is true commit e once they and this leader have stored
 // it. It reports whether any voter may. The caller is about to store e, and has applied all earlier
 // entries, so the latest configuration is committed and is the one that decides e.
 //
-// Every other voter must be replicating. Reads wait for e from now on (see EarlyCommitted), and
+// Both other voters must be replicating. Reads wait for e from now on (see EarlyCommitted), and
 // should not depend on the disk of a single follower.
 func (t *Transport) AllowEarlyCommit(e recovery.EntryID, waits func(id.DirectoryID) bool) bool {
 	var followers []raft.ServerID
+	var longest time.Duration // of the round trips to all members
 	leaderVotes := false
 	for _, s := range servers(t.raft) {
+		longest = max(longest, t.roundTrips.to(s.ID))
 		switch {
 		case s.Suffrage != raft.Voter:
 		case s.ID == t.opts.ID:
@@ -39,10 +47,14 @@ func (t *Transport) AllowEarlyCommit(e recovery.EntryID, waits func(id.Directory
 		}
 	}
 	//plant:early-commit-of-five condition !leaderVotes
-	if !leaderVotes || 1+len(followers) > maxEarlyCommitVoters {
+	if !leaderVotes || 1+len(followers) != earlyCommitVoters {
 		return false
 	}
-	waiting := slices.DeleteFunc(followers, func(f raft.ServerID) bool { return !waits(id.DirectoryID(f)) })
+	waiting := slices.DeleteFunc(followers, func(f raft.ServerID) bool {
+		// It would acknowledge a write that a more distant member has not received, so that a read there misses it.
+		isNearer := t.roundTrips.to(f)+maxHeadStart < longest
+		return isNearer || !waits(id.DirectoryID(f))
+	})
 	t.allowed.Store(&earlyCommit{entry: e, waiting: waiting})
 	return len(waiting) > 0
 }

@@ -2,7 +2,9 @@ package transport
 
 import (
 	"reflect"
+	"slices"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -36,7 +38,7 @@ func TestEarlyCommitNeedsAMajorityOfTwo(t *testing.T) {
 			voters, nonvoters, replicating string
 			want                           bool
 		}{
-			{"ab", "", "b", true},
+			{"ab", "", "b", false},
 			{"abc", "", "bc", true},
 			{"abc", "de", "bc", true},
 			{"a", "b", "b", false},
@@ -48,6 +50,33 @@ func TestEarlyCommitNeedsAMajorityOfTwo(t *testing.T) {
 			got := p.a.AllowEarlyCommit(eighth, anyFollower)
 			if got != tc.want {
 				t.Errorf("%+v: got %t", tc, got)
+			}
+		}
+	})
+}
+
+func TestNoEarlyCommitAheadOfAMoreDistantMember(t *testing.T) {
+	withPair(t, func(t *testing.T, p pair) {
+		const ms = time.Millisecond
+		p.configure("abc", "d", "bcd")
+		for _, tc := range []struct {
+			b, c, d time.Duration
+			want    []raft.ServerID
+		}{
+			{20 * ms, 21 * ms, 0, []raft.ServerID{"b", "c"}},
+			{20 * ms, 22 * ms, 0, []raft.ServerID{"c"}},
+			{20 * ms, 20 * ms, 22 * ms, nil},
+			{2 * ms, 2 * ms, 2 * ms, []raft.ServerID{"b", "c"}},
+		} {
+			for range roundTripSamples {
+				p.a.roundTrips.observe("b", tc.b)
+				p.a.roundTrips.observe("c", tc.c)
+				p.a.roundTrips.observe("d", tc.d)
+			}
+			p.a.roundTrips.observe("c", time.Second) // one late response changes nothing
+			p.a.AllowEarlyCommit(eighth, anyFollower)
+			if got := p.a.allowed.Load().waiting; !slices.Equal(got, tc.want) {
+				t.Errorf("%+v: got %v", tc, got)
 			}
 		}
 	})

@@ -132,8 +132,9 @@ type Transport struct {
 	lost      map[raft.ServerID]lostRequest // the latest to each follower
 	pipelines map[raft.ServerID]*pipeline   // the latest to each follower
 
-	allowed atomic.Pointer[earlyCommit]      // the latest
-	offered atomic.Pointer[recovery.EntryID] // the last entry that a follower was told to commit early
+	roundTrips roundTrips
+	allowed    atomic.Pointer[earlyCommit]      // the latest
+	offered    atomic.Pointer[recovery.EntryID] // the last entry that a follower was told to commit early
 
 	suspended, closed      chan struct{}
 	suspendOnce, closeOnce sync.Once
