@@ -64,27 +64,6 @@ func (h *groupHandlers) offsetFetch(ctx context.Context, c *call, req *kmsg.Offs
 	return resp
 }
 
-// awaitCommits waits for commits that another node may have acknowledged, and returns the error code of
-// the leadership check. v0 waits only as a znode read does.
-func (h *groupHandlers) awaitCommits(ctx context.Context, req *kmsg.OffsetFetchRequest) int16 {
-	if req.Version == 0 && h.deps.AwaitOffsetWrites != nil {
-		defer waiting(ctx)()
-		h.deps.AwaitOffsetWrites(ctx, req.Group)
-	}
-	prove := h.deps.ProveCurrent
-	if prove == nil {
-		prove = h.deps.ProveLeading
-	}
-	if req.Version == 0 || prove == nil {
-		return 0
-	}
-	err := prove(ctx)
-	if err != nil {
-		return kerr.NotCoordinator.Code
-	}
-	return 0
-}
-
 // awaitHold is above the coordinator's own bound (2 s); some old consumers' sockets give up after 3 s.
 const awaitHold = 2500 * time.Millisecond
 

@@ -195,26 +195,6 @@ func TestOffsetsOfEveryVersion(t *testing.T) {
 	}
 }
 
-// Only OffsetFetch reads what a follower may have applied first. FindCoordinator must not wait for a disk.
-func TestOnlyOffsetFetchWaitsForCommitsInProgress(t *testing.T) {
-	f := start(t, nil)
-	waits := make(chan string, 10)
-	f.deps.ProveLeading = func(context.Context) error { waits <- "leadership"; return nil }
-	f.deps.ProveCurrent = func(context.Context) error { waits <- "commits"; return nil }
-	f.deps.AwaitOffsetWrites = func(_ context.Context, group string) { waits <- "znodes of " + group }
-	c := f.dial(t)
-	for want, req := range map[string]kmsg.Request{
-		"znodes of g": &kmsg.OffsetFetchRequest{Version: 0, Group: "g"},
-		"commits":     &kmsg.OffsetFetchRequest{Version: 1, Group: "g"},
-		"leadership":  &kmsg.FindCoordinatorRequest{Version: 1, CoordinatorType: 1, CoordinatorKey: "t"},
-	} {
-		roundTrip[kmsg.Response](c, req)
-		if len(waits) != 1 || <-waits != want {
-			t.Fatalf("%T v%d did not wait for %s alone", req, req.GetVersion(), want)
-		}
-	}
-}
-
 // A coordinator that cannot confirm its leadership returns NOT_COORDINATOR. OffsetFetch v0 is
 // exempt: it has ZooKeeper semantics, and any broker serves it.
 func TestOffsetFetchConfirmsLeadership(t *testing.T) {

@@ -216,12 +216,12 @@ type Deps struct {
 	// ProveLeading returns nil once a quorum has confirmed this node's Raft leadership in a round
 	// that began after the call. Tests may leave it nil to skip the check.
 	ProveLeading func(ctx context.Context) error
-	// ProveCurrent is ProveLeading, and also waits until Views has every offset commit that any node had
-	// acknowledged before the call. If nil, ProveLeading is used.
-	ProveCurrent func(ctx context.Context) error
-	// AwaitOffsetWrites briefly waits for writes to a group's offset znodes that this node has received but not
-	// applied. It sends no message, and may be nil.
-	AwaitOffsetWrites func(ctx context.Context, group string)
+	// ProveCurrent is ProveLeading, and also waits until Views has every command that affects selects and
+	// that any node had applied before the call. If nil, ProveLeading is used.
+	ProveCurrent func(ctx context.Context, affects func(*state.View, *statepb.Command) bool) error
+	// AwaitReceived briefly waits for the commands that affects selects, if this node has received but not
+	// applied them. It sends no message, and may be nil.
+	AwaitReceived func(ctx context.Context, affects func(*state.View, *statepb.Command) bool)
 	// InTouch waits until this broker holds its lease, and fails if ctx ends first. Tests may leave
 	// it nil to skip the check.
 	InTouch func(ctx context.Context) error

@@ -54,7 +54,7 @@ func timed(d Deps) Deps {
 		defer waiting(ctx)()
 		return ends(ctx, of)
 	}
-	for _, ask := range []*func(context.Context) error{&d.ProveLeading, &d.ProveCurrent, &d.InTouch} {
+	for _, ask := range []*func(context.Context) error{&d.ProveLeading, &d.InTouch} {
 		if plain := *ask; plain != nil {
 			*ask = func(ctx context.Context) error { defer waiting(ctx)(); return plain(ctx) }
 		}

@@ -10,7 +10,6 @@ import (
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
-	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
 // newKafka builds the Kafka server, which needs the broker ID from the first registration.
@@ -35,7 +34,7 @@ func (n *node) newKafka() (*broker.Server, error) {
 		MemoryLimit: int64(memory.Resolve(c.MemoryLimit)), Activity: n.activity,
 		Secret: func() []byte { return n.cluster.Keys().Secret() },
 	}, broker.Deps{Date: n.date, Views: n.raft, Proposer: n.proposer, Partitions: broker.FromManager(n.parts), Groups: n.client, Loggers: n.logLevels,
-		ProveLeading: n.proveLeading, ProveCurrent: n.raft.ProveCurrent, AwaitOffsetWrites: n.awaitOffsetWrites,
+		ProveLeading: n.proveLeading, ProveCurrent: n.raft.ProveCurrent, AwaitReceived: n.awaitReceived,
 		CatchUp: n.proposer.CatchUp, Batch: n.proposer.Batch, InTouch: n.reporter.AwaitLease,
 		Quorum: n.peers.DescribeQuorum, LogEnds: n.ends.Lookup, CheckTiering: checkTiering})
 }
@@ -45,11 +44,8 @@ func (n *node) proveLeading(ctx context.Context) error {
 	return err
 }
 
-func (n *node) awaitOffsetWrites(ctx context.Context, group string) {
-	offsets := state.GroupDir(group) + "/offsets"
-	n.raft.AwaitReceived(ctx, n.date.Boot(), func(v *state.View, c *statepb.Command) bool {
-		return ztree.New(v).MayChangeSubtree(c, offsets)
-	})
+func (n *node) awaitReceived(ctx context.Context, affects func(*state.View, *statepb.Command) bool) {
+	n.raft.AwaitReceived(ctx, n.date.Boot(), affects)
 }
 
 // quotas converts the static quota configuration.

@@ -15,7 +15,7 @@ import (
 // This file decides which entries a follower may apply before the leader does, and holds the barrier that
 // hides this from reads. docs/design/raft.md has the safety argument.
 
-// audience names the followers that are waiting for an entry. Its zero value names none.
+// audience names the followers that are waiting for an entry.
 type audience struct {
 	all bool
 	one id.DirectoryID
@@ -61,7 +61,8 @@ func allEligible(commands []*statepb.Command) bool {
 
 // isEligible reports whether a command only commits offsets or advances a transaction. The controller and
 // the coordinator rely on being the first to see other changes, and applications often read their own
-// znodes through another node without a sync.
+// znodes through another node without a sync. The broker's OffsetFetch must recognize every such command
+// that changes an offset.
 func isEligible(c *statepb.Command) bool {
 	switch body := c.GetBody().(type) {
 	case *statepb.Command_CreateZnode:
@@ -78,10 +79,10 @@ func isEligible(c *statepb.Command) bool {
 	return false
 }
 
-// proveAndCatchUp is Prove, and then waits until View has every entry of the proven term that another
-// node had applied before the call. It returns the last one that may have been applied elsewhere first,
-// or 0. The entry is already on its way, so its commit usually takes no longer than the proof.
-func (n *Node) proveAndCatchUp(ctx context.Context) (Proof, id.Index, error) {
+// proveSinceEarlyCommit is Prove, and also returns the last entry of the proven term that a follower may
+// have applied before the call, or 0. A read must wait for that entry. It is already on its way, so its
+// commit usually takes no longer than the proof.
+func (n *Node) proveSinceEarlyCommit(ctx context.Context) (Proof, id.Index, error) {
 	i := n.inst.Load()
 	if i == nil {
 		return Proof{}, 0, ErrNotLeader
@@ -92,8 +93,7 @@ func (n *Node) proveAndCatchUp(ctx context.Context) (Proof, id.Index, error) {
 	if err != nil || id.Term(early.Term) != proof.Term {
 		return proof, 0, err
 	}
-	index := id.Index(early.Index)
-	return proof, index, n.waitIndexInTerm(ctx, index, proof.Term)
+	return proof, id.Index(early.Index), nil
 }
 
 // waitIndexInTerm is WaitIndex, but fails with ErrNotLeader once this node no longer leads in term. The

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/rafttest"
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -122,12 +123,12 @@ func TestReelectedLeaderServesNoReadBeforeItsFirstCommand(t *testing.T) {
 	withLeader(t, "abc", func(c *virtualCluster) {
 		c.transfer("a", "b")
 		c.transfer("b", "a")
-		err := c.node("a").ProveCurrent(c.t.Context())
+		err := c.node("a").ProveCurrent(c.t.Context(), nil)
 		if !errors.Is(err, ErrNotLeader) {
 			c.t.Errorf("got %v", err)
 		}
 		c.commit(createZnode("/first", false))
-		rafttest.Must(c.t, c.node("a").ProveCurrent(c.t.Context()))
+		rafttest.Must(c.t, c.node("a").ProveCurrent(c.t.Context(), nil))
 	})
 }
 
@@ -142,7 +143,7 @@ func TestReadIgnoresAnEarlyCommitOfAnEarlierTerm(t *testing.T) {
 		}
 		c.transfer("a", "b")
 		c.transfer("b", "a")
-		_, early, err := c.node("a").proveAndCatchUp(c.t.Context())
+		_, early, err := c.node("a").proveSinceEarlyCommit(c.t.Context())
 		if early != 0 || err != nil {
 			c.t.Errorf("waited for entry %d: %v", early, err)
 		}
@@ -150,8 +151,24 @@ func TestReadIgnoresAnEarlyCommitOfAnEarlierTerm(t *testing.T) {
 }
 
 func TestUnstartedNodeServesNoRead(t *testing.T) {
-	err := unstarted(t).ProveCurrent(t.Context())
+	err := unstarted(t).ProveCurrent(t.Context(), nil)
 	if !errors.Is(err, ErrNotLeader) {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestReadNeedsTheEntryOfItsOwnTerm(t *testing.T) {
+	n := unstarted(t)
+	openStores(t, n)
+	rafttest.Must(t, n.stores.Log.StoreLogs([]*raft.Log{
+		{Index: 1, Term: 1, Data: tickChunk},
+		{Index: 2, Term: 1, Data: []byte{0xff}},
+		{Index: 3, Term: 2, Data: tickChunk},
+	}))
+	for index := id.Index(1); index <= 4; index++ {
+		commands, err := n.commandsAt(index, 1)
+		if (err == nil) != (index == 1) || (len(commands) == 1) != (index == 1) {
+			t.Errorf("entry %d: %v, %v", index, commands, err)
+		}
 	}
 }

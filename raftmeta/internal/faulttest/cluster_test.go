@@ -56,6 +56,10 @@ type process struct {
 
 func (p *process) dead() bool { return p.endpoint.alive.Err() != nil }
 
+func anyCommand(*state.View, *statepb.Command) bool { return true }
+
+func (p *process) proveCurrent(ctx context.Context) error { return p.ProveCurrent(ctx, anyCommand) }
+
 // has reports whether a write has been applied.
 func (p *process) has(path string) bool {
 	_, isStored := p.View().Znode(path)
@@ -290,7 +294,7 @@ func (c *cluster) keepReading(ctx context.Context, readers *sync.WaitGroup, seed
 		readers.Go(func() {
 			for ctx.Err() == nil {
 				if p := h.process.Load(); p != nil {
-					c.read(p, pick(rng, p.AwaitReadIndex, p.ProveCurrent))
+					c.read(p, pick(rng, p.AwaitReadIndex, p.proveCurrent))
 				}
 				time.Sleep(time.Duration(rng.Int64N(int64(maxPause))))
 			}

@@ -155,10 +155,20 @@ func TestLocalReadOnTheLeaderWaitsForAnEarlyCommit(t *testing.T) {
 	withVoters(t, 3, 3, func(c *cluster, leader *host) {
 		c.delayAcknowledgements(leader, 100*time.Millisecond)
 		c.startWrite(leader, 1, 20*time.Millisecond)
-		affected := func(*state.View, *statepb.Command) bool { return true }
-		leader.process.Load().AwaitReceived(c.t.Context(), c.clock.Boot(), affected)
+		leader.process.Load().AwaitReceived(c.t.Context(), c.clock.Boot(), anyCommand)
 		if !leader.hasPending() {
 			c.t.Error("the read missed a write that a follower has acknowledged")
+		}
+	})
+}
+
+func TestUnaffectedReadDoesNotWaitForAnEarlyCommit(t *testing.T) {
+	withVoters(t, 3, 3, func(c *cluster, leader *host) {
+		c.delayAcknowledgements(leader, 100*time.Millisecond)
+		c.startWrite(leader, 1, 20*time.Millisecond)
+		err := leader.process.Load().ProveCurrent(c.t.Context(), func(*state.View, *statepb.Command) bool { return false })
+		if err != nil || leader.hasPending() {
+			c.t.Errorf("it waited for the entry: %v", err)
 		}
 	})
 }
@@ -168,10 +178,17 @@ func TestReadStopsWaitingWhenItsLeaderIsDeposed(t *testing.T) {
 		c.delayAcknowledgements(leader, time.Hour)
 		c.startWrite(leader, 1, 20*time.Millisecond)
 		time.AfterFunc(20*time.Millisecond, func() { c.connect(leader, link{down: true}) }) // after the proof
-		err := leader.process.Load().ProveCurrent(c.within(10 * time.Second))
-		if !errors.Is(err, raftmeta.ErrNotLeader) {
-			c.t.Errorf("got %v", err)
+		var reads sync.WaitGroup
+		p := leader.process.Load()
+		for _, barrier := range []func(context.Context) error{p.proveCurrent, p.AwaitReadIndex} {
+			reads.Go(func() {
+				err := barrier(c.within(10 * time.Second))
+				if !errors.Is(err, raftmeta.ErrNotLeader) {
+					c.t.Errorf("got %v", err)
+				}
+			})
 		}
+		reads.Wait()
 	})
 }
 
@@ -195,7 +212,7 @@ func TestReadsDoNotWaitForImpairedFollowers(t *testing.T) {
 		withVoters(t, 3, 3, func(c *cluster, leader *host) {
 			impair(c)
 			c.startWrite(leader, 1, 20*time.Millisecond)
-			err := leader.process.Load().ProveCurrent(c.within(20 * time.Millisecond))
+			err := leader.process.Load().proveCurrent(c.within(20 * time.Millisecond))
 			if err != nil || leader.hasPending() {
 				c.t.Errorf("%s: %v; the write is applied: %t", name, err, leader.hasPending())
 			}
