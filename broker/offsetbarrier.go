@@ -49,9 +49,18 @@ func changesFetchedOffsets(v *state.View, c *statepb.Command, req *kmsg.OffsetFe
 	case *statepb.Command_StageOffsets:
 		return slices.Contains(fetchedGroups(req), body.StageOffsets.GetOffsets().GetGroup())
 	case *statepb.Command_EndTransaction:
-		return slices.ContainsFunc(fetchedGroups(req), func(group string) bool { return len(staged(v, group)) > 0 })
+		return slices.ContainsFunc(fetchedGroups(req), func(group string) bool { return hasStaged(v, body.EndTransaction.Id, group) })
 	}
 	return false
+}
+
+// hasStaged reports whether a transaction has staged offsets of a group.
+func hasStaged(v *state.View, transactionalID, group string) (found bool) {
+	v.StagedOffsets(group, func(_ string, _ int32, t *state.Transaction) bool {
+		found = t.ID == transactionalID
+		return !found
+	})
+	return found
 }
 
 func fetchedGroups(req *kmsg.OffsetFetchRequest) (groups []string) {

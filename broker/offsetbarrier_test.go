@@ -102,10 +102,13 @@ func TestOffsetFetchWaitsForTheEndOfATransactionWithItsOffsets(t *testing.T) {
 		Id: "x", Producer: producer.Value, Epoch: int32(producer.Epoch),
 		Offsets: &statepb.CommitOffsets{Group: "g", Generation: -1, Items: []*statepb.OffsetItem{{Topic: "t", Offset: 5}}}}}})
 
-	end := &statepb.Command{Body: &statepb.Command_EndTransaction{EndTransaction: &statepb.EndTransaction{Id: "x"}}}
-	for group, want := range map[string]bool{"g": true, "other": false} {
-		if changesFetchedOffsets(st.View(), end, &kmsg.OffsetFetchRequest{Version: 7, Group: group}) != want {
-			t.Errorf("group %s waits: %t", group, !want)
+	for _, tc := range []struct {
+		transaction, group string
+		want               bool
+	}{{"x", "g", true}, {"x", "other", false}, {"y", "g", false}} {
+		end := &statepb.Command{Body: &statepb.Command_EndTransaction{EndTransaction: &statepb.EndTransaction{Id: tc.transaction}}}
+		if changesFetchedOffsets(st.View(), end, &kmsg.OffsetFetchRequest{Version: 7, Group: tc.group}) != tc.want {
+			t.Errorf("%+v: got %t", tc, !tc.want)
 		}
 	}
 }

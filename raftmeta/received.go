@@ -79,14 +79,19 @@ func (n *Node) noteReceived(entries []*raft.Log) {
 // guarantee.
 //
 // asked is the boot time at which the read arrived. The wait ends maxReadHold after that, or after the
-// entry's arrival, whichever is earlier.
+// entry's arrival, whichever is earlier. On the leader only the former counts: however long a follower
+// takes to sync, it acknowledges the entry just before the leader can apply it.
 func (n *Node) AwaitReceived(ctx context.Context, asked time.Duration, affects func(*state.View, *statepb.Command) bool) {
 	v := n.View()
 	for _, e := range slices.Backward(n.received.load()) {
 		if e.index <= v.Index() {
 			return
 		}
-		left := min(asked, e.arrived) + maxReadHold - n.cfg.Clock.Boot()
+		since := min(asked, e.arrived)
+		if n.leaderTerm() != 0 {
+			since = asked
+		}
+		left := since + maxReadHold - n.cfg.Clock.Boot()
 		if left <= 0 {
 			return
 		}

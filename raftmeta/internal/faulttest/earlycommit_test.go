@@ -150,11 +150,16 @@ func TestReadsAreLinearizableWithLateAcknowledgements(t *testing.T) {
 	})
 }
 
-// ZooKeeper clients often read without a sync.
+// ZooKeeper clients often read without a sync. The followers take longer than a read is ever held.
 func TestLocalReadOnTheLeaderWaitsForAnEarlyCommit(t *testing.T) {
 	withVoters(t, 3, 3, func(c *cluster, leader *host) {
 		c.delayAcknowledgements(leader, 100*time.Millisecond)
-		c.startWrite(leader, 1, 20*time.Millisecond)
+		c.hosts[1].syncTime.Store(int64(400 * time.Millisecond))
+		c.hosts[2].syncTime.Store(int64(400 * time.Millisecond))
+		c.startWrite(leader, 1, 420*time.Millisecond)
+		if !c.hosts[1].hasPending() || leader.hasPending() {
+			c.t.Fatal("the entry was not committed early")
+		}
 		leader.process.Load().AwaitReceived(c.t.Context(), c.clock.Boot(), anyCommand)
 		if !leader.hasPending() {
 			c.t.Error("the read missed a write that a follower has acknowledged")
