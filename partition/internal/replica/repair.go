@@ -4,7 +4,9 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -92,6 +94,20 @@ func (r *Replica) dueRepair() truncation {
 		return truncation{} // it could still be elected
 	}
 	return truncation{r.store.log, r.repair.corruptFrom, r.lead.leader, r.lead.epoch}
+}
+
+// describeCorruption names the corruption and its remedy. The caller holds mu.
+func (r *Replica) describeCorruption() string {
+	self, _ := r.env.Self()
+	isr := r.Row().ISR
+	// Its leader keeps it in the ISR, so no repair becomes due.
+	isNeededFollower := r.lead.role == Following && slices.Contains(isr, self) && len(isr) <= r.Meta.minISR()
+	if !isNeededFollower {
+		return r.repair.describe(r.ID, r.store.log, r.lead.leadsAlone())
+	}
+	return fmt.Sprintf("corrupt from offset %d; this follower is repaired only outside the ISR, which cannot spare it. "+
+		"Start the other replicas, or run barnabas config set topic %s min.insync.replicas=%d until this report ends",
+		r.repair.corruptFrom, r.ID.Topic, len(isr)-1)
 }
 
 // beginRepair starts the repair that is due, unless it runs. appendMu is held.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -212,6 +213,20 @@ func TestDryRunOfARepairChangesNoRecord(t *testing.T) {
 	if err != nil || !slices.Equal(res.Drop, []recovery.Range{{First: 2, Last: 2}}) || !x.repair.corrupt() {
 		t.Errorf("got %+v, %v with corrupt = %v; want a plan for offset 2", res, err, x.repair.corrupt())
 	}
+}
+
+func TestCorruptFollowerThatTheISRNeedsNamesItsRemedy(t *testing.T) {
+	namesMinISR := func(x *fixture) bool {
+		x.configure(func(c *TopicConfig) { c.MinISR = 2 })
+		x.findCorruptionAt(1)
+		return strings.Contains(x.Status().Problem.Error(), "min.insync.replicas=1 ")
+	}
+	runScenariosFrom(t, newFollower, namesMinISR, []scenario[bool]{
+		{"the ISR is at its minimum", func(x *fixture) { x.update(ledBy(2, 6, 1, 2)) }, true},
+		{"the ISR can spare it", func(x *fixture) { x.update(ledBy(2, 6, 1, 2, 3)) }, false},
+		{"it has left the ISR", func(x *fixture) { x.update(ledBy(2, 6, 2, 3)) }, false},
+		{"it leads", func(x *fixture) { x.update(ledBy(1, 6, 1, 2)) }, false},
+	})
 }
 
 func TestRepairIsDueOnlyForACorruptFollower(t *testing.T) {

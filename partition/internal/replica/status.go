@@ -50,7 +50,7 @@ func (r *Replica) Status() Status {
 		NoRecords:     r.lead.term.compare != nil && r.lead.term.compare.recordsMissing,
 	}
 	if r.faults.failure == nil && r.repair.corrupt() {
-		st.Problem = errors.New(r.repair.describe(r.ID, r.store.log, r.lead.leadsAlone()))
+		st.Problem = errors.New(r.describeCorruption())
 	}
 	st.ProposedISR = r.lead.isr.proposed()
 	for b, f := range r.lead.followers.progress {
