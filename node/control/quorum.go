@@ -645,10 +645,17 @@ func reaching(vs []*memberStatus, to id.DirectoryID) (n int) {
 // isCutOffFromABroker reports whether a dial has failed, in either direction, between s and a live broker
 // that the leader reaches. As the leader, s would fence that broker.
 func (s *memberStatus) isCutOffFromABroker(seats []*memberStatus) bool {
-	return slices.ContainsFunc(seats, func(b *memberStatus) bool {
-		isWorking := b.live && b.answers
-		return isWorking && (!s.reaches(b.ID) || !b.reaches(s.ID))
-	})
+	for _, b := range seats {
+		switch {
+		case !b.live: // it is fenced already
+		case !b.answers: // this leader does not reach it either
+		case !s.reaches(b.ID):
+			return true // it would get no entries
+		case !b.reaches(s.ID):
+			return true // its heartbeats would not arrive
+		}
+	}
+	return false
 }
 
 func (s *memberStatus) reachesMajority(vs []*memberStatus) bool {
