@@ -78,7 +78,7 @@ func plantDifferences(t *testing.T, release reference.Release) {
 		deleted, err := admin.DeleteRecords(s.context(), offsetOf(topic, below))
 		s.must(errors.Join(err, deleted.Error()))
 	}
-	if got := s.expectDifferences(nil).Compared; got.Records < 450 || got.Offsets != 3 || got.ACLs != 1 {
+	if got := s.expectDifferences(nil).Compared; got.Records < 450 || got.Offsets != 4 || got.ACLs != 1 {
 		t.Errorf("compared too little: %+v", got)
 	}
 
