@@ -98,10 +98,18 @@ func TestWriteToZooKeeper(t *testing.T) {
 
 	again := sourceInput(t, tree)
 	z.do(jute.OpDelete, &jute.PathVersion{Path: "/kafka" + rollbackPath, Version: -1}) // as if interrupted before the last step
-	for _, want := range []int{1, 0} {
+	// The ACL of /app/settings is new, so the marker is written twice: before and after the keys are removed.
+	for _, want := range []int{2, 0} {
 		changes, err := s.plan(again.Cluster, "1.1.1").Write(t.Context(), z.Servers)
 		check(t, err)
 		equal(t, "changes of a repeat", changes, want)
+	}
+	repeated := z.tree()
+	equal(t, "znodes after a repeat", sortedKeys(repeated.Nodes), sortedKeys(tree.Nodes))
+	delete(repeated.Nodes, "/kafka"+rollbackPath)
+	for at, n := range repeated.Nodes {
+		equal(t, "last write of "+at, n.Mzxid, tree.Nodes[at].Mzxid)
+		equal(t, "ACL version of "+at, n.Aversion, tree.Nodes[at].Aversion)
 	}
 	checkSecondAdoption(t, s, again)
 }
