@@ -14,8 +14,8 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/internal/fixture"
 )
 
-// A follower acknowledges a commit half a round trip before the controller applies it.
-func TestCommitThroughAFollowerTakesOneRoundTripAndIsReadEverywhere(t *testing.T) {
+// One round trip forwards the commit and returns its result, and one replicates it, as on ZooKeeper.
+func TestCommitThroughAFollowerTakesTwoRoundTripsAndIsReadOnTheController(t *testing.T) {
 	harness.Run(t, func(t *testing.T) {
 		const oneWay, offset = 50 * time.Millisecond, "/consumers/g/offsets/t/0"
 		c := harness.Start(t, harness.Options{Nodes: 3, Proxied: true})
@@ -72,7 +72,7 @@ func TestCommitThroughAFollowerTakesOneRoundTripAndIsReadEverywhere(t *testing.T
 				}
 			}
 		}
-		if fastest > 3*oneWay {
+		if fastest > 5*oneWay {
 			t.Errorf("a commit takes %v at a round trip of %v", fastest, 2*oneWay)
 		}
 	})

@@ -1,0 +1,115 @@
+package faulttest
+
+import (
+	"context"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/raftmeta"
+)
+
+// withVoters runs a test on an idle cluster that the first host leads.
+func withVoters(t *testing.T, hosts, voters int, test func(c *cluster, leader *host)) {
+	noTicks := func(k *raftmeta.Config) { k.TickEvery = 10 * time.Second }
+	simulate(t, hosts, noTicks, func(c *cluster) {
+		c.grow(voters)
+		c.commit(1)
+		time.Sleep(2 * time.Second) // all connections are open by then
+		test(c, c.hosts[0])
+	})
+}
+
+const pending = offsetsDir + "/0"
+
+// startWrite creates the znode pending in the background, and returns when after has passed.
+func (c *cluster) startWrite(h *host, size int, after time.Duration) {
+	p := h.process.Load()
+	write := createZnode(pending, 1)
+	write.GetCreateZnode().Principal = strings.Repeat("x", size)
+	go func() { _, _ = p.ProposeInTerm(c.within(time.Minute), p.Leader().Term, write) }()
+	time.Sleep(after)
+}
+
+func (h *host) hasPending() bool { return h.process.Load().has(pending) }
+
+// Recovery from a corrupt log relies on this: whatever any node has applied is in the reports of a majority.
+// Large entries are not sent ahead, and take another path.
+func TestNoFollowerAppliesAnEntryBeforeTheLeaderHasCommittedIt(t *testing.T) {
+	for _, size := range []int{1, 20_000} {
+		withVoters(t, 4, 3, func(c *cluster, leader *host) {
+			c.delayAcknowledgements(leader, 100*time.Millisecond)
+			c.startWrite(leader, size, 90*time.Millisecond)
+			for _, h := range c.hosts {
+				if h.hasPending() {
+					c.t.Errorf("%d bytes: %s has applied the entry", size, h.ID)
+				}
+			}
+			time.Sleep(300 * time.Millisecond) // a notification may need a new connection
+			for _, h := range c.hosts {
+				if !h.hasPending() {
+					c.t.Errorf("%d bytes: %s was not notified of the commit", size, h.ID)
+				}
+			}
+		})
+	}
+}
+
+func TestSlowDisksSyncInParallel(t *testing.T) {
+	withVoters(t, 3, 3, func(c *cluster, leader *host) {
+		for _, h := range c.hosts {
+			h.syncTime.Store(int64(40 * time.Millisecond))
+		}
+		c.startWrite(leader, 1, 45*time.Millisecond)
+		for _, h := range c.hosts {
+			if !h.hasPending() {
+				c.t.Errorf("%s needs more than one sync", h.ID)
+			}
+		}
+	})
+}
+
+func TestReadsAreLinearizableWithLateAcknowledgements(t *testing.T) {
+	withVoters(t, 4, 3, func(c *cluster, leader *host) {
+		c.delayAcknowledgements(leader, 30*time.Millisecond)
+		ctx, cancel := context.WithCancel(c.t.Context())
+		var readers sync.WaitGroup
+		c.keepReading(ctx, &readers, 1, 20*time.Millisecond)
+		for range 50 {
+			c.commit(1)
+		}
+		cancel()
+		readers.Wait()
+		if c.reads < 50 {
+			c.t.Errorf("only %d reads succeeded", c.reads)
+		}
+	})
+}
+
+// A read needs no disk, so it succeeds where a commit takes long or cannot happen.
+func TestReadsDoNotWaitForImpairedFollowers(t *testing.T) {
+	for name, impair := range map[string]func(c *cluster){
+		"both are slow": func(c *cluster) {
+			c.hosts[1].syncTime.Store(int64(time.Second))
+			c.hosts[2].syncTime.Store(int64(time.Second))
+		},
+		"one is down, and the other's disk is full": func(c *cluster) {
+			c.kill(c.hosts[2])
+			for range 3 {
+				c.commit(1)
+				time.Sleep(100 * time.Millisecond)
+			}
+			c.hosts[1].full.Store(noWrites)
+		},
+	} {
+		withVoters(t, 3, 3, func(c *cluster, leader *host) {
+			impair(c)
+			c.startWrite(leader, 1, 20*time.Millisecond)
+			err := leader.process.Load().proveCurrent(c.within(20 * time.Millisecond))
+			if err != nil || leader.hasPending() {
+				c.t.Errorf("%s: %v; the write is applied: %t", name, err, leader.hasPending())
+			}
+		})
+	}
+}
