@@ -113,3 +113,23 @@ func TestReadsDoNotWaitForImpairedFollowers(t *testing.T) {
 		})
 	}
 }
+
+// A leader that stays in office and confirms nothing would stop the cluster, because nobody replaces it.
+func TestDistantLeaderConfirmsItsTermOrStepsDown(t *testing.T) {
+	for _, roundTrip := range []time.Duration{450, 550, 600, 700, 780, 820, 1200} {
+		roundTrip *= time.Millisecond
+		withVoters(t, 3, 3, func(c *cluster, leader *host) {
+			p := leader.process.Load()
+			term := p.Leader().Term
+			c.connect(leader, link{delay: roundTrip / 2})
+			for range 100 { // Raft's heartbeats are more frequent while entries flow
+				c.startWrite(leader, 1, 30*time.Millisecond)
+			}
+			_, err := p.Prove(c.within(10 * time.Second))
+			stillLeads := p.Leader().ID == leader.ID && p.Leader().Term == term
+			if stillLeads && err != nil {
+				c.t.Errorf("at a round trip of %v: %v", roundTrip, err)
+			}
+		})
+	}
+}
