@@ -43,6 +43,9 @@ type FetchRequest struct {
 	Rack, Listener string
 	// AnyReplica lets an in-sync follower serve a client without a rack, and disables redirects (the debugging replica ID).
 	AnyReplica bool
+	// EveryBatch includes the empty batches at the start of a result, which consumers do not get. A mirror needs them
+	// for their producers' sequence numbers and their leader epochs.
+	EveryBatch bool
 	// Memory provides the buffers for the response's records. nil means unlimited.
 	Memory Memory
 	// Files allows large results to be returned as file ranges for sendfile, from version 10 on.
@@ -497,7 +500,7 @@ func (m *Manager) readLocal(ctx context.Context, req *FetchRequest, item *FetchI
 	if res.File != nil {
 		req.Memory.Hold(res.File)
 	} else {
-		res.Records, err = reader{local: local, fetchBytes: m.cfg.FetchBytes}.readShare(ctx, req, item, b.end, b.limit, b.share, b.first)
+		res.Records, err = reader{local: local, fetchBytes: m.cfg.FetchBytes}.readItem(ctx, req, item, b)
 	}
 	if err == nil && req.Isolation == ReadCommitted {
 		res.Aborted, err = aborted(local.r, local.l, item.Offset, b.end, res)

@@ -77,7 +77,7 @@ func (m *Manager) readCold(ctx context.Context, req *FetchRequest, item *FetchIt
 		src.wake = req.cold.wake
 	}
 	defer src.close()
-	records, err := reader{local, src, m.cfg.FetchBytes}.readShare(ctx, req, item, b.end, b.limit, b.share, b.first)
+	records, err := reader{local, src, m.cfg.FetchBytes}.readItem(ctx, req, item, b)
 	if len(records) == 0 {
 		req.cold.waiting++
 		return err

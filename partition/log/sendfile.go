@@ -8,6 +8,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/internal/journal"
+	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
 // Stretch is a byte range of a segment for zero-copy transfer with sendfile. It owns a file
@@ -152,6 +153,8 @@ func (l *Log) Stretch(f Fetch) *Stretch {
 		return nil
 	case at.size > int64(f.MaxBytes) && !f.MinOneBatch:
 		return nil // not even the first batch fits
+	case at.size == record.HeaderSize:
+		return nil // the caller may want to skip empty batches, so it has to see them
 	case !r.verified.holds(at.pos, at.pos+at.size):
 		return nil // this saves the search for the end
 	}

@@ -260,3 +260,28 @@ func TestReadDoesNotHideAChangeOfTheFileSinceItWasVerified(t *testing.T) {
 	wantEqual(t, "remembered modification time", verified.modified.Load(), 1)
 	wantEqual(t, "the segment is still trusted", verified.holds(f.position(2), f.position(2)), false)
 }
+
+func TestStretchDoesNotStartWithAnEmptyBatch(t *testing.T) {
+	l, _, err := Open(vfs.OS(), t.TempDir(), Config{}, now)
+	must(t, err)
+	defer func() { must(t, l.Close()) }()
+	b, err := record.NewCodecs(0).Build(nil, record.PlainHeader(), []record.Record{{Timestamp: now}})
+	must(t, err)
+	empty := record.Batch(record.Emptied(nil, b))
+	empty.Assign(0, 0)
+	_, err = l.AppendAsFollower(empty, now)
+	must(t, err)
+	for l.LogEnd() < 10_000 {
+		appendN(t, l, 40, 0)
+	}
+	must(t, l.Roll(now))
+	for offset, want := range []bool{false, true} {
+		s := l.Stretch(Fetch{Offset: id.Offset(offset), MaxBytes: 1 << 20, UpTo: All})
+		if (s != nil) != want {
+			t.Errorf("offset %d: stretch %v", offset, s)
+		}
+		if s != nil {
+			s.Close()
+		}
+	}
+}

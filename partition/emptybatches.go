@@ -1,0 +1,73 @@
+package partition
+
+import (
+	"context"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+// Compaction, repairs and restores leave batches without records, often at the end of a segment, where a read ends too.
+// Some clients move only past records that they have received. Given nothing but empty batches, KafkaJS repeats its fetch
+// forever, and kafka-go returns to offset 1. A consumer's result therefore starts with an empty batch only if no other
+// batch can be returned. To the consumer, the skipped offsets are a gap like any other in a compacted log.
+
+// emptyScanBytes is the size of the reads that look for the end of a run of empty batches.
+const emptyScanBytes = 16 << 10
+
+// readItem reads an item's records, and skips the empty batches before them.
+func (r reader) readItem(ctx context.Context, req *FetchRequest, item *FetchItem, b readBounds) ([]byte, error) {
+	data, err := r.readShare(ctx, req, item, b.end, b.limit, b.share, b.first)
+	if req.Version < 4 || req.EveryBatch { // down-conversion has dropped them already
+		return data, err
+	}
+	for err == nil && len(data) > 0 {
+		empty, rest := cutEmpty(data)
+		if len(rest) > 0 {
+			return rest, nil
+		}
+		after := *item
+		after.Offset, err = r.endOfEmpty(ctx, log.LastOffset(empty)+1, b.end)
+		if err != nil {
+			return nil, err
+		}
+		data = nil
+		if after.Offset < b.end {
+			data, err = r.readFor(ctx, req, &after, b.end, b.limit, b.first)
+		}
+		if err == nil && len(data) == 0 {
+			// The last empty batch takes the other clients to the end of the log, or to the batch that did not fit.
+			after.Offset--
+			return r.readFor(ctx, req, &after, b.end, b.limit, b.first)
+		}
+	}
+	return data, err
+}
+
+// endOfEmpty returns the offset after the empty batches that start at from. It keeps no buffer, so a run of any length
+// takes none of the response's memory.
+func (r reader) endOfEmpty(ctx context.Context, from, end id.Offset) (id.Offset, error) {
+	for from < end && ctx.Err() == nil {
+		data, err := r.read(log.Fetch{Offset: from, MaxBytes: emptyScanBytes, UpTo: end})
+		empty, _ := cutEmpty(data)
+		if len(empty) == 0 {
+			return from, err
+		}
+		from = log.LastOffset(empty) + 1
+	}
+	return from, context.Cause(ctx)
+}
+
+// cutEmpty splits complete batches before the first one that has a record.
+func cutEmpty(batches []byte) (empty, rest []byte) {
+	rest = batches
+	for len(rest) > 0 {
+		b, after, err := record.Next(rest)
+		if err != nil || b.Count() > 0 {
+			break
+		}
+		rest = after
+	}
+	return batches[:len(batches)-len(rest)], rest
+}
