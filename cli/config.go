@@ -126,7 +126,13 @@ func alterConfig(cmd *cobra.Command, printer *output.Printer, b connect.Brokers,
 		}
 		out = append(out, o)
 	}
-	return reportOutcomes(printer, "changed", out)
+	if err := reportOutcomes(printer, "changed", out); err != nil {
+		return err
+	}
+	if kind == kmsg.ConfigResourceTypeGroupConfig {
+		warnOfIneffectiveAssignment(cmd.Context(), printer, cl, name, changes)
+	}
+	return nil
 }
 
 func deref(s *string) string {

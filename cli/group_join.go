@@ -29,13 +29,17 @@ import (
 const joinSidesHelp = `Join the ZooKeeper side and the Kafka side of a group that has legacy.sides=separate, so that an application can move
 between ZooKeeper-based and new consumers. Do not join them if they belong to different applications.
 
-The command shows both offsets of each partition. The group continues at the lower one, so that neither side skips a record,
-or at that of the side named by --offsets. If retention has deleted that record, it continues at the log start.
-Members of one side may keep running, and continue from their own positions.`
+The command shows both offsets of each partition, and stores the lower one, or that of the side named by --offsets. If retention
+has deleted that record, it stores the log start. If one side's offsets are only left over, name the other side.
+
+Members of one side may keep running, but the join does not move them. Their next commit replaces the stored offset, and if they
+rebalance before that, they continue at the stored offset. Without --offsets, the command therefore refuses if the side with
+running members is ahead in a partition. Name that side to keep its offsets, which skips what the other side has not read.
+To continue at the lower offsets instead, stop the members first.`
 
 const (
 	lowerOffsets     = "lower"
-	offsetsFlagUsage = "where the joined group continues: lower, zookeeper or kafka"
+	offsetsFlagUsage = "where the joined group continues: lower, zookeeper or kafka; required if a side with running members is ahead"
 )
 
 // joinReport is the JSON output of `group join-sides`.
@@ -62,18 +66,15 @@ func (a *app) groupJoinSides() *cobra.Command {
 		Args:    cobra.ExactArgs(1),
 		Example: "  barnabas group join-sides billing --dry-run\n  barnabas group join-sides billing --offsets zookeeper",
 		RunE: b.WithClient(func(cmd *cobra.Command, args []string, cl *kgo.Client) error {
-			views, err := describeGroups(cmd.Context(), cl, args[0])
+			g, err := describeSeparateGroup(cmd.Context(), cl, args[0])
 			if err != nil {
 				return err
 			}
-			if views[0].ZooKeeperSide == nil {
-				return fmt.Errorf("join sides: group %s does not have separate sides", args[0])
-			}
-			report, err := joinSides(cmd, a.out, cl, views[0], choice)
-			if err != nil || !a.out.IsJSON() {
+			report, err := joinSides(cmd, a.out, cl, g, choice)
+			if report == nil || !a.out.IsJSON() {
 				return err
 			}
-			return a.out.JSON(report)
+			return errors.Join(err, a.out.JSON(report))
 		})}
 	cmd.Flags().StringVar(&choice, "offsets", lowerOffsets, offsetsFlagUsage)
 	prompt.SafeguardFlags(cmd)
@@ -82,33 +83,112 @@ func (a *app) groupJoinSides() *cobra.Command {
 }
 
 // joinSides shows the offsets of a group with separate sides, asks for confirmation and joins them. It prints
-// nothing if the output is JSON.
+// only warnings if the output is JSON. If running members rule out the join, it returns the report with the error.
 func joinSides(cmd *cobra.Command, out *output.Printer, cl *kgo.Client, g groupView, choice string) (*joinReport, error) {
 	if choice != lowerOffsets && choice != zooKeeperSide && choice != kafkaSide {
 		return nil, usagef("--offsets must be %s, %s or %s, not %q", lowerOffsets, zooKeeperSide, kafkaSide, choice)
 	}
-	report := &joinReport{Group: g.Name, Partitions: pairOffsets(g)}
-	err := chooseOffsets(cmd.Context(), kadm.NewClient(cl), report.Partitions, choice)
+	report, err := planJoin(cmd.Context(), cl, g, choice)
 	if err == nil && !out.IsJSON() {
 		err = printJoinedOffsets(out, report.Partitions)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("join sides: %w", err)
 	}
-	if len(g.Members) > 0 && len(g.ZooKeeperSide.Members) > 0 {
-		return nil, fmt.Errorf("join sides: group %s has both ZooKeeper-based and Kafka-protocol members: stop those of one side first", g.Name)
+	if err := checkJoin(cmd, g, report); err != nil {
+		return report, err
 	}
-	if err := prompt.Confirm(cmd, "join the sides of group "+g.Name); err != nil || cmdline.IsDryRun(cmd) {
+	if side, ahead := runningSideAhead(g, report.Partitions); ahead > 0 {
+		fmt.Fprintf(out.Stderr, "warning: the running members of the %s side are past the joined offset in %s: "+
+			"they will either overwrite it or repeat records\n", sideTitles[side], display.Count(ahead, "partition"))
+	}
+	if err := prompt.Confirm(cmd, "join the sides of group "+g.Name); err != nil {
+		return nil, err
+	}
+	if cmdline.IsDryRun(cmd) {
+		return report, nil
+	}
+	report, err = joinAtCurrentOffsets(cmd, cl, g.Name, choice)
+	if err == nil && !out.IsJSON() {
+		out.Printf("joined the sides of group %s\n", g.Name)
+	}
+	return report, err
+}
+
+// joinAtCurrentOffsets reads the group again and joins its sides. Members may have committed while the operator read the
+// prompt, and storing the offsets of the table would move them back.
+func joinAtCurrentOffsets(cmd *cobra.Command, cl *kgo.Client, group, choice string) (*joinReport, error) {
+	g, err := describeSeparateGroup(cmd.Context(), cl, group)
+	if err != nil {
+		return nil, err
+	}
+	report, err := planJoin(cmd.Context(), cl, g, choice)
+	if err != nil {
+		return nil, fmt.Errorf("join sides: %w", err)
+	}
+	if err := checkJoin(cmd, g, report); err != nil {
 		return report, err
 	}
 	if err := requestJoin(cmd.Context(), cl, report); err != nil {
 		return nil, fmt.Errorf("join sides: %w", err)
 	}
 	report.Joined = true
-	if !out.IsJSON() {
-		out.Printf("joined the sides of group %s\n", g.Name)
-	}
 	return report, nil
+}
+
+// describeSeparateGroup returns a group, or an error if its sides are not separate.
+func describeSeparateGroup(ctx context.Context, cl *kgo.Client, group string) (groupView, error) {
+	views, err := describeGroups(ctx, cl, group)
+	if err != nil {
+		return groupView{}, err
+	}
+	if views[0].ZooKeeperSide == nil {
+		return groupView{}, fmt.Errorf("join sides: group %s does not have separate sides", group)
+	}
+	return views[0], nil
+}
+
+// planJoin returns both offsets of each partition, and the one at which the joined group would continue.
+func planJoin(ctx context.Context, cl *kgo.Client, g groupView, choice string) (*joinReport, error) {
+	report := &joinReport{Group: g.Name, Partitions: pairOffsets(g)}
+	return report, chooseOffsets(ctx, kadm.NewClient(cl), report.Partitions, choice)
+}
+
+// checkJoin returns why a group's running members rule out the planned join, with the remedy.
+func checkJoin(cmd *cobra.Command, g groupView, plan *joinReport) error {
+	if len(g.Members) > 0 && len(g.ZooKeeperSide.Members) > 0 {
+		return fmt.Errorf("join sides: group %s has both ZooKeeper-based and Kafka-protocol members: stop those of one side first", g.Name)
+	}
+	side, ahead := runningSideAhead(g, plan.Partitions)
+	if ahead == 0 || cmd.Flags().Changed("offsets") {
+		return nil
+	}
+	return fmt.Errorf("join sides: the %s side of group %s has running members and is ahead in %s, "+
+		"so they would either overwrite the lower offsets or repeat records: "+
+		"add --offsets %s to keep their offsets and skip what the other side has not read, or stop them first to continue at the lower offsets",
+		sideTitles[side], g.Name, display.Count(ahead, "partition"), side)
+}
+
+// runningSideAhead returns the side that has members, and the number of partitions in which its offset is past the joined
+// one. At most one side of g may have members.
+func runningSideAhead(g groupView, partitions []joinPartition) (side string, ahead int) {
+	if !g.hasMembers() {
+		return "", 0
+	}
+	side = zooKeeperSide
+	if len(g.Members) > 0 {
+		side = kafkaSide
+	}
+	for _, p := range partitions {
+		own := p.ZooKeeper
+		if side == kafkaSide {
+			own = p.Kafka
+		}
+		if own != nil && *own > p.Offset {
+			ahead++
+		}
+	}
+	return side, ahead
 }
 
 // pairOffsets returns the partitions in which either side has an offset, by topic and partition.

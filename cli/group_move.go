@@ -33,7 +33,8 @@ func (a *app) groupMove() *cobra.Command {
 			"It prints the partition owners and each change. When only members of the target type remain and every partition has an owner,\n" +
 			"it prints the new owners and verifies that no committed offset has decreased. If that takes longer than --wait, it fails\n" +
 			"and lists the remaining steps.\n\n" +
-			"A group with separate sides cannot move. --join-sides first joins them, as `barnabas group join-sides` does.",
+			"A group with separate sides cannot move. --join-sides first joins them, as `barnabas group join-sides` does.\n" +
+			"It needs --offsets if a side with running members is ahead of the other.",
 		Example: "  barnabas group move billing --to new\n  barnabas group move billing --to zookeeper --wait 1h\n  barnabas group move billing --to new --check",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if o.to != "new" && o.to != display.ZooKeeper {

@@ -29,7 +29,9 @@ its start or end offset, with a warning.
 --export and --from-file use the CSV format of kafka-consumer-groups.sh: topic,partition,offset.
 --from-file also reads the output of -o json.
 
-If the group's sides are separate (legacy.sides) and its ZooKeeper side is in use, --side says which one to reset.`
+If the group's sides are separate (legacy.sides) and its ZooKeeper side is in use, --side says which one to reset.
+A high-level consumer with offsets.storage=kafka can have offsets on both sides, and by default starts at the higher one.
+Stop it, and reset both sides.`
 
 // resetOptions are the flags of `group reset-offsets`.
 type resetOptions struct {
@@ -121,6 +123,10 @@ func resetOffsets(cmd *cobra.Command, out *output.Printer, group string, o reset
 		rows = append(rows, []string{p.Topic, strconv.Itoa(int(p.Partition)), strconv.FormatInt(p.Offset, 10)})
 	}
 	warnClamped(out, where, o.to)
+	if other := sides[group]; other != nil && len(other.Members) > 0 { // so the Kafka side is being reset
+		fmt.Fprintf(out.Stderr, "warning: group %s has %s, whose commits can overwrite this reset if offsets.storage=kafka: "+
+			"in that case, stop the consumers and reset again\n", output.Escape(group), display.Count(len(other.Members), "running ZooKeeper-based member"))
+	}
 	if err := prompt.Confirm(cmd, fmt.Sprintf("reset the offsets of group %s in %s", group, display.Count(len(where), "partition"))); err != nil {
 		return err
 	}

@@ -23,6 +23,9 @@ const (
 	zooKeeperSide = display.ZooKeeper
 )
 
+// sideTitles has the names of the sides in messages.
+var sideTitles = map[string]string{kafkaSide: "Kafka", zooKeeperSide: "ZooKeeper"}
+
 // deadState is Kafka's state of a group that does not exist.
 const deadState = "Dead"
 

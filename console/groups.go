@@ -49,6 +49,9 @@ func (c *Console) addFaults(ctx context.Context, out *display.RebalanceHistory, 
 	if v.SidesSeparate(out.Group) {
 		warn("The group's sides are separate. Its ZooKeeper-based consumers assign partitions as on Kafka, so their rebalances are not recorded. " +
 			"They are checked for stalls only while the Kafka side has no members.")
+		warn("Old and new consumers of this group do not share partitions or offsets, and legacy.assignment has no effect. "+
+			"Before you replace its consumers one at a time or turn on incremental rebalancing, run `%s`. "+
+			"Do not join sides that belong to different applications.", display.JoinSidesCommand(out.Group))
 	}
 	recreated := map[string][]int32{}
 	for _, tp := range v.RecreatedPartitions(out.Group) {

@@ -3,18 +3,17 @@ package pages
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"net/url"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
-	"unicode"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/barnabas-mq/barnabas/console"
+	"github.com/barnabas-mq/barnabas/internal/display"
 )
 
 // Every change has three steps: a form, a preview with the equivalent CLI command, and the result.
@@ -97,34 +96,11 @@ type command struct {
 	before, after string // shell text that supplies standard input
 }
 
-// plainWord needs no quotes in a shell.
-var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
-
-// quoted quotes a word for the shell. It escapes control characters, which a terminal would
-// interpret, because names may come from untrusted clients.
-func quoted(word string) string {
-	if plainWord.MatchString(word) {
-		return word
-	}
-	if strings.ContainsFunc(word, unicode.IsControl) {
-		b := []byte("$'")
-		for _, c := range []byte(word) {
-			if c < ' ' || c > '~' || c == '\'' || c == '\\' {
-				b = fmt.Appendf(b, `\x%02x`, c)
-			} else {
-				b = append(b, c)
-			}
-		}
-		return string(append(b, '\''))
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
-}
-
 // commandLine is the command without its input.
 func (c command) commandLine() string {
 	out := "barnabas"
 	for _, a := range c.args {
-		out += " " + quoted(a)
+		out += " " + display.ShellWord(a)
 	}
 	return out
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/console"
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
@@ -89,7 +90,7 @@ func TestUnauthorizedChangesAreRejected(t *testing.T) {
 // control characters.
 func TestCommandsAreSafeToCopy(t *testing.T) {
 	for _, name := range []string{"plain", "two words", "it's", "$(id)", "a;b", "`id`", "\x03id\x0f", "line\nline\\'", "ü\u0085\x7f", ""} {
-		word := quoted(name)
+		word := display.ShellWord(name)
 		if strings.ContainsFunc(word, unicode.IsControl) {
 			t.Errorf("%q contains a control character", word)
 		}

@@ -91,6 +91,7 @@ func (p *Pages) diagnose(r *http.Request) (*diagnosis, error) {
 	})
 	found.fallbacks()
 	found.offsetConflicts()
+	found.topicsReadByBothSides()
 	clients, _ := v.node.Clients(ctx)
 	found.clients(clients)
 	d.Found = found.all

@@ -57,3 +57,19 @@ func (a *advice) offsetConflicts() {
 		}
 	}
 }
+
+// topicsReadByBothSides reports each group whose separate sides both have members on one topic.
+func (a *advice) topicsReadByBothSides() {
+	for g := range a.view.Groups {
+		if len(g.Members) == 0 || !a.view.SidesSeparate(g.Name) {
+			continue
+		}
+		ofKafkaSide := kafkaSideTopics(a.view, g)
+		both := slices.DeleteFunc(zooKeeperSideTopics(a.view, g.Name), func(topic string) bool { return !ofKafkaSide[topic] })
+		if len(both) > 0 {
+			a.add(severityWarning, "Group "+g.Name, "Its sides are separate, and both have members that read %s, so the group receives each record twice. "+
+				"That is expected if they are different applications. If they are one, stop the members of one side, run `%s`, and start them again.",
+				abbreviate(both), display.JoinSidesCommand(g.Name))
+		}
+	}
+}

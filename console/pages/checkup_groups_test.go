@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -35,5 +37,26 @@ func TestCheckupMentionsAStoredFallback(t *testing.T) {
 	assertPage(t, "checkup", got, 200, "legacy.fallback=billing_host-1", "barnabas config unset group billing legacy.fallback")
 	if strings.Contains(got.Body.String(), "Group healthy") {
 		t.Errorf("a group without a fallback is mentioned: %s", got.Body)
+	}
+}
+
+func TestKafkaSideTopicsOfOtherProtocols(t *testing.T) {
+	subscription := (&kmsg.ConsumerMemberMetadata{Topics: []string{"orders"}}).AppendTo(nil)
+	subscribed := []*state.Member{{Protocols: []state.GroupProtocol{{Metadata: subscription}}}}
+	topology := &state.Topology{Subtopologies: []state.Subtopology{{Sources: []string{"orders"}}}}
+	for name, test := range map[string]struct {
+		group state.Group
+		reads bool
+	}{
+		"consumer":                    {state.Group{ProtocolType: "consumer", Members: subscribed}, true},
+		"consumer without a protocol": {state.Group{ProtocolType: "consumer", Members: []*state.Member{{}}}, false},
+		"Connect worker":              {state.Group{ProtocolType: "connect", Members: subscribed}, false},
+		"streams":                     {state.Group{Streams: &state.StreamsGroup{Topology: topology}}, true},
+		"streams without a topology":  {state.Group{Streams: &state.StreamsGroup{}}, false},
+	} {
+		got := kafkaSideTopics(state.New().View(), &test.group)
+		if got["orders"] != test.reads {
+			t.Errorf("%s: the topics are %v", name, got)
+		}
 	}
 }

@@ -16,7 +16,7 @@ import (
 )
 
 var templateFuncs = template.FuncMap{
-	"asset": asset, "bytes": inBytes, "number": number, "count": count, "took": formatDuration, "link": link, "quoted": quoted,
+	"asset": asset, "bytes": inBytes, "number": number, "count": count, "took": formatDuration, "link": link, "quoted": display.ShellWord,
 }
 
 func number(n any) string             { return display.Thousands(integer(n)) }

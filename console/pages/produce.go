@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/request"
 	"github.com/barnabas-mq/barnabas/partition/record"
@@ -146,7 +147,7 @@ func produceCommand(topic string, partition int32, r *record.Record) command {
 		fields["headers"] = headers
 	}
 	line, _ := json.Marshal(fields) // strings always encode
-	return command{before: `printf '%s\n' ` + quoted(string(line)) + " | ",
+	return command{before: `printf '%s\n' ` + display.ShellWord(string(line)) + " | ",
 		args: []string{"produce", "--topic", topic, "--partition", strconv.Itoa(int(partition)), "--format", "json"}}
 }
 

@@ -13,6 +13,9 @@ const (
 	JoinedOffsetsKey = "legacy.sides.joined.offsets"
 )
 
+// JoinSidesCommand returns the command line that joins a group's separate sides.
+func JoinSidesCommand(group string) string { return "barnabas group join-sides " + ShellWord(group) }
+
 // ZooKeeperSide is what Kafka's APIs do not show of a group with separate sides.
 type ZooKeeperSide struct {
 	Members []ZooKeeperMember `json:"members"`

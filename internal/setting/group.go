@@ -4,9 +4,11 @@ import "math"
 
 const (
 	noAssignmentInterval = NoEffect + "There is no configurable interval between assignments."
-	legacyAssignmentHelp = "The value auto means the coordinator, unless a member has a fixed consumer.id. Upgraded and migrated clusters default to client."
-	noKafkaBounds        = "Kafka's broker-wide minimum and maximum do not apply."
-	kafkaHeartbeat       = "Kafka's default is 5000. " + noKafkaBounds
+	legacyAssignmentHelp = "The value auto means the coordinator, unless a member has a fixed consumer.id. " +
+		"The default is client in migrated clusters, and in clusters that were created before release 0.4.0. " +
+		"A group with separate sides ignores this setting."
+	noKafkaBounds  = "Kafka's broker-wide minimum and maximum do not apply."
+	kafkaHeartbeat = "Kafka's default is 5000. " + noKafkaBounds
 )
 
 // The values of LegacySides.

@@ -100,8 +100,8 @@ const (
 	AssignByCoordinator = "coordinator" // also those with a fixed consumer.id
 )
 
-// DefaultLegacyAssignment returns the default of ClusterLegacyAssignment. Upgraded and adopted
-// clusters keep the behavior that their consumers know.
+// DefaultLegacyAssignment returns the default of ClusterLegacyAssignment. Migrated clusters, and those
+// created before feature.MemberViews, keep the behavior that their consumers know.
 func (v *View) DefaultLegacyAssignment() string {
 	if v.meta.MemberViews {
 		return AssignAuto
@@ -132,7 +132,8 @@ func (v *View) LegacyAssignment(group string) (value, source string) {
 	return AssignByClient, upgradedDefault
 }
 
-const upgradedDefault = "this is the default in upgraded and migrated clusters; set " + LegacyAssignment + "=" + AssignAuto + " to change it"
+const upgradedDefault = "this is the default in migrated clusters and those created before 0.4.0; set " +
+	LegacyAssignment + "=" + AssignAuto + " to change it"
 
 // AssignedBy returns who assigns the partitions of a group's ZooKeeper-based consumers now,
 // AssignByCoordinator or AssignByClient, and why. Both are empty if it has no such consumers.
