@@ -31,6 +31,7 @@ between ZooKeeper-based and new consumers. Do not join them if they belong to di
 
 The command shows both offsets of each partition, and stores the lower one, or that of the side named by --offsets. If retention
 has deleted that record, it stores the log start. If one side's offsets are only left over, name the other side.
+A high-level consumer that commits only to Kafka needs --offsets kafka, because its znodes are out of date.
 
 Members of one side may keep running, but the join does not move them. Their next commit replaces the stored offset, and if they
 rebalance before that, they continue at the stored offset. Without --offsets, the command therefore refuses if the side with
