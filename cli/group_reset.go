@@ -125,7 +125,8 @@ func resetOffsets(cmd *cobra.Command, out *output.Printer, group string, o reset
 	warnClamped(out, where, o.to)
 	if other := sides[group]; other != nil && len(other.Members) > 0 { // so the Kafka side is being reset
 		fmt.Fprintf(out.Stderr, "warning: group %s has %s, whose commits can overwrite this reset if offsets.storage=kafka: "+
-			"in that case, stop the consumers and reset again\n", output.Escape(group), display.Count(len(other.Members), "running ZooKeeper-based member"))
+			"in that case, stop the consumers and reset again\n",
+			output.Escape(group), display.Count(len(other.Members), "running ZooKeeper-based member"))
 	}
 	if err := prompt.Confirm(cmd, fmt.Sprintf("reset the offsets of group %s in %s", group, display.Count(len(where), "partition"))); err != nil {
 		return err

@@ -67,8 +67,9 @@ func (a *advice) topicsReadByBothSides() {
 		ofKafkaSide := kafkaSideTopics(a.view, g)
 		both := slices.DeleteFunc(zooKeeperSideTopics(a.view, g.Name), func(topic string) bool { return !ofKafkaSide[topic] })
 		if len(both) > 0 {
-			a.add(severityWarning, "Group "+g.Name, "Its sides are separate, and both have members that read %s, so the group receives each record twice. "+
-				"That is expected if they are different applications. If they are one, stop the members of one side, run `%s`, and start them again.",
+			a.add(severityWarning, "Group "+g.Name, "Its sides are separate, and both have members that read %s, "+
+				"so the group receives each record twice. That is expected if they are different applications. "+
+				"If they are one, stop the members of one side, run `%s`, and start them again.",
 				abbreviate(both), display.JoinSidesCommand(g.Name))
 		}
 	}
