@@ -153,19 +153,20 @@ func TestLeaderAcknowledgesNothingAfterAFreeze(t *testing.T) {
 }
 
 // A stalled directory may go offline, and the followers' disks may be stalled too.
-func TestLeaderWithAStalledDiskHoldsAcksOne(t *testing.T) {
+func TestLeaderWithAStalledDiskHoldsAcksOneUntilItsFollowersHaveIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := tenRecords(t, Config{})
 		leader := c.leader("t", 0)
-		release := leader.hang(vfs.OpSync, "data/")
+		defer leader.hang(vfs.OpSync, "data/")()
 		leader.m.SetStalled(0, true)
+		releaseFollower := c.brokers[3].hang(vfs.OpSync, "data/")
 		result := make(chan error, 1)
 		go func() { result <- leader.produce("t", 0, 1, time.Minute, batchOf(t, "v")).Err }()
-		if time.Sleep(15 * time.Second); len(result) > 0 {
-			t.Error("the leader responded during the stall")
+		time.Sleep(15 * time.Second)
+		if len(result) > 0 {
+			t.Error("the leader responded before a follower had the record")
 		}
-		release()
-		leader.m.SetStalled(0, false)
+		releaseFollower()
 		must(t, <-result)
 	})
 }

@@ -3,15 +3,15 @@ package replica
 import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
+	"github.com/barnabas-mq/barnabas/partition/replication"
 )
 
-// An acks=1 write is appended when it arrives, so that no later write overtakes it, and is normally
-// acknowledged immediately. Its response is held in three cases:
-//   - The leader has no lease, so a successor may already lack the write. It waits for the lease or
-//     for the high watermark.
-//   - The leader's disk is stalled, so a follower whose disk stalls too may take over without the write.
-//   - During a controlled shutdown or just after an election, it waits for electable followers that
-//     might otherwise never fetch it (replication.Leader.AckLimit).
+// An acks=1 write is appended when it arrives, so that no later write overtakes it. The leader
+// acknowledges it alone only while nobody may replace it. Otherwise the response is held until the
+// electable followers have the write, or until the leader is secure again.
+//
+// mayBeReplaced covers failures. replication.Leader.AckLimit covers single followers that might never
+// fetch the write, as during a controlled shutdown or just after an election.
 //
 // An acks=0 write has no response and is never resent, so it is appended unless admitOne rejects it.
 
@@ -39,7 +39,7 @@ func (ld *leadership) acknowledgeOne(end id.Offset) bool {
 	leader := ld.input(0)
 	acks.appendedOne(end)
 	// The lease is checked after the append, which may have taken any time.
-	acks.releaseOnes(min(leader.AckLimit(ld.store.hw), ld.safeBelow()))
+	acks.releaseOnes(min(leader.AckLimit(ld.store.hw), ld.safeBelow(&leader)))
 	if end <= acks.acked {
 		return true
 	}
@@ -48,11 +48,30 @@ func (ld *leadership) acknowledgeOne(end id.Offset) bool {
 }
 
 // safeBelow returns the offset below which no record is lost to a present or imminent successor.
-func (ld *leadership) safeBelow() id.Offset {
-	othersElectable := len(ld.isr.members)+len(ld.isr.eligible) > 1
-	mayResign := ld.store.dir.Stalled() && othersElectable
-	if ld.holdsLease(ld.env.Clock.Boot()) && !mayResign {
-		return ld.store.log.LogEnd()
+func (ld *leadership) safeBelow(leader *replication.Leader) id.Offset {
+	safe := leader.End
+	if !ld.mayBeReplaced() {
+		return safe
 	}
-	return ld.store.hw
+	for b, f := range leader.Followers {
+		// That includes a follower that is only proposed for the ISR: the proposal may have committed
+		// without this broker's knowledge. An electable follower has all committed records.
+		if leader.Counts(b) {
+			safe = min(safe, max(f.End, ld.store.hw))
+		}
+	}
+	return safe
+}
+
+// mayBeReplaced reports whether a follower may be elected before it can fetch a record that is appended now.
+func (ld *leadership) mayBeReplaced() bool {
+	//plant:acks-on-fetches return !ld.holdsLease(ld.env.Clock.Boot()) || ld.store.dir.Stalled() || ld.term.resigning
+	return !ld.holdsBrokerLease() || ld.store.dir.Stalled() || ld.term.resigning
+}
+
+// holdsBrokerLease reports whether the controller has promised not to fence this broker yet. Recent
+// fetches are no substitute: they prove that there is no successor, but not that the controller will wait.
+func (ld *leadership) holdsBrokerLease() bool {
+	_, held := ld.env.Lease().Held(ld.env.Clock.Boot())
+	return held
 }

@@ -68,6 +68,7 @@ func TestAcksOneIsAcknowledgedOnlyWithoutAPossibleSuccessor(t *testing.T) {
 				p.ISR = []id.BrokerID{1}
 				p.Eligible = eligible
 			})
+			x.lead.settleISR(x.lead.isr.pending, false) // the controller rejects the followers' return
 			x.Dir.SetStalled(true)
 		}
 	}
@@ -84,6 +85,12 @@ func TestAcksOneIsAcknowledgedOnlyWithoutAPossibleSuccessor(t *testing.T) {
 		{"it must have been replaced", (*fixture).isolate, errcode.ErrNotLeader},
 		{"its disk is stalled, and nobody else is electable", stallWith(), nil},
 		{"its disk is stalled, and another replica is eligible", stallWith(2), errHeld},
+		{"its disk is stalled, and its followers are proposed for the ISR", func(x *fixture) {
+			x.update(func(p *state.Partition) { p.ISR = []id.BrokerID{1} })
+			x.Dir.SetStalled(true)
+		}, errHeld},
+		{"it has lost its lease, although its followers fetch", (*fixture).leaseByFetchesOnly, errHeld},
+		{"it has proposed its successor", func(x *fixture) { x.lead.successorChosen(1, 2) }, errHeld},
 		{"its broker is stopping", func(x *fixture) { x.set.BeginShutdown() }, errHeld},
 		{"its disk is full", func(x *fixture) { x.freeBytes = 1 }, errcode.ErrStorage},
 		{"it is comparing logs", func(x *fixture) {
@@ -94,6 +101,50 @@ func TestAcksOneIsAcknowledgedOnlyWithoutAPossibleSuccessor(t *testing.T) {
 			x.mirror()
 			x.leadIn(2)
 		}, errcode.ErrNotLeader},
+	})
+}
+
+// leaseByFetchesOnly leaves a leader that may serve, but whose broker the controller may fence.
+func (x *fixture) leaseByFetchesOnly() {
+	x.leased = false
+	for _, b := range []id.BrokerID{2, 3} {
+		x.must(x.RecordFetch(new(Subscription), x.echoedFetch(b), x.positionAt(0), x.clock.boot))
+	}
+	_, err := x.lead.mayServe(x.clock.boot)
+	x.must(err)
+}
+
+// The leader never syncs the write, so the high watermark stays below it.
+func TestHeldAcksOneWaitsForTheElectableFollowers(t *testing.T) {
+	var a *Acks
+	setup := func(t *testing.T) *fixture {
+		x := newLeader(t)
+		x.leaseByFetchesOnly()
+		var err error
+		a, err = x.produce(1, x.batches(0, 0, 1))
+		x.must(err)
+		return x
+	}
+	copiedBy := func(brokers ...id.BrokerID) func(*fixture) {
+		return func(x *fixture) {
+			for _, b := range brokers {
+				x.fetchedBy(b, x.positionAt(1))
+			}
+		}
+	}
+	runScenariosFrom(t, setup, func(*fixture) error { return outcome(a, nil) }, []scenario[error]{
+		{"both have it", copiedBy(2, 3), nil},
+		{"one lacks it", copiedBy(2), errHeld},
+		{"that one is fenced, and no longer electable", func(x *fixture) {
+			copiedBy(2)(x)
+			x.fenceBroker(3, false)
+			x.update(func(p *state.Partition) { p.ISR = []id.BrokerID{1, 2} })
+		}, nil},
+		{"the broker lease returns", func(x *fixture) {
+			x.leased = true
+			x.lead.checkLease(x.clock.boot)
+		}, nil},
+		{"a successor is elected, and may have it", func(x *fixture) { x.followIn(2) }, errcode.ErrRequestTimedOut},
 	})
 }
 

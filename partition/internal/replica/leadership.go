@@ -210,7 +210,7 @@ func (ld *leadership) advance() {
 	}
 	ld.term.acks.noteSynced(leader.Synced)
 	if ld.term.acks.needsLease() {
-		safe := ld.safeBelow()
+		safe := ld.safeBelow(&leader)
 		ld.term.acks.releaseFlushes(min(ld.store.log.SyncedEnd(), safe))
 		ld.term.acks.releaseOnes(min(leader.AckLimit(ld.store.hw), safe))
 	}

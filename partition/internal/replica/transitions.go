@@ -60,7 +60,7 @@ func (ld *leadership) leave(next Role, why error) {
 		ld.finishedEpoch = max(ld.finishedEpoch, ld.epoch)
 	}
 	ld.term.acks.failAll(func(w *ackWait) error {
-		if heldForLease := w.of.one && ld.term.leaseLostAt != 0; heldForLease {
+		if heldForLease := w.of.one && !ld.holdsBrokerLease(); heldForLease {
 			return ld.errAfterAppend(w) // the next leader may have the record
 		}
 		return why
