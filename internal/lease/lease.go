@@ -35,8 +35,8 @@ const (
 	// FenceAfter is the time without heartbeats after which the Raft leader treats a lease as
 	// expired.
 	FenceAfter = 2 * time.Second
-	// Settle is the minimum wait before a new Raft leader fences a silent broker: two heartbeats
-	// and a margin.
+	// Settle is the minimum wait before a Raft leader that was elected or paused fences a silent
+	// broker: two heartbeats and a margin.
 	Settle = 500 * time.Millisecond
 	// TakeOver is how long a new partition leader waits after the last reply from an older one.
 	TakeOver = Duration + 50*time.Millisecond
@@ -129,7 +129,10 @@ func (v *Voting) Changed(now time.Duration) { *v = Voting{changed: now} }
 type Book struct {
 	// SessionTimeout replaces FenceAfter if it is longer.
 	SessionTimeout time.Duration
+	// Predecessor is the controller of the previous term, or id.NoBroker. See SilentAt.
+	Predecessor id.BrokerID
 
+	began   time.Duration // the start of the term
 	started time.Duration // since when this leader can receive heartbeats
 	floor   time.Duration // no lease of an earlier leader comes from a report sent after this
 	barrier id.Index      // a broker that has not applied this may not know elections of earlier terms
@@ -148,7 +151,10 @@ type entry struct {
 // of each voter's response. barrier is the term's first index.
 func NewBook(now, youngest time.Duration, barrier id.Index) *Book {
 	//plant:former-leases youngest = FenceAfter
-	return &Book{started: now, floor: now - youngest, barrier: barrier, entries: map[id.BrokerID]*entry{}}
+	return &Book{
+		Predecessor: id.NoBroker, began: now, started: now, floor: now - youngest, barrier: barrier,
+		entries: map[id.BrokerID]*entry{},
+	}
 }
 
 func (b *Book) entry(broker id.BrokerID) *entry {
@@ -198,14 +204,26 @@ func (b *Book) Need(broker id.BrokerID, index id.Index) {
 	e.need = max(e.need, index)
 }
 
-// SilentAt returns when a broker that sends no further heartbeat may safely be fenced.
+// SilentAt returns when a broker that sends no further heartbeat is to be fenced.
+//
+// A broker needs time to find a new controller, so it has a whole timeout from the start of the
+// term. The exception is the predecessor, whose silence has probably caused the election. It is
+// fenced as soon as that is safe.
 func (b *Book) SilentAt(broker id.BrokerID) time.Duration {
-	heard := b.floor
-	if e := b.entries[broker]; e != nil && e.heard > 0 {
-		heard = e.heard
+	//plant:hasty-term condition true
+	if broker == b.Predecessor {
+		return b.ExpiredAt(broker)
 	}
-	return max(heard+max(FenceAfter, b.SessionTimeout), b.started+Settle)
+	return max(b.ExpiredAt(broker), b.began+b.timeout())
 }
+
+// ExpiredAt returns the earliest time at which a broker that sends no further heartbeat could safely
+// be fenced.
+func (b *Book) ExpiredAt(broker id.BrokerID) time.Duration {
+	return max(b.HeardFrom(broker)+b.timeout(), b.started+Settle)
+}
+
+func (b *Book) timeout() time.Duration { return max(FenceAfter, b.SessionTimeout) }
 
 // Silent reports whether the time of SilentAt has come.
 func (b *Book) Silent(broker id.BrokerID, now time.Duration) bool { return now >= b.SilentAt(broker) }

@@ -69,12 +69,15 @@ func TestCarriedVoteIsAQuorum(t *testing.T) {
 }
 
 func TestBookSilence(t *testing.T) {
-	b := NewBook(100*s, s, 7)
-	if at := b.SilentAt(1); at != 99*s+FenceAfter {
-		t.Fatal("an unseen broker's silence must count from the latest confirmation of an older term", at)
+	b := NewBook(100*s, time.Hour, 7)
+	b.Predecessor = 1
+	if at := b.SilentAt(1); at != 100*s+Settle {
+		t.Fatal("the predecessor must get Settle to send a first heartbeat", at)
 	}
-	if at := NewBook(100*s, time.Hour, 7).SilentAt(1); at != 100*s+Settle {
-		t.Fatal("brokers must get Settle to send a first heartbeat", at)
+	b = NewBook(100*s, s, 7)
+	b.Predecessor = 1
+	if at := b.SilentAt(1); at != 99*s+FenceAfter {
+		t.Fatal("the predecessor's silence must count from the latest confirmation of an older term", at)
 	}
 	b.Heard(1, 9, 105*s)
 	if b.Silent(1, 105*s+FenceAfter-1) || !b.Silent(1, 105*s+FenceAfter) {
@@ -86,6 +89,26 @@ func TestBookSilence(t *testing.T) {
 	}
 	if applied, ok := b.Applied(1); !ok || applied != 0 {
 		t.Fatal(applied, ok)
+	}
+}
+
+func TestNewTermGivesOtherBrokersAWholeTimeout(t *testing.T) {
+	for _, c := range []struct {
+		name   string
+		change func(*Book)
+		want   time.Duration
+	}{
+		{"the predecessor is unknown", func(*Book) {}, 100*s + FenceAfter},
+		{"it is another broker", func(b *Book) { b.Predecessor = 1 }, 100*s + FenceAfter},
+		{"the session timeout is raised", func(b *Book) { b.SessionTimeout = 6 * s }, 106 * s},
+		{"the broker has sent a heartbeat", func(b *Book) { b.Heard(0, 9, 101*s) }, 101*s + FenceAfter},
+		{"a pause of the controller does not begin the term again", func(b *Book) { b.Restart(110 * s) }, 110*s + Settle},
+	} {
+		b := NewBook(100*s, time.Hour, 7)
+		c.change(b)
+		if at := b.SilentAt(0); at != c.want {
+			t.Errorf("%s: broker 0 is fenced at %v, want %v", c.name, at, c.want)
+		}
 	}
 }
 

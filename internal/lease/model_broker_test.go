@@ -15,7 +15,8 @@ type brokerProcess struct {
 	lastSent time.Duration // when the last heartbeat was sent
 	parts    []*replica
 
-	book       *Book // of the controller, nil unless it runs
+	book       *Book         // of the controller, nil unless it runs
+	began      time.Duration // the world's time at which the controller started
 	pending    []report
 	confirming bool
 	probing    map[int]bool
@@ -225,6 +226,7 @@ func (n *node) grantLeases(batch []report) {
 
 func (n *node) startController(term int, b *Book) {
 	n.book, n.pending, n.confirming, n.probing = b, nil, false, map[int]bool{}
+	n.began, b.Predecessor = n.w.now(), bid(n.st.predecessor)
 	n.voting = NewVoting(n.clock(), n.voters())
 	n.controller(term)
 }
@@ -235,7 +237,12 @@ func (n *node) controller(term int) {
 	}
 	n.after(50*time.Millisecond, func() { n.controller(term) })
 	for i, row := range n.st.brokers {
-		if row.live && n.book.Silent(bid(i), n.clock()) {
+		silent := n.book.Silent(bid(i), n.clock())
+		if n.w.plant.hastyTerm || n.w.plant.oldControllers {
+			silent = n.clock() >= n.book.ExpiredAt(bid(i))
+		}
+		if row.live && silent {
+			n.checkPatience(i)
 			n.fence(i, row.brokerEpoch, false)
 		}
 	}
@@ -357,6 +364,17 @@ func (n *node) appendOthers(ms []Member, p int) []Member {
 func (n *node) mayServe(p int) bool {
 	_, may := n.parts[p].leading.MayServe(n.clock(), n.lease, n.appendOthers(make([]Member, 0, replicas), p))
 	return may
+}
+
+// acknowledgesAlone reports whether the leader of p would acknowledge an acks=1 write that an electable
+// follower lacks.
+func (n *node) acknowledgesAlone(p int) bool {
+	others := n.appendOthers(make([]Member, 0, replicas), p)
+	_, held := n.lease.Held(n.clock())
+	if n.w.plant.acksOnFetches {
+		_, held = n.parts[p].leading.Held(n.clock(), n.lease, others)
+	}
+	return held && len(others) > 0
 }
 
 func (n *node) fetch(p, no int) {

@@ -170,7 +170,7 @@ func (n *node) lead() {
 		n.contact[i] = n.w.now()
 	}
 	n.w.logf("node %d leads term %d", n.id, n.term)
-	barrier := n.appendLocal(command{kind: "barrier"})
+	barrier := n.appendLocal(command{kind: "barrier", broker: n.id})
 	n.waitApply[barrier] = func() { n.startTerm(barrier) }
 	n.heartbeat(n.term)
 }
@@ -271,6 +271,10 @@ func (n *node) apply() {
 	for n.applied < n.commit {
 		e := n.log[n.applied]
 		n.applied++
+		if n.applied > n.w.committed {
+			n.w.committed = n.applied
+			n.w.checkCommitted(e.cmd, n.st)
+		}
 		before := n.st.parts
 		n.st = n.st.apply(e.cmd, n.applied, n.w.plant)
 		n.reconcile(before)

@@ -40,10 +40,12 @@ type partRow struct {
 type machine struct {
 	brokers [brokers]brokerRow
 	parts   []partRow
+	// controller and predecessor are the last two Raft leaders that began a term, or -1.
+	controller, predecessor int
 }
 
 func newMachine(w *world) *machine {
-	m := &machine{}
+	m := &machine{controller: -1, predecessor: -1}
 	for p := range w.nparts {
 		r := partRow{leader: -1}
 		for k := range replicas {
@@ -56,8 +58,13 @@ func newMachine(w *world) *machine {
 }
 
 func (m *machine) apply(c command, index int, plant plants) *machine {
-	n := &machine{brokers: m.brokers, parts: slices.Clone(m.parts)}
+	n := &machine{brokers: m.brokers, parts: slices.Clone(m.parts), controller: m.controller, predecessor: m.predecessor}
 	switch c.kind {
+	case "barrier":
+		n.controller, n.predecessor = c.broker, m.controller
+		if n.predecessor == n.controller {
+			n.predecessor = -1
+		}
 	case "register":
 		old := m.brokers[c.broker]
 		if old.nonce == c.nonce && old.live || old.nonce > c.nonce {

@@ -352,6 +352,28 @@ var scripts = []struct {
 		w.after(1085*time.Millisecond, func() { l.changeVoters(voters + 2) })
 		w.after(1110*time.Millisecond, func() { w.killFor(l, 3*time.Second) })
 	}},
+	{"a leader loses contact with the Raft leader, while its followers keep fetching", func(w *world) {
+		if l := w.raftLeader(); l != nil {
+			w.orphan(l, w.rng.IntN(w.nparts))
+		}
+	}},
+	{"the Raft leader is paused while a broker is distant", func(w *world) {
+		l := w.raftLeader()
+		if l == nil {
+			return
+		}
+		distant := voters + w.rng.IntN(brokers-voters)
+		for _, link := range both(distant, 0, 1, 2) {
+			w.slow[link] = 400 * time.Millisecond
+			w.after(6*time.Second, func() { delete(w.slow, link) })
+		}
+		w.after(time.Second, func() { w.pauseFor(l, 5*time.Second) })
+	}},
+	{"the Raft leader is isolated while its own lease lasts", func(w *world) {
+		if l := w.raftLeader(); l != nil {
+			w.cutFor(8*time.Second, both(l.id, 0, 1, 2, 3, 4)...)
+		}
+	}},
 }
 
 // leads reports whether b leads a partition with a non-voter in its ISR. If not, it starts moving one to b.
@@ -431,6 +453,9 @@ func (w *world) report(t *testing.T, seed uint64) {
 	t.Fatalf("%s\nreplay with LEASE_SEED=%d\n%s", w.failed, seed, strings.Join(w.trace[max(0, len(w.trace)-60):], "\n"))
 }
 
+// unplanted returns the correct rules. Every other seed has the controllers of 0.9.0.
+func unplanted(seed uint64) plants { return plants{oldControllers: seed%2 == 1} }
+
 // At most one leader serves a partition at any time, under pauses, crashes and network partitions.
 func TestModelOneLeaderServes(t *testing.T) {
 	first, n := seeds(t, 16)
@@ -438,7 +463,7 @@ func TestModelOneLeaderServes(t *testing.T) {
 	serves := 0
 	for i := range n {
 		seed := first + uint64(i)
-		w := chaos(seed, plants{}, 40*time.Second, nil)
+		w := chaos(seed, unplanted(seed), 40*time.Second, nil)
 		if w.failed != "" {
 			w.report(t, seed)
 		}
@@ -457,7 +482,7 @@ func TestModelScripts(t *testing.T) {
 			first, n := seeds(t, 3)
 			for i := range n {
 				seed := first + uint64(i)
-				if w := chaos(seed, plants{}, 60*time.Second, sc.run); w.failed != "" {
+				if w := chaos(seed, unplanted(seed), 60*time.Second, sc.run); w.failed != "" {
 					w.report(t, seed)
 				}
 			}
@@ -476,7 +501,7 @@ func TestModelCatchesPlantedFaults(t *testing.T) {
 	}{
 		"lease counted from receipt":           {plants{leaseFromReceipt: true}, 0},
 		"grant without a quorum check":         {plants{grantWithoutProof: true}, 1},
-		"new Raft leader acts at once":         {plants{termActsAtOnce: true}, 2},
+		"new Raft leader acts at once":         {plants{termActsAtOnce: true}, 12},
 		"new partition leader serves at once":  {plants{leaderServesAtOnce: true}, -1},
 		"a clock that stops with the process":  {plants{clockStops: true}, 1},
 		"lease for a broker that lags behind":  {plants{grantToUninformed: true}, 3},
@@ -486,9 +511,11 @@ func TestModelCatchesPlantedFaults(t *testing.T) {
 		"vote read before the send time":       {plants{voteBeforeLease: true}, 6},
 		"vote of another term":                 {plants{voteOfAnotherTerm: true}, 6},
 		"heartbeat resent with its old vote":   {plants{voteReplayed: true}, 6},
-		"heartbeat's vote is not recorded":     {plants{voteForgotten: true}, 8},
+		"heartbeat's vote is not recorded":     {plants{voteForgotten: true, oldControllers: true}, 8},
 		"vote of a non-voter":                  {plants{nonvoterVotes: true}, 6},
-		"voters change twice at once":          {plants{votersInARow: true}, 9},
+		"voters change twice at once":          {plants{votersInARow: true, oldControllers: true}, 9},
+		"acks=1 on the followers' fetches":     {plants{acksOnFetches: true}, 10},
+		"new Raft leader fences hastily":       {plants{hastyTerm: true}, 11},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var script func(*world)

@@ -3,7 +3,7 @@ package lease
 // The lease model is a discrete-event simulation of five brokers, three to five of them voters,
 // with independent clocks. They run this package's code on a minimal Raft, under pauses (SIGSTOP),
 // crashes, one-way network partitions, delays and leadership transfers. After every event it checks
-// that at most one leader may serve each partition.
+// that at most one leader may serve each partition. model_fence_test.go checks each fence for silence.
 //
 // Everything random comes from one seed, and no two events share an instant, so a seed replays exactly.
 
@@ -34,6 +34,12 @@ type plants struct {
 	voteForgotten      bool // neither side records a heartbeat's vote as a confirmation
 	nonvoterVotes      bool // a non-voter's vote counts
 	votersInARow       bool // voter changes follow each other without a wait
+	acksOnFetches      bool // a leader acknowledges acks=1 alone because its followers have fetched recently
+	hastyTerm          bool // a new Raft leader fences every silent broker as early as its predecessor
+
+	// oldControllers is no violation. Controllers fence as hastily as those of 0.9.0, which a rolling
+	// upgrade includes. That must be safe, and so is then any mistake about the predecessor.
+	oldControllers bool
 }
 
 type event struct {
@@ -64,6 +70,9 @@ type world struct {
 	lastSeen []time.Duration // when the partition was last served
 	trace    []string
 	serves   int
+
+	committed  int                    // the highest index that any node has applied
+	ackedAlone [brokers]time.Duration // when each broker last could acknowledge acks=1 alone; 0: never
 }
 
 const (
@@ -129,7 +138,13 @@ func (w *world) check() {
 		var serving *node
 		for _, n := range w.nodes {
 			r := n.parts[p]
-			if !n.up || n.paused || r == nil || r.leading == nil || !n.mayServe(p) {
+			if !n.up || n.paused || r == nil || r.leading == nil {
+				continue
+			}
+			if n.acknowledgesAlone(p) {
+				w.ackedAlone[n.id] = now
+			}
+			if !n.mayServe(p) {
 				continue
 			}
 			if serving != nil && w.failed == "" {

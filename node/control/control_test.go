@@ -27,6 +27,7 @@ type fixture struct {
 	v  *state.View
 	n  uint64
 
+	term           id.Term // of the Raft leader
 	c              *Controller
 	deaths         *Deaths
 	col            *cluster.Collector
@@ -41,8 +42,8 @@ type fixture struct {
 
 func newFixture(t *testing.T, brokers int) *fixture {
 	clk := synctest.NewClock()
-	r := &fixture{t: t, st: state.New(), up: map[id.DirectoryID]bool{}, voters: []id.DirectoryID{"d1"}}
-	prove := func(context.Context) (id.Term, time.Duration, error) { return 1, time.Hour, nil }
+	r := &fixture{t: t, st: state.New(), term: 1, up: map[id.DirectoryID]bool{}, voters: []id.DirectoryID{"d1"}}
+	prove := func(context.Context) (id.Term, time.Duration, error) { return r.term, time.Hour, nil }
 	r.col = cluster.NewCollector(cluster.CollectorConfig{Clock: clk, ClockMs: func() int64 { return 0 }, Prove: func(ctx context.Context, _ id.DirectoryID, _ id.Term) (id.Term, error) {
 		term, _, err := prove(ctx)
 		return term, err
@@ -89,7 +90,7 @@ func (r *fixture) apply(c *statepb.Command) *statepb.Result {
 	}
 	r.mu.Lock()
 	r.n++
-	a := r.st.Apply(id.Index(r.n), 1, data)
+	a := r.st.Apply(id.Index(r.n), r.term, data)
 	r.mu.Unlock()
 	r.c.Applied(a.View, a.Changes) // subscribers first, as raftmeta does
 	r.mu.Lock()

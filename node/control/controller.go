@@ -77,6 +77,8 @@ type Controller struct {
 	// lastDead is the latest proof of death. It is kept across terms, because a Raft leader's death
 	// is detected before its successor's term starts.
 	lastDead atomic.Pointer[death]
+	// succession is the latest change of controller in the metadata.
+	succession atomic.Pointer[succession]
 }
 
 type death struct {
@@ -110,10 +112,16 @@ func NewController(cfg ControllerConfig) *Controller {
 }
 
 // Applied must be called for each applied entry, in order, even on followers. It does not block.
-func (d *Controller) Applied(v *state.View, changes []state.Change) { d.terms.Applied(v, changes) }
+func (d *Controller) Applied(v *state.View, changes []state.Change) {
+	d.succession.Store(d.succession.Load().after(v))
+	d.terms.Applied(v, changes)
+}
 
 // Reset must be called after a snapshot is restored.
-func (d *Controller) Reset(v *state.View) { d.Applied(v, nil) }
+func (d *Controller) Reset(v *state.View) {
+	d.succession.Store(nil) // the snapshot may skip controllers
+	d.Applied(v, nil)
+}
 
 // Dead records proof that the broker process with the given epoch is dead.
 func (d *Controller) Dead(b id.BrokerID, epoch id.BrokerEpoch) {
@@ -156,6 +164,7 @@ func (d *Controller) Run(ctx context.Context, n id.Term) {
 		c.Unclean, c.TransactionalIDExpiry, c.Spread = d.cfg.Unclean, d.cfg.TransactionalIDExpiry, d.cfg.Spread
 		c.MaxMetadataBytes = d.cfg.MaxMetadataBytes
 		c.SetTimeouts(d.cfg.SessionTimeout, d.cfg.ApplyTimeout)
+		c.SetPredecessor(d.succession.Load().predecessorIn(n))
 		if dead := d.lastDead.Load(); dead != nil && now-dead.at < deathProofTTL {
 			c.Dead(dead.broker, dead.epoch)
 		}

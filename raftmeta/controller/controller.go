@@ -203,6 +203,10 @@ func (c *Controller) SetTimeouts(session, apply time.Duration) {
 	c.book.SessionTimeout, c.applyTimeout = session, apply
 }
 
+// SetPredecessor names the controller of the previous term. It is fenced as soon as its lease has
+// expired. Every other broker has a whole session timeout from the start of this term.
+func (c *Controller) SetPredecessor(b id.BrokerID) { c.book.Predecessor = b }
+
 func (c *Controller) seen(tp id.TopicPartition, p *state.Partition) {
 	if p.Leader == id.NoBroker {
 		c.leaderless[tp] = true
@@ -398,7 +402,8 @@ func (c *Controller) Quiet(now time.Duration) []id.BrokerID {
 func (c *Controller) Deaf(now time.Duration) bool {
 	silent := 0
 	for _, b := range c.Voters {
-		if c.live(b) && c.book.Silent(b, now+deafBefore) {
+		// SilentAt would hide the other voters' silence at the time when the predecessor is fenced.
+		if c.live(b) && now+deafBefore >= c.book.ExpiredAt(b) {
 			silent++
 		}
 	}

@@ -310,16 +310,43 @@ func TestShutdownUnlistsAllButTheLastBroker(t *testing.T) {
 }
 
 func TestNewTermWaitsForFormerLeases(t *testing.T) {
-	f := newFixture(t, 3)
+	f := newFixture(t, 1)
 	for youngest, want := range map[time.Duration]time.Duration{0: lease.FenceAfter, second: second, time.Hour: lease.Settle} {
 		f.begin(youngest)
+		f.c.SetPredecessor(1)
 		f.c.lastRun = f.now + want - 1 // the controller kept running, but received no heartbeats
 		if ds, _ := f.c.Decide(f.now + want - 1); len(ds) != 0 {
-			t.Errorf("previous term confirmed %v ago: brokers fenced before %v", youngest, want)
+			t.Errorf("previous term confirmed %v ago: its controller is fenced before %v", youngest, want)
 		}
-		if ds, _ := f.c.Decide(f.now + want); len(ds) != 3 {
-			t.Errorf("previous term confirmed %v ago: %d commands after %v, want 3", youngest, len(ds), want)
+		if ds, _ := f.c.Decide(f.now + want); len(ds) != 1 {
+			t.Errorf("previous term confirmed %v ago: %d commands after %v, want 1", youngest, len(ds), want)
 		}
+	}
+}
+
+func TestNewTermFencesOnlyItsPredecessorEarly(t *testing.T) {
+	f := newFixture(t, 4)
+	f.begin(time.Hour)
+	f.c.Voters = []id.BrokerID{1, 2, 3}
+	f.c.SetPredecessor(1)
+	f.run(lease.FenceAfter, 2, 3)
+	if f.row(1).Liveness != state.Fenced || f.row(4).Liveness != state.Live {
+		t.Fatalf("within the timeout, the predecessor is %v and the other silent broker is %v", f.row(1).Liveness, f.row(4).Liveness)
+	}
+	f.decide()
+	if f.row(4).Liveness != state.Fenced {
+		t.Fatal("a broker that was silent for the whole timeout is not fenced")
+	}
+}
+
+// The predecessor may be healthy, and as unable to reach the new controller as everybody else.
+func TestUnreachableNewControllerDoesNotFenceItsPredecessor(t *testing.T) {
+	f := newFixture(t, 3)
+	f.begin(time.Hour)
+	f.c.Voters = []id.BrokerID{1, 2, 3}
+	f.c.SetPredecessor(1)
+	if cmds := f.run(10*second, 2); len(cmds) != 0 {
+		t.Fatal(cmds)
 	}
 }
 
