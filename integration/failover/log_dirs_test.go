@@ -199,3 +199,24 @@ func TestReadyzReportsFullDisk(t *testing.T) {
 		p.AwaitAcks(t, 10)
 	})
 }
+
+// No election can help a partition with one replica, so doctor does not wait for one.
+func TestDoctorFailsAsSoonAsAFullDiskBlocksWrites(t *testing.T) {
+	harness.Run(t, func(t *testing.T) {
+		c := harness.Start(t, harness.Options{Struck: true})
+		one := c.Nodes[0]
+		harness.CreateTopic(t, c.Brokers(), "t", 1, 1, nil)
+		p := harness.Produce(t, c.Brokers(), "t", new(check.History), harness.ProducerOptions{Interval: 100 * time.Millisecond})
+		p.AwaitAcks(t, 1)
+		one.Strike("disk=full")
+		testtool.Eventually(t, time.Minute, func() error {
+			return readyzReports(one, http.StatusOK, "is full")
+		})
+		out, err := harness.CLI(t.Context(), "", "cluster", "doctor", "-a", one.Admin)
+		if err == nil || !strings.Contains(out, "ERROR Broker 1: unavailable partitions") {
+			t.Errorf("%v:\n%s", err, out)
+		}
+		one.Strike("")
+		p.AwaitAcks(t, 10)
+	})
+}

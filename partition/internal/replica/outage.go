@@ -60,7 +60,10 @@ func (r *Replica) Obstacle() (Obstacle, bool) {
 		o.Grace = electionGrace
 		o.Cause = err.Error()
 	case r.Dir.Full() != nil:
-		o.Grace = electionGrace
+		_, successors := r.lead.writableSuccessors()
+		if len(successors) > 0 { // otherwise no leader change can end it
+			o.Grace = electionGrace
+		}
 		o.Cause = "writes fail: its disk is full, and no other in-sync replica can write. " +
 			"Free space, or lower the retention"
 	case r.Dir.Stalled():
@@ -72,7 +75,9 @@ func (r *Replica) Obstacle() (Obstacle, bool) {
 	case r.repair.corrupt():
 		o.Cause = r.repair.describe(r.ID, r.store.log, r.lead.leadsAlone())
 	case unwritable != id.NoBroker:
-		o.Grace = electionGrace
+		if len(r.lead.isr.members) > r.Meta.minISR() { // otherwise the ISR cannot do without it
+			o.Grace = electionGrace
+		}
 		o.Cause = fmt.Sprintf("writes cannot be committed until its in-sync replica on broker %d can write: "+
 			"free or repair that disk", unwritable)
 	case r.store.hw < r.store.log.LogEnd() && len(r.lead.isr.members) >= r.Meta.minISR():
