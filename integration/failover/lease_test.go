@@ -15,10 +15,14 @@ import (
 // leadWithOneFollower creates the topic "t" on the last node and node 1, and returns a function that
 // writes a record to the former with acks=1.
 func leadWithOneFollower(t *testing.T, c *harness.Cluster) func() kmsg.ProduceResponseTopicPartition {
-	leader := c.Node(len(c.Nodes))
+	return leadWithFollower(t, c, c.Node(len(c.Nodes)), c.Node(1))
+}
+
+// leadWithFollower is leadWithOneFollower for any two nodes.
+func leadWithFollower(t *testing.T, c *harness.Cluster, leader, follower *harness.Node) func() kmsg.ProduceResponseTopicPartition {
 	create := kmsg.NewPtrCreateTopicsRequest()
 	create.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: "t", NumPartitions: -1, ReplicationFactor: -1,
-		ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{int32(leader.ID), 1}}}}}
+		ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{int32(leader.ID), int32(follower.ID)}}}}}
 	if _, err := create.RequestWith(t.Context(), harness.Client(t, c.Brokers())); err != nil {
 		t.Fatal(err)
 	}
@@ -87,4 +91,30 @@ func TestIsolationIsDecidedForTheBroker(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The controller fences a leader whose only follower keeps fetching, and elects that follower.
+func TestCutLinkToTheControllerLosesNoAcksOneRecord(t *testing.T) {
+	virtual.Run(t, func(t *testing.T) {
+		c := harness.Start(t, harness.Options{Nodes: 3, Proxied: true})
+		controller := c.Node(harness.Controller(t, c.Brokers()))
+		leader := c.Node(controller.ID%3 + 1)
+		follower := c.Node(leader.ID%3 + 1)
+		write := leadWithFollower(t, c, leader, follower)
+		c.Links.Cut(leader.Name, controller.Name)
+		c.Links.Cut(controller.Name, leader.Name)
+		acknowledged := 0
+		for end := time.Now().Add(time.Minute); write().ErrorCode == 0; time.Sleep(20 * time.Millisecond) {
+			acknowledged++
+			if time.Now().After(end) {
+				t.Fatal("the leader was not replaced")
+			}
+		}
+		c.Links.Heal()
+		harness.AwaitInSync(t, c.Brokers(), "t")
+		stored := len(harness.ReadAll(t, c.Brokers(), "t", "final"))
+		if acknowledged == 0 || stored < acknowledged {
+			t.Errorf("%d records were acknowledged, and %d are stored", acknowledged, stored)
+		}
+	})
 }
