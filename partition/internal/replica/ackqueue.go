@@ -89,10 +89,10 @@ func (q *ackQueue) releaseOnes(limit id.Offset) {
 	})
 }
 
-// failOlder fails the writes whose requests have lasted at least age.
-func (q *ackQueue) failOlder(age time.Duration, why func(*ackWait) error) {
+// failOverdue fails the writes that overdue selects.
+func (q *ackQueue) failOverdue(overdue func(*ackWait) bool, why func(*ackWait) error) {
 	fail := func(w *ackWait) bool {
-		if time.Since(w.of.begun) >= age {
+		if overdue(w) {
 			w.settle(why(w))
 		}
 		return w.settled

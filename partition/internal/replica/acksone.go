@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"time"
+
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 	"github.com/barnabas-mq/barnabas/partition/replication"
@@ -18,13 +20,15 @@ import (
 // admitOne rejects a write with acks=0 or 1 once the leader must have been replaced.
 func (ld *leadership) admitOne() error {
 	now := ld.env.Clock.Boot()
-	switch {
-	case ld.holdsLease(now):
+	if ld.holdsLease(now) || !ld.rejectsOnes(now) {
 		return nil
-	case now-ld.term.leaseLostAt < max(ld.replacedAfter(), MinAckWait):
-		return nil // the lease may yet return
 	}
 	return ld.errIsolated(errcode.ErrNotLeader)
+}
+
+// rejectsOnes reports whether a leader without a lease has stopped waiting for it to return.
+func (ld *leadership) rejectsOnes(now time.Duration) bool {
+	return now-ld.term.leaseLostAt >= max(ld.replacedAfter(), MinAckWait)
 }
 
 // acknowledgeOne reports whether an appended acks=1 write is acknowledged at once. Otherwise it must wait.

@@ -80,7 +80,11 @@ func (ld *leadership) checkLease(now time.Duration) {
 	case held && ld.term.acks.needsLease():
 		ld.advance()
 	case ld.replaced(now): // never while the lease is held
-		ld.term.acks.failOlder(MinAckWait, ld.errAfterAppend)
+		overdue := func(w *ackWait) bool {
+			retryWouldBeAppended := w.of.one && !ld.rejectsOnes(now) // and held again, as a duplicate
+			return time.Since(w.of.begun) >= MinAckWait && !retryWouldBeAppended
+		}
+		ld.term.acks.failOverdue(overdue, ld.errAfterAppend)
 	}
 }
 

@@ -67,6 +67,15 @@ func TestErrorOfAWaitingWriteShowsWhetherItMayBeResent(t *testing.T) {
 	}{
 		{"acks=1, and the term ends with the lease held", 1, 0, follow, errcode.ErrNotLeader},
 		{"acks=all, and the leader is replaced", -1, MinAckWait, replace, errcode.ErrNotLeader},
+		{"acks=1, and the leader is replaced", 1, MinAckWait, replace, errcode.ErrRequestTimedOut},
+		{"acks=1 still waits while its retry would be appended", 1, MinAckWait, func(x *fixture) {
+			x.env.ReplacedAfter = MinAckWait - 1
+			replace(x)
+		}, errHeld},
+		{"acks=all does not", -1, MinAckWait, func(x *fixture) {
+			x.env.ReplacedAfter = MinAckWait - 1
+			replace(x)
+		}, errcode.ErrNotLeader},
 		{"a more recent write still waits", -1, MinAckWait - 1, replace, errHeld},
 		{"acks=all, and the lease is held", -1, MinAckWait, func(x *fixture) {
 			x.lead.checkLease(x.clock.boot)
