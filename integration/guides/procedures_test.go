@@ -32,6 +32,7 @@ func TestSecureProductionCluster(t *testing.T) {
 	fixture.WantContains(t, two.fail(clients.find("create payments")), "TOPIC_AUTHORIZATION_FAILED")
 	one.run("barnabas cluster token --admin kafka1" + domain + ":8080")
 	fixture.WantContains(t, one.run("barnabas cluster doctor"), `certificate "CN=kafka2.example.com" (listener SASL_SSL, admin port) expires at`)
+	s.renewCertificate(one)
 
 	three.server.Kill()
 	three.run(s.section("recovery", "Move and copy files").find("set-aside"))
@@ -144,6 +145,28 @@ func TestAddAndRemoveABroker(t *testing.T) {
 	four.wantRecords("hello\n")
 }
 
+// A broker's disk moves to a host with another name and IP address. The broker keeps its ID and its vote.
+func TestChangeABrokersAddress(t *testing.T) {
+	s := newSite(t, "kafka1", "kafka2", "kafka3", "kafka5")
+	one, nodes := s.createPlainCluster()
+	three, five := nodes[2], s.hosts["kafka5"]
+	steps := s.section("operations", "Change a broker's address")
+
+	three.stop()
+	five.run("mv " + three.home + "/lib/barnabas " + dataDir)
+	s.configureForProduction(five)
+	five.configure("node.id=3", "broker.rack=zone-3")
+	fixture.WantContains(t, five.run(steps.find("--check")), steps.properties()...)
+	s.startAll(five)
+	five.await(steps.find("--insync"), "")
+
+	one.await(steps.find("cluster status"), "3       kafka5"+domain+":9092")
+	one.await(steps.find("cluster status"), "3 of 3 voters")
+	one.stop()
+	five.run("echo again | barnabas produce --topic orders")
+	five.wantRecords("hello\nagain\n")
+}
+
 func (h *host) id() string { return strings.TrimPrefix(h.name, "kafka") }
 
 func (s *site) configureForProduction(nodes ...*host) {
@@ -172,6 +195,21 @@ func (s *site) secure(nodes ...*host) {
 		h.configure("log.dirs="+dataDir, "listeners="+address, "advertised.listeners="+address)
 		h.profile = append(h.profile, s.section("security", "4. Connect").find("export "))
 	}
+}
+
+// renewCertificate replaces kafka1's certificate while it runs, and waits until clients get the new one.
+func (s *site) renewCertificate(one *host) {
+	steps := s.section("security", "Renew a certificate")
+	one.run(s.section("security", "1. Create a test certificate").find("-CAcreateserial"))
+	newExpiry := one.run("openssl x509 -in broker.crt -noout -enddate")
+	showExpiry := strings.Replace(steps.find("s_client"), ":9093", ":9092", 1)
+	if one.run(showExpiry) == newExpiry {
+		s.t.Fatal("the old and the new certificate cannot be told apart")
+	}
+	for _, command := range []string{"cp -p", "cat broker.key", "mv broker.new"} {
+		one.run(steps.find(command))
+	}
+	one.await(showExpiry, newExpiry)
 }
 
 // createCluster forms a cluster of kafka1 to kafka3.
