@@ -10,6 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/jmxexporter/activity"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/record"
@@ -472,6 +473,8 @@ func (m *Manager) fetchItem(ctx context.Context, req *FetchRequest, item *FetchI
 		req.cold.block()
 		res.Err = err
 		return res, remoteRetry
+	case errors.Is(err, vfs.ErrUnreadable): // the fetch waits, because old Java consumers repeat a failed one at once
+		return failedResult(err), replica.FailedReadPause
 	case errors.Is(err, ErrOffsetOutOfRange) && m.env.Remote != nil:
 		if l.LogStart() > span.localStart { // possibly evicted during the read
 			return m.fetchItem(ctx, req, item, w, left, share, first)
@@ -493,7 +496,15 @@ type readBounds struct {
 }
 
 // readLocal reads an item from the local log into res.
-func (m *Manager) readLocal(ctx context.Context, req *FetchRequest, item *FetchItem, local localSource, b readBounds, res *FetchResult) (err error) {
+func (m *Manager) readLocal(ctx context.Context, req *FetchRequest, item *FetchItem, local localSource, b readBounds, res *FetchResult) error {
+	read := replica.ClientRead{Kind: replica.ReadRecords, At: int64(item.Offset)}
+	if req.Isolation == ReadCommitted {
+		read.Kind = replica.ReadCommitted
+	}
+	err := local.r.RecentReadError(read)
+	if err != nil {
+		return err
+	}
 	if req.Files && req.Version >= 10 {
 		res.File = local.l.Stretch(log.Fetch{Offset: item.Offset, MaxBytes: b.limit, UpTo: b.end, MinOneBatch: b.first})
 	}
@@ -504,6 +515,9 @@ func (m *Manager) readLocal(ctx context.Context, req *FetchRequest, item *FetchI
 	}
 	if err == nil && req.Isolation == ReadCommitted {
 		res.Aborted, err = aborted(local.r, local.l, item.Offset, b.end, res)
+	}
+	if err != nil {
+		local.r.NoteReadError(read, err)
 	}
 	return err
 }

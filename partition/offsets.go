@@ -132,9 +132,13 @@ func (s *leaderRead) epochOf(offset id.Offset) id.LeaderEpoch {
 }
 
 func (s *leaderRead) byTime(ts int64, end id.Offset) (TimedOffset, error) {
+	read := replica.ClientRead{Kind: replica.ReadByTime, At: ts}
+	err := s.Replica.RecentReadError(read)
+	if err != nil {
+		return noOffset, err
+	}
 	var t log.TimedOffset
 	var found bool
-	var err error
 	switch {
 	case ts == TimestampMax:
 		t, found, err = s.Log.OffsetOfMaxTimestamp()
@@ -144,7 +148,9 @@ func (s *leaderRead) byTime(ts int64, end id.Offset) (TimedOffset, error) {
 		t, found, err = s.Log.OffsetForTime(ts)
 	}
 	if err != nil {
-		return noOffset, s.Replica.CheckError("look up an offset by timestamp", s.Log, err)
+		err = s.Replica.CheckError("look up an offset by timestamp", s.Log, err)
+		s.Replica.NoteReadError(read, err)
+		return noOffset, err
 	}
 	out := noOffset
 	if found && t.Timestamp != record.NoTimestamp {

@@ -238,7 +238,9 @@ func TestRepairRebuildsAnUnreadableTransactionIndex(t *testing.T) {
 		}
 		b := r.brokers[1]
 		must(t, b.disk.SetUnreadable("data/t-0/00000000000000000000.txnindex", 0, true))
-		if len(r.check()) == 0 || b.m.Sound() {
+		missed := r.check()
+		time.Sleep(time.Minute) // the records themselves stay readable, which must not end the report
+		if len(missed) == 0 || b.m.Sound() {
 			t.Fatal("the index was not missed")
 		}
 		if dropped, failed := b.dropCorrupt(t), r.check(); len(dropped) > 0 || len(failed) > 0 {

@@ -14,6 +14,9 @@ import (
 // BlockSize is the unit in which a file becomes unreadable.
 const BlockSize = 4096
 
+// ErrUnreadable matches an UnreadableError, and other errors that such a block has caused.
+var ErrUnreadable = errors.New("a block is unreadable")
+
 // UnreadableError reports a block of a file whose read has failed twice.
 type UnreadableError struct {
 	Path     string
@@ -28,8 +31,23 @@ func (e *UnreadableError) Error() string {
 // Unwrap returns the error of the read.
 func (e *UnreadableError) Unwrap() error { return e.Cause }
 
+// Is matches ErrUnreadable.
+func (e *UnreadableError) Is(target error) bool { return target == ErrUnreadable }
+
 // End is the position of the next block.
 func (e *UnreadableError) End() int64 { return e.Position + BlockSize }
+
+// Lasts reads the block again, and reports whether it is still unreadable. Other errors, such as that of
+// a file that has been deleted meanwhile, say nothing about the block.
+func (e *UnreadableError) Lasts(fsys FS) bool {
+	f, err := fsys.Open(e.Path)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = f.Close() }() // it was only read
+	_, err = f.ReadAt(make([]byte, BlockSize), e.Position)
+	return isFailedRead(err)
+}
 
 // AsUnreadable returns the UnreadableError in err, or nil.
 func AsUnreadable(err error) *UnreadableError {
@@ -70,6 +88,14 @@ func ReadAt(f File, p []byte, position int64) (int, error) {
 		}
 	}
 	return n, nil
+}
+
+// BlockReader reads a file with ReadAt.
+type BlockReader struct{ File File }
+
+// ReadAt implements io.ReaderAt.
+func (r BlockReader) ReadAt(p []byte, position int64) (int, error) {
+	return ReadAt(r.File, p, position)
 }
 
 func isFailedRead(err error) bool {

@@ -89,3 +89,16 @@ func TestUnreadableBlockLastsUntilItIsOverwritten(t *testing.T) {
 		}
 	}
 }
+
+func TestUnreadableErrorLastsOnlyWhileItsBlockFails(t *testing.T) {
+	m, _ := withBadBlocks(t, 2)
+	for block, want := range map[UnreadableError]bool{
+		{Path: "f", Position: 2 * BlockSize}:       true,
+		{Path: "f", Position: BlockSize}:           false,
+		{Path: "deleted", Position: 2 * BlockSize}: false,
+	} {
+		if block.Lasts(m) != want {
+			t.Errorf("%+v lasts: %t", block, !want)
+		}
+	}
+}

@@ -505,7 +505,7 @@ func copyTail(fsys vfs.FS, name string, from vfs.File, pos, size int64) error {
 	if err != nil {
 		return err
 	}
-	_, err = io.Copy(io.NewOffsetWriter(bulkFile{to}, 0), io.NewSectionReader(blockReader{from}, pos, size-pos))
+	_, err = io.Copy(io.NewOffsetWriter(bulkFile{to}, 0), io.NewSectionReader(vfs.BlockReader{File: from}, pos, size-pos))
 	err = vfs.OnlyCopy(err)
 	if err == nil {
 		err = to.Sync()

@@ -55,7 +55,7 @@ func (m positionMaps) converted(stored vfs.File, layout upconvert.Layout) vfs.Fi
 
 func (m positionMaps) source(base id.Offset, stored vfs.File) upconvert.Source {
 	return upconvert.Source{
-		Stored:     vfs.ZeroUnreadable(stored),
+		Stored:     stored,
 		FS:         vfs.ZeroUnreadableIn(m.fs),
 		MapPath:    m.path(base),
 		WithCodecs: toUpConvert.WithCodecs,

@@ -6,6 +6,7 @@ import (
 	"io"
 
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/upconvert"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
@@ -44,11 +45,18 @@ func readAtLeast(f vfs.File, p []byte, position, need int64) (int, error) {
 
 func isUnreadable(err error) bool { return vfs.AsUnreadable(err) != nil }
 
-// blockReader reads with vfs.ReadAt.
-type blockReader struct{ file vfs.File }
-
-func (r blockReader) ReadAt(p []byte, position int64) (int, error) {
-	return vfs.ReadAt(r.file, p, position)
+// UnreadableBlock returns the block whose failed read may explain corruption that l has reported, or nil.
+// A mapped segment hides the cause, so any of its corruption is attributed to its latest read error.
+func UnreadableBlock(l *Log, corrupt *CorruptError) *vfs.UnreadableError {
+	if block := vfs.AsUnreadable(corrupt); block != nil {
+		return block
+	}
+	for _, s := range l.view.Load().sealed {
+		if f, mapped := s.log.(*upconvert.File); mapped && s.base == corrupt.Segment {
+			return f.LastUnreadable()
+		}
+	}
+	return nil
 }
 
 // readChecked reads a small file whose content the caller validates. It has zeros for unreadable blocks.

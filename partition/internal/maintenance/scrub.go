@@ -158,8 +158,10 @@ func (s *scrubber) verifyAborted(ctx context.Context, r *replica.Replica) {
 	}
 }
 
-// read reads a log from s.offset to its end, or to the first damage.
+// read reads a log from s.offset to its end, or to the first damage. It waits once for a read error to pass, which
+// would otherwise leave the rest of the log unverified until the next pass.
 func (s *scrubber) read(ctx context.Context, r *replica.Replica) {
+	waitedAt := id.Offset(-1)
 	for ctx.Err() == nil {
 		l := r.HealthyLog()
 		if l == nil {
@@ -172,8 +174,13 @@ func (s *scrubber) read(ctx context.Context, r *replica.Replica) {
 			continue // deleted meanwhile
 		}
 		if err != nil {
-			_ = r.CheckError("scrub the log", l, err) // which logs corruption
-			return
+			err = r.CheckError("scrub the log", l, err) // which logs corruption
+			if !errors.Is(err, vfs.ErrUnreadable) || waitedAt == s.offset {
+				return
+			}
+			waitedAt = s.offset
+			clock.Sleep(ctx, s.env.RetryFailed)
+			continue
 		}
 		if read == 0 {
 			return

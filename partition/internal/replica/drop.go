@@ -63,8 +63,8 @@ func (r *Replica) DropCorrupt(ctx context.Context, req recovery.RepairRequest) (
 	peers := salvage{meta: &r.Meta}
 	plan, err := planRewrite(ctx, l, at, &peers)
 	res.Unasked = peers.unasked
-	err = r.CheckError("examine a corrupt segment", l, err) // the next attempt begins with any earlier corruption
-	err = errors.Join(err, ctx.Err())                       // a cancelled call must not count as a replica that is down
+	err = r.checkErrorAtOnce("examine a corrupt segment", l, err) // the next attempt begins with any earlier corruption
+	err = errors.Join(err, ctx.Err())                             // a cancelled call must not count as a replica that is down
 	if err != nil {
 		return res, err
 	}
@@ -76,7 +76,7 @@ func (r *Replica) DropCorrupt(ctx context.Context, req recovery.RepairRequest) (
 	}
 	res.SetAside, err = plan.Apply(fmt.Sprint(corruptLabel, at, "-", r.env.LogNow()), r.Dir.Fits)
 	if err != nil {
-		return res, r.CheckError("rewrite a corrupt segment", l, err)
+		return res, r.checkErrorAtOnce("rewrite a corrupt segment", l, err)
 	}
 	r.Logger().Warn("rewrote a corrupt segment at an operator's request",
 		slog.Any("dropped", res.Drop), slog.Any("undecided", res.Undecided),
@@ -87,6 +87,7 @@ func (r *Replica) DropCorrupt(ctx context.Context, req recovery.RepairRequest) (
 	}
 	r.lead.followers.wake()
 	r.mu.Unlock()
+	r.failedReads.forget()
 	r.checkSkipped(l)
 	r.host.AbortHanging(r.ID)                             // a dropped batch may have been a marker
 	res.Scanning, err = r.findCorruption(l, l.BaseOf(at)) // only the first corrupt offset was remembered
@@ -172,7 +173,7 @@ func (r *Replica) findCorruption(l *log.Log, at id.Offset) (scanning bool, err e
 				return // corruption is known by now, or the log has failed
 			}
 			data, err := readToCheck(l, max(at, l.LogStart()))
-			checkErr := r.CheckError("verify the log", l, err) // this records corruption
+			checkErr := r.checkErrorAtOnce("verify the log", l, err) // this records corruption
 			if checkErr != nil && !errors.Is(err, record.ErrCorrupt) {
 				failure <- fmt.Errorf("verify %s from offset %d: %w", r, at, err)
 			}

@@ -16,8 +16,8 @@ import (
 // This file sorts disk errors by what they leave behind:
 //   - A failed log, whose contents on disk are unknown, takes its replica offline until it is reopened.
 //   - A rejected write leaves the log intact. The replica serves reads, and lets another one lead.
-//   - Corruption, which includes unreadable blocks, affects some batches. The replica serves the others
-//     until it is repaired (repair.go).
+//   - Corruption affects some batches. The replica serves the others until it is repaired (repair.go).
+//     An unreadable block counts as corruption if it lasts (readable.go).
 
 // fail takes the replica offline after a disk error. Until it is reopened it returns ErrNotLeader
 // and does not replicate. Only the first error is logged.
@@ -74,7 +74,16 @@ func (r *Replica) recordWriteError(err error) {
 func (r *Replica) checkLastBlock(l *log.Log) {
 	_, err := l.Read(log.Fetch{Offset: l.LogEnd() - 1, UpTo: log.All, MinOneBatch: true})
 	if corrupt, ok := errors.AsType[*log.CorruptError](err); ok {
-		r.recordCorruption("verify the last batch after a failed write", l, corrupt)
+		r.rollPastCorruption(l)
+		r.noteCorruption("verify the last batch after a failed write", l, corrupt)
+	}
+}
+
+// rollPastCorruption seals the active segment.
+func (r *Replica) rollPastCorruption(l *log.Log) {
+	err := l.Roll(r.env.LogNow())
+	if l.Failed() != nil {
+		r.fail("roll a corrupt segment", err)
 	}
 }
 
@@ -114,11 +123,35 @@ func (r *Replica) CheckError(what string, l *log.Log, err error) error {
 		r.fail(what, err)
 		return fmt.Errorf("%w: %w", errcode.ErrStorage, err)
 	}
-	var corrupt *log.CorruptError
-	if errors.As(err, &corrupt) {
-		r.recordCorruption(what, l, corrupt)
+	if corrupt, ok := errors.AsType[*log.CorruptError](err); ok {
+		block := r.noteCorruption(what, l, corrupt)
+		if block != nil && vfs.AsUnreadable(err) == nil {
+			err = fmt.Errorf("%w; a read of this segment has failed: %w", err, block)
+		}
 	}
 	return errcode.FromLog(err)
+}
+
+// checkErrorAtOnce is CheckError for a repair, which cannot wait to see whether a read error lasts.
+func (r *Replica) checkErrorAtOnce(what string, l *log.Log, err error) error {
+	corrupt, ok := errors.AsType[*log.CorruptError](err)
+	if !ok || l.Failed() != nil {
+		return r.CheckError(what, l, err)
+	}
+	r.recordCorruption(what, l, corrupt)
+	return errcode.FromLog(err)
+}
+
+// noteCorruption records corruption, unless a read error may explain it. It then returns the unreadable
+// block, which is read again later.
+func (r *Replica) noteCorruption(what string, l *log.Log, corrupt *log.CorruptError) *vfs.UnreadableError {
+	block := log.UnreadableBlock(l, corrupt)
+	if block == nil {
+		r.recordCorruption(what, l, corrupt)
+	} else {
+		r.rereadLater(what, l, corrupt, block)
+	}
+	return block
 }
 
 // recordCorruption notes corruption in l, protects the valid batches behind it, and starts the repair.
@@ -135,10 +168,7 @@ func (r *Replica) recordCorruption(what string, l *log.Log, corrupt *log.Corrupt
 	r.mu.Unlock()
 	if isLowest || newToLeader {
 		// Crash recovery could truncate the active segment at the corruption, and this may be the only copy.
-		err := l.Roll(r.env.LogNow())
-		if l.Failed() != nil {
-			r.fail("roll a corrupt segment", err)
-		}
+		r.rollPastCorruption(l)
 	}
 	if newToLeader { // scan before resigning, because a follower truncates the corrupt range
 		err := l.IndexBehindCorruption(corrupt.Offset)
@@ -154,8 +184,8 @@ func (r *Replica) recordCorruption(what string, l *log.Log, corrupt *log.Corrupt
 		return // the repair of the lower corruption covers this too
 	}
 	r.Dir.Suspect() // the whole disk may be failing
-	if vfs.AsUnreadable(corrupt) != nil {
-		r.env.Go(func(ctx context.Context) { r.awaitReadable(ctx, l, corrupt.Offset) })
+	if block := log.UnreadableBlock(l, corrupt); block != nil {
+		r.env.Go(func(ctx context.Context) { r.awaitReadable(ctx, l, corrupt.Offset, block) })
 	}
 	if leads {
 		r.proposer.resign(epoch, id.NoBroker)

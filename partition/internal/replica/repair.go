@@ -181,7 +181,7 @@ func (r *Replica) awaitCheck(ctx context.Context, due truncation) bool {
 func (r *Replica) scanBefore(ctx context.Context, due truncation, at id.Offset) {
 	for at < due.from && ctx.Err() == nil {
 		own, err := readToCheck(due.log, at)
-		err = r.CheckError("verify records before the corruption", due.log, err)
+		err = r.checkErrorAtOnce("verify records before the corruption", due.log, err)
 		if err != nil || len(own) == 0 {
 			return
 		}

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/recovery"
@@ -9,7 +10,7 @@ import (
 )
 
 // repair owns what a replica knows about the soundness of its log, and the repairs under way.
-// Replica.mu guards it. failure.go, repair.go, drop.go and rebuild.go drive it.
+// Replica.mu guards it. failure.go, readable.go, repair.go, drop.go and rebuild.go drive it.
 //
 // Invariants:
 //   - While corruption is known, corruptFrom only decreases. It is forgotten only when the corrupt
@@ -25,6 +26,8 @@ type repair struct {
 	matchedIn    id.LeaderEpoch // the latest epoch in which the log was known to be a prefix of the leader's
 	// unrecordedLoss takes the place of the row's Loss below feature.LossRecords.
 	unrecordedLoss *recovery.Range
+
+	suspects []id.Offset // unreadable, but not counted as corruption yet (readable.go)
 
 	running  truncation // guarded by appendMu instead
 	rebuild  *rebuild   // requested, but not yet processed
@@ -52,6 +55,19 @@ func (s *repair) found(at id.Offset) (isLowest bool) {
 		s.corruptFrom = at
 	}
 	return isLowest
+}
+
+// suspect adds an offset to the suspects, unless it is one or there are too many.
+func (s *repair) suspect(at id.Offset) (added bool) {
+	if slices.Contains(s.suspects, at) || len(s.suspects) == maxSuspects {
+		return false
+	}
+	s.suspects = append(s.suspects, at)
+	return true
+}
+
+func (s *repair) endSuspicion(at id.Offset) {
+	s.suspects = slices.DeleteFunc(s.suspects, func(suspect id.Offset) bool { return suspect == at })
 }
 
 // readableFrom records where a leader's log can be read again, unless it was repaired meanwhile.

@@ -98,7 +98,8 @@ type Replica struct {
 	// appendMu serializes log writes and role changes. Replacing the log also requires mu.
 	appendMu sync.Mutex
 
-	flush flushTimer
+	flush       flushTimer
+	failedReads failedReads
 
 	countedBytes int64        // its share of Traffic.Stored; only Tick uses it
 	fetchLag     atomic.Int64 // see FetchLag

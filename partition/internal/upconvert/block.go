@@ -6,22 +6,25 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
 // block holds the entries between two boundaries. Its buffers are reused.
 type block struct {
 	stored, converted []byte
-	corrupt           bool // converted has zeros in place of some entries
+	corrupt           bool                   // converted has zeros in place of some entries
+	unreadable        []*vfs.UnreadableError // stored has zeros in their place
 }
 
 func (b *block) load(source Source, from, to boundary) error {
 	storedSize, size := int(to.stored-from.stored), int(to.converted-from.converted)
 	b.stored = slices.Grow(b.stored[:0], storedSize)[:storedSize]
-	n, err := source.Stored.ReadAt(b.stored, from.stored)
+	n, unreadable, err := vfs.ReadAround(source.Stored, b.stored, from.stored)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
+	b.unreadable = unreadable
 	clear(b.stored[n:]) // the file was truncated
 	return source.WithCodecs(func(codecs *record.Codecs) error {
 		c := converter{codecs, from.epoch}

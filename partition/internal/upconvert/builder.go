@@ -4,11 +4,13 @@ import (
 	"bufio"
 	"cmp"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
@@ -58,7 +60,7 @@ func Rebuild(source Source, base, end id.Offset, epoch id.LeaderEpoch) (Layout, 
 		return Layout{}, nil, err
 	}
 	m := NewBuilder(base, fileSize)
-	in := bufio.NewReaderSize(io.NewSectionReader(source.Stored, 0, fileSize), 1<<20)
+	in := bufio.NewReaderSize(io.NewSectionReader(vfs.BlockReader{File: source.Stored}, 0, fileSize), 1<<20)
 	var entry, batch []byte
 	for position := int64(0); position < fileSize; position += int64(len(entry)) {
 		entry, err = readEntry(in, entry, fileSize-position)
@@ -107,6 +109,10 @@ func readEntry(in *bufio.Reader, buffer []byte, left int64) ([]byte, error) {
 
 // cannotRebuild does not wrap its cause, which the log would take for corruption at the position that it reads.
 func (s Source) cannotRebuild(position int64, cause error) error {
-	return fmt.Errorf("cannot rebuild the position map %s, because the segment is unreadable at byte %d (%s); "+
+	err := fmt.Errorf("cannot rebuild the position map %s, because the segment is unreadable at byte %d (%s); "+
 		"if the partition has another in-sync replica, stop the broker and move this replica's directory away", s.MapPath, position, cause.Error())
+	if errors.Is(cause, vfs.ErrUnreadable) {
+		return fmt.Errorf("%w, which may pass: %w", vfs.ErrUnreadable, err)
+	}
+	return err
 }

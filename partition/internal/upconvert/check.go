@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
@@ -76,8 +77,9 @@ func (f *File) checkBlocks(from id.Offset, hint int64, maxBytes int, holes bool,
 		withOffset := size + int(min(offsetSize, f.layout.To-bounds[i].stored))
 		buffer = slices.Grow(buffer, withOffset)
 		stored := buffer[len(buffer) : len(buffer)+withOffset]
-		n, err := f.source.Stored.ReadAt(stored, bounds[i-1].stored)
-		if err != nil && !errors.Is(err, io.EOF) {
+		n, err := vfs.ReadAt(f.source.Stored, stored, bounds[i-1].stored)
+		endsEarly := errors.Is(err, io.EOF) || errors.Is(err, vfs.ErrUnreadable)
+		if err != nil && !endsEarly {
 			return from, 0, err
 		}
 		if n < withOffset {

@@ -32,12 +32,13 @@ type Source struct {
 	WithCodecs func(func(*record.Codecs) error) error
 }
 
-// File is the converted form of a stored file. Corrupt entries read as zeros, which are no valid
-// batch, and the others keep their positions. It has no descriptor, so sendfile cannot bypass it.
+// File is the converted form of a stored file. Corrupt and unreadable entries read as zeros, which are
+// no valid batch, and the others keep their positions. It has no descriptor, so sendfile cannot bypass it.
 type File struct {
-	source  Source
-	layout  Layout
-	corrupt atomic.Bool
+	source     Source
+	layout     Layout
+	corrupt    atomic.Bool
+	unreadable atomic.Pointer[vfs.UnreadableError] // see LastUnreadable
 
 	mu      sync.Mutex
 	rebuilt []byte // replaces an unusable map file; otherwise nil
@@ -51,6 +52,9 @@ func (f *File) Layout() Layout { return f.layout }
 
 // SawCorruption reports whether a read has returned zeros in place of corrupt entries.
 func (f *File) SawCorruption() bool { return f.corrupt.Load() }
+
+// LastUnreadable returns the first unreadable block of the stored file that the latest such read has met, or nil.
+func (f *File) LastUnreadable() *vfs.UnreadableError { return f.unreadable.Load() }
 
 // ReadAt implements vfs.File.
 func (f *File) ReadAt(p []byte, position int64) (int, error) {
@@ -78,10 +82,15 @@ func (f *File) convertInto(p []byte, position int64) error {
 		return err
 	}
 	var b block
+	metUnreadable := false
 	for i := 0; len(p) > 0; i++ {
 		err := b.load(f.source, bounds[i], bounds[i+1])
 		if err != nil {
 			return err
+		}
+		if len(b.unreadable) > 0 && !metUnreadable {
+			metUnreadable = true
+			f.unreadable.Store(b.unreadable[0])
 		}
 		n := copy(p, b.converted[position-bounds[i].converted:])
 		if b.corrupt {
