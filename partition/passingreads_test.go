@@ -355,9 +355,9 @@ func TestConsumersThatAreStuckAtBadBlocksDoNotStopOthers(t *testing.T) {
 		b.setUnreadable(stored[20], true)
 		b.setUnreadable(stored[150], true)
 		for range 200 {
+			time.Sleep(100 * time.Millisecond)
 			b.fetch("t", 0, 20)
 			b.fetch("t", 0, 150)
-			time.Sleep(100 * time.Millisecond)
 		}
 		must(t, b.fetch("t", 0, 90).Err)
 		for offset := range id.Offset(20) { // so many that every read among them fails

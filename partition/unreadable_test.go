@@ -239,7 +239,7 @@ func TestRepairRebuildsAnUnreadableTransactionIndex(t *testing.T) {
 		b := r.brokers[1]
 		must(t, b.disk.SetUnreadable("data/t-0/00000000000000000000.txnindex", 0, true))
 		missed := r.check()
-		time.Sleep(time.Minute) // the records themselves stay readable, which must not end the report
+		time.Sleep(time.Minute) // for the second read
 		if len(missed) == 0 || b.m.Sound() {
 			t.Fatal("the index was not missed")
 		}

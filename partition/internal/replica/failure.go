@@ -184,8 +184,8 @@ func (r *Replica) recordCorruption(what string, l *log.Log, corrupt *log.Corrupt
 		return // the repair of the lower corruption covers this too
 	}
 	r.Dir.Suspect() // the whole disk may be failing
-	if block := log.UnreadableBlock(l, corrupt); block != nil {
-		r.env.Go(func(ctx context.Context) { r.awaitReadable(ctx, l, corrupt.Offset, block) })
+	if log.UnreadableBlock(l, corrupt) != nil {
+		r.env.Go(func(ctx context.Context) { r.awaitReadable(ctx, l, corrupt.Offset) })
 	}
 	if leads {
 		r.proposer.resign(epoch, id.NoBroker)

@@ -64,13 +64,13 @@ func (r *Replica) isOpenLog(l *log.Log) bool {
 }
 
 // awaitReadable ends when the corruption from an offset on is readable, or is no longer the lowest of a leader.
-func (r *Replica) awaitReadable(ctx context.Context, l *log.Log, from id.Offset, block *vfs.UnreadableError) {
+func (r *Replica) awaitReadable(ctx context.Context, l *log.Log, from id.Offset) {
 	for pause := r.env.RetryFailed; clock.Sleep(ctx, pause); pause = min(2*pause, longestRereadPause) {
 		to, isCurrent := r.corruptRange(l, from)
 		if !isCurrent {
 			return
 		}
-		if block.Lasts(r.env.FS) || !isReadable(l, from, to) {
+		if !isReadable(l, from, to) {
 			continue
 		}
 		r.mu.Lock()
