@@ -1,6 +1,8 @@
 // Command kafka-go is a consumer group member for tests, built on segmentio/kafka-go. It prints
 // {"partition":p,"offset":o} for each record, commits every 200 ms, and leaves the group when its
 // standard input closes. Usage: kafka-go BROKERS GROUP TOPIC.
+//
+// "kafka-go --read BROKERS TOPIC" prints the records of a topic instead, without a group.
 package main
 
 import (
@@ -18,6 +20,10 @@ import (
 func main() {
 	if len(os.Args) != 4 {
 		log.Fatalf("want BROKERS GROUP TOPIC, got %q", os.Args[1:])
+	}
+	if os.Args[1] == "--read" {
+		read(os.Args[2], os.Args[3])
+		return
 	}
 	reader := kafka.NewReader(kafka.ReaderConfig{
 		Brokers: strings.Split(os.Args[1], ","), GroupID: os.Args[2], Topic: os.Args[3],

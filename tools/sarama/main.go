@@ -1,6 +1,8 @@
 // Command sarama is a consumer group member for tests, built on the sarama client. It prints
 // {"partition":p,"offset":o} for each record, commits every 200 ms, and leaves the group when its
 // standard input closes. Usage: sarama BROKERS GROUP TOPIC.
+//
+// "sarama --read BROKERS TOPIC" prints the records of a topic instead, without a group.
 package main
 
 import (
@@ -37,6 +39,9 @@ func main() {
 func run() error {
 	if len(os.Args) != 4 {
 		return fmt.Errorf("want BROKERS GROUP TOPIC, got %q", os.Args[1:])
+	}
+	if os.Args[1] == "--read" {
+		return read(os.Args[2], os.Args[3])
 	}
 	config := sarama.NewConfig()
 	config.Version = sarama.V2_3_0_0
