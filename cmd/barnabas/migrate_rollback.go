@@ -27,8 +27,8 @@ with --manual on all hosts at the same time, and then start Kafka. All ZooKeeper
 
 On a host where barnabas has never started, it only deletes the import. It refuses if Kafka has run since the switch.
 
---dry-run lists the blockers, what the old release cannot hold, the sessions that will expire and the clients that need a restart. It
-estimates the pause and the disk space.`
+--dry-run lists the blockers, the keys of server.properties that have changed since the switch, what the old release cannot hold, the
+sessions that will expire and the clients that need a restart. It estimates the pause and the disk space. Run it on every host.`
 
 // managedFlags would have no effect in a manual rollback.
 var managedFlags = []string{"unit", "no-supervisor", "kafka-start", "zookeeper-start", "node-start", "max-pause", "wait", "port", "zoo-cfg"}
@@ -50,6 +50,7 @@ func migrateRollback() *cobra.Command {
 	s.sourceFlags()
 	s.serverFlags()
 	f := s.Flags()
+	f.Lookup("without").Usage = "IDs of stopped brokers that take no part, because they are lost, replaced or new; the same on all hosts"
 	f.BoolVar(&s.dryRun, "dry-run", false, "report what would happen, and change nothing")
 	f.BoolVar(&s.manual, "manual", false, "take or preview the manual way (default: if the node is stopped and ZooKeeper runs)")
 	f.BoolVar(&s.discard, "discard", false, "keep Kafka's own files, without what was written to barnabas")

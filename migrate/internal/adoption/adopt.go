@@ -110,7 +110,7 @@ func (h *Host) Adopt(ctx context.Context) (*ImportReport, error) {
 
 // finishImport imports a broker's last records, and stores its offer for the first start and its copy of the znodes.
 func (h *Host) finishImport(ctx context.Context, in *inspection) (stats kafkalog.Stats, err error) {
-	offer := adoptionOffer{Cluster: in.cluster, Properties: h.Properties}
+	offer := adoptionOffer{Cluster: in.cluster, Properties: h.Properties, File: h.Origin.FileValues}
 	offer.Logs, stats, err = kafkalog.Finish(ctx, h.dirs(), in.cluster.TopicIDs(), h.importOptions(in))
 	if err != nil {
 		return stats, err

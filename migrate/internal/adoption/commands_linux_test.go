@@ -246,7 +246,7 @@ func TestStepsOfAManagedRollbackRefuseAHostThatHasChanged(t *testing.T) {
 		{switchover.StepExport, func(h *Host) { noError(t, h.enter(adopted)) }, "has changed since"},
 		{switchover.StepExport, func(h *Host) { putFile(t, "", h.file(rollbackFile)) }, "has changed since"},
 		{switchover.StepPlan, func(h *Host) { noError(t, os.Remove(h.file(offerFile))) }, offerFile},
-		{switchover.StepPlan, func(h *Host) { h.record.Disks = 2; noError(t, h.enter(started)) }, "2 were adopted"},
+		{switchover.StepPlan, func(h *Host) { loseDiskWithReplica(t, h) }, "no log of a-0"},
 	} {
 		h := newHost(t)
 		c.change(h)
@@ -275,7 +275,8 @@ func TestStepsAfterTheCommitOnlyTalkToZooKeeper(t *testing.T) {
 	z := withEnsemble(t, h)
 	putZnode(z, "/consumers/g/ids/m", "")
 	h.record.Rollback = &rollbackPort{}
-	expectError(t, runStep(t, h, switchover.StepElect, nil), "cannot list the brokers")
+	putZnode(z, "/controller", `{"brokerid":1}`)
+	noError(t, runStep(t, h, switchover.StepElect, nil))
 	noError(t, runStep(t, h, switchover.StepRebalance, nil))
 	expectEqual(t, len(z.Written()), 1)
 }

@@ -220,6 +220,7 @@ func TestFailedExportOfAManagedRollbackLetsTheNodeStartAgain(t *testing.T) {
 	plan := filefault.Plan{Spared: optional, Tolerated: []string{
 		listings,
 		`\w+ .*/migration/raft(/.*)?`,            // a disposable copy
+		`(open|read) .*/adoption.json.gz`,        // a warning reports it
 		`link .*`, `open .*/export/a-0/\d+\.log`, // the segment is copied instead
 	}}
 	newHost := copiesOf(t, servingBroker)
@@ -296,6 +297,8 @@ func TestFailedFinishDeletesNothingThatARollbackNeeds(t *testing.T) {
 		`(open|read) .*/data/meta.properties`,                      // the node then has not served
 		`(open|list) 00./\w+-0`,                                    // the replica is kept
 		`mkdir 002/barnabas_has_replaced_kafka`, `(open|sync) 002`, // one fence stops Kafka
+		`open .*/offer.json.gz`, // a warning reports it
+		`\w+ .*/migration/raft`, // a disposable copy
 	}}
 	plan.Each(t, func(t *testing.T, fault *filefault.Fault) {
 		h := hostIn(t, started)

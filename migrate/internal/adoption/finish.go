@@ -26,6 +26,10 @@ type FinishReport struct {
 	Kept []string `json:"kept,omitempty"`
 	// WeakSettings has the settings that a migrated broker should tighten, without later dynamic changes.
 	WeakSettings []kafkameta.Default `json:"weakSettings,omitempty"`
+	// ScaledLimits and SeparateGroups cover the whole cluster.
+	ScaledLimits   []ScaledLimit `json:"scaledLimits,omitempty"`
+	SeparateGroups []string      `json:"separateGroups,omitempty"`
+	Findings       Findings      `json:"findings,omitempty"`
 }
 
 func (r *FinishReport) String() string {
@@ -45,7 +49,7 @@ func (r *FinishReport) String() string {
 		}
 		text += "The guide \"Your cluster after the switch\" has the commands that tighten them.\n"
 	}
-	return text
+	return text + describeScaledLimits(r.ScaledLimits) + describeSeparateGroups(r.SeparateGroups) + r.Findings.String()
 }
 
 // Finish deletes the files of whichever system is no longer in use, unless confirm returns an error.
@@ -79,6 +83,7 @@ func (h *Host) Finish(ctx context.Context, confirm func(question string) error) 
 		return nil, err
 	}
 	if h.record.Phase != rolledBack {
+		h.rememberKafkaLimits(&r.Findings)
 		h.record.Secret = ""
 		h.record.Rollback = nil
 		delete(h.record.Derived, secretKey)
@@ -102,14 +107,26 @@ func (h *Host) Finish(ctx context.Context, confirm func(question string) error) 
 	r.Deleted = true
 	if h.record.Phase == finished && !h.ZooKeeperOnly {
 		r.WeakSettings = kafkameta.WeakSettings(h.record.Release, h.Properties)
+		h.listFollowUps(r)
 	}
 	return r, err
+}
+
+var errNotMigrated = errors.New("has none of Kafka's files, because its node was created, added or replaced without a migration")
+
+// isNodeDirectory tells barnabas's meta.properties from Kafka's, which has the broker's ID.
+func isNodeDirectory(dir string) bool {
+	meta, _ := readProperties(filepath.Join(dir, metaFile)) // the caller refuses either way
+	return meta["directory.id"] != "" && meta["broker.id"]+meta["node.id"] == ""
 }
 
 // lockBegun is lockMigration for commands that need an earlier Prepare or Adopt.
 func (h *Host) lockBegun(held *locks) error {
 	if err := h.requireDirs(); err != nil {
 		return err
+	}
+	if h.record.Phase == "" && isNodeDirectory(h.disks[0].source) {
+		return fmt.Errorf("%s %w", h.disks[0].source, errNotMigrated)
 	}
 	if h.record.Phase == "" {
 		return fmt.Errorf("%s has no migration in progress: begin one with %s", h.disks[0].source, h.command("migrate check"))

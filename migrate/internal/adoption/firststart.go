@@ -24,6 +24,7 @@ type adoptionOffer struct {
 	Share      *kafkameta.Share
 	Logs       []kafkalog.Summary
 	Properties map[string]string
+	File       map[string]string // Origin.FileValues; nil up to release 0.9.0
 	Disks      []diskSize
 	Node       state.Broker // set at the first start
 }

@@ -56,6 +56,8 @@ type record struct {
 	Provisional bool `json:"provisional,omitempty"`
 	// Rollback lets a repeated rollback reach the other brokers without the node's data.
 	Rollback *rollbackPort `json:"rollback,omitempty"`
+	// KafkaLimits has Kafka's retention.bytes of each topic with a scaled one. Finish deletes the files that show it.
+	KafkaLimits map[string]int64 `json:"kafkaLimits,omitempty"`
 }
 
 // plan is what a host has learned about its cluster and derived from it.

@@ -46,10 +46,12 @@ type RollbackReport struct {
 	WrittenBytes int64             `json:"writtenBytes"`
 	// NeededBytes is a dry run's estimate of the disk space, and PauseSeconds its estimate of the time from
 	// the pause until ZooKeeper and Kafka are started. After a managed rollback that is the whole pause.
-	NeededBytes  int64    `json:"neededBytes,omitempty"`
-	PauseSeconds float64  `json:"pauseSeconds,omitempty"`
-	Findings     Findings `json:"findings"`
-	Restart      []string `json:"restart"` // clients
+	NeededBytes  int64   `json:"neededBytes,omitempty"`
+	PauseSeconds float64 `json:"pauseSeconds,omitempty"`
+	// Leaders is a dry run's note on Kafka's first elections.
+	Leaders  string   `json:"leaders,omitempty"`
+	Findings Findings `json:"findings"`
+	Restart  []string `json:"restart"` // clients
 	// ExpiringSessions are the ZooKeeper sessions that a managed rollback cannot keep.
 	ExpiringSessions []string `json:"expiringSessions,omitempty"`
 	Next             string   `json:"next"`
@@ -92,6 +94,9 @@ func (r *RollbackReport) details() (text string) {
 	} else if r.PauseSeconds > 0 {
 		text += fmt.Sprintf("pause: %.1f s until the old servers responded\n", r.PauseSeconds)
 	}
+	if r.Leaders != "" {
+		text += "leaders: " + r.Leaders + "\n"
+	}
 	text += r.Findings.String()
 	for _, clients := range r.Restart {
 		text += "restart: " + clients + "\n"
@@ -101,11 +106,24 @@ func (r *RollbackReport) details() (text string) {
 
 func (h *Host) rollbackReport() *RollbackReport {
 	return &RollbackReport{Node: h.record.Node, Release: cmp.Or(h.Release, h.record.Release), Findings: Findings{}, Restart: []string{},
-		Next: "when this has succeeded on all brokers, start Kafka. Later, " + h.command("migrate finish") + " deletes barnabas's files"}
+		Next: "when this has succeeded on all brokers, start Kafka. " + h.finishAdvice()}
+}
+
+// finishAdvice follows every rollback. The retired files share their segments with Kafka's.
+func (h *Host) finishAdvice() string {
+	return "Afterwards, retention frees none of barnabas's files until " + h.command("migrate finish") + " deletes them"
 }
 
 func (h *Host) lockRollback(held *locks) error {
-	if err := h.lockBegun(held); err != nil {
+	err := h.lockBegun(held)
+	if errors.Is(err, errNotMigrated) {
+		node := cmp.Or(h.Properties["node.id"], h.Properties["broker.id"], "-1")
+		if node == "-1" { // the cluster has assigned it
+			node = "ID"
+		}
+		return fmt.Errorf("%w. It cannot take part in a rollback: move away the partitions that have no other replica, %s", err, leaveOutRemedy(node))
+	}
+	if err != nil {
 		return err
 	}
 	if h.record.Phase == finished {
@@ -144,7 +162,7 @@ func (h *Host) Rollback(ctx context.Context) (*RollbackReport, error) {
 	}
 	// After a completed rollback Kafka may be running. The command then only serves the decision.
 	if h.record.Phase != rolledBack {
-		err := errors.Join(h.requireAdoptedDirs(), h.awaitKafkaLocks(ctx, &held))
+		err := errors.Join(h.requireReturnableDirs(), h.awaitKafkaLocks(ctx, &held))
 		if err != nil {
 			return nil, err
 		}

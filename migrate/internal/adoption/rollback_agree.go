@@ -223,7 +223,8 @@ func (r *rollbackRun) offer(ctx context.Context) (*rollbackOffer, error) {
 	if err := r.report.Findings.Err(); err != nil {
 		return nil, err
 	}
-	if !h.ZooKeeperOnly {
+	err = h.requireAllReplicas(view)
+	if err == nil && !h.ZooKeeperOnly {
 		err = r.readLogs(ctx, view)
 	}
 	if err != nil {
@@ -238,6 +239,7 @@ func (r *rollbackRun) offer(ctx context.Context) (*rollbackOffer, error) {
 	}
 	port.Keys = []byte(keys)
 	h.record.Rollback = port
+	h.record.Disks = len(h.disks) // which the swap relies on
 	return offer, h.enter(started)
 }
 
@@ -283,21 +285,30 @@ func (r *rollbackRun) readLogs(ctx context.Context, view *state.View) error {
 
 const concurrentReads = 4
 
+const emptyStartRemedy = "before starting Kafka there, move the contents of log.dirs aside and keep them"
+
 // rollbackPeers determines the brokers that take part.
 func (h *Host) rollbackPeers(view *state.View, findings *Findings) *rollbackPort {
 	port := &rollbackPort{Listen: h.Config.ClusterListen, Foreign: h.Config.Certificate != "", Peers: map[id.BrokerID]string{}}
 	for _, b := range state.WithBrokerRole(view.RegisteredBrokers()) {
 		switch {
 		case slices.Contains(h.Without, b.ID) || b.Directory == "":
-			findings.warn("before starting Kafka there, move the contents of log.dirs aside and keep them", "broker %d is not rolled back", b.ID)
+			findings.warn(emptyStartRemedy, "broker %d is not rolled back", b.ID)
 		case h.record.Peers[b.ID] == "":
-			findings.block(fmt.Sprintf("stop it before the others, so that it leads no partition, and pass --without %d", b.ID), "broker %d joined after the adoption", b.ID)
+			remedy := fmt.Sprintf("move its replicas away with `barnabas cluster remove %d --yes`, stop it, and repeat that command to unregister it. "+
+				"If the other brokers are too few for its replicas, %s", b.ID, leaveOutRemedy(fmt.Sprint(b.ID)))
+			findings.block(remedy, "broker %d joined after the adoption, so it has no Kafka to return to", b.ID)
 		default:
 			port.Peers[b.ID] = clusterAddress(b)
 			port.Members = append(port.Members, b.Directory)
 			if b.ID == h.record.Node {
 				port.Directory = b.Directory
 			}
+		}
+	}
+	for _, b := range h.absentBrokers(port.Peers) {
+		if _, registered := view.Broker(b); !registered {
+			findings.warn(emptyStartRemedy, "broker %d has been removed since the switch, and is not rolled back", b)
 		}
 	}
 	if port.Directory == "" && !h.ZooKeeperOnly {

@@ -161,6 +161,7 @@ type exportLayout struct {
 	replicas  [][]kafkalog.ExportReplica
 	generated []kafkalog.GeneratedLog // for the first disk
 	staying   [][]string
+	shrunk    []kafkameta.Assignment
 }
 
 // layOut also adds the plan's findings to the report.
@@ -170,6 +171,7 @@ func (r *rollbackRun) layOut(d *rollbackDecision, report *RollbackReport) (*expo
 		return nil, err
 	}
 	report.Findings = append(report.Findings, plan.Findings...)
+	r.warnOfShrunkTopics(plan, d.Input.Release, &report.Findings)
 	report.Restart = append(report.Restart, plan.Restart...)
 	report.ExpiringSessions = plan.Expiring
 	replicas, planErr := r.planExport(d, view, plan)
@@ -189,7 +191,7 @@ func (r *rollbackRun) layOut(d *rollbackDecision, report *RollbackReport) (*expo
 		}
 	}
 	staying, err := r.staying(st, incoming)
-	return &exportLayout{replicas, generated, staying}, err
+	return &exportLayout{replicas, generated, staying, plan.Shrunk}, err
 }
 
 func (r *rollbackRun) exportDisk(ctx context.Context, i int, layout *exportLayout, dryRun bool) ([]kafkalog.Exported, error) {
@@ -236,6 +238,11 @@ func (r *rollbackRun) export(ctx context.Context, d *rollbackDecision, report *R
 	}
 	if report.DryRun { // a real export has already found its space
 		r.checkSpace(needed, d.Input.ReplacesFiles, report)
+	} else {
+		err = r.exportReassignment(layout.shrunk)
+	}
+	if err != nil {
+		return err
 	}
 	for _, topic := range slices.Sorted(maps.Keys(losses)) {
 		sum := losses[topic]

@@ -177,8 +177,15 @@ func (h *Host) addZooKeeper(job *switchover.Job) (err error) {
 	job.ZooKeeper = &switchover.Service{Name: "ZooKeeper", Addrs: []string{addr}, Responds: true}
 	job.Rollback.ZooKeeperDirs = zkdata.Server(server.Dirs)
 	job.Server, job.Ensemble = server.ID, slices.Concat(server.Voters, server.Observers)
-	job.Spare = min(len(h.Without)+len(h.record.Without), len(server.Voters)-server.Quorum)
+	job.Spare = len(server.Voters) - server.Quorum // until beginRollback knows how many hosts are absent
 	return nil
+}
+
+// countAbsentNodes returns the number of migrated hosts that may have a ZooKeeper server, and take no part.
+func (h *Host) countAbsentNodes(present map[id.BrokerID]string) int {
+	absent := slices.Concat(h.absentBrokers(present), h.Without, h.record.Without)
+	slices.Sort(absent)
+	return len(slices.Compact(absent))
 }
 
 // checkZooKeeperFiles reports what the replacement of a server's files needs and sets aside.
@@ -244,6 +251,7 @@ func (h *Host) beginRollback(ctx context.Context, o SwitchOptions, journal switc
 		return fmt.Errorf("%w. Nothing was changed", err)
 	}
 	connectAgents(job, outline.Brokers, h.Config, o.Port)
+	job.Spare = min(job.Spare, h.countAbsentNodes(outline.Brokers))
 	if job.Spare > 0 { // the servers that have joined no longer show which hosts to wait for
 		job.Brokers = append(job.Brokers, slices.DeleteFunc(outline.Controllers, func(b id.BrokerID) bool { return b < zooKeeperNodeBase })...)
 	}
@@ -297,6 +305,9 @@ func (h *Host) managedReport(journal switchover.Journal, last switchover.Status)
 		return nil, fmt.Errorf("this host has returned to Kafka, but its report is lost: %w", err)
 	}
 	report.PauseSeconds = last.Pause.Seconds()
-	report.Next = "restart the clients that are listed above. Later, " + h.command("migrate finish") + " deletes barnabas's files"
+	if last.OnlyRuns {
+		report.Findings.warn(securedPorts, "%s runs", h.oldSystem())
+	}
+	report.Next = "restart the clients that are listed above. " + h.finishAdvice()
 	return report, nil
 }

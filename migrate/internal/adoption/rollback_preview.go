@@ -21,6 +21,9 @@ const (
 	rollbackPausePerZnode   = 30 * time.Microsecond
 )
 
+const leadersNote = "as after any restart of Kafka, the first broker to start leads all its partitions until Kafka rebalances, " +
+	"and that change of leaders can lose records that were sent with acks=1"
+
 // PreviewRollback reports what a manual rollback would do on this host. The node may be running.
 func (h *Host) PreviewRollback(ctx context.Context) (*RollbackReport, error) {
 	return h.preview(ctx, false)
@@ -76,6 +79,7 @@ func (h *Host) preview(ctx context.Context, managed bool) (*RollbackReport, erro
 	if managed {
 		report.Next = "run " + h.command("migrate rollback") + " on all hosts at the same time. With --manual, every ZooKeeper client needs a restart"
 	}
+	report.Next += ". " + h.finishAdvice()
 	d, err := h.forecast(ctx, managed, report)
 	if err != nil || d == nil {
 		return report, err
@@ -104,10 +108,13 @@ func (h *Host) readRunningMetadata() (offer *rollbackOffer, view *state.View, er
 // forecast returns the decision that this host's metadata would lead to, and reports the obstacles that need
 // no reading of logs. The decision is nil on a host without logs, and if Kafka has run.
 func (h *Host) forecast(ctx context.Context, managed bool, report *RollbackReport) (*rollbackDecision, error) {
-	if err := h.requireAdoptedDirs(); err != nil {
+	if err := h.requireReturnableDirs(); err != nil {
 		return nil, err
 	}
 	offer, view, err := h.readRunningMetadata()
+	if err == nil {
+		err = h.requireAllReplicas(view)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -115,6 +122,7 @@ func (h *Host) forecast(ctx context.Context, managed bool, report *RollbackRepor
 	report.brokers = port.Peers
 	if managed {
 		h.checkOtherNodes(ctx, view, offer.Voters, port, report)
+		h.checkEnsemble(ctx, port.Peers, &report.Findings)
 	}
 	if h.ZooKeeperOnly {
 		return nil, nil
@@ -123,16 +131,22 @@ func (h *Host) forecast(ctx context.Context, managed bool, report *RollbackRepor
 		report.Findings.block("", "%v", err)
 		return nil, nil
 	}
-	source, err := h.readAdoptedSource(ctx)
+	adopted, err := h.readOwnOffer()
 	if err != nil {
 		return nil, err
 	}
+	h.warnOfChangedKeys(adopted, &report.Findings)
+	h.warnOfReplacedBrokers(view, port, &report.Findings)
+	if len(port.Peers) > 1 {
+		report.Leaders = leadersNote
+	}
+	source := adopted.Cluster
 	d := h.newRollbackDecision(offer.Snapshot, source, port, managed)
 	_, plan, err := d.plan()
 	if err != nil {
 		return nil, err
 	}
-	report.Findings.requireLeaders(ledByAbsentBrokers(plan))
+	report.Findings.requireLeaders(ledByAbsentBrokers(plan), plan.WithLogs)
 	if managed {
 		report.PauseSeconds = h.predictRollbackPause(plan).Seconds()
 		report.Findings.warnOfLaggingReplicas(view, h.record.Node)
@@ -149,7 +163,7 @@ func (h *Host) checkOtherNodes(ctx context.Context, view *state.View, voters []i
 	for _, b := range view.RegisteredBrokers() {
 		switch isLost := slices.Contains(h.Without, b.ID); {
 		case isLost && listening(ctx, clusterAddress(b)):
-			report.Findings.block("stop it, or leave it out of --without", "node %d is running", b.ID)
+			report.Findings.block("stop it, or leave it out of --without if the dry run passes on its host", "node %d is running", b.ID)
 		case !isLost && b.ControllerOnly && hasZooKeeperHosts: // the pause shows whether it is such a host
 			members = append(members, b.Directory)
 			report.controllers = append(report.controllers, b.ID)

@@ -57,7 +57,7 @@ func (h *Host) proposeRollback(ctx context.Context, offerOf func(id.BrokerID) (*
 		return nil, err
 	}
 	findings := Findings(plan.Findings)
-	findings.requireLeaders(d.chooseLogs(plan, logs))
+	findings.requireLeaders(d.chooseLogs(plan, logs), plan.WithLogs)
 	if managed {
 		h.requireVoters(view, newest.Voters, port.Members, &findings)
 	}
@@ -76,9 +76,14 @@ func (h *Host) newRollbackDecision(snapshot []byte, source *kafkameta.Cluster, p
 
 // readAdoptedSource returns the cluster as it was adopted, for when ZooKeeper is not running.
 func (h *Host) readAdoptedSource(context.Context) (*kafkameta.Cluster, error) {
-	var offer adoptionOffer
-	err := readPacked(h.file(offerFile), &offer)
+	offer, err := h.readOwnOffer()
 	return offer.Cluster, err
+}
+
+// readOwnOffer returns this broker's state at the adoption. The result is never nil.
+func (s *Site) readOwnOffer() (*adoptionOffer, error) {
+	offer := new(adoptionOffer)
+	return offer, readPacked(s.file(offerFile), offer)
 }
 
 // chooseLogs fills in Leaders and Sources, and returns the partitions whose authoritative log is missing.
@@ -110,9 +115,9 @@ func isNewer(a, b kafkalog.Position) bool {
 	return cmp.Or(cmp.Compare(a.LastEpoch(), b.LastEpoch()), cmp.Compare(a.End, b.End)) > 0
 }
 
-func (f *Findings) requireLeaders(leaderless []string) {
+func (f *Findings) requireLeaders(leaderless []string, present []id.BrokerID) {
 	if len(leaderless) > 0 {
-		f.block("with barnabas running, move their leadership to these brokers and repeat the rollback", "no participating broker has the last leader's log of %s", abbreviate(leaderless))
+		f.block(kafkameta.MoveRemedy(present), "no participating broker has the last leader's log of %s", abbreviate(leaderless))
 	}
 }
 
@@ -127,7 +132,8 @@ func (h *Host) requireVoters(view *state.View, voters, members []id.DirectoryID,
 		}
 	}
 	if len(others) > len(voters)/2 {
-		findings.block("make the migrated nodes the voters, or roll back manually", "nodes %s were not migrated, and are a quorum", abbreviate(others))
+		findings.block("remove them one at a time with `barnabas cluster remove ID --yes`, so that the others take their votes, or roll back manually",
+			"nodes %s were not migrated, and are a quorum", abbreviate(others))
 	} else if len(others) > 0 {
 		findings.warn("stop them afterwards", "nodes %s were not migrated, and keep running", abbreviate(others))
 	}

@@ -15,10 +15,15 @@ import (
 )
 
 func TestRollbackRequiresTheAdoptedDisks(t *testing.T) {
-	first := hostIn(t, started).disks[0].source
-	for refusal, dirs := range map[string][]string{"mount its disk": {first, t.TempDir()}, "2 were adopted": {first}} {
-		h := reopenHost(t, dirs...)
-		expectRefusal(t, h, h.Rollback, refusal)
+	h := reopenHost(t, hostIn(t, started).disks[0].source, t.TempDir())
+	expectRefusal(t, h, h.Rollback, "mount its disk")
+}
+
+func TestCommittedRollbackRequiresAllItsDisks(t *testing.T) {
+	for _, p := range []phase{started, exported} {
+		h := reopenHost(t, hostIn(t, p).disks[0].source)
+		putFile(t, "", h.file(rollbackFile))
+		expectRefusal(t, h, h.Rollback, "2 were adopted")
 	}
 }
 

@@ -8,10 +8,8 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
@@ -40,7 +38,7 @@ func (h *Host) RollbackStep(ctx context.Context, step string, maxPause time.Dura
 	switch { // these two only talk to ZooKeeper
 	case h.record.Rollback == nil:
 	case step == switchover.StepElect:
-		return kafkameta.ReleaseController(ctx, h.ZooKeeper, slices.Sorted(maps.Keys(h.record.Rollback.brokers())))
+		return kafkameta.AwaitController(ctx, h.ZooKeeper)
 	case step == switchover.StepRebalance:
 		return kafkameta.PromptRebalances(ctx, h.ZooKeeper)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 )
 
 // Conversion enlarges small messages, so retention.bytes would keep fewer of them than Kafka does. The
@@ -227,7 +228,7 @@ func (f *Findings) warnOfScaledLimits(limits []outgrownLimit) {
 		}
 	}
 	if len(changes) > 0 {
-		f.warn("keep the new value while producers send few messages per request; a rollback restores Kafka's",
+		f.warn(kafkameta.ScaledLimitRemedy+". `migrate finish` prints the exact values, and a rollback restores Kafka's",
 			"message format 2 is larger, so unless another broker's check says otherwise, the migration raises retention.bytes of %s", strings.Join(changes, ", "))
 	}
 }

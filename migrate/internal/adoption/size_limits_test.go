@@ -38,6 +38,7 @@ func TestSizeLimitIsScaledOnlyForCopiesThatTheDiskHolds(t *testing.T) {
 		if len(findings) != 1 || !strings.HasSuffix(findings[0].Message, c.want) {
 			t.Errorf("%+v: %v", c, findings)
 		}
+		expectEqual(t, strings.Contains(findings.String(), "configuration management must adopt it"), c.want != kept)
 	}
 }
 

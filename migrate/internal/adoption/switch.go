@@ -88,11 +88,16 @@ func (h *Host) Switch(ctx context.Context, o SwitchOptions) (*SwitchReport, erro
 		return nil, err
 	case last.Phase == switchover.Committed:
 		return &SwitchReport{Node: h.record.Node, PauseSeconds: last.Pause.Seconds()}, h.awaitServing(ctx)
+	case last.Paused && last.OnlyRuns:
+		return nil, fmt.Errorf("aborted, and Kafka runs again after a pause of %.1f s (%s): %s", last.Pause.Seconds(), securedPorts, last.Reason)
 	case last.Paused:
 		return nil, fmt.Errorf("aborted, and Kafka serves again after a pause of %.1f s: %s", last.Pause.Seconds(), last.Reason)
 	}
 	return nil, fmt.Errorf("aborted before the pause: %s", last.Reason)
 }
+
+// securedPorts explains switchover.Status.OnlyRuns.
+const securedPorts = "this command cannot check a secured port, so check with a client that it serves"
 
 // isUnfinished reports whether an attempt has begun and not ended.
 func isUnfinished(s switchover.Status) bool { return s.Phase != "" && !s.Phase.Final() }

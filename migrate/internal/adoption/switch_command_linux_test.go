@@ -160,6 +160,7 @@ func TestSwitchFollowsAnUnfinishedAttemptToItsOutcome(t *testing.T) {
 	for status, want := range map[string]string{
 		`{"Phase":"aborted","Reason":"why"}`:                                  "aborted before the pause: why",
 		`{"Phase":"aborted","Reason":"why","Paused":true,"Pause":2000000000}`: "Kafka serves again after a pause of 2.0 s: why",
+		`{"Phase":"aborted","Reason":"why","Paused":true,"OnlyRuns":true}`:    "Kafka runs again",
 		`{"Phase":"committed","Pause":2000000000}`:                            "switched node 0 to barnabas after a pause of 2.0 s",
 		`corrupt`: "invalid character",
 	} {

@@ -112,11 +112,13 @@ func (h *Host) serverReport(server string, j takeover.JVM, settings map[string]s
 	return r
 }
 
+const hiddenValue = "(hidden)"
+
 // hideSecrets also hides the values of unknown keys, which may be a plugin's credentials.
 func hideSecrets(settings map[string]string) map[string]string {
 	shown := map[string]string{}
 	for key := range settings {
-		shown[key] = "(hidden)"
+		shown[key] = hiddenValue
 	}
 	for _, k := range config.Keys() {
 		if hasKey(settings, k.Name) && k.Type != "PASSWORD" {

@@ -147,12 +147,16 @@ func (b *builder) missing(broker id.BrokerID, partition string) {
 		"adopt that broker with all its log.dirs and check that this is the right ensemble; if the broker is lost, start Kafka and let it elect other leaders", partition)
 }
 
+// ScaledLimitRemedy goes with every list of the topics in Input.ScaledLimits.
+const ScaledLimitRemedy = "the new value is the topic's own setting, and your configuration management must adopt it, " +
+	"because applying the old one again deletes records that Kafka would keep"
+
 func (b *builder) topicConfig(t Topic) map[string]string {
 	values := map[string]string{}
 	maps.Copy(values, b.Cluster.Config("topics", t.Name))
 	if limit, raised := b.ScaledLimits[t.Name]; raised {
 		values[setting.RetentionBytes.Name] = strconv.FormatInt(limit, 10)
-		b.warn("retention.bytes is raised, because the same records take more space in message format 2", "keep the new value while producers send few messages per request",
+		b.warn("retention.bytes is raised, because the same records take more space in message format 2", ScaledLimitRemedy,
 			fmt.Sprintf("%s (to %d)", t.Name, limit))
 	}
 	return values

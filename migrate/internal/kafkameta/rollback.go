@@ -49,6 +49,8 @@ type Rollback struct {
 	Znodes            map[string]zkclient.Node                       // the persistent ones, by absolute path
 	// Undecided has the names of the partitions whose authoritative log only a comparison can find.
 	Undecided map[string]bool
+	// Shrunk has the partitions of internal topics that lack a replica because of absent brokers, with all their replicas.
+	Shrunk []Assignment
 	// Secret lets a repeated Write open the znodes that an interrupted one has protected. The caller sets it.
 	Secret string
 
@@ -195,6 +197,17 @@ func (p *planner) planExcluded() {
 	}
 }
 
+// MoveRemedy says how the present brokers get a partition whose records only an absent broker has.
+func MoveRemedy(present []id.BrokerID) string {
+	brokers := make([]string, len(present))
+	for i, b := range present {
+		brokers[i] = brokerName(b)
+	}
+	return fmt.Sprintf("with barnabas running on that broker too, move each with `barnabas topic reassign TOPIC:PARTITION --brokers %s --yes`. "+
+		"If the broker is lost, that command waits; give up the records that only it had with `barnabas topic elect TOPIC:PARTITION --unclean`, "+
+		"or delete the topic", strings.Join(brokers[:min(len(brokers), minInternalReplicas)], ","))
+}
+
 func (p *planner) planPartition(topic string, n int32, row *state.Partition) Partition {
 	name := partitionName(topic, n)
 	out := Partition{Replicas: row.Replicas, ISR: row.ISR, Leader: row.Leader, LeaderEpoch: row.LeaderEpoch + 1}
@@ -214,8 +227,11 @@ func (p *planner) planPartition(topic string, n int32, row *state.Partition) Par
 	case leaderUnknown && comparesAllLogs:
 		p.Undecided[name] = true
 		out.ISR, out.Leader = row.Replicas, row.Replicas[0]
+	case leaderUnknown && slices.ContainsFunc(row.Replicas, p.absent):
+		p.block("only brokers that are not rolled back may have all records of these partitions", MoveRemedy(p.Present), name)
 	case leaderUnknown:
-		p.block("no replica is known to have all records of these partitions", "run barnabas on all brokers until they have leaders", name)
+		p.block("no replica is known to have all records of these partitions",
+			"run barnabas on all brokers until they have leaders; `barnabas cluster doctor` says what keeps them offline", name)
 	case !underReplicated(out):
 	case p.Present == nil: // ZooKeeper is already written
 		p.warn("Kafka may elect an out-of-sync replica of these partitions when it starts, and lose records",
@@ -225,37 +241,6 @@ func (p *planner) planPartition(topic string, n int32, row *state.Partition) Par
 		p.warn("topics get unclean.leader.election.enable=false, so that Kafka elects no replica that was not rolled back", cleanOnlyRemedy, topic)
 	}
 	return out
-}
-
-// planInternal adds an internal topic if Kafka had it or needs it, and returns its number of
-// partitions. keys is the prefix of its broker settings.
-func (p *planner) planInternal(name, keys string, needed bool) int32 {
-	old, existed := p.Source.Topic(name)
-	brokers := p.brokers()
-	wanted := existed || needed
-	if !wanted || len(brokers) == 0 {
-		return 0
-	}
-	t := Topic{Name: name, ID: old.ID, Partitions: slices.Clone(old.Partitions)}
-	if !existed {
-		t.ID, t.Partitions = deriveID(p.ClusterID+name, zkclient.Stat{}), make([]Partition, max(number(p.Properties, keys+"num.partitions", 50), 1))
-	}
-	for n, was := range t.Partitions {
-		factor := cmp.Or(len(was.Replicas), int(max(number(p.Properties, keys+"replication.factor", 3), 1)))
-		replicas := slices.DeleteFunc(slices.Clone(was.Replicas), func(b id.BrokerID) bool { return !slices.Contains(brokers, b) })
-		for i := n; len(replicas) < min(factor, len(brokers)); i++ {
-			if b := brokers[i%len(brokers)]; !slices.Contains(replicas, b) {
-				replicas = append(replicas, b)
-			}
-		}
-		// The leader epoch is Kafka's coordinator epoch, and logs reject markers with a lower one than
-		// barnabas wrote.
-		t.Partitions[n] = Partition{replicas, replicas, replicas[0], max(was.LeaderEpoch, id.LeaderEpoch(p.controllerEpoch))}
-	}
-	p.Topics = append(p.Topics, t)
-	slices.SortFunc(p.Topics, func(a, b Topic) int { return strings.Compare(a.Name, b.Name) })
-	p.Batches[name] = map[int32][]kafkalog.GeneratedBatch{}
-	return int32(len(t.Partitions))
 }
 
 // putTopic plans a topic's znodes and its log format.
@@ -301,6 +286,7 @@ func (p *planner) putTopic(t Topic) error {
 	f.Zstd = f.Zstd && !p.protocol.Before("2.1")
 	p.Formats[t.Name] = f
 	p.planSizeLimit(t.Name, f, values)
+	p.warnOfMinISR(t, values)
 	p.putJSON(configPath("topics", t.Name), configDoc{1, values})
 	return nil
 }

@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta/zktest"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
@@ -100,17 +99,15 @@ func TestOnlyGroupsWithMembersArePromptedToRebalance(t *testing.T) {
 	})
 }
 
-func TestPlaceholderIsClosedOnlyWhenAllBrokersHaveRegistered(t *testing.T) {
-	const brokerZero = "/brokers/ids/0"
+func TestOnlyARealControllerEndsTheWait(t *testing.T) {
 	for name, c := range map[string]struct {
 		znodes   znodes
-		sessions int // that ReleaseController opens or resumes within one poll
+		sessions int // that AwaitController opens or resumes within one poll
 		result   string
 	}{
-		"all registered":  {znodes{"/controller": placeholderData, brokerZero: "", "/brokers/ids/1": ""}, 2, "deadline"},
-		"one is missing":  {znodes{"/controller": placeholderData, brokerZero: ""}, 1, "deadline"},
-		"real controller": {znodes{"/controller": `{"brokerid":0}`, brokerZero: "", "/brokers/ids/1": ""}, 1, ""},
-		"wrong ensemble":  {znodes{}, 1, "cannot list the brokers"},
+		"no controller":                {znodes{}, 1, "deadline"},
+		"placeholder of release 0.9.0": {znodes{"/controller": placeholderData}, 2, "deadline"},
+		"real controller":              {znodes{"/controller": `{"brokerid":0}`}, 1, ""},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			servers := (&zktest.Server{Tree: sourceTree(c.znodes)}).Servers()
@@ -121,9 +118,9 @@ func TestPlaceholderIsClosedOnlyWhenAllBrokersHaveRegistered(t *testing.T) {
 				sessions++
 				return dial(ctx, addr)
 			}
-			ctx, cancel := context.WithTimeout(t.Context(), registrationPoll/2)
+			ctx, cancel := context.WithTimeout(t.Context(), controllerPoll/2)
 			defer cancel()
-			err := ReleaseController(ctx, servers, []id.BrokerID{0, 1})
+			err := AwaitController(ctx, servers)
 			if c.result == "" {
 				check(t, err)
 			} else {

@@ -87,7 +87,7 @@ func TestRollbackToleratesAnyStartOrder(t *testing.T) {
 		offsets, _ := findTopic(r.Topics, OffsetsTopic)
 		equal(t, "ISR", events.Partitions[0].ISR, present)
 		equal(t, "leader", events.Partitions[0].Leader, 1) // as in Kafka
-		equal(t, "ISR of the offsets", offsets.Partitions[0].ISR, present[:2])
+		equal(t, "ISR of the offsets", offsets.Partitions[0].ISR, present)
 		equal(t, "clean elections only", strings.Contains(string(r.Znodes["/kafka/config/topics/events"].Data), `"unclean.leader.election.enable":"false"`), len(present) < 3)
 	}
 }
@@ -156,7 +156,7 @@ func TestRollbackPlacesLeadersAndInternalLogsOnBrokersThatReturn(t *testing.T) {
 	in := sourceInput(t, sourceTree(nil))
 	s := adopt(t, in)
 	r := s.planWith(in.Cluster, "1.1", "")
-	equal(t, "logs of a broker without internal replicas", r.Logs(2), nil)
+	equal(t, "logs of a broker without internal replicas", r.Logs(3), nil)
 	equal(t, "leaders", ids{r.Leader("events", -1), r.Leader("events", 0), r.Leader("events", 1)}, ids{-1, 1, -1})
 	equal(t, "leader instead of an absent one", s.planWith(in.Cluster, "1.1", "", 0, 2).Leader("events", 0), 0)
 	equal(t, "leader if the ISR is absent", s.planWith(in.Cluster, "1.1", "", 2).Leader("events", 0), 1)

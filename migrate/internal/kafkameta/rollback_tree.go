@@ -31,7 +31,8 @@ type treeBuilder struct {
 }
 
 // Tree returns what Write would make of the adopted tree, with barnabas's Stats, sessions and ephemeral
-// znodes, and with the placeholder controller. Its zxid is above all that clients have seen.
+// znodes. Its zxid is above all that clients have seen. It has no /controller, so Kafka starts as after any restart:
+// brokers that wait for a controller deny that their topics exist, which clients take as final.
 func (r *Rollback) Tree(view *state.View, in RollbackInput, adopted *zkclient.Tree) (*zkclient.Tree, error) {
 	source, err := Parse(adopted, r.Chroot) // unlike in.Source, it has the excluded topics
 	if err != nil {
@@ -50,7 +51,6 @@ func (r *Rollback) Tree(view *state.View, in RollbackInput, adopted *zkclient.Tr
 		b.addSession(s)
 		return true
 	})
-	b.addPlaceholder()
 	all := map[string]bool{"/": true}
 	for at := range b.tree.Nodes {
 		addWithParents(all, at)
@@ -105,11 +105,6 @@ func nodeOf(z ztree.Node) zkclient.Node {
 		n.ACL = append(n.ACL, jute.ACL(a))
 	}
 	return n
-}
-
-func (b *treeBuilder) addPlaceholder() {
-	b.tree.Sessions[placeholderSession] = int32(placeholderTimeout.Milliseconds())
-	b.tree.Nodes[b.Chroot+"/controller"] = zkclient.Node{Data: []byte(placeholderData), Ephemeral: true, Session: placeholderSession}
 }
 
 // shown returns the znode that barnabas's clients saw at an absolute path.

@@ -83,10 +83,11 @@ func TestTreeKeepsTheSessionsWhosePasswordsZooKeeperAccepts(t *testing.T) {
 	r.createEphemeral(secondSession, "/app/expiring", "")
 	plan, tree := r.tree()
 
-	equal(t, "sessions", tree.Sessions, map[int64]int32{adoptedSession: 40000, firstSession: 6000, placeholderSession: 60000})
-	for at, owner := range map[string]int64{"/app/old-lock": adoptedSession, "/kafka/manager/leader": firstSession, "/kafka/top": firstSession, "/kafka/controller": placeholderSession} {
+	equal(t, "sessions", tree.Sessions, map[int64]int32{adoptedSession: 40000, firstSession: 6000})
+	for at, owner := range map[string]int64{"/app/old-lock": adoptedSession, "/kafka/manager/leader": firstSession, "/kafka/top": firstSession} {
 		equal(t, "owner of "+at, tree.Nodes[at].Session, owner)
 	}
+	equal(t, "Kafka must wait for its controller", has(tree, "/kafka/controller"), false)
 	equal(t, "an ended znode is back", has(tree, "/app/expiring") || has(tree, "/kafka/manager/ended"), false)
 	equal(t, "the lock's waiters get an event", tree.Nodes["/app"].Pzxid, tree.Zxid)
 	equal(t, "expiring", plan.Expiring, []string{"0x100000000000002 at 192.0.2.7 (with /app/expiring)"})
@@ -101,7 +102,7 @@ func TestTreeFiresOnlyTheWatchesOfChangedZnodes(t *testing.T) {
 	seen := int64(r.View().ZXID())
 	for at, fires := range map[string]bool{
 		"/app": false, "/app/settings": false, "/kafka/manager/settings": false, "/kafka/consumers/old/offsets/events/0": false, eventsPath: false,
-		eventsPath + "/partitions/0/state": true, "/kafka/brokers/ids": true, "/kafka/brokers/topics": true, "/kafka/controller": true, "/kafka/controller_epoch": true,
+		eventsPath + "/partitions/0/state": true, "/kafka/brokers/ids": true, "/kafka/brokers/topics": true, "/kafka/controller_epoch": true,
 	} {
 		n, exists := tree.Nodes[at]
 		equal(t, at+" exists", exists, true)
@@ -221,12 +222,36 @@ func TestManualRollbackNamesTheChangedZnodesThatNeedCredentials(t *testing.T) {
 	equal(t, "znodes", r.plan(r.in.Source, "1.1.1").NeedsCredentials(r.in.Source), []string{"/app/parent", "/app/settings", "/kafka/manager/settings"})
 }
 
-func TestControllerIsReleasedOnlyWhileThePlaceholderStands(t *testing.T) {
+func TestStepsBesideAStartingKafkaUseItsChroot(t *testing.T) {
 	_, z := writerFor(t, sourceTree(znodes{"/kafka/controller": `{"brokerid":1}`, "/kafka/brokers/ids": "", "/kafka/consumers/live/ids/m": "", "/kafka/consumers/idle/ids": ""}))
 	servers := z.Servers()
 	servers.Chroot = "/kafka"
-	check(t, ReleaseController(t.Context(), servers, []id.BrokerID{1, 2}))
+	check(t, AwaitController(t.Context(), servers))
 	equal(t, "writes", z.Written(), nil)
 	check(t, PromptRebalances(t.Context(), servers))
 	equal(t, "transactions", len(z.Written()), 1)
+}
+
+func TestRestrictedACLOfAZnodeThatKafkaNeedsIsReported(t *testing.T) {
+	const readOnly, open = `acl {perms: 1 scheme: "world" id: "anyone"}`, `acl {perms: 31 scheme: "world" id: "anyone"}`
+	for _, c := range []struct {
+		path, acl        string
+		manual, reported bool
+	}{
+		{path: "/", acl: readOnly, reported: true},
+		{path: "/", acl: readOnly, manual: true},
+		{path: "/", acl: open},
+		{path: "/", acl: open + ` acl {perms: 1 scheme: "digest" id: "a:b"}`},
+		{path: "/admin", acl: readOnly, reported: true},
+		{path: "/app", acl: readOnly},
+		{path: "/consumers", acl: readOnly},
+	} {
+		adopted := sourceTree(znodes{"/kafka/admin": "", "/kafka/config/changes": ""})
+		changeZnode(adopted, "/kafka/config", func(n *zkclient.Node) { n.ACL = []jute.ACL{{Perms: 31, Scheme: "sasl", ID: "kafka"}} })
+		r := newReturning(t, adopted)
+		r.apply(fmt.Sprintf(`set_acl {path: %q version: -1 %s}`, c.path, c.acl))
+		r.in.ReplacesFiles = !c.manual
+		plan, _ := r.tree()
+		equal(t, fmt.Sprint(c), mentions(plan.Findings, "restricted since the switch"), c.reported)
+	}
 }

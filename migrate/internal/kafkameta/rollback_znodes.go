@@ -65,6 +65,10 @@ func (p *planner) copyZnodes() {
 		p.copyZnode(p.prefixes[name], "/"+name, z)
 		return true
 	})
+	root, exists := p.view.Znode("/")
+	if exists && p.ReplacesFiles { // Write leaves the root alone
+		p.warnOfLockout("/", root)
+	}
 	for name := range p.InChroot {
 		_, exists := p.view.Znode("/" + name)
 		if !exists || p.Chroot == "" || p.hasAdoptedSide(name) {
@@ -120,6 +124,9 @@ func (p *planner) copyZnode(prefix, at string, z *state.Znode) {
 	for _, a := range z.ACL {
 		n.ACL = append(n.ACL, jute.ACL(a))
 	}
+	if ztree.Kafkas(at) && !within(at, "/consumers") {
+		p.warnOfLockout(at, z)
+	}
 	old, had := p.Source.Znodes[at]
 	switch {
 	case !p.ReplacesFiles && !ztree.Kafkas(at) && n.Creates-old.Creates > maxCounterGap:
@@ -137,6 +144,17 @@ func (p *planner) copyZnode(prefix, at string, z *state.Znode) {
 		return
 	}
 	p.put(prefix+at, n)
+}
+
+// warnOfLockout reports a znode below which Kafka writes, if its ACL has been restricted since the adoption.
+// Whether the ACL admits Kafka depends on credentials that only ZooKeeper can check.
+func (p *planner) warnOfLockout(at string, z *state.Znode) {
+	wasSet := z.Stat.Aversion > p.Source.Znodes[at].Aversion
+	isOpen := len(z.ACL) == 0 || slices.Contains(z.ACL, state.ACL(jute.OpenACL[0]))
+	if wasSet && !isOpen {
+		p.warn("Kafka cannot start or elect a controller unless it may write below these znodes, whose ACLs have been restricted since the switch",
+			"unless they admit Kafka's ZooKeeper user, run `setAcl PATH world:anyone:cdrwa` in zkCli.sh as a super user", at)
+	}
 }
 
 // readsToken reports whether the release can load the znode of a delegation token.

@@ -150,7 +150,7 @@ func (a *agent) run(ctx, signaled context.Context) error {
 			a.m.fail(fmt.Sprintf("the hosts were not ready within --wait (%v)%s", a.Wait, a.waitsFor(": it waited for ")))
 		default:
 			a.m.advance()
-			a.explainWait(a.waitsFor("waiting for "))
+			a.explainWait(a.describeWait())
 		}
 	}
 }
@@ -233,7 +233,7 @@ func (a *agent) startWork(life context.Context) {
 			a.log.Print("retrying: ", err)
 			err = a.work(ctx, s)
 		}
-		resumed := a.resumed
+		resumed, onlyRuns := a.resumed, a.onlyRuns()
 		close(done)
 		a.do(life, func() {
 			if err != nil {
@@ -241,6 +241,7 @@ func (a *agent) startWork(life context.Context) {
 				return
 			}
 			a.m.done(s.Phase)
+			a.stored.OnlyRuns = onlyRuns
 			if !resumed.IsZero() {
 				a.stored.Pause = resumed.Sub(a.stored.PausedAt)
 			}
@@ -282,6 +283,15 @@ func (a *agent) waitsFor(prefix string) string {
 		return prefix + strings.Join(names, ", ")
 	}
 	return ""
+}
+
+// describeWait returns "" unless this is an idle coordinator.
+func (a *agent) describeWait() string {
+	remark := a.waitsFor("waiting for ")
+	if remark != "" && a.Rollback != nil && a.m.Phase == Joining {
+		remark += ". If a host cannot take part, press Ctrl-C and follow its dry run, or pass --without ID if it is lost"
+	}
+	return remark
 }
 
 func (a *agent) explainWait(remark string) {

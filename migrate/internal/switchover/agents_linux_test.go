@@ -109,6 +109,7 @@ func respondingAt(t *testing.T, response string) string {
 
 func TestProbeDistinguishesAnIsolatedServer(t *testing.T) {
 	const header = "\x00\x00\x00\x08\x00\x00\x00\x01"
+	const tlsAlert = "\x15\x03\x03\x00\x02\x02\x50"
 	for _, c := range []struct {
 		lock, addr string
 		want       readiness
@@ -118,8 +119,13 @@ func TestProbeDistinguishesAnIsolatedServer(t *testing.T) {
 		{"", respondingAt(t, "Zookeeper version: 3.4.10"), serving},
 		{"kafka", respondingAt(t, header+"\x00\x00\x00\x00"), isolated},
 		{"kafka", respondingAt(t, header+"\x00\x00\x00\x01"), serving},
+		{"", respondingAt(t, ""), secured},
+		{"kafka", respondingAt(t, ""), secured},
+		{"kafka", respondingAt(t, tlsAlert+tlsAlert), secured},
+		{"kafka", respondingAt(t, tlsAlert) + ",no address", secured},
+		{"kafka", respondingAt(t, tlsAlert) + "," + respondingAt(t, header+"\x00\x00\x00\x00"), isolated},
 	} {
-		s := Service{Lock: c.lock, Addrs: []string{c.addr}}
+		s := Service{Lock: c.lock, Addrs: strings.Split(c.addr, ",")}
 		if got := s.probe(t.Context()); got != c.want {
 			t.Errorf("%+v: got %d", c, got)
 		}

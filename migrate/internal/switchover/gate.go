@@ -65,7 +65,7 @@ func (g Gate) Await(ctx context.Context, ready func() bool) ([]net.Listener, err
 	await := func(condition func() bool) error {
 		return until(ctx, pauseInterval, func() (bool, error) {
 			if g.Aborted() {
-				return false, errors.New("the switch was aborted, and Kafka serves again")
+				return false, errors.New("the switch was aborted, and Kafka runs again")
 			}
 			return g.Committed() || condition(), nil
 		})

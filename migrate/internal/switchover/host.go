@@ -1,6 +1,7 @@
 package switchover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -52,6 +53,12 @@ func (j *Job) old() (services []*Service) {
 		}
 	}
 	return services
+}
+
+// onlyRuns reports whether the host's Kafka, or else its ZooKeeper, was started and cannot be checked.
+func (j *Job) onlyRuns() bool {
+	s := cmp.Or(j.Kafka, j.ZooKeeper)
+	return s != nil && s.onlyRuns
 }
 
 func (h *host) catchUp(ctx context.Context) error {

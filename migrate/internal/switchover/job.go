@@ -50,6 +50,7 @@ type Status struct {
 	State
 	PausedAt time.Time
 	Pause    time.Duration // until either system served again; known once the Phase is Final
+	OnlyRuns bool          // the old server is back, but its ports are secured, so it is unknown whether it serves
 }
 
 // unfinished reports whether an attempt has begun and not ended.

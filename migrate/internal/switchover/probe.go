@@ -16,32 +16,39 @@ import (
 // probeTimeout is how long a server may take to respond to one request.
 const probeTimeout = 5 * time.Second
 
-// notServing is part of the response of a ZooKeeper server without a quorum.
-const notServing = "not currently serving"
+// Parts of a ZooKeeper server's response to srvr.
+const (
+	versionLine = "Zookeeper version"
+	notServing  = "not currently serving" // it has no quorum
+)
 
 // readiness is what a request reveals about a server.
 type readiness int
 
 const (
 	silent   readiness = iota // its port is closed, or nothing reads the request
+	secured                   // it rejects the request, as a port with TLS or SASL does as soon as it is open
 	isolated                  // it responds, but has no quorum or controller yet
 	serving
 )
 
-// probe sends a request to each of an old server's client ports, until one responds.
+// mayServe reports whether no later request could reveal more.
+func (r readiness) mayServe() bool { return r == serving || r == secured }
+
+// probe sends a request to each of an old server's client ports, until one that is not secured responds.
 func (s *Service) probe(ctx context.Context) readiness {
+	probeAt := probeKafka
+	if s.isZooKeeper() {
+		probeAt = probeZooKeeper
+	}
+	best := silent
 	for _, addr := range s.Addrs {
-		var found readiness
-		if s.isZooKeeper() {
-			found = probeZooKeeper(ctx, addr)
-		} else {
-			found = probeKafka(ctx, addr)
-		}
-		if found != silent {
-			return found
+		best = max(best, probeAt(ctx, addr))
+		if best > secured {
+			break
 		}
 	}
-	return silent
+	return best
 }
 
 func probeZooKeeper(ctx context.Context, addr string) readiness {
@@ -51,19 +58,24 @@ func probeZooKeeper(ctx context.Context, addr string) readiness {
 		return silent
 	case bytes.Contains(response, []byte(notServing)):
 		return isolated
+	case bytes.Contains(response, []byte(versionLine)):
+		return serving
 	}
-	return serving
+	return secured
 }
 
 // probeKafka uses Metadata v0, which every release knows. The response begins with three int32 values:
 // its size, the correlation ID and the number of brokers.
 func probeKafka(ctx context.Context, addr string) readiness {
-	request := kmsg.NewRequestFormatter(kmsg.FormatterClientID("barnabas-migrate")).AppendRequest(nil, kmsg.NewPtrMetadataRequest(), 1)
-	response, responded := roundTrip(ctx, addr, request, 12)
+	const correlationID, prefixBytes = 1, 12
+	formatter := kmsg.NewRequestFormatter(kmsg.FormatterClientID("barnabas-migrate"))
+	response, responded := roundTrip(ctx, addr, formatter.AppendRequest(nil, kmsg.NewPtrMetadataRequest(), correlationID), prefixBytes)
 	switch {
 	case !responded:
 		return silent
-	case len(response) == 12 && binary.BigEndian.Uint32(response[8:]) == 0:
+	case len(response) < prefixBytes || binary.BigEndian.Uint32(response[4:]) != correlationID:
+		return secured
+	case binary.BigEndian.Uint32(response[8:]) == 0:
 		return isolated
 	}
 	return serving

@@ -231,14 +231,14 @@ func (h *host) awaitOldServers(ctx context.Context) error {
 // startKafka returns when it has a controller.
 func (h *host) startKafka(ctx context.Context) error {
 	// Kafka exits if ZooKeeper does not serve within a few seconds.
-	serves := func(addr string) bool { return probeZooKeeper(ctx, addr) == serving }
-	for deadline := time.Now().Add(quorumWait); !slices.ContainsFunc(h.Rollback.Connect, serves); {
+	mayServe := func(addr string) bool { return probeZooKeeper(ctx, addr).mayServe() }
+	for deadline := time.Now().Add(quorumWait); !slices.ContainsFunc(h.Rollback.Connect, mayServe); {
 		clock.Sleep(ctx, idleInterval)
 		if ctx.Err() != nil || time.Now().After(deadline) {
 			return errors.New("ZooKeeper does not serve yet: read its logs, and repeat the rollback on the hosts where it has ended")
 		}
 	}
-	h.logElapsed("ZooKeeper serves")
+	h.logElapsed("ZooKeeper responds")
 	kafka, err := h.startAfterCommit(ctx, h.Kafka)
 	if err != nil {
 		return err
@@ -247,19 +247,25 @@ func (h *host) startKafka(ctx context.Context) error {
 	defer cancel()
 	elected := make(chan time.Time, 1)
 	go func() {
-		h.tryStep(electing, StepElect, "Kafka elects its controller a minute after ZooKeeper's start")
+		h.tryStep(electing, StepElect, "check that Kafka has a controller")
 		elected <- time.Now()
 	}()
 	err = h.Kafka.ensureServing(ctx, h.journal)
-	if err != nil {
+	if err != nil || !h.Kafka.onlyRuns { // a broker that lists brokers has a controller
 		return err
 	}
-	// A port with TLS or SASL seems to serve as soon as it is open.
-	electedAt := <-elected
-	if electedAt.After(h.Kafka.servesSince) {
-		h.Kafka.servesSince = electedAt
+	select {
+	case electedAt := <-elected:
+		if electedAt.After(h.Kafka.servesSince) {
+			h.Kafka.servesSince = electedAt
+		}
+	case <-time.After(quorumWait):
+		err = fmt.Errorf("%s runs, but has no controller yet: read %s", h.Kafka.Name, h.Kafka.logs(h.journal))
 	}
-	return kafka.CheckRunning()
+	if kafka.CheckRunning() != nil {
+		return h.Kafka.errExited(h.journal)
+	}
+	return err
 }
 
 // tryStep runs a step whose failure must not hold up the others.

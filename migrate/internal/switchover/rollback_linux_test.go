@@ -18,7 +18,7 @@ import (
 
 const (
 	// stepScript records each step, whose name is the fourth argument.
-	// The election outlasts the wait for a Kafka that responds at once.
+	// The fake Kafka's port counts as secured, and the election outlasts the wait for its response.
 	stepScript   = `[ "$4" != elect ] || sleep 4; echo "$4" >>steps; [ "$4" = export ] || exit 0; `
 	exportScript = stepScript + `echo {}; read pause; echo '{"Report":{},"Snapshot":{"Zxid":8589934593,"Data":"eA=="}}'; read end`
 )
@@ -82,6 +82,9 @@ func TestRollbackAbortsAndCommits(t *testing.T) {
 	must(t, h.returnToKafka(t.Context()))
 	expectServer(t, h.Kafka, "Kafka")
 	expectServer(t, h.ZooKeeper, "ZooKeeper")
+	if !h.onlyRuns() {
+		t.Error("a secured port is taken for one that serves")
+	}
 	const files = "acceptedEpoch before-rollback-200000001 currentEpoch snapshot.200000001"
 	if h.Gate.RollingBack() || h.zooKeeperFiles() != files || !strings.HasSuffix(h.steps(), "export swap elect rebalance") {
 		t.Fatalf("after the commit, ZooKeeper has %q, and the steps were %s", h.zooKeeperFiles(), h.steps())

@@ -25,3 +25,28 @@ func TestFailedStartCommandNamesItsRemedyAfterTheCommit(t *testing.T) {
 		t.Errorf("a unit has no command to correct: %v", err)
 	}
 }
+
+func TestFailedStartNamesTheLog(t *testing.T) {
+	j := Journal(t.TempDir())
+	failing := scriptedKafka(j, "true", "false")
+	_, err := failing.ensureRunning(t.Context(), j)
+	expectError(t, err, "read "+j.path("kafka.log"))
+
+	daemon := scriptedKafka(j, "true", "echo start >>calls") // it exits after the command has returned
+	daemon.Process.Args = []string{"java", "-Dkafka.logs.dir=/var/log/kafka", "kafka.Kafka"}
+	expectError(t, expectTimedOutStart(t, daemon, j, "start\n"), "read "+j.path("kafka.log")+" and /var/log/kafka/server.log")
+
+	unit := scriptedUnit(t, j)
+	logs := "read `journalctl -u " + unit.Unit + "`"
+	expectError(t, expectTimedOutStart(t, unit, j, "reset-failed\nrestart\n"), logs)
+	expectError(t, unit.errExited(j), logs)
+}
+
+func TestWaitForAHostOfARollbackNamesTheWayOut(t *testing.T) {
+	a := idleAgent(t, 1, Joining)
+	ofSwitch := a.describeWait()
+	a.Rollback = &Rollback{}
+	if ofRollback := a.describeWait(); strings.Contains(ofSwitch, "--without") || !strings.Contains(ofRollback, "--without") {
+		t.Errorf("a switch says %q, and a rollback %q", ofSwitch, ofRollback)
+	}
+}

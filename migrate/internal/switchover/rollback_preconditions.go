@@ -114,5 +114,5 @@ func (j *Job) CheckPort() error {
 func IsZooKeeper(ctx context.Context, addr string) (is, mayBe bool) {
 	response, responded := roundTrip(ctx, addr, []byte("srvr"), 4096)
 	mayBe = responded && !bytes.Contains(response, []byte("-barnabas")) && !bytes.Contains(response, []byte(notServing))
-	return mayBe && bytes.Contains(response, []byte("Zookeeper version")), mayBe
+	return mayBe && bytes.Contains(response, []byte(versionLine)), mayBe
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
@@ -30,7 +31,10 @@ const (
 	settleWait = 3 * time.Second
 )
 
-var errIsolated = errors.New("cannot serve until the other hosts are back")
+var (
+	errIsolated    = errors.New("cannot serve until the other hosts are back")
+	errStartFailed = errors.New("its command has ended")
+)
 
 // Service is Kafka, ZooKeeper or the barnabas node on this host.
 type Service struct {
@@ -51,7 +55,8 @@ type Service struct {
 
 	timeouts int // how many starts have exceeded startWait, outside grace periods
 
-	servesSince      time.Time // when ensureServing first got a full response
+	servesSince      time.Time // when ensureServing first got the best response that its ports give
+	onlyRuns         bool      // its ports are all secured, so it is unknown whether it serves
 	launchedBySwitch bool      // without a supervisor; known only while a rollback is planned
 }
 
@@ -93,6 +98,21 @@ func (s *Service) start(ctx context.Context, j Journal, failed func()) error {
 
 // LogOf returns the file that gets the output of a service that the agent starts without systemd.
 func (j Journal) LogOf(s *Service) string { return j.path(strings.ToLower(s.Name) + ".log") }
+
+// logs names the places where a service reports why it does not start.
+func (s *Service) logs(j Journal) string {
+	output := j.LogOf(s)
+	if s.Unit != "" {
+		output = "`journalctl -u " + s.Unit + "`"
+	}
+	for _, arg := range s.Process.Args {
+		dir, found := strings.CutPrefix(arg, "-Dkafka.logs.dir=") // which Kafka's scripts pass to log4j
+		if found {
+			return output + " and " + filepath.Join(dir, "server.log")
+		}
+	}
+	return output
+}
 
 // noRestartFile returns the file that the operator creates to keep the agent from stopping a service before a
 // start. The agent cannot tell a slow start, or the operator's own, from one that hangs.
@@ -149,7 +169,7 @@ func (s *Service) ensureRunning(ctx context.Context, j Journal) (*process.Proces
 	defer cancel()
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	err = s.start(ctx, j, func() { fail(fmt.Errorf("read %s", j.LogOf(s))) })
+	err = s.start(ctx, j, func() { fail(errStartFailed) })
 	if err == nil {
 		err = until(ctx, idleInterval, func() (_ bool, err error) {
 			p, err = s.find(ctx)
@@ -165,6 +185,7 @@ func (s *Service) ensureRunning(ctx context.Context, j Journal) (*process.Proces
 	if timedOut && startedAfterStop {
 		s.noteTimeout()
 	}
+	err = fmt.Errorf("%w; read %s", err, s.logs(j))
 	if timedOut && s.Unit != "" {
 		err = fmt.Errorf("%w; %s", err, s.slowUnitRemedy(j))
 	}
@@ -191,26 +212,31 @@ func (s *Service) ensureServing(ctx context.Context, j Journal) error {
 	var state readiness
 	_ = until(waiting, idleInterval, func() (bool, error) { // the switch below explains a failure
 		state = s.probe(ctx)
-		return state == serving, p.CheckRunning()
+		return state.mayServe(), p.CheckRunning()
 	})
-	if state == serving && s.servesSince.IsZero() {
+	if state.mayServe() && s.servesSince.IsZero() {
 		s.servesSince = time.Now()
 	}
 	restarted := p.PID != s.Process.PID || p.Started != s.Process.Started
 	mayYetExit := restarted && !s.isZooKeeper() // see settleWait
-	if mayYetExit && state == serving {
+	if mayYetExit && state.mayServe() {
 		clock.Sleep(ctx, settleWait)
 		state = s.probe(ctx)
 	}
+	s.onlyRuns = state == secured
 	switch {
 	case p.CheckRunning() != nil:
-		return fmt.Errorf("%s has exited after its start: read its log", s.Name)
+		return s.errExited(j)
 	case state == silent:
-		return fmt.Errorf("%s runs as process %d, but does not respond at %s yet", s.Name, p.PID, s.Addrs[0])
+		return fmt.Errorf("%s runs as process %d, but does not respond at %s yet: read %s", s.Name, p.PID, s.Addrs[0], s.logs(j))
 	case state == isolated:
 		return fmt.Errorf("%s runs, but %w", s.Name, errIsolated)
 	}
 	return nil
+}
+
+func (s *Service) errExited(j Journal) error {
+	return fmt.Errorf("%s has exited after its start: read %s", s.Name, s.logs(j))
 }
 
 // kill ends the process that holds the service's lock, and keeps its supervisor from restarting it.

@@ -28,7 +28,7 @@ const (
 	StepExport    = "export"    // follow the logs and complete them in the pause (exporter.go)
 	StepUnlink    = "unlink"    // remove the export's hard links, before the node starts again
 	StepSwap      = "swap"      // give Kafka the exported logs
-	StepElect     = "elect"     // let Kafka elect its controller once all brokers have registered
+	StepElect     = "elect"     // wait until Kafka has elected its controller
 	StepRebalance = "rebalance" // make the ZooKeeper-based groups rebalance
 )
 

@@ -2,50 +2,45 @@ package kafkameta
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
-	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/zkpassword"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
 
-// The first broker to start would become the controller, find the others missing, and lead every partition.
-// The tree of a rollback therefore has a placeholder: a /controller that names no real broker. It is
-// ephemeral, so it ends with its session if nobody closes that.
+// This file has what a managed rollback asks of ZooKeeper while Kafka starts.
 
+const controllerPoll = 50 * time.Millisecond
+
+// In a rollback that release 0.9.0 began, /controller names no real broker, and belongs to a session that
+// would keep Kafka from electing one for a minute.
 const (
-	placeholderSession = 1 << 56 // below the IDs of barnabas, and of ZooKeeper since 1970
-	placeholderTimeout = time.Minute
-	placeholderData    = `{"version":1,"brokerid":2147483647,"timestamp":"0"}`
-
-	registrationPoll = 50 * time.Millisecond
+	placeholderSession   = 1 << 56
+	placeholderTimeoutMs = 60_000
+	placeholderData      = `{"version":1,"brokerid":2147483647,"timestamp":"0"}`
 )
 
-// ReleaseController lets Kafka elect its controller once the brokers have registered. It returns
-// earlier if the placeholder is gone. Any number of hosts may call it, also repeatedly.
-func ReleaseController(ctx context.Context, servers zkclient.Servers, brokers []id.BrokerID) error {
+// AwaitController returns once Kafka has elected a controller. Any number of hosts may call it.
+func AwaitController(ctx context.Context, servers zkclient.Servers) error {
 	zk := zkclient.NewEnsemble(servers, 0, nil)
 	defer zk.Close()
 	for {
-		controller, _, readErr := zk.Node(ctx, "/controller")
-		names, _, code, listErr := zk.Children(ctx, "/brokers/ids")
-		err := errors.Join(readErr, listErr)
-		if err == nil && code != jute.OK {
-			err = fmt.Errorf("cannot list the brokers: %v", code)
-		}
-		if err != nil || string(controller.Data) != placeholderData {
+		controller, code, err := zk.Node(ctx, "/controller")
+		switch {
+		case err != nil:
 			return err
-		}
-		isMissing := func(b id.BrokerID) bool { return !slices.Contains(names, fmt.Sprint(b)) }
-		if !slices.ContainsFunc(brokers, isMissing) {
+		case code == jute.NoNode:
+		case code != jute.OK:
+			return fmt.Errorf("cannot read /controller: %v", code)
+		case string(controller.Data) == placeholderData:
 			closePlaceholder(ctx, servers)
+		default:
+			return nil
 		}
-		if !clock.Sleep(ctx, registrationPoll) {
+		if !clock.Sleep(ctx, controllerPoll) {
 			return ctx.Err()
 		}
 	}
@@ -53,7 +48,7 @@ func ReleaseController(ctx context.Context, servers zkclient.Servers, brokers []
 
 // closePlaceholder needs no permission on the znode, and cannot hit a real controller's.
 func closePlaceholder(ctx context.Context, servers zkclient.Servers) {
-	resume := jute.ConnectRequest{TimeoutMs: int32(placeholderTimeout.Milliseconds()), SessionID: placeholderSession, Password: zkpassword.Of(placeholderSession)}
+	resume := jute.ConnectRequest{TimeoutMs: placeholderTimeoutMs, SessionID: placeholderSession, Password: zkpassword.Of(placeholderSession)}
 	for _, addr := range servers.Addrs {
 		timeoutMs := connectAndClose(ctx, servers, addr, resume)
 		if timeoutMs > 0 {

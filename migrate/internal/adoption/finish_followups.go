@@ -1,0 +1,129 @@
+package adoption
+
+import (
+	"bytes"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// This file lists what the migration has set for topics and groups, and the operator must know after Finish. A
+// failure here is only a warning, because Finish is the way to free a full disk.
+
+// ScaledLimit is the retention.bytes of a topic whose limit the migration has raised.
+type ScaledLimit struct {
+	Topic  string `json:"topic"`
+	Kafka  int64  `json:"kafka,omitempty"` // 0 if it is unknown
+	Scaled int64  `json:"scaled"`
+	// Changed means that the topic no longer has the scaled limit.
+	Changed bool `json:"changed,omitempty"`
+}
+
+// rememberKafkaLimits sets record.KafkaLimits, unless an earlier Finish has.
+func (h *Host) rememberKafkaLimits(findings *Findings) {
+	if h.record.Phase == finished || h.ZooKeeperOnly {
+		return
+	}
+	limits, err := h.readKafkaLimits()
+	if err != nil {
+		findings.warn("", "cannot read Kafka's values of %s: %v", setting.RetentionBytes.Name, err)
+	}
+	h.record.KafkaLimits = limits
+}
+
+func (h *Host) readKafkaLimits() (map[string]int64, error) {
+	offer, err := h.readOwnOffer()
+	if err != nil {
+		return nil, err
+	}
+	var first decision[struct{ Snapshot []byte }]
+	err = readPacked(h.file(adoptionFile), &first)
+	if err != nil {
+		return nil, err
+	}
+	adopted, err := state.Restore(bytes.NewReader(first.Value.Snapshot), false)
+	if err != nil {
+		return nil, err
+	}
+	var inFile kafkalog.Retention
+	inFile.Bytes, _ = strconv.ParseInt(offer.Properties[setting.RetentionBytes.Broker], 10, 64) // 0 if it is not set
+	limits := map[string]int64{}
+	for t := range adopted.View().Topics {
+		if t.ScaledLimit > 0 {
+			limits[t.Name] = max(offer.Cluster.Retention(t.Name, h.record.Node, h.record.Release, offer.Properties, inFile).Bytes, 0)
+		}
+	}
+	return limits, nil
+}
+
+func (h *Host) listFollowUps(r *FinishReport) {
+	_, view, err := h.readRunningMetadata()
+	if err != nil {
+		r.Findings.warn("repeat this command", "cannot list the scaled limits and the groups with separate sides (%v)", err)
+		return
+	}
+	r.ScaledLimits = listScaledLimits(view, h.record.KafkaLimits)
+	for g := range view.Groups {
+		if view.SidesSeparate(g.Name) {
+			r.SeparateGroups = append(r.SeparateGroups, g.Name)
+		}
+	}
+}
+
+func listScaledLimits(view *state.View, kafka map[string]int64) (limits []ScaledLimit) {
+	for t := range view.Topics {
+		if t.ScaledLimit > 0 {
+			now := view.TopicSources(t.Name, id.NoBroker, nil).Int(setting.RetentionBytes)
+			limits = append(limits, ScaledLimit{Topic: t.Name, Kafka: kafka[t.Name], Scaled: t.ScaledLimit, Changed: now != t.ScaledLimit})
+		}
+	}
+	return limits
+}
+
+func describeScaledLimits(limits []ScaledLimit) string {
+	if len(limits) == 0 {
+		return ""
+	}
+	text := "Message format 2 is larger, so the migration has raised retention.bytes of these topics:\n"
+	for _, l := range limits {
+		text += "  " + l.Topic + ":"
+		if l.Kafka > 0 {
+			text += fmt.Sprint(" from ", l.Kafka)
+		}
+		text += fmt.Sprint(" to ", l.Scaled)
+		if l.Changed {
+			text += ", but it has been changed since"
+		}
+		text += "\n"
+	}
+	return text + "For each, " + kafkameta.ScaledLimitRemedy + ".\n"
+}
+
+func describeSeparateGroups(groups []string) string {
+	if len(groups) == 0 {
+		return ""
+	}
+	text := "These groups keep their ZooKeeper-based and Kafka-protocol members apart, as on Kafka, so an application that moves to a new " +
+		"consumer one instance at a time reads records twice. Before it moves, join the sides:\n"
+	for _, group := range groups {
+		text += "  barnabas group join-sides " + shellWord(group) + "\n"
+	}
+	return text + "If a side with running members is ahead of the other, that command refuses until you choose the offsets with --offsets.\n"
+}
+
+var plainWord = regexp.MustCompile(`^[\w@%+:,./-]+$`)
+
+// shellWord quotes a word for a command that the operator copies.
+func shellWord(word string) string {
+	if plainWord.MatchString(word) {
+		return word
+	}
+	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+}

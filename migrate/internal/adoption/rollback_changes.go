@@ -1,0 +1,152 @@
+package adoption
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
+	"github.com/barnabas-mq/barnabas/raftmeta"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// This file reports what the operator has changed since the switch, as far as it affects a rollback: the
+// configuration file, the log directories and the brokers.
+
+// warnOfChangedKeys names every key, because only Kafka knows which values it accepts.
+func (h *Host) warnOfChangedKeys(adopted *adoptionOffer, findings *Findings) {
+	before, now := adopted.File, h.Origin.FileValues
+	if before == nil {
+		before, now = adopted.Properties, h.Properties
+	}
+	changes := changedKeys(before, now)
+	if len(changes) > 0 {
+		findings.warn("Kafka first reads the file after barnabas has been given up, so undo each change unless you know that Kafka starts with it",
+			"Kafka has never started with these keys of %s, which have changed since the switch: %s", h.File, strings.Join(changes, ", "))
+	}
+}
+
+// changedKeys describes each difference, with the earlier value unless that may be a secret.
+func changedKeys(before, now map[string]string) (changes []string) {
+	shown := hideSecrets(before)
+	all := maps.Clone(shown)
+	maps.Copy(all, now)
+	for _, key := range slices.Sorted(maps.Keys(all)) {
+		was := strings.TrimSpace(shown[key])
+		if was == hiddenValue {
+			was = "another value"
+		}
+		switch {
+		case !hasKey(before, key):
+			changes = append(changes, key+" (added)")
+		case !hasKey(now, key):
+			changes = append(changes, fmt.Sprintf("%s (removed; had %s)", key, was))
+		case strings.TrimSpace(before[key]) != strings.TrimSpace(now[key]):
+			changes = append(changes, fmt.Sprintf("%s (had %s)", key, was))
+		}
+	}
+	return changes
+}
+
+// requireReturnableDirs verifies that a rollback can give every log directory to Kafka. Until the rollback has
+// committed, adopted ones may have left log.dirs; requireAllReplicas then shows that nothing was left behind.
+func (h *Host) requireReturnableDirs() error {
+	if h.record.Phase != started || h.rollingBack() {
+		return h.requireAdoptedDirs()
+	}
+	for _, d := range h.disks {
+		if !d.exists {
+			return fmt.Errorf("%s was not adopted from Kafka: mount its disk. If it has been added or replaced since the switch, stop the node, "+
+				"move the directories in %s to %s, remove it from log.dirs and start the node. If they do not fit, %s",
+				d.source, filepath.Join(d.source, partitionsDir), h.disks[0].data(partitionsDir), leaveOutRemedy(fmt.Sprint(h.record.Node)))
+		}
+	}
+	return nil
+}
+
+// requireAllReplicas fails if a directory has left log.dirs with replicas that the node has not rebuilt.
+func (h *Host) requireAllReplicas(view *state.View) error {
+	if len(h.disks) >= h.record.Disks {
+		return nil
+	}
+	replicas, err := h.localReplicas(view)
+	if err != nil {
+		return err
+	}
+	found := map[string]bool{}
+	for _, r := range slices.Concat(replicas...) {
+		found[replicaName(r.Topic, r.Partition)] = true
+	}
+	var missing []string
+	for t := range view.Topics {
+		view.Partitions(t.Name, func(n int32, p *state.Partition) bool {
+			needsLog := !kafkameta.Internal(t.Name) && slices.Contains(p.Replicas, h.record.Node)
+			if needsLog && !found[replicaName(t.Name, n)] {
+				missing = append(missing, replicaName(t.Name, n))
+			}
+			return true
+		})
+	}
+	if len(missing) == 0 {
+		return nil
+	}
+	return fmt.Errorf("log.dirs lacks a directory that was adopted, and the others have no log of %s: list it again if its disk is intact. "+
+		"Otherwise restart the node with this setting, and wait until `barnabas cluster health --insync` succeeds", abbreviate(missing))
+}
+
+// leaveOutRemedy is for a broker that runs, and cannot take part in a rollback.
+func leaveOutRemedy(broker string) string {
+	return fmt.Sprintf("stop node %s, and pass --without %[1]s to the dry run and the rollback on the other hosts", broker)
+}
+
+// warnOfReplacedBrokers cannot block: a replacement takes part if only its data directory was set aside, and only
+// its own host shows that.
+func (h *Host) warnOfReplacedBrokers(view *state.View, port *rollbackPort, findings *Findings) {
+	var first decision[struct{ Members []raftmeta.Member }]
+	err := readPacked(h.file(adoptionFile), &first)
+	if err != nil {
+		findings.warn("run the dry run on every host", "it is unknown whether a broker has been replaced (%v)", err)
+		return
+	}
+	for _, b := range state.WithBrokerRole(view.RegisteredBrokers()) {
+		isOriginal := slices.ContainsFunc(first.Value.Members, func(m raftmeta.Member) bool { return m.ID == b.Directory })
+		isAwaited := port.Peers[b.ID] != "" && b.ID != h.record.Node
+		if isAwaited && !isOriginal {
+			findings.warn("unless the dry run passes on its host, "+leaveOutRemedy(fmt.Sprint(b.ID)),
+				"broker %d has been replaced since the switch, and the rollback will wait for it", b.ID)
+		}
+	}
+}
+
+// absentBrokers returns the adopted brokers that take no part, because they were removed or are in --without.
+func (h *Host) absentBrokers(present map[id.BrokerID]string) []id.BrokerID {
+	adopted := slices.Sorted(maps.Keys(h.record.Peers))
+	return slices.DeleteFunc(adopted, func(b id.BrokerID) bool { return present[b] != "" })
+}
+
+// checkEnsemble reports if a managed rollback would wait for ZooKeeper servers on the hosts of absent brokers.
+// zookeeper.connect may list only a part of the ensemble, so the loss of a majority is only a warning.
+func (h *Host) checkEnsemble(ctx context.Context, present map[id.BrokerID]string, findings *Findings) {
+	absent := h.absentBrokers(present)
+	var lost []string
+	for _, addr := range h.ZooKeeper.Addrs {
+		host, _ := splitAddress(addr)
+		isThere := func(b id.BrokerID) bool { return sameHost(ctx, host, h.record.Hosts[b]) }
+		if slices.ContainsFunc(absent, isThere) && !slices.ContainsFunc(slices.Collect(maps.Keys(present)), isThere) {
+			lost = append(lost, addr)
+		}
+	}
+	if len(lost) == 0 || 2*len(lost) < len(h.ZooKeeper.Addrs) {
+		return
+	}
+	report := findings.warn
+	if len(lost) == len(h.ZooKeeper.Addrs) {
+		report = findings.block
+	}
+	report("roll back manually, for which you start those servers with their old files. If the files are lost, copy the topics to a new Kafka cluster",
+		"ZooKeeper needs its servers at %s, whose hosts take no part in the rollback", strings.Join(lost, ", "))
+}
