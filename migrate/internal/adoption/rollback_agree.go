@@ -307,7 +307,8 @@ func (h *Host) rollbackPeers(view *state.View, findings *Findings) *rollbackPort
 		}
 	}
 	for _, b := range h.absentBrokers(port.Peers) {
-		if _, registered := view.Broker(b); !registered {
+		isRegistered := slices.ContainsFunc(view.RegisteredBrokers(), func(r *state.Broker) bool { return r.ID == b })
+		if !isRegistered {
 			findings.warn(emptyStartRemedy, "broker %d has been removed since the switch, and is not rolled back", b)
 		}
 	}

@@ -25,7 +25,7 @@ func (h *Host) warnOfChangedKeys(adopted *adoptionOffer, findings *Findings) {
 	}
 	changes := changedKeys(before, now)
 	if len(changes) > 0 {
-		findings.warn("Kafka first reads the file after barnabas has been given up, so undo each change unless you know that Kafka starts with it",
+		findings.warn("Kafka first reads the file after barnabas has been given up, so undo each change that it may not accept",
 			"Kafka has never started with these keys of %s, which have changed since the switch: %s", h.File, strings.Join(changes, ", "))
 	}
 }

@@ -7,11 +7,14 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 	"github.com/barnabas-mq/barnabas/migrate/internal/switchover"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 func dryRun(t *testing.T, h *Host) *RollbackReport {
@@ -119,10 +122,15 @@ func TestOtherHostsNameTheBrokersThatHaveChanged(t *testing.T) {
 	}
 	noError(t, writePacked(h.file(adoptionFile), decision[adoption]{Value: first}))
 	im := state.NewImporter(state.ImportHeader{ClusterID: "c"})
-	for b, directory := range map[id.BrokerID]id.DirectoryID{1: "new1", 2: "d2", 3: "new3", 5: "d5"} {
+	for b, directory := range map[id.BrokerID]id.DirectoryID{1: "new1", 2: "d2", 3: "new3", 4: "d4", 5: "d5"} {
 		im.AddBroker(state.Broker{ID: b, Directory: directory})
 	}
-	view := im.Finish().View()
+	s := im.Finish()
+	unregister := &statepb.Command_UnregisterBroker{UnregisterBroker: &statepb.UnregisterBroker{Broker: 4}}
+	entry, err := proto.Marshal(&statepb.Entry{Commands: []*statepb.Command{{Version: state.CommandVersion, Body: unregister}}})
+	noError(t, err)
+	expectEqual(t, s.Apply(s.View().Index()+1, s.View().Term(), entry).Settled[0].Result.Code, statepb.Code_OK)
+	view := s.View()
 	check := func() (findings Findings) {
 		h.warnOfReplacedBrokers(view, h.rollbackPeers(view, &findings), &findings)
 		return findings
@@ -132,6 +140,10 @@ func TestOtherHostsNameTheBrokersThatHaveChanged(t *testing.T) {
 	h.Without = []id.BrokerID{3, 5}
 	expectFindings(t, check(), "broker 3 is not rolled back", "broker 5 is not rolled back", removed)
 	expectEqual(t, h.countAbsentNodes(map[id.BrokerID]string{1: "a", 2: "b"}), 3)
+
+	var ofVoters Findings
+	h.requireVoters(view, []id.DirectoryID{"d4"}, nil, &ofVoters)
+	expectEqual(t, ofVoters, nil)
 
 	putFile(t, "corrupt", h.file(adoptionFile))
 	expectMentions(t, check(), "warning: it is unknown whether a broker has been replaced")

@@ -126,7 +126,8 @@ func (f *Findings) requireLeaders(leaderless []string, present []id.BrokerID) {
 func (h *Host) requireVoters(view *state.View, voters, members []id.DirectoryID, findings *Findings) {
 	var others []string
 	for _, voter := range voters {
-		b, registered := view.BrokerByDirectory(voter)
+		b, known := view.BrokerByDirectory(voter)
+		registered := known && b.Liveness != state.Unregistered // a removed node has stopped, and keeps its vote for a moment
 		if registered && !slices.Contains(members, voter) && !slices.Contains(h.Without, b.ID) {
 			others = append(others, fmt.Sprint(b.ID))
 		}

@@ -15,8 +15,8 @@ import (
 
 // This file places the replicas of Kafka's internal topics, and reports the topics that return with too few.
 
-// minInternalReplicas is the least replication factor of an internal topic, if there are that many brokers. In barnabas
-// their content is in the metadata, so an operator who gives every topic three replicas cannot raise theirs.
+// minInternalReplicas is the least replication factor of an internal topic, if there are that many brokers. Kafka's
+// own factor is from before the switch, and so does not show that the operator has since given every topic three.
 const minInternalReplicas = 3
 
 // Assignment is an entry in a file for kafka-reassign-partitions.sh.
