@@ -9,9 +9,9 @@ import (
 )
 
 // Compaction, repairs and restores leave batches without records, often at the end of a segment, where a read ends too.
-// Some clients move only past records that they have received. Given nothing but empty batches, KafkaJS repeats its fetch
-// forever, and kafka-go returns to offset 1. A consumer's result therefore starts with an empty batch only if no other
-// batch can be returned. To the consumer, the skipped offsets are a gap like any other in a compacted log.
+// Some clients move only past records that they have received. Given nothing but empty batches, KafkaJS and sarama stall,
+// and kafka-go returns to offset 1. A consumer's result therefore starts with an empty batch only if no other batch can
+// be returned. To the consumer, the skipped offsets are a gap like any other in a compacted log.
 
 // emptyScanBytes is the size of the reads that look for the end of a run of empty batches.
 const emptyScanBytes = 16 << 10

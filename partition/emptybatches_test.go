@@ -108,7 +108,8 @@ func TestFollowerSkipsEmptyBatchesForConsumers(t *testing.T) {
 			res := follower.m.Fetch(t.Context(), req)[0]
 			return res.Err == nil && slices.Equal(baseOffsets(t, res), []id.Offset{2})
 		})
-		stored, err := follower.m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log.Read(log.Fetch{Offset: 1, UpTo: log.All, MinOneBatch: true})
+		l := follower.m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log
+		stored, err := l.Read(log.Fetch{Offset: 1, UpTo: log.All, MinOneBatch: true})
 		must(t, err)
 		if len(stored) != record.HeaderSize {
 			t.Errorf("the follower has %d bytes at offset 1, want the empty batch", len(stored))

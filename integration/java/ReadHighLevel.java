@@ -7,6 +7,7 @@ import kafka.consumer.Consumer;
 import kafka.consumer.ConsumerConfig;
 import kafka.consumer.ConsumerIterator;
 import kafka.consumer.KafkaStream;
+import kafka.javaapi.consumer.ConsumerConnector;
 import kafka.message.MessageAndMetadata;
 
 /**
@@ -27,7 +28,8 @@ public final class ReadHighLevel {
         for (int i = 2; i < args.length; i++) {
             topics.put(args[i], 1);
         }
-        for (List<KafkaStream<byte[], byte[]>> streams : Consumer.createJavaConsumerConnector(new ConsumerConfig(p)).createMessageStreams(topics).values()) {
+        ConsumerConnector connector = Consumer.createJavaConsumerConnector(new ConsumerConfig(p));
+        for (List<KafkaStream<byte[], byte[]>> streams : connector.createMessageStreams(topics).values()) {
             new Thread(() -> read(streams.get(0))).start();
         }
     }

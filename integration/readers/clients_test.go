@@ -59,7 +59,8 @@ var clients = []client{
 }
 
 func stopsKafkaGo(l *testLog) bool {
-	return !l.oldFormat && slices.Contains([]string{"emptied", "thinned-gzip", withEmptyEnd.name}, l.shape.name)
+	oldFormat := strings.Contains(l.topic, "-v0-") || strings.Contains(l.topic, "-v1-") // compaction leaves no trace in those
+	return !oldFormat && slices.Contains([]string{"emptied", "thinned-gzip", withEmptyEnd.name}, l.shape.name)
 }
 
 func hasOverlappingAborts(l *testLog) bool { return l.shape.name == "overlapping" }

@@ -31,11 +31,7 @@ func TestClientsReadMigratedLogs(t *testing.T) {
 	converting, linking := kafka.Brokers[0], kafka.Brokers[1]
 	oldShapes := slices.DeleteFunc(slices.Clone(shapes), func(s shape) bool { return s.needsV2 })
 	on := func(h *reference.Host, prefix, format string, all []shape) []*testLog {
-		logs := build(t, matrixSeed, kafka.Bootstrap(), prefix, all, topicsOn(t, kafka, h, format))
-		for _, l := range logs {
-			l.oldFormat = format != "1.1"
-		}
-		return logs
+		return build(t, matrixSeed, kafka.Bootstrap(), prefix, all, topicsOn(t, kafka, h, format))
 	}
 	updates := []shape{{name: "compacted-later", codec: plain, write: writeUpdates}}
 	compactedLater := slices.Concat(on(converting, "converted-v0-", "0.8.2", updates), on(linking, "linked-v1-", "0.10.2", updates))

@@ -71,8 +71,6 @@ type testLog struct {
 	random  *rand.Rand
 	entries []entry
 	keys    int // unique keys so far
-	// oldFormat is set if Kafka wrote it in message format v0 or v1.
-	oldFormat bool
 }
 
 type topicCreator func(topic string, config map[string]*string)

@@ -217,7 +217,7 @@ func (c *cluster) corrupt(l *testLog, b storedBatch) {
 	l.drop(int64(b.BaseOffset()), int64(b.LastOffset()))
 }
 
-// wantSegmentWithEmptyEnd checks that compaction has left what once stopped KafkaJS and kafka-go.
+// wantSegmentWithEmptyEnd checks that compaction has left what once stopped KafkaJS, sarama and kafka-go.
 func (c *cluster) wantSegmentWithEmptyEnd(topic string) {
 	for _, batches := range c.segments(topic) {
 		if len(batches) > 1 && lastOf(batches).Count() == 0 {
