@@ -38,9 +38,10 @@ func TestProtocolHistoriesFindLeaseFaults(t *testing.T) {
 		t.Skip("it builds the simulator and runs histories")
 	}
 	const attempts = 20
-	simulator, found := build(t, "build", "./integration/simulate"), regexp.MustCompile("BROKEN: (fencing|one leader)")
+	simulator, found := build(t, "build", "./integration/simulate"), regexp.MustCompile("BROKEN: (fencing|one leader|acks=1 loss)")
 	for name, history := range map[string]string{
-		"early-fence": "leases", "no-grace": "leases", "fetch-receipt": "leases", "lease-receipt": "leases", "former-leases": "elections",
+		"early-fence": "leases", "no-grace": "leases", "fetch-receipt": "leases", "lease-receipt": "leases",
+		"former-leases": "predecessor", "acks-on-fetches": "cut-link",
 	} {
 		t.Run(name, func(t *testing.T) {
 			var out []byte

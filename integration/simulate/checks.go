@@ -76,7 +76,12 @@ func (r *run) checkWrites(ledger *audit.HealthLedger) {
 		if expected.unavailable == none {
 			r.checkFailoverLocked(p, succeeded, responses)
 		}
-		if excuse == none && now.Sub(succeeded) > writeGap+r.oracle.slack {
+		gap := now.Sub(succeeded) - r.oracle.slack
+		switch {
+		case excuse != none || gap <= writeGap:
+		case gap <= partialBound && r.awaitsSlowReplicaLocked(p.partitionID, succeeded):
+			r.count(slowBroker)
+		default:
 			r.violate("availability", "%v has accepted no write for %v, although it could since %v; replicas:%s; responses:%s", p.partitionID,
 				now.Sub(succeeded).Round(time.Second), now.Sub(expected.availableSince).Round(time.Second), r.describeLocked(expected), responses)
 		}
@@ -222,7 +227,7 @@ func (r *run) awaitRecovery() {
 			r.logf("the cluster is healthy")
 			break
 		}
-		r.overwriteReportedBlock(err.Error())
+		r.applyRemedy(err.Error())
 		if time.Since(began) > recoveryBound {
 			r.violate("recovery", "%v after the last event: %v", recoveryBound, err)
 		}

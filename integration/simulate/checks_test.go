@@ -45,7 +45,7 @@ func TestOnlyAReportedBlockOfAnIndispensableReplicaIsOverwritten(t *testing.T) {
 		r := checkedRun(t)
 		r.Config.Shapes = []shape{s}
 		r.overwriteReportedBlock(report)
-		if r.excused[eligibleUnreadable].Load() > 0 {
+		if r.excused[neededReplica].Load() > 0 {
 			t.Errorf("%v: a block was overwritten", s)
 		}
 	}

@@ -1,13 +1,9 @@
 package main
 
 import (
-	"errors"
-	"fmt"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/integration/internal/audit"
@@ -65,34 +61,6 @@ func (r *run) breakBlock(f *fault, n *harness.Node) {
 	position := r.random.Int64N(info.Size)
 	r.must(n.Machine().SetUnreadable(segment, position))
 	r.logf("byte %d of %s is unreadable", position, segment)
-}
-
-// reopenTime is the 10 s within which a replica is reopened (docs/guide/disks.md), with a margin.
-const reopenTime = 15 * time.Second
-
-// overwriteCommand matches the remedy that a node reports for an unreadable block.
-var overwriteCommand = regexp.MustCompile(`run: dd if=/dev/zero of='([^']+)' bs=(\d+) seek=(\d+) count=1 `)
-
-// overwriteReportedBlock runs that command, as an operator would, if the replica cannot lose its eligibility.
-func (r *run) overwriteReportedBlock(report string) {
-	match := overwriteCommand.FindStringSubmatch(report)
-	canSpareReplica := r.Config.Shapes[0].MinISR < r.Config.Shapes[0].Replicas
-	if match == nil || canSpareReplica {
-		return
-	}
-	var size, block int64
-	_, err := fmt.Sscan(match[2]+" "+match[3], &size, &block)
-	r.must(err)
-	r.mu.Lock()
-	n := r.cluster.Node(r.repairing)
-	r.mu.Unlock()
-	f, err := n.FS().OpenRW(match[1])
-	r.must(err)
-	_, err = f.WriteAt(make([]byte, size), block*size)
-	r.must(errors.Join(err, f.Sync(), f.Close()))
-	r.logf("block %d of %s is overwritten", block, match[1])
-	r.count(eligibleUnreadable)
-	r.sleep(reopenTime) // a second command could hit the repaired log
 }
 
 // tear truncates the newest segment of a random partition.

@@ -28,8 +28,6 @@ const (
 	stopBesideFailure
 	overlappingMoves
 	fencedByMistake
-	unreachableController
-	fencedLate
 	faultySuccessor
 	uncleanElection
 
@@ -40,7 +38,9 @@ const (
 
 	restartedTimeout
 
-	eligibleUnreadable
+	neededReplica
+
+	slowBroker
 
 	numExemptions
 )
@@ -53,6 +53,7 @@ const (
 	disconnections = "ZooKeeper disconnections"
 	unreported     = "partition-seconds without a report"
 	repairs        = "repairs by an operator"
+	mixed          = "late writes, fences or lost records"
 )
 
 // A finding is answered by a fix of the product. A new row needs a reason why no cluster could do better, or
@@ -79,10 +80,15 @@ var exemptions = [numExemptions]struct{ excuses, name, reason string }{
 	latentFault: {outage, "failover from a latent fault",
 		"Some faults let writes pass before they cause an outage, so a write does not end the wait: dropped large packets, hung reads and, for acks=1, disks that hang on all nodes."},
 
-	leaderFailed: {loss, "acks=1 at a failing leader",
-		"The leader acknowledged the record up to lossBefore before it failed, or up to lossAfter afterwards, while its fault was undetected. A freeze excuses only records that were sent before it, an isolation those within isolatedLease, and a fault that has ended those within aftermath."},
+	leaderFailed: {loss, "acks=1 at a failed leader",
+		"The leader's process stopped or its disk failed up to lossBefore after it acknowledged the record, as in Kafka. " +
+			"The fault of a disk also excuses the records of lossAfter afterwards, while it is undetected, and at most " +
+			"those within aftermath of its end. A leader that has restarted or resumed is not excused."},
 	followersImpaired: {loss, "acks=1 without followers",
-		"As before, but the followers could not copy the record in time, because they were faulty or the leader's link dropped it."},
+		"The followers could not fetch the record while the leader still held its lease: a fault blocked all its links or " +
+			"its reads, or they were faulty until it failed. An isolation excuses only the records within isolatedLease. " +
+			"One cut link excuses a record only if the node at its other end became the leader. Avoiding these losses " +
+			"would make every acks=1 write wait for the followers."},
 	stopBesideFailure: {loss, "acks=1 at a stop beside a failure",
 		"A controlled shutdown waits only a limited time for a failed follower or a quorum."},
 	overlappingMoves: {loss, "acks=1 in overlapping reassignments",
@@ -91,12 +97,8 @@ var exemptions = [numExemptions]struct{ excuses, name, reason string }{
 		"The fault reject resets both ends of all connections and refuses new ones, exactly as an exit does. Its " +
 			"fence may commit once the fault has ended. This covers only that broker, from lossBefore before the commit " +
 			"until staleWindow after it. Kafka waits for the session timeout, and so does cluster.failover.wait.for.lease."},
-	unreachableController: {loss, "acks=1 at a leader that cannot reach a new controller",
-		"A cut link between two nodes gets one of them fenced once the other becomes the controller, as in Kafka. This covers only that broker, for lossAfter after the election."},
-	fencedLate: {loss, "acks=1 at a leader whose fence committed late",
-		"Without a quorum, or with a slow one, a fence stays in the controller's log until after its cause has ended, as in Kafka. This covers only that broker, around the commit, for as long as that was delayed and at most isolatedLease."},
 	faultySuccessor: {loss, "acks=1 at a leader whose successor had failed",
-		"A reassignment or a preferred election chose a broker that had failed unnoticed or was about to, as in Kafka. This covers only what other leaders acknowledged during that failure, or up to lossBefore earlier."},
+		"A reassignment or a preferred election chose a broker that had failed unnoticed or was about to, as in Kafka. This covers only what other leaders acknowledged during that failure, or up to lossBefore earlier. A full disk is no excuse, because its broker hands the partition back."},
 	uncleanElection: {loss, "unclean elections",
 		"The partition had one in that episode, and no replica with all records was certain to work. " +
 			"As in Kafka, the replaced leader may acknowledge more records until it learns of the election. " +
@@ -116,8 +118,18 @@ var exemptions = [numExemptions]struct{ excuses, name, reason string }{
 	restartedTimeout: {unreported, "a session timeout that an election restarted",
 		"As in Kafka, each new controller grants a silent broker the whole session timeout, and no health check reports a partition whose ISR seems to be alive. This covers only partitions with such a broker in their ISR. Their limit counts from the latest election."},
 
-	eligibleUnreadable: {repairs, "an unreadable block of an eligible replica",
-		"If min.insync.replicas equals the replication factor, a replica stays eligible, and keeps a block that hides its log end. The simulator runs the command that the node reports, and the partition must lose nothing. Kafka needs an operator too, because it takes the log directory offline."},
+	neededReplica: {repairs, "a damaged replica that the ISR cannot spare",
+		"If min.insync.replicas equals the replication factor, a replica stays electable, and so keeps a corrupt batch or " +
+			"an unreadable block: discarding it could lose the only copy. The simulator runs the command that the node " +
+			"reports, and the partition must recover and lose nothing. Kafka needs an operator too."},
+
+	slowBroker: {mixed, "a broker with slow syncs beside a second event",
+		"Such a broker learns of each change several syncs late. If the leader of its partition and the " +
+			"controller both change, writes may wait for partialBound. " +
+			"If it wins a Raft term that is already over, it may be fenced. It may " +
+			"lack acks=1 records when a leader that has inherited them fails. And it may be demoted while its link drops " +
+			"them. Without demotion one slow disk would delay all consumers, and draining before each election would " +
+			"lengthen ordinary handovers."},
 }
 
 // tally counts what each exemption excused. The element none counts the partition-seconds in which writes were demanded.

@@ -21,6 +21,7 @@ type fenceProposal struct {
 	controller, broker int
 	at                 time.Time
 	reason             string
+	staleWin           time.Time // when the broker last won a Raft term that was already over
 }
 
 // mistakenFence is the committed fence of a running broker whose port had refused a connection.
@@ -53,7 +54,7 @@ func (m *monitor) noteFenceProposal(node int, line []byte) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	proposal := fenceProposal{controller: node, broker: broker, at: time.Now(), reason: string(match[3])}
+	proposal := fenceProposal{controller: node, broker: broker, at: time.Now(), reason: string(match[3]), staleWin: m.staleWins[broker]}
 	m.fenceProposals[epoch] = proposal
 	if !m.wasDeposedLocked(node) {
 		go m.run.checkFenceProposal(proposal, m.registered[epoch])

@@ -38,6 +38,7 @@ type monitor struct {
 	led     map[partitionID]map[int]id.LeaderEpoch // the last epoch in which each node led
 
 	elections []election
+	staleWins map[int]time.Time // when each node last won a term that a later election had superseded
 
 	takeovers map[partitionID][]takeover // in this episode
 	elected   map[partitionID]partitionElections
@@ -45,14 +46,15 @@ type monitor struct {
 	fenceProposals map[id.BrokerEpoch]fenceProposal // the latest for each epoch
 	registered     map[id.BrokerEpoch]time.Time     // when each registration committed
 	mistakenFences []mistakenFence
-	lateFences     []lateFence
+
+	failedReads map[int]time.Time // when each node first logged one
 }
 
 func newMonitor(r *run) *monitor {
 	return &monitor{run: r, running: map[*virtual.Process]nodetrace.Node{}, newest: state.New().View(), hashes: map[id.Index]uint64{},
 		winners: map[int]int{}, nonces: map[id.BrokerEpoch]string{}, led: map[partitionID]map[int]id.LeaderEpoch{},
 		elected: map[partitionID]partitionElections{}, takeovers: map[partitionID][]takeover{}, fenceProposals: map[id.BrokerEpoch]fenceProposal{},
-		registered: map[id.BrokerEpoch]time.Time{}}
+		registered: map[id.BrokerEpoch]time.Time{}, failedReads: map[int]time.Time{}, staleWins: map[int]time.Time{}}
 }
 
 // attach observes every future process of a node.
@@ -60,6 +62,7 @@ func (m *monitor) attach(n *harness.Node) {
 	n.Machine().ObserveLog = func(line []byte) {
 		m.logged(n.ID, line)
 		m.noteFenceProposal(n.ID, line)
+		m.checkReadError(n.ID, line)
 	}
 	n.Machine().Trace = func(p *virtual.Process) *nodetrace.Hooks {
 		return &nodetrace.Hooks{
@@ -110,6 +113,7 @@ func (m *monitor) logged(node int, line []byte) {
 	if n := len(m.elections); n > 0 {
 		isSuperseded := term < m.elections[n-1].term // its votes were on their way during a later election
 		if isSuperseded {
+			m.staleWins[node] = time.Now()
 			return
 		}
 		go m.run.checkElection(m.lastControllerLocked())
@@ -144,7 +148,6 @@ func (m *monitor) applied(node int, raft *raftmeta.Node, u raftmeta.Update) {
 			m.registered[b.Epoch] = time.Now()
 		case state.BrokerFenced:
 			if b, _ := u.View.Broker(c.Broker); b.Liveness == state.Fenced {
-				m.noteLateFenceLocked(b)
 				f, mistaken := m.noteFenceLocked(b)
 				if mistaken {
 					go m.run.allowStaleOffsets(f)

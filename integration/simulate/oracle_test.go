@@ -70,47 +70,6 @@ func TestStopDuringASharedStallCostsOnlyAMinimumOfOne(t *testing.T) {
 	}
 }
 
-// Node 1 acknowledges a record at second 100.
-func TestWhenAcksOneMayLose(t *testing.T) {
-	for name, c := range map[string]struct {
-		faults  []*fault
-		excused bool
-	}{
-		"no fault":                          {nil, false},
-		"a power cut soon after":            {[]*fault{during("power", 1, 102, 110)}, true},
-		"a power cut much later":            {[]*fault{during("power", 1, 110, 120)}, false},
-		"a power cut of another node":       {[]*fault{during("power", 2, 101, 110)}, false},
-		"just isolated":                     {[]*fault{during("cut", 1, 99, 150)}, true},
-		"isolated beyond its lease":         {[]*fault{during("cut", 1, 96, 150)}, false},
-		"just reconnected":                  {[]*fault{during("cut", 1, 94, 99)}, true},
-		"restarted a while ago":             {[]*fault{during("power", 1, 90, 94)}, false},
-		"its own disk had just been full":   {[]*fault{during("full", 1, 90, 94)}, true},
-		"isolated for long":                 {[]*fault{during("cut", 1, 70, 150)}, false},
-		"a link has long dropped records":   {[]*fault{during("mtu", 1, 70, 150)}, false},
-		"and then its leader fails":         {[]*fault{during("mtu", 1, 70, 150), during("kill", 1, 120, 130)}, true},
-		"resumed just before":               {[]*fault{during("freeze", 1, 70, 100)}, false},
-		"resumed from a short freeze":       {[]*fault{during("freeze", 1, 95, 100)}, false},
-		"frozen before the response":        {[]*fault{during("freeze", 1, 99, 100)}, true},
-		"resumed long ago":                  {[]*fault{during("freeze", 1, 50, 80)}, false},
-		"a clean stop":                      {[]*fault{during("restart", 1, 100, 110)}, false},
-		"a clean stop beside a failure":     {[]*fault{during("hung", 2, 90, 130), during("restart", 1, 100, 110)}, true},
-		"a follower could not copy it":      {[]*fault{during("kill", 2, 90, 130), during("power", 1, 125, 140)}, true},
-		"its disk had just been full":       {[]*fault{during("full", 2, 99, 101), during("power", 1, 110, 140)}, true},
-		"its disk was full long before":     {[]*fault{during("full", 2, 99, 101), during("power", 1, 117, 140)}, false},
-		"a follower only had latency":       {[]*fault{during("delay", 2, 90, 130), during("power", 1, 125, 140)}, false},
-		"a follower failed too late":        {[]*fault{during("kill", 2, 110, 130), during("power", 1, 125, 140)}, false},
-		"a second follower returned first":  {[]*fault{during("kill", 2, 90, 130), during("kill", 3, 95, 101), during("power", 1, 125, 140)}, true},
-		"a clean stop long after a failure": {[]*fault{during("hung", 2, 10, 20), during("restart", 1, 100, 110)}, false},
-		"a slow disk beside a failure":      {[]*fault{during("hung", 2, 90, 130), during("slow", 1, 100, 110)}, false},
-		"a disk that still hangs":           {[]*fault{since("hung", 1, 90)}, true},
-		"the follower had time later":       {[]*fault{during("kill", 2, 90, 110), during("power", 1, 125, 140)}, false},
-	} {
-		if got := mayLose(ack{broker: 1, sent: time.Unix(99, 0), at: time.Unix(100, 0)}, 0, c.faults) != none; got != c.excused {
-			t.Errorf("%s: excused %v", name, got)
-		}
-	}
-}
-
 func TestSyncCoversOnlyEarlierWritesToItsFile(t *testing.T) {
 	s := newSyncTracker()
 	observe := s.observer(7)

@@ -56,6 +56,8 @@ type probe struct {
 	read      []check.Record // by the old consumer, from offset 0
 	searching chan struct{}  // closed when the leader is overdue, and replaced after a success
 	overdue   *time.Timer
+
+	minISRLoweredUntil time.Time // by releaseCorruptFollower
 }
 
 // ack is an acknowledged record.
@@ -260,7 +262,7 @@ func (p *probe) checkDurability(ctx context.Context, leader *connection, a ack) 
 		return
 	}
 	holders := r.synced.holders(a.id)
-	if len(holders) < p.minISR {
+	if len(holders) < p.minISRAt(a.sent) {
 		r.violate("durability", "node %d acknowledged %v while only the nodes %v had synced it", a.broker, a.Place(), holders)
 	}
 	if len(holders) >= r.replicasOf(p.topic) {

@@ -50,7 +50,11 @@ func (r *run) checkFenceProposal(p fenceProposal, registered time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	faults := r.possibleCausesLocked(registered)
-	if r.isChecking() && !p.hasCause(faults, r.members) {
+	switch {
+	case !r.isChecking() || p.hasCause(faults, r.members):
+	case p.followsStaleWin(faults):
+		r.count(slowBroker)
+	default:
 		r.violate("needless fence", "node %d fences node %d, which no fault has stopped or cut off: %s", p.controller, p.broker, p.reason)
 	}
 }

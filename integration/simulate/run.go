@@ -95,6 +95,7 @@ func play(t *testing.T, h history, report func(outcome)) (result outcome) {
 		for _, episode := range h.episodes() {
 			if r.ctx.Err() == nil {
 				r.playEpisode(episode)
+				r.awaitReread(episode)
 				r.awaitRecovery()
 				r.awaitWrites()
 				r.checkDisconnections()

@@ -1,0 +1,119 @@
+package main
+
+import (
+	"testing"
+	"time"
+)
+
+// Node 1 acknowledges a record at second 100.
+func TestWhenAcksOneMayLose(t *testing.T) {
+	for name, c := range map[string]struct {
+		faults  []*fault
+		excused bool
+	}{
+		"no fault":                          {nil, false},
+		"a power cut soon after":            {[]*fault{during("power", 1, 102, 110)}, true},
+		"a power cut much later":            {[]*fault{during("power", 1, 110, 120)}, false},
+		"a power cut of another node":       {[]*fault{during("power", 2, 101, 110)}, false},
+		"just isolated":                     {[]*fault{during("cut", 1, 99, 150)}, true},
+		"isolated beyond its lease":         {[]*fault{during("cut", 1, 96, 150)}, false},
+		"just reconnected":                  {[]*fault{during("cut", 1, 94, 99)}, false},
+		"its links have just recovered":     {[]*fault{during("deaf", 1, 94, 98)}, true},
+		"they did so a lease ago":           {[]*fault{during("deaf", 1, 94, 96)}, false},
+		"one of its links is cut":           {[]*fault{during("bridge", 1, 99, 150)}, false},
+		"its links only have latency":       {[]*fault{during("delay", 1, 99, 150)}, false},
+		"its reads hang":                    {[]*fault{during("hung-reads", 1, 99, 150)}, true},
+		"just restarted":                    {[]*fault{during("power", 1, 90, 98)}, false},
+		"its second disk is full":           {[]*fault{onDisk(2, during("full", 1, 99, 150))}, false},
+		"its disk has just failed a write":  {[]*fault{during("broken", 1, 95, 96)}, true},
+		"restarted a while ago":             {[]*fault{during("power", 1, 90, 94)}, false},
+		"its own disk had just been full":   {[]*fault{during("full", 1, 90, 94)}, true},
+		"isolated for long":                 {[]*fault{during("cut", 1, 70, 150)}, false},
+		"a link has long dropped records":   {[]*fault{during("mtu", 1, 70, 150)}, false},
+		"and then its leader fails":         {[]*fault{during("mtu", 1, 70, 150), during("kill", 1, 120, 130)}, true},
+		"resumed just before":               {[]*fault{during("freeze", 1, 70, 100)}, false},
+		"resumed from a short freeze":       {[]*fault{during("freeze", 1, 95, 100)}, false},
+		"frozen before the response":        {[]*fault{during("freeze", 1, 99, 100)}, true},
+		"resumed long ago":                  {[]*fault{during("freeze", 1, 50, 80)}, false},
+		"a clean stop":                      {[]*fault{during("restart", 1, 100, 110)}, false},
+		"a clean stop beside a failure":     {[]*fault{during("hung", 2, 90, 130), during("restart", 1, 100, 110)}, true},
+		"a follower could not copy it":      {[]*fault{during("kill", 2, 90, 130), during("power", 1, 125, 140)}, true},
+		"its disk had just been full":       {[]*fault{during("full", 2, 99, 101), during("power", 1, 110, 140)}, true},
+		"its disk was full long before":     {[]*fault{during("full", 2, 99, 101), during("power", 1, 117, 140)}, false},
+		"a follower only had latency":       {[]*fault{during("delay", 2, 90, 130), during("power", 1, 125, 140)}, false},
+		"a follower failed too late":        {[]*fault{during("kill", 2, 110, 130), during("power", 1, 125, 140)}, false},
+		"a second follower returned first":  {[]*fault{during("kill", 2, 90, 130), during("kill", 3, 95, 101), during("power", 1, 125, 140)}, true},
+		"a clean stop long after a failure": {[]*fault{during("hung", 2, 10, 20), during("restart", 1, 100, 110)}, false},
+		"a slow disk beside a failure":      {[]*fault{during("hung", 2, 90, 130), during("slow", 1, 100, 110)}, false},
+		"a disk that still hangs":           {[]*fault{since("hung", 1, 90)}, true},
+		"the follower had time later":       {[]*fault{during("kill", 2, 90, 110), during("power", 1, 125, 140)}, false},
+	} {
+		if got := mayLose(ack{broker: 1, sent: time.Unix(99, 0), at: time.Unix(100, 0)}, 0, c.faults) != none; got != c.excused {
+			t.Errorf("%s: excused %v", name, got)
+		}
+	}
+}
+
+// The record is acknowledged at second 100.
+func TestOnlyOverlappingMovesBesideADelayExcuseALoss(t *testing.T) {
+	for name, c := range map[string]struct {
+		firstMove, faultEnded int64
+		kind                  string
+		excused               bool
+	}{
+		"two moves and a delay": {98, 101, "delay", true},
+		"one move is long past": {90, 101, "delay", false},
+		"the delay is over":     {98, 90, "delay", false},
+		"another fault":         {98, 101, "slow", false},
+	} {
+		f := &fault{kind: kinds[c.kind], began: time.Unix(80, 0), ended: time.Unix(c.faultEnded, 0)}
+		moves := []time.Time{time.Unix(c.firstMove, 0), time.Unix(99, 0)}
+		if got := overlapsReassignments(ack{at: time.Unix(100, 0)}, moves, []*fault{f}); got != c.excused {
+			t.Errorf("%s: %v", name, got)
+		}
+	}
+}
+
+// Node 1 acknowledges a record at second 100.
+func TestABridgeExcusesALossOnlyIfItsOtherEndLeads(t *testing.T) {
+	type scenario struct {
+		fault            *fault
+		successor        int
+		controller       int
+		controllerBegins int64
+	}
+	electedDuringBridge := func(s *scenario) {
+		s.fault.began = time.Unix(50, 0)
+		s.controllerBegins = 98
+	}
+	for name, c := range map[string]struct {
+		change  func(*scenario)
+		excused bool
+	}{
+		"the other end leads":                              {func(*scenario) {}, true},
+		"a node that could fetch does":                     {func(s *scenario) { s.successor = 3 }, false},
+		"the bridge is between others":                     {func(s *scenario) { s.fault.node = 3 }, false},
+		"it begins too late":                               {func(s *scenario) { s.fault.began = time.Unix(106, 0) }, false},
+		"it began long before":                             {func(s *scenario) { s.fault.began = time.Unix(50, 0) }, false},
+		"but its other end has just become the controller": {electedDuringBridge, true},
+		"a third node has": {func(s *scenario) {
+			electedDuringBridge(s)
+			s.controller = 3
+		}, false},
+		"the bridge was over by then": {func(s *scenario) {
+			electedDuringBridge(s)
+			s.fault.ended = time.Unix(90, 0)
+		}, false},
+	} {
+		s := scenario{fault: during("bridge", 1, 99, 110), successor: 2, controller: 2}
+		s.fault.Peer = 2
+		c.change(&s)
+		a := ack{broker: 1, sent: time.Unix(100, 0), at: time.Unix(100, 0)}
+		changes := []succession{{at: time.Unix(101, 0), to: s.successor}}
+		won := []election{{at: time.Unix(s.controllerBegins, 0), winner: s.controller}}
+		got := passedAcrossABridge(a, 0, changes, won, []*fault{s.fault})
+		if got != c.excused {
+			t.Errorf("%s: %v", name, got)
+		}
+	}
+}
