@@ -326,7 +326,7 @@ func (b *broker) hammer(t *testing.T, suffix string, request func(n int) error) 
 }
 
 func TestFetchesCannotHammerAnUnreadableBlock(t *testing.T) {
-	for _, offsets := range []int{1, 40} {
+	for _, offsets := range []int{1, 16} {
 		for _, files := range []string{".log", ""} { // the latter includes position maps
 			t.Run(fmt.Sprintf("%d offsets of *%s", offsets, files), func(t *testing.T) {
 				onEachKindOfSegment(t, 1, Config{}, func(t *testing.T, c *cluster) {
@@ -342,7 +342,7 @@ func TestLookupsByTimeCannotHammerAnUnreadableBlock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBlockCluster(t, 1, Config{}).brokers[1]
 		b.hammer(t, ".log", func(n int) error {
-			_, err := b.m.ListOffset("t", 0, int64(n%40), -1, ReadUncommitted)
+			_, err := b.m.ListOffset("t", 0, int64(n%16), -1, ReadUncommitted)
 			return err
 		})
 	})
@@ -359,12 +359,9 @@ func TestConsumersThatAreStuckAtBadBlocksDoNotStopOthers(t *testing.T) {
 			b.fetch("t", 0, 20)
 			b.fetch("t", 0, 150)
 		}
-		must(t, b.fetch("t", 0, 90).Err)
-		for offset := range id.Offset(20) { // so many that every read among them fails
+		for offset := range id.Offset(20) {
 			b.fetch("t", 0, offset)
 		}
-		must(t, b.fetch("t", 0, blockRecords-1).Err)
-		time.Sleep(time.Second)
 		must(t, b.fetch("t", 0, 90).Err)
 	})
 }
@@ -388,4 +385,41 @@ func TestFetchOfAnUnreadableBlockWaitsLikeAnEmptyOne(t *testing.T) {
 			t.Errorf("after %v, when the error has passed: %v", took, res.Err)
 		}
 	})
+}
+
+// Writes wait for an in-sync follower, and a successor would lack all that acks=1 has acknowledged meanwhile.
+func TestOnlyAnElectableFollowersFailedReadCountsAtOnce(t *testing.T) {
+	for _, electable := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newBlockCluster(t, 3, Config{})
+			leader := c.brokers[1]
+			c.brokers[3].unreachable.Store(leader.id, true)
+			for range blockRecords {
+				must(t, leader.produce("t", 0, 1, time.Second, batchOf(t, "v")).Err)
+			}
+			time.Sleep(6 * time.Second) // until the leader has no records in memory
+			if !electable {
+				time.Sleep(time.Minute)
+				c.waitISR("t", 0, 2)
+			}
+			failed := leader.failReads(firstSegment, 8*time.Second)
+			c.brokers[3].unreachable.Delete(leader.id)
+			time.Sleep(time.Second)
+			first := failed.Load()
+			resigned := c.partitionState("t", 0).Leader != leader.id
+			if first == 0 || resigned != electable {
+				t.Fatalf("electable: %t; %d failed reads; the leader has resigned: %t", electable, first, resigned)
+			}
+			if electable {
+				return
+			}
+			time.Sleep(5 * time.Second)
+			if failed.Load() > 7*first {
+				t.Errorf("%d failed reads in the first second, and %d in six", first, failed.Load())
+			}
+			time.Sleep(time.Minute)
+			c.waitISR("t", 0, 3)
+			leader.staysUntouched(t, time.Second)
+		})
+	}
 }

@@ -132,7 +132,7 @@ func (r *Replica) CheckError(what string, l *log.Log, err error) error {
 	return errcode.FromLog(err)
 }
 
-// checkErrorAtOnce is CheckError for a repair, which cannot wait to see whether a read error lasts.
+// checkErrorAtOnce is CheckError for a caller that cannot wait to see whether a read error lasts.
 func (r *Replica) checkErrorAtOnce(what string, l *log.Log, err error) error {
 	corrupt, ok := errors.AsType[*log.CorruptError](err)
 	if !ok || l.Failed() != nil {

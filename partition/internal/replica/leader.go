@@ -203,7 +203,8 @@ func (r *Replica) attachRecords(
 	left int, first bool, delay *time.Duration,
 ) (err error) {
 	// An electable follower is never throttled, because writes wait for it.
-	throttled := r.Config().ThrottledOut.has(r.ID.Partition) && !r.Row().HasCommitted(f.From.Broker)
+	electable := r.Row().HasCommitted(f.From.Broker)
+	throttled := r.Config().ThrottledOut.has(r.ID.Partition) && !electable
 	if throttled {
 		*delay = r.copyOut.Delay(r.env.Clock.Boot())
 	}
@@ -223,9 +224,9 @@ func (r *Replica) attachRecords(
 		limit = r.copyOut.Limit(limit)
 	}
 	fetch := log.Fetch{Offset: next, MaxBytes: limit, UpTo: log.All, MinOneBatch: first, Buffer: f.Arena.Buffer}
-	out.Records, err = l.Read(fetch)
+	out.Records, err = r.readForFollower(l, fetch, electable)
 	if err != nil {
-		return r.CheckError("replica fetch", l, err)
+		return err
 	}
 	size := len(out.Records)
 	if size > max(peerwire.MaxBatchBytes, limit) { // written by an earlier build; it would fail the whole response
@@ -236,6 +237,25 @@ func (r *Replica) attachRecords(
 		r.copyOut.Record(size)
 	}
 	return nil
+}
+
+// readForFollower reads the log and handles its errors. The read of an electable follower cannot wait to see
+// whether an error lasts: commits would stop meanwhile, and a successor would lack all that acks=1 has acknowledged.
+func (r *Replica) readForFollower(l *log.Log, fetch log.Fetch, electable bool) ([]byte, error) {
+	const what = "replica fetch"
+	if electable {
+		batches, err := l.Read(fetch)
+		return batches, r.checkErrorAtOnce(what, l, err)
+	}
+	read := ClientRead{Kind: ReadRecords, At: int64(fetch.Offset)}
+	err := r.RecentReadError(read)
+	if err != nil {
+		return nil, err
+	}
+	batches, err := l.Read(fetch)
+	err = r.CheckError(what, l, err)
+	r.NoteReadError(read, err)
+	return batches, err
 }
 
 // confirmResponse checks what may have changed during the read of l: the leadership, and how far

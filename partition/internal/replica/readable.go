@@ -34,7 +34,7 @@ func (r *Replica) rereadLater(what string, l *log.Log, found *log.CorruptError, 
 		return
 	}
 	r.env.Go(func(ctx context.Context) {
-		if clock.Sleep(ctx, r.env.RetryFailed) && r.isOpenLog(l) {
+		if clock.Sleep(ctx, r.env.RetryFailed) {
 			r.reread(what, l, found, block)
 		}
 		r.mu.Lock()
@@ -46,6 +46,11 @@ func (r *Replica) rereadLater(what string, l *log.Log, found *log.CorruptError, 
 // reread repeats a failed read. The block is read by itself too, because it may belong to an index, or lie
 // behind the batch at the reported offset.
 func (r *Replica) reread(what string, l *log.Log, found *log.CorruptError, block *vfs.UnreadableError) {
+	r.rereadMu.Lock()
+	defer r.rereadMu.Unlock()
+	if !r.isOpenLog(l) {
+		return
+	}
 	_, err := l.Read(log.Fetch{Offset: max(found.Offset, l.LogStart()), UpTo: log.All, MinOneBatch: true})
 	if !errors.Is(err, record.ErrCorrupt) && block.Lasts(r.env.FS) {
 		err = found

@@ -98,6 +98,9 @@ type Replica struct {
 	// appendMu serializes log writes and role changes. Replacing the log also requires mu.
 	appendMu sync.Mutex
 
+	// rereadMu serializes the second reads of suspects, so that only the first in a corrupt range scans it.
+	rereadMu sync.Mutex
+
 	flush       flushTimer
 	failedReads failedReads
 
