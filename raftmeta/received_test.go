@@ -48,6 +48,17 @@ func TestReadsDoNotAwaitOffsetCommits(t *testing.T) {
 	}
 }
 
+func TestReadsAwaitOnlyTheCommitsThatWriteZnodes(t *testing.T) {
+	for origin, want := range map[statepb.OffsetOrigin]int{statepb.OffsetOrigin_ORIGIN_ZNODE: 1, statepb.OffsetOrigin_ORIGIN_KAFKA: 0} {
+		offsets := &statepb.CommitOffsets{Group: "g", Generation: 1, From: origin}
+		commit := &statepb.Command{Body: &statepb.Command_CommitOffsets{CommitOffsets: offsets}}
+		got := decodeAwaited(mustMarshal(&statepb.Entry{Commands: []*statepb.Command{commit}}))
+		if len(got) != want {
+			t.Errorf("%v: awaited commands: %v", origin, got)
+		}
+	}
+}
+
 func TestMalformedEntryDelaysNoRead(t *testing.T) {
 	for _, entry := range [][]byte{appendUint(nil, fieldCommands, 0), tickChunk[:len(tickChunk)-1]} {
 		if got := decodeAwaited(entry); len(got) > 0 {

@@ -1,6 +1,7 @@
 package ztree
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -11,7 +12,7 @@ import (
 
 // MayChange reports whether applying c may change the data, Stat, ACL or child list of the znode at
 // path. It covers the commands behind znode writes, closeSession, and the Kafka requests that change
-// topics and configurations. It is false for others, such as those of the controller.
+// topics, configurations and offsets. It is false for others, such as those of the controller.
 func (v View) MayChange(c *statepb.Command, path string) bool {
 	return v.anyWritten(c, func(w written) bool { return w.changes(path) })
 }
@@ -86,6 +87,11 @@ func (v View) anyWritten(c *statepb.Command, match func(written) bool) bool {
 	case *statepb.Command_ClaimOwner:
 		claim := body.ClaimOwner
 		return match(written{state.GroupDir(claim.Group) + "/owners/" + claim.Topic + "/" + claim.Name, linked})
+	case *statepb.Command_CommitOffsets:
+		return slices.ContainsFunc(body.CommitOffsets.Items, func(item *statepb.OffsetItem) bool {
+			path := fmt.Sprintf("%s/offsets/%s/%d", state.GroupDir(body.CommitOffsets.Group), item.Topic, item.Partition)
+			return match(written{path, linked})
+		})
 	case *statepb.Command_CloseSession:
 		return slices.ContainsFunc(v.s.Ephemerals(id.SessionID(body.CloseSession.Session)), func(path string) bool { return match(written{path, linked}) })
 	case *statepb.Command_SetConfig:

@@ -55,3 +55,18 @@ func TestMayChangeSparesOtherZnodes(t *testing.T) {
 		}
 	}
 }
+
+func TestOffsetCommitMayChangeOnlyItsZnodes(t *testing.T) {
+	v := newMachine(t).view()
+	offsets := &statepb.CommitOffsets{Group: "g", Items: []*statepb.OffsetItem{{Topic: "t", Partition: 3}}}
+	commit := &statepb.Command{Body: &statepb.Command_CommitOffsets{CommitOffsets: offsets}}
+	for path, want := range map[string]bool{
+		"/consumers/g/offsets/t/3":     true,
+		"/consumers/g/offsets/t/0":     false,
+		"/consumers/other/offsets/t/3": false,
+	} {
+		if v.MayChange(commit, path) != want {
+			t.Errorf("it holds reads of %s: %t", path, !want)
+		}
+	}
+}
