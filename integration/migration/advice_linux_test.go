@@ -33,7 +33,7 @@ func TestGuidesLeaveARollbackPossible(t *testing.T) {
 		"added nodes and replaced disks": {reference.Layout{Brokers: 3, LogDirs: 3}, addNodesAndReplaceDisks},
 		"replaced broker":                {reference.Layout{Brokers: 3, ZooKeepers: 3}, replaceBroker},
 		"removed broker":                 {reference.Layout{Brokers: 3, ZooKeepers: 3}, removeBroker},
-		"lost host":                      {reference.Layout{Brokers: 3}, loseHost},
+		"new address and lost host":      {reference.Layout{Brokers: 3}, changeAddressAndLoseHost},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c.layout.Release = "1.1.1"
@@ -158,6 +158,8 @@ func addNodesAndReplaceDisks(o *operator) {
 	added := o.addNode(3)
 	o.addNode(4, "process.roles=controller")
 	o.cli("cluster voters 5")
+	o.cli("config set broker all leader.replication.throttled.rate=10000000") // the operator forgets to remove these
+	o.cli("config set topic orders leader.replication.throttled.replicas=*")
 	o.cli("cluster balance --yes")
 	o.cli("topic reassign orders:0 --brokers 3 --yes")
 	o.produce()
@@ -237,11 +239,18 @@ func removeBroker(o *operator) {
 	o.rollBackAndRead(o.Brokers[:2])
 }
 
-func loseHost(o *operator) {
+func changeAddressAndLoseHost(o *operator) {
 	lost, others := o.Brokers[2], o.Brokers[:2]
 	o.cli("topic reassign orders --replication-factor 3 --yes")
 	o.cli("topic create unreplicated --partitions 1 --replication-factor 1")
 	o.cli("topic reassign unreplicated --brokers 2 --yes")
+	moved := o.Brokers[1]
+	o.stop(moved, syscall.SIGTERM)
+	moved.IP = "127.0.0.19"
+	o.configure(moved, "listeners=PLAINTEXT://"+moved.Addr(moved.Ports.Kafka), "advertised.listeners=PLAINTEXT://"+moved.Addr(moved.Ports.Kafka))
+	o.startNode(moved)
+	o.expectDryRun(moved, passes, "advertised.listeners (added)")
+
 	o.stop(lost, syscall.SIGKILL)
 	o.awaitFenced(lost)
 	o.without = []string{"--without", "2"}

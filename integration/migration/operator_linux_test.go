@@ -234,8 +234,9 @@ func (o *operator) addNode(node int, settings ...string) *reference.Host {
 	o.must(err)
 	o.must(os.Mkdir(h.Dir, 0o755))
 	o.must(os.WriteFile(h.Config, original, 0o644))
-	o.configure(h, append(settings, fmt.Sprint("broker.id=", node), "log.dirs="+filepath.Join(h.Dir, "logs"), "listeners=PLAINTEXT://"+h.Addr(h.Ports.Kafka),
-		fmt.Sprint("cluster.port=", h.Ports.Cluster), fmt.Sprint("admin.port=", h.Ports.Admin), "zookeeper.port=-1")...)
+	o.configure(h, append(settings, fmt.Sprint("broker.id=", node), "log.dirs="+filepath.Join(h.Dir, "logs"),
+		"listeners=PLAINTEXT://"+h.Addr(h.Ports.Kafka), fmt.Sprint("cluster.port=", h.Ports.Cluster),
+		fmt.Sprint("admin.port=", h.Ports.Admin), "zookeeper.port=-1")...)
 	o.startNode(h, o.joinFlags()...)
 	return h
 }

@@ -295,8 +295,8 @@ func (h *Host) rollbackPeers(view *state.View, findings *Findings) *rollbackPort
 		case slices.Contains(h.Without, b.ID) || b.Directory == "":
 			findings.warn(emptyStartRemedy, "broker %d is not rolled back", b.ID)
 		case h.record.Peers[b.ID] == "":
-			remedy := fmt.Sprintf("move its replicas away with `barnabas cluster remove %d --yes`, stop it, and repeat that command to unregister it. "+
-				"If the other brokers are too few for its replicas, %s", b.ID, leaveOutRemedy(fmt.Sprint(b.ID)))
+			remedy := fmt.Sprintf("move its replicas away with `barnabas cluster remove %d --yes`, stop it, and repeat that command "+
+				"to unregister it. If the other brokers are too few for its replicas, %s", b.ID, leaveOutRemedy(fmt.Sprint(b.ID)))
 			findings.block(remedy, "broker %d joined after the adoption, so it has no Kafka to return to", b.ID)
 		default:
 			port.Peers[b.ID] = clusterAddress(b)

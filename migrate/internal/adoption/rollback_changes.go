@@ -147,6 +147,7 @@ func (h *Host) checkEnsemble(ctx context.Context, present map[id.BrokerID]string
 	if len(lost) == len(h.ZooKeeper.Addrs) {
 		report = findings.block
 	}
-	report("roll back manually, for which you start those servers with their old files. If the files are lost, copy the topics to a new Kafka cluster",
+	report("roll back manually, for which you start those servers with their old files. "+
+		"If the files are lost, copy the topics to a new Kafka cluster",
 		"ZooKeeper needs its servers at %s, whose hosts take no part in the rollback", strings.Join(lost, ", "))
 }

@@ -133,8 +133,8 @@ func (h *Host) requireVoters(view *state.View, voters, members []id.DirectoryID,
 		}
 	}
 	if len(others) > len(voters)/2 {
-		findings.block("remove them one at a time with `barnabas cluster remove ID --yes`, so that the others take their votes, or roll back manually",
-			"nodes %s were not migrated, and are a quorum", abbreviate(others))
+		findings.block("remove them one at a time with `barnabas cluster remove ID --yes`, so that the others take their votes, "+
+			"or roll back manually", "nodes %s were not migrated, and are a quorum", abbreviate(others))
 	} else if len(others) > 0 {
 		findings.warn("stop them afterwards", "nodes %s were not migrated, and keep running", abbreviate(others))
 	}
