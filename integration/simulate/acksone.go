@@ -99,7 +99,7 @@ func (f *fault) mayBeUnnoticed(a ack, slack time.Duration) bool {
 	case f.Kind == "cut":
 		return a.sent.Sub(f.began) <= isolatedLease
 	case f.kind.Links != plan.NoLinks: // the old lease may outlast the fault, and delayed packets may renew it
-		lingers = isolatedLease + time.Duration(f.Delay)
+		lingers = isolatedLease + f.packetDelay()
 	case f.Kind == "full":
 		lingers += fullDiskPause
 	}

@@ -34,6 +34,14 @@ func (f *fault) overlaps(from, to time.Time) bool {
 	return !f.began.After(to) && (f.ended.IsZero() || !f.ended.Before(from))
 }
 
+// packetDelay returns how long after its end the fault's last packets arrive.
+func (f *fault) packetDelay() time.Duration {
+	if f.kind.Effect != plan.Lag {
+		return 0
+	}
+	return time.Duration(f.Delay)
+}
+
 // leavesSharedStall reports whether the fault gets its node fenced while that node shares a hung disk with all others.
 func (f *fault) leavesSharedStall(active []*fault) bool {
 	inSharedStall := func(other *fault) bool {

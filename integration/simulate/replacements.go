@@ -28,10 +28,7 @@ func (r *run) possibleCausesLocked(since time.Time) (recent []*fault) {
 		if i < r.recoveredFrom {
 			window = recoveredWindow
 		}
-		from := later(since, now.Add(-window))
-		if f.kind.Effect == plan.Lag { // what was sent during the fault arrives after its end
-			from = from.Add(-time.Duration(f.Delay))
-		}
+		from := later(since, now.Add(-window)).Add(-f.packetDelay())
 		if f.overlaps(from, now) {
 			recent = append(recent, f)
 		}

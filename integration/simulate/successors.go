@@ -44,7 +44,7 @@ func passedToAFaultyBroker(a ack, successions []succession, faults []*fault) boo
 		impairsSuccessor := func(f *fault) bool {
 			handsBack := f.Kind == "full" // it notices that it cannot store the final fetch
 			mayNotWork := f.kind.leaves >= suspect && !handsBack && f.affects(s.to)
-			leftNoTime := f.began.Sub(a.at) <= lossBefore && f.overlaps(s.at, s.at.Add(lossBefore))
+			leftNoTime := f.began.Sub(a.at) <= lossBefore && f.overlaps(s.at.Add(-f.packetDelay()), s.at.Add(lossBefore))
 			return mayNotWork && leftNoTime
 		}
 		return s.follows(a) && slices.ContainsFunc(faults, impairsSuccessor)

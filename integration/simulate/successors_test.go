@@ -7,6 +7,11 @@ import (
 
 // A node acknowledges a record at second 100, and node 2 becomes the leader.
 func TestOnlyAFaultySuccessorExcusesALoss(t *testing.T) {
+	lagged := func(delay time.Duration) *fault {
+		f := during("lag-in", 2, 95, 99)
+		f.Delay = duration(delay)
+		return f
+	}
 	for name, c := range map[string]struct {
 		fault   *fault
 		leader  int
@@ -20,6 +25,8 @@ func TestOnlyAFaultySuccessorExcusesALoss(t *testing.T) {
 		"it fails just afterwards":       {during("kill", 2, 104, 110), 1, 101, true},
 		"long before the record":         {during("hung-syncs", 2, 95, 110), 1, 97, false},
 		"after the fault":                {during("hung-syncs", 2, 95, 100), 1, 101, false},
+		"its packets are still delayed":  {lagged(3 * time.Second), 1, 101, true},
+		"they have arrived":              {lagged(time.Second), 1, 101, false},
 		"a third node is faulty":         {during("hung-syncs", 3, 95, 110), 1, 101, false},
 		"it has the record itself":       {during("hung-syncs", 2, 95, 110), 2, 101, false},
 		"its disk is only full":          {during("full", 2, 95, 110), 1, 101, false},
