@@ -209,12 +209,17 @@ func (b *Book) Need(broker id.BrokerID, index id.Index) {
 // A broker needs time to find a new controller, so it has a whole timeout from the start of the
 // term. The exception is the predecessor, whose silence has probably caused the election. It is
 // fenced as soon as that is safe.
+//
+// That wait adds at most FenceAfter to a broker's silence. Otherwise a long session timeout would
+// prolong the loss of a quorum, for the partitions of a node that has not returned.
 func (b *Book) SilentAt(broker id.BrokerID) time.Duration {
 	//plant:hasty-term condition true
 	if broker == b.Predecessor {
 		return b.ExpiredAt(broker)
 	}
-	return max(b.ExpiredAt(broker), b.began+b.timeout())
+	expired := b.ExpiredAt(broker)
+	wholeTimeout := b.began + b.timeout()
+	return max(expired, min(wholeTimeout, expired+FenceAfter))
 }
 
 // ExpiredAt returns the earliest time at which a broker that sends no further heartbeat could safely

@@ -100,7 +100,6 @@ func TestNewTermGivesOtherBrokersAWholeTimeout(t *testing.T) {
 	}{
 		{"the predecessor is unknown", func(*Book) {}, 100*s + FenceAfter},
 		{"it is another broker", func(b *Book) { b.Predecessor = 1 }, 100*s + FenceAfter},
-		{"the session timeout is raised", func(b *Book) { b.SessionTimeout = 6 * s }, 106 * s},
 		{"the broker has sent a heartbeat", func(b *Book) { b.Heard(0, 9, 101*s) }, 101*s + FenceAfter},
 		{"a pause of the controller does not begin the term again", func(b *Book) { b.Restart(110 * s) }, 110*s + Settle},
 	} {
@@ -108,6 +107,21 @@ func TestNewTermGivesOtherBrokersAWholeTimeout(t *testing.T) {
 		c.change(b)
 		if at := b.SilentAt(0); at != c.want {
 			t.Errorf("%s: broker 0 is fenced at %v, want %v", c.name, at, c.want)
+		}
+	}
+}
+
+func TestNewTermAddsLittleToALongSessionTimeout(t *testing.T) {
+	for withoutController, want := range map[time.Duration]time.Duration{
+		s:         118 * s,
+		2 * s:     118 * s,
+		5 * s:     115 * s,
+		time.Hour: 100*s + Settle + FenceAfter,
+	} {
+		b := NewBook(100*s, withoutController, 7)
+		b.SessionTimeout = 18 * s
+		if at := b.SilentAt(0); at != want {
+			t.Errorf("after %v without a controller, a broker is fenced at %v, want %v", withoutController, at, want)
 		}
 	}
 }

@@ -204,7 +204,7 @@ func (c *Controller) SetTimeouts(session, apply time.Duration) {
 }
 
 // SetPredecessor names the controller of the previous term. It is fenced as soon as its lease has
-// expired. Every other broker has a whole session timeout from the start of this term.
+// expired. Every other broker has up to a whole session timeout from the start of this term.
 func (c *Controller) SetPredecessor(b id.BrokerID) { c.book.Predecessor = b }
 
 func (c *Controller) seen(tp id.TopicPartition, p *state.Partition) {
