@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/cli/verify"
 	"github.com/barnabas-mq/barnabas/integration/internal/audit"
 	"github.com/barnabas-mq/barnabas/internal/display"
 )
@@ -15,10 +16,11 @@ import (
 const (
 	width       = 1000
 	height      = 120 // of one curve
-	laneHeight  = 38
+	laneHeight  = 42
 	letterWidth = 7 // of a label, at most
 	minBarWidth = 3
 	markHeight  = 18
+	idleHeight  = 14 // of the bar below an application's lane
 )
 
 // Length is the time that the drawing shows.
@@ -39,7 +41,7 @@ func (r report) x(at time.Duration) float64 { return float64(at) / float64(r.Len
 func (r report) Lane(name string) int { return laneHeight * (slices.Index(r.Lanes, name) + 1) }
 
 // MarkLane returns the y coordinate of the i-th mark, below the other lanes.
-func (r report) MarkLane(i int) int { return laneHeight*len(r.Lanes) + markHeight*(i+1) }
+func (r report) MarkLane(i int) int { return laneHeight*len(r.Lanes) + markHeight*(i+1) + idleHeight }
 
 // mark is a finding on the timeline.
 type mark struct {
@@ -140,6 +142,24 @@ func (r report) Labels() (all []bar) {
 	return all
 }
 
+// IdleBars are the idle periods of each application, on the lanes of all its instances.
+func (r report) IdleBars() (all []bar) {
+	for _, p := range r.Idle {
+		b := bar{X: min(width, r.x(p.From)), Label: fmt.Sprintf("idle for %.0f s", (p.Until - p.From).Seconds()),
+			What: fmt.Sprintf("%s was idle from %.1f s to %.1f s", p.App, p.From.Seconds(), p.Until.Seconds())}
+		b.Width = min(width, r.x(p.Until)) - b.X
+		if b.Width < letterWidth*float64(len(b.Label)) {
+			b.Label = "idle"
+		}
+		for _, b.Lane = range r.Lanes {
+			if strings.HasPrefix(b.Lane, p.App+"/") {
+				all = append(all, b)
+			}
+		}
+	}
+	return all
+}
+
 // Leaders are the stretches in which a node led the Raft quorum.
 func (r report) Leaders() (all []bar) {
 	for _, s := range r.Samples {
@@ -158,16 +178,26 @@ type curve struct {
 	Name, Points, Most string
 }
 
+func asCount(n float64) string { return verify.Comma(int(n)) }
+
+func asSeconds(s float64) string {
+	if s < 1 {
+		return fmt.Sprintf("%.0f ms", 1000*s)
+	}
+	return fmt.Sprintf("%.1f s", s)
+}
+
 // Curves returns the charts of throughput, latency and lag.
 func (r report) Curves() []curve {
 	curves := []struct {
-		name, unit string
-		value      func(now, before sample) float64
+		name   string
+		format func(float64) string
+		value  func(now, before sample) float64
 	}{
-		{"records acknowledged per second", "", func(now, before sample) float64 { return float64(now.Acked - before.Acked) }},
-		{"records consumed per second by all groups", "", func(now, before sample) float64 { return float64(now.Received - before.Received) }},
-		{"longest wait for an acknowledgement", " s", func(now, _ sample) float64 { return now.Stall.Seconds() }},
-		{"lag of the slowest group", "", func(now, _ sample) float64 { return float64(now.Unread) }},
+		{"Records acknowledged per second", asCount, func(now, before sample) float64 { return float64(now.Acked - before.Acked) }},
+		{"Records consumed per second by all groups", asCount, func(now, before sample) float64 { return float64(now.Received - before.Received) }},
+		{"Longest wait for an acknowledgement", asSeconds, func(now, _ sample) float64 { return now.Stall.Seconds() }},
+		{"Lag of the slowest group", asCount, func(now, _ sample) float64 { return float64(now.Unread) }},
 	}
 	var drawn []curve
 	for _, c := range curves {
@@ -181,7 +211,7 @@ func (r report) Curves() []curve {
 		for i, s := range r.Samples {
 			fmt.Fprintf(&points, "%.1f,%.1f ", r.x(s.At), height-values[i]/max(most, 1e-9)*(height-14))
 		}
-		drawn = append(drawn, curve{c.name, points.String(), fmt.Sprintf("%.4g%s", most, c.unit)})
+		drawn = append(drawn, curve{c.name, points.String(), c.format(most)})
 	}
 	return drawn
 }

@@ -17,7 +17,7 @@ const (
 )
 
 // randomEvents draws faults that fit into total. They are deterministic for a given r. No name repeats until all
-// have been drawn, and killApp comes first if it is among them.
+// have been drawn. If killApp is among them, it is drawn first, so that it fits into a short run.
 func randomEvents(r *rand.Rand, names []string, nodes int, total time.Duration) (events []plan.Event) {
 	between := func(least, most time.Duration) plan.Duration {
 		return plan.Duration((least + time.Duration(r.Int64N(int64(most-least)+1))).Round(time.Millisecond))
@@ -45,15 +45,28 @@ func randomEvents(r *rand.Rand, names []string, nodes int, total time.Duration) 
 		}
 		at += time.Duration(*e.After + e.Lasts)
 		if at > total {
+			slices.SortStableFunc(events, func(a, b plan.Event) int { return turnOf(a.Kind) - turnOf(b.Kind) })
 			return events
 		}
 		events = append(events, e)
 	}
 }
 
-// untried returns the names for which a run injected no fault.
-func untried(names []string, injected []event) []string {
+// turnOf orders the faults of a random plan, so that those of the brokers meet a working application. After a fault
+// of its own, a consumer may have to rejoin its group. After a kill, it first waits for its old session to expire.
+func turnOf(kind string) int {
+	switch {
+	case isBrokerFault(kind):
+		return 0
+	case kind != killApp:
+		return 1
+	}
+	return 2
+}
+
+// untried returns the names for which a run has no fault that counts.
+func untried(names []string, counted []event) []string {
 	return slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(names))), func(name string) bool {
-		return slices.ContainsFunc(injected, func(e event) bool { return e.Kind == name })
+		return slices.ContainsFunc(counted, func(e event) bool { return e.Kind == name })
 	})
 }

@@ -137,6 +137,21 @@ func headline(verdict audit.Verdict, programs []program, hasInput bool) string {
 	return strings.Join(clauses, "; ") + "."
 }
 
+// Heading is the headline of the HTML report. After a pass, it leaves the counts to the table below it.
+func (r report) Heading() string {
+	if r.Verdict != audit.Passed {
+		return r.Summary
+	}
+	who := r.System
+	switch applications := len(r.Programs) - 1; {
+	case applications == 1:
+		who = r.Programs[0].Name + " and " + who
+	case applications > 1:
+		who = display.Count(applications, "application") + " and " + who
+	}
+	return who + " withstood " + display.Count(len(r.counted()), "fault")
+}
+
 // neverKilled returns the sentence that follows the headline if a consumer was never killed. Without a kill, a
 // consumer that commits before it works loses nothing.
 func (r report) neverKilled(apps []plan.App) string {

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -51,17 +52,26 @@ func TestTheSameSeedDrawsTheSameFaults(t *testing.T) {
 	}
 }
 
-func TestApplicationIsKilledFirstAndNoFaultRepeatsEarly(t *testing.T) {
+func TestApplicationIsKilledLastAndNoFaultRepeatsEarly(t *testing.T) {
 	names := strings.Split(appDefaults, ",")
 	for seed := range uint64(200) {
-		var drawn []string
-		for _, e := range randomEvents(rand.New(rand.NewPCG(seed, 0)), names, 3, 10*time.Minute) {
-			drawn = append(drawn, e.Kind)
-		}
-		first, second := drawn[:len(names)], drawn[len(names):2*len(names)]
-		all := slices.Sorted(slices.Values(names))
-		if drawn[0] != "kill-app" || !slices.Equal(slices.Sorted(slices.Values(first)), all) || !slices.Equal(slices.Sorted(slices.Values(second)), all) {
-			t.Fatalf("seed %d: %v", seed, drawn)
+		for _, total := range []time.Duration{16 * time.Second, time.Minute, 10 * time.Minute} {
+			var drawn []string
+			counts := map[string]int{}
+			for _, e := range randomEvents(rand.New(rand.NewPCG(seed, 0)), names, 3, total) {
+				drawn = append(drawn, e.Kind)
+				counts[e.Kind]++
+			}
+			order := regexp.MustCompile(`^((kill|restart|freeze),)*((restart-app|freeze-app),)*(kill-app,)+$`)
+			if !order.MatchString(strings.Join(drawn, ",") + ",") {
+				t.Fatalf("seed %d: %v", seed, drawn)
+			}
+			rounds := len(drawn) / len(names)
+			for _, name := range names {
+				if counts[name] < rounds || counts[name] > rounds+1 {
+					t.Fatalf("seed %d: %v", seed, counts)
+				}
+			}
 		}
 	}
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/verify"
 	"github.com/barnabas-mq/barnabas/integration/internal/audit"
+	"github.com/barnabas-mq/barnabas/internal/display"
 )
 
 // version is the commit. make sets it.
@@ -25,7 +26,12 @@ var version = "a build of this tree"
 //go:embed report.html
 var pageText string
 
-var page = template.Must(template.New("report").Funcs(template.FuncMap{"seconds": func(d time.Duration) string { return fmt.Sprintf("%.1f", d.Seconds()) }}).Parse(pageText))
+var page = template.Must(template.New("report").Funcs(template.FuncMap{
+	"seconds": func(d time.Duration) string { return fmt.Sprintf("%.1f", d.Seconds()) },
+	"comma":   verify.Comma,
+	"count":   display.Count,
+	"prose":   prose,
+}).Parse(pageText))
 
 // report is the result of a run: the content of report.json, and the data of the HTML template.
 type report struct {
@@ -38,8 +44,9 @@ type report struct {
 	Start      time.Time       `json:"start"` // time 0 of the plan
 	Statistics []string        `json:"statistics"`
 	Skipped    []string        `json:"skipped"`           // the parts of the plan that did not run, and why
-	Untried    []string        `json:"untried,omitempty"` // the faults that a random plan could have drawn, and did not inject
+	Untried    []string        `json:"untried,omitempty"` // the faults that a random plan could have drawn, and of which none counts
 	Events     []event         `json:"faults"`
+	Idle       []idlePeriod    `json:"idle,omitempty"`
 	Checks     []audit.Check   `json:"checks"`
 	Measures   []audit.Measure `json:"measures,omitempty"`
 	Kept       string          `json:"kept,omitempty"` // the folder with all logs and data, after a failure
@@ -49,6 +56,7 @@ type report struct {
 	Samples []sample `json:"-"`
 	Logs    string   `json:"-"` // the ends of the nodes' logs, after a failure
 	System  string   `json:"-"` // the name of the system under test
+	Caveats string   `json:"-"` // the end of Summary, which says what a passed run did not test
 
 	causes map[string][]cause // by the ID of a check of losses, the largest first
 }
@@ -65,7 +73,10 @@ func (c *chaos) report() report {
 		r.Start, r.Events, r.Samples = w.begun, w.events, w.samples
 		r.Skipped = append(r.Skipped, w.skipped...)
 	}
-	r.Untried = untried(c.choices, r.Events)
+	for _, a := range c.Apps {
+		r.noteIdle(a.Name, c.appResult.Idle[a.Name])
+	}
+	r.Untried = untried(c.choices, r.counted())
 	r.placeLosses()
 	for _, a := range c.Apps {
 		r.Programs = append(r.Programs, r.application(a.Name, c.appResult.Summaries[a.Name]))
@@ -73,7 +84,8 @@ func (c *chaos) report() report {
 	r.Programs = append(r.Programs, c.clusterResult(r))
 	r.Summary = headline(r.Verdict, r.Programs, c.history.acks > 0)
 	if r.Verdict == audit.Passed {
-		r.Summary += r.neverKilled(c.Apps)
+		r.Caveats = r.missedBrokerFaults(c.Apps) + r.neverKilled(c.Apps)
+		r.Summary += r.Caveats
 	}
 	slices.SortStableFunc(r.Programs, func(a, b program) int { return byUrgency(a.Verdict, b.Verdict) })
 	for n := range c.Machines() {
@@ -185,6 +197,9 @@ func (r report) text(file string) string {
 	fmt.Fprintf(&b, "\n%s\n", strings.Join(r.Statistics, "\n"))
 	for _, what := range r.Skipped {
 		fmt.Fprintln(&b, "Skipped:", what)
+	}
+	for _, sentence := range r.NotCounted() {
+		fmt.Fprintln(&b, sentence)
 	}
 	if len(r.Untried) > 0 {
 		fmt.Fprintln(&b, r.NotTried())

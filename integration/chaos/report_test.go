@@ -133,13 +133,38 @@ func TestReportSaysWhatWasNotTried(t *testing.T) {
 	c.appResult = apps.Result{Checks: []audit.Check{{ID: "billing/lost", Verdict: audit.Passed}},
 		Summaries: map[string]string{"billing": "lost 0"}}
 	r := c.report()
+	expectInPage(t, r, "<td>lost 0", "The run never killed billing.", "Not tried: freeze, kill-app.")
+	text := r.text("-")
+	if !strings.Contains(text, "billing lost 0. The run never killed billing.") || !strings.Contains(text, "Not tried: freeze, kill-app.") {
+		t.Error(text)
+	}
+}
+
+func expectInPage(t *testing.T, r report, wanted ...string) (text string) {
+	t.Helper()
 	var html bytes.Buffer
-	if err := page.Execute(&html, r); err != nil {
+	err := page.Execute(&html, r)
+	if err != nil {
 		t.Fatal(err)
 	}
-	for _, text := range []string{r.text("-"), html.String()} {
-		if !strings.Contains(text, "billing lost 0. The run never killed billing.") || !strings.Contains(text, "Not tried: freeze, kill-app.") {
-			t.Error(text)
+	for _, want := range wanted {
+		if !strings.Contains(html.String(), want) {
+			t.Errorf("the page lacks %q:\n%s", want, &html)
 		}
+	}
+	return html.String()
+}
+
+func TestPageFormatsNumbersAndKeys(t *testing.T) {
+	repeated := audit.Check{ID: "billing/repeated", Verdict: audit.Noted, Findings: make([]audit.Finding, 3349)}
+	repeated.Findings[0].What = "in the line \"<b> `x`\". `lines` selects <i>"
+	r := reportOf(repeated)
+	r.Samples = []sample{{}, {At: time.Second}}
+	r.Samples[1].Unread = 12345
+	r.Samples[1].Stall = 428700 * time.Microsecond
+	text := expectInPage(t, r, ">3,349<", "maximum 12,345<", "maximum 429 ms<", "<code>cluster doctor</code>",
+		"&#34;&lt;b&gt; `x`&#34;. <code>lines</code> selects &lt;i&gt;")
+	if axes := strings.Count(text, `class="axis"`); axes != 1+len(r.Curves()) {
+		t.Errorf("the timeline and the charts have %d axes", axes)
 	}
 }

@@ -39,6 +39,8 @@ type event struct {
 	From  time.Duration `json:"fromNanos"`  // since the start
 	Until time.Duration `json:"untilNanos"` // 0 while it lasts
 
+	IdleApps []string `json:"idleApps,omitempty"` // the applications that were idle when a broker fault began
+
 	others []string // the nodes that lost power beside the targets
 }
 

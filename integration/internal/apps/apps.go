@@ -328,6 +328,10 @@ func (r *Run) Finish() (result Result) {
 	for _, a := range r.apps {
 		sheets = append(sheets, r.evaluate(a))
 	}
+	result.Idle = map[string][]Idle{}
+	for _, s := range sheets {
+		result.Idle[s.Name] = r.workHistoryOf(s.app, s.sum).idlePeriods()
+	}
 	for _, s := range sheets { // only now, because this adds records to the topics
 		r.confirmLosses(s)
 		r.confirmDoubts(s)

@@ -19,6 +19,7 @@ type Result struct {
 	Summaries  map[string]string // by name, a clause such as "lost 3 of 90 records and repeated 0"
 	Readings   []string          // sentences that say how the run read the printed lines
 	Unbuffered []string          // the applications whose output buffering the run turned off
+	Idle       map[string][]Idle // by name
 	Measures   []audit.Measure
 }
 

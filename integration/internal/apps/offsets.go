@@ -35,6 +35,11 @@ func medianStep(commits []commit, value func(commit) int64) int64 {
 	return steps[(len(steps)-1)/2]
 }
 
+// medianInterval returns the median time between consecutive commits, or 0.
+func medianInterval(commits []commit) time.Duration {
+	return time.Duration(medianStep(commits, func(c commit) int64 { return c.at.UnixNano() }))
+}
+
 // irregularCommits finds offsets that went back, passed the end of the log, or advanced unusually far.
 func irregularCommits(commits map[partition][]commit, ends map[partition]int64) (rewinds, jumps []audit.Finding) {
 	for p, all := range commits {
@@ -60,7 +65,7 @@ func pauses(commits map[partition][]commit, inputs []input, end time.Time) (foun
 		stored[in.partition()] = append(stored[in.partition()], in)
 	}
 	for p, all := range commits {
-		usual := time.Duration(medianStep(all, func(c commit) int64 { return c.at.UnixNano() }))
+		usual := medianInterval(all)
 		for i, c := range all {
 			waiting := sort.Search(len(stored[p]), func(j int) bool { return stored[p][j].Offset >= c.offset })
 			if waiting == len(stored[p]) {

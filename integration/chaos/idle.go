@@ -1,0 +1,87 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/integration/internal/apps"
+	"github.com/barnabas-mq/barnabas/integration/internal/plan"
+	"github.com/barnabas-mq/barnabas/internal/display"
+)
+
+// A broker fault that begins while an application is idle does not test that application, so the report does not
+// count it. This affects no verdict.
+
+// idlePeriod is a time in which an application had work to do, and did none.
+type idlePeriod struct {
+	App   string        `json:"app"`
+	From  time.Duration `json:"fromNanos"` // since the start
+	Until time.Duration `json:"untilNanos"`
+}
+
+func isBrokerFault(kind string) bool { return kinds[kind].Scope != plan.Application }
+
+// noteIdle adds the idle periods of an application, and marks the broker faults that began in them.
+func (r *report) noteIdle(app string, periods []apps.Idle) {
+	for _, p := range periods {
+		if p.Until.After(r.Start) {
+			r.Idle = append(r.Idle, idlePeriod{app, r.Since(p.From), r.Since(p.Until)})
+		}
+		for i, e := range r.Events {
+			if isBrokerFault(e.Kind) && p.Covers(r.Start.Add(e.From)) {
+				r.Events[i].IdleApps = append(e.IdleApps, app)
+			}
+		}
+	}
+}
+
+// counted returns the faults that count.
+func (r report) counted() []event {
+	return slices.DeleteFunc(slices.Clone(r.Events), func(e event) bool { return e.IdleApps != nil })
+}
+
+// NotCounted returns a sentence for each of the other faults.
+func (r report) NotCounted() (sentences []string) {
+	for _, e := range r.Events {
+		if e.IdleApps != nil {
+			sentences = append(sentences, fmt.Sprintf("Not counted: %s, while %s.", e.clause(), wereIdle(e.IdleApps)))
+		}
+	}
+	return sentences
+}
+
+func wereIdle(names []string) string {
+	switch {
+	case len(names) == 1:
+		return names[0] + " was idle"
+	case len(names) > maxClauses:
+		return display.Count(len(names), "application") + " were idle"
+	}
+	return strings.Join(names, " and ") + " were idle"
+}
+
+// missedBrokerFaults returns the sentence that follows the headline if broker faults were meant to test the
+// applications, and some or all of them did not.
+func (r report) missedBrokerFaults(all []plan.App) string {
+	injected, missed := 0, 0
+	var idle []string
+	for _, e := range r.Events {
+		if isBrokerFault(e.Kind) {
+			injected++
+		}
+		if e.IdleApps != nil {
+			missed++
+			idle = append(idle, e.IdleApps...)
+		}
+	}
+	switch noneFitted := injected == 0 && slices.ContainsFunc(r.Untried, isBrokerFault); {
+	case noneFitted && len(all) > 0:
+		return " The run injected no broker fault."
+	case missed == 0:
+		return ""
+	}
+	slices.Sort(idle)
+	return fmt.Sprintf(" %d of %s began while %s.", missed, display.Count(injected, "broker fault"), wereIdle(slices.Compact(idle)))
+}
