@@ -62,7 +62,7 @@ func (p *Pages) diagnose(r *http.Request) (*diagnosis, error) {
 	d := p.probe(r.Context())
 	ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
 	defer cancel()
-	v, begun := p.visit(ctx, r), time.Now()
+	v := p.visit(ctx, r)
 	b, reports, err := examine(v)
 	if err != nil {
 		return nil, err
@@ -72,7 +72,20 @@ func (p *Pages) diagnose(r *http.Request) (*diagnosis, error) {
 		d.Found = b.Troubles
 		return d, nil
 	}
-	found := advice{view: v.view, self: v.node.Self(), begun: begun, ended: time.Now(), all: append(d.Found, b.Troubles...)}
+	found := findRisks(v, b, reports)
+	if finder, ok := p.node.(display.StallFinder); ok {
+		stalls, _ := finder.GroupStalls(ctx, "") // silent brokers are reported above
+		found.stalledPartitions(stalls)
+	}
+	clients, _ := v.node.Clients(ctx)
+	found.clients(clients)
+	d.Found = append(append(d.Found, b.Troubles...), found.all...)
+	return d, nil
+}
+
+// findRisks runs the checks that need only the metadata and the reports, which the visit has just collected.
+func findRisks(v *visit, b *clusterBody, reports []Report) *advice {
+	found := &advice{view: v.view, self: v.node.Self(), begun: v.now, ended: time.Now()}
 	found.brokers(reports)
 	found.limits(reports)
 	found.versions()
@@ -81,10 +94,6 @@ func (p *Pages) diagnose(r *http.Request) (*diagnosis, error) {
 	found.racks()
 	found.voterRacks(b.brokers)
 	found.legacyEndpoints()
-	if finder, ok := p.node.(display.StallFinder); ok {
-		stalls, _ := finder.GroupStalls(ctx, "") // silent brokers are reported above
-		found.stalledPartitions(stalls)
-	}
 	v.view.Legacies(func(g *state.Legacy) bool {
 		found.stalledMembers(g)
 		return true
@@ -92,10 +101,7 @@ func (p *Pages) diagnose(r *http.Request) (*diagnosis, error) {
 	found.fallbacks()
 	found.offsetConflicts()
 	found.topicsReadByBothSides()
-	clients, _ := v.node.Clients(ctx)
-	found.clients(clients)
-	d.Found = found.all
-	return d, nil
+	return found
 }
 
 // probe starts a diagnosis with the outcome of a metadata write.

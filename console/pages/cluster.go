@@ -41,13 +41,15 @@ type clusterBody struct {
 
 	Mood, Verdict string
 	Troubles      []finding
+	Warnings      []finding // risks that do not affect clients yet
 	Figures       []figure
 	Brokers       *list[brokerRow]
 	Moves         *list[move]
-	Log           *list[logMember] // nil if the quorum is unknown
+	Log           *list[logMember] // the members of the quorum that are not in Brokers; nil if it is unknown
 	Size, Topics  int              // numbers of brokers and topics
 	Partitions    display.Partitions
 	Quorum        string // empty if unknown
+	Term          int32  // 0 if unknown
 	Level         uint32
 	Index         id.Index
 	Backup        *api.Status // nil without an object store
@@ -77,6 +79,8 @@ type brokerRow struct {
 	Leads, InSync         int
 	Written, Read, Stored int64 // -1: unknown
 	Free                  int64 // on all of its disks; -1: unknown
+
+	log *logMember // nil if the quorum is unknown or lacks this node
 }
 
 // showCluster is the equivalent of `barnabas cluster status`, plus each node's health and load.
@@ -84,6 +88,9 @@ func showCluster(v *visit) (string, any, error) {
 	b, reports, err := examine(v)
 	if err != nil {
 		return "", nil, err
+	}
+	if !b.removed {
+		b.addWarnings(findRisks(v, b, reports).all)
 	}
 	b.Brokers = newList(v, "", "Brokers", b.brokers, func(r *brokerRow) string { return fmt.Sprint(r.ID, " ", r.Address, " ", r.Rack, " ", r.State) }, []column[brokerRow]{
 		{name: "Broker", render: (*brokerRow).who},
@@ -94,6 +101,7 @@ func showCluster(v *visit) (string, any, error) {
 		{name: "Bytes out", class: "n wide", render: func(r *brokerRow) cell { return eachSecond(r.Read) }},
 		{name: "Size", class: "n", render: func(r *brokerRow) cell { return bytesOr(r.Stored, "–") }},
 		{name: "Free", class: "n wide", render: func(r *brokerRow) cell { return bytesOr(r.Free, "–") }},
+		{name: "Metadata lag", help: metadataLagHelp, class: "n wide", render: func(r *brokerRow) cell { return r.log.lag() }},
 		{name: "Version", class: "wide", render: func(r *brokerRow) cell { return cell{}.and(r.Build) }},
 	})
 	b.Moves = listMoves(v)
@@ -103,6 +111,14 @@ func showCluster(v *visit) (string, any, error) {
 	}
 	b.Figures = append(throughput(histories), storage(histories))
 	return "Cluster", b, nil
+}
+
+// addWarnings adds the risks that need action. A cluster that has any is not called healthy.
+func (b *clusterBody) addWarnings(risks []finding) {
+	b.Warnings = slices.DeleteFunc(risks, func(f finding) bool { return f.Mood == severityNote })
+	if len(b.Warnings) > 0 && len(b.Troubles) == 0 {
+		b.Mood, b.Verdict = severityWarning, "The cluster is serving, with "+display.Count(len(b.Warnings), "warning")
+	}
 }
 
 // examine collects the node reports and derives the cluster's health.
@@ -115,12 +131,10 @@ func examine(v *visit) (*clusterBody, []Report, error) {
 	reports := v.node.Reports(v.Context())
 	offline := b.count(v.view)
 	quorum := askQuorum(v)
+	b.listBrokers(v.view, reports)
 	if quorum != nil {
-		b.Log = listLog(v, quorum)
-	}
-	b.listBrokers(v.view, reports, quorum)
-	if quorum != nil { // only the controller knows
-		b.Troubles = mirrorTroubles(v)
+		b.addQuorum(v, quorum)
+		b.Troubles = mirrorTroubles(v) // only the controller knows
 	}
 	b.examineBackup(v)
 	b.Troubles = append(b.Troubles, settingFindings()...)
@@ -173,7 +187,7 @@ func askQuorum(v *visit) *kmsg.DescribeQuorumResponseTopicPartition {
 	return &resp.Topics[0].Partitions[0]
 }
 
-func (b *clusterBody) listBrokers(v *state.View, reports []Report, quorum *kmsg.DescribeQuorumResponseTopicPartition) {
+func (b *clusterBody) listBrokers(v *state.View, reports []Report) {
 	controller, _ := v.Controller()
 	v.Brokers(func(row *state.Broker) bool {
 		if row.Liveness == state.Unregistered {
@@ -185,11 +199,6 @@ func (b *clusterBody) listBrokers(v *state.View, reports []Report, quorum *kmsg.
 			r.ControllerOnly, r.Address = true, address(row.Cluster)
 		} else if len(row.Endpoints) > 0 {
 			r.Address = address(row.Endpoints[0])
-		}
-		if quorum != nil {
-			r.Votes = slices.ContainsFunc(quorum.CurrentVoters, func(m kmsg.DescribeQuorumResponseTopicPartitionReplicaState) bool {
-				return m.ReplicaID == int32(row.ID)
-			})
 		}
 		i := slices.IndexFunc(reports, func(r Report) bool { return r.Broker == row.ID })
 		switch {

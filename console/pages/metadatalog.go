@@ -11,44 +11,57 @@ import (
 
 // logMember is a node that has a copy of the metadata log.
 type logMember struct {
-	broker        int32 // -1 if the node is not a broker
-	role          string
-	entry, behind int64 // -1 if unreachable
+	node   int32 // -1 if the node has no ID
+	votes  bool
+	behind int64 // entries; -1 if it is unreachable
 }
 
-// listLog lists the voters and observers with their progress.
-func listLog(v *visit, q *kmsg.DescribeQuorumResponseTopicPartition) *list[logMember] {
+// logMembers returns the voters and observers with their progress.
+func logMembers(q *kmsg.DescribeQuorumResponseTopicPartition) (rows []logMember) {
 	members, newest := slices.Concat(q.CurrentVoters, q.Observers), int64(0)
 	for _, m := range members {
 		newest = max(newest, m.LogEndOffset)
 	}
-	var rows []logMember
 	for i, m := range members {
-		r := logMember{m.ReplicaID, "Observer", m.LogEndOffset, newest - m.LogEndOffset}
-		switch {
-		case !display.Answers(&m):
-			r.role, r.behind = silent, -1
-		case m.ReplicaID == q.LeaderID && q.LeaderID >= 0:
-			r.role = "Leader, term " + number(q.LeaderEpoch)
-		case i < len(q.CurrentVoters):
-			r.role = "Voter"
+		r := logMember{node: m.ReplicaID, votes: i < len(q.CurrentVoters), behind: -1}
+		if display.Answers(&m) {
+			r.behind = newest - m.LogEndOffset
 		}
 		rows = append(rows, r)
 	}
-	return newList(v, "log-", "Metadata log replicas", rows, func(r *logMember) string { return fmt.Sprint(r.broker, " ", r.role) }, []column[logMember]{
-		{name: "Broker", render: func(r *logMember) cell {
-			if r.broker < 0 {
-				return textOr("", "none")
+	return rows
+}
+
+const metadataLagHelp = "Entries of the metadata log behind the most advanced node"
+
+// lag is the cell of a member, or of a node about which the quorum says nothing.
+func (m *logMember) lag() cell {
+	if m == nil {
+		return textOr("", "–")
+	}
+	return numberOr(m.behind, "unreachable")
+}
+
+// addQuorum gives each broker its place in the quorum, and lists the members that are not registered.
+func (b *clusterBody) addQuorum(v *visit, q *kmsg.DescribeQuorumResponseTopicPartition) {
+	b.Term = q.LeaderEpoch
+	var others []logMember
+	for _, m := range logMembers(q) {
+		i := slices.IndexFunc(b.brokers, func(r brokerRow) bool { return int32(r.ID) == m.node })
+		if i < 0 {
+			others = append(others, m)
+			continue
+		}
+		b.brokers[i].Votes, b.brokers[i].log = m.votes, &m
+	}
+	b.Log = newList(v, "log-", "Unregistered members", others, func(m *logMember) string { return fmt.Sprint(m.node) }, []column[logMember]{
+		{name: "Unregistered member", render: func(m *logMember) cell { return numberOr(m.node, "no ID") }},
+		{name: "Role", render: func(m *logMember) cell {
+			if m.votes {
+				return text("voter")
 			}
-			return text(fmt.Sprint(r.broker))
+			return text("observer")
 		}},
-		{name: "Role", render: func(r *logMember) cell {
-			if r.role == silent {
-				return inState(severityError, r.role)
-			}
-			return inState(severityOK, r.role)
-		}},
-		{name: "Applied index", help: "Last log entry applied by this node", class: "n", render: func(r *logMember) cell { return numberOr(r.entry, "–") }},
-		{name: "Lag", help: "Entries behind the most advanced node", class: "n", render: func(r *logMember) cell { return numberOr(r.behind, "–") }},
+		{name: "Metadata lag", help: metadataLagHelp, class: "n", render: (*logMember).lag},
 	})
 }

@@ -108,12 +108,6 @@ type page struct {
 
 var all = []page{clusterPage, brokerPage, groupsPage, groupPage, topicsPage, topicPage, recordsPage, valuePage, transactionsPage, mirrorsPage, mirrorPage, backupPage, clientsPage, usersPage, aclsPage, quotasPage, limitsPage, zookeeperPage}
 
-// entry is a navigation link.
-type entry struct{ Path, Title string }
-
-var navigation = []entry{{"/", "Cluster"}, {"/groups", "Groups"}, {"/topics", "Topics"}, {"/transactions", "Transactions"}, {"/mirrors", "Mirrors"}, {"/backup", "Backup"}, {"/clients", "Clients"}, {"/users", "Users"}, {"/rights", "ACLs"}, {"/quotas", "Quotas"},
-	{"/limits", "Limits"}, {"/zookeeper", "ZooKeeper"}}
-
 //go:embed *.html assets
 var files embed.FS
 
@@ -347,14 +341,14 @@ func (p *Pages) Refuse(w http.ResponseWriter, r *http.Request, code int, why str
 
 // frame is the template data of the layout around every page.
 type frame struct {
-	Title      string
-	Body       any
-	Navigation []entry
-	Here       string // the path of the entry to which the page belongs
-	Self       id.BrokerID
-	Others     []other
-	Changes    bool // changes are enabled on this node
-	Final      bool // access was denied, so stop refreshing; a missing page may still appear during startup
+	Title   string
+	Body    any
+	Tabs    []entry
+	Pages   []entry // of the current tab, if it has several
+	Self    id.BrokerID
+	Others  []other
+	Changes bool // changes are enabled on this node
+	Final   bool // access was denied, so stop refreshing; a missing page may still appear during startup
 }
 
 // other links to another node's console.
@@ -371,9 +365,10 @@ func (p *Pages) render(w http.ResponseWriter, r *http.Request, code int, name, t
 	if top == "brokers" {
 		top = ""
 	}
-	f, part := frame{Title: title, Body: body, Navigation: navigation, Here: "/" + top, Self: p.node.Self(), Changes: !p.readOnly, Final: code == http.StatusUnauthorized || code == http.StatusForbidden}, "main"
+	f, part := frame{Title: title, Body: body, Self: p.node.Self(), Changes: !p.readOnly, Final: code == http.StatusUnauthorized || code == http.StatusForbidden}, "main"
 	if r.Header.Get(partHeader) == "" {
 		part = "frame"
+		f.Tabs, f.Pages = navigationAt("/" + top)
 		if code != http.StatusUnauthorized && code != http.StatusForbidden { // hide the topology from unauthorized clients
 			f.Others = others(p.node.View(), f.Self, r.URL.EscapedPath())
 		}

@@ -247,7 +247,9 @@ func TestCheckup(t *testing.T) {
 func TestClusterHealthSummary(t *testing.T) {
 	n := newNode(t, topic("both", 1, 2), topic("one", 2))
 	open := serve(t, n, nil)
-	assertPage(t, "healthy", open("/", ""), 200, "The cluster is healthy", "2 brokers, 2 topics, 2 partitions", "kafka2.example:9092", "!troubles")
+	assertPage(t, "healthy", serve(t, newNode(t, topic("both", 1, 2)), nil)("/", ""), 200, "The cluster is healthy", "!troubles")
+	assertPage(t, "a risk", open("/", ""), 200, "The cluster is serving, with 1 warning", "1 topic with replication factor 1",
+		"2 brokers, 2 topics, 2 partitions", "kafka2.example:9092")
 	n.reports[0].Reasons = []console.Reason{{Name: "disk", Detail: "it is full"}}
 	assertPage(t, "a reason", open("/", ""), 200, "1 problem needs attention", "Broker 1</strong> disk: it is full.")
 	b, err := proto.Marshal(&pb.Entry{Commands: []*pb.Command{fence(n, 2)}})

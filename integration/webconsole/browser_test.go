@@ -152,6 +152,7 @@ const accessibilityProblems = `[
 	...[...document.querySelectorAll("a, button, summary, thead th, input:not([type=hidden]), select, textarea")]
 		.filter(e => !(e.ariaLabel || (e.matches("input, select, textarea") ? e.labels[0] : e)?.textContent.trim())).map(e => "no name: " + e.outerHTML),
 	...document.querySelectorAll("h1").length == 1 ? [] : ["not one h1"],
+	...[...document.querySelectorAll("header nav, .brokers .scroll")].filter(e => e.scrollWidth > e.clientWidth).map(e => "cut: " + e.ariaLabel),
 	...document.documentElement.scrollWidth <= innerWidth ? [] : ["wider than the screen"]]`
 
 // auditAndCapture checks layout and accessibility. If $BARNABAS_PICTURES is set, it saves wide,

@@ -34,7 +34,13 @@ func TestConsoleOfACluster(t *testing.T) {
 	b := newBrowser(t)
 	one, three := c.Node(1), c.Node(3)
 	b.open("http://" + one.Admin + "/")
-	b.shows("h1", "The cluster is healthy")
+	const volatile = "data will not last" // the doctor's warning if the test's folder is a temporary one
+	if strings.Contains(fixture.AdminText(t, one.Admin, "/v1/checkup"), volatile) {
+		b.shows("h1", "The cluster is serving, with 3 warnings")
+		b.shows(".warnings li", "Broker 3", volatile)
+	} else {
+		b.shows("h1", "The cluster is healthy")
+	}
 	b.shows("main", "3 brokers, 0 topics, 0 partitions", "Produce the first record", "3 of 3 voters reachable, 1 failure tolerated")
 
 	harness.CreateTopic(t, c.Brokers(), "orders", 6, 3, nil)
@@ -52,11 +58,11 @@ func TestConsoleOfACluster(t *testing.T) {
 		return wrong
 	})
 	b.shows("figure", "Size of all replicas", "KB")
-	b.shows(".aside tr", "Leader, term ", " 0")
-	b.shows(".aside tr", "Voter", " 0")
+	b.shows(".aside", "Term ", "log index ")
+	b.shows(".brokers tr", "Healthy voter", "B 0 ") // the free space, and the metadata lag
 
 	three.Kill()
-	b.shows(".aside tr", "3 Unreachable – –")
+	b.shows(".brokers tr", three.Kafka, "Unreachable voter", " unreachable ")
 	b.shows("h1", "problems need attention")
 	b.shows("li", "Broker 3", "The broker does not respond")
 	b.shows("li", "6 partitions under-replicated")
@@ -72,7 +78,8 @@ func TestConsoleOfACluster(t *testing.T) {
 	b.auditAndCapture("moves")
 	three.Start()
 	c.AwaitServing()
-	b.shows("h1", "The cluster is healthy")
+	b.shows("h1", "The cluster is serving, with ")
+	b.shows(".warnings li", "1 topic with replication factor 1", "moves")
 	b.auditAndCapture("cluster")
 
 	b.ignoreErrors("ERR_CONNECTION_REFUSED")
@@ -152,6 +159,7 @@ func TestConsoleOfTopics(t *testing.T) {
 
 	b.click(".button")
 	b.shows(".records li", "5 / 29", "5-29")
+	b.shows(".heads", "Partition / offset", "Timestamp", "Key", "Value")
 	fixture.Fill(t, c.Brokers(), "orders", 30, 31)
 	b.shows(".records li", "5 / 30", "5-30")
 	b.click(".records summary")
