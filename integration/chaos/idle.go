@@ -83,5 +83,9 @@ func (r report) missedBrokerFaults(all []plan.App) string {
 		return ""
 	}
 	slices.Sort(idle)
-	return fmt.Sprintf(" %d of %s began while %s.", missed, display.Count(injected, "broker fault"), wereIdle(slices.Compact(idle)))
+	which := "Every broker fault"
+	if missed < injected {
+		which = fmt.Sprintf("%d of %d broker faults", missed, injected)
+	}
+	return fmt.Sprintf(" %s began while %s.", which, wereIdle(slices.Compact(idle)))
 }

@@ -32,7 +32,7 @@ func TestBrokerFaultCountsOnlyIfTheApplicationWasWorking(t *testing.T) {
 		untried []string
 	}{
 		"working":       {[]string{"kill", "restart"}, []event{before, after}, "", nil},
-		"idle":          {[]string{"freeze"}, []event{during}, " 1 of 1 broker fault began while billing was idle.", []string{"freeze"}},
+		"idle":          {[]string{"freeze"}, []event{during}, " Every broker fault began while billing was idle.", []string{"freeze"}},
 		"both":          {nil, []event{before, during}, " 1 of 2 broker faults began while billing was idle.", nil},
 		"none fitted":   {[]string{"kill"}, nil, " The run injected no broker fault.", []string{"kill"}},
 		"one fitted":    {[]string{"kill", "cut"}, []event{before}, "", []string{"cut"}},
@@ -42,6 +42,14 @@ func TestBrokerFaultCountsOnlyIfTheApplicationWasWorking(t *testing.T) {
 		if r.Verdict != audit.Passed || r.Summary != "billing lost 0."+c.caveat || !slices.Equal(r.Untried, c.untried) {
 			t.Errorf("%s: %s: %s Not tried: %v", name, r.Verdict, r.Summary, r.Untried)
 		}
+	}
+}
+
+func TestPassWithoutApplicationsHasNoCaveat(t *testing.T) {
+	r := report{Untried: []string{"kill"}}
+	caveat := r.missedBrokerFaults(nil)
+	if caveat != "" {
+		t.Error(caveat)
 	}
 }
 
