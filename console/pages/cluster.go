@@ -62,13 +62,6 @@ type clusterBody struct {
 	removed         bool        // this node was removed from the cluster
 }
 
-// finding is a problem or risk reported to the operator.
-type finding struct {
-	Mood  string `json:"mood"`
-	Where string `json:"where"`
-	What  string `json:"what"`
-}
-
 type brokerRow struct {
 	ID                    id.BrokerID
 	Address, Rack         string
@@ -119,6 +112,14 @@ func (b *clusterBody) addWarnings(risks []finding) {
 	if len(b.Warnings) > 0 && len(b.Troubles) == 0 {
 		b.Mood, b.Verdict = severityWarning, "The cluster is serving, with "+display.Count(len(b.Warnings), "warning")
 	}
+}
+
+// maxWarnings keeps the page small, because every group can have a warning.
+const maxWarnings = 10
+
+// FirstWarnings returns the warnings that the page lists.
+func (b *clusterBody) FirstWarnings() []finding {
+	return b.Warnings[:min(len(b.Warnings), maxWarnings)]
 }
 
 // examine collects the node reports and derives the cluster's health.

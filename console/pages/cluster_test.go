@@ -1,6 +1,7 @@
 package pages
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -14,11 +15,13 @@ func TestClusterPageShowsTheWarningsOfTheDoctor(t *testing.T) {
 	n.reports[0].OldFiles = "a note"
 	assertPage(t, "a note", open("/", ""), 200, "The cluster is healthy", "!a note")
 	n.reports[0].Warnings = []string{"data will not last"}
-	n.reports[1].Warnings = []string{"data will not last", "run `this` for <b>"}
+	n.reports[1].Warnings = []string{"data will not last", "run `barnabas <i>` for `<b>`"}
 	assertPage(t, "warnings", open("/", ""), 200, "The cluster is serving, with 3 warnings", "!is healthy",
-		"Broker 2</strong> configuration: data will not last.", "&lt;b&gt;")
+		"Broker 2</strong> configuration: data will not last.", "run <code>barnabas &lt;i&gt;</code> for `&lt;b&gt;`.", "!lists the others")
 	n.reports[0].Reasons = []console.Reason{{Name: "disk", Detail: "it is full"}}
 	assertPage(t, "a problem too", open("/", ""), 200, "1 problem needs attention", "data will not last")
+	n.reports[0].Warnings = slices.Repeat([]string{"another"}, maxWarnings)
+	assertPage(t, "many warnings", open("/", ""), 200, "12 warnings", "lists the others", "!data will not last")
 }
 
 func TestClusterPageListsEachMemberOfTheQuorumOnce(t *testing.T) {
