@@ -75,7 +75,7 @@ const toleranceDivisor = 10
 
 // Plan drains the brokers marked Leave, and moves nothing else. If there are none, it spreads each
 // partition over as many racks as possible, then balances disk usage and replica counts while
-// moving few bytes, and finally balances preferred leaders.
+// moving few bytes, and finally balances the preferred leaders of each topic and in total.
 //
 // Replicas on unlisted (offline) brokers stay in place. short lists the partitions that cannot be
 // drained because too few brokers remain.
@@ -105,8 +105,7 @@ func Plan(parts []Partition, brokers []Broker) (moves []Move, short []Partition)
 			p.spreadRacks(&moves[i])
 		}
 		p.evenOut(moves)
-		for p.spreadLeaders(moves) {
-		}
+		p.spreadLeaders(moves)
 	}
 	moves = slices.DeleteFunc(moves, func(m Move) bool { return slices.Equal(m.Replicas, m.To) })
 	slices.SortFunc(moves, func(a, b Move) int { return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Number, b.Number)) })
@@ -120,13 +119,18 @@ type planner struct {
 
 	leaving map[int32]bool
 	weights map[int32]float64
-	stuck   map[route]bool // routes with no movable replica in this round
+	unread  map[route]window // the moves that searches of this round have not ruled out; all, if absent
+	held    [][]int          // by move: the number of its topic's replicas on each broker of stay
 }
+
+// window is a half-open range of indexes into the moves.
+type window struct{ start, end int }
 
 // route is a source and destination for balancing either bytes or replica counts.
 type route struct {
 	from, to int32
 	forBytes bool
+	spreads  bool // only replicas of a topic of which from has at least two more than to
 }
 
 // weights returns each broker's cost per byte, inversely proportional to its capacity. All weights
@@ -200,10 +204,10 @@ func (p *planner) less(a, b int32) bool {
 // racksWith returns how many racks the partition would span with the given replica moved to broker
 // on.
 func (p *planner) racksWith(m *Move, replica int, on int32) int {
-	seen := map[string]bool{p.racks[on]: true}
+	seen := append(make([]string, 0, 8), p.racks[on]) // on the stack: searches call this for most partitions
 	for i, b := range m.To {
-		if i != replica {
-			seen[p.racks[b]] = true
+		if i != replica && !slices.Contains(seen, p.racks[b]) {
+			seen = append(seen, p.racks[b])
 		}
 	}
 	return len(seen)
@@ -224,16 +228,36 @@ func (p *planner) put(m *Move, replica int, on int32) {
 	change(on, 1)
 }
 
-// evenOut moves replicas until no move helps. A search that finds no move reads all partitions, so
-// it is repeated only in the next round.
+// evenOut moves replicas until no move helps. Partitions that a search has ruled out are read
+// again only in the next round, which keeps the time nearly linear. The last round moves nothing.
 func (p *planner) evenOut(moves []Move) {
+	p.countReplicas(moves)
 	for n, before := 0, -1; n > before; {
-		p.stuck, before = map[route]bool{}, n
+		p.unread, before = map[route]window{}, n
 		for n < 10*len(moves) && p.even(moves) { // safety bound, far above what convergence needs
 			n++
 		}
 	}
 }
+
+// countReplicas fills in held. The moves of one topic share their counts.
+func (p *planner) countReplicas(moves []Move) {
+	topics := map[string][]int{}
+	for _, m := range moves {
+		if topics[m.Topic] == nil {
+			topics[m.Topic] = make([]int, len(p.stay))
+		}
+		for _, b := range m.To {
+			if i, live := slices.BinarySearch(p.stay, b); live {
+				topics[m.Topic][i]++
+			}
+		}
+		p.held = append(p.held, topics[m.Topic])
+	}
+}
+
+// smallestFirst is a wished size below that of any partition.
+const smallestFirst = -1
 
 // even moves one replica to reduce the imbalance in bytes or else in replica counts. It returns
 // false if no move helps.
@@ -251,13 +275,13 @@ func (p *planner) even(moves []Move) bool {
 		helps := func(m *Move) bool {
 			return m.Bytes > 0 && float64(m.Bytes)*both < 2*gap && float64(m.Bytes)*p.weights[empty] < gap
 		}
-		if gap > slack && p.shift(moves, route{full, empty, true}, helps, int64(gap/both)) {
+		if gap > slack && p.shift(moves, route{from: full, to: empty, forBytes: true}, helps, int64(gap/both)) {
 			return true
 		}
 	}
 	for full, empty := range p.pairs(func(b int32) float64 { return float64(p.loads[b].Replicas) }) {
 		keeps := func(m *Move) bool { return m.Bytes == 0 || p.spreadAfter(m.Bytes, full, empty) <= slack } // the bytes must stay even
-		if p.loads[full].Replicas-p.loads[empty].Replicas >= 2 && p.shift(moves, route{full, empty, false}, keeps, 0) {
+		if p.loads[full].Replicas-p.loads[empty].Replicas >= 2 && p.shift(moves, route{from: full, to: empty}, keeps, smallestFirst) {
 			return true
 		}
 	}
@@ -295,56 +319,67 @@ func (p *planner) spreadAfter(bytes int64, from, to int32) float64 {
 	return most - least
 }
 
-// shift moves the eligible replica whose size is closest to wish along w, without reducing rack
-// diversity. It reports whether it found one.
+// shift moves one replica along w, and reports whether it found one. It prefers those that spread
+// their topic, because a broker can lead its share of a topic only if it has replicas of it.
 func (p *planner) shift(moves []Move, w route, may func(*Move) bool, wish int64) bool {
-	if p.stuck[w] {
+	spreading := w
+	spreading.spreads = true
+	return p.shiftNearest(moves, spreading, may, wish) || p.shiftNearest(moves, w, may, wish)
+}
+
+// shiftNearest moves the eligible replica whose size is closest to wish along w, without reducing rack
+// diversity. It reports whether it found one.
+func (p *planner) shiftNearest(moves []Move, w route, may func(*Move) bool, wish int64) bool {
+	unread, searched := p.unread[w]
+	if !searched {
+		unread = window{0, len(moves)}
+	}
+	if unread.start == unread.end {
 		return false
 	}
-	for m := range nearest(moves, wish) {
+	from, to := slices.Index(p.stay, w.from), slices.Index(p.stay, w.to)
+	for offset := range nearest(moves[unread.start:unread.end], wish) {
+		i := unread.start + offset
+		m, held := &moves[i], p.held[i]
+		if w.spreads && held[from]-held[to] < 2 {
+			continue
+		}
 		at := slices.Index(m.To, w.from)
-		if at >= 0 && !slices.Contains(m.To, w.to) && p.racksWith(m, at, w.to) >= p.racksWith(m, at, w.from) && may(m) {
+		if at >= 0 && !slices.Contains(m.To, w.to) && p.keepsRacks(m, at, w.to) && may(m) {
 			p.put(m, at, w.to)
+			held[from]--
+			held[to]++
+			if wish >= moves[unread.start].Bytes { // the search began with the largest
+				unread.start = i
+			} else if wish < moves[unread.end-1].Bytes { // or with the smallest
+				unread.end = i
+			}
+			p.unread[w] = unread
 			return true
 		}
 	}
-	p.stuck[w] = true
+	p.unread[w] = window{}
 	return false
 }
 
-// nearest yields moves by increasing distance from size. They must be sorted by descending size.
-func nearest(moves []Move, size int64) iter.Seq[*Move] {
-	return func(yield func(*Move) bool) {
+// keepsRacks reports whether the partition spans no fewer racks with the given replica on broker to.
+func (p *planner) keepsRacks(m *Move, replica int, to int32) bool {
+	from := m.To[replica]
+	return p.racks[from] == p.racks[to] || p.racksWith(m, replica, to) >= p.racksWith(m, replica, from)
+}
+
+// nearest yields the indexes of moves by increasing distance from size. They must be sorted by descending size.
+func nearest(moves []Move, size int64) iter.Seq[int] {
+	return func(yield func(int) bool) {
 		smaller, _ := slices.BinarySearchFunc(moves, size, func(m Move, size int64) int { return cmp.Compare(size, m.Bytes) })
 		for larger, more := smaller-1, true; more && (larger >= 0 || smaller < len(moves)); {
 			if larger < 0 || smaller < len(moves) && size-moves[smaller].Bytes < moves[larger].Bytes-size {
-				more = yield(&moves[smaller])
+				more = yield(smaller)
 				smaller++
 			} else {
-				more = yield(&moves[larger])
+				more = yield(larger)
 				larger--
 			}
 		}
 	}
-}
-
-// spreadLeaders reorders one partition's replicas to balance preferred leaders. It returns false if
-// no swap helps.
-func (p *planner) spreadLeaders(moves []Move) bool {
-	for i := range moves {
-		m := &moves[i]
-		first := p.loads[m.To[0]]
-		if first == nil {
-			continue
-		}
-		for at, b := range m.To[1:] {
-			if next := p.loads[b]; next != nil && first.Leaders-next.Leaders >= 2 {
-				first.Leaders--
-				next.Leaders++
-				m.To[0], m.To[at+1] = b, m.To[0]
-				return true
-			}
-		}
-	}
-	return false
 }
