@@ -13,6 +13,7 @@ import (
 // Certificates are the public contents of a key store and a trust store.
 type Certificates struct {
 	Own     []*x509.Certificate // the chains of all keys, starting with the preferred leaf
+	Leaves  []*x509.Certificate // the first of each chain
 	Trusted []*x509.Certificate
 }
 
@@ -28,6 +29,7 @@ func (c Config) Certificates() (out Certificates, err error) {
 		}
 		for _, identity := range identities {
 			out.Own = append(out.Own, Chain(identity)...)
+			out.Leaves = append(out.Leaves, identity.Leaf)
 		}
 	}
 	if c.TrustStore.Location != "" || c.TrustStore.PEM != "" {

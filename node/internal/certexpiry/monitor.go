@@ -1,5 +1,6 @@
 // Package certexpiry reports when the certificates that a node has loaded expire: as a metric, in the
-// log and in `cluster doctor`. Run reads the files in the background, so that no query waits for a disk.
+// log and in `cluster doctor`. It also reports a certificate that does not cover its listener's advertised host.
+// Run reads the files in the background, so that no query waits for a disk.
 // The other methods of Monitor are safe for concurrent use.
 package certexpiry
 
@@ -70,7 +71,7 @@ type port struct {
 func New(d Deps) *Monitor {
 	m := &Monitor{Deps: d}
 	for _, l := range d.Config.BoundListeners() {
-		m.watch("listener "+l.Name, l.TLS)
+		m.watch(listenerSource(l.Name), l.TLS)
 		if l.SASL != nil && l.SASL.Tokens != nil {
 			m.readOnce("JWKS endpoint of listener "+l.Name, l.SASL.Tokens.Trust)
 		}

@@ -38,8 +38,13 @@ func check(t *testing.T, errs ...error) {
 
 // selfSigned returns a key and its certificate in PEM format.
 func selfSigned(t *testing.T, name string, left time.Duration) (key, certificate string) {
+	return selfSignedFor(t, name, "kafka1", left)
+}
+
+func selfSignedFor(t *testing.T, name, host string, left time.Duration) (key, certificate string) {
 	public, private, errKey := ed25519.GenerateKey(nil)
-	template := &x509.Certificate{Subject: pkix.Name{CommonName: name}, NotAfter: time.Now().Add(left), IsCA: true, BasicConstraintsValid: true}
+	template := &x509.Certificate{Subject: pkix.Name{CommonName: name}, DNSNames: []string{host}, NotAfter: time.Now().Add(left),
+		IsCA: true, BasicConstraintsValid: true}
 	signed, errSign := x509.CreateCertificate(rand.Reader, template, template, public, private)
 	encoded, errEncode := x509.MarshalPKCS8PrivateKey(private)
 	check(t, errKey, errSign, errEncode)
