@@ -25,7 +25,7 @@ import (
 )
 
 func (a *app) clusterCommand() *cobra.Command {
-	return group("cluster", "Initialize, inspect and maintain a cluster", a.clusterInit(), a.clusterToken(), a.clusterCertify(), a.clusterStatus(), a.clusterDoctor(), a.clusterHealth(), a.clusterLevel(), a.clusterBalance(), a.clusterRemove(), a.clusterVoters(), a.clusterBackup(), a.clusterRestore(), a.clusterRetention(), a.clusterCleanup())
+	return group("cluster", "Initialize, inspect and maintain a cluster", a.clusterInit(), a.clusterToken(), a.clusterCertify(), a.clusterStatus(), a.clusterDoctor(), a.clusterHealth(), a.clusterLevel(), a.clusterBalance(), a.clusterRemove(), a.clusterUnthrottle(), a.clusterVoters(), a.clusterBackup(), a.clusterRestore(), a.clusterRetention(), a.clusterCleanup())
 }
 
 // initResponse is the admin API's response to `cluster init`.
@@ -143,7 +143,7 @@ func (a *app) clusterCertify() *cobra.Command {
 const levelHelp = `Raise the cluster's feature level after all nodes have been upgraded.
 
 Features that change the metadata or storage formats stay disabled until the level is raised, so that versions can be mixed and
-rolled back. The default is the highest level that all live nodes support. Raising the level cannot be undone.` + adminAccessHelp + "\n\n" + levelsHelp
+downgraded. The default is the highest level that all live nodes support. Raising the level cannot be undone.` + adminAccessHelp + "\n\n" + levelsHelp
 
 const levelsHelp = `Level 2 enables:
   Kafka clients       transactions, share groups, streams groups, very large groups, fetch sessions, fetching from followers
@@ -285,6 +285,7 @@ func (a *app) clusterStatus() *cobra.Command {
 				return fmt.Errorf("cluster status: %w", err)
 			}
 			v.addMetadata(m)
+			v.addOfflineBrokers(cmd.Context(), cl)
 			v.Unserved, v.LostDirs = unavailablePartitions(cmd.Context(), cl, m), offlineLogDirs(cmd.Context(), cl, m)
 			if err := printCluster(a.out, v); err != nil {
 				return err
@@ -317,6 +318,23 @@ func (v *clusterView) addMetadata(m kadm.Metadata) {
 		bv := v.broker(b.NodeID)
 		bv.Address, bv.Rack, bv.ControllerOnly = fmt.Sprintf("%s:%d", b.Host, b.Port), deref(b.Rack), false
 		bv.Leads, bv.InSync = all.Leads[b.NodeID], all.InSync[b.NodeID]
+	}
+	v.sortBrokers()
+}
+
+// addOfflineBrokers fills in the brokers that Metadata omits. After an error their addresses stay empty.
+func (v *clusterView) addOfflineBrokers(ctx context.Context, cl *kgo.Client) {
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.IncludeFencedBrokers = true
+	if resp, err := req.RequestWith(ctx, cl); err == nil {
+		v.addDescribed(resp.Brokers)
+	}
+}
+
+func (v *clusterView) addDescribed(brokers []kmsg.DescribeClusterResponseBroker) {
+	for _, described := range brokers {
+		b := v.broker(described.NodeID)
+		b.Address, b.Rack = net.JoinHostPort(described.Host, strconv.Itoa(int(described.Port))), deref(described.Rack)
 	}
 	v.sortBrokers()
 }

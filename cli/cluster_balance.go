@@ -19,6 +19,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/internal/connect"
 	"github.com/barnabas-mq/barnabas/cli/internal/output"
 	"github.com/barnabas-mq/barnabas/cli/internal/prompt"
+	"github.com/barnabas-mq/barnabas/cli/internal/throttle"
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -26,21 +27,23 @@ import (
 
 const balanceHelp = `Plan a partition reassignment that balances the brokers, and execute it with --yes.
 
-The plan balances disk usage, replica counts and leadership while copying as little data as possible. It spreads each partition
-over as many racks as possible, then balances each broker's replicas over its log.dirs.
+The plan spreads each partition over as many racks as possible, and balances disk usage and replica counts while copying as
+little data as possible. It evens out the leaders of each topic and their totals, and balances each broker's log.dirs.
 
 Partitions stay available: a replica is removed only when its replacement is in sync. With --yes the command waits for completion.
-Ctrl-C does not cancel the reassignment; "barnabas topic reassign --cancel" does.`
+Ctrl-C does not cancel the reassignment; "barnabas topic reassign --cancel" does.` + throttleHelp
 
 func (a *app) clusterBalance() *cobra.Command {
 	var b connect.Brokers
 	var yes bool
+	var limit throttleFlag
 	cmd := &cobra.Command{Use: "balance", Short: "Balance replicas and leaders across brokers", Long: balanceHelp, Args: cobra.NoArgs,
-		Example: "  barnabas cluster balance\n  barnabas cluster balance --yes",
+		Example: "  barnabas cluster balance\n  barnabas cluster balance --throttle 50MB --yes",
 		RunE: b.WithClient(func(cmd *cobra.Command, _ []string, cl *kgo.Client) error {
-			return a.reassign(cmd.Context(), cl, kadm.BrokerDetails{}, yes, "barnabas cluster balance --yes")
+			return a.reassign(cmd.Context(), cl, kadm.BrokerDetails{}, yes, limit, "barnabas cluster balance")
 		})}
 	b.AddFlags(cmd)
+	limit.addTo(cmd)
 	cmd.Flags().BoolVar(&yes, "yes", false, "execute the plan")
 	return cmd
 }
@@ -52,11 +55,12 @@ replica. When the reassignment is complete, stop the broker and run the command 
 node replaces it in the quorum. It can rejoin only with a join token (barnabas cluster token).
 
 The disk of a current or former voter holds the private key of the cluster's certificate authority: run "barnabas cluster certify"
-before you dispose of it.`
+before you dispose of it.` + throttleHelp
 
 func (a *app) clusterRemove() *cobra.Command {
 	var b connect.Brokers
 	var yes bool
+	var limit throttleFlag
 	cmd := &cobra.Command{Use: "remove BROKER", Short: "Decommission a broker", Long: removeHelp, Args: cobra.ExactArgs(1),
 		Example: "  barnabas cluster remove 4 --yes",
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -72,15 +76,17 @@ func (a *app) clusterRemove() *cobra.Command {
 			if yes {
 				prompt.Announce(cmd, "remove broker "+args[0])
 			}
-			return a.remove(cmd.Context(), cl, int32(n), yes)
+			return a.remove(cmd.Context(), cl, int32(n), yes, limit)
 		}}
 	b.AddFlags(cmd)
+	limit.addTo(cmd)
 	cmd.Flags().BoolVar(&yes, "yes", false, "apply the changes instead of only printing them")
 	return cmd
 }
 
-func (a *app) remove(ctx context.Context, cl *kgo.Client, id int32, yes bool) error {
-	if err := a.reassign(ctx, cl, kadm.BrokerDetails{{NodeID: id}}, yes, fmt.Sprintf("barnabas cluster remove %d --yes", id)); err != nil || !yes {
+func (a *app) remove(ctx context.Context, cl *kgo.Client, id int32, yes bool, limit throttleFlag) error {
+	command := fmt.Sprintf("barnabas cluster remove %d", id)
+	if err := a.reassign(ctx, cl, kadm.BrokerDetails{{NodeID: id}}, yes, limit, command); err != nil || !yes {
 		return err
 	}
 	now, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, cl) // kadm's cache may predate the reassignment
@@ -144,8 +150,8 @@ func unregister(ctx context.Context, cl *kgo.Client, id int32) (known bool, err 
 }
 
 // reassign prints a plan that drains the leaving brokers, or balances the cluster if there are none,
-// and executes it if yes is set. again is the command line that a dry run suggests.
-func (a *app) reassign(ctx context.Context, cl *kgo.Client, leaving kadm.BrokerDetails, yes bool, again string) error {
+// and executes it if yes is set. A dry run suggests command with the flags that execute it.
+func (a *app) reassign(ctx context.Context, cl *kgo.Client, leaving kadm.BrokerDetails, yes bool, limit throttleFlag, command string) error {
 	now, err := fetchLayout(ctx, cl)
 	if err != nil {
 		return err
@@ -175,18 +181,16 @@ func (a *app) reassign(ctx context.Context, cl *kgo.Client, leaving kadm.BrokerD
 	}
 	if !yes {
 		if len(moves)+len(within) > 0 {
-			a.out.Progress("\ndry run; to execute the plan: %s\n", again)
+			a.out.Progress("\ndry run; to execute the plan: %s%s --yes\n", command, limit.argument())
 		}
 		return nil
 	}
-	adm := kadm.NewClient(cl)
-	if err := applyMoves(ctx, a.out, adm, moves); err != nil {
-		return err
-	}
+	report := findEarlierThrottle(ctx, a.out, cl, now.topics)
+	defer report()
 	if len(now.moving) > 0 {
 		a.out.Progress("waiting for reassignments in progress\n")
 	}
-	if err := awaitMoves(ctx, a.out, adm, now.moving); err != nil || len(leaving) > 0 {
+	if err := executeMoves(ctx, a.out, cl, moves, now.moving, limit); err != nil || len(leaving) > 0 {
 		return err
 	}
 	return balanceLogDirs(ctx, a.out, cl)
@@ -195,6 +199,7 @@ func (a *app) reassign(ctx context.Context, cl *kgo.Client, leaving kadm.BrokerD
 // layout holds replica sizes and the placement that results from the reassignments in progress.
 type layout struct {
 	parts   []balance.Partition // each with the size of a new replica
+	topics  []string
 	brokers []balance.Broker
 	dirs    brokerDirs
 	moving  kadm.TopicsSet
@@ -231,6 +236,7 @@ func fetchLayout(ctx context.Context, cl *kgo.Client) (l layout, err error) {
 	if err := checkReplicasVisible(ctx, cl, m.Topics, sizes); err != nil {
 		return l, err
 	}
+	l.topics = m.Topics.Names()
 	for _, t := range m.Topics.Sorted() {
 		if t.Err != nil {
 			return l, fmt.Errorf("topic %s: %w", t.Topic, t.Err)
@@ -310,31 +316,46 @@ func checkDescribeAllowed(ctx context.Context, cl *kgo.Client, names map[string]
 	return nil
 }
 
-// addReassignmentTargets records the target replicas of all reassignments in progress. kadm can list
-// them only for given partitions.
+// addReassignmentTargets records the target replicas of all reassignments in progress.
 func addReassignmentTargets(ctx context.Context, cl *kgo.Client, targets map[id.TopicPartition][]int32) error {
+	moves, err := movesInProgress(ctx, cl)
+	for _, m := range moves {
+		targets[id.TopicPartition{Topic: m.Topic, Partition: m.Number}] = m.To
+	}
+	return err
+}
+
+// movesInProgress lists all reassignments, without sizes. kadm can list them only for given partitions.
+func movesInProgress(ctx context.Context, cl *kgo.Client) (moves []balance.Move, err error) {
 	resp, err := kmsg.NewPtrListPartitionReassignmentsRequest().RequestWith(ctx, cl)
 	if err == nil {
 		err = kerr.ErrorForCode(resp.ErrorCode)
 	}
 	if err != nil {
-		return fmt.Errorf("list reassignments: %w", err)
+		return nil, fmt.Errorf("list reassignments: %w", err)
+	}
+	without := func(all, some []int32) []int32 {
+		return slices.DeleteFunc(slices.Clone(all), func(b int32) bool { return slices.Contains(some, b) })
 	}
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
-			targets[id.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = slices.DeleteFunc(p.Replicas, func(b int32) bool { return slices.Contains(p.RemovingReplicas, b) })
+			original := balance.Partition{Topic: t.Topic, Number: p.Partition, Replicas: without(p.Replicas, p.AddingReplicas)}
+			moves = append(moves, balance.Move{Partition: original, To: without(p.Replicas, p.RemovingReplicas)})
 		}
 	}
-	return nil
+	return moves, nil
 }
 
 func showPlan(out *output.Printer, parts []balance.Partition, all []balance.Broker, dirs brokerDirs, moves []balance.Move, within []dirMove) error {
 	then := slices.Clone(parts)
 	var bytes int64
 	copies := 0
+	index := map[id.TopicPartition]int{}
+	for i, p := range parts {
+		index[id.TopicPartition{Topic: p.Topic, Partition: p.Number}] = i
+	}
 	for _, m := range moves {
-		i := slices.IndexFunc(then, func(p balance.Partition) bool { return p.Topic == m.Topic && p.Number == m.Number })
-		then[i].Replicas = m.To
+		then[index[id.TopicPartition{Topic: m.Topic, Partition: m.Number}]].Replicas = m.To
 		copies += len(m.Copied())
 		bytes += int64(len(m.Copied())) * m.Bytes
 	}
@@ -383,7 +404,8 @@ const (
 )
 
 // applyMoves executes the reassignments in batches and elects the preferred leaders after each.
-func applyMoves(ctx context.Context, out *output.Printer, adm *kadm.Client, moves []balance.Move) error {
+// t is nil without a throttle.
+func applyMoves(ctx context.Context, out *output.Printer, adm *kadm.Client, moves []balance.Move, t *throttle.Throttle) error {
 	done := 0
 	for some := range slices.Chunk(moves, reassignBatchSize) {
 		req := kadm.AlterPartitionAssignmentsReq{}
@@ -391,6 +413,9 @@ func applyMoves(ctx context.Context, out *output.Printer, adm *kadm.Client, move
 		for _, m := range some {
 			req.Assign(m.Topic, m.Number, m.To)
 			topics.Add(m.Topic, m.Number)
+		}
+		if err := t.List(ctx, some); err != nil {
+			return fmt.Errorf("set the throttle: %w", err)
 		}
 		res, err := adm.AlterPartitionAssignments(ctx, req)
 		if err != nil {
@@ -403,6 +428,9 @@ func applyMoves(ctx context.Context, out *output.Printer, adm *kadm.Client, move
 		}
 		if err := awaitMoves(ctx, out, adm, topics); err != nil {
 			return err
+		}
+		if err := t.Unlist(ctx, some); err != nil {
+			return fmt.Errorf("remove the throttle: %w", err)
 		}
 		done += len(some)
 		if _, err := adm.ElectLeaders(ctx, kadm.ElectPreferredReplica, topics); err != nil {

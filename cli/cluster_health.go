@@ -61,7 +61,7 @@ func (a *app) clusterHealth() *cobra.Command {
 		}}
 	admin.AddFlags(cmd, "admin address of the node")
 	cmd.Flags().BoolVar(&ready, "ready", false, "check only that the node serves clients (/readyz)")
-	cmd.Flags().BoolVar(&inSync, "insync", false, "check that a rolling restart may continue with the next node (/readyz?insync)")
+	cmd.Flags().BoolVar(&inSync, "insync", false, "check that this node is ready and in sync, as after its restart; other nodes may be down (/readyz?insync)")
 	return cmd
 }
 

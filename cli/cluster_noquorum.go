@@ -3,8 +3,6 @@ package cli
 import (
 	"context"
 	"fmt"
-	"net"
-	"strconv"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -59,10 +57,7 @@ func (v *clusterView) addAddresses(ctx context.Context, cl *kgo.Client) {
 	for _, seed := range cl.SeedBrokers() {
 		if resp, err := req.RequestWith(ctx, seed); err == nil {
 			v.ClusterID = resp.ClusterID
-			for _, described := range resp.Brokers {
-				b := v.broker(described.NodeID)
-				b.Address, b.Rack = net.JoinHostPort(described.Host, strconv.Itoa(int(described.Port))), deref(described.Rack)
-			}
+			v.addDescribed(resp.Brokers)
 			return
 		}
 	}

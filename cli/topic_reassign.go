@@ -22,13 +22,14 @@ const reassignHelp = `Add replicas to partitions, move them to given brokers, or
 
 Without --yes the command only prints the plan. With --yes it waits for completion; Ctrl-C does not cancel the reassignment.
 Partitions stay available: a replica is removed only when the new ones are in sync. A cancellation takes effect once the
-partition has a leader.`
+partition has a leader.` + throttleHelp
 
 func (a *app) topicReassign() *cobra.Command {
 	var b connect.Brokers
 	var factor int
 	var target []int32
 	var cancel, yes bool
+	var limit throttleFlag
 	cmd := &cobra.Command{Use: "reassign TOPIC[:PARTITION,...]...", Short: "Change the replicas of partitions", Long: reassignHelp, Args: cobra.MinimumNArgs(1),
 		Example: "  barnabas topic reassign orders --replication-factor 3 --yes\n  barnabas topic reassign orders:3 --brokers 4,5,6 --yes\n  barnabas topic reassign orders --cancel --yes",
 		RunE: b.WithClient(func(cmd *cobra.Command, args []string, cl *kgo.Client) error {
@@ -38,6 +39,10 @@ func (a *app) topicReassign() *cobra.Command {
 				return err
 			}
 			wanted := m.Topics.TopicsSet()
+			if yes {
+				report := findEarlierThrottle(ctx, a.out, cl, wanted.Topics())
+				defer report()
+			}
 			if cancel {
 				return cancelReassignments(ctx, a.out, adm, wanted, yes)
 			}
@@ -64,15 +69,13 @@ func (a *app) topicReassign() *cobra.Command {
 				}
 				return nil
 			}
-			if err := applyMoves(ctx, a.out, adm, moves); err != nil {
-				return err
-			}
-			if err := awaitMoves(ctx, a.out, adm, wanted); err != nil { // an interrupted run may have started some
+			if err := executeMoves(ctx, a.out, cl, moves, wanted, limit); err != nil { // an interrupted run may have started some
 				return err
 			}
 			return confirmMoves(ctx, adm, wanted.Topics(), moves)
 		})}
 	b.AddFlags(cmd)
+	limit.addTo(cmd)
 	f := cmd.Flags()
 	f.IntVarP(&factor, "replication-factor", "r", 0, "add replicas until each partition has this many, spread over racks")
 	f.Int32SliceVar(&target, "brokers", nil, "IDs of the brokers that are to hold the replicas, the preferred leader first")
@@ -80,6 +83,7 @@ func (a *app) topicReassign() *cobra.Command {
 	f.BoolVar(&yes, "yes", false, "execute the plan")
 	cmd.MarkFlagsOneRequired("replication-factor", "brokers", "cancel")
 	cmd.MarkFlagsMutuallyExclusive("replication-factor", "brokers", "cancel")
+	cmd.MarkFlagsMutuallyExclusive("throttle", "cancel")
 	return cmd
 }
 

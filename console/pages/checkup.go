@@ -90,6 +90,7 @@ func findRisks(v *visit, b *clusterBody, reports []Report) *advice {
 	found.limits(reports)
 	found.versions()
 	found.topics()
+	found.throttles()
 	found.recovery()
 	found.racks()
 	found.voterRacks(b.brokers)
@@ -204,7 +205,7 @@ func (a *advice) versions() {
 		a.add(severityWarning, "Versions", "Brokers run different versions: %s. Complete the upgrade.", strings.Join(each, "; "))
 	}
 	if level > a.view.Level() {
-		a.add(severityNote, "Versions", "All brokers support feature level %d, and the cluster is at %d. Run `barnabas cluster level` to enable the new features. This rules out a rollback.", level, a.view.Level())
+		a.add(severityNote, "Versions", "All brokers support feature level %d, and the cluster is at %d. Run `barnabas cluster level` to enable the new features. This rules out a downgrade.", level, a.view.Level())
 	}
 }
 
@@ -235,8 +236,13 @@ func (a *advice) topics() {
 		return true
 	})
 	if len(single) > 0 {
-		a.add(severityWarning, "Topics", "%s with replication factor 1, where a disk failure loses records: %s. Add replicas with `barnabas topic reassign TOPIC --replication-factor %d --yes`.",
-			display.Count(len(single), "topic"), abbreviate(single), min(brokers, 3))
+		factor, when := min(len(state.WithBrokerRole(a.view.RegisteredBrokers())), 3), ""
+		if factor > brokers {
+			when = fmt.Sprintf(", once %d brokers are live", factor)
+		}
+		a.add(severityWarning, "Topics", "%s with replication factor 1, where a disk failure loses records: %s. "+
+			"Add replicas with `barnabas topic reassign TOPIC --replication-factor %d --yes`%s.",
+			display.Count(len(single), "topic"), abbreviate(single), factor, when)
 	}
 	if len(strict) > 0 {
 		a.add(severityWarning, "Topics", "%s with min.insync.replicas equal to the replication factor, where acks=all writes fail during any broker restart: %s. Lower min.insync.replicas or add replicas with `barnabas topic reassign`.",

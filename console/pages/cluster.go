@@ -243,6 +243,14 @@ func (r *brokerRow) who() cell {
 	return linked(name, link("brokers", name)).and(where)
 }
 
+// atAddress is empty for a broker that a migration has left out, which has never registered an address.
+func (r *brokerRow) atAddress() string {
+	if r.Address == "" {
+		return ""
+	}
+	return " at " + r.Address
+}
+
 func (r *brokerRow) role() string {
 	switch {
 	case r.ControllerOnly && r.Votes:
@@ -302,17 +310,18 @@ func (b *clusterBody) findTroubles(v *state.View, quorum *kmsg.DescribeQuorumRes
 	for _, r := range b.brokers {
 		if r.ControllerOnly {
 			if r.State == stopped || r.State == fenced || r.State == silent {
-				say(severityWarning, fmt.Sprintf("Node %d", r.ID), "The controller-only node is out of service. It holds no partitions, but ZooKeeper clients may depend on its address.")
+				say(severityWarning, fmt.Sprintf("Node %d", r.ID), "The controller-only node at %s is out of service. "+
+					"It holds no partitions, but ZooKeeper clients may depend on its address.", r.Address)
 			}
 			continue
 		}
 		switch r.State {
 		case stopped:
-			say(r.Mood, fmt.Sprintf("Broker %d", r.ID), "The broker was shut down and is still registered.")
+			say(r.Mood, fmt.Sprintf("Broker %d", r.ID), "The broker was shut down and is still registered%s.", r.atAddress())
 		case fenced:
-			say(r.Mood, fmt.Sprintf("Broker %d", r.ID), "The broker is running, but the controller has fenced it, so it leads no partitions.")
+			say(r.Mood, fmt.Sprintf("Broker %d", r.ID), "The broker is running%s, but the controller has fenced it, so it leads no partitions.", r.atAddress())
 		case silent:
-			say(r.Mood, fmt.Sprintf("Broker %d", r.ID), "The broker does not respond. Check its process, its disks and the network between the nodes.")
+			say(r.Mood, fmt.Sprintf("Broker %d", r.ID), "The broker does not respond%s. Check its process, its disks and the network between the nodes.", r.atAddress())
 		}
 	}
 	for _, r := range reports {

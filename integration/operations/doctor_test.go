@@ -72,3 +72,19 @@ func TestStatusAndDoctorWithoutAQuorum(t *testing.T) {
 		})
 	}
 }
+
+// With one of three brokers dead, status and doctor give its address, and the doctor still advises
+// three replicas.
+func TestStatusAndDoctorWithADeadBroker(t *testing.T) {
+	harness.Run(t, func(t *testing.T) {
+		c := harness.Start(t, harness.Options{Nodes: 3})
+		harness.CreateTopic(t, c.Brokers(), "single", 1, 1, nil)
+		asked, dead := c.Node(1), c.Node(3)
+		runOnce(t, "", "topic", "reassign", "single", "--brokers", "1", "--yes", "-b", asked.Kafka)
+		dead.Kill()
+		awaitFailure(t, "number of live brokers, 2", "topic", "reassign", "single", "--replication-factor", "3", "-b", asked.Kafka)
+		fixture.AwaitCLI(t, dead.Kafka, "cluster", "status", "-b", asked.Kafka)
+		awaitFailure(t, "does not respond at "+dead.Kafka, "cluster", "doctor", "-a", asked.Admin)
+		awaitFailure(t, "--replication-factor 3 --yes`, once 3 brokers are live.", "cluster", "doctor", "-a", asked.Admin)
+	})
+}

@@ -1,0 +1,57 @@
+package pages
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	keys "github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// throttles reports the replication throttles that a reassignment has left behind. Tools set a rate on
+// each broker and list single replicas. A cluster-wide rate and the list "*" are an owner's choice.
+func (a *advice) throttles() {
+	var brokers, topics []string
+	for _, b := range a.view.LiveBrokers() {
+		if row, _ := a.view.Config("brokers", fmt.Sprint(b.ID)); hasThrottleRate(row) {
+			brokers = append(brokers, fmt.Sprint(b.ID))
+		}
+	}
+	moving := false
+	a.view.Topics(func(t *state.Topic) bool {
+		if row, _ := a.view.Config("topics", t.Name); listsThrottledReplicas(row) {
+			topics = append(topics, t.Name)
+		}
+		a.view.Partitions(t.Name, func(_ int32, p *state.Partition) bool {
+			moving = moving || p.Reassigned()
+			return !moving
+		})
+		return !moving
+	})
+	clusterWide, _ := a.view.Config("brokers", state.AllBrokers)
+	const remedy = "`barnabas cluster unthrottle` lists the settings, and removes them with --yes."
+	switch {
+	case moving:
+	case len(topics) > 0 && (len(brokers) > 0 || hasThrottleRate(clusterWide)):
+		a.add(severityWarning, "Throttles", "No reassignment is in progress, but replicas of %s are throttled, "+
+			"so they catch up slowly after a restart. %s", abbreviate(topics), remedy)
+	case len(brokers) > 0:
+		a.add(severityNote, "Throttles", "No reassignment is in progress, but these brokers have their own throttle rate: %s. %s",
+			abbreviate(brokers), remedy)
+	}
+}
+
+func hasThrottleRate(broker *state.Config) bool {
+	_, leader := broker.Get(keys.LeaderReplicationThrottledRate.Name)
+	_, follower := broker.Get(keys.FollowerReplicationThrottledRate.Name)
+	return leader || follower
+}
+
+func listsThrottledReplicas(topic *state.Config) bool {
+	lists := []string{keys.LeaderReplicationThrottledReplicas.Name, keys.FollowerReplicationThrottledReplicas.Name}
+	return slices.ContainsFunc(lists, func(name string) bool {
+		list, _ := topic.Get(name)
+		return strings.Contains(list, ":")
+	})
+}
