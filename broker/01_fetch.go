@@ -90,7 +90,7 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 		results = h.deps.Partitions.Fetch(ctx, &fr)
 		names = appendJoined(req, names, fr.Items[listed:])
 		c.spent.disk, c.spent.parked = time.Since(begun)-fr.Waited, fr.Waited
-		c.spent.parked += h.delayFetch(ctx, c, fr.Items, results)
+		c.spent.parked += h.delayFetch(ctx, c, &fr, results)
 	case refused > 0:
 	default: // the client is only closing its session
 		return resp

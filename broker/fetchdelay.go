@@ -68,7 +68,7 @@ func (s *Server) Paused() int64 {
 
 // delayFetch blocks while a gate delays the response, and returns how long that was. A client that may
 // not read the group cannot be one of its members, and is not delayed.
-func (h *partitionHandlers) delayFetch(ctx context.Context, c *call, items []partition.FetchItem, results []partition.FetchResult) time.Duration {
+func (h *partitionHandlers) delayFetch(ctx context.Context, c *call, req *partition.FetchRequest, results []partition.FetchResult) time.Duration {
 	g, v, begun := c.fetchGate, h.deps.Views.View(), time.Now()
 	if g == nil { // a request from within the process
 		return 0
@@ -76,7 +76,8 @@ func (h *partitionHandlers) delayFetch(ctx context.Context, c *call, items []par
 	if g.origin.IsZero() {
 		g.origin = begun
 	}
-	g.fetched.record(items, results)
+	items := req.Items
+	g.fetched.record(items, results, req.Isolation)
 	g.positions = g.positions[:0]
 	records := false
 	for i, r := range results {

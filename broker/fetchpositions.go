@@ -1,19 +1,40 @@
 package broker
 
 import (
+	"encoding/binary"
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
+	"time"
 
+	"github.com/barnabas-mq/barnabas/broker/quota"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/lag"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // fetchPositions remembers the offset at which one connection last fetched each partition.
 type fetchPositions struct {
-	mu      sync.Mutex
-	offsets map[id.TopicPartition]fetchPosition
+	mu        sync.Mutex
+	offsets   map[id.TopicPartition]fetchPosition
+	repeats   map[id.TopicPartition]repeatedFetch // nil until the client repeats a fetch that returned records
+	isolation partition.Isolation                 // of the latest fetch
+
+	throttledBy atomic.Pointer[fetchQuota] // the quota that last throttled a fetch
+}
+
+// repeatedFetch describes the latest of a partition's fetches that asked for the previous offset and got records.
+type repeatedFetch struct {
+	offset                      id.Offset
+	count, maxBytes, batchBytes int
+	truncated                   bool
+}
+
+type fetchQuota struct {
+	kind quota.Kind
+	user string
 }
 
 // fetchPosition is a connection's position in one partition. Both offsets are -1 if the client was sent to
@@ -25,11 +46,15 @@ type fetchPosition struct {
 	reached id.Offset
 }
 
+// sentRecords is fetchPosition.reached for a fetch that returned records. The client has not got past requested yet.
+const sentRecords id.Offset = -2
+
 func carriesRecords(r partition.FetchResult) bool { return len(r.Records) > 0 || r.File != nil }
 
-func (f *fetchPositions) record(items []partition.FetchItem, results []partition.FetchResult) {
+func (f *fetchPositions) record(items []partition.FetchItem, results []partition.FetchResult, isolation partition.Isolation) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.isolation = isolation
 	if f.offsets == nil {
 		f.offsets = map[id.TopicPartition]fetchPosition{}
 	}
@@ -44,36 +69,93 @@ func (f *fetchPositions) record(items []partition.FetchItem, results []partition
 		case emptyResponse && items[i].MaxBytes > 0 && results[i].Diverging == nil:
 			f.offsets[tp] = fetchPosition{offset, max(offset, results[i].LastStable)}
 		default:
-			if last, known := f.offsets[tp]; !known || last.requested != offset || carriesRecords(results[i]) {
-				f.offsets[tp] = fetchPosition{offset, offset}
+			last, known := f.offsets[tp]
+			sameOffset := known && last.requested == offset
+			switch {
+			case !carriesRecords(results[i]):
+				if !sameOffset {
+					f.offsets[tp] = fetchPosition{offset, offset}
+				}
+			case sameOffset && last.reached == sentRecords:
+				f.noteRepeat(tp, &items[i], results[i].Records)
+			default:
+				f.offsets[tp] = fetchPosition{offset, sentRecords}
 			}
 		}
 	}
 }
 
-// current returns a copy of the offsets, and forgets those of deleted topics.
-func (f *fetchPositions) current(v *state.View) map[id.TopicPartition]fetchPosition {
+// noteRepeat counts a fetch of records that the client was sent before. records is empty if they are a file range.
+func (f *fetchPositions) noteRepeat(tp id.TopicPartition, item *partition.FetchItem, records []byte) {
+	if f.repeats == nil {
+		f.repeats = map[id.TopicPartition]repeatedFetch{}
+	}
+	r := repeatedFetch{offset: item.Offset, count: 1, maxBytes: item.MaxBytes}
+	if last := f.repeats[tp]; last.offset == item.Offset {
+		r.count += last.count
+	}
+	const header = 12 // in every format, an entry begins with its offset and its length
+	if len(records) >= header {
+		r.batchBytes = header + int(binary.BigEndian.Uint32(records[8:]))
+		r.truncated = r.batchBytes > len(records)
+	}
+	f.repeats[tp] = r
+}
+
+// current returns a copy of the state, and forgets that of deleted topics.
+func (f *fetchPositions) current(v *state.View) (map[id.TopicPartition]fetchPosition, map[id.TopicPartition]repeatedFetch, partition.Isolation) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	maps.DeleteFunc(f.offsets, func(tp id.TopicPartition, _ fetchPosition) bool {
 		_, exists := v.Topic(tp.Topic)
 		return !exists
 	})
-	return maps.Clone(f.offsets)
+	maps.DeleteFunc(f.repeats, func(tp id.TopicPartition, r repeatedFetch) bool {
+		position, exists := f.offsets[tp]
+		return !exists || position.requested != r.offset
+	})
+	return maps.Clone(f.offsets), maps.Clone(f.repeats), f.isolation
 }
 
 // FetchPositions calls fn with the offset of each open connection's last successful fetch of each
 // partition. The offset is -1 if the client was sent to a replica in its rack. A fetch that had no record
 // to return counts as one at the last stable offset of that time.
 func (s *Server) FetchPositions(v *state.View, fn func(clientID, host string, tp id.TopicPartition, offset id.Offset)) {
+	s.LatestFetches(v, func(tp id.TopicPartition, f lag.Fetch) { fn(f.ClientID, f.Host, tp, f.Reached) })
+}
+
+// LatestFetches is FetchPositions with the details that explain a group's lag. It is for the node's own use.
+func (s *Server) LatestFetches(v *state.View, fn func(id.TopicPartition, lag.Fetch)) {
 	s.mu.Lock()
 	conns := slices.Collect(maps.Keys(s.conns))
 	s.mu.Unlock()
 	for _, c := range conns {
-		if clientID := c.client.Load(); clientID != nil {
-			for tp, position := range c.fetchGate.fetched.current(v) {
-				fn(*clientID, c.host, tp, position.reached)
-			}
+		clientID := c.client.Load()
+		if clientID == nil {
+			continue
+		}
+		offsets, repeats, isolation := c.fetchGate.fetched.current(v)
+		throttledBy := c.throttlingQuota(*clientID)
+		for tp, position := range offsets {
+			r := repeats[tp]
+			fn(tp, lag.Fetch{ClientID: *clientID, Host: c.host, Requested: position.requested, Reached: max(position.requested, position.reached),
+				ReadCommitted: isolation == partition.ReadCommitted, Quota: throttledBy,
+				Repeats: r.count, MaxBytes: r.maxBytes, BatchBytes: r.batchBytes, Truncated: r.truncated})
 		}
 	}
+}
+
+// throttlingQuota returns the quota for which a consumer's connection is muted, or nil.
+func (c *conn) throttlingQuota(clientID string) *lag.Quota {
+	// A client that is held at its quota is unmuted for a moment before each fetch.
+	const betweenFetches = 100 * time.Millisecond
+	by := c.fetchGate.fetched.throttledBy.Load()
+	if by == nil || time.Since(c.begun) > time.Duration(c.mutedUntil.Load())+betweenFetches {
+		return nil
+	}
+	rate, share, ok := c.srv.throttle.quotas().Of(by.kind, by.user, clientID)
+	if !ok {
+		return nil
+	}
+	return &lag.Quota{Key: string(by.kind), Rate: rate, User: quota.NameOf(share.Entity.User), Client: state.Clip(quota.NameOf(share.Entity.Client))}
 }

@@ -176,6 +176,7 @@ func (c *conn) charge(cl *call, resp kmsg.Response) {
 	if f, ok := resp.(recordsResponse); ok { // it has records
 		cl.throttleFor(t.take(quota.Consumed, cl, float64(f.size())))
 	}
+	forBytes := time.Duration(cl.throttleTime.Load())
 	// As in Kafka, request time throttling is capped at one window.
 	cl.throttleFor(min(t.take(quota.RequestTime, cl, cl.worked().Seconds()*100), t.cfg.Window))
 	delay := time.Duration(cl.throttleTime.Load())
@@ -184,6 +185,13 @@ func (c *conn) charge(cl *call, resp kmsg.Response) {
 	}
 	if r, ok := resp.(kmsg.SetThrottleResponse); ok {
 		r.SetThrottle(int32(delay.Milliseconds()))
+	}
+	if _, isFetch := resp.(*fetchResponse); isFetch {
+		by := &fetchQuota{quota.Consumed, cl.user()}
+		if delay > forBytes {
+			by.kind = quota.RequestTime
+		}
+		c.fetchGate.fetched.throttledBy.Store(by)
 	}
 	c.muteFor(delay)
 	c.srv.cfg.Metrics.Throttled(delay)

@@ -39,7 +39,9 @@ type groupView struct {
 	Strategy string       `json:"strategy,omitempty"`
 	Members  []memberView `json:"members"`
 	Lag      int64        `json:"lag"`
-	Offsets  []offsetView `json:"offsets,omitempty"`
+	// WithoutCommit counts the records in the partitions without a committed offset, which Lag omits.
+	WithoutCommit int64        `json:"recordsWithoutCommit,omitempty"`
+	Offsets       []offsetView `json:"offsets,omitempty"`
 
 	Assignment *display.Assignment `json:"assignment,omitempty"`
 	// ZooKeeperSide is set if the group's sides are separate. The other fields then describe its Kafka side.
@@ -108,6 +110,9 @@ func groupViewOf(g kadm.DescribedGroupLag, by848 map[string]string) groupView {
 		if o.Committed != nil && l.Err == nil && l.Lag >= 0 {
 			o.Lag = &l.Lag
 			v.Lag += l.Lag
+		}
+		if o.Committed == nil && l.End.Err == nil && l.Start.Err == nil {
+			v.WithoutCommit += max(l.End.Offset-l.Start.Offset, 0)
 		}
 		if o.Member = reader[fmt.Sprint(l.Topic, "-", l.Partition)]; l.Member != nil {
 			o.Member = l.Member.MemberID
@@ -290,13 +295,25 @@ func printGroup(out *output.Printer, v groupView) error {
 	return printSide(out, v.Name+", separate ZooKeeper side", *v.ZooKeeperSide)
 }
 
+// lagText does not call a group current whose partitions have records and no committed offset.
+func (v groupView) lagText() string {
+	if v.WithoutCommit == 0 {
+		return fmt.Sprintf("lag %d", v.Lag)
+	}
+	unread := display.Count(int(v.WithoutCommit), "record") + " in partitions without a committed offset"
+	if v.Lag == 0 {
+		return "lag unknown: " + unread
+	}
+	return fmt.Sprintf("lag %d, and %s", v.Lag, unread)
+}
+
 // printSide prints a group with shared sides, or one side of a group.
 func printSide(out *output.Printer, title string, v groupView) error {
 	out.Printf("%s: %s, %s", title, v.Type, v.State)
 	if v.Strategy != "" {
 		out.Printf(", strategy %s", v.Strategy)
 	}
-	out.Printf(", %s, lag %d\n", display.Count(len(v.Members), "member"), v.Lag)
+	out.Printf(", %s, %s\n", display.Count(len(v.Members), "member"), v.lagText())
 	printAssignment(out, v.Assignment)
 	if len(v.Members) > 0 {
 		rows := [][]string{{"MEMBER", "KIND", "CLIENT", "HOST", "PARTITIONS"}}
@@ -319,14 +336,21 @@ func printSide(out *output.Printer, title string, v groupView) error {
 
 func (a *app) groupExplain() *cobra.Command {
 	var admin connect.AdminPort
-	cmd := &cobra.Command{Use: "explain GROUP", Short: "Show the causes of a group's last 100 rebalances, and its stalled partitions", Args: cobra.ExactArgs(1),
+	var noLag bool
+	cmd := &cobra.Command{Use: "explain GROUP", Short: "Show why a group lags, its stalled partitions and the causes of its last 100 rebalances", Args: cobra.ExactArgs(1),
+		Long: "Show the causes of a group's last 100 rebalances, its stalled partitions, and why it lags.\n\n" +
+			"A group that is behind is measured for 12 s, and one that keeps up for about 2 s.\nA cause is named only if the measurements prove it.",
 		Example: "  barnabas group explain readers -b kafka1:9092",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var got display.RebalanceHistory
-			if err := admin.Get(cmd.Context(), "group explain", "/v1/groups/"+url.PathEscape(args[0])+"/rebalances", &got); err != nil {
+			var got explanation
+			path := "/v1/groups/" + url.PathEscape(args[0]) + "/rebalances"
+			if err := admin.Get(cmd.Context(), "group explain", path, &got); err != nil {
 				return err
 			}
 			if a.out.IsJSON() {
+				if !noLag {
+					got.Lag = measureLag(cmd.Context(), a.out, admin, path)
+				}
 				return a.out.JSON(got)
 			}
 			events := got.Events
@@ -362,8 +386,15 @@ func (a *app) groupExplain() *cobra.Command {
 			if len(got.Stalls) > 0 {
 				a.out.Printf("%s\n", display.DescribeStalls(got.Stalls))
 			}
+			if noLag {
+				return nil
+			}
+			if report := measureLag(cmd.Context(), a.out, admin, path); report != nil {
+				return printLag(a.out, report)
+			}
 			return nil
 		}}
+	cmd.Flags().BoolVar(&noLag, "no-lag", false, "do not measure the lag")
 	admin.AddFlags(cmd, "admin addresses of nodes, host:port,...; uses the first that responds")
 	return cmd
 }

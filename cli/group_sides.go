@@ -68,16 +68,44 @@ func zooKeeperSides(ctx context.Context, cl *kgo.Client, names ...string) (map[s
 		for _, o := range side.Offsets {
 			topics[o.Topic] = true
 		}
+		for _, m := range side.Members {
+			for topic := range m.Partitions {
+				topics[topic] = true
+			}
+		}
 	}
-	var ends kadm.ListedOffsets
+	var starts, ends kadm.ListedOffsets
 	if len(topics) > 0 { // an error leaves the lag of those partitions unknown
+		starts, _ = kadm.NewClient(cl).ListStartOffsets(ctx, slices.Collect(maps.Keys(topics))...)
 		ends, _ = kadm.NewClient(cl).ListEndOffsets(ctx, slices.Collect(maps.Keys(topics))...)
 	}
 	views := map[string]*groupView{}
 	for name, side := range sides {
 		views[name] = zooKeeperView(name, side, ends)
+		views[name].WithoutCommit = recordsWithoutCommit(side, starts, ends)
 	}
 	return views, nil
+}
+
+// recordsWithoutCommit counts the records in the claimed partitions for which a side has no offset.
+func recordsWithoutCommit(side *display.ZooKeeperSide, starts, ends kadm.ListedOffsets) (sum int64) {
+	committed := map[id.TopicPartition]bool{}
+	for _, o := range side.Offsets {
+		committed[id.TopicPartition{Topic: o.Topic, Partition: o.Partition}] = true
+	}
+	for _, m := range side.Members {
+		for topic, partitions := range m.Partitions {
+			for _, n := range partitions {
+				start, hasStart := starts.Lookup(topic, n)
+				end, hasEnd := ends.Lookup(topic, n)
+				isKnown := hasStart && hasEnd && start.Err == nil && end.Err == nil
+				if isKnown && !committed[id.TopicPartition{Topic: topic, Partition: n}] {
+					sum += max(end.Offset-start.Offset, 0)
+				}
+			}
+		}
+	}
+	return sum
 }
 
 // zooKeeperView presents a ZooKeeper side like a group of its own.

@@ -32,6 +32,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/connlimit"
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/lag"
 	"github.com/barnabas-mq/barnabas/internal/loglimit"
 	"github.com/barnabas-mq/barnabas/internal/machine"
 	"github.com/barnabas-mq/barnabas/internal/mirror/api"
@@ -90,6 +91,8 @@ type Config struct {
 	ConfigFile string
 	// GroupStalls returns a group's stalled partitions, and the brokers that did not report theirs. It may be nil.
 	GroupStalls func(ctx context.Context, group string) ([]display.Stall, []id.BrokerID)
+	// Lag measures a group's lag on request. It may be nil.
+	Lag lag.Explainer
 	// Secure enables TLS alongside plaintext; nil disables it.
 	Secure *tls.Config
 	// Access controls everything except health checks and metrics. If it is nil, anyone may read,

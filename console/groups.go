@@ -10,9 +10,11 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/console/internal/history"
 	"github.com/barnabas-mq/barnabas/internal/display"
+	"github.com/barnabas-mq/barnabas/internal/lag"
 )
 
 // rebalances serves a group's recent rebalances, oldest first, from the local metadata, and its present faults.
+// With ?lag=true, it first measures the lag.
 func (c *Console) rebalances(w http.ResponseWriter, r *http.Request) {
 	name := r.PathValue("group")
 	row, ok := c.cfg.View().Group(name)
@@ -24,18 +26,35 @@ func (c *Console) rebalances(w http.ResponseWriter, r *http.Request) {
 	if mode, reason := c.cfg.View().AssignedBy(name); mode != "" {
 		out.Assignment = &display.Assignment{Mode: mode, Reason: reason}
 	}
-	visible := func(string) bool { return true }
+	may := func(acl.Need) bool { return true }
 	if c.cfg.Access != nil { // whoever may describe the group must not learn which topics its filter matches
 		who, ok := c.identify(w, r)
 		if !ok {
 			return
 		}
-		visible = func(topic string) bool {
-			return c.may(r, who, acl.Need{Operation: acl.Describe, Type: acl.Topic, Name: topic})
+		may = func(need acl.Need) bool { return c.may(r, who, need) }
+	}
+	access := lag.Access{
+		Topic: func(name string) bool { return may(acl.Need{Operation: acl.Describe, Type: acl.Topic, Name: name}) },
+		Transaction: func(name string) bool {
+			return may(acl.Need{Operation: acl.Describe, Type: acl.TransactionalID, Name: name})
+		},
+	}
+	var report *lag.Report
+	if r.URL.Query().Get("lag") == "true" && c.cfg.Lag != nil {
+		access.Quotas = may(acl.OnCluster(acl.DescribeConfigs))
+		var err error
+		report, err = c.cfg.Lag.ExplainLag(r.Context(), name, access)
+		if err != nil {
+			reply(w, http.StatusServiceUnavailable, map[string]string{"error": err.Error()})
+			return
 		}
 	}
-	c.addFaults(r.Context(), &out, visible)
-	reply(w, http.StatusOK, out)
+	c.addFaults(r.Context(), &out, access.Topic)
+	reply(w, http.StatusOK, struct {
+		display.RebalanceHistory
+		Lag *lag.Report `json:"lag,omitempty"`
+	}{out, report})
 }
 
 // addFaults sets a history's stalls and warnings. It names only visible topics.

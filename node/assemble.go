@@ -190,7 +190,7 @@ func (n *node) assembleOperations() (err error) {
 	n.health = health.New(health.Deps{
 		Config: n.cfg, Log: n.log, Clock: n.clock, Dir: n.dir, Cluster: n.cluster, Raft: n.raft,
 		Parts: n.parts, Reporter: n.reporter, Life: n.life, Peers: n.peers, Certs: n.certs, Members: n.members, Ports: n.ports,
-		SlowDisk: n.slowDisk, DiskGuard: n.diskGuard, Clocks: n.clocks, Expiry: n.expiry,
+		SlowDisk: n.slowDisk, DiskGuard: n.diskGuard, Clocks: n.clocks, Expiry: n.expiry, TopicDefaults: topicDefaults(n.cfg),
 	})
 	sources := &metrics.Sources{
 		Config: n.cfg, Raft: n.raft, Parts: n.parts, Groups: n.groups, Znodes: n.zkState, Peers: n.peers,

@@ -17,7 +17,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var groupPage = page{"GET /groups/{group}", "group", limitConcurrency(showGroup)}
+var groupPage = page{"GET /groups/{group}", "group", showGroupOrLag}
 
 type groupBody struct {
 	Name, Kind  string
@@ -44,7 +44,8 @@ type memberRow struct {
 	Reads                []reads
 	Partitions           int
 
-	separate bool // of a separate ZooKeeper side
+	separate     bool // of a separate ZooKeeper side
+	sharesClient bool // another member has the same client ID
 }
 
 // reads are a member's partitions of a topic.
@@ -64,14 +65,14 @@ type rebalance struct {
 	Share        int // of the longest wait, in percent
 }
 
-// uuidSuffix matches the suffix that turns a client name into a member ID.
-var uuidSuffix = regexp.MustCompile(`-[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}`)
+// uuidSuffix matches the suffix that turns a client name into a member ID, and captures its beginning.
+var uuidSuffix = regexp.MustCompile(`(-[0-9a-f]{8})(-[0-9a-f]{4}){3}-[0-9a-f]{12}`)
 
 // opening matches explanations that start with a plain word, which may be capitalized.
 var opening = regexp.MustCompile(`^(members?|the|its|topics) `)
 
-// brief strips the UUIDs from the member IDs in text.
-func brief(text string) string { return uuidSuffix.ReplaceAllString(text, "") }
+// brief shortens the UUIDs of the member IDs in text. What remains tells apart members with one client ID.
+func brief(text string) string { return uuidSuffix.ReplaceAllString(text, "$1") }
 
 func sentence(text string) string {
 	if opening.MatchString(text) {
@@ -124,6 +125,11 @@ func showGroup(v *visit) (string, any, error) {
 		b.Mood, b.State = groupState(word)
 	}
 	slices.SortFunc(b.members, func(x, y memberRow) int { return cmp.Or(cmp.Compare(x.Client, y.Client), cmp.Compare(x.ID, y.ID)) })
+	for i := 1; i < len(b.members); i++ {
+		if b.members[i].Client == b.members[i-1].Client {
+			b.members[i].sharesClient, b.members[i-1].sharesClient = true, true
+		}
+	}
 	b.findLibraries(v)
 	b.Assignment.Mode, b.Assignment.Reason = v.view.AssignedBy(name)
 	b.Size = len(b.members)
@@ -143,8 +149,19 @@ func showGroup(v *visit) (string, any, error) {
 	EachPosition(v.view, name, func(state.Position, bool) { has++ })
 	if len(all) == has { // otherwise the chart would leak the lag of unauthorized topics
 		b.LagCurve = sum(v.node.Histories(v.Context(), Subject{Group: name}), func(s Sample) int64 { return s.Lag })
+		b.LagCurve.Peak = max(b.LagCurve.Peak, b.Lag.sum) // the present lag is newer than the last sample
 	}
 	b.findReaders(all)
+	isOutlier := lagOutliers(all)
+	slices.SortStableFunc(all, func(x, y position) int {
+		rank := func(p *position) int64 {
+			if isOutlier(p) {
+				return p.Lag()
+			}
+			return 0
+		}
+		return cmp.Compare(rank(&y), rank(&x))
+	})
 	topics := map[string]bool{}
 	for i := range all {
 		topics[all[i].Topic] = true
@@ -160,10 +177,39 @@ func showGroup(v *visit) (string, any, error) {
 		}},
 		{name: "Committed offset", class: "n", render: func(p *position) cell { return text(number(p.At)) }},
 		{name: "End offset", class: "n wide", render: func(p *position) cell { return numberOr(p.End, "unknown") }},
-		{name: "Lag", class: "n", render: func(p *position) cell { return numberOr(p.Lag(), "unknown") }, sort: "lag", by: (*position).Lag},
+		{name: "Lag", class: "n", sort: "lag", by: (*position).Lag, render: func(p *position) cell {
+			if isOutlier(p) {
+				return inState(severityWarning, number(p.Lag()))
+			}
+			return numberOr(p.Lag(), "unknown")
+		}},
 		{name: "Consumer", class: "wide", render: func(p *position) cell { return text(p.Reader) }},
 	})
-	return name, b, nil
+	return name, groupOrLag{Group: b}, nil
+}
+
+// lagOutliers returns a test for the partitions whose lag is far above the median.
+func lagOutliers(all []position) func(*position) bool {
+	const minLag, timesMedian = 100, 4
+	lags := make([]int64, len(all))
+	for i := range all {
+		lags[i] = all[i].Lag()
+	}
+	slices.Sort(lags)
+	return func(p *position) bool { return p.Lag() >= minLag && p.Lag() > timesMedian*lags[(len(lags)-1)/2] }
+}
+
+// kindLabels describes the kinds of group whose keyword would be unclear in the status line.
+var kindLabels = map[string]string{display.ZooKeeper: "ZooKeeper-based consumers", display.Classic: "classic protocol",
+	display.Consumer: "consumer protocol", display.Mixed: "mixed protocols", display.Share: "share group", display.Streams: "streams group"}
+
+// Protocol returns the status line's description of the group. ZooKeeper-based consumers report no assignor.
+func (b *groupBody) Protocol() string {
+	label := cmp.Or(kindLabels[b.Kind], b.Kind)
+	if b.Strategy == "" || b.Strategy == display.ZooKeeper {
+		return label
+	}
+	return label + " · assignor " + b.Strategy
 }
 
 // describe asks the coordinator for the members.
@@ -228,7 +274,18 @@ func (r *memberRow) who() cell {
 	if r.separate {
 		return c.and(separateSide)
 	}
+	if r.sharesClient {
+		return c.and(brief(r.ID))
+	}
 	return c
+}
+
+// name identifies a member among those of its group.
+func (r *memberRow) name() string {
+	if r.sharesClient {
+		return brief(r.ID)
+	}
+	return r.Client
 }
 
 func (r *memberRow) reads() (c cell) {
@@ -283,9 +340,9 @@ func (b *groupBody) findReaders(all []position) {
 			for _, n := range r.Partitions {
 				at := place{r.Topic, n, b.members[i].separate}
 				if had := has[at]; had != "" {
-					has[at] = had + ", " + b.members[i].Client
+					has[at] = had + ", " + b.members[i].name()
 				} else {
-					has[at] = b.members[i].Client
+					has[at] = b.members[i].name()
 				}
 			}
 		}

@@ -22,7 +22,7 @@ var Closed = []string{"cmd", "integration", "bench", "tools"}
 // Components is the allowed import graph. Every package must belong to one of its components.
 var Components = []Component{
 	{Dir: "cmd", Imports: []string{"internal/livedata", "internal/faultinject", "internal/vfs", "internal/terminal", "mirror/compare", "internal/request", "node", "node/config", "node/configload", "cli", "cli/zkconsumer", "cli/devcluster", "cli/demo", "migrate", "internal/display", "zkcompat/zkclient"}},
-	{Dir: "cli", Imports: []string{"internal/livedata", "internal/terminal", "internal/archive/api", "internal/recovery", "mirror/compare", "mirror", "internal/clientauth", "internal/mirror/api", "cli/zkconsumer", "cli/devcluster", "cli/demo", "cli/verify", "cli/verify/check", "cli/balance", "cli/zkimport", "partition/log", "partition/record", "internal/javaconf", "internal/vfs", "internal/request", "internal/display", "internal/tlsfiles"}}, // `log` reads a stopped broker's files
+	{Dir: "cli", Imports: []string{"internal/lag", "internal/livedata", "internal/terminal", "internal/archive/api", "internal/recovery", "mirror/compare", "mirror", "internal/clientauth", "internal/mirror/api", "cli/zkconsumer", "cli/devcluster", "cli/demo", "cli/verify", "cli/verify/check", "cli/balance", "cli/zkimport", "partition/log", "partition/record", "internal/javaconf", "internal/vfs", "internal/request", "internal/display", "internal/tlsfiles"}}, // `log` reads a stopped broker's files
 	{Dir: "cli/demo", Imports: []string{"cli/devcluster"}},
 	{Dir: "cli/zkconsumer"}, // a client like any other: independent of our server's code
 	{Dir: "cli/balance"},
@@ -36,7 +36,7 @@ var Components = []Component{
 	{Dir: "barnabastest", Imports: []string{"node", "node/config"}},
 	{Dir: "authorizer", Imports: []string{"authorizer/acl", "raftmeta/state", "internal/loglimit"}},
 	{Dir: "authorizer/acl", Imports: []string{"raftmeta/state"}},
-	{Dir: "broker", Imports: []string{"internal/jmxexporter/activity", "internal/display", "mirror/extension", "authorizer", "authorizer/acl", "broker/delegation", "broker/oauthbearer", "broker/quota", "broker/telemetry", "groupcoord", "groupcoord/fetchgate", "groupcoord/topicfilter", "groupcoord/topology", "partition", "raftmeta/state", "sharepartition", "sharepartition/inflight", "internal/connlimit", "internal/kerberos", "internal/loglimit", "internal/tlsfiles"}},
+	{Dir: "broker", Imports: []string{"internal/lag", "internal/jmxexporter/activity", "internal/display", "mirror/extension", "authorizer", "authorizer/acl", "broker/delegation", "broker/oauthbearer", "broker/quota", "broker/telemetry", "groupcoord", "groupcoord/fetchgate", "groupcoord/topicfilter", "groupcoord/topology", "partition", "raftmeta/state", "sharepartition", "sharepartition/inflight", "internal/connlimit", "internal/kerberos", "internal/loglimit", "internal/tlsfiles"}},
 	{Dir: "broker/delegation", Imports: []string{"raftmeta/state"}},
 	{Dir: "broker/oauthbearer", Imports: []string{"internal/tlsfiles"}},
 	{Dir: "broker/quota", Imports: []string{"raftmeta/state"}},
@@ -85,9 +85,9 @@ var Components = []Component{
 	{Dir: "raftmeta/term", Imports: []string{"raftmeta/state"}},
 	{Dir: "cluster", Imports: []string{"cluster/trust", "internal/lease", "internal/loglimit"}},
 	{Dir: "cluster/trust", Imports: []string{"internal/certchain"}},
-	{Dir: "console", Imports: []string{"internal/archive/api", "internal/recovery", "internal/mirror/api", "authorizer", "authorizer/acl", "groupcoord", "raftmeta/state", "internal/connlimit", "internal/loglimit", "internal/display", "internal/tlsfiles"}},
+	{Dir: "console", Imports: []string{"internal/lag", "internal/archive/api", "internal/recovery", "internal/mirror/api", "authorizer", "authorizer/acl", "groupcoord", "raftmeta/state", "internal/connlimit", "internal/loglimit", "internal/display", "internal/tlsfiles"}},
 	{Dir: "console/schemas", Imports: []string{"internal/vfs"}},
-	{Dir: "console/pages", Imports: []string{"internal/archive/api", "internal/mirror/api", "authorizer/acl", "console", "partition/record", "raftmeta/state", "zkcompat/ztree", "internal/request", "internal/display", "internal/vfs"}},
+	{Dir: "console/pages", Imports: []string{"internal/lag", "internal/archive/api", "internal/mirror/api", "authorizer/acl", "console", "partition/record", "raftmeta/state", "zkcompat/ztree", "internal/request", "internal/display", "internal/vfs"}},
 	{Dir: "migrate", Imports: []string{"internal/livedata", "internal/takeover", "internal/jmxexporter/rules", "mirror/compare", "migrate/internal/original", "cluster", "cluster/trust", "node/config", "partition/log", "raftmeta", "raftmeta/state", "internal/javaconf", "migrate/internal/kafkalog", "migrate/internal/kafkameta", "migrate/internal/zkdata", "internal/display", "internal/vfs", "zkcompat/zkclient"}},
 	{Dir: "migrate/internal/kafkalog", Imports: []string{"partition/log", "partition/record", "internal/vfs"}},
 	{Dir: "migrate/internal/kafkameta", Imports: []string{"authorizer/acl", "groupcoord/export", "migrate/internal/kafkalog", "zkcompat/zkclient", "partition/record", "raftmeta/state", "zkcompat/jute", "zkcompat/ztree"}},
@@ -129,6 +129,7 @@ var Components = []Component{
 	{Dir: "internal/memory"},
 	{Dir: "internal/request"},
 	{Dir: "internal/display"},
+	{Dir: "internal/lag", Imports: []string{"internal/display"}},
 	{Dir: "internal/redact"},
 	{Dir: "internal/terminal"},
 	{Dir: "internal/textfile"},

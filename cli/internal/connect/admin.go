@@ -24,6 +24,7 @@ import (
 type AdminPort struct {
 	List, Brokers, Config string
 	ExtraTimeout          time.Duration // added to the timeout of Get, for an endpoint that takes long
+	Responder             string        // the address that the last Get tried last
 
 	schemes map[string]string // by host:port, for the addresses that List gave as URLs
 }
@@ -139,6 +140,7 @@ func (p *AdminPort) Get(ctx context.Context, command, path string, answer any) e
 		return cmdline.Usagef("--admin is empty")
 	}
 	for i, admin := range all {
+		p.Responder = admin
 		limit := ResponseTimeout
 		if i == len(all)-1 {
 			limit = 10 * time.Second

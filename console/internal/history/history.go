@@ -6,6 +6,7 @@ package history
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/display"
@@ -85,8 +86,25 @@ func merge(records []display.Rebalance, present sizes) []display.Rebalance {
 	out := make([]display.Rebalance, len(events))
 	for i, e := range events {
 		out[i] = e.Rebalance
+		out[i].Moved = e.moves()
 	}
 	return out
+}
+
+// moves rewords the moves that the record of the ZooKeeper-based members knows no destination for.
+func (e *event) moves() (lines []string) {
+	onlyJoins := len(e.Joined) > 0 && len(e.Left) == 0
+	for _, line := range e.Moved {
+		move, released := strings.CutSuffix(line, " to no ZooKeeper-based member")
+		switch {
+		case released && e.Kind == display.KindMixed && onlyJoins:
+			line = move + " to the Kafka-protocol members"
+		case released:
+			line = strings.Replace(move, " from ", " away from ", 1)
+		}
+		lines = append(lines, line)
+	}
+	return lines
 }
 
 // began returns when a rebalance began. A record of ZooKeeper-based members has that time, and any other

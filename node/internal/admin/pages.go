@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -85,6 +86,8 @@ type Pages struct {
 	history pages.History
 	guests  *pages.GuestBook // clients seen in the past
 	schemas *schemas.Schemas // nil if the web console is disabled
+
+	measurements atomic.Int32 // running calls of ExplainLag
 }
 
 // NewPages registers RPC handlers, so it must be called before the cluster port starts.

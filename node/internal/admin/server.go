@@ -24,7 +24,7 @@ func (ap *API) NewServer(c console.Config, pg *Pages) (_ *console.Console, err e
 	c.Listen, c.Hosts, c.MaxConnections = ap.Config.AdminListen, ap.Config.ConsoleHosts, clientports.AdminConnections()
 	c.Node, c.ZooKeeper, c.View, c.Routes = ap, zkCommands{ap.Ports.ActiveZooKeeper}, ap.Raft.View, ap.routes()
 	c.OwnHosts, c.ConfigFile = ownHosts(ap.Config), ap.Config.File
-	c.GroupStalls = pg.GroupStalls
+	c.GroupStalls, c.Lag = pg.GroupStalls, pg
 	c.Log = ap.Log.With("component", "console")
 	if ap.Config.Console {
 		c.Pages = pages.New(pg, !consoleAllowsChanges(ap.Config, c.Access), c.Log)

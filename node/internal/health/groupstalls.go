@@ -11,6 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/node/internal/peers"
 	"github.com/barnabas-mq/barnabas/node/internal/stall"
 	"github.com/barnabas-mq/barnabas/partition"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // methodMoves takes a JSON []stall.Owner, and returns a JSON []stall.Move.
@@ -42,21 +43,24 @@ func (hm *Monitor) scanGroups(ctx context.Context) {
 	if kafka == nil {
 		return
 	}
-	v, self := hm.Raft.View(), hm.Life.BrokerID()
+	v := hm.Raft.View()
 	sample := stall.Sample{Now: now, View: v, Fetches: map[id.TopicPartition][]stall.Fetch{}}
 	kafka.FetchPositions(v, func(clientID, host string, tp id.TopicPartition, offset id.Offset) {
 		sample.Fetches[tp] = append(sample.Fetches[tp], stall.Fetch{ClientID: clientID, Host: host, Offset: offset})
 	})
-	sample.Log = func(tp id.TopicPartition) (stall.Log, bool) {
-		if row, ok := v.Partition(tp.Topic, tp.Partition); !ok || row.Leader != self {
-			return stall.Log{}, false
-		}
-		stable, stableErr := hm.Parts.ListOffset(tp.Topic, tp.Partition, partition.TimestampLatest, -1, partition.ReadCommitted)
-		marks, err := hm.Parts.Marks(tp.Topic, tp.Partition)
-		return stall.Log{Start: marks.LogStart, LastStable: stable.Offset, HighWatermark: marks.HighWatermark}, err == nil && stableErr == nil
-	}
+	sample.Log = func(tp id.TopicPartition) (stall.Log, bool) { return hm.ledLog(v, tp) }
 	sample.MovesElsewhere = func(owners []stall.Owner) []stall.Move { return hm.movesElsewhere(ctx, owners) }
 	hm.Ports.Stalls.Check(sample)
+}
+
+// ledLog returns false for a partition that this broker does not serve as the leader.
+func (hm *Monitor) ledLog(v *state.View, tp id.TopicPartition) (stall.Log, bool) {
+	if row, ok := v.Partition(tp.Topic, tp.Partition); !ok || row.Leader != hm.Life.BrokerID() {
+		return stall.Log{}, false
+	}
+	stable, stableErr := hm.Parts.ListOffset(tp.Topic, tp.Partition, partition.TimestampLatest, -1, partition.ReadCommitted)
+	marks, err := hm.Parts.Marks(tp.Topic, tp.Partition)
+	return stall.Log{Start: marks.LogStart, LastStable: stable.Offset, HighWatermark: marks.HighWatermark}, err == nil && stableErr == nil
 }
 
 // movesElsewhere asks the other brokers about owners. A broker that fails or lacks the method adds no

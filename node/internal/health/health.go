@@ -66,6 +66,8 @@ type Deps struct {
 	SlowDisk  *slowdisk.Watcher
 	DiskGuard *diskguard.FS
 	Expiry    *certexpiry.Monitor
+
+	TopicDefaults map[string]string // the topic settings of the configuration file
 }
 
 // Monitor reports this node's problems.
@@ -93,6 +95,7 @@ func New(d Deps) *Monitor {
 	hm.Cluster.Handle(methodDisks, hm.handleDisks)
 	hm.Cluster.Handle(methodOffline, hm.handleOffline)
 	hm.Cluster.Handle(methodMoves, hm.handleMoves)
+	hm.Cluster.Handle(methodGroupLogs, hm.handleGroupLogs)
 	return hm
 }
 

@@ -22,6 +22,8 @@ type position struct {
 	fetched   bool // by an open connection of the reader
 	waiting   bool // it has records that the group has neither fetched nor committed
 
+	commits [2]commit // the last two, oldest first
+
 	sampledAt      time.Duration
 	movedAt        time.Duration // the last change of committed or fetchedTo; 0: none was seen
 	idleSince      time.Duration // since then, records have waited and the owner has not moved
@@ -37,6 +39,9 @@ func (p *position) advance(s Sample, log Log, fetches activity, r *reader) {
 		p.fetchedTo = fetches.movedTo
 	}
 	p.committed = p.committedIn(s)
+	if before.reader != nil && p.committed != before.committed {
+		p.commits = [2]commit{p.commits[1], {s.Now, p.committed, log.HighWatermark}}
+	}
 	next := max(p.committed, log.Start)
 	p.lag = int64(log.HighWatermark - next)
 	p.waiting = next < log.LastStable && !fetches.atEnd

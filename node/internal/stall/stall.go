@@ -9,6 +9,7 @@ package stall
 import (
 	"maps"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -55,9 +56,10 @@ type Sample struct {
 	MovesElsewhere func([]Owner) []Move
 }
 
-// Detector compares consecutive samples. The zero value is ready for use. Only Found and Moves may be
-// called concurrently.
+// Detector compares consecutive samples. The zero value is ready for use. Check must not be called
+// concurrently with itself.
 type Detector struct {
+	mu        sync.Mutex                    // guards the map of positions and their commits, for LastInterval
 	positions map[groupPartition]*position  // of the previous sample
 	fetches   map[id.TopicPartition][]Fetch // of the previous sample
 	last      atomic.Pointer[outcome]
@@ -93,7 +95,9 @@ func (d *Detector) Moves(now time.Duration, owners []Owner) (moves []Move) {
 
 // Check compares a sample with the previous one.
 func (d *Detector) Check(s Sample) {
+	d.mu.Lock()
 	positions := d.advance(s)
+	d.mu.Unlock()
 	result := &outcome{movedAt: map[Owner]time.Duration{}}
 	for _, p := range positions {
 		if p.movedAt > result.movedAt[p.reader.Owner] {

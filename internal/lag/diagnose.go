@@ -1,0 +1,235 @@
+package lag
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/display"
+)
+
+const (
+	// shortWindow is enough for a group that keeps up or has stopped.
+	shortWindow   = 2 * time.Second
+	maxPartitions = 100
+)
+
+// group is a measurement, arranged by partition and by member.
+type group struct {
+	Measurement
+	length     time.Duration
+	size       int // members
+	tracks     []*track
+	members    []*member // the largest lag first
+	unmeasured int
+}
+
+func groupOf(m Measurement) *group {
+	end := m.Samples[len(m.Samples)-1]
+	g := &group{Measurement: m, length: end.At - m.Samples[0].At, size: len(end.Hosts)}
+	tracks, unmeasured := tracksOf(m.Samples)
+	g.tracks, g.unmeasured = tracks, len(unmeasured)
+	if g.size == 0 && g.commitsAdvanced() { // its consumers assign partitions themselves, perhaps only some
+		g.tracks = slices.DeleteFunc(g.tracks, func(t *track) bool { return t.last().Committed < 0 })
+	}
+	byID := map[string]*member{}
+	memberOf := func(id string) *member {
+		if byID[id] == nil {
+			byID[id] = &member{id: id, host: end.Hosts[id]}
+			g.members = append(g.members, byID[id])
+		}
+		return byID[id]
+	}
+	for id := range end.Hosts {
+		memberOf(id)
+	}
+	for _, id := range unmeasured {
+		memberOf(id).partial = true
+	}
+	for _, t := range g.tracks {
+		owner := memberOf(t.last().Owner)
+		owner.tracks = append(owner.tracks, t)
+		owner.written += t.writeRate()
+		if !t.keepsUp() {
+			owner.behind = append(owner.behind, t)
+		}
+	}
+	for _, owner := range g.members {
+		owner.measureReading(g.stableFor())
+	}
+	if g.isStopped() && len(g.members) > 0 {
+		g.members[0].read = new(0.0)
+	}
+	slices.SortFunc(g.members, func(a, b *member) int { return cmp.Or(cmp.Compare(b.lag(), a.lag()), cmp.Compare(a.id, b.id)) })
+	return g
+}
+
+func (g *group) commitsAdvanced() bool {
+	return slices.ContainsFunc(g.tracks, func(t *track) bool { return t.last().Committed > t.first().Committed })
+}
+
+// isStopped reports whether the group has neither members nor another consumer that shows progress.
+func (g *group) isStopped() bool {
+	fetches := func(t *track) bool { return t.lag() > 0 && t.hasFetchedAll() && t.keepsUp() }
+	return g.size == 0 && !g.commitsAdvanced() && !slices.ContainsFunc(g.tracks, fetches)
+}
+
+// lastCommit returns the age of the group's latest commit, or Unknown if it has none.
+func (g *group) lastCommit() time.Duration {
+	age := Unknown
+	for _, p := range g.Samples[len(g.Samples)-1].Partitions {
+		if p.Committed >= 0 && (age == Unknown || p.CommitAge < age) {
+			age = p.CommitAge
+		}
+	}
+	return age
+}
+
+// stableFor returns the time since the last rebalance.
+func (g *group) stableFor() time.Duration {
+	if len(g.Rebalances) == 0 {
+		return longest
+	}
+	return g.Rebalances[len(g.Rebalances)-1].Ago
+}
+
+func (g *group) behind() (tracks []*track) {
+	for _, m := range g.members {
+		tracks = append(tracks, m.behind...)
+	}
+	return tracks
+}
+
+// IsComplete reports whether a measurement can end. That of a group without lag ends with the first sample.
+func IsComplete(m Measurement) bool {
+	g := groupOf(m)
+	switch {
+	case g.length >= Window || lagOf(g.tracks) == 0:
+		return true
+	case g.length < shortWindow:
+		return false
+	case g.isStopped():
+		return g.lastCommit() == Unknown || g.lastCommit() > longestCommitInterval
+	}
+	return len(g.behind()) == 0
+}
+
+// Diagnose explains a measurement. The report has at least one finding.
+func Diagnose(m Measurement) *Report {
+	g := groupOf(m)
+	r := &Report{Seconds: g.length.Seconds(), Records: lagOf(g.tracks), Findings: g.findings(), Unmeasured: g.unmeasured, Notes: g.notes()}
+	measured := func(rate *float64) *float64 {
+		if g.length == 0 || len(g.tracks) == 0 {
+			return nil
+		}
+		return rate
+	}
+	written, read, allRead := 0.0, 0.0, true
+	for _, m := range g.members {
+		written += m.written
+		if m.read == nil {
+			allRead = false
+		} else {
+			read += *m.read
+		}
+		if m.id != "" {
+			r.Members = append(r.Members, MemberReport{ID: m.id, Host: m.host, Partitions: len(m.tracks), Records: m.lag(),
+				WriteRate: measured(&m.written), ReadRate: measured(m.read)})
+		}
+	}
+	r.WriteRate = measured(&written)
+	if allRead {
+		r.ReadRate = measured(&read)
+	}
+	r.CatchUpSeconds, r.RetentionSeconds = g.untilCaughtUp(), g.untilDeletion()
+	oldest := Unknown
+	for _, t := range g.tracks {
+		oldest = max(oldest, t.age())
+		if t.lag() > 0 {
+			r.Partitions = append(r.Partitions, t.report())
+		}
+	}
+	if oldest != Unknown {
+		r.OldestUnreadSeconds = new(oldest.Seconds())
+	}
+	slices.SortStableFunc(r.Partitions, func(a, b PartitionReport) int { return cmp.Compare(b.Records, a.Records) })
+	r.Partitions = r.Partitions[:min(len(r.Partitions), maxPartitions)]
+	return r
+}
+
+func (t *track) report() PartitionReport {
+	p := t.last()
+	r := PartitionReport{Topic: p.Topic, Partition: p.Partition.Partition, Member: p.Owner, End: int64(p.Log.End), Records: t.lag(),
+		WriteRate: new(t.writeRate())}
+	if p.Committed >= 0 {
+		r.Committed = new(int64(p.Committed))
+	}
+	if p.fetch != nil {
+		r.Fetched = new(int64(p.fetch.Reached))
+	}
+	return r
+}
+
+// untilCaughtUp returns the seconds that the last member needs, or nil unless all that are behind catch up.
+func (g *group) untilCaughtUp() (last *float64) {
+	for _, m := range g.members {
+		if len(m.behind) == 0 {
+			continue
+		}
+		if !m.catchesUp() {
+			return nil
+		}
+		if needs := float64(m.lag()) / (*m.read - m.written); last == nil || needs > *last {
+			last = &needs
+		}
+	}
+	return last
+}
+
+// untilDeletion returns the seconds until retention can delete an unread record, or nil. A member whose rate is not
+// known counts as one that reads nothing.
+func (g *group) untilDeletion() (first *float64) {
+	for _, m := range g.members {
+		fractionRead := 0.0
+		if m.read != nil && *m.read > 0 {
+			fractionRead = *m.read / max(m.written, *m.read)
+		}
+		for _, t := range m.behind {
+			if left, ok := t.untilDeletion(fractionRead); ok && (first == nil || left.Seconds() < *first) {
+				first = new(left.Seconds())
+			}
+		}
+	}
+	return first
+}
+
+// notes returns what limits the numbers.
+func (g *group) notes() (notes []string) {
+	if g.unmeasured > 0 {
+		notes = append(notes, fmt.Sprintf("The numbers omit %s whose leader is down, did not respond or runs an older version.",
+			display.Count(g.unmeasured, "partition")))
+	}
+	var deleted int64
+	compacted, withoutAge := false, 0
+	for _, t := range g.tracks {
+		if p := t.last(); p.Committed >= 0 {
+			deleted += int64(p.next() - p.Committed)
+		}
+		compacted = compacted || t.lag() > 0 && t.inspection != nil && t.inspection.Compacted
+		if !t.keepsUp() && t.age() == Unknown {
+			withoutAge++
+		}
+	}
+	if deleted > 0 {
+		notes = append(notes, fmt.Sprintf("%s after the committed offsets had been deleted already.", records(deleted)))
+	}
+	if compacted {
+		notes = append(notes, "The numbers count offsets, so a compacted topic may have fewer records.")
+	}
+	if withoutAge > 0 {
+		notes = append(notes, fmt.Sprintf("The age and the time until deletion omit %s whose next record has no timestamp or could not "+
+			"be read in time.", display.Count(withoutAge, "partition")))
+	}
+	return notes
+}

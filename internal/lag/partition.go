@@ -1,0 +1,206 @@
+package lag
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+)
+
+const (
+	// commitDelay is how far a commit may trail the end of the log in a group that keeps up.
+	commitDelay = 5 * time.Second
+	// longestCommitInterval is twice the default of a ZooKeeper-based JVM consumer. After it, a consumer that only
+	// fills its buffer is as likely as one that commits rarely.
+	longestCommitInterval = 2 * time.Minute
+	// minRepeats is how often a member must repeat a fetch during the measurement. A seek or a pause causes one repeat.
+	minRepeats = 3
+)
+
+// point is a partition in one sample in which its leader reported.
+type point struct {
+	Partition
+	at     time.Duration
+	fetch  *Fetch // nil: none was seen
+	shared bool   // several connections can be the group's, so fetch may be another reader's
+}
+
+// pointOf chooses the fetch that is the furthest behind, so that another reader cannot make the group look current.
+// A fetch below the committed offset is a former owner's or another reader's.
+func pointOf(at time.Duration, p Partition) point {
+	pt := point{Partition: p, at: at}
+	allReadCommitted, allThrottled := true, true
+	for _, f := range p.Log.Fetches {
+		if f.Reached < max(p.Committed, 0) {
+			continue
+		}
+		pt.shared = pt.fetch != nil
+		allReadCommitted = allReadCommitted && f.ReadCommitted
+		allThrottled = allThrottled && f.Quota != nil
+		if pt.fetch == nil || f.Reached < pt.fetch.Reached {
+			pt.fetch = &f
+		}
+	}
+	if pt.fetch != nil {
+		pt.fetch.ReadCommitted = allReadCommitted
+		if !allThrottled {
+			pt.fetch.Quota = nil
+		}
+	}
+	return pt
+}
+
+// next is the first offset that the group has not committed and that still exists.
+func (p point) next() id.Offset { return max(p.Committed, p.Log.Start) }
+
+// track is a partition during the measurement. It has a point for the first and for the last sample.
+type track struct {
+	points     []point
+	inspection *Inspection // the latest one, if the group has not committed since; its Age is that at the end
+}
+
+func (t *track) first() point { return t.points[0] }
+func (t *track) last() point  { return t.points[len(t.points)-1] }
+func (t *track) name() string {
+	return fmt.Sprintf("%s-%d", t.last().Topic, t.last().Partition.Partition)
+}
+
+// tracksOf returns the partitions of the last sample that were measured, and the owners of the others.
+func tracksOf(samples []Sample) (tracks []*track, unmeasured []string) {
+	points := map[id.TopicPartition][]point{}
+	for _, s := range samples {
+		for _, p := range s.Partitions {
+			if p.Log != nil {
+				points[p.TopicPartition] = append(points[p.TopicPartition], pointOf(s.At, p))
+			}
+		}
+	}
+	end := samples[len(samples)-1]
+	for _, p := range end.Partitions {
+		t := &track{points: points[p.TopicPartition]}
+		isWhole := p.Log != nil && t.first().at == samples[0].At
+		if !isWhole || t.last().Log.End < t.first().Log.End { // the topic was created again
+			unmeasured = append(unmeasured, p.Owner)
+			continue
+		}
+		for _, pt := range t.points {
+			if in := pt.Log.Inspection; in != nil && pt.next() == t.last().next() {
+				t.inspection = new(*in)
+				t.inspection.NoRecords = in.NoRecords && pt.Log.End == p.Log.End
+				if in.Age != Unknown {
+					t.inspection.Age += end.At - pt.at
+				}
+			}
+		}
+		tracks = append(tracks, t)
+	}
+	return tracks, unmeasured
+}
+
+func (t *track) lag() int64 {
+	if t.inspection != nil && t.inspection.NoRecords {
+		return 0
+	}
+	return max(int64(t.last().Log.End-t.last().next()), 0)
+}
+
+func (t *track) age() time.Duration {
+	if t.inspection == nil || t.lag() == 0 {
+		return Unknown
+	}
+	return t.inspection.Age
+}
+
+func (t *track) writeRate() float64 {
+	if len(t.points) < 2 {
+		return 0
+	}
+	return float64(t.last().Log.End-t.first().Log.End) / (t.last().at - t.first().at).Seconds()
+}
+
+// hasCommittedAll reports whether the group has committed the records that existed when the measurement began.
+func (t *track) hasCommittedAll() bool { return t.lag() == 0 || t.last().next() >= t.first().Log.End }
+
+// hasFetchedAll is hasCommittedAll for fetches.
+func (t *track) hasFetchedAll() bool {
+	return t.last().fetch != nil && t.last().fetch.Reached >= t.first().Log.End
+}
+
+// keepsUp reports whether the group reads records as they arrive. Fetches alone do not prove it, because a slow
+// consumer can have a large buffer. Its last commit must have been at the end too.
+func (t *track) keepsUp() bool {
+	return t.hasCommittedAll() || t.hasFetchedAll() && (t.last().Committed < 0 || t.lastCommitWasAtEnd())
+}
+
+// lastCommitWasAtEnd reports whether the uncommitted records were written since about the last commit, and
+// recently. Either their timestamps or their number can show that; old formats have no timestamps.
+func (t *track) lastCommitWasAtEnd() bool {
+	limit := min(t.last().CommitAge+commitDelay, longestCommitInterval)
+	byTimestamp := t.age() != Unknown && t.age() <= limit
+	byNumber := t.last().CommitAge <= longestCommitInterval && float64(t.lag()) <= t.writeRate()*limit.Seconds()
+	return byTimestamp || byNumber
+}
+
+// quota returns the quota that throttled the partition's reader in at least half of the samples, or nil.
+func (t *track) quota() (q *Quota) {
+	throttled := 0
+	for _, p := range t.points {
+		if p.fetch != nil && p.fetch.Quota != nil {
+			q = p.fetch.Quota
+			throttled++
+		}
+	}
+	if 2*throttled < len(t.points) {
+		return nil
+	}
+	return q
+}
+
+// waitsForTransaction reports whether a read_committed reader has reached a transaction that was open throughout.
+func (t *track) waitsForTransaction() bool {
+	was, is := t.first().Log, t.last().Log
+	wasOpenThroughout := was.LastStable < was.End && is.LastStable == was.LastStable
+	f := t.last().fetch
+	return wasOpenThroughout && f != nil && f.ReadCommitted && f.Reached >= is.LastStable
+}
+
+// stuckFetch returns the fetch of a member that asked for the same offset in the first and in the last sample, and
+// how often it repeated it in between.
+func (t *track) stuckFetch() (f *Fetch, repeats int) {
+	was, is := t.first(), t.last()
+	if was.fetch == nil || is.fetch == nil || was.fetch.Requested != is.fetch.Requested || was.Committed != is.Committed {
+		return nil, 0
+	}
+	if is.shared && is.fetch.Requested != is.Committed {
+		return nil, 0
+	}
+	return is.fetch, is.fetch.Repeats - was.fetch.Repeats
+}
+
+// untilDeletion estimates when retention can delete unread records, if the group reads the given fraction of what
+// is written. ok is false if it never does.
+func (t *track) untilDeletion(fractionRead float64) (left time.Duration, ok bool) {
+	in, fallsBehindBy := t.inspection, 1-fractionRead
+	if in == nil {
+		return 0, false
+	}
+	estimate := func(room, usedPerSecond float64) {
+		if room > 0 && usedPerSecond <= 0 {
+			return
+		}
+		d := time.Duration(0)
+		if room > 0 {
+			d = seconds(room / usedPerSecond)
+		}
+		if !ok || d < left {
+			left, ok = d, true
+		}
+	}
+	if in.Retention > 0 && in.Age != Unknown {
+		estimate((in.Retention - in.Age).Seconds(), fallsBehindBy)
+	}
+	if in.RetentionBytes > 0 && in.RecordBytes > 0 {
+		estimate(float64(in.RetentionBytes)/float64(in.RecordBytes)-float64(t.lag()), fallsBehindBy*t.writeRate())
+	}
+	return left, ok
+}

@@ -1,0 +1,143 @@
+package lag
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/internal/display"
+)
+
+// compareRates explains the members that are behind although nothing keeps them from reading.
+func (g *group) compareRates(members []*member) (found []Finding) {
+	var slow, catchingUp []*member
+	peer := g.fastestHealthyMember()
+	for _, m := range members {
+		hot, share := g.hotPartition(m)
+		isUnowned := m.id == "" && g.size > 0
+		switch {
+		case isUnowned:
+			found = append(found, Finding{Unproven,
+				fmt.Sprintf("No member is known to own %s, with a lag of %s.", names(m.behind), records(lagOf(m.behind))),
+				"If a rebalance is in progress, measure again after it. Otherwise check the members' subscriptions and logs."})
+		case g.stableFor() <= g.length:
+			found = append(found, g.unproven(m, "The group rebalanced during the measurement."))
+		case m.catchesUp():
+			catchingUp = append(catchingUp, m)
+		case !m.fallsBehind():
+			found = append(found, g.unproven(m, m.whyUnproven()))
+		case hot != nil && (peer == nil || peer.written < hot.writeRate()):
+			found = append(found, Finding{HotPartition,
+				fmt.Sprintf("Partition %s gets %.0f%% of its topic's records, %s per second. %s reads only %s per second.",
+					hot.name(), 100*share, Rate(new(hot.writeRate())), m, Rate(m.read)),
+				"Spread the producers' keys over the partitions, or make that member faster. More members do not help."})
+		case peer != nil && *m.read < margin*peer.written:
+			found = append(found, Finding{SlowMember,
+				fmt.Sprintf("%s is slow. It reads %s records/s of the %s written to its partitions. %s reads %s.",
+					m, Rate(m.read), Rate(&m.written), peer, Rate(peer.read)),
+				"Check that member's host and log, and whether its records take longer to process. If it is stopped, the others take over."})
+		case peer != nil:
+			found = append(found, Finding{UnevenLoad,
+				fmt.Sprintf("%s gets more records than it can read: %s per second, of which it reads %s. No member that keeps up gets more than %s.",
+					m, Rate(&m.written), Rate(m.read), Rate(&peer.written)), remedyForLoad([]*member{m})})
+		default:
+			slow = append(slow, m)
+		}
+	}
+	if slow != nil {
+		written, read := ratesOf(slow)
+		found = append(found, Finding{TooSlow, fmt.Sprintf("%s too slow, reading %s records/s while %s are written.",
+			g.subject(slow), Rate(&read), Rate(&written)), remedyForLoad(slow)})
+	}
+	if catchingUp != nil {
+		written, read := ratesOf(catchingUp)
+		found = append(found, Finding{CatchingUp, fmt.Sprintf("%s catching up, reading %s records/s while %s are written.",
+			g.subject(catchingUp), Rate(&read), Rate(&written)), ""})
+	}
+	return found
+}
+
+func ratesOf(members []*member) (written, read float64) {
+	for _, m := range members {
+		written += m.written
+		read += *m.read
+	}
+	return written, read
+}
+
+// subject begins a sentence about some members, up to its verb.
+func (g *group) subject(members []*member) string {
+	switch len(members) {
+	case 1:
+		return members[0].String() + " is"
+	case g.size:
+		return fmt.Sprintf("All %d members are", g.size)
+	}
+	return fmt.Sprintf("%d of the %d members are", len(members), g.size)
+}
+
+func remedyForLoad(members []*member) string {
+	if slices.ContainsFunc(members, (*member).canShare) {
+		partitions := 0
+		for _, m := range members {
+			partitions += len(m.tracks)
+		}
+		return fmt.Sprintf("More members can help, because %d partitions have only %s. Add members, or make processing faster.",
+			partitions, display.Count(len(members), "reader"))
+	}
+	return "More members do not help, because no slow member has two busy partitions of a topic. Make processing faster, or add partitions and members."
+}
+
+// fastestHealthyMember returns the member that reads all it gets at the highest rate, or nil. What is written to its
+// partitions is its proven rate: a backlog's offsets may have been compacted.
+func (g *group) fastestHealthyMember() (fastest *member) {
+	for _, m := range g.members {
+		isHealthy := m.id != "" && m.written > 0 && (len(m.behind) == 0 || m.catchesUp())
+		if isHealthy && (fastest == nil || m.written > fastest.written) {
+			fastest = m
+		}
+	}
+	return fastest
+}
+
+// hotPartition returns a partition that gets most of its topic's records, and alone more than the member reads.
+func (g *group) hotPartition(m *member) (hot *track, share float64) {
+	if !m.fallsBehind() || g.unmeasured > 0 {
+		return nil, 0
+	}
+	for _, t := range m.behind {
+		if t.writeRate() <= *m.read {
+			continue
+		}
+		written, partitions := 0.0, 0.0
+		for _, other := range g.tracks {
+			if other.last().Topic == t.last().Topic {
+				written += other.writeRate()
+				partitions++
+			}
+		}
+		share = t.writeRate() / written
+		if share > 0.5 && share > 1.5/partitions { // one of two partitions needs three quarters
+			return t, share
+		}
+	}
+	return nil, 0
+}
+
+func (g *group) unproven(m *member, why string) Finding {
+	return Finding{Unproven,
+		fmt.Sprintf("The measurements prove no cause. %s is behind by %s in %s. %s", m, records(lagOf(m.behind)), names(m.behind), why),
+		"Measure again in a minute or two, and read that consumer's log."}
+}
+
+func (m *member) whyUnproven() string {
+	isUnfetched := func(t *track) bool { return !t.hasFetchedAll() }
+	switch {
+	case m.partial:
+		return "Some of its partitions were not measured."
+	case m.read != nil:
+		return fmt.Sprintf("It reads %s records/s, about as many as the %s that are written.", Rate(m.read), Rate(&m.written))
+	case !slices.ContainsFunc(m.behind, isUnfetched):
+		return "Its fetches are at the end, but its commits are not. It may commit rarely, or the records may be waiting in its buffer."
+	}
+	return "It fetched and committed too rarely to give a rate. It may be stuck, or working through its buffer."
+}

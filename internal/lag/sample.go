@@ -1,0 +1,134 @@
+// Package lag explains why a group lags. Diagnose is a pure function of a series of samples, and names a cause
+// only if they prove it (docs/design/groups.md).
+package lag
+
+import (
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+)
+
+const (
+	// SampleInterval is the time between two samples.
+	SampleInterval = time.Second
+	// Window is the longest measurement. It holds two of the automatic commits of a Kafka-protocol consumer.
+	Window = 12 * time.Second
+)
+
+// Unknown stands for an age that is not known.
+const Unknown time.Duration = -1
+
+// Measurement is what was observed of a group, or of one of its separate sides.
+type Measurement struct {
+	Samples    []Sample    // oldest first; there is at least one
+	Rebalances []Rebalance // oldest first
+}
+
+// Sample is the state of a group at one time.
+type Sample struct {
+	At         time.Duration     // since the measurement began
+	Hosts      map[string]string // of all members, by member ID
+	Partitions []Partition
+}
+
+// Partition is a group's state in one partition.
+type Partition struct {
+	id.TopicPartition
+	Owner     string    // "": none
+	Committed id.Offset // -1: none
+	CommitAge time.Duration
+	Log       *Log // nil if the leader did not report
+}
+
+// Log is what the leader of a partition reports.
+type Log struct {
+	Start, LastStable, End id.Offset
+	Fetches                []Fetch     `json:",omitempty"` // those that can be the group's
+	LastInterval           *Interval   `json:",omitempty"`
+	Inspection             *Inspection `json:",omitempty"` // only in some samples, because it reads the log
+}
+
+// Fetch is the latest fetch of a partition on one connection.
+type Fetch struct {
+	ClientID, Host string `json:"-"`
+	Requested      id.Offset
+	Reached        id.Offset // above Requested if the offsets between them hold nothing for the client
+	ReadCommitted  bool      `json:",omitempty"`
+	Quota          *Quota    `json:",omitempty"` // set while the connection is throttled
+
+	// Repeats counts the times that the client asked for Requested again and was sent records. The sizes are those
+	// of the last repeat, in bytes. BatchBytes is 0 if it is not known.
+	Repeats, MaxBytes, BatchBytes int `json:",omitempty"`
+	// Truncated means that the client was sent only a part of the first batch, as happens before Fetch v3.
+	Truncated bool `json:",omitempty"`
+}
+
+// Quota is the limit that throttles a connection.
+type Quota struct {
+	Key          string
+	Rate         float64 // 0 if the caller may not see quotas
+	User, Client string  // whose usage counts; either may be empty
+}
+
+// Interval describes the time between the last two commits of a partition that the stall check has seen.
+type Interval struct {
+	Length, EndedAgo       time.Duration
+	Backlog, Read, Written int64 // Backlog is the lag at its beginning
+}
+
+// Inspection describes the first records after the committed offset.
+type Inspection struct {
+	NoRecords               bool          // only transaction markers and compacted offsets follow
+	Age                     time.Duration // by the record's timestamp, or Unknown
+	BatchBytes, RecordBytes int           // of the first batch, and its average per offset
+	Compacted               bool
+	Retention               time.Duration // 0: unlimited
+	RetentionBytes          int64         // 0: unlimited
+	Transaction             string        // the ID of the one that is open at the last stable offset, if it is known
+}
+
+// Rebalance is one event of the group's history.
+type Rebalance struct {
+	Ago, Waited time.Duration // Ago counts from the last sample
+	Routine     bool          // it added members, or only followed from another rebalance
+	Cause, Why  string
+}
+
+// Access says what a caller may see.
+type Access struct {
+	Topic, Transaction func(name string) bool
+	Quotas             bool
+}
+
+// Restrict removes from a sample what a caller may not see, and reports whether that included partitions. It must
+// precede Diagnose, so that no sum or rate reveals them.
+func (s *Sample) Restrict(may Access) (hidesPartitions bool) {
+	var kept []Partition
+	visible := map[string]bool{}
+	for _, p := range s.Partitions {
+		if _, asked := visible[p.Topic]; !asked {
+			visible[p.Topic] = may.Topic(p.Topic)
+		}
+		if !visible[p.Topic] {
+			hidesPartitions = true
+			continue
+		}
+		kept = append(kept, p)
+		if p.Log != nil {
+			p.Log.restrict(may)
+		}
+	}
+	s.Partitions = kept
+	return hidesPartitions
+}
+
+func (l *Log) restrict(may Access) {
+	if in := l.Inspection; in != nil && in.Transaction != "" && !may.Transaction(in.Transaction) {
+		in.Transaction = ""
+	}
+	for i, f := range l.Fetches {
+		if f.Quota != nil && !may.Quotas {
+			l.Fetches[i].Quota = &Quota{Key: f.Quota.Key}
+		}
+	}
+}

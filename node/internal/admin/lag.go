@@ -1,0 +1,94 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/lag"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// maxMeasurements limits the groups that one node measures at a time, because each keeps all its samples.
+const maxMeasurements = 16
+
+var _ lag.Explainer = (*Pages)(nil)
+
+// ExplainLag samples a group until its lag can be explained.
+func (pg *Pages) ExplainLag(ctx context.Context, group string, may lag.Access) (*lag.Report, error) {
+	defer pg.measurements.Add(-1)
+	if pg.measurements.Add(1) > maxMeasurements {
+		return nil, errors.New("this node is measuring too many groups: try again in a few seconds")
+	}
+	sides := map[bool]lag.Measurement{} // true: the separate ZooKeeper side
+	begun, hides := pg.Clock.Boot(), false
+	for {
+		at := pg.Clock.Boot() - begun
+		if len(sides) == 0 {
+			at = 0
+		}
+		sampled, complete := map[bool]lag.Measurement{}, true
+		for _, s := range pg.Health.SampleGroup(ctx, group, inspects(at)) {
+			s.Sample.At = at
+			hides = s.Sample.Restrict(may) || hides
+			m := lag.Measurement{Samples: append(sides[s.ZooKeeper].Samples, s.Sample)}
+			sampled[s.ZooKeeper] = m
+			complete = complete && lag.IsComplete(m)
+		}
+		sides = sampled
+		if complete || at >= lag.Window {
+			break
+		}
+		next := (at + lag.SampleInterval).Truncate(lag.SampleInterval)
+		if !clock.Sleep(ctx, max(begun+next-pg.Clock.Boot(), 0)) {
+			return nil, context.Cause(ctx)
+		}
+	}
+	report := &lag.Report{Findings: []lag.Finding{}}
+	if m, ok := sides[false]; ok {
+		m.Rebalances = rebalancesOf(pg.View(), group)
+		report = lag.Diagnose(m)
+	}
+	if m, ok := sides[true]; ok { // its rebalances are not recorded
+		report.ZooKeeperSide = lag.Diagnose(m)
+	}
+	if len(sides) == 0 {
+		report.Findings = []lag.Finding{{Cause: lag.Unproven, Evidence: "Share groups and deleted groups are not measured.",
+			Remedy: "`barnabas group describe` shows the lag of a share group."}}
+	}
+	if hides {
+		first := report.Sides()[0]
+		first.Notes = append(first.Notes, "The numbers and findings omit the topics that you may not describe.")
+	}
+	return report, nil
+}
+
+// inspects reports whether a sample reads the logs. The first and the last do, and the one that usually ends the
+// measurement of a group that keeps up.
+func inspects(at time.Duration) bool {
+	n := at / lag.SampleInterval
+	return n == 0 || n == 2 || at >= lag.Window
+}
+
+func rebalancesOf(v *state.View, group string) (rebalances []lag.Rebalance) {
+	g, exists := v.Group(group)
+	if !exists {
+		return nil
+	}
+	for _, r := range g.Rebalances {
+		if r.Cause == "refused" { // it changes nothing
+			continue
+		}
+		waited := time.Duration(r.WaitedMs) * time.Millisecond
+		ago := time.Since(time.UnixMilli(r.WallMs))
+		if r.Kind == state.KindLegacy { // it has the time of its beginning
+			ago -= waited
+		}
+		// In a mixed group, one kind of member also rebalances when the other kind does. That is no further event.
+		isReaction := len(r.Joined)+len(r.Left) == 0 && (r.Cause == "legacy" || r.Cause == "members" || r.Cause == "mode")
+		rebalances = append(rebalances, lag.Rebalance{Ago: max(ago, 0), Waited: waited, Routine: r.After > r.Before || isReaction,
+			Cause: r.Cause, Why: r.Text})
+	}
+	return rebalances
+}
