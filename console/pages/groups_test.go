@@ -162,12 +162,30 @@ func TestGroupsHideTopics(t *testing.T) {
 
 func TestSentence(t *testing.T) {
 	for in, want := range map[string]string{
-		"member c-1-243e9d2f-3240-4473-bb44-5c58aa4acf1c (client c-1 at 127.0.0.1) joined": "Member c-1 (client c-1 at 127.0.0.1) joined",
+		"member c-1-243e9d2f-3240-4473-bb44-5c58aa4acf1c (client c-1 at 127.0.0.1) joined": "Member c-1-243e9d2f (client c-1 at 127.0.0.1) joined",
 		"billing_app01 (jvm at 127.0.0.1) joined":                                          "billing_app01 (jvm at 127.0.0.1) joined",
 		"the session of a expired":                                                         "The session of a expired", "": "",
 	} {
 		if got := sentence(brief(in)); got != want {
 			t.Errorf("%q: %q", in, got)
+		}
+	}
+}
+func TestLagOutliers(t *testing.T) {
+	for want, lags := range map[string][]id.Offset{"[3000]": {0, 3000, 10}, "[500]": {20, 500}, "[]": {0, 0, 99}, "[401]": {100, 100, 100, 400, 401}} {
+		var all []position
+		for _, lag := range lags {
+			all = append(all, position{End: lag})
+		}
+		isOutlier := lagOutliers(all)
+		var got []int64
+		for _, p := range all {
+			if isOutlier(&p) {
+				got = append(got, p.Lag())
+			}
+		}
+		if fmt.Sprint(got) != want {
+			t.Errorf("%v: got %v, want %s", lags, got, want)
 		}
 	}
 }

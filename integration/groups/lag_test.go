@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
+	"net/http"
 	"regexp"
 	"slices"
 	"strings"
@@ -147,7 +149,11 @@ func TestLagIsExplained(t *testing.T) {
 		return func(a *app) { a.write(counts...); a.read("a", first); a.read("b", second) }
 	}
 	twoOldMembers := func(first, second, commitEvery time.Duration, counts ...int) func(*app) {
-		return func(a *app) { a.write(counts...); a.readOld("a", first, commitEvery); a.readOld("b", second, commitEvery) }
+		return func(a *app) {
+			a.write(counts...)
+			a.readOld("a", first, commitEvery)
+			a.readOld("b", second, commitEvery)
+		}
 	}
 	withQuota := func(rate string) func(*app) {
 		return func(a *app) {
@@ -293,6 +299,47 @@ func TestLagOfSeparateSides(t *testing.T) {
 		out := a.run("group", "explain", "g", "-a", c.Node(1).Admin)
 		if !regexp.MustCompile(`(?s)Lag of the Kafka side.*keeps-up.*Lag of the separate ZooKeeper side.*too-slow: Member g_old`).MatchString(out) {
 			t.Error(out)
+		}
+	})
+}
+
+// Neither the API nor the page reveals a topic that the caller may not describe. The page measures only on request.
+func TestLagRespectsACLs(t *testing.T) {
+	harness.Run(t, func(t *testing.T) {
+		c := harness.Start(t, harness.Options{Nodes: 1, Properties: map[string]string{
+			"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found": "true"}})
+		a := startApp(t, c, "g", 1)
+		harness.CreateTopic(t, c.Brokers(), "secret", 1, 1, nil)
+		a.producer().ProduceSync(a.ctx, &kgo.Record{}, &kgo.Record{Topic: "secret"}, &kgo.Record{Topic: "secret"})
+		a.read("a", 0, kgo.ConsumeTopics("g", "secret"), kgo.DisableAutoCommit())
+		time.Sleep(10 * time.Second)
+		get := func(path string) string {
+			client := http.Client{Transport: &http.Transport{DialContext: harness.Dial, DisableKeepAlives: true}}
+			resp, err := client.Get("http://" + c.Node(1).Admin + path)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer resp.Body.Close()
+			body, _ := io.ReadAll(resp.Body)
+			return string(body)
+		}
+		begun := time.Now()
+		fixture.WantContains(t, get("/groups/g"), "Explain the lag")
+		if took := time.Since(begun); took >= time.Second {
+			t.Errorf("the page took %v", took)
+		}
+		outputs := func() []string {
+			return []string{a.run("group", "explain", "g", "-a", c.Node(1).Admin), get("/groups/g?lag")}
+		}
+		for _, out := range outputs() {
+			fixture.WantContains(t, out, "Lag: 3", "secret")
+		}
+		a.run("acl", "deny", "User:ANONYMOUS", "all", "topic", "secret", "-b", c.Bootstrap())
+		for _, out := range outputs() {
+			fixture.WantContains(t, out, "Lag: 1", "omit the topics that you may not describe")
+			if strings.Contains(out, "secret") {
+				t.Error(out)
+			}
 		}
 	})
 }

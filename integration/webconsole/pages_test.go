@@ -120,6 +120,10 @@ func TestConsoleOfGroups(t *testing.T) {
 		b.shows("tr", fmt.Sprintf("orders %d 100 100 0 ", p))
 	}
 	b.auditAndCapture("group")
+	b.open(console + "/groups/readers?lag")
+	b.shows("main", "Lag: 0", "The group has committed every record.")
+	b.auditAndCapture("group-lag")
+	b.open(console + "/groups/readers")
 	// A rebalance records only its first cause, so the members must not expire together.
 	classic.Kill()
 	b.shows(".timeline li", "kafka-python", "sent no heartbeat for 6s")

@@ -44,7 +44,7 @@ func groupOf(m Measurement) *group {
 	for id := range end.Hosts {
 		memberOf(id)
 	}
-	for _, id := range unmeasured {
+	for _, id := range slices.Concat(unmeasured, end.hiddenOwners) {
 		memberOf(id).partial = true
 	}
 	for _, t := range g.tracks {

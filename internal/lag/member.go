@@ -22,7 +22,7 @@ type member struct {
 	id, host string // id is "" for the partitions without an owner
 	tracks   []*track
 	behind   []*track // those in which it does not keep up
-	partial  bool     // it has partitions that were not measured
+	partial  bool     // it has partitions that were not measured, or that the caller may not see
 	written  float64
 	read     *float64 // nil: not measured
 }
@@ -61,7 +61,8 @@ func (m *member) measureReading(stableFor time.Duration) {
 	}
 	const minCommits, minFetches = 2, 3
 	m.read = rateOf(m.steps(committedAt), minCommits)
-	if m.read == nil && !slices.ContainsFunc(m.behind, (*track).hasFetchedAll) {
+	hidesReading := func(t *track) bool { return t.hasFetchedAll() || t.last().fetch == nil }
+	if m.read == nil && !slices.ContainsFunc(m.behind, hidesReading) {
 		m.read = rateOf(m.steps(fetchedAt), minFetches)
 	}
 	if m.read == nil {

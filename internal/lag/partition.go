@@ -1,7 +1,9 @@
 package lag
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -21,31 +23,29 @@ const (
 type point struct {
 	Partition
 	at     time.Duration
-	fetch  *Fetch // nil: none was seen
+	fetch  *Fetch // nil: none was seen at or above the committed offset
 	shared bool   // several connections can be the group's, so fetch may be another reader's
+	quota  *Quota // nil: the reader is not throttled
 }
 
 // pointOf chooses the fetch that is the furthest behind, so that another reader cannot make the group look current.
-// A fetch below the committed offset is a former owner's or another reader's.
+// A fetch below the committed offset gives no position. It is a former owner's or another reader's, or the member has
+// committed a part of the response and not fetched again.
 func pointOf(at time.Duration, p Partition) point {
-	pt := point{Partition: p, at: at}
-	allReadCommitted, allThrottled := true, true
+	pt := point{Partition: p, at: at, shared: len(p.Log.Fetches) > 1}
+	allThrottled := true
 	for _, f := range p.Log.Fetches {
+		pt.quota = cmp.Or(pt.quota, f.Quota)
 		if f.Reached < max(p.Committed, 0) {
 			continue
 		}
-		pt.shared = pt.fetch != nil
-		allReadCommitted = allReadCommitted && f.ReadCommitted
 		allThrottled = allThrottled && f.Quota != nil
 		if pt.fetch == nil || f.Reached < pt.fetch.Reached {
 			pt.fetch = &f
 		}
 	}
-	if pt.fetch != nil {
-		pt.fetch.ReadCommitted = allReadCommitted
-		if !allThrottled {
-			pt.fetch.Quota = nil
-		}
+	if !allThrottled {
+		pt.quota = nil
 	}
 	return pt
 }
@@ -145,8 +145,8 @@ func (t *track) lastCommitWasAtEnd() bool {
 func (t *track) quota() (q *Quota) {
 	throttled := 0
 	for _, p := range t.points {
-		if p.fetch != nil && p.fetch.Quota != nil {
-			q = p.fetch.Quota
+		if p.quota != nil {
+			q = p.quota
 			throttled++
 		}
 	}
@@ -160,8 +160,10 @@ func (t *track) quota() (q *Quota) {
 func (t *track) waitsForTransaction() bool {
 	was, is := t.first().Log, t.last().Log
 	wasOpenThroughout := was.LastStable < was.End && is.LastStable == was.LastStable
-	f := t.last().fetch
-	return wasOpenThroughout && f != nil && f.ReadCommitted && f.Reached >= is.LastStable
+	hasReachedIt := t.last().fetch != nil && t.last().fetch.Reached >= is.LastStable
+	readsUncommitted := slices.ContainsFunc(is.Fetches, func(f Fetch) bool { return !f.ReadCommitted })
+	worksThroughBuffer := t.last().Committed > t.first().Committed && t.last().Committed < is.LastStable-1 // a marker may precede it
+	return wasOpenThroughout && hasReachedIt && !readsUncommitted && !worksThroughBuffer
 }
 
 // stuckFetch returns the fetch of a member that asked for the same offset in the first and in the last sample, and

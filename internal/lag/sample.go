@@ -29,6 +29,8 @@ type Sample struct {
 	At         time.Duration     // since the measurement began
 	Hosts      map[string]string // of all members, by member ID
 	Partitions []Partition
+
+	hiddenOwners []string // of the partitions that Restrict has removed
 }
 
 // Partition is a group's state in one partition.
@@ -110,7 +112,7 @@ func (s *Sample) Restrict(may Access) (hidesPartitions bool) {
 			visible[p.Topic] = may.Topic(p.Topic)
 		}
 		if !visible[p.Topic] {
-			hidesPartitions = true
+			s.hiddenOwners = append(s.hiddenOwners, p.Owner)
 			continue
 		}
 		kept = append(kept, p)
@@ -119,7 +121,7 @@ func (s *Sample) Restrict(may Access) (hidesPartitions bool) {
 		}
 	}
 	s.Partitions = kept
-	return hidesPartitions
+	return len(s.hiddenOwners) > 0
 }
 
 func (l *Log) restrict(may Access) {

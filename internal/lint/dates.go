@@ -32,7 +32,7 @@ var mayReadLocalClock = []string{
 	"node/internal/limits/cleanup.go:dateConfirmed",
 	// Nothing is deleted or refused by these dates.
 	"cluster/trust/keys.go:Blank", "mirror/internal/control/offsets.go:skipConsumed", "node/internal/metrics/elections.go:countElections",
-	"partition/append.go:systemNow",
+	"partition/append.go:systemNow", "node/internal/admin/lag.go:rebalancesOf", "node/internal/health/grouplogs.go:inspect",
 }
 
 // LocalDates reports code of a node that trusts the date of one machine instead of a date.Clock.

@@ -104,3 +104,17 @@ func TestEventKeepsTheDetailsOfItsRecords(t *testing.T) {
 		t.Errorf("%+v, want %+v", got, want)
 	}
 }
+
+func TestMovesWithoutADestination(t *testing.T) {
+	moved := []string{"t-0 from a to no ZooKeeper-based member", "t-1 from a to b"}
+	for want, r := range map[string]display.Rebalance{
+		"t-0 from a to the Kafka-protocol members": {Kind: display.KindMixed, Joined: []string{"kcat"}},
+		"t-0 away from a":                          {Kind: state.KindLegacy, Joined: []string{"b"}},
+	} {
+		r.Moved = moved
+		got := (&event{Rebalance: r}).moves()
+		if !reflect.DeepEqual(got, []string{want, moved[1]}) {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+}

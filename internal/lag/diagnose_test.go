@@ -1,0 +1,255 @@
+package lag
+
+import (
+	"encoding/json"
+	"fmt"
+	"math"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+)
+
+// flow is a partition whose log has 10,000 records at first. Its owner commits every 5 s and fetches what it reads.
+type flow struct {
+	owner                string
+	backlog, write, read int
+	edit                 func(second int, p *Partition)
+}
+
+func (f flow) with(edit func(second int, p *Partition)) flow {
+	f.edit = edit
+	return f
+}
+
+func measure(flows ...flow) (m Measurement) {
+	for second := range int(Window/time.Second) + 1 {
+		s := Sample{At: time.Duration(second) * time.Second, Hosts: map[string]string{}}
+		for n, f := range flows {
+			end := id.Offset(10_000 + f.write*second)
+			read := func(second int) id.Offset { return id.Offset(10_000 - f.backlog + f.read*second) }
+			sinceCommit := (second + 1) % 5
+			p := Partition{TopicPartition: id.TopicPartition{Topic: "t", Partition: int32(n)}, Owner: f.owner,
+				Committed: read(second - sinceCommit), CommitAge: time.Duration(sinceCommit) * time.Second,
+				Log: &Log{LastStable: end, End: end, Fetches: []Fetch{{Requested: read(second), Reached: read(second)}},
+					Inspection: &Inspection{Age: Unknown}}}
+			if f.owner != "" {
+				s.Hosts[f.owner] = "host-" + f.owner
+			}
+			if f.edit != nil {
+				f.edit(second, &p)
+			}
+			s.Partitions = append(s.Partitions, p)
+		}
+		m.Samples = append(m.Samples, s)
+	}
+	return m
+}
+
+// committedOnce leaves the commit at an offset, made some seconds before the measurement.
+func committedOnce(offset id.Offset, before int) func(int, *Partition) {
+	return func(second int, p *Partition) {
+		p.Committed, p.CommitAge = offset, time.Duration(before+second)*time.Second
+	}
+}
+
+func both(a, b func(int, *Partition)) func(int, *Partition) {
+	return func(second int, p *Partition) { a(second, p); b(second, p) }
+}
+
+func fetch(edit func(second int, f *Fetch)) func(int, *Partition) {
+	return func(second int, p *Partition) { edit(second, &p.Log.Fetches[0]) }
+}
+
+func rebalanced(m Measurement, r Rebalance, ago ...time.Duration) Measurement {
+	for _, r.Ago = range ago {
+		m.Rebalances = append(m.Rebalances, r)
+	}
+	return m
+}
+
+func TestDiagnose(t *testing.T) {
+	healthy := func(owner string) flow { return flow{owner: owner, write: 10, read: 10} }
+	slow := func(owner string) flow { return flow{owner: owner, backlog: 5000, write: 10, read: 4} }
+	stuck := flow{owner: "a", backlog: 5000, write: 10}
+	buffered := func(_ int, p *Partition) { p.Log.Fetches[0] = Fetch{Requested: p.Log.End, Reached: p.Log.End} }
+	aged := func(age time.Duration) func(int, *Partition) {
+		return func(_ int, p *Partition) { p.Log.Inspection.Age = age }
+	}
+	otherReader := func(_ int, p *Partition) {
+		p.Log.Fetches = append(p.Log.Fetches, Fetch{Requested: p.Log.End, Reached: p.Log.End})
+	}
+	formerOwner := func(_ int, p *Partition) { p.Log.Fetches = append(p.Log.Fetches, Fetch{Requested: 7, Reached: 7}) }
+	unmeasured := func(_ int, p *Partition) { p.Log = nil }
+	unfetched := func(_ int, p *Partition) { p.Log.Fetches = nil }
+	openAt := func(offset id.Offset) func(int, *Partition) {
+		return func(_ int, p *Partition) { p.Log.LastStable, p.Log.Inspection.Transaction = offset, "x" }
+	}
+	readCommitted := fetch(func(_ int, f *Fetch) { f.ReadCommitted = true })
+	throttledFor := func(seconds int) func(int, *Partition) {
+		return fetch(func(second int, f *Fetch) {
+			if second < seconds {
+				f.Quota = &Quota{Key: "consumer_byte_rate", Rate: 1048576, User: "u"}
+			}
+		})
+	}
+	repeating := fetch(func(second int, f *Fetch) { f.Repeats, f.BatchBytes, f.MaxBytes = second, 70, 100 })
+	truncated := fetch(func(_ int, f *Fetch) { f.Repeats, f.BatchBytes, f.MaxBytes, f.Truncated = 2, 2000, 1000, true })
+	interval := func(in Interval) flow {
+		return stuck.with(both(both(committedOnce(5000, 20), buffered), func(_ int, p *Partition) { p.Log.LastInterval = &in }))
+	}
+	slowInterval := Interval{Length: time.Minute, EndedAgo: 32 * time.Second, Read: 240, Written: 600}
+	leave := Rebalance{Waited: 3 * time.Second, Cause: "leave", Why: "b left"}
+
+	for name, tc := range map[string]struct {
+		Measurement
+		causes, text string
+	}{
+		"healthy":             {measure(healthy("a"), healthy("b")), "keeps-up", "wrote 20 records/s and the group read 20"},
+		"only markers":        {measure(flow{owner: "a", backlog: 1}.with(func(_ int, p *Partition) { p.Log.Inspection.NoRecords = true })), "keeps-up", "every record"},
+		"rare commits":        {measure(healthy("a").with(committedOnce(9600, 40))), "rare-commits", "52 s ago"},
+		"rare, after a burst": {measure(flow{owner: "a"}.with(both(committedOnce(5000, 40), aged(30*time.Second)))), "rare-commits", "30 s ago"},
+		"rare, former owner":  {measure(healthy("a").with(both(committedOnce(9600, 40), formerOwner))), "rare-commits", ""},
+		"rare, no fetch":      {measure(healthy("a").with(both(committedOnce(9600, 40), unfetched))), "unproven", "too rarely"},
+		"commit too old":      {measure(healthy("a").with(committedOnce(7000, 300))), "unproven", "in its buffer"},
+		"commit was behind":   {measure(healthy("a").with(both(committedOnce(5000, 40), aged(500*time.Second)))), "unproven", "in its buffer"},
+		"another reader":      {measure(flow{owner: "a", backlog: 400, write: 10}.with(both(committedOnce(9600, 40), otherReader))), "unproven", ""},
+
+		"all slow":             {measure(slow("a"), slow("b")), "too-slow", "All 2 members are too slow, reading 8.0 records/s while 20 are written. More members do not"},
+		"room for members":     {measure(slow("a"), slow("a")), "too-slow", "More members can help"},
+		"slow with a buffer":   {measure(slow("a").with(buffered)), "too-slow", "reading 4.0"},
+		"slow by its fetches":  {measure(slow("a").with(committedOnce(4900, 20))), "too-slow", "reading 4.0"},
+		"fetches of two":       {measure(slow("a").with(both(committedOnce(4900, 20), otherReader))), "unproven", ""},
+		"slow between commits": {measure(interval(slowInterval)), "too-slow", "reading 4.0"},
+		"idle between commits": {measure(interval(Interval{Length: time.Minute, EndedAgo: time.Second, Read: 60, Written: 61})), "unproven", ""},
+		"outdated interval":    {measure(interval(Interval{Length: time.Minute, EndedAgo: time.Hour, Read: 240, Written: 600})), "unproven", ""},
+		"restarted in between": {rebalanced(measure(interval(slowInterval)), leave, time.Minute), "unproven", ""},
+		"rates too close":      {measure(flow{owner: "a", backlog: 5000, write: 10, read: 9}), "unproven", "about as many"},
+		"catching up":          {measure(flow{owner: "a", backlog: 5000, write: 10, read: 110}), "catching-up", "catches up in about 41 s"},
+		"one at a time":        {measure(stuck, flow{owner: "a", backlog: 5000, write: 10, read: 100}), "catching-up", ""},
+		"one slow":             {measure(healthy("a"), slow("b")), "slow-member", "Member b at host-b is slow"},
+		"idle peers":           {measure(flow{owner: "a"}, slow("b"), slow("b")), "too-slow", "Member b at host-b is too slow"},
+		"more load":            {measure(healthy("a"), healthy("b"), flow{"c", 5000, 19, 12, nil}), "uneven-load", ""},
+		"hot":                  {measure(healthy("a"), healthy("b"), flow{"c", 5000, 80, 30, nil}), "hot-partition", "t-2 gets 80%"},
+		"skewed and healthy":   {measure(healthy("a"), flow{"c", 0, 80, 80, nil}), "keeps-up", ""},
+		"one of two":           {measure(flow{"a", 5000, 12, 4, nil}, slow("b")), "too-slow", ""},
+
+		"oversized":         {measure(stuck.with(truncated)), "oversized-batch", "offset 5000 of t-0. The batch there has 2,000 bytes, but the member's fetch size is 1,000"},
+		"repeats":           {measure(stuck.with(repeating)), "repeated-fetch", "13 times"},
+		"earlier repeats":   {measure(stuck.with(fetch(func(_ int, f *Fetch) { f.Repeats = 9 }))), "unproven", ""},
+		"repeats, advances": {measure(slow("a").with(repeating)), "too-slow", ""},
+		"quota":             {measure(slow("a").with(throttledFor(7))), "quota", "consumer_byte_rate=1048576 of user u"},
+		"quota, committed":  {measure(slow("a").with(both(fetch(func(_ int, f *Fetch) { f.Reached = 7 }), throttledFor(13)))), "quota", ""},
+		"another's quota":   {measure(slow("a").with(both(throttledFor(13), otherReader))), "too-slow", ""},
+		"slow before it":    {measure(slow("a").with(both(both(buffered, openAt(9000)), readCommitted))), "too-slow", ""},
+		"brief throttling":  {measure(slow("a").with(throttledFor(6))), "too-slow", ""},
+		"harmless quota":    {measure(healthy("a").with(throttledFor(13))), "keeps-up", ""},
+		"transaction":       {measure(stuck.with(both(openAt(5000), readCommitted))), "open-transaction", "transaction x has been open at offset 5000"},
+		"read_uncommitted":  {measure(stuck.with(openAt(5000))), "unproven", ""},
+		"not reached":       {measure(slow("a").with(both(openAt(9000), readCommitted))), "too-slow", ""},
+
+		"rebalances":        {rebalanced(measure(slow("a")), leave, 14*time.Second, 8*time.Second, 2*time.Second), "rebalances", "leave: b left"},
+		"past rebalances":   {rebalanced(measure(slow("a")), leave, 3*time.Minute, 2*time.Minute, time.Minute), "too-slow", ""},
+		"two rebalances":    {rebalanced(measure(slow("a")), leave, 8*time.Second, 2*time.Second), "unproven", "rebalanced during"},
+		"quick rebalances":  {rebalanced(measure(slow("a")), Rebalance{}, 14*time.Second, 8*time.Second, 2*time.Second), "unproven", ""},
+		"no commit between": {rebalanced(measure(stuck.with(committedOnce(5000, 600))), Rebalance{}, 2*time.Minute, time.Minute, time.Second), "rebalances", ""},
+		"members start":     {rebalanced(measure(slow("a")), Rebalance{Waited: time.Minute, Routine: true}, 3*time.Second, 2*time.Second, time.Second), "unproven", ""},
+
+		"no members":      {measure(flow{backlog: 5000}.with(unfetched)), "no-members", "5,000 records"},
+		"assigns itself":  {measure(healthy("").with(unfetched)), "keeps-up", ""},
+		"never committed": {measure(healthy("a").with(committedOnce(-1, 0))), "never-committed", "10,120 records, and its fetches are at the end"},
+		"no owner":        {measure(healthy("a"), flow{backlog: 5000}), "unproven", "No member is known to own t-1"},
+		"deleted":         {measure(stuck.with(func(_ int, p *Partition) { p.Log.Start = 5100 })), "unproven", "100 records after the committed offsets"},
+
+		"leader down":     {measure(healthy("a"), slow("b").with(unmeasured)), "keeps-up", "in the partitions that were measured"},
+		"partly measured": {measure(slow("a"), slow("a").with(unmeasured)), "unproven", "omit 1 partition"},
+		"none measured":   {measure(slow("a").with(unmeasured)), "unproven", "No partition could be measured"},
+	} {
+		r := Diagnose(tc.Measurement)
+		var causes []string
+		text := fmt.Sprint(r.Summary(), r.Notes)
+		for _, f := range r.Findings {
+			causes = append(causes, string(f.Cause))
+			text += f.Evidence + " " + f.Remedy
+		}
+		if strings.Join(causes, " ") != tc.causes || !strings.Contains(text, tc.text) {
+			t.Errorf("%s: want %s with %q, got %v: %s", name, tc.causes, tc.text, causes, text)
+		}
+		_, err := json.Marshal(r) // it refuses NaN
+		if err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestTimeUntilDeletion(t *testing.T) {
+	for name, tc := range map[string]struct {
+		read int
+		Inspection
+		want float64 // -1: never
+	}{
+		"stopped":      {0, Inspection{Age: time.Hour, Retention: 2 * time.Hour}, 3600},
+		"half as fast": {5, Inspection{Age: time.Hour, Retention: 2 * time.Hour}, 7200},
+		"overdue":      {50, Inspection{Age: 3 * time.Hour, Retention: 2 * time.Hour}, 0},
+		"catching up":  {50, Inspection{Age: time.Hour, Retention: 2 * time.Hour}, -1},
+		"unlimited":    {0, Inspection{Age: time.Hour}, -1},
+		"no timestamp": {0, Inspection{Age: Unknown, Retention: time.Hour}, -1},
+		"size first":   {0, Inspection{Age: time.Hour, Retention: 2 * time.Hour, RecordBytes: 10, RetentionBytes: 61_200}, 100},
+	} {
+		f := flow{"a", 5000, 10, tc.read, func(_ int, p *Partition) { p.Log.Inspection = &tc.Inspection }}
+		got := -1.0
+		if left := Diagnose(measure(f)).RetentionSeconds; left != nil {
+			got = math.Round(*left)
+		}
+		if got != tc.want {
+			t.Errorf("%s: got %v s, want %v", name, got, tc.want)
+		}
+	}
+}
+
+func TestLengthOfMeasurement(t *testing.T) {
+	for name, tc := range map[string]struct {
+		flow
+		seconds int
+	}{
+		"no lag":         {flow{owner: "a"}, 0},
+		"keeps up":       {flow{owner: "a", write: 10, read: 10}, 2},
+		"slow":           {flow{owner: "a", backlog: 5000, write: 10, read: 4}, 12},
+		"long stopped":   {flow{backlog: 5000}.with(committedOnce(5000, 600)), 2},
+		"perhaps active": {flow{backlog: 5000}.with(committedOnce(5000, 10)), 12},
+	} {
+		samples, n := measure(tc.flow).Samples, 0
+		for !IsComplete(Measurement{Samples: samples[:n+1]}) {
+			n++
+		}
+		if n != tc.seconds {
+			t.Errorf("%s: measured for %d s, want %d", name, n, tc.seconds)
+		}
+	}
+}
+
+// A member may spend its time on a topic that the caller cannot see.
+func TestHiddenPartitionsProveNoSlowness(t *testing.T) {
+	m := measure(flow{"a", 5000, 10, 4, nil}, flow{owner: "a"}.with(func(_ int, p *Partition) { p.Topic = "secret" }))
+	for i := range m.Samples {
+		m.Samples[i].Restrict(Access{Topic: func(name string) bool { return name == "t" }})
+	}
+	if found := Diagnose(m).Findings; len(found) != 1 || found[0].Cause != Unproven {
+		t.Error(found)
+	}
+}
+
+func TestRestrict(t *testing.T) {
+	for _, allowed := range []bool{false, true} {
+		log := &Log{Inspection: &Inspection{Transaction: "secret"}, Fetches: []Fetch{{Quota: &Quota{Key: "k", Rate: 1, User: "secret"}}}}
+		s := Sample{Partitions: []Partition{{TopicPartition: id.TopicPartition{Topic: "secret"}}, {Log: log}}}
+		may := func(name string) bool { return allowed || name != "secret" }
+		hides := s.Restrict(Access{Topic: may, Transaction: may, Quotas: allowed})
+		text, _ := json.Marshal(s)
+		want := map[bool]int{true: 3}[allowed]
+		if hides == allowed || strings.Count(string(text), "secret") != want {
+			t.Errorf("allowed %v: hides %v: %s", allowed, hides, text)
+		}
+	}
+}
