@@ -25,7 +25,7 @@ type fetchPositions struct {
 	throttledBy atomic.Pointer[fetchQuota] // the quota that last throttled a fetch
 }
 
-// repeatedFetch describes the latest of a partition's fetches that asked for the previous offset and got records.
+// repeatedFetch describes the latest of a partition's fetches that asked for the previous offset or an earlier one, and got records.
 type repeatedFetch struct {
 	offset                      id.Offset
 	count, maxBytes, batchBytes int
@@ -79,6 +79,9 @@ func (f *fetchPositions) record(items []partition.FetchItem, results []partition
 			case sameOffset && last.reached == sentRecords:
 				f.noteRepeat(tp, &items[i], results[i].Records)
 			default:
+				if offset < last.requested { // a client that prefetches has moved on before it seeks back
+					f.noteRepeat(tp, &items[i], results[i].Records)
+				}
 				f.offsets[tp] = fetchPosition{offset, sentRecords}
 			}
 		}
@@ -110,9 +113,9 @@ func (f *fetchPositions) current(v *state.View) (map[id.TopicPartition]fetchPosi
 		_, exists := v.Topic(tp.Topic)
 		return !exists
 	})
-	maps.DeleteFunc(f.repeats, func(tp id.TopicPartition, r repeatedFetch) bool {
-		position, exists := f.offsets[tp]
-		return !exists || position.requested != r.offset
+	maps.DeleteFunc(f.repeats, func(tp id.TopicPartition, _ repeatedFetch) bool {
+		_, exists := f.offsets[tp]
+		return !exists
 	})
 	return maps.Clone(f.offsets), maps.Clone(f.repeats), f.isolation
 }
@@ -140,7 +143,7 @@ func (s *Server) LatestFetches(v *state.View, fn func(id.TopicPartition, lag.Fet
 			r := repeats[tp]
 			fn(tp, lag.Fetch{ClientID: *clientID, Host: c.host, Requested: position.requested, Reached: max(position.requested, position.reached),
 				ReadCommitted: isolation == partition.ReadCommitted, Quota: throttledBy,
-				Repeats: r.count, MaxBytes: r.maxBytes, BatchBytes: r.batchBytes, Truncated: r.truncated})
+				Repeated: r.offset, Repeats: r.count, MaxBytes: r.maxBytes, BatchBytes: r.batchBytes, Truncated: r.truncated})
 		}
 	}
 }

@@ -15,8 +15,9 @@ type lagBody struct {
 
 type lagSide struct {
 	lag.Side
-	Members    *list[lag.MemberReport]
-	Partitions *list[lag.PartitionReport]
+	Faults, Harmless []lag.Finding
+	Members          *list[lag.MemberReport]
+	Partitions       *list[lag.PartitionReport]
 }
 
 // showGroupOrLag does not count a measurement as a heavy request, since it mostly waits and has a limit of its own.
@@ -42,7 +43,16 @@ func showGroupOrLag(v *visit) (string, any, error) {
 	}
 	b := &lagBody{Name: g.Name}
 	for _, side := range report.Sides() {
-		b.Reports = append(b.Reports, lagSide{side, memberRates(side.Members), partitionRates(side.Partitions)})
+		s := lagSide{Side: side, Members: memberRates(side.Members), Partitions: partitionRates(side.Partitions)}
+		for _, f := range side.Findings {
+			f.Evidence = brief(f.Evidence)
+			if f.IsFault() {
+				s.Faults = append(s.Faults, f)
+			} else {
+				s.Harmless = append(s.Harmless, f)
+			}
+		}
+		b.Reports = append(b.Reports, s)
 	}
 	return g.Name, groupOrLag{Measured: b}, nil
 }

@@ -202,6 +202,16 @@ func TestLagIsExplained(t *testing.T) {
 			"never-committed oversized-batch", "offset 0 of oversized-0.* 5,034 bytes.* 1,024"},
 		{"repeats", 1, func(a *app) { writeOnce(a, &kgo.Record{Value: make([]byte, 5000)}); a.fetchAgain(4, 1024) },
 			"never-committed repeated-fetch", "offset 0 of repeats-0.* 5,070 bytes"},
+		{"seeks-back", 1, func(a *app) {
+			a.write(2)
+			member := a.member("a", kgo.DisableAutoCommit(), kgo.FetchMaxWait(100*time.Millisecond))
+			a.running.Go(func() {
+				for a.sleep(time.Second) {
+					member.SetOffsets(map[string]map[int32]kgo.EpochOffset{a.name: {0: {Epoch: -1}}})
+					member.PollFetches(a.ctx)
+				}
+			})
+		}, "never-committed repeated-fetch", "offset 0 of seeks-back-0"},
 		{"quota", 1, withQuota("300"), "quota", "consumer_byte_rate=300 of client quota-a"},
 		{"ample-quota", 1, withQuota("100000"), "keeps-up", ""},
 		{"open", 1, func(a *app) { writeOnce(a, a.batch(1)...); transact(a, false); a.read("a", fast, committedOnly) },

@@ -94,8 +94,10 @@ func TestDiagnose(t *testing.T) {
 			}
 		})
 	}
-	repeating := fetch(func(second int, f *Fetch) { f.Repeats, f.BatchBytes, f.MaxBytes = second, 70, 100 })
-	truncated := fetch(func(_ int, f *Fetch) { f.Repeats, f.BatchBytes, f.MaxBytes, f.Truncated = 2, 2000, 1000, true })
+	repeating := fetch(func(second int, f *Fetch) { f.Repeated, f.Repeats, f.BatchBytes, f.MaxBytes = 5000, second, 70, 100 })
+	truncated := fetch(func(_ int, f *Fetch) {
+		f.Repeated, f.Repeats, f.BatchBytes, f.MaxBytes, f.Truncated = 5000, 2, 2000, 1000, true
+	})
 	interval := func(in Interval) flow {
 		return stuck.with(both(both(committedOnce(5000, 20), buffered), func(_ int, p *Partition) { p.Log.LastInterval = &in }))
 	}
@@ -137,7 +139,9 @@ func TestDiagnose(t *testing.T) {
 
 		"oversized":         {measure(stuck.with(truncated)), "oversized-batch", "offset 5000 of t-0. The batch there has 2,000 bytes, but the member's fetch size is 1,000"},
 		"repeats":           {measure(stuck.with(repeating)), "repeated-fetch", "13 times"},
-		"earlier repeats":   {measure(stuck.with(fetch(func(_ int, f *Fetch) { f.Repeats = 9 }))), "unproven", ""},
+		"seeks back":        {measure(stuck.with(both(both(buffered, repeating), aged(time.Second)))), "repeated-fetch", "offset 5000"},
+		"was oversized":     {measure(stuck.with(both(buffered, truncated))), "unproven", ""},
+		"earlier repeats":   {measure(stuck.with(fetch(func(_ int, f *Fetch) { f.Repeated, f.Repeats = 5000, 9 }))), "unproven", ""},
 		"repeats, advances": {measure(slow("a").with(repeating)), "too-slow", ""},
 		"quota":             {measure(slow("a").with(throttledFor(7))), "quota", "consumer_byte_rate=1048576 of user u"},
 		"quota, committed":  {measure(slow("a").with(both(fetch(func(_ int, f *Fetch) { f.Reached = 7 }), throttledFor(13)))), "quota", ""},

@@ -180,11 +180,11 @@ func (g *group) obstacles(m *member) (found []Finding) {
 	var quota *Quota
 	var throttled, waiting []*track
 	for _, t := range m.behind {
-		f, repeats := t.stuckFetch()
+		f, repeats := t.repeatedFetch()
 		switch {
 		case t.waitsForTransaction():
 			waiting = append(waiting, t)
-		case f != nil && f.Truncated:
+		case t.oversizedFetch() != nil:
 			found = append(found, Finding{OversizedBatch,
 				fmt.Sprintf("%s has asked %s times for offset %d of %s. The batch there has %s bytes, but the member's fetch size is %s.", m,
 					display.Thousands(int64(f.Repeats)+1), f.Requested, t.name(), display.Thousands(int64(f.BatchBytes)), display.Thousands(int64(f.MaxBytes))),
@@ -224,9 +224,9 @@ func (q *Quota) String() string {
 
 func repeatedFetch(m *member, t *track, f *Fetch) Finding {
 	evidence := fmt.Sprintf("%s has asked %s times for offset %d of %s, and received the whole batch each time.", m,
-		display.Thousands(int64(f.Repeats)+1), f.Requested, t.name())
+		display.Thousands(int64(f.Repeats)+1), f.Repeated, t.name())
 	size := f.BatchBytes
-	if size == 0 && t.inspection != nil && f.Requested == t.last().next() {
+	if size == 0 && t.inspection != nil && f.Repeated == t.last().next() {
 		size = t.inspection.BatchBytes
 	}
 	if size > 0 {

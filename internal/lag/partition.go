@@ -129,7 +129,9 @@ func (t *track) hasFetchedAll() bool {
 // keepsUp reports whether the group reads records as they arrive. Fetches alone do not prove it, because a slow
 // consumer can have a large buffer. Its last commit must have been at the end too.
 func (t *track) keepsUp() bool {
-	return t.hasCommittedAll() || t.hasFetchedAll() && (t.last().Committed < 0 || t.lastCommitWasAtEnd())
+	_, repeats := t.repeatedFetch()
+	staysAtEnd := t.hasFetchedAll() && repeats == 0
+	return t.hasCommittedAll() || staysAtEnd && (t.last().Committed < 0 || t.lastCommitWasAtEnd())
 }
 
 // lastCommitWasAtEnd reports whether the uncommitted records were written since about the last commit, and
@@ -166,17 +168,28 @@ func (t *track) waitsForTransaction() bool {
 	return wasOpenThroughout && hasReachedIt && !readsUncommitted && !worksThroughBuffer
 }
 
-// stuckFetch returns the fetch of a member that asked for the same offset in the first and in the last sample, and
-// how often it repeated it in between.
-func (t *track) stuckFetch() (f *Fetch, repeats int) {
+// repeatedFetch returns the fetch of a member that has committed nothing during the measurement, and whose last
+// repeat was of the same uncommitted offset throughout. It also returns the number of repeats in that time.
+func (t *track) repeatedFetch() (f *Fetch, repeats int) {
 	was, is := t.first(), t.last()
-	if was.fetch == nil || is.fetch == nil || was.fetch.Requested != is.fetch.Requested || was.Committed != is.Committed {
+	if was.fetch == nil || is.fetch == nil || was.fetch.Repeated != is.fetch.Repeated || was.Committed != is.Committed {
 		return nil, 0
 	}
-	if is.shared && is.fetch.Requested != is.Committed {
+	mayBeAnotherReader := is.shared && is.fetch.Repeated != is.Committed
+	if is.fetch.Repeated < is.Committed || mayBeAnotherReader {
 		return nil, 0
 	}
 	return is.fetch, is.fetch.Repeats - was.fetch.Repeats
+}
+
+// oversizedFetch returns the fetch of a member that remains at a batch of which it was sent only a part, or nil. The
+// member need not ask again, because a JVM consumer stops fetching once its queue is full.
+func (t *track) oversizedFetch() *Fetch {
+	f, _ := t.repeatedFetch()
+	if f == nil || !f.Truncated || f.Requested != f.Repeated {
+		return nil
+	}
+	return f
 }
 
 // untilDeletion estimates when retention can delete unread records, if the group reads the given fraction of what

@@ -137,7 +137,7 @@ func Rate(perSecond *float64) string {
 	switch {
 	case perSecond == nil:
 		return "-"
-	case *perSecond > 0 && *perSecond < 10:
+	case *perSecond > 0 && *perSecond < 9.95:
 		return fmt.Sprintf("%.1f", *perSecond)
 	}
 	return display.Thousands(int64(math.Round(*perSecond)))

@@ -58,9 +58,10 @@ type Fetch struct {
 	ReadCommitted  bool      `json:",omitempty"`
 	Quota          *Quota    `json:",omitempty"` // set while the connection is throttled
 
-	// Repeats counts the times that the client asked for Requested again and was sent records. The sizes are those
-	// of the last repeat, in bytes. BatchBytes is 0 if it is not known.
-	Repeats, MaxBytes, BatchBytes int `json:",omitempty"`
+	// Repeated is the last offset that the client asked for again or went back to, and Repeats counts how often. The
+	// sizes are those of the last repeat, in bytes. BatchBytes is 0 if it is not known.
+	Repeated                      id.Offset `json:",omitempty"`
+	Repeats, MaxBytes, BatchBytes int       `json:",omitempty"`
 	// Truncated means that the client was sent only a part of the first batch, as happens before Fetch v3.
 	Truncated bool `json:",omitempty"`
 }
