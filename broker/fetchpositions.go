@@ -49,6 +49,8 @@ type fetchPosition struct {
 // sentRecords is fetchPosition.reached for a fetch that returned records. The client has not got past requested yet.
 const sentRecords id.Offset = -2
 
+func (p fetchPosition) offset() id.Offset { return max(p.requested, p.reached) }
+
 func carriesRecords(r partition.FetchResult) bool { return len(r.Records) > 0 || r.File != nil }
 
 func (f *fetchPositions) record(items []partition.FetchItem, results []partition.FetchResult, isolation partition.Isolation) {
@@ -141,7 +143,7 @@ func (s *Server) LatestFetches(v *state.View, fn func(id.TopicPartition, lag.Fet
 		throttledBy := c.throttlingQuota(*clientID)
 		for tp, position := range offsets {
 			r := repeats[tp]
-			fn(tp, lag.Fetch{ClientID: *clientID, Host: c.host, Requested: position.requested, Reached: max(position.requested, position.reached),
+			fn(tp, lag.Fetch{ClientID: *clientID, Host: c.host, Requested: position.requested, Reached: position.offset(),
 				ReadCommitted: isolation == partition.ReadCommitted, Quota: throttledBy,
 				Repeated: r.offset, Repeats: r.count, MaxBytes: r.maxBytes, BatchBytes: r.batchBytes, Truncated: r.truncated})
 		}

@@ -25,9 +25,34 @@ func TestEmptyFetchIsAtTheEnd(t *testing.T) {
 		{name: "has read an open transaction", offset: 12, limit: 1, want: 12},
 	} {
 		f.record([]partition.FetchItem{{Topic: "t", Offset: step.offset, MaxBytes: step.limit}, {Topic: "u"}},
-			[]partition.FetchResult{{LastStable: 10, HighWatermark: 12, Records: []byte(step.records)}, {Records: []byte(step.another)}})
-		if got := f.offsets[id.TopicPartition{Topic: "t"}].reached; got != step.want {
+			[]partition.FetchResult{{LastStable: 10, HighWatermark: 12, Records: []byte(step.records)}, {Records: []byte(step.another)}}, partition.ReadUncommitted)
+		if got := f.offsets[id.TopicPartition{Topic: "t"}].offset(); got != step.want {
 			t.Errorf("%s: at %d, want %d", step.name, got, step.want)
+		}
+	}
+}
+
+func TestRepeatedFetchesAreCounted(t *testing.T) {
+	var f fetchPositions
+	partial := "offset..\x00\x00\x00\x58" // of an entry of 100 bytes
+	for _, step := range []struct {
+		name    string
+		offset  id.Offset
+		records string
+		want    repeatedFetch
+	}{
+		{"waits at the end", 5, "", repeatedFetch{}},
+		{"gets a new record", 5, "x", repeatedFetch{}},
+		{"advances", 6, partial, repeatedFetch{}},
+		{"asks again", 6, partial, repeatedFetch{offset: 6, count: 1, maxBytes: 12, batchBytes: 100, truncated: true}},
+		{"seeks back", 5, "x", repeatedFetch{offset: 5, count: 1, maxBytes: 12}},
+		{"prefetches", 6, "x", repeatedFetch{offset: 5, count: 1, maxBytes: 12}},
+		{"seeks back again", 5, "x", repeatedFetch{offset: 5, count: 2, maxBytes: 12}},
+	} {
+		f.record([]partition.FetchItem{{Topic: "t", Offset: step.offset, MaxBytes: 12}},
+			[]partition.FetchResult{{Records: []byte(step.records)}}, partition.ReadUncommitted)
+		if got := f.repeats[id.TopicPartition{Topic: "t"}]; got != step.want {
+			t.Errorf("%s: %+v, want %+v", step.name, got, step.want)
 		}
 	}
 }

@@ -295,16 +295,13 @@ func printGroup(out *output.Printer, v groupView) error {
 	return printSide(out, v.Name+", separate ZooKeeper side", *v.ZooKeeperSide)
 }
 
-// lagText does not call a group current whose partitions have records and no committed offset.
+// lagText does not call a group current that has records to read and no committed offset.
 func (v groupView) lagText() string {
-	if v.WithoutCommit == 0 {
-		return fmt.Sprintf("lag %d", v.Lag)
+	hasCommit := slices.ContainsFunc(v.Offsets, func(o offsetView) bool { return o.Committed != nil })
+	if !hasCommit && v.WithoutCommit > 0 {
+		return "lag unknown"
 	}
-	unread := display.Count(int(v.WithoutCommit), "record") + " in partitions without a committed offset"
-	if v.Lag == 0 {
-		return "lag unknown: " + unread
-	}
-	return fmt.Sprintf("lag %d, and %s", v.Lag, unread)
+	return fmt.Sprintf("lag %d", v.Lag)
 }
 
 // printSide prints a group with shared sides, or one side of a group.
@@ -314,6 +311,9 @@ func printSide(out *output.Printer, title string, v groupView) error {
 		out.Printf(", strategy %s", v.Strategy)
 	}
 	out.Printf(", %s, %s\n", display.Count(len(v.Members), "member"), v.lagText())
+	if v.WithoutCommit > 0 {
+		out.Printf("Partitions without a committed offset hold %s, which the lag omits.\n", display.Count(int(v.WithoutCommit), "record"))
+	}
 	printAssignment(out, v.Assignment)
 	if len(v.Members) > 0 {
 		rows := [][]string{{"MEMBER", "KIND", "CLIENT", "HOST", "PARTITIONS"}}

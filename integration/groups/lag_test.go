@@ -266,7 +266,7 @@ func TestLagIsExplained(t *testing.T) {
 		}
 		explaining.Wait()
 		described := apps[0].run("group", "describe", "never", "-b", c.Bootstrap())
-		if !regexp.MustCompile(`lag unknown: \d+ records in partitions without a committed offset`).MatchString(described) {
+		if !regexp.MustCompile(`lag unknown\nPartitions without a committed offset hold \d+ records`).MatchString(described) {
 			t.Error(described)
 		}
 	})
