@@ -150,8 +150,11 @@ func TestDiagnose(t *testing.T) {
 		"brief throttling":  {measure(slow("a").with(throttledFor(6))), "too-slow", ""},
 		"harmless quota":    {measure(healthy("a").with(throttledFor(13))), "keeps-up", ""},
 		"transaction":       {measure(stuck.with(both(openAt(5000), readCommitted))), "open-transaction", "transaction x has been open at offset 5000"},
-		"read_uncommitted":  {measure(stuck.with(openAt(5000))), "unproven", ""},
-		"not reached":       {measure(slow("a").with(both(openAt(9000), readCommitted))), "too-slow", ""},
+		"overlapping transactions": {measure(slow("a").with(both(func(_ int, p *Partition) { p.Log.LastStable = p.Log.Fetches[0].Reached }, readCommitted))),
+			"open-transaction", ""},
+		"short transactions": {measure(slow("a").with(both(buffered, both(readCommitted, func(_ int, p *Partition) { p.Log.LastStable -= 5 })))), "too-slow", ""},
+		"read_uncommitted":   {measure(stuck.with(openAt(5000))), "unproven", ""},
+		"not reached":        {measure(slow("a").with(both(openAt(9000), readCommitted))), "too-slow", ""},
 
 		"rebalances":        {rebalanced(measure(slow("a")), leave, 14*time.Second, 8*time.Second, 2*time.Second), "rebalances", "leave: b left"},
 		"past rebalances":   {rebalanced(measure(slow("a")), leave, 3*time.Minute, 2*time.Minute, time.Minute), "too-slow", ""},

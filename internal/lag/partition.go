@@ -161,10 +161,10 @@ func (t *track) quota() (q *Quota) {
 // waitsForTransaction reports whether a read_committed reader has reached a transaction that was open throughout.
 func (t *track) waitsForTransaction() bool {
 	was, is := t.first().Log, t.last().Log
-	wasOpenThroughout := was.LastStable < was.End && is.LastStable == was.LastStable
+	wasOpenThroughout := is.LastStable < was.End // an earlier transaction may have ended meanwhile
 	hasReachedIt := t.last().fetch != nil && t.last().fetch.Reached >= is.LastStable
 	readsUncommitted := slices.ContainsFunc(is.Fetches, func(f Fetch) bool { return !f.ReadCommitted })
-	worksThroughBuffer := t.last().Committed > t.first().Committed && t.last().Committed < is.LastStable-1 // a marker may precede it
+	worksThroughBuffer := t.last().Committed > t.first().Committed && t.last().Committed < was.LastStable-1 // a marker may precede it
 	return wasOpenThroughout && hasReachedIt && !readsUncommitted && !worksThroughBuffer
 }
 
