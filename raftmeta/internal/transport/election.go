@@ -147,7 +147,7 @@ func (t *Transport) StateChanged() {
 		e.extendLocked(true)
 	}
 	// Raft delays a term's first heartbeat by up to a fifth of the heartbeat timeout. A broker with a slow disk
-	// learns of the new leader from it, and is fenced unless it reports within lease.Settle.
+	// learns of the new leader from it, and may have only lease.Settle to report before it is fenced.
 	firstHeartbeatIsLate := t.opts.HeartbeatTimeout/5 > firstHeartbeatLimit
 	if e.r.State() == raft.Leader && firstHeartbeatIsLate {
 		e.reloadAndNotifyLocked(e.r.ReloadableConfig())
