@@ -112,7 +112,7 @@ func (g *group) neverCommitted() Finding {
 	if unfetched == 0 {
 		evidence += "and its fetches are at the end."
 	} else {
-		evidence += fmt.Sprintf("and no fetch was seen for %s of them.", display.Thousands(unfetched))
+		evidence += fmt.Sprintf("and %s of them lie beyond its latest known fetches.", display.Thousands(unfetched))
 	}
 	return Finding{NeverCommitted, evidence, "Make the consumers commit, unless they have just started or store their offsets elsewhere. " +
 		"Without a commit, auto.offset.reset makes a restarted consumer repeat or skip these records."}
