@@ -35,6 +35,8 @@ type rollbackOffer struct {
 	Logs     map[string]kafkalog.Position // by partition name
 	Voters   []id.DirectoryID             `json:",omitempty"`
 	InChroot map[string]bool              `json:",omitempty"` // Options.InChroot
+	// RaisesReplicas means that the host's release knows RollbackInput.RaisesReplicas.
+	RaisesReplicas bool `json:",omitempty"`
 }
 
 // rollbackDecision is the state that Kafka continues with.
@@ -151,6 +153,8 @@ func (r *rollbackRun) agreeOnProposal(ctx context.Context) (*rollbackDecision, s
 		return nil, "", err
 	}
 	token, err := digest(offer, r.record.Rollback.Peers)
+	// This is no part of the token, so that a host that has been upgraded can continue with the decision of release 0.9.0.
+	offer.RaisesReplicas = true
 	// The proposal of an earlier run may be outdated. A broker that still uses it supplies it again.
 	err = errors.Join(err, removeAll([]string{r.file(proposalFile)}))
 	if err != nil {

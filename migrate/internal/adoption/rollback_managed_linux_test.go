@@ -299,3 +299,23 @@ func TestAnyHostCanNameTheSideOfAZnode(t *testing.T) {
 	_, err = propose(map[id.BrokerID]map[string]bool{2: {"a": true}, 1001: {"a": false}})
 	expectError(t, err, "/a is in --inside-chroot on one host")
 }
+
+func TestReplicasAreRaisedOnlyIfEveryHostWritesTheirLogs(t *testing.T) {
+	r, agreed := mixedRollback(t)
+	for _, outdated := range []id.BrokerID{2, 1001, id.NoBroker} {
+		d, err := r.proposeRollback(t.Context(), func(b id.BrokerID) (*rollbackOffer, error) {
+			return &rollbackOffer{Index: 1, Snapshot: agreed.Snapshot, Logs: agreed.Leaders, RaisesReplicas: b != outdated}, nil
+		})
+		noError(t, err)
+		expectEqual(t, d.Input.RaisesReplicas, outdated == id.NoBroker)
+	}
+}
+
+func TestHostOffersToRaiseTheReplicas(t *testing.T) {
+	h := servingBroker(t)
+	run := &rollbackRun{Host: h, report: h.rollbackReport()}
+	defer run.close()
+	d, _, err := run.agreeOnProposal(t.Context())
+	noError(t, err)
+	expectEqual(t, d.Input.RaisesReplicas, true)
+}

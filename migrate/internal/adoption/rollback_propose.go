@@ -25,6 +25,7 @@ type brokerLogs map[id.BrokerID]map[string]kafkalog.Position
 func (h *Host) proposeRollback(ctx context.Context, offerOf func(id.BrokerID) (*rollbackOffer, error)) (*rollbackDecision, error) {
 	port, newest, logs := h.record.Rollback, &rollbackOffer{}, brokerLogs{}
 	sides := map[string]bool{}
+	allRaiseReplicas := true
 	for b := range port.Peers {
 		offer, err := offerOf(b)
 		if err != nil {
@@ -37,6 +38,7 @@ func (h *Host) proposeRollback(ctx context.Context, offerOf func(id.BrokerID) (*
 			sides[name] = inside
 		}
 		logs[b] = offer.Logs
+		allRaiseReplicas = allRaiseReplicas && offer.RaisesReplicas
 		if cmp.Or(cmp.Compare(offer.Term, newest.Term), cmp.Compare(offer.Index, newest.Index)) > 0 {
 			newest = offer
 		}
@@ -52,6 +54,7 @@ func (h *Host) proposeRollback(ctx context.Context, offerOf func(id.BrokerID) (*
 	}
 	d := h.newRollbackDecision(newest.Snapshot, source, port, managed)
 	d.Input.InChroot = sides
+	d.Input.RaisesReplicas = allRaiseReplicas
 	view, plan, err := d.plan()
 	if err != nil {
 		return nil, err
@@ -71,7 +74,7 @@ func (h *Host) proposeRollback(ctx context.Context, offerOf func(id.BrokerID) (*
 func (h *Host) newRollbackDecision(snapshot []byte, source *kafkameta.Cluster, port *rollbackPort, managed bool) *rollbackDecision {
 	return &rollbackDecision{ID: rand.Uint64(), Snapshot: snapshot, Leaders: map[string]kafkalog.Position{}, Sources: map[string]id.BrokerID{},
 		Input: kafkameta.RollbackInput{Source: source, Release: cmp.Or(h.Release, h.record.Release), Properties: h.Properties, Now: time.Now(),
-			Present: slices.Sorted(maps.Keys(port.brokers())), ReplacesFiles: managed, InChroot: h.InChroot}}
+			Present: slices.Sorted(maps.Keys(port.brokers())), ReplacesFiles: managed, RaisesReplicas: true, InChroot: h.InChroot}}
 }
 
 // readAdoptedSource returns the cluster as it was adopted, for when ZooKeeper is not running.

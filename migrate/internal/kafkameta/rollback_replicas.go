@@ -40,7 +40,13 @@ func (p *planner) planInternal(name, keys string, needed bool) int32 {
 		t.ID, t.Partitions = deriveID(p.ClusterID+name, zkclient.Stat{}), make([]Partition, max(number(p.Properties, keys+"num.partitions", 50), 1))
 	}
 	for n, was := range t.Partitions {
-		factor := max(cmp.Or(len(was.Replicas), int(number(p.Properties, keys+"replication.factor", 0))), minInternalReplicas)
+		factor := cmp.Or(len(was.Replicas), int(max(number(p.Properties, keys+"replication.factor", 3), 1)))
+		if p.RaisesReplicas {
+			factor = max(factor, minInternalReplicas)
+		} else if factor < min(minInternalReplicas, len(brokers)) {
+			p.warn("a host runs barnabas 0.9.0 or earlier, so these topics return with Kafka's replication factor instead of three replicas",
+				"upgrade every host before a rollback, or add replicas with kafka-reassign-partitions.sh after it", name)
+		}
 		replicas := slices.DeleteFunc(slices.Clone(was.Replicas), func(b id.BrokerID) bool { return !slices.Contains(brokers, b) })
 		for i := n; len(replicas) < min(factor, len(brokers)); i++ {
 			if b := brokers[i%len(brokers)]; !slices.Contains(replicas, b) {

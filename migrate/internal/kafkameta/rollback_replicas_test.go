@@ -48,6 +48,29 @@ func TestInternalTopicsReturnWithThreeReplicas(t *testing.T) {
 	}
 }
 
+func TestInternalTopicsKeepTheirReplicasBesideAnEarlierRelease(t *testing.T) {
+	type ids = []id.BrokerID
+	for name, c := range map[string]struct {
+		present, want ids
+		raises, warns bool
+	}{
+		"all are upgraded":  {present: ids{0, 1, 2}, want: ids{0, 1, 2}, raises: true},
+		"one is not":        {present: ids{0, 1, 2}, want: ids{0, 1}, warns: true},
+		"no broker is left": {present: ids{0, 1}, want: ids{0, 1}},
+	} {
+		const offsets = "/kafka/brokers/topics/" + OffsetsTopic
+		in := sourceInput(t, sourceTree(znodes{
+			offsets:                         `{"version":1,"partitions":{"0":[0,1]}}`,
+			offsets + "/partitions/0/state": leaderState(0, 4, "0,1"),
+		}))
+		r, err := PlanRollback(adopt(t, in).View(), RollbackInput{Source: in.Cluster, Release: "1.1", Present: c.present, RaisesReplicas: c.raises})
+		check(t, err)
+		topic, _ := findTopic(r.Topics, OffsetsTopic)
+		equal(t, name, topic.Partitions[0].ISR, c.want)
+		equal(t, name+": warning", mentions(r.Findings, "0.9.0 or earlier"), c.warns)
+	}
+}
+
 // barnabas limits min.insync.replicas to a partition's replicas, so the operator has seen no failure.
 func TestMinISRAboveTheReturningReplicasIsReported(t *testing.T) {
 	set := func(typ, name, value string) string {

@@ -81,7 +81,7 @@ func TestTieredTopicBlocksRollback(t *testing.T) {
 func TestRollbackToleratesAnyStartOrder(t *testing.T) {
 	for _, present := range [][]id.BrokerID{{0, 1, 2}, {1, 2}} {
 		in := sourceInput(t, sourceTree(nil))
-		r, err := PlanRollback(adopt(t, in).View(), RollbackInput{Source: in.Cluster, Release: "0.10.2", Present: present})
+		r, err := PlanRollback(adopt(t, in).View(), RollbackInput{Source: in.Cluster, Release: "0.10.2", Present: present, RaisesReplicas: true})
 		check(t, err)
 		events, _ := findTopic(r.Topics, "events")
 		offsets, _ := findTopic(r.Topics, OffsetsTopic)
@@ -109,7 +109,7 @@ func TestRollbackToAnOldFormatHasNoLeaderEpochs(t *testing.T) {
 // planWith plans a rollback to a release with an inter.broker.protocol.version, which may be empty.
 func (s running) planWith(source *Cluster, release, protocol Release, present ...id.BrokerID) *Rollback {
 	s.t.Helper()
-	r, err := PlanRollback(s.View(), RollbackInput{Source: source, Release: release, Present: present,
+	r, err := PlanRollback(s.View(), RollbackInput{Source: source, Release: release, Present: present, RaisesReplicas: true,
 		Properties: map[string]string{"inter.broker.protocol.version": string(protocol)}})
 	check(s.t, err)
 	return r
