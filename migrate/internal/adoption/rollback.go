@@ -57,8 +57,9 @@ type RollbackReport struct {
 	Next             string   `json:"next"`
 
 	// A forecast leaves these for the agent's job: the brokers' cluster ports, and the controller-only nodes.
-	brokers     map[id.BrokerID]string
-	controllers []id.BrokerID
+	brokers        map[id.BrokerID]string
+	controllers    []id.BrokerID
+	removedServers []id.BrokerID // see Host.removedServers
 }
 
 // add takes over the result of an export, unless that is nil.

@@ -128,6 +128,17 @@ func (h *Host) absentBrokers(present map[id.BrokerID]string) []id.BrokerID {
 	return slices.DeleteFunc(adopted, func(b id.BrokerID) bool { return present[b] != "" })
 }
 
+// removedServers returns the adopted brokers that have been removed, and had taken over a ZooKeeper server.
+func (h *Host) removedServers(view *state.View) (removed []id.BrokerID) {
+	for _, adopted := range slices.Sorted(maps.Keys(h.record.Peers)) {
+		b, known := view.Broker(adopted)
+		if known && b.Liveness == state.Unregistered && b.ZooKeeper.Port > 0 {
+			removed = append(removed, adopted)
+		}
+	}
+	return removed
+}
+
 // checkEnsemble reports if a managed rollback would wait for ZooKeeper servers on the hosts of absent brokers.
 // zookeeper.connect may list only a part of the ensemble, so the loss of a majority is only a warning.
 func (h *Host) checkEnsemble(ctx context.Context, present map[id.BrokerID]string, findings *Findings) {

@@ -112,6 +112,49 @@ func TestReplacementWithoutKafkasFilesIsLeftOut(t *testing.T) {
 	}
 }
 
+func unregisterBroker(t *testing.T, s *state.State, broker int32) {
+	unregister := &statepb.Command_UnregisterBroker{UnregisterBroker: &statepb.UnregisterBroker{Broker: broker}}
+	entry, err := proto.Marshal(&statepb.Entry{Commands: []*statepb.Command{{Version: state.CommandVersion, Body: unregister}}})
+	noError(t, err)
+	expectEqual(t, s.Apply(s.View().Index()+1, s.View().Term(), entry).Settled[0].Result.Code, statepb.Code_OK)
+}
+
+func TestRemovedBrokerExcusesOnlyItsOwnZooKeeperServer(t *testing.T) {
+	h := &Host{Site: &Site{}}
+	h.record.Peers = map[id.BrokerID]string{1: "kept", 2: "without a server", 3: "with a server", 4: "unknown"}
+	server := state.Endpoint{Host: "h", Port: 2181}
+	im := state.NewImporter(state.ImportHeader{ClusterID: "c"})
+	im.AddBroker(state.Broker{ID: 1, Directory: "d1", ZooKeeper: server})
+	im.AddBroker(state.Broker{ID: 2, Directory: "d2"})
+	im.AddBroker(state.Broker{ID: 3, Directory: "d3", ZooKeeper: server})
+	s := im.Finish()
+	unregisterBroker(t, s, 2)
+	unregisterBroker(t, s, 3)
+	expectEqual(t, h.removedServers(s.View()), []id.BrokerID{3})
+}
+
+func TestZooKeeperHostsAreAwaitedByNameIfAnyServerMayBeSpare(t *testing.T) {
+	type ids = []id.BrokerID
+	const dedicated = zooKeeperNodeBase + 1
+	for _, c := range []struct {
+		removed, without ids
+		spare, wantSpare int
+		want             ids
+	}{
+		{spare: 2, want: ids{1}},
+		{spare: 2, removed: ids{2}, wantSpare: 1, want: ids{1, dedicated}},
+		{spare: 2, removed: ids{2}, without: ids{2}, wantSpare: 1, want: ids{1, dedicated}},
+		{without: ids{2}, want: ids{1, dedicated}}, // a coordinator without a server
+	} {
+		h := &Host{Site: &Site{}}
+		h.Without = c.without
+		job := &switchover.Job{Member: switchover.Member{Spare: c.spare}, Brokers: ids{1}}
+		h.allowForAbsentHosts(job, rollbackOutline{Controllers: ids{9, dedicated}, RemovedServers: c.removed})
+		expectEqual(t, job.Spare, c.wantSpare)
+		expectEqual(t, job.Brokers, c.want)
+	}
+}
+
 func TestOtherHostsNameTheBrokersThatHaveChanged(t *testing.T) {
 	h := hostIn(t, started)
 	h.record.Node = 1
@@ -126,10 +169,7 @@ func TestOtherHostsNameTheBrokersThatHaveChanged(t *testing.T) {
 		im.AddBroker(state.Broker{ID: b, Directory: directory})
 	}
 	s := im.Finish()
-	unregister := &statepb.Command_UnregisterBroker{UnregisterBroker: &statepb.UnregisterBroker{Broker: 4}}
-	entry, err := proto.Marshal(&statepb.Entry{Commands: []*statepb.Command{{Version: state.CommandVersion, Body: unregister}}})
-	noError(t, err)
-	expectEqual(t, s.Apply(s.View().Index()+1, s.View().Term(), entry).Settled[0].Result.Code, statepb.Code_OK)
+	unregisterBroker(t, s, 4)
 	view := s.View()
 	check := func() (findings Findings) {
 		h.warnOfReplacedBrokers(view, h.rollbackPeers(view, &findings), &findings)
@@ -139,7 +179,6 @@ func TestOtherHostsNameTheBrokersThatHaveChanged(t *testing.T) {
 	expectFindings(t, check(), "`barnabas cluster remove 5 --yes`", removed, "pass --without 3 ")
 	h.Without = []id.BrokerID{3, 5}
 	expectFindings(t, check(), "broker 3 is not rolled back", "broker 5 is not rolled back", removed)
-	expectEqual(t, h.countAbsentNodes(map[id.BrokerID]string{1: "a", 2: "b"}), 3)
 
 	var ofVoters Findings
 	h.requireVoters(view, []id.DirectoryID{"d4"}, nil, &ofVoters)

@@ -177,15 +177,25 @@ func (h *Host) addZooKeeper(job *switchover.Job) (err error) {
 	job.ZooKeeper = &switchover.Service{Name: "ZooKeeper", Addrs: []string{addr}, Responds: true}
 	job.Rollback.ZooKeeperDirs = zkdata.Server(server.Dirs)
 	job.Server, job.Ensemble = server.ID, slices.Concat(server.Voters, server.Observers)
-	job.Spare = len(server.Voters) - server.Quorum // until beginRollback knows how many hosts are absent
+	job.Spare = len(server.Voters) - server.Quorum // until allowForAbsentHosts knows how many hosts are absent
 	return nil
 }
 
-// countAbsentNodes returns the number of migrated hosts that may have a ZooKeeper server, and take no part.
-func (h *Host) countAbsentNodes(present map[id.BrokerID]string) int {
-	absent := slices.Concat(h.absentBrokers(present), h.Without, h.record.Without)
+// allowForAbsentHosts lets the rollback do without the ZooKeeper servers that absent hosts may have had.
+func (h *Host) allowForAbsentHosts(job *switchover.Job, outline rollbackOutline) {
+	absent := slices.Concat(outline.RemovedServers, h.Without, h.record.Without)
 	slices.Sort(absent)
-	return len(slices.Compact(absent))
+	job.Spare = min(job.Spare, len(slices.Compact(absent)))
+	if len(absent) == 0 {
+		return
+	}
+	// The servers that have joined no longer show which hosts to wait for. That also applies to a coordinator without
+	// a server, because it takes the highest Spare that any host reports.
+	for _, node := range outline.Controllers {
+		if node >= zooKeeperNodeBase {
+			job.Brokers = append(job.Brokers, node)
+		}
+	}
 }
 
 // checkZooKeeperFiles reports what the replacement of a server's files needs and sets aside.
@@ -224,9 +234,10 @@ func (h *Host) checkZooKeeperFiles(job *switchover.Job, findings *Findings) {
 
 // rollbackOutline is the output of switchover.StepPlan.
 type rollbackOutline struct {
-	Report      *RollbackReport
-	Brokers     map[id.BrokerID]string
-	Controllers []id.BrokerID
+	Report         *RollbackReport
+	Brokers        map[id.BrokerID]string
+	Controllers    []id.BrokerID
+	RemovedServers []id.BrokerID
 }
 
 func (h *Host) beginRollback(ctx context.Context, o SwitchOptions, journal switchover.Journal) error {
@@ -251,10 +262,7 @@ func (h *Host) beginRollback(ctx context.Context, o SwitchOptions, journal switc
 		return fmt.Errorf("%w. Nothing was changed", err)
 	}
 	connectAgents(job, outline.Brokers, h.Config, o.Port)
-	job.Spare = min(job.Spare, h.countAbsentNodes(outline.Brokers))
-	if job.Spare > 0 { // the servers that have joined no longer show which hosts to wait for
-		job.Brokers = append(job.Brokers, slices.DeleteFunc(outline.Controllers, func(b id.BrokerID) bool { return b < zooKeeperNodeBase })...)
-	}
+	h.allowForAbsentHosts(job, outline)
 	fmt.Fprint(o.Out, report.details(), describeRollback(job))
 	err = o.Confirm("The rollback continues if this terminal is closed. Ctrl-C aborts it until the decision.")
 	if err == nil {

@@ -122,6 +122,7 @@ func (h *Host) forecast(ctx context.Context, managed bool, report *RollbackRepor
 	report.brokers = port.Peers
 	if managed {
 		h.checkOtherNodes(ctx, view, offer.Voters, port, report)
+		report.removedServers = h.removedServers(view)
 		h.checkEnsemble(ctx, port.Peers, &report.Findings)
 	}
 	if h.ZooKeeperOnly {

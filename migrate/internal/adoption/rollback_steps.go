@@ -76,7 +76,7 @@ func (h *Host) printOutline(ctx context.Context, out io.Writer) error {
 	if len(report.brokers) == 0 {
 		report.Findings.block("start it and let it join, or roll back manually", "this node's metadata has no broker")
 	}
-	return json.NewEncoder(out).Encode(rollbackOutline{report, report.brokers, report.controllers})
+	return json.NewEncoder(out).Encode(rollbackOutline{report, report.brokers, report.controllers, report.removedServers})
 }
 
 // runExporter is switchover.StepExport.
