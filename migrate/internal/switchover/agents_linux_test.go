@@ -110,6 +110,7 @@ func respondingAt(t *testing.T, response string) string {
 func TestProbeDistinguishesAnIsolatedServer(t *testing.T) {
 	const header = "\x00\x00\x00\x08\x00\x00\x00\x01"
 	const tlsAlert = "\x15\x03\x03\x00\x02\x02\x50"
+	unadvertised := func() string { return respondingAt(t, header+"\x00\x00\x00\x00") }
 	for _, c := range []struct {
 		lock, addr string
 		want       readiness
@@ -123,7 +124,10 @@ func TestProbeDistinguishesAnIsolatedServer(t *testing.T) {
 		{"kafka", respondingAt(t, ""), secured},
 		{"kafka", respondingAt(t, tlsAlert+tlsAlert), secured},
 		{"kafka", respondingAt(t, tlsAlert) + ",no address", secured},
-		{"kafka", respondingAt(t, tlsAlert) + "," + respondingAt(t, header+"\x00\x00\x00\x00"), isolated},
+		{"kafka", respondingAt(t, tlsAlert) + "," + unadvertised(), secured},
+		{"kafka", unadvertised() + "," + respondingAt(t, tlsAlert), secured},
+		{"kafka", unadvertised() + "," + respondingAt(t, header+"\x00\x00\x00\x01"), serving},
+		{"kafka", respondingAt(t, tlsAlert) + "," + respondingAt(t, header+"\x00\x00\x00\x01"), serving},
 	} {
 		s := Service{Lock: c.lock, Addrs: strings.Split(c.addr, ",")}
 		if got := s.probe(t.Context()); got != c.want {

@@ -27,15 +27,16 @@ type readiness int
 
 const (
 	silent   readiness = iota // its port is closed, or nothing reads the request
-	secured                   // it rejects the request, as a port with TLS or SASL does as soon as it is open
 	isolated                  // it responds, but has no quorum or controller yet
+	secured                   // it rejects the request, as a port with TLS or SASL does as soon as it is open
 	serving
 )
 
-// mayServe reports whether no later request could reveal more.
+// mayServe reports whether a later request may never reveal more.
 func (r readiness) mayServe() bool { return r == serving || r == secured }
 
-// probe sends a request to each of an old server's client ports, until one that is not secured responds.
+// probe sends a request to each of an old server's client ports, until one serves. An isolated port proves nothing
+// about the others, because a listener that is not advertised never lists a broker.
 func (s *Service) probe(ctx context.Context) readiness {
 	probeAt := probeKafka
 	if s.isZooKeeper() {
@@ -44,7 +45,7 @@ func (s *Service) probe(ctx context.Context) readiness {
 	best := silent
 	for _, addr := range s.Addrs {
 		best = max(best, probeAt(ctx, addr))
-		if best > secured {
+		if best == serving {
 			break
 		}
 	}
