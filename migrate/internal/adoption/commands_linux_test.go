@@ -281,6 +281,19 @@ func TestStepsAfterTheCommitOnlyTalkToZooKeeper(t *testing.T) {
 	expectEqual(t, len(z.Written()), 1)
 }
 
+func TestGroupsAreNotPromptedBeforeTheBrokersAreBack(t *testing.T) {
+	h := hostIn(t, finished)
+	z := withEnsemble(t, h)
+	putZnode(z, "/consumers/g/ids/m", "")
+	h.record.Rollback = &rollbackPort{Peers: map[id.BrokerID]string{77: "late"}}
+	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+	defer cancel()
+	agent, alive := io.Pipe()
+	defer alive.Close()
+	expectError(t, h.RollbackStep(ctx, switchover.StepRebalance, time.Minute, agent, nil), "deadline")
+	expectEqual(t, len(z.Written()), 0)
+}
+
 func TestZooKeeperHostOfAManagedRollbackExportsNothingAndRetiresItsNode(t *testing.T) {
 	t.Parallel()
 	h := servingBroker(t)

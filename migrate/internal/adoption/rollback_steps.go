@@ -8,8 +8,10 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
@@ -40,7 +42,8 @@ func (h *Host) RollbackStep(ctx context.Context, step string, maxPause time.Dura
 	case step == switchover.StepElect:
 		return kafkameta.AwaitController(ctx, h.ZooKeeper)
 	case step == switchover.StepRebalance:
-		return kafkameta.PromptRebalances(ctx, h.ZooKeeper)
+		err := kafkameta.AwaitBrokers(ctx, h.ZooKeeper, slices.Sorted(maps.Keys(h.record.Rollback.brokers())))
+		return errors.Join(err, kafkameta.PromptRebalances(ctx, h.ZooKeeper))
 	}
 	var held locks
 	defer held.release()

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta/zktest"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
@@ -173,5 +174,26 @@ func TestWriterAuthenticatesWithItsKeyOnlyForANewACL(t *testing.T) {
 		check(t, err)
 		equal(t, name+": authenticated", authenticated.Load(), c.triesItsKey)
 		equal(t, name+": the ACL has the key", grantedKey.Load(), c.triesItsKey && !c.noProvider)
+	}
+}
+
+func TestWaitForTheBrokersEndsWhenGroupsCanCommit(t *testing.T) {
+	const offsets, assignment = topicsPath + "/" + OffsetsTopic, `{"partitions":{"0":[0,1]}}`
+	const state, first, second = offsets + "/partitions/0/state", "/brokers/ids/0", "/brokers/ids/1"
+	for name, c := range map[string]struct {
+		znodes znodes
+		wait   time.Duration
+	}{
+		"no offsets in Kafka": {znodes{first: "", second: ""}, 0},
+		"one is late":         {znodes{first: ""}, brokersWait},
+		"one is out of sync":  {znodes{first: "", second: "", offsets: assignment, state: leaderState(0, 1, "0")}, brokersWait},
+		"all are in sync":     {znodes{first: "", second: "", offsets: assignment, state: leaderState(0, 1, "0,1")}, 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			z := &zktest.Server{Tree: sourceTree(c.znodes)}
+			began := time.Now()
+			check(t, AwaitBrokers(t.Context(), z.Servers(), []id.BrokerID{0, 1}))
+			equal(t, name, time.Since(began), c.wait)
+		})
 	}
 }

@@ -2,10 +2,13 @@ package kafkameta
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/zkpassword"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
@@ -13,7 +16,11 @@ import (
 
 // This file has what a managed rollback asks of ZooKeeper while Kafka starts.
 
-const controllerPoll = 50 * time.Millisecond
+const (
+	controllerPoll = 50 * time.Millisecond
+	brokersPoll    = 250 * time.Millisecond
+	brokersWait    = time.Minute
+)
 
 // In a rollback that release 0.9.0 began, /controller names no real broker, and belongs to a session that
 // would keep Kafka from electing one for a minute.
@@ -55,6 +62,61 @@ func closePlaceholder(ctx context.Context, servers zkclient.Servers) {
 			return
 		}
 	}
+}
+
+// AwaitBrokers returns once the brokers have registered and have the groups' offsets in sync, or after brokersWait.
+// Until then min.insync.replicas can fail the commit that precedes a rebalance, so that the group repeats records.
+func AwaitBrokers(ctx context.Context, servers zkclient.Servers, brokers []id.BrokerID) error {
+	zk := zkclient.NewEnsemble(servers, 0, nil)
+	defer zk.Close()
+	for deadline := time.Now().Add(brokersWait); time.Now().Before(deadline); {
+		ready, err := haveRegistered(ctx, zk, brokers)
+		if ready {
+			ready, err = offsetsAreInSync(ctx, zk)
+		}
+		if ready || err != nil {
+			return err
+		}
+		if !clock.Sleep(ctx, brokersPoll) {
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
+func haveRegistered(ctx context.Context, zk *zkclient.Ensemble, brokers []id.BrokerID) (bool, error) {
+	names, _, _, err := zk.Children(ctx, "/brokers/ids")
+	isMissing := func(b id.BrokerID) bool { return !slices.Contains(names, brokerName(b)) }
+	return err == nil && !slices.ContainsFunc(brokers, isMissing), err
+}
+
+// offsetsAreInSync relies on planInternal, which places no replica on an absent broker.
+func offsetsAreInSync(ctx context.Context, zk *zkclient.Ensemble) (bool, error) {
+	const at = topicsPath + "/" + OffsetsTopic
+	var topic topicDoc
+	err := readIfExists(ctx, zk, at, &topic)
+	if err != nil {
+		return false, err
+	}
+	for n, replicas := range topic.Partitions {
+		var state stateDoc
+		err := readIfExists(ctx, zk, fmt.Sprintf("%s/partitions/%d/state", at, n), &state)
+		if err != nil || len(state.ISR) < len(replicas) {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+func readIfExists(ctx context.Context, zk *zkclient.Ensemble, at string, doc any) error {
+	node, code, err := zk.Node(ctx, at)
+	switch {
+	case err != nil || code == jute.NoNode:
+		return err
+	case code != jute.OK:
+		return fmt.Errorf("cannot read %s: %v", at, code)
+	}
+	return json.Unmarshal(node.Data, doc)
 }
 
 // PromptRebalances fires one child event on the ids of each group that has ZooKeeper-based members. barnabas

@@ -29,7 +29,7 @@ const (
 	StepUnlink    = "unlink"    // remove the export's hard links, before the node starts again
 	StepSwap      = "swap"      // give Kafka the exported logs
 	StepElect     = "elect"     // wait until Kafka has elected its controller
-	StepRebalance = "rebalance" // make the ZooKeeper-based groups rebalance
+	StepRebalance = "rebalance" // make the ZooKeeper-based groups rebalance, once the brokers are back
 )
 
 // keepUpAttempts exceeds one because a host that pauses first may kill the ZooKeeper that the step is reading.
