@@ -3,10 +3,9 @@ package adoption
 import (
 	"bytes"
 	"fmt"
-	"regexp"
 	"strconv"
-	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
@@ -113,17 +112,8 @@ func describeSeparateGroups(groups []string) string {
 	text := "These groups keep their ZooKeeper-based and Kafka-protocol members apart, as on Kafka, so an application that moves to a new " +
 		"consumer one instance at a time reads records twice. Before it moves, join the sides:\n"
 	for _, group := range groups {
-		text += "  barnabas group join-sides " + shellWord(group) + "\n"
+		text += "  " + display.JoinSidesCommand(group) + "\n"
 	}
-	return text + "If a side with running members is ahead of the other, that command refuses until you choose the offsets with --offsets.\n"
-}
-
-var plainWord = regexp.MustCompile(`^[\w@%+:,./-]+$`)
-
-// shellWord quotes a word for a command that the operator copies.
-func shellWord(word string) string {
-	if plainWord.MatchString(word) {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+	return text + "If a side with running members is ahead of the other, that command refuses until you choose the offsets with --offsets.\n" +
+		"A high-level consumer that commits only to Kafka needs --offsets kafka, because the default would move it back to its old znodes.\n"
 }

@@ -52,8 +52,12 @@ func TestFinishListsScaledLimitsAndSeparateGroups(t *testing.T) {
 		expectEqual(t, report.SeparateGroups, []string{"bob's job"})
 		expectMentions(t, report, "topics:\n  inherited: from 1000 to 1350\n  own: from 400 to 540, but it has been changed since\nFor each",
 			"the topic's own setting, and your configuration management must adopt it",
-			`  barnabas group join-sides 'bob'\''s job'`+"\n", "--offsets")
+			`  barnabas group join-sides 'bob'\''s job'`+"\n", "only to Kafka needs --offsets kafka")
 	}
+}
+
+func TestJoinCommandEscapesControlCharacters(t *testing.T) {
+	expectEqual(t, strings.Contains(describeSeparateGroups([]string{"a\x1b\n"}), `join-sides $'a\x1b\x0a'`), true)
 }
 
 func TestFinishSucceedsWithoutItsLists(t *testing.T) {

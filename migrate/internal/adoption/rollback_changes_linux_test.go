@@ -54,7 +54,7 @@ func TestDryRunStatesThePriceOfARollback(t *testing.T) {
 	expectEqual(t, report.Leaders, "") // there is only one broker
 
 	report.Leaders = leadersNote
-	expectMentions(t, report, "\nleaders: as after any restart")
+	expectMentions(t, report, "\nleaders: as after any restart", "kafka-preferred-replica-election.sh")
 }
 
 // loseDiskWithReplica makes the host one whose second log directory had a-0, and has left log.dirs.

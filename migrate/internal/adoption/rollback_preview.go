@@ -22,7 +22,8 @@ const (
 )
 
 const leadersNote = "as after any restart of Kafka, the first broker to start leads all its partitions until Kafka rebalances, " +
-	"and that change of leaders can lose records that were sent with acks=1"
+	"and that change of leaders can lose records that were sent with acks=1. With auto.leader.rebalance.enable=false, " +
+	"the default of 0.8.1, Kafka never rebalances: run kafka-preferred-replica-election.sh (from 2.4, kafka-leader-election.sh)"
 
 // PreviewRollback reports what a manual rollback would do on this host. The node may be running.
 func (h *Host) PreviewRollback(ctx context.Context) (*RollbackReport, error) {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 )
 
@@ -26,14 +27,14 @@ func (h *Host) warnOfShrunkTopics(plan *kafkameta.Rollback, release kafkameta.Re
 			}
 		}
 	}
-	cluster := "--zookeeper " + shellWord(h.Properties["zookeeper.connect"])
+	cluster := "--zookeeper " + display.ShellWord(h.Properties["zookeeper.connect"])
 	if !release.Before("3.0") { // the tool has lost that option
 		_, advertised := h.interBroker()
 		cluster = "--bootstrap-server " + advertised.Address()
 	}
 	file := absolute(filepath.Join(h.disks[0].source, reassignmentFile))
 	remedy := fmt.Sprintf("the rollback writes a file that restores them. Once Kafka runs on broker %s, run "+
-		"`kafka-reassign-partitions.sh %s --reassignment-json-file %s --execute`", strings.Join(absent, " and "), cluster, shellWord(file))
+		"`kafka-reassign-partitions.sh %s --reassignment-json-file %s --execute`", strings.Join(absent, " and "), cluster, display.ShellWord(file))
 	findings.warn(remedy, "only %d of the brokers take part, so Kafka's groups and transactions have fewer replicas than they should, in %s",
 		len(plan.WithLogs), strings.Join(slices.Compact(topics), " and "))
 }
