@@ -277,7 +277,7 @@ func TestViewsModes(t *testing.T) {
 	w.configure("brokers", state.AllBrokers, state.ClusterLegacyAssignment, "")
 	w.topic("t", 12)
 	w.join(2, "t:1", predict.Range)
-	w.wantMode(state.AssignByClient, "upgraded")
+	w.wantMode(state.AssignByClient, "default in migrated clusters and those created before 0.4.0")
 	before, events := w.owners(), w.events
 	w.configure("brokers", state.AllBrokers, state.ClusterLegacyAssignment, state.AssignAuto)
 	w.pass(time.Second)
