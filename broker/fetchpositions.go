@@ -37,10 +37,11 @@ type fetchQuota struct {
 	user string
 }
 
-// fetchPosition is a connection's position in one partition. Both offsets are -1 if the client was sent to
+// fetchPosition is a connection's position in one partition. All offsets are -1 if the client was sent to
 // another replica.
 type fetchPosition struct {
 	requested id.Offset
+	lowest    id.Offset // of all requested offsets
 	// reached is above requested if the offsets between them hold nothing for the client. Before Fetch v4, a
 	// client receives neither transaction markers nor empty batches, so it cannot move past them.
 	reached id.Offset
@@ -64,19 +65,26 @@ func (f *fetchPositions) record(items []partition.FetchItem, results []partition
 	emptyResponse := !slices.ContainsFunc(results, carriesRecords)
 	for i := range results {
 		offset := items[i].Offset
-		switch tp := (id.TopicPartition{Topic: items[i].Topic, Partition: items[i].Partition}); {
+		tp := id.TopicPartition{Topic: items[i].Topic, Partition: items[i].Partition}
+		last, known := f.offsets[tp]
+		lowest := offset
+		if known {
+			lowest = min(offset, last.lowest)
+		}
+		switch {
 		case results[i].Err != nil:
 		case results[i].Nearby != nil:
-			f.offsets[tp] = fetchPosition{-1, -1}
+			f.offsets[tp] = fetchPosition{-1, -1, -1}
 		case emptyResponse && items[i].MaxBytes > 0 && results[i].Diverging == nil:
-			f.offsets[tp] = fetchPosition{offset, max(offset, results[i].LastStable)}
+			if now := (fetchPosition{offset, lowest, max(offset, results[i].LastStable)}); !known || now != last {
+				f.offsets[tp] = now
+			}
 		default:
-			last, known := f.offsets[tp]
 			sameOffset := known && last.requested == offset
 			switch {
 			case !carriesRecords(results[i]):
 				if !sameOffset {
-					f.offsets[tp] = fetchPosition{offset, offset}
+					f.offsets[tp] = fetchPosition{offset, lowest, offset}
 				}
 			case sameOffset && last.reached == sentRecords:
 				f.noteRepeat(tp, &items[i], results[i].Records)
@@ -84,7 +92,7 @@ func (f *fetchPositions) record(items []partition.FetchItem, results []partition
 				if offset < last.requested { // a client that prefetches has moved on before it seeks back
 					f.noteRepeat(tp, &items[i], results[i].Records)
 				}
-				f.offsets[tp] = fetchPosition{offset, sentRecords}
+				f.offsets[tp] = fetchPosition{offset, lowest, sentRecords}
 			}
 		}
 	}
@@ -143,7 +151,7 @@ func (s *Server) LatestFetches(v *state.View, fn func(id.TopicPartition, lag.Fet
 		throttledBy := c.throttlingQuota(*clientID)
 		for tp, position := range offsets {
 			r := repeats[tp]
-			fn(tp, lag.Fetch{ClientID: *clientID, Host: c.host, Requested: position.requested, Reached: position.offset(),
+			fn(tp, lag.Fetch{ClientID: *clientID, Host: c.host, Requested: position.requested, Lowest: position.lowest, Reached: position.offset(),
 				ReadCommitted: isolation == partition.ReadCommitted, Quota: throttledBy,
 				Repeated: r.offset, Repeats: r.count, MaxBytes: r.maxBytes, BatchBytes: r.batchBytes, Truncated: r.truncated})
 		}

@@ -33,6 +33,7 @@ func groupOf(m Measurement) *group {
 	if g.size == 0 && g.commitsAdvanced() { // its consumers assign partitions themselves, perhaps only some
 		g.tracks = slices.DeleteFunc(g.tracks, func(t *track) bool { return t.last().Committed < 0 })
 	}
+	measureLoads(g.tracks)
 	byID := map[string]*member{}
 	memberOf := func(id string) *member {
 		if byID[id] == nil {
@@ -51,11 +52,11 @@ func groupOf(m Measurement) *group {
 		owner := memberOf(t.last().Owner)
 		owner.tracks = append(owner.tracks, t)
 		owner.written += t.writeRate()
-		if !t.keepsUp() {
-			owner.behind = append(owner.behind, t)
-		}
+		owner.usual += t.usualWriteRate()
 	}
+	commits := g.lastCommit() != Unknown
 	for _, owner := range g.members {
+		owner.findBehind(commits)
 		owner.measureReading(g.stableFor())
 	}
 	if g.isStopped() && len(g.members) > 0 {
@@ -71,7 +72,7 @@ func (g *group) commitsAdvanced() bool {
 
 // isStopped reports whether the group has neither members nor another consumer that shows progress.
 func (g *group) isStopped() bool {
-	fetches := func(t *track) bool { return t.lag() > 0 && t.hasFetchedAll() && t.keepsUp() }
+	fetches := func(t *track) bool { return t.lag() > 0 && t.hasFetchedAll() && t.readsAtEnd() }
 	return g.size == 0 && !g.commitsAdvanced() && !slices.ContainsFunc(g.tracks, fetches)
 }
 
@@ -214,10 +215,10 @@ func (g *group) notes() (notes []string) {
 	compacted, withoutAge := false, 0
 	for _, t := range g.tracks {
 		if p := t.last(); p.Committed >= 0 {
-			deleted += int64(p.next() - p.Committed)
+			deleted += int64(p.Next() - p.Committed)
 		}
 		compacted = compacted || t.lag() > 0 && t.inspection != nil && t.inspection.Compacted
-		if !t.keepsUp() && t.age() == Unknown {
+		if t.isBehind && t.age() == Unknown {
 			withoutAge++
 		}
 	}
@@ -230,6 +231,10 @@ func (g *group) notes() (notes []string) {
 	if withoutAge > 0 {
 		notes = append(notes, fmt.Sprintf("The age and the time until deletion omit %s whose next record has no timestamp or could not "+
 			"be read in time.", display.Count(withoutAge, "partition")))
+	}
+	if i := slices.IndexFunc(g.members, func(m *member) bool { return m.idleQuota() != nil }); i >= 0 {
+		notes = append(notes, fmt.Sprintf("%s is throttled by %s. That is no proven cause, because it has not committed the records "+
+			"that it had already received.", g.members[i], g.members[i].idleQuota()))
 	}
 	return notes
 }

@@ -26,7 +26,7 @@ func (g *group) findings() []Finding {
 	case len(g.tracks) == 0:
 		return []Finding{{Unproven, "The group has neither subscriptions nor committed offsets to measure.", ""}}
 	case lagOf(g.tracks) == 0:
-		return []Finding{{KeepsUp, "The group has committed every record" + g.scope() + ".", ""}}
+		return []Finding{g.noLag()}
 	case g.isStopped():
 		return []Finding{g.noMembers()}
 	}
@@ -91,6 +91,15 @@ func names(tracks []*track) string {
 	return strings.Join(named, ", ")
 }
 
+func (g *group) noLag() Finding {
+	beganAtEnd := func(t *track) bool { return t.last().Committed < 0 && t.last().Next() > t.last().Log.Start }
+	if slices.ContainsFunc(g.tracks, beganAtEnd) {
+		return Finding{KeepsUp, "The group has nothing to read" + g.scope() + ". Where it has no committed offset, its fetches " +
+			"began at the end, as with auto.offset.reset=latest, so the older records do not count.", ""}
+	}
+	return Finding{KeepsUp, "The group has committed every record" + g.scope() + ".", ""}
+}
+
 func (g *group) noMembers() Finding {
 	evidence := fmt.Sprintf("The group has no members, and has not committed %s.", records(lagOf(g.tracks)))
 	if age := g.lastCommit(); age != Unknown {
@@ -105,10 +114,10 @@ func (g *group) neverCommitted() Finding {
 	for _, t := range g.behind() {
 		unfetched += t.lag()
 		if f := t.last().fetch; f != nil {
-			unfetched -= max(int64(f.Reached-t.last().next()), 0)
+			unfetched -= max(int64(f.Reached-t.last().Next()), 0)
 		}
 	}
-	evidence := fmt.Sprintf("The group has never committed. Its partitions hold %s, ", records(lagOf(g.tracks)))
+	evidence := fmt.Sprintf("The group has never committed. It has yet to commit %s, ", records(lagOf(g.tracks)))
 	if unfetched == 0 {
 		evidence += "and its fetches are at the end."
 	} else {
@@ -121,14 +130,7 @@ func (g *group) neverCommitted() Finding {
 func (g *group) keepsUp() Finding {
 	var wait time.Duration // the longest that a fetched record has waited for its commit
 	for _, t := range g.tracks {
-		if t.hasCommittedAll() || t.last().Committed < 0 {
-			continue
-		}
-		waited := t.last().CommitAge
-		if t.age() != Unknown {
-			waited = min(waited, t.age())
-		}
-		wait = max(wait, waited)
+		wait = max(wait, t.commitWait())
 	}
 	if wait <= 2*commitDelay {
 		return Finding{KeepsUp, "The group keeps up" + g.scope() + ". The lag is what was written since its last commits.", ""}
@@ -138,14 +140,22 @@ func (g *group) keepsUp() Finding {
 		"Nothing is needed if the lag drops at the next commit. For a smaller lag, commit more often (auto.commit.interval.ms)."}
 }
 
+func (g *group) repeatedRebalances() []Rebalance {
+	return slices.DeleteFunc(slices.Clone(g.Rebalances), func(r Rebalance) bool { return r.Routine || r.Ago > rebalanceHistory })
+}
+
+// describeRebalances requires at least one.
+func describeRebalances(repeated []Rebalance) string {
+	last := repeated[len(repeated)-1]
+	return fmt.Sprintf("There were %d in the last %s, not counting joins. The last was caused by %s: %s.",
+		len(repeated), span(repeated[0].Ago), last.Cause, strings.TrimSuffix(last.Why, "."))
+}
+
 // rebalancing reports repeated rebalances that took a third of the measurement, or between which nothing was committed.
 func (g *group) rebalancing() (f Finding, ok bool) {
-	var repeated []Rebalance
+	repeated := g.repeatedRebalances()
 	var waited time.Duration
 	for _, r := range g.Rebalances {
-		if !r.Routine && r.Ago <= rebalanceHistory {
-			repeated = append(repeated, r)
-		}
 		waited += max(min(r.Waited, g.length-r.Ago), 0)
 	}
 	behind := g.behind()
@@ -167,10 +177,7 @@ func (g *group) rebalancing() (f Finding, ok bool) {
 	if len(repeated) < minRebalances || !tookLong && (!rebalanced || slices.ContainsFunc(behind, progressed)) {
 		return f, false
 	}
-	last := repeated[len(repeated)-1]
-	return Finding{Rebalancing,
-		fmt.Sprintf("Repeated rebalances hold the group back. There were %d in the last %s, not counting joins. The last was caused by %s: %s.",
-			len(repeated), span(repeated[0].Ago), last.Cause, strings.TrimSuffix(last.Why, ".")),
+	return Finding{Rebalancing, "Repeated rebalances hold the group back. " + describeRebalances(repeated),
 		"Read the log of the member that keeps leaving. If it times out, raise its session timeout or max.poll.interval.ms, " +
 			"or lower max.poll.records."}, true
 }
@@ -179,6 +186,7 @@ func (g *group) rebalancing() (f Finding, ok bool) {
 func (g *group) obstacles(m *member) (found []Finding) {
 	var quota *Quota
 	var throttled, waiting []*track
+	waitsForRecords := m.drainsBuffer()
 	for _, t := range m.behind {
 		f, repeats := t.repeatedFetch()
 		switch {
@@ -189,7 +197,7 @@ func (g *group) obstacles(m *member) (found []Finding) {
 				fmt.Sprintf("%s has asked %s times for offset %d of %s. The batch there has %s bytes, but the member's fetch size is %s.", m,
 					display.Thousands(int64(f.Repeats)+1), f.Requested, t.name(), display.Thousands(int64(f.BatchBytes)), display.Thousands(int64(f.MaxBytes))),
 				fmt.Sprintf("Raise its fetch size (fetch.message.max.bytes or max.partition.fetch.bytes) to at least %d, and restart it.", f.BatchBytes)})
-		case t.quota() != nil:
+		case t.quota() != nil && waitsForRecords:
 			quota, throttled = t.quota(), append(throttled, t)
 		case repeats >= minRepeats:
 			found = append(found, repeatedFetch(m, t, f))
@@ -226,7 +234,7 @@ func repeatedFetch(m *member, t *track, f *Fetch) Finding {
 	evidence := fmt.Sprintf("%s has asked %s times for offset %d of %s, and received the whole batch each time.", m,
 		display.Thousands(int64(f.Repeats)+1), f.Repeated, t.name())
 	size := f.BatchBytes
-	if size == 0 && t.inspection != nil && f.Repeated == t.last().next() {
+	if size == 0 && t.inspection != nil && f.Repeated == t.last().Next() {
 		size = t.inspection.BatchBytes
 	}
 	if size > 0 {

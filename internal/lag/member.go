@@ -24,6 +24,7 @@ type member struct {
 	behind   []*track // those in which it does not keep up
 	partial  bool     // it has partitions that were not measured, or that the caller may not see
 	written  float64
+	usual    float64  // the sum of usualWriteRate
 	read     *float64 // nil: not measured
 }
 
@@ -47,8 +48,34 @@ func lagOf(tracks []*track) (sum int64) {
 }
 
 // fallsBehind and catchesUp are both false if the rates are too close or prove nothing.
-func (m *member) fallsBehind() bool { return m.hasRates() && *m.read < margin*m.written }
-func (m *member) catchesUp() bool   { return m.hasRates() && margin**m.read > m.written }
+func (m *member) fallsBehind() bool { return m.hasRates() && *m.read < margin*m.leastLoad() }
+func (m *member) catchesUp() bool   { return m.hasRates() && margin**m.read > m.mostLoad() }
+
+// leastLoad and mostLoad bound the records per second that the member gets in the long run.
+func (m *member) leastLoad() float64 { return min(m.written, m.usual) }
+func (m *member) mostLoad() float64  { return max(m.written, m.usual) }
+
+// usualCommitWait returns how long records may wait before the member's commit is overdue. The client library of a
+// hung application keeps fetching, so only an earlier wait of similar length shows that the member commits rarely.
+func (m *member) usualCommitWait() time.Duration {
+	wait := 2 * commitDelay
+	for _, t := range m.tracks {
+		wait = max(wait, t.last().Log.CommitWait*3/2)
+	}
+	return wait
+}
+
+// findBehind sets the partitions in which the member does not keep up. No commit is overdue in a group that never commits.
+func (m *member) findBehind(groupCommits bool) {
+	usualWait := m.usualCommitWait()
+	for _, t := range m.tracks {
+		isOverdue := groupCommits && t.commitWait() > usualWait
+		t.isBehind = isOverdue || !t.readsAtEnd()
+		if t.isBehind {
+			m.behind = append(m.behind, t)
+		}
+	}
+}
 
 func (m *member) hasRates() bool { return len(m.behind) > 0 && m.read != nil && !m.partial }
 
@@ -62,7 +89,7 @@ func (m *member) measureReading(stableFor time.Duration) {
 	const minCommits, minFetches = 2, 3
 	m.read = rateOf(m.steps(committedAt), minCommits)
 	hidesReading := func(t *track) bool { return t.hasFetchedAll() || t.last().fetch == nil }
-	if m.read == nil && !slices.ContainsFunc(m.behind, hidesReading) {
+	if m.read == nil && !slices.ContainsFunc(m.behind, hidesReading) && m.idleQuota() == nil {
 		m.read = rateOf(m.steps(fetchedAt), minFetches)
 	}
 	if m.read == nil {
@@ -134,7 +161,7 @@ func rateOf(steps []step, minSteps int) *float64 {
 func (m *member) rateBetweenCommits(stableFor time.Duration) *float64 {
 	rate := 0.0
 	for _, t := range m.tracks {
-		if t.keepsUp() {
+		if !t.isBehind {
 			rate += t.writeRate()
 			continue
 		}
@@ -156,7 +183,7 @@ func (m *member) rateBetweenCommits(stableFor time.Duration) *float64 {
 func (m *member) canShare() bool {
 	written := map[string]bool{}
 	for _, t := range m.tracks {
-		if t.writeRate() == 0 {
+		if t.writeRate() == 0 && t.lag() == 0 {
 			continue
 		}
 		if written[t.last().Topic] {

@@ -50,13 +50,12 @@ func pointOf(at time.Duration, p Partition) point {
 	return pt
 }
 
-// next is the first offset that the group has not committed and that still exists.
-func (p point) next() id.Offset { return max(p.Committed, p.Log.Start) }
-
 // track is a partition during the measurement. It has a point for the first and for the last sample.
 type track struct {
 	points     []point
 	inspection *Inspection // the latest one, if the group has not committed since; its Age is that at the end
+	topic      *topicLoad
+	isBehind   bool // it is among its owner's behind
 }
 
 func (t *track) first() point { return t.points[0] }
@@ -84,7 +83,7 @@ func tracksOf(samples []Sample) (tracks []*track, unmeasured []string) {
 			continue
 		}
 		for _, pt := range t.points {
-			if in := pt.Log.Inspection; in != nil && pt.next() == t.last().next() {
+			if in := pt.Log.Inspection; in != nil && pt.Next() == t.last().Next() {
 				t.inspection = new(*in)
 				t.inspection.NoRecords = in.NoRecords && pt.Log.End == p.Log.End
 				if in.Age != Unknown {
@@ -101,7 +100,7 @@ func (t *track) lag() int64 {
 	if t.inspection != nil && t.inspection.NoRecords {
 		return 0
 	}
-	return max(int64(t.last().Log.End-t.last().next()), 0)
+	return max(int64(t.last().Log.End-t.last().Next()), 0)
 }
 
 func (t *track) age() time.Duration {
@@ -119,16 +118,31 @@ func (t *track) writeRate() float64 {
 }
 
 // hasCommittedAll reports whether the group has committed the records that existed when the measurement began.
-func (t *track) hasCommittedAll() bool { return t.lag() == 0 || t.last().next() >= t.first().Log.End }
+func (t *track) hasCommittedAll() bool { return t.lag() == 0 || t.last().Next() >= t.first().Log.End }
 
 // hasFetchedAll is hasCommittedAll for fetches.
 func (t *track) hasFetchedAll() bool {
 	return t.last().fetch != nil && t.last().fetch.Reached >= t.first().Log.End
 }
 
-// keepsUp reports whether the group reads records as they arrive. Fetches alone do not prove it, because a slow
+// commitWait returns how long fetched records have waited for their commit, or 0 if the group keeps committing them.
+func (t *track) commitWait() time.Duration {
+	switch {
+	case t.hasCommittedAll():
+		return 0
+	case t.last().Committed < 0 && t.age() == Unknown:
+		return t.last().at - t.first().at
+	case t.last().Committed < 0:
+		return t.age()
+	case t.age() == Unknown:
+		return t.last().CommitAge
+	}
+	return min(t.last().CommitAge, t.age())
+}
+
+// readsAtEnd reports whether the group receives records as they arrive. Fetches alone do not prove it, because a slow
 // consumer can have a large buffer. Its last commit must have been at the end too.
-func (t *track) keepsUp() bool {
+func (t *track) readsAtEnd() bool {
 	_, repeats := t.repeatedFetch()
 	staysAtEnd := t.hasFetchedAll() && repeats == 0
 	return t.hasCommittedAll() || staysAtEnd && (t.last().Committed < 0 || t.lastCommitWasAtEnd())
@@ -141,21 +155,6 @@ func (t *track) lastCommitWasAtEnd() bool {
 	byTimestamp := t.age() != Unknown && t.age() <= limit
 	byNumber := t.last().CommitAge <= longestCommitInterval && float64(t.lag()) <= t.writeRate()*limit.Seconds()
 	return byTimestamp || byNumber
-}
-
-// quota returns the quota that throttled the partition's reader in at least half of the samples, or nil.
-func (t *track) quota() (q *Quota) {
-	throttled := 0
-	for _, p := range t.points {
-		if p.quota != nil {
-			q = p.quota
-			throttled++
-		}
-	}
-	if 2*throttled < len(t.points) {
-		return nil
-	}
-	return q
 }
 
 // waitsForTransaction reports whether a read_committed reader has reached a transaction that was open throughout.

@@ -10,9 +10,9 @@ import (
 // compareRates explains the members that are behind although nothing keeps them from reading.
 func (g *group) compareRates(members []*member) (found []Finding) {
 	var slow, catchingUp []*member
-	peer := g.fastestHealthyMember()
+	peer, mostHealthyLoad := g.healthyMembers()
 	for _, m := range members {
-		hot, share := g.hotPartition(m)
+		hot := g.hotPartition(m)
 		isUnowned := m.id == "" && g.size > 0
 		switch {
 		case isUnowned:
@@ -20,33 +20,33 @@ func (g *group) compareRates(members []*member) (found []Finding) {
 				fmt.Sprintf("No member is known to own %s, with a lag of %s.", names(m.behind), records(lagOf(m.behind))),
 				"If a rebalance is in progress, measure again after it. Otherwise check the members' subscriptions and logs."})
 		case g.stableFor() <= g.length:
-			found = append(found, g.unproven(m, "The group rebalanced during the measurement."))
+			found = append(found, g.unproven(m, g.whyRebalancesProveNothing()))
 		case m.catchesUp():
 			catchingUp = append(catchingUp, m)
 		case !m.fallsBehind():
-			found = append(found, g.unproven(m, m.whyUnproven()))
-		case hot != nil && (peer == nil || peer.written < hot.writeRate()):
+			found = append(found, g.unproven(m, m.whyUnproven()+m.unconfirmedSkew()))
+		case hot != nil && (peer == nil || peer.leastLoad() < hot.writeRate()):
 			found = append(found, Finding{HotPartition,
 				fmt.Sprintf("Partition %s gets %.0f%% of its topic's records, %s per second. %s reads only %s per second.",
-					hot.name(), 100*share, Rate(new(hot.writeRate())), m, Rate(m.read)),
+					hot.name(), 100*hot.writeRate()/hot.topic.written, Rate(new(hot.writeRate())), m, Rate(m.read)),
 				"Spread the producers' keys over the partitions, or make that member faster. More members do not help."})
-		case peer != nil && *m.read < margin*peer.written:
+		case peer != nil && *m.read < margin*peer.leastLoad():
 			found = append(found, Finding{SlowMember,
 				fmt.Sprintf("%s is slow. It reads %s records/s of the %s written to its partitions. %s reads %s.",
 					m, Rate(m.read), Rate(&m.written), peer, Rate(peer.read)),
 				"Check that member's host and log, and whether its records take longer to process. If it is stopped, the others take over."})
-		case peer != nil:
+		case peer != nil && *m.read >= margin*mostHealthyLoad:
 			found = append(found, Finding{UnevenLoad,
 				fmt.Sprintf("%s gets more records than it can read: %s per second, of which it reads %s. No member that keeps up gets more than %s.",
-					m, Rate(&m.written), Rate(m.read), Rate(&peer.written)), remedyForLoad([]*member{m})})
+					m, Rate(&m.written), Rate(m.read), Rate(&mostHealthyLoad)), remedyForLoad([]*member{m})})
 		default:
 			slow = append(slow, m)
 		}
 	}
 	if slow != nil {
 		written, read := ratesOf(slow)
-		found = append(found, Finding{TooSlow, fmt.Sprintf("%s too slow, reading %s records/s while %s are written.",
-			g.subject(slow), Rate(&read), Rate(&written)), remedyForLoad(slow)})
+		found = append(found, Finding{TooSlow, fmt.Sprintf("%s too slow, reading %s records/s while %s are written.%s",
+			g.subject(slow), Rate(&read), Rate(&written), slow[0].unconfirmedSkew()), remedyForLoad(slow)})
 	}
 	if catchingUp != nil {
 		written, read := ratesOf(catchingUp)
@@ -87,40 +87,54 @@ func remedyForLoad(members []*member) string {
 	return "More members do not help, because no slow member has two busy partitions of a topic. Make processing faster, or add partitions and members."
 }
 
-// fastestHealthyMember returns the member that reads all it gets at the highest rate, or nil. What is written to its
-// partitions is its proven rate: a backlog's offsets may have been compacted.
-func (g *group) fastestHealthyMember() (fastest *member) {
+// healthyMembers returns the member that is proven to read all it gets at the highest rate, or nil, and the highest
+// load that any such member may have. Its load is its proven rate: a backlog's offsets may have been compacted.
+func (g *group) healthyMembers() (fastest *member, mostLoad float64) {
 	for _, m := range g.members {
-		isHealthy := m.id != "" && m.written > 0 && (len(m.behind) == 0 || m.catchesUp())
-		if isHealthy && (fastest == nil || m.written > fastest.written) {
+		isHealthy := m.id != "" && (len(m.behind) == 0 || m.catchesUp())
+		if !isHealthy {
+			continue
+		}
+		mostLoad = max(mostLoad, m.mostLoad())
+		if m.leastLoad() > 0 && (fastest == nil || m.leastLoad() > fastest.leastLoad()) {
 			fastest = m
 		}
 	}
-	return fastest
+	return fastest, mostLoad
 }
 
-// hotPartition returns a partition that gets most of its topic's records, and alone more than the member reads.
-func (g *group) hotPartition(m *member) (hot *track, share float64) {
+// hotPartition returns a partition that usually gets most of its topic's records, and alone more than the member reads.
+func (g *group) hotPartition(m *member) *track {
 	if !m.fallsBehind() || g.unmeasured > 0 {
-		return nil, 0
+		return nil
 	}
 	for _, t := range m.behind {
-		if t.writeRate() <= *m.read {
-			continue
-		}
-		written, partitions := 0.0, 0.0
-		for _, other := range g.tracks {
-			if other.last().Topic == t.last().Topic {
-				written += other.writeRate()
-				partitions++
-			}
-		}
-		share = t.writeRate() / written
-		if share > 0.5 && share > 1.5/partitions { // one of two partitions needs three quarters
-			return t, share
+		rate := min(t.writeRate(), t.usualWriteRate())
+		if rate > *m.read && t.topic.isMost(rate) {
+			return t
 		}
 	}
-	return nil, 0
+	return nil
+}
+
+// unconfirmedSkew describes a partition that got most records only during the measurement, or returns "".
+func (m *member) unconfirmedSkew() string {
+	for _, t := range m.behind {
+		if t.topic.isMost(t.writeRate()) && !t.topic.isMost(t.usualWriteRate()) {
+			return fmt.Sprintf(" Partition %s got %.0f%% of its topic's records during the measurement, but the logs do not show that this lasts. "+
+				"A producer without keys writes to one partition at a time.", t.name(), 100*t.writeRate()/t.topic.written)
+		}
+	}
+	return ""
+}
+
+func (g *group) whyRebalancesProveNothing() string {
+	const rebalanced = "The group rebalanced during the measurement."
+	repeated := g.repeatedRebalances()
+	if len(repeated) < minRebalances {
+		return rebalanced
+	}
+	return rebalanced + " Its rebalances are frequent but short, and it commits between them. " + describeRebalances(repeated)
 }
 
 func (g *group) unproven(m *member, why string) Finding {
@@ -134,10 +148,13 @@ func (m *member) whyUnproven() string {
 	switch {
 	case m.partial:
 		return "Some of its partitions were not measured."
+	case m.read != nil && m.leastLoad() < margin*m.mostLoad():
+		return fmt.Sprintf("It reads %s records/s. Its partitions got %s, but their usual share may be %s.", Rate(m.read), Rate(&m.written), Rate(&m.usual))
 	case m.read != nil:
 		return fmt.Sprintf("It reads %s records/s, about as many as the %s that are written.", Rate(m.read), Rate(&m.written))
 	case !slices.ContainsFunc(m.behind, isUnfetched):
-		return "Its fetches are at the end, but its commits are not. It may commit rarely, or the records may be waiting in its buffer."
+		return "Its fetches are at the end, but its commits are not. Its application may be stuck or slow while the records wait in its buffer, " +
+			"or it may commit rarely."
 	}
 	return "It fetched and committed too rarely to give a rate. It may be stuck, or working through its buffer."
 }

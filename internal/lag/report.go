@@ -40,7 +40,7 @@ const (
 // Report explains a group's lag. Rates are in records per second, and a nil number was not measured.
 type Report struct {
 	Seconds             float64  `json:"measuredSeconds"`
-	Records             int64    `json:"records"` // after the committed offsets, or all in a partition that has none
+	Records             int64    `json:"records"` // after the committed offsets, or else after the offset at which a member began
 	WriteRate           *float64 `json:"writeRate"`
 	ReadRate            *float64 `json:"readRate"`
 	OldestUnreadSeconds *float64 `json:"oldestUnreadSeconds"`

@@ -42,18 +42,35 @@ type Partition struct {
 	Log       *Log // nil if the leader did not report
 }
 
+// Next returns the first offset that the group has yet to commit. Without a commit, that is where its owner began to
+// read, because auto.offset.reset may have skipped the older records. Log must be set.
+func (p Partition) Next() id.Offset {
+	if p.Committed >= 0 || p.Owner == "" || len(p.Log.Fetches) == 0 {
+		return max(p.Committed, p.Log.Start)
+	}
+	lowest := p.Log.End
+	for _, f := range p.Log.Fetches {
+		lowest = min(lowest, f.Lowest)
+	}
+	return max(lowest, p.Log.Start)
+}
+
 // Log is what the leader of a partition reports.
 type Log struct {
 	Start, LastStable, End id.Offset
 	Fetches                []Fetch     `json:",omitempty"` // those that can be the group's
 	LastInterval           *Interval   `json:",omitempty"`
 	Inspection             *Inspection `json:",omitempty"` // only in some samples, because it reads the log
+
+	// CommitWait is how long new records had waited for the last commit that the stall check has seen.
+	CommitWait time.Duration `json:",omitempty"`
 }
 
 // Fetch is the latest fetch of a partition on one connection.
 type Fetch struct {
 	ClientID, Host string `json:"-"`
 	Requested      id.Offset
+	Lowest         id.Offset // of all offsets that the connection has requested
 	Reached        id.Offset // above Requested if the offsets between them hold nothing for the client
 	ReadCommitted  bool      `json:",omitempty"`
 	Quota          *Quota    `json:",omitempty"` // set while the connection is throttled

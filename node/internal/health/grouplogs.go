@@ -112,10 +112,11 @@ func (hm *Monitor) groupLogs(ctx context.Context, req logsRequest) (logs []group
 			if !leads {
 				continue
 			}
-			log := &lag.Log{Start: marks.Start, LastStable: marks.LastStable, End: marks.HighWatermark,
+			p.Log = &lag.Log{Start: marks.Start, LastStable: marks.LastStable, End: marks.HighWatermark,
 				Fetches:      s.OwnFetches(p.TopicPartition, fetches[p.TopicPartition]),
+				CommitWait:   hm.Ports.Stalls.CommitWait(&s, p.TopicPartition),
 				LastInterval: hm.Ports.Stalls.LastInterval(&s, p.TopicPartition, hm.Clock.Boot())}
-			logs = append(logs, groupLog{sidePartition{s.ZooKeeper, p.TopicPartition}, log, max(p.Committed, marks.Start)})
+			logs = append(logs, groupLog{sidePartition{s.ZooKeeper, p.TopicPartition}, p.Log, p.Next()})
 		}
 	}
 	if req.Inspect {

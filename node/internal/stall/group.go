@@ -136,3 +136,15 @@ func (d *Detector) LastInterval(s *Side, tp id.TopicPartition, now time.Duration
 	return &lag.Interval{Length: to.at - from.at, EndedAgo: now - to.at,
 		Backlog: int64(from.end - from.offset), Read: int64(to.offset - from.offset), Written: int64(to.end - from.end)}
 }
+
+// CommitWait returns how long new records had waited for a side's last commit of a partition led here, or 0. Unlike
+// LastInterval, it omits the time in which the partition was idle.
+func (d *Detector) CommitWait(s *Side, tp id.TopicPartition) time.Duration {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	p := d.positions[groupPartition{s.group, tp}]
+	if !s.checked || p == nil {
+		return 0
+	}
+	return p.commitWait
+}

@@ -1,6 +1,7 @@
 package stall
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -22,7 +23,9 @@ type position struct {
 	fetched   bool // by an open connection of the reader
 	waiting   bool // it has records that the group has neither fetched nor committed
 
-	commits [2]commit // the last two, oldest first
+	commits      [2]commit     // the last two, oldest first
+	pendingSince time.Duration // since then, the log has had records that are newer than the last commit; 0: it has none
+	commitWait   time.Duration // how long such records had waited for the last commit
 
 	sampledAt      time.Duration
 	movedAt        time.Duration // the last change of committed or fetchedTo; 0: none was seen
@@ -41,9 +44,14 @@ func (p *position) advance(s Sample, log Log, fetches activity, r *reader) {
 	p.committed = p.committedIn(s)
 	if before.reader != nil && p.committed != before.committed {
 		p.commits = [2]commit{p.commits[1], {s.Now, p.committed, log.HighWatermark}}
+		p.commitWait = s.Now - cmp.Or(p.pendingSince, s.Now)
+		p.pendingSince = 0
 	}
 	next := max(p.committed, log.Start)
 	p.lag = int64(log.HighWatermark - next)
+	if p.lag > 0 && log.HighWatermark > p.commits[1].end {
+		p.pendingSince = cmp.Or(p.pendingSince, s.Now)
+	}
 	p.waiting = next < log.LastStable && !fetches.atEnd
 
 	moved := before.reader != nil && (p.committed != before.committed || p.fetchedTo != before.fetchedTo)

@@ -59,7 +59,7 @@ type Sample struct {
 // Detector compares consecutive samples. The zero value is ready for use. Check must not be called
 // concurrently with itself.
 type Detector struct {
-	mu        sync.Mutex                    // guards the map of positions and their commits, for LastInterval
+	mu        sync.Mutex                    // guards the map of positions and their commits, for LastInterval and CommitWait
 	positions map[groupPartition]*position  // of the previous sample
 	fetches   map[id.TopicPartition][]Fetch // of the previous sample
 	last      atomic.Pointer[outcome]
