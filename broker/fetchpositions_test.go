@@ -56,3 +56,18 @@ func TestRepeatedFetchesAreCounted(t *testing.T) {
 		}
 	}
 }
+
+func TestLowestFetchedOffsetIsKept(t *testing.T) {
+	var f fetchPositions
+	for _, step := range []struct {
+		offset  id.Offset
+		records string
+		want    id.Offset
+	}{{5, "", 5}, {5, "x", 5}, {6, "", 5}, {2, "x", 2}, {6, "", 2}} {
+		f.record([]partition.FetchItem{{Topic: "t", Offset: step.offset, MaxBytes: 12}},
+			[]partition.FetchResult{{Records: []byte(step.records)}}, partition.ReadUncommitted)
+		if got := f.offsets[id.TopicPartition{Topic: "t"}].lowest; got != step.want {
+			t.Errorf("after a fetch at %d: %d, want %d", step.offset, got, step.want)
+		}
+	}
+}

@@ -197,6 +197,54 @@ func TestLagIsExplained(t *testing.T) {
 		{"one-slow", 4, twoMembers(fast, slow, 2, 2, 2, 2), "slow-member", `Member one-slow-b-\S+ at \S+ is slow.*Member one-slow-a`},
 		{"one-slow-old", 2, twoOldMembers(slow, fast, 5*time.Second, 4, 4), "slow-member", `Member one-slow-old_a at \S+ is slow`},
 		{"hot", 4, twoMembers(slow/2, slow/2, 9, 1, 1, 1), "hot-partition", `hot-0 gets 7\d%`},
+		{"sticky", 4, func(a *app) {
+			producer, begun := a.producer(), time.Now()
+			a.running.Go(func() {
+				for a.sleep(time.Second) {
+					counts := make([]int, 4)
+					counts[time.Since(begun)/(35*time.Second)%4] = 8
+					producer.ProduceSync(a.ctx, a.batch(counts...)...)
+				}
+			})
+			a.read("a", slow/2)
+			a.read("b", slow/2)
+		}, "unproven", "one partition at a time"},
+		{"hung", 1, func(a *app) {
+			a.write(2)
+			member, begun := a.member("a", kgo.DisableAutoCommit()), time.Now()
+			a.running.Go(func() { // like librdkafka, it keeps fetching after its application has stopped
+				for a.sleep(time.Second) {
+					member.PollFetches(a.ctx)
+					if time.Since(begun) < 130*time.Second {
+						_ = member.CommitUncommittedOffsets(a.ctx)
+					}
+				}
+			})
+		}, "unproven", "may be stuck"},
+		{"quota-slow", 1, func(a *app) {
+			a.run("quota", "set", "--client-id", a.name+"-a", "consumer_byte_rate=700", "-b", a.c.Bootstrap())
+			a.write(10)
+			// franz-go delays its commits while a fetch is throttled, so each fetch gets only one batch.
+			member := a.member("a", kgo.AutoCommitMarks(), kgo.FetchMaxPartitionBytes(1))
+			buffer := make(chan *kgo.Record, 10_000)
+			a.running.Go(func() {
+				for a.sleep(time.Millisecond) {
+					member.PollFetches(a.ctx).EachRecord(func(r *kgo.Record) { buffer <- r })
+				}
+			})
+			a.running.Go(func() {
+				for a.sleep(slow) {
+					if len(buffer) > 0 {
+						member.MarkCommitRecords(<-buffer)
+					}
+				}
+			})
+		}, "too-slow", `reading [12]\.\d `},
+		{"latest", 1, func(a *app) {
+			writeOnce(a, a.batch(10)...)
+			a.read("a", fast, kgo.DisableAutoCommit(), kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()))
+		}, "keeps-up", "older records do not count"},
+		{"never-idle", 1, func(a *app) { writeOnce(a, a.batch(10)...); a.read("a", fast, kgo.DisableAutoCommit()) }, "never-committed", "10 records"},
 		{"catching-up", 1, func(a *app) { writeOnce(a, a.batch(1000)...); a.write(1); a.read("a", slow/2) }, "catching-up", "catches up in about"},
 		{"oversized", 1, func(a *app) { writeOnce(a, &kgo.Record{Value: make([]byte, 5000)}); a.fetchAgain(2, 1024) },
 			"never-committed oversized-batch", "offset 0 of oversized-0.* 5,034 bytes.* 1,024"},

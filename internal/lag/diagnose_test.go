@@ -102,21 +102,50 @@ func TestDiagnose(t *testing.T) {
 		return stuck.with(both(both(committedOnce(5000, 20), buffered), func(_ int, p *Partition) { p.Log.LastInterval = &in }))
 	}
 	slowInterval := Interval{Length: time.Minute, EndedAgo: 32 * time.Second, Read: 240, Written: 600}
+	waitedBefore := func(d time.Duration) func(int, *Partition) { return func(_ int, p *Partition) { p.Log.CommitWait = d } }
+	everyMinute := both(committedOnce(9600, 40), waitedBefore(55*time.Second))
+	holding := func(f flow, records id.Offset) flow {
+		return f.with(func(_ int, p *Partition) { p.Log.Start = 10_000 - records })
+	}
+	ofBytes := func(n int) func(int, *Partition) {
+		return func(_ int, p *Partition) { p.Log.Inspection.RecordBytes = n }
+	}
+	onlyOne := func(edit func(int, *Partition)) Measurement { // t-2 has all records
+		return measure(holding(flow{owner: "a"}, 0), holding(flow{owner: "b"}, 0), flow{"c", 5000, 80, 30, edit})
+	}
+	longer := func(_ int, p *Partition) { p.Log.End += 50_000 }
+	beganAt := func(offset id.Offset) func(int, *Partition) {
+		return both(committedOnce(-1, 0), fetch(func(_ int, f *Fetch) { f.Lowest = offset }))
+	}
+	prefetched := both(throttledFor(13), fetch(func(second int, f *Fetch) {
+		f.Requested = id.Offset(6000 + 8*second)
+		f.Reached = f.Requested
+	}))
+	sinceCommit := func(offset id.Offset, before int, usual time.Duration) flow {
+		return slow("a").with(both(prefetched, both(committedOnce(offset, before), waitedBefore(usual))))
+	}
 	leave := Rebalance{Waited: 3 * time.Second, Cause: "leave", Why: "b left"}
 
 	for name, tc := range map[string]struct {
 		Measurement
 		causes, text string
 	}{
-		"healthy":             {measure(healthy("a"), healthy("b")), "keeps-up", "wrote 20 records/s and the group read 20"},
-		"only markers":        {measure(flow{owner: "a", backlog: 1}.with(func(_ int, p *Partition) { p.Log.Inspection.NoRecords = true })), "keeps-up", "every record"},
-		"rare commits":        {measure(healthy("a").with(committedOnce(9600, 40))), "rare-commits", "52 s ago"},
-		"rare, after a burst": {measure(flow{owner: "a"}.with(both(committedOnce(5000, 40), aged(30*time.Second)))), "rare-commits", "30 s ago"},
-		"rare, former owner":  {measure(healthy("a").with(both(committedOnce(9600, 40), formerOwner))), "rare-commits", ""},
-		"rare, no fetch":      {measure(healthy("a").with(both(committedOnce(9600, 40), unfetched))), "unproven", "too rarely"},
-		"commit too old":      {measure(healthy("a").with(committedOnce(7000, 300))), "unproven", "in its buffer"},
-		"commit was behind":   {measure(healthy("a").with(both(committedOnce(5000, 40), aged(500*time.Second)))), "unproven", "in its buffer"},
-		"another reader":      {measure(flow{owner: "a", backlog: 400, write: 10}.with(both(committedOnce(9600, 40), otherReader))), "unproven", ""},
+		"healthy":                      {measure(healthy("a"), healthy("b")), "keeps-up", "wrote 20 records/s and the group read 20"},
+		"only markers":                 {measure(flow{owner: "a", backlog: 1}.with(func(_ int, p *Partition) { p.Log.Inspection.NoRecords = true })), "keeps-up", "every record"},
+		"rare commits":                 {measure(healthy("a").with(everyMinute)), "rare-commits", "52 s ago"},
+		"hung, prefetches":             {measure(healthy("a").with(committedOnce(9600, 40))), "unproven", "may be stuck"},
+		"rare, overdue":                {measure(healthy("a").with(both(everyMinute, waitedBefore(25*time.Second)))), "unproven", "may be stuck"},
+		"rare in another partition":    {measure(healthy("a").with(everyMinute), healthy("a").with(committedOnce(9600, 40))), "rare-commits", ""},
+		"hung beside a rare one":       {measure(healthy("a").with(everyMinute), healthy("b").with(committedOnce(9600, 40))), "unproven", "Member b"},
+		"hung before its first commit": {measure(healthy("a"), healthy("b").with(committedOnce(-1, 0))), "unproven", "Member b"},
+		"first commit is near":         {measure(healthy("a"), healthy("b").with(both(committedOnce(-1, 0), aged(time.Second)))), "keeps-up", ""},
+		"rare, assigns itself":         {measure(healthy("").with(committedOnce(9600, 40))), "unproven", "no member of the group"},
+		"rare, after a burst":          {measure(flow{owner: "a"}.with(both(both(everyMinute, committedOnce(5000, 40)), aged(30*time.Second)))), "rare-commits", "30 s ago"},
+		"rare, former owner":           {measure(healthy("a").with(both(everyMinute, formerOwner))), "rare-commits", ""},
+		"rare, no fetch":               {measure(healthy("a").with(both(everyMinute, unfetched))), "unproven", "too rarely"},
+		"commit too old":               {measure(healthy("a").with(both(committedOnce(7000, 300), waitedBefore(time.Hour)))), "unproven", "in its buffer"},
+		"commit was behind":            {measure(healthy("a").with(both(both(everyMinute, committedOnce(5000, 40)), aged(500*time.Second)))), "unproven", "in its buffer"},
+		"another reader":               {measure(flow{owner: "a", backlog: 400, write: 10}.with(both(everyMinute, otherReader))), "unproven", ""},
 
 		"all slow":             {measure(slow("a"), slow("b")), "too-slow", "All 2 members are too slow, reading 8.0 records/s while 20 are written. More members do not"},
 		"room for members":     {measure(slow("a"), slow("a")), "too-slow", "More members can help"},
@@ -132,24 +161,41 @@ func TestDiagnose(t *testing.T) {
 		"one at a time":        {measure(stuck, flow{owner: "a", backlog: 5000, write: 10, read: 100}), "catching-up", ""},
 		"one slow":             {measure(healthy("a"), slow("b")), "slow-member", "Member b at host-b is slow"},
 		"idle peers":           {measure(flow{owner: "a"}, slow("b"), slow("b")), "too-slow", "Member b at host-b is too slow"},
-		"more load":            {measure(healthy("a"), healthy("b"), flow{"c", 5000, 19, 12, nil}), "uneven-load", ""},
-		"hot":                  {measure(healthy("a"), healthy("b"), flow{"c", 5000, 80, 30, nil}), "hot-partition", "t-2 gets 80%"},
+		"more load":            {measure(holding(healthy("a"), 5000), holding(healthy("b"), 5000), flow{"c", 5000, 19, 12, nil}), "uneven-load", ""},
+		"more load for now":    {measure(healthy("a"), healthy("b"), flow{"c", 5000, 19, 12, nil}), "unproven", "usual share may be 13"},
+		"peer is busy for now": {measure(flow{"a", 0, 60, 60, nil}, flow{"b", 5000, 20, 15, nil}, flow{owner: "b"}, flow{owner: "c"}, flow{owner: "d"}), "too-slow", ""},
+		"peer is idle for now": {measure(flow{"a", 0, 1, 1, nil}, flow{"b", 5000, 20, 4, nil}), "too-slow", ""},
+		"idle for now":         {measure(flow{"a", 5000, 0, 4, nil}, flow{"b", 0, 20, 20, nil}), "unproven", ""},
+		"sticky producer":      {measure(flow{owner: "a"}, flow{owner: "b"}, flow{"c", 5000, 80, 30, ofBytes(100)}), "unproven", "t-2 got 100% of its topic's records during"},
+		"sticky, slow":         {measure(flow{"a", 5000, 0, 0, nil}, flow{"a", 5000, 80, 30, ofBytes(100)}), "too-slow", "More members can help"},
+		"sticky, new topic":    {onlyOne(ofBytes(10)), "unproven", "one partition at a time"},
+		"one key":              {onlyOne(ofBytes(100)), "hot-partition", "t-2 gets 100%"},
+		"hot for long":         {measure(holding(healthy("a"), 60_000), holding(healthy("b"), 60_000), flow{"c", 5000, 80, 30, both(longer, aged(11*time.Minute))}), "hot-partition", ""},
+		"behind for long":      {measure(healthy("a"), healthy("b"), flow{"c", 5000, 80, 30, aged(11 * time.Minute)}), "unproven", ""},
+		"hot for a minute":     {measure(healthy("a"), healthy("b"), flow{"c", 5000, 80, 30, aged(time.Minute)}), "unproven", ""},
+		"hot":                  {measure(holding(healthy("a"), 1000), holding(healthy("b"), 1000), flow{"c", 5000, 80, 30, nil}), "hot-partition", "t-2 gets 80%"},
 		"skewed and healthy":   {measure(healthy("a"), flow{"c", 0, 80, 80, nil}), "keeps-up", ""},
 		"one of two":           {measure(flow{"a", 5000, 12, 4, nil}, slow("b")), "too-slow", ""},
 
-		"oversized":         {measure(stuck.with(truncated)), "oversized-batch", "offset 5000 of t-0. The batch there has 2,000 bytes, but the member's fetch size is 1,000"},
-		"repeats":           {measure(stuck.with(repeating)), "repeated-fetch", "13 times"},
-		"seeks back":        {measure(stuck.with(both(both(buffered, repeating), aged(time.Second)))), "repeated-fetch", "offset 5000"},
-		"was oversized":     {measure(stuck.with(both(buffered, truncated))), "unproven", ""},
-		"earlier repeats":   {measure(stuck.with(fetch(func(_ int, f *Fetch) { f.Repeated, f.Repeats = 5000, 9 }))), "unproven", ""},
-		"repeats, advances": {measure(slow("a").with(repeating)), "too-slow", ""},
-		"quota":             {measure(slow("a").with(throttledFor(7))), "quota", "consumer_byte_rate=1048576 of user u"},
-		"quota, committed":  {measure(slow("a").with(both(fetch(func(_ int, f *Fetch) { f.Reached = 7 }), throttledFor(13)))), "quota", ""},
-		"another's quota":   {measure(slow("a").with(both(throttledFor(13), otherReader))), "too-slow", ""},
-		"slow before it":    {measure(slow("a").with(both(both(buffered, openAt(9000)), readCommitted))), "too-slow", ""},
-		"brief throttling":  {measure(slow("a").with(throttledFor(6))), "too-slow", ""},
-		"harmless quota":    {measure(healthy("a").with(throttledFor(13))), "keeps-up", ""},
-		"transaction":       {measure(stuck.with(both(openAt(5000), readCommitted))), "open-transaction", "transaction x has been open at offset 5000"},
+		"oversized":                    {measure(stuck.with(truncated)), "oversized-batch", "offset 5000 of t-0. The batch there has 2,000 bytes, but the member's fetch size is 1,000"},
+		"repeats":                      {measure(stuck.with(repeating)), "repeated-fetch", "13 times"},
+		"seeks back":                   {measure(stuck.with(both(both(buffered, repeating), aged(time.Second)))), "repeated-fetch", "offset 5000"},
+		"was oversized":                {measure(stuck.with(both(buffered, truncated))), "unproven", ""},
+		"earlier repeats":              {measure(stuck.with(fetch(func(_ int, f *Fetch) { f.Repeated, f.Repeats = 5000, 9 }))), "unproven", ""},
+		"repeats, advances":            {measure(slow("a").with(repeating)), "too-slow", ""},
+		"quota":                        {measure(slow("a").with(throttledFor(7))), "quota", "consumer_byte_rate=1048576 of user u"},
+		"quota, committed":             {measure(slow("a").with(both(fetch(func(_ int, f *Fetch) { f.Reached = 7 }), throttledFor(13)))), "quota", ""},
+		"quota, slow application":      {measure(slow("a").with(prefetched)), "too-slow", "of user u. That is no proven cause"},
+		"quota, hung application":      {measure(sinceCommit(5700, 40, 0)), "unproven", "no proven cause"},
+		"quota, rare commits":          {measure(sinceCommit(5700, 40, time.Minute)), "quota", ""},
+		"quota, rare and slow":         {measure(sinceCommit(5000, 40, time.Minute)), "unproven", "no proven cause"},
+		"quota, buffer begins to fill": {measure(flow{"a", 4050, 10, 4, prefetched}), "too-slow", ""},
+		"quota, no commit":             {measure(slow("a").with(both(prefetched, committedOnce(-1, 0)))), "never-committed quota", ""},
+		"another's quota":              {measure(slow("a").with(both(throttledFor(13), otherReader))), "too-slow", ""},
+		"slow before it":               {measure(slow("a").with(both(both(buffered, openAt(9000)), readCommitted))), "too-slow", ""},
+		"brief throttling":             {measure(slow("a").with(throttledFor(6))), "too-slow", ""},
+		"harmless quota":               {measure(healthy("a").with(throttledFor(13))), "keeps-up", ""},
+		"transaction":                  {measure(stuck.with(both(openAt(5000), readCommitted))), "open-transaction", "transaction x has been open at offset 5000"},
 		"overlapping transactions": {measure(slow("a").with(both(func(_ int, p *Partition) { p.Log.LastStable = p.Log.Fetches[0].Reached }, readCommitted))),
 			"open-transaction", ""},
 		"short transactions": {measure(slow("a").with(both(buffered, both(readCommitted, func(_ int, p *Partition) { p.Log.LastStable -= 5 })))), "too-slow", ""},
@@ -159,15 +205,21 @@ func TestDiagnose(t *testing.T) {
 		"rebalances":        {rebalanced(measure(slow("a")), leave, 14*time.Second, 8*time.Second, 2*time.Second), "rebalances", "leave: b left"},
 		"past rebalances":   {rebalanced(measure(slow("a")), leave, 3*time.Minute, 2*time.Minute, time.Minute), "too-slow", ""},
 		"two rebalances":    {rebalanced(measure(slow("a")), leave, 8*time.Second, 2*time.Second), "unproven", "rebalanced during"},
-		"quick rebalances":  {rebalanced(measure(slow("a")), Rebalance{}, 14*time.Second, 8*time.Second, 2*time.Second), "unproven", ""},
+		"quick rebalances":  {rebalanced(measure(slow("a")), Rebalance{}, 14*time.Second, 8*time.Second, 2*time.Second), "unproven", "There were 3 in the last 14 s"},
 		"no commit between": {rebalanced(measure(stuck.with(committedOnce(5000, 600))), Rebalance{}, 2*time.Minute, time.Minute, time.Second), "rebalances", ""},
 		"members start":     {rebalanced(measure(slow("a")), Rebalance{Waited: time.Minute, Routine: true}, 3*time.Second, 2*time.Second, time.Second), "unproven", ""},
 
-		"no members":      {measure(flow{backlog: 5000}.with(unfetched)), "no-members", "5,000 records"},
-		"assigns itself":  {measure(healthy("").with(unfetched)), "keeps-up", ""},
-		"never committed": {measure(healthy("a").with(committedOnce(-1, 0))), "never-committed", "10,120 records, and its fetches are at the end"},
-		"no owner":        {measure(healthy("a"), flow{backlog: 5000}), "unproven", "No member is known to own t-1"},
-		"deleted":         {measure(stuck.with(func(_ int, p *Partition) { p.Log.Start = 5100 })), "unproven", "100 records after the committed offsets"},
+		"no members":                  {measure(flow{backlog: 5000}.with(unfetched)), "no-members", "5,000 records"},
+		"assigns itself":              {measure(healthy("").with(unfetched)), "keeps-up", ""},
+		"never committed":             {measure(healthy("a").with(committedOnce(-1, 0))), "never-committed", "10,120 records, and its fetches are at the end"},
+		"began at the end":            {measure(flow{owner: "a"}.with(beganAt(10_000))), "keeps-up", "older records do not count"},
+		"began at the start":          {measure(flow{owner: "a"}.with(beganAt(0))), "never-committed", "10,000 records"},
+		"began at an earlier end":     {measure(healthy("a").with(beganAt(9900))), "never-committed", "220 records"},
+		"one of two began at the end": {measure(flow{owner: "a"}.with(both(beganAt(10_000), otherReader))), "never-committed", "10,000 records"},
+		"no member began at the end":  {measure(healthy("a"), flow{}.with(beganAt(10_000))), "unproven", "No member is known to own t-1"},
+		"has not begun":               {measure(flow{owner: "a"}.with(both(beganAt(0), unfetched))), "never-committed unproven", "10,000 records"},
+		"no owner":                    {measure(healthy("a"), flow{backlog: 5000}), "unproven", "No member is known to own t-1"},
+		"deleted":                     {measure(stuck.with(func(_ int, p *Partition) { p.Log.Start = 5100 })), "unproven", "100 records after the committed offsets"},
 
 		"leader down":     {measure(healthy("a"), slow("b").with(unmeasured)), "keeps-up", "in the partitions that were measured"},
 		"partly measured": {measure(slow("a"), slow("a").with(unmeasured)), "unproven", "omit 1 partition"},
