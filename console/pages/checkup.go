@@ -73,6 +73,7 @@ func (p *Pages) diagnose(r *http.Request) (*diagnosis, error) {
 		return d, nil
 	}
 	found := findRisks(v, b, reports)
+	found.uncoveredHosts(reports)
 	if finder, ok := p.node.(display.StallFinder); ok {
 		stalls, _ := finder.GroupStalls(ctx, "") // silent brokers are reported above
 		found.stalledPartitions(stalls)

@@ -280,6 +280,7 @@ func (pg *Pages) report() pages.Report {
 		OldFiles: pg.OldFiles.Text(), MaxMetadata: pg.Config.Topics.MaxMetadataBytes, MaxZnodes: pg.Config.ZooKeeperMaxBytes, Warnings: slices.Concat(pg.Config.Unhonoured, filecache.Failures(), pg.Certs.Warnings(), pg.Health.Risks(), pg.Health.Clocks.Warnings(), pg.Cluster.Warnings(), pg.JMXExporter.Problems())}
 	expiring, _ := pg.Health.Expiry.Findings()
 	r.Warnings = append(r.Warnings, expiring...)
+	r.UncoveredHosts = pg.Health.Expiry.UncoveredHosts()
 	r.Limits = pg.Limits.All()
 	r.Withheld = pg.Health.Withheld().Findings()
 	for _, d := range pg.Health.DiskInfo() {

@@ -3,6 +3,7 @@ package certexpiry
 import (
 	"context"
 	"os"
+	"slices"
 	"testing"
 	"time"
 
@@ -25,10 +26,17 @@ func TestCertificateMustCoverTheAdvertisedHost(t *testing.T) {
 			check(t, os.WriteFile(file+".new", []byte(key+certificate), 0o600), os.Rename(file+".new", file))
 			time.Sleep(2 * refreshInterval)
 		}
-		wantFindings(t, m, 0, 0)
+		want := func(listeners ...string) {
+			t.Helper()
+			if got := m.UncoveredHosts(); !slices.Equal(got, listeners) || len(m.hostWarnings()) != len(listeners) {
+				t.Errorf("got %q and the messages %q, want %q", got, m.hostWarnings(), listeners)
+			}
+			wantFindings(t, m, 0, 0)
+		}
+		want()
 		renew("kafka2.example.com")
-		wantFindings(t, m, 1, 0, "listener SSL does not cover its advertised host kafka1", "It covers DNS:kafka2.example.com.")
+		want("listener SSL (kafka1, but it covers DNS:kafka2.example.com)")
 		renew("kafka1")
-		wantFindings(t, m, 0, 0)
+		want()
 	})
 }

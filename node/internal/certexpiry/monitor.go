@@ -155,7 +155,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 		previous := logged
 		logged = map[string]time.Duration{}
 		warnings, outages := m.Findings()
-		for _, finding := range append(warnings, outages...) {
+		for _, finding := range slices.Concat(warnings, outages, m.hostWarnings()) {
 			at, ok := previous[finding]
 			if now := m.Clock.Boot(); !ok || now-at >= reminderInterval {
 				m.Log.Warn(finding)

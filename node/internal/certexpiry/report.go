@@ -93,7 +93,7 @@ type expiring struct {
 }
 
 // Findings describes the certificates that expire soon or have expired, each once, with the remedy.
-// outages are those that the node presents although they have expired. warnings include uncoveredHosts.
+// outages are those that the node presents although they have expired.
 func (m *Monitor) Findings() (warnings, outages []string) {
 	now := m.Clock.Now()
 	for _, e := range expiringAt(now, m.sources()) {
@@ -111,7 +111,7 @@ func (m *Monitor) Findings() (warnings, outages []string) {
 			warnings = append(warnings, text)
 		}
 	}
-	return append(warnings, m.uncoveredHosts()...), outages
+	return warnings, outages
 }
 
 func expiringAt(now time.Time, sources []source) (out []expiring) {

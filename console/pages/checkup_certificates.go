@@ -1,0 +1,19 @@
+package pages
+
+import "fmt"
+
+// uncoveredHosts reports the certificates that do not cover their advertised host, in one finding. The cluster page
+// omits it, because a cluster whose clients do not verify host names is healthy.
+func (a *advice) uncoveredHosts(reports []Report) {
+	var listeners []string
+	for _, r := range reports {
+		for _, listener := range r.UncoveredHosts {
+			listeners = append(listeners, fmt.Sprintf("broker %d's %s", r.Broker, listener))
+		}
+	}
+	if len(listeners) > 0 {
+		a.add(severityWarning, "Certificates", "The certificate does not cover the advertised host of %s. "+
+			"Only clients that verify host names are affected: they cannot connect. "+
+			"If you have any, replace the certificate or correct advertised.listeners.", abbreviate(listeners))
+	}
+}
