@@ -157,8 +157,21 @@ func findEarlierThrottle(ctx context.Context, out *output.Printer, cl *kgo.Clien
 	found, _ := throttle.Find(ctx, cl, topics)
 	return func() {
 		if len(found) > 0 {
-			fmt.Fprintf(out.Stderr, "a throttle from before this command is still set: %s\n", unthrottleAdvice)
+			fmt.Fprintln(out.Stderr, earlierThrottleNotice)
 		}
+	}
+}
+
+const earlierThrottleNotice = "a throttle from before this command is still set: " + unthrottleAdvice
+
+// reportThrottledTopics is findEarlierThrottle for a cancellation. It asks only the controller, which has just
+// responded, because a hung broker is a common reason to cancel.
+func reportThrottledTopics(ctx context.Context, out *output.Printer, controller *kgo.Broker, topics []string) {
+	ctx, cancel := context.WithTimeout(ctx, connect.ResponseTimeout)
+	defer cancel()
+	found, _ := throttle.FindLists(ctx, controller, topics)
+	if slices.ContainsFunc(topics, found.ListsReplicasOf) {
+		fmt.Fprintln(out.Stderr, earlierThrottleNotice)
 	}
 }
 

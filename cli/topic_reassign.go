@@ -39,12 +39,16 @@ func (a *app) topicReassign() *cobra.Command {
 				return err
 			}
 			wanted := m.Topics.TopicsSet()
+			if cancel {
+				err := cancelReassignments(ctx, a.out, adm, wanted, yes)
+				if err == nil && yes {
+					reportThrottledTopics(ctx, a.out, cl.Broker(int(m.Controller)), wanted.Topics())
+				}
+				return err
+			}
 			if yes {
 				report := findEarlierThrottle(ctx, a.out, cl, wanted.Topics())
 				defer report()
-			}
-			if cancel {
-				return cancelReassignments(ctx, a.out, adm, wanted, yes)
 			}
 			now, err := fetchLayout(ctx, cl)
 			if err != nil {

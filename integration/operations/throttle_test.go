@@ -168,3 +168,18 @@ func TestThrottleWithoutPermissionStartsNothing(t *testing.T) {
 		fixture.WantContains(t, c.run("topic reassign t --brokers 2 --yes"), "2 of 2 partitions reassigned")
 	})
 }
+
+// A hung broker is a common reason to cancel a move. The command still reports the throttle of an interrupted run.
+func TestCancelDoesNotWaitForAHungBroker(t *testing.T) {
+	harness.Run(t, func(t *testing.T) {
+		c := startThrottled(t, nil)
+		c.startMove("topic reassign t:0 --brokers 2 --throttle 1kB --yes").Interrupt()
+		c.Node(3).Pause()
+		defer c.Node(3).Resume()
+		begun := time.Now()
+		fixture.WantContains(t, c.run("topic reassign t --cancel --yes"), "cancelled the reassignment", "from before this command")
+		if took := time.Since(begun); took >= 5*time.Second { // the time is virtual
+			t.Errorf("the cancellation took %v", took)
+		}
+	})
+}

@@ -73,24 +73,34 @@ func (s Settings) read(ctx context.Context, cl *kgo.Client, kind string, resourc
 	if len(resources) == 0 {
 		return nil
 	}
+	var failure error
+	for _, shard := range cl.RequestSharded(ctx, describeRequest(kind, resources)) {
+		if shard.Err != nil {
+			failure = shard.Err
+			continue
+		}
+		failure = cmp.Or(failure, s.add(kind, shard.Resp.(*kmsg.DescribeConfigsResponse)))
+	}
+	return failure
+}
+
+func describeRequest(kind string, resources []string) *kmsg.DescribeConfigsRequest {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	for _, name := range resources {
 		req.Resources = append(req.Resources,
 			kmsg.DescribeConfigsRequestResource{ResourceType: typeOf[kind], ResourceName: name, ConfigNames: keysOf[kind]})
 	}
-	var failure error
-	for _, shard := range cl.RequestSharded(ctx, req) {
-		if shard.Err != nil {
-			failure = shard.Err
-			continue
-		}
-		for _, r := range shard.Resp.(*kmsg.DescribeConfigsResponse).Resources {
-			failure = cmp.Or(failure, resourceError(kind, r.ResourceName, r.ErrorCode, r.ErrorMessage))
-			for _, c := range r.Configs {
-				own := c.Source == kmsg.ConfigSourceDynamicTopicConfig || c.Source == kmsg.ConfigSourceDynamicBrokerConfig
-				if own && c.Value != nil {
-					s[Key{kind, r.ResourceName, c.Name}] = *c.Value
-				}
+	return req
+}
+
+// add adds the settings of a response to s, and returns the first error of a resource.
+func (s Settings) add(kind string, resp *kmsg.DescribeConfigsResponse) (failure error) {
+	for _, r := range resp.Resources {
+		failure = cmp.Or(failure, resourceError(kind, r.ResourceName, r.ErrorCode, r.ErrorMessage))
+		for _, c := range r.Configs {
+			own := c.Source == kmsg.ConfigSourceDynamicTopicConfig || c.Source == kmsg.ConfigSourceDynamicBrokerConfig
+			if own && c.Value != nil {
+				s[Key{kind, r.ResourceName, c.Name}] = *c.Value
 			}
 		}
 	}
@@ -167,6 +177,16 @@ func Find(ctx context.Context, cl *kgo.Client, topics []string) (Settings, error
 	err = cmp.Or(err, found.read(ctx, cl, brokerKind, brokers), found.read(ctx, cl, topicKind, topics))
 	maps.DeleteFunc(found, func(_ Key, value string) bool { return value == "" || value == everyReplica })
 	return found, err
+}
+
+// FindLists returns the topics' lists, as one broker knows them. After an error it returns those that it could read.
+func FindLists(ctx context.Context, broker *kgo.Broker, topics []string) (Settings, error) {
+	found := Settings{}
+	resp, err := describeRequest(topicKind, topics).RequestWith(ctx, broker)
+	if err != nil {
+		return found, err
+	}
+	return found, found.add(topicKind, resp)
 }
 
 // Remove deletes the settings.
