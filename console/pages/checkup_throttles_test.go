@@ -2,6 +2,9 @@ package pages
 
 import (
 	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -32,5 +35,21 @@ func TestCheckupOfThrottles(t *testing.T) {
 	} {
 		n := newNode(t, append([]*pb.Command{topic("t", 1, 2)}, c.commands...)...)
 		assertPage(t, name, serve(t, n, nil)("/v1/checkup", ""), 200, c.want)
+
+		// A command that has just changed a setting is between two batches of moves.
+		latest := c.commands[0]
+		entry, err := proto.Marshal(&pb.Entry{WallMs: time.Now().UnixMilli(), Commands: []*pb.Command{latest}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		n.state.Apply(2, 1, entry)
+		row, _ := n.View().Config(latest.GetSetConfig().Type, latest.GetSetConfig().Name)
+		for age, want := range map[time.Duration]bool{0: false, throttleGrace: c.want != none} {
+			a := &advice{view: n.View(), begun: time.UnixMilli(row.Stat.Mtime).Add(age)}
+			a.throttles()
+			if found := len(a.all) > 0; found != want {
+				t.Errorf("%s, %v after a change: %v", name, age, a.all)
+			}
+		}
 	}
 }
