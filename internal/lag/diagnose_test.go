@@ -186,7 +186,7 @@ func TestDiagnose(t *testing.T) {
 		"quota":                        {measure(slow("a").with(throttledFor(7))), "quota", "consumer_byte_rate=1048576 of user u"},
 		"quota, committed":             {measure(slow("a").with(both(fetch(func(_ int, f *Fetch) { f.Reached = 7 }), throttledFor(13)))), "quota", ""},
 		"quota, slow application":      {measure(slow("a").with(prefetched)), "too-slow", "of user u. That is no proven cause"},
-		"quota, hung application":      {measure(sinceCommit(5700, 40, 0)), "unproven", "no proven cause"},
+		"quota, hung application":      {measure(sinceCommit(5700, 40, 0)), "unproven", "rate of reading could not be measured"},
 		"quota, rare commits":          {measure(sinceCommit(5700, 40, time.Minute)), "quota", ""},
 		"quota, rare and slow":         {measure(sinceCommit(5000, 40, time.Minute)), "unproven", "no proven cause"},
 		"quota, buffer begins to fill": {measure(flow{"a", 4050, 10, 4, prefetched}), "too-slow", ""},
