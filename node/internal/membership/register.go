@@ -31,6 +31,10 @@ func (mm *Manager) Register(ctx context.Context) error {
 	if err == nil {
 		err = mm.openKnown(ctx)
 	}
+	if err == nil {
+		// Opening can wait for a stalled disk, during which the node may have withdrawn.
+		err = mm.awaitInService(ctx)
+	}
 	for first := true; ; first = false {
 		var r *lifecycle.Registration
 		if err == nil {
@@ -85,6 +89,17 @@ func (mm *Manager) openKnown(ctx context.Context) error {
 	case <-mm.Parts.Ready():
 		return nil
 	}
+}
+
+// awaitInService blocks while the node is withdrawn. It sends no heartbeats then, so a registration
+// would make it a leader or an in-sync replica only until the controller fences it.
+func (mm *Manager) awaitInService(ctx context.Context) error {
+	for mm.Life.Withdrawn.Load() {
+		if !clock.Sleep(ctx, reachPause) {
+			return ctx.Err()
+		}
+	}
+	return nil
 }
 
 // ReplicasMayOpen is closed once the view has caught up with what the disk holds.
