@@ -12,6 +12,8 @@ const (
 	// minSpan is the shortest time over which a rate of reading is computed. One commit of many partitions can
 	// appear in two samples.
 	minSpan = 3 * time.Second
+	// minCommits and minFetches are the fewest advances that give a rate.
+	minCommits, minFetches = 2, 3
 	// minInterval is the shortest Interval that gives a rate, because the stall check samples only every 5 s.
 	minInterval = 20 * time.Second
 )
@@ -55,6 +57,18 @@ func (m *member) catchesUp() bool   { return m.hasRates() && margin**m.read > m.
 func (m *member) leastLoad() float64 { return min(m.written, m.usual) }
 func (m *member) mostLoad() float64  { return max(m.written, m.usual) }
 
+// provenRate returns a rate that a healthy member can sustain. Its load is not enough, because a burst that began
+// during the measurement leaves it healthy however slowly it reads. Nor are its commits: offsets may have been compacted.
+func (m *member) provenRate() float64 {
+	if committed := rateOf(m.steps(committedAt), minCommits); committed != nil {
+		return min(m.leastLoad(), *committed)
+	}
+	if commitsRarely := m.usualCommitWait() > 2*commitDelay; commitsRarely {
+		return m.leastLoad()
+	}
+	return 0
+}
+
 // usualCommitWait returns how long records may wait before the member's commit is overdue. The client library of a
 // hung application keeps fetching, so only an earlier wait of similar length shows that the member commits rarely.
 func (m *member) usualCommitWait() time.Duration {
@@ -86,7 +100,6 @@ func (m *member) measureReading(stableFor time.Duration) {
 		m.read = &m.written
 		return
 	}
-	const minCommits, minFetches = 2, 3
 	m.read = rateOf(m.steps(committedAt), minCommits)
 	hidesReading := func(t *track) bool { return t.hasFetchedAll() || t.last().fetch == nil }
 	if m.read == nil && !slices.ContainsFunc(m.behind, hidesReading) && m.idleQuota() == nil {

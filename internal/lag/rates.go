@@ -10,7 +10,7 @@ import (
 // compareRates explains the members that are behind although nothing keeps them from reading.
 func (g *group) compareRates(members []*member) (found []Finding) {
 	var slow, catchingUp []*member
-	peer, mostHealthyLoad := g.healthyMembers()
+	peer, peerRate, mostHealthyLoad := g.healthyMembers()
 	for _, m := range members {
 		hot := g.hotPartition(m)
 		isUnowned := m.id == "" && g.size > 0
@@ -25,12 +25,12 @@ func (g *group) compareRates(members []*member) (found []Finding) {
 			catchingUp = append(catchingUp, m)
 		case !m.fallsBehind():
 			found = append(found, g.unproven(m, m.whyUnproven()+m.unconfirmedSkew()))
-		case hot != nil && (peer == nil || peer.leastLoad() < hot.writeRate()):
+		case hot != nil && (peer == nil || peerRate < hot.writeRate()):
 			found = append(found, Finding{HotPartition,
 				fmt.Sprintf("Partition %s gets %.0f%% of its topic's records, %s per second. %s reads only %s per second.",
 					hot.name(), 100*hot.writeRate()/hot.topic.written, Rate(new(hot.writeRate())), m, Rate(m.read)),
 				"Spread the producers' keys over the partitions, or make that member faster. More members do not help."})
-		case peer != nil && *m.read < margin*peer.leastLoad():
+		case peer != nil && *m.read < margin*peerRate:
 			found = append(found, Finding{SlowMember,
 				fmt.Sprintf("%s is slow. It reads %s records/s of the %s written to its partitions. %s reads %s.",
 					m, Rate(m.read), Rate(&m.written), peer, Rate(peer.read)),
@@ -87,20 +87,20 @@ func remedyForLoad(members []*member) string {
 	return "More members do not help, because no slow member has two busy partitions of a topic. Make processing faster, or add partitions and members."
 }
 
-// healthyMembers returns the member that is proven to read all it gets at the highest rate, or nil, and the highest
-// load that any such member may have. Its load is its proven rate: a backlog's offsets may have been compacted.
-func (g *group) healthyMembers() (fastest *member, mostLoad float64) {
+// healthyMembers returns the healthy member with the highest proven rate, or nil, and that rate. It also returns the
+// highest load that any healthy member may have.
+func (g *group) healthyMembers() (fastest *member, rate, mostLoad float64) {
 	for _, m := range g.members {
 		isHealthy := m.id != "" && (len(m.behind) == 0 || m.catchesUp())
 		if !isHealthy {
 			continue
 		}
 		mostLoad = max(mostLoad, m.mostLoad())
-		if m.leastLoad() > 0 && (fastest == nil || m.leastLoad() > fastest.leastLoad()) {
-			fastest = m
+		if proven := m.provenRate(); proven > rate {
+			fastest, rate = m, proven
 		}
 	}
-	return fastest, mostLoad
+	return fastest, rate, mostLoad
 }
 
 // hotPartition returns a partition that usually gets most of its topic's records, and alone more than the member reads.
