@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
@@ -174,8 +175,16 @@ func TestCancelDoesNotWaitForAHungBroker(t *testing.T) {
 	harness.Run(t, func(t *testing.T) {
 		c := startThrottled(t, nil)
 		c.startMove("topic reassign t:0 --brokers 2 --throttle 1kB --yes").Interrupt()
-		c.Node(3).Pause()
-		defer c.Node(3).Resume()
+		m, err := kadm.NewClient(harness.Client(t, []string{c.Node(1).Kafka})).BrokerMetadata(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		hung := c.Node(3)
+		if m.Controller == 3 { // no version can cancel without the controller
+			hung = c.Node(2)
+		}
+		hung.Pause()
+		defer hung.Resume()
 		begun := time.Now()
 		fixture.WantContains(t, c.run("topic reassign t --cancel --yes"), "cancelled the reassignment", "from before this command")
 		if took := time.Since(begun); took >= 5*time.Second { // the time is virtual
