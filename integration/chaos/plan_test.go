@@ -79,7 +79,14 @@ func TestApplicationIsKilledLastAndNoFaultRepeatsEarly(t *testing.T) {
 func TestScenariosNameFaultsThatExist(t *testing.T) {
 	histories, _ := filepath.Glob("../simulate/testdata/*.json")
 	for _, name := range append(scenarioNames(), histories...) {
-		if name != "real-disks" && name != "timed-disks" { // see TestFaultsOfRealDisks
+		switch filepath.Base(name) {
+		case "real-disks", "timed-disks": // see TestFaultsOfRealDisks
+		case "corrupt-follower-in-minimal-isr.json": // a run without its only fault would test nothing
+			_, err := backend{}.load(name)
+			if err == nil || !strings.Contains(err.Error(), "unreadable exists only in the simulator") {
+				t.Errorf("%s: got %v, want a refusal that names the fault", name, err)
+			}
+		default:
 			mustLoad(t, name)
 		}
 	}
