@@ -276,6 +276,9 @@ func (p *probe) checkDurability(ctx context.Context, leader *connection, a ack) 
 	if err != nil {
 		return
 	}
+	if r.monitor.anyWasReplacedUncleanly(p.partitionID, a.broker) { // the response may show a later election
+		return
+	}
 	for _, t := range resp.(*kmsg.DescribeTopicPartitionsResponse).Topics {
 		for _, part := range t.Partitions {
 			for _, node := range slices.Concat(part.ISR, part.EligibleLeaderReplicas) {
