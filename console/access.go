@@ -251,7 +251,8 @@ func clip(s string) string { return s[:min(len(s), 200)] }
 func (c *Console) localOnly(serve http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if !c.isLocalRequest(r) {
-			c.refuse(w, r, http.StatusForbidden, "this endpoint accepts only local requests: run the command on the node's host and connect to localhost")
+			c.refuse(w, r, http.StatusForbidden,
+				"this endpoint accepts only local requests: run the command on the node's host and connect to localhost")
 			return
 		}
 		c.serve(w, r, acl.Client{Principal: authorizer.Anonymous}, serve)
@@ -316,5 +317,7 @@ func isMachine(host string) bool {
 		host = name
 	}
 	own, err := os.Hostname()
-	return strings.EqualFold(host, "localhost") || net.ParseIP(strings.Trim(host, "[]")) != nil || err == nil && strings.EqualFold(host, own)
+	return strings.EqualFold(host, "localhost") ||
+		net.ParseIP(strings.Trim(host, "[]")) != nil ||
+		err == nil && strings.EqualFold(host, own)
 }

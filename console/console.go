@@ -156,7 +156,9 @@ func (c *Console) register(mux router) {
 	mux.HandleFunc("GET /healthz", c.healthz)
 	mux.HandleFunc("GET /metrics", c.metrics())
 	mux.HandleFunc("POST /v1/cluster/init", c.localOnly(c.init)) // there are no users yet
-	mux.HandleFunc("GET /v1/status", c.authorized(describeCluster, func(w http.ResponseWriter, _ *http.Request) { reply(w, http.StatusOK, c.cfg.Node.Status()) }))
+	mux.HandleFunc("GET /v1/status", c.authorized(describeCluster, func(w http.ResponseWriter, _ *http.Request) {
+		reply(w, http.StatusOK, c.cfg.Node.Status())
+	}))
 	mux.HandleFunc("GET /v1/groups/{group}/rebalances", c.authorized(describeGroup, c.rebalances))
 	mux.HandleFunc("POST /v1/cluster/token", c.authorized(alterCluster, c.token))
 	mux.HandleFunc("POST /v1/cluster/certify", c.authorized(alterCluster, c.certify))
@@ -198,12 +200,29 @@ func (c *Console) Start() error {
 		c.refuse(w, r, http.StatusForbidden, crossSiteRejected)
 	}))
 	most := c.cfg.MaxConnections
-	limiter := connlimit.New(connlimit.Config{Clients: "admin port", Max: most, PerIP: max(most/2, 1), Few: browserConnections, Mute: firstRequestGrace, Idle: idleGrace, Wait: true, Asks: true, Log: c.cfg.Log})
+	limiter := connlimit.New(connlimit.Config{
+		Clients: "admin port",
+		Max:     most,
+		PerIP:   max(most/2, 1),
+		Few:     browserConnections,
+		Mute:    firstRequestGrace,
+		Idle:    idleGrace,
+		Wait:    true,
+		Asks:    true,
+		Log:     c.cfg.Log,
+	})
 	c.ln = tlsfiles.Either(deadlineListener{limiter.Listener(ln)}, c.cfg.Secure, func(client net.Addr, err error) {
 		host, _, _ := net.SplitHostPort(client.String())
-		c.lines.Log(c.cfg.Log, slog.LevelWarn, refusal{host: host}, time.Now(), "console: TLS handshake failed", "address", client, "error", err)
+		c.lines.Log(c.cfg.Log, slog.LevelWarn, refusal{host: host}, time.Now(), "console: TLS handshake failed",
+			"address", client, "error", err)
 	})
-	c.srv = &http.Server{Handler: bufferBody(own.Handler(c.checkClusterID(mux))), ConnContext: withConn, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10}
+	c.srv = &http.Server{
+		Handler:           bufferBody(own.Handler(c.checkClusterID(mux))),
+		ConnContext:       withConn,
+		ReadHeaderTimeout: 5 * time.Second,
+		IdleTimeout:       time.Minute,
+		MaxHeaderBytes:    16 << 10,
+	}
 	go func() {
 		defer close(c.end)
 		if err := c.srv.Serve(c.ln); !errors.Is(err, http.ErrServerClosed) {
@@ -218,7 +237,9 @@ func (c *Console) Start() error {
 func (c *Console) checkClusterID(serve http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if meant := r.Header.Get("Barnabas-Cluster"); meant != "" && meant != c.cfg.View().ClusterID() {
-			reply(w, http.StatusConflict, map[string]string{"error": "this admin port belongs to another cluster than the broker: specify the correct one with --admin"})
+			reply(w, http.StatusConflict, map[string]string{
+				"error": "this admin port belongs to another cluster than the broker: specify the correct one with --admin",
+			})
 			return
 		}
 		serve.ServeHTTP(w, r)

@@ -13,15 +13,37 @@ import (
 
 // The families whose number of series grows with the number of groups.
 var (
-	familyMembers   = newGroupFamily("kafka_consumergroup_members", "Members of a group, including ZooKeeper-based consumers unless its sides are separate. Exported by the controller.", "consumergroup")
-	familyOffsetSum = newGroupFamily("kafka_consumergroup_current_offset_sum", "Committed offsets of a group summed over a topic's partitions. Exported by the controller.", "consumergroup", "topic")
-	familyLagSum    = newGroupFamily("kafka_consumergroup_lag_sum", "Lag of a group summed over a topic's partitions; absent while a leader is unreachable. Exported by the controller.", "consumergroup", "topic")
-	familyZKSum     = newGroupFamily("barnabas_group_zookeeper_offset_sum", "Like kafka_consumergroup_current_offset_sum, for the ZooKeeper side of a group with separate sides. Exported by the controller.", "consumergroup", "topic")
-	familyZKLagSum  = newGroupFamily("barnabas_group_zookeeper_lag_sum", "Like kafka_consumergroup_lag_sum, for the ZooKeeper side of a group with separate sides. Exported by the controller.", "consumergroup", "topic")
-	familyCommitted = newGroupFamily("kafka_consumergroup_current_offset", "Committed offset of a group. Exported by the partition leader, or by the controller if there is none.", "consumergroup", "topic", "partition")
-	familyLag       = newGroupFamily("kafka_consumergroup_lag", "Records between a group's committed offset and the high watermark. Exported by the partition leader.", "consumergroup", "topic", "partition")
-	familyZKLag     = newGroupFamily("kafka_consumergroupzookeeper_lag_zookeeper", "Lag of a group whose offset was committed through ZooKeeper, also on a separate ZooKeeper side. Exported by the partition leader.", "consumergroup", "topic", "partition")
-	familyOmitted   = newGroupFamily("barnabas_partition_metrics_omitted_groups", "Groups whose per-partition series this scrape omits to bound its size. Their sums per topic are complete. Exported by the controller.")
+	familyMembers = newGroupFamily("kafka_consumergroup_members",
+		"Members of a group, including ZooKeeper-based consumers unless its sides are separate. "+
+			"Exported by the controller.", "consumergroup")
+	familyOffsetSum = newGroupFamily("kafka_consumergroup_current_offset_sum",
+		"Committed offsets of a group summed over a topic's partitions. Exported by the controller.",
+		"consumergroup", "topic")
+	familyLagSum = newGroupFamily("kafka_consumergroup_lag_sum",
+		"Lag of a group summed over a topic's partitions; absent while a leader is unreachable. "+
+			"Exported by the controller.",
+		"consumergroup", "topic")
+	familyZKSum = newGroupFamily("barnabas_group_zookeeper_offset_sum",
+		"Like kafka_consumergroup_current_offset_sum, for the ZooKeeper side of a group with separate sides. "+
+			"Exported by the controller.",
+		"consumergroup", "topic")
+	familyZKLagSum = newGroupFamily("barnabas_group_zookeeper_lag_sum",
+		"Like kafka_consumergroup_lag_sum, for the ZooKeeper side of a group with separate sides. "+
+			"Exported by the controller.",
+		"consumergroup", "topic")
+	familyCommitted = newGroupFamily("kafka_consumergroup_current_offset",
+		"Committed offset of a group. Exported by the partition leader, or by the controller if there is none.",
+		"consumergroup", "topic", "partition")
+	familyLag = newGroupFamily("kafka_consumergroup_lag",
+		"Records between a group's committed offset and the high watermark. Exported by the partition leader.",
+		"consumergroup", "topic", "partition")
+	familyZKLag = newGroupFamily("kafka_consumergroupzookeeper_lag_zookeeper",
+		"Lag of a group whose offset was committed through ZooKeeper, also on a separate ZooKeeper side. "+
+			"Exported by the partition leader.",
+		"consumergroup", "topic", "partition")
+	familyOmitted = newGroupFamily("barnabas_partition_metrics_omitted_groups",
+		"Groups whose per-partition series this scrape omits to bound its size. Their sums per topic are complete. "+
+			"Exported by the controller.")
 )
 
 // groupSums is the input of the series per group and topic.

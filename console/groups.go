@@ -22,7 +22,12 @@ func (c *Console) rebalances(w http.ResponseWriter, r *http.Request) {
 		reply(w, http.StatusNotFound, map[string]string{"error": "unknown group " + name})
 		return
 	}
-	out := display.RebalanceHistory{Group: name, Generation: row.Generation, Rebalances: history.Records(row), Events: history.Events(c.cfg.View(), row)}
+	out := display.RebalanceHistory{
+		Group:      name,
+		Generation: row.Generation,
+		Rebalances: history.Records(row),
+		Events:     history.Events(c.cfg.View(), row),
+	}
 	if mode, reason := c.cfg.View().AssignedBy(name); mode != "" {
 		out.Assignment = &display.Assignment{Mode: mode, Reason: reason}
 	}
@@ -66,7 +71,8 @@ func (c *Console) addFaults(ctx context.Context, out *display.RebalanceHistory, 
 		warn("%s", conflict)
 	}
 	if v.SidesSeparate(out.Group) {
-		warn("The group's sides are separate. Its ZooKeeper-based consumers assign partitions as on Kafka, so their rebalances are not recorded. " +
+		warn("The group's sides are separate. " +
+			"Its ZooKeeper-based consumers assign partitions as on Kafka, so their rebalances are not recorded. " +
 			"They are checked for stalls only while the Kafka side has no members.")
 		warn("Old and new consumers of this group do not share partitions or offsets, and legacy.assignment has no effect. "+
 			"Before you replace its consumers one at a time or turn on incremental rebalancing, run `%s`. "+
@@ -78,7 +84,9 @@ func (c *Console) addFaults(ctx context.Context, out *display.RebalanceHistory, 
 	}
 	for _, topic := range slices.Sorted(maps.Keys(recreated)) {
 		if visible(topic) {
-			warn("Topic %s was deleted and created again. Consumers' commits of its partitions %v do not count until a member claims them.", topic, recreated[topic])
+			warn("Topic %s was deleted and created again. "+
+				"Consumers' commits of its partitions %v do not count until a member claims them.",
+				topic, recreated[topic])
 		}
 	}
 	if c.cfg.GroupStalls == nil {

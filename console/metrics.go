@@ -18,24 +18,39 @@ import (
 
 // Metrics derived from the metadata. Names match kafka_exporter's where it has an equivalent.
 var (
-	descBrokers         = desc("kafka_brokers", "Number of live brokers. Exported by the controller.")
-	descBrokerInfo      = desc("kafka_broker_info", "1 for each live broker, with its first advertised address. Exported by the controller.", "id", "address")
-	descImbalance       = desc("barnabas_partitions_not_preferred_leader", "Partitions led by a replica other than the preferred one. Exported by the controller.")
-	descController      = desc("barnabas_active_controller", "1 if this node is the controller, otherwise 0.")
-	descPartitions      = desc("kafka_topic_partitions", "Number of partitions of a topic. Exported by the controller.", "topic")
-	descOffline         = desc("barnabas_partitions_offline", "Partitions without a leader, or whose leader does not serve them, for example after a disk failure or `cluster recover`. Exported by the controller.")
-	descUnderReplicated = desc("barnabas_partitions_under_replicated", "Partitions that have a leader and at least one replica outside the ISR. Exported by the controller.")
-	descLost            = desc("barnabas_partitions_lost_records", "Partitions that lost acknowledged records on every replica, until `topic repair` accepts the loss. Exported by the controller.")
-	descPaused          = desc("barnabas_retention_paused", "1 while retention and compaction are paused, as after `cluster recover`, otherwise 0. Exported by the controller.")
-	descRebalances      = desc("barnabas_group_rebalances_total", "Rebalances completed by this node's group coordinator.", "reason", "kind")
-	descGates           = desc("barnabas_gate_hold_seconds", "Time for which a rebalance gate delayed requests of ZooKeeper-based consumers. The count includes responses that it changed.", "gate")
-	descSessions        = desc("barnabas_zk_sessions", "Live ZooKeeper sessions in the cluster. Exported by the controller.")
-	descZnodes          = desc("barnabas_zk_znodes", "Znodes visible to ZooKeeper clients. Exported by the controller.")
-	descEphemerals      = desc("barnabas_zk_ephemerals", "Ephemeral znodes. Exported by the controller.")
-	descZnodeBytes      = desc("barnabas_zk_data_bytes", "Estimated memory used by znodes on each node, limited by zookeeper.max.bytes. Exported by the controller.")
-	descMetadata        = desc("barnabas_metadata_bytes", "Estimated memory used by offsets, groups, transactional IDs, configuration and deleted topics on each node, limited by max.metadata.bytes. Exported by the controller.")
-	descIndex           = desc("barnabas_raft_applied_index", "Index of the last Raft entry applied on this node.")
-	descTerm            = desc("barnabas_raft_term", "Term of the last Raft entry applied on this node.")
+	descBrokers    = desc("kafka_brokers", "Number of live brokers. Exported by the controller.")
+	descBrokerInfo = desc("kafka_broker_info",
+		"1 for each live broker, with its first advertised address. Exported by the controller.", "id", "address")
+	descImbalance = desc("barnabas_partitions_not_preferred_leader",
+		"Partitions led by a replica other than the preferred one. Exported by the controller.")
+	descController = desc("barnabas_active_controller", "1 if this node is the controller, otherwise 0.")
+	descPartitions = desc("kafka_topic_partitions", "Number of partitions of a topic. Exported by the controller.", "topic")
+	descOffline    = desc("barnabas_partitions_offline",
+		"Partitions without a leader, or whose leader does not serve them, for example after a disk failure or `cluster recover`. "+
+			"Exported by the controller.")
+	descUnderReplicated = desc("barnabas_partitions_under_replicated",
+		"Partitions that have a leader and at least one replica outside the ISR. Exported by the controller.")
+	descLost = desc("barnabas_partitions_lost_records",
+		"Partitions that lost acknowledged records on every replica, until `topic repair` accepts the loss. "+
+			"Exported by the controller.")
+	descPaused = desc("barnabas_retention_paused",
+		"1 while retention and compaction are paused, as after `cluster recover`, otherwise 0. "+
+			"Exported by the controller.")
+	descRebalances = desc("barnabas_group_rebalances_total",
+		"Rebalances completed by this node's group coordinator.", "reason", "kind")
+	descGates = desc("barnabas_gate_hold_seconds",
+		"Time for which a rebalance gate delayed requests of ZooKeeper-based consumers. "+
+			"The count includes responses that it changed.", "gate")
+	descSessions   = desc("barnabas_zk_sessions", "Live ZooKeeper sessions in the cluster. Exported by the controller.")
+	descZnodes     = desc("barnabas_zk_znodes", "Znodes visible to ZooKeeper clients. Exported by the controller.")
+	descEphemerals = desc("barnabas_zk_ephemerals", "Ephemeral znodes. Exported by the controller.")
+	descZnodeBytes = desc("barnabas_zk_data_bytes",
+		"Estimated memory used by znodes on each node, limited by zookeeper.max.bytes. Exported by the controller.")
+	descMetadata = desc("barnabas_metadata_bytes",
+		"Estimated memory used by offsets, groups, transactional IDs, configuration and deleted topics on each node, limited by max.metadata.bytes. "+
+			"Exported by the controller.")
+	descIndex = desc("barnabas_raft_applied_index", "Index of the last Raft entry applied on this node.")
+	descTerm  = desc("barnabas_raft_term", "Term of the last Raft entry applied on this node.")
 )
 
 func desc(name, help string, labels ...string) *prometheus.Desc {
@@ -86,8 +101,13 @@ var _ prometheus.Collector = StateMetrics{}
 
 // Describe implements prometheus.Collector.
 func (StateMetrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descBrokers, descPaused, descLost, descBrokerInfo, familyOffsetSum.desc, descImbalance, descController, descPartitions, descOffline, descUnderReplicated,
-		familyMembers.desc, familyLagSum.desc, familyZKSum.desc, familyZKLagSum.desc, descRebalances, descGates, descSessions, descZnodes, descEphemerals, descZnodeBytes, descMetadata, descIndex, descTerm, descTransactions, descOpenFor} {
+	for _, d := range []*prometheus.Desc{
+		descBrokers, descPaused, descLost, descBrokerInfo, familyOffsetSum.desc,
+		descImbalance, descController, descPartitions, descOffline, descUnderReplicated,
+		familyMembers.desc, familyLagSum.desc, familyZKSum.desc, familyZKLagSum.desc, descRebalances,
+		descGates, descSessions, descZnodes, descEphemerals, descZnodeBytes,
+		descMetadata, descIndex, descTerm, descTransactions, descOpenFor,
+	} {
 		ch <- d
 	}
 }

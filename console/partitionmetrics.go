@@ -11,13 +11,20 @@ import (
 )
 
 var (
-	descLeader    = desc("kafka_topic_partition_leader", "Broker ID of the partition leader, or -1. Exported by the controller.", "topic", "partition")
-	descPreferred = desc("kafka_topic_partition_leader_is_preferred", "1 if the preferred replica leads the partition. Exported by the controller.", "topic", "partition")
-	descReplicas  = desc("kafka_topic_partition_replicas", "Number of replicas of a partition. Exported by the controller.", "topic", "partition")
-	descISR       = desc("kafka_topic_partition_in_sync_replica", "Number of in-sync replicas of a partition. Exported by the controller.", "topic", "partition")
-	descUnder     = desc("kafka_topic_partition_under_replicated_partition", "1 if a partition is under-replicated or offline. Exported by the controller.", "topic", "partition")
-	descEnd       = desc("kafka_topic_partition_current_offset", "High watermark of a partition. Exported by the partition leader.", "topic", "partition")
-	descStart     = desc("kafka_topic_partition_oldest_offset", "Log start offset of a partition. Exported by the partition leader.", "topic", "partition")
+	descLeader = desc("kafka_topic_partition_leader",
+		"Broker ID of the partition leader, or -1. Exported by the controller.", "topic", "partition")
+	descPreferred = desc("kafka_topic_partition_leader_is_preferred",
+		"1 if the preferred replica leads the partition. Exported by the controller.", "topic", "partition")
+	descReplicas = desc("kafka_topic_partition_replicas",
+		"Number of replicas of a partition. Exported by the controller.", "topic", "partition")
+	descISR = desc("kafka_topic_partition_in_sync_replica",
+		"Number of in-sync replicas of a partition. Exported by the controller.", "topic", "partition")
+	descUnder = desc("kafka_topic_partition_under_replicated_partition",
+		"1 if a partition is under-replicated or offline. Exported by the controller.", "topic", "partition")
+	descEnd = desc("kafka_topic_partition_current_offset",
+		"High watermark of a partition. Exported by the partition leader.", "topic", "partition")
+	descStart = desc("kafka_topic_partition_oldest_offset",
+		"Log start offset of a partition. Exported by the partition leader.", "topic", "partition")
 )
 
 // LogMarks are the log start offset and high watermark of a partition that this node leads.
@@ -34,7 +41,11 @@ type PartitionMetrics struct {
 
 // Describe implements prometheus.Collector.
 func (PartitionMetrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descLeader, descPreferred, familyZKLag.desc, descReplicas, descISR, descUnder, descEnd, descStart, familyCommitted.desc, familyLag.desc, familyOmitted.desc} {
+	for _, d := range []*prometheus.Desc{
+		descLeader, descPreferred, familyZKLag.desc, descReplicas,
+		descISR, descUnder, descEnd, descStart,
+		familyCommitted.desc, familyLag.desc, familyOmitted.desc,
+	} {
 		ch <- d
 	}
 }

@@ -63,7 +63,9 @@ func (c *Console) recovery(call func(recovery.Service, *http.Request) (any, erro
 		defer cancel()
 		switch response, err := call(s, r.WithContext(ctx)); {
 		case errors.Is(err, context.DeadlineExceeded):
-			reply(w, http.StatusServiceUnavailable, map[string]string{"error": "the metadata quorum did not respond, so the outcome is unknown: run `barnabas cluster doctor`"})
+			reply(w, http.StatusServiceUnavailable, map[string]string{
+				"error": "the metadata quorum did not respond, so the outcome is unknown: run `barnabas cluster doctor`",
+			})
 		case err != nil:
 			reply(w, http.StatusConflict, map[string]string{"error": err.Error()})
 		default:

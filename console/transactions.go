@@ -9,8 +9,10 @@ import (
 )
 
 var (
-	descTransactions = desc("barnabas_transactions_open", "Open transactions, which block read_committed consumers. Exported by the controller.")
-	descOpenFor      = desc("barnabas_transaction_open_seconds", "Age of each of the ten oldest open transactions. Exported by the controller.", "transactional_id", "producer_id")
+	descTransactions = desc("barnabas_transactions_open",
+		"Open transactions, which block read_committed consumers. Exported by the controller.")
+	descOpenFor = desc("barnabas_transaction_open_seconds",
+		"Age of each of the ten oldest open transactions. Exported by the controller.", "transactional_id", "producer_id")
 )
 
 // maxTransactionSeries limits the number of per-transaction series.

@@ -58,7 +58,8 @@ func (c *Console) readPage(page http.HandlerFunc) http.HandlerFunc {
 				return
 			}
 			if who.Principal == authorizer.Anonymous && !c.may(r, who, describeCluster(r)) {
-				c.refuse(w, r, http.StatusUnauthorized, "authentication required: use a password, or a client certificate over HTTPS (--command-config on the command line)")
+				c.refuse(w, r, http.StatusUnauthorized,
+					"authentication required: use a password, or a client certificate over HTTPS (--command-config on the command line)")
 				return
 			}
 			v.Client, v.Authorizer = who, c.cfg.Access.Authorizer
@@ -73,7 +74,8 @@ func (c *Console) readPage(page http.HandlerFunc) http.HandlerFunc {
 func (c *Console) changePage(page http.HandlerFunc) http.HandlerFunc {
 	named := c.readPage(func(w http.ResponseWriter, r *http.Request) {
 		if c.cfg.Access != nil && VisitorOf(r).Principal == authorizer.Anonymous {
-			c.refuse(w, r, http.StatusUnauthorized, "changes require authentication: use a password, or a client certificate over HTTPS (--command-config on the command line)")
+			c.refuse(w, r, http.StatusUnauthorized,
+				"changes require authentication: use a password, or a client certificate over HTTPS (--command-config on the command line)")
 			return
 		}
 		if isProduceForm(r) {
@@ -94,7 +96,8 @@ func (c *Console) changePage(page http.HandlerFunc) http.HandlerFunc {
 		case c.cfg.Access == nil && isForwarded(r):
 			c.refuse(w, r, http.StatusForbidden, "changes through a proxy require authentication: configure SASL or client certificates")
 		case !isMachine(r.Host) && !c.isBroker(r.Host):
-			c.refuse(w, r, http.StatusForbidden, "to make changes, open the console at the node's IP address, localhost or a host in advertised.listeners, not "+clip(r.Host))
+			c.refuse(w, r, http.StatusForbidden,
+				"to make changes, open the console at the node's IP address, localhost or a host in advertised.listeners, not "+clip(r.Host))
 		default:
 			named(w, r)
 		}
@@ -108,7 +111,8 @@ func (c *Console) allowsHost(host string) bool {
 }
 
 func (c *Console) refuseName(w http.ResponseWriter, r *http.Request) {
-	c.refuse(w, r, http.StatusForbidden, "unrecognized host name "+clip(r.Host)+": use the node's IP address or a host in advertised.listeners, or add the name to barnabas.console.hosts")
+	c.refuse(w, r, http.StatusForbidden, "unrecognized host name "+clip(r.Host)+
+		": use the node's IP address or a host in advertised.listeners, or add the name to barnabas.console.hosts")
 }
 
 func (c *Console) isBroker(host string) bool {

@@ -16,7 +16,15 @@ type ZooKeeper interface {
 }
 
 // openCommands need no authentication, like health checks and metrics.
-var openCommands = map[string]bool{"ruok": true, "is_read_only": true, "isro": true, "monitor": true, "mntr": true, "server_stats": true, "srvr": true}
+var openCommands = map[string]bool{
+	"ruok":         true,
+	"is_read_only": true,
+	"isro":         true,
+	"monitor":      true,
+	"mntr":         true,
+	"server_stats": true,
+	"srvr":         true,
+}
 
 func (c *Console) serveCommands(mux router) {
 	mux.HandleFunc("GET /commands", func(w http.ResponseWriter, _ *http.Request) {

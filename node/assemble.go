@@ -85,12 +85,24 @@ func assemble(m machine.Machine, cfg config.Config, log *slog.Logger, trace *nod
 	}
 	peerNetwork := machine.ForPeers(m.Network)
 	n.cluster, err = cluster.New(cluster.Config{
-		Keys: keys, Closed: cfg.Token != "", Dial: peerNetwork.Dial, NewListener: peerNetwork.Listen,
-		Lookup: machine.ResolverOf(peerNetwork).LookupHost, KnownIPs: peers.LoadKnownIPs(n.dir), Date: n.date,
+		Keys:               keys,
+		Closed:             cfg.Token != "",
+		Dial:               peerNetwork.Dial,
+		NewListener:        peerNetwork.Listen,
+		Lookup:             machine.ResolverOf(peerNetwork).LookupHost,
+		KnownIPs:           peers.LoadKnownIPs(n.dir),
+		Date:               n.date,
 		ReplaceSilentAfter: lease.ReconnectAfter(cfg.Failover.SessionTimeout),
 		Standing:           func(d id.DirectoryID, since id.Index) cluster.Standing { return n.certs.Standing(d, since) }, // certs is set below
-		Listen:             cfg.ClusterListen, Advertise: cfg.ClusterAdvertise, Directory: n.dir.Directory, ClusterID: cmp.Or(n.dir.ClusterID(), cfg.ClusterID),
-		Incarnation: incarnation(), Version: cfg.Version, MinLevel: state.MinLevel, MaxLevel: state.MaxLevel, Logger: log.With("component", "cluster"),
+		Listen:             cfg.ClusterListen,
+		Advertise:          cfg.ClusterAdvertise,
+		Directory:          n.dir.Directory,
+		ClusterID:          cmp.Or(n.dir.ClusterID(), cfg.ClusterID),
+		Incarnation:        incarnation(),
+		Version:            cfg.Version,
+		MinLevel:           state.MinLevel,
+		MaxLevel:           state.MaxLevel,
+		Logger:             log.With("component", "cluster"),
 	})
 	if err != nil {
 		return nil, err
@@ -137,26 +149,51 @@ func (n *node) assembleServing(disks []partition.Dir) (err error) {
 	if cfg.JMXExporter.Listen != "" {
 		n.activity = activity.New()
 	}
-	n.mirrorKeys = mirroring.NewKeys(mirroring.KeysDeps{Config: n.cfg, Log: n.log, Dir: n.dir, Cluster: n.cluster, Raft: n.raft, Life: n.life})
+	n.mirrorKeys = mirroring.NewKeys(mirroring.KeysDeps{
+		Config:  n.cfg,
+		Log:     n.log,
+		Dir:     n.dir,
+		Cluster: n.cluster,
+		Raft:    n.raft,
+		Life:    n.life,
+	})
 	n.slowDisk = n.newSlowDiskWatcher()
 	if err := n.assemblePartitions(disks); err != nil {
 		return err
 	}
 	n.ends = peers.NewLogEnds(peers.LogEndsDeps{Cluster: n.cluster, Raft: n.raft, Parts: n.parts, Life: n.life})
 	n.export, err = export.New(export.Config{
-		Self: n.life.BrokerID, Log: offsetsLog{n.parts, n.date}, Format: export.Format(cfg.Groups.OffsetsTopicFormat), Logger: log.With("component", "export"),
+		Self:   n.life.BrokerID,
+		Log:    offsetsLog{n.parts, n.date},
+		Format: export.Format(cfg.Groups.OffsetsTopicFormat),
+		Logger: log.With("component", "export"),
 	})
 	if err != nil {
 		return err
 	}
 	n.client = groupcoord.NewClient(groupcoord.ClientConfig{
-		Caller: n.cluster, Leaders: leaders{n.raft}, Views: n.raft, Self: n.dir.Directory, Local: n.groups, Log: log.With("component", "groupcoord"),
+		Caller:  n.cluster,
+		Leaders: leaders{n.raft},
+		Views:   n.raft,
+		Self:    n.dir.Directory,
+		Local:   n.groups,
+		Log:     log.With("component", "groupcoord"),
 	})
 	n.authorizer = n.newAuthorizer()
 	n.proposer = propose.New(propose.Deps{Config: n.cfg, Cluster: n.cluster, Raft: n.raft, Life: n.life})
 	n.zkState, err = zkcompat.NewStateBackend(zkcompat.StateConfig{
-		Proposer: n.proposer, Views: n.raft, Coordinator: n.client, Broker: n.life.BrokerID, KeepTopics: !cfg.Topics.Delete, EnforceQuotas: cfg.ZooKeeperQuotas, MaxZnodeBytes: cfg.ZooKeeperMaxBytes, MaxMetadataBytes: cfg.Topics.MaxMetadataBytes,
-		CheckSetting: n.checkZnodeSetting, CheckConfig: broker.CheckZnodeConfig, CatchUp: n.proposer.CatchUp, Log: log.With("component", "zkcompat"),
+		Proposer:         n.proposer,
+		Views:            n.raft,
+		Coordinator:      n.client,
+		Broker:           n.life.BrokerID,
+		KeepTopics:       !cfg.Topics.Delete,
+		EnforceQuotas:    cfg.ZooKeeperQuotas,
+		MaxZnodeBytes:    cfg.ZooKeeperMaxBytes,
+		MaxMetadataBytes: cfg.Topics.MaxMetadataBytes,
+		CheckSetting:     n.checkZnodeSetting,
+		CheckConfig:      broker.CheckZnodeConfig,
+		CatchUp:          n.proposer.CatchUp,
+		Log:              log.With("component", "zkcompat"),
 		DerivesPasswords: n.derivesSessionPasswords,
 	})
 	if err != nil {
@@ -173,7 +210,12 @@ func (n *node) assembleServing(disks []partition.Dir) (err error) {
 func (n *node) assembleOperations() (err error) {
 	access := admin.Access(n.cfg, n.authorizer, n.raft.View)
 	n.expiry = certexpiry.New(certexpiry.Deps{
-		Config: n.cfg, Log: n.log, Clock: n.date, ClusterKeys: n.cluster.Keys, View: n.raft.View, OpenCredentials: n.mirrorKeys.OpenCredentials,
+		Config:          n.cfg,
+		Log:             n.log,
+		Clock:           n.date,
+		ClusterKeys:     n.cluster.Keys,
+		View:            n.raft.View,
+		OpenCredentials: n.mirrorKeys.OpenCredentials,
 	})
 	n.drift = drift.New(drift.Deps{
 		Config: n.cfg, Defaults: n.defaults, Resolved: resolvedSettings(n.cfg), ClientCAs: n.expiry.ClientCAs, Forward: admin.Forward,
@@ -203,9 +245,23 @@ func (n *node) assembleOperations() (err error) {
 	n.registry.MustRegister(shared, n.expiry)
 	// Peers query these two even if this node has no admin port.
 	n.pages = admin.NewPages(admin.PagesDeps{
-		Limits: shared, Drift: n.drift, JMXExporter: n.jmxExporter,
-		Config: n.cfg, Log: n.log, Clock: n.clock, Dir: n.dir, Cluster: n.cluster, Raft: n.raft,
-		Parts: n.parts, Life: n.life, Peers: n.peers, Certs: n.certs, Ports: n.ports, Health: n.health, Mirrors: n.mirrors, Archive: n.archive,
+		Limits:      shared,
+		Drift:       n.drift,
+		JMXExporter: n.jmxExporter,
+		Config:      n.cfg,
+		Log:         n.log,
+		Clock:       n.clock,
+		Dir:         n.dir,
+		Cluster:     n.cluster,
+		Raft:        n.raft,
+		Parts:       n.parts,
+		Life:        n.life,
+		Peers:       n.peers,
+		Certs:       n.certs,
+		Ports:       n.ports,
+		Health:      n.health,
+		Mirrors:     n.mirrors,
+		Archive:     n.archive,
 	})
 	adminAPI := admin.New(admin.Deps{
 		Cleaner: limits.Cleaner{View: n.raft.View, Date: n.date, Propose: n.proposer.Propose, Coordinate: n.client.Do},
@@ -214,8 +270,13 @@ func (n *node) assembleOperations() (err error) {
 	})
 	if n.cfg.AdminListen != "" {
 		n.console, err = adminAPI.NewServer(console.Config{
-			Access: access, Mirrors: n.mirrors.Do, Metrics: n.registry, Partitions: n.partitionRegistry, PartitionsByDefault: sources.PartitionsByDefault,
-			Groups: &sources.GroupStream, Network: n.machine.Network,
+			Access:              access,
+			Mirrors:             n.mirrors.Do,
+			Metrics:             n.registry,
+			Partitions:          n.partitionRegistry,
+			PartitionsByDefault: sources.PartitionsByDefault,
+			Groups:              &sources.GroupStream,
+			Network:             n.machine.Network,
 		}, n.pages)
 	}
 	return err

@@ -70,10 +70,19 @@ func (n *node) assembleLeading() {
 		Waits: func() []id.BrokerID { return n.parts.WaitsFor() },
 	})
 	n.controller = control.NewController(control.ControllerConfig{
-		Clock: n.clock, Proposer: n.raft, Views: n.raft, Collector: n.collector, Suspect: n.suspect, Unclean: n.cfg.Topics.UncleanElection,
+		Clock:                 n.clock,
+		Proposer:              n.raft,
+		Views:                 n.raft,
+		Collector:             n.collector,
+		Suspect:               n.suspect,
+		Unclean:               n.cfg.Topics.UncleanElection,
 		MaxMetadataBytes:      n.cfg.Topics.MaxMetadataBytes,
-		TransactionalIDExpiry: n.cfg.Transactions.IDExpiry, Spread: controller.Spread(n.cfg.LeaderSpread), Log: n.log.With("component", "controller"), Deaf: func() { n.quorum.Look() },
-		SessionTimeout: n.cfg.Failover.SessionTimeout, ApplyTimeout: health.StallTimeout(n.cfg),
+		TransactionalIDExpiry: n.cfg.Transactions.IDExpiry,
+		Spread:                controller.Spread(n.cfg.LeaderSpread),
+		Log:                   n.log.With("component", "controller"),
+		Deaf:                  func() { n.quorum.Look() },
+		SessionTimeout:        n.cfg.Failover.SessionTimeout,
+		ApplyTimeout:          health.StallTimeout(n.cfg),
 		Voters: func() (ds []id.DirectoryID) {
 			for _, m := range n.raft.Members() {
 				if m.Voter {
@@ -88,15 +97,27 @@ func (n *node) assembleLeading() {
 		},
 	})
 	n.quorum = control.NewQuorum(control.QuorumConfig{
-		Self: n.dir.Directory, Views: n.raft, Raft: n.raft, Ask: n.peers.ProbeFrom, Entrust: n.certs.SendCAKey, Log: n.log.With("component", "quorum"), ReplaceAfter: n.cfg.VoterReplaceAfter,
-		Dial:    func(ctx context.Context, s raftmeta.Server) error { return n.peers.Dial(ctx, s.ID, s.Addr) },
-		Heard:   n.peers.GossipPeers,
-		Unfound: func(ctx context.Context) string { _, why := n.peers.Reachable(ctx); return why },
+		Self:         n.dir.Directory,
+		Views:        n.raft,
+		Raft:         n.raft,
+		Ask:          n.peers.ProbeFrom,
+		Entrust:      n.certs.SendCAKey,
+		Log:          n.log.With("component", "quorum"),
+		ReplaceAfter: n.cfg.VoterReplaceAfter,
+		Dial:         func(ctx context.Context, s raftmeta.Server) error { return n.peers.Dial(ctx, s.ID, s.Addr) },
+		Heard:        n.peers.GossipPeers,
+		Unfound:      func(ctx context.Context) string { _, why := n.peers.Reachable(ctx); return why },
 
 		YieldPartitions: func(ctx context.Context, v *state.View) { n.parts.YieldIfDemoted(ctx, v) },
 	})
 	n.reporter = cluster.NewReporter(cluster.ReporterConfig{
-		Caller: n.cluster, Clock: n.clock, Directory: n.dir.Directory, Self: n.life.ReportingEpoch, Vote: n.raft.Vote, Leader: leaders{n.raft}.Leader, Log: n.log.With("component", "cluster"),
+		Caller:    n.cluster,
+		Clock:     n.clock,
+		Directory: n.dir.Directory,
+		Self:      n.life.ReportingEpoch,
+		Vote:      n.raft.Vote,
+		Leader:    leaders{n.raft}.Leader,
+		Log:       n.log.With("component", "cluster"),
 		// Partitions are fenced before a view is published, so they are current up to its index.
 		Applied:  func() id.Index { return n.raft.View().Index() },
 		Sessions: n.touches,
@@ -118,13 +139,24 @@ func (n *node) touches() (_ []id.SessionID, earlier map[id.SessionID]time.Durati
 }
 
 func groupsConfig(g config.Groups, maxMetadata int) core.Config {
-	c := core.Config{InitialDelay: g.InitialRebalanceDelay, MinSession: g.MinSessionTimeout, MaxSession: g.MaxSessionTimeout, MaxSize: g.MaxSize,
-		OffsetsRetention: g.OffsetsRetention, OffsetsCheck: g.OffsetsCheck, MaxMetadata: maxMetadata}
+	c := core.Config{
+		InitialDelay:     g.InitialRebalanceDelay,
+		MinSession:       g.MinSessionTimeout,
+		MaxSession:       g.MaxSessionTimeout,
+		MaxSize:          g.MaxSize,
+		OffsetsRetention: g.OffsetsRetention,
+		OffsetsCheck:     g.OffsetsCheck,
+		MaxMetadata:      maxMetadata,
+	}
 	c.ConsumerHeartbeat, c.ConsumerSession, c.ConsumerMaxSize = g.ConsumerHeartbeat, g.ConsumerSession, g.ConsumerMaxSize
 	c.StreamsHeartbeat, c.StreamsSession, c.StreamsMaxSize = g.StreamsHeartbeat, g.StreamsSession, g.StreamsMaxSize
 	c.ShareHeartbeat, c.ShareSession, c.ShareMaxSize = g.ShareHeartbeat, g.ShareSession, g.ShareMaxSize
 	c.StreamsStandbys, c.StreamsDelay = g.StreamsStandbys, g.StreamsDelay
-	c.Migration = map[string]core.Migration{"upgrade": core.MigrateUp, "downgrade": core.MigrateDown, "disabled": core.MigrateNone}[g.Migration]
+	c.Migration = map[string]core.Migration{
+		"upgrade":   core.MigrateUp,
+		"downgrade": core.MigrateDown,
+		"disabled":  core.MigrateNone,
+	}[g.Migration]
 	c.InitialDelay = cmp.Or(c.InitialDelay, -1)
 	return c
 }

@@ -15,7 +15,8 @@ import (
 	"github.com/barnabas-mq/barnabas/node/internal/lifecycle"
 )
 
-const inMaintenance = "this node is in maintenance mode and serves no clients: restart it without barnabas.maintenance when you have finished"
+const inMaintenance = "this node is in maintenance mode and serves no clients: " +
+	"restart it without barnabas.maintenance when you have finished"
 
 // runMaintenance keeps a container alive until ctx ends. It must neither lock the data directories
 // nor open the cluster port: offline commands and peers take both as signs of a running node.

@@ -25,19 +25,44 @@ func (n *node) assemblePartitions(disks []partition.Dir) (err error) {
 	n.holdHungDisks()
 	n.isolation = peers.NewIsolation(n.peers, n.clock, n.reporter.Lease)
 	n.parts, err = partition.New(partition.Config{
-		Dirs: disks, EndsDir: n.dir.RaftDir(), UnsyncedAcks: !cfg.Log.FlushOnAck, ReadNearby: cfg.Log.ReadNearby, BrokerDefaults: topicDefaults(cfg),
-		ReplicaFetchBytes: cfg.Network.ReplicaFetchMaxBytes, FetchBytes: cfg.Network.FetchMaxBytes, RetentionCheck: cfg.Log.RetentionCheck,
-		ScrubBytesPerSecond: cfg.Log.ScrubBytes, Cleaner: cleaner(cfg.Log.Cleaner), ProducerExpiry: cfg.Transactions.ProducerExpiry,
-		OpenFiles: clientports.LogFiles(), ReplicaLagMax: cfg.Topics.ReplicaLagMax, ReadBelowMinISR: cfg.Topics.ReadBelowMinISR,
-		ReplacedAfter:    lease.ReplacedAfter(cfg.Failover.SessionTimeout, cfg.Failover.HeartbeatTimeout),
-		IsolatedAfter:    lease.IsolatedAfter(cfg.Failover.SessionTimeout, cfg.Failover.HeartbeatTimeout),
-		BackupInterval:   n.archive.Interval,
-		MaxProducerBytes: cmp.Or(cfg.Transactions.MaxProducerBytes, int(memory.Resolve(cfg.MemoryLimit)/8)),
+		Dirs:                disks,
+		EndsDir:             n.dir.RaftDir(),
+		UnsyncedAcks:        !cfg.Log.FlushOnAck,
+		ReadNearby:          cfg.Log.ReadNearby,
+		BrokerDefaults:      topicDefaults(cfg),
+		ReplicaFetchBytes:   cfg.Network.ReplicaFetchMaxBytes,
+		FetchBytes:          cfg.Network.FetchMaxBytes,
+		RetentionCheck:      cfg.Log.RetentionCheck,
+		ScrubBytesPerSecond: cfg.Log.ScrubBytes,
+		Cleaner:             cleaner(cfg.Log.Cleaner),
+		ProducerExpiry:      cfg.Transactions.ProducerExpiry,
+		OpenFiles:           clientports.LogFiles(),
+		ReplicaLagMax:       cfg.Topics.ReplicaLagMax,
+		ReadBelowMinISR:     cfg.Topics.ReadBelowMinISR,
+		ReplacedAfter:       lease.ReplacedAfter(cfg.Failover.SessionTimeout, cfg.Failover.HeartbeatTimeout),
+		IsolatedAfter:       lease.IsolatedAfter(cfg.Failover.SessionTimeout, cfg.Failover.HeartbeatTimeout),
+		BackupInterval:      n.archive.Interval,
+		MaxProducerBytes:    cmp.Or(cfg.Transactions.MaxProducerBytes, int(memory.Resolve(cfg.MemoryLimit)/8)),
 	}, partition.Deps{
-		Clock: n.clock, Date: n.date, Logger: log.With("component", "partition"), Views: n.raft, Proposer: n.replicaProposer(), Peers: brokerPeers{n.cluster},
-		Lease: n.reporter.Lease, Isolated: n.isolation.Isolated, Self: n.life.BrokerEpoch, Synced: n.synced, Activity: n.activity, RolledBack: n.raft.RolledBack, FS: n.diskGuard,
-		Disk:    func(path string) (total, usable int64) { return n.diskGuard.DiskUsage(path, n.machine.DiskUsage) },
-		Network: n.machine.Network, OpenCredentials: n.mirrorKeys.OpenCredentials, Remote: n.archive.Remote, Restorer: n.archive.Restorer, RequestPoint: n.archive.RequestPoint,
+		Clock:           n.clock,
+		Date:            n.date,
+		Logger:          log.With("component", "partition"),
+		Views:           n.raft,
+		Proposer:        n.replicaProposer(),
+		Peers:           brokerPeers{n.cluster},
+		Lease:           n.reporter.Lease,
+		Isolated:        n.isolation.Isolated,
+		Self:            n.life.BrokerEpoch,
+		Synced:          n.synced,
+		Activity:        n.activity,
+		RolledBack:      n.raft.RolledBack,
+		FS:              n.diskGuard,
+		Disk:            func(path string) (total, usable int64) { return n.diskGuard.DiskUsage(path, n.machine.DiskUsage) },
+		Network:         n.machine.Network,
+		OpenCredentials: n.mirrorKeys.OpenCredentials,
+		Remote:          n.archive.Remote,
+		Restorer:        n.archive.Restorer,
+		RequestPoint:    n.archive.RequestPoint,
 	})
 	if err != nil {
 		return err
@@ -55,7 +80,13 @@ func (n *node) assemblePartitions(disks []partition.Dir) (err error) {
 }
 
 func cleaner(c config.Cleaner) partition.Cleaner {
-	return partition.Cleaner{Off: !c.Enable, Threads: c.Threads, Every: c.Every, MemoryBytes: c.MemoryBytes, BytesPerSecond: c.BytesPerSecond}
+	return partition.Cleaner{
+		Off:            !c.Enable,
+		Threads:        c.Threads,
+		Every:          c.Every,
+		MemoryBytes:    c.MemoryBytes,
+		BytesPerSecond: c.BytesPerSecond,
+	}
 }
 
 // runPartitions opens the replicas once the view has caught up with what the disk holds.

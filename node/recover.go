@@ -38,11 +38,14 @@ func OpenRemains(path, backup string, log *slog.Logger) (*Remains, error) {
 		owner = platform.Owner(path)
 	}
 	if os.Geteuid() == 0 && owner > 0 {
-		return nil, fmt.Errorf("%s belongs to the user %d, whose node could not read what root writes there: run this with sudo -u '#%[2]d'", path, owner)
+		return nil, fmt.Errorf("%s belongs to the user %d, whose node could not read what root writes there: "+
+			"run this with sudo -u '#%[2]d'", path, owner)
 	}
 	d, err := datadir.Open(vfs.OS(), path, datadir.Identity{})
 	if errors.Is(err, vfs.ErrLocked) {
-		return nil, fmt.Errorf("data directory %s is in use by another process: stop the node, or restart it in maintenance mode with barnabas.maintenance=true (%w)", path, vfs.ErrLocked)
+		return nil, fmt.Errorf("data directory %s is in use by another process: "+
+			"stop the node, or restart it in maintenance mode with barnabas.maintenance=true (%w)",
+			path, vfs.ErrLocked)
 	} else if err != nil {
 		return nil, err
 	}
@@ -108,7 +111,8 @@ func (r *Remains) Account() Account {
 // Recover makes this node the only voter. known reports whether the metadata already lists it.
 func (r *Remains) Recover() (known bool, err error) {
 	if addr := r.runningPeer(); addr != "" {
-		return false, fmt.Errorf("a node is running at %s: no recovery is needed if a majority of voters is alive; otherwise stop all nodes first, or restart them in maintenance mode", addr)
+		return false, fmt.Errorf("a node is running at %s: no recovery is needed if a majority of voters is alive; "+
+			"otherwise stop all nodes first, or restart them in maintenance mode", addr)
 	}
 	cluster := r.log.View().ClusterID()
 	if _, known = r.log.View().BrokerByDirectory(r.dir.Directory); !known && !r.hasKeys() {

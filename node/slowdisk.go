@@ -8,7 +8,14 @@ import (
 
 func (n *node) newSlowDiskWatcher() *slowdisk.Watcher {
 	return slowdisk.New(slowdisk.Deps{
-		Config: n.cfg.Failover, Log: n.log, Clock: n.clock, FS: n.machine.FS, Cluster: n.cluster, Raft: n.raft, Life: n.life, Peers: n.peers,
+		Config:  n.cfg.Failover,
+		Log:     n.log,
+		Clock:   n.clock,
+		FS:      n.machine.FS,
+		Cluster: n.cluster,
+		Raft:    n.raft,
+		Life:    n.life,
+		Peers:   n.peers,
 		Dirs: func() (writable []string) {
 			for _, d := range n.health.DiskInfo() {
 				if d.Full == nil && d.Lost == nil {

@@ -34,7 +34,8 @@ func (n *node) holdHungDisks() {
 		release := n.diskGuard.Dir(disk.PartitionsDir()).Hold()
 		go func() {
 			if err := disk.Await(); err != nil {
-				n.log.Error("log directory responds again but cannot be used, and stays offline until a restart", "dir", disk.Path, "error", err)
+				n.log.Error("log directory responds again but cannot be used, and stays offline until a restart",
+					"dir", disk.Path, "error", err)
 				return
 			}
 			release()

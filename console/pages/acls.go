@@ -43,11 +43,26 @@ func showACLs(v *visit) (string, any, error) {
 	var rows []aclRow
 	for _, r := range resp.Resources {
 		for _, e := range r.ACLs {
-			rows = append(rows, aclRow{request.Word(r.ResourceType), r.ResourceName, r.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed, e.Principal, e.Host, request.Word(e.PermissionType), request.Word(e.Operation)})
+			rows = append(rows, aclRow{
+				request.Word(r.ResourceType),
+				r.ResourceName,
+				r.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed,
+				e.Principal,
+				e.Host,
+				request.Word(e.PermissionType),
+				request.Word(e.Operation),
+			})
 		}
 	}
 	slices.SortFunc(rows, func(x, y aclRow) int {
-		return cmp.Or(cmp.Compare(x.Principal, y.Principal), cmp.Compare(x.Type, y.Type), cmp.Compare(x.Name, y.Name), cmp.Compare(x.Operation, y.Operation), cmp.Compare(x.Host, y.Host), cmp.Compare(x.Rule, y.Rule))
+		return cmp.Or(
+			cmp.Compare(x.Principal, y.Principal),
+			cmp.Compare(x.Type, y.Type),
+			cmp.Compare(x.Name, y.Name),
+			cmp.Compare(x.Operation, y.Operation),
+			cmp.Compare(x.Host, y.Host),
+			cmp.Compare(x.Rule, y.Rule),
+		)
 	})
 	return "ACLs", newList(v, "", "ACLs", rows, func(r *aclRow) string { return fmt.Sprint(*r) }, append([]column[aclRow]{
 		{name: "Principal", render: (*aclRow).who},
@@ -59,7 +74,13 @@ func showACLs(v *visit) (string, any, error) {
 			name = ""
 		}
 		return cell{actionLink("Delete", deleteACL, strings.Join([]string{r.Principal, r.Operation, r.Type, r.Name}, " "),
-			"who", r.Principal, "host", r.Host, "operations", r.Operation, "type", r.Type, "name", name, "prefixed", yes(r.Prefixed), "rule", r.Rule)}
+			"who", r.Principal,
+			"host", r.Host,
+			"operations", r.Operation,
+			"type", r.Type,
+			"name", name,
+			"prefixed", yes(r.Prefixed),
+			"rule", r.Rule)}
 	})...)), nil
 }
 
@@ -128,12 +149,44 @@ func ruleOf(s formValues) (r request.Rule, args []string, err error) {
 var addACL = change{name: "add-right", title: "Add an ACL", up: toACLs,
 	form: func(_ *visit, s formValues) ([]input, error) {
 		return []input{
-			{Name: "rule", Label: "Permission", Value: cmp.Or(s.get("rule"), "allow"), Choices: choices(s.get("rule"), "allow", "Allow", "deny", "Deny (overrides allow)")},
-			{Name: "who", Label: "Principal", Value: s.get("who"), Help: "User:alice, User:ANONYMOUS for unauthenticated clients, or User:* for all"},
-			{Name: "operations", Label: "Operations", Value: s.get("operations"), Help: strings.Join(request.Operations, ", ") + "; separate several with commas"},
-			{Name: "type", Label: "Resource type", Value: cmp.Or(s.get("type"), "topic"), Choices: named(cmp.Or(s.get("type"), "topic"), request.ResourceTypes...)},
-			{Name: "name", Label: "Resource name", Value: s.get("name"), Optional: true, Help: "* matches any name. Leave empty for the cluster."},
-			{Name: "prefixed", Label: "Pattern type", Value: s.get("prefixed"), Optional: true, Choices: choices(s.get("prefixed"), "", "literal", "yes", "prefixed")},
+			{
+				Name:    "rule",
+				Label:   "Permission",
+				Value:   cmp.Or(s.get("rule"), "allow"),
+				Choices: choices(s.get("rule"), "allow", "Allow", "deny", "Deny (overrides allow)"),
+			},
+			{
+				Name:  "who",
+				Label: "Principal",
+				Value: s.get("who"),
+				Help:  "User:alice, User:ANONYMOUS for unauthenticated clients, or User:* for all",
+			},
+			{
+				Name:  "operations",
+				Label: "Operations",
+				Value: s.get("operations"),
+				Help:  strings.Join(request.Operations, ", ") + "; separate several with commas",
+			},
+			{
+				Name:    "type",
+				Label:   "Resource type",
+				Value:   cmp.Or(s.get("type"), "topic"),
+				Choices: named(cmp.Or(s.get("type"), "topic"), request.ResourceTypes...),
+			},
+			{
+				Name:     "name",
+				Label:    "Resource name",
+				Value:    s.get("name"),
+				Optional: true,
+				Help:     "* matches any name. Leave empty for the cluster.",
+			},
+			{
+				Name:     "prefixed",
+				Label:    "Pattern type",
+				Value:    s.get("prefixed"),
+				Optional: true,
+				Choices:  choices(s.get("prefixed"), "", "literal", "yes", "prefixed"),
+			},
 			{Name: "host", Label: "Host", Value: s.get("host"), Optional: true, Help: "Leave empty for any host."},
 		}, nil
 	},
@@ -146,8 +199,14 @@ var addACL = change{name: "add-right", title: "Add an ACL", up: toACLs,
 		if s.get("rule") == "deny" {
 			permission, subcommand = kmsg.ACLPermissionTypeDeny, "deny"
 		}
-		p := &plan{Does: fmt.Sprintf("This adds %s for %s, effective on all ports within a second.", display.Count(r.Len(), "ACL"), r.Principal), Command: command{args: append([]string{"acl", subcommand}, args...)},
-			Button: map[string]string{"allow": "Allow", "deny": "Deny"}[subcommand], Done: "The ACLs were added.", Next: toACLs(s)}
+		p := &plan{
+			Does: fmt.Sprintf("This adds %s for %s, effective on all ports within a second.",
+				display.Count(r.Len(), "ACL"), r.Principal),
+			Command: command{args: append([]string{"acl", subcommand}, args...)},
+			Button:  map[string]string{"allow": "Allow", "deny": "Deny"}[subcommand],
+			Done:    "The ACLs were added.",
+			Next:    toACLs(s),
+		}
 		p.do = func() error {
 			req := r.Add(permission)
 			req.SetVersion(3)
@@ -155,7 +214,9 @@ var addACL = change{name: "add-right", title: "Add an ACL", up: toACLs,
 			if err != nil {
 				return err
 			}
-			return firstError(resp.Results, func(r *kmsg.CreateACLsResponseResult) error { return changeError(r.ErrorCode, r.ErrorMessage) })
+			return firstError(resp.Results, func(r *kmsg.CreateACLsResponseResult) error {
+				return changeError(r.ErrorCode, r.ErrorMessage)
+			})
 		}
 		return p, nil
 	}}

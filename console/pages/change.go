@@ -31,7 +31,11 @@ type change struct {
 	plan func(*visit, formValues) (*plan, error)
 }
 
-var changes = []change{createTopic, setTopic, deleteTopic, writeRecord, resetOffsets, deleteGroup, setBroker, setUser, deleteUser, addACL, deleteACL, setQuota, abortTransaction}
+var changes = []change{
+	createTopic, setTopic, deleteTopic, writeRecord, resetOffsets,
+	deleteGroup, setBroker, setUser, deleteUser, addACL,
+	deleteACL, setQuota, abortTransaction,
+}
 
 func toTopic(s formValues) pageLink { return pageLink{s.get("topic"), link("topics", s.get("topic"))} }
 func toGroup(s formValues) pageLink { return pageLink{s.get("group"), link("groups", s.get("group"))} }
@@ -179,7 +183,8 @@ func actionColumn[T any](v *visit, of func(*T) cell) []column[T] {
 func (p *Pages) change(c *change, w http.ResponseWriter, r *http.Request) {
 	if p.readOnly {
 		console.VisitorOf(r).Refused("the console is read-only (barnabas.console.changes)")
-		p.render(w, r, http.StatusForbidden, "refused", "The console is read-only", "Changes are disabled on this node: see barnabas.console.changes.")
+		p.render(w, r, http.StatusForbidden, "refused", "The console is read-only",
+			"Changes are disabled on this node: see barnabas.console.changes.")
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), changeTimeout)
@@ -224,7 +229,11 @@ func (p *Pages) advanceChange(c *change, v *visit) (*changeBody, error) {
 		err = plan.do()
 		p.logChange(v, plan, err)
 		if unheard := (*requestError)(nil); errors.As(err, &unheard) {
-			return nil, &pageError{http.StatusServiceUnavailable, "The outcome is unknown", "Check whether the change was applied before you retry: " + err.Error() + "."}
+			return nil, &pageError{
+				http.StatusServiceUnavailable,
+				"The outcome is unknown",
+				"Check whether the change was applied before you retry: " + err.Error() + ".",
+			}
 		}
 	} else if err == nil && plan.dryRun != nil {
 		err = plan.dryRun()
@@ -280,7 +289,11 @@ func changeError(code int16, why *string) error {
 		return nil
 	}
 	if strings.HasSuffix(err.Message, "_AUTHORIZATION_FAILED") {
-		return &pageError{http.StatusForbidden, "Permission denied", "You are not authorized to do this. The broker's log names the missing permission."}
+		return &pageError{
+			http.StatusForbidden,
+			"Permission denied",
+			"You are not authorized to do this. The broker's log names the missing permission.",
+		}
 	}
 	if why != nil && *why != "" {
 		return errors.New(*why)

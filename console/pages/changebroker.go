@@ -22,7 +22,14 @@ var setBroker = change{name: "set-broker", title: "Change a broker setting", up:
 		}
 		key := input{Name: "setting", Label: "Setting", Value: s.get("setting"), Choices: []choice{{Text: "Choose one"}},
 			Help: "Other settings belong in the configuration file."}
-		value := input{Name: "value", Label: "Value", Value: s.get("value"), Optional: true, Wide: true, Help: "Leave empty to remove the override."}
+		value := input{
+			Name:     "value",
+			Label:    "Value",
+			Value:    s.get("value"),
+			Optional: true,
+			Wide:     true,
+			Help:     "Leave empty to remove the override.",
+		}
 		scope := s.get("scope")
 		for _, c := range configs {
 			if !editable(&c) {
@@ -37,8 +44,13 @@ var setBroker = change{name: "set-broker", title: "Change a broker setting", up:
 			}
 		}
 		return []input{{Name: "broker", Label: "Broker", Value: s.get("broker"), Given: true}, key, value,
-			{Name: "scope", Label: "Scope", Value: scope, Choices: choices(scope, "all", "all brokers", "one", "only broker "+s.get("broker")),
-				Help: "An override on one broker takes precedence over one for all brokers."}}, nil
+			{
+				Name:    "scope",
+				Label:   "Scope",
+				Value:   scope,
+				Choices: choices(scope, "all", "all brokers", "one", "only broker "+s.get("broker")),
+				Help:    "An override on one broker takes precedence over one for all brokers.",
+			}}, nil
 	},
 	plan: planBrokerSetting}
 
@@ -57,9 +69,13 @@ func planBrokerSetting(v *visit, s formValues) (*plan, error) {
 	} else if scope != "all" {
 		return nil, fmt.Errorf("unknown scope %q: use all or one", scope)
 	}
-	p := &plan{Does: fmt.Sprintf("%s will be set to %s for %s.", key, value, target), Done: fmt.Sprintf("%s was set to %s for %s.", key, value, target),
+	p := &plan{
+		Does:    fmt.Sprintf("%s will be set to %s for %s.", key, value, target),
+		Done:    fmt.Sprintf("%s was set to %s for %s.", key, value, target),
 		Command: command{args: []string{"config", "set", "broker", cmp.Or(resource, "all"), key + "=" + value}},
-		Button:  "Apply", Next: pageLink{"Back to the broker", toBroker(s).Path}}
+		Button:  "Apply",
+		Next:    pageLink{"Back to the broker", toBroker(s).Path},
+	}
 	if value == "" {
 		override := fmt.Sprintf("The override of %s for %s", key, target)
 		p.Does, p.Done = override+" will be removed.", override+" was removed."

@@ -27,8 +27,19 @@ var resetOffsets = change{name: "reset-offsets", title: "Reset group offsets", u
 			}
 		}
 		return []input{{Name: "group", Label: "Group", Value: g.Name, Given: true}, topic,
-			{Name: "partitions", Label: "Partitions", Value: s.get("partitions"), Optional: true, Help: "For example 0,3. Leave empty for all."},
-			{Name: "to", Label: "Reset to", Value: s.get("to"), Help: "earliest, latest, an offset, a time like 2026-01-31T12:00:00Z, or 2h for that long ago."},
+			{
+				Name:     "partitions",
+				Label:    "Partitions",
+				Value:    s.get("partitions"),
+				Optional: true,
+				Help:     "For example 0,3. Leave empty for all.",
+			},
+			{
+				Name:  "to",
+				Label: "Reset to",
+				Value: s.get("to"),
+				Help:  "earliest, latest, an offset, a time like 2026-01-31T12:00:00Z, or 2h for that long ago.",
+			},
 		}, nil
 	},
 	plan: planReset}
@@ -79,15 +90,21 @@ func planReset(v *visit, s formValues) (*plan, error) {
 	if some != "" {
 		where += ":" + some
 	}
-	p := &plan{Does: fmt.Sprintf("The offsets of group %s will be reset:", group), Details: &list[detail]{Name: "Partitions", Rows: moves, columns: []column[detail]{
-		{name: "Partition", render: func(d *detail) cell { return text(d.What) }},
-		{name: "Current offset", class: "n", render: func(d *detail) cell { return textOr(d.Now, "nothing committed") }},
-		{name: "New offset", class: "n", render: func(d *detail) cell { return text(d.Then) }},
-	}},
-		Command: command{args: []string{"group", "reset-offsets", group, "--topic", where, "--to", s.get("to")}}, Button: "Reset offsets",
-		Done: fmt.Sprintf("The offsets of group %s were reset.", group), Next: pageLink{"Back to the group", link("groups", group)}}
+	p := &plan{
+		Does: fmt.Sprintf("The offsets of group %s will be reset:", group),
+		Details: &list[detail]{Name: "Partitions", Rows: moves, columns: []column[detail]{
+			{name: "Partition", render: func(d *detail) cell { return text(d.What) }},
+			{name: "Current offset", class: "n", render: func(d *detail) cell { return textOr(d.Now, "nothing committed") }},
+			{name: "New offset", class: "n", render: func(d *detail) cell { return text(d.Then) }},
+		}},
+		Command: command{args: []string{"group", "reset-offsets", group, "--topic", where, "--to", s.get("to")}},
+		Button:  "Reset offsets",
+		Done:    fmt.Sprintf("The offsets of group %s were reset.", group),
+		Next:    pageLink{"Back to the group", link("groups", group)},
+	}
 	if v.view.SidesSeparate(group) {
-		p.Does = fmt.Sprintf("The offsets on the Kafka side of group %s will be reset. For its separate ZooKeeper side, use the command with --side zookeeper.", group)
+		p.Does = fmt.Sprintf("The offsets on the Kafka side of group %s will be reset. "+
+			"For its separate ZooKeeper side, use the command with --side zookeeper.", group)
 		p.Command.args = append(p.Command.args, "--side", "kafka")
 	}
 	p.do = func() error {

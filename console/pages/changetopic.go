@@ -13,16 +13,39 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var createTopic = change{name: "create-topic", title: "Create a topic", up: func(formValues) pageLink { return pageLink{"Topics", link("topics")} },
+var createTopic = change{
+	name:  "create-topic",
+	title: "Create a topic",
+	up:    func(formValues) pageLink { return pageLink{"Topics", link("topics")} },
 	form: func(_ *visit, s formValues) ([]input, error) {
 		return []input{
 			{Name: "topic", Label: "Name", Value: s.get("topic")},
-			{Name: "partitions", Label: "Partitions", Value: s.get("partitions"), Optional: true, Help: "Leave empty for the broker default."},
-			{Name: "copies", Label: "Replication factor", Value: s.get("copies"), Optional: true, Help: "Leave empty for the broker default."},
-			{Name: "settings", Label: "Settings", Value: s.get("settings"), Optional: true, Wide: true, Help: "Separated by spaces, for example retention.ms=86400000 min.insync.replicas=2"},
+			{
+				Name:     "partitions",
+				Label:    "Partitions",
+				Value:    s.get("partitions"),
+				Optional: true,
+				Help:     "Leave empty for the broker default.",
+			},
+			{
+				Name:     "copies",
+				Label:    "Replication factor",
+				Value:    s.get("copies"),
+				Optional: true,
+				Help:     "Leave empty for the broker default.",
+			},
+			{
+				Name:     "settings",
+				Label:    "Settings",
+				Value:    s.get("settings"),
+				Optional: true,
+				Wide:     true,
+				Help:     "Separated by spaces, for example retention.ms=86400000 min.insync.replicas=2",
+			},
 		}, nil
 	},
-	plan: planTopic}
+	plan: planTopic,
+}
 
 // wholeNumber parses an optional positive integer. It returns -1 for empty text.
 func wholeNumber(text, what string, bits int) (int64, error) {
@@ -62,7 +85,12 @@ func planTopic(v *visit, s formValues) (*plan, error) {
 		}
 		t.Configs, args = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: &value}), append(args, "--config", kv)
 	}
-	p := &plan{Command: command{args: args}, Button: "Create the topic", Done: "The topic " + name + " was created.", Next: pageLink{"Open the topic", link("topics", name)}}
+	p := &plan{
+		Command: command{args: args},
+		Button:  "Create the topic",
+		Done:    "The topic " + name + " was created.",
+		Next:    pageLink{"Open the topic", link("topics", name)},
+	}
 	return p.withDryRun(func(trial bool) error {
 		req := kmsg.NewPtrCreateTopicsRequest()
 		req.SetVersion(7)
@@ -97,7 +125,14 @@ var setTopic = change{name: "set-topic", title: "Change a setting", up: toTopic,
 		}
 		all, _ := settings(v, t.Name)
 		in := input{Name: "setting", Label: "Setting", Choices: []choice{{"", "Choose one", false}}, Value: s.get("setting")}
-		value := input{Name: "value", Label: "Value", Value: s.get("value"), Optional: true, Wide: true, Help: "Leave empty for the broker default."}
+		value := input{
+			Name:     "value",
+			Label:    "Value",
+			Value:    s.get("value"),
+			Optional: true,
+			Wide:     true,
+			Help:     "Leave empty for the broker default.",
+		}
 		for _, one := range all {
 			in.Choices = append(in.Choices, choice{one.Name, one.Name, one.Name == in.Value})
 			if _, submitted := s["value"]; one.Name == in.Value && !submitted {
@@ -108,8 +143,13 @@ var setTopic = change{name: "set-topic", title: "Change a setting", up: toTopic,
 	},
 	plan: func(v *visit, s formValues) (*plan, error) {
 		topic, key, value := s.get("topic"), s.get("setting"), s.get("value")
-		p := &plan{Does: fmt.Sprintf("%s of the topic %s will be %s.", key, topic, value), Command: command{args: []string{"config", "set", "topic", topic, key + "=" + value}},
-			Button: "Apply", Done: fmt.Sprintf("%s of the topic %s is %s.", key, topic, value), Next: pageLink{"Back to the topic", link("topics", topic)}}
+		p := &plan{
+			Does:    fmt.Sprintf("%s of the topic %s will be %s.", key, topic, value),
+			Command: command{args: []string{"config", "set", "topic", topic, key + "=" + value}},
+			Button:  "Apply",
+			Done:    fmt.Sprintf("%s of the topic %s is %s.", key, topic, value),
+			Next:    pageLink{"Back to the topic", link("topics", topic)},
+		}
 		if value == "" {
 			p.Command.args = []string{"config", "unset", "topic", topic, key}
 			p.Does, p.Done = fmt.Sprintf("%s of the topic %s will be reset to the broker default.", key, topic), fmt.Sprintf("%s of the topic %s was reset to the broker default.", key, topic)
@@ -124,8 +164,15 @@ var deleteTopic = change{name: "delete-topic", title: "Delete a topic", up: toTo
 	},
 	plan: func(v *visit, s formValues) (*plan, error) {
 		name := s.get("topic")
-		p := &plan{Does: fmt.Sprintf("The topic %s will be permanently deleted, with %s and all its committed offsets.", name, recordsIn(v, name)), Destroys: true,
-			Command: command{args: []string{"topic", "delete", name}}, Button: "Delete the topic " + name, Done: "The topic " + name + " was deleted.", Next: pageLink{"Back to topics", link("topics")}}
+		p := &plan{
+			Does: fmt.Sprintf("The topic %s will be permanently deleted, with %s and all its committed offsets.",
+				name, recordsIn(v, name)),
+			Destroys: true,
+			Command:  command{args: []string{"topic", "delete", name}},
+			Button:   "Delete the topic " + name,
+			Done:     "The topic " + name + " was deleted.",
+			Next:     pageLink{"Back to topics", link("topics")},
+		}
 		p.do = func() error {
 			req, t := kmsg.NewPtrDeleteTopicsRequest(), kmsg.NewDeleteTopicsRequestTopic()
 			req.SetVersion(6)
@@ -135,7 +182,9 @@ var deleteTopic = change{name: "delete-topic", title: "Delete a topic", up: toTo
 			if err != nil {
 				return err
 			}
-			return firstError(resp.Topics, func(t *kmsg.DeleteTopicsResponseTopic) error { return changeError(t.ErrorCode, t.ErrorMessage) })
+			return firstError(resp.Topics, func(t *kmsg.DeleteTopicsResponseTopic) error {
+				return changeError(t.ErrorCode, t.ErrorMessage)
+			})
 		}
 		return p, nil
 	}}

@@ -120,7 +120,8 @@ func (p *Pages) probe(ctx context.Context) *diagnosis {
 	}
 	what := fmt.Sprintf("A test write through this node failed: %v.", err)
 	if errors.Is(err, context.DeadlineExceeded) {
-		what = fmt.Sprintf("A test write through this node did not complete within %s. Offset commits, rebalances and leader elections depend on such writes. "+
+		what = fmt.Sprintf("A test write through this node did not complete within %s. "+
+			"Offset commits, rebalances and leader elections depend on such writes. "+
 			"Check the disks and network of this node and of the voters.", probeTimeout)
 	}
 	return &diagnosis{MetadataWrite: "failed", Found: []finding{{severityError, "Metadata", what}}}
@@ -158,19 +159,25 @@ func (a *advice) brokers(reports []Report) {
 		}
 		for _, d := range r.Disks {
 			if d.Total > 0 && d.Free > 0 && d.Free < d.Total/10 {
-				a.add(severityWarning, where, "%s has %s free of %s. Reduce retention (retention.bytes, retention.ms) or add a disk.", d.Dir, inBytes(d.Free), inBytes(d.Total))
+				a.add(severityWarning, where, "%s has %s free of %s. Reduce retention (retention.bytes, retention.ms) or add a disk.",
+					d.Dir, inBytes(d.Free), inBytes(d.Total))
 			}
 		}
 		if r.Clock > 0 {
 			brokerTime := time.UnixMilli(r.Clock)
 			if ahead := brokerTime.Sub(a.ended); ahead > clockMayDiffer {
-				a.add(severityWarning, where, "Its clock is %s ahead of that of broker %d. Synchronize both with NTP: record timestamps depend on it.", ahead.Round(time.Second), a.self)
+				a.add(severityWarning, where, "Its clock is %s ahead of that of broker %d. "+
+					"Synchronize both with NTP: record timestamps depend on it.",
+					ahead.Round(time.Second), a.self)
 			} else if behind := a.begun.Sub(brokerTime); behind > clockMayDiffer {
-				a.add(severityWarning, where, "Its clock is %s behind that of broker %d. Synchronize both with NTP: record timestamps depend on it.", behind.Round(time.Second), a.self)
+				a.add(severityWarning, where, "Its clock is %s behind that of broker %d. "+
+					"Synchronize both with NTP: record timestamps depend on it.",
+					behind.Round(time.Second), a.self)
 			}
 		}
 		if r.Files > 0 && r.Files < enoughFiles {
-			a.add(severityWarning, where, "The open file limit is %s, and each connection uses one file descriptor. Raise it (ulimit -n, or LimitNOFILE= in the systemd unit).", number(r.Files))
+			a.add(severityWarning, where, "The open file limit is %s, and each connection uses one file descriptor. "+
+				"Raise it (ulimit -n, or LimitNOFILE= in the systemd unit).", number(r.Files))
 		}
 		if r.Limits == nil { // an older build
 			a.checkUsage(where, "Offsets, groups, transactional ids and settings", a.view.ClientBytes(), usage.MetadataKey, r.MaxMetadata)
@@ -182,7 +189,8 @@ func (a *advice) brokers(reports []Report) {
 // checkUsage warns when usage exceeds 90% of a limit.
 func (a *advice) checkUsage(where, what string, taken int, setting string, most int) {
 	if most > 0 && taken > most/10*9 {
-		a.add(severityWarning, where, "%s use %s; new ones are rejected above %s. Delete some, or raise %s.", what, inBytes(int64(taken)), inBytes(int64(most)), setting)
+		a.add(severityWarning, where, "%s use %s; new ones are rejected above %s. Delete some, or raise %s.",
+			what, inBytes(int64(taken)), inBytes(int64(most)), setting)
 	}
 }
 
@@ -206,7 +214,9 @@ func (a *advice) versions() {
 		a.add(severityWarning, "Versions", "Brokers run different versions: %s. Complete the upgrade.", strings.Join(each, "; "))
 	}
 	if level > a.view.Level() {
-		a.add(severityNote, "Versions", "All brokers support feature level %d, and the cluster is at %d. Run `barnabas cluster level` to enable the new features. This rules out a downgrade.", level, a.view.Level())
+		a.add(severityNote, "Versions", "All brokers support feature level %d, and the cluster is at %d. "+
+			"Run `barnabas cluster level` to enable the new features. This rules out a downgrade.",
+			level, a.view.Level())
 	}
 }
 
@@ -246,7 +256,8 @@ func (a *advice) topics() {
 			display.Count(len(single), "topic"), abbreviate(single), factor, when)
 	}
 	if len(strict) > 0 {
-		a.add(severityWarning, "Topics", "%s with min.insync.replicas equal to the replication factor, where acks=all writes fail during any broker restart: %s. Lower min.insync.replicas or add replicas with `barnabas topic reassign`.",
+		a.add(severityWarning, "Topics", "%s with min.insync.replicas equal to the replication factor, where acks=all writes fail during any broker restart: %s. "+
+			"Lower min.insync.replicas or add replicas with `barnabas topic reassign`.",
 			display.Count(len(strict), "topic"), abbreviate(strict))
 	}
 }
@@ -261,7 +272,9 @@ func (a *advice) clients(all []Client) {
 	}
 	if len(old) > 0 {
 		names := slices.Sorted(maps.Keys(old))
-		a.add(severityNote, "Clients", "%s that Apache Kafka 4 does not support: %s. See the Clients page of the console.", display.Count(len(names), "client"), abbreviate(names))
+		a.add(severityNote, "Clients", "%s that Apache Kafka 4 does not support: %s. "+
+			"See the Clients page of the console.",
+			display.Count(len(names), "client"), abbreviate(names))
 	}
 }
 

@@ -21,8 +21,10 @@ func (a *advice) stalledMembers(g *state.Legacy) {
 		}
 	}
 	if len(stalled) > 0 {
-		a.add(severityWarning, "Group "+g.Group, "%s stalled and left partitions unread: %s. A consumer that has given up tries again when a member joins or leaves. "+
-			"Check the log of each stalled consumer, and restart it.", display.Count(len(stalled), "member"), abbreviate(stalled))
+		a.add(severityWarning, "Group "+g.Group,
+			"%s stalled and left partitions unread: %s. "+
+				"A consumer that has given up tries again when a member joins or leaves. "+
+				"Check the log of each stalled consumer, and restart it.", display.Count(len(stalled), "member"), abbreviate(stalled))
 	}
 }
 
@@ -30,9 +32,11 @@ func (a *advice) stalledMembers(g *state.Legacy) {
 func (a *advice) fallbacks() {
 	a.view.Configs(state.GroupConfigs, func(c *state.Config) bool {
 		if member, _ := c.Get(keys.LegacyFallbackKey); member != "" {
-			a.add(severityNote, "Group "+c.Name, "It has %[1]s=%[2]s, so its ZooKeeper-based consumers assign the partitions themselves, and all of them stop for each rebalance. "+
-				"The coordinator sets this when a member's rebalance listener fails without the whole group's assignment. "+
-				"If the listener does not need that, run `barnabas config unset group %[3]s %[1]s`.", keys.LegacyFallbackKey, state.Clip(member), c.Name)
+			a.add(severityNote, "Group "+c.Name,
+				"It has %[1]s=%[2]s, so its ZooKeeper-based consumers assign the partitions themselves, and all of them stop for each rebalance. "+
+					"The coordinator sets this when a member's rebalance listener fails without the whole group's assignment. "+
+					"If the listener does not need that, run `barnabas config unset group %[3]s %[1]s`.",
+				keys.LegacyFallbackKey, state.Clip(member), c.Name)
 		}
 		return true
 	})

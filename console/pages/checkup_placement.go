@@ -37,7 +37,8 @@ func (a *advice) racks() {
 		return true
 	})
 	if len(confined) > 0 {
-		a.add(severityWarning, "Racks", "%s with all replicas in one rack, unavailable if that rack fails: %s. Spread the replicas with `barnabas cluster balance`.",
+		a.add(severityWarning, "Racks", "%s with all replicas in one rack, unavailable if that rack fails: %s. "+
+			"Spread the replicas with `barnabas cluster balance`.",
 			display.Count(len(confined), "partition"), abbreviate(confined))
 	}
 }
@@ -56,7 +57,9 @@ func (a *advice) legacyEndpoints() {
 		}
 		hidden = append(hidden, fmt.Sprint(b.ID))
 		if slices.ContainsFunc(b.Endpoints, func(e state.Endpoint) bool { return e.Protocol == "" }) {
-			remedy = fmt.Sprintf("Add a listener named PLAINTEXT. A plaintext listener with another name is published when the broker restarts at feature level %d.", feature.ListenerDetails)
+			remedy = fmt.Sprintf("Add a listener named PLAINTEXT. "+
+				"A plaintext listener with another name is published when the broker restarts at feature level %d.",
+				feature.ListenerDetails)
 		}
 	}
 	if len(hidden) == 0 || !servesZooKeeper {

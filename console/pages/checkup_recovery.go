@@ -21,8 +21,9 @@ func (a *advice) recovery() {
 			"Until then, that recovery point does not expire.", lost.Partitions, lost.Topic, path.Base(lost.Point))
 	}
 	if n := len(a.view.LostTiers().GetPartitions()); n > 0 {
-		a.add(severityWarning, "Tiered storage", "The recovered metadata lacks the tiered records of %s. Their consumers wait until the backup "+
-			"resumes: see `barnabas backup status`.", display.Count(n, "partition"))
+		a.add(severityWarning, "Tiered storage",
+			"The recovered metadata lacks the tiered records of %s. Their consumers wait until the backup "+
+				"resumes: see `barnabas backup status`.", display.Count(n, "partition"))
 	}
 	a.view.Groups(func(g *state.Group) bool {
 		lowered, first := 0, ""
@@ -35,8 +36,9 @@ func (a *advice) recovery() {
 			return true
 		})
 		if lowered > 0 {
-			a.add(severityWarning, "Group "+g.Name, "It had consumed records that were lost, so its offset was lowered to the log end in %s (%s). "+
-				"This warning ends with its next commit.", display.Count(lowered, "partition"), first)
+			a.add(severityWarning, "Group "+g.Name,
+				"It had consumed records that were lost, so its offset was lowered to the log end in %s (%s). "+
+					"This warning ends with its next commit.", display.Count(lowered, "partition"), first)
 		}
 		return true
 	})

@@ -23,7 +23,8 @@ func (a *advice) voterRacks(nodes []brokerRow) {
 	}
 	for rack := range racks {
 		if held := votersIn[rack]; len(held) > voters/2 {
-			a.add(severityWarning, "Racks", "Rack %s holds a majority of the voters (%d of %d: %s), so the cluster stops if it fails. %s", rack, len(held), voters, abbreviate(held), remedy)
+			a.add(severityWarning, "Racks", "Rack %s holds a majority of the voters (%d of %d: %s), so the cluster stops if it fails. %s",
+				rack, len(held), voters, abbreviate(held), remedy)
 		}
 	}
 }

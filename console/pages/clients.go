@@ -60,18 +60,26 @@ func showClients(v *visit) (string, any, error) {
 	if old > 0 {
 		b.Mood, b.Verdict = severityWarning, fmt.Sprintf("%s of %s legacy protocols", number(old), display.Count(len(rows), "client")+map[bool]string{true: " needs", false: " need"}[old == 1])
 	}
-	b.Clients = newList(v, "", "Clients", rows, func(g *Guest) string { return fmt.Sprint(g.ID, " ", g.Host, " ", g.Library, " ", g.Old) }, []column[Guest]{
-		{name: "Client", render: func(g *Guest) cell { return textOr(g.ID, "no client ID") }},
-		{name: "Address", render: func(g *Guest) cell { return text(g.Host) }},
-		{name: "Library", class: "wide", render: func(g *Guest) cell { return textOr(g.Library, "not reported") }},
-		{name: "Legacy protocols used", help: "Shows the oldest version used of each request", render: (*Guest).needs, sort: "old", by: (*Guest).legacyRank},
-		{name: "Last seen", class: "n", sort: "seen", by: func(g *Guest) int64 { return g.Seen }, render: func(g *Guest) cell {
-			if g.Seen >= now {
-				return text("now")
-			}
-			return text(v.since(g.Seen) + " ago")
-		}},
-	})
+	b.Clients = newList(v, "", "Clients", rows,
+		func(g *Guest) string { return fmt.Sprint(g.ID, " ", g.Host, " ", g.Library, " ", g.Old) },
+		[]column[Guest]{
+			{name: "Client", render: func(g *Guest) cell { return textOr(g.ID, "no client ID") }},
+			{name: "Address", render: func(g *Guest) cell { return text(g.Host) }},
+			{name: "Library", class: "wide", render: func(g *Guest) cell { return textOr(g.Library, "not reported") }},
+			{
+				name:   "Legacy protocols used",
+				help:   "Shows the oldest version used of each request",
+				render: (*Guest).needs,
+				sort:   "old",
+				by:     (*Guest).legacyRank,
+			},
+			{name: "Last seen", class: "n", sort: "seen", by: func(g *Guest) int64 { return g.Seen }, render: func(g *Guest) cell {
+				if g.Seen >= now {
+					return text("now")
+				}
+				return text(v.since(g.Seen) + " ago")
+			}},
+		})
 	return "Clients", b, nil
 }
 
@@ -111,7 +119,13 @@ func clientsFile(all []Guest, silent []id.BrokerID) *download {
 	}
 	rows := [][]string{{"client", "address", "library", "needs", "last seen"}}
 	for _, g := range all {
-		rows = append(rows, []string{noFormula(g.ID), g.Host, noFormula(g.Library), g.Old, time.UnixMilli(g.Seen).UTC().Format(time.RFC3339)})
+		rows = append(rows, []string{
+			noFormula(g.ID),
+			g.Host,
+			noFormula(g.Library),
+			g.Old,
+			time.UnixMilli(g.Seen).UTC().Format(time.RFC3339),
+		})
 	}
 	var b bytes.Buffer
 	_ = csv.NewWriter(&b).WriteAll(rows) // into memory

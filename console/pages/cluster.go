@@ -85,18 +85,30 @@ func showCluster(v *visit) (string, any, error) {
 	if !b.removed {
 		b.addWarnings(findRisks(v, b, reports).all)
 	}
-	b.Brokers = newList(v, "", "Brokers", b.brokers, func(r *brokerRow) string { return fmt.Sprint(r.ID, " ", r.Address, " ", r.Rack, " ", r.State) }, []column[brokerRow]{
-		{name: "Broker", render: (*brokerRow).who},
-		{name: "State", render: func(r *brokerRow) cell { return inState(r.Mood, r.State).and(r.role()) }},
-		{name: "Leaders", help: "Partitions that this broker leads", class: "n", render: func(r *brokerRow) cell { return text(number(r.Leads)) }},
-		{name: "In sync", help: "In-sync replicas on this broker", class: "n wide", render: func(r *brokerRow) cell { return text(number(r.InSync)) }},
-		{name: "Bytes in", class: "n wide", render: func(r *brokerRow) cell { return eachSecond(r.Written) }},
-		{name: "Bytes out", class: "n wide", render: func(r *brokerRow) cell { return eachSecond(r.Read) }},
-		{name: "Size", class: "n", render: func(r *brokerRow) cell { return bytesOr(r.Stored, "–") }},
-		{name: "Free", class: "n wide", render: func(r *brokerRow) cell { return bytesOr(r.Free, "–") }},
-		{name: "Metadata lag", help: metadataLagHelp, class: "n wide", render: func(r *brokerRow) cell { return r.log.lag() }},
-		{name: "Version", class: "wide", render: func(r *brokerRow) cell { return cell{}.and(r.Build) }},
-	})
+	b.Brokers = newList(v, "", "Brokers", b.brokers,
+		func(r *brokerRow) string { return fmt.Sprint(r.ID, " ", r.Address, " ", r.Rack, " ", r.State) },
+		[]column[brokerRow]{
+			{name: "Broker", render: (*brokerRow).who},
+			{name: "State", render: func(r *brokerRow) cell { return inState(r.Mood, r.State).and(r.role()) }},
+			{
+				name:   "Leaders",
+				help:   "Partitions that this broker leads",
+				class:  "n",
+				render: func(r *brokerRow) cell { return text(number(r.Leads)) },
+			},
+			{
+				name:   "In sync",
+				help:   "In-sync replicas on this broker",
+				class:  "n wide",
+				render: func(r *brokerRow) cell { return text(number(r.InSync)) },
+			},
+			{name: "Bytes in", class: "n wide", render: func(r *brokerRow) cell { return eachSecond(r.Written) }},
+			{name: "Bytes out", class: "n wide", render: func(r *brokerRow) cell { return eachSecond(r.Read) }},
+			{name: "Size", class: "n", render: func(r *brokerRow) cell { return bytesOr(r.Stored, "–") }},
+			{name: "Free", class: "n wide", render: func(r *brokerRow) cell { return bytesOr(r.Free, "–") }},
+			{name: "Metadata lag", help: metadataLagHelp, class: "n wide", render: func(r *brokerRow) cell { return r.log.lag() }},
+			{name: "Version", class: "wide", render: func(r *brokerRow) cell { return cell{}.and(r.Build) }},
+		})
 	b.Moves = listMoves(v)
 	var histories [][]Sample
 	for _, r := range reports {
@@ -194,8 +206,18 @@ func (b *clusterBody) listBrokers(v *state.View, reports []Report) {
 		if row.Liveness == state.Unregistered {
 			return true
 		}
-		r := brokerRow{ID: row.ID, Rack: row.Rack, Build: row.Build, Controller: row.ID == controller, Leads: b.Partitions.Leads[int32(row.ID)], InSync: b.Partitions.InSync[int32(row.ID)],
-			Written: -1, Read: -1, Stored: -1, Free: -1}
+		r := brokerRow{
+			ID:         row.ID,
+			Rack:       row.Rack,
+			Build:      row.Build,
+			Controller: row.ID == controller,
+			Leads:      b.Partitions.Leads[int32(row.ID)],
+			InSync:     b.Partitions.InSync[int32(row.ID)],
+			Written:    -1,
+			Read:       -1,
+			Stored:     -1,
+			Free:       -1,
+		}
 		if row.ControllerOnly {
 			r.ControllerOnly, r.Address = true, address(row.Cluster)
 		} else if len(row.Endpoints) > 0 {
@@ -286,7 +308,8 @@ func (b *clusterBody) findTroubles(v *state.View, quorum *kmsg.DescribeQuorumRes
 		q := display.QuorumOf(quorum)
 		b.Quorum = q.String()
 		if q.MayFail < 0 {
-			say(severityError, "Metadata", "%s. Topics, groups and leaders cannot change until the quorum is restored. %s.", b.Quorum, display.QuorumRemedy)
+			say(severityError, "Metadata", "%s. Topics, groups and leaders cannot change until the quorum is restored. %s.",
+				b.Quorum, display.QuorumRemedy)
 		} else if q.MayFail == 0 && q.Voters > 1 {
 			say(severityWarning, "Metadata", "%s.", b.Quorum)
 		}
@@ -319,9 +342,12 @@ func (b *clusterBody) findTroubles(v *state.View, quorum *kmsg.DescribeQuorumRes
 		case stopped:
 			say(r.Mood, fmt.Sprintf("Broker %d", r.ID), "The broker was shut down and is still registered%s.", r.atAddress())
 		case fenced:
-			say(r.Mood, fmt.Sprintf("Broker %d", r.ID), "The broker is running%s, but the controller has fenced it, so it leads no partitions.", r.atAddress())
+			say(r.Mood, fmt.Sprintf("Broker %d", r.ID),
+				"The broker is running%s, but the controller has fenced it, so it leads no partitions.", r.atAddress())
 		case silent:
-			say(r.Mood, fmt.Sprintf("Broker %d", r.ID), "The broker does not respond%s. Check its process, its disks and the network between the nodes.", r.atAddress())
+			say(r.Mood, fmt.Sprintf("Broker %d", r.ID),
+				"The broker does not respond%s. "+
+					"Check its process, its disks and the network between the nodes.", r.atAddress())
 		}
 	}
 	for _, r := range reports {
@@ -334,7 +360,11 @@ func (b *clusterBody) findTroubles(v *state.View, quorum *kmsg.DescribeQuorumRes
 			switch {
 			case why.Name == display.ReasonNoLeader, why.Name == display.ReasonMinISR, why.Name == display.ReasonLoss:
 				continue // reported above for the whole cluster
-			case !r.Serves, why.Name == "recovery", why.Name == display.ReasonUnavailable, why.Name == display.ReasonConflict, why.Name == display.ReasonExpired:
+			case !r.Serves,
+				why.Name == "recovery",
+				why.Name == display.ReasonUnavailable,
+				why.Name == display.ReasonConflict,
+				why.Name == display.ReasonExpired:
 				mood = severityError
 			}
 			say(mood, where, "%s: %s.", why.Name, strings.TrimSuffix(why.Detail, "."))

@@ -110,7 +110,8 @@ func (d *downloaders) enter(host string) error {
 		}
 	}
 	if len(d.hosts) == maxExports || own == maxExports/2 {
-		return fmt.Errorf("too many downloads in progress (%d on this node, %d to your address): wait for one to finish, or use another node", len(d.hosts), own)
+		return fmt.Errorf("too many downloads in progress (%d on this node, %d to your address): "+
+			"wait for one to finish, or use another node", len(d.hosts), own)
 	}
 	d.hosts = append(d.hosts, host)
 	return nil

@@ -167,24 +167,26 @@ func showGroup(v *visit) (string, any, error) {
 		topics[all[i].Topic] = true
 	}
 	b.Topics = len(topics)
-	b.Partitions = newList(v, "", "Partitions", all, func(p *position) string { return fmt.Sprint(p.Topic, " ", p.Partition, " ", p.Reader) }, []column[position]{
-		{name: "Partition", render: func(p *position) cell {
-			c := cell{{Text: p.Topic}, {Text: fmt.Sprint(p.Partition), Small: true, Class: "beside"}}
-			if p.separate {
-				return c.and(separateSide)
-			}
-			return c
-		}},
-		{name: "Committed offset", class: "n", render: func(p *position) cell { return text(number(p.At)) }},
-		{name: "End offset", class: "n wide", render: func(p *position) cell { return numberOr(p.End, "unknown") }},
-		{name: "Lag", class: "n", sort: "lag", by: (*position).Lag, render: func(p *position) cell {
-			if isOutlier(p) {
-				return inState(severityWarning, number(p.Lag()))
-			}
-			return numberOr(p.Lag(), "unknown")
-		}},
-		{name: "Consumer", class: "wide", render: func(p *position) cell { return text(p.Reader) }},
-	})
+	b.Partitions = newList(v, "", "Partitions", all,
+		func(p *position) string { return fmt.Sprint(p.Topic, " ", p.Partition, " ", p.Reader) },
+		[]column[position]{
+			{name: "Partition", render: func(p *position) cell {
+				c := cell{{Text: p.Topic}, {Text: fmt.Sprint(p.Partition), Small: true, Class: "beside"}}
+				if p.separate {
+					return c.and(separateSide)
+				}
+				return c
+			}},
+			{name: "Committed offset", class: "n", render: func(p *position) cell { return text(number(p.At)) }},
+			{name: "End offset", class: "n wide", render: func(p *position) cell { return numberOr(p.End, "unknown") }},
+			{name: "Lag", class: "n", sort: "lag", by: (*position).Lag, render: func(p *position) cell {
+				if isOutlier(p) {
+					return inState(severityWarning, number(p.Lag()))
+				}
+				return numberOr(p.Lag(), "unknown")
+			}},
+			{name: "Consumer", class: "wide", render: func(p *position) cell { return text(p.Reader) }},
+		})
 	return name, groupOrLag{Group: b}, nil
 }
 
@@ -325,7 +327,12 @@ func (b *groupBody) findLibraries(v *visit) {
 }
 
 // dialects names the libraries of ZooKeeper-based consumers.
-var dialects = map[state.Dialect]string{state.DialectJVM: "Kafka's Java consumer, 0.8 to 1.1", state.DialectKafkaNode: "kafka-node", state.DialectPykafka: "pykafka", state.DialectWvanbergen: "wvanbergen/kafka"}
+var dialects = map[state.Dialect]string{
+	state.DialectJVM:        "Kafka's Java consumer, 0.8 to 1.1",
+	state.DialectKafkaNode:  "kafka-node",
+	state.DialectPykafka:    "pykafka",
+	state.DialectWvanbergen: "wvanbergen/kafka",
+}
 
 // findReaders fills in each partition's assignee. In a share group there may be several.
 func (b *groupBody) findReaders(all []position) {
@@ -360,8 +367,16 @@ func recentRebalances(v *visit, g *state.Group) (out []rebalance) {
 		longest = max(longest, r.WaitedMs)
 	}
 	for _, r := range slices.Backward(events) {
-		out = append(out, rebalance{Rebalance: r, Ago: v.since(r.Time.UnixMilli()), Why: sentence(brief(r.Why)),
-			WaitedFor: brief(r.WaitedFor), Joined: unnamed(r.Joined, r.Why), Left: unnamed(r.Left, r.Why), Waited: time.Duration(r.WaitedMs) * time.Millisecond, Share: int(100 * r.WaitedMs / longest)})
+		out = append(out, rebalance{
+			Rebalance: r,
+			Ago:       v.since(r.Time.UnixMilli()),
+			Why:       sentence(brief(r.Why)),
+			WaitedFor: brief(r.WaitedFor),
+			Joined:    unnamed(r.Joined, r.Why),
+			Left:      unnamed(r.Left, r.Why),
+			Waited:    time.Duration(r.WaitedMs) * time.Millisecond,
+			Share:     int(100 * r.WaitedMs / longest),
+		})
 	}
 	return out
 }

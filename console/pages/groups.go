@@ -70,9 +70,27 @@ func showGroups(v *visit) (string, any, error) {
 		{name: "Group", render: func(r *groupRow) cell { return linked(r.Name, link("groups", r.Name)) }},
 		{name: "State", render: func(r *groupRow) cell { return inState(r.Mood, r.State) }},
 		{name: "Type", help: "Group protocol used by the members", class: "wide", render: func(r *groupRow) cell { return text(r.Kind) }},
-		{name: "Members", class: "n", render: func(r *groupRow) cell { return text(number(r.Members)) }, sort: "members", by: func(r *groupRow) int64 { return int64(r.Members) }},
-		{name: "Lag", class: "n", render: func(r *groupRow) cell { return text(r.Lag.Number()) }, sort: "lag", by: func(r *groupRow) int64 { return r.Lag.sum }},
-		{name: "Last rebalance", class: "wide", render: (*groupRow).rebalance, sort: "rebalance", by: func(r *groupRow) int64 { return r.rebalancedAt }},
+		{
+			name:   "Members",
+			class:  "n",
+			render: func(r *groupRow) cell { return text(number(r.Members)) },
+			sort:   "members",
+			by:     func(r *groupRow) int64 { return int64(r.Members) },
+		},
+		{
+			name:   "Lag",
+			class:  "n",
+			render: func(r *groupRow) cell { return text(r.Lag.Number()) },
+			sort:   "lag",
+			by:     func(r *groupRow) int64 { return r.Lag.sum },
+		},
+		{
+			name:   "Last rebalance",
+			class:  "wide",
+			render: (*groupRow).rebalance,
+			sort:   "rebalance",
+			by:     func(r *groupRow) int64 { return r.rebalancedAt },
+		},
 	})
 	if !byLag {
 		findLags(v, l.Rows)

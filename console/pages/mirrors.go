@@ -68,14 +68,27 @@ func showMirror(v *visit) (string, any, error) {
 	}
 	m := found[0]
 	return m.Name, mirrorBody{m, mirrorState(m.State), api.Seconds(m.SyncSeconds),
-		newList(v, "", "Partitions", m.Partitions, func(p *api.Partition) string { return p.Name() + " " + p.State }, []column[api.Partition]{
-			{name: "Partition", render: func(p *api.Partition) cell { return linked(p.Name(), link("topics", p.Topic)) }},
-			{name: "State", render: func(p *api.Partition) cell { return mirrorState(p.State) }},
-			{name: "End offset", class: "n wide", render: func(p *api.Partition) cell { return numberOr(p.End, "–") }},
-			{name: "Source end offset", class: "n wide", render: func(p *api.Partition) cell { return numberOr(p.SourceEnd, "–") }},
-			{name: "Lag", class: "n", sort: "lag", by: func(p *api.Partition) int64 { return p.LagRecords }, render: func(p *api.Partition) cell { return numberOr(p.LagRecords, "–") }},
-			{name: "Time lag", help: "Time since the copy had all of the source's records", class: "n", render: func(p *api.Partition) cell { return text(api.Seconds(p.LagSeconds)) }},
-		})}, nil
+		newList(v, "", "Partitions", m.Partitions,
+			func(p *api.Partition) string { return p.Name() + " " + p.State },
+			[]column[api.Partition]{
+				{name: "Partition", render: func(p *api.Partition) cell { return linked(p.Name(), link("topics", p.Topic)) }},
+				{name: "State", render: func(p *api.Partition) cell { return mirrorState(p.State) }},
+				{name: "End offset", class: "n wide", render: func(p *api.Partition) cell { return numberOr(p.End, "–") }},
+				{name: "Source end offset", class: "n wide", render: func(p *api.Partition) cell { return numberOr(p.SourceEnd, "–") }},
+				{
+					name:   "Lag",
+					class:  "n",
+					sort:   "lag",
+					by:     func(p *api.Partition) int64 { return p.LagRecords },
+					render: func(p *api.Partition) cell { return numberOr(p.LagRecords, "–") },
+				},
+				{
+					name:   "Time lag",
+					help:   "Time since the copy had all of the source's records",
+					class:  "n",
+					render: func(p *api.Partition) cell { return text(api.Seconds(p.LagSeconds)) },
+				},
+			})}, nil
 }
 
 // mirrorTroubles lists the mirrors that would lose data in a failover.

@@ -69,7 +69,8 @@ func (s soleMembers) advise(v *state.View, reports []Report) (advice string) {
 	hasFault := func(b id.BrokerID) bool { return whyOutOfSync(v, b, reports) != catchingUp }
 	for _, leader := range slices.Sorted(maps.Keys(s)) {
 		if !slices.ContainsFunc(s[leader], hasFault) {
-			advice += fmt.Sprintf(" If this lasts, check the network of broker %d for packet loss or an MTU mismatch: it leads, and none of its followers keeps up.", leader)
+			advice += fmt.Sprintf(" If this lasts, check the network of broker %d for packet loss or an MTU mismatch: "+
+				"it leads, and none of its followers keeps up.", leader)
 		}
 	}
 	return advice

@@ -108,7 +108,12 @@ type page struct {
 	show    func(*visit) (title string, body any, err error)
 }
 
-var all = []page{clusterPage, brokerPage, groupsPage, groupPage, topicsPage, topicPage, recordsPage, valuePage, transactionsPage, mirrorsPage, mirrorPage, backupPage, clientsPage, usersPage, aclsPage, quotasPage, limitsPage, zookeeperPage}
+var all = []page{
+	clusterPage, brokerPage, groupsPage, groupPage, topicsPage,
+	topicPage, recordsPage, valuePage, transactionsPage, mirrorsPage,
+	mirrorPage, backupPage, clientsPage, usersPage, aclsPage,
+	quotasPage, limitsPage, zookeeperPage,
+}
 
 //go:embed *.html assets
 var files embed.FS
@@ -131,7 +136,15 @@ var _ console.Pages = (*Pages)(nil)
 
 // New reads the templates.
 func New(node Node, readOnly bool, log *slog.Logger) *Pages {
-	p := &Pages{node: node, readOnly: readOnly, log: log, templates: map[string]*template.Template{}, heavy: make(semaphore, maxHeavyRequests), values: make(semaphore, 1), searchStep: searchStep}
+	p := &Pages{
+		node:       node,
+		readOnly:   readOnly,
+		log:        log,
+		templates:  map[string]*template.Template{},
+		heavy:      make(semaphore, maxHeavyRequests),
+		values:     make(semaphore, 1),
+		searchStep: searchStep,
+	}
 	frame := template.Must(template.New("").Funcs(templateFuncs).ParseFS(files, "frame.html"))
 	for _, name := range append(names(), "change", "refused") {
 		p.templates[name] = template.Must(template.Must(frame.Clone()).ParseFS(files, name+".html"))
@@ -262,8 +275,18 @@ func (d *download) send(w http.ResponseWriter) {
 }
 
 func (p *Pages) visit(ctx context.Context, r *http.Request) *visit {
-	return &visit{Request: r.WithContext(ctx), Visitor: console.VisitorOf(r), node: p.node, view: p.node.View(), now: time.Now(), changes: !p.readOnly, heavy: p.heavy, values: p.values,
-		searchStep: p.searchStep, untimed: r.Context()}
+	return &visit{
+		Request:    r.WithContext(ctx),
+		Visitor:    console.VisitorOf(r),
+		node:       p.node,
+		view:       p.node.View(),
+		now:        time.Now(),
+		changes:    !p.readOnly,
+		heavy:      p.heavy,
+		values:     p.values,
+		searchStep: p.searchStep,
+		untimed:    r.Context(),
+	}
 }
 
 // renderError renders an error page, with status 503 unless err is a pageError.
@@ -408,7 +431,8 @@ func others(v *state.View, self id.BrokerID, path string) (out []other) {
 
 // setSecurityHeaders forbids foreign scripts, requests to other hosts, and framing.
 func setSecurityHeaders(h http.Header) {
-	h.Set("Content-Security-Policy", "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'")
+	h.Set("Content-Security-Policy", "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "+
+		"connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'")
 	h.Set("Cross-Origin-Resource-Policy", "same-origin")
 	h.Set("Referrer-Policy", "same-origin")
 	h.Set("X-Content-Type-Options", "nosniff")

@@ -24,9 +24,30 @@ var writeRecord = change{name: "write-record", title: "Produce a record", up: to
 			topicInput(s),
 			{Name: "key", Label: "Key", Value: s.get("key"), Optional: true, Exact: true, Help: "Leave empty for a null key."},
 			{Name: "value", Label: "Value", Value: s.get("value"), Optional: true, Exact: true, Rows: 8},
-			{Name: "tombstone", Label: "Tombstone", Value: s.get("tombstone"), Optional: true, Checkbox: true, Help: "Send a null value, which deletes the key from a compacted topic."},
-			{Name: "headers", Label: "Headers", Value: s.get("headers"), Optional: true, Exact: true, Rows: 3, Help: "One name=value per line."},
-			{Name: "partition", Label: "Partition", Value: s.get("partition"), Optional: true, Help: "Leave empty to partition by key. Records without a key go to partition 0."},
+			{
+				Name:     "tombstone",
+				Label:    "Tombstone",
+				Value:    s.get("tombstone"),
+				Optional: true,
+				Checkbox: true,
+				Help:     "Send a null value, which deletes the key from a compacted topic.",
+			},
+			{
+				Name:     "headers",
+				Label:    "Headers",
+				Value:    s.get("headers"),
+				Optional: true,
+				Exact:    true,
+				Rows:     3,
+				Help:     "One name=value per line.",
+			},
+			{
+				Name:     "partition",
+				Label:    "Partition",
+				Value:    s.get("partition"),
+				Optional: true,
+				Help:     "Leave empty to partition by key. Records without a key go to partition 0.",
+			},
 		}, err
 	},
 	plan: planRecord}

@@ -23,8 +23,11 @@ type quotaRow struct {
 type quotaKind struct{ key, title, unit string }
 
 var quotaKinds = []quotaKind{
-	{"producer_byte_rate", "Produce byte rate", "/s"}, {"consumer_byte_rate", "Consume byte rate", "/s"}, {"request_percentage", "Request time", " %"},
-	{"controller_mutation_rate", "Partition mutation rate", "/s"}, {"connection_creation_rate", "Connection creation rate", "/s"},
+	{"producer_byte_rate", "Produce byte rate", "/s"},
+	{"consumer_byte_rate", "Consume byte rate", "/s"},
+	{"request_percentage", "Request time", " %"},
+	{"controller_mutation_rate", "Partition mutation rate", "/s"},
+	{"connection_creation_rate", "Connection creation rate", "/s"},
 }
 
 // kindOf looks up a quota key, with a fallback for keys from newer brokers.
@@ -52,13 +55,22 @@ func showQuotas(v *visit) (string, any, error) {
 			rows = append(rows, quotaRow{request.WhoseOf(&resp.Entries[i]), q.Key, q.Value})
 		}
 	}
-	return "Quotas", newList(v, "", "Quotas", rows, func(r *quotaRow) string { return quotaEntity(r.Whose) + " " + r.Key + " " + kindOf(r.Key).title }, append([]column[quotaRow]{
-		{name: "Entity", render: func(r *quotaRow) cell { return text(quotaEntity(r.Whose)) }},
-		{name: "Quota", render: func(r *quotaRow) cell { return cell{{Text: kindOf(r.Key).title, Help: r.Key}} }},
-		{name: "Limit", help: "Per broker. A request time of 100 % is one CPU.", class: "n", render: (*quotaRow).most},
-	}, actionColumn(v, func(r *quotaRow) cell {
-		return cell{actionLink("Change", setQuota, r.Key+" of "+quotaEntity(r.Whose), "user", r.Whose.User, "client", r.Whose.ClientID, "ip", r.Whose.IP, "key", r.Key, "rate", inDigits(r.Rate))}
-	})...)), nil
+	return "Quotas", newList(v, "", "Quotas", rows,
+		func(r *quotaRow) string { return quotaEntity(r.Whose) + " " + r.Key + " " + kindOf(r.Key).title },
+		append([]column[quotaRow]{
+			{name: "Entity", render: func(r *quotaRow) cell { return text(quotaEntity(r.Whose)) }},
+			{name: "Quota", render: func(r *quotaRow) cell { return cell{{Text: kindOf(r.Key).title, Help: r.Key}} }},
+			{name: "Limit", help: "Per broker. A request time of 100 % is one CPU.", class: "n", render: (*quotaRow).most},
+		}, actionColumn(v, func(r *quotaRow) cell {
+			return cell{
+				actionLink("Change", setQuota, r.Key+" of "+quotaEntity(r.Whose),
+					"user", r.Whose.User,
+					"client", r.Whose.ClientID,
+					"ip", r.Whose.IP,
+					"key", r.Key,
+					"rate", inDigits(r.Rate)),
+			}
+		})...)), nil
 }
 
 func inDigits(rate float64) string { return strconv.FormatFloat(rate, 'f', -1, 64) }
@@ -96,11 +108,35 @@ var setQuota = change{name: "set-quota", title: "Set a quota", up: func(formValu
 			key.Choices = append(key.Choices, choice{k.key, k.title, k.key == key.Value})
 		}
 		return []input{
-			{Name: "user", Label: "User", Value: s.get("user"), Optional: true, Help: "Use * as the user, client ID or address to set the default."},
-			{Name: "client", Label: "Client ID", Value: s.get("client"), Optional: true, Help: "Combined with a user, applies to that user's clients with this ID."},
-			{Name: "ip", Label: "Address", Value: s.get("ip"), Optional: true, Help: "Only for the connection creation rate, without a user or client ID."},
+			{
+				Name:     "user",
+				Label:    "User",
+				Value:    s.get("user"),
+				Optional: true,
+				Help:     "Use * as the user, client ID or address to set the default.",
+			},
+			{
+				Name:     "client",
+				Label:    "Client ID",
+				Value:    s.get("client"),
+				Optional: true,
+				Help:     "Combined with a user, applies to that user's clients with this ID.",
+			},
+			{
+				Name:     "ip",
+				Label:    "Address",
+				Value:    s.get("ip"),
+				Optional: true,
+				Help:     "Only for the connection creation rate, without a user or client ID.",
+			},
 			key,
-			{Name: "rate", Label: "Limit", Value: s.get("rate"), Optional: true, Help: "Per second and broker. A request time of 100 is one CPU. Leave empty to remove the quota."},
+			{
+				Name:     "rate",
+				Label:    "Limit",
+				Value:    s.get("rate"),
+				Optional: true,
+				Help:     "Per second and broker. A request time of 100 is one CPU. Leave empty to remove the quota.",
+			},
 		}, nil
 	},
 	plan: func(v *visit, s formValues) (*plan, error) {
@@ -124,7 +160,13 @@ var setQuota = change{name: "set-quota", title: "Set a quota", up: func(formValu
 				args = append(args, of[0], of[1])
 			}
 		}
-		p := &plan{Does: fmt.Sprintf("This sets a quota for %s: %s.", quotaEntity(w), setting), Command: command{args: append(args, setting)}, Button: "Set the quota", Done: "The quota was set.", Next: pageLink{"Quotas", link("quotas")}}
+		p := &plan{
+			Does:    fmt.Sprintf("This sets a quota for %s: %s.", quotaEntity(w), setting),
+			Command: command{args: append(args, setting)},
+			Button:  "Set the quota",
+			Done:    "The quota was set.",
+			Next:    pageLink{"Quotas", link("quotas")},
+		}
 		if subcommand == "unset" {
 			p.Does, p.Button, p.Done = fmt.Sprintf("This removes a quota for %s: %s.", quotaEntity(w), key), "Remove the quota", "The quota was removed."
 		}
@@ -135,6 +177,8 @@ var setQuota = change{name: "set-quota", title: "Set a quota", up: func(formValu
 			if err != nil {
 				return err
 			}
-			return firstError(resp.Entries, func(e *kmsg.AlterClientQuotasResponseEntry) error { return changeError(e.ErrorCode, e.ErrorMessage) })
+			return firstError(resp.Entries, func(e *kmsg.AlterClientQuotasResponseEntry) error {
+				return changeError(e.ErrorCode, e.ErrorMessage)
+			})
 		}), nil
 	}}

@@ -131,8 +131,16 @@ func showRecords(v *visit) (string, any, error) {
 		return "", nil, err
 	}
 	q := v.URL.Query()
-	b := &recordsBody{Topic: t.Name, Partition: q.Get("partition"), From: cmp.Or(q.Get("from"), "newest"), At: strings.TrimSpace(q.Get("at")), As: cmp.Or(q.Get("as"), "auto"),
-		recordFilter: parseFilter(q), Entered: q.Get("partition"), Unread: map[id.TopicPartition]bool{}}
+	b := &recordsBody{
+		Topic:        t.Name,
+		Partition:    q.Get("partition"),
+		From:         cmp.Or(q.Get("from"), "newest"),
+		At:           strings.TrimSpace(q.Get("at")),
+		As:           cmp.Or(q.Get("as"), "auto"),
+		recordFilter: parseFilter(q),
+		Entered:      q.Get("partition"),
+		Unread:       map[id.TopicPartition]bool{},
+	}
 	searching := b.Filtered() && !q.Has("download")
 	if searching && b.From == "newest" { // the form's default must not hide older matches
 		b.From = "oldest"
@@ -149,7 +157,11 @@ func showRecords(v *visit) (string, any, error) {
 	}
 	if len(of) == 0 {
 		if q.Has("download") {
-			return "", nil, &pageError{http.StatusNotFound, "There is nothing to download", "The topic has no partition " + b.Partition + "."}
+			return "", nil, &pageError{
+				http.StatusNotFound,
+				"There is nothing to download",
+				"The topic has no partition " + b.Partition + ".",
+			}
 		}
 		if searching {
 			return "", nil, &pageError{http.StatusNotFound, "There is nothing to search", "The topic has no partition " + b.Partition + "."}
@@ -204,7 +216,11 @@ func showRecords(v *visit) (string, any, error) {
 }
 
 // startOffsets finds the offset from which each partition is read.
-func (b *recordsBody) startOffsets(v *visit, of []id.TopicPartition, starts, ends map[id.TopicPartition]id.Offset) (from map[id.TopicPartition]id.Offset, wrong string) {
+func (b *recordsBody) startOffsets(
+	v *visit,
+	of []id.TopicPartition,
+	starts, ends map[id.TopicPartition]id.Offset,
+) (from map[id.TopicPartition]id.Offset, wrong string) {
 	from = map[id.TopicPartition]id.Offset{}
 	times := map[id.TopicPartition]id.Offset{}
 	offset := int64(0)
@@ -253,7 +269,10 @@ func parseTime(text string, now time.Time) (time.Time, bool) {
 	if ago, err := time.ParseDuration(text); err == nil && ago >= 0 {
 		return now.Add(-ago), true
 	}
-	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05", "2006-01-02 15:04:05", "2006-01-02T15:04", "2006-01-02 15:04", "2006-01-02"} {
+	for _, layout := range []string{
+		time.RFC3339, "2006-01-02T15:04:05", "2006-01-02 15:04:05",
+		"2006-01-02T15:04", "2006-01-02 15:04", "2006-01-02",
+	} {
 		if t, err := time.Parse(layout, text); err == nil {
 			return t, true
 		}
@@ -290,7 +309,12 @@ func (b *recordsBody) read(v *visit, t *state.Topic, from, ends map[id.TopicPart
 
 // fetch sends one Fetch to each leader and returns the wanted records, each partition's next
 // offset, and the bytes received. Calls to wanted are serialized.
-func fetch(v *visit, t *state.Topic, from map[id.TopicPartition]id.Offset, wanted func(*record.Record) bool) (out []recordRow, next map[id.TopicPartition]id.Offset, size int, err error) {
+func fetch(
+	v *visit,
+	t *state.Topic,
+	from map[id.TopicPartition]id.Offset,
+	wanted func(*record.Record) bool,
+) (out []recordRow, next map[id.TopicPartition]id.Offset, size int, err error) {
 	next = map[id.TopicPartition]id.Offset{}
 	of := slices.Collect(maps.Keys(from))
 	var mu sync.Mutex
@@ -323,7 +347,11 @@ func fetch(v *visit, t *state.Topic, from map[id.TopicPartition]id.Offset, wante
 				next[tp] = end
 				size += len(p.RecordBatches)
 				if out = append(out, some...); wrong != nil {
-					err = &pageError{http.StatusServiceUnavailable, "Cannot decode a record batch", fmt.Sprintf("%s-%d: %v", t.Topic, p.Partition, wrong)}
+					err = &pageError{
+						http.StatusServiceUnavailable,
+						"Cannot decode a record batch",
+						fmt.Sprintf("%s-%d: %v", t.Topic, p.Partition, wrong),
+					}
 				}
 			}
 		}
@@ -333,7 +361,12 @@ func fetch(v *visit, t *state.Topic, from map[id.TopicPartition]id.Offset, wante
 
 // unpack decodes up to maxRecords wanted records, starting at from. next is the offset after the
 // last batch it opened.
-func unpack(ctx context.Context, p *kmsg.FetchResponseTopicPartition, from id.Offset, wanted func(*record.Record) bool) (out []recordRow, next id.Offset, err error) {
+func unpack(
+	ctx context.Context,
+	p *kmsg.FetchResponseTopicPartition,
+	from id.Offset,
+	wanted func(*record.Record) bool,
+) (out []recordRow, next id.Offset, err error) {
 	codecs := record.NewCodecs(unpackedBytes)
 	next = from
 	for rest := p.RecordBatches; len(rest) > 0 && len(out) < maxRecords; {
@@ -371,7 +404,11 @@ func unpack(ctx context.Context, p *kmsg.FetchResponseTopicPartition, from id.Of
 }
 
 func row(partition int32, r *record.Record) recordRow {
-	m := recordRow{Partition: partition, Offset: r.Offset, raw: rawRecord{at: r.Timestamp, key: beginning(r.Key), value: beginning(r.Value)}}
+	m := recordRow{
+		Partition: partition,
+		Offset:    r.Offset,
+		raw:       rawRecord{at: r.Timestamp, key: beginning(r.Key), value: beginning(r.Value)},
+	}
 	size := 0
 	for _, h := range r.FirstHeaders(maxHeaders) {
 		if size += len(h.Key) + len(h.Value); size > maxShownBytes {

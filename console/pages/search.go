@@ -35,7 +35,9 @@ func parseCursor(text string) (c searchCursor, err error) {
 		return c, nil
 	}
 	_, err = fmt.Sscanf(text, cursorFormat, &c.partition, &c.offset, &c.end, &c.Scanned, &c.Found, &c.NotJSON, &c.Skipped)
-	if err != nil || c.encode() != text || min(int64(c.partition), int64(c.offset), int64(c.end), c.Scanned, c.Found, c.NotJSON, c.Skipped) < 0 {
+	if err != nil ||
+		c.encode() != text ||
+		min(int64(c.partition), int64(c.offset), int64(c.end), c.Scanned, c.Found, c.NotJSON, c.Skipped) < 0 {
 		return c, &pageError{http.StatusBadRequest, "Invalid search link", "Its cursor is malformed. Start the search again."}
 	}
 	return c, nil
@@ -98,7 +100,12 @@ func (b *recordsBody) search(v *visit, of []id.TopicPartition, from, ends map[id
 	return nil
 }
 
-func (s *search) scan(v *visit, of []id.TopicPartition, from, ends map[id.TopicPartition]id.Offset, unavailable map[id.TopicPartition]bool) (complete bool, err error) {
+func (s *search) scan(
+	v *visit,
+	of []id.TopicPartition,
+	from, ends map[id.TopicPartition]id.Offset,
+	unavailable map[id.TopicPartition]bool,
+) (complete bool, err error) {
 	for _, tp := range of {
 		if tp.Partition < s.partition {
 			continue

@@ -30,7 +30,9 @@ func newSearchText(text string, whole bool) *searchText {
 		s.inJSON = append(s.inJSON, normalizeJSON(nil, s.text, false))
 	}
 	beforeEscapes, _, _ := strings.Cut(text, `\`)
-	for word := range strings.FieldsFuncSeq(beforeEscapes, func(r rune) bool { return unicode.IsSpace(r) || strings.ContainsRune(jsonPunctuation+`"`, r) }) {
+	for word := range strings.FieldsFuncSeq(beforeEscapes, func(r rune) bool {
+		return unicode.IsSpace(r) || strings.ContainsRune(jsonPunctuation+`"`, r)
+	}) {
 		if len(word) >= len(s.word) {
 			s.word = []byte(word)
 		}

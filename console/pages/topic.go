@@ -132,7 +132,9 @@ func showTopic(v *visit) (string, any, error) {
 		columns = append(columns, column[partitionRow]{name: "Tiered size", help: tieredSizeHelp, class: "n wide",
 			render: func(r *partitionRow) cell { return text(inBytes(tieredBytes(v, t, r.Number))) }})
 	}
-	b.Partitions = newList(v, "", "Partitions", rows, func(r *partitionRow) string { return strconv.Itoa(int(r.Number)) + " " + r.State }, columns)
+	b.Partitions = newList(v, "", "Partitions", rows,
+		func(r *partitionRow) string { return strconv.Itoa(int(r.Number)) + " " + r.State },
+		columns)
 	b.measure(v)
 	histories := v.node.Histories(v.Context(), Subject{Topic: t.Name})
 	if b.Figures = throughput(histories); v.mayDescribeCluster() {

@@ -46,7 +46,13 @@ func showTopics(v *visit) (string, any, error) {
 	l := newList(v, "", "Topics", rows, func(r *topicRow) string { return r.Name }, []column[topicRow]{
 		{name: "Topic", render: func(r *topicRow) cell { return linked(r.Name, link("topics", r.Name)) }},
 		{name: "State", render: func(r *topicRow) cell { return inState(r.Mood, r.State) }},
-		{name: "Partitions", class: "n", render: func(r *topicRow) cell { return text(number(r.Partitions)) }, sort: "partitions", by: func(r *topicRow) int64 { return int64(r.Partitions) }},
+		{
+			name:   "Partitions",
+			class:  "n",
+			render: func(r *topicRow) cell { return text(number(r.Partitions)) },
+			sort:   "partitions",
+			by:     func(r *topicRow) int64 { return int64(r.Partitions) },
+		},
 		{name: "Replication factor", class: "n wide", render: func(r *topicRow) cell { return text(number(r.Copies)) }},
 		{name: "Size", help: "Total of all replicas", class: "n", render: func(r *topicRow) cell {
 			if r.Stored == nil {

@@ -36,23 +36,32 @@ func showTransactions(v *visit) (string, any, error) {
 		return true
 	})
 	slices.SortStableFunc(rows, func(x, y transactionRow) int { return cmp.Compare(y.open, x.open) })
-	return "Transactions", newList(v, "", "Transactions", rows, func(r *transactionRow) string { return r.ID + " " + r.String() }, append([]column[transactionRow]{
-		{name: "Transactional ID", render: func(r *transactionRow) cell { return text(r.ID) }},
-		{name: "State", render: func(r *transactionRow) cell {
-			return inState(map[bool]string{true: severityOK}[r.open > 0], r.String())
-		}},
-		{name: "Open for", class: "n", render: (*transactionRow).openFor},
-		{name: "Timeout", help: "The transaction is aborted when it times out", class: "n wide", render: func(r *transactionRow) cell {
-			return text(formatDuration(time.Duration(r.TimeoutMs) * time.Millisecond))
-		}},
-		{name: "Producer", help: "Producer ID and epoch", class: "n wide", render: func(r *transactionRow) cell { return text(fmt.Sprint(r.Producer.ID)).and(fmt.Sprint(r.Producer.Epoch)) }},
-		{name: "Partitions", class: "wide", render: func(r *transactionRow) cell { return r.waiting }},
-	}, actionColumn(v, func(r *transactionRow) cell {
-		if r.Phase != state.Ongoing {
-			return nil
-		}
-		return cell{actionLink("Abort", abortTransaction, r.ID, "id", r.ID)}
-	})...)), nil
+	return "Transactions", newList(v, "", "Transactions", rows,
+		func(r *transactionRow) string { return r.ID + " " + r.String() },
+		append([]column[transactionRow]{
+			{name: "Transactional ID", render: func(r *transactionRow) cell { return text(r.ID) }},
+			{name: "State", render: func(r *transactionRow) cell {
+				return inState(map[bool]string{true: severityOK}[r.open > 0], r.String())
+			}},
+			{name: "Open for", class: "n", render: (*transactionRow).openFor},
+			{name: "Timeout", help: "The transaction is aborted when it times out", class: "n wide", render: func(r *transactionRow) cell {
+				return text(formatDuration(time.Duration(r.TimeoutMs) * time.Millisecond))
+			}},
+			{
+				name:  "Producer",
+				help:  "Producer ID and epoch",
+				class: "n wide",
+				render: func(r *transactionRow) cell {
+					return text(fmt.Sprint(r.Producer.ID)).and(fmt.Sprint(r.Producer.Epoch))
+				},
+			},
+			{name: "Partitions", class: "wide", render: func(r *transactionRow) cell { return r.waiting }},
+		}, actionColumn(v, func(r *transactionRow) cell {
+			if r.Phase != state.Ongoing {
+				return nil
+			}
+			return cell{actionLink("Abort", abortTransaction, r.ID, "id", r.ID)}
+		})...)), nil
 }
 
 func (r *transactionRow) openFor() cell {
@@ -86,7 +95,10 @@ func waitingFor(v *visit, t *state.Transaction) (c cell) {
 	return c
 }
 
-var abortTransaction = change{name: "abort-transaction", title: "Abort a transaction", up: func(formValues) pageLink { return pageLink{"Transactions", link("transactions")} },
+var abortTransaction = change{
+	name:  "abort-transaction",
+	title: "Abort a transaction",
+	up:    func(formValues) pageLink { return pageLink{"Transactions", link("transactions")} },
 	form: func(_ *visit, s formValues) ([]input, error) {
 		return []input{{Name: "id", Label: "Transactional ID", Value: s.get("id"), Given: true}}, nil
 	},
@@ -100,8 +112,15 @@ var abortTransaction = change{name: "abort-transaction", title: "Abort a transac
 		if err != nil {
 			return nil, err
 		}
-		p := &plan{Does: fmt.Sprintf("This aborts the open transaction of %s and fences its producer. Consumers with read_committed will skip its records.", name), Destroys: true,
-			Command: command{args: []string{"txn", "abort", name}}, Button: "Abort the transaction", Done: "The transaction of " + name + " was aborted.", Next: pageLink{"Transactions", link("transactions")}}
+		p := &plan{
+			Does: fmt.Sprintf("This aborts the open transaction of %s and fences its producer. "+
+				"Consumers with read_committed will skip its records.", name),
+			Destroys: true,
+			Command:  command{args: []string{"txn", "abort", name}},
+			Button:   "Abort the transaction",
+			Done:     "The transaction of " + name + " was aborted.",
+			Next:     pageLink{"Transactions", link("transactions")},
+		}
 		p.do = func() error {
 			coordinator, _ := v.view.Controller()
 			req.SetVersion(4)
@@ -112,4 +131,5 @@ var abortTransaction = change{name: "abort-transaction", title: "Abort a transac
 			return changeError(resp.ErrorCode, nil)
 		}
 		return p, nil
-	}}
+	},
+}

@@ -35,7 +35,10 @@ func showUsers(v *visit) (string, any, error) {
 		{name: "User", render: func(r *userRow) cell { return text(r.Name) }},
 		{name: "SASL mechanisms", class: "wide", render: func(r *userRow) cell { return text(r.Mechanisms) }},
 	}, actionColumn(v, func(r *userRow) cell {
-		return cell{actionLink("Change the password", setUser, r.Name, "user", r.Name), actionLink("Delete", deleteUser, r.Name, "user", r.Name)}
+		return cell{
+			actionLink("Change the password", setUser, r.Name, "user", r.Name),
+			actionLink("Delete", deleteUser, r.Name, "user", r.Name),
+		}
 	})...)), nil
 }
 
@@ -55,7 +58,10 @@ func toUsers(formValues) pageLink { return pageLink{"Users", link("users")} }
 
 var setUser = change{name: "set-user", title: "Set a user's password", up: toUsers,
 	form: func(_ *visit, s formValues) ([]input, error) {
-		return []input{{Name: "user", Label: "User", Value: s.get("user")}, {Name: "password", Label: "Password", Value: s.get("password"), Password: true}}, nil
+		return []input{
+			{Name: "user", Label: "User", Value: s.get("user")},
+			{Name: "password", Label: "Password", Value: s.get("password"), Password: true},
+		}, nil
 	},
 	plan: func(v *visit, s formValues) (*plan, error) {
 		name := s.get("user")
@@ -63,8 +69,13 @@ var setUser = change{name: "set-user", title: "Set a user's password", up: toUse
 		if err != nil {
 			return nil, err
 		}
-		p := &plan{Does: fmt.Sprintf("This creates the user %s with the password that you enter here.", name), Button: "Create the user", Done: fmt.Sprintf("The user %s was created.", name),
-			Command: command{args: []string{"user", "set", name}, after: " < password.txt"}, Next: toUsers(s)}
+		p := &plan{
+			Does:    fmt.Sprintf("This creates the user %s with the password that you enter here.", name),
+			Button:  "Create the user",
+			Done:    fmt.Sprintf("The user %s was created.", name),
+			Command: command{args: []string{"user", "set", name}, after: " < password.txt"},
+			Next:    toUsers(s),
+		}
 		if len(has) == 1 && has[0].CredentialInfos != nil {
 			p.Does, p.Button, p.Done = fmt.Sprintf("This changes the password of the user %s. Existing connections stay open.", name), "Change the password", fmt.Sprintf("The password of the user %s was changed.", name)
 		}
@@ -91,8 +102,15 @@ var deleteUser = change{name: "delete-user", title: "Delete a user", up: toUsers
 		case len(has) != 1 || has[0].CredentialInfos == nil:
 			return nil, errors.New("unknown user " + name)
 		}
-		p := &plan{Does: fmt.Sprintf("The user %s will no longer be able to authenticate. Existing connections and the user's ACLs remain.", name), Destroys: true, Button: "Delete the user " + name,
-			Done: fmt.Sprintf("The user %s was deleted.", name), Command: command{args: []string{"user", "delete", name}}, Next: toUsers(s)}
+		p := &plan{
+			Does: fmt.Sprintf("The user %s will no longer be able to authenticate. "+
+				"Existing connections and the user's ACLs remain.", name),
+			Destroys: true,
+			Button:   "Delete the user " + name,
+			Done:     fmt.Sprintf("The user %s was deleted.", name),
+			Command:  command{args: []string{"user", "delete", name}},
+			Next:     toUsers(s),
+		}
 		p.do = func() error { return changeUser(v, request.DeleteUsers(has)) }
 		return p, nil
 	}}

@@ -88,7 +88,11 @@ func showZooKeeper(v *visit) (string, any, error) {
 		ok = false
 	}
 	if !ok {
-		return "", nil, &pageError{http.StatusNotFound, "Unknown znode " + b.Path, "It may have been deleted, or you may lack permission to see it."}
+		return "", nil, &pageError{
+			http.StatusNotFound,
+			"Unknown znode " + b.Path,
+			"It may have been deleted, or you may lack permission to see it.",
+		}
 	}
 	b.buildBreadcrumbs()
 	b.describeZnode(v, tree, &n)
@@ -112,8 +116,21 @@ func showZooKeeper(v *visit) (string, any, error) {
 			{name: "Session", render: func(s *sessionRow) cell { return text(sessionName(s.ID)) }},
 			{name: "Client", render: func(s *sessionRow) cell { return text(s.Host) }},
 			{name: "Broker", class: "wide", render: func(s *sessionRow) cell { return text(number(s.Broker)) }},
-			{name: "Timeout", help: "The session expires after this long without a heartbeat", class: "n wide", render: func(s *sessionRow) cell { return text(formatDuration(time.Duration(s.TimeoutMs) * time.Millisecond)) }},
-			{name: "Watches", class: "n", render: func(s *sessionRow) cell { return text(number(s.Watches)) }, sort: "watches", by: func(s *sessionRow) int64 { return int64(s.Watches) }},
+			{
+				name:  "Timeout",
+				help:  "The session expires after this long without a heartbeat",
+				class: "n wide",
+				render: func(s *sessionRow) cell {
+					return text(formatDuration(time.Duration(s.TimeoutMs) * time.Millisecond))
+				},
+			},
+			{
+				name:   "Watches",
+				class:  "n",
+				render: func(s *sessionRow) cell { return text(number(s.Watches)) },
+				sort:   "watches",
+				by:     func(s *sessionRow) int64 { return int64(s.Watches) },
+			},
 			{name: "Ephemeral znodes", class: "wide", render: func(s *sessionRow) cell { return s.Holds }},
 		})
 		for i := range b.Sessions.Rows {

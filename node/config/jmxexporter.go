@@ -16,5 +16,10 @@ func (p *parser) jmxExporter() JMXExporter {
 		p.unused("without "+prefix+"listener", prefix+"rules", prefix+"version", prefix+"request.versions")
 		return JMXExporter{}
 	}
-	return JMXExporter{Listen: listen, Rules: p.given[prefix+"rules"], Version: p.given[prefix+"version"], RequestVersions: p.ints[prefix+"request.versions"] == 1}
+	return JMXExporter{
+		Listen:          listen,
+		Rules:           p.given[prefix+"rules"],
+		Version:         p.given[prefix+"version"],
+		RequestVersions: p.ints[prefix+"request.versions"] == 1,
+	}
 }

@@ -14,7 +14,12 @@ import (
 )
 
 // protocols are Kafka's security protocols.
-var protocols = map[string]struct{ tls, sasl bool }{"PLAINTEXT": {}, "SSL": {tls: true}, "SASL_PLAINTEXT": {sasl: true}, "SASL_SSL": {tls: true, sasl: true}}
+var protocols = map[string]struct{ tls, sasl bool }{
+	"PLAINTEXT":      {},
+	"SSL":            {tls: true},
+	"SASL_PLAINTEXT": {sasl: true},
+	"SASL_SSL":       {tls: true, sasl: true},
+}
 
 // kafkaListeners reads listeners and advertised.listeners, or the older host.name, port and their
 // advertised forms.
@@ -35,7 +40,8 @@ func (p *parser) kafkaListeners(c *Config, hostname string) {
 	}
 	c.Listeners, c.Advertised = bind, p.match(bind, adv, hostname)
 	if !slices.ContainsFunc(bind, func(l Listener) bool { return l.SASL != nil }) {
-		p.unused("without a listener whose protocol is SASL_PLAINTEXT or SASL_SSL", "sasl.enabled.mechanisms", "connections.max.reauth.ms", "connection.failed.authentication.delay.ms")
+		p.unused("without a listener whose protocol is SASL_PLAINTEXT or SASL_SSL",
+			"sasl.enabled.mechanisms", "connections.max.reauth.ms", "connection.failed.authentication.delay.ms")
 	}
 	p.interBroker(c)
 }
@@ -43,7 +49,13 @@ func (p *parser) kafkaListeners(c *Config, hostname string) {
 // bound reads the addresses to bind.
 func (p *parser) bound(byName map[string]string, controllers map[string]bool) []Listener {
 	if !p.has("listeners") && (p.has("host.name") || p.has("port")) {
-		p.lists["listeners"] = []string{Listener{Name: "PLAINTEXT", Host: strings.Trim(p.given["host.name"], "[]"), Port: int(p.ints["port"])}.String()}
+		p.lists["listeners"] = []string{
+			Listener{
+				Name: "PLAINTEXT",
+				Host: strings.Trim(p.given["host.name"], "[]"),
+				Port: int(p.ints["port"]),
+			}.String(),
+		}
 	} else {
 		p.unused("with listeners", "host.name", "port")
 	}
@@ -88,7 +100,11 @@ func (p *parser) tls(listener string) *tlsfiles.Config {
 		return p.given[key]
 	}
 	list := func(key string) []string { return splitList(get(key)) }
-	c := &tlsfiles.Config{ClientAuth: strings.ToLower(get("ssl.client.auth")), Protocols: list("ssl.enabled.protocols"), Ciphers: list("ssl.cipher.suites")}
+	c := &tlsfiles.Config{
+		ClientAuth: strings.ToLower(get("ssl.client.auth")),
+		Protocols:  list("ssl.enabled.protocols"),
+		Ciphers:    list("ssl.cipher.suites"),
+	}
 	p.stores(c, listener)
 	var err error
 	if c.Names, err = tlsfiles.ParseNameRules(get("ssl.principal.mapping.rules")); err != nil {
@@ -108,7 +124,11 @@ func (p *parser) tls(listener string) *tlsfiles.Config {
 
 // authorizers are Kafka's built-in classes: up to 2.3, up to 3.9, and for KRaft. All select the
 // same ACL authorizer.
-var authorizers = []string{"kafka.security.auth.SimpleAclAuthorizer", "kafka.security.authorizer.AclAuthorizer", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
+var authorizers = []string{
+	"kafka.security.auth.SimpleAclAuthorizer",
+	"kafka.security.authorizer.AclAuthorizer",
+	"org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+}
 
 func (p *parser) authorizer(c *Config) {
 	const key = "authorizer.class.name"
@@ -295,7 +315,8 @@ func (p *parser) otherListeners(c *Config) {
 		p.otherTLS(c)
 	}
 	p.zooKeeperLogins(c)
-	if c.ZooKeeperKerberos == nil && !slices.ContainsFunc(c.Listeners, func(l Listener) bool { return l.SASL != nil && l.SASL.Kerberos != nil }) {
+	if c.ZooKeeperKerberos == nil &&
+		!slices.ContainsFunc(c.Listeners, func(l Listener) bool { return l.SASL != nil && l.SASL.Kerberos != nil }) {
 		p.unused("without a listener that uses GSSAPI", kerberosNames, kerberosService)
 	}
 	p.chroots(c)

@@ -49,15 +49,20 @@ func (p *parser) objectStorage(c *Config) {
 	}
 	duration := func(key string) time.Duration { return time.Duration(p.ints[key]) }
 	s := &settings.Settings{
-		Store:    settings.Store{Location: location, Timeout: duration("object.storage.timeout.ms")},
-		Interval: duration("backup.interval.ms"), Retention: duration("backup.retention.ms"), DeleteDelay: duration("backup.delete.delay.ms"),
-		CacheBytes: p.ints["object.storage.cache.bytes"], CopyBytesPerSecond: p.storeQuota(copyQuotaKey), FetchBytesPerSecond: p.storeQuota(fetchQuotaKey),
+		Store:               settings.Store{Location: location, Timeout: duration("object.storage.timeout.ms")},
+		Interval:            duration("backup.interval.ms"),
+		Retention:           duration("backup.retention.ms"),
+		DeleteDelay:         duration("backup.delete.delay.ms"),
+		CacheBytes:          p.ints["object.storage.cache.bytes"],
+		CopyBytesPerSecond:  p.storeQuota(copyQuotaKey),
+		FetchBytesPerSecond: p.storeQuota(fetchQuotaKey),
 	}
 	if s.Retention == Unlimited {
 		s.Retention = maxInt64
 	}
 	if c.MemoryLimit > 0 && s.CacheBytes > c.MemoryLimit/2 {
-		p.fault("object.storage.cache.bytes", "%d is more than half of barnabas.memory.limit.bytes: lower it, or remove it to use the default", s.CacheBytes)
+		p.fault("object.storage.cache.bytes", "%d is more than half of barnabas.memory.limit.bytes: "+
+			"lower it, or remove it to use the default", s.CacheBytes)
 	}
 	if location.Dir != "" {
 		p.directoryStore(location.Dir, c.DataDirs)
@@ -73,7 +78,14 @@ func (p *parser) withoutObjectStorage() {
 		p.refuse(tieringKey, "needs an object store: set %s to an s3:// or file:// URL, or remove this key", storeURLKey)
 	}
 	p.unused("without "+storeURLKey, bucketKeys...)
-	p.unused("without "+storeURLKey, "object.storage.timeout.ms", "object.storage.cache.bytes", "backup.interval.ms", "backup.retention.ms", "backup.delete.delay.ms")
+	p.unused(
+		"without "+storeURLKey,
+		"object.storage.timeout.ms",
+		"object.storage.cache.bytes",
+		"backup.interval.ms",
+		"backup.retention.ms",
+		"backup.delete.delay.ms",
+	)
 	p.unused("without "+storeURLKey, formerlyIgnored...)
 }
 
@@ -105,7 +117,8 @@ func (p *parser) bucketCredentials(s *settings.Store) {
 	}
 	s.AccessKeyID, s.SecretAccessKey = p.given[storeAccessKey], p.given[storeSecretKey]
 	if s.AccessKeyID == "" || s.SecretAccessKey == "" {
-		p.fault(storeURLKey, "needs credentials: set both %s and %s, or set %s to environment, file or instance", storeAccessKey, storeSecretKey, storeCredentialsKey)
+		p.fault(storeURLKey, "needs credentials: set both %s and %s, or set %s to environment, file or instance",
+			storeAccessKey, storeSecretKey, storeCredentialsKey)
 	}
 }
 

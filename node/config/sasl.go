@@ -69,7 +69,9 @@ func (p *parser) users(l login) map[string]string {
 
 // builtInHandlers are Kafka's default callback handlers for PLAIN, SCRAM and GSSAPI.
 var builtInHandlers = []string{
-	kafkaSecurity + "plain.internals.PlainServerCallbackHandler", kafkaSecurity + "scram.internals.ScramServerCallbackHandler", kafkaSecurity + "authenticator.SaslServerCallbackHandler",
+	kafkaSecurity + "plain.internals.PlainServerCallbackHandler",
+	kafkaSecurity + "scram.internals.ScramServerCallbackHandler",
+	kafkaSecurity + "authenticator.SaslServerCallbackHandler",
 }
 
 // sasl reads a listener's SASL mechanisms and credentials.
@@ -108,7 +110,8 @@ func (p *parser) sasl(listener string) *SASL {
 		case m == gssapi:
 			s.Kerberos = p.kerberos(p.listenerLogin(listener, m), listener)
 		case m == "PLAIN" && plain.modules == "" && len(s.Mechanisms) > 1:
-			p.note(p.mostSpecificKey(listener, "", key), "PLAIN has no PlainLoginModule with users, so no client of "+listener+" can use it")
+			p.note(p.mostSpecificKey(listener, "", key),
+				"PLAIN has no PlainLoginModule with users, so no client of "+listener+" can use it")
 		case m == "PLAIN" && len(s.Passwords) == 0:
 			p.fault(plain.source, noUsers)
 		case m != "PLAIN":
@@ -129,8 +132,10 @@ func (p *parser) sasl(listener string) *SASL {
 
 // validators are the classes, across Kafka releases, that verify a token's signature.
 var validators = []string{
-	"org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler", "org.apache.kafka.common.security.oauthbearer.secured.OAuthBearerValidatorCallbackHandler",
-	"org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator", "org.apache.kafka.common.security.oauthbearer.BrokerJwtValidator",
+	"org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler",
+	"org.apache.kafka.common.security.oauthbearer.secured.OAuthBearerValidatorCallbackHandler",
+	"org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator",
+	"org.apache.kafka.common.security.oauthbearer.BrokerJwtValidator",
 }
 
 // tokens reads a listener's OAUTHBEARER settings.
@@ -139,13 +144,22 @@ func (p *parser) tokens(listener string) *Tokens {
 	text := func(key string) string { return p.given[name("sasl.oauthbearer."+key)] }
 	number := func(key string) int64 { return p.ints[name("sasl.oauthbearer."+key)] }
 	t := &Tokens{
-		Keys: text("jwks.endpoint.url"), Refresh: time.Duration(number("jwks.endpoint.refresh.ms")), Backoff: time.Duration(number("jwks.endpoint.retry.backoff.ms")),
-		MaxBackoff: time.Duration(number("jwks.endpoint.retry.backoff.max.ms")), Audiences: p.lists[name("sasl.oauthbearer.expected.audience")],
-		Issuer: text("expected.issuer"), Skew: time.Duration(number("clock.skew.seconds")) * time.Second, ScopeClaim: text("scope.claim.name"), SubClaim: text("sub.claim.name"),
+		Keys:       text("jwks.endpoint.url"),
+		Refresh:    time.Duration(number("jwks.endpoint.refresh.ms")),
+		Backoff:    time.Duration(number("jwks.endpoint.retry.backoff.ms")),
+		MaxBackoff: time.Duration(number("jwks.endpoint.retry.backoff.max.ms")),
+		Audiences:  p.lists[name("sasl.oauthbearer.expected.audience")],
+		Issuer:     text("expected.issuer"),
+		Skew:       time.Duration(number("clock.skew.seconds")) * time.Second,
+		ScopeClaim: text("scope.claim.name"),
+		SubClaim:   text("sub.claim.name"),
 	}
 	t.ScopeClaim = cmp.Or(t.ScopeClaim, "scope")
 	t.SubClaim = cmp.Or(t.SubClaim, "sub")
-	for _, key := range []string{mechanismKeyPrefix(listener, oauthBearer) + "sasl.server.callback.handler.class", name("sasl.oauthbearer.jwt.validator.class")} {
+	for _, key := range []string{
+		mechanismKeyPrefix(listener, oauthBearer) + "sasl.server.callback.handler.class",
+		name("sasl.oauthbearer.jwt.validator.class"),
+	} {
 		if class := p.given[key]; class != "" && !slices.Contains(validators, class) {
 			p.fault(key, "%s is not supported: tokens are verified against a JWKS; remove this key, or set it to %s", class, validators[0])
 		}
@@ -153,18 +167,25 @@ func (p *parser) tokens(listener string) *Tokens {
 	u, err := url.Parse(t.Keys)
 	switch {
 	case t.Keys == "":
-		p.fault("sasl.oauthbearer.jwks.endpoint.url", "is missing: OAUTHBEARER needs the identity provider's public keys; unsigned tokens are not accepted")
+		p.fault("sasl.oauthbearer.jwks.endpoint.url",
+			"is missing: OAUTHBEARER needs the identity provider's public keys; unsigned tokens are not accepted")
 	case err != nil || !(u.Scheme == "file" && u.Path != "" || (u.Scheme == "http" || u.Scheme == "https") && u.Host != ""):
 		p.fault(name("sasl.oauthbearer.jwks.endpoint.url"), "is neither file:///path nor an http or https URL") // not quoted: it may contain a password
 	}
 	if t.Audiences == nil && number("allow.unverified.audience") == 0 {
-		p.fault("sasl.oauthbearer.expected.audience", "is missing: list the accepted audiences, or set sasl.oauthbearer.allow.unverified.audience=true")
+		p.fault("sasl.oauthbearer.expected.audience",
+			"is missing: list the accepted audiences, or set sasl.oauthbearer.allow.unverified.audience=true")
 	}
 	if t.Issuer == "" && number("allow.unverified.issuer") == 0 {
-		p.fault("sasl.oauthbearer.expected.issuer", "is missing: name the token issuer, or set sasl.oauthbearer.allow.unverified.issuer=true")
+		p.fault("sasl.oauthbearer.expected.issuer",
+			"is missing: name the token issuer, or set sasl.oauthbearer.allow.unverified.issuer=true")
 	}
 	options := jaasOptions(p.listenerLogin(listener, oauthBearer).modules)
-	t.Trust = tlsfiles.Store{Type: options["ssl.truststore.type"], Location: options["ssl.truststore.location"], Password: options["ssl.truststore.password"]}
+	t.Trust = tlsfiles.Store{
+		Type:     options["ssl.truststore.type"],
+		Location: options["ssl.truststore.location"],
+		Password: options["ssl.truststore.password"],
+	}
 	return t
 }
 
@@ -233,6 +254,11 @@ func (p *parser) delegation(c *Config) {
 	ms := func(key string) time.Duration { return time.Duration(p.ints["delegation.token."+key]) }
 	c.Delegation.MaxLifetime, c.Delegation.Expiry, c.Delegation.Delete = ms("max.lifetime.ms"), ms("expiry.time.ms"), ms("expiry.check.interval.ms")
 	if c.Delegation.Key == "" {
-		p.unused("without "+key, "delegation.token.max.lifetime.ms", "delegation.token.expiry.time.ms", "delegation.token.expiry.check.interval.ms")
+		p.unused(
+			"without "+key,
+			"delegation.token.max.lifetime.ms",
+			"delegation.token.expiry.time.ms",
+			"delegation.token.expiry.check.interval.ms",
+		)
 	}
 }

@@ -29,7 +29,10 @@ func sensitive(key string) bool {
 	if key == storeURLKey { // a URL with credentials is refused
 		return false
 	}
-	return slices.ContainsFunc([]string{"password", ".key", ".secret", ".token", "jaas.config", "superdigest", ".certificate.chain", ".certificates", ".registry", ".url"},
+	return slices.ContainsFunc([]string{
+		"password", ".key", ".secret", ".token", "jaas.config",
+		"superdigest", ".certificate.chain", ".certificates", ".registry", ".url",
+	},
 		func(suffix string) bool { return strings.HasSuffix(key, suffix) })
 }
 
@@ -79,7 +82,15 @@ func (p *parser) settings() []Setting {
 	out := make([]Setting, 0, len(all))
 	for _, key := range slices.Sorted(maps.Keys(all)) {
 		s := all[key]
-		out = append(out, Setting{Name: key, Value: p.effective(s), Default: s.fixedDefault(), Given: p.has(key), Type: s.typeName(), Sensitive: p.hidden(s), Help: s.help})
+		out = append(out, Setting{
+			Name:      key,
+			Value:     p.effective(s),
+			Default:   s.fixedDefault(),
+			Given:     p.has(key),
+			Type:      s.typeName(),
+			Sensitive: p.hidden(s),
+			Help:      s.help,
+		})
 	}
 	return out
 }

@@ -41,12 +41,19 @@ func (p *parser) stores(c *tlsfiles.Config, listener string) {
 }
 
 func setStores(c *tlsfiles.Config, get func(key string) string) {
-	c.KeyStore = tlsfiles.Store{Type: get("ssl.keystore.type"), Location: get("ssl.keystore.location"), Password: get("ssl.keystore.password")}
+	c.KeyStore = tlsfiles.Store{
+		Type:     get("ssl.keystore.type"),
+		Location: get("ssl.keystore.location"),
+		Password: get("ssl.keystore.password"),
+	}
 	if key := get("ssl.keystore.key"); key != "" {
 		c.KeyStore.PEM = get("ssl.keystore.certificate.chain") + "\n" + key
 	}
 	c.KeyPassword = get("ssl.key.password")
 	c.TrustStore = tlsfiles.Store{
-		Type: get("ssl.truststore.type"), Location: get("ssl.truststore.location"), Password: get("ssl.truststore.password"), PEM: get("ssl.truststore.certificates"),
+		Type:     get("ssl.truststore.type"),
+		Location: get("ssl.truststore.location"),
+		Password: get("ssl.truststore.password"),
+		PEM:      get("ssl.truststore.certificates"),
 	}
 }

@@ -14,8 +14,14 @@ var guarded = []struct {
 	harmless []string
 	remedy   string
 }{
-	{"principal.builder.class", []string{kafkaSecurity + "auth.DefaultPrincipalBuilder", kafkaSecurity + "authenticator.DefaultKafkaPrincipalBuilder"},
-		"map user names with ssl.principal.mapping.rules or sasl.kerberos.principal.to.local.rules"},
+	{
+		"principal.builder.class",
+		[]string{
+			kafkaSecurity + "auth.DefaultPrincipalBuilder",
+			kafkaSecurity + "authenticator.DefaultKafkaPrincipalBuilder",
+		},
+		"map user names with ssl.principal.mapping.rules or sasl.kerberos.principal.to.local.rules",
+	},
 	{"create.topic.policy.class.name", nil, "restrict topic creation with ACLs and max.partitions"},
 	{"alter.config.policy.class.name", nil, "restrict the AlterConfigs operation with ACLs"},
 	{"ssl.engine.factory.class", []string{kafkaSecurity + "ssl.DefaultSslEngineFactory"}, useStores},
@@ -67,7 +73,8 @@ func (p *parser) unusedListenerKeys(c *Config) {
 		case !perListener:
 		case i < 0:
 			p.unused("because no client listener has this name", key)
-		case strings.HasPrefix(s.name, "ssl.") && c.Listeners[i].TLS == nil, (s.perMechanism || strings.HasPrefix(s.name, "sasl.")) && c.Listeners[i].SASL == nil:
+		case strings.HasPrefix(s.name, "ssl.") && c.Listeners[i].TLS == nil,
+			(s.perMechanism || strings.HasPrefix(s.name, "sasl.")) && c.Listeners[i].SASL == nil:
 			p.unused("because the listener's protocol is "+c.Listeners[i].Protocol, key)
 		}
 	}

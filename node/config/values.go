@@ -88,7 +88,11 @@ func listenerKeySpec(key string) (spec, bool) {
 		}
 	}
 	s := known[rest]
-	return s, s.ignoredWhy == "" && (s.perMechanism || s.name == setting.MaxConnections.Name || strings.HasPrefix(s.name, "ssl.") || strings.HasPrefix(s.name, "sasl."))
+	return s, s.ignoredWhy == "" &&
+		(s.perMechanism ||
+			s.name == setting.MaxConnections.Name ||
+			strings.HasPrefix(s.name, "ssl.") ||
+			strings.HasPrefix(s.name, "sasl."))
 }
 
 // javaSuffix matches the type suffix that Java allows in 0.5d.

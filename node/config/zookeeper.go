@@ -79,9 +79,11 @@ func (p *parser) zooKeeperAccess(c *Config) {
 	switch {
 	case len(c.ZooKeeperUsers) > 0 || c.ZooKeeperKerberos != nil:
 	case c.ZooKeeperRequireSASL:
-		p.fault(required, "no ZooKeeper client could authenticate: add users in %s, or in the Server section of the JAAS file", zooKeeperJAAS)
+		p.fault(required, "no ZooKeeper client could authenticate: "+
+			"add users in %s, or in the Server section of the JAAS file", zooKeeperJAAS)
 	case c.ZooKeeperSetACL && p.has(setACL) && !certificates && !p.has(superDigestKey):
-		p.note(setACL, "is enforced, but no ZooKeeper client can authenticate: to administer the cluster through that port, add users in "+zooKeeperJAAS)
+		p.note(setACL, "is enforced, but no ZooKeeper client can authenticate: "+
+			"to administer the cluster through that port, add users in "+zooKeeperJAAS)
 	}
 }
 
@@ -102,7 +104,8 @@ func (p *parser) protectsZnodes(c *Config) bool {
 	if protects || kafkaAllowsAnonymous || otherwiseGuarded {
 		return protects
 	}
-	const risk = "every Kafka listener requires authentication, but unauthenticated ZooKeeper clients can create SCRAM users and delete topics: set zookeeper.set.acl=true"
+	const risk = "every Kafka listener requires authentication, but unauthenticated ZooKeeper clients can create SCRAM users and delete topics: " +
+		"set zookeeper.set.acl=true"
 	if p.has(setACL) { // the operator chose it
 		p.note(setACL, risk)
 	} else {

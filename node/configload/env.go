@@ -63,7 +63,11 @@ func (g *gathered) variables(environ []string, prefix string) (out []variable) {
 	for _, kv := range slices.Sorted(slices.Values(environ)) {
 		name, value, _ := strings.Cut(kv, "=")
 		rest, ok := strings.CutPrefix(name, prefix)
-		if !ok || value == "" || processVariable.MatchString(name) || isServiceLink(name, value) || prefix == kafkaPrefix && strings.HasPrefix(name, bitnamiPrefix) {
+		if !ok ||
+			value == "" ||
+			processVariable.MatchString(name) ||
+			isServiceLink(name, value) ||
+			prefix == kafkaPrefix && strings.HasPrefix(name, bitnamiPrefix) {
 			continue
 		}
 		key, recognized := config.KeyOfVariable(rest, listeners)

@@ -46,7 +46,9 @@ func (s Sources) MayInit(c *config.Config, log *slog.Logger) (bool, error) {
 	for _, other := range []string{s.DefaultLogDir, filepath.Dir(c.DataDirs[0])} {
 		if used, _ := node.InspectDataDir(other); used && other != "" && !exists {
 			other, _ = filepath.Abs(other)
-			return false, fmt.Errorf("--init: log.dirs is %s, which has no data, but %s has a node's data: move the data, or set log.dirs=%[2]s", c.DataDirs[0], other)
+			return false, fmt.Errorf("--init: log.dirs is %s, which has no data, but %s has a node's data: "+
+				"move the data, or set log.dirs=%[2]s",
+				c.DataDirs[0], other)
 		}
 	}
 	g, err := s.gather()
@@ -87,7 +89,12 @@ const listBrokers = "set controller.quorum.voters=ID@host:7946,... on all of the
 // looksLikeOnlyBroker reports whether a ZooKeeper-based configuration is that of a single
 // container. It accepts one explicit ID, so that at most one of several numbered brokers passes.
 func (g *gathered) looksLikeOnlyBroker(c config.Config, environ []string) bool {
-	for _, key := range []string{"default.replication.factor", "offsets.topic.replication.factor", "transaction.state.log.replication.factor", setting.MinInSyncReplicas.Broker} {
+	for _, key := range []string{
+		"default.replication.factor",
+		"offsets.topic.replication.factor",
+		"transaction.state.log.replication.factor",
+		setting.MinInSyncReplicas.Broker,
+	} {
 		if cmp.Or(g.get(key), "1") != "1" {
 			return false
 		}
@@ -106,11 +113,14 @@ func (g *gathered) initObstacle(c config.Config, founder bool, environ []string)
 	case c.Replace:
 		return "barnabas.replace is set: also set barnabas.join"
 	case !founder:
-		return g.quorumKey() + " lists other nodes, but this data directory was not created from it: if the cluster is new, start all nodes with empty directories, or " + manually
+		return g.quorumKey() + " lists other nodes, but this data directory was not created from it: " +
+			"if the cluster is new, start all nodes with empty directories, or " + manually
 	case g.quorumKey() == "" && g.get("zookeeper.connect") != "" && !g.looksLikeOnlyBroker(c, environ):
-		return "zookeeper.connect is set, so there may be other brokers: remove it for a single broker; for several, " + listBrokers + ", or " + manually
+		return "zookeeper.connect is set, so there may be other brokers: " +
+			"remove it for a single broker; for several, " + listBrokers + ", or " + manually
 	case c.InitialUser == "" && !slices.ContainsFunc(c.Listeners, usableWithoutUsers):
-		return "all listeners require a SCRAM user: initialize a new cluster with `barnabas cluster init --user NAME`, or set barnabas.initial.user"
+		return "all listeners require a SCRAM user: " +
+			"initialize a new cluster with `barnabas cluster init --user NAME`, or set barnabas.initial.user"
 	}
 	return ""
 }

@@ -70,7 +70,8 @@ func (g *gathered) withJAASFaults(err error, faults []javaconf.JAASFault) error 
 
 func (g *gathered) jaasError(f javaconf.JAASFault) error {
 	if g.get(javaconf.JAASProperty) == g.takeover.JAAS {
-		return fmt.Errorf("%w. The migration took this file over from the JVM: repair it, or set this key in the configuration to another file or to an empty value", f.Err)
+		return fmt.Errorf("%w. The migration took this file over from the JVM: "+
+			"repair it, or set this key in the configuration to another file or to an empty value", f.Err)
 	}
 	return f.Err
 }

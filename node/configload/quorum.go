@@ -107,7 +107,10 @@ func (g *gathered) parseQuorum(c config.Config) (quorum, error) {
 		}
 		own = own || key == bootstrapKey && g.isOwnController(c, host, port)
 		v := config.Voter{Directory: id.DirectoryID(derivedPrefix + name), Address: addr}
-		if own && q.self >= 0 || slices.ContainsFunc(q.voters, func(o config.Voter) bool { return o.Directory == v.Directory || o.Address == addr }) {
+		if own && q.self >= 0 ||
+			slices.ContainsFunc(q.voters, func(o config.Voter) bool {
+				return o.Directory == v.Directory || o.Address == addr
+			}) {
 			return q, fmt.Errorf("%s: %q repeats the node or address of another entry", key, entry)
 		}
 		if q.voters = append(q.voters, v); own {
@@ -160,7 +163,10 @@ func (g *gathered) applyQuorum(c *config.Config, environ []string) (founder bool
 				"set barnabas.cluster.secret (BARNABAS_CLUSTER_SECRET) to the same output of `openssl rand -hex 16` on every node before its first start", key, protocol)
 		}
 		if len(q.voters) == 1 && !founder {
-			c.Notes = append(c.Notes, config.Note{Key: key, Why: "if the only controller is also a broker, this node can join only if all nodes first start with the same barnabas.cluster.secret"})
+			c.Notes = append(c.Notes, config.Note{
+				Key: key,
+				Why: "if the only controller is also a broker, this node can join only if all nodes first start with the same barnabas.cluster.secret",
+			})
 		}
 	}
 	g.placeClusterPort(c, q)
@@ -168,7 +174,9 @@ func (g *gathered) applyQuorum(c *config.Config, environ []string) (founder bool
 	c.DirectoryID = cmp.Or(g.dir.Directory, id.DirectoryID(derivedPrefix+rand.Text()))
 	if len(q.voters) > 1 {
 		c.ClusterID = cmp.Or(c.ClusterID, g.dir.ClusterID, q.clusterID(environ))
-		c.Notes = slices.DeleteFunc(c.Notes, func(n config.Note) bool { return n.Key == "KAFKA_CLUSTER_ID" || n.Key == "KAFKA_KRAFT_CLUSTER_ID" })
+		c.Notes = slices.DeleteFunc(c.Notes, func(n config.Note) bool {
+			return n.Key == "KAFKA_CLUSTER_ID" || n.Key == "KAFKA_KRAFT_CLUSTER_ID"
+		})
 	}
 	switch {
 	case founder:
@@ -191,7 +199,11 @@ func interBroker(c config.Config, listeners []config.Listener) config.Listener {
 
 // securedProtocol returns the protocol with which Kafka would protect traffic between nodes, or "".
 func (g *gathered) securedProtocol(c config.Config) string {
-	for _, protocol := range []string{g.ofController("listener.security.protocol.map"), g.get("security.inter.broker.protocol"), interBroker(c, c.Listeners).Protocol} {
+	for _, protocol := range []string{
+		g.ofController("listener.security.protocol.map"),
+		g.get("security.inter.broker.protocol"),
+		interBroker(c, c.Listeners).Protocol,
+	} {
 		if protocol != "" && !strings.EqualFold(protocol, "PLAINTEXT") {
 			return protocol
 		}
@@ -202,7 +214,8 @@ func (g *gathered) securedProtocol(c config.Config) string {
 // placeClusterPort puts the cluster port where other nodes reach it: at a controller's address in
 // the quorum, or on the host of a broker's inter-broker listener.
 func (g *gathered) placeClusterPort(c *config.Config, q quorum) {
-	if g.get("inter.broker.listener.name") == "" && slices.ContainsFunc(c.Advertised, func(l config.Listener) bool { return l.Name == "PLAINTEXT" }) {
+	if g.get("inter.broker.listener.name") == "" &&
+		slices.ContainsFunc(c.Advertised, func(l config.Listener) bool { return l.Name == "PLAINTEXT" }) {
 		c.InterBrokerListener = "PLAINTEXT" // Kafka's default
 	}
 	_, port, _ := net.SplitHostPort(c.ClusterListen) // all these addresses have been validated

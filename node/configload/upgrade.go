@@ -45,7 +45,9 @@ func (s Sources) configureUpgraded() (c config.Config, ok bool) {
 	}
 	if err != nil {
 		c, now = before, old
-		c.Unhonoured = append(c.Unhonoured, fmt.Sprintf("the configuration is read as version 0.1.0 read it, which loses settings (%v): correct it, and save it as UTF-8 without a byte order mark", err))
+		c.Unhonoured = append(c.Unhonoured,
+			fmt.Sprintf("the configuration is read as version 0.1.0 read it, which loses settings (%v): "+
+				"correct it, and save it as UTF-8 without a byte order mark", err))
 	}
 	const ignored = " is ignored, as in version 0.1.0: unset it, or set " + strictKey + "=true to apply it"
 	for _, v := range old.kafkaVariables(s.Environ) {

@@ -50,7 +50,8 @@ func (g *gathered) readZooCfg() error {
 		if err := g.translateZooCfg(g.values); err != nil {
 			return fmt.Errorf("zoo.cfg: %w", err)
 		}
-		g.note("zookeeper.config.file", "the configuration file is a zoo.cfg, which configures only the ZooKeeper port; name it with this key in a server.properties. Read: "+
+		g.note("zookeeper.config.file", "the configuration file is a zoo.cfg, which configures only the ZooKeeper port; "+
+			"name it with this key in a server.properties. Read: "+
 			strings.Join(g.fromZooCfg, ", "))
 	}
 	file := g.get("zookeeper.config.file")

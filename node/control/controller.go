@@ -108,7 +108,10 @@ func NewController(cfg ControllerConfig) *Controller {
 	if cfg.Suspect == nil {
 		cfg.Suspect = func(id.BrokerID) {}
 	}
-	return &Controller{cfg: cfg, terms: term.New[*service](term.Config{Clock: cfg.Clock, Proposer: cfg.Proposer, Views: cfg.Views, Log: cfg.Log})}
+	return &Controller{
+		cfg:   cfg,
+		terms: term.New[*service](term.Config{Clock: cfg.Clock, Proposer: cfg.Proposer, Views: cfg.Views, Log: cfg.Log}),
+	}
 }
 
 // Applied must be called for each applied entry, in order, even on followers. It does not block.
@@ -199,7 +202,12 @@ func (s *service) Applied(v *state.View, changes []state.Change, now time.Durati
 			close(s.fenced)
 			s.fenced = make(chan struct{})
 			s.dirty = true
-		case state.BrokerRegistered, state.BrokerShown, state.BrokerHidden, state.PartitionChanged, state.SessionCreated, state.SessionAttached:
+		case state.BrokerRegistered,
+			state.BrokerShown,
+			state.BrokerHidden,
+			state.PartitionChanged,
+			state.SessionCreated,
+			state.SessionAttached:
 			s.dirty = true
 		}
 	}
@@ -262,7 +270,8 @@ func (s *service) settled(decision uint64, res *statepb.Result, now time.Duratio
 		return
 	}
 	if res.Code != statepb.Code_OK {
-		s.cfg.Log.Info("controller command conflicted with a metadata change; retrying", "term", s.term.Number, "code", res.Code, "why", res.Text)
+		s.cfg.Log.Info("controller command conflicted with a metadata change; retrying",
+			"term", s.term.Number, "code", res.Code, "why", res.Text)
 	}
 	s.controller.Settled(decision, res, now)
 	s.dirty = true
@@ -278,14 +287,16 @@ func (cfg *ControllerConfig) log(c *statepb.Command) {
 				first = d.Topic.Name
 			}
 		}
-		cfg.Log.Warn("too many deleted topics are kept, so some can no longer be undeleted; lower file.delete.delay.ms for short-lived topics",
+		cfg.Log.Warn("too many deleted topics are kept, so some can no longer be undeleted; "+
+			"lower file.delete.delay.ms for short-lived topics",
 			"topics", len(ids), "first", first)
 	case *statepb.Command_FenceBroker:
 		level := slog.LevelWarn
 		if b.FenceBroker.Left { // controlled shutdown
 			level = slog.LevelInfo
 		}
-		cfg.Log.Log(context.Background(), level, "fencing a broker", "broker", b.FenceBroker.Broker, "epoch", b.FenceBroker.Epoch, "why", b.FenceBroker.Reason)
+		cfg.Log.Log(context.Background(), level, "fencing a broker",
+			"broker", b.FenceBroker.Broker, "epoch", b.FenceBroker.Epoch, "why", b.FenceBroker.Reason)
 	case *statepb.Command_SetBrokerVisible:
 		cfg.Log.Info("hiding a broker from /brokers/ids", "broker", b.SetBrokerVisible.Broker)
 	case *statepb.Command_ElectLeaders:

@@ -15,7 +15,12 @@ func AwaitsPromotion(v *state.View, members []raftmeta.Member, self id.Directory
 			return false
 		}
 		b, ok := v.BrokerByDirectory(m.ID)
-		seats = append(seats, &memberStatus{Member: m, live: ok && b.Liveness == state.Live, controllerOnly: ok && b.ControllerOnly, Reached: Reached{Serves: true}})
+		seats = append(seats, &memberStatus{
+			Member:         m,
+			live:           ok && b.Liveness == state.Live,
+			controllerOnly: ok && b.ControllerOnly,
+			Reached:        Reached{Serves: true},
+		})
 	}
 	return nextPromotion(seats, v.Voters()) != nil
 }

@@ -155,7 +155,8 @@ func (q *Quorum) Join(ctx context.Context, c *statepb.RegisterBroker) error {
 		return joinRejected("%s", why)
 	}
 	if err := q.cfg.Dial(ctx, s); err != nil {
-		return fmt.Errorf("the Raft leader cannot reach this node at its advertised address %s: %w: correct its cluster.advertised.listener (if it is "+
+		return fmt.Errorf("the Raft leader cannot reach this node at its advertised address %s: %w: "+
+			"correct its cluster.advertised.listener (if it is "+
 			"not set, advertised.listeners) or check the network", s.Addr, err)
 	}
 	q.readdress(ctx, v)
@@ -173,7 +174,8 @@ func (q *Quorum) Join(ctx context.Context, c *statepb.RegisterBroker) error {
 			if err := q.cfg.Raft.AddNonvoter(ctx, raftmeta.Server{ID: m.ID, Addr: placeholderAddress(m.ID)}); err != nil {
 				return err
 			}
-		case known && (c.Replace || b.Liveness == state.Unregistered) && int32(b.ID) == c.WantedId, m.Addr == s.Addr && (!m.Voter || c.Replace):
+		case known && (c.Replace || b.Liveness == state.Unregistered) && int32(b.ID) == c.WantedId,
+			m.Addr == s.Addr && (!m.Voter || c.Replace):
 			// The member's address or broker ID has been taken over, so it will not return.
 			q.cfg.Log.Warn("replacing a member's lost data directory", "lost", m.ID, "new", s.ID, "voter", m.Voter)
 			remove := func() error { return q.cfg.Raft.RemoveServer(ctx, m.ID) }
@@ -188,7 +190,9 @@ func (q *Quorum) Join(ctx context.Context, c *statepb.RegisterBroker) error {
 			if known {
 				name, flags = fmt.Sprintf("broker %d, a voter", b.ID), fmt.Sprintf("--replace --node.id %d", b.ID)
 			}
-			return joinRejected("%s belongs to %s, which has another data directory (%s): restore that directory or, only if it is permanently lost, start this node with %s to replace it", s.Addr, name, m.ID, flags)
+			return joinRejected("%s belongs to %s, which has another data directory (%s): "+
+				"restore that directory or, only if it is permanently lost, start this node with %s to replace it",
+				s.Addr, name, m.ID, flags)
 		}
 	}
 	return q.cfg.Raft.AddNonvoter(ctx, s)
@@ -328,7 +332,8 @@ func (q *Quorum) replace(ctx context.Context, seats []*memberStatus) bool {
 	if lost == nil || len(able) == 0 || hasVacancy(seats, q.view().Voters()) || ctx.Err() != nil {
 		return false
 	}
-	q.cfg.Log.Warn("replacing a voter that has been unavailable for too long; it will rejoin as a non-voter", "away", lost.ID, "address", lost.Addr,
+	q.cfg.Log.Warn("replacing a voter that has been unavailable for too long; it will rejoin as a non-voter",
+		"away", lost.ID, "address", lost.Addr,
 		"since", q.away[lost.ID].since, "metadata_stalled", lost.answers, "next", able[0].ID)
 	if err := q.changeVoters(ctx, func() error { return q.cfg.Raft.DemoteVoter(ctx, lost.ID) }); err != nil {
 		q.cfg.Log.Warn("failed to demote an unavailable voter; retrying", "directory", lost.ID, "error", err)
@@ -397,10 +402,12 @@ func (q *Quorum) Run(ctx context.Context) {
 				return q.cfg.Raft.AddVoter(ctx, vote.Server)
 			})
 		case spare != nil:
-			q.cfg.Log.Info("demoting a voter to reach the configured voter count", "directory", spare.ID, "address", spare.Addr, "rack", spare.rack)
+			q.cfg.Log.Info("demoting a voter to reach the configured voter count",
+				"directory", spare.ID, "address", spare.Addr, "rack", spare.rack)
 			err = q.changeVoters(ctx, func() error { return q.cfg.Raft.DemoteVoter(ctx, spare.ID) })
 		case yield != nil && outvoted: // require two surveys, since load can make one fail
-			q.cfg.Log.Warn("transferring Raft leadership because other voters cannot reach this node: correct cluster.advertised.listener or check the network",
+			q.cfg.Log.Warn("transferring Raft leadership because other voters cannot reach this node: "+
+				"correct cluster.advertised.listener or check the network",
 				"next", yield.ID, "why", unfound, "unreachable_from", unreachableFrom(seats, q.cfg.Self))
 			err = q.cfg.Raft.TransferTo(ctx, yield.Server)
 		case relief != nil && isControllerOnly(q.cfg.Self, seats):
@@ -715,7 +722,9 @@ func canSpareSlowVoter(slow id.DirectoryID, vs []*memberStatus) bool {
 func settled(self id.DirectoryID, seats []*memberStatus, most int) bool {
 	waiting := 0
 	for _, s := range seats {
-		if s.Voter && (!s.live || !s.answers || len(s.Failed) > 0) || s.ID == self && !s.coordinates() || !s.Voter && s.isLiveBroker() && lacksBrokers(seats) {
+		if s.Voter && (!s.live || !s.answers || len(s.Failed) > 0) ||
+			s.ID == self && !s.coordinates() ||
+			!s.Voter && s.isLiveBroker() && lacksBrokers(seats) {
 			return false
 		}
 		if s.ID == self && s.slow || s.improvesPlacement(self, voters(seats)) {

@@ -137,14 +137,32 @@ func (ap *API) Status() any {
 	self, epoch := ap.Life.BrokerEpoch()
 	controller, _ := v.Controller()
 	s := status{
-		ClusterID: v.ClusterID(), Directory: ap.Dir.Directory, Broker: self, Epoch: epoch, Version: ap.Config.Version, Controller: controller,
-		Leader: lead.ID, Term: lead.Term, Index: v.Index(), Level: v.Level(), Members: ap.Raft.Members(), Logs: ap.Parts.DescribeLogs(),
+		ClusterID:  v.ClusterID(),
+		Directory:  ap.Dir.Directory,
+		Broker:     self,
+		Epoch:      epoch,
+		Version:    ap.Config.Version,
+		Controller: controller,
+		Leader:     lead.ID,
+		Term:       lead.Term,
+		Index:      v.Index(),
+		Level:      v.Level(),
+		Members:    ap.Raft.Members(),
+		Logs:       ap.Parts.DescribeLogs(),
 	}
 	v.Brokers(func(b *state.Broker) bool {
 		if b.Liveness == state.Unregistered {
 			return true
 		}
-		bs := brokerStatus{ID: b.ID, Epoch: b.Epoch, Live: b.Liveness == state.Live, Dirs: dirsOf(v, b), MaxLevel: b.MaxLevel, ControllerOnly: b.ControllerOnly, Demoted: v.Demoted(b.ID)}
+		bs := brokerStatus{
+			ID:             b.ID,
+			Epoch:          b.Epoch,
+			Live:           b.Liveness == state.Live,
+			Dirs:           dirsOf(v, b),
+			MaxLevel:       b.MaxLevel,
+			ControllerOnly: b.ControllerOnly,
+			Demoted:        v.Demoted(b.ID),
+		}
 		if len(b.Endpoints) > 0 {
 			bs.Kafka = peers.HostPort(b.Endpoints[0])
 		}

@@ -95,7 +95,12 @@ func NewPages(d PagesDeps) *Pages {
 	pg := &Pages{PagesDeps: d}
 	pg.guests = pages.OpenGuestBook(pg.Dir.FS, pg.Dir.ClientsFile(), pg.Health.Clocks.Date, pg.Log.With("component", "console"))
 	if pg.Config.AdminListen != "" && pg.Config.Console {
-		pg.schemas = schemas.New(schemas.Config{Folder: pg.Config.Schemas, Registry: pg.Config.SchemaRegistry, FS: pg.Dir.FS, Clock: pg.Clock})
+		pg.schemas = schemas.New(schemas.Config{
+			Folder:   pg.Config.Schemas,
+			Registry: pg.Config.SchemaRegistry,
+			FS:       pg.Dir.FS,
+			Clock:    pg.Clock,
+		})
 	}
 	pg.Cluster.Handle(methodAsk, pg.handleAsk)
 	pg.Cluster.Handle(methodHealth, pg.handleHealth)
@@ -275,9 +280,28 @@ func (pg *Pages) clients() (out []pages.Client) {
 // report builds this node's health report.
 func (pg *Pages) report() pages.Report {
 	unready := pg.Health.Unready()
-	r := pages.Report{Broker: pg.Life.BrokerID(), Serves: !slices.ContainsFunc(unready, func(r console.Reason) bool { return !r.Serves }),
-		Reasons: append(unready, pg.Health.Unhealthy()...), Free: -1, History: pg.history.Samples(pages.Subject{}), Clock: pg.Clock.Now().UnixMilli(), Files: clientports.OpenFiles(), Removed: pg.Health.Removed(),
-		OldFiles: pg.OldFiles.Text(), MaxMetadata: pg.Config.Topics.MaxMetadataBytes, MaxZnodes: pg.Config.ZooKeeperMaxBytes, Warnings: slices.Concat(pg.Config.Unhonoured, filecache.Failures(), pg.Certs.Warnings(), pg.Health.Risks(), pg.Health.Clocks.Warnings(), pg.Cluster.Warnings(), pg.JMXExporter.Problems())}
+	r := pages.Report{
+		Broker:      pg.Life.BrokerID(),
+		Serves:      !slices.ContainsFunc(unready, func(r console.Reason) bool { return !r.Serves }),
+		Reasons:     append(unready, pg.Health.Unhealthy()...),
+		Free:        -1,
+		History:     pg.history.Samples(pages.Subject{}),
+		Clock:       pg.Clock.Now().UnixMilli(),
+		Files:       clientports.OpenFiles(),
+		Removed:     pg.Health.Removed(),
+		OldFiles:    pg.OldFiles.Text(),
+		MaxMetadata: pg.Config.Topics.MaxMetadataBytes,
+		MaxZnodes:   pg.Config.ZooKeeperMaxBytes,
+		Warnings: slices.Concat(
+			pg.Config.Unhonoured,
+			filecache.Failures(),
+			pg.Certs.Warnings(),
+			pg.Health.Risks(),
+			pg.Health.Clocks.Warnings(),
+			pg.Cluster.Warnings(),
+			pg.JMXExporter.Problems(),
+		),
+	}
 	expiring, _ := pg.Health.Expiry.Findings()
 	r.Warnings = append(r.Warnings, expiring...)
 	r.UncoveredHosts = pg.Health.Expiry.UncoveredHosts()

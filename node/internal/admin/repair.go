@@ -66,7 +66,12 @@ func (ap *API) Repair(ctx context.Context, req recovery.RepairRequest) (done rec
 		done.Lost = &recovery.Range{First: row.Loss.From, Last: row.Loss.To - 1}
 	} else if req.Lost != nil {
 		topic, _ := v.Topic(req.Topic)
-		accept := &statepb.AcceptLoss{TopicId: topic.ID[:], Partition: req.Partition, From: int64(req.Lost.First), To: int64(req.Lost.Last + 1)}
+		accept := &statepb.AcceptLoss{
+			TopicId:   topic.ID[:],
+			Partition: req.Partition,
+			From:      int64(req.Lost.First),
+			To:        int64(req.Lost.Last + 1),
+		}
 		if _, err := ap.proposeForAdmin(ctx, &statepb.Command{Level: feature.LossRecords, Body: &statepb.Command_AcceptLoss{AcceptLoss: accept}}); err != nil {
 			return done, err
 		}

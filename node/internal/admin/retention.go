@@ -41,7 +41,12 @@ func (ap *API) previewRetention(ctx context.Context, v *state.View) map[id.Topic
 	for _, b := range state.WithBrokerRole(v.LiveBrokers()) {
 		wg.Go(func() {
 			var led []partition.RetentionPreview
-			reply, err := ap.Cluster.CallBulk(ctx, cluster.ToBroker(b.ID), methodRetention, binary.BigEndian.AppendUint64(nil, uint64(v.Index())))
+			reply, err := ap.Cluster.CallBulk(
+				ctx,
+				cluster.ToBroker(b.ID),
+				methodRetention,
+				binary.BigEndian.AppendUint64(nil, uint64(v.Index())),
+			)
 			if err != nil || json.Unmarshal(reply, &led) != nil {
 				return
 			}
@@ -93,11 +98,16 @@ func (ap *API) ResumeRetention(ctx context.Context, force bool) (recovery.Retent
 	}
 	for _, t := range report.Topics {
 		if t.Unavailable > 0 && !force {
-			return report, fmt.Errorf("topic %s has unavailable partitions, so it is unknown what retention would delete: bring them online, or add --force", t.Name)
+			return report, fmt.Errorf("topic %s has unavailable partitions, so it is unknown what retention would delete: "+
+				"bring them online, or add --force", t.Name)
 		}
 	}
 	if _, err := ap.proposeForAdmin(ctx, &statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{
-		Type: "brokers", Name: state.AllBrokers, ZnodeVersion: -1, Entries: []*statepb.ConfigEntry{{Name: state.RetentionPaused, Remove: true}}}}}); err != nil {
+		Type:         "brokers",
+		Name:         state.AllBrokers,
+		ZnodeVersion: -1,
+		Entries:      []*statepb.ConfigEntry{{Name: state.RetentionPaused, Remove: true}},
+	}}}); err != nil {
 		return report, err
 	}
 	ap.Log.Info("retention and compaction resumed")

@@ -20,7 +20,11 @@ var _ display.StallFinder = (*Pages)(nil)
 // silent lists the brokers that did not report theirs.
 func (pg *Pages) GroupStalls(ctx context.Context, group string) (all []display.Stall, silent []id.BrokerID) {
 	all = pg.localStalls(group)
-	for broker, answer := range peers.Query[[]display.Stall](ctx, pg.Peers, peers.Request{Method: methodStalls, Payload: []byte(group), Bulk: true}) {
+	for broker, answer := range peers.Query[[]display.Stall](ctx, pg.Peers, peers.Request{
+		Method:  methodStalls,
+		Payload: []byte(group),
+		Bulk:    true,
+	}) {
 		if all = append(all, answer.Value...); answer.Err != nil {
 			silent = append(silent, broker)
 		}

@@ -34,8 +34,14 @@ func (ap *API) latestView(ctx context.Context) (*state.View, error) {
 func describeDeleted(v *state.View) []recovery.DeletedTopic {
 	all := []recovery.DeletedTopic{}
 	for _, t := range v.DeletedTopics() {
-		all = append(all, recovery.DeletedTopic{Name: t.Topic.Name, ID: base64.RawURLEncoding.EncodeToString(t.Topic.ID[:]), Partitions: t.Topic.Partitions,
-			Deleted: time.UnixMilli(t.DeletedMs), Expires: time.UnixMilli(v.WallMs() + t.ExpiresMs - v.ClockMs()), Complete: t.Complete()})
+		all = append(all, recovery.DeletedTopic{
+			Name:       t.Topic.Name,
+			ID:         base64.RawURLEncoding.EncodeToString(t.Topic.ID[:]),
+			Partitions: t.Topic.Partitions,
+			Deleted:    time.UnixMilli(t.DeletedMs),
+			Expires:    time.UnixMilli(v.WallMs() + t.ExpiresMs - v.ClockMs()),
+			Complete:   t.Complete(),
+		})
 	}
 	return all
 }
@@ -44,7 +50,8 @@ func describeDeleted(v *state.View) []recovery.DeletedTopic {
 func (ap *API) DeletedTopics(ctx context.Context) (recovery.DeletedTopics, error) {
 	v, err := ap.latestView(ctx)
 	if err == nil && v.Level() < feature.Undelete {
-		err = fmt.Errorf("only topics deleted at feature level %d can be undeleted, and the cluster is at %d: upgrade all nodes, then run `barnabas cluster level`",
+		err = fmt.Errorf("only topics deleted at feature level %d can be undeleted, and the cluster is at %d: "+
+			"upgrade all nodes, then run `barnabas cluster level`",
 			feature.Undelete, v.Level())
 	}
 	return recovery.DeletedTopics{Topics: describeDeleted(v)}, err
@@ -53,12 +60,15 @@ func (ap *API) DeletedTopics(ctx context.Context) (recovery.DeletedTopics, error
 // Undelete implements recovery.Service.
 func (ap *API) Undelete(ctx context.Context, req recovery.UndeleteRequest) (done recovery.Undeleted, err error) {
 	deleted, err := ap.DeletedTopics(ctx)
-	found := slices.DeleteFunc(deleted.Topics, func(t recovery.DeletedTopic) bool { return t.Name != req.Name || req.ID != "" && t.ID != req.ID })
+	found := slices.DeleteFunc(deleted.Topics, func(t recovery.DeletedTopic) bool {
+		return t.Name != req.Name || req.ID != "" && t.ID != req.ID
+	})
 	switch {
 	case err != nil:
 		return done, err
 	case len(found) == 0:
-		return done, errors.New("no such topic is within its delete delay (file.delete.delay.ms): `barnabas topic undelete` lists those that are")
+		return done, errors.New("no such topic is within its delete delay (file.delete.delay.ms): " +
+			"`barnabas topic undelete` lists those that are")
 	case len(found) > 1:
 		return done, fmt.Errorf("%d deleted topics had this name: list them with `barnabas topic undelete`, and select one with --id", len(found))
 	case req.Replace && !ap.Config.Topics.Delete:

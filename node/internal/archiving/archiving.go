@@ -64,8 +64,16 @@ func New(d Deps) (*Service, error) {
 		return s, nil
 	}
 	a, err := archive.New(archive.Config{
-		Settings: d.Config.ObjectStorage, MemoryLimit: int64(memory.Resolve(d.Config.MemoryLimit)), MaxPartitions: d.Config.Topics.MaxPartitions,
-		Machine: &d.Machine, Date: d.Date, Raft: d.Raft, Source: d.Source, Call: s.callBroker, PlaceReplicas: d.PlaceReplicas, Log: d.Log.With("component", "archive"),
+		Settings:      d.Config.ObjectStorage,
+		MemoryLimit:   int64(memory.Resolve(d.Config.MemoryLimit)),
+		MaxPartitions: d.Config.Topics.MaxPartitions,
+		Machine:       &d.Machine,
+		Date:          d.Date,
+		Raft:          d.Raft,
+		Source:        d.Source,
+		Call:          s.callBroker,
+		PlaceReplicas: d.PlaceReplicas,
+		Log:           d.Log.With("component", "archive"),
 	})
 	if err != nil {
 		return nil, fmt.Errorf("object storage: %w", err)

@@ -28,7 +28,8 @@ func (s *Service) Flush(ctx context.Context) {
 		_, err = s.callLeader(ctx, actionCall{Action: api.Flush})
 	}
 	if err != nil {
-		s.Log.Warn("stopping without a final recovery point; if the whole cluster stops, its newest records are only on its disks", "error", err)
+		s.Log.Warn("stopping without a final recovery point; if the whole cluster stops, its newest records are only on its disks",
+			"error", err)
 	}
 }
 

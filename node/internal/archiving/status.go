@@ -55,7 +55,9 @@ func checkLevel(v *state.View) error {
 	case v.ClusterID() == "":
 		return errors.New("this node is not part of a cluster yet: run `barnabas cluster init`, or wait until it has joined")
 	case level < feature.ObjectStorage:
-		return fmt.Errorf("object storage needs feature level %d, and the cluster is at %d: upgrade all nodes, then run `barnabas cluster level`", feature.ObjectStorage, level)
+		return fmt.Errorf("object storage needs feature level %d, and the cluster is at %d: "+
+			"upgrade all nodes, then run `barnabas cluster level`",
+			feature.ObjectStorage, level)
 	}
 	return nil
 }

@@ -14,7 +14,8 @@ func (m *Monitor) UncoveredHosts() (listeners []string) {
 			if s.name != listenerSource(l.Name) || s.Covers(l.Host) {
 				continue
 			}
-			listeners = append(listeners, fmt.Sprintf("%s (%s, but it covers %s)", s.name, l.Host, cmp.Or(strings.Join(s.Names(), ", "), "no host")))
+			listeners = append(listeners, fmt.Sprintf("%s (%s, but it covers %s)",
+				s.name, l.Host, cmp.Or(strings.Join(s.Names(), ", "), "no host")))
 		}
 	}
 	return listeners

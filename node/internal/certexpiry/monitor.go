@@ -137,7 +137,11 @@ func (m *Monitor) sources() []source {
 	if keys == nil {
 		return all
 	}
-	s := source{Certificates: tlsfiles.Certificates{Own: tlsfiles.Chain(keys.Own), Trusted: keys.Authorities}, name: "cluster.certificate", remedy: replaceFile}
+	s := source{
+		Certificates: tlsfiles.Certificates{Own: tlsfiles.Chain(keys.Own), Trusted: keys.Authorities},
+		name:         "cluster.certificate",
+		remedy:       replaceFile,
+	}
 	if !keys.Foreign {
 		s.name, s.remedy, s.managed = "cluster port", awaitLeader, true
 		if keys.First() { // it lasts an hour, and is replaced as soon as the node has registered

@@ -101,7 +101,8 @@ func (m *Monitor) Findings() (warnings, outages []string) {
 		if expired {
 			tense = "expired"
 		}
-		text := fmt.Sprintf("certificate %q (%s) %s at %s. %s", e.Subject, strings.Join(e.users, ", "), tense, e.NotAfter.UTC().Format(time.RFC3339), e.remedy)
+		text := fmt.Sprintf("certificate %q (%s) %s at %s. %s",
+			e.Subject, strings.Join(e.users, ", "), tense, e.NotAfter.UTC().Format(time.RFC3339), e.remedy)
 		if !e.needed {
 			text += ". If nothing uses it, remove it instead"
 		}
@@ -147,7 +148,9 @@ func (m *Monitor) ClientCAs() (out []string) {
 }
 
 var descExpiry = prometheus.NewDesc("barnabas_certificate_expiry_timestamp_seconds",
-	"Unix time at which a certificate expires that this node presents or trusts. The fingerprint is the start of its SHA-256 digest.", []string{"source", "subject", "fingerprint"}, nil)
+	"Unix time at which a certificate expires that this node presents or trusts. "+
+		"The fingerprint is the start of its SHA-256 digest.",
+	[]string{"source", "subject", "fingerprint"}, nil)
 
 var descUrgency = prometheus.NewDesc("barnabas_certificate_expiry_urgency",
 	"1 if a certificate has less than 30 days and a quarter of its lifetime left, 2 if the node depends on it and it has less than 7 days and a tenth left, and otherwise 0.",
@@ -166,7 +169,8 @@ func (m *Monitor) Collect(ch chan<- prometheus.Metric) {
 		for _, c := range s.all() {
 			subject, fingerprint := strings.ToValidUTF8(c.Subject.String(), "?"), fmt.Sprintf("%.8x", sha256.Sum256(c.Raw))
 			ch <- prometheus.MustNewConstMetric(descExpiry, prometheus.GaugeValue, float64(c.NotAfter.Unix()), s.name, subject, fingerprint)
-			ch <- prometheus.MustNewConstMetric(descUrgency, prometheus.GaugeValue, float64(s.urgencyOf(c, now)), s.name, subject, fingerprint)
+			ch <- prometheus.MustNewConstMetric(descUrgency, prometheus.GaugeValue,
+				float64(s.urgencyOf(c, now)), s.name, subject, fingerprint)
 		}
 	}
 }

@@ -121,7 +121,8 @@ func Load(cfg config.Config, dir *datadir.Dir, life *lifecycle.State, now time.T
 	if err == nil {
 		k, err := trust.Parse(text)
 		if err != nil {
-			return nil, fmt.Errorf("%s is corrupt: %w: move it aside (`barnabas data set-aside`) and start this node with a join token (`barnabas cluster token --for %s` on another node)", dir.KeysFile(), err, dir.Directory)
+			return nil, fmt.Errorf("%s is corrupt: %w: move it aside (`barnabas data set-aside`) and start this node with a join token (`barnabas cluster token --for %s` on another node)",
+				dir.KeysFile(), err, dir.Directory)
 		}
 		return renewBootstrapKeys(dir, k, now)
 	}
@@ -201,7 +202,8 @@ func (cm *Manager) requestCertificate(ctx context.Context, send func(ctx context
 		return err
 	}
 	if cm.Dir.ClusterID() != "" && cm.Dir.ClusterID() != g.ClusterID {
-		return fmt.Errorf("the data directory %s belongs to cluster %s, and the join token is for %s", cm.Dir.Path, cm.Dir.ClusterID(), g.ClusterID)
+		return fmt.Errorf("the data directory %s belongs to cluster %s, and the join token is for %s",
+			cm.Dir.Path, cm.Dir.ClusterID(), g.ClusterID)
 	}
 	cm.keysMu.Lock()
 	defer cm.keysMu.Unlock()

@@ -205,7 +205,8 @@ func (cm *Manager) handlePrepare(_ context.Context, p cluster.Peer, _ []byte) ([
 		return nil, err
 	}
 	if !p.Certified && cm.Cluster.Keys() != nil {
-		return nil, errors.New("it has a certificate, but the Raft leader has none: restart the leader so that another node takes over, then retry")
+		return nil, errors.New("it has a certificate, but the Raft leader has none: " +
+			"restart the leader so that another node takes over, then retry")
 	}
 	key, err := trust.NewKey()
 	if err != nil {

@@ -60,7 +60,13 @@ func (cm *Manager) sign(ctx context.Context, from id.DirectoryID, request []byte
 		if err != nil {
 			return nil, err
 		}
-		return json.Marshal(certGrant{ClusterID: cm.Cluster.Self().ClusterID, Own: own.Raw, Authorities: raws(k.Authorities), Plain: k.Plain, Secret: k.Secret()})
+		return json.Marshal(certGrant{
+			ClusterID:   cm.Cluster.Self().ClusterID,
+			Own:         own.Raw,
+			Authorities: raws(k.Authorities),
+			Plain:       k.Plain,
+			Secret:      k.Secret(),
+		})
 	}
 	if w.Proof == "" {
 		if _, err := cm.Raft.Prove(ctx); err != nil { // an isolated leader may have missed removals
@@ -96,7 +102,8 @@ func (cm *Manager) checkDirectoryUnused(ctx context.Context, d id.DirectoryID, t
 	}
 	if !token.Named() && cm.directoryInUse(d) {
 		return &cluster.Error{Code: control.CodeNotTakenIn,
-			Message: fmt.Sprintf("the join token is for new nodes, and %s is a member: create one for it with `barnabas cluster token --for %[1]s`", d)}
+			Message: fmt.Sprintf("the join token is for new nodes, and %s is a member: "+
+				"create one for it with `barnabas cluster token --for %[1]s`", d)}
 	}
 	if p, err := cm.Cluster.Probe(ctx, cluster.ToDirectory(d)); d == cm.Dir.Directory || err == nil && p.Certified && !p.Expired {
 		return fmt.Errorf("%s is running and has a certificate", d)
@@ -109,7 +116,8 @@ func (cm *Manager) directoryInUse(d id.DirectoryID) bool {
 	if b, known := cm.Raft.View().BrokerByDirectory(d); known {
 		return b.Liveness != state.Unregistered
 	}
-	return slices.Contains(cm.savedMembership.Members, d) || slices.ContainsFunc(cm.Raft.Members(), func(m raftmeta.Member) bool { return m.Voter && m.ID == d })
+	return slices.Contains(cm.savedMembership.Members, d) ||
+		slices.ContainsFunc(cm.Raft.Members(), func(m raftmeta.Member) bool { return m.Voter && m.ID == d })
 }
 
 func raws(certs []*x509.Certificate) (out [][]byte) {

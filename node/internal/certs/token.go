@@ -151,7 +151,9 @@ func (cm *Manager) directoryOf(name string) (id.DirectoryID, error) {
 	if _, known := v.BrokerByDirectory(d); name == "" || known || cm.directoryInUse(d) {
 		return d, nil
 	}
-	return "", fmt.Errorf("unknown broker or data directory %q: use the directory.id in meta.properties of the node that is rejoining. A new node needs no --for", name)
+	return "", fmt.Errorf("unknown broker or data directory %q: "+
+		"use the directory.id in meta.properties of the node that is rejoining. "+
+		"A new node needs no --for", name)
 }
 
 func (cm *Manager) handleToken(_ context.Context, p cluster.Peer, of []byte) ([]byte, error) {

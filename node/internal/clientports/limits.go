@@ -54,7 +54,14 @@ func (sv *Servers) kafkaConnections(ctx context.Context) (*connlimit.Limit, erro
 			ips[a.Unmap()] = most
 		}
 	}
-	l := connlimit.New(connlimit.Config{Clients: "kafka", IPs: ips, Wait: true, Asks: true, Network: sv.Network, Log: sv.Log.With("component", "node")})
+	l := connlimit.New(connlimit.Config{
+		Clients: "kafka",
+		IPs:     ips,
+		Wait:    true,
+		Asks:    true,
+		Network: sv.Network,
+		Log:     sv.Log.With("component", "node"),
+	})
 	sv.kafkaLimit.Store(l)
 	sv.LimitConnections(sv.Raft.View())
 	return l, nil

@@ -21,12 +21,32 @@ func (sv *Servers) zooKeeperConfig() (zkcompat.Config, error) {
 	if err != nil {
 		return zkcompat.Config{}, fmt.Errorf("ZooKeeper port: %w", err)
 	}
-	return zkcompat.Config{Backend: sv.Znodes, Clock: sv.Clock, Chroots: cfg.ZooKeeperChroots, Self: sv.Life.BrokerID, Words: cfg.ZooKeeperWords,
-		Authorizer: sv.Authorizer, Users: cfg.ZooKeeperUsers, Kerberos: tickets, Names: PrincipalRule(cfg.ZooKeeperTLS),
-		SetACL: cfg.ZooKeeperSetACL, Admins: cfg.ZooKeeperAdmins, RequireSASL: cfg.ZooKeeperRequireSASL, BrokerSessionTimeout: cfg.Failover.SessionTimeout,
-		MinTimeout: cfg.ZooKeeperMinSession, MaxTimeout: cfg.ZooKeeperMaxSession, MemoryLimit: int64(memory.Resolve(cfg.MemoryLimit)),
-		DataDir: cfg.DataDirs[0], MaxOpenFiles: OpenFiles(), CurrentClientConnections: func() int { return sv.zooKeeperPerAddress(sv.Raft.View()) },
-		SkipACL: cfg.ZooKeeperSkipACL, SuperDigest: cfg.ZooKeeperSuperDigest, ReadOnly: cfg.ZooKeeperReadOnly, AwaitReceived: sv.Raft.AwaitReceived, Log: log}, nil
+	return zkcompat.Config{
+		Backend:                  sv.Znodes,
+		Clock:                    sv.Clock,
+		Chroots:                  cfg.ZooKeeperChroots,
+		Self:                     sv.Life.BrokerID,
+		Words:                    cfg.ZooKeeperWords,
+		Authorizer:               sv.Authorizer,
+		Users:                    cfg.ZooKeeperUsers,
+		Kerberos:                 tickets,
+		Names:                    PrincipalRule(cfg.ZooKeeperTLS),
+		SetACL:                   cfg.ZooKeeperSetACL,
+		Admins:                   cfg.ZooKeeperAdmins,
+		RequireSASL:              cfg.ZooKeeperRequireSASL,
+		BrokerSessionTimeout:     cfg.Failover.SessionTimeout,
+		MinTimeout:               cfg.ZooKeeperMinSession,
+		MaxTimeout:               cfg.ZooKeeperMaxSession,
+		MemoryLimit:              int64(memory.Resolve(cfg.MemoryLimit)),
+		DataDir:                  cfg.DataDirs[0],
+		MaxOpenFiles:             OpenFiles(),
+		CurrentClientConnections: func() int { return sv.zooKeeperPerAddress(sv.Raft.View()) },
+		SkipACL:                  cfg.ZooKeeperSkipACL,
+		SuperDigest:              cfg.ZooKeeperSuperDigest,
+		ReadOnly:                 cfg.ZooKeeperReadOnly,
+		AwaitReceived:            sv.Raft.AwaitReceived,
+		Log:                      log,
+	}, nil
 }
 
 func (sv *Servers) listenZooKeeper() (net.Listener, error) {
@@ -86,7 +106,8 @@ func (sv *Servers) serveAlone(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	sv.Log.Info("no quorum: serving read-only ZooKeeper clients from local metadata", "zookeeper", sv.Config.ZooKeeperListen, "index", v.Index())
+	sv.Log.Info("no quorum: serving read-only ZooKeeper clients from local metadata",
+		"zookeeper", sv.Config.ZooKeeperListen, "index", v.Index())
 	sv.zkAlone.Store(server)
 	defer sv.zkAlone.Store(nil)
 	return server.Serve(ctx, l)

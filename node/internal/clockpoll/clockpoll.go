@@ -119,7 +119,11 @@ func (p *Poller) publishLocked() {
 	maps.DeleteFunc(p.readings, func(d id.DirectoryID, r date.Reading) bool {
 		return now-r.Boot > readingLifetime || !slices.Contains(p.voters, d)
 	})
-	p.Date.Update(date.Survey{Voters: len(p.voters), SelfVotes: slices.Contains(p.voters, p.self), Others: slices.Collect(maps.Values(p.readings))})
+	p.Date.Update(date.Survey{
+		Voters:    len(p.voters),
+		SelfVotes: slices.Contains(p.voters, p.self),
+		Others:    slices.Collect(maps.Values(p.readings)),
+	})
 }
 
 func (p *Poller) poll(ctx context.Context, voter id.DirectoryID) {

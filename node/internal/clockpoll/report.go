@@ -54,16 +54,20 @@ func (p *Poller) diagnose() (condition, string) {
 	defer p.mu.Unlock()
 	switch s := p.Date.Status(); {
 	case s.Error != 0:
-		return wrong, fmt.Sprintf("this node's clock is %s the date that the voters confirm, which it uses instead: synchronize it with NTP",
+		return wrong, fmt.Sprintf("this node's clock is %s the date that the voters confirm, which it uses instead: "+
+			"synchronize it with NTP",
 			describe(s.Error, "ahead of", "behind"))
 	case !s.Confirmed && len(p.voters) > 0 && p.System.Boot()-p.started > silenceLimit:
-		return unconfirmed, fmt.Sprintf("this node cannot read the clocks of a majority of the voters, so nothing is deleted by age (%s): start them, or check the network",
+		return unconfirmed, fmt.Sprintf("this node cannot read the clocks of a majority of the voters, so nothing is deleted by age (%s): "+
+			"start them, or check the network",
 			p.describeVotersLocked())
 	case s.Jump != 0:
-		return jumped, fmt.Sprintf("the system clock jumped %s on a majority of the voters: correct it if it is wrong. For %v, deletions use the earlier of the two dates",
+		return jumped, fmt.Sprintf("the system clock jumped %s on a majority of the voters: correct it if it is wrong. "+
+			"For %v, deletions use the earlier of the two dates",
 			describe(s.Jump, "ahead", "back"), date.JumpDelay)
 	case s.Confirmed && !s.Exact:
-		return undecided, fmt.Sprintf("the clocks differ by more than %v, so deletions follow the earlier date (%s): synchronize them with NTP",
+		return undecided, fmt.Sprintf("the clocks differ by more than %v, so deletions follow the earlier date (%s): "+
+			"synchronize them with NTP",
 			date.Tolerance, p.describeVotersLocked())
 	}
 	return healthy, ""

@@ -57,7 +57,8 @@ func Open(fsys vfs.FS, path string, want Identity) (*Dir, error) {
 	var err error
 	if d.lock, err = fsys.Lock(filepath.Join(path, ".lock")); err != nil {
 		if errors.Is(err, vfs.ErrLocked) {
-			return nil, fmt.Errorf("data directory %s is in use by another process: stop it, or give this node a log.dirs of its own (%w)", path, err)
+			return nil, fmt.Errorf("data directory %s is in use by another process: "+
+				"stop it, or give this node a log.dirs of its own (%w)", path, err)
 		}
 		return nil, fmt.Errorf("data directory: %w", err)
 	}
@@ -98,13 +99,16 @@ func (d *Dir) load(want Identity) error {
 		return fmt.Errorf("%s: %w", d.MetaFile(), err)
 	}
 	if d.Home != "" && want.Home == "" {
-		return fmt.Errorf("data directory %s holds only replicas: list the primary directory, whose ID is %s, first in log.dirs", d.Path, d.Home)
+		return fmt.Errorf("data directory %s holds only replicas: "+
+			"list the primary directory, whose ID is %s, first in log.dirs", d.Path, d.Home)
 	}
 	if want.Directory != "" && want.Directory != d.Directory && !Replaces(d.Directory, want.Directory) {
-		return fmt.Errorf("data directory %s is %s, the configuration expects %s: it belongs to another node", d.Path, d.Directory, want.Directory)
+		return fmt.Errorf("data directory %s is %s, the configuration expects %s: it belongs to another node",
+			d.Path, d.Directory, want.Directory)
 	}
 	if want.ClusterID != "" && d.Identity.ClusterID != "" && want.ClusterID != d.Identity.ClusterID {
-		return fmt.Errorf("data directory %s belongs to cluster %s, the configuration names %s", d.Path, d.Identity.ClusterID, want.ClusterID)
+		return fmt.Errorf("data directory %s belongs to cluster %s, the configuration names %s",
+			d.Path, d.Identity.ClusterID, want.ClusterID)
 	}
 	for _, name := range []string{d.MetaFile(), d.metaCopy()} {
 		if have, err := vfs.ReadFile(d.FS, name); err != nil || !bytes.Equal(have, d.meta()) {
@@ -155,7 +159,8 @@ func (d *Dir) create(want Identity) error {
 	}
 	for _, n := range names {
 		if n != ".lock" && n != "lost+found" && n != setAsideDir && !strings.HasSuffix(n, ".tmp") {
-			return fmt.Errorf("data directory %s has no meta.properties but is not empty (%s): restore that file, or set log.dirs to another directory", d.Path, n)
+			return fmt.Errorf("data directory %s has no meta.properties but is not empty (%s): "+
+				"restore that file, or set log.dirs to another directory", d.Path, n)
 		}
 	}
 	d.Directory, d.Home, d.Strict, d.Since03 = want.Directory, want.Home, true, true
@@ -284,7 +289,8 @@ func parseMeta(b []byte) (Identity, error) {
 		return i, fmt.Errorf("version %q, and this build reads 1 and 2: start a newer build, or set log.dirs to another directory", version)
 	}
 	if i.Directory == "" {
-		return i, errors.New("has no directory.id: the file is corrupt; restore it, or move the directory aside (`barnabas data set-aside`), keep it, and start this node with --replace")
+		return i, errors.New("has no directory.id: the file is corrupt; " +
+			"restore it, or move the directory aside (`barnabas data set-aside`), keep it, and start this node with --replace")
 	}
 	return i, lines.Err()
 }

@@ -68,11 +68,14 @@ func (d *Dir) openDisk(path, before string, adopt bool, mountPoint func(string) 
 	case more.Home == d.Directory:
 		return more, nil
 	case more.Home == "" && !unused && more.Identity.ClusterID == "":
-		err = fmt.Errorf("data directory %s has the metadata log of a node that belongs to no cluster, probably from a start with only this directory: use `barnabas data set-aside` to move its contents aside, or %w", path, errNotOurs)
+		err = fmt.Errorf("data directory %s has the metadata log of a node that belongs to no cluster, probably from a start with only this directory: "+
+			"use `barnabas data set-aside` to move its contents aside, or %w", path, errNotOurs)
 	case more.Home == "" && !unused:
 		err = fmt.Errorf("data directory %s has the metadata log of a node, and is not the first in log.dirs: %w", path, errNotOurs)
 	case more.Home != "" && !adopt:
-		err = fmt.Errorf("data directory %s belongs to the node whose first directory has the id %s: %w, or start with --replace if that one is lost", path, more.Home, errNotOurs)
+		err = fmt.Errorf("data directory %s belongs to the node whose first directory has the id %s: "+
+			"%w, or start with --replace if that one is lost",
+			path, more.Home, errNotOurs)
 	default:
 		more.Home = d.Directory
 		if err = more.save(); err == nil {

@@ -107,7 +107,8 @@ func (s *Service) valuesOf(ctx context.Context, b *state.Broker) (values Values)
 	return values
 }
 
-var errNoMembers = errors.New("that node belongs to no cluster yet, or is waiting for its quorum: if all nodes are new, run `barnabas cluster init` on one of them")
+var errNoMembers = errors.New("that node belongs to no cluster yet, or is waiting for its quorum: " +
+	"if all nodes are new, run `barnabas cluster init` on one of them")
 
 func (s *Service) handleSurvey(ctx context.Context, _ cluster.Peer, payload []byte) ([]byte, error) {
 	var wanted id.BrokerID
@@ -164,8 +165,11 @@ func (s *Service) CheckJoin(ctx context.Context, seed string, seedID id.BrokerID
 	if len(objections) == 0 {
 		return nil
 	}
-	return &cluster.Error{Code: control.CodeNotTakenIn, Message: "it would admit clients or delete data that the other nodes would not:\n  " + strings.Join(objections, "\n  ") +
-		"\nStart it with their settings (--config FILE) or, if the difference is intended, with --allow-different-settings"}
+	return &cluster.Error{
+		Code: control.CodeNotTakenIn,
+		Message: "it would admit clients or delete data that the other nodes would not:\n  " + strings.Join(objections, "\n  ") +
+			"\nStart it with their settings (--config FILE) or, if the difference is intended, with --allow-different-settings",
+	}
 }
 
 // LogDifferences logs the differences once, when the node has started, because a restart is never refused.
@@ -175,7 +179,8 @@ func (s *Service) LogDifferences(ctx context.Context) error {
 	case <-s.Life.Served:
 		differences := Differences(s.Members(ctx))
 		for _, key := range slices.Sorted(maps.Keys(differences)) {
-			s.Log.Warn("a setting differs between nodes; unless a rolling change is in progress, correct their configuration", "key", key, "values", differences[key])
+			s.Log.Warn("a setting differs between nodes; unless a rolling change is in progress, correct their configuration",
+				"key", key, "values", differences[key])
 		}
 	}
 	return nil

@@ -194,7 +194,9 @@ func (d *description) parseListeners() (out []config.Listener) {
 		l.Host, _, _ = net.SplitHostPort(address) // its node has validated it
 		clientAuth := d.text[prefix+"ssl.client.auth"]
 		if strings.HasPrefix(l.Protocol, "SASL_") {
-			l.SASL = &config.SASL{Mechanisms: split(strings.ToUpper(cmp.Or(d.text[prefix+keyMechanisms], d.text[keyMechanisms], "GSSAPI")), ",")}
+			l.SASL = &config.SASL{
+				Mechanisms: split(strings.ToUpper(cmp.Or(d.text[prefix+keyMechanisms], d.text[keyMechanisms], "GSSAPI")), ","),
+			}
 		} else {
 			clientAuth = cmp.Or(clientAuth, d.text["ssl.client.auth"])
 		}

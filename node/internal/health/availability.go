@@ -50,8 +50,11 @@ func (hm *Monitor) availabilityReasons() []console.Reason {
 	why := replicationReasons(hm.Raft.View(), hm.Life.BrokerID(), hm.Peers.IsController())
 	if all := hm.outages(); len(all) > 0 {
 		example := all[max(slices.IndexFunc(all, func(o partition.Outage) bool { return o.Offline }), 0)]
-		why = append(why, console.Reason{Name: display.ReasonUnavailable, Detail: fmt.Sprintf("clients cannot use %s led by this node, such as %s-%d: %s",
-			display.Count(len(all), "partition"), example.Topic, example.Partition, example.Cause)})
+		why = append(why, console.Reason{
+			Name: display.ReasonUnavailable,
+			Detail: fmt.Sprintf("clients cannot use %s led by this node, such as %s-%d: %s",
+				display.Count(len(all), "partition"), example.Topic, example.Partition, example.Cause),
+		})
 	}
 	return why
 }
@@ -86,9 +89,10 @@ func replicationReasons(v *state.View, self id.BrokerID, controller bool) (why [
 	add(display.ReasonNoLeader, "without a leader", leaderless, func(tp id.TopicPartition, p *state.Partition) string {
 		return display.Leaderless(tp, p.ISR, p.Eligible)
 	})
-	add(display.ReasonMinISR, "below min.insync.replicas, where acks=all writes fail", underMinISR, func(id.TopicPartition, *state.Partition) string {
-		return "`barnabas cluster doctor` names the brokers that it waits for, and what each of them needs"
-	})
+	add(display.ReasonMinISR, "below min.insync.replicas, where acks=all writes fail",
+		underMinISR, func(id.TopicPartition, *state.Partition) string {
+			return "`barnabas cluster doctor` names the brokers that it waits for, and what each of them needs"
+		})
 	add(display.ReasonLoss, "with missing records", lost, func(tp id.TopicPartition, p *state.Partition) string {
 		return display.Loss(tp, p.Loss.From, p.Loss.To)
 	})

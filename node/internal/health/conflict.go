@@ -26,8 +26,10 @@ const (
 	// misdialLifetime exceeds the longest interval at which any version dials a missing member.
 	misdialLifetime = 40 * time.Second
 
-	conflictRemedy = "Clients may be writing to both clusters. Keep every data directory. If a member lost its data and was initialized again, " +
-		"stop it and move its new data directory aside with `barnabas data set-aside` (`barnabas log dump` reads the records that it accepted); then restore the original directory, " +
+	conflictRemedy = "Clients may be writing to both clusters. Keep every data directory. " +
+		"If a member lost its data and was initialized again, " +
+		"stop it and move its new data directory aside with `barnabas data set-aside` (`barnabas log dump` reads the records that it accepted); " +
+		"then restore the original directory, " +
 		"or start it with --replace, --node.id and the flags that `barnabas cluster token` prints on an intact node"
 )
 
@@ -84,8 +86,10 @@ func (hm *Monitor) probeForConflicts(ctx context.Context, addrs []string) (confl
 	for i, finding := range findings {
 		if finding != "" {
 			conflicting = append(conflicting, addrs[i])
-			why = cmp.Or(why, fmt.Sprintf("this node's cluster %s expects a member at %s, but the node there %s. %s. If the address in barnabas.join is wrong, correct it",
-				hm.Dir.ClusterID(), addrs[i], finding, conflictRemedy))
+			why = cmp.Or(why,
+				fmt.Sprintf("this node's cluster %s expects a member at %s, but the node there %s. %s. "+
+					"If the address in barnabas.join is wrong, correct it",
+					hm.Dir.ClusterID(), addrs[i], finding, conflictRemedy))
 		}
 	}
 	return conflicting, why

@@ -148,7 +148,11 @@ func (hm *Monitor) inspect(ctx context.Context, v *state.View, l groupLog) *lag.
 	for range maxSkippedBatches {
 		item := partition.FetchItem{Topic: l.Topic, Partition: l.Partition, Offset: next, LeaderEpoch: -1, MaxBytes: 1}
 		const storedFormat = 10 // the first version of Fetch that returns every batch as it is stored
-		result := hm.Parts.Fetch(ctx, &partition.FetchRequest{Version: storedFormat, Items: []partition.FetchItem{item}, EveryBatch: true})[0]
+		result := hm.Parts.Fetch(ctx, &partition.FetchRequest{
+			Version:    storedFormat,
+			Items:      []partition.FetchItem{item},
+			EveryBatch: true,
+		})[0]
 		if result.Err != nil { // the report says that the age is missing, and the replica handles a disk error
 			return in
 		}

@@ -113,25 +113,51 @@ func (hm *Monitor) Unready() []console.Reason {
 	disks := hm.DiskInfo()
 	for _, d := range disks {
 		if d.Full != nil { // reads, deletions and retention changes still work
-			why = append(why, console.Reason{Name: display.ReasonDisk, Detail: d.Dir + " is full; its replicas reject writes until space is freed: " + d.Full.Error(), Serves: true})
+			why = append(why, console.Reason{
+				Name:   display.ReasonDisk,
+				Detail: d.Dir + " is full; its replicas reject writes until space is freed: " + d.Full.Error(),
+				Serves: true,
+			})
 		}
 		if d.Lost != nil {
-			why = append(why, console.Reason{Name: display.ReasonDisk, Detail: d.Dir + " is lost and its replicas are offline until it recovers, or you replace the disk and restart the node; other log directories are unaffected: " + d.Lost.Error(), Serves: true})
+			why = append(why, console.Reason{
+				Name: display.ReasonDisk,
+				Detail: d.Dir + " is lost and its replicas are offline until it recovers, or you replace the disk and restart the node; " +
+					"other log directories are unaffected: " + d.Lost.Error(),
+				Serves: true,
+			})
 		}
 	}
 	// A lost directory explains its replicas. Unhealthy lists those that have failed elsewhere.
 	if n, first := hm.Parts.Failed(); n > 0 && len(lostDirs(disks)) == 0 {
-		why = append(why, console.Reason{Name: display.ReasonLogs, Detail: fmt.Sprintf("%d replicas cannot use their logs, such as %v", n, first), Serves: true})
+		why = append(why, console.Reason{
+			Name:   display.ReasonLogs,
+			Detail: fmt.Sprintf("%d replicas cannot use their logs, such as %v", n, first),
+			Serves: true,
+		})
 	}
 	if waiting, brokers := hm.Parts.Awaited(); len(waiting) > 0 {
-		why = append(why, console.Reason{Name: "recovery", Detail: fmt.Sprintf("metadata was lost and brokers %v are offline: %d partitions, such as %s-%d, are waiting for their logs, which may be longer. "+
-			"Start them. If their disks are permanently lost, run `barnabas topic elect --all --unclean`",
-			brokers, len(waiting), waiting[0].Topic, waiting[0].Partition), Serves: true})
+		why = append(why, console.Reason{
+			Name: "recovery",
+			Detail: fmt.Sprintf("metadata was lost and brokers %v are offline: "+
+				"%d partitions, such as %s-%d, are waiting for their logs, which may be longer. "+
+				"Start them. If their disks are permanently lost, run `barnabas topic elect --all --unclean`",
+				brokers, len(waiting), waiting[0].Topic, waiting[0].Partition),
+			Serves: true,
+		})
 	}
 	if astray := hm.Parts.Astray(); len(astray) > 0 {
-		why = append(why, console.Reason{Name: "recovery", Detail: fmt.Sprintf("metadata was lost, and no replica has the records of %d partitions, such as %s-%d. If they had moved, run `barnabas topic reassign` with the "+
-			"brokers whose `barnabas cluster health` lists their directories. They may also be on a node that joined after the backup. If their "+
-			"topic was deleted, delete it again. Otherwise restart them empty with `barnabas topic elect --all --unclean`", len(astray), astray[0].Topic, astray[0].Partition), Serves: true})
+		why = append(why, console.Reason{
+			Name: "recovery",
+			Detail: fmt.Sprintf("metadata was lost, and no replica has the records of %d partitions, such as %s-%d. "+
+				"If they had moved, run `barnabas topic reassign` with the "+
+				"brokers whose `barnabas cluster health` lists their directories. "+
+				"They may also be on a node that joined after the backup. If their "+
+				"topic was deleted, delete it again. "+
+				"Otherwise restart them empty with `barnabas topic elect --all --unclean`",
+				len(astray), astray[0].Topic, astray[0].Partition),
+			Serves: true,
+		})
 	}
 	return why
 }
@@ -162,7 +188,8 @@ func (hm *Monitor) notServingReasons() (why []console.Reason) {
 		if lost := hm.Members.LostData(); lost != "" {
 			say("cluster", "%s", lost)
 		} else {
-			say("cluster", "this node belongs to no cluster yet: run `barnabas cluster init` on the first node, or start with --join host:7946")
+			say("cluster", "this node belongs to no cluster yet: "+
+				"run `barnabas cluster init` on the first node, or start with --join host:7946")
 		}
 	case removed != "":
 		say("membership", "%s", removed)
@@ -315,7 +342,10 @@ func (hm *Monitor) unhealthyReplicas() (why []console.Reason) {
 	lost := lostDirs(hm.DiskInfo()) // Unready reports each of them once
 	for l := range hm.Parts.Logs(nil) {
 		if l.Failure != nil && !lost[l.Dir] {
-			why = append(why, console.Reason{Name: display.ReasonReplicaFailed, Detail: fmt.Sprintf("%s-%d: %v", l.Topic, l.Partition, l.Failure)})
+			why = append(why, console.Reason{
+				Name:   display.ReasonReplicaFailed,
+				Detail: fmt.Sprintf("%s-%d: %v", l.Topic, l.Partition, l.Failure),
+			})
 		}
 	}
 	return why

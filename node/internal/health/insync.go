@@ -24,11 +24,17 @@ func (hm *Monitor) Behind() (why []console.Reason) {
 	why = append(why, replicasBehind(v, hm.Life.BrokerID(), hm.Parts.Standing)...)
 	outages := hm.outages()
 	if i := slices.IndexFunc(outages, func(o partition.Outage) bool { return o.LogLost }); i >= 0 { // the last replica never leaves the ISR
-		why = append(why, console.Reason{Name: "replicas", Detail: fmt.Sprintf("this node leads partitions whose logs are missing or have failed, such as %s-%d: %s",
-			outages[i].Topic, outages[i].Partition, outages[i].Cause)})
+		why = append(why, console.Reason{
+			Name: "replicas",
+			Detail: fmt.Sprintf("this node leads partitions whose logs are missing or have failed, such as %s-%d: %s",
+				outages[i].Topic, outages[i].Partition, outages[i].Cause),
+		})
 	}
 	if control.AwaitsPromotion(v, hm.Raft.Members(), hm.Dir.Directory) {
-		why = append(why, console.Reason{Name: "quorum", Detail: "the quorum lacks a voter, and this node has not been promoted yet; if this persists, see the controller's log"})
+		why = append(why, console.Reason{
+			Name:   "quorum",
+			Detail: "the quorum lacks a voter, and this node has not been promoted yet; if this persists, see the controller's log",
+		})
 	}
 	return why
 }
@@ -68,7 +74,11 @@ func replicasBehind(v *state.View, self id.BrokerID, standingOf func(id.TopicPar
 		if len(all) > 0 {
 			p, _ := v.Partition(all[0].Topic, all[0].Partition)
 			detail := describe(fmt.Sprintf("%s-%d", all[0].Topic, all[0].Partition), p)
-			why = append(why, console.Reason{Name: "replicas", Detail: display.Count(len(all), "partition") + " of this node " + detail, Serves: safe})
+			why = append(why, console.Reason{
+				Name:   "replicas",
+				Detail: display.Count(len(all), "partition") + " of this node " + detail,
+				Serves: safe,
+			})
 		}
 	}
 	add(faulty, false, func(example string, _ *state.Partition) string {
@@ -92,7 +102,12 @@ func replicasBehind(v *state.View, self id.BrokerID, standingOf func(id.TopicPar
 // canSpareDemoted reports whether an ISR is large enough without the demoted broker. A leader that
 // runs 0.4.0 keeps it out of smaller ones too, and does not wait for it in a shutdown.
 func canSpareDemoted(v *state.View, topic string, p *state.Partition) bool {
-	s := stepaside.Situation{Fault: stepaside.SlowDisk, Action: stepaside.LeaveISR, MinISR: v.MinISR(topic, p), Others: stepaside.Tally{Working: len(p.ISR)}}
+	s := stepaside.Situation{
+		Fault:  stepaside.SlowDisk,
+		Action: stepaside.LeaveISR,
+		MinISR: v.MinISR(topic, p),
+		Others: stepaside.Tally{Working: len(p.ISR)},
+	}
 	return stepaside.Decide(s) == stepaside.Go
 }
 

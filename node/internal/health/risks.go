@@ -51,7 +51,8 @@ func volatileLocations(fsys vfs.FS, c config.Config) (risks []string) {
 			return
 		}
 		if why := datadir.Volatile(dir); why != "" {
-			risks = append(risks, fmt.Sprintf("data will not last: %s is %s. Back up or replicate what you need before you stop this node, then point %s at persistent storage", dir, why, key))
+			risks = append(risks, fmt.Sprintf("data will not last: %s is %s. "+
+				"Back up or replicate what you need before you stop this node, then point %s at persistent storage", dir, why, key))
 		}
 	}
 	for _, dir := range c.DataDirs {
@@ -76,7 +77,8 @@ func exposedCredentials(c config.Config, hasSCRAMUser bool) (risks []string) {
 		for _, mechanism := range l.SASL.Mechanisms {
 			sendsSecret := mechanism == "PLAIN" || mechanism == "OAUTHBEARER"
 			if sendsSecret && l.TLS == nil && !onLoopback {
-				risks = append(risks, fmt.Sprintf("clients of listener %s send their %s credentials unencrypted: use SASL_SSL, or a SCRAM mechanism", l.Name, mechanism))
+				risks = append(risks, fmt.Sprintf("clients of listener %s send their %s credentials unencrypted: "+
+					"use SASL_SSL, or a SCRAM mechanism", l.Name, mechanism))
 			}
 		}
 	}
@@ -84,7 +86,8 @@ func exposedCredentials(c config.Config, hasSCRAMUser bool) (risks []string) {
 	authorizerProtects := c.Authorizer != nil && !slices.Contains(c.Authorizer.SuperUsers, authorizer.Anonymous)
 	znodesProtected := c.ZooKeeperListen == "" || c.ZooKeeperSetACL || c.ZooKeeperRequireSASL || authorizerProtects
 	if storesCredentials && !znodesProtected {
-		risks = append(risks, "unauthenticated clients of the ZooKeeper port can read and replace SCRAM credentials: set zookeeper.set.acl=true, or close the port with zookeeper.port=-1")
+		risks = append(risks, "unauthenticated clients of the ZooKeeper port can read and replace SCRAM credentials: "+
+			"set zookeeper.set.acl=true, or close the port with zookeeper.port=-1")
 	}
 	return risks
 }

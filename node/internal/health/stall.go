@@ -37,7 +37,8 @@ const (
 	// stall. Isolating it then lets replicas on intact disks take over its partitions.
 	sharedStallTimeouts = 3
 
-	steppedDown = "this node stepped down as Raft leader because the voters received its heartbeats but not its entries: check its network for packet loss or an MTU mismatch"
+	steppedDown = "this node stepped down as Raft leader because the voters received its heartbeats but not its entries: " +
+		"check its network for packet loss or an MTU mismatch"
 )
 
 // ErrWithdrawn is the response to replica fetches while the node is withdrawn.
@@ -102,7 +103,8 @@ func (hm *Monitor) stallReasons() (why []console.Reason) {
 				effect = "its replicas are offline until the disk responds"
 			}
 			why = append(why, console.Reason{Name: display.ReasonDisk, Serves: !withdrawn,
-				Detail: fmt.Sprintf("%s is stalled: %s of %s has been pending for %v; %s", dir, s.Op, s.Path, s.For.Round(time.Second), effect)})
+				Detail: fmt.Sprintf("%s is stalled: %s of %s has been pending for %v; %s",
+					dir, s.Op, s.Path, s.For.Round(time.Second), effect)})
 		}
 	}
 	return why
@@ -224,7 +226,12 @@ func (hm *Monitor) WatchDisks(ctx context.Context) error {
 		changed := hm.withdraw(blocked && replaceable || hm.Raft.SteppedDown()) // before logging: the log may be on the same disk
 		for dir, s := range stalled {
 			if _, logged := wasStalled[dir]; changed || !logged {
-				hm.Log.Error("disk is stalled", "dir", dir, "operation", s.Op, "path", s.Path, "pending", s.For.Round(time.Millisecond), "withdrawn", blocked && replaceable)
+				hm.Log.Error("disk is stalled",
+					"dir", dir,
+					"operation", s.Op,
+					"path", s.Path,
+					"pending", s.For.Round(time.Millisecond),
+					"withdrawn", blocked && replaceable)
 			}
 		}
 		for dir := range wasStalled {

@@ -85,8 +85,10 @@ func (w Withheld) Findings() (all []string) {
 		if more := len(partitions) - maxNamed; more > 0 {
 			names = append(names, fmt.Sprintf("and %d more", more))
 		}
-		all = append(all, fmt.Sprintf("The %s gate of group %q is withholding %s. If this lasts longer than 2 s, run `barnabas group explain` on the group, or add the gate to its %s.",
-			key.gate, key.group, strings.Join(names, ", "), state.GatesOff))
+		all = append(all,
+			fmt.Sprintf("The %s gate of group %q is withholding %s. "+
+				"If this lasts longer than 2 s, run `barnabas group explain` on the group, or add the gate to its %s.",
+				key.gate, key.group, strings.Join(names, ", "), state.GatesOff))
 	}
 	slices.Sort(all)
 	return all

@@ -4,7 +4,8 @@ import "github.com/prometheus/client_golang/prometheus"
 
 var (
 	descUsed = prometheus.NewDesc("barnabas_limit_used",
-		"Usage of a shared resource: bytes of metadata, znodes or producer state, connections, or log files that active partitions need.", []string{"resource"}, nil)
+		"Usage of a shared resource: bytes of metadata, znodes or producer state, connections, or log files that active partitions need.",
+		[]string{"resource"}, nil)
 	descMax = prometheus.NewDesc("barnabas_limit_max",
 		"Effective limit of a shared resource, in the unit of barnabas_limit_used.", []string{"resource"}, nil)
 	descEvicted = prometheus.NewDesc("barnabas_producer_state_evictions_total",

@@ -74,7 +74,8 @@ func (r *Registry) Alter(set map[string]string, reset []string, validateOnly boo
 	defer r.mu.Unlock()
 	for _, logger := range append(slices.Sorted(maps.Keys(set)), reset...) {
 		if r.effective[logger] == nil {
-			return fmt.Errorf("logger %.100q does not exist; use one of %s", logger, strings.Join(slices.Sorted(maps.Keys(r.effective)), ", "))
+			return fmt.Errorf("logger %.100q does not exist; use one of %s",
+				logger, strings.Join(slices.Sorted(maps.Keys(r.effective)), ", "))
 		}
 	}
 	for _, level := range set {

@@ -60,9 +60,11 @@ func (mm *Manager) LostData() string {
 		}
 		contact = string(saved)
 	}
-	return fmt.Sprintf("%s has a member at this address, but its data is not in %s: mount or restore its data directory or, if that is permanently lost, "+
+	return fmt.Sprintf("%s has a member at this address, but its data is not in %s: "+
+		"mount or restore its data directory or, if that is permanently lost, "+
 		"start this node with --replace, --node.id and the flags that `barnabas cluster token` prints there; "+
-		"to create a new cluster here instead, stop the old cluster's nodes, run `barnabas data set-aside %s` and restart this node", contact, mm.Dir.Path, mm.Dir.ContactFile())
+		"to create a new cluster here instead, stop the old cluster's nodes, run `barnabas data set-aside %s` and restart this node",
+		contact, mm.Dir.Path, mm.Dir.ContactFile())
 }
 
 // methodEmpty succeeds only if the callee has never belonged to a cluster. Its handshake does not
@@ -101,10 +103,13 @@ func (mm *Manager) checkCanBootstrap(ctx context.Context) error {
 		switch peer, err := mm.Cluster.Probe(ctx, cluster.ToAddr(seed)); {
 		case errors.Is(err, cluster.ErrSelf):
 		case err != nil:
-			return fmt.Errorf("this node is configured to join %s (barnabas.join), which may belong to a cluster already: if the cluster is new, "+
+			return fmt.Errorf("this node is configured to join %s (barnabas.join), which may belong to a cluster already: "+
+				"if the cluster is new, "+
 				"start all listed nodes first, or restart this one without barnabas.join (%w)", seed, err)
 		case peer.ClusterID != "" && !mm.confirmsEmpty(ctx, seed):
-			return fmt.Errorf("this node is configured to join %s (barnabas.join), which belongs to cluster %s already: init is for the first node of a cluster", seed, peer.ClusterID)
+			return fmt.Errorf("this node is configured to join %s (barnabas.join), which belongs to cluster %s already: "+
+				"init is for the first node of a cluster",
+				seed, peer.ClusterID)
 		}
 	}
 	if lost := mm.LostData(); lost != "" {
@@ -120,7 +125,8 @@ const initAfterHeartbeats = 3
 // AutoInit implements Config.Init. When it declines, Unready reports why.
 func (mm *Manager) AutoInit(ctx context.Context) error {
 	if mm.Config.Init && len(mm.Raft.Members()) > 1 {
-		mm.Log.Warn("--init would create a second cluster if this node lost its data while the others are down: set barnabas.join to their addresses")
+		mm.Log.Warn("--init would create a second cluster if this node lost its data while the others are down: " +
+			"set barnabas.join to their addresses")
 	}
 	if !mm.Config.Init || mm.Life.WasMember || len(mm.Raft.Members()) > 0 {
 		return nil
@@ -211,7 +217,11 @@ func (mm *Manager) BootstrapState(ctx context.Context, term id.Term) bool {
 		return true
 	}
 	level := cmp.Or(mm.Config.InitialLevel, state.MaxLevel)
-	return mm.proposeInTerm(ctx, term, &statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: mm.bootstrapID, Level: level, MemberViews: true}}})
+	return mm.proposeInTerm(ctx, term, &statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{
+		ClusterId:   mm.bootstrapID,
+		Level:       level,
+		MemberViews: true,
+	}}})
 }
 
 // Announce waits for this node's registration, then publishes it as the controller.

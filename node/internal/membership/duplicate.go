@@ -24,7 +24,8 @@ func (mm *Manager) CheckNotDuplicate(ctx context.Context) error {
 	now := mm.Peers.Advertised()
 	for _, addr := range slices.Compact([]string{mm.Dir.Address, now}) {
 		if isCopy := mm.Dir.Address != "" && mm.originalRunsAt(ctx, addr); isCopy {
-			return fmt.Errorf("the data directory %s is a copy of that of the node at %s, which is running: set log.dirs to a new directory, or stop that one first", mm.Dir.Path, addr)
+			return fmt.Errorf("the data directory %s is a copy of that of the node at %s, which is running: "+
+				"set log.dirs to a new directory, or stop that one first", mm.Dir.Path, addr)
 		}
 	}
 	return mm.Dir.SetAddress(now)

@@ -92,7 +92,8 @@ func (mm *Manager) AwaitVotingAllowed(ctx context.Context) error {
 		}
 		if !warnAt.IsZero() && time.Now().After(warnAt) {
 			warnAt = time.Time{}
-			mm.Log.Warn("the data directory is empty: waiting for all other voters to confirm that this node is new", "waits for", strings.Join(waits, "; "))
+			mm.Log.Warn("the data directory is empty: waiting for all other voters to confirm that this node is new",
+				"waits for", strings.Join(waits, "; "))
 		}
 		if !clock.Sleep(ctx, knowsPause) {
 			return ctx.Err()
@@ -183,7 +184,8 @@ func (mm *Manager) Displaced(ctx context.Context) string {
 		}
 		if answer == knowsNot || errors.Is(err, cluster.ErrRemoved) {
 			return fmt.Sprintf("another data directory has replaced %s (--replace), or `cluster recover` restored metadata from before this node joined: "+
-				"start this node with the other directory, or move this one aside (`barnabas data set-aside`) and join as a new node. Keep %s: it may hold the only copy of some partitions",
+				"start this node with the other directory, or move this one aside (`barnabas data set-aside`) and join as a new node. "+
+				"Keep %s: it may hold the only copy of some partitions",
 				mm.Dir.Path, mm.Dir.PartitionsDir())
 		}
 	}

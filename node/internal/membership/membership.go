@@ -121,7 +121,8 @@ func (mm *Manager) Join(ctx context.Context) error {
 			mm.Life.JoinProblem.Set(fmt.Sprintf("failed to join the cluster through %s: %v", seed, err))
 		}
 		if alone {
-			mm.Life.JoinProblem.Set("barnabas.join lists only this node: run `barnabas cluster init` here if it is the first of its cluster, or list another node")
+			mm.Life.JoinProblem.Set("barnabas.join lists only this node: " +
+				"run `barnabas cluster init` here if it is the first of its cluster, or list another node")
 		}
 		if !clock.Sleep(ctx, peers.JoinPause) {
 			return nil
@@ -142,7 +143,8 @@ func (mm *Manager) joinThrough(ctx context.Context, seed string, me []byte) erro
 		return fmt.Errorf("%s belongs to no cluster yet: run `barnabas cluster init` there", seed)
 	}
 	if err := mm.Peers.Dial(ctx, peer.Directory, peer.Addr); err != nil {
-		return fmt.Errorf("%s is unreachable at its advertised address %s: %w: correct cluster.advertised.listener there (if it is not set, advertised.listeners) or check the network",
+		return fmt.Errorf("%s is unreachable at its advertised address %s: %w: "+
+			"correct cluster.advertised.listener there (if it is not set, advertised.listeners) or check the network",
 			seed, peer.Addr, err)
 	}
 	mm.Cluster.SetClusterID(peer.ClusterID) // to accept the leader's Raft streams
@@ -158,7 +160,10 @@ func (mm *Manager) handleJoin(ctx context.Context, _ cluster.Peer, payload []byt
 	switch lead := mm.Raft.Leader(); lead.ID {
 	case "":
 		if mm.isEmpty() {
-			return nil, &cluster.Error{Code: cluster.CodeNotLeader, Message: "that node belongs to no cluster yet: if all nodes are new, run `barnabas cluster init` on one of them"}
+			return nil, &cluster.Error{
+				Code:    cluster.CodeNotLeader,
+				Message: "that node belongs to no cluster yet: if all nodes are new, run `barnabas cluster init` on one of them",
+			}
 		}
 		return nil, &cluster.Error{Code: cluster.CodeNotLeader, Message: "no Raft leader is known: retry"}
 	case mm.Dir.Directory:

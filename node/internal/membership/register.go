@@ -182,9 +182,16 @@ func (mm *Manager) commitRaw(ctx context.Context, cmd *statepb.Command) (*statep
 
 func (mm *Manager) registerCommand() (*statepb.RegisterBroker, error) {
 	r := &statepb.RegisterBroker{
-		DirectoryId: string(mm.Dir.Directory), Nonce: datadir.NewUUID(), WantedId: int32(mm.Config.NodeID), MinLevel: state.MinLevel, MaxLevel: state.MaxLevel,
-		Build: mm.Config.Version, Rack: mm.Config.Rack, KeepsLog: mm.Dir.KeepsLog && !mm.Raft.RolledBack(), Replace: mm.Config.Replace,
-		MinIsr: int32(mm.Config.Topics.MinISR),
+		DirectoryId: string(mm.Dir.Directory),
+		Nonce:       datadir.NewUUID(),
+		WantedId:    int32(mm.Config.NodeID),
+		MinLevel:    state.MinLevel,
+		MaxLevel:    state.MaxLevel,
+		Build:       mm.Config.Version,
+		Rack:        mm.Config.Rack,
+		KeepsLog:    mm.Dir.KeepsLog && !mm.Raft.RolledBack(),
+		Replace:     mm.Config.Replace,
+		MinIsr:      int32(mm.Config.Topics.MinISR),
 	}
 	for _, l := range mm.Config.Advertised {
 		r.Endpoints = append(r.Endpoints, &statepb.Endpoint{Listener: l.Name, Host: l.Host, Port: int32(l.Port), Protocol: l.Protocol})

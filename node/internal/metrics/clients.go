@@ -7,9 +7,12 @@ import (
 )
 
 var (
-	descClientMetric = prometheus.NewDesc("barnabas_client_metric", "Latest value of a metric pushed by a client (KIP-714); counters are cumulative. Subscribe with `barnabas config set client-metrics`.",
+	descClientMetric = prometheus.NewDesc("barnabas_client_metric",
+		"Latest value of a metric pushed by a client (KIP-714); counters are cumulative. "+
+			"Subscribe with `barnabas config set client-metrics`.",
 		[]string{"metric", "client_id", "client_address", "client_instance_id"}, nil)
-	descClientDropped = prometheus.NewDesc("barnabas_client_metrics_dropped_total", "Values pushed by clients that were dropped because they exceeded a limit or matched no subscription.", nil, nil)
+	descClientDropped = prometheus.NewDesc("barnabas_client_metrics_dropped_total",
+		"Values pushed by clients that were dropped because they exceeded a limit or matched no subscription.", nil, nil)
 )
 
 // clientMetrics exports the metrics that clients push (KIP-714). All share one Prometheus name,
@@ -32,7 +35,8 @@ func (m clientMetrics) Collect(ch chan<- prometheus.Metric) {
 	}
 	values, dropped := kafka.ClientMetrics()
 	for _, v := range values {
-		ch <- prometheus.MustNewConstMetric(descClientMetric, prometheus.UntypedValue, v.Value, v.Metric, v.ClientID, v.Address, v.Instance.String())
+		ch <- prometheus.MustNewConstMetric(descClientMetric, prometheus.UntypedValue,
+			v.Value, v.Metric, v.ClientID, v.Address, v.Instance.String())
 	}
 	ch <- prometheus.MustNewConstMetric(descClientDropped, prometheus.CounterValue, float64(dropped))
 }

@@ -8,9 +8,10 @@ import (
 )
 
 var (
-	descMemoryLimit = prometheus.NewDesc("barnabas_memory_limit_bytes", "Effective value of barnabas.memory.limit.bytes. Absent if no limit is known.", nil, nil)
-	descPoolUsed    = prometheus.NewDesc("barnabas_memory_pool_used_bytes", "Bytes in use in a memory pool.", []string{"pool"}, nil)
-	descPoolSize    = prometheus.NewDesc("barnabas_memory_pool_size_bytes", "Size of a memory pool.", []string{"pool"}, nil)
+	descMemoryLimit = prometheus.NewDesc("barnabas_memory_limit_bytes",
+		"Effective value of barnabas.memory.limit.bytes. Absent if no limit is known.", nil, nil)
+	descPoolUsed = prometheus.NewDesc("barnabas_memory_pool_used_bytes", "Bytes in use in a memory pool.", []string{"pool"}, nil)
+	descPoolSize = prometheus.NewDesc("barnabas_memory_pool_size_bytes", "Size of a memory pool.", []string{"pool"}, nil)
 )
 
 // memoryMetrics exports the memory limit and the pools derived from it.

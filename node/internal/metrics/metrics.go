@@ -58,12 +58,31 @@ const offsetsPerPartition = 10
 // Register adds the node-level and the per-partition collectors. Raft must not have started yet.
 func (src *Sources) Register(registry, ofPartitions Registry) {
 	src.GroupStream.MaxOffsets = offsetsPerPartition * src.Config.MetricsMaxPartitions
-	ofPartitions.MustRegister(console.PartitionMetrics{Stream: &src.GroupStream, View: src.Raft.View, Controls: src.Peers.IsController, Logs: src.leaderOffsets})
+	ofPartitions.MustRegister(console.PartitionMetrics{
+		Stream:   &src.GroupStream,
+		View:     src.Raft.View,
+		Controls: src.Peers.IsController,
+		Logs:     src.leaderOffsets,
+	})
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
-		console.StateMetrics{Stream: &src.GroupStream, View: src.Raft.View, Controls: src.Peers.IsController, Ends: src.Ends.Lookup, Unserved: src.Health.Unserved, Counts: src.groupCounts}, clientMetrics{src.Ports.Kafka})
+		console.StateMetrics{
+			Stream:   &src.GroupStream,
+			View:     src.Raft.View,
+			Controls: src.Peers.IsController,
+			Ends:     src.Ends.Lookup,
+			Unserved: src.Health.Unserved,
+			Counts:   src.groupCounts,
+		}, clientMetrics{src.Ports.Kafka})
 	src.registerGauges(registry)
 	src.countElections(registry)
-	registry.MustRegister(memoryMetrics{src}, stallMetrics{src.Health.DiskStalls}, logMetrics{src.Parts}, src.Mirrors, src.Archive, zkMetrics{src.Ports.ActiveZooKeeper})
+	registry.MustRegister(
+		memoryMetrics{src},
+		stallMetrics{src.Health.DiskStalls},
+		logMetrics{src.Parts},
+		src.Mirrors,
+		src.Archive,
+		zkMetrics{src.Ports.ActiveZooKeeper},
+	)
 }
 
 // groupCounts returns this node's coordinator counters over all terms, plus the rebalance gate
@@ -93,29 +112,44 @@ func (src *Sources) groupCounts() groupcoord.Counts {
 // registerGauges adds the gauges that are computed at each scrape.
 func (src *Sources) registerGauges(reg Registry) {
 	reg.MustRegister(
-		newComputedGauge("barnabas_unhealthy_reasons", "Number of problems reported by /healthz.", func() int { return len(src.Health.Unready()) + len(src.Health.Unhealthy()) }),
-		newComputedGauge("barnabas_disk_slow", "1 while a disk of this node is much slower than those of other brokers, or the node is still demoted for it.", func() int {
-			if src.Health.SlowDisk.Problem() != "" {
-				return 1
-			}
-			return 0
-		}),
-		newComputedGauge("barnabas_log_dirs_overloaded", "Log directories whose writes waited longer than 100 ms during most of the last 40 seconds.", func() int { return len(src.Health.OverloadedDisks()) }),
-		newComputedGauge("barnabas_partitions_withheld", "Partitions that a rebalance gate on this node is withholding from ZooKeeper-based consumers.", func() int { return src.Health.Withheld().Count() }),
-		newComputedGauge("barnabas_group_partitions_stalled", "Partitions led by this node in which records wait for a live group, and that have no owner, or one that neither fetches nor commits. A partition counts once for each such group.", func() int { return len(src.Health.GroupStalls()) }),
-		newComputedGauge("barnabas_failed_reloads", "Key stores, certificates and keytabs whose last reload failed. The previous contents stay in use.", func() int { return len(filecache.Failures()) }),
-		newComputedGauge("barnabas_request_queue_size", "Kafka requests waiting for memory or behind an earlier request on their connection.", func() int {
-			if kafka := src.Ports.Kafka(); kafka != nil {
-				return kafka.QueuedRequests()
-			}
-			return 0
-		}),
-		newComputedGauge("barnabas_partition_metrics_by_default", "1 if /metrics includes per-partition series by default, 0 if the cluster exceeds barnabas.metrics.max.partitions.", func() int {
-			if src.PartitionsByDefault() {
-				return 1
-			}
-			return 0
-		}),
+		newComputedGauge("barnabas_unhealthy_reasons",
+			"Number of problems reported by /healthz.",
+			func() int { return len(src.Health.Unready()) + len(src.Health.Unhealthy()) }),
+		newComputedGauge("barnabas_disk_slow", "1 while a disk of this node is much slower than those of other brokers, or the node is still demoted for it.",
+			func() int {
+				if src.Health.SlowDisk.Problem() != "" {
+					return 1
+				}
+				return 0
+			}),
+		newComputedGauge("barnabas_log_dirs_overloaded",
+			"Log directories whose writes waited longer than 100 ms during most of the last 40 seconds.",
+			func() int { return len(src.Health.OverloadedDisks()) }),
+		newComputedGauge("barnabas_partitions_withheld",
+			"Partitions that a rebalance gate on this node is withholding from ZooKeeper-based consumers.",
+			func() int { return src.Health.Withheld().Count() }),
+		newComputedGauge("barnabas_group_partitions_stalled",
+			"Partitions led by this node in which records wait for a live group, and that have no owner, or one that neither fetches nor commits. "+
+				"A partition counts once for each such group.",
+			func() int { return len(src.Health.GroupStalls()) }),
+		newComputedGauge("barnabas_failed_reloads",
+			"Key stores, certificates and keytabs whose last reload failed. The previous contents stay in use.",
+			func() int { return len(filecache.Failures()) }),
+		newComputedGauge("barnabas_request_queue_size",
+			"Kafka requests waiting for memory or behind an earlier request on their connection.", func() int {
+				if kafka := src.Ports.Kafka(); kafka != nil {
+					return kafka.QueuedRequests()
+				}
+				return 0
+			}),
+		newComputedGauge("barnabas_partition_metrics_by_default",
+			"1 if /metrics includes per-partition series by default, 0 if the cluster exceeds barnabas.metrics.max.partitions.",
+			func() int {
+				if src.PartitionsByDefault() {
+					return 1
+				}
+				return 0
+			}),
 	)
 }
 

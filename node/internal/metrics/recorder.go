@@ -54,10 +54,16 @@ var (
 // NewRecorder registers the counters with reg.
 func NewRecorder(reg prometheus.Registerer) *Recorder {
 	m := &Recorder{
-		requests: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "barnabas_request_seconds",
-			Help: "Time from receiving a Kafka request until its response is ready, including long polls.", Buckets: prometheus.ExponentialBuckets(0.0005, 4, 9)}, []string{"api", "version"}),
-		queued: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "barnabas_request_queue_seconds",
-			Help: "Time a received Kafka request waited to be handled, excluding time behind a long poll on its connection.", Buckets: prometheus.ExponentialBuckets(0.0005, 4, 9)}, []string{"api"}),
+		requests: prometheus.NewHistogramVec(prometheus.HistogramOpts{
+			Name:    "barnabas_request_seconds",
+			Help:    "Time from receiving a Kafka request until its response is ready, including long polls.",
+			Buckets: prometheus.ExponentialBuckets(0.0005, 4, 9),
+		}, []string{"api", "version"}),
+		queued: prometheus.NewHistogramVec(prometheus.HistogramOpts{
+			Name:    "barnabas_request_queue_seconds",
+			Help:    "Time a received Kafka request waited to be handled, excluding time behind a long poll on its connection.",
+			Buckets: prometheus.ExponentialBuckets(0.0005, 4, 9),
+		}, []string{"api"}),
 		failed: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "barnabas_request_errors_total",
 			Help: "Kafka responses that contain an error, by the first error."}, []string{"api", "error"}),
 		legacy: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "barnabas_legacy_requests_total",
@@ -67,7 +73,10 @@ func NewRecorder(reg prometheus.Registerer) *Recorder {
 		open: prometheus.NewGauge(prometheus.GaugeOpts{Name: "barnabas_kafka_connections", Help: "Open Kafka client connections."}),
 		refused: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "barnabas_refused_connections_total",
 			Help: "Kafka connections closed by the broker because it rejected a request or a handshake."}, []string{"why"}),
-		throttled: prometheus.NewCounter(prometheus.CounterOpts{Name: "barnabas_throttled_seconds_total", Help: "Throttle time imposed on clients that exceeded a quota."}),
+		throttled: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "barnabas_throttled_seconds_total",
+			Help: "Throttle time imposed on clients that exceeded a quota.",
+		}),
 	}
 	reg.MustRegister(m.requests, m.queued, m.failed, m.legacy, m.flushes, m.open, m.refused, m.throttled)
 	return m

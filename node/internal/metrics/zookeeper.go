@@ -12,7 +12,9 @@ var (
 	descZKOutstanding = prometheus.NewDesc("barnabas_zk_outstanding_requests", "ZooKeeper requests awaiting a response.", nil, nil)
 	descZKReceived    = prometheus.NewDesc("barnabas_zk_packets_received_total", "Packets received from ZooKeeper clients.", nil, nil)
 	descZKSent        = prometheus.NewDesc("barnabas_zk_packets_sent_total", "Packets sent to ZooKeeper clients.", nil, nil)
-	descZKLatency     = prometheus.NewDesc("barnabas_zk_latency_seconds", "Minimum, average and maximum ZooKeeper request latency since startup or the last srst command.", []string{"stat"}, nil)
+	descZKLatency     = prometheus.NewDesc("barnabas_zk_latency_seconds",
+		"Minimum, average and maximum ZooKeeper request latency since startup or the last srst command.",
+		[]string{"stat"}, nil)
 )
 
 // zkMetrics exports the statistics of ZooKeeper's `mntr` command.

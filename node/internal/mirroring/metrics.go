@@ -8,11 +8,20 @@ import (
 )
 
 var (
-	mirrorLagRecords = prometheus.NewDesc("barnabas_mirror_lag_records", "Offsets not yet copied at the last contact with the source, summed over the topic's partitions that this node leads.", []string{"mirror", "topic"}, nil)
-	mirrorLagSeconds = prometheus.NewDesc("barnabas_mirror_lag_seconds", "Longest time since a partition of the topic that this node leads had all of the source's records.", []string{"mirror", "topic"}, nil)
-	mirrorStopped    = prometheus.NewDesc("barnabas_mirror_stopped_partitions", "Mirrored partitions led by this node that a fault has stopped. Absent if there are none.", []string{"mirror", "reason"}, nil)
-	mirrorSyncAge    = prometheus.NewDesc("barnabas_mirror_sync_age_seconds", "Time since the controller last copied all consumer offsets.", []string{"mirror"}, nil)
-	mirrorProblems   = prometheus.NewDesc("barnabas_mirror_sync_problems", "Problems in the controller's latest attempt to copy topics, settings, ACLs and offsets.", []string{"mirror"}, nil)
+	mirrorLagRecords = prometheus.NewDesc("barnabas_mirror_lag_records",
+		"Offsets not yet copied at the last contact with the source, summed over the topic's partitions that this node leads.",
+		[]string{"mirror", "topic"}, nil)
+	mirrorLagSeconds = prometheus.NewDesc("barnabas_mirror_lag_seconds",
+		"Longest time since a partition of the topic that this node leads had all of the source's records.",
+		[]string{"mirror", "topic"}, nil)
+	mirrorStopped = prometheus.NewDesc("barnabas_mirror_stopped_partitions",
+		"Mirrored partitions led by this node that a fault has stopped. Absent if there are none.",
+		[]string{"mirror", "reason"}, nil)
+	mirrorSyncAge = prometheus.NewDesc("barnabas_mirror_sync_age_seconds",
+		"Time since the controller last copied all consumer offsets.", []string{"mirror"}, nil)
+	mirrorProblems = prometheus.NewDesc("barnabas_mirror_sync_problems",
+		"Problems in the controller's latest attempt to copy topics, settings, ACLs and offsets.",
+		[]string{"mirror"}, nil)
 )
 
 // Describe implements prometheus.Collector.
@@ -33,7 +42,11 @@ func (mr *Router) Collect(ch chan<- prometheus.Metric) {
 				stopped[p.State]++
 			}
 		}
-		for desc, values := range map[*prometheus.Desc]map[string]float64{mirrorLagRecords: records, mirrorLagSeconds: seconds, mirrorStopped: stopped} {
+		for desc, values := range map[*prometheus.Desc]map[string]float64{
+			mirrorLagRecords: records,
+			mirrorLagSeconds: seconds,
+			mirrorStopped:    stopped,
+		} {
 			for label, value := range values {
 				ch <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, name, label)
 			}
@@ -43,7 +56,8 @@ func (mr *Router) Collect(ch chan<- prometheus.Metric) {
 	for _, m := range mr.Raft.View().Mirrors() {
 		if s != nil && !m.Finished {
 			status := s.SyncStatus(m.Name)
-			ch <- prometheus.MustNewConstMetric(mirrorSyncAge, prometheus.GaugeValue, time.Since(cmp.Or(status.Synced, status.Started)).Seconds(), m.Name)
+			ch <- prometheus.MustNewConstMetric(mirrorSyncAge, prometheus.GaugeValue,
+				time.Since(cmp.Or(status.Synced, status.Started)).Seconds(), m.Name)
 			ch <- prometheus.MustNewConstMetric(mirrorProblems, prometheus.GaugeValue, float64(len(status.Problems)), m.Name)
 		}
 	}

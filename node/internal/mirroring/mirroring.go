@@ -108,7 +108,9 @@ func (mr *Router) Run(ctx context.Context, term id.Term) {
 // Do is an api.Handler that forwards to the Raft leader.
 func (mr *Router) Do(ctx context.Context, name string, action api.Action, req api.Request) (*api.Response, error) {
 	if level := mr.Raft.View().Level(); level < feature.Mirrors {
-		return nil, fmt.Errorf("mirrors need feature level %d, and the cluster is at %d: upgrade all nodes, then run `barnabas cluster level`", feature.Mirrors, level)
+		return nil, fmt.Errorf("mirrors need feature level %d, and the cluster is at %d: "+
+			"upgrade all nodes, then run `barnabas cluster level`",
+			feature.Mirrors, level)
 	}
 	payload, err := json.Marshal(mirrorCall{name, action, req})
 	if err != nil {
@@ -189,10 +191,24 @@ func (mr *Router) handleMirrorProgress(_ context.Context, _ cluster.Peer, name [
 func (mr *Router) ledMirrors() map[string][]api.Partition {
 	led := map[string][]api.Partition{}
 	for _, s := range mr.Parts.MirrorStatus() {
-		p := api.Partition{Topic: s.Topic, Partition: s.Partition, State: cmp.Or(s.Fault, api.Mirroring), Reason: s.Reason, End: int64(s.HighWatermark),
-			LagSeconds: s.SinceCaughtUp.Seconds(), ContactSeconds: s.SinceContact.Seconds(), OpenTransactions: s.OpenTransactions,
-			Start: int64(s.Start), CompactedTo: int64(s.CompactedTo), Transactional: s.Transactional, Unverified: s.Unverified, Retaining: s.Retaining, RolledBack: s.RolledBack,
-			Growth: s.Growth, SizeLimit: s.SizeLimit}
+		p := api.Partition{
+			Topic:            s.Topic,
+			Partition:        s.Partition,
+			State:            cmp.Or(s.Fault, api.Mirroring),
+			Reason:           s.Reason,
+			End:              int64(s.HighWatermark),
+			LagSeconds:       s.SinceCaughtUp.Seconds(),
+			ContactSeconds:   s.SinceContact.Seconds(),
+			OpenTransactions: s.OpenTransactions,
+			Start:            int64(s.Start),
+			CompactedTo:      int64(s.CompactedTo),
+			Transactional:    s.Transactional,
+			Unverified:       s.Unverified,
+			Retaining:        s.Retaining,
+			RolledBack:       s.RolledBack,
+			Growth:           s.Growth,
+			SizeLimit:        s.SizeLimit,
+		}
 		p.SetSourceEnd(int64(s.SourceEnd))
 		led[s.Mirror] = append(led[s.Mirror], p)
 	}

@@ -56,7 +56,12 @@ func (nw *Network) Dial(ctx context.Context, d id.DirectoryID, addr string) erro
 
 // reach probes nodes concurrently, and returns the failures along with this node's status.
 func (nw *Network) reach(ctx context.Context, others []raftmeta.Server) control.Reached {
-	r := control.Reached{Serves: nw.Life.Serving.Load(), Whole: nw.Raft.Hole() == "", Index: nw.Raft.View().Index(), Failed: map[id.DirectoryID]string{}}
+	r := control.Reached{
+		Serves: nw.Life.Serving.Load(),
+		Whole:  nw.Raft.Hole() == "",
+		Index:  nw.Raft.View().Index(),
+		Failed: map[id.DirectoryID]string{},
+	}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, o := range others {
@@ -116,7 +121,9 @@ func (nw *Network) BrokenLinks(ctx context.Context) []string {
 				failure = err.Error()
 			}
 			if failure != "" {
-				broken[i] = fmt.Sprintf("broker %d has not confirmed that it reaches this node at %s (%s): wait until its DNS cache expires, or check the network", b.ID, me.Addr, failure)
+				broken[i] = fmt.Sprintf("broker %d has not confirmed that it reaches this node at %s (%s): "+
+					"wait until its DNS cache expires, or check the network",
+					b.ID, me.Addr, failure)
 			}
 		})
 	}
@@ -161,7 +168,8 @@ func (nw *Network) Reachable(ctx context.Context) (ok bool, why string) {
 		return asked == 0, ""
 	}
 	slices.Sort(whys)
-	return false, fmt.Sprintf("other nodes cannot reach this node at its advertised address %s (%s): correct cluster.advertised.listener (if it is not set, "+
+	return false, fmt.Sprintf("other nodes cannot reach this node at its advertised address %s (%s): "+
+		"correct cluster.advertised.listener (if it is not set, "+
 		"advertised.listeners) or check the network",
 		me.Addr, strings.Join(whys, "; "))
 }

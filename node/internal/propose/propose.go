@@ -80,7 +80,10 @@ func (p *Proposer) CatchUp(ctx context.Context) error {
 // request that times out can be repeated, and continues where it stopped.
 func (p *Proposer) prepareUndelete(ctx context.Context, undelete *statepb.UndeleteTopic) (*statepb.Result, error) {
 	for {
-		res, err := p.Raft.Propose(ctx, &statepb.Command{Level: feature.OffsetSteps, Body: &statepb.Command_PrepareUndelete{PrepareUndelete: undelete}})
+		res, err := p.Raft.Propose(ctx, &statepb.Command{
+			Level: feature.OffsetSteps,
+			Body:  &statepb.Command_PrepareUndelete{PrepareUndelete: undelete},
+		})
 		if err != nil || res.Code != statepb.Code_OK || res.Value == 0 {
 			return res, err
 		}
@@ -170,7 +173,10 @@ func (p *Proposer) HandleApplied(ctx context.Context, _ cluster.Peer, payload []
 // addDeleteDelay puts this broker's default delay into the topic deletions of a command.
 func (p *Proposer) addDeleteDelay(c *statepb.Command) {
 	if d := c.GetDeleteTopic(); d != nil {
-		ms := p.Raft.View().BrokerSettings(p.Life.BrokerID()).Number(setting.FileDeleteDelayMs.Broker, float64(p.Config.Log.DeleteDelay.Milliseconds()))
+		ms := p.Raft.View().BrokerSettings(p.Life.BrokerID()).Number(
+			setting.FileDeleteDelayMs.Broker,
+			float64(p.Config.Log.DeleteDelay.Milliseconds()),
+		)
 		d.DefaultDelayMs = int64(min(ms, 1<<62))
 	}
 	for _, part := range c.GetMulti().GetParts() {

@@ -159,7 +159,11 @@ func (w *Watcher) reconcile(ctx context.Context) (obstacle string) {
 		ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 		defer cancel()
 		res, err := w.Raft.Propose(ctx, &statepb.Command{Version: state.CommandVersion, Level: feature.Demotion,
-			Body: &statepb.Command_SetBrokerDemoted{SetBrokerDemoted: &statepb.SetBrokerDemoted{Broker: int32(self), Epoch: uint64(epoch), Demoted: wanted}}})
+			Body: &statepb.Command_SetBrokerDemoted{SetBrokerDemoted: &statepb.SetBrokerDemoted{
+				Broker:  int32(self),
+				Epoch:   uint64(epoch),
+				Demoted: wanted,
+			}}})
 		if err != nil || res.Code != statepb.Code_OK {
 			w.Log.Info("failed to change this broker's demotion; retrying", "demoted", wanted, "error", err, "reason", res.GetText())
 			return "the change is not committed yet"
@@ -195,7 +199,8 @@ func (w *Watcher) report(obstacle string) {
 	effect, problem := "", ""
 	switch {
 	case obstacle == "":
-		effect = fmt.Sprintf("This broker is demoted: it gives up leadership where min.insync.replicas is met without it, and leaves those ISRs if two members remain, until the disk has been fast for %v", w.detector.Probation())
+		effect = fmt.Sprintf("This broker is demoted: it gives up leadership where min.insync.replicas is met without it, and leaves those ISRs if two members remain, until the disk has been fast for %v",
+			w.detector.Probation())
 	case w.detector.Slow():
 		effect = "This broker is not demoted because " + obstacle
 	}

@@ -42,7 +42,12 @@ type activity struct {
 }
 
 func (a activity) or(b activity) activity {
-	return activity{fetched: a.fetched || b.fetched, moved: a.moved || b.moved, movedTo: max(a.movedTo, b.movedTo), atEnd: a.atEnd || b.atEnd}
+	return activity{
+		fetched: a.fetched || b.fetched,
+		moved:   a.moved || b.moved,
+		movedTo: max(a.movedTo, b.movedTo),
+		atEnd:   a.atEnd || b.atEnd,
+	}
 }
 
 // ledPartition is a partition that this broker leads, in one sample.

@@ -42,7 +42,10 @@ func (r readers) of(tp id.TopicPartition) *reader {
 // readersOf visits each assignment and each claim of a group once.
 func readersOf(v *state.View, g *state.Group, fetches *fetchIndex) readers {
 	named := newSender(namedAfterGroup, g.Name, "")
-	r := readers{owned: map[id.TopicPartition]*reader{}, rest: &reader{Owner: Owner{Group: g.Name}, senders: []sender{named}, unowned: true}}
+	r := readers{
+		owned: map[id.TopicPartition]*reader{},
+		rest:  &reader{Owner: Owner{Group: g.Name}, senders: []sender{named}, unowned: true},
+	}
 	if len(g.Members) == 0 || !v.SidesSeparate(g.Name) {
 		r.addClaims(v, g.Name)
 	}
@@ -129,7 +132,9 @@ func inputsOf(topology *state.Topology, tasks state.TaskSet) (inputs []id.TopicP
 		return nil
 	}
 	for _, task := range tasks {
-		i, found := slices.BinarySearchFunc(topology.Subtopologies, task.Subtopology, func(s state.Subtopology, name string) int { return strings.Compare(s.ID, name) })
+		i, found := slices.BinarySearchFunc(topology.Subtopologies, task.Subtopology, func(s state.Subtopology, name string) int {
+			return strings.Compare(s.ID, name)
+		})
 		if !found {
 			continue
 		}
