@@ -1,28 +1,27 @@
-// Package zkmeta exposes the migration's parser of Kafka's znodes to mirrors of old clusters. It
-// cannot be part of package migrate, whose verification depends on the mirrors' client.
+// Package zkmeta keeps the released names of the parser of Kafka's znodes, which is in internal/zkmeta.
 package zkmeta
 
 import (
-	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
+	"github.com/barnabas-mq/barnabas/internal/zkmeta"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
 
 // Cluster is the metadata that a Kafka cluster keeps in ZooKeeper.
-type Cluster = kafkameta.Cluster
+type Cluster = zkmeta.Cluster
 
 // OffsetsTopic is the name of Kafka's topic of committed offsets.
-const OffsetsTopic = kafkameta.OffsetsTopic
+const OffsetsTopic = zkmeta.OffsetsTopic
 
 // Parse reads the Kafka cluster under a chroot. It fails only if there is none.
 func Parse(tree *zkclient.Tree, chroot string) (*Cluster, error) {
-	return kafkameta.Parse(tree, chroot)
+	return zkmeta.Parse(tree, chroot)
 }
 
 // Internal reports whether topic is Kafka's offsets topic or transaction state topic.
-func Internal(topic string) bool { return kafkameta.Internal(topic) }
+func Internal(topic string) bool { return zkmeta.Internal(topic) }
 
 // ZooKeeperSide has the topics for which a group uses ZooKeeper.
-type ZooKeeperSide = kafkameta.ZooKeeperSide
+type ZooKeeperSide = zkmeta.ZooKeeperSide
 
 // SubscribedTopics returns the topics in the subscription of a member of a consumer group.
-func SubscribedTopics(subscription []byte) []string { return kafkameta.SubscribedTopics(subscription) }
+func SubscribedTopics(subscription []byte) []string { return zkmeta.SubscribedTopics(subscription) }

@@ -2,7 +2,6 @@ package adoption
 
 import (
 	"fmt"
-	"path/filepath"
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
@@ -56,16 +55,6 @@ func (s *Site) Derive(values map[string]string) {
 		}
 	}
 	values["log.dirs"] = strings.Join(dirs, ",")
-}
-
-// KeptDefaults returns the kept defaults among the settings of a running node, or nil if its log.dirs
-// shows that it was not adopted.
-func KeptDefaults(settings map[string]string) map[string]string {
-	first, _, _ := strings.Cut(settings["log.dirs"], ",")
-	if !homeName.MatchString(filepath.Base(filepath.Dir(first))) {
-		return nil
-	}
-	return kafkameta.KeptAmong(settings)
 }
 
 func (s *Site) mayStart() error {

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/zkmeta"
 	"github.com/barnabas-mq/barnabas/partition/record"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -106,7 +107,7 @@ func schemaVersion(b []byte) int {
 
 // AddTo decodes the partition's present content into a share. Like Kafka, it skips keys of unknown types.
 func (l *CoordinatorLog) AddTo(s *Share) error {
-	s.Ends[partitionName(l.tp.Topic, l.tp.Partition)] = l.end
+	s.Ends[zkmeta.PartitionName(l.tp.Topic, l.tp.Partition)] = l.end
 	d := decoder{partition: l.tp.Partition, groups: map[string]*Group{}}
 	for _, producer := range append([]int64{noProducer}, sortedKeys(l.pending)...) {
 		values := l.values

@@ -6,6 +6,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
+	"github.com/barnabas-mq/barnabas/internal/zkmeta"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta/zktest"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
@@ -17,9 +18,9 @@ func TestRefusedRollbackWritesNoZnode(t *testing.T) {
 		"the original ensemble":  func(r *Rollback, _ *zktest.Server) { r.ClusterID = "another" },
 		"supply credentials":     func(_ *Rollback, z *zktest.Server) { z.Tree.Unreadable = []string{eventsPath} },
 		"a blocker": func(r *Rollback, _ *zktest.Server) {
-			f := findings{}
-			f.block("a blocker", "", "events")
-			r.Findings = f.list()
+			f := zkmeta.Collector{}
+			f.Block("a blocker", "", "events")
+			r.Findings = f.List()
 		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -36,7 +37,7 @@ func TestRefusedRollbackWritesNoZnode(t *testing.T) {
 
 // Kafka may have changed the znodes since.
 func TestCompletedRollbackIsNotWrittenAgain(t *testing.T) {
-	const marker = "/kafka" + rollbackPath
+	const marker = "/kafka" + zkmeta.RollbackPath
 	in := sourceInput(t, sourceTree(nil))
 	r := adopt(t, in).plan(in.Cluster, "1.1.1")
 	z := &zktest.Server{Tree: sourceTree(znodes{marker: string(r.Znodes[marker].Data)})}
@@ -67,7 +68,7 @@ func TestRollbackSparesTheZnodesOfOthers(t *testing.T) {
 	check(t, err)
 	written := z.Written()
 	equal(t, "the excluded topic was written", written["/kafka/brokers/topics/junk"], false)
-	maps.DeleteFunc(written, func(at string, _ bool) bool { return within(at, "/kafka") || within(at, "/zookeeper") })
+	maps.DeleteFunc(written, func(at string, _ bool) bool { return zkmeta.Within(at, "/kafka") || zkmeta.Within(at, "/zookeeper") })
 	equal(t, "writes outside the chroot", written, map[string]bool{"/app/deleted": true, "/app/settings": true})
 
 	tree.Nodes["/app/settings"] = zkclient.Node{Ephemeral: true}
@@ -75,7 +76,7 @@ func TestRollbackSparesTheZnodesOfOthers(t *testing.T) {
 	_, err = r.Write(t.Context(), z.Servers())
 	fails(t, err, "is ephemeral")
 	equal(t, "the ephemeral znode was written", z.Written()["/app/settings"], false)
-	equal(t, "the rollback was marked as complete", z.Written()["/kafka"+rollbackPath], false)
+	equal(t, "the rollback was marked as complete", z.Written()["/kafka"+zkmeta.RollbackPath], false)
 }
 
 func TestUnsettledPartitionBlocksRollback(t *testing.T) {
@@ -85,14 +86,14 @@ func TestUnsettledPartitionBlocksRollback(t *testing.T) {
 		{Replicas: one, ISR: one, Unsure: true}: "no replica is known",
 		{Replicas: one}:                         "no replica is known",
 	} {
-		p := &planner{findings: findings{}, view: state.New().View(), RollbackInput: RollbackInput{Release: "1.1.1"}}
+		p := &planner{Collector: zkmeta.Collector{}, view: state.New().View(), RollbackInput: RollbackInput{Release: "1.1.1"}}
 		p.planPartition("events", 0, row)
-		fails(t, blockers(p.list()), refusal)
+		fails(t, zkmeta.Blockers(p.List()), refusal)
 	}
 }
 
 func TestMalformedACLBlocksRollback(t *testing.T) {
-	p := &planner{findings: findings{}, RollbackInput: RollbackInput{Release: "1.1.1"}}
+	p := &planner{Collector: zkmeta.Collector{}, RollbackInput: RollbackInput{Release: "1.1.1"}}
 	p.supportedACLs("/kafka-acl/Topic/events", []byte("{"))
-	fails(t, blockers(p.list()), "ACL znodes are malformed")
+	fails(t, zkmeta.Blockers(p.List()), "ACL znodes are malformed")
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/setting"
+	"github.com/barnabas-mq/barnabas/internal/zkmeta"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
@@ -55,21 +56,21 @@ func (w *writer) excludedChanges() map[string][]byte {
 			}
 			atRisk = true
 			if slices.ContainsFunc(p.ISR, absent) {
-				change(fmt.Sprintf("%s/%s/partitions/%d/state", topicsPath, name, n), w.shrinkISR(p, absent))
+				change(fmt.Sprintf("%s/%s/partitions/%d/state", zkmeta.TopicsPath, name, n), w.shrinkISR(p, absent))
 			}
 		}
 		values := map[string]string{}
 		maps.Copy(values, w.source.Config("topics", name))
 		if atRisk && values[key] != "false" {
 			values[key] = "false"
-			change(configPath("topics", name), configDoc{1, values})
+			change(zkmeta.ConfigPath("topics", name), zkmeta.ConfigDoc{Version: 1, Config: values})
 		}
 	}
 	return changes
 }
 
 // shrinkISR leaves a partition offline if only absent brokers were in sync.
-func (w *writer) shrinkISR(p Partition, absent func(id.BrokerID) bool) stateDoc {
+func (w *writer) shrinkISR(p Partition, absent func(id.BrokerID) bool) zkmeta.StateDoc {
 	isr := slices.DeleteFunc(slices.Clone(p.ISR), absent)
 	leader := id.NoBroker
 	switch {
@@ -78,5 +79,5 @@ func (w *writer) shrinkISR(p Partition, absent func(id.BrokerID) bool) stateDoc 
 	case len(isr) > 0:
 		leader = isr[0]
 	}
-	return stateDoc{w.source.ControllerEpoch, leader, 1, p.LeaderEpoch + 1, isr}
+	return zkmeta.StateDoc{w.source.ControllerEpoch, leader, 1, p.LeaderEpoch + 1, isr}
 }

@@ -1,8 +1,11 @@
-package kafkameta
+package kafkarelease
 
 import (
 	"cmp"
+	"path/filepath"
+	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/livedata"
 	"github.com/barnabas-mq/barnabas/internal/setting"
 )
 
@@ -13,7 +16,8 @@ type Default struct {
 	Reason string `json:"reason"`
 }
 
-const unlimited = "9223372036854775807"
+// Unlimited is Java's Long.MAX_VALUE, which Kafka's settings use for no limit.
+const Unlimited = "9223372036854775807"
 
 // sourceDefaults are Kafka's defaults that differ from barnabas's, in the releases [from, before).
 // defaults_test.go compares them with those recorded from Kafka's jars, and lists the differences
@@ -30,11 +34,11 @@ var sourceDefaults = []struct {
 	{"2.5", "", "", Default{"replica.lag.time.max.ms", "30000", "slow followers stay in the ISR as long as before"}},
 	{"", "1.0", "", Default{"delete.topic.enable", "false", "topics cannot be deleted"}},
 	{"", "0.9.0.1", "", Default{"log.cleaner.enable", "false", "compaction removes no records"}},
-	{oldestRelease, "0.10.0", "", Default{formatKey, "0.8.2", "retention counts from a segment's last write"}},
-	{"0.10.0", "0.10.1", "", Default{formatKey, "0.10.0", "retention counts from a segment's last write"}},
+	{Oldest, "0.10.0", "", Default{FormatKey, "0.8.2", "retention counts from a segment's last write"}},
+	{"0.10.0", "0.10.1", "", Default{FormatKey, "0.10.0", "retention counts from a segment's last write"}},
 	{"", "", "", Default{setting.FileDeleteDelayMs.Broker, "60000", "deleted segments stay on disk for a minute"}},
 	{"", "2.5", "", Default{setting.MaxMessageBytes.Broker, "1000012", "messages fit the default fetch size of old consumers"}},
-	{"", "", setting.MessageTimestampDifferenceMaxMs.Broker, Default{setting.MessageTimestampAfterMaxMs.Broker, unlimited, "future timestamps are accepted as before"}},
+	{"", "", setting.MessageTimestampDifferenceMaxMs.Broker, Default{setting.MessageTimestampAfterMaxMs.Broker, Unlimited, "future timestamps are accepted as before"}},
 	{"0.11", "3.4", setting.TransactionalIDExpirationMs.Name, Default{setting.ProducerIDExpirationMs.Name, "604800000", "producer state lasts as long as transactional ids"}},
 	{"", "0.11", "", Default{"group.initial.rebalance.delay.ms", "0", "a new group does not wait for more members"}},
 	{"0.11", "", "", Default{"group.initial.rebalance.delay.ms", "3000", "a new group waits as long for more members"}},
@@ -84,4 +88,27 @@ func Inherit(kept, own map[string]string) map[string]string {
 		}
 	}
 	return inherited
+}
+
+// FormatKey makes barnabas age segments by file time if its value is before 0.10.1.
+var FormatKey = setting.MessageFormatVersion.Broker
+
+// ImpliedFormat returns the value of FormatKey that an adoption adds, or "".
+func ImpliedFormat(r Release, properties map[string]string) string {
+	for _, d := range KeptDefaults(r, properties) {
+		if d.Key == FormatKey {
+			return d.Value
+		}
+	}
+	return ""
+}
+
+// KeptByNode returns the kept defaults among the settings of a running node, or nil if its log.dirs
+// shows that it was not adopted.
+func KeptByNode(settings map[string]string) map[string]string {
+	first, _, _ := strings.Cut(settings["log.dirs"], ",")
+	if !livedata.HomeName.MatchString(filepath.Base(filepath.Dir(first))) {
+		return nil
+	}
+	return KeptAmong(settings)
 }

@@ -1,4 +1,4 @@
-package kafkameta
+package kafkarelease
 
 import "fmt"
 
