@@ -16,8 +16,8 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli"
 	"github.com/barnabas-mq/barnabas/cli/devcluster"
+	"github.com/barnabas-mq/barnabas/cmd/barnabas/internal/timerslack"
 	"github.com/barnabas-mq/barnabas/internal/platform"
-	"github.com/barnabas-mq/barnabas/internal/platform/timerslack"
 	"github.com/barnabas-mq/barnabas/migrate"
 	"github.com/barnabas-mq/barnabas/node"
 	"github.com/barnabas-mq/barnabas/node/config"

@@ -196,6 +196,10 @@ var Only = map[string][]string{
 	"github.com/twmb/franz-go/pkg/kgo":                  {"cli", "cmd", "mirror/compare", "mirror/source", "integration", "bench", "tools"},
 	"github.com/twmb/franz-go/pkg/kadm":                 {"cli", "integration", "bench", "tools"},
 	"github.com/barnabas-mq/barnabas/internal/testtool": {"internal/testtool", "integration", "bench", "tools"},
+
+	// Only tests may import these.
+	Module + "/migrate/internal/filefault": {"migrate/internal/filefault"},
+	Module + "/partition/internal/owners":  {"partition/internal/owners"},
 }
 
 // Imports reports the imports that Components or Only forbid, and packages outside every component. Tests

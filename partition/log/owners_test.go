@@ -3,7 +3,7 @@ package log
 import (
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/testtool/owners"
+	"github.com/barnabas-mq/barnabas/partition/internal/owners"
 )
 
 var ownership = owners.Rules{

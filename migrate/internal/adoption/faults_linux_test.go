@@ -14,7 +14,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/testtool/filefault"
+	"github.com/barnabas-mq/barnabas/migrate/internal/filefault"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta/zktest"
 	"github.com/barnabas-mq/barnabas/migrate/internal/switchover"

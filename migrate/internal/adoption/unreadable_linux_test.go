@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/testtool/filefault"
+	"github.com/barnabas-mq/barnabas/migrate/internal/filefault"
 )
 
 func TestSwapDoesNotMergeAnExportIntoAnUnreadableLog(t *testing.T) {

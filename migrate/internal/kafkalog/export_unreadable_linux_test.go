@@ -3,7 +3,7 @@ package kafkalog
 import (
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/testtool/filefault"
+	"github.com/barnabas-mq/barnabas/migrate/internal/filefault"
 )
 
 // The end of the leader's log limits the export of every replica.

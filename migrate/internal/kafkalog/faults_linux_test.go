@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/testtool/filefault"
+	"github.com/barnabas-mq/barnabas/migrate/internal/filefault"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/testtool/filefault"
+	"github.com/barnabas-mq/barnabas/migrate/internal/filefault"
 )
 
 // A verification that overlooked a failed read would approve an incomplete copy.

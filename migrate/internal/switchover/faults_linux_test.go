@@ -11,8 +11,8 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/testtool/filefault"
 	"github.com/barnabas-mq/barnabas/internal/testtool/synctest"
+	"github.com/barnabas-mq/barnabas/migrate/internal/filefault"
 	"github.com/barnabas-mq/barnabas/migrate/internal/process"
 	"github.com/barnabas-mq/barnabas/migrate/internal/zkdata"
 )

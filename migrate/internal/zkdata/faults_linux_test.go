@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/testtool/filefault"
+	"github.com/barnabas-mq/barnabas/migrate/internal/filefault"
 )
 
 // probes are the operations whose failure os.RemoveAll ignores.

@@ -3,7 +3,7 @@ package replica
 import (
 	"testing"
 
-	"github.com/barnabas-mq/barnabas/internal/testtool/owners"
+	"github.com/barnabas-mq/barnabas/partition/internal/owners"
 )
 
 // writers maps each type with protected fields to the type whose methods may write them.
