@@ -172,7 +172,15 @@ func (d *decoder) offset(producer int64, key, value []byte) error {
 	if v.Version < 3 {
 		v.LeaderEpoch = -1
 	}
-	o := Offset{k.Topic, k.Partition, id.Offset(v.Offset), id.LeaderEpoch(v.LeaderEpoch), v.Metadata, v.CommitTimestamp, max(v.ExpireTimestamp, 0)}
+	o := Offset{
+		Topic:       k.Topic,
+		Partition:   k.Partition,
+		Offset:      id.Offset(v.Offset),
+		LeaderEpoch: id.LeaderEpoch(v.LeaderEpoch),
+		Metadata:    v.Metadata,
+		CommitMs:    v.CommitTimestamp,
+		ExpireMs:    max(v.ExpireTimestamp, 0),
+	}
 	if g := d.group(k.Group); producer == noProducer {
 		g.Offsets = append(g.Offsets, o)
 	} else {

@@ -260,7 +260,13 @@ func (p *planner) putTopic(t Topic) error {
 		if preferred := row.Replicas[0]; replicasAreEqual && slices.Contains(row.ISR, preferred) {
 			row.Leader = preferred // this spares Kafka an election
 		}
-		p.putJSON(fmt.Sprintf("%s/%s/partitions/%d/state", zkmeta.TopicsPath, t.Name, n), zkmeta.StateDoc{p.controllerEpoch, row.Leader, 1, row.LeaderEpoch, row.ISR})
+		p.putJSON(fmt.Sprintf("%s/%s/partitions/%d/state", zkmeta.TopicsPath, t.Name, n), zkmeta.StateDoc{
+			ControllerEpoch: p.controllerEpoch,
+			Leader:          row.Leader,
+			Version:         1,
+			LeaderEpoch:     row.LeaderEpoch,
+			ISR:             row.ISR,
+		})
 	}
 	p.putJSON(zkmeta.TopicsPath+"/"+t.Name, doc)
 	values := p.topicConfig(t.Name)

@@ -79,5 +79,11 @@ func (w *writer) shrinkISR(p Partition, absent func(id.BrokerID) bool) zkmeta.St
 	case len(isr) > 0:
 		leader = isr[0]
 	}
-	return zkmeta.StateDoc{w.source.ControllerEpoch, leader, 1, p.LeaderEpoch + 1, isr}
+	return zkmeta.StateDoc{
+		ControllerEpoch: w.source.ControllerEpoch,
+		Leader:          leader,
+		Version:         1,
+		LeaderEpoch:     p.LeaderEpoch + 1,
+		ISR:             isr,
+	}
 }

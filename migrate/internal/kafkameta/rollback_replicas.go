@@ -60,7 +60,12 @@ func (p *planner) planInternal(name, keys string, needed bool) int32 {
 		}
 		// The leader epoch is Kafka's coordinator epoch, and logs reject markers with a lower one than
 		// barnabas wrote.
-		t.Partitions[n] = Partition{replicas, replicas, replicas[0], max(was.LeaderEpoch, id.LeaderEpoch(p.controllerEpoch))}
+		t.Partitions[n] = Partition{
+			Replicas:    replicas,
+			ISR:         replicas,
+			Leader:      replicas[0],
+			LeaderEpoch: max(was.LeaderEpoch, id.LeaderEpoch(p.controllerEpoch)),
+		}
 	}
 	p.Topics = append(p.Topics, t)
 	slices.SortFunc(p.Topics, func(a, b Topic) int { return strings.Compare(a.Name, b.Name) })
