@@ -150,3 +150,18 @@ func TestRecoveryRequiresConsentAndAWholeBackupOfItsCluster(t *testing.T) {
 	_, err = clusterRecover(dir, "--yes", "--from", backup)
 	noError(t, err)
 }
+
+// The backup has two nodes, and the directory's own metadata only one.
+func TestRecoveryReplacesTheMetadataWithTheBackup(t *testing.T) {
+	dir := stoppedNode(t, "a")
+	backup := backupOf(t, stoppedNode(t, "a", state.Endpoint{}))
+	_, err := clusterRecover(dir, "--yes", "--from", backup)
+	noError(t, err)
+	remains, err := node.OpenRemains(dir, "", slog.New(slog.DiscardHandler))
+	noError(t, err)
+	stored := remains.Account()
+	noError(t, remains.Close())
+	if stored.Nodes != 2 || len(stored.Lost) != 0 {
+		t.Errorf("the directory holds %+v, want two nodes and no other voter", stored)
+	}
+}
