@@ -16,6 +16,28 @@ import (
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 )
 
+// importer converts Kafka's logs into the work directories, and stores the plan. It only reads Kafka's logs.
+type importer struct {
+	invocation
+	configuration
+	LinkOldSegments bool
+	Progress        func(step string, done, total int64)
+
+	planner *planner
+	znodes  *znodeReader
+}
+
+func (h *Host) newImporter() *importer {
+	return &importer{
+		invocation:      h.invocation(),
+		configuration:   h.configuration(),
+		LinkOldSegments: h.LinkOldSegments,
+		Progress:        h.Progress,
+		planner:         h.newPlanner(),
+		znodes:          h.newZnodeReader(),
+	}
+}
+
 // ImportReport is the result of Prepare and Adopt.
 type ImportReport struct {
 	Phase     string                 `json:"phase"`
@@ -47,116 +69,124 @@ func (r *ImportReport) String() string {
 
 // Prepare imports the logs of a running Kafka, so that Adopt has only the newest records left.
 func (h *Host) Prepare(ctx context.Context, bytesPerSecond int64) (*ImportReport, error) {
+	return h.newImporter().prepare(ctx, bytesPerSecond)
+}
+
+func (imp *importer) prepare(ctx context.Context, bytesPerSecond int64) (*ImportReport, error) {
 	var held locks
 	defer held.release()
-	in, err := h.beginImport(ctx, &held, false)
+	in, err := imp.beginImport(ctx, &held, false)
 	if err != nil {
 		return nil, err
 	}
 	began := time.Now()
-	options := h.importOptions(in)
+	options := imp.importOptions(in)
 	options.BytesPerSecond = bytesPerSecond
-	if err := kafkameta.ShareCache(h.file(sharesDir)).Prepare(ctx, h.logDirs(), bytesPerSecond, in.plan.CorruptSegments...); err != nil {
-		return nil, h.releaseIfFull(err)
+	if err := kafkameta.ShareCache(imp.file(sharesDir)).Prepare(ctx, imp.logDirs(), bytesPerSecond, in.plan.CorruptSegments...); err != nil {
+		return nil, imp.releaseIfFull(err)
 	}
-	stats, err := kafkalog.Prepare(ctx, h.dirs(), options)
+	stats, err := kafkalog.Prepare(ctx, imp.dirs(), options)
 	if err != nil {
-		return nil, h.releaseIfFull(err)
+		return nil, imp.releaseIfFull(err)
 	}
-	h.record.Imported = true
-	report := h.importReport(in, stats, "when all hosts are prepared, run "+h.command("migrate switch")+" on each, or the manual steps of `barnabas migrate --help`")
+	imp.record.Imported = true
+	report := imp.importReport(in, stats, "when all hosts are prepared, run "+imp.command("migrate switch")+" on each, or the manual steps of `barnabas migrate --help`")
 	report.source = in
 	report.took = time.Since(began)
-	return report, h.enter(prepared)
+	return report, imp.enter(prepared)
 }
 
 // Adopt completes the import after Kafka has stopped, and stores what the other brokers need at the
 // first start.
 func (h *Host) Adopt(ctx context.Context) (*ImportReport, error) {
+	return h.newImporter().adopt(ctx)
+}
+
+func (imp *importer) adopt(ctx context.Context) (*ImportReport, error) {
 	var held locks
 	defer held.release()
-	in, err := h.beginImport(ctx, &held, true)
+	in, err := imp.beginImport(ctx, &held, true)
 	if err != nil {
 		return nil, err
 	}
 	var stats kafkalog.Stats
 	hasFinalFiles := !in.tree.Live && in.plan.Server != nil // only a stopped server's are
-	if !h.ZooKeeperOnly {
-		stats, err = h.finishImport(ctx, in)
+	if !imp.ZooKeeperOnly {
+		stats, err = imp.finishImport(ctx, in)
 	} else if hasFinalFiles {
-		err = writePacked(h.file(finalCopyFile), finalCopy{in.plan.Server, in.tree.Zxid, in.tree})
+		err = writePacked(imp.file(finalCopyFile), finalCopy{in.plan.Server, in.tree.Zxid, in.tree})
 	}
 	if err != nil {
 		return nil, err
 	}
-	stamp, err := h.stampOf(in.cluster)
+	stamp, err := imp.stampOf(in.cluster)
 	if err != nil {
 		return nil, err
 	}
-	if err := writeJSON(h.file(stampFile), stamp); err != nil {
+	if err := writeJSON(imp.file(stampFile), stamp); err != nil {
 		return nil, err
 	}
-	if err := h.enter(adopted); err != nil {
+	if err := imp.enter(adopted); err != nil {
 		return nil, err
 	}
-	next := "when all hosts are adopted, run " + h.command("server") + " on each"
+	next := "when all hosts are adopted, run " + imp.command("server") + " on each"
 	if in.tree.Live {
-		next = "when all hosts are adopted, stop ZooKeeper and run " + h.command("server") + " on each"
-	} else if h.ZooKeeperOnly {
-		next = "run " + h.command("server") + " now: the brokers' `migrate adopt` reads the znodes from it"
+		next = "when all hosts are adopted, stop ZooKeeper and run " + imp.command("server") + " on each"
+	} else if imp.ZooKeeperOnly {
+		next = "run " + imp.command("server") + " now: the brokers' `migrate adopt` reads the znodes from it"
 	}
-	return h.importReport(in, stats, next), nil
+	return imp.importReport(in, stats, next), nil
 }
 
 // finishImport imports a broker's last records, and stores its offer for the first start and its copy of the znodes.
-func (h *Host) finishImport(ctx context.Context, in *inspection) (stats kafkalog.Stats, err error) {
-	offer := adoptionOffer{Cluster: in.cluster, Properties: h.Properties, File: h.Origin.FileValues}
-	offer.Logs, stats, err = kafkalog.Finish(ctx, h.dirs(), in.cluster.TopicIDs(), h.importOptions(in))
+func (imp *importer) finishImport(ctx context.Context, in *inspection) (stats kafkalog.Stats, err error) {
+	offer := adoptionOffer{Cluster: in.cluster, Properties: imp.Properties, File: imp.Origin.FileValues}
+	offer.Logs, stats, err = kafkalog.Finish(ctx, imp.dirs(), in.cluster.TopicIDs(), imp.importOptions(in))
 	if err != nil {
 		return stats, err
 	}
-	offer.Disks, err = h.importedDiskSizes(in, offer.Logs)
+	offer.Disks, err = imp.importedDiskSizes(in, offer.Logs)
 	if err != nil {
 		return stats, err
 	}
-	shares := kafkameta.ShareCache(h.file(sharesDir))
-	offer.Share, err = shares.Read(ctx, in.cluster, in.plan.Node, h.logDirs(), in.plan.CorruptSegments...)
+	shares := kafkameta.ShareCache(imp.file(sharesDir))
+	offer.Share, err = shares.Read(ctx, in.cluster, in.plan.Node, imp.logDirs(), in.plan.CorruptSegments...)
 	if err != nil {
 		return stats, err
 	}
-	return stats, errors.Join(writePacked(h.file(offerFile), offer), writePacked(h.file(znodesFile), in.tree))
+	return stats, errors.Join(writePacked(imp.file(offerFile), offer), writePacked(imp.file(znodesFile), in.tree))
 }
 
 // beginImport validates everything that can be known before reading the logs, takes the locks and
 // stores the plan.
-func (h *Host) beginImport(ctx context.Context, held *locks, stopped bool) (*inspection, error) {
-	if err := h.requireDirs(); err != nil {
+func (imp *importer) beginImport(ctx context.Context, held *locks, stopped bool) (*inspection, error) {
+	if err := imp.requireDirs(); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(h.requireNoSwitch(), h.mayImport()); err != nil {
+	if err := cmp.Or(imp.requireNoSwitch(), imp.mayImport()); err != nil {
 		return nil, err
 	}
 	// Kafka is locked before ZooKeeper is read, and a waiting node holds Kafka's lock too.
-	nodeLocked := exists(h.disks[0].data(lockFile))
+	nodeLocked := exists(imp.disks[0].data(lockFile))
 	if nodeLocked {
-		if err := h.lockNode(held); err != nil {
+		if err := imp.lockNode(held); err != nil {
 			return nil, fmt.Errorf("%w (or another migrate command is running)", err)
 		}
 	}
-	if h.frozen && !h.gate().InProgress() { // checked under the lock, whose holder an abort kills
+	if imp.frozen && !imp.gate().InProgress() { // checked under the lock, whose holder an abort kills
 		return nil, errors.New("no switch is in progress")
 	}
-	kafkaMustHaveExited := stopped && !h.frozen // a frozen one keeps its lock and its ports
+	kafkaMustHaveExited := stopped && !imp.frozen // a frozen one keeps its lock and its ports
 	if kafkaMustHaveExited {
-		if err := h.lockKafka(held); err != nil {
+		if err := imp.lockKafka(held); err != nil {
 			return nil, err
 		}
 	}
-	readTree := h.readTree
+	readTree := imp.znodes.readTree
 	if stopped {
-		readTree = h.readFinalTree
+		readTree = imp.znodes.readFinalTree
 	}
-	in, err := h.inspectWith(ctx, readTree)
+	in, err := imp.planner.inspect(ctx, readTree)
 	if err != nil {
 		return nil, err
 	}
@@ -167,56 +197,56 @@ func (h *Host) beginImport(ctx context.Context, held *locks, stopped bool) (*ins
 	if err := in.findings.Err(); err != nil {
 		return nil, err
 	}
-	if err := h.requireSecret(in.plan); err != nil {
+	if err := imp.requireSecret(in.plan); err != nil {
 		return nil, err
 	}
-	if err := h.requireImportSpace(ctx, in, stopped); err != nil {
+	if err := imp.requireImportSpace(ctx, in, stopped); err != nil {
 		return nil, err
 	}
-	h.storePointer(in)
-	if err := h.lockMigration(held); err != nil {
+	imp.storePointer(in)
+	if err := imp.lockMigration(held); err != nil {
 		return nil, err
 	}
 	if !nodeLocked {
-		if err := h.lockNode(held); err != nil {
+		if err := imp.lockNode(held); err != nil {
 			return nil, err
 		}
 	}
 	// lockMigration has reloaded the record, which another command or the node may have changed.
-	if err := h.mayImport(); err != nil {
+	if err := imp.mayImport(); err != nil {
 		return nil, err
 	}
-	err = h.requireZooKeeperKeytab(in.plan)
+	err = imp.requireZooKeeperKeytab(in.plan)
 	if err == nil {
-		err = h.storeOverrides(in.plan)
+		err = imp.storeOverrides(in.plan)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return in, h.storePlan(in.plan)
+	return in, imp.storePlan(in.plan)
 }
 
 // storePlan also deletes what an earlier attempt has left.
-func (h *Host) storePlan(p plan) error {
-	stale := []string{h.file(adoptionFile), h.file(rollbackFile), h.file(finalCopyFile), h.disks[0].data(keysFile), h.disks[0].data(raftDir)}
-	if !slices.Equal(p.Without, h.record.Without) {
+func (imp *importer) storePlan(p plan) error {
+	stale := []string{imp.file(adoptionFile), imp.file(rollbackFile), imp.file(finalCopyFile), imp.disks[0].data(keysFile), imp.disks[0].data(raftDir)}
+	if !slices.Equal(p.Without, imp.record.Without) {
 		// A lost broker may have formed a cluster with this node's directory ID, and must not find the
 		// node if it returns.
-		for _, d := range h.disks {
+		for _, d := range imp.disks {
 			stale = append(stale, d.data(metaFile), d.data(metaFile+".copy"))
 		}
 	}
-	stale = append(stale, h.onAllDisks(kafkalog.ProgressDir, rehearsalDir, proposalFile)...)
-	stale = append(append(stale, h.gate().Marker()), h.provisionalData()...)
+	stale = append(stale, imp.onAllDisks(kafkalog.ProgressDir, rehearsalDir, proposalFile)...)
+	stale = append(append(stale, imp.gate().Marker()), imp.provisionalData()...)
 	if err := removeAll(stale); err != nil {
 		return err
 	}
-	h.record.plan = p
-	h.record.Disks = len(h.disks)
-	h.record.Rollback = nil
-	h.record.Imported = false
-	h.record.Provisional = h.frozen
-	return h.enter(prepared)
+	imp.record.plan = p
+	imp.record.Disks = len(imp.disks)
+	imp.record.Rollback = nil
+	imp.record.Imported = false
+	imp.record.Provisional = imp.frozen
+	return imp.enter(prepared)
 }
 
 // requireStopped connects to the registered brokers, because the registration of a killed one
@@ -232,22 +262,22 @@ func requireStopped(ctx context.Context, c *kafkameta.Cluster, findings *Finding
 	}
 }
 
-func (h *Host) importOptions(in *inspection) kafkalog.Options {
+func (imp *importer) importOptions(in *inspection) kafkalog.Options {
 	return kafkalog.Options{
 		Include:  in.includes(),
 		TopicIDs: in.cluster.TopicIDs(),
-		Progress: func(done, total int64) { h.Progress("importing logs", done, total) },
+		Progress: func(done, total int64) { imp.Progress("importing logs", done, total) },
 	}
 }
 
-func (h *Host) importReport(in *inspection, stats kafkalog.Stats, next string) *ImportReport {
+func (imp *importer) importReport(in *inspection, stats kafkalog.Stats, next string) *ImportReport {
 	p := in.plan
 	settings := maps.Clone(p.Derived)
-	for _, d := range kafkameta.KeptDefaults(p.Release, h.Properties) {
+	for _, d := range kafkameta.KeptDefaults(p.Release, imp.Properties) {
 		setDefault(settings, d.Key, d.Value)
 	}
-	maps.DeleteFunc(settings, func(key, value string) bool { return key == secretKey || value == "" || h.Properties[key] != "" })
-	for _, s := range h.Config.Settings {
+	maps.DeleteFunc(settings, func(key, value string) bool { return key == secretKey || value == "" || imp.Properties[key] != "" })
+	for _, s := range imp.Config.Settings {
 		if s.Given { // possibly by a key of zoo.cfg
 			delete(settings, s.Name)
 		}
@@ -261,7 +291,7 @@ func (h *Host) importReport(in *inspection, stats kafkalog.Stats, next string) *
 	if stats.ExcludedOffsets > 0 {
 		in.findings.warn("", "the records at %d offsets of %s are missing from the import", stats.ExcludedOffsets, abbreviate(p.CorruptSegments))
 	}
-	return &ImportReport{Agreement: p.agreement(), Phase: string(h.record.Phase), Node: p.Node, ClusterID: p.ClusterID, Release: p.Release, Brokers: p.Peers,
+	return &ImportReport{Agreement: p.agreement(), Phase: string(imp.record.Phase), Node: p.Node, ClusterID: p.ClusterID, Release: p.Release, Brokers: p.Peers,
 		Stats: stats, Settings: settings, Findings: append(Findings{}, in.findings...), Next: next}
 }
 

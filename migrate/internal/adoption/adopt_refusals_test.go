@@ -94,7 +94,7 @@ func TestReleaseOfLinksRefusesBesideTheNode(t *testing.T) {
 	var held locks
 	defer held.release()
 	noError(t, h.lockNode(&held))
-	expectRefusal(t, h, func(context.Context) (any, error) { return nil, h.releaseLinks() }, "barnabas is running")
+	expectRefusal(t, h, func(context.Context) (any, error) { return nil, h.newImporter().releaseLinks() }, "barnabas is running")
 }
 
 func TestRefusedSwitchInstructsNoAgent(t *testing.T) {

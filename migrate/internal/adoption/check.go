@@ -23,6 +23,23 @@ const (
 	importBytesPerSecond = 100e6
 )
 
+// checker fills in a CheckReport from an inspection and from this host's logs. It writes nothing.
+type checker struct {
+	invocation
+	configuration
+	ensemble        []string // the addresses in zookeeper.connect
+	LinkOldSegments bool
+}
+
+func (h *Host) newChecker() *checker {
+	return &checker{
+		invocation:      h.invocation(),
+		configuration:   h.configuration(),
+		ensemble:        h.ZooKeeper.Addrs,
+		LinkOldSegments: h.LinkOldSegments,
+	}
+}
+
 // Check reports what a migration of this host needs. It writes nothing.
 func (h *Host) Check(ctx context.Context) (*CheckReport, error) {
 	return h.CheckFor(ctx, SwitchOptions{})
@@ -31,23 +48,54 @@ func (h *Host) Check(ctx context.Context) (*CheckReport, error) {
 // CheckFor is Check for a switch with these options.
 func (h *Host) CheckFor(ctx context.Context, o SwitchOptions) (*CheckReport, error) {
 	began := time.Now()
-	defer h.reportWhile("reading ZooKeeper, the internal topics and the segment headers")()
+	defer reportWhile(h.Waiting, "reading ZooKeeper, the internal topics and the segment headers")()
 	in, err := h.inspect(ctx)
 	if err != nil {
 		return nil, err
 	}
-	downtime := startupTime + time.Since(began) + time.Duration(len(in.assigned()))*timePerReplica // adopt reads ZooKeeper again
+	ch := h.newChecker()
+	r := ch.check(ctx, in, time.Since(began))
+	h.newNodeStartup().checkUnit(unitDirs, &r.Findings, r.Findings.warn)
+	canSwitch := h.checkSwitch(ctx, in, o, &r.Findings)
+	r.Steps = ch.remainingSteps(ctx, in.plan, canSwitch)
+	return r, ctx.Err()
+}
+
+// check reports on the data and the settings. inspectionTime counts as downtime, because Adopt inspects again.
+func (ch *checker) check(ctx context.Context, in *inspection, inspectionTime time.Duration) *CheckReport {
 	p := in.plan
-	r := &CheckReport{Node: p.Node, ClusterID: p.ClusterID, Release: p.Release, Evidence: p.Evidence, Brokers: p.Peers,
-		Counts: in.cluster.Counts(), Findings: append(Findings{}, in.findings...), zooKeeperOnly: h.ZooKeeperOnly}
-	r.Findings.requireBrokers(in)
-	if !h.ZooKeeperOnly {
-		r.readSettings(h)
-		r.keepSessionTimeout(h, p)
-		r.readCoordinators(ctx, h, in)
+	r := &CheckReport{
+		Node:          p.Node,
+		ClusterID:     p.ClusterID,
+		Release:       p.Release,
+		Evidence:      p.Evidence,
+		Brokers:       p.Peers,
+		Counts:        in.cluster.Counts(),
+		Findings:      append(Findings{}, in.findings...),
+		zooKeeperOnly: ch.ZooKeeperOnly,
 	}
+	r.Findings.requireBrokers(in)
+	if !ch.ZooKeeperOnly {
+		ch.readSettings(r)
+		r.keepSessionTimeout(ch.Properties, p)
+		ch.readCoordinators(ctx, in, r)
+	}
+	pendingBytes := ch.checkLogs(ctx, in, r)
+	r.Takeover = ch.takeoverReport(p)
+	ch.warnOfPredictablePasswords(p, &r.Findings)
+	ch.checkMonitoring(in, &r.Findings)
+
+	downtime := startupTime + inspectionTime + time.Duration(len(in.assigned()))*timePerReplica
+	r.DowntimeSeconds = int(downtime.Seconds())
+	r.DowntimeNowSeconds = r.DowntimeSeconds + int(pendingBytes/importBytesPerSecond)
+	return r
+}
+
+// checkLogs reports on disk space and retention, and returns the number of bytes that remain to be imported.
+func (ch *checker) checkLogs(ctx context.Context, in *inspection, r *CheckReport) (pendingBytes int64) {
+	dirs := ch.dirsOf(in.plan)
 	var surveys []kafkalog.DirSurvey
-	for _, d := range h.dirsOf(p) {
+	for _, d := range dirs {
 		survey, err := kafkalog.Survey(ctx, d, in.includes())
 		if err != nil {
 			r.Findings.block("", "%v", err)
@@ -56,37 +104,31 @@ func (h *Host) CheckFor(ctx context.Context, o SwitchOptions) (*CheckReport, err
 		surveys = append(surveys, survey)
 	}
 	budget := newSpaceBudget(kafkalog.WhileServing)
-	r.LinksOldSegments = budget.planLinks(surveys, h.mustLink())
-	pending := r.addSurveys(surveys, budget)
+	r.LinksOldSegments = budget.planLinks(surveys, ch.mustLink(ch.LinkOldSegments))
+	pendingBytes = r.addSurveys(surveys, budget)
 	r.forecastSpace(measureWrites(ctx, r.Dirs))
 	r.forecastRebuild(surveys, emptyDiskSpace)
-	limits := outgrownLimits(diskSizes(surveyedSizes(surveys), h.retentionLimits(in), r.LinksOldSegments, emptyDiskSpace))
+
+	sizes := diskSizes(surveyedSizes(surveys), ch.retentionLimits(in), r.LinksOldSegments, emptyDiskSpace)
+	limits := outgrownLimits(sizes)
 	r.Findings.warnOfScaledLimits(limits)
 	r.Findings.warnOfKeptLimits(limits)
-	r.warnOfCompaction(surveys, budget, h.compactedTopics(in))
-	if len(surveys) == len(h.disks) { // otherwise the cause has been reported
-		r.Expired = h.previewRetention(ctx, in, &r.Findings)
+	r.warnOfCompaction(surveys, budget, ch.compactedTopics(in))
+	if len(surveys) == len(ch.disks) { // otherwise the cause has been reported
+		r.Expired = ch.previewRetention(ctx, dirs, in, &r.Findings)
 	}
-	r.Takeover = h.takeoverReport(p)
-	h.warnOfPredictablePasswords(p, &r.Findings)
-	h.checkMonitoring(in, &r.Findings)
-	h.checkUnit(unitDirs, &r.Findings, r.Findings.warn)
-	r.DowntimeSeconds = int(downtime.Seconds())
-	r.DowntimeNowSeconds = r.DowntimeSeconds + int(pending/importBytesPerSecond)
-	canSwitch := h.checkSwitch(ctx, in, o, &r.Findings)
-	r.Steps = h.remainingSteps(ctx, p, canSwitch)
-	return r, ctx.Err()
+	return pendingBytes
 }
 
-func (h *Host) warnOfPredictablePasswords(p plan, findings *Findings) {
-	if p.KeepsSessions && h.hasZooKeeper(p) && h.Config.ZooKeeperPredictablePasswords {
+func (ch *checker) warnOfPredictablePasswords(p plan, findings *Findings) {
+	if p.KeepsSessions && ch.hasZooKeeper(p) && ch.Config.ZooKeeperPredictablePasswords {
 		findings.warn("to decline, pass --override zookeeper.predictable.passwords=false to `migrate prepare`",
 			"until `migrate finish`, a session's password can be computed from its ID, as in ZooKeeper, so that sessions survive a rollback")
 	}
 }
 
 // reportWhile reports an activity of unknown length until stop is called.
-func (h *Host) reportWhile(activity string) (stop func()) {
+func reportWhile(report func(string), activity string) (stop func()) {
 	done := make(chan struct{})
 	go func() {
 		for {
@@ -94,7 +136,7 @@ func (h *Host) reportWhile(activity string) (stop func()) {
 			case <-done:
 				return
 			case <-time.After(time.Second):
-				h.Waiting(activity)
+				report(activity)
 			}
 		}
 	}()
@@ -113,12 +155,12 @@ func (f *Findings) requireBrokers(in *inspection) {
 	}
 }
 
-func (r *CheckReport) readSettings(h *Host) {
-	r.Authorizer, r.KeptDefaults = h.Config.Authorizer != nil, kafkameta.KeptDefaults(r.Release, h.Properties)
-	if h.ZooKeeperOnly { // see planController
+func (ch *checker) readSettings(r *CheckReport) {
+	r.Authorizer, r.KeptDefaults = ch.Config.Authorizer != nil, kafkameta.KeptDefaults(r.Release, ch.Properties)
+	if ch.ZooKeeperOnly { // see planController
 		r.KeptDefaults = slices.DeleteFunc(r.KeptDefaults, func(d kafkameta.Default) bool { return d.Key == setting.UncleanLeaderElectionEnable.Broker })
 	}
-	for _, l := range h.Config.Listeners {
+	for _, l := range ch.Config.Listeners {
 		text := l.Protocol + " on " + l.Address()
 		if l.SASL != nil {
 			text += fmt.Sprint(" ", l.SASL.Mechanisms)
@@ -126,21 +168,21 @@ func (r *CheckReport) readSettings(h *Host) {
 		r.Listeners = append(r.Listeners, text)
 	}
 	r.Ignored = map[string]string{}
-	for _, note := range h.Config.Notes {
+	for _, note := range ch.Config.Notes {
 		r.Ignored[note.Key] = note.Why
 	}
 }
 
 // readCoordinators decodes the internal topics now, so that a failure does not wait for the downtime.
-func (r *CheckReport) readCoordinators(ctx context.Context, h *Host, in *inspection) {
-	share, err := kafkameta.ReadShare(ctx, in.cluster, in.plan.Node, h.logDirs(), in.plan.CorruptSegments...)
+func (ch *checker) readCoordinators(ctx context.Context, in *inspection, r *CheckReport) {
+	share, err := kafkameta.ReadShare(ctx, in.cluster, in.plan.Node, ch.logDirs(), in.plan.CorruptSegments...)
 	if err != nil {
 		r.Findings.block("", "%v", err)
 		return
 	}
 	r.Groups, r.TransactionalIDs = len(share.Groups), len(share.Transactions)
-	if result, err := kafkameta.Build(h.localInput(in, share, nil)); err == nil { // the blockers have been reported
-		r.measureMetadata(h, result.View)
+	if result, err := kafkameta.Build(ch.localInput(in, share, nil)); err == nil { // the blockers have been reported
+		ch.measureMetadata(r, result.View)
 		r.SeparateGroups = result.Separate
 	}
 	if len(r.SeparateGroups) > 0 {
@@ -149,7 +191,7 @@ func (r *CheckReport) readCoordinators(ctx context.Context, h *Host, in *inspect
 }
 
 // measureMetadata predicts the memory that every node will need for the imported metadata.
-func (r *CheckReport) measureMetadata(h *Host, v *state.View) {
+func (ch *checker) measureMetadata(r *CheckReport, v *state.View) {
 	const year = 365 * 24 * time.Hour
 	r.MetadataBytes, r.ZnodeBytes = int64(v.ClientBytes()), int64(v.ZnodeBytes())
 	for g := range v.Groups {
@@ -163,8 +205,8 @@ func (r *CheckReport) measureMetadata(h *Host, v *state.View) {
 				"the import takes %s of the %s that %s allows", FormatBytes(bytes), FormatBytes(limit), key)
 		}
 	}
-	warnIfLarge(setting.MaxMetadataBytes.Name, r.MetadataBytes, int64(h.Config.Topics.MaxMetadataBytes))
-	warnIfLarge(setting.ZooKeeperMaxBytes.Name, r.ZnodeBytes, int64(h.Config.ZooKeeperMaxBytes))
+	warnIfLarge(setting.MaxMetadataBytes.Name, r.MetadataBytes, int64(ch.Config.Topics.MaxMetadataBytes))
+	warnIfLarge(setting.ZooKeeperMaxBytes.Name, r.ZnodeBytes, int64(ch.Config.ZooKeeperMaxBytes))
 }
 
 // addSurveys sums up sizes by topic and directory, and returns the number of bytes that remain to
@@ -199,21 +241,21 @@ func (r *CheckReport) addSurveys(surveys []kafkalog.DirSurvey, budget *spaceBudg
 }
 
 // remainingSteps assumes that the other hosts are as far as this one.
-func (h *Host) remainingSteps(ctx context.Context, p plan, canSwitch bool) (steps []Step) {
+func (ch *checker) remainingSteps(ctx context.Context, p plan, canSwitch bool) (steps []Step) {
 	var brokers, hosts, ensemble, separate []string
 	for _, b := range slices.Sorted(maps.Keys(p.Peers)) {
 		brokers, hosts = append(brokers, fmt.Sprintf("%s (broker %d)", p.Hosts[b], b)), append(hosts, p.Hosts[b])
 	}
-	for _, addr := range h.ZooKeeper.Addrs {
+	for _, addr := range ch.ensemble {
 		host, _ := splitAddress(addr)
 		ensemble = append(ensemble, host)
 		if !slices.ContainsFunc(hosts, func(b string) bool { return sameHost(ctx, host, b) }) && !isThisMachine(ctx, host, p.Hosts[p.Node]) {
 			separate = append(separate, host)
 		}
 	}
-	brokerFile, zooFile := h.File, "zoo.cfg"
-	if h.ZooKeeperOnly {
-		brokerFile, zooFile, ensemble, separate = "server.properties", h.File, []string{"all ZooKeeper hosts"}, []string{"this host"}
+	brokerFile, zooFile := ch.File, "zoo.cfg"
+	if ch.ZooKeeperOnly {
+		brokerFile, zooFile, ensemble, separate = "server.properties", ch.File, []string{"all ZooKeeper hosts"}, []string{"this host"}
 	}
 	add := func(hosts []string, action string) {
 		if len(hosts) > 0 && len(brokers) > 0 {
@@ -224,14 +266,14 @@ func (h *Host) remainingSteps(ctx context.Context, p plan, canSwitch bool) (step
 		add(brokers, "barnabas "+subcommand+" --config "+brokerFile+flags)
 		add(separate, "barnabas "+subcommand+" --config "+zooFile+flags)
 	}
-	if h.record.Phase != adopted {
+	if ch.record.Phase != adopted {
 		secret := ""
-		if h.record.Secret+h.Config.Secret+h.Config.Certificate == "" && len(brokers)+len(separate) > 1 {
+		if ch.record.Secret+ch.Config.Secret+ch.Config.Certificate == "" && len(brokers)+len(separate) > 1 {
 			secret = " --secret-file secret"
 			add([]string{"one host"}, "openssl rand -hex 16 > secret, and copy the file to the others")
 		}
 		link := ""
-		if h.LinkOldSegments {
+		if ch.LinkOldSegments {
 			link = " --link-old-segments"
 		}
 		run("migrate prepare", secret+link+withoutFlags(p.Without)+strings.Join(append([]string{""}, p.ExcludedTopics...), " --exclude-topic "))
@@ -247,7 +289,7 @@ func (h *Host) remainingSteps(ctx context.Context, p plan, canSwitch bool) (step
 		add(ensemble, "stop ZooKeeper")
 	}
 	start := func(hosts []string, file string) {
-		if h.record.Phase != adopted {
+		if ch.record.Phase != adopted {
 			add(hosts, "barnabas migrate adopt --config "+file+withoutFlags(p.Without)+", at the same time")
 		}
 		add(hosts, "barnabas server --config "+file)

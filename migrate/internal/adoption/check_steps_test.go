@@ -23,7 +23,7 @@ func TestCheckWarnsOfMetadataAboveHalfOfItsLimit(t *testing.T) {
 		h := hostWith(t, "")
 		h.Config.Topics.MaxMetadataBytes = limit
 		var r CheckReport
-		r.measureMetadata(h, view)
+		h.newChecker().measureMetadata(&r, view)
 		expectFindings(t, r.Findings, warning)
 	}
 }
@@ -45,11 +45,11 @@ func TestStepsCoverSeparateZooKeeperHostsAndTheSecret(t *testing.T) {
 			h.ZooKeeper.Addrs = []string{joinAddress(c.zooKeeper, 2181)}
 			h.record.Secret = c.secret
 			p := plan{Node: 1, Hosts: map[id.BrokerID]string{1: broker}, Peers: map[id.BrokerID]string{1: ""}}
-			steps := fmt.Sprint(h.remainingSteps(t.Context(), p, true))
+			steps := fmt.Sprint(h.newChecker().remainingSteps(t.Context(), p, true))
 			expectEqual(t, strings.Contains(steps, "zoo.cfg"), c.separate)
 			expectEqual(t, strings.Contains(steps, "openssl"), c.makeSecret)
 		})
 	}
 	withoutBrokers := &Host{Site: &Site{ZooKeeperOnly: true}}
-	expectEqual(t, withoutBrokers.remainingSteps(t.Context(), plan{}, true), nil)
+	expectEqual(t, withoutBrokers.newChecker().remainingSteps(t.Context(), plan{}, true), nil)
 }

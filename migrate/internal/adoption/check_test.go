@@ -34,10 +34,10 @@ func TestFullDiskReleasesTheImport(t *testing.T) {
 	h := hostIn(t, prepared)
 	imported := h.disks[1].work(importDir, "b-0", segment)
 	putFile(t, "", imported)
-	expectError(t, h.releaseIfFull(context.Canceled), "canceled")
+	expectError(t, h.newImporter().releaseIfFull(context.Canceled), "canceled")
 	expectEqual(t, exists(imported), true)
 	everything := kafkalog.Reserve(func(size int64) int64 { return size })
-	expectError(t, h.releaseIfFull(everything.Require(h.disks[1].source, 1)), "the import was deleted")
+	expectError(t, h.newImporter().releaseIfFull(everything.Require(h.disks[1].source, 1)), "the import was deleted")
 	expectEqual(t, exists(imported), false)
 }
 

@@ -342,7 +342,7 @@ func TestRollbackForecastNamesTheNodesAndReplicasThatMatter(t *testing.T) {
 	} {
 		var report RollbackReport
 		h := &Host{Site: &c.site, Options: Options{Without: []id.BrokerID{2, 4}}}
-		h.checkOtherNodes(t.Context(), view, nil, &rollbackPort{}, &report)
+		h.newRollback().checkOtherNodes(t.Context(), view, nil, &rollbackPort{}, &report)
 		expectFindings(t, report.Findings, "node 2 is running")
 		expectEqual(t, report.controllers, c.controllers)
 	}
@@ -400,7 +400,7 @@ func TestZooKeeperHostFindsTheOnlyChroot(t *testing.T) {
 	z := &zktest.Server{Tree: &zkclient.Tree{Nodes: map[string]zkclient.Node{"/": {}}}}
 	putZnode(z, "/kafka/controller_epoch", "1")
 	putZnode(z, "/kafka/brokers/topics", "")
-	chroot, err := h.chroot(z.Tree)
+	chroot, err := h.newPlanner().chroot(z.Tree)
 	noError(t, err)
 	expectEqual(t, chroot, "/kafka")
 }
@@ -408,6 +408,6 @@ func TestZooKeeperHostFindsTheOnlyChroot(t *testing.T) {
 func TestUnregisteredVoterDoesNotBlockARollback(t *testing.T) {
 	view := state.NewImporter(state.ImportHeader{ClusterID: "c"}).Finish().View()
 	var findings Findings
-	reopenHost(t, t.TempDir()).requireVoters(view, []id.DirectoryID{"removed"}, nil, &findings)
+	reopenHost(t, t.TempDir()).newRollback().requireVoters(view, []id.DirectoryID{"removed"}, nil, &findings)
 	expectFindings(t, findings)
 }

@@ -12,7 +12,7 @@ func TestZooKeeperHostJoinsStricterBrokers(t *testing.T) {
 	h.Config.ZooKeeperListen = "127.0.0.1:2181"
 	putFile(t, "1\n", h.disks[0].source, "myid")
 	in := &inspection{plan: plan{Derived: map[string]string{}}}
-	noError(t, h.planController(t.Context(), in, &zkclient.Tree{}))
+	noError(t, h.newPlanner().planController(t.Context(), in, &zkclient.Tree{}))
 	h.record.Derived, h.record.Release = in.plan.Derived, "0.8.2"
 
 	values := map[string]string{}

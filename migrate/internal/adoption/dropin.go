@@ -19,6 +19,24 @@ import (
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
+// nodeStartup describes how this host's node is started: its arguments, its environment, and the paths to which
+// its systemd unit must give it access. It writes nothing.
+type nodeStartup struct {
+	invocation
+	configuration
+	Overrides map[string]string
+	Unit      string
+}
+
+func (h *Host) newNodeStartup() *nodeStartup {
+	return &nodeStartup{
+		invocation:    h.invocation(),
+		configuration: h.configuration(),
+		Overrides:     h.Overrides,
+		Unit:          h.Unit,
+	}
+}
+
 // DropIn adapts the packaged systemd unit to an adopted host.
 type DropIn struct {
 	Text string `json:"dropIn"`
@@ -42,20 +60,20 @@ func (h *Host) DropIn() (*DropIn, error) {
 		group = g.Name
 	}
 	command := quoteWord(binary)
-	for _, arg := range h.serverArguments() {
+	for _, arg := range h.newNodeStartup().serverArguments() {
 		command += " " + quoteWord(arg)
 	}
 	// A failed disk other than the first must not stop the node.
 	lines := []string{"[Unit]", "RequiresMountsFor=" + quoteWord(absolute(h.disks[0].source)), "",
 		"[Service]", "User=" + name, "Group=" + group, "ExecStart=", "ExecStart=" + strings.ReplaceAll(command, "$", "$$")}
-	options := h.unitOptions()
+	options := h.newNodeStartup().unitOptions()
 	if options != "" {
 		lines = append(lines, "Environment="+quoteWord("KAFKA_OPTS="+options))
 	}
 	if h.Origin.Takeover.JVM.OpenFiles > packagedOpenFiles {
 		lines = append(lines, fmt.Sprint("LimitNOFILE=", h.Origin.Takeover.JVM.OpenFiles))
 	}
-	paths := h.servicePaths()
+	paths := h.newNodeStartup().servicePaths()
 	if hasRelativePath(paths) {
 		lines = append(lines, "WorkingDirectory="+strings.ReplaceAll(cwd, "%", "%%"))
 		if _, listed := paths[cwd]; !listed {
@@ -91,12 +109,12 @@ var propertyOption = regexp.MustCompile(`(?:^|\s)["']?-D([^=\s]+)(?:"[^"]*"|\S)*
 
 // unitOptions returns the system properties in this command's KAFKA_OPTS that the node would otherwise
 // lack. Every user can read a unit, so a password is included only if the JAAS file refers to it.
-func (h *Host) unitOptions() string {
-	jaas, _ := textfile.Read(h.Properties[javaconf.JAASProperty]) // an error is reported with the configuration
+func (ns *nodeStartup) unitOptions() string {
+	jaas, _ := textfile.Read(ns.Properties[javaconf.JAASProperty]) // an error is reported with the configuration
 	var options []string
 	for _, m := range propertyOption.FindAllStringSubmatch(os.Getenv("KAFKA_OPTS"), -1) {
 		option, name := strings.TrimSpace(m[0]), m[1]
-		stored, isStored := h.Origin.Takeover.JVM.System[name]
+		stored, isStored := ns.Origin.Takeover.JVM.System[name]
 		takenOver := isStored && stored == javaconf.SystemProperties(option)[name]
 		unusedSecret := secretProperty.MatchString(name) && !strings.Contains(jaas, "${"+name+"}")
 		if !takenOver && !unusedSecret {
@@ -122,29 +140,29 @@ var (
 
 // servicePaths returns what the node opens, and whether it writes there: its directories, and every
 // file that its settings, config providers or JAAS file name.
-func (h *Host) servicePaths() map[string]bool {
-	mentions := slices.Collect(maps.Values(h.Properties))
-	_, exporter := h.exporter()
-	mentions = append(mentions, exporter[exporterRulesKey], h.record.ZooKeeperPort.keytab())
-	jaas, _ := javaconf.ReadJAAS(h.Properties[javaconf.JAASProperty], h.Origin.Takeover.JVM.System) // an error is reported with the configuration
-	written := lowerKeys(h.Origin.FileValues)                                                       // unlike Properties, it has the paths of config providers
-	maps.Copy(written, h.Origin.Takeover.Overrides)
-	h.Origin.Takeover.JVM.MakeAbsolute(written)
-	text := strings.Join(slices.AppendSeq(slices.Clone(mentions), maps.Values(written)), "\n") + "\n" + h.unitOptions()
+func (ns *nodeStartup) servicePaths() map[string]bool {
+	mentions := slices.Collect(maps.Values(ns.Properties))
+	_, exporter := ns.exporter()
+	mentions = append(mentions, exporter[exporterRulesKey], ns.record.ZooKeeperPort.keytab())
+	jaas, _ := javaconf.ReadJAAS(ns.Properties[javaconf.JAASProperty], ns.Origin.Takeover.JVM.System) // an error is reported with the configuration
+	written := lowerKeys(ns.Origin.FileValues)                                                        // unlike Properties, it has the paths of config providers
+	maps.Copy(written, ns.Origin.Takeover.Overrides)
+	ns.Origin.Takeover.JVM.MakeAbsolute(written)
+	text := strings.Join(slices.AppendSeq(slices.Clone(mentions), maps.Values(written)), "\n") + "\n" + ns.unitOptions()
 	for _, modules := range jaas {
-		text += "\n" + h.Origin.Takeover.JVM.AbsoluteLogin(strings.Join(modules, " "))
+		text += "\n" + ns.Origin.Takeover.JVM.AbsoluteLogin(strings.Join(modules, " "))
 	}
-	for _, file := range []string{h.File, h.Properties[javaconf.JAASProperty]} {
+	for _, file := range []string{ns.File, ns.Properties[javaconf.JAASProperty]} {
 		content, _ := textfile.Read(file) // an error is reported with the configuration
 		text += "\n" + commentLine.ReplaceAllString(content, "")
 	}
-	paths := map[string]bool{absolute(h.File): false}
+	paths := map[string]bool{absolute(ns.File): false}
 	for _, path := range append(mentions, pathInText.FindAllString(text, -1)...) {
 		if info, err := os.Stat(path); err == nil && (filepath.IsAbs(path) || info.Mode().IsRegular()) {
 			paths[filepath.Clean(path)] = false
 		}
 	}
-	for _, d := range h.disks {
+	for _, d := range ns.disks {
 		paths[d.source] = true
 	}
 	return paths
@@ -167,12 +185,12 @@ func unreachable(u unit, paths map[string]bool) (hidden, directives []string) {
 
 // checkUnit passes to report whatever keeps the installed unit from running this node. If none is
 // installed, it warns of the packaged unit's sandbox.
-func (h *Host) checkUnit(dirs []string, findings *Findings, report func(remedy, format string, args ...any)) {
-	if h.Unit == "" {
+func (ns *nodeStartup) checkUnit(dirs []string, findings *Findings, report func(remedy, format string, args ...any)) {
+	if ns.Unit == "" {
 		return
 	}
-	name := strings.TrimSuffix(h.Unit, ".service") + ".service"
-	remedy := fmt.Sprintf("save the output of %s as /etc/systemd/system/%s.d/kafka.conf, or pass --unit= if systemd will not run the node", h.command("migrate drop-in"), name)
+	name := strings.TrimSuffix(ns.Unit, ".service") + ".service"
+	remedy := fmt.Sprintf("save the output of %s as /etc/systemd/system/%s.d/kafka.conf, or pass --unit= if systemd will not run the node", ns.command("migrate drop-in"), name)
 	u, err := readUnit(dirs, name)
 	switch {
 	case err != nil:
@@ -184,36 +202,36 @@ func (h *Host) checkUnit(dirs []string, findings *Findings, report func(remedy, 
 	case u == nil:
 		u, report = packagedUnit, findings.warn
 	default:
-		for _, problem := range h.unitProblems(u) {
+		for _, problem := range ns.unitProblems(u) {
 			report(remedy, "%s %s", name, problem)
 		}
 	}
-	if hidden, directives := unreachable(u, h.servicePaths()); len(hidden) > 0 {
+	if hidden, directives := unreachable(u, ns.servicePaths()); len(hidden) > 0 {
 		report(remedy, "the sandbox of %s denies access to %s unless it has %s", name, abbreviate(hidden), strings.Join(directives, ", "))
 	}
 }
 
-func (h *Host) unitProblems(u unit) (problems []string) {
+func (ns *nodeStartup) unitProblems(u unit) (problems []string) {
 	uid := cmp.Or(u.last("User"), "0")
 	if account, err := user.Lookup(uid); err == nil {
 		uid = account.Uid
 	}
-	if owner, _ := ownerOf(h.disks[0].source); uid != "0" && uid != strconv.Itoa(owner.UID) {
-		problems = append(problems, fmt.Sprintf("runs as %s, but %s's files belong to user %d", u.last("User"), h.oldSystem(), owner.UID))
+	if owner, _ := ownerOf(ns.disks[0].source); uid != "0" && uid != strconv.Itoa(owner.UID) {
+		problems = append(problems, fmt.Sprintf("runs as %s, but %s's files belong to user %d", u.last("User"), ns.oldSystem(), owner.UID))
 	}
 	if u["EnvironmentFile"] != nil { // it may supply the rest
 		return problems
 	}
 	arguments := strings.Join(append(u.words("ExecStart"), u.words("Environment")...), " ")
-	if !strings.Contains(strings.ReplaceAll(arguments, "$$", "$"), absolute(h.File)) {
-		problems = append(problems, "does not start the node with "+absolute(h.File))
+	if !strings.Contains(strings.ReplaceAll(arguments, "$$", "$"), absolute(ns.File)) {
+		problems = append(problems, "does not start the node with "+absolute(ns.File))
 	}
-	p, needed := h.pointer()
-	followsPointer := !strings.Contains(arguments, p.Key+"=") && slices.Contains(takeover.Pointers(h.File), p)
+	p, needed := ns.pointer(ns.Origin)
+	followsPointer := !strings.Contains(arguments, p.Key+"=") && slices.Contains(takeover.Pointers(ns.File), p)
 	if needed && !followsPointer && !slices.Contains(u.words("ExecStart"), strings.ReplaceAll(p.String(), "$", "$$")) {
 		problems = append(problems, "does not start the node with --override "+p.String())
 	}
-	if h.unitOptions() != "" && !strings.Contains(arguments, "KAFKA_OPTS=") {
+	if ns.unitOptions() != "" && !strings.Contains(arguments, "KAFKA_OPTS=") {
 		problems = append(problems, "lacks the KAFKA_OPTS of this command")
 	}
 	return problems

@@ -40,7 +40,7 @@ func TestDropInResolvesTheUnitsProblems(t *testing.T) {
 	h.Unit, h.File = "barnabas", filepath.Join(etc, "my $server.properties")
 	problems := func() error {
 		var f Findings
-		h.checkUnit([]string{packagedUnitDir, etc}, &f, f.block)
+		h.newNodeStartup().checkUnit([]string{packagedUnitDir, etc}, &f, f.block)
 		return f.Err()
 	}
 	for _, want := range []string{"runs as barnabas", "does not start the node with", "KAFKA_OPTS", "ReadWritePaths=/usr/bin"} {

@@ -11,17 +11,17 @@ import (
 )
 
 // remembered returns the given list, or else the one from an earlier step of this migration.
-func (h *Host) remembered(given, earlier []string) []string {
-	if given == nil && h.record.Phase != rolledBack {
+func (s *Site) remembered(given, earlier []string) []string {
+	if given == nil && s.record.Phase != rolledBack {
 		return earlier
 	}
 	return slices.Compact(slices.Sorted(slices.Values(given)))
 }
 
 // excludeTopics validates --exclude-topic, which kafkameta.Parse has applied.
-func (h *Host) excludeTopics(in *inspection) {
+func (pl *planner) excludeTopics(in *inspection) {
 	in.plan.ExcludedTopics = in.cluster.Excluded
-	for _, name := range h.ExcludedTopics {
+	for _, name := range pl.ExcludedTopics {
 		if kafkameta.Internal(name) {
 			in.findings.block("if it is corrupt, use --exclude-corrupt", "the internal topic %s cannot be excluded", name)
 		} else if !slices.Contains(in.cluster.Excluded, name) {
@@ -34,24 +34,24 @@ func (h *Host) excludeTopics(in *inspection) {
 }
 
 // excludeCorrupt validates --exclude-corrupt. Records may be given up only if no other replica has them intact.
-func (h *Host) excludeCorrupt(in *inspection) {
+func (pl *planner) excludeCorrupt(in *inspection) {
 	replicas := map[string]int{}
 	for tp, p := range in.assigned() {
-		replicas[partitionName(tp)] = len(slices.DeleteFunc(slices.Clone(p.Replicas), h.isLost))
+		replicas[partitionName(tp)] = len(slices.DeleteFunc(slices.Clone(p.Replicas), pl.isLost))
 	}
-	for _, given := range h.remembered(h.CorruptSegments, h.record.CorruptSegments) {
+	for _, given := range pl.remembered(pl.CorruptSegments, pl.record.CorruptSegments) {
 		key := kafkalog.SegmentKey(given)
 		partition, file, _ := strings.Cut(key, "/")
 		namesAssignedSegment := isSegment(file) && replicas[partition] > 0
-		onDisk := slices.IndexFunc(h.disks, func(d disk) bool { return exists(filepath.Join(d.source, key)) })
+		onDisk := slices.IndexFunc(pl.disks, func(d disk) bool { return exists(filepath.Join(d.source, key)) })
 		found := namesAssignedSegment && onDisk >= 0
 		var mayBeIntactElsewhere bool
 		var err error
 		if found && replicas[partition] > 1 {
-			mayBeIntactElsewhere, err = h.replicationMayRepair(h.disks[onDisk], key)
+			mayBeIntactElsewhere, err = pl.replicationMayRepair(pl.disks[onDisk], key)
 		}
 		switch {
-		case !found && h.CorruptSegments == nil: // Kafka has deleted it since
+		case !found && pl.CorruptSegments == nil: // Kafka has deleted it since
 		case !found:
 			in.findings.block("pass TOPIC-PARTITION/FILE.log, and only on the host that has it", "--exclude-corrupt %q names no segment of this broker", given)
 		case err != nil:
@@ -67,46 +67,46 @@ func (h *Host) excludeCorrupt(in *inspection) {
 
 // replicationMayRepair reports whether another replica may have the records of a segment's invalid entries.
 // It does not read a segment that an earlier step has accepted, because that would add to the downtime.
-func (h *Host) replicationMayRepair(d disk, key string) (bool, error) {
-	if slices.Contains(h.remembered(nil, h.record.CorruptSegments), key) {
+func (pl *planner) replicationMayRepair(d disk, key string) (bool, error) {
+	if slices.Contains(pl.remembered(nil, pl.record.CorruptSegments), key) {
 		return false, nil
 	}
 	asWritten, err := kafkalog.DamagedAsWritten(d.source, key)
 	return !asWritten, err
 }
 
-func (h *Host) isLost(b id.BrokerID) bool { return slices.Contains(h.Without, b) }
+func (o Options) isLost(b id.BrokerID) bool { return slices.Contains(o.Without, b) }
 
 // retiredBrokers returns the brokers of --without that cannot have been a last leader: now or at an
 // earlier step, they were down while other brokers led all their partitions.
-func (h *Host) retiredBrokers(c *kafkameta.Cluster) []id.BrokerID {
-	return slices.DeleteFunc(slices.Clone(h.Without), func(b id.BrokerID) bool {
+func (pl *planner) retiredBrokers(c *kafkameta.Cluster) []id.BrokerID {
+	return slices.DeleteFunc(slices.Clone(pl.Without), func(b id.BrokerID) bool {
 		if slices.ContainsFunc(c.Brokers, func(r kafkameta.Broker) bool { return r.ID == b }) {
 			return true
 		}
 		mayHaveLed := func(p kafkameta.Partition) bool {
-			noSurvivingLeader := p.Leader == id.NoBroker || h.isLost(p.Leader)
+			noSurvivingLeader := p.Leader == id.NoBroker || pl.isLost(p.Leader)
 			return slices.Contains(p.Replicas, b) && noSurvivingLeader
 		}
-		known := h.record.Phase != rolledBack && slices.Contains(h.record.Retired, b)
+		known := pl.record.Phase != rolledBack && slices.Contains(pl.record.Retired, b)
 		return !known && slices.ContainsFunc(c.Topics, func(t kafkameta.Topic) bool { return slices.ContainsFunc(t.Partitions, mayHaveLed) })
 	})
 }
 
 // excludeLost moves leadership away from the brokers of --without. Where no remaining replica is in
 // the ISR it names no leader, so that the first start compares their logs.
-func (h *Host) excludeLost(in *inspection) {
-	in.plan.Retired = h.retiredBrokers(in.cluster)
-	in.plan.Without = h.Without
-	in.cluster.Lost = h.Without
-	mayHaveLed := func(b id.BrokerID) bool { return h.isLost(b) && !slices.Contains(in.plan.Retired, b) }
+func (pl *planner) excludeLost(in *inspection) {
+	in.plan.Retired = pl.retiredBrokers(in.cluster)
+	in.plan.Without = pl.Without
+	in.cluster.Lost = pl.Without
+	mayHaveLed := func(b id.BrokerID) bool { return pl.isLost(b) && !slices.Contains(in.plan.Retired, b) }
 	var unclean, gone []string
 	for _, t := range in.cluster.Topics {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
 			name := partitionName(id.TopicPartition{Topic: t.Name, Partition: int32(i)})
-			inSync := slices.DeleteFunc(slices.Clone(p.ISR), h.isLost)
-			alive := slices.DeleteFunc(slices.Clone(p.Replicas), h.isLost)
+			inSync := slices.DeleteFunc(slices.Clone(p.ISR), pl.isLost)
+			alive := slices.DeleteFunc(slices.Clone(p.Replicas), pl.isLost)
 			switch {
 			case len(alive) == len(p.Replicas): // no replica is lost
 			case slices.Contains(alive, p.LastLeader()): // only followers are lost
@@ -132,7 +132,7 @@ func (h *Host) excludeLost(in *inspection) {
 		}
 	}
 	const outOfSync = "no remaining replica of %s is known to be in sync, so the newest records may be lost"
-	if len(unclean) > 0 && h.AcceptDataLoss {
+	if len(unclean) > 0 && pl.AcceptDataLoss {
 		in.findings.warn("", outOfSync, abbreviate(unclean))
 	} else if len(unclean) > 0 {
 		in.findings.block("restore the broker, or add --accept-data-loss on every host", outOfSync, abbreviate(unclean))

@@ -22,7 +22,7 @@ func TestTopicWithTheNameOfTheHomeBlocksTheAdoption(t *testing.T) {
 		{Excluded: []string{homeTopic}},
 	} {
 		in := &inspection{cluster: c}
-		new(Host).excludeTopics(in)
+		(&Host{Site: &Site{}}).newPlanner().excludeTopics(in)
 		expectError(t, in.findings.Err(), "the migration's own directories")
 	}
 }
@@ -36,7 +36,7 @@ func TestOnlyAnExistingSegmentOfAnAssignedReplicaIsGivenUp(t *testing.T) {
 	} {
 		in := inspectionOf(kafkameta.Partition{Replicas: []id.BrokerID{1}})
 		h.CorruptSegments = []string{key}
-		h.excludeCorrupt(in)
+		h.newPlanner().excludeCorrupt(in)
 		expectEqual(t, slices.Contains(in.plan.CorruptSegments, key), accepted)
 		expectEqual(t, in.findings.Err() == nil, accepted)
 	}
@@ -61,7 +61,7 @@ func TestLostBrokerIsRetiredOnlyIfItCannotHaveLed(t *testing.T) {
 		h := &Host{Site: &Site{record: c.record}, Options: Options{Without: ids{9}}}
 		source := inspectionOf(c.partition).cluster
 		source.Brokers = c.registered
-		if got := h.retiredBrokers(source); (len(got) > 0) != c.retired {
+		if got := h.newPlanner().retiredBrokers(source); (len(got) > 0) != c.retired {
 			t.Errorf("%s: the retired brokers are %v", name, got)
 		}
 	}
@@ -70,7 +70,7 @@ func TestLostBrokerIsRetiredOnlyIfItCannotHaveLed(t *testing.T) {
 func TestLostFollowerLeavesTheLeaderInPlace(t *testing.T) {
 	type ids = []id.BrokerID
 	in := inspectionOf(kafkameta.Partition{Replicas: ids{1, 2, 9}, ISR: ids{9, 1, 2}, Leader: 2})
-	(&Host{Site: &Site{}, Options: Options{Without: ids{9}, AcceptDataLoss: true}}).excludeLost(in)
+	(&Host{Site: &Site{}, Options: Options{Without: ids{9}, AcceptDataLoss: true}}).newPlanner().excludeLost(in)
 	expectEqual(t, in.cluster.Topics[0].Partitions[0].Leader, 2)
 	expectEqual(t, in.findings, nil)
 }
@@ -79,7 +79,7 @@ func TestRetiredBrokerThatHasLedAgainRequiresConsent(t *testing.T) {
 	type ids = []id.BrokerID
 	h := &Host{Site: &Site{record: record{plan: plan{Retired: ids{9}}}}, Options: Options{Without: ids{9}}}
 	in := inspectionOf(kafkameta.Partition{Replicas: ids{1, 9}, ISR: ids{9}, Leader: 9})
-	h.excludeLost(in)
+	h.newPlanner().excludeLost(in)
 	expectError(t, in.findings.Err(), "--accept-data-loss")
 }
 
@@ -87,7 +87,7 @@ func TestRememberedCorruptSegmentIsStillGivenUp(t *testing.T) {
 	h := hostIn(t, prepared)
 	h.record.CorruptSegments = []string{"a-0/" + segment, "a-0/00000000000000000009.log"}
 	in := inspectionOf(kafkameta.Partition{Replicas: []id.BrokerID{1}})
-	h.excludeCorrupt(in)
+	h.newPlanner().excludeCorrupt(in)
 	noError(t, in.findings.Err())
 	expectEqual(t, in.plan.CorruptSegments, []string{"a-0/" + segment})
 }
@@ -110,7 +110,7 @@ func TestReplicatedSegmentIsGivenUpOnlyIfItWasWrittenDamaged(t *testing.T) {
 		h.CorruptSegments = []string{key}
 		putFile(t, c.content, h.disks[0].source, "a-0", segment)
 		in := inspectionOf(kafkameta.Partition{Replicas: []id.BrokerID{1, 2}})
-		h.excludeCorrupt(in)
+		h.newPlanner().excludeCorrupt(in)
 		if slices.Contains(in.plan.CorruptSegments, key) != c.accepted || (in.findings.Err() == nil) != c.accepted {
 			t.Errorf("%s: gave up %v, with the findings %v", name, in.plan.CorruptSegments, in.findings)
 		}

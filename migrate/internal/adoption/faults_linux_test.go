@@ -101,11 +101,11 @@ func TestFailedPrepareClaimsNoCompleteImport(t *testing.T) {
 		h, _ := brokerWithARecord(t)
 		prepare := func(h *Host, ctx context.Context) (*ImportReport, error) { return h.Prepare(ctx, 0) }
 		h = completeDespite(t, fault, h, prepare, func(h *Host) {
-			if h.requirePrepared() == nil {
+			if h.invocation().requirePrepared() == nil {
 				expectRecord(t, h.disks[0].work(importDir, "a-0"))
 			}
 		})
-		noError(t, h.requirePrepared())
+		noError(t, h.invocation().requirePrepared())
 		expectRecord(t, h.disks[0].work(importDir, "a-0"))
 	})
 }

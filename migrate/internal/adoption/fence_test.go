@@ -55,8 +55,8 @@ func TestFailedStartOfKafkaHarmsNothing(t *testing.T) {
 
 	failStart()
 	st, err = h.storedStamp()
-	noError(t, errors.Join(err, h.requireKafkaIdle()))
-	_, err = h.staying(st, map[string]disk{"a-0": d})
+	noError(t, errors.Join(err, h.invocation().requireKafkaIdle()))
+	_, err = h.newRollback().files.staying(st, map[string]disk{"a-0": d})
 	noError(t, errors.Join(err, guardError(h)))
 	expectEqual(t, d.shutdownState(), before)
 
@@ -71,7 +71,7 @@ func TestFenceDoesNotHideAnEarlierRunOfKafka(t *testing.T) {
 	putFile(t, "0\n0\n", h.disks[0].source, highWatermarkFile)
 	noError(t, guardError(h))
 	expectFences(t, h, true)
-	expectError(t, h.requireKafkaIdle(), "may have changed topics")
+	expectError(t, h.invocation().requireKafkaIdle(), "may have changed topics")
 }
 
 // One fence stops Kafka, so the node needs that of the first disk and can do without the others.

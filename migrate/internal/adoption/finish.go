@@ -16,6 +16,23 @@ import (
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 )
 
+// finisher ends a migration. After a switch it deletes the old system's files, and after a rollback barnabas's.
+type finisher struct {
+	invocation
+	Properties      map[string]string
+	zooKeeperListen string // the address of this host's ZooKeeper port
+	Progress        func(step string, done, total int64)
+}
+
+func (h *Host) newFinisher() *finisher {
+	return &finisher{
+		invocation:      h.invocation(),
+		Properties:      h.Properties,
+		zooKeeperListen: h.Config.ZooKeeperListen,
+		Progress:        h.Progress,
+	}
+}
+
 // FinishReport describes the files that Finish deletes.
 type FinishReport struct {
 	What        string   `json:"what"`
@@ -54,41 +71,45 @@ func (r *FinishReport) String() string {
 
 // Finish deletes the files of whichever system is no longer in use, unless confirm returns an error.
 func (h *Host) Finish(ctx context.Context, confirm func(question string) error) (*FinishReport, error) {
+	return h.newFinisher().finish(ctx, confirm)
+}
+
+func (f *finisher) finish(ctx context.Context, confirm func(question string) error) (*FinishReport, error) {
 	var held locks
 	defer held.release()
-	if err := h.lockBegun(&held); err != nil {
+	if err := f.lockBegun(&held); err != nil {
 		return nil, err
 	}
 	r := &FinishReport{What: "barnabas's files and the logs that the rollback replaced"}
 	var paths []string
-	for _, d := range h.disks {
+	for _, d := range f.disks {
 		if d.exists {
 			r.Directories = append(r.Directories, d.source)
 			paths = append(paths, d.work(retiredDir))
 		}
 	}
-	if h.record.Phase != rolledBack {
-		err := h.mayFinish(ctx, &held)
+	if f.record.Phase != rolledBack {
+		err := f.mayFinish(ctx, &held)
 		if err != nil {
 			return nil, err
 		}
-		paths, r.Kept, err = h.oldFiles()
+		paths, r.Kept, err = f.oldFiles()
 		if err != nil {
 			return nil, err
 		}
-		r.What = h.oldSystem() + "'s files"
+		r.What = f.oldSystem() + "'s files"
 	}
 	r.Usage = measure(paths)
 	if err := confirm(r.String() + "This cannot be undone, and no rollback is possible afterwards."); err != nil {
 		return nil, err
 	}
-	if h.record.Phase != rolledBack {
-		h.rememberKafkaLimits(&r.Findings)
-		h.record.Secret = ""
-		h.record.Rollback = nil
-		delete(h.record.Derived, secretKey)
+	if f.record.Phase != rolledBack {
+		f.rememberKafkaLimits(&r.Findings)
+		f.record.Secret = ""
+		f.record.Rollback = nil
+		delete(f.record.Derived, secretKey)
 		// The phase is stored first, so that no rollback can return to partly deleted files.
-		err := h.enter(finished)
+		err := f.enter(finished)
 		if err != nil {
 			return nil, err
 		}
@@ -96,74 +117,49 @@ func (h *Host) Finish(ctx context.Context, confirm func(question string) error) 
 	done := int64(0)
 	err := changeAll(paths, func(path string) error {
 		done += measure([]string{path}).Bytes
-		h.Progress("deleting", done, r.Bytes)
+		f.Progress("deleting", done, r.Bytes)
 		return errors.Join(removeInOrder(path), ctx.Err())
 	})
-	if err == nil && h.record.Phase == rolledBack {
-		err = h.removeHomes(&held)
+	if err == nil && f.record.Phase == rolledBack {
+		err = f.removeHomes(&held)
 	} else if err == nil {
-		err = h.fenceKafka() // a node of release 0.6.0 has not, and Kafka would serve empty logs
+		err = f.fenceKafka() // a node of release 0.6.0 has not, and Kafka would serve empty logs
 	}
 	r.Deleted = true
-	if h.record.Phase == finished && !h.ZooKeeperOnly {
-		r.WeakSettings = kafkameta.WeakSettings(h.record.Release, h.Properties)
-		h.listFollowUps(r)
+	if f.record.Phase == finished && !f.ZooKeeperOnly {
+		r.WeakSettings = kafkameta.WeakSettings(f.record.Release, f.Properties)
+		f.listFollowUps(r)
 	}
 	return r, err
 }
 
-var errNotMigrated = errors.New("has none of Kafka's files, because its node was created, added or replaced without a migration")
-
-// isNodeDirectory tells barnabas's meta.properties from Kafka's, which has the broker's ID.
-func isNodeDirectory(dir string) bool {
-	meta, _ := readProperties(filepath.Join(dir, metaFile)) // the caller refuses either way
-	return meta["directory.id"] != "" && meta["broker.id"]+meta["node.id"] == ""
-}
-
-// lockBegun is lockMigration for commands that need an earlier Prepare or Adopt.
-func (h *Host) lockBegun(held *locks) error {
-	if err := h.requireDirs(); err != nil {
-		return err
-	}
-	if h.record.Phase == "" && isNodeDirectory(h.disks[0].source) {
-		return fmt.Errorf("%s %w", h.disks[0].source, errNotMigrated)
-	}
-	if h.record.Phase == "" {
-		return fmt.Errorf("%s has no migration in progress: begin one with %s", h.disks[0].source, h.command("migrate check"))
-	}
-	if err := h.requireNoSwitch(); err != nil {
-		return err
-	}
-	return h.lockMigration(held)
-}
-
 // mayFinish verifies that the node has replaced the old system, and that the old system is not running.
-func (h *Host) mayFinish(ctx context.Context, held *locks) error {
-	if h.rollingBack() {
-		return h.mayStart()
+func (f *finisher) mayFinish(ctx context.Context, held *locks) error {
+	if f.rollingBack() {
+		return f.mayStart()
 	}
-	if !h.formed() || !h.registered() {
+	if !f.formed() || !f.registered() {
 		return fmt.Errorf("barnabas has not served on this host yet, so the old files are still needed: adopt it and run %s, or abandon the migration with %s",
-			h.command("server"), h.command("migrate rollback"))
+			f.command("server"), f.command("migrate rollback"))
 	}
-	err := h.lockNode(held)
+	err := f.lockNode(held)
 	if errors.Is(err, errNodeRunning) {
 		return nil // it holds Kafka's lock, or ZooKeeper's port
 	}
 	if err != nil {
 		return err
 	}
-	if h.ZooKeeperOnly && listening(ctx, h.Config.ZooKeeperListen) {
-		return fmt.Errorf("ZooKeeper is running at %s: stop it first", h.Config.ZooKeeperListen)
+	if f.ZooKeeperOnly && listening(ctx, f.zooKeeperListen) {
+		return fmt.Errorf("ZooKeeper is running at %s: stop it first", f.zooKeeperListen)
 	}
-	return h.awaitKafkaLocks(ctx, held)
+	return f.awaitKafkaLocks(ctx, held)
 }
 
 // removeHomes leaves the empty directories if Kafka is running, because it may have opened them as logs.
-func (h *Host) removeHomes(held *locks) error {
-	stopped := h.lockKafka(held) == nil
+func (f *finisher) removeHomes(held *locks) error {
+	stopped := f.lockKafka(held) == nil
 	var paths []string
-	for _, d := range slices.Backward(h.disks) { // the record goes last
+	for _, d := range slices.Backward(f.disks) { // the record goes last
 		if stopped {
 			paths = append(paths, d.home)
 		} else {

@@ -26,24 +26,24 @@ type ScaledLimit struct {
 }
 
 // rememberKafkaLimits sets record.KafkaLimits, unless an earlier Finish has.
-func (h *Host) rememberKafkaLimits(findings *Findings) {
-	if h.record.Phase == finished || h.ZooKeeperOnly {
+func (f *finisher) rememberKafkaLimits(findings *Findings) {
+	if f.record.Phase == finished || f.ZooKeeperOnly {
 		return
 	}
-	limits, err := h.readKafkaLimits()
+	limits, err := f.readKafkaLimits()
 	if err != nil {
 		findings.warn("", "cannot read Kafka's values of %s: %v", setting.RetentionBytes.Name, err)
 	}
-	h.record.KafkaLimits = limits
+	f.record.KafkaLimits = limits
 }
 
-func (h *Host) readKafkaLimits() (map[string]int64, error) {
-	offer, err := h.readOwnOffer()
+func (f *finisher) readKafkaLimits() (map[string]int64, error) {
+	offer, err := f.readOwnOffer()
 	if err != nil {
 		return nil, err
 	}
 	var first decision[struct{ Snapshot []byte }]
-	err = readPacked(h.file(adoptionFile), &first)
+	err = readPacked(f.file(adoptionFile), &first)
 	if err != nil {
 		return nil, err
 	}
@@ -56,19 +56,19 @@ func (h *Host) readKafkaLimits() (map[string]int64, error) {
 	limits := map[string]int64{}
 	for t := range adopted.View().Topics {
 		if t.ScaledLimit > 0 {
-			limits[t.Name] = max(offer.Cluster.Retention(t.Name, h.record.Node, h.record.Release, offer.Properties, inFile).Bytes, 0)
+			limits[t.Name] = max(offer.Cluster.Retention(t.Name, f.record.Node, f.record.Release, offer.Properties, inFile).Bytes, 0)
 		}
 	}
 	return limits, nil
 }
 
-func (h *Host) listFollowUps(r *FinishReport) {
-	_, view, err := h.readRunningMetadata()
+func (f *finisher) listFollowUps(r *FinishReport) {
+	_, view, err := f.readRunningMetadata()
 	if err != nil {
 		r.Findings.warn("repeat this command", "cannot list the scaled limits and the groups with separate sides (%v)", err)
 		return
 	}
-	r.ScaledLimits = listScaledLimits(view, h.record.KafkaLimits)
+	r.ScaledLimits = listScaledLimits(view, f.record.KafkaLimits)
 	for g := range view.Groups {
 		if view.SidesSeparate(g.Name) {
 			r.SeparateGroups = append(r.SeparateGroups, g.Name)

@@ -122,5 +122,5 @@ func TestDecisionsOfAnEarlierAdoptionCountForNothingAfterARollback(t *testing.T)
 	h := hostIn(t, rolledBack)
 	putFile(t, "", h.file(adoptionFile))
 	putFile(t, "", h.file(rollbackFile))
-	noError(t, h.mayImport())
+	noError(t, h.invocation().mayImport())
 }

@@ -30,12 +30,9 @@
 package adoption
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
-	"path/filepath"
-	"strconv"
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -48,6 +45,17 @@ import (
 )
 
 // Host is one Kafka broker, or one ZooKeeper server on a machine without a broker.
+//
+// Its exported methods are the operations. Most of them run on a type that has copies of only the fields that it
+// needs, under the same names, and that shares the Site:
+//   - checker (check.go) reports on a migration, and importer (adopt.go) imports the logs. Both use what planner
+//     (source.go) derives from the znodes of znodeReader (zookeeper_read.go).
+//   - rollback (rollback.go) exports the logs, and swapper (rollback_swap.go) puts them in place. managedRollback
+//     (rollback_managed.go) plans the job of the agent that runs these steps.
+//   - finisher (finish.go) deletes the files that are no longer needed.
+//   - nodeStartup (dropin.go) describes how the node is started.
+//
+// The switch, the rehearsal and the verification combine several of these, and use the Host itself.
 type Host struct {
 	*Site
 	Options
@@ -108,41 +116,6 @@ func (s *Site) dirsOf(p plan) (dirs []kafkalog.Dir) {
 		dirs = append(dirs, kafkalog.Dir{Source: d.source, Target: d.work(importDir), Corrupt: p.CorruptSegments, LinkOld: p.LinksOldSegments})
 	}
 	return dirs
-}
-
-// command formats a command line for this host.
-func (h *Host) command(subcommand string) string {
-	return fmt.Sprintf("`barnabas %s --config %s`", subcommand, h.File)
-}
-
-// identity returns the IDs in the configuration and in Kafka's meta.properties. Kafka stores the
-// cluster ID there since 2.4.
-func (h *Host) identity() (broker id.BrokerID, cluster string, err error) {
-	const generated = "-1" // Kafka chooses the ID, and only meta.properties has it
-	text := cmp.Or(h.Properties["broker.id"], h.Properties["node.id"], generated)
-	for _, d := range h.disks {
-		meta, err := readProperties(filepath.Join(d.source, metaFile))
-		if err != nil {
-			return 0, "", err
-		}
-		stored := meta["broker.id"]
-		hasNodeIdentity := meta["directory.id"]+meta["node.id"] != ""
-		switch {
-		case stored == "" && hasNodeIdentity:
-			return 0, "", fmt.Errorf("%s belongs to a KRaft or barnabas node: only a broker that uses ZooKeeper can be adopted", d.source)
-		case stored == "": // Kafka has not used the directory, or is older than the file
-		case text == generated:
-			text = stored
-		case stored != text:
-			return 0, "", fmt.Errorf("%s belongs to broker %s, not to broker %s: pass this broker's own configuration file", d.source, stored, text)
-		}
-		cluster = cmp.Or(cluster, meta["cluster.id"])
-	}
-	n, err := strconv.ParseInt(text, 10, 32)
-	if err != nil || n < 0 {
-		return 0, "", fmt.Errorf("neither %s nor %s has a valid broker.id: pass --override broker.id=N", h.File, metaFile)
-	}
-	return id.BrokerID(n), cluster, nil
 }
 
 // readProperties treats a missing file as empty.

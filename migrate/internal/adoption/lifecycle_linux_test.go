@@ -109,12 +109,12 @@ func TestSwitchImportsTwiceAndRequiresItsOwnEnsemble(t *testing.T) {
 	noError(t, err)
 	reports := 0
 	h.Progress = func(string, int64, int64) { reports++ }
-	noError(t, h.catchUp(t.Context(), 0, time.Hour, io.Discard))
+	noError(t, h.newImporter().catchUp(t.Context(), 0, time.Hour, io.Discard))
 	expectEqual(t, reports, 4) // each import reports the unchanged segment, and its own end
 
 	putZnode(z, "/other/controller_epoch", "1")
 	putZnode(z, "/other/brokers/topics", "")
-	expectError(t, h.catchUp(t.Context(), 0, time.Hour, io.Discard), "have changed")
+	expectError(t, h.newImporter().catchUp(t.Context(), 0, time.Hour, io.Discard), "have changed")
 }
 
 func TestZooKeeperHostOffersOnlyTheFilesOfAStoppedServer(t *testing.T) {

@@ -25,11 +25,11 @@ const (
 
 // exporter returns the jmx_exporter agent that the node replaces, which is Kafka's first, and the
 // settings for that. They are nil if there is none.
-func (h *Host) exporter() (takeover.Agent, map[string]string) {
-	j := h.Origin.Takeover.JVM
+func (cfg configuration) exporter() (takeover.Agent, map[string]string) {
+	j := cfg.Origin.Takeover.JVM
 	for _, agent := range j.Agents {
 		listener, file, ok := agent.Exporter()
-		if ok && !h.ZooKeeperOnly {
+		if ok && !cfg.isZooCfg {
 			return agent, map[string]string{exporterListenerKey: listener, exporterRulesKey: j.Path(file)}
 		}
 	}
@@ -37,24 +37,24 @@ func (h *Host) exporter() (takeover.Agent, map[string]string) {
 }
 
 // planExporter lets the node serve the port of Kafka's jmx_exporter. No failure is a blocker.
-func (h *Host) planExporter(in *inspection) {
-	agent, settings := h.exporter()
-	turnedOff := hasKey(h.Properties, exporterListenerKey) && h.Properties[exporterListenerKey] == ""
+func (pl *planner) planExporter(in *inspection) {
+	agent, settings := pl.exporter()
+	turnedOff := hasKey(pl.Properties, exporterListenerKey) && pl.Properties[exporterListenerKey] == ""
 	if settings == nil || turnedOff {
 		return
 	}
-	settings[exporterVersionKey] = cmp.Or(rules.AgentVersion(agent.Path), h.record.Derived[exporterVersionKey])
+	settings[exporterVersionKey] = cmp.Or(rules.AgentVersion(agent.Path), pl.record.Derived[exporterVersionKey])
 	if !in.plan.Release.Before("2.0") {
 		settings[exporterRequestVersionsKey] = "true"
 	}
 	maps.DeleteFunc(settings, func(_, value string) bool { return value == "" })
-	_, err := h.Config.WithDefaults(settings)
+	_, err := pl.Config.WithDefaults(settings)
 	if err != nil {
 		in.findings.warn("correct that with --override, or its alerts go silent", "the node cannot replace jmx_exporter (%v)", err)
 		return
 	}
-	inForce := func(key string) string { return cmp.Or(h.Properties[key], settings[key]) }
-	if h.overlapsAdminPort(in.plan, inForce(exporterListenerKey)) {
+	inForce := func(key string) string { return cmp.Or(pl.Properties[key], settings[key]) }
+	if pl.overlapsAdminPort(in.plan, inForce(exporterListenerKey)) {
 		in.findings.warn("to keep its metrics, pass --override admin.port=PORT on every host",
 			"the node cannot replace jmx_exporter, because %s becomes the admin port", inForce(exporterListenerKey))
 		return
@@ -67,15 +67,15 @@ func (h *Host) planExporter(in *inspection) {
 }
 
 // overlapsAdminPort reports whether the node's admin port would keep it from listening on addr.
-func (h *Host) overlapsAdminPort(p plan, addr string) bool {
+func (pl *planner) overlapsAdminPort(p plan, addr string) bool {
 	host, port := splitAddress(addr)
-	adminHost, adminPort := splitAddress(h.Config.AdminListen)
+	adminHost, adminPort := splitAddress(pl.Config.AdminListen)
 	samePort := strconv.Itoa(port) == cmp.Or(p.Derived["admin.port"], strconv.Itoa(adminPort))
 	return samePort && (host == adminHost || isWildcard(host) || isWildcard(adminHost))
 }
 
 // checkMonitoring names what ends with the JVMs of this host, and what replaces it.
-func (h *Host) checkMonitoring(in *inspection, f *Findings) {
+func (ch *checker) checkMonitoring(in *inspection, f *Findings) {
 	const logsRemedy = "the node logs to standard error, which systemd keeps in its journal; point log shippers and their alerts there, and see --log-format"
 	zooKeeper := in.plan.ZooKeeperPort.JVM
 	if zooKeeper.Known() && !in.plan.SharedEnsemble {
@@ -86,12 +86,12 @@ func (h *Host) checkMonitoring(in *inspection, f *Findings) {
 		}
 		f.warn(logsRemedy, "ZooKeeper's log files%s end with the JVM", logLocation(zooKeeper, "zookeeper.log.dir"))
 	}
-	if h.ZooKeeperOnly {
+	if ch.ZooKeeperOnly {
 		return
 	}
-	kafka := h.Origin.Takeover.JVM
+	kafka := ch.Origin.Takeover.JVM
 	f.warnOfJMX("Kafka", cmp.Or(jmxPort(kafka), in.registeredJMXPort()), metricsRemedy)
-	replaced, _ := h.exporter()
+	replaced, _ := ch.exporter()
 	for _, agent := range kafka.Agents {
 		if agent != replaced || !hasKey(in.plan.Derived, exporterListenerKey) {
 			f.warn(metricsRemedy, "Kafka's %s ends with the JVM", describeAgent(agent))
@@ -101,8 +101,8 @@ func (h *Host) checkMonitoring(in *inspection, f *Findings) {
 		f.warn(metricsRemedy, "any Java agent of Kafka's, such as Jolokia or jmx_exporter, ends with the JVM")
 	}
 	for _, key := range []string{"metric.reporters", "kafka.metrics.reporters"} {
-		if h.Properties[key] != "" {
-			f.warn(metricsRemedy, "the metrics reporter in %s (%s) ends with the JVM", key, h.Properties[key])
+		if ch.Properties[key] != "" {
+			f.warn(metricsRemedy, "the metrics reporter in %s (%s) ends with the JVM", key, ch.Properties[key])
 		}
 	}
 	f.warn(logsRemedy, "Kafka's log files%s, such as server.log, controller.log and state-change.log, end with the JVM", logLocation(kafka, "kafka.logs.dir"))

@@ -22,10 +22,10 @@ func TestExporterIsReplacedOnlyWhereTheNodeCanServeIt(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			h, in := hostRunning(t, c.agents+" kafka.Kafka server.properties"+c.overrides)
 			h.ZooKeeperOnly = c.zooKeeperOnly
-			h.planExporter(in)
+			h.newPlanner().planExporter(in)
 			expectEqual(t, in.plan.Derived[exporterListenerKey], c.listener)
 			var findings Findings
-			h.checkMonitoring(in, &findings)
+			h.newChecker().checkMonitoring(in, &findings)
 			expectEqual(t, strings.Contains(findings.String(), "Kafka's jmx_exporter at :7071 ends"), c.listener == "" && !c.zooKeeperOnly)
 		})
 	}
@@ -38,7 +38,7 @@ func TestMonitoringThatDoesNotEndIsNotReported(t *testing.T) {
 		in.plan.ZooKeeperPort.JVM = zooKeeperWith(t, "", "", "")
 		in.plan.SharedEnsemble = shared
 		var findings Findings
-		h.checkMonitoring(in, &findings)
+		h.newChecker().checkMonitoring(in, &findings)
 		if shared {
 			expectFindings(t, findings, "Kafka's log files")
 		} else {

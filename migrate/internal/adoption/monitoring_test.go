@@ -23,10 +23,10 @@ func TestExporterYieldsToAdminPort(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			h, in := hostRunning(t, "-javaagent:jmx.jar="+c.agent+":jmx.yml kafka.Kafka server.properties"+c.overrides)
 			maps.Copy(in.plan.Derived, settingsOf(c.derived))
-			h.planExporter(in)
+			h.newPlanner().planExporter(in)
 			noError(t, in.findings.Err())
 			expectEqual(t, hasKey(in.plan.Derived, exporterListenerKey), c.replaced)
-			expectEqual(t, strings.Contains(h.takeoverReport(in.plan).String(), exporterListenerKey), c.replaced)
+			expectEqual(t, strings.Contains(h.configuration().takeoverReport(in.plan).String(), exporterListenerKey), c.replaced)
 			expectEqual(t, strings.Contains(in.findings.String(), "--override admin.port=PORT"), !c.replaced)
 		})
 	}

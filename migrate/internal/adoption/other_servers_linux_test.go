@@ -92,7 +92,7 @@ func TestSwitchRefusesAZooKeeperWithOtherDirectories(t *testing.T) {
 	putFile(t, "dataDir="+other, other, "zoo.cfg")
 	var c config.Config
 	c.ZooKeeperListen = startStandIn(t, zooKeeperStandIn, filepath.Join(other, "zoo.cfg"))
-	expectNoSwitchJob(t, h, plan{Server: &zooKeeperServer{Dirs: h.zooKeeperDirs()}}, c, "but this host was prepared for")
+	expectNoSwitchJob(t, h, plan{Server: &zooKeeperServer{Dirs: h.zooKeeperDirs(h.Properties)}}, c, "but this host was prepared for")
 }
 
 func TestSwitchIncludesTheZooKeeperOnABrokersHost(t *testing.T) {

@@ -26,40 +26,40 @@ const zooKeeperNodeBase = 9000
 const nodesRemedy = "list the cluster ports of all brokers on every host, as in --nodes 0@kafka0:7946,1@kafka1:7946"
 
 // planNode derives the settings that Kafka's or ZooKeeper's file lacks.
-func (h *Host) planNode(ctx context.Context, in *inspection, tree *zkclient.Tree) error {
+func (pl *planner) planNode(ctx context.Context, in *inspection, tree *zkclient.Tree) error {
 	p := &in.plan
 	p.Overrides = map[string]string{}
-	maps.Copy(p.Overrides, h.record.Overrides)
-	maps.Copy(p.Overrides, h.absoluteOverrides())
-	p.Secret = cmp.Or(h.Secret, h.Config.Secret, h.record.Secret)
+	maps.Copy(p.Overrides, pl.record.Overrides)
+	maps.Copy(p.Overrides, absoluteOverrides(pl.Overrides))
+	p.Secret = cmp.Or(pl.Secret, pl.Config.Secret, pl.record.Secret)
 	p.Derived = map[string]string{"barnabas.cluster.id": p.ClusterID}
-	if h.Config.Certificate == "" {
+	if pl.Config.Certificate == "" {
 		p.Derived[secretKey] = cmp.Or(p.Secret, rand.Text())
 	}
-	namesMembers := len(h.Config.Voters)+len(h.Config.Join) > 0
-	namesOtherCluster := h.Config.ClusterID != "" && h.Config.ClusterID != p.ClusterID
+	namesMembers := len(pl.Config.Voters)+len(pl.Config.Join) > 0
+	namesOtherCluster := pl.Config.ClusterID != "" && pl.Config.ClusterID != p.ClusterID
 	if namesMembers || namesOtherCluster {
 		in.findings.block("remove them", "barnabas.voters, barnabas.join and barnabas.cluster.id conflict with the migration, which forms the cluster")
 	}
-	h.planHosts(in, tree.Live)
-	h.planPeers(in)
-	if h.ZooKeeperOnly {
-		if err := h.planController(ctx, in, tree); err != nil {
+	pl.planHosts(in, tree.Live)
+	pl.planPeers(in)
+	if pl.ZooKeeperOnly {
+		if err := pl.planController(ctx, in, tree); err != nil {
 			return err
 		}
 	} else {
-		h.planBroker(in)
-		h.planZooKeeperPort(ctx, in)
+		pl.planBroker(in)
+		pl.planZooKeeperPort(ctx, in)
 	}
 	p.Derived["node.id"] = fmt.Sprint(p.Node)
-	p.Derived[kafkameta.SessionTimeoutKey] = h.sessionTimeout(ctx, in)
+	p.Derived[kafkameta.SessionTimeoutKey] = pl.sessionTimeout(ctx, in)
 	return nil
 }
 
 // requireSecret fails if several nodes have nothing to authenticate each other with.
-func (h *Host) requireSecret(p plan) error {
-	canAuthenticate := p.Secret != "" || h.Config.Certificate != ""
-	isOnlyNode := len(p.Peers) == 1 && !h.ZooKeeperOnly
+func (imp *importer) requireSecret(p plan) error {
+	canAuthenticate := p.Secret != "" || imp.Config.Certificate != ""
+	isOnlyNode := len(p.Peers) == 1 && !imp.ZooKeeperOnly
 	if canAuthenticate || isOnlyNode {
 		return nil
 	}
@@ -67,40 +67,31 @@ func (h *Host) requireSecret(p plan) error {
 		"copy the file to every host and pass --secret-file (or set %s)", secretKey)
 }
 
-// interBroker returns the bound and advertised addresses that Kafka replicates through.
-func (h *Host) interBroker() (bound, advertised config.Listener) {
-	name := cmp.Or(h.Properties["inter.broker.listener.name"], h.Properties["security.inter.broker.protocol"], "PLAINTEXT")
-	find := func(listeners []config.Listener) config.Listener {
-		return listeners[max(0, slices.IndexFunc(listeners, func(l config.Listener) bool { return strings.EqualFold(l.Name, name) }))]
-	}
-	return find(h.Config.Listeners), find(h.Config.Advertised)
-}
-
 // planHosts remembers the brokers' hosts, because their registrations disappear when they stop.
-func (h *Host) planHosts(in *inspection, live bool) {
+func (pl *planner) planHosts(in *inspection, live bool) {
 	p := &in.plan
-	p.Hostname = h.record.Hostname
+	p.Hostname = pl.record.Hostname
 	p.Hosts = map[id.BrokerID]string{}
-	maps.Copy(p.Hosts, h.record.Hosts)
-	_, own := h.interBroker()
+	maps.Copy(p.Hosts, pl.record.Hosts)
+	_, own := pl.interBroker()
 	hostname, _ := os.Hostname()
 	holders := in.cluster.BrokerIDs()
 	for _, b := range in.cluster.Brokers {
 		if !live && !slices.Contains(holders, b.ID) {
 			continue
 		}
-		isSelf := !h.ZooKeeperOnly && b.ID == p.Node
+		isSelf := !pl.ZooKeeperOnly && b.ID == p.Node
 		for i, e := range endpointsOf(b) {
 			if i == 0 || strings.EqualFold(e.Name, own.Name) {
 				p.Hosts[b.ID] = e.Host
 			}
 			byDefault := func(l config.Listener) bool { return strings.EqualFold(l.Name, e.Name) && l.Host == hostname }
-			if isSelf && slices.ContainsFunc(h.Config.Advertised, byDefault) {
+			if isSelf && slices.ContainsFunc(pl.Config.Advertised, byDefault) {
 				p.Hostname = e.Host // Kafka advertises the canonical name
 			}
 		}
 	}
-	if !h.ZooKeeperOnly && p.Hosts[p.Node] == "" {
+	if !pl.ZooKeeperOnly && p.Hosts[p.Node] == "" {
 		p.Hosts[p.Node] = own.Host
 	}
 }
@@ -117,19 +108,19 @@ func (p *plan) rank(broker id.BrokerID) (n int) {
 
 // planPeers gives every broker that is not lost the address of its cluster port. Unless --nodes has it, that is
 // this host's port plus the broker's rank, so that all hosts derive the same addresses.
-func (h *Host) planPeers(in *inspection) {
+func (pl *planner) planPeers(in *inspection) {
 	p := &in.plan
-	p.Nodes = h.Nodes
+	p.Nodes = pl.Nodes
 	if p.Nodes == nil {
-		p.Nodes = h.record.Nodes
+		p.Nodes = pl.record.Nodes
 	}
 	p.Peers = map[id.BrokerID]string{}
 	for b, addr := range p.Nodes {
 		host, _ := splitAddress(addr)
 		p.Hosts[b] = cmp.Or(p.Hosts[b], host)
 	}
-	_, port := splitAddress(h.Config.ClusterAdvertise)
-	hasOwnPort := h.setsAny("cluster.port", "cluster.listener", "cluster.advertised.listener")
+	_, port := splitAddress(pl.Config.ClusterAdvertise)
+	hasOwnPort := pl.setsAny("cluster.port", "cluster.listener", "cluster.advertised.listener")
 	for _, b := range slices.Sorted(maps.Keys(p.Hosts)) {
 		p.Peers[b] = cmp.Or(p.Nodes[b], joinAddress(p.Hosts[b], port+p.rank(b)))
 		addsRank := p.Nodes[b] == "" && p.rank(b) > 0
@@ -139,13 +130,13 @@ func (h *Host) planPeers(in *inspection) {
 	}
 	holders := in.cluster.BrokerIDs()
 	for _, b := range holders {
-		if p.Peers[b] == "" && !slices.Contains(h.Without, b) {
+		if p.Peers[b] == "" && !slices.Contains(pl.Without, b) {
 			in.findings.block(fmt.Sprintf("run `migrate prepare` while it is up, or %s; if it is permanently lost, pass --without %d", nodesRemedy, b),
 				"broker %d holds replicas but is not registered in ZooKeeper, so its address is unknown", b)
 		}
 	}
-	for _, b := range h.Without {
-		isSelf := !h.ZooKeeperOnly && b == p.Node
+	for _, b := range pl.Without {
+		isSelf := !pl.ZooKeeperOnly && b == p.Node
 		isKnown := p.Peers[b] != "" || slices.Contains(holders, b)
 		if isSelf || !isKnown {
 			in.findings.block("list only lost brokers", "--without %d names this broker or an unknown one", b)
@@ -155,45 +146,40 @@ func (h *Host) planPeers(in *inspection) {
 	}
 }
 
-// setsAny reports whether the configuration has a value for one of the keys.
-func (h *Host) setsAny(keys ...string) bool {
-	return slices.ContainsFunc(keys, func(key string) bool { return h.Properties[key] != "" })
-}
-
 // planBroker places the cluster port on the inter-broker network, and keeps the ports of brokers on
 // one host apart.
-func (h *Host) planBroker(in *inspection) {
+func (pl *planner) planBroker(in *inspection) {
 	p := &in.plan
-	bound, advertised := h.interBroker()
+	bound, advertised := pl.interBroker()
 	host, port := splitAddress(p.Peers[p.Node])
-	listen := cmp.Or(h.Properties["cluster.listener"], joinAddress(bound.Host, port))
-	given := h.Properties["cluster.port"]
+	listen := cmp.Or(pl.Properties["cluster.listener"], joinAddress(bound.Host, port))
+	given := pl.Properties["cluster.port"]
 	isListed := p.Nodes[p.Node] != "" // in --nodes
 	portDiffers := given != "" && given != strconv.Itoa(port)
 	if isListed && portDiffers {
 		in.findings.block("make them equal", "cluster.port is %s, but --nodes has %s for this broker", given, p.Nodes[p.Node])
 	}
-	if bound.Host != h.Config.Listeners[0].Host {
+	if bound.Host != pl.Config.Listeners[0].Host {
 		p.Derived["cluster.listener"] = listen
 	} else {
 		p.Derived["cluster.port"] = strconv.Itoa(port)
 	}
-	if isListed || advertised.Host != h.Config.Advertised[0].Host {
+	if isListed || advertised.Host != pl.Config.Advertised[0].Host {
 		p.Derived["cluster.advertised.listener"] = joinAddress(host, port)
 	}
 	in.probePort(listen, "cluster.port")
-	if h.Config.AdminListen != "" {
-		in.probePort(h.planAdminPort(p), "admin.port")
+	if pl.Config.AdminListen != "" {
+		in.probePort(pl.planAdminPort(p), "admin.port")
 	}
 }
 
 // planAdminPort adds the broker's rank to a default admin port, and returns the address.
-func (h *Host) planAdminPort(p *plan) string {
+func (pl *planner) planAdminPort(p *plan) string {
 	rank := p.rank(p.Node)
-	if rank == 0 || h.setsAny("admin.port", "admin.listener") {
-		return h.Config.AdminListen
+	if rank == 0 || pl.setsAny("admin.port", "admin.listener") {
+		return pl.Config.AdminListen
 	}
-	host, port := splitAddress(h.Config.AdminListen)
+	host, port := splitAddress(pl.Config.AdminListen)
 	p.Derived["admin.port"] = strconv.Itoa(port + rank)
 	return joinAddress(host, port+rank)
 }
@@ -210,11 +196,11 @@ func (in *inspection) probePort(addr, key string) {
 
 // planZooKeeperPort takes over the ZooKeeper server on this host, if there is one. Other hosts get
 // no such port, because their firewalls do not expect it.
-func (h *Host) planZooKeeperPort(ctx context.Context, in *inspection) {
+func (pl *planner) planZooKeeperPort(ctx context.Context, in *inspection) {
 	p := &in.plan
-	wildcard := isWildcard(h.Config.Listeners[0].Host)
+	wildcard := isWildcard(pl.Config.Listeners[0].Host)
 	var local, elsewhere []string
-	for _, addr := range slices.Sorted(slices.Values(h.ZooKeeper.Addrs)) {
+	for _, addr := range slices.Sorted(slices.Values(pl.ZooKeeper.Addrs)) {
 		host, port := splitAddress(addr)
 		onBroker := func(broker string) bool { return sameHost(ctx, host, broker) }
 		own := onBroker(p.Hosts[p.Node])
@@ -224,7 +210,7 @@ func (h *Host) planZooKeeperPort(ctx context.Context, in *inspection) {
 		case own, isThisMachine(ctx, host, p.Hosts[p.Node]):
 			local = append(local, joinAddress("", port)) // ZooKeeper's default
 		case !slices.ContainsFunc(slices.Collect(maps.Values(p.Hosts)), onBroker):
-			_, clusterPort := splitAddress(h.Config.ClusterAdvertise)
+			_, clusterPort := splitAddress(pl.Config.ClusterAdvertise)
 			elsewhere = append(elsewhere, addr)
 			p.SeparateServers = append(p.SeparateServers, joinAddress(host, clusterPort))
 		}
@@ -232,7 +218,7 @@ func (h *Host) planZooKeeperPort(ctx context.Context, in *inspection) {
 	rank := p.rank(p.Node)
 	if rank < len(local) {
 		p.Derived["zookeeper.listener"] = local[rank]
-		if p.SharedEnsemble && !h.setsAny("zookeeper.port", "zookeeper.listener") {
+		if p.SharedEnsemble && !pl.setsAny("zookeeper.port", "zookeeper.listener") {
 			in.findings.warn("if ZooKeeper keeps running for the other clusters, pass --override zookeeper.port=PORT", "barnabas needs ZooKeeper's address %s", local[rank])
 		}
 	} else {
@@ -246,31 +232,31 @@ func (h *Host) planZooKeeperPort(ctx context.Context, in *inspection) {
 
 // planController plans a node without partitions on a ZooKeeper host. It joins once the brokers
 // have formed the cluster.
-func (h *Host) planController(ctx context.Context, in *inspection, tree *zkclient.Tree) error {
+func (pl *planner) planController(ctx context.Context, in *inspection, tree *zkclient.Tree) error {
 	p := &in.plan
-	myID, err := readMyID(h.disks[0].source)
+	myID, err := readMyID(pl.disks[0].source)
 	if err != nil {
 		return err
 	}
-	p.Node = h.Config.NodeID
+	p.Node = pl.Config.NodeID
 	if p.Node == id.NoBroker {
 		p.Node = id.BrokerID(zooKeeperNodeBase + myID)
 	}
 	if p.Hosts[p.Node] != "" {
 		in.findings.block("pass --override node.id=N", "node ID %d belongs to a broker", p.Node)
 	}
-	bind, _ := splitAddress(h.Config.ZooKeeperListen)
-	host := hostOfServer(h.Properties[fmt.Sprintf("server.%d", myID)])
+	bind, _ := splitAddress(pl.Config.ZooKeeperListen)
+	host := hostOfServer(pl.Properties[fmt.Sprintf("server.%d", myID)])
 	if !isWildcard(bind) || isWildcard(host) {
 		host = bind
 	}
-	if !h.setsAny("clientport", "zookeeper.port", "zookeeper.listener") {
-		in.findings.block("pass --override zookeeper.port=PORT", "%s has no clientPort", h.File)
+	if !pl.setsAny("clientport", "zookeeper.port", "zookeeper.listener") {
+		in.findings.block("pass --override zookeeper.port=PORT", "%s has no clientPort", pl.File)
 	}
 	// The listeners are never opened; they give the other ports their host.
 	p.Derived["listeners"] = "PLAINTEXT://" + joinAddress(bind, 9092)
 	advertised := host
-	mayChooseAddress := isWildcard(host) && h.Config.Certificate == "" // a standalone server's file does not name its host
+	mayChooseAddress := isWildcard(host) && pl.Config.Certificate == "" // a standalone server's file does not name its host
 	if mayChooseAddress && len(p.Peers) > 0 {
 		name, _ := os.Hostname()
 		if onlyLocal(resolve(ctx, name)) {
@@ -291,7 +277,7 @@ func (h *Host) planController(ctx context.Context, in *inspection, tree *zkclien
 	if len(tree.Nodes[p.Chroot+"/brokers/topics"].ACL) > 0 {
 		p.Derived["zookeeper.set.acl"] = "true"
 	}
-	for _, dir := range h.zooKeeperDirs() {
+	for _, dir := range pl.zooKeeperDirs(pl.Properties) {
 		p.ZooKeeperDirs = append(p.ZooKeeperDirs, filepath.Join(dir, "version-2"))
 	}
 	if len(p.Peers) == 0 {
@@ -303,7 +289,7 @@ func (h *Host) planController(ctx context.Context, in *inspection, tree *zkclien
 		}
 		return isWildcard(bind) && isThisMachine(ctx, peer, "")
 	}
-	_, port := splitAddress(h.Config.ClusterListen)
+	_, port := splitAddress(pl.Config.ClusterListen)
 	for b, addr := range p.Peers {
 		peer, peerPort := splitAddress(addr)
 		if peerPort == port && isOwnHost(peer) {

@@ -51,7 +51,7 @@ func TestPlanRefusesSettingsThatFormAnotherCluster(t *testing.T) {
 			h := hostWith(t, "listeners=PLAINTEXT://127.0.0.12:9092 admin.port=-1")
 			c.change(&h.Config)
 			in := inspectionWith(map[id.BrokerID]string{0: "127.0.0.11", 1: "127.0.0.12"})
-			noError(t, h.planNode(t.Context(), in, &zkclient.Tree{Live: true}))
+			noError(t, h.newPlanner().planNode(t.Context(), in, &zkclient.Tree{Live: true}))
 			expectFindings(t, blockersOf(in.findings), c.blocker)
 		})
 	}
@@ -61,18 +61,18 @@ func TestSecretIsNeededBetweenNodesWithoutACertificate(t *testing.T) {
 	one := plan{Peers: map[id.BrokerID]string{1: ""}}
 	two := plan{Peers: map[id.BrokerID]string{1: "", 2: ""}}
 	h := &Host{Site: &Site{}}
-	noError(t, h.requireSecret(one))
+	noError(t, h.newImporter().requireSecret(one))
 	h.ZooKeeperOnly = true // it is a second node beside the only broker
-	expectError(t, h.requireSecret(one), "need a shared secret")
+	expectError(t, h.newImporter().requireSecret(one), "need a shared secret")
 	h.Config.Certificate = "node.pem"
-	noError(t, h.requireSecret(two))
+	noError(t, h.newImporter().requireSecret(two))
 }
 
 // ZooKeeper's files may hold the registration of a broker that was removed long ago.
 func TestStoredRegistrationCountsOnlyForABrokerWithReplicas(t *testing.T) {
 	h := hostWith(t, "listeners=PLAINTEXT://b:9092")
 	in := inspectionWith(map[id.BrokerID]string{0: "a", 1: "b", 2: "removed"})
-	h.planHosts(in, false)
+	h.newPlanner().planHosts(in, false)
 	expectEqual(t, in.plan.Hosts, map[id.BrokerID]string{0: "a", 1: "b"})
 }
 
@@ -85,7 +85,7 @@ func TestOnlyABrokerKeepsItsCanonicalName(t *testing.T) {
 		h.Config.Advertised[0].Host = hostname
 		in := inspectionWith(map[id.BrokerID]string{0: "canonical.example"})
 		in.plan.Node = 0
-		h.planHosts(in, true)
+		h.newPlanner().planHosts(in, true)
 		expectEqual(t, in.plan.Hostname, want)
 	}
 }
@@ -115,7 +115,7 @@ func TestWithoutRemovesOnlyOtherKnownBrokers(t *testing.T) {
 			for _, b := range c.known {
 				in.plan.Hosts[b] = fmt.Sprint("kafka", b)
 			}
-			h.planPeers(in)
+			h.newPlanner().planPeers(in)
 			expectFindings(t, in.findings, c.blocker)
 			expectEqual(t, slices.Sorted(maps.Keys(in.plan.Peers)), c.peers)
 		})
@@ -127,7 +127,7 @@ func TestSecondBrokerOfAHostKeepsThePortsThatTheOperatorChose(t *testing.T) {
 		h := hostWith(t, "listeners=PLAINTEXT://127.0.0.11:9093 admin.listener=127.0.0.11:8090 cluster.port="+port)
 		h.Nodes = map[id.BrokerID]string{0: "127.0.0.11:7000", 1: "127.0.0.11:7001"}
 		in := inspectionWith(nil)
-		noError(t, h.planNode(t.Context(), in, &zkclient.Tree{}))
+		noError(t, h.newPlanner().planNode(t.Context(), in, &zkclient.Tree{}))
 		expectFindings(t, blockersOf(in.findings), blocker)
 		expectEqual(t, in.plan.Derived["cluster.advertised.listener"], h.Nodes[1])
 		expectEqual(t, in.plan.Derived["admin.port"], "")
@@ -151,7 +151,7 @@ func TestZooKeeperPortOfABroker(t *testing.T) {
 			in := inspectionWith(nil)
 			in.plan.Hosts = map[id.BrokerID]string{1: "127.0.0.12"}
 			in.plan.SharedEnsemble = c.shared
-			h.planZooKeeperPort(t.Context(), in)
+			h.newPlanner().planZooKeeperPort(t.Context(), in)
 			expectEqual(t, in.plan.Derived[zooKeeperListenerKey], c.listener)
 			expectFindings(t, in.findings, c.warning)
 		})
@@ -188,7 +188,7 @@ func TestAddressesOfAZooKeeperHost(t *testing.T) {
 			if c.broker != "" {
 				in.plan.Peers = map[id.BrokerID]string{0: joinAddress(c.broker, taken.Port)}
 			}
-			noError(t, h.planController(t.Context(), in, &zkclient.Tree{}))
+			noError(t, h.newPlanner().planController(t.Context(), in, &zkclient.Tree{}))
 			advertised := strings.TrimPrefix(in.plan.Derived["advertised.listeners"], "PLAINTEXT://")
 			expectEqual(t, strings.TrimSuffix(advertised, ":9092"), c.advertised)
 			expectFindings(t, blockersOf(in.findings), c.blocker)

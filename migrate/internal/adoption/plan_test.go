@@ -63,7 +63,7 @@ func TestDerivedAddresses(t *testing.T) {
 				in.cluster.Brokers = append(in.cluster.Brokers, kafkameta.Broker{ID: id.BrokerID(i), Endpoints: strings.Fields(endpoints)})
 			}
 			for range 2 { // while Kafka runs, and after its stop
-				noError(t, h.planNode(t.Context(), in, &zkclient.Tree{Live: true}))
+				noError(t, h.newPlanner().planNode(t.Context(), in, &zkclient.Tree{Live: true}))
 				if c.blocker != "" {
 					expectError(t, in.findings.Err(), c.blocker)
 					return
@@ -73,7 +73,7 @@ func TestDerivedAddresses(t *testing.T) {
 				for key, want := range settingsOf(c.want) {
 					expectEqual(t, key+"="+in.plan.Derived[key], key+"="+want)
 				}
-				expectError(t, h.requireSecret(in.plan), "--secret-file")
+				expectError(t, h.newImporter().requireSecret(in.plan), "--secret-file")
 				h.record.plan, in.cluster.Brokers = in.plan, nil
 			}
 		})
@@ -109,7 +109,7 @@ func TestLostLeader(t *testing.T) {
 		{replicas: ids{0}, isr: ids{0}, acceptLoss: true, blocker: "all replicas of a-0"},
 	} {
 		in := inspectionOf(kafkameta.Partition{Replicas: c.replicas, ISR: c.isr, Leader: id.NoBroker})
-		(&Host{Site: &Site{}, Options: Options{Without: ids{0}, AcceptDataLoss: c.acceptLoss}}).excludeLost(in)
+		(&Host{Site: &Site{}, Options: Options{Without: ids{0}, AcceptDataLoss: c.acceptLoss}}).newPlanner().excludeLost(in)
 		if c.blocker != "" {
 			expectError(t, in.findings.Err(), c.blocker)
 			continue
@@ -122,30 +122,30 @@ func TestLostLeader(t *testing.T) {
 func TestLogsMustMatchTheEnsemble(t *testing.T) {
 	h := hostIn(t, prepared)
 	in := inspectionOf(kafkameta.Partition{Replicas: []id.BrokerID{1}, Leader: 1})
-	noError(t, h.compareReplicas(in))
+	noError(t, h.newPlanner().compareReplicas(in))
 	noError(t, in.findings.Err())
 	in.cluster.Topics[0].Name = "other"
-	noError(t, h.compareReplicas(in))
+	noError(t, h.newPlanner().compareReplicas(in))
 	expectError(t, in.findings.Err(), "another cluster")
 	expectError(t, in.findings.Err(), "last leader of other-0")
 
-	broker, _, err := h.identity()
+	broker, _, err := h.newPlanner().identity()
 	noError(t, err)
 	expectEqual(t, broker, 1001)
 	h.Properties = settingsOf("broker.id=2")
-	_, _, err = h.identity()
+	_, _, err = h.newPlanner().identity()
 	expectError(t, err, "belongs to broker 1001")
 }
 
 func TestClusterIDMustMatchTheEnsemble(t *testing.T) {
 	h, in := reopenHost(t, t.TempDir()), inspectionOf(kafkameta.Partition{})
 	h.ZooKeeperFiles, in.plan.ClusterID, in.cluster.HasTopicIDs = []string{"zookeeper"}, "staging", true
-	expectError(t, h.compareClusterID(in, "production"), "belongs to cluster production")
-	expectError(t, h.compareClusterID(in, ""), "older than 2.4")
+	expectError(t, h.newPlanner().compareClusterID(in, "production"), "belongs to cluster production")
+	expectError(t, h.newPlanner().compareClusterID(in, ""), "older than 2.4")
 	h.record.ClusterID, h.record.Phase, in.cluster.HasTopicIDs = "production", prepared, false
-	expectError(t, h.compareClusterID(in, ""), "prepared for cluster production")
+	expectError(t, h.newPlanner().compareClusterID(in, ""), "prepared for cluster production")
 	h.record.Phase = rolledBack
-	noError(t, h.compareClusterID(in, ""))
+	noError(t, h.newPlanner().compareClusterID(in, ""))
 	expectEqual(t, len(in.findings), 1)
 }
 
@@ -153,10 +153,10 @@ func TestRetiredBrokerLeavesTheChoiceToTheLogs(t *testing.T) {
 	type ids = []id.BrokerID
 	h := &Host{Site: &Site{}, Options: Options{Without: ids{9}}}
 	serving := inspectionOf(kafkameta.Partition{Replicas: ids{1, 2, 9}, ISR: ids{1, 2}, Leader: 1})
-	h.excludeLost(serving)
+	h.newPlanner().excludeLost(serving)
 	h.record.plan = serving.plan
 	stopped := inspectionOf(kafkameta.Partition{Replicas: ids{1, 2, 9}, Leader: id.NoBroker})
-	h.excludeLost(stopped)
+	h.newPlanner().excludeLost(stopped)
 	noError(t, stopped.findings.Err())
 	expectEqual(t, stopped.cluster.Topics[0].Partitions[0].LastLeader(), id.NoBroker)
 }
@@ -170,8 +170,8 @@ func TestExclusionsAreValidated(t *testing.T) {
 	} {
 		h, in := hostIn(t, prepared), inspectionOf(kafkameta.Partition{Replicas: []id.BrokerID{1, 2}})
 		h.Options = o
-		h.excludeTopics(in)
-		h.excludeCorrupt(in)
+		h.newPlanner().excludeTopics(in)
+		h.newPlanner().excludeCorrupt(in)
 		expectError(t, in.findings.Err(), want)
 	}
 }
@@ -187,7 +187,7 @@ func TestClusterIDIsDoubtedOnlyForFilesThatNothingIdentifies(t *testing.T) {
 		"live ensemble":  {Host{Site: &Site{}}, ""},
 	} {
 		in := &inspection{plan: plan{ClusterID: "c"}, cluster: &kafkameta.Cluster{HasTopicIDs: true}}
-		err := c.host.compareClusterID(in, c.stored)
+		err := c.host.newPlanner().compareClusterID(in, c.stored)
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
 		}

@@ -75,7 +75,7 @@ func TestSwapRefusesToOverwriteALogThatWasNotAdopted(t *testing.T) {
 	d := h.disks[0]
 	putFile(t, "only copy", d.source, "new-0", segment)
 	putFile(t, "exported", d.work(exportDir, "new-0", segment))
-	expectError(t, h.swap(), "is not the log that was adopted")
+	expectError(t, h.newRollback().files.swap(), "is not the log that was adopted")
 	content, err := os.ReadFile(filepath.Join(d.source, "new-0", segment))
 	noError(t, err)
 	expectEqual(t, string(content), "only copy")

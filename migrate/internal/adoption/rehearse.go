@@ -65,7 +65,7 @@ func (r *RehearsalReport) String() string {
 // Rehearse tries the adoption and the first start on disposable copies, as the service's user,
 // while Kafka serves.
 func (h *Host) Rehearse(ctx context.Context, o Rehearsal) (*RehearsalReport, error) {
-	if err := h.requirePrepared(); err != nil {
+	if err := h.invocation().requirePrepared(); err != nil {
 		return nil, err
 	}
 	if h.Without == nil {
@@ -77,10 +77,10 @@ func (h *Host) Rehearse(ctx context.Context, o Rehearsal) (*RehearsalReport, err
 	}
 	r := &RehearsalReport{Node: in.plan.Node, Agreement: in.plan.agreement(), Findings: append(Findings{}, in.findings...)}
 	r.Findings.requireBrokers(in)
-	h.checkUnit(unitDirs, &r.Findings, r.Findings.block)
+	h.newNodeStartup().checkUnit(unitDirs, &r.Findings, r.Findings.block)
 	var held locks
 	defer held.release()
-	if err := cmp.Or(h.lockMigration(&held), h.requirePrepared()); err != nil {
+	if err := cmp.Or(h.lockMigration(&held), h.invocation().requirePrepared()); err != nil {
 		return nil, err
 	}
 	scratch := h.onAllDisks(rehearsalDir)
@@ -100,19 +100,6 @@ func (h *Host) Rehearse(ctx context.Context, o Rehearsal) (*RehearsalReport, err
 	return r, errors.Join(ctx.Err(), removeAll(scratch))
 }
 
-func (h *Host) requirePrepared() error {
-	if err := h.requireDirs(); err != nil {
-		return err
-	}
-	if err := h.mayImport(); err != nil {
-		return err
-	}
-	if h.record.Phase != prepared || !h.record.Imported {
-		return fmt.Errorf("there is no complete import to rehearse: run %s until it succeeds", h.command("migrate prepare"))
-	}
-	return h.requireAdoptedDirs()
-}
-
 func (h *Host) rehearseData(ctx context.Context, in *inspection, bytesPerSecond int64, r *RehearsalReport) {
 	block := func(remedy string, err error) {
 		if err != nil {
@@ -125,7 +112,7 @@ func (h *Host) rehearseData(ctx context.Context, in *inspection, bytesPerSecond 
 		block("", logs.Rehearse(ctx, d, h.disks[i].work(rehearsalDir, importDir), in.cluster.TopicIDs(), options))
 		block("give it to the user that owns Kafka's files", requireWritable(h.disks[i].data(), filepath.Join(d.Source, lockFile)))
 	}
-	again := "repeat " + h.command("migrate prepare") + " and the rehearsal"
+	again := "repeat " + h.invocation().command("migrate prepare") + " and the rehearsal"
 	for _, err := range logs.Failures {
 		block(again, err)
 	}
@@ -133,8 +120,8 @@ func (h *Host) rehearseData(ctx context.Context, in *inspection, bytesPerSecond 
 	if len(logs.Unprepared) > 0 {
 		r.Findings.block(again, "these replicas have no import to read back: %s", abbreviate(logs.Unprepared))
 	}
-	block("", h.requireImportSpace(ctx, in, false))
-	h.previewRetention(ctx, in, &r.Findings)
+	block("", h.newImporter().requireImportSpace(ctx, in, false))
+	h.configuration().previewRetention(ctx, h.dirsOf(in.plan), in, &r.Findings)
 	if Findings(in.cluster.Findings).Err() == nil { // Build would repeat them
 		block("", h.rehearseMetadata(ctx, in, logs.Logs, r))
 	}
@@ -165,7 +152,7 @@ func (h *Host) rehearseMetadata(ctx context.Context, in *inspection, logs []kafk
 	if err != nil {
 		return err
 	}
-	result, err := kafkameta.Build(h.localInput(in, share, logs))
+	result, err := kafkameta.Build(h.configuration().localInput(in, share, logs))
 	if err != nil {
 		return err
 	}
@@ -188,10 +175,10 @@ func (h *Host) rehearseMetadata(ctx context.Context, in *inspection, logs []kafk
 }
 
 // localInput is the part of the first snapshot's input that this broker has while Kafka runs.
-func (h *Host) localInput(in *inspection, share *kafkameta.Share, logs []kafkalog.Summary) kafkameta.Input {
+func (cfg configuration) localInput(in *inspection, share *kafkameta.Share, logs []kafkalog.Summary) kafkameta.Input {
 	p := in.plan
 	input := kafkameta.Input{Rehearsal: true, Cluster: in.cluster, Release: p.Release, Shares: []*kafkameta.Share{share},
-		Logs: map[id.BrokerID][]kafkalog.Summary{p.Node: logs}, Properties: h.Properties, Now: time.Now()}
+		Logs: map[id.BrokerID][]kafkalog.Summary{p.Node: logs}, Properties: cfg.Properties, Now: time.Now()}
 	for b := range p.Peers {
 		input.Nodes = append(input.Nodes, state.Broker{ID: b, Directory: rehearsalDirectory(b)})
 	}

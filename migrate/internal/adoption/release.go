@@ -18,22 +18,22 @@ const (
 )
 
 // planRelease determines the source's release from the best evidence available.
-func (h *Host) planRelease(ctx context.Context, in *inspection) {
+func (pl *planner) planRelease(ctx context.Context, in *inspection) {
 	p := &in.plan
 	use := func(release kafkameta.Release, evidence string, exact bool) {
 		p.Release = release
 		p.Evidence = evidence
 		p.Exact = exact
 	}
-	use(h.record.Release, h.record.Evidence, h.record.Exact)
-	if h.Release != "" {
-		use(h.Release, releaseFromCLI, true)
+	use(pl.record.Release, pl.record.Evidence, pl.record.Exact)
+	if pl.Release != "" {
+		use(pl.Release, releaseFromCLI, true)
 	}
-	brokerMayRespond := !h.ZooKeeperOnly && !h.frozen
+	brokerMayRespond := !pl.ZooKeeperOnly && !pl.frozen
 	knowsAPIVersions := in.cluster.ClusterID != "" // an older release may log an error for that request
 	canAskBroker := brokerMayRespond && knowsAPIVersions
 	if canAskBroker && p.Evidence != releaseFromCLI {
-		versions := h.brokerAPIVersions(ctx)
+		versions := pl.brokerAPIVersions(ctx)
 		if len(versions) > 0 {
 			use(kafkameta.ReleaseOfAPIs(versions), "the broker's API versions", true)
 		}
@@ -41,13 +41,13 @@ func (h *Host) planRelease(ctx context.Context, in *inspection) {
 	// Brokers' registrations are evidence too, and are gone after the stop.
 	znodesMayHelp := p.Release == "" || len(in.cluster.Brokers) > 0
 	if !p.Exact && znodesMayHelp {
-		p.Release, p.Evidence = in.cluster.DetectRelease(h.Properties)
+		p.Release, p.Evidence = in.cluster.DetectRelease(pl.Properties)
 	}
 }
 
 // brokerAPIVersions is apiVersions for the first listener without TLS that responds.
-func (h *Host) brokerAPIVersions(ctx context.Context) map[int16]int16 {
-	for _, l := range h.Config.Listeners {
+func (pl *planner) brokerAPIVersions(ctx context.Context) map[int16]int16 {
+	for _, l := range pl.Config.Listeners {
 		if l.TLS != nil {
 			continue
 		}

@@ -89,7 +89,7 @@ func TestReleaseComesFromTheBestEvidence(t *testing.T) {
 			in.cluster.ClusterID = "c"
 			in.cluster.Evidence = znodes
 			c.change(h, in)
-			h.planRelease(t.Context(), in)
+			h.newPlanner().planRelease(t.Context(), in)
 			expectEqual(t, in.plan.Evidence, c.want)
 		})
 	}

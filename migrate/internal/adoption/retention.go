@@ -15,31 +15,33 @@ import (
 )
 
 // retentionLimits returns the limits of this host's replicas, or nil if they are unknown.
-func (h *Host) retentionLimits(in *inspection) map[id.TopicPartition]kafkalog.Retention {
-	if h.ConfigError != nil {
+func (cfg configuration) retentionLimits(in *inspection) map[id.TopicPartition]kafkalog.Retention {
+	if cfg.ConfigError != nil {
 		return nil
 	}
-	static := kafkalog.Retention{Ms: h.Config.Log.RetentionTime.Milliseconds(), Bytes: h.Config.Log.RetentionBytes,
-		SegmentBytes: int64(h.Config.Log.SegmentBytes)}
-	if h.Config.Log.RetentionTime == config.Unlimited {
+	static := kafkalog.Retention{Ms: cfg.Config.Log.RetentionTime.Milliseconds(), Bytes: cfg.Config.Log.RetentionBytes,
+		SegmentBytes: int64(cfg.Config.Log.SegmentBytes)}
+	if cfg.Config.Log.RetentionTime == config.Unlimited {
 		static.Ms = -1
 	}
 	limits := map[id.TopicPartition]kafkalog.Retention{}
 	for tp := range in.assigned() {
-		limits[tp] = in.cluster.Retention(tp.Topic, in.plan.Node, in.plan.Release, h.Properties, static)
+		limits[tp] = in.cluster.Retention(tp.Topic, in.plan.Node, in.plan.Release, cfg.Properties, static)
 	}
 	return limits
 }
 
 // previewRetention returns what barnabas would delete on this host if it started now, or nil if
 // that is unknown.
-func (h *Host) previewRetention(ctx context.Context, in *inspection, findings *Findings) map[string]kafkalog.Expired {
-	if h.ConfigError != nil {
+func (cfg configuration) previewRetention(
+	ctx context.Context, dirs []kafkalog.Dir, in *inspection, findings *Findings,
+) map[string]kafkalog.Expired {
+	if cfg.ConfigError != nil {
 		return nil
 	}
-	limits := h.retentionLimits(in)
+	limits := cfg.retentionLimits(in)
 	expired := map[string]kafkalog.Expired{}
-	for _, d := range h.dirsOf(in.plan) {
+	for _, d := range dirs {
 		if err := kafkalog.PreviewRetention(ctx, d, limits, time.Now(), expired); err != nil {
 			findings.block("", "%v", err)
 			return nil

@@ -13,6 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
+	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
 
 // A rollback takes a host through these phases, each of which is stored before the next step begins.
@@ -27,6 +28,37 @@ import (
 //
 // A managed rollback takes the same phases, but its agents commit (rollback_steps.go).
 // A host whose node has no logs of its own enters restored directly, and so does Discard.
+
+// rollback is one host's part of a rollback: it checks what Kafka can take back, exports the logs and drives the
+// phases above. It stops and starts no server. rollbackRun adds the state of one attempt.
+type rollback struct {
+	invocation
+	configuration
+	ZooKeeper      zkclient.Servers
+	Release        kafkameta.Release
+	Without        []id.BrokerID
+	InChroot       map[string]bool
+	BytesPerSecond int64
+	Progress       func(step string, done, total int64)
+	Waiting        func(reason string)
+
+	files swapper
+}
+
+func (h *Host) newRollback() *rollback {
+	return &rollback{
+		invocation:     h.invocation(),
+		configuration:  h.configuration(),
+		ZooKeeper:      h.ZooKeeper,
+		Release:        h.Release,
+		Without:        h.Without,
+		InChroot:       h.InChroot,
+		BytesPerSecond: h.BytesPerSecond,
+		Progress:       h.Progress,
+		Waiting:        h.Waiting,
+		files:          swapper{h.Site},
+	}
+}
 
 // swapGuard is not named like a partition, so Kafka refuses to start while its logs do not match ZooKeeper.
 const swapGuard = "barnabas_rollback_incomplete"
@@ -59,7 +91,7 @@ type RollbackReport struct {
 	// A forecast leaves these for the agent's job: the brokers' cluster ports, and the controller-only nodes.
 	brokers        map[id.BrokerID]string
 	controllers    []id.BrokerID
-	removedServers []id.BrokerID // see Host.removedServers
+	removedServers []id.BrokerID // see rollback.removedServers
 }
 
 // add takes over the result of an export, unless that is nil.
@@ -105,20 +137,20 @@ func (r *RollbackReport) details() (text string) {
 	return text
 }
 
-func (h *Host) rollbackReport() *RollbackReport {
-	return &RollbackReport{Node: h.record.Node, Release: cmp.Or(h.Release, h.record.Release), Findings: Findings{}, Restart: []string{},
-		Next: "when this has succeeded on all brokers, start Kafka. " + h.finishAdvice()}
+func (rb *rollback) rollbackReport() *RollbackReport {
+	return &RollbackReport{Node: rb.record.Node, Release: cmp.Or(rb.Release, rb.record.Release), Findings: Findings{}, Restart: []string{},
+		Next: "when this has succeeded on all brokers, start Kafka. " + rb.finishAdvice()}
 }
 
 // finishAdvice follows every rollback. The retired files share their segments with Kafka's.
-func (h *Host) finishAdvice() string {
-	return "Afterwards, retention frees none of barnabas's files until " + h.command("migrate finish") + " deletes them"
+func (inv invocation) finishAdvice() string {
+	return "Afterwards, retention frees none of barnabas's files until " + inv.command("migrate finish") + " deletes them"
 }
 
-func (h *Host) lockRollback(held *locks) error {
-	err := h.lockBegun(held)
+func (rb *rollback) lockRollback(held *locks) error {
+	err := rb.lockBegun(held)
 	if errors.Is(err, errNotMigrated) {
-		node := cmp.Or(h.Properties["node.id"], h.Properties["broker.id"], "-1")
+		node := cmp.Or(rb.Properties["node.id"], rb.Properties["broker.id"], "-1")
 		if node == "-1" { // the cluster has assigned it
 			node = "ID"
 		}
@@ -127,7 +159,7 @@ func (h *Host) lockRollback(held *locks) error {
 	if err != nil {
 		return err
 	}
-	if h.record.Phase == finished {
+	if rb.record.Phase == finished {
 		return errors.New("the migration is finished and the old files are deleted: copy the topics to a new Kafka cluster instead")
 	}
 	return nil
@@ -136,56 +168,60 @@ func (h *Host) lockRollback(held *locks) error {
 // Rollback is the manual way to return this host to Kafka with everything written since the adoption. It
 // waits for the same call on all other brokers.
 func (h *Host) Rollback(ctx context.Context) (*RollbackReport, error) {
+	return h.newRollback().runManually(ctx)
+}
+
+func (rb *rollback) runManually(ctx context.Context) (*RollbackReport, error) {
 	var held locks
 	defer held.release()
-	if err := h.lockRollback(&held); err != nil {
+	if err := rb.lockRollback(&held); err != nil {
 		return nil, err
 	}
-	report := h.rollbackReport()
-	repeated := exists(h.file(rollbackFile)) // an earlier run has committed
-	if !h.mayHaveRetired() {
-		p := h.record.Phase
-		err := h.lockNode(&held)
+	report := rb.rollbackReport()
+	repeated := exists(rb.file(rollbackFile)) // an earlier run has committed
+	if !rb.mayHaveRetired() {
+		p := rb.record.Phase
+		err := rb.lockNode(&held)
 		if err != nil {
 			return nil, err
 		}
-		if p == adopted && h.formed() { // the other brokers count on logs that are not installed yet
-			return nil, fmt.Errorf("the first start of this node was interrupted: run %s, stop it and repeat the rollback", h.command("server"))
+		if p == adopted && rb.formed() { // the other brokers count on logs that are not installed yet
+			return nil, fmt.Errorf("the first start of this node was interrupted: run %s, stop it and repeat the rollback", rb.command("server"))
 		}
-		unstartedBroker := p == adopted && !h.ZooKeeperOnly
-		if unstartedBroker && len(h.record.Peers) > 1 {
+		unstartedBroker := p == adopted && !rb.ZooKeeperOnly
+		if unstartedBroker && len(rb.record.Peers) > 1 {
 			report.Findings.warn("if other brokers have served clients, move the contents of this broker's log.dirs aside before starting Kafka, and keep them", "barnabas never served here, so Kafka's files stay as they are")
 		}
 	}
-	hasLogsToExport := h.record.Phase == started && !h.ZooKeeperOnly
+	hasLogsToExport := rb.record.Phase == started && !rb.ZooKeeperOnly
 	if !repeated && !hasLogsToExport {
-		return report, h.retire()
+		return report, rb.files.retire()
 	}
 	// After a completed rollback Kafka may be running. The command then only serves the decision.
-	if h.record.Phase != rolledBack {
-		err := errors.Join(h.requireReturnableDirs(), h.awaitKafkaLocks(ctx, &held))
+	if rb.record.Phase != rolledBack {
+		err := errors.Join(rb.requireReturnableDirs(), rb.awaitKafkaLocks(ctx, &held))
 		if err != nil {
 			return nil, err
 		}
 	}
-	if h.record.Phase == started {
-		if err := h.requireKafkaIdle(); err != nil {
+	if rb.record.Phase == started {
+		if err := rb.requireKafkaIdle(); err != nil {
 			return nil, err
 		}
 	}
-	run := &rollbackRun{Host: h, report: report}
+	run := &rollbackRun{rollback: rb, report: report}
 	defer run.close()
 	agreed, err := run.agree(ctx)
-	if err == nil && h.record.Phase == started {
+	if err == nil && rb.record.Phase == started {
 		err = run.beginSwap(ctx, agreed)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if err := h.swap(); err != nil {
+	if err := rb.files.swap(); err != nil {
 		return nil, err
 	}
-	if err := h.retire(); err != nil {
+	if err := rb.files.retire(); err != nil {
 		return nil, err
 	}
 	if repeated {
@@ -198,32 +234,36 @@ func (h *Host) Rollback(ctx context.Context) (*RollbackReport, error) {
 
 // Discard returns this host to Kafka's own files, without what was written since the adoption.
 func (h *Host) Discard(confirm func(question string) error) (*RollbackReport, error) {
+	return h.newRollback().discard(confirm)
+}
+
+func (rb *rollback) discard(confirm func(question string) error) (*RollbackReport, error) {
 	var held locks
 	defer held.release()
-	if err := h.lockRollback(&held); err != nil {
+	if err := rb.lockRollback(&held); err != nil {
 		return nil, err
 	}
-	report := h.rollbackReport()
+	report := rb.rollbackReport()
 	switch {
-	case h.mayHaveRetired():
-		return report, h.retire()
-	case h.rollingBack():
-		return nil, fmt.Errorf("a rollback has already updated ZooKeeper: complete it with %s", h.command("migrate rollback"))
+	case rb.mayHaveRetired():
+		return report, rb.files.retire()
+	case rb.rollingBack():
+		return nil, fmt.Errorf("a rollback has already updated ZooKeeper: complete it with %s", rb.command("migrate rollback"))
 	}
-	if err := h.lockNode(&held); err != nil {
+	if err := rb.lockNode(&held); err != nil {
 		return nil, err
 	}
-	if h.formed() {
+	if rb.formed() {
 		if err := confirm("Kafka will not have the records, offsets and topics that were written to barnabas."); err != nil {
 			return nil, err
 		}
 		report.Restart = append(report.Restart, "all clients, because offsets, epochs and zxids go back")
 	}
-	err := h.undoFailedStarts()
+	err := rb.undoFailedStarts()
 	if err != nil {
 		return nil, err
 	}
-	return report, h.retire()
+	return report, rb.files.retire()
 }
 
 // mayHaveRetired reports whether the node's data directory may have been moved. Taking the node's lock would
@@ -232,30 +272,30 @@ func (s *Site) mayHaveRetired() bool {
 	return s.record.Phase == restored || s.record.Phase == rolledBack
 }
 
-func (h *Host) retired(d disk) string { return d.work(retiredDir, strconv.Itoa(h.record.Rollbacks)) }
+func (s *Site) retired(d disk) string { return d.work(retiredDir, strconv.Itoa(s.record.Rollbacks)) }
 
 // retire sets the node's data aside until Finish, deletes an import that no node has used, and lets Kafka start.
-func (h *Host) retire() error {
-	if h.record.Phase == rolledBack {
-		return h.removeFences() // the rollback of release 0.6.0 leaves them
+func (sw swapper) retire() error {
+	if sw.record.Phase == rolledBack {
+		return sw.removeFences() // the rollback of release 0.6.0 leaves them
 	}
-	if err := h.enter(restored); err != nil {
+	if err := sw.enter(restored); err != nil {
 		return err
 	}
-	for _, d := range h.disks {
+	for _, d := range sw.disks {
 		if err := removeAll([]string{filepath.Join(d.source, swapGuard), d.work(importDir), d.work(sharesDir), d.work(rehearsalDir), d.work(stagedFile), d.work(exportDir)}); err != nil {
 			return err
 		}
 		if _, err := os.Stat(d.data()); err == nil {
-			if err := moveAll([]string{d.data()}, h.retired(d)); err != nil {
+			if err := moveAll([]string{d.data()}, sw.retired(d)); err != nil {
 				return err
 			}
 		}
 	}
-	err := h.removeFences()
+	err := sw.removeFences()
 	if err != nil {
 		return err
 	}
-	h.record.Rollbacks++
-	return h.enter(rolledBack)
+	sw.record.Rollbacks++
+	return sw.enter(rolledBack)
 }

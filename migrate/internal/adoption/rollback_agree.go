@@ -100,7 +100,7 @@ type exportOffer struct {
 // Only when all have succeeded is ZooKeeper updated; until then barnabas can start again. In a managed
 // rollback, the agents take the place of the second exchange.
 type rollbackRun struct {
-	*Host
+	*rollback
 	report *RollbackReport
 	logs   map[string]*kafkalog.StoppedLog // by partition name; read-only once the port is open
 
@@ -204,31 +204,30 @@ func (r *rollbackRun) decideCommit(ctx context.Context, offerOf func(id.BrokerID
 
 // offer reads the state in which this broker stopped.
 func (r *rollbackRun) offer(ctx context.Context) (*rollbackOffer, error) {
-	h := r.Host
-	if h.ConfigError != nil {
-		return nil, h.ConfigError
+	if r.ConfigError != nil {
+		return nil, r.ConfigError
 	}
 	if r.pause == nil {
-		_, err := h.readStoppedSource(ctx)
+		_, err := r.readStoppedSource(ctx)
 		if err != nil {
 			return nil, err
 		}
 	}
-	offer, view, err := readMetadata(h.disks[0].data(raftDir))
+	offer, view, err := readMetadata(r.disks[0].data(raftDir))
 	if err != nil {
 		return nil, err
 	}
-	offer.InChroot = h.InChroot
-	port := h.rollbackPeers(view, &r.report.Findings)
+	offer.InChroot = r.InChroot
+	port := r.rollbackPeers(view, &r.report.Findings)
 	if r.pause != nil {
 		port.Attempt = r.pause.Attempt
-		h.addControllers(port, view, r.pause.Members)
+		r.addControllers(port, view, r.pause.Members)
 	}
 	if err := r.report.Findings.Err(); err != nil {
 		return nil, err
 	}
-	err = h.requireAllReplicas(view)
-	if err == nil && !h.ZooKeeperOnly {
+	err = r.requireAllReplicas(view)
+	if err == nil && !r.ZooKeeperOnly {
 		err = r.readLogs(ctx, view)
 	}
 	if err != nil {
@@ -237,14 +236,14 @@ func (r *rollbackRun) offer(ctx context.Context) (*rollbackOffer, error) {
 	for name, l := range r.logs {
 		offer.Logs[name] = l.Position
 	}
-	keys, err := textfile.Read(cmp.Or(h.Config.Certificate, h.disks[0].data(keysFile)))
+	keys, err := textfile.Read(cmp.Or(r.Config.Certificate, r.disks[0].data(keysFile)))
 	if err != nil {
 		return nil, err
 	}
 	port.Keys = []byte(keys)
-	h.record.Rollback = port
-	h.record.Disks = len(h.disks) // which the swap relies on
-	return offer, h.enter(started)
+	r.record.Rollback = port
+	r.record.Disks = len(r.disks) // which the swap relies on
+	return offer, r.enter(started)
 }
 
 func (s *Site) replayJournals() error {
@@ -292,41 +291,41 @@ const concurrentReads = 4
 const emptyStartRemedy = "before starting Kafka there, move the contents of log.dirs aside and keep them"
 
 // rollbackPeers determines the brokers that take part.
-func (h *Host) rollbackPeers(view *state.View, findings *Findings) *rollbackPort {
-	port := &rollbackPort{Listen: h.Config.ClusterListen, Foreign: h.Config.Certificate != "", Peers: map[id.BrokerID]string{}}
+func (rb *rollback) rollbackPeers(view *state.View, findings *Findings) *rollbackPort {
+	port := &rollbackPort{Listen: rb.Config.ClusterListen, Foreign: rb.Config.Certificate != "", Peers: map[id.BrokerID]string{}}
 	for _, b := range state.WithBrokerRole(view.RegisteredBrokers()) {
 		switch {
-		case slices.Contains(h.Without, b.ID) || b.Directory == "":
+		case slices.Contains(rb.Without, b.ID) || b.Directory == "":
 			findings.warn(emptyStartRemedy, "broker %d is not rolled back", b.ID)
-		case h.record.Peers[b.ID] == "":
+		case rb.record.Peers[b.ID] == "":
 			remedy := fmt.Sprintf("move its replicas away with `barnabas cluster remove %d --yes`, stop it, and repeat that command "+
 				"to unregister it. If the other brokers are too few for its replicas, %s", b.ID, leaveOutRemedy(fmt.Sprint(b.ID)))
 			findings.block(remedy, "broker %d joined after the adoption, so it has no Kafka to return to", b.ID)
 		default:
 			port.Peers[b.ID] = clusterAddress(b)
 			port.Members = append(port.Members, b.Directory)
-			if b.ID == h.record.Node {
+			if b.ID == rb.record.Node {
 				port.Directory = b.Directory
 			}
 		}
 	}
-	for _, b := range h.absentBrokers(port.Peers) {
+	for _, b := range rb.absentBrokers(port.Peers) {
 		isRegistered := slices.ContainsFunc(view.RegisteredBrokers(), func(r *state.Broker) bool { return r.ID == b })
 		if !isRegistered {
 			findings.warn(emptyStartRemedy, "broker %d has been removed since the switch, and is not rolled back", b)
 		}
 	}
-	if port.Directory == "" && !h.ZooKeeperOnly {
+	if port.Directory == "" && !rb.ZooKeeperOnly {
 		findings.block("move the contents of log.dirs aside and keep them, then start Kafka here", "this broker is unregistered or listed in --without")
 	}
-	if _, written, _ := h.kafkaActivity(); len(written) > 0 && h.OverwriteKafka {
-		findings.warn("its logs are kept in "+h.retired(h.disks[0]), "Kafka has written to %s since the adoption, and barnabas's records replace those", abbreviate(written))
+	if _, written, _ := rb.kafkaActivity(); len(written) > 0 && rb.overwriteKafka {
+		findings.warn("its logs are kept in "+rb.retired(rb.disks[0]), "Kafka has written to %s since the adoption, and barnabas's records replace those", abbreviate(written))
 	}
 	return port
 }
 
 // addControllers lets the controller-only nodes among members take part, because the newest metadata may be theirs.
-func (h *Host) addControllers(port *rollbackPort, view *state.View, members []id.BrokerID) {
+func (rb *rollback) addControllers(port *rollbackPort, view *state.View, members []id.BrokerID) {
 	for _, b := range view.RegisteredBrokers() {
 		if !b.ControllerOnly || !slices.Contains(members, b.ID) {
 			continue
@@ -334,7 +333,7 @@ func (h *Host) addControllers(port *rollbackPort, view *state.View, members []id
 		port.Peers[b.ID] = clusterAddress(b)
 		port.Members = append(port.Members, b.Directory)
 		port.Controllers = append(port.Controllers, b.ID)
-		if b.ID == h.record.Node {
+		if b.ID == rb.record.Node {
 			port.Directory = b.Directory
 		}
 	}
@@ -343,7 +342,7 @@ func (h *Host) addControllers(port *rollbackPort, view *state.View, members []id
 func clusterAddress(b *state.Broker) string { return joinAddress(b.Cluster.Host, int(b.Cluster.Port)) }
 
 func (r *rollbackRun) openPort() error {
-	h, p := r.Host, r.record.Rollback
+	p := r.record.Rollback
 	keys, err := trust.Parse(p.Keys)
 	// A node's first certificate lasts only an hour. It can be renewed here if the node has the CA's key.
 	isShortLived := err == nil && !p.Foreign && keys.First()
@@ -355,7 +354,7 @@ func (r *rollbackRun) openPort() error {
 	}
 	keys.Foreign = p.Foreign
 	port, err := cluster.New(cluster.Config{
-		Listen: p.Listen, Advertise: p.Peers[h.record.Node], Directory: p.Directory, ClusterID: h.record.ClusterID, Keys: keys,
+		Listen: p.Listen, Advertise: p.Peers[r.record.Node], Directory: p.Directory, ClusterID: r.record.ClusterID, Keys: keys,
 		Incarnation: rand.Uint64() | 1, MinLevel: state.MinLevel, MaxLevel: state.MaxLevel,
 		Standing: func(d id.DirectoryID, _ id.Index) cluster.Standing {
 			if slices.Contains(p.Members, d) {
@@ -368,14 +367,14 @@ func (r *rollbackRun) openPort() error {
 		return err
 	}
 	r.propose = &exchange[rollbackOffer, rollbackDecision]{
-		name: "migrate.rollback.propose", port: port, self: h.record.Node, peers: p.Peers, followers: p.Controllers, file: h.file(proposalFile), decide: h.proposeRollback, waiting: h.Waiting,
+		name: "migrate.rollback.propose", port: port, self: r.record.Node, peers: p.Peers, followers: p.Controllers, file: r.file(proposalFile), decide: r.proposeRollback, waiting: r.Waiting,
 		remedy: "stop barnabas and run `barnabas migrate rollback` there, even if it has run before. If a broker is permanently lost, pass --without ID on all others",
 	}
 	if r.pause != nil {
 		r.propose.remedy = "its node is still stopping, or its cluster port is blocked"
 	}
 	r.commit = &exchange[exportOffer, rollbackDecision]{
-		name: "migrate.rollback.commit", port: port, self: h.record.Node, peers: p.Peers, file: h.file(rollbackFile), decide: r.decideCommit, waiting: h.Waiting,
+		name: "migrate.rollback.commit", port: port, self: r.record.Node, peers: p.Peers, file: r.file(rollbackFile), decide: r.decideCommit, waiting: r.Waiting,
 		remedy: "every broker must complete its export; run `barnabas migrate rollback` again where it has ended",
 	}
 	r.propose.register()
@@ -385,18 +384,18 @@ func (r *rollbackRun) openPort() error {
 }
 
 // readStoppedSource reads the ensemble that was adopted, and verifies that no Kafka broker uses it.
-func (h *Host) readStoppedSource(ctx context.Context) (*kafkameta.Cluster, error) {
-	tree, err := h.readLive(ctx, "stop and disable barnabas on all hosts, and start ZooKeeper with its old files")
+func (rb *rollback) readStoppedSource(ctx context.Context) (*kafkameta.Cluster, error) {
+	tree, err := rb.readLive(ctx, rb.ZooKeeper, "stop and disable barnabas on all hosts, and start ZooKeeper with its old files")
 	if err != nil {
 		return nil, err
 	}
-	source, err := kafkameta.Parse(tree, h.record.Chroot, h.record.ExcludedTopics...)
+	source, err := kafkameta.Parse(tree, rb.record.Chroot, rb.record.ExcludedTopics...)
 	if err != nil {
 		return nil, err
 	}
 	var findings Findings
-	if source.ID() != h.record.ClusterID {
-		findings.block("start the ensemble that was adopted", "ZooKeeper holds cluster %s instead of %s", source.ID(), h.record.ClusterID)
+	if source.ID() != rb.record.ClusterID {
+		findings.block("start the ensemble that was adopted", "ZooKeeper holds cluster %s instead of %s", source.ID(), rb.record.ClusterID)
 	}
 	requireStopped(ctx, source, &findings)
 	return source, findings.Err()

@@ -18,15 +18,15 @@ import (
 // configuration file, the log directories and the brokers.
 
 // warnOfChangedKeys names every key, because only Kafka knows which values it accepts.
-func (h *Host) warnOfChangedKeys(adopted *adoptionOffer, findings *Findings) {
-	before, now := adopted.File, h.Origin.FileValues
+func (rb *rollback) warnOfChangedKeys(adopted *adoptionOffer, findings *Findings) {
+	before, now := adopted.File, rb.Origin.FileValues
 	if before == nil {
-		before, now = adopted.Properties, h.Properties
+		before, now = adopted.Properties, rb.Properties
 	}
 	changes := changedKeys(before, now)
 	if len(changes) > 0 {
 		findings.warn("Kafka first reads the file after barnabas has been given up, so undo each change that it may not accept",
-			"Kafka has never started with these keys of %s, which have changed since the switch: %s", h.File, strings.Join(changes, ", "))
+			"Kafka has never started with these keys of %s, which have changed since the switch: %s", rb.File, strings.Join(changes, ", "))
 	}
 }
 
@@ -54,26 +54,26 @@ func changedKeys(before, now map[string]string) (changes []string) {
 
 // requireReturnableDirs verifies that a rollback can give every log directory to Kafka. Until the rollback has
 // committed, adopted ones may have left log.dirs; requireAllReplicas then shows that nothing was left behind.
-func (h *Host) requireReturnableDirs() error {
-	if h.record.Phase != started || h.rollingBack() {
-		return h.requireAdoptedDirs()
+func (rb *rollback) requireReturnableDirs() error {
+	if rb.record.Phase != started || rb.rollingBack() {
+		return rb.requireAdoptedDirs()
 	}
-	for _, d := range h.disks {
+	for _, d := range rb.disks {
 		if !d.exists {
 			return fmt.Errorf("%s was not adopted from Kafka: mount its disk. If it has been added or replaced since the switch, stop the node, "+
 				"move the directories in %s to %s, remove it from log.dirs and start the node. If they do not fit, %s",
-				d.source, filepath.Join(d.source, partitionsDir), h.disks[0].data(partitionsDir), leaveOutRemedy(fmt.Sprint(h.record.Node)))
+				d.source, filepath.Join(d.source, partitionsDir), rb.disks[0].data(partitionsDir), leaveOutRemedy(fmt.Sprint(rb.record.Node)))
 		}
 	}
 	return nil
 }
 
 // requireAllReplicas fails if a directory has left log.dirs with replicas that the node has not rebuilt.
-func (h *Host) requireAllReplicas(view *state.View) error {
-	if len(h.disks) >= h.record.Disks {
+func (rb *rollback) requireAllReplicas(view *state.View) error {
+	if len(rb.disks) >= rb.record.Disks {
 		return nil
 	}
-	replicas, err := h.localReplicas(view)
+	replicas, err := rb.localReplicas(view)
 	if err != nil {
 		return err
 	}
@@ -84,7 +84,7 @@ func (h *Host) requireAllReplicas(view *state.View) error {
 	var missing []string
 	for t := range view.Topics {
 		view.Partitions(t.Name, func(n int32, p *state.Partition) bool {
-			needsLog := !kafkameta.Internal(t.Name) && slices.Contains(p.Replicas, h.record.Node)
+			needsLog := !kafkameta.Internal(t.Name) && slices.Contains(p.Replicas, rb.record.Node)
 			if needsLog && !found[replicaName(t.Name, n)] {
 				missing = append(missing, replicaName(t.Name, n))
 			}
@@ -105,16 +105,16 @@ func leaveOutRemedy(broker string) string {
 
 // warnOfReplacedBrokers cannot block: a replacement takes part if only its data directory was set aside, and only
 // its own host shows that.
-func (h *Host) warnOfReplacedBrokers(view *state.View, port *rollbackPort, findings *Findings) {
+func (rb *rollback) warnOfReplacedBrokers(view *state.View, port *rollbackPort, findings *Findings) {
 	var first decision[struct{ Members []raftmeta.Member }]
-	err := readPacked(h.file(adoptionFile), &first)
+	err := readPacked(rb.file(adoptionFile), &first)
 	if err != nil {
 		findings.warn("run the dry run on every host", "it is unknown whether a broker has been replaced (%v)", err)
 		return
 	}
 	for _, b := range state.WithBrokerRole(view.RegisteredBrokers()) {
 		isOriginal := slices.ContainsFunc(first.Value.Members, func(m raftmeta.Member) bool { return m.ID == b.Directory })
-		isAwaited := port.Peers[b.ID] != "" && b.ID != h.record.Node
+		isAwaited := port.Peers[b.ID] != "" && b.ID != rb.record.Node
 		if isAwaited && !isOriginal {
 			findings.warn("unless the dry run passes on its host, "+leaveOutRemedy(fmt.Sprint(b.ID)),
 				"broker %d has been replaced since the switch, and the rollback will wait for it", b.ID)
@@ -123,14 +123,14 @@ func (h *Host) warnOfReplacedBrokers(view *state.View, port *rollbackPort, findi
 }
 
 // absentBrokers returns the adopted brokers that take no part, because they were removed or are in --without.
-func (h *Host) absentBrokers(present map[id.BrokerID]string) []id.BrokerID {
-	adopted := slices.Sorted(maps.Keys(h.record.Peers))
+func (rb *rollback) absentBrokers(present map[id.BrokerID]string) []id.BrokerID {
+	adopted := slices.Sorted(maps.Keys(rb.record.Peers))
 	return slices.DeleteFunc(adopted, func(b id.BrokerID) bool { return present[b] != "" })
 }
 
 // removedServers returns the adopted brokers that have been removed, and had taken over a ZooKeeper server.
-func (h *Host) removedServers(view *state.View) (removed []id.BrokerID) {
-	for _, adopted := range slices.Sorted(maps.Keys(h.record.Peers)) {
+func (rb *rollback) removedServers(view *state.View) (removed []id.BrokerID) {
+	for _, adopted := range slices.Sorted(maps.Keys(rb.record.Peers)) {
 		b, known := view.Broker(adopted)
 		if known && b.Liveness == state.Unregistered && b.ZooKeeper.Port > 0 {
 			removed = append(removed, adopted)
@@ -141,21 +141,21 @@ func (h *Host) removedServers(view *state.View) (removed []id.BrokerID) {
 
 // checkEnsemble reports if a managed rollback would wait for ZooKeeper servers on the hosts of absent brokers.
 // zookeeper.connect may list only a part of the ensemble, so the loss of a majority is only a warning.
-func (h *Host) checkEnsemble(ctx context.Context, present map[id.BrokerID]string, findings *Findings) {
-	absent := h.absentBrokers(present)
+func (rb *rollback) checkEnsemble(ctx context.Context, present map[id.BrokerID]string, findings *Findings) {
+	absent := rb.absentBrokers(present)
 	var lost []string
-	for _, addr := range h.ZooKeeper.Addrs {
+	for _, addr := range rb.ZooKeeper.Addrs {
 		host, _ := splitAddress(addr)
-		isThere := func(b id.BrokerID) bool { return sameHost(ctx, host, h.record.Hosts[b]) }
+		isThere := func(b id.BrokerID) bool { return sameHost(ctx, host, rb.record.Hosts[b]) }
 		if slices.ContainsFunc(absent, isThere) && !slices.ContainsFunc(slices.Collect(maps.Keys(present)), isThere) {
 			lost = append(lost, addr)
 		}
 	}
-	if len(lost) == 0 || 2*len(lost) < len(h.ZooKeeper.Addrs) {
+	if len(lost) == 0 || 2*len(lost) < len(rb.ZooKeeper.Addrs) {
 		return
 	}
 	report := findings.warn
-	if len(lost) == len(h.ZooKeeper.Addrs) {
+	if len(lost) == len(rb.ZooKeeper.Addrs) {
 		report = findings.block
 	}
 	report("roll back manually, for which you start those servers with their old files. "+

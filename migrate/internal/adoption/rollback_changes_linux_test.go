@@ -130,7 +130,7 @@ func TestRemovedBrokerExcusesOnlyItsOwnZooKeeperServer(t *testing.T) {
 	s := im.Finish()
 	unregisterBroker(t, s, 2)
 	unregisterBroker(t, s, 3)
-	expectEqual(t, h.removedServers(s.View()), []id.BrokerID{3})
+	expectEqual(t, h.newRollback().removedServers(s.View()), []id.BrokerID{3})
 }
 
 func TestZooKeeperHostsAreAwaitedByNameIfAnyServerMayBeSpare(t *testing.T) {
@@ -149,7 +149,7 @@ func TestZooKeeperHostsAreAwaitedByNameIfAnyServerMayBeSpare(t *testing.T) {
 		h := &Host{Site: &Site{}}
 		h.Without = c.without
 		job := &switchover.Job{Member: switchover.Member{Spare: c.spare}, Brokers: ids{1}}
-		h.allowForAbsentHosts(job, rollbackOutline{Controllers: ids{9, dedicated}, RemovedServers: c.removed})
+		h.newManagedRollback().allowForAbsentHosts(job, rollbackOutline{Controllers: ids{9, dedicated}, RemovedServers: c.removed})
 		expectEqual(t, job.Spare, c.wantSpare)
 		expectEqual(t, job.Brokers, c.want)
 	}
@@ -172,7 +172,7 @@ func TestOtherHostsNameTheBrokersThatHaveChanged(t *testing.T) {
 	unregisterBroker(t, s, 4)
 	view := s.View()
 	check := func() (findings Findings) {
-		h.warnOfReplacedBrokers(view, h.rollbackPeers(view, &findings), &findings)
+		h.newRollback().warnOfReplacedBrokers(view, h.newRollback().rollbackPeers(view, &findings), &findings)
 		return findings
 	}
 	const removed = "broker 4 has been removed"
@@ -181,7 +181,7 @@ func TestOtherHostsNameTheBrokersThatHaveChanged(t *testing.T) {
 	expectFindings(t, check(), "broker 3 is not rolled back", "broker 5 is not rolled back", removed)
 
 	var ofVoters Findings
-	h.requireVoters(view, []id.DirectoryID{"d4"}, nil, &ofVoters)
+	h.newRollback().requireVoters(view, []id.DirectoryID{"d4"}, nil, &ofVoters)
 	expectEqual(t, ofVoters, nil)
 
 	putFile(t, "corrupt", h.file(adoptionFile))
@@ -201,7 +201,7 @@ func TestDryRunNamesTheZooKeeperServersOfAbsentBrokers(t *testing.T) {
 		h.record.Peers = h.record.Hosts
 		h.ZooKeeper.Addrs = strings.FieldsFunc(connect, func(r rune) bool { return r == ',' })
 		var findings Findings
-		h.checkEnsemble(t.Context(), map[id.BrokerID]string{1: "a", 2: "b"}, &findings)
+		h.newRollback().checkEnsemble(t.Context(), map[id.BrokerID]string{1: "a", 2: "b"}, &findings)
 		if got := findings.String(); !strings.HasPrefix(got, want) || want == "" && got != "" {
 			t.Errorf("%q: got %q, want %q", connect, got, want)
 		}
@@ -213,7 +213,7 @@ func TestShrunkInternalTopicsComeWithTheCommandThatRestoresThem(t *testing.T) {
 	configure(t, h, "listeners=PLAINTEXT://127.0.0.1:1 zookeeper.connect=zk:2181/kafka")
 	plan := &kafkameta.Rollback{WithLogs: []id.BrokerID{1, 2}}
 	var findings Findings
-	h.warnOfShrunkTopics(plan, "1.1", &findings)
+	h.newRollback().warnOfShrunkTopics(plan, "1.1", &findings)
 	expectEqual(t, findings, nil)
 
 	for n := range int32(2) {
@@ -222,7 +222,7 @@ func TestShrunkInternalTopicsComeWithTheCommandThatRestoresThem(t *testing.T) {
 	file := filepath.Join(h.disks[0].source, reassignmentFile)
 	for release, cluster := range map[kafkameta.Release]string{"2.8": "--zookeeper zk:2181/kafka", "3.0": "--bootstrap-server 127.0.0.1:1"} {
 		findings = nil
-		h.warnOfShrunkTopics(plan, release, &findings)
+		h.newRollback().warnOfShrunkTopics(plan, release, &findings)
 		expectMentions(t, findings, "in __consumer_offsets: ",
 			"on broker 3, run `kafka-reassign-partitions.sh "+cluster+" --reassignment-json-file "+file+" --execute`")
 	}
@@ -230,9 +230,9 @@ func TestShrunkInternalTopicsComeWithTheCommandThatRestoresThem(t *testing.T) {
 	for _, dir := range h.onAllDisks(exportDir) {
 		noError(t, os.Mkdir(dir, 0o755))
 	}
-	noError(t, h.exportReassignment(plan.Shrunk[:1]))
-	noError(t, h.swap())
-	noError(t, h.retire())
+	noError(t, h.newRollback().exportReassignment(plan.Shrunk[:1]))
+	noError(t, h.newRollback().files.swap())
+	noError(t, h.newRollback().files.retire())
 	_, err := h.Finish(t.Context(), confirmed)
 	noError(t, err)
 	stored, err := os.ReadFile(file)
@@ -246,7 +246,7 @@ func TestRollbackClaimsNoMoreThanItHasChecked(t *testing.T) {
 	journal := switchover.Journal(t.TempDir())
 	putFile(t, `{"Report":{}}`, string(journal), "export.json")
 	for _, onlyRuns := range []bool{false, true} {
-		report, err := h.managedReport(journal, switchover.Status{OnlyRuns: onlyRuns})
+		report, err := h.newManagedRollback().managedReport(journal, switchover.Status{OnlyRuns: onlyRuns})
 		noError(t, err)
 		expectEqual(t, strings.Contains(report.String(), "Kafka runs: this command cannot check a secured port"), onlyRuns)
 		expectMentions(t, report, "retention frees none of barnabas's files")

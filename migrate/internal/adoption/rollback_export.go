@@ -75,17 +75,17 @@ func (r *rollbackRun) stage(ctx context.Context, d *rollbackDecision) (*Rollback
 }
 
 // localReplicas returns, for each disk, the logs that view assigns to this broker.
-func (h *Host) localReplicas(view *state.View) ([][]kafkalog.ExportReplica, error) {
-	replicas := make([][]kafkalog.ExportReplica, len(h.disks))
+func (rb *rollback) localReplicas(view *state.View) ([][]kafkalog.ExportReplica, error) {
+	replicas := make([][]kafkalog.ExportReplica, len(rb.disks))
 	seen := map[string]string{} // paths, by partition name
-	for i, d := range h.disks {
+	for i, d := range rb.disks {
 		paths, err := kafkalog.ListReplicas(d.data(partitionsDir))
 		if err != nil {
 			return nil, err
 		}
 		for tp, path := range paths {
 			p, ok := view.Partition(tp.Topic, tp.Partition)
-			assigned := ok && slices.Contains(p.Replicas, h.record.Node)
+			assigned := ok && slices.Contains(p.Replicas, rb.record.Node)
 			if !assigned || kafkameta.Internal(tp.Topic) { // Kafka's internal topics are generated from the metadata
 				continue
 			}
@@ -190,7 +190,7 @@ func (r *rollbackRun) layOut(d *rollbackDecision, report *RollbackReport) (*expo
 			incoming[replicaName(e.Topic, e.Partition)] = disk
 		}
 	}
-	staying, err := r.staying(st, incoming)
+	staying, err := r.files.staying(st, incoming)
 	return &exportLayout{replicas, generated, staying, plan.Shrunk}, err
 }
 

@@ -17,15 +17,39 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/migrate/internal/switchover"
 	"github.com/barnabas-mq/barnabas/migrate/internal/zkdata"
+	"github.com/barnabas-mq/barnabas/node/config"
 )
 
 // This file is the operator's command in a managed rollback. It keeps its privileges, plans the agent's job and
 // follows it. Whatever reads the node's data runs in a step of its own (rollback_steps.go).
 
+// managedRollback chooses between a manual and a managed rollback, and plans the agent's job for the latter.
+type managedRollback struct {
+	invocation
+	Config      config.Config
+	ConfigError error
+	ensemble    []string // the addresses in zookeeper.connect
+	ZooConfig   string
+	Unit        string
+	Without     []id.BrokerID
+}
+
+func (h *Host) newManagedRollback() *managedRollback {
+	return &managedRollback{
+		invocation:  h.invocation(),
+		Config:      h.Config,
+		ConfigError: h.ConfigError,
+		ensemble:    h.ZooKeeper.Addrs,
+		ZooConfig:   h.ZooConfig,
+		Unit:        h.Unit,
+		Without:     h.Without,
+	}
+}
+
 const manualRollback = "`barnabas migrate rollback --help` describes the manual way"
 
-func (h *Host) rollbackJournal(o SwitchOptions) switchover.Journal {
-	return h.switchJournal(o) + "-rollback"
+func (s *Site) rollbackJournal(o SwitchOptions) switchover.Journal {
+	return s.switchJournal(o) + "-rollback"
 }
 
 // ReturnToKafka runs a managed rollback together with the same call on all other hosts, or follows one that has
@@ -48,10 +72,10 @@ func (h *Host) ReturnToKafka(ctx context.Context, o SwitchOptions) (*RollbackRep
 		err = forceDecision(ctx, o, journal, last)
 	case isUnfinished(last), commitStands:
 		err = journal.Resume(ctx)
-	case h.isManual(ctx, o):
+	case h.newManagedRollback().isManual(ctx, o):
 		return h.Rollback(ctx)
 	default:
-		err = h.beginRollback(ctx, o, journal)
+		err = h.newManagedRollback().beginRollback(ctx, o, journal)
 	}
 	if err != nil {
 		return nil, err
@@ -61,7 +85,7 @@ func (h *Host) ReturnToKafka(ctx context.Context, o SwitchOptions) (*RollbackRep
 	case err != nil:
 		return nil, err
 	case last.Phase == switchover.Committed:
-		return h.managedReport(journal, last)
+		return h.newManagedRollback().managedReport(journal, last)
 	case !last.Paused:
 		return nil, fmt.Errorf("aborted before the pause: %s", last.Reason)
 	case !h.nodeRuns():
@@ -70,31 +94,31 @@ func (h *Host) ReturnToKafka(ctx context.Context, o SwitchOptions) (*RollbackRep
 	return nil, fmt.Errorf("aborted, and barnabas runs again after a pause of %.1f s: %s", last.Pause.Seconds(), last.Reason)
 }
 
-func (h *Host) nodeRuns() bool {
+func (s *Site) nodeRuns() bool {
 	var held locks
 	defer held.release()
-	file := h.disks[0].data(lockFile)
+	file := s.disks[0].data(lockFile)
 	return exists(file) && errors.Is(held.take(file, errNodeRunning), errNodeRunning)
 }
 
 // isManual reports whether the rollback is left to Rollback. A wrong guess changes nothing, because each way
 // verifies its own preconditions.
-func (h *Host) isManual(ctx context.Context, o SwitchOptions) bool {
+func (m *managedRollback) isManual(ctx context.Context, o SwitchOptions) bool {
 	switch {
-	case h.record.Phase != started || h.rollingBack(): // there is nothing to export
+	case m.record.Phase != started || m.rollingBack(): // there is nothing to export
 		return true
 	case o.Managed:
 		return false
-	case o.Manual || h.OverwriteKafka || h.record.SharedEnsemble:
+	case o.Manual || m.overwriteKafka || m.record.SharedEnsemble:
 		return true
-	case h.nodeRuns():
+	case m.nodeRuns():
 		return false
-	case h.hasZooKeeper(h.record.plan) && listening(ctx, h.Config.ZooKeeperListen):
+	case m.hasZooKeeper(m.record.plan) && listening(ctx, m.Config.ZooKeeperListen):
 		return true
-	case h.ZooKeeperOnly && h.record.Server == nil:
+	case m.ZooKeeperOnly && m.record.Server == nil:
 		return true
 	}
-	return slices.ContainsFunc(h.ZooKeeper.Addrs, func(addr string) bool {
+	return slices.ContainsFunc(m.ensemble, func(addr string) bool {
 		_, mayBe := switchover.IsZooKeeper(ctx, addr)
 		return mayBe
 	})
@@ -102,36 +126,36 @@ func (h *Host) isManual(ctx context.Context, o SwitchOptions) bool {
 
 // planRollbackJob describes how the agent controls this host's servers. It also returns the job with an error
 // that the operator resolves with flags alone.
-func (h *Host) planRollbackJob(ctx context.Context, o SwitchOptions) (*switchover.Job, error) {
-	p, c := h.record.plan, h.Config
-	err := cmp.Or(h.requireNoSwitch(), h.ConfigError, h.requireStoppedEnsemble(ctx))
+func (m *managedRollback) planRollbackJob(ctx context.Context, o SwitchOptions) (*switchover.Job, error) {
+	p, c := m.record.plan, m.Config
+	err := cmp.Or(m.requireNoSwitch(), m.ConfigError, m.requireStoppedEnsemble(ctx))
 	if err != nil {
 		return nil, err
 	}
-	job, err := h.newJob(p, c, o)
+	job, err := m.newJob(p, c, o)
 	if err != nil {
 		return nil, err
 	}
-	job.Rollback = &switchover.Rollback{Connect: h.ZooKeeper.Addrs}
-	job.Barnabas = switchover.Service{Name: "barnabas", Lock: absolute(h.disks[0].data(lockFile)), Addrs: []string{c.ZooKeeperListen}}
-	if !h.ZooKeeperOnly {
-		job.Kafka = &switchover.Service{Name: "Kafka", Lock: absolute(filepath.Join(h.disks[0].source, lockFile)), Responds: true}
+	job.Rollback = &switchover.Rollback{Connect: m.ensemble}
+	job.Barnabas = switchover.Service{Name: "barnabas", Lock: absolute(m.disks[0].data(lockFile)), Addrs: []string{c.ZooKeeperListen}}
+	if !m.ZooKeeperOnly {
+		job.Kafka = &switchover.Service{Name: "Kafka", Lock: absolute(filepath.Join(m.disks[0].source, lockFile)), Responds: true}
 		for _, l := range c.BoundListeners() {
 			job.Kafka.Addrs = append(job.Kafka.Addrs, l.Address())
 		}
 		job.Barnabas.Addrs = job.Kafka.Addrs
 	}
-	if h.hasZooKeeper(p) {
-		err = h.addZooKeeper(job)
+	if m.hasZooKeeper(p) {
+		err = m.addZooKeeper(job)
 	}
 	if err != nil {
 		return nil, err
 	}
 	chosenUnit := ""
 	if o.UnitChosen {
-		chosenUnit = h.Unit
+		chosenUnit = m.Unit
 	}
-	err = job.Recall(ctx, h.switchJournal(o), chosenUnit)
+	err = job.Recall(ctx, m.switchJournal(o), chosenUnit)
 	if err != nil {
 		return job, err
 	}
@@ -142,18 +166,18 @@ func (h *Host) planRollbackJob(ctx context.Context, o SwitchOptions) (*switchove
 		job.ZooKeeper.UseCommands(o.ZooKeeper.Stop, o.ZooKeeper.Start, job.Self)
 	}
 	job.Barnabas.UseCommands(o.Node.Stop, o.Node.Start, job.Self)
-	return job, job.InspectRollback(ctx, h.Unit, o.NoSupervisor)
+	return job, job.InspectRollback(ctx, m.Unit, o.NoSupervisor)
 }
 
 // requireStoppedEnsemble fails unless ZooKeeper's files can be replaced without a loss.
-func (h *Host) requireStoppedEnsemble(ctx context.Context) error {
+func (m *managedRollback) requireStoppedEnsemble(ctx context.Context) error {
 	switch {
-	case h.record.SharedEnsemble:
+	case m.record.SharedEnsemble:
 		return errSharedEnsemble
-	case h.OverwriteKafka:
+	case m.overwriteKafka:
 		return errors.New("--overwrite-kafka needs the running ZooKeeper that Kafka has used")
 	}
-	for _, addr := range h.ZooKeeper.Addrs {
+	for _, addr := range m.ensemble {
 		is, _ := switchover.IsZooKeeper(ctx, addr)
 		if is {
 			return fmt.Errorf("ZooKeeper is running at %s: stop it, unless its clients have written znodes that you need", addr)
@@ -162,10 +186,10 @@ func (h *Host) requireStoppedEnsemble(ctx context.Context) error {
 	return nil
 }
 
-func (h *Host) addZooKeeper(job *switchover.Job) (err error) {
-	server := h.record.Server
-	if h.ZooConfig != "" {
-		server, err = readServer(absolute(h.ZooConfig), absolute("."))
+func (m *managedRollback) addZooKeeper(job *switchover.Job) (err error) {
+	server := m.record.Server
+	if m.ZooConfig != "" {
+		server, err = readServer(absolute(m.ZooConfig), absolute("."))
 	}
 	if err != nil {
 		return err
@@ -173,7 +197,7 @@ func (h *Host) addZooKeeper(job *switchover.Job) (err error) {
 	if server == nil {
 		return errors.New("the files of this host's ZooKeeper server are unknown: pass --zoo-cfg")
 	}
-	addr := cmp.Or(h.record.Derived[zooKeeperListenerKey], h.Config.ZooKeeperListen)
+	addr := cmp.Or(m.record.Derived[zooKeeperListenerKey], m.Config.ZooKeeperListen)
 	job.ZooKeeper = &switchover.Service{Name: "ZooKeeper", Addrs: []string{addr}, Responds: true}
 	job.Rollback.ZooKeeperDirs = zkdata.Server(server.Dirs)
 	job.Server, job.Ensemble = server.ID, slices.Concat(server.Voters, server.Observers)
@@ -182,8 +206,8 @@ func (h *Host) addZooKeeper(job *switchover.Job) (err error) {
 }
 
 // allowForAbsentHosts lets the rollback do without the ZooKeeper servers that absent hosts may have had.
-func (h *Host) allowForAbsentHosts(job *switchover.Job, outline rollbackOutline) {
-	absent := slices.Concat(outline.RemovedServers, h.Without, h.record.Without)
+func (m *managedRollback) allowForAbsentHosts(job *switchover.Job, outline rollbackOutline) {
+	absent := slices.Concat(outline.RemovedServers, m.Without, m.record.Without)
 	slices.Sort(absent)
 	job.Spare = min(job.Spare, len(slices.Compact(absent)))
 	if len(absent) == 0 {
@@ -199,7 +223,7 @@ func (h *Host) allowForAbsentHosts(job *switchover.Job, outline rollbackOutline)
 }
 
 // checkZooKeeperFiles reports what the replacement of a server's files needs and sets aside.
-func (h *Host) checkZooKeeperFiles(job *switchover.Job, findings *Findings) {
+func (m *managedRollback) checkZooKeeperFiles(job *switchover.Job, findings *Findings) {
 	const firstLog = 64 << 20 // which ZooKeeper preallocates
 	server := job.Rollback.ZooKeeperDirs
 	if server == nil || server.Check() != nil { // that failure has been reported
@@ -211,7 +235,7 @@ func (h *Host) checkZooKeeperFiles(job *switchover.Job, findings *Findings) {
 	}
 	needed := int64(firstLog)
 	var written []string
-	adopted, err := os.Stat(h.file(stampFile)) // it is written when Kafka and ZooKeeper have stopped
+	adopted, err := os.Stat(m.file(stampFile)) // it is written when Kafka and ZooKeeper have stopped
 	if err != nil {
 		return // the export reports that
 	}
@@ -240,8 +264,8 @@ type rollbackOutline struct {
 	RemovedServers []id.BrokerID
 }
 
-func (h *Host) beginRollback(ctx context.Context, o SwitchOptions, journal switchover.Journal) error {
-	job, err := h.planRollbackJob(ctx, o)
+func (m *managedRollback) beginRollback(ctx context.Context, o SwitchOptions, journal switchover.Journal) error {
+	job, err := m.planRollbackJob(ctx, o)
 	if err != nil {
 		return fmt.Errorf("%w. Nothing was changed; %s", err, manualRollback)
 	}
@@ -256,17 +280,17 @@ func (h *Host) beginRollback(ctx context.Context, o SwitchOptions, journal switc
 		return err
 	}
 	report := outline.Report
-	h.checkZooKeeperFiles(job, &report.Findings)
+	m.checkZooKeeperFiles(job, &report.Findings)
 	err = report.Findings.Err()
 	if err != nil {
 		return fmt.Errorf("%w. Nothing was changed", err)
 	}
-	connectAgents(job, outline.Brokers, h.Config, o.Port)
-	h.allowForAbsentHosts(job, outline)
+	connectAgents(job, outline.Brokers, m.Config, o.Port)
+	m.allowForAbsentHosts(job, outline)
 	fmt.Fprint(o.Out, report.details(), describeRollback(job))
 	err = o.Confirm("The rollback continues if this terminal is closed. Ctrl-C aborts it until the decision.")
 	if err == nil {
-		err = errors.Join(journal.Open(), h.switchJournal(o).FreePort(ctx))
+		err = errors.Join(journal.Open(), m.switchJournal(o).FreePort(ctx))
 	}
 	if err != nil {
 		return err
@@ -303,7 +327,7 @@ func describeRollback(job *switchover.Job) string {
 	return text
 }
 
-func (h *Host) managedReport(journal switchover.Journal, last switchover.Status) (*RollbackReport, error) {
+func (m *managedRollback) managedReport(journal switchover.Journal, last switchover.Status) (*RollbackReport, error) {
 	export, err := journal.Export()
 	report := new(RollbackReport)
 	if err == nil {
@@ -314,8 +338,8 @@ func (h *Host) managedReport(journal switchover.Journal, last switchover.Status)
 	}
 	report.PauseSeconds = last.Pause.Seconds()
 	if last.OnlyRuns {
-		report.Findings.warn(securedPorts, "%s runs", h.oldSystem())
+		report.Findings.warn(securedPorts, "%s runs", m.oldSystem())
 	}
-	report.Next = "restart the clients that are listed above. " + h.finishAdvice()
+	report.Next = "restart the clients that are listed above. " + m.finishAdvice()
 	return report, nil
 }

@@ -127,8 +127,8 @@ func TestRollbackIsManualOnlyWhereTheOperatorHasPreparedThat(t *testing.T) {
 			h := hostIn(t, started)
 			h.record.Derived = map[string]string{}
 			c.change(t, h)
-			expectEqual(t, h.isManual(t.Context(), SwitchOptions{Managed: c.flagged}), c.manual)
-			expectEqual(t, h.isManual(t.Context(), SwitchOptions{Manual: true}), true)
+			expectEqual(t, h.newManagedRollback().isManual(t.Context(), SwitchOptions{Managed: c.flagged}), c.manual)
+			expectEqual(t, h.newManagedRollback().isManual(t.Context(), SwitchOptions{Manual: true}), true)
 		})
 	}
 }
@@ -197,7 +197,7 @@ func TestLongestLogOfTheLeadersLineageIsAuthoritative(t *testing.T) {
 }
 
 func emptyDecision(managed bool) *rollbackDecision {
-	return (&Host{Site: &Site{}}).newRollbackDecision(nil, nil, &rollbackPort{}, managed)
+	return (&Host{Site: &Site{}}).newRollback().newRollbackDecision(nil, nil, &rollbackPort{}, managed)
 }
 
 func TestVotersThatKeepRunningMustNotBeAQuorum(t *testing.T) {
@@ -219,9 +219,9 @@ func TestVotersThatKeepRunningMustNotBeAQuorum(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			h := &Host{Site: &Site{}, Options: Options{Without: c.without}}
 			port := &rollbackPort{Peers: map[id.BrokerID]string{1: ""}, Members: voters[:1:1]}
-			h.addControllers(port, view, append(c.members, 1))
+			h.newRollback().addControllers(port, view, append(c.members, 1))
 			var findings Findings
-			h.requireVoters(view, voters, port.Members, &findings)
+			h.newRollback().requireVoters(view, voters, port.Members, &findings)
 			expectEqual(t, []int{len(findings), findings.Blockers(), len(port.brokers())}, []int{c.findings, c.blockers, 1})
 		})
 	}
@@ -281,7 +281,7 @@ func TestCheckStatesThatPasswordsArePredictable(t *testing.T) {
 		h := &Host{Site: &Site{ZooKeeperOnly: c[0]}}
 		h.Config.ZooKeeperPredictablePasswords = c[1]
 		var findings Findings
-		h.warnOfPredictablePasswords(plan{KeepsSessions: c[2]}, &findings)
+		h.newChecker().warnOfPredictablePasswords(plan{KeepsSessions: c[2]}, &findings)
 		expectEqual(t, len(findings) == 1, c == [3]bool{true, true, true})
 	}
 }
@@ -313,7 +313,7 @@ func TestReplicasAreRaisedOnlyIfEveryHostWritesTheirLogs(t *testing.T) {
 
 func TestHostOffersToRaiseTheReplicas(t *testing.T) {
 	h := servingBroker(t)
-	run := &rollbackRun{Host: h, report: h.rollbackReport()}
+	run := &rollbackRun{rollback: h.newRollback(), report: h.newRollback().rollbackReport()}
 	defer run.close()
 	d, _, err := run.agreeOnProposal(t.Context())
 	noError(t, err)

@@ -27,7 +27,7 @@ const leadersNote = "as after any restart of Kafka, the first broker to start le
 
 // PreviewRollback reports what a manual rollback would do on this host. The node may be running.
 func (h *Host) PreviewRollback(ctx context.Context) (*RollbackReport, error) {
-	return h.preview(ctx, false)
+	return h.newRollback().preview(ctx, false)
 }
 
 // PreviewReturn reports what ReturnToKafka would do on this host while the node serves.
@@ -37,7 +37,7 @@ func (h *Host) PreviewReturn(ctx context.Context, o SwitchOptions) (*RollbackRep
 	}
 	// These checks come first, because the others give up root.
 	var findings Findings
-	job, err := h.planRollbackJob(ctx, o)
+	job, err := h.newManagedRollback().planRollbackJob(ctx, o)
 	lacksOnlyFlags := job != nil && err != nil
 	switch {
 	case err != nil && o.Managed:
@@ -48,9 +48,9 @@ func (h *Host) PreviewReturn(ctx context.Context, o SwitchOptions) (*RollbackRep
 		findings.warn("", "only a manual rollback is possible: %v", err)
 	}
 	if job != nil {
-		h.checkZooKeeperFiles(job, &findings)
+		h.newManagedRollback().checkZooKeeperFiles(job, &findings)
 	}
-	report, err := h.preview(ctx, job != nil)
+	report, err := h.newRollback().preview(ctx, job != nil)
 	if err != nil {
 		return nil, err
 	}
@@ -65,37 +65,37 @@ func (h *Host) PreviewReturn(ctx context.Context, o SwitchOptions) (*RollbackRep
 	return report, nil
 }
 
-func (h *Host) preview(ctx context.Context, managed bool) (*RollbackReport, error) {
+func (rb *rollback) preview(ctx context.Context, managed bool) (*RollbackReport, error) {
 	var held locks
 	defer held.release()
-	if err := h.lockRollback(&held); err != nil {
+	if err := rb.lockRollback(&held); err != nil {
 		return nil, err
 	}
-	report := h.rollbackReport()
-	report.DryRun, report.Next = true, "run "+h.command("migrate rollback")+"; this host has no logs to export"
-	if h.record.Phase != started || h.ZooKeeperOnly {
+	report := rb.rollbackReport()
+	report.DryRun, report.Next = true, "run "+rb.command("migrate rollback")+"; this host has no logs to export"
+	if rb.record.Phase != started || rb.ZooKeeperOnly {
 		return report, nil
 	}
-	report.Next = "stop and disable barnabas on all hosts, start ZooKeeper, and run " + h.command("migrate rollback") + " on all brokers at the same time"
+	report.Next = "stop and disable barnabas on all hosts, start ZooKeeper, and run " + rb.command("migrate rollback") + " on all brokers at the same time"
 	if managed {
-		report.Next = "run " + h.command("migrate rollback") + " on all hosts at the same time. With --manual, every ZooKeeper client needs a restart"
+		report.Next = "run " + rb.command("migrate rollback") + " on all hosts at the same time. With --manual, every ZooKeeper client needs a restart"
 	}
-	report.Next += ". " + h.finishAdvice()
-	d, err := h.forecast(ctx, managed, report)
+	report.Next += ". " + rb.finishAdvice()
+	d, err := rb.forecast(ctx, managed, report)
 	if err != nil || d == nil {
 		return report, err
 	}
-	return report, (&rollbackRun{Host: h}).export(ctx, d, report)
+	return report, (&rollbackRun{rollback: rb}).export(ctx, d, report)
 }
 
 // readRunningMetadata is readMetadata for a node that may be running. That locks its Raft log, and may
 // change a file while it is being copied.
-func (h *Host) readRunningMetadata() (offer *rollbackOffer, view *state.View, err error) {
+func (s *Site) readRunningMetadata() (offer *rollbackOffer, view *state.View, err error) {
 	const attempts = 5
-	scratch := h.file(raftDir)
+	scratch := s.file(raftDir)
 	defer os.RemoveAll(scratch)
 	for range attempts {
-		err = errors.Join(os.RemoveAll(scratch), os.CopyFS(scratch, os.DirFS(h.disks[0].data(raftDir))))
+		err = errors.Join(os.RemoveAll(scratch), os.CopyFS(scratch, os.DirFS(s.disks[0].data(raftDir))))
 		if err == nil {
 			offer, view, err = readMetadata(scratch)
 		}
@@ -108,50 +108,50 @@ func (h *Host) readRunningMetadata() (offer *rollbackOffer, view *state.View, er
 
 // forecast returns the decision that this host's metadata would lead to, and reports the obstacles that need
 // no reading of logs. The decision is nil on a host without logs, and if Kafka has run.
-func (h *Host) forecast(ctx context.Context, managed bool, report *RollbackReport) (*rollbackDecision, error) {
-	if err := h.requireReturnableDirs(); err != nil {
+func (rb *rollback) forecast(ctx context.Context, managed bool, report *RollbackReport) (*rollbackDecision, error) {
+	if err := rb.requireReturnableDirs(); err != nil {
 		return nil, err
 	}
-	offer, view, err := h.readRunningMetadata()
+	offer, view, err := rb.readRunningMetadata()
 	if err == nil {
-		err = h.requireAllReplicas(view)
+		err = rb.requireAllReplicas(view)
 	}
 	if err != nil {
 		return nil, err
 	}
-	port := h.rollbackPeers(view, &report.Findings)
+	port := rb.rollbackPeers(view, &report.Findings)
 	report.brokers = port.Peers
 	if managed {
-		h.checkOtherNodes(ctx, view, offer.Voters, port, report)
-		report.removedServers = h.removedServers(view)
-		h.checkEnsemble(ctx, port.Peers, &report.Findings)
+		rb.checkOtherNodes(ctx, view, offer.Voters, port, report)
+		report.removedServers = rb.removedServers(view)
+		rb.checkEnsemble(ctx, port.Peers, &report.Findings)
 	}
-	if h.ZooKeeperOnly {
+	if rb.ZooKeeperOnly {
 		return nil, nil
 	}
-	if err := h.requireKafkaIdle(); err != nil {
+	if err := rb.requireKafkaIdle(); err != nil {
 		report.Findings.block("", "%v", err)
 		return nil, nil
 	}
-	adopted, err := h.readOwnOffer()
+	adopted, err := rb.readOwnOffer()
 	if err != nil {
 		return nil, err
 	}
-	h.warnOfChangedKeys(adopted, &report.Findings)
-	h.warnOfReplacedBrokers(view, port, &report.Findings)
+	rb.warnOfChangedKeys(adopted, &report.Findings)
+	rb.warnOfReplacedBrokers(view, port, &report.Findings)
 	if len(port.Peers) > 1 {
 		report.Leaders = leadersNote
 	}
 	source := adopted.Cluster
-	d := h.newRollbackDecision(offer.Snapshot, source, port, managed)
+	d := rb.newRollbackDecision(offer.Snapshot, source, port, managed)
 	_, plan, err := d.plan()
 	if err != nil {
 		return nil, err
 	}
 	report.Findings.requireLeaders(ledByAbsentBrokers(plan), plan.WithLogs)
 	if managed {
-		report.PauseSeconds = h.predictRollbackPause(plan).Seconds()
-		report.Findings.warnOfLaggingReplicas(view, h.record.Node)
+		report.PauseSeconds = rb.predictRollbackPause(plan).Seconds()
+		report.Findings.warnOfLaggingReplicas(view, rb.record.Node)
 	} else if protected := plan.NeedsCredentials(source); len(protected) > 0 {
 		report.Findings.warn("pass credentials with --zookeeper-auth or --zookeeper-config", "ZooKeeper's ACLs protect znodes that have changed: %s", abbreviate(protected))
 	}
@@ -159,11 +159,11 @@ func (h *Host) forecast(ctx context.Context, managed bool, report *RollbackRepor
 }
 
 // checkOtherNodes looks at the nodes that take no part in a managed rollback, and so are not stopped by it.
-func (h *Host) checkOtherNodes(ctx context.Context, view *state.View, voters []id.DirectoryID, port *rollbackPort, report *RollbackReport) {
+func (rb *rollback) checkOtherNodes(ctx context.Context, view *state.View, voters []id.DirectoryID, port *rollbackPort, report *RollbackReport) {
 	members := slices.Clone(port.Members)
-	hasZooKeeperHosts := h.ZooKeeperOnly || len(h.record.SeparateServers) > 0
+	hasZooKeeperHosts := rb.ZooKeeperOnly || len(rb.record.SeparateServers) > 0
 	for _, b := range view.RegisteredBrokers() {
-		switch isLost := slices.Contains(h.Without, b.ID); {
+		switch isLost := slices.Contains(rb.Without, b.ID); {
 		case isLost && listening(ctx, clusterAddress(b)):
 			report.Findings.block("stop it, or leave it out of --without if the dry run passes on its host", "node %d is running", b.ID)
 		case !isLost && b.ControllerOnly && hasZooKeeperHosts: // the pause shows whether it is such a host
@@ -171,7 +171,7 @@ func (h *Host) checkOtherNodes(ctx context.Context, view *state.View, voters []i
 			report.controllers = append(report.controllers, b.ID)
 		}
 	}
-	h.requireVoters(view, voters, members, &report.Findings)
+	rb.requireVoters(view, voters, members, &report.Findings)
 }
 
 func ledByAbsentBrokers(plan *kafkameta.Rollback) (names []string) {
@@ -185,11 +185,11 @@ func ledByAbsentBrokers(plan *kafkameta.Rollback) (names []string) {
 	return names
 }
 
-func (h *Host) predictRollbackPause(plan *kafkameta.Rollback) time.Duration {
+func (rb *rollback) predictRollbackPause(plan *kafkameta.Rollback) time.Duration {
 	pause := rollbackPauseBase + time.Duration(len(plan.Znodes))*rollbackPausePerZnode
 	for _, t := range plan.Topics {
 		for _, p := range t.Partitions {
-			if slices.Contains(p.Replicas, h.record.Node) {
+			if slices.Contains(p.Replicas, rb.record.Node) {
 				pause += rollbackPausePerReplica
 			}
 		}
@@ -214,9 +214,9 @@ func (f *Findings) warnOfLaggingReplicas(view *state.View, broker id.BrokerID) {
 }
 
 // checkSpace compares the needs of each disk with its free space. A serving node needs a larger reserve.
-func (h *Host) checkSpace(needed []int64, managed bool, report *RollbackReport) {
+func (rb *rollback) checkSpace(needed []int64, managed bool, report *RollbackReport) {
 	stopped, serving := newSpaceBudget(kafkalog.WhileStopped), newSpaceBudget(kafkalog.WhileServing)
-	for i, d := range h.disks {
+	for i, d := range rb.disks {
 		report.NeededBytes += needed[i]
 		stoppedErr, servingErr := stopped.take(d.source, needed[i], 0), serving.take(d.source, needed[i], 0)
 		if stoppedErr != nil {

@@ -22,8 +22,8 @@ type brokerLogs map[id.BrokerID]map[string]kafkalog.Position
 
 // proposeRollback chooses the newest metadata, as a Raft election would, and the authoritative log
 // of each partition.
-func (h *Host) proposeRollback(ctx context.Context, offerOf func(id.BrokerID) (*rollbackOffer, error)) (*rollbackDecision, error) {
-	port, newest, logs := h.record.Rollback, &rollbackOffer{}, brokerLogs{}
+func (rb *rollback) proposeRollback(ctx context.Context, offerOf func(id.BrokerID) (*rollbackOffer, error)) (*rollbackDecision, error) {
+	port, newest, logs := rb.record.Rollback, &rollbackOffer{}, brokerLogs{}
 	sides := map[string]bool{}
 	allRaiseReplicas := true
 	for b := range port.Peers {
@@ -44,15 +44,15 @@ func (h *Host) proposeRollback(ctx context.Context, offerOf func(id.BrokerID) (*
 		}
 	}
 	managed := port.Attempt != ""
-	readSource := h.readStoppedSource
+	readSource := rb.readStoppedSource
 	if managed {
-		readSource = h.readAdoptedSource
+		readSource = rb.readAdoptedSource
 	}
 	source, err := readSource(ctx)
 	if err != nil {
 		return nil, err
 	}
-	d := h.newRollbackDecision(newest.Snapshot, source, port, managed)
+	d := rb.newRollbackDecision(newest.Snapshot, source, port, managed)
 	d.Input.InChroot = sides
 	d.Input.RaisesReplicas = allRaiseReplicas
 	view, plan, err := d.plan()
@@ -62,24 +62,24 @@ func (h *Host) proposeRollback(ctx context.Context, offerOf func(id.BrokerID) (*
 	findings := Findings(plan.Findings)
 	findings.requireLeaders(d.chooseLogs(plan, logs), plan.WithLogs)
 	if managed {
-		h.requireVoters(view, newest.Voters, port.Members, &findings)
+		rb.requireVoters(view, newest.Voters, port.Members, &findings)
 	}
 	err = findings.Err()
 	if err == nil && managed {
-		d.ZooKeeper, err = h.zooKeeperSnapshot(view, plan, d.Input)
+		d.ZooKeeper, err = rb.zooKeeperSnapshot(view, plan, d.Input)
 	}
 	return d, err
 }
 
-func (h *Host) newRollbackDecision(snapshot []byte, source *kafkameta.Cluster, port *rollbackPort, managed bool) *rollbackDecision {
+func (rb *rollback) newRollbackDecision(snapshot []byte, source *kafkameta.Cluster, port *rollbackPort, managed bool) *rollbackDecision {
 	return &rollbackDecision{ID: rand.Uint64(), Snapshot: snapshot, Leaders: map[string]kafkalog.Position{}, Sources: map[string]id.BrokerID{},
-		Input: kafkameta.RollbackInput{Source: source, Release: cmp.Or(h.Release, h.record.Release), Properties: h.Properties, Now: time.Now(),
-			Present: slices.Sorted(maps.Keys(port.brokers())), ReplacesFiles: managed, RaisesReplicas: true, InChroot: h.InChroot}}
+		Input: kafkameta.RollbackInput{Source: source, Release: cmp.Or(rb.Release, rb.record.Release), Properties: rb.Properties, Now: time.Now(),
+			Present: slices.Sorted(maps.Keys(port.brokers())), ReplacesFiles: managed, RaisesReplicas: true, InChroot: rb.InChroot}}
 }
 
 // readAdoptedSource returns the cluster as it was adopted, for when ZooKeeper is not running.
-func (h *Host) readAdoptedSource(context.Context) (*kafkameta.Cluster, error) {
-	offer, err := h.readOwnOffer()
+func (rb *rollback) readAdoptedSource(context.Context) (*kafkameta.Cluster, error) {
+	offer, err := rb.readOwnOffer()
 	return offer.Cluster, err
 }
 
@@ -126,12 +126,12 @@ func (f *Findings) requireLeaders(leaderless []string, present []id.BrokerID) {
 
 // requireVoters blocks if the voters that a managed rollback does not stop are a quorum. They could go on
 // accepting writes, and may have metadata that no member has.
-func (h *Host) requireVoters(view *state.View, voters, members []id.DirectoryID, findings *Findings) {
+func (rb *rollback) requireVoters(view *state.View, voters, members []id.DirectoryID, findings *Findings) {
 	var others []string
 	for _, voter := range voters {
 		b, known := view.BrokerByDirectory(voter)
 		registered := known && b.Liveness != state.Unregistered // a removed node has stopped, and keeps its vote for a moment
-		if registered && !slices.Contains(members, voter) && !slices.Contains(h.Without, b.ID) {
+		if registered && !slices.Contains(members, voter) && !slices.Contains(rb.Without, b.ID) {
 			others = append(others, fmt.Sprint(b.ID))
 		}
 	}
@@ -143,9 +143,9 @@ func (h *Host) requireVoters(view *state.View, voters, members []id.DirectoryID,
 	}
 }
 
-func (h *Host) zooKeeperSnapshot(view *state.View, plan *kafkameta.Rollback, in kafkameta.RollbackInput) (*zkdata.Snapshot, error) {
+func (rb *rollback) zooKeeperSnapshot(view *state.View, plan *kafkameta.Rollback, in kafkameta.RollbackInput) (*zkdata.Snapshot, error) {
 	var adopted zkclient.Tree
-	err := readPacked(h.file(znodesFile), &adopted)
+	err := readPacked(rb.file(znodesFile), &adopted)
 	if err != nil {
 		return nil, err
 	}

@@ -60,10 +60,10 @@ func TestRollbackRequiresKnownBrokersAndOneLogEach(t *testing.T) {
 	view, _ := finalState(t)
 	h.Without = []id.BrokerID{1001}
 	var findings Findings
-	h.rollbackPeers(view, &findings)
+	h.newRollback().rollbackPeers(view, &findings)
 	expectError(t, findings.Err(), "broker 2 joined after the adoption")
 	expectError(t, findings.Err(), "listed in --without")
-	_, err := h.localReplicas(view)
+	_, err := h.newRollback().localReplicas(view)
 	expectError(t, err, "let the move between disks complete")
 }
 
@@ -75,12 +75,12 @@ func TestRollbackCommitsOnlyWithEveryLogAndExport(t *testing.T) {
 	_, snapshot := finalState(t)
 	offer := &rollbackOffer{Index: 1, Snapshot: snapshot}
 	propose := func(ctx context.Context) (*rollbackDecision, error) {
-		return h.proposeRollback(ctx, func(id.BrokerID) (*rollbackOffer, error) { return offer, nil })
+		return h.newRollback().proposeRollback(ctx, func(id.BrokerID) (*rollbackOffer, error) { return offer, nil })
 	}
 	expectRefusal(t, h, propose, "last leader's log of a-0")
 
 	offer.Logs = map[string]kafkalog.Position{"a-0": {}}
-	r := &rollbackRun{Host: h, commit: &exchange[exportOffer, rollbackDecision]{peers: h.record.Rollback.Peers}}
+	r := &rollbackRun{rollback: h.newRollback(), commit: &exchange[exportOffer, rollbackDecision]{peers: h.record.Rollback.Peers}}
 	r.propose = &exchange[rollbackOffer, rollbackDecision]{name: "propose", port: x.port, peers: x.peers, file: h.file(proposalFile), waiting: x.waiting,
 		decide: func(ctx context.Context, _ func(id.BrokerID) (*rollbackOffer, error)) (*rollbackDecision, error) {
 			return propose(ctx)
@@ -112,11 +112,11 @@ func TestSwapRefusesTheExportOfAnotherDecision(t *testing.T) {
 	withEnsemble(t, h)
 	noError(t, writeJSON(h.file(stagedFile), stagedExport{Decision: 1}))
 	_, snapshot := finalState(t)
-	ensemble, err := h.readStoppedSource(t.Context())
+	ensemble, err := h.newRollback().readStoppedSource(t.Context())
 	noError(t, err)
-	d := h.newRollbackDecision(snapshot, ensemble, &rollbackPort{}, false)
+	d := h.newRollback().newRollbackDecision(snapshot, ensemble, &rollbackPort{}, false)
 	d.ID = 2
-	r := &rollbackRun{Host: h, report: h.rollbackReport()}
+	r := &rollbackRun{rollback: h.newRollback(), report: h.newRollback().rollbackReport()}
 	expectError(t, r.beginSwap(t.Context(), d), "let the move between disks complete") // so the new export fails
 	expectEqual(t, reopenHost(t, h.logDirs()...).record.Phase, started)
 	expectEqual(t, exists(h.file(stagedFile)), false)
@@ -127,7 +127,7 @@ func TestRollbackExportsNoLogOfADeletedNamesake(t *testing.T) {
 	h.record.Node = 1001
 	view, _ := finalState(t)
 	noError(t, log.WriteMetadata(vfs.OS(), h.disks[0].data(partitionsDir, "a-0"), id.TopicID{2}))
-	replicas, err := h.localReplicas(view)
+	replicas, err := h.newRollback().localReplicas(view)
 	noError(t, err)
 	expectEqual(t, []int{len(replicas[0]), len(replicas[1])}, []int{0, 1})
 }

@@ -14,7 +14,7 @@ import (
 // into the first log directory, where Kafka ignores it and Finish leaves it.
 const reassignmentFile = "restore-internal-replicas.json"
 
-func (h *Host) warnOfShrunkTopics(plan *kafkameta.Rollback, release kafkameta.Release, findings *Findings) {
+func (rb *rollback) warnOfShrunkTopics(plan *kafkameta.Rollback, release kafkameta.Release, findings *Findings) {
 	if len(plan.Shrunk) == 0 {
 		return
 	}
@@ -27,12 +27,12 @@ func (h *Host) warnOfShrunkTopics(plan *kafkameta.Rollback, release kafkameta.Re
 			}
 		}
 	}
-	cluster := "--zookeeper " + display.ShellWord(h.Properties["zookeeper.connect"])
+	cluster := "--zookeeper " + display.ShellWord(rb.Properties["zookeeper.connect"])
 	if !release.Before("3.0") { // the tool has lost that option
-		_, advertised := h.interBroker()
+		_, advertised := rb.interBroker()
 		cluster = "--bootstrap-server " + advertised.Address()
 	}
-	file := absolute(filepath.Join(h.disks[0].source, reassignmentFile))
+	file := absolute(filepath.Join(rb.disks[0].source, reassignmentFile))
 	remedy := fmt.Sprintf("the rollback writes a file that restores them. Once Kafka runs on broker %s, run "+
 		"`kafka-reassign-partitions.sh %s --reassignment-json-file %s --execute`", strings.Join(absent, " and "), cluster, display.ShellWord(file))
 	findings.warn(remedy, "only %d of the brokers take part, so Kafka's groups and transactions have fewer replicas than they should, in %s",
@@ -40,9 +40,9 @@ func (h *Host) warnOfShrunkTopics(plan *kafkameta.Rollback, release kafkameta.Re
 }
 
 // exportReassignment adds reassignmentFile to a complete export, if it is needed.
-func (h *Host) exportReassignment(shrunk []kafkameta.Assignment) error {
+func (rb *rollback) exportReassignment(shrunk []kafkameta.Assignment) error {
 	if len(shrunk) == 0 {
 		return nil
 	}
-	return writeJSON(h.disks[0].work(exportDir, reassignmentFile), map[string]any{"version": 1, "partitions": shrunk})
+	return writeJSON(rb.disks[0].work(exportDir, reassignmentFile), map[string]any{"version": 1, "partitions": shrunk})
 }

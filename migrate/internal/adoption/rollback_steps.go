@@ -25,6 +25,10 @@ import (
 // in does, which means that the agent has died.
 func (h *Host) RollbackStep(ctx context.Context, step string, maxPause time.Duration, in io.Reader, out io.Writer) error {
 	h.underAgent = true
+	return h.newRollback().runStep(ctx, step, maxPause, in, out)
+}
+
+func (rb *rollback) runStep(ctx context.Context, step string, maxPause time.Duration, in io.Reader, out io.Writer) error {
 	ctx, agentDied := context.WithCancel(ctx)
 	defer agentDied()
 	pauses := make(chan switchover.Pause, 1)
@@ -38,40 +42,40 @@ func (h *Host) RollbackStep(ctx context.Context, step string, maxPause time.Dura
 		}
 	}()
 	switch { // these two only talk to ZooKeeper
-	case h.record.Rollback == nil:
+	case rb.record.Rollback == nil:
 	case step == switchover.StepElect:
-		return kafkameta.AwaitController(ctx, h.ZooKeeper)
+		return kafkameta.AwaitController(ctx, rb.ZooKeeper)
 	case step == switchover.StepRebalance:
-		err := kafkameta.AwaitBrokers(ctx, h.ZooKeeper, slices.Sorted(maps.Keys(h.record.Rollback.brokers())))
-		return errors.Join(err, kafkameta.PromptRebalances(ctx, h.ZooKeeper))
+		err := kafkameta.AwaitBrokers(ctx, rb.ZooKeeper, slices.Sorted(maps.Keys(rb.record.Rollback.brokers())))
+		return errors.Join(err, kafkameta.PromptRebalances(ctx, rb.ZooKeeper))
 	}
 	var held locks
 	defer held.release()
-	err := h.lockRollback(&held)
+	err := rb.lockRollback(&held)
 	if err != nil {
 		return err
 	}
 	switch step {
 	case switchover.StepPlan:
-		return h.printOutline(ctx, out)
+		return rb.printOutline(ctx, out)
 	case switchover.StepExport:
-		return h.runExporter(ctx, &held, maxPause, pauses, out)
+		return rb.runExporter(ctx, &held, maxPause, pauses, out)
 	case switchover.StepSwap:
-		return h.swapStaged(ctx, &held)
+		return rb.swapStaged(ctx, &held)
 	case switchover.StepUnlink:
-		return h.unlinkExport()
+		return rb.unlinkExport()
 	case switchover.StepRelease:
-		return h.removeExport()
+		return rb.removeExport()
 	}
 	return fmt.Errorf("unknown step %q", step)
 }
 
-func (h *Host) printOutline(ctx context.Context, out io.Writer) error {
-	report := h.rollbackReport()
+func (rb *rollback) printOutline(ctx context.Context, out io.Writer) error {
+	report := rb.rollbackReport()
 	report.DryRun = true
-	d, err := h.forecast(ctx, true, report)
+	d, err := rb.forecast(ctx, true, report)
 	if err == nil && d != nil {
-		_, err = (&rollbackRun{Host: h}).layOut(d, report)
+		_, err = (&rollbackRun{rollback: rb}).layOut(d, report)
 	}
 	if err != nil {
 		return err
@@ -83,11 +87,11 @@ func (h *Host) printOutline(ctx context.Context, out io.Writer) error {
 }
 
 // runExporter is switchover.StepExport.
-func (h *Host) runExporter(ctx context.Context, held *locks, maxPause time.Duration, pauses <-chan switchover.Pause, out io.Writer) error {
-	if h.record.Phase != started || h.rollingBack() {
-		return fmt.Errorf("the host has changed since the rollback was planned: repeat %s", h.command("migrate rollback"))
+func (rb *rollback) runExporter(ctx context.Context, held *locks, maxPause time.Duration, pauses <-chan switchover.Pause, out io.Writer) error {
+	if rb.record.Phase != started || rb.rollingBack() {
+		return fmt.Errorf("the host has changed since the rollback was planned: repeat %s", rb.command("migrate rollback"))
 	}
-	run := &rollbackRun{Host: h, report: h.rollbackReport()}
+	run := &rollbackRun{rollback: rb, report: rb.rollbackReport()}
 	defer run.close()
 	following, endFollowing := context.WithCancel(ctx)
 	defer endFollowing()
@@ -119,12 +123,12 @@ func (h *Host) runExporter(ctx context.Context, held *locks, maxPause time.Durat
 }
 
 // awaitNodeLock returns when the node has stopped.
-func (h *Host) awaitNodeLock(ctx context.Context, held *locks) error {
+func (rb *rollback) awaitNodeLock(ctx context.Context, held *locks) error {
 	const interval = 5 * time.Millisecond
-	err := h.lockNode(held)
+	err := rb.lockNode(held)
 	for errors.Is(err, errNodeRunning) && ctx.Err() == nil {
 		clock.Sleep(ctx, interval)
-		err = h.lockNode(held)
+		err = rb.lockNode(held)
 	}
 	return err
 }
@@ -155,51 +159,51 @@ func (r *rollbackRun) exportInPause(ctx context.Context, held *locks) (export sw
 }
 
 // swapStaged follows the agents' commit. The proposal then is the decision.
-func (h *Host) swapStaged(ctx context.Context, held *locks) error {
-	if !h.gate().RollingBack() {
+func (rb *rollback) swapStaged(ctx context.Context, held *locks) error {
+	if !rb.gate().RollingBack() {
 		return errors.New("no rollback is in progress")
 	}
-	if !h.mayHaveRetired() {
-		err := cmp.Or(h.lockNode(held), h.awaitKafkaLocks(ctx, held))
+	if !rb.mayHaveRetired() {
+		err := cmp.Or(rb.lockNode(held), rb.awaitKafkaLocks(ctx, held))
 		if err != nil {
 			return err
 		}
 	}
-	if h.record.Phase == started && !h.ZooKeeperOnly {
-		d, err := h.commitProposal()
+	if rb.record.Phase == started && !rb.ZooKeeperOnly {
+		d, err := rb.commitProposal()
 		if err == nil {
-			err = (&rollbackRun{Host: h, report: h.rollbackReport()}).beginSwap(ctx, d)
+			err = (&rollbackRun{rollback: rb, report: rb.rollbackReport()}).beginSwap(ctx, d)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	err := h.swap()
+	err := rb.files.swap()
 	if err != nil {
 		return err
 	}
-	return h.retire()
+	return rb.files.retire()
 }
 
-func (h *Host) commitProposal() (*rollbackDecision, error) {
-	if !exists(h.file(stagedFile)) { // a new export would lack the records that only the leaders had
-		return nil, fmt.Errorf("the export is gone: restore %s and its directory %s", h.file(stagedFile), exportDir)
+func (rb *rollback) commitProposal() (*rollbackDecision, error) {
+	if !exists(rb.file(stagedFile)) { // a new export would lack the records that only the leaders had
+		return nil, fmt.Errorf("the export is gone: restore %s and its directory %s", rb.file(stagedFile), exportDir)
 	}
-	if !exists(h.file(rollbackFile)) {
-		err := errors.Join(os.Rename(h.file(proposalFile), h.file(rollbackFile)), vfs.OS().SyncDir(h.disks[0].work()))
+	if !exists(rb.file(rollbackFile)) {
+		err := errors.Join(os.Rename(rb.file(proposalFile), rb.file(rollbackFile)), vfs.OS().SyncDir(rb.disks[0].work()))
 		if err != nil {
 			return nil, err
 		}
 	}
 	var d decision[rollbackDecision]
-	err := readPacked(h.file(rollbackFile), &d)
+	err := readPacked(rb.file(rollbackFile), &d)
 	return d.Value, err
 }
 
 // unlinkExport is quick, because it frees no space.
-func (h *Host) unlinkExport() error {
-	err := removeAll([]string{h.file(stagedFile)})
-	for _, dir := range h.onAllDisks(exportDir) {
+func (rb *rollback) unlinkExport() error {
+	err := removeAll([]string{rb.file(stagedFile)})
+	for _, dir := range rb.onAllDisks(exportDir) {
 		err = errors.Join(err, removeLinkedSegments(dir))
 	}
 	return err

@@ -16,21 +16,25 @@ import (
 // It then merges the export into them. Kept files, whose content barnabas lacks, are never moved or
 // overwritten, and the swap guard keeps Kafka from starting on a mixture of both sets of logs.
 
+// swapper moves files once a rollback is decided. It sees no option and no setting, so a run that continues after
+// a crash depends only on what the Site has stored.
+type swapper struct{ *Site }
+
 // rollbackStamp identifies the logs that a rollback replaces: the adopted ones, or with
 // --overwrite-kafka the present ones.
-func (h *Host) rollbackStamp(source *kafkameta.Cluster) (stamp, error) {
-	if h.OverwriteKafka {
-		return h.stampOf(source)
+func (rb *rollback) rollbackStamp(source *kafkameta.Cluster) (stamp, error) {
+	if rb.overwriteKafka {
+		return rb.stampOf(source)
 	}
-	return h.storedStamp()
+	return rb.storedStamp()
 }
 
 // staying returns, for each disk, the replicas that the swap leaves in place. It fails if the swap
 // could not put the incoming replicas, by name, on their disks.
-func (h *Host) staying(st stamp, incoming map[string]disk) ([][]string, error) {
-	replicas := make([][]string, len(h.disks))
+func (sw swapper) staying(st stamp, incoming map[string]disk) ([][]string, error) {
+	replicas := make([][]string, len(sw.disks))
 	var obstacles []string
-	for i, d := range h.disks {
+	for i, d := range sw.disks {
 		var v inventory
 		if err := v.addLogDir(d.source, st); err != nil {
 			return nil, err
@@ -90,14 +94,14 @@ func (r *rollbackRun) beginSwap(ctx context.Context, d *rollbackDecision) error 
 }
 
 // swap replaces Kafka's old logs with the exported ones.
-func (h *Host) swap() error {
-	if h.record.Phase == exported {
-		if err := h.vacate(); err != nil {
+func (sw swapper) swap() error {
+	if sw.record.Phase == exported {
+		if err := sw.vacate(); err != nil {
 			return err
 		}
 	}
-	if h.record.Phase == vacated {
-		for _, d := range h.disks {
+	if sw.record.Phase == vacated {
+		for _, d := range sw.disks {
 			if err := mergeInto(d.work(exportDir), d.source); err != nil {
 				return err
 			}
@@ -106,17 +110,17 @@ func (h *Host) swap() error {
 	return nil
 }
 
-func (h *Host) vacate() error {
-	st, err := h.storedStamp()
+func (sw swapper) vacate() error {
+	st, err := sw.storedStamp()
 	if err != nil {
 		return err
 	}
-	for _, d := range h.disks {
+	for _, d := range sw.disks {
 		var v inventory
 		if err := v.addLogDir(d.source, st); err != nil {
 			return err
 		}
-		if err := moveBelow(v.superseded, d.source, filepath.Join(h.retired(d), "kafka")); err != nil {
+		if err := moveBelow(v.superseded, d.source, filepath.Join(sw.retired(d), "kafka")); err != nil {
 			return err
 		}
 		for _, path := range v.kept {
@@ -133,5 +137,5 @@ func (h *Host) vacate() error {
 			}
 		}
 	}
-	return h.enter(vacated)
+	return sw.enter(vacated)
 }

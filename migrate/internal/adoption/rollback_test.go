@@ -113,7 +113,7 @@ func TestRollbackRenewsOnlyAFirstCertificateOfItsOwnAuthority(t *testing.T) {
 		"no CA key":      {keys: withoutSigner},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := &rollbackRun{Host: reopenHost(t, t.TempDir())}
+			r := &rollbackRun{rollback: reopenHost(t, t.TempDir()).newRollback()}
 			r.record.ClusterID = "c"
 			r.record.Rollback = &rollbackPort{
 				Listen: "127.0.0.1:0", Directory: "d1001", Keys: marshal(t, c.keys), Foreign: c.foreign,
@@ -157,11 +157,11 @@ func mixedRollback(t *testing.T) (*rollbackRun, *rollbackDecision) {
 	var snapshot bytes.Buffer
 	_, err := im.Finish().Snapshot().WriteTo(&snapshot)
 	noError(t, err)
-	d, err := h.proposeRollback(t.Context(), func(id.BrokerID) (*rollbackOffer, error) {
+	d, err := h.newRollback().proposeRollback(t.Context(), func(id.BrokerID) (*rollbackOffer, error) {
 		return &rollbackOffer{Index: 1, Snapshot: snapshot.Bytes(), Logs: logs}, nil
 	})
 	noError(t, err)
-	return &rollbackRun{Host: h, commit: &exchange[exportOffer, rollbackDecision]{}}, d
+	return &rollbackRun{rollback: h.newRollback(), commit: &exchange[exportOffer, rollbackDecision]{}}, d
 }
 
 func TestExportCoversTheAssignedReplicasAndFollowsTheirLeaders(t *testing.T) {
@@ -203,7 +203,7 @@ func TestRollbackWarnsOfUnadoptedBrokersAndOverwrittenRecords(t *testing.T) {
 	noError(t, err)
 	putFile(t, "kafka and more", r.disks[0].source, "a-0", segment)
 	for _, overwrite := range []bool{false, true} {
-		r.OverwriteKafka = overwrite
+		r.overwriteKafka = overwrite
 		var findings Findings
 		r.rollbackPeers(view, &findings)
 		noError(t, findings.Err())
@@ -215,7 +215,7 @@ func TestRollbackWarnsOfUnadoptedBrokersAndOverwrittenRecords(t *testing.T) {
 }
 
 func TestExportIsReusedOnlyWithAnIntactMarker(t *testing.T) {
-	r := &rollbackRun{Host: hostIn(t, started)}
+	r := &rollbackRun{rollback: hostIn(t, started).newRollback()}
 	d := &rollbackDecision{ID: 2} // without a snapshot, so a new export fails
 	for marker, reused := range map[string]bool{`{"Decision":"2"}`: true, `{"Decision":"2","Report":7}`: false} {
 		putFile(t, marker, r.file(stagedFile))
@@ -244,7 +244,7 @@ func TestKeptFilesObstructOnlyALogThatNeedsTheirPlace(t *testing.T) {
 	h := hostIn(t, started)
 	first, second := h.disks[0], h.disks[1]
 	obstacle := func(st stamp, name string, to disk) error {
-		_, err := h.staying(st, map[string]disk{name: to})
+		_, err := h.newRollback().files.staying(st, map[string]disk{name: to})
 		return err
 	}
 	expectError(t, obstacle(restamp(t, h, "a-0/"+segment), "a-0", first), segment+" out of log.dirs")

@@ -18,23 +18,23 @@ const (
 
 // sessionTimeout returns for how many milliseconds a broker of Kafka could be silent. That is the
 // timeout that ZooKeeper granted, which can differ from the configured one.
-func (h *Host) sessionTimeout(ctx context.Context, in *inspection) string {
+func (pl *planner) sessionTimeout(ctx context.Context, in *inspection) string {
 	var granted int32
 	for _, b := range in.cluster.Brokers { // only ZooKeeper's files list the sessions
 		registration := in.tree.Nodes[fmt.Sprintf("%s/brokers/ids/%d", in.plan.Chroot, b.ID)]
 		granted = max(granted, in.tree.Sessions[registration.Session])
 	}
 	wanted := in.plan.Release.SessionTimeoutMs()
-	configured, err := strconv.ParseInt(h.Properties[kafkaSessionKey], 10, 32)
+	configured, err := strconv.ParseInt(pl.Properties[kafkaSessionKey], 10, 32)
 	if err == nil {
 		wanted = int32(configured)
 	}
 	if in.tree.Live {
-		for i := 0; granted <= 0 && i < len(h.ZooKeeper.Addrs); i++ {
-			granted = kafkameta.NegotiateSession(ctx, h.ZooKeeper, h.ZooKeeper.Addrs[i], wanted)
+		for i := 0; granted <= 0 && i < len(pl.ZooKeeper.Addrs); i++ {
+			granted = kafkameta.NegotiateSession(ctx, pl.ZooKeeper, pl.ZooKeeper.Addrs[i], wanted)
 		}
 	}
-	remembered := h.record.Derived[kafkameta.SessionTimeoutKey]
+	remembered := pl.record.Derived[kafkameta.SessionTimeoutKey]
 	switch {
 	case granted > 0:
 		return fmt.Sprint(granted)
@@ -45,9 +45,9 @@ func (h *Host) sessionTimeout(ctx context.Context, in *inspection) string {
 }
 
 // keepSessionTimeout lists the timeout as kept instead of ignored.
-func (r *CheckReport) keepSessionTimeout(h *Host, p plan) {
+func (r *CheckReport) keepSessionTimeout(properties map[string]string, p plan) {
 	const key = kafkameta.SessionTimeoutKey
-	if h.Properties[key] != "" || p.Derived[key] == "" {
+	if properties[key] != "" || p.Derived[key] == "" {
 		return
 	}
 	delete(r.Ignored, kafkaSessionKey)

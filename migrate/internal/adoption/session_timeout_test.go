@@ -54,7 +54,7 @@ func TestSessionTimeoutIsTheOneThatZooKeeperGranted(t *testing.T) {
 			tree: &zkclient.Tree{Live: c.live, Sessions: map[int64]int32{7: c.inFiles, 8: 35_000},
 				Nodes: map[string]zkclient.Node{"/kafka/brokers/ids/1": {Session: 7}}},
 		}
-		got := h.sessionTimeout(t.Context(), in)
+		got := h.newPlanner().sessionTimeout(t.Context(), in)
 		if got != c.want {
 			t.Errorf("%s: got %s, want %s", name, got, c.want)
 		}

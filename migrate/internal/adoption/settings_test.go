@@ -11,7 +11,7 @@ func TestSessionTimeoutIsListedAsKeptOnlyIfItIsDerived(t *testing.T) {
 	const key = kafkameta.SessionTimeoutKey
 	for _, c := range []struct{ given, derived, kept string }{{"", "6000", "6000"}, {"9000", "6000", ""}, {"", "", ""}} {
 		var r CheckReport
-		r.keepSessionTimeout(&Host{Properties: map[string]string{key: c.given}}, plan{Derived: map[string]string{key: c.derived}})
+		r.keepSessionTimeout(map[string]string{key: c.given}, plan{Derived: map[string]string{key: c.derived}})
 		expectFindings(t, r.KeptDefaults, c.kept)
 	}
 }
@@ -21,7 +21,7 @@ func TestSessionTimeoutIsTheDefaultIfNoServerResponds(t *testing.T) {
 	in := inspectionWith(nil)
 	in.plan.Release = "1.1"
 	in.tree.Live = true
-	expectEqual(t, h.sessionTimeout(t.Context(), in), "6000")
+	expectEqual(t, h.newPlanner().sessionTimeout(t.Context(), in), "6000")
 }
 
 func TestDerivedZooKeeperListenerAppliesUnlessAPortIsGiven(t *testing.T) {

@@ -104,13 +104,13 @@ func TestPhasesGuardTheData(t *testing.T) {
 		exported: {}, vacated: {}, restored: {}, rolledBack: {false, true},
 	} {
 		h := hostIn(t, p)
-		if got := [2]bool{h.mayStart() == nil, h.mayImport() == nil}; got != want {
+		if got := [2]bool{h.mayStart() == nil, h.invocation().mayImport() == nil}; got != want {
 			t.Errorf("%s: got %v, want %v", p, got, want)
 		}
 	}
 	h := hostIn(t, adopted)
 	putFile(t, "", h.file(adoptionFile))
-	expectError(t, h.mayImport(), "already adopted")
+	expectError(t, h.invocation().mayImport(), "already adopted")
 	h = hostIn(t, started)
 	putFile(t, "", h.file(rollbackFile))
 	expectError(t, h.mayStart(), "incomplete")
@@ -146,13 +146,13 @@ func TestInterruptedSwapContinues(t *testing.T) {
 	putFile(t, "", first.work(exportDir, "a-0", "exported.log"))
 	// Each attempt fails at the second disk, after it has changed the first.
 	putFile(t, "", second.work(retiredDir))
-	expectError(t, h.swap(), retiredDir)
+	expectError(t, h.newRollback().files.swap(), retiredDir)
 	noError(t, os.Remove(second.work(retiredDir)))
-	expectError(t, reopenHost(t, h.logDirs()...).swap(), exportDir)
+	expectError(t, reopenHost(t, h.logDirs()...).newRollback().files.swap(), exportDir)
 	putFile(t, "", second.work(exportDir, "new-0", "exported.log"))
 
 	h = reopenHost(t, h.logDirs()...)
-	noError(t, errors.Join(h.swap(), h.retire()))
+	noError(t, errors.Join(h.newRollback().files.swap(), h.newRollback().files.retire()))
 	expectEqual(t, listDir(t, first.source), []string{"__barnabas-0", "a-0", metaFile})
 	expectEqual(t, listDir(t, first.source, "a-0"), []string{"exported.log"})
 	expectEqual(t, listDir(t, second.source), []string{"__barnabas-1", metaFile, "new-0"})
@@ -198,14 +198,14 @@ func TestUnidentifiedFilesStayInPlace(t *testing.T) {
 		for _, name := range foreign {
 			putFile(t, "only copy", d.source, name)
 		}
-		noError(t, h.requireKafkaIdle())
+		noError(t, h.invocation().requireKafkaIdle())
 		if p == started {
 			putFile(t, "cluster.id=c\n", d.data(metaFile))
 		} else {
-			_, err = h.staying(st, map[string]disk{"unassigned-0": h.disks[1]})
+			_, err = h.newRollback().files.staying(st, map[string]disk{"unassigned-0": h.disks[1]})
 			expectError(t, err, "unassigned-0 out of log.dirs")
 			putFile(t, "", d.work(exportDir, "a-0", "exported.log"))
-			noError(t, errors.Join(os.Mkdir(h.disks[1].work(exportDir), 0o700), h.swap(), h.retire()))
+			noError(t, errors.Join(os.Mkdir(h.disks[1].work(exportDir), 0o700), h.newRollback().files.swap(), h.newRollback().files.retire()))
 			foreign = append(foreign, "a-0/exported.log")
 		}
 		_, err = h.Finish(t.Context(), confirmed)
@@ -227,7 +227,7 @@ func TestRollbackRefusesAfterKafkaHasRun(t *testing.T) {
 	putFile(t, "records", h.disks[0].source, "new-0", segment)
 	_, err = h.Rollback(t.Context())
 	expectError(t, err, "has written to new-0")
-	expectError(t, h.mayImport(), "--discard")
+	expectError(t, h.invocation().mayImport(), "--discard")
 }
 
 func TestLogDirsTakePrecedenceOverDataDir(t *testing.T) {
@@ -244,21 +244,21 @@ func TestLogDirsTakePrecedenceOverDataDir(t *testing.T) {
 
 func TestZooKeeperHostMayBeAdoptedAgainUntilItRegisters(t *testing.T) {
 	h, _ := zooKeeperHost(t, false)
-	expectError(t, h.mayImport(), "already adopted")
+	expectError(t, h.invocation().mayImport(), "already adopted")
 	noError(t, os.Remove(h.disks[0].data(metaFile)))
-	noError(t, h.mayImport())
+	noError(t, h.invocation().mayImport())
 }
 
 func TestImportOfARolledBackHostIsNotRehearsed(t *testing.T) {
 	h := hostIn(t, rolledBack)
 	h.record.Imported = true
-	expectError(t, h.requirePrepared(), "no complete import")
+	expectError(t, h.invocation().requirePrepared(), "no complete import")
 }
 
 func TestExceededQuotaReleasesTheImport(t *testing.T) {
 	h := hostIn(t, prepared)
 	putFile(t, "", h.file(importDir), "a-0", segment)
-	expectError(t, h.releaseIfFull(syscall.EDQUOT), "the import was deleted")
+	expectError(t, h.newImporter().releaseIfFull(syscall.EDQUOT), "the import was deleted")
 	expectEqual(t, exists(h.file(importDir)), false)
 }
 
@@ -266,7 +266,7 @@ func TestNodeGetsANewIdentityOnlyIfTheLostBrokersChange(t *testing.T) {
 	h := hostIn(t, adopted)
 	for _, without := range [][]id.BrokerID{nil, {2}} {
 		putFile(t, "directory.id=d\n", h.disks[1].data(metaFile))
-		noError(t, h.storePlan(plan{Without: without}))
+		noError(t, h.newImporter().storePlan(plan{Without: without}))
 		expectEqual(t, exists(h.disks[1].data(metaFile)), without == nil)
 	}
 }

@@ -190,9 +190,9 @@ func scaledLimits(limits []outgrownLimit) map[string]int64 {
 }
 
 // importedDiskSizes describes the disks after a finished import.
-func (h *Host) importedDiskSizes(in *inspection, logs []kafkalog.Summary) ([]diskSize, error) {
+func (imp *importer) importedDiskSizes(in *inspection, logs []kafkalog.Summary) ([]diskSize, error) {
 	dirOf := map[id.TopicPartition]string{}
-	for _, d := range h.dirs() {
+	for _, d := range imp.dirs() {
 		paths, err := kafkalog.ListReplicas(d.Target)
 		if err != nil {
 			return nil, err
@@ -206,7 +206,7 @@ func (h *Host) importedDiskSizes(in *inspection, logs []kafkalog.Summary) ([]dis
 		size := replicaSize{Topic: l.Topic, Bytes: l.SourceBytes, Growth: l.Growth.From(0), EndsInV2: l.EpochlessTo < l.End}
 		replicas = append(replicas, replicaInDir{size, l.Partition, dirOf[id.TopicPartition{Topic: l.Topic, Partition: l.Partition}]})
 	}
-	return diskSizes(replicas, h.retentionLimits(in), in.plan.LinksOldSegments, emptyDiskSpace), nil
+	return diskSizes(replicas, imp.retentionLimits(in), in.plan.LinksOldSegments, emptyDiskSpace), nil
 }
 
 func surveyedSizes(surveys []kafkalog.DirSurvey) (replicas []replicaInDir) {

@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -13,6 +15,27 @@ import (
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
+
+// planner compares the source cluster with this host's files and configuration, and derives the plan of the node
+// that will replace the host's servers. It writes nothing. An obstacle becomes a finding, so that the operator
+// sees all of them at once; an error means that the inspection cannot continue.
+type planner struct {
+	invocation
+	configuration
+	Options
+	ZooKeeper            zkclient.Servers
+	ZooKeeperWithoutSASL bool
+}
+
+func (h *Host) newPlanner() *planner {
+	return &planner{
+		invocation:           h.invocation(),
+		configuration:        h.configuration(),
+		Options:              h.Options,
+		ZooKeeper:            h.ZooKeeper,
+		ZooKeeperWithoutSASL: h.ZooKeeperWithoutSASL,
+	}
+}
 
 // inspection is the source cluster as one host sees it.
 type inspection struct {
@@ -24,21 +47,24 @@ type inspection struct {
 
 // inspect reads ZooKeeper and plans this host's node. It writes nothing.
 func (h *Host) inspect(ctx context.Context) (*inspection, error) {
-	return h.inspectWith(ctx, h.readTree)
+	return h.newPlanner().inspect(ctx, h.newZnodeReader().readTree)
 }
 
-func (h *Host) inspectWith(ctx context.Context, readTree func(context.Context) (*zkclient.Tree, error)) (*inspection, error) {
-	if err := h.requireDirs(); err != nil {
+// treeSource is znodeReader.readTree or znodeReader.readFinalTree.
+type treeSource func(context.Context) (*zkclient.Tree, error)
+
+func (pl *planner) inspect(ctx context.Context, readTree treeSource) (*inspection, error) {
+	if err := pl.requireDirs(); err != nil {
 		return nil, err
 	}
-	if err := h.mayImport(); err != nil {
+	if err := pl.mayImport(); err != nil {
 		return nil, err
 	}
 	in := &inspection{}
 	storedCluster := ""
-	if !h.ZooKeeperOnly {
+	if !pl.ZooKeeperOnly {
 		var err error
-		in.plan.Node, storedCluster, err = h.identity()
+		in.plan.Node, storedCluster, err = pl.identity()
 		if err != nil {
 			return nil, err
 		}
@@ -48,11 +74,11 @@ func (h *Host) inspectWith(ctx context.Context, readTree func(context.Context) (
 		return nil, err
 	}
 	in.tree = tree
-	in.plan.Chroot, err = h.chroot(tree)
+	in.plan.Chroot, err = pl.chroot(tree)
 	if err != nil {
 		return nil, err
 	}
-	in.cluster, err = kafkameta.Parse(tree, in.plan.Chroot, h.remembered(h.ExcludedTopics, h.record.ExcludedTopics)...)
+	in.cluster, err = kafkameta.Parse(tree, in.plan.Chroot, pl.remembered(pl.ExcludedTopics, pl.record.ExcludedTopics)...)
 	if err != nil {
 		return nil, err
 	}
@@ -60,47 +86,47 @@ func (h *Host) inspectWith(ctx context.Context, readTree func(context.Context) (
 	in.findings = slices.Clone(in.cluster.Findings)
 	in.plan.SharedEnsemble = len(in.cluster.Others) > 0
 	in.plan.KeepsSessions = !in.plan.SharedEnsemble // only a managed rollback can keep them
-	if a := h.Config.Authorizer; a != nil {
+	if a := pl.Config.Authorizer; a != nil {
 		in.findings = append(in.findings, in.cluster.AccessFindings(a.SuperUsers, a.Open)...)
 	}
-	if err := h.compareClusterID(in, storedCluster); err != nil {
+	if err := pl.compareClusterID(in, storedCluster); err != nil {
 		return nil, err
 	}
-	h.excludeLost(in)
-	h.excludeTopics(in)
-	h.excludeCorrupt(in)
-	if !h.ZooKeeperOnly {
-		if err := h.compareReplicas(in); err != nil {
+	pl.excludeLost(in)
+	pl.excludeTopics(in)
+	pl.excludeCorrupt(in)
+	if !pl.ZooKeeperOnly {
+		if err := pl.compareReplicas(in); err != nil {
 			return nil, err
 		}
 	}
-	h.planRelease(ctx, in)
-	h.planTakeover(in)
-	if h.ConfigError != nil {
-		in.findings.block("correct "+h.File+", or pass --override", "%v", h.ConfigError)
+	pl.planRelease(ctx, in)
+	pl.planTakeover(in)
+	if pl.ConfigError != nil {
+		in.findings.block("correct "+pl.File+", or pass --override", "%v", pl.ConfigError)
 		return in, nil
 	}
-	if err := h.planNode(ctx, in, tree); err != nil {
+	if err := pl.planNode(ctx, in, tree); err != nil {
 		return nil, err
 	}
-	h.planExporter(in)
-	return in, h.planServer(ctx, in)
+	pl.planExporter(in)
+	return in, pl.planServer(ctx, in)
 }
 
 const wrongEnsemble = "correct zookeeper.connect and its chroot, or --zookeeper-files"
 
 // compareClusterID checks the ensemble against Kafka's meta.properties and against earlier steps.
-func (h *Host) compareClusterID(in *inspection, stored string) error {
-	found, earlier := in.plan.ClusterID, h.record.ClusterID
+func (pl *planner) compareClusterID(in *inspection, stored string) error {
+	found, earlier := in.plan.ClusterID, pl.record.ClusterID
 	changedSinceEarlierStep := earlier != "" && earlier != found
 	switch {
 	case stored != "" && stored != found:
 		return fmt.Errorf("this host belongs to cluster %s, but the ZooKeeper ensemble holds cluster %s: %s", stored, found, wrongEnsemble)
-	case changedSinceEarlierStep && h.record.Phase != rolledBack:
+	case changedSinceEarlierStep && pl.record.Phase != rolledBack:
 		return fmt.Errorf("this host was prepared for cluster %s, but the ZooKeeper ensemble holds cluster %s: %s; if the earlier step was wrong, undo it with %s",
-			earlier, found, wrongEnsemble, h.command("migrate rollback"))
+			earlier, found, wrongEnsemble, pl.command("migrate rollback"))
 	case stored != "" || earlier == found: // the ID is confirmed
-	case h.ZooKeeperOnly || h.ZooKeeperFiles == nil: // the host's own configuration has led to the znodes
+	case pl.ZooKeeperOnly || pl.ZooKeeperFiles == nil: // the host's own configuration has led to the znodes
 	case in.cluster.HasTopicIDs:
 		return fmt.Errorf("the ZooKeeper ensemble is of Kafka 2.8 or later, but this broker is older than 2.4: %s", wrongEnsemble)
 	default:
@@ -110,81 +136,15 @@ func (h *Host) compareClusterID(in *inspection, stored string) error {
 	return nil
 }
 
-// mayImport refuses to overwrite logs that a node has used.
-func (h *Host) mayImport() error {
-	switch {
-	case h.rollingBack():
-		return fmt.Errorf("a rollback is incomplete: run %s again", h.command("migrate rollback"))
-	case h.record.Phase == finished:
-		return fmt.Errorf("the migration of this host is finished: start the node with %s", h.command("server"))
-	case h.nodeHasData():
-		err := h.requireKafkaIdle()
-		if errors.Is(err, errKafkaHasRun) {
-			return fmt.Errorf("this host is already adopted, and %w", err)
-		}
-		return fmt.Errorf("this host is already adopted and barnabas has run on it: start the node with %s, or return to Kafka with %s",
-			h.command("server"), h.command("migrate rollback"))
-	case h.record.Phase == "" && exists(h.disks[0].data(raftDir)):
-		return fmt.Errorf("%s holds a node's data, but %s is missing: restore that file", h.disks[0].data(), h.file(recordFile))
-	}
-	return nil
-}
-
-// nodeHasData reports whether the node may hold acknowledged writes. One without logs has none until it registers.
-func (s *Site) nodeHasData() bool {
-	if s.ZooKeeperOnly {
-		return s.formed() && s.registered()
-	}
-	return s.formed()
-}
-
-func (h *Host) readTree(ctx context.Context) (*zkclient.Tree, error) {
-	dirs := h.ZooKeeperFiles
-	if dirs == nil && h.ZooKeeperOnly {
-		dirs = h.zooKeeperDirs()
-	}
-	if dirs == nil {
-		return h.readLive(ctx, "start it, or pass the directories of a stopped server with --zookeeper-files dataDir[,dataLogDir]")
-	}
-	files, err := zkclient.ReadFiles(dirs...)
-	if err != nil {
-		return nil, fmt.Errorf("cannot read ZooKeeper's files: %w", err)
-	}
-	mayLackDataLogDir := len(h.ZooKeeperFiles) == 1
-	if files.Logs == 0 && mayLackDataLogDir {
-		return nil, fmt.Errorf("%s has no transaction log, so its znodes are outdated: pass --zookeeper-files dataDir,dataLogDir", dirs[0])
-	}
-	return files.Tree(), nil
-}
-
-func (h *Host) readLive(ctx context.Context, remedy string) (*zkclient.Tree, error) {
-	if len(h.ZooKeeper.Addrs) == 0 {
-		return nil, fmt.Errorf("%s has no zookeeper.connect: only a broker that uses ZooKeeper can be migrated", h.File)
-	}
-	tree, err := zkclient.ReadLive(ctx, h.ZooKeeper)
-	if errors.Is(err, zkclient.ErrLogin) {
-		remedy = "pass the broker's credentials with --zookeeper-config, or run this as root while Kafka serves"
-	}
-	if err != nil {
-		return nil, fmt.Errorf("cannot read ZooKeeper at %s (%w): %s", strings.Join(h.ZooKeeper.Addrs, ","), err, remedy)
-	}
-	return tree, nil
-}
-
-func (h *Host) zooKeeperDirs() []string {
-	dataDir := h.disks[0].source
-	return slices.Compact([]string{dataDir, cmp.Or(h.Properties["datalogdir"], dataDir)})
-}
-
-func (h *Host) chroot(tree *zkclient.Tree) (string, error) {
-	if !h.ZooKeeperOnly {
-		if h.Chroot != "" {
+func (pl *planner) chroot(tree *zkclient.Tree) (string, error) {
+	if !pl.ZooKeeperOnly {
+		if pl.Chroot != "" {
 			return "", errors.New("--chroot applies only to a zoo.cfg: a broker uses the chroot of its zookeeper.connect")
 		}
-		return h.ZooKeeper.Chroot, nil
+		return pl.ZooKeeper.Chroot, nil
 	}
-	chroot := cmp.Or(h.Chroot, h.record.Chroot)
-	if chroot == "" && h.record.Phase == "" {
+	chroot := cmp.Or(pl.Chroot, pl.record.Chroot)
+	if chroot == "" && pl.record.Phase == "" {
 		if found := kafkameta.Chroots(tree); len(found) > 1 {
 			return "", fmt.Errorf("this ensemble holds several Kafka clusters %q: choose one with --chroot", found)
 		} else if len(found) == 1 {
@@ -214,10 +174,10 @@ func (in *inspection) includes() func(id.TopicPartition) bool {
 }
 
 // compareReplicas checks ZooKeeper's assignment against the log directories.
-func (h *Host) compareReplicas(in *inspection) error {
+func (pl *planner) compareReplicas(in *inspection) error {
 	absent, matches := in.assigned(), 0
 	var stray, missing []string
-	for _, d := range h.disks {
+	for _, d := range pl.disks {
 		replicas, err := kafkalog.ListReplicas(d.source)
 		if err != nil {
 			return err
@@ -254,3 +214,33 @@ func (h *Host) compareReplicas(in *inspection) error {
 }
 
 func partitionName(tp id.TopicPartition) string { return fmt.Sprintf("%s-%d", tp.Topic, tp.Partition) }
+
+// identity returns the IDs in the configuration and in Kafka's meta.properties. Kafka stores the
+// cluster ID there since 2.4.
+func (pl *planner) identity() (broker id.BrokerID, cluster string, err error) {
+	const generated = "-1" // Kafka chooses the ID, and only meta.properties has it
+	text := cmp.Or(pl.Properties["broker.id"], pl.Properties["node.id"], generated)
+	for _, d := range pl.disks {
+		meta, err := readProperties(filepath.Join(d.source, metaFile))
+		if err != nil {
+			return 0, "", err
+		}
+		stored := meta["broker.id"]
+		hasNodeIdentity := meta["directory.id"]+meta["node.id"] != ""
+		switch {
+		case stored == "" && hasNodeIdentity:
+			return 0, "", fmt.Errorf("%s belongs to a KRaft or barnabas node: only a broker that uses ZooKeeper can be adopted", d.source)
+		case stored == "": // Kafka has not used the directory, or is older than the file
+		case text == generated:
+			text = stored
+		case stored != text:
+			return 0, "", fmt.Errorf("%s belongs to broker %s, not to broker %s: pass this broker's own configuration file", d.source, stored, text)
+		}
+		cluster = cmp.Or(cluster, meta["cluster.id"])
+	}
+	n, err := strconv.ParseInt(text, 10, 32)
+	if err != nil || n < 0 {
+		return 0, "", fmt.Errorf("neither %s nor %s has a valid broker.id: pass --override broker.id=N", pl.File, metaFile)
+	}
+	return id.BrokerID(n), cluster, nil
+}

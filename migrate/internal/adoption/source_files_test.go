@@ -7,10 +7,10 @@ import (
 // Kafka 0.8 writes no meta.properties.
 func TestBrokerWithoutMetaPropertiesNeedsAConfiguredID(t *testing.T) {
 	h := reopenHost(t, t.TempDir())
-	_, _, err := h.identity()
+	_, _, err := h.newPlanner().identity()
 	expectError(t, err, "has a valid broker.id")
 	h.Properties = settingsOf("broker.id=3")
-	broker, _, err := h.identity()
+	broker, _, err := h.newPlanner().identity()
 	noError(t, err)
 	expectEqual(t, broker, 3)
 }
@@ -23,7 +23,7 @@ func TestZooKeeperFilesAreAcceptedWithALogOrItsDirectory(t *testing.T) {
 	expectAccepted := func(dirs ...string) {
 		t.Helper()
 		h.ZooKeeperFiles = dirs
-		tree, err := h.readTree(t.Context())
+		tree, err := h.newZnodeReader().readTree(t.Context())
 		noError(t, err)
 		expectEqual(t, string(tree.Nodes["/controller_epoch"].Data), "1")
 	}

@@ -55,19 +55,19 @@ func (b *spaceBudget) planLinks(surveys []kafkalog.DirSurvey, required bool) (li
 }
 
 // mustLink reports whether the operator, or an earlier step of this migration, has chosen links.
-func (h *Host) mustLink() bool {
-	remembered := h.record.LinksOldSegments && h.record.Phase != rolledBack
-	return !h.ZooKeeperOnly && (h.LinkOldSegments || remembered)
+func (s *Site) mustLink(chosenNow bool) bool {
+	remembered := s.record.LinksOldSegments && s.record.Phase != rolledBack
+	return !s.ZooKeeperOnly && (chosenNow || remembered)
 }
 
 // requireImportSpace also decides plan.LinksOldSegments.
-func (h *Host) requireImportSpace(ctx context.Context, in *inspection, stopped bool) error {
+func (imp *importer) requireImportSpace(ctx context.Context, in *inspection, stopped bool) error {
 	budget := newSpaceBudget(kafkalog.WhileServing)
 	if stopped {
 		budget = newSpaceBudget(kafkalog.WhileStopped)
 	}
 	var surveys []kafkalog.DirSurvey
-	for _, d := range h.dirsOf(in.plan) {
+	for _, d := range imp.dirsOf(in.plan) {
 		// Surveying reads every segment's first block, which would make the downtime depend on the
 		// amount of data. The import still stops at the reserve.
 		if stopped && exists(d.Target) {
@@ -79,7 +79,7 @@ func (h *Host) requireImportSpace(ctx context.Context, in *inspection, stopped b
 		}
 		surveys = append(surveys, survey)
 	}
-	in.plan.LinksOldSegments = budget.planLinks(surveys, h.mustLink())
+	in.plan.LinksOldSegments = budget.planLinks(surveys, imp.mustLink(imp.LinkOldSegments))
 	for _, s := range surveys {
 		err := budget.take(s.Source, s.NeededBytes, s.NeededFiles)
 		if err != nil {
@@ -90,14 +90,14 @@ func (h *Host) requireImportSpace(ctx context.Context, in *inspection, stopped b
 }
 
 // releaseIfFull deletes the import if err reports a full disk, because Kafka needs the space.
-func (h *Host) releaseIfFull(err error) error {
+func (imp *importer) releaseIfFull(err error) error {
 	if !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT) {
 		return err
 	}
-	if removeErr := removeAll(h.onAllDisks(importDir, sharesDir)); removeErr != nil {
+	if removeErr := removeAll(imp.onAllDisks(importDir, sharesDir)); removeErr != nil {
 		return errors.Join(err, removeErr)
 	}
-	if !h.mustLink() {
+	if !imp.mustLink(imp.LinkOldSegments) {
 		err = fmt.Errorf("%w (with --link-old-segments, message formats 0 and 1 need less)", err)
 	}
 	return fmt.Errorf("%w; the import was deleted to leave the space to Kafka", err)

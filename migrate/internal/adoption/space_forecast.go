@@ -74,9 +74,9 @@ func (r *CheckReport) forecastSpace(rates map[uint64]float64) {
 }
 
 // compactedTopics returns a function that reports whether a topic's own policy, or else the broker's, compacts it.
-func (h *Host) compactedTopics(in *inspection) func(topic string) bool {
+func (cfg configuration) compactedTopics(in *inspection) func(topic string) bool {
 	return func(topic string) bool {
-		policy := cmp.Or(in.cluster.Config("topics", topic)[setting.CleanupPolicy.Name], h.Properties[setting.CleanupPolicy.Broker])
+		policy := cmp.Or(in.cluster.Config("topics", topic)[setting.CleanupPolicy.Name], cfg.Properties[setting.CleanupPolicy.Broker])
 		return strings.Contains(policy, "compact")
 	}
 }

@@ -38,9 +38,9 @@ func TestLinkingIsRememberedAndExcludesEarlierReleases(t *testing.T) {
 	noError(t, h.enter(prepared))
 	h = reopenHost(t, h.logDirs()...)
 	expectEqual(t, h.record.Version, 3)
-	expectEqual(t, h.mustLink() && h.dirs()[0].LinkOld, true)
+	expectEqual(t, h.mustLink(h.LinkOldSegments) && h.dirs()[0].LinkOld, true)
 	noError(t, h.enter(rolledBack))
-	expectEqual(t, h.mustLink(), false)
+	expectEqual(t, h.mustLink(h.LinkOldSegments), false)
 }
 
 func TestCheckWarnsIfCompactionMayNotFit(t *testing.T) {

@@ -161,20 +161,3 @@ func (st *stamp) activity(now stamp) (ran bool, written []string) {
 	}
 	return ran || len(written) > 0, written
 }
-
-// requireKafkaIdle fails if a rollback could overwrite records or metadata that only Kafka has.
-func (h *Host) requireKafkaIdle() error {
-	ran, written, err := h.kafkaActivity()
-	if err != nil {
-		return err
-	}
-	if !ran || h.OverwriteKafka {
-		return nil
-	}
-	changes := "may have changed topics, settings or offsets"
-	if len(written) > 0 {
-		changes = "has written to " + abbreviate(written)
-	}
-	return fmt.Errorf("%w and %s. The two histories cannot be merged, so choose one on every host: %s keeps Kafka's and sets barnabas's aside, "+
-		"and %s does the opposite", errKafkaHasRun, changes, h.command("migrate rollback --discard"), h.command("migrate rollback --overwrite-kafka"))
-}

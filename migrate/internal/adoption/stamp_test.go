@@ -32,11 +32,11 @@ func TestStampCoversOnlyLogsThatKafkaCanUse(t *testing.T) {
 func TestAppendWithoutACheckpointCountsAsARunOfKafka(t *testing.T) {
 	h := hostIn(t, started)
 	putFile(t, "kafka and more", h.disks[0].source, "a-0", segment)
-	expectError(t, h.requireKafkaIdle(), "has written to a-0")
+	expectError(t, h.invocation().requireKafkaIdle(), "has written to a-0")
 
 	h.OverwriteKafka = true
-	noError(t, h.requireKafkaIdle())
-	st, err := h.rollbackStamp(&kafkameta.Cluster{})
+	noError(t, h.invocation().requireKafkaIdle())
+	st, err := h.newRollback().rollbackStamp(&kafkameta.Cluster{})
 	noError(t, err)
 	expectEqual(t, st.Tails["a-0"], segment+" 14")
 }
@@ -47,13 +47,13 @@ func TestMovingACorruptSegmentAwayIsNoRunOfKafka(t *testing.T) {
 	putFile(t, "corrupt", h.disks[0].source, corrupt)
 	restamp(t, h, corrupt)
 	noError(t, os.Remove(filepath.Join(h.disks[0].source, corrupt)))
-	noError(t, h.requireKafkaIdle())
+	noError(t, h.invocation().requireKafkaIdle())
 }
 
 func TestTruncationCountsAsARunOfKafkaUnlessItIsFenced(t *testing.T) {
 	h := hostIn(t, started)
 	putFile(t, "kaf", h.disks[0].source, "a-0", segment)
-	expectError(t, h.requireKafkaIdle(), "has written to a-0")
+	expectError(t, h.invocation().requireKafkaIdle(), "has written to a-0")
 	noError(t, switchover.RaiseFence(h.disks[0].source))
-	noError(t, h.requireKafkaIdle())
+	noError(t, h.invocation().requireKafkaIdle())
 }

@@ -62,7 +62,7 @@ func (h *Host) Switch(ctx context.Context, o SwitchOptions) (*SwitchReport, erro
 		return nil, err
 	}
 	if h.record.Phase == "" || h.record.Phase == rolledBack {
-		return nil, fmt.Errorf("this host is not prepared: run %s first", h.command("migrate prepare"))
+		return nil, fmt.Errorf("this host is not prepared: run %s first", h.invocation().command("migrate prepare"))
 	}
 	journal := h.switchJournal(o)
 	if err := journal.Open(); err != nil {
@@ -102,8 +102,8 @@ const securedPorts = "this command cannot check a secured port, so check with a 
 // isUnfinished reports whether an attempt has begun and not ended.
 func isUnfinished(s switchover.Status) bool { return s.Phase != "" && !s.Phase.Final() }
 
-func (h *Host) switchJournal(o SwitchOptions) switchover.Journal {
-	return switchover.Journal(filepath.Join(absolute(o.StateDir), fmt.Sprintf("%s-%d", url.PathEscape(h.record.ClusterID), h.record.Node)))
+func (s *Site) switchJournal(o SwitchOptions) switchover.Journal {
+	return switchover.Journal(filepath.Join(absolute(o.StateDir), fmt.Sprintf("%s-%d", url.PathEscape(s.record.ClusterID), s.record.Node)))
 }
 
 // forceDecision applies the operator's decision in place of a lost coordinator's.
@@ -119,7 +119,7 @@ func forceDecision(ctx context.Context, o SwitchOptions, journal switchover.Jour
 }
 
 func (h *Host) beginSwitch(ctx context.Context, o SwitchOptions, journal switchover.Journal) error {
-	if err := cmp.Or(h.requireNoSwitch(), h.mayImport(), h.ConfigError); err != nil {
+	if err := cmp.Or(h.invocation().requireNoSwitch(), h.invocation().mayImport(), h.ConfigError); err != nil {
 		return err
 	}
 	job, err := h.planSwitch(ctx, o)
@@ -146,7 +146,7 @@ func (h *Host) beginSwitch(ctx context.Context, o SwitchOptions, journal switcho
 		return fmt.Errorf("%w. Kafka keeps serving", err)
 	}
 	job.Self.Args = append(job.Self.Args, limit)
-	fmt.Fprint(o.Out, h.takeoverReport(h.record.plan).String(), describeSwitch(job, journal), prediction.String())
+	fmt.Fprint(o.Out, h.configuration().takeoverReport(h.record.plan).String(), describeSwitch(job, journal), prediction.String())
 	if err := o.Confirm("The switch continues if this terminal is closed. Ctrl-C aborts it until the decision."); err != nil {
 		return err
 	}
@@ -186,16 +186,6 @@ func RunSwitchAgent(ctx context.Context, journal string) error {
 
 func (s *Site) gate() switchover.Gate {
 	return switchover.Gate{Source: absolute(s.disks[0].source), Work: absolute(s.disks[0].work())}
-}
-
-func (h *Host) requireNoSwitch() error {
-	if h.gate().InProgress() && !h.frozen {
-		return fmt.Errorf("a switch is in progress on this host: follow it with %s, with the same --state-dir", h.command("migrate switch"))
-	}
-	if h.gate().RollingBack() && !h.underAgent {
-		return fmt.Errorf("a rollback is in progress on this host: follow it with %s, with the same --state-dir", h.command("migrate rollback"))
-	}
-	return nil
 }
 
 // Switching reports whether the node in these directories is part of a switch in progress, which holds

@@ -51,18 +51,18 @@ func connectAgents(job *switchover.Job, brokers map[id.BrokerID]string, c config
 }
 
 // newJob returns a job without servers.
-func (h *Host) newJob(p plan, c config.Config, o SwitchOptions) (*switchover.Job, error) {
+func (s *Site) newJob(p plan, c config.Config, o SwitchOptions) (*switchover.Job, error) {
 	program, err := os.Executable()
 	switch {
 	case err != nil:
 		return nil, err
-	case o.Kafka.Start != "" && h.ZooKeeperOnly:
+	case o.Kafka.Start != "" && s.ZooKeeperOnly:
 		return nil, errors.New("this host has no broker: leave out --kafka-stop and --kafka-start")
-	case o.ZooKeeper.Start != "" && !h.hasZooKeeper(p):
+	case o.ZooKeeper.Start != "" && !s.hasZooKeeper(p):
 		return nil, errors.New("this host has no ZooKeeper server: leave out --zookeeper-stop and --zookeeper-start")
 	}
 	return &switchover.Job{Member: switchover.Member{Node: p.Node, Attempt: rand.Text()},
-		ClusterID: p.ClusterID, Secret: c.Secret, Wait: o.Wait, MaxPause: o.MaxPause, Gate: h.gate(),
+		ClusterID: p.ClusterID, Secret: c.Secret, Wait: o.Wait, MaxPause: o.MaxPause, Gate: s.gate(),
 		Self: process.Command{Path: program, Args: o.Flags, Env: os.Environ(), Dir: absolute("."), UID: uint32(os.Geteuid())}}, nil
 }
 
@@ -78,7 +78,7 @@ func (h *Host) checkSwitch(ctx context.Context, in *inspection, o SwitchOptions,
 		return false
 	}
 	c := h.Config
-	if !h.ZooKeeperOnly && !h.setsAny("zookeeper.port", "zookeeper.listener") {
+	if !h.ZooKeeperOnly && !h.configuration().setsAny("zookeeper.port", "zookeeper.listener") {
 		c.ZooKeeperListen = in.plan.Derived["zookeeper.listener"]
 	}
 	job, err := h.inspectServers(ctx, in.plan, c, o)
@@ -135,44 +135,44 @@ func (h *Host) inspectServers(ctx context.Context, p plan, c config.Config, o Sw
 		job.ZooKeeper.UseCommands(o.ZooKeeper.Stop, o.ZooKeeper.Start, job.Self)
 		job.Server, job.Ensemble = server.ID, slices.Concat(server.Voters, server.Observers)
 	}
-	job.Barnabas = h.nodeService(job.Self, cmp.Or(job.Kafka, job.ZooKeeper).Process.Command)
+	job.Barnabas = h.newNodeStartup().nodeService(job.Self, cmp.Or(job.Kafka, job.ZooKeeper).Process.Command)
 	job.Barnabas.UseCommands(o.Node.Stop, o.Node.Start, job.Self)
 	return job, job.Inspect(ctx, o.NoSupervisor)
 }
 
-func (h *Host) findKafka(c config.Config) (*switchover.Service, error) {
-	s := &switchover.Service{Name: "Kafka"}
-	for _, dir := range h.logDirs() {
-		s.Lock = absolute(filepath.Join(dir, lockFile))
-		p, err := process.Locking(s.Lock)
+func (s *Site) findKafka(c config.Config) (*switchover.Service, error) {
+	kafka := &switchover.Service{Name: "Kafka"}
+	for _, dir := range s.logDirs() {
+		kafka.Lock = absolute(filepath.Join(dir, lockFile))
+		p, err := process.Locking(kafka.Lock)
 		if err != nil {
 			return nil, fmt.Errorf("cannot identify the running Kafka: %w", err)
-		} else if s.Process.PID != 0 && p.PID != s.Process.PID {
-			return nil, fmt.Errorf("both process %d and process %d use directories of log.dirs", s.Process.PID, p.PID)
+		} else if kafka.Process.PID != 0 && p.PID != kafka.Process.PID {
+			return nil, fmt.Errorf("both process %d and process %d use directories of log.dirs", kafka.Process.PID, p.PID)
 		}
-		s.Process = *p
+		kafka.Process = *p
 	}
 	for _, l := range c.BoundListeners() {
-		s.Addrs = append(s.Addrs, l.Address())
+		kafka.Addrs = append(kafka.Addrs, l.Address())
 	}
-	return s, nil
+	return kafka, nil
 }
 
 // nodeService gives the node the user, environment, directory and limits of the server that it replaces.
-func (h *Host) nodeService(self, replaced process.Command) switchover.Service {
+func (ns *nodeStartup) nodeService(self, replaced process.Command) switchover.Service {
 	node := replaced
 	node.Path = self.Path
-	node.Args = append([]string{self.Path}, h.serverArguments()...)
-	node.Env = h.nodeEnvironment(self.Env, replaced.Env)
+	node.Args = append([]string{self.Path}, ns.serverArguments()...)
+	node.Env = ns.nodeEnvironment(self.Env, replaced.Env)
 	// A relative path is the operator's, because those of the old server were made absolute.
-	if hasRelativePath(h.servicePaths()) {
+	if hasRelativePath(ns.servicePaths()) {
 		node.Dir = self.Dir
 	}
 	// The node must run as the owner of Kafka's files, who also owns the imported logs.
-	if owner, _ := ownerOf(h.disks[0].source); uint32(owner.UID) != node.UID {
+	if owner, _ := ownerOf(ns.disks[0].source); uint32(owner.UID) != node.UID {
 		node.UID, node.GID, node.Groups = uint32(owner.UID), uint32(owner.GID), nil
 	}
-	return switchover.Service{Name: "barnabas", Process: process.Process{Command: node}, Unit: h.Unit, Lock: absolute(h.disks[0].data(lockFile))}
+	return switchover.Service{Name: "barnabas", Process: process.Process{Command: node}, Unit: ns.Unit, Lock: absolute(ns.disks[0].data(lockFile))}
 }
 
 // nodeVariable matches the variables that configure barnabas but not a JVM.
@@ -182,11 +182,11 @@ var nodeVariable = regexp.MustCompile(`^(KAFKA_\w+|BARNABAS_\w+|CLUSTER_ID|NOTIF
 // nodeEnvironment takes each nodeVariable from the operator, so that the node has the settings that were
 // rehearsed. A start script's KAFKA_LOG_DIR, for example, does not mean log.dir. The operator's value also
 // wins for a variable that a config provider reads.
-func (h *Host) nodeEnvironment(operator, replaced []string) []string {
+func (ns *nodeStartup) nodeEnvironment(operator, replaced []string) []string {
 	env := slices.DeleteFunc(slices.Clone(replaced), nodeVariable.MatchString)
 	for _, pair := range operator {
 		name, _, _ := strings.Cut(pair, "=")
-		if nodeVariable.MatchString(pair) || h.refersToVariable(name) {
+		if nodeVariable.MatchString(pair) || ns.refersToVariable(name) {
 			env = slices.DeleteFunc(env, func(other string) bool { return strings.HasPrefix(other, name+"=") })
 			env = append(env, pair)
 		}
@@ -195,8 +195,8 @@ func (h *Host) nodeEnvironment(operator, replaced []string) []string {
 }
 
 // refersToVariable reports whether a setting contains a reference such as ${env:name}.
-func (h *Host) refersToVariable(name string) bool {
-	for _, settings := range []map[string]string{h.Origin.FileValues, h.Origin.Takeover.Overrides, h.record.Overrides, h.Overrides} {
+func (ns *nodeStartup) refersToVariable(name string) bool {
+	for _, settings := range []map[string]string{ns.Origin.FileValues, ns.Origin.Takeover.Overrides, ns.record.Overrides, ns.Overrides} {
 		for _, value := range settings {
 			if strings.Contains(value, ":"+name+"}") {
 				return true

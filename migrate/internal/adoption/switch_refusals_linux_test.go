@@ -79,7 +79,7 @@ func TestUnreadyClusterIsNotPaused(t *testing.T) {
 	h.Config, err = config.Parse(h.Properties, "localhost")
 	noError(t, err)
 	registerRunningBroker(t, z)
-	catchUp := func() error { return h.catchUp(t.Context(), 0, time.Nanosecond, io.Discard) }
+	catchUp := func() error { return h.newImporter().catchUp(t.Context(), 0, time.Nanosecond, io.Discard) }
 	expectError(t, catchUp(), "need a shared secret")
 	h.Secret = strings.Repeat("s", 32)
 	expectError(t, catchUp(), "have changed")

@@ -37,21 +37,21 @@ func (h *Host) SwitchStep(ctx context.Context, step string, bytesPerSecond int64
 	case switchover.StepCatchUp:
 		err := h.testConnections(ctx)
 		if err == nil {
-			err = h.awaitLogStarts(ctx, bytesPerSecond, out)
+			err = h.newImporter().awaitLogStarts(ctx, bytesPerSecond, out)
 		}
 		if err != nil {
 			return err
 		}
 		fallthrough
 	case switchover.StepEstimate:
-		return h.catchUp(ctx, bytesPerSecond, maxPause, out)
+		return h.newImporter().catchUp(ctx, bytesPerSecond, maxPause, out)
 	case switchover.StepKeepUp:
 		ctx, agentDied := context.WithCancel(ctx)
 		go func() {
 			defer agentDied()
 			_, _ = io.Copy(io.Discard, os.Stdin) // it ends either way
 		}()
-		return h.keepUp(ctx, bytesPerSecond, ctx.Done())
+		return h.newImporter().keepUp(ctx, bytesPerSecond, ctx.Done())
 	case switchover.StepRehearse:
 		report, err := h.Rehearse(ctx, Rehearsal{BytesPerSecond: bytesPerSecond, NodeConfig: h.AdoptedConfig, peersLater: true})
 		if err != nil {
@@ -67,7 +67,7 @@ func (h *Host) SwitchStep(ctx context.Context, step string, bytesPerSecond int64
 		_, err := h.Adopt(ctx)
 		return err
 	case switchover.StepRelease:
-		return h.releaseLinks()
+		return h.newImporter().releaseLinks()
 	}
 	return fmt.Errorf("unknown step %q", step)
 }
@@ -84,13 +84,13 @@ func (h *Host) testConnections(ctx context.Context) error {
 const logStartWait = 70 * time.Second
 
 // awaitLogStarts keeps the switch from undoing a DeleteRecords, because a frozen Kafka writes no checkpoint.
-func (h *Host) awaitLogStarts(ctx context.Context, bytesPerSecond int64, out io.Writer) error {
-	if h.ZooKeeperOnly {
+func (imp *importer) awaitLogStarts(ctx context.Context, bytesPerSecond int64, out io.Writer) error {
+	if imp.ZooKeeperOnly {
 		return nil
 	}
 	limited, cancel := context.WithTimeout(ctx, logStartWait)
 	defer cancel()
-	left := h.logDirs()
+	left := imp.logDirs()
 	waited := make(chan struct{})
 	go func() {
 		defer close(waited)
@@ -100,7 +100,7 @@ func (h *Host) awaitLogStarts(ctx context.Context, bytesPerSecond int64, out io.
 	case <-waited:
 	case <-time.After(2 * keepUpInterval):
 		fmt.Fprintln(out, "Waiting up to a minute for Kafka to save its log start offsets.")
-		err := h.keepUp(ctx, bytesPerSecond, waited)
+		err := imp.keepUp(ctx, bytesPerSecond, waited)
 		if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 			return err
 		}
@@ -117,27 +117,27 @@ const keepUpInterval = time.Second
 
 // keepUp imports new records until done is closed. It reads ZooKeeper only once, because a large tree
 // takes longer than the records, and so leaves new topics to the next step.
-func (h *Host) keepUp(ctx context.Context, bytesPerSecond int64, done <-chan struct{}) error {
+func (imp *importer) keepUp(ctx context.Context, bytesPerSecond int64, done <-chan struct{}) error {
 	var held locks
 	defer held.release()
-	in, err := h.beginImport(ctx, &held, false)
+	in, err := imp.beginImport(ctx, &held, false)
 	if err != nil {
 		return err
 	}
-	options := h.importOptions(in)
+	options := imp.importOptions(in)
 	options.BytesPerSecond = bytesPerSecond
 	options.Progress = nil
 	for {
-		err := kafkameta.ShareCache(h.file(sharesDir)).Prepare(ctx, h.logDirs(), bytesPerSecond, in.plan.CorruptSegments...)
+		err := kafkameta.ShareCache(imp.file(sharesDir)).Prepare(ctx, imp.logDirs(), bytesPerSecond, in.plan.CorruptSegments...)
 		if err == nil {
-			_, err = kafkalog.Prepare(ctx, h.dirs(), options)
+			_, err = kafkalog.Prepare(ctx, imp.dirs(), options)
 		}
-		if err == nil && !h.record.Imported {
-			h.record.Imported = true
-			err = h.enter(prepared)
+		if err == nil && !imp.record.Imported {
+			imp.record.Imported = true
+			err = imp.enter(prepared)
 		}
 		if err != nil {
-			return h.releaseIfFull(err)
+			return imp.releaseIfFull(err)
 		}
 		select {
 		case <-done:
@@ -148,10 +148,10 @@ func (h *Host) keepUp(ctx context.Context, bytesPerSecond int64, done <-chan str
 }
 
 // catchUp imports until so little is new that the pause will fit. The first import only clears the backlog.
-func (h *Host) catchUp(ctx context.Context, bytesPerSecond int64, maxPause time.Duration, out io.Writer) error {
-	agreed := h.record.agreement()
+func (imp *importer) catchUp(ctx context.Context, bytesPerSecond int64, maxPause time.Duration, out io.Writer) error {
+	agreed := imp.record.agreement()
 	for pass := 1; ; pass++ {
-		r, err := h.Prepare(ctx, bytesPerSecond)
+		r, err := imp.prepare(ctx, bytesPerSecond)
 		if err != nil {
 			return err
 		}
@@ -160,7 +160,7 @@ func (h *Host) catchUp(ctx context.Context, bytesPerSecond int64, maxPause time.
 		if n := r.source.cluster.Counts().UnderReplicated; n > 0 {
 			findings.block("let them catch up", "replicas are out of sync in %s", display.Count(n, "partition"))
 		}
-		if r.Agreement != agreed || h.record.SharedEnsemble {
+		if r.Agreement != agreed || imp.record.SharedEnsemble {
 			findings.block("repeat `barnabas migrate prepare` and this command on every host", "the brokers that use this ensemble have changed")
 		}
 		pause := r.predictedPause()
@@ -177,17 +177,17 @@ func (h *Host) catchUp(ctx context.Context, bytesPerSecond int64, maxPause time.
 }
 
 // releaseLinks lets Kafka's retention free space again after an aborted switch.
-func (h *Host) releaseLinks() error {
+func (imp *importer) releaseLinks() error {
 	var held locks
 	defer held.release()
-	if err := h.lockBegun(&held); err != nil {
+	if err := imp.lockBegun(&held); err != nil {
 		return err
 	}
-	if err := errors.Join(h.mayImport(), h.lockNode(&held)); err != nil {
+	if err := errors.Join(imp.mayImport(), imp.lockNode(&held)); err != nil {
 		return err
 	}
-	err := h.storePlan(h.record.plan)
-	for _, d := range h.dirs() {
+	err := imp.storePlan(imp.record.plan)
+	for _, d := range imp.dirs() {
 		err = errors.Join(err, removeLinkedSegments(d.Target)) // copies stay for the next attempt
 	}
 	return err

@@ -21,16 +21,16 @@ func TestOnlyAnAbortedSwitchLosesItsNode(t *testing.T) {
 	noError(t, errors.Join(h.enter(started), os.Mkdir(interlock, 0o755)))
 	_, err := h.Finish(t.Context(), confirmed)
 	expectError(t, err, "a switch is in progress")
-	expectError(t, h.releaseLinks(), "a switch is in progress")
+	expectError(t, h.newImporter().releaseLinks(), "a switch is in progress")
 
 	noError(t, os.Rename(interlock, h.gate().Marker()))
-	expectError(t, h.releaseLinks(), "already adopted")
+	expectError(t, h.newImporter().releaseLinks(), "already adopted")
 
 	noError(t, errors.Join(os.Remove(h.gate().Marker()), h.load()))
 	expectError(t, guardError(h), "has not been adopted")
 	imported := h.disks[0].work(importDir, "a-0")
 	putFile(t, "copy", imported, "00000000000000000009.log")
-	noError(t, errors.Join(os.Link(filepath.Join(h.disks[0].source, "a-0", segment), filepath.Join(imported, segment)), h.releaseLinks()))
+	noError(t, errors.Join(os.Link(filepath.Join(h.disks[0].source, "a-0", segment), filepath.Join(imported, segment)), h.newImporter().releaseLinks()))
 	expectEqual(t, listDir(t, imported), []string{"00000000000000000009.log"})
 	expectEqual(t, listDir(t, h.disks[0].data()), []string{lockFile})
 	expectEqual(t, listDir(t, h.disks[0].source, "a-0"), []string{segment})
@@ -65,7 +65,7 @@ func TestFailedImportDoesNotEndTheWaitForACheckpoint(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 4*keepUpInterval)
 	defer cancel()
 	var out strings.Builder
-	noError(t, h.awaitLogStarts(ctx, 0, &out))
+	noError(t, h.newImporter().awaitLogStarts(ctx, 0, &out))
 	expectMentions(t, &out, "has not saved its log start offsets")
 	expectError(t, ctx.Err(), "deadline")
 }
@@ -73,7 +73,7 @@ func TestFailedImportDoesNotEndTheWaitForACheckpoint(t *testing.T) {
 func TestNodeReplacesKafkasProcess(t *testing.T) {
 	operator := process.Command{Dir: "/root", Env: []string{"HOME=/root", "BARNABAS_LOG_LEVEL=debug"}}
 	kafka := process.Command{Dir: "/opt/kafka", Env: []string{"TZ=UTC", "KAFKA_LOG_DIR=/var/log"}, Rlimits: []process.Rlimit{{Soft: 1, Hard: 2}}}
-	node := hostIn(t, prepared).nodeService(operator, kafka).Process
+	node := hostIn(t, prepared).newNodeStartup().nodeService(operator, kafka).Process
 	expectEqual(t, node.Dir, kafka.Dir)
 	expectEqual(t, node.Rlimits, kafka.Rlimits)
 	expectEqual(t, node.Env, []string{"TZ=UTC", "BARNABAS_LOG_LEVEL=debug"})
@@ -87,7 +87,7 @@ func TestNodeKeepsTheOperatorsVariablesThatItReads(t *testing.T) {
 	read := strings.Fields("AWS_REGION=1 https_proxy=1 NO_PROXY=1 SSL_CERT_FILE=1 KRB5_CONFIG=1 IN_FILE=1 PREPARED=1 FLAG=1")
 	operator := process.Command{Env: append([]string{"FILE=unrelated"}, read...)}
 	kafka := process.Command{Env: strings.Fields("ONLY_KAFKA=2 IN_FILE=2 HTTP_PROXY=2")}
-	expectEqual(t, h.nodeService(operator, kafka).Process.Env, append([]string{"ONLY_KAFKA=2"}, read...))
+	expectEqual(t, h.newNodeStartup().nodeService(operator, kafka).Process.Env, append([]string{"ONLY_KAFKA=2"}, read...))
 }
 
 func TestNodeFindsTheOperatorsRelativePaths(t *testing.T) {
@@ -96,7 +96,7 @@ func TestNodeFindsTheOperatorsRelativePaths(t *testing.T) {
 	t.Chdir(operator.Dir)
 	putFile(t, "", operator.Dir, "node.pem")
 	h.Properties = settingsOf("cluster.certificate=node.pem")
-	expectEqual(t, h.nodeService(operator, process.Command{Dir: "/opt/kafka"}).Process.Dir, operator.Dir)
+	expectEqual(t, h.newNodeStartup().nodeService(operator, process.Command{Dir: "/opt/kafka"}).Process.Dir, operator.Dir)
 }
 
 func TestAbortedSwitchUndoesAnAdoptionWhoseNodeNeverStarted(t *testing.T) {

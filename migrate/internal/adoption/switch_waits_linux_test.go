@@ -71,7 +71,7 @@ func TestFullDiskEndsTheWaitForACheckpoint(t *testing.T) {
 			h.ZooKeeper.Addrs = []string{"memory"}
 			// This is the only failure of an import that a test can choose.
 			h.ZooKeeper.Dial = func(context.Context, string) (net.Conn, error) { return nil, full }
-			expectError(t, h.awaitLogStarts(t.Context(), 0, io.Discard), full.Error())
+			expectError(t, h.newImporter().awaitLogStarts(t.Context(), 0, io.Discard), full.Error())
 		})
 	}
 }
@@ -82,7 +82,7 @@ func TestKeepingUpStoresTheRecordOnlyOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		done := make(chan struct{})
 		result := make(chan error)
-		go func() { result <- h.keepUp(t.Context(), 0, done) }()
+		go func() { result <- h.newImporter().keepUp(t.Context(), 0, done) }()
 		time.Sleep(keepUpInterval / 2)
 		first, firstErr := os.Stat(h.file(recordFile))
 		time.Sleep(keepUpInterval)

@@ -71,60 +71,60 @@ func (s *Site) PlanTakeover(running takeover.JVM, file, overrides map[string]str
 }
 
 // storeOverrides must precede the record, which declares that the file exists.
-func (h *Host) storeOverrides(p plan) error {
-	if !p.HasOverridesFile && !exists(h.file(overridesFile)) {
+func (imp *importer) storeOverrides(p plan) error {
+	if !p.HasOverridesFile && !exists(imp.file(overridesFile)) {
 		return nil
 	}
-	return vfs.WriteSecret(vfs.OS(), h.file(overridesFile), h.Origin.Takeover.FormatOverrides())
+	return vfs.WriteSecret(vfs.OS(), imp.file(overridesFile), imp.Origin.Takeover.FormatOverrides())
 }
 
 // pointer returns the setting that names this host's directories. needed is false if the
 // configuration file leads there by itself, from any working directory.
-func (h *Host) pointer() (p takeover.Pointer, needed bool) {
+func (s *Site) pointer(origin Origin) (p takeover.Pointer, needed bool) {
 	var dirs []string
-	for _, d := range h.disks {
+	for _, d := range s.disks {
 		dirs = append(dirs, absolute(d.source))
 	}
 	p = takeover.Pointer{Key: "log.dirs", Dirs: strings.Join(dirs, ",")}
-	if h.ZooKeeperOnly {
+	if s.ZooKeeperOnly {
 		p.Key = "datadir"
 	}
-	if h.Origin.Takeover.Empty() {
+	if origin.Takeover.Empty() {
 		return p, false
 	}
-	named, _ := Locate(func(key string) string { return strings.TrimSpace(h.Origin.FileValues[key]) }) // only its paths matter
+	named, _ := Locate(func(key string) string { return strings.TrimSpace(origin.FileValues[key]) }) // only its paths matter
 	return p, len(named.disks) == 0 || named.disks[0].source != dirs[0]
 }
 
 // storePointer must run before the command gives up root.
-func (h *Host) storePointer(in *inspection) {
-	p, needed := h.pointer()
+func (imp *importer) storePointer(in *inspection) {
+	p, needed := imp.pointer(imp.Origin)
 	if !needed {
 		return
 	}
-	err := p.Store(h.File, in.plan.Node)
+	err := p.Store(imp.File, in.plan.Node)
 	if err != nil {
 		in.findings.warn("run this as root, or pass --override "+p.String()+" to every later command, including the server",
-			"%s does not lead to the directories in use, and no pointer to them can be stored beside it (%v)", h.File, err)
+			"%s does not lead to the directories in use, and no pointer to them can be stored beside it (%v)", imp.File, err)
 	}
 }
 
 // absoluteOverrides returns the operator's overrides for use in another working directory.
-func (h *Host) absoluteOverrides() map[string]string {
-	overrides := lowerKeys(h.Overrides)
+func absoluteOverrides(given map[string]string) map[string]string {
+	overrides := lowerKeys(given)
 	takeover.JVM{Dir: absolute(".")}.MakeAbsolute(overrides)
 	return overrides
 }
 
 // serverArguments returns the arguments that start this host's node. They repeat the pointer, because
 // configuration management may delete unknown files.
-func (h *Host) serverArguments() []string {
-	overrides := h.absoluteOverrides()
-	p, needed := h.pointer()
+func (ns *nodeStartup) serverArguments() []string {
+	overrides := absoluteOverrides(ns.Overrides)
+	p, needed := ns.pointer(ns.Origin)
 	if needed {
 		overrides[p.Key] = p.Dirs
 	}
-	args := []string{"server", "--config", absolute(h.File)}
+	args := []string{"server", "--config", absolute(ns.File)}
 	for _, key := range slices.Sorted(maps.Keys(overrides)) {
 		args = append(args, "--override", key+"="+overrides[key])
 	}
@@ -132,9 +132,9 @@ func (h *Host) serverArguments() []string {
 }
 
 // requireZooKeeperKeytab runs as the node's user, which need not be ZooKeeper's.
-func (h *Host) requireZooKeeperKeytab(p plan) error {
+func (imp *importer) requireZooKeeperKeytab(p plan) error {
 	keytab := p.ZooKeeperPort.keytab()
-	if keytab == "" || hasKey(h.Properties, zooKeeperLoginKey) {
+	if keytab == "" || hasKey(imp.Properties, zooKeeperLoginKey) {
 		return nil
 	}
 	f, err := os.Open(keytab)

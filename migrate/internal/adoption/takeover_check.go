@@ -17,26 +17,26 @@ import (
 const argumentsRemedy = "pass its --override arguments to this command, and its JAAS file as --override " + javaconf.JAASProperty + "=FILE"
 
 // planTakeover reports every reason why the node's configuration may not be the one that is running.
-func (h *Host) planTakeover(in *inspection) {
-	t, failure := h.Origin.Takeover, h.Origin.Sighting.Failure
+func (pl *planner) planTakeover(in *inspection) {
+	t, failure := pl.Origin.Takeover, pl.Origin.Sighting.Failure
 	in.plan.Takeover = t
 	in.plan.HasOverridesFile = len(t.Overrides) > 0
 	f := &in.findings
 	switch stopped := errors.Is(failure, process.ErrNone); {
 	case !t.JVM.Known():
 		f.warn("run this as root while it serves, or "+argumentsRemedy,
-			"%s's process cannot be inspected (%v), so only %s is taken over. An argument that it lacks may decide retention or access", h.oldSystem(), failure, h.File)
+			"%s's process cannot be inspected (%v), so only %s is taken over. An argument that it lacks may decide retention or access", pl.oldSystem(), failure, pl.File)
 	case failure != nil && !stopped:
-		f.warn("if they have changed, "+argumentsRemedy, "%s's process cannot be inspected (%v), so the arguments from an earlier step apply", h.oldSystem(), failure)
+		f.warn("if they have changed, "+argumentsRemedy, "%s's process cannot be inspected (%v), so the arguments from an earlier step apply", pl.oldSystem(), failure)
 	case t.JVM.File == "":
 		f.warn(argumentsRemedy, "the arguments of process %d are unknown, because its command line is truncated, has an unknown main class or names an unreadable file. "+
 			"They may decide retention or access", t.JVM.PID)
 	case !stopped:
-		h.compareFiles(f)
-		h.compareArguments(f)
+		pl.compareFiles(f)
+		pl.compareArguments(f)
 		f.warnIfEdited(t.JVM)
 	}
-	h.compareEnvironment(f)
+	pl.compareEnvironment(f)
 }
 
 // protectiveKey matches the keys that decide what is deleted and who has access.
@@ -44,20 +44,20 @@ var protectiveKey = regexp.MustCompile(`^(log|offsets)\.(.*retention\.(ms|minute
 
 // compareFiles accepts an edited copy of the server's file, unless it changes retention or access
 // without an --override that confirms this.
-func (h *Host) compareFiles(f *Findings) {
-	t := h.Origin.Takeover
-	if sameFile(t.JVM.File, h.File) {
+func (pl *planner) compareFiles(f *Findings) {
+	t := pl.Origin.Takeover
+	if sameFile(t.JVM.File, pl.File) {
 		return
 	}
 	running, err := readProperties(t.JVM.File)
 	if err != nil || len(running) == 0 {
-		f.warn("make sure that "+h.File+" has the same settings", "%s runs with %s, which cannot be read", h.oldSystem(), t.JVM.File)
+		f.warn("make sure that "+pl.File+" has the same settings", "%s runs with %s, which cannot be read", pl.oldSystem(), t.JVM.File)
 		return
 	}
 	var protective, others []string
-	for _, key := range differingKeys(lowerKeys(running), h.Origin.FileValues) {
+	for _, key := range differingKeys(lowerKeys(running), pl.Origin.FileValues) {
 		switch {
-		case hasKey(t.Overrides, key), hasKey(h.Overrides, key), hasKey(h.record.Overrides, key):
+		case hasKey(t.Overrides, key), hasKey(pl.Overrides, key), hasKey(pl.record.Overrides, key):
 		case protectiveKey.MatchString(key):
 			protective = append(protective, key)
 		default:
@@ -66,15 +66,15 @@ func (h *Host) compareFiles(f *Findings) {
 	}
 	const differs = "%s runs with %s, which differs from %s in %s"
 	if len(protective) > 0 {
-		f.block("pass the file in use as --config, or confirm each value with --override KEY=VALUE", differs, h.oldSystem(), t.JVM.File, h.File, strings.Join(protective, ", "))
+		f.block("pass the file in use as --config, or confirm each value with --override KEY=VALUE", differs, pl.oldSystem(), t.JVM.File, pl.File, strings.Join(protective, ", "))
 	}
 	if len(others) > 0 {
-		f.warn("the node will use the latter", differs, h.oldSystem(), t.JVM.File, h.File, strings.Join(others, ", "))
+		f.warn("the node will use the latter", differs, pl.oldSystem(), t.JVM.File, pl.File, strings.Join(others, ", "))
 	}
 }
 
-func (h *Host) compareArguments(f *Findings) {
-	t, earlier := h.Origin.Takeover, h.record.Takeover.JVM
+func (pl *planner) compareArguments(f *Findings) {
+	t, earlier := pl.Origin.Takeover, pl.record.Takeover.JVM
 	changed := differingKeys(earlier.Overrides, t.JVM.Overrides)
 	if earlier.Known() && len(changed) > 0 {
 		f.warn("the running ones are taken over", "Kafka has restarted with other arguments for %s since the last `migrate prepare`", strings.Join(changed, ", "))
@@ -86,12 +86,12 @@ func (h *Host) compareArguments(f *Findings) {
 }
 
 // compareEnvironment reports where this command's variables hide the server's. The node may start without them.
-func (h *Host) compareEnvironment(f *Findings) {
-	t := h.Origin.Takeover
+func (pl *planner) compareEnvironment(f *Findings) {
+	t := pl.Origin.Takeover
 	const remedy = "unset it, unless the node will always have it too"
 	own := javaconf.SystemProperties(os.Getenv("KAFKA_OPTS"))[javaconf.JAASProperty]
 	if own != "" && t.JAAS != "" && own != t.JVM.System[javaconf.JAASProperty] && !sameFile(own, t.JAAS) {
-		f.warn(remedy, "this command's KAFKA_OPTS replaces %s's JAAS file %s with %s", h.oldSystem(), t.JAAS, own)
+		f.warn(remedy, "this command's KAFKA_OPTS replaces %s's JAAS file %s with %s", pl.oldSystem(), t.JAAS, own)
 	}
 	for _, name := range slices.Sorted(maps.Keys(t.Variables)) {
 		value, set := os.LookupEnv(name)
@@ -100,7 +100,7 @@ func (h *Host) compareEnvironment(f *Findings) {
 		}
 	}
 	if t.JAAS == "" && t.JVM.JAAS() != "" {
-		f.warn("restore it if it has users", "%s's JAAS file %s does not exist", h.oldSystem(), t.JVM.JAAS())
+		f.warn("restore it if it has users", "%s's JAAS file %s does not exist", pl.oldSystem(), t.JVM.JAAS())
 	}
 }
 

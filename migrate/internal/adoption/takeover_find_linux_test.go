@@ -108,7 +108,7 @@ func TestServerOnABrokersHostIsReportedOnlyIfNothingIdentifiesIt(t *testing.T) {
 			in := newInspection()
 			in.tree.Live = c.live
 			in.plan.Derived[zooKeeperListenerKey] = openPort(t).String() // its process is no ZooKeeper
-			noError(t, h.planServer(t.Context(), in))
+			noError(t, h.newPlanner().planServer(t.Context(), in))
 			expectEqual(t, in.plan.Server, c.want)
 			expectFindings(t, in.findings, c.warning)
 		})

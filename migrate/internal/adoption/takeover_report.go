@@ -52,35 +52,35 @@ func (r TakeoverReport) String() string {
 	return b.String()
 }
 
-func (h *Host) takeoverReport(p plan) (r TakeoverReport) {
-	t, z := h.Origin.Takeover, p.ZooKeeperPort
+func (cfg configuration) takeoverReport(p plan) (r TakeoverReport) {
+	t, z := cfg.Origin.Takeover, p.ZooKeeperPort
 	own := lowerKeys(t.Overrides)
 	if t.JAAS != "" {
 		own[javaconf.JAASProperty] = t.JAAS
 	}
 	zooKeeper := lowerKeys(z.Settings)
-	if h.ZooKeeperOnly {
+	if cfg.isZooCfg {
 		maps.Copy(zooKeeper, own)
 	} else if !t.Empty() {
 		if hasKey(p.Derived, exporterListenerKey) {
-			_, exporter := h.exporter()
+			_, exporter := cfg.exporter()
 			maps.Copy(own, exporter)
 		}
-		kafka := h.serverReport("Kafka", t.JVM, own)
+		kafka := cfg.serverReport("Kafka", t.JVM, own)
 		kafka.Variables = slices.Sorted(maps.Keys(t.Variables))
 		r = append(r, kafka)
 	}
 	if len(zooKeeper) == 0 {
 		return r
 	}
-	s := h.serverReport("ZooKeeper", z.JVM, zooKeeper)
+	s := cfg.serverReport("ZooKeeper", z.JVM, zooKeeper)
 	maps.DeleteFunc(s.LeftOut, func(option, _ string) bool {
 		_, translated := zooCfgKey(strings.TrimPrefix(option, "-D"))
 		return translated
 	})
 	maps.Copy(s.LeftOut, z.LeftOut)
-	for _, note := range h.Config.Notes {
-		if h.ZooKeeperOnly && hasKey(h.Properties, note.Key) && !handledElsewhere.MatchString(note.Key) {
+	for _, note := range cfg.Config.Notes {
+		if cfg.isZooCfg && hasKey(cfg.Properties, note.Key) && !handledElsewhere.MatchString(note.Key) {
 			s.LeftOut[note.Key] = note.Why
 		}
 	}
@@ -91,8 +91,8 @@ func (h *Host) takeoverReport(p plan) (r TakeoverReport) {
 var reportedProperty = regexp.MustCompile(`^(java\.security\.auth\.login\.config|zookeeper\.sasl\.client(config)?|com\.sun\.management\..*|java\.rmi\..*|log4j.*|kafka\.logs\.dir)$`)
 
 // serverReport shows the value in force for each of the settings, because the operator's own win.
-func (h *Host) serverReport(server string, j takeover.JVM, settings map[string]string) ServerReport {
-	for _, s := range h.Config.Settings {
+func (cfg configuration) serverReport(server string, j takeover.JVM, settings map[string]string) ServerReport {
+	for _, s := range cfg.Config.Settings {
 		if s.Given && hasKey(settings, s.Name) && !s.Sensitive {
 			settings[s.Name] = s.Value
 		}

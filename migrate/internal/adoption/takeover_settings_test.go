@@ -35,7 +35,7 @@ func TestOverridesAreStoredOnlyIfTheFileWouldUndoThem(t *testing.T) {
 func TestOverridesThatKafkaNoLongerHasAreErased(t *testing.T) {
 	h := hostIn(t, prepared)
 	putFile(t, "log.retention.hours=1", h.file(overridesFile))
-	noError(t, h.storeOverrides(plan{}))
+	noError(t, h.newImporter().storeOverrides(plan{}))
 	stored, err := h.StoredTakeover()
 	noError(t, err)
 	expectEqual(t, stored.Overrides, settingsOf(""))
@@ -45,7 +45,7 @@ func TestPointerIsNeededIfTheFileNamesOtherDirectories(t *testing.T) {
 	h, _ := hostRunning(t, "kafka.Kafka server.properties")
 	for dir, want := range map[string]bool{h.disks[0].source: false, t.TempDir(): true} {
 		h.Origin.FileValues["log.dirs"] = dir
-		_, needed := h.pointer()
+		_, needed := h.pointer(h.Origin)
 		expectEqual(t, needed, want)
 	}
 }
@@ -54,9 +54,9 @@ func TestOperatorsLoginReplacesZooKeepersKeytab(t *testing.T) {
 	h := reopenHost(t, t.TempDir())
 	var p plan
 	p.ZooKeeperPort.Settings = map[string]string{zooKeeperLoginKey: `a.Krb5LoginModule required keyTab="` + h.file("missing") + `";`}
-	expectError(t, h.requireZooKeeperKeytab(p), "keytab")
+	expectError(t, h.newImporter().requireZooKeeperKeytab(p), "keytab")
 	h.Properties = map[string]string{zooKeeperLoginKey: ""}
-	noError(t, h.requireZooKeeperKeytab(p))
+	noError(t, h.newImporter().requireZooKeeperKeytab(p))
 }
 
 func TestTakeoverWarnsOnlyOfWhatItCannotInspect(t *testing.T) {
@@ -73,7 +73,7 @@ func TestTakeoverWarnsOnlyOfWhatItCannotInspect(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			h, in := hostRunning(t, "kafka.Kafka "+c.file)
 			h.Origin.Sighting.Failure = c.failure
-			h.planTakeover(in)
+			h.newPlanner().planTakeover(in)
 			expectFindings(t, in.findings, c.warning)
 		})
 	}
@@ -103,7 +103,7 @@ func TestEnvironmentIsReportedOnlyIfItHidesKafkas(t *testing.T) {
 			h.Origin.Takeover = takeover.Of(jvmIn(dir, c.kafka+" kafka.Kafka server.properties"), nil)
 			h.Origin.Takeover.Variables[variable] = "kafka's"
 			var findings Findings
-			h.compareEnvironment(&findings)
+			h.newPlanner().compareEnvironment(&findings)
 			expectFindings(t, findings, c.warning)
 		})
 	}
@@ -115,7 +115,7 @@ func TestZooKeepersReportListsOnlyItsOwnSettings(t *testing.T) {
 		h.ZooKeeperOnly = zooKeeperOnly
 		h.Properties = settingsOf("synclimit=5 datalogdir=/log")
 		h.Config.Notes = []config.Note{{Key: "synclimit"}, {Key: "datalogdir"}, {Key: "not.in.the.file"}}
-		report := h.takeoverReport(plan{ZooKeeperPort: zooKeeperPort{Settings: settingsOf("ticktime=3000")}})
+		report := h.configuration().takeoverReport(plan{ZooKeeperPort: zooKeeperPort{Settings: settingsOf("ticktime=3000")}})
 		expectEqual(t, slices.Sorted(maps.Keys(report[0].LeftOut)), leftOut)
 		expectEqual(t, slices.Sorted(maps.Keys(report[0].Settings)), []string{"ticktime"})
 	}
@@ -163,7 +163,7 @@ func TestWhenZooKeepersSettingsAreTakenOver(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			h, in := hostRunning(t, "kafka.Kafka server.properties")
 			c.change(h, in)
-			h.planZooKeeperSettings(in, c.running)
+			h.newPlanner().planZooKeeperSettings(in, c.running)
 			expectEqual(t, in.plan.Derived["ticktime"], c.tickTime)
 			expectFindings(t, in.findings, c.warning)
 		})
@@ -207,7 +207,7 @@ func TestWhichOfZooKeepersSettingsAreTakenOver(t *testing.T) {
 			if c.change != nil {
 				noError(t, c.change(h, j))
 			}
-			z := h.readZooKeeperPort(in, zooKeeperPort{JVM: j})
+			z := h.newPlanner().readZooKeeperPort(in, zooKeeperPort{JVM: j})
 			expectEqual(t, z.Settings[c.key], c.want)
 			expectFindings(t, in.findings)
 		})

@@ -70,8 +70,8 @@ func TestTakeoverFollowsKafkaAndOutlivesIt(t *testing.T) {
 		noError(t, err)
 		in := newInspection()
 		in.plan.Overrides = settingsOf("log.retention.hours=1 b=mine cluster.port=1")
-		h.planTakeover(in)
-		noError(t, errors.Join(h.storeOverrides(in.plan), h.storePlan(in.plan)))
+		h.newPlanner().planTakeover(in)
+		noError(t, errors.Join(h.newImporter().storeOverrides(in.plan), h.newImporter().storePlan(in.plan)))
 		stored, err := reopenHost(t, h.logDirs()...).StoredTakeover()
 		noError(t, err)
 		expectEqual(t, stored.Overrides, settingsOf(want))
@@ -94,24 +94,24 @@ func TestTakeoverFollowsKafkaAndOutlivesIt(t *testing.T) {
 func TestTakeoverFromAnotherFile(t *testing.T) {
 	h, in := hostRunning(t, "kafka.Kafka other.properties")
 	putFile(t, "log.retention.hours=720\nnum.partitions=2", h.Origin.Takeover.JVM.File)
-	h.planTakeover(in)
+	h.newPlanner().planTakeover(in)
 	expectError(t, in.findings.Err(), "log.retention.hours")
 
 	h.Overrides = settingsOf("log.retention.hours=168")
 	h.Origin.Takeover.JVM.Started = time.Unix(0, 0)
 	in = newInspection()
-	h.planTakeover(in)
+	h.newPlanner().planTakeover(in)
 	noError(t, in.findings.Err())
 	expectMentions(t, in.findings, "in num.partitions", "has changed since process")
 }
 
 func TestTakeoverWithoutAProcessWarns(t *testing.T) {
 	h, in := hostRunning(t, "-jar wrapper.jar")
-	h.planTakeover(in)
+	h.newPlanner().planTakeover(in)
 	h.Origin = Origin{Sighting: Sighting{Failure: process.ErrNone}}
-	h.planTakeover(in)
+	h.newPlanner().planTakeover(in)
 	in.tree.Nodes = map[string]zkclient.Node{"/brokers/ids/1": {Data: []byte(`{"jmx_port":9999}`)}}
-	h.checkMonitoring(in, &in.findings)
+	h.newChecker().checkMonitoring(in, &in.findings)
 	noError(t, in.findings.Err())
 	expectMentions(t, in.findings, "unknown main class", "cannot be inspected", "JMX on port 9999")
 }
@@ -126,10 +126,10 @@ func TestTakeoverOfZooKeeper(t *testing.T) {
 	want := settingsOf("zookeeper.listener=127.0.0.1:2181 maxsessiontimeout=90000 enforcequota=true ticktime=3000 readonlymode.enabled=true")
 	want[zooKeeperLoginKey] = `a.DigestLoginModule required user_app = "hunter2" ;`
 	for _, running := range []takeover.JVM{j, {}} {
-		h.planZooKeeperSettings(in, running)
+		h.newPlanner().planZooKeeperSettings(in, running)
 		expectEqual(t, in.findings, nil)
 		expectEqual(t, in.plan.Derived, want)
-		expectMentions(t, h.takeoverReport(in.plan), zooKeeperLoginKey+"=(hidden)", "-Dpassword")
+		expectMentions(t, h.configuration().takeoverReport(in.plan), zooKeeperLoginKey+"=(hidden)", "-Dpassword")
 		h.record.plan = in.plan
 		in = newInspection()
 	}
@@ -137,12 +137,12 @@ func TestTakeoverOfZooKeeper(t *testing.T) {
 	h.record.plan = plan{}
 	putFile(t, "secureClientPort=2281\nauthProvider.custom=a.Ldap", dir, "zoo.cfg")
 	noError(t, os.Remove(j.JAAS()))
-	h.planZooKeeperSettings(in, j)
+	h.newPlanner().planZooKeeperSettings(in, j)
 	for _, blocker := range []string{"secureClientPort=2281", "a.Ldap", "SASL users"} {
 		expectError(t, in.findings.Err(), blocker)
 	}
 	in.plan.ZooKeeperPort.Settings[zooKeeperLoginKey] = `a.Krb5LoginModule required keyTab="` + j.Path("missing") + `";`
-	expectError(t, h.requireZooKeeperKeytab(in.plan), "keytab")
+	expectError(t, h.newImporter().requireZooKeeperKeytab(in.plan), "keytab")
 }
 
 func TestSettingsThatZooKeeperIgnoredAreLeftOut(t *testing.T) {
@@ -155,7 +155,7 @@ func TestSettingsThatZooKeeperIgnoredAreLeftOut(t *testing.T) {
 	h.ZooKeeperWithoutSASL = true
 	for _, live := range []bool{true, false} {
 		in.tree.Live = live
-		h.planZooKeeperSettings(in, j)
+		h.newPlanner().planZooKeeperSettings(in, j)
 		noError(t, in.findings.Err())
 		expectEqual(t, in.plan.ZooKeeperPort.Settings, settingsOf("ticktime=3000"))
 		expectMentions(t, in.findings, "sasl.required", "readonlymode", "superdigest", zooKeeperLoginKey)
@@ -166,20 +166,20 @@ func TestSettingsThatZooKeeperIgnoredAreLeftOut(t *testing.T) {
 	putFile(t, `Server { a.DigestLoginModule required user_a="hunter2"; };`, dir, "jaas")
 	h.ZooKeeperWithoutSASL = false
 	in.tree.Live = true
-	h.planZooKeeperSettings(in, j)
+	h.newPlanner().planZooKeeperSettings(in, j)
 	expectEqual(t, in.plan.Derived["zookeeper.sasl.required"], "true")
 }
 
 func TestTakeoverOfMonitoring(t *testing.T) {
 	const options = "-javaagent:jmx.jar=127.0.0.1:7071:missing.yml -javaagent:jolokia.jar=password=hunter2 -Dcom.sun.management.jmxremote.port=9999 -Dkafka.logs.dir=/log"
 	h, in := hostRunning(t, options+" kafka.Kafka server.properties --override metric.reporters=a.Graphite --override graphite.login=hunter2 --override ssl.key.password=hunter2")
-	h.planExporter(in)
-	h.checkMonitoring(in, &in.findings)
+	h.newPlanner().planExporter(in)
+	h.newChecker().checkMonitoring(in, &in.findings)
 	noError(t, in.findings.Err())
 	expectEqual(t, in.plan.Derived[exporterListenerKey], "127.0.0.1:7071")
 	expectEqual(t, in.plan.Derived[exporterRulesKey], filepath.Join(filepath.Dir(h.File), "missing.yml"))
 	expectMentions(t, in.findings, "will stay closed", "Jolokia", "JMX on port 9999", "a.Graphite", "log files in /log")
-	expectMentions(t, h.takeoverReport(in.plan), "graphite.login=(hidden)")
+	expectMentions(t, h.configuration().takeoverReport(in.plan), "graphite.login=(hidden)")
 
 	t.Setenv("KAFKA_OPTS", options+" -Djavax.net.ssl.keyStorePassword=hunter2 -Da=b")
 	h.Origin.Takeover.JVM.OpenFiles = 2_000_000
@@ -192,7 +192,7 @@ func TestOverriddenPathsAreAbsolute(t *testing.T) {
 	h := hostIn(t, prepared)
 	h.File = "/server.properties"
 	h.Overrides = settingsOf("ssl.keystore.location=k.jks")
-	expectEqual(t, h.serverArguments(), []string{"server", "--config", h.File, "--override", "ssl.keystore.location=" + absolute("k.jks")})
+	expectEqual(t, h.newNodeStartup().serverArguments(), []string{"server", "--config", h.File, "--override", "ssl.keystore.location=" + absolute("k.jks")})
 }
 
 func TestTakeoverIsVerified(t *testing.T) {

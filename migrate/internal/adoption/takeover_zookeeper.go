@@ -35,23 +35,23 @@ func (z zooKeeperPort) keytab() string {
 
 // planZooKeeperSettings derives settings from ZooKeeper's zoo.cfg, system properties and JAAS file. If
 // its process is unknown, those of the last step remain.
-func (h *Host) planZooKeeperSettings(in *inspection, running takeover.JVM) {
+func (pl *planner) planZooKeeperSettings(in *inspection, running takeover.JVM) {
 	p := &in.plan
-	replacesServer := h.ZooKeeperOnly || p.Derived[zooKeeperListenerKey] != "" || h.ZooConfig != ""
-	if h.Config.ZooKeeperListen == "" || !replacesServer && h.record.ZooKeeperPort.Chosen == "" {
+	replacesServer := pl.ZooKeeperOnly || p.Derived[zooKeeperListenerKey] != "" || pl.ZooConfig != ""
+	if pl.Config.ZooKeeperListen == "" || !replacesServer && pl.record.ZooKeeperPort.Chosen == "" {
 		return
 	}
-	z := h.record.ZooKeeperPort
+	z := pl.record.ZooKeeperPort
 	if running.Known() {
 		z.JVM = running
 	}
-	if h.ZooConfig != "" {
-		z.Chosen = absolute(h.ZooConfig)
+	if pl.ZooConfig != "" {
+		z.Chosen = absolute(pl.ZooConfig)
 	}
-	if running.Known() || h.ZooConfig != "" || h.ZooKeeperOnly {
-		z = h.readZooKeeperPort(in, z)
+	if running.Known() || pl.ZooConfig != "" || pl.ZooKeeperOnly {
+		z = pl.readZooKeeperPort(in, z)
 	}
-	if running.Known() && !h.ZooKeeperOnly {
+	if running.Known() && !pl.ZooKeeperOnly {
 		in.findings.warnIfEdited(running)
 	}
 	if z.Chosen != "" && !z.JVM.Known() {
@@ -60,18 +60,18 @@ func (h *Host) planZooKeeperSettings(in *inspection, running takeover.JVM) {
 	}
 	p.ZooKeeperPort = z
 	maps.Copy(p.Derived, z.Settings)
-	_, err := h.Config.WithDefaults(z.Settings)
+	_, err := pl.Config.WithDefaults(z.Settings)
 	if err != nil {
 		in.findings.block("pass other values with --override", "the node cannot use ZooKeeper's settings (%v)", err)
 	}
 }
 
 // readZooKeeperPort returns earlier with its settings read again.
-func (h *Host) readZooKeeperPort(in *inspection, earlier zooKeeperPort) zooKeeperPort {
+func (pl *planner) readZooKeeperPort(in *inspection, earlier zooKeeperPort) zooKeeperPort {
 	z := zooKeeperPort{JVM: earlier.JVM, Chosen: earlier.Chosen, LeftOut: map[string]string{}}
 	file := cmp.Or(z.Chosen, z.JVM.File)
 	entries := map[string]string{} // the node reads its own zoo.cfg at every start
-	if !h.ZooKeeperOnly {
+	if !pl.ZooKeeperOnly {
 		values, err := readProperties(file)
 		if err != nil || len(values) == 0 {
 			in.findings.warn("run this as root, or pass --zoo-cfg", "%s cannot be read, so changes to ZooKeeper's settings are not taken over", file)
@@ -80,20 +80,20 @@ func (h *Host) readZooKeeperPort(in *inspection, earlier zooKeeperPort) zooKeepe
 		entries = lowerKeys(values)
 	}
 	listener := clientAddress(entries, in.plan.Derived[zooKeeperListenerKey])
-	h.removeUnsupported(in, file, entries)
+	pl.removeUnsupported(in, file, entries)
 	addSystemProperties(entries, z.JVM.System)
-	setDefault(entries, "ticktime", cmp.Or(h.Properties["ticktime"], defaultTickTime))
-	section := cmp.Or(entries["sasl.serverconfig"], h.Properties["sasl.serverconfig"], "Server")
+	setDefault(entries, "ticktime", cmp.Or(pl.Properties["ticktime"], defaultTickTime))
+	section := cmp.Or(entries["sasl.serverconfig"], pl.Properties["sasl.serverconfig"], "Server")
 	for key, value := range entries {
 		switch {
 		case handledElsewhere.MatchString(key), key == "skipacl" && value != "yes": // ZooKeeper accepts no other value
 			delete(entries, key)
-		case h.isCustomProvider(key, value):
+		case pl.isCustomProvider(key, value):
 			delete(entries, key)
 			in.findings.warn(providerRemedy, "ZooKeeper's authentication provider %s ends with its JVM", value)
 		}
 	}
-	settings, notes, err := h.Origin.TranslateZooCfg(entries)
+	settings, notes, err := pl.Origin.TranslateZooCfg(entries)
 	if err != nil {
 		in.findings.block("", "ZooKeeper's settings cannot be taken over: %v", err)
 		return earlier
@@ -105,22 +105,22 @@ func (h *Host) readZooKeeperPort(in *inspection, earlier zooKeeperPort) zooKeepe
 	if listener != "" {
 		z.Settings[zooKeeperListenerKey] = listener
 	}
-	login, err := h.zooKeeperLogin(z.JVM, section)
+	login, err := pl.zooKeeperLogin(z.JVM, section)
 	if err != nil {
 		login = earlier.Settings[zooKeeperLoginKey]
 	}
 	if login != "" {
 		z.Settings[zooKeeperLoginKey] = login
-	} else if err != nil && !hasKey(h.Properties, zooKeeperLoginKey) {
+	} else if err != nil && !hasKey(pl.Properties, zooKeeperLoginKey) {
 		in.findings.block("run this as root, or pass --override "+zooKeeperLoginKey+"=MODULES, which may be empty", "ZooKeeper's SASL users cannot be taken over (%v)", err)
 	}
-	h.removeIneffective(in, z, earlier)
+	pl.removeIneffective(in, z, earlier)
 	return z
 }
 
 // removeIneffective removes the settings of z that ZooKeeper accepted but that had no effect there. The
 // node would reject or enforce them.
-func (h *Host) removeIneffective(in *inspection, z, earlier zooKeeperPort) {
+func (pl *planner) removeIneffective(in *inspection, z, earlier zooKeeperPort) {
 	const (
 		requiredKey = "zookeeper.sasl.required"
 		digestKey   = "zookeeper.digestauthenticationprovider.superdigest"
@@ -137,13 +137,13 @@ func (h *Host) removeIneffective(in *inspection, z, earlier zooKeeperPort) {
 	}
 	admitsAnonymous := hasKey(earlier.LeftOut, requiredKey)
 	if in.tree.Live {
-		admitsAnonymous = h.ZooKeeperWithoutSASL
+		admitsAnonymous = pl.ZooKeeperWithoutSASL
 	}
 	if admitsAnonymous && strings.EqualFold(z.Settings[requiredKey], "true") { // releases before 3.6 lack the setting
 		leaveOut(requiredKey, "ZooKeeper serves clients without SASL in spite of it")
 	}
 	if hasKey(z.Settings, digestKey) {
-		_, err := h.Config.WithDefaults(map[string]string{digestKey: z.Settings[digestKey]})
+		_, err := pl.Config.WithDefaults(map[string]string{digestKey: z.Settings[digestKey]})
 		if err != nil {
 			leaveOut(digestKey, "it is not a digest, so no password matches it")
 		}
@@ -192,16 +192,16 @@ func clientAddress(entries map[string]string, planned string) string {
 
 const providerRemedy = "move its clients to the sasl, x509, digest or ip scheme"
 
-func (h *Host) isCustomProvider(key, class string) bool {
+func (pl *planner) isCustomProvider(key, class string) bool {
 	if !strings.HasPrefix(key, "authprovider.") {
 		return false
 	}
-	_, _, err := h.Origin.TranslateZooCfg(map[string]string{key: class})
+	_, _, err := pl.Origin.TranslateZooCfg(map[string]string{key: class})
 	return err != nil
 }
 
 // removeUnsupported reports and removes the entries of a zoo.cfg whose clients would be locked out.
-func (h *Host) removeUnsupported(in *inspection, file string, entries map[string]string) {
+func (pl *planner) removeUnsupported(in *inspection, file string, entries map[string]string) {
 	const confirm = ", then pass a copy of the file without this key as --zoo-cfg"
 	report := in.findings.block
 	if in.plan.SharedEnsemble { // ZooKeeper keeps serving them
@@ -218,7 +218,7 @@ func (h *Host) removeUnsupported(in *inspection, file string, entries map[string
 			"%s has secureClientPort=%s, which the node will not open", file, secure)
 	}
 	for _, key := range slices.Sorted(maps.Keys(entries)) {
-		if h.isCustomProvider(key, entries[key]) {
+		if pl.isCustomProvider(key, entries[key]) {
 			report(providerRemedy+confirm, "%s has the authentication provider %s, which the node cannot load", file, entries[key])
 			delete(entries, key)
 		}
@@ -226,8 +226,8 @@ func (h *Host) removeUnsupported(in *inspection, file string, entries map[string
 }
 
 // zooKeeperLogin returns the login modules of ZooKeeper's JAAS file, or "" if the node reads them itself.
-func (h *Host) zooKeeperLogin(j takeover.JVM, section string) (string, error) {
-	readByNode := h.ZooKeeperOnly || sameFile(j.JAAS(), h.Origin.Takeover.JAAS)
+func (pl *planner) zooKeeperLogin(j takeover.JVM, section string) (string, error) {
+	readByNode := pl.ZooKeeperOnly || sameFile(j.JAAS(), pl.Origin.Takeover.JAAS)
 	if j.JAAS() == "" || section == "Server" && readByNode {
 		return "", nil
 	}

@@ -34,7 +34,7 @@ func TestOnlyTheDefaultUnitMayBeInstalledLater(t *testing.T) {
 		h := reopenHost(t, t.TempDir())
 		h.Unit = name
 		var findings Findings
-		h.checkUnit(nil, &findings, findings.block)
+		h.newNodeStartup().checkUnit(nil, &findings, findings.block)
 		expectFindings(t, blockersOf(findings), blocker)
 	}
 }
@@ -53,7 +53,7 @@ func TestUnitMustLeadTheNodeToItsDirectories(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			h, _ := hostRunning(t, "kafka.Kafka server.properties")
-			p, _ := h.pointer()
+			p, _ := h.pointer(h.Origin)
 			if c.pointerFile {
 				noError(t, p.Store(h.File, 1))
 			}
@@ -61,7 +61,7 @@ func TestUnitMustLeadTheNodeToItsDirectories(t *testing.T) {
 			if c.override != "" {
 				command += " --override log.dirs=" + strings.Replace(c.override, "DIRS", p.Dirs, 1)
 			}
-			expectFindings(t, h.unitProblems(unit{"ExecStart": {command}}), c.problem)
+			expectFindings(t, h.newNodeStartup().unitProblems(unit{"ExecStart": {command}}), c.problem)
 		})
 	}
 }
@@ -72,7 +72,7 @@ func TestUnitMayRunAsTheOwnerOfTheLogs(t *testing.T) {
 	h.File = "/server.properties"
 	_ = os.Chown(h.disks[0].source, 4711, 4711) // only root needs this, since a unit may always run as root
 	owner, _ := ownerOf(h.disks[0].source)
-	expectFindings(t, h.unitProblems(unit{"User": {fmt.Sprint(owner.UID)}, "ExecStart": {h.File}}))
+	expectFindings(t, h.newNodeStartup().unitProblems(unit{"User": {fmt.Sprint(owner.UID)}, "ExecStart": {h.File}}))
 }
 
 func TestUnitGetsThePropertiesThatTheNodeWouldLack(t *testing.T) {
@@ -81,14 +81,14 @@ func TestUnitGetsThePropertiesThatTheNodeWouldLack(t *testing.T) {
 	putFile(t, `KafkaServer { a.PlainLoginModule required user_a="${used.password}"; };`, jaas)
 	h.Properties[javaconf.JAASProperty] = jaas
 	t.Setenv("KAFKA_OPTS", "-Dsame=1 -Dchanged=2 -Dused.password=a -Dother.password=b")
-	expectEqual(t, h.unitOptions(), "-Dchanged=2 -Dused.password=a")
+	expectEqual(t, h.newNodeStartup().unitOptions(), "-Dchanged=2 -Dused.password=a")
 }
 
 func TestServiceNeedsADirectoryThatASettingNames(t *testing.T) {
 	h := reopenHost(t, t.TempDir())
 	secrets := t.TempDir()
 	h.Properties = map[string]string{"config.providers.dir.param.allowed.paths": secrets}
-	writable, needed := h.servicePaths()[secrets]
+	writable, needed := h.newNodeStartup().servicePaths()[secrets]
 	expectEqual(t, needed, true)
 	expectEqual(t, writable, false)
 }

@@ -18,9 +18,9 @@ func TestSwapDoesNotMergeAnExportIntoAnUnreadableLog(t *testing.T) {
 		d := h.disks[1]
 		noError(t, os.Mkdir(h.disks[0].work(exportDir), 0o700))
 		putFile(t, "exported", d.work(exportDir, "b-0", segment))
-		err := fault.During(h.swap)
+		err := fault.During(h.newRollback().files.swap)
 		if err != nil {
-			noError(t, reopenHost(t, h.logDirs()...).swap())
+			noError(t, reopenHost(t, h.logDirs()...).newRollback().files.swap())
 		}
 		contents := contentsOf(t, h)
 		expectEqual(t, contents[d.work(retiredDir, "0", "kafka", "b-0", segment)], "kafka")
@@ -36,7 +36,7 @@ func TestRollbackNamesTheErrorThatKeepsALogInPlace(t *testing.T) {
 		st, err := h.storedStamp()
 		noError(t, err)
 		_ = fault.During(func() error {
-			_, err = h.staying(st, map[string]disk{"a-0": h.disks[0], "b-0": h.disks[1]})
+			_, err = h.newRollback().files.staying(st, map[string]disk{"a-0": h.disks[0], "b-0": h.disks[1]})
 			return err
 		})
 		if err != nil && strings.Contains(err.Error(), "out of log.dirs") && !errors.Is(err, syscall.EIO) {

@@ -89,7 +89,7 @@ func (h *Host) mayVerify() error {
 	case h.record.Phase == finished:
 		return errors.New("`barnabas migrate finish` has deleted Kafka's files, so there is nothing to compare with")
 	case h.record.Phase != started || h.rollingBack():
-		return fmt.Errorf("barnabas does not serve this host's data: verify after %s and %s", h.command("migrate adopt"), h.command("server"))
+		return fmt.Errorf("barnabas does not serve this host's data: verify after %s and %s", h.invocation().command("migrate adopt"), h.invocation().command("server"))
 	}
 	return h.ConfigError
 }
@@ -97,7 +97,7 @@ func (h *Host) mayVerify() error {
 func (v *verification) readKafka(ctx context.Context) (err error) {
 	tree := &zkclient.Tree{}
 	if v.ZooKeeperFiles != nil {
-		tree, err = v.readTree(ctx)
+		tree, err = v.newZnodeReader().readTree(ctx)
 	} else if err = readPacked(v.file(znodesFile), tree); errors.Is(err, fs.ErrNotExist) {
 		err = errors.New("the release that adopted this host kept no copy of the znodes: pass a stopped ZooKeeper's directories with --zookeeper-files")
 	}
@@ -137,7 +137,7 @@ func (v *verification) connect(ctx context.Context, o VerifyOptions) (err error)
 		if given := o.Settings["security.protocol"]; given != "" {
 			protocol = strings.ToUpper(given)
 		}
-		_, interBroker := v.interBroker()
+		_, interBroker := v.configuration().interBroker()
 		for _, l := range append([]config.Listener{interBroker}, v.Config.Advertised...) {
 			if slices.ContainsFunc(v.Config.Listeners, func(bound config.Listener) bool { return bound.Name == l.Name && bound.Protocol == protocol }) {
 				o.Brokers = []string{joinAddress(l.Host, l.Port)}

@@ -38,22 +38,22 @@ func serveFinalCopy(port *cluster.Cluster, packed func() ([]byte, error)) {
 }
 
 // readFinalTree is readTree for Adopt. The result is Live if ZooKeeper can still acknowledge writes.
-func (h *Host) readFinalTree(ctx context.Context) (*zkclient.Tree, error) {
-	if h.ZooKeeperFiles != nil {
-		return h.readTree(ctx)
+func (zr *znodeReader) readFinalTree(ctx context.Context) (*zkclient.Tree, error) {
+	if zr.ZooKeeperFiles != nil {
+		return zr.readTree(ctx)
 	}
-	addrs := h.ZooKeeper.Addrs
-	if h.ZooKeeperOnly {
-		addrs = []string{h.Config.ZooKeeperListen}
+	addrs := zr.ZooKeeper.Addrs
+	if zr.ZooKeeperOnly {
+		addrs = []string{zr.zooKeeperListen}
 	}
 	// During a switch ZooKeeper is dead, and it is the agent that holds its port open.
-	running := !h.frozen && slices.ContainsFunc(addrs, func(addr string) bool { return listening(ctx, addr) })
-	knowsPeers := h.record.Phase != "" && h.AdoptedConfig != nil
-	needsOthersFiles := !running && !h.ZooKeeperOnly // a host without a broker only offers its own
+	running := !zr.frozen && slices.ContainsFunc(addrs, func(addr string) bool { return listening(ctx, addr) })
+	knowsPeers := zr.record.Phase != "" && zr.AdoptedConfig != nil
+	needsOthersFiles := !running && !zr.ZooKeeperOnly // a host without a broker only offers its own
 	if knowsPeers && needsOthersFiles {
-		return h.gatherTree(ctx)
+		return zr.gatherTree(ctx)
 	}
-	tree, err := h.readTree(ctx)
+	tree, err := zr.readTree(ctx)
 	if err == nil && running {
 		tree.Live = true
 	}
@@ -61,14 +61,14 @@ func (h *Host) readFinalTree(ctx context.Context) (*zkclient.Tree, error) {
 }
 
 // gatherTree returns the newest copy that any host has. All brokers must call it at the same time.
-func (h *Host) gatherTree(ctx context.Context) (*zkclient.Tree, error) {
-	c, err := h.AdoptedConfig()
+func (zr *znodeReader) gatherTree(ctx context.Context) (*zkclient.Tree, error) {
+	c, err := zr.AdoptedConfig()
 	if err != nil {
 		return nil, err
 	}
-	own := finalCopy{Server: h.record.Server}
-	if h.ZooConfig != "" {
-		if own.Server, err = readServer(h.ZooConfig, absolute(".")); err != nil {
+	own := finalCopy{Server: zr.record.Server}
+	if zr.ZooConfig != "" {
+		if own.Server, err = readServer(zr.ZooConfig, absolute(".")); err != nil {
 			return nil, err
 		}
 	}
@@ -78,14 +78,14 @@ func (h *Host) gatherTree(ctx context.Context) (*zkclient.Tree, error) {
 		}
 		own.Zxid = own.Tree.Zxid
 	}
-	port, err := commandPort(h.record.plan, c)
+	port, err := commandPort(zr.record.plan, c)
 	if err != nil {
 		return nil, err
 	}
-	peers := maps.Clone(h.record.Peers)
-	maps.DeleteFunc(peers, func(b id.BrokerID, _ string) bool { return h.isLost(b) && b != h.record.Node })
-	g := newGathering(port, h.record.Node, peers, h.record.SeparateServers, own)
-	g.waiting = h.Waiting
+	peers := maps.Clone(zr.record.Peers)
+	maps.DeleteFunc(peers, func(b id.BrokerID, _ string) bool { return slices.Contains(zr.Without, b) && b != zr.record.Node })
+	g := newGathering(port, zr.record.Node, peers, zr.record.SeparateServers, own)
+	g.waiting = zr.Waiting
 	if err := port.Start(); err != nil {
 		return nil, err
 	}

@@ -119,7 +119,7 @@ func TestOnlyPreparedBrokersGatherTheFilesOfAStoppedEnsemble(t *testing.T) {
 		putSnapshot(t, h.disks[0].source, withEnsemble(t, h).Tree)
 		h.AdoptedConfig = func() (config.Config, error) { return config.Config{}, errGathering }
 		c.change(h)
-		_, err := h.readFinalTree(t.Context())
+		_, err := h.newZnodeReader().readFinalTree(t.Context())
 		if errors.Is(err, errGathering) != c.gathers {
 			t.Errorf("%s: got %v", name, err)
 		}
@@ -137,11 +137,11 @@ func TestGatheringAwaitsEveryBrokerThatIsNotLost(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	defer cancel(nil)
 	h.Waiting = func(reason string) { cancel(errors.New(reason)) }
-	_, err := h.gatherTree(ctx)
+	_, err := h.newZnodeReader().gatherTree(ctx)
 	expectError(t, err, "no host has supplied")
 
 	h.Without = nil
-	_, err = h.gatherTree(ctx)
+	_, err = h.newZnodeReader().gatherTree(ctx)
 	expectError(t, err, "canceled")
 	expectError(t, context.Cause(ctx), "waiting for broker 2")
 }

@@ -29,14 +29,14 @@ type zooKeeperServer struct {
 
 // planServer remembers the files and the settings of the ZooKeeper server on this host, because only its
 // running process reveals them.
-func (h *Host) planServer(ctx context.Context, in *inspection) (err error) {
+func (pl *planner) planServer(ctx context.Context, in *inspection) (err error) {
 	p := &in.plan
 	var running takeover.JVM
 	var found *zooKeeperServer
 	var searchErr error
 	addr := p.Derived[zooKeeperListenerKey]
-	if h.ZooKeeperOnly {
-		running = h.Origin.Sighting.JVM
+	if pl.ZooKeeperOnly {
+		running = pl.Origin.Sighting.JVM
 	} else if addr != "" && in.tree.Live {
 		var owner *process.Process
 		owner, found, searchErr = runningServer(ctx, addr)
@@ -44,14 +44,14 @@ func (h *Host) planServer(ctx context.Context, in *inspection) (err error) {
 			running, _ = jvmOf(owner) // it has ZooKeeper's main class
 		}
 	}
-	workDir := cmp.Or(running.Dir, h.record.ZooKeeperPort.JVM.Dir, absolute("."))
+	workDir := cmp.Or(running.Dir, pl.record.ZooKeeperPort.JVM.Dir, absolute("."))
 	switch {
-	case h.ZooKeeperOnly && h.ZooConfig != "":
+	case pl.ZooKeeperOnly && pl.ZooConfig != "":
 		return errors.New("--zoo-cfg applies only to a broker's host: --config already names a zoo.cfg")
-	case h.ZooKeeperOnly || h.ZooConfig != "":
-		p.Server, err = readServer(absolute(cmp.Or(h.ZooConfig, h.File)), workDir)
+	case pl.ZooKeeperOnly || pl.ZooConfig != "":
+		p.Server, err = readServer(absolute(cmp.Or(pl.ZooConfig, pl.File)), workDir)
 	default:
-		p.Server = cmp.Or(found, h.record.Server)
+		p.Server = cmp.Or(found, pl.record.Server)
 	}
 	if err != nil {
 		return err
@@ -60,7 +60,7 @@ func (h *Host) planServer(ctx context.Context, in *inspection) (err error) {
 		in.findings.warn("run this as root, or pass --zoo-cfg to `migrate prepare`",
 			"the files of the ZooKeeper server on this host were not found (%v), so its session limits, SASL users and other settings are not taken over", searchErr)
 	}
-	h.planZooKeeperSettings(in, running)
+	pl.planZooKeeperSettings(in, running)
 	return nil
 }
 
