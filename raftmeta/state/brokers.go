@@ -24,7 +24,7 @@ type brokersOwner struct {
 	}
 	topicsOwner interface {
 		electReturned(b id.BrokerID, zx id.ZXID, alone bool)
-		failOverBroker(gone id.BrokerID, zx id.ZXID, proven, returned bool)
+		failOverBroker(gone id.BrokerID, zx id.ZXID, cause failoverCause)
 		forgetReplica(b id.BrokerID, zx id.ZXID, replaced bool)
 		partitionByID(topic []byte, n int32) (*Topic, *Partition, *statepb.Result)
 	}

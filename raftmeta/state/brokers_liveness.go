@@ -1,7 +1,6 @@
 package state
 
 import (
-	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -24,11 +23,13 @@ func (s *brokersOwner) fenceBroker(c *statepb.FenceBroker) *statepb.Result {
 	s.brokers.put(keyU32(uint32(b.ID)), &b)
 	s.envelope.endSequence(b.Epoch)
 	zx := s.zxid()
-	s.topicsOwner.failOverBroker(b.ID, zx, c.Proven || c.Left, false)
-	s.changed(Change{Kind: BrokerFenced, ZXID: zx, Broker: b.ID})
-	if c.Left && s.meta.Level < feature.LastingBrokerZnodes { // from that level, the znode outlasts a quick restart
-		s.setBrokerVisible(&statepb.SetBrokerVisible{Broker: c.Broker, Epoch: c.Epoch})
+	cause := brokerSilent
+	if c.Proven || c.Left {
+		cause = brokerStopped
 	}
+	s.topicsOwner.failOverBroker(b.ID, zx, cause)
+	s.changed(Change{Kind: BrokerFenced, ZXID: zx, Broker: b.ID})
+	s.oldLevelHideAtShutdown(c)
 	return &statepb.Result{Zxid: int64(zx)}
 }
 

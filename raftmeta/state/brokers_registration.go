@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -14,7 +13,8 @@ func endpoint(p *statepb.Endpoint) Endpoint {
 	return Endpoint{Listener: p.GetListener(), Host: p.GetHost(), Port: p.GetPort()}
 }
 
-// registerBroker starts a new broker epoch. A retry with the same nonce returns the same epoch.
+// registerBroker starts a new broker epoch. The data directory identifies the broker, and the nonce its
+// process, so a retry with the same nonce returns the same epoch.
 func (s *brokersOwner) registerBroker(c *statepb.RegisterBroker) *statepb.Result {
 	_, all := s.brokers.collect("")
 	old, bid, code, why := resolveBrokerID(s.meta.Level, all, c)
@@ -24,49 +24,21 @@ func (s *brokersOwner) registerBroker(c *statepb.RegisterBroker) *statepb.Result
 	if why := refusesRole(s.meta.Level, old, c); why != "" {
 		return s.refuse(statepb.Code_INVALID, "%s", why)
 	}
-	if old != nil && old.Nonce == c.Nonce && old.Liveness == Live {
+	if retry := old != nil && old.Nonce == c.Nonce && old.Liveness == Live; retry {
 		return &statepb.Result{Value: int64(bid), Epoch: uint64(old.Epoch)}
 	}
-	otherProcess := old != nil && string(old.Directory) == c.DirectoryId && old.Nonce != c.Nonce
-	overtaken := otherProcess && c.EndsBelow != 0 && uint64(old.Epoch) >= c.EndsBelow
-	if overtaken && s.meta.Level >= SuccessionLevel {
-		return s.refuse(statepb.Code_STALE, "broker %d has registered since, at epoch %d", bid, old.Epoch) // the newer process may be alive
+	if isOvertaken(old, c) && !s.oldLevelAcceptsOvertaken() {
+		return s.refuse(statepb.Code_STALE, "broker %d has registered since, at epoch %d", bid, old.Epoch)
 	}
-	if why := addressConflict(all, c); why != "" && s.meta.Level >= AddressesLevel {
+	if why := addressConflict(all, c); why != "" && !s.oldLevelAcceptsSharedAddresses() {
 		return s.refuse(statepb.Code_ADDRESS_TAKEN, "%s", why)
 	}
-	b := &Broker{
-		ID: bid, Directory: id.DirectoryID(c.DirectoryId), Nonce: c.Nonce, Epoch: s.newBrokerEpoch(all), Liveness: Live,
-		MinLevel: c.MinLevel, MaxLevel: c.MaxLevel, ZooKeeper: endpoint(c.Zookeeper), Cluster: endpoint(c.Cluster),
-		Admin: endpoint(c.Admin), Rack: c.Rack, Build: c.Build, ControllerOnly: c.ControllerOnly,
-	}
-	if s.meta.Level >= EligibleLevel {
-		b.MinISR = c.MinIsr
-	}
-	for _, p := range c.Endpoints {
-		e := endpoint(p)
-		if s.meta.Level >= feature.ListenerDetails {
-			e.Protocol = p.GetProtocol()
-		}
-		b.Endpoints = append(b.Endpoints, e)
-	}
+
+	b := newBroker(bid, s.newBrokerEpoch(all), c)
+	s.oldLevelOmitDetails(b)
 	zx := s.zxid()
 	if old != nil {
-		s.envelope.endSequence(old.Epoch)
-		if old.Liveness == Live {
-			const proven = true // a new process has the directory, so the old one has stopped
-			returned := c.KeepsLog && old.Directory == b.Directory
-			s.topicsOwner.failOverBroker(bid, zx, proven, returned)
-		}
-		replaced := old.Directory != b.Directory
-		if replaced || !c.KeepsLog {
-			s.topicsOwner.forgetReplica(bid, zx, replaced)
-		}
-		if replaced {
-			s.forgetDirs(bid)
-		} else {
-			b.Dirs = old.Dirs
-		}
+		s.replaceRegistration(old, b, c, zx)
 	}
 	s.envelope.beginSequence(b.Epoch, bid)
 	s.changed(Change{Kind: BrokerRegistered, ZXID: zx, Broker: bid})
@@ -75,20 +47,72 @@ func (s *brokersOwner) registerBroker(c *statepb.RegisterBroker) *statepb.Result
 	return &statepb.Result{Zxid: int64(zx), Value: int64(bid), Epoch: uint64(b.Epoch)}
 }
 
-// newBrokerEpoch returns this entry's index, or more if needed for uniqueness: one entry can hold
-// several registrations, so epochs can run ahead of the log.
+// isOvertaken reports whether another process has registered with the same directory since c was sent
+// (see View.EndsBelow). That process may be alive, so a delayed c must not end its epoch.
+func isOvertaken(old *Broker, c *statepb.RegisterBroker) bool {
+	otherProcess := old != nil && string(old.Directory) == c.DirectoryId && old.Nonce != c.Nonce
+	return otherProcess && c.EndsBelow != 0 && uint64(old.Epoch) >= c.EndsBelow
+}
+
+func newBroker(bid id.BrokerID, epoch id.BrokerEpoch, c *statepb.RegisterBroker) *Broker {
+	b := &Broker{
+		ID:             bid,
+		Directory:      id.DirectoryID(c.DirectoryId),
+		Nonce:          c.Nonce,
+		Epoch:          epoch,
+		Liveness:       Live,
+		MinLevel:       c.MinLevel,
+		MaxLevel:       c.MaxLevel,
+		ZooKeeper:      endpoint(c.Zookeeper),
+		Cluster:        endpoint(c.Cluster),
+		Admin:          endpoint(c.Admin),
+		Rack:           c.Rack,
+		Build:          c.Build,
+		ControllerOnly: c.ControllerOnly,
+		MinISR:         c.MinIsr,
+	}
+	for _, p := range c.Endpoints {
+		e := endpoint(p)
+		e.Protocol = p.GetProtocol()
+		b.Endpoints = append(b.Endpoints, e)
+	}
+	return b
+}
+
+// newBrokerEpoch returns this entry's index, or more if needed to exceed every earlier epoch: one entry
+// can hold several registrations, so epochs can run ahead of the log.
 func (s *brokersOwner) newBrokerEpoch(all []*Broker) id.BrokerEpoch {
-	epoch := id.BrokerEpoch(s.index)
-	if s.meta.Level < RisingEpochsLevel {
-		for s.envelope.hasSequence(epoch) {
-			epoch++
-		}
+	if epoch, ok := s.oldLevelUnusedEpoch(); ok {
 		return epoch
 	}
+	epoch := id.BrokerEpoch(s.index)
 	for _, b := range all {
 		epoch = max(epoch, b.Epoch+1)
 	}
 	return epoch
+}
+
+// replaceRegistration ends the epoch of old in favor of b, which has the same ID. Unless the broker still
+// has every record that it acknowledged, its replicas no longer count as in sync.
+func (s *brokersOwner) replaceRegistration(old, b *Broker, c *statepb.RegisterBroker, zx id.ZXID) {
+	newDirectory := old.Directory != b.Directory
+	logsIntact := c.KeepsLog && !newDirectory
+	s.envelope.endSequence(old.Epoch)
+	if old.Liveness == Live { // it restarted before the controller fenced it
+		cause := brokerStopped // a new process has the directory, so the old one has stopped
+		if logsIntact {
+			cause = brokerRestartedIntact
+		}
+		s.topicsOwner.failOverBroker(b.ID, zx, cause)
+	}
+	if !logsIntact {
+		s.topicsOwner.forgetReplica(b.ID, zx, newDirectory)
+	}
+	if newDirectory {
+		s.forgetDirs(b.ID)
+	} else {
+		b.Dirs = old.Dirs
+	}
 }
 
 // showRegistered stores b and lists it in /brokers/ids. An unchanged broker whose znode still
@@ -99,18 +123,24 @@ func (s *brokersOwner) showRegistered(old, b *Broker, zx id.ZXID) {
 		return
 	}
 	b.Visible = true
-	if old != nil && old.Visible && slices.Equal(old.Endpoints, b.Endpoints) && (old.Rack == b.Rack || s.meta.Level < feature.ListenerDetails) {
+	hasZnode := old != nil && old.Visible
+	if hasZnode && s.advertisesSame(old, b) {
 		b.Stat = old.Stat
 		s.brokers.put(keyU32(uint32(b.ID)), b)
 		return
 	}
-	if old != nil && old.Visible {
+	if hasZnode {
 		s.hideBroker(old, zx)
 	}
 	b.Stat = s.newStat(zx, brokerEphemeral|int64(b.ID))
 	s.brokers.put(keyU32(uint32(b.ID)), b)
 	s.znodesOwner.bumpParent("/brokers/ids", 1, zx)
 	s.changed(Change{Kind: BrokerShown, ZXID: zx, Broker: b.ID})
+}
+
+func (s *brokersOwner) advertisesSame(old, b *Broker) bool {
+	sameRack := old.Rack == b.Rack || s.oldLevelIgnoresRackChanges()
+	return sameRack && slices.Equal(old.Endpoints, b.Endpoints)
 }
 
 // resolveBrokerID returns the ID for a registration and the row that last had it. An ID moves to
@@ -129,8 +159,10 @@ func resolveBrokerID(level uint32, all []*Broker, c *statepb.RegisterBroker) (ol
 			return b, b.ID, statepb.Code_OK, ""
 		}
 	}
-	if c.WantedId < 0 {
-		for bid = 1; taken[bid] != nil; bid++ {
+	if c.WantedId < 0 { // node.id is not set
+		bid = 1
+		for taken[bid] != nil {
+			bid++
 		}
 		return nil, bid, statepb.Code_OK, ""
 	}
@@ -139,8 +171,11 @@ func resolveBrokerID(level uint32, all []*Broker, c *statepb.RegisterBroker) (ol
 	case b != nil && b.Liveness == Live:
 		return nil, 0, statepb.Code_INVALID, fmt.Sprintf("broker %d is live with another data directory (%s): give this node another node.id (or broker.id), or none", bid, b.Directory)
 	case b != nil && !c.Replace && b.Liveness != Unregistered:
-		return nil, 0, statepb.Code_INVALID, fmt.Sprintf("broker %d is away, and has another data directory (%s): give this node another node.id (or broker.id), or none; "+
-			"only if that directory is lost for good, start this node with --replace, to take its place", bid, b.Directory)
+		return nil, 0, statepb.Code_INVALID, fmt.Sprintf(
+			"broker %d is away, and has another data directory (%s): "+
+				"give this node another node.id (or broker.id), or none; "+
+				"only if that directory is lost for good, start this node with --replace, to take its place",
+			bid, b.Directory)
 	}
 	return taken[bid], bid, statepb.Code_OK, ""
 }
@@ -174,6 +209,9 @@ func addressConflict(all []*Broker, c *statepb.RegisterBroker) string {
 
 // adoptBroker implements Importer.AddBroker.
 func (s *brokersOwner) adoptBroker(b Broker) {
-	b.Liveness, b.Visible, b.Epoch, b.MinLevel, b.MaxLevel = Fenced, false, id.BrokerEpoch(s.index), MinLevel, MaxLevel
+	b.Liveness = Fenced
+	b.Visible = false
+	b.Epoch = id.BrokerEpoch(s.index)
+	b.MinLevel, b.MaxLevel = MinLevel, MaxLevel
 	s.brokers.put(keyU32(uint32(b.ID)), &b)
 }

@@ -29,32 +29,72 @@
 //	backup        the backup's state, tiers, restores
 //	accounts      memory use by application
 //
-// State checks a command's envelope (envelope.go) and passes the body to one owner (dispatch.go).
-// That owner may read any table. It changes other owners' rows only through the methods that its
-// struct lists, so those lists bound what the command can write.
+// State checks a command's envelope (envelope.go): its version, sequence number, term, feature level and
+// session. It passes the body to one owner (dispatch.go). That owner may read any table, through s.read.
+// It changes other owners' rows only through the methods that its struct lists, so those lists bound
+// what the command can write.
+//
+// # Feature levels
+//
+// A node applies each entry by the rules of the cluster's feature level at that entry, so it must
+// reproduce what older builds did, faults included. Where a level has changed a rule, the older
+// behavior is a function in x_oldlevels.go whose name begins with oldLevel. At the newest level such a
+// function does nothing and returns zero values, so a reader of today's rules can skip it. Where a level
+// only adds something, the code compares with the constant that names the addition (levels.go and
+// internal/feature).
 //
 // # Terms
 //
-// Terms for ZooKeeper-based consumers:
+// Znodes:
+//   - A stored znode is a row of the znodes table. A rendered one, such as a topic's or an offset's, is
+//     computed from another owner's row.
+//   - A zxid orders the changes that ZooKeeper clients can see. It is not the Raft index. Czxid and Mzxid
+//     are the zxids of a row's creation and last change.
+//   - Transient znodes are container and TTL znodes.
+//   - A session's attach epoch rises with each reconnection, and fences the previous connection.
+//   - Judged is the version of the znode ACL that authorized a command. A Rehearsal is a dry run.
+//
+// Groups and offsets:
+//   - Kafka-protocol members belong to a classic, consumer (KIP-848), share (KIP-932) or streams
+//     (KIP-1071) group. A mixed group is a consumer group that also has ZooKeeper-based consumers.
+//   - A group's ZooKeeper side is its znodes and OffsetCommit v0. Its Kafka side is its Kafka-protocol
+//     members and their offsets. The sides share partitions and offsets unless they are separate
+//     (configs_sides.go).
+//   - A partition's holder is the member of either kind that may be reading it (Holding).
+//   - An offset's stores are the places where Kafka would keep it: ZooKeeper, __consumer_offsets or both.
+//   - An outside write or commit comes from a client that is not one of the group's consumers. A late one
+//     comes from a consumer that has lost the partition.
+//   - Staged offsets are the pending offset commits of an open transaction.
+//   - A chunk is one row that holds the offsets, or the states, of several consecutive partitions.
+//
+// ZooKeeper-based consumers:
+//   - A registration is a consumer's znode in /consumers/<group>/ids.
+//   - A claim is an owner znode, in /consumers/<group>/owners. "Owner" then means the consumer, and not
+//     the writer of a table. Below feature.PlainClaims, a reservation briefly keeps an expired session's
+//     partition for it.
 //   - A generation is a frozen copy of registrations and topics that members are "shown" instead of
 //     the live tree, so that all compute the same assignment. A placeholder is a synthetic
 //     registration in it that stands in for Kafka-protocol members.
-//   - A claim is an owner znode. Below feature.PlainClaims, a reservation briefly keeps an expired
-//     session's partition for it.
+//   - A MemberView shows one consumer only itself and the partitions that the coordinator has assigned
+//     to it. It is unrelated to View.
 //   - A Gate is a safeguard that deviates from plain ZooKeeper, and can be disabled per group.
 //   - A stored Fence is a leftover of earlier versions. No node creates or enforces one.
 //   - A Dialect is the client library that wrote a znode.
 //
-// Other terms:
-//   - A session's attach epoch rises with each reconnection, and fences the previous connection.
-//   - Judged is the version of the znode ACL that authorized a command. A Rehearsal is a dry run.
-//     Transient znodes are container and TTL znodes.
+// Partitions:
+//   - An eligible replica has left the ISR, but still has every committed record (KIP-966).
 //   - Grace is a new partition leader's wait for its predecessor's lease to expire. An Unclean or
 //     Unsure leader compares logs with other replicas, to find the longest, before it serves.
-//   - Staged offsets are the pending offset commits of an open transaction.
+//   - A deleted topic is restorable, by an undelete, until its delay ends. A purge removes its offsets
+//     over several entries.
+//
+// Copies and recovery:
 //   - A mirror copies topics from another cluster until they are promoted (made writable). Its
 //     checkpoint is a state of the source to which a failover can roll the copy back. A rewind
 //     moves records out of the copy's log to realign it with the source.
+//   - A point is a recovery point of a backup, from which a restore imports rows.
+//   - An Importer builds the first state of a cluster that is migrated from Kafka. Methods whose names
+//     begin with "adopt" write its rows.
 //   - Resume continues from an old state after metadata loss. Epochs and IDs then jump ("leap")
 //     past any that the lost entries may have issued.
 //

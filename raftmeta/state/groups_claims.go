@@ -1,21 +1,23 @@
 package state
 
 import (
-	"slices"
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // These checks give a partition at most one holder, whatever the coordinator planned: see Holding.
 
-// claimOwner creates an owner znode unless the partition is held.
+// claimOwner creates an owner znode unless the partition is held. Two owner znodes conflict only if their
+// names are equal, as in ZooKeeper: pykafka puts the leader's ID in the name, and abandons the znode when
+// leadership moves.
 func (s *groupsOwner) claimOwner(session int64, c *statepb.ClaimOwner) *statepb.Result {
-	bindsMembers := (c.Ephemeral || s.meta.Level < liveConsumersLevel) && !s.separate(c.Group)
-	if g, ok := s.groups.get(c.Group); c.GroupVersion != 0 && (!ok || g.Version != c.GroupVersion) {
+	g, exists := s.groups.get(c.Group)
+	if c.GroupVersion != 0 && (!exists || g.Version != c.GroupVersion) {
 		return s.refuse(statepb.Code_STALE, "group %s has changed", c.Group)
-	} else if ok && bindsMembers {
+	}
+	byConsumer := c.Ephemeral || oldLevelCountsPersistentZnodes(s.meta.Level)
+	if exists && byConsumer && !s.separate(c.Group) {
 		if r := s.checkHolder(c); r != nil {
 			return r
 		}
@@ -23,7 +25,7 @@ func (s *groupsOwner) claimOwner(session int64, c *statepb.ClaimOwner) *statepb.
 	if r := s.checkViewClaim(session, c); r != nil {
 		return r
 	}
-	if r := s.checkClaim(session, c); r != nil {
+	if r := s.oldLevelCheckClaim(session, c); r != nil {
 		return r
 	}
 	res := s.znodesOwner.createZnode(session, &statepb.CreateZnode{
@@ -43,33 +45,6 @@ func (s *groupsOwner) checkHolder(c *statepb.ClaimOwner) *statepb.Result {
 		return s.refuse(statepb.Code_NODE_EXISTS, "group %s has members that are no znodes: they own its partitions", c.Group)
 	case m != nil:
 		return s.refuse(statepb.Code_NODE_EXISTS, "partition %d of %s belongs to member %s", partition, c.Topic, m.ID)
-	}
-	return nil
-}
-
-// checkClaim rejects, below feature.PlainClaims, a claim of a partition that is reserved or has an owner
-// znode under another name. From that level only equal names conflict, as in ZooKeeper: pykafka puts
-// the leader's ID in the name and abandons the znode when leadership moves.
-func (s *groupsOwner) checkClaim(session int64, c *statepb.ClaimOwner) *statepb.Result {
-	partition, _ := claimPartition(c.Name)
-	if partition < 0 || s.meta.Level >= feature.PlainClaims {
-		return nil
-	}
-	var taken *statepb.Result
-	s.holders().owners(c.Group, c.Topic, partition, func(name string, z *Znode) bool {
-		if name != c.Name && z.Stat.EphemeralOwner != session {
-			taken = s.refuse(statepb.Code_NODE_EXISTS, "partition %d of %s has an owner: %s/owners/%s/%s", partition, c.Topic, GroupDir(c.Group), c.Topic, name)
-		}
-		return taken == nil
-	})
-	if taken != nil {
-		return taken
-	}
-	g, _ := s.legacies.get(c.Group)
-	if r := g.Reservation(c.Topic, partition); r != nil && s.read.gateOn(c.Group, GateReservation) {
-		if member, ok := s.read.memberOf(session, c.Group); !ok || member != r.Member {
-			return s.refuse(statepb.Code_NODE_EXISTS, "partition %d of %s is reserved for %s, whose session expired", partition, c.Topic, r.Member)
-		}
 	}
 	return nil
 }
@@ -140,82 +115,20 @@ func (s *groupsOwner) guardDelete(session int64, p Path, z *Znode) *statepb.Resu
 	return s.refuse(statepb.Code_NO_NODE, "%s belongs to another member", GroupDir(p.Group)+"/owners/"+p.Topic+"/"+p.Name)
 }
 
-// gatesApply reports whether a session's writes are subject to its group's gates. From
-// feature.PlainClaims, members of unknown client libraries get plain ZooKeeper behavior.
+// gatesApply reports whether a session's writes are subject to its group's gates. Members of unknown
+// client libraries get plain ZooKeeper behavior.
 func (s *groupsOwner) gatesApply(session int64, group string) bool {
-	return s.meta.Level < feature.PlainClaims || memberDialect(s.read.ephemerals.rows, s.read.znodes.rows, session, group) != DialectUnknown
+	if s.oldLevelGatesEveryLibrary() {
+		return true
+	}
+	return memberDialect(s.read.ephemerals.rows, s.read.znodes.rows, session, group) != DialectUnknown
 }
 
 // protectsOffset reports whether the commit gate may rely on an owner znode. One of pykafka may have
 // been abandoned, and would then block the commits of the actual owner.
 func (s *groupsOwner) protectsOffset(group string, owner *Znode) bool {
-	return s.meta.Level < feature.PlainClaims || owner.Dialect != DialectPykafka && s.gatesApply(owner.Stat.EphemeralOwner, group)
-}
-
-// owned lists a session's partitions in one group, collected before its ephemerals are deleted.
-type owned struct {
-	group   string
-	reserve []*Reservation
-}
-
-// ownedBy lists an expiring session's partitions in groups with GateReservation on.
-func (s *groupsOwner) ownedBy(ses *Session) []owned {
-	var all []owned
-	keys, _ := s.read.ephemerals.collect(ephemeralKey(int64(ses.ID), "/consumers/"))
-	for _, k := range keys {
-		p := ParsePath(k[8:])
-		if p.Kind != PathOwner {
-			continue
-		}
-		member, ok := s.read.memberOf(int64(ses.ID), p.Group)
-		z, there := s.read.znodes.get(znodeKey(k[8:]))
-		if !ok || !there || z.Partition < 0 || !s.read.gateOn(p.Group, GateReservation) {
-			continue
-		}
-		if n := len(all); n == 0 || all[n-1].group != p.Group {
-			all = append(all, owned{group: p.Group})
-		}
-		o := &all[len(all)-1]
-		o.reserve = append(o.reserve, &Reservation{Topic: p.Topic, Name: p.Name, Partition: z.Partition, Member: member, Host: ses.Host,
-			Session: ses.ID, TimeoutMs: ses.TimeoutMs, SinceMs: s.meta.ClockMs, Claimed: z.Stat.Czxid})
+	if s.oldLevelGatesEveryLibrary() {
+		return true
 	}
-	return all
-}
-
-// reserve keeps what an expired session owned.
-func (s *groupsOwner) reserve(all []owned) {
-	for _, o := range all {
-		g := Legacy{Group: o.group}
-		if old, ok := s.legacies.get(o.group); ok {
-			g = *old
-		}
-		g.Reserved = append(slices.Clone(g.Reserved), o.reserve...)
-		s.legacies.put(o.group, &g)
-		s.changed(Change{Kind: GroupChanged, Group: o.group})
-	}
-}
-
-// unreserve drops the matching reservations, and the Legacy row if that leaves it empty.
-func (s *groupsOwner) unreserve(group string, drop func(*Reservation) bool) {
-	old, ok := s.legacies.get(group)
-	if !ok || !slices.ContainsFunc(old.Reserved, drop) {
-		return
-	}
-	g := *old
-	g.Reserved = slices.DeleteFunc(slices.Clone(old.Reserved), drop)
-	if g.Number == 0 && len(g.Reserved) == 0 {
-		s.legacies.del(group)
-	} else {
-		s.legacies.put(group, &g)
-	}
-	s.changed(Change{Kind: GroupChanged, Group: group})
-}
-
-func (s *groupsOwner) releaseOwners(c *statepb.ReleaseOwners) *statepb.Result {
-	s.unreserve(c.Group, func(r *Reservation) bool {
-		return int64(r.Session) == c.Session && slices.ContainsFunc(c.Owned, func(o *statepb.OwnedPartition) bool {
-			return o.Topic == r.Topic && o.Partition == r.Partition
-		})
-	})
-	return &statepb.Result{Zxid: int64(s.meta.ZXID)}
+	return owner.Dialect != DialectPykafka && s.gatesApply(owner.Stat.EphemeralOwner, group)
 }

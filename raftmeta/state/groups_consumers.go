@@ -20,7 +20,7 @@ const liveConsumersLevel = release09Level
 func (v *View) BindsMembers(z *Znode) bool { return z.bindsMembers(v.meta.Level) }
 
 func (z *Znode) bindsMembers(level uint32) bool {
-	return z != nil && (level < liveConsumersLevel || z.Stat.Session() != 0)
+	return z != nil && (z.Stat.Session() != 0 || oldLevelCountsPersistentZnodes(level))
 }
 
 // liveRegistrations calls fn for each ephemeral registration, whether or not the group's sides are separate.
@@ -39,7 +39,10 @@ func (t *tables) hasLiveRegistration(group string) (found bool) {
 // isRegistered reports whether a group has a ZooKeeper-based consumer on shared or separate sides.
 func (t *tables) isRegistered(group string, level uint32) bool {
 	ids, ok := t.znodes.get(znodeKey(GroupDir(group) + "/ids"))
-	return ok && ids.Stat.Children > 0 && (level < liveConsumersLevel || t.hasLiveRegistration(group))
+	if !ok || ids.Stat.Children <= 0 {
+		return false
+	}
+	return oldLevelCountsPersistentZnodes(level) || t.hasLiveRegistration(group)
 }
 
 // hasConsumers is View.HasConsumers while the entry is being applied.
@@ -76,7 +79,10 @@ const (
 
 // noteDeparture follows the deletion of z at path.
 func (s *groupsOwner) noteDeparture(path string, z *Znode) {
-	if s.meta.Level < liveConsumersLevel || z.Stat.Session() == 0 || !strings.HasPrefix(path, groupsDir) {
+	if s.meta.Level < liveConsumersLevel {
+		return
+	}
+	if z.Stat.Session() == 0 || !strings.HasPrefix(path, groupsDir) {
 		return
 	}
 	p := s.pathOf(path)
@@ -105,7 +111,10 @@ func (t *tables) sessionHost(z *Znode) string {
 // isOutsideCommit reports whether a commit that names no member is known not to come from a present or
 // recent ZooKeeper-based consumer of the group. Such a client is no former owner of a partition.
 func (s *groupsOwner) isOutsideCommit(c *statepb.CommitOffsets) bool {
-	if byCluster := c.By == "" || c.By == mirrorCommitter; byCluster || s.meta.Level < liveConsumersLevel {
+	if s.meta.Level < liveConsumersLevel {
+		return false // departures are not recorded
+	}
+	if byCluster := c.By == "" || c.By == mirrorCommitter; byCluster {
 		return false
 	}
 	maySend := func(host string, dialect Dialect) bool {

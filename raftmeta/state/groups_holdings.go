@@ -6,7 +6,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
@@ -141,7 +140,7 @@ func (r holders) member(group, topic string, partition int32) (m *Member, byLead
 	if t, ok := r.topics.Get(topic); ok {
 		m = g.Holder(t.ID, partition)
 	}
-	return m, !g.Consumer && (r.level < feature.UnrelatedConsumers || g.mayConsume(topic))
+	return m, !g.Consumer && (oldLevelHoldsEveryTopic(r.level) || g.mayConsume(topic))
 }
 
 // owner returns the owner znode of a partition below the directory of a topic, nil if there is none.
@@ -169,7 +168,8 @@ func (r holders) owners(group, dir string, partition int32, fn func(name string,
 // zooKeeperOwner returns the ZooKeeper-based consumer that owns or has reserved a partition, or "".
 // It ignores other owner names, since libraries that use them cannot join mixed groups.
 func (s *groupsOwner) zooKeeperOwner(group, topic string, partition int32) string {
-	if z, ok := s.read.znodes.get(znodeKey(GroupDir(group) + "/owners/" + topic + "/" + strconv.Itoa(int(partition)))); ok && z.bindsMembers(s.meta.Level) {
+	path := GroupDir(group) + "/owners/" + topic + "/" + strconv.Itoa(int(partition))
+	if z, ok := s.read.znodes.get(znodeKey(path)); ok && z.bindsMembers(s.meta.Level) {
 		return Clip(z.Data)
 	}
 	row, _ := s.legacies.get(group)

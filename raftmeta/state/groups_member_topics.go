@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -68,10 +67,13 @@ func (g *Group) mayConsume(topic string) bool {
 // isUnrelatedCommit reports whether a commit comes from a ZooKeeper-based client, and names no topic
 // of the group's Kafka-protocol members.
 func (s *groupsOwner) isUnrelatedCommit(g *Group, c *statepb.CommitOffsets) bool {
-	namesMember := c.Generation >= 0 || c.Member != "" || c.Instance != ""
-	if namesMember || g == nil || len(g.Members) == 0 || s.meta.Level < feature.UnrelatedConsumers {
+	if oldLevelHoldsEveryTopic(s.meta.Level) {
 		return false
 	}
-	zooKeeperBased := c.From == statepb.OffsetOrigin_ORIGIN_ZNODE || s.hasConsumers(g.Name)
+	hasMembers := g != nil && len(g.Members) > 0
+	if !hasMembers || !namesNoMember(c) {
+		return false
+	}
+	zooKeeperBased := isZnodeCommit(c) || s.hasConsumers(g.Name)
 	return zooKeeperBased && !slices.ContainsFunc(c.Items, func(it *statepb.OffsetItem) bool { return g.mayConsume(it.Topic) })
 }

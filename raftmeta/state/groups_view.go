@@ -17,7 +17,7 @@ func (v *View) Groups(fn func(*Group) bool) { walk(v.groups.rows, "", fn) }
 // false. A group with separate sides has none: see SeparateMembers.
 func (v *View) Members(g string, fn func(memberID string, z *Znode) bool) {
 	switch {
-	case v.Level() < liveConsumersLevel:
+	case oldLevelCountsPersistentZnodes(v.Level()):
 		v.ZnodeChildren(GroupDir(g)+"/ids", fn)
 	case !v.SidesSeparate(g):
 		v.liveRegistrations(g, fn)

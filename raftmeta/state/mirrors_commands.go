@@ -75,7 +75,8 @@ func (s *mirrorsOwner) mirrorTopic(c *statepb.MirrorTopic) *statepb.Result {
 	copyable := c.Topic != nil && !InternalTopic(c.Topic.Name)
 	running := !m.Paused && !m.Finished
 	// A promoted topic may have the only copy of its records, so it is mirrored again only once deleted.
-	staysPromoted := promoted && (exists || s.meta.Level < feature.MirrorRecopy)
+	mayCopyAgain := !exists && s.meta.Level >= feature.MirrorRecopy
+	staysPromoted := promoted && !mayCopyAgain
 	if !copyable || !running || staysPromoted {
 		return s.refuse(statepb.Code_INVALID, "mirror %s does not copy topic %s", m.Name, c.Topic.GetName())
 	}

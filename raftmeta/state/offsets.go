@@ -94,7 +94,8 @@ func (s *offsetsOwner) putOffsets(g, topic string, news []*Offset, zx id.ZXID) {
 	if old, ok := s.offsets.get(key); ok {
 		c.rows = slices.Clone(old.rows)
 	}
-	created, withoutZnode := int32(0), false
+	var created int32 // offset znodes
+	withoutZnode := false
 	for _, o := range news {
 		o.CommittedMs = s.meta.ClockMs
 		o.Mzxid, o.Mtime = zx, s.wallMs
@@ -119,15 +120,21 @@ func (s *offsetsOwner) putOffsets(g, topic string, news []*Offset, zx id.ZXID) {
 		}
 		kind := OffsetChanged
 		if had && old.HasZnode() {
-			o.Czxid, o.Ctime, o.Version, o.znodeDeleted = old.Czxid, old.Ctime, old.Version+1, false
+			o.Czxid, o.Ctime = old.Czxid, old.Ctime
+			o.Version = old.Version + 1
+			o.znodeDeleted = false
 		} else if o.znodeDeleted || s.holdsApplicationData(g, topic, o) { // restored, lowered, or on the Kafka side alone
 			o.znodeDeleted = true
-			withoutZnode = withoutZnode || !had || s.meta.Level < SeparateSidesLevel
+			if !had || s.oldLevelNotesEveryHiddenOffset() {
+				withoutZnode = true
+			}
 		} else if stat, ok := s.takeNonNumeric(g, topic, o.Partition); ok {
 			replaced |= inZooKeeper
-			o.Czxid, o.Ctime, o.Version = stat.Czxid, stat.Ctime, stat.Version+1
+			o.Czxid, o.Ctime = stat.Czxid, stat.Ctime
+			o.Version = stat.Version + 1
 		} else {
-			if kind = OffsetCreated; created == 0 {
+			kind = OffsetCreated
+			if created == 0 {
 				s.ensureDirs(g, topic, zx)
 			}
 			o.Czxid, o.Ctime = zx, s.wallMs

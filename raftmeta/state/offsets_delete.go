@@ -3,7 +3,6 @@ package state
 import (
 	"slices"
 
-	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -72,9 +71,10 @@ func (s *offsetsOwner) expireOffsets(c *statepb.ExpireOffsets) *statepb.Result {
 		return s.refuse(statepb.Code_STALE, "group %s has changed", c.Group)
 	}
 	zx := s.zxid()
-	dropped, pending := int64(0), s.read.pendingOffsets(c.Group)
+	pending := s.read.pendingOffsets(c.Group)
+	var dropped int64
 	for _, it := range c.Items {
-		if pending[id.TopicPartition{Topic: it.Topic, Partition: it.Partition}] && s.meta.Level >= feature.PendingOffsets {
+		if pending[id.TopicPartition{Topic: it.Topic, Partition: it.Partition}] && !s.oldLevelIgnoresStaged() {
 			continue
 		}
 		if o, ok := s.read.offset(c.Group, it.Topic, it.Partition); ok && int64(o.Mzxid) == it.Mzxid {
@@ -99,7 +99,7 @@ func (s *offsetsOwner) deleteOffsets(c *statepb.DeleteOffsets) *statepb.Result {
 		for _, it := range c.Items {
 			s.deleteKafkaOffset(c.Group, it.Topic, it.Partition, zx)
 			s.transactionsOwner.forgetStaged(c.Group, it.Topic, it.Partition)
-			if s.meta.Level >= offsetsLevel {
+			if !s.oldLevelKeepsEmptyDirs() {
 				s.removeEmptyDir(c.Group, GroupDir(c.Group)+"/offsets/"+it.Topic, zx)
 			}
 		}

@@ -3,7 +3,6 @@ package state
 import (
 	"encoding/binary"
 
-	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -31,8 +30,10 @@ func (s *offsetsOwner) lowerOffsets(c *statepb.LowerOffsets) *statepb.Result {
 		}
 		lowered := &SharePartition{Topic: t.ID, Partition: c.Partition, Began: max(uint64(s.index), old.Began+1),
 			LeaderEpoch: -1, Start: min(old.Start, end), Of: old.Of}
-		exceeds := old.MayExceed(end)
-		if s.meta.Level >= feature.SeparateOffsetRecords {
+		var exceeds bool
+		if s.oldLevelDiscardsDeliveries() {
+			exceeds = old.MayExceed(end)
+		} else {
 			lowered.Records, lowered.Done, exceeds = old.below(end)
 		}
 		if exceeds {
@@ -75,7 +76,9 @@ func (p *SharePartition) below(end id.Offset) (records []byte, done int64, excee
 		if state == stateDone {
 			done += int64(kept)
 		}
-		rest, left, exceeds = rest[n+m:], left-kept, kept < length
+		rest = rest[n+m:]
+		left -= kept
+		exceeds = kept < length
 	}
 	return records, done, exceeds
 }

@@ -3,7 +3,6 @@ package state
 import (
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -31,13 +30,13 @@ type purge struct {
 
 // dropTopicOffsets removes the offsets of a topic that was just deleted, or begins to.
 func (s *offsetsOwner) dropTopicOffsets(topic string, groups []*Group, zx id.ZXID) {
-	if s.meta.Level >= feature.OffsetSteps {
-		s.purgeSome(topic, zx)
+	if s.oldLevelPurgesAtOnce() {
+		for _, g := range groups {
+			s.dropOffsets(g.Name, topic, zx)
+		}
 		return
 	}
-	for _, g := range groups {
-		s.dropOffsets(g.Name, topic, zx)
-	}
+	s.purgeSome(topic, zx)
 }
 
 // purgeSome removes one step's offsets of a deleted topic, and records whether any remain.

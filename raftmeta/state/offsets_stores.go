@@ -5,9 +5,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // Kafka keeps offsets in two stores, ZooKeeper and __consumer_offsets, and removing an offset from
@@ -52,7 +50,7 @@ func (v *View) OffsetStores(group string, o *Offset) (zooKeeper, kafka bool) {
 
 // recordStores sets the stores of a new row: its writer's, and those of what it replaces.
 func (s *offsetsOwner) recordStores(o *Offset, replaced offsetStores) {
-	if s.meta.Level < feature.OffsetStores {
+	if s.oldLevelTracksNoStores() {
 		return
 	}
 	o.stores |= replaced | o.Origin.store()
@@ -65,16 +63,19 @@ func (s *offsetsOwner) recordStores(o *Offset, replaced offsetStores) {
 // offset, as the second half of a dual commit does.
 func (s *offsetsOwner) keepCommitDetails(o, old *Offset) {
 	repeats := o.Origin == FromZnode && o.Offset == old.Offset && o.Metadata == "" && o.By != mirrorCommitter
-	if repeats && s.meta.Level >= feature.OffsetStores {
+	if repeats && !s.oldLevelTracksNoStores() {
 		o.Metadata, o.LeaderEpoch = old.Metadata, old.LeaderEpoch
 	}
 }
 
 // keepKafkaCommit remembers what __consumer_offsets would still hold after a write to ZooKeeper.
 func (s *offsetsOwner) keepKafkaCommit(o, old *Offset, replaced offsetStores) {
+	if s.oldLevelKeepsOneValue() {
+		return
+	}
 	onlyToZooKeeper := o.Origin == FromZnode && o.By != mirrorCommitter && o.LoweredFrom == 0
 	switch {
-	case s.meta.Level < feature.SeparateOffsetRecords || !onlyToZooKeeper || replaced&inKafka == 0:
+	case !onlyToZooKeeper || replaced&inKafka == 0:
 	case old.kafkaCommit != nil:
 		o.kafkaCommit = old.kafkaCommit
 	case old.Offset != o.Offset:
@@ -94,13 +95,17 @@ func (t *tables) znodeOffset(p Path) (*Offset, bool) {
 // removeFromZooKeeper leaves of an offset what was committed through the Kafka API, if anything. The
 // caller accounts for the znode.
 func (s *offsetsOwner) removeFromZooKeeper(p Path, o *Offset) {
-	if s.meta.Level < feature.SeparateOffsetRecords || storesOf(s.read.znodes.rows, p.Group, o)&inKafka == 0 {
+	onlyInZooKeeper := storesOf(s.read.znodes.rows, p.Group, o)&inKafka == 0
+	if onlyInZooKeeper || s.oldLevelKeepsOneValue() {
 		s.deleteOffsetRow(p.Group, p.Topic, p.Partition)
 		return
 	}
 	left := *cmp.Or(o.kafkaCommit, o)
-	left.Origin, left.stores, left.znodeDeleted = FromKafka, inKafka, true
-	left.Version, left.spelling = 0, ""
+	left.Origin = FromKafka
+	left.stores = inKafka
+	left.znodeDeleted = true
+	left.Version = 0
+	left.spelling = ""
 	left.outside = nil
 	key := offsetsKey(p.Group, p.Topic, p.Partition)
 	old, _ := s.offsets.get(key)
@@ -110,21 +115,12 @@ func (s *offsetsOwner) removeFromZooKeeper(p Path, o *Offset) {
 	s.offsets.put(key, chunk)
 }
 
-// protectKafkaOffset refuses to remove an offset through its znode if Kafka would keep it, at the
-// one level that can neither keep nor lose it.
-func (s *offsetsOwner) protectKafkaOffset(p Path, o *Offset) *statepb.Result {
-	if s.meta.Level != feature.OffsetStores || storesOf(s.read.znodes.rows, p.Group, o)&inKafka == 0 {
-		return nil
-	}
-	return s.refuse(statepb.Code_NO_AUTH, "the offset of group %s for %s-%d was committed through the Kafka API, so its znode is no leftover: "+
-		"to remove the group and all its offsets, run `barnabas group delete`", p.Group, p.Topic, p.Partition)
-}
-
 // deleteKafkaOffset deletes an offset on behalf of the Kafka API. A copy in ZooKeeper remains as a
 // stored znode, which only ZooKeeper-based clients read. Their next commit makes it an offset again.
 func (s *offsetsOwner) deleteKafkaOffset(group, topic string, partition int32, zx id.ZXID) {
 	o, ok := s.read.offset(group, topic, partition)
-	if ok && s.meta.Level >= feature.OffsetStores && storesOf(s.read.znodes.rows, group, o)&inZooKeeper != 0 {
+	alsoInZooKeeper := ok && storesOf(s.read.znodes.rows, group, o)&inZooKeeper != 0
+	if alsoInZooKeeper && !s.oldLevelTracksNoStores() {
 		s.deleteOffsetRow(group, topic, partition)
 		s.replaceWithZnode(group, topic, o, &Znode{Data: o.ZnodeData()}, zx)
 		return

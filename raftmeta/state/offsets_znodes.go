@@ -5,22 +5,21 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // The znode /consumers/<group>/offsets/<topic>/<partition> is in one of two tables. While its data
-// is a decimal number it is a committed offset. With any other data (from feature.FreeOffsetZnodes on) it is
-// a stored znode, and the group has no offset in ZooKeeper. Its Stat carries over between the two.
-// A stored znode holds a number only after deleteKafkaOffset.
+// is a decimal number it is a committed offset. With any other data it is a stored znode, and the
+// group has no offset in ZooKeeper. Its Stat carries over between the two. A stored znode holds a
+// number only after deleteKafkaOffset.
 
 // maxOffsetDigits bounds the data that counts as a number, including its sign and leading zeros.
 const maxOffsetDigits = 64
 
 // parseOffset accepts ASCII digits with an optional sign and, like Java's Long.parseLong, no white space.
 func (s *offsetsOwner) parseOffset(data []byte) (id.Offset, bool) {
-	if len(data) > maxOffsetDigits && s.meta.Level >= feature.FreeOffsetZnodes {
+	if len(data) > maxOffsetDigits && !s.oldLevelAllowsOnlyNumbers() {
 		return 0, false
 	}
 	n, err := strconv.ParseInt(string(data), 10, 64)
@@ -43,11 +42,11 @@ func offsetStat(o *Offset) *statepb.Stat {
 }
 
 func (s *offsetsOwner) createOffsetZnode(session int64, p Path, c *statepb.CreateZnode) *statepb.Result {
-	if s.meta.Level >= feature.FreeOffsetZnodes && (c.Ephemeral || c.Sequential) {
-		return s.refuse(statepb.Code_INVALID, "%s is an offset znode: it cannot be ephemeral or sequential", c.Path)
+	if r := s.oldLevelCheckCreate(c); r != nil {
+		return r
 	}
-	if _, ok := s.parseOffset(c.Data); s.meta.Level < feature.FreeOffsetZnodes && (!ok || c.Ephemeral || c.Sequential) {
-		return s.refuse(statepb.Code_INVALID, "%s holds an offset: a persistent node with a decimal number", c.Path)
+	if c.Ephemeral || c.Sequential {
+		return s.refuse(statepb.Code_INVALID, "%s is an offset znode: it cannot be ephemeral or sequential", c.Path)
 	}
 	return s.writeOffsetZnode(session, p, &statepb.SetZnode{Path: c.Path, Data: c.Data, Null: c.Null, Quota: c.Quota})
 }
@@ -60,7 +59,7 @@ func (s *offsetsOwner) setOffsetZnode(session int64, p Path, c *statepb.SetZnode
 		return s.refuse(statepb.Code_NO_NODE, "%s does not exist", c.Path)
 	case c.Version != -1 && version != c.Version:
 		return s.refuse(statepb.Code_BAD_VERSION, "%s is at version %d", c.Path, version)
-	case !isNumber && s.meta.Level < feature.FreeOffsetZnodes:
+	case !isNumber && s.oldLevelAllowsOnlyNumbers():
 		return s.refuse(statepb.Code_INVALID, "%s holds an offset: %q is no decimal number", c.Path, c.Data)
 	}
 	return s.writeOffsetZnode(session, p, c)
@@ -69,7 +68,7 @@ func (s *offsetsOwner) setOffsetZnode(session int64, p Path, c *statepb.SetZnode
 // committer returns the Offset.By of a session's consumer, or "" if the session is not a member.
 func (s *offsetsOwner) committer(session int64, group string) string {
 	member, _ := s.read.memberOf(session, group)
-	if s.meta.Level < CommitterLevel {
+	if s.oldLevelKeepsWholeConsumerIDs() {
 		return member
 	}
 	return strings.Clone(ClientKey(member)) // do not pin the key that member is sliced from
@@ -88,7 +87,7 @@ func (s *offsetsOwner) writeOffsetZnode(session int64, p Path, c *statepb.SetZno
 	}
 	zx := s.zxid()
 	o := &Offset{Partition: p.Partition, Offset: n, LeaderEpoch: -1, RetentionMs: -1, Origin: FromZnode, By: by, Since: uint64(s.index)}
-	if s.meta.Level >= feature.FreeOffsetZnodes && string(o.ZnodeData()) != string(c.Data) {
+	if string(o.ZnodeData()) != string(c.Data) && !s.oldLevelAllowsOnlyNumbers() {
 		o.spelling = string(c.Data)
 	}
 	if by == "" && s.meta.Level >= SeparateSidesLevel {
@@ -104,7 +103,8 @@ func (s *offsetsOwner) writeOffsetZnode(session int64, p Path, c *statepb.SetZno
 // writeNonNumeric stores data that is not a number. That removes the offset from ZooKeeper, so it
 // is refused when a delete would be.
 func (s *offsetsOwner) writeNonNumeric(p Path, c *statepb.SetZnode) *statepb.Result {
-	z, more := &Znode{Data: c.Data, Null: c.Null}, usage{1, int64(len(c.Data))}
+	z := &Znode{Data: c.Data, Null: c.Null}
+	more := usage{1, int64(len(c.Data))} // what the write adds to its quota's znodes and bytes
 	old, stored := s.read.znodes.get(znodeKey(c.Path))
 	if stored {
 		more = usage{0, int64(len(c.Data) - len(old.Data))}
@@ -119,7 +119,7 @@ func (s *offsetsOwner) writeNonNumeric(p Path, c *statepb.SetZnode) *statepb.Res
 		return s.refuse(statepb.Code_INVALID, "%s: non-numeric data would delete an offset of a group with active Kafka consumers: stop them first", c.Path)
 	}
 	if committed {
-		if r := s.protectKafkaOffset(p, o); r != nil {
+		if r := s.oldLevelProtectKafkaOffset(p, o); r != nil {
 			return r
 		}
 	}
@@ -176,14 +176,14 @@ func (s *offsetsOwner) deleteOffsetZnode(p Path, version int32) *statepb.Result 
 	case s.groupsOwner.hasClassicMembers(p):
 		return s.refuse(statepb.Code_NOT_EMPTY, "group %s has members that are no znodes: stop them before its offsets are deleted", p.Group)
 	}
-	if r := s.protectKafkaOffset(p, old); r != nil {
+	if r := s.oldLevelProtectKafkaOffset(p, old); r != nil {
 		return r
 	}
 	zx := s.zxid()
 	s.removeFromZooKeeper(p, old)
 	s.znodesOwner.bumpParent(GroupDir(p.Group)+"/offsets/"+p.Topic, -1, zx)
 	s.changed(Change{Kind: OffsetDeleted, ZXID: zx, Group: p.Group, Topic: p.Topic, Partition: p.Partition})
-	if s.meta.Level < feature.PendingOffsets { // Kafka keeps pending offsets in __consumer_offsets
+	if s.oldLevelIgnoresStaged() { // otherwise they stay: Kafka keeps pending offsets in __consumer_offsets
 		s.transactionsOwner.forgetStaged(p.Group, p.Topic, p.Partition)
 	}
 	return &statepb.Result{Zxid: int64(zx)}

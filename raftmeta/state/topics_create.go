@@ -157,8 +157,12 @@ func (s *topicsOwner) createPartitions(c *statepb.CreatePartitions) *statepb.Res
 // went through a recovery, and otherwise 0. The lost metadata may have had that partition, so its
 // leader must look for existing logs, in an epoch above theirs.
 func (s *topicsOwner) recoveredEpoch(t *Topic) id.LeaderEpoch {
+	if s.meta.Level < feature.ElectionRecords {
+		return 0
+	}
 	first, ok := s.read.partition(t.Name, 0)
-	if !ok || s.meta.Level < feature.ElectionRecords || len(s.meta.Recoveries) == 0 || t.Mirror != "" || !Leapt(0, first.LeaderEpoch) {
+	recovered := ok && len(s.meta.Recoveries) > 0 && Leapt(0, first.LeaderEpoch)
+	if !recovered || t.Mirror != "" {
 		return 0
 	}
 	return first.LeaderEpoch

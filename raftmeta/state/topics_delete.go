@@ -119,12 +119,10 @@ func (s *topicsOwner) expireDeletedTopics() {
 		if !ok {
 			return
 		}
-		// Brokers erase a topic's logs once this row is gone. Rows are in order of expiry, and only
-		// the bound on their number overrides the delay and a pause. From feature.DeletedTopicBound the controller
-		// enforces that bound (see ExcessDeletedTopics).
+		// Brokers erase a topic's logs once this row is gone. Rows are in order of expiry. The
+		// controller enforces the bound on their number (see ExcessDeletedTopics).
 		expired := t.ExpiresMs <= s.meta.ClockMs && !s.read.retentionPaused()
-		tooMany := s.restorable.size() > maxDeleted && s.meta.Level < feature.DeletedTopicBound
-		if !expired && !tooMany {
+		if !expired && !s.oldLevelEvictsDeletedTopic() {
 			return
 		}
 		s.restorable.del(key)

@@ -21,11 +21,17 @@ import (
 func (s *topicsOwner) changeISR(topic string, p *Partition, isr []id.BrokerID) {
 	left := without(p.ISR, isr)
 	p.ISR = isr
-	if s.meta.Level < EligibleLevel || len(isr) >= s.read.minISR(topic, p) {
+	if !s.needsEligible(topic, p) {
 		p.clearEligible()
 		return
 	}
-	p.Eligible, p.LastKnown = append(without(p.Eligible, isr), left...), without(p.LastKnown, isr)
+	p.Eligible = append(without(p.Eligible, isr), left...)
+	p.LastKnown = without(p.LastKnown, isr)
+}
+
+// needsEligible reports whether a partition tracks the replicas that leave its ISR.
+func (s *topicsOwner) needsEligible(topic string, p *Partition) bool {
+	return s.meta.Level >= EligibleLevel && len(p.ISR) < s.read.minISR(topic, p)
 }
 
 // clearEligible records that from now on only the ISR is known to have all committed records.
@@ -77,24 +83,27 @@ func (s *topicsOwner) forgetReplica(b id.BrokerID, zx id.ZXID, replaced bool) {
 		p := *old
 		p.Eligible = without(p.Eligible, gone)
 		inSync := slices.Contains(old.ISR, b)
-		switch leaves := inSync && (replaced || len(p.Eligible) > 0); {
+		leaves := inSync && (replaced || len(p.Eligible) > 0)
+		mustCompareLogs := inSync && len(p.Replicas) > 1 && !p.Unclean // an unclean leader compares them anyway
+		switch {
 		case leaves:
 			if p.ISR = without(p.ISR, gone); len(p.ISR) == 0 && len(p.Eligible) > 0 {
 				p.promote(p.Eligible[0])
 				p.Unsure = p.Unsure || !replaced
 			}
-		case inSync && s.meta.Level >= UnsureLevel && len(p.Replicas) > 1 && !p.Unclean:
+		case mustCompareLogs && s.meta.Level >= UnsureLevel:
 			p.Unsure = true
 			s.putPartition(t, n, &p, zx)
 			return
 		case inSync, !slices.Contains(old.Eligible, b):
 			return
 		}
-		if s.meta.Level >= EligibleLevel && len(p.ISR) < s.read.minISR(t.Name, &p) {
+		if s.needsEligible(t.Name, &p) {
 			p.LastKnown = append(without(p.LastKnown, gone), b)
 		}
 		if p.Leader == b {
-			s.setLeader(&p, s.nextLeader(&p, b, true), true)
+			const orEligible, resigned = true, true
+			s.setLeader(&p, s.nextLeader(&p, b, orEligible), resigned)
 		}
 		s.putPartition(t, n, &p, zx)
 	})

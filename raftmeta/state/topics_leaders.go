@@ -114,17 +114,33 @@ func (s *topicsOwner) setLeader(p *Partition, to id.BrokerID, resigned bool) {
 		p.GraceNeeded = true
 	}
 	p.promote(to)
-	p.Leader, p.Unclean = to, p.Unclean && s.meta.Level >= BegunLevel
+	p.Leader = to
+	if s.oldLevelForgetsUncleanElections() {
+		p.Unclean = false
+	}
 	p.LeaderEpoch++
 }
+
+// failoverCause is what is known about a broker whose epoch has ended.
+type failoverCause uint8
+
+const (
+	// brokerSilent may still be serving, so its successors must wait for its leases to expire.
+	brokerSilent failoverCause = iota
+	// brokerStopped has certainly stopped serving.
+	brokerStopped
+	// brokerRestartedIntact has stopped, and is back with every record that it acknowledged.
+	brokerRestartedIntact
+)
 
 // failOverBroker removes a broker from all ISRs and moves its leaderships to the first live ISR
 // member, or else to an eligible replica. The last ISR member stays until an eligible one leads.
 //
-// returned means that the broker restarted with its logs intact. It then stays in the ISRs, since
-// all brokers may be restarting and the new leaders may be dead too. It leads again, in a new
-// epoch, where no other ISR member can.
-func (s *topicsOwner) failOverBroker(gone id.BrokerID, zx id.ZXID, proven, returned bool) {
+// A broker that restarted intact stays in the ISRs, since all brokers may be restarting and the new
+// leaders may be dead too. It leads again, in a new epoch, where no other ISR member can.
+func (s *topicsOwner) failOverBroker(gone id.BrokerID, zx id.ZXID, cause failoverCause) {
+	resigned := cause != brokerSilent
+	returned := cause == brokerRestartedIntact
 	s.eachPartition(func(t *Topic, n int32, old *Partition) {
 		in := slices.Contains(old.ISR, gone)
 		leaves := in && len(old.ISR) > 1 && !returned
@@ -136,13 +152,16 @@ func (s *topicsOwner) failOverBroker(gone id.BrokerID, zx id.ZXID, proven, retur
 			s.changeISR(t.Name, &p, without(p.ISR, []id.BrokerID{gone}))
 		}
 		if p.Leader == gone {
-			s.setLeader(&p, s.nextLeader(&p, gone, !returned), proven)
+			orEligible := !returned
+			s.setLeader(&p, s.nextLeader(&p, gone, orEligible), resigned)
 		}
 		s.putPartition(t, n, &p, zx)
 	})
 }
 
-func (s *topicsOwner) nextLeader(p *Partition, not id.BrokerID, eligible bool) id.BrokerID {
+// nextLeader returns the first live ISR member other than not. If there is none and orEligible is set, it
+// returns the first such eligible replica. Otherwise it returns NoBroker.
+func (s *topicsOwner) nextLeader(p *Partition, not id.BrokerID, orEligible bool) id.BrokerID {
 	may := func(b id.BrokerID) bool { return b != not && s.read.liveBroker(b) }
 	for _, b := range p.Replicas {
 		//plant:unclean condition may(b)
@@ -150,7 +169,7 @@ func (s *topicsOwner) nextLeader(p *Partition, not id.BrokerID, eligible bool) i
 			return b
 		}
 	}
-	if i := slices.IndexFunc(p.Eligible, may); eligible && i >= 0 {
+	if i := slices.IndexFunc(p.Eligible, may); orEligible && i >= 0 {
 		return p.Eligible[i]
 	}
 	return id.NoBroker
@@ -163,7 +182,9 @@ func (s *topicsOwner) electReturned(b id.BrokerID, zx id.ZXID, alone bool) {
 	s.eachPartition(func(t *Topic, n int32, old *Partition) {
 		if old.Leader == id.NoBroker && old.HasCommitted(b) && !s.read.awaitsFirstLeader(old, s.meta.Level) {
 			p := *old
-			if s.setLeader(&p, b, true); alone && len(p.ISR) == 1 {
+			const resigned = true // there is no leader to wait for
+			s.setLeader(&p, b, resigned)
+			if alone && len(p.ISR) == 1 {
 				p.clearEligible()
 			}
 			s.putPartition(t, n, &p, zx)

@@ -28,7 +28,7 @@ type transactionsOwner struct {
 	offsetsOwner interface {
 		offsetRow(c *statepb.CommitOffsets, it *statepb.OffsetItem) Offset
 		putOffset(g, topic string, o *Offset, zx id.ZXID)
-		validateCommit(c *statepb.CommitOffsets, transactional bool) *statepb.Result
+		validateCommit(c *statepb.CommitOffsets, kind commitKind) *statepb.Result
 	}
 	accountsOwner interface {
 		chargeGroup(key string, bytes int)

@@ -20,11 +20,13 @@ func (s *transactionsOwner) stageOffsets(c *statepb.StageOffsets) *statepb.Resul
 	if refused != nil {
 		return refused
 	}
-	if old, _ := s.transactions.get(c.Id); s.meta.Level >= StagedOrderLevel && c.MustBeOpen && old.Phase != Ongoing {
+	old, _ := s.transactions.get(c.Id)
+	sentAfterEnd := c.MustBeOpen && old.Phase != Ongoing
+	if sentAfterEnd && s.meta.Level >= StagedOrderLevel {
 		return s.refuse(statepb.Code_TRANSACTION_STATE, "the transaction of %s is %s", c.Id, old)
 	}
 	o := c.Offsets
-	res := s.offsetsOwner.validateCommit(o, true)
+	res := s.offsetsOwner.validateCommit(o, transactionalCommit)
 	if res.Code != statepb.Code_OK {
 		return res
 	}

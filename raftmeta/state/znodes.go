@@ -30,7 +30,7 @@ type znodesOwner struct {
 		hasClassicMembers(p Path) bool
 		noteDeparture(path string, z *Znode)
 		noteGroup(path string)
-		ownedBy(ses *Session) []owned
+		oldLevelReservations(ses *Session) []owned
 		reserve(all []owned)
 	}
 	offsetsOwner interface {

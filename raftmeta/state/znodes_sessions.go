@@ -3,7 +3,6 @@ package state
 import (
 	"bytes"
 
-	"github.com/barnabas-mq/barnabas/internal/feature"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -68,8 +67,7 @@ func (s *znodesOwner) attachSession(c *statepb.AttachSession) *statepb.Result {
 	return &statepb.Result{Zxid: int64(s.meta.ZXID), Value: int64(ses.TimeoutMs), Epoch: ses.AttachEpoch}
 }
 
-// closeSession deletes a session and its ephemerals. Below feature.PlainClaims, expiry also reserves the
-// partitions that it owned.
+// closeSession deletes a session and its ephemerals.
 func (s *znodesOwner) closeSession(c *statepb.CloseSession, expired bool) *statepb.Result {
 	ses, ok := s.sessions.get(keyU64(uint64(c.Session)))
 	switch {
@@ -81,8 +79,8 @@ func (s *znodesOwner) closeSession(c *statepb.CloseSession, expired bool) *state
 	zx := s.zxid()
 	prefix := keyU64(uint64(ses.ID))
 	var kept []owned
-	if expired && s.meta.Level < feature.PlainClaims {
-		kept = s.groupsOwner.ownedBy(ses)
+	if expired {
+		kept = s.groupsOwner.oldLevelReservations(ses)
 	}
 	keys, _ := s.ephemerals.collect(prefix)
 	for _, k := range keys {
