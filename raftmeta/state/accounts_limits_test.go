@@ -126,7 +126,8 @@ func TestReplacedOffsetsAreCollected(t *testing.T) {
 	o, _ := f.s.View().Offset("g", "t", 0)
 	first := weak.Make(o)
 	f.ok(commit("g", "t", 0, 2))
-	if runtime.GC(); first.Value() != nil {
+	runtime.GC()
+	if first.Value() != nil {
 		t.Error("the replaced offset was not garbage collected")
 	}
 	runtime.KeepAlive(f)

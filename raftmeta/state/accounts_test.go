@@ -40,7 +40,8 @@ func TestMetadataLimitFallsOnTheLargestUser(t *testing.T) {
 					if f.s.View().Full(c, limit) != "" {
 						break
 					}
-					if f.ok(c); f.s.View().ClientBytes() > limit+limit/3 {
+					f.ok(c)
+					if f.s.View().ClientBytes() > limit+limit/3 {
 						t.Fatalf("%s is not limited", leak)
 					}
 				}
@@ -82,7 +83,8 @@ func TestAccountsEndWithTheirRows(t *testing.T) {
 		t.Errorf("the accounts hold %d bytes, want %d", sum, want)
 	}
 	f.ok(&pb.Command{Body: &pb.Command_DeleteGroup{DeleteGroup: &pb.DeleteGroup{Group: group}}})
-	if v = f.s.View(); v.accounts.size() != before.accounts.size() || v.ranking.size() != before.ranking.size() {
+	v = f.s.View()
+	if v.accounts.size() != before.accounts.size() || v.ranking.size() != before.ranking.size() {
 		t.Errorf("%d accounts and %d ranks are left", v.accounts.size(), v.ranking.size())
 	}
 }

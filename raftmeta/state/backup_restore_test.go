@@ -185,7 +185,8 @@ func TestRefusedRestoreChangesNothing(t *testing.T) {
 	c := restoreCluster(consumedTopic(t, newestLevel).s.View(), 9)
 	c.GetRestoreBackup().Most = 69
 	f.want(pb.Code_TOO_MANY_PARTITIONS, c)
-	if untouched.do(); roundTrip(t, f.s).Hash() != untouched.s.Hash() || len(f.last.Changes) > 0 {
+	untouched.do()
+	if roundTrip(t, f.s).Hash() != untouched.s.Hash() || len(f.last.Changes) > 0 {
 		t.Errorf("the state has changed: %v", f.last.Changes)
 	}
 	c.GetRestoreBackup().Snapshot[40]++

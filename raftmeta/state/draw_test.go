@@ -130,7 +130,8 @@ func (d drawer) putGroup() *pb.Command {
 	}
 	c := put(name, version, generation, st, members...)
 	p := c.GetPutGroup()
-	if p.Consumer = d.yes("consumer"); p.Consumer {
+	p.Consumer = d.yes("consumer")
+	if p.Consumer {
 		for _, m := range p.Members {
 			m.Consumer = &pb.ConsumerMember{Epoch: generation, Topics: []string{"t0"}, Assigned: d.parts("assigned"), Revoking: d.parts("revoking"), Target: d.parts("target")}
 		}
@@ -141,7 +142,8 @@ func (d drawer) putGroup() *pb.Command {
 			}
 		}
 	}
-	if p.Share = !p.Consumer && d.n("share", 0, 2) == 0; p.Share {
+	p.Share = !p.Consumer && d.n("share", 0, 2) == 0
+	if p.Share {
 		for _, m := range p.Members {
 			m.Share = &pb.ShareMember{Topics: []string{"t0"}, Assigned: d.parts("assigned")}
 		}
@@ -429,7 +431,8 @@ var kinds = map[protoreflect.Name]func(d drawer) *pb.Command{
 	},
 	"init_transactional_id": func(d drawer) *pb.Command {
 		c := &pb.InitTransactionalId{TimeoutMs: 1000}
-		if c.Id, c.Producer, c.Epoch = d.producer(); d.yes("new process") {
+		c.Id, c.Producer, c.Epoch = d.producer()
+		if d.yes("new process") {
 			c.Producer, c.Epoch = -1, -1
 		}
 		return &pb.Command{Body: &pb.Command_InitTransactionalId{InitTransactionalId: c}}
@@ -490,7 +493,8 @@ var kinds = map[protoreflect.Name]func(d drawer) *pb.Command{
 func (d drawer) commit() *pb.Command {
 	c := commit(d.name("g", 1), d.name("t", 2), d.n("partition", 0, 3), int64(d.n("offset", 0, 1000)))
 	o := c.GetCommitOffsets()
-	if o.By = rapid.SampledFrom([]string{"c@h", "d@i"}).Draw(d.T, "by"); d.yes("of a member") {
+	o.By = rapid.SampledFrom([]string{"c@h", "d@i"}).Draw(d.T, "by")
+	if d.yes("of a member") {
 		o.Member, o.Generation = rapid.SampledFrom([]string{"a", "b"}).Draw(d.T, "member"), d.n("generation", 1, 4)
 	} else if d.yes("as a znode") {
 		o.From = pb.OffsetOrigin_ORIGIN_ZNODE

@@ -64,7 +64,8 @@ func TestConsumerGroupRows(t *testing.T) {
 		t.Errorf("a delta on an older row: %v", r)
 	}
 	f.ok(consumerGroup(f, f.groupVersion(), 4, true, []string{"b", "c"}))
-	if row, _ = f.s.View().Group("g"); len(row.Members) != 0 || row.EmptySinceMs == 0 {
+	row, _ = f.s.View().Group("g")
+	if len(row.Members) != 0 || row.EmptySinceMs == 0 {
 		t.Errorf("%+v", row)
 	}
 }

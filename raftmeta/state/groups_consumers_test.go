@@ -196,7 +196,8 @@ func TestOffsetConflicts(t *testing.T) {
 			t.Errorf("%s: logged %v, reported %q", history, logged, report)
 		}
 		f.ok(setSides("separate"))
-		if report = f.s.View().OffsetConflict("g"); report != "" {
+		report = f.s.View().OffsetConflict("g")
+		if report != "" {
 			t.Errorf("%s: after the remedy: %s", history, report)
 		}
 	}

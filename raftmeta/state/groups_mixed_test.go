@@ -55,7 +55,8 @@ func (f *fixture) offset(p int32) int64 {
 func codes(r *pb.Result, n int) []pb.Code {
 	out := make([]pb.Code, n)
 	for i := range out {
-		if out[i] = r.Code; r.Code == pb.Code_OK && r.Parts != nil {
+		out[i] = r.Code
+		if r.Code == pb.Code_OK && r.Parts != nil {
 			out[i] = r.Parts[i].Code
 		}
 	}
@@ -145,14 +146,17 @@ func TestCommitsOfAMixedGroup(t *testing.T) {
 	set := func(o *pb.Origin, p, data string) *pb.Command {
 		return &pb.Command{Origin: o, Body: &pb.Command_SetZnode{SetZnode: &pb.SetZnode{Path: "/consumers/g/offsets/t/" + p, Data: []byte(data), Version: -1}}}
 	}
-	if f.ok(set(sessions["a"], "1", "5")); f.offset(1) != 30 {
+	f.ok(set(sessions["a"], "1", "5"))
+	if f.offset(1) != 30 {
 		t.Errorf("a zombie set the offset to %d", f.offset(1))
 	}
-	if f.ok(set(sessions["a"], "0", "22")); f.offset(0) != 22 {
+	f.ok(set(sessions["a"], "0", "22"))
+	if f.offset(0) != 22 {
 		t.Errorf("the owner's write is not applied: %d", f.offset(0))
 	}
 	tool := f.ok(&pb.Command{Body: &pb.Command_CreateSession{CreateSession: &pb.CreateSession{TimeoutMs: 6000, Password: make([]byte, 16)}}})
-	if f.ok(set(&pb.Origin{Session: tool.Value, AttachEpoch: tool.Epoch}, "1", "7")); f.offset(1) != 7 {
+	f.ok(set(&pb.Origin{Session: tool.Value, AttachEpoch: tool.Epoch}, "1", "7"))
+	if f.offset(1) != 7 {
 		t.Errorf("a tool's write is not applied: %d", f.offset(1))
 	}
 

@@ -165,7 +165,8 @@ func TestSeparateSidesDoNotSeeEachOthersMembers(t *testing.T) {
 	f.ok(del(offsetZnode, -1))
 	f.ok(setSides("shared"))
 	f.wantSides("30 30")
-	if v = f.s.View(); !v.HasConsumers("g") || v.Holding("g", "t", 1).Consumer != "b" {
+	v = f.s.View()
+	if !v.HasConsumers("g") || v.Holding("g", "t", 1).Consumer != "b" {
 		t.Error("the running consumers are no members of the joined group")
 	}
 }

@@ -55,7 +55,8 @@ func TestPutGroupIsConditional(t *testing.T) {
 	for i := range MaxRebalances + 5 {
 		f.ok(put("g", f.version("g"), int32(3+i), pb.GroupState_GROUP_STABLE, "m"))
 	}
-	if g, _ = f.s.View().Group("g"); len(g.Rebalances) != MaxRebalances || g.Rebalances[0].Generation != 8 {
+	g, _ = f.s.View().Group("g")
+	if len(g.Rebalances) != MaxRebalances || g.Rebalances[0].Generation != 8 {
 		t.Fatalf("%d rebalances from generation %d", len(g.Rebalances), g.Rebalances[0].Generation)
 	}
 }
@@ -196,7 +197,8 @@ func TestRepeatedCommitAndConditionalDelete(t *testing.T) {
 	}
 	g, _ = f.s.View().Group("g")
 	del.GetDeleteOffsets().GroupVersion = g.Version
-	if f.ok(del); f.offset(2) != -1 {
+	f.ok(del)
+	if f.offset(2) != -1 {
 		t.Error("the offset was not deleted")
 	}
 }

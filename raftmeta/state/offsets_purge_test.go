@@ -28,7 +28,8 @@ func TestOffsetsOfADeletedTopicArePurgedInSteps(t *testing.T) {
 			}
 			f.s = roundTrip(t, f.s)
 			for steps := 0; f.s.View().PurgePending(); steps++ {
-				if f.ok(c.next(topic.ID[:])); steps > 5 {
+				f.ok(c.next(topic.ID[:]))
+				if steps > 5 {
 					t.Fatal("the purge does not end")
 				}
 			}
@@ -74,7 +75,8 @@ func TestUndeleteRestoresOffsetsInSteps(t *testing.T) {
 		} else if r := f.ok(&pb.Command{Body: &pb.Command_UndeleteTopic{UndeleteTopic: undelete}}); int(r.Value) != want {
 			t.Errorf("the undelete reports %d offsets, want %d", r.Value, want)
 		}
-		if v = f.s.View(); v.offsets.counted != want || v.Purging("t") {
+		v = f.s.View()
+		if v.offsets.counted != want || v.Purging("t") {
 			t.Errorf("abandoned %v: %d offsets, want %d; purging %v", abandoned, v.offsets.counted, want, v.Purging("t"))
 		}
 	}

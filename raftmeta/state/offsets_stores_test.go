@@ -43,8 +43,12 @@ func TestSharedOffsetsKeepWhatEitherStoreWould(t *testing.T) {
 		for step, rest := int64(1), sequence; step <= 4; step, rest = step+1, rest/n {
 			op := operations[rest%n]
 			f.do(op.commands(step)...)
-			if history, want = history+" "+op.name, want&^op.store; op.writes {
-				if want, latest = want|op.store, id.Offset(step); op.store == inKafka {
+			history += " " + op.name
+			want &^= op.store
+			if op.writes {
+				want |= op.store
+				latest = id.Offset(step)
+				if op.store == inKafka {
 					committed = latest
 				}
 			} else if op.store == inZooKeeper {
@@ -126,10 +130,12 @@ func TestOffsetDoesNotExpireUnderATransaction(t *testing.T) {
 		return f.ok(&pb.Command{Body: &pb.Command_ExpireOffsets{ExpireOffsets: &pb.ExpireOffsets{Group: "g", GroupVersion: f.version("g"),
 			Items: []*pb.ExpiredOffset{{Topic: "t", Mzxid: written}}}}}).Value
 	}
-	if f.ok(p.stage("g", 0, 7)); expire() != 0 {
+	f.ok(p.stage("g", 0, 7))
+	if expire() != 0 {
 		t.Fatal("the offset expired while a transaction was about to replace it")
 	}
-	if f.ok(p.end(false, false)); expire() != 1 {
+	f.ok(p.end(false, false))
+	if expire() != 1 {
 		t.Error("the offset does not expire after the transaction was aborted")
 	}
 }

@@ -61,7 +61,8 @@ func fieldOwners(t *testing.T) map[string]string {
 		}
 	}
 	for f := range reflect.TypeFor[meta]().Fields() {
-		if ownerOf["meta."+f.Name] = f.Tag.Get("owner"); f.Tag.Get("owner") == "" {
+		ownerOf["meta."+f.Name] = f.Tag.Get("owner")
+		if f.Tag.Get("owner") == "" {
 			t.Fatalf("meta.%s has no owner tag", f.Name)
 		}
 	}

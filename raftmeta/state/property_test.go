@@ -253,7 +253,8 @@ func checkCounts(t *rapid.T, s *State) {
 		v.Topics(func(tp *Topic) bool {
 			v.Partitions(tp.Name, func(n int32, p *Partition) bool {
 				if dir := v.DirOf(b.ID, tp.ID, n); dir > 0 {
-					if assigned++; dir >= len(b.Dirs) || !slices.Contains(p.Replicas, b.ID) {
+					assigned++
+					if dir >= len(b.Dirs) || !slices.Contains(p.Replicas, b.ID) {
 						t.Fatalf("%s-%d lies in directory %d of broker %d, which has %d; its replicas are on %v", tp.Name, n, dir, b.ID, len(b.Dirs), p.Replicas)
 					}
 				}

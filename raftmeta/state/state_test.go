@@ -176,10 +176,12 @@ func TestGraceStaysUntilALeaderHasWaited(t *testing.T) {
 		f.ok(&pb.Command{Body: &pb.Command_AlterPartition{AlterPartition: &pb.AlterPartition{TopicId: top.ID[:], Broker: 3, BrokerEpoch: epochs[3],
 			LeaderEpoch: int32(p.LeaderEpoch), PartitionEpoch: int32(p.Epoch), Isr: []int32{3}, Waited: waited}}})
 	}
-	if alter(false); !f.part("t", 0).GraceNeeded {
+	alter(false)
+	if !f.part("t", 0).GraceNeeded {
 		t.Fatal("an ISR change without Waited cleared GraceNeeded")
 	}
-	if alter(true); f.part("t", 0).GraceNeeded {
+	alter(true)
+	if f.part("t", 0).GraceNeeded {
 		t.Fatal("Waited did not clear GraceNeeded")
 	}
 }

@@ -53,7 +53,8 @@ func TestDeletedTopicsStayOnTheirGroupsAccounts(t *testing.T) {
 	for g := range 20 {
 		f.ok(forgetDeleted(fmt.Sprint("reader-", g), v.DeletedTopics()...))
 	}
-	if v = f.s.View(); len(v.DeletedTopics()) != 10 || v.ClientBytes() > limit/4 {
+	v = f.s.View()
+	if len(v.DeletedTopics()) != 10 || v.ClientBytes() > limit/4 {
 		t.Errorf("without positions, %d deleted topics take %d bytes", len(v.DeletedTopics()), v.ClientBytes())
 	}
 }
@@ -106,7 +107,8 @@ func TestLargeSettingsOfNewTopicsAreLimited(t *testing.T) {
 		if f.s.View().Full(c, limit) != "" {
 			break
 		}
-		if f.ok(c); f.s.View().ClientBytes() > 2*limit {
+		f.ok(c)
+		if f.s.View().ClientBytes() > 2*limit {
 			t.Fatal("the settings are not limited")
 		}
 	}

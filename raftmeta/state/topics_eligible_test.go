@@ -169,7 +169,8 @@ func TestEligibleReplicasNeedTheirLevel(t *testing.T) {
 		t.Errorf("%+v", b)
 	}
 	f.step("lead=2 unclean", 2)
-	if f.step("2", 2); f.part("t", 0).Unclean {
+	f.step("2", 2)
+	if f.part("t", 0).Unclean {
 		t.Errorf("unclean after a restart: %+v", f.part("t", 0))
 	}
 }
