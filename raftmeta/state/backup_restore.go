@@ -10,6 +10,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
+// A restore imports rows from the metadata of a backup's recovery point, which this file calls src. The
+// replicas then download their records, and a partition gets its leader once they report that they have
+// them. A cluster restore takes all metadata into a cluster without topics. A topic restore takes single
+// topics, with their configurations and the groups' positions in them.
+
 // restoreWaitMs is how long a restored replica waits for the other live ones. After that the
 // partition starts without them, and they catch up from its leader.
 const restoreWaitMs = 30_000
@@ -22,10 +27,12 @@ func (s *backupOwner) restoreBackup(c *statepb.RestoreBackup) *statepb.Result {
 	}
 	_, own := s.read.topics.collect("")
 	if i := slices.IndexFunc(own, func(t *Topic) bool { return !InternalTopic(t.Name) }); c.Cluster && i >= 0 {
-		return s.refuse(statepb.Code_NOT_EMPTY, "this cluster already has topics, such as %s: stop clients that create topics automatically "+
-			"and delete the topics, or use `barnabas topic restore`", own[i].Name)
+		return s.refuse(statepb.Code_NOT_EMPTY,
+			"this cluster already has topics, such as %s: stop clients that create topics automatically "+
+				"and delete the topics, or use `barnabas topic restore`", own[i].Name)
 	}
-	src, undo := saved.view, s.envelope.savepoint()
+	src := saved.view
+	undo := s.envelope.savepoint()
 	s.continueCounters(src, c.Cluster)
 	s.sharedZXID = s.zxid()
 	if c.Cluster {
@@ -102,6 +109,7 @@ func (s *backupOwner) importTopic(src *View, c *statepb.RestoreBackup, item *sta
 	return nil
 }
 
+// importPartition completes partition n of the new topic t. was is its row in the point.
 func (s *backupOwner) importPartition(t *Topic, n int32, was *Partition, item *statepb.RestoredPartition) {
 	created, _ := s.read.partition(t.Name, n)
 	p := *created
@@ -175,8 +183,12 @@ func (s *backupOwner) replicaRestored(t *Topic, n int32, p Partition, by id.Brok
 	s.restoreTargets.del(key)
 	p.ISR = slices.DeleteFunc(live, downloading)
 	p.clearEligible()
-	p.GraceNeeded, p.Unclean, p.Unsure = p.MetadataLost, false, p.MetadataLost // otherwise no leader has served yet
-	s.topicsOwner.setLeader(&p, p.ISR[0], true)
+	// No leader has served yet, unless it was elected by entries that have since been lost.
+	p.GraceNeeded = p.MetadataLost
+	p.Unsure = p.MetadataLost
+	p.Unclean = false
+	const resigned = true
+	s.topicsOwner.setLeader(&p, p.ISR[0], resigned)
 	s.topicsOwner.putPartition(t, n, &p, s.zxid())
 	origin, _ := s.topicRestores.get(string(t.ID[:]))
 	next := *origin
@@ -239,7 +251,8 @@ func (s *backupOwner) importGroups(src *View, topics map[string]*statepb.Restore
 		replaceable := !exists || cluster && !own.ByKafka()
 		if old.ByKafka() && replaceable {
 			g := old.withoutMembers()
-			g.Version, g.Generation = uint64(s.index), g.Generation+leap
+			g.Version = uint64(s.index)
+			g.Generation += leap // members that outlived the source must rejoin
 			s.groupsOwner.putGroupRow(g)
 			s.changed(Change{Kind: GroupChanged, Group: g.Name})
 		}
@@ -272,6 +285,7 @@ func (g *Group) withoutMembers() *Group {
 	return empty
 }
 
+// limitedTo returns the offset, lowered to the end of its restored log if it is beyond that.
 func (o *Offset) limitedTo(t *statepb.RestoredTopic) Offset {
 	if int(o.Partition) < len(t.Partitions) {
 		if end := id.Offset(t.Partitions[o.Partition].End); o.Offset > end {

@@ -14,7 +14,15 @@ import (
 func (v *View) BackupSnapshot() []byte {
 	saved := *v
 	saved.meta.Backup = nil
-	for _, t := range []anyTable{asAny(&saved.sessions), asAny(&saved.parts), asAny(&saved.legacies), asAny(&saved.deleted), asAny(&saved.restorable), asAny(&saved.mirrors)} {
+	emptied := []anyTable{
+		asAny(&saved.sessions),
+		asAny(&saved.parts),
+		asAny(&saved.legacies),
+		asAny(&saved.deleted),
+		asAny(&saved.restorable),
+		asAny(&saved.mirrors),
+	}
+	for _, t := range emptied {
 		t.open(0)
 	}
 	for _, m := range v.Mirrors() {
@@ -89,7 +97,8 @@ func digestRows[R row](h hash.Hash, t *table[R], encode func(e *enc, key string,
 	var fields, out enc
 	t.rows.Scan(func(key string, r R) bool {
 		fields.b, out.b = fields.b[:0], append(out.b[:0], t.id)
-		if encode(&fields, key, r); len(fields.b) > 0 {
+		encode(&fields, key, r)
+		if len(fields.b) > 0 {
 			out.str(1, key)
 			out.put(2, fields.b)
 			h.Write(out.b)

@@ -22,10 +22,19 @@ const (
 // envelopeOverhead is the spare capacity that AppendCommand leaves for the caller's fields.
 const envelopeOverhead = 40
 
+// fitsCommitEncoder reports whether the specialized encoder can write all of c, whose body is o.
+func fitsCommitEncoder(c *statepb.Command, o *statepb.CommitOffsets) bool {
+	if c.Origin != nil || c.Judged != nil {
+		return false
+	}
+	hasNewerFields := newerFields(c) || newerFields(o) || slices.ContainsFunc(o.Items, newerItem)
+	return !hasNewerFields && validUTF8(o)
+}
+
 // AppendCommand is proto.MarshalAppend.
 func AppendCommand(b []byte, c *statepb.Command) ([]byte, error) {
 	o := c.GetCommitOffsets()
-	if o == nil || c.Origin != nil || c.Judged != nil || newerFields(c) || newerFields(o) || !validUTF8(o) || slices.ContainsFunc(o.Items, newerItem) {
+	if o == nil || !fitsCommitEncoder(c, o) {
 		b = slices.Grow(b, proto.Size(c)+envelopeOverhead)
 		return proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(b, c)
 	}

@@ -67,7 +67,8 @@ func Joined(pieces []*statepb.Command, came []Settled) *statepb.Result {
 		if r.Code == statepb.Code_STALE_TERM || r.Code != statepb.Code_OK && pieces[i].GetCommitOffsets() == nil {
 			return r // the proposer decides again
 		}
-		if alike = alike && r.Parts == nil && r.Code == last.Code; r.Parts != nil {
+		alike = alike && r.Parts == nil && r.Code == last.Code
+		if r.Parts != nil {
 			parts = append(parts, r.Parts...)
 		} else {
 			parts = append(parts, slices.Repeat([]*statepb.Result{r}, len(pieces[i].GetCommitOffsets().GetItems()))...)

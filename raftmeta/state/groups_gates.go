@@ -46,7 +46,8 @@ func gateOn(c *Config, g Gate) bool {
 		return true
 	}
 	for name := range strings.SplitSeq(off, ",") {
-		if name = strings.TrimSpace(name); name == string(g) || name == "all" {
+		name = strings.TrimSpace(name)
+		if name == string(g) || name == "all" {
 			return false
 		}
 	}

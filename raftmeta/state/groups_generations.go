@@ -22,11 +22,12 @@ func (s *groupsOwner) publishGeneration(c *statepb.PublishGeneration) *statepb.R
 	if !ok {
 		old = &Legacy{Group: c.Group}
 	}
-	head, hasHead := s.groups.get(c.Group)
-	switch {
-	case ValidGroupID(c.Group) != "" || !hasHead:
+	group, exists := s.groups.get(c.Group)
+	if ValidGroupID(c.Group) != "" || !exists {
 		return s.refuse(statepb.Code_UNKNOWN_GROUP, "there is no group %s", c.Group)
-	case c.Generation != old.Number+1, c.GroupVersion != 0 && head.Version != c.GroupVersion, s.separate(c.Group):
+	}
+	groupChanged := c.GroupVersion != 0 && group.Version != c.GroupVersion
+	if c.Generation != old.Number+1 || groupChanged || s.separate(c.Group) {
 		return s.refuse(statepb.Code_STALE, "group %s has changed", c.Group)
 	}
 	zx := s.zxid()
@@ -41,7 +42,7 @@ func (s *groupsOwner) publishGeneration(c *statepb.PublishGeneration) *statepb.R
 		g.deleted = s.deletedTopicsOf(old, g)
 	}
 	if c.OmitHeld && s.meta.Level >= GroupFactsLevel {
-		g.Omitted = head.heldPartitions()
+		g.Omitted = group.heldPartitions()
 	}
 	g.Complete = len(g.Members) == 0
 	s.legacies.put(c.Group, g)
@@ -64,6 +65,8 @@ func (g *Group) heldPartitions() PartitionSet {
 	return held.Set()
 }
 
+// showMembers fills in the registrations of generation g, which follows old, and the Stat of their
+// directory. A new Pzxid there makes the members rebalance.
 func (s *groupsOwner) showMembers(g, old *Legacy, c *statepb.PublishGeneration, zx id.ZXID) {
 	dir := GroupDir(c.Group) + "/ids"
 	for _, memberID := range c.Members {
@@ -72,12 +75,13 @@ func (s *groupsOwner) showMembers(g, old *Legacy, c *statepb.PublishGeneration, 
 		}
 	}
 	for _, p := range c.Placeholders {
-		if m := old.Shows(p.Id); m != nil && m.Placeholder && bytes.Equal(registrationTopics(m.Node.Data), placeholderTopics(p)) {
+		topics := placeholderTopics(p)
+		if m := old.Shows(p.Id); m != nil && m.Placeholder && bytes.Equal(registrationTopics(m.Node.Data), topics) {
 			g.Members = append(g.Members, m)
 			continue
 		}
-		z := Znode{Data: fmt.Appendf(nil, `{"version":1,"subscription":%s,"pattern":"static","timestamp":"%d"}`, placeholderTopics(p), s.wallMs),
-			Stat: s.newStat(zx, placeholderOwner), Dialect: DialectJVM}
+		data := fmt.Appendf(nil, `{"version":1,"subscription":%s,"pattern":"static","timestamp":"%d"}`, topics, s.wallMs)
+		z := Znode{Data: data, Stat: s.newStat(zx, placeholderOwner), Dialect: DialectJVM}
 		g.Members = append(g.Members, &Shown{ID: p.Id, Placeholder: true, Node: z})
 	}
 	slices.SortFunc(g.Members, func(a, b *Shown) int { return cmp.Compare(a.ID, b.ID) })
@@ -107,15 +111,21 @@ func sameShown(a, b *Shown) bool {
 // topicWatchesNotifyAll reports whether a watch on a topic or on the topic list fires for every
 // member. All members must rebalance, including those that read none of the changed topics.
 func (g *Legacy) topicWatchesNotifyAll(old *Legacy, listTells bool) bool {
-	listed := listTells && old.AllZxid != g.AllZxid
-	return !slices.ContainsFunc(g.Members, func(m *Shown) bool {
+	listFires := listTells && old.AllZxid != g.AllZxid
+	topicFires := func(s Subscription) bool {
+		is, _ := g.Topic(s.Topic)
+		was, _ := old.Topic(s.Topic)
+		return is != was
+	}
+	for _, m := range g.Members {
 		reg, _ := ParseRegistration(m.Node.Data)
-		return !m.Placeholder && !(listed && reg.Pattern != "static") && !slices.ContainsFunc(reg.Topics, func(s Subscription) bool {
-			is, _ := g.Topic(s.Topic)
-			was, _ := old.Topic(s.Topic)
-			return is != was
-		})
-	})
+		watchesList := reg.Pattern != "static"
+		notified := listFires && watchesList || slices.ContainsFunc(reg.Topics, topicFires)
+		if !notified && !m.Placeholder {
+			return false
+		}
+	}
+	return true
 }
 
 // placeholderTopics is the subscription of a placeholder.
@@ -131,12 +141,15 @@ func placeholderTopics(p *statepb.Placeholder) []byte {
 	return append(b, '}')
 }
 
+// registrationTopics returns the subscription in a placeholder's registration.
 func registrationTopics(raw []byte) []byte {
 	_, rest, _ := bytes.Cut(raw, []byte(`"subscription":`))
 	topics, _, _ := bytes.Cut(rest, []byte(`,"pattern"`))
 	return topics
 }
 
+// showTopics fills in the topics of generation g, which follows old: those that members name and, if
+// c asks for it, the list of all.
 func (s *groupsOwner) showTopics(g *Legacy, c *statepb.PublishGeneration, zx id.ZXID, old *Legacy) {
 	names := slices.Clone(c.Topics)
 	slices.Sort(names)
@@ -154,7 +167,8 @@ func (s *groupsOwner) showTopics(g *Legacy, c *statepb.PublishGeneration, zx id.
 	for _, t := range all {
 		// Consumers of 0.8.1 cannot exclude internal topics from a filter, so a group sees one only
 		// if a member names it.
-		if !InternalTopic(t.Name) || hasZnodes(t.Name, s.meta.Level) && slices.Contains(c.Topics, t.Name) {
+		hidden := InternalTopic(t.Name) && !slices.Contains(c.Topics, t.Name)
+		if !hidden && hasZnodes(t.Name, s.meta.Level) {
 			g.All = append(g.All, t.Name)
 		}
 	}
@@ -220,7 +234,8 @@ func generationRecord(wallMs int64, old, g *Legacy, r *statepb.Rebalance) *Rebal
 			if m.Placeholder {
 				continue
 			}
-			if n++; other.Shows(m.ID) == nil {
+			n++
+			if other.Shows(m.ID) == nil {
 				alone = appendBounded(alone, m.ID)
 			}
 		}
@@ -240,14 +255,14 @@ func (s *groupsOwner) completeGeneration(c *statepb.CompleteGeneration) *statepb
 	g := *old
 	g.Complete = true
 	s.legacies.put(c.Group, &g)
-	head, ok := s.groups.get(c.Group)
+	group, ok := s.groups.get(c.Group)
 	if ok && c.Rebalance != nil {
-		for i := len(head.Rebalances) - 1; i >= 0; i-- {
-			if r := head.Rebalances[i]; r.Kind == KindLegacy && r.Generation == c.Generation {
+		for i := len(group.Rebalances) - 1; i >= 0; i-- {
+			if r := group.Rebalances[i]; r.Kind == KindLegacy && r.Generation == c.Generation {
 				updated := *r
 				updated.WaitedMs, updated.WaitedFor, updated.Holds = c.Rebalance.WaitedMs, c.Rebalance.WaitedFor, c.Rebalance.Holds
-				h := *head
-				h.Rebalances = slices.Clone(head.Rebalances)
+				h := *group
+				h.Rebalances = slices.Clone(group.Rebalances)
 				h.Rebalances[i] = &updated
 				s.putGroupRow(&h)
 				break

@@ -214,14 +214,22 @@ func (v *View) OffsetAwaited(s id.SessionID, group, topic string, partition int3
 // the generation is incomplete.
 func (v *View) OffsetWaits(s id.SessionID, group, topic string, partition int32) (by id.SessionID, waits bool) {
 	g, ok := v.Legacy(group)
-	if !ok || g.Number == 0 || g.Withdrawn || s == 0 && g.Complete || !v.GateOn(group, GateOffset) {
+	showsGeneration := ok && g.Number != 0 && !g.Withdrawn
+	if !showsGeneration || !v.GateOn(group, GateOffset) {
+		return 0, false
+	}
+	if unknownReader := s == 0; unknownReader && g.Complete {
 		return 0, false
 	}
 	h := v.Holding(group, topic, partition)
 	if h.Owner != nil {
 		by = h.Session()
-		// A member view shows a partition only after its release.
-		return by, !g.Coordinated && h.Owner.releasesEagerly() && by != 0 && by != s && h.Owner.Stat.Czxid <= g.Zxid
+		if g.Coordinated {
+			return by, false // a member view shows a partition only after its release
+		}
+		otherSession := by != 0 && by != s
+		earlierGeneration := h.Owner.Stat.Czxid <= g.Zxid
+		return by, otherSession && earlierGeneration && h.Owner.releasesEagerly()
 	}
 	if member, _ := v.MemberOf(s, group); h.Reserved != nil && h.Reserved.Member != member {
 		return 0, true

@@ -49,8 +49,7 @@ func (s *groupsOwner) putGroup(c *statepb.PutGroup) *statepb.Result {
 		if i := lastRecord(g.Rebalances, r.Generation); g.Coordinated() && i >= 0 { // the new record supersedes it
 			g.Rebalances = slices.Delete(slices.Clone(g.Rebalances), i, i+1)
 		}
-		keep := g.Rebalances[max(0, len(g.Rebalances)+1-MaxRebalances):]
-		g.Rebalances = append(slices.Clone(keep), &Rebalance{WallMs: s.wallMs, Generation: r.Generation, Cause: r.Cause, Text: r.Text,
+		g.Rebalances = withRecord(g.Rebalances, &Rebalance{WallMs: s.wallMs, Generation: r.Generation, Cause: r.Cause, Text: r.Text,
 			Before: r.Before, After: r.After, Joined: r.Joined, Left: r.Left, WaitedMs: r.WaitedMs, WaitedFor: r.WaitedFor})
 	}
 	s.putGroupRow(g)
@@ -174,9 +173,11 @@ func (s *groupsOwner) deleteGroup(c *statepb.DeleteGroup) *statepb.Result {
 		return &statepb.Result{Zxid: int64(s.meta.ZXID)}
 	}
 	zx := s.zxid()
-	if c.KeepZookeeper && s.meta.Level >= feature.OffsetStores && s.offsetsOwner.deleteKafkaOffsets(c.Group, zx) {
-		s.bumpGroupVersion(c.Group) // every group directory has a row
-		return &statepb.Result{Zxid: int64(zx)}
+	if c.KeepZookeeper && s.meta.Level >= feature.OffsetStores {
+		if znodesRemain := s.offsetsOwner.deleteKafkaOffsets(c.Group, zx); znodesRemain {
+			s.bumpGroupVersion(c.Group) // every group directory has a row
+			return &statepb.Result{Zxid: int64(zx)}
+		}
 	}
 	s.offsetsOwner.dropGroupOffsets(c.Group, zx)
 	s.znodesOwner.removeTree(dir, zx)
@@ -191,9 +192,15 @@ func (s *groupsOwner) recordRebalance(group string, r *Rebalance) {
 	}
 	g := *old
 	g.Version = uint64(s.index)
-	g.Rebalances = append(slices.Clone(g.Rebalances[max(0, len(g.Rebalances)+1-MaxRebalances):]), r)
+	g.Rebalances = withRecord(g.Rebalances, r)
 	s.putGroupRow(&g)
 	s.changed(Change{Kind: GroupChanged, Group: group})
+}
+
+// withRecord returns a copy of history that ends with r, and has at most MaxRebalances records.
+func withRecord(history []*Rebalance, r *Rebalance) []*Rebalance {
+	kept := history[max(0, len(history)+1-MaxRebalances):]
+	return append(slices.Clone(kept), r)
 }
 
 // explainRefusal records a rejected join in the group's history.
@@ -205,7 +212,7 @@ func (s *groupsOwner) explainRefusal(c *statepb.ExplainRefusal) *statepb.Result 
 	g := *old // its version stays: no member and no owner has changed
 	r := c.GetRebalance()
 	n := int32(len(g.Members))
-	g.Rebalances = append(slices.Clone(g.Rebalances[max(0, len(g.Rebalances)+1-MaxRebalances):]), &Rebalance{WallMs: s.wallMs,
+	g.Rebalances = withRecord(g.Rebalances, &Rebalance{WallMs: s.wallMs,
 		Generation: r.GetGeneration(), Cause: r.GetCause(), Text: r.GetText(), Before: n, After: n, Kind: r.GetKind()})
 	s.putGroupRow(&g)
 	s.changed(Change{Kind: GroupChanged, Group: c.Group})

@@ -82,7 +82,8 @@ func viewsAfter(old *Legacy, c *statepb.PublishViews) map[string]*MemberView {
 		}
 	}
 	for _, memberID := range c.Next.GetMembers() {
-		if views[memberID] = old.ViewOf(memberID); views[memberID] == nil {
+		views[memberID] = old.ViewOf(memberID)
+		if views[memberID] == nil {
 			// Leaving the shared view fires no watch, and the member's claims remain current.
 			views[memberID] = &MemberView{Notified: old.IDs.Pzxid}
 		}

@@ -38,7 +38,8 @@ func (s *groupsOwner) deletedTopicsOf(old, next *Legacy) (marks []deletionMark) 
 			marks = append(marks, deletionMark{shown.Name, shown.ID, next.Zxid, AllPartitions(shown.Partitions)})
 		}
 	}
-	marks = slices.DeleteFunc(append(marks, old.deleted...), func(m deletionMark) bool { return !s.read.hasJVMConsumerFrom(next, m.since) })
+	marks = append(marks, old.deleted...)
+	marks = slices.DeleteFunc(marks, func(m deletionMark) bool { return !s.read.hasJVMConsumerFrom(next, m.since) })
 	slices.SortStableFunc(marks, func(a, b deletionMark) int { return cmp.Compare(b.since, a.since) })
 	marks = marks[:min(len(marks), maxDeletionMarks)]
 	slices.SortStableFunc(marks, func(a, b deletionMark) int { return cmp.Compare(a.topic, b.topic) })
@@ -67,7 +68,8 @@ func (s *groupsOwner) unmark(group, topic string, partition int32) {
 	g := *old
 	g.deleted = slices.Clone(old.deleted)
 	mark := &g.deleted[i]
-	if mark.unclaimed = slices.DeleteFunc(slices.Clone(mark.unclaimed), func(n int32) bool { return n == partition }); len(mark.unclaimed) == 0 {
+	mark.unclaimed = slices.DeleteFunc(slices.Clone(mark.unclaimed), func(n int32) bool { return n == partition })
+	if len(mark.unclaimed) == 0 {
 		g.deleted = slices.Concat(g.deleted[:i], g.deleted[i+1:])
 	}
 	s.legacies.put(group, &g)
@@ -85,11 +87,14 @@ func (t *tables) isRecreated(group, topic string, partition int32, who holders) 
 		return false
 	}
 	shown, covered := g.Topic(topic)
-	stale, since := shown.ID != current.ID && partition < shown.Partitions, current.Stat.Czxid // no generation has marked it yet
+	// Until the next generation marks the topic, the current one shows the deleted topic's ID.
+	stale := shown.ID != current.ID && partition < shown.Partitions
+	since := current.Stat.Czxid // consumers that registered later have no position in the deleted topic
 	if i, marked := g.findMark(topic); marked && !stale {
 		mark := &g.deleted[i]
 		willBeClaimed := covered || g.AllTopics && g.Zxid < current.Stat.Czxid
-		stale, since = willBeClaimed && mark.id != current.ID && slices.Contains(mark.unclaimed, partition), mark.since
+		stale = willBeClaimed && mark.id != current.ID && slices.Contains(mark.unclaimed, partition)
+		since = mark.since
 	}
 	if !stale || !t.gateOn(group, GateCommit) || !t.gateOn(group, GateOffset) {
 		return false

@@ -96,7 +96,8 @@ func (m *StreamsMember) taskEpoch(t *Topology, topic string, partition int32) (s
 	for i := range t.Subtopologies {
 		if s := &t.Subtopologies[i]; s.reads(topic) {
 			task := Task{s.ID, partition}
-			if since, ok = m.Assigned.Active.Given(task); !ok {
+			since, ok = m.Assigned.Active.Given(task)
+			if !ok {
 				since, ok = m.Revoking.Active.Given(task)
 			}
 			return since, ok
@@ -395,7 +396,8 @@ func streamsRow(old *Group, c *statepb.PutGroup) *StreamsGroup {
 	case m.Topology != nil:
 		g.Topology = topologyRow(m.Topology)
 	case old != nil && old.Streams != nil:
-		if g.Topology = old.Streams.Topology; len(g.Description) == 0 {
+		g.Topology = old.Streams.Topology
+		if len(g.Description) == 0 {
 			g.Description = old.Streams.Description
 		}
 	default:

@@ -40,7 +40,8 @@ func (t *tables) mirroredOffsetChanges(c *statepb.MirrorOffsets, at meta) (items
 		if frozen := t.failingOver(topic) && !c.Failover; frozen { // only the failover itself sets offsets now
 			continue
 		}
-		if p, ok := partitionIn(t.partitions.rows, item.Topic, item.Partition); ok && !p.RewindPending && t.replacesOffset(c, topic, item, at) {
+		p, exists := partitionIn(t.partitions.rows, item.Topic, item.Partition)
+		if exists && !p.RewindPending && t.replacesOffset(c, topic, item, at) {
 			items = append(items, item)
 		}
 	}
@@ -98,8 +99,10 @@ func (s *mirrorsOwner) rewindOffsets(t *Topic, partition int32, end int64) {
 			o := &Offset{Partition: partition, Offset: id.Offset(end), LeaderEpoch: -1, RetentionMs: old.RetentionMs, Origin: old.Origin, By: mirrorCommitter, Since: uint64(s.index)}
 			s.offsetsOwner.putOffset(g.Name, t.Name, o, s.zxid())
 		}
-		if old, ok := s.read.shares.get(sharePartitionKey(g.Name, t.ID, partition)); ok && (int64(old.Start) > end || len(old.Records) > 0) {
-			s.offsetsOwner.setShareOffsets(&statepb.SetShareOffsets{Group: g.Name, Offsets: []*statepb.ShareOffset{{Topic: t.Name, Partition: partition, Offset: min(end, int64(old.Start))}}})
+		old, ok := s.read.shares.get(sharePartitionKey(g.Name, t.ID, partition))
+		if ok && (int64(old.Start) > end || len(old.Records) > 0) {
+			start := &statepb.ShareOffset{Topic: t.Name, Partition: partition, Offset: min(end, int64(old.Start))}
+			s.offsetsOwner.setShareOffsets(&statepb.SetShareOffsets{Group: g.Name, Offsets: []*statepb.ShareOffset{start}})
 		}
 	}
 }

@@ -104,7 +104,8 @@ func (s *topicsOwner) keepRestorable(t *Topic, delayMs int64) {
 			at.offsets.rows = append(at.offsets.rows, c.rows...)
 			return true
 		})
-		if _, at.shares = s.read.shares.collect(shareTopicKey(g.Name, t.ID)); len(at.shares)+len(at.offsets.rows) > 0 {
+		_, at.shares = s.read.shares.collect(shareTopicKey(g.Name, t.ID))
+		if len(at.shares)+len(at.offsets.rows) > 0 {
 			at.bytes = at.size()
 			d.groups = append(d.groups, at)
 		}

@@ -87,7 +87,8 @@ func (s *topicsOwner) forgetReplica(b id.BrokerID, zx id.ZXID, replaced bool) {
 		mustCompareLogs := inSync && len(p.Replicas) > 1 && !p.Unclean // an unclean leader compares them anyway
 		switch {
 		case leaves:
-			if p.ISR = without(p.ISR, gone); len(p.ISR) == 0 && len(p.Eligible) > 0 {
+			p.ISR = without(p.ISR, gone)
+			if len(p.ISR) == 0 && len(p.Eligible) > 0 {
 				p.promote(p.Eligible[0])
 				p.Unsure = p.Unsure || !replaced
 			}

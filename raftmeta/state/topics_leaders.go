@@ -50,7 +50,8 @@ func (s *topicsOwner) alterPartition(c *statepb.AlterPartition) *statepb.Result 
 	if c.Begun {
 		p.Unclean, p.Unsure, p.MetadataLost = false, false, false
 	}
-	if s.changeISR(t.Name, &p, isr); c.Alone {
+	s.changeISR(t.Name, &p, isr)
+	if c.Alone {
 		p.clearEligible()
 	}
 	zx := s.zxid()
@@ -95,7 +96,8 @@ func (s *topicsOwner) electLeader(e *statepb.Election) *statepb.Result {
 	}
 	if e.Unclean {
 		p.Unsure, p.MetadataLost = false, false // stop waiting for offline replicas
-		if p.clearEligible(); !slices.Contains(p.ISR, candidate) {
+		p.clearEligible()
+		if !slices.Contains(p.ISR, candidate) {
 			p.ISR = []id.BrokerID{candidate}
 		}
 	}

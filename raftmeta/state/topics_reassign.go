@@ -18,7 +18,8 @@ func (s *topicsOwner) reassignPartitions(c *statepb.ReassignPartitions) *statepb
 	notified := ""
 	for _, r := range c.Reassignments {
 		t, part := s.reassign(r)
-		if res.Parts = append(res.Parts, part); part.Code == statepb.Code_OK && t.Name != notified { // proposers sort by topic
+		res.Parts = append(res.Parts, part)
+		if part.Code == statepb.Code_OK && t.Name != notified { // proposers sort by topic
 			notified = t.Name
 			s.replicasChanged(t)
 		}
@@ -78,7 +79,9 @@ func (s *topicsOwner) completeReassignment(c *statepb.Reassigned) *statepb.Resul
 	}
 	p := *old
 	p.Replicas = slices.Clone(old.Target())
-	p.ISR, p.Eligible, p.LastKnown = without(old.ISR, old.Removing), without(old.Eligible, old.Removing), without(old.LastKnown, old.Removing)
+	p.ISR = without(old.ISR, old.Removing)
+	p.Eligible = without(old.Eligible, old.Removing)
+	p.LastKnown = without(old.LastKnown, old.Removing)
 	p.Adding, p.Removing = nil, nil
 	p.LeaderEpoch++ // a re-added replica must not count as in sync by its earlier fetches
 	zx := s.zxid()

@@ -127,7 +127,9 @@ func (s *topicsOwner) forgetDeletedReplicas(b id.BrokerID, replaced bool) {
 // dropCommitted records that a replica no longer has the committed records.
 func (p *Partition) dropCommitted(b id.BrokerID) {
 	gone := []id.BrokerID{b}
-	if p.ISR, p.Eligible = without(p.ISR, gone), without(p.Eligible, gone); len(p.ISR) == 0 && len(p.Eligible) > 0 {
+	p.ISR = without(p.ISR, gone)
+	p.Eligible = without(p.Eligible, gone)
+	if len(p.ISR) == 0 && len(p.Eligible) > 0 {
 		p.promote(p.Eligible[0])
 	}
 }
@@ -154,7 +156,8 @@ func (s *topicsOwner) commitToDeleted(group string, o stagedOffset, zx id.ZXID) 
 	d.groups = slices.Clone(old.groups)
 	g := slices.IndexFunc(d.groups, func(at deletedPositions) bool { return at.group == group })
 	if g < 0 {
-		g, d.groups = len(d.groups), append(d.groups, deletedPositions{group: group})
+		g = len(d.groups)
+		d.groups = append(d.groups, deletedPositions{group: group})
 	}
 	saved := &d.groups[g].offsets
 	saved.rows = slices.Clone(saved.rows)
@@ -166,7 +169,8 @@ func (s *topicsOwner) commitToDeleted(group string, o stagedOffset, zx id.ZXID) 
 	default:
 		saved.rows[i] = &o.offset
 	}
-	o.offset.Mzxid, d.groups[g].bytes = zx, d.groups[g].size()
+	d.groups[g].bytes = d.groups[g].size()
+	o.offset.Mzxid = zx
 	s.restorable.put(d.key(), &d)
 	if prepared, _ := s.read.preparation(&d); g < prepared.groups { // the undelete has already passed this group
 		s.offsetsOwner.putOffset(group, d.Topic.Name, new(o.offset), zx)

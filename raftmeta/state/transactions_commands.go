@@ -103,7 +103,8 @@ func (s *transactionsOwner) putTransaction(t *Transaction) {
 // is reserved for a fencing marker.
 func (s *transactionsOwner) nextEpoch(t *Transaction) {
 	t.Former = t.Producer
-	if t.Producer.Epoch++; t.Producer.Epoch == math.MaxInt16 {
+	t.Producer.Epoch++
+	if t.Producer.Epoch == math.MaxInt16 {
 		t.Producer = ProducerEpoch{ID: s.newProducerID()}
 	}
 }
@@ -175,7 +176,8 @@ func (s *transactionsOwner) addToTransaction(c *statepb.AddToTransaction) *state
 //
 // Everything else is refused, so a transaction's outcome never changes.
 func (s *transactionsOwner) endTransaction(c *statepb.EndTransaction) *statepb.Result {
-	p, outcome := ProducerEpoch{c.Producer, int16(c.Epoch)}, Aborted
+	p := ProducerEpoch{c.Producer, int16(c.Epoch)}
+	outcome := Aborted
 	if c.Commit {
 		outcome = Committed
 	}

@@ -9,7 +9,8 @@ func (s *znodesOwner) classifyZnode(p Path, z *Znode, session int64) {
 		z.Dialect = registrationDialect(z.Data)
 	case PathOwner:
 		var pykafka bool
-		if z.Partition, pykafka = claimPartition(p.Name); pykafka {
+		z.Partition, pykafka = claimPartition(p.Name)
+		if pykafka {
 			z.Dialect = DialectPykafka
 			return
 		}

@@ -127,7 +127,7 @@ func (s *znodesOwner) deleteZnode(session int64, c *statepb.DeleteZnode) *statep
 		return s.refuse(statepb.Code_STALE, "%s is in use", c.Path)
 	}
 	zx := s.zxid()
-	if c.IdleMs > 0 {
+	if c.IdleMs > 0 { // a cleanup does not count as a use of the parent
 		s.unlinkNode(c.Path, zx)
 	} else {
 		s.removeNode(c.Path, zx)
@@ -260,12 +260,14 @@ func (s *znodesOwner) topicVersion(p Path) (int32, bool) {
 	}
 	row, ok := partitionIn(s.read.partitions.rows, p.Topic, p.Partition)
 	switch {
-	case !ok || !p.PartitionIsValid || len(p.Rest) > 3 || len(p.Rest) == 3 && p.Rest[2] != "state":
+	case !ok || !p.PartitionIsValid:
 		return 0, false
-	case len(p.Rest) == 3:
+	case len(p.Rest) == 2: // partitions/<n>
+		return 0, true
+	case len(p.Rest) == 3 && p.Rest[2] == "state":
 		return int32(row.Epoch), true
 	}
-	return 0, true
+	return 0, false
 }
 
 // isNonNumeric reports whether there is an offset znode at path whose data is not a number.

@@ -59,7 +59,8 @@ const maxUnusedScan = 10_000
 func (v *View) UnusedZnodes(clockMs int64, from string, most int) (paths []string, next string) {
 	visited := 0
 	ascend(v.ephemerals.rows, max(from, keyU64(1<<63)), func(key string, _ *marker) bool {
-		if visited++; len(paths) == most || visited > maxUnusedScan {
+		visited++
+		if len(paths) == most || visited > maxUnusedScan {
 			next = key
 			return false
 		}

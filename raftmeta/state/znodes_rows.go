@@ -155,7 +155,8 @@ func (z *Znode) decode(d *dec) {
 		case 4:
 			d.sub(z.Stat.decode)
 		case 5:
-			if z.Dialect = Dialect(d.u64()); z.Dialect > DialectWvanbergen {
+			z.Dialect = Dialect(d.u64())
+			if z.Dialect > DialectWvanbergen {
 				d.unknown()
 			}
 		case 6:
