@@ -23,7 +23,8 @@ const restoreWaitMs = 30_000
 func (s *backupOwner) restoreBackup(c *statepb.RestoreBackup) *statepb.Result {
 	saved, err := Restore(bytes.NewReader(c.Snapshot), false)
 	if err != nil || saved.meta.Level > s.meta.Level { // one result, because only some builds can decode a newer level
-		return s.refuse(statepb.Code_INVALID, "the point's metadata is corrupt or needs a higher feature level: run `barnabas cluster level`")
+		return s.refuse(statepb.Code_INVALID,
+			"the point's metadata is corrupt or needs a higher feature level: run `barnabas cluster level`")
 	}
 	_, own := s.read.topics.collect("")
 	if i := slices.IndexFunc(own, func(t *Topic) bool { return !InternalTopic(t.Name) }); c.Cluster && i >= 0 {
@@ -75,7 +76,8 @@ func (s *backupOwner) continueCounters(src *View, cluster bool) {
 func (s *backupOwner) importTopic(src *View, c *statepb.RestoreBackup, item *statepb.RestoredTopic) *statepb.Result {
 	old, ok := src.Topic(item.Source)
 	if !ok || InternalTopic(item.Name) || int(old.Partitions) != len(item.Partitions) {
-		return s.refuse(statepb.Code_INVALID, "topic %s of the point cannot be restored as %s with %d partitions", item.Source, item.Name, len(item.Partitions))
+		return s.refuse(statepb.Code_INVALID, "topic %s of the point cannot be restored as %s with %d partitions",
+			item.Source, item.Name, len(item.Partitions))
 	}
 	create := &statepb.CreateTopic{Name: item.Name, TopicId: item.TopicId, Most: c.Most}
 	if config, ok := src.Config("topics", old.Name); ok {
@@ -93,13 +95,24 @@ func (s *backupOwner) importTopic(src *View, c *statepb.RestoreBackup, item *sta
 		t.Mirror, t.SourceID, t.MirroredAt = old.Mirror, old.SourceID, old.MirroredAt
 		s.topicsOwner.putTopic(t)
 	}
-	origin := &TopicRestore{Point: c.Point, SourceID: old.ID, SourceName: old.Name, Cluster: c.Cluster, limits: s.read.retentionLimits(t.Name)}
+	origin := &TopicRestore{
+		Point:      c.Point,
+		SourceID:   old.ID,
+		SourceName: old.Name,
+		Cluster:    c.Cluster,
+		limits:     s.read.retentionLimits(t.Name),
+	}
 	src.Partitions(old.Name, func(n int32, was *Partition) bool {
 		p := item.Partitions[n]
 		s.importPartition(t, n, was, p)
 		if p.End > 0 {
 			s.restoreTargets.put(topicPartitionKey(t.ID, n),
-				&RestoreTarget{Start: id.Offset(p.Start), LocalStart: id.Offset(p.LocalStart), End: id.Offset(p.End), Bytes: p.Bytes})
+				&RestoreTarget{
+					Start:      id.Offset(p.Start),
+					LocalStart: id.Offset(p.LocalStart),
+					End:        id.Offset(p.End),
+					Bytes:      p.Bytes,
+				})
 			origin.Pending++
 			origin.Bytes += p.Bytes
 		}
@@ -252,7 +265,7 @@ func (s *backupOwner) importGroups(src *View, topics map[string]*statepb.Restore
 		if old.ByKafka() && replaceable {
 			g := old.withoutMembers()
 			g.Version = uint64(s.index)
-			g.Generation += leap // members that outlived the source must rejoin
+			g.Generation += leap // past any that the source issued after the point
 			s.groupsOwner.putGroupRow(g)
 			s.changed(Change{Kind: GroupChanged, Group: g.Name})
 		}
@@ -278,7 +291,14 @@ func (s *backupOwner) importGroups(src *View, topics map[string]*statepb.Restore
 }
 
 func (g *Group) withoutMembers() *Group {
-	empty := &Group{Name: g.Name, Generation: g.Generation, ProtocolType: g.ProtocolType, Consumer: g.Consumer, Streams: g.Streams, Share: g.Share}
+	empty := &Group{
+		Name:         g.Name,
+		Generation:   g.Generation,
+		ProtocolType: g.ProtocolType,
+		Consumer:     g.Consumer,
+		Streams:      g.Streams,
+		Share:        g.Share,
+	}
 	if g.Coordinated() {
 		empty.Protocol = g.Protocol
 	}

@@ -23,7 +23,8 @@ func (v *View) RestoreGaps(t id.TopicID, partition int32) []*RestoreGap {
 
 func (s *backupOwner) allowRestoreGaps(c *statepb.AllowRestoreGaps) *statepb.Result {
 	if s.meta.Level < feature.RestoreGaps {
-		return s.refuse(statepb.Code_LEVEL, "needs feature level %d, the cluster is at %d", feature.RestoreGaps, s.meta.Level)
+		return s.refuse(statepb.Code_LEVEL, "needs feature level %d, the cluster is at %d",
+			feature.RestoreGaps, s.meta.Level)
 	}
 	for _, topicID := range c.TopicIds {
 		if old, ok := s.topicRestores.get(string(topicID)); ok {
@@ -40,13 +41,18 @@ func (s *backupOwner) recordRestoreGap(c *statepb.RecordRestoreGap) *statepb.Res
 	if r != nil {
 		return r
 	}
-	key, gap := topicPartitionKey(t.ID, c.Partition), RestoreGap{From: id.Offset(c.From), To: id.Offset(c.To), Aborted: c.Aborted}
+	key, gap := topicPartitionKey(t.ID, c.Partition), RestoreGap{
+		From:    id.Offset(c.From),
+		To:      id.Offset(c.To),
+		Aborted: c.Aborted,
+	}
 	target, pending := s.restoreTargets.get(key)
 	switch origin, _ := s.topicRestores.get(string(t.ID[:])); {
 	case !pending || !origin.SkipCorrupt:
 		return s.refuse(statepb.Code_STALE, "%s-%d has no pending restore that may skip offsets", t.Name, c.Partition)
 	case gap.From < 0 || gap.To <= gap.From || gap.To > target.End:
-		return s.refuse(statepb.Code_INVALID, "%s-%d: [%d, %d) is not a range of its restored offsets", t.Name, c.Partition, c.From, c.To)
+		return s.refuse(statepb.Code_INVALID, "%s-%d: [%d, %d) is not a range of its restored offsets",
+			t.Name, c.Partition, c.From, c.To)
 	}
 	keys, earlier := s.restoreGaps.collect(key)
 	for i, old := range earlier {

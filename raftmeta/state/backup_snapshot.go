@@ -47,12 +47,17 @@ func (v *View) TopicSnapshotFor(t *Topic, include func(group string) bool) []byt
 		if !include(g.Name) {
 			return true
 		}
-		rows := copyPrefix(&s.offsets, &v.offsets, keyNames(g.Name, t.Name)) + copyPrefix(&s.shares, &v.shares, shareTopicKey(g.Name, t.ID))
+		rows := copyPrefix(&s.offsets, &v.offsets, keyNames(g.Name, t.Name)) +
+			copyPrefix(&s.shares, &v.shares, shareTopicKey(g.Name, t.ID))
 		if v.SidesSeparate(g.Name) {
 			dir := offsetsDir(g.Name, t.Name)
 			rows += copyPrefix(&s.znodes, &v.znodes, keyName(dir))
 			s.znodes.put(znodeKey(dir), &Znode{})
-			s.configs.put(keyNames(GroupConfigs, g.Name), &Config{Type: GroupConfigs, Name: g.Name, Entries: []KV{{setting.LegacySides.Name, setting.SidesSeparate}}})
+			s.configs.put(keyNames(GroupConfigs, g.Name), &Config{
+				Type:    GroupConfigs,
+				Name:    g.Name,
+				Entries: []KV{{setting.LegacySides.Name, setting.SidesSeparate}},
+			})
 		}
 		if rows > 0 {
 			s.groups.put(g.Name, g.withoutMembers())

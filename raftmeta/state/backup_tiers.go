@@ -74,7 +74,8 @@ func (s *backupOwner) tierInEpoch(topicID []byte, n, leaderEpoch int32, recovere
 	}
 	switch row, ok := s.tiers.get(topicPartitionKey(t.ID, n)); {
 	case int32(p.LeaderEpoch) != leaderEpoch:
-		return nil, Tier{}, s.refuse(statepb.Code_STALE, "%s-%d is at leader epoch %d, not %d", t.Name, n, p.LeaderEpoch, leaderEpoch)
+		return nil, Tier{}, s.refuse(statepb.Code_STALE, "%s-%d is at leader epoch %d, not %d",
+			t.Name, n, p.LeaderEpoch, leaderEpoch)
 	case ok:
 		return t, *row, nil
 	case !s.read.tiered(t.Name) && !recovered:
@@ -104,7 +105,8 @@ func (s *backupOwner) rewindTier(t *Topic, n int32, end id.Offset) {
 // because they may describe the only copy of records.
 func (s *backupOwner) dropDisabledTiers(topic string) {
 	t, ok := s.read.topics.get(topic)
-	if !ok || s.read.topicFlag(topic, setting.RemoteStorageEnable.Name) || !s.read.topicFlag(topic, setting.RemoteLogDeleteOnDisable.Name) {
+	if !ok || s.read.topicFlag(topic, setting.RemoteStorageEnable.Name) ||
+		!s.read.topicFlag(topic, setting.RemoteLogDeleteOnDisable.Name) {
 		return
 	}
 	for _, key := range delPrefix(&s.tiers, string(t.ID[:])) {

@@ -64,7 +64,8 @@ func (s *brokersOwner) assignReplicasToDirs(c *statepb.AssignReplicasToDirs) *st
 	}
 	for _, r := range c.Replicas {
 		if r.Dir < 0 || int(r.Dir) >= len(c.Dirs) {
-			return s.refuse(statepb.Code_INVALID, "broker %d has no directory %d, but %d of them", c.Broker, r.Dir, len(c.Dirs))
+			return s.refuse(statepb.Code_INVALID, "broker %d has no directory %d, but %d of them",
+				c.Broker, r.Dir, len(c.Dirs))
 		}
 	}
 	b := *old

@@ -13,7 +13,8 @@ func (s *brokersOwner) fenceBroker(c *statepb.FenceBroker) *statepb.Result {
 		return s.refuse(statepb.Code_UNKNOWN_BROKER, "broker %d is not registered", c.Broker)
 	}
 	if uint64(old.Epoch) != c.Epoch || old.Liveness != Live {
-		return s.refuse(statepb.Code_STALE, "broker %d is at epoch %d (live: %v)", c.Broker, old.Epoch, old.Liveness == Live)
+		return s.refuse(statepb.Code_STALE, "broker %d is at epoch %d (live: %v)",
+			c.Broker, old.Epoch, old.Liveness == Live)
 	}
 	b := *old
 	b.Liveness = Fenced

@@ -145,16 +145,21 @@ func (s *brokersOwner) advertisesSame(old, b *Broker) bool {
 
 // resolveBrokerID returns the ID for a registration and the row that last had it. An ID moves to
 // another data directory only if the old one was declared lost, since that orphans its data.
-func resolveBrokerID(level uint32, all []*Broker, c *statepb.RegisterBroker) (old *Broker, bid id.BrokerID, refusal statepb.Code, why string) {
+func resolveBrokerID(
+	level uint32, all []*Broker, c *statepb.RegisterBroker,
+) (old *Broker, bid id.BrokerID, refusal statepb.Code, why string) {
 	if c.MinLevel > level || c.MaxLevel < level {
-		return nil, 0, statepb.Code_LEVEL, fmt.Sprintf("the cluster is at feature level %d, this build serves %d to %d", level, c.MinLevel, c.MaxLevel)
+		return nil, 0, statepb.Code_LEVEL, fmt.Sprintf("the cluster is at feature level %d, this build serves %d to %d",
+			level, c.MinLevel, c.MaxLevel)
 	}
 	taken := map[id.BrokerID]*Broker{}
 	for _, b := range all {
 		taken[b.ID] = b
 		if string(b.Directory) == c.DirectoryId {
 			if c.WantedId >= 0 && id.BrokerID(c.WantedId) != b.ID {
-				return nil, 0, statepb.Code_INVALID, fmt.Sprintf("this data directory belongs to broker %d, node.id asks for %d", b.ID, c.WantedId)
+				return nil, 0, statepb.Code_INVALID, fmt.Sprintf(
+					"this data directory belongs to broker %d, node.id asks for %d",
+					b.ID, c.WantedId)
 			}
 			return b, b.ID, statepb.Code_OK, ""
 		}
@@ -169,7 +174,9 @@ func resolveBrokerID(level uint32, all []*Broker, c *statepb.RegisterBroker) (ol
 	bid = id.BrokerID(c.WantedId)
 	switch b := taken[bid]; {
 	case b != nil && b.Liveness == Live:
-		return nil, 0, statepb.Code_INVALID, fmt.Sprintf("broker %d is live with another data directory (%s): give this node another node.id (or broker.id), or none", bid, b.Directory)
+		return nil, 0, statepb.Code_INVALID, fmt.Sprintf(
+			"broker %d is live with another data directory (%s): give this node another node.id (or broker.id), or none",
+			bid, b.Directory)
 	case b != nil && !c.Replace && b.Liveness != Unregistered:
 		return nil, 0, statepb.Code_INVALID, fmt.Sprintf(
 			"broker %d is away, and has another data directory (%s): "+
@@ -199,7 +206,9 @@ func addressConflict(all []*Broker, c *statepb.RegisterBroker) string {
 		for _, theirs := range b.Endpoints {
 			for _, e := range c.Endpoints {
 				if strings.EqualFold(e.Host, theirs.Host) && e.Port == theirs.Port {
-					return fmt.Sprintf("this node tells clients to reach it at %s:%d, as broker %d does: correct its advertised.listeners", e.Host, e.Port, b.ID)
+					return fmt.Sprintf(
+						"this node tells clients to reach it at %s:%d, as broker %d does: correct its advertised.listeners",
+						e.Host, e.Port, b.ID)
 				}
 			}
 		}

@@ -27,9 +27,13 @@ func refusesRole(level uint32, old *Broker, c *statepb.RegisterBroker) string {
 	switch {
 	case !c.ControllerOnly:
 	case level < feature.ControllerOnlyNodes:
-		return fmt.Sprintf("process.roles=controller needs feature level %d, and the cluster is at %d: run `barnabas cluster level`", feature.ControllerOnlyNodes, level)
+		return fmt.Sprintf(
+			"process.roles=controller needs feature level %d, and the cluster is at %d: run `barnabas cluster level`",
+			feature.ControllerOnlyNodes, level)
 	case old != nil && !old.ControllerOnly: // partitions may list it as a replica
-		return fmt.Sprintf("node %d is a broker and cannot change to process.roles=controller: add the role broker, or use an empty directory and a new node.id", old.ID)
+		return fmt.Sprintf(
+			"node %d is a broker and cannot change to process.roles=controller: add the role broker, or use an empty directory and a new node.id",
+			old.ID)
 	}
 	return ""
 }

@@ -54,7 +54,8 @@ func (s *clusterOwner) raiseLevel(c *statepb.RaiseLevel) *statepb.Result {
 	_, brokers := s.read.brokers.collect("")
 	for _, b := range brokers {
 		if b.Liveness == Live && (c.Level > b.MaxLevel || c.Level < b.MinLevel) {
-			return s.refuse(statepb.Code_LEVEL, "broker %d serves levels %d to %d, not %d: upgrade it first", b.ID, b.MinLevel, b.MaxLevel, c.Level)
+			return s.refuse(statepb.Code_LEVEL, "broker %d serves levels %d to %d, not %d: upgrade it first",
+				b.ID, b.MinLevel, b.MaxLevel, c.Level)
 		}
 	}
 	if c.Level > MaxLevel {

@@ -12,7 +12,8 @@ func (s *State) applyBody(c *statepb.Command, session int64) *statepb.Result {
 		return s.clusterOwner.bootstrap(b.Bootstrap)
 	}
 	if s.meta.ClusterID == "" {
-		return s.refuse(statepb.Code_NOT_BOOTSTRAPPED, "the cluster has no id yet: run `barnabas cluster init` on its first node")
+		return s.refuse(statepb.Code_NOT_BOOTSTRAPPED,
+			"the cluster has no id yet: run `barnabas cluster init` on its first node")
 	}
 	switch b := c.Body.(type) {
 	case *statepb.Command_Tick:
@@ -194,5 +195,6 @@ func (s *State) applyBody(c *statepb.Command, session int64) *statepb.Result {
 	if r := s.clusterOwner.nextLevel(c); r != nil {
 		return r
 	}
-	panic(newer("entry %d (term %d) has a command that this build does not know (it serves feature levels %d to %d)", s.index, s.term, MinLevel, MaxLevel))
+	panic(newer("entry %d (term %d) has a command that this build does not know (it serves feature levels %d to %d)",
+		s.index, s.term, MinLevel, MaxLevel))
 }

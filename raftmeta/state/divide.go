@@ -22,19 +22,36 @@ func Divide(c *statepb.Command) []*statepb.Command {
 	case *statepb.Command_CommitOffsets:
 		o := b.CommitOffsets
 		for items := range runs(o.Items) {
-			add().Body = &statepb.Command_CommitOffsets{CommitOffsets: &statepb.CommitOffsets{Group: o.Group, Member: o.Member, Generation: o.Generation,
-				By: o.By, From: o.From, Instance: o.Instance, NoEpochs: o.NoEpochs, NotSince: o.NotSince, Items: items}}
+			add().Body = &statepb.Command_CommitOffsets{CommitOffsets: &statepb.CommitOffsets{
+				Group:      o.Group,
+				Member:     o.Member,
+				Generation: o.Generation,
+				By:         o.By,
+				From:       o.From,
+				Instance:   o.Instance,
+				NoEpochs:   o.NoEpochs,
+				NotSince:   o.NotSince,
+				Items:      items,
+			}}
 		}
 	case *statepb.Command_DeleteOffsets:
 		o := b.DeleteOffsets
 		for items := range runs(o.Items) {
-			add().Body = &statepb.Command_DeleteOffsets{DeleteOffsets: &statepb.DeleteOffsets{Group: o.Group, GroupVersion: o.GroupVersion, Items: items}}
+			add().Body = &statepb.Command_DeleteOffsets{DeleteOffsets: &statepb.DeleteOffsets{
+				Group:        o.Group,
+				GroupVersion: o.GroupVersion,
+				Items:        items,
+			}}
 		}
 	case *statepb.Command_SetShareOffsets:
 		o := b.SetShareOffsets
 		forget := o.Forget // only in the first piece
 		for items := range runs(o.Offsets) {
-			add().Body = &statepb.Command_SetShareOffsets{SetShareOffsets: &statepb.SetShareOffsets{Group: o.Group, Offsets: items, Forget: forget}}
+			add().Body = &statepb.Command_SetShareOffsets{SetShareOffsets: &statepb.SetShareOffsets{
+				Group:   o.Group,
+				Offsets: items,
+				Forget:  forget,
+			}}
 			forget = nil
 		}
 	}

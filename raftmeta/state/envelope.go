@@ -80,7 +80,8 @@ func (s *State) checkACLVersion(j *statepb.Judged) *statepb.Result {
 	}
 	z, _ := s.znodes.get(znodeKey(j.Path))
 	if czxid, aversion := z.aclVersion(); j.Czxid != czxid || j.Aversion != aversion {
-		return s.refuse(statepb.Code_STALE, "%s has another access list than the one that the command was judged by", j.Path)
+		return s.refuse(statepb.Code_STALE, "%s has another access list than the one that the command was judged by",
+			j.Path)
 	}
 	return nil
 }

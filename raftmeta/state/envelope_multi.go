@@ -39,7 +39,8 @@ func (s *State) multi(session int64, c *statepb.Multi) *statepb.Result {
 // does not restore.
 func (s *State) multiOp(session int64, c *statepb.Command) *statepb.Result {
 	switch c.Body.(type) {
-	case *statepb.Command_CreateZnode, *statepb.Command_DeleteZnode, *statepb.Command_SetZnode, *statepb.Command_CheckZnode, *statepb.Command_ClaimOwner,
+	case *statepb.Command_CreateZnode, *statepb.Command_DeleteZnode, *statepb.Command_SetZnode,
+		*statepb.Command_CheckZnode, *statepb.Command_ClaimOwner,
 		*statepb.Command_CreateTopic, *statepb.Command_DeleteTopic, *statepb.Command_CreatePartitions, *statepb.Command_SetConfig,
 		*statepb.Command_ReassignPartitions, *statepb.Command_ElectLeaders:
 		return s.applyBody(c, session)

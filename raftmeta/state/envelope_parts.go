@@ -51,7 +51,8 @@ func (s *State) applyPart(p *statepb.Part) *statepb.Result {
 	}
 	before, ok := s.parts.get(keyU32(p.Number - 1))
 	if p.Number != uint32(s.parts.size()) || ok && before.command != p.Command {
-		return s.refuse(statepb.Code_OUT_OF_ORDER_SEQUENCE, "part %d of a command has come without those before it", p.Number)
+		return s.refuse(statepb.Code_OUT_OF_ORDER_SEQUENCE, "part %d of a command has come without those before it",
+			p.Number)
 	}
 	s.parts.put(keyU32(p.Number), &part{p.Command, p.Data})
 	if !p.Last {

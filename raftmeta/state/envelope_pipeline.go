@@ -41,7 +41,8 @@ func (s *State) pipelineStep(session int64, c *statepb.Command) *statepb.Result 
 // Pipelinable reports whether a command may be a step of a pipeline, alone or as part of a transaction.
 func Pipelinable(c *statepb.Command) bool {
 	switch c.GetBody().(type) {
-	case *statepb.Command_CreateZnode, *statepb.Command_DeleteZnode, *statepb.Command_SetZnode, *statepb.Command_SetAcl, *statepb.Command_CheckZnode,
+	case *statepb.Command_CreateZnode, *statepb.Command_DeleteZnode, *statepb.Command_SetZnode,
+		*statepb.Command_SetAcl, *statepb.Command_CheckZnode,
 		*statepb.Command_SetConfig:
 		return true
 	}

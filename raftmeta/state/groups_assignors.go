@@ -43,7 +43,9 @@ func (v *View) UnhonoredAssignors(group string) (sentences []string) {
 		case reported[name]:
 		case m.WantsRange():
 			if v.splitsPartitionNumbers(m.Consumer) {
-				why = "it gets different partition numbers of equally sized topics. Give all members the same topics and the range assignor, and ZooKeeper-based ones the same number of streams for each topic"
+				why = "it gets different partition numbers of equally sized topics. " +
+					"Give all members the same topics and the range assignor, " +
+					"and ZooKeeper-based ones the same number of streams for each topic"
 			}
 		case !slices.Contains(balancingAssignors, name):
 			why = "the coordinator cannot run it, and uses " + g.Protocol + " until the group has only classic members"
@@ -52,7 +54,8 @@ func (v *View) UnhonoredAssignors(group string) (sentences []string) {
 		}
 		if why != "" {
 			reported[name] = true
-			sentences = append(sentences, fmt.Sprintf("The assignor %q of member %s is not honored: %s.", Clip(name), Clip(m.ID), why))
+			sentences = append(sentences, fmt.Sprintf("The assignor %q of member %s is not honored: %s.",
+				Clip(name), Clip(m.ID), why))
 		}
 	}
 	return sentences

@@ -29,7 +29,11 @@ func (s *groupsOwner) claimOwner(session int64, c *statepb.ClaimOwner) *statepb.
 		return r
 	}
 	res := s.znodesOwner.createZnode(session, &statepb.CreateZnode{
-		Path: GroupDir(c.Group) + "/owners/" + c.Topic + "/" + c.Name, Data: c.Data, Null: c.Null, Acl: c.Acl, Ephemeral: c.Ephemeral,
+		Path:      GroupDir(c.Group) + "/owners/" + c.Topic + "/" + c.Name,
+		Data:      c.Data,
+		Null:      c.Null,
+		Acl:       c.Acl,
+		Ephemeral: c.Ephemeral,
 	})
 	if res.Code == statepb.Code_OK {
 		s.claimed(session, c)
@@ -42,7 +46,8 @@ func (s *groupsOwner) checkHolder(c *statepb.ClaimOwner) *statepb.Result {
 	partition, _ := claimPartition(c.Name)
 	switch m, byLeader := s.holders().member(c.Group, OwnersTopic(c.Topic), partition); {
 	case byLeader:
-		return s.refuse(statepb.Code_NODE_EXISTS, "group %s has members that are no znodes: they own its partitions", c.Group)
+		return s.refuse(statepb.Code_NODE_EXISTS, "group %s has members that are no znodes: they own its partitions",
+			c.Group)
 	case m != nil:
 		return s.refuse(statepb.Code_NODE_EXISTS, "partition %d of %s belongs to member %s", partition, c.Topic, m.ID)
 	}

@@ -123,8 +123,18 @@ func consumerRow(c *statepb.ConsumerMember) *ConsumerMember {
 	if c == nil {
 		return nil
 	}
-	return &ConsumerMember{Epoch: c.Epoch, Previous: c.Previous, State: MemberState(c.State), Topics: c.Topics, Regex: c.Regex,
-		Assignor: c.Assignor, Rack: c.Rack, Assigned: partsRow(c.Assigned), Revoking: partsRow(c.Revoking), Target: partsRow(c.Target)}
+	return &ConsumerMember{
+		Epoch:    c.Epoch,
+		Previous: c.Previous,
+		State:    MemberState(c.State),
+		Topics:   c.Topics,
+		Regex:    c.Regex,
+		Assignor: c.Assignor,
+		Rack:     c.Rack,
+		Assigned: partsRow(c.Assigned),
+		Revoking: partsRow(c.Revoking),
+		Target:   partsRow(c.Target),
+	}
 }
 
 func partsRow(ps []*statepb.TopicPartitions) PartitionSet {

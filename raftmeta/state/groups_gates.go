@@ -25,7 +25,10 @@ const (
 )
 
 // Gates lists all gates.
-var Gates = []Gate{GateGenerations, GateClaim, GateOffset, GateReservation, GateDelete, GateGaveUp, GateDialect, GateCommit, GateFence, GateWithhold, GateLoad}
+var Gates = []Gate{
+	GateGenerations, GateClaim, GateOffset, GateReservation, GateDelete, GateGaveUp,
+	GateDialect, GateCommit, GateFence, GateWithhold, GateLoad,
+}
 
 // GatesOff is the group configuration key that lists disabled gates, comma-separated, or "all".
 const GatesOff = "legacy.gates.off"

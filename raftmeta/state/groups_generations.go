@@ -31,8 +31,19 @@ func (s *groupsOwner) publishGeneration(c *statepb.PublishGeneration) *statepb.R
 		return s.refuse(statepb.Code_STALE, "group %s has changed", c.Group)
 	}
 	zx := s.zxid()
-	g := &Legacy{Group: c.Group, Number: c.Generation, Index: uint64(s.index), Zxid: zx, Withdrawn: c.Withdraw, IDs: old.IDs,
-		AllTopics: c.AllTopics, AllZxid: old.AllZxid, Reserved: old.Reserved, Strategy: c.Strategy, Revision: old.Revision}
+	g := &Legacy{
+		Group:     c.Group,
+		Number:    c.Generation,
+		Index:     uint64(s.index),
+		Zxid:      zx,
+		Withdrawn: c.Withdraw,
+		IDs:       old.IDs,
+		AllTopics: c.AllTopics,
+		AllZxid:   old.AllZxid,
+		Reserved:  old.Reserved,
+		Strategy:  c.Strategy,
+		Revision:  old.Revision,
+	}
 	if len(c.Members) > 0 {
 		g.SharedBecause, g.Nonconforming = old.SharedBecause, old.Nonconforming
 	}

@@ -38,9 +38,20 @@ func (s *groupsOwner) putGroup(c *statepb.PutGroup) *statepb.Result {
 	if c.Share && slices.ContainsFunc(all, func(m *Member) bool { return m.Share == nil }) {
 		return s.refuse(statepb.Code_INVALID, "a member of the share group %s has no topics", c.Group)
 	}
-	g := &Group{Name: c.Group, Version: uint64(s.index), Generation: c.Generation, State: GroupState(c.State),
-		ProtocolType: c.ProtocolType, Protocol: c.Protocol, Leader: c.Leader, Members: all, Consumer: c.Consumer, Subscribed: c.Subscribed,
-		Streams: streamsRow(old, c), Share: c.Share}
+	g := &Group{
+		Name:         c.Group,
+		Version:      uint64(s.index),
+		Generation:   c.Generation,
+		State:        GroupState(c.State),
+		ProtocolType: c.ProtocolType,
+		Protocol:     c.Protocol,
+		Leader:       c.Leader,
+		Members:      all,
+		Consumer:     c.Consumer,
+		Subscribed:   c.Subscribed,
+		Streams:      streamsRow(old, c),
+		Share:        c.Share,
+	}
 	if ok {
 		g.Rebalances, g.EmptySinceMs = old.Rebalances, old.EmptySinceMs
 		g.departures = old.departures
@@ -49,8 +60,18 @@ func (s *groupsOwner) putGroup(c *statepb.PutGroup) *statepb.Result {
 		if i := lastRecord(g.Rebalances, r.Generation); g.Coordinated() && i >= 0 { // the new record supersedes it
 			g.Rebalances = slices.Delete(slices.Clone(g.Rebalances), i, i+1)
 		}
-		g.Rebalances = withRecord(g.Rebalances, &Rebalance{WallMs: s.wallMs, Generation: r.Generation, Cause: r.Cause, Text: r.Text,
-			Before: r.Before, After: r.After, Joined: r.Joined, Left: r.Left, WaitedMs: r.WaitedMs, WaitedFor: r.WaitedFor})
+		g.Rebalances = withRecord(g.Rebalances, &Rebalance{
+			WallMs:     s.wallMs,
+			Generation: r.Generation,
+			Cause:      r.Cause,
+			Text:       r.Text,
+			Before:     r.Before,
+			After:      r.After,
+			Joined:     r.Joined,
+			Left:       r.Left,
+			WaitedMs:   r.WaitedMs,
+			WaitedFor:  r.WaitedFor,
+		})
 	}
 	s.putGroupRow(g)
 	s.changed(Change{Kind: GroupChanged, Group: c.Group})
@@ -84,8 +105,19 @@ func members(old *Group, c *statepb.PutGroup) []*Member {
 
 // memberRow converts a command's member to a row. old is the row that it replaces, or nil.
 func memberRow(old *Member, m *statepb.GroupMember) *Member {
-	row := &Member{ID: m.Id, Instance: m.Instance, Client: m.Client, Host: m.Host, SessionMs: m.SessionMs, RebalanceMs: m.RebalanceMs,
-		Assignment: m.Assignment, Consumer: consumerRow(m.Consumer), Streams: streamsMemberRow(m.Streams), Share: shareMemberRow(m.Share), Principal: m.Principal}
+	row := &Member{
+		ID:          m.Id,
+		Instance:    m.Instance,
+		Client:      m.Client,
+		Host:        m.Host,
+		SessionMs:   m.SessionMs,
+		RebalanceMs: m.RebalanceMs,
+		Assignment:  m.Assignment,
+		Consumer:    consumerRow(m.Consumer),
+		Streams:     streamsMemberRow(m.Streams),
+		Share:       shareMemberRow(m.Share),
+		Principal:   m.Principal,
+	}
 	for _, p := range m.Protocols {
 		row.Protocols = append(row.Protocols, GroupProtocol{Name: p.Name, Metadata: p.Metadata})
 	}

@@ -179,7 +179,8 @@ func (v *View) viewsAdvice(row *Legacy) string {
 	if consumers < 2 {
 		return ""
 	}
-	return ". This group would benefit: its " + strconv.Itoa(consumers) + " JVM consumers all rebalance at each join or leave, and then only those whose partitions move would"
+	return ". This group would benefit: its " + strconv.Itoa(consumers) +
+		" JVM consumers all rebalance at each join or leave, and then only those whose partitions move would"
 }
 
 func (m *MemberView) size() (n int) {

@@ -90,8 +90,15 @@ func viewsAfter(old *Legacy, c *statepb.PublishViews) map[string]*MemberView {
 	}
 	for _, m := range c.Views {
 		if was := views[m.Id]; was != nil {
-			views[m.Id] = &MemberView{Assigned: partsRow(m.Assigned), Revoking: partsRow(m.Revoking), Target: partsRow(m.Target),
-				Stalled: m.Stalled, Changed: was.Changed, Notified: was.Notified, Progress: was.Progress}
+			views[m.Id] = &MemberView{
+				Assigned: partsRow(m.Assigned),
+				Revoking: partsRow(m.Revoking),
+				Target:   partsRow(m.Target),
+				Stalled:  m.Stalled,
+				Changed:  was.Changed,
+				Notified: was.Notified,
+				Progress: was.Progress,
+			}
 		}
 	}
 	return views
@@ -148,7 +155,8 @@ func (s *groupsOwner) checkViewClaim(session int64, c *statepb.ClaimOwner) *stat
 	if member, _ := s.read.memberOf(session, c.Group); g.ViewOf(member).Holds(TopicIDPartition{topic.ID, partition}) {
 		return nil
 	}
-	return s.refuse(statepb.Code_NODE_EXISTS, "the coordinator has not assigned partition %d of %s to this consumer", partition, topic.Name)
+	return s.refuse(statepb.Code_NODE_EXISTS, "the coordinator has not assigned partition %d of %s to this consumer",
+		partition, topic.Name)
 }
 
 // explainSharedView records why a group's members have no views.

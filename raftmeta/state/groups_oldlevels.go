@@ -34,7 +34,8 @@ func (s *groupsOwner) oldLevelCheckClaim(session int64, c *statepb.ClaimOwner) *
 	var taken *statepb.Result
 	s.holders().owners(c.Group, c.Topic, partition, func(name string, z *Znode) bool {
 		if name != c.Name && z.Stat.EphemeralOwner != session {
-			taken = s.refuse(statepb.Code_NODE_EXISTS, "partition %d of %s has an owner: %s/owners/%s/%s", partition, c.Topic, GroupDir(c.Group), c.Topic, name)
+			taken = s.refuse(statepb.Code_NODE_EXISTS, "partition %d of %s has an owner: %s/owners/%s/%s",
+				partition, c.Topic, GroupDir(c.Group), c.Topic, name)
 		}
 		return taken == nil
 	})
@@ -44,7 +45,8 @@ func (s *groupsOwner) oldLevelCheckClaim(session int64, c *statepb.ClaimOwner) *
 	g, _ := s.legacies.get(c.Group)
 	if r := g.Reservation(c.Topic, partition); r != nil && s.read.gateOn(c.Group, GateReservation) {
 		if member, ok := s.read.memberOf(session, c.Group); !ok || member != r.Member {
-			return s.refuse(statepb.Code_NODE_EXISTS, "partition %d of %s is reserved for %s, whose session expired", partition, c.Topic, r.Member)
+			return s.refuse(statepb.Code_NODE_EXISTS, "partition %d of %s is reserved for %s, whose session expired",
+				partition, c.Topic, r.Member)
 		}
 	}
 	return nil
@@ -78,8 +80,17 @@ func (s *groupsOwner) oldLevelReservations(ses *Session) []owned {
 			all = append(all, owned{group: p.Group})
 		}
 		o := &all[len(all)-1]
-		o.reserve = append(o.reserve, &Reservation{Topic: p.Topic, Name: p.Name, Partition: z.Partition, Member: member, Host: ses.Host,
-			Session: ses.ID, TimeoutMs: ses.TimeoutMs, SinceMs: s.meta.ClockMs, Claimed: z.Stat.Czxid})
+		o.reserve = append(o.reserve, &Reservation{
+			Topic:     p.Topic,
+			Name:      p.Name,
+			Partition: z.Partition,
+			Member:    member,
+			Host:      ses.Host,
+			Session:   ses.ID,
+			TimeoutMs: ses.TimeoutMs,
+			SinceMs:   s.meta.ClockMs,
+			Claimed:   z.Stat.Czxid,
+		})
 	}
 	return all
 }

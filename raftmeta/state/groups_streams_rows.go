@@ -350,7 +350,11 @@ func (m *StreamsMember) decode(d *dec) {
 func (t *Tasks) encode(e *enc) {
 	for i, s := range []TaskSet{t.Active, t.Standby} {
 		for _, g := range s {
-			e.sub(protowire.Number(1+i), func(e *enc) { e.str(1, g.Subtopology); e.i64(2, int64(g.Partition)); e.i64(3, int64(g.Since)) })
+			e.sub(protowire.Number(1+i), func(e *enc) {
+				e.str(1, g.Subtopology)
+				e.i64(2, int64(g.Partition))
+				e.i64(3, int64(g.Since))
+			})
 		}
 	}
 }
@@ -415,7 +419,13 @@ func topologyRow(m *statepb.StreamsTopology) *Topology {
 	}
 	t := &Topology{Epoch: m.Epoch}
 	for _, s := range m.Subtopologies {
-		row := Subtopology{ID: s.Id, Sources: s.Sources, Sinks: s.Sinks, Repartitions: internal(s.Repartitions), Changelogs: internal(s.Changelogs)}
+		row := Subtopology{
+			ID:           s.Id,
+			Sources:      s.Sources,
+			Sinks:        s.Sinks,
+			Repartitions: internal(s.Repartitions),
+			Changelogs:   internal(s.Changelogs),
+		}
 		for _, c := range s.Copartitions {
 			row.Copartitioned = append(row.Copartitioned, c.Topics)
 		}
@@ -428,8 +438,20 @@ func streamsMemberRow(m *statepb.StreamsMember) *StreamsMember {
 	if m == nil {
 		return nil
 	}
-	return &StreamsMember{Epoch: m.Epoch, Previous: m.Previous, State: MemberState(m.State), TopologyEpoch: m.TopologyEpoch, Process: m.Process, Rack: m.Rack,
-		Host: m.Host, Port: uint16(m.Port), Tags: pairsRow(m.Tags), Assigned: tasksRow(m.Assigned), Revoking: tasksRow(m.Revoking), Target: tasksRow(m.Target)}
+	return &StreamsMember{
+		Epoch:         m.Epoch,
+		Previous:      m.Previous,
+		State:         MemberState(m.State),
+		TopologyEpoch: m.TopologyEpoch,
+		Process:       m.Process,
+		Rack:          m.Rack,
+		Host:          m.Host,
+		Port:          uint16(m.Port),
+		Tags:          pairsRow(m.Tags),
+		Assigned:      tasksRow(m.Assigned),
+		Revoking:      tasksRow(m.Revoking),
+		Target:        tasksRow(m.Target),
+	}
 }
 
 func tasksRow(m *statepb.StreamsTasks) Tasks {

@@ -98,7 +98,14 @@ func (im *Importer) AddZnode(path string, z Znode, container bool, ttlMs int64) 
 	s.changes = s.changes[:0]
 	if !IsRoot(path) {
 		owner := z.Stat.EphemeralOwner
-		create := &statepb.CreateZnode{Path: path, Data: z.Data, Null: z.Null, Ephemeral: s.znodesOwner.hasSession(owner), Container: container, TtlMs: ttlMs}
+		create := &statepb.CreateZnode{
+			Path:      path,
+			Data:      z.Data,
+			Null:      z.Null,
+			Ephemeral: s.znodesOwner.hasSession(owner),
+			Container: container,
+			TtlMs:     ttlMs,
+		}
 		if r := s.znodesOwner.createZnode(owner, create); r.Code != statepb.Code_OK {
 			return fmt.Errorf("znode %s: %s", path, r.Text)
 		}

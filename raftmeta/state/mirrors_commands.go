@@ -42,9 +42,19 @@ func (s *mirrorsOwner) putMirror(c *statepb.PutMirror) *statepb.Result {
 	}
 	m.Version = max(m.Version+1, uint64(s.index))
 	m.MirrorSettings = MirrorSettings{
-		Servers: c.Servers, ZooKeeper: c.Zookeeper, Credentials: Secret(c.Credentials), SourceCluster: c.SourceCluster,
-		Topics: c.Topics, ExcludeTopics: c.ExcludeTopics, Groups: c.Groups, ExcludeGroups: c.ExcludeGroups,
-		ACLs: c.Acls, BytesPerSecond: c.BytesPerSecond, ReplicationFactor: c.ReplicationFactor, Paused: c.Paused, Failback: c.Failback,
+		Servers:           c.Servers,
+		ZooKeeper:         c.Zookeeper,
+		Credentials:       Secret(c.Credentials),
+		SourceCluster:     c.SourceCluster,
+		Topics:            c.Topics,
+		ExcludeTopics:     c.ExcludeTopics,
+		Groups:            c.Groups,
+		ExcludeGroups:     c.ExcludeGroups,
+		ACLs:              c.Acls,
+		BytesPerSecond:    c.BytesPerSecond,
+		ReplicationFactor: c.ReplicationFactor,
+		Paused:            c.Paused,
+		Failback:          c.Failback,
 	}
 	s.mirrors.put(m.Name, &m)
 	s.changed(Change{Kind: MirrorChanged, Name: m.Name})
@@ -156,7 +166,8 @@ func sortedUnion(a, b []string) []string {
 
 func (s *mirrorsOwner) checkMirroredCounters(epoch int32, producerID int64) *statepb.Result {
 	if epoch > maxMirroredEpoch || producerID > maxMirroredProducerID {
-		return s.refuse(statepb.Code_INVALID, "the source's epoch %d or producer id %d is too close to overflowing", epoch, producerID)
+		return s.refuse(statepb.Code_INVALID, "the source's epoch %d or producer id %d is too close to overflowing",
+			epoch, producerID)
 	}
 	return nil
 }
@@ -224,13 +235,21 @@ func (s *mirrorsOwner) completeRewind(c *statepb.CompleteRewind) *statepb.Result
 	}
 	mayRewind := old.RewindPending || s.read.failingOver(t)
 	if !mayRewind || int32(old.LeaderEpoch) != c.LeaderEpoch {
-		return s.refuse(statepb.Code_STALE, "%s-%d has no rewind pending in leader epoch %d", t.Name, c.Partition, c.LeaderEpoch)
+		return s.refuse(statepb.Code_STALE, "%s-%d has no rewind pending in leader epoch %d",
+			t.Name, c.Partition, c.LeaderEpoch)
 	}
 	p := *old
 	p.RewindPending = false
 	p.LeaderEpoch++
 	if c.ToOffset > c.FromOffset {
-		p.Rewind = &Rewind{From: id.Offset(c.FromOffset), To: id.Offset(c.ToOffset), Records: c.Records, Broker: id.BrokerID(c.Broker), File: c.File, WallMs: s.wallMs}
+		p.Rewind = &Rewind{
+			From:    id.Offset(c.FromOffset),
+			To:      id.Offset(c.ToOffset),
+			Records: c.Records,
+			Broker:  id.BrokerID(c.Broker),
+			File:    c.File,
+			WallMs:  s.wallMs,
+		}
 		p.Growth = p.Growth.Truncated(id.Offset(c.FromOffset))
 		s.rewindOffsets(t, c.Partition, c.FromOffset)
 	}
@@ -245,7 +264,9 @@ func (s *mirrorsOwner) trackMirrorACLs(c *statepb.TrackMirrorAcls) *statepb.Resu
 		return r
 	}
 	m := *old
-	m.CopiedACLs = slices.DeleteFunc(sortedUnion(m.CopiedACLs, c.Add), func(key string) bool { return slices.Contains(c.Remove, key) })
+	m.CopiedACLs = slices.DeleteFunc(sortedUnion(m.CopiedACLs, c.Add), func(key string) bool {
+		return slices.Contains(c.Remove, key)
+	})
 	s.mirrors.put(m.Name, &m)
 	return &statepb.Result{}
 }

@@ -78,11 +78,21 @@ func (s *mirrorsOwner) mirrorOffsets(c *statepb.MirrorOffsets) *statepb.Result {
 		return &statepb.Result{}
 	}
 	if !c.Share {
-		return s.offsetsOwner.commitOffsets(&statepb.CommitOffsets{Group: c.Group, Generation: -1, By: mirrorCommitter, From: c.From, Items: items})
+		return s.offsetsOwner.commitOffsets(&statepb.CommitOffsets{
+			Group:      c.Group,
+			Generation: -1,
+			By:         mirrorCommitter,
+			From:       c.From,
+			Items:      items,
+		})
 	}
 	set := &statepb.SetShareOffsets{Group: c.Group}
 	for _, item := range items {
-		set.Offsets = append(set.Offsets, &statepb.ShareOffset{Topic: item.Topic, Partition: item.Partition, Offset: item.Offset})
+		set.Offsets = append(set.Offsets, &statepb.ShareOffset{
+			Topic:     item.Topic,
+			Partition: item.Partition,
+			Offset:    item.Offset,
+		})
 	}
 	return s.offsetsOwner.setShareOffsets(set)
 }
@@ -96,7 +106,15 @@ func (s *mirrorsOwner) rewindOffsets(t *Topic, partition int32, end int64) {
 			s.offsetsOwner.lowerZooKeeperSide(g.Name, t.Name, partition, id.Offset(end), mirrorCommitter, s.zxid())
 		}
 		if old, ok := s.read.offset(g.Name, t.Name, partition); ok && int64(old.Offset) > end && !active {
-			o := &Offset{Partition: partition, Offset: id.Offset(end), LeaderEpoch: -1, RetentionMs: old.RetentionMs, Origin: old.Origin, By: mirrorCommitter, Since: uint64(s.index)}
+			o := &Offset{
+				Partition:   partition,
+				Offset:      id.Offset(end),
+				LeaderEpoch: -1,
+				RetentionMs: old.RetentionMs,
+				Origin:      old.Origin,
+				By:          mirrorCommitter,
+				Since:       uint64(s.index),
+			}
 			s.offsetsOwner.putOffset(g.Name, t.Name, o, s.zxid())
 		}
 		old, ok := s.read.shares.get(sharePartitionKey(g.Name, t.ID, partition))

@@ -73,9 +73,21 @@ func (m *Mirror) HasPromoted(topic string) bool {
 // Put returns the command that stores m's settings if the row is still at m.Version.
 func (m *Mirror) Put() *statepb.Command {
 	return &statepb.Command{Level: feature.Mirrors, Body: &statepb.Command_PutMirror{PutMirror: &statepb.PutMirror{
-		Name: m.Name, Version: m.Version, Servers: m.Servers, Zookeeper: m.ZooKeeper, Credentials: []byte(m.Credentials), SourceCluster: m.SourceCluster,
-		Topics: m.Topics, ExcludeTopics: m.ExcludeTopics, Groups: m.Groups, ExcludeGroups: m.ExcludeGroups,
-		Acls: m.ACLs, BytesPerSecond: m.BytesPerSecond, ReplicationFactor: m.ReplicationFactor, Paused: m.Paused, Failback: m.Failback,
+		Name:              m.Name,
+		Version:           m.Version,
+		Servers:           m.Servers,
+		Zookeeper:         m.ZooKeeper,
+		Credentials:       []byte(m.Credentials),
+		SourceCluster:     m.SourceCluster,
+		Topics:            m.Topics,
+		ExcludeTopics:     m.ExcludeTopics,
+		Groups:            m.Groups,
+		ExcludeGroups:     m.ExcludeGroups,
+		Acls:              m.ACLs,
+		BytesPerSecond:    m.BytesPerSecond,
+		ReplicationFactor: m.ReplicationFactor,
+		Paused:            m.Paused,
+		Failback:          m.Failback,
 	}}}
 }
 
@@ -214,5 +226,7 @@ func (t *tables) mirroredTopics(mirror string) (topics []*Topic) {
 
 // ReadOnlyReason is the error message for a write to a mirrored topic.
 func (t *Topic) ReadOnlyReason() string {
-	return fmt.Sprintf("topic %s is read-only while mirror %s copies it: use the source cluster, or run `barnabas mirror promote %[2]s`", t.Name, t.Mirror)
+	return fmt.Sprintf(
+		"topic %s is read-only while mirror %s copies it: use the source cluster, or run `barnabas mirror promote %[2]s`",
+		t.Name, t.Mirror)
 }

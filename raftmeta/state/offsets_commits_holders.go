@@ -52,7 +52,8 @@ func (s *offsetsOwner) rejectHeldByOtherSide(g *Group, c *statepb.CommitOffsets)
 		case isZnodeCommit(c) && (holder != nil || anyMemberMayHold):
 			return s.checkZnodeCommitOfMember(c, it, holder)
 		case c.Member == "" && holder != nil:
-			return s.refuse(statepb.Code_UNKNOWN_MEMBER, "%s-%d belongs to member %s: only that one may commit it", it.Topic, it.Partition, Clip(holder.ID))
+			return s.refuse(statepb.Code_UNKNOWN_MEMBER, "%s-%d belongs to member %s: only that one may commit it",
+				it.Topic, it.Partition, Clip(holder.ID))
 		case c.Member != "" && holder == nil:
 			if owner := s.groupsOwner.zooKeeperOwner(c.Group, it.Topic, it.Partition); owner != "" {
 				code := staleEpochCode(g.Member(c.Member))
@@ -94,7 +95,8 @@ func (s *offsetsOwner) rejectLateItems(c *statepb.CommitOffsets) []*statepb.Resu
 		case s.read.isRecreated(c.Group, it.Topic, it.Partition, who):
 			return nil // a claim in the deleted topic protects nothing
 		case s.isLateItem(c, it, claim):
-			return s.refuse(statepb.Code_OFFSET_STALE, "%s-%d belongs to %s, who has committed since", it.Topic, it.Partition, Clip(claim.Data))
+			return s.refuse(statepb.Code_OFFSET_STALE, "%s-%d belongs to %s, who has committed since",
+				it.Topic, it.Partition, Clip(claim.Data))
 		}
 		return nil
 	})

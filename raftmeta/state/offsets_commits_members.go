@@ -36,13 +36,16 @@ func (s *offsetsOwner) checkClassicCommit(g *Group, c *statepb.CommitOffsets, ki
 	case c.Instance != "" && static == nil:
 		return s.refuse(statepb.Code_UNKNOWN_MEMBER, "group %s has no instance %s", c.Group, c.Instance)
 	case static != nil && static.ID != c.Member:
-		return s.refuse(statepb.Code_FENCED_INSTANCE, "instance %s of group %s is member %s now", c.Instance, c.Group, static.ID)
+		return s.refuse(statepb.Code_FENCED_INSTANCE, "instance %s of group %s is member %s now",
+			c.Instance, c.Group, static.ID)
 	case g.Member(c.Member) == nil:
 		return s.refuse(statepb.Code_UNKNOWN_MEMBER, "group %s has no member %s", c.Group, c.Member)
 	case c.Generation != g.Generation:
-		return s.refuse(statepb.Code_ILLEGAL_GENERATION, "group %s is at generation %d, not %d", c.Group, g.Generation, c.Generation)
+		return s.refuse(statepb.Code_ILLEGAL_GENERATION, "group %s is at generation %d, not %d",
+			c.Group, g.Generation, c.Generation)
 	case g.State == GroupCompleting && kind == plainCommit:
-		return s.refuse(statepb.Code_REBALANCE_IN_PROGRESS, "generation %d of group %s has no assignment yet", g.Generation, c.Group)
+		return s.refuse(statepb.Code_REBALANCE_IN_PROGRESS, "generation %d of group %s has no assignment yet",
+			g.Generation, c.Group)
 	}
 	return nil
 }
@@ -58,15 +61,18 @@ func (s *offsetsOwner) checkConsumerCommit(g *Group, c *statepb.CommitOffsets) *
 	case m == nil:
 		return s.refuse(statepb.Code_UNKNOWN_MEMBER, "group %s has no member %q", c.Group, c.Member)
 	case c.NoEpochs && !m.Classic(): // NoEpochs is never set in a transaction
-		return s.refuse(statepb.Code_OLD_REQUEST, "member %s of group %s must commit by OffsetCommit v9 or later", c.Member, c.Group)
+		return s.refuse(statepb.Code_OLD_REQUEST, "member %s of group %s must commit by OffsetCommit v9 or later",
+			c.Member, c.Group)
 	case c.Generation == m.Consumer.Epoch:
 		return nil
 	case c.Generation > m.Consumer.Epoch:
-		return s.refuse(staleEpochCode(m), "member %s of group %s is in epoch %d, not %d", c.Member, c.Group, m.Consumer.Epoch, c.Generation)
+		return s.refuse(staleEpochCode(m), "member %s of group %s is in epoch %d, not %d",
+			c.Member, c.Group, m.Consumer.Epoch, c.Generation)
 	}
 	for _, it := range c.Items {
 		if since, held := s.heldSince(m.Consumer, it); !held || c.Generation < since {
-			return s.refuse(staleEpochCode(m), "member %s of group %s was not given %s-%d by epoch %d", c.Member, c.Group, it.Topic, it.Partition, c.Generation)
+			return s.refuse(staleEpochCode(m), "member %s of group %s was not given %s-%d by epoch %d",
+				c.Member, c.Group, it.Topic, it.Partition, c.Generation)
 		}
 	}
 	return nil
@@ -105,15 +111,18 @@ func (s *offsetsOwner) checkStreamsCommit(g *Group, c *statepb.CommitOffsets) *s
 	case m == nil:
 		return s.refuse(statepb.Code_UNKNOWN_MEMBER, "group %s has no member %q", c.Group, c.Member)
 	case c.NoEpochs: // never set in a transaction
-		return s.refuse(statepb.Code_OLD_REQUEST, "member %s of group %s must commit by OffsetCommit v9 or later", c.Member, c.Group)
+		return s.refuse(statepb.Code_OLD_REQUEST, "member %s of group %s must commit by OffsetCommit v9 or later",
+			c.Member, c.Group)
 	case c.Generation == m.Streams.Epoch:
 		return nil
 	case c.Generation > m.Streams.Epoch:
-		return s.refuse(statepb.Code_STALE_EPOCH, "member %s of group %s is in epoch %d, not %d", c.Member, c.Group, m.Streams.Epoch, c.Generation)
+		return s.refuse(statepb.Code_STALE_EPOCH, "member %s of group %s is in epoch %d, not %d",
+			c.Member, c.Group, m.Streams.Epoch, c.Generation)
 	}
 	for _, it := range c.Items {
 		if since, held := m.Streams.taskEpoch(g.Streams.Topology, it.Topic, it.Partition); !held || c.Generation < since {
-			return s.refuse(statepb.Code_STALE_EPOCH, "member %s of group %s was not given %s-%d by epoch %d", c.Member, c.Group, it.Topic, it.Partition, c.Generation)
+			return s.refuse(statepb.Code_STALE_EPOCH, "member %s of group %s was not given %s-%d by epoch %d",
+				c.Member, c.Group, it.Topic, it.Partition, c.Generation)
 		}
 	}
 	return nil

@@ -49,7 +49,14 @@ func (s *offsetsOwner) dropOffsets(g, topic string, zx id.ZXID) {
 				s.changes[len(s.changes)-1].Following++
 				continue
 			}
-			s.changed(Change{Kind: OffsetDeleted, ZXID: zx, Group: g, Topic: topic, Partition: o.Partition, NoZnode: o.znodeDeleted})
+			s.changed(Change{
+				Kind:      OffsetDeleted,
+				ZXID:      zx,
+				Group:     g,
+				Topic:     topic,
+				Partition: o.Partition,
+				NoZnode:   o.znodeDeleted,
+			})
 		}
 	}
 	if znodes > 0 {

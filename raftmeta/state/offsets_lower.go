@@ -14,7 +14,8 @@ func (s *offsetsOwner) lowerOffsets(c *statepb.LowerOffsets) *statepb.Result {
 		return r
 	}
 	if int32(p.LeaderEpoch) != c.LeaderEpoch {
-		return s.refuse(statepb.Code_STALE, "%s-%d is at leader epoch %d, not %d", t.Name, c.Partition, p.LeaderEpoch, c.LeaderEpoch)
+		return s.refuse(statepb.Code_STALE, "%s-%d is at leader epoch %d, not %d",
+			t.Name, c.Partition, p.LeaderEpoch, c.LeaderEpoch)
 	}
 	end, zx := id.Offset(c.LogEnd), s.zxid()
 	for _, row := range s.read.positionedGroups(t.Name, t.ID, s.meta.Level) {

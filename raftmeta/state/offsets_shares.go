@@ -31,7 +31,15 @@ func (s *offsetsOwner) writeSharePartition(c *statepb.WriteSharePartition) *stat
 	case resetSinceRead: // the text is part of the replicated result, so it must match earlier releases
 		return s.refuse(statepb.Code_STALE, "group %s was told to go on elsewhere in %s-%d", c.Group, t.Name, c.Partition)
 	}
-	row := &SharePartition{Topic: t.ID, Partition: c.Partition, Began: c.Began, LeaderEpoch: p.LeaderEpoch, Start: id.Offset(c.Start), Records: c.Records, Done: c.Done}
+	row := &SharePartition{
+		Topic:       t.ID,
+		Partition:   c.Partition,
+		Began:       c.Began,
+		LeaderEpoch: p.LeaderEpoch,
+		Start:       id.Offset(c.Start),
+		Records:     c.Records,
+		Done:        c.Done,
+	}
 	if had { // Of is the partition count when the group first read the topic
 		row.Of = old.Of
 	} else {
@@ -61,7 +69,14 @@ func (s *offsetsOwner) setShareOffsets(c *statepb.SetShareOffsets) *statepb.Resu
 	case ok && len(g.Members) > 0:
 		return s.refuse(statepb.Code_NOT_EMPTY, "group %s has members", c.Group)
 	case !ok:
-		s.groupsOwner.putGroupRow(&Group{Name: c.Group, Version: uint64(s.index), Generation: 1, ProtocolType: "share", Protocol: "simple", Share: true})
+		s.groupsOwner.putGroupRow(&Group{
+			Name:         c.Group,
+			Version:      uint64(s.index),
+			Generation:   1,
+			ProtocolType: "share",
+			Protocol:     "simple",
+			Share:        true,
+		})
 		s.changed(Change{Kind: GroupChanged, Group: c.Group})
 	case s.meta.Level >= feature.CheckedCleanup: // share partitions have no time of their own for GroupIdle
 		reset := *g
@@ -83,7 +98,14 @@ func (s *offsetsOwner) setShareOffsets(c *statepb.SetShareOffsets) *statepb.Resu
 			if old, had := s.shares.get(key); had {
 				began = max(began, old.Began+1)
 			}
-			s.shares.put(key, &SharePartition{Topic: t.ID, Partition: o.Partition, Began: began, LeaderEpoch: -1, Start: id.Offset(o.Offset), Of: s.initialSharePartitions(c.Group, t)})
+			s.shares.put(key, &SharePartition{
+				Topic:       t.ID,
+				Partition:   o.Partition,
+				Began:       began,
+				LeaderEpoch: -1,
+				Start:       id.Offset(o.Offset),
+				Of:          s.initialSharePartitions(c.Group, t),
+			})
 		}
 		res.Parts = append(res.Parts, part)
 	}

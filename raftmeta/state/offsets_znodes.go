@@ -36,7 +36,12 @@ func (o *Offset) ZnodeData() []byte {
 
 func offsetStat(o *Offset) *statepb.Stat {
 	return &statepb.Stat{
-		Czxid: int64(o.Czxid), Mzxid: int64(o.Mzxid), Pzxid: int64(o.Czxid), Ctime: o.Ctime, Mtime: o.Mtime, Version: o.Version,
+		Czxid:      int64(o.Czxid),
+		Mzxid:      int64(o.Mzxid),
+		Pzxid:      int64(o.Czxid),
+		Ctime:      o.Ctime,
+		Mtime:      o.Mtime,
+		Version:    o.Version,
 		DataLength: int32(len(o.ZnodeData())),
 	}
 }
@@ -86,7 +91,15 @@ func (s *offsetsOwner) writeOffsetZnode(session int64, p Path, c *statepb.SetZno
 		return s.writeNonNumeric(p, c)
 	}
 	zx := s.zxid()
-	o := &Offset{Partition: p.Partition, Offset: n, LeaderEpoch: -1, RetentionMs: -1, Origin: FromZnode, By: by, Since: uint64(s.index)}
+	o := &Offset{
+		Partition:   p.Partition,
+		Offset:      n,
+		LeaderEpoch: -1,
+		RetentionMs: -1,
+		Origin:      FromZnode,
+		By:          by,
+		Since:       uint64(s.index),
+	}
 	if string(o.ZnodeData()) != string(c.Data) && !s.oldLevelAllowsOnlyNumbers() {
 		o.spelling = string(c.Data)
 	}
@@ -116,7 +129,9 @@ func (s *offsetsOwner) writeNonNumeric(p Path, c *statepb.SetZnode) *statepb.Res
 	}
 	o, committed := s.read.znodeOffset(p)
 	if committed && s.groupsOwner.hasClassicMembers(p) {
-		return s.refuse(statepb.Code_INVALID, "%s: non-numeric data would delete an offset of a group with active Kafka consumers: stop them first", c.Path)
+		return s.refuse(statepb.Code_INVALID,
+			"%s: non-numeric data would delete an offset of a group with active Kafka consumers: stop them first",
+			c.Path)
 	}
 	if committed {
 		if r := s.oldLevelProtectKafkaOffset(p, o); r != nil {
@@ -174,7 +189,9 @@ func (s *offsetsOwner) deleteOffsetZnode(p Path, version int32) *statepb.Result 
 	case version != -1 && old.Version != version:
 		return s.refuse(statepb.Code_BAD_VERSION, "the offset is at version %d", old.Version)
 	case s.groupsOwner.hasClassicMembers(p):
-		return s.refuse(statepb.Code_NOT_EMPTY, "group %s has members that are no znodes: stop them before its offsets are deleted", p.Group)
+		return s.refuse(statepb.Code_NOT_EMPTY,
+			"group %s has members that are no znodes: stop them before its offsets are deleted",
+			p.Group)
 	}
 	if r := s.oldLevelProtectKafkaOffset(p, old); r != nil {
 		return r

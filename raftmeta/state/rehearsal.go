@@ -8,7 +8,11 @@ type Rehearsal struct{ s *State }
 
 // Rehearse starts a dry run from v.
 func (v *View) Rehearse() *Rehearsal {
-	s := &State{applying: applying{index: v.index, term: v.term, meta: v.meta, wallMs: v.meta.WallMs}, tables: v.tables, view: v}
+	s := &State{
+		applying: applying{index: v.index, term: v.term, meta: v.meta, wallMs: v.meta.WallMs},
+		tables:   v.tables,
+		view:     v,
+	}
 	s.written = s.tables.all()
 	for _, t := range s.written {
 		t.fork()

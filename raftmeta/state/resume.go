@@ -33,7 +33,8 @@ type counterBase int64
 // newCounterBase returns a base beyond any recovery implied by the known index or the time.
 func newCounterBase(known id.Index, now time.Time) counterBase {
 	seconds := now.Unix() - counterEpoch.Unix()
-	return counterBase(max(int64(known>>counterShift)+leap+1, min(seconds, math.MaxInt32/2))) // a clock that is decades ahead must not use the epochs up
+	// A clock that is decades ahead must not use the epochs up.
+	return counterBase(max(int64(known>>counterShift)+leap+1, min(seconds, math.MaxInt32/2)))
 }
 
 func (f counterBase) epoch(old int32) int32 { return max(old+leap, int32(f)) }

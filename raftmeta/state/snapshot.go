@@ -276,7 +276,8 @@ func (r *snapReader) header(s *State) error {
 	case format != snapshotFormat:
 		return fmt.Errorf("%w: format %d, this build reads %d", ErrSnapshot, format, snapshotFormat)
 	case level > MaxLevel:
-		return fmt.Errorf("%w: feature level %d, this build serves up to %d: run a newer build of barnabas", ErrSnapshot, level, MaxLevel)
+		return fmt.Errorf("%w: feature level %d, this build serves up to %d: run a newer build of barnabas",
+			ErrSnapshot, level, MaxLevel)
 	}
 	return nil
 }

@@ -53,8 +53,9 @@ func (s *topicsOwner) checkTotal(topic string, more int, most int32) *statepb.Re
 	if most == 0 || s.total+more <= int(most) {
 		return nil
 	}
-	return s.refuse(statepb.Code_TOO_MANY_PARTITIONS, "topic %s cannot get %d partitions: the cluster has %d, and max.partitions is %d; "+
-		"delete topics, or raise max.partitions on the brokers", topic, more, s.total, most)
+	return s.refuse(statepb.Code_TOO_MANY_PARTITIONS,
+		"topic %s cannot get %d partitions: the cluster has %d, and max.partitions is %d; "+
+			"delete topics, or raise max.partitions on the brokers", topic, more, s.total, most)
 }
 
 func (s *topicsOwner) checkAssignments(as []*statepb.Assignment) *statepb.Result {
@@ -66,7 +67,9 @@ func (s *topicsOwner) checkAssignments(as []*statepb.Assignment) *statepb.Result
 			if row, ok := s.read.brokers.get(keyU32(uint32(b))); !ok {
 				return s.refuse(statepb.Code_UNKNOWN_BROKER, "broker %d is not registered", b)
 			} else if row.ControllerOnly {
-				return s.refuse(statepb.Code_UNKNOWN_BROKER, "node %d has process.roles=controller and cannot hold replicas", b)
+				return s.refuse(statepb.Code_UNKNOWN_BROKER,
+					"node %d has process.roles=controller and cannot hold replicas",
+					b)
 			}
 			if slices.Contains(a.Replicas[:i], b) {
 				return s.refuse(statepb.Code_INVALID, "broker %d twice in one partition", b)
@@ -80,7 +83,14 @@ func (s *topicsOwner) checkAssignments(as []*statepb.Assignment) *statepb.Result
 func (s *topicsOwner) addPartitions(t *Topic, as []*statepb.Assignment, zx id.ZXID) {
 	recovered := s.recoveredEpoch(t)
 	for _, a := range as {
-		p := &Partition{ControllerEpoch: s.meta.ControllerEpoch, Leader: id.NoBroker, Czxid: zx, Mzxid: zx, Ctime: s.wallMs, Mtime: s.wallMs}
+		p := &Partition{
+			ControllerEpoch: s.meta.ControllerEpoch,
+			Leader:          id.NoBroker,
+			Czxid:           zx,
+			Mzxid:           zx,
+			Ctime:           s.wallMs,
+			Mtime:           s.wallMs,
+		}
 		p.LeaderEpoch, p.UncleanEpoch, p.Unsure = recovered, recovered, recovered > 0
 		for _, r := range a.Replicas {
 			b := id.BrokerID(r)
@@ -136,7 +146,8 @@ func (s *topicsOwner) createPartitions(c *statepb.CreatePartitions) *statepb.Res
 		return s.refuse(statepb.Code_STALE, "the znode of topic %s is at version %d", c.Name, old.Stat.Version)
 	}
 	if len(c.Assignments) == 0 || int(old.Partitions)+len(c.Assignments) > MaxPartitions {
-		return s.refuse(statepb.Code_INVALID, "topic %s with %d partitions cannot get %d more", c.Name, old.Partitions, len(c.Assignments))
+		return s.refuse(statepb.Code_INVALID, "topic %s with %d partitions cannot get %d more",
+			c.Name, old.Partitions, len(c.Assignments))
 	}
 	if r := s.checkAssignments(c.Assignments); r != nil {
 		return r

@@ -33,7 +33,11 @@ func decodeGrowthStep(d *dec) (s conversion.Step) {
 const growthItemsPerCommand = 2000
 
 func growthCommand(c *statepb.RecordGrowth) *statepb.Command {
-	return &statepb.Command{Version: CommandVersion, Level: GrowthLevel, Body: &statepb.Command_RecordGrowth{RecordGrowth: c}}
+	return &statepb.Command{
+		Version: CommandVersion,
+		Level:   GrowthLevel,
+		Body:    &statepb.Command_RecordGrowth{RecordGrowth: c},
+	}
 }
 
 // GrowthCommands returns the commands that record the growth of any number of mirrored partitions.

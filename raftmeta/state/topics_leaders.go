@@ -20,7 +20,8 @@ func (s *topicsOwner) alterPartition(c *statepb.AlterPartition) *statepb.Result 
 	}
 	//plant:replaced-isr skip if old.Leader != b.ID
 	if old.Leader != b.ID || int32(old.LeaderEpoch) != c.LeaderEpoch || int32(old.Epoch) != c.PartitionEpoch {
-		r := s.refuse(statepb.Code_STALE, "%s-%d: leader %d epoch %d, partition epoch %d", t.Name, c.Partition, old.Leader, old.LeaderEpoch, old.Epoch)
+		r := s.refuse(statepb.Code_STALE, "%s-%d: leader %d epoch %d, partition epoch %d",
+			t.Name, c.Partition, old.Leader, old.LeaderEpoch, old.Epoch)
 		r.Epoch = uint64(old.Epoch)
 		return r
 	}
@@ -34,7 +35,8 @@ func (s *topicsOwner) alterPartition(c *statepb.AlterPartition) *statepb.Result 
 		restarted := ok && namesEpoch && c.IsrEpochs[i] != uint64(row.Epoch)
 		switch {
 		case !slices.Contains(p.Replicas, member) || slices.Contains(isr, member):
-			return s.refuse(statepb.Code_INVALID, "%s-%d: broker %d is no replica, or twice in the ISR", t.Name, c.Partition, m)
+			return s.refuse(statepb.Code_INVALID, "%s-%d: broker %d is no replica, or twice in the ISR",
+				t.Name, c.Partition, m)
 		//plant:former-incarnation condition !ok || row.Liveness != Live
 		case !ok || row.Liveness != Live || restarted:
 			return s.refuse(statepb.Code_FENCED, "%s-%d: broker %d is not live at the epoch given", t.Name, c.Partition, m)
@@ -80,7 +82,8 @@ func (s *topicsOwner) electLeader(e *statepb.Election) *statepb.Result {
 	liveAndComplete := s.read.liveBroker(candidate) && old.HasCommitted(candidate)
 	switch {
 	case int32(old.Epoch) != e.PartitionEpoch:
-		return s.refuse(statepb.Code_STALE, "%s-%d is at partition epoch %d, not %d", t.Name, e.Partition, old.Epoch, e.PartitionEpoch)
+		return s.refuse(statepb.Code_STALE, "%s-%d is at partition epoch %d, not %d",
+			t.Name, e.Partition, old.Epoch, e.PartitionEpoch)
 	case e.Unclean && !liveReplica:
 		return s.refuse(statepb.Code_INVALID, "%s-%d: broker %d is no live replica", t.Name, e.Partition, e.Leader)
 	case !e.Unclean && candidate >= 0 && !liveAndComplete:

@@ -35,9 +35,11 @@ func (s *topicsOwner) recordLoss(c *statepb.RecordLoss) *statepb.Result {
 	case r != nil:
 		return r
 	case int32(old.LeaderEpoch) != c.LeaderEpoch:
-		return s.refuse(statepb.Code_STALE, "%s-%d is at leader epoch %d, not %d", t.Name, c.Partition, old.LeaderEpoch, c.LeaderEpoch)
+		return s.refuse(statepb.Code_STALE, "%s-%d is at leader epoch %d, not %d",
+			t.Name, c.Partition, old.LeaderEpoch, c.LeaderEpoch)
 	case c.From < 0 || c.To <= c.From:
-		return s.refuse(statepb.Code_INVALID, "%s-%d: [%d, %d) is not a range of offsets", t.Name, c.Partition, c.From, c.To)
+		return s.refuse(statepb.Code_INVALID, "%s-%d: [%d, %d) is not a range of offsets",
+			t.Name, c.Partition, c.From, c.To)
 	}
 	p, zx := *old, s.zxid()
 	p.Loss = &Loss{From: id.Offset(c.From), To: id.Offset(c.To)}
@@ -57,7 +59,8 @@ func (s *topicsOwner) acceptLoss(c *statepb.AcceptLoss) *statepb.Result {
 	case old.Loss == nil:
 		return &statepb.Result{Zxid: int64(s.meta.ZXID)}
 	case *old.Loss != Loss{From: id.Offset(c.From), To: id.Offset(c.To)}:
-		return s.refuse(statepb.Code_STALE, "%s-%d has lost more records meanwhile: repeat the command", t.Name, c.Partition)
+		return s.refuse(statepb.Code_STALE, "%s-%d has lost more records meanwhile: repeat the command",
+			t.Name, c.Partition)
 	}
 	p, zx := *old, s.zxid()
 	p.Loss = nil

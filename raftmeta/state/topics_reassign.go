@@ -73,7 +73,8 @@ func (s *topicsOwner) completeReassignment(c *statepb.Reassigned) *statepb.Resul
 	}
 	switch {
 	case int32(old.Epoch) != c.PartitionEpoch:
-		return s.refuse(statepb.Code_STALE, "%s-%d is at partition epoch %d, not %d", t.Name, c.Partition, old.Epoch, c.PartitionEpoch)
+		return s.refuse(statepb.Code_STALE, "%s-%d is at partition epoch %d, not %d",
+			t.Name, c.Partition, old.Epoch, c.PartitionEpoch)
 	case !old.Ready() || !slices.Contains(old.Target(), old.Leader) || old.GraceNeeded:
 		return s.refuse(statepb.Code_INVALID, "%s-%d: its new replicas are not ready", t.Name, c.Partition)
 	}

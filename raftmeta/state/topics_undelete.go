@@ -24,12 +24,17 @@ func (s *topicsOwner) vacateName(c *statepb.UndeleteTopic) (*DeletedTopic, *stat
 	_, hasMirror := s.read.mirrors.get(t.Mirror)
 	switch {
 	case !d.Complete():
-		return nil, s.refuse(statepb.Code_INVALID, "a partition of %s has no in-sync replica left, because disks ran short of space or were replaced: "+
-			"read the remaining directories with `barnabas log dump`", t.Name)
+		return nil, s.refuse(statepb.Code_INVALID,
+			"a partition of %s has no in-sync replica left, because disks ran short of space or were replaced: "+
+				"read the remaining directories with `barnabas log dump`", t.Name)
 	case t.Mirror != "" && !hasMirror:
-		return nil, s.refuse(statepb.Code_INVALID, "topic %s belonged to mirror %s, which was deleted: read its directories with `barnabas log dump`", t.Name, t.Mirror)
+		return nil, s.refuse(statepb.Code_INVALID,
+			"topic %s belonged to mirror %s, which was deleted: read its directories with `barnabas log dump`",
+			t.Name, t.Mirror)
 	case taken && !c.Replace:
-		return nil, s.refuse(statepb.Code_TOPIC_EXISTS, "a new topic %s exists, possibly created automatically by a client: use --replace to delete it", t.Name)
+		return nil, s.refuse(statepb.Code_TOPIC_EXISTS,
+			"a new topic %s exists, possibly created automatically by a client: use --replace to delete it",
+			t.Name)
 	case taken:
 		more -= current.Partitions
 	}

@@ -51,17 +51,23 @@ const maxTransactionalID = math.MaxInt16
 // producer instance sends producer ID -1. One that recovers from an error sends its own (KIP-360).
 func (s *transactionsOwner) initTransactionalID(c *statepb.InitTransactionalId) *statepb.Result {
 	if c.Id == "" || len(c.Id) > maxTransactionalID || c.TimeoutMs < 1 {
-		return s.refuse(statepb.Code_INVALID, "a transactional id has 1 to %d bytes, and a timeout of 1 ms or more", maxTransactionalID)
+		return s.refuse(statepb.Code_INVALID, "a transactional id has 1 to %d bytes, and a timeout of 1 ms or more",
+			maxTransactionalID)
 	}
 	old, known := s.transactions.get(c.Id)
 	if !known {
-		t := &Transaction{ID: c.Id, Producer: ProducerEpoch{ID: s.newProducerID()}, Former: noProducer, TimeoutMs: c.TimeoutMs}
+		t := &Transaction{
+			ID:        c.Id,
+			Producer:  ProducerEpoch{ID: s.newProducerID()},
+			Former:    noProducer,
+			TimeoutMs: c.TimeoutMs,
+		}
 		return s.putProducer(t)
 	}
 	asker := ProducerEpoch{c.Producer, int16(c.Epoch)}
 	if asker.ID >= 0 && asker != old.Producer && asker != old.Former {
-		return s.refuse(statepb.Code_PRODUCER_FENCED, "transactional id %s has producer %d in epoch %d, not %d in epoch %d", c.Id, old.Producer.ID,
-			old.Producer.Epoch, asker.ID, asker.Epoch)
+		return s.refuse(statepb.Code_PRODUCER_FENCED, "transactional id %s has producer %d in epoch %d, not %d in epoch %d",
+			c.Id, old.Producer.ID, old.Producer.Epoch, asker.ID, asker.Epoch)
 	}
 	t := *old
 	if t.Phase == Ongoing {
@@ -117,7 +123,8 @@ func (s *transactionsOwner) checkProducer(id string, p ProducerEpoch) (*Transact
 	case !ok || t.Producer.ID != p.ID && t.Former != p:
 		return nil, s.refuse(statepb.Code_UNKNOWN_PRODUCER, "transactional id %q does not belong to producer %d", id, p.ID)
 	case t.Producer != p:
-		return t, s.refuse(statepb.Code_PRODUCER_FENCED, "transactional id %s has epoch %d now, not %d", id, t.Producer.Epoch, p.Epoch)
+		return t, s.refuse(statepb.Code_PRODUCER_FENCED, "transactional id %s has epoch %d now, not %d",
+			id, t.Producer.Epoch, p.Epoch)
 	}
 	return t, nil
 }

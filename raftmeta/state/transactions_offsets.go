@@ -70,7 +70,12 @@ func (s *transactionsOwner) settleStaged(group, transactionalID string, commit b
 	}
 	s.staged.del(key)
 	for i := range row.rows {
-		s.changed(Change{Kind: OffsetDecided, Group: group, Topic: row.rows[i].topic, Partition: row.rows[i].offset.Partition})
+		s.changed(Change{
+			Kind:      OffsetDecided,
+			Group:     group,
+			Topic:     row.rows[i].topic,
+			Partition: row.rows[i].offset.Partition,
+		})
 	}
 	if !commit {
 		return

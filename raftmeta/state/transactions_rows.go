@@ -96,7 +96,12 @@ func (t *Transaction) Takes(p ProducerEpoch, tp TopicIDPartition) bool {
 // Abort is the command that aborts this open transaction, and no later one, and fences its producer.
 func (t *Transaction) Abort() *statepb.Command {
 	return &statepb.Command{Level: TransactionsLevel, Body: &statepb.Command_EndTransaction{EndTransaction: &statepb.EndTransaction{
-		Id: t.ID, Producer: t.Producer.ID, Epoch: int32(t.Producer.Epoch), NextEpoch: true, Began: uint64(t.Began)}}}
+		Id:        t.ID,
+		Producer:  t.Producer.ID,
+		Epoch:     int32(t.Producer.Epoch),
+		NextEpoch: true,
+		Began:     uint64(t.Began),
+	}}}
 }
 
 func (t *Transaction) encode(e *enc) {

@@ -86,7 +86,8 @@ func (s *znodesOwner) overQuota(path string, more usage) *statepb.Result {
 		now, more int64
 	}{{"countHardLimit", u.nodes, more.nodes}, {"byteHardLimit", u.bytes, more.bytes}} {
 		if most, ok := hardLimit(limits.Data, x.name); ok && x.more != 0 && x.now+x.more > most {
-			return s.refuse(statepb.Code_QUOTA_EXCEEDED, "%s has a quota: %s is %d, and %d are there", limited, x.name, most, x.now)
+			return s.refuse(statepb.Code_QUOTA_EXCEEDED, "%s has a quota: %s is %d, and %d are there",
+				limited, x.name, most, x.now)
 		}
 	}
 	return nil

@@ -37,7 +37,12 @@ func (s *znodesOwner) hasSession(session int64) bool {
 
 // adoptSession implements Importer.AddSession.
 func (s *znodesOwner) adoptSession(session id.SessionID, password []byte, timeoutMs int32) {
-	s.sessions.put(keyU64(uint64(session)), &Session{ID: session, Password: password, TimeoutMs: timeoutMs, Broker: id.NoBroker})
+	s.sessions.put(keyU64(uint64(session)), &Session{
+		ID:        session,
+		Password:  password,
+		TimeoutMs: timeoutMs,
+		Broker:    id.NoBroker,
+	})
 }
 
 // AwaitsClient reports whether the session was imported from ZooKeeper, and its client has yet to
