@@ -100,7 +100,12 @@ func TestGroupMetrics(t *testing.T) {
 				t.Errorf("node %d lacks %s:\n%s", self, want, text)
 			}
 		}
-		if self == 2 && (strings.Contains(text, "members") || strings.Contains(text, "lag_sum") || strings.Contains(text, "kafka_brokers") || strings.Contains(text, "replica") || strings.Contains(text, `current_offset{consumergroup="g",partition="0"`)) {
+		if self == 2 &&
+			(strings.Contains(text, "members") ||
+				strings.Contains(text, "lag_sum") ||
+				strings.Contains(text, "kafka_brokers") ||
+				strings.Contains(text, "replica") ||
+				strings.Contains(text, `current_offset{consumergroup="g",partition="0"`)) {
 			t.Errorf("node 2 exports series that belong to node 1:\n%s", text)
 		}
 	}
@@ -148,7 +153,8 @@ func TestPartitionsThatWaitAfterARecoveryAreOffline(t *testing.T) {
 	for n := range int32(2) {
 		p, _ := s.View().Partition("t", n)
 		apply(&pb.Command{Body: &pb.Command_ElectLeaders{ElectLeaders: &pb.ElectLeaders{Elections: []*pb.Election{{TopicId: make([]byte, 16), Partition: n, PartitionEpoch: int32(p.Epoch), Leader: 1}}}}})
-		if p, _ = s.View().Partition("t", n); p.Leader != 1 {
+		p, _ = s.View().Partition("t", n)
+		if p.Leader != 1 {
 			t.Fatalf("partition %d: %+v", n, p)
 		}
 	}

@@ -142,7 +142,10 @@ func TestGroupsHideTopics(t *testing.T) {
 	commands := []*pb.Command{secret, open, {Body: &pb.Command_PutGroup{PutGroup: &pb.PutGroup{Group: "g", Generation: 1, ProtocolType: "share", Protocol: "simple", Share: true, State: pb.GroupState_GROUP_STABLE,
 		Members: []*pb.GroupMember{{Id: "m", Client: "reader", Share: member}}}}}}
 	for _, path := range []string{"/kafka-acl", "/kafka-acl/Topic", "/kafka-acl/Topic/secret"} {
-		commands = append(commands, &pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: path, Data: []byte(`{"version":1,"acls":[{"principal":"User:bob","permissionType":"Allow","operation":"Describe","host":"*"}]}`)}}})
+		commands = append(commands, &pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{
+			Path: path,
+			Data: []byte(`{"version":1,"acls":[{"principal":"User:bob","permissionType":"Allow","operation":"Describe","host":"*"}]}`),
+		}}})
 	}
 	n := newNode(t, append(commands, committed("h", "secret", 5), committed("h", "open", 1))...)
 	n.respond = func(req kmsg.Request) kmsg.Response {

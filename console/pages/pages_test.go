@@ -75,8 +75,17 @@ func newNode(t *testing.T, more ...*pb.Command) *fakeNode {
 	t.Helper()
 	entry := &pb.Entry{Commands: []*pb.Command{{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: 1}}}}}
 	for b := int32(1); b <= 2; b++ {
-		entry.Commands = append(entry.Commands, &pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: fmt.Sprint("d", b), Nonce: "n", WantedId: b,
-			MinLevel: 1, MaxLevel: 1, Build: "v1", Zookeeper: &pb.Endpoint{Host: "127.0.0.1", Port: 2181}, Admin: &pb.Endpoint{Host: fmt.Sprintf("kafka%d.example", b), Port: 8080}, Endpoints: []*pb.Endpoint{{Listener: "PLAINTEXT", Host: fmt.Sprintf("kafka%d.example", b), Port: 9092}}}}})
+		entry.Commands = append(entry.Commands, &pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
+			DirectoryId: fmt.Sprint("d", b),
+			Nonce:       "n",
+			WantedId:    b,
+			MinLevel:    1,
+			MaxLevel:    1,
+			Build:       "v1",
+			Zookeeper:   &pb.Endpoint{Host: "127.0.0.1", Port: 2181},
+			Admin:       &pb.Endpoint{Host: fmt.Sprintf("kafka%d.example", b), Port: 8080},
+			Endpoints:   []*pb.Endpoint{{Listener: "PLAINTEXT", Host: fmt.Sprintf("kafka%d.example", b), Port: 9092}},
+		}}})
 	}
 	entry.Commands = append(entry.Commands, &pb.Command{Term: 1, Body: &pb.Command_TermStarted{TermStarted: &pb.TermStarted{Broker: 1}}})
 	entry.Commands = append(entry.Commands, more...)
@@ -260,7 +269,8 @@ func TestClusterHealthSummary(t *testing.T) {
 	n.reports = n.reports[:1]
 	n.reports[0].Free = 1e9
 	got := open("/", "")
-	assertPage(t, "a dead broker", got, 200, "4 problems need attention", "1 partition without a leader", ": one-0.", "1 partition under-replicated", "Broker 2</strong> The broker does not respond", "!0 B</td>", "!0 B/s</td>")
+	assertPage(t, "a dead broker", got, 200, "4 problems need attention", "1 partition without a leader", ": one-0.", "1 partition under-replicated",
+		"Broker 2</strong> The broker does not respond", "!0 B</td>", "!0 B/s</td>")
 	if text := got.Body.String(); strings.Index(text, "without a leader") > strings.Index(text, "disk: it is full") {
 		t.Error("problems are not sorted by severity")
 	}
@@ -393,7 +403,9 @@ func TestCheckupReportsUnderMinISR(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.state.Apply(2, 1, b)
-	assertPage(t, "the doctor", serve(t, n, nil)("/v1/checkup", ""), 200, `"bad","where":"Partitions","what":"1 partition with fewer in-sync replicas than min.insync.replicas`, ": strict-0.", "1 partition under-replicated")
+	assertPage(t, "the doctor", serve(t, n, nil)("/v1/checkup", ""), 200,
+		`"bad","where":"Partitions","what":"1 partition with fewer in-sync replicas than min.insync.replicas`,
+		": strict-0.", "1 partition under-replicated")
 
 	for want, report := range map[string]Report{
 		"is down or unreachable: start or replace it": {Broker: 2, Silent: true},

@@ -73,11 +73,30 @@ func TestRecords(t *testing.T) {
 	for o := range id.Offset(100) {
 		old = append(old, record.Record{Offset: o, Timestamp: 1000 + int64(o), Value: fmt.Appendf(nil, "old %d.", o)})
 	}
-	last = []record.Record{{Offset: 100, Timestamp: 2000, Key: []byte("k"), Value: []byte(`{"a":[1,2]}`)}, {Offset: 101, Timestamp: 3000, Value: []byte{0, 1, 2, 255}}, {Offset: 102, Timestamp: 4000, Value: []byte("<b>ü</b>")}}
+	last = []record.Record{
+		{Offset: 100, Timestamp: 2000, Key: []byte("k"), Value: []byte(`{"a":[1,2]}`)},
+		{Offset: 101, Timestamp: 3000, Value: []byte{0, 1, 2, 255}},
+		{Offset: 102, Timestamp: 4000, Value: []byte("<b>ü</b>")},
+	}
 	last[2].SetHeaders([]record.Header{{Key: "trace", Value: []byte("x-17")}})
 	n.serveLog(t, old, last)
 	got := open("/topics/t/records", "")
-	assertPage(t, "newest records across batches", got, 200, `{ &#34;a&#34;: [ 1, 2 ] }`, "00000000 00 01 02 ff", "&lt;b&gt;ü&lt;/b&gt;", "Header trace", "x-17", "old 99.", "old 53.", "!old 52.", "at=53&amp;from=before&amp;partition=0\">Older</a>", "!Newer")
+	assertPage(
+		t,
+		"newest records across batches",
+		got,
+		200,
+		`{ &#34;a&#34;: [ 1, 2 ] }`,
+		"00000000 00 01 02 ff",
+		"&lt;b&gt;ü&lt;/b&gt;",
+		"Header trace",
+		"x-17",
+		"old 99.",
+		"old 53.",
+		"!old 52.",
+		"at=53&amp;from=before&amp;partition=0\">Older</a>",
+		"!Newer",
+	)
 	if text := got.Body.String(); strings.Index(text, "0 / 102") > strings.Index(text, "0 / 101") || strings.Contains(text, "data-still") {
 		t.Error("the newest record is not first, or automatic refresh is off")
 	}
@@ -170,7 +189,14 @@ func TestReadable(t *testing.T) {
 
 func TestParseTime(t *testing.T) {
 	now := time.Date(2026, 1, 31, 12, 0, 0, 0, time.UTC)
-	for in, want := range map[string]string{"2h": "2026-01-31T10:00:00Z", "2026-01-30": "2026-01-30T00:00:00Z", "2026-01-30 08:15": "2026-01-30T08:15:00Z", "2026-01-30T08:15:01+01:00": "2026-01-30T08:15:01+01:00", "-2h": "", "now": ""} {
+	for in, want := range map[string]string{
+		"2h":                        "2026-01-31T10:00:00Z",
+		"2026-01-30":                "2026-01-30T00:00:00Z",
+		"2026-01-30 08:15":          "2026-01-30T08:15:00Z",
+		"2026-01-30T08:15:01+01:00": "2026-01-30T08:15:01+01:00",
+		"-2h":                       "",
+		"now":                       "",
+	} {
 		got, ok := parseTime(in, now)
 		if ok != (want != "") || ok && got.Format(time.RFC3339) != want {
 			t.Errorf("%s: %v %v", in, got, ok)

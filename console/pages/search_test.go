@@ -123,11 +123,13 @@ func TestSearchFindsEveryMatchOnce(t *testing.T) {
 				if len(got) > pages*maxRecords {
 					t.Fatalf("seed %d: %d matches on %d pages", seed, len(got), pages)
 				}
-				if next = searchLink(page, "Continue"); next == "" {
+				next = searchLink(page, "Continue")
+				if next == "" {
 					next, pages = searchLink(page, "Next page"), pages+1
 				}
 			}
-			if slices.Sort(got); !slices.Equal(got, want) {
+			slices.Sort(got)
+			if !slices.Equal(got, want) {
 				t.Errorf("seed %d, step %v: got %q, want %q", seed, step, got, want)
 			}
 			assertPage(t, "last page", page, 200, fmt.Sprintf("Found %d in %d records. Search complete.", len(want), records))

@@ -45,15 +45,32 @@ func TestDefaults(t *testing.T) {
 	c := parse(t)
 	c.Settings = nil // see TestSettings
 	want := Config{
-		NodeID: id.NoBroker, DataDirs: []string{"barnabas-data"},
-		Listeners:           []Listener{{Name: "PLAINTEXT", Protocol: "PLAINTEXT", Port: 9092}},
-		Advertised:          []Listener{{Name: "PLAINTEXT", Protocol: "PLAINTEXT", Host: "box", Port: 9092}},
-		InterBrokerListener: "PLAINTEXT",
-		VoterReplaceAfter:   10 * time.Minute, SnapshotBytes: 4 << 20, LeaderSpread: LeaderSpread{Every: 5 * time.Minute, Percent: 10},
-		ClusterListen: ":7946", ClusterAdvertise: "box:7946", ZooKeeperPredictablePasswords: true, ZooKeeperListen: ":2181", ZooKeeperMaxBytes: 256 << 20,
-		ZooKeeperMinSession: 4 * time.Second, ZooKeeperMaxSession: 40 * time.Second, AdminListen: ":8080", Console: true,
-		Topics:               Topics{Partitions: 1, MaxPartitions: 50000, MaxMetadataBytes: 512 << 20, AutoCreate: true, Delete: true, ReplicaLagMax: 10 * time.Second},
-		MetricsMaxPartitions: 5000, Failover: Failover{HeartbeatTimeout: 800 * time.Millisecond, ElectionTimeout: 30 * time.Second, SessionTimeout: 2 * time.Second, DiskStallTimeout: 7 * time.Second, MaxProbation: 30 * time.Minute},
+		NodeID:                        id.NoBroker,
+		DataDirs:                      []string{"barnabas-data"},
+		Listeners:                     []Listener{{Name: "PLAINTEXT", Protocol: "PLAINTEXT", Port: 9092}},
+		Advertised:                    []Listener{{Name: "PLAINTEXT", Protocol: "PLAINTEXT", Host: "box", Port: 9092}},
+		InterBrokerListener:           "PLAINTEXT",
+		VoterReplaceAfter:             10 * time.Minute,
+		SnapshotBytes:                 4 << 20,
+		LeaderSpread:                  LeaderSpread{Every: 5 * time.Minute, Percent: 10},
+		ClusterListen:                 ":7946",
+		ClusterAdvertise:              "box:7946",
+		ZooKeeperPredictablePasswords: true,
+		ZooKeeperListen:               ":2181",
+		ZooKeeperMaxBytes:             256 << 20,
+		ZooKeeperMinSession:           4 * time.Second,
+		ZooKeeperMaxSession:           40 * time.Second,
+		AdminListen:                   ":8080",
+		Console:                       true,
+		Topics:                        Topics{Partitions: 1, MaxPartitions: 50000, MaxMetadataBytes: 512 << 20, AutoCreate: true, Delete: true, ReplicaLagMax: 10 * time.Second},
+		MetricsMaxPartitions:          5000,
+		Failover: Failover{
+			HeartbeatTimeout: 800 * time.Millisecond,
+			ElectionTimeout:  30 * time.Second,
+			SessionTimeout:   2 * time.Second,
+			DiskStallTimeout: 7 * time.Second,
+			MaxProbation:     30 * time.Minute,
+		},
 		Log: Log{SegmentBytes: 1 << 30, RollAfter: 168 * time.Hour, IndexIntervalBytes: 4096, MessageMaxBytes: 1048588,
 			RetentionTime: 168 * time.Hour, LocalRetentionMs: -2, LocalRetentionBytes: -2, RetentionBytes: Unlimited, FlushOnAck: true, RetentionCheck: 5 * time.Minute, CleanupPolicy: "delete", ScrubBytes: 8 << 20,
 			Cleaner:            Cleaner{Enable: true, Threads: 1, Every: 15 * time.Second, MemoryBytes: 128 << 20, DirtyRatio: 0.5, DeletesKept: 24 * time.Hour, MaxLag: math.MaxInt64},
@@ -389,8 +406,9 @@ func TestListenersWithOAuthBearer(t *testing.T) {
 			t.Errorf("%s: %v", wrong, err)
 		}
 	}
-	if c := parse(t, append(slices.Clone(base), "sasl.jaas.config=x", "listener.name.sasl_plaintext.plain.sasl.jaas.config=x")...); !slices.Equal(notes(c), []string{"listener.name.sasl_plaintext.plain.sasl.jaas.config", "sasl.jaas.config"}) {
-		t.Errorf("%v", c.Notes)
+	withJAAS := parse(t, append(slices.Clone(base), "sasl.jaas.config=x", "listener.name.sasl_plaintext.plain.sasl.jaas.config=x")...)
+	if !slices.Equal(notes(withJAAS), []string{"listener.name.sasl_plaintext.plain.sasl.jaas.config", "sasl.jaas.config"}) {
+		t.Errorf("%v", withJAAS.Notes)
 	}
 }
 
@@ -470,10 +488,12 @@ func TestEveryKeyOfKafkaIsKnown(t *testing.T) {
 	}
 	keys := 0
 	for key := range strings.Lines(string(text)) {
-		if key = strings.TrimSpace(key); strings.HasPrefix(key, "#") {
+		key = strings.TrimSpace(key)
+		if strings.HasPrefix(key, "#") {
 			continue
 		}
-		if keys++; !known[key] && whyIgnored(key) == "unknown key" {
+		keys++
+		if !known[key] && whyIgnored(key) == "unknown key" {
 			t.Errorf("%s is called unknown", key)
 		}
 	}
@@ -575,7 +595,8 @@ func TestSettings(t *testing.T) {
 		{Name: "listener.name.plaintext.ssl.key.password", Given: true, Type: "PASSWORD", Sensitive: true},
 	} {
 		got := settingOf(c, want.Name)
-		if got.Help = ""; got != want {
+		got.Help = ""
+		if got != want {
 			t.Errorf("%+v, want %+v", got, want)
 		}
 	}

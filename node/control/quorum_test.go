@@ -47,7 +47,15 @@ func newFakeCluster(t *testing.T) *fakeCluster { return newFakeClusterAt(t, 1) }
 
 func newFakeClusterAt(t *testing.T, level uint32) *fakeCluster {
 	s := &fakeCluster{t: t, st: state.New(), closed: map[id.DirectoryID]bool{}, blocked: map[string]bool{}, down: map[id.DirectoryID]bool{}, hasCAKey: map[id.DirectoryID]bool{}}
-	s.q = NewQuorum(QuorumConfig{Self: "d1", Unfound: func(context.Context) string { s.mu.Lock(); defer s.mu.Unlock(); return s.addressProblem }, Views: s, Raft: s, Ask: s.ask, Entrust: s.entrust, Dial: func(_ context.Context, to raftmeta.Server) error { return s.dial("d1", to) }})
+	s.q = NewQuorum(QuorumConfig{
+		Self:    "d1",
+		Unfound: func(context.Context) string { s.mu.Lock(); defer s.mu.Unlock(); return s.addressProblem },
+		Views:   s,
+		Raft:    s,
+		Ask:     s.ask,
+		Entrust: s.entrust,
+		Dial:    func(_ context.Context, to raftmeta.Server) error { return s.dial("d1", to) },
+	})
 	s.q.cfg.Heard = func() []raftmeta.Server { s.mu.Lock(); defer s.mu.Unlock(); return s.gossiped }
 	s.members = []raftmeta.Member{{Server: raftmeta.Server{ID: "d1", Addr: "h:1"}, Voter: true}}
 	s.apply(&statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: "c", Level: level}}})
@@ -220,8 +228,12 @@ func TestRejectedJoinLeavesRaftUnchanged(t *testing.T) {
 			r.WantedId = 2
 			s.apply(&statepb.Command{Body: &statepb.Command_FenceBroker{FenceBroker: &statepb.FenceBroker{Broker: 2, Epoch: 3, Left: true}}})
 		}, "broker 2 is away, and has another data directory (d2)", true},
-		"incompatible feature levels":                           {func(_ *fakeCluster, r *statepb.RegisterBroker) { r.MinLevel, r.MaxLevel = 2, 3 }, "the cluster is at feature level 1, this build serves 2 to 3", true},
-		"an unreachable address":                                {func(s *fakeCluster, r *statepb.RegisterBroker) { s.blocked["d1>d9"] = true }, "cannot reach this node at its advertised address h:9: no answer: correct its cluster.advertised.listener", false},
+		"incompatible feature levels": {func(_ *fakeCluster, r *statepb.RegisterBroker) { r.MinLevel, r.MaxLevel = 2, 3 }, "the cluster is at feature level 1, this build serves 2 to 3", true},
+		"an unreachable address": {
+			func(s *fakeCluster, r *statepb.RegisterBroker) { s.blocked["d1>d9"] = true },
+			"cannot reach this node at its advertised address h:9: no answer: correct its cluster.advertised.listener",
+			false,
+		},
 		"the id and the address of a broker that has just died": {func(_ *fakeCluster, r *statepb.RegisterBroker) { r.WantedId, r.Cluster.Port = 2, 2 }, "broker 2 is live, or was recently", false},
 		"replacing a broker that has just died":                 {func(_ *fakeCluster, r *statepb.RegisterBroker) { r.WantedId, r.Replace = 2, true }, "broker 2 is live, or was recently", false},
 		"another broker's advertised listener": {func(s *fakeCluster, r *statepb.RegisterBroker) {
@@ -529,7 +541,8 @@ func TestStalledVoterIsReplaced(t *testing.T) {
 				begun := time.Now()
 				s.q.cfg.Ask = func(ctx context.Context, at id.DirectoryID, others []raftmeta.Server) (Reached, error) {
 					r, err := s.ask(ctx, at, others)
-					if r.Index = s.View().Index(); at == "d3" {
+					r.Index = s.View().Index()
+					if at == "d3" {
 						r.Index = c.applied(r.Index, time.Since(begun))
 					}
 					return r, err

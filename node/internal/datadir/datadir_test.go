@@ -118,11 +118,15 @@ func TestIdentityRefusals(t *testing.T) {
 		"another node":    {map[string]string{"meta.properties": "version=1\ndirectory.id=a\n"}, Identity{Directory: "b"}, "another node"},
 		"another cluster": {map[string]string{"meta.properties": "version=1\ndirectory.id=a\ncluster.id=x\n"}, Identity{ClusterID: "y"}, "belongs to cluster x"},
 		"kafka's":         {map[string]string{"meta.properties": "version=1\nnode.id=1\ndirectory.id=a\n"}, Identity{}, "Apache Kafka"},
-		"kafka 1.1's":     {map[string]string{"meta.properties": "#Thu Dec 17 09:00:00 UTC 2026\nversion=0\nbroker.id=0\n"}, Identity{}, "Apache Kafka: adopt it with `barnabas migrate`, or set log.dirs to another directory"},
-		"damaged":         {map[string]string{"meta.properties": "version=1\n"}, Identity{}, "corrupt"},
-		"both damaged":    {map[string]string{"meta.properties": "version=1\ndirectory.id=a\nchecksum=00000000\n", "meta.properties.copy": "x"}, Identity{}, "corrupt"},
-		"newer":           {map[string]string{"meta.properties": "version=3\ndirectory.id=a\n"}, Identity{}, "version"},
-		"not empty":       {map[string]string{"t-0": ""}, Identity{}, "not empty"},
+		"kafka 1.1's": {
+			map[string]string{"meta.properties": "#Thu Dec 17 09:00:00 UTC 2026\nversion=0\nbroker.id=0\n"},
+			Identity{},
+			"Apache Kafka: adopt it with `barnabas migrate`, or set log.dirs to another directory",
+		},
+		"damaged":      {map[string]string{"meta.properties": "version=1\n"}, Identity{}, "corrupt"},
+		"both damaged": {map[string]string{"meta.properties": "version=1\ndirectory.id=a\nchecksum=00000000\n", "meta.properties.copy": "x"}, Identity{}, "corrupt"},
+		"newer":        {map[string]string{"meta.properties": "version=3\ndirectory.id=a\n"}, Identity{}, "version"},
+		"not empty":    {map[string]string{"t-0": ""}, Identity{}, "not empty"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			fs := vfs.NewMem(time.Now)
