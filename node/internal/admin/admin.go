@@ -1,6 +1,9 @@
 // Package admin implements the node's side of the admin port, whose HTTP server is package console.
 // API performs operators' requests, and Pages supplies the web console's data. The port opens
 // first, so methods are called concurrently and even before Raft starts.
+//
+// A method* constant names an RPC on the inter-node port. A guest is a client that a broker has seen,
+// whether or not it is still connected. A silent broker is one that did not respond to a query.
 package admin
 
 import (

@@ -102,12 +102,13 @@ func (ap *API) ResumeRetention(ctx context.Context, force bool) (recovery.Retent
 				"bring them online, or add --force", t.Name)
 		}
 	}
-	if _, err := ap.proposeForAdmin(ctx, &statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{
+	resume := &statepb.SetConfig{
 		Type:         "brokers",
 		Name:         state.AllBrokers,
 		ZnodeVersion: -1,
 		Entries:      []*statepb.ConfigEntry{{Name: state.RetentionPaused, Remove: true}},
-	}}}); err != nil {
+	}
+	if _, err := ap.proposeForAdmin(ctx, &statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: resume}}); err != nil {
 		return report, err
 	}
 	ap.Log.Info("retention and compaction resumed")

@@ -21,10 +21,17 @@ func (ap *API) NewServer(c console.Config, pg *Pages) (_ *console.Console, err e
 	if c.Secure, err = clientports.ServerTLS(ap.Config.AdminTLS, ap.Log.With("component", "node", "port", "admin")); err != nil {
 		return nil, err
 	}
-	c.Listen, c.Hosts, c.MaxConnections = ap.Config.AdminListen, ap.Config.ConsoleHosts, clientports.AdminConnections()
-	c.Node, c.ZooKeeper, c.View, c.Routes = ap, zkCommands{ap.Ports.ActiveZooKeeper}, ap.Raft.View, ap.routes()
-	c.OwnHosts, c.ConfigFile = ownHosts(ap.Config), ap.Config.File
-	c.GroupStalls, c.Lag = pg.GroupStalls, pg
+	c.Listen = ap.Config.AdminListen
+	c.Hosts = ap.Config.ConsoleHosts
+	c.MaxConnections = clientports.AdminConnections()
+	c.Node = ap
+	c.ZooKeeper = zkCommands{ap.Ports.ActiveZooKeeper}
+	c.View = ap.Raft.View
+	c.Routes = ap.routes()
+	c.OwnHosts = ownHosts(ap.Config)
+	c.ConfigFile = ap.Config.File
+	c.GroupStalls = pg.GroupStalls
+	c.Lag = pg
 	c.Log = ap.Log.With("component", "console")
 	if ap.Config.Console {
 		c.Pages = pages.New(pg, !consoleAllowsChanges(ap.Config, c.Access), c.Log)
@@ -59,9 +66,12 @@ func Access(cfg config.Config, az *authorizer.Authorizer, view func() *state.Vie
 	if sasl == nil && !certified && az == nil {
 		return nil
 	}
-	return &console.Access{Authorizer: az, Names: clientports.PrincipalRule(cfg.AdminTLS), Password: func(user, password string) bool {
-		return broker.RightPassword(view(), sasl, user, password)
-	}, IsUser: func(user string) bool { return broker.IsUser(view(), sasl, user) }}
+	return &console.Access{
+		Authorizer: az,
+		Names:      clientports.PrincipalRule(cfg.AdminTLS),
+		Password:   func(user, password string) bool { return broker.RightPassword(view(), sasl, user, password) },
+		IsUser:     func(user string) bool { return broker.IsUser(view(), sasl, user) },
+	}
 }
 
 // consoleAllowsChanges reports whether the web console allows changes. By default that needs access
@@ -71,7 +81,8 @@ func consoleAllowsChanges(cfg config.Config, access *console.Access) bool {
 		return *configured
 	}
 	host, _, err := net.SplitHostPort(cfg.AdminListen)
-	return access != nil || err == nil && (host == "localhost" || net.ParseIP(host).IsLoopback())
+	onLoopback := err == nil && (host == "localhost" || net.ParseIP(host).IsLoopback())
+	return access != nil || onLoopback
 }
 
 // zkCommands implements console.ZooKeeper.

@@ -20,12 +20,10 @@ var _ display.StallFinder = (*Pages)(nil)
 // silent lists the brokers that did not report theirs.
 func (pg *Pages) GroupStalls(ctx context.Context, group string) (all []display.Stall, silent []id.BrokerID) {
 	all = pg.localStalls(group)
-	for broker, answer := range peers.Query[[]display.Stall](ctx, pg.Peers, peers.Request{
-		Method:  methodStalls,
-		Payload: []byte(group),
-		Bulk:    true,
-	}) {
-		if all = append(all, answer.Value...); answer.Err != nil {
+	query := peers.Request{Method: methodStalls, Payload: []byte(group), Bulk: true}
+	for broker, answer := range peers.Query[[]display.Stall](ctx, pg.Peers, query) {
+		all = append(all, answer.Value...)
+		if answer.Err != nil {
 			silent = append(silent, broker)
 		}
 	}
@@ -34,7 +32,8 @@ func (pg *Pages) GroupStalls(ctx context.Context, group string) (all []display.S
 }
 
 func (pg *Pages) localStalls(group string) []display.Stall {
-	return slices.DeleteFunc(slices.Clone(pg.Health.GroupStalls()), func(s display.Stall) bool { return group != "" && s.Group != group })
+	ofOtherGroup := func(s display.Stall) bool { return group != "" && s.Group != group }
+	return slices.DeleteFunc(slices.Clone(pg.Health.GroupStalls()), ofOtherGroup)
 }
 
 func (pg *Pages) handleStalls(_ context.Context, _ cluster.Peer, group []byte) ([]byte, error) {

@@ -1,0 +1,76 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"github.com/barnabas-mq/barnabas/cluster"
+	"github.com/barnabas-mq/barnabas/console/pages"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/node/internal/peers"
+	"github.com/barnabas-mq/barnabas/partition"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// methodHistory takes a pages.Subject and returns []pages.Sample, both as JSON.
+const methodHistory = "console.history"
+
+// Histories collects the samples of all live brokers.
+func (pg *Pages) Histories(ctx context.Context, of pages.Subject) [][]pages.Sample {
+	subject, _ := json.Marshal(of) // cannot fail
+	out := [][]pages.Sample{pg.history.Samples(of)}
+	query := peers.Request{Method: methodHistory, Payload: subject}
+	for _, answer := range peers.Query[[]pages.Sample](ctx, pg.Peers, query) {
+		out = append(out, answer.Value)
+	}
+	return out
+}
+
+func (pg *Pages) handleHistory(_ context.Context, _ cluster.Peer, subject []byte) ([]byte, error) {
+	var of pages.Subject
+	if err := json.Unmarshal(subject, &of); err != nil {
+		return nil, fmt.Errorf("malformed console request: %w", err)
+	}
+	return json.Marshal(pg.history.Samples(of))
+}
+
+// RecordHistory samples this node's traffic and consumer lag until ctx ends.
+func (pg *Pages) RecordHistory(ctx context.Context) error {
+	pg.history.Run(ctx, pg.Clock, pg.measure)
+	return nil
+}
+
+// measure samples consumer lag and topic traffic for the console's history.
+func (pg *Pages) measure() map[pages.Subject]pages.Reading {
+	out := map[pages.Subject]pages.Reading{}
+	stored := pg.Parts.StoredBytes()
+	if pg.history.NeedsGroups() {
+		out = pg.measureLags()
+	}
+	for topic, t := range pg.Parts.Traffic() {
+		out[pages.Subject{Topic: topic}] = pages.Reading{Written: t.Written, Read: t.Read, Stored: stored[topic]}
+	}
+	return out
+}
+
+// measureLags returns each group's lag in the partitions that this node leads.
+func (pg *Pages) measureLags() map[pages.Subject]pages.Reading {
+	v := pg.Raft.View()
+	ends := map[id.TopicPartition]id.Offset{} // high watermarks; 0 for a partition that another broker leads
+	self := pg.Life.BrokerID()
+	v.Groups(func(g *state.Group) bool { // partitions that no group reads are not visited
+		pages.EachPosition(v, g.Name, func(p state.Position, _ bool) {
+			if _, known := ends[p.TopicPartition]; known {
+				return
+			}
+			var marks partition.Marks
+			if row, ok := v.Partition(p.Topic, p.Partition); ok && row.Leader == self {
+				marks, _ = pg.Parts.Marks(p.Topic, p.Partition) // no lag is reported during a leader change
+			}
+			ends[p.TopicPartition] = marks.HighWatermark
+		})
+		return true
+	})
+	return pages.Lags(v, ends)
+}

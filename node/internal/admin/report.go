@@ -1,0 +1,85 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/cluster"
+	"github.com/barnabas-mq/barnabas/console"
+	"github.com/barnabas-mq/barnabas/console/pages"
+	"github.com/barnabas-mq/barnabas/internal/filecache"
+	"github.com/barnabas-mq/barnabas/node/internal/clientports"
+	"github.com/barnabas-mq/barnabas/node/internal/peers"
+)
+
+// methodHealth returns a JSON pages.Report.
+const methodHealth = "console.health"
+
+// unknownBytes is the value of pages.Report.Free if no disk has reported its free space.
+const unknownBytes = -1
+
+// Reports queries all live and fenced brokers concurrently. Only a fenced broker itself knows which
+// of its disks hangs.
+func (pg *Pages) Reports(ctx context.Context) []pages.Report {
+	out := []pages.Report{pg.report()}
+	query := peers.Request{Method: methodHealth, Fenced: true}
+	for b, answer := range peers.Query[pages.Report](ctx, pg.Peers, query) {
+		var remote *cluster.Error
+		lacksMethod := errors.As(answer.Err, &remote) && remote.Code == cluster.CodeNoMethod
+		switch {
+		case lacksMethod: // an older build, only known to be live
+			answer.Value = pages.Report{Broker: b, Serves: true, Free: unknownBytes}
+		case answer.Err != nil:
+			answer.Value = pages.Report{Broker: b, Silent: true, Free: unknownBytes}
+		}
+		out = append(out, answer.Value)
+	}
+	slices.SortFunc(out, func(a, b pages.Report) int { return int(a.Broker) - int(b.Broker) })
+	return out
+}
+
+func (pg *Pages) handleHealth(context.Context, cluster.Peer, []byte) ([]byte, error) {
+	return json.Marshal(pg.report())
+}
+
+// report builds this node's health report.
+func (pg *Pages) report() pages.Report {
+	unready := pg.Health.Unready()
+	preventsService := func(r console.Reason) bool { return !r.Serves }
+	r := pages.Report{
+		Broker:      pg.Life.BrokerID(),
+		Serves:      !slices.ContainsFunc(unready, preventsService),
+		Reasons:     append(unready, pg.Health.Unhealthy()...),
+		Free:        unknownBytes,
+		History:     pg.history.Samples(pages.Subject{}),
+		Clock:       pg.Clock.Now().UnixMilli(),
+		Files:       clientports.OpenFiles(),
+		Removed:     pg.Health.Removed(),
+		OldFiles:    pg.OldFiles.Text(),
+		MaxMetadata: pg.Config.Topics.MaxMetadataBytes,
+		MaxZnodes:   pg.Config.ZooKeeperMaxBytes,
+		Warnings: slices.Concat(
+			pg.Config.Unhonoured,
+			filecache.Failures(),
+			pg.Certs.Warnings(),
+			pg.Health.Risks(),
+			pg.Health.Clocks.Warnings(),
+			pg.Cluster.Warnings(),
+			pg.JMXExporter.Problems(),
+		),
+	}
+	expiring, _ := pg.Health.Expiry.Findings()
+	r.Warnings = append(r.Warnings, expiring...)
+	r.UncoveredHosts = pg.Health.Expiry.UncoveredHosts()
+	r.Limits = pg.Limits.All()
+	r.Withheld = pg.Health.Withheld().Findings()
+	for _, d := range pg.Health.DiskInfo() {
+		r.Disks = append(r.Disks, pages.Disk{Dir: d.Dir, Total: d.Total, Free: d.Usable})
+		if d.Usable >= 0 {
+			r.Free = max(r.Free, 0) + d.Usable
+		}
+	}
+	return r
+}
