@@ -152,7 +152,8 @@ var setTopic = change{name: "set-topic", title: "Change a setting", up: toTopic,
 		}
 		if value == "" {
 			p.Command.args = []string{"config", "unset", "topic", topic, key}
-			p.Does, p.Done = fmt.Sprintf("%s of the topic %s will be reset to the broker default.", key, topic), fmt.Sprintf("%s of the topic %s was reset to the broker default.", key, topic)
+			p.Does = fmt.Sprintf("%s of the topic %s will be reset to the broker default.", key, topic)
+			p.Done = fmt.Sprintf("%s of the topic %s was reset to the broker default.", key, topic)
 		}
 		return p.withDryRun(alterConfig(v, v.node.Self(), kmsg.ConfigResourceTypeTopic, topic, key, value)), nil
 	}}

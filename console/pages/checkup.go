@@ -256,8 +256,10 @@ func (a *advice) topics() {
 			display.Count(len(single), "topic"), abbreviate(single), factor, when)
 	}
 	if len(strict) > 0 {
-		a.add(severityWarning, "Topics", "%s with min.insync.replicas equal to the replication factor, where acks=all writes fail during any broker restart: %s. "+
-			"Lower min.insync.replicas or add replicas with `barnabas topic reassign`.",
+		a.add(severityWarning, "Topics",
+			"%s with min.insync.replicas equal to the replication factor, "+
+				"where acks=all writes fail during any broker restart: %s. "+
+				"Lower min.insync.replicas or add replicas with `barnabas topic reassign`.",
 			display.Count(len(strict), "topic"), abbreviate(strict))
 	}
 }

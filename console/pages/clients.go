@@ -58,7 +58,12 @@ func showClients(v *visit) (string, any, error) {
 		b.Mood, b.Verdict = severityWarning, "No known client needs legacy protocols"
 	}
 	if old > 0 {
-		b.Mood, b.Verdict = severityWarning, fmt.Sprintf("%s of %s legacy protocols", number(old), display.Count(len(rows), "client")+map[bool]string{true: " needs", false: " need"}[old == 1])
+		verb := "need"
+		if old == 1 {
+			verb = "needs"
+		}
+		b.Mood = severityWarning
+		b.Verdict = fmt.Sprintf("%s of %s %s legacy protocols", number(old), display.Count(len(rows), "client"), verb)
 	}
 	b.Clients = newList(v, "", "Clients", rows,
 		func(g *Guest) string { return fmt.Sprint(g.ID, " ", g.Host, " ", g.Library, " ", g.Old) },

@@ -1,16 +1,13 @@
 package pages
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
-	"github.com/barnabas-mq/barnabas/console"
 	"github.com/barnabas-mq/barnabas/internal/archive/api"
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -40,7 +37,7 @@ type clusterBody struct {
 	offlineAdvice string   // for the first partition without a leader
 
 	Mood, Verdict string
-	Troubles      []finding
+	Troubles      []finding // current problems, most severe first
 	Warnings      []finding // risks that do not affect clients yet
 	Figures       []figure
 	Brokers       *list[brokerRow]
@@ -55,11 +52,11 @@ type clusterBody struct {
 	Backup        *api.Status // nil without an object store
 
 	brokers     []brokerRow
-	underMinISR []string // partitions that have a leader, and too few replicas in sync for acks=all
-	// The brokers that are missing from those ISRs, and from the others.
-	required, spare outOfSync
-	alone           soleMembers // of the partitions in underMinISR
-	removed         bool        // this node was removed from the cluster
+	underMinISR []string    // partitions that have a leader, and too few replicas in sync for acks=all
+	required    outOfSync   // the brokers that are missing from the ISRs of underMinISR
+	spare       outOfSync   // those missing from the ISRs of other partitions that have a leader
+	alone       soleMembers // of the partitions in underMinISR
+	removed     bool        // this node was removed from the cluster
 }
 
 type brokerRow struct {
@@ -154,7 +151,8 @@ func examine(v *visit) (*clusterBody, []Report, error) {
 	b.findTroubles(v.view, quorum, offline, reports)
 	if i := slices.IndexFunc(reports, func(r Report) bool { return r.Removed != "" && r.Broker == v.node.Self() }); i >= 0 {
 		// Peers ignore a removed node and its metadata is stale, so its other findings are invalid.
-		b.removed, b.Troubles = true, []finding{{severityError, "This node", "membership: " + reports[i].Removed + "."}}
+		b.removed = true
+		b.Troubles = []finding{{severityError, "This node", "membership: " + reports[i].Removed + "."}}
 		b.Mood, b.Verdict = severityError, "This node is no longer a member of the cluster"
 	}
 	b.Size = len(state.WithBrokerRole(v.view.RegisteredBrokers()))
@@ -293,90 +291,4 @@ func (r *brokerRow) measure(of *Report) {
 		r.Written, r.Read, r.Stored = last.Written, last.Read, last.Stored
 	}
 	r.Free = of.Free
-}
-
-func startedWithoutQuorum(r Report) bool {
-	return r.Broker == id.NoBroker && slices.ContainsFunc(r.Reasons, func(why console.Reason) bool { return why.Name == "raft" })
-}
-
-// findTroubles lists the findings, most severe first, and sets the verdict.
-func (b *clusterBody) findTroubles(v *state.View, quorum *kmsg.DescribeQuorumResponseTopicPartition, offline []string, reports []Report) {
-	say := func(mood, where, format string, args ...any) {
-		b.Troubles = append(b.Troubles, finding{mood, where, fmt.Sprintf(format, args...)})
-	}
-	if quorum != nil {
-		q := display.QuorumOf(quorum)
-		b.Quorum = q.String()
-		if q.MayFail < 0 {
-			say(severityError, "Metadata", "%s. Topics, groups and leaders cannot change until the quorum is restored. %s.",
-				b.Quorum, display.QuorumRemedy)
-		} else if q.MayFail == 0 && q.Voters > 1 {
-			say(severityWarning, "Metadata", "%s.", b.Quorum)
-		}
-	} else if slices.ContainsFunc(reports, startedWithoutQuorum) {
-		say(severityError, "Metadata", "A node that starts without a quorum serves no clients. %s.", display.QuorumRemedy)
-	}
-	if n := len(offline); n > 0 {
-		say(severityError, "Partitions", "%s without a leader, offline until a replica with all committed records returns: %s. %s.",
-			display.Count(n, "partition"), abbreviate(offline), b.offlineAdvice)
-	}
-	for _, loss := range b.losses {
-		say(severityError, "Partitions", "%s.", loss)
-	}
-	if n := len(b.underMinISR); n > 0 {
-		say(severityError, "Partitions", "%s with fewer in-sync replicas than min.insync.replicas, where acks=all writes fail: %s. %s",
-			display.Count(n, "partition"), abbreviate(b.underMinISR), b.required.explain(v, reports)+b.alone.advise(v, reports))
-	}
-	if n := b.Partitions.UnderReplicated - len(b.underMinISR); n > 0 {
-		say(severityWarning, "Partitions", "%s under-replicated. %s", display.Count(n, "partition"), b.spare.explain(v, reports))
-	}
-	for _, r := range b.brokers {
-		if r.ControllerOnly {
-			if r.State == stopped || r.State == fenced || r.State == silent {
-				say(severityWarning, fmt.Sprintf("Node %d", r.ID), "The controller-only node at %s is out of service. "+
-					"It holds no partitions, but ZooKeeper clients may depend on its address.", r.Address)
-			}
-			continue
-		}
-		switch r.State {
-		case stopped:
-			say(r.Mood, fmt.Sprintf("Broker %d", r.ID), "The broker was shut down and is still registered%s.", r.atAddress())
-		case fenced:
-			say(r.Mood, fmt.Sprintf("Broker %d", r.ID),
-				"The broker is running%s, but the controller has fenced it, so it leads no partitions.", r.atAddress())
-		case silent:
-			say(r.Mood, fmt.Sprintf("Broker %d", r.ID),
-				"The broker does not respond%s. "+
-					"Check its process, its disks and the network between the nodes.", r.atAddress())
-		}
-	}
-	for _, r := range reports {
-		where := fmt.Sprintf("Broker %d", r.Broker)
-		if r.Broker == id.NoBroker {
-			where = "This node"
-		}
-		for _, why := range groupFailedReplicas(r.Reasons) {
-			mood := severityWarning
-			switch {
-			case why.Name == display.ReasonNoLeader, why.Name == display.ReasonMinISR, why.Name == display.ReasonLoss:
-				continue // reported above for the whole cluster
-			case !r.Serves,
-				why.Name == "recovery",
-				why.Name == display.ReasonUnavailable,
-				why.Name == display.ReasonConflict,
-				why.Name == display.ReasonExpired:
-				mood = severityError
-			}
-			say(mood, where, "%s: %s.", why.Name, strings.TrimSuffix(why.Detail, "."))
-		}
-	}
-	slices.SortStableFunc(b.Troubles, func(x, y finding) int { return cmp.Compare(x.Mood, y.Mood) }) // "bad" sorts before "care"
-	switch n := len(b.Troubles); {
-	case n == 0:
-		b.Mood, b.Verdict = severityOK, "The cluster is healthy"
-	case n == 1:
-		b.Mood, b.Verdict = b.Troubles[0].Mood, "1 problem needs attention"
-	default:
-		b.Mood, b.Verdict = b.Troubles[0].Mood, fmt.Sprintf("%d problems need attention", n)
-	}
 }

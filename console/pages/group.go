@@ -19,15 +19,16 @@ import (
 
 var groupPage = page{"GET /groups/{group}", "group", showGroupOrLag}
 
+// groupBody is the data of a group's page.
 type groupBody struct {
 	Name, Kind  string
 	Mood, State string
 	Strategy    string // current assignor, if any
 	Assignment  display.Assignment
-	Separate    bool // its sides are
-	Conflict    string
-	Size        int  // members
-	Movable     bool // its offsets can be reset
+	Separate    bool   // its ZooKeeper side and its Kafka side are separate
+	Conflict    string // see state.View.OffsetConflict
+	Size        int    // members
+	Movable     bool   // its offsets can be reset
 	Members     *list[memberRow]
 	Lag         total
 	LagCurve    curve
@@ -124,16 +125,29 @@ func showGroup(v *visit) (string, any, error) {
 	if word := zooKeeperSideState(v.view, name); word != "" && len(g.Members) == 0 {
 		b.Mood, b.State = groupState(word)
 	}
-	slices.SortFunc(b.members, func(x, y memberRow) int { return cmp.Or(cmp.Compare(x.Client, y.Client), cmp.Compare(x.ID, y.ID)) })
+	b.sortMembers()
+	b.findLibraries(v)
+	b.Assignment.Mode, b.Assignment.Reason = v.view.AssignedBy(name)
+	b.Size = len(b.members)
+	b.Movable = b.Size == 0 && !g.Share
+	b.listMembers(v)
+	b.listPartitions(v)
+	return name, groupOrLag{Group: b}, nil
+}
+
+// sortMembers orders the members by client ID, and marks those whose client ID is not unique.
+func (b *groupBody) sortMembers() {
+	slices.SortFunc(b.members, func(x, y memberRow) int {
+		return cmp.Or(cmp.Compare(x.Client, y.Client), cmp.Compare(x.ID, y.ID))
+	})
 	for i := 1; i < len(b.members); i++ {
 		if b.members[i].Client == b.members[i-1].Client {
 			b.members[i].sharesClient, b.members[i-1].sharesClient = true, true
 		}
 	}
-	b.findLibraries(v)
-	b.Assignment.Mode, b.Assignment.Reason = v.view.AssignedBy(name)
-	b.Size = len(b.members)
-	b.Movable = b.Size == 0 && !g.Share
+}
+
+func (b *groupBody) listMembers(v *visit) {
 	b.Members = newList(v, "member-", "Members", slices.Clone(b.members), func(m *memberRow) string {
 		return fmt.Sprint(m.Client, " ", m.ID, " ", m.Host, " ", m.Library, " ", m.Kind)
 	}, []column[memberRow]{
@@ -143,12 +157,17 @@ func showGroup(v *visit) (string, any, error) {
 		{name: "Type", class: "wide", render: func(m *memberRow) cell { return text(m.Kind) }},
 		{name: "Partitions", render: (*memberRow).reads},
 	})
-	all := positions(v, name, endsFor(v, name))
+}
+
+// listPartitions fills in the lag and the table of the partitions that the user may see. Those with an
+// unusually high lag come first.
+func (b *groupBody) listPartitions(v *visit) {
+	all := positions(v, b.Name, endsFor(v, b.Name))
 	b.Lag = lagOf(v, all)
-	has := 0
-	EachPosition(v.view, name, func(state.Position, bool) { has++ })
-	if len(all) == has { // otherwise the chart would leak the lag of unauthorized topics
-		b.LagCurve = sum(v.node.Histories(v.Context(), Subject{Group: name}), func(s Sample) int64 { return s.Lag })
+	existing := 0
+	EachPosition(v.view, b.Name, func(state.Position, bool) { existing++ })
+	if len(all) == existing { // otherwise the chart would leak the lag of unauthorized topics
+		b.LagCurve = sum(v.node.Histories(v.Context(), Subject{Group: b.Name}), func(s Sample) int64 { return s.Lag })
 		b.LagCurve.Peak = max(b.LagCurve.Peak, b.Lag.sum) // the present lag is newer than the last sample
 	}
 	b.findReaders(all)
@@ -187,7 +206,6 @@ func showGroup(v *visit) (string, any, error) {
 			}},
 			{name: "Consumer", class: "wide", render: func(p *position) cell { return text(p.Reader) }},
 		})
-	return name, groupOrLag{Group: b}, nil
 }
 
 // lagOutliers returns a test for the partitions whose lag is far above the median.
@@ -256,7 +274,11 @@ func (b *groupBody) describe(v *visit, g *state.Group) error {
 // describeShare reads a share group's members from the metadata.
 func (b *groupBody) describeShare(v *visit, g *state.Group) {
 	b.Kind, b.Strategy = display.Share, g.Protocol
-	b.Mood, b.State = groupState(map[bool]string{true: "Stable", false: "Empty"}[len(g.Members) > 0])
+	phase := "Empty"
+	if len(g.Members) > 0 {
+		phase = "Stable"
+	}
+	b.Mood, b.State = groupState(phase)
 	for _, m := range g.Members {
 		r := memberRow{ID: m.ID, Client: m.Client, Instance: m.Instance, Host: m.Host, Kind: display.Share}
 		for _, t := range m.Share.Assigned {
@@ -318,7 +340,8 @@ func (b *groupBody) findLibraries(v *visit) {
 	}
 	for i := range b.members {
 		m := &b.members[i]
-		if m.Library = strings.Join(known[program{m.Client, m.Host}], ", "); m.Kind == display.ZooKeeper {
+		m.Library = strings.Join(known[program{m.Client, m.Host}], ", ")
+		if m.Kind == display.ZooKeeper {
 			if z, ok := v.view.Znode(state.GroupDir(b.Name) + "/ids/" + m.ID); ok {
 				m.Library = dialects[z.Dialect]
 			}

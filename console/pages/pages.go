@@ -8,6 +8,13 @@
 // the visitor. History and GuestBook record a node's load and clients. In routes and template
 // names, "rights" means ACLs.
 //
+// A plan is what a change will do, shown for confirmation. A finding is a problem or risk, and a Mood
+// field holds its severity (cluster.go). The checkup lists the findings of `barnabas cluster doctor`.
+// A guest is a client that a broker has seen, whether or not it is still connected. A silent broker did
+// not respond. A position is a group's progress in one partition. The sides of a group are its
+// ZooKeeper-based members and its Kafka-protocol members; separate sides share neither partitions nor
+// offsets. A type named *Body is the data of one page's template, which reads its exported fields.
+//
 // Users have the same permissions as on the Kafka port: requests to brokers carry their principal,
 // and pages check ACLs before showing metadata directly.
 //
@@ -15,20 +22,14 @@
 package pages
 
 import (
-	"bytes"
 	"context"
-	"crypto/sha256"
 	"embed"
-	"encoding/base64"
-	"errors"
 	"fmt"
 	"html/template"
-	"io/fs"
 	"log/slog"
 	"mime"
 	"net/http"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -37,69 +38,8 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/console"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/usage"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
-
-// Node is the console's interface to the local node and the cluster.
-type Node interface {
-	View() *state.View
-	Self() id.BrokerID // id.NoBroker until this node is a broker
-	// Ask sends a Kafka request to a broker, authorized as who.
-	Ask(ctx context.Context, at id.BrokerID, who acl.Client, req kmsg.Request) (kmsg.Response, error)
-	// Reports returns the health of this node and of all live and fenced brokers.
-	Reports(ctx context.Context) []Report
-	// Histories returns each live broker's samples for a topic or group.
-	Histories(ctx context.Context, of Subject) [][]Sample
-	// Clients returns the connected clients, and the brokers that did not report theirs.
-	Clients(ctx context.Context) (all []Client, silent []id.BrokerID)
-	// Guests returns the client histories of the live brokers.
-	Guests(ctx context.Context) []Guest
-	// Decode converts a key or value of a schema subject, such as orders-value, to JSON. It returns
-	// nil if there is no schema.
-	Decode(ctx context.Context, subject string, p []byte) ([]byte, error)
-	// Watching returns each broker's ZooKeeper watches on path.
-	Watching(ctx context.Context, path string) []Watching
-	// SkipsACL reports whether znode ACL checks are disabled.
-	SkipsACL() bool
-}
-
-// Client identifies a connected client. ID and Library are self-reported.
-type Client struct {
-	ID, Host string
-	Library  string // name and version; empty if not reported
-	Old      string // requests that Apache Kafka 4 does not serve; "": there was none
-}
-
-// Report describes one node's health and resources.
-type Report struct {
-	Broker  id.BrokerID // id.NoBroker until the node is a broker
-	Silent  bool        // the node did not respond
-	Serves  bool
-	Reasons []console.Reason // why it is not ready, or degraded
-	Free    int64            // bytes on all of its disks; -1: unknown
-	History []Sample
-	Disks   []Disk
-	Clock   int64  // time of the report in Unix milliseconds; 0 from older builds
-	Files   int    // open file limit; 0 if unknown
-	Removed string // why it was removed from the cluster; empty for a member
-
-	Warnings []string // settings that are not in force, each with its remedy
-	Withheld []string // partitions that a rebalance gate is withholding, with the remedy
-	OldFiles string   // the disk space that an unfinished migration holds, with the remedy
-
-	UncoveredHosts []string // the listeners whose certificate does not cover their advertised host
-
-	MaxMetadata, MaxZnodes int // limits on client-created bytes; 0 if unlimited or unknown
-
-	Limits []usage.Limit // supersedes MaxMetadata and MaxZnodes; nil from older builds
-}
-
-// Disk is one of log.dirs.
-type Disk struct {
-	Dir         string
-	Total, Free int64 // bytes in total and available for records; -1 if unknown
-}
 
 // page binds a route to a template and the function that supplies its data.
 type page struct {
@@ -222,11 +162,13 @@ func limitConcurrency(show func(*visit) (string, any, error)) func(*visit) (stri
 // pageTimeout bounds the time spent collecting a page's data.
 const pageTimeout = 5 * time.Second
 
+// serve collects a page's data, and sends it as HTML or as a file, depending on the type of its body.
 func (p *Pages) serve(pg page, w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
 	defer cancel()
 	v := p.visit(ctx, r)
-	if pg.pattern == recordsPage.pattern && r.URL.Query().Has("download") { // before its first read, which takes memory too
+	exportsRecords := pg.pattern == recordsPage.pattern && r.URL.Query().Has("download")
+	if exportsRecords { // before its first read, which takes memory too
 		if err := p.exports.enter(v.Client.Host); err != nil {
 			p.renderError(w, r, err)
 			return
@@ -289,13 +231,6 @@ func (p *Pages) visit(ctx context.Context, r *http.Request) *visit {
 	}
 }
 
-// renderError renders an error page, with status 503 unless err is a pageError.
-func (p *Pages) renderError(w http.ResponseWriter, r *http.Request, err error) {
-	f := &pageError{code: http.StatusServiceUnavailable, title: "Temporarily unavailable", text: err.Error()}
-	errors.As(err, &f)
-	p.render(w, r, f.code, "refused", f.title, f.text)
-}
-
 // may reports whether the user is authorized for the operation.
 func (v *visit) may(op acl.Operation, typ kmsg.ACLResourceType, name string) bool {
 	return v.May(v.view, acl.Need{Operation: op, Type: typ, Name: name})
@@ -350,115 +285,4 @@ func forbidden(v *visit, need acl.Need) error {
 	why := v.Principal + " lacks the permission " + need.String()
 	v.Refused(why)
 	return &pageError{http.StatusForbidden, "Access denied", why + "."}
-}
-
-// Refuse implements console.Pages.
-func (p *Pages) Refuse(w http.ResponseWriter, r *http.Request, code int, why string) {
-	title := "Access denied"
-	switch code {
-	case http.StatusUnauthorized:
-		title = "Authentication required"
-	case http.StatusRequestEntityTooLarge:
-		title = "The record is too large"
-	}
-	p.render(w, r, code, "refused", title, why)
-}
-
-// frame is the template data of the layout around every page.
-type frame struct {
-	Title   string
-	Body    any
-	Tabs    []entry
-	Pages   []entry // of the current tab, if it has several
-	Self    id.BrokerID
-	Others  []other
-	Changes bool // changes are enabled on this node
-	Final   bool // access was denied, so stop refreshing; a missing page may still appear during startup
-}
-
-// other links to another node's console.
-type other struct {
-	Broker id.BrokerID
-	Link   string
-}
-
-// partHeader asks for the page without its frame.
-const partHeader = "Barnabas-Part"
-
-func (p *Pages) render(w http.ResponseWriter, r *http.Request, code int, name, title string, body any) {
-	top, _, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
-	if top == "brokers" {
-		top = ""
-	}
-	f, part := frame{Title: title, Body: body, Self: p.node.Self(), Changes: !p.readOnly, Final: code == http.StatusUnauthorized || code == http.StatusForbidden}, "main"
-	if r.Header.Get(partHeader) == "" {
-		part = "frame"
-		f.Tabs, f.Pages = navigationAt("/" + top)
-		if code != http.StatusUnauthorized && code != http.StatusForbidden { // hide the topology from unauthorized clients
-			f.Others = others(p.node.View(), f.Self, r.URL.EscapedPath())
-		}
-	}
-	var b bytes.Buffer
-	if err := p.templates[name].ExecuteTemplate(&b, part, f); err != nil {
-		p.log.Error("console: failed to render a page", "page", name, "error", err)
-		http.Error(w, "failed to render this page: see the node's log", http.StatusInternalServerError)
-		return
-	}
-	setSecurityHeaders(w.Header())
-	if r.Header.Get("Sec-Fetch-Site") != "" { // sent by https and to localhost alone: elsewhere browsers ignore this policy, and log an error
-		w.Header().Set("Cross-Origin-Opener-Policy", "same-origin")
-	}
-	w.Header().Set("Content-Type", "text/html; charset=utf-8")
-	w.Header().Set("Cache-Control", "no-store")
-	w.Header().Set("ETag", tag(b.Bytes()))
-	if code == http.StatusOK && r.Header.Get("If-None-Match") == tag(b.Bytes()) {
-		w.WriteHeader(http.StatusNotModified)
-		return
-	}
-	w.WriteHeader(code)
-	_, _ = w.Write(b.Bytes()) // the client may be gone
-}
-
-// others are the consoles of the other live brokers, for when this node dies.
-func others(v *state.View, self id.BrokerID, path string) (out []other) {
-	for _, b := range v.LiveBrokers() {
-		if b.ID != self && b.Admin.Port > 0 {
-			out = append(out, other{b.ID, "//" + address(b.Admin) + path})
-		}
-	}
-	return out
-}
-
-// setSecurityHeaders forbids foreign scripts, requests to other hosts, and framing.
-func setSecurityHeaders(h http.Header) {
-	h.Set("Content-Security-Policy", "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "+
-		"connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'")
-	h.Set("Cross-Origin-Resource-Policy", "same-origin")
-	h.Set("Referrer-Policy", "same-origin")
-	h.Set("X-Content-Type-Options", "nosniff")
-}
-
-func tag(b []byte) string {
-	sum := sha256.Sum256(b)
-	return `"` + base64.RawURLEncoding.EncodeToString(sum[:12]) + `"`
-}
-
-// asset returns a static file's URL, with a content hash for cache busting.
-func asset(name string) (string, error) {
-	b, err := files.ReadFile("assets/" + name)
-	return "/assets/" + name + "?" + strings.Trim(tag(b), `"`), err
-}
-
-// Files implements console.Pages.
-func (p *Pages) Files() http.Handler {
-	assets, err := fs.Sub(files, "assets")
-	if err != nil {
-		panic(err) // it is part of the binary
-	}
-	serve := http.StripPrefix("/assets/", http.FileServerFS(assets))
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		setSecurityHeaders(w.Header())
-		w.Header().Set("Cache-Control", "public, max-age=31536000, immutable")
-		serve.ServeHTTP(w, r)
-	})
 }

@@ -168,7 +168,9 @@ var setQuota = change{name: "set-quota", title: "Set a quota", up: func(formValu
 			Next:    pageLink{"Quotas", link("quotas")},
 		}
 		if subcommand == "unset" {
-			p.Does, p.Button, p.Done = fmt.Sprintf("This removes a quota for %s: %s.", quotaEntity(w), key), "Remove the quota", "The quota was removed."
+			p.Does = fmt.Sprintf("This removes a quota for %s: %s.", quotaEntity(w), key)
+			p.Button = "Remove the quota"
+			p.Done = "The quota was removed."
 		}
 		return p.withDryRun(func(trial bool) error {
 			req.SetVersion(1)

@@ -1,24 +1,14 @@
 package pages
 
 import (
-	"bytes"
 	"cmp"
-	"context"
-	"encoding/hex"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"maps"
 	"net/http"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
-	"unicode"
-	"unicode/utf8"
-
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/request"
@@ -42,6 +32,7 @@ const (
 	maxFetches      = 8       // per page, to reach the newest records behind large batches
 )
 
+// recordsBody is the data of the page that browses and searches the records of a topic.
 type recordsBody struct {
 	recordFilter
 	Topic      string
@@ -52,8 +43,8 @@ type recordsBody struct {
 	As         string   // auto, text or hex
 	Entered    string   // the partition in the form, before any default
 	Search     *search  // nil when browsing
-	Starts     []choice
-	Forms      []choice
+	Starts     []choice // for From
+	Forms      []choice // for As
 	Records    []recordRow
 	Wrong      string // validation error
 	Still      bool   // disables automatic refresh
@@ -95,33 +86,9 @@ type rawRecord struct {
 	headers    []record.Header
 }
 
-// rawBytes is a prefix of a byte string, with its full length.
-type rawBytes struct {
-	p    []byte
-	size int
-}
-
-func beginning(p []byte) rawBytes {
-	return rawBytes{slices.Clone(p[:min(len(p), maxShownBytes)]), len(p)}
-}
-
 type header struct {
 	Key   string
 	Value shown
-}
-
-// shown is a byte string formatted for display.
-type shown struct {
-	Kind      string // text, json, hex, null or empty
-	Text      string
-	More      int64 // bytes that are left out
-	Undecoded error // schema decoding error
-}
-
-// Short is the beginning, in one line.
-func (s shown) Short() string {
-	line := strings.Join(strings.Fields(s.Text[:min(len(s.Text), summaryBytes)]), " ")
-	return strings.ToValidUTF8(line, "")
 }
 
 // showRecords reads as `barnabas consume --offset` does.
@@ -141,39 +108,22 @@ func showRecords(v *visit) (string, any, error) {
 		Entered:      q.Get("partition"),
 		Unread:       map[id.TopicPartition]bool{},
 	}
-	searching := b.Filtered() && !q.Has("download")
+	downloading := q.Has("download")
+	searching := b.Filtered() && !downloading
 	if searching && b.From == "newest" { // the form's default must not hide older matches
 		b.From = "oldest"
 		q.Set("from", b.From)
 	}
-	var of []id.TopicPartition
-	numbers := []string{"", "all"}
-	for n := range t.Partitions {
-		number := strconv.Itoa(int(n))
-		numbers = append(numbers, number, number)
-		if b.Partition == number || b.Partition == "" && (t.Partitions <= allPartitions || searching || q.Has("download")) {
-			of = append(of, id.TopicPartition{Topic: t.Name, Partition: n})
-		}
+	of, err := b.selectPartitions(t, searching, downloading)
+	if err != nil {
+		return "", nil, err
 	}
-	if len(of) == 0 {
-		if q.Has("download") {
-			return "", nil, &pageError{
-				http.StatusNotFound,
-				"There is nothing to download",
-				"The topic has no partition " + b.Partition + ".",
-			}
-		}
-		if searching {
-			return "", nil, &pageError{http.StatusNotFound, "There is nothing to search", "The topic has no partition " + b.Partition + "."}
-		}
-		b.Partition, of = "0", []id.TopicPartition{{Topic: t.Name}}
+	if b.Partition != b.Entered {
 		q.Set("partition", b.Partition)
 	}
-	if t.Partitions <= allPartitions {
-		b.Partitions = choices(b.Partition, numbers...)
-	}
 	b.Forms = choices(b.As, "auto", "auto-detect", "text", "text", "hex", "bytes")
-	starts, ends := offsetsAt(v, of, request.Earliest), offsetsAt(v, of, request.Latest)
+	starts := offsetsAt(v, of, request.Earliest)
+	ends := offsetsAt(v, of, request.Latest)
 	if b.From == "before" && len(of) == 1 {
 		if err := b.stepBack(v, t, of[0], starts[of[0]], ends[of[0]]); err != nil {
 			return "", nil, err
@@ -184,7 +134,8 @@ func showRecords(v *visit) (string, any, error) {
 	if err := b.validate(); err != nil {
 		wrong = asSentence(err.Error())
 	}
-	b.Wrong, b.Still = wrong, b.From != "newest"
+	b.Wrong = wrong
+	b.Still = b.From != "newest"
 	if wrong == "" && searching {
 		if err := b.search(v, of, from, ends); err != nil {
 			return "", nil, err
@@ -197,7 +148,7 @@ func showRecords(v *visit) (string, any, error) {
 			b.setPageLinks(v, of[0], from, starts, ends)
 		}
 	}
-	if q.Has("download") { // the read above has checked authorization
+	if downloading { // the read above has checked authorization
 		switch {
 		case wrong != "":
 			return "", nil, &pageError{http.StatusBadRequest, "There is nothing to download", wrong}
@@ -215,7 +166,38 @@ func showRecords(v *visit) (string, any, error) {
 	return t.Name + ": records", b, nil
 }
 
-// startOffsets finds the offset from which each partition is read.
+// selectPartitions returns the partitions to read, and fills in the form's choices. Browsing falls back
+// to partition 0 if the topic is too large to show in full, or lacks the requested partition.
+func (b *recordsBody) selectPartitions(t *state.Topic, searching, downloading bool) (of []id.TopicPartition, err error) {
+	isSmall := t.Partitions <= allPartitions
+	readsAll := b.Partition == "" && (isSmall || searching || downloading)
+	numbers := []string{"", "all"}
+	for n := range t.Partitions {
+		number := strconv.Itoa(int(n))
+		numbers = append(numbers, number, number)
+		if readsAll || b.Partition == number {
+			of = append(of, id.TopicPartition{Topic: t.Name, Partition: n})
+		}
+	}
+	if len(of) == 0 {
+		missing := "The topic has no partition " + b.Partition + "."
+		if downloading {
+			return nil, &pageError{http.StatusNotFound, "There is nothing to download", missing}
+		}
+		if searching {
+			return nil, &pageError{http.StatusNotFound, "There is nothing to search", missing}
+		}
+		b.Partition = "0"
+		of = []id.TopicPartition{{Topic: t.Name}}
+	}
+	if isSmall {
+		b.Partitions = choices(b.Partition, numbers...)
+	}
+	return of, nil
+}
+
+// startOffsets finds the offset from which each partition is read. It omits those with nothing to read.
+// wrong explains an invalid input to the user.
 func (b *recordsBody) startOffsets(
 	v *visit,
 	of []id.TopicPartition,
@@ -251,14 +233,17 @@ func (b *recordsBody) startOffsets(
 		case "offset":
 			at = id.Offset(offset)
 		case "time":
-			if at, known = times[tp]; !known || at < 0 {
-				if !known {
-					b.Unread[tp] = true
-				}
+			at, known = times[tp]
+			if !known {
+				b.Unread[tp] = true
+				continue
+			}
+			if at < 0 {
 				continue // no record at or after the timestamp
 			}
 		}
-		if at = max(at, start); at < end {
+		at = max(at, start)
+		if at < end {
 			from[tp] = at
 		}
 	}
@@ -282,7 +267,8 @@ func parseTime(text string, now time.Time) (time.Time, bool) {
 
 // read fetches one page of records. Only for the newest does it continue to the end offsets.
 func (b *recordsBody) read(v *visit, t *state.Topic, from, ends map[id.TopicPartition]id.Offset) error {
-	size, onePartition := 0, len(from) == 1
+	size := 0
+	onePartition := len(from) == 1
 	for range maxFetches {
 		some, next, n, err := fetch(v, t, from, func(*record.Record) bool { return true })
 		if err != nil {
@@ -290,14 +276,18 @@ func (b *recordsBody) read(v *visit, t *state.Topic, from, ends map[id.TopicPart
 		}
 		b.Records = append(b.Records, some...)
 		b.keepPage(onePartition)
-		if size += n; size >= readBytes {
+		size += n
+		if size >= readBytes {
 			b.Still = true // too expensive to repeat every 2 s
 			break
 		}
 		maps.DeleteFunc(next, func(tp id.TopicPartition, at id.Offset) bool {
-			return at >= ends[tp] || b.From != "newest" && at > from[tp] // retry partitions that did not fit in the response
+			// A partition that did not advance did not fit in the response, and is fetched again.
+			advanced := at > from[tp]
+			return at >= ends[tp] || b.From != "newest" && advanced
 		})
-		if from = next; n == 0 || len(from) == 0 {
+		from = next
+		if n == 0 || len(from) == 0 {
 			break
 		}
 	}
@@ -305,119 +295,6 @@ func (b *recordsBody) read(v *visit, t *state.Topic, from, ends map[id.TopicPart
 		b.Records[i].write(v, t.Name, b.As)
 	}
 	return nil
-}
-
-// fetch sends one Fetch to each leader and returns the wanted records, each partition's next
-// offset, and the bytes received. Calls to wanted are serialized.
-func fetch(
-	v *visit,
-	t *state.Topic,
-	from map[id.TopicPartition]id.Offset,
-	wanted func(*record.Record) bool,
-) (out []recordRow, next map[id.TopicPartition]id.Offset, size int, err error) {
-	next = map[id.TopicPartition]id.Offset{}
-	of := slices.Collect(maps.Keys(from))
-	var mu sync.Mutex
-	byLeader(v, of, func(leader id.BrokerID, led []id.TopicPartition) {
-		req, topic := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopic()
-		req.SetVersion(12)
-		req.MaxBytes, req.SessionEpoch, topic.Topic = 8*fetchBytes, -1, t.Name
-		for _, tp := range led {
-			p := kmsg.NewFetchRequestTopicPartition()
-			p.Partition, p.FetchOffset, p.PartitionMaxBytes = tp.Partition, int64(from[tp]), fetchBytes
-			topic.Partitions = append(topic.Partitions, p)
-		}
-		req.Topics = append(req.Topics, topic)
-		resp, failed := ask[*kmsg.FetchResponse](v, leader, req)
-		mu.Lock()
-		defer mu.Unlock()
-		if failed != nil {
-			err = failed
-			return
-		}
-		for _, t := range resp.Topics {
-			for i := range t.Partitions {
-				p := &t.Partitions[i]
-				if refused := readError(p.ErrorCode); refused != nil {
-					err = refused
-					return
-				}
-				tp := id.TopicPartition{Topic: t.Topic, Partition: p.Partition}
-				some, end, wrong := unpack(v.Context(), p, from[tp], wanted)
-				next[tp] = end
-				size += len(p.RecordBatches)
-				if out = append(out, some...); wrong != nil {
-					err = &pageError{
-						http.StatusServiceUnavailable,
-						"Cannot decode a record batch",
-						fmt.Sprintf("%s-%d: %v", t.Topic, p.Partition, wrong),
-					}
-				}
-			}
-		}
-	})
-	return out, next, size, err
-}
-
-// unpack decodes up to maxRecords wanted records, starting at from. next is the offset after the
-// last batch it opened.
-func unpack(
-	ctx context.Context,
-	p *kmsg.FetchResponseTopicPartition,
-	from id.Offset,
-	wanted func(*record.Record) bool,
-) (out []recordRow, next id.Offset, err error) {
-	codecs := record.NewCodecs(unpackedBytes)
-	next = from
-	for rest := p.RecordBatches; len(rest) > 0 && len(out) < maxRecords; {
-		if ctx.Err() != nil { // decompressing even a small response may take long
-			return out, next, context.Cause(ctx)
-		}
-		b, after, err := record.Next(rest)
-		if err != nil {
-			break // the last batch is cut off
-		}
-		rest, next = after, b.LastOffset()+1
-		if b.IsControl() { // transaction marker
-			continue
-		}
-		records, err := codecs.Records(b)
-		if err != nil {
-			return out, next, err
-		}
-		var r record.Record
-		for len(out) < maxRecords {
-			more, err := records.Next(&r)
-			if err != nil {
-				return out, next, err
-			}
-			if !more {
-				break
-			}
-			if r.Offset < from || !wanted(&r) {
-				continue
-			}
-			out = append(out, row(p.Partition, &r))
-		}
-	}
-	return out, next, nil
-}
-
-func row(partition int32, r *record.Record) recordRow {
-	m := recordRow{
-		Partition: partition,
-		Offset:    r.Offset,
-		raw:       rawRecord{at: r.Timestamp, key: beginning(r.Key), value: beginning(r.Value)},
-	}
-	size := 0
-	for _, h := range r.FirstHeaders(maxHeaders) {
-		if size += len(h.Key) + len(h.Value); size > maxShownBytes {
-			break
-		}
-		m.raw.headers = append(m.raw.headers, record.Header{Key: h.Key, Value: slices.Clone(h.Value)})
-	}
-	m.Left = r.HeaderCount() - len(m.raw.headers)
-	return m
 }
 
 // write formats the record for display.
@@ -460,7 +337,12 @@ func (b *recordsBody) setPageLinks(v *visit, of id.TopicPartition, from, starts,
 		q.Set("partition", strconv.Itoa(int(of.Partition)))
 		return "?" + q.Encode()
 	}
-	if begun, read := from[of]; begun > starts[of] || !read && first > starts[of] { // a read from the log start has no older page, even if its first record is later
+	// A read from the log start has no older page, even if its first record is later.
+	oldest, wasRead := from[of]
+	if !wasRead {
+		oldest = first
+	}
+	if oldest > starts[of] {
 		b.Older = to("before", first)
 	}
 	if next < ends[of] {
@@ -477,7 +359,11 @@ func (b *recordsBody) stepBack(v *visit, t *state.Topic, of id.TopicPartition, s
 		return nil // startOffsets reports the error
 	}
 	before := min(id.Offset(asked), end)
-	low, at, step, last := start, max(before-maxRecords, start), id.Offset(1), start
+	// The search doubles its step while the records fit on one page, and then narrows it down.
+	low := start                        // the search does not go below it
+	at := max(before-maxRecords, start) // a page that starts here fits
+	step := id.Offset(1)
+	last := start // the highest offset of a record seen below before
 	for low < at {
 		lower := max(at-step, low)
 		some, next, _, err := fetch(v, t, map[id.TopicPartition]id.Offset{of: lower}, func(*record.Record) bool { return true })
@@ -487,10 +373,12 @@ func (b *recordsBody) stepBack(v *visit, t *state.Topic, of id.TopicPartition, s
 		older := 0
 		for _, r := range some {
 			if r.Offset < before {
-				older, last = older+1, max(last, r.Offset)
+				older++
+				last = max(last, r.Offset)
 			}
 		}
-		if older < maxRecords && (older < len(some) || next[of] >= before) { // everything from lower fits on one page
+		reachedBefore := older < len(some) || next[of] >= before
+		if older < maxRecords && reachedBefore { // everything from lower fits on one page
 			at, step = lower, 2*step
 		} else {
 			low, step = lower+1, (at-lower)/2
@@ -498,74 +386,4 @@ func (b *recordsBody) stepBack(v *visit, t *state.Topic, of id.TopicPartition, s
 	}
 	b.At = strconv.FormatInt(int64(min(at, last)), 10)
 	return nil
-}
-
-// decoded formats bytes using their schema, if they have one and are not truncated.
-func decoded(v *visit, subject string, of rawBytes, as string) shown {
-	if as != "auto" || of.size == 0 || of.size > len(of.p) {
-		return readable(of, as)
-	}
-	text, err := v.node.Decode(v.Context(), subject, of.p)
-	if text != nil {
-		of = beginning(text)
-	}
-	s := readable(of, as)
-	s.Undecoded = err
-	return s
-}
-
-// readable formats bytes as JSON, text or a hex dump.
-func readable(of rawBytes, as string) shown {
-	p, more := of.p, int64(of.size-len(of.p))
-	switch {
-	case p == nil:
-		return shown{Kind: "null"}
-	case len(p) == 0:
-		return shown{Kind: "empty"}
-	}
-	if as == "auto" && (p[0] == '{' || p[0] == '[') && more == 0 && depth(p) <= maxJSONDepth {
-		var b bytes.Buffer
-		if json.Indent(&b, p, "", "  ") == nil && b.Len() <= maxIndentGrowth*len(p) {
-			return shown{Kind: "json", Text: b.String()}
-		}
-	}
-	if as == "hex" || as == "auto" && !isText(p, more > 0) {
-		return shown{Kind: "hex", Text: strings.TrimSuffix(hex.Dump(p), "\n"), More: more}
-	}
-	return shown{Kind: "text", Text: strings.ToValidUTF8(string(p), "\uFFFD"), More: more}
-}
-
-// depth is how deep JSON is nested.
-func depth(p []byte) (deepest int) {
-	at, inText := 0, false
-	for i := 0; i < len(p); i++ {
-		switch c := p[i]; {
-		case c == '\\':
-			i++
-		case c == '"':
-			inText = !inText
-		case inText:
-		case c == '{' || c == '[':
-			at++
-			deepest = max(deepest, at)
-		case c == '}' || c == ']':
-			at--
-		}
-	}
-	return deepest
-}
-
-// isText reports whether p is printable UTF-8. If cut is set, the last rune may be incomplete.
-func isText(p []byte, cut bool) bool {
-	for len(p) > 0 {
-		r, n := utf8.DecodeRune(p)
-		if r == utf8.RuneError && n == 1 {
-			return cut && len(p) < utf8.UTFMax
-		}
-		if !unicode.IsGraphic(r) && !unicode.IsSpace(r) {
-			return false
-		}
-		p = p[n:]
-	}
-	return true
 }

@@ -77,7 +77,9 @@ var setUser = change{name: "set-user", title: "Set a user's password", up: toUse
 			Next:    toUsers(s),
 		}
 		if len(has) == 1 && has[0].CredentialInfos != nil {
-			p.Does, p.Button, p.Done = fmt.Sprintf("This changes the password of the user %s. Existing connections stay open.", name), "Change the password", fmt.Sprintf("The password of the user %s was changed.", name)
+			p.Does = fmt.Sprintf("This changes the password of the user %s. Existing connections stay open.", name)
+			p.Button = "Change the password"
+			p.Done = fmt.Sprintf("The password of the user %s was changed.", name)
 		}
 		p.do = func() error {
 			changes, err := request.SetPassword(name, s.get("password"))
