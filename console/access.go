@@ -227,7 +227,7 @@ type refusal struct {
 
 func (c *Console) logRefusal(r *http.Request, code int, why string, args ...any) {
 	host, _, _ := net.SplitHostPort(r.RemoteAddr)
-	c.lines.Log(c.cfg.Log, slog.LevelWarn, refusal{host, code}, time.Now(), "console: not authorized",
+	c.logLimit.Log(c.cfg.Log, slog.LevelWarn, refusal{host, code}, time.Now(), "console: not authorized",
 		append(args, "address", r.RemoteAddr, "method", r.Method, "path", clip(r.URL.Path), "reason", why)...)
 }
 
@@ -240,7 +240,7 @@ func (c *Console) refuse(w http.ResponseWriter, r *http.Request, code int, why s
 		c.cfg.Pages.Refuse(w, r, code, why)
 		return
 	}
-	reply(w, code, map[string]string{"error": why})
+	replyError(w, code, why)
 }
 
 // clip truncates client input for logs and messages.

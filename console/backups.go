@@ -50,7 +50,7 @@ func serveBackupAction(s api.Service, w http.ResponseWriter, r *http.Request) {
 		err = req.Check(action)
 	}
 	if err != nil {
-		reply(w, http.StatusBadRequest, map[string]string{"error": "invalid request: " + err.Error()})
+		replyError(w, http.StatusBadRequest, "invalid request: "+err.Error())
 		return
 	}
 	runBackupAction(s, w, r, action, req)
@@ -59,9 +59,9 @@ func serveBackupAction(s api.Service, w http.ResponseWriter, r *http.Request) {
 func runBackupAction(s api.Service, w http.ResponseWriter, r *http.Request, action api.Action, req api.Request) {
 	switch resp, err := s.BackupAction(r.Context(), action, req); {
 	case errors.Is(err, api.ErrUnavailable):
-		reply(w, http.StatusServiceUnavailable, map[string]string{"error": err.Error()})
+		replyError(w, http.StatusServiceUnavailable, err.Error())
 	case err != nil:
-		reply(w, http.StatusConflict, map[string]string{"error": err.Error()})
+		replyError(w, http.StatusConflict, err.Error())
 	default:
 		describeChange(r, req.DryRun, backupDetails(action, req, resp)...)
 		reply(w, http.StatusOK, resp)

@@ -23,7 +23,7 @@ func (c *Console) cleanup(w http.ResponseWriter, r *http.Request) {
 		err = req.Validate()
 	}
 	if err != nil {
-		reply(w, http.StatusBadRequest, map[string]string{"error": "invalid request body: " + err.Error()})
+		replyError(w, http.StatusBadRequest, "invalid request body: "+err.Error())
 		return
 	}
 	describeChange(r, req.DryRun, "kind", req.Kind, "match", clip(req.Match))
@@ -31,7 +31,7 @@ func (c *Console) cleanup(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 	done, err := cleaner.Cleanup(ctx, req)
 	if err != nil {
-		reply(w, http.StatusConflict, map[string]string{"error": err.Error()})
+		replyError(w, http.StatusConflict, err.Error())
 		return
 	}
 	reply(w, http.StatusOK, done)

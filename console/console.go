@@ -5,6 +5,10 @@
 // StateMetrics and PartitionMetrics are Prometheus collectors over the metadata. Health checks and
 // metrics are public; access.go and visitor.go guard the API and the pages.
 //
+// A visitor is the user of one request, authenticated or anonymous. A node is ready if it can serve
+// clients, and healthy if it also has no problem that needs an operator. The sides of a group are its
+// ZooKeeper-based members and its Kafka-protocol members; separate sides share neither partitions nor offsets.
+//
 // Start launches the server's goroutine, and Stop waits for running requests. Handlers run
 // concurrently, so everything in Config must be safe for concurrent use.
 package console
@@ -21,8 +25,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/pprof"
-	"slices"
-	"strconv"
 	"sync"
 	"time"
 
@@ -48,6 +50,7 @@ type Reason struct {
 	Serves bool `json:"-"`
 }
 
+// stops reports whether the problem keeps the node from serving clients.
 func (r Reason) stops() bool { return !r.Serves }
 
 // Node is the broker as the admin port uses it. Package node implements it.
@@ -116,14 +119,18 @@ type Config struct {
 
 // Console is the HTTP port.
 type Console struct {
-	cfg      Config
-	ln       net.Listener
-	srv      *http.Server
-	end      chan struct{}
-	authSlot chan struct{} // taken while a password is checked
+	cfg Config
 
-	waiting sync.Map // client address -> channel closed when its pending password check ends
-	lines   loglimit.Limit[refusal]
+	// Start sets ln and srv, which are nil until then.
+	ln  net.Listener
+	srv *http.Server
+	end chan struct{} // closed when srv has stopped accepting connections
+
+	// One password is checked at a time, and one check per remote host may be pending (access.go).
+	authSlot chan struct{} // taken while a password is checked
+	waiting  sync.Map      // client address -> channel closed when its pending password check ends
+
+	logLimit loglimit.Limit[refusal] // for failed handshakes and rejected requests
 }
 
 // New returns a Console that is not listening yet.
@@ -150,15 +157,14 @@ type router interface {
 	HandleFunc(pattern string, handler func(http.ResponseWriter, *http.Request))
 }
 
+// register adds all routes. The wrapper around a handler decides who may call it.
 func (c *Console) register(mux router) {
-	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { reply(w, http.StatusOK, map[string]bool{"alive": true}) })
+	mux.HandleFunc("GET /livez", livez)
 	mux.HandleFunc("GET /readyz", c.readyz)
 	mux.HandleFunc("GET /healthz", c.healthz)
 	mux.HandleFunc("GET /metrics", c.metrics())
 	mux.HandleFunc("POST /v1/cluster/init", c.localOnly(c.init)) // there are no users yet
-	mux.HandleFunc("GET /v1/status", c.authorized(describeCluster, func(w http.ResponseWriter, _ *http.Request) {
-		reply(w, http.StatusOK, c.cfg.Node.Status())
-	}))
+	mux.HandleFunc("GET /v1/status", c.authorized(describeCluster, c.status))
 	mux.HandleFunc("GET /v1/groups/{group}/rebalances", c.authorized(describeGroup, c.rebalances))
 	mux.HandleFunc("POST /v1/cluster/token", c.authorized(alterCluster, c.token))
 	mux.HandleFunc("POST /v1/cluster/certify", c.authorized(alterCluster, c.certify))
@@ -195,29 +201,9 @@ func (c *Console) Start() error {
 	}
 	mux := http.NewServeMux()
 	c.register(mux)
-	own := http.NewCrossOriginProtection() // against CSRF; Console.authorized covers GET requests
-	own.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		c.refuse(w, r, http.StatusForbidden, crossSiteRejected)
-	}))
-	most := c.cfg.MaxConnections
-	limiter := connlimit.New(connlimit.Config{
-		Clients: "admin port",
-		Max:     most,
-		PerIP:   max(most/2, 1),
-		Few:     browserConnections,
-		Mute:    firstRequestGrace,
-		Idle:    idleGrace,
-		Wait:    true,
-		Asks:    true,
-		Log:     c.cfg.Log,
-	})
-	c.ln = tlsfiles.Either(deadlineListener{limiter.Listener(ln)}, c.cfg.Secure, func(client net.Addr, err error) {
-		host, _, _ := net.SplitHostPort(client.String())
-		c.lines.Log(c.cfg.Log, slog.LevelWarn, refusal{host: host}, time.Now(), "console: TLS handshake failed",
-			"address", client, "error", err)
-	})
+	c.ln = tlsfiles.Either(deadlineListener{c.limitConnections(ln)}, c.cfg.Secure, c.logFailedHandshake)
 	c.srv = &http.Server{
-		Handler:           bufferBody(own.Handler(c.checkClusterID(mux))),
+		Handler:           bufferBody(c.rejectCrossOrigin(c.checkClusterID(mux))),
 		ConnContext:       withConn,
 		ReadHeaderTimeout: 5 * time.Second,
 		IdleTimeout:       time.Minute,
@@ -232,14 +218,43 @@ func (c *Console) Start() error {
 	return nil
 }
 
+// limitConnections enforces Config.MaxConnections.
+func (c *Console) limitConnections(ln net.Listener) net.Listener {
+	return connlimit.New(connlimit.Config{
+		Clients: "admin port",
+		Max:     c.cfg.MaxConnections,
+		PerIP:   max(c.cfg.MaxConnections/2, 1),
+		Few:     browserConnections,
+		Mute:    firstRequestGrace,
+		Idle:    idleGrace,
+		Wait:    true, // a connection beyond Max waits for a slot
+		Asks:    true, // only complete requests count as activity
+		Log:     c.cfg.Log,
+	}).Listener(ln)
+}
+
+func (c *Console) logFailedHandshake(client net.Addr, err error) {
+	host, _, _ := net.SplitHostPort(client.String())
+	c.logLimit.Log(c.cfg.Log, slog.LevelWarn, refusal{host: host}, time.Now(), "console: TLS handshake failed",
+		"address", client, "error", err)
+}
+
+// rejectCrossOrigin protects against CSRF. It lets GET requests pass, which Console.authorized covers.
+func (c *Console) rejectCrossOrigin(serve http.Handler) http.Handler {
+	protection := http.NewCrossOriginProtection()
+	protection.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		c.refuse(w, r, http.StatusForbidden, crossSiteRejected)
+	}))
+	return protection.Handler(serve)
+}
+
 // checkClusterID rejects requests meant for another cluster. Behind a tunnel, the CLI's -b flag can
 // lead it to the wrong admin port.
 func (c *Console) checkClusterID(serve http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if meant := r.Header.Get("Barnabas-Cluster"); meant != "" && meant != c.cfg.View().ClusterID() {
-			reply(w, http.StatusConflict, map[string]string{
-				"error": "this admin port belongs to another cluster than the broker: specify the correct one with --admin",
-			})
+			replyError(w, http.StatusConflict,
+				"this admin port belongs to another cluster than the broker: specify the correct one with --admin")
 			return
 		}
 		serve.ServeHTTP(w, r)
@@ -260,9 +275,13 @@ func (c *Console) Stop(ctx context.Context) {
 	<-c.end
 }
 
+// metrics returns the handler of /metrics, whose ?partitions= selects the per-partition series.
 func (c *Console) metrics() http.HandlerFunc {
-	groups, both := cmp.Or(c.cfg.Groups, &GroupStream{}), prometheus.Gatherers{c.cfg.Metrics, c.cfg.Partitions}
-	few, limited, all := &scrapes{of: c.cfg.Metrics, groups: groups}, &scrapes{of: both, groups: groups}, &scrapes{of: both, groups: groups, unlimited: true}
+	groups := cmp.Or(c.cfg.Groups, &GroupStream{})
+	both := prometheus.Gatherers{c.cfg.Metrics, c.cfg.Partitions}
+	withoutPartitions := &scrapes{of: c.cfg.Metrics, groups: groups}
+	limited := &scrapes{of: both, groups: groups} // may omit the series of some groups
+	all := &scrapes{of: both, groups: groups, unlimited: true}
 	return func(w http.ResponseWriter, r *http.Request) {
 		switch asked := r.URL.Query().Get("partitions"); {
 		case asked == "true":
@@ -270,114 +289,17 @@ func (c *Console) metrics() http.HandlerFunc {
 		case asked != "false" && c.cfg.PartitionsByDefault != nil && c.cfg.PartitionsByDefault():
 			limited.serve(w, r)
 		default:
-			few.serve(w, r)
+			withoutPartitions.serve(w, r)
 		}
 	}
-}
-
-func (c *Console) readyz(w http.ResponseWriter, r *http.Request) {
-	reasons := c.cfg.Node.Unready()
-	if r.URL.Query().Has("insync") {
-		reasons = append(reasons, c.cfg.Node.Behind()...)
-	}
-	verdict(w, "ready", !slices.ContainsFunc(reasons, Reason.stops), reasons)
-}
-
-func (c *Console) healthz(w http.ResponseWriter, r *http.Request) {
-	reasons := append(c.cfg.Node.Unready(), c.cfg.Node.Unhealthy()...)
-	if !r.URL.Query().Has("verbose") {
-		code := http.StatusOK
-		if len(reasons) > 0 {
-			code = http.StatusServiceUnavailable
-		}
-		reply(w, code, map[string]bool{"healthy": len(reasons) == 0})
-		return
-	}
-	verdict(w, "healthy", len(reasons) == 0, reasons)
-}
-
-// initLimit bounds the wait for a new cluster to serve clients. It is below the CLI's 30 s timeout.
-const initLimit = 20 * time.Second
-
-// init takes the first user as {"user": ..., "password": ...}, or nothing.
-func (c *Console) init(w http.ResponseWriter, r *http.Request) {
-	var first struct{ User, Password string }
-	if err := json.NewDecoder(r.Body).Decode(&first); err != nil && !errors.Is(err, io.EOF) || (first.User == "") != (first.Password == "") {
-		reply(w, http.StatusBadRequest, map[string]string{"error": "the first user needs a name and a password"})
-		return
-	}
-	ctx, cancel := context.WithTimeout(r.Context(), initLimit)
-	defer cancel()
-	clusterID, err := c.cfg.Node.InitCluster(ctx, first.User, first.Password)
-	if err != nil {
-		reply(w, http.StatusConflict, map[string]string{"error": err.Error()})
-		return
-	}
-	token, address, err := c.cfg.Node.JoinToken(r.Context(), "")
-	if err != nil {
-		c.cfg.Log.Warn("failed to create a join token", "error", err) // not fatal: `cluster token` can create one later
-	}
-	answer := map[string]string{"clusterId": clusterID, "join": address, "token": token, "config": c.cfg.ConfigFile}
-	reasons := c.cfg.Node.Unready()
-	if i := slices.IndexFunc(reasons, Reason.stops); i >= 0 {
-		answer["unready"] = reasons[i].Detail
-	}
-	reply(w, http.StatusOK, answer)
-}
-
-func (c *Console) token(w http.ResponseWriter, r *http.Request) {
-	token, address, err := c.cfg.Node.JoinToken(r.Context(), r.URL.Query().Get("for"))
-	if err != nil {
-		reply(w, http.StatusConflict, map[string]string{"error": err.Error()})
-		return
-	}
-	reply(w, http.StatusOK, map[string]string{"join": address, "token": token, "config": c.cfg.ConfigFile})
-}
-
-func (c *Console) certify(w http.ResponseWriter, r *http.Request) {
-	away, err := c.cfg.Node.Recertify(r.Context())
-	if err != nil {
-		reply(w, http.StatusConflict, map[string]string{"error": err.Error()})
-		return
-	}
-	reply(w, http.StatusOK, map[string][]string{"away": away})
-}
-
-func (c *Console) backup(w http.ResponseWriter, r *http.Request) {
-	w.Header().Set("Content-Type", "application/octet-stream")
-	if err := c.cfg.Node.Backup(r.Context(), w); err != nil { // the checksum exposes a truncated backup
-		reply(w, http.StatusServiceUnavailable, map[string]string{"error": err.Error()})
-	}
-}
-
-// level raises the feature level to ?level=n, by default the highest that all live brokers support.
-func (c *Console) level(w http.ResponseWriter, r *http.Request) {
-	level := uint64(0)
-	if text := r.URL.Query().Get("level"); text != "" {
-		var err error
-		if level, err = strconv.ParseUint(text, 10, 32); err != nil || level == 0 {
-			reply(w, http.StatusBadRequest, map[string]string{"error": "level must be a positive integer"})
-			return
-		}
-	}
-	now, err := c.cfg.Node.RaiseLevel(r.Context(), uint32(level))
-	if err != nil {
-		reply(w, http.StatusConflict, map[string]string{"error": err.Error()})
-		return
-	}
-	reply(w, http.StatusOK, map[string]uint32{"level": now})
-}
-
-func verdict(w http.ResponseWriter, word string, good bool, reasons []Reason) {
-	code := http.StatusOK
-	if !good {
-		code = http.StatusServiceUnavailable
-	}
-	reply(w, code, map[string]any{word: good, "reasons": append([]Reason{}, reasons...)})
 }
 
 func reply(w http.ResponseWriter, code int, body any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
 	_ = json.NewEncoder(w).Encode(body) // the client may be gone
+}
+
+func replyError(w http.ResponseWriter, code int, message string) {
+	reply(w, code, map[string]string{"error": message})
 }

@@ -19,7 +19,7 @@ func (c *Console) rebalances(w http.ResponseWriter, r *http.Request) {
 	name := r.PathValue("group")
 	row, ok := c.cfg.View().Group(name)
 	if !ok {
-		reply(w, http.StatusNotFound, map[string]string{"error": "unknown group " + name})
+		replyError(w, http.StatusNotFound, "unknown group "+name)
 		return
 	}
 	out := display.RebalanceHistory{
@@ -51,7 +51,7 @@ func (c *Console) rebalances(w http.ResponseWriter, r *http.Request) {
 		var err error
 		report, err = c.cfg.Lag.ExplainLag(r.Context(), name, access)
 		if err != nil {
-			reply(w, http.StatusServiceUnavailable, map[string]string{"error": err.Error()})
+			replyError(w, http.StatusServiceUnavailable, err.Error())
 			return
 		}
 	}

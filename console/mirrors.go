@@ -38,15 +38,15 @@ func (c *Console) mirrors(w http.ResponseWriter, r *http.Request) {
 		decoder := json.NewDecoder(r.Body)
 		decoder.DisallowUnknownFields()
 		if err := decoder.Decode(&req); err != nil && !errors.Is(err, io.EOF) {
-			reply(w, http.StatusBadRequest, map[string]string{"error": "invalid request body: " + err.Error()})
+			replyError(w, http.StatusBadRequest, "invalid request body: "+err.Error())
 			return
 		}
 	}
 	switch resp, err := c.cfg.Mirrors(r.Context(), r.PathValue("name"), cmp.Or(api.Action(r.PathValue("action")), api.Describe), req); {
 	case errors.Is(err, api.ErrUnavailable):
-		reply(w, http.StatusServiceUnavailable, map[string]string{"error": err.Error()})
+		replyError(w, http.StatusServiceUnavailable, err.Error())
 	case err != nil:
-		reply(w, http.StatusConflict, map[string]string{"error": err.Error()})
+		replyError(w, http.StatusConflict, err.Error())
 	default:
 		describeChange(r, req.DryRun)
 		reply(w, http.StatusOK, resp)

@@ -33,7 +33,7 @@ func (c *Console) undelete(w http.ResponseWriter, r *http.Request) {
 	decoder := json.NewDecoder(r.Body)
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&req); err != nil {
-		reply(w, http.StatusBadRequest, map[string]string{"error": "invalid request body: " + err.Error()})
+		replyError(w, http.StatusBadRequest, "invalid request body: "+err.Error())
 		return
 	}
 	// The permission is needed even if the name is free now, because a client may take it at any time.
@@ -63,11 +63,10 @@ func (c *Console) recovery(call func(recovery.Service, *http.Request) (any, erro
 		defer cancel()
 		switch response, err := call(s, r.WithContext(ctx)); {
 		case errors.Is(err, context.DeadlineExceeded):
-			reply(w, http.StatusServiceUnavailable, map[string]string{
-				"error": "the metadata quorum did not respond, so the outcome is unknown: run `barnabas cluster doctor`",
-			})
+			replyError(w, http.StatusServiceUnavailable,
+				"the metadata quorum did not respond, so the outcome is unknown: run `barnabas cluster doctor`")
 		case err != nil:
-			reply(w, http.StatusConflict, map[string]string{"error": err.Error()})
+			replyError(w, http.StatusConflict, err.Error())
 		default:
 			reply(w, http.StatusOK, response)
 		}

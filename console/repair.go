@@ -19,14 +19,14 @@ func (c *Console) repair(w http.ResponseWriter, r *http.Request) {
 	decoder := json.NewDecoder(r.Body)
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&req); err != nil {
-		reply(w, http.StatusBadRequest, map[string]string{"error": "invalid request body: " + err.Error()})
+		replyError(w, http.StatusBadRequest, "invalid request body: "+err.Error())
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), recovery.RepairTimeout)
 	defer cancel()
 	done, err := node.Repair(ctx, req)
 	if err != nil {
-		reply(w, http.StatusConflict, map[string]string{"error": err.Error()})
+		replyError(w, http.StatusConflict, err.Error())
 		return
 	}
 	describeChange(r, req.DryRun)

@@ -57,7 +57,7 @@ func readBody(w http.ResponseWriter, r *http.Request, limit int64) bool {
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
 		if err != nil { // keep the deadline: the server drains the rest
 			w.Header().Set("Connection", "close")
-			reply(w, http.StatusBadRequest, map[string]string{"error": "the request body is too large or timed out"})
+			replyError(w, http.StatusBadRequest, "the request body is too large or timed out")
 			return false
 		}
 		r.Body = io.NopCloser(bytes.NewReader(body))
