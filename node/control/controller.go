@@ -10,7 +10,8 @@
 // A report is a broker's heartbeat, and a goodbye its notice of a graceful shutdown. In a survey,
 // the leader asks each member which others it can reach and whether it serves (has its client ports
 // open). A dismissed broker was unregistered and then removed from the Raft configuration. A node's
-// directory ID is its Raft server ID.
+// directory ID is its Raft server ID. A fenced broker is one that the controller treats as down, and a
+// controller-only node holds no partitions.
 package control
 
 import (
@@ -81,13 +82,15 @@ type Controller struct {
 	succession atomic.Pointer[succession]
 }
 
+// death identifies a broker process whose port refused a connection.
 type death struct {
 	broker id.BrokerID
 	epoch  id.BrokerEpoch
 	at     time.Duration // Boot time
 }
 
-// service runs the controller for one term.
+// service runs the controller for one term. It is used only in the callbacks of its term.Term, which
+// never run concurrently.
 type service struct {
 	cfg        *ControllerConfig
 	term       *term.Term[*service]
@@ -140,7 +143,10 @@ func (d *Controller) Dead(b id.BrokerID, epoch id.BrokerEpoch) {
 func (d *Controller) Move(tp id.TopicPartition, to id.BrokerID) error {
 	err := ErrNotLeader
 	if t := d.terms.Term(); t != nil {
-		t.Do(func(s *service, _ time.Duration) { s.dirty, err = true, s.controller.Move(tp, to) })
+		t.Do(func(s *service, _ time.Duration) {
+			err = s.controller.Move(tp, to)
+			s.dirty = true
+		})
 	}
 	return err
 }
@@ -157,14 +163,16 @@ func (d *Controller) Silence(session id.SessionID) (silent time.Duration) {
 // Run runs the controller for term n until ctx ends. The term's barrier entry must already be
 // applied.
 func (d *Controller) Run(ctx context.Context, n id.Term) {
-	youngest, ok := d.prove(ctx, n)
+	sinceOlderTerm, ok := d.prove(ctx, n)
 	if !ok {
 		return
 	}
 	t := d.terms.Begin(n, func(t *term.Term[*service], v *state.View, now time.Duration) *service {
 		// Everything up to v was committed before this moment, elections of former terms among it.
-		c := controller.New(v, now, youngest, v.Index())
-		c.Unclean, c.TransactionalIDExpiry, c.Spread = d.cfg.Unclean, d.cfg.TransactionalIDExpiry, d.cfg.Spread
+		c := controller.New(v, now, sinceOlderTerm, v.Index())
+		c.Unclean = d.cfg.Unclean
+		c.TransactionalIDExpiry = d.cfg.TransactionalIDExpiry
+		c.Spread = d.cfg.Spread
 		c.MaxMetadataBytes = d.cfg.MaxMetadataBytes
 		c.SetTimeouts(d.cfg.SessionTimeout, d.cfg.ApplyTimeout)
 		c.SetPredecessor(d.succession.Load().predecessorIn(n))
@@ -174,14 +182,14 @@ func (d *Controller) Run(ctx context.Context, n id.Term) {
 		return &service{cfg: &d.cfg, term: t, controller: c, dirty: true, fenced: make(chan struct{})}
 	})
 	d.cfg.Collector.Begin(n, ledger{t})
-	d.cfg.Log.Info("controller starts", "term", n, "since_previous_term", youngest)
+	d.cfg.Log.Info("controller starts", "term", n, "since_previous_term", sinceOlderTerm)
 	d.terms.Run(ctx, t)
 	d.cfg.Collector.End(n)
 	d.cfg.Log.Info("controller ends", "term", n)
 }
 
-// prove waits for a quorum's confirmation of a term; false when the term ended.
-func (d *Controller) prove(ctx context.Context, n id.Term) (youngest time.Duration, ok bool) {
+// prove waits until a quorum confirms term n (see ControllerConfig.Prove). ok is false if ctx ends first.
+func (d *Controller) prove(ctx context.Context, n id.Term) (sinceOlderTerm time.Duration, ok bool) {
 	for ctx.Err() == nil {
 		proven, since, err := d.cfg.Prove(ctx)
 		if err == nil && proven == n {
@@ -250,7 +258,8 @@ func (s *service) voters() (bs []id.BrokerID) {
 // pause returns the delay until the next Decide: next, or less to coincide with the brokers'
 // periodic reports, which wake this node anyway.
 func (s *service) pause(next time.Duration) time.Duration {
-	if beat := clock.UntilBeat(s.cfg.Clock, controller.DecideEvery); beat >= controller.DecideEvery/8 { // a shorter wait means that the timer fired early
+	beat := clock.UntilBeat(s.cfg.Clock, controller.DecideEvery)
+	if beat >= controller.DecideEvery/8 { // a shorter wait means that the timer fired early
 		next = min(next, beat)
 	}
 	return max(next, time.Millisecond)
@@ -316,7 +325,8 @@ var _ cluster.Ledger = ledger{}
 func (l ledger) Heard(r *cluster.Report) bool {
 	live := true
 	l.term.Do(func(s *service, now time.Duration) {
-		if live = s.controller.Heard(r.Broker, r.Epoch, r.Applied, r.Sessions, now); live {
+		live = s.controller.Heard(r.Broker, r.Epoch, r.Applied, r.Sessions, now)
+		if live {
 			s.controller.HeardEarlier(r.Earlier, now)
 		}
 	})

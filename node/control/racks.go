@@ -56,15 +56,15 @@ func (s *memberStatus) improvesPlacement(leader id.DirectoryID, vs []*memberStat
 }
 
 // nextRackPromotion returns the member to which a vote should move, or nil. All voters must be
-// healthy, because the additional voter enlarges the majority. Below the target count, most,
+// healthy, because the additional voter enlarges the majority. Below the target count,
 // nothing moves: nextDemotion would not complete the move.
-func nextRackPromotion(leader id.DirectoryID, seats []*memberStatus, most int) *memberStatus {
-	vs := voters(seats)
+func nextRackPromotion(leader id.DirectoryID, surveyed []*memberStatus, target int) *memberStatus {
+	vs := voters(surveyed)
 	unhealthy := func(v *memberStatus) bool { return !v.live || !v.answers || !v.Whole }
-	if len(vs) != most || slices.ContainsFunc(vs, unhealthy) {
+	if len(vs) != target || slices.ContainsFunc(vs, unhealthy) {
 		return nil
 	}
-	for _, s := range candidates(seats) {
+	for _, s := range candidates(surveyed) {
 		if s.Whole && !s.slow && s.improvesPlacement(leader, vs) {
 			return s
 		}

@@ -15,16 +15,16 @@ func (s *memberStatus) coordinates() bool { return s.Serves && !s.controllerOnly
 
 func (s *memberStatus) isLiveBroker() bool { return s.live && !s.controllerOnly }
 
-func isControllerOnly(node id.DirectoryID, seats []*memberStatus) bool {
-	return slices.ContainsFunc(seats, func(s *memberStatus) bool { return s.ID == node && s.controllerOnly })
+func isControllerOnly(node id.DirectoryID, surveyed []*memberStatus) bool {
+	return slices.ContainsFunc(surveyed, func(s *memberStatus) bool { return s.ID == node && s.controllerOnly })
 }
 
-func isSlow(node id.DirectoryID, seats []*memberStatus) bool {
-	return slices.ContainsFunc(seats, func(s *memberStatus) bool { return s.ID == node && s.slow })
+func isSlow(node id.DirectoryID, surveyed []*memberStatus) bool {
+	return slices.ContainsFunc(surveyed, func(s *memberStatus) bool { return s.ID == node && s.slow })
 }
 
 // lacksBrokers reports whether brokers are not a majority of the voters.
-func lacksBrokers(seats []*memberStatus) bool {
-	brokers := slices.DeleteFunc(voters(seats), func(s *memberStatus) bool { return s.controllerOnly })
-	return len(brokers) <= len(voters(seats))/2
+func lacksBrokers(surveyed []*memberStatus) bool {
+	brokers := slices.DeleteFunc(voters(surveyed), func(s *memberStatus) bool { return s.controllerOnly })
+	return len(brokers) <= len(voters(surveyed))/2
 }
