@@ -277,7 +277,9 @@ var fileOnlySpecs = []spec{
 			"file:///DIRECTORY, s3://BUCKET/PREFIX?region=REGION for AWS, or s3://BUCKET/PREFIX?endpoint=https://HOST:PORT. " +
 			"Add addressing=path or addressing=virtual to choose the request style. If unset, both features are off."},
 	{name: storeCredentialsKey, kind: kText, def: "static", oneOf: []string{"static", "environment", "file", "instance"},
-		help: "Source of S3 credentials: static (object.storage.access.key.id), environment (AWS_ACCESS_KEY_ID), file (the AWS shared credentials file and AWS_PROFILE) or instance (the role of the EC2 instance, ECS task or EKS pod). " +
+		help: "Source of S3 credentials: static (object.storage.access.key.id), environment (AWS_ACCESS_KEY_ID), " +
+			"file (the AWS shared credentials file and AWS_PROFILE) " +
+			"or instance (the role of the EC2 instance, ECS task or EKS pod). " +
 			"There is no fallback."},
 	{name: storeAccessKey, kind: kText, help: "Access key ID of static S3 credentials."},
 	{name: storeSecretKey, kind: kText, help: "Secret access key of static S3 credentials."},

@@ -118,7 +118,8 @@ func (p *parser) sasl(listener string) *SASL {
 			p.unused("because SCRAM credentials are stored in the metadata log, and "+whyNodes, of+jaas)
 		}
 		if class := p.given[of+handler]; m != oauthBearer && class != "" && !slices.Contains(builtInHandlers, class) {
-			p.refuse(of+handler, "%q is not supported: move its users to SCRAM, OAUTHBEARER or user_NAME options of PlainLoginModule, then remove this key", class)
+			p.refuse(of+handler, "%q is not supported: "+
+				"move its users to SCRAM, OAUTHBEARER or user_NAME options of PlainLoginModule, then remove this key", class)
 		}
 		if d := p.ints[p.mostSpecificKey(listener, m, "connections.max.reauth.ms")]; d > 0 {
 			if s.Lifetimes == nil {
@@ -164,12 +165,11 @@ func (p *parser) tokens(listener string) *Tokens {
 			p.fault(key, "%s is not supported: tokens are verified against a JWKS; remove this key, or set it to %s", class, validators[0])
 		}
 	}
-	u, err := url.Parse(t.Keys)
 	switch {
 	case t.Keys == "":
 		p.fault("sasl.oauthbearer.jwks.endpoint.url",
 			"is missing: OAUTHBEARER needs the identity provider's public keys; unsigned tokens are not accepted")
-	case err != nil || !(u.Scheme == "file" && u.Path != "" || (u.Scheme == "http" || u.Scheme == "https") && u.Host != ""):
+	case !isKeySetURL(t.Keys):
 		p.fault(name("sasl.oauthbearer.jwks.endpoint.url"), "is neither file:///path nor an http or https URL") // not quoted: it may contain a password
 	}
 	if t.Audiences == nil && number("allow.unverified.audience") == 0 {
@@ -203,7 +203,8 @@ func (p *parser) kerberos(jaas login, listener string) *kerberos.Config {
 	options := jaasOptions(jaas.modules)
 	c := &kerberos.Config{Keytab: options["keyTab"], Principal: options["principal"]}
 	if c.Keytab == "" || !serverPrincipal.MatchString(c.Principal) {
-		p.fault(jaas.source, `needs a keytab and a service principal: com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true keyTab="/etc/krb5.keytab" principal="service/host@REALM";`)
+		p.fault(jaas.source, "needs a keytab and a service principal: "+
+			`com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true keyTab="/etc/krb5.keytab" principal="service/host@REALM";`)
 	}
 	var err error
 	if c.Names, err = kerberos.ParseNames(p.lists[p.mostSpecificKey(listener, gssapi, kerberosNames)]); err != nil {
@@ -252,7 +253,9 @@ func (p *parser) delegation(c *Config) {
 		p.unused("with "+key, old)
 	}
 	ms := func(key string) time.Duration { return time.Duration(p.ints["delegation.token."+key]) }
-	c.Delegation.MaxLifetime, c.Delegation.Expiry, c.Delegation.Delete = ms("max.lifetime.ms"), ms("expiry.time.ms"), ms("expiry.check.interval.ms")
+	c.Delegation.MaxLifetime = ms("max.lifetime.ms")
+	c.Delegation.Expiry = ms("expiry.time.ms")
+	c.Delegation.Delete = ms("expiry.check.interval.ms")
 	if c.Delegation.Key == "" {
 		p.unused(
 			"without "+key,
@@ -261,4 +264,19 @@ func (p *parser) delegation(c *Config) {
 			"delegation.token.expiry.check.interval.ms",
 		)
 	}
+}
+
+// isKeySetURL reports whether text is a URL from which a JWKS can be read.
+func isKeySetURL(text string) bool {
+	u, err := url.Parse(text)
+	if err != nil {
+		return false
+	}
+	switch u.Scheme {
+	case "file":
+		return u.Path != ""
+	case "http", "https":
+		return u.Host != ""
+	}
+	return false
 }

@@ -29,11 +29,11 @@ func sensitive(key string) bool {
 	if key == storeURLKey { // a URL with credentials is refused
 		return false
 	}
-	return slices.ContainsFunc([]string{
+	suffixes := []string{
 		"password", ".key", ".secret", ".token", "jaas.config",
 		"superdigest", ".certificate.chain", ".certificates", ".registry", ".url",
-	},
-		func(suffix string) bool { return strings.HasSuffix(key, suffix) })
+	}
+	return slices.ContainsFunc(suffixes, func(suffix string) bool { return strings.HasSuffix(key, suffix) })
 }
 
 // typeName is the name of the key's type in Kafka's ConfigDef.

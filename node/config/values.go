@@ -88,11 +88,9 @@ func listenerKeySpec(key string) (spec, bool) {
 		}
 	}
 	s := known[rest]
-	return s, s.ignoredWhy == "" &&
-		(s.perMechanism ||
-			s.name == setting.MaxConnections.Name ||
-			strings.HasPrefix(s.name, "ssl.") ||
-			strings.HasPrefix(s.name, "sasl."))
+	isSecurityKey := strings.HasPrefix(s.name, "ssl.") || strings.HasPrefix(s.name, "sasl.")
+	perListener := s.perMechanism || isSecurityKey || s.name == setting.MaxConnections.Name
+	return s, perListener && s.ignoredWhy == ""
 }
 
 // javaSuffix matches the type suffix that Java allows in 0.5d.

@@ -4,6 +4,11 @@
 //
 // Sources is the entry point. Some defaults depend on the version that created the data directory,
 // so that an upgrade never changes a node's identity or address. Loading takes no lock on it.
+//
+// A site (migrate.Site) holds the state of a migration from Kafka on this machine, and a node is adopted
+// if a migration took over its data. The takeover is what a migration keeps from the process that it
+// replaces: overrides, system properties and the JAAS file. An upgraded data directory is from version 0.1.0.
+//
 // The package serves the barnabas command and is not meant for other programs.
 package configload
 
@@ -81,7 +86,9 @@ func (s Sources) Load() (config.Config, error) {
 	g, err := s.gather()
 	exists, upgraded := false, false
 	if err == nil {
-		if exists, upgraded = node.InspectDataDir(g.dataDir()); g.strict() || g.adopted || exists && !upgraded {
+		exists, upgraded = node.InspectDataDir(g.dataDir())
+		fromLaterVersion := exists && !upgraded
+		if g.strict() || g.adopted || fromLaterVersion {
 			return g.parse(false)
 		}
 	}
@@ -166,7 +173,8 @@ func (s Sources) applyDefaults(g *gathered) {
 		if _, upgraded := node.InspectDataDir(s.DefaultLogDir); moved || !upgraded || g.strict() {
 			return
 		}
-		g.note("log.dirs", fmt.Sprintf("not in force: version 0.1.0 stored this node's data in %s; stop the node and move it to %s", s.DefaultLogDir, g.dataDir()))
+		g.note("log.dirs", fmt.Sprintf("not in force: version 0.1.0 stored this node's data in %s; "+
+			"stop the node and move it to %s", s.DefaultLogDir, g.dataDir()))
 	}
 	g.values["log.dirs"] = s.imageVolume(platform.MountPoint)
 }
@@ -224,7 +232,11 @@ func (g *gathered) dataDir() string {
 }
 
 func (g *gathered) parse(upgraded bool) (c config.Config, err error) {
-	o := config.Options{Upgraded: upgraded, Resolve: g.resolve, CleanerMemory: func(limit int64) int64 { return memory.Resolve(limit).Size(memory.Compaction) }}
+	o := config.Options{
+		Upgraded:      upgraded,
+		Resolve:       g.resolve,
+		CleanerMemory: func(limit int64) int64 { return memory.Resolve(limit).Size(memory.Compaction) },
+	}
 	if o.Hostname, err = os.Hostname(); err != nil {
 		o.Hostname = "localhost"
 	}
@@ -243,12 +255,14 @@ func (g *gathered) parse(upgraded bool) (c config.Config, err error) {
 		return config.Config{}, err
 	}
 	// Kafka does not open a key store that no listener uses, so a leftover one must not stop the start.
-	if files := cmp.Or(c.AdminTLS, c.ZooKeeperTLS); files != nil && !slices.ContainsFunc(c.Listeners, func(l config.Listener) bool { return l.TLS != nil }) {
+	listenersUseTLS := slices.ContainsFunc(c.Listeners, func(l config.Listener) bool { return l.TLS != nil })
+	if files := cmp.Or(c.AdminTLS, c.ZooKeeperTLS); files != nil && !listenersUseTLS {
 		if err := files.Check(); errors.Is(err, os.ErrNotExist) {
 			c.AdminTLS, c.ZooKeeperTLS = nil, nil
 			g.note("ssl.keystore.location", "no listener uses TLS, and the ZooKeeper and admin ports will not accept it: "+err.Error())
 		}
 	}
-	c.Notes, c.Providers = slices.Concat(g.notes, c.Notes), javaconf.ProvidersOf(g.values)
+	c.Notes = slices.Concat(g.notes, c.Notes)
+	c.Providers = javaconf.ProvidersOf(g.values)
 	return c, c.CheckCertificates()
 }

@@ -25,7 +25,9 @@ const (
 var (
 	// processVariable matches variables that configure the process, the client commands or a JVM,
 	// not the broker.
-	processVariable = regexp.MustCompile(`^BARNABAS_(CONFIG|LOG_LEVEL|LOG_FORMAT|TOOLS|PROFILE|BOOTSTRAP_SERVER|ZOOKEEPER|ADMIN|COMMAND_CONFIG|CLIENT_(SECURITY|SASL|SSL)_.*)$|^KAFKA_((.*_)?OPTS|HOME|VERSION|DEBUG|CREATE_TOPICS(_SEPARATOR)?|JMX_.*|(TOOLS_)?LOG4J_.*)$`)
+	processVariable = regexp.MustCompile(`^BARNABAS_(CONFIG|LOG_LEVEL|LOG_FORMAT|TOOLS|PROFILE|` +
+		`BOOTSTRAP_SERVER|ZOOKEEPER|ADMIN|COMMAND_CONFIG|CLIENT_(SECURITY|SASL|SSL)_.*)$|` +
+		`^KAFKA_((.*_)?OPTS|HOME|VERSION|DEBUG|CREATE_TOPICS(_SEPARATOR)?|JMX_.*|(TOOLS_)?LOG4J_.*)$`)
 	// serviceLink matches what Kubernetes sets in every pod for a service called kafka or barnabas.
 	serviceLink = regexp.MustCompile(`_SERVICE_(HOST|PORT)|_PORT_\d+_(TCP|UDP)`)
 )
@@ -63,11 +65,9 @@ func (g *gathered) variables(environ []string, prefix string) (out []variable) {
 	for _, kv := range slices.Sorted(slices.Values(environ)) {
 		name, value, _ := strings.Cut(kv, "=")
 		rest, ok := strings.CutPrefix(name, prefix)
-		if !ok ||
-			value == "" ||
-			processVariable.MatchString(name) ||
-			isServiceLink(name, value) ||
-			prefix == kafkaPrefix && strings.HasPrefix(name, bitnamiPrefix) {
+		notASetting := processVariable.MatchString(name) || isServiceLink(name, value)
+		hasLongerPrefix := prefix == kafkaPrefix && strings.HasPrefix(name, bitnamiPrefix)
+		if !ok || value == "" || notASetting || hasLongerPrefix {
 			continue
 		}
 		key, recognized := config.KeyOfVariable(rest, listeners)

@@ -107,10 +107,9 @@ func (g *gathered) parseQuorum(c config.Config) (quorum, error) {
 		}
 		own = own || key == bootstrapKey && g.isOwnController(c, host, port)
 		v := config.Voter{Directory: id.DirectoryID(derivedPrefix + name), Address: addr}
-		if own && q.self >= 0 ||
-			slices.ContainsFunc(q.voters, func(o config.Voter) bool {
-				return o.Directory == v.Directory || o.Address == addr
-			}) {
+		repeatsSelf := own && q.self >= 0
+		conflicts := func(o config.Voter) bool { return o.Directory == v.Directory || o.Address == addr }
+		if repeatsSelf || slices.ContainsFunc(q.voters, conflicts) {
 			return q, fmt.Errorf("%s: %q repeats the node or address of another entry", key, entry)
 		}
 		if q.voters = append(q.voters, v); own {
@@ -160,7 +159,8 @@ func (g *gathered) applyQuorum(c *config.Config, environ []string) (founder bool
 	if c.Secret == "" && c.Certificate == "" && c.Token == "" && isNew {
 		if protocol := g.securedProtocol(*c); protocol != "" {
 			return false, fmt.Errorf("%s: the nodes are configured to communicate over %s, but their cluster ports would be unauthenticated: "+
-				"set barnabas.cluster.secret (BARNABAS_CLUSTER_SECRET) to the same output of `openssl rand -hex 16` on every node before its first start", key, protocol)
+				"set barnabas.cluster.secret (BARNABAS_CLUSTER_SECRET) to the same output of `openssl rand -hex 16` on every node before its first start",
+				key, protocol)
 		}
 		if len(q.voters) == 1 && !founder {
 			c.Notes = append(c.Notes, config.Note{

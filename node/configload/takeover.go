@@ -36,7 +36,8 @@ func (s Sources) mergeStored(file, plain *gathered) (*gathered, error) {
 		return nil, err
 	}
 	if g.siteErr == nil && !g.site.Begun() {
-		return nil, fmt.Errorf("the configuration leads to %s, which lacks the migrated data: set the absolute directories in %s", cmp.Or(g.get("datadir"), g.dataDir()), t.OverridesFile)
+		return nil, fmt.Errorf("the configuration leads to %s, which lacks the migrated data: set the absolute directories in %s",
+			cmp.Or(g.get("datadir"), g.dataDir()), t.OverridesFile)
 	}
 	return g, g.siteErr
 }
@@ -79,7 +80,13 @@ func (s Sources) mergeRunning(file, plain *gathered, overrides map[string]string
 	if err != nil {
 		return nil, migrate.Sighting{}, err
 	}
-	search := migrate.Search{File: s.File, Named: plain.site, Prepared: site, Explicit: s.namesDirectories(), ZooKeeperAddr: plain.zooKeeperServerAddr()}
+	search := migrate.Search{
+		File:          s.File,
+		Named:         plain.site,
+		Prepared:      site,
+		Explicit:      s.namesDirectories(),
+		ZooKeeperAddr: plain.zooKeeperServerAddr(),
+	}
 	seen, err := search.Run(context.Background())
 	if err != nil {
 		return nil, seen, err
@@ -144,7 +151,8 @@ func (g *gathered) noteOpenFiles() {
 	const ample = 1 << 18
 	own, before := uint64(platform.OpenFiles()), g.takeover.JVM.OpenFiles
 	if own > 0 && own+1 < min(before, ample) { // the Go runtime stays one below the hard limit
-		g.note("open files", fmt.Sprintf("the limit is %d, but was %d before the migration: raise it with LimitNOFILE or ulimit -n", own, before))
+		g.note("open files", fmt.Sprintf("the limit is %d, but was %d before the migration: "+
+			"raise it with LimitNOFILE or ulimit -n", own, before))
 	}
 }
 
