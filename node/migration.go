@@ -24,7 +24,12 @@ func (n *node) firstStart(ctx context.Context, manager *lifecycle.Systemd) error
 	if err != nil {
 		return err
 	}
-	self := state.Broker{ID: n.cfg.NodeID, Directory: n.dir.Directory, Rack: n.cfg.Rack, Cluster: state.Endpoint{Host: port.Host, Port: port.Port}}
+	self := state.Broker{
+		ID:        n.cfg.NodeID,
+		Directory: n.dir.Directory,
+		Rack:      n.cfg.Rack,
+		Cluster:   state.Endpoint{Host: port.Host, Port: port.Port},
+	}
 	for _, l := range n.cfg.Advertised {
 		self.Endpoints = append(self.Endpoints, state.Endpoint{Listener: l.Name, Host: l.Host, Port: int32(l.Port), Protocol: l.Protocol})
 	}

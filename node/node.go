@@ -4,6 +4,10 @@
 //
 // Run is the entry point; Remains recovers a stopped node after the loss of its quorum.
 //
+// A node's directory ID identifies its data directory, and is its Raft server ID. A node is adopted if
+// `barnabas migrate` took its data over from Kafka. It is withdrawn while it keeps itself out of service,
+// for example because a disk is stalled. A report is a broker's heartbeat to the controller.
+//
 // The admin port starts first, then the cluster port and Raft. Replicas open only after the
 // metadata has caught up, and the client ports only after registration (read-only ZooKeeper service
 // aside). A graceful shutdown transfers leadership before anything stops.
@@ -101,7 +105,7 @@ type node struct {
 
 	authorizer *authorizer.Authorizer // nil if authorization is disabled
 	proposer   *propose.Proposer
-	client     *groupcoord.Client
+	client     *groupcoord.Client // reaches the group coordinator, on whichever node it runs
 	zkState    *zkcompat.StateBackend
 	ports      *clientports.Servers
 
@@ -141,7 +145,9 @@ func RunOn(ctx context.Context, m machine.Machine, cfg config.Config, log *slog.
 			return err
 		}
 		err = n.run(ctx)
-		needsRestart := errors.Is(err, raftmeta.ErrStartAgain) || errors.Is(err, membership.ErrNewIdentity) || errors.Is(err, drift.ErrNewDefaults)
+		needsRestart := errors.Is(err, raftmeta.ErrStartAgain) ||
+			errors.Is(err, membership.ErrNewIdentity) ||
+			errors.Is(err, drift.ErrNewDefaults)
 		if !needsRestart || ctx.Err() != nil {
 			return err
 		}
@@ -179,12 +185,12 @@ func (n *node) run(ctx context.Context) (err error) {
 		return err
 	}
 	defer n.cluster.Stop()
-	manager := new(lifecycle.Systemd)
-	manager.Notify("READY=1") // ready for `cluster init`; serving may take long or need an operator (see ReportReadiness)
+	systemd := new(lifecycle.Systemd)
+	systemd.Notify("READY=1") // ready for `cluster init`; serving may take long or need an operator (see ReportReadiness)
 	if err := n.members.CheckNotDuplicate(ctx); err != nil {
 		return err
 	}
-	if err = n.firstStart(ctx, manager); err == nil {
+	if err = n.firstStart(ctx, systemd); err == nil {
 		err = n.members.AwaitVotingAllowed(ctx)
 	}
 	if err != nil {
@@ -202,12 +208,12 @@ func (n *node) run(ctx context.Context) (err error) {
 	n.log.Info("node started", "directory", n.dir.Directory, "data", n.dir.Path, "cluster port", n.cluster.Addr())
 
 	defer n.startTrace()()
-	return n.work(ctx, manager)
+	return n.work(ctx, systemd)
 }
 
 // work runs the tasks that depend on Raft. After ctx ends, they continue until leadership has been
 // transferred.
-func (n *node) work(ctx context.Context, manager *lifecycle.Systemd) error {
+func (n *node) work(ctx context.Context, systemd *lifecycle.Systemd) error {
 	work, stop := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer stop(nil)
 	run := func(what string, fn func(context.Context) error) {
@@ -259,7 +265,7 @@ func (n *node) work(ctx context.Context, manager *lifecycle.Systemd) error {
 	select {
 	case <-work.Done(): // no STOPPING=1: systemd would kill the process during an in-process restart
 	case <-ctx.Done():
-		manager.Notify("STOPPING=1")
+		systemd.Notify("STOPPING=1")
 		n.archive.Flush(work)
 		n.handOver(work)
 		stop(nil)
@@ -297,6 +303,7 @@ func limitMemory(configured int64, logger *slog.Logger) {
 	log.SetMemoryLimit(limit)
 	logger.Info("memory limit", "bytes", int64(limit), "detected", configured == 0, "go_memory_limit", limit.ApplyToRuntime())
 	if available, needed := memory.Resolve(0), max(limit, memory.MinLimit); available > 0 && available < needed {
-		logger.Warn("the node may run out of memory: its cgroup or machine has less than barnabas.memory.limit.bytes or the minimum", "available", int64(available), "needed", int64(needed))
+		logger.Warn("the node may run out of memory: its cgroup or machine has less than barnabas.memory.limit.bytes or the minimum",
+			"available", int64(available), "needed", int64(needed))
 	}
 }

@@ -153,7 +153,8 @@ var descExpiry = prometheus.NewDesc("barnabas_certificate_expiry_timestamp_secon
 	[]string{"source", "subject", "fingerprint"}, nil)
 
 var descUrgency = prometheus.NewDesc("barnabas_certificate_expiry_urgency",
-	"1 if a certificate has less than 30 days and a quarter of its lifetime left, 2 if the node depends on it and it has less than 7 days and a tenth left, and otherwise 0.",
+	"1 if a certificate has less than 30 days and a quarter of its lifetime left, "+
+		"2 if the node depends on it and it has less than 7 days and a tenth left, and otherwise 0.",
 	[]string{"source", "subject", "fingerprint"}, nil)
 
 // Describe implements prometheus.Collector.

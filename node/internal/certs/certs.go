@@ -6,6 +6,11 @@
 //
 // A certificate records the metadata index at which it was issued. Its standing is whether its
 // holder is a member, unregistered, removed, or unknown to this node's metadata.
+//
+// A bootstrap certificate (trust.Keys.First) is one that an initial node issues to itself, until the
+// Raft leader can sign one. External keys (trust.Keys.Foreign) come from cluster.certificate, and the
+// operator renews them. A grant carries the CAs, and usually a new certificate, to a node. To entrust a
+// node is to send it the CA key, and to recertify is to rotate the CA.
 package certs
 
 import (
@@ -121,7 +126,8 @@ func Load(cfg config.Config, dir *datadir.Dir, life *lifecycle.State, now time.T
 	if err == nil {
 		k, err := trust.Parse(text)
 		if err != nil {
-			return nil, fmt.Errorf("%s is corrupt: %w: move it aside (`barnabas data set-aside`) and start this node with a join token (`barnabas cluster token --for %s` on another node)",
+			return nil, fmt.Errorf("%s is corrupt: %w: move it aside (`barnabas data set-aside`) "+
+				"and start this node with a join token (`barnabas cluster token --for %s` on another node)",
 				dir.KeysFile(), err, dir.Directory)
 		}
 		return renewBootstrapKeys(dir, k, now)
@@ -220,7 +226,8 @@ func (cm *Manager) applyGrantLocked(g certGrant, key crypto.Signer) error {
 	if old != nil {
 		*next = *old
 	}
-	next.Authorities, next.Plain = nil, g.Plain
+	next.Authorities = nil
+	next.Plain = g.Plain
 	if g.Secret != nil {
 		next.Shared = g.Secret
 	}
@@ -236,7 +243,8 @@ func (cm *Manager) applyGrantLocked(g certGrant, key crypto.Signer) error {
 		if err != nil {
 			return err
 		}
-		if public, _ := own.PublicKey.(interface{ Equal(crypto.PublicKey) bool }); key == nil || public == nil || !public.Equal(key.Public()) {
+		public, _ := own.PublicKey.(interface{ Equal(crypto.PublicKey) bool })
+		if key == nil || public == nil || !public.Equal(key.Public()) {
 			return errors.New("the certificate is for another key")
 		}
 		next.Own = trust.New(key, own, nil).Own
@@ -255,7 +263,9 @@ func (cm *Manager) applyGrantLocked(g certGrant, key crypto.Signer) error {
 func (cm *Manager) Maintain(ctx context.Context) error {
 	beat := clock.NewBeat(cm.Clock, keysEvery)
 	defer beat.Stop()
-	logged, polls, noted := "", 0, cm.savedMembership
+	logged := "" // the problem of the previous poll
+	polls := 0
+	noted := cm.savedMembership
 	for {
 		why := ""
 		if err := cm.refreshKeys(ctx); err != nil {
@@ -264,11 +274,13 @@ func (cm *Manager) Maintain(ctx context.Context) error {
 		if err := cm.saveMembership(&noted); err != nil && why == "" {
 			why = err.Error()
 		}
-		if polls++; polls%recheckEveryPolls == 0 {
+		polls++
+		if polls%recheckEveryPolls == 0 {
 			cm.Cluster.Recheck()
 		}
 		if why != logged && ctx.Err() == nil {
-			if logged = why; why != "" {
+			logged = why
+			if why != "" {
 				cm.Log.Warn("failed to update this node's certificate; retrying", "why", why)
 			}
 		}
@@ -290,23 +302,14 @@ func (cm *Manager) Warnings() []string {
 		"run `barnabas cluster certify` to enable mutual TLS without a restart"}
 }
 
+// refreshKeys renews or reloads the keys if that is due. A node without keys has nothing to refresh.
 func (cm *Manager) refreshKeys(ctx context.Context) error {
 	k := cm.Cluster.Keys()
 	if k == nil {
 		return nil
 	}
 	if k.Foreign {
-		next, err := externalKeys(cm.Config)
-		if err == nil && !next.Same(k) {
-			cm.Log.Info("new certificates are in use between nodes", "file", cm.Config.Certificate)
-			cm.Cluster.SetKeys(next)
-		}
-		if err == nil {
-			if err = next.Check(cm.Date.Now()); err != nil {
-				err = fmt.Errorf("cluster.certificate: %s: the other nodes will refuse this one: %w", cm.Config.Certificate, err)
-			}
-		}
-		return err
+		return cm.reloadExternalKeys(k)
 	}
 	if next, err := renewBootstrapKeys(cm.Dir, k, cm.Date.Now()); err != nil || next != k {
 		if err == nil {
@@ -331,6 +334,23 @@ func (cm *Manager) refreshKeys(ctx context.Context) error {
 		cm.Log.Info("this node's certificate is renewed", "until", cm.Cluster.Keys().Own.Leaf.NotAfter)
 	}
 	return noSigner
+}
+
+// reloadExternalKeys installs the keys in cluster.certificate if they differ from the current ones.
+// It installs even keys that the other nodes will refuse, and returns an error for them.
+func (cm *Manager) reloadExternalKeys(current *trust.Keys) error {
+	next, err := externalKeys(cm.Config)
+	if err != nil {
+		return err
+	}
+	if !next.Same(current) {
+		cm.Log.Info("new certificates are in use between nodes", "file", cm.Config.Certificate)
+		cm.Cluster.SetKeys(next)
+	}
+	if err := next.Check(cm.Date.Now()); err != nil {
+		return fmt.Errorf("cluster.certificate: %s: the other nodes will refuse this one: %w", cm.Config.Certificate, err)
+	}
+	return nil
 }
 
 // RenewBootstrapCertificate renews the bootstrap certificate if it is about to expire.

@@ -69,7 +69,8 @@ func (cm *Manager) handleRecertify(ctx context.Context, _ cluster.Peer, _ []byte
 		return nil, err
 	}
 	members, away := cm.recipients()
-	if err := cm.forEachMember(ctx, members, func(ctx context.Context, m peers.Member) error { // change nothing unless all respond
+	// Change nothing unless all members respond.
+	if err := cm.forEachMember(ctx, members, func(ctx context.Context, m peers.Member) error {
 		_, err := cm.Cluster.Call(ctx, cluster.ToDirectory(m.Directory), methodPrepare, nil)
 		return err
 	}); err != nil {
@@ -79,8 +80,11 @@ func (cm *Manager) handleRecertify(ctx context.Context, _ cluster.Peer, _ []byte
 	if err != nil {
 		return nil, err
 	}
+
+	// Step 1: all members trust the new CA besides the old ones. A cluster without certificates skips this.
 	old := cm.Cluster.Keys()
-	both, plain := []*x509.Certificate{next.Certificate}, trust.PlainSpoken
+	both := []*x509.Certificate{next.Certificate} // the new CA, followed by the old ones
+	plain := trust.PlainSpoken
 	if old != nil {
 		plain = old.Plain
 		both = append(both, old.Authorities...) // several if the last rotation was interrupted
@@ -91,8 +95,10 @@ func (cm *Manager) handleRecertify(ctx context.Context, _ cluster.Peer, _ []byte
 			return nil, err
 		}
 	}
-	// The signer goes first, because the others may send it requests immediately.
-	self, others := members[:0:0], members[:0:0]
+
+	// Step 2: each member gets a certificate from the new CA. This node signs them and goes first, because
+	// the others may send it requests immediately.
+	var self, others []peers.Member
 	for _, m := range members {
 		if m.Directory == cm.Dir.Directory {
 			self = append(self, m)
@@ -112,6 +118,8 @@ func (cm *Manager) handleRecertify(ctx context.Context, _ cluster.Peer, _ []byte
 	if err := cm.forEachMember(ctx, others, certify); err != nil {
 		return nil, err
 	}
+
+	// Step 3: the members drop the old CAs. If plaintext is in use, all stop sending it before any refuses it.
 	last := []trust.Plain{trust.PlainRefused}
 	if plain != trust.PlainRefused {
 		last = []trust.Plain{trust.PlainTaken, trust.PlainRefused}
@@ -123,6 +131,8 @@ func (cm *Manager) handleRecertify(ctx context.Context, _ cluster.Peer, _ []byte
 			return nil, err
 		}
 	}
+
+	// Step 4: the voters get the key of the new CA.
 	if err := cm.forEachMember(ctx, members, func(ctx context.Context, m peers.Member) error {
 		if !m.Votes {
 			return nil
@@ -141,7 +151,9 @@ func (cm *Manager) recipients() (live []peers.Member, away []string) {
 	away = []string{}
 	for _, m := range cm.Raft.Members() {
 		r := peers.Member{Addr: m.Addr}
-		r.Directory, r.Broker, r.Votes = m.ID, id.NoBroker, m.Voter
+		r.Directory = m.ID
+		r.Broker = id.NoBroker
+		r.Votes = m.Voter
 		b, known := v.BrokerByDirectory(m.ID)
 		if known {
 			r.Broker = b.ID

@@ -131,7 +131,8 @@ func raws(certs []*x509.Certificate) (out [][]byte) {
 func (cm *Manager) getSigner(ctx context.Context) (err error) {
 	defer func() {
 		if err != nil {
-			err = fmt.Errorf("cannot obtain the CA key from another voter (if all voters that had it are lost, `barnabas cluster certify` creates a new CA): %w", err)
+			err = fmt.Errorf("cannot obtain the CA key from another voter "+
+				"(if all voters that had it are lost, `barnabas cluster certify` creates a new CA): %w", err)
 		}
 	}()
 	ctx, cancel := context.WithTimeout(ctx, keysLimit)

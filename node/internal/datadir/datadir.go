@@ -3,6 +3,9 @@
 // A Dir's Identity is stored twice, with a checksum, because a node cannot rejoin its cluster
 // without it. The directory ID is also the Raft server ID. Setters must not run concurrently with
 // each other; ClusterID may be called at any time.
+//
+// The first of log.dirs is the primary directory, or home: it holds the node's identity and the
+// metadata log. A Disk is one of the others, which hold only replicas.
 package datadir
 
 import (
@@ -87,6 +90,8 @@ func (d *Dir) Close() error {
 	return err
 }
 
+// load reads the identity, or creates one, and checks it against want. It repairs a file that differs,
+// as after a crash between the two writes of save.
 func (d *Dir) load(want Identity) error {
 	b, err := d.readMeta()
 	switch {
@@ -130,7 +135,9 @@ func (d *Dir) readMeta() ([]byte, error) {
 		return other, nil
 	}
 	if err == nil && bytes.Contains(b, []byte(metaSum)) {
-		return nil, fmt.Errorf("%s and its copy are corrupt: restore one of them, or move the directory aside (`barnabas data set-aside`), keep it, and start this node with --replace", d.MetaFile())
+		return nil, fmt.Errorf("%s and its copy are corrupt: restore one of them, "+
+			"or move the directory aside (`barnabas data set-aside`), keep it, and start this node with --replace",
+			d.MetaFile())
 	}
 	return b, err
 }
@@ -158,12 +165,16 @@ func (d *Dir) create(want Identity) error {
 		return fmt.Errorf("data directory: %w", err)
 	}
 	for _, n := range names {
-		if n != ".lock" && n != "lost+found" && n != setAsideDir && !strings.HasSuffix(n, ".tmp") {
+		holdsNoData := n == ".lock" || n == "lost+found" || n == setAsideDir || strings.HasSuffix(n, ".tmp")
+		if !holdsNoData {
 			return fmt.Errorf("data directory %s has no meta.properties but is not empty (%s): "+
 				"restore that file, or set log.dirs to another directory", d.Path, n)
 		}
 	}
-	d.Directory, d.Home, d.Strict, d.Since03 = want.Directory, want.Home, true, true
+	d.Directory = want.Directory
+	d.Home = want.Home
+	d.Strict = true
+	d.Since03 = true
 	if d.Directory == "" {
 		d.Directory = id.DirectoryID(NewUUID())
 	}
@@ -223,6 +234,7 @@ func (d *Dir) save() error {
 	return nil
 }
 
+// meta returns the content of meta.properties and of its copy.
 func (d *Dir) meta() []byte {
 	var b bytes.Buffer
 	version := 1

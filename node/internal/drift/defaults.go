@@ -52,7 +52,9 @@ func LoadDefaults(dir *datadir.Dir, c config.Config) (*Defaults, config.Config, 
 		c, err = c.WithDefaults(d.inForce)
 	}
 	if err != nil {
-		return nil, c, fmt.Errorf("cannot apply %s: %w: restore the file, or delete it and set the keys that `barnabas cluster doctor` then reports as different", dir.DefaultsFile(), err)
+		return nil, c, fmt.Errorf("cannot apply %s: %w: "+
+			"restore the file, or delete it and set the keys that `barnabas cluster doctor` then reports as different",
+			dir.DefaultsFile(), err)
 	}
 	return d, c, nil
 }

@@ -4,6 +4,10 @@
 //
 // Values holds one node's settings, without secrets. Objections and Differences compare them.
 // Service exchanges them with the other nodes. Defaults gives a new node those of an adopted cluster.
+//
+// A value is laxer than another if it admits clients or deletes data that the other does not. A value that
+// is laxer than every member's is an objection to a node's joining; any other difference is only reported.
+// An adopted cluster is one that was migrated from Kafka.
 package drift
 
 import (

@@ -49,12 +49,14 @@ func describeConfig(c config.Config, resolved map[string]string, clientCAs []str
 			users = slices.AppendSeq(users, maps.Keys(l.SASL.Passwords))
 		}
 	}
-	d.text[keyPlainUsers], d.text[keyTrustStore] = setOf(users), setOf(clientCAs)
+	d.text[keyPlainUsers] = setOf(users)
+	d.text[keyTrustStore] = setOf(clientCAs)
 	return d
 }
 
 func (d *description) add(key, value string, hidden bool) {
-	if d.hidden[key] = hidden; !hidden {
+	d.hidden[key] = hidden
+	if !hidden {
 		d.text[key] = value
 	}
 }
@@ -190,7 +192,8 @@ func (d *description) parseListeners() (out []config.Listener) {
 	}
 	for _, item := range split(d.text[keyListeners], ",") {
 		name, address, _ := strings.Cut(item, "://")
-		l, prefix := config.Listener{Name: name, Protocol: cmp.Or(protocols[name], name)}, listenerPrefix(name)
+		l := config.Listener{Name: name, Protocol: cmp.Or(protocols[name], name)}
+		prefix := listenerPrefix(name)
 		l.Host, _, _ = net.SplitHostPort(address) // its node has validated it
 		clientAuth := d.text[prefix+"ssl.client.auth"]
 		if strings.HasPrefix(l.Protocol, "SASL_") {

@@ -110,6 +110,7 @@ func (hm *Monitor) misdialed() string {
 		slices.ContainsFunc(hm.Raft.Members(), func(m raftmeta.Member) bool { return m.Voter && m.ID != hm.Dir.Directory }) {
 		return ""
 	}
-	return fmt.Sprintf("an unauthenticated node at %s expects a member of another cluster at this address, so this node may have created cluster %s by mistake. %s",
+	return fmt.Sprintf("an unauthenticated node at %s expects a member of another cluster at this address, "+
+		"so this node may have created cluster %s by mistake. %s",
 		m.From, hm.Dir.ClusterID(), conflictRemedy)
 }

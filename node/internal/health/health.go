@@ -4,6 +4,10 @@
 // Monitor's Watch methods and ReportReadiness each run in one goroutine. Its queries may be called
 // concurrently, even before Raft starts, and must not block on a hung disk (see diskQuery).
 //
+// A node is ready if it can serve clients, and healthy if it also has no problem that needs an operator.
+// A console.Reason describes one problem; with Serves set, it leaves the node ready. A withdrawn node
+// has stopped serving, so that the other nodes take over its partitions.
+//
 // A gate is a rule that delays or rejects a request of a ZooKeeper-based consumer to make its
 // group's rebalance safe (docs/design/zookeeper-groups.md).
 package health
@@ -136,6 +140,11 @@ func (hm *Monitor) Unready() []console.Reason {
 			Serves: true,
 		})
 	}
+	return append(why, hm.recoveryReasons()...)
+}
+
+// recoveryReasons lists the partitions that are unavailable after a loss of metadata.
+func (hm *Monitor) recoveryReasons() (why []console.Reason) {
 	if waiting, brokers := hm.Parts.Awaited(); len(waiting) > 0 {
 		why = append(why, console.Reason{
 			Name: "recovery",
@@ -150,10 +159,10 @@ func (hm *Monitor) Unready() []console.Reason {
 		why = append(why, console.Reason{
 			Name: "recovery",
 			Detail: fmt.Sprintf("metadata was lost, and no replica has the records of %d partitions, such as %s-%d. "+
-				"If they had moved, run `barnabas topic reassign` with the "+
-				"brokers whose `barnabas cluster health` lists their directories. "+
-				"They may also be on a node that joined after the backup. If their "+
-				"topic was deleted, delete it again. "+
+				"If they had moved, run `barnabas topic reassign` "+
+				"with the brokers whose `barnabas cluster health` lists their directories. "+
+				"They may also be on a node that joined after the backup. "+
+				"If their topic was deleted, delete it again. "+
 				"Otherwise restart them empty with `barnabas topic elect --all --unclean`",
 				len(astray), astray[0].Topic, astray[0].Partition),
 			Serves: true,
@@ -177,7 +186,7 @@ func (hm *Monitor) notServingReasons() (why []console.Reason) {
 	if full != "" {
 		why = append(why, console.Reason{Name: display.ReasonDisk, Detail: full, Serves: !hm.replaceable.Load()})
 	}
-	_, epoch := hm.Life.BrokerEpoch()
+	_, epoch := hm.Life.BrokerEpoch() // 0 until the broker is registered
 	sent, reported := hm.Reporter.LastAcked()
 	switch removed := hm.Removed(); {
 	case full != "": // which is why there may be no Raft leader
@@ -226,16 +235,20 @@ func (hm *Monitor) Removed() string {
 func (hm *Monitor) ReportReadiness(ctx context.Context) error {
 	beat := clock.NewBeat(hm.Clock, readinessInterval)
 	defer beat.Stop()
-	logged, since, manager := "", hm.Clock.Boot(), new(lifecycle.Systemd)
-	if hm.Life.Blank && !hm.Config.Init && len(hm.Config.Join) == 0 && len(hm.Config.Voters) == 0 {
-		since -= lifecycle.UnreadyLogDelay
+	logged := ""             // the reason last logged since the node was ready
+	since := hm.Clock.Boot() // when the node was last ready, or started
+	systemd := new(lifecycle.Systemd)
+	awaitsInit := hm.Life.Blank && !hm.Config.Init && len(hm.Config.Join) == 0 && len(hm.Config.Voters) == 0
+	if awaitsInit {
+		since -= lifecycle.UnreadyLogDelay // only an operator can end this wait, so it is logged at once
 	}
 	for {
-		why, after := hm.unready(), lifecycle.UnreadyLogDelay
+		why := hm.unready()
+		after := lifecycle.UnreadyLogDelay
 		if hm.Life.JoinProblem.Text() != "" {
 			after = readinessInterval
 		}
-		manager.Notify("STATUS=" + cmp.Or(why, "serves clients"))
+		systemd.Notify("STATUS=" + cmp.Or(why, "serves clients"))
 		if why == "" {
 			logged, since = "", hm.Clock.Boot()
 		} else if why != logged && hm.Clock.Boot()-since >= after {
@@ -288,7 +301,9 @@ func (hm *Monitor) describeUnreachable(ctx context.Context) string {
 	if gone != nil {
 		advice := "if they have moved, start this node with --join and the address of one of them"
 		if hm.Life.WasMember && hm.Cluster.Keys() == nil { // peers that require TLS close its connections without explanation
-			advice = fmt.Sprintf("this node has no cluster.pem: if they use certificates, start it once with --token and the output of `barnabas cluster token --for %s` on one of them; otherwise, %s",
+			advice = fmt.Sprintf("this node has no cluster.pem: if they use certificates, "+
+				"start it once with --token and the output of `barnabas cluster token --for %s` on one of them; "+
+				"otherwise, %s",
 				hm.Dir.Directory, advice)
 		}
 		return fmt.Sprintf("; of %d voters these are unreachable: %s (%s)", voters, strings.Join(gone, ", "), advice)

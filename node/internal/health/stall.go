@@ -28,8 +28,10 @@ import (
 // usual failover applies. So does a Raft leader that has stepped down, since the link that lost its
 // entries also loses its records.
 //
-// A log directory other than the first is failed on its own instead, and the node stays in service.
-// Both need the consent of stepaside.Decide.
+// A log directory other than the first is isolated instead, and the node stays in service: its guard
+// (package diskguard) fails all operations in it, which takes its replicas offline.
+//
+// Both need the consent of stepaside.Decide, which weighs them against the state of the other nodes.
 
 const (
 	defaultStallTimeout = 7 * time.Second
@@ -81,7 +83,8 @@ func asPrefix(path string) string {
 // DiskStalls returns the age of the oldest pending operation of every log directory; 0 if it is
 // under a second.
 func (hm *Monitor) DiskStalls() map[string]time.Duration {
-	stalls, ages := hm.stalls(time.Second), map[string]time.Duration{}
+	stalls := hm.stalls(time.Second)
+	ages := map[string]time.Duration{}
 	for _, dir := range hm.Config.DataDirs {
 		ages[dir] = stalls[dir].For
 	}
@@ -90,7 +93,8 @@ func (hm *Monitor) DiskStalls() map[string]time.Duration {
 
 // stallReasons names the disks that have exceeded disk.stall.timeout.ms.
 func (hm *Monitor) stallReasons() (why []console.Reason) {
-	stalls, withdrawn := hm.stalls(StallTimeout(hm.Config)), hm.Life.Withdrawn.Load()
+	stalls := hm.stalls(StallTimeout(hm.Config))
+	withdrawn := hm.Life.Withdrawn.Load()
 	for _, dir := range hm.Config.DataDirs {
 		if s, ok := stalls[dir]; ok {
 			effect := "this node stays in service, because the other voters have no working majority; it waits for this disk or for theirs"
@@ -137,7 +141,8 @@ func (hm *Monitor) nodeStalls(limit time.Duration) map[string]vfs.Stall {
 // isolate fails the stalled log directories after the first, and resumes those that respond again.
 func (hm *Monitor) isolate(stalled map[string]vfs.Stall, brokers stepaside.Tally) {
 	suspects := hm.blockingStalls(hm.suspectAfter())
-	_, firstHangs := suspects[hm.Config.DataDirs[0]] // then no replica is saved, and waiting spares the logs a recovery
+	// While the first directory hangs, isolating another saves no replica, and waiting spares its logs a recovery.
+	_, firstHangs := suspects[hm.Config.DataDirs[0]]
 	// An abandoned operation may have taken effect, so every log must be recovered. Only a
 	// directory that has gone offline guarantees that.
 	isOffline := func(dir string) bool {
@@ -148,8 +153,12 @@ func (hm *Monitor) isolate(stalled map[string]vfs.Stall, brokers stepaside.Tally
 		_, suspect := suspects[dir]
 		hm.Parts.SetStalled(i, suspect || firstHangs || guard.Failed())
 		s, isStalled := stalled[dir]
-		situation := stepaside.Situation{Fault: stepaside.HungDisk, Action: stepaside.Isolate, Others: brokers,
-			Lasting: s.For >= sharedStallTimeouts*StallTimeout(hm.Config)}
+		situation := stepaside.Situation{
+			Fault:   stepaside.HungDisk,
+			Action:  stepaside.Isolate,
+			Others:  brokers,
+			Lasting: s.For >= sharedStallTimeouts*StallTimeout(hm.Config),
+		}
 		switch {
 		case guard == nil:
 		case isStalled && !firstHangs && stepaside.Decide(situation) == stepaside.Go:
@@ -170,7 +179,8 @@ func (hm *Monitor) surveyPeers(ctx context.Context, survey *diskSurvey) (brokers
 		survey.forget()
 		return brokers, false
 	}
-	v, situation := hm.Raft.View(), stepaside.Situation{Fault: fault, Action: stepaside.Withdraw}
+	v := hm.Raft.View()
+	situation := stepaside.Situation{Fault: fault, Action: stepaside.Withdraw}
 	var others []raftmeta.Member
 	for _, m := range hm.Raft.Members() {
 		if m.Voter {
@@ -209,21 +219,23 @@ func (hm *Monitor) WatchDisks(ctx context.Context) error {
 		}
 		brokers, replaceable := hm.surveyPeers(ctx, survey) // first, so that no response is newer than the stalls
 		wasSuspected, wasStalled := suspected, stalled
-		suspected, stalled = hm.stalls(StallTimeout(hm.Config)), map[string]vfs.Stall{}
+		suspected = hm.stalls(StallTimeout(hm.Config))
+		stalled = map[string]vfs.Stall{}
 		for dir, s := range suspected {
 			if _, ok := wasSuspected[dir]; ok {
 				stalled[dir] = s
 			}
 		}
 		hm.isolate(stalled, brokers)
-		blocked := false
+		blocked := false // by a stall that cannot be isolated
 		for dir := range hm.nodeStalls(StallTimeout(hm.Config)) {
 			if _, ok := stalled[dir]; ok {
 				blocked = true
 			}
 		}
 		hm.replaceable.Store(replaceable)
-		changed := hm.withdraw(blocked && replaceable || hm.Raft.SteppedDown()) // before logging: the log may be on the same disk
+		withdrawsForDisk := blocked && replaceable
+		changed := hm.withdraw(withdrawsForDisk || hm.Raft.SteppedDown()) // before logging: the log may be on the same disk
 		for dir, s := range stalled {
 			if _, logged := wasStalled[dir]; changed || !logged {
 				hm.Log.Error("disk is stalled",
@@ -231,7 +243,7 @@ func (hm *Monitor) WatchDisks(ctx context.Context) error {
 					"operation", s.Op,
 					"path", s.Path,
 					"pending", s.For.Round(time.Millisecond),
-					"withdrawn", blocked && replaceable)
+					"withdrawn", withdrawsForDisk)
 			}
 		}
 		for dir := range wasStalled {

@@ -37,8 +37,14 @@ type State struct {
 
 // New returns the state of a node that has not started.
 func New(blank, wasMember bool) *State {
-	return &State{Blank: blank, WasMember: wasMember,
-		Started: make(chan struct{}), Registered: make(chan struct{}), Served: make(chan struct{}), Stopped: make(chan struct{})}
+	return &State{
+		Blank:      blank,
+		WasMember:  wasMember,
+		Started:    make(chan struct{}),
+		Registered: make(chan struct{}),
+		Served:     make(chan struct{}),
+		Stopped:    make(chan struct{}),
+	}
 }
 
 // Systemd reports the node's state through sd_notify, if the process runs under systemd.

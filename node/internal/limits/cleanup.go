@@ -75,8 +75,8 @@ func (c Cleaner) dateConfirmed(ctx context.Context, v *state.View) bool {
 // Cleanup serves a valid request. v must include all that was committed before the request.
 func (c Cleaner) Cleanup(ctx context.Context, v *state.View, req usage.Cleanup) (done usage.Cleaned, err error) {
 	if agesByDate := req.Kind != usage.TransactionalIDs; agesByDate && !c.dateConfirmed(ctx, v) {
-		return done, errors.New("ages cannot be determined, because a majority of the voters does not confirm the controller's clock, or it has jumped within the last hour: " +
-			"see `barnabas cluster doctor`")
+		return done, errors.New("ages cannot be determined, because a majority of the voters does not confirm the controller's clock, " +
+			"or it has jumped within the last hour: see `barnabas cluster doctor`")
 	}
 	var s selection
 	switch req.Kind {

@@ -104,8 +104,7 @@ func (mm *Manager) checkCanBootstrap(ctx context.Context) error {
 		case errors.Is(err, cluster.ErrSelf):
 		case err != nil:
 			return fmt.Errorf("this node is configured to join %s (barnabas.join), which may belong to a cluster already: "+
-				"if the cluster is new, "+
-				"start all listed nodes first, or restart this one without barnabas.join (%w)", seed, err)
+				"if the cluster is new, start all listed nodes first, or restart this one without barnabas.join (%w)", seed, err)
 		case peer.ClusterID != "" && !mm.confirmsEmpty(ctx, seed):
 			return fmt.Errorf("this node is configured to join %s (barnabas.join), which belongs to cluster %s already: "+
 				"init is for the first node of a cluster",
@@ -165,15 +164,15 @@ func (mm *Manager) InitCluster(ctx context.Context, user, password string) (stri
 	}
 	mm.bootstrapMu.Lock()
 	defer mm.bootstrapMu.Unlock()
-	has, err := mm.Raft.HasState()
+	hasRaftState, err := mm.Raft.HasState()
 	switch {
 	case err != nil:
 		return "", err
-	case has && mm.autoInitialized.Load() && user == "" && mm.Access == nil:
+	case hasRaftState && mm.autoInitialized.Load() && user == "" && mm.Access == nil:
 		// Scripts run `cluster init` after starting a container. With authentication, the join
 		// token in the response needs a permission.
 		return mm.bootstrapID, nil
-	case has && user != "" && mm.LockedOut():
+	case hasRaftState && user != "" && mm.LockedOut():
 		// The cluster formed without this command. The caller is local but unauthenticated, so it
 		// may add a user only while there is no other way in.
 		err := mm.addFirstUser(ctx, user, password)
@@ -181,7 +180,7 @@ func (mm *Manager) InitCluster(ctx context.Context, user, password string) (stri
 			err = errInitialized
 		}
 		return mm.Raft.View().ClusterID(), err
-	case has || mm.Dir.ClusterID() != "":
+	case hasRaftState || mm.Dir.ClusterID() != "":
 		return "", errInitialized
 	}
 	if err := mm.checkCanBootstrap(ctx); err != nil {
@@ -232,7 +231,8 @@ func (mm *Manager) Announce(ctx context.Context, term id.Term) bool {
 	case <-mm.Life.Registered:
 	}
 	self, _ := mm.Life.BrokerEpoch()
-	return mm.proposeInTerm(ctx, term, &statepb.Command{Body: &statepb.Command_TermStarted{TermStarted: &statepb.TermStarted{Broker: int32(self)}}})
+	started := &statepb.TermStarted{Broker: int32(self)}
+	return mm.proposeInTerm(ctx, term, &statepb.Command{Body: &statepb.Command_TermStarted{TermStarted: started}})
 }
 
 // proposeInTerm retries a command until it is committed. It returns false if the term ended.

@@ -39,7 +39,9 @@ const (
 )
 
 func (mm *Manager) handleKnows(_ context.Context, p cluster.Peer, payload []byte) ([]byte, error) {
-	if _, known := mm.Raft.View().BrokerByDirectory(p.Directory); known || string(payload) == asInitialVoter && mm.Peers.OutsideRaft(p.Directory) {
+	_, registered := mm.Raft.View().BrokerByDirectory(p.Directory)
+	isInitialVoter := string(payload) == asInitialVoter
+	if registered || isInitialVoter && mm.Peers.OutsideRaft(p.Directory) {
 		return []byte{knows}, nil
 	}
 	select {
@@ -59,7 +61,8 @@ func (mm *Manager) AwaitVotingAllowed(ctx context.Context) error {
 	if !mm.Life.Blank || mm.Config.DirectoryID == "" {
 		return nil
 	}
-	if len(mm.Config.Voters) > 0 && mm.Config.Replace && (len(mm.Config.Join) > 0 || mm.Config.Token != "") {
+	namesExistingCluster := len(mm.Config.Join) > 0 || mm.Config.Token != ""
+	if len(mm.Config.Voters) > 0 && mm.Config.Replace && namesExistingCluster {
 		return mm.retireIdentity() // the cluster exists, and may not respond to a node without a certificate
 	}
 	for _, seed := range mm.Config.Join {
@@ -67,27 +70,29 @@ func (mm *Manager) AwaitVotingAllowed(ctx context.Context) error {
 			return mm.retireIdentity()
 		}
 	}
-	var ask []config.Voter
+	var unconfirmed []config.Voter // the voters that have not confirmed that this node is new
 	for _, v := range mm.Config.Voters {
 		if v.Directory != mm.Dir.Directory {
-			ask = append(ask, v)
+			unconfirmed = append(unconfirmed, v)
 		}
 	}
 	warnAt := time.Now().Add(lifecycle.UnreadyLogDelay)
 	for {
 		var left []config.Voter
 		var waits []string
-		for _, v := range ask {
+		for _, v := range unconfirmed {
 			answer, why := mm.askVoter(ctx, v)
 			switch answer {
 			case knowsNot:
 			case knows:
 				return mm.retireIdentity()
 			default:
-				left, waits = append(left, v), append(waits, fmt.Sprintf("%s: %v", v.Directory, why))
+				left = append(left, v)
+				waits = append(waits, fmt.Sprintf("%s: %v", v.Directory, why))
 			}
 		}
-		if ask = left; len(ask) == 0 {
+		unconfirmed = left
+		if len(unconfirmed) == 0 {
 			return nil
 		}
 		if !warnAt.IsZero() && time.Now().After(warnAt) {

@@ -1,6 +1,11 @@
 // Package membership bootstraps or joins a cluster, and registers the node as a broker. See
 // docs/design/membership.md.
 //
+// A seed is an address in barnabas.join, and an initial voter a node in barnabas.voters. A blank or empty
+// node has no Raft state. A contact is a cluster that has looked for a member at an empty node's address,
+// which shows that the node may have lost its data. A withdrawn node has taken itself out of service
+// (package health). Each registration gives the broker a new epoch.
+//
 // A directory that was copied or has lost its data must not vote under its old ID, so
 // CheckNotDuplicate and AwaitVotingAllowed run before Raft starts. Join, AutoInit, SaveContact and
 // Register then run concurrently, each in one goroutine.

@@ -171,7 +171,8 @@ func (mm *Manager) registerAsSuccessor(ctx context.Context, reg *statepb.Registe
 func (mm *Manager) commitRaw(ctx context.Context, cmd *statepb.Command) (*statepb.Result, error) {
 	for {
 		res, err := mm.Raft.CommitRaw(ctx, cmd)
-		if errors.Is(err, raftmeta.ErrStopped) || err == nil && res.Code != statepb.Code_NOT_BOOTSTRAPPED {
+		hasResult := err == nil && res.Code != statepb.Code_NOT_BOOTSTRAPPED
+		if hasResult || errors.Is(err, raftmeta.ErrStopped) {
 			return res, err
 		}
 		if !clock.Sleep(ctx, registerPause) {
@@ -197,7 +198,9 @@ func (mm *Manager) registerCommand() (*statepb.RegisterBroker, error) {
 		r.Endpoints = append(r.Endpoints, &statepb.Endpoint{Listener: l.Name, Host: l.Host, Port: int32(l.Port), Protocol: l.Protocol})
 	}
 	if mm.Config.ControllerOnly {
-		r.ControllerOnly, r.Endpoints, r.MinLevel = true, nil, max(r.MinLevel, feature.ControllerOnlyNodes)
+		r.ControllerOnly = true
+		r.Endpoints = nil
+		r.MinLevel = max(r.MinLevel, feature.ControllerOnlyNodes)
 	}
 	var err error
 	if r.Cluster, err = ParseEndpoint(mm.Peers.Advertised(), ""); err != nil {
@@ -227,7 +230,9 @@ func ParseEndpoint(addr, host string) (*statepb.Endpoint, error) {
 	if err != nil {
 		return nil, fmt.Errorf("address %q: %w", addr, err)
 	}
-	if ip := net.ParseIP(h); host != "" && (h == "" || ip != nil && ip.IsUnspecified()) {
+	ip := net.ParseIP(h)
+	isWildcard := h == "" || ip != nil && ip.IsUnspecified()
+	if isWildcard && host != "" {
 		h = host
 	}
 	return &statepb.Endpoint{Host: h, Port: int32(port)}, nil

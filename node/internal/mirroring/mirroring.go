@@ -170,7 +170,8 @@ func (mr *Router) mirrorProgress(ctx context.Context, name string) []api.Partiti
 			ctx, cancel := idle.WithTimeout(ctx, peers.QueryTimeout)
 			defer cancel()
 			var led []api.Partition
-			if reply, err := mr.Cluster.CallBulk(ctx, cluster.ToBroker(b.ID), methodMirrorProgress, []byte(name)); err != nil || json.Unmarshal(reply, &led) != nil {
+			reply, err := mr.Cluster.CallBulk(ctx, cluster.ToBroker(b.ID), methodMirrorProgress, []byte(name))
+			if err != nil || json.Unmarshal(reply, &led) != nil {
 				return
 			}
 			reports[i] = slices.DeleteFunc(led, func(p api.Partition) bool {

@@ -169,7 +169,6 @@ func (nw *Network) Reachable(ctx context.Context) (ok bool, why string) {
 	}
 	slices.Sort(whys)
 	return false, fmt.Sprintf("other nodes cannot reach this node at its advertised address %s (%s): "+
-		"correct cluster.advertised.listener (if it is not set, "+
-		"advertised.listeners) or check the network",
+		"correct cluster.advertised.listener (if it is not set, advertised.listeners) or check the network",
 		me.Addr, strings.Join(whys, "; "))
 }

@@ -199,7 +199,8 @@ func (w *Watcher) report(obstacle string) {
 	effect, problem := "", ""
 	switch {
 	case obstacle == "":
-		effect = fmt.Sprintf("This broker is demoted: it gives up leadership where min.insync.replicas is met without it, and leaves those ISRs if two members remain, until the disk has been fast for %v",
+		effect = fmt.Sprintf("This broker is demoted: it gives up leadership where min.insync.replicas is met without it, "+
+			"and leaves those ISRs if two members remain, until the disk has been fast for %v",
 			w.detector.Probation())
 	case w.detector.Slow():
 		effect = "This broker is not demoted because " + obstacle

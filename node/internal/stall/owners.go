@@ -22,8 +22,8 @@ type Owner struct {
 type reader struct {
 	Owner
 	senders []sender // of the fetches that can be its own
-	unowned bool
-	stopped bool // the owner has not finished its rebalance
+	unowned bool     // it is known that no member holds the partition
+	stopped bool     // the owner has not finished its rebalance
 }
 
 // readers holds the readers of one group's partitions.

@@ -2,6 +2,12 @@
 // owner that moves in none of its partitions. It checks owners because a client with a backlog drains one
 // partition at a time. It only reports. The package does no I/O and reads no clock.
 //
+// A partition's owner is the group member to which it is assigned, or which has claimed it in ZooKeeper. An
+// owner moves when it fetches from a new offset or commits one. A position is one group's progress in one
+// partition (position.go), and a sample is what a broker knows at one time. A fetch names no group, so it
+// is attributed through its sender: its client ID and address (fetches.go). The sides of a group are its
+// ZooKeeper-based members and its Kafka-protocol members; separate sides share neither partitions nor offsets.
+//
 // Each broker checks the partitions that it leads. The cost of a sample is linear in the subscriptions,
 // assignments and fetch positions.
 package stall
@@ -108,8 +114,15 @@ func (d *Detector) Check(s Sample) {
 	creditMovesElsewhere(s, suspects)
 	for _, p := range positions {
 		if p.isStalled(s.Now) {
-			result.stalls = append(result.stalls, display.Stall{Group: p.group, Topic: p.Topic, Partition: p.Partition, Lag: p.lag,
-				Seconds: int64((s.Now - p.idleSince).Seconds()), Owner: state.Clip(p.reader.Member), Unowned: p.reader.unowned})
+			result.stalls = append(result.stalls, display.Stall{
+				Group:     p.group,
+				Topic:     p.Topic,
+				Partition: p.Partition,
+				Lag:       p.lag,
+				Seconds:   int64((s.Now - p.idleSince).Seconds()),
+				Owner:     state.Clip(p.reader.Member),
+				Unowned:   p.reader.unowned,
+			})
 		}
 	}
 	d.last.Store(result)
@@ -124,7 +137,8 @@ func (d *Detector) advance(s Sample) []*position {
 		d.positions = map[groupPartition]*position{}
 	}
 	for g := range s.View.Groups {
-		first, atRest := len(ordered), true
+		first := len(ordered) // where this group's positions begin
+		atRest := true
 		for _, tp := range subscribedPartitions(s.View, g) {
 			led := fetches.partition(tp)
 			if led == nil {

@@ -90,11 +90,8 @@ func (d *Detector) Observe(r Round, now time.Duration) {
 	faster := r.muchFasterPeers()
 	d.slowerThanAny.add(faster > 0)
 	others := stepaside.Tally{Working: faster, Impaired: len(r.Peers) - faster, Unknown: r.Silent}
-	d.slowerThanMost.add(stepaside.Decide(stepaside.Situation{
-		Fault:  stepaside.SlowDisk,
-		Action: stepaside.Demote,
-		Others: others,
-	}) == stepaside.Go)
+	situation := stepaside.Situation{Fault: stepaside.SlowDisk, Action: stepaside.Demote, Others: others}
+	d.slowerThanMost.add(stepaside.Decide(situation) == stepaside.Go)
 	d.recovered.add(r.recovered())
 	switch {
 	case !d.outlier && d.slowerThanMost.persistent():
