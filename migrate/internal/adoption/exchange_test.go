@@ -59,7 +59,8 @@ func agreeAll(t *testing.T, all []*byteExchange, offers ...string) (values []str
 	for i, x := range all {
 		wg.Go(func() {
 			value, err := x.agree(ctx, new([]byte(offers[i])), fmt.Sprintf("%x", offers[i][:1]))
-			if errs[i] = err; err == nil {
+			errs[i] = err
+			if err == nil {
 				values[i] = string(*value)
 			}
 		})
@@ -74,7 +75,8 @@ func expectWaiting(t *testing.T, x *byteExchange, want string) {
 	defer cancel()
 	last := ""
 	x.waiting = func(reason string) {
-		if last = reason; strings.Contains(reason, want) {
+		last = reason
+		if strings.Contains(reason, want) {
 			cancel()
 		}
 	}
@@ -91,7 +93,8 @@ func TestDecisionOutlivesTheCoordinator(t *testing.T) {
 
 	all[0].port.Stop()
 	noError(t, removeAll([]string{all[2].file}))
-	if _, errs = agreeAll(t, all[2:], "other data"); !errors.Is(errs[0], errNotIncluded) || exists(all[2].file) {
+	_, errs = agreeAll(t, all[2:], "other data")
+	if !errors.Is(errs[0], errNotIncluded) || exists(all[2].file) {
 		t.Fatalf("a broker with changed data got %v", errs[0])
 	}
 	values, _ = agreeAll(t, all[2:], "c")
