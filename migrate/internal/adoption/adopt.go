@@ -38,6 +38,14 @@ func (h *Host) newImporter() *importer {
 	}
 }
 
+// importPass says whether Kafka may still write during an import.
+type importPass int
+
+const (
+	incrementalPass importPass = iota // Kafka may be serving
+	finalPass                         // Kafka has exited, or a switch has frozen it
+)
+
 // ImportReport is the result of Prepare and Adopt.
 type ImportReport struct {
 	Phase     string                 `json:"phase"`
@@ -75,14 +83,15 @@ func (h *Host) Prepare(ctx context.Context, bytesPerSecond int64) (*ImportReport
 func (imp *importer) prepare(ctx context.Context, bytesPerSecond int64) (*ImportReport, error) {
 	var held locks
 	defer held.release()
-	in, err := imp.beginImport(ctx, &held, false)
+	in, err := imp.beginImport(ctx, &held, incrementalPass)
 	if err != nil {
 		return nil, err
 	}
 	began := time.Now()
 	options := imp.importOptions(in)
 	options.BytesPerSecond = bytesPerSecond
-	if err := kafkameta.ShareCache(imp.file(sharesDir)).Prepare(ctx, imp.logDirs(), bytesPerSecond, in.plan.CorruptSegments...); err != nil {
+	err = imp.shareCache().Prepare(ctx, imp.logDirs(), bytesPerSecond, in.plan.CorruptSegments...)
+	if err != nil {
 		return nil, imp.releaseIfFull(err)
 	}
 	stats, err := kafkalog.Prepare(ctx, imp.dirs(), options)
@@ -90,7 +99,9 @@ func (imp *importer) prepare(ctx context.Context, bytesPerSecond int64) (*Import
 		return nil, imp.releaseIfFull(err)
 	}
 	imp.record.Imported = true
-	report := imp.importReport(in, stats, "when all hosts are prepared, run "+imp.command("migrate switch")+" on each, or the manual steps of `barnabas migrate --help`")
+	next := "when all hosts are prepared, run " + imp.command("migrate switch") + " on each, " +
+		"or the manual steps of `barnabas migrate --help`"
+	report := imp.importReport(in, stats, next)
 	report.source = in
 	report.took = time.Since(began)
 	return report, imp.enter(prepared)
@@ -105,7 +116,7 @@ func (h *Host) Adopt(ctx context.Context) (*ImportReport, error) {
 func (imp *importer) adopt(ctx context.Context) (*ImportReport, error) {
 	var held locks
 	defer held.release()
-	in, err := imp.beginImport(ctx, &held, true)
+	in, err := imp.beginImport(ctx, &held, finalPass)
 	if err != nil {
 		return nil, err
 	}
@@ -149,17 +160,20 @@ func (imp *importer) finishImport(ctx context.Context, in *inspection) (stats ka
 	if err != nil {
 		return stats, err
 	}
-	shares := kafkameta.ShareCache(imp.file(sharesDir))
-	offer.Share, err = shares.Read(ctx, in.cluster, in.plan.Node, imp.logDirs(), in.plan.CorruptSegments...)
+	offer.Share, err = imp.shareCache().Read(ctx, in.cluster, in.plan.Node, imp.logDirs(), in.plan.CorruptSegments...)
 	if err != nil {
 		return stats, err
 	}
 	return stats, errors.Join(writePacked(imp.file(offerFile), offer), writePacked(imp.file(znodesFile), in.tree))
 }
 
+// shareCache has what earlier imports have read of Kafka's internal topics.
+func (s *Site) shareCache() kafkameta.ShareCache { return kafkameta.ShareCache(s.file(sharesDir)) }
+
 // beginImport validates everything that can be known before reading the logs, takes the locks and
-// stores the plan.
-func (imp *importer) beginImport(ctx context.Context, held *locks, stopped bool) (*inspection, error) {
+// stores the plan. When it succeeds, the phase is prepared, and held has the migration's lock and the node's.
+// In a final pass it also has Kafka's, unless the frozen Kafka holds that.
+func (imp *importer) beginImport(ctx context.Context, held *locks, pass importPass) (*inspection, error) {
 	if err := imp.requireDirs(); err != nil {
 		return nil, err
 	}
@@ -176,14 +190,14 @@ func (imp *importer) beginImport(ctx context.Context, held *locks, stopped bool)
 	if imp.frozen && !imp.gate().InProgress() { // checked under the lock, whose holder an abort kills
 		return nil, errors.New("no switch is in progress")
 	}
-	kafkaMustHaveExited := stopped && !imp.frozen // a frozen one keeps its lock and its ports
+	kafkaMustHaveExited := pass == finalPass && !imp.frozen // a frozen one keeps its lock and its ports
 	if kafkaMustHaveExited {
 		if err := imp.lockKafka(held); err != nil {
 			return nil, err
 		}
 	}
 	readTree := imp.znodes.readTree
-	if stopped {
+	if pass == finalPass {
 		readTree = imp.znodes.readFinalTree
 	}
 	in, err := imp.planner.inspect(ctx, readTree)
@@ -200,9 +214,11 @@ func (imp *importer) beginImport(ctx context.Context, held *locks, stopped bool)
 	if err := imp.requireSecret(in.plan); err != nil {
 		return nil, err
 	}
-	if err := imp.requireImportSpace(ctx, in, stopped); err != nil {
+	if err := imp.requireImportSpace(ctx, in, pass); err != nil {
 		return nil, err
 	}
+
+	// The checks have passed, and the writes begin. The pointer needs root, which lockMigration gives up.
 	imp.storePointer(in)
 	if err := imp.lockMigration(held); err != nil {
 		return nil, err
@@ -226,7 +242,8 @@ func (imp *importer) beginImport(ctx context.Context, held *locks, stopped bool)
 	return in, imp.storePlan(in.plan)
 }
 
-// storePlan also deletes what an earlier attempt has left.
+// storePlan also deletes what an earlier attempt has left. That includes the node's Raft log, so the caller
+// must hold the node's lock, and mayImport must have passed.
 func (imp *importer) storePlan(p plan) error {
 	stale := []string{imp.file(adoptionFile), imp.file(rollbackFile), imp.file(finalCopyFile), imp.disks[0].data(keysFile), imp.disks[0].data(raftDir)}
 	if !slices.Equal(p.Without, imp.record.Without) {
@@ -237,7 +254,8 @@ func (imp *importer) storePlan(p plan) error {
 		}
 	}
 	stale = append(stale, imp.onAllDisks(kafkalog.ProgressDir, rehearsalDir, proposalFile)...)
-	stale = append(append(stale, imp.gate().Marker()), imp.provisionalData()...)
+	stale = append(stale, imp.gate().Marker())
+	stale = append(stale, imp.provisionalData()...)
 	if err := removeAll(stale); err != nil {
 		return err
 	}
@@ -270,14 +288,14 @@ func (imp *importer) importOptions(in *inspection) kafkalog.Options {
 	}
 }
 
-func (imp *importer) importReport(in *inspection, stats kafkalog.Stats, next string) *ImportReport {
-	p := in.plan
+// addedSettings returns what the node adds to its configuration file, for display and so without secrets.
+func (cfg configuration) addedSettings(p plan) map[string]string {
 	settings := maps.Clone(p.Derived)
-	for _, d := range kafkameta.KeptDefaults(p.Release, imp.Properties) {
+	for _, d := range kafkameta.KeptDefaults(p.Release, cfg.Properties) {
 		setDefault(settings, d.Key, d.Value)
 	}
-	maps.DeleteFunc(settings, func(key, value string) bool { return key == secretKey || value == "" || imp.Properties[key] != "" })
-	for _, s := range imp.Config.Settings {
+	maps.DeleteFunc(settings, func(key, value string) bool { return key == secretKey || value == "" || cfg.Properties[key] != "" })
+	for _, s := range cfg.Config.Settings {
 		if s.Given { // possibly by a key of zoo.cfg
 			delete(settings, s.Name)
 		}
@@ -288,13 +306,19 @@ func (imp *importer) importReport(in *inspection, stats kafkalog.Stats, next str
 		}
 	}
 	maps.Copy(settings, hideSecrets(p.Takeover.Overrides))
+	return settings
+}
+
+func (imp *importer) importReport(in *inspection, stats kafkalog.Stats, next string) *ImportReport {
+	p := in.plan
 	if stats.ExcludedOffsets > 0 {
 		in.findings.warn("", "the records at %d offsets of %s are missing from the import", stats.ExcludedOffsets, abbreviate(p.CorruptSegments))
 	}
 	return &ImportReport{Agreement: p.agreement(), Phase: string(imp.record.Phase), Node: p.Node, ClusterID: p.ClusterID, Release: p.Release, Brokers: p.Peers,
-		Stats: stats, Settings: settings, Findings: append(Findings{}, in.findings...), Next: next}
+		Stats: stats, Settings: imp.addedSettings(p), Findings: append(Findings{}, in.findings...), Next: next}
 }
 
+// agreement returns the agreement code, which ImportReport.Agreement describes.
 func (p plan) agreement() string {
 	sum, _ := digest(p.ClusterID, p.Secret, p.Peers, strings.Join(p.ExcludedTopics, ",")) // strings always encode
 	return sum[:8]

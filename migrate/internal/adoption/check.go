@@ -5,10 +5,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/setting"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
@@ -156,7 +154,8 @@ func (f *Findings) requireBrokers(in *inspection) {
 }
 
 func (ch *checker) readSettings(r *CheckReport) {
-	r.Authorizer, r.KeptDefaults = ch.Config.Authorizer != nil, kafkameta.KeptDefaults(r.Release, ch.Properties)
+	r.Authorizer = ch.Config.Authorizer != nil
+	r.KeptDefaults = kafkameta.KeptDefaults(r.Release, ch.Properties)
 	if ch.ZooKeeperOnly { // see planController
 		r.KeptDefaults = slices.DeleteFunc(r.KeptDefaults, func(d kafkameta.Default) bool { return d.Key == setting.UncleanLeaderElectionEnable.Broker })
 	}
@@ -230,7 +229,12 @@ func (r *CheckReport) addSurveys(surveys []kafkalog.DirSurvey, budget *spaceBudg
 			slices.Sort(formats)
 			codecs := append(t.Codecs, replica.Codecs...)
 			slices.Sort(codecs)
-			r.Logs[replica.Topic] = TopicLogs{t.Replicas + 1, t.Bytes + replica.Bytes, slices.Compact(formats), slices.Compact(codecs)}
+			r.Logs[replica.Topic] = TopicLogs{
+				Replicas: t.Replicas + 1,
+				Bytes:    t.Bytes + replica.Bytes,
+				Formats:  slices.Compact(formats),
+				Codecs:   slices.Compact(codecs),
+			}
 		}
 	}
 	if len(elsewhere) > 0 {
@@ -238,72 +242,4 @@ func (r *CheckReport) addSurveys(surveys []kafkalog.DirSurvey, budget *spaceBudg
 			"these replicas are on other file systems, so they are copied into their log directory and will grow there: %s", abbreviate(elsewhere))
 	}
 	return pending
-}
-
-// remainingSteps assumes that the other hosts are as far as this one.
-func (ch *checker) remainingSteps(ctx context.Context, p plan, canSwitch bool) (steps []Step) {
-	var brokers, hosts, ensemble, separate []string
-	for _, b := range slices.Sorted(maps.Keys(p.Peers)) {
-		brokers, hosts = append(brokers, fmt.Sprintf("%s (broker %d)", p.Hosts[b], b)), append(hosts, p.Hosts[b])
-	}
-	for _, addr := range ch.ensemble {
-		host, _ := splitAddress(addr)
-		ensemble = append(ensemble, host)
-		if !slices.ContainsFunc(hosts, func(b string) bool { return sameHost(ctx, host, b) }) && !isThisMachine(ctx, host, p.Hosts[p.Node]) {
-			separate = append(separate, host)
-		}
-	}
-	brokerFile, zooFile := ch.File, "zoo.cfg"
-	if ch.ZooKeeperOnly {
-		brokerFile, zooFile, ensemble, separate = "server.properties", ch.File, []string{"all ZooKeeper hosts"}, []string{"this host"}
-	}
-	add := func(hosts []string, action string) {
-		if len(hosts) > 0 && len(brokers) > 0 {
-			steps = append(steps, Step{hosts, action})
-		}
-	}
-	run := func(subcommand, flags string) {
-		add(brokers, "barnabas "+subcommand+" --config "+brokerFile+flags)
-		add(separate, "barnabas "+subcommand+" --config "+zooFile+flags)
-	}
-	if ch.record.Phase != adopted {
-		secret := ""
-		if ch.record.Secret+ch.Config.Secret+ch.Config.Certificate == "" && len(brokers)+len(separate) > 1 {
-			secret = " --secret-file secret"
-			add([]string{"one host"}, "openssl rand -hex 16 > secret, and copy the file to the others")
-		}
-		link := ""
-		if ch.LinkOldSegments {
-			link = " --link-old-segments"
-		}
-		run("migrate prepare", secret+link+withoutFlags(p.Without)+strings.Join(append([]string{""}, p.ExcludedTopics...), " --exclude-topic "))
-		if canSwitch {
-			run("migrate switch", ", on all hosts at the same time")
-			run("migrate finish", ", once you no longer need a rollback")
-			return steps
-		}
-		run("migrate rehearse", " --peers, at the same time")
-		add(brokers, "stop Kafka")
-	}
-	if !p.SharedEnsemble {
-		add(ensemble, "stop ZooKeeper")
-	}
-	start := func(hosts []string, file string) {
-		if ch.record.Phase != adopted {
-			add(hosts, "barnabas migrate adopt --config "+file+withoutFlags(p.Without)+", at the same time")
-		}
-		add(hosts, "barnabas server --config "+file)
-	}
-	start(separate, zooFile) // the brokers read the znodes from these nodes
-	start(brokers, brokerFile)
-	add(brokers, "barnabas migrate verify --config "+brokerFile)
-	run("migrate finish", ", once you no longer need a rollback")
-	return steps
-}
-
-func withoutFlags(brokers []id.BrokerID) (flags string) {
-	for _, b := range brokers {
-		flags += fmt.Sprint(" --without ", b)
-	}
-	return flags
 }

@@ -114,7 +114,11 @@ func (r *CheckReport) String() string {
 
 func (r *CheckReport) printBroker(w io.Writer) {
 	if len(r.Listeners) > 0 {
-		fmt.Fprintf(w, "listeners\t%s; %s authorizer\n", strings.Join(r.Listeners, ", "), map[bool]string{true: "with an", false: "no"}[r.Authorizer])
+		authorizer := "no authorizer"
+		if r.Authorizer {
+			authorizer = "with an authorizer"
+		}
+		fmt.Fprintf(w, "listeners\t%s; %s\n", strings.Join(r.Listeners, ", "), authorizer)
 	}
 	fmt.Fprintf(w, "coordinates\t%s, %s\n", display.Count(r.Groups, "group"), display.Count(r.TransactionalIDs, "transactional id"))
 	if len(r.SeparateGroups) > 0 {

@@ -51,29 +51,31 @@ func (h *Host) DropIn() (*DropIn, error) {
 	if err := errors.Join(h.requireDirs(), binaryErr, cwdErr); err != nil {
 		return nil, err
 	}
-	owner, _ := ownerOf(h.disks[0].source) // the directory exists
-	name, group := strconv.Itoa(owner.UID), strconv.Itoa(owner.GID)
-	if u, err := user.LookupId(name); err == nil {
-		name = u.Username
-	}
-	if g, err := user.LookupGroupId(group); err == nil {
-		group = g.Name
-	}
+	startup := h.newNodeStartup()
+	name, group := ownerNames(h.disks[0].source)
 	command := quoteWord(binary)
-	for _, arg := range h.newNodeStartup().serverArguments() {
+	for _, arg := range startup.serverArguments() {
 		command += " " + quoteWord(arg)
 	}
-	// A failed disk other than the first must not stop the node.
-	lines := []string{"[Unit]", "RequiresMountsFor=" + quoteWord(absolute(h.disks[0].source)), "",
-		"[Service]", "User=" + name, "Group=" + group, "ExecStart=", "ExecStart=" + strings.ReplaceAll(command, "$", "$$")}
-	options := h.newNodeStartup().unitOptions()
+	lines := []string{
+		"[Unit]",
+		// A failed disk other than the first must not stop the node.
+		"RequiresMountsFor=" + quoteWord(absolute(h.disks[0].source)),
+		"",
+		"[Service]",
+		"User=" + name,
+		"Group=" + group,
+		"ExecStart=", // clears that of the packaged unit
+		"ExecStart=" + strings.ReplaceAll(command, "$", "$$"),
+	}
+	options := startup.unitOptions()
 	if options != "" {
 		lines = append(lines, "Environment="+quoteWord("KAFKA_OPTS="+options))
 	}
 	if h.Origin.Takeover.JVM.OpenFiles > packagedOpenFiles {
 		lines = append(lines, fmt.Sprint("LimitNOFILE=", h.Origin.Takeover.JVM.OpenFiles))
 	}
-	paths := h.newNodeStartup().servicePaths()
+	paths := startup.servicePaths()
 	if hasRelativePath(paths) {
 		lines = append(lines, "WorkingDirectory="+strings.ReplaceAll(cwd, "%", "%%"))
 		if _, listed := paths[cwd]; !listed {
@@ -82,7 +84,8 @@ func (h *Host) DropIn() (*DropIn, error) {
 	} else {
 		lines = append(lines, "WorkingDirectory=/") // before systemd 235, the state directory is not given to this user
 	}
-	if slices.ContainsFunc(h.Config.Listeners, func(l config.Listener) bool { return l.Port > 0 && l.Port < 1024 }) {
+	isPrivileged := func(l config.Listener) bool { return l.Port > 0 && l.Port < 1024 }
+	if slices.ContainsFunc(h.Config.Listeners, isPrivileged) {
 		lines = append(lines, "CapabilityBoundingSet=CAP_NET_BIND_SERVICE", "AmbientCapabilities=CAP_NET_BIND_SERVICE")
 	}
 	paths[binary] = false
@@ -97,7 +100,24 @@ func (h *Host) DropIn() (*DropIn, error) {
 	return &DropIn{strings.Join(lines, "\n") + "\n"}, nil
 }
 
-func hasRelativePath(paths map[string]bool) bool {
+// ownerNames returns the user and the group that own the files in dir, as numbers if they have no names.
+func ownerNames(dir string) (name, group string) {
+	owner, _ := ownerOf(dir) // the directory exists
+	name = strconv.Itoa(owner.UID)
+	group = strconv.Itoa(owner.GID)
+	if u, err := user.LookupId(name); err == nil {
+		name = u.Username
+	}
+	if g, err := user.LookupGroupId(group); err == nil {
+		group = g.Name
+	}
+	return name, group
+}
+
+// pathAccess has the paths that the node opens. The value is true if it writes there, and false if it only reads.
+type pathAccess map[string]bool
+
+func hasRelativePath(paths pathAccess) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Keys(paths)), func(path string) bool { return !filepath.IsAbs(path) })
 }
 
@@ -140,12 +160,13 @@ var (
 
 // servicePaths returns what the node opens, and whether it writes there: its directories, and every
 // file that its settings, config providers or JAAS file name.
-func (ns *nodeStartup) servicePaths() map[string]bool {
+func (ns *nodeStartup) servicePaths() pathAccess {
 	mentions := slices.Collect(maps.Values(ns.Properties))
 	_, exporter := ns.exporter()
 	mentions = append(mentions, exporter[exporterRulesKey], ns.record.ZooKeeperPort.keytab())
-	jaas, _ := javaconf.ReadJAAS(ns.Properties[javaconf.JAASProperty], ns.Origin.Takeover.JVM.System) // an error is reported with the configuration
-	written := lowerKeys(ns.Origin.FileValues)                                                        // unlike Properties, it has the paths of config providers
+	// An error is reported with the configuration.
+	jaas, _ := javaconf.ReadJAAS(ns.Properties[javaconf.JAASProperty], ns.Origin.Takeover.JVM.System)
+	written := lowerKeys(ns.Origin.FileValues) // unlike Properties, it has the paths of config providers
 	maps.Copy(written, ns.Origin.Takeover.Overrides)
 	ns.Origin.Takeover.JVM.MakeAbsolute(written)
 	text := strings.Join(slices.AppendSeq(slices.Clone(mentions), maps.Values(written)), "\n") + "\n" + ns.unitOptions()
@@ -156,7 +177,7 @@ func (ns *nodeStartup) servicePaths() map[string]bool {
 		content, _ := textfile.Read(file) // an error is reported with the configuration
 		text += "\n" + commentLine.ReplaceAllString(content, "")
 	}
-	paths := map[string]bool{absolute(ns.File): false}
+	paths := pathAccess{absolute(ns.File): false}
 	for _, path := range append(mentions, pathInText.FindAllString(text, -1)...) {
 		if info, err := os.Stat(path); err == nil && (filepath.IsAbs(path) || info.Mode().IsRegular()) {
 			paths[filepath.Clean(path)] = false
@@ -169,14 +190,17 @@ func (ns *nodeStartup) servicePaths() map[string]bool {
 }
 
 // unreachable returns the paths that a unit hides or makes read-only, and the directives that lift that.
-func unreachable(u unit, paths map[string]bool) (hidden, directives []string) {
+func unreachable(u unit, paths pathAccess) (hidden, directives []string) {
 	for _, path := range slices.Sorted(maps.Keys(paths)) {
 		target, err := filepath.EvalSymlinks(absolute(path))
 		if err != nil {
 			target = absolute(path)
 		}
-		if lacking := append(u.lacks(absolute(path), false), u.lacks(target, paths[path])...); len(lacking) > 0 {
-			hidden, directives = append(hidden, path), append(directives, lacking...)
+		// A symbolic link need only be readable, even if the node writes to its target.
+		lacking := append(u.lacks(absolute(path), false), u.lacks(target, paths[path])...)
+		if len(lacking) > 0 {
+			hidden = append(hidden, path)
+			directives = append(directives, lacking...)
 		}
 	}
 	slices.Sort(directives)
@@ -200,7 +224,8 @@ func (ns *nodeStartup) checkUnit(dirs []string, findings *Findings, report func(
 		report("correct --unit", "the systemd unit %s is not installed", name)
 		return
 	case u == nil:
-		u, report = packagedUnit, findings.warn
+		u = packagedUnit
+		report = findings.warn
 	default:
 		for _, problem := range ns.unitProblems(u) {
 			report(remedy, "%s %s", name, problem)
@@ -228,7 +253,8 @@ func (ns *nodeStartup) unitProblems(u unit) (problems []string) {
 	}
 	p, needed := ns.pointer(ns.Origin)
 	followsPointer := !strings.Contains(arguments, p.Key+"=") && slices.Contains(takeover.Pointers(ns.File), p)
-	if needed && !followsPointer && !slices.Contains(u.words("ExecStart"), strings.ReplaceAll(p.String(), "$", "$$")) {
+	repeatsPointer := slices.Contains(u.words("ExecStart"), strings.ReplaceAll(p.String(), "$", "$$"))
+	if needed && !followsPointer && !repeatsPointer {
 		problems = append(problems, "does not start the node with --override "+p.String())
 	}
 	if ns.unitOptions() != "" && !strings.Contains(arguments, "KAFKA_OPTS=") {

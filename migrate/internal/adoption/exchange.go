@@ -47,6 +47,11 @@ type exchange[Offer, Value any] struct {
 	// persistent makes a failure of decide a reason to wait for a changed offer, instead of an error.
 	persistent bool
 
+	// mu guards the fields below, and the writing of file. A broker passes through these states:
+	//
+	//	not ready  token is empty. The others wait for it.
+	//	offering   agree is running, and offer is set.
+	//	decided    file exists, or decision is set. The broker serves it to the others.
 	mu       sync.Mutex
 	token    string // identifies the data behind offer
 	offer    []byte
@@ -55,11 +60,13 @@ type exchange[Offer, Value any] struct {
 	settled  map[id.BrokerID]bool // peers that have the decision or know the problem
 }
 
+// decision is the agreed value, with the token of each offer that it was made from.
 type decision[Value any] struct {
 	Tokens map[id.BrokerID]string
 	Value  *Value
 }
 
+// peerStatus is a broker's response to a poll.
 type peerStatus struct {
 	Broker         id.BrokerID
 	Participants   []id.BrokerID
@@ -89,7 +96,13 @@ func (x *exchange[O, V]) register() {
 		})
 	}
 	handle(".status", func(int) ([]byte, error) {
-		return json.Marshal(peerStatus{x.self, x.participants(), x.token, x.problem, x.decision != nil || exists(x.file)})
+		return json.Marshal(peerStatus{
+			Broker:       x.self,
+			Participants: x.participants(),
+			Token:        x.token,
+			Problem:      x.problem,
+			Decided:      x.decision != nil || exists(x.file),
+		})
 	})
 	handle(".offer", func(offset int) ([]byte, error) { return chunk(x.offer, offset), nil })
 	handle(".decision", func(offset int) ([]byte, error) {
@@ -172,7 +185,10 @@ func (x *exchange[O, V]) agree(ctx context.Context, offer *O, token string) (*V,
 	if err != nil {
 		return nil, err
 	}
-	x.update(func() { x.offer, x.token = packed, token })
+	x.update(func() {
+		x.offer = packed
+		x.token = token
+	})
 	defer x.update(func() { x.offer = nil })
 	coordinator := x.coordinator()
 	var rejected map[id.BrokerID]string // the tokens of the offers for which decide has failed
@@ -190,18 +206,19 @@ func (x *exchange[O, V]) agree(ctx context.Context, offer *O, token string) (*V,
 				return x.accept(ctx, d)
 			}
 		}
+		// No broker has supplied a decision.
 		switch problem := statuses[coordinator].Problem; {
-		case problem != "" && !x.persistent:
+		case problem != "" && !x.persistent: // the coordinator has given up
 			x.settle(ctx)
 			return nil, fmt.Errorf("broker %d reports: %s", coordinator, problem)
 		case len(absent) > 0:
 			rejected = nil // the absent broker may return with a better offer
 			x.waiting("waiting for " + strings.Join(absent, ", ") + ": " + x.remedy)
-		case problem != "":
+		case problem != "": // the coordinator waits for a changed offer
 			x.waiting(problem)
 		case x.self != coordinator:
 			x.waiting(fmt.Sprintf("waiting for broker %d to reach all brokers and combine their metadata", coordinator))
-		case !maps.Equal(tokens, rejected):
+		case !maps.Equal(tokens, rejected): // this is the coordinator, and all are present with offers that it has not rejected
 			d, err := x.coordinate(ctx, offer, tokens)
 			if err == nil {
 				return x.accept(ctx, d)
@@ -252,6 +269,7 @@ func (x *exchange[O, V]) poll(ctx context.Context) (statuses map[id.BrokerID]pee
 	return statuses, absent
 }
 
+// status polls one broker. The error says, for the operator, why that one cannot take part yet.
 func (x *exchange[O, V]) status(ctx context.Context, b id.BrokerID) (status peerStatus, err error) {
 	reply, err := x.call(ctx, b, ".status", 0, probeTimeout)
 	if err == nil {
@@ -275,6 +293,7 @@ func (x *exchange[O, V]) status(ctx context.Context, b id.BrokerID) (status peer
 	return status, err
 }
 
+// coordinate runs decide. It replaces the token of each offer that decide reads with the one that came with it.
 func (x *exchange[O, V]) coordinate(ctx context.Context, own *O, tokens map[id.BrokerID]string) (*decision[V], error) {
 	value, err := x.decide(ctx, func(b id.BrokerID) (*O, error) {
 		if b == x.self {
@@ -288,6 +307,7 @@ func (x *exchange[O, V]) coordinate(ctx context.Context, own *O, tokens map[id.B
 	return &decision[V]{tokens, value}, err
 }
 
+// accept stores a decision, unless it was made without this broker's current data.
 func (x *exchange[O, V]) accept(ctx context.Context, d *decision[V]) (*V, error) {
 	if d.Tokens[x.self] != x.token {
 		return nil, errNotIncluded

@@ -10,6 +10,9 @@ import (
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 )
 
+// This file applies what the operator leaves out of the adoption: topics (--exclude-topic), the invalid batches of
+// a segment (--exclude-corrupt), and lost brokers (--without).
+
 // remembered returns the given list, or else the one from an earlier step of this migration.
 func (s *Site) remembered(given, earlier []string) []string {
 	if given == nil && s.record.Phase != rolledBack {
@@ -35,7 +38,7 @@ func (pl *planner) excludeTopics(in *inspection) {
 
 // excludeCorrupt validates --exclude-corrupt. Records may be given up only if no other replica has them intact.
 func (pl *planner) excludeCorrupt(in *inspection) {
-	replicas := map[string]int{}
+	replicas := map[string]int{} // the number on brokers that are not lost, by partition name
 	for tp, p := range in.assigned() {
 		replicas[partitionName(tp)] = len(slices.DeleteFunc(slices.Clone(p.Replicas), pl.isLost))
 	}
@@ -81,15 +84,17 @@ func (o Options) isLost(b id.BrokerID) bool { return slices.Contains(o.Without, 
 // earlier step, they were down while other brokers led all their partitions.
 func (pl *planner) retiredBrokers(c *kafkameta.Cluster) []id.BrokerID {
 	return slices.DeleteFunc(slices.Clone(pl.Without), func(b id.BrokerID) bool {
-		if slices.ContainsFunc(c.Brokers, func(r kafkameta.Broker) bool { return r.ID == b }) {
+		isRegistered := slices.ContainsFunc(c.Brokers, func(r kafkameta.Broker) bool { return r.ID == b })
+		if isRegistered {
 			return true
 		}
 		mayHaveLed := func(p kafkameta.Partition) bool {
 			noSurvivingLeader := p.Leader == id.NoBroker || pl.isLost(p.Leader)
 			return slices.Contains(p.Replicas, b) && noSurvivingLeader
 		}
-		known := pl.record.Phase != rolledBack && slices.Contains(pl.record.Retired, b)
-		return !known && slices.ContainsFunc(c.Topics, func(t kafkameta.Topic) bool { return slices.ContainsFunc(t.Partitions, mayHaveLed) })
+		mayHaveLedAny := func(t kafkameta.Topic) bool { return slices.ContainsFunc(t.Partitions, mayHaveLed) }
+		retiredEarlier := pl.record.Phase != rolledBack && slices.Contains(pl.record.Retired, b)
+		return !retiredEarlier && slices.ContainsFunc(c.Topics, mayHaveLedAny)
 	})
 }
 

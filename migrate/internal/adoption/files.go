@@ -55,7 +55,9 @@ func mergeInto(from, to string) error {
 	entries, err := os.ReadDir(from)
 	var whole []string
 	for _, e := range entries {
-		if source, target := filepath.Join(from, e.Name()), filepath.Join(to, e.Name()); e.IsDir() && exists(target) {
+		source := filepath.Join(from, e.Name())
+		target := filepath.Join(to, e.Name())
+		if e.IsDir() && exists(target) {
 			err = cmp.Or(err, mergeInto(source, target))
 		} else {
 			whole = append(whole, source)
@@ -72,12 +74,14 @@ func moveAll(paths []string, dir string) error {
 	if err := vfs.EnsureDir(vfs.OS(), dir); err != nil {
 		return err
 	}
-	if err := changeAll(paths, func(path string) error { return os.Rename(path, filepath.Join(dir, filepath.Base(path))) }); err != nil {
+	move := func(path string) error { return os.Rename(path, filepath.Join(dir, filepath.Base(path))) }
+	if err := changeAll(paths, move); err != nil {
 		return err
 	}
 	return vfs.OS().SyncDir(dir)
 }
 
+// changeAll applies change to the paths that exist, and then syncs their parent directories.
 func changeAll(paths []string, change func(path string) error) error {
 	parents := map[string]bool{}
 	for _, path := range paths {

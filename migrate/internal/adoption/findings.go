@@ -12,6 +12,7 @@ import (
 // Findings are blockers and warnings, each with its remedy.
 type Findings []kafkameta.Finding
 
+// block adds a finding that prevents the operation. The remedy may be empty if the message has one.
 func (f *Findings) block(remedy, format string, args ...any) {
 	*f = append(*f, kafkameta.Finding{Blocker: true, Message: fmt.Sprintf(format, args...), Remedy: remedy})
 }

@@ -9,9 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 )
@@ -80,30 +78,33 @@ func (f *finisher) finish(ctx context.Context, confirm func(question string) err
 	if err := f.lockBegun(&held); err != nil {
 		return nil, err
 	}
-	r := &FinishReport{What: "barnabas's files and the logs that the rollback replaced"}
-	var paths []string
+	afterRollback := f.record.Phase == rolledBack
+	r := &FinishReport{}
 	for _, d := range f.disks {
 		if d.exists {
 			r.Directories = append(r.Directories, d.source)
-			paths = append(paths, d.work(retiredDir))
 		}
 	}
-	if f.record.Phase != rolledBack {
+	var paths []string
+	if afterRollback {
+		r.What = "barnabas's files and the logs that the rollback replaced"
+		paths = f.retiredDirs()
+	} else {
 		err := f.mayFinish(ctx, &held)
 		if err != nil {
 			return nil, err
 		}
+		r.What = f.oldSystem() + "'s files"
 		paths, r.Kept, err = f.oldFiles()
 		if err != nil {
 			return nil, err
 		}
-		r.What = f.oldSystem() + "'s files"
 	}
 	r.Usage = measure(paths)
 	if err := confirm(r.String() + "This cannot be undone, and no rollback is possible afterwards."); err != nil {
 		return nil, err
 	}
-	if f.record.Phase != rolledBack {
+	if !afterRollback {
 		f.rememberKafkaLimits(&r.Findings)
 		f.record.Secret = ""
 		f.record.Rollback = nil
@@ -120,23 +121,32 @@ func (f *finisher) finish(ctx context.Context, confirm func(question string) err
 		f.Progress("deleting", done, r.Bytes)
 		return errors.Join(removeInOrder(path), ctx.Err())
 	})
-	if err == nil && f.record.Phase == rolledBack {
+	if err == nil && afterRollback {
 		err = f.removeHomes(&held)
 	} else if err == nil {
 		err = f.fenceKafka() // a node of release 0.6.0 has not, and Kafka would serve empty logs
 	}
 	r.Deleted = true
-	if f.record.Phase == finished && !f.ZooKeeperOnly {
+	if !afterRollback && !f.ZooKeeperOnly {
 		r.WeakSettings = kafkameta.WeakSettings(f.record.Release, f.Properties)
 		f.listFollowUps(r)
 	}
 	return r, err
 }
 
+func (f *finisher) retiredDirs() (paths []string) {
+	for _, d := range f.disks {
+		if d.exists {
+			paths = append(paths, d.work(retiredDir))
+		}
+	}
+	return paths
+}
+
 // mayFinish verifies that the node has replaced the old system, and that the old system is not running.
 func (f *finisher) mayFinish(ctx context.Context, held *locks) error {
 	if f.rollingBack() {
-		return f.mayStart()
+		return f.mayStart() // whose error says how to complete the rollback
 	}
 	if !f.formed() || !f.registered() {
 		return fmt.Errorf("barnabas has not served on this host yet, so the old files are still needed: adopt it and run %s, or abandon the migration with %s",
@@ -183,7 +193,10 @@ func (s *Site) oldFiles() (superseded, kept []string, err error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) { // an earlier Finish has deleted it
 		return nil, nil, err
 	}
-	v := inventory{superseded: s.onAllDisks(offerFile, znodesFile, finalCopyFile, adoptionFile, proposalFile, stagedFile, exportDir, sharesDir, retiredDir, kafkalog.ProgressDir)}
+	v := inventory{superseded: s.onAllDisks(
+		offerFile, znodesFile, finalCopyFile, adoptionFile, proposalFile, stagedFile,
+		exportDir, sharesDir, retiredDir, kafkalog.ProgressDir,
+	)}
 	for _, dir := range s.record.ZooKeeperDirs {
 		entries, err := os.ReadDir(dir)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -200,48 +213,6 @@ func (s *Site) oldFiles() (superseded, kept []string, err error) {
 		}
 		v.superseded = append(v.superseded, filepath.Join(d.source, metaFile))
 	}
+	// The stamp goes last, because a Finish that is repeated after a crash needs it to recognize the rest.
 	return append(v.superseded, s.file(stampFile)), v.kept, nil
-}
-
-// CanRollBack reports whether Finish has yet to run on this host.
-func (n *Node) CanRollBack() bool { return exists(n.site.file(stampFile)) }
-
-// RollbackKeepsSessions reports whether a rollback could still give this node's sessions to ZooKeeper.
-func (n *Node) RollbackKeepsSessions() bool { return n.keepsSessions && n.CanRollBack() }
-
-// removeAbandonedExport leaves the export of a running rollback alone. Finish tries again.
-func (s *Site) removeAbandonedExport() {
-	var held locks
-	defer held.release()
-	if !slices.ContainsFunc(s.onAllDisks(exportDir, stagedFile), exists) {
-		return
-	}
-	err := held.take(s.file(lockFile), errCommandRunning)
-	if err == nil {
-		_ = s.removeExport()
-	}
-}
-
-// WatchOldFiles reports the disk space that Finish would free, and "" once it has run. Before that,
-// it retries a fence that the start could not raise.
-func (n *Node) WatchOldFiles(ctx context.Context, report func(notice string)) {
-	const measureInterval = 5 * time.Minute
-	defer report("")
-	n.site.removeAbandonedExport()
-	for err := n.site.fenceKafka(); err != nil && ctx.Err() == nil; err = n.site.fenceKafka() {
-		report(fmt.Sprintf("Kafka could start with outdated files when this node stops, because its start guard cannot be created (%v). Free space on that disk or correct its permissions.", err))
-		clock.Sleep(ctx, time.Minute)
-	}
-	for measured := (time.Time{}); n.CanRollBack(); {
-		if time.Since(measured) > measureInterval {
-			paths, _, _ := n.site.oldFiles() // a failed disk is reported elsewhere
-			usage := measure(paths)
-			report(fmt.Sprintf("%s's old files hold %s, and %s more that retention cannot free. Once no rollback is needed, run `barnabas migrate finish` on this host.",
-				n.site.oldSystem(), FormatBytes(usage.ExclusiveBytes), FormatBytes(usage.Bytes-usage.ExclusiveBytes)))
-			measured = time.Now()
-		}
-		if !clock.Sleep(ctx, time.Second) {
-			return
-		}
-	}
 }

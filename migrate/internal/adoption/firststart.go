@@ -18,6 +18,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// This file is the node's part of the adoption. At their first start, the brokers exchange what Adopt has stored,
+// and the coordinator builds the first metadata from it. Each broker then installs its logs and seeds its Raft log.
+// The phase becomes started only after that, so a crash repeats these steps with the stored decision.
+
 // adoptionOffer is one broker's part of the source cluster's state.
 type adoptionOffer struct {
 	Cluster    *kafkameta.Cluster
@@ -32,12 +36,13 @@ type adoptionOffer struct {
 // adoption is the initial state of the new cluster.
 type adoption struct {
 	Snapshot []byte
-	Members  []raftmeta.Member
+	Members  []raftmeta.Member // of the first Raft configuration
 	Leaders  []leaderLog
 	Findings Findings
 	Zxid     int64 // of the copy of ZooKeeper that was adopted; 0 before release 0.6.0
 }
 
+// leaderLog describes the log of a partition's last leader, to which the other replicas are truncated.
 type leaderLog struct {
 	Partition id.TopicPartition
 	Log       kafkalog.Summary
@@ -165,7 +170,7 @@ func (n *Node) FirstStart(ctx context.Context, self state.Broker, waiting func(r
 		return err
 	}
 	dir := s.disks[0].data(raftDir)
-	if err := removeAll([]string{dir}); err != nil { // of an interrupted attempt
+	if err := removeAll([]string{dir}); err != nil { // left by a crash before the phase was stored
 		return err
 	}
 	if err := raftmeta.Seed(dir, bytes.NewReader(a.Snapshot), a.Members, log); err != nil {
@@ -175,6 +180,7 @@ func (n *Node) FirstStart(ctx context.Context, self state.Broker, waiting func(r
 	return s.enter(started)
 }
 
+// agree returns the stored decision if an earlier start has obtained it, and otherwise takes part in the exchange.
 func (n *Node) agree(ctx context.Context, self state.Broker) (*adoption, error) {
 	if n.site.formed() {
 		return n.exchange.stored()
@@ -255,7 +261,7 @@ func (n *Node) installLogs(ctx context.Context, a *adoption, log *slog.Logger) e
 	}
 	for i, dir := range n.site.dirs() {
 		d := n.site.disks[i]
-		if !exists(d.data(partitionsDir)) {
+		if !exists(d.data(partitionsDir)) { // it exists after a crash that followed the move below
 			if !exists(dir.Target) {
 				return fmt.Errorf("the imported logs in %s are missing: run `barnabas migrate rollback --discard` on every host and adopt again", dir.Target)
 			}

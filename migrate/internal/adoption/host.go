@@ -1,32 +1,3 @@
-// Package adoption adopts a cluster of Kafka and ZooKeeper in place, and returns it to Kafka. Every
-// operation runs on one host and can be repeated after a crash. docs/design/migration.md describes
-// the steps.
-//
-// A Host runs Check, Prepare, and Switch or Rehearse and Adopt, and later Verify, Rollback or Finish.
-// Its Site stores the current phase on disk, and a file lock serializes the steps that write.
-//
-// Terms:
-//   - Adoption: importing Kafka's logs and znodes. Kafka's files remain until Finish. The switch is
-//     the moment at which barnabas takes over.
-//   - Home: the directory that a migration adds to each of Kafka's log directories (a disk). It
-//     holds the node's data directory and the migration's work directory.
-//   - Record: a host's stored phase and plan. The plan has the node's derived settings and peers.
-//   - Takeover: the configuration that only the running Kafka and ZooKeeper reveal, such as arguments.
-//   - Finding: a blocker or a warning for the operator, with its remedy.
-//   - Stamp: a fingerprint of a stopped Kafka's files, which reveals whether it has run since.
-//   - Fence, interlock and swap guard: three directories at which Kafka's start fails. The fence lasts
-//     from the node's first request until a rollback, the interlock while a switch is undecided or
-//     incomplete, and the swap guard while a rollback replaces Kafka's logs.
-//   - Formed: the brokers have agreed on the first metadata, so barnabas may have accepted writes.
-//   - Provisional: adopted by a switch that can still abort. Such a node has never served.
-//   - Exchange: how brokers agree while Raft is not running. Each submits its state (an offer) over
-//     the cluster port, the listener for RPCs between nodes, and the lowest broker ID decides.
-//   - Last leader: the replica that led when Kafka stopped, whose log is authoritative.
-//   - Share: one broker's part of Kafka's internal topics. It is unrelated to share groups.
-//   - Export and swap: a rollback writes logs in Kafka's format to the work directory, and then
-//     moves them into the place of Kafka's old logs. Replaced data is retired: kept until Finish.
-//   - Managed rollback: one that the switch's agent runs, and that stops and starts the servers. In a
-//     manual one the operator does that, and ZooKeeper runs.
 package adoption
 
 import (
@@ -76,7 +47,9 @@ type Host struct {
 	Progress func(step string, done, total int64)
 	Waiting  func(reason string)
 
-	frozen bool // a switch has frozen Kafka and stopped ZooKeeper, and holds their ports
+	// frozen means that this process runs a step for the agent of a switch, which has frozen Kafka and stopped
+	// ZooKeeper, and holds their ports.
+	frozen bool
 	// underAgent means that this process runs a step for the agent of a rollback, whose interlock may be set.
 	underAgent bool
 }

@@ -56,6 +56,7 @@ func isNodeDirectory(dir string) bool {
 	return meta["directory.id"] != "" && meta["broker.id"]+meta["node.id"] == ""
 }
 
+// requireNoSwitch fails during the pause of a switch or a managed rollback, except in the agent's own steps.
 func (inv invocation) requireNoSwitch() error {
 	if inv.gate().InProgress() && !inv.frozen {
 		return fmt.Errorf("a switch is in progress on this host: follow it with %s, with the same --state-dir", inv.command("migrate switch"))

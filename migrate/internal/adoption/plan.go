@@ -20,6 +20,8 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/zkclient"
 )
 
+// This file plans the node's ID, its ports and its peers, and puts the resulting settings into plan.Derived.
+
 // zooKeeperNodeBase plus myid is the node ID on a ZooKeeper host.
 const zooKeeperNodeBase = 9000
 
@@ -68,6 +70,7 @@ func (imp *importer) requireSecret(p plan) error {
 }
 
 // planHosts remembers the brokers' hosts, because their registrations disappear when they stop.
+// live means that the znodes come from a running ZooKeeper. In its files, a registration may be outdated.
 func (pl *planner) planHosts(in *inspection, live bool) {
 	p := &in.plan
 	p.Hostname = pl.record.Hostname
@@ -199,7 +202,8 @@ func (in *inspection) probePort(addr, key string) {
 func (pl *planner) planZooKeeperPort(ctx context.Context, in *inspection) {
 	p := &in.plan
 	wildcard := isWildcard(pl.Config.Listeners[0].Host)
-	var local, elsewhere []string
+	var local []string     // where the nodes on this host will listen, by rank
+	var elsewhere []string // the servers on hosts without a broker
 	for _, addr := range slices.Sorted(slices.Values(pl.ZooKeeper.Addrs)) {
 		host, port := splitAddress(addr)
 		onBroker := func(broker string) bool { return sameHost(ctx, host, broker) }
@@ -215,7 +219,7 @@ func (pl *planner) planZooKeeperPort(ctx context.Context, in *inspection) {
 			p.SeparateServers = append(p.SeparateServers, joinAddress(host, clusterPort))
 		}
 	}
-	rank := p.rank(p.Node)
+	rank := p.rank(p.Node) // several brokers on one host each take over one of its servers
 	if rank < len(local) {
 		p.Derived["zookeeper.listener"] = local[rank]
 		if p.SharedEnsemble && !pl.setsAny("zookeeper.port", "zookeeper.listener") {

@@ -20,13 +20,21 @@ import (
 )
 
 // phase is a host's progress in the migration. It is empty before the first Prepare or Adopt.
+//
+//	Prepare       empty, adopted (if not formed) or rolled-back -> prepared
+//	Adopt         as Prepare, and then -> adopted
+//	first start   adopted -> started
+//	Rollback      started -> exported -> vacated -> restored -> rolled-back (rollback.go has the shorter paths)
+//	Finish        started -> finished. After a rollback it deletes the record instead.
+//
+// A host without a broker may also be prepared again once it has started, as long as its node has not registered.
 type phase string
 
 const (
 	prepared phase = "prepared" // the import is incomplete
 	adopted  phase = "adopted"  // the node may start
 	started  phase = "started"  // the node owns the imported logs
-	finished phase = "finished" // Kafka's files are deleted
+	finished phase = "finished" // Kafka's files are being deleted, or have been
 
 	exported   phase = "exported"    // Kafka's old logs are being moved out
 	vacated    phase = "vacated"     // the exported logs are being moved in
@@ -47,7 +55,7 @@ const (
 type record struct {
 	Version int   `json:"version"`
 	Phase   phase `json:"phase"`
-	Disks   int   `json:"disks"`
+	Disks   int   `json:"disks"` // the number of log.dirs at the last import, or at a rollback's offer
 	plan
 	// Imported means that the last Prepare has read all logs.
 	Imported  bool `json:"imported,omitempty"`
@@ -70,12 +78,13 @@ type plan struct {
 	Evidence string `json:"evidence"`
 	Exact    bool   `json:"exact,omitempty"`
 
-	Hosts    map[id.BrokerID]string `json:"hosts"`           // of the inter-broker listeners
-	Nodes    map[id.BrokerID]string `json:"nodes,omitempty"` // Options.Nodes
-	Peers    map[id.BrokerID]string `json:"peers"`           // cluster ports of all participating brokers
-	Without  []id.BrokerID          `json:"without,omitempty"`
-	Retired  []id.BrokerID          `json:"retired,omitempty"`  // those of Without that were down while others led all their partitions
-	Hostname string                 `json:"hostname,omitempty"` // that Kafka advertised by default
+	Hosts   map[id.BrokerID]string `json:"hosts"`           // of the inter-broker listeners
+	Nodes   map[id.BrokerID]string `json:"nodes,omitempty"` // Options.Nodes
+	Peers   map[id.BrokerID]string `json:"peers"`           // cluster ports of all participating brokers
+	Without []id.BrokerID          `json:"without,omitempty"`
+	// Retired are those of Without that were down while others led all their partitions.
+	Retired  []id.BrokerID `json:"retired,omitempty"`
+	Hostname string        `json:"hostname,omitempty"` // that Kafka advertised by default
 
 	ExcludedTopics []string `json:"excludedTopics,omitempty"`
 	// CorruptSegments are imported without their invalid batches. Each is TOPIC-PARTITION/FILE.
@@ -84,8 +93,8 @@ type plan struct {
 	LinksOldSegments bool `json:"linksOldSegments,omitempty"`
 
 	Secret    string            `json:"secret,omitempty"`
-	Overrides map[string]string `json:"overrides,omitempty"`
-	Derived   map[string]string `json:"derived"`
+	Overrides map[string]string `json:"overrides,omitempty"` // the operator's --override, of this and earlier steps
+	Derived   map[string]string `json:"derived"`             // settings that the node needs and the file may lack
 	// Takeover comes from the server that the configuration file belongs to. Its overrides are in
 	// overridesFile, which must exist if HasOverridesFile is set.
 	Takeover         takeover.State `json:"takeover,omitzero"`
@@ -103,6 +112,7 @@ type plan struct {
 	KeepsSessions bool `json:"keepsSessions,omitempty"`
 }
 
+// load reads the record. Without a file, that is the zero record.
 func (s *Site) load() error {
 	var r record
 	switch err := readJSON(s.file(recordFile), &r); {
@@ -200,7 +210,8 @@ func unpack(data []byte, v any) error {
 	if err != nil {
 		return err
 	}
-	if data, err = io.ReadAll(r); err != nil { // verifies the checksum
+	data, err = io.ReadAll(r) // verifies the checksum
+	if err != nil {
 		return err
 	}
 	return json.Unmarshal(data, v)

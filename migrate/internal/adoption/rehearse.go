@@ -56,7 +56,8 @@ func (r *RehearsalReport) String() string {
 	if r.Peers > 0 {
 		text += fmt.Sprintf("reached %s with the same agreement code\n", display.Count(r.Peers, "other broker"))
 	}
-	if text += r.Findings.String(); r.Findings.Err() == nil {
+	text += r.Findings.String()
+	if r.Findings.Err() == nil {
 		text += "No blockers on this host.\n"
 	}
 	return text
@@ -68,8 +69,9 @@ func (h *Host) Rehearse(ctx context.Context, o Rehearsal) (*RehearsalReport, err
 	if err := h.invocation().requirePrepared(); err != nil {
 		return nil, err
 	}
-	if h.Without == nil {
-		h.Without, h.AcceptDataLoss = h.record.Without, len(h.record.Retired) < len(h.record.Without) // as Prepare accepted them
+	if h.Without == nil { // as Prepare accepted them
+		h.Without = h.record.Without
+		h.AcceptDataLoss = len(h.record.Retired) < len(h.record.Without) // a lost broker may have led
 	}
 	in, err := h.inspect(ctx)
 	if err != nil {
@@ -100,6 +102,7 @@ func (h *Host) Rehearse(ctx context.Context, o Rehearsal) (*RehearsalReport, err
 	return r, errors.Join(ctx.Err(), removeAll(scratch))
 }
 
+// rehearseData reads the import back as the node will, and checks space, retention and the first metadata.
 func (h *Host) rehearseData(ctx context.Context, in *inspection, bytesPerSecond int64, r *RehearsalReport) {
 	block := func(remedy string, err error) {
 		if err != nil {
@@ -116,11 +119,13 @@ func (h *Host) rehearseData(ctx context.Context, in *inspection, bytesPerSecond 
 	for _, err := range logs.Failures {
 		block(again, err)
 	}
-	r.Replicas, r.Records, r.Bytes = len(logs.Logs), logs.Records, logs.Bytes
+	r.Replicas = len(logs.Logs)
+	r.Records = logs.Records
+	r.Bytes = logs.Bytes
 	if len(logs.Unprepared) > 0 {
 		r.Findings.block(again, "these replicas have no import to read back: %s", abbreviate(logs.Unprepared))
 	}
-	block("", h.newImporter().requireImportSpace(ctx, in, false))
+	block("", h.newImporter().requireImportSpace(ctx, in, incrementalPass))
 	h.configuration().previewRetention(ctx, h.dirsOf(in.plan), in, &r.Findings)
 	if Findings(in.cluster.Findings).Err() == nil { // Build would repeat them
 		block("", h.rehearseMetadata(ctx, in, logs.Logs, r))
@@ -148,7 +153,7 @@ func requireWritable(dataDir, lock string) error {
 // log with it and reads that back.
 func (h *Host) rehearseMetadata(ctx context.Context, in *inspection, logs []kafkalog.Summary, r *RehearsalReport) error {
 	p := in.plan
-	share, err := kafkameta.ShareCache(h.file(sharesDir)).Read(ctx, in.cluster, p.Node, h.logDirs(), p.CorruptSegments...)
+	share, err := h.shareCache().Read(ctx, in.cluster, p.Node, h.logDirs(), p.CorruptSegments...)
 	if err != nil {
 		return err
 	}
@@ -159,7 +164,8 @@ func (h *Host) rehearseMetadata(ctx context.Context, in *inspection, logs []kafk
 	r.Findings = append(r.Findings, result.Findings...)
 	var snapshot bytes.Buffer
 	size, err := result.Snapshot.WriteTo(&snapshot)
-	if err = errors.Join(err, kafkalog.Reserve(kafkalog.WhileServing).Require(h.file(rehearsalDir), size)); err != nil {
+	spaceErr := kafkalog.Reserve(kafkalog.WhileServing).Require(h.file(rehearsalDir), size)
+	if err := errors.Join(err, spaceErr); err != nil {
 		return err
 	}
 	dir := h.disks[0].work(rehearsalDir, raftDir)

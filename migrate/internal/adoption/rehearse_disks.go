@@ -28,7 +28,8 @@ func (h *Host) rehearseDisks(ctx context.Context, r *RehearsalReport) {
 			r.Findings.warn("correct that and rehearse again, to learn whether it keeps up", "could not measure the disk of %s: %v", shared[0].source, err)
 			continue
 		}
-		if r.Disks = append(r.Disks, p); !p.KeepsUp {
+		r.Disks = append(r.Disks, p)
+		if !p.KeepsUp {
 			r.Findings.warn(slowDiskRemedy, "the disk of %s will not keep up with synced writes, and producers will slow down", strings.Join(p.Dirs, " and "))
 		}
 	}
@@ -72,7 +73,8 @@ func (h *Host) predictDisk(ctx context.Context, shared []disk) (p diskcheck.Pred
 		return p, err
 	}
 	_, free := platform.DiskUsage(shared[0].home)
-	p = diskcheck.Predict(device, after.Since(before), free, h.ConfigError != nil || h.Config.Log.FlushOnAck)
+	maySyncWrites := h.ConfigError != nil || h.Config.Log.FlushOnAck
+	p = diskcheck.Predict(device, after.Since(before), free, maySyncWrites)
 	p.Dirs = sources
 	return p, nil
 }

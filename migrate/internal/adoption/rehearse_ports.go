@@ -28,9 +28,13 @@ func (h *Host) rehearsePorts(ctx context.Context, p plan, c config.Config, o Reh
 		if addr == "" {
 			continue
 		}
-		if listener, err := net.Listen("tcp", addr); err == nil {
+		listener, err := net.Listen("tcp", addr)
+		if err == nil {
 			listener.Close()
-		} else if key != "admin.port" || p.SharedEnsemble || !isZooKeeperAdmin(ctx, addr) {
+			continue
+		}
+		freedByZooKeeper := key == "admin.port" && !p.SharedEnsemble && isZooKeeperAdmin(ctx, addr)
+		if !freedByZooKeeper {
 			r.Findings.block("free it, or repeat `migrate prepare` with --override "+key+"=PORT on every host", "the node could not open %s (%v)", key, err)
 		}
 	}
@@ -67,20 +71,32 @@ func (h *Host) meetPeers(ctx context.Context, p plan, c config.Config) error {
 	if err != nil {
 		return err
 	}
-	code, waitingFor := p.agreement(), ""
-	x := &exchange[string, string]{name: "migrate.rehearse", port: port, self: p.Node, peers: p.Peers,
-		remedy:  "run the same command there now, and open the cluster port between the hosts",
-		waiting: func(reason string) { waitingFor = reason; h.Waiting(reason) },
-		decide: func(_ context.Context, offerOf func(id.BrokerID) (*string, error)) (*string, error) {
-			for b := range p.Peers {
-				if other, err := offerOf(b); err != nil {
-					return nil, err
-				} else if *other != code {
-					return nil, fmt.Errorf("brokers %d and %d were prepared differently: repeat `migrate prepare` with the same --exclude-topic, --nodes and --without", p.Node, b)
-				}
+	code := p.agreement()
+	compareCodes := func(_ context.Context, offerOf func(id.BrokerID) (*string, error)) (*string, error) {
+		for b := range p.Peers {
+			other, err := offerOf(b)
+			if err != nil {
+				return nil, err
 			}
-			return &code, nil
-		}}
+			if *other != code {
+				return nil, fmt.Errorf("brokers %d and %d were prepared differently: repeat `migrate prepare` with the same --exclude-topic, --nodes and --without", p.Node, b)
+			}
+		}
+		return &code, nil
+	}
+	waitingFor := ""
+	x := &exchange[string, string]{
+		name:   "migrate.rehearse",
+		port:   port,
+		self:   p.Node,
+		peers:  p.Peers,
+		decide: compareCodes,
+		remedy: "run the same command there now, and open the cluster port between the hosts",
+		waiting: func(reason string) {
+			waitingFor = reason
+			h.Waiting(reason)
+		},
+	}
 	x.register()
 	if err := port.Start(); err != nil {
 		return err
@@ -88,9 +104,11 @@ func (h *Host) meetPeers(ctx context.Context, p plan, c config.Config) error {
 	defer port.Stop()
 	limited, cancel := context.WithTimeout(ctx, peerWait)
 	defer cancel()
-	if _, err = x.agree(limited, &code, code); errors.Is(err, context.DeadlineExceeded) {
+	_, err = x.agree(limited, &code, code)
+	if errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("gave up %s", waitingFor)
-	} else if err == nil && x.self == x.participants()[0] {
+	}
+	if err == nil && x.self == x.participants()[0] {
 		x.linger(ctx, coordinatorLinger)
 	}
 	return err

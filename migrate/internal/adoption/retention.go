@@ -50,7 +50,9 @@ func (cfg configuration) previewRetention(
 	if len(expired) > 0 {
 		findings.warn("to keep them, raise retention.ms or retention.bytes in Kafka", "segments are past retention, and the first pass deletes %s", describeExpired(expired))
 	}
-	if early := slices.DeleteFunc(slices.Sorted(maps.Keys(expired)), func(topic string) bool { return expired[topic].Early == 0 }); len(early) > 0 {
+	isOnTime := func(topic string) bool { return expired[topic].Early == 0 }
+	early := slices.DeleteFunc(slices.Sorted(maps.Keys(expired)), isOnTime)
+	if len(early) > 0 {
 		findings.block("raise retention.ms until it covers their timestamps, or wait until Kafka has deleted them",
 			"Kafka keeps segments of %s only because their time indexes are empty, and barnabas would delete them", abbreviate(early))
 	}
@@ -60,7 +62,8 @@ func (cfg configuration) previewRetention(
 func describeExpired(expired map[string]kafkalog.Expired) string {
 	var topics []string
 	for _, topic := range slices.Sorted(maps.Keys(expired)) {
-		topics = append(topics, fmt.Sprintf("%s of %s (%s)", display.Count(expired[topic].Segments, "segment"), topic, FormatBytes(expired[topic].Bytes)))
+		segments := display.Count(expired[topic].Segments, "segment")
+		topics = append(topics, fmt.Sprintf("%s of %s (%s)", segments, topic, FormatBytes(expired[topic].Bytes)))
 	}
 	return cmp.Or(abbreviate(topics), "nothing")
 }

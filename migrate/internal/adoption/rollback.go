@@ -60,6 +60,14 @@ func (h *Host) newRollback() *rollback {
 	}
 }
 
+// rollbackMode says who stops and starts the servers.
+type rollbackMode int
+
+const (
+	manualMode  rollbackMode = iota // the operator does, and the running ZooKeeper is updated
+	managedMode                     // the agents do, and the files of the stopped ZooKeeper are replaced
+)
+
 // swapGuard is not named like a partition, so Kafka refuses to start while its logs do not match ZooKeeper.
 const swapGuard = "barnabas_rollback_incomplete"
 
@@ -147,6 +155,7 @@ func (inv invocation) finishAdvice() string {
 	return "Afterwards, retention frees none of barnabas's files until " + inv.command("migrate finish") + " deletes them"
 }
 
+// lockRollback is lockBegun for a host that still has Kafka's files.
 func (rb *rollback) lockRollback(held *locks) error {
 	err := rb.lockBegun(held)
 	if errors.Is(err, errNotMigrated) {
@@ -180,17 +189,9 @@ func (rb *rollback) runManually(ctx context.Context) (*RollbackReport, error) {
 	report := rb.rollbackReport()
 	repeated := exists(rb.file(rollbackFile)) // an earlier run has committed
 	if !rb.mayHaveRetired() {
-		p := rb.record.Phase
-		err := rb.lockNode(&held)
+		err := rb.lockStoppedNode(&held, &report.Findings)
 		if err != nil {
 			return nil, err
-		}
-		if p == adopted && rb.formed() { // the other brokers count on logs that are not installed yet
-			return nil, fmt.Errorf("the first start of this node was interrupted: run %s, stop it and repeat the rollback", rb.command("server"))
-		}
-		unstartedBroker := p == adopted && !rb.ZooKeeperOnly
-		if unstartedBroker && len(rb.record.Peers) > 1 {
-			report.Findings.warn("if other brokers have served clients, move the contents of this broker's log.dirs aside before starting Kafka, and keep them", "barnabas never served here, so Kafka's files stay as they are")
 		}
 	}
 	hasLogsToExport := rb.record.Phase == started && !rb.ZooKeeperOnly
@@ -204,7 +205,7 @@ func (rb *rollback) runManually(ctx context.Context) (*RollbackReport, error) {
 			return nil, err
 		}
 	}
-	if rb.record.Phase == started {
+	if rb.record.Phase == started { // the swap has not begun, so the stamp still describes Kafka's files
 		if err := rb.requireKafkaIdle(); err != nil {
 			return nil, err
 		}
@@ -218,6 +219,7 @@ func (rb *rollback) runManually(ctx context.Context) (*RollbackReport, error) {
 	if err != nil {
 		return nil, err
 	}
+	// Both steps continue from the stored phase, so a run after a crash skips what is complete.
 	if err := rb.files.swap(); err != nil {
 		return nil, err
 	}
@@ -230,6 +232,26 @@ func (rb *rollback) runManually(ctx context.Context) (*RollbackReport, error) {
 		run.commit.linger(ctx, coordinatorLinger)
 	}
 	return report, nil
+}
+
+// lockStoppedNode keeps the node from starting, and refuses a host on which its first start is incomplete.
+func (rb *rollback) lockStoppedNode(held *locks, findings *Findings) error {
+	err := rb.lockNode(held)
+	if err != nil {
+		return err
+	}
+	if rb.record.Phase != adopted {
+		return nil
+	}
+	// The node has stopped between the brokers' agreement and the end of its first start. The other brokers count
+	// on logs that are not installed yet.
+	if rb.formed() {
+		return fmt.Errorf("the first start of this node was interrupted: run %s, stop it and repeat the rollback", rb.command("server"))
+	}
+	if !rb.ZooKeeperOnly && len(rb.record.Peers) > 1 {
+		findings.warn("if other brokers have served clients, move the contents of this broker's log.dirs aside before starting Kafka, and keep them", "barnabas never served here, so Kafka's files stay as they are")
+	}
+	return nil
 }
 
 // Discard returns this host to Kafka's own files, without what was written since the adoption.
@@ -245,7 +267,7 @@ func (rb *rollback) discard(confirm func(question string) error) (*RollbackRepor
 	}
 	report := rb.rollbackReport()
 	switch {
-	case rb.mayHaveRetired():
+	case rb.mayHaveRetired(): // an earlier run has completed, or was interrupted in retire
 		return report, rb.files.retire()
 	case rb.rollingBack():
 		return nil, fmt.Errorf("a rollback has already updated ZooKeeper: complete it with %s", rb.command("migrate rollback"))
@@ -272,6 +294,7 @@ func (s *Site) mayHaveRetired() bool {
 	return s.record.Phase == restored || s.record.Phase == rolledBack
 }
 
+// retired returns the directory in which the current rollback sets aside a disk's files.
 func (s *Site) retired(d disk) string { return d.work(retiredDir, strconv.Itoa(s.record.Rollbacks)) }
 
 // retire sets the node's data aside until Finish, deletes an import that no node has used, and lets Kafka start.
@@ -283,7 +306,15 @@ func (sw swapper) retire() error {
 		return err
 	}
 	for _, d := range sw.disks {
-		if err := removeAll([]string{filepath.Join(d.source, swapGuard), d.work(importDir), d.work(sharesDir), d.work(rehearsalDir), d.work(stagedFile), d.work(exportDir)}); err != nil {
+		obsolete := []string{
+			filepath.Join(d.source, swapGuard),
+			d.work(importDir),
+			d.work(sharesDir),
+			d.work(rehearsalDir),
+			d.work(stagedFile),
+			d.work(exportDir),
+		}
+		if err := removeAll(obsolete); err != nil {
 			return err
 		}
 		if _, err := os.Stat(d.data()); err == nil {

@@ -7,14 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
-	"math/rand/v2"
 	"path/filepath"
-	"slices"
-	"time"
 
-	"github.com/barnabas-mq/barnabas/cluster"
-	"github.com/barnabas-mq/barnabas/cluster/trust"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/parallel"
 	"github.com/barnabas-mq/barnabas/internal/textfile"
@@ -27,8 +21,13 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// This file has the two exchanges of a rollback. In the first, each broker offers the state in which its node
+// stopped, and the decision is the proposal (rollback_propose.go). Each broker then exports its logs for the
+// proposal (rollback_export.go). In the second, it offers the outcome, and the decision commits the rollback.
+
 // rollbackOffer is the state in which one broker stopped.
 type rollbackOffer struct {
+	// Index and Term show whose Snapshot of the metadata is the newest.
 	Index    id.Index
 	Term     id.Term
 	Snapshot []byte
@@ -41,10 +40,10 @@ type rollbackOffer struct {
 
 // rollbackDecision is the state that Kafka continues with.
 type rollbackDecision struct {
-	ID       uint64 `json:",string"` // random
-	Snapshot []byte
+	ID       uint64 `json:",string"` // random; ties an export to the decision that it was made for
+	Snapshot []byte // the newest metadata among the offers
 	Input    kafkameta.RollbackInput
-	Leaders  map[string]kafkalog.Position
+	Leaders  map[string]kafkalog.Position // the authoritative logs, by partition name
 	// These apply to a managed rollback. Sources has the brokers with the logs of Leaders, where they are not the
 	// plan's leaders.
 	Sources   map[string]id.BrokerID `json:",omitempty"`
@@ -59,6 +58,7 @@ func (d *rollbackDecision) source(plan *kafkameta.Rollback, topic string, partit
 	return plan.Leader(topic, partition)
 }
 
+// plan returns the decided metadata, and its translation into Kafka's topics and znodes.
 func (d *rollbackDecision) plan() (*state.View, *kafkameta.Rollback, error) {
 	s, err := state.Restore(bytes.NewReader(d.Snapshot), false)
 	if err != nil {
@@ -68,26 +68,6 @@ func (d *rollbackDecision) plan() (*state.View, *kafkameta.Rollback, error) {
 	in.Leaders = d.Leaders
 	plan, err := kafkameta.PlanRollback(s.View(), in)
 	return s.View(), plan, err
-}
-
-// rollbackPort is the stopped node's cluster port.
-type rollbackPort struct {
-	Listen    string                 `json:"listen"`
-	Directory id.DirectoryID         `json:"directory"`
-	Keys      []byte                 `json:"keys"`
-	Foreign   bool                   `json:"foreign,omitempty"`
-	Peers     map[id.BrokerID]string `json:"peers"`
-	Members   []id.DirectoryID       `json:"members"`
-	// These apply to a managed rollback. Controllers are the Peers without logs.
-	Controllers []id.BrokerID `json:"controllers,omitempty"`
-	Attempt     string        `json:"attempt,omitempty"`
-}
-
-// brokers returns the cluster ports of the Peers with logs.
-func (p *rollbackPort) brokers() map[id.BrokerID]string {
-	brokers := maps.Clone(p.Peers)
-	maps.DeleteFunc(brokers, func(b id.BrokerID, _ string) bool { return slices.Contains(p.Controllers, b) })
-	return brokers
 }
 
 // exportOffer is the outcome of one broker's export.
@@ -105,8 +85,10 @@ type rollbackRun struct {
 	logs   map[string]*kafkalog.StoppedLog // by partition name; read-only once the port is open
 
 	// These apply to a managed rollback.
-	pause     *switchover.Pause
-	following []*kafkalog.Following // by disk
+	pause     *switchover.Pause     // nil until the agent has begun the pause
+	following []*kafkalog.Following // the incremental exports of rollback_follow.go, by disk
+
+	// openPort sets both exchanges, which share a port. They stay nil in a dry run.
 
 	propose *exchange[rollbackOffer, rollbackDecision]
 	commit  *exchange[exportOffer, rollbackDecision]
@@ -123,7 +105,7 @@ func (r *rollbackRun) close() {
 
 // agree returns once ZooKeeper is updated.
 func (r *rollbackRun) agree(ctx context.Context) (*rollbackDecision, error) {
-	if exists(r.file(rollbackFile)) {
+	if exists(r.file(rollbackFile)) { // an earlier run has committed, and other brokers may still lack the decision
 		if err := r.openPort(); err != nil {
 			return nil, err
 		}
@@ -202,12 +184,13 @@ func (r *rollbackRun) decideCommit(ctx context.Context, offerOf func(id.BrokerID
 	return d, nil
 }
 
-// offer reads the state in which this broker stopped.
+// offer reads the state in which this broker stopped. It also stores record.Rollback, so that a repeated command
+// can reach the other brokers after the node's data has been retired.
 func (r *rollbackRun) offer(ctx context.Context) (*rollbackOffer, error) {
 	if r.ConfigError != nil {
 		return nil, r.ConfigError
 	}
-	if r.pause == nil {
+	if r.pause == nil { // a manual rollback needs the running ZooKeeper
 		_, err := r.readStoppedSource(ctx)
 		if err != nil {
 			return nil, err
@@ -246,6 +229,7 @@ func (r *rollbackRun) offer(ctx context.Context) (*rollbackOffer, error) {
 	return offer, r.enter(started)
 }
 
+// replayJournals completes the stopped node's segments with the records that only the partitions' journal has.
 func (s *Site) replayJournals() error {
 	for _, d := range s.disks {
 		err := log.ReplayJournal(vfs.OS(), d.data(partitionsDir), slog.Default())
@@ -287,101 +271,6 @@ func (r *rollbackRun) readLogs(ctx context.Context, view *state.View) error {
 }
 
 const concurrentReads = 4
-
-const emptyStartRemedy = "before starting Kafka there, move the contents of log.dirs aside and keep them"
-
-// rollbackPeers determines the brokers that take part.
-func (rb *rollback) rollbackPeers(view *state.View, findings *Findings) *rollbackPort {
-	port := &rollbackPort{Listen: rb.Config.ClusterListen, Foreign: rb.Config.Certificate != "", Peers: map[id.BrokerID]string{}}
-	for _, b := range state.WithBrokerRole(view.RegisteredBrokers()) {
-		switch {
-		case slices.Contains(rb.Without, b.ID) || b.Directory == "":
-			findings.warn(emptyStartRemedy, "broker %d is not rolled back", b.ID)
-		case rb.record.Peers[b.ID] == "":
-			remedy := fmt.Sprintf("move its replicas away with `barnabas cluster remove %d --yes`, stop it, and repeat that command "+
-				"to unregister it. If the other brokers are too few for its replicas, %s", b.ID, leaveOutRemedy(fmt.Sprint(b.ID)))
-			findings.block(remedy, "broker %d joined after the adoption, so it has no Kafka to return to", b.ID)
-		default:
-			port.Peers[b.ID] = clusterAddress(b)
-			port.Members = append(port.Members, b.Directory)
-			if b.ID == rb.record.Node {
-				port.Directory = b.Directory
-			}
-		}
-	}
-	for _, b := range rb.absentBrokers(port.Peers) {
-		isRegistered := slices.ContainsFunc(view.RegisteredBrokers(), func(r *state.Broker) bool { return r.ID == b })
-		if !isRegistered {
-			findings.warn(emptyStartRemedy, "broker %d has been removed since the switch, and is not rolled back", b)
-		}
-	}
-	if port.Directory == "" && !rb.ZooKeeperOnly {
-		findings.block("move the contents of log.dirs aside and keep them, then start Kafka here", "this broker is unregistered or listed in --without")
-	}
-	if _, written, _ := rb.kafkaActivity(); len(written) > 0 && rb.overwriteKafka {
-		findings.warn("its logs are kept in "+rb.retired(rb.disks[0]), "Kafka has written to %s since the adoption, and barnabas's records replace those", abbreviate(written))
-	}
-	return port
-}
-
-// addControllers lets the controller-only nodes among members take part, because the newest metadata may be theirs.
-func (rb *rollback) addControllers(port *rollbackPort, view *state.View, members []id.BrokerID) {
-	for _, b := range view.RegisteredBrokers() {
-		if !b.ControllerOnly || !slices.Contains(members, b.ID) {
-			continue
-		}
-		port.Peers[b.ID] = clusterAddress(b)
-		port.Members = append(port.Members, b.Directory)
-		port.Controllers = append(port.Controllers, b.ID)
-		if b.ID == rb.record.Node {
-			port.Directory = b.Directory
-		}
-	}
-}
-
-func clusterAddress(b *state.Broker) string { return joinAddress(b.Cluster.Host, int(b.Cluster.Port)) }
-
-func (r *rollbackRun) openPort() error {
-	p := r.record.Rollback
-	keys, err := trust.Parse(p.Keys)
-	// A node's first certificate lasts only an hour. It can be renewed here if the node has the CA's key.
-	isShortLived := err == nil && !p.Foreign && keys.First()
-	if isShortLived && keys.Signs() {
-		keys, err = trust.Found(keys.Signer, p.Directory, time.Now())
-	}
-	if err != nil {
-		return fmt.Errorf("cannot use the node's certificate: %w", err)
-	}
-	keys.Foreign = p.Foreign
-	port, err := cluster.New(cluster.Config{
-		Listen: p.Listen, Advertise: p.Peers[r.record.Node], Directory: p.Directory, ClusterID: r.record.ClusterID, Keys: keys,
-		Incarnation: rand.Uint64() | 1, MinLevel: state.MinLevel, MaxLevel: state.MaxLevel,
-		Standing: func(d id.DirectoryID, _ id.Index) cluster.Standing {
-			if slices.Contains(p.Members, d) {
-				return cluster.Member
-			}
-			return cluster.Unregistered
-		},
-	})
-	if err != nil {
-		return err
-	}
-	r.propose = &exchange[rollbackOffer, rollbackDecision]{
-		name: "migrate.rollback.propose", port: port, self: r.record.Node, peers: p.Peers, followers: p.Controllers, file: r.file(proposalFile), decide: r.proposeRollback, waiting: r.Waiting,
-		remedy: "stop barnabas and run `barnabas migrate rollback` there, even if it has run before. If a broker is permanently lost, pass --without ID on all others",
-	}
-	if r.pause != nil {
-		r.propose.remedy = "its node is still stopping, or its cluster port is blocked"
-	}
-	r.commit = &exchange[exportOffer, rollbackDecision]{
-		name: "migrate.rollback.commit", port: port, self: r.record.Node, peers: p.Peers, file: r.file(rollbackFile), decide: r.decideCommit, waiting: r.Waiting,
-		remedy: "every broker must complete its export; run `barnabas migrate rollback` again where it has ended",
-	}
-	r.propose.register()
-	r.commit.register()
-	port.HandleLate(chunkMethod, r.handleChunk)
-	return port.Start()
-}
 
 // readStoppedSource reads the ensemble that was adopted, and verifies that no Kafka broker uses it.
 func (rb *rollback) readStoppedSource(ctx context.Context) (*kafkameta.Cluster, error) {

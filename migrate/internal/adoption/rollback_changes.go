@@ -151,7 +151,8 @@ func (rb *rollback) checkEnsemble(ctx context.Context, present map[id.BrokerID]s
 			lost = append(lost, addr)
 		}
 	}
-	if len(lost) == 0 || 2*len(lost) < len(rb.ZooKeeper.Addrs) {
+	majorityRemains := 2*len(lost) < len(rb.ZooKeeper.Addrs)
+	if len(lost) == 0 || majorityRemains {
 		return
 	}
 	report := findings.warn

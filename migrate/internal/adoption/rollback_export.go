@@ -21,6 +21,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// This file exports the node's logs in Kafka's format to each disk's exportDir. An export is staged once it is
+// complete: stagedFile then names the decision that it was made for. That file is written last and removed first.
+
 // readMetadata reads a Raft log that no node is using.
 func readMetadata(dir string) (*rollbackOffer, *state.View, error) {
 	remains, err := raftmeta.OpenRemains(dir, slog.New(slog.DiscardHandler))
@@ -54,9 +57,10 @@ func (r *rollbackRun) stage(ctx context.Context, d *rollbackDecision) (*Rollback
 	if err == nil && done.Decision == d.ID {
 		return &done.Report, nil
 	}
+	// There is no export for this decision, or a crash has interrupted it.
 	staged := stagedExport{Decision: d.ID}
 	err = nil
-	if r.following == nil {
+	if r.following == nil { // a managed rollback continues the export that has followed the node
 		err = r.removeExport()
 	}
 	if err == nil {
@@ -158,10 +162,10 @@ func replicaName(topic string, partition int32) string {
 
 // exportLayout is what an export writes to each disk.
 type exportLayout struct {
-	replicas  [][]kafkalog.ExportReplica
-	generated []kafkalog.GeneratedLog // for the first disk
-	staying   [][]string
-	shrunk    []kafkameta.Assignment
+	replicas  [][]kafkalog.ExportReplica // by disk
+	generated []kafkalog.GeneratedLog    // Kafka's internal topics, for the first disk
+	staying   [][]string                 // Kafka's replicas that the swap leaves in place, by disk
+	shrunk    []kafkameta.Assignment     // see reassignmentFile
 }
 
 // layOut also adds the plan's findings to the report.
@@ -191,7 +195,7 @@ func (r *rollbackRun) layOut(d *rollbackDecision, report *RollbackReport) (*expo
 		}
 	}
 	staying, err := r.files.staying(st, incoming)
-	return &exportLayout{replicas, generated, staying, plan.Shrunk}, err
+	return &exportLayout{replicas: replicas, generated: generated, staying: staying, shrunk: plan.Shrunk}, err
 }
 
 func (r *rollbackRun) exportDisk(ctx context.Context, i int, layout *exportLayout, dryRun bool) ([]kafkalog.Exported, error) {

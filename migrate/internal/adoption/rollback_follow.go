@@ -12,6 +12,9 @@ import (
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
 )
 
+// A managed rollback keeps its pause short by following the serving node: it exports in rounds, each of which adds
+// the records that have arrived since the one before. The export has caught up once the rounds are short enough.
+
 const (
 	// roundInterval is the least time between two rounds of the export, and so about what a pause has left.
 	roundInterval = 250 * time.Millisecond
@@ -27,8 +30,8 @@ const (
 type catchingUp struct {
 	maxPause time.Duration
 	rounds   int
-	shortest time.Duration
-	stalled  int
+	shortest time.Duration // of the last round that shrank; 0 until the second round
+	stalled  int           // the number of rounds that did not shrink
 }
 
 // note returns an error if the rounds have stopped shrinking, and would not fit into the pause.
@@ -98,6 +101,7 @@ func (r *rollbackRun) follow(ctx context.Context, maxPause time.Duration, caught
 	return err
 }
 
+// beginFollowing replaces any earlier export with an empty one on each disk, and returns the options of the rounds.
 func (r *rollbackRun) beginFollowing() (o kafkalog.RoundOptions, err error) {
 	o.Progress = func(done, total int64) { r.Progress("exporting logs", done, total) }
 	var held locks
@@ -151,7 +155,7 @@ func (c *replicaCache) get(ctx context.Context) ([][]kafkalog.ExportReplica, err
 		return c.replicas, err
 	}
 	report := c.run.rollbackReport()
-	d, err := c.run.forecast(ctx, true, report)
+	d, err := c.run.forecast(ctx, managedMode, report)
 	if err == nil {
 		err = report.Findings.Err()
 	}

@@ -70,7 +70,7 @@ func (h *Host) ReturnToKafka(ctx context.Context, o SwitchOptions) (*RollbackRep
 	case err != nil:
 	case o.Resolve != "":
 		err = forceDecision(ctx, o, journal, last)
-	case isUnfinished(last), commitStands:
+	case isUnfinished(last), commitStands: // the command is repeated, perhaps after a crash of the agent
 		err = journal.Resume(ctx)
 	case h.newManagedRollback().isManual(ctx, o):
 		return h.Rollback(ctx)
@@ -127,7 +127,8 @@ func (m *managedRollback) isManual(ctx context.Context, o SwitchOptions) bool {
 // planRollbackJob describes how the agent controls this host's servers. It also returns the job with an error
 // that the operator resolves with flags alone.
 func (m *managedRollback) planRollbackJob(ctx context.Context, o SwitchOptions) (*switchover.Job, error) {
-	p, c := m.record.plan, m.Config
+	p := m.record.plan
+	c := m.Config
 	err := cmp.Or(m.requireNoSwitch(), m.ConfigError, m.requireStoppedEnsemble(ctx))
 	if err != nil {
 		return nil, err
@@ -186,6 +187,7 @@ func (m *managedRollback) requireStoppedEnsemble(ctx context.Context) error {
 	return nil
 }
 
+// addZooKeeper adds this host's ZooKeeper server to a job. job.Spare is the number of servers that may be missing.
 func (m *managedRollback) addZooKeeper(job *switchover.Job) (err error) {
 	server := m.record.Server
 	if m.ZooConfig != "" {
@@ -200,7 +202,8 @@ func (m *managedRollback) addZooKeeper(job *switchover.Job) (err error) {
 	addr := cmp.Or(m.record.Derived[zooKeeperListenerKey], m.Config.ZooKeeperListen)
 	job.ZooKeeper = &switchover.Service{Name: "ZooKeeper", Addrs: []string{addr}, Responds: true}
 	job.Rollback.ZooKeeperDirs = zkdata.Server(server.Dirs)
-	job.Server, job.Ensemble = server.ID, slices.Concat(server.Voters, server.Observers)
+	job.Server = server.ID
+	job.Ensemble = slices.Concat(server.Voters, server.Observers)
 	job.Spare = len(server.Voters) - server.Quorum // until allowForAbsentHosts knows how many hosts are absent
 	return nil
 }
@@ -264,6 +267,7 @@ type rollbackOutline struct {
 	RemovedServers []id.BrokerID
 }
 
+// beginRollback plans the job, has the operator confirm it, and starts the agent.
 func (m *managedRollback) beginRollback(ctx context.Context, o SwitchOptions, journal switchover.Journal) error {
 	job, err := m.planRollbackJob(ctx, o)
 	if err != nil {

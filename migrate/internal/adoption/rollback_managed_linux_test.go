@@ -197,7 +197,11 @@ func TestLongestLogOfTheLeadersLineageIsAuthoritative(t *testing.T) {
 }
 
 func emptyDecision(managed bool) *rollbackDecision {
-	return (&Host{Site: &Site{}}).newRollback().newRollbackDecision(nil, nil, &rollbackPort{}, managed)
+	mode := manualMode
+	if managed {
+		mode = managedMode
+	}
+	return (&Host{Site: &Site{}}).newRollback().newRollbackDecision(nil, nil, &rollbackPort{}, mode)
 }
 
 func TestVotersThatKeepRunningMustNotBeAQuorum(t *testing.T) {

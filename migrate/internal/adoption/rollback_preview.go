@@ -14,6 +14,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// This file is the dry run of a rollback. It predicts the brokers' decision from this host's metadata alone. A
+// managed rollback uses the same forecast for its plan, and for the export that precedes the pause.
+
 // barnabas's part of a rollback's pause is predicted as these. bench/migrate measures it.
 const (
 	rollbackPauseBase       = 2 * time.Second
@@ -27,7 +30,7 @@ const leadersNote = "as after any restart of Kafka, the first broker to start le
 
 // PreviewRollback reports what a manual rollback would do on this host. The node may be running.
 func (h *Host) PreviewRollback(ctx context.Context) (*RollbackReport, error) {
-	return h.newRollback().preview(ctx, false)
+	return h.newRollback().preview(ctx, manualMode)
 }
 
 // PreviewReturn reports what ReturnToKafka would do on this host while the node serves.
@@ -37,7 +40,8 @@ func (h *Host) PreviewReturn(ctx context.Context, o SwitchOptions) (*RollbackRep
 	}
 	// These checks come first, because the others give up root.
 	var findings Findings
-	job, err := h.newManagedRollback().planRollbackJob(ctx, o)
+	managed := h.newManagedRollback()
+	job, err := managed.planRollbackJob(ctx, o)
 	lacksOnlyFlags := job != nil && err != nil
 	switch {
 	case err != nil && o.Managed:
@@ -47,10 +51,12 @@ func (h *Host) PreviewReturn(ctx context.Context, o SwitchOptions) (*RollbackRep
 	case err != nil:
 		findings.warn("", "only a manual rollback is possible: %v", err)
 	}
+	mode := manualMode
 	if job != nil {
-		h.newManagedRollback().checkZooKeeperFiles(job, &findings)
+		mode = managedMode
+		managed.checkZooKeeperFiles(job, &findings)
 	}
-	report, err := h.newRollback().preview(ctx, job != nil)
+	report, err := h.newRollback().preview(ctx, mode)
 	if err != nil {
 		return nil, err
 	}
@@ -65,23 +71,24 @@ func (h *Host) PreviewReturn(ctx context.Context, o SwitchOptions) (*RollbackRep
 	return report, nil
 }
 
-func (rb *rollback) preview(ctx context.Context, managed bool) (*RollbackReport, error) {
+func (rb *rollback) preview(ctx context.Context, mode rollbackMode) (*RollbackReport, error) {
 	var held locks
 	defer held.release()
 	if err := rb.lockRollback(&held); err != nil {
 		return nil, err
 	}
 	report := rb.rollbackReport()
-	report.DryRun, report.Next = true, "run "+rb.command("migrate rollback")+"; this host has no logs to export"
+	report.DryRun = true
+	report.Next = "run " + rb.command("migrate rollback") + "; this host has no logs to export"
 	if rb.record.Phase != started || rb.ZooKeeperOnly {
 		return report, nil
 	}
 	report.Next = "stop and disable barnabas on all hosts, start ZooKeeper, and run " + rb.command("migrate rollback") + " on all brokers at the same time"
-	if managed {
+	if mode == managedMode {
 		report.Next = "run " + rb.command("migrate rollback") + " on all hosts at the same time. With --manual, every ZooKeeper client needs a restart"
 	}
 	report.Next += ". " + rb.finishAdvice()
-	d, err := rb.forecast(ctx, managed, report)
+	d, err := rb.forecast(ctx, mode, report)
 	if err != nil || d == nil {
 		return report, err
 	}
@@ -108,7 +115,7 @@ func (s *Site) readRunningMetadata() (offer *rollbackOffer, view *state.View, er
 
 // forecast returns the decision that this host's metadata would lead to, and reports the obstacles that need
 // no reading of logs. The decision is nil on a host without logs, and if Kafka has run.
-func (rb *rollback) forecast(ctx context.Context, managed bool, report *RollbackReport) (*rollbackDecision, error) {
+func (rb *rollback) forecast(ctx context.Context, mode rollbackMode, report *RollbackReport) (*rollbackDecision, error) {
 	if err := rb.requireReturnableDirs(); err != nil {
 		return nil, err
 	}
@@ -121,7 +128,7 @@ func (rb *rollback) forecast(ctx context.Context, managed bool, report *Rollback
 	}
 	port := rb.rollbackPeers(view, &report.Findings)
 	report.brokers = port.Peers
-	if managed {
+	if mode == managedMode {
 		rb.checkOtherNodes(ctx, view, offer.Voters, port, report)
 		report.removedServers = rb.removedServers(view)
 		rb.checkEnsemble(ctx, port.Peers, &report.Findings)
@@ -143,13 +150,13 @@ func (rb *rollback) forecast(ctx context.Context, managed bool, report *Rollback
 		report.Leaders = leadersNote
 	}
 	source := adopted.Cluster
-	d := rb.newRollbackDecision(offer.Snapshot, source, port, managed)
+	d := rb.newRollbackDecision(offer.Snapshot, source, port, mode)
 	_, plan, err := d.plan()
 	if err != nil {
 		return nil, err
 	}
 	report.Findings.requireLeaders(ledByAbsentBrokers(plan), plan.WithLogs)
-	if managed {
+	if mode == managedMode {
 		report.PauseSeconds = rb.predictRollbackPause(plan).Seconds()
 		report.Findings.warnOfLaggingReplicas(view, rb.record.Node)
 	} else if protected := plan.NeedsCredentials(source); len(protected) > 0 {
@@ -201,7 +208,8 @@ func (f *Findings) warnOfLaggingReplicas(view *state.View, broker id.BrokerID) {
 	var lagging []string
 	view.Topics(func(t *state.Topic) bool {
 		view.Partitions(t.Name, func(n int32, p *state.Partition) bool {
-			if slices.Contains(p.Replicas, broker) && !slices.Contains(p.ISR, broker) && !kafkameta.Internal(t.Name) {
+			outOfSync := slices.Contains(p.Replicas, broker) && !slices.Contains(p.ISR, broker)
+			if outOfSync && !kafkameta.Internal(t.Name) {
 				lagging = append(lagging, replicaName(t.Name, n))
 			}
 			return true
@@ -215,10 +223,12 @@ func (f *Findings) warnOfLaggingReplicas(view *state.View, broker id.BrokerID) {
 
 // checkSpace compares the needs of each disk with its free space. A serving node needs a larger reserve.
 func (rb *rollback) checkSpace(needed []int64, managed bool, report *RollbackReport) {
-	stopped, serving := newSpaceBudget(kafkalog.WhileStopped), newSpaceBudget(kafkalog.WhileServing)
+	stopped := newSpaceBudget(kafkalog.WhileStopped)
+	serving := newSpaceBudget(kafkalog.WhileServing)
 	for i, d := range rb.disks {
 		report.NeededBytes += needed[i]
-		stoppedErr, servingErr := stopped.take(d.source, needed[i], 0), serving.take(d.source, needed[i], 0)
+		stoppedErr := stopped.take(d.source, needed[i], 0)
+		servingErr := serving.take(d.source, needed[i], 0)
 		if stoppedErr != nil {
 			report.Findings.block("", "%v", stoppedErr)
 		} else if servingErr != nil && managed {

@@ -23,8 +23,10 @@ type brokerLogs map[id.BrokerID]map[string]kafkalog.Position
 // proposeRollback chooses the newest metadata, as a Raft election would, and the authoritative log
 // of each partition.
 func (rb *rollback) proposeRollback(ctx context.Context, offerOf func(id.BrokerID) (*rollbackOffer, error)) (*rollbackDecision, error) {
-	port, newest, logs := rb.record.Rollback, &rollbackOffer{}, brokerLogs{}
-	sides := map[string]bool{}
+	port := rb.record.Rollback
+	newest := &rollbackOffer{}
+	logs := brokerLogs{}
+	inChroot := map[string]bool{} // Options.InChroot of all hosts
 	allRaiseReplicas := true
 	for b := range port.Peers {
 		offer, err := offerOf(b)
@@ -32,10 +34,10 @@ func (rb *rollback) proposeRollback(ctx context.Context, offerOf func(id.BrokerI
 			return nil, err
 		}
 		for name, inside := range offer.InChroot {
-			if other, named := sides[name]; named && other != inside {
+			if other, named := inChroot[name]; named && other != inside {
 				return nil, fmt.Errorf("/%s is in --inside-chroot on one host, and in --outside-chroot on another", name)
 			}
-			sides[name] = inside
+			inChroot[name] = inside
 		}
 		logs[b] = offer.Logs
 		allRaiseReplicas = allRaiseReplicas && offer.RaisesReplicas
@@ -43,17 +45,18 @@ func (rb *rollback) proposeRollback(ctx context.Context, offerOf func(id.BrokerI
 			newest = offer
 		}
 	}
-	managed := port.Attempt != ""
+	mode := manualMode
 	readSource := rb.readStoppedSource
-	if managed {
+	if port.Attempt != "" { // only an agent names its attempt
+		mode = managedMode
 		readSource = rb.readAdoptedSource
 	}
 	source, err := readSource(ctx)
 	if err != nil {
 		return nil, err
 	}
-	d := rb.newRollbackDecision(newest.Snapshot, source, port, managed)
-	d.Input.InChroot = sides
+	d := rb.newRollbackDecision(newest.Snapshot, source, port, mode)
+	d.Input.InChroot = inChroot
 	d.Input.RaisesReplicas = allRaiseReplicas
 	view, plan, err := d.plan()
 	if err != nil {
@@ -61,20 +64,20 @@ func (rb *rollback) proposeRollback(ctx context.Context, offerOf func(id.BrokerI
 	}
 	findings := Findings(plan.Findings)
 	findings.requireLeaders(d.chooseLogs(plan, logs), plan.WithLogs)
-	if managed {
+	if mode == managedMode {
 		rb.requireVoters(view, newest.Voters, port.Members, &findings)
 	}
 	err = findings.Err()
-	if err == nil && managed {
+	if err == nil && mode == managedMode {
 		d.ZooKeeper, err = rb.zooKeeperSnapshot(view, plan, d.Input)
 	}
 	return d, err
 }
 
-func (rb *rollback) newRollbackDecision(snapshot []byte, source *kafkameta.Cluster, port *rollbackPort, managed bool) *rollbackDecision {
+func (rb *rollback) newRollbackDecision(snapshot []byte, source *kafkameta.Cluster, port *rollbackPort, mode rollbackMode) *rollbackDecision {
 	return &rollbackDecision{ID: rand.Uint64(), Snapshot: snapshot, Leaders: map[string]kafkalog.Position{}, Sources: map[string]id.BrokerID{},
 		Input: kafkameta.RollbackInput{Source: source, Release: cmp.Or(rb.Release, rb.record.Release), Properties: rb.Properties, Now: time.Now(),
-			Present: slices.Sorted(maps.Keys(port.brokers())), ReplacesFiles: managed, RaisesReplicas: true, InChroot: rb.InChroot}}
+			Present: slices.Sorted(maps.Keys(port.brokers())), ReplacesFiles: mode == managedMode, RaisesReplicas: true, InChroot: rb.InChroot}}
 }
 
 // readAdoptedSource returns the cluster as it was adopted, for when ZooKeeper is not running.
@@ -92,8 +95,11 @@ func (s *Site) readOwnOffer() (*adoptionOffer, error) {
 // chooseLogs fills in Leaders and Sources, and returns the partitions whose authoritative log is missing.
 func (d *rollbackDecision) chooseLogs(plan *kafkameta.Rollback, logs brokerLogs) (leaderless []string) {
 	for _, t := range plan.Topics {
-		for i := 0; i < len(t.Partitions) && !kafkameta.Internal(t.Name); i++ {
-			p, name := t.Partitions[i], replicaName(t.Name, int32(i))
+		if kafkameta.Internal(t.Name) { // its logs are generated from the metadata
+			continue
+		}
+		for i, p := range t.Partitions {
+			name := replicaName(t.Name, int32(i))
 			chosen, found := logs[p.Leader][name]
 			for _, b := range p.Replicas {
 				other, exists := logs[b][name]
@@ -101,7 +107,8 @@ func (d *rollbackDecision) chooseLogs(plan *kafkameta.Rollback, logs brokerLogs)
 				addsRecords := d.Input.ReplacesFiles && found && other.Extends(chosen) && other.Start >= chosen.Start
 				winsComparison := plan.Undecided[name] && exists && (!found || isNewer(other, chosen))
 				if addsRecords || winsComparison {
-					chosen, found = other, true
+					chosen = other
+					found = true
 					d.Sources[name] = b
 				}
 			}
@@ -143,6 +150,7 @@ func (rb *rollback) requireVoters(view *state.View, voters, members []id.Directo
 	}
 }
 
+// zooKeeperSnapshot returns what replaces the files of each ZooKeeper server in a managed rollback.
 func (rb *rollback) zooKeeperSnapshot(view *state.View, plan *kafkameta.Rollback, in kafkameta.RollbackInput) (*zkdata.Snapshot, error) {
 	var adopted zkclient.Tree
 	err := readPacked(rb.file(znodesFile), &adopted)

@@ -114,7 +114,7 @@ func TestSwapRefusesTheExportOfAnotherDecision(t *testing.T) {
 	_, snapshot := finalState(t)
 	ensemble, err := h.newRollback().readStoppedSource(t.Context())
 	noError(t, err)
-	d := h.newRollback().newRollbackDecision(snapshot, ensemble, &rollbackPort{}, false)
+	d := h.newRollback().newRollbackDecision(snapshot, ensemble, &rollbackPort{}, manualMode)
 	d.ID = 2
 	r := &rollbackRun{rollback: h.newRollback(), report: h.newRollback().rollbackReport()}
 	expectError(t, r.beginSwap(t.Context(), d), "let the move between disks complete") // so the new export fails

@@ -21,6 +21,15 @@ import (
 	"github.com/barnabas-mq/barnabas/migrate/internal/switchover"
 )
 
+// This file has the steps of a managed rollback: the migrate commands that work on the node's data as its owner.
+//
+//	StepPlan       reports the obstacles and the participants, before anything is changed.
+//	StepExport     follows the serving node. In the pause it agrees on the proposal and completes the export.
+//	StepSwap       follows the agents' commit, and takes the host through the phases of rollback.go.
+//	StepElect      waits until Kafka has a controller.
+//	StepRebalance  waits for Kafka's brokers, and prompts the ZooKeeper-based consumers to rebalance.
+//	StepUnlink     invalidates the export of an aborted rollback, and StepRelease deletes it.
+
 // RollbackStep runs one of the steps that a managed rollback delegates to a process of its own. It ends when
 // in does, which means that the agent has died.
 func (h *Host) RollbackStep(ctx context.Context, step string, maxPause time.Duration, in io.Reader, out io.Writer) error {
@@ -70,10 +79,11 @@ func (rb *rollback) runStep(ctx context.Context, step string, maxPause time.Dura
 	return fmt.Errorf("unknown step %q", step)
 }
 
+// printOutline is switchover.StepPlan.
 func (rb *rollback) printOutline(ctx context.Context, out io.Writer) error {
 	report := rb.rollbackReport()
 	report.DryRun = true
-	d, err := rb.forecast(ctx, true, report)
+	d, err := rb.forecast(ctx, managedMode, report)
 	if err == nil && d != nil {
 		_, err = (&rollbackRun{rollback: rb}).layOut(d, report)
 	}
@@ -86,7 +96,8 @@ func (rb *rollback) printOutline(ctx context.Context, out io.Writer) error {
 	return json.NewEncoder(out).Encode(rollbackOutline{report, report.brokers, report.controllers, report.removedServers})
 }
 
-// runExporter is switchover.StepExport.
+// runExporter is switchover.StepExport. It writes two JSON values to out: an empty one when the export has caught
+// up, and the switchover.Export when it is complete. In between, the agent begins the pause through pauses.
 func (rb *rollback) runExporter(ctx context.Context, held *locks, maxPause time.Duration, pauses <-chan switchover.Pause, out io.Writer) error {
 	if rb.record.Phase != started || rb.rollingBack() {
 		return fmt.Errorf("the host has changed since the rollback was planned: repeat %s", rb.command("migrate rollback"))
@@ -133,6 +144,7 @@ func (rb *rollback) awaitNodeLock(ctx context.Context, held *locks) error {
 	return err
 }
 
+// exportInPause completes the export once the node has stopped. It commits nothing, because the agents do that.
 func (r *rollbackRun) exportInPause(ctx context.Context, held *locks) (export switchover.Export, err error) {
 	err = r.awaitNodeLock(ctx, held)
 	if err == nil && !r.ZooKeeperOnly {
@@ -185,6 +197,7 @@ func (rb *rollback) swapStaged(ctx context.Context, held *locks) error {
 	return rb.files.retire()
 }
 
+// commitProposal turns the stored proposal into the stored decision, unless a run that crashed has done so.
 func (rb *rollback) commitProposal() (*rollbackDecision, error) {
 	if !exists(rb.file(stagedFile)) { // a new export would lack the records that only the leaders had
 		return nil, fmt.Errorf("the export is gone: restore %s and its directory %s", rb.file(stagedFile), exportDir)
@@ -200,7 +213,8 @@ func (rb *rollback) commitProposal() (*rollbackDecision, error) {
 	return d.Value, err
 }
 
-// unlinkExport is quick, because it frees no space.
+// unlinkExport invalidates the export, and removes its hard links to the node's segments. It is quick, because
+// it frees no space.
 func (rb *rollback) unlinkExport() error {
 	err := removeAll([]string{rb.file(stagedFile)})
 	for _, dir := range rb.onAllDisks(exportDir) {

@@ -45,7 +45,8 @@ func (sw swapper) staying(st stamp, incoming map[string]disk) ([][]string, error
 			}
 		}
 		for _, path := range v.kept {
-			dir, name := filepath.Dir(path), filepath.Base(path)
+			dir := filepath.Dir(path)
+			name := filepath.Base(path)
 			_, replaced := incoming[name]
 			to, parentReplaced := incoming[filepath.Base(dir)]
 			isReplica := dir == d.source
@@ -72,7 +73,7 @@ func (sw swapper) staying(st stamp, incoming map[string]disk) ([][]string, error
 	return replicas, nil
 }
 
-// beginSwap follows the brokers' agreement.
+// beginSwap follows the commit. It sets the swap guard and enters the phase exported, but moves no log yet.
 func (r *rollbackRun) beginSwap(ctx context.Context, d *rollbackDecision) error {
 	if err := vfs.EnsureDir(vfs.OS(), filepath.Join(r.disks[0].source, swapGuard)); err != nil {
 		return err
@@ -93,7 +94,8 @@ func (r *rollbackRun) beginSwap(ctx context.Context, d *rollbackDecision) error 
 	return r.enter(exported)
 }
 
-// swap replaces Kafka's old logs with the exported ones.
+// swap replaces Kafka's old logs with the exported ones. A crash can leave either half partly done, and each
+// half then moves what is left. The phase keeps a repeated vacate from moving exported logs out again.
 func (sw swapper) swap() error {
 	if sw.record.Phase == exported {
 		if err := sw.vacate(); err != nil {
@@ -110,6 +112,7 @@ func (sw swapper) swap() error {
 	return nil
 }
 
+// vacate moves Kafka's superseded files to the retired directory, and enters the phase vacated.
 func (sw swapper) vacate() error {
 	st, err := sw.storedStamp()
 	if err != nil {

@@ -49,7 +49,9 @@ type replicaInDir struct {
 // diskSizes groups replicas by disk. Those without an entry in limits are not assigned to this broker,
 // and only take space.
 func diskSizes(replicas []replicaInDir, limits map[id.TopicPartition]kafkalog.Retention, linksOld bool, capacity func(dir string) int64) (disks []diskSize) {
-	diskOfDir, diskOfDevice := map[string]int{}, map[uint64]int{}
+	// Both maps have indexes into disks. Directories on one file system count as one disk.
+	diskOfDir := map[string]int{}
+	diskOfDevice := map[uint64]int{}
 	for _, r := range replicas {
 		if _, known := diskOfDir[r.dir]; !known {
 			device := kafkalog.Device(r.dir)
@@ -60,7 +62,8 @@ func diskSizes(replicas []replicaInDir, limits map[id.TopicPartition]kafkalog.Re
 			diskOfDir[r.dir] = diskOfDevice[device]
 		}
 		limit, assigned := limits[id.TopicPartition{Topic: r.Topic, Partition: r.partition}]
-		r.Limit, r.SegmentBytes = limit.Bytes, limit.SegmentBytes
+		r.Limit = limit.Bytes
+		r.SegmentBytes = limit.SegmentBytes
 		if !assigned {
 			r.Topic = ""
 			r.Limit = -1
@@ -171,7 +174,8 @@ func scaleLimit(replicas []replicaSize) (l outgrownLimit, outgrown bool) {
 			l.fewerRecords = max(l.fewerRecords, float64(r.Growth)/float64(bytes+r.Growth))
 		}
 	}
-	if unreachable := float64(l.kafka)+raise >= math.MaxInt64; unreachable { // Kafka 0.8 has no other way to say unlimited
+	overflows := float64(l.kafka)+raise >= math.MaxInt64
+	if overflows { // a huge limit is Kafka 0.8's only way to say unlimited
 		return l, false
 	}
 	l.scaled = l.kafka + int64(raise)
@@ -204,7 +208,8 @@ func (imp *importer) importedDiskSizes(in *inspection, logs []kafkalog.Summary) 
 	var replicas []replicaInDir
 	for _, l := range logs {
 		size := replicaSize{Topic: l.Topic, Bytes: l.SourceBytes, Growth: l.Growth.From(0), EndsInV2: l.EpochlessTo < l.End}
-		replicas = append(replicas, replicaInDir{size, l.Partition, dirOf[id.TopicPartition{Topic: l.Topic, Partition: l.Partition}]})
+		dir := dirOf[id.TopicPartition{Topic: l.Topic, Partition: l.Partition}]
+		replicas = append(replicas, replicaInDir{size, l.Partition, dir})
 	}
 	return diskSizes(replicas, imp.retentionLimits(in), in.plan.LinksOldSegments, emptyDiskSpace), nil
 }

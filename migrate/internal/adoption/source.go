@@ -78,7 +78,8 @@ func (pl *planner) inspect(ctx context.Context, readTree treeSource) (*inspectio
 	if err != nil {
 		return nil, err
 	}
-	in.cluster, err = kafkameta.Parse(tree, in.plan.Chroot, pl.remembered(pl.ExcludedTopics, pl.record.ExcludedTopics)...)
+	excluded := pl.remembered(pl.ExcludedTopics, pl.record.ExcludedTopics)
+	in.cluster, err = kafkameta.Parse(tree, in.plan.Chroot, excluded...)
 	if err != nil {
 		return nil, err
 	}
@@ -117,7 +118,8 @@ const wrongEnsemble = "correct zookeeper.connect and its chroot, or --zookeeper-
 
 // compareClusterID checks the ensemble against Kafka's meta.properties and against earlier steps.
 func (pl *planner) compareClusterID(in *inspection, stored string) error {
-	found, earlier := in.plan.ClusterID, pl.record.ClusterID
+	found := in.plan.ClusterID
+	earlier := pl.record.ClusterID
 	changedSinceEarlierStep := earlier != "" && earlier != found
 	switch {
 	case stored != "" && stored != found:
@@ -136,6 +138,8 @@ func (pl *planner) compareClusterID(in *inspection, stored string) error {
 	return nil
 }
 
+// chroot returns the znode below which the Kafka cluster is stored. A zoo.cfg does not name it, so there it comes
+// from --chroot, from an earlier step, or from the only cluster in the tree.
 func (pl *planner) chroot(tree *zkclient.Tree) (string, error) {
 	if !pl.ZooKeeperOnly {
 		if pl.Chroot != "" {
@@ -175,8 +179,10 @@ func (in *inspection) includes() func(id.TopicPartition) bool {
 
 // compareReplicas checks ZooKeeper's assignment against the log directories.
 func (pl *planner) compareReplicas(in *inspection) error {
-	absent, matches := in.assigned(), 0
-	var stray, missing []string
+	absent := in.assigned() // those that the loop has not found on a disk
+	matches := 0
+	var stray []string   // on a disk, but not assigned to this broker
+	var missing []string // last led by this broker, but on no disk
 	for _, d := range pl.disks {
 		replicas, err := kafkalog.ListReplicas(d.source)
 		if err != nil {

@@ -46,7 +46,8 @@ func (b *spaceBudget) planLinks(surveys []kafkalog.DirSurvey, required bool) (li
 		saved[device] += s.LinkingSaves
 		free, _ := b.available(s.Source)
 		copiesFit := free < 0 || needed[device] <= free
-		link = link || !copiesFit && saved[device] > 0
+		linksHelp := !copiesFit && saved[device] > 0
+		link = link || linksHelp
 	}
 	for i := 0; link && i < len(surveys); i++ {
 		surveys[i].NeededBytes -= surveys[i].LinkingSaves
@@ -61,16 +62,16 @@ func (s *Site) mustLink(chosenNow bool) bool {
 }
 
 // requireImportSpace also decides plan.LinksOldSegments.
-func (imp *importer) requireImportSpace(ctx context.Context, in *inspection, stopped bool) error {
+func (imp *importer) requireImportSpace(ctx context.Context, in *inspection, pass importPass) error {
 	budget := newSpaceBudget(kafkalog.WhileServing)
-	if stopped {
+	if pass == finalPass {
 		budget = newSpaceBudget(kafkalog.WhileStopped)
 	}
 	var surveys []kafkalog.DirSurvey
 	for _, d := range imp.dirsOf(in.plan) {
 		// Surveying reads every segment's first block, which would make the downtime depend on the
 		// amount of data. The import still stops at the reserve.
-		if stopped && exists(d.Target) {
+		if pass == finalPass && exists(d.Target) {
 			continue
 		}
 		survey, err := kafkalog.Survey(ctx, d, in.includes())

@@ -20,6 +20,9 @@ import (
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
+// This file is the operator's command in a switch. It plans the agent's job (switch_plan.go), runs the steps that
+// precede the confirmation (switch_steps.go), starts the agent, and then only follows the agent's journal.
+
 // SwitchOptions are the operator's choices for Switch and ReturnToKafka.
 type SwitchOptions struct {
 	MaxPause, Wait time.Duration
@@ -74,7 +77,7 @@ func (h *Host) Switch(ctx context.Context, o SwitchOptions) (*SwitchReport, erro
 	case err != nil:
 	case o.Resolve != "":
 		err = forceDecision(ctx, o, journal, last)
-	case isUnfinished(last), commitStands:
+	case isUnfinished(last), commitStands: // the command is repeated, perhaps after a crash of the agent
 		err = journal.Resume(ctx)
 	default:
 		err = h.beginSwitch(ctx, o, journal)
@@ -118,8 +121,10 @@ func forceDecision(ctx context.Context, o SwitchOptions, journal switchover.Jour
 	return errors.Join(journal.Ask(switchover.Request(o.Resolve)), journal.Resume(ctx))
 }
 
+// beginSwitch imports, rehearses, has the operator confirm the job, and starts the agent. Kafka serves throughout.
 func (h *Host) beginSwitch(ctx context.Context, o SwitchOptions, journal switchover.Journal) error {
-	if err := cmp.Or(h.invocation().requireNoSwitch(), h.invocation().mayImport(), h.ConfigError); err != nil {
+	inv := h.invocation()
+	if err := cmp.Or(inv.requireNoSwitch(), inv.mayImport(), h.ConfigError); err != nil {
 		return err
 	}
 	job, err := h.planSwitch(ctx, o)
@@ -180,7 +185,9 @@ func (h *Host) awaitServing(ctx context.Context) error {
 // RunSwitchAgent runs the agent that Switch has installed.
 func RunSwitchAgent(ctx context.Context, journal string) error {
 	return switchover.Journal(journal).Run(ctx, func(job *switchover.Job) (*cluster.Cluster, error) {
-		return commandPort(plan{Node: job.Node, ClusterID: job.ClusterID}, config.Config{ClusterListen: job.Listen, Secret: job.Secret, Certificate: job.Certificate})
+		p := plan{Node: job.Node, ClusterID: job.ClusterID}
+		c := config.Config{ClusterListen: job.Listen, Secret: job.Secret, Certificate: job.Certificate}
+		return commandPort(p, c)
 	})
 }
 

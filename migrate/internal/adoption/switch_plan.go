@@ -133,13 +133,15 @@ func (h *Host) inspectServers(ctx context.Context, p plan, c config.Config, o Sw
 		}
 		job.ZooKeeper = &switchover.Service{Name: "ZooKeeper", Process: *found, Addrs: []string{c.ZooKeeperListen}}
 		job.ZooKeeper.UseCommands(o.ZooKeeper.Stop, o.ZooKeeper.Start, job.Self)
-		job.Server, job.Ensemble = server.ID, slices.Concat(server.Voters, server.Observers)
+		job.Server = server.ID
+		job.Ensemble = slices.Concat(server.Voters, server.Observers)
 	}
 	job.Barnabas = h.newNodeStartup().nodeService(job.Self, cmp.Or(job.Kafka, job.ZooKeeper).Process.Command)
 	job.Barnabas.UseCommands(o.Node.Stop, o.Node.Start, job.Self)
 	return job, job.Inspect(ctx, o.NoSupervisor)
 }
 
+// findKafka identifies the one process that locks all log directories.
 func (s *Site) findKafka(c config.Config) (*switchover.Service, error) {
 	kafka := &switchover.Service{Name: "Kafka"}
 	for _, dir := range s.logDirs() {
@@ -170,7 +172,9 @@ func (ns *nodeStartup) nodeService(self, replaced process.Command) switchover.Se
 	}
 	// The node must run as the owner of Kafka's files, who also owns the imported logs.
 	if owner, _ := ownerOf(ns.disks[0].source); uint32(owner.UID) != node.UID {
-		node.UID, node.GID, node.Groups = uint32(owner.UID), uint32(owner.GID), nil
+		node.UID = uint32(owner.UID)
+		node.GID = uint32(owner.GID)
+		node.Groups = nil
 	}
 	return switchover.Service{Name: "barnabas", Process: process.Process{Command: node}, Unit: ns.Unit, Lock: absolute(ns.disks[0].data(lockFile))}
 }

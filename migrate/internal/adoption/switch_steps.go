@@ -11,9 +11,11 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/display"
 	"github.com/barnabas-mq/barnabas/migrate/internal/kafkalog"
-	"github.com/barnabas-mq/barnabas/migrate/internal/kafkameta"
 	"github.com/barnabas-mq/barnabas/migrate/internal/switchover"
 )
+
+// This file has the steps of a switch: the migrate commands that the agent, or the operator's command, runs as
+// child processes. They give up root and work on the logs, while their parent keeps its privileges.
 
 // A pause is predicted as the duration of the last incremental import plus these.
 const (
@@ -24,7 +26,9 @@ const (
 )
 
 func (r *ImportReport) predictedPause() time.Duration {
-	return pauseBase + r.took + time.Duration(r.Replicas)*pausePerReplica + time.Duration(r.Links)*pausePerLink +
+	return pauseBase + r.took +
+		time.Duration(r.Replicas)*pausePerReplica +
+		time.Duration(r.Links)*pausePerLink +
 		time.Duration(len(r.source.tree.Nodes))*pausePerZnode
 }
 
@@ -120,7 +124,7 @@ const keepUpInterval = time.Second
 func (imp *importer) keepUp(ctx context.Context, bytesPerSecond int64, done <-chan struct{}) error {
 	var held locks
 	defer held.release()
-	in, err := imp.beginImport(ctx, &held, false)
+	in, err := imp.beginImport(ctx, &held, incrementalPass)
 	if err != nil {
 		return err
 	}
@@ -128,7 +132,7 @@ func (imp *importer) keepUp(ctx context.Context, bytesPerSecond int64, done <-ch
 	options.BytesPerSecond = bytesPerSecond
 	options.Progress = nil
 	for {
-		err := kafkameta.ShareCache(imp.file(sharesDir)).Prepare(ctx, imp.logDirs(), bytesPerSecond, in.plan.CorruptSegments...)
+		err := imp.shareCache().Prepare(ctx, imp.logDirs(), bytesPerSecond, in.plan.CorruptSegments...)
 		if err == nil {
 			_, err = kafkalog.Prepare(ctx, imp.dirs(), options)
 		}
@@ -169,7 +173,8 @@ func (imp *importer) catchUp(ctx context.Context, bytesPerSecond int64, maxPause
 		}
 		if err := findings.Err(); err != nil {
 			return err
-		} else if pause <= maxPause && pass > 1 {
+		}
+		if pause <= maxPause && pass > 1 {
 			_, err = fmt.Fprintf(out, "This host predicts a pause of about %.0f s.\n", pause.Seconds())
 			return err
 		}

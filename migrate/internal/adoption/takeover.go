@@ -12,6 +12,9 @@ import (
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
+// A server's configuration file may not have all that it runs with: its arguments, system properties and working
+// directory add to it. Prepare and Adopt store this takeover, so that the node has it after the server has gone.
+
 // Origin is where a Host's Properties come from.
 type Origin struct {
 	FileValues map[string]string // of Host.File alone, as written
@@ -52,7 +55,7 @@ func (s *Site) PlanTakeover(running takeover.JVM, file, overrides map[string]str
 	if running.Known() {
 		t = takeover.Of(running, file)
 	}
-	chosen := map[string]string{}
+	chosen := map[string]string{} // those of the operator's overrides that are stored with the server's
 	for key, value := range s.record.Overrides {
 		if hasKey(t.Overrides, key) || hasKey(stored.Overrides, key) {
 			chosen[key] = value
@@ -61,7 +64,8 @@ func (s *Site) PlanTakeover(running takeover.JVM, file, overrides map[string]str
 	for key, value := range overrides {
 		conflicts := hasKey(file, key) && file[key] != value
 		locates := !hasKey(file, key) && slices.Contains(takeover.DirectoryKeys, key)
-		if conflicts || locates || hasKey(t.Overrides, key) || hasKey(chosen, key) {
+		replacesOverride := hasKey(t.Overrides, key) || hasKey(chosen, key)
+		if conflicts || locates || replacesOverride {
 			chosen[key] = value
 		}
 	}

@@ -18,7 +18,8 @@ const argumentsRemedy = "pass its --override arguments to this command, and its 
 
 // planTakeover reports every reason why the node's configuration may not be the one that is running.
 func (pl *planner) planTakeover(in *inspection) {
-	t, failure := pl.Origin.Takeover, pl.Origin.Sighting.Failure
+	t := pl.Origin.Takeover
+	failure := pl.Origin.Sighting.Failure // why this command could not inspect a running server
 	in.plan.Takeover = t
 	in.plan.HasOverridesFile = len(t.Overrides) > 0
 	f := &in.findings
@@ -40,7 +41,8 @@ func (pl *planner) planTakeover(in *inspection) {
 }
 
 // protectiveKey matches the keys that decide what is deleted and who has access.
-var protectiveKey = regexp.MustCompile(`^(log|offsets)\.(.*retention\.(ms|minutes|hours|bytes)|cleanup\.policy)$|^authorizer\.|^super\.users$|^allow\.everyone|ssl\.client\.auth$`)
+var protectiveKey = regexp.MustCompile(`^(log|offsets)\.(.*retention\.(ms|minutes|hours|bytes)|cleanup\.policy)$|` +
+	`^authorizer\.|^super\.users$|^allow\.everyone|ssl\.client\.auth$`)
 
 // compareFiles accepts an edited copy of the server's file, unless it changes retention or access
 // without an --override that confirms this.
@@ -74,7 +76,8 @@ func (pl *planner) compareFiles(f *Findings) {
 }
 
 func (pl *planner) compareArguments(f *Findings) {
-	t, earlier := pl.Origin.Takeover, pl.record.Takeover.JVM
+	t := pl.Origin.Takeover
+	earlier := pl.record.Takeover.JVM
 	changed := differingKeys(earlier.Overrides, t.JVM.Overrides)
 	if earlier.Known() && len(changed) > 0 {
 		f.warn("the running ones are taken over", "Kafka has restarted with other arguments for %s since the last `migrate prepare`", strings.Join(changed, ", "))
@@ -90,7 +93,8 @@ func (pl *planner) compareEnvironment(f *Findings) {
 	t := pl.Origin.Takeover
 	const remedy = "unset it, unless the node will always have it too"
 	own := javaconf.SystemProperties(os.Getenv("KAFKA_OPTS"))[javaconf.JAASProperty]
-	if own != "" && t.JAAS != "" && own != t.JVM.System[javaconf.JAASProperty] && !sameFile(own, t.JAAS) {
+	bothHaveJAAS := own != "" && t.JAAS != ""
+	if bothHaveJAAS && own != t.JVM.System[javaconf.JAASProperty] && !sameFile(own, t.JAAS) {
 		f.warn(remedy, "this command's KAFKA_OPTS replaces %s's JAAS file %s with %s", pl.oldSystem(), t.JAAS, own)
 	}
 	for _, name := range slices.Sorted(maps.Keys(t.Variables)) {

@@ -53,7 +53,8 @@ func (r TakeoverReport) String() string {
 }
 
 func (cfg configuration) takeoverReport(p plan) (r TakeoverReport) {
-	t, z := cfg.Origin.Takeover, p.ZooKeeperPort
+	t := cfg.Origin.Takeover
+	z := p.ZooKeeperPort
 	own := lowerKeys(t.Overrides)
 	if t.JAAS != "" {
 		own[javaconf.JAASProperty] = t.JAAS
@@ -88,7 +89,8 @@ func (cfg configuration) takeoverReport(p plan) (r TakeoverReport) {
 }
 
 // reportedProperty matches the system properties that are taken over, or that checkMonitoring covers.
-var reportedProperty = regexp.MustCompile(`^(java\.security\.auth\.login\.config|zookeeper\.sasl\.client(config)?|com\.sun\.management\..*|java\.rmi\..*|log4j.*|kafka\.logs\.dir)$`)
+var reportedProperty = regexp.MustCompile(`^(java\.security\.auth\.login\.config|zookeeper\.sasl\.client(config)?|` +
+	`com\.sun\.management\..*|java\.rmi\..*|log4j.*|kafka\.logs\.dir)$`)
 
 // serverReport shows the value in force for each of the settings, because the operator's own win.
 func (cfg configuration) serverReport(server string, j takeover.JVM, settings map[string]string) ServerReport {

@@ -38,7 +38,8 @@ func (z zooKeeperPort) keytab() string {
 func (pl *planner) planZooKeeperSettings(in *inspection, running takeover.JVM) {
 	p := &in.plan
 	replacesServer := pl.ZooKeeperOnly || p.Derived[zooKeeperListenerKey] != "" || pl.ZooConfig != ""
-	if pl.Config.ZooKeeperListen == "" || !replacesServer && pl.record.ZooKeeperPort.Chosen == "" {
+	hasSource := replacesServer || pl.record.ZooKeeperPort.Chosen != "" // the --zoo-cfg of an earlier step
+	if pl.Config.ZooKeeperListen == "" || !hasSource {
 		return
 	}
 	z := pl.record.ZooKeeperPort
@@ -159,7 +160,8 @@ var passwordModule = regexp.MustCompile(`^\S+\.(Digest|Plain)LoginModule\s[^;]*;
 
 var (
 	// handledElsewhere matches the entries that describe ports, the ensemble, logging or the JAAS section.
-	handledElsewhere = regexp.MustCompile(`^(clientport(address)?|secureclientport|data(log)?dir|server\.\d+|sasl\.serverconfig|log\.(dir|file)|root\.logger|jmx\..*)$`)
+	handledElsewhere = regexp.MustCompile(`^(clientport(address)?|secureclientport|data(log)?dir|server\.\d+|` +
+		`sasl\.serverconfig|log\.(dir|file)|root\.logger|jmx\..*)$`)
 	// fileOnlyKey matches the keys for which ZooKeeper has no system property.
 	fileOnlyKey = regexp.MustCompile(`^(ticktime|m(in|ax)sessiontimeout|maxclientcnxns)$`)
 )
@@ -167,7 +169,8 @@ var (
 // zooCfgKey returns the key of zoo.cfg that is equivalent to one of ZooKeeper's system properties.
 func zooCfgKey(property string) (key string, ok bool) {
 	key, prefixed := strings.CutPrefix(strings.ToLower(property), "zookeeper.")
-	return key, prefixed && !fileOnlyKey.MatchString(key) || property == "readonlymode.enabled"
+	mirrorsKey := prefixed && !fileOnlyKey.MatchString(key)
+	return key, mirrorsKey || property == "readonlymode.enabled"
 }
 
 // addSystemProperties lets zoo.cfg win, as ZooKeeper does.
@@ -228,7 +231,7 @@ func (pl *planner) removeUnsupported(in *inspection, file string, entries map[st
 // zooKeeperLogin returns the login modules of ZooKeeper's JAAS file, or "" if the node reads them itself.
 func (pl *planner) zooKeeperLogin(j takeover.JVM, section string) (string, error) {
 	readByNode := pl.ZooKeeperOnly || sameFile(j.JAAS(), pl.Origin.Takeover.JAAS)
-	if j.JAAS() == "" || section == "Server" && readByNode {
+	if j.JAAS() == "" || (section == "Server" && readByNode) {
 		return "", nil
 	}
 	jaas, err := javaconf.ReadJAASFor(section, j.JAAS(), j.System)

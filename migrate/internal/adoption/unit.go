@@ -46,7 +46,9 @@ func readUnit(dirs []string, name string) (unit, error) {
 		}
 		for line := range strings.Lines(strings.ReplaceAll(text, "\\\n", " ")) {
 			key, value, _ := strings.Cut(line, "=")
-			if key, value = strings.TrimSpace(key), strings.TrimSpace(value); value == "" {
+			key = strings.TrimSpace(key)
+			value = strings.TrimSpace(value)
+			if value == "" { // an empty assignment resets the directive
 				delete(u, key)
 			} else {
 				u[key] = append(u[key], value)
@@ -82,7 +84,8 @@ func (u unit) words(key string) []string {
 }
 
 func quoteWord(word string) string {
-	if word = strings.ReplaceAll(word, "%", "%%"); strings.ContainsAny(word, " \t\n\"'\\;") {
+	word = strings.ReplaceAll(word, "%", "%%")
+	if strings.ContainsAny(word, " \t\n\"'\\;") {
 		return strconv.Quote(word)
 	}
 	return word
@@ -92,13 +95,26 @@ func under(path string, dirs ...string) bool {
 	return slices.ContainsFunc(dirs, func(dir string) bool { return strings.HasPrefix(path+"/", strings.TrimSuffix(dir, "/")+"/") })
 }
 
+// protectsSystemPath reports whether ProtectSystem makes a path read-only.
+func (u unit) protectsSystemPath(path string) bool {
+	switch u.last("ProtectSystem") {
+	case "strict":
+		return true
+	case "full":
+		return under(path, "/usr", "/boot", "/efi", "/etc")
+	}
+	return u.enabled("ProtectSystem") && under(path, "/usr", "/boot", "/efi")
+}
+
 // lacks returns the directives that the unit needs to reach a path.
 func (u unit) lacks(path string, write bool) (directives []string) {
-	if under(path, u.words("BindPaths")...) || !write && under(path, u.words("BindReadOnlyPaths")...) {
+	boundWritable := under(path, u.words("BindPaths")...)
+	boundReadOnly := under(path, u.words("BindReadOnlyPaths")...)
+	if boundWritable || (boundReadOnly && !write) {
 		return nil
 	}
 	home := u.enabled("ProtectHome") && under(path, "/home", "/root", "/run/user")
-	system := u.enabled("ProtectSystem") && under(path, "/usr", "/boot", "/efi") || u.last("ProtectSystem") == "full" && under(path, "/etc") || u.last("ProtectSystem") == "strict"
+	system := u.protectsSystemPath(path)
 	writable := under(path, append(u.words("ReadWritePaths"), u.words("ReadWriteDirectories")...)...)
 	for directive, needed := range map[string]bool{
 		"PrivateTmp=no":                     u.enabled("PrivateTmp") && under(path, "/tmp", "/var/tmp"),

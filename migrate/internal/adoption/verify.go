@@ -77,7 +77,8 @@ func (h *Host) Verify(ctx context.Context, o VerifyOptions) (*compare.Report, er
 		r.Note("this covers the partitions and groups that broker %d last led: run the command on every broker's host", h.record.Node)
 	}
 	if o.Exact {
-		r.Differences, r.Changes = append(r.Differences, r.Changes...), nil
+		r.Differences = append(r.Differences, r.Changes...)
+		r.Changes = nil
 	}
 	return r, ctx.Err()
 }
@@ -98,8 +99,11 @@ func (v *verification) readKafka(ctx context.Context) (err error) {
 	tree := &zkclient.Tree{}
 	if v.ZooKeeperFiles != nil {
 		tree, err = v.newZnodeReader().readTree(ctx)
-	} else if err = readPacked(v.file(znodesFile), tree); errors.Is(err, fs.ErrNotExist) {
-		err = errors.New("the release that adopted this host kept no copy of the znodes: pass a stopped ZooKeeper's directories with --zookeeper-files")
+	} else {
+		err = readPacked(v.file(znodesFile), tree)
+		if errors.Is(err, fs.ErrNotExist) {
+			err = errors.New("the release that adopted this host kept no copy of the znodes: pass a stopped ZooKeeper's directories with --zookeeper-files")
+		}
 	}
 	if err != nil {
 		return err
@@ -109,7 +113,8 @@ func (v *verification) readKafka(ctx context.Context) (err error) {
 	}
 	v.znodes = tree
 	excluded := func(topic string) bool { return slices.Contains(v.record.ExcludedTopics, topic) }
-	if v.kafka, err = original.ParseZnodes(tree, strings.TrimSuffix(v.record.Chroot, "/"), excluded); err == nil {
+	v.kafka, err = original.ParseZnodes(tree, strings.TrimSuffix(v.record.Chroot, "/"), excluded)
+	if err == nil {
 		v.files, err = original.OpenDirs(v.logDirs())
 	}
 	return err
@@ -124,7 +129,9 @@ func (v *verification) readInitial() error {
 	if err != nil {
 		return err
 	}
-	v.initial, v.initialZxid, v.initialEnds = s.View(), d.Value.Zxid, map[id.TopicPartition]int64{}
+	v.initial = s.View()
+	v.initialZxid = d.Value.Zxid
+	v.initialEnds = map[id.TopicPartition]int64{}
 	for _, l := range d.Value.Leaders {
 		v.initialEnds[l.Partition] = int64(l.Log.End)
 	}
@@ -139,7 +146,8 @@ func (v *verification) connect(ctx context.Context, o VerifyOptions) (err error)
 		}
 		_, interBroker := v.configuration().interBroker()
 		for _, l := range append([]config.Listener{interBroker}, v.Config.Advertised...) {
-			if slices.ContainsFunc(v.Config.Listeners, func(bound config.Listener) bool { return bound.Name == l.Name && bound.Protocol == protocol }) {
+			servesIt := func(bound config.Listener) bool { return bound.Name == l.Name && bound.Protocol == protocol }
+			if slices.ContainsFunc(v.Config.Listeners, servesIt) {
 				o.Brokers = []string{joinAddress(l.Host, l.Port)}
 				break
 			}
@@ -148,7 +156,9 @@ func (v *verification) connect(ctx context.Context, o VerifyOptions) (err error)
 			return fmt.Errorf("this broker has no %s listener: pass a super user's client properties with --command-config", protocol)
 		}
 	}
-	if v.served, err = compare.Dial(ctx, "barnabas", compare.Address{Brokers: o.Brokers, ClusterID: v.record.ClusterID, Settings: o.Settings}); err != nil {
+	address := compare.Address{Brokers: o.Brokers, ClusterID: v.record.ClusterID, Settings: o.Settings}
+	v.served, err = compare.Dial(ctx, "barnabas", address)
+	if err != nil {
 		return fmt.Errorf("cannot connect to barnabas (%w): start it, or correct --bootstrap-server and --command-config", err)
 	}
 	return nil
@@ -160,7 +170,8 @@ func (v *verification) compareTopics() {
 			continue
 		}
 		served := v.served.Partitions(name)
-		if v.report.Topic(name, len(v.kafka.Topics[name]), served); served > 0 {
+		v.report.Topic(name, len(v.kafka.Topics[name]), served)
+		if served > 0 {
 			v.topics = append(v.topics, name)
 		}
 	}
@@ -184,9 +195,11 @@ func (v *verification) witness(tp id.TopicPartition) (l *original.Log, whole boo
 		return nil, false
 	}
 	l, err := v.files.Log(partitionName(tp), v.record.CorruptSegments)
-	if neverLed := p.Leader == id.NoBroker && p.ISR == nil; neverLed && errors.Is(err, fs.ErrNotExist) {
+	neverLed := p.Leader == id.NoBroker && p.ISR == nil
+	if neverLed && errors.Is(err, fs.ErrNotExist) {
 		return &original.Log{}, whole
-	} else if err != nil {
+	}
+	if err != nil {
 		v.report.Unreadable(partitionName(tp), err)
 		return nil, false
 	}

@@ -24,11 +24,13 @@ func (v *verification) compareLogs(ctx context.Context, o compare.Options) {
 			if l == nil {
 				continue
 			}
-			l.CommittedOnly, l.LeaderEnd = !whole, v.initialEnds[tp]
+			l.CommittedOnly = !whole
+			l.LeaderEnd = v.initialEnds[tp]
 			p := compare.Partition{Name: partitionName(tp), Source: l, Copy: v.served.Log(topic, n), Writable: true, CopiedEnd: l.LeaderEnd,
 				Compacted: strings.Contains(retention[setting.CleanupPolicy.Name], "compact"),
 				Expired:   func(ctx context.Context, start int64) (bool, error) { return v.expired(ctx, tp, l, retention, start) }}
-			if partitions = append(partitions, p); whole {
+			partitions = append(partitions, p)
+			if whole {
 				led = append(led, p)
 			}
 		}

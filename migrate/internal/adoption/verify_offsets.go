@@ -10,6 +10,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// This file is the part of Verify that compares committed offsets. It first compares Kafka's with those with which
+// barnabas started, so that it can tell a wrong import (a difference) from a later commit (a change).
+
 // kafkaOffsets holds the offsets of the groups that this broker last coordinated.
 type kafkaOffsets struct {
 	partitions         int            // of __consumer_offsets
@@ -73,13 +76,17 @@ func (v *verification) readOffsets(ctx context.Context) *kafkaOffsets {
 func (v *verification) atSwitch(k *kafkaOffsets, p compare.Position) (want compare.Commit, exists, imported bool) {
 	source, exists := k.committed[p]
 	row, ok := v.initial.Offset(p.Group, p.Topic, p.Partition)
-	if exists = exists && source.Offset >= 0; !ok || row.Offset < 0 {
+	exists = exists && source.Offset >= 0
+	if !ok || row.Offset < 0 {
 		return source.Commit, exists, !exists
 	}
 	initial := compare.Commit{Offset: int64(row.Offset), Metadata: row.Metadata}
 	pending, isPending := k.pending[p]
 	// A transaction may have been decided without its marker, and a follower may lack later commits.
-	if _, complete := k.covers(p.Group); isPending && initial == pending.Commit || !complete && row.Mtime > source.Time {
+	_, complete := k.covers(p.Group)
+	fromTransaction := isPending && initial == pending.Commit
+	fromLeaderOnly := !complete && row.Mtime > source.Time
+	if fromTransaction || fromLeaderOnly {
 		return initial, true, true
 	}
 	return source.Commit, exists, exists && initial.Within([]compare.Commit{source.Commit})
@@ -87,7 +94,11 @@ func (v *verification) atSwitch(k *kafkaOffsets, p compare.Position) (want compa
 
 func (v *verification) compareOffsets(ctx context.Context) {
 	k := v.readOffsets(ctx)
-	groups := v.served.Groups(ctx, v.report, v.topics, func(group string) bool { covered, _ := k.covers(group); return covered }, nil)
+	isCovered := func(group string) bool {
+		covered, _ := k.covers(group)
+		return covered
+	}
+	groups := v.served.Groups(ctx, v.report, v.topics, isCovered, nil)
 	served, servedZnodes := groups.Sides(v.initial.SidesSeparate)
 	v.compareSeparateZnodes(k.separate, servedZnodes)
 	positions := map[compare.Position]bool{}
@@ -102,7 +113,9 @@ func (v *verification) compareOffsets(ctx context.Context) {
 			continue
 		}
 		want, exists, imported := v.atSwitch(k, p)
-		switch got, ok := served[p]; {
+		got, ok := served[p]
+		hasAdvanced := ok && got != want && got.Offset >= want.Offset
+		switch {
 		case p.Group == "":
 			v.report.Note("offsets of the empty group ID are not adopted")
 		case !exists && !ok:
@@ -110,7 +123,7 @@ func (v *verification) compareOffsets(ctx context.Context) {
 			v.report.Change(compare.KindOffset, p.String(), "was first committed, at %d", got.Offset)
 		case !exists:
 			v.report.Differ(compare.KindOffset, p.String(), "%d in the copy, missing from the source", got.Offset)
-		case ok && imported && got != want && got.Offset >= want.Offset:
+		case imported && hasAdvanced:
 			v.report.Compared.Offsets++
 			v.report.Change(compare.KindOffset, p.String(), "advanced from %d to %d", want.Offset, got.Offset)
 		default:

@@ -41,7 +41,9 @@ func (v *verification) compareTopicSettings(ctx context.Context) {
 			return served.Inherited[name] && !wanted
 		})
 		size := setting.RetentionBytes.Name
-		if limit, raised := settingNumber(want[size]), v.initialSetting("topics", topic, size); limit >= 0 && settingNumber(raised) > limit {
+		limit := settingNumber(want[size])
+		raised := v.initialSetting("topics", topic, size)
+		if limit >= 0 && settingNumber(raised) > limit {
 			v.report.Note("the adoption raised %s of %s from %d to %s for the new message format", size, topic, limit, raised)
 			want[size] = raised
 		}
@@ -55,7 +57,8 @@ func (v *verification) compareTopicSettings(ctx context.Context) {
 func (v *verification) skipIgnored(typ, name string, want, served map[string]string) {
 	in := kafkameta.SourceOf(typ, name)
 	for key, value := range want {
-		if served[key] != value && v.initialSetting(typ, name, key) == value && value != "" && setting.Ignored(in, key, value) {
+		wasAdopted := value != "" && v.initialSetting(typ, name, key) == value
+		if served[key] != value && wasAdopted && setting.Ignored(in, key, value) {
 			v.report.Note("%s of %s/%s is not in force: %s", key, typ, name, setting.WhyNotInForce(in, key, value))
 			delete(want, key)
 			delete(served, key)
@@ -134,14 +137,16 @@ func (v *verification) compareBrokerSettings(ctx context.Context, broker kmsg.Re
 			v.compareTakeover(r.Configs)
 		}
 		name := cmp.Or(r.ResourceName, state.AllBrokers)
-		want, served := maps.Clone(v.kafka.Configs["brokers/"+name]), map[string]string{}
+		want := maps.Clone(v.kafka.Configs["brokers/"+name])
+		served := map[string]string{}
 		for _, c := range r.Configs {
 			if c.Value != nil && (r.ResourceName == "" || c.Source == kmsg.ConfigSourceDynamicBrokerConfig) {
 				served[c.Name] = *c.Value
 			}
 		}
 		// The adoption sets this to keep the retention rule of an old release.
-		if key := setting.MessageFormatVersion.Broker; want[key] == "" && served[key] == v.initialSetting("brokers", name, key) {
+		key := setting.MessageFormatVersion.Broker
+		if want[key] == "" && served[key] == v.initialSetting("brokers", name, key) {
 			delete(served, key)
 		}
 		v.skipIgnored("brokers", name, want, served)

@@ -68,12 +68,14 @@ func (zr *znodeReader) gatherTree(ctx context.Context) (*zkclient.Tree, error) {
 	}
 	own := finalCopy{Server: zr.record.Server}
 	if zr.ZooConfig != "" {
-		if own.Server, err = readServer(zr.ZooConfig, absolute(".")); err != nil {
+		own.Server, err = readServer(zr.ZooConfig, absolute("."))
+		if err != nil {
 			return nil, err
 		}
 	}
 	if own.Server != nil {
-		if own.Tree, err = own.Server.readTree(); err != nil {
+		own.Tree, err = own.Server.readTree()
+		if err != nil {
 			return nil, fmt.Errorf("%w (%s)", err, otherCopies)
 		}
 		own.Zxid = own.Tree.Zxid
@@ -207,7 +209,8 @@ func (in *inspection) warnOfWriters() {
 	if in.plan.SharedEnsemble {
 		remedy = "stop the clients that will move to barnabas, and repeat this command"
 	}
-	if writers := in.cluster.OtherWriters(in.tree, time.Now().Add(-24*time.Hour).UnixMilli()); len(writers) > 0 {
+	dayAgo := time.Now().Add(-24 * time.Hour)
+	if writers := in.cluster.OtherWriters(in.tree, dayAgo.UnixMilli()); len(writers) > 0 {
 		in.findings.warn(remedy, "ZooKeeper is still running, so the clients that use %s lose their sessions, their locks and their writes from now on", abbreviate(writers))
 	}
 }
