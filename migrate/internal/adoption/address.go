@@ -57,7 +57,9 @@ func isThisMachine(ctx context.Context, host, own string) bool {
 // onlyLocal reports whether a host name with these addresses is unknown, or an alias of localhost. The
 // address 127.0.1.1 does not count, because Debian also gives it to names that other hosts can resolve.
 func onlyLocal(ips []net.IP) bool {
-	return !slices.ContainsFunc(ips, func(ip net.IP) bool { return !ip.Equal(net.IPv4(127, 0, 0, 1)) && !ip.Equal(net.IPv6loopback) })
+	return !slices.ContainsFunc(ips, func(ip net.IP) bool {
+		return !ip.Equal(net.IPv4(127, 0, 0, 1)) && !ip.Equal(net.IPv6loopback)
+	})
 }
 
 // sourceAddress returns the IP address from which this host reaches a peer, or "". It sends nothing.

@@ -66,13 +66,17 @@ type ImportReport struct {
 }
 
 func (r *ImportReport) String() string {
-	text := fmt.Sprintf("%s node %d of cluster %s (Kafka %s, %s)\n%s: %s verified, %s shared with Kafka, %s written\nsettings added to those of the file:\n",
+	text := fmt.Sprintf("%s node %d of cluster %s (Kafka %s, %s)\n"+
+		"%s: %s verified, %s shared with Kafka, %s written\n"+
+		"settings added to those of the file:\n",
 		r.Phase, r.Node, r.ClusterID, r.Release, display.Count(len(r.Brokers), "broker"),
-		display.Count(r.Replicas, "replica"), FormatBytes(r.ReadBytes), FormatBytes(r.LinkedBytes), FormatBytes(r.WrittenBytes))
+		display.Count(r.Replicas, "replica"),
+		FormatBytes(r.ReadBytes), FormatBytes(r.LinkedBytes), FormatBytes(r.WrittenBytes))
 	for _, key := range slices.Sorted(maps.Keys(r.Settings)) {
 		text += fmt.Sprintf("  %s=%s\n", key, r.Settings[key])
 	}
-	return fmt.Sprintf("%sagreement code, which must be the same on all brokers: %s\n%snext: %s\n", text, r.Agreement, r.Findings, r.Next)
+	return fmt.Sprintf("%sagreement code, which must be the same on all brokers: %s\n%snext: %s\n",
+		text, r.Agreement, r.Findings, r.Next)
 }
 
 // Prepare imports the logs of a running Kafka, so that Adopt has only the newest records left.
@@ -245,7 +249,13 @@ func (imp *importer) beginImport(ctx context.Context, held *locks, pass importPa
 // storePlan also deletes what an earlier attempt has left. That includes the node's Raft log, so the caller
 // must hold the node's lock, and mayImport must have passed.
 func (imp *importer) storePlan(p plan) error {
-	stale := []string{imp.file(adoptionFile), imp.file(rollbackFile), imp.file(finalCopyFile), imp.disks[0].data(keysFile), imp.disks[0].data(raftDir)}
+	stale := []string{
+		imp.file(adoptionFile),
+		imp.file(rollbackFile),
+		imp.file(finalCopyFile),
+		imp.disks[0].data(keysFile),
+		imp.disks[0].data(raftDir),
+	}
 	if !slices.Equal(p.Without, imp.record.Without) {
 		// A lost broker may have formed a cluster with this node's directory ID, and must not find the
 		// node if it returns.
@@ -294,7 +304,9 @@ func (cfg configuration) addedSettings(p plan) map[string]string {
 	for _, d := range kafkameta.KeptDefaults(p.Release, cfg.Properties) {
 		setDefault(settings, d.Key, d.Value)
 	}
-	maps.DeleteFunc(settings, func(key, value string) bool { return key == secretKey || value == "" || cfg.Properties[key] != "" })
+	maps.DeleteFunc(settings, func(key, value string) bool {
+		return key == secretKey || value == "" || cfg.Properties[key] != ""
+	})
 	for _, s := range cfg.Config.Settings {
 		if s.Given { // possibly by a key of zoo.cfg
 			delete(settings, s.Name)
@@ -312,10 +324,21 @@ func (cfg configuration) addedSettings(p plan) map[string]string {
 func (imp *importer) importReport(in *inspection, stats kafkalog.Stats, next string) *ImportReport {
 	p := in.plan
 	if stats.ExcludedOffsets > 0 {
-		in.findings.warn("", "the records at %d offsets of %s are missing from the import", stats.ExcludedOffsets, abbreviate(p.CorruptSegments))
+		in.findings.warn("", "the records at %d offsets of %s are missing from the import",
+			stats.ExcludedOffsets, abbreviate(p.CorruptSegments))
 	}
-	return &ImportReport{Agreement: p.agreement(), Phase: string(imp.record.Phase), Node: p.Node, ClusterID: p.ClusterID, Release: p.Release, Brokers: p.Peers,
-		Stats: stats, Settings: imp.addedSettings(p), Findings: append(Findings{}, in.findings...), Next: next}
+	return &ImportReport{
+		Agreement: p.agreement(),
+		Phase:     string(imp.record.Phase),
+		Node:      p.Node,
+		ClusterID: p.ClusterID,
+		Release:   p.Release,
+		Brokers:   p.Peers,
+		Stats:     stats,
+		Settings:  imp.addedSettings(p),
+		Findings:  append(Findings{}, in.findings...),
+		Next:      next,
+	}
 }
 
 // agreement returns the agreement code, which ImportReport.Agreement describes.

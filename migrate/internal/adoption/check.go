@@ -121,7 +121,8 @@ func (ch *checker) checkLogs(ctx context.Context, in *inspection, r *CheckReport
 func (ch *checker) warnOfPredictablePasswords(p plan, findings *Findings) {
 	if p.KeepsSessions && ch.hasZooKeeper(p) && ch.Config.ZooKeeperPredictablePasswords {
 		findings.warn("to decline, pass --override zookeeper.predictable.passwords=false to `migrate prepare`",
-			"until `migrate finish`, a session's password can be computed from its ID, as in ZooKeeper, so that sessions survive a rollback")
+			"until `migrate finish`, a session's password can be computed from its ID, as in ZooKeeper, "+
+				"so that sessions survive a rollback")
 	}
 }
 
@@ -147,7 +148,8 @@ func (f *Findings) requireBrokers(in *inspection) {
 	for _, broker := range slices.Sorted(maps.Keys(in.plan.Peers)) {
 		registered := slices.ContainsFunc(in.cluster.Brokers, func(b kafkameta.Broker) bool { return b.ID == broker })
 		if !registered && len(in.cluster.Brokers) > 0 {
-			f.block(fmt.Sprintf("start it, because barnabas waits for every broker; if it is permanently lost, pass --without %d", broker),
+			f.block(fmt.Sprintf("start it, because barnabas waits for every broker; if it is permanently lost, pass --without %d",
+				broker),
 				"broker %d is not running", broker)
 		}
 	}
@@ -157,7 +159,9 @@ func (ch *checker) readSettings(r *CheckReport) {
 	r.Authorizer = ch.Config.Authorizer != nil
 	r.KeptDefaults = kafkameta.KeptDefaults(r.Release, ch.Properties)
 	if ch.ZooKeeperOnly { // see planController
-		r.KeptDefaults = slices.DeleteFunc(r.KeptDefaults, func(d kafkameta.Default) bool { return d.Key == setting.UncleanLeaderElectionEnable.Broker })
+		r.KeptDefaults = slices.DeleteFunc(r.KeptDefaults, func(d kafkameta.Default) bool {
+			return d.Key == setting.UncleanLeaderElectionEnable.Broker
+		})
 	}
 	for _, l := range ch.Config.Listeners {
 		text := l.Protocol + " on " + l.Address()
@@ -216,7 +220,13 @@ func (r *CheckReport) addSurveys(surveys []kafkalog.DirSurvey, budget *spaceBudg
 	for _, s := range surveys {
 		pending += s.PendingBytes
 		free, _ := budget.available(s.Source)
-		r.Dirs = append(r.Dirs, DirSpace{Path: s.Source, Bytes: s.Bytes, NeededBytes: s.NeededBytes, FreeBytes: free, LinkingSavesBytes: s.LinkingSaves})
+		r.Dirs = append(r.Dirs, DirSpace{
+			Path:              s.Source,
+			Bytes:             s.Bytes,
+			NeededBytes:       s.NeededBytes,
+			FreeBytes:         free,
+			LinkingSavesBytes: s.LinkingSaves,
+		})
 		if err := budget.take(s.Source, s.NeededBytes, s.NeededFiles); err != nil {
 			r.Findings.block("", "%v", err)
 		}
@@ -239,7 +249,8 @@ func (r *CheckReport) addSurveys(surveys []kafkalog.DirSurvey, budget *spaceBudg
 	}
 	if len(elsewhere) > 0 {
 		r.Findings.warn("to keep them on their disks, add those to Kafka's log.dirs and move the replicas there first",
-			"these replicas are on other file systems, so they are copied into their log directory and will grow there: %s", abbreviate(elsewhere))
+			"these replicas are on other file systems, so they are copied into their log directory and will grow there: %s",
+			abbreviate(elsewhere))
 	}
 	return pending
 }

@@ -92,9 +92,12 @@ func (r *CheckReport) String() string {
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(w, "cluster\t%s, %s; this is node %d\n", r.ClusterID, display.Count(len(r.Brokers), "broker"), r.Node)
 	fmt.Fprintf(w, "version\tKafka %s (from %s)\n", r.Release, r.Evidence)
-	fmt.Fprintf(w, "topics\t%d with %s; %d under-replicated, counting internal topics\n", r.Topics, display.Count(r.Partitions, "partition"), r.UnderReplicated)
-	fmt.Fprintf(w, "ZooKeeper\t%s, %s\n", display.Count(r.ZooKeeperGroups, "consumer group"), display.Count(r.OtherZnodes, "other znode"))
-	fmt.Fprintf(w, "security\t%s, %s, %s\n", display.Count(r.ACLs, "ACL"), display.Count(r.Users, "SCRAM user"), display.Count(r.Quotas, "quota"))
+	fmt.Fprintf(w, "topics\t%d with %s; %d under-replicated, counting internal topics\n",
+		r.Topics, display.Count(r.Partitions, "partition"), r.UnderReplicated)
+	fmt.Fprintf(w, "ZooKeeper\t%s, %s\n",
+		display.Count(r.ZooKeeperGroups, "consumer group"), display.Count(r.OtherZnodes, "other znode"))
+	fmt.Fprintf(w, "security\t%s, %s, %s\n",
+		display.Count(r.ACLs, "ACL"), display.Count(r.Users, "SCRAM user"), display.Count(r.Quotas, "quota"))
 	if !r.zooKeeperOnly {
 		r.printBroker(w)
 	}
@@ -120,7 +123,8 @@ func (r *CheckReport) printBroker(w io.Writer) {
 		}
 		fmt.Fprintf(w, "listeners\t%s; %s\n", strings.Join(r.Listeners, ", "), authorizer)
 	}
-	fmt.Fprintf(w, "coordinates\t%s, %s\n", display.Count(r.Groups, "group"), display.Count(r.TransactionalIDs, "transactional id"))
+	fmt.Fprintf(w, "coordinates\t%s, %s\n",
+		display.Count(r.Groups, "group"), display.Count(r.TransactionalIDs, "transactional id"))
 	if len(r.SeparateGroups) > 0 {
 		fmt.Fprintf(w, "separate sides\t%s\n", strings.Join(r.SeparateGroups, ", "))
 	}
@@ -133,14 +137,16 @@ func (r *CheckReport) printBroker(w io.Writer) {
 		if d.FreeBytes >= 0 {
 			free = ", " + FormatBytes(d.FreeBytes) + " free"
 		}
-		fmt.Fprintf(w, "disk\t%s: %s of logs, %s more needed%s\n", d.Path, FormatBytes(d.Bytes), FormatBytes(d.NeededBytes), free)
+		fmt.Fprintf(w, "disk\t%s: %s of logs, %s more needed%s\n",
+			d.Path, FormatBytes(d.Bytes), FormatBytes(d.NeededBytes), free)
 		r.printForecast(w, d)
 	}
 	r.printConversionCost(w)
 	if r.Expired != nil {
 		fmt.Fprintf(w, "retention\tthe first pass deletes %s\n", describeExpired(r.Expired))
 	}
-	fmt.Fprintf(w, "downtime\tin a manual switch, about %d s from Kafka's exit after a fresh prepare, %d s without\n", r.DowntimeSeconds, r.DowntimeNowSeconds)
+	fmt.Fprintf(w, "downtime\tin a manual switch, about %d s from Kafka's exit after a fresh prepare, %d s without\n",
+		r.DowntimeSeconds, r.DowntimeNowSeconds)
 
 	const shown = 15
 	topics := slices.SortedFunc(maps.Keys(r.Logs), func(a, b string) int {
@@ -149,7 +155,8 @@ func (r *CheckReport) printBroker(w io.Writer) {
 	fmt.Fprintln(w, "\nTOPIC\tREPLICAS HERE\tSIZE\tMESSAGE FORMATS")
 	for _, name := range topics[:min(len(topics), shown)] {
 		t := r.Logs[name]
-		fmt.Fprintf(w, "%s\t%d\t%s\t%s\n", name, t.Replicas, FormatBytes(t.Bytes), cmp.Or(strings.Trim(fmt.Sprint(t.Formats), "[]"), "-"))
+		fmt.Fprintf(w, "%s\t%d\t%s\t%s\n",
+			name, t.Replicas, FormatBytes(t.Bytes), cmp.Or(strings.Trim(fmt.Sprint(t.Formats), "[]"), "-"))
 	}
 	if len(topics) > shown {
 		fmt.Fprintf(w, "and %d more; -o json lists all\n", len(topics)-shown)

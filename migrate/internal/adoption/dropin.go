@@ -214,7 +214,9 @@ func (ns *nodeStartup) checkUnit(dirs []string, findings *Findings, report func(
 		return
 	}
 	name := strings.TrimSuffix(ns.Unit, ".service") + ".service"
-	remedy := fmt.Sprintf("save the output of %s as /etc/systemd/system/%s.d/kafka.conf, or pass --unit= if systemd will not run the node", ns.command("migrate drop-in"), name)
+	remedy := fmt.Sprintf("save the output of %s as /etc/systemd/system/%s.d/kafka.conf, "+
+		"or pass --unit= if systemd will not run the node",
+		ns.command("migrate drop-in"), name)
 	u, err := readUnit(dirs, name)
 	switch {
 	case err != nil:
@@ -232,7 +234,8 @@ func (ns *nodeStartup) checkUnit(dirs []string, findings *Findings, report func(
 		}
 	}
 	if hidden, directives := unreachable(u, ns.servicePaths()); len(hidden) > 0 {
-		report(remedy, "the sandbox of %s denies access to %s unless it has %s", name, abbreviate(hidden), strings.Join(directives, ", "))
+		report(remedy, "the sandbox of %s denies access to %s unless it has %s",
+			name, abbreviate(hidden), strings.Join(directives, ", "))
 	}
 }
 
@@ -242,7 +245,8 @@ func (ns *nodeStartup) unitProblems(u unit) (problems []string) {
 		uid = account.Uid
 	}
 	if owner, _ := ownerOf(ns.disks[0].source); uid != "0" && uid != strconv.Itoa(owner.UID) {
-		problems = append(problems, fmt.Sprintf("runs as %s, but %s's files belong to user %d", u.last("User"), ns.oldSystem(), owner.UID))
+		problems = append(problems, fmt.Sprintf("runs as %s, but %s's files belong to user %d",
+			u.last("User"), ns.oldSystem(), owner.UID))
 	}
 	if u["EnvironmentFile"] != nil { // it may supply the rest
 		return problems

@@ -133,11 +133,15 @@ func chunk(data []byte, offset int) []byte {
 	return data[min(offset, len(data)):min(offset+chunkBytes, len(data))]
 }
 
-func (x *exchange[O, V]) call(ctx context.Context, b id.BrokerID, method string, argument int, timeout time.Duration) ([]byte, error) {
+func (x *exchange[O, V]) call(
+	ctx context.Context, b id.BrokerID, method string, argument int, timeout time.Duration,
+) ([]byte, error) {
 	return callNumber(ctx, x.port, x.peers[b], x.name+method, argument, timeout)
 }
 
-func callNumber(ctx context.Context, port *cluster.Cluster, addr, method string, argument int, timeout time.Duration) ([]byte, error) {
+func callNumber(
+	ctx context.Context, port *cluster.Cluster, addr, method string, argument int, timeout time.Duration,
+) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return port.Call(ctx, cluster.ToAddr(addr), method, []byte(strconv.Itoa(argument)))
@@ -286,7 +290,8 @@ func (x *exchange[O, V]) status(ctx context.Context, b id.BrokerID) (status peer
 	case status.Broker != b:
 		err = fmt.Errorf("broker %d responds there; correct --nodes", status.Broker)
 	case !slices.Equal(status.Participants, x.participants()):
-		err = fmt.Errorf("it expects brokers %v instead of %v; use the same --without and --nodes on all hosts", status.Participants, x.participants())
+		err = fmt.Errorf("it expects brokers %v instead of %v; use the same --without and --nodes on all hosts",
+			status.Participants, x.participants())
 	case status.Token == "":
 		err = errors.New("not ready yet")
 	}

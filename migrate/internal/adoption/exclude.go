@@ -32,7 +32,8 @@ func (pl *planner) excludeTopics(in *inspection) {
 		}
 	}
 	if _, taken := in.cluster.Topic(homeTopic); taken || slices.Contains(in.cluster.Excluded, homeTopic) {
-		in.findings.block("move its records to another topic and remove it", "the topic %s has the name of the migration's own directories", homeTopic)
+		in.findings.block("move its records to another topic and remove it",
+			"the topic %s has the name of the migration's own directories", homeTopic)
 	}
 }
 
@@ -56,14 +57,17 @@ func (pl *planner) excludeCorrupt(in *inspection) {
 		switch {
 		case !found && pl.CorruptSegments == nil: // Kafka has deleted it since
 		case !found:
-			in.findings.block("pass TOPIC-PARTITION/FILE.log, and only on the host that has it", "--exclude-corrupt %q names no segment of this broker", given)
+			in.findings.block("pass TOPIC-PARTITION/FILE.log, and only on the host that has it",
+				"--exclude-corrupt %q names no segment of this broker", given)
 		case err != nil:
 			in.findings.block("repeat the command", "cannot read the segment of --exclude-corrupt %q: %v", given, err)
 		case mayBeIntactElsewhere:
-			in.findings.block("stop this broker, move the directory out of log.dirs and let Kafka replicate it again", "--exclude-corrupt does not apply to %s, which has other replicas", partition)
+			in.findings.block("stop this broker, move the directory out of log.dirs and let Kafka replicate it again",
+				"--exclude-corrupt does not apply to %s, which has other replicas", partition)
 		default:
 			in.plan.CorruptSegments = append(in.plan.CorruptSegments, key)
-			in.findings.warn("the file stays where it is", "the invalid batches of %s are left out, with any transaction markers among them", key)
+			in.findings.warn("the file stays where it is",
+				"the invalid batches of %s are left out, with any transaction markers among them", key)
 		}
 	}
 }
@@ -143,7 +147,8 @@ func (pl *planner) excludeLost(in *inspection) {
 		in.findings.block("restore the broker, or add --accept-data-loss on every host", outOfSync, abbreviate(unclean))
 	}
 	if len(gone) > 0 {
-		in.findings.block("leave the topic out with --exclude-topic, or start a new Kafka broker with the lost ID and migrate it with the others",
+		in.findings.block("leave the topic out with --exclude-topic, "+
+			"or start a new Kafka broker with the lost ID and migrate it with the others",
 			"all replicas of %s are on the brokers of --without", abbreviate(gone))
 	}
 }

@@ -149,7 +149,8 @@ func (f *finisher) mayFinish(ctx context.Context, held *locks) error {
 		return f.mayStart() // whose error says how to complete the rollback
 	}
 	if !f.formed() || !f.registered() {
-		return fmt.Errorf("barnabas has not served on this host yet, so the old files are still needed: adopt it and run %s, or abandon the migration with %s",
+		return fmt.Errorf("barnabas has not served on this host yet, so the old files are still needed: "+
+			"adopt it and run %s, or abandon the migration with %s",
 			f.command("server"), f.command("migrate rollback"))
 	}
 	err := f.lockNode(held)
@@ -202,7 +203,9 @@ func (s *Site) oldFiles() (superseded, kept []string, err error) {
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, nil, err
 		}
-		v.addFiles(dir, entries, func(name string) bool { return !s.record.SharedEnsemble && zooKeeperFileName.MatchString(name) })
+		v.addFiles(dir, entries, func(name string) bool {
+			return !s.record.SharedEnsemble && zooKeeperFileName.MatchString(name)
+		})
 	}
 	for _, d := range s.disks {
 		if s.ZooKeeperOnly || !d.exists {

@@ -80,7 +80,12 @@ func listScaledLimits(view *state.View, kafka map[string]int64) (limits []Scaled
 	for t := range view.Topics {
 		if t.ScaledLimit > 0 {
 			now := view.TopicSources(t.Name, id.NoBroker, nil).Int(setting.RetentionBytes)
-			limits = append(limits, ScaledLimit{Topic: t.Name, Kafka: kafka[t.Name], Scaled: t.ScaledLimit, Changed: now != t.ScaledLimit})
+			limits = append(limits, ScaledLimit{
+				Topic:   t.Name,
+				Kafka:   kafka[t.Name],
+				Scaled:  t.ScaledLimit,
+				Changed: now != t.ScaledLimit,
+			})
 		}
 	}
 	return limits
@@ -109,11 +114,14 @@ func describeSeparateGroups(groups []string) string {
 	if len(groups) == 0 {
 		return ""
 	}
-	text := "These groups keep their ZooKeeper-based and Kafka-protocol members apart, as on Kafka, so an application that moves to a new " +
-		"consumer one instance at a time reads records twice. Before it moves, join the sides:\n"
+	text := "These groups keep their ZooKeeper-based and Kafka-protocol members apart, as on Kafka, " +
+		"so an application that moves to a new consumer one instance at a time reads records twice. " +
+		"Before it moves, join the sides:\n"
 	for _, group := range groups {
 		text += "  " + display.JoinSidesCommand(group) + "\n"
 	}
-	return text + "If a side with running members is ahead of the other, that command refuses until you choose the offsets with --offsets.\n" +
-		"A high-level consumer that commits only to Kafka needs --offsets kafka, because the default would move it back to its old znodes.\n"
+	return text + "If a side with running members is ahead of the other, " +
+		"that command refuses until you choose the offsets with --offsets.\n" +
+		"A high-level consumer that commits only to Kafka needs --offsets kafka, " +
+		"because the default would move it back to its old znodes.\n"
 }

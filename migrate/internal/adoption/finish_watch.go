@@ -37,7 +37,9 @@ func (n *Node) WatchOldFiles(ctx context.Context, report func(notice string)) {
 	defer report("")
 	n.site.removeAbandonedExport()
 	for err := n.site.fenceKafka(); err != nil && ctx.Err() == nil; err = n.site.fenceKafka() {
-		report(fmt.Sprintf("Kafka could start with outdated files when this node stops, because its start guard cannot be created (%v). Free space on that disk or correct its permissions.", err))
+		report(fmt.Sprintf("Kafka could start with outdated files when this node stops, "+
+			"because its start guard cannot be created (%v). Free space on that disk or correct its permissions.",
+			err))
 		clock.Sleep(ctx, time.Minute)
 	}
 	var measured time.Time
@@ -45,7 +47,8 @@ func (n *Node) WatchOldFiles(ctx context.Context, report func(notice string)) {
 		if time.Since(measured) > measureInterval {
 			paths, _, _ := n.site.oldFiles() // a failed disk is reported elsewhere
 			usage := measure(paths)
-			report(fmt.Sprintf("%s's old files hold %s, and %s more that retention cannot free. Once no rollback is needed, run `barnabas migrate finish` on this host.",
+			report(fmt.Sprintf("%s's old files hold %s, and %s more that retention cannot free. "+
+				"Once no rollback is needed, run `barnabas migrate finish` on this host.",
 				n.site.oldSystem(), FormatBytes(usage.ExclusiveBytes), FormatBytes(usage.Bytes-usage.ExclusiveBytes)))
 			measured = time.Now()
 		}

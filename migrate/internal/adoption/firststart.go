@@ -79,9 +79,16 @@ func OpenNode(dataDirs []string, port *cluster.Cluster) (*Node, error) {
 		return nil, err
 	}
 	n.exchange = &exchange[adoptionOffer, adoption]{
-		name: "migrate.adopt", port: port, self: s.record.Node, peers: s.record.Peers, file: s.file(adoptionFile), decide: n.decide, persistent: true,
-		remedy: "run `barnabas migrate adopt --config FILE` and `barnabas server --config FILE` there. If a broker is permanently lost, stop the others and run " +
-			"`barnabas migrate adopt --without ID --config FILE` on each",
+		name:       "migrate.adopt",
+		port:       port,
+		self:       s.record.Node,
+		peers:      s.record.Peers,
+		file:       s.file(adoptionFile),
+		decide:     n.decide,
+		persistent: true,
+		remedy: "run `barnabas migrate adopt --config FILE` and `barnabas server --config FILE` there. " +
+			"If a broker is permanently lost, " +
+			"stop the others and run `barnabas migrate adopt --without ID --config FILE` on each",
 	}
 	n.exchange.register()
 	if s.ZooKeeperOnly && !s.registered() { // until the cluster has formed, the brokers may need its znodes
@@ -126,10 +133,13 @@ func (s *Site) requireCurrentData() error {
 	case err != nil && !s.formed():
 		return err
 	case ran && !s.formed():
-		return errors.New("Kafka has run since `barnabas migrate adopt`, so the adopted data is outdated: run that command again on every host")
+		return errors.New("Kafka has run since `barnabas migrate adopt`, so the adopted data is outdated: " +
+			"run that command again on every host")
 	case len(written) > 0:
-		return fmt.Errorf("Kafka has run since the adoption and written to %s, so its logs and barnabas's have diverged: keep barnabas's with "+
-			"`barnabas migrate finish`, or Kafka's with `barnabas migrate rollback --discard`, on every host", abbreviate(written))
+		return fmt.Errorf("Kafka has run since the adoption and written to %s, so its logs and barnabas's have diverged: "+
+			"keep barnabas's with `barnabas migrate finish`, "+
+			"or Kafka's with `barnabas migrate rollback --discard`, on every host",
+			abbreviate(written))
 	}
 	return nil
 }
@@ -148,12 +158,15 @@ func (n *Node) FirstStart(ctx context.Context, self state.Broker, waiting func(r
 		return s.enter(started)
 	}
 	if self.ID != s.record.Node {
-		return fmt.Errorf("broker %d was adopted here, but the configuration has ID %d: restore broker.id", s.record.Node, self.ID)
+		return fmt.Errorf("broker %d was adopted here, but the configuration has ID %d: restore broker.id",
+			s.record.Node, self.ID)
 	}
 	n.exchange.waiting = waiting
 	a, err := n.agree(ctx, self)
 	if errors.Is(err, errNotIncluded) {
-		return fmt.Errorf("%w: to add it, move the contents of log.dirs aside and keep them, then start it with --replace and the flags that `barnabas cluster token` prints", err)
+		return fmt.Errorf("%w: to add it, move the contents of log.dirs aside and keep them, "+
+			"then start it with --replace and the flags that `barnabas cluster token` prints",
+			err)
 	} else if err != nil {
 		return err
 	}
@@ -176,7 +189,8 @@ func (n *Node) FirstStart(ctx context.Context, self state.Broker, waiting func(r
 	if err := raftmeta.Seed(dir, bytes.NewReader(a.Snapshot), a.Members, log); err != nil {
 		return err
 	}
-	log.Info("adopted the Kafka cluster", "cluster", s.record.ClusterID, "source", s.record.Release, "brokers", len(a.Members), "partitions", len(a.Leaders))
+	log.Info("adopted the Kafka cluster",
+		"cluster", s.record.ClusterID, "source", s.record.Release, "brokers", len(a.Members), "partitions", len(a.Leaders))
 	return s.enter(started)
 }
 
@@ -232,8 +246,9 @@ func (n *Node) decide(_ context.Context, offerOf func(id.BrokerID) (*adoptionOff
 	newest := in.Cluster.Fingerprint()
 	outdated := slices.DeleteFunc(brokers, func(b id.BrokerID) bool { return fingerprints[b] == newest })
 	if len(outdated) > 0 {
-		return nil, fmt.Errorf("topics or leaders changed in ZooKeeper after brokers %v were adopted, or their --exclude-topic differs: stop barnabas there, "+
-			"run `barnabas migrate adopt` again with ZooKeeper's final state, and start it", outdated)
+		return nil, fmt.Errorf("topics or leaders changed in ZooKeeper after brokers %v were adopted, "+
+			"or their --exclude-topic differs: "+
+			"stop barnabas there, run `barnabas migrate adopt` again with ZooKeeper's final state, and start it", outdated)
 	}
 	result, err := kafkameta.Build(in)
 	if err == nil {
@@ -263,7 +278,9 @@ func (n *Node) installLogs(ctx context.Context, a *adoption, log *slog.Logger) e
 		d := n.site.disks[i]
 		if !exists(d.data(partitionsDir)) { // it exists after a crash that followed the move below
 			if !exists(dir.Target) {
-				return fmt.Errorf("the imported logs in %s are missing: run `barnabas migrate rollback --discard` on every host and adopt again", dir.Target)
+				return fmt.Errorf("the imported logs in %s are missing: "+
+					"run `barnabas migrate rollback --discard` on every host and adopt again",
+					dir.Target)
 			}
 			results, err := kafkalog.Align(ctx, []kafkalog.Dir{dir}, leaders)
 			if err != nil {
@@ -271,7 +288,8 @@ func (n *Node) installLogs(ctx context.Context, a *adoption, log *slog.Logger) e
 			}
 			for _, r := range results {
 				if r.Kept < r.End {
-					log.Warn("truncated a replica to match its last leader", "topic", r.Topic, "partition", r.Partition, "from", r.End, "to", r.Kept)
+					log.Warn("truncated a replica to match its last leader",
+						"topic", r.Topic, "partition", r.Partition, "from", r.End, "to", r.Kept)
 				}
 			}
 		}

@@ -86,7 +86,12 @@ func (s *Site) dirsOf(p plan) (dirs []kafkalog.Dir) {
 		return nil
 	}
 	for _, d := range s.disks {
-		dirs = append(dirs, kafkalog.Dir{Source: d.source, Target: d.work(importDir), Corrupt: p.CorruptSegments, LinkOld: p.LinksOldSegments})
+		dirs = append(dirs, kafkalog.Dir{
+			Source:  d.source,
+			Target:  d.work(importDir),
+			Corrupt: p.CorruptSegments,
+			LinkOld: p.LinksOldSegments,
+		})
 	}
 	return dirs
 }

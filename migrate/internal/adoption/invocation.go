@@ -40,7 +40,8 @@ func (inv invocation) lockBegun(held *locks) error {
 		return fmt.Errorf("%s %w", inv.disks[0].source, errNotMigrated)
 	}
 	if inv.record.Phase == "" {
-		return fmt.Errorf("%s has no migration in progress: begin one with %s", inv.disks[0].source, inv.command("migrate check"))
+		return fmt.Errorf("%s has no migration in progress: begin one with %s",
+			inv.disks[0].source, inv.command("migrate check"))
 	}
 	if err := inv.requireNoSwitch(); err != nil {
 		return err
@@ -59,10 +60,12 @@ func isNodeDirectory(dir string) bool {
 // requireNoSwitch fails during the pause of a switch or a managed rollback, except in the agent's own steps.
 func (inv invocation) requireNoSwitch() error {
 	if inv.gate().InProgress() && !inv.frozen {
-		return fmt.Errorf("a switch is in progress on this host: follow it with %s, with the same --state-dir", inv.command("migrate switch"))
+		return fmt.Errorf("a switch is in progress on this host: follow it with %s, with the same --state-dir",
+			inv.command("migrate switch"))
 	}
 	if inv.gate().RollingBack() && !inv.underAgent {
-		return fmt.Errorf("a rollback is in progress on this host: follow it with %s, with the same --state-dir", inv.command("migrate rollback"))
+		return fmt.Errorf("a rollback is in progress on this host: follow it with %s, with the same --state-dir",
+			inv.command("migrate rollback"))
 	}
 	return nil
 }
@@ -79,10 +82,12 @@ func (inv invocation) mayImport() error {
 		if errors.Is(err, errKafkaHasRun) {
 			return fmt.Errorf("this host is already adopted, and %w", err)
 		}
-		return fmt.Errorf("this host is already adopted and barnabas has run on it: start the node with %s, or return to Kafka with %s",
+		return fmt.Errorf("this host is already adopted and barnabas has run on it: "+
+			"start the node with %s, or return to Kafka with %s",
 			inv.command("server"), inv.command("migrate rollback"))
 	case inv.record.Phase == "" && exists(inv.disks[0].data(raftDir)):
-		return fmt.Errorf("%s holds a node's data, but %s is missing: restore that file", inv.disks[0].data(), inv.file(recordFile))
+		return fmt.Errorf("%s holds a node's data, but %s is missing: restore that file",
+			inv.disks[0].data(), inv.file(recordFile))
 	}
 	return nil
 }
@@ -103,7 +108,8 @@ func (inv invocation) requirePrepared() error {
 		return err
 	}
 	if inv.record.Phase != prepared || !inv.record.Imported {
-		return fmt.Errorf("there is no complete import to rehearse: run %s until it succeeds", inv.command("migrate prepare"))
+		return fmt.Errorf("there is no complete import to rehearse: run %s until it succeeds",
+			inv.command("migrate prepare"))
 	}
 	return inv.requireAdoptedDirs()
 }
@@ -121,6 +127,8 @@ func (inv invocation) requireKafkaIdle() error {
 	if len(written) > 0 {
 		changes = "has written to " + abbreviate(written)
 	}
-	return fmt.Errorf("%w and %s. The two histories cannot be merged, so choose one on every host: %s keeps Kafka's and sets barnabas's aside, "+
-		"and %s does the opposite", errKafkaHasRun, changes, inv.command("migrate rollback --discard"), inv.command("migrate rollback --overwrite-kafka"))
+	return fmt.Errorf("%w and %s. The two histories cannot be merged, so choose one on every host: "+
+		"%s keeps Kafka's and sets barnabas's aside, and %s does the opposite",
+		errKafkaHasRun, changes,
+		inv.command("migrate rollback --discard"), inv.command("migrate rollback --overwrite-kafka"))
 }

@@ -27,7 +27,8 @@ const (
 var (
 	replicaDirName  = regexp.MustCompile(`^[\w.-]+-\d+(\.\w+-stray)?$`)
 	obsoleteDirName = regexp.MustCompile(`^[\w.-]+-\d+\.[0-9a-f]+-(delete|future)$`)
-	checkpointName  = regexp.MustCompile(`^(\.kafka_cleanshutdown|(recovery-point|replication|log-start|cleaner)-offset-checkpoint(\.tmp)?)$`)
+	checkpointName  = regexp.MustCompile(`^(\.kafka_cleanshutdown|` +
+		`(recovery-point|replication|log-start|cleaner)-offset-checkpoint(\.tmp)?)$`)
 	replicaFileName = regexp.MustCompile(`^(\d{20}\.(log|index|timeindex|txnindex|snapshot)(\.(deleted|cleaned|swap))*|` +
 		`(leader-epoch-checkpoint|partition\.metadata)(\.tmp)?)$`)
 	zooKeeperFileName = regexp.MustCompile(`^((log|snapshot)\.[0-9a-f]+(\.gz|\.snappy)?|(accepted|current)Epoch(\.tmp)?)$`)

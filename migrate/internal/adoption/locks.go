@@ -119,7 +119,8 @@ func (s *Site) becomeOwner() error {
 		return nil
 	}
 	if os.Geteuid() != 0 {
-		return fmt.Errorf("the files in %s belong to user %d: run this as that user, or as root", s.disks[0].source, owner.UID)
+		return fmt.Errorf("the files in %s belong to user %d: run this as that user, or as root",
+			s.disks[0].source, owner.UID)
 	}
 	for _, d := range s.disks {
 		if !d.exists {

@@ -20,7 +20,8 @@ const (
 	// exporterRequestVersionsKey splits request counts by API version, as Kafka does since 2.0.
 	exporterRequestVersionsKey = "barnabas.jmx.exporter.request.versions"
 
-	metricsRemedy = "its dashboards and alerts go silent, so scrape /metrics on the admin port instead, or set " + exporterListenerKey + " and " + exporterRulesKey
+	metricsRemedy = "its dashboards and alerts go silent, so scrape /metrics on the admin port instead, " +
+		"or set " + exporterListenerKey + " and " + exporterRulesKey
 )
 
 // exporter returns the jmx_exporter agent that the node replaces, which is Kafka's first, and the
@@ -50,7 +51,8 @@ func (pl *planner) planExporter(in *inspection) {
 	maps.DeleteFunc(settings, func(_, value string) bool { return value == "" })
 	_, err := pl.Config.WithDefaults(settings)
 	if err != nil {
-		in.findings.warn("correct that with --override, or its alerts go silent", "the node cannot replace jmx_exporter (%v)", err)
+		in.findings.warn("correct that with --override, or its alerts go silent",
+			"the node cannot replace jmx_exporter (%v)", err)
 		return
 	}
 	inForce := func(key string) string { return cmp.Or(pl.Properties[key], settings[key]) }
@@ -62,7 +64,8 @@ func (pl *planner) planExporter(in *inspection) {
 	maps.Copy(in.plan.Derived, settings)
 	err = rules.Check(inForce(exporterRulesKey), inForce(exporterVersionKey))
 	if err != nil {
-		in.findings.warn("", "the port of jmx_exporter (%s) will stay closed, so its alerts go silent: %v", inForce(exporterListenerKey), err)
+		in.findings.warn("", "the port of jmx_exporter (%s) will stay closed, so its alerts go silent: %v",
+			inForce(exporterListenerKey), err)
 	}
 }
 
@@ -76,10 +79,12 @@ func (pl *planner) overlapsAdminPort(p plan, addr string) bool {
 
 // checkMonitoring names what ends with the JVMs of this host, and what replaces it.
 func (ch *checker) checkMonitoring(in *inspection, f *Findings) {
-	const logsRemedy = "the node logs to standard error, which systemd keeps in its journal; point log shippers and their alerts there, and see --log-format"
+	const logsRemedy = "the node logs to standard error, which systemd keeps in its journal; " +
+		"point log shippers and their alerts there, and see --log-format"
 	zooKeeper := in.plan.ZooKeeperPort.JVM
 	if zooKeeper.Known() && !in.plan.SharedEnsemble {
-		const remedy = "its dashboards and alerts go silent, so use the four-letter word mntr or /metrics on a node's admin port instead"
+		const remedy = "its dashboards and alerts go silent, " +
+			"so use the four-letter word mntr or /metrics on a node's admin port instead"
 		f.warnOfJMX("ZooKeeper", jmxPort(zooKeeper), remedy)
 		for _, agent := range zooKeeper.Agents {
 			f.warn(remedy, "ZooKeeper's %s ends with the JVM", describeAgent(agent))
@@ -105,7 +110,8 @@ func (ch *checker) checkMonitoring(in *inspection, f *Findings) {
 			f.warn(metricsRemedy, "the metrics reporter in %s (%s) ends with the JVM", key, ch.Properties[key])
 		}
 	}
-	f.warn(logsRemedy, "Kafka's log files%s, such as server.log, controller.log and state-change.log, end with the JVM", logLocation(kafka, "kafka.logs.dir"))
+	f.warn(logsRemedy, "Kafka's log files%s, such as server.log, controller.log and state-change.log, end with the JVM",
+		logLocation(kafka, "kafka.logs.dir"))
 }
 
 func (f *Findings) warnOfJMX(server, port, remedy string) {

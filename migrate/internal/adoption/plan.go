@@ -41,7 +41,8 @@ func (pl *planner) planNode(ctx context.Context, in *inspection, tree *zkclient.
 	namesMembers := len(pl.Config.Voters)+len(pl.Config.Join) > 0
 	namesOtherCluster := pl.Config.ClusterID != "" && pl.Config.ClusterID != p.ClusterID
 	if namesMembers || namesOtherCluster {
-		in.findings.block("remove them", "barnabas.voters, barnabas.join and barnabas.cluster.id conflict with the migration, which forms the cluster")
+		in.findings.block("remove them",
+			"barnabas.voters, barnabas.join and barnabas.cluster.id conflict with the migration, which forms the cluster")
 	}
 	pl.planHosts(in, tree.Live)
 	pl.planPeers(in)
@@ -128,13 +129,16 @@ func (pl *planner) planPeers(in *inspection) {
 		p.Peers[b] = cmp.Or(p.Nodes[b], joinAddress(p.Hosts[b], port+p.rank(b)))
 		addsRank := p.Nodes[b] == "" && p.rank(b) > 0
 		if hasOwnPort && addsRank {
-			in.findings.block(nodesRemedy, "broker %d shares its host with another, and the cluster port is not the default", b)
+			in.findings.block(nodesRemedy,
+				"broker %d shares its host with another, and the cluster port is not the default", b)
 		}
 	}
 	holders := in.cluster.BrokerIDs()
 	for _, b := range holders {
 		if p.Peers[b] == "" && !slices.Contains(pl.Without, b) {
-			in.findings.block(fmt.Sprintf("run `migrate prepare` while it is up, or %s; if it is permanently lost, pass --without %d", nodesRemedy, b),
+			in.findings.block(fmt.Sprintf("run `migrate prepare` while it is up, or %s; "+
+				"if it is permanently lost, pass --without %d",
+				nodesRemedy, b),
 				"broker %d holds replicas but is not registered in ZooKeeper, so its address is unknown", b)
 		}
 	}
@@ -160,7 +164,8 @@ func (pl *planner) planBroker(in *inspection) {
 	isListed := p.Nodes[p.Node] != "" // in --nodes
 	portDiffers := given != "" && given != strconv.Itoa(port)
 	if isListed && portDiffers {
-		in.findings.block("make them equal", "cluster.port is %s, but --nodes has %s for this broker", given, p.Nodes[p.Node])
+		in.findings.block("make them equal", "cluster.port is %s, but --nodes has %s for this broker",
+			given, p.Nodes[p.Node])
 	}
 	if bound.Host != pl.Config.Listeners[0].Host {
 		p.Derived["cluster.listener"] = listen
@@ -191,7 +196,8 @@ func (pl *planner) planAdminPort(p *plan) string {
 func (in *inspection) probePort(addr, key string) {
 	listener, err := net.Listen("tcp", addr)
 	if err != nil {
-		in.findings.warn("unless it becomes free when Kafka and ZooKeeper stop, pass --override "+key+"=PORT on every host", "%s cannot be opened (%v)", key, err)
+		in.findings.warn("unless it becomes free when Kafka and ZooKeeper stop, pass --override "+key+"=PORT on every host",
+			"%s cannot be opened (%v)", key, err)
 		return
 	}
 	listener.Close()
@@ -223,13 +229,15 @@ func (pl *planner) planZooKeeperPort(ctx context.Context, in *inspection) {
 	if rank < len(local) {
 		p.Derived["zookeeper.listener"] = local[rank]
 		if p.SharedEnsemble && !pl.setsAny("zookeeper.port", "zookeeper.listener") {
-			in.findings.warn("if ZooKeeper keeps running for the other clusters, pass --override zookeeper.port=PORT", "barnabas needs ZooKeeper's address %s", local[rank])
+			in.findings.warn("if ZooKeeper keeps running for the other clusters, pass --override zookeeper.port=PORT",
+				"barnabas needs ZooKeeper's address %s", local[rank])
 		}
 	} else {
 		p.Derived["zookeeper.port"] = "-1"
 	}
 	if len(elsewhere) > 0 {
-		in.findings.warn("to keep serving its clients, run the same commands there with --config zoo.cfg, and use one --secret-file on all hosts",
+		in.findings.warn("to keep serving its clients, run the same commands there with --config zoo.cfg, "+
+			"and use one --secret-file on all hosts",
 			"ZooKeeper at %s is not on a broker's host", strings.Join(elsewhere, ", "))
 	}
 }
@@ -297,7 +305,8 @@ func (pl *planner) planController(ctx context.Context, in *inspection, tree *zkc
 	for b, addr := range p.Peers {
 		peer, peerPort := splitAddress(addr)
 		if peerPort == port && isOwnHost(peer) {
-			in.findings.block("run the commands only with its server.properties", "broker %d runs on this host and will serve the ZooKeeper port", b)
+			in.findings.block("run the commands only with its server.properties",
+				"broker %d runs on this host and will serve the ZooKeeper port", b)
 		}
 	}
 	in.probePort(joinAddress(bind, port), "cluster.port")

@@ -82,7 +82,11 @@ func TestDerivedAddresses(t *testing.T) {
 
 // inspectionOf is broker 1's view of a cluster with the partition a-0.
 func inspectionOf(p kafkameta.Partition) *inspection {
-	return &inspection{tree: &zkclient.Tree{}, plan: plan{Node: 1}, cluster: &kafkameta.Cluster{Topics: []kafkameta.Topic{{Name: "a", Partitions: []kafkameta.Partition{p}}}}}
+	return &inspection{
+		tree:    &zkclient.Tree{},
+		plan:    plan{Node: 1},
+		cluster: &kafkameta.Cluster{Topics: []kafkameta.Topic{{Name: "a", Partitions: []kafkameta.Partition{p}}}},
+	}
 }
 
 func TestHostNameThatOthersCannotResolve(t *testing.T) {

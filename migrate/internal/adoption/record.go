@@ -118,7 +118,8 @@ func (s *Site) load() error {
 	switch err := readJSON(s.file(recordFile), &r); {
 	case errors.Is(err, fs.ErrNotExist):
 	case errors.Is(err, fs.ErrPermission):
-		return fmt.Errorf("%w: run barnabas as the user that ran Kafka, or change the owner of %s recursively", err, s.disks[0].source)
+		return fmt.Errorf("%w: run barnabas as the user that ran Kafka, or change the owner of %s recursively",
+			err, s.disks[0].source)
 	case err != nil:
 		return fmt.Errorf("cannot read the state of the migration: %w", err)
 	case !slices.Contains([]int{recordVersion, overridesVersion, linkedVersion}, r.Version):

@@ -49,7 +49,8 @@ type RehearsalReport struct {
 
 func (r *RehearsalReport) String() string {
 	text := fmt.Sprintf("rehearsed node %d as user %d: read back %s with %s (%s) and %s\n", r.Node, r.User,
-		display.Count(r.Replicas, "replica"), display.Count(int(r.Records), "record"), FormatBytes(r.Bytes), display.Count(r.Groups, "group"))
+		display.Count(r.Replicas, "replica"), display.Count(int(r.Records), "record"), FormatBytes(r.Bytes),
+		display.Count(r.Groups, "group"))
 	for _, p := range r.Disks {
 		text += describeDisk(p)
 	}
@@ -91,7 +92,8 @@ func (h *Host) Rehearse(ctx context.Context, o Rehearsal) (*RehearsalReport, err
 	}
 	r.User = os.Geteuid()
 	if c, err := o.NodeConfig(); err != nil {
-		r.Findings.block("correct it, and let that user read every file that it names", "user %d cannot use the configuration: %v", r.User, err)
+		r.Findings.block("correct it, and let that user read every file that it names",
+			"user %d cannot use the configuration: %v", r.User, err)
 	} else if h.ConfigError == nil {
 		h.rehearsePorts(ctx, in.plan, c, o, r)
 	}
@@ -109,11 +111,16 @@ func (h *Host) rehearseData(ctx context.Context, in *inspection, bytesPerSecond 
 			r.Findings.block(remedy, "%v", err)
 		}
 	}
-	options := kafkalog.Options{BytesPerSecond: bytesPerSecond, Include: in.includes(), Progress: func(done, total int64) { h.Progress("reading back", done, total) }}
+	options := kafkalog.Options{
+		BytesPerSecond: bytesPerSecond,
+		Include:        in.includes(),
+		Progress:       func(done, total int64) { h.Progress("reading back", done, total) },
+	}
 	var logs kafkalog.Rehearsal
 	for i, d := range h.dirs() {
 		block("", logs.Rehearse(ctx, d, h.disks[i].work(rehearsalDir, importDir), in.cluster.TopicIDs(), options))
-		block("give it to the user that owns Kafka's files", requireWritable(h.disks[i].data(), filepath.Join(d.Source, lockFile)))
+		block("give it to the user that owns Kafka's files",
+			requireWritable(h.disks[i].data(), filepath.Join(d.Source, lockFile)))
 	}
 	again := "repeat " + h.invocation().command("migrate prepare") + " and the rehearsal"
 	for _, err := range logs.Failures {
@@ -169,7 +176,10 @@ func (h *Host) rehearseMetadata(ctx context.Context, in *inspection, logs []kafk
 		return err
 	}
 	dir := h.disks[0].work(rehearsalDir, raftDir)
-	self := raftmeta.Member{Server: raftmeta.Server{ID: rehearsalDirectory(p.Node), Addr: h.record.Peers[p.Node]}, Voter: true}
+	self := raftmeta.Member{
+		Server: raftmeta.Server{ID: rehearsalDirectory(p.Node), Addr: h.record.Peers[p.Node]},
+		Voter:  true,
+	}
 	if err := raftmeta.Seed(dir, &snapshot, []raftmeta.Member{self}, slog.New(slog.DiscardHandler)); err != nil {
 		return err
 	}
@@ -183,8 +193,15 @@ func (h *Host) rehearseMetadata(ctx context.Context, in *inspection, logs []kafk
 // localInput is the part of the first snapshot's input that this broker has while Kafka runs.
 func (cfg configuration) localInput(in *inspection, share *kafkameta.Share, logs []kafkalog.Summary) kafkameta.Input {
 	p := in.plan
-	input := kafkameta.Input{Rehearsal: true, Cluster: in.cluster, Release: p.Release, Shares: []*kafkameta.Share{share},
-		Logs: map[id.BrokerID][]kafkalog.Summary{p.Node: logs}, Properties: cfg.Properties, Now: time.Now()}
+	input := kafkameta.Input{
+		Rehearsal:  true,
+		Cluster:    in.cluster,
+		Release:    p.Release,
+		Shares:     []*kafkameta.Share{share},
+		Logs:       map[id.BrokerID][]kafkalog.Summary{p.Node: logs},
+		Properties: cfg.Properties,
+		Now:        time.Now(),
+	}
 	for b := range p.Peers {
 		input.Nodes = append(input.Nodes, state.Broker{ID: b, Directory: rehearsalDirectory(b)})
 	}

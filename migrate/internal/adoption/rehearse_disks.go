@@ -25,12 +25,14 @@ func (h *Host) rehearseDisks(ctx context.Context, r *RehearsalReport) {
 	for _, shared := range byDevice(h.disks) {
 		p, err := h.predictDisk(ctx, shared)
 		if err != nil {
-			r.Findings.warn("correct that and rehearse again, to learn whether it keeps up", "could not measure the disk of %s: %v", shared[0].source, err)
+			r.Findings.warn("correct that and rehearse again, to learn whether it keeps up",
+				"could not measure the disk of %s: %v", shared[0].source, err)
 			continue
 		}
 		r.Disks = append(r.Disks, p)
 		if !p.KeepsUp {
-			r.Findings.warn(slowDiskRemedy, "the disk of %s will not keep up with synced writes, and producers will slow down", strings.Join(p.Dirs, " and "))
+			r.Findings.warn(slowDiskRemedy, "the disk of %s will not keep up with synced writes, and producers will slow down",
+				strings.Join(p.Dirs, " and "))
 		}
 	}
 }
@@ -85,7 +87,9 @@ func describeDisk(p diskcheck.Prediction) string {
 		verdict = "does not keep up"
 	}
 	return fmt.Sprintf("the disk of %s %s: Kafka writes %s/s to %s, and the limit is about %s/s\n"+
-		"  a synced write takes %.1f ms; below the limit, expect about %.1f ms for acks=all and %.1f ms for an offset commit, plus the network\n",
-		strings.Join(p.Dirs, " and "), verdict, FormatBytes(p.KafkaBytesPerSec), display.Count(p.ActivePartitions, "active partition"),
+		"  a synced write takes %.1f ms; "+
+		"below the limit, expect about %.1f ms for acks=all and %.1f ms for an offset commit, plus the network\n",
+		strings.Join(p.Dirs, " and "), verdict, FormatBytes(p.KafkaBytesPerSec),
+		display.Count(p.ActivePartitions, "active partition"),
 		FormatBytes(p.LimitBytesPerSec), p.SyncedWriteMs, p.AcksAllMs, p.CommitMs)
 }

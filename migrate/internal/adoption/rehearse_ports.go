@@ -35,13 +35,15 @@ func (h *Host) rehearsePorts(ctx context.Context, p plan, c config.Config, o Reh
 		}
 		freedByZooKeeper := key == "admin.port" && !p.SharedEnsemble && isZooKeeperAdmin(ctx, addr)
 		if !freedByZooKeeper {
-			r.Findings.block("free it, or repeat `migrate prepare` with --override "+key+"=PORT on every host", "the node could not open %s (%v)", key, err)
+			r.Findings.block("free it, or repeat `migrate prepare` with --override "+key+"=PORT on every host",
+				"the node could not open %s (%v)", key, err)
 		}
 	}
 	switch {
 	case h.ZooKeeperOnly || len(p.Peers) == 1 || o.peersLater:
 	case !o.Peers:
-		r.Findings.warn("rehearse on all brokers at the same time with --peers", "the secret and the connections between the brokers were not tested")
+		r.Findings.warn("rehearse on all brokers at the same time with --peers",
+			"the secret and the connections between the brokers were not tested")
 	default:
 		if err := h.meetPeers(ctx, p, c); err != nil {
 			r.Findings.block("", "the brokers could not form a cluster: %v", err)
@@ -79,7 +81,9 @@ func (h *Host) meetPeers(ctx context.Context, p plan, c config.Config) error {
 				return nil, err
 			}
 			if *other != code {
-				return nil, fmt.Errorf("brokers %d and %d were prepared differently: repeat `migrate prepare` with the same --exclude-topic, --nodes and --without", p.Node, b)
+				return nil, fmt.Errorf("brokers %d and %d were prepared differently: "+
+					"repeat `migrate prepare` with the same --exclude-topic, --nodes and --without",
+					p.Node, b)
 			}
 		}
 		return &code, nil
@@ -120,8 +124,16 @@ func commandPort(p plan, c config.Config) (*cluster.Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	return cluster.New(cluster.Config{Listen: c.ClusterListen, Advertise: p.Peers[p.Node], Directory: rehearsalDirectory(p.Node), ClusterID: p.ClusterID,
-		Keys: keys, Incarnation: rand.Uint64() | 1, MinLevel: state.MinLevel, MaxLevel: state.MaxLevel})
+	return cluster.New(cluster.Config{
+		Listen:      c.ClusterListen,
+		Advertise:   p.Peers[p.Node],
+		Directory:   rehearsalDirectory(p.Node),
+		ClusterID:   p.ClusterID,
+		Keys:        keys,
+		Incarnation: rand.Uint64() | 1,
+		MinLevel:    state.MinLevel,
+		MaxLevel:    state.MaxLevel,
+	})
 }
 
 func rehearsalKeys(p plan, c config.Config) (*trust.Keys, error) {

@@ -19,8 +19,11 @@ func (cfg configuration) retentionLimits(in *inspection) map[id.TopicPartition]k
 	if cfg.ConfigError != nil {
 		return nil
 	}
-	static := kafkalog.Retention{Ms: cfg.Config.Log.RetentionTime.Milliseconds(), Bytes: cfg.Config.Log.RetentionBytes,
-		SegmentBytes: int64(cfg.Config.Log.SegmentBytes)}
+	static := kafkalog.Retention{
+		Ms:           cfg.Config.Log.RetentionTime.Milliseconds(),
+		Bytes:        cfg.Config.Log.RetentionBytes,
+		SegmentBytes: int64(cfg.Config.Log.SegmentBytes),
+	}
 	if cfg.Config.Log.RetentionTime == config.Unlimited {
 		static.Ms = -1
 	}
@@ -48,13 +51,15 @@ func (cfg configuration) previewRetention(
 		}
 	}
 	if len(expired) > 0 {
-		findings.warn("to keep them, raise retention.ms or retention.bytes in Kafka", "segments are past retention, and the first pass deletes %s", describeExpired(expired))
+		findings.warn("to keep them, raise retention.ms or retention.bytes in Kafka",
+			"segments are past retention, and the first pass deletes %s", describeExpired(expired))
 	}
 	isOnTime := func(topic string) bool { return expired[topic].Early == 0 }
 	early := slices.DeleteFunc(slices.Sorted(maps.Keys(expired)), isOnTime)
 	if len(early) > 0 {
 		findings.block("raise retention.ms until it covers their timestamps, or wait until Kafka has deleted them",
-			"Kafka keeps segments of %s only because their time indexes are empty, and barnabas would delete them", abbreviate(early))
+			"Kafka keeps segments of %s only because their time indexes are empty, and barnabas would delete them",
+			abbreviate(early))
 	}
 	return expired
 }

@@ -146,8 +146,13 @@ func (r *RollbackReport) details() (text string) {
 }
 
 func (rb *rollback) rollbackReport() *RollbackReport {
-	return &RollbackReport{Node: rb.record.Node, Release: cmp.Or(rb.Release, rb.record.Release), Findings: Findings{}, Restart: []string{},
-		Next: "when this has succeeded on all brokers, start Kafka. " + rb.finishAdvice()}
+	return &RollbackReport{
+		Node:     rb.record.Node,
+		Release:  cmp.Or(rb.Release, rb.record.Release),
+		Findings: Findings{},
+		Restart:  []string{},
+		Next:     "when this has succeeded on all brokers, start Kafka. " + rb.finishAdvice(),
+	}
 }
 
 // finishAdvice follows every rollback. The retired files share their segments with Kafka's.
@@ -163,13 +168,15 @@ func (rb *rollback) lockRollback(held *locks) error {
 		if node == "-1" { // the cluster has assigned it
 			node = "ID"
 		}
-		return fmt.Errorf("%w. It cannot take part in a rollback: move away the partitions that have no other replica, %s", err, leaveOutRemedy(node))
+		return fmt.Errorf("%w. It cannot take part in a rollback: move away the partitions that have no other replica, %s",
+			err, leaveOutRemedy(node))
 	}
 	if err != nil {
 		return err
 	}
 	if rb.record.Phase == finished {
-		return errors.New("the migration is finished and the old files are deleted: copy the topics to a new Kafka cluster instead")
+		return errors.New("the migration is finished and the old files are deleted: " +
+			"copy the topics to a new Kafka cluster instead")
 	}
 	return nil
 }
@@ -246,10 +253,13 @@ func (rb *rollback) lockStoppedNode(held *locks, findings *Findings) error {
 	// The node has stopped between the brokers' agreement and the end of its first start. The other brokers count
 	// on logs that are not installed yet.
 	if rb.formed() {
-		return fmt.Errorf("the first start of this node was interrupted: run %s, stop it and repeat the rollback", rb.command("server"))
+		return fmt.Errorf("the first start of this node was interrupted: run %s, stop it and repeat the rollback",
+			rb.command("server"))
 	}
 	if !rb.ZooKeeperOnly && len(rb.record.Peers) > 1 {
-		findings.warn("if other brokers have served clients, move the contents of this broker's log.dirs aside before starting Kafka, and keep them", "barnabas never served here, so Kafka's files stay as they are")
+		findings.warn("if other brokers have served clients, "+
+			"move the contents of this broker's log.dirs aside before starting Kafka, and keep them",
+			"barnabas never served here, so Kafka's files stay as they are")
 	}
 	return nil
 }
@@ -270,7 +280,8 @@ func (rb *rollback) discard(confirm func(question string) error) (*RollbackRepor
 	case rb.mayHaveRetired(): // an earlier run has completed, or was interrupted in retire
 		return report, rb.files.retire()
 	case rb.rollingBack():
-		return nil, fmt.Errorf("a rollback has already updated ZooKeeper: complete it with %s", rb.command("migrate rollback"))
+		return nil, fmt.Errorf("a rollback has already updated ZooKeeper: complete it with %s",
+			rb.command("migrate rollback"))
 	}
 	if err := rb.lockNode(&held); err != nil {
 		return nil, err

@@ -147,14 +147,17 @@ func (r *rollbackRun) agreeOnProposal(ctx context.Context) (*rollbackDecision, s
 	}
 	d, err := r.propose.agree(ctx, offer, token)
 	if errors.Is(err, errNotIncluded) {
-		err = fmt.Errorf("%w: interrupt the rollback there and repeat it on all hosts. If it has completed there, move the contents of log.dirs aside and keep them, "+
+		err = fmt.Errorf("%w: interrupt the rollback there and repeat it on all hosts. "+
+			"If it has completed there, move the contents of log.dirs aside and keep them, "+
 			"then start Kafka here so that it replicates from them", err)
 	}
 	return d, token, err
 }
 
 // decideCommit writes the proposal to ZooKeeper if every broker has exported it.
-func (r *rollbackRun) decideCommit(ctx context.Context, offerOf func(id.BrokerID) (*exportOffer, error)) (*rollbackDecision, error) {
+func (r *rollbackRun) decideCommit(
+	ctx context.Context, offerOf func(id.BrokerID) (*exportOffer, error),
+) (*rollbackDecision, error) {
 	const unchanged = "Nothing was changed: repeat the rollback on all brokers, or stop ZooKeeper and start barnabas"
 	d, err := r.propose.stored()
 	if err != nil {
@@ -284,7 +287,8 @@ func (rb *rollback) readStoppedSource(ctx context.Context) (*kafkameta.Cluster, 
 	}
 	var findings Findings
 	if source.ID() != rb.record.ClusterID {
-		findings.block("start the ensemble that was adopted", "ZooKeeper holds cluster %s instead of %s", source.ID(), rb.record.ClusterID)
+		findings.block("start the ensemble that was adopted",
+			"ZooKeeper holds cluster %s instead of %s", source.ID(), rb.record.ClusterID)
 	}
 	requireStopped(ctx, source, &findings)
 	return source, findings.Err()

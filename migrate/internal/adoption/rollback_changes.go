@@ -26,7 +26,8 @@ func (rb *rollback) warnOfChangedKeys(adopted *adoptionOffer, findings *Findings
 	changes := changedKeys(before, now)
 	if len(changes) > 0 {
 		findings.warn("Kafka first reads the file after barnabas has been given up, so undo each change that it may not accept",
-			"Kafka has never started with these keys of %s, which have changed since the switch: %s", rb.File, strings.Join(changes, ", "))
+			"Kafka has never started with these keys of %s, which have changed since the switch: %s",
+			rb.File, strings.Join(changes, ", "))
 	}
 }
 
@@ -60,9 +61,11 @@ func (rb *rollback) requireReturnableDirs() error {
 	}
 	for _, d := range rb.disks {
 		if !d.exists {
-			return fmt.Errorf("%s was not adopted from Kafka: mount its disk. If it has been added or replaced since the switch, stop the node, "+
+			return fmt.Errorf("%s was not adopted from Kafka: mount its disk. "+
+				"If it has been added or replaced since the switch, stop the node, "+
 				"move the directories in %s to %s, remove it from log.dirs and start the node. If they do not fit, %s",
-				d.source, filepath.Join(d.source, partitionsDir), rb.disks[0].data(partitionsDir), leaveOutRemedy(fmt.Sprint(rb.record.Node)))
+				d.source, filepath.Join(d.source, partitionsDir), rb.disks[0].data(partitionsDir),
+				leaveOutRemedy(fmt.Sprint(rb.record.Node)))
 		}
 	}
 	return nil
@@ -94,8 +97,10 @@ func (rb *rollback) requireAllReplicas(view *state.View) error {
 	if len(missing) == 0 {
 		return nil
 	}
-	return fmt.Errorf("log.dirs lacks a directory that was adopted, and the others have no log of %s: list it again if its disk is intact. "+
-		"Otherwise restart the node with this setting, and wait until `barnabas cluster health --insync` succeeds", abbreviate(missing))
+	return fmt.Errorf("log.dirs lacks a directory that was adopted, and the others have no log of %s: "+
+		"list it again if its disk is intact. "+
+		"Otherwise restart the node with this setting, and wait until `barnabas cluster health --insync` succeeds",
+		abbreviate(missing))
 }
 
 // leaveOutRemedy is for a broker that runs, and cannot take part in a rollback.

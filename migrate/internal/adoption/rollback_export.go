@@ -33,7 +33,13 @@ func readMetadata(dir string) (*rollbackOffer, *state.View, error) {
 	var snapshot bytes.Buffer
 	_, err = remains.Snapshot().WriteTo(&snapshot)
 	view := remains.View()
-	offer := &rollbackOffer{Index: view.Index(), Term: view.Term(), Snapshot: snapshot.Bytes(), Logs: map[string]kafkalog.Position{}, Voters: remains.Voters()}
+	offer := &rollbackOffer{
+		Index:    view.Index(),
+		Term:     view.Term(),
+		Snapshot: snapshot.Bytes(),
+		Logs:     map[string]kafkalog.Position{},
+		Voters:   remains.Voters(),
+	}
 	return offer, view, errors.Join(err, remains.Close())
 }
 
@@ -100,11 +106,17 @@ func (rb *rollback) localReplicas(view *state.View) ([][]kafkalog.ExportReplica,
 			}
 			other := seen[partitionName(tp)]
 			if other != "" {
-				return nil, fmt.Errorf("both %s and %s exist: start barnabas and let the move between disks complete", other, path)
+				return nil, fmt.Errorf("both %s and %s exist: start barnabas and let the move between disks complete",
+					other, path)
 			}
 			seen[partitionName(tp)] = path
-			replicas[i] = append(replicas[i], kafkalog.ExportReplica{Topic: tp.Topic, Partition: tp.Partition, TopicID: topic.ID, Path: path,
-				Adopted: filepath.Join(d.source, filepath.Base(path))})
+			replicas[i] = append(replicas[i], kafkalog.ExportReplica{
+				Topic:     tp.Topic,
+				Partition: tp.Partition,
+				TopicID:   topic.ID,
+				Path:      path,
+				Adopted:   filepath.Join(d.source, filepath.Base(path)),
+			})
 		}
 	}
 	return replicas, nil
@@ -112,7 +124,9 @@ func (rb *rollback) localReplicas(view *state.View) ([][]kafkalog.ExportReplica,
 
 // planExport returns, for each disk, the replicas to export. A follower gets exactly its leader's
 // records, so that Kafka loses none whichever broker starts first.
-func (r *rollbackRun) planExport(d *rollbackDecision, view *state.View, plan *kafkameta.Rollback) ([][]kafkalog.ExportReplica, error) {
+func (r *rollbackRun) planExport(
+	d *rollbackDecision, view *state.View, plan *kafkameta.Rollback,
+) ([][]kafkalog.ExportReplica, error) {
 	replicas, err := r.localReplicas(view)
 	if err != nil {
 		return nil, err
@@ -211,8 +225,12 @@ func (r *rollbackRun) exportDisk(ctx context.Context, i int, layout *exportLayou
 	if dryRun {
 		step = "checking logs"
 	}
-	options := kafkalog.ExportOptions{DryRun: dryRun, Staying: layout.staying[i], BytesPerSecond: r.BytesPerSecond,
-		Progress: func(done, total int64) { r.Progress(step, done, total) }}
+	options := kafkalog.ExportOptions{
+		DryRun:         dryRun,
+		Staying:        layout.staying[i],
+		BytesPerSecond: r.BytesPerSecond,
+		Progress:       func(done, total int64) { r.Progress(step, done, total) },
+	}
 	return kafkalog.Export(ctx, r.disks[i].work(exportDir), layout.replicas[i], generated, options)
 }
 

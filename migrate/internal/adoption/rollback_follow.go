@@ -51,7 +51,8 @@ func (c *catchingUp) note(round time.Duration) (caughtUp bool, err error) {
 	case round < shortRound, fitsPause && !shrinks:
 		return true, nil
 	case c.stalled >= maxStalledRounds:
-		return false, fmt.Errorf("the export stays %.0f s behind the node: raise --rate or --max-pause, or wait for less traffic", round.Seconds())
+		return false, fmt.Errorf("the export stays %.0f s behind the node: raise --rate or --max-pause, or wait for less traffic",
+			round.Seconds())
 	}
 	return false, nil
 }

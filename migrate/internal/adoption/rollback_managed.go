@@ -138,9 +138,17 @@ func (m *managedRollback) planRollbackJob(ctx context.Context, o SwitchOptions) 
 		return nil, err
 	}
 	job.Rollback = &switchover.Rollback{Connect: m.ensemble}
-	job.Barnabas = switchover.Service{Name: "barnabas", Lock: absolute(m.disks[0].data(lockFile)), Addrs: []string{c.ZooKeeperListen}}
+	job.Barnabas = switchover.Service{
+		Name:  "barnabas",
+		Lock:  absolute(m.disks[0].data(lockFile)),
+		Addrs: []string{c.ZooKeeperListen},
+	}
 	if !m.ZooKeeperOnly {
-		job.Kafka = &switchover.Service{Name: "Kafka", Lock: absolute(filepath.Join(m.disks[0].source, lockFile)), Responds: true}
+		job.Kafka = &switchover.Service{
+			Name:     "Kafka",
+			Lock:     absolute(filepath.Join(m.disks[0].source, lockFile)),
+			Responds: true,
+		}
 		for _, l := range c.BoundListeners() {
 			job.Kafka.Addrs = append(job.Kafka.Addrs, l.Address())
 		}
@@ -181,7 +189,8 @@ func (m *managedRollback) requireStoppedEnsemble(ctx context.Context) error {
 	for _, addr := range m.ensemble {
 		is, _ := switchover.IsZooKeeper(ctx, addr)
 		if is {
-			return fmt.Errorf("ZooKeeper is running at %s: stop it, unless its clients have written znodes that you need", addr)
+			return fmt.Errorf("ZooKeeper is running at %s: stop it, unless its clients have written znodes that you need",
+				addr)
 		}
 	}
 	return nil
@@ -251,11 +260,14 @@ func (m *managedRollback) checkZooKeeperFiles(job *switchover.Job, findings *Fin
 		}
 	}
 	if len(written) > 0 {
-		findings.warn("a manual rollback merges them", "clients have written to ZooKeeper since the adoption, and these changes will be set aside with its files: %s", abbreviate(written))
+		findings.warn("a manual rollback merges them",
+			"clients have written to ZooKeeper since the adoption, and these changes will be set aside with its files: %s",
+			abbreviate(written))
 	}
 	free := server.Free()
 	if free >= 0 && free < needed {
-		findings.block("free some space", "ZooKeeper needs about %s in %s, and %s are available", FormatBytes(needed), server[0], FormatBytes(free))
+		findings.block("free some space", "ZooKeeper needs about %s in %s, and %s are available",
+			FormatBytes(needed), server[0], FormatBytes(free))
 	}
 }
 
@@ -305,10 +317,14 @@ func (m *managedRollback) beginRollback(ctx context.Context, o SwitchOptions, jo
 func describeRollback(job *switchover.Job) string {
 	steps := []string{"export the logs"}
 	if !job.NodeStopped {
-		steps = []string{"export the logs while barnabas serves", "when all hosts have caught up, stop " + job.Barnabas.String() + ", which closes its ports"}
+		steps = []string{
+			"export the logs while barnabas serves",
+			"when all hosts have caught up, stop " + job.Barnabas.String() + ", which closes its ports",
+		}
 	}
 	if job.ZooKeeper != nil {
-		steps = append(steps, "set ZooKeeper's files aside within "+strings.Join(job.Rollback.ZooKeeperDirs, " and ")+", and give it barnabas's znodes and sessions")
+		steps = append(steps, "set ZooKeeper's files aside within "+strings.Join(job.Rollback.ZooKeeperDirs, " and ")+
+			", and give it barnabas's znodes and sessions")
 	}
 	for _, s := range []*switchover.Service{job.ZooKeeper, job.Kafka} {
 		switch {
@@ -322,7 +338,8 @@ func describeRollback(job *switchover.Job) string {
 		}
 	}
 	if !job.NodeStopped {
-		steps = append(steps, fmt.Sprintf("or start barnabas again, unless all exports are complete within %v", job.MaxPause))
+		steps = append(steps, fmt.Sprintf("or start barnabas again, unless all exports are complete within %v",
+			job.MaxPause))
 	}
 	text := "\nWhen all hosts have confirmed, this one will:\n  - " + strings.Join(steps, "\n  - ") + "\n"
 	if cmp.Or(job.Kafka, job.ZooKeeper).Unit == "" {

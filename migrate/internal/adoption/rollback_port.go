@@ -40,14 +40,20 @@ const emptyStartRemedy = "before starting Kafka there, move the contents of log.
 
 // rollbackPeers determines the brokers that take part.
 func (rb *rollback) rollbackPeers(view *state.View, findings *Findings) *rollbackPort {
-	port := &rollbackPort{Listen: rb.Config.ClusterListen, Foreign: rb.Config.Certificate != "", Peers: map[id.BrokerID]string{}}
+	port := &rollbackPort{
+		Listen:  rb.Config.ClusterListen,
+		Foreign: rb.Config.Certificate != "",
+		Peers:   map[id.BrokerID]string{},
+	}
 	for _, b := range state.WithBrokerRole(view.RegisteredBrokers()) {
 		switch {
 		case slices.Contains(rb.Without, b.ID) || b.Directory == "":
 			findings.warn(emptyStartRemedy, "broker %d is not rolled back", b.ID)
 		case rb.record.Peers[b.ID] == "":
-			remedy := fmt.Sprintf("move its replicas away with `barnabas cluster remove %d --yes`, stop it, and repeat that command "+
-				"to unregister it. If the other brokers are too few for its replicas, %s", b.ID, leaveOutRemedy(fmt.Sprint(b.ID)))
+			remedy := fmt.Sprintf("move its replicas away with `barnabas cluster remove %d --yes`, stop it, "+
+				"and repeat that command to unregister it. "+
+				"If the other brokers are too few for its replicas, %s",
+				b.ID, leaveOutRemedy(fmt.Sprint(b.ID)))
 			findings.block(remedy, "broker %d joined after the adoption, so it has no Kafka to return to", b.ID)
 		default:
 			port.Peers[b.ID] = clusterAddress(b)
@@ -64,10 +70,12 @@ func (rb *rollback) rollbackPeers(view *state.View, findings *Findings) *rollbac
 		}
 	}
 	if port.Directory == "" && !rb.ZooKeeperOnly {
-		findings.block("move the contents of log.dirs aside and keep them, then start Kafka here", "this broker is unregistered or listed in --without")
+		findings.block("move the contents of log.dirs aside and keep them, then start Kafka here",
+			"this broker is unregistered or listed in --without")
 	}
 	if _, written, _ := rb.kafkaActivity(); len(written) > 0 && rb.overwriteKafka {
-		findings.warn("its logs are kept in "+rb.retired(rb.disks[0]), "Kafka has written to %s since the adoption, and barnabas's records replace those", abbreviate(written))
+		findings.warn("its logs are kept in "+rb.retired(rb.disks[0]),
+			"Kafka has written to %s since the adoption, and barnabas's records replace those", abbreviate(written))
 	}
 	return port
 }
@@ -103,8 +111,14 @@ func (r *rollbackRun) openPort() error {
 	}
 	keys.Foreign = p.Foreign
 	port, err := cluster.New(cluster.Config{
-		Listen: p.Listen, Advertise: p.Peers[r.record.Node], Directory: p.Directory, ClusterID: r.record.ClusterID, Keys: keys,
-		Incarnation: rand.Uint64() | 1, MinLevel: state.MinLevel, MaxLevel: state.MaxLevel,
+		Listen:      p.Listen,
+		Advertise:   p.Peers[r.record.Node],
+		Directory:   p.Directory,
+		ClusterID:   r.record.ClusterID,
+		Keys:        keys,
+		Incarnation: rand.Uint64() | 1,
+		MinLevel:    state.MinLevel,
+		MaxLevel:    state.MaxLevel,
 		Standing: func(d id.DirectoryID, _ id.Index) cluster.Standing {
 			if slices.Contains(p.Members, d) {
 				return cluster.Member
@@ -116,15 +130,29 @@ func (r *rollbackRun) openPort() error {
 		return err
 	}
 	r.propose = &exchange[rollbackOffer, rollbackDecision]{
-		name: "migrate.rollback.propose", port: port, self: r.record.Node, peers: p.Peers, followers: p.Controllers, file: r.file(proposalFile), decide: r.proposeRollback, waiting: r.Waiting,
-		remedy: "stop barnabas and run `barnabas migrate rollback` there, even if it has run before. If a broker is permanently lost, pass --without ID on all others",
+		name:      "migrate.rollback.propose",
+		port:      port,
+		self:      r.record.Node,
+		peers:     p.Peers,
+		followers: p.Controllers,
+		file:      r.file(proposalFile),
+		decide:    r.proposeRollback,
+		waiting:   r.Waiting,
+		remedy: "stop barnabas and run `barnabas migrate rollback` there, even if it has run before. " +
+			"If a broker is permanently lost, pass --without ID on all others",
 	}
 	if r.pause != nil {
 		r.propose.remedy = "its node is still stopping, or its cluster port is blocked"
 	}
 	r.commit = &exchange[exportOffer, rollbackDecision]{
-		name: "migrate.rollback.commit", port: port, self: r.record.Node, peers: p.Peers, file: r.file(rollbackFile), decide: r.decideCommit, waiting: r.Waiting,
-		remedy: "every broker must complete its export; run `barnabas migrate rollback` again where it has ended",
+		name:    "migrate.rollback.commit",
+		port:    port,
+		self:    r.record.Node,
+		peers:   p.Peers,
+		file:    r.file(rollbackFile),
+		decide:  r.decideCommit,
+		waiting: r.Waiting,
+		remedy:  "every broker must complete its export; run `barnabas migrate rollback` again where it has ended",
 	}
 	r.propose.register()
 	r.commit.register()

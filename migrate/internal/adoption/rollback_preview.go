@@ -83,9 +83,11 @@ func (rb *rollback) preview(ctx context.Context, mode rollbackMode) (*RollbackRe
 	if rb.record.Phase != started || rb.ZooKeeperOnly {
 		return report, nil
 	}
-	report.Next = "stop and disable barnabas on all hosts, start ZooKeeper, and run " + rb.command("migrate rollback") + " on all brokers at the same time"
+	report.Next = "stop and disable barnabas on all hosts, start ZooKeeper, " +
+		"and run " + rb.command("migrate rollback") + " on all brokers at the same time"
 	if mode == managedMode {
-		report.Next = "run " + rb.command("migrate rollback") + " on all hosts at the same time. With --manual, every ZooKeeper client needs a restart"
+		report.Next = "run " + rb.command("migrate rollback") + " on all hosts at the same time. " +
+			"With --manual, every ZooKeeper client needs a restart"
 	}
 	report.Next += ". " + rb.finishAdvice()
 	d, err := rb.forecast(ctx, mode, report)
@@ -160,19 +162,23 @@ func (rb *rollback) forecast(ctx context.Context, mode rollbackMode, report *Rol
 		report.PauseSeconds = rb.predictRollbackPause(plan).Seconds()
 		report.Findings.warnOfLaggingReplicas(view, rb.record.Node)
 	} else if protected := plan.NeedsCredentials(source); len(protected) > 0 {
-		report.Findings.warn("pass credentials with --zookeeper-auth or --zookeeper-config", "ZooKeeper's ACLs protect znodes that have changed: %s", abbreviate(protected))
+		report.Findings.warn("pass credentials with --zookeeper-auth or --zookeeper-config",
+			"ZooKeeper's ACLs protect znodes that have changed: %s", abbreviate(protected))
 	}
 	return d, nil
 }
 
 // checkOtherNodes looks at the nodes that take no part in a managed rollback, and so are not stopped by it.
-func (rb *rollback) checkOtherNodes(ctx context.Context, view *state.View, voters []id.DirectoryID, port *rollbackPort, report *RollbackReport) {
+func (rb *rollback) checkOtherNodes(
+	ctx context.Context, view *state.View, voters []id.DirectoryID, port *rollbackPort, report *RollbackReport,
+) {
 	members := slices.Clone(port.Members)
 	hasZooKeeperHosts := rb.ZooKeeperOnly || len(rb.record.SeparateServers) > 0
 	for _, b := range view.RegisteredBrokers() {
 		switch isLost := slices.Contains(rb.Without, b.ID); {
 		case isLost && listening(ctx, clusterAddress(b)):
-			report.Findings.block("stop it, or leave it out of --without if the dry run passes on its host", "node %d is running", b.ID)
+			report.Findings.block("stop it, or leave it out of --without if the dry run passes on its host",
+				"node %d is running", b.ID)
 		case !isLost && b.ControllerOnly && hasZooKeeperHosts: // the pause shows whether it is such a host
 			members = append(members, b.Directory)
 			report.controllers = append(report.controllers, b.ID)
@@ -217,7 +223,8 @@ func (f *Findings) warnOfLaggingReplicas(view *state.View, broker id.BrokerID) {
 		return true
 	})
 	if len(lagging) > 0 {
-		f.warn("let them catch up, or allow for that with --max-pause", "replicas are out of sync, and fetch the rest during the pause: %s", abbreviate(lagging))
+		f.warn("let them catch up, or allow for that with --max-pause",
+			"replicas are out of sync, and fetch the rest during the pause: %s", abbreviate(lagging))
 	}
 }
 

@@ -22,7 +22,9 @@ type brokerLogs map[id.BrokerID]map[string]kafkalog.Position
 
 // proposeRollback chooses the newest metadata, as a Raft election would, and the authoritative log
 // of each partition.
-func (rb *rollback) proposeRollback(ctx context.Context, offerOf func(id.BrokerID) (*rollbackOffer, error)) (*rollbackDecision, error) {
+func (rb *rollback) proposeRollback(
+	ctx context.Context, offerOf func(id.BrokerID) (*rollbackOffer, error),
+) (*rollbackDecision, error) {
 	port := rb.record.Rollback
 	newest := &rollbackOffer{}
 	logs := brokerLogs{}
@@ -74,10 +76,25 @@ func (rb *rollback) proposeRollback(ctx context.Context, offerOf func(id.BrokerI
 	return d, err
 }
 
-func (rb *rollback) newRollbackDecision(snapshot []byte, source *kafkameta.Cluster, port *rollbackPort, mode rollbackMode) *rollbackDecision {
-	return &rollbackDecision{ID: rand.Uint64(), Snapshot: snapshot, Leaders: map[string]kafkalog.Position{}, Sources: map[string]id.BrokerID{},
-		Input: kafkameta.RollbackInput{Source: source, Release: cmp.Or(rb.Release, rb.record.Release), Properties: rb.Properties, Now: time.Now(),
-			Present: slices.Sorted(maps.Keys(port.brokers())), ReplacesFiles: mode == managedMode, RaisesReplicas: true, InChroot: rb.InChroot}}
+func (rb *rollback) newRollbackDecision(
+	snapshot []byte, source *kafkameta.Cluster, port *rollbackPort, mode rollbackMode,
+) *rollbackDecision {
+	return &rollbackDecision{
+		ID:       rand.Uint64(),
+		Snapshot: snapshot,
+		Leaders:  map[string]kafkalog.Position{},
+		Sources:  map[string]id.BrokerID{},
+		Input: kafkameta.RollbackInput{
+			Source:         source,
+			Release:        cmp.Or(rb.Release, rb.record.Release),
+			Properties:     rb.Properties,
+			Now:            time.Now(),
+			Present:        slices.Sorted(maps.Keys(port.brokers())),
+			ReplacesFiles:  mode == managedMode,
+			RaisesReplicas: true,
+			InChroot:       rb.InChroot,
+		},
+	}
 }
 
 // readAdoptedSource returns the cluster as it was adopted, for when ZooKeeper is not running.
@@ -127,7 +144,8 @@ func isNewer(a, b kafkalog.Position) bool {
 
 func (f *Findings) requireLeaders(leaderless []string, present []id.BrokerID) {
 	if len(leaderless) > 0 {
-		f.block(kafkameta.MoveRemedy(present), "no participating broker has the last leader's log of %s", abbreviate(leaderless))
+		f.block(kafkameta.MoveRemedy(present),
+			"no participating broker has the last leader's log of %s", abbreviate(leaderless))
 	}
 }
 
@@ -151,7 +169,9 @@ func (rb *rollback) requireVoters(view *state.View, voters, members []id.Directo
 }
 
 // zooKeeperSnapshot returns what replaces the files of each ZooKeeper server in a managed rollback.
-func (rb *rollback) zooKeeperSnapshot(view *state.View, plan *kafkameta.Rollback, in kafkameta.RollbackInput) (*zkdata.Snapshot, error) {
+func (rb *rollback) zooKeeperSnapshot(
+	view *state.View, plan *kafkameta.Rollback, in kafkameta.RollbackInput,
+) (*zkdata.Snapshot, error) {
 	var adopted zkclient.Tree
 	err := readPacked(rb.file(znodesFile), &adopted)
 	if err != nil {

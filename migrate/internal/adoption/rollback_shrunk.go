@@ -34,8 +34,10 @@ func (rb *rollback) warnOfShrunkTopics(plan *kafkameta.Rollback, release kafkame
 	}
 	file := absolute(filepath.Join(rb.disks[0].source, reassignmentFile))
 	remedy := fmt.Sprintf("the rollback writes a file that restores them. Once Kafka runs on broker %s, run "+
-		"`kafka-reassign-partitions.sh %s --reassignment-json-file %s --execute`", strings.Join(absent, " and "), cluster, display.ShellWord(file))
-	findings.warn(remedy, "only %d of the brokers take part, so Kafka's groups and transactions have fewer replicas than they should, in %s",
+		"`kafka-reassign-partitions.sh %s --reassignment-json-file %s --execute`",
+		strings.Join(absent, " and "), cluster, display.ShellWord(file))
+	findings.warn(remedy, "only %d of the brokers take part, "+
+		"so Kafka's groups and transactions have fewer replicas than they should, in %s",
 		len(plan.WithLogs), strings.Join(slices.Compact(topics), " and "))
 }
 

@@ -98,7 +98,9 @@ func (rb *rollback) printOutline(ctx context.Context, out io.Writer) error {
 
 // runExporter is switchover.StepExport. It writes two JSON values to out: an empty one when the export has caught
 // up, and the switchover.Export when it is complete. In between, the agent begins the pause through pauses.
-func (rb *rollback) runExporter(ctx context.Context, held *locks, maxPause time.Duration, pauses <-chan switchover.Pause, out io.Writer) error {
+func (rb *rollback) runExporter(
+	ctx context.Context, held *locks, maxPause time.Duration, pauses <-chan switchover.Pause, out io.Writer,
+) error {
 	if rb.record.Phase != started || rb.rollingBack() {
 		return fmt.Errorf("the host has changed since the rollback was planned: repeat %s", rb.command("migrate rollback"))
 	}

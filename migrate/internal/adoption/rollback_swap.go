@@ -41,7 +41,9 @@ func (sw swapper) staying(st stamp, incoming map[string]disk) ([][]string, error
 		}
 		for _, path := range v.superseded {
 			if dir := filepath.Dir(path); dir != d.source && kafkalog.Device(dir) != kafkalog.Device(d.source) {
-				return nil, fmt.Errorf("%s is a mount point, so the rollback cannot replace it: unmount it and remove the empty directory", dir)
+				return nil, fmt.Errorf("%s is a mount point, so the rollback cannot replace it: "+
+					"unmount it and remove the empty directory",
+					dir)
 			}
 		}
 		for _, path := range v.kept {
@@ -55,7 +57,8 @@ func (sw swapper) staying(st stamp, incoming map[string]disk) ([][]string, error
 			case isReplica && !replaced:
 				replicas[i] = append(replicas[i], path)
 			case v.unread[path] != nil:
-				return nil, fmt.Errorf("an exported log needs the place of %s, which cannot be verified (%w): repair the disk and repeat the command, or move that directory out of log.dirs",
+				return nil, fmt.Errorf("an exported log needs the place of %s, which cannot be verified (%w): "+
+					"repair the disk and repeat the command, or move that directory out of log.dirs",
 					path, v.unread[path])
 			case isReplica: // an exported log has its name
 				obstacles = append(obstacles, path)
@@ -68,7 +71,8 @@ func (sw swapper) staying(st stamp, incoming map[string]disk) ([][]string, error
 		}
 	}
 	if len(obstacles) > 0 {
-		return nil, fmt.Errorf("the exported logs need the place of files that were not adopted: move %s out of log.dirs", abbreviate(obstacles))
+		return nil, fmt.Errorf("the exported logs need the place of files that were not adopted: move %s out of log.dirs",
+			abbreviate(obstacles))
 	}
 	return replicas, nil
 }
@@ -136,7 +140,8 @@ func (sw swapper) vacate() error {
 				return err
 			}
 			if hasReplicaFiles(files) { // the merge would overwrite its segments
-				return fmt.Errorf("%s is not the log that was adopted: move it out of log.dirs and repeat the rollback", path)
+				return fmt.Errorf("%s is not the log that was adopted: move it out of log.dirs and repeat the rollback",
+					path)
 			}
 		}
 	}

@@ -51,6 +51,9 @@ func (r *CheckReport) keepSessionTimeout(properties map[string]string, p plan) {
 		return
 	}
 	delete(r.Ignored, kafkaSessionKey)
-	r.KeptDefaults = append(r.KeptDefaults, kafkameta.Default{Key: key, Value: p.Derived[key],
-		Reason: "a broker may be silent for as long as its ZooKeeper session lasted"})
+	r.KeptDefaults = append(r.KeptDefaults, kafkameta.Default{
+		Key:    key,
+		Value:  p.Derived[key],
+		Reason: "a broker may be silent for as long as its ZooKeeper session lasted",
+	})
 }

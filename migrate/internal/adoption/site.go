@@ -168,7 +168,8 @@ func (s *Site) onAllDisks(names ...string) (paths []string) {
 // requireDirs verifies that every directory can be read.
 func (s *Site) requireDirs() error {
 	if len(s.disks) == 0 {
-		return errors.New("the configuration has neither log.dirs nor dataDir: pass a broker's server.properties with log.dirs set, or the zoo.cfg of a host that runs only ZooKeeper")
+		return errors.New("the configuration has neither log.dirs nor dataDir: " +
+			"pass a broker's server.properties with log.dirs set, or the zoo.cfg of a host that runs only ZooKeeper")
 	}
 	for _, d := range s.disks {
 		_, err := os.ReadDir(d.source)
@@ -178,7 +179,9 @@ func (s *Site) requireDirs() error {
 				"If the disk has failed, remove the directory from log.dirs and restart the node", err)
 		}
 		if err != nil {
-			return fmt.Errorf("%w: run this on the host that the configuration belongs to, as root or as the user that owns its files", err)
+			return fmt.Errorf("%w: run this on the host that the configuration belongs to, "+
+				"as root or as the user that owns its files",
+				err)
 		}
 	}
 	return nil
@@ -188,11 +191,14 @@ func (s *Site) requireDirs() error {
 func (s *Site) requireAdoptedDirs() error {
 	for _, d := range s.disks {
 		if !d.exists {
-			return fmt.Errorf("%s was not adopted from Kafka: mount its disk, or move its replicas to the other directories and remove it from log.dirs", d.source)
+			return fmt.Errorf("%s was not adopted from Kafka: "+
+				"mount its disk, or move its replicas to the other directories and remove it from log.dirs",
+				d.source)
 		}
 	}
 	if len(s.disks) != s.record.Disks {
-		return fmt.Errorf("log.dirs has %d directories, but %d were adopted: restore the setting", len(s.disks), s.record.Disks)
+		return fmt.Errorf("log.dirs has %d directories, but %d were adopted: restore the setting",
+			len(s.disks), s.record.Disks)
 	}
 	return nil
 }

@@ -48,7 +48,9 @@ type replicaInDir struct {
 
 // diskSizes groups replicas by disk. Those without an entry in limits are not assigned to this broker,
 // and only take space.
-func diskSizes(replicas []replicaInDir, limits map[id.TopicPartition]kafkalog.Retention, linksOld bool, capacity func(dir string) int64) (disks []diskSize) {
+func diskSizes(
+	replicas []replicaInDir, limits map[id.TopicPartition]kafkalog.Retention, linksOld bool, capacity func(dir string) int64,
+) (disks []diskSize) {
 	// Both maps have indexes into disks. Directories on one file system count as one disk.
 	diskOfDir := map[string]int{}
 	diskOfDevice := map[uint64]int{}
@@ -217,7 +219,12 @@ func (imp *importer) importedDiskSizes(in *inspection, logs []kafkalog.Summary) 
 func surveyedSizes(surveys []kafkalog.DirSurvey) (replicas []replicaInDir) {
 	for _, s := range surveys {
 		for _, r := range s.Replicas {
-			size := replicaSize{Topic: r.Topic, Bytes: r.Bytes, Growth: r.GrowthBytes, EndsInV2: slices.Contains(r.Formats, 2)}
+			size := replicaSize{
+				Topic:    r.Topic,
+				Bytes:    r.Bytes,
+				Growth:   r.GrowthBytes,
+				EndsInV2: slices.Contains(r.Formats, 2),
+			}
 			replicas = append(replicas, replicaInDir{size, r.Partition, s.Source})
 		}
 	}
@@ -234,7 +241,9 @@ func (f *Findings) warnOfScaledLimits(limits []outgrownLimit) {
 	}
 	if len(changes) > 0 {
 		f.warn(kafkameta.ScaledLimitRemedy+". `migrate finish` prints the exact values, and a rollback restores Kafka's",
-			"message format 2 is larger, so unless another broker's check says otherwise, the migration raises retention.bytes of %s", strings.Join(changes, ", "))
+			"message format 2 is larger, so unless another broker's check says otherwise, "+
+				"the migration raises retention.bytes of %s",
+			strings.Join(changes, ", "))
 	}
 }
 
@@ -242,12 +251,16 @@ func (f *Findings) warnOfKeptLimits(limits []outgrownLimit) {
 	var losses []string
 	for _, l := range limits {
 		if !l.fits {
-			losses = append(losses, fmt.Sprintf("%s (%.0f%% fewer; the same number needs %d)", l.topic, math.Ceil(100*l.fewerRecords), l.scaled))
+			losses = append(losses, fmt.Sprintf("%s (%.0f%% fewer; the same number needs %d)",
+				l.topic, math.Ceil(100*l.fewerRecords), l.scaled))
 		}
 	}
 	if len(losses) > 0 {
-		f.warn("let the producers send batches, or raise retention.bytes once the disks have the space and the old records have expired",
-			"retention.bytes stays as it is, because old segments are linked or a higher limit could fill a disk. No migrated record is deleted early, "+
-				"but if producers send one message per request, these topics hold fewer new records than in Kafka: %s", strings.Join(losses, ", "))
+		f.warn("let the producers send batches, "+
+			"or raise retention.bytes once the disks have the space and the old records have expired",
+			"retention.bytes stays as it is, because old segments are linked or a higher limit could fill a disk. "+
+				"No migrated record is deleted early, "+
+				"but if producers send one message per request, these topics hold fewer new records than in Kafka: %s",
+			strings.Join(losses, ", "))
 	}
 }

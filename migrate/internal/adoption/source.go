@@ -123,14 +123,17 @@ func (pl *planner) compareClusterID(in *inspection, stored string) error {
 	changedSinceEarlierStep := earlier != "" && earlier != found
 	switch {
 	case stored != "" && stored != found:
-		return fmt.Errorf("this host belongs to cluster %s, but the ZooKeeper ensemble holds cluster %s: %s", stored, found, wrongEnsemble)
+		return fmt.Errorf("this host belongs to cluster %s, but the ZooKeeper ensemble holds cluster %s: %s",
+			stored, found, wrongEnsemble)
 	case changedSinceEarlierStep && pl.record.Phase != rolledBack:
-		return fmt.Errorf("this host was prepared for cluster %s, but the ZooKeeper ensemble holds cluster %s: %s; if the earlier step was wrong, undo it with %s",
+		return fmt.Errorf("this host was prepared for cluster %s, but the ZooKeeper ensemble holds cluster %s: %s; "+
+			"if the earlier step was wrong, undo it with %s",
 			earlier, found, wrongEnsemble, pl.command("migrate rollback"))
 	case stored != "" || earlier == found: // the ID is confirmed
 	case pl.ZooKeeperOnly || pl.ZooKeeperFiles == nil: // the host's own configuration has led to the znodes
 	case in.cluster.HasTopicIDs:
-		return fmt.Errorf("the ZooKeeper ensemble is of Kafka 2.8 or later, but this broker is older than 2.4: %s", wrongEnsemble)
+		return fmt.Errorf("the ZooKeeper ensemble is of Kafka 2.8 or later, but this broker is older than 2.4: %s",
+			wrongEnsemble)
 	default:
 		in.findings.warn("make sure that they are this cluster's, or run `migrate prepare` while Kafka is up",
 			"this Kafka release stores no cluster ID, so --zookeeper-files was matched only by partition names")
@@ -209,12 +212,17 @@ func (pl *planner) compareReplicas(in *inspection) error {
 	slices.Sort(missing)
 	if len(stray) > 0 && matches == 0 {
 		in.findings.block(wrongEnsemble+"; if they are leftovers, move them out of log.dirs",
-			"the ZooKeeper ensemble assigns none of this broker's partitions to it (%s), so it probably belongs to another cluster", abbreviate(stray))
+			"the ZooKeeper ensemble assigns none of this broker's partitions to it (%s), "+
+				"so it probably belongs to another cluster",
+			abbreviate(stray))
 	} else if len(stray) > 0 {
-		in.findings.warn("they stay where they are", "these directories are not assigned to this broker and will not be adopted: %s", abbreviate(stray))
+		in.findings.warn("they stay where they are",
+			"these directories are not assigned to this broker and will not be adopted: %s", abbreviate(stray))
 	}
 	if len(missing) > 0 {
-		in.findings.block("mount all of log.dirs, leave the topic out with --exclude-topic, or "+wrongEnsemble, "broker %d is the last leader of %s in the ZooKeeper ensemble, but has no such logs", in.plan.Node, abbreviate(missing))
+		in.findings.block("mount all of log.dirs, leave the topic out with --exclude-topic, or "+wrongEnsemble,
+			"broker %d is the last leader of %s in the ZooKeeper ensemble, but has no such logs",
+			in.plan.Node, abbreviate(missing))
 	}
 	return nil
 }
@@ -235,12 +243,14 @@ func (pl *planner) identity() (broker id.BrokerID, cluster string, err error) {
 		hasNodeIdentity := meta["directory.id"]+meta["node.id"] != ""
 		switch {
 		case stored == "" && hasNodeIdentity:
-			return 0, "", fmt.Errorf("%s belongs to a KRaft or barnabas node: only a broker that uses ZooKeeper can be adopted", d.source)
+			return 0, "", fmt.Errorf("%s belongs to a KRaft or barnabas node: only a broker that uses ZooKeeper can be adopted",
+				d.source)
 		case stored == "": // Kafka has not used the directory, or is older than the file
 		case text == generated:
 			text = stored
 		case stored != text:
-			return 0, "", fmt.Errorf("%s belongs to broker %s, not to broker %s: pass this broker's own configuration file", d.source, stored, text)
+			return 0, "", fmt.Errorf("%s belongs to broker %s, not to broker %s: pass this broker's own configuration file",
+				d.source, stored, text)
 		}
 		cluster = cmp.Or(cluster, meta["cluster.id"])
 	}

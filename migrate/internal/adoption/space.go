@@ -27,10 +27,12 @@ func (b *spaceBudget) take(dir string, bytes, files int64) error {
 	b.files[device] += files
 	switch freeBytes, freeFiles := b.available(dir); {
 	case freeBytes >= 0 && b.bytes[device] > freeBytes:
-		return fmt.Errorf("not enough disk space in %s: about %s are needed, and %s are available beyond the broker's reserve: free some space, reduce retention or enlarge the disk",
+		return fmt.Errorf("not enough disk space in %s: about %s are needed, "+
+			"and %s are available beyond the broker's reserve: free some space, reduce retention or enlarge the disk",
 			dir, FormatBytes(b.bytes[device]), FormatBytes(freeBytes))
 	case freeFiles >= 0 && b.files[device] > freeFiles:
-		return fmt.Errorf("not enough inodes in %s: about %d are needed and %d are available: enlarge the file system", dir, b.files[device], freeFiles)
+		return fmt.Errorf("not enough inodes in %s: about %d are needed and %d are available: enlarge the file system",
+			dir, b.files[device], freeFiles)
 	}
 	return nil
 }

@@ -69,7 +69,9 @@ func (r *CheckReport) forecastSpace(rates map[uint64]float64) {
 		if d.LinkingSavesBytes > 0 && !r.LinksOldSegments {
 			remedy += ", or pass --link-old-segments"
 		}
-		r.Findings.warn(remedy, "the free space of %s lasts about %s after the switch, because retention frees none of Kafka's files", d.Path, describeSeconds(d.LastsSeconds))
+		r.Findings.warn(remedy, "the free space of %s lasts about %s after the switch, "+
+			"because retention frees none of Kafka's files",
+			d.Path, describeSeconds(d.LastsSeconds))
 	}
 }
 
@@ -136,11 +138,13 @@ func (r *CheckReport) printForecast(w io.Writer, d DirSpace) {
 	case r.LinksOldSegments:
 		fmt.Fprintln(w, "\tsealed segments in formats 0 and 1 are linked, and converted when they are read")
 	case d.LinkingSavesBytes > 0:
-		fmt.Fprintf(w, "\tsealed segments in formats 0 and 1 are copied; --link-old-segments would save %s\n", FormatBytes(d.LinkingSavesBytes))
+		fmt.Fprintf(w, "\tsealed segments in formats 0 and 1 are copied; --link-old-segments would save %s\n",
+			FormatBytes(d.LinkingSavesBytes))
 	}
 	switch {
 	case d.LastsSeconds > 0:
-		fmt.Fprintf(w, "\tat the present %s/s, the rest lasts about %s without `migrate finish`\n", FormatBytes(d.WriteBytesPerSecond), describeSeconds(d.LastsSeconds))
+		fmt.Fprintf(w, "\tat the present %s/s, the rest lasts about %s without `migrate finish`\n",
+			FormatBytes(d.WriteBytesPerSecond), describeSeconds(d.LastsSeconds))
 	case d.WriteBytesPerSecond == 0:
 		fmt.Fprintln(w, "\tKafka is writing nothing now, so how long the rest lasts is unknown")
 	}

@@ -44,7 +44,10 @@ func TestLinkingIsRememberedAndExcludesEarlierReleases(t *testing.T) {
 }
 
 func TestCheckWarnsIfCompactionMayNotFit(t *testing.T) {
-	surveys := []kafkalog.DirSurvey{{Source: t.TempDir(), Replicas: []kafkalog.ReplicaSurvey{{Topic: "small", LinkingSaves: 10}, {Topic: "large", LinkingSaves: 500}}}}
+	surveys := []kafkalog.DirSurvey{{
+		Source:   t.TempDir(),
+		Replicas: []kafkalog.ReplicaSurvey{{Topic: "small", LinkingSaves: 10}, {Topic: "large", LinkingSaves: 500}},
+	}}
 	for compacted, warnings := range map[string]int{"small": 0, "large": 1} {
 		budget := newSpaceBudget(nil)
 		budget.available = func(string) (bytes, files int64) { return 100, -1 }

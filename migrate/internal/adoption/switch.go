@@ -92,9 +92,11 @@ func (h *Host) Switch(ctx context.Context, o SwitchOptions) (*SwitchReport, erro
 	case last.Phase == switchover.Committed:
 		return &SwitchReport{Node: h.record.Node, PauseSeconds: last.Pause.Seconds()}, h.awaitServing(ctx)
 	case last.Paused && last.OnlyRuns:
-		return nil, fmt.Errorf("aborted, and Kafka runs again after a pause of %.1f s (%s): %s", last.Pause.Seconds(), securedPorts, last.Reason)
+		return nil, fmt.Errorf("aborted, and Kafka runs again after a pause of %.1f s (%s): %s",
+			last.Pause.Seconds(), securedPorts, last.Reason)
 	case last.Paused:
-		return nil, fmt.Errorf("aborted, and Kafka serves again after a pause of %.1f s: %s", last.Pause.Seconds(), last.Reason)
+		return nil, fmt.Errorf("aborted, and Kafka serves again after a pause of %.1f s: %s",
+			last.Pause.Seconds(), last.Reason)
 	}
 	return nil, fmt.Errorf("aborted before the pause: %s", last.Reason)
 }
@@ -106,13 +108,15 @@ const securedPorts = "this command cannot check a secured port, so check with a 
 func isUnfinished(s switchover.Status) bool { return s.Phase != "" && !s.Phase.Final() }
 
 func (s *Site) switchJournal(o SwitchOptions) switchover.Journal {
-	return switchover.Journal(filepath.Join(absolute(o.StateDir), fmt.Sprintf("%s-%d", url.PathEscape(s.record.ClusterID), s.record.Node)))
+	return switchover.Journal(filepath.Join(absolute(o.StateDir), fmt.Sprintf("%s-%d",
+		url.PathEscape(s.record.ClusterID), s.record.Node)))
 }
 
 // forceDecision applies the operator's decision in place of a lost coordinator's.
 func forceDecision(ctx context.Context, o SwitchOptions, journal switchover.Journal, last switchover.Status) error {
 	if last.Phase != switchover.Voted {
-		return fmt.Errorf("--resolve applies only to a host that has voted and lacks the decision, but this one's attempt is %s", cmp.Or(last.Phase, "not begun"))
+		return fmt.Errorf("--resolve applies only to a host that has voted and lacks the decision, but this one's attempt is %s",
+			cmp.Or(last.Phase, "not begun"))
 	}
 	err := o.Confirm("If any host has decided otherwise, Kafka and barnabas will both accept writes.")
 	if err != nil {
@@ -151,7 +155,8 @@ func (h *Host) beginSwitch(ctx context.Context, o SwitchOptions, journal switcho
 		return fmt.Errorf("%w. Kafka keeps serving", err)
 	}
 	job.Self.Args = append(job.Self.Args, limit)
-	fmt.Fprint(o.Out, h.configuration().takeoverReport(h.record.plan).String(), describeSwitch(job, journal), prediction.String())
+	fmt.Fprint(o.Out, h.configuration().takeoverReport(h.record.plan).String(),
+		describeSwitch(job, journal), prediction.String())
 	if err := o.Confirm("The switch continues if this terminal is closed. Ctrl-C aborts it until the decision."); err != nil {
 		return err
 	}
@@ -177,7 +182,8 @@ func (h *Host) awaitServing(ctx context.Context) error {
 			return nil
 		}
 		if !clock.Sleep(ctx, pollInterval) {
-			return fmt.Errorf("the switch is committed, but the node does not serve %s yet: read its log, and do not start Kafka", addr)
+			return fmt.Errorf("the switch is committed, but the node does not serve %s yet: read its log, and do not start Kafka",
+				addr)
 		}
 	}
 }

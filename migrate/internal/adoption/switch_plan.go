@@ -61,9 +61,21 @@ func (s *Site) newJob(p plan, c config.Config, o SwitchOptions) (*switchover.Job
 	case o.ZooKeeper.Start != "" && !s.hasZooKeeper(p):
 		return nil, errors.New("this host has no ZooKeeper server: leave out --zookeeper-stop and --zookeeper-start")
 	}
-	return &switchover.Job{Member: switchover.Member{Node: p.Node, Attempt: rand.Text()},
-		ClusterID: p.ClusterID, Secret: c.Secret, Wait: o.Wait, MaxPause: o.MaxPause, Gate: s.gate(),
-		Self: process.Command{Path: program, Args: o.Flags, Env: os.Environ(), Dir: absolute("."), UID: uint32(os.Geteuid())}}, nil
+	return &switchover.Job{
+		Member:    switchover.Member{Node: p.Node, Attempt: rand.Text()},
+		ClusterID: p.ClusterID,
+		Secret:    c.Secret,
+		Wait:      o.Wait,
+		MaxPause:  o.MaxPause,
+		Gate:      s.gate(),
+		Self: process.Command{
+			Path: program,
+			Args: o.Flags,
+			Env:  os.Environ(),
+			Dir:  absolute("."),
+			UID:  uint32(os.Geteuid()),
+		},
+	}, nil
 }
 
 // hasZooKeeper reports whether the node replaces a ZooKeeper server.
@@ -90,7 +102,8 @@ func (h *Host) checkSwitch(ctx context.Context, in *inspection, o SwitchOptions,
 		return false
 	}
 	if n := in.cluster.Counts().UnderReplicated; n > 0 {
-		findings.warn("let them catch up", "`migrate switch` refuses while replicas are out of sync, as now in %s", display.Count(n, "partition"))
+		findings.warn("let them catch up", "`migrate switch` refuses while replicas are out of sync, as now in %s",
+			display.Count(n, "partition"))
 	}
 	if job.Kafka != nil && job.Kafka.NoHandover {
 		findings.warn("", noHandoverWarning)
@@ -98,7 +111,8 @@ func (h *Host) checkSwitch(ctx context.Context, in *inspection, o SwitchOptions,
 	return true
 }
 
-const noHandoverWarning = "Kafka's sockets cannot be handed over, which needs root and Linux 5.6. Requests that are sent during the pause " +
+const noHandoverWarning = "Kafka's sockets cannot be handed over, which needs root and Linux 5.6. " +
+	"Requests that are sent during the pause " +
 	"fail at its end unless their clients retry, and those with acks=0 are lost"
 
 var errSharedEnsemble = errors.New("other Kafka clusters use this ZooKeeper ensemble, so it cannot be stopped")
@@ -129,7 +143,8 @@ func (h *Host) inspectServers(ctx context.Context, p plan, c config.Config, o Sw
 			return nil, fmt.Errorf("cannot identify ZooKeeper at the node's ZooKeeper port: %w", err)
 		}
 		if p.Server != nil && !slices.Equal(server.Dirs, p.Server.Dirs) {
-			return nil, fmt.Errorf("the ZooKeeper server at %s uses %v, but this host was prepared for %v", c.ZooKeeperListen, server.Dirs, p.Server.Dirs)
+			return nil, fmt.Errorf("the ZooKeeper server at %s uses %v, but this host was prepared for %v",
+				c.ZooKeeperListen, server.Dirs, p.Server.Dirs)
 		}
 		job.ZooKeeper = &switchover.Service{Name: "ZooKeeper", Process: *found, Addrs: []string{c.ZooKeeperListen}}
 		job.ZooKeeper.UseCommands(o.ZooKeeper.Stop, o.ZooKeeper.Start, job.Self)
@@ -176,7 +191,12 @@ func (ns *nodeStartup) nodeService(self, replaced process.Command) switchover.Se
 		node.GID = uint32(owner.GID)
 		node.Groups = nil
 	}
-	return switchover.Service{Name: "barnabas", Process: process.Process{Command: node}, Unit: ns.Unit, Lock: absolute(ns.disks[0].data(lockFile))}
+	return switchover.Service{
+		Name:    "barnabas",
+		Process: process.Process{Command: node},
+		Unit:    ns.Unit,
+		Lock:    absolute(ns.disks[0].data(lockFile)),
+	}
 }
 
 // nodeVariable matches the variables that configure barnabas but not a JVM.
@@ -245,6 +265,7 @@ func describeSwitch(job *switchover.Job, journal switchover.Journal) string {
 	default:
 		steps = append(steps, "start barnabas without a supervisor, with its log in "+journal.LogOf(node))
 	}
-	steps = append(steps, fmt.Sprintf("if all nodes are ready within %v, %s", job.MaxPause, commit), "otherwise, return to Kafka and ZooKeeper")
+	steps = append(steps, fmt.Sprintf("if all nodes are ready within %v, %s",
+		job.MaxPause, commit), "otherwise, return to Kafka and ZooKeeper")
 	return "\nWhen all hosts have confirmed, this one will:\n  - " + strings.Join(steps, "\n  - ") + "\n" + notes
 }

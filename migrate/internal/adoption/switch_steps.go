@@ -57,7 +57,11 @@ func (h *Host) SwitchStep(ctx context.Context, step string, bytesPerSecond int64
 		}()
 		return h.newImporter().keepUp(ctx, bytesPerSecond, ctx.Done())
 	case switchover.StepRehearse:
-		report, err := h.Rehearse(ctx, Rehearsal{BytesPerSecond: bytesPerSecond, NodeConfig: h.AdoptedConfig, peersLater: true})
+		report, err := h.Rehearse(ctx, Rehearsal{
+			BytesPerSecond: bytesPerSecond,
+			NodeConfig:     h.AdoptedConfig,
+			peersLater:     true,
+		})
 		if err != nil {
 			return err
 		}
@@ -111,7 +115,9 @@ func (imp *importer) awaitLogStarts(ctx context.Context, bytesPerSecond int64, o
 		<-waited // another error may pass, as a topic's deletion does; if not, the next import reports it
 	}
 	for _, dir := range left {
-		fmt.Fprintf(out, "Warning: Kafka has not saved its log start offsets in %s. Repeat any recent DeleteRecords after the switch.\n", dir)
+		fmt.Fprintf(out, "Warning: Kafka has not saved its log start offsets in %s. "+
+			"Repeat any recent DeleteRecords after the switch.\n",
+			dir)
 	}
 	return nil
 }
@@ -165,11 +171,13 @@ func (imp *importer) catchUp(ctx context.Context, bytesPerSecond int64, maxPause
 			findings.block("let them catch up", "replicas are out of sync in %s", display.Count(n, "partition"))
 		}
 		if r.Agreement != agreed || imp.record.SharedEnsemble {
-			findings.block("repeat `barnabas migrate prepare` and this command on every host", "the brokers that use this ensemble have changed")
+			findings.block("repeat `barnabas migrate prepare` and this command on every host",
+				"the brokers that use this ensemble have changed")
 		}
 		pause := r.predictedPause()
 		if pause > maxPause && pass == maxCatchUps {
-			findings.block("raise it or --rate, or wait for less traffic", "the predicted pause of %.1f s exceeds --max-pause (%v)", pause.Seconds(), maxPause)
+			findings.block("raise it or --rate, or wait for less traffic",
+				"the predicted pause of %.1f s exceeds --max-pause (%v)", pause.Seconds(), maxPause)
 		}
 		if err := findings.Err(); err != nil {
 			return err

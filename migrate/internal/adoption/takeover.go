@@ -35,7 +35,9 @@ func (s *Site) StoredTakeover() (takeover.State, error) {
 	}
 	t.OverridesFile = s.file(overridesFile)
 	if s.record.HasOverridesFile && !exists(t.OverridesFile) {
-		return t, fmt.Errorf("%s is missing, and had settings that Kafka ran with: restore it, or create it empty if the configuration file has them now", t.OverridesFile)
+		return t, fmt.Errorf("%s is missing, and had settings that Kafka ran with: "+
+			"restore it, or create it empty if the configuration file has them now",
+			t.OverridesFile)
 	}
 	values, err := readProperties(t.OverridesFile)
 	t.Overrides = lowerKeys(values)

@@ -14,7 +14,8 @@ import (
 	"github.com/barnabas-mq/barnabas/migrate/internal/process"
 )
 
-const argumentsRemedy = "pass its --override arguments to this command, and its JAAS file as --override " + javaconf.JAASProperty + "=FILE"
+const argumentsRemedy = "pass its --override arguments to this command, " +
+	"and its JAAS file as --override " + javaconf.JAASProperty + "=FILE"
 
 // planTakeover reports every reason why the node's configuration may not be the one that is running.
 func (pl *planner) planTakeover(in *inspection) {
@@ -26,11 +27,15 @@ func (pl *planner) planTakeover(in *inspection) {
 	switch stopped := errors.Is(failure, process.ErrNone); {
 	case !t.JVM.Known():
 		f.warn("run this as root while it serves, or "+argumentsRemedy,
-			"%s's process cannot be inspected (%v), so only %s is taken over. An argument that it lacks may decide retention or access", pl.oldSystem(), failure, pl.File)
+			"%s's process cannot be inspected (%v), so only %s is taken over. "+
+				"An argument that it lacks may decide retention or access",
+			pl.oldSystem(), failure, pl.File)
 	case failure != nil && !stopped:
-		f.warn("if they have changed, "+argumentsRemedy, "%s's process cannot be inspected (%v), so the arguments from an earlier step apply", pl.oldSystem(), failure)
+		f.warn("if they have changed, "+argumentsRemedy,
+			"%s's process cannot be inspected (%v), so the arguments from an earlier step apply", pl.oldSystem(), failure)
 	case t.JVM.File == "":
-		f.warn(argumentsRemedy, "the arguments of process %d are unknown, because its command line is truncated, has an unknown main class or names an unreadable file. "+
+		f.warn(argumentsRemedy, "the arguments of process %d are unknown, because its command line is truncated, "+
+			"has an unknown main class or names an unreadable file. "+
 			"They may decide retention or access", t.JVM.PID)
 	case !stopped:
 		pl.compareFiles(f)
@@ -53,7 +58,8 @@ func (pl *planner) compareFiles(f *Findings) {
 	}
 	running, err := readProperties(t.JVM.File)
 	if err != nil || len(running) == 0 {
-		f.warn("make sure that "+pl.File+" has the same settings", "%s runs with %s, which cannot be read", pl.oldSystem(), t.JVM.File)
+		f.warn("make sure that "+pl.File+" has the same settings",
+			"%s runs with %s, which cannot be read", pl.oldSystem(), t.JVM.File)
 		return
 	}
 	var protective, others []string
@@ -68,7 +74,8 @@ func (pl *planner) compareFiles(f *Findings) {
 	}
 	const differs = "%s runs with %s, which differs from %s in %s"
 	if len(protective) > 0 {
-		f.block("pass the file in use as --config, or confirm each value with --override KEY=VALUE", differs, pl.oldSystem(), t.JVM.File, pl.File, strings.Join(protective, ", "))
+		f.block("pass the file in use as --config, or confirm each value with --override KEY=VALUE",
+			differs, pl.oldSystem(), t.JVM.File, pl.File, strings.Join(protective, ", "))
 	}
 	if len(others) > 0 {
 		f.warn("the node will use the latter", differs, pl.oldSystem(), t.JVM.File, pl.File, strings.Join(others, ", "))
@@ -80,11 +87,15 @@ func (pl *planner) compareArguments(f *Findings) {
 	earlier := pl.record.Takeover.JVM
 	changed := differingKeys(earlier.Overrides, t.JVM.Overrides)
 	if earlier.Known() && len(changed) > 0 {
-		f.warn("the running ones are taken over", "Kafka has restarted with other arguments for %s since the last `migrate prepare`", strings.Join(changed, ", "))
+		f.warn("the running ones are taken over",
+			"Kafka has restarted with other arguments for %s since the last `migrate prepare`", strings.Join(changed, ", "))
 	}
-	replaced := slices.DeleteFunc(differingKeys(t.JVM.Overrides, t.Overrides), func(key string) bool { return !hasKey(t.JVM.Overrides, key) })
+	replaced := slices.DeleteFunc(differingKeys(t.JVM.Overrides, t.Overrides), func(key string) bool {
+		return !hasKey(t.JVM.Overrides, key)
+	})
 	if len(replaced) > 0 {
-		f.warn("to change that, pass another --override to `migrate prepare`", "your --override replaces Kafka's own for %s", strings.Join(replaced, ", "))
+		f.warn("to change that, pass another --override to `migrate prepare`",
+			"your --override replaces Kafka's own for %s", strings.Join(replaced, ", "))
 	}
 }
 
@@ -114,7 +125,8 @@ func (f *Findings) warnIfEdited(j takeover.JVM) {
 	for _, file := range []string{j.File, j.JAAS()} {
 		info, err := os.Stat(file)
 		if err == nil && info.ModTime().After(j.Started.Add(precision)) {
-			f.warn("the node will apply the changes, as a restart would", "%s has changed since process %d started at %s", file, j.PID, j.Started.Format(time.DateTime))
+			f.warn("the node will apply the changes, as a restart would",
+				"%s has changed since process %d started at %s", file, j.PID, j.Started.Format(time.DateTime))
 		}
 	}
 }
@@ -123,5 +135,7 @@ func (f *Findings) warnIfEdited(j takeover.JVM) {
 func differingKeys(a, b map[string]string) []string {
 	keys := slices.AppendSeq(slices.Collect(maps.Keys(a)), maps.Keys(b))
 	slices.Sort(keys)
-	return slices.DeleteFunc(slices.Compact(keys), func(key string) bool { return strings.TrimSpace(a[key]) == strings.TrimSpace(b[key]) })
+	return slices.DeleteFunc(slices.Compact(keys), func(key string) bool {
+		return strings.TrimSpace(a[key]) == strings.TrimSpace(b[key])
+	})
 }

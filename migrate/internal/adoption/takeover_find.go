@@ -53,7 +53,9 @@ func (s Search) Run(ctx context.Context) (Sighting, error) {
 			continue
 		}
 		if found.JVM.Known() {
-			return Sighting{}, fmt.Errorf("both process %d and process %d run Kafka with %s: choose one with --override log.dirs=DIRECTORIES", found.JVM.PID, j.PID, s.File)
+			return Sighting{}, fmt.Errorf("both process %d and process %d run Kafka with %s: "+
+				"choose one with --override log.dirs=DIRECTORIES",
+				found.JVM.PID, j.PID, s.File)
 		}
 		found = Sighting{JVM: j}
 	}

@@ -78,7 +78,8 @@ func TestTakeoverFollowsKafkaAndOutlivesIt(t *testing.T) {
 		return in.findings
 	}
 	kafka := func(overrides string) takeover.JVM { return jvmIn("/", "kafka.Kafka "+h.File+overrides) }
-	expectMentions(t, prepare(kafka(" --override a=1 --override b=1"), "log.retention.hours=1 b=mine cluster.port=1", "a=1 b=mine log.retention.hours=1"), "replaces Kafka's own for b")
+	expectMentions(t, prepare(kafka(" --override a=1 --override b=1"), "log.retention.hours=1 b=mine cluster.port=1", "a=1 b=mine log.retention.hours=1"),
+		"replaces Kafka's own for b")
 	expectMentions(t, prepare(kafka(" --override b=1 --override c=1"), "", "b=mine c=1 log.retention.hours=1"), "other arguments for a, c")
 	prepare(takeover.JVM{}, "", "b=mine c=1 log.retention.hours=1")
 	expectEqual(t, h.record.Version, overridesVersion)
@@ -185,7 +186,8 @@ func TestTakeoverOfMonitoring(t *testing.T) {
 	h.Origin.Takeover.JVM.OpenFiles = 2_000_000
 	dropIn, err := h.DropIn()
 	noError(t, err)
-	expectMentions(t, dropIn, "Environment=KAFKA_OPTS=-Da=b\n", "--override log.dirs="+strings.Join(h.logDirs(), ","), "LimitNOFILE=2000000", "WorkingDirectory=/\n")
+	expectMentions(t, dropIn,
+		"Environment=KAFKA_OPTS=-Da=b\n", "--override log.dirs="+strings.Join(h.logDirs(), ","), "LimitNOFILE=2000000", "WorkingDirectory=/\n")
 }
 
 func TestOverriddenPathsAreAbsolute(t *testing.T) {

@@ -75,7 +75,8 @@ func (pl *planner) readZooKeeperPort(in *inspection, earlier zooKeeperPort) zooK
 	if !pl.ZooKeeperOnly {
 		values, err := readProperties(file)
 		if err != nil || len(values) == 0 {
-			in.findings.warn("run this as root, or pass --zoo-cfg", "%s cannot be read, so changes to ZooKeeper's settings are not taken over", file)
+			in.findings.warn("run this as root, or pass --zoo-cfg",
+				"%s cannot be read, so changes to ZooKeeper's settings are not taken over", file)
 			return earlier
 		}
 		entries = lowerKeys(values)
@@ -113,7 +114,8 @@ func (pl *planner) readZooKeeperPort(in *inspection, earlier zooKeeperPort) zooK
 	if login != "" {
 		z.Settings[zooKeeperLoginKey] = login
 	} else if err != nil && !hasKey(pl.Properties, zooKeeperLoginKey) {
-		in.findings.block("run this as root, or pass --override "+zooKeeperLoginKey+"=MODULES, which may be empty", "ZooKeeper's SASL users cannot be taken over (%v)", err)
+		in.findings.block("run this as root, or pass --override "+zooKeeperLoginKey+"=MODULES, which may be empty",
+			"ZooKeeper's SASL users cannot be taken over (%v)", err)
 	}
 	pl.removeIneffective(in, z, earlier)
 	return z
@@ -186,7 +188,9 @@ func addSystemProperties(entries, system map[string]string) {
 // clientAddress returns the address at which ZooKeeper binds the port of planned, or "" if it is unknown.
 func clientAddress(entries map[string]string, planned string) string {
 	_, port := splitAddress(planned)
-	inMemberList := slices.ContainsFunc(slices.Collect(maps.Values(entries)), func(value string) bool { return strings.Contains(value, ";") })
+	inMemberList := slices.ContainsFunc(slices.Collect(maps.Values(entries)), func(value string) bool {
+		return strings.Contains(value, ";")
+	})
 	if entries["clientport"] != strconv.Itoa(port) || inMemberList || hasKey(entries, "dynamicconfigfile") {
 		return ""
 	}
@@ -214,15 +218,19 @@ func (pl *planner) removeUnsupported(in *inspection, file string, entries map[st
 	switch secure := entries["secureclientport"]; secure {
 	case "":
 	case strconv.Itoa(port):
-		in.findings.warn("give the broker ssl.keystore.location, and restrict the port with zookeeper.set.acl or zookeeper.sasl.required",
-			"the node serves only ZooKeeper's secureClientPort %s, with the broker's certificate, and accepts plaintext clients there too", secure)
+		in.findings.warn("give the broker ssl.keystore.location, "+
+			"and restrict the port with zookeeper.set.acl or zookeeper.sasl.required",
+			"the node serves only ZooKeeper's secureClientPort %s, with the broker's certificate, "+
+				"and accepts plaintext clients there too",
+			secure)
 	default:
 		report("point its clients at the node's ZooKeeper port, which also serves TLS with the broker's ssl.* keys"+confirm,
 			"%s has secureClientPort=%s, which the node will not open", file, secure)
 	}
 	for _, key := range slices.Sorted(maps.Keys(entries)) {
 		if pl.isCustomProvider(key, entries[key]) {
-			report(providerRemedy+confirm, "%s has the authentication provider %s, which the node cannot load", file, entries[key])
+			report(providerRemedy+confirm,
+				"%s has the authentication provider %s, which the node cannot load", file, entries[key])
 			delete(entries, key)
 		}
 	}

@@ -15,7 +15,13 @@ import (
 const DefaultUnit = "barnabas.service"
 
 // unitDirs are searched for systemd units, in rising precedence.
-var unitDirs = []string{"/lib/systemd/system", "/usr/lib/systemd/system", "/usr/local/lib/systemd/system", "/run/systemd/system", "/etc/systemd/system"}
+var unitDirs = []string{
+	"/lib/systemd/system",
+	"/usr/lib/systemd/system",
+	"/usr/local/lib/systemd/system",
+	"/run/systemd/system",
+	"/etc/systemd/system",
+}
 
 // unit has the values that a systemd unit and its drop-ins assign to each directive.
 type unit map[string][]string
@@ -92,7 +98,9 @@ func quoteWord(word string) string {
 }
 
 func under(path string, dirs ...string) bool {
-	return slices.ContainsFunc(dirs, func(dir string) bool { return strings.HasPrefix(path+"/", strings.TrimSuffix(dir, "/")+"/") })
+	return slices.ContainsFunc(dirs, func(dir string) bool {
+		return strings.HasPrefix(path+"/", strings.TrimSuffix(dir, "/")+"/")
+	})
 }
 
 // protectsSystemPath reports whether ProtectSystem makes a path read-only.

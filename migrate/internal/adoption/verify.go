@@ -74,7 +74,8 @@ func (h *Host) Verify(ctx context.Context, o VerifyOptions) (*compare.Report, er
 	v.compareLogs(ctx, o.Options)
 	r := v.report
 	if len(h.record.Peers) > 1 {
-		r.Note("this covers the partitions and groups that broker %d last led: run the command on every broker's host", h.record.Node)
+		r.Note("this covers the partitions and groups that broker %d last led: run the command on every broker's host",
+			h.record.Node)
 	}
 	if o.Exact {
 		r.Differences = append(r.Differences, r.Changes...)
@@ -90,7 +91,8 @@ func (h *Host) mayVerify() error {
 	case h.record.Phase == finished:
 		return errors.New("`barnabas migrate finish` has deleted Kafka's files, so there is nothing to compare with")
 	case h.record.Phase != started || h.rollingBack():
-		return fmt.Errorf("barnabas does not serve this host's data: verify after %s and %s", h.invocation().command("migrate adopt"), h.invocation().command("server"))
+		return fmt.Errorf("barnabas does not serve this host's data: verify after %s and %s",
+			h.invocation().command("migrate adopt"), h.invocation().command("server"))
 	}
 	return h.ConfigError
 }
@@ -102,7 +104,8 @@ func (v *verification) readKafka(ctx context.Context) (err error) {
 	} else {
 		err = readPacked(v.file(znodesFile), tree)
 		if errors.Is(err, fs.ErrNotExist) {
-			err = errors.New("the release that adopted this host kept no copy of the znodes: pass a stopped ZooKeeper's directories with --zookeeper-files")
+			err = errors.New("the release that adopted this host kept no copy of the znodes: " +
+				"pass a stopped ZooKeeper's directories with --zookeeper-files")
 		}
 	}
 	if err != nil {
@@ -153,13 +156,15 @@ func (v *verification) connect(ctx context.Context, o VerifyOptions) (err error)
 			}
 		}
 		if o.Brokers == nil {
-			return fmt.Errorf("this broker has no %s listener: pass a super user's client properties with --command-config", protocol)
+			return fmt.Errorf("this broker has no %s listener: pass a super user's client properties with --command-config",
+				protocol)
 		}
 	}
 	address := compare.Address{Brokers: o.Brokers, ClusterID: v.record.ClusterID, Settings: o.Settings}
 	v.served, err = compare.Dial(ctx, "barnabas", address)
 	if err != nil {
-		return fmt.Errorf("cannot connect to barnabas (%w): start it, or correct --bootstrap-server and --command-config", err)
+		return fmt.Errorf("cannot connect to barnabas (%w): start it, or correct --bootstrap-server and --command-config",
+			err)
 	}
 	return nil
 }

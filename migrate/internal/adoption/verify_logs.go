@@ -26,9 +26,17 @@ func (v *verification) compareLogs(ctx context.Context, o compare.Options) {
 			}
 			l.CommittedOnly = !whole
 			l.LeaderEnd = v.initialEnds[tp]
-			p := compare.Partition{Name: partitionName(tp), Source: l, Copy: v.served.Log(topic, n), Writable: true, CopiedEnd: l.LeaderEnd,
+			p := compare.Partition{
+				Name:      partitionName(tp),
+				Source:    l,
+				Copy:      v.served.Log(topic, n),
+				Writable:  true,
+				CopiedEnd: l.LeaderEnd,
 				Compacted: strings.Contains(retention[setting.CleanupPolicy.Name], "compact"),
-				Expired:   func(ctx context.Context, start int64) (bool, error) { return v.expired(ctx, tp, l, retention, start) }}
+				Expired: func(ctx context.Context, start int64) (bool, error) {
+					return v.expired(ctx, tp, l, retention, start)
+				},
+			}
 			partitions = append(partitions, p)
 			if whole {
 				led = append(led, p)
@@ -39,13 +47,16 @@ func (v *verification) compareLogs(ctx context.Context, o compare.Options) {
 	// Imported records beyond the last leader's would look like ones that clients have appended.
 	for _, p := range led {
 		if b, err := p.Source.Bounds(ctx); err == nil && b.End < p.CopiedEnd { // Logs has reported an error
-			v.report.Differ(compare.KindRange, p.Name, "the source ends at offset %d, but the copy ended at %d when barnabas started", b.End, p.CopiedEnd)
+			v.report.Differ(compare.KindRange, p.Name, "the source ends at offset %d, but the copy ended at %d when barnabas started",
+				b.End, p.CopiedEnd)
 		}
 	}
 }
 
 // expired reports whether Kafka would have deleted the offsets below start by now.
-func (v *verification) expired(ctx context.Context, tp id.TopicPartition, l *original.Log, retention map[string]string, start int64) (bool, error) {
+func (v *verification) expired(
+	ctx context.Context, tp id.TopicPartition, l *original.Log, retention map[string]string, start int64,
+) (bool, error) {
 	if !strings.Contains(retention[setting.CleanupPolicy.Name], "delete") {
 		return false, nil
 	}

@@ -31,9 +31,13 @@ func (k *kafkaOffsets) covers(group string) (covered, complete bool) {
 }
 
 func (v *verification) readOffsets(ctx context.Context) *kafkaOffsets {
-	k := &kafkaOffsets{partitions: len(v.kafka.Topics[state.OffsetsTopic]), read: map[int32]bool{},
-		committed: map[compare.Position]original.Commit{}, pending: map[compare.Position]original.Commit{},
-		separate: map[compare.Position]compare.Commit{}}
+	k := &kafkaOffsets{
+		partitions: len(v.kafka.Topics[state.OffsetsTopic]),
+		read:       map[int32]bool{},
+		committed:  map[compare.Position]original.Commit{},
+		pending:    map[compare.Position]original.Commit{},
+		separate:   map[compare.Position]compare.Commit{},
+	}
 	for n := range int32(k.partitions) {
 		tp := id.TopicPartition{Topic: state.OffsetsTopic, Partition: n}
 		l, whole := v.witness(tp)

@@ -44,7 +44,8 @@ func (v *verification) compareTopicSettings(ctx context.Context) {
 		limit := settingNumber(want[size])
 		raised := v.initialSetting("topics", topic, size)
 		if limit >= 0 && settingNumber(raised) > limit {
-			v.report.Note("the adoption raised %s of %s from %d to %s for the new message format", size, topic, limit, raised)
+			v.report.Note("the adoption raised %s of %s from %d to %s for the new message format",
+				size, topic, limit, raised)
 			want[size] = raised
 		}
 		v.skipIgnored("topics", topic, want, served.Values)
@@ -123,7 +124,10 @@ func (v *verification) compareOtherSettings(ctx context.Context) {
 func (v *verification) compareBrokerSettings(ctx context.Context, broker kmsg.Requestor) error {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	for _, name := range []string{"", fmt.Sprint(v.record.Node)} {
-		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: name})
+		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{
+			ResourceType: kmsg.ConfigResourceTypeBroker,
+			ResourceName: name,
+		})
 	}
 	resp, err := req.RequestWith(ctx, broker)
 	if err != nil {

@@ -30,7 +30,8 @@ func (v *verification) compareTakeover(described []kmsg.DescribeConfigsResponseR
 		v.report.Note("Kafka's arguments are unknown, so its settings were taken from %s", v.File)
 	}
 	if len(z.LeftOut) > 0 {
-		v.report.Note("these settings of ZooKeeper were left out: %s", strings.Join(slices.Sorted(maps.Keys(z.LeftOut)), ", "))
+		v.report.Note("these settings of ZooKeeper were left out: %s",
+			strings.Join(slices.Sorted(maps.Keys(z.LeftOut)), ", "))
 	}
 	served := map[string]string{}
 	for _, c := range described {

@@ -35,7 +35,8 @@ func (v *verification) finalZnodes() *zkclient.Tree {
 func (v *verification) compareZnodes() {
 	tree := v.finalZnodes()
 	if tree == nil {
-		v.report.Note("other applications' znodes were NOT compared, and writes after `migrate adopt` may be lost: pass a stopped ZooKeeper's directories with --zookeeper-files")
+		v.report.Note("other applications' znodes were NOT compared, and writes after `migrate adopt` may be lost: " +
+			"pass a stopped ZooKeeper's directories with --zookeeper-files")
 		return
 	}
 	c, err := kafkameta.Parse(tree, v.record.Chroot)
@@ -61,7 +62,8 @@ func (v *verification) compareZnodes() {
 		}
 	}
 	v.findExtraZnodes(c, "/")
-	v.report.Note("compared %s of other applications with the state in which barnabas started", display.Count(compared, "znode"))
+	v.report.Note("compared %s of other applications with the state in which barnabas started",
+		display.Count(compared, "znode"))
 }
 
 // znodeDifference returns "" if z, which may be nil, equals its source.

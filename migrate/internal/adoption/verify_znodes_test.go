@@ -35,7 +35,10 @@ func TestWhichZnodesVerifyTakesAsFinal(t *testing.T) {
 func TestVerifyComparesEveryPartOfAZnode(t *testing.T) {
 	lock := zkclient.Node{Data: []byte("owner"), Ephemeral: true, Session: 7}
 	treeWith := func(n zkclient.Node) *zkclient.Tree {
-		return &zkclient.Tree{Sessions: map[int64]int32{7: 6000, 8: 6000}, Nodes: map[string]zkclient.Node{"/": {}, "/brokers": {}, "/brokers/topics": {}, "/lock": n}}
+		return &zkclient.Tree{
+			Sessions: map[int64]int32{7: 6000, 8: 6000},
+			Nodes:    map[string]zkclient.Node{"/": {}, "/brokers": {}, "/brokers/topics": {}, "/lock": n},
+		}
 	}
 	c, err := kafkameta.Parse(treeWith(lock), "")
 	noError(t, err)

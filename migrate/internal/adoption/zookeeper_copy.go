@@ -85,7 +85,9 @@ func (zr *znodeReader) gatherTree(ctx context.Context) (*zkclient.Tree, error) {
 		return nil, err
 	}
 	peers := maps.Clone(zr.record.Peers)
-	maps.DeleteFunc(peers, func(b id.BrokerID, _ string) bool { return slices.Contains(zr.Without, b) && b != zr.record.Node })
+	maps.DeleteFunc(peers, func(b id.BrokerID, _ string) bool {
+		return slices.Contains(zr.Without, b) && b != zr.record.Node
+	})
 	g := newGathering(port, zr.record.Node, peers, zr.record.SeparateServers, own)
 	g.waiting = zr.Waiting
 	if err := port.Start(); err != nil {
@@ -105,10 +107,18 @@ type gathering struct {
 	fetched  map[string]*finalCopy // from those hosts
 }
 
-func newGathering(port *cluster.Cluster, self id.BrokerID, peers map[id.BrokerID]string, separate []string, own finalCopy) *gathering {
+func newGathering(
+	port *cluster.Cluster, self id.BrokerID, peers map[id.BrokerID]string, separate []string, own finalCopy,
+) *gathering {
 	g := &gathering{own: own, separate: separate, fetched: map[string]*finalCopy{}}
-	g.exchange = exchange[finalCopy, finalCopy]{name: "migrate.znodes", port: port, self: self, peers: peers, decide: g.choose,
-		remedy: "with ZooKeeper stopped, run `barnabas migrate adopt` on all brokers at the same time"}
+	g.exchange = exchange[finalCopy, finalCopy]{
+		name:   "migrate.znodes",
+		port:   port,
+		self:   self,
+		peers:  peers,
+		decide: g.choose,
+		remedy: "with ZooKeeper stopped, run `barnabas migrate adopt` on all brokers at the same time",
+	}
 	g.register()
 	serveFinalCopy(port, sync.OnceValues(func() ([]byte, error) { return pack(own) }))
 	return g
@@ -140,7 +150,9 @@ func (g *gathering) choose(ctx context.Context, offerOf func(id.BrokerID) (*fina
 	}
 	holder, err := newestOfQuorum(copies)
 	if err != nil && len(absent) > 0 {
-		return nil, fmt.Errorf("%w from %s, and %w: run `barnabas migrate adopt --config FILE` and then `barnabas server --config FILE` there (%s)", errTransfer, strings.Join(absent, ", "), err, otherCopies)
+		return nil, fmt.Errorf("%w from %s, and %w: "+
+			"run `barnabas migrate adopt --config FILE` and then `barnabas server --config FILE` there (%s)",
+			errTransfer, strings.Join(absent, ", "), err, otherCopies)
 	} else if err != nil {
 		return nil, fmt.Errorf("%w: pass --zoo-cfg on the other servers' hosts (%s)", err, otherCopies)
 	}
@@ -211,6 +223,8 @@ func (in *inspection) warnOfWriters() {
 	}
 	dayAgo := time.Now().Add(-24 * time.Hour)
 	if writers := in.cluster.OtherWriters(in.tree, dayAgo.UnixMilli()); len(writers) > 0 {
-		in.findings.warn(remedy, "ZooKeeper is still running, so the clients that use %s lose their sessions, their locks and their writes from now on", abbreviate(writers))
+		in.findings.warn(remedy, "ZooKeeper is still running, so the clients that use %s lose their sessions, "+
+			"their locks and their writes from now on",
+			abbreviate(writers))
 	}
 }

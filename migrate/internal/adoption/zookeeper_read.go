@@ -58,7 +58,8 @@ func (zr *znodeReader) readTree(ctx context.Context) (*zkclient.Tree, error) {
 	}
 	mayLackDataLogDir := len(zr.ZooKeeperFiles) == 1
 	if files.Logs == 0 && mayLackDataLogDir {
-		return nil, fmt.Errorf("%s has no transaction log, so its znodes are outdated: pass --zookeeper-files dataDir,dataLogDir", dirs[0])
+		return nil, fmt.Errorf("%s has no transaction log, so its znodes are outdated: pass --zookeeper-files dataDir,dataLogDir",
+			dirs[0])
 	}
 	return files.Tree(), nil
 }

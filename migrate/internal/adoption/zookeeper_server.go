@@ -58,7 +58,9 @@ func (pl *planner) planServer(ctx context.Context, in *inspection) (err error) {
 	}
 	if searchErr != nil && p.Server == nil && !p.SharedEnsemble {
 		in.findings.warn("run this as root, or pass --zoo-cfg to `migrate prepare`",
-			"the files of the ZooKeeper server on this host were not found (%v), so its session limits, SASL users and other settings are not taken over", searchErr)
+			"the files of the ZooKeeper server on this host were not found (%v), so its session limits, "+
+				"SASL users and other settings are not taken over",
+			searchErr)
 	}
 	pl.planZooKeeperSettings(in, running)
 	return nil
@@ -72,7 +74,8 @@ func runningServer(ctx context.Context, addr string) (*process.Process, *zooKeep
 	}
 	n := len(p.Args)
 	if n < 2 || !strings.HasPrefix(p.Args[n-2], "org.apache.zookeeper.server.") {
-		return nil, nil, fmt.Errorf("process %d listens at %s, but is not a ZooKeeper server that was started with a configuration file", p.PID, addr)
+		return nil, nil, fmt.Errorf("process %d listens at %s, but is not a ZooKeeper server that was started with a configuration file",
+			p.PID, addr)
 	}
 	server, err := readServer(p.Args[n-1], p.Dir)
 	return p, server, err
