@@ -148,9 +148,9 @@ func (f *Findings) requireBrokers(in *inspection) {
 	for _, broker := range slices.Sorted(maps.Keys(in.plan.Peers)) {
 		registered := slices.ContainsFunc(in.cluster.Brokers, func(b kafkameta.Broker) bool { return b.ID == broker })
 		if !registered && len(in.cluster.Brokers) > 0 {
-			f.block(fmt.Sprintf("start it, because barnabas waits for every broker; if it is permanently lost, pass --without %d",
-				broker),
-				"broker %d is not running", broker)
+			remedy := fmt.Sprintf("start it, because barnabas waits for every broker; "+
+				"if it is permanently lost, pass --without %d", broker)
+			f.block(remedy, "broker %d is not running", broker)
 		}
 	}
 }

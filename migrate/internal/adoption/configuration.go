@@ -31,9 +31,8 @@ func (h *Host) configuration() configuration {
 func (cfg configuration) interBroker() (bound, advertised config.Listener) {
 	name := cmp.Or(cfg.Properties["inter.broker.listener.name"], cfg.Properties["security.inter.broker.protocol"], "PLAINTEXT")
 	find := func(listeners []config.Listener) config.Listener {
-		return listeners[max(0, slices.IndexFunc(listeners, func(l config.Listener) bool {
-			return strings.EqualFold(l.Name, name)
-		}))]
+		i := slices.IndexFunc(listeners, func(l config.Listener) bool { return strings.EqualFold(l.Name, name) })
+		return listeners[max(0, i)] // the first, if none has that name
 	}
 	return find(cfg.Config.Listeners), find(cfg.Config.Advertised)
 }

@@ -56,7 +56,8 @@ func (f *finisher) readKafkaLimits() (map[string]int64, error) {
 	limits := map[string]int64{}
 	for t := range adopted.View().Topics {
 		if t.ScaledLimit > 0 {
-			limits[t.Name] = max(offer.Cluster.Retention(t.Name, f.record.Node, f.record.Release, offer.Properties, inFile).Bytes, 0)
+			retention := offer.Cluster.Retention(t.Name, f.record.Node, f.record.Release, offer.Properties, inFile)
+			limits[t.Name] = max(retention.Bytes, 0)
 		}
 	}
 	return limits, nil

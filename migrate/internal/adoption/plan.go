@@ -136,9 +136,9 @@ func (pl *planner) planPeers(in *inspection) {
 	holders := in.cluster.BrokerIDs()
 	for _, b := range holders {
 		if p.Peers[b] == "" && !slices.Contains(pl.Without, b) {
-			in.findings.block(fmt.Sprintf("run `migrate prepare` while it is up, or %s; "+
-				"if it is permanently lost, pass --without %d",
-				nodesRemedy, b),
+			remedy := fmt.Sprintf("run `migrate prepare` while it is up, or %s; "+
+				"if it is permanently lost, pass --without %d", nodesRemedy, b)
+			in.findings.block(remedy,
 				"broker %d holds replicas but is not registered in ZooKeeper, so its address is unknown", b)
 		}
 	}
@@ -257,6 +257,7 @@ func (pl *planner) planController(ctx context.Context, in *inspection, tree *zkc
 	if p.Hosts[p.Node] != "" {
 		in.findings.block("pass --override node.id=N", "node ID %d belongs to a broker", p.Node)
 	}
+	// The node's host is the address that ZooKeeper binds. If that is a wildcard, it is the one in server.N.
 	bind, _ := splitAddress(pl.Config.ZooKeeperListen)
 	host := hostOfServer(pl.Properties[fmt.Sprintf("server.%d", myID)])
 	if !isWildcard(bind) || isWildcard(host) {

@@ -43,7 +43,7 @@ func (s *Site) Derive(values map[string]string) {
 	for _, d := range kafkameta.KeptDefaults(s.record.Release, values) {
 		setDefault(values, d.Key, d.Value)
 	}
-	if values["broker.id"] == "-1" {
+	if values["broker.id"] == "-1" { // Kafka has generated the ID, which the derived node.id has
 		delete(values, "broker.id")
 	}
 	var dirs []string
@@ -57,6 +57,7 @@ func (s *Site) Derive(values map[string]string) {
 	values["log.dirs"] = strings.Join(dirs, ",")
 }
 
+// mayStart fails in the phases in which the node must not run.
 func (s *Site) mayStart() error {
 	switch dir := s.disks[0].source; {
 	case s.record.Phase == prepared:

@@ -78,7 +78,8 @@ func (r *CheckReport) forecastSpace(rates map[uint64]float64) {
 // compactedTopics returns a function that reports whether a topic's own policy, or else the broker's, compacts it.
 func (cfg configuration) compactedTopics(in *inspection) func(topic string) bool {
 	return func(topic string) bool {
-		policy := cmp.Or(in.cluster.Config("topics", topic)[setting.CleanupPolicy.Name], cfg.Properties[setting.CleanupPolicy.Broker])
+		own := in.cluster.Config("topics", topic)[setting.CleanupPolicy.Name]
+		policy := cmp.Or(own, cfg.Properties[setting.CleanupPolicy.Broker])
 		return strings.Contains(policy, "compact")
 	}
 }

@@ -220,7 +220,8 @@ func (ns *nodeStartup) nodeEnvironment(operator, replaced []string) []string {
 
 // refersToVariable reports whether a setting contains a reference such as ${env:name}.
 func (ns *nodeStartup) refersToVariable(name string) bool {
-	for _, settings := range []map[string]string{ns.Origin.FileValues, ns.Origin.Takeover.Overrides, ns.record.Overrides, ns.Overrides} {
+	sources := []map[string]string{ns.Origin.FileValues, ns.Origin.Takeover.Overrides, ns.record.Overrides, ns.Overrides}
+	for _, settings := range sources {
 		for _, value := range settings {
 			if strings.Contains(value, ":"+name+"}") {
 				return true
