@@ -112,8 +112,8 @@ func (h *Host) checkSwitch(ctx context.Context, in *inspection, o SwitchOptions,
 }
 
 const noHandoverWarning = "Kafka's sockets cannot be handed over, which needs root and Linux 5.6. " +
-	"Requests that are sent during the pause " +
-	"fail at its end unless their clients retry, and those with acks=0 are lost"
+	"Requests that are sent during the pause fail at its end unless their clients retry, " +
+	"and those with acks=0 are lost"
 
 var errSharedEnsemble = errors.New("other Kafka clusters use this ZooKeeper ensemble, so it cannot be stopped")
 
