@@ -63,19 +63,25 @@ func (j *Job) describe(p Phase) string {
 // method differs by direction, so that the agents of a switch and a rollback never meet.
 func (j *Job) method() string { return "migrate." + j.subcommand() }
 
-// agent drives the machine of one host. Only the goroutine of run uses its fields; others send it events.
+// agent drives the machine of one host.
+//
+// Invariants:
+//   - Only the goroutine of run uses machine and the fields after events. Others pass it events through inLoop.
+//   - machine.Phase differs from stored.Phase only between a change and the call of enter, and run handles
+//     no event in between.
 type agent struct {
 	*host
-	m       *machine
-	stored  Status
+	machine *machine
 	events  chan func()
+
+	stored  Status    // as last passed to the journal
 	entered time.Time // into the current phase
 
-	stopWork context.CancelFunc
-	workDone chan struct{}
+	stopWork context.CancelFunc // cancels the work that was started last
+	workDone chan struct{}      // closed when that work has ended; nil before the first
 
-	remark   string // the last one about a wait
-	mayLeave bool   // no other host needs this agent once it has finished
+	lastRemark string // about a wait, so that it is logged once
+	mayLeave   bool   // no other host needs this agent once it has finished
 }
 
 // Run is the agent. It returns nil only when the switch is over, and must otherwise be started again.
@@ -96,17 +102,15 @@ func (j Journal) Run(ctx context.Context, newPort func(*Job) (*cluster.Cluster, 
 	if err != nil {
 		progress = os.Stderr // a full disk must not keep Kafka frozen
 	}
-	a := &agent{host: &host{journal: j, log: log.New(progress, "", log.Ltime)}, events: make(chan func()), stopWork: func() {}}
-	if err := errors.Join(j.read(jobFile, &a.Job), ignore(j.read(statusFile, &a.stored), fs.ErrNotExist)); err != nil {
+	a := &agent{
+		host:     &host{journal: j, log: log.New(progress, "", log.Ltime)},
+		events:   make(chan func()),
+		stopWork: func() {},
+	}
+	if err := a.load(); err != nil {
 		return err
 	}
-	a.m = newMachine(a.stored.State, a.Brokers)
-	if a.m.Phase == "" {
-		a.m.State = State{Member: a.Member, Phase: Joining}
-	} else {
-		a.m.fail("its agent was restarted")
-	}
-	a.stored.Phase = "" // so that the phase is entered again
+	// The work and the exchange outlive a signal, because the agent must still carry out the decision.
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
 	go a.connect(life, newPort)
@@ -116,12 +120,32 @@ func (j Journal) Run(ctx context.Context, newPort func(*Job) (*cluster.Cluster, 
 	return errors.Join(a.uninstallAgent(life), remove(j.path(jobFile)))
 }
 
+// load reads the job, and the phase at which an earlier agent has left it.
+func (a *agent) load() error {
+	jobErr := a.journal.read(jobFile, &a.Job)
+	statusErr := ignore(a.journal.read(statusFile, &a.stored), fs.ErrNotExist)
+	if err := errors.Join(jobErr, statusErr); err != nil {
+		return err
+	}
+	a.machine = newMachine(a.stored.State, a.Brokers)
+	if a.machine.Phase == "" { // no agent has stored a phase of this attempt
+		a.machine.State = State{Member: a.Member, Phase: Joining}
+	} else {
+		// The agent or its machine crashed, and the work of the stored phase may be half done. A host that
+		// is in doubt or knows the decision continues, and any other aborts.
+		a.machine.fail("its agent was restarted")
+	}
+	a.stored.Phase = "" // so that the phase is entered again
+	return nil
+}
+
 // run handles events until the switch is over. The end of signaled aborts the switch if possible.
 func (a *agent) run(ctx, signaled context.Context) error {
-	began, tick := time.Now(), time.NewTicker(idleInterval)
+	began := time.Now()
+	tick := time.NewTicker(idleInterval)
 	defer tick.Stop()
 	for {
-		if a.m.Phase != a.stored.Phase {
+		if a.machine.Phase != a.stored.Phase {
 			if err := a.enter(ctx); err != nil {
 				return err
 			}
@@ -135,7 +159,7 @@ func (a *agent) run(ctx, signaled context.Context) error {
 		}
 		a.takeRequest()
 		switch {
-		case a.m.Phase.Final():
+		case a.machine.Phase.Final():
 			if !a.isNeeded() {
 				return nil
 			}
@@ -143,24 +167,29 @@ func (a *agent) run(ctx, signaled context.Context) error {
 				return signaled.Err()
 			}
 		case signaled.Err() != nil:
-			a.m.fail("its agent was stopped")
-		case a.m.Paused && a.m.delaysClients() && time.Since(a.stored.PausedAt) > a.MaxPause:
-			a.m.fail(fmt.Sprintf("the pause reached --max-pause (%v)%s", a.MaxPause, a.waitsFor(" while it waited for ")))
+			a.machine.fail("its agent was stopped")
+		case a.pauseExpired():
+			a.machine.fail(fmt.Sprintf("the pause reached --max-pause (%v)%s", a.MaxPause, a.waitsFor(" while it waited for ")))
 		case a.waitApplies() && time.Since(began) > a.Wait:
-			a.m.fail(fmt.Sprintf("the hosts were not ready within --wait (%v)%s", a.Wait, a.waitsFor(": it waited for ")))
+			a.machine.fail(fmt.Sprintf("the hosts were not ready within --wait (%v)%s", a.Wait, a.waitsFor(": it waited for ")))
 		default:
-			a.m.advance()
+			a.machine.advance()
 			a.explainWait(a.describeWait())
 		}
 	}
 }
 
+// pauseExpired reports whether clients have waited for longer than Job.MaxPause.
+func (a *agent) pauseExpired() bool {
+	return a.machine.Paused && a.machine.delaysClients() && time.Since(a.stored.PausedAt) > a.MaxPause
+}
+
 // waitApplies reports whether Job.Wait limits the current phase. A rollback may export for hours.
 func (a *agent) waitApplies() bool {
 	if a.Rollback != nil {
-		return a.m.Phase == Joining
+		return a.machine.Phase == Joining
 	}
-	return !a.m.Paused
+	return !a.machine.Paused
 }
 
 // isNeeded reports whether another host may still depend on an agent that has finished.
@@ -168,16 +197,16 @@ func (a *agent) isNeeded() bool {
 	switch {
 	case a.mayLeave:
 		return false // it has reported the outcome, or a new attempt has dismissed it
-	case a.m.coordinates():
-		return a.m.awaited() != nil // a host in doubt stays paused until it learns the decision
+	case a.machine.coordinates():
+		return a.machine.awaited() != nil // a host in doubt stays paused until it learns the decision
 	}
 	return time.Since(a.entered) <= farewellWait // its report only lets the coordinator leave
 }
 
 // enter stores the machine's new phase and starts its work.
 func (a *agent) enter(ctx context.Context) error {
-	phase := a.m.Phase
-	a.stored.State = a.m.State
+	phase := a.machine.Phase
+	a.stored.State = a.machine.State
 	a.entered = time.Now()
 	if phase == Pausing {
 		a.stored.PausedAt = a.entered
@@ -200,21 +229,20 @@ func (a *agent) enter(ctx context.Context) error {
 	if phase.commits() {
 		return err // the file may have either phase, and the next start follows it
 	}
-	a.m.fail(err.Error())
-	if a.m.inDoubt() {
+	a.machine.fail(err.Error())
+	if a.machine.inDoubt() {
 		return err // the agent exits before it reports a vote that a restart could forget
 	}
 	return nil // run enters the abort
 }
 
-// startWork cancels the work of the previous phase, and runs that of the current one after it. Work that
-// follows the decision is repeated until it succeeds.
+// startWork cancels the work of the previous phase, and runs that of the current one after it.
 func (a *agent) startWork(life context.Context) {
-	s := a.m.State
+	s := a.machine.State
 	previous := a.workDone
 	done := make(chan struct{})
 	copiesWhileWaiting := s.Phase == Ready && a.Kafka != nil
-	if afterWork[s.Phase] == "" && !copiesWhileWaiting {
+	if !s.Phase.hasWork() && !copiesWhileWaiting {
 		return
 	}
 	a.stopWork()
@@ -225,32 +253,41 @@ func (a *agent) startWork(life context.Context) {
 		if previous != nil {
 			<-previous
 		}
-		err := a.work(ctx, s)
-		for err != nil && s.Phase.decided() { // a decision cannot be taken back
-			if !clock.Sleep(ctx, retryInterval) {
-				break
-			}
-			a.log.Print("retrying: ", err)
-			err = a.work(ctx, s)
-		}
-		resumed, onlyRuns := a.resumed, a.onlyRuns()
+		err := a.workWithRetries(ctx, s)
+		// These are copied first, because the next phase's work may change them once done is closed.
+		resumedAt := a.resumedAt
+		onlyRuns := a.onlyRuns()
 		close(done)
-		a.do(life, func() {
+		a.inLoop(life, func() {
 			if err != nil {
-				a.m.fail(err.Error())
+				a.machine.fail(err.Error())
 				return
 			}
-			a.m.done(s.Phase)
+			a.machine.done(s.Phase)
 			a.stored.OnlyRuns = onlyRuns
-			if !resumed.IsZero() {
-				a.stored.Pause = resumed.Sub(a.stored.PausedAt)
+			if !resumedAt.IsZero() {
+				a.stored.Pause = resumedAt.Sub(a.stored.PausedAt)
 			}
 		})
 	}()
 }
 
-// do runs an event in the goroutine of run, and reports whether it has.
-func (a *agent) do(ctx context.Context, event func()) bool {
+// workWithRetries repeats the work that follows the decision until it succeeds or ctx ends, because a decision
+// cannot be taken back. Earlier work gets one try.
+func (a *agent) workWithRetries(ctx context.Context, s State) error {
+	err := a.work(ctx, s)
+	for err != nil && s.Phase.decided() {
+		if !clock.Sleep(ctx, retryInterval) {
+			break
+		}
+		a.log.Print("retrying: ", err)
+		err = a.work(ctx, s)
+	}
+	return err
+}
+
+// inLoop runs an event in the goroutine of run, and reports whether it has.
+func (a *agent) inLoop(ctx context.Context, event func()) bool {
 	done := make(chan struct{})
 	select {
 	case a.events <- func() { event(); close(done) }:
@@ -261,6 +298,7 @@ func (a *agent) do(ctx context.Context, event func()) bool {
 	}
 }
 
+// takeRequest applies the operator's Request, if the journal has one.
 func (a *agent) takeRequest() {
 	var r Request
 	if a.journal.read(requestFile, &r) != nil {
@@ -269,17 +307,19 @@ func (a *agent) takeRequest() {
 	_ = os.Remove(a.journal.path(requestFile)) // a repetition is harmless
 	switch r {
 	case Cancel:
-		a.m.fail("the command was interrupted")
+		a.machine.fail("the command was interrupted")
 	case ForceCommit, ForceAbort:
-		a.m.resolve(r == ForceCommit)
+		a.machine.resolve(r == ForceCommit)
 	case dismiss:
-		a.mayLeave = a.m.Phase.Final()
+		a.mayLeave = a.machine.Phase.Final()
 	}
 }
 
 // waitsFor names the hosts for which an idle coordinator waits, after a prefix, or returns "".
 func (a *agent) waitsFor(prefix string) string {
-	if names := a.m.awaited(); a.m.coordinates() && afterWork[a.m.Phase] == "" && names != nil {
+	names := a.machine.awaited()
+	isIdleCoordinator := a.machine.coordinates() && !a.machine.Phase.hasWork()
+	if isIdleCoordinator && names != nil {
 		return prefix + strings.Join(names, ", ")
 	}
 	return ""
@@ -288,15 +328,16 @@ func (a *agent) waitsFor(prefix string) string {
 // describeWait returns "" unless this is an idle coordinator.
 func (a *agent) describeWait() string {
 	remark := a.waitsFor("waiting for ")
-	if remark != "" && a.Rollback != nil && a.m.Phase == Joining {
+	if remark != "" && a.Rollback != nil && a.machine.Phase == Joining {
 		remark += ". If a host cannot take part, press Ctrl-C and follow its dry run, or pass --without ID if it is lost"
 	}
 	return remark
 }
 
+// explainWait logs a new remark, unless the phase has only just begun.
 func (a *agent) explainWait(remark string) {
-	if remark != "" && remark != a.remark && time.Since(a.entered) > callTimeout {
-		a.remark = remark
+	if remark != "" && remark != a.lastRemark && time.Since(a.entered) > callTimeout {
+		a.lastRemark = remark
 		a.log.Print(remark)
 	}
 }
@@ -306,27 +347,33 @@ func (a *agent) connect(ctx context.Context, newPort func(*Job) (*cluster.Cluste
 	for {
 		port, err := newPort(&a.Job)
 		if err == nil {
-			if a.Node == a.Brokers[0] {
-				err = a.serve(ctx, port)
-			} else {
-				err = port.Start()
-				if err == nil {
-					a.poll(ctx, port)
-				}
-			}
+			err = a.exchange(ctx, port)
 			port.Stop()
 		}
 		if err == nil { // ctx has ended
 			return
 		}
 		// The failure aborts the switch if it still can. Either way, the hosts must exchange the outcome.
-		running := a.do(ctx, func() { a.m.fail(err.Error()) })
+		running := a.inLoop(ctx, func() { a.machine.fail(err.Error()) })
 		if !running || !clock.Sleep(ctx, retryInterval) {
 			return
 		}
 	}
 }
 
+// exchange starts the port, and uses it in this host's role until ctx ends.
+func (a *agent) exchange(ctx context.Context, port *cluster.Cluster) error {
+	if a.isCoordinator() {
+		return a.serve(ctx, port)
+	}
+	if err := port.Start(); err != nil {
+		return err
+	}
+	a.poll(ctx, port)
+	return nil
+}
+
+// serve responds to each participant's state with the coordinator's, until ctx ends.
 func (a *agent) serve(ctx context.Context, port *cluster.Cluster) error {
 	port.HandleLate(a.method(), func(_ context.Context, _ cluster.Peer, payload []byte) ([]byte, error) {
 		var report, own State
@@ -334,8 +381,8 @@ func (a *agent) serve(ctx context.Context, port *cluster.Cluster) error {
 			return nil, err
 		}
 		// These are two events, so that run stores a new phase before the response reveals it.
-		received := a.do(ctx, func() { a.m.receive(report) })
-		stored := received && a.do(ctx, func() { own = a.m.State })
+		received := a.inLoop(ctx, func() { a.machine.receive(report) })
+		stored := received && a.inLoop(ctx, func() { own = a.machine.State })
 		if !stored {
 			return nil, ctx.Err()
 		}
@@ -350,7 +397,12 @@ func (a *agent) serve(ctx context.Context, port *cluster.Cluster) error {
 
 // poll reports a participant's state to the coordinator and follows its responses, until ctx ends.
 func (a *agent) poll(ctx context.Context, port *cluster.Cluster) {
-	for own := (State{}); a.do(ctx, func() { own = a.m.State }); {
+	for {
+		var own State
+		running := a.inLoop(ctx, func() { own = a.machine.State })
+		if !running {
+			return
+		}
 		var response State
 		request, _ := json.Marshal(own) // only strings and numbers
 		limited, cancel := context.WithTimeout(ctx, callTimeout)
@@ -359,15 +411,18 @@ func (a *agent) poll(ctx context.Context, port *cluster.Cluster) {
 		if err == nil {
 			err = json.Unmarshal(reply, &response)
 		}
-		a.do(ctx, func() {
+		a.inLoop(ctx, func() {
 			switch {
 			case err == nil:
-				a.m.follow(response)
+				a.machine.follow(response)
 				a.mayLeave = a.mayLeave || own.Phase.decided()
-			case a.m.inDoubt():
-				a.explainWait(fmt.Sprintf("CLIENTS ARE PAUSED until broker %d at %s reports its decision. If it is lost, see --resolve in `barnabas migrate %s --help`", a.Brokers[0], a.Coordinator, a.subcommand()))
-			case !a.m.Phase.decided():
-				a.explainWait(fmt.Sprintf("cannot reach broker %d at %s (%v): run the command there, and open that port", a.Brokers[0], a.Coordinator, err))
+			case a.machine.inDoubt():
+				a.explainWait(fmt.Sprintf("CLIENTS ARE PAUSED until broker %d at %s reports its decision. "+
+					"If it is lost, see --resolve in `barnabas migrate %s --help`",
+					a.Brokers[0], a.Coordinator, a.subcommand()))
+			case !a.machine.Phase.decided():
+				a.explainWait(fmt.Sprintf("cannot reach broker %d at %s (%v): run the command there, and open that port",
+					a.Brokers[0], a.Coordinator, err))
 			}
 		})
 		// A ready host must join the pause promptly, because other hosts' clients may be waiting already.

@@ -32,9 +32,9 @@ func TestFinishedAgentStaysWhileOthersMayNeedIt(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			a := idleAgent(t, c.node, Aborted)
-			a.m.Members = c.members
+			a.machine.Members = c.members
 			a.mayLeave = c.mayLeave
-			a.stored.State = a.m.State
+			a.stored.State = a.machine.State
 			a.entered = time.Now()
 			signaled, cancel := context.WithTimeout(t.Context(), untilSignal)
 			defer cancel()
@@ -53,12 +53,12 @@ func TestOnlyMaxPauseLimitsThePause(t *testing.T) {
 		a.events = make(chan func())
 		a.Wait = time.Second
 		a.MaxPause = 10 * time.Second
-		a.m.Members = map[id.BrokerID]string{1: "", 2: ""}
-		a.m.Paused = true
+		a.machine.Members = map[id.BrokerID]string{1: "", 2: ""}
+		a.machine.Paused = true
 		a.mayLeave = true
-		a.stored = Status{State: a.m.State, PausedAt: time.Now()}
+		a.stored = Status{State: a.machine.State, PausedAt: time.Now()}
 		must(t, a.run(t.Context(), t.Context()))
-		if a.m.Phase != Aborted || a.stored.Pause.Truncate(time.Second) != a.MaxPause {
+		if a.machine.Phase != Aborted || a.stored.Pause.Truncate(time.Second) != a.MaxPause {
 			t.Errorf("the agent has ended as %+v", a.stored)
 		}
 	})
@@ -100,8 +100,8 @@ func TestAgentStopsOpeningItsPortWhenItEnds(t *testing.T) {
 			attempts++
 			return nil, errors.New("port in use")
 		})
-		if attempts != 1 || a.m.Phase != Aborting {
-			t.Errorf("the agent is %s after %d attempts", a.m.Phase, attempts)
+		if attempts != 1 || a.machine.Phase != Aborting {
+			t.Errorf("the agent is %s after %d attempts", a.machine.Phase, attempts)
 		}
 	})
 }
@@ -153,9 +153,9 @@ func TestParticipantMayLeaveOnceItHasReportedTheDecision(t *testing.T) {
 		dismissed, mayLeave bool
 	}{{Voted, false, false}, {Aborting, false, true}, {Voted, true, true}} {
 		a := idleAgent(t, 2, c.reported)
-		a.Job.Brokers = a.m.brokers
+		a.Job.Brokers = a.machine.brokers
 		a.Coordinator = server.Addr().String()
-		a.m.Paused = true
+		a.machine.Paused = true
 		a.events = make(chan func())
 		life, end := context.WithCancel(t.Context())
 		go a.poll(life, client)
@@ -182,8 +182,8 @@ func TestParticipantPollsQuicklyOnlyAroundThePause(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			a := idleAgent(t, 2, c.phase)
-			a.Job.Brokers = a.m.brokers
-			a.m.Paused = c.paused
+			a.Job.Brokers = a.machine.brokers
+			a.machine.Paused = c.paused
 			a.events = make(chan func())
 			port := newPort(t, "d2")
 			port.Stop() // so that every call fails at once
@@ -194,8 +194,8 @@ func TestParticipantPollsQuicklyOnlyAroundThePause(t *testing.T) {
 				(<-a.events)()
 			}
 			end()
-			if got := time.Since(began); got != c.interval || a.m.Phase != c.phase {
-				t.Errorf("%s: the agent is %s, and has polled again after %v", c.phase, a.m.Phase, got)
+			if got := time.Since(began); got != c.interval || a.machine.Phase != c.phase {
+				t.Errorf("%s: the agent is %s, and has polled again after %v", c.phase, a.machine.Phase, got)
 			}
 			time.Sleep(time.Second) // lets poll return
 		})
@@ -250,5 +250,5 @@ func TestAgentWithoutAJobDoesNothing(t *testing.T) {
 func TestCatchingUpRepeatsThePreconditions(t *testing.T) {
 	a := idleAgent(t, 2, CatchingUp)
 	a.Barnabas.UseCommands("true", "./missing", process.Command{Dir: a.Gate.Work, UID: uint32(os.Geteuid())})
-	expectError(t, a.work(t.Context(), a.m.State), "the node cannot be launched")
+	expectError(t, a.work(t.Context(), a.machine.State), "the node cannot be launched")
 }

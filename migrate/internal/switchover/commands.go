@@ -31,7 +31,8 @@ func shell(c process.Command, args ...string) process.Command {
 	return c
 }
 
-// stop kills a command that exceeds the limit, because it could otherwise stop a server that starts later.
+// stop runs the stop command. It kills one that exceeds the limit, which could otherwise stop a server that
+// starts later.
 func (c *Commands) stop(ctx context.Context, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -42,7 +43,7 @@ func (c *Commands) stop(ctx context.Context, limit time.Duration) error {
 	return nil
 }
 
-// start does not wait for the command, which may run the server in the foreground.
+// start launches the start command without waiting for it, because it may run the server in the foreground.
 func (c *Commands) start(logFile string, failed func()) error {
 	return shell(c.Operator, "-c", c.Start).Start(logFile, func(err error) {
 		if err != nil {

@@ -36,9 +36,12 @@ type Export struct {
 type exporter struct {
 	input  io.Writer
 	values chan json.RawMessage // closed when the process has exited
-	err    error                // why; set before that
+	err    error                // why it has exited; set before values is closed
 	kill   context.CancelFunc
 }
+
+// exporterValues is how many values the process writes, in steps 1 and 3 above.
+const exporterValues = 2
 
 func (h *host) startExporter() (*exporter, error) {
 	ctx, kill := context.WithCancel(context.Background())
@@ -54,7 +57,7 @@ func (h *host) startExporter() (*exporter, error) {
 		kill()
 		return nil, err
 	}
-	e := &exporter{input: input, values: make(chan json.RawMessage, 2), kill: kill}
+	e := &exporter{input: input, values: make(chan json.RawMessage, exporterValues), kill: kill}
 	var readers sync.WaitGroup
 	readers.Go(func() { e.readValues(output) })
 	go func() {
@@ -80,7 +83,7 @@ func (e *exporter) readValues(output io.Reader) {
 	}
 }
 
-// copyToLog returns the last line.
+// copyToLog logs the exporter's messages until it exits, and returns the last line.
 func (h *host) copyToLog(messages io.Reader) (last string) {
 	for lines := bufio.NewReader(messages); ; {
 		line, err := lines.ReadString('\n')
@@ -115,7 +118,7 @@ func (h *host) stopExporter() {
 		return
 	}
 	h.exporter.kill()
-	for range h.exporter.values {
+	for range h.exporter.values { // until the channel is closed
 	}
 	h.exporter = nil
 }

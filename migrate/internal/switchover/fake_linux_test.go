@@ -94,7 +94,7 @@ func newFakeHost(t *testing.T) *host {
 	h.ZooKeeper = service("ZooKeeper")
 	h.ZooKeeper.Lock = ""
 	h.Barnabas = *service("barnabas")
-	for _, s := range h.old() {
+	for _, s := range h.oldServers() {
 		p, err := s.ensureRunning(t.Context(), h.journal)
 		must(t, err)
 		t.Cleanup(func() { must(t, p.Kill(context.Background())) })
@@ -102,7 +102,7 @@ func newFakeHost(t *testing.T) *host {
 		s.Responds = true
 		must(t, s.ensureServing(t.Context(), h.journal))
 	}
-	t.Cleanup(h.held.Close)
+	t.Cleanup(h.heldPorts.Close)
 	writeScript(t, h.Self.Path, ":")
 	must(t, h.Inspect(t.Context(), true))
 	return h

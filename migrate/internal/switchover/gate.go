@@ -51,8 +51,10 @@ func (g Gate) Aborted() bool { return !g.InProgress() && !g.Committed() }
 
 func (g Gate) setInterlock() error   { return createMarker(g.interlock()) }
 func (g Gate) clearInterlock() error { return remove(g.interlock()) }
-func (g Gate) open() error           { return createMarker(g.Marker()) }
-func (g Gate) nodeReady() bool       { return process.Sockets(nil).Send(g.socket()) == nil }
+func (g Gate) markCommitted() error  { return createMarker(g.Marker()) }
+
+// nodeReady reports whether the node listens for the sockets, which it does in Await once it is ready to serve.
+func (g Gate) nodeReady() bool { return process.Sockets(nil).Send(g.socket()) == nil }
 
 // createMarker creates a directory, which unlike a file is never created through a symbolic link.
 func createMarker(path string) error {

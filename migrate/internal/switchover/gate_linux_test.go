@@ -29,7 +29,7 @@ func TestGatePassesOnWaitingConnections(t *testing.T) {
 	agent := make(chan error, 1)
 	go func() {
 		err := until(t.Context(), pauseInterval, func() (bool, error) { return g.nodeReady(), nil })
-		agent <- errors.Join(err, process.Sockets{int(held.Fd())}.Send(g.socket()), held.Close(), g.open())
+		agent <- errors.Join(err, process.Sockets{int(held.Fd())}.Send(g.socket()), held.Close(), g.markCommitted())
 	}()
 	listeners, err := g.Await(t.Context(), func() bool { return true })
 	if must(t, errors.Join(err, <-agent)); len(listeners) != 1 {

@@ -12,21 +12,39 @@ import (
 	"github.com/barnabas-mq/barnabas/migrate/internal/process"
 )
 
-// host does the work of each phase. Its methods run one at a time, and those that follow the decision
-// can be repeated.
+// This file has the work of each phase in a switch. protocol.go decides the phases, and rollback.go has the
+// other direction.
+//
+// The decision is the coordinator's choice to commit or abort. Three directories keep the wrong server from
+// serving, also after a crash of the agent or the machine:
+//
+//	directory      effect              created                      removed
+//	interlock      Kafka cannot start  first in the pause           by the commit or the abort
+//	fence          Kafka cannot start  after the commit kills it    by a rollback
+//	commit marker  the node may serve  after the fence is durable   not in this attempt
+//
+// Job.Gate has the interlock and the commit marker (gate.go). The fence is in fence.go.
+
+// host acts on the servers of one machine.
+//
+// Invariants:
+//   - The work of only one phase runs at a time, so the fields need no lock.
+//   - The work that follows the decision can be repeated after a failure or a crash at any point.
+//   - A restart of the agent loses all fields but Job, journal and log.
 type host struct {
 	Job
 	journal Journal
 	log     *log.Logger
 
-	held        process.Sockets // the client ports, during the pause
-	resumed     time.Time       // when the pause ended
+	heldPorts   process.Sockets // the old servers' listening sockets, at which clients wait during the pause
+	resumedAt   time.Time       // when the pause ended; zero until then
 	stepRunning sync.Mutex      // held until the process of a step has exited
 
 	exporter *exporter // of a rollback, until the decision
 	pausedAt time.Time // of a rollback; zero after a restart of the agent
 }
 
+// work does what the phase of s requires. For Ready, it lasts until ctx ends or an import fails.
 func (h *host) work(ctx context.Context, s State) error {
 	switch {
 	case h.Rollback != nil:
@@ -39,14 +57,14 @@ func (h *host) work(ctx context.Context, s State) error {
 		return h.pause(ctx)
 	case s.Phase == Committing:
 		return h.commit(ctx)
-	case s.Paused:
+	case s.Paused: // Aborting, after the pause has begun
 		return h.resume(ctx)
 	}
-	return h.releaseUnits(ctx)
+	return h.releaseUnits(ctx) // Aborting, while the old servers still serve
 }
 
-// old returns the servers that barnabas replaces, in the order in which they start.
-func (j *Job) old() (services []*Service) {
+// oldServers returns the servers that barnabas replaces, in the order in which they start.
+func (j *Job) oldServers() (services []*Service) {
 	for _, s := range []*Service{j.ZooKeeper, j.Kafka} {
 		if s != nil {
 			services = append(services, s)
@@ -55,16 +73,18 @@ func (j *Job) old() (services []*Service) {
 	return services
 }
 
-// onlyRuns reports whether the host's Kafka, or else its ZooKeeper, was started and cannot be checked.
+// onlyRuns reports whether the host's Kafka, or else its ZooKeeper, was started again, but has
+// secured ports that do not reveal whether it serves.
 func (j *Job) onlyRuns() bool {
 	s := cmp.Or(j.Kafka, j.ZooKeeper)
 	return s != nil && s.onlyRuns
 }
 
+// catchUp imports the newest records while Kafka serves, and prepares systemd for the pause.
 func (h *host) catchUp(ctx context.Context) error {
 	err := h.checkStarts(ctx) // again, because the other hosts may have joined much later
 	if err == nil {
-		err = h.step(ctx, StepCatchUp)
+		err = h.runStep(ctx, StepCatchUp)
 	}
 	if err != nil {
 		return err
@@ -85,17 +105,10 @@ func (h *host) pause(ctx context.Context) error {
 		return err
 	}
 	h.log.Print("adopting the last records and znodes")
-	if err := h.step(ctx, StepAdopt); err != nil {
+	if err := h.runStep(ctx, StepAdopt); err != nil {
 		return err
 	}
-	h.log.Print("starting the node")
-	ctx, fail := context.WithCancelCause(ctx)
-	defer fail(nil)
-	exited := func() { fail(fmt.Errorf("the node has exited: read %s", h.journal.LogOf(&h.Barnabas))) }
-	if err := h.Barnabas.start(ctx, h.journal, exited); err != nil {
-		return err
-	}
-	if err := until(ctx, pauseInterval, func() (bool, error) { return h.Gate.nodeReady(), nil }); err != nil {
+	if err := h.startNode(ctx); err != nil {
 		return err
 	}
 	// A Kafka that has run since the freeze may have acknowledged records that the node lacks.
@@ -105,6 +118,19 @@ func (h *host) pause(ctx context.Context) error {
 	return nil
 }
 
+// startNode returns when the node is ready to serve and waits for the commit marker.
+func (h *host) startNode(ctx context.Context) error {
+	h.log.Print("starting the node")
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	exited := func() { fail(fmt.Errorf("the node has exited: read %s", h.journal.LogOf(&h.Barnabas))) }
+	if err := h.Barnabas.start(ctx, h.journal, exited); err != nil {
+		return err
+	}
+	return until(ctx, pauseInterval, func() (bool, error) { return h.Gate.nodeReady(), nil })
+}
+
+// freezeKafka suspends Kafka, and resets its connections if its sockets can be duplicated.
 func (h *host) freezeKafka(ctx context.Context) error {
 	k := h.Kafka
 	err := k.Process.Freeze(ctx)
@@ -115,7 +141,8 @@ func (h *host) freezeKafka(ctx context.Context) error {
 	return k.Process.ResetConnections(k.ports())
 }
 
-// stopZooKeeper does not freeze it, because it would expire the sessions after an abort. A restart renews them.
+// stopZooKeeper kills ZooKeeper. A frozen one would expire the sessions after an abort, whereas a restarted
+// one renews them.
 func (h *host) stopZooKeeper(ctx context.Context) (err error) {
 	z := h.ZooKeeper
 	if z.Commands != nil {
@@ -131,27 +158,28 @@ func (h *host) stopZooKeeper(ctx context.Context) (err error) {
 	return h.bindPorts(z)
 }
 
-// holdPorts fails if a server is no longer the process that was inspected.
+// holdPorts duplicates the old servers' listening sockets, so that they stay open when those servers end.
+// It fails if a server is no longer the process that was inspected.
 func (h *host) holdPorts() (err error) {
-	for _, s := range h.old() {
+	for _, s := range h.oldServers() {
 		var sockets process.Sockets
 		holdErr := s.Process.CheckRunning()
 		if holdErr == nil && !s.NoHandover {
 			sockets, holdErr = s.Process.Listeners(s.ports())
 		}
-		h.held = append(h.held, sockets...)
+		h.heldPorts = append(h.heldPorts, sockets...)
 		if holdErr != nil {
 			err = fmt.Errorf("cannot hold the ports of %s: %w", s.Name, holdErr)
 		}
 	}
-	return errors.Join(err, h.held.RaiseBacklog())
+	return errors.Join(err, h.heldPorts.RaiseBacklog())
 }
 
 // bindPorts reopens the ports of a server that has just ended, so that its clients wait instead of being
 // refused, and so that it cannot return.
 func (h *host) bindPorts(s *Service) error {
 	for _, addr := range s.Addrs {
-		err := h.held.Listen(addr)
+		err := h.heldPorts.Listen(addr)
 		if err != nil {
 			return fmt.Errorf("cannot hold the ports of %s: %w", s.Name, err)
 		}
@@ -159,16 +187,17 @@ func (h *host) bindPorts(s *Service) error {
 	return nil
 }
 
+// commit replaces the old servers with the node.
 func (h *host) commit(ctx context.Context) error {
-	if !h.Gate.Committed() {
+	if !h.Gate.Committed() { // the marker exists if an earlier try failed or crashed after the handover
 		err := h.handOver(ctx)
 		if err != nil {
 			return err
 		}
 	}
 	h.endPause()
-	// Earlier, the command would wait for the frozen Kafka or resume it. A restart in between fails at
-	// the fence.
+	// The operator's stop command runs only now, because it would wait for a frozen Kafka or resume it.
+	// If a supervisor has restarted Kafka since it was killed, that start fails at the fence.
 	if h.Kafka != nil && h.Kafka.Commands != nil {
 		err := h.Kafka.Commands.stop(ctx, startWait)
 		if err != nil {
@@ -186,10 +215,10 @@ func (h *host) commit(ctx context.Context) error {
 // handOver ends the old servers for good, and lets the node serve. The node binds the ports that it does
 // not receive, so holding and sending them may fail.
 func (h *host) handOver(ctx context.Context) error {
-	if h.held == nil { // after a crash
+	if h.heldPorts == nil { // the agent was restarted, or no socket could be duplicated
 		_ = h.holdPorts()
 	}
-	for _, s := range h.old() {
+	for _, s := range h.oldServers() {
 		err := s.Process.Kill(ctx)
 		if err != nil {
 			return err
@@ -198,25 +227,25 @@ func (h *host) handOver(ctx context.Context) error {
 	if h.Kafka != nil && h.Kafka.NoHandover {
 		_ = h.bindPorts(h.Kafka)
 	}
-	_ = h.held.Send(h.Gate.socket())
-	h.held.Close()
+	_ = h.heldPorts.Send(h.Gate.socket())
+	h.heldPorts.Close()
 	// The fence is durable before the node may serve, so that no crash lets Kafka start on outdated logs.
 	err := RaiseFence(h.Gate.Source)
 	if err != nil {
 		return err
 	}
-	return h.Gate.open()
+	return h.Gate.markCommitted()
 }
 
-// resume returns to Kafka. No failure keeps it from trying the later steps.
+// resume returns to Kafka after an aborted pause. It tries to restore every server even if one fails.
 func (h *host) resume(ctx context.Context) (err error) {
 	if h.Kafka != nil {
 		err = h.Kafka.Process.Thaw()
 	}
-	h.held.Close()
+	h.heldPorts.Close()
 	// Without the interlock no node starts. The running one may have the port of ZooKeeper's AdminServer.
 	err = errors.Join(err, h.Gate.clearInterlock(), h.Barnabas.kill(ctx))
-	for _, s := range h.old() {
+	for _, s := range h.oldServers() {
 		startErr := s.ensureServing(ctx, h.journal)
 		if errors.Is(startErr, errIsolated) {
 			h.log.Print("warning: ", startErr)
@@ -231,14 +260,15 @@ func (h *host) resume(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := h.step(ctx, StepRelease); err != nil {
+	if err := h.runStep(ctx, StepRelease); err != nil {
 		h.log.Printf("run `barnabas migrate prepare` to release the hard links to Kafka's segments (%v)", err)
 	}
 	return nil
 }
 
+// endPause keeps the first time, because the work that calls it may be repeated.
 func (h *host) endPause() {
-	if h.resumed.IsZero() {
-		h.resumed = time.Now()
+	if h.resumedAt.IsZero() {
+		h.resumedAt = time.Now()
 	}
 }

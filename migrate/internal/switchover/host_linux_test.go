@@ -20,7 +20,7 @@ func TestAbortAndCommitWithAndWithoutHandover(t *testing.T) {
 	for _, noHandover := range []bool{false, true} {
 		h := newFakeHost(t)
 		pause := func() {
-			for _, s := range h.old() {
+			for _, s := range h.oldServers() {
 				p, err := s.find(t.Context())
 				must(t, err)
 				s.Process = *p
@@ -72,14 +72,14 @@ func TestAbortIsIncompleteUntilKafkaResponds(t *testing.T) {
 	h := newFakeHost(t)
 	must(t, errors.Join(h.Kafka.Process.Kill(t.Context()), os.Mkdir(h.Kafka.Lock+".crash", 0o755)))
 	expectError(t, h.resume(t.Context()), "Kafka has exited after its start")
-	if !h.resumed.IsZero() {
+	if !h.resumedAt.IsZero() {
 		t.Error("the pause counts as ended")
 	}
 }
 
 func TestOperatorsCommandsControlTheServers(t *testing.T) {
 	h := newFakeHost(t)
-	for _, s := range append(h.old(), &h.Barnabas) {
+	for _, s := range append(h.oldServers(), &h.Barnabas) {
 		start := fmt.Sprintf("echo start %s >>calls; %s '%s' &", s.Name, s.Process.Env[0], strings.Join(s.Process.Args, "' '"))
 		s.UseCommands("echo stop "+s.Name+" >>calls", start, h.Self)
 	}
@@ -128,13 +128,13 @@ func TestInspectRefusals(t *testing.T) {
 func TestReadyHostImportsUntilThePause(t *testing.T) {
 	h := newFakeHost(t)
 	writeScript(t, h.Self.Path, `echo >"$4"; [ "$4" != keep-up ] || read line`)
-	a := &agent{host: h, m: newMachine(State{Phase: Ready}, nil), stopWork: func() {}}
+	a := &agent{host: h, machine: newMachine(State{Phase: Ready}, nil), stopWork: func() {}}
 	a.startWork(t.Context())
 	testtool.Eventually(t, time.Minute, func() error {
 		_, err := os.Stat(h.journal.path(StepKeepUp))
 		return err
 	})
-	a.m.Phase = Pausing
+	a.machine.Phase = Pausing
 	a.startWork(t.Context())
 	<-a.workDone
 	if !exists(h.journal.path(StepAdopt)) {
@@ -159,7 +159,7 @@ func TestHostWithOneOldServerCommits(t *testing.T) {
 		leaveOut(h)
 		must(t, h.work(t.Context(), State{Phase: Pausing, Paused: true}))
 		must(t, h.work(t.Context(), State{Phase: Committing, Paused: true}))
-		expectServer(t, h.old()[0], "barnabas")
+		expectServer(t, h.oldServers()[0], "barnabas")
 	}
 }
 

@@ -18,26 +18,34 @@ import (
 	"github.com/barnabas-mq/barnabas/migrate/internal/process"
 )
 
-// Job is everything that an agent needs, so that it works whatever happens to the configuration.
+// This file connects the operator's command to the agent, the background process that carries out a switch or a
+// rollback on one host (agent.go). The command writes a Job into a Journal, starts the agent, and follows its Status.
+
+// Job is everything that an agent needs, so that it works whatever happens to the configuration. It is stored
+// once for each attempt.
 type Job struct {
 	Member
 	Brokers []id.BrokerID // the nodes to wait for, the coordinator first
 	// The agent binds Listen. Participants serve nothing there, and connect to Coordinator.
-	Listen, Coordinator            string
+	Listen, Coordinator string
+	// These authenticate the agents to each other.
 	ClusterID, Secret, Certificate string
 
 	Wait     time.Duration // from the agent's start until the pause, or in a rollback until all have joined
 	MaxPause time.Duration // from then until the decision
 
-	Kafka, ZooKeeper *Service // nil if the host has none
-	Barnabas         Service
-	Gate             Gate
+	Kafka, ZooKeeper *Service        // nil if the host has none
+	Barnabas         Service         // the node
+	Gate             Gate            // the files that tell the node whether it may serve
 	Self             process.Command // this program, with the flags that its `migrate` subcommands get as Args
 
 	Rollback *Rollback `json:",omitempty"` // nil in a switch
 }
 
-// subcommand is that of `barnabas migrate` which the job belongs to.
+// isCoordinator reports whether this host decides the outcome.
+func (j *Job) isCoordinator() bool { return j.Node == j.Brokers[0] }
+
+// subcommand returns the subcommand of `barnabas migrate` that has created the job.
 func (j *Job) subcommand() string {
 	if j.Rollback != nil {
 		return "rollback"
@@ -48,7 +56,7 @@ func (j *Job) subcommand() string {
 // Status is the content of a Journal.
 type Status struct {
 	State
-	PausedAt time.Time
+	PausedAt time.Time     // when Pausing was entered
 	Pause    time.Duration // until either system served again; known once the Phase is Final
 	OnlyRuns bool          // the old server is back, but its ports are secured, so it is unknown whether it serves
 }
@@ -121,9 +129,10 @@ func (j Journal) Open() error {
 func (j Journal) Status() (s Status, err error) {
 	hasAgent := exists(j.path(jobFile))
 	err = ignore(j.read(statusFile, &s), fs.ErrNotExist)
-	if hasAgent && s.Phase == "" {
+	switch {
+	case hasAgent && s.Phase == "": // the agent has not stored its first phase yet
 		s.Phase = Joining
-	} else if !hasAgent && s.unfinished() { // only an abort can end without being stored
+	case !hasAgent && s.unfinished(): // only an abort can end without being stored
 		s.Phase = Aborted
 		s.Reason = "the state could not be stored in " + string(j)
 	}
@@ -135,8 +144,10 @@ func (j Journal) Ask(r Request) error { return j.write(requestFile, r) }
 
 // Begin starts the agent of a new attempt.
 func (j Journal) Begin(ctx context.Context, job *Job) error {
-	if s, err := j.Status(); err != nil || s.unfinished() {
-		return errors.Join(fmt.Errorf("another %s has begun on this host: run the command again to follow it", job.subcommand()), err)
+	last, err := j.Status()
+	if err != nil || last.unfinished() {
+		refusal := fmt.Errorf("another %s has begun on this host: run the command again to follow it", job.subcommand())
+		return errors.Join(refusal, err)
 	}
 	lock, err := j.dismissAgent(ctx)
 	if err != nil {
@@ -184,8 +195,15 @@ func (j Journal) FreePort(ctx context.Context) error {
 
 // clear removes the files of the previous attempt.
 func (j Journal) clear(job *Job) error {
-	files := []string{j.path(jobFile), j.path(statusFile), j.path(requestFile), j.path(progressFile), j.path(stoppingFile), j.path(exportFile)}
-	for _, s := range append(job.old(), &job.Barnabas) {
+	files := []string{
+		j.path(jobFile),
+		j.path(statusFile),
+		j.path(requestFile),
+		j.path(progressFile),
+		j.path(stoppingFile),
+		j.path(exportFile),
+	}
+	for _, s := range append(job.oldServers(), &job.Barnabas) {
 		files = append(files, j.noRestartFile(s))
 	}
 	return remove(files...)
@@ -221,7 +239,8 @@ func (j Journal) Follow(ctx context.Context, out io.Writer) (Status, error) {
 		return Status{}, err
 	}
 	defer progress.Close()
-	defer context.AfterFunc(ctx, func() { _ = j.Ask(Cancel) })() // the deadlines apply anyway
+	stopWatching := context.AfterFunc(ctx, func() { _ = j.Ask(Cancel) }) // the deadlines apply anyway
+	defer stopWatching()
 	for checked := time.Now(); ; time.Sleep(idleInterval) {
 		s, err := j.Status()
 		_, _ = io.Copy(out, progress) // the terminal may be gone
@@ -241,7 +260,7 @@ func (j Journal) Follow(ctx context.Context, out io.Writer) (Status, error) {
 	}
 }
 
-// until polls a condition.
+// until polls a condition until it holds or fails, or ctx ends.
 func until(ctx context.Context, interval time.Duration, condition func() (bool, error)) error {
 	for {
 		if done, err := condition(); done || err != nil {
@@ -273,6 +292,7 @@ func remove(paths ...string) error {
 	return nil
 }
 
+// ignore returns nil in place of the expected error.
 func ignore(err, expected error) error {
 	if errors.Is(err, expected) {
 		return nil

@@ -21,7 +21,7 @@ var ErrUnknownSupervisor = errors.New("an unknown supervisor may restart it")
 // start them again and execute the node. unsupervised is the operator's word that nothing restarts a
 // server that has neither a unit nor commands. ErrUnknownSupervisor implies that nothing else is wrong.
 func (j *Job) Inspect(ctx context.Context, unsupervised bool) error {
-	for _, s := range j.old() {
+	for _, s := range j.oldServers() {
 		err := s.inspect(ctx)
 		if err != nil {
 			return err
@@ -34,10 +34,12 @@ func (j *Job) Inspect(ctx context.Context, unsupervised bool) error {
 	if err != nil {
 		return err
 	}
-	for _, s := range j.old() {
+	for _, s := range j.oldServers() {
 		supervisorKnown := s.Unit != "" || s.Commands != nil
 		if !supervisorKnown && !unsupervised {
-			return fmt.Errorf("%v has no systemd service of its own, so %w: pass %s to `migrate switch`, or --no-supervisor if there is none", s, ErrUnknownSupervisor, s.commandFlags())
+			return fmt.Errorf("%v has no systemd service of its own, so %w: "+
+				"pass %s to `migrate switch`, or --no-supervisor if there is none",
+				s, ErrUnknownSupervisor, s.commandFlags())
 		}
 	}
 	return nil
@@ -47,6 +49,8 @@ func (s *Service) commandFlags() string {
 	return fmt.Sprintf("--%s-stop and --%[1]s-start", strings.ToLower(s.Name))
 }
 
+// inspect verifies that the agent can signal a running old server and take over its ports. It fills in
+// NoHandover, Responds and Unit.
 func (s *Service) inspect(ctx context.Context) error {
 	for _, addr := range s.Addrs {
 		owner, err := process.Listening(ctx, addr)
@@ -93,15 +97,17 @@ func (s *Service) checkStart(ctx context.Context) error {
 
 // checkStarts verifies, without starting a server, that each could be started.
 func (j *Job) checkStarts(ctx context.Context) error {
-	for _, s := range j.old() {
+	for _, s := range j.oldServers() {
 		err := s.checkStart(ctx)
 		if err != nil {
-			return fmt.Errorf("an abort could not start %v again (%w): repair and restart it, or pass working commands as %s", s, err, s.commandFlags())
+			return fmt.Errorf("an abort could not start %v again (%w): repair and restart it, or pass working commands as %s",
+				s, err, s.commandFlags())
 		}
 	}
 	var err error
 	var remedy string
-	switch node := &j.Barnabas; {
+	node := &j.Barnabas
+	switch {
 	case node.Commands != nil:
 		err = node.Commands.check(ctx)
 		remedy = "correct --node-stop and --node-start"
@@ -132,7 +138,9 @@ func (j *Job) TryNode(ctx context.Context) error {
 	trial.Env = append(slices.Clone(trial.Env), TrialVariable+"=1")
 	err := trial.Run(ctx)
 	if err != nil {
-		return fmt.Errorf("the node cannot be launched as user %d in %s (%w): let that user read the configuration and every file that it names", trial.UID, trial.Dir, err)
+		return fmt.Errorf("the node cannot be launched as user %d in %s (%w): "+
+			"let that user read the configuration and every file that it names",
+			trial.UID, trial.Dir, err)
 	}
 	return nil
 }

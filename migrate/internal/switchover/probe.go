@@ -22,7 +22,7 @@ const (
 	notServing  = "not currently serving" // it has no quorum
 )
 
-// readiness is what a request reveals about a server.
+// readiness is what a request reveals about a server. A higher value is closer to serving.
 type readiness int
 
 const (
@@ -32,7 +32,7 @@ const (
 	serving
 )
 
-// mayServe reports whether a later request may never reveal more.
+// mayServe reports whether the server serves, or has a secured port that will never reveal more.
 func (r readiness) mayServe() bool { return r == serving || r == secured }
 
 // probe sends a request to each of an old server's client ports, until one serves. An isolated port proves nothing
@@ -70,7 +70,8 @@ func probeZooKeeper(ctx context.Context, addr string) readiness {
 func probeKafka(ctx context.Context, addr string) readiness {
 	const correlationID, prefixBytes = 1, 12
 	formatter := kmsg.NewRequestFormatter(kmsg.FormatterClientID("barnabas-migrate"))
-	response, responded := roundTrip(ctx, addr, formatter.AppendRequest(nil, kmsg.NewPtrMetadataRequest(), correlationID), prefixBytes)
+	request := formatter.AppendRequest(nil, kmsg.NewPtrMetadataRequest(), correlationID)
+	response, responded := roundTrip(ctx, addr, request, prefixBytes)
 	switch {
 	case !responded:
 		return silent

@@ -10,13 +10,18 @@
 // node is stopped and cannot start, and Kafka and ZooKeeper start only after a commit.
 //
 // Terms:
+//   - Node: the barnabas server of a host.
 //   - Old servers: the Kafka broker and the ZooKeeper server of a host, which the node replaces.
 //   - Pause: the time in which Kafka is frozen (SIGSTOP) and ZooKeeper is dead, while clients wait.
 //   - Vote: a host's report that its node is ready to serve. After it, only the coordinator may abort.
+//   - Decision: the coordinator's choice to commit or abort. It is final.
+//   - In doubt: the state of a participant between its vote and the arrival of the decision.
+//   - Step: a part of a phase's work that runs in a child process (step.go).
 //   - Attempt: one run of the switch on a host. A new one can begin only after the last has ended.
 //   - Journal: the directory with an agent's job and status. It is unrelated to the partitions' journal.
 //   - Interlock: the directory that keeps Kafka from starting during the pause, until either outcome.
 //   - Fence: the directory that keeps Kafka from starting after a commit, until a rollback.
+//   - Gate: the interlock and the commit marker, which tell a node whether to wait, serve or exit (gate.go).
 package switchover
 
 import (
@@ -31,21 +36,32 @@ import (
 // Phase is a host's progress. It is stored before the host acts on it or reports it.
 type Phase string
 
-// The phases, in order. Kafka serves during the first three.
+// The phases. Kafka serves during the first three. A host moves only along these arrows:
+//
+//	Joining → CatchingUp → Ready → Pausing → Voted → Committing → Committed
+//	any phase up to Voted → Aborting → Aborted
 const (
-	Joining    Phase = "joining"
-	CatchingUp Phase = "catching-up"
-	Ready      Phase = "ready"
-	Pausing    Phase = "pausing"
-	Voted      Phase = "voted"
-	Committing Phase = "committing"
+	Joining    Phase = "joining"     // waits until every host has an agent
+	CatchingUp Phase = "catching-up" // copies records while the clients are served
+	Ready      Phase = "ready"       // waits until every host has caught up
+	Pausing    Phase = "pausing"     // stops serving, and copies the rest
+	Voted      Phase = "voted"       // waits for the decision
+	Committing Phase = "committing"  // carries out a commit
 	Committed  Phase = "committed"
-	Aborting   Phase = "aborting"
+	Aborting   Phase = "aborting" // carries out an abort
 	Aborted    Phase = "aborted"
 )
 
 // afterWork has the phases in which a host works, with the phase that follows each.
-var afterWork = map[Phase]Phase{CatchingUp: Ready, Pausing: Voted, Committing: Committed, Aborting: Aborted}
+var afterWork = map[Phase]Phase{
+	CatchingUp: Ready,
+	Pausing:    Voted,
+	Committing: Committed,
+	Aborting:   Aborted,
+}
+
+// hasWork reports whether the phase ends with the host's own work, and not with a message from another host.
+func (p Phase) hasWork() bool { return afterWork[p] != "" }
 
 func (p Phase) commits() bool { return p == Committing || p == Committed }
 func (p Phase) aborts() bool  { return p == Aborting || p == Aborted }
@@ -77,7 +93,12 @@ type State struct {
 	Reason  string                 // for the abort
 }
 
-// machine decides the phases of one host. State changes only together with its Phase.
+// machine decides the phases of one host.
+//
+// Invariants:
+//   - State changes only together with its Phase, so the agent stores it only when the Phase changes.
+//   - A decided Phase never changes from a commit to an abort, or the reverse.
+//   - Paused is never cleared, so an abort knows whether clients have been paused.
 type machine struct {
 	State
 	brokers []id.BrokerID         // the coordinator comes first
@@ -105,7 +126,7 @@ func (m *machine) inDoubt() bool { return m.Phase == Voted && !m.coordinates() }
 
 // done records that the work of a phase has succeeded.
 func (m *machine) done(p Phase) {
-	if m.Phase == p && afterWork[p] != "" {
+	if m.Phase == p && p.hasWork() {
 		m.Phase = afterWork[p]
 		m.advance()
 	}
@@ -135,20 +156,21 @@ func (m *machine) resolve(commit bool) {
 }
 
 // follow handles the coordinator's response.
-func (m *machine) follow(c State) {
-	switch included := c.Members[m.Node] == m.Attempt; {
+func (m *machine) follow(coordinator State) {
+	included := coordinator.Members[m.Node] == m.Attempt
+	switch {
 	case !included && m.Phase != Joining: // only an abort permits another attempt
 		m.abort("the coordinator has begun another attempt")
 	case !included: // the coordinator still waits for hosts, or is finishing an earlier attempt
-	case c.Phase.aborts():
-		m.abort(c.Reason)
+	case coordinator.Phase.aborts():
+		m.abort(coordinator.Reason)
 	case m.Phase == Joining:
 		m.Phase = CatchingUp
-		m.Members = c.Members
-	case m.Phase == Ready && c.Paused:
+		m.Members = coordinator.Members
+	case m.Phase == Ready && coordinator.Paused:
 		m.Phase = Pausing
 		m.Paused = true
-	case m.Phase == Voted && c.Phase.commits():
+	case m.Phase == Voted && coordinator.Phase.commits():
 		m.Phase = Committing
 	}
 }
@@ -214,7 +236,8 @@ func (m *machine) absent() (names []string) {
 			names = append(names, fmt.Sprint("broker ", b))
 		}
 	}
-	present, spare := map[int]bool{}, 0
+	present := map[int]bool{} // for each ZooKeeper server that any host knows of, whether it has an agent
+	spare := 0                // how many of them may be absent
 	for _, r := range append(slices.Collect(maps.Values(m.reports)), m.State) {
 		for _, server := range r.Ensemble {
 			present[server] = present[server] || server == r.Server

@@ -50,7 +50,7 @@ func TestGateOpensOnlyBehindTheFence(t *testing.T) {
 func idleAgent(t *testing.T, node id.BrokerID, p Phase) *agent {
 	dir := t.TempDir()
 	h := &host{Job: Job{Gate: Gate{dir, dir}}, journal: Journal(dir), log: slog.NewLogLogger(slog.DiscardHandler, 0)}
-	return &agent{host: h, m: newMachine(State{Member: Member{Node: node}, Phase: p}, []id.BrokerID{1, 2}), stopWork: func() {}}
+	return &agent{host: h, machine: newMachine(State{Member: Member{Node: node}, Phase: p}, []id.BrokerID{1, 2}), stopWork: func() {}}
 }
 
 func TestPhaseThatCannotBeStoredHasNoEffect(t *testing.T) {
@@ -59,8 +59,8 @@ func TestPhaseThatCannotBeStoredHasNoEffect(t *testing.T) {
 		a.journal = Journal(a.journal.path("unmounted"))
 		err := a.enter(t.Context())
 		mustExit := want != Aborting // before it reports the phase
-		if (err != nil) != mustExit || a.m.Phase != want || a.workDone != nil {
-			t.Errorf("%s became %s with the error %v; work has begun: %v", phase, a.m.Phase, err, a.workDone != nil)
+		if (err != nil) != mustExit || a.machine.Phase != want || a.workDone != nil {
+			t.Errorf("%s became %s with the error %v; work has begun: %v", phase, a.machine.Phase, err, a.workDone != nil)
 		}
 	}
 }
@@ -76,8 +76,8 @@ func TestRequestsCannotReverseAVoteOrADecision(t *testing.T) {
 		a := idleAgent(t, 2, c.from)
 		must(t, a.journal.Ask(c.request))
 		a.takeRequest()
-		if a.m.Phase != c.to || a.mayLeave {
-			t.Errorf("%+v: the agent is %s, and may leave: %v", c, a.m.Phase, a.mayLeave)
+		if a.machine.Phase != c.to || a.mayLeave {
+			t.Errorf("%+v: the agent is %s, and may leave: %v", c, a.machine.Phase, a.mayLeave)
 		}
 	}
 }
@@ -88,8 +88,8 @@ func TestFailedPauseCastsNoVote(t *testing.T) {
 	a.events = make(chan func())
 	a.startWork(t.Context())
 	(<-a.events)()
-	if a.m.Phase != Aborting {
-		t.Errorf("the agent is %s", a.m.Phase)
+	if a.machine.Phase != Aborting {
+		t.Errorf("the agent is %s", a.machine.Phase)
 	}
 }
 
@@ -106,13 +106,13 @@ func TestNewAttemptKeepsAnUnfinishedJournal(t *testing.T) {
 
 func TestAgentAbortsAfterARestartASignalOrADeadline(t *testing.T) {
 	for reason, prepare := range map[string]func(a *agent, signal func()){
-		"was restarted": func(a *agent, _ func()) { must(t, a.journal.write(statusFile, a.m.State)) },
+		"was restarted": func(a *agent, _ func()) { must(t, a.journal.write(statusFile, a.machine.State)) },
 		"was stopped":   func(_ *agent, signal func()) { signal() },
 		"--wait":        func(a *agent, _ func()) { a.Wait = time.Second },
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			a := idleAgent(t, 1, Joining)
-			a.Job = Job{Member: a.m.Member, Brokers: a.m.brokers, Wait: time.Hour}
+			a.Job = Job{Member: a.machine.Member, Brokers: a.machine.brokers, Wait: time.Hour}
 			ctx, signal := context.WithTimeout(t.Context(), time.Minute)
 			defer signal()
 			prepare(a, signal)
@@ -133,11 +133,11 @@ func TestOverduePauseIsNotCommitted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := idleAgent(t, 1, Voted)
 		a.events = make(chan func())
-		a.m.Paused = true
-		a.stored = Status{State: a.m.State, PausedAt: time.Now()}
+		a.machine.Paused = true
+		a.stored = Status{State: a.machine.State, PausedAt: time.Now()}
 		must(t, a.run(t.Context(), t.Context()))
-		if !strings.Contains(a.m.Reason, "--max-pause") || a.Gate.Committed() {
-			t.Errorf("the agent has ended as %+v", a.m.State)
+		if !strings.Contains(a.machine.Reason, "--max-pause") || a.Gate.Committed() {
+			t.Errorf("the agent has ended as %+v", a.machine.State)
 		}
 	})
 }

@@ -16,7 +16,10 @@ import (
 	"github.com/barnabas-mq/barnabas/migrate/internal/zkdata"
 )
 
-// This file has the work of each phase in a rollback.
+// This file has the work of each phase in a rollback. protocol.go decides the phases.
+//
+// The exporter is the child process that writes the node's data in Kafka's formats (exporter.go). The rollback's
+// interlock is a directory that keeps the node from starting (Gate.RollbackInterlock).
 //
 // Invariants:
 //   - The node is stopped only behind the rollback's interlock, which only an abort or the end of a commit clears.
@@ -43,9 +46,10 @@ func (h *host) workOnRollback(ctx context.Context, s State) error {
 	case Committing:
 		return h.returnToKafka(ctx)
 	}
-	return h.stayOnBarnabas(ctx, s)
+	return h.stayOnBarnabas(ctx, s) // Aborting
 }
 
+// beginExport returns when the exporter has caught up with the logs of the serving node.
 func (h *host) beginExport(ctx context.Context) (err error) {
 	err = h.checkRollback(ctx) // again, because the other hosts may have joined much later
 	if err == nil {
@@ -88,15 +92,20 @@ func (h *host) completeExport(ctx context.Context, s State) error {
 		return err
 	}
 	h.logElapsed("the node has stopped")
+	return h.storeExport(ctx)
+}
+
+// storeExport waits for the exporter's result, and stores it for the commit.
+func (h *host) storeExport(ctx context.Context) error {
 	var export Export
-	err = h.exporter.receive(ctx, &export)
+	err := h.exporter.receive(ctx, &export)
 	if err == nil && h.ZooKeeper != nil {
 		err = h.stageSnapshot(ctx, &export.Snapshot)
 	}
 	if err != nil {
 		return err
 	}
-	export.Snapshot.Data = nil
+	export.Snapshot.Data = nil // the journal needs only the snapshot's description
 	return h.journal.write(exportFile, export)
 }
 
@@ -136,6 +145,7 @@ func (h *host) stopNode(ctx context.Context, node *process.Process) error {
 	return node.Kill(limited)
 }
 
+// stageSnapshot writes the snapshot beside ZooKeeper's files, which must not be in use.
 func (h *host) stageSnapshot(ctx context.Context, snapshot *zkdata.Snapshot) error {
 	addr := h.ZooKeeper.Addrs[0]
 	if isOpen(ctx, addr) {
@@ -158,12 +168,13 @@ func (h *host) logElapsed(event string) {
 	}
 }
 
+// returnToKafka carries out a commit: it puts the exported files in place, and starts the old servers.
 func (h *host) returnToKafka(ctx context.Context) error {
 	h.stopExporter()
 	// ZooKeeper's clients give up first, so it does not wait for the logs.
 	zooKeeperStarted := make(chan error, 1)
 	go func() { zooKeeperStarted <- h.startZooKeeper(ctx) }()
-	err := h.step(ctx, StepSwap)
+	err := h.runStep(ctx, StepSwap)
 	if err == nil {
 		h.logElapsed("the files are in place")
 	}
@@ -177,13 +188,14 @@ func (h *host) returnToKafka(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if h.Node == h.Brokers[0] {
+	if h.isCoordinator() {
 		h.tryStep(ctx, StepRebalance, "restart a member of each ZooKeeper-based group that does not read all partitions")
 	}
 	return remove(h.Gate.RollbackInterlock())
 }
 
-// startZooKeeper also disables the node's unit, because systemd skips ZooKeeper's until then.
+// startZooKeeper installs the staged snapshot and starts ZooKeeper, if the host has one. On every host it
+// disables the node's unit, because systemd skips ZooKeeper's until then.
 func (h *host) startZooKeeper(ctx context.Context) error {
 	export, err := h.journal.Export()
 	if err == nil && h.ZooKeeper != nil {
@@ -224,19 +236,28 @@ func (h *host) awaitOldServers(ctx context.Context) error {
 	if err == nil && h.ZooKeeper != nil {
 		err = h.ZooKeeper.ensureServing(ctx, h.journal)
 	}
-	h.resumed = cmp.Or(h.Kafka, h.ZooKeeper).servesSince
+	h.resumedAt = cmp.Or(h.Kafka, h.ZooKeeper).servesSince
 	return err
 }
 
-// startKafka returns when it has a controller.
-func (h *host) startKafka(ctx context.Context) error {
-	// Kafka exits if ZooKeeper does not serve within a few seconds.
+// awaitZooKeeper returns when any server in Kafka's zookeeper.connect may be serving.
+func (h *host) awaitZooKeeper(ctx context.Context) error {
 	mayServe := func(addr string) bool { return probeZooKeeper(ctx, addr).mayServe() }
-	for deadline := time.Now().Add(quorumWait); !slices.ContainsFunc(h.Rollback.Connect, mayServe); {
+	deadline := time.Now().Add(quorumWait)
+	for !slices.ContainsFunc(h.Rollback.Connect, mayServe) {
 		clock.Sleep(ctx, idleInterval)
 		if ctx.Err() != nil || time.Now().After(deadline) {
 			return errors.New("ZooKeeper does not serve yet: read its logs, and repeat the rollback on the hosts where it has ended")
 		}
+	}
+	return nil
+}
+
+// startKafka returns when Kafka has a controller.
+func (h *host) startKafka(ctx context.Context) error {
+	// Kafka exits if ZooKeeper does not serve within a few seconds.
+	if err := h.awaitZooKeeper(ctx); err != nil {
+		return err
 	}
 	h.logElapsed("ZooKeeper responds")
 	kafka, err := h.startAfterCommit(ctx, h.Kafka)
@@ -254,6 +275,7 @@ func (h *host) startKafka(ctx context.Context) error {
 	if err != nil || !h.Kafka.onlyRuns { // a broker that lists brokers has a controller
 		return err
 	}
+	// Secured ports reveal nothing, so only the election shows that Kafka is back.
 	select {
 	case electedAt := <-elected:
 		if electedAt.After(h.Kafka.servesSince) {
@@ -270,13 +292,13 @@ func (h *host) startKafka(ctx context.Context) error {
 
 // tryStep runs a step whose failure must not hold up the others.
 func (h *host) tryStep(ctx context.Context, name, remedy string) {
-	err := h.step(ctx, name)
+	err := h.runStep(ctx, name)
 	if err != nil && ctx.Err() == nil {
 		h.log.Printf("warning: %v; %s", err, remedy)
 	}
 }
 
-// stayOnBarnabas starts the node again if the rollback has stopped it.
+// stayOnBarnabas carries out an abort: it discards the export, and starts the node again if the rollback has stopped it.
 func (h *host) stayOnBarnabas(ctx context.Context, s State) error {
 	const remedy = "the node deletes the export when it starts"
 	h.stopExporter()
@@ -284,8 +306,9 @@ func (h *host) stayOnBarnabas(ctx context.Context, s State) error {
 	err := h.journal.read(stoppingFile, &stopped)
 	wasStopped := err == nil
 	err = ignore(err, fs.ErrNotExist)
-	isUnfinished := wasStopped && h.Gate.RollingBack() && stopped.CheckRunning() == nil // the agent was restarted
-	if isUnfinished {
+	// The agent crashed after it had recorded the process, and before that process ended.
+	stopIsUnfinished := wasStopped && h.Gate.RollingBack() && stopped.CheckRunning() == nil
+	if stopIsUnfinished {
 		err = h.stopNode(ctx, &stopped)
 	}
 	if err != nil {
@@ -301,7 +324,9 @@ func (h *host) stayOnBarnabas(ctx context.Context, s State) error {
 	if wasStopped {
 		h.Barnabas.Process = stopped
 	}
-	if wasStopped || s.Paused && !h.NodeStopped {
+	// The pause stops the supervisor even if it finds no process, as between two restarts of the node.
+	pausedRunningNode := s.Paused && !h.NodeStopped
+	if wasStopped || pausedRunningNode {
 		h.restartNode(ctx)
 	}
 	h.endPause()
@@ -309,18 +334,21 @@ func (h *host) stayOnBarnabas(ctx context.Context, s State) error {
 	if err != nil {
 		h.log.Print("warning: ", err)
 	}
-	if s.Members != nil {
+	if s.Members != nil { // Joining has ended, so an export may have begun
 		h.tryStep(ctx, StepRelease, remedy)
 	}
 	return nil
 }
 
+// restartNode tries to start the node, and only logs a failure (see nodeStarts).
 func (h *host) restartNode(ctx context.Context) {
 	for range nodeStarts {
 		p, err := h.Barnabas.ensureRunning(ctx, h.journal)
 		if err == nil {
 			waiting, cancel := context.WithTimeout(ctx, quorumWait)
-			err = until(waiting, idleInterval, func() (bool, error) { return isOpen(ctx, h.Barnabas.Addrs[0]), p.CheckRunning() })
+			err = until(waiting, idleInterval, func() (bool, error) {
+				return isOpen(ctx, h.Barnabas.Addrs[0]), p.CheckRunning()
+			})
 			cancel()
 		}
 		if errors.Is(err, context.DeadlineExceeded) && p != nil {

@@ -28,7 +28,7 @@ var paused = State{Members: map[id.BrokerID]string{0: "a"}, Paused: true}
 // newSwitchedHost returns a host whose node serves Kafka's port.
 func newSwitchedHost(t *testing.T) *host {
 	h := newFakeHost(t)
-	for _, s := range h.old() {
+	for _, s := range h.oldServers() {
 		must(t, s.Process.Kill(t.Context()))
 		s.servesSince = time.Time{}
 	}
@@ -227,20 +227,20 @@ func TestDeadlinesOfARollback(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			a := idleAgent(t, 1, c.phase)
 			a.Rollback, a.Wait, a.MaxPause = &Rollback{}, time.Second, time.Second
-			a.NodeStopped, a.m.NodeStopped = true, c.stopped
+			a.NodeStopped, a.machine.NodeStopped = true, c.stopped
 			a.events = make(chan func())
 			a.mayLeave = true
-			a.m.Paused = c.phase == Voted
+			a.machine.Paused = c.phase == Voted
 			if c.phase != Joining {
-				a.m.Members = map[id.BrokerID]string{1: "", 2: ""}
-				a.m.reports[2] = State{Member: Member{Node: 2, NodeStopped: c.otherStopped}}
+				a.machine.Members = map[id.BrokerID]string{1: "", 2: ""}
+				a.machine.reports[2] = State{Member: Member{Node: 2, NodeStopped: c.otherStopped}}
 			}
-			a.stored = Status{State: a.m.State, PausedAt: time.Now()}
+			a.stored = Status{State: a.machine.State, PausedAt: time.Now()}
 			signaled, cancel := context.WithTimeout(t.Context(), time.Hour)
 			defer cancel()
 			must(t, a.run(t.Context(), signaled))
-			if strings.Contains(a.m.Reason, "was stopped") == c.aborts {
-				t.Errorf("%s: the reason is %s", name, a.m.Reason)
+			if strings.Contains(a.machine.Reason, "was stopped") == c.aborts {
+				t.Errorf("%s: the reason is %s", name, a.machine.Reason)
 			}
 		})
 	}

@@ -22,22 +22,31 @@ func (j *Job) Recall(ctx context.Context, switched Journal, unit string) error {
 	if err != nil {
 		return fmt.Errorf("%w: run this as root, with the --state-dir of the switch", err)
 	}
-	for s, was := range map[*Service]*Service{j.Kafka: earlier.Kafka, j.ZooKeeper: earlier.ZooKeeper, &j.Barnabas: earlier.Barnabas} {
-		if s != nil && was != nil {
-			s.Process, s.Unit, s.Commands = was.Process, was.Unit, was.Commands
-		}
-	}
-	for _, s := range j.old() {
-		if fenced := j.fencedUnit(unitDir, s); !s.canStart() {
-			s.Unit = fenced
+	recallService(j.Kafka, earlier.Kafka)
+	recallService(j.ZooKeeper, earlier.ZooKeeper)
+	recallService(&j.Barnabas, earlier.Barnabas)
+	for _, s := range j.oldServers() {
+		if !s.canStart() {
+			s.Unit = j.fencedUnit(unitDir, s)
 		}
 	}
 	return j.findNode(ctx, unit)
 }
 
+// recallService makes s controlled as earlier was, unless either is nil.
+func recallService(s, earlier *Service) {
+	if s == nil || earlier == nil {
+		return
+	}
+	s.Process = earlier.Process
+	s.Unit = earlier.Unit
+	s.Commands = earlier.Commands
+}
+
 func (s *Service) canStart() bool { return s.Commands != nil || s.Unit != "" || s.Process.Path != "" }
 
-// findNode prefers what the running node reveals.
+// findNode determines whether the node runs, and what controls it. A nonempty unit takes precedence. Without
+// commands, the unit of the running process replaces the recalled one.
 func (j *Job) findNode(ctx context.Context, unit string) error {
 	s := &j.Barnabas
 	p, err := process.Locking(s.Lock)
@@ -50,7 +59,8 @@ func (j *Job) findNode(ctx context.Context, unit string) error {
 		unit, err = ownUnit(ctx, p.Unit())
 	}
 	if unit != "" {
-		s.Unit, s.Commands = unit, nil
+		s.Unit = unit
+		s.Commands = nil
 	}
 	return ignore(err, process.ErrNone)
 }
@@ -59,7 +69,7 @@ func (j *Job) findNode(ctx context.Context, unit string) error {
 // defaultUnit is assumed to run a stopped node beside old servers with units. unsupervised is as for Inspect.
 func (j *Job) InspectRollback(ctx context.Context, defaultUnit string, unsupervised bool) error {
 	node := &j.Barnabas
-	for _, s := range append(j.old(), node) {
+	for _, s := range append(j.oldServers(), node) {
 		if s.Commands != nil { // the operator's replace what was recalled
 			s.Unit = ""
 		}
@@ -68,7 +78,7 @@ func (j *Job) InspectRollback(ctx context.Context, defaultUnit string, unsupervi
 	if j.oldUnits() != nil && !hasSupervisor && j.NodeStopped {
 		node.Unit = defaultUnit
 	}
-	for _, s := range j.old() {
+	for _, s := range j.oldServers() {
 		switch {
 		case !s.canStart():
 			return fmt.Errorf("it is unknown how %s is started: pass %s, or the --state-dir of the switch", s.Name, s.commandFlags())
@@ -78,14 +88,16 @@ func (j *Job) InspectRollback(ctx context.Context, defaultUnit string, unsupervi
 	}
 	mayHaveSupervisor := !j.NodeStopped && !node.launchedBySwitch && !unsupervised
 	if !hasSupervisor && mayHaveSupervisor {
-		return fmt.Errorf("%v has no systemd service of its own, so %w: pass --node-stop and --node-start, or --no-supervisor if there is none", node, ErrUnknownSupervisor)
+		return fmt.Errorf("%v has no systemd service of its own, so %w: "+
+			"pass --node-stop and --node-start, or --no-supervisor if there is none",
+			node, ErrUnknownSupervisor)
 	}
 	return j.checkRollback(ctx)
 }
 
 // checkRollback verifies, without starting a server, that each could be started.
 func (j *Job) checkRollback(ctx context.Context) error {
-	for _, s := range j.old() {
+	for _, s := range j.oldServers() {
 		err := s.checkStart(ctx)
 		if err != nil {
 			return fmt.Errorf("%s cannot be started (%w): repair it, or pass working commands as %s", s.Name, err, s.commandFlags())
@@ -113,6 +125,8 @@ func (j *Job) CheckPort() error {
 // that closes the connection, as on a port with TLS, only may be.
 func IsZooKeeper(ctx context.Context, addr string) (is, mayBe bool) {
 	response, responded := roundTrip(ctx, addr, []byte("srvr"), 4096)
-	mayBe = responded && !bytes.Contains(response, []byte("-barnabas")) && !bytes.Contains(response, []byte(notServing))
+	isBarnabas := bytes.Contains(response, []byte("-barnabas"))
+	lacksQuorum := bytes.Contains(response, []byte(notServing))
+	mayBe = responded && !isBarnabas && !lacksQuorum
 	return mayBe && bytes.Contains(response, []byte(versionLine)), mayBe
 }

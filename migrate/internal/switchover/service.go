@@ -36,7 +36,9 @@ var (
 	errStartFailed = errors.New("its command has ended")
 )
 
-// Service is Kafka, ZooKeeper or the barnabas node on this host.
+// Service is Kafka, ZooKeeper or the barnabas node on this host. The agent controls it with the operator's
+// Commands if there are any, or else through its systemd Unit, or else by launching its Process itself.
+// Only the exported fields are stored with the Job.
 type Service struct {
 	Name     string
 	Process  process.Process // as found before the switch; of barnabas, only the Command
@@ -49,6 +51,8 @@ type Service struct {
 	Responds   bool // probe got a response before the switch, and so can tell when it is back
 
 	// The limits of Commands grow whenever they expire, so that a stop or start of any duration eventually completes.
+	// A start command normally follows a stop command. After more than promptRestarts timeouts, each further one
+	// begins a grace period, in which the stop command is left out so that a slow start can finish.
 	stopWait time.Duration // of the stop command that precedes a start
 	grace    time.Duration // of a start that has exceeded startWait
 	graceEnd time.Time     // zero unless such a start may be in progress
@@ -78,8 +82,8 @@ func (s *Service) ports() (ports []int) {
 	return ports
 }
 
-// start reports a failed start of a unit as an error. It calls failed when a process that it has launched
-// ends, or the operator's command fails.
+// start launches the service. A unit that fails to start is an error. Without a unit, start calls failed
+// later, when a process that it has launched ends or the operator's command fails.
 func (s *Service) start(ctx context.Context, j Journal, failed func()) error {
 	if s.Commands != nil {
 		return s.Commands.start(j.LogOf(s), failed)
@@ -128,6 +132,7 @@ func (s *Service) find(ctx context.Context) (*process.Process, error) {
 	return process.Locking(s.Lock)
 }
 
+// mayBeStarting reports whether a grace period is in progress.
 func (s *Service) mayBeStarting() bool { return !s.graceEnd.IsZero() }
 
 // noteTimeout begins a grace period once prompt restarts have not helped.
@@ -209,7 +214,7 @@ func (s *Service) ensureServing(ctx context.Context, j Journal) error {
 	}
 	waiting, cancel := context.WithTimeout(ctx, quorumWait)
 	defer cancel()
-	var state readiness
+	var state readiness                                     // see probe.go
 	_ = until(waiting, idleInterval, func() (bool, error) { // the switch below explains a failure
 		state = s.probe(ctx)
 		return state.mayServe(), p.CheckRunning()

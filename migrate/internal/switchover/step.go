@@ -39,7 +39,7 @@ const keepUpAttempts = 3
 func (h *host) keepImporting(ctx context.Context) (err error) {
 	for range keepUpAttempts {
 		clock.Sleep(ctx, retryInterval) // usually the pause begins meanwhile
-		err = h.step(ctx, StepKeepUp)
+		err = h.runStep(ctx, StepKeepUp)
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -47,9 +47,10 @@ func (h *host) keepImporting(ctx context.Context) (err error) {
 	return err
 }
 
-// step returns the last line of a failed step's output as its error. The end of ctx kills the step, which
-// may still wait long for its disk. Only the next step waits for that, because it needs the same locks.
-func (h *host) step(ctx context.Context, name string) error {
+// runStep runs a step in a child process, and returns the last line of its output if it fails. The end of ctx
+// kills the step, which may still wait long for its disk. Only the next step waits for that,
+// because it needs the same locks.
+func (h *host) runStep(ctx context.Context, name string) error {
 	var out bytes.Buffer
 	done := make(chan error, 1)
 	go func() {

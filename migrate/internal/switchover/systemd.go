@@ -14,6 +14,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
+// This file changes systemd's units. A drop-in is a file that overrides part of a unit. The old servers' units get
+// two: one for the duration of a switch (restrainUnits), and one from its commit on (fenceUnits). Their conditions
+// test the interlock and the fence, the directories that keep Kafka from starting in the pause and after the commit.
+//
 // Every unit, drop-in and invocation of systemctl must suit systemd 219, as in RHEL 7. That excludes
 // --now, --value, the prefix ":" of a command, and start limits in the [Unit] section.
 
@@ -43,7 +47,7 @@ func (j *Job) systemd(ctx context.Context, args ...string) (err error) {
 }
 
 func (j *Job) oldUnits() (units []string) {
-	for _, s := range j.old() {
+	for _, s := range j.oldServers() {
 		if s.Unit != "" {
 			units = append(units, s.Unit)
 		}
@@ -51,16 +55,22 @@ func (j *Job) oldUnits() (units []string) {
 	return units
 }
 
-// dropInOf sorts after the operator's drop-ins, so that it overrides them.
+// dropInOf returns the file of restrainUnits. It sorts after the operator's drop-ins, so that it overrides them.
 func dropInOf(unit string) string {
 	return filepath.Join(unitDir, unit+".d", "zz-barnabas-switch.conf")
 }
 
+// writeUnit durably writes a unit or a drop-in. It escapes "%", which systemd would expand.
 func writeUnit(file, text string) error {
 	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
 		return err
 	}
-	return errors.Join(vfs.WriteFileAtomic(vfs.OS(), file, []byte(strings.ReplaceAll(text, "%", "%%"))), os.Chmod(file, 0o644), vfs.OS().SyncDir(unitDir))
+	escaped := strings.ReplaceAll(text, "%", "%%")
+	return errors.Join(
+		vfs.WriteFileAtomic(vfs.OS(), file, []byte(escaped)),
+		os.Chmod(file, 0o644),
+		vfs.OS().SyncDir(unitDir),
+	)
 }
 
 // restrainUnits keeps systemd from starting the old servers while the interlock is set, also at a boot,
@@ -76,6 +86,7 @@ func (j *Job) restrainUnits(ctx context.Context) error {
 	return j.systemd(ctx, "daemon-reload")
 }
 
+// releaseUnits undoes restrainUnits.
 func (j *Job) releaseUnits(ctx context.Context) (err error) {
 	for _, unit := range j.oldUnits() {
 		err = errors.Join(err, remove(dropInOf(unit)))
@@ -105,10 +116,12 @@ func (j *Job) fencedUnit(dir string, s *Service) string {
 // fenceUnits keeps the old units from starting until a rollback, because other units and configuration
 // management start disabled ones too. A rollback needs ZooKeeper first, so disabling the node releases that.
 func (j *Job) fenceUnits() (err error) {
-	for _, s := range j.old() {
+	for _, s := range j.oldServers() {
 		text := fmt.Sprintf("[Unit]\nConditionPathExists=!%s\n", Fence(j.Gate.Source))
 		if s.isZooKeeper() {
-			text = fmt.Sprintf("[Unit]\nConditionPathExists=|!%s\nConditionPathExists=|!%s\n", Fence(j.Gate.Source), enablingLink(j.Barnabas.Unit))
+			// With "|", the unit starts if either condition holds.
+			text = fmt.Sprintf("[Unit]\nConditionPathExists=|!%s\nConditionPathExists=|!%s\n",
+				Fence(j.Gate.Source), enablingLink(j.Barnabas.Unit))
 		}
 		if s.Unit != "" {
 			err = errors.Join(err, writeUnit(filepath.Join(unitDir, s.Unit+".d", fenceDropIn), text))
@@ -187,7 +200,8 @@ func (j *Job) agentUnitText(journal Journal) string {
 		return path
 	}
 	dir := quote(string(journal))
-	return fmt.Sprintf(agentUnitFormat, quote(j.Gate.Source), dir, quote(j.Self.Path), strings.ReplaceAll(dir, "$", "$$"))
+	argument := strings.ReplaceAll(dir, "$", "$$") // systemd expands variables in ExecStart
+	return fmt.Sprintf(agentUnitFormat, quote(j.Gate.Source), dir, quote(j.Self.Path), argument)
 }
 
 // installAgent runs the agent apart from the operator's session, under a supervisor that restarts it.
@@ -210,5 +224,7 @@ func (j *Job) uninstallAgent(ctx context.Context) error {
 	if j.Barnabas.Unit == "" {
 		return nil
 	}
-	return errors.Join(remove(enablingLink(j.agentUnit()), filepath.Join(unitDir, j.agentUnit())), j.systemd(ctx, "daemon-reload"))
+	unit := j.agentUnit()
+	err := remove(enablingLink(unit), filepath.Join(unitDir, unit))
+	return errors.Join(err, j.systemd(ctx, "daemon-reload"))
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
-// unitProperties leaves out the properties that this systemd does not know.
+// unitProperties returns the named properties of a unit, except those that this systemd does not know.
 func unitProperties(ctx context.Context, unit, names string) (map[string]string, error) {
 	out, err := systemctl(ctx, "show", "--property="+names, unit)
 	values := map[string]string{}
@@ -100,13 +100,16 @@ func tryUnit(ctx context.Context, unit string) error {
 		_, err = systemctl(ctx, "start", trial)
 	}
 	if err != nil {
-		return fmt.Errorf("the node cannot be launched by a copy of %s (%w): read `journalctl -u %s` and correct the unit, or pass --skip-rehearsal if it depends on an ExecStartPre", unit, err, trial)
+		return fmt.Errorf("the node cannot be launched by a copy of %s (%w): "+
+			"read `journalctl -u %s` and correct the unit, or pass --skip-rehearsal if it depends on an ExecStartPre",
+			unit, err, trial)
 	}
 	return nil
 }
 
 // lifecycleDirective matches the directives that supervise a service or have effects outside it.
-var lifecycleDirective = regexp.MustCompile(`^(Type|Restart\w*|Exec(StartP|Stop|Reload|Condition)\w*|Timeout\w*|Watchdog\w*|StartLimit\w*|FailureAction|PIDFile|RemainAfterExit)\s*=`)
+var lifecycleDirective = regexp.MustCompile(`^(Type|Restart\w*|Exec(StartP|Stop|Reload|Condition)\w*|` +
+	`Timeout\w*|Watchdog\w*|StartLimit\w*|FailureAction|PIDFile|RemainAfterExit)\s*=`)
 
 // trialUnitText keeps the [Service] sections of a unit and its drop-ins.
 func trialUnitText(original string) string {
